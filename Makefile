@@ -59,6 +59,7 @@ bench:
 # This library beside others, for ROUNDS rounds. When it is started again it goes on.
 bench-peers:
 	cd internal/bench && $(GO) run . -rounds $(ROUNDS) -page ../../docs/performance.md
+	grep . bin/bench/results.jsonl >docs/performance.jsonl
 
 # Whether the tests notice mistakes: one after another is made in a copy.
 mutants:

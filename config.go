@@ -1,170 +1,216 @@
 package raft
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"math"
+	"strings"
 	"time"
 
 	"go.uber.org/zap"
 
 	"github.com/raft/raft/internal/session"
+	"github.com/raft/raft/internal/slogcore"
 )
 
-// Config is what a node is made with. It is a value: zero fields mean
-// defaults, and NewNode copies it, checks it and reports every problem at once.
+// Config holds the settings of a node. Zero fields mean defaults. NewNode copies the Config, checks
+// it and reports every problem at once.
 type Config struct {
-	// ID names this node. A member is an id and a storage: one that has lost its storage does not
-	// count under its old name until it was removed and added again.
+	// ID names this node. A member is an ID together with a storage. If a member loses its storage,
+	// it does not count under its ID until it has been removed and added again.
 	ID NodeID
 
-	// Address is where this node listens, as its peers reach it. It equals
-	// this node's entry in Peers.
+	// Address is where this node listens, in the form in which its peers reach it. It equals the
+	// entry of this node in Peers.
 	Address string
 
-	// Peers are the first members of the cluster, this node included, the same
-	// on each founding node, addresses included: nodes founded with different
-	// Peers refuse each other. Who the members are is taken from it only while the
-	// storage is empty. Its addresses are tried on every start, after those in the log.
+	// Peers are the first members of the cluster, with their addresses. They include this node and
+	// are the same on each founding node: nodes founded with different Peers refuse each other.
+	// Peers determines the members only while the storage is empty. Its addresses are tried on
+	// every start, after those in the log.
 	Peers map[NodeID]string
 
-	// Join says that the node is to join a cluster that there is: it starts empty,
-	// without Peers, and waits until a leader adds it. While it is a member Join makes
-	// no difference. One that was taken out waits to be added again, whereas without
-	// Join Run returns ErrRemoved as soon as a leader says so, and on every later start.
+	// Join makes the node join an existing cluster. It starts empty and waits until a leader adds
+	// it. With Peers, which are some members of the cluster, it asks them to be taken in as a voter,
+	// until it is one: see Admit. So it also returns by itself if it has lost its disk. If Peers
+	// include the node itself, it founds a cluster with them once all of them run and none knows one.
+	// So all members may have the same Peers and Join. While the node is a member, Join has no effect. Run returns ErrRemoved once
+	// a leader reports that the node was removed. Started again with Join, the node waits to be
+	// added again. Without Join, Run returns ErrRemoved on every later start.
 	Join bool
 
-	// Cluster is the cluster's name. It is part of the cluster's fingerprint,
-	// so that nodes of two clusters never take each other for peers.
+	// Admit decides on the leader whether a node that asks may join, or come back with another
+	// disk. An error says why not, and the node goes on asking. If Admit is nil nobody is taken in who
+	// asks. The leader adds the node as [Node.EnsureMember] does. Set it on every member, because each
+	// may lead. It may be called from several goroutines at once.
+	Admit func(ctx context.Context, request JoinRequest) error
+
+	// Priority and Metadata are those of this node as a [Member]. If they are set and the log has others,
+	// the node has the leader record them at each start, and when it joins.
+	Priority uint8
+	Metadata []byte
+
+	// Cluster is the name of the cluster. It is part of the cluster's fingerprint, so that nodes of
+	// two clusters never take each other for peers.
 	Cluster string
 
-	// DataDir is the directory that keeps term, vote, log and snapshots, made if
-	// need be. A node that is made again with it goes on where it was. It is
-	// locked while the node runs. Default "<ID>.raft" in the working directory.
+	// DataDir is the directory that keeps term, vote, log and snapshots. It is created if needed,
+	// and locked while the node runs. A new Node with the same DataDir continues where the last one
+	// stopped. Default "<ID>.raft" in the working directory, with @ in place of each colon.
 	DataDir string
 
-	// RequireExisting makes Run refuse to start with an empty storage: for
-	// operators who do not want a node that lost its disk, or was given the wrong
-	// one, to begin anew. Unset it for the first start of each node.
+	// RequireExisting makes Run refuse to start with an empty storage. It keeps a node that lost
+	// its disk, or was given the wrong one, from starting anew. Leave it unset for the first start
+	// of each node.
 	RequireExisting bool
 
-	// SegmentBytes is the size up to which the files grow that the log in DataDir
-	// consists of: each is twice as large as the one before. Space is reserved, and
-	// comes back, in such pieces, and one is always in reserve. Up to two that are not needed any more are kept while the node runs,
-	// since syncs are faster where a disk was written before. Default 32 MiB, at
-	// least 64 KiB, at most 1 GiB.
+	// Repair makes a node that finds its log or its newest snapshot damaged return with a new disk,
+	// without a restart. It first asks the leader, which agrees if Admit does, if a majority works
+	// without the node, and if its own files are good. Only then the node moves its files to
+	// DataDir/damaged. Otherwise it does what it does without Repair. It needs DataDir, not Storage.
+	Repair bool
+
+	// ScrubInterval is the pause before each pass that reads and checks the log and the snapshots in
+	// the background, see Status.Scrub. Default 120 election timeouts, which is a minute. A negative
+	// value turns scrubbing off.
+	ScrubInterval time.Duration
+
+	// ScrubRate is how many bytes such a pass reads in a second. Default 4 MiB.
+	ScrubRate int
+
+	// CompareInterval is the pause between two comparisons of the members' states, if the state
+	// machine has checksums: see [ChecksumStateMachine]. The leader's setting applies. Default 120
+	// election timeouts, which is a minute. With a negative value this node takes no part.
+	CompareInterval time.Duration
+
+	// ApplicationVersion names the way in which the state machine computes checksums. Members are
+	// compared only with those of the same version. At most 256 bytes.
+	ApplicationVersion string
+
+	// StopOnDivergence makes the node stop with [ErrDiverged] if its state differs from that of a
+	// majority of the voters. Otherwise only the log and Status say so.
+	StopOnDivergence bool
+
+	// SegmentBytes is the largest size of the files in DataDir that hold the log. Each file is
+	// twice as large as the one before, up to this size. Space is reserved and freed in whole
+	// files, and one file is always in reserve. Up to two files that are not needed any more are
+	// kept while the node runs, because syncs are faster where the disk was written before. Default
+	// 32 MiB, at least 64 KiB, at most 1 GiB.
 	SegmentBytes int
 
-	// Storage keeps term, vote and log instead of DataDir, for tests such as with
-	// NewMemoryStorage(), or in a place of your own. The node does not close it.
+	// Storage keeps term, vote and log in place of DataDir: NewMemoryStorage() in tests, or your
+	// own implementation. The node does not close it.
 	Storage Storage
 
-	// HeartbeatInterval is the time between two heartbeats of a leader. Default
-	// 100 ms, or a fifth of an ElectionTimeout that is less than 500 ms.
+	// HeartbeatInterval is the time between two heartbeats of a leader. Default 100 ms, or a fifth
+	// of an ElectionTimeout below 500 ms.
 	HeartbeatInterval time.Duration
 
-	// ElectionTimeout is how long a node stays quiet without hearing from a
-	// leader: each wait is drawn anew from [ElectionTimeout, 2*ElectionTimeout),
-	// and with up to three voters short ones are likelier than long ones. A
-	// leader that has not heard from a majority for as long steps down. At least
-	// 3 heartbeats; default 500 ms.
+	// ElectionTimeout is how long a node waits without hearing from a leader before it campaigns.
+	// Each wait is drawn anew from [ElectionTimeout, 2*ElectionTimeout). With up to three voters,
+	// short waits are likelier than long ones. A leader that has not heard from a majority for an
+	// ElectionTimeout steps down. At least 3 heartbeats; default 500 ms.
 	ElectionTimeout time.Duration
 
-	// ForwardProposals has Propose on a member that does not lead send the command on to
-	// the leader, once. So are sessions opened and closed, and their commands, which may be
-	// sent again. ProposeAsync, changes of the members and TransferLeadership are not sent on.
+	// ForwardProposals makes Propose forward the command to the leader, once, if this member does
+	// not lead. Opening and closing sessions and their commands are forwarded too, and these may be
+	// sent again. For other calls see ForwardAll.
 	ForwardProposals bool
 
-	// LeaseReads has a leader answer reads by its clock, without asking anybody, for a
-	// while after a majority has answered a heartbeat: those who have refuse votes to
-	// others for an ElectionTimeout, and MaxClockDrift less than that is relied on.
-	// Whoever has less of an ElectionTimeout than the leader does not count. If in
-	// doubt, as after a pause, a read goes on as without LeaseReads.
+	// ForwardAll makes every call that needs the leader work on any member: those of
+	// ForwardProposals, ProposeAsync, TransferLeadership and all that change the members. A member
+	// of a release that does not know such calls refuses them with [ErrUnsupported].
+	ForwardAll bool
+
+	// LeaseReads lets a leader answer reads by its clock, without a message, for a while after a
+	// majority has answered a heartbeat. Members that answered refuse votes to others for an
+	// ElectionTimeout, and the leader relies on that time less MaxClockDrift. Members with a
+	// shorter ElectionTimeout than the leader's do not count. If the lease is in doubt, as after a
+	// pause, a read proceeds as without LeaseReads.
 	//
-	// Such reads are linearizable only as long as clocks keep to MaxClockDrift, and
-	// no member is started again with a shorter ElectionTimeout than it had. A
-	// machine that is suspended breaks that: Go's clock may stand still meanwhile.
-	// So the default is false: reads then depend on no clock.
+	// Such reads are linearizable only while all clocks keep to MaxClockDrift, and if no member is
+	// restarted with a shorter ElectionTimeout than before. Suspending a machine breaks this,
+	// because Go's clock may stand still meanwhile. So the default is false, and reads then depend
+	// on no clock. A leader with LeaseReads is replaced only after an ElectionTimeout, even if its
+	// process is seen to end.
 	LeaseReads bool
 
-	// MaxClockDrift bounds how much faster any member's clock runs than any other's,
-	// as a fraction. Only LeaseReads relies on it. Default 0.1, less than 1.
+	// MaxClockDrift bounds how much faster the clock of one member runs than that of another, as a
+	// fraction. Only LeaseReads relies on it. Default 0.1, less than 1.
 	MaxClockDrift float64
 
-	// DiskStallLimit is how long a leader's write may take until it gives up
-	// leadership. Default 5 election timeouts.
+	// DiskStallLimit is how long a write of a leader may take before it gives up leadership. At
+	// least an ElectionTimeout; default 5 of them.
 	DiskStallLimit time.Duration
 
-	// MaxCommandBytes is the size of the largest command that Propose takes.
-	// Default 1 MiB, at most 32 MiB.
+	// MaxCommandBytes is the size of the largest command that Propose accepts. Default 1 MiB, at
+	// most 32 MiB.
 	MaxCommandBytes int
 
-	// MaxBatchBytes bounds the entries in one AppendEntries; one entry is
-	// always sent, however large. Default 256 KiB, at most 16 MiB.
+	// MaxBatchBytes bounds the entries in one AppendEntries. One entry is always sent, however
+	// large. Default 256 KiB, at most 16 MiB.
 	MaxBatchBytes int
 
-	// MaxInflightBytes bounds the entries that are under way to one peer.
-	// Default 16 MiB; at least one batch is always sent.
+	// MaxInflightBytes bounds the entries under way to one peer. At least one batch is always sent.
+	// Default 16 MiB.
 	MaxInflightBytes int
 
-	// MaxInflightMessages bounds the AppendEntries that are under way to one
-	// peer. Default 64, at most 65,536.
+	// MaxInflightMessages bounds the AppendEntries under way to one peer. Default 64, at most
+	// 65,536.
 	MaxInflightMessages int
 
-	// MaxPendingBytes bounds the queue of proposals that are not in the log
-	// yet, each counted with 64 bytes beside its own. Propose waits for room,
-	// ProposeAsync reports ErrOverloaded. Default 64 MiB.
+	// MaxPendingBytes bounds the queue of proposals that are not in the log yet. Each counts 64
+	// bytes more than its size. At the bound, Propose waits for room and ProposeAsync reports
+	// ErrOverloaded. Default 64 MiB.
 	MaxPendingBytes int
 
-	// MaxUnappliedBytes bounds what a leader's log holds that is not applied yet,
-	// or not on the leader's own disk, counted in the same way: while it is
-	// exceeded, proposals wait in their queue. It is how a slow state machine, a
-	// slow disk, or a lost quorum, slows down its callers. Default 64 MiB.
+	// MaxUnappliedBytes bounds the entries in a leader's log that are not applied yet, or not on
+	// the leader's own disk, counted in the same way. Beyond it, proposals wait in their queue. So
+	// a slow state machine, a slow disk or a lost majority slows down the callers. Default 64 MiB.
 	MaxUnappliedBytes int
 
-	// LogCacheBytes bounds the part of the log that is in memory, its end, each
-	// batch counted with 64 bytes beside its entries. What is not applied yet stays
-	// in memory up to four times that, and what is not on disk yet in any case.
-	// Older entries are read from the Storage for followers that lag, and for a slow
-	// state machine. Default 8 MiB.
+	// LogCacheBytes bounds the end of the log that stays in memory. Each batch counts 64 bytes more
+	// than its entries. Unapplied entries may use four times as much, and entries that are not on
+	// disk yet always stay. Older entries are read from the Storage, for followers that lag and for
+	// a slow state machine. Default 8 MiB.
 	LogCacheBytes int
 
-	// A snapshot is taken, and the log compacted, once SnapshotEntries entries or
-	// SnapshotBytes bytes of entries were applied since the last one, and as many
-	// bytes at least as that one has. Default 100,000 and 32 MiB.
+	// SnapshotEntries and SnapshotBytes say when a snapshot is taken and the log compacted: once so
+	// many entries, or so many bytes of entries, were applied since the last snapshot, and at least
+	// as many bytes as that snapshot has. Default 100,000 and 32 MiB.
 	SnapshotEntries, SnapshotBytes int
 
-	// TrailingEntries is how many entries are kept behind a snapshot, for followers
-	// that lag a little, as long as they have no more than SnapshotBytes. What
-	// followers in contact still lack is kept beyond that, up to four times as many
-	// bytes as SnapshotBytes, or as the snapshot. Default 10,000.
+	// TrailingEntries is how many entries before a snapshot are kept for followers that lag a
+	// little. They are kept only up to SnapshotBytes. Entries that followers in contact still lack
+	// are kept beyond that, up to four times SnapshotBytes or four times the size of the snapshot,
+	// whichever is more. Default 10,000.
 	TrailingEntries int
 
-	// SnapshotRate bounds how fast a follower that lags far is brought up to date, in
-	// bytes per second: by a snapshot, or by entries that are not in memory any more,
-	// which come that much faster than the log grows. Default 32 MiB.
+	// SnapshotRate bounds how fast a follower that lags far is brought up to date, in bytes per
+	// second: by a snapshot, or by entries that are not in memory any more. Such entries are sent
+	// that much faster than the log grows. Default 32 MiB.
 	SnapshotRate int
 
-	// MaxSessions is how many sessions of clients there are at most: when one more is
-	// opened, the one expires that was not used for the longest time, measured by the log.
-	// That of the leader holds which opens one, for all members. Default 4096, at most
-	// 65,536.
+	// MaxSessions bounds the sessions of clients. When one more is opened, the session expires
+	// whose last use is furthest back in the log. The setting of the leader that opens a session
+	// applies on all members. Default 4096, at most 65,536.
 	MaxSessions int
 
-	// SessionReplyBytes bounds the replies to commands in sessions that are kept until
-	// their clients have them, each counted with 64 bytes beside its own; the oldest are
-	// dropped beyond it. They are part of each snapshot. That of the leader holds which
-	// opens a session, for all members. Default 16 MiB, at most 256 MiB.
+	// SessionReplyBytes bounds the replies to commands in sessions that are kept until their
+	// clients have them. Each counts 64 bytes more than its size. Beyond the bound the oldest
+	// replies are dropped. Replies are part of each snapshot. The setting of the leader that opens
+	// a session applies on all members. Default 16 MiB, at most 256 MiB.
 	SessionReplyBytes int
 
-	// Logger receives what operators want to know; nothing is logged per
-	// message. nil: silent.
+	// Logger receives what operators need to know. Nothing is logged per message. If Logger is nil,
+	// nothing is logged.
 	Logger *zap.Logger
 }
 
-// NewConfig returns a Config for one of the founding members of a cluster,
-// with default settings.
+// NewConfig returns a Config with default settings for one of the founding members of a cluster.
 func NewConfig(id NodeID, address string, peers map[NodeID]string) Config {
 	return Config{ID: id, Address: address, Peers: maps.Clone(peers)}
 }
@@ -178,6 +224,9 @@ func (c Config) withDefaults() Config {
 	defaultTo(&c.HeartbeatInterval, 100*time.Millisecond)
 	defaultTo(&c.ElectionTimeout, max(500*time.Millisecond, 3*c.HeartbeatInterval))
 	defaultTo(&c.DiskStallLimit, 5*c.ElectionTimeout)
+	defaultTo(&c.ScrubInterval, 120*c.ElectionTimeout)
+	defaultTo(&c.ScrubRate, 4<<20)
+	defaultTo(&c.CompareInterval, 120*c.ElectionTimeout)
 	defaultTo(&c.MaxClockDrift, 0.1)
 	defaultTo(&c.MaxCommandBytes, 1<<20)
 	defaultTo(&c.MaxBatchBytes, 256<<10)
@@ -187,7 +236,7 @@ func (c Config) withDefaults() Config {
 	defaultTo(&c.MaxUnappliedBytes, 64<<20)
 	defaultTo(&c.SegmentBytes, 32<<20)
 	if c.Storage == nil {
-		defaultTo(&c.DataDir, string(c.ID)+".raft")
+		defaultTo(&c.DataDir, strings.ReplaceAll(string(c.ID), ":", "@")+".raft") // Windows allows no colon
 	}
 	defaultTo(&c.LogCacheBytes, 8<<20)
 	defaultTo(&c.SnapshotEntries, 100_000)
@@ -199,13 +248,30 @@ func (c Config) withDefaults() Config {
 	if c.Logger == nil {
 		c.Logger = zap.NewNop()
 	}
+	c.ForwardProposals = c.ForwardProposals || c.ForwardAll
 	return c
+}
+
+// JoinRequest is what [Config.Admit] decides about.
+type JoinRequest struct {
+	Member  Member  // the node as it is to be added
+	Current *Member // the member with its ID, also while its disk is being replaced; nil if there is none
+	NewDisk bool    // the node has another disk than that member
+}
+
+// NewSlogLogger returns a logger for [Config.Logger] that writes to logger, or to slog.Default() if
+// that is nil. Levels, fields and callers arrive as slog has them, and namespaces as groups.
+func NewSlogLogger(logger *slog.Logger) *zap.Logger {
+	if logger == nil {
+		logger = slog.Default()
+	}
+	return zap.New(slogcore.New(logger.Handler()), zap.AddCaller())
 }
 
 // maxWindow is the largest MaxInflightMessages.
 const maxWindow = 1 << 16
 
-// lease is how long a leader may answer reads by its clock after it has sent a heartbeat.
+// lease returns how long after sending a heartbeat a leader may answer reads by its clock.
 func (c Config) lease() time.Duration {
 	if !c.LeaseReads {
 		return 0
@@ -228,21 +294,21 @@ func (c Config) validate() error {
 			problems = append(problems, fmt.Errorf(format, args...))
 		}
 	}
-	check(c.ID.valid(), "ID %q: want 1 to 128 bytes of [A-Za-z0-9._-], not starting with a dot", c.ID)
-	check(c.Address != "", "Address is empty: want where peers reach this node")
+	check(c.ID.valid(), "ID %q: want %s", c.ID, validID)
+	check(c.Address != "", "Address is empty: want the address at which peers reach this node")
 	check(len(c.Address) <= maxAddressBytes, "Address has %d bytes: want at most %d", len(c.Address), maxAddressBytes)
-	check(c.Storage == nil || c.DataDir == "", "Storage is set, and DataDir is %q: want one of them", c.DataDir)
+	check(c.Storage == nil || c.DataDir == "", "Storage is set, and DataDir is %q: want only one of them", c.DataDir)
+	check(c.Storage == nil || !c.Repair, "Storage is set, and so is Repair: only a DataDir can be set aside")
 	check(len(c.Peers) <= maxContacts, "Peers has %d members: want at most %d", len(c.Peers), maxContacts)
 	check(len(c.Peers) > 0 || c.Join, "Peers is empty: want the first members, this node included, or Join")
-	check(len(c.Peers) == 0 || !c.Join, "Join is set, and Peers has %d members: want one of them", len(c.Peers))
 	if address, ok := c.Peers[c.ID]; len(c.Peers) > 0 {
-		check(ok, "Peers has no entry for this node, %q", c.ID)
+		check(ok || c.Join, "Peers has no entry for this node, %q", c.ID)
 		check(!ok || address == c.Address, "Peers has this node at %q, Address is %q: want them equal", address, c.Address)
 	}
 	seen := map[string]NodeID{}
 	for _, id := range sortedKeys(c.Peers) {
 		address := c.Peers[id]
-		check(id.valid(), "Peers: id %q: want 1 to 128 bytes of [A-Za-z0-9._-], not starting with a dot", id)
+		check(id.valid(), "Peers: id %q: want %s", id, validID)
 		check(address != "", "Peers: %q has no address", id)
 		check(len(address) <= maxAddressBytes, "Peers: the address of %q has %d bytes: want at most %d", id, len(address), maxAddressBytes)
 		if other, ok := seen[address]; ok && address != "" {
@@ -250,7 +316,9 @@ func (c Config) validate() error {
 		}
 		seen[address] = id
 	}
+	check(len(c.Metadata) <= maxMetadataBytes, "Metadata has %d bytes: want at most %d", len(c.Metadata), maxMetadataBytes)
 	check(len(c.Cluster) <= maxNameBytes, "Cluster has %d bytes: want at most %d", len(c.Cluster), maxNameBytes)
+	check(len(c.ApplicationVersion) <= maxNameBytes, "ApplicationVersion has %d bytes: want at most %d", len(c.ApplicationVersion), maxNameBytes)
 	check(c.HeartbeatInterval > 0, "HeartbeatInterval is %v: want more than 0", c.HeartbeatInterval)
 	check(c.ElectionTimeout >= 3*c.HeartbeatInterval, "ElectionTimeout is %v: want at least 3 heartbeats, %v", c.ElectionTimeout, 3*c.HeartbeatInterval)
 	check(c.DiskStallLimit >= c.ElectionTimeout, "DiskStallLimit is %v: want at least the ElectionTimeout, %v", c.DiskStallLimit, c.ElectionTimeout)
@@ -270,6 +338,7 @@ func (c Config) validate() error {
 	checkBytes("SnapshotBytes", c.SnapshotBytes, 1, math.MaxInt)
 	checkBytes("TrailingEntries", c.TrailingEntries, 1, math.MaxInt)
 	checkBytes("SnapshotRate", c.SnapshotRate, 1, math.MaxInt)
+	checkBytes("ScrubRate", c.ScrubRate, 1, math.MaxInt)
 	checkBytes("MaxSessions", c.MaxSessions, 1, session.MaxSessions)
 	checkBytes("SessionReplyBytes", c.SessionReplyBytes, 1, session.MaxReplyBytes)
 	if len(problems) == 0 {
@@ -278,12 +347,15 @@ func (c Config) validate() error {
 	return fmt.Errorf("%w of node %q: %w", ErrConfig, c.ID, errors.Join(problems...))
 }
 
-// Longest names, in bytes.
+// The longest names, in bytes.
 const (
 	maxIDBytes      = 128
 	maxNameBytes    = 256
 	maxAddressBytes = 1024
 )
+
+// validID describes what valid accepts.
+const validID = "1 to 128 letters, digits or characters of ._-:[], not starting with a dot"
 
 // valid reports whether id may name a node.
 func (id NodeID) valid() bool {
@@ -292,7 +364,7 @@ func (id NodeID) valid() bool {
 	}
 	for _, b := range []byte(id) {
 		switch {
-		case b >= 'a' && b <= 'z', b >= 'A' && b <= 'Z', b >= '0' && b <= '9', b == '.', b == '_', b == '-':
+		case b >= 'a' && b <= 'z', b >= 'A' && b <= 'Z', b >= '0' && b <= '9', strings.IndexByte("._-:[]", b) >= 0:
 		default:
 			return false
 		}

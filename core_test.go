@@ -2,11 +2,16 @@ package raft
 
 import (
 	"errors"
+	"fmt"
+	"math"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft/internal/wire"
 )
 
 // After a restart a node stays quiet for one election timeout: it may have
@@ -71,7 +76,7 @@ func TestStatusSaysWhoTakesNoPart(t *testing.T) {
 	r.change("a", 0, removes("b"))
 	r.settle()
 	r.restart("b")
-	require.Contains(t, r.reason("b"), "it is no member by entry 4, the last configuration that it has")
+	require.Contains(t, r.reason("b"), "it is not a member according to entry 4, its last configuration")
 }
 
 // Status says in words what is in the way.
@@ -82,16 +87,16 @@ func TestStatusSaysWhy(t *testing.T) {
 	require.Contains(t, r.reason("a"), "no leader is known; this node campaigns in ")
 	r.timeOut("a")
 	incarnation := func(id NodeID) uint64 { return r.node(id).incarnation }
-	r.do("a", voteAnswered{"b", 2, true, &VoteResponse{Term: 1, PreVote: true, Refusal: RefusalLongerLog, Incarnation: incarnation("b")}, nil})
-	r.do("a", voteAnswered{"c", 2, true, &VoteResponse{Term: 1, PreVote: true, Refusal: RefusalHasLeader, Leader: "e", Incarnation: incarnation("c")}, nil})
-	r.do("a", voteAnswered{"d", 2, true, nil, errUnreachableInRig})
-	require.Equal(t, "pre-vote refused by b: its log is longer; pre-vote refused by c: it hears from a leader, e; "+
+	r.do("a", voteAnswered("b", 2, true, &VoteResponse{Term: 1, PreVote: true, Refusal: RefusalLongerLog, Incarnation: incarnation("b")}, nil))
+	r.do("a", voteAnswered("c", 2, true, &VoteResponse{Term: 1, PreVote: true, Refusal: RefusalHasLeader, Leader: "e", Incarnation: incarnation("c")}, nil))
+	r.do("a", voteAnswered("d", 2, true, nil, errUnreachableInRig))
+	require.Equal(t, "pre-vote refused by b: its log is more up-to-date; pre-vote refused by c: it hears from a leader, e; "+
 		"pre-vote not answered by d: no route; pre-vote not answered by e yet", r.reason("a"))
 	for refusal, words := range map[VoteRefusal]string{
 		RefusalNone: "no reason given", RefusalStaleTerm: "it is in a later term", RefusalVoted: "it voted for another candidate",
 		RefusalRestarted: "it restarted less than an election timeout ago", 99: "reason 99",
 	} {
-		r.do("a", voteAnswered{"b", 2, true, &VoteResponse{Term: 1, PreVote: true, Refusal: refusal, Incarnation: incarnation("b")}, nil})
+		r.do("a", voteAnswered("b", 2, true, &VoteResponse{Term: 1, PreVote: true, Refusal: refusal, Incarnation: incarnation("b")}, nil))
 		require.Contains(t, r.reason("a"), "pre-vote refused by b: "+words)
 	}
 
@@ -99,10 +104,10 @@ func TestStatusSaysWhy(t *testing.T) {
 	// request. The words are those of one sentence.
 	refusal := &RemoteError{Peer: "b", Code: CodeWrongCluster, Message: "raft: request from another cluster: look at the names"}
 	for _, err := range []error{refusal, unreachable("b", "b:1", refusal)} {
-		r.do("a", voteAnswered{"b", 2, true, nil, err})
+		r.do("a", voteAnswered("b", 2, true, nil, err))
 		require.Contains(t, r.reason("a"), "pre-vote refused by b: request from another cluster: look at the names;")
 	}
-	r.do("a", voteAnswered{"b", 2, true, nil, unreachable("b", "b:1", errors.New("no route"))})
+	r.do("a", voteAnswered("b", 2, true, nil, unreachable("b", "b:1", errors.New("no route"))))
 	require.Contains(t, r.reason("a"), "pre-vote not answered by b: peer unreachable: b at b:1: no route;")
 
 	r = leading(t, at{log: "1 1", term: 2, commit: 2})
@@ -111,13 +116,13 @@ func TestStatusSaysWhy(t *testing.T) {
 	for message, trouble := range map[any]string{
 		appendLost{"a", 3, refusal}:                                      "peer a answered: request from another cluster: look at the names",
 		appendLost{"a", 3, unreachable("a", "a:1", refusal)}:             "a at a:1 refuses the connection: request from another cluster: look at the names",
-		heartbeatAnswered{"a", 3, nil, unreachable("a", "a:1", refusal)}: "a at a:1 refuses the connection: request from another cluster: look at the names",
+		heartbeatAnswered("a", 3, nil, unreachable("a", "a:1", refusal)): "a at a:1 refuses the connection: request from another cluster: look at the names",
 	} {
 		r.do("b", message)
 		require.Contains(t, r.reason("b"), "last answered 0s ago ("+trouble+")")
 	}
 	r.do("b", appendLost{"a", 3, errUnreachableInRig})
-	r.do("b", heartbeatAnswered{"c", 3, nil, errUnreachableInRig})
+	r.do("b", heartbeatAnswered("c", 3, nil, errUnreachableInRig))
 	require.Contains(t, r.reason("b"), "entries 3 to 3 wait for 2 of 3 voters")
 	require.Contains(t, r.reason("b"), "a has them up to 0 and last answered 0s ago (no route)")
 	r.acknowledge("b", "a", 3)
@@ -141,7 +146,7 @@ func TestWindowIsBounded(t *testing.T) {
 		r.crown("b")
 		r.acknowledge("b", "a", 3)
 		r.take("b", "a")
-		command := strings.Repeat("x", 50-entrySize(0)-1)
+		command := strings.Repeat("x", 50-wire.EntrySize(0)-1)
 		for range 10 {
 			r.propose("b", command)
 		}
@@ -168,7 +173,7 @@ func TestLostEntriesAreSentAgainAfterAPause(t *testing.T) {
 	require.Len(t, mail[*AppendEntries](r, "b", "a"), 1)
 	r.do("b", appendLost{"a", 3, errUnreachableInRig})
 	require.Empty(t, mail[*AppendEntries](r, "b", "a"))
-	r.do("b", heartbeatAnswered{"a", 3, &HeartbeatResponse{Term: 3, Incarnation: r.node("a").incarnation}, nil})
+	r.do("b", heartbeatAnswered("a", 3, &HeartbeatResponse{Term: 3, Incarnation: r.node("a").incarnation}, nil))
 	require.Len(t, mail[*AppendEntries](r, "b", "a"), 1)
 }
 
@@ -177,10 +182,10 @@ func TestUnansweredEntriesAreSentAgain(t *testing.T) {
 	r := leading(t, at{log: "1 1", term: 2})
 	var resets []NodeID
 	r.watch = func(_ *rigNode, _ step, w work) { resets = append(resets, w.resets...) }
-	end := r.now + r.core("b").patience(r.core("b").peer("a"), entrySize(0)) // for the no-op
+	end := r.now + r.core("b").ackTimeout(r.core("b").peer("a"), wire.EntrySize(0)) // for the no-op
 	for ; r.now < end; r.now += beat {
 		for _, id := range []NodeID{"a", "c"} {
-			r.do("b", heartbeatAnswered{id, 3, &HeartbeatResponse{Term: 3, Incarnation: r.node(id).incarnation}, nil})
+			r.do("b", heartbeatAnswered(id, 3, &HeartbeatResponse{Term: 3, Incarnation: r.node(id).incarnation}, nil))
 		}
 		require.Empty(t, mail[*AppendEntries](r, "b", "a"), "at %v", r.now)
 	}
@@ -305,12 +310,12 @@ func TestAnswersOfAnotherTermDoNotCount(t *testing.T) {
 		refusal := &AppendResponse{Term: term, PrevLogIndex: 2, Incarnation: r.node("a").incarnation}
 		beaten := &HeartbeatResponse{Term: term, Incarnation: r.node("a").incarnation}
 		for _, asked := range []Term{term, 3} { // the second, as if it had come on the wrong call
-			r.do("b", appendAnswered{"a", asked, success}, appendAnswered{"a", asked, refusal}, heartbeatAnswered{"a", asked, beaten, nil})
+			r.do("b", appendAnswered("a", asked, success), appendAnswered("a", asked, refusal), heartbeatAnswered("a", asked, beaten, nil))
 		}
 	}
-	r.do("b", heartbeatAnswered{"a", 2, nil, errUnreachableInRig})
-	now := appendAnswered{"a", 2, &AppendResponse{Term: 3, Success: true, Match: 3, Incarnation: r.node("a").incarnation}}
-	r.do("b", now, heartbeatAnswered{"a", 2, &HeartbeatResponse{Term: 3, Incarnation: r.node("a").incarnation}, nil})
+	r.do("b", heartbeatAnswered("a", 2, nil, errUnreachableInRig))
+	now := appendAnswered("a", 2, &AppendResponse{Term: 3, Success: true, Match: 3, Incarnation: r.node("a").incarnation})
+	r.do("b", now, heartbeatAnswered("a", 2, &HeartbeatResponse{Term: 3, Incarnation: r.node("a").incarnation}, nil))
 	require.Equal(t, before, *p)
 	require.Zero(t, r.core("b").commitIndex)
 	now.term = 3
@@ -336,7 +341,7 @@ func TestAppendAnswersKeepTheirOrder(t *testing.T) {
 // since.
 func TestPreVoteOfAnEarlierTermDoesNotCount(t *testing.T) {
 	r := inRole(t, PreCandidate)
-	late := voteAnswered{"a", 3, true, &VoteResponse{Term: 2, VoteGranted: true, PreVote: true, Incarnation: r.node("a").incarnation}, nil}
+	late := voteAnswered("a", 3, true, &VoteResponse{Term: 2, VoteGranted: true, PreVote: true, Incarnation: r.node("a").incarnation}, nil)
 	r.askHeartbeat("c", "b", Heartbeat{Term: 3})
 	r.now += wait
 	r.timeOut("b")
@@ -352,9 +357,384 @@ func TestPeerThatTellsNoIncarnationCounts(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.startAt("a", at{log: "1", term: 1, commit: 1})
 	r.timeOut("a")
-	r.do("a", voteAnswered{"b", 2, true, &VoteResponse{Term: 1, VoteGranted: true, PreVote: true}, nil})
+	r.do("a", voteAnswered("b", 2, true, &VoteResponse{Term: 1, VoteGranted: true, PreVote: true}, nil))
 	require.Equal(t, Candidate, r.core("a").role)
-	r.do("a", voteAnswered{"b", 2, false, &VoteResponse{Term: 2, VoteGranted: true, Incarnation: r.node("b").incarnation}, nil})
+	r.do("a", voteAnswered("b", 2, false, &VoteResponse{Term: 2, VoteGranted: true, Incarnation: r.node("b").incarnation}, nil))
 	r.settle()
 	require.Equal(t, Leader, r.core("a").role)
+}
+
+// What went wrong in other implementations, and must not here: see
+// testdata/scenarios.md. Most of these stories are told in testdata/scripts. Here is
+// what takes many seeds, or what no script can say.
+
+// E13: the election wait starts anew without a vote being granted, so that a
+// stale candidate keeps good ones from campaigning.
+func TestE13StaleCandidateDoesNotHoldUpTheOthers(t *testing.T) {
+	for seed := range uint64(10) {
+		r := newRig(t, "a b c")
+		r.seed = seed
+		r.startAt("b", at{log: "1 1 1 1", term: 2})
+		r.startAt("c", at{log: "1", term: 2})
+		end := r.now + 3*wait
+		for r.core("b").role != Leader {
+			require.Less(t, r.now, end, "seed %d\n%s", seed, r)
+			r.pass(wait / 2)
+			if r.core("b").role != Leader {
+				term := r.core("c").currentTerm + 1
+				r.ask("c", "b", &VoteRequest{Term: term, LastLogIndex: 1, LastLogTerm: 1, PreVote: true})
+				r.ask("c", "b", &VoteRequest{Term: term, LastLogIndex: 1, LastLogTerm: 1})
+			}
+		}
+	}
+}
+
+// E15: a leader is asked for votes all the time when heartbeats are as rare as
+// elections. Such a configuration is refused.
+func TestE15HeartbeatsAsRareAsElectionsAreRefused(t *testing.T) {
+	config := NewConfig("a", "a", map[NodeID]string{"a": "a"})
+	config.Storage = NewMemoryStorage()
+	config.HeartbeatInterval, config.ElectionTimeout = wait, wait
+	_, err := NewNode(config, &rigMachine{}, NewMemoryNetwork().Transport("a"))
+	require.ErrorIs(t, err, ErrConfig)
+	require.ErrorContains(t, err, "ElectionTimeout")
+}
+
+// lateBy makes messages take a random time.
+func (r *rig) lateBy(most time.Duration) {
+	random := chance(r.seed)
+	r.late = func() time.Duration { return time.Duration(random.Int64N(int64(most))) }
+}
+
+// P1a: of three nodes two cannot see each other, and elections never end.
+func TestP1ThreeNodesWithOneLinkCutSettle(t *testing.T) {
+	t.Parallel()
+	for seed := range uint64(12) {
+		r := newCluster(t, "a b c")
+		r.seed = seed
+		r.elect("a")
+		r.lateBy(beat / 2)
+		term := r.core("a").currentTerm
+		r.disconnect("a", "b")
+		r.requireStable(term, 2)
+	}
+}
+
+// P1b: of five nodes two see only one other each.
+func TestP1FiveNodesInAChainSettle(t *testing.T) {
+	t.Parallel()
+	for seed := range uint64(6) {
+		r := newCluster(t, "a b c d e")
+		r.seed = seed
+		r.elect("c")
+		r.lateBy(beat / 2)
+		term := r.core("c").currentTerm
+		for _, cut := range []string{"da", "dc", "de", "ea", "eb"} {
+			r.disconnect(NodeID(cut[:1]), NodeID(cut[1:]))
+		}
+		r.requireStable(term, 2)
+		require.Equal(t, NodeID("c"), r.leader())
+		require.Equal(t, term, r.core("d").currentTerm)
+		require.Equal(t, term, r.core("e").currentTerm)
+	}
+}
+
+// requireStable requires one leader within bound, and the same one for 50
+// election timeouts, whose writes succeed.
+func (r *rig) requireStable(term Term, grows Term) {
+	r.pass(10 * wait)
+	leader := r.leader()
+	require.NotEmpty(r.t, leader)
+	for range 50 {
+		o := r.propose(leader, "x")[0]
+		r.pass(wait)
+		require.NoError(r.t, o.err)
+		require.True(r.t, o.ended)
+		require.Equal(r.t, leader, r.leader(), "seed %d", r.seed)
+	}
+	require.LessOrEqual(r.t, r.core(leader).currentTerm, term+grows)
+}
+
+func (r *rig) rejections(id NodeID) int {
+	n := 0
+	for _, note := range r.nodes[id].notes {
+		if note.action == "reject entries" {
+			n++
+		}
+	}
+	return n
+}
+
+func distinct(logs ...string) int {
+	terms := map[string]bool{}
+	for _, log := range logs {
+		for _, term := range strings.Fields(log) {
+			terms[term] = true
+		}
+	}
+	return len(terms)
+}
+
+// L6: long conflicting tails are found in a few rounds, not one per entry.
+func TestL6LongConflictTakesFewRounds(t *testing.T) {
+	tail := func(terms ...string) string {
+		var b strings.Builder
+		b.WriteString("1")
+		for _, term := range terms {
+			b.WriteString(strings.Repeat(" "+term, 100))
+		}
+		return b.String()
+	}
+	for _, logs := range [][2]string{
+		{tail("3"), tail("2")},
+		{tail("3", "5", "7"), tail("2", "4", "6")},
+		{tail("2", "4", "6", "8"), tail("2", "3", "5", "7", "7")},
+	} {
+		r := newRig(t, "a b c")
+		r.startAt("a", at{log: logs[0], term: 8, commit: 1})
+		r.startAt("b", at{log: logs[1], term: 8, commit: 1})
+		r.crown("a")
+		r.settle()
+		require.Equal(t, logs[0]+" 9", r.terms("b"))
+		require.LessOrEqual(t, r.rejections("b"), distinct(logs[0], logs[1])+2)
+	}
+}
+
+// L12: whatever is not this node's in a header is refused.
+func TestL12WrongHeadersAreRefused(t *testing.T) {
+	r := newRig(t, "a b c")
+	r.startAt("c", at{log: "1 1", term: 2})
+	heartbeat := &Heartbeat{Term: 9, Commit: 99}
+	r.fillHeader("a", "b", heartbeat)
+	var refusal error
+	r.do("c", arrived{heartbeat, func(_ any, err error) { refusal = err }})
+	require.ErrorIs(t, refusal, ErrWrongNode)
+	require.Equal(t, Term(2), r.core("c").currentTerm)
+	require.Zero(t, r.core("c").commitIndex)
+	require.Contains(t, r.reason("c"), "a is turned away: request for another node: ")
+
+	r.fillHeader("a", "c", heartbeat)
+	heartbeat.Fingerprint[0]++
+	r.do("c", arrived{heartbeat, func(_ any, err error) { refusal = err }})
+	require.ErrorIs(t, refusal, ErrWrongCluster)
+	heartbeat.Fingerprint[0]--
+	heartbeat.Group = 1
+	r.do("c", arrived{heartbeat, func(_ any, err error) { refusal = err }})
+	require.ErrorIs(t, refusal, ErrWrongCluster)
+
+	for _, from := range []NodeID{"c", "", "."} {
+		r.fillHeader(from, "c", heartbeat)
+		r.do("c", arrived{heartbeat, func(_ any, err error) { refusal = err }})
+		require.ErrorIs(t, refusal, ErrWrongNode, "from %q", from)
+	}
+	require.Equal(t, uint64(6), r.node("c").driver.status(r.now).Refused)
+	require.Equal(t, Term(2), r.core("c").currentTerm)
+}
+
+// C6: strangers that answer are counted.
+func TestC6StrangersAreNotCounted(t *testing.T) {
+	r := leading(t, at{log: "1 1", term: 2})
+	r.finishWrite("b")
+	for _, stranger := range []NodeID{"x", "y", "z"} {
+		r.do("b", appendAnswered(stranger, 3, &AppendResponse{Term: 3, Success: true, Match: 3, Incarnation: 7}))
+		r.do("b", heartbeatAnswered(stranger, 3, &HeartbeatResponse{Term: 3, Incarnation: 7}, nil))
+		r.do("b", voteAnswered(stranger, 3, false, &VoteResponse{Term: 3, VoteGranted: true, Incarnation: 7}, nil))
+	}
+	require.Zero(t, r.core("b").commitIndex)
+	r.now += wait
+	r.do("b", heartbeatAnswered("x", 3, &HeartbeatResponse{Term: 3, Incarnation: 7}, nil))
+	require.Equal(t, Follower, r.core("b").role, "its voters do not answer")
+}
+
+// W6: a leader that has lost what was committed is not followed into it.
+func TestW6LeaderThatLostCommittedEntriesStopsTheFollower(t *testing.T) {
+	r := newRig(t, "a b c")
+	r.startAt("b", at{log: "1 1 2", term: 2, commit: 3})
+	// In one batch with what raises the term: the answer must not be lost in it.
+	append := &AppendEntries{Term: 3, PrevLogIndex: 1, PrevLogTerm: 1, Entries: entry(2, 3)}
+	r.fillHeader("a", "b", append)
+	later := &AppendEntries{Term: 4, PrevLogIndex: 1, PrevLogTerm: 1}
+	r.fillHeader("c", "b", later)
+	var refusal error
+	r.do("b",
+		arrived{append, func(_ any, err error) { refusal = err }},
+		arrived{later, func(any, error) {}})
+	require.Error(t, refusal)
+	require.False(t, r.up("b"))
+	for _, words := range []string{"conflicts with the committed one", "leader a", "lost data"} {
+		require.ErrorContains(t, r.node("b").failure, words)
+	}
+	require.Equal(t, "1 1 2", r.saved("b"))
+}
+
+// W6: an acknowledgement of what the leader itself does not have is no bug of this
+// node, and does not make it one.
+func TestW6AcknowledgementBeyondTheLogIsIgnored(t *testing.T) {
+	r := leading(t, at{log: "1 1", term: 2})
+	r.finishWrite("b")
+	r.acknowledge("b", "a", 4)
+	require.True(t, r.told("b", "ignore acknowledgement"))
+	require.Zero(t, r.core("b").peer("a").match)
+	require.Zero(t, r.core("b").commitIndex)
+	r.acknowledge("b", "a", 3)
+	require.Equal(t, Index(3), r.core("b").commitIndex)
+}
+
+// A node whose storage does not fit together does not start.
+func TestW6StorageThatLostEntriesIsRefused(t *testing.T) {
+	settings := coreSettings{id: "a", electionTimeout: wait}
+	for _, state := range []StorageState{
+		{HardState: HardState{Term: 2}, Commit: 3, Last: 2, Terms: []TermStart{{1, 1}}},
+		{HardState: HardState{Term: 1}, Commit: 1, Last: 2, Terms: []TermStart{{1, 1}, {2, 2}}},
+		{HardState: HardState{Term: 1}},
+	} {
+		_, err := newCore(settings, state, 1, 0)
+		require.Error(t, err)
+	}
+}
+
+// N10: entries of an old connection arrive after those of the new one.
+func TestN10OldEntriesAfterNewOnes(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	r.hold("a", "b")
+	for i := range 5 {
+		r.propose("a", fmt.Sprint("old ", i))
+	}
+	old := r.remove(func(p *packet) bool { return p.link == link{"a", "b"} })
+	r.release("a", "b")
+	r.do("a", appendLost{"b", r.core("a").currentTerm, errors.New("connection reset")})
+	r.pass(2 * beat)
+	r.propose("a", "new")
+	r.settle()
+	r.requireEqual()
+	for i := len(old) - 1; i >= 0; i-- {
+		r.deliver(old[i])
+		r.settle()
+	}
+	r.requireEqual()
+	require.Len(t, r.commands, 6)
+}
+
+// F1: the leader stands still, again and again, for less or more than an election
+// timeout, while clients write. It costs the leadership at most once each time, and
+// nothing that was acknowledged.
+func TestF1FrozenLeaderCostsAtMostOneElection(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		timeouts float64
+		rounds   int
+		changes  float64 // at most, per freeze
+	}{{0.5, 100, 0}, {2, 100, 1.5}, {50, 5, 1.5}} {
+		r := newCluster(t, "a b c")
+		r.seed = uint64(c.rounds)
+		r.elect("a")
+		r.lateBy(beat / 10)
+		acknowledged := map[string]*outcome{}
+		write := func(id NodeID, command string) {
+			o := r.propose(id, command)[0]
+			acknowledged[command] = o
+		}
+		before := r.core(r.leader()).currentTerm
+		for round := range c.rounds {
+			old := r.leader()
+			write(old, fmt.Sprint("before ", round))
+			r.pass(beat / 20) // some of it is on its way
+			r.nodes[old].frozen = true
+			r.pass(time.Duration(c.timeouts * float64(wait)))
+			if leader := r.leader(); !r.nodes[leader].frozen {
+				write(leader, fmt.Sprint("meanwhile ", round))
+			}
+			r.nodes[old].frozen = false
+			write(old, fmt.Sprint("after ", round)) // the first thing that it is asked
+			r.passUntil(10*wait, "one leader", func() bool {
+				return r.leader() != "" && r.core(r.leader()).commitIndex == r.core(r.leader()).log.last()
+			})
+		}
+		elections := float64(r.core(r.leader()).currentTerm - before)
+		require.LessOrEqual(t, elections, c.changes*float64(c.rounds), "frozen for %v timeouts", c.timeouts)
+		r.requireHealthy()
+		for command, o := range acknowledged {
+			if o.ended && o.err == nil {
+				require.Contains(t, r.commands, command)
+			}
+		}
+	}
+}
+
+// F6: all nodes stand still at once and go on at once, so that all of them may
+// campaign at the same moment. Terms grow by little, and there soon is a leader.
+func TestF6CommonStallIsSoonOver(t *testing.T) {
+	t.Parallel()
+	const rounds = 50
+	r := newCluster(t, "a b c d e")
+	r.elect("a")
+	r.lateBy(beat / 10)
+	inTime := 0
+	var growth []Term
+	for range rounds {
+		for _, id := range r.ids {
+			r.nodes[id].frozen = true
+		}
+		before := r.core("a").currentTerm
+		r.pass(3 * wait)
+		for _, id := range r.ids {
+			r.nodes[id].frozen = false
+		}
+		r.pass(5 * wait)
+		if leader := r.leader(); leader != "" && r.core(leader).leader == leader {
+			inTime++
+		}
+		r.passUntil(20*wait, "a leader", func() bool { return r.leader() != "" })
+		r.pass(beat)
+		growth = append(growth, r.core(r.leader()).currentTerm-before)
+	}
+	slices.Sort(growth)
+	require.GreaterOrEqual(t, inTime, rounds*98/100)
+	require.LessOrEqual(t, growth[rounds/2], Term(3), "%v", growth)
+	r.requireHealthy()
+}
+
+// W4: with a term next to the last number there is, terms would begin anew. Requests and answers
+// with one change nothing.
+func TestW4TermsThatNoElectionComesToAreRefused(t *testing.T) {
+	t.Parallel()
+	for _, term := range []Term{maxTerm + 1, math.MaxUint64 - 1, math.MaxUint64} {
+		r := newCluster(t, "a b c")
+		r.elect("a")
+		r.settle()
+		was := r.core("a").currentTerm
+		last := r.core("c").log.last()
+		requests := []any{
+			&VoteRequest{Term: term, LastLogIndex: 99, LastLogTerm: was, Transfer: true},
+			&VoteRequest{Term: term, LastLogIndex: 99, LastLogTerm: was, PreVote: true},
+			&Heartbeat{Term: term},
+			&AppendEntries{Term: term, PrevLogIndex: last, PrevLogTerm: was},
+			&InstallSnapshot{Term: term, LastIndex: 9, LastTerm: was, Size: 1, Data: []byte{1}},
+		}
+		for _, request := range requests {
+			for _, to := range []NodeID{"a", "c"} {
+				require.ErrorIs(t, r.ask("b", to, request).err, ErrInvalidMessage, "%T", request)
+			}
+		}
+		require.False(t, answerOf[*TimeoutNowResponse](r, r.ask("a", "c", &TimeoutNow{Term: term})).Started)
+		b := r.nodes["b"].incarnation
+		for _, event := range []any{
+			endOfCall("b", &VoteRequest{Header: Header{To: "b"}, Term: was}, &VoteResponse{Term: term, Incarnation: b}, nil),
+			endOfCall("b", &Heartbeat{Term: was}, &HeartbeatResponse{Term: term, Incarnation: b}, nil),
+			endOfCall("b", &AppendEntries{Term: was}, &AppendResponse{Term: term, Incarnation: b}, nil),
+			endOfCall("b", &InstallSnapshot{Term: was}, &SnapshotResponse{Term: term, Incarnation: b}, nil),
+			endOfCall("b", &TimeoutNow{Term: was}, &TimeoutNowResponse{Term: term, Incarnation: b}, nil),
+		} {
+			r.nodes["a"].advance([]any{event}, nil)
+			require.Equal(t, Leader, r.core("a").role, "%T", event)
+			require.True(t, r.core("a").peer("b").otherDisk, "%T: what is under way to it ends", event)
+		}
+		r.pass(3 * wait)
+		for _, id := range r.ids {
+			require.Equal(t, was, r.core(id).currentTerm)
+		}
+		require.False(t, r.core("a").peer("b").otherDisk, "it counts again")
+		r.requireHealthy()
+	}
 }

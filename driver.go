@@ -1,68 +1,77 @@
 package raft
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
-	"hash/fnv"
-	"maps"
 	"math"
 	"slices"
 	"time"
+
+	"github.com/raft/raft/internal/invariants"
 )
 
-// driver is the deterministic layer between the core and the goroutines of a
-// node: it checks what comes in, keeps back what may not leave yet, knows who
-// waits for what, and hands out work so that at most one write and one apply
-// are under way. Like the core it is stepped, by [driver.advance]; it has no
-// goroutine and no channel.
+// driver is the deterministic layer between the core and the goroutines of a node. It checks
+// incoming messages, holds back outgoing ones until what they promise is durable, and tracks the
+// callers that wait. It hands out at most one write and one task for the applier at a time. Like
+// the core it is stepped, by [driver.advance]. It has no goroutine and no channel.
 type driver struct {
 	core     *core
 	verify   bool // check invariants after every step
 	settings driverSettings
 
-	// Kept back until what they promise is durable, each in order.
+	// Held back until what they promise is durable, each list in order.
 	appendReplies []reply
 	replies       []reply
 	requests      []request
 
-	waiting  []waitingRun // of the leader's own proposals, by index
-	applied  Index
-	applying bool // the applier has a task
+	waiting  []waitingRun // callers whose proposals are in this leader's log, by index
+	applied  Index        // after a repair it is ahead of the log for a while
+	kept     Index        // a DurableStateMachine has this from before a repair, and the sessions have to catch up with it
+	applying bool         // the applier has a task
 
-	unsettled      []sized // the leader's own batches that are not applied or not on its disk, in order
-	unsettledBytes int     // what they count
+	unfinished      []sized // this leader's batches that are not yet both applied and on its own disk, in order
+	unfinishedBytes int     // their sizes added up
 
-	rejected map[NodeID]string        // peers that this node turned away, and why
-	told     map[NodeID]time.Duration // when that was logged last
-	refused  uint64                   // how many requests were
-	work     work
+	rejected    map[NodeID]string        // peers that this node refuses, each with the reason
+	loggedAt    map[NodeID]time.Duration // when the log last mentioned that
+	refused     uint64                   // how many requests were refused
+	missedUntil time.Duration            // a cluster has called this node by another disk, and counts as alive until then
+	work        work
 
 	compaction      compaction
+	comparison      comparison
 	addresses       addresses
 	reconfiguration reconfiguration
 	reads           reads
-	resolutions     []*resolution // who waits to learn what has become of an entry
+	resolutions     []*resolution // callers of Node.Resolve
 }
 
 type driverSettings struct {
 	maxApplyBytes     int
 	maxUnappliedBytes int
 	logCacheBytes     int
-	snapshotEntries   int // 0: none is taken unless somebody wants one
+	snapshotEntries   int // 0: only when a caller or a follower needs one
 	snapshotBytes     int
 	trailingEntries   int
-	durableMachine    bool // the state machine keeps its own state
+	durableMachine    bool // the state machine is a DurableStateMachine
 	peers             map[NodeID]string
+	returning         bool // the disk replaces a damaged one, so the state machine may be ahead of the log
+
+	checksums        checksumSource
+	compareInterval  time.Duration
+	version          string
+	stopOnDivergence bool
 }
 
-// sized is what a batch of proposals in the log counts.
+// sized is the size of a batch in the log; see [batch.size].
 type sized struct {
 	last  Index
 	bytes int
 }
 
-// waitingRun are callers that wait for consecutive entries of one term, which
-// the log holds: they are answered by index.
+// waitingRun holds callers that wait for consecutive entries of one term. The log holds these
+// entries, and the callers are answered by index.
 type waitingRun struct {
 	first     Index
 	term      Term
@@ -71,64 +80,75 @@ type waitingRun struct {
 
 func (w waitingRun) last() Index { return w.first + Index(len(w.proposals)) - 1 }
 
-// work is what one advance asks the goroutines to do.
+// work is what one call of advance asks the goroutines to do.
 type work struct {
-	peers         map[NodeID]string // where they listen; nil: as before
-	save          *SaveBatch
-	apply         *applyTask
-	snapshot      *snapshotJob
-	requests      []request
-	replies       []reply
-	reads         []read
-	snapshotReads []snapshotRead
-	chunks        []snapshotArrived
-	needless      Index
-	closes        []NodeID
-	resets        []NodeID
-	failed        []failedRun
-	outcomes      []waitOutcome
-	delayed       []func() // of readers: they are to know that it takes a while
-	slowReads     bool     // and so are those who gather: nobody would tell them
-	notes         []note
-	failure       error // the node must stop
+	errands
+	peers     map[NodeID]string // the addresses of other nodes; nil: unchanged
+	save      *SaveBatch
+	apply     *applyTask
+	snapshot  *snapshotJob
+	requests  []request
+	replies   []reply
+	failed    []failedRun
+	outcomes  []waitOutcome
+	notices   []func() // notify readers that their reads are slow
+	slowReads bool     // notify the readers that gather in the inbox too, because no timer runs for them
+
+	readers      int           // how many were confirmed, for Metrics
+	readersSince time.Duration // when they began to wait
 }
 
-// failedRun are callers whose wait ends with an error.
+// done receives the result of a wait, an index or an error. Every event that a caller waits for
+// embeds it.
+type done func(Index, error)
+
+func (d done) waiter() done { return d }
+
+// waitOutcome is the result of a wait that has ended.
+type waitOutcome struct {
+	done
+	index Index
+	err   error
+}
+
+// endWait ends a wait with an index or an error.
+func (d *driver) endWait(done done, index Index, err error) {
+	d.work.outcomes = append(d.work.outcomes, waitOutcome{done, index, err})
+}
+
+// failedRun holds callers whose waits end with an error.
 type failedRun struct {
 	waitingRun
-	err error // as it is, or the cause of an unknown outcome where first is set
+	err error // returned as it is, or as the cause of an unknown outcome if first is set
 }
 
-// Events of the driver, beside those of the core.
+// The events of the driver, in addition to those of the core.
 type (
-	// appliedUpTo: the state machine has applied more of the task that is out.
+	// appliedUpTo: the state machine has applied entries of the current task, up to index.
 	appliedUpTo struct {
 		index Index
-		bytes int  // of entries, since the last such event
-		done  bool // the whole task
+		bytes int  // of applied entries that no earlier event has counted
+		done  bool // the whole task is applied
 	}
-	// restored: the state machine is what a snapshot says.
+	// restored: the state machine has restored a snapshot.
 	restored struct {
 		id   EntryID
 		size uint64
 	}
-	// failed: a goroutine met an error that the node cannot go on with.
+	// failed: a goroutine met an error that stops the node.
 	failed struct{ err error }
 )
 
 func newDriver(c *core, settings driverSettings) *driver {
 	return &driver{
-		core: c, settings: settings, verify: verifySteps, rejected: map[NodeID]string{}, told: map[NodeID]time.Duration{},
-		compaction: compaction{fresh: true}, addresses: newAddresses(settings.peers),
+		core: c, settings: settings, verify: invariants.Checked, rejected: map[NodeID]string{}, loggedAt: map[NodeID]time.Duration{},
+		compaction: compaction{fresh: true}, addresses: newAddresses(settings.peers), comparison: comparison{source: settings.checksums},
 	}
 }
 
-// verifySteps makes every driver check its invariants after every step. The
-// tests of this package set it.
-var verifySteps = false
-
-// advance lets events happen, in order, then time, and returns the work that
-// has come of it. Batches of proposals are taken as far as proposalRoom said.
+// advance handles the events in order, then the time that has passed, then the batches of
+// proposals, and returns the resulting work. The loop dequeues as many batches as proposalRoom
+// allows.
 func (d *driver) advance(now time.Duration, events []any, batches []*batch) work {
 	for _, event := range events {
 		d.admit(now, event)
@@ -137,36 +157,37 @@ func (d *driver) advance(now time.Duration, events []any, batches []*batch) work
 	for _, b := range batches {
 		d.propose(now, b)
 	}
-	d.settleMembership(now)
-	d.settleReads(now)
-	d.settleResolutions()
+	d.advanceMembership(now)
+	d.advanceReads(now)
+	d.advanceComparison(now)
+	d.finishResolutions()
 	effects := d.core.finish(now)
 	d.collect(effects)
-	if batch, ok := d.core.takeWrite(now); ok {
-		save := batch // on the heap, as batch would be each time
+	if batch, ok := d.core.nextWrite(now); ok {
+		save := batch // a copy, so that batch is on the heap only if there is something to write
 		d.work.save = &save
 	}
 	d.release()
 	d.work.peers = d.updateAddresses()
 	d.schedule(now)
 	d.core.log.evict(d.settings.logCacheBytes, d.applied)
-	d.work.slowReads = d.reads.tellAt == 0 && !d.wantsReads()
+	d.work.slowReads = d.reads.notifyAt == 0 && !d.wantsReads()
 	out := d.work
 	d.work = work{}
 	return out
 }
 
-// wantsMore reports whether there is use for what was left in the inbox: who takes from that
-// is to go on at once, since nobody else will say so.
-func (d *driver) wantsMore(in taken) bool {
+// wantsMore reports whether the driver has a use for what dequeue left in the inbox. The loop must
+// then continue at once, because nothing else wakes it.
+func (d *driver) wantsMore(in dequeued) bool {
 	return in.more && d.proposalRoom() > 0 || in.reading && d.wantsReads()
 }
 
-// reuse takes back the work that advance has returned, once it is carried out: the next one
-// needs room for its answers again.
+// reuse takes back the work that advance returned, once it is carried out. The next work reuses its
+// slice of replies.
 func (d *driver) reuse(w work) { d.work.replies = emptied(w.replies) }
 
-// emptied returns the room of answers that have gone out, unless there were very many.
+// emptied clears a slice of replies for reuse. It drops a slice that has grown beyond maxParked.
 func emptied(replies []reply) []reply {
 	if cap(replies) > maxParked {
 		return nil
@@ -175,9 +196,10 @@ func emptied(replies []reply) []reply {
 	return replies[:0]
 }
 
-// step lets the core take one event, under the eyes of the invariants.
+// step passes one event to the core and ends the waits that fail because of it. If verify is set,
+// it checks the invariants.
 func (d *driver) step(now time.Duration, event any) {
-	leading, settled := d.core.role == Leader, d.core.commitIndex
+	wasLeader, committed := d.core.role == Leader, d.core.commitIndex
 	var before milestone
 	if d.verify {
 		before = d.core.milestone()
@@ -187,12 +209,12 @@ func (d *driver) step(now time.Duration, event any) {
 		d.core.checkInvariants()
 		checkStep(before, d.core)
 	}
-	if leading && d.core.role != Leader {
-		// What this leader had not committed may or may not survive. The commit
-		// index as it is now says nothing about that: the very step that ended the
-		// leadership may have committed a successor's entries at these indexes.
-		d.failFrom(settled+1, errLeadershipLost)
-		d.unsettled, d.unsettledBytes = nil, 0
+	if wasLeader && d.core.role != Leader {
+		// Entries that this leader had not committed may or may not survive. The present commit
+		// index does not tell, because the step that ended the leadership may have committed a
+		// successor's entries at these indexes.
+		d.failFrom(committed+1, errLeadershipLost)
+		d.unfinished, d.unfinishedBytes = nil, 0
 		d.endLeadership(d.notLeader())
 	}
 	d.endOvertaken(d.core.log.compacted.Index)
@@ -201,7 +223,7 @@ func (d *driver) step(now time.Duration, event any) {
 	}
 }
 
-// checkWaiting panics if somebody waits for an entry that the log does not hold.
+// checkWaiting panics if a caller waits for an entry that the log does not hold.
 func (d *driver) checkWaiting() {
 	for _, w := range d.waiting {
 		if !d.core.log.matches(w.first, w.term) || !d.core.log.matches(w.last(), w.term) {
@@ -210,109 +232,91 @@ func (d *driver) checkWaiting() {
 	}
 }
 
-// admit checks where an event comes from, and passes it on to the core.
+// admit handles one event. Events for the core are checked first and then passed on.
 func (d *driver) admit(now time.Duration, event any) {
-	if a, ok := answererOf(event); ok {
-		d.admitResponse(now, a, event)
-		return
-	}
 	switch e := event.(type) {
-	case voteRequested:
-		if e.request.Disk == whichDisk {
-			d.handleQuestion(now, e)
-			return
-		}
-		d.admitRequest(now, e.request.Header, e.request.valid(), e.respond, event)
-	case heartbeatArrived:
-		d.admitRequest(now, e.request.Header, e.request.valid(), e.respond, event)
-	case appendArrived:
-		d.admitRequest(now, e.request.Header, e.request.valid(), e.respond, event)
-	case snapshotArrived:
-		d.admitRequest(now, e.request.Header, e.request.valid(), e.respond, event)
-	case diskAnswered:
-		d.handleDisk(now, e)
-	case voteAnswered: // not at all
-		d.addresses.answered(e.from, e.err, 1)
-		d.step(now, event)
-	case heartbeatAnswered:
-		d.addresses.answered(e.from, e.err, triesOfAnAddress)
-		d.noteRefusal(now, e.from, e.err)
-		d.step(now, event)
+	case arrived:
+		d.admitRequest(now, event)
+	case answered:
+		d.admitAnswer(now, event)
 	case appendLost:
 		d.noteRefusal(now, e.to, e.err)
 		d.step(now, event)
 	case written:
 		d.step(now, event)
-		d.settle()
+		d.finishBatches()
 	case appliedUpTo:
 		d.applied = e.index
 		d.applying, d.compaction.fresh = !e.done, false
 		d.advanceMark(e.bytes)
-		d.settle()
+		d.finishBatches()
 	case restored:
 		d.handleRestored(e)
-		d.settle()
+		d.finishBatches()
 	case outrun:
 		d.handleOutrun(e)
 	case captured:
 		d.handleCaptured(now, e)
+	case checksummed:
+		d.applying = false
+		d.handleChecksummed(now, e)
 	case synced:
 		d.handleSynced(now, e)
 	case snapshotWritten:
 		d.handleSnapshotWritten(now, e)
 	case snapshotWanted:
 		d.handleSnapshotWanted(e)
+	case backupWanted:
+		d.compaction.backups = append(d.compaction.backups, e.backupJob)
 	case changeWanted:
 		d.handleChangeWanted(now, e)
+	case changeCancelled:
+		d.handleChangeCancelled(e)
+	case diskWanted:
+		d.handleDiskWanted(now, e)
 	case catchUpWanted:
 		d.handleCatchUpWanted(now, e)
+	case memberWanted:
+		d.handleMemberWanted(now, e)
 	case transferWanted:
 		d.handleTransferWanted(now, e)
 	case *readWait:
 		d.handleRead(now, e)
-	case readLeft:
-		d.handleReadLeft(e)
-	case forwardArrived:
-		if d.isAdmitted(now, e.request.Header, nil, e.respond, event) {
-			d.handleForward(now, e)
-		}
-	case forwardAnswered:
-		d.handleForwardAnswer(e)
+	case readCancelled:
+		d.handleReadCancelled(e)
 	case resolveWanted:
 		d.handleResolveWanted(e)
-	case resolveLeft:
-		d.handleResolveLeft(e)
-	case timeoutNowArrived:
-		d.admitRequest(now, e.request.Header, nil, e.respond, event)
+	case resolveCancelled:
+		d.handleResolveCancelled(e)
 	case failed:
-		d.work.failure = e.err
+		_ = d.core.fail(e.err)
 	default:
 		d.step(now, event)
 	}
 }
 
-// settle takes note of batches that are applied, and on the leader's own disk:
-// its followers may be faster than that is.
-func (d *driver) settle() {
-	for len(d.unsettled) > 0 && d.unsettled[0].last <= min(d.applied, d.core.log.durable) {
-		d.unsettledBytes -= d.unsettled[0].bytes
-		d.unsettled = d.unsettled[1:]
+// finishBatches removes the batches that are both applied and on the leader's own disk. The
+// followers may be faster than that disk.
+func (d *driver) finishBatches() {
+	for len(d.unfinished) > 0 && d.unfinished[0].last <= min(d.applied, d.core.log.durable) {
+		d.unfinishedBytes -= d.unfinished[0].bytes
+		d.unfinished = d.unfinished[1:]
 	}
 }
 
-// proposalRoom returns how many bytes of proposals are to be taken out of their
-// queue. A node that cannot append them takes them all to refuse them.
+// proposalRoom returns how many bytes of proposals the loop may dequeue. A node that cannot append
+// them gets all of them, to refuse them.
 func (d *driver) proposalRoom() int {
 	switch c := d.core; {
 	case c.role != Leader:
 		return math.MaxInt
 	case c.handover != nil || c.departure > 0:
-		return 0 // they wait for the next leader, or for this one to go on
+		return 0 // they wait until another node leads, or this one continues
 	}
-	return d.settings.maxUnappliedBytes - d.unsettledBytes
+	return d.settings.maxUnappliedBytes - d.unfinishedBytes
 }
 
-// propose appends a batch of commands, or refuses it.
+// propose appends a batch of commands to the log, or refuses it.
 func (d *driver) propose(now time.Duration, b *batch) {
 	if len(b.proposals) == 0 {
 		return
@@ -326,14 +330,14 @@ func (d *driver) propose(now time.Duration, b *batch) {
 	first := c.log.last() + 1
 	d.step(now, proposed{len(b.proposals), b.body})
 	b.term.Store(uint64(c.currentTerm))
-	b.first.Store(uint64(first)) // last: who sees it sees the term too
+	b.first.Store(uint64(first)) // stored last, so that term is set wherever first is
 	d.waiting = append(d.waiting, waitingRun{first, c.currentTerm, b.proposals})
-	d.unsettled = append(d.unsettled, sized{c.log.last(), b.size()})
-	d.unsettledBytes += b.size()
+	d.unfinished = append(d.unfinished, sized{c.log.last(), b.size()})
+	d.unfinishedBytes += b.size()
 }
 
-// leaderAddress returns where the leader listens, from its own word or from
-// the configuration.
+// leaderAddress returns where the leader listens, as the leader has said or else as the
+// configuration says.
 func (d *driver) leaderAddress() string {
 	if d.core.leaderAddress != "" {
 		return d.core.leaderAddress
@@ -344,7 +348,7 @@ func (d *driver) leaderAddress() string {
 
 var errLeadershipLost = errors.New("leadership was lost")
 
-// failFrom ends the waits for entries from an index on.
+// failFrom ends the waits for entries from index on, because of cause.
 func (d *driver) failFrom(index Index, cause error) {
 	for i, w := range d.waiting {
 		if w.last() < index {
@@ -373,25 +377,16 @@ func (d *driver) collect(e effects) {
 	d.core.out.replies = emptied(e.replies)
 	d.boundParked(&d.replies, maxParked)
 	d.boundParked(&d.appendReplies, maxWindow)
-	d.work.notes = append(d.work.notes, e.notes...)
-	d.work.reads = append(d.work.reads, e.reads...)
-	d.work.snapshotReads = append(d.work.snapshotReads, e.snapshotReads...)
-	d.work.chunks = append(d.work.chunks, e.chunks...)
-	d.work.closes = append(d.work.closes, e.closes...)
-	d.work.needless = max(d.work.needless, e.needless)
+	d.work.errands = e.errands
 	d.compaction.wanted = d.compaction.wanted || e.wantSnapshot
-	d.work.resets = append(d.work.resets, e.resets...)
-	if d.work.failure == nil {
-		d.work.failure = e.failure
-	}
 }
 
-// maxParked bounds the replies that wait for the disk, but for those to AppendEntries, of
-// which a leader may have a whole window under way. Peers give up waiting long before and
-// ask again, so a disk that hangs makes ever more.
+// maxParked bounds the replies that wait for the disk. Peers give up and ask again long before a
+// hung disk answers, so the replies would pile up. Replies to AppendEntries have the bound
+// maxWindow, because a leader may have a whole window under way.
 const maxParked = 1024
 
-// boundParked answers the oldest of too many replies with an error.
+// boundParked answers the oldest replies with an error if there are more than most.
 func (d *driver) boundParked(replies *[]reply, most int) {
 	for n := len(*replies) - most; n > 0; n-- {
 		err := fmt.Errorf("raft: node %s: too many answers wait for its disk", d.core.settings.id)
@@ -400,16 +395,16 @@ func (d *driver) boundParked(replies *[]reply, most int) {
 	}
 }
 
-// release lets go what may leave: see [effects] for the rule. What was made in
-// an earlier term is not sent any more, nor is a request of a role that is over:
-// a candidate's may speak of entries that a leader has replaced since. A peer
-// that waits for an answer is told the new term instead. Answers to AppendEntries keep their order; everything
-// else passes what still waits.
+// release hands out the messages that may leave; see [effects] for the rule. It drops requests of
+// an earlier term, and of a role that has ended: a candidate's request may describe entries that a
+// leader has replaced since. A reply of an earlier term becomes one that states the new term,
+// because the peer waits for an answer. Replies to AppendEntries keep their order. Everything else
+// may overtake messages that still wait.
 func (d *driver) release() {
 	c := d.core
 	d.requests = slices.DeleteFunc(d.requests, func(r request) bool {
 		stale := r.term != c.currentTerm || r.role != c.role
-		ready := !stale && c.kept(r.promise)
+		ready := !stale && c.isDurable(r.promise)
 		if ready {
 			d.work.requests = append(d.work.requests, r)
 		}
@@ -425,49 +420,50 @@ func (d *driver) release() {
 	d.appendReplies = slices.Delete(d.appendReplies, 0, sent)
 }
 
-// releaseReply sends a reply if it may leave. An error is one of any term.
+// releaseReply hands out a reply if it may leave. An error is valid in any term.
 func (d *driver) releaseReply(r reply) bool {
 	c := d.core
 	if _, isError := r.response.(error); r.term != c.currentTerm && !isError {
 		r.response, r.promise = c.outdated(r.response), c.promised(0)
 	}
-	if !c.kept(r.promise) {
+	if !c.isDurable(r.promise) {
 		return false
 	}
 	d.work.replies = append(d.work.replies, r)
 	return true
 }
 
-// outdated returns the answer that takes the place of one made in an earlier
-// term: it grants and acknowledges nothing.
-func (c *core) outdated(response any) any {
-	switch r := response.(type) {
-	case *VoteResponse:
-		return &VoteResponse{Term: c.currentTerm, PreVote: r.PreVote, Refusal: RefusalStaleTerm, Incarnation: c.settings.incarnation}
-	case *HeartbeatResponse:
-		return &HeartbeatResponse{Term: c.currentTerm, Round: r.Round, Incarnation: c.settings.incarnation}
-	case *AppendResponse:
-		return &AppendResponse{Term: c.currentTerm, PrevLogIndex: r.PrevLogIndex, Incarnation: c.settings.incarnation}
-	case *TimeoutNowResponse:
-		return &TimeoutNowResponse{Term: c.currentTerm, Incarnation: c.settings.incarnation}
-	case *SnapshotResponse:
-		return &SnapshotResponse{Term: c.currentTerm, Incarnation: c.settings.incarnation}
+// schedule gives the applier its next task, one at a time.
+func (d *driver) schedule(now time.Duration) {
+	switch {
+	case d.applying:
+	case d.needsRestore():
+		d.compaction.fresh, d.compaction.restoring = false, d.core.snapshot.Index
+		d.applying, d.work.apply = true, &applyTask{restore: d.core.snapshot}
+	case d.scheduleChecksum(now):
+	case d.needsCapture(now):
+		if d.applied <= d.core.log.durable { // otherwise wait for the disk, which does not take long
+			d.scheduleCapture()
+		}
 	default:
-		panic(fmt.Sprintf("raft: no rule for an outdated %T", response))
+		d.scheduleApply()
 	}
 }
 
-// scheduleApply hands out the next committed entries, one task at a time: those
-// in memory up to a number of bytes, or all before them, which the applier reads
-// piece by piece. The waits for them end with the task: a committed entry's
-// outcome is settled.
+// scheduleApply gives the applier the next committed entries. These are either entries in memory,
+// up to maxApplyBytes, or all entries before those in memory, which the applier reads piece by
+// piece. The callers that wait for the entries move to the task, because the outcome of a committed
+// entry is settled.
 func (d *driver) scheduleApply() {
 	c := d.core
 	until := c.commitIndex
-	if d.settings.durableMachine { // after a crash it must not be ahead of the log
+	if d.settings.durableMachine { // after a crash the state must not be ahead of the log
 		until = min(until, c.log.durable)
 	}
-	if d.applied >= until || c.founded > c.durable {
+	if d.applied < c.marked {
+		until = min(until, c.marked)
+	}
+	if d.applied >= until || c.founded > c.durableChange {
 		return
 	}
 	task := &applyTask{first: d.applied + 1, terms: c.log.terms}
@@ -477,67 +473,136 @@ func (d *driver) scheduleApply() {
 		task.entries = c.log.from(task.first, d.settings.maxApplyBytes).upTo(until)
 		task.last = task.entries.last()
 	}
-	task.waiting = takeWaiting(&d.waiting, task.last)
+	task.waiting = claimWaiting(&d.waiting, task.last)
 	d.applying, d.work.apply = true, task
 }
 
-// takeWaiting removes the waits for entries up to an index and returns them.
-func takeWaiting(waiting *[]waitingRun, index Index) []waitingRun {
-	var taken []waitingRun
+// claimWaiting removes the waits for entries up to an index from waiting, and returns them.
+func claimWaiting(waiting *[]waitingRun, index Index) []waitingRun {
+	var claimed []waitingRun
 	for len(*waiting) > 0 && (*waiting)[0].first <= index {
 		w := &(*waiting)[0]
 		n := len(w.proposals)
 		if index < w.last() {
 			n = int(index-w.first) + 1
 		}
-		taken = append(taken, waitingRun{w.first, w.term, w.proposals[:n:n]})
+		claimed = append(claimed, waitingRun{w.first, w.term, w.proposals[:n:n]})
 		if n < len(w.proposals) {
 			w.first, w.proposals = w.first+Index(n), w.proposals[n:]
 			break
 		}
 		*waiting = (*waiting)[1:]
 	}
-	return taken
+	return claimed
 }
 
-// clone returns an independent copy, but for the callers that wait, who are
-// shared.
-func (d *driver) clone() *driver {
-	e := *d
-	e.core = d.core.clone()
-	e.appendReplies = slices.Clone(d.appendReplies)
-	e.replies = slices.Clone(d.replies)
-	e.work.replies = slices.Clone(d.work.replies)
-	e.requests = slices.Clone(d.requests)
-	e.waiting = slices.Clone(d.waiting)
-	e.unsettled = slices.Clone(d.unsettled)
-	e.rejected, e.told = maps.Clone(d.rejected), maps.Clone(d.told)
-	e.addresses = d.addresses.clone()
-	e.reconfiguration, e.reads = d.reconfiguration.clone(), d.reads.clone()
-	e.resolutions = slices.Clone(d.resolutions)
-	e.compaction.marks, e.compaction.waiters = slices.Clone(d.compaction.marks), slices.Clone(d.compaction.waiters)
-	return &e
-}
+var errNodeStopped = errors.New("the node stopped")
 
-// hash returns a digest of the state that later steps depend on.
-func (d *driver) hash() uint64 {
-	h := fnv.New64a()
-	fmt.Fprintln(h, d.core.hash(), d.applied, d.applying, d.unsettled, d.unsettledBytes, len(d.replies), len(d.appendReplies), d.rejected)
-	p := d.compaction
-	fmt.Fprintln(h, p.capturing, p.writing, p.wanted, p.retryAt, p.fresh, p.sessions, p.size, p.last, p.bytes, p.marks, len(p.waiters))
-	fmt.Fprintln(h, d.reconfiguration.words()...)
-	fmt.Fprintln(h, d.reads.words()...)
-	for _, r := range d.resolutions {
-		fmt.Fprintln(h, r.EntryID)
-	}
-	for _, r := range d.requests {
-		fmt.Fprintln(h, r.to, r.term, r.role, r.promise, r.message)
-	}
+// stop ends all waits, and returns the work that notifies the callers. Other nodes may still apply
+// commands that are in the log.
+func (d *driver) stop(cause error) work {
+	err := stoppedBy(d.core.settings.id, cause)
 	for _, r := range slices.Concat(d.replies, d.appendReplies) {
-		fmt.Fprintln(h, r.term, r.promise, r.response)
+		d.work.replies = append(d.work.replies, reply{respond: r.respond, response: err})
 	}
-	for _, w := range d.waiting {
-		fmt.Fprintln(h, w.first, w.term, len(w.proposals))
+	for _, e := range d.core.failover.held {
+		d.work.replies = append(d.work.replies, reply{respond: e.respond, response: err})
 	}
-	return h.Sum64()
+	for _, chunk := range d.work.chunks {
+		d.work.replies = append(d.work.replies, reply{respond: chunk.respond, response: err})
+	}
+	d.failFrom(0, orStopped(cause))
+	if d.work.apply != nil {
+		d.abandon(d.work.apply, cause)
+	}
+	d.endSnapshotWaits(err)
+	d.endBackups(err)
+	d.endMembershipWaits(err)
+	d.endReads(err)
+	d.endResolutions(err)
+	return d.work
+}
+
+// abandon fails the callers of a task that the applier does not finish.
+func (d *driver) abandon(task *applyTask, cause error) {
+	for _, w := range task.claim(math.MaxUint64) {
+		d.work.failed = append(d.work.failed, failedRun{w, orStopped(cause)})
+	}
+}
+
+// orStopped returns cause, or errNodeStopped if the node stopped without a failure.
+func orStopped(cause error) error { return cmp.Or(cause, errNodeStopped) }
+
+// [Node.Resolve] finds out later whether an entry with an unknown outcome is committed.
+
+// resolution is a caller of Node.Resolve that waits for the outcome of an entry.
+type resolution struct {
+	EntryID
+	done // receives the index if the entry is committed, else 0
+}
+
+type (
+	// resolveWanted: a caller wants to know the outcome of an entry.
+	resolveWanted struct{ *resolution }
+	// resolveCancelled: the caller has stopped waiting.
+	resolveCancelled struct{ *resolution }
+)
+
+// maxResolutions bounds the callers of Node.Resolve that wait.
+const maxResolutions = 1 << 12
+
+// verdict reports whether an entry is committed, and whether that is settled. The term of the
+// committed entry at its index decides. If that term is not known, the entries around it may
+// decide, because terms never decrease along a log. The entry can never be committed if an earlier
+// index has a committed entry of a later term, or a later index one of an earlier term.
+func (c *core) verdict(id EntryID) (committed, settled bool, err error) {
+	if id.Index > c.commitIndex {
+		last, _ := c.log.term(c.commitIndex)
+		return false, last > id.Term, nil
+	}
+	term, known := c.log.term(id.Index)
+	switch {
+	case known:
+		return term == id.Term, true, nil
+	case c.log.compacted.Term < id.Term:
+		return false, true, nil
+	default:
+		return false, true, fmt.Errorf("raft: node %s: %w: entry %d of a log that starts at %d", c.settings.id, ErrCompacted, id.Index, c.log.firstKept())
+	}
+}
+
+// finishResolutions ends the waits for entries whose outcome is settled.
+func (d *driver) finishResolutions() {
+	d.resolutions = slices.DeleteFunc(d.resolutions, func(r *resolution) bool {
+		committed, settled, err := d.core.verdict(r.EntryID)
+		switch {
+		case !settled:
+			return false
+		case committed:
+			d.endWait(r.done, r.Index, nil)
+		default:
+			d.endWait(r.done, 0, err)
+		}
+		return true
+	})
+}
+
+func (d *driver) handleResolveWanted(e resolveWanted) {
+	if len(d.resolutions) >= maxResolutions {
+		d.endWait(e.done, 0, fmt.Errorf("%w: %d callers wait for the outcome of an entry", ErrOverloaded, maxResolutions))
+		return
+	}
+	d.resolutions = append(d.resolutions, e.resolution)
+}
+
+func (d *driver) handleResolveCancelled(e resolveCancelled) {
+	d.resolutions = slices.DeleteFunc(d.resolutions, func(r *resolution) bool { return r == e.resolution })
+}
+
+// endResolutions ends all waits for the outcome of an entry.
+func (d *driver) endResolutions(err error) {
+	for _, r := range d.resolutions {
+		d.endWait(r.done, 0, err)
+	}
+	d.resolutions = nil
 }

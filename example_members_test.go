@@ -1,11 +1,19 @@
 package raft_test
 
 import (
+	"bytes"
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"log"
+	"net"
+	"net/http"
 	"os"
+	"slices"
+	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -52,6 +60,88 @@ func ExampleNode_AddVoter() {
 	// Output:
 	// node1 voter
 	// node4 voter
+}
+
+// A node joins by itself: it asks a member of the cluster, which looks it up in the inventory.
+func ExampleConfig_admit() {
+	defer inTemporaryDirectory()() // which gets the data
+	ctx, inventory := context.Background(), []raft.NodeID{"node4"}
+	addresses := freeAddresses("node1", "node4")
+	founders := map[raft.NodeID]string{"node1": addresses["node1"]}
+
+	config := raft.NewConfig("node1", addresses["node1"], founders)
+	config.Admit = func(_ context.Context, request raft.JoinRequest) error {
+		if !slices.Contains(inventory, request.Member.ID) {
+			return errors.New("not in the inventory")
+		}
+		return nil
+	}
+	first := mustStart(ctx, config)
+	defer first.Stop(ctx)
+
+	newcomer := mustStart(ctx, raft.Config{ID: "node4", Address: addresses["node4"], Join: true, Peers: founders})
+	defer newcomer.Stop(ctx)
+	leadership, err := newcomer.WaitForLeader(ctx)
+	fmt.Println(leadership.Leader, err)
+	// Output: node1 <nil>
+}
+
+// mustStart runs a node with a counter, over TCP.
+func mustStart(ctx context.Context, config raft.Config) *raft.Node {
+	node, err := raft.NewNode(config, new(counter), raft.NewTCPTransport(config.Peers, 500*time.Millisecond))
+	if err != nil {
+		log.Fatal(err)
+	}
+	if err := node.Start(ctx); err != nil {
+		log.Fatal(err)
+	}
+	return node
+}
+
+// save writes a backup to a file, which is whole once there is no error.
+func save(ctx context.Context, node *raft.Node, name string) error {
+	file, err := os.Create(name)
+	if err != nil {
+		return err
+	}
+	_, err = node.Backup(ctx, file)
+	return errors.Join(err, file.Sync(), file.Close())
+}
+
+// restore makes a directory for node9 from a backup.
+func restore(name, address string) error {
+	file, err := os.Open(name)
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	return raft.RestoreBackup(file, "node9.raft", raft.Member{ID: "node9", Address: address})
+}
+
+// A backup of one cluster is the beginning of another.
+func ExampleNode_Backup() {
+	defer inTemporaryDirectory()()
+	ctx := context.Background()
+	addresses := freeAddresses("node1", "node9")
+	first := mustStart(ctx, raft.NewConfig("node1", addresses["node1"], map[raft.NodeID]string{"node1": addresses["node1"]}))
+	defer first.Stop(ctx)
+	awaitLeader(first, "")
+	if _, err := first.Propose(ctx, []byte("5")); err != nil {
+		log.Fatal(err)
+	}
+	if err := save(ctx, first, "counter.backup"); err != nil {
+		log.Fatal(err)
+	}
+
+	if err := restore("counter.backup", addresses["node9"]); err != nil {
+		log.Fatal(err)
+	}
+	next := mustStart(ctx, raft.NewConfig("node9", addresses["node9"], map[raft.NodeID]string{"node9": addresses["node9"]}))
+	defer next.Stop(ctx)
+	awaitLeader(next, "")
+	result, err := next.Propose(ctx, []byte("1"))
+	fmt.Println(string(result.Response), err)
+	// Output: 6 <nil>
 }
 
 // A cluster grows and shrinks at work: from 1 voter to 3, 5, 7 and back to 3.
@@ -106,7 +196,7 @@ func growAndShrink() (lines []string) {
 
 // The same in virtual time, in which nothing is left behind either.
 func TestGrowAndShrink(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		require.Equal(t, []string{
 			"3 voters, and the sum is 1", "5 voters, and the sum is 2", "7 voters, and the sum is 3", "3 voters, and the sum is 4",
 		}, growAndShrink())
@@ -204,3 +294,136 @@ func joiner(ctx context.Context, id raft.NodeID, network *raft.MemoryNetwork) ra
 	go node.Run(ctx)
 	return raft.Member{ID: id, Address: config.Address}
 }
+
+// Nodes and their HTTP clients can share a port.
+func ExampleWithListener() {
+	ctx := context.Background()
+	listeners, peers := map[raft.NodeID]net.Listener{}, map[raft.NodeID]string{}
+	for _, id := range []raft.NodeID{"a", "b", "c"} {
+		listener, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			log.Fatal(err)
+		}
+		listeners[id], peers[id] = listener, listener.Addr().String()
+	}
+	for id, listener := range listeners {
+		forRaft, forHTTP := split(listener)
+		config := raft.NewConfig(id, peers[id], peers)
+		config.Storage, config.ForwardProposals = raft.NewMemoryStorage(), true
+		node, err := raft.NewNode(config, new(board), raft.NewTCPTransport(peers, time.Second, raft.WithListener(forRaft)))
+		if err != nil {
+			log.Fatal(err)
+		}
+		if err := node.Start(ctx); err != nil {
+			log.Fatal(err)
+		}
+		defer node.Stop(ctx)
+		go http.Serve(forHTTP, pinTo(node))
+	}
+
+	response, err := http.Post("http://"+peers["b"], "text/plain", strings.NewReader("hello"))
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer response.Body.Close()
+	body, err := io.ReadAll(response.Body)
+	fmt.Println(string(body), err)
+	// Output: on the board: hello <nil>
+}
+
+// pinTo pins what is posted to the board.
+func pinTo(node *raft.Node) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		text, err := io.ReadAll(http.MaxBytesReader(w, r.Body, 1<<20))
+		if err == nil {
+			_, err = node.WaitForLeader(r.Context())
+		}
+		var result raft.Result
+		if err == nil {
+			result, err = node.Propose(r.Context(), text)
+		}
+		if err != nil {
+			http.Error(w, err.Error(), http.StatusServiceUnavailable)
+			return
+		}
+		w.Write(result.Response)
+	}
+}
+
+// board is a state machine with room for one text.
+type board struct{ text []byte }
+
+func (b *board) Apply(command []byte) ([]byte, error) {
+	b.text = bytes.Clone(command)
+	return append([]byte("on the board: "), command...), nil
+}
+
+func (b *board) Snapshot() ([]byte, error) { return b.text, nil }
+
+func (b *board) Restore(snapshot []byte) error {
+	b.text = bytes.Clone(snapshot)
+	return nil
+}
+
+// split returns two listeners that share a port: one for connections of nodes, which begin with the
+// byte 0x8c, and one for all others. Closing either closes both.
+func split(port net.Listener) (forRaft, forHTTP net.Listener) {
+	ctx, cancel := context.WithCancel(context.Background())
+	nodes, others := &branch{port, make(chan net.Conn), ctx}, &branch{port, make(chan net.Conn), ctx}
+	sort := func(conn net.Conn) {
+		first := make([]byte, 1)
+		conn.SetReadDeadline(time.Now().Add(10 * time.Second))
+		if _, err := io.ReadFull(conn, first); err != nil {
+			conn.Close()
+			return
+		}
+		conn.SetReadDeadline(time.Time{})
+		to := others
+		if first[0] == 0x8c {
+			to = nodes
+		}
+		select {
+		case to.conns <- unread{conn, io.MultiReader(bytes.NewReader(first), conn)}:
+		case <-ctx.Done():
+			conn.Close()
+		}
+	}
+	go func() {
+		defer cancel()
+		for {
+			switch conn, err := port.Accept(); {
+			case err == nil:
+				go sort(conn)
+			case errors.Is(err, net.ErrClosed):
+				return
+			default:
+				time.Sleep(10 * time.Millisecond) // there may be too many open files
+			}
+		}
+	}()
+	return nodes, others
+}
+
+// branch is a listener that gets some of the connections of a port.
+type branch struct {
+	net.Listener
+	conns chan net.Conn
+	open  context.Context
+}
+
+func (b *branch) Accept() (net.Conn, error) {
+	select {
+	case conn := <-b.conns:
+		return conn, nil
+	case <-b.open.Done():
+		return nil, net.ErrClosed
+	}
+}
+
+// unread is a connection whose first byte has been looked at.
+type unread struct {
+	net.Conn
+	all io.Reader
+}
+
+func (u unread) Read(b []byte) (int, error) { return u.all.Read(b) }

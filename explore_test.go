@@ -374,9 +374,9 @@ func (w *world) record(node int, c choice) {
 		return
 	}
 	p := *w.past
-	p.crashes += int(bit(c.crashes()))
-	p.commanded += int(bit(c.happening == commanded))
-	p.changed += int(bit(c.happening == reconfigured))
+	p.crashes += int(boolToUint(c.crashes()))
+	p.commanded += int(boolToUint(c.happening == commanded))
+	p.changed += int(boolToUint(c.happening == reconfigured))
 	if leads {
 		p.leaders = slices.Clone(p.leaders)
 		for len(p.leaders) <= int(core.currentTerm) {
@@ -508,7 +508,7 @@ func (l *letter) kind() string {
 	case *TimeoutNow:
 		kinds = [2]string{"successor", "succeeded"}
 	}
-	return kinds[bit(l.answer != nil)]
+	return kinds[boolToUint(l.answer != nil)]
 }
 
 // tale tells the way from the first world to a breach, step by step.

@@ -6,27 +6,60 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
+	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/raft/raft/internal/wire"
 )
 
-// Calls that one member makes for another's caller, and their outcomes as they cross the
-// wire.
+// Calls that one member makes for a caller on another, and their outcomes on the wire.
 
-// HandleForward answers a call that another member has forwarded to its leader. For the
-// transport. It never forwards one again. An error means that nothing was accepted: all
+// HandleForward answers a call that another member has forwarded to its leader. It is for the
+// transport. It never forwards a call again. An error means that nothing was accepted. All other
 // outcomes are in the response.
 func (n *Node) HandleForward(ctx context.Context, request *ForwardRequest) (*ForwardResponse, error) {
-	response, err := await[*ForwardResponse](ctx, n, func(respond responder) any { return forwardArrived{request, respond} })
-	if err != nil || response.Code != CodeOK || request.Kind == ForwardReadIndex {
+	response, err := await[*ForwardResponse](ctx, n, request)
+	switch {
+	case err == nil && request.Kind == ForwardJoin:
+		return forwardResponse(n.takeIn(ctx, request, response.Leader)), nil
+	case err != nil || response.Code != CodeOK || request.Kind == ForwardReadIndex || request.Kind == ForwardChecksum:
 		return response, err
+	}
+	if request.Kind == ForwardRepair || request.Kind == ForwardStatus {
+		return forwardResponse(n.answer(ctx, request)), nil
+	}
+	if request.Kind.isAboutMembers() {
+		return forwardResponse(n.changeFor(ctx, request)), nil
 	}
 	return forwardResponse(n.proposeFor(ctx, request)), nil
 }
 
-// forwardKinds are how proposals are forwarded, by the kinds of their entries. The payload
-// is the data of the entry.
+// ask makes a call without a payload at the node that header names.
+func (n *Node) ask(ctx context.Context, header Header, kind ForwardKind) (Result, error) {
+	answer, err := callPeer(ctx, n.transport, header.To, &ForwardRequest{Header: header, Kind: kind})
+	if err != nil {
+		return Result{}, err
+	}
+	return answer.(*ForwardResponse).outcome(header.To)
+}
+
+// answer serves such a call.
+func (n *Node) answer(ctx context.Context, request *ForwardRequest) (Result, error) {
+	switch {
+	case len(request.Payload) > 0:
+		return Result{}, fmt.Errorf("%w: a call of kind %d has a payload", ErrInvalidMessage, request.Kind)
+	case request.Kind == ForwardRepair:
+		return n.grantTicket(ctx, request.From)
+	default:
+		return n.statusForPeer()
+	}
+}
+
+// forwardKinds maps the kind of an entry to that of the request which forwards its proposal. The
+// payload is the data of the entry.
 var forwardKinds = map[EntryKind]ForwardKind{
 	EntryCommand:        ForwardPropose,
 	EntryOpenSession:    ForwardOpenSession,
@@ -37,15 +70,24 @@ var forwardKinds = map[EntryKind]ForwardKind{
 // isServed reports whether nodes make calls of a kind for each other.
 func isServed(kind ForwardKind) bool {
 	switch kind {
-	case ForwardPropose, ForwardReadIndex, ForwardOpenSession, ForwardSessionCommand, ForwardCloseSession:
+	case ForwardPropose, ForwardReadIndex, ForwardOpenSession, ForwardSessionCommand, ForwardCloseSession, ForwardJoin, ForwardRepair:
+		return true
+	default:
+		return kind.isAboutMembers()
+	}
+}
+
+// isAboutMembers reports whether a call changes the members or the leader.
+func (k ForwardKind) isAboutMembers() bool {
+	switch k {
+	case ForwardChangeMembers, ForwardTransfer, ForwardAddVoter, ForwardAddLearner, ForwardEnsureMember:
 		return true
 	default:
 		return false
 	}
 }
 
-// proposeFor proposes for another member, which may have other limits, and this node's
-// hold.
+// proposeFor proposes for another member. The limits of this node apply, not that member's.
 func (n *Node) proposeFor(ctx context.Context, request *ForwardRequest) (Result, error) {
 	kind, data, err := EntryCommand, request.Payload, error(nil)
 	switch request.Kind {
@@ -67,22 +109,35 @@ func (n *Node) proposeFor(ctx context.Context, request *ForwardRequest) (Result,
 	return n.propose(ctx, kind, data)
 }
 
-// forward proposes at the leader, once, and waits until what has come of it is applied here,
-// too.
+// forward proposes at the leader, once, and waits until the entry is also applied on this node.
 func (n *Node) forward(ctx context.Context, leader NodeID, kind ForwardKind, data []byte) (Result, error) {
-	asking, cancel := n.withoutCause(ctx)
+	timeout := 10 * n.config.ElectionTimeout
+	isLong := kind.isAboutMembers() && kind != ForwardTransfer // a new voter may have a lot to catch up with
+	if isLong {
+		timeout = 24 * time.Hour
+	}
+	asking, cancel := withoutCause(ctx, timeout)
 	defer cancel()
-	request := &ForwardRequest{Header: *n.identity.Load(), Kind: kind, Payload: bytes.Clone(data)} // it may be on its way for longer than ctx lasts
-	if request.To != leader {                                                                      // there is another one already
+	if isLong {
+		go n.cancelWithLeadership(asking, leader, cancel)
+	}
+	// The payload is cloned because the request may be under way for longer than ctx lasts.
+	request := &ForwardRequest{Header: *n.identity.Load(), Kind: kind, Payload: bytes.Clone(data)}
+	if request.To != leader { // the leader has changed since
 		request.To, request.Disk = leader, 0
 	}
-	response, err := either(n.transport.CallForward(asking, leader, request))
+	answer, err := callPeer(asking, n.transport, leader, request)
 	if err != nil {
 		return Result{}, commandError(ctx, err)
 	}
+	response := answer.(*ForwardResponse)
 	result, err := response.outcome(leader)
 	if response.Code != CodeOK && response.Code != CodeApply && response.Code != CodeReplyDropped {
 		return Result{}, commandError(ctx, err)
+	}
+	if kind.isAboutMembers() { // the change is committed, even if this node is removed or cut off before it applies it
+		_, _ = n.Read(asking, ReadOptions{Level: ReadLocal, MinIndex: result.Index})
+		return result, err
 	}
 	if _, lost := n.Read(ctx, ReadOptions{Level: ReadLocal, MinIndex: result.Index}); lost != nil {
 		return Result{}, &OutcomeUnknownError{Index: result.Index, Term: result.Term, Cause: lost}
@@ -90,30 +145,74 @@ func (n *Node) forward(ctx context.Context, leader NodeID, kind ForwardKind, dat
 	return result, err
 }
 
-// withoutCause returns a context that ends with ctx, and says nothing else: the cause of
-// ctx may be how another command ended. One without a deadline gets one: a transport
-// would set its own, which is for short calls.
-func (n *Node) withoutCause(ctx context.Context) (context.Context, context.CancelFunc) {
+// cancelWithLeadership ends a call one election timeout after this node has lost contact with the
+// leader, or has seen another term. It polls, because a learner that is cut off keeps its leader.
+func (n *Node) cancelWithLeadership(ctx context.Context, leader NodeID, cancel context.CancelFunc) {
+	for term := n.Status().Term; n.pause(ctx, n.config.HeartbeatInterval); {
+		own, _ := n.lookUp(ctx, n.config.ID)
+		if s := n.Status(); !own.follows || s.Leader != leader || s.Term != term {
+			break
+		}
+	}
+	if n.pause(ctx, n.config.ElectionTimeout) {
+		cancel()
+	}
+}
+
+// forwards are asynchronous commands on their way to the leader.
+type forwards struct {
+	underWay atomic.Int64
+	group    sync.WaitGroup
+}
+
+// maxForwards bounds these commands. It is the most that a leader serves for one member at once.
+const maxForwards = 1024
+
+// forwardAsync proposes at the leader without waiting for the outcome.
+func (n *Node) forwardAsync(leader NodeID, command []byte, done func(Result, error)) error {
+	if n.forwards.underWay.Add(1) > maxForwards {
+		n.forwards.underWay.Add(-1)
+		return ErrOverloaded
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.inbox.closedBecause() != nil { // finish waits for the group
+		n.forwards.underWay.Add(-1)
+		return n.inbox.closedBecause()
+	}
+	n.forwards.group.Go(func() {
+		result, err := n.forward(context.Background(), leader, ForwardPropose, command)
+		n.forwards.underWay.Add(-1)
+		n.callbacks.add(func() { done(result, err) })
+	})
+	return nil
+}
+
+// withoutCause returns a context that ends with ctx but has no cause, because the cause of ctx may
+// be how another command ended. If ctx has no deadline, it gets one after timeout. Otherwise the
+// transport would set its own, which is meant for short calls.
+func withoutCause(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
 	deadline, ok := ctx.Deadline()
 	if !ok {
-		deadline = time.Now().Add(10 * n.config.ElectionTimeout)
+		deadline = time.Now().Add(timeout)
 	}
 	bare, cancel := context.WithDeadline(context.WithoutCancel(ctx), deadline)
 	stop := context.AfterFunc(ctx, cancel)
 	return bare, func() { stop(); cancel() }
 }
 
-// commandError puts what became of a forwarded command into one of the two classes: who
-// refused the call has not accepted it, and otherwise nobody knows.
+// commandError assigns the error of a forwarded command to one of the two classes. If the leader
+// refused the call, the command was not accepted. Otherwise the outcome is unknown.
 func commandError(ctx context.Context, err error) error {
-	if errors.Is(err, ErrNotAccepted) || errors.Is(err, ErrOutcomeUnknown) || err == ErrSessionExpired {
+	var mismatch *ConfigurationMismatchError
+	if errors.Is(err, ErrNotAccepted) || errors.Is(err, ErrOutcomeUnknown) || err == ErrSessionExpired || errors.As(err, &mismatch) {
 		return err
 	}
 	if refusal, ok := refusalIn(err); ok && refusal.Unwrap() != nil {
 		return fmt.Errorf("%w: %w", ErrNotAccepted, err)
 	}
 	if deadline, ok := ctx.Deadline(); ok && !time.Now().Before(deadline) {
-		<-ctx.Done() // the call had the same deadline, and its timer may be ahead
+		<-ctx.Done() // the call had the same deadline, and its timer may fire first
 	}
 	if ctx.Err() != nil {
 		err = contextError(ctx)
@@ -121,7 +220,7 @@ func commandError(ctx context.Context, err error) error {
 	return &OutcomeUnknownError{Cause: err}
 }
 
-// forwardResponse is an outcome as it crosses the wire.
+// forwardResponse returns the response that carries an outcome.
 func forwardResponse(result Result, err error) *ForwardResponse {
 	r := &ForwardResponse{Code: CodeOf(err), Index: result.Index, Term: result.Term, Payload: result.Response}
 	if err == nil {
@@ -130,8 +229,11 @@ func forwardResponse(result Result, err error) *ForwardResponse {
 	var apply *ApplyError
 	var unknown *OutcomeUnknownError
 	var notLeader *NotLeaderError
+	var mismatch *ConfigurationMismatchError
 	text := err.Error()
 	switch {
+	case errors.As(err, &mismatch):
+		r.Index = mismatch.Have
 	case errors.As(err, &apply):
 		r.Index, text = apply.Index, apply.Err.Error()
 	case errors.As(err, &unknown):
@@ -143,11 +245,11 @@ func forwardResponse(result Result, err error) *ForwardResponse {
 	return r
 }
 
-// maxForwardedText bounds the words of an error in a response.
+// maxForwardedText bounds the text of an error in a response.
 const maxForwardedText = 64 << 10
 
-// outcome is what forwardResponse was made of, but for the types of errors that have no
-// code.
+// outcome returns the outcome that forwardResponse was given, except for the types of errors that
+// have no code.
 func (r *ForwardResponse) outcome(from NodeID) (Result, error) {
 	result := Result{Index: r.Index, Term: r.Term, Response: r.Payload}
 	switch r.Code {
@@ -163,7 +265,139 @@ func (r *ForwardResponse) outcome(from NodeID) (Result, error) {
 		return result, ErrReplyDropped
 	case CodeNotLeader:
 		return Result{}, &NotLeaderError{Leader: r.Leader, Address: r.Address}
+	case CodeConfigurationMismatch:
+		return Result{}, &ConfigurationMismatchError{Have: r.Index}
 	default:
 		return Result{}, &RemoteError{Peer: from, Code: r.Code, Message: r.Message}
 	}
+}
+
+// changeFor changes the members or the leader for another member.
+func (n *Node) changeFor(ctx context.Context, request *ForwardRequest) (Result, error) {
+	c, err := memberCallIn(request)
+	if err != nil {
+		return Result{}, err
+	}
+	if _, isMember := (configuration{members: n.Status().Members}).member(request.From); !isMember {
+		return Result{}, fmt.Errorf("%w: %s, which asks for a change", ErrUnknownMember, request.From)
+	}
+	if c.timeout > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, c.timeout)
+		defer cancel()
+	}
+	index, err := n.changeHere(ctx, request.Kind, c)
+	return Result{Index: index}, err
+}
+
+// changeHere makes a call about members on this node.
+func (n *Node) changeHere(ctx context.Context, kind ForwardKind, c memberCall) (Index, error) {
+	switch kind {
+	case ForwardTransfer:
+		return 0, n.transferLeadership(ctx, c.changes[0].Member.ID)
+	case ForwardAddVoter:
+		return 0, n.addVoter(ctx, c.changes[0].Member)
+	case ForwardAddLearner:
+		return 0, n.addLearner(ctx, c.changes[0].Member)
+	case ForwardEnsureMember:
+		return 0, n.ensureMember(ctx, c.changes[0].Member)
+	default:
+		if slices.ContainsFunc(c.changes, func(change MemberChange) bool { return change.Kind == changeVacate }) {
+			return 0, fmt.Errorf("%w: unknown kind of change %d", ErrInvalidChange, changeVacate)
+		}
+		return n.changeMembers(ctx, c.expected, c.changes)
+	}
+}
+
+// changeAnywhere makes a call about members on this node or, with ForwardAll, on the leader.
+func (n *Node) changeAnywhere(ctx context.Context, kind ForwardKind, c memberCall) (Index, error) {
+	if n.config.ForwardAll {
+		if s := n.Status(); s.Role != Leader && s.Leader != "" {
+			return n.forwardChange(ctx, s.Leader, kind, c)
+		}
+	}
+	return n.changeHere(ctx, kind, c)
+}
+
+// forwardChange makes a call about members on the leader, under the deadline of ctx.
+func (n *Node) forwardChange(ctx context.Context, leader NodeID, kind ForwardKind, c memberCall) (Index, error) {
+	if ctx.Err() != nil {
+		return 0, leftQueue(ctx)
+	}
+	if deadline, ok := ctx.Deadline(); ok {
+		c.timeout = max(1, time.Until(deadline))
+	}
+	result, err := n.forward(ctx, leader, kind, c.marshal())
+	return result.Index, err
+}
+
+// memberCall holds the arguments of a call about members. Calls about one member have one change.
+type memberCall struct {
+	expected Index // for ForwardJoin: the incarnation of the node's disk
+	changes  []MemberChange
+	timeout  time.Duration // until the caller's deadline; 0: it has none
+	cluster  string        // for ForwardJoin: the node's Config.Cluster
+}
+
+// memberCallIn returns the call in a request.
+func memberCallIn(request *ForwardRequest) (c memberCall, err error) {
+	err = c.unmarshal(request.Payload)
+	if err == nil && len(c.changes) == 0 && request.Kind != ForwardChangeMembers {
+		err = fmt.Errorf("%w: a call of kind %d names no member", ErrInvalidMessage, request.Kind)
+	}
+	return c, err
+}
+
+// about returns the call about one member.
+func about(member Member) memberCall { return memberCall{changes: []MemberChange{{Member: member}}} }
+
+// marshal encodes the call as [expected, [[kind, force, id, address, role, priority, metadata], ...], timeout, cluster].
+func (c memberCall) marshal() []byte {
+	b := wire.AppendUint(wire.AppendArrayLen(nil, 4), uint64(c.expected))
+	b = wire.AppendArrayLen(b, len(c.changes))
+	for _, change := range c.changes {
+		m := change.Member
+		b = wire.AppendBool(wire.AppendUint(wire.AppendArrayLen(b, 7), uint64(change.Kind)), change.Force)
+		b = wire.AppendString(wire.AppendString(b, string(m.ID)), m.Address)
+		b = wire.AppendBytes(wire.AppendUint(wire.AppendUint(b, uint64(m.Role)), uint64(m.Priority)), m.Metadata)
+	}
+	return wire.AppendString(wire.AppendUint(b, uint64(c.timeout)), c.cluster)
+}
+
+// unmarshal reads what marshal wrote, and ignores further fields.
+func (c *memberCall) unmarshal(data []byte) error {
+	r := wire.NewReader(data)
+	fields := r.ArrayLen()
+	c.expected = Index(r.Uint())
+	n := r.ArrayLen()
+	if n > 2*maxContacts {
+		r.Fail("too many changes")
+	}
+	for i := 0; i < n && r.Err() == nil; i++ {
+		fields := r.ArrayLen()
+		kind, force := r.Uint(), r.Bool()
+		m := Member{ID: NodeID(r.String(maxIDBytes)), Address: r.String(maxAddressBytes)}
+		role, priority := r.Uint(), r.Uint()
+		m.Role, m.Priority = MemberRole(role), uint8(priority)
+		if metadata := r.Bytes(); len(metadata) > 0 {
+			m.Metadata = metadata
+		}
+		if r.Skip(fields - 7); fields < 7 || max(kind, role, priority) > math.MaxUint8 {
+			r.Fail("not a change of a member")
+		}
+		c.changes = append(c.changes, MemberChange{Kind: ChangeKind(kind), Member: m, Force: force})
+	}
+	if fields > 2 {
+		c.timeout = time.Duration(min(r.Uint(), math.MaxInt64))
+	}
+	if fields > 3 {
+		c.cluster = r.String(len(data))
+	}
+	if r.Skip(fields - min(fields, 4)); fields < 2 {
+		r.Fail("not a call about members")
+	}
+	if r.Err() != nil {
+		return fmt.Errorf("%w: call about members: %w", ErrInvalidMessage, r.Err())
+	}
+	return nil
 }

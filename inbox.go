@@ -8,60 +8,75 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/raft/raft/internal/buffer"
+	"github.com/raft/raft/internal/wire"
 )
 
-// inbox is where everybody leaves what the event loop is to do. Its lock is held for a
-// slice swap, for copying one command that is not large, into a new body now and then, or
-// for copying what remains of a body that callers have left, or that is less than half full
-// when it is taken.
+// inbox holds what other goroutines leave for the event loop. Its lock is held only to swap slices,
+// or to copy a bounded amount: one command below largeCommand, for which a new body may be
+// allocated, or the rest of a body that is dequeued after callers have cancelled or while it is
+// less than half full.
 type inbox struct {
 	maxPendingBytes int
 	maxBatchBytes   int
+	made            time.Time
 	wake            chan struct{} // holds one token while there is something new
 
-	mu        sync.Mutex
-	events    []any
-	reads     []*readWait     // that gather for the next round or question
-	gone      int             // of them, whose readers have left
-	groups    readGroups      // those among them that others may join
-	soon      bool            // the loop takes them, and they do not wait for long
-	asked     []chan<- Status // who wants to see the status
-	batches   []*batch        // of proposals, in order
-	pending   int             // bytes of batches, and of room that was promised
-	waiting   []*roomWaiter
-	left      int           // of those waiting that have left
-	granted   []*roomWaiter // those to be woken once mu is let go of
-	lastBytes int           // of the proposals taken last that were not large: what the next ones may need
-	lastCount int           // likewise
-	closed    error         // why nothing is taken any more
-	ended     chan struct{} // closed then
+	mu     sync.Mutex // guards what follows
+	events []any
+	asked  []chan<- Status // callers of Node.Status
+	closed error           // why the inbox accepts nothing; nil while it is open
+	ended  chan struct{}   // closed when the inbox is
+	readQueue
+	proposalQueue
 }
 
-// batch is a run of proposals in the making: its body goes into the log as it
-// is, and from there into every frame.
+// readQueue holds reads that gather for the next round or question.
+type readQueue struct {
+	reads     []*readWait
+	cancelled int        // how many of them are cancelled
+	groups    readGroups // those among them that more readers may join
+	soon      bool       // the loop will end these reads soon, or notify their readers that they are slow
+}
+
+// proposalQueue holds commands until the loop appends them to the log, and callers that wait for
+// room.
+type proposalQueue struct {
+	batches        []*batch // in order
+	pending        int      // bytes of batches, and of reserved room
+	waiting        []*roomWaiter
+	cancelledWaits int           // how many of those waiting are cancelled
+	granted        []*roomWaiter // to be woken once mu is unlocked
+	lastBytes      int           // of the last proposals dequeued, without large ones, as a guess for the next
+	lastCount      int           // how many these were
+}
+
+// batch is a run of proposals that gathers in the inbox. Its body goes into the log as it is, and
+// from there into every frame.
 type batch struct {
 	body      []byte
 	proposals []proposal
-	withdrawn int  // bytes of proposals whose callers have left
-	large     bool // it is one large command, with no room for others
+	cancelled int           // bytes of cancelled proposals
+	large     bool          // it holds one large command, and no others are added
+	arrived   time.Duration // of the first proposal, since the inbox was made
 
-	taken bool // guarded by the inbox's mu: it is with the loop now
-	// first and term say where the batch stands in the log, once it does.
+	dequeued bool // the loop has it; guarded by the inbox's mu
+	// first and term are the index and term of the first entry, once the log has it.
 	first, term atomic.Uint64
 }
 
-// proposal is one command's place in a batch, and who waits for it: either
-// done or wait is set, neither once the caller has left.
+// proposal is one command in a batch, and the caller that waits for it. Either done or wait is set,
+// or neither if the caller has cancelled.
 type proposal struct {
 	end  int // of its entry in the batch's body
 	done func(Result, error)
 	wait *waiter
 }
 
-// waiter is a blocked caller of Propose. result and err are written before
-// ready is.
+// waiter is a blocked caller of Propose. result and err are written before ready receives its
+// token.
 type waiter struct {
 	ready  chan struct{}
 	result Result
@@ -86,14 +101,14 @@ func (p *proposal) complete(result Result, err error) {
 
 // roomWaiter is a caller that waits for room in the queue of proposals.
 type roomWaiter struct {
-	bytes   int
-	granted bool
-	left    bool // does not wait any more
-	ready   chan struct{}
+	bytes     int
+	granted   bool
+	cancelled bool
+	ready     chan struct{}
 }
 
 func newInbox(maxPendingBytes, maxBatchBytes int) *inbox {
-	return &inbox{maxPendingBytes: maxPendingBytes, maxBatchBytes: maxBatchBytes, wake: make(chan struct{}, 1), ended: make(chan struct{})}
+	return &inbox{maxPendingBytes: maxPendingBytes, maxBatchBytes: maxBatchBytes, made: time.Now(), wake: make(chan struct{}, 1), ended: make(chan struct{})}
 }
 
 func (q *inbox) signal() {
@@ -103,8 +118,7 @@ func (q *inbox) signal() {
 	}
 }
 
-// post leaves an event for the loop, and reports false if there is no loop any
-// more.
+// post leaves an event for the loop. It reports false if the inbox is closed.
 func (q *inbox) post(event any) bool {
 	q.mu.Lock()
 	open := q.closed == nil
@@ -119,8 +133,8 @@ func (q *inbox) post(event any) bool {
 	return open
 }
 
-// enqueueRead leaves a read for the loop: with those that the next round or question is to
-// confirm, or, if it may need neither, with the events.
+// enqueueRead leaves a read for the loop, together with those that the next round or question will
+// confirm. If the read may need neither, it goes with the events.
 func (q *inbox) enqueueRead(w *readWait) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -128,7 +142,7 @@ func (q *inbox) enqueueRead(w *readWait) error {
 	case q.closed != nil:
 		return q.closed
 	case w.options.Level == ReadLocal || w.options.MaxStaleness > 0:
-		w.taken = true
+		w.dequeued = true
 		if q.events = append(q.events, w); len(q.events) == 1 {
 			q.signal()
 		}
@@ -148,9 +162,8 @@ func (q *inbox) gatherRead(w *readWait) {
 	}
 }
 
-// joinRead leaves a read of a level that names no entry for the loop, together with all
-// others of that level that gather. Soon reports that the group will be told if it takes a
-// while, so that nobody need look at anything else before.
+// joinRead adds a read without MinIndex to the group of its level that gathers. If soon is set, the
+// readers are notified when the group is slow, and need not watch anything else before.
 func (q *inbox) joinRead(level ReadLevel) (g *readGroup, soon bool, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -160,7 +173,7 @@ func (q *inbox) joinRead(level ReadLevel) (g *readGroup, soon bool, err error) {
 	g = q.groups[level]
 	if g == nil {
 		g = newReadGroup(level)
-		g.told = !q.soon
+		g.notified = !q.soon
 		q.groups[level] = g
 		q.gatherRead(&g.readWait)
 	}
@@ -168,78 +181,88 @@ func (q *inbox) joinRead(level ReadLevel) (g *readGroup, soon bool, err error) {
 		return nil, false, errTooManyReads
 	}
 	g.members++
-	return g, !g.told, nil
+	return g, !g.notified, nil
 }
 
-// leaveRead takes a reader out of a group, and reports false if the loop has it already.
-func (q *inbox) leaveRead(g *readGroup) bool {
+// cancelGroupRead removes a reader from a group. It reports false if the loop has the group.
+func (q *inbox) cancelGroupRead(g *readGroup) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if g.taken {
+	if g.dequeued {
 		return false
 	}
 	g.members--
 	return true
 }
 
-// tellReads tells the groups that gather, and those that come before the loop takes them.
-func (q *inbox) tellReads() {
+// notifyReaders notifies the groups that gather, and those that start before the loop next takes
+// reads.
+func (q *inbox) notifyReaders() {
 	q.mu.Lock()
 	q.soon = false
-	var untold []*readGroup
+	var unnotified []*readGroup
 	for _, g := range q.groups {
-		if g != nil && g.mark() {
-			untold = append(untold, g)
+		if g != nil && g.markNotified() {
+			unnotified = append(unnotified, g)
 		}
 	}
 	q.mu.Unlock()
-	for _, g := range untold { // without the lock: their readers may be many
-		close(g.settled)
+	for _, g := range unnotified { // without the lock, because a group may have many readers
+		close(g.woken)
 	}
 }
 
-// withdrawRead takes a read whose caller leaves out of the queue, and reports false if
-// the loop has it already.
-func (q *inbox) withdrawRead(w *readWait) bool {
+// cancelRead cancels a read in the queue. It reports false if the loop has the read.
+func (q *inbox) cancelRead(w *readWait) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if w.taken {
+	if w.dequeued {
 		return false
 	}
-	w.left = true
-	if q.gone++; 2*q.gone > len(q.reads) { // all together: many may leave at the same moment
-		q.reads = slices.DeleteFunc(q.reads, func(w *readWait) bool { return w.left })
-		q.gone = 0
+	w.cancelled = true
+	if q.cancelled++; 2*q.cancelled > len(q.reads) { // many may be cancelled at the same moment
+		q.reads = slices.DeleteFunc(q.reads, func(w *readWait) bool { return w.cancelled })
+		q.cancelled = 0
 	}
 	return true
 }
 
-// takeReads adds the reads that have gathered to the events. Called with mu held.
-func (q *inbox) takeReads(events []any) []any {
+// dequeueReads adds the reads that have gathered to events. Called with mu held.
+func (q *inbox) dequeueReads(events []any) []any {
 	for _, g := range q.groups {
 		if g != nil {
-			g.left, g.others = g.members == 0, g.members-1
+			g.cancelled, g.others = g.members == 0, g.members-1
 		}
 	}
 	for _, w := range q.reads {
-		if w.taken = true; !w.left {
+		if w.dequeued = true; !w.cancelled {
 			events = append(events, w)
 		}
 	}
 	clear(q.reads)
-	q.reads, q.gone, q.groups, q.soon = q.reads[:0], 0, readGroups{}, true
+	q.reads, q.cancelled, q.groups, q.soon = q.reads[:0], 0, readGroups{}, true
 	return events
 }
 
-// closedBecause returns why nothing is taken any more.
+// queued returns how many proposals wait for the loop, or for room.
+func (q *inbox) queued() int {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	n := len(q.waiting) - q.cancelledWaits
+	for _, b := range q.batches {
+		n += len(b.proposals)
+	}
+	return n
+}
+
+// closedBecause returns why the inbox is closed, or nil.
 func (q *inbox) closedBecause() error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.closed
 }
 
-// ask leaves a wish to see the status, and reports false if there is no loop
-// any more.
+// ask requests the status from the loop. It reports false if the inbox is closed.
 func (q *inbox) ask(answer chan<- Status) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -251,37 +274,37 @@ func (q *inbox) ask(answer chan<- Status) bool {
 	return true
 }
 
-// largeCommand is the size from which a command gets a batch of its own, which its caller
-// encodes without the lock. Smaller ones do better together.
+// largeCommand is the size from which a command gets a separate batch, which its caller encodes
+// without the lock. Smaller commands are faster together.
 const largeCommand = 128 << 10
 
 // enqueue leaves a command for the loop if there is room.
 func (q *inbox) enqueue(kind EntryKind, command []byte, p proposal) error {
 	if len(command) >= largeCommand {
-		if err := q.promiseRoom(proposalSize(len(command))); err != nil {
+		if err := q.reserveRoom(proposalSize(len(command))); err != nil {
 			return err
 		}
-		return q.enqueuePromised(kind, command, p)
+		return q.enqueueReserved(kind, command, p)
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if err := q.takeRoom(proposalSize(len(command))); err != nil {
+	if err := q.reserve(proposalSize(len(command))); err != nil {
 		return err
 	}
 	q.add(kind, command, p)
 	return nil
 }
 
-// promiseRoom takes room for a command that is yet to be encoded.
-func (q *inbox) promiseRoom(size int) error {
+// reserveRoom reserves room for a command that is not encoded yet.
+func (q *inbox) reserveRoom(size int) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.takeRoom(size)
+	return q.reserve(size)
 }
 
-// takeRoom takes room in the queue, if there is any, and nobody waits for it. Called with
-// mu held.
-func (q *inbox) takeRoom(size int) error {
+// reserve reserves room in the queue, unless it is full or others wait for room. Called with mu
+// held.
+func (q *inbox) reserve(size int) error {
 	switch {
 	case q.closed != nil:
 		return q.closed
@@ -292,12 +315,12 @@ func (q *inbox) takeRoom(size int) error {
 	return nil
 }
 
-// enqueuePromised leaves a command that has its room for the loop.
-func (q *inbox) enqueuePromised(kind EntryKind, command []byte, p proposal) error {
+// enqueueReserved leaves a command for the loop whose room is reserved.
+func (q *inbox) enqueueReserved(kind EntryKind, command []byte, p proposal) error {
 	var alone *batch
 	if len(command) >= largeCommand {
-		alone = &batch{large: true}
-		alone.body = buffer.Uncleared(entrySize(len(command)))
+		alone = &batch{arrived: time.Since(q.made), large: true}
+		alone.body = buffer.Uncleared(wire.EntrySize(len(command)))
 		alone.add(kind, command, p)
 	}
 	q.mu.Lock()
@@ -313,18 +336,17 @@ func (q *inbox) enqueuePromised(kind EntryKind, command []byte, p proposal) erro
 	return nil
 }
 
-// proposalBytes is what a command counts beside its entry: its place in the
-// queue, and who waits for it. Else small commands would take far more memory
-// than the bounds say.
+// proposalBytes is what a command counts in addition to its entry, for its place in the queue and
+// its waiting caller. Otherwise small commands would take far more memory than the bounds say.
 const proposalBytes = 64
 
-// proposalSize is what a command of so many bytes counts in the queue.
-func proposalSize(commandBytes int) int { return entrySize(commandBytes) + proposalBytes }
+// proposalSize returns what a command of commandBytes counts in the queue.
+func proposalSize(commandBytes int) int { return wire.EntrySize(commandBytes) + proposalBytes }
 
-// size is what the batch counts in the queue.
+// size returns what the batch counts in the queue.
 func (b *batch) size() int { return len(b.body) + proposalBytes*len(b.proposals) }
 
-// enqueueWait is enqueue for a caller that waits for room, in turn.
+// enqueueWait is like enqueue, but waits in line for room.
 func (q *inbox) enqueueWait(ctx context.Context, kind EntryKind, command []byte, p proposal) error {
 	if err := q.enqueue(kind, command, p); err != ErrOverloaded {
 		return err
@@ -332,10 +354,10 @@ func (q *inbox) enqueueWait(ctx context.Context, kind EntryKind, command []byte,
 	if err := q.awaitRoom(ctx, proposalSize(len(command))); err != nil {
 		return err
 	}
-	return q.enqueuePromised(kind, command, p)
+	return q.enqueueReserved(kind, command, p)
 }
 
-// awaitRoom waits until size bytes are promised to the caller.
+// awaitRoom waits until size bytes are reserved for the caller.
 func (q *inbox) awaitRoom(ctx context.Context, size int) error {
 	w := &roomWaiter{bytes: size, ready: make(chan struct{})}
 	q.mu.Lock()
@@ -358,26 +380,25 @@ func (q *inbox) awaitRoom(ctx context.Context, size int) error {
 	return leftQueue(ctx)
 }
 
-// forget passes over a caller who does not wait for room any more. Those who
-// left are taken out together: many may leave at the same moment, and the loop
-// needs the lock. Called with mu held.
+// forget cancels a wait for room. Cancelled waits are removed together, because many may be
+// cancelled at the same moment and the loop needs the lock. Called with mu held.
 func (q *inbox) forget(w *roomWaiter) {
-	w.left = true
-	q.left++
-	if 2*q.left > len(q.waiting) {
-		q.waiting = slices.DeleteFunc(q.waiting, func(w *roomWaiter) bool { return w.left })
-		q.left = 0
+	w.cancelled = true
+	q.cancelledWaits++
+	if 2*q.cancelledWaits > len(q.waiting) {
+		q.waiting = slices.DeleteFunc(q.waiting, func(w *roomWaiter) bool { return w.cancelled })
+		q.cancelledWaits = 0
 	}
 }
 
-// leftQueue is the error of a caller whose ctx ended before its command left the
-// queue: it is in no log, and not in the queue either.
+// leftQueue returns the error of a caller whose ctx ended before its command was in the log. The
+// command is not in the queue either.
 func leftQueue(ctx context.Context) error {
 	return fmt.Errorf("%w: %w before the command was in the log", ErrNotAccepted, contextError(ctx))
 }
 
-// contextError is why ctx ended: its error, and its cause if that is another.
-// The cause may be how another command ended, which says nothing about this one.
+// contextError returns the error of ctx, with its cause if that is another. The cause may be the
+// outcome of another command, which must not pass for the outcome of this one.
 func contextError(ctx context.Context) error {
 	err, cause := ctx.Err(), context.Cause(ctx)
 	switch {
@@ -390,13 +411,13 @@ func contextError(ctx context.Context) error {
 	}
 }
 
-// grantRoom promises room to those who wait, in order. Called with mu held.
+// grantRoom reserves room for waiting callers, in order. Called with mu held.
 func (q *inbox) grantRoom() {
 	for len(q.waiting) > 0 {
 		w := q.waiting[0]
-		if w.left {
+		if w.cancelled {
 			q.waiting = q.waiting[1:]
-			q.left--
+			q.cancelledWaits--
 			continue
 		}
 		if q.closed == nil && q.pending > 0 && q.pending+w.bytes > q.maxPendingBytes {
@@ -409,7 +430,7 @@ func (q *inbox) grantRoom() {
 	}
 }
 
-// unlock lets go of mu, and then wakes those who were promised room, who may be many.
+// unlock unlocks mu, and then wakes the callers that were granted room. They may be many.
 func (q *inbox) unlock() {
 	granted := q.granted
 	q.granted = nil
@@ -421,7 +442,7 @@ func (q *inbox) unlock() {
 
 // add encodes a command into the last batch. Called with mu held.
 func (q *inbox) add(kind EntryKind, command []byte, p proposal) {
-	b := q.batchFor(entrySize(len(command)))
+	b := q.batchFor(wire.EntrySize(len(command)))
 	b.add(kind, command, p)
 	if len(q.batches) == 1 && len(b.proposals) == 1 {
 		q.signal()
@@ -438,17 +459,17 @@ func (b *batch) add(kind EntryKind, command []byte, p proposal) {
 	b.proposals = append(b.proposals, p)
 }
 
-// What a batch allocates in vain, at most, for commands that do not come: places for their
-// proposers, and bytes of its body once it is taken.
+// What a batch may allocate for commands that do not come: places for their proposals, and unused
+// bytes of its body once it is dequeued.
 const (
 	maxPlaces = 4096
 	slack     = 4 << 10
 )
 
-// batchFor returns the batch that is to take an entry. A body does not grow beyond what was
-// allocated for it, which would copy it again and again: the next batch is twice as large
-// instead, with room for a whole number of entries like this one. Behind a large command
-// it begins small, since another one may close it soon. Called with mu held.
+// batchFor returns the batch for an entry of a size. A full body is not grown, because that would
+// copy it again and again. The next batch is twice as large instead, with room for a whole number
+// of such entries. After a large command a batch starts small, because another large command may
+// close it soon. Called with mu held.
 func (q *inbox) batchFor(size int) *batch {
 	room, places := q.lastBytes+q.lastBytes/4, q.lastCount+q.lastCount/4
 	if n := len(q.batches); n > 0 {
@@ -462,18 +483,17 @@ func (q *inbox) batchFor(size int) *batch {
 			room, places = 2*cap(last.body), 2*len(last.proposals)
 		}
 	}
-	b := &batch{body: buffer.Uncleared(max(size, min(room, q.maxBatchBytes)/size*size)), proposals: make([]proposal, 0, min(places, maxPlaces))}
+	b := &batch{arrived: time.Since(q.made), body: buffer.Uncleared(max(size, min(room, q.maxBatchBytes)/size*size)), proposals: make([]proposal, 0, min(places, maxPlaces))}
 	q.batches = append(q.batches, b)
 	return b
 }
 
-// withdraw takes a command whose caller leaves out of the queue, and reports
-// false if the loop has it already.
-func (q *inbox) withdraw(w *waiter) bool {
+// cancel cancels a command in the queue. It reports false if the loop has the command.
+func (q *inbox) cancel(w *waiter) bool {
 	q.mu.Lock()
 	defer q.unlock()
 	b := w.batch
-	if b.taken {
+	if b.dequeued {
 		return false
 	}
 	start := 0
@@ -481,8 +501,8 @@ func (q *inbox) withdraw(w *waiter) bool {
 		start = b.proposals[w.position-1].end
 	}
 	b.proposals[w.position].wait = nil
-	b.withdrawn += b.proposals[w.position].end - start
-	if 2*b.withdrawn > len(b.body) {
+	b.cancelled += b.proposals[w.position].end - start
+	if 2*b.cancelled > len(b.body) {
 		before := b.size()
 		b.compact()
 		q.pending -= before - b.size()
@@ -491,8 +511,8 @@ func (q *inbox) withdraw(w *waiter) bool {
 	return true
 }
 
-// taken is what the loop takes out of the inbox.
-type taken struct {
+// dequeued is what the loop takes out of the inbox.
+type dequeued struct {
 	events  []any
 	asked   []chan<- Status
 	batches []*batch
@@ -500,19 +520,18 @@ type taken struct {
 	reading bool // reads are left
 }
 
-// take returns what is there, of the proposals about as many bytes as there is
-// room for, of the reads those that gather only if there is use for them. The slice of
-// events is reused from then on.
-func (q *inbox) take(events []any, room int, reads bool) taken {
+// dequeue returns all events, about room bytes of proposals, and the gathered reads if reads is
+// set. The inbox reuses the given slice for new events.
+func (q *inbox) dequeue(events []any, room int, reads bool) dequeued {
 	q.mu.Lock()
 	defer q.unlock()
-	out := taken{events: q.events, asked: q.asked}
+	out := dequeued{events: q.events, asked: q.asked}
 	q.events, q.asked = events[:0], nil
 	if reads {
-		out.events = q.takeReads(out.events)
+		out.events = q.dequeueReads(out.events)
 	}
 	out.reading = len(q.reads) > 0
-	out.batches = q.takeBatches(room)
+	out.batches = q.dequeueBatches(room)
 	out.more = len(q.batches) > 0
 	if len(out.batches) > 0 {
 		q.grantRoom()
@@ -520,9 +539,8 @@ func (q *inbox) take(events []any, room int, reads bool) taken {
 	return out
 }
 
-// takeBatches hands over proposals until they fill the room. Called with mu
-// held.
-func (q *inbox) takeBatches(room int) []*batch {
+// dequeueBatches returns batches until they fill the room. Called with mu held.
+func (q *inbox) dequeueBatches(room int) []*batch {
 	n, small, count := 0, 0, 0
 	for n < len(q.batches) && room > 0 {
 		b := q.batches[n]
@@ -532,7 +550,7 @@ func (q *inbox) takeBatches(room int) []*batch {
 			small += len(b.body)
 			count += len(b.proposals)
 		}
-		b.taken = true
+		b.dequeued = true
 		b.compact()
 		n++
 	}
@@ -542,15 +560,15 @@ func (q *inbox) takeBatches(room int) []*batch {
 	if count > 0 {
 		q.lastBytes, q.lastCount = min(small, q.maxBatchBytes), min(count, maxPlaces)
 	}
-	taken := q.batches[:n:n]
-	q.batches = append([]*batch(nil), q.batches[n:]...) // an array of its own, which does not keep what was taken
-	return taken
+	batches := q.batches[:n:n]
+	q.batches = append([]*batch(nil), q.batches[n:]...) // a new array, so that the dequeued batches can be freed
+	return batches
 }
 
-// compact removes the entries of callers that have left, and what was allocated for
-// others that did not come: the log may keep the body for long.
+// compact removes the entries of cancelled callers and the unused room, because the log may keep
+// the body for long.
 func (b *batch) compact() {
-	if b.withdrawn == 0 {
+	if b.cancelled == 0 {
 		if cap(b.body) > 2*len(b.body)+slack {
 			b.body = bytes.Clone(b.body)
 		}
@@ -571,20 +589,20 @@ func (b *batch) compact() {
 		}
 		start = p.end
 	}
-	b.body, b.proposals, b.withdrawn = body, kept, 0
+	b.body, b.proposals, b.cancelled = body, kept, 0
 }
 
-// close refuses everything from now on with err, and returns what was left.
-func (q *inbox) close(err error) taken {
+// close makes the inbox refuse everything with err, and returns what is left in it.
+func (q *inbox) close(err error) dequeued {
 	q.mu.Lock()
 	defer q.unlock()
 	if q.closed != nil {
-		return taken{}
+		return dequeued{}
 	}
 	q.closed = err
 	close(q.ended)
-	q.grantRoom() // those who wait for room find out that it is closed
-	out := taken{events: q.takeReads(q.events), asked: q.asked, batches: q.takeBatches(math.MaxInt)}
+	q.grantRoom() // callers that wait for room find out that the inbox is closed
+	out := dequeued{events: q.dequeueReads(q.events), asked: q.asked, batches: q.dequeueBatches(math.MaxInt)}
 	q.events, q.asked = nil, nil
 	return out
 }

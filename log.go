@@ -12,21 +12,24 @@ import (
 	"github.com/raft/raft/internal/wire"
 )
 
-// EntryKind says what a log entry is for. The numbers are part of the
-// protocol and of the disk format.
+// EntryKind says what a log entry is for. The numbers are part of the protocol and of the disk format.
 type EntryKind uint8
 
 // The kinds of entries.
 const (
-	EntryNoop          EntryKind = 1 // appended by each new leader (thesis §6.4)
+	EntryNoop          EntryKind = 1 // appended by each new leader (thesis §6.4), and where members compare their states
 	EntryCommand       EntryKind = 2 // for the state machine
 	EntryConfiguration EntryKind = 3 // the members (ch. 4)
 
 	EntryOpenSession    EntryKind = 4 // of a client (§6.3)
-	EntrySessionCommand EntryKind = 5 // for the state machine, unless it had it before
+	EntrySessionCommand EntryKind = 5 // for the state machine, once
 	EntryCloseSession   EntryKind = 6
 
-	lastKind = EntryCloseSession // a node stops at what it does not understand
+	// EntryWideConfiguration is an EntryConfiguration with an ID that has a colon or brackets, which
+	// version 0.1.0 refuses.
+	EntryWideConfiguration EntryKind = 7
+
+	lastKind = EntryWideConfiguration // a node stops at an entry of a later kind
 )
 
 // LogEntry is one entry of the log.
@@ -37,20 +40,19 @@ type LogEntry struct {
 	Data  []byte
 }
 
-// Entries is an immutable run of consecutive entries in their one encoded
-// form, a sequence of
+// Entries is an immutable sequence of consecutive entries in encoded form. Entries of one term form a
+// group:
 //
 //	[term, first index, [[kind, data], [kind, data], ...]]
 //
-// with one such group for each stretch of equal terms. The bytes of an entry
-// are encoded once, by the goroutine that proposes it; the log, the frames and
-// the followers' logs share them. The zero value holds no entries.
+// The goroutine that proposes an entry encodes it, once. The log, the frames and the followers' logs share
+// its bytes. The zero value holds no entries.
 type Entries struct {
 	runs []run
 }
 
-// run is a stretch of consecutive entries of one term. body is the encoded
-// [kind, data] pairs one after another; it is never changed.
+// run is a sequence of consecutive entries of one term. body holds their [kind, data] pairs and never
+// changes.
 type run struct {
 	term  Term
 	first Index
@@ -63,42 +65,14 @@ func (r run) last() Index { return r.first + Index(r.count) - 1 }
 
 // appendEntry appends the encoding of one entry, a pair of kind and data.
 func appendEntry(dst []byte, kind EntryKind, data []byte) []byte {
-	return wire.AppendBytes(append(dst, 0x92, byte(kind)), data)
-}
-
-// entrySize is the number of bytes that appendEntry appends.
-func entrySize(dataBytes int) int { return 2 + wire.BytesSize(dataBytes) }
-
-// readEntry reads one entry off the front of a body that was validated when it
-// was parsed.
-func readEntry(body []byte) (kind EntryKind, data, rest []byte) {
-	if n := shortEntry(body); n > 0 {
-		return EntryKind(body[1]), body[4:n:n], body[n:]
-	}
-	r := wire.NewReader(body[2:])
-	data = r.Bytes()
-	if r.Err() != nil {
-		panic(fmt.Sprintf("raft: body of a run ends within an entry: %v", r.Err()))
-	}
-	return EntryKind(body[1]), data, r.Rest()
-}
-
-// shortEntry returns the size of the entry at the front of body, if that has at
-// most 255 bytes of data, in the form that appendEntry gives it; else 0, also
-// for what is no entry. Most entries are such, and a node reads every entry
-// several times, so they have this way of their own.
-func shortEntry(body []byte) int {
-	if len(body) < 4 || body[0] != 0x92 || body[1] > math.MaxInt8 || body[2] != 0xc4 || len(body)-4 < int(body[3]) {
-		return 0
-	}
-	return 4 + int(body[3])
+	return wire.AppendEntry(dst, uint8(kind), data)
 }
 
 // split returns the first n entries of the run and the others.
 func (r run) split(n int) (head, tail run) {
 	rest := r.body
 	for range n {
-		_, _, rest = readEntry(rest)
+		_, _, rest = wire.ReadEntry(rest)
 	}
 	at := len(r.body) - len(rest)
 	head = run{term: r.term, first: r.first, count: n, body: r.body[:at:at]}
@@ -109,7 +83,7 @@ func (r run) split(n int) (head, tail run) {
 func (r run) fitting(maxBytes int) int {
 	n, rest := 0, r.body
 	for n < r.count {
-		_, _, rest = readEntry(rest)
+		_, _, rest = wire.ReadEntry(rest)
 		if n > 0 && len(r.body)-len(rest) > maxBytes {
 			break
 		}
@@ -118,8 +92,8 @@ func (r run) fitting(maxBytes int) int {
 	return n
 }
 
-// MakeEntries encodes entries, which must have consecutive indexes and terms
-// that do not fall, and kinds below 128; it panics otherwise.
+// MakeEntries encodes entries. It panics unless their indexes are consecutive, their terms do not fall
+// and their kinds are below 128.
 func MakeEntries(entries ...LogEntry) Entries {
 	var e Entries
 	for i, entry := range entries {
@@ -139,9 +113,8 @@ func MakeEntries(entries ...LogEntry) Entries {
 	return e
 }
 
-// ParseEntries reads what AppendBinary wrote, for entries that start at index
-// first. The result aliases raw, which must not change any more. Every length
-// is checked; the error matches [ErrInvalidMessage].
+// ParseEntries reads what AppendBinary wrote, for entries that start at index first. The result aliases
+// raw, which must not change afterwards. Every length is checked. The error matches [ErrInvalidMessage].
 func ParseEntries(first Index, raw []byte) (Entries, error) {
 	e, err := parseEntries(first, raw)
 	if err != nil {
@@ -150,8 +123,7 @@ func ParseEntries(first Index, raw []byte) (Entries, error) {
 	return e, nil
 }
 
-// parseEntries does the work of ParseEntries. It allocates for groups, never
-// for entries.
+// parseEntries is ParseEntries without the class of the error. It allocates for groups, never for entries.
 func parseEntries(first Index, raw []byte) (Entries, error) {
 	var e Entries
 	var term Term
@@ -174,13 +146,13 @@ func parseEntries(first Index, raw []byte) (Entries, error) {
 	return e, nil
 }
 
-// manyGroups is how many groups make it worth to count the others: by then a
-// group may be as short as the memory that is kept for it, so that growing in
-// steps would hold a multiple of the bytes that came.
+// manyGroups is the number of groups from which on parseEntries counts the others before it allocates. A
+// group may be as short as its entry in the slice, so growing in steps would take a multiple of the bytes
+// received.
 const manyGroups = 64
 
-// groupsIn returns about how many groups r still holds. A group takes at least
-// 8 bytes, whatever r pretends.
+// groupsIn estimates how many groups r still holds. A group takes at least 8 bytes, which bounds the
+// result.
 func groupsIn(r wire.Reader) int {
 	n, most := 0, len(r.Rest())/8
 	for n < most && r.Err() == nil && len(r.Rest()) > 0 {
@@ -196,35 +168,8 @@ func parseGroup(r *wire.Reader) (run, error) {
 		r.Fail("not a group of entries")
 	}
 	group := run{term: Term(r.Uint()), first: Index(r.Uint()), count: r.ArrayLen()}
-	group.body = parseBody(r, group.count)
+	group.body = wire.ReadEntries(r, group.count)
 	return group, r.Err()
-}
-
-// parseBody reads so many entries off the front, and returns their bytes.
-func parseBody(r *wire.Reader, count int) []byte {
-	start := r.Rest()
-	for i := 0; i < count && r.Err() == nil; i++ {
-		if n := shortEntry(r.Rest()); n > 0 {
-			*r = wire.NewReader(r.Rest()[n:])
-		} else {
-			parseEntry(r)
-		}
-	}
-	size := len(start) - len(r.Rest())
-	return start[:size:size]
-}
-
-// parseEntry checks one [kind, data] pair.
-func parseEntry(r *wire.Reader) {
-	rest := r.Rest()
-	if len(rest) < 2 || rest[0] != 0x92 || rest[1] > math.MaxInt8 {
-		r.Fail("not an entry")
-	}
-	r.ArrayLen()
-	r.Uint()
-	if data := r.Bytes(); len(rest)-len(r.Rest()) != entrySize(len(data)) {
-		r.Fail("an entry that is not in its shortest form")
-	}
 }
 
 // Len returns the number of entries.
@@ -253,8 +198,8 @@ func (e Entries) last() Index {
 }
 
 // terms returns where each term starts.
-func (e Entries) terms() stretches {
-	var starts stretches
+func (e Entries) terms() termStarts {
+	var starts termStarts
 	for i, r := range e.runs {
 		if i == 0 || r.term != e.runs[i-1].term {
 			starts = append(starts, TermStart{r.first, r.term})
@@ -263,7 +208,7 @@ func (e Entries) terms() stretches {
 	return starts
 }
 
-// upTo returns the entries up to an index.
+// upTo returns the entries up to index.
 func (e Entries) upTo(index Index) Entries {
 	end := sort.Search(len(e.runs), func(i int) bool { return e.runs[i].last() > index })
 	if end == len(e.runs) || e.runs[end].first > index {
@@ -278,8 +223,8 @@ func (e Entries) position(index Index) int {
 	return sort.Search(len(e.runs), func(i int) bool { return e.runs[i].last() >= index })
 }
 
-// from returns entries that start at index, whole runs of at most maxBytes as
-// far as possible, and one entry at least if there is one.
+// from returns entries from index on. It returns whole runs if they fit into maxBytes, and at least one
+// entry if there is one.
 func (e Entries) from(index Index, maxBytes int) Entries {
 	if index > e.last() {
 		return Entries{}
@@ -304,8 +249,8 @@ func (e Entries) from(index Index, maxBytes int) Entries {
 	return Entries{append([]run{head}, e.runs[i+1:end]...)}
 }
 
-// Size returns how many bytes the entries take in memory and, but for a few
-// bytes of headers, on the wire and on disk.
+// Size returns how many bytes the entries take in memory. On the wire and on disk they take a few more
+// for headers.
 func (e Entries) Size() int {
 	n := 0
 	for _, r := range e.runs {
@@ -314,17 +259,16 @@ func (e Entries) Size() int {
 	return n
 }
 
-// All yields the entries in order. Their Data aliases the encoded form and
-// must not be changed.
+// All yields the entries in order. Their Data aliases the encoded form and must not be changed.
 func (e Entries) All() iter.Seq[LogEntry] {
 	return func(yield func(LogEntry) bool) {
 		for _, r := range e.runs {
 			body := r.body
 			for i := range r.count {
-				var entry LogEntry
-				entry.Kind, entry.Data, body = readEntry(body)
-				entry.Term, entry.Index = r.term, r.first+Index(i)
-				if !yield(entry) {
+				var kind uint8
+				var data []byte
+				kind, data, body = wire.ReadEntry(body)
+				if !yield(LogEntry{r.term, r.first + Index(i), EntryKind(kind), data}) {
 					return
 				}
 			}
@@ -332,8 +276,7 @@ func (e Entries) All() iter.Seq[LogEntry] {
 	}
 }
 
-// AppendBinary appends the encoded form. Neighbouring runs of one term share a
-// group, so equal entries have equal bytes however they were batched.
+// AppendBinary appends the encoded form. Equal entries have equal bytes, however they were batched.
 func (e Entries) AppendBinary(dst []byte) ([]byte, error) {
 	for i, r := range e.runs {
 		if i == 0 || r.term != e.runs[i-1].term {
@@ -344,7 +287,7 @@ func (e Entries) AppendBinary(dst []byte) ([]byte, error) {
 	return dst, nil
 }
 
-// appendHead appends what stands before the bodies of the group that begins with run i.
+// appendHead appends the header of the group that begins with run i.
 func (e Entries) appendHead(dst []byte, i int) []byte {
 	dst = wire.AppendArrayLen(dst, 3)
 	dst = wire.AppendUint(dst, uint64(e.runs[i].term))
@@ -375,40 +318,33 @@ func (e Entries) groupCount(i int) int {
 	return n
 }
 
-// raftLog is the log as the core sees it: what it holds, what of that was
-// handed to the storage, and what is durable. Of every entry that is kept it
-// knows the term; the entries themselves it has in memory from cachedFrom on,
-// and the storage has the others. Index 0 is the empty log before the first
-// entry, with term 0.
+// raftLog is the log as the core sees it. It knows the term of every entry that it keeps. The entries from
+// cachedFrom on are in memory, and the storage has the others. Index 0, with term 0, precedes the first
+// entry.
 //
 //	compacted   1st kept ........ cachedFrom ..... durable ......... handed ......... last
-//	  forgotten | in the storage  | in memory, too | being written | not yet handed over
+//	  forgotten | in the storage  | and in memory  | being written | not handed over
 type raftLog struct {
-	compacted EntryID   // the entry before the first one that is kept
-	told      Index     // of what was compacted, the storage was told up to here
-	terms     stretches // of all that are kept; the elements below len are never overwritten
-	end       Index     // the last one
-	durable   Index     // the last index up to which this log is on disk
-	handed    Index     // the last index handed to the storage, in the write under way at the latest
-	writing   Index     // what becomes durable when the write under way ends; falls with a truncation
+	compacted EntryID    // the entry before the first one that is kept
+	told      Index      // the storage was told that entries up to here are compacted
+	terms     termStarts // of all entries that are kept; elements below len are never overwritten
+	end       Index      // the last one
+	durable   Index      // the last index up to which this log is on disk
+	handed    Index      // the last index handed to the storage, including the write under way
+	writing   Index      // becomes durable when the write under way ends; a truncation lowers it
 
-	runs        []run  // in memory, up to the last; the elements below len are never overwritten: messages share them
-	cachedBytes int    // what they count
-	evicted     int    // what those count that the array below runs still refers to
-	grown       uint64 // bytes of all entries that were ever appended
+	runs        []run  // in memory, up to the last; messages share them, so elements below len are never overwritten
+	cachedBytes int    // their weight
+	evicted     int    // the weight of evicted runs that the array still refers to
+	grown       uint64 // bytes of all entries ever appended
 }
 
-// newLog returns the log that a storage keeps, nothing of it in memory.
+// newLog returns the log of a storage. None of its entries is in memory.
 func newLog(state StorageState) raftLog {
 	return raftLog{
 		compacted: state.Compacted, told: state.Compacted.Index, terms: slices.Clip(state.Terms), end: state.Last,
 		durable: state.Last, handed: state.Last, writing: state.Last,
 	}
-}
-
-func (l *raftLog) clone() raftLog {
-	l.runs, l.terms = slices.Clip(l.runs), slices.Clip(l.terms)
-	return *l
 }
 
 // last returns the index of the last entry.
@@ -422,12 +358,10 @@ func (l *raftLog) lastTerm() Term {
 	return l.terms[len(l.terms)-1].Term
 }
 
-// firstKept returns the index of the first entry that is kept, or would be if
-// there were one.
+// firstKept returns the index of the first entry after the compacted ones, whether there is one or not.
 func (l *raftLog) firstKept() Index { return l.compacted.Index + 1 }
 
-// cachedFrom returns the index from which on entries are in memory: last+1 if
-// none is.
+// cachedFrom returns the index of the first entry in memory, or last+1 if there is none.
 func (l *raftLog) cachedFrom() Index {
 	if len(l.runs) == 0 {
 		return l.end + 1
@@ -435,8 +369,8 @@ func (l *raftLog) cachedFrom() Index {
 	return l.runs[0].first
 }
 
-// term returns the term of the entry at index, and whether the log knows it.
-// What is compacted is unknown, which is not the same as a term of 0.
+// term returns the term of the entry at index, and whether the log knows it. It does not know the terms of
+// compacted entries but the last one.
 func (l *raftLog) term(index Index) (Term, bool) {
 	switch {
 	case index < l.compacted.Index || index > l.end:
@@ -448,15 +382,15 @@ func (l *raftLog) term(index Index) (Term, bool) {
 	}
 }
 
-// matches reports whether the log has an entry of that term at index: then it
-// equals the other log in all entries up to there (thesis §3.5, Log Matching).
+// matches reports whether the log has an entry of that term at index. If so, it equals the other log up to
+// there (thesis §3.5, Log Matching).
 func (l *raftLog) matches(index Index, term Term) bool {
 	have, ok := l.term(index)
 	return ok && have == term
 }
 
-// moreUpToDate reports whether this log is more up-to-date than one that ends
-// with that entry: the later term wins, then the longer log (thesis §3.6.1).
+// moreUpToDate reports whether this log is more up-to-date than one that ends with that entry. The later
+// term wins, then the longer log (thesis §3.6.1).
 func (l *raftLog) moreUpToDate(index Index, term Term) bool {
 	if l.lastTerm() != term {
 		return l.lastTerm() > term
@@ -464,12 +398,10 @@ func (l *raftLog) moreUpToDate(index Index, term Term) bool {
 	return l.last() > index
 }
 
-// agreement returns the last index, at most the one given, whose entry's term
-// does not exceed term, and that entry's term. Beyond it this log cannot agree
-// with a log that has an entry of that term at the given index, since terms
-// never fall along a log. Of what is compacted nothing more is known than that
-// it is committed: the answer is the last of it, or the index given if that is
-// lower, then without its term.
+// agreement returns the last entry at or before index whose term does not exceed term. Beyond it this log
+// cannot agree with a log that has an entry of that term at index, since terms never fall along a log.
+// Compacted entries are committed, so the result is never before the last of them unless index is. Then its
+// term is unknown and 0.
 func (l *raftLog) agreement(index Index, term Term) (Index, Term) {
 	index = min(index, l.last())
 	for i := l.terms.position(index); i >= 0 && l.terms[i].Term > term; i-- {
@@ -479,8 +411,7 @@ func (l *raftLog) agreement(index Index, term Term) (Index, Term) {
 	return index, have
 }
 
-// from returns entries in memory that start at index, whole runs of at most
-// maxBytes as far as possible, and one entry at least if there is one.
+// from is [Entries.from] for the entries in memory.
 func (l *raftLog) from(index Index, maxBytes int) Entries {
 	if index < l.cachedFrom() {
 		panic(fmt.Sprintf("raft: entries from %d on are not in memory, only those from %d on", index, l.cachedFrom()))
@@ -488,7 +419,7 @@ func (l *raftLog) from(index Index, maxBytes int) Entries {
 	return Entries{l.runs}.from(index, maxBytes)
 }
 
-// appendRun adds entries of one term at the end.
+// appendRun appends entries of one term.
 func (l *raftLog) appendRun(r run) {
 	if len(l.terms) == 0 || l.lastTerm() != r.term {
 		l.terms = append(l.terms, TermStart{r.first, r.term})
@@ -499,9 +430,8 @@ func (l *raftLog) appendRun(r run) {
 	l.end = r.last()
 }
 
-// replaceFrom adds entries, in place of whatever stands at their first index
-// and behind it. What is removed is no longer durable, nor will the write under
-// way make it so: its late completion must not be taken for the new entries'.
+// replaceFrom appends entries after it has removed everything from their first index on. The removed entries
+// stop being durable. The end of a write under way does not count for the new entries.
 func (l *raftLog) replaceFrom(entries Entries) error {
 	first := entries.First()
 	if first < l.firstKept() || first > l.last()+1 {
@@ -516,8 +446,7 @@ func (l *raftLog) replaceFrom(entries Entries) error {
 	return nil
 }
 
-// truncate removes the entry at index, which is kept, and all behind it. Messages
-// share what is removed.
+// truncate removes the entries from index on. Messages may still share them.
 func (l *raftLog) truncate(index Index) {
 	l.end = index - 1
 	n := l.terms.position(index)
@@ -531,13 +460,12 @@ func (l *raftLog) truncate(index Index) {
 	l.writing = min(l.writing, l.end)
 }
 
-// compact forgets the entries up to one that a snapshot covers. A log that has no
-// such entry is not the one that the snapshot is of: all of it is forgotten, and it
-// goes on behind the snapshot. What is left stays (§5.1).
+// compact forgets the entries up to the last one that a snapshot covers (§5.1). If the log has no such entry
+// it conflicts with the snapshot, or ends before it. Then the snapshot replaces the whole log.
 func (l *raftLog) compact(to EntryID) {
 	if !l.matches(to.Index, to.Term) {
 		l.compacted, l.terms, l.end, l.handed = to, nil, to.Index, to.Index
-		// It is the write to come that makes this so.
+		// The next write makes this durable.
 		l.durable, l.writing = min(l.durable, to.Index-1), min(l.writing, to.Index-1)
 		l.keep(nil)
 		return
@@ -546,7 +474,7 @@ func (l *raftLog) compact(to EntryID) {
 	if n := l.terms.position(to.Index + 1); to.Index == l.end {
 		l.terms = nil
 	} else {
-		l.terms = append(stretches{{to.Index + 1, l.terms[n].Term}}, l.terms[n+1:]...)
+		l.terms = append(termStarts{{to.Index + 1, l.terms[n].Term}}, l.terms[n+1:]...)
 	}
 	l.handed = max(l.handed, to.Index)
 	if l.cachedFrom() <= to.Index {
@@ -554,8 +482,7 @@ func (l *raftLog) compact(to EntryID) {
 	}
 }
 
-// keep has no more than these runs in memory. It copies: nothing refers to the
-// array below the others any more.
+// keep has only these runs in memory. It copies them, so that the old array can be freed.
 func (l *raftLog) keep(runs []run) {
 	l.runs = append([]run(nil), runs...)
 	l.cachedBytes, l.evicted = 0, 0
@@ -564,19 +491,17 @@ func (l *raftLog) keep(runs []run) {
 	}
 }
 
-// A write has about so much at most: what gathers while a disk hangs may be more
-// than a storage takes at once.
+// The bounds of one write. More than a storage can take at once may gather while a disk hangs.
 const (
 	maxWriteBytes = 64 << 20
 	maxWriteRuns  = 1 << 15
 )
 
-// isHanded reports whether the storage was told everything.
+// isHanded reports whether everything was handed to the storage.
 func (l *raftLog) isHanded() bool { return l.handed == l.end && l.told == l.compacted.Index }
 
-// hand returns what the storage was not told yet, as much as one write may have,
-// and marks it as handed: what is compacted, and the entries. That a snapshot has
-// taken the log's place is a write of its own.
+// hand returns what the next write is to contain and marks it as handed: how far the log is compacted, and
+// entries. If a snapshot replaces the log, that is a write without entries.
 func (l *raftLog) hand() (compacted EntryID, e Entries) {
 	if l.told < l.compacted.Index {
 		compacted, l.told = l.compacted, l.compacted.Index
@@ -592,24 +517,21 @@ func (l *raftLog) hand() (compacted EntryID, e Entries) {
 	return compacted, e
 }
 
-// written marks as durable what the write that ended has made so.
+// written notes the end of the write under way.
 func (l *raftLog) written() { l.durable = max(l.durable, l.writing) }
 
-// runBytes is what a run counts beside its entries: else many small ones would
-// take far more memory than their entries have bytes.
+// runBytes is added to the weight of each run. Small runs take more memory than their entries.
 const runBytes = 64
 
-// unappliedCaches is how many times the memory for the end of the log may hold what
-// is not applied yet.
+// unappliedCaches is how many times the bound on memory applies to entries that are not applied yet.
 const unappliedCaches = 4
 
-// weight is what the run counts in memory.
+// weight is what the run counts towards the bound on memory.
 func (r run) weight() int { return len(r.body) + runBytes }
 
-// evict removes the oldest entries from memory until what is left counts at most
-// maxBytes, or a few times that if the rest is not applied yet: to read back what is
-// needed soon costs more than it saves. What is not durable stays in any case: it
-// cannot be read back.
+// evict removes the oldest entries from memory until the others weigh at most maxBytes. Unapplied entries may
+// weigh a few times as much, because they are needed again soon. Entries that are not durable stay, because
+// they cannot be read back.
 func (l *raftLog) evict(maxBytes int, applied Index) {
 	n := 0
 	for ; n < len(l.runs) && l.runs[n].last() <= l.durable; n++ {
@@ -621,14 +543,14 @@ func (l *raftLog) evict(maxBytes int, applied Index) {
 	}
 	l.runs = l.runs[n:]
 	if n > 0 && l.evicted >= runBytes*len(l.runs) {
-		// The array keeps what was evicted. To copy what is left costs less than
-		// that has cost, so all the copies together cost little.
+		// The array still refers to the evicted runs. Copying the others costs less than those did, so all
+		// copies together cost little.
 		l.runs = append([]run(nil), l.runs...)
 		l.evicted = 0
 	}
 }
 
-// checkInvariants tells what no correct log is ever in.
+// checkInvariants reports states that no correct log is in.
 func (l *raftLog) checkInvariants(must func(ok bool, format string, args ...any)) {
 	before := l.compacted
 	for i, start := range l.terms {
@@ -656,22 +578,20 @@ func (l *raftLog) checkInvariants(must func(ok bool, format string, args ...any)
 	must(l.cachedFrom() > l.compacted.Index && l.cachedFrom() <= max(l.durable, l.compacted.Index)+1, "entries are in memory from %d on, durable up to %d", l.cachedFrom(), l.durable)
 }
 
-// stretches say of which terms the entries of a log are: each start holds up to
-// the next one.
-type stretches []TermStart
+// termStarts are the terms of a log, each with its first entry.
+type termStarts []TermStart
 
-// position returns the number of the stretch that holds index, -1 if none does.
-func (s stretches) position(index Index) int {
+// position returns the number of the term that holds index, or -1.
+func (s termStarts) position(index Index) int {
 	return sort.Search(len(s), func(i int) bool { return s[i].First > index }) - 1
 }
 
-// term returns the term of the entry at index, which is not before the first
-// start.
-func (s stretches) term(index Index) Term { return s[s.position(index)].Term }
+// term returns the term of the entry at index, which must not be before the first start.
+func (s termStarts) term(index Index) Term { return s[s.position(index)].Term }
 
-// check returns an error unless entries that were read are such of the log as
-// were asked for: from first on, one at least and none behind last.
-func (s stretches) check(entries Entries, first, last Index) error {
+// check returns an error unless entries that were read from a storage have the expected indexes and terms:
+// at least one from first on, and none after last.
+func (s termStarts) check(entries Entries, first, last Index) error {
 	next := first
 	for _, r := range entries.runs {
 		if r.first != next || r.count == 0 || r.last() > last || s.term(r.first) != r.term || s.term(r.last()) != r.term {

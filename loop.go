@@ -1,10 +1,10 @@
 package raft
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"runtime"
 	"slices"
 	"sync"
@@ -16,89 +16,119 @@ import (
 	"github.com/raft/raft/internal/snapshot"
 )
 
-// loop is the one goroutine that owns the driver. It moves batches between the
-// driver and the other goroutines, and decides nothing. No other goroutine can
-// reach it: they leave events in the inbox.
+// loop is the only owner of the driver, on one goroutine. It moves batches between the driver and
+// the other goroutines, and decides nothing. The others leave events in the inbox.
 type loop struct {
 	node    *Node
 	driver  *driver
-	start   time.Time // of the driver's clock
+	start   time.Time // when the driver's clock was 0
 	ctx     context.Context
 	cancel  context.CancelFunc
 	senders map[NodeID]*sender
 	saves   chan *SaveBatch // one at a time
 	applies chan *applyTask // one at a time
-	chunks  chan snapshotArrived
+	chunks  chan snapshotChunk
 
-	needless chan Index // the last one counts: see effects
+	needless chan Index // see [errands]; only the latest one counts
 
-	snapshots *SnapshotStore   // where the storage keeps them, which is not asked again: it may be busy
-	books     chan addressBook // the newest one that the transport has not seen
-	applier   *applier
-	task      *applyTask  // with the applier
-	stopped   atomic.Bool // the applier is to leave what it has
+	snapshots   *SnapshotStore          // those of the storage, which may be busy when it is asked again
+	outdate     context.CancelCauseFunc // ends the last view that is being written
+	books       chan addressBook        // the newest one, until the transport has it
+	applier     *applier
+	task        *applyTask  // the last one that the applier was given
+	stopped     atomic.Bool // tells the applier to leave the rest of its task
+	stopApplier func()      // sets stopped, and ends a restore
+
+	turnMeter turnMeter
+	inboxAge  time.Duration // the time on the inbox's clock when the driver's was 0
 
 	alarm   *time.Timer   // wakes the loop
-	alarmAt time.Duration // at the deadline, or before
+	alarmAt time.Duration // when it does, at the driver's deadline or before
 
-	newBook     chan struct{} // that requests wait for; nil: none is new
-	published   Leadership
-	fingerprint [16]byte       // of the cluster, as the store of snapshots knows it
+	watched  Term // whose leader the transport watches; 0: none
+	endWatch context.CancelFunc
+
+	newBook     chan struct{}  // requests wait until this is closed; nil: they need not
+	published   Leadership     // what the watchers know
+	fingerprint [16]byte       // of the cluster, as the snapshot store knows it
 	group       sync.WaitGroup // all goroutines of the node
 }
 
 func newLoop(n *Node, d *driver, start time.Time) *loop {
+	if n.lease.start.IsZero() { // the clock goes on after a repair
+		n.lease.start = start
+	}
 	l := &loop{
-		node: n, driver: d, start: start,
+		node: n, driver: d, start: n.lease.start, alarmAt: start.Sub(n.lease.start),
 		senders:     map[NodeID]*sender{},
 		saves:       make(chan *SaveBatch, 1),
 		applies:     make(chan *applyTask, 1),
-		chunks:      make(chan snapshotArrived, maxChunks),
+		chunks:      make(chan snapshotChunk, maxChunks),
 		needless:    make(chan Index, 1),
 		books:       make(chan addressBook, 1),
 		snapshots:   n.storage.Snapshots(),
 		fingerprint: d.core.settings.fingerprint,
+		outdate:     func(error) {},
+		endWatch:    func() {},
 	}
+	l.turnMeter, l.inboxAge = turnMeter{meters: &n.meters, leaderSince: l.alarmAt}, l.start.Sub(n.inbox.made)
 	l.ctx, l.cancel = context.WithCancel(context.Background())
-	l.applier = newApplier(l.ctx, n.machine, n.sessions, n.storage, d.settings.maxApplyBytes, l.report, &l.stopped)
+	applying, cancel := context.WithCancel(context.Background())
+	l.stopApplier = func() { l.stopped.Store(true); cancel() }
+	l.applier = newApplier(applying, n.machine, n.sessions, n.storage, d.settings.maxApplyBytes, l.report, &l.stopped)
+	l.applier.kept, l.applier.reached = d.kept, d.reached()
 	l.alarm = time.AfterFunc(0, n.inbox.signal)
-	n.lease.start = start
-	n.identity.Store(new(Header))
 	return l
 }
 
 func (l *loop) now() time.Duration { return time.Since(l.start) }
 
-// run serves until the node is to stop, and returns why, once everything that
-// waited has ended and no goroutine is left.
+// run serves until the node must stop, and returns why. By then all waits have ended, and so have
+// all goroutines.
 func (l *loop) run(ctx context.Context) error {
 	l.group.Go(l.write)
 	l.group.Go(l.apply)
 	l.group.Go(l.receive)
 	l.group.Go(l.updatePeers)
+	l.identify()
+	_, nextPass := l.node.scrubber.Last()
+	l.group.Go(l.scrub)
+	l.group.Go(func() {
+		if t := l.node.repair.ticket; t != nil && !l.node.comeBack(l.ctx, t) {
+			return
+		}
+		if l.node.config.Repair {
+			l.group.Go(func() { l.watchFiles(nextPass) })
+		}
+		l.node.enroll(l.ctx)
+	})
 	cause := l.serve(ctx)
+	if l.node.config.Repair && isDamage(cause) {
+		return l.leaveDisk(ctx, cause)
+	}
 	l.shutDown(cause)
 	return cause
 }
 
-// serve turns the loop until the node is to stop: take everything that waits,
-// step it, and carry out once what has come of it all.
+// serve runs the loop until the node must stop. Each turn takes everything that waits, steps the
+// driver with it, and carries out the resulting work once.
 func (l *loop) serve(ctx context.Context) error {
 	defer context.AfterFunc(ctx, l.node.inbox.signal)()
 	defer l.alarm.Stop()
 	var events []any
 	for range l.node.inbox.wake {
-		runtime.Gosched() // who can run, such as callers that were just answered, may leave more: it all goes in one batch
+		runtime.Gosched() // callers that were just answered may leave more for this batch
 		if ctx.Err() != nil || l.node.toStop.Load() {
-			return nil // whatever else has happened at the same moment
+			return nil // whatever else happened at the same moment
 		}
-		in := l.node.inbox.take(events, l.driver.proposalRoom(), l.driver.wantsReads())
+		in := l.node.inbox.dequeue(events, l.driver.proposalRoom(), l.driver.wantsReads())
 		now := l.now()
 		if late := now - l.alarmAt; late > l.node.config.HeartbeatInterval/2 {
 			in.events = slices.Insert(in.events, 0, any(stoodStill{late}))
 		}
 		work := l.driver.advance(now, in.events, in.batches)
 		l.node.lease.show(l.driver.leaseEnd(), l.driver.applied)
+		l.observe(now, &in, &work)
 		clear(in.events)
 		events = in.events
 		for _, answer := range in.asked {
@@ -116,13 +146,18 @@ func (l *loop) serve(ctx context.Context) error {
 	return nil
 }
 
-// status is what the driver knows, and what those know whom the applier has answered.
+// status returns what the driver knows. Its AppliedIndex includes entries whose callers the applier
+// has answered since.
 func (l *loop) status(now time.Duration) Status {
-	return l.driver.statusWith(now, max(l.driver.applied, Index(l.applier.answered.Load())))
+	s := l.driver.statusWith(now, max(l.driver.applied, Index(l.applier.answered.Load())), shortageOf(l.node.storage))
+	if s.Leader != "" {
+		s.LeaderSince = l.start.Add(l.turnMeter.leaderSince)
+	}
+	return s
 }
 
-// setAlarm has the loop woken at the driver's deadline, or before: that moves away
-// whenever a leader is heard, which is no reason to set the alarm anew each time.
+// setAlarm has the loop woken at the driver's deadline, or before. The deadline moves whenever this
+// node hears from a leader, so the alarm is not reset each time.
 func (l *loop) setAlarm(now time.Duration) {
 	deadline := l.driver.deadline()
 	if now < l.alarmAt && l.alarmAt <= deadline {
@@ -135,20 +170,18 @@ func (l *loop) setAlarm(now time.Duration) {
 // carryOut hands work to the goroutines that do it.
 func (l *loop) carryOut(w work) error {
 	for _, note := range w.notes {
-		l.tell(note)
+		l.logNote(note)
 	}
 	if w.failure != nil {
-		l.answer(w.replies)
-		l.letGo(w.snapshot)
-		l.driver.work = work{failed: w.failed, outcomes: w.outcomes, chunks: w.chunks} // for shutDown, as are the waits for a task that nobody runs
-		if w.apply != nil {
-			l.task = w.apply
-		}
+		sendReplies(w.replies)
+		l.node.closeView(w.snapshot)
+		w.replies = nil
+		l.driver.work = w // for shutDown, which ends the rest
 		return w.failure
 	}
 	l.identify()
 	if w.peers != nil {
-		l.guide(w.peers)
+		l.updateBook(w.peers)
 		l.forgetSenders(w.peers)
 	}
 	for _, id := range w.resets {
@@ -165,26 +198,49 @@ func (l *loop) carryOut(w work) error {
 		l.read(r)
 	}
 	l.carryOutSnapshots(w)
-	l.tellWaiting(w)
-	l.answer(w.replies)
+	l.endWaits(w)
+	sendReplies(w.replies)
 	if w.apply != nil {
 		l.task = w.apply
 		l.applies <- w.apply
 	}
 	failAll(w.failed, l.node.end)
 	l.publish()
+	l.watchLeader()
 	return nil
 }
 
-// addressBook says where the others listen.
+// watchLeader has a TCP transport report the end of the leader's process, if the core can use that.
+func (l *loop) watchLeader() {
+	c := l.driver.core
+	term, leader, disk := c.watchedTerm(), c.leader, c.leaderDisk
+	if term == l.watched {
+		return
+	}
+	l.watched = term
+	l.endWatch()
+	t := tcpIn(l.node.transport)
+	if t == nil || term == 0 {
+		return
+	}
+	ctx, cancel := context.WithCancel(l.ctx)
+	l.endWatch = cancel
+	l.group.Go(func() {
+		for t.connections.AwaitEnd(ctx, string(leader), disk) { // after a false alarm the leader answers again
+			l.node.inbox.post(leaderGone{term})
+		}
+	})
+}
+
+// addressBook says where other nodes listen.
 type addressBook struct {
 	peers map[NodeID]string
 	seen  chan struct{} // closed once the transport has it
 }
 
-// guide has the transport told where the others listen. Only the requests of the same step wait
-// for that.
-func (l *loop) guide(peers map[NodeID]string) {
+// updateBook has the transport told where other nodes listen. Only the requests of the same step
+// wait for that.
+func (l *loop) updateBook(peers map[NodeID]string) {
 	book := addressBook{peers, make(chan struct{})}
 	select {
 	case outdated := <-l.books:
@@ -195,7 +251,7 @@ func (l *loop) guide(peers map[NodeID]string) {
 	l.newBook = book.seen
 }
 
-// updatePeers is the goroutine that tells the transport: a user's may take its time.
+// updatePeers is the goroutine that tells the transport, because a user's transport may take long.
 func (l *loop) updatePeers() {
 	for book := range l.books {
 		if l.ctx.Err() == nil {
@@ -206,8 +262,8 @@ func (l *loop) updatePeers() {
 	}
 }
 
-// identify tells others in the node which cluster it belongs to, who leads it, and which entries
-// its members understand.
+// identify tells other goroutines of the node which cluster it belongs to, who leads, and which
+// kinds of entries all members understand.
 func (l *loop) identify() {
 	c := l.driver.core
 	if c.settings.fingerprint != l.fingerprint {
@@ -223,10 +279,18 @@ func (l *loop) identify() {
 	}
 }
 
-// carryOutSnapshots hands out what is to be done for snapshots.
+// carryOutSnapshots hands out the work on snapshots.
 func (l *loop) carryOutSnapshots(w work) {
-	if job := w.snapshot; job != nil { // what a closure captures is on the heap: not all of w, each time
-		l.group.Go(func() { l.writeSnapshot(*job) })
+	if job := w.snapshot; job != nil { // captured by the closure instead of w, which would move to the heap each time
+		ctx, outdate := context.WithCancelCause(l.ctx)
+		l.outdate = outdate
+		l.group.Go(func() {
+			defer outdate(nil)
+			l.writeSnapshot(ctx, *job)
+		})
+	}
+	if w.apply != nil && w.apply.restore != (EntryID{}) {
+		l.outdate(snapshot.ErrNotNewer) // the restore may need the place of the view
 	}
 	for _, peer := range w.closes {
 		if raw := l.snapshots.detach(peer); raw != nil {
@@ -234,11 +298,15 @@ func (l *loop) carryOutSnapshots(w work) {
 		}
 	}
 	for _, r := range w.snapshotReads {
-		l.group.Go(func() { l.node.inbox.post(l.snapshots.read(l.ctx, r)) })
+		l.group.Go(func() {
+			if chunk := l.snapshots.read(l.ctx, r); !l.resignsOver(chunk.err) {
+				l.node.inbox.post(chunk)
+			}
+		})
 	}
 	if w.needless > 0 {
 		select {
-		case <-l.needless: // what nobody has read yet is less
+		case <-l.needless: // an older value is smaller
 		default:
 		}
 		l.needless <- w.needless
@@ -252,44 +320,30 @@ func (l *loop) carryOutSnapshots(w work) {
 	}
 }
 
-// closeSent closes a snapshot that was being sent. If newer ones have taken its place, its space
-// is freed with that, which may take a while.
+// closeSent closes a snapshot that was being sent. If newer ones have replaced it, this frees its
+// space, which may take long.
 func (l *loop) closeSent(raw *snapshot.Raw) {
 	l.group.Go(func() { _ = raw.Close() }) // it was only read
 }
 
-// tellWaiting ends the waits of calls that propose nothing, and tells readers who are to look
-// at more than their reads.
-func (l *loop) tellWaiting(w work) {
+// endWaits ends all waits but those for proposals, and notifies readers whose reads are slow.
+func (l *loop) endWaits(w work) {
 	for _, o := range w.outcomes {
 		o.done(o.index, o.err)
 	}
-	for _, tell := range w.delayed {
-		tell()
+	for _, notify := range w.notices {
+		notify()
 	}
 	if w.slowReads {
-		l.node.inbox.tellReads()
+		l.node.inbox.notifyReaders()
 	}
 }
 
-// writeSnapshot writes a snapshot. A view that ends the goroutine has not written
-// it.
-func (l *loop) writeSnapshot(job snapshotJob) {
+// writeSnapshot writes a snapshot. If the view exits the goroutine, the snapshot counts as failed.
+func (l *loop) writeSnapshot(ctx context.Context, job snapshotJob) {
 	written := snapshotWritten{id: job.metadata.EntryID, err: errors.New("the view of the state machine ended the goroutine that it was called from")}
 	defer func() { l.node.inbox.post(written) }()
-	written = l.snapshots.write(l.ctx, job)
-}
-
-// letGo closes the view of a snapshot that nobody writes any more.
-func (l *loop) letGo(job *snapshotJob) {
-	if job == nil {
-		return
-	}
-	l.group.Go(func() {
-		if err := job.close(); err != nil {
-			l.node.log.Warn("could not close a view of the state machine", zap.Error(err))
-		}
-	})
+	written = l.snapshots.write(ctx, job)
 }
 
 // maxChunks bounds the chunks that wait to be stored. A leader sends one at a time.
@@ -317,17 +371,19 @@ func (l *loop) receive() {
 	}
 }
 
-func (l *loop) store(r *snapshotReceiver, chunk snapshotArrived) {
+func (l *loop) store(r *snapshotReceiver, chunk snapshotChunk) {
 	if l.stopped.Load() || !l.node.inbox.post(r.take(chunk)) {
 		chunk.respond(nil, stoppedBy(l.node.config.ID, nil))
 	}
 }
 
-// tell logs a note.
-func (l *loop) tell(n note) {
+func (l *loop) logNote(n note) {
 	fields := []zap.Field{zap.String("because", n.fact), zap.Uint64("term", uint64(n.term))}
 	if n.peer != "" {
 		fields = append([]zap.Field{zap.String("peer", string(n.peer))}, fields...)
+	}
+	if err := shortageOf(l.node.storage); err != nil { // the core sees only that a write does not end
+		fields = append(fields, zap.NamedError("disk", err))
 	}
 	level := zap.InfoLevel
 	if n.isWarning {
@@ -336,7 +392,7 @@ func (l *loop) tell(n note) {
 	l.node.log.Log(level, n.action, fields...)
 }
 
-func (l *loop) answer(replies []reply) {
+func sendReplies(replies []reply) {
 	for _, r := range replies {
 		if err, ok := r.response.(error); ok {
 			r.respond(nil, err)
@@ -359,8 +415,8 @@ func failAll(runs []failedRun, end func(*proposal, error)) {
 	}
 }
 
-// publish tells the watchers who leads, and ends the streams of a leader that
-// was.
+// publish tells the watchers who leads. At the end of this node's own leadership it also closes the
+// streams and snapshots that were being sent.
 func (l *loop) publish() {
 	c := l.driver.core
 	leadership := Leadership{Term: c.currentTerm, Leader: c.leader, Address: l.driver.leaderAddress(), IsSelf: c.role == Leader}
@@ -369,9 +425,7 @@ func (l *loop) publish() {
 		return
 	}
 	l.published = leadership
-	l.node.mu.Lock()
-	l.node.watchers.publish(leadership)
-	l.node.mu.Unlock()
+	l.node.publish(leadership)
 	if was.IsSelf && (!leadership.IsSelf || leadership.Term != was.Term) {
 		for _, s := range l.senders {
 			s.reset()
@@ -382,8 +436,8 @@ func (l *loop) publish() {
 	}
 }
 
-// write is the disk writer: one write at a time, in order. A failed write stops
-// the node and is never tried again.
+// write is the disk writer. It makes one write at a time, in order. A failed write stops the node
+// and is never retried.
 func (l *loop) write() {
 	for batch := range l.saves {
 		if err := l.node.storage.Save(*batch); err != nil {
@@ -394,41 +448,43 @@ func (l *loop) write() {
 	}
 }
 
-// read reads entries for a follower, on a goroutine of its own: neither the loop
-// nor what other followers need waits for it.
+// read reads entries for a follower on a new goroutine. Neither the loop nor other followers wait
+// for it.
 func (l *loop) read(r read) {
 	l.group.Go(func() {
-		entries, err := l.node.storage.Entries(r.first, r.last, r.maxBytes)
-		l.node.inbox.post(entriesRead{r, entries, err})
+		if entries, err := l.node.storage.Entries(r.first, r.last, r.maxBytes); !l.resignsOver(err) {
+			l.node.inbox.post(entriesRead{r, entries, err})
+		}
 	})
 }
 
-// apply is the applier's goroutine. A state machine or a callback that ends it, as a
-// failing assertion of a test does, stops the node: nobody would apply what follows.
+// apply is the applier's goroutine. If the state machine or a callback exits the goroutine, as a
+// failing assertion of a test does, the node stops, because nothing would apply the entries that
+// follow.
 func (l *loop) apply() {
 	ended := false
 	defer func() {
 		if ended {
 			return
 		}
-		who := "the state machine"
+		callee := "the state machine"
 		if l.applier.answering {
-			who = "a callback of ProposeAsync"
+			callee = "a callback of ProposeAsync"
 			l.group.Go(l.answerRest)
 		}
-		l.node.inbox.post(failed{fmt.Errorf("raft: node %s: %s ended the goroutine that it was called from", l.node.config.ID, who)})
+		l.node.inbox.post(failed{fmt.Errorf("raft: node %s: %s ended the goroutine that it was called from", l.node.config.ID, callee)})
 	}()
 	for task := range l.applies {
 		if err := l.applier.run(task); err != nil {
-			l.node.inbox.post(failed{fmt.Errorf("node %s: %w", l.node.config.ID, err)})
+			l.node.inbox.post(failed{fmt.Errorf("raft: node %s: %w", l.node.config.ID, err)})
 			break
 		}
 	}
 	ended = true
 }
 
-// answerRest ends the waits that a callback has left that ended the applier's goroutine: what
-// they waited for is applied.
+// answerRest ends the remaining waits after a callback has exited the applier's goroutine. Their
+// entries are applied.
 func (l *loop) answerRest() {
 	defer func() {
 		if len(l.applier.claimed) > 0 {
@@ -438,51 +494,61 @@ func (l *loop) answerRest() {
 	l.applier.endClaimed()
 }
 
-// report takes an event from the applier.
+// report posts an event of the applier. If the loop has ended, it closes the view in the event.
 func (l *loop) report(event any) {
 	if e, ok := event.(captured); !l.node.inbox.post(event) && ok && e.err == nil {
-		l.letGo(&e.job)
+		l.node.closeView(&e.job)
 	}
 }
 
-// shutDown ends everything: first those who wait, then the goroutines.
+// shutDown ends all waits, and then all goroutines.
 func (l *loop) shutDown(cause error) {
-	n, d := l.node, l.driver
-	l.stopped.Store(true)
-	n.lease.show(0, d.applied)
-	var claimed []waitingRun // before the last status: no answer is newer than that
-	if l.task != nil {
-		claimed = l.task.claim(math.MaxUint64)
-	}
-	left := n.close(l.status(l.now()), cause)
-	for _, r := range slices.Concat(d.replies, d.appendReplies) { // before those in the inbox: they came earlier
-		r.respond(nil, stoppedBy(n.config.ID, cause))
-	}
+	n := l.node
+	l.stopApplier()
+	left := n.close(l.lastStatus(cause), cause)
+	w := l.driver.stop(cause)
+	sendReplies(w.replies) // these came before those in the inbox
 	n.refuse(left, cause)
-	for _, event := range left.events {
-		if e, ok := event.(captured); ok && e.err == nil {
-			l.letGo(&e.job)
-		}
+	l.finish(w)
+	n.closingViews.Wait()
+}
+
+// leaveDisk is shutDown for a node that goes on with another disk. The applier completes its task,
+// because the state machine goes on too. If it has failed halfway, the node stops after all. It
+// returns the damage, or nil if the node was stopped meanwhile.
+func (l *loop) leaveDisk(ctx context.Context, damage error) error {
+	n := l.node
+	last := l.lastStatus(errRepairing)
+	w := l.driver.stop(errRepairing)
+	sendReplies(w.replies)
+	n.callStandIn(ctx, last, damage)
+	context.AfterFunc(n.repair.standIn.ctx, l.stopApplier)
+	l.finish(w)
+	n.joining.note("")
+	if n.repair.standIn.ctx.Err() != nil {
+		damage = nil
 	}
-	unknown := cause
-	if unknown == nil {
-		unknown = errNodeStopped
+	if n.repair.applied = l.applier.reached; l.applier.halfway || damage == nil {
+		n.abort(damage)
 	}
-	d.failFrom(0, unknown)
-	for _, w := range claimed {
-		d.work.failed = append(d.work.failed, failedRun{w, unknown})
+	return damage
+}
+
+// lastStatus ends the lease and the applier's answers, and returns a status that covers all of them.
+func (l *loop) lastStatus(cause error) Status {
+	l.node.lease.show(0, l.driver.applied)
+	if l.task != nil {
+		l.driver.abandon(l.task, cause)
 	}
-	failAll(d.work.failed, n.end)
-	d.endSnapshotWaits(stoppedBy(n.config.ID, cause))
-	d.endMembershipWaits(stoppedBy(n.config.ID, cause))
-	d.endReads(stoppedBy(n.config.ID, cause))
-	d.endResolutions(stoppedBy(n.config.ID, cause))
-	for _, o := range d.work.outcomes {
-		o.done(o.index, o.err)
-	}
-	for _, chunk := range d.work.chunks {
-		chunk.respond(nil, stoppedBy(n.config.ID, cause))
-	}
+	return l.status(l.now())
+}
+
+// finish ends the waits in the driver's last work, and all goroutines.
+func (l *loop) finish(w work) {
+	n := l.node
+	n.meters.stages.Reset()
+	failAll(w.failed, n.end)
+	l.endWaits(w)
 	l.cancel()
 	for _, s := range l.senders {
 		s.reset()
@@ -497,11 +563,9 @@ func (l *loop) shutDown(cause error) {
 	l.group.Wait()
 }
 
-var errNodeStopped = errors.New("the node stopped")
-
-// sender carries a leader's and a candidate's messages to one peer. Heartbeats
-// and votes have a goroutine each, so that nothing delays them; entries go
-// through a stream of their own. Only the loop uses it.
+// sender sends the messages of a leader or a candidate to one peer. Heartbeats and votes get a
+// goroutine each, so that nothing delays them. Entries go through a separate stream. Only the loop
+// uses a sender.
 type sender struct {
 	loop       *loop
 	peer       NodeID
@@ -518,15 +582,15 @@ type peerStream struct {
 	broken atomic.Bool
 }
 
-// appendCall is a CallAppend under way. Once it is given up nothing is heard of
-// it any more: its end must not disturb the call that took its place.
+// appendCall is a CallAppend under way. Once it is given up its result is ignored, because it must
+// not disturb the call that replaced it.
 type appendCall struct {
 	cancel  context.CancelFunc
 	givenUp atomic.Bool
 }
 
-// maxHeartbeats bounds the heartbeats that are under way to one peer. Their
-// deadline keeps them below it unless the transport ignores it.
+// maxHeartbeats bounds the heartbeats under way to one peer. There are fewer, because of their
+// deadline, unless the transport ignores that.
 const maxHeartbeats = 16
 
 func (l *loop) sender(id NodeID) *sender {
@@ -538,7 +602,7 @@ func (l *loop) sender(id NodeID) *sender {
 	return s
 }
 
-// forgetSenders forgets those to whom nothing is sent any more.
+// forgetSenders removes the senders of nodes that are not among peers.
 func (l *loop) forgetSenders(peers map[NodeID]string) {
 	for id, s := range l.senders {
 		if _, stays := peers[id]; !stays {
@@ -551,25 +615,17 @@ func (l *loop) forgetSenders(peers map[NodeID]string) {
 func (l *loop) send(r request) {
 	s := l.sender(r.to)
 	switch m := r.message.(type) {
-	case *VoteRequest:
-		s.vote(m)
 	case *Heartbeat:
 		s.heartbeat(m)
 	case *AppendEntries:
-		s.append(m, r.patience)
-	case *InstallSnapshot:
-		s.snapshot(m, r.patience)
-	case *TimeoutNow:
-		s.timeoutNow(m)
-	case *ForwardRequest:
-		s.readQuestion(m, r.patience)
+		s.append(m, r.timeout)
 	default:
-		panic(fmt.Sprintf("raft: no way to send a %T", m))
+		s.ask(r)
 	}
 }
 
-// background runs f on a goroutine of its own, under a deadline, once the transport knows where
-// the peer listens.
+// background runs f on a new goroutine, under a deadline, once the transport knows where the peer
+// listens.
 func (s *sender) background(timeout time.Duration, f func(ctx context.Context)) context.CancelFunc {
 	ctx, cancel := context.WithTimeout(s.loop.ctx, timeout)
 	newBook := s.loop.newBook
@@ -586,26 +642,21 @@ func (s *sender) background(timeout time.Duration, f func(ctx context.Context)) 
 	return cancel
 }
 
-// either returns a response or an error, whatever a transport has returned.
-func either[R any](response *R, err error) (*R, error) {
-	switch {
-	case err != nil:
-		return nil, err
-	case response == nil:
-		return nil, errNoResponse
-	default:
-		return response, nil
-	}
-}
-
-var errNoResponse = errors.New("raft: the transport returned neither a response nor an error")
-
 func (s *sender) post(event any) { s.loop.node.inbox.post(event) }
 
-func (s *sender) vote(m *VoteRequest) {
-	s.background(s.loop.node.config.ElectionTimeout, func(ctx context.Context) {
-		response, err := either(s.loop.node.transport.CallVote(ctx, s.peer, m))
-		s.post(m.answered(response, err))
+// start makes the transport's call for a request without waiting, and passes the answer to done.
+// A wrapper of TCPTransport gets no shortcut, because it may override the calls.
+func (s *sender) start(message any, timeout time.Duration, done responder) {
+	if t, ok := s.loop.node.transport.(*TCPTransport); ok && t.start(s.peer, message, timeout, done) {
+		return
+	}
+	s.background(timeout, func(ctx context.Context) { done(callPeer(ctx, s.loop.node.transport, s.peer, message)) })
+}
+
+// ask sends a request, and posts the answer.
+func (s *sender) ask(r request) {
+	s.start(r.message, cmp.Or(r.timeout, s.loop.node.config.ElectionTimeout), func(response any, err error) {
+		s.post(answered{s.peer, r.term, r.message, response, err})
 	})
 }
 
@@ -614,58 +665,23 @@ func (s *sender) heartbeat(m *Heartbeat) {
 		return
 	}
 	s.heartbeats.Add(1)
-	done := func(response *HeartbeatResponse, err error) {
+	s.start(m, s.loop.node.config.ElectionTimeout/2, func(response any, err error) {
 		s.heartbeats.Add(-1)
-		response, err = either(response, err)
-		s.post(heartbeatAnswered{s.peer, m.Term, response, err})
-	}
-	patience := s.loop.node.config.ElectionTimeout / 2
-	if t, ok := s.loop.node.transport.(callStarter); ok && t.startHeartbeat(s.peer, m, patience, done) {
-		return
-	}
-	s.background(patience, func(ctx context.Context) {
-		done(s.loop.node.transport.CallHeartbeat(ctx, s.peer, m))
+		s.post(answered{s.peer, m.Term, m, response, err})
 	})
 }
 
-func (s *sender) timeoutNow(m *TimeoutNow) {
-	s.background(s.loop.node.config.ElectionTimeout, func(ctx context.Context) {
-		response, err := either(s.loop.node.transport.CallTimeoutNow(ctx, s.peer, m))
-		s.post(timeoutNowAnswered{s.peer, m.Term, response, err})
-	})
-}
-
-func (s *sender) readQuestion(m *ForwardRequest, patience time.Duration) {
-	done := func(response *ForwardResponse, err error) {
-		response, err = either(response, err)
-		s.post(forwardAnswered{s.peer, m, response, err})
-	}
-	if t, ok := s.loop.node.transport.(callStarter); ok && t.startReadQuestion(s.peer, m, patience, done) {
-		return
-	}
-	s.background(patience, func(ctx context.Context) {
-		done(s.loop.node.transport.CallForward(ctx, s.peer, m))
-	})
-}
-
-func (s *sender) snapshot(m *InstallSnapshot, patience time.Duration) {
-	s.background(patience, func(ctx context.Context) {
-		response, err := either(s.loop.node.transport.CallSnapshot(ctx, s.peer, m))
-		s.post(snapshotAnswered{s.peer, m.Term, EntryID{m.LastIndex, m.LastTerm}, response, err})
-	})
-}
-
-func (s *sender) append(m *AppendEntries, patience time.Duration) {
+func (s *sender) append(m *AppendEntries, timeout time.Duration) {
 	streamer, ok := s.loop.node.transport.(AppendStreamer)
 	if !ok {
-		s.appendByCall(m, patience)
+		s.appendByCall(m, timeout)
 		return
 	}
 	if s.stream == nil || s.stream.term != m.Term || s.stream.broken.Load() {
 		s.reset()
 		s.stream = s.open(streamer, m.Term)
 	}
-	if !s.stream.Send(m) { // if it is broken, it says so by itself
+	if !s.stream.Send(m) { // a broken stream reports that itself
 		s.post(appendUnsent{s.peer, m.Term, m.PrevLogIndex})
 	}
 }
@@ -674,11 +690,11 @@ func (s *sender) open(streamer AppendStreamer, term Term) *peerStream {
 	stream := &peerStream{term: term}
 	stream.AppendStream = streamer.OpenAppendStream(s.peer,
 		func(response *AppendResponse) {
-			if _, err := either(response, nil); err != nil {
-				s.post(appendLost{s.peer, term, err})
+			if response == nil {
+				s.post(appendLost{s.peer, term, errNoResponse})
 				return
 			}
-			s.post(appendAnswered{s.peer, term, response})
+			s.post(answered{from: s.peer, term: term, response: response})
 		},
 		func(err error) {
 			stream.broken.Store(true)
@@ -688,23 +704,23 @@ func (s *sender) open(streamer AppendStreamer, term Term) *peerStream {
 }
 
 // appendByCall sends entries through a transport without streams.
-func (s *sender) appendByCall(m *AppendEntries, patience time.Duration) {
+func (s *sender) appendByCall(m *AppendEntries, timeout time.Duration) {
 	s.reset()
 	call := new(appendCall)
 	s.call = call
-	call.cancel = s.background(patience, func(ctx context.Context) {
-		response, err := either(s.loop.node.transport.CallAppend(ctx, s.peer, m))
+	call.cancel = s.background(timeout, func(ctx context.Context) {
+		response, err := callPeer(ctx, s.loop.node.transport, s.peer, m)
 		switch {
 		case call.givenUp.Load():
 		case err != nil:
 			s.post(appendLost{s.peer, m.Term, err})
 		default:
-			s.post(appendAnswered{s.peer, m.Term, response})
+			s.post(answered{from: s.peer, term: m.Term, response: response})
 		}
 	})
 }
 
-// reset gives up what is under way.
+// reset gives up the stream or the call under way.
 func (s *sender) reset() {
 	if s.stream != nil {
 		s.stream.Close()

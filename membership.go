@@ -1,391 +1,503 @@
 package raft
 
 import (
+	"bytes"
 	"cmp"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"maps"
-	"math"
 	"slices"
-	"strings"
+	"time"
 
 	"github.com/raft/raft/internal/quorum"
-	"github.com/raft/raft/internal/wire"
 )
 
-// MemberRole says what a member counts for. The numbers are part of the
-// protocol and of the disk format.
-type MemberRole uint8
+// Membership changes (thesis §4.1 to §4.3), the core's part.
 
-// The roles of members. A Learner is sent everything and counts for nothing
-// (thesis §4.2.1). A member is Leaving while a joint phase that takes it out has not
-// ended: it was a voter, and counts as one of the configuration that is left (§4.3).
+// ChangeKind says what a [MemberChange] does.
+type ChangeKind uint8
+
+// The kinds of changes.
 const (
-	Voter   MemberRole = 1
-	Learner MemberRole = 2
-	Leaving MemberRole = 3
+	ChangeAdd    ChangeKind = 1 // adds a new member
+	ChangeUpdate ChangeKind = 2 // replaces a member by the given one: promotes it, demotes it, or changes its address
+	ChangeRemove ChangeKind = 3 // removes a member; only the ID of Member counts
 )
 
-func (r MemberRole) String() string {
-	switch r {
-	case Voter:
-		return "voter"
-	case Learner:
-		return "learner"
-	case Leaving:
-		return "leaving"
+// changeVacate removes a member that has lost its disk, and leaves a vacancy for its new disk.
+// Callers of ChangeMembers cannot use it.
+const changeVacate ChangeKind = 128
+
+// maxVacancies bounds the vacancies of a configuration. The oldest is dropped first.
+const maxVacancies = 8
+
+// MemberChange is one of the changes that [Node.ChangeMembers] makes together.
+type MemberChange struct {
+	Kind   ChangeKind
+	Member Member
+
+	// Force makes a leader accept changes that it would refuse because too few of the voters that
+	// it can reach would remain: no majority, or none after one more failure. It is enough to set
+	// it in one of the changes that are made together.
+	Force bool
+}
+
+// changed returns the configuration that changes lead to. It is a joint one if more than one voter
+// changes, because otherwise two majorities might have no voter in common (§4.3).
+func (c configuration) changed(changes []MemberChange) (configuration, error) {
+	if len(changes) == 0 {
+		return configuration{}, fmt.Errorf("%w: no changes are given", ErrInvalidChange)
+	}
+	after := map[NodeID]Member{}
+	for _, m := range c.members {
+		after[m.ID] = m
+	}
+	touched := map[NodeID]bool{}
+	for _, change := range changes {
+		if touched[change.Member.ID] {
+			return configuration{}, fmt.Errorf("%w: %q is changed twice at once", ErrInvalidChange, change.Member.ID)
+		}
+		touched[change.Member.ID] = true
+		if change.Kind == ChangeRemove && c.vacancy(change.Member.ID).ID != "" {
+			continue // only its vacancy is left to remove
+		}
+		if err := change.apply(after); err != nil {
+			return configuration{}, err
+		}
+	}
+	next := c.between(after)
+	next.vacancies = c.vacanciesAfter(changes)
+	if err := next.checkMembers(); err != nil {
+		return configuration{}, err
+	}
+	return next, nil
+}
+
+// vacanciesAfter returns the vacancies that changes leave. Adding or removing an id ends its vacancy.
+func (c configuration) vacanciesAfter(changes []MemberChange) []Member {
+	vacancies := slices.Clone(c.vacancies)
+	for _, change := range changes {
+		vacancies = slices.DeleteFunc(vacancies, func(m Member) bool { return m.ID == change.Member.ID })
+		if change.Kind == changeVacate {
+			vacancies = append(vacancies, change.Member)
+		}
+	}
+	return vacancies[max(0, len(vacancies)-maxVacancies):]
+}
+
+// vacancy returns the member that was removed for its lost disk, or the zero value.
+func (c configuration) vacancy(id NodeID) Member {
+	for _, m := range c.vacancies {
+		if m.ID == id {
+			return m
+		}
+	}
+	return Member{}
+}
+
+// apply makes the change in members.
+func (change MemberChange) apply(members map[NodeID]Member) error {
+	m := change.Member
+	present, known := members[m.ID]
+	switch change.Kind {
+	case ChangeAdd:
+		if known {
+			return fmt.Errorf("%w: %s, at %s", ErrMemberExists, m.ID, present.Address)
+		}
+	case ChangeUpdate, ChangeRemove, changeVacate:
+		if !known {
+			return fmt.Errorf("%w: %q", ErrUnknownMember, m.ID)
+		}
 	default:
-		return fmt.Sprintf("member role(%d)", uint8(r))
+		return fmt.Errorf("%w: unknown kind of change %d", ErrInvalidChange, change.Kind)
 	}
-}
-
-// MarshalText makes roles readable in JSON.
-func (r MemberRole) MarshalText() ([]byte, error) { return []byte(r.String()), nil }
-
-// UnmarshalText reads what MarshalText wrote.
-func (r *MemberRole) UnmarshalText(text []byte) error {
-	for role := Voter; role <= Leaving; role++ {
-		if role.String() == string(text) {
-			*r = role
-			return nil
-		}
+	switch {
+	case change.Kind == ChangeRemove, change.Kind == changeVacate:
+		delete(members, m.ID)
+		return nil
+	case m.Role != Voter && m.Role != Learner:
+		return fmt.Errorf("%w: the role of %s is %v: want a voter or a learner", ErrInvalidChange, m.ID, m.Role)
 	}
-	return fmt.Errorf("raft: %q is not the role of a member", text)
+	m.Metadata = bytes.Clone(m.Metadata)
+	members[m.ID] = m
+	return nil
 }
 
-// Member is a node that takes part in a cluster.
-type Member struct {
-	ID      NodeID     `json:"id"`
-	Address string     `json:"address"`
-	Role    MemberRole `json:"role"`
-
-	// Priority is how much the member is preferred as leader: leadership drifts to
-	// an up-to-date voter of the highest one. Default 0.
-	Priority uint8 `json:"priority,omitempty"`
-
-	// Metadata is the application's: raft hands it to all members, in Status. At
-	// most 4 KiB.
-	Metadata []byte `json:"metadata,omitempty"`
-}
-
-// origin is what else a configuration says of a member.
-type origin struct {
-	added Index  // the entry that added it; 0: it is a founding member
-	disk  uint64 // the incarnation of its storage; 0: no leader has heard from it yet
-}
-
-// maxMetadataBytes bounds the metadata of a member.
-const maxMetadataBytes = 4 << 10
-
-// configuration is who takes part, as an entry of the log says (thesis ch. 4).
-type configuration struct {
-	index    Index
-	members  []Member // sorted by ID
-	origins  map[NodeID]origin
-	incoming []NodeID // the voters, in a joint phase of the configuration that is entered, sorted
-	outgoing []NodeID // in a joint phase: the voters of the configuration that is left, sorted; else none
-	founding uint64   // the number that the first leader drew; 0: version 0.1.0 founded the cluster, or none has led yet
-	data     []byte   // what it was decoded from
-}
-
-// isJoint reports whether both of two configurations must agree to everything (§4.3).
-func (c configuration) isJoint() bool { return len(c.outgoing) > 0 }
-
-// isVoter reports whether id counts, in a joint phase in either half.
-func (c configuration) isVoter(id NodeID) bool {
-	return slices.Contains(c.incoming, id) || slices.Contains(c.outgoing, id)
-}
-
-// voters returns how many count, in a joint phase in either half.
-func (c configuration) voters() int {
-	n := len(c.incoming)
-	for _, id := range c.outgoing {
-		n += int(bit(!slices.Contains(c.incoming, id)))
-	}
-	return n
-}
-
-// reached returns the largest value that a majority has reached, in a joint phase a
-// majority of either half. Nobody else is asked for a value.
-func (c configuration) reached(value func(NodeID) uint64) uint64 {
-	incoming, outgoing := make([]uint64, 0, 16), make([]uint64, 0, 16)
+// between returns the next configuration on the way to the members in after. That is the last one,
+// or a joint one before it.
+func (c configuration) between(after map[NodeID]Member) configuration {
+	differ := 0
 	for _, id := range c.incoming {
-		incoming = append(incoming, value(id))
-	}
-	for _, id := range c.outgoing {
-		outgoing = append(outgoing, value(id))
-	}
-	return quorum.ReachedByBoth(incoming, outgoing)
-}
-
-// String lists the members.
-func (c configuration) String() string {
-	var words []string
-	for _, m := range c.members {
-		words = append(words, fmt.Sprintf("%s (%s)", m.ID, m.Role))
-	}
-	if c.isJoint() {
-		return "joint: " + strings.Join(words, ", ")
-	}
-	return strings.Join(words, ", ")
-}
-
-// quorumWords says how many must agree.
-func (c configuration) quorumWords() string {
-	words := fmt.Sprintf("%d of %d voters", quorum.Majority(len(c.incoming)), len(c.incoming))
-	if c.isJoint() {
-		words += fmt.Sprintf(" and %d of the %d before", quorum.Majority(len(c.outgoing)), len(c.outgoing))
-	}
-	return words
-}
-
-func byID(a, b Member) int { return cmp.Compare(a.ID, b.ID) }
-
-// member returns the member of that id.
-func (c configuration) member(id NodeID) (Member, bool) {
-	i, ok := slices.BinarySearchFunc(c.members, Member{ID: id}, byID)
-	if !ok {
-		return Member{}, false
-	}
-	return c.members[i], true
-}
-
-// disk returns what a request for a member says in Header.Disk.
-func (c configuration) disk(id NodeID) uint64 {
-	from, known := c.origins[id]
-	if known && from == (origin{}) {
-		return anyFounder
-	}
-	return from.disk
-}
-
-// contacts returns the disks that are named, but for one's own: what version 0.1.0 keeps
-// of the others.
-func (c configuration) contacts(self NodeID) []Contact {
-	var contacts []Contact
-	for _, m := range c.members {
-		if disk := c.origins[m.ID].disk; disk > 0 && m.ID != self {
-			contacts = append(contacts, Contact{m.ID, disk})
+		if after[id].Role != Voter {
+			differ++
 		}
 	}
-	return contacts
-}
-
-// encode returns the data of a configuration entry,
-//
-//	[[[id, address, role, priority, metadata, added, disk], ...], [outgoing id, ...], founding]
-//
-// without what is zero or empty at the end, of a member too: the same bytes for the same
-// members.
-func (c configuration) encode() []byte {
-	fields := 1
-	switch {
-	case c.founding > 0:
-		fields = 3
-	case c.isJoint():
-		fields = 2
-	}
-	dst := wire.AppendArrayLen(nil, fields)
-	dst = wire.AppendArrayLen(dst, len(c.members))
-	for _, m := range c.members {
-		dst = m.encode(dst, c.origins[m.ID])
-	}
-	if fields > 1 {
-		dst = wire.AppendArrayLen(dst, len(c.outgoing))
-		for _, id := range c.outgoing {
-			dst = wire.AppendString(dst, string(id))
-		}
-	}
-	if fields > 2 {
-		dst = wire.AppendUint(dst, c.founding)
-	}
-	return dst
-}
-
-func (m Member) encode(dst []byte, from origin) []byte {
-	fields := 3
-	switch {
-	case from.disk > 0:
-		fields = 7
-	case from.added > 0:
-		fields = 6
-	case len(m.Metadata) > 0:
-		fields = 5
-	case m.Priority > 0:
-		fields = 4
-	}
-	dst = wire.AppendArrayLen(dst, fields)
-	dst = wire.AppendString(dst, string(m.ID))
-	dst = wire.AppendString(dst, m.Address)
-	dst = wire.AppendUint(dst, uint64(m.Role))
-	if fields > 3 {
-		dst = wire.AppendUint(dst, uint64(m.Priority))
-	}
-	if fields > 4 {
-		dst = wire.AppendBytes(dst, m.Metadata)
-	}
-	if fields > 5 {
-		dst = wire.AppendUint(dst, uint64(from.added))
-	}
-	if fields > 6 {
-		dst = wire.AppendUint(dst, from.disk)
-	}
-	return dst
-}
-
-// decodeConfiguration reads what encode wrote; further fields are ignored.
-func decodeConfiguration(index Index, data []byte) (configuration, error) {
-	c := configuration{index: index, data: data, origins: map[NodeID]origin{}}
-	r := wire.NewReader(data)
-	fields := r.ArrayLen()
-	for range r.ArrayLen() {
-		n := r.ArrayLen()
-		m := Member{ID: NodeID(r.String(maxIDBytes)), Address: r.String(maxAddressBytes), Role: MemberRole(r.Uint())}
-		if n > 3 {
-			m.Priority = uint8(min(r.Uint(), math.MaxUint8))
-		}
-		if n > 4 {
-			m.Metadata = r.Bytes()
-		}
-		if len(m.Metadata) == 0 {
-			m.Metadata = nil
-		}
-		var from origin
-		if n > 5 {
-			from.added = Index(r.Uint())
-		}
-		if n > 6 {
-			from.disk = r.Uint()
-		}
-		r.Skip(n - max(3, min(n, 7)))
-		c.members = append(c.members, m)
-		c.origins[m.ID] = from
+	next := configuration{origins: c.origins, founding: c.founding}
+	for _, id := range sortedKeys(after) {
+		m := after[id]
+		next.members = append(next.members, m)
 		if m.Role == Voter {
-			c.incoming = append(c.incoming, m.ID)
+			next.incoming = append(next.incoming, id)
+			differ += int(boolToUint(!slices.Contains(c.incoming, id)))
 		}
 	}
-	if fields > 1 {
-		for range r.ArrayLen() {
-			c.outgoing = append(c.outgoing, NodeID(r.String(maxIDBytes)))
+	if differ <= 1 {
+		return next
+	}
+	next.outgoing = slices.Clone(c.incoming)
+	for _, id := range c.incoming {
+		if _, stays := after[id]; !stays {
+			m, _ := c.member(id)
+			m.Role = Leaving
+			next.members = append(next.members, m)
 		}
 	}
-	if fields > 2 {
-		c.founding = r.Uint()
-	}
-	r.Skip(fields - max(1, min(fields, 3)))
-	if r.Err() != nil {
-		return configuration{}, fmt.Errorf("%w: configuration entry %d: %w", ErrInvalidMessage, index, r.Err())
-	}
-	if err := c.check(); err != nil {
-		return configuration{}, fmt.Errorf("%w: configuration entry %d: %w", ErrInvalidMessage, index, err)
-	}
-	return c, nil
+	slices.SortFunc(next.members, byID)
+	return next
 }
 
-// check reports what no configuration is like.
-func (c configuration) check() error {
+// afterJoint returns the configuration that follows the joint phase.
+func (c configuration) afterJoint() configuration {
+	members := slices.DeleteFunc(slices.Clone(c.members), func(m Member) bool { return m.Role == Leaving })
+	return configuration{members: members, incoming: c.incoming, origins: c.origins, founding: c.founding, vacancies: c.vacancies}
+}
+
+// checkMembers returns an error if a leader must not enter the configuration.
+func (c configuration) checkMembers() error {
+	seen := map[string]NodeID{}
 	for _, m := range c.members {
-		if !m.ID.valid() || m.Role < Voter || m.Role > Leaving || m.Role == Leaving && !slices.Contains(c.outgoing, m.ID) {
-			return fmt.Errorf("member %q is a %s", m.ID, m.Role)
+		switch other, taken := seen[m.Address]; {
+		case !m.ID.valid():
+			return fmt.Errorf("%w: id %q: want %s", ErrInvalidChange, m.ID, validID)
+		case m.Address == "" || len(m.Address) > maxAddressBytes:
+			return fmt.Errorf("%w: %s has an address of %d bytes: want 1 to %d", ErrInvalidChange, m.ID, len(m.Address), maxAddressBytes)
+		case taken && m.Role != Leaving:
+			return fmt.Errorf("%w: %s and %s have the same address %s", ErrInvalidChange, other, m.ID, m.Address)
+		case len(m.Metadata) > maxMetadataBytes:
+			return fmt.Errorf("%w: %s has %d bytes of metadata: want at most %d", ErrInvalidChange, m.ID, len(m.Metadata), maxMetadataBytes)
+		}
+		if m.Role != Leaving {
+			seen[m.Address] = m.ID
 		}
 	}
 	switch {
 	case len(c.incoming) == 0:
-		return errors.New("it has no voters")
-	case !areInOrder(c.members, byID) || !areInOrder(c.outgoing, cmp.Compare):
-		return errors.New("its members are not in order")
-	case slices.ContainsFunc(c.outgoing, func(id NodeID) bool { _, ok := c.member(id); return !ok }):
-		return errors.New("a voter of the configuration that is left is no member")
+		return fmt.Errorf("%w: it would leave no voter", ErrInvalidChange)
+	case len(c.members) > maxContacts:
+		return fmt.Errorf("%w: it would make %d members: want at most %d", ErrInvalidChange, len(c.members), maxContacts)
 	default:
 		return nil
 	}
 }
 
-// areInOrder reports whether each element is less than the next, so that none is there
-// twice: a voter that is would count twice.
-func areInOrder[E any](list []E, compare func(a, b E) int) bool {
-	for i := 1; i < len(list); i++ {
-		if compare(list[i-1], list[i]) >= 0 {
-			return false
-		}
+// configurationProposed: the leader is to enter a configuration that plannedChange has returned.
+type configurationProposed struct{ next configuration }
+
+// errTooEarly means that a change has to wait. First, the leader must have committed an entry of
+// its own term, because a change of an earlier leader might still come into force (§4.1, and its
+// erratum). The configuration in force must be committed, and on the leader's own disk. The voters
+// must have had the time to answer.
+var errTooEarly = errors.New("the change has to wait")
+
+// plannedChange returns the configuration that changes lead to from the one in force, if the leader
+// may enter it now. Only one change is made at a time.
+func (c *core) plannedChange(expected Index, changes []MemberChange) (configuration, error) {
+	switch {
+	case !c.committedInTerm():
+		return configuration{}, errTooEarly
+	case c.configuration.isJoint() || !c.configuration.hasMembersOf(c.configurationAt(c.commitIndex)):
+		return configuration{}, fmt.Errorf("%w: the configuration of entry %d is joint or not committed yet", ErrChangeInProgress, c.configuration.index)
+	case c.handover != nil:
+		return configuration{}, fmt.Errorf("%w: leadership is being handed over to %s", ErrChangeInProgress, c.handover.to)
+	case c.departure > 0:
+		return configuration{}, fmt.Errorf("%w: %s is not a voter any more and is about to step down", ErrChangeInProgress, c.settings.id)
+	case expected != 0 && expected != c.configuration.index:
+		return configuration{}, &ConfigurationMismatchError{Have: c.configuration.index}
+	case c.configuration.index > min(c.commitIndex, c.log.durable):
+		return configuration{}, errTooEarly // its last entry only names a disk, or is not on this node's disk yet
 	}
-	return true
+	next, err := c.configuration.changed(changes)
+	if size := len(next.encode()); err == nil && size > max(maxConfigurationBytes, len(c.configuration.data)) {
+		err = fmt.Errorf("%w: the members and their metadata would take %d bytes: want at most %d", ErrInvalidChange, size, maxConfigurationBytes)
+	}
+	return next, err
 }
 
-// The entry with which every founding member starts. The next one has the number of the
-// founding.
-const (
-	foundingIndex Index = 1
-	foundingTerm  Term  = 1
-)
-
-// bootstrap returns what every founding node starts with: the members, sorted
-// by id, as entry 1 of term 1, committed. The bytes are the same on each of
-// them, and so is the cluster's fingerprint, which is made of its name and
-// these bytes: nodes that were founded with other peers are another cluster's.
-func bootstrap(config Config, incarnation uint64) SaveBatch {
-	var first configuration
-	for _, id := range sortedKeys(config.Peers) {
-		first.members = append(first.members, Member{ID: id, Address: config.Peers[id], Role: Voter})
-	}
-	data := first.encode()
-	sum := sha256.Sum256(append(wire.AppendString(nil, config.Cluster), data...))
-	state := &HardState{
-		ID: config.ID, Term: 1, Incarnation: incarnation, Fingerprint: [16]byte(sum[:16]),
-		Configurations: []ConfigurationEntry{{1, data}},
-	}
-	return SaveBatch{
-		HardState: state,
-		Commit:    1,
-		Entries:   MakeEntries(LogEntry{Term: 1, Index: 1, Kind: EntryConfiguration, Data: data}),
+// checkWorking refuses a change after which the cluster would stop, at once or, because of dead
+// voters, at the next failure. If dead members were replaced by new ones and never removed, they
+// would pile up until too few voters work. Nodes that are being added count as working, because
+// they have just answered. If the result depends on voters that have not answered a new leader yet,
+// the change waits for them.
+func (c *core) checkWorking(now time.Duration, next configuration) error {
+	timeout := c.settings.electionTimeout
+	dead := c.silent(now, timeout, next)
+	mayAnswer := slices.ContainsFunc(dead, func(id NodeID) bool {
+		p := c.peer(id)
+		return !p.otherDisk && now < p.contact+timeout
+	})
+	after := next.afterJoint()
+	isNew := func(id NodeID) bool { return !c.configuration.isVoter(id) }
+	longDead := c.silent(now, 10*timeout, after)
+	switch stops, isTight := !next.survives(dead, 0), slices.ContainsFunc(after.incoming, isNew) && len(longDead) > 0 && !after.survives(longDead, 1); {
+	case !stops && !isTight:
+		return nil
+	case mayAnswer:
+		return errTooEarly
+	case stops:
+		return fmt.Errorf("%w: no working majority would be left, because %s; set Force to do it anyway", ErrInvalidChange, c.silence(now, dead))
+	default:
+		return fmt.Errorf("%w: after it, one more failure would stop the cluster, because %s; remove dead members first, or set Force", ErrInvalidChange, c.silence(now, longDead))
 	}
 }
 
-// counts reports whether a configuration names this node's disk. An empty name stands for
-// the disk of any founding member, and for none that waited to be added: that one might
-// take the place of a founder whose promises are lost.
-func (c *core) counts(one configuration) bool {
-	own, member := one.origins[c.settings.id]
-	return member && (own.disk == c.settings.incarnation || own.disk == 0 && own.added == 0 && !c.joined)
-}
-
-// isVoterOf reports whether this node, with its disk, is a voter of a configuration.
-func (c *core) isVoterOf(one configuration) bool {
-	return c.counts(one) && one.isVoter(c.settings.id)
-}
-
-// soleVoter reports whether this node alone is a majority.
-func (c *core) soleVoter() bool {
-	return c.isVoterOf(c.configuration) && c.configuration.voters() == 1
-}
-
-// reached returns the largest value that a majority has reached: this node has own, if it
-// counts, and another member what its progress says.
-func (c *core) reached(own uint64, of func(*progress) uint64) uint64 {
-	if !c.counts(c.configuration) {
-		own = 0
-	}
-	return c.configuration.reached(func(id NodeID) uint64 {
-		if id == c.settings.id {
-			return own
-		}
-		return of(c.peer(id))
+// silent returns the voters of a configuration that have not answered this leader within timeout,
+// or not since it leads, or that do not count.
+func (c *core) silent(now, timeout time.Duration, next configuration) []NodeID {
+	return slices.DeleteFunc(slices.Concat(next.incoming, next.outgoing), func(id NodeID) bool {
+		p := c.peer(id)
+		return id == c.settings.id || p == nil || p.removed || !p.otherDisk && p.isHeard() && now < p.contact+timeout
 	})
 }
 
-// checkAnswer reports why an answer of a member does not count: it is from another disk than
-// the one that the configuration names. 0 is from a peer of another make, which tells none.
-func (c *core) checkAnswer(from NodeID, disk uint64) error {
-	named := c.configuration.disk(from)
-	if disk == 0 || disk == named || named == anyFounder || c.settings.incarnation == 0 {
-		return nil
+// survives reports whether a majority, in a joint phase of each half, works without the dead voters
+// and more others.
+func (c configuration) survives(dead []NodeID, more int) bool {
+	enough := func(voters []NodeID) bool {
+		working := slices.DeleteFunc(slices.Clone(voters), func(id NodeID) bool { return slices.Contains(dead, id) })
+		return len(voters) == 0 || len(working)-more >= quorum.Majority(len(voters))
 	}
-	return fmt.Errorf("%w: %s answers with disk %016x, and the configuration of entry %d names %016x: what it promised before is lost; remove the member, then add it with Join", ErrOtherDisk, from, disk, c.configuration.index, named)
+	return enough(c.incoming) && enough(c.outgoing)
 }
 
-// sortedKeys returns the keys of m in order, so that no order of map iteration
-// leaks into anything.
-func sortedKeys[K cmp.Ordered, V any](m map[K]V) []K {
-	return slices.Sorted(maps.Keys(m))
+// silence describes why the first of the dead voters does not count.
+func (c *core) silence(now time.Duration, dead []NodeID) string {
+	p := c.peer(dead[0])
+	if p.otherDisk {
+		return fmt.Sprintf("%s came back with another disk", p.id)
+	}
+	return fmt.Sprintf("%s has not answered for %v", p.id, (now - p.contact).Round(time.Millisecond))
+}
+
+// maxConfigurationBytes bounds the size of a configuration. The hard state holds at most
+// maxConfigurations of that size, see [core.forgetConfigurations], because a log accepts a hard
+// state of at most 1 MiB.
+const (
+	maxConfigurationBytes = 160 << 10
+	maxConfigurations     = 5
+)
+
+// hasMembersOf reports whether two configurations have the same members. They may still differ in
+// the disks that they name.
+func (c configuration) hasMembersOf(other configuration) bool {
+	return slices.EqualFunc(c.members, other.members, Member.equals)
+}
+
+// founderHeard: a founding member has answered this leader, and the configuration does not name its
+// disk.
+type founderHeard struct {
+	id   NodeID
+	disk uint64
+}
+
+// handleFounderHeard names the disk of a founding member. From then on this disk counts, and no
+// other. Such an entry changes no ID, so it does not wait for the end of other changes. A majority
+// may depend on it.
+func (c *core) handleFounderHeard(now time.Duration, e founderHeard) {
+	next := c.configuration
+	next.origins = maps.Clone(next.origins)
+	next.origins[e.id] = origin{disk: e.disk}
+	size := len(next.encode())
+	for _, entry := range c.configurationEntries() {
+		size += len(entry.Data)
+	}
+	if size <= maxConfigurations*maxConfigurationBytes { // else it waits until commits have made room
+		c.enter(now, next)
+	}
+}
+
+// namedByVoters returns the configuration with which a leader begins. As long as the log does not
+// name the disks of all founding members, it adds the leader's own disk and those of its voters.
+// The first leader of the cluster also draws the number of the founding.
+func (c *core) namedByVoters() configuration {
+	next := c.configuration
+	next.origins = maps.Clone(next.origins)
+	for id, from := range next.origins {
+		disk := c.ballots[id].disk
+		if id == c.settings.id {
+			disk = c.settings.incarnation
+		}
+		if from.disk == 0 && from.added == 0 && disk > 0 && (id == c.settings.id || c.ballots[id].granted) {
+			next.origins[id] = origin{disk: disk}
+			if id == c.settings.id && c.log.last() == foundingIndex {
+				next.founding = c.chance.Uint64() | 1
+			}
+		}
+	}
+	return next
+}
+
+// commonKind returns the last kind of entries that all members understand. A leader appends no
+// later kind. Until a member says more, it is taken to run version 0.1.0.
+func (c *core) commonKind() EntryKind {
+	common := lastKind
+	for _, p := range c.peers {
+		if !p.removed {
+			common = min(common, max(p.lastKind, EntryCloseSession))
+		}
+	}
+	return common
+}
+
+// checkUnderstood returns an error if a change brings in ids that a member does not understand. A member that
+// has not answered this leader yet may still say that it does.
+func (c *core) checkUnderstood(now time.Duration, next configuration) error {
+	if next.kind() <= max(c.configuration.kind(), c.commonKind()) {
+		return nil
+	}
+	for _, p := range c.peers {
+		switch {
+		case p.removed || p.lastKind >= next.kind():
+		case p.answered == 0 && now < p.contact+c.settings.electionTimeout:
+			return errTooEarly
+		default:
+			return fmt.Errorf("%w: %w: member %s has not said that it understands ids with a colon: update it, or remove it first", ErrInvalidChange, ErrUnsupported, p.id)
+		}
+	}
+	return nil
+}
+
+// committedInTerm reports whether a leader has committed an entry of its own term.
+func (c *core) committedInTerm() bool {
+	term, ok := c.log.term(c.commitIndex)
+	return ok && term == c.currentTerm
+}
+
+// enter appends the entry of a configuration, which puts it into force.
+func (c *core) enter(now time.Duration, next configuration) {
+	origins := map[NodeID]origin{}
+	for _, m := range next.members {
+		from := next.origins[m.ID]
+		if _, known := c.configuration.member(m.ID); !known {
+			from.added = c.log.last() + 1
+		}
+		origins[m.ID] = from
+	}
+	next.origins = origins
+	data := next.encode()
+	next, err := decodeConfiguration(c.log.last()+1, data)
+	if err != nil {
+		panic(fmt.Sprintf("raft: %s would enter an invalid configuration: %v", c.settings.id, err))
+	}
+	c.log.appendRun(run{term: c.currentTerm, first: next.index, count: 1, body: appendEntry(nil, next.kind(), data)})
+	c.note("enter configuration", "", "entry %d: %s", next.index, next)
+	c.adopt(next)
+	c.followMembers(now)
+	c.advanceCommit(now) // a majority may be smaller in it
+}
+
+// followMembers keeps the progress of all other members. Removed members keep theirs for a while,
+// so that heartbeats tell them of their removal.
+func (c *core) followMembers(now time.Duration) {
+	before := c.configuration // so that a new leader also tells members that the last change removed
+	if len(c.earlier) > 0 {
+		before = c.earlier[len(c.earlier)-1]
+	}
+	for _, m := range slices.Concat(c.configuration.members, before.members) {
+		p := c.peer(m.ID)
+		_, member := c.configuration.member(m.ID)
+		if m.ID == c.settings.id || p != nil && (!p.removed || !member) {
+			continue
+		}
+		c.peers = slices.DeleteFunc(c.peers, func(other *progress) bool { return other == p })
+		next := newProgress(m.ID, c.log.last()+1, now)
+		if next.disk = before.disk(m.ID); p != nil {
+			next.since = now
+		}
+		c.peers = append(c.peers, next)
+	}
+	slices.SortFunc(c.peers, func(p, q *progress) int { return cmp.Compare(p.id, q.id) })
+	for _, p := range c.peers {
+		if _, member := c.configuration.member(p.id); member {
+			p.disk = c.configuration.disk(p.id)
+			p.contacts = nil
+			if c.configuration.origins[p.id].disk > 0 {
+				p.contacts = []Contact{{p.id, p.disk}}
+			}
+		} else if !p.removed {
+			p.removed, p.removedAt = true, now
+			c.endTransfer(p)
+		}
+	}
+}
+
+// forgetRemoved forgets removed members once they know of their removal, or after ten election
+// timeouts.
+func (c *core) forgetRemoved(now time.Duration) {
+	c.peers = slices.DeleteFunc(c.peers, func(p *progress) bool {
+		return p.removed && (p.knowsRemoval || now >= p.removedAt+10*c.settings.electionTimeout)
+	})
+}
+
+// configurationCommitted continues a change once its entry is committed. It ends a joint phase,
+// even if an earlier leader began it (§4.3). A leader that is not a voter any more hands over
+// (§4.2.2).
+func (c *core) configurationCommitted(now time.Duration) {
+	switch {
+	case c.role != Leader || c.configuration.index > c.commitIndex || !c.committedInTerm():
+	case c.configuration.isJoint():
+		c.enter(now, c.configuration.afterJoint())
+	case !c.isVoterOf(c.configuration) && c.departure == 0:
+		c.departure = now + c.settings.heartbeatInterval // until then it tells all members
+		if to := c.mostUpToDate(now); to != "" && c.handover == nil {
+			c.startHandover(now, to)
+		}
+	}
+}
+
+// depart handles the end of the leadership of a node that is not a voter. The node stops if it is
+// not a member either.
+func (c *core) depart() {
+	c.departure = 0
+	if _, member := c.configuration.member(c.settings.id); member {
+		return
+	}
+	c.endRemoved(fmt.Errorf("%w: node %s led its own removal, entry %d", ErrRemoved, c.settings.id, c.configuration.index))
+}
+
+// checkRemoved stops a node that is not a member, once its leader has confirmed that no later
+// configuration is in force. Otherwise a member that was added again might stop when it reads of
+// its earlier removal.
+func (c *core) checkRemoved(inForce Index) {
+	if _, member := c.configuration.member(c.settings.id); member || !c.belonged {
+		return
+	}
+	if c.configuration.index == inForce && inForce <= c.commitIndex {
+		c.endRemoved(fmt.Errorf("%w: node %s is not in the configuration of entry %d", ErrRemoved, c.settings.id, inForce))
+	}
+}
+
+// endRemoved stops a node whose disk belongs to no member, once that is recorded on the disk. The
+// next process on the disk may not hear of it from others.
+func (c *core) endRemoved(err error) {
+	if c.ending == nil {
+		c.removed, c.ending, c.endingAfter = true, err, c.noteChange()
+	}
+}
+
+// postponeStop makes a removed node wait for three more election timeouts before it stops. It may
+// have been added again at the last moment. Leaders and candidates that count on its disk send
+// requests more often than that.
+func (c *core) postponeStop(now time.Duration) {
+	if c.removed {
+		c.electionDeadline = now + 3*c.settings.electionTimeout
+	}
+}
+
+// removedError returns the error with which a node stops if its disk belongs to no member and no
+// leader or candidate has sent it a request.
+func (c *core) removedError() error {
+	if _, member := c.configuration.member(c.settings.id); member {
+		return fmt.Errorf("%w: node %s gave this storage up, because the cluster knows it with another storage or a longer log; remove the member, then add it with Join and an empty storage, or call RecoverCluster if nobody else has its data", ErrOtherDisk, c.settings.id)
+	}
+	return fmt.Errorf("%w: node %s is not in the configuration of entry %d; to have it added again, start it with Join", ErrRemoved, c.settings.id, c.configuration.index)
 }

@@ -8,24 +8,24 @@ import (
 	"github.com/raft/raft/internal/faultnet"
 )
 
-// memoryTransport is one life of a node on a [MemoryNetwork]. Its fields below
-// running are guarded by the network's lock.
+// memoryTransport connects one run of a node to a [MemoryNetwork]. The fields below running are
+// guarded by the network's lock.
 type memoryTransport struct {
 	network *MemoryNetwork
 	id      NodeID
 	ctx     context.Context // of the handler's calls; ends with Close
 	cancel  context.CancelFunc
 
-	// running counts the goroutines that call this node: its handler, and the
-	// callbacks of its streams. It grows only under the lock and only until
-	// closed, so that Close can wait for it.
+	// running counts the goroutines that call this node: its handler and the callbacks of its
+	// streams. It grows only under the lock and only until closed is set, so that Close can wait
+	// for it.
 	running sync.WaitGroup
 
 	handler Handler
 	closed  bool
 	calls   map[*memoryCall]struct{}   // that the handler is serving
-	inbound map[*memoryStream]struct{} // that peers have open to this node
-	streams map[*memoryStream]struct{} // that this node has open
+	inbound map[*memoryStream]struct{} // opened by peers to this node
+	streams map[*memoryStream]struct{} // opened by this node
 }
 
 var _ AppendStreamer = (*memoryTransport)(nil)
@@ -50,31 +50,31 @@ func (t *memoryTransport) Serve(local Local, handler Handler) error {
 	return nil
 }
 
-// UpdatePeers has nothing to do: the network finds nodes by their ids.
+// UpdatePeers does nothing, because the network finds nodes by their ids.
 func (t *memoryTransport) UpdatePeers(map[NodeID]string) {}
 
 func (t *memoryTransport) CallVote(ctx context.Context, peer NodeID, request *VoteRequest) (*VoteResponse, error) {
-	return memoryRoundTrip(ctx, t, peer, request, Handler.HandleVote)
+	return memoryRoundTrip[VoteResponse](ctx, t, peer, request)
 }
 
 func (t *memoryTransport) CallHeartbeat(ctx context.Context, peer NodeID, request *Heartbeat) (*HeartbeatResponse, error) {
-	return memoryRoundTrip(ctx, t, peer, request, Handler.HandleHeartbeat)
+	return memoryRoundTrip[HeartbeatResponse](ctx, t, peer, request)
 }
 
 func (t *memoryTransport) CallAppend(ctx context.Context, peer NodeID, request *AppendEntries) (*AppendResponse, error) {
-	return memoryRoundTrip(ctx, t, peer, request, Handler.HandleAppend)
+	return memoryRoundTrip[AppendResponse](ctx, t, peer, request)
 }
 
 func (t *memoryTransport) CallSnapshot(ctx context.Context, peer NodeID, request *InstallSnapshot) (*SnapshotResponse, error) {
-	return memoryRoundTrip(ctx, t, peer, request, Handler.HandleSnapshot)
+	return memoryRoundTrip[SnapshotResponse](ctx, t, peer, request)
 }
 
 func (t *memoryTransport) CallTimeoutNow(ctx context.Context, peer NodeID, request *TimeoutNow) (*TimeoutNowResponse, error) {
-	return memoryRoundTrip(ctx, t, peer, request, Handler.HandleTimeoutNow)
+	return memoryRoundTrip[TimeoutNowResponse](ctx, t, peer, request)
 }
 
 func (t *memoryTransport) CallForward(ctx context.Context, peer NodeID, request *ForwardRequest) (*ForwardResponse, error) {
-	return memoryRoundTrip(ctx, t, peer, request, Handler.HandleForward)
+	return memoryRoundTrip[ForwardResponse](ctx, t, peer, request)
 }
 
 func (t *memoryTransport) Close() error {
@@ -96,9 +96,8 @@ func (t *memoryTransport) Close() error {
 	return nil
 }
 
-// hangUp ends what peers have under way to this transport. They learn of it at
-// once, unless there is no way from here to them: then calls wait for their
-// ctx, and streams break when they are used next.
+// hangUp ends the calls and streams of peers to this transport. The peers notice at once, unless
+// the link to them is cut. Then calls wait for their ctx, and streams break at their next use.
 func (t *memoryTransport) hangUp() {
 	n := t.network
 	for c := range t.calls {
@@ -117,7 +116,7 @@ func (t *memoryTransport) closedError() error {
 	return fmt.Errorf("raft: the memory transport of %s was closed", t.id)
 }
 
-// resetError is not ErrUnreachable: what had been sent may have been handed over.
+// resetError does not match ErrUnreachable, because requests may have been delivered before.
 func resetError(peer NodeID) error {
 	return fmt.Errorf("raft: %s closed the connection", peer)
 }
@@ -126,7 +125,7 @@ func unreachableError(peer NodeID) error {
 	return fmt.Errorf("%w: %s is not serving", ErrUnreachable, peer)
 }
 
-// answer is what a handler's results become on their way back.
+// answer returns the message that carries a handler's results back.
 func answer(peer NodeID, response any, err error) any {
 	if err == nil {
 		return response
@@ -134,17 +133,15 @@ func answer(peer NodeID, response any, err error) any {
 	return &RemoteError{Peer: peer, Code: CodeOf(err), Message: err.Error()}
 }
 
-// memoryCall is a call from its start until its response is delivered. It owns
-// both parcels.
+// memoryCall is a call from its start until its response is delivered. It owns both parcels.
 type memoryCall struct {
 	transport *memoryTransport // the caller's
 	peer      NodeID
 	out, back *faultnet.Link
-	handle    func(context.Context, Handler) (any, error)
-	result    chan callResult // takes the first result, see finish
+	result    chan callResult // holds the first result, see finish
 
-	handed  bool // to a handler, at least once
-	refused bool // the caller was told that it is not handed over, so it must not be
+	handed  bool // delivered to a handler, at least once
+	refused bool // the caller got ErrUnreachable, so no copy may be delivered later
 }
 
 type callResult struct {
@@ -152,11 +149,8 @@ type callResult struct {
 	err     error
 }
 
-// memoryRoundTrip makes one call; handle is the method of the peer's handler.
-func memoryRoundTrip[Request, Response any](
-	ctx context.Context, t *memoryTransport, peer NodeID, request *Request,
-	handle func(Handler, context.Context, *Request) (*Response, error),
-) (*Response, error) {
+// memoryRoundTrip makes one call.
+func memoryRoundTrip[Response any](ctx context.Context, t *memoryTransport, peer NodeID, request any) (*Response, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
@@ -172,7 +166,6 @@ func memoryRoundTrip[Request, Response any](
 		peer:      peer,
 		out:       n.links.Link(string(t.id), string(peer)),
 		back:      n.links.Link(string(peer), string(t.id)),
-		handle:    func(ctx context.Context, h Handler) (any, error) { return handle(h, ctx, request) },
 		result:    make(chan callResult, 1),
 	}
 	p := parcel{Parcel: faultnet.Parcel{Link: c.out, Message: request, Size: bulkSize(request)}, owner: c}
@@ -199,7 +192,7 @@ func memoryRoundTrip[Request, Response any](
 	return r.message.(*Response), nil
 }
 
-// abandon ends the call with err, unless its result came at the same time.
+// abandon ends the call with err, unless its result arrived at the same time.
 func (c *memoryCall) abandon(err error) callResult {
 	n := c.transport.network
 	n.links.Lock()
@@ -209,7 +202,7 @@ func (c *memoryCall) abandon(err error) callResult {
 	return <-c.result
 }
 
-// finish ends the call; the first result counts.
+// finish ends the call. Only the first result counts.
 func (c *memoryCall) finish(message any, err error) {
 	select {
 	case c.result <- callResult{message, err}:
@@ -230,7 +223,7 @@ func (c *memoryCall) arrive(p *parcel) {
 	server := n.serving[c.peer]
 	switch {
 	case server == nil && n.links.IsCut(c.back):
-		// Nobody can tell the caller.
+		// The caller cannot be notified.
 	case server == nil && c.handed:
 		c.finish(nil, resetError(c.peer))
 	case server == nil:
@@ -242,17 +235,17 @@ func (c *memoryCall) arrive(p *parcel) {
 			server.calls[c] = struct{}{}
 		}
 		server.running.Add(1)
-		go c.serve(server, p.copied)
+		go c.serve(server, p.Message, p.copied)
 	}
 }
 
-// lose does nothing: that nothing comes back is all that the caller notices.
+// lose does nothing: the caller notices only that no response arrives.
 func (c *memoryCall) lose(*parcel, bool) {}
 
 // serve runs the handler and sends its answer back.
-func (c *memoryCall) serve(server *memoryTransport, copied bool) {
+func (c *memoryCall) serve(server *memoryTransport, request any, copied bool) {
 	defer server.running.Done()
-	response, err := c.handle(server.ctx, server.handler)
+	response, err := callHandler(server.ctx, server.handler, request)
 	if copied {
 		return
 	}
@@ -267,12 +260,11 @@ func (c *memoryCall) serve(server *memoryTransport, copied bool) {
 	}
 }
 
-// maxStreamBytes bounds what an append stream takes before it is handed over.
+// maxStreamBytes bounds the requests in an append stream that are not delivered yet.
 const maxStreamBytes = 32 << 20
 
-// memoryStream is an append stream. It has no goroutine while nothing moves:
-// each direction starts one when a message has arrived, which ends when there
-// is no further one to deliver.
+// memoryStream is an append stream. It has no permanent goroutine. Each direction starts one when a
+// message has arrived, and ends it when none is left to deliver.
 type memoryStream struct {
 	transport  *memoryTransport // the sender's
 	peer       NodeID
@@ -284,10 +276,10 @@ type memoryStream struct {
 	server    *memoryTransport // the peer's, once connected
 	requests  requestLane
 	responses responseLane
-	bytes     int   // of requests that were taken, and neither handed over nor lost
-	closed    bool  // by Close: nothing is called any more
-	cause     error // why the stream is broken; onClosed is still to be called if not told
-	told      bool  // onClosed is being called or was
+	bytes     int   // of requests that were accepted and are neither delivered nor lost
+	closed    bool  // Close was called, so no callback may follow
+	cause     error // why the stream is broken; onClosed must be called unless notified is set
+	notified  bool  // onClosed was called, or is running
 }
 
 // The two directions of a stream own its parcels.
@@ -302,17 +294,17 @@ type (
 	}
 )
 
-// lane keeps the parcels of one direction in order: one that arrived waits for
-// those before it, as bytes of a connection do.
+// lane keeps the parcels of one direction in order. A parcel that has arrived waits for those
+// before it, as bytes of a connection do.
 type lane struct {
 	parcels []*parcel
 	running bool // a goroutine is delivering
 }
 
-// ready drops what was lost from the front, and returns the first parcel if it
-// has arrived, otherwise nil.
+// ready removes lost parcels from the front, and returns the first parcel if it has arrived, or
+// nil.
 func (l *lane) ready() *parcel {
-	for len(l.parcels) > 0 && l.parcels[0].settled && !l.parcels[0].arrived {
+	for len(l.parcels) > 0 && l.parcels[0].finished && !l.parcels[0].arrived {
 		l.pop()
 	}
 	if len(l.parcels) == 0 || !l.parcels[0].arrived {
@@ -341,19 +333,18 @@ func (t *memoryTransport) OpenAppendStream(peer NodeID, onResponse func(*AppendR
 	s.requests.memoryStream = s
 	s.responses.memoryStream = s
 	if t.closed {
-		s.closed = true // onClosed is not called: the node called Close, which promised that
+		s.closed = true // onClosed is not called, because the node has closed the transport
 		return s
 	}
 	t.streams[s] = struct{}{}
-	// A link that is cut does not tell whether the peer is there.
+	// Over a cut link it is not known whether the peer is serving.
 	if !n.links.IsCut(s.out) && !n.links.IsCut(s.back) {
 		s.connect()
 	}
 	return s
 }
 
-// connect binds the stream to the peer's present transport: a stream does not
-// outlive it.
+// connect connects the stream to the peer's present transport. The stream ends with that transport.
 func (s *memoryStream) connect() {
 	s.server = s.transport.network.serving[s.peer]
 	if s.server == nil {
@@ -374,7 +365,7 @@ func (s *memoryStream) Send(request *AppendEntries) bool {
 		fits := s.fits(size)
 		n.links.Unlock()
 		if !fits {
-			return false // and not shown to the hook
+			return false // without asking the hook
 		}
 		verdict = n.intercept(s.transport.id, s.peer, request)
 	}
@@ -412,7 +403,7 @@ func (s *memoryStream) Close() {
 	}
 }
 
-// fail breaks the stream: what has arrived is still delivered, then onClosed.
+// fail breaks the stream. What has arrived is still delivered before onClosed is called.
 func (s *memoryStream) fail(cause error) {
 	if s.ended() {
 		return
@@ -422,8 +413,7 @@ func (s *memoryStream) fail(cause error) {
 	s.responses.start()
 }
 
-// end takes the stream out of everything that knows it. Requests that have left
-// go on without it.
+// end removes the stream from both transports. Requests that have left are still delivered.
 func (s *memoryStream) end() {
 	n := s.transport.network
 	delete(s.transport.streams, s)
@@ -438,17 +428,17 @@ func (s *memoryStream) cutError(l *faultnet.Link) error {
 }
 
 func (r *requestLane) arrive(p *parcel) {
-	p.settled, p.arrived = true, true
+	p.finished, p.arrived = true, true
 	r.start()
 }
 
 func (r *requestLane) lose(p *parcel, cut bool) {
-	p.settled = true
+	p.finished = true
 	r.bytes -= p.Size
 	if cut {
 		r.fail(r.cutError(p.Link))
 	}
-	r.start() // those behind it need not wait for it any more
+	r.start() // requests after it need not wait any more
 }
 
 func (r *requestLane) start() {
@@ -458,8 +448,8 @@ func (r *requestLane) start() {
 	}
 }
 
-// deliver hands requests to the peer's handler. Its goroutine counts as the
-// peer's while it does that.
+// deliver passes requests to the peer's handler. Meanwhile its goroutine counts as one of the
+// peer's.
 func (r *requestLane) deliver() {
 	n := r.transport.network
 	n.links.Lock()
@@ -506,23 +496,22 @@ func (s *memoryStream) respond(p *parcel, response *AppendResponse, err error) {
 }
 
 func (r *responseLane) arrive(p *parcel) {
-	p.settled, p.arrived = true, true
+	p.finished, p.arrived = true, true
 	r.start()
 }
 
 func (r *responseLane) lose(p *parcel, cut bool) {
-	p.settled = true
+	p.finished = true
 	if cut {
 		r.fail(r.cutError(p.Link))
 	}
 	r.start()
 }
 
-// start has a goroutine call back if there is something to tell. A stream that
-// has ended tells no more than its end, which starts with fail; so a transport
-// that has closed starts nothing.
+// start starts a goroutine if there is something to call back. After a stream has ended, only fail
+// leads to a call, that of onClosed. So a closed transport starts no goroutine.
 func (r *responseLane) start() {
-	if r.running || r.closed || r.told {
+	if r.running || r.closed || r.notified {
 		return
 	}
 	if r.cause != nil || r.ready() != nil {
@@ -532,26 +521,25 @@ func (r *responseLane) start() {
 	}
 }
 
-// deliver calls onResponse for what has arrived, and onClosed if the stream is
-// broken.
+// deliver calls onResponse for what has arrived, and onClosed if the stream is broken.
 func (r *responseLane) deliver() {
 	defer r.transport.running.Done()
 	n := r.transport.network
 	n.links.Lock()
 	defer n.links.Unlock()
-	for !r.closed && !r.told {
+	for !r.closed && !r.notified {
 		p := r.ready()
 		if p == nil && r.cause == nil {
 			break
 		}
 		if p == nil {
-			r.told = true
+			r.notified = true
 			r.callBack(func() { r.onClosed(r.cause) })
 			continue
 		}
 		r.pop()
 		if err, failed := p.Message.(*RemoteError); failed {
-			// A stream has no other way to pass on a peer's error than to end.
+			// A stream can report a peer's error only by ending.
 			r.parcels = nil
 			r.fail(err)
 			continue
@@ -561,7 +549,7 @@ func (r *responseLane) deliver() {
 	r.running = false
 }
 
-// callBack calls f, which is code of others, without the lock.
+// callBack calls f, which is not code of this file, without the lock.
 func (s *memoryStream) callBack(f func()) {
 	s.transport.network.links.Unlock()
 	defer s.transport.network.links.Lock()

@@ -3,10 +3,13 @@ package raft
 import (
 	"fmt"
 	"math"
+	"time"
+
+	"github.com/vmihailenco/msgpack/v5"
 )
 
-// NodeID names a member of a cluster: 1 to 128 bytes of [A-Za-z0-9._-], not
-// starting with a dot.
+// NodeID names a member of a cluster: 1 to 128 letters, digits or characters of ._-:[], not starting
+// with a dot. An address may be an ID.
 type NodeID string
 
 // Term is a logical time with at most one leader (thesis §3.3).
@@ -15,33 +18,29 @@ type Term uint64
 // Index is a position in the log. The first entry stands at index 1.
 type Index uint64
 
-// Header opens every request. The Node checks it, so that safety never rests
-// on a transport's handshake.
+// Header opens every request. The Node checks it, so safety never depends on a transport's handshake.
 type Header struct {
 	Fingerprint [16]byte // of the cluster: first bytes of SHA-256 over its name and its first configuration; random once it was recovered
 	Group       uint64   // 0: reserved for many groups on one transport
 	From, To    NodeID
 	Incarnation uint64 // a random number made with the sender's storage: another number is another disk; 0: not told
 
-	// Disk is the incarnation that the sender's configuration names for the receiver, or
-	// a mark if it names none. Only that disk handles the request. 0 is from a node of
-	// version 0.1.0, which does not say.
+	// Disk is the incarnation that the sender's configuration names for the receiver, or a mark if it
+	// names none. Only that disk handles the request. Nodes of version 0.1.0 send 0.
 	Disk uint64
 	// Founding is the number that the cluster drew when it was founded; 0: not known.
 	Founding uint64
 }
 
-// Values of Header.Disk that name no disk. Random numbers are odd, and so is the mark of
-// version 0.1.0 for a disk that does not count.
+// Values of Header.Disk that name no disk. Incarnations are odd, and so is the mark of version 0.1.0
+// for a disk that does not count.
 const (
 	anyFounder uint64 = math.MaxUint64 - 1 // the log does not name this founding member yet
 	whichDisk  uint64 = math.MaxUint64 - 3 // a leader asks a node which disk it has, before it adds it
 )
 
-func (h *Header) sender() NodeID { return h.From }
-
-// VoteRequest asks for a vote (thesis §3.4), or, with PreVote, whether a vote
-// would be granted (§9.6). The candidate is Header.From.
+// VoteRequest asks for a vote (thesis §3.4). With PreVote it asks whether a vote would be granted
+// (§9.6). The candidate is Header.From.
 type VoteRequest struct {
 	Header
 	Term         Term // the candidate's term; in a pre-vote the one that it would campaign in
@@ -50,12 +49,44 @@ type VoteRequest struct {
 	PreVote      bool
 	Transfer     bool // the leader asked for this election: stickiness does not refuse it (§3.10)
 
-	// Added is the entry that added the candidate, as far as it knows; 0: it is a
-	// founding member. Only nodes of version 0.1.0 look at it.
+	// Added is the entry that added the candidate, as far as it knows, or 0 for a founding member.
+	// Only nodes of version 0.1.0 use it.
 	Added Index
 
 	Address string // where the sender listens
 	Cluster string // its Config.Cluster, if it asks which disk the receiver has
+
+	Early bool // a pre-vote before the election timeout: the sender has seen the leader's process end
+}
+
+func (m *VoteRequest) fields(c *codec) {
+	c.header(&m.Header)
+	number(c, &m.Term)
+	number(c, &m.LastLogIndex)
+	number(c, &m.LastLogTerm)
+	c.flag(&m.PreVote)
+	c.flag(&m.Transfer)
+	number(c, &m.Added)
+	c.later()
+	c.address(&m.Address)
+	c.address(&m.Cluster)
+	c.receiver(&m.Header)
+	c.flag(&m.Early)
+}
+
+// AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
+func (m VoteRequest) AppendBinary(dst []byte) ([]byte, error) {
+	c := appending(dst, "VoteRequest")
+	m.fields(&c)
+	return c.appended()
+}
+
+// UnmarshalBinary reads what AppendBinary wrote. The message aliases data.
+func (m *VoteRequest) UnmarshalBinary(data []byte) error {
+	*m = VoteRequest{}
+	c := reading(data, "VoteRequest")
+	m.fields(&c)
+	return c.done()
 }
 
 // VoteResponse answers a VoteRequest.
@@ -64,11 +95,38 @@ type VoteResponse struct {
 	VoteGranted bool
 	PreVote     bool        // echo: this answers a pre-vote
 	Refusal     VoteRefusal // why VoteGranted is false
-	Leader      NodeID      // the leader that the responder follows, if that is why
+	Leader      NodeID      // the leader that the responder follows
 	Incarnation uint64      // the responder's
 	Address     string      // where the responder listens
 
 	LeaderAddress string // where that leader listens
+}
+
+func (m *VoteResponse) fields(c *codec) {
+	number(c, &m.Term)
+	c.flag(&m.VoteGranted)
+	c.flag(&m.PreVote)
+	number(c, &m.Refusal)
+	c.node(&m.Leader)
+	number(c, &m.Incarnation)
+	c.later()
+	c.address(&m.Address)
+	c.address(&m.LeaderAddress)
+}
+
+// AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
+func (m VoteResponse) AppendBinary(dst []byte) ([]byte, error) {
+	c := appending(dst, "VoteResponse")
+	m.fields(&c)
+	return c.appended()
+}
+
+// UnmarshalBinary reads what AppendBinary wrote. The message aliases data.
+func (m *VoteResponse) UnmarshalBinary(data []byte) error {
+	*m = VoteResponse{}
+	c := reading(data, "VoteResponse")
+	m.fields(&c)
+	return c.done()
 }
 
 // VoteRefusal says why a vote was refused. The numbers are part of the protocol.
@@ -85,9 +143,8 @@ const (
 	RefusalInstalling VoteRefusal = 6 // a snapshot is taking the place of the responder's log
 )
 
-// Heartbeat proves contact with the leader, Header.From. It says nothing about
-// the log: Commit never exceeds what the receiver has acknowledged in this
-// term.
+// Heartbeat proves contact with the leader, Header.From. Commit never exceeds what the receiver has
+// acknowledged in this term.
 type Heartbeat struct {
 	Header
 	Term          Term
@@ -96,10 +153,41 @@ type Heartbeat struct {
 	LeaderAddress string
 	// Contacts holds the receiver and Header.Disk, for receivers of version 0.1.0.
 	Contacts []Contact
-	// Configuration is the index of the one that is in force at the leader.
+	// Configuration is the index of the leader's configuration.
 	Configuration Index
 	// Match is the last entry that the leader has counted as acknowledged by this disk.
 	Match Index
+	// NoLease says that the leader uses no lease in this term, so the receiver promises it no quiet time.
+	NoLease bool
+}
+
+func (m *Heartbeat) fields(c *codec) {
+	c.header(&m.Header)
+	number(c, &m.Term)
+	number(c, &m.Commit)
+	number(c, &m.Round)
+	c.address(&m.LeaderAddress)
+	c.contacts(&m.Contacts)
+	number(c, &m.Configuration)
+	c.later()
+	number(c, &m.Match)
+	c.receiver(&m.Header)
+	c.flag(&m.NoLease)
+}
+
+// AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
+func (m Heartbeat) AppendBinary(dst []byte) ([]byte, error) {
+	c := appending(dst, "Heartbeat")
+	m.fields(&c)
+	return c.appended()
+}
+
+// UnmarshalBinary reads what AppendBinary wrote. The message aliases data.
+func (m *Heartbeat) UnmarshalBinary(data []byte) error {
+	*m = Heartbeat{}
+	c := reading(data, "Heartbeat")
+	m.fields(&c)
+	return c.done()
 }
 
 // HeartbeatResponse answers a Heartbeat.
@@ -110,9 +198,34 @@ type HeartbeatResponse struct {
 	Quiet       uint64 // nanoseconds for which the responder refuses votes after a heartbeat, at least
 	Address     string // where the responder listens
 
-	// LastKind is the last kind of entries that the responder understands; 0: it is of
-	// version 0.1.0, and understands those up to [EntryCloseSession].
+	// LastKind is the last kind of entries that the responder understands. Version 0.1.0 sends 0 and
+	// understands those up to [EntryCloseSession].
 	LastKind EntryKind
+}
+
+func (m *HeartbeatResponse) fields(c *codec) {
+	number(c, &m.Term)
+	number(c, &m.Round)
+	number(c, &m.Incarnation)
+	number(c, &m.Quiet)
+	c.later()
+	c.address(&m.Address)
+	number(c, &m.LastKind)
+}
+
+// AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
+func (m HeartbeatResponse) AppendBinary(dst []byte) ([]byte, error) {
+	c := appending(dst, "HeartbeatResponse")
+	m.fields(&c)
+	return c.appended()
+}
+
+// UnmarshalBinary reads what AppendBinary wrote. The message aliases data.
+func (m *HeartbeatResponse) UnmarshalBinary(data []byte) error {
+	*m = HeartbeatResponse{}
+	c := reading(data, "HeartbeatResponse")
+	m.fields(&c)
+	return c.done()
 }
 
 // AppendEntries replicates log entries (thesis §3.5). The leader is Header.From.
@@ -126,20 +239,69 @@ type AppendEntries struct {
 	LeaderAddress string
 }
 
+func (m *AppendEntries) fields(c *codec) {
+	c.header(&m.Header)
+	number(c, &m.Term)
+	number(c, &m.PrevLogIndex)
+	number(c, &m.PrevLogTerm)
+	c.entries(m.PrevLogIndex, &m.Entries)
+	number(c, &m.LeaderCommit)
+	c.address(&m.LeaderAddress)
+	c.receiver(&m.Header)
+}
+
+// AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
+func (m AppendEntries) AppendBinary(dst []byte) ([]byte, error) {
+	c := appending(dst, "AppendEntries")
+	m.fields(&c)
+	return c.appended()
+}
+
+// UnmarshalBinary reads what AppendBinary wrote. The message aliases data.
+func (m *AppendEntries) UnmarshalBinary(data []byte) error {
+	*m = AppendEntries{}
+	c := reading(data, "AppendEntries")
+	m.fields(&c)
+	return c.done()
+}
+
 // AppendResponse answers an AppendEntries.
 type AppendResponse struct {
 	Term    Term
 	Success bool
-	// Match, with Success, is the last index that this very request verified,
-	// and that is durable with the responder.
+	// Match, with Success, is the last index that this request verified and that is durable at the
+	// responder.
 	Match Index
-	// Without Success: PrevLogIndex is that of the request, and ConflictIndex
-	// is the last index at which the two logs may agree, ConflictTerm the term
-	// of the responder's entry there.
+	// Without Success, PrevLogIndex repeats that of the request. ConflictIndex is the last index at
+	// which the two logs may agree, and ConflictTerm is the term of the responder's entry there.
 	PrevLogIndex  Index
 	ConflictIndex Index
 	ConflictTerm  Term
 	Incarnation   uint64
+}
+
+func (m *AppendResponse) fields(c *codec) {
+	number(c, &m.Term)
+	c.flag(&m.Success)
+	number(c, &m.Match)
+	number(c, &m.PrevLogIndex)
+	number(c, &m.ConflictIndex)
+	number(c, &m.ConflictTerm)
+	number(c, &m.Incarnation)
+}
+
+// AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
+func (m AppendResponse) AppendBinary(dst []byte) ([]byte, error) {
+	c := appending(dst, "AppendResponse")
+	m.fields(&c)
+	return c.appended()
+}
+
+// UnmarshalBinary reads what AppendBinary wrote. The message aliases data.
+func (m *AppendResponse) UnmarshalBinary(data []byte) error {
+	c := reading(data, "AppendResponse")
+	m.fields(&c)
+	return c.done()
 }
 
 // InstallSnapshot carries one chunk of a snapshot (thesis §5.1).
@@ -154,6 +316,33 @@ type InstallSnapshot struct {
 	Data      []byte
 }
 
+func (m *InstallSnapshot) fields(c *codec) {
+	c.header(&m.Header)
+	number(c, &m.Term)
+	number(c, &m.LastIndex)
+	number(c, &m.LastTerm)
+	number(c, &m.Transfer)
+	number(c, &m.Size)
+	number(c, &m.Offset)
+	c.bytes(&m.Data)
+	c.receiver(&m.Header)
+}
+
+// AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
+func (m InstallSnapshot) AppendBinary(dst []byte) ([]byte, error) {
+	c := appending(dst, "InstallSnapshot")
+	m.fields(&c)
+	return c.appended()
+}
+
+// UnmarshalBinary reads what AppendBinary wrote. The message aliases data.
+func (m *InstallSnapshot) UnmarshalBinary(data []byte) error {
+	*m = InstallSnapshot{}
+	c := reading(data, "InstallSnapshot")
+	m.fields(&c)
+	return c.done()
+}
+
 // SnapshotResponse answers an InstallSnapshot.
 type SnapshotResponse struct {
 	Term        Term
@@ -162,10 +351,52 @@ type SnapshotResponse struct {
 	Incarnation uint64
 }
 
+func (m *SnapshotResponse) fields(c *codec) {
+	number(c, &m.Term)
+	number(c, &m.Next)
+	number(c, &m.Match)
+	number(c, &m.Incarnation)
+}
+
+// AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
+func (m SnapshotResponse) AppendBinary(dst []byte) ([]byte, error) {
+	c := appending(dst, "SnapshotResponse")
+	m.fields(&c)
+	return c.appended()
+}
+
+// UnmarshalBinary reads what AppendBinary wrote. The message aliases data.
+func (m *SnapshotResponse) UnmarshalBinary(data []byte) error {
+	c := reading(data, "SnapshotResponse")
+	m.fields(&c)
+	return c.done()
+}
+
 // TimeoutNow asks the receiver to campaign at once (thesis §3.10).
 type TimeoutNow struct {
 	Header
 	Term Term
+}
+
+func (m *TimeoutNow) fields(c *codec) {
+	c.header(&m.Header)
+	number(c, &m.Term)
+	c.receiver(&m.Header)
+}
+
+// AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
+func (m TimeoutNow) AppendBinary(dst []byte) ([]byte, error) {
+	c := appending(dst, "TimeoutNow")
+	m.fields(&c)
+	return c.appended()
+}
+
+// UnmarshalBinary reads what AppendBinary wrote. The message aliases data.
+func (m *TimeoutNow) UnmarshalBinary(data []byte) error {
+	*m = TimeoutNow{}
+	c := reading(data, "TimeoutNow")
+	m.fields(&c)
+	return c.done()
 }
 
 // TimeoutNowResponse answers a TimeoutNow.
@@ -175,8 +406,27 @@ type TimeoutNowResponse struct {
 	Incarnation uint64
 }
 
-// ForwardKind says what a ForwardRequest asks the leader to do. The numbers
-// are part of the protocol.
+func (m *TimeoutNowResponse) fields(c *codec) {
+	number(c, &m.Term)
+	c.flag(&m.Started)
+	number(c, &m.Incarnation)
+}
+
+// AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
+func (m TimeoutNowResponse) AppendBinary(dst []byte) ([]byte, error) {
+	c := appending(dst, "TimeoutNowResponse")
+	m.fields(&c)
+	return c.appended()
+}
+
+// UnmarshalBinary reads what AppendBinary wrote. The message aliases data.
+func (m *TimeoutNowResponse) UnmarshalBinary(data []byte) error {
+	c := reading(data, "TimeoutNowResponse")
+	m.fields(&c)
+	return c.done()
+}
+
+// ForwardKind says what a ForwardRequest asks the leader to do. The numbers are part of the protocol.
 type ForwardKind uint8
 
 // The calls that a node forwards to its leader.
@@ -188,14 +438,46 @@ const (
 	ForwardOpenSession    ForwardKind = 5
 	ForwardSessionCommand ForwardKind = 6
 	ForwardCloseSession   ForwardKind = 7
+	ForwardAddVoter       ForwardKind = 8
+	ForwardAddLearner     ForwardKind = 9
+	ForwardEnsureMember   ForwardKind = 10
+	ForwardJoin           ForwardKind = 11
+	ForwardRepair         ForwardKind = 12
+	ForwardChecksum       ForwardKind = 13 // to any member
+	ForwardStatus         ForwardKind = 14 // to any member
 )
 
-// ForwardRequest is a call that a node sends on to its leader. It is never sent a second time by
-// itself: only what does nothing the second time is asked for again, in a request of its own.
+// ForwardRequest is a call that a node forwards to its leader. A request is never sent twice. Calls that
+// are safe to repeat are repeated in a new request.
 type ForwardRequest struct {
 	Header
 	Kind    ForwardKind
 	Payload []byte
+
+	SenderTerm Term // with ForwardReadIndex: the sender's term after all its reads had begun; 0: not told
+}
+
+func (m *ForwardRequest) fields(c *codec) {
+	c.header(&m.Header)
+	number(c, &m.Kind)
+	c.bytes(&m.Payload)
+	c.receiver(&m.Header)
+	number(c, &m.SenderTerm)
+}
+
+// AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
+func (m ForwardRequest) AppendBinary(dst []byte) ([]byte, error) {
+	c := appending(dst, "ForwardRequest")
+	m.fields(&c)
+	return c.appended()
+}
+
+// UnmarshalBinary reads what AppendBinary wrote. The message aliases data.
+func (m *ForwardRequest) UnmarshalBinary(data []byte) error {
+	*m = ForwardRequest{}
+	c := reading(data, "ForwardRequest")
+	m.fields(&c)
+	return c.done()
 }
 
 // ForwardResponse answers a ForwardRequest.
@@ -209,15 +491,117 @@ type ForwardResponse struct {
 	Payload []byte
 }
 
-// maxTerm bounds the terms that are taken from others. No cluster holds so many elections, and
-// from here none comes to the last number, after which its terms would begin anew.
+func (m *ForwardResponse) fields(c *codec) {
+	number(c, &m.Code)
+	number(c, &m.Index)
+	number(c, &m.Term)
+	c.node(&m.Leader)
+	c.address(&m.Address)
+	c.text(&m.Message, math.MaxInt)
+	c.bytes(&m.Payload)
+}
+
+// AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
+func (m ForwardResponse) AppendBinary(dst []byte) ([]byte, error) {
+	c := appending(dst, "ForwardResponse")
+	m.fields(&c)
+	return c.appended()
+}
+
+// UnmarshalBinary reads what AppendBinary wrote. The message aliases data.
+func (m *ForwardResponse) UnmarshalBinary(data []byte) error {
+	c := reading(data, "ForwardResponse")
+	m.fields(&c)
+	return c.done()
+}
+
+// maxTerm bounds the terms that a node accepts from others. No cluster holds so many elections, and a
+// term below it never overflows.
 const maxTerm Term = 1 << 62
 
-// isPossible reports whether somebody can lead, or campaign, in a term.
+// isPossible reports whether a node can lead or campaign in the term.
 func (t Term) isPossible() bool { return 0 < t && t <= maxTerm }
 
-// valid checks what no decoder can: how the fields fit together. Whatever
-// passes cannot break an invariant of the core.
+// peerRequest is what every request has in common. A node checks it first.
+type peerRequest interface {
+	sender() NodeID
+	header() Header
+	valid() error
+}
+
+func (h *Header) sender() NodeID { return h.From }
+func (h *Header) header() Header { return *h }
+func (h *Header) valid() error   { return nil }
+
+// peerResponse is what answers of a member to its leader or a candidate have in common. A node checks it
+// first.
+type peerResponse interface {
+	origin() (term Term, incarnation uint64, address string) // address may be empty
+}
+
+func (r *VoteResponse) origin() (Term, uint64, string)       { return r.Term, r.Incarnation, r.Address }
+func (r *HeartbeatResponse) origin() (Term, uint64, string)  { return r.Term, r.Incarnation, r.Address }
+func (r *AppendResponse) origin() (Term, uint64, string)     { return r.Term, r.Incarnation, "" }
+func (r *SnapshotResponse) origin() (Term, uint64, string)   { return r.Term, r.Incarnation, "" }
+func (r *TimeoutNowResponse) origin() (Term, uint64, string) { return r.Term, r.Incarnation, "" }
+
+// handleRequest dispatches a request to its rule.
+func (c *core) handleRequest(now time.Duration, e arrived) {
+	switch r := e.request.(type) {
+	case *VoteRequest:
+		c.handleVoteRequest(now, r, e.respond)
+	case *Heartbeat:
+		c.handleHeartbeat(now, r, e.respond)
+	case *AppendEntries:
+		c.handleAppendEntries(now, r, e.respond)
+	case *InstallSnapshot:
+		c.handleInstallSnapshot(now, snapshotChunk{r, e.respond})
+	case *TimeoutNow:
+		c.handleTimeoutNow(now, r, e.respond)
+	default:
+		panic(fmt.Sprintf("raft: core has no rule for a %T", r))
+	}
+}
+
+// handleAnswer dispatches an answer by what was asked.
+func (c *core) handleAnswer(now time.Duration, e answered) {
+	switch r := e.request.(type) {
+	case nil, *AppendEntries:
+		c.handleAppendResponse(now, e)
+	case *VoteRequest:
+		c.handleVoteResponse(now, r, e)
+	case *Heartbeat:
+		c.handleHeartbeatResponse(now, e)
+	case *InstallSnapshot:
+		c.handleSnapshotResponse(now, r, e)
+	case *TimeoutNow:
+		c.handleTimeoutNowResponse(now, e)
+	default:
+		panic(fmt.Sprintf("raft: core has no rule for the answer to a %T", r))
+	}
+}
+
+// outdated returns the answer that replaces one of an earlier term: it grants and acknowledges
+// nothing.
+func (c *core) outdated(response any) any {
+	switch r := response.(type) {
+	case *VoteResponse:
+		return &VoteResponse{Term: c.currentTerm, PreVote: r.PreVote, Refusal: RefusalStaleTerm, Incarnation: c.settings.incarnation}
+	case *HeartbeatResponse:
+		return &HeartbeatResponse{Term: c.currentTerm, Round: r.Round, Incarnation: c.settings.incarnation}
+	case *AppendResponse:
+		return &AppendResponse{Term: c.currentTerm, PrevLogIndex: r.PrevLogIndex, Incarnation: c.settings.incarnation}
+	case *TimeoutNowResponse:
+		return &TimeoutNowResponse{Term: c.currentTerm, Incarnation: c.settings.incarnation}
+	case *SnapshotResponse:
+		return &SnapshotResponse{Term: c.currentTerm, Incarnation: c.settings.incarnation}
+	default:
+		panic(fmt.Sprintf("raft: no rule for an outdated %T", response))
+	}
+}
+
+// valid checks how the fields fit together, which no decoder can. A valid request cannot break an
+// invariant of the core.
 func (r *VoteRequest) valid() error {
 	if !r.Term.isPossible() || r.LastLogTerm > r.Term {
 		return fmt.Errorf("%w: vote request of term %d with a log that ends in term %d", ErrInvalidMessage, r.Term, r.LastLogTerm)
@@ -246,3 +630,113 @@ func (r *AppendEntries) valid() error {
 		return nil
 	}
 }
+
+// Adapters for the encoders that a user's transport may use. Every message has the same three.
+
+// MarshalBinary returns the encoded message, see AppendBinary.
+func (m VoteRequest) MarshalBinary() ([]byte, error) { return m.AppendBinary(nil) }
+
+// EncodeMsgpack writes the bytes of AppendBinary, one MessagePack value.
+func (m VoteRequest) EncodeMsgpack(e *msgpack.Encoder) error { return encodeMsgpack(e, m) }
+
+// DecodeMsgpack reads what EncodeMsgpack wrote, into memory of its own.
+func (m *VoteRequest) DecodeMsgpack(d *msgpack.Decoder) error { return decodeMsgpack(d, m) }
+
+// MarshalBinary returns the encoded message, see AppendBinary.
+func (m VoteResponse) MarshalBinary() ([]byte, error) { return m.AppendBinary(nil) }
+
+// EncodeMsgpack writes the bytes of AppendBinary, one MessagePack value.
+func (m VoteResponse) EncodeMsgpack(e *msgpack.Encoder) error { return encodeMsgpack(e, m) }
+
+// DecodeMsgpack reads what EncodeMsgpack wrote, into memory of its own.
+func (m *VoteResponse) DecodeMsgpack(d *msgpack.Decoder) error { return decodeMsgpack(d, m) }
+
+// MarshalBinary returns the encoded message, see AppendBinary.
+func (m Heartbeat) MarshalBinary() ([]byte, error) { return m.AppendBinary(nil) }
+
+// EncodeMsgpack writes the bytes of AppendBinary, one MessagePack value.
+func (m Heartbeat) EncodeMsgpack(e *msgpack.Encoder) error { return encodeMsgpack(e, m) }
+
+// DecodeMsgpack reads what EncodeMsgpack wrote, into memory of its own.
+func (m *Heartbeat) DecodeMsgpack(d *msgpack.Decoder) error { return decodeMsgpack(d, m) }
+
+// MarshalBinary returns the encoded message, see AppendBinary.
+func (m HeartbeatResponse) MarshalBinary() ([]byte, error) { return m.AppendBinary(nil) }
+
+// EncodeMsgpack writes the bytes of AppendBinary, one MessagePack value.
+func (m HeartbeatResponse) EncodeMsgpack(e *msgpack.Encoder) error { return encodeMsgpack(e, m) }
+
+// DecodeMsgpack reads what EncodeMsgpack wrote, into memory of its own.
+func (m *HeartbeatResponse) DecodeMsgpack(d *msgpack.Decoder) error { return decodeMsgpack(d, m) }
+
+// MarshalBinary returns the encoded message, see AppendBinary.
+func (m AppendEntries) MarshalBinary() ([]byte, error) { return m.AppendBinary(nil) }
+
+// EncodeMsgpack writes the bytes of AppendBinary, one MessagePack value.
+func (m AppendEntries) EncodeMsgpack(e *msgpack.Encoder) error { return encodeMsgpack(e, m) }
+
+// DecodeMsgpack reads what EncodeMsgpack wrote, into memory of its own.
+func (m *AppendEntries) DecodeMsgpack(d *msgpack.Decoder) error { return decodeMsgpack(d, m) }
+
+// MarshalBinary returns the encoded message, see AppendBinary.
+func (m AppendResponse) MarshalBinary() ([]byte, error) { return m.AppendBinary(nil) }
+
+// EncodeMsgpack writes the bytes of AppendBinary, one MessagePack value.
+func (m AppendResponse) EncodeMsgpack(e *msgpack.Encoder) error { return encodeMsgpack(e, m) }
+
+// DecodeMsgpack reads what EncodeMsgpack wrote, into memory of its own.
+func (m *AppendResponse) DecodeMsgpack(d *msgpack.Decoder) error { return decodeMsgpack(d, m) }
+
+// MarshalBinary returns the encoded message, see AppendBinary.
+func (m InstallSnapshot) MarshalBinary() ([]byte, error) { return m.AppendBinary(nil) }
+
+// EncodeMsgpack writes the bytes of AppendBinary, one MessagePack value.
+func (m InstallSnapshot) EncodeMsgpack(e *msgpack.Encoder) error { return encodeMsgpack(e, m) }
+
+// DecodeMsgpack reads what EncodeMsgpack wrote, into memory of its own.
+func (m *InstallSnapshot) DecodeMsgpack(d *msgpack.Decoder) error { return decodeMsgpack(d, m) }
+
+// MarshalBinary returns the encoded message, see AppendBinary.
+func (m SnapshotResponse) MarshalBinary() ([]byte, error) { return m.AppendBinary(nil) }
+
+// EncodeMsgpack writes the bytes of AppendBinary, one MessagePack value.
+func (m SnapshotResponse) EncodeMsgpack(e *msgpack.Encoder) error { return encodeMsgpack(e, m) }
+
+// DecodeMsgpack reads what EncodeMsgpack wrote, into memory of its own.
+func (m *SnapshotResponse) DecodeMsgpack(d *msgpack.Decoder) error { return decodeMsgpack(d, m) }
+
+// MarshalBinary returns the encoded message, see AppendBinary.
+func (m TimeoutNow) MarshalBinary() ([]byte, error) { return m.AppendBinary(nil) }
+
+// EncodeMsgpack writes the bytes of AppendBinary, one MessagePack value.
+func (m TimeoutNow) EncodeMsgpack(e *msgpack.Encoder) error { return encodeMsgpack(e, m) }
+
+// DecodeMsgpack reads what EncodeMsgpack wrote, into memory of its own.
+func (m *TimeoutNow) DecodeMsgpack(d *msgpack.Decoder) error { return decodeMsgpack(d, m) }
+
+// MarshalBinary returns the encoded message, see AppendBinary.
+func (m TimeoutNowResponse) MarshalBinary() ([]byte, error) { return m.AppendBinary(nil) }
+
+// EncodeMsgpack writes the bytes of AppendBinary, one MessagePack value.
+func (m TimeoutNowResponse) EncodeMsgpack(e *msgpack.Encoder) error { return encodeMsgpack(e, m) }
+
+// DecodeMsgpack reads what EncodeMsgpack wrote, into memory of its own.
+func (m *TimeoutNowResponse) DecodeMsgpack(d *msgpack.Decoder) error { return decodeMsgpack(d, m) }
+
+// MarshalBinary returns the encoded message, see AppendBinary.
+func (m ForwardRequest) MarshalBinary() ([]byte, error) { return m.AppendBinary(nil) }
+
+// EncodeMsgpack writes the bytes of AppendBinary, one MessagePack value.
+func (m ForwardRequest) EncodeMsgpack(e *msgpack.Encoder) error { return encodeMsgpack(e, m) }
+
+// DecodeMsgpack reads what EncodeMsgpack wrote, into memory of its own.
+func (m *ForwardRequest) DecodeMsgpack(d *msgpack.Decoder) error { return decodeMsgpack(d, m) }
+
+// MarshalBinary returns the encoded message, see AppendBinary.
+func (m ForwardResponse) MarshalBinary() ([]byte, error) { return m.AppendBinary(nil) }
+
+// EncodeMsgpack writes the bytes of AppendBinary, one MessagePack value.
+func (m ForwardResponse) EncodeMsgpack(e *msgpack.Encoder) error { return encodeMsgpack(e, m) }
+
+// DecodeMsgpack reads what EncodeMsgpack wrote, into memory of its own.
+func (m *ForwardResponse) DecodeMsgpack(d *msgpack.Decoder) error { return decodeMsgpack(d, m) }

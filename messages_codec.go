@@ -9,6 +9,8 @@ import (
 
 	"github.com/vmihailenco/msgpack/v5"
 
+	"github.com/raft/raft/internal/crc32c"
+	"github.com/raft/raft/internal/rpc"
 	"github.com/raft/raft/internal/wire"
 )
 
@@ -32,7 +34,7 @@ type codec struct {
 	count   int    // fields passed so far
 	err     error
 
-	// Appending: dst[start] is the header of the array.
+	// Appending: dst[start] stands for the header of the array, which appended writes.
 	dst   []byte
 	start int
 
@@ -63,7 +65,10 @@ func (c *codec) appended() ([]byte, error) {
 	if c.err != nil {
 		return c.dst[:c.start], c.invalid()
 	}
-	return c.dst, nil
+	var room [3]byte
+	header := wire.AppendArrayLen(room[:0], c.count)
+	c.entriesEnd += len(header) - 1
+	return slices.Replace(c.dst, c.start, c.start+1, header...), nil
 }
 
 // done ends a decoding: it skips fields that a later version added, and
@@ -94,9 +99,7 @@ func (c *codec) invalid() error {
 // later begins the fields that version 0.1.0 does not have.
 func (c *codec) later() { c.optional = true }
 
-// next begins a field: it counts it in the array's header, which is one byte
-// for as many fields as any message has, or off the elements that are left.
-// False means that there is nothing to do any more.
+// next begins a field. It returns false if there is nothing to do any more.
 func (c *codec) next() bool {
 	if c.fail(c.r.Err()); c.err != nil {
 		return false
@@ -107,7 +110,6 @@ func (c *codec) next() bool {
 	c.count++
 	switch {
 	case !c.reading:
-		c.dst[c.start]++
 	case c.left == 0:
 		c.fail(errors.New("missing"))
 		return false
@@ -348,440 +350,86 @@ func decodeMsgpack(d *msgpack.Decoder, m encoding.BinaryUnmarshaler) error {
 	return m.UnmarshalBinary(data)
 }
 
-func (m *VoteRequest) fields(c *codec) {
-	c.header(&m.Header)
-	number(c, &m.Term)
-	number(c, &m.LastLogIndex)
-	number(c, &m.LastLogTerm)
-	c.flag(&m.PreVote)
-	c.flag(&m.Transfer)
-	number(c, &m.Added)
-	c.later()
-	c.address(&m.Address)
-	c.address(&m.Cluster)
-	c.receiver(&m.Header)
+// The bytes of many entries are read for their checksum once by the leader that appends
+// them, and once by each follower, which derives it from that of the frame that brought
+// them: the frames of append streams and the logs of all members share it.
+
+// summedBytes is how many bytes have a checksum that is kept: with fewer it costs as much
+// to derive one.
+const summedBytes = 32 << 10
+
+// apartBytes is how large bodies are on average that are written from where they are: to
+// copy smaller ones costs less than to list them.
+const apartBytes = 4 << 10
+
+// checksum is that of a run's body, if it is known.
+type checksum struct {
+	sum   uint32
+	known bool
 }
 
-func (m *VoteResponse) fields(c *codec) {
-	number(c, &m.Term)
-	c.flag(&m.VoteGranted)
-	c.flag(&m.PreVote)
-	number(c, &m.Refusal)
-	c.node(&m.Leader)
-	number(c, &m.Incarnation)
-	c.later()
-	c.address(&m.Address)
-	c.address(&m.LeaderAddress)
+// summed returns the run with its checksum, if that is worth it.
+func (r run) summed() run {
+	if len(r.body) >= summedBytes {
+		r.checksum = checksum{crc32c.Checksum(r.body), true}
+	}
+	return r
 }
 
-func (m *Heartbeat) fields(c *codec) {
-	c.header(&m.Header)
-	number(c, &m.Term)
-	number(c, &m.Commit)
-	number(c, &m.Round)
-	c.address(&m.LeaderAddress)
-	c.contacts(&m.Contacts)
-	number(c, &m.Configuration)
-	c.later()
-	number(c, &m.Match)
-	c.receiver(&m.Header)
+// part returns the bodies as a part of a frame, with their checksum; none if nothing is
+// known of it.
+func (e Entries) part() (p wire.Part) {
+	known := slices.ContainsFunc(e.runs, func(r run) bool { return r.known })
+	if !known || e.groupCount(0) != e.Len() { // heads of groups stand between the bodies
+		return p
+	}
+	p.Size = e.Size()
+	for _, r := range e.runs {
+		if r.known {
+			p.Sum = crc32c.Join(p.Sum, r.sum, len(r.body))
+		} else {
+			p.Sum = crc32c.Extend(p.Sum, r.body)
+		}
+	}
+	return p
 }
 
-func (m *HeartbeatResponse) fields(c *codec) {
-	number(c, &m.Term)
-	number(c, &m.Round)
-	number(c, &m.Incarnation)
-	number(c, &m.Quiet)
-	c.later()
-	c.address(&m.Address)
-	number(c, &m.LastKind)
-}
+// summedAppend is an AppendEntries that passes the checksums of its entries to its frame. It
+// implements [rpc.SummedMessage].
+type summedAppend struct{ *AppendEntries }
 
-func (m *AppendEntries) fields(c *codec) {
-	c.header(&m.Header)
-	number(c, &m.Term)
-	number(c, &m.PrevLogIndex)
-	number(c, &m.PrevLogTerm)
-	c.entries(m.PrevLogIndex, &m.Entries)
-	number(c, &m.LeaderCommit)
-	c.address(&m.LeaderAddress)
-	c.receiver(&m.Header)
-}
-
-func (m *AppendResponse) fields(c *codec) {
-	number(c, &m.Term)
-	c.flag(&m.Success)
-	number(c, &m.Match)
-	number(c, &m.PrevLogIndex)
-	number(c, &m.ConflictIndex)
-	number(c, &m.ConflictTerm)
-	number(c, &m.Incarnation)
-}
-
-func (m *InstallSnapshot) fields(c *codec) {
-	c.header(&m.Header)
-	number(c, &m.Term)
-	number(c, &m.LastIndex)
-	number(c, &m.LastTerm)
-	number(c, &m.Transfer)
-	number(c, &m.Size)
-	number(c, &m.Offset)
-	c.bytes(&m.Data)
-	c.receiver(&m.Header)
-}
-
-func (m *SnapshotResponse) fields(c *codec) {
-	number(c, &m.Term)
-	number(c, &m.Next)
-	number(c, &m.Match)
-	number(c, &m.Incarnation)
-}
-
-func (m *TimeoutNow) fields(c *codec) {
-	c.header(&m.Header)
-	number(c, &m.Term)
-	c.receiver(&m.Header)
-}
-
-func (m *TimeoutNowResponse) fields(c *codec) {
-	number(c, &m.Term)
-	c.flag(&m.Started)
-	number(c, &m.Incarnation)
-}
-
-func (m *ForwardRequest) fields(c *codec) {
-	c.header(&m.Header)
-	number(c, &m.Kind)
-	c.bytes(&m.Payload)
-	c.receiver(&m.Header)
-}
-
-func (m *ForwardResponse) fields(c *codec) {
-	number(c, &m.Code)
-	number(c, &m.Index)
-	number(c, &m.Term)
-	c.node(&m.Leader)
-	c.address(&m.Address)
-	c.text(&m.Message, math.MaxInt)
-	c.bytes(&m.Payload)
-}
-
-// AppendBinary appends the encoded message to dst. The error matches
-// [ErrInvalidMessage]: a field holds what no peer would accept.
-func (m VoteRequest) AppendBinary(dst []byte) ([]byte, error) {
-	c := appending(dst, "VoteRequest")
-	m.fields(&c)
-	return c.appended()
-}
-
-// MarshalBinary returns the encoded message, see AppendBinary.
-func (m VoteRequest) MarshalBinary() ([]byte, error) { return m.AppendBinary(nil) }
-
-// UnmarshalBinary reads what AppendBinary wrote, and nothing behind it. The
-// message aliases data, which must not change any more. The error matches
-// [ErrInvalidMessage], and leaves the message in no useful state.
-func (m *VoteRequest) UnmarshalBinary(data []byte) error {
-	*m = VoteRequest{}
-	c := reading(data, "VoteRequest")
-	m.fields(&c)
-	return c.done()
-}
-
-// EncodeMsgpack writes the bytes of AppendBinary, one MessagePack value.
-func (m VoteRequest) EncodeMsgpack(e *msgpack.Encoder) error { return encodeMsgpack(e, m) }
-
-// DecodeMsgpack reads what EncodeMsgpack wrote, into memory of its own.
-func (m *VoteRequest) DecodeMsgpack(d *msgpack.Decoder) error { return decodeMsgpack(d, m) }
-
-// AppendBinary appends the encoded message to dst. The error matches
-// [ErrInvalidMessage]: a field holds what no peer would accept.
-func (m VoteResponse) AppendBinary(dst []byte) ([]byte, error) {
-	c := appending(dst, "VoteResponse")
-	m.fields(&c)
-	return c.appended()
-}
-
-// MarshalBinary returns the encoded message, see AppendBinary.
-func (m VoteResponse) MarshalBinary() ([]byte, error) { return m.AppendBinary(nil) }
-
-// UnmarshalBinary reads what AppendBinary wrote, and nothing behind it. The
-// message aliases data, which must not change any more. The error matches
-// [ErrInvalidMessage], and leaves the message in no useful state.
-func (m *VoteResponse) UnmarshalBinary(data []byte) error {
-	*m = VoteResponse{}
-	c := reading(data, "VoteResponse")
-	m.fields(&c)
-	return c.done()
-}
-
-// EncodeMsgpack writes the bytes of AppendBinary, one MessagePack value.
-func (m VoteResponse) EncodeMsgpack(e *msgpack.Encoder) error { return encodeMsgpack(e, m) }
-
-// DecodeMsgpack reads what EncodeMsgpack wrote, into memory of its own.
-func (m *VoteResponse) DecodeMsgpack(d *msgpack.Decoder) error { return decodeMsgpack(d, m) }
-
-// AppendBinary appends the encoded message to dst. The error matches
-// [ErrInvalidMessage]: a field holds what no peer would accept.
-func (m Heartbeat) AppendBinary(dst []byte) ([]byte, error) {
-	c := appending(dst, "Heartbeat")
-	m.fields(&c)
-	return c.appended()
-}
-
-// MarshalBinary returns the encoded message, see AppendBinary.
-func (m Heartbeat) MarshalBinary() ([]byte, error) { return m.AppendBinary(nil) }
-
-// UnmarshalBinary reads what AppendBinary wrote, and nothing behind it. The
-// message aliases data, which must not change any more. The error matches
-// [ErrInvalidMessage], and leaves the message in no useful state.
-func (m *Heartbeat) UnmarshalBinary(data []byte) error {
-	*m = Heartbeat{}
-	c := reading(data, "Heartbeat")
-	m.fields(&c)
-	return c.done()
-}
-
-// EncodeMsgpack writes the bytes of AppendBinary, one MessagePack value.
-func (m Heartbeat) EncodeMsgpack(e *msgpack.Encoder) error { return encodeMsgpack(e, m) }
-
-// DecodeMsgpack reads what EncodeMsgpack wrote, into memory of its own.
-func (m *Heartbeat) DecodeMsgpack(d *msgpack.Decoder) error { return decodeMsgpack(d, m) }
-
-// AppendBinary appends the encoded message to dst. The error matches
-// [ErrInvalidMessage]: a field holds what no peer would accept.
-func (m HeartbeatResponse) AppendBinary(dst []byte) ([]byte, error) {
-	c := appending(dst, "HeartbeatResponse")
-	m.fields(&c)
-	return c.appended()
-}
-
-// MarshalBinary returns the encoded message, see AppendBinary.
-func (m HeartbeatResponse) MarshalBinary() ([]byte, error) { return m.AppendBinary(nil) }
-
-// UnmarshalBinary reads what AppendBinary wrote, and nothing behind it. The
-// message aliases data, which must not change any more. The error matches
-// [ErrInvalidMessage], and leaves the message in no useful state.
-func (m *HeartbeatResponse) UnmarshalBinary(data []byte) error {
-	*m = HeartbeatResponse{}
-	c := reading(data, "HeartbeatResponse")
-	m.fields(&c)
-	return c.done()
-}
-
-// EncodeMsgpack writes the bytes of AppendBinary, one MessagePack value.
-func (m HeartbeatResponse) EncodeMsgpack(e *msgpack.Encoder) error { return encodeMsgpack(e, m) }
-
-// DecodeMsgpack reads what EncodeMsgpack wrote, into memory of its own.
-func (m *HeartbeatResponse) DecodeMsgpack(d *msgpack.Decoder) error { return decodeMsgpack(d, m) }
-
-// AppendBinary appends the encoded message to dst. The error matches
-// [ErrInvalidMessage]: a field holds what no peer would accept.
-func (m AppendEntries) AppendBinary(dst []byte) ([]byte, error) {
+// AppendSummed implements [rpc.SummedMessage]. It leaves out the bodies of large entries.
+func (m summedAppend) AppendSummed(dst []byte, mayLeaveOut bool) ([]byte, wire.Part, error) {
 	c := appending(dst, "AppendEntries")
+	part := m.Entries.part()
+	part.Apart = mayLeaveOut && part.Size >= apartBytes*len(m.Entries.runs) && part.Size > 0
+	c.leaveOut = part.Apart
 	m.fields(&c)
-	return c.appended()
+	dst, err := c.appended()
+	if part.At = c.entriesEnd; !part.Apart {
+		part.At -= part.Size
+	}
+	return dst, part, err
 }
 
-// MarshalBinary returns the encoded message, see AppendBinary.
-func (m AppendEntries) MarshalBinary() ([]byte, error) { return m.AppendBinary(nil) }
-
-// UnmarshalBinary reads what AppendBinary wrote, and nothing behind it. The
-// message aliases data, which must not change any more. The error matches
-// [ErrInvalidMessage], and leaves the message in no useful state.
-func (m *AppendEntries) UnmarshalBinary(data []byte) error {
-	*m = AppendEntries{}
-	c := reading(data, "AppendEntries")
-	m.fields(&c)
-	return c.done()
+// AppendLeftOut implements [rpc.SummedMessage].
+func (m summedAppend) AppendLeftOut(pieces [][]byte) [][]byte {
+	for _, r := range m.Entries.runs {
+		pieces = append(pieces, r.body)
+	}
+	return pieces
 }
 
-// EncodeMsgpack writes the bytes of AppendBinary, one MessagePack value.
-func (m AppendEntries) EncodeMsgpack(e *msgpack.Encoder) error { return encodeMsgpack(e, m) }
-
-// DecodeMsgpack reads what EncodeMsgpack wrote, into memory of its own.
-func (m *AppendEntries) DecodeMsgpack(d *msgpack.Decoder) error { return decodeMsgpack(d, m) }
-
-// AppendBinary appends the encoded message to dst. The error matches
-// [ErrInvalidMessage]: a field holds what no peer would accept.
-func (m AppendResponse) AppendBinary(dst []byte) ([]byte, error) {
-	c := appending(dst, "AppendResponse")
+// unmarshalFrame is UnmarshalBinary of what a frame has brought.
+func (m *AppendEntries) unmarshalFrame(f *rpc.Frame) error {
+	c := reading(f.Message, "AppendEntries")
 	m.fields(&c)
-	return c.appended()
+	if err := c.done(); err != nil {
+		return err
+	}
+	if m.Entries.Size() >= summedBytes && len(m.Entries.runs) == 1 {
+		r := &m.Entries.runs[0]
+		r.sum, r.known = f.Checksum(r.body, c.entriesEnd)
+	}
+	return nil
 }
-
-// MarshalBinary returns the encoded message, see AppendBinary.
-func (m AppendResponse) MarshalBinary() ([]byte, error) { return m.AppendBinary(nil) }
-
-// UnmarshalBinary reads what AppendBinary wrote, and nothing behind it. The
-// message aliases data, which must not change any more. The error matches
-// [ErrInvalidMessage], and leaves the message in no useful state.
-func (m *AppendResponse) UnmarshalBinary(data []byte) error {
-	c := reading(data, "AppendResponse")
-	m.fields(&c)
-	return c.done()
-}
-
-// EncodeMsgpack writes the bytes of AppendBinary, one MessagePack value.
-func (m AppendResponse) EncodeMsgpack(e *msgpack.Encoder) error { return encodeMsgpack(e, m) }
-
-// DecodeMsgpack reads what EncodeMsgpack wrote, into memory of its own.
-func (m *AppendResponse) DecodeMsgpack(d *msgpack.Decoder) error { return decodeMsgpack(d, m) }
-
-// AppendBinary appends the encoded message to dst. The error matches
-// [ErrInvalidMessage]: a field holds what no peer would accept.
-func (m InstallSnapshot) AppendBinary(dst []byte) ([]byte, error) {
-	c := appending(dst, "InstallSnapshot")
-	m.fields(&c)
-	return c.appended()
-}
-
-// MarshalBinary returns the encoded message, see AppendBinary.
-func (m InstallSnapshot) MarshalBinary() ([]byte, error) { return m.AppendBinary(nil) }
-
-// UnmarshalBinary reads what AppendBinary wrote, and nothing behind it. The
-// message aliases data, which must not change any more. The error matches
-// [ErrInvalidMessage], and leaves the message in no useful state.
-func (m *InstallSnapshot) UnmarshalBinary(data []byte) error {
-	*m = InstallSnapshot{}
-	c := reading(data, "InstallSnapshot")
-	m.fields(&c)
-	return c.done()
-}
-
-// EncodeMsgpack writes the bytes of AppendBinary, one MessagePack value.
-func (m InstallSnapshot) EncodeMsgpack(e *msgpack.Encoder) error { return encodeMsgpack(e, m) }
-
-// DecodeMsgpack reads what EncodeMsgpack wrote, into memory of its own.
-func (m *InstallSnapshot) DecodeMsgpack(d *msgpack.Decoder) error { return decodeMsgpack(d, m) }
-
-// AppendBinary appends the encoded message to dst. The error matches
-// [ErrInvalidMessage]: a field holds what no peer would accept.
-func (m SnapshotResponse) AppendBinary(dst []byte) ([]byte, error) {
-	c := appending(dst, "SnapshotResponse")
-	m.fields(&c)
-	return c.appended()
-}
-
-// MarshalBinary returns the encoded message, see AppendBinary.
-func (m SnapshotResponse) MarshalBinary() ([]byte, error) { return m.AppendBinary(nil) }
-
-// UnmarshalBinary reads what AppendBinary wrote, and nothing behind it. The
-// message aliases data, which must not change any more. The error matches
-// [ErrInvalidMessage], and leaves the message in no useful state.
-func (m *SnapshotResponse) UnmarshalBinary(data []byte) error {
-	c := reading(data, "SnapshotResponse")
-	m.fields(&c)
-	return c.done()
-}
-
-// EncodeMsgpack writes the bytes of AppendBinary, one MessagePack value.
-func (m SnapshotResponse) EncodeMsgpack(e *msgpack.Encoder) error { return encodeMsgpack(e, m) }
-
-// DecodeMsgpack reads what EncodeMsgpack wrote, into memory of its own.
-func (m *SnapshotResponse) DecodeMsgpack(d *msgpack.Decoder) error { return decodeMsgpack(d, m) }
-
-// AppendBinary appends the encoded message to dst. The error matches
-// [ErrInvalidMessage]: a field holds what no peer would accept.
-func (m TimeoutNow) AppendBinary(dst []byte) ([]byte, error) {
-	c := appending(dst, "TimeoutNow")
-	m.fields(&c)
-	return c.appended()
-}
-
-// MarshalBinary returns the encoded message, see AppendBinary.
-func (m TimeoutNow) MarshalBinary() ([]byte, error) { return m.AppendBinary(nil) }
-
-// UnmarshalBinary reads what AppendBinary wrote, and nothing behind it. The
-// message aliases data, which must not change any more. The error matches
-// [ErrInvalidMessage], and leaves the message in no useful state.
-func (m *TimeoutNow) UnmarshalBinary(data []byte) error {
-	*m = TimeoutNow{}
-	c := reading(data, "TimeoutNow")
-	m.fields(&c)
-	return c.done()
-}
-
-// EncodeMsgpack writes the bytes of AppendBinary, one MessagePack value.
-func (m TimeoutNow) EncodeMsgpack(e *msgpack.Encoder) error { return encodeMsgpack(e, m) }
-
-// DecodeMsgpack reads what EncodeMsgpack wrote, into memory of its own.
-func (m *TimeoutNow) DecodeMsgpack(d *msgpack.Decoder) error { return decodeMsgpack(d, m) }
-
-// AppendBinary appends the encoded message to dst. The error matches
-// [ErrInvalidMessage]: a field holds what no peer would accept.
-func (m TimeoutNowResponse) AppendBinary(dst []byte) ([]byte, error) {
-	c := appending(dst, "TimeoutNowResponse")
-	m.fields(&c)
-	return c.appended()
-}
-
-// MarshalBinary returns the encoded message, see AppendBinary.
-func (m TimeoutNowResponse) MarshalBinary() ([]byte, error) { return m.AppendBinary(nil) }
-
-// UnmarshalBinary reads what AppendBinary wrote, and nothing behind it. The
-// message aliases data, which must not change any more. The error matches
-// [ErrInvalidMessage], and leaves the message in no useful state.
-func (m *TimeoutNowResponse) UnmarshalBinary(data []byte) error {
-	c := reading(data, "TimeoutNowResponse")
-	m.fields(&c)
-	return c.done()
-}
-
-// EncodeMsgpack writes the bytes of AppendBinary, one MessagePack value.
-func (m TimeoutNowResponse) EncodeMsgpack(e *msgpack.Encoder) error { return encodeMsgpack(e, m) }
-
-// DecodeMsgpack reads what EncodeMsgpack wrote, into memory of its own.
-func (m *TimeoutNowResponse) DecodeMsgpack(d *msgpack.Decoder) error { return decodeMsgpack(d, m) }
-
-// AppendBinary appends the encoded message to dst. The error matches
-// [ErrInvalidMessage]: a field holds what no peer would accept.
-func (m ForwardRequest) AppendBinary(dst []byte) ([]byte, error) {
-	c := appending(dst, "ForwardRequest")
-	m.fields(&c)
-	return c.appended()
-}
-
-// MarshalBinary returns the encoded message, see AppendBinary.
-func (m ForwardRequest) MarshalBinary() ([]byte, error) { return m.AppendBinary(nil) }
-
-// UnmarshalBinary reads what AppendBinary wrote, and nothing behind it. The
-// message aliases data, which must not change any more. The error matches
-// [ErrInvalidMessage], and leaves the message in no useful state.
-func (m *ForwardRequest) UnmarshalBinary(data []byte) error {
-	*m = ForwardRequest{}
-	c := reading(data, "ForwardRequest")
-	m.fields(&c)
-	return c.done()
-}
-
-// EncodeMsgpack writes the bytes of AppendBinary, one MessagePack value.
-func (m ForwardRequest) EncodeMsgpack(e *msgpack.Encoder) error { return encodeMsgpack(e, m) }
-
-// DecodeMsgpack reads what EncodeMsgpack wrote, into memory of its own.
-func (m *ForwardRequest) DecodeMsgpack(d *msgpack.Decoder) error { return decodeMsgpack(d, m) }
-
-// AppendBinary appends the encoded message to dst. The error matches
-// [ErrInvalidMessage]: a field holds what no peer would accept.
-func (m ForwardResponse) AppendBinary(dst []byte) ([]byte, error) {
-	c := appending(dst, "ForwardResponse")
-	m.fields(&c)
-	return c.appended()
-}
-
-// MarshalBinary returns the encoded message, see AppendBinary.
-func (m ForwardResponse) MarshalBinary() ([]byte, error) { return m.AppendBinary(nil) }
-
-// UnmarshalBinary reads what AppendBinary wrote, and nothing behind it. The
-// message aliases data, which must not change any more. The error matches
-// [ErrInvalidMessage], and leaves the message in no useful state.
-func (m *ForwardResponse) UnmarshalBinary(data []byte) error {
-	c := reading(data, "ForwardResponse")
-	m.fields(&c)
-	return c.done()
-}
-
-// EncodeMsgpack writes the bytes of AppendBinary, one MessagePack value.
-func (m ForwardResponse) EncodeMsgpack(e *msgpack.Encoder) error { return encodeMsgpack(e, m) }
-
-// DecodeMsgpack reads what EncodeMsgpack wrote, into memory of its own.
-func (m *ForwardResponse) DecodeMsgpack(d *msgpack.Decoder) error { return decodeMsgpack(d, m) }

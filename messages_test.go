@@ -223,8 +223,8 @@ const headerFields = 5
 
 // laterFields is how many fields, at the end, the messages of version 0.1.0 lack.
 var laterFields = map[string]int{
-	"VoteRequest": 4, "VoteResponse": 2, "Heartbeat": 3, "HeartbeatResponse": 2,
-	"AppendEntries": 2, "InstallSnapshot": 2, "TimeoutNow": 2, "ForwardRequest": 2,
+	"VoteRequest": 5, "VoteResponse": 2, "Heartbeat": 4, "HeartbeatResponse": 2,
+	"AppendEntries": 2, "InstallSnapshot": 2, "TimeoutNow": 2, "ForwardRequest": 3,
 }
 
 func flatten(v reflect.Value) []reflect.Value {
@@ -233,6 +233,8 @@ func flatten(v reflect.Value) []reflect.Value {
 		if v.Type().Field(i).Anonymous {
 			header := flatten(v.Field(i))
 			fields, last = header[:headerFields:headerFields], header[headerFields:]
+		} else if name := v.Type().Field(i).Name; name == "Early" || name == "NoLease" || name == "SenderTerm" { // these follow the whole header
+			last = append(last, v.Field(i))
 		} else {
 			fields = append(fields, v.Field(i))
 		}
@@ -753,69 +755,3 @@ func TestDecodedMessagesAliasTheirBytes(t *testing.T) {
 	require.Same(t, &data[bytes.Index(data, m.Payload)], &m.Payload[0])
 	require.Equal(t, len(m.Payload), cap(m.Payload))
 }
-
-func BenchmarkAppendEntries(b *testing.B) {
-	request := &AppendEntries{Header: Header{From: "node-1", To: "node-2"}, Term: 9, PrevLogIndex: 99, LeaderAddress: "10.0.0.1:7000"}
-	var entries []LogEntry
-	for i := range 1000 {
-		entries = append(entries, LogEntry{Term: 9, Index: Index(100 + i), Kind: EntryCommand, Data: make([]byte, 128)})
-	}
-	request.Entries = MakeEntries(entries...)
-	data := encode(b, request)
-	b.Run("encode", func(b *testing.B) {
-		b.ReportAllocs()
-		b.SetBytes(int64(len(data)))
-		for b.Loop() {
-			_, _ = request.AppendBinary(data[:0])
-		}
-	})
-	b.Run("decode", func(b *testing.B) {
-		b.ReportAllocs()
-		b.SetBytes(int64(len(data)))
-		var m AppendEntries
-		for b.Loop() {
-			_ = m.UnmarshalBinary(data)
-		}
-	})
-	b.Run("iterate", func(b *testing.B) {
-		b.ReportAllocs()
-		n := 0
-		for b.Loop() {
-			for entry := range request.Entries.All() {
-				n += len(entry.Data)
-			}
-		}
-		_ = n
-	})
-}
-
-// fuzz decodes arbitrary bytes as a message of the kind of m.
-func fuzz(f *testing.F, m anyMessage) {
-	for _, g := range golden() {
-		if nameOf(g) == nameOf(m) {
-			f.Add(encode(f, g))
-		}
-	}
-	f.Add(encode(f, minimal(newLike(m))))
-	f.Fuzz(func(t *testing.T, data []byte) {
-		got := newLike(m)
-		if err := got.UnmarshalBinary(data); err != nil {
-			require.ErrorIs(t, err, ErrInvalidMessage)
-			return
-		}
-		requireStable(t, got)
-	})
-}
-
-func FuzzVoteRequest(f *testing.F)        { fuzz(f, &VoteRequest{}) }
-func FuzzVoteResponse(f *testing.F)       { fuzz(f, &VoteResponse{}) }
-func FuzzHeartbeat(f *testing.F)          { fuzz(f, &Heartbeat{}) }
-func FuzzHeartbeatResponse(f *testing.F)  { fuzz(f, &HeartbeatResponse{}) }
-func FuzzAppendEntries(f *testing.F)      { fuzz(f, &AppendEntries{}) }
-func FuzzAppendResponse(f *testing.F)     { fuzz(f, &AppendResponse{}) }
-func FuzzInstallSnapshot(f *testing.F)    { fuzz(f, &InstallSnapshot{}) }
-func FuzzSnapshotResponse(f *testing.F)   { fuzz(f, &SnapshotResponse{}) }
-func FuzzTimeoutNow(f *testing.F)         { fuzz(f, &TimeoutNow{}) }
-func FuzzTimeoutNowResponse(f *testing.F) { fuzz(f, &TimeoutNowResponse{}) }
-func FuzzForwardRequest(f *testing.F)     { fuzz(f, &ForwardRequest{}) }
-func FuzzForwardResponse(f *testing.F)    { fuzz(f, &ForwardResponse{}) }

@@ -1,6 +1,8 @@
 package raft
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,60 +13,74 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+	"go.uber.org/zap/zapcore"
 
+	"github.com/raft/raft/internal/logqueue"
+	"github.com/raft/raft/internal/scrub"
 	"github.com/raft/raft/internal/session"
 	"github.com/raft/raft/internal/vfs"
 )
 
-// Node is one member of a cluster. Make it with [NewNode], start it with
-// [Node.Run], end it with [Node.Stop]. All methods may be called from any
-// goroutine, but not from the [StateMachine]'s methods if they wait.
+// Node is one member of a cluster. Make it with [NewNode], start it with [Node.Run] and stop it
+// with [Node.Stop]. Its methods may be called from any goroutine. The methods of the [StateMachine]
+// must not call one that waits.
 type Node struct {
 	// Immutable.
 	config    Config
 	machine   StateMachine
-	durable   DurableStateMachine // the same, if it is one; else nil
+	durable   DurableStateMachine // machine, if it implements this; otherwise nil
 	transport Transport
-	log       *zap.Logger // never blocks
-	lines     *logLines   // between it and the user's logger
+	log       *zap.Logger     // never blocks
+	lines     *logqueue.Queue // from log to the user's logger
 	inbox     *inbox
+	scrubber  *scrub.Scrubber
+	started   chan struct{} // closed once the loop runs
 	done      chan struct{} // closed at the end of Run
 
 	storage  Storage                // set by Run before anything else uses it
-	sessions *session.Table         // likewise, and then the applier's
-	doubted  bool                   // where this node listens; likewise, and then that of the goroutine that knows addresses
-	identity atomic.Pointer[Header] // of requests that callers' goroutines send; set by Run, and by the loop
+	known    Index                  // the last entry that the storage has as committed; set by Run
+	sessions *session.Table         // set by Run, then owned by the applier
+	doubted  string                 // the last doubt about Address that was logged; set by Run, then owned by the goroutine that calls UpdatePeers
+	identity atomic.Pointer[Header] // header of the requests that callers' goroutines send; set by Run and by the loop
 
-	// pool holds waiters between calls of Propose. Each node has its own, since
-	// the channels of a bubble of testing/synctest must not leave it.
+	// pool holds waiters between calls of Propose. Each node has its own, because a channel made in
+	// a testing/synctest bubble must not leave it.
 	pool  sync.Pool
 	lease leaseView
 
 	commonKind atomic.Uint32 // the last kind of entries that may be proposed; set by the loop
 
-	toStop atomic.Bool // the loop is to end
+	toStop atomic.Bool // tells the loop to end
 
-	callsLeft atomic.Int64 // of calls below, and of those that are made after the end
+	backup atomic.Pointer[backupProgress] // the last one that was begun, until it ends
 
-	mu       sync.Mutex // guards what follows
-	ran      bool
-	stopping bool
-	serving  bool   // the loop runs
-	finished bool   // nothing runs any more
-	err      error  // why the node stopped; set before anybody is told that it has
-	last     Status // before Run and after it
-	watchers watchers
-	calls    []func()       // callbacks with errors, see callBack
-	calling  bool           // a goroutine makes them
-	slowed   chan struct{}  // closed when they have caught up; nil: nobody waits for that
-	callers  sync.WaitGroup // of that goroutine
+	listening bool // the transport serves; owned by Run
+	repair    repairState
+	repairs   atomic.Uint64 // how often data were set aside
+
+	watchers watchers[Leadership]
+	events   watchers[Event]
+	meters   meters
+
+	closingViews sync.WaitGroup
+	callbacks    callbacks
+	forwards     forwards
+	joining      joining
+
+	mu         sync.Mutex // guards what follows
+	ran        bool
+	stopping   bool
+	serving    bool       // the loop has begun
+	err        error      // why the node stopped; set before any call returns ErrStopped
+	last       Status     // used while no loop runs
+	leadership Leadership // what the watchers know
 }
 
-// NewNode checks the configuration and returns a node that is ready to run. It
-// writes nothing. The error matches [ErrConfig] and names every problem.
+// NewNode checks the configuration and returns a node that is ready to run. It writes nothing. The
+// error matches [ErrConfig] and names every problem.
 //
-// The node owns the transport from then on and closes it. With an error the
-// transport is still the caller's.
+// The node owns the transport and closes it when it stops. If NewNode fails, the transport stays
+// with the caller.
 func NewNode(config Config, sm StateMachine, transport Transport) (*Node, error) {
 	config = config.withDefaults()
 	if err := config.validate(); err != nil {
@@ -82,59 +98,113 @@ func NewNode(config Config, sm StateMachine, transport Transport) (*Node, error)
 	if config.Storage == nil {
 		var err error
 		if config.DataDir, err = vfs.Resolve(config.DataDir); err != nil {
-			return nil, fmt.Errorf("%w of node %q: DataDir leads nowhere: %w", ErrConfig, config.ID, err)
+			return nil, fmt.Errorf("%w of node %q: DataDir cannot be resolved: %w", ErrConfig, config.ID, err)
 		}
 	}
-	durable, isDurable := sm.(DurableStateMachine)
-	if _, ok := sm.(BatchStateMachine); isDurable && !ok {
-		return nil, fmt.Errorf("%w of node %q: the state machine is a DurableStateMachine and no BatchStateMachine: it would not learn the indexes of commands", ErrConfig, config.ID)
+	if err := checkMachine(sm); err != nil {
+		return nil, fmt.Errorf("%w of node %q: %w", ErrConfig, config.ID, err)
 	}
-	logger, lines := queueLines(config.Logger)
+	durable, _ := sm.(DurableStateMachine)
+	logger, lines := logqueue.New(config.Logger)
 	n := &Node{
 		config: config, machine: sm, durable: durable, transport: transport,
-		log: logger.Named("raft").With(zap.String("node", string(config.ID))), lines: lines,
-		inbox: newInbox(config.MaxPendingBytes, config.MaxBatchBytes),
-		done:  make(chan struct{}),
-		pool:  sync.Pool{New: newWaiter},
-		last:  Status{ID: config.ID, Reason: "the node is not running: Run has not been called"},
+		lines:    lines,
+		inbox:    newInbox(config.MaxPendingBytes, config.MaxBatchBytes),
+		scrubber: scrub.New(config.ScrubInterval, config.ScrubRate),
+		started:  make(chan struct{}), done: make(chan struct{}),
+		pool: sync.Pool{New: newWaiter},
+		last: Status{ID: config.ID}.inactive(CauseStarting, "the node is not running: Run has not been called"),
 	}
+	withEvents := zap.WrapCore(func(core zapcore.Core) zapcore.Core { return zapcore.NewTee(core, eventCore{readers: &n.events}) })
+	n.log = logger.WithOptions(withEvents).Named("raft").With(zap.String("node", string(config.ID)))
 	n.commonKind.Store(uint32(lastKind))
+	n.identity.Store(new(Header))
 	return n, nil
 }
 
-// Run starts the node and serves until ctx ends, Stop is called, or something
-// happens that the node cannot go on with: then it returns that. It returns nil
-// after ctx or Stop, also if Stop came before. It may be called once; more calls
-// return [ErrAlreadyRun].
+// Run starts the node and serves until ctx ends, [Node.Stop] is called, or the node meets an error
+// that it cannot continue after. It returns that error, and nil after ctx or Stop, even if Stop was
+// called first. Run may be called once. Further calls return [ErrAlreadyRun].
 //
-// The end of ctx is abrupt: nothing is handed over. Either way every waiting
-// call has ended, and every goroutine of the node too, when Run returns, but for one that
-// waits for a logger which blocks.
+// If ctx ends, the node stops without handing over leadership. When Run returns, every waiting call
+// has ended, and so has every goroutine of the node, except one that waits for a blocked logger.
 func (n *Node) Run(ctx context.Context) error {
-	n.mu.Lock()
-	ran, stopping := n.ran, n.stopping
-	n.ran = true
-	if !ran && !stopping {
-		n.last.Reason = "the node is starting: it reads what its storage holds"
-	}
-	n.mu.Unlock()
-	switch {
-	case ran:
-		return ErrAlreadyRun
-	case stopping:
+	if err := n.claimRun(); errors.Is(err, ErrStopped) {
 		return nil
+	} else if err != nil {
+		return err
 	}
 	err := n.run(ctx)
 	n.finish(err)
 	return err
 }
 
-// Stop ends the node and waits until Run has returned, or ctx ends, whose error
-// it returns then while the node goes on stopping. A leader hands over before, as
-// [Node.TransferLeadership] does, so that the others need not wait for an election. What was not in the log yet
-// fails with [ErrStopped], what was there without an outcome with
-// [*OutcomeUnknownError]. More calls do the same; before Run, Stop makes Run
-// return at once.
+// claimRun reserves the one run of the node, or reports why it cannot run.
+func (n *Node) claimRun() error {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	switch {
+	case n.ran:
+		return ErrAlreadyRun
+	case n.stopping:
+		n.ran = true
+		return stoppedBy(n.config.ID, nil)
+	}
+	n.ran = true
+	n.last.Reason = "the node is starting: it reads what its storage holds"
+	return nil
+}
+
+// Start is [Node.Run] in the background. It returns once the node listens for its peers and its state
+// machine has caught up with what the node knew to be committed when it last stopped. It does not
+// wait for a leader, see [Node.WaitForLeader].
+//
+// If the node cannot start, Start returns the error that Run would return. ctx bounds the start
+// only: if it ends first, the node stops, and Start returns its error. Afterwards the node runs
+// until [Node.Stop] is called or it meets an error, see [Node.Done] and [Node.Err].
+func (n *Node) Start(ctx context.Context) error {
+	if err := n.claimRun(); err != nil {
+		return err
+	}
+	running, giveUp := context.WithCancel(context.Background())
+	go func() {
+		defer giveUp()
+		n.finish(n.run(running))
+	}()
+	err := n.awaitStart(ctx)
+	if err != nil {
+		giveUp()
+	}
+	return err
+}
+
+// awaitStart waits until the node has started.
+func (n *Node) awaitStart(ctx context.Context) error {
+	select {
+	case <-n.started:
+	case <-n.done:
+	case <-ctx.Done():
+		return fmt.Errorf("raft: node %s has not started: %w", n.config.ID, contextError(ctx))
+	}
+	_, err := n.Read(ctx, ReadOptions{Level: ReadLocal, MinIndex: n.known})
+	for errors.Is(err, ErrNotLeader) { // it is between two disks
+		n.pause(ctx, n.config.HeartbeatInterval)
+		_, err = n.Read(ctx, ReadOptions{Level: ReadLocal, MinIndex: n.known})
+	}
+	if !errors.Is(err, ErrStopped) {
+		return err
+	}
+	<-n.done
+	return cmp.Or(n.Err(), err)
+}
+
+// Stop stops the node and waits until Run has returned. If ctx ends first, Stop returns its error,
+// and the node continues to stop. A leader first hands over leadership, as
+// [Node.TransferLeadership] does, so that the other members need not wait for an election.
+//
+// Proposals that are not in the log yet fail with [ErrStopped]. Those that are in the log without
+// an outcome fail with [*OutcomeUnknownError]. Stop may be called several times. If it is called
+// before Run, Run returns at once.
 func (n *Node) Stop(ctx context.Context) error {
 	n.mu.Lock()
 	first, ran := !n.stopping, n.ran
@@ -148,7 +218,7 @@ func (n *Node) Stop(ctx context.Context) error {
 		n.inbox.signal()
 	}
 	if first && !ran {
-		n.refuse(n.close(n.last, nil), nil)
+		n.abort(nil)
 		go func() { n.finish(n.transport.Close()) }()
 	}
 	select {
@@ -167,29 +237,27 @@ func (n *Node) Stop(ctx context.Context) error {
 // Done returns a channel that is closed once the node has stopped.
 func (n *Node) Done() <-chan struct{} { return n.done }
 
-// Err returns why the node stopped; nil while it runs, and after a clean stop. The reason is
-// there as soon as any call returns [ErrStopped], which may be before Run returns.
+// Err returns why the node stopped. It returns nil while the node runs and after a clean stop. The
+// reason is available as soon as any call returns [ErrStopped], which may be before Run returns.
 func (n *Node) Err() error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.err
 }
 
-// Propose replicates a command and returns once it is committed and applied
-// here, with what the state machine returned. It waits while the queue of
-// proposals is full, as long as ctx lasts. The command may be reused after the
-// call.
+// Propose replicates a command. It returns once the command is committed and applied on this node,
+// with the response of the state machine. While the queue of proposals is full, Propose waits for
+// room until ctx ends. The caller may reuse command after the call.
 //
-// Errors that match [ErrNotAccepted] say that the command is not in the log and
-// never will be: [*NotLeaderError], [ErrTooLarge], [ErrStopped], or ctx's error
-// if ctx ended before the command was in the log. [*OutcomeUnknownError]
-// says that it may be applied or not. [*ApplyError] says that it was applied
-// and refused by the state machine.
+// Errors that match [ErrNotAccepted] mean that the command is not in the log and never will be:
+// [*NotLeaderError], [ErrTooLarge], [ErrStopped], or the error of ctx if it ended before the
+// command was in the log. An [*OutcomeUnknownError] means that the command may or may not be
+// applied. An [*ApplyError] means that the command was applied and the state machine refused it.
 //
-// With Config.ForwardProposals a member that does not lead sends the command on to the
-// leader, once, and all of that holds there: [ErrUnreachable] and [ErrOverloaded], of a leader
-// that has too many forwarded commands under way, say too that the command is not in the
-// log. Without a deadline of ctx's the leader has 10 election timeouts to answer.
+// With Config.ForwardProposals, a member that does not lead forwards the command to the leader,
+// once. The same errors apply. [ErrUnreachable], and [ErrOverloaded] from a leader with too many
+// forwarded commands under way, also mean that the command is not in the log. If ctx has no
+// deadline, the leader has 10 election timeouts to answer.
 func (n *Node) Propose(ctx context.Context, command []byte) (Result, error) {
 	if err := n.checkCommand(command); err != nil {
 		return Result{}, err
@@ -207,7 +275,7 @@ func (n *Node) proposeOrForward(ctx context.Context, kind EntryKind, data []byte
 	return result, err
 }
 
-// propose is proposeOrForward on this node alone.
+// propose is proposeOrForward without forwarding.
 func (n *Node) propose(ctx context.Context, kind EntryKind, data []byte) (Result, error) {
 	if ctx.Err() != nil {
 		return Result{}, leftQueue(ctx)
@@ -217,14 +285,15 @@ func (n *Node) propose(ctx context.Context, kind EntryKind, data []byte) (Result
 	}
 	w := n.pool.Get().(*waiter)
 	if err := n.inbox.enqueueWait(ctx, kind, data, proposal{wait: w}); err != nil {
-		w.batch = nil // a large one has been encoded even if the node stopped meanwhile
+		n.meters.refused.Add(1)
+		w.batch = nil // a large command was encoded even if the node has stopped since
 		n.pool.Put(w)
 		return Result{}, err
 	}
 	select {
 	case <-w.ready:
 	case <-ctx.Done():
-		if err := n.leave(ctx, w); err != nil {
+		if err := n.cancel(ctx, w); err != nil {
 			return Result{}, err
 		}
 	}
@@ -234,10 +303,9 @@ func (n *Node) propose(ctx context.Context, kind EntryKind, data []byte) (Result
 	return result, err
 }
 
-// leave gives up waiting, unless the result has come meanwhile: then it returns
-// nil.
-func (n *Node) leave(ctx context.Context, w *waiter) error {
-	if n.inbox.withdraw(w) {
+// cancel stops waiting for the result. If the result has already arrived, cancel returns nil.
+func (n *Node) cancel(ctx context.Context, w *waiter) error {
+	if n.inbox.cancel(w) {
 		return leftQueue(ctx)
 	}
 	select {
@@ -253,86 +321,133 @@ func (n *Node) leave(ctx context.Context, w *waiter) error {
 	return unknown
 }
 
-// ProposeAsync replicates a command without waiting for the outcome; the command is copied.
-// done is called exactly once, on a goroutine of the node, never from inside
-// ProposeAsync, with what Propose would have returned, or [ErrOverloaded] if
-// the queue of proposals is full. Successes come in the order of the log;
-// failures may overtake them. done must not wait for anything; it may call
-// ProposeAsync. A nil done ignores the outcome. If the callback of an applied command ends its
-// goroutine, as runtime.Goexit and t.FailNow do, the node stops with an error that says so.
+// ProposeAsync replicates a copy of command and does not wait for the outcome. The node calls done
+// exactly once, on one of its goroutines and never from inside ProposeAsync. It passes what Propose
+// would have returned, or [ErrOverloaded] if the queue of proposals is full. Successes arrive in
+// log order, and failures may overtake them. With Config.ForwardAll, a member that does not lead
+// forwards the command, and successes arrive in any order.
 //
-// Whoever proposes on regardless of errors faster than it is called back is slowed down: while
-// more than 16,384 callbacks with errors wait, a call that no callback makes takes up to 10 ms.
-// A callback should propose one command at most: those that propose several which are refused
-// become ever more.
+// done must not wait for anything. It may call ProposeAsync. A nil done ignores the outcome. If the
+// callback of an applied command exits its goroutine, as runtime.Goexit and t.FailNow do, the node
+// stops with an error that says so.
+//
+// While more than 16,384 callbacks with errors are pending, ProposeAsync blocks for up to 10 ms,
+// unless a callback calls it. A callback should propose at most one command: if each proposes
+// several that are refused, ever more callbacks are pending.
 func (n *Node) ProposeAsync(command []byte, done func(Result, error)) {
 	if done == nil {
 		done = func(Result, error) {}
 	}
-	if n.callsLeft.Load() > maxCalls && !calledByLibrary() {
-		n.slowDown()
-	}
+	n.callbacks.slowDown()
 	err := n.checkCommand(command)
-	if err == nil {
+	switch leader := n.identity.Load().To; {
+	case err != nil:
+	case n.config.ForwardAll && leader != "" && leader != n.config.ID:
+		err = n.forwardAsync(leader, bytes.Clone(command), done)
+	default:
 		err = n.inbox.enqueue(EntryCommand, command, proposal{done: done})
 	}
+	if err == ErrOverloaded {
+		n.meters.refused.Add(1)
+	}
 	if err != nil {
-		n.callBack(func() { done(Result{}, err) })
+		n.callbacks.add(func() { done(Result{}, err) })
 	}
 }
 
 func (n *Node) checkCommand(command []byte) error {
 	if len(command) > n.config.MaxCommandBytes {
+		n.meters.refused.Add(1)
 		return fmt.Errorf("%w: %d bytes, MaxCommandBytes is %d", ErrTooLarge, len(command), n.config.MaxCommandBytes)
 	}
 	return nil
 }
 
-// end ends the wait for a proposal. Who gave a callback is called back.
+// Resolve finds the outcome of a command from the Index and Term of an [*OutcomeUnknownError]. It
+// returns true if the entry is committed, and thus is or will be applied. It returns false if the
+// entry is not committed and never will be: then proposing the command again cannot apply it twice.
+// Resolve works on any member. It waits until the member knows the outcome, which takes a leader
+// that commits entries, or until ctx ends.
+//
+// The error matches [ErrCompacted] if the entry was compacted and the rest of the log does not show
+// the outcome. It matches [ErrStopped] if the node stops, and [ErrOverloaded] if 4096 callers are
+// already waiting. Both say nothing about the entry. An error whose Index is 0 cannot be resolved.
+func (n *Node) Resolve(ctx context.Context, index Index, term Term) (committed bool, err error) {
+	if index == 0 || term == 0 {
+		return false, fmt.Errorf("raft: cannot resolve entry %d of term %d: want an index and a term above 0; the place of this command in the log is not known", index, term)
+	}
+	if ctx.Err() != nil {
+		return false, contextError(ctx)
+	}
+	r := &resolution{EntryID: EntryID{index, term}}
+	at, err, inTime := n.awaitIndex(ctx, func(done done) any {
+		r.done = done
+		return resolveWanted{r}
+	})
+	if !inTime {
+		n.inbox.post(resolveCancelled{r})
+	}
+	return at > 0, err
+}
+
+// end ends the wait for a proposal with an error.
 func (n *Node) end(p *proposal, err error) {
 	if done := p.done; done != nil {
-		n.callBack(func() { done(Result{}, err) })
+		n.callbacks.add(func() { done(Result{}, err) })
 		return
 	}
 	p.complete(Result{}, err)
 }
 
-// Status returns what the node knows at this moment. It waits for the event
-// loop, which never waits for anything.
+// Status returns what the node knows at this moment. It waits for the event loop, which never
+// blocks.
 func (n *Node) Status() Status {
 	n.mu.Lock()
-	last, serving := n.last, n.serving
+	serving := n.serving
 	n.mu.Unlock()
-	answer := make(chan Status, 1)
-	if serving && n.inbox.ask(answer) {
-		return <-answer
+	var s Status
+	if answer := make(chan Status, 1); serving && n.inbox.ask(answer) {
+		s = <-answer
+		s.addReason(CauseNotAdmitted, n.joining.reason())
+	} else {
+		s = n.lastStatus()
 	}
-	if serving { // it has just stopped
-		n.mu.Lock()
-		defer n.mu.Unlock()
-		return n.last
+	s = s.clone()
+	s.Backup, s.Repairs = n.backup.Load().status(), n.repairs.Load()
+	if pass, _ := n.scrubber.Last(); !pass.Ended.IsZero() {
+		s.Scrub = &ScrubStatus{Ended: pass.Ended, Bytes: pass.Bytes}
+		if pass.Err != nil {
+			s.Scrub.Found = wordsOf(pass.Err)
+		}
 	}
-	return last
+	return s
 }
 
-// TakeSnapshot takes a snapshot of the state as it is when the call comes, or as it
-// has become meanwhile, and returns the last index that it covers, once it is
-// durable. The log is compacted then. If there is a snapshot of everything that is
-// applied, it takes none and returns that one's index. It works on any member. An
-// error says why no snapshot could be taken, which stops nothing; after the end of
-// ctx the snapshot is still taken. [ErrStopped] is returned by a node that has
-// stopped.
+// lastStatus returns the status of a node without an event loop.
+func (n *Node) lastStatus() Status {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.last
+}
+
+// TakeSnapshot takes a snapshot of the state at the time of the call or later. It returns the last
+// index that the snapshot covers, once the snapshot is durable and the log compacted. If the newest
+// snapshot already covers everything that is applied, TakeSnapshot returns the index of that one.
+// It works on any member.
+//
+// An error says why no snapshot could be taken, and does not stop the node. If ctx ends, the
+// snapshot is still taken. If the node has stopped, the error matches [ErrStopped].
 func (n *Node) TakeSnapshot(ctx context.Context) (Index, error) {
 	if ctx.Err() != nil {
 		return 0, contextError(ctx)
 	}
-	index, err, _ := n.awaitIndex(ctx, func(done func(Index, error)) any { return snapshotWanted{done} })
+	index, err, _ := n.awaitIndex(ctx, func(done done) any { return snapshotWanted{done} })
 	return index, err
 }
 
-// awaitIndex posts an event that leads to an index or an error, and waits for it. In
-// time is false if ctx has ended before, whose error it returns then.
-func (n *Node) awaitIndex(ctx context.Context, event func(done func(Index, error)) any) (index Index, err error, inTime bool) {
+// awaitIndex posts an event that leads to an index or an error, and waits for it. If ctx ends
+// first, it returns the error of ctx, and inTime is false.
+func (n *Node) awaitIndex(ctx context.Context, event func(done done) any) (index Index, err error, inTime bool) {
 	type outcome struct {
 		index Index
 		err   error
@@ -349,114 +464,132 @@ func (n *Node) awaitIndex(ctx context.Context, event func(done func(Index, error
 	}
 }
 
-// Leadership is who leads, as a node knows it.
+// Leadership says which node leads, as far as one node knows.
 type Leadership struct {
 	Term    Term
-	Leader  NodeID // empty: not known
-	Address string // of the leader; empty: not known
+	Leader  NodeID // empty if not known
+	Address string // of the leader; empty if not known
 	IsSelf  bool   // this node leads
 }
 
-// WatchLeader returns a channel of the caller's own that holds the present
-// leadership and then every change. Only the latest value is kept for a slow
-// reader, who never delays the node. The channel is closed once ctx has ended or
-// the node has stopped.
+// WatchLeader returns a new channel that holds the current leadership and then receives every
+// change. A slow reader gets only the latest value and never delays the node. The channel is closed
+// once ctx has ended or the node has stopped.
 func (n *Node) WatchLeader(ctx context.Context) <-chan Leadership {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.watchers.add(ctx, &n.mu)
-}
-
-// watchers are those who watch the leadership. The Node's mu guards it.
-type watchers struct {
-	present Leadership
-	closed  bool
-	all     map[chan Leadership]func() bool // each with what stops its AfterFunc
-}
-
-func (w *watchers) add(ctx context.Context, mu *sync.Mutex) <-chan Leadership {
 	ch := make(chan Leadership, 1)
-	ch <- w.present
-	if w.closed {
-		close(ch)
-		return ch
-	}
-	if w.all == nil {
-		w.all = map[chan Leadership]func() bool{}
-	}
-	w.all[ch] = context.AfterFunc(ctx, func() {
-		mu.Lock()
-		defer mu.Unlock()
-		if _, ok := w.all[ch]; ok {
-			delete(w.all, ch)
-			close(ch)
+	ch <- n.leadership
+	return n.watchers.add(ctx, ch)
+}
+
+// WaitForLeader returns the leadership once this node knows a leader. The error matches [ErrStopped]
+// if the node stops first. If ctx ends, it is that of ctx.
+func (n *Node) WaitForLeader(ctx context.Context) (Leadership, error) {
+	watching, cancel := context.WithCancel(ctx)
+	defer cancel()
+	for leadership := range n.WatchLeader(watching) {
+		if leadership.Leader != "" {
+			return leadership, nil
 		}
-	})
-	return ch
+	}
+	if ctx.Err() != nil {
+		return Leadership{}, contextError(ctx)
+	}
+	return Leadership{}, stoppedBy(n.config.ID, n.Err())
 }
 
-// publish replaces whatever value a watcher has not read yet.
-func (w *watchers) publish(l Leadership) {
-	if w.present == l {
-		return
-	}
-	w.present = l
-	for ch := range w.all {
-		select {
-		case <-ch:
-		default:
-		}
-		ch <- l
+// publish tells the watchers who leads, in place of what they have not read yet.
+func (n *Node) publish(l Leadership) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.leadership != l {
+		n.leadership = l
+		n.watchers.send(func(*Leadership) Leadership { return l })
 	}
 }
 
-func (w *watchers) close() {
-	w.closed = true
-	for ch, stop := range w.all {
-		stop()
-		close(ch)
-	}
-	w.all = nil
-}
-
-// run recovers the state, and serves until the node is to stop.
+// run serves until the node stops: with one disk, or after repairs with one after another.
 func (n *Node) run(ctx context.Context) (err error) {
-	defer func() { err = joinClose(err, n.transport.Close()) }()
-	defer func() { err = joinClose(err, n.closeStorage()) }()
+	for {
+		err = joinClose(n.runOnDisk(ctx), n.closeStorage())
+		s := n.repair.standIn
+		if s == nil {
+			break
+		}
+		if refused := n.setAside(err); refused != nil {
+			if err = fmt.Errorf("%w; it cannot be repaired: %s", err, wordsOf(refused)); s.ctx.Err() != nil {
+				err = nil // the node was stopped
+			}
+			n.abort(err)
+			break
+		}
+	}
+	return joinClose(err, n.transport.Close())
+}
+
+// runOnDisk recovers the state and runs the event loop. Afterwards the inbox is closed, or a stand-in
+// has it because the error is damage that is to be repaired.
+func (n *Node) runOnDisk(ctx context.Context) error {
 	d, err := n.start(ctx)
 	if err != nil {
 		n.abandonStorage()
 		if errors.Is(err, ctx.Err()) {
-			err = nil // what was to be read first, as a large snapshot, is not needed any more
+			err = nil // ctx ended while the node was reading its storage
 		}
-		n.refuse(n.close(n.last, err), err)
+		if n.config.Repair && isDamage(err) && n.repair.standIn == nil {
+			n.callStandIn(ctx, n.last, err)
+		} else {
+			n.abort(err)
+		}
 		return err
 	}
-	start := time.Now() // of the first wait for a leader, who could not be heard before
 	c := d.core
+	l := newLoop(n, d, time.Now()) // start of the first election timeout: no leader could reach this node earlier
 	n.checkAddress(c.configuration)
 	n.comparePeers(c.configuration)
-	l := newLoop(n, d, start)
 	book := d.updateAddresses()
 	n.transport.UpdatePeers(book)
-	local := Local{
-		ID: n.config.ID, Address: n.config.Address, Cluster: n.config.Cluster,
-		Fingerprint: c.settings.fingerprint, Incarnation: c.settings.incarnation, Logger: n.log,
-	}
-	if err := n.transport.Serve(local, n); err != nil {
-		err = fmt.Errorf("raft: node %s cannot serve at %s: %w", n.config.ID, n.config.Address, err)
-		n.refuse(n.close(n.last, err), err)
+	if err := n.listen(Local{Fingerprint: c.settings.fingerprint, Incarnation: c.settings.incarnation}); err != nil {
+		n.abort(err)
 		return err
+	}
+	if t := tcpIn(n.transport); t != nil {
+		t.connections.SetIncarnation(c.settings.incarnation) // after a repair it serves another disk
 	}
 	n.checkListening(book)
 	n.log.Info("started", zap.Uint64("term", uint64(c.currentTerm)), zap.Uint64("last_index", uint64(c.log.last())), zap.Int("members", len(c.configuration.members)))
+	n.dismissStandIn()
+	n.repair.disk = c.settings.incarnation
 	n.mu.Lock()
-	n.serving = true
+	if !n.serving {
+		n.serving, n.known = true, c.commitIndex
+		close(n.started)
+	}
 	n.mu.Unlock()
 	return l.run(ctx)
 }
 
-// joinClose adds the failure to close, unless there is something worse to tell.
+// listen has the transport serve, unless it does already. local has what the storage says.
+func (n *Node) listen(local Local) error {
+	if n.listening {
+		return nil
+	}
+	n.listening = true
+	local.ID, local.Address, local.Cluster, local.Logger = n.config.ID, n.config.Address, n.config.Cluster, n.log
+	if err := n.transport.Serve(local, n); err != nil {
+		return fmt.Errorf("raft: node %s cannot serve at %s: %w", n.config.ID, n.config.Address, err)
+	}
+	return nil
+}
+
+// abort ends all calls of a node that stops while it has no event loop.
+func (n *Node) abort(cause error) {
+	n.dismissStandIn()
+	n.refuse(n.close(n.last, cause), cause)
+}
+
+// joinClose returns err, or closeErr if err is nil.
 func joinClose(err, closeErr error) error {
 	if err == nil {
 		return closeErr
@@ -464,18 +597,21 @@ func joinClose(err, closeErr error) error {
 	return err
 }
 
-// stoppedBy is the error of calls on a node that has stopped.
+// stoppedBy returns the error of calls on a node whose event loop has ended.
 func stoppedBy(id NodeID, cause error) error {
-	if cause == nil {
+	switch cause {
+	case nil:
 		return fmt.Errorf("%w: %s", ErrStopped, id)
+	case errRepairing:
+		return fmt.Errorf("%w: %s: %v", &NotLeaderError{}, id, cause)
+	default:
+		return fmt.Errorf("%w: %s, because: %v", ErrStopped, id, cause)
 	}
-	return fmt.Errorf("%w: %s, because: %v", ErrStopped, id, cause)
 }
 
-// close refuses everything from now on, and returns what waits for the loop.
-func (n *Node) close(last Status, cause error) taken {
-	last.Role, last.Leader, last.LeaderAddress, last.Peers = Follower, "", "", nil
-	last.Reason = "the node has stopped"
+// close makes all further calls fail, and returns what the loop has not handled.
+func (n *Node) close(last Status, cause error) dequeued {
+	last = last.inactive(CauseStopped, "the node has stopped")
 	if cause != nil {
 		last.Reason += ": " + cause.Error()
 	}
@@ -485,41 +621,46 @@ func (n *Node) close(last Status, cause error) taken {
 	return n.inbox.close(stoppedBy(n.config.ID, cause))
 }
 
-// refuse ends what was left in the inbox of a node that stops.
-func (n *Node) refuse(left taken, cause error) {
+// refuse ends calls from the inbox that no event loop will handle.
+func (n *Node) refuse(remaining dequeued, cause error) {
 	err := stoppedBy(n.config.ID, cause)
-	for _, answer := range left.asked {
-		answer <- n.Status()
+	for _, answer := range remaining.asked {
+		answer <- n.lastStatus()
 	}
-	for _, event := range left.events {
+	for _, event := range remaining.events {
 		if respond := responderOf(event); respond != nil {
 			respond(nil, err)
 		}
-		if done := waiterOf(event); done != nil {
-			done(0, err)
+		if e, ok := event.(interface{ waiter() done }); ok {
+			e.waiter()(0, err)
+		}
+		if e, ok := event.(captured); ok && e.err == nil {
+			n.closeView(&e.job)
 		}
 	}
-	for _, b := range left.batches {
+	for _, b := range remaining.batches {
 		for i := range b.proposals {
 			n.end(&b.proposals[i], err)
 		}
 	}
 }
 
-// responderOf returns who waits for the answer to an event; nil: nobody.
+// closeView closes the view of a snapshot that is not going to be written.
+func (n *Node) closeView(job *snapshotJob) {
+	if job == nil {
+		return
+	}
+	n.closingViews.Go(func() {
+		if err := job.close(); err != nil {
+			n.log.Warn("could not close a view of the state machine", zap.Error(err))
+		}
+	})
+}
+
+// responderOf returns the function that answers the request in an event, or nil if there is none.
 func responderOf(event any) responder {
 	switch e := event.(type) {
-	case voteRequested:
-		return e.respond
-	case heartbeatArrived:
-		return e.respond
-	case appendArrived:
-		return e.respond
-	case snapshotArrived:
-		return e.respond
-	case timeoutNowArrived:
-		return e.respond
-	case forwardArrived:
+	case arrived:
 		return e.respond
 	case chunkStored:
 		return e.chunk.respond
@@ -528,124 +669,24 @@ func responderOf(event any) responder {
 	}
 }
 
-// waiterOf returns who waits for the index that an event is to lead to; nil: nobody.
-func waiterOf(event any) func(Index, error) {
-	switch e := event.(type) {
-	case snapshotWanted:
-		return e.done
-	case changeWanted:
-		return e.done
-	case catchUpWanted:
-		return e.done
-	case transferWanted:
-		return e.done
-	case *readWait:
-		return e.done
-	case resolveWanted:
-		return e.done
-	default:
-		return nil
-	}
-}
-
 // finish publishes that the node has stopped.
 func (n *Node) finish(err error) {
 	n.mu.Lock()
-	n.finished = true
 	n.err = err
-	n.watchers.publish(Leadership{Term: n.last.Term})
-	n.watchers.close()
 	n.mu.Unlock()
-	n.callers.Wait()
+	n.publish(Leadership{Term: n.lastStatus().Term})
+	n.watchers.close()
+	n.forwards.group.Wait() // the transport is closed, which has ended them
+	n.callbacks.close()
 	switch {
 	case errors.Is(err, ErrRemoved):
-		n.log.Info("stopped", zap.Error(err)) // as somebody wanted
+		n.log.Info("stopped", zap.Error(err)) // not a failure
 	case err != nil:
 		n.log.Error("stopped", zap.Error(err))
 	default:
 		n.log.Info("stopped")
 	}
-	n.lines.flush()
+	n.events.close()
+	n.lines.Flush()
 	close(n.done)
-}
-
-// HandleVote answers a peer's request for a vote. For the transport.
-func (n *Node) HandleVote(ctx context.Context, request *VoteRequest) (*VoteResponse, error) {
-	return await[*VoteResponse](ctx, n, func(respond responder) any { return voteRequested{request, respond} })
-}
-
-// HandleHeartbeat answers a leader's heartbeat. For the transport.
-func (n *Node) HandleHeartbeat(ctx context.Context, request *Heartbeat) (*HeartbeatResponse, error) {
-	return await[*HeartbeatResponse](ctx, n, func(respond responder) any { return heartbeatArrived{request, respond} })
-}
-
-func (n *Node) beginHeartbeat(request *Heartbeat, respond func(*HeartbeatResponse, error)) {
-	answer := typed(respond)
-	n.begin(heartbeatArrived{request, answer}, answer)
-}
-
-func (n *Node) beginReadQuestion(request *ForwardRequest, respond func(*ForwardResponse, error)) {
-	answer := typed(respond)
-	n.begin(forwardArrived{request, answer}, answer)
-}
-
-// HandleAppend answers a leader's entries, once they are durable. For the
-// transport.
-func (n *Node) HandleAppend(ctx context.Context, request *AppendEntries) (*AppendResponse, error) {
-	return await[*AppendResponse](ctx, n, func(respond responder) any { return appendArrived{request, respond} })
-}
-
-// BeginAppend queues a leader's entries and returns. For the transport.
-func (n *Node) BeginAppend(request *AppendEntries, respond func(*AppendResponse, error)) {
-	n.beginAppend(request, typed(respond))
-}
-
-func (n *Node) beginAppend(request *AppendEntries, respond responder) {
-	n.begin(appendArrived{request, respond}, respond)
-}
-
-// HandleSnapshot answers a chunk of a leader's snapshot, once it is stored. For the
-// transport.
-func (n *Node) HandleSnapshot(ctx context.Context, request *InstallSnapshot) (*SnapshotResponse, error) {
-	return await[*SnapshotResponse](ctx, n, func(respond responder) any { return snapshotArrived{request, respond} })
-}
-
-// HandleTimeoutNow answers a leader that hands over. For the transport.
-func (n *Node) HandleTimeoutNow(ctx context.Context, request *TimeoutNow) (*TimeoutNowResponse, error) {
-	return await[*TimeoutNowResponse](ctx, n, func(respond responder) any { return timeoutNowArrived{request, respond} })
-}
-
-// begin posts a request for the loop, which answers it later with respond.
-func (n *Node) begin(request any, respond responder) {
-	if !n.inbox.post(request) {
-		respond(nil, stoppedBy(n.config.ID, nil))
-	}
-}
-
-// typed returns a responder that passes answers on to a function for those of one type.
-func typed[R any](respond func(R, error)) responder {
-	return func(response any, err error) {
-		r, _ := response.(R)
-		respond(r, err)
-	}
-}
-
-// await posts a request for the loop and waits for its answer.
-func await[R any](ctx context.Context, n *Node, event func(responder) any) (R, error) {
-	type answer struct {
-		response any
-		err      error
-	}
-	var none R
-	answers := make(chan answer, 1)
-	if !n.inbox.post(event(func(response any, err error) { answers <- answer{response, err} })) {
-		return none, stoppedBy(n.config.ID, nil)
-	}
-	select {
-	case a := <-answers:
-		r, _ := a.response.(R)
-		return r, a.err
-	case <-ctx.Done():
-		return none, context.Cause(ctx)
-	}
 }

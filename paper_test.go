@@ -270,16 +270,16 @@ func TestPaperAnswerFromALaterTermMakesAFollower(t *testing.T) {
 	for _, role := range []Role{Follower, PreCandidate, Candidate, Leader} {
 		for name, answer := range map[string]func(r *rig) any{
 			"vote": func(r *rig) any {
-				return voteAnswered{"c", r.core("b").currentTerm, false, &VoteResponse{Term: 9, Incarnation: r.node("c").incarnation}, nil}
+				return voteAnswered("c", r.core("b").currentTerm, false, &VoteResponse{Term: 9, Incarnation: r.node("c").incarnation}, nil)
 			},
 			"pre-vote": func(r *rig) any {
-				return voteAnswered{"c", r.core("b").currentTerm + 1, true, &VoteResponse{Term: 9, PreVote: true, Incarnation: r.node("c").incarnation}, nil}
+				return voteAnswered("c", r.core("b").currentTerm+1, true, &VoteResponse{Term: 9, PreVote: true, Incarnation: r.node("c").incarnation}, nil)
 			},
 			"heartbeat": func(r *rig) any {
-				return heartbeatAnswered{"c", r.core("b").currentTerm, &HeartbeatResponse{Term: 9, Incarnation: r.node("c").incarnation}, nil}
+				return heartbeatAnswered("c", r.core("b").currentTerm, &HeartbeatResponse{Term: 9, Incarnation: r.node("c").incarnation}, nil)
 			},
 			"append": func(r *rig) any {
-				return appendAnswered{"c", r.core("b").currentTerm, &AppendResponse{Term: 9, Incarnation: r.node("c").incarnation}}
+				return appendAnswered("c", r.core("b").currentTerm, &AppendResponse{Term: 9, Incarnation: r.node("c").incarnation})
 			},
 		} {
 			t.Run(fmt.Sprintf("%s gets %s", role, name), func(t *testing.T) {
@@ -610,9 +610,9 @@ func TestPaperNoElectionWithoutPreVotesOfAMajority(t *testing.T) {
 func TestPaperPreVoteIsNoVote(t *testing.T) {
 	r := inRole(t, Candidate)
 	r.finishWrite("b")
-	r.do("b", voteAnswered{"a", 3, true, &VoteResponse{Term: 2, VoteGranted: true, PreVote: true, Incarnation: r.node("a").incarnation}, nil})
-	r.do("b", voteAnswered{"c", 3, false, &VoteResponse{Term: 2, VoteGranted: true, PreVote: true, Incarnation: r.node("c").incarnation}, nil})
-	r.do("b", voteAnswered{"c", 3, false, &VoteResponse{Term: 3, VoteGranted: true, PreVote: true, Incarnation: r.node("c").incarnation}, nil})
+	r.do("b", voteAnswered("a", 3, true, &VoteResponse{Term: 2, VoteGranted: true, PreVote: true, Incarnation: r.node("a").incarnation}, nil))
+	r.do("b", voteAnswered("c", 3, false, &VoteResponse{Term: 2, VoteGranted: true, PreVote: true, Incarnation: r.node("c").incarnation}, nil))
+	r.do("b", voteAnswered("c", 3, false, &VoteResponse{Term: 3, VoteGranted: true, PreVote: true, Incarnation: r.node("c").incarnation}, nil))
 	require.Equal(t, Candidate, r.core("b").role)
 }
 

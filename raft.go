@@ -2,19 +2,17 @@ package raft
 
 import (
 	"bytes"
-	"encoding/binary"
 	"fmt"
-	"hash/fnv"
 	"math/rand/v2"
 	"slices"
 	"time"
 )
 
-// Role is what a node is in its cluster at present (thesis §3.3).
+// Role is the role of a node in its cluster (thesis §3.3).
 type Role uint8
 
-// The roles. A PreCandidate asks whether it could win an election before it
-// disturbs anybody with a new term (§9.6).
+// The roles. A PreCandidate asks whether it could win an election before it starts a new term
+// (§9.6).
 const (
 	Follower Role = iota
 	PreCandidate
@@ -37,10 +35,10 @@ func (r Role) String() string {
 	}
 }
 
-// MarshalText makes roles readable in JSON.
+// MarshalText returns the name of the role, so that it is readable in JSON.
 func (r Role) MarshalText() ([]byte, error) { return []byte(r.String()), nil }
 
-// UnmarshalText reads what MarshalText wrote.
+// UnmarshalText sets the role by its name.
 func (r *Role) UnmarshalText(text []byte) error {
 	for role := Follower; role <= Leader; role++ {
 		if role.String() == string(text) {
@@ -51,72 +49,81 @@ func (r *Role) UnmarshalText(text []byte) error {
 	return fmt.Errorf("raft: %q is not a role", text)
 }
 
-// core is the Raft algorithm as a value that can be stepped: an event and the
-// time go in, effects come out. It has no goroutine, lock, clock, disk, socket,
-// logger or global random source, so the same state and the same events always
-// lead to the same result. Times are durations since an arbitrary start.
+// core is the Raft algorithm as a plain value. A step takes an event and the time, and records
+// effects. It has no goroutine, lock, clock, disk, socket, logger or global random source, so equal
+// states and equal events always lead to equal results. Times are durations since an arbitrary
+// start.
 //
-// Every exported rule of the paper is a method here or in election.go,
-// replication.go and log.go.
+// The rules of the Raft paper are methods in this file, election.go, replication.go, log.go and
+// configuration.go.
 type core struct {
 	settings coreSettings
 	chance   rand.PCG // the only source of randomness
 
-	// Durable state, and how much of it is on disk. Whoever changes it calls remember.
+	// Durable state, and how much of it is on disk. Methods that change it call noteChange.
 	currentTerm   Term
 	votedFor      NodeID
-	votedDisk     uint64 // of that one
-	joined        bool   // this disk is not a founding member's
-	removed       bool   // nor any member's: the node has learnt so
-	remembered    uint64 // counts the changes of these, and of the configurations
-	durable       uint64 // the last change that is on disk
-	writing       uint64 // the last change in the write under way
+	votedDisk     uint64 // the incarnation of the disk of votedFor
+	joined        bool   // this disk does not belong to a founding member
+	removed       bool   // the node has learned that this disk belongs to no member
+	lastChange    uint64 // counts the changes of these fields and of the configurations
+	durableChange uint64 // the last change on disk
+	writingChange uint64 // the last change in the write under way
 	writingSince  time.Duration
 	isWriting     bool
 	configuration configuration   // in force
-	earlier       []configuration // those before it that still matter, in order
-	belonged      bool            // one in force had this node as a member
-	reconfigured  uint64          // counts the changes of what is in force
+	earlier       []configuration // earlier ones that are still needed, oldest first
+	belonged      bool            // this node was a member in a configuration that was in force
+	reconfigured  uint64          // counts the changes of the configuration in force
 
 	log         raftLog
 	commitIndex Index
-	ending      error     // why this node stops once its disk says that it is removed; nil: it does not
-	endingAfter uint64    // the change by which the disk says so
-	founded     uint64    // the change by which the disk knows that the founding is committed
-	snapshot    EntryID   // what the newest one on disk covers; zero: there is none
-	installing  uint64    // the change by which a snapshot takes the log's place
-	incoming    *transfer // of a snapshot that a leader sends
-	partial     Index     // what a snapshot covers that has arrived in part, perhaps before a restart; 0: there is none
+	marked      Index     // the last entry that was appended as a mark for a comparison; it may have been replaced
+	ending      error     // why this node stops once its removal is on disk; nil if it does not
+	endingAfter uint64    // the change that records the removal
+	founded     uint64    // the change that records that the founding is committed
+	snapshot    EntryID   // the last entry that the newest snapshot on disk covers; zero if there is none
+	installing  uint64    // the change by which a snapshot replaces the log
+	incoming    *transfer // the snapshot that a leader is sending
+	partial     Index     // the last entry of an incomplete snapshot, perhaps from before a restart; 0 if there is none
 
 	role          Role
-	leader        NodeID // in currentTerm; empty: not known
+	leader        NodeID // in currentTerm; empty if unknown
 	leaderAddress string
 	leaderDisk    uint64
 	leaderContact time.Duration // when the leader was last heard from
-	heardLeader   bool          // since the start: leaderContact means something
-	quietUntil    time.Duration // no votes before: a promise made before a restart may still stand
+	heardLeader   bool          // since the start, so leaderContact is valid
+	quietUntil    time.Duration // no votes before, because a promise from before a restart may still hold
+	failover      failover
 
-	electionDeadline time.Duration // follower, candidates: when to campaign
-	secondWait       time.Duration // the deadline that was set because this node stood still
-	candidacy        uint64        // candidate: the change that holds its own vote
+	electionDeadline time.Duration // when to campaign, unless this node leads
+	secondWait       time.Duration // the deadline that was set because this process was paused
+	candidacy        uint64        // the change that records a candidate's own vote
 	ballots          map[NodeID]ballot
+	deadlock         string   // why no election can be won, until a leader is known; empty if one can
+	claimed          []NodeID // members for which another disk has asked to join, until a leader is known
 
-	settled      Index         // leader: commitIndex before the present batch of steps: it is announced alone only if no entries followed it at once
-	heartbeatDue time.Duration // leader: when the next round to everybody starts
-	round        uint64        // leader: counts rounds of heartbeats
-	readRound    uint64        // the last round that reads have asked for
-	hedgeAt      time.Duration // leader: when those voters are asked that were not asked first, if need be; 0: they were
-	lease        lease         // leader: the right to answer reads by the clock
-	peers        []*progress   // leader: the other members, sorted by ID
-	handover     *handover     // leader: nil: none is under way
-	handoverEnd  string        // why the last one failed
-	departure    time.Duration // leader: when it leaves, being no voter any more, unless it is handing over; 0: it stays
-	preferAt     time.Duration // leader: no handing over to a preferred one before
+	leadership // zero unless this node leads
 
 	out effects
 }
 
-// coreSettings are the parts of Config that the core needs, and who it is.
+// leadership is the state that only a leader has, from its election until it steps down.
+type leadership struct {
+	peers        []*progress   // the other members, and recently removed ones, sorted by ID
+	heartbeatDue time.Duration // when the next round to all peers starts
+	round        uint64        // counts rounds of heartbeats
+	readRound    uint64        // the last round that was started for reads
+	hedgeAt      time.Duration // when to ask the remaining voters; 0 if there is no need
+	lease        lease         // the right to answer reads by the clock
+	announced    Index         // commitIndex before this batch of steps, see replicate
+	handover     *handover     // nil if none is under way
+	handoverEnd  string        // why the last handover failed
+	departure    time.Duration // when a leader that is not a voter steps down, unless it is handing over; 0 if it stays
+	preferAt     time.Duration // no handover to a voter of higher priority before
+}
+
+// coreSettings are the parts of Config that the core needs, and the identity of the node.
 type coreSettings struct {
 	id                  NodeID
 	address             string
@@ -125,45 +132,51 @@ type coreSettings struct {
 	incarnation         uint64
 	heartbeatInterval   time.Duration
 	electionTimeout     time.Duration
-	lease               time.Duration // how long a leader answers reads by its clock; 0: never
+	lease               time.Duration // how long a leader answers reads by its clock; 0 if never
 	diskStallLimit      time.Duration
 	maxBatchBytes       int
 	maxInflightBytes    int
 	maxInflightMessages int
-	join                bool // it may have no configuration yet: it waits to be added
+	join                bool // the node may start without a configuration and wait until it is added
 	snapshotRate        int  // bytes per second to one follower
-	chunkBytes          int  // of a snapshot, sent at once
+	chunkBytes          int  // the size of a chunk of a snapshot
 }
 
-// ballot is what a peer answered in the present (pre-)election.
+// ballot is the answer of a peer in the current election or pre-election.
 type ballot struct {
 	granted bool
-	disk    uint64 // that has answered
-	lost    bool   // there was no answer
-	why     string // of a refusal, or why there was no answer
+	disk    uint64 // the incarnation that answered
+	lost    bool   // no answer arrived
+	isOther bool   // the voter came back with another disk
+	reason  string // why the vote was refused, or why no answer arrived
 }
 
-// effects is what steps led to, in order. This type and [driver.release] state
-// and enforce the one rule about durability: a request or a reply leaves only
-// when the promise that it makes is on disk. AppendEntries of a leader, chunks of
-// its snapshots and pre-votes promise nothing and may leave at once.
+// effects are the results of a batch of steps, in order. This type and [driver.release] state and
+// enforce the one rule of durability: a request or a reply is sent only once its promise is on
+// disk. A leader's AppendEntries, chunks of its snapshots and requests for pre-votes promise
+// nothing, so they may be sent at once.
 type effects struct {
-	requests      []request
-	replies       []reply
+	errands
+	requests     []request
+	replies      []reply
+	wantSnapshot bool // a follower needs a newer snapshot than there is
+}
+
+// errands are effects that do not wait for the disk.
+type errands struct {
 	reads         []read
 	snapshotReads []snapshotRead
-	chunks        []snapshotArrived // to be stored
-	needless      Index             // snapshots that cover no more need not arrive; 0: nothing new about that
-	wantSnapshot  bool              // a follower needs a newer one than there is
-	closes        []NodeID          // to whom no snapshot is sent any more: its file need not be kept open
+	chunks        []snapshotChunk // to store
+	needless      Index           // incomplete snapshots up to this index can go; 0: no change
+	closes        []NodeID        // followers that get no more chunks, so their snapshot files can be closed
 	notes         []note
-	resets        []NodeID // append streams to open anew
-	failure       error    // the node must stop
+	resets        []NodeID // append streams to reopen
+	failure       error    // why the node must stop; nil if it need not
 }
 
-// promise is what must be durable before a message may leave: hard state up to
-// a change, and the log up to an index. A response's term is part of its
-// promise too, so that a node never restarts in a term before one that it used.
+// promise is what must be durable before a message is sent: the hard state up to a change, and the
+// log up to an index. A response promises its term, too, so that a node never restarts in an
+// earlier term than it has used.
 type promise struct {
 	change uint64
 	index  Index
@@ -174,25 +187,25 @@ type request struct {
 	to      NodeID
 	message any // *VoteRequest, *Heartbeat, *AppendEntries, *InstallSnapshot, *TimeoutNow or *ForwardRequest
 	term    Term
-	role    Role // in which it was made: in another one it is not sent any more
+	role    Role // the sender's role; the request is dropped if that changes
 	promise promise
 
-	patience time.Duration // with entries and chunks: how long to wait for the answer
+	timeout time.Duration // how long to wait for the answer to entries and chunks
 }
 
-// responder takes the answer to a peer's request. The core passes it on.
+// responder sends the answer to a peer's request. The core only passes it on.
 type responder func(response any, err error)
 
 // reply is the answer to a peer's request.
 type reply struct {
 	respond  responder
 	response any  // a response message, or an error
-	term     Term // the term in which it was made: later it is stale
+	term     Term // the term in which it was made; in a later term it is stale
 	promise  promise
 }
 
-// read asks for entries that are not in memory any more, for a follower that
-// lacks them. They come with the event entriesRead.
+// read asks for entries that a follower lacks and that are not in memory. They arrive with the
+// event entriesRead.
 type read struct {
 	peer        NodeID
 	term        Term // in which this node leads
@@ -200,54 +213,34 @@ type read struct {
 	maxBytes    int
 }
 
-// note is a line of narration about something rare: fact -> action.
+// note is a log line about a rare event: an action, and the fact that led to it.
 type note struct {
-	action string // constant, for logs
-	peer   NodeID // whom it is about; empty: nobody
+	action string // constant
+	peer   NodeID // the peer that it is about; empty if none
 	fact   string
 	term   Term
 
 	isWarning bool
 }
 
-// The events of the core.
+// Events of the core.
 type (
-	tick          struct{}                     // time has passed
-	stoodStill    struct{ late time.Duration } // time has passed, and this node could not hear anybody
-	voteRequested struct {
-		request *VoteRequest
+	tick       struct{}                     // time has passed
+	stoodStill struct{ late time.Duration } // this process was paused, so messages may be unread
+	// arrived: a peer has sent a request. respond answers it.
+	arrived struct {
+		request peerRequest
 		respond responder
 	}
-	heartbeatArrived struct {
-		request *Heartbeat
-		respond responder
-	}
-	appendArrived struct {
-		request *AppendEntries
-		respond responder
-	}
-
-	// The answers of peers come with what was asked: the term, and the kind.
-	voteAnswered struct {
+	// answered: a peer has answered a request of this node, or no answer arrived.
+	answered struct {
 		from     NodeID
-		term     Term
-		preVote  bool
-		response *VoteResponse
-		err      error // instead of a response
+		term     Term // of the request
+		request  any  // nil for an AppendEntries
+		response any  // nil if err is set
+		err      error
 	}
-	heartbeatAnswered struct {
-		from     NodeID
-		term     Term
-		response *HeartbeatResponse
-		err      error // instead of a response
-	}
-	appendAnswered struct {
-		from     NodeID
-		term     Term
-		response *AppendResponse
-	}
-	// appendLost: some AppendEntries of that term did not reach the peer, or
-	// their answers were lost.
+	// appendLost: some AppendEntries of that term, or their answers, were lost.
 	appendLost struct {
 		to   NodeID
 		term Term
@@ -259,15 +252,14 @@ type (
 		term Term
 		prev Index // its PrevLogIndex
 	}
-	// proposed: entries of commands for a leader, with index and term still to
-	// be stamped on.
+	// proposed: commands for a leader to append, encoded as entries without index and term.
 	proposed struct {
 		count int
 		body  []byte
 	}
 	// written: the write under way is durable.
 	written struct{}
-	// entriesRead: what a read has led to.
+	// entriesRead: the result of a read.
 	entriesRead struct {
 		read
 		entries Entries
@@ -275,10 +267,11 @@ type (
 	}
 )
 
-// newCore returns a follower with the state that a storage has kept. It does not campaign for
-// an election timeout, and grants no vote: it may have promised a leader that it would not.
-// A new disk has promised nothing, but may have taken the place of a lost one. So it votes once
-// a living leader has had the time of some heartbeats to tell it.
+// newCore returns a follower with the state that a storage has kept. For an election timeout it
+// neither campaigns nor grants votes, because it may have promised a leader to be quiet.
+//
+// A new disk has promised nothing, but may have replaced a lost one. It waits three heartbeat
+// intervals before it grants votes, so that a living leader can tell it so.
 func newCore(settings coreSettings, state StorageState, seed uint64, now time.Duration) (*core, error) {
 	c := &core{
 		settings:    settings,
@@ -297,43 +290,42 @@ func newCore(settings coreSettings, state StorageState, seed uint64, now time.Du
 	if err := c.loadConfigurations(state.HardState); err != nil {
 		return nil, err
 	}
-	c.electionDeadline, c.quietUntil = now+c.drawElectionWait(), now+settings.electionTimeout
-	if c.currentTerm <= foundingTerm {
-		c.quietUntil = now + 3*settings.heartbeatInterval
-	}
+	c.keepQuiet(now)
 	if c.soleVoter() && c.hasLedAlone() {
 		c.electionDeadline = now
 	}
-	c.awaitCall(now)
+	c.postponeStop(now)
 	return c, nil
 }
 
-// hasLedAlone reports whether a sole voter need not wait after its start. It was a candidate
-// in its last term, so no leader counts on its quiet. That it is the sole voter is committed,
-// so nothing has been committed without it since.
+// keepQuiet begins the time after a start in which the node neither campaigns nor grants votes.
+func (c *core) keepQuiet(now time.Duration) {
+	c.electionDeadline, c.quietUntil = now+c.drawElectionWait(), now+c.settings.electionTimeout
+	if c.currentTerm <= foundingTerm {
+		c.quietUntil = now + 3*c.settings.heartbeatInterval
+	}
+}
+
+// hasLedAlone reports whether a sole voter may campaign as soon as it starts. It was a candidate in
+// its last term, so no leader relies on its quiet. The configuration that makes it the sole voter
+// is committed, so nothing has been committed without it since.
 func (c *core) hasLedAlone() bool {
 	return c.votedFor == c.settings.id && c.configuration.index <= c.commitIndex
 }
 
-// step lets one event happen at a time that never falls.
+// step handles one event. The time must not be earlier than in the step before.
 func (c *core) step(now time.Duration, event any) {
 	switch e := event.(type) {
 	case tick:
 		c.tick(now)
 	case stoodStill:
 		c.handleStandstill(now, e)
-	case voteRequested:
-		c.handleVoteRequest(now, e)
-	case voteAnswered:
-		c.handleVoteResponse(now, e)
-	case heartbeatArrived:
-		c.handleHeartbeat(now, e)
-	case heartbeatAnswered:
-		c.handleHeartbeatResponse(now, e)
-	case appendArrived:
-		c.handleAppendEntries(now, e)
-	case appendAnswered:
-		c.handleAppendResponse(now, e)
+	case leaderGone:
+		c.handleLeaderGone(now, e)
+	case arrived:
+		c.handleRequest(now, e)
+	case answered:
+		c.handleAnswer(now, e)
 	case appendLost:
 		c.handleAppendLost(now, e)
 	case proposed:
@@ -346,22 +338,18 @@ func (c *core) step(now time.Duration, event any) {
 		c.handleEntriesRead(now, e)
 	case chunkRead:
 		c.handleChunkRead(now, e)
-	case snapshotAnswered:
-		c.handleSnapshotAnswer(now, e)
-	case snapshotArrived:
-		c.handleInstallSnapshot(now, e)
 	case chunkStored:
 		c.handleChunkStored(now, e)
+	case foundingWanted:
+		c.found(now, e.first)
+	case diskClaimed:
+		c.handleDiskClaimed(e)
 	case founderHeard:
 		c.handleFounderHeard(now, e)
 	case configurationProposed:
 		c.enter(now, e.next)
 	case handoverWanted:
 		c.startHandover(now, e.to)
-	case timeoutNowArrived:
-		c.handleTimeoutNow(now, e)
-	case timeoutNowAnswered:
-		c.handleTimeoutNowAnswer(now, e)
 	case roundWanted:
 		c.startRound(now)
 	default:
@@ -369,16 +357,16 @@ func (c *core) step(now time.Duration, event any) {
 	}
 }
 
-// finish ends a batch of steps: it sends what has become due to the followers,
-// merged over the whole batch, and returns the effects of all its steps.
+// finish ends a batch of steps. It sends each follower what has become due, merged over the whole
+// batch, and returns the effects of all steps.
 func (c *core) finish(now time.Duration) effects {
 	if c.role == Leader {
 		c.advanceHandover(now)
 		for _, p := range c.peers {
 			c.replicate(now, p)
 		}
+		c.announced = c.commitIndex
 	}
-	c.settled = c.commitIndex
 	c.endNeedlessTransfer()
 	out := c.out
 	c.out = effects{}
@@ -387,6 +375,7 @@ func (c *core) finish(now time.Duration) effects {
 
 // tick does what is due by time alone.
 func (c *core) tick(now time.Duration) {
+	c.advanceFailover(now)
 	if c.role == Leader {
 		c.checkQuorum(now)
 		c.checkDisk(now)
@@ -395,8 +384,8 @@ func (c *core) tick(now time.Duration) {
 		c.becomeFollower(now, c.currentTerm, "")
 	}
 	if c.role == Leader {
-		c.letGo(now)
-		c.prefer(now)
+		c.forgetRemoved(now)
+		c.preferHigher(now)
 		c.checkStreams(now)
 		if now >= c.heartbeatDue {
 			c.sendHeartbeats(now)
@@ -414,9 +403,9 @@ func (c *core) tick(now time.Duration) {
 // deadline returns when the next tick is due.
 func (c *core) deadline() time.Duration {
 	if c.role != Leader {
-		return c.electionDeadline
+		return c.failover.before(c.electionDeadline)
 	}
-	next := c.heartbeatDue // often enough for the checks, too
+	next := c.heartbeatDue // often enough for the checks in tick, too
 	if c.handover != nil {
 		next = min(next, c.handover.deadline)
 	}
@@ -431,12 +420,11 @@ func (c *core) deadline() time.Duration {
 	return next
 }
 
-// The three doors, and the fourth of pre-vote: nothing else assigns role.
+// Only the following four methods assign role.
 
-// becomeFollower enters a term, or stays in the present one, as a follower of
-// leader, which may be unknown. A node that was leading draws a new wait; any
-// other keeps its own, so that a stale candidate cannot keep it from
-// campaigning by its requests.
+// becomeFollower makes the node a follower of leader, which may be unknown, in the current term or
+// a later one. Only a leader that steps down draws a new election wait. Other nodes keep their
+// deadline, so that a stale candidate cannot keep them from campaigning by sending requests.
 func (c *core) becomeFollower(now time.Duration, term Term, leader NodeID) {
 	if term < c.currentTerm {
 		panic(fmt.Sprintf("raft: %s would go back from term %d to %d", c.settings.id, c.currentTerm, term))
@@ -444,7 +432,7 @@ func (c *core) becomeFollower(now time.Duration, term Term, leader NodeID) {
 	wasLeader := c.role == Leader
 	if term > c.currentTerm {
 		c.currentTerm, c.votedFor, c.votedDisk = term, "", 0
-		c.remember()
+		c.noteChange()
 		c.leader = ""
 	}
 	if c.leader != leader {
@@ -454,14 +442,14 @@ func (c *core) becomeFollower(now time.Duration, term Term, leader NodeID) {
 		c.depart()
 	}
 	c.role = Follower
-	c.peers, c.handover, c.lease = nil, nil, lease{}
+	c.leadership = leadership{}
 	clear(c.ballots)
 	if wasLeader {
 		c.electionDeadline = now + c.drawElectionWait()
 	}
 }
 
-// becomePreCandidate starts a pre-election (§9.6): nothing durable changes.
+// becomePreCandidate starts a pre-election (§9.6). Nothing durable changes.
 func (c *core) becomePreCandidate(now time.Duration) {
 	c.role = PreCandidate
 	c.leader, c.leaderAddress = "", ""
@@ -469,28 +457,29 @@ func (c *core) becomePreCandidate(now time.Duration) {
 	c.electionDeadline = now + c.drawElectionWait()
 }
 
-// becomeCandidate starts an election in the next term (§3.4). The own vote
-// counts once it is durable, like anybody's.
+// becomeCandidate starts an election in the next term (§3.4). The node's own vote counts once it is
+// durable, like any other vote.
 func (c *core) becomeCandidate(now time.Duration) {
 	c.role = Candidate
 	c.leader, c.leaderAddress = "", ""
 	c.currentTerm++
 	c.votedFor, c.votedDisk = c.settings.id, c.settings.incarnation
-	c.candidacy = c.remember()
+	c.candidacy = c.noteChange()
 	clear(c.ballots)
 	c.electionDeadline = now + c.drawElectionWait()
 }
 
-// becomeLeader takes over after a won election: a no-op of the new term goes
-// into the log at once, so that what earlier leaders left can be committed
-// (§3.6.2, §6.4), and a first round of heartbeats tells everybody.
+// becomeLeader takes over after the node has won an election. It appends an entry of the new term
+// at once, a configuration or a no-op, so that entries of earlier leaders can be committed (§3.6.2,
+// §6.4). A first round of heartbeats announces the new leader.
 func (c *core) becomeLeader(now time.Duration) {
 	if c.role != Candidate {
 		panic(fmt.Sprintf("raft: %s becomes leader as %s", c.settings.id, c.role))
 	}
-	c.role = Leader
+	c.role, c.deadlock, c.claimed = Leader, "", nil
 	c.leader, c.leaderAddress = c.settings.id, c.settings.address
-	c.peers, c.preferAt = nil, now+10*c.settings.electionTimeout
+	c.leadership = leadership{announced: c.commitIndex, preferAt: now + 10*c.settings.electionTimeout}
+	c.failover.end()
 	c.followMembers(now)
 	if first := c.namedByVoters(); !bytes.Equal(first.encode(), c.configuration.data) {
 		c.enter(now, first)
@@ -504,24 +493,23 @@ func (c *core) becomeLeader(now time.Duration) {
 	c.sendHeartbeats(now)
 }
 
-// remember counts a change of the hard state and returns its number: what
-// depends on the change waits until it is durable.
-func (c *core) remember() uint64 {
-	c.remembered++
-	return c.remembered
+// noteChange counts a change of the hard state and returns its number. Whatever depends on the change
+// waits until that number is durable.
+func (c *core) noteChange() uint64 {
+	c.lastChange++
+	return c.lastChange
 }
 
-// takeWrite returns what is not durable yet, and false if there is nothing or
-// a write is under way already: the next batch gathers meanwhile. The event
-// written must follow.
-func (c *core) takeWrite(now time.Duration) (SaveBatch, bool) {
-	if c.isWriting || c.writing == c.remembered && c.log.isHanded() {
+// nextWrite returns what is not durable yet. It returns false if there is nothing to write, or if a
+// write is under way: changes then gather for the next one. The event written must follow.
+func (c *core) nextWrite(now time.Duration) (SaveBatch, bool) {
+	if c.isWriting || c.writingChange == c.lastChange && c.log.isHanded() {
 		return SaveBatch{}, false
 	}
 	var batch SaveBatch
 	batch.Compacted, batch.Entries = c.log.hand()
-	batch.Commit = min(c.commitIndex, c.log.handed) // a log never says that more is committed than it holds
-	if c.writing != c.remembered {
+	batch.Commit = min(c.commitIndex, c.log.handed) // the storage never has a commit index beyond its log
+	if c.writingChange != c.lastChange {
 		c.forgetConfigurations(batch.Commit)
 		batch.HardState = &HardState{
 			ID: c.settings.id, Term: c.currentTerm, VotedFor: c.votedFor, VotedDisk: c.votedDisk,
@@ -532,20 +520,20 @@ func (c *core) takeWrite(now time.Duration) (SaveBatch, bool) {
 			Configurations: slices.DeleteFunc(c.configurationEntries(), func(e ConfigurationEntry) bool { return e.Index > c.log.handed }),
 		}
 	}
-	c.isWriting, c.writingSince, c.writing = true, now, c.remembered
+	c.isWriting, c.writingSince, c.writingChange = true, now, c.lastChange
 	if c.configuration.index > c.log.handed {
-		c.remember() // it comes with its entry
+		c.noteChange() // the next write includes it, together with its entry
 	}
 	return batch, true
 }
 
-// handleWritten takes note of the end of the write under way: the own vote and
-// the leader's own entries count from now on.
+// handleWritten handles the end of the write under way. From then on, a candidate's own vote and a
+// leader's own entries count.
 func (c *core) handleWritten(now time.Duration) {
 	c.isWriting = false
-	c.durable = c.writing
+	c.durableChange = c.writingChange
 	c.log.written()
-	if c.ending != nil && c.endingAfter <= c.durable {
+	if c.ending != nil && c.endingAfter <= c.durableChange {
 		_ = c.fail(c.ending)
 	}
 	switch c.role {
@@ -556,14 +544,13 @@ func (c *core) handleWritten(now time.Duration) {
 	}
 }
 
-// kept reports whether a promise is durable.
-func (c *core) kept(p promise) bool {
-	return p.change <= c.durable && p.index <= c.log.durable
+// isDurable reports whether a promise is durable.
+func (c *core) isDurable(p promise) bool {
+	return p.change <= c.durableChange && p.index <= c.log.durable
 }
 
-// promised returns the promise of the hard state as it is, and of the log up
-// to index.
-func (c *core) promised(index Index) promise { return promise{c.remembered, index} }
+// promised returns the promise of the current hard state, and of the log up to index.
+func (c *core) promised(index Index) promise { return promise{c.lastChange, index} }
 
 func (c *core) header(to NodeID, disk uint64) Header {
 	return Header{
@@ -580,19 +567,18 @@ func (c *core) send(to NodeID, message any, p promise) {
 	c.out.requests = append(c.out.requests, request{to: to, message: message, term: c.currentTerm, role: c.role, promise: p})
 }
 
-// tell narrates: because of this fact about a peer, that action. Only for what
-// is rare.
-func (c *core) tell(action string, peer NodeID, format string, args ...any) {
+// note records a log line about a rare event: the action, and the fact about a peer that led to it.
+func (c *core) note(action string, peer NodeID, format string, args ...any) {
 	c.out.notes = append(c.out.notes, note{action: action, peer: peer, fact: fmt.Sprintf(format, args...), term: c.currentTerm})
 }
 
-// warn is tell for what an operator should look at.
+// warn is note for events that an operator should look at.
 func (c *core) warn(action string, peer NodeID, format string, args ...any) {
-	c.tell(action, peer, format, args...)
+	c.note(action, peer, format, args...)
 	c.out.notes[len(c.out.notes)-1].isWarning = true
 }
 
-// fail stops the node: it found that it cannot go on without breaking a promise.
+// fail stops the node because it cannot continue without breaking a promise. It returns err.
 func (c *core) fail(err error) error {
 	if c.out.failure == nil {
 		c.out.failure = err
@@ -600,98 +586,14 @@ func (c *core) fail(err error) error {
 	return err
 }
 
-// clone returns an independent copy.
-func (c *core) clone() *core {
-	d := *c
-	d.earlier = slices.Clone(c.earlier)
-	d.log = c.log.clone()
-	d.incoming = c.incoming.clone()
-	if c.handover != nil {
-		h := *c.handover
-		d.handover = &h
-	}
-	d.ballots = make(map[NodeID]ballot, len(c.ballots))
-	for id, b := range c.ballots {
-		d.ballots[id] = b
-	}
-	d.peers = make([]*progress, len(c.peers))
-	for i, p := range c.peers {
-		d.peers[i] = p.clone()
-	}
-	d.out = effects{
-		requests: slices.Clone(c.out.requests), replies: slices.Clone(c.out.replies),
-		reads: slices.Clone(c.out.reads), snapshotReads: slices.Clone(c.out.snapshotReads),
-		chunks: slices.Clone(c.out.chunks), needless: c.out.needless, wantSnapshot: c.out.wantSnapshot, closes: slices.Clone(c.out.closes),
-		resets: slices.Clone(c.out.resets), notes: slices.Clone(c.out.notes), failure: c.out.failure,
-	}
-	return &d
-}
-
-// hash returns a digest of the state that later steps depend on. Two cores of
-// equal hash act alike.
-func (c *core) hash() uint64 {
-	var b []byte
-	number := func(values ...uint64) {
-		for _, v := range values {
-			b = binary.AppendUvarint(b, v)
-		}
-	}
-	text := func(s string) { number(uint64(len(s))); b = append(b, s...) }
-	flag := func(v bool) { number(bit(v)) }
-	chance, _ := c.chance.MarshalBinary()
-	text(string(chance))
-	text(string(c.settings.id))
-	number(uint64(c.currentTerm), c.remembered, c.durable, c.writing, uint64(c.writingSince))
-	text(string(c.votedFor))
-	number(c.votedDisk)
-	flag(c.isWriting)
-	for _, entry := range c.configurationEntries() {
-		number(uint64(entry.Index))
-		text(string(entry.Data))
-	}
-	number(uint64(c.log.durable), uint64(c.log.handed), uint64(c.log.writing), uint64(c.commitIndex), uint64(c.settled))
-	number(uint64(c.log.compacted.Index), uint64(c.log.compacted.Term), uint64(c.log.told), uint64(c.log.end), uint64(c.log.cachedFrom()))
-	number(uint64(c.snapshot.Index), uint64(c.snapshot.Term), c.installing, c.founded, c.endingAfter)
-	for _, start := range c.log.terms {
-		number(uint64(start.First), uint64(start.Term))
-	}
-	for entry := range (Entries{c.log.runs}).All() {
-		number(uint64(entry.Kind))
-		text(string(entry.Data))
-	}
-	number(uint64(c.role), uint64(c.leaderContact), uint64(c.quietUntil))
-	text(string(c.leader))
-	text(c.leaderAddress)
-	number(c.leaderDisk)
-	flag(c.heardLeader)
-	number(uint64(c.electionDeadline), c.candidacy, uint64(c.heartbeatDue), c.round, c.readRound, uint64(c.hedgeAt))
-	for _, id := range sortedKeys(c.ballots) {
-		text(string(id))
-		flag(c.ballots[id].granted)
-	}
-	for _, p := range c.peers {
-		text(string(p.id))
-		number(p.numbers()...)
-	}
-	if h := c.handover; h != nil {
-		text(string(h.to))
-		number(uint64(h.deadline), bit(h.sent))
-	}
-	number(uint64(c.departure), uint64(c.preferAt), bit(c.belonged), bit(c.joined), bit(c.removed), c.settings.incarnation)
-	number(bit(c.lease.held), uint64(c.lease.since), c.lease.round, uint64(c.lease.sent), bit(c.lease.under == c.reconfigured), bit(c.lease.void))
-	h := fnv.New64a()
-	h.Write(b)
-	return h.Sum64()
-}
-
-func bit(v bool) uint64 {
+func boolToUint(v bool) uint64 {
 	if v {
 		return 1
 	}
 	return 0
 }
 
-// checkInvariants panics if the state is one that no correct node is ever in.
+// checkInvariants panics if the node is in a state that no correct node can reach.
 func (c *core) checkInvariants() {
 	must := func(ok bool, format string, args ...any) {
 		if !ok {
@@ -702,14 +604,14 @@ func (c *core) checkInvariants() {
 	must(c.commitIndex <= last, "commit index %d is beyond the last entry %d", c.commitIndex, last)
 	must(c.log.durable <= c.log.handed && c.log.writing <= c.log.handed && c.log.handed <= last,
 		"durable %d, writing %d <= handed %d <= last %d", c.log.durable, c.log.writing, c.log.handed, last)
-	must(c.durable <= c.writing && c.writing <= c.remembered, "changes durable %d <= writing %d <= remembered %d", c.durable, c.writing, c.remembered)
+	must(c.durableChange <= c.writingChange && c.writingChange <= c.lastChange, "changes durable %d <= writing %d <= remembered %d", c.durableChange, c.writingChange, c.lastChange)
 	must(c.log.lastTerm() <= c.currentTerm, "last entry is of the later term %d", c.log.lastTerm())
 	must(!c.isInstalling() || c.role == Follower, "%s while a snapshot takes the log's place", c.role)
 	must(c.commitIndex >= c.log.compacted.Index, "commit index %d is before the compacted entry %d", c.commitIndex, c.log.compacted.Index)
 	c.log.checkInvariants(must)
 	must((c.role == Leader) == (c.leader == c.settings.id), "role %s with leader %q", c.role, c.leader)
 	must(c.role != Leader || c.votedFor == c.settings.id, "leads, having voted for %q", c.votedFor)
-	must(c.role == Leader || len(c.peers) == 0, "%s keeps progress of %d peers", c.role, len(c.peers))
+	must(c.role == Leader || len(c.peers) == 0 && c.round == 0 && c.handover == nil, "%s keeps what only a leader knows", c.role)
 	for _, p := range c.peers {
 		must(p.match < p.next && p.match <= last && p.next <= last+1, "peer %s: match %d < next %d, last %d", p.id, p.match, p.next, last)
 		bytes := 0
@@ -720,13 +622,13 @@ func (c *core) checkInvariants() {
 	}
 }
 
-// milestone is what a step must not go behind.
+// milestone is the part of the state that checkStep compares before and after a step.
 type milestone struct {
 	term     Term
 	votedFor NodeID
 	role     Role
 	commit   EntryID // the last entry known to be committed
-	last     EntryID // of the log
+	last     EntryID // the last entry of the log
 }
 
 func (c *core) milestone() milestone {
@@ -734,8 +636,7 @@ func (c *core) milestone() milestone {
 	return milestone{c.currentTerm, c.votedFor, c.role, EntryID{c.commitIndex, term}, EntryID{c.log.last(), c.log.lastTerm()}}
 }
 
-// checkStep panics if a step led from one state to another that it must not
-// lead to.
+// checkStep panics if a step has changed the state in a way that is never correct.
 func checkStep(before milestone, after *core) {
 	must := func(ok bool, format string, args ...any) {
 		if !ok {

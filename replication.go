@@ -5,109 +5,99 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"slices"
 	"time"
 )
 
 // progress is what a leader knows about one follower (thesis §3.5).
 //
-// A follower is probed until it is known where its log agrees with the
-// leader's: one message at a time. From then on it is replicated to: messages
-// go out before earlier ones are answered, as far as the window allows.
+// The leader probes a follower, with one message at a time, until it knows where their logs agree.
+// From then on it sends entries before earlier ones are acknowledged, as far as the window allows.
 type progress struct {
-	id         NodeID
-	disk       uint64    // what messages to it say in Header.Disk
-	contacts   []Contact // the same, as version 0.1.0 reads it; nil: no disk is named
-	match      Index     // up to here the follower's log is durably the leader's; matchIndex in the thesis
-	next       Index     // the next entry to send; nextIndex in the thesis
-	probing    bool
-	inflight   []flight      // sent and not answered, in order
-	bytes      int           // of the entries in inflight
-	sentCommit Index         // the commit index that the follower will know from what was sent
-	landed     time.Duration // when it last acknowledged something
-	contact    time.Duration
-	asked      uint64        // the last round of heartbeats that it was sent one of
-	answered   uint64        // the last round of heartbeats that it has answered
-	timed      uint64        // the round whose answer is timed, or was last
-	timedAt    time.Duration // when that was sent
-	took       time.Duration // how long answers take, an average over some
-	quiet      time.Duration // how long it refuses votes after one, as it says
-	retryAt    time.Duration // nothing is sent before: the last attempt was lost
-	trouble    string        // why the last message was lost; empty once it answers
-	otherDisk  bool          // it came back with another disk, or names impossible terms: it does not count
-	reading    bool          // a read for it is out: entries wait for its end
-	slow       int           // how often it needed more patience: see patience
-	stuck      string        // what it has not acknowledged for long; empty once it does
-	transfer   *transfer     // of a snapshot that it needs
-	pace       pace          // of entries that are read for it
-	paced      bool          // nothing but that keeps the next ones from being read
+	id       NodeID
+	disk     uint64    // Header.Disk of messages to it
+	contacts []Contact // the same in the form of version 0.1.0; nil if no disk is named
+	lastKind EntryKind // the last kind of entries that it says it understands; 0 for version 0.1.0
 
-	lastKind EntryKind // the last kind of entries that it understands, as it says; 0: that of version 0.1.0
+	match Index // up to here the follower's log is durable and matches the leader's; matchIndex in the thesis
+	next  Index // the next entry to send; nextIndex in the thesis
+	window
 
-	granted bool // its vote made this node the leader: it was there
+	contact      time.Duration // when it last answered
+	granted      bool          // it voted for this leader
+	otherDisk    bool          // it answers from another disk, or with impossible terms, so it does not count
+	lastError    string        // why the last message failed; empty once it answers
+	excusedUntil time.Duration // until then it may give its disk up for a repair at any moment
+	pulse
+	removal
 
-	since    time.Duration // when it was added again, having left; 0: it had not
-	left     bool          // it is no member any more, and is told so
-	leftAt   time.Duration
-	farewell uint64 // the first round of heartbeats that tells it
-	knows    bool   // it has answered that
+	transfer *transfer // of a snapshot that it needs
+	reading  bool      // entries are being read for it, and no others are sent until then
+	pace     pace      // limits the entries that are read for it
+	paced    bool      // only pace delays the next read
 }
 
-// flight is an AppendEntries that was sent and not answered.
+// window is what was sent to a follower and is not answered, and when more may be sent.
+type window struct {
+	probing    bool
+	inflight   []flight      // oldest first
+	bytes      int           // size of the entries in inflight
+	sentCommit Index         // the commit index that the follower knows once it has received what was sent
+	lastAck    time.Duration // when it last acknowledged an AppendEntries
+	retryAt    time.Duration // nothing is sent before, because the last attempt failed
+	slow       int           // how slow its link is taken to be, see ackTimeout
+	stuck      string        // what it did not acknowledge in time; empty once it acknowledges something
+}
+
+// pulse is what a leader knows about a member's answers to heartbeats.
+type pulse struct {
+	asked    uint64        // the last round in which it was sent a heartbeat
+	answered uint64        // the last round that it answered
+	timed    uint64        // the round whose answer is being timed, or was timed last
+	timedAt  time.Duration // when the heartbeat of that round was sent
+	took     time.Duration // how long its answers take, as a moving average
+	quiet    time.Duration // how long it says it refuses votes after a heartbeat
+}
+
+// removal is what a leader knows about a member that was removed, and perhaps added again.
+type removal struct {
+	since        time.Duration // when it was added again; 0 if it was not
+	removed      bool          // it is not a member, and heartbeats tell it so
+	removedAt    time.Duration
+	removalRound uint64 // the first round whose heartbeat tells it
+	knowsRemoval bool   // it has answered that round or a later one
+}
+
+// flight is an AppendEntries that was sent and is not answered.
 type flight struct {
 	prev  Index // PrevLogIndex
-	last  Index // the same plus the number of entries
+	last  Index // prev plus the number of entries
 	bytes int
 	sent  time.Duration
 }
 
 func newProgress(id NodeID, next Index, now time.Duration) *progress {
-	return &progress{id: id, next: next, probing: true, contact: now, retryAt: now}
+	return &progress{id: id, next: next, window: window{probing: true, retryAt: now}, contact: now}
 }
 
-// isHeard reports whether a member has answered this leader, or has made it one.
-func (p *progress) isHeard() bool { return p != nil && (p.granted || p.answered > 0) }
+// isHeard reports whether a member has answered this leader or voted for it.
+func (p *progress) isHeard() bool { return p.granted || p.answered > 0 || p.match > 0 }
 
-// isNewAt reports whether a member was removed and added again so lately that what comes may be
-// late, and of the disk that it had before.
+// isNewAt reports whether a member was added again less than two election timeouts ago. Late
+// answers may then still come from the disk that it had before.
 func (p *progress) isNewAt(now, electionTimeout time.Duration) bool {
 	return p != nil && p.since > 0 && now < p.since+2*electionTimeout
 }
 
-func (p *progress) clone() *progress {
-	q := *p
-	q.inflight = slices.Clone(p.inflight)
-	q.transfer = p.transfer.clone()
-	return &q
-}
-
-// numbers lists the state for a digest.
-func (p *progress) numbers() []uint64 {
-	n := []uint64{
-		uint64(p.match), uint64(p.next), uint64(p.bytes), uint64(p.sentCommit), uint64(p.landed),
-		uint64(p.contact), uint64(p.retryAt), uint64(len(p.inflight)),
-	}
-	for _, f := range p.inflight {
-		n = append(n, uint64(f.prev), uint64(f.last), uint64(f.bytes), uint64(f.sent))
-	}
-	if t := p.transfer; t != nil {
-		n = append(n, uint64(t.id.Index), uint64(t.id.Term), t.size, t.next, bit(t.busy), uint64(t.pace.at), uint64(t.pace.credit), uint64(t.sent), uint64(t.patience))
-	}
-	return append(n,
-		uint64(p.pace.at), uint64(p.pace.credit), p.pace.grown, bit(p.paced), uint64(p.slow),
-		bit(p.probing), bit(p.otherDisk), bit(p.reading), bit(p.granted), p.disk, uint64(p.lastKind),
-		uint64(p.since), bit(p.left), uint64(p.leftAt), p.farewell, bit(p.knows), p.asked, p.answered, p.timed, uint64(p.timedAt), uint64(p.took), uint64(p.quiet))
-}
-
-// land forgets what is in flight up to an index.
-func (p *progress) land(index Index) {
-	for len(p.inflight) > 0 && p.inflight[0].last <= index {
-		p.bytes -= p.inflight[0].bytes
-		p.inflight = p.inflight[1:]
+// removeUpTo removes the messages from the window that end at index or before.
+func (w *window) removeUpTo(index Index) {
+	for len(w.inflight) > 0 && w.inflight[0].last <= index {
+		w.bytes -= w.inflight[0].bytes
+		w.inflight = w.inflight[1:]
 	}
 }
 
-// probe starts again from an index: what is in flight does not count any more.
+// probe starts to probe the follower at next, but never at an entry that it has acknowledged. It
+// forgets what is in flight.
 func (p *progress) probe(next Index) {
 	p.probing = true
 	p.next = max(next, p.match+1)
@@ -115,10 +105,10 @@ func (p *progress) probe(next Index) {
 	p.sentCommit = 0
 }
 
-// startAgain probes a follower that messages were lost to, from where it was
-// probed before: what it has beyond match is not known to be lost. Else one lost
-// message after an election would have the whole log sent again.
-func (p *progress) startAgain() {
+// probeAgain probes a follower after messages to it were lost. If it was being probed, it is probed
+// at the same index again, because it may well have entries beyond match. Otherwise one lost
+// message after an election would make the leader send the whole log again.
+func (p *progress) probeAgain() {
 	next := p.match + 1
 	if p.probing {
 		next = p.next
@@ -135,26 +125,30 @@ func (c *core) peer(id NodeID) *progress {
 	return nil
 }
 
-// replicate sends a follower what it lacks, as far as its window allows. What
-// is not in memory any more is read first, at a pace unless commands wait for it, and
-// sent by handleEntriesRead: until then the follower gets heartbeats only. While it is not known where the logs
-// agree nothing is read: a message without entries finds that out as well. One
-// that lacks what is compacted gets a snapshot.
+// replicate sends a follower what it lacks, as far as its window allows.
+//
+// Entries that are not in memory are read first, and handleEntriesRead sends them. Until then the
+// follower gets only heartbeats. Such reads are paced unless commands wait for this follower. While
+// a follower is probed nothing is read, because a message without entries is enough to find where
+// the logs agree. A follower that lacks compacted entries gets a snapshot.
+//
+// A new commit index is announced without entries one batch of steps later, because entries that
+// carry it may follow at once.
 func (c *core) replicate(now time.Duration, p *progress) {
 	if c.lacksCompacted(p) && !p.otherDisk {
-		if !p.left {
+		if !p.removed {
 			c.sendSnapshot(now, p)
 		}
 		return
 	}
-	c.endTransfer(p) // if there was one, it is not needed any more
+	c.endTransfer(p) // it needs none
 	p.paced = false
-	for !p.otherDisk && !p.reading && now >= p.retryAt && c.mayFly(p) {
+	for !p.otherDisk && !p.reading && now >= p.retryAt && c.windowHasRoom(p) {
 		var entries Entries
 		switch inMemory := p.next >= c.log.cachedFrom(); {
 		case inMemory:
 			entries = c.log.from(p.next, c.batchBytes(p))
-		case !p.probing && now < c.due(p) && c.goOnWithout(now, p):
+		case !p.probing && now < c.due(p) && c.majorityIsAhead(now, p):
 			p.paced = true
 			return
 		case !p.probing:
@@ -162,7 +156,7 @@ func (c *core) replicate(now time.Duration, p *progress) {
 			c.out.reads = append(c.out.reads, read{p.id, c.currentTerm, p.next, c.log.cachedFrom() - 1, c.batchBytes(p)})
 			return
 		}
-		announce := min(c.settled, p.match) > p.sentCommit && len(p.inflight) == 0
+		announce := min(c.announced, p.match) > p.sentCommit && len(p.inflight) == 0
 		if entries.Len() == 0 && !announce && !(p.probing && p.match < c.log.last()) {
 			return
 		}
@@ -170,12 +164,11 @@ func (c *core) replicate(now time.Duration, p *progress) {
 	}
 }
 
-// lacksCompacted reports whether a follower lacks entries, or may, that are not
-// kept any more.
+// lacksCompacted reports whether a follower lacks, or may lack, entries that are compacted.
 func (c *core) lacksCompacted(p *progress) bool { return p.next < c.log.firstKept() }
 
-// due returns when the next chunk, or the next entries that must be read, may go to
-// a follower.
+// due returns when the next chunk of a snapshot, or the next entries that must be read, may be sent
+// to a follower.
 func (c *core) due(p *progress) time.Duration {
 	if p.transfer != nil {
 		return p.transfer.pace.due(0, c.settings.snapshotRate)
@@ -183,9 +176,9 @@ func (c *core) due(p *progress) time.Duration {
 	return p.pace.due(c.log.grown, c.settings.snapshotRate)
 }
 
-// goOnWithout reports whether a majority in contact has more than a follower, so that
-// nothing is committed the later if that takes its time.
-func (c *core) goOnWithout(now time.Duration, follower *progress) bool {
+// majorityIsAhead reports whether a majority in contact has more of the log than a follower. In
+// that case a slow follower delays no commit.
+func (c *core) majorityIsAhead(now time.Duration, follower *progress) bool {
 	matched := c.reached(uint64(c.log.durable), func(p *progress) uint64 {
 		if p != follower && now < p.contact+c.settings.electionTimeout {
 			return uint64(p.match)
@@ -195,7 +188,7 @@ func (c *core) goOnWithout(now time.Duration, follower *progress) bool {
 	return Index(matched) > follower.match
 }
 
-// sendEntries sends a follower entries, the next ones for it, or none.
+// sendEntries sends a follower the next entries that it needs, or a message without entries.
 func (c *core) sendEntries(now time.Duration, p *progress, entries Entries) {
 	prevTerm, ok := c.log.term(p.next - 1)
 	if !ok {
@@ -206,7 +199,7 @@ func (c *core) sendEntries(now time.Duration, p *progress, entries Entries) {
 		PrevLogIndex: p.next - 1, PrevLogTerm: prevTerm, Entries: entries,
 		LeaderCommit: c.commitIndex, LeaderAddress: c.settings.address,
 	}
-	r := request{to: p.id, message: message, term: c.currentTerm, role: c.role, patience: c.patience(p, entries.Size())}
+	r := request{to: p.id, message: message, term: c.currentTerm, role: c.role, timeout: c.ackTimeout(p, entries.Size())}
 	c.out.requests = append(c.out.requests, r)
 	last := p.next - 1 + Index(entries.Len())
 	p.inflight = append(p.inflight, flight{p.next - 1, last, entries.Size(), now})
@@ -217,10 +210,9 @@ func (c *core) sendEntries(now time.Duration, p *progress, entries Entries) {
 	}
 }
 
-// handleEntriesRead sends what was read for a follower, if that still waits for
-// it. A log that cannot be read, or not as it was written, stops the node. The
-// error of a read for an earlier term says nothing: the entries may have been
-// replaced since.
+// handleEntriesRead sends the entries that were read for a follower, if it still needs them. The
+// node stops if its log cannot be read, or differs from what was written. The result of a read in
+// an earlier term is ignored, because the entries may have been replaced since.
 func (c *core) handleEntriesRead(now time.Duration, e entriesRead) {
 	p := c.peer(e.peer)
 	if p == nil || e.term != c.currentTerm {
@@ -228,7 +220,7 @@ func (c *core) handleEntriesRead(now time.Duration, e entriesRead) {
 	}
 	p.reading = false
 	if e.first < c.log.firstKept() {
-		return // it gets a snapshot
+		return // it needs a snapshot
 	}
 	err := e.err
 	if err == nil {
@@ -236,7 +228,7 @@ func (c *core) handleEntriesRead(now time.Duration, e entriesRead) {
 	}
 	switch {
 	case errors.Is(err, ErrCompacted):
-		p.trouble = wordsOf(err)
+		p.lastError = wordsOf(err)
 		p.retryAt = now + c.settings.heartbeatInterval
 	case err != nil:
 		_ = c.fail(fmt.Errorf("raft: node %s cannot read entries %d to %d of its log: %w", c.settings.id, e.first, e.last, err))
@@ -247,8 +239,8 @@ func (c *core) handleEntriesRead(now time.Duration, e entriesRead) {
 	}
 }
 
-// mayFly reports whether the window has room for one more message.
-func (c *core) mayFly(p *progress) bool {
+// windowHasRoom reports whether one more message may be sent to a follower.
+func (c *core) windowHasRoom(p *progress) bool {
 	if len(p.inflight) == 0 {
 		return true
 	}
@@ -263,57 +255,55 @@ func (c *core) handleProposal(e proposed) {
 	c.log.appendRun(run{term: c.currentTerm, first: c.log.last() + 1, count: e.count, body: e.body}.summed())
 }
 
-// handleAppendEntries is the receiver's side of AppendEntries (§3.5).
-func (c *core) handleAppendEntries(now time.Duration, e appendArrived) {
-	r := e.request
+// handleAppendEntries implements the receiver of AppendEntries (§3.5).
+func (c *core) handleAppendEntries(now time.Duration, r *AppendEntries, respond responder) {
 	if !c.followLeader(now, r.Term, &r.Header, r.LeaderAddress) {
-		c.rejectAppend(e, 0, 0)
+		c.rejectAppend(r, respond, 0, 0)
 		return
 	}
 	entries := r.Entries
 	isSame := isSameFounding(r.Founding, c.configuration.founding)
 	if !isSame && r.PrevLogIndex > foundingIndex {
-		c.rejectAppend(e, foundingIndex, foundingTerm)
+		c.rejectAppend(r, respond, foundingIndex, foundingTerm)
 		return
 	}
 	if r.PrevLogIndex < c.log.compacted.Index {
 		var err error
 		if entries, err = c.afterCompacted(r.From, entries); err != nil {
-			c.reply(e.respond, err, promise{})
+			c.reply(respond, err, promise{})
 			return
 		}
 	} else if !c.log.matches(r.PrevLogIndex, r.PrevLogTerm) {
 		index, term := c.log.agreement(r.PrevLogIndex, r.PrevLogTerm)
-		c.tell("reject entries", r.From, "entry %d of term %d, which they follow, is not here: the logs may agree up to %d", r.PrevLogIndex, r.PrevLogTerm, index)
-		c.rejectAppend(e, index, term)
+		c.note("reject entries", r.From, "this log has no entry %d of term %d before them: the logs may agree up to %d", r.PrevLogIndex, r.PrevLogTerm, index)
+		c.rejectAppend(r, respond, index, term)
 		return
 	}
 	last := r.PrevLogIndex + Index(r.Entries.Len())
-	fresh := c.unknown(entries)
-	if !isSame { // the founding that this node knows has come to nothing: equal terms mean nothing
+	fresh := c.missing(entries)
+	if !isSame { // the founding that this node knows was abandoned, so equal terms prove nothing
 		fresh = entries.from(foundingIndex+1, math.MaxInt)
 	}
 	if len(fresh.runs) > 0 {
 		if err := c.appendFresh(r.From, fresh); err != nil {
-			c.reply(e.respond, err, promise{})
+			c.reply(respond, err, promise{})
 			return
 		}
 	}
 	c.commitTo(min(r.LeaderCommit, last))
-	c.reply(e.respond, &AppendResponse{Term: c.currentTerm, Success: true, Match: last, Incarnation: c.settings.incarnation}, c.promised(last))
+	c.reply(respond, &AppendResponse{Term: c.currentTerm, Success: true, Match: last, Incarnation: c.settings.incarnation}, c.promised(last))
 }
 
-func (c *core) rejectAppend(e appendArrived, index Index, term Term) {
-	c.reply(e.respond, &AppendResponse{
-		Term: c.currentTerm, PrevLogIndex: e.request.PrevLogIndex,
+func (c *core) rejectAppend(r *AppendEntries, respond responder, index Index, term Term) {
+	c.reply(respond, &AppendResponse{
+		Term: c.currentTerm, PrevLogIndex: r.PrevLogIndex,
 		ConflictIndex: index, ConflictTerm: term, Incarnation: c.settings.incarnation,
 	}, c.promised(0))
 }
 
-// afterCompacted returns those of a late message's entries that are not
-// compacted here. The others, and the one that they follow, are committed, so
-// the leader's log agrees with this one in them (§3.6.3, Leader Completeness).
-// That is checked where the term is still known.
+// afterCompacted returns the entries of a late message that are not compacted here. The compacted
+// ones, and the entry before them, are committed, so both logs agree on them (§3.6.3, Leader
+// Completeness). This is checked for the last compacted entry, whose term is still known.
 func (c *core) afterCompacted(from NodeID, entries Entries) (Entries, error) {
 	compacted := c.log.compacted
 	if covered := entries.upTo(compacted.Index); covered.last() == compacted.Index && covered.runs[len(covered.runs)-1].term != compacted.Term {
@@ -322,12 +312,12 @@ func (c *core) afterCompacted(from NodeID, entries Entries) (Entries, error) {
 	return entries.from(compacted.Index+1, math.MaxInt), nil
 }
 
-// unknown returns the entries from the first one on that the log does not have.
-// Those before are not touched: a late message must not remove what followed it.
-func (c *core) unknown(entries Entries) Entries {
+// missing returns the entries from the first one on that the log does not have. Those before it are
+// left alone, because a late message must not remove the entries that came after it.
+func (c *core) missing(entries Entries) Entries {
 	for i, r := range entries.runs {
 		if c.log.matches(r.last(), r.term) {
-			continue // and so all before it: logs that agree at an index agree up to it
+			continue // and so does everything before it (Log Matching)
 		}
 		known := 0
 		for c.log.matches(r.first+Index(known), r.term) {
@@ -342,41 +332,41 @@ func (c *core) unknown(entries Entries) Entries {
 	return Entries{}
 }
 
-// appendFresh appends entries that the log does not have, in place of any that
-// conflict. It refuses to remove a committed entry: then one of the nodes has
-// lost what it had promised to keep.
+// appendFresh appends entries that the log does not have, in place of conflicting ones. It refuses
+// to replace a committed entry, because then a node has lost data that it had promised to keep.
 func (c *core) appendFresh(from NodeID, fresh Entries) error {
 	first := fresh.First()
 	if first <= c.commitIndex {
 		return c.refuseToReplace(from, first)
 	}
 	if first <= c.log.last() {
-		c.tell("replace entries", from, "entries %d to %d conflict with its own", first, c.log.last())
+		c.note("replace entries", from, "entries %d to %d conflict with its own", first, c.log.last())
 		c.rollBack(first)
 	}
 	if err := c.log.replaceFrom(fresh); err != nil {
-		panic(err) // the entries follow one that the log has
+		panic(err) // impossible, since the entries follow one that the log has
 	}
 	return c.adoptFrom(fresh)
 }
 
 func (c *core) refuseToReplace(from NodeID, index Index) error {
-	return c.fail(fmt.Errorf("raft: node %s: leader %s of term %d sends another entry %d than the one that is committed here (commit index %d): a member lost data, or members of two clusters were mixed", c.settings.id, from, c.currentTerm, index, c.commitIndex))
+	return c.fail(fmt.Errorf("raft: node %s: leader %s of term %d sent an entry %d that conflicts with the committed one (commit index %d): a member lost data, or members of two clusters were mixed", c.settings.id, from, c.currentTerm, index, c.commitIndex))
 }
 
-// commitTo raises the commit index; it never falls. Once it covers the first entry of a
-// founding, this node follows no other founding: that is durable before anything is applied.
+// commitTo raises the commit index, which never falls. Once it covers the first entry of a
+// founding, this node follows no other founding. A record of that is durable before anything is
+// applied.
 func (c *core) commitTo(index Index) {
 	before := c.commitIndex
 	c.commitIndex = max(before, min(index, c.log.last()))
 	if before <= foundingIndex && c.commitIndex > foundingIndex && c.configuration.founding > 0 {
-		c.founded = c.remember()
+		c.founded = c.noteChange()
 	}
 }
 
-// handleAppendResponse learns from a follower's answer where its log agrees.
-func (c *core) handleAppendResponse(now time.Duration, e appendAnswered) {
-	r := e.response
+// handleAppendResponse learns from a follower's answer where the logs agree.
+func (c *core) handleAppendResponse(now time.Duration, e answered) {
+	r := e.response.(*AppendResponse)
 	if c.stepsDownFor(now, e.from, r.Term) || c.role != Leader || e.term != c.currentTerm || r.Term != c.currentTerm {
 		return
 	}
@@ -384,11 +374,11 @@ func (c *core) handleAppendResponse(now time.Duration, e appendAnswered) {
 	if p == nil {
 		return
 	}
-	p.contact, p.trouble, p.stuck = now, "", ""
-	p.retryAt = now // there is room again, if there was none
+	p.contact, p.lastError, p.stuck = now, "", ""
+	p.retryAt = now // its stream has room again
 	if r.Success {
-		c.lessPatience(now, p, r.Match)
-		p.landed = now
+		c.noteFastAck(now, p, r.Match)
+		p.lastAck = now
 		c.acknowledged(now, p, r.Match)
 		return
 	}
@@ -397,17 +387,17 @@ func (c *core) handleAppendResponse(now time.Duration, e appendAnswered) {
 		return
 	}
 	index, _ := c.log.agreement(r.ConflictIndex, r.ConflictTerm)
-	c.tell("probe follower", e.from, "its log lacks entry %d: the logs may agree up to %d", r.PrevLogIndex, index)
+	c.note("probe follower", e.from, "its log lacks entry %d: the logs may agree up to %d", r.PrevLogIndex, index)
 	p.probe(min(index+1, r.PrevLogIndex))
 }
 
-// acknowledged takes note that a follower durably has the log up to an index.
+// acknowledged records that a follower durably has the leader's log up to match.
 func (c *core) acknowledged(now time.Duration, p *progress, match Index) {
 	if match > c.log.last() {
-		c.tell("ignore acknowledgement", p.id, "it is of entry %d, the log ends at %d", match, c.log.last())
+		c.note("ignore acknowledgement", p.id, "it is of entry %d, the log ends at %d", match, c.log.last())
 		return
 	}
-	p.land(match)
+	p.removeUpTo(match)
 	if p.probing && match >= p.next-1 {
 		p.probing = false
 		p.inflight, p.bytes = nil, 0
@@ -419,9 +409,9 @@ func (c *core) acknowledged(now time.Duration, p *progress, match Index) {
 	}
 }
 
-// advanceCommit commits what a majority has, the leader itself included as far
-// as its own disk has it. Only an entry of the own term is committed by
-// counting; it commits all before it (§3.6.2).
+// advanceCommit commits what a majority has on disk. The leader itself counts as far as its own
+// disk has the log. Only an entry of the current term is committed by counting, and it commits all
+// entries before it (§3.6.2).
 func (c *core) advanceCommit(now time.Duration) {
 	index := Index(c.reached(uint64(c.log.durable), func(p *progress) uint64 { return uint64(p.match) }))
 	if index > c.commitIndex && c.log.matches(index, c.currentTerm) {
@@ -430,22 +420,22 @@ func (c *core) advanceCommit(now time.Duration) {
 	}
 }
 
-// handleAppendLost starts again with a follower that messages were lost to,
-// after a pause: an unreachable peer costs one attempt a heartbeat.
+// handleAppendLost probes a follower after messages to it were lost. It waits for a heartbeat
+// interval first, so that an unreachable peer costs one attempt in each.
 func (c *core) handleAppendLost(now time.Duration, e appendLost) {
 	p := c.peer(e.to)
 	if p == nil || e.term != c.currentTerm {
 		return
 	}
 	if e.err != nil {
-		p.trouble = wordsOf(e.err)
+		p.lastError = wordsOf(e.err)
 	}
-	p.startAgain()
+	p.probeAgain()
 	p.retryAt = now + c.settings.heartbeatInterval
 }
 
-// handleAppendUnsent takes back what the stream to a follower had no room for.
-// What is in the stream already stays.
+// handleAppendUnsent takes back the messages from e.prev on, because the stream to the follower had
+// no room for them. Earlier messages are in the stream and stay in the window.
 func (c *core) handleAppendUnsent(now time.Duration, e appendUnsent) {
 	p := c.peer(e.to)
 	if p == nil || e.term != c.currentTerm {
@@ -457,58 +447,85 @@ func (c *core) handleAppendUnsent(now time.Duration, e appendUnsent) {
 	}
 	p.sentCommit = min(p.sentCommit, e.prev)
 	p.next = min(p.next, max(p.match, e.prev)+1)
-	p.trouble = cmp.Or(p.trouble, "its append stream takes no more at present")
+	p.lastError = cmp.Or(p.lastError, "its append stream is full")
 	p.retryAt = now + c.settings.heartbeatInterval
 }
 
-// patience is how long a follower may take to acknowledge entries of that size,
-// from when those before them were acknowledged, until they are sent again: two
-// election timeouts, and what a slow link needs. If this was not enough for a
-// follower that could be reached, its link is taken to be half as fast, batches are a
-// quarter as large, and chunks of snapshots half, up to maxSlow times. A stream may be
-// wedged as well as slow, so what is small never waits for much longer.
-func (c *core) patience(p *progress, bytes int) time.Duration {
+// ackTimeout returns how long a follower may take to acknowledge entries of a given size, from when
+// it acknowledged the entries before them. After that they are sent again. It allows two election
+// timeouts, and the time that a slow link needs for the bytes.
+//
+// If a reachable follower exceeds it, the leader takes its link to be half as fast. It makes
+// batches a quarter as large and chunks of snapshots half as large, up to maxSlow times. A stream
+// may also be stuck instead of slow, so small messages never wait for much longer.
+func (c *core) ackTimeout(p *progress, bytes int) time.Duration {
 	const slowLink = 512 << 10 // bytes per second
 	return 2*c.settings.electionTimeout + time.Duration(bytes)*time.Second/slowLink<<p.slow
 }
 
 const maxSlow = 6
 
-// batchBytes bounds the entries in one message to a follower.
+// batchBytes returns the largest size of the entries in one message to a follower.
 func (c *core) batchBytes(p *progress) int { return c.settings.maxBatchBytes >> (2 * p.slow) }
 
-// lessPatience takes patience back from a follower that acknowledges in much less
-// time than it is given.
-func (c *core) lessPatience(now time.Duration, p *progress, match Index) {
+// noteFastAck takes a follower's link to be faster again if it acknowledges in less than an eighth
+// of its timeout.
+func (c *core) noteFastAck(now time.Duration, p *progress, match Index) {
 	if p.slow == 0 || len(p.inflight) == 0 || p.inflight[0].last > match {
 		return
 	}
 	first := p.inflight[0]
-	if took := now - max(first.sent, p.landed); 8*took < c.patience(p, first.bytes) {
+	if took := now - max(first.sent, p.lastAck); 8*took < c.ackTimeout(p, first.bytes) {
 		p.slow--
 	}
 }
 
-// checkStreams gives up messages that were not answered for long: the stream
-// may be wedged, or a message was lost in it.
+// checkStreams gives up on messages that were not acknowledged in time. Their stream may be stuck,
+// or may have lost a message.
 func (c *core) checkStreams(now time.Duration) {
 	for _, p := range c.peers {
 		if len(p.inflight) == 0 {
 			continue
 		}
 		first := p.inflight[0]
-		waits := now - max(first.sent, p.landed)
-		if waits >= c.patience(p, first.bytes) {
-			told := p.stuck != "" // once until it acknowledges something
+		waits := now - max(first.sent, p.lastAck)
+		if waits >= c.ackTimeout(p, first.bytes) {
+			logged := p.stuck != "" // do not log it again until the follower acknowledges something
 			p.stuck = fmt.Sprintf("entries up to %d were not acknowledged for %v", first.last, waits)
-			if !told {
-				c.tell("probe follower", p.id, "%s", p.stuck)
+			if !logged {
+				c.note("probe follower", p.id, "%s", p.stuck)
 			}
-			p.startAgain()
+			p.probeAgain()
 			if now < p.contact+c.settings.electionTimeout {
 				p.slow = min(p.slow+1, maxSlow)
 			}
 			c.out.resets = append(c.out.resets, p.id)
 		}
 	}
+}
+
+// pace limits the rate at which a follower that lags far behind is brought up to date, because this
+// shares disks, links and processors with the writes that clients wait for.
+//
+// When entries are sent, the growth of the log does not count against the rate. So a follower comes
+// nearer at the full rate, however fast the log grows.
+type pace struct {
+	at     time.Duration
+	credit int64  // bytes that could have been sent by then and were not; negative if more were sent
+	grown  uint64 // size of all entries that the log had been given by then
+}
+
+// due returns when more may be sent at rate bytes per second. grown is the size of all entries that
+// the log was given so far.
+func (p *pace) due(grown uint64, rate int) time.Duration {
+	short := -float64(p.credit) - float64(grown-p.grown)
+	return p.at + time.Duration(max(0, short)/float64(rate)*float64(time.Second))
+}
+
+// spend records that bytes are sent. Of the unused allowance from before, at most saved bytes are
+// kept.
+func (p *pace) spend(now time.Duration, bytes int, grown uint64, rate, saved int) {
+	earned := (now-p.at).Seconds()*float64(rate) + float64(grown-p.grown)
+	p.credit = int64(min(float64(saved), float64(p.credit)+earned)) - int64(bytes)
+	p.at, p.grown = now, grown
 }

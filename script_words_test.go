@@ -108,6 +108,9 @@ func messageLine(message any) string {
 		if m.Transfer {
 			add("transfer")
 		}
+		if m.Early {
+			add("early")
+		}
 	case *VoteResponse:
 		add("term %d", m.Term)
 		if m.VoteGranted {
@@ -155,7 +158,7 @@ func messageLine(message any) string {
 }
 
 // runsLine writes entries up to the last by their indexes and terms: 1..3@1 4@2.
-func runsLine(terms stretches, last Index) string {
+func runsLine(terms termStarts, last Index) string {
 	var words []string
 	for i, s := range terms {
 		end := last
@@ -171,7 +174,7 @@ func runsLine(terms stretches, last Index) string {
 	return strings.Join(words, " ")
 }
 
-func logLine(compacted EntryID, terms stretches, last Index) string {
+func logLine(compacted EntryID, terms termStarts, last Index) string {
 	var words []string
 	if compacted.Index > 0 {
 		words = append(words, fmt.Sprintf("(..%d@%d)", compacted.Index, compacted.Term))

@@ -8,44 +8,44 @@ import (
 	"github.com/raft/raft/internal/session"
 )
 
-// Sessions in the log and in snapshots (thesis §6.3): the entries, and what becomes of them in
-// the [session.Table] that the applier keeps.
+// Sessions in the log and in snapshots (thesis §6.3): their entries, and how these change the
+// [session.Table] that the applier keeps.
 
-// Entries of sessions, each kind with the message that is its data.
+// The data of the entries of sessions.
 type (
-	// sessionOpening is that of an EntryOpenSession. [EntryID.session] names the session.
+	// sessionOpening is the data of an EntryOpenSession. [EntryID.session] names the session.
 	sessionOpening struct {
 		maxSessions   uint64
 		maxReplyBytes uint64
 	}
-	// sessionCommand is that of an EntrySessionCommand.
+	// sessionCommand is the data of an EntrySessionCommand.
 	sessionCommand struct {
 		SessionPlace
 		command []byte
 	}
-	// sessionClosing is that of an EntryCloseSession.
+	// sessionClosing is the data of an EntryCloseSession.
 	sessionClosing struct{ session Index }
 )
 
-// recoveryShift is where a session's name has the number of recoveries before it.
-// No index gets that far.
+// recoveryShift is the position, in the name of a session, of the number of recoveries before it.
+// No index reaches that bit.
 const recoveryShift = 48
 
-// session returns the name of the session that an entry opens: its index, and above that
-// the number of recoveries before it. After a recovery, other entries get the indexes of
-// those that were lost, and the clients of lost sessions still use their names.
+// session returns the name of the session that an entry opens: its index, and above that the number
+// of earlier recoveries. After a recovery, new entries get the indexes of lost ones, while clients
+// of lost sessions still use their names.
 func (id EntryID) session() Index {
 	return id.Index + Index(id.Term/termsPerRecovery)<<recoveryShift
 }
 
-// sessionStep is an entry on its way through the table of sessions.
+// sessionStep is an entry of a session while it passes through the table of sessions.
 type sessionStep struct {
 	EntryID
 	session.Step
-	invalid error // why the entry is none
+	invalid error // why the entry cannot be read
 }
 
-// sessionStepOf has a table take an entry, and returns the command in it.
+// sessionStepOf passes an entry to a table, and returns the command in it.
 func sessionStepOf(t *session.Table, entry LogEntry) (step sessionStep, command []byte) {
 	id := EntryID{entry.Index, entry.Term}
 	at := session.Entry{Index: uint64(entry.Index), Term: uint64(entry.Term)}
@@ -71,8 +71,8 @@ func sessionStepOf(t *session.Table, entry LogEntry) (step sessionStep, command 
 	return step, command
 }
 
-// outcome is what the proposer of the entry gets: of a command what its execution has
-// led to, each time.
+// outcome returns the result for the proposer of the entry. For a command it is that of its one
+// execution.
 func (s *sessionStep) outcome() (Result, error) {
 	at, reply := s.Reply()
 	result := Result{Index: Index(at.Index), Term: Term(at.Term)}
@@ -90,7 +90,7 @@ func (s *sessionStep) outcome() (Result, error) {
 	case reply.Refused:
 		return result, &ApplyError{result.Index, errors.New(reply.Refusal)}
 	default:
-		result.Response = bytes.Clone(reply.Response) // each proposer may change its own
+		result.Response = bytes.Clone(reply.Response) // each proposer may change its copy
 		return result, nil
 	}
 }
@@ -154,10 +154,10 @@ func (s *sessionCommand) fields(c *codec) {
 	c.bytes(&s.command)
 }
 
-// recoverSessions returns the table with which a state machine that keeps its own state
-// goes on behind the last entry that it has applied. It has that of a snapshot, carried on
-// by the log, but for the replies, which nobody gives again. Where all snapshots with
-// sessions are ahead of the state machine, that is to restore the newest.
+// recoverSessions returns the table of sessions as of the last entry that a [DurableStateMachine]
+// has applied. It takes the table of a snapshot and brings it up to date from the log, without the
+// replies, which cannot be produced again. If all snapshots with sessions are ahead of the state
+// machine, it must restore the newest one.
 func recoverSessions(storage Storage, d *driver) (*session.Table, error) {
 	c, snapshots := d.core, storage.Snapshots()
 	table, at, err := snapshots.sessionsAt(d.applied, c.log.compacted.Index)
@@ -181,18 +181,24 @@ func recoverSessions(storage Storage, d *driver) (*session.Table, error) {
 			return nil, fmt.Errorf("raft: node %s: entries %d to %d of the log cannot be read for the sessions in them: %w", c.settings.id, at+1, d.applied, err)
 		}
 		for entry := range entries.All() {
-			step, _ := sessionStepOf(table, entry)
-			table.Finish(&step.Step, nil)
+			replaySession(table, entry)
 		}
 		at = entries.last()
 	}
 	return table, nil
 }
 
-// sessionsAt returns the table as of an entry, or an earlier one behind which the log goes
-// on, and the index of that. It needs nothing of a snapshot but the metadata: the rest may be
-// damaged. nil: those with sessions are all ahead. If there is no snapshot as new as the log
-// is compacted, there was no session ever before that: see [applier.capture].
+// replaySession records an entry that the state machine has applied earlier. Its reply is not known.
+func replaySession(table *session.Table, entry LogEntry) {
+	step, _ := sessionStepOf(table, entry)
+	table.Finish(&step.Step, nil)
+}
+
+// sessionsAt returns the table as of applied, or as of an earlier entry after which the log
+// continues, and the index of that entry. It reads only the metadata of snapshots, so their data
+// may be damaged. It returns nil if all snapshots with sessions are ahead of applied. If no
+// snapshot is as new as the start of the log, there was no session before that, see
+// [applier.capture].
 func (s *SnapshotStore) sessionsAt(applied, compacted Index) (*session.Table, Index, error) {
 	var damage error
 	ahead := false

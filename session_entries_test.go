@@ -139,7 +139,7 @@ func executedIn(t *testing.T, table *session.Table) map[Index]executions {
 		for _, s := range content.Sessions {
 			e := executions{known: len(s.Executed)}
 			for _, x := range s.Executed {
-				e.replied += int(bit(x.Kind > 0))
+				e.replied += int(boolToUint(x.Kind > 0))
 			}
 			all[s.ID] = e
 		}
@@ -405,7 +405,7 @@ func TestSessionsOfAStateMachineThatIsAhead(t *testing.T) {
 	take := func(index Index) {
 		r := newReplica(t, new(journal))
 		r.play(t, l, int(index))
-		written := storage.Snapshots().write(t.Context(), snapshotJob{SnapshotMetadata{EntryID: EntryID{index, 1}, Sessions: r.sessions.Encode()}, stateView(nil)})
+		written := storage.Snapshots().write(t.Context(), snapshotJob{SnapshotMetadata{EntryID: EntryID{index, 1}, Sessions: r.sessions.Encode()}, stateView(nil), nil, false})
 		require.NoError(t, written.err)
 	}
 

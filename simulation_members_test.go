@@ -170,7 +170,7 @@ func (s *simulation) isAgreed(one configuration, is func(*simNode) bool) bool {
 
 // sane reports whether a cluster can go on with a configuration.
 func (s *simulation) sane(next configuration) bool {
-	return s.isAgreed(next, func(n *simNode) bool { return !n.lost })
+	return s.isAgreed(next, func(n *simNode) bool { return !n.isUnsound() })
 }
 
 // changing reports whether a change may still begin.
@@ -240,7 +240,7 @@ func (n *simNode) noteTold(request any) {
 		h = m.Header
 	}
 	if n.driver != nil && n.told == 0 && h.Disk%2 == 1 && h.Disk != n.durable.Incarnation {
-		n.told = n.driver.core.currentTerm + Term(bit(n.driver.core.votedFor != "")) // no vote is taken back
+		n.told = n.driver.core.currentTerm + Term(boolToUint(n.driver.core.votedFor != "")) // no vote is taken back
 	}
 }
 
@@ -261,7 +261,7 @@ func (n *simNode) foundsAgain() bool {
 			return false
 		default:
 			voters++
-			lost += int(bit(other.emptied))
+			lost += int(boolToUint(other.emptied))
 		}
 	}
 	return 2*voters > n.settings.nodes && lost > 0
@@ -272,7 +272,12 @@ func (n *simNode) empty() {
 	if n.driver != nil {
 		n.kill()
 	}
-	n.disk, n.kept = vfs.NewMemory(), nil
+	n.disk, n.kept, n.simRepair = vfs.NewMemory(), nil, simRepair{}
+	n.forgetDisk()
+}
+
+// forgetDisk records that the log and the snapshots are gone.
+func (n *simNode) forgetDisk() {
 	n.emptied, n.joins, n.told, n.unsure, n.rotten, n.compacted = true, true, 0, false, false, 0
 	n.durable, n.last = HardState{}, 0
 	n.judge.Forget(n.number)
@@ -284,7 +289,7 @@ func (n *simNode) empty() {
 func (m simMachines) Wipe(i int, seed uint64) {
 	n := m.node(i)
 	enough := func(one configuration) bool {
-		return m.isAgreed(one, func(other *simNode) bool { return other != n && !other.lost })
+		return m.isAgreed(one, func(other *simNode) bool { return other != n && !other.isUnsound() })
 	}
 	isMisled := m.twin != nil && m.twin.places[n.address] == n // the other cluster would take in a founder without entries
 	isOver := len(m.members.recovered) > 0                     // since a recovery Peers found another cluster

@@ -1,11 +1,17 @@
 package raft
 
 import (
+	"encoding/json"
 	"flag"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"runtime"
+	"runtime/debug"
+	"slices"
+	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -79,6 +85,7 @@ func TestSimulation(t *testing.T) {
 // there proves nothing.
 var simulated = []string{
 	"become leader", "become follower", "ask for pre-votes", "start election", "grant vote", "refuse vote",
+	"give up on leader", "leaders that were seen to end", "living leaders that were taken for gone",
 	"replace entries", "reject entries", "probe follower", "step down",
 	"crashes", "starts", "power cut, lose", "power cut, keep", "power cut, tear", "power cut, scatter", "writes cut short", "writes lost",
 	"suffixes truncated", "reads for followers", "nodes that stopped by themselves", "writes that hung",
@@ -97,6 +104,9 @@ var simulated = []string{
 	"retries in sessions", "retries found executed", "late copies of commands in sessions", "replies dropped",
 	"founding members that came back with an empty disk", "clusters that moved", "members that moved", "members that compact at different times",
 	"state machines synced", "state machines that went on", "recoveries", "outcomes found committed", "outcomes found lost",
+	"logs that rotted", "snapshots that rotted", "scrubs that found nothing", "scrubs that found damage", "damage found at a start",
+	"repairs refused", "disks set aside", "state machines that outlived their log", "repairs completed", "backups checked",
+	"comparisons that agreed", "states that diverged", "diverged members named", "diverged members that all had to name",
 }
 
 // simulatedRarely is what a thousand lives must have had.
@@ -105,6 +115,7 @@ var simulatedRarely = []string{
 	"members without their disk taken out", "ids that came back with an empty disk", "removed nodes that were taken in again", "newcomers that could not follow",
 	"members that were told of their other disk", "members with a name of their own", "changes that left one voter, which restarted at once",
 	"acknowledged commands that were lost", "addresses that led to another cluster",
+	"moves of damaged files cut short", "durable states ahead of a new log", "repaired voters promoted", "rot that compaction removed",
 }
 
 // tally adds up what many lives had.
@@ -244,4 +255,438 @@ func TestSimulationFindsADiskThatLies(t *testing.T) {
 		}
 	}
 	t.Fatal("20 lives with lying disks, and nobody noticed")
+}
+
+// What is left of a life that fails when all is taken away that it does not need
+// for that.
+
+var (
+	simFaults  = flag.String("sim.faults", "all", "the `numbers` of the faults that the life of -sim.seed has, as 3,7,12; or all, or none")
+	simUntil   = flag.Duration("sim.until", 0, "when its faults end; 0: as the seed says")
+	simClients = flag.Int("sim.clients", 0, "how many clients it has; 0: as the seed says")
+)
+
+// variant is a life as its seed has drawn it, or with less in it.
+type variant struct {
+	seed    uint64
+	plan    sim.Plan
+	until   time.Duration // when the faults end
+	clients int
+}
+
+// drawn returns the life of a seed with all that it has.
+func drawn(seed uint64) variant {
+	s := newSimulation(seed, nil)
+	return variant{seed, s.plan, s.settings.faulty, s.settings.clients}
+}
+
+// pick returns a variant of the life of a seed, as the flags say it.
+func pick(seed uint64, faults string, until time.Duration, clients int) (variant, error) {
+	v := drawn(seed)
+	if until > 0 {
+		v.until = until
+	}
+	if clients > 0 {
+		v.clients = clients
+	}
+	if faults == "all" {
+		return v, nil
+	}
+	all := v.plan
+	v.plan = nil
+	if faults == "none" {
+		return v, nil
+	}
+	for word := range strings.SplitSeq(faults, ",") {
+		number, err := strconv.Atoi(word)
+		if err != nil || number < 1 || number > len(all) {
+			return v, fmt.Errorf("-sim.faults=%s: %q is no number from 1 to %d", faults, word, len(all))
+		}
+		v.plan = append(v.plan, all[number-1])
+	}
+	return v, nil
+}
+
+// command is what shows the variant.
+func (v variant) command() string {
+	own := drawn(v.seed)
+	words := []string{fmt.Sprintf("go test -run 'TestSimulation$' -v . -sim.seed=%d", v.seed)}
+	if len(v.plan) < len(own.plan) {
+		words = append(words, "-sim.faults="+v.faults())
+	}
+	if v.until != own.until {
+		words = append(words, fmt.Sprintf("-sim.until=%v", v.until))
+	}
+	if v.clients != own.clients {
+		words = append(words, fmt.Sprintf("-sim.clients=%d", v.clients))
+	}
+	return strings.Join(append(words, "-sim.trace=run.html"), " ")
+}
+
+func (v variant) faults() string {
+	if len(v.plan) == 0 {
+		return "none"
+	}
+	var numbers []string
+	for _, f := range v.plan {
+		numbers = append(numbers, strconv.Itoa(f.Number))
+	}
+	return strings.Join(numbers, ",")
+}
+
+// begin returns the life, about to begin.
+func (v variant) begin() *simulation {
+	plan := sim.Plan{}
+	for _, f := range v.plan {
+		if f.At < v.until { // what comes later would hit a cluster that is to be well
+			plan = append(plan, f)
+		}
+	}
+	s := newSimulation(v.seed, plan)
+	s.settings.faulty, s.settings.clients = v.until, v.clients
+	return s
+}
+
+// live lives the life, and returns the promise that was broken even if that was
+// found by a panic.
+func (s *simulation) live() (err error) {
+	defer func() {
+		if cause := recover(); cause != nil {
+			err = fmt.Errorf("no panic: %v\n%s", cause, debug.Stack())
+		}
+	}()
+	return s.run()
+}
+
+// failure is a life that broke a promise.
+type failure struct {
+	variant
+	err    error
+	events int
+	at     time.Duration
+}
+
+func failureOf(v variant, s *simulation, err error) failure {
+	v.plan = s.plan
+	return failure{v, err, s.world.Events(), s.world.Now()}
+}
+
+// living lives a variant that prepare has changed, and returns how it failed.
+func (v variant) living(prepare func(*simulation)) (f failure, failed bool) {
+	s := v.begin()
+	prepare(s)
+	err := s.live()
+	return failureOf(v, s, err), err != nil
+}
+
+// size is what there is to get smaller.
+func (f failure) size() [3]int { return [3]int{len(f.plan), f.clients, f.events} }
+
+// promise is the name of what was broken.
+func (f failure) promise() string {
+	name, _, _ := strings.Cut(f.err.Error(), ": ")
+	return name
+}
+
+// Bounds of a reduction.
+const (
+	reduceTries = 200
+	reduceTime  = 20 * time.Second
+	reduceStep  = 50 * time.Millisecond // of the time when faults end
+)
+
+// explain tells what was broken and how one sees it.
+func (f failure) explain() string {
+	return fmt.Sprintf("seed %d: %v\nsee it with: %s", f.seed, f.err, f.command())
+}
+
+// explainSmaller tells the same of a smaller life that was found in so many tries.
+func (f failure) explainSmaller(smallest failure, tries int) string {
+	if smallest.size() == f.size() {
+		return fmt.Sprintf("of %d lives with less in them none breaks it", tries)
+	}
+	what, _, _ := strings.Cut(smallest.err.Error(), "\n") // without the stack of a panic
+	return fmt.Sprintf("of %d lives with less in them the smallest that breaks it too has %d of %d faults, %d of %d clients, %d events instead of %d:\n%v%s\nsee it with: %s",
+		tries, len(smallest.plan), len(f.plan), smallest.clients, f.clients, smallest.events, f.events, smallest.plan, what, smallest.command())
+}
+
+// reduce looks for a smaller life that breaks the same promise, and not much later,
+// and returns it with the number of lives that were tried. Fewer faults matter more
+// than fewer events: a cluster that is hit less may do more. All lives are changed by
+// prepare, as the one that failed was.
+func (f failure) reduce(prepare func(*simulation)) (smallest failure, tries int) {
+	smallest = f
+	deadline := time.Now().Add(reduceTime)
+	fails := func(v variant, events int) bool {
+		if tries == reduceTries || time.Now().After(deadline) {
+			return false
+		}
+		tries++
+		got, failed := v.living(func(s *simulation) {
+			prepare(s)
+			s.world.After(2*f.at, func() { s.judge.Accuse("in time", "it breaks much later, if at all") })
+		})
+		if !failed || got.promise() != f.promise() || got.events > events {
+			return false
+		}
+		smallest = got
+		return true
+	}
+	for before := [3]int{}; before != smallest.size(); {
+		before = smallest.size()
+		v := smallest.variant
+		sim.Least(0, v.clients, 1, func(clients int) bool { // first, since lives with fewer clients are tried faster
+			v.clients = clients
+			return fails(v, smallest.events)
+		})
+		v = smallest.variant
+		sim.Reduce(v.plan, reduceTries, func(plan sim.Plan) bool {
+			v.plan = plan
+			return fails(v, math.MaxInt)
+		})
+		v = smallest.variant
+		sim.Least(0, min(v.until, smallest.at), reduceStep, func(until time.Duration) bool {
+			v.until = until.Round(time.Millisecond)
+			return fails(v, smallest.events)
+		})
+	}
+	return smallest, tries
+}
+
+// Of a life with disks that lie, what is left is enough to break the same promise,
+// is less than there was, and is what its command says.
+func TestSimulationIsReduced(t *testing.T) {
+	t.Parallel()
+	lie := func(s *simulation) { s.lies = func(n *simNode) bool { return n.random.IntN(50) == 0 } }
+	reduced := 0
+	for seed := uint64(1); reduced < 5; seed++ {
+		f, failed := drawn(seed).living(lie)
+		if !failed {
+			continue
+		}
+		reduced++
+		smallest, tries := f.reduce(lie)
+		require.LessOrEqual(t, tries, reduceTries)
+		require.Equal(t, f.promise(), smallest.promise())
+		require.NotEqual(t, f.size(), smallest.size())
+		require.LessOrEqual(t, len(smallest.plan), len(f.plan))
+		require.LessOrEqual(t, smallest.at, 2*f.at)
+		again, err := pick(seed, smallest.faults(), smallest.until, smallest.clients)
+		require.NoError(t, err)
+		same, failed := again.living(lie)
+		require.True(t, failed)
+		require.Equal(t, smallest.err, same.err)
+		require.Equal(t, smallest.events, same.events)
+	}
+}
+
+// A promise that breaks once power was cut and a disk hung needs two faults, in a
+// life that has many.
+func TestSimulationIsReducedToWhatIsNeeded(t *testing.T) {
+	needs := []sim.FaultKind{sim.PowerCut, sim.HungDisk}
+	prepare := func(s *simulation) {
+		s.world.Tell = func(time.Duration, sim.Line) {
+			if counts := s.world.Counts(); counts[needs[0].String()] > 0 && counts[needs[1].String()] > 0 {
+				s.judge.Accuse("a seeded promise", "both have happened")
+			}
+		}
+	}
+	v := drawn(1)
+	early := func(kind sim.FaultKind) bool {
+		return slices.ContainsFunc(v.plan, func(f sim.Fault) bool { return f.Kind == kind && f.At < 2*time.Second })
+	}
+	for len(v.plan) < 8 || !early(needs[0]) || !early(needs[1]) {
+		v = drawn(v.seed + 1)
+	}
+	f, failed := v.living(prepare)
+	require.True(t, failed)
+	smallest, tries := f.reduce(prepare)
+	require.Len(t, smallest.plan, 2)
+	for _, fault := range smallest.plan {
+		require.Contains(t, needs, fault.Kind)
+	}
+	require.Equal(t, 1, smallest.clients)
+	require.Contains(t, f.explain(), f.command())
+	require.Contains(t, f.explainSmaller(smallest, tries), smallest.command())
+	require.Contains(t, smallest.command(), "-sim.faults="+smallest.faults()+" ")
+	t.Log(f.explain() + "\n" + f.explainSmaller(smallest, tries))
+}
+
+// A life to look at: what the recorder of a world is told about nodes and
+// messages, and the page that comes of it.
+
+// record has a life recorded that is about to begin.
+func (s *simulation) record() {
+	var names []string
+	for _, n := range s.nodes {
+		names = append(names, string(n.id))
+	}
+	s.trace = s.world.Record(s.network, names, labelOf)
+}
+
+// writePage writes the page of a life that was recorded.
+func (s *simulation) writePage(t *testing.T, name string, v variant, verdict error) {
+	file, err := os.Create(name)
+	require.NoError(t, err)
+	title := fmt.Sprintf("seed %d", v.seed)
+	remarks := []string{v.command(), fmt.Sprintf("%+v", s.settings)}
+	require.NoError(t, s.trace.WritePage(file, title, remarks, verdict))
+	require.NoError(t, file.Close())
+	t.Logf("%s shows %v", name, s.trace)
+}
+
+// show has the recorder see what has become of the node.
+func (n *simNode) show() {
+	if n.trace == nil {
+		return
+	}
+	state := sim.State{Frozen: n.frozen, Role: "down", Vote: -1, Leader: -1}
+	if n.driver != nil {
+		c := n.driver.core
+		state = sim.State{
+			Up: true, Frozen: n.frozen, Role: c.role.String(), Term: uint64(c.currentTerm), Vote: n.numberOf(c.votedFor), Leader: n.numberOf(c.leader),
+			Last: uint64(c.log.last()), Durable: uint64(n.last), Commit: uint64(c.commitIndex), Applied: uint64(n.driver.applied),
+		}
+	}
+	n.trace.Show(n.number, state)
+}
+
+// labelOf says in words what a message is.
+func labelOf(message any) sim.Label {
+	switch m := message.(type) {
+	case *VoteRequest:
+		return sim.Label{Kind: voting(m.PreVote), Text: fmt.Sprintf("%s for term %d? my log ends with %d of term %d", voting(m.PreVote), m.Term, m.LastLogIndex, m.LastLogTerm)}
+	case *VoteResponse:
+		label := sim.Label{Kind: voting(m.PreVote), Answer: true, Refused: !m.VoteGranted, Text: fmt.Sprintf("%s granted in term %d", voting(m.PreVote), m.Term)}
+		if label.Refused {
+			label.Text = fmt.Sprintf("%s refused in term %d: %s", voting(m.PreVote), m.Term, refusals[m.Refusal])
+		}
+		return label
+	case *Heartbeat:
+		return sim.Label{Kind: "heartbeat", Text: fmt.Sprintf("heartbeat of term %d, commit %d", m.Term, m.Commit)}
+	case *HeartbeatResponse:
+		return sim.Label{Kind: "heartbeat", Answer: true, Text: fmt.Sprintf("heard, term %d", m.Term)}
+	case *TimeoutNow:
+		return sim.Label{Kind: "vote", Text: fmt.Sprintf("lead, after term %d", m.Term)}
+	case *TimeoutNowResponse:
+		return sim.Label{Kind: "vote", Answer: true, Refused: !m.Started, Text: fmt.Sprintf("asked to lead: started is %v, term %d", m.Started, m.Term)}
+	case *AppendEntries:
+		return sim.Label{Kind: "append", Text: fmt.Sprintf("append %s, after %d of term %d; term %d, commit %d", rangeOf(m.Entries), m.PrevLogIndex, m.PrevLogTerm, m.Term, m.LeaderCommit)}
+	case *AppendResponse:
+		if !m.Success {
+			return sim.Label{Kind: "append", Answer: true, Refused: true, Text: fmt.Sprintf("no: what follows %d does not fit here, up to %d it may; term %d", m.PrevLogIndex, m.ConflictIndex, m.Term)}
+		}
+		return sim.Label{Kind: "append", Answer: true, Text: fmt.Sprintf("have up to %d, term %d", m.Match, m.Term)}
+	case *InstallSnapshot:
+		return sim.Label{Kind: "append", Text: fmt.Sprintf("snapshot of entry %d: bytes %d to %d of %d, term %d", m.LastIndex, m.Offset, m.Offset+uint64(len(m.Data)), m.Size, m.Term)}
+	case *SnapshotResponse:
+		if m.Match > 0 {
+			return sim.Label{Kind: "append", Answer: true, Text: fmt.Sprintf("have up to %d, term %d", m.Match, m.Term)}
+		}
+		return sim.Label{Kind: "append", Answer: true, Text: fmt.Sprintf("of the snapshot byte %d is next, term %d", m.Next, m.Term)}
+	case *ForwardRequest:
+		if m.Kind == ForwardPropose {
+			return sim.Label{Kind: "append", Text: fmt.Sprintf("propose %q", m.Payload)}
+		}
+		questions := map[ForwardKind]string{ForwardReadIndex: "what is a read to see?", ForwardChecksum: "what is your checksum?", ForwardRepair: "may I give my disk up?"}
+		return sim.Label{Kind: "heartbeat", Text: questions[m.Kind]}
+	case *ForwardResponse:
+		return sim.Label{Kind: "append", Answer: true, Refused: m.Code != CodeOK, Text: fmt.Sprintf("of what was forwarded: entry %d, code %d %s", m.Index, m.Code, m.Message)}
+	case error:
+		return sim.Label{Kind: "error", Answer: true, Refused: true, Text: m.Error()}
+	default:
+		panic(fmt.Sprintf("no words for a %T", m))
+	}
+}
+
+func voting(pre bool) string {
+	if pre {
+		return "pre-vote"
+	}
+	return "vote"
+}
+
+var refusals = map[VoteRefusal]string{
+	RefusalNone: "no reason", RefusalStaleTerm: "a later term here", RefusalHasLeader: "there is a leader", RefusalVoted: "voted for another",
+	RefusalLongerLog: "the log here is more up-to-date", RefusalRestarted: "just restarted", RefusalInstalling: "a snapshot is being installed",
+}
+
+func rangeOf(entries Entries) string {
+	switch entries.Len() {
+	case 0:
+		return "nothing"
+	case 1:
+		return fmt.Sprint(entries.First())
+	default:
+		return fmt.Sprintf("%d-%d", entries.First(), entries.last())
+	}
+}
+
+// tracedPage is the part of a page's data that the tests look at. Rows are as
+// internal/sim writes them.
+type tracedPage struct {
+	Title                                 string
+	Words                                 []string
+	Messages, States, Faults, Cuts, Lines [][]int
+}
+
+// A life with a partition comes onto the page as the world has counted it, and is
+// the life that it would have been without a recorder.
+func TestSimulationIsShown(t *testing.T) {
+	v := drawn(1)
+	for newSimulation(v.seed, nil).settings.nodes < 5 || !slices.ContainsFunc(v.plan, func(f sim.Fault) bool { return f.Kind == sim.Split }) {
+		v = drawn(v.seed + 1)
+	}
+	unseen, s := v.begin(), v.begin()
+	require.NoError(t, unseen.live())
+	s.record()
+	require.NoError(t, s.live())
+	require.Equal(t, unseen.world.Digest(), s.world.Digest())
+	require.Equal(t, unseen.world.Events(), s.world.Events())
+	require.Equal(t, unseen.world.Counts(), s.world.Counts())
+
+	name := filepath.Join(t.TempDir(), "run.html")
+	s.writePage(t, name, v, nil)
+	page, err := os.ReadFile(name)
+	require.NoError(t, err)
+	_, data, _ := strings.Cut(string(page), `<script type="application/json" id="life">`)
+	data, _, _ = strings.Cut(data, "</script>")
+	var life tracedPage
+	require.NoError(t, json.Unmarshal([]byte(data), &life))
+	require.Equal(t, fmt.Sprint("seed ", v.seed), life.Title)
+
+	counts, got := s.world.Counts(), map[string]int{}
+	for _, m := range life.Messages {
+		got[[]string{"under way", "arrived", "messages lost", "messages cut off", "with its stream"}[m[4]]]++
+		if m[5]&4 > 0 {
+			got["messages doubled"]++
+		}
+		got[life.Words[m[6]]]++
+	}
+	for _, l := range life.Lines {
+		got[life.Words[l[3]]]++
+	}
+	for _, kind := range []string{"messages lost", "messages cut off", "messages doubled", "become leader", "start election", "grant vote"} {
+		require.Equal(t, counts[kind], got[kind], kind)
+	}
+	for _, kind := range []string{"arrived", "messages cut off", "heartbeat", "append", "vote", "become leader"} {
+		require.Positive(t, got[kind], kind)
+	}
+	require.Equal(t, counts["crashes"], got["crash"])
+	require.Equal(t, counts["starts"], got["start"])
+	planned := 0
+	for _, f := range life.Faults {
+		planned += int(min(1, f[0])) // those that keep a minority away have no numbers
+	}
+	require.Equal(t, len(v.plan), planned)
+	require.NotEmpty(t, life.Cuts)
+
+	leads := map[string]bool{}
+	for _, state := range life.States {
+		if life.Words[state[3]] == "leader" {
+			leads[fmt.Sprint(state[1], state[4])] = true
+		}
+	}
+	require.NotEmpty(t, leads)
+	require.LessOrEqual(t, len(leads), counts["become leader"], "each leads a term of its own")
 }

@@ -3,9 +3,14 @@ package raft
 import (
 	"context"
 	"encoding"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"math/rand/v2"
+	"path"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/raft/raft/internal/sim"
@@ -36,63 +41,42 @@ func decoded[M any, P interface {
 }
 
 func (n *simNode) send(r request) {
-	to := n.find(r.to)
 	switch m := r.message.(type) {
 	case *VoteRequest:
-		n.call(to, m, simElectionTimeout,
-			func(b []byte, respond responder) any { return voteRequested{decoded[VoteRequest](b), respond} },
-			func(b []byte, err error) any {
-				if err != nil {
-					return m.answered(nil, err)
-				}
-				return m.answered(decoded[VoteResponse](b), nil)
-			})
+		ask[VoteRequest, VoteResponse](n, r, simElectionTimeout)
 	case *Heartbeat:
-		n.call(to, m, simElectionTimeout/2,
-			func(b []byte, respond responder) any { return heartbeatArrived{decoded[Heartbeat](b), respond} },
-			func(b []byte, err error) any {
-				answer := heartbeatAnswered{from: r.to, term: m.Term, err: err}
-				if err == nil {
-					answer.response = decoded[HeartbeatResponse](b)
-				}
-				return answer
-			})
+		ask[Heartbeat, HeartbeatResponse](n, r, simElectionTimeout/2)
 	case *TimeoutNow:
-		n.call(to, m, simElectionTimeout,
-			func(b []byte, respond responder) any { return timeoutNowArrived{decoded[TimeoutNow](b), respond} },
-			func(b []byte, err error) any {
-				answer := timeoutNowAnswered{from: r.to, term: m.Term, err: err}
-				if err == nil {
-					answer.response = decoded[TimeoutNowResponse](b)
-				}
-				return answer
-			})
+		ask[TimeoutNow, TimeoutNowResponse](n, r, simElectionTimeout)
 	case *ForwardRequest:
-		n.call(to, m, r.patience,
-			func(b []byte, respond responder) any { return forwardArrived{decoded[ForwardRequest](b), respond} },
-			func(b []byte, err error) any {
-				answer := forwardAnswered{from: r.to, request: m, err: err}
-				if err == nil {
-					answer.response = decoded[ForwardResponse](b)
-				}
-				return answer
-			})
+		ask[ForwardRequest, ForwardResponse](n, r, r.timeout)
+	case *InstallSnapshot:
+		ask[InstallSnapshot, SnapshotResponse](n, r, r.timeout)
 	case *AppendEntries:
 		n.stream(r.to, m)
-	case *InstallSnapshot:
-		id := EntryID{m.LastIndex, m.LastTerm}
-		n.call(to, m, r.patience,
-			func(b []byte, respond responder) any { return snapshotArrived{decoded[InstallSnapshot](b), respond} },
-			func(b []byte, err error) any {
-				answer := snapshotAnswered{from: r.to, term: m.Term, id: id, err: err}
-				if err == nil {
-					answer.response = decoded[SnapshotResponse](b)
-				}
-				return answer
-			})
 	default:
 		panic(fmt.Sprintf("no way to send a %T", m))
 	}
+}
+
+// ask makes a call for a request that comes out of a driver.
+func ask[Request, Response any, Q interface {
+	*Request
+	peerRequest
+	encoding.BinaryUnmarshaler
+}, A interface {
+	*Response
+	encoding.BinaryUnmarshaler
+}](n *simNode, r request, patience time.Duration) {
+	n.call(n.find(r.to), r.message.(encoding.BinaryAppender), patience,
+		func(b []byte, respond responder) any { return arrived{Q(decoded[Request, Q](b)), respond} },
+		func(b []byte, err error) any {
+			answer := answered{from: r.to, term: r.term, request: r.message, err: err}
+			if err == nil {
+				answer.response = decoded[Response, A](b)
+			}
+			return answer
+		})
 }
 
 // call is carry for what comes out of a driver, which is to see the answer.
@@ -167,7 +151,7 @@ func (n *simNode) stream(id NodeID, m *AppendEntries) {
 			return
 		}
 		theirs := to.life
-		to.post(appendArrived{decoded[AppendEntries](b), func(response any, err error) {
+		to.post(arrived{decoded[AppendEntries](b), func(response any, err error) {
 			to.noteTold(m)
 			switch {
 			case to.life != theirs:
@@ -177,7 +161,7 @@ func (n *simNode) stream(id NodeID, m *AppendEntries) {
 			default:
 				answer := to.answer(n.id, response)
 				p.stream.Answer(response, func() {
-					n.postIn(life, appendAnswered{id, m.Term, decoded[AppendResponse](answer)})
+					n.postIn(life, appendAnswered(id, m.Term, decoded[AppendResponse](answer)))
 				})
 			}
 		}})
@@ -189,6 +173,33 @@ func (n *simNode) reset(id NodeID) {
 		p.stream.Close()
 		delete(n.peers, id)
 	}
+}
+
+// reportGone has most transports report soon that the process of this node has ended, if it leads.
+func (n *simNode) reportGone(counted string) {
+	if n.driver == nil || n.driver.core.role != Leader {
+		return
+	}
+	n.world.Count(counted)
+	gone := leaderGone{n.driver.core.currentTerm}
+	for _, other := range n.nodes {
+		if life := other.life; other != n && n.random.IntN(8) > 0 {
+			n.world.After(n.takes(20*time.Millisecond), func() { other.postIn(life, gone) })
+		}
+	}
+}
+
+// refuseSoon has a proxy in front of the leader close and refuse connections for a while. The leader
+// goes on serving its clients.
+func (s *simulation) refuseSoon() {
+	s.world.After(time.Duration(s.random.Int64N(int64(3*s.settings.faulty))), func() {
+		if leader := s.leader(); leader != nil && !s.over {
+			for _, n := range s.nodes {
+				s.network.Clog(leader.number, n.number, s.world.Now()+simElectionTimeout/2)
+			}
+			leader.reportGone("living leaders that were taken for gone")
+		}
+	})
 }
 
 // simMachines lets faults reach the nodes, as long as there are to be faults.
@@ -287,8 +298,8 @@ func (n *simNode) forward(leader NodeID, command []byte, done func(Result, error
 		request.Disk = c.leaderDisk
 	}
 	arrival := func(b []byte, respond responder) any {
-		arrived := decoded[ForwardRequest](b)
-		return forwardArrived{arrived, to.serving(arrived, respond)}
+		call := decoded[ForwardRequest](b)
+		return arrived{call, to.serving(call, respond)}
 	}
 	n.carry(to, request, simPatience, arrival, func(b []byte, err error) {
 		if n.life != life || n.driver == nil {
@@ -344,4 +355,185 @@ func (n *simNode) conclude(op *sim.Operation, result Result, err error) {
 		op.Outcome = sim.Refused
 	}
 	n.world.Count("operations " + string(op.Outcome))
+}
+
+// What is done for snapshots in a simulation.
+
+// diskWork is work on a node's disk that takes a while. A crash cuts it short.
+type diskWork struct{ do func() any }
+
+// onDisk has something done on the disk, after a while, and posts its result.
+func (n *simNode) onDisk(takes time.Duration, do func() any) {
+	life, w := n.life, &diskWork{do}
+	n.works = append(n.works, w)
+	n.world.After(takes, func() {
+		if n.life == life && n.driver != nil {
+			n.works = slices.DeleteFunc(n.works, func(other *diskWork) bool { return other == w })
+			n.post(w.do())
+		}
+	})
+}
+
+// cutShort lets the work on the disk get as far as it happens to.
+func (n *simNode) cutShort() {
+	for _, w := range n.works {
+		if n.random.IntN(2) == 0 {
+			n.disk.FailAfter(n.disk.Operations() + 1 + n.random.IntN(12))
+			w.do() // nobody hears of it
+			n.world.Count("snapshots cut short")
+			return
+		}
+	}
+}
+
+func (n *simNode) carryOutSnapshots(w work) {
+	snapshots := n.storage.Snapshots()
+	if job := w.snapshot; job != nil {
+		n.onDisk(n.takes(20*time.Millisecond), func() any {
+			written := snapshots.write(context.Background(), *job)
+			if job.forChecksum || job.backup != nil {
+				return written
+			}
+			n.count(written.err, "snapshots taken", "snapshots that could not be taken")
+			if covers := job.metadata.Configuration; written.err == nil {
+				if of, err := decodeConfiguration(covers.Index, covers.Data); err != nil || of.isJoint() {
+					n.count(err, "snapshots in a joint phase", "snapshots without members")
+				}
+			}
+			return written
+		})
+	}
+	for _, peer := range w.closes {
+		closeSent(snapshots, peer)
+	}
+	for _, r := range w.snapshotReads {
+		n.onDisk(n.takes(2*time.Millisecond), func() any { return snapshots.read(context.Background(), r) })
+	}
+	if w.needless > 0 {
+		_ = n.receiver.giveUp(w.needless) // a disk that is broken keeps it
+	}
+	for _, chunk := range w.chunks {
+		n.onDisk(n.takes(2*time.Millisecond), func() any { return n.store(chunk) })
+	}
+	for _, o := range w.outcomes {
+		o.done(o.index, o.err)
+	}
+}
+
+func (n *simNode) store(chunk snapshotChunk) any {
+	begins := n.receiver.file == nil
+	stored := n.receiver.take(chunk)
+	n.count(stored.err, "chunks stored", "chunks that could not be stored")
+	fresh := uint64(0) // what a file that is new would have
+	if chunk.request.Offset == 0 {
+		fresh = uint64(len(chunk.request.Data))
+	}
+	if begins && stored.err == nil && stored.complete == nil && stored.next > fresh {
+		n.world.Count("transfers resumed")
+	}
+	if stored.complete == nil && !n.over && n.random.IntN(20) == 0 {
+		n.failSoon()
+	}
+	return stored
+}
+
+// failSoon ends the process when that hurts most, and has it come back.
+func (n *simNode) failSoon() {
+	n.world.After(n.takes(200*time.Millisecond), func() { simMachines{n.simulation}.Kill(n.number) })
+	n.world.After(500*time.Millisecond, func() { simMachines{n.simulation}.Start(n.number) })
+}
+
+func (n *simNode) count(err error, good, bad string) {
+	if err != nil {
+		good = bad
+	}
+	n.world.Count(good)
+}
+
+// takes draws how long something takes.
+func (n *simNode) takes(most time.Duration) time.Duration {
+	return time.Duration(n.random.Int64N(int64(most)))
+}
+
+// rot damages the newest snapshot of a machine that is down, if the node can do
+// without it. It leaves the header alone: that may look like one of a later version.
+func (n *simNode) rot() {
+	recovered := slices.Max(append(slices.Clip(n.members.recovered), 0)) // older snapshots are of another cluster
+	names := slices.DeleteFunc(sortedKeys(n.disk.Files()), func(name string) bool { return !isSnapshot(name) || indexOf(name) < recovered })
+	if len(names) == 0 || n.compacted > 0 && (len(names) < 2 || indexOf(names[len(names)-2]) < n.compacted) {
+		return
+	}
+	newest := names[len(names)-1]
+	const header = 64
+	offset := header + n.random.Int64N(int64(len(n.disk.Files()[newest])-header))
+	if err := n.disk.Corrupt(newest, offset, 1<<n.random.IntN(8)); err != nil {
+		panic(err)
+	}
+	n.rotten = true
+	n.world.Count("snapshots damaged")
+	n.world.Note(sim.Line{Kind: "damage", Node: n.number, Peer: -1, Text: newest})
+}
+
+// indexOf returns the index in the name of a snapshot's file.
+func indexOf(name string) Index {
+	var index, term uint64
+	if _, err := fmt.Sscanf(path.Base(name), "%016x-%016x.snap", &index, &term); err != nil {
+		panic(err)
+	}
+	return Index(index)
+}
+
+// simState is a snapshot of a simulated state machine.
+type simState struct {
+	Applied int // commands
+	Values  map[string]string
+	Recent  []string
+	Index   Index // of the last command
+}
+
+func (m *simMachine) Snapshot() ([]byte, error) {
+	latest := max(0, len(m.recent)-20)
+	recent := slices.DeleteFunc(slices.Clone(m.recent[:latest]), func(command string) bool { return !strings.HasPrefix(command, "fresh") })
+	return json.Marshal(simState{m.n, m.store.Values(), append(recent, m.recent[latest:]...), m.index})
+}
+
+func (m *simMachine) Restore(snapshot []byte) error {
+	var state simState
+	if err := json.Unmarshal(snapshot, &state); err != nil {
+		return err
+	}
+	m.n, m.store, m.recent, m.index = state.Applied, sim.StoreOf(state.Values), state.Recent, state.Index
+	if err := m.node.oracle.Restored(m.node.number, m.n, m.store); err != nil {
+		m.node.judge.Accuse("the clients' view", "%v", err)
+	}
+	m.node.kept = snapshot
+	m.node.world.Count("snapshots restored")
+	return nil
+}
+
+// newSimOperator wants snapshots now and then.
+func newSimOperator(s *simulation) {
+	random := s.world.Random(s.name + "operator")
+	var act func()
+	act = func() {
+		if s.over {
+			return
+		}
+		if n := s.nodes[random.IntN(len(s.nodes))]; n.driver != nil {
+			n.post(snapshotWanted{func(index Index, err error) { n.count(err, "snapshots on demand", "snapshots on demand that failed") }})
+		}
+		s.world.After(time.Duration(random.ExpFloat64()*float64(2*time.Second)), act)
+	}
+	s.world.After(time.Second, act)
+}
+
+// countCompactions counts a life in which members have compacted their logs at other entries.
+func (s *simulation) countCompactions() {
+	least, most := Index(math.MaxUint64), Index(0)
+	for _, n := range s.whole() {
+		least, most = min(least, n.compacted), max(most, n.compacted)
+	}
+	if s.settings.uneven && least < most {
+		s.world.Count("members that compact at different times")
+	}
 }

@@ -6,41 +6,40 @@ import (
 	"time"
 )
 
-// Snapshots (thesis ch. 5): the core's part. A leader sends its newest snapshot to
-// a follower that needs entries which are not kept any more, one chunk after the
-// other; a follower gathers the chunks in a file, and once that is complete it
-// takes the place of the log. Files are read and written elsewhere: see effects.
+// Snapshots (thesis ch. 5), the core's part. A leader sends its newest snapshot to a follower that
+// needs compacted entries, one chunk after another. The follower gathers the chunks in a file, and
+// the complete snapshot replaces its log. Files are read and written elsewhere, see effects.
 
-// SnapshotMetadata says what a snapshot is of.
+// SnapshotMetadata describes what a snapshot covers.
 type SnapshotMetadata struct {
 	EntryID                          // the last entry that it covers
-	Configuration ConfigurationEntry // the one in force at that entry (§5.1)
-	Sessions      []byte             // of clients at that entry (§6.3), see [sessionTable]; empty: there was none ever
+	Configuration ConfigurationEntry // in force at that entry (§5.1)
+	Sessions      []byte             // client sessions at that entry (§6.3), see [sessionTable]; empty if there never were any
 }
 
-// transfer is how far a snapshot has got, as either end knows it. The leader has at
-// most one chunk being read, or under way: that is all the flow control there is.
+// transfer is the progress of a snapshot, as seen by either end. The leader reads or sends at most
+// one chunk at a time, which is all the flow control there is.
 type transfer struct {
-	peer  NodeID // the other end
-	id    EntryID
-	size  uint64 // 0: not known yet
-	next  uint64 // the offset that is wanted next
-	moved uint64 // bytes that came or went since: others were there
-	since time.Duration
-	told  time.Duration // when its progress was told last
+	peer    NodeID // the other end
+	id      EntryID
+	size    uint64 // 0 if not known yet
+	next    uint64 // the offset that is needed next
+	moved   uint64 // bytes transferred since; the others were there before
+	since   time.Duration
+	notedAt time.Duration // when its progress was last logged
 
-	trouble string // why the last chunk could not be stored, or read
+	lastError string // why the last chunk could not be read or stored
 
-	// Of the leader.
-	pace     pace
-	busy     bool          // a chunk is being read, or is under way
-	sent     time.Duration // when the chunk left that is under way
-	patience time.Duration // how long its answer is waited for
+	// Only on the leader.
+	pace    pace
+	busy    bool          // a chunk is being read or sent
+	sent    time.Duration // when the last chunk was sent
+	timeout time.Duration // how long to wait for its answer
 }
 
 type (
-	// snapshotRead asks for a chunk of a snapshot, for a follower. It comes with
-	// the event chunkRead.
+	// snapshotRead asks for a chunk of a snapshot for a follower. It arrives with the event
+	// chunkRead.
 	snapshotRead struct {
 		peer   NodeID
 		term   Term // in which this node leads
@@ -48,56 +47,48 @@ type (
 		offset uint64
 		bytes  int // at most
 	}
-	// chunkRead: what a snapshotRead has led to.
+	// chunkRead: the result of a snapshotRead.
 	chunkRead struct {
 		snapshotRead
 		number, size uint64 // of the snapshot
 		data         []byte
 		err          error // instead of data
 	}
-	// snapshotArrived: a leader sends a chunk.
-	snapshotArrived struct {
+	// snapshotChunk is a chunk that a leader has sent.
+	snapshotChunk struct {
 		request *InstallSnapshot
 		respond responder
 	}
-	// chunkStored: what has become of a chunk that was to be stored.
+	// chunkStored: a chunk was stored, or could not be.
 	chunkStored struct {
-		chunk    snapshotArrived
-		next     uint64            // the offset wanted next
-		complete *SnapshotMetadata // the snapshot is, durably
+		chunk    snapshotChunk
+		next     uint64            // the offset that is needed next
+		complete *SnapshotMetadata // set once the whole snapshot is durable
 		err      error
-	}
-	// snapshotAnswered: a follower has answered a chunk, or not.
-	snapshotAnswered struct {
-		from     NodeID
-		term     Term
-		id       EntryID
-		response *SnapshotResponse
-		err      error // instead of a response
 	}
 )
 
-// sendSnapshot has the next chunk read for a follower that lacks what is compacted, and
-// is there.
+// sendSnapshot asks for the next chunk for a follower that lacks compacted entries, if it is in
+// contact.
 func (c *core) sendSnapshot(now time.Duration, p *progress) {
 	t := p.transfer
 	away := now >= p.contact+c.settings.electionTimeout
 	if t != nil && !t.busy && t.id != c.snapshot && (t.next == 0 || away && t.id.Index < c.log.compacted.Index) {
-		c.endTransfer(p) // it has nothing of that one yet; or, when it has it all, it will need a newer one
+		c.endTransfer(p) // the follower has nothing of it yet, or would need a newer one after it
 		t = nil
 	}
-	if away { // heartbeats will tell when it is back
+	if away { // heartbeats show when it is back
 		p.retryAt = max(p.retryAt, now+c.settings.heartbeatInterval)
 		return
 	}
 	if t == nil {
 		if c.snapshot.Index < c.log.compacted.Index {
-			c.out.wantSnapshot = true // a state machine that keeps its own state has none before it is asked for one
+			c.out.wantSnapshot = true // a state machine that keeps its own state has no snapshot until one is wanted
 			return
 		}
-		t = &transfer{peer: p.id, id: c.snapshot, since: now, told: now}
+		t = &transfer{peer: p.id, id: c.snapshot, since: now, notedAt: now}
 		p.transfer = t
-		c.tell("send snapshot", p.id, "it needs entry %d, and the log starts at %d: it gets the snapshot of entry %d", p.next, c.log.firstKept(), t.id.Index)
+		c.note("send snapshot", p.id, "it needs entry %d, and the log starts at %d: it gets the snapshot of entry %d", p.next, c.log.firstKept(), t.id.Index)
 	}
 	if t.busy || now < max(c.due(p), p.retryAt) {
 		return
@@ -106,7 +97,7 @@ func (c *core) sendSnapshot(now time.Duration, p *progress) {
 	c.out.snapshotReads = append(c.out.snapshotReads, snapshotRead{p.id, c.currentTerm, t.id, t.next, max(1, c.settings.chunkBytes>>p.slow)})
 }
 
-// endTransfer ends a transfer, if there is one.
+// endTransfer ends the transfer to a follower, if there is one.
 func (c *core) endTransfer(p *progress) {
 	if p.transfer != nil {
 		p.transfer = nil
@@ -114,7 +105,8 @@ func (c *core) endTransfer(p *progress) {
 	}
 }
 
-// transferTo returns the transfer that an event is about, if it still goes on.
+// transferTo returns the follower and the transfer that an event is about, or nil if the transfer
+// has ended.
 func (c *core) transferTo(peer NodeID, term Term, id EntryID) (*progress, *transfer) {
 	p := c.peer(peer)
 	if p == nil || term != c.currentTerm || p.transfer == nil || p.transfer.id != id {
@@ -123,9 +115,9 @@ func (c *core) transferTo(peer NodeID, term Term, id EntryID) (*progress, *trans
 	return p, p.transfer
 }
 
-// handleChunkRead sends a chunk. A snapshot that is not there any more has a
-// newer one in its place. One that cannot be opened is tried again. One that is open and
-// cannot be read stops the node: what its disk says is not what was written.
+// handleChunkRead sends a chunk. If the snapshot is gone, a newer one has replaced it, and the
+// transfer ends. If the snapshot cannot be opened, it is tried again later. If it is open and
+// cannot be read, the node stops, because its disk does not return what was written.
 func (c *core) handleChunkRead(now time.Duration, e chunkRead) {
 	p, t := c.transferTo(e.peer, e.term, e.id)
 	switch {
@@ -145,98 +137,91 @@ func (c *core) handleChunkRead(now time.Duration, e chunkRead) {
 		_ = c.fail(fmt.Errorf("raft: node %s cannot read its snapshot of entry %d: %w", c.settings.id, e.id.Index, e.err))
 		return
 	}
-	t.size, t.trouble = e.size, ""
+	t.size, t.lastError = e.size, ""
 	message := &InstallSnapshot{
 		Header: c.header(p.id, p.disk), Term: c.currentTerm, LastIndex: t.id.Index, LastTerm: t.id.Term,
 		Transfer: e.number, Size: e.size, Offset: e.offset, Data: e.data,
 	}
-	t.sent, t.patience = now, c.patience(p, len(e.data))
-	c.out.requests = append(c.out.requests, request{to: p.id, message: message, term: c.currentTerm, role: c.role, patience: t.patience})
+	t.sent, t.timeout = now, c.ackTimeout(p, len(e.data))
+	c.out.requests = append(c.out.requests, request{to: p.id, message: message, term: c.currentTerm, role: c.role, timeout: t.timeout})
 	t.moved += uint64(len(e.data))
 	t.pace.spend(now, len(e.data), 0, c.settings.snapshotRate, 0)
 }
 
-// delayTransfer has a chunk read again later that could not be read.
-func (c *core) delayTransfer(now time.Duration, p *progress, why string) {
+// delayTransfer tries again, after a heartbeat interval, to read a chunk that could not be read.
+func (c *core) delayTransfer(now time.Duration, p *progress, reason string) {
 	t := p.transfer
-	if t.trouble != why {
-		t.trouble = why
-		c.tell("cannot send snapshot", p.id, "%s", why)
+	if t.lastError != reason {
+		t.lastError = reason
+		c.note("cannot send snapshot", p.id, "%s", reason)
 	}
 	t.busy = false
-	p.trouble = why
+	p.lastError = reason
 	p.retryAt = now + c.settings.heartbeatInterval
 }
 
-// handleSnapshotAnswer goes on with what the follower wants next, or with the log
-// once it needs no more of the snapshot, whichever that was: it may have had
-// another one of its own (§5.1).
-func (c *core) handleSnapshotAnswer(now time.Duration, e snapshotAnswered) {
-	if e.response != nil && c.stepsDownFor(now, e.from, e.response.Term) {
+// handleSnapshotResponse continues with the chunk that the follower wants next, or with the log
+// once it needs no more of the snapshot. The follower may not need the rest because it has taken a
+// snapshot of its own (§5.1).
+func (c *core) handleSnapshotResponse(now time.Duration, asked *InstallSnapshot, e answered) {
+	response, _ := e.response.(*SnapshotResponse)
+	if response != nil && c.stepsDownFor(now, e.from, response.Term) {
 		return
 	}
-	p, t := c.transferTo(e.from, e.term, e.id)
+	p, t := c.transferTo(e.from, e.term, EntryID{asked.LastIndex, asked.LastTerm})
 	if t == nil || c.role != Leader {
 		return
 	}
 	t.busy = false
-	if e.err != nil {
-		p.trouble = wordsOf(e.err)
+	if response == nil {
+		p.lastError = wordsOf(e.err)
 		p.retryAt = now + c.settings.heartbeatInterval
-		if errors.Is(e.err, ErrInvalidMessage) { // the file may have rotted since it was checked: it is checked again
+		if errors.Is(e.err, ErrInvalidMessage) { // the file may have rotted: reopening it checks it again
 			c.out.closes = append(c.out.closes, p.id)
 		}
-		if now >= t.sent+t.patience && now < p.contact+c.settings.electionTimeout {
+		if now >= t.sent+t.timeout && now < p.contact+c.settings.electionTimeout {
 			p.slow = min(p.slow+1, maxSlow)
 		}
 		return
 	}
-	if e.response.Term != c.currentTerm {
+	if response.Term != c.currentTerm {
 		return
 	}
-	p.contact, p.trouble, p.stuck = now, "", ""
+	p.contact, p.lastError, p.stuck = now, "", ""
 	p.retryAt = now
-	if p.slow > 0 && 8*(now-t.sent) < t.patience {
+	if p.slow > 0 && 8*(now-t.sent) < t.timeout {
 		p.slow--
 	}
-	if e.response.Match > p.match {
-		c.acknowledged(now, p, e.response.Match)
+	if response.Match > p.match {
+		c.acknowledged(now, p, response.Match)
 	}
 	switch {
 	case p.match >= t.id.Index || !c.lacksCompacted(p):
-		c.tell("snapshot arrived", p.id, "it has the log up to entry %d, after %v", p.match, (now - t.since).Round(time.Millisecond))
+		c.note("snapshot arrived", p.id, "it has the log up to entry %d, after %v", p.match, (now - t.since).Round(time.Millisecond))
 		c.endTransfer(p)
-	case e.response.Next >= t.size:
-		t.next = 0 // it speaks of another snapshot
+	case response.Next >= t.size:
+		t.next = 0 // the offset belongs to another snapshot
 	default:
-		t.next = e.response.Next
-		c.tellProgress(now, "sending snapshot", t)
+		t.next = response.Next
+		c.noteProgress(now, "sending snapshot", t)
 	}
 }
 
-// tellEvery is the least time between two lines about a transfer.
-const tellEvery = 10 * time.Second
+// progressInterval is the shortest time between two log lines about a transfer.
+const progressInterval = 10 * time.Second
 
-// tellProgress tells how far a transfer is, now and then.
-func (c *core) tellProgress(now time.Duration, action string, t *transfer) {
-	if now < t.told+tellEvery {
+// noteProgress logs how far a transfer is, at most once in progressInterval.
+func (c *core) noteProgress(now time.Duration, action string, t *transfer) {
+	if now < t.notedAt+progressInterval {
 		return
 	}
-	t.told = now
-	c.tell(action, t.peer, "%d of %d bytes of the snapshot of entry %d are there, at %d bytes per second", t.next, t.size, t.id.Index, t.rate(now))
+	t.notedAt = now
+	c.note(action, t.peer, "%d of %d bytes of the snapshot of entry %d are there, at %d bytes per second", t.next, t.size, t.id.Index, t.rate(now))
 }
 
-// rate returns how many bytes a second a transfer has made.
+// rate returns the speed of a transfer in bytes per second.
 func (t *transfer) rate(now time.Duration) int64 {
 	return int64(float64(t.moved) / max(now-t.since, time.Millisecond).Seconds())
-}
-
-func (t *transfer) clone() *transfer {
-	if t == nil {
-		return nil
-	}
-	u := *t
-	return &u
 }
 
 func (t *transfer) status(now time.Duration) *SnapshotTransfer {
@@ -246,16 +231,16 @@ func (t *transfer) status(now time.Duration) *SnapshotTransfer {
 	return &SnapshotTransfer{Peer: t.peer, Index: t.id.Index, Done: t.next, Total: t.size, BytesPerSecond: t.rate(now)}
 }
 
-// handleInstallSnapshot is the receiver's side (§5.1). What this node has anyway
-// needs no chunk; everything else is stored, away from here.
-func (c *core) handleInstallSnapshot(now time.Duration, e snapshotArrived) {
+// handleInstallSnapshot implements the receiver of a chunk (§5.1). A node that already has what the
+// snapshot covers needs no chunk. Other chunks are stored outside the core.
+func (c *core) handleInstallSnapshot(now time.Duration, e snapshotChunk) {
 	r := e.request
 	if !c.followLeader(now, r.Term, &r.Header, c.addressOf(r.From)) {
 		c.replySnapshot(e, 0, 0)
 		return
 	}
 	if c.log.matches(r.LastIndex, r.LastTerm) && isSameFounding(r.Founding, c.configuration.founding) {
-		c.commitTo(r.LastIndex) // only what is committed is in a snapshot
+		c.commitTo(r.LastIndex) // a snapshot covers only committed entries
 	}
 	if r.LastIndex <= c.commitIndex {
 		c.incoming = nil
@@ -263,15 +248,15 @@ func (c *core) handleInstallSnapshot(now time.Duration, e snapshotArrived) {
 		return
 	}
 	if c.transferOf(r) == nil {
-		c.incoming = &transfer{peer: r.From, id: EntryID{r.LastIndex, r.LastTerm}, size: r.Size, since: now, told: now}
-		c.tell("receive snapshot", r.From, "it covers entry %d, in %d bytes, and the log ends at %d", r.LastIndex, r.Size, c.log.last())
+		c.incoming = &transfer{peer: r.From, id: EntryID{r.LastIndex, r.LastTerm}, size: r.Size, since: now, notedAt: now}
+		c.note("receive snapshot", r.From, "it covers entry %d, in %d bytes, and the log ends at %d", r.LastIndex, r.Size, c.log.last())
 	}
 	c.partial = r.LastIndex
 	c.out.chunks = append(c.out.chunks, e)
 }
 
-// endNeedlessTransfer gives up a snapshot that was being received, once the log has brought
-// all that it covers: nobody sends the rest.
+// endNeedlessTransfer gives up an incomplete snapshot once the log has all that it covers, because
+// no leader sends the rest.
 func (c *core) endNeedlessTransfer() {
 	if c.partial == 0 || c.partial > c.commitIndex {
 		return
@@ -282,7 +267,7 @@ func (c *core) endNeedlessTransfer() {
 	}
 }
 
-// transferOf returns the transfer that a chunk is of, if it still goes on.
+// transferOf returns the transfer that a chunk belongs to, or nil if that has ended.
 func (c *core) transferOf(r *InstallSnapshot) *transfer {
 	if t := c.incoming; t != nil && t.peer == r.From && t.id == (EntryID{r.LastIndex, r.LastTerm}) {
 		return t
@@ -290,7 +275,7 @@ func (c *core) transferOf(r *InstallSnapshot) *transfer {
 	return nil
 }
 
-// addressOf returns where a leader listens, as far as this node knows.
+// addressOf returns the address of a leader, as far as this node knows it.
 func (c *core) addressOf(leader NodeID) string {
 	if c.leader == leader && c.leaderAddress != "" {
 		return c.leaderAddress
@@ -299,28 +284,27 @@ func (c *core) addressOf(leader NodeID) string {
 	return m.Address
 }
 
-// replySnapshot answers a chunk: the offset wanted next, and up to where the log is
-// settled.
-func (c *core) replySnapshot(e snapshotArrived, next uint64, match Index) {
+// replySnapshot answers a chunk with the offset that is needed next, and the index up to which this
+// node's log is committed and durable.
+func (c *core) replySnapshot(e snapshotChunk, next uint64, match Index) {
 	c.reply(e.respond, &SnapshotResponse{Term: c.currentTerm, Next: next, Match: match, Incarnation: c.settings.incarnation}, c.promised(match))
 }
 
-// handleChunkStored answers a chunk, and has a complete snapshot take the place of
-// the log.
+// handleChunkStored answers a chunk, and installs the snapshot once it is complete.
 func (c *core) handleChunkStored(now time.Duration, e chunkStored) {
 	t := c.transferOf(e.chunk.request)
 	switch {
 	case e.err != nil:
-		if why := wordsOf(e.err); t != nil && t.trouble != why {
-			t.trouble = why
-			c.tell("cannot store snapshot", t.peer, "%s", why)
+		if reason := wordsOf(e.err); t != nil && t.lastError != reason {
+			t.lastError = reason
+			c.note("cannot store snapshot", t.peer, "%s", reason)
 		}
 		c.reply(e.chunk.respond, fmt.Errorf("raft: node %s cannot store a snapshot: %w", c.settings.id, e.err), promise{})
 	case e.complete == nil:
 		if t != nil {
-			t.next, t.trouble = e.next, ""
+			t.next, t.lastError = e.next, ""
 			t.moved += uint64(len(e.chunk.request.Data))
-			c.tellProgress(now, "receiving snapshot", t)
+			c.noteProgress(now, "receiving snapshot", t)
 		}
 		c.replySnapshot(e.chunk, e.next, min(c.commitIndex, c.log.durable))
 	default:
@@ -333,10 +317,12 @@ func (c *core) handleChunkStored(now time.Duration, e chunkStored) {
 	}
 }
 
-// install takes over a snapshot that is on disk. A log that has its last entry has
-// all before it, and goes on as it is. Any other log is replaced: what it holds
-// conflicts, or ends before (§5.1, figure 5.3). Until that is durable too this node
-// takes part in no election: its log is not what it was, and not yet what it will be.
+// install takes over a snapshot that is on disk. A log that has the snapshot's last entry has all
+// entries before it, and stays as it is. Any other log is replaced, because it conflicts with the
+// snapshot or ends before it (§5.1, figure 5.3).
+//
+// Until the replacement is durable this node takes part in no election: its log is neither the old
+// one nor the new one.
 func (c *core) install(now time.Duration, s SnapshotMetadata) error {
 	if s.Index > c.snapshot.Index {
 		c.snapshot = s.EntryID
@@ -349,8 +335,8 @@ func (c *core) install(now time.Duration, s SnapshotMetadata) error {
 		return c.fail(fmt.Errorf("raft: node %s: snapshot of entry %d: %w", c.settings.id, s.Index, err))
 	}
 	if c.log.matches(s.Index, s.Term) {
-		if !isSameFounding(configuration.founding, c.configuration.founding) { // a storage would keep what follows
-			return c.fail(fmt.Errorf("%w: node %s has entries of a founding that came to nothing, and a snapshot of entry %d cannot take their place: remove its storage, and the member, then add it with Join", ErrWrongCluster, c.settings.id, s.Index))
+		if !isSameFounding(configuration.founding, c.configuration.founding) { // the storage would keep the entries that follow
+			return c.fail(fmt.Errorf("%w: node %s has entries of an abandoned founding, which a snapshot of entry %d cannot replace: remove the member and its storage, then add it with Join", ErrWrongCluster, c.settings.id, s.Index))
 		}
 		c.commitTo(s.Index)
 		return nil
@@ -358,31 +344,31 @@ func (c *core) install(now time.Duration, s SnapshotMetadata) error {
 	if c.role == Leader {
 		return c.fail(fmt.Errorf("raft: node %s leads term %d without entry %d, which a snapshot covers: a member lost data", c.settings.id, c.currentTerm, s.Index))
 	}
-	c.tell("install snapshot", c.leader, "it covers entry %d, and the log ends at %d", s.Index, c.log.last())
+	c.note("install snapshot", c.leader, "it covers entry %d, and the log ends at %d", s.Index, c.log.last())
 	c.becomeFollower(now, c.currentTerm, c.leader)
-	if s.Term > c.currentTerm { // only at a start: the term was not on disk yet
+	if s.Term > c.currentTerm { // only at a start, if the term was not on disk yet
 		c.currentTerm, c.votedFor, c.votedDisk = s.Term, "", 0
 	}
 	c.log.compact(s.EntryID)
 	c.commitIndex = s.Index
 	c.earlier = nil
-	c.inForce(configuration)
-	c.installing = c.remember()
+	c.putInForce(configuration)
+	c.installing = c.noteChange()
 	return nil
 }
 
-// isInstalling reports whether a snapshot is taking the place of the log.
-func (c *core) isInstalling() bool { return c.installing > c.durable }
+// isInstalling reports whether a snapshot is replacing the log.
+func (c *core) isInstalling() bool { return c.installing > c.durableChange }
 
-// snapshotTaken takes note of a snapshot that this node has made.
+// snapshotTaken records the newest snapshot on this node's disk.
 func (c *core) snapshotTaken(id EntryID) {
 	if id.Index > c.snapshot.Index {
 		c.snapshot = id
 	}
 }
 
-// forget compacts the log up to an entry, or an earlier one if followers that are
-// in contact need what is behind that. For them, too, nothing before keep is kept.
+// forget compacts the log up to an entry, or up to an earlier one if followers in contact need the
+// entries after that. But for followers it keeps only entries after keep.
 func (c *core) forget(now time.Duration, upTo, keep Index) {
 	for _, p := range c.peers {
 		needs := p.match

@@ -149,7 +149,7 @@ func TestSnapshotThatIsNotNeededAnyMore(t *testing.T) {
 		}
 		tell(3, 8, 7)
 		require.True(t, left(), "it may still be of use")
-		late := snapshotArrived{request: chunks[2]}
+		late := snapshotChunk{request: chunks[2]}
 		tell(9, 8, 8)
 		require.False(t, left())
 		require.Nil(t, r.core("b").incoming)
@@ -380,13 +380,13 @@ func TestSnapshotIsRestoredOnceItCanBeOpened(t *testing.T) {
 	refuseToOpen(b.disk, ".snap", syscall.EMFILE)
 	r.apply("b")
 	require.True(t, r.up("b"))
-	require.Contains(t, b.driver.statusWith(r.now, 0).Reason, syscall.EMFILE.Error())
+	require.Contains(t, b.driver.statusWith(r.now, 0, nil).Reason, syscall.EMFILE.Error())
 	require.Zero(t, b.machine.restores)
 	refuseToOpen(b.disk, ".snap", nil)
 	r.settle()
 	require.Equal(t, 1, b.machine.restores)
 	r.requireApplied("b", strings.TrimSpace(strings.Repeat("1 ", 22)))
-	require.NotContains(t, b.driver.statusWith(r.now, 0).Reason, "too many")
+	require.NotContains(t, b.driver.statusWith(r.now, 0, nil).Reason, "too many")
 }
 
 // A log whose beginning is gone, and no snapshot at all: the state machine would begin

@@ -6,7 +6,9 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
+	"time"
 
 	"go.uber.org/zap"
 
@@ -15,20 +17,28 @@ import (
 	"github.com/raft/raft/internal/wal"
 )
 
-// From a directory to a running driver, in steps: open the storage, load it or found on it, make
-// the core, and find out where the state machine goes on.
+// From a data directory to a running driver, in steps: open the storage, load its state or found a
+// new one, make the core, and find out where the state machine continues.
 
 func (n *Node) start(ctx context.Context) (*driver, error) {
 	storage, err := n.openStorage()
 	if err != nil {
 		return nil, fmt.Errorf("raft: node %s cannot open its storage: %w", n.config.ID, err)
 	}
+	return n.startOn(ctx, storage, n.lease.now, drawNumber)
+}
+
+// startOn takes time and chance as arguments, so that a simulation can supply them.
+func (n *Node) startOn(ctx context.Context, storage Storage, now func() time.Duration, draw func() uint64) (*driver, error) {
 	n.storage = storage
-	state, err := n.loadState(storage)
+	state, err := n.loadState(storage, draw)
 	if err != nil {
 		return nil, err
 	}
-	c, err := newCore(n.coreSettings(state.HardState), state, drawNumber(), 0)
+	c, err := newCore(n.coreSettings(state.HardState), state, draw(), now())
+	if err == nil {
+		err = n.checkRenounced(c)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -39,10 +49,19 @@ func (n *Node) start(ctx context.Context) (*driver, error) {
 		snapshotEntries:   n.config.SnapshotEntries,
 		snapshotBytes:     n.config.SnapshotBytes,
 		trailingEntries:   n.config.TrailingEntries,
-		peers:             n.config.Peers,
+		peers:             n.knownPeers(),
+		returning:         n.repair.ticket != nil,
+		checksums:         n.checksumSource(),
+		compareInterval:   n.config.CompareInterval,
+		version:           n.config.ApplicationVersion,
+		stopOnDivergence:  n.config.StopOnDivergence,
 	})
 	if err != nil {
 		return nil, err
+	}
+	if n.repair.applied > 0 {
+		d.resumeAt(n.repair.applied)
+		return d, nil
 	}
 	n.sessions = session.New()
 	if n.durable != nil {
@@ -51,26 +70,53 @@ func (n *Node) start(ctx context.Context) (*driver, error) {
 	return d, err
 }
 
-// openStorage opens the data directory, unless the user has given a storage.
+func (n *Node) checksumSource() checksumSource {
+	if n.config.CompareInterval > 0 {
+		switch n.machine.(type) {
+		case ChecksumStateMachine:
+			return machineChecksum
+		case StreamingStateMachine:
+			return unknownChecksum
+		}
+	}
+	return noChecksums
+}
+
+// knownPeers returns where other nodes may be found, beside what the log says.
+func (n *Node) knownPeers() map[NodeID]string {
+	peers := map[NodeID]string{}
+	maps.Copy(peers, n.config.Peers)
+	if t := n.repair.ticket; t != nil {
+		for _, m := range t.members {
+			peers[m.ID] = m.Address
+		}
+		delete(peers, n.config.ID) // it founds no cluster
+	}
+	return peers
+}
+
+// openStorage opens the data directory, unless the user has set Config.Storage.
 func (n *Node) openStorage() (Storage, error) {
 	if n.config.Storage != nil {
 		return n.config.Storage, nil
 	}
+	if err := n.resumeRepair(); err != nil {
+		return nil, err
+	}
 	return openDiskStorage(vfs.OS(), n.config.DataDir, wal.Options{
-		SegmentBytes: int64(n.config.SegmentBytes), MustExist: n.config.RequireExisting, Prewrite: true,
+		SegmentBytes: int64(n.config.SegmentBytes), MustExist: n.config.RequireExisting && n.repair.ticket == nil, Prewrite: true,
 	})
 }
 
-// abandonStorage leaves a data directory that this node cannot start with as it
-// is.
+// abandonStorage closes a data directory that this node cannot start with, and leaves it as it is.
 func (n *Node) abandonStorage() {
 	if disk, ok := n.storage.(*diskStorage); ok && n.config.Storage == nil {
-		_ = disk.abandon() // there is something worse to tell
+		_ = disk.abandon() // the caller has a more important error
 		n.storage = nil
 	}
 }
 
-// closeStorage closes the data directory. A user's storage is the user's.
+// closeStorage closes the data directory. A storage in Config.Storage is the user's to close.
 func (n *Node) closeStorage() error {
 	var err error
 	if n.storage != nil && n.storage.Snapshots() != nil {
@@ -79,27 +125,29 @@ func (n *Node) closeStorage() error {
 	if disk, ok := n.storage.(*diskStorage); ok && n.config.Storage == nil {
 		err = joinClose(disk.Close(), err)
 	}
+	n.storage = nil
 	return err
 }
 
-// loadState returns what the storage has kept. An empty one becomes that of a founding member, or
-// of one that waits to be added, durably, before anything is said to anybody.
-func (n *Node) loadState(storage Storage) (StorageState, error) {
+// loadState returns the state in the storage. An empty storage first gets the state of a founding
+// member, or of a node that waits to be added. That is durable before this node sends any message.
+func (n *Node) loadState(storage Storage, draw func() uint64) (StorageState, error) {
 	state, err := storage.Load()
 	switch id := state.HardState.ID; {
 	case err != nil:
 		return state, fmt.Errorf("raft: node %s cannot load its storage: %w", n.config.ID, err)
 	case state.HardState.Incarnation == 0:
-		return n.firstState(storage)
+		return n.firstState(storage, draw)
 	case id != n.config.ID:
-		return state, fmt.Errorf("raft: node %s was given the storage of node %s: what one node promised binds no other", n.config.ID, id)
+		return state, fmt.Errorf("raft: node %s was given the storage of node %s: each node needs its own", n.config.ID, id)
 	default:
 		return state, nil
 	}
 }
 
-func (n *Node) firstState(storage Storage) (state StorageState, err error) {
-	if n.config.RequireExisting {
+func (n *Node) firstState(storage Storage, draw func() uint64) (state StorageState, err error) {
+	returning := n.repair.ticket
+	if n.config.RequireExisting && returning == nil {
 		return state, fmt.Errorf("%w: node %s has RequireExisting set: find its storage, or unset it if this node has never run", ErrNoData, n.config.ID)
 	}
 	if snapshots := storage.Snapshots(); snapshots != nil {
@@ -107,9 +155,12 @@ func (n *Node) firstState(storage Storage) (state StorageState, err error) {
 			return state, fmt.Errorf("raft: node %s cannot begin with an empty log: %w", n.config.ID, err)
 		}
 	}
-	batch := bootstrap(n.config, drawNumber())
-	if n.config.Join {
-		batch = SaveBatch{HardState: &HardState{ID: n.config.ID, Incarnation: drawNumber(), Joined: true}}
+	batch := bootstrap(n.config, draw())
+	if n.config.Join || returning != nil {
+		batch = SaveBatch{HardState: &HardState{ID: n.config.ID, Incarnation: draw(), Joined: true}}
+	}
+	if returning != nil {
+		batch.HardState.Fingerprint = returning.fingerprint // the state machine fits no other cluster
 	}
 	if err := storage.Save(batch); err != nil {
 		return state, fmt.Errorf("raft: node %s cannot save its first state: %w", n.config.ID, err)
@@ -120,7 +171,7 @@ func (n *Node) firstState(storage Storage) (state StorageState, err error) {
 func (n *Node) coreSettings(state HardState) coreSettings {
 	config := &n.config
 	settings := coreSettings{
-		id: config.ID, address: config.Address, cluster: config.Cluster, join: config.Join,
+		id: config.ID, address: config.Address, cluster: config.Cluster, join: config.Join || n.repair.ticket != nil,
 		fingerprint: state.Fingerprint, incarnation: state.Incarnation,
 		heartbeatInterval: config.HeartbeatInterval, electionTimeout: config.ElectionTimeout,
 		lease: config.lease(), diskStallLimit: config.DiskStallLimit,
@@ -133,8 +184,8 @@ func (n *Node) coreSettings(state HardState) coreSettings {
 	return settings
 }
 
-// startDriver returns the driver of a node that starts, with the state that its
-// state machine begins with: that of the newest snapshot, or what it has kept itself.
+// startDriver returns the driver of a node that starts. The state machine begins with the newest
+// snapshot, or with what it has kept itself.
 func startDriver(ctx context.Context, c *core, snapshots *SnapshotStore, durable DurableStateMachine, settings driverSettings) (*driver, error) {
 	id := c.settings.id
 	if snapshots == nil {
@@ -143,7 +194,7 @@ func startDriver(ctx context.Context, c *core, snapshots *SnapshotStore, durable
 	if err := snapshots.open(c.settings.fingerprint); err != nil {
 		return nil, fmt.Errorf("raft: node %s cannot open its snapshots: %w", id, err)
 	}
-	var applied Index
+	var applied, kept Index
 	if settings.durableMachine = durable != nil; durable != nil {
 		var err error
 		if applied, err = durable.AppliedIndex(); err != nil {
@@ -154,6 +205,8 @@ func startDriver(ctx context.Context, c *core, snapshots *SnapshotStore, durable
 	switch {
 	case err != nil:
 		return nil, err
+	case applied > c.log.last() && settings.returning:
+		applied, kept = 0, applied
 	case applied > c.log.last():
 		return nil, fmt.Errorf("raft: the state machine of node %s has applied entry %d, and its log ends at %d: one of them is another node's, or has lost something", id, applied, c.log.last())
 	}
@@ -162,23 +215,24 @@ func startDriver(ctx context.Context, c *core, snapshots *SnapshotStore, durable
 	}
 	c.partial = snapshots.interrupted()
 	d := newDriver(c, settings)
-	d.compaction.size = size
+	d.compaction.size, d.kept = size, kept
 	for _, info := range snapshots.files.List() {
 		if info.Err != nil {
-			c.tell("pass over snapshot", "", "that of entry %d is damaged: %v", info.Index, info.Err)
-			d.compaction.wanted = durable != nil // else the log goes on without it, and its sessions are nowhere
+			c.note("pass over snapshot", "", "that of entry %d is damaged: %v", info.Index, info.Err)
+			d.compaction.wanted = durable != nil // otherwise nothing on disk would hold its sessions
 		}
 	}
 	if durable != nil {
-		c.commitTo(applied) // it was given only what is committed
+		c.commitTo(applied) // a state machine is given only committed entries
 		d.applied = applied
 		d.compaction.fresh, d.compaction.last = false, mark{index: min(applied, max(c.log.compacted.Index, c.snapshot.Index))}
 	}
 	return d, nil
 }
 
-// beginAtSnapshot has the core know the newest snapshot that is whole, and returns its size. Without one
-// there is nothing to begin with if entries are gone that the state machine has not made durable.
+// beginAtSnapshot passes the newest undamaged snapshot to the core, and returns its size. Without a
+// snapshot the node cannot start if entries are compacted that the state machine has not made
+// durable.
 func (c *core) beginAtSnapshot(ctx context.Context, snapshots *SnapshotStore, applied Index, isDurable bool) (uint64, error) {
 	id, first := c.settings.id, c.log.firstKept()
 	newest, size, err := snapshots.newest(ctx, first-1)
@@ -198,7 +252,8 @@ func (c *core) beginAtSnapshot(ctx context.Context, snapshots *SnapshotStore, ap
 	}
 }
 
-// checkAddress tells if the log has another address of this node than it has.
+// checkAddress logs it if the configuration in the log has another address for this node than
+// Config.
 func (n *Node) checkAddress(c configuration) {
 	if m, ok := c.member(n.config.ID); ok && m.Address != n.config.Address {
 		n.log.Info("listen at another address", zap.String("address", n.config.Address),
@@ -206,8 +261,8 @@ func (n *Node) checkAddress(c configuration) {
 	}
 }
 
-// checkListening tells once if this node listens where some of the members at these addresses
-// cannot reach it.
+// checkListening warns if some of the members cannot reach the address where this node
+// listens.
 func (n *Node) checkListening(members map[NodeID]string) {
 	var others []string
 	for _, id := range sortedKeys(members) {
@@ -215,21 +270,21 @@ func (n *Node) checkListening(members map[NodeID]string) {
 			others = append(others, members[id])
 		}
 	}
-	if listening, because := doubtsAbout(n.transport, n.config.Address, others); because != "" && !n.doubted {
-		n.doubted = true
+	if listening, because := doubtsAbout(n.transport, n.config.Address, others); because != "" && because != n.doubted {
+		n.doubted = because
 		n.log.Warn("listen where not every peer looks", zap.String("address", listening), zap.String("because", because))
 	}
 }
 
-// comparePeers tells if Config.Peers, which counts at the first start alone, does not have the
-// members of today.
+// comparePeers logs it if Config.Peers differs from the present members. Only the first start uses
+// Peers.
 func (n *Node) comparePeers(c configuration) {
 	var members []NodeID
 	for _, m := range c.members {
 		members = append(members, m.ID)
 	}
 	slices.Sort(members)
-	if peers := sortedKeys(n.config.Peers); len(peers) > 0 && !slices.Equal(peers, members) {
+	if peers := sortedKeys(n.config.Peers); len(peers) > 0 && len(members) > 0 && !n.config.Join && !slices.Equal(peers, members) {
 		n.log.Info("pass over Peers", zap.String("because", fmt.Sprintf("it has %v, and the members are %v by entry %d", peers, members, c.index)))
 	}
 }

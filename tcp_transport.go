@@ -1,21 +1,18 @@
 package raft
 
 import (
-	"bufio"
 	"context"
 	"crypto/tls"
-	"errors"
 	"fmt"
-	"io"
-	"maps"
 	"net"
-	"os"
-	"sync"
-	"sync/atomic"
+	"net/netip"
+	"regexp"
+	"slices"
 	"time"
 
 	"go.uber.org/zap"
 
+	"github.com/raft/raft/internal/rpc"
 	"github.com/raft/raft/internal/sockets"
 	"github.com/raft/raft/internal/wire"
 )
@@ -28,8 +25,8 @@ import (
 // A connection is made when it is first needed, and again after it broke, with
 // an exponential back-off between failures of at most half the timeout and at
 // most 250 ms. While it lasts calls fail at once, with [ErrUnreachable]. A
-// side that has heard nothing for one and a half of its timeouts takes the
-// connection for broken. The two sides tell each other their timeouts, which may
+// side that has heard nothing for one and a half of its timeouts considers the
+// connection broken. The two sides exchange their timeouts, which may
 // differ, and each sends something at least every half of the shorter one; in
 // this a timeout below 50 ms counts as 50 ms.
 //
@@ -37,38 +34,18 @@ import (
 // connections meant for another node, and other versions of the protocol, with a
 // reason that both sides log, at most one line a minute for each peer.
 //
+// A follower keeps a connection to its leader, and so learns within milliseconds that
+// the leader's process has ended. Without Config.LeaseReads the election begins at once.
+//
+// A type may embed a *TCPTransport and override its calls. Entries travel through
+// OpenAppendStream, not through CallAppend. Behind any other kind of wrapper a node
+// notices the end of its leader only by the election timeout.
+//
 // Nothing is encrypted and nobody is authenticated without [WithTLS].
 type TCPTransport struct {
-	// Immutable after NewTCPTransport.
-	timeout time.Duration
-	options tcpOptions
-	budget  *wire.Budget
-	ctx     context.Context // ends with Close
-	cancel  context.CancelFunc
-
-	service atomic.Pointer[tcpService] // nil before Serve
-	stats   tcpCounters
-	reports reportLimiter
-	tasks   sync.WaitGroup // every goroutine of the transport, but for handlers, which their connection waits for
-
-	mu        sync.Mutex // guards what follows; never held across I/O
-	closed    bool
-	listener  net.Listener
-	addresses map[NodeID]string
-	links     map[linkKey]*tcpLink
-	sockets   map[net.Conn]bool // open connections, true for inbound ones
-	inbound   int
-}
-
-// tcpService is what Serve was told.
-type tcpService struct {
-	local   Local
-	handler Handler
-}
-
-type linkKey struct {
-	peer    NodeID
-	purpose uint64
+	connections *rpc.Transport
+	timeout     time.Duration
+	dialsItself bool // the user dials, and knows what addresses look like
 }
 
 const (
@@ -77,28 +54,16 @@ const (
 	defaultSendQueue      = 32 << 20
 	defaultMaxConnections = 1024
 
-	firstRetry = 20 * time.Millisecond
-	lastRetry  = 250 * time.Millisecond
-)
-
-var (
-	errTransportClosed = errors.New("this node's transport is closed")
-	errNoTLSConfig     = errors.New("WithTLS was given no config, or WithCurrentTLS returned none: give it one, or leave it out if connections may be plain text")
+	largeForward = 32 << 10              // larger commands use the connection for bulk
+	maxStreamed  = wire.MaxFrame - 4<<10 // bounds the entries of one append, so that a frame has room for the other fields
 )
 
 // TCPOption is an option of [NewTCPTransport].
 type TCPOption func(*tcpOptions)
 
 type tcpOptions struct {
-	tls            func() *tls.Config // nil: connections are plain text
-	anyName        bool               // in certificates
-	misuse         error              // of an option: the transport does nothing else but return it
-	listener       net.Listener
-	dial           func(ctx context.Context, address string) (net.Conn, error)
-	dialsItself    bool // the user has given dial, and knows what addresses look like
-	receiveBudget  int
-	sendQueue      int
-	maxConnections int
+	rpc.Options
+	dialsItself bool
 }
 
 // WithTLS encrypts all connections, those that are accepted and those that are
@@ -110,7 +75,7 @@ type tcpOptions struct {
 //
 // With that ClientAuth each certificate must be for the node that shows it, so that no
 // member can pose as another: the id of the node is among the DNS names of the
-// certificate, letter by letter, or is its common name if it has no DNS names. The
+// certificate, exactly, or is its common name if it has no DNS names. The
 // side that dials expects the id of the node that it looks for, in place of the host in
 // its address, and the other side the id by which the peer calls itself.
 // [WithoutCertificateNames] turns that off. A ServerName in the config is expected beside
@@ -118,55 +83,76 @@ type tcpOptions struct {
 // in its certificate.
 //
 // A node with TLS and one without refuse each other. With a nil config Serve and all
-// calls fail: who asked for TLS must not get plain text.
+// calls fail, so that a request for TLS never results in plain text.
 func WithTLS(config *tls.Config) TCPOption {
 	return func(o *tcpOptions) {
-		if o.tls = func() *tls.Config { return config }; config == nil {
-			o.misuse = errNoTLSConfig
+		if o.TLS = func() *tls.Config { return config }; config == nil {
+			o.Misuse = rpc.ErrNoTLSConfig
 		}
 	}
 }
 
+// WithCurrentTLS is [WithTLS] with a config that can change: current is called for each new
+// connection. So certificates and authorities can be replaced while the node runs. current may
+// be called from several goroutines at once, and must not change a config after returning it.
+func WithCurrentTLS(current func() *tls.Config) TCPOption {
+	return func(o *tcpOptions) {
+		if o.TLS = current; current == nil {
+			o.Misuse = rpc.ErrNoTLSConfig
+		}
+	}
+}
+
+// WithoutCertificateNames turns off the check of node ids that [WithTLS] describes. A node then
+// accepts any certificate that the authorities of the config have signed. The side that dials
+// expects the host of the peer's address in the certificate, or ServerName if the config has one.
+func WithoutCertificateNames() TCPOption {
+	return func(o *tcpOptions) { o.AnyName = true }
+}
+
 // WithListener makes Serve accept from listener in place of listening on the
 // node's address. The transport owns the listener and closes it. With WithTLS
-// the listener is a plain one: the transport does the TLS.
+// the listener is a plain one: the transport does the TLS. Without it the
+// connections of other nodes begin with the byte 0x8c, which no text protocol
+// uses, so a port can be shared with clients.
 func WithListener(listener net.Listener) TCPOption {
-	return func(o *tcpOptions) { o.listener = listener }
+	return func(o *tcpOptions) { o.Listener = listener }
 }
 
 // WithDialer makes the transport connect to peers with dial, which must return
 // when its ctx ends. With WithTLS it returns plain connections: the transport
-// does the TLS.
+// does the TLS. An error that wraps the system's "connection refused" counts as
+// evidence that the peer's process has ended.
 func WithDialer(dial func(ctx context.Context, address string) (net.Conn, error)) TCPOption {
-	return func(o *tcpOptions) { o.dial, o.dialsItself = dial, true }
+	return func(o *tcpOptions) { o.Dial, o.dialsItself = dial, true }
 }
 
 // WithReceiveBudget bounds the bytes of requests that have been received and not
 // answered yet, over all connections. When it is used up, connections for log
 // entries and snapshots are read no further, and break if that lasts longer than
-// the timeout; small and urgent requests go on. One request is always taken,
+// the timeout; small and urgent requests go on. One request is always accepted,
 // however large. Default 256 MiB.
 func WithReceiveBudget(bytes int) TCPOption {
-	return func(o *tcpOptions) { o.receiveBudget = bytes }
+	return func(o *tcpOptions) { o.ReceiveBudget = bytes }
 }
 
 // WithSendQueue bounds the bytes that wait to be written on one connection or
 // append stream. When it is full, calls fail with [ErrUnreachable] and Send
-// returns false. One message is always taken, however large. Default 32 MiB.
+// returns false. One message is always accepted, however large. Default 32 MiB.
 func WithSendQueue(bytes int) TCPOption {
-	return func(o *tcpOptions) { o.sendQueue = bytes }
+	return func(o *tcpOptions) { o.SendQueue = bytes }
 }
 
 // WithMaxConnections bounds the connections that peers may have to this node at
 // once. A peer uses two; more are closed as they come in. Default 1024.
 func WithMaxConnections(connections int) TCPOption {
-	return func(o *tcpOptions) { o.maxConnections = connections }
+	return func(o *tcpOptions) { o.MaxConnections = connections }
 }
 
 // NewTCPTransport returns a transport that knows the addresses of peers, each
 // "host:port"; UpdatePeers replaces them later. It does nothing before Serve.
 //
-// timeout bounds connecting with handshake, the time in which a peer takes 64 KiB
+// timeout bounds connecting with handshake, the time in which a peer accepts 64 KiB
 // of what is written to it, or all if that is less, and the silence on a
 // connection (see [TCPTransport]). It also bounds the wait for the
 // response to a vote request, a heartbeat and a TimeoutNow, and for those calls
@@ -177,24 +163,27 @@ func NewTCPTransport(peers map[NodeID]string, timeout time.Duration, options ...
 	if timeout <= 0 {
 		timeout = defaultTCPTimeout
 	}
-	t := &TCPTransport{
-		timeout: timeout,
-		options: tcpOptions{
-			receiveBudget:  defaultReceiveBudget,
-			sendQueue:      defaultSendQueue,
-			maxConnections: defaultMaxConnections,
-			dial:           sockets.NewDialer().Connect,
-		},
-		addresses: maps.Clone(peers),
-		links:     make(map[linkKey]*tcpLink),
-		sockets:   make(map[net.Conn]bool),
-	}
+	o := tcpOptions{Options: rpc.Options{
+		Timeout:        timeout,
+		Dial:           sockets.NewDialer().Connect,
+		ReceiveBudget:  defaultReceiveBudget,
+		SendQueue:      defaultSendQueue,
+		MaxConnections: defaultMaxConnections,
+		Errors:         &tcpErrors,
+	}}
 	for _, option := range options {
-		option(&t.options)
+		option(&o)
 	}
-	t.budget = wire.NewBudget(t.options.receiveBudget)
-	t.ctx, t.cancel = context.WithCancel(context.Background())
-	return t
+	return &TCPTransport{rpc.New(addressesByName(peers), o.Options), timeout, o.dialsItself}
+}
+
+// addressesByName converts addresses for package rpc.
+func addressesByName(peers map[NodeID]string) map[string]string {
+	book := make(map[string]string, len(peers))
+	for id, address := range peers {
+		book[string(id)] = address
+	}
+	return book
 }
 
 // Serve listens on local.Address, unless the transport was made with
@@ -204,612 +193,23 @@ func (t *TCPTransport) Serve(local Local, handler Handler) error {
 	if local.Logger == nil {
 		local.Logger = zap.NewNop()
 	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.closed {
-		return fmt.Errorf("raft: cannot serve: %w", errTransportClosed)
-	}
-	if t.options.misuse != nil {
-		return fmt.Errorf("raft: cannot serve: %w", t.options.misuse)
-	}
-	if t.listener != nil {
-		return errors.New("raft: Serve was called before: a transport serves one node, once")
-	}
-	listener := t.options.listener
-	if listener == nil {
-		var err error
-		if listener, err = net.Listen("tcp", local.Address); err != nil {
-			return fmt.Errorf("raft: cannot listen on %q, the address of node %s: %w; "+
-				"check that it is an address of this machine and that no other program uses the port, "+
-				"or give the transport a listener of your own with WithListener", local.Address, local.ID, err)
-		}
-	}
-	t.listener = listener
-	service := &tcpService{local, handler}
-	t.service.Store(service)
-	t.tasks.Go(func() { t.accept(listener, service) })
-	return nil
+	return t.connections.Serve(rpc.Node{
+		ID: string(local.ID), Address: local.Address, Fingerprint: local.Fingerprint, Incarnation: local.Incarnation, Logger: local.Logger,
+	}, newTCPHandler(handler))
 }
 
 // Addr returns the address that the transport listens on, nil before Serve.
-func (t *TCPTransport) Addr() net.Addr {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.listener == nil {
-		return nil
-	}
-	return t.listener.Addr()
-}
+func (t *TCPTransport) Addr() net.Addr { return t.connections.Addr() }
 
 // UpdatePeers replaces the addresses of peers. Connections to a peer whose
 // address changed, or that has none any more, are closed. It does not block.
 func (t *TCPTransport) UpdatePeers(peers map[NodeID]string) {
-	t.mu.Lock()
-	t.addresses = maps.Clone(peers)
-	var stale []*tcpLink
-	for key, link := range t.links {
-		if t.addresses[key.peer] != link.address {
-			stale = append(stale, link)
-			delete(t.links, key)
-		}
-	}
-	t.mu.Unlock()
-	for _, link := range stale {
-		link.close(errors.New("the peer's address has changed"))
-	}
+	t.connections.UpdatePeers(addressesByName(peers))
 }
 
 // Close implements [Transport]. It waits for handlers that are running; their
 // ctx has ended. It may be called more than once.
-func (t *TCPTransport) Close() error {
-	t.mu.Lock()
-	listener := t.listener
-	if listener == nil {
-		listener = t.options.listener // owned even if Serve was never called
-	}
-	first := !t.closed
-	t.closed = true
-	t.cancel()
-	for socket := range t.sockets {
-		socket.Close()
-	}
-	t.mu.Unlock()
-
-	var err error
-	if first && listener != nil {
-		err = listener.Close()
-	}
-	t.tasks.Wait()
-	return err
-}
-
-// CallVote implements [Transport].
-func (t *TCPTransport) CallVote(ctx context.Context, peer NodeID, request *VoteRequest) (*VoteResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, t.timeout)
-	defer cancel()
-	return callTCP[VoteResponse](t, ctx, peer, wire.PurposeControl, kindVote, request, 0)
-}
-
-// CallHeartbeat implements [Transport].
-func (t *TCPTransport) CallHeartbeat(ctx context.Context, peer NodeID, request *Heartbeat) (*HeartbeatResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, t.timeout)
-	defer cancel()
-	return callTCP[HeartbeatResponse](t, ctx, peer, wire.PurposeControl, kindHeartbeat, request, 0)
-}
-
-// CallTimeoutNow implements [Transport].
-func (t *TCPTransport) CallTimeoutNow(ctx context.Context, peer NodeID, request *TimeoutNow) (*TimeoutNowResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, t.timeout)
-	defer cancel()
-	return callTCP[TimeoutNowResponse](t, ctx, peer, wire.PurposeControl, kindTimeoutNow, request, 0)
-}
-
-// CallAppend implements [Transport].
-func (t *TCPTransport) CallAppend(ctx context.Context, peer NodeID, request *AppendEntries) (*AppendResponse, error) {
-	if size := request.Entries.encodedSize(); size > maxStreamed {
-		return nil, fmt.Errorf("%w: entries of %d bytes for %s do not fit into a frame, which takes %d", ErrTooLarge, size, peer, maxStreamed)
-	}
-	ctx, cancel := t.withDeadline(ctx)
-	defer cancel()
-	return callTCP[AppendResponse](t, ctx, peer, wire.PurposeBulk, kindAppend, request, request.Entries.Size())
-}
-
-// CallSnapshot implements [Transport].
-func (t *TCPTransport) CallSnapshot(ctx context.Context, peer NodeID, request *InstallSnapshot) (*SnapshotResponse, error) {
-	ctx, cancel := t.withDeadline(ctx)
-	defer cancel()
-	return callTCP[SnapshotResponse](t, ctx, peer, wire.PurposeBulk, kindSnapshot, request, len(request.Data))
-}
-
-// CallForward implements [Transport]. A large request takes the connection for
-// bulk, so that it does not delay votes.
-func (t *TCPTransport) CallForward(ctx context.Context, peer NodeID, request *ForwardRequest) (*ForwardResponse, error) {
-	ctx, cancel := t.withDeadline(ctx)
-	defer cancel()
-	purpose := uint64(wire.PurposeControl)
-	if len(request.Payload) > smallFrame/2 {
-		purpose = wire.PurposeBulk
-	}
-	return callTCP[ForwardResponse](t, ctx, peer, purpose, kindForward, request, len(request.Payload))
-}
-
-// withDeadline bounds a ctx that has no deadline of its own.
-func (t *TCPTransport) withDeadline(ctx context.Context) (context.Context, context.CancelFunc) {
-	if _, ok := ctx.Deadline(); ok {
-		return ctx, func() {}
-	}
-	return context.WithTimeout(ctx, t.timeout)
-}
-
-// callTCP makes one call; payload is the size of what is large in the request.
-func callTCP[R any, P interface {
-	*R
-	message
-}](t *TCPTransport, ctx context.Context, peer NodeID, purpose, kind uint64, request message, payload int) (*R, error) {
-	link, err := t.link(peer, purpose)
-	if err != nil {
-		return nil, err
-	}
-	conn, err := link.connection(ctx)
-	if err != nil {
-		return nil, unreachable(peer, link.address, err)
-	}
-	response := new(R)
-	if err := conn.call(ctx, kind, request, P(response), payload); err != nil {
-		return nil, err
-	}
-	return response, nil
-}
-
-// unreachable is the error of a request that was not handed over. A peer that
-// refused the handshake was reached, so the words are others.
-func unreachable(peer NodeID, address string, cause error) error {
-	text := fmt.Sprintf("%v: %s at %s: %s", ErrUnreachable, peer, address, wordsOf(cause))
-	if refusal, ok := refusalIn(cause); ok {
-		text = fmt.Sprintf("raft: %s at %s refuses the connection: %s", peer, address, refusal.words())
-	}
-	return &notHandedOver{lostError{text, cause}}
-}
-
-// notHandedOver matches ErrUnreachable, and its cause too unless that says
-// something else about how a command ended.
-type notHandedOver struct{ lostError }
-
-func (e *notHandedOver) Is(target error) bool {
-	return target == ErrUnreachable || target == ErrNotAccepted
-}
-
-// start runs task on a goroutine that Close waits for, unless the transport is
-// closed.
-func (t *TCPTransport) start(task func()) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.closed {
-		return false
-	}
-	t.tasks.Go(task)
-	return true
-}
-
-// adopt makes Close close the socket. It refuses when the transport is closed
-// or has too many inbound connections.
-func (t *TCPTransport) adopt(socket net.Conn, inbound bool) error {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.closed {
-		return errTransportClosed
-	}
-	if inbound {
-		if t.inbound >= t.options.maxConnections {
-			return fmt.Errorf("this node has %d inbound connections already, its limit (WithMaxConnections)", t.inbound)
-		}
-		t.inbound++
-	}
-	t.sockets[socket] = inbound
-	return nil
-}
-
-// discard closes a socket, adopted or not.
-func (t *TCPTransport) discard(socket net.Conn) {
-	socket.Close()
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.sockets[socket] {
-		t.inbound--
-	}
-	delete(t.sockets, socket)
-}
-
-// accept is the goroutine of the listener. It survives every error but that of
-// a closed transport: running out of file descriptors passes.
-func (t *TCPTransport) accept(listener net.Listener, service *tcpService) {
-	pause := 5 * time.Millisecond
-	for {
-		socket, err := listener.Accept()
-		switch {
-		case t.ctx.Err() != nil:
-			if err == nil {
-				socket.Close()
-			}
-			return
-		case err != nil:
-			t.report("", "cannot accept connections, will try again", zap.Stringer("address", listener.Addr()), zap.Error(err))
-			select {
-			case <-time.After(pause):
-			case <-t.ctx.Done():
-			}
-			pause = min(2*pause, time.Second)
-			continue
-		}
-		pause = 5 * time.Millisecond
-		if err := t.adopt(socket, true); err != nil {
-			t.stats.handshakesRefused.Add(1)
-			t.report(remoteHost(socket), "refused a connection", zap.Stringer("remote", socket.RemoteAddr()), zap.Error(err))
-			socket.Close()
-			continue
-		}
-		if !t.start(func() { t.serve(socket, service) }) {
-			t.discard(socket)
-		}
-	}
-}
-
-// serve is the goroutine of one inbound connection, from its handshake on.
-func (t *TCPTransport) serve(socket net.Conn, service *tcpService) {
-	defer t.discard(socket)
-	secured, reader, hello, err := t.receiveHello(socket, service)
-	if err != nil {
-		if t.ctx.Err() != nil || errors.Is(err, io.EOF) { // a port scan, a health check
-			return
-		}
-		t.stats.handshakesRefused.Add(1)
-		peer := remoteHost(socket)
-		if hello != nil {
-			peer = hello.From
-		}
-		t.report(peer, "refused a connection", zap.String("peer", peer), zap.Stringer("remote", socket.RemoteAddr()), zap.Error(err))
-		return
-	}
-	t.stats.accepted.Add(1)
-	conn := newTCPConn(t, secured, socket, reader, hello.Purpose, hello.Timeout)
-	conn.peer, conn.address = NodeID(hello.From), socket.RemoteAddr().String()
-	service.local.Logger.Debug("accepted a connection", zap.String("peer", hello.From), zap.Stringer("remote", socket.RemoteAddr()))
-	err = conn.serve(service.handler)
-	t.reportBroken(conn, err)
-}
-
-// receiveHello does the accepting side's part of the handshake. The hello is
-// returned with an error too, if there was one.
-func (t *TCPTransport) receiveHello(socket net.Conn, service *tcpService) (net.Conn, *bufio.Reader, *wire.Hello, error) {
-	if err := socket.SetDeadline(time.Now().Add(t.timeout)); err != nil {
-		return nil, nil, nil, err
-	}
-	secured := socket
-	config, err := t.options.currentTLS()
-	if err != nil {
-		return nil, nil, nil, fmt.Errorf("handshake: %w", err)
-	}
-	if config != nil {
-		session := tls.Server(socket, config)
-		err := session.HandshakeContext(t.ctx)
-		var notTLS tls.RecordHeaderError
-		if errors.As(err, &notTLS) {
-			err = errors.New("peer does not speak TLS, this node does")
-			refuse(socket, &wire.Refusal{Code: uint64(CodeWrongNode), Reason: "this node speaks TLS, the peer does not"})
-		}
-		if err != nil {
-			linger(socket) // TLS has told the peer what it has against it
-			return nil, nil, nil, fmt.Errorf("handshake: %w", brokenOffTLS(err))
-		}
-		secured = session
-	}
-	reader := bufio.NewReaderSize(secured, readBuffer)
-	hello, err := wire.ReadHello(reader)
-	if err != nil {
-		if errors.Is(err, wire.ErrMalformed) {
-			t.stats.malformedFrames.Add(1)
-		}
-		if !errors.Is(err, io.EOF) {
-			_ = socket.SetWriteDeadline(time.Now().Add(t.timeout)) // the one from before may have passed
-			refuse(secured, &wire.Refusal{Code: uint64(CodeInvalidMessage), Reason: err.Error()})
-		}
-		return nil, nil, nil, fmt.Errorf("handshake: %w", err)
-	}
-	version, err := checkHello(hello, &service.local)
-	if session, ok := secured.(*tls.Conn); ok && t.options.checksNames(config) {
-		if wrong := checkCertificate(NodeID(hello.From), session.ConnectionState().PeerCertificates); wrong != nil {
-			err = wrong // to somebody else nothing is explained
-		}
-	}
-	if err != nil {
-		refuse(secured, &wire.Refusal{Code: uint64(CodeOf(err)), Reason: err.Error()})
-		return nil, nil, hello, err
-	}
-	welcome := wire.Welcome{Version: version, Incarnation: service.local.Incarnation, Timeout: uint64(t.timeout.Microseconds())}
-	if _, err := secured.Write(welcome.Append(nil)); err != nil {
-		return nil, nil, hello, err
-	}
-	return secured, reader, hello, nil
-}
-
-// checkHello decides whether a peer may connect, and in which version. A side
-// that has no fingerprint yet is about to join: the Node judges its requests.
-func checkHello(hello *wire.Hello, local *Local) (version uint64, err error) {
-	version = min(hello.MaxVersion, wire.MaxVersion)
-	var none [16]byte
-	switch {
-	case version < max(hello.MinVersion, wire.MinVersion):
-		return 0, fmt.Errorf("%w: peer %s speaks versions %d to %d of the protocol, node %s speaks %d to %d: run releases that overlap",
-			ErrUnsupported, hello.From, hello.MinVersion, hello.MaxVersion, local.ID, wire.MinVersion, wire.MaxVersion)
-	case NodeID(hello.To) != local.ID:
-		return 0, fmt.Errorf("%w: peer %s looks for node %s, and this is %s: correct the address of %s in its configuration",
-			ErrWrongNode, hello.From, hello.To, local.ID, hello.To)
-	case hello.From == "" || NodeID(hello.From) == local.ID:
-		return 0, fmt.Errorf("%w: the peer calls itself %q, and this is %s: every node needs a name of its own",
-			ErrWrongNode, hello.From, local.ID)
-	case hello.Fingerprint != local.Fingerprint && hello.Fingerprint != none && local.Fingerprint != none:
-		return 0, fmt.Errorf("%w: peer %s has fingerprint %x, node %s has %x: they were founded with other names, Peers or addresses, or one of them was recovered",
-			ErrWrongCluster, hello.From, hello.Fingerprint, local.ID, local.Fingerprint)
-	case hello.Purpose != wire.PurposeControl && hello.Purpose != wire.PurposeBulk:
-		return 0, fmt.Errorf("%w: peer %s wants a connection for purpose %d, which node %s does not know",
-			ErrUnsupported, hello.From, hello.Purpose, local.ID)
-	}
-	return version, nil
-}
-
-// refuse answers a handshake with a refusal.
-func refuse(conn net.Conn, refusal *wire.Refusal) {
-	if _, err := conn.Write(refusal.Append(nil)); err == nil {
-		linger(conn)
-	}
-}
-
-// brokenOffTLS says what an alert of the peer means.
-func brokenOffTLS(err error) error {
-	var alert *net.OpError
-	if errors.As(err, &alert) && alert.Op == "remote error" {
-		return fmt.Errorf("the peer broke off TLS, look at the certificates of both: %w", err)
-	}
-	return err
-}
-
-// linger waits a moment for the peer to close: bytes of its that are never read
-// would make the system throw away what was written last. The connection has a
-// deadline.
-func linger(conn net.Conn) {
-	if half, ok := conn.(interface{ CloseWrite() error }); ok {
-		half.CloseWrite()
-	}
-	io.CopyN(io.Discard, conn, 16<<10)
-}
-
-// dial makes one connection to a peer. It returns when ctx ends.
-func (t *TCPTransport) dial(ctx context.Context, peer NodeID, address string, purpose uint64) (*tcpConn, error) {
-	ctx, cancel := context.WithTimeout(ctx, t.timeout)
-	defer cancel()
-	socket, err := t.options.dial(ctx, address)
-	if err != nil {
-		return nil, err
-	}
-	if err := t.adopt(socket, false); err != nil {
-		socket.Close()
-		return nil, err
-	}
-	interrupted := context.AfterFunc(ctx, func() { socket.Close() })
-	secured, reader, welcome, err := t.sendHello(ctx, socket, peer, address, purpose)
-	if !interrupted() && err == nil {
-		err = context.Cause(ctx)
-	}
-	if err != nil {
-		t.discard(socket)
-		if errors.Is(err, wire.ErrMalformed) {
-			t.stats.malformedFrames.Add(1)
-		}
-		if ctx.Err() == context.DeadlineExceeded || errors.Is(err, os.ErrDeadlineExceeded) {
-			err = fmt.Errorf("handshake was not answered within %v: %w", t.timeout, err)
-		}
-		var refusal *wire.Refusal
-		if errors.As(err, &refusal) {
-			t.stats.handshakesRefused.Add(1)
-			err = &RemoteError{Peer: peer, Code: codeOnWire(refusal.Code), Message: refusal.Reason}
-		}
-		return nil, err
-	}
-	conn := newTCPConn(t, secured, socket, reader, purpose, welcome.Timeout)
-	conn.peer, conn.address = peer, address
-	return conn, nil
-}
-
-// sendHello does the dialing side's part of the handshake.
-func (t *TCPTransport) sendHello(ctx context.Context, socket net.Conn, peer NodeID, address string, purpose uint64) (net.Conn, *bufio.Reader, *wire.Welcome, error) {
-	deadline, _ := ctx.Deadline()
-	if err := socket.SetDeadline(deadline); err != nil {
-		return nil, nil, nil, err
-	}
-	secured := socket
-	config, err := t.options.currentTLS()
-	if err != nil {
-		return nil, nil, nil, fmt.Errorf("handshake: %w", err)
-	}
-	if config != nil {
-		session := tls.Client(socket, t.options.dialTLS(config, peer, address))
-		err := session.HandshakeContext(ctx)
-		var notTLS tls.RecordHeaderError
-		if errors.As(err, &notTLS) {
-			err = errors.New("this node speaks TLS, the peer does not")
-		}
-		if err != nil {
-			return nil, nil, nil, fmt.Errorf("handshake: %w", brokenOffTLS(err))
-		}
-		secured = session
-	}
-	local := &t.service.Load().local
-	hello := wire.Hello{
-		MinVersion: wire.MinVersion, MaxVersion: wire.MaxVersion,
-		Fingerprint: local.Fingerprint, From: string(local.ID), To: string(peer),
-		Incarnation: local.Incarnation, Purpose: purpose, Timeout: uint64(t.timeout.Microseconds()),
-	}
-	if _, err := secured.Write(hello.Append(nil)); err != nil {
-		return nil, nil, nil, fmt.Errorf("handshake: %w", err)
-	}
-	reader := bufio.NewReaderSize(secured, readBuffer)
-	welcome, err := wire.ReadWelcome(reader)
-	switch {
-	case errors.Is(err, io.EOF):
-		return nil, nil, nil, errors.New("handshake: the peer closed the connection without a word")
-	case err != nil:
-		return nil, nil, nil, fmt.Errorf("handshake: %w", brokenOffTLS(err)) // TLS 1.3 judges this side's certificate only now
-	case welcome.Version < wire.MinVersion || welcome.Version > wire.MaxVersion:
-		return nil, nil, nil, fmt.Errorf("handshake: the peer chose version %d of the protocol, which this node does not speak", welcome.Version)
-	}
-	return secured, reader, welcome, nil
-}
-
-// link returns the link to a peer for one purpose.
-func (t *TCPTransport) link(peer NodeID, purpose uint64) (*tcpLink, error) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	key := linkKey{peer, purpose}
-	if link := t.links[key]; link != nil && !t.closed {
-		return link, nil
-	}
-	switch address, known := t.addresses[peer]; {
-	case t.closed:
-		return nil, fmt.Errorf("%w: %s: %w", ErrUnreachable, peer, errTransportClosed)
-	case t.options.misuse != nil:
-		return nil, fmt.Errorf("%w: %s: %w", ErrUnreachable, peer, t.options.misuse)
-	case t.service.Load() == nil:
-		return nil, fmt.Errorf("%w: %s: this node's transport does not serve yet", ErrUnreachable, peer)
-	case !known:
-		return nil, fmt.Errorf("%w: %s: its address is not known; add it to Config.Peers or as a member", ErrUnreachable, peer)
-	default:
-		link := &tcpLink{transport: t, peer: peer, address: address, purpose: purpose}
-		link.ctx, link.cancel = context.WithCancel(t.ctx)
-		t.links[key] = link
-		return link, nil
-	}
-}
-
-// tcpLink keeps one outbound connection: it makes it when it is needed, and
-// decides when to try again.
-type tcpLink struct {
-	transport *TCPTransport
-	peer      NodeID
-	address   string
-	purpose   uint64
-	ctx       context.Context // ends when the link is closed
-	cancel    context.CancelFunc
-
-	mu      sync.Mutex    // guards what follows; never held across I/O
-	conn    *tcpConn      // nil: none
-	dialing chan struct{} // closed when the attempt under way has ended; nil: none is
-	failure error         // why there is no connection
-	pause   time.Duration // before the attempt after the next failure
-	retryAt time.Time     // no attempt before it
-	closed  bool
-}
-
-// connection returns the connection, waiting for it until ctx ends. It starts
-// at most one attempt, and none during a back-off.
-func (l *tcpLink) connection(ctx context.Context) (*tcpConn, error) {
-	l.mu.Lock()
-	if conn := l.conn; conn != nil {
-		l.mu.Unlock()
-		return conn, nil
-	}
-	if l.dialing == nil {
-		if l.closed || time.Now().Before(l.retryAt) {
-			defer l.mu.Unlock()
-			return nil, l.failure
-		}
-		dialing := make(chan struct{})
-		if !l.transport.start(func() { l.run(dialing) }) {
-			l.mu.Unlock()
-			return nil, errTransportClosed
-		}
-		l.dialing = dialing
-	}
-	dialing := l.dialing
-	l.mu.Unlock()
-
-	select {
-	case <-dialing:
-	case <-ctx.Done():
-		return nil, fmt.Errorf("not connected yet: %w", ctx.Err())
-	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.conn == nil {
-		return nil, l.failure
-	}
-	return l.conn, nil
-}
-
-// run is the goroutine of one connection, from dialing to its end.
-func (l *tcpLink) run(dialing chan struct{}) {
-	t := l.transport
-	logger := t.service.Load().local.Logger
-	conn, err := t.dial(l.ctx, l.peer, l.address, l.purpose)
-
-	l.mu.Lock()
-	l.dialing = nil
-	if err == nil && l.closed {
-		t.discard(conn.raw)
-		err = l.failure
-	}
-	if err != nil {
-		l.failed(err)
-	} else {
-		l.conn = conn
-	}
-	l.mu.Unlock()
-	close(dialing)
-	if err != nil {
-		t.stats.dialsFailed.Add(1)
-		if l.ctx.Err() == nil {
-			t.report(string(l.peer), "cannot connect to a peer", zap.String("peer", string(l.peer)), zap.String("address", l.address), zap.Error(err))
-		}
-		return
-	}
-	t.stats.dialed.Add(1)
-	logger.Debug("connected to a peer", zap.String("peer", string(l.peer)), zap.String("address", l.address))
-
-	err = conn.receiveResponses()
-
-	l.mu.Lock()
-	l.conn = nil
-	if l.failed(err); conn.heard.Load() {
-		l.pause, l.retryAt = 0, time.Time{}
-	}
-	l.mu.Unlock()
-	conn.end()
-	t.discard(conn.raw)
-	if l.ctx.Err() == nil {
-		t.reportBroken(conn, err)
-	}
-}
-
-// failed notes why there is no connection, and to try again later and later.
-// l.mu is held.
-func (l *tcpLink) failed(err error) {
-	if !l.closed {
-		l.failure = err
-	}
-	l.pause = min(max(2*l.pause, firstRetry), l.transport.timeout/2, lastRetry)
-	l.retryAt = time.Now().Add(l.pause)
-}
-
-// close breaks the connection and the attempt under way, without waiting.
-func (l *tcpLink) close(reason error) {
-	l.mu.Lock()
-	l.closed, l.failure = true, reason
-	conn := l.conn
-	l.mu.Unlock()
-	l.cancel()
-	if conn != nil {
-		conn.fail(reason)
-	}
-}
+func (t *TCPTransport) Close() error { return t.connections.Close() }
 
 // TCPStats are counters of a [TCPTransport] since it was made, and its present
 // connections.
@@ -828,80 +228,365 @@ type TCPStats struct {
 	ReceivedBytes     int    // of the receive budget, taken now
 }
 
-type tcpCounters struct {
-	accepted, dialed, dialsFailed, handshakesRefused, malformedFrames, overloaded atomic.Uint64
-	framesSent, framesReceived, bytesSent, bytesReceived                          atomic.Uint64
-}
-
 // Stats returns a copy of the counters.
-func (t *TCPTransport) Stats() TCPStats {
-	t.mu.Lock()
-	connections := len(t.sockets)
-	t.mu.Unlock()
-	return TCPStats{
-		Accepted:          t.stats.accepted.Load(),
-		Dialed:            t.stats.dialed.Load(),
-		DialsFailed:       t.stats.dialsFailed.Load(),
-		HandshakesRefused: t.stats.handshakesRefused.Load(),
-		MalformedFrames:   t.stats.malformedFrames.Load(),
-		Overloaded:        t.stats.overloaded.Load(),
-		FramesSent:        t.stats.framesSent.Load(),
-		FramesReceived:    t.stats.framesReceived.Load(),
-		BytesSent:         t.stats.bytesSent.Load(),
-		BytesReceived:     t.stats.bytesReceived.Load(),
-		Connections:       connections,
-		ReceivedBytes:     t.budget.Used(),
+func (t *TCPTransport) Stats() TCPStats { return TCPStats(t.connections.Stats()) }
+
+// CallVote implements [Transport].
+func (t *TCPTransport) CallVote(ctx context.Context, peer NodeID, request *VoteRequest) (*VoteResponse, error) {
+	return callTCP(ctx, t, rpc.Call{Peer: string(peer), Kind: kindVote, Request: request}, new(VoteResponse))
+}
+
+// CallHeartbeat implements [Transport].
+func (t *TCPTransport) CallHeartbeat(ctx context.Context, peer NodeID, request *Heartbeat) (*HeartbeatResponse, error) {
+	return callTCP(ctx, t, rpc.Call{Peer: string(peer), Kind: kindHeartbeat, Request: request}, new(HeartbeatResponse))
+}
+
+// CallTimeoutNow implements [Transport].
+func (t *TCPTransport) CallTimeoutNow(ctx context.Context, peer NodeID, request *TimeoutNow) (*TimeoutNowResponse, error) {
+	return callTCP(ctx, t, rpc.Call{Peer: string(peer), Kind: kindTimeoutNow, Request: request}, new(TimeoutNowResponse))
+}
+
+// CallAppend implements [Transport].
+func (t *TCPTransport) CallAppend(ctx context.Context, peer NodeID, request *AppendEntries) (*AppendResponse, error) {
+	if size := request.Entries.encodedSize(); size > maxStreamed {
+		return nil, fmt.Errorf("%w: entries of %d bytes for %s do not fit into a frame, which takes %d", ErrTooLarge, size, peer, maxStreamed)
 	}
+	call := rpc.Call{Peer: string(peer), Kind: kindAppend, Bulk: true, Size: request.Entries.Size(), Request: summedAppend{request}}
+	return callTCP(ctx, t, call, new(AppendResponse))
 }
 
-// report logs a trouble with a peer, at most once a minute for each.
-func (t *TCPTransport) report(peer, what string, fields ...zap.Field) {
-	if service := t.service.Load(); service != nil && t.reports.allow(peer, time.Now()) {
-		service.local.Logger.Warn(what, fields...)
+// CallSnapshot implements [Transport].
+func (t *TCPTransport) CallSnapshot(ctx context.Context, peer NodeID, request *InstallSnapshot) (*SnapshotResponse, error) {
+	call := rpc.Call{Peer: string(peer), Kind: kindSnapshot, Bulk: true, Size: len(request.Data), Request: request}
+	return callTCP(ctx, t, call, new(SnapshotResponse))
+}
+
+// CallForward implements [Transport]. A large request uses the connection for
+// bulk, so that it does not delay votes.
+func (t *TCPTransport) CallForward(ctx context.Context, peer NodeID, request *ForwardRequest) (*ForwardResponse, error) {
+	size := len(request.Payload)
+	call := rpc.Call{Peer: string(peer), Kind: kindForward, Bulk: size > largeForward, Size: size, Request: request}
+	return callTCP(ctx, t, call, new(ForwardResponse))
+}
+
+// callTCP makes a call, and returns the response or an error. The timeout bounds it, unless it
+// may wait for a disk or a majority and ctx has a deadline.
+func callTCP[Response rpc.Message](ctx context.Context, t *TCPTransport, call rpc.Call, response Response) (Response, error) {
+	mayWait := call.Bulk || call.Kind == kindForward
+	if _, hasDeadline := ctx.Deadline(); !mayWait || !hasDeadline {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, t.timeout)
+		defer cancel()
 	}
-}
-
-func (t *TCPTransport) reportBroken(conn *tcpConn, err error) {
-	if t.ctx.Err() == nil && !errors.Is(err, errClosedByPeer) {
-		t.report(string(conn.peer), "connection broke", zap.String("peer", string(conn.peer)), zap.String("remote", conn.address), zap.Error(err))
+	call.Response = response
+	if err := t.connections.Call(ctx, call); err != nil {
+		var none Response
+		return none, err
 	}
+	return response, nil
 }
 
-// reportLimiter remembers whom something was logged about in the last minute.
-type reportLimiter struct {
-	mu   sync.Mutex // guards last
-	last map[string]time.Time
-}
-
-const (
-	reportInterval = time.Minute
-	reportedPeers  = 1024 // names come from outside, so there is a bound
-)
-
-func (r *reportLimiter) allow(peer string, now time.Time) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if at, ok := r.last[peer]; ok && now.Sub(at) < reportInterval {
+// start sends a heartbeat or a small forwarded call without blocking a goroutine. A linearizable
+// read costs a round of heartbeats, a question to the leader, or both, so every wake-up counts.
+// start returns false and sends nothing for other requests, or if no connection has room.
+// Otherwise it calls done exactly once.
+func (t *TCPTransport) start(peer NodeID, request any, timeout time.Duration, done responder) bool {
+	var call rpc.Call
+	switch r := request.(type) {
+	case *Heartbeat:
+		call = rpc.Call{Peer: string(peer), Kind: kindHeartbeat, Request: r, Response: new(HeartbeatResponse)}
+		timeout = min(timeout, t.timeout)
+	case *ForwardRequest:
+		call = rpc.Call{Peer: string(peer), Kind: kindForward, Request: r, Response: new(ForwardResponse)}
+	default:
 		return false
 	}
-	if len(r.last) >= reportedPeers {
-		maps.DeleteFunc(r.last, func(_ string, at time.Time) bool { return now.Sub(at) >= reportInterval })
-		if len(r.last) >= reportedPeers {
-			return false
+	response := call.Response
+	return t.connections.Start(call, timeout, func(err error) {
+		if err != nil {
+			done(nil, err)
+			return
 		}
-	}
-	if r.last == nil {
-		r.last = make(map[string]time.Time)
-	}
-	r.last[peer] = now
-	return true
+		done(response, nil)
+	})
 }
 
-// remoteHost names a peer that has not told its name.
-func remoteHost(conn net.Conn) string {
-	address := conn.RemoteAddr().String()
-	if host, _, err := net.SplitHostPort(address); err == nil {
-		return host
+// OpenAppendStream implements [AppendStreamer]. One connection serves all
+// streams to a peer; it stays when they are closed.
+func (t *TCPTransport) OpenAppendStream(peer NodeID, onResponse func(*AppendResponse), onClosed func(error)) AppendStream {
+	return tcpStream{t.connections.OpenStream(string(peer), kindStreamedAppend, func(response rpc.Message) { onResponse(response.(*AppendResponse)) }, onClosed)}
+}
+
+// tcpStream is an [AppendStream].
+type tcpStream struct{ stream *rpc.Stream }
+
+func (s tcpStream) Send(request *AppendEntries) bool {
+	return request.Entries.encodedSize() <= maxStreamed && s.stream.Send(summedAppend{request}, new(AppendResponse), request.Entries.Size())
+}
+
+func (s tcpStream) Close() { s.stream.Close() }
+
+// tcpErrors gives each error of a connection its class. The class decides whether a retry is
+// safe, see [ErrNotAccepted].
+var tcpErrors = rpc.Errors{
+	NotSent: func(peer, address string, cause error) error { return unreachable(NodeID(peer), address, cause) },
+	Lost: func(what string, cause error) error {
+		return &lostError{"raft: " + what + ": " + wordsOf(cause), cause}
+	},
+	Refused: func(peer string, code uint64, text string) error {
+		return &RemoteError{Peer: NodeID(peer), Code: codeOnWire(code), Message: text}
+	},
+	Code: func(err error) uint64 { return uint64(CodeOf(err)) },
+
+	Unreachable:    ErrUnreachable,
+	InvalidMessage: ErrInvalidMessage,
+	Unsupported:    ErrUnsupported,
+	Overloaded:     ErrOverloaded,
+	TooLarge:       ErrTooLarge,
+	WrongNode:      ErrWrongNode,
+	WrongCluster:   ErrWrongCluster,
+}
+
+// unreachable returns the error of a request that was not sent. Its text differs if the peer
+// was reached and refused the handshake.
+func unreachable(peer NodeID, address string, cause error) error {
+	text := fmt.Sprintf("%v: %s at %s: %s", ErrUnreachable, peer, address, wordsOf(cause))
+	if refusal, ok := refusalIn(cause); ok {
+		text = fmt.Sprintf("raft: %s at %s refuses the connection: %s", peer, address, refusal.words())
 	}
-	return address
+	return &notHandedOver{lostError{text, cause}}
+}
+
+// lostError ends requests whose connection broke. The cause may concern another request, so
+// lostError does not match it if it says how a command ended.
+type lostError struct {
+	text  string
+	cause error
+}
+
+func (e *lostError) Error() string { return e.text }
+
+func (e *lostError) Unwrap() error { return unclassified(e.cause) }
+
+// notHandedOver is a lostError of requests that were not sent. It also matches ErrUnreachable.
+type notHandedOver struct{ lostError }
+
+func (e *notHandedOver) Is(target error) bool {
+	return target == ErrUnreachable || target == ErrNotAccepted
+}
+
+// The kinds of requests on a connection. The numbers are part of the protocol.
+const (
+	kindVote           = 1
+	kindHeartbeat      = 2
+	kindAppend         = 3
+	kindSnapshot       = 4
+	kindTimeoutNow     = 5
+	kindForward        = 6
+	kindStreamedAppend = 7 // an AppendEntries that is served and answered in order
+)
+
+// tcpHandler makes the requests that a [Handler] serves.
+type tcpHandler struct {
+	Handler
+	node *Node // nil for any other Handler, including a wrapper, which may override the node's methods
+}
+
+func newTCPHandler(h Handler) *tcpHandler {
+	node, _ := h.(*Node)
+	return &tcpHandler{h, node}
+}
+
+// NewRequest implements [rpc.Handler].
+func (h *tcpHandler) NewRequest(kind uint64, bulk bool) rpc.Request {
+	switch {
+	case kind == kindVote:
+		return newTCPRequest[VoteRequest](h, rpc.Urgent)
+	case kind == kindHeartbeat:
+		return newTCPRequest[Heartbeat](h, rpc.Urgent)
+	case kind == kindTimeoutNow:
+		return newTCPRequest[TimeoutNow](h, rpc.Urgent)
+	case kind == kindForward:
+		return newTCPRequest[ForwardRequest](h, rpc.Forwarded)
+	case kind == kindAppend && bulk:
+		return newTCPRequest[AppendEntries](h, rpc.Bulk)
+	case kind == kindSnapshot && bulk:
+		return newTCPRequest[InstallSnapshot](h, rpc.Bulk)
+	case kind == kindStreamedAppend && bulk:
+		return newTCPRequest[AppendEntries](h, rpc.Ordered)
+	default:
+		return nil
+	}
+}
+
+// tcpRequest is a request of a peer. It implements [rpc.Request].
+type tcpRequest struct {
+	rpc.Reply
+	handler *tcpHandler
+	class   rpc.Class
+	message peerRequest
+}
+
+// newTCPRequest returns a request with an empty message, in one allocation.
+func newTCPRequest[Message any](h *tcpHandler, class rpc.Class) *tcpRequest {
+	r := new(struct {
+		tcpRequest
+		body Message
+	})
+	r.handler, r.class, r.message = h, class, any(&r.body).(peerRequest)
+	return &r.tcpRequest
+}
+
+func (r *tcpRequest) Read(f *rpc.Frame) (from string, err error) {
+	if r.class == rpc.Ordered {
+		err = r.message.(*AppendEntries).unmarshalFrame(f)
+	} else {
+		err = r.message.(rpc.Message).UnmarshalBinary(f.Message)
+	}
+	return string(r.message.sender()), err
+}
+
+// Class lets reads pass forwarded commands. They are few, since the reads of a follower share
+// one question.
+func (r *tcpRequest) Class() rpc.Class {
+	if forward, ok := r.message.(*ForwardRequest); ok && forward.Kind == ForwardReadIndex {
+		return rpc.Urgent
+	}
+	return r.class
+}
+
+// Begin posts urgent requests and those of a stream straight to a node's loop. That saves a
+// goroutine or a closure for each.
+func (r *tcpRequest) Begin() {
+	switch h, class := r.handler, r.Class(); {
+	case h.node != nil && (class == rpc.Urgent || class == rpc.Ordered):
+		h.node.begin(r.message, r.respond)
+	case class == rpc.Ordered:
+		h.BeginAppend(r.message.(*AppendEntries), func(response *AppendResponse, err error) { r.respond(responseOrError(response, err)) })
+	default:
+		r.Go(func() { r.respond(callHandler(r.Context(), h.Handler, r.message)) })
+	}
+}
+
+// respond is a responder.
+func (r *tcpRequest) respond(response any, err error) {
+	size := 0
+	if forward, _ := response.(*ForwardResponse); forward != nil {
+		size = len(forward.Payload) + len(forward.Message)
+	}
+	message, _ := response.(rpc.Message)
+	r.Respond(message, size, err)
+}
+
+// Addresses that cannot work over TCP. Only TCP knows what its addresses look like, unless the
+// user's function dials them.
+
+// tcp is promoted to the types that embed a TCPTransport.
+func (t *TCPTransport) tcp() *TCPTransport { return t }
+
+// tcpIn returns the TCPTransport that a transport is or embeds, or nil.
+func tcpIn(transport Transport) *TCPTransport {
+	if t, ok := transport.(interface{ tcp() *TCPTransport }); ok {
+		return t.tcp()
+	}
+	return nil
+}
+
+// dialsAddresses is tcpIn, but returns nil if the user's function dials.
+func dialsAddresses(transport Transport) *TCPTransport {
+	if t := tcpIn(transport); t != nil && !t.dialsItself {
+		return t
+	}
+	return nil
+}
+
+// mayTranslate reports whether a wrapper seems to have its own form of addresses, because none of them
+// can be dialed as it is.
+func mayTranslate(transport Transport, address string, others []string) bool {
+	_, isBare := transport.(*TCPTransport)
+	return !isBare && !isDialable(address) && !slices.ContainsFunc(others, isDialable)
+}
+
+// checkAddress reports why a transport cannot dial a member's address, or why the members at the
+// other addresses cannot.
+func checkAddress(transport Transport, address string, others []string) error {
+	if dialsAddresses(transport) == nil || mayTranslate(transport, address, others) {
+		return nil
+	}
+	_, _, isHostPort := splitAddress(address)
+	isAlone := !slices.ContainsFunc(others, func(other string) bool { return other != address })
+	if !isHostPort || !isAlone && !isDialable(address) { // a sole member is never dialed, and may listen on port 0
+		return fmt.Errorf("nobody can dial address %q: want host:port", address)
+	}
+	for _, other := range others {
+		for _, pair := range [][2]string{{address, other}, {other, address}} {
+			if isEveryHost(pair[0]) && !isThisHost(pair[1]) {
+				return fmt.Errorf("the member at %q cannot dial address %q, which names no host: want the host that others reach", pair[1], pair[0])
+			}
+		}
+	}
+	return nil
+}
+
+// splitAddress splits "host:port". The port may be the name of a service.
+func splitAddress(address string) (host string, port int, ok bool) {
+	host, service, malformed := net.SplitHostPort(address)
+	port, unknown := net.LookupPort("tcp", service)
+	return host, port, malformed == nil && service != "" && unknown == nil
+}
+
+// Resolvers accept more than DNS does, such as "db_1", "127.1" and letters beyond ASCII.
+var (
+	hostName    = regexp.MustCompile(`^([-\w\pL\pM\pN]+\.?)*$`)
+	fourNumbers = regexp.MustCompile(`^((0|[1-9]\d*)(\.|$)){4,}$`) // meant as an IPv4 address
+)
+
+// isDialable reports whether an address has a fixed port, and a host that can exist. It looks up no host.
+func isDialable(address string) bool {
+	host, port, ok := splitAddress(address)
+	_, notIP := netip.ParseAddr(host)
+	return ok && port != 0 && (notIP == nil || hostName.MatchString(host) && !fourNumbers.MatchString(host))
+}
+
+// isEveryHost reports whether an address names no host. A node can listen there, but dialing it
+// reaches the local machine.
+func isEveryHost(address string) bool {
+	host, _, err := net.SplitHostPort(address)
+	ip, _ := netip.ParseAddr(host)
+	return err == nil && (host == "" || ip.Unmap().IsUnspecified())
+}
+
+// isThisHost reports whether dialing an address reaches the local machine.
+func isThisHost(address string) bool {
+	host, _, _ := net.SplitHostPort(address)
+	ip, _ := netip.ParseAddr(host)
+	return isEveryHost(address) || host == "localhost" || ip.Unmap().IsLoopback()
+}
+
+// doubtsAbout returns where a serving node listens, and why members may not reach it, if so.
+// Others are the addresses of the other members.
+func doubtsAbout(transport Transport, address string, others []string) (listening, because string) {
+	t := dialsAddresses(transport)
+	if t == nil || t.Addr() == nil || mayTranslate(transport, address, others) { // a wrapper may serve in another way
+		return "", ""
+	}
+	listening = t.Addr().String()
+	if len(others) > 0 && !isDialable(address) {
+		return listening, fmt.Sprintf("other members cannot dial its address %q: restart it with a host and a fixed port that they reach", address)
+	}
+	if isEveryHost(address) {
+		return listening, fmt.Sprintf("its address %q names no host: members on other machines cannot reach it", address)
+	}
+	if !isThisHost(listening) || isEveryHost(listening) {
+		return "", ""
+	}
+	if len(others) == 0 && !isThisHost(address) {
+		return listening, fmt.Sprintf("its address %q leads to this machine alone: members on other machines cannot reach it", address)
+	}
+	for _, other := range others {
+		if !isThisHost(other) {
+			return listening, fmt.Sprintf("its address %q leads to this machine alone, and another member is at %q", address, other)
+		}
+	}
+	return "", ""
 }

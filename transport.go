@@ -2,35 +2,36 @@ package raft
 
 import (
 	"context"
+	"errors"
+	"fmt"
 
 	"go.uber.org/zap"
 )
 
-// Transport carries requests to peers, and requests from peers to the
-// [Handler], which is the Node. Requests and responses are immutable once
-// handed over: an in-process transport may pass the same value on, any other
-// is a pipe for the bytes of AppendBinary and UnmarshalBinary.
+// Transport carries requests to peers, and requests from peers to the [Handler], which is the Node.
+// Requests and responses are immutable once handed over. An in-process transport may pass on the
+// same value. Any other is a pipe for the bytes of AppendBinary and UnmarshalBinary. A message that
+// was read aliases these bytes, so they must not change afterwards.
 //
-// A transport is lossy by contract: a call may fail or its ctx may end at any
-// time, and the Node copes. It must never answer for a peer, and must never
-// send a request twice. It may deliver late; what is stale is recognised by
-// the Node.
+// A transport may lose messages: a call may fail, or its ctx may end, at any time. It may also
+// deliver late, because the Node recognizes stale messages. It must never answer for a peer, and
+// never send a request twice.
 //
-// The Node calls Serve once, uses the transport from several goroutines, and
-// calls Close once when it stops.
+// The Node calls Serve once, uses the transport from several goroutines, and calls Close once when
+// it stops.
 type Transport interface {
-	// Serve starts delivering requests to handler and returns once the
-	// transport is listening. Calls to peers may fail before.
+	// Serve starts delivering requests to handler, and returns once the transport is listening.
+	// Before that, calls to peers may fail.
 	Serve(local Local, handler Handler) error
 
-	// UpdatePeers replaces the addresses of peers. It is an address book,
-	// never an allowlist: who may take part is decided by the Node. The Node goes
-	// on meanwhile, and makes one such call at a time.
+	// UpdatePeers replaces the addresses of peers. It is an address book and never an allowlist:
+	// the Node decides who may take part. The Node does not wait for UpdatePeers, and makes one
+	// such call at a time.
 	UpdatePeers(peers map[NodeID]string)
 
-	// The calls return the peer's response, or an error: [ErrUnreachable] only
-	// when the request was certainly not handed over, the peer's own error as
-	// [*RemoteError], and the ctx's error when that ended first.
+	// The calls return the peer's response or an error: [ErrUnreachable] only if the request was
+	// certainly not delivered, the peer's own error as a [*RemoteError], and the error of ctx if
+	// that ended first.
 	CallVote(ctx context.Context, peer NodeID, request *VoteRequest) (*VoteResponse, error)
 	CallHeartbeat(ctx context.Context, peer NodeID, request *Heartbeat) (*HeartbeatResponse, error)
 	CallAppend(ctx context.Context, peer NodeID, request *AppendEntries) (*AppendResponse, error)
@@ -38,26 +39,26 @@ type Transport interface {
 	CallTimeoutNow(ctx context.Context, peer NodeID, request *TimeoutNow) (*TimeoutNowResponse, error)
 	CallForward(ctx context.Context, peer NodeID, request *ForwardRequest) (*ForwardResponse, error)
 
-	// Close stops listening, breaks connections, ends all calls and waits for
-	// the transport's goroutines, so that no call of the handler is running
-	// or starts after it. Calls of a closed transport fail with ErrUnreachable.
+	// Close stops listening, closes connections, ends all calls and waits for the transport's
+	// goroutines. When it returns, no call of the handler is running, and none starts later. Calls
+	// on a closed transport fail with ErrUnreachable.
 	Close() error
 }
 
-// Local is what a transport is told about the node that it serves.
+// Local describes the node that a transport serves, as it starts. Fingerprint and Incarnation may be
+// zero, and the node may get others when it joins a cluster or repairs its storage.
 type Local struct {
 	ID          NodeID
 	Address     string
 	Cluster     string
 	Fingerprint [16]byte    // of the cluster, see [Header]
 	Incarnation uint64      // of this node's storage, see [Header]
-	Logger      *zap.Logger // never nil, and never blocks: it encodes fields later, so they must not change
+	Logger      *zap.Logger // never nil, and never blocks; it encodes fields later, so they must not change
 }
 
-// Handler serves the requests of peers. It is implemented by the Node. Its
-// methods may be called from any number of goroutines; a request belongs to
-// the handler from then on. Errors are carried to the caller as codes (see
-// [CodeOf] and [RemoteError]).
+// Handler serves the requests of peers. The Node implements it. Its methods may be called from any
+// number of goroutines, and own the request from then on. Errors are carried to the caller as codes
+// (see [CodeOf] and [RemoteError]).
 type Handler interface {
 	HandleVote(ctx context.Context, request *VoteRequest) (*VoteResponse, error)
 	HandleHeartbeat(ctx context.Context, request *Heartbeat) (*HeartbeatResponse, error)
@@ -67,33 +68,144 @@ type Handler interface {
 	HandleTimeoutNow(ctx context.Context, request *TimeoutNow) (*TimeoutNowResponse, error)
 	HandleForward(ctx context.Context, request *ForwardRequest) (*ForwardResponse, error)
 
-	// BeginAppend queues requests in the order of its calls and returns
-	// without waiting for the disk. respond is called exactly once, later or
-	// before BeginAppend returns, from any goroutine, and must not block.
-	// Responses of one sender come in the order of its requests.
+	// BeginAppend queues requests in the order of its calls, and returns without waiting for the
+	// disk. It calls respond exactly once, before or after it returns, from any goroutine. respond
+	// must not block. Responses to one sender come in the order of its requests.
 	BeginAppend(request *AppendEntries, respond func(*AppendResponse, error))
 }
 
-// AppendStreamer is an optional extension of [Transport], for several
-// AppendEntries in flight at once. Without it one at a time is sent through
-// CallAppend.
+// AppendStreamer is an optional extension of [Transport] that allows several AppendEntries in
+// flight at once. Without it, the Node sends one at a time through CallAppend.
 type AppendStreamer interface {
-	// OpenAppendStream returns at once; connecting goes on behind it.
-	// onResponse is called once per answered request, in the order of Send.
-	// onClosed is called at most once, when the stream is broken, with the
-	// cause, and nothing after it. Both are called from a goroutine of the
-	// transport, never from inside Send, Close or OpenAppendStream, and do not
-	// block. A call that is under way when Close is called may end after it;
-	// none starts once Close has returned.
+	// OpenAppendStream returns at once and connects in the background. onResponse is called once
+	// for each answered request, in the order of Send. onClosed is called at most once, with the
+	// cause, when the stream breaks, and no call follows it.
+	//
+	// The transport calls both from one of its goroutines, never from inside Send, Close or
+	// OpenAppendStream. They do not block. When Close returns, such a call may still be running,
+	// but no further one starts.
 	OpenAppendStream(peer NodeID, onResponse func(*AppendResponse), onClosed func(error)) AppendStream
 }
 
 // AppendStream is an ordered stream of AppendEntries to one peer.
 type AppendStream interface {
-	// Send queues a request. It never blocks: false means that the request was
-	// not taken, since the queue is full, the stream is broken, or the request
-	// is larger than the transport can carry.
+	// Send queues a request. It never blocks. It returns false if the request was not accepted
+	// because the queue is full, the stream is broken, or the request is larger than the transport
+	// can carry.
 	Send(request *AppendEntries) bool
-	// Close ends the stream without waiting for what is under way. It may be called from onClosed's goroutine too.
+	// Close ends the stream without waiting for requests under way. It may also be called by
+	// onClosed.
 	Close()
+}
+
+// callPeer makes the call that matches the type of a request.
+func callPeer(ctx context.Context, t Transport, peer NodeID, request any) (any, error) {
+	switch r := request.(type) {
+	case *VoteRequest:
+		return responseOrError(t.CallVote(ctx, peer, r))
+	case *Heartbeat:
+		return responseOrError(t.CallHeartbeat(ctx, peer, r))
+	case *AppendEntries:
+		return responseOrError(t.CallAppend(ctx, peer, r))
+	case *InstallSnapshot:
+		return responseOrError(t.CallSnapshot(ctx, peer, r))
+	case *TimeoutNow:
+		return responseOrError(t.CallTimeoutNow(ctx, peer, r))
+	case *ForwardRequest:
+		return responseOrError(t.CallForward(ctx, peer, r))
+	default:
+		panic(fmt.Sprintf("raft: no way to send a %T", r))
+	}
+}
+
+// callHandler calls the method that matches the type of a request.
+func callHandler(ctx context.Context, h Handler, request any) (any, error) {
+	switch r := request.(type) {
+	case *VoteRequest:
+		return responseOrError(h.HandleVote(ctx, r))
+	case *Heartbeat:
+		return responseOrError(h.HandleHeartbeat(ctx, r))
+	case *AppendEntries:
+		return responseOrError(h.HandleAppend(ctx, r))
+	case *InstallSnapshot:
+		return responseOrError(h.HandleSnapshot(ctx, r))
+	case *TimeoutNow:
+		return responseOrError(h.HandleTimeoutNow(ctx, r))
+	case *ForwardRequest:
+		return responseOrError(h.HandleForward(ctx, r))
+	default:
+		panic(fmt.Sprintf("raft: no way to serve a %T", r))
+	}
+}
+
+// responseOrError returns a response or an error, even if a transport or a handler has returned neither.
+func responseOrError[R any](response *R, err error) (any, error) {
+	switch {
+	case err != nil:
+		return nil, err
+	case response == nil:
+		return nil, errNoResponse
+	default:
+		return response, nil
+	}
+}
+
+var errNoResponse = errors.New("raft: the transport or the handler returned neither a response nor an error")
+
+// HandleVote answers a peer's request for a vote. It is for the transport.
+func (n *Node) HandleVote(ctx context.Context, request *VoteRequest) (*VoteResponse, error) {
+	return await[*VoteResponse](ctx, n, request)
+}
+
+// HandleHeartbeat answers a leader's heartbeat. It is for the transport.
+func (n *Node) HandleHeartbeat(ctx context.Context, request *Heartbeat) (*HeartbeatResponse, error) {
+	return await[*HeartbeatResponse](ctx, n, request)
+}
+
+// HandleAppend answers a leader's entries once they are durable. It is for the transport.
+func (n *Node) HandleAppend(ctx context.Context, request *AppendEntries) (*AppendResponse, error) {
+	return await[*AppendResponse](ctx, n, request)
+}
+
+// BeginAppend queues a leader's entries and returns. It is for the transport.
+func (n *Node) BeginAppend(request *AppendEntries, respond func(*AppendResponse, error)) {
+	n.begin(request, func(response any, err error) {
+		r, _ := response.(*AppendResponse)
+		respond(r, err)
+	})
+}
+
+// HandleSnapshot answers a chunk of a leader's snapshot once it is stored. It is for the transport.
+func (n *Node) HandleSnapshot(ctx context.Context, request *InstallSnapshot) (*SnapshotResponse, error) {
+	return await[*SnapshotResponse](ctx, n, request)
+}
+
+// HandleTimeoutNow answers a leader that hands over leadership. It is for the transport.
+func (n *Node) HandleTimeoutNow(ctx context.Context, request *TimeoutNow) (*TimeoutNowResponse, error) {
+	return await[*TimeoutNowResponse](ctx, n, request)
+}
+
+// begin posts a request to the loop, which answers it later through respond.
+func (n *Node) begin(request peerRequest, respond responder) {
+	if !n.inbox.post(arrived{request, respond}) {
+		respond(nil, stoppedBy(n.config.ID, nil))
+	}
+}
+
+// await posts a request to the loop and waits for the answer.
+func await[R any](ctx context.Context, n *Node, request peerRequest) (R, error) {
+	type answer struct {
+		response any
+		err      error
+	}
+	var none R
+	answers := make(chan answer, 1)
+	n.begin(request, func(response any, err error) { answers <- answer{response, err} })
+	select {
+	case a := <-answers:
+		r, _ := a.response.(R)
+		return r, a.err
+	case <-ctx.Done():
+		return none, context.Cause(ctx)
+	}
 }

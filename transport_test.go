@@ -2,7 +2,11 @@ package raft
 
 import (
 	"context"
+	"encoding"
+	"encoding/binary"
+	"errors"
 	"fmt"
+	"io"
 	"net"
 	"path/filepath"
 	"strings"
@@ -11,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/raft/raft/internal/testenv"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"go.uber.org/zap"
@@ -23,61 +28,24 @@ type transportUnderTest struct {
 	Local Local
 }
 
-// testTransport is what every Transport must pass. newPair returns two
-// transports, whose nodes have any two ids; the suite closes them.
-func testTransport(t *testing.T, newPair func(t *testing.T) (a, b transportUnderTest)) {
-	suite := []struct {
-		name    string
-		streams bool
-		test    func(t *testing.T, a, b *transportNode)
-	}{
-		{"carries every call both ways", false, testTransportCalls},
-		{"carries a large append", false, testTransportLargeAppend},
-		{"carries errors as codes", false, testTransportErrors},
-		{"lets calls overtake each other", false, testTransportOvertaking},
-		{"ends a call with its ctx", false, testTransportContext},
-		{"ends calls and handlers with Close", false, testTransportClose},
-		{"knows no peer without an address", false, testTransportUnknownPeer},
-		{"keeps the order of a stream", true, testStreamOrder},
-		{"closes a stream with its peer's error", true, testStreamError},
-		{"closes a stream whose peer is down", true, testStreamPeerDown},
-		{"allows Close within a callback", true, testStreamCloseInCallback},
-	}
-	for _, s := range suite {
-		t.Run(s.name, func(t *testing.T) {
-			first, second := newPair(t)
-			a, b := newTransportNode(first), newTransportNode(second)
-			t.Cleanup(func() {
-				assert.NoError(t, a.Close())
-				assert.NoError(t, b.Close())
-			})
-			if _, ok := first.Transport.(AppendStreamer); s.streams && !ok {
-				return // it has none, and need not
-			}
-			_, err := a.CallVote(testContext(t), b.id, &VoteRequest{Header: a.headerTo(b)})
-			require.Error(t, err, "a call before Serve")
-			require.NoError(t, a.Serve(a.local, a.handler))
-			require.NoError(t, b.Serve(b.local, b.handler))
-			s.test(t, a, b)
-		})
-	}
-}
-
-func TestUnixTransport(t *testing.T) {
-	testTransport(t, func(t *testing.T) (a, b transportUnderTest) {
+// TransportPairs make the transports for TestTransports. That is in package raft_test, because this
+// package cannot import rafttest.
+var TransportPairs = map[string]func(t *testing.T) (a, b transportUnderTest){
+	"Unix": func(t *testing.T) (a, b transportUnderTest) {
 		dir := t.TempDir()
 		peers := map[NodeID]string{"a": filepath.Join(dir, "a"), "b": filepath.Join(dir, "b")}
 		a = transportUnderTest{newUnixTransport(peers), Local{ID: "a", Address: peers["a"]}}
 		b = transportUnderTest{newUnixTransport(peers), Local{ID: "b", Address: peers["b"]}}
 		return a, b
-	})
-}
-
-func TestMemoryTransport(t *testing.T) {
-	testTransport(t, func(t *testing.T) (a, b transportUnderTest) {
+	},
+	"Memory": func(t *testing.T) (a, b transportUnderTest) {
 		network := NewMemoryNetwork()
 		return transportUnderTest{network.Transport("a"), Local{ID: "a"}}, transportUnderTest{network.Transport("b"), Local{ID: "b"}}
-	})
+	},
+	"TCP": func(t *testing.T) (a, b transportUnderTest) { return newTCPPair(t, 2*time.Second) },
+	"TLS": func(t *testing.T) (a, b transportUnderTest) {
+		return newTCPPair(t, 5*time.Second, WithTLS(testCertificate(t)))
+	},
 }
 
 // A cluster over real sockets goes through its whole life: it elects a leader,
@@ -143,7 +111,7 @@ func testClusterWith(t *testing.T, peers map[NodeID]string, newTransport func(No
 		nodes[id] = n
 		running.Go(func() { assert.NoError(t, n.Run(context.Background())) })
 	}
-	ctx := testContext(t)
+	ctx := testenv.Context(t)
 	propose := func(command string) {
 		for {
 			for _, n := range nodes {
@@ -205,13 +173,11 @@ func (n *transportNode) headerTo(to *transportNode) Header {
 // fakeHandler answers as its functions say; without one, with a response that
 // repeats the request's term.
 type fakeHandler struct {
-	vote       func(context.Context, *VoteRequest) (*VoteResponse, error)
-	heartbeat  func(context.Context, *Heartbeat) (*HeartbeatResponse, error)
-	appendCall func(context.Context, *AppendEntries) (*AppendResponse, error)
-	snapshot   func(context.Context, *InstallSnapshot) (*SnapshotResponse, error)
-	timeoutNow func(context.Context, *TimeoutNow) (*TimeoutNowResponse, error)
-	forward    func(context.Context, *ForwardRequest) (*ForwardResponse, error)
-	begin      func(*AppendEntries, func(*AppendResponse, error))
+	vote      func(context.Context, *VoteRequest) (*VoteResponse, error)
+	heartbeat func(context.Context, *Heartbeat) (*HeartbeatResponse, error)
+	snapshot  func(context.Context, *InstallSnapshot) (*SnapshotResponse, error)
+	forward   func(context.Context, *ForwardRequest) (*ForwardResponse, error)
+	begin     func(*AppendEntries, func(*AppendResponse, error))
 }
 
 func (h *fakeHandler) HandleVote(ctx context.Context, r *VoteRequest) (*VoteResponse, error) {
@@ -229,9 +195,6 @@ func (h *fakeHandler) HandleHeartbeat(ctx context.Context, r *Heartbeat) (*Heart
 }
 
 func (h *fakeHandler) HandleAppend(ctx context.Context, r *AppendEntries) (*AppendResponse, error) {
-	if h.appendCall != nil {
-		return h.appendCall(ctx, r)
-	}
 	return &AppendResponse{Term: r.Term, Success: true, Match: r.Entries.last()}, nil
 }
 
@@ -243,9 +206,6 @@ func (h *fakeHandler) HandleSnapshot(ctx context.Context, r *InstallSnapshot) (*
 }
 
 func (h *fakeHandler) HandleTimeoutNow(ctx context.Context, r *TimeoutNow) (*TimeoutNowResponse, error) {
-	if h.timeoutNow != nil {
-		return h.timeoutNow(ctx, r)
-	}
 	return &TimeoutNowResponse{Term: r.Term, Started: true}, nil
 }
 
@@ -264,214 +224,12 @@ func (h *fakeHandler) BeginAppend(r *AppendEntries, respond func(*AppendResponse
 	respond(&AppendResponse{Term: r.Term, Success: true, Match: r.PrevLogIndex + Index(r.Entries.Len())}, nil)
 }
 
-// testContext ends long after anything in a test should have.
-func testContext(t *testing.T) context.Context {
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-	t.Cleanup(cancel)
-	return ctx
-}
-
-// awaitValue receives from c within bound.
-func awaitValue[T any](t *testing.T, c <-chan T, what string) (value T) {
-	t.Helper()
-	select {
-	case value = <-c:
-	case <-time.After(10 * time.Second):
-		require.FailNow(t, "timed out waiting for "+what)
-	}
-	return value
-}
-
 // someAppend returns an append of one entry at index.
 func someAppend(header Header, index Index, data string) *AppendEntries {
 	return &AppendEntries{
 		Header: header, Term: 3, PrevLogIndex: index - 1, PrevLogTerm: 3, LeaderCommit: index - 1, LeaderAddress: "leader:1",
 		Entries: MakeEntries(LogEntry{Term: 3, Index: index, Kind: EntryCommand, Data: []byte(data)}),
 	}
-}
-
-func testTransportCalls(t *testing.T, a, b *transportNode) {
-	ctx := testContext(t)
-	for _, side := range []struct{ from, to *transportNode }{{a, b}, {b, a}} {
-		from, to := side.from, side.to
-		header := from.headerTo(to)
-
-		vote := &VoteRequest{Header: header, Term: 5, LastLogIndex: 7, LastLogTerm: 4, PreVote: true, Transfer: true}
-		voteResponse := &VoteResponse{Term: 6, VoteGranted: true, PreVote: true, Refusal: RefusalVoted, Leader: "x", Incarnation: 8}
-		to.handler.vote = checked(t, vote, voteResponse)
-		gotVote, err := from.CallVote(ctx, to.id, vote)
-		require.NoError(t, err)
-		assert.Equal(t, voteResponse, gotVote)
-
-		heartbeat := &Heartbeat{Header: header, Term: 5, Commit: 2, Round: 9, LeaderAddress: "l:1"}
-		heartbeatResponse := &HeartbeatResponse{Term: 5, Round: 9, Incarnation: 3}
-		to.handler.heartbeat = checked(t, heartbeat, heartbeatResponse)
-		gotHeartbeat, err := from.CallHeartbeat(ctx, to.id, heartbeat)
-		require.NoError(t, err)
-		assert.Equal(t, heartbeatResponse, gotHeartbeat)
-
-		entries := someAppend(header, 12, "command")
-		appendResponse := &AppendResponse{Term: 5, PrevLogIndex: 11, ConflictIndex: 4, ConflictTerm: 2, Incarnation: 3}
-		to.handler.appendCall = checked(t, entries, appendResponse)
-		gotAppend, err := from.CallAppend(ctx, to.id, entries)
-		require.NoError(t, err)
-		assert.Equal(t, appendResponse, gotAppend)
-
-		chunk := &InstallSnapshot{Header: header, Term: 5, LastIndex: 9, LastTerm: 4, Transfer: 77, Size: 10, Offset: 4, Data: []byte("chunk")}
-		chunkResponse := &SnapshotResponse{Term: 5, Next: 9, Match: 3, Incarnation: 3}
-		to.handler.snapshot = checked(t, chunk, chunkResponse)
-		gotChunk, err := from.CallSnapshot(ctx, to.id, chunk)
-		require.NoError(t, err)
-		assert.Equal(t, chunkResponse, gotChunk)
-
-		timeoutNow := &TimeoutNow{Header: header, Term: 5}
-		timeoutNowResponse := &TimeoutNowResponse{Term: 6, Started: true, Incarnation: 3}
-		to.handler.timeoutNow = checked(t, timeoutNow, timeoutNowResponse)
-		gotTimeoutNow, err := from.CallTimeoutNow(ctx, to.id, timeoutNow)
-		require.NoError(t, err)
-		assert.Equal(t, timeoutNowResponse, gotTimeoutNow)
-
-		for _, size := range []int{1, 100 << 10} {
-			forward := &ForwardRequest{Header: header, Kind: ForwardPropose, Payload: []byte(strings.Repeat("p", size))}
-			forwardResponse := &ForwardResponse{Code: CodeNotLeader, Index: 4, Term: 5, Leader: "l", Address: "l:1", Message: "no", Payload: []byte(strings.Repeat("r", size))}
-			to.handler.forward = checked(t, forward, forwardResponse)
-			gotForward, err := from.CallForward(ctx, to.id, forward)
-			require.NoError(t, err)
-			assert.Equal(t, forwardResponse, gotForward)
-		}
-	}
-}
-
-// checked returns a handler that expects want and answers response.
-func checked[Request, Response any](t *testing.T, want *Request, response *Response) func(context.Context, *Request) (*Response, error) {
-	return func(_ context.Context, got *Request) (*Response, error) {
-		assert.Equal(t, want, got)
-		return response, nil
-	}
-}
-
-func testTransportLargeAppend(t *testing.T, a, b *transportNode) {
-	request := someAppend(a.headerTo(b), 1, strings.Repeat("0123456789abcdef", 6<<20/16))
-	b.handler.appendCall = checked(t, request, &AppendResponse{Success: true})
-	_, err := a.CallAppend(testContext(t), b.id, request)
-	require.NoError(t, err)
-}
-
-func testTransportErrors(t *testing.T, a, b *transportNode) {
-	ctx := testContext(t)
-	for _, c := range codes {
-		b.handler.heartbeat = func(context.Context, *Heartbeat) (*HeartbeatResponse, error) {
-			return nil, fmt.Errorf("%w: on purpose", c.sentinel)
-		}
-		response, err := a.CallHeartbeat(ctx, b.id, &Heartbeat{Header: a.headerTo(b)})
-		assert.Nil(t, response)
-		var remote *RemoteError
-		if assert.ErrorAs(t, err, &remote) {
-			assert.Equal(t, c.code, remote.Code)
-			assert.Equal(t, b.id, remote.Peer)
-			assert.ErrorIs(t, err, c.sentinel)
-			assert.ErrorContains(t, err, "on purpose")
-		}
-	}
-	b.handler.heartbeat = func(context.Context, *Heartbeat) (*HeartbeatResponse, error) {
-		return nil, fmt.Errorf("something else")
-	}
-	_, err := a.CallHeartbeat(ctx, b.id, &Heartbeat{Header: a.headerTo(b)})
-	var remote *RemoteError
-	require.ErrorAs(t, err, &remote)
-	assert.Equal(t, CodeInternal, remote.Code)
-}
-
-func testTransportOvertaking(t *testing.T, a, b *transportNode) {
-	ctx := testContext(t)
-	entered, release := make(chan bool, 1), make(chan bool)
-	b.handler.forward = func(ctx context.Context, r *ForwardRequest) (*ForwardResponse, error) {
-		entered <- true
-		select {
-		case <-release:
-		case <-ctx.Done():
-		}
-		return &ForwardResponse{Payload: r.Payload}, nil
-	}
-	slow := make(chan error, 1)
-	go func() {
-		_, err := a.CallForward(ctx, b.id, &ForwardRequest{Header: a.headerTo(b), Payload: []byte("slow")})
-		slow <- err
-	}()
-	awaitValue(t, entered, "the slow call")
-	for round := range uint64(100) {
-		response, err := a.CallHeartbeat(ctx, b.id, &Heartbeat{Header: a.headerTo(b), Round: round})
-		require.NoError(t, err)
-		require.Equal(t, round, response.Round)
-	}
-	close(release)
-	require.NoError(t, awaitValue(t, slow, "the slow call's response"))
-}
-
-func testTransportContext(t *testing.T, a, b *transportNode) {
-	entered, release := make(chan bool, 1), make(chan bool)
-	b.handler.heartbeat = func(_ context.Context, r *Heartbeat) (*HeartbeatResponse, error) {
-		if r.Round == 0 {
-			entered <- true
-			<-release
-		}
-		return &HeartbeatResponse{Round: r.Round}, nil
-	}
-	defer close(release)
-	ctx, cancel := context.WithCancel(testContext(t))
-	ended := make(chan error, 1)
-	go func() {
-		_, err := a.CallHeartbeat(ctx, b.id, &Heartbeat{Header: a.headerTo(b)})
-		ended <- err
-	}()
-	awaitValue(t, entered, "the call")
-	cancel()
-	err := awaitValue(t, ended, "the end of the call")
-	assert.ErrorIs(t, err, context.Canceled)
-	assert.NotErrorIs(t, err, ErrNotAccepted, "it was handed over")
-
-	response, err := a.CallHeartbeat(testContext(t), b.id, &Heartbeat{Header: a.headerTo(b), Round: 4})
-	require.NoError(t, err, "the call after it")
-	assert.Equal(t, uint64(4), response.Round)
-}
-
-func testTransportClose(t *testing.T, a, b *transportNode) {
-	entered := make(chan bool, 1)
-	var running atomic.Int32
-	b.handler.forward = func(ctx context.Context, _ *ForwardRequest) (*ForwardResponse, error) {
-		running.Add(1)
-		defer running.Add(-1)
-		entered <- true
-		<-ctx.Done()
-		return nil, ctx.Err()
-	}
-	ended := make(chan error, 1)
-	go func() {
-		_, err := a.CallForward(testContext(t), b.id, &ForwardRequest{Header: a.headerTo(b)})
-		ended <- err
-	}()
-	awaitValue(t, entered, "the handler")
-	require.NoError(t, b.Close())
-	assert.Zero(t, running.Load(), "handlers running after Close")
-	err := awaitValue(t, ended, "the end of the call")
-	assert.Error(t, err)
-	assert.NotErrorIs(t, err, ErrNotAccepted, "the handler had the request")
-
-	require.Eventually(t, func() bool {
-		_, err = a.CallHeartbeat(testContext(t), b.id, &Heartbeat{Header: a.headerTo(b)})
-		return assert.ObjectsAreEqual(CodeUnreachable, CodeOf(err))
-	}, 5*time.Second, time.Millisecond, "a peer that is closed")
-	_, err = b.CallHeartbeat(testContext(t), a.id, &Heartbeat{Header: b.headerTo(a)})
-	assert.ErrorIs(t, err, ErrUnreachable, "a call after Close")
-	assert.NoError(t, b.Close(), "Close again")
-}
-
-func testTransportUnknownPeer(t *testing.T, a, b *transportNode) {
-	_, err := a.CallHeartbeat(testContext(t), "nobody", &Heartbeat{Header: Header{From: a.id, To: "nobody"}})
-	assert.ErrorIs(t, err, ErrUnreachable)
-	assert.ErrorContains(t, err, "nobody")
-	_, err = a.CallHeartbeat(testContext(t), b.id, &Heartbeat{Header: a.headerTo(b)})
-	assert.NoError(t, err)
 }
 
 // streamEvents collects what a stream's callbacks are told.
@@ -488,119 +246,138 @@ func openTestStream(n *transportNode, peer NodeID) (AppendStream, *streamEvents)
 	return stream, events
 }
 
-func testStreamOrder(t *testing.T, a, b *transportNode) {
-	// The peer answers late and from many goroutines, but in order.
-	const appends, window = 500, 50
-	var mu sync.Mutex
-	var seen []Index
-	var waiting []func()
-	b.handler.begin = func(r *AppendEntries, respond func(*AppendResponse, error)) {
-		mu.Lock()
-		defer mu.Unlock()
-		seen = append(seen, r.Entries.First())
-		waiting = append(waiting, func() { respond(&AppendResponse{Success: true, Match: r.Entries.last()}, nil) })
-		if len(waiting) < window {
-			return
-		}
-		batch := waiting
-		waiting = nil
-		done := make(chan bool)
-		go func() {
-			defer close(done)
-			for _, respond := range batch {
-				respond()
-			}
-		}()
-		<-done
-	}
-	stream, events := openTestStream(a, b.id)
-	defer stream.Close()
-	for i := range Index(appends) {
-		require.True(t, stream.Send(someAppend(a.headerTo(b), i+1, "x")))
-	}
-	for i := range Index(appends) {
-		require.Equal(t, i+1, awaitValue(t, events.responses, "a response").Match)
-	}
-	mu.Lock()
-	defer mu.Unlock()
-	for i, index := range seen {
-		require.Equal(t, Index(i+1), index)
-	}
-	require.Empty(t, events.closed)
+// unixTransport shows how to write a Transport. It is all that is needed: the
+// Node copes with calls that fail, so there is no retry, no queue and no
+// stream. An address is the path of a Unix socket, each call has a connection of
+// its own, and messages are their AppendBinary bytes, each way in a frame of
+//
+//	length of what follows (4 bytes), kind of request or error code (2), message or text
+type unixTransport struct {
+	ctx    context.Context // ends with Close, and with it every connection
+	cancel context.CancelFunc
+	tasks  sync.WaitGroup // that Close waits for
+	peers  atomic.Pointer[map[NodeID]string]
 }
 
-func testStreamError(t *testing.T, a, b *transportNode) {
-	b.handler.begin = func(r *AppendEntries, respond func(*AppendResponse, error)) {
-		if r.Entries.First() == 2 {
-			respond(nil, ErrOtherDisk)
-			return
-		}
-		respond(&AppendResponse{Match: r.Entries.First()}, nil)
-	}
-	stream, events := openTestStream(a, b.id)
-	for i := range Index(3) {
-		stream.Send(someAppend(a.headerTo(b), i+1, "x"))
-	}
-	require.Equal(t, Index(1), awaitValue(t, events.responses, "a response").Match)
-	err := awaitValue(t, events.closed, "the end of the stream")
-	var remote *RemoteError
-	assert.ErrorAs(t, err, &remote)
-	assert.ErrorIs(t, err, ErrOtherDisk)
-	assert.False(t, stream.Send(someAppend(a.headerTo(b), 4, "x")), "Send on a broken stream")
-	stream.Close()
-
-	// A stream opened after it works.
-	second, secondEvents := openTestStream(a, b.id)
-	defer second.Close()
-	require.True(t, second.Send(someAppend(a.headerTo(b), 9, "x")))
-	assert.Equal(t, Index(9), awaitValue(t, secondEvents.responses, "a response").Match)
-	assert.Empty(t, events.responses)
-	assert.Empty(t, events.closed)
+func newUnixTransport(peers map[NodeID]string) *unixTransport {
+	t := new(unixTransport)
+	t.ctx, t.cancel = context.WithCancel(context.Background())
+	t.peers.Store(&peers)
+	return t
 }
 
-func testStreamPeerDown(t *testing.T, a, b *transportNode) {
-	require.NoError(t, b.Close())
-	for range 3 { // with an attempt, and during a back-off
-		stream, events := openTestStream(a, b.id)
-		stream.Send(someAppend(a.headerTo(b), 1, "x"))
-		assert.ErrorIs(t, awaitValue(t, events.closed, "the end of the stream"), ErrUnreachable)
-		stream.Close()
-		assert.Empty(t, events.closed)
-		assert.Empty(t, events.responses)
+// Serve listens. The numbers are the kinds of the calls below.
+func (t *unixTransport) Serve(local Local, h Handler) error {
+	listener, err := net.Listen("unix", local.Address)
+	if err != nil {
+		return err
 	}
-}
-
-func testStreamCloseInCallback(t *testing.T, a, b *transportNode) {
-	streamer := a.Transport.(AppendStreamer)
-	var responses atomic.Int32
-	var stream AppendStream
-	ready, closed := make(chan bool), make(chan bool)
-	stream = streamer.OpenAppendStream(b.id, func(*AppendResponse) {
-		<-ready
-		if responses.Add(1) == 1 {
-			stream.Close()
-			close(closed)
+	handlers := map[uint16]func([]byte) ([]byte, error){
+		1: unixHandler(t.ctx, h.HandleVote), 2: unixHandler(t.ctx, h.HandleHeartbeat), 3: unixHandler(t.ctx, h.HandleAppend),
+		4: unixHandler(t.ctx, h.HandleSnapshot), 5: unixHandler(t.ctx, h.HandleTimeoutNow), 6: unixHandler(t.ctx, h.HandleForward),
+	}
+	context.AfterFunc(t.ctx, func() { listener.Close() })
+	t.tasks.Go(func() {
+		for conn, err := listener.Accept(); err == nil; conn, err = listener.Accept() {
+			t.tasks.Go(func() { t.serveConn(conn, handlers) })
 		}
-	}, func(error) { assert.Fail(t, "onClosed after Close") })
-	for i := range Index(20) {
-		require.True(t, stream.Send(someAppend(a.headerTo(b), i+1, "x")))
-	}
-	close(ready)
-	awaitValue(t, closed, "Close")
-	// What is answered on a second stream was sent after the first one's.
-	second, events := openTestStream(a, b.id)
-	second.Send(someAppend(a.headerTo(b), 1, "x"))
-	awaitValue(t, events.responses, "a response")
-	second.Close()
-	assert.EqualValues(t, 1, responses.Load(), "a response after Close")
-
-	var broken AppendStream
-	ready, closed = make(chan bool), make(chan bool)
-	broken = streamer.OpenAppendStream("nobody", func(*AppendResponse) {}, func(error) {
-		<-ready
-		broken.Close()
-		close(closed)
 	})
-	close(ready)
-	awaitValue(t, closed, "Close within onClosed")
+	return nil
+}
+
+func (t *unixTransport) serveConn(conn net.Conn, handlers map[uint16]func([]byte) ([]byte, error)) {
+	defer conn.Close()
+	defer context.AfterFunc(t.ctx, func() { conn.Close() })()
+	kind, body, err := readUnixFrame(conn)
+	if err != nil || handlers[kind] == nil {
+		return // the caller learns of it by the end of the connection
+	}
+	answer, err := handlers[kind](body)
+	if err != nil {
+		answer = []byte(err.Error())
+	}
+	writeUnixFrame(conn, uint16(CodeOf(err)), answer)
+}
+
+// unixHandler makes one of the Handler's methods a function of bytes.
+func unixHandler[R any, Response encoding.BinaryAppender](ctx context.Context, handle func(context.Context, *R) (Response, error)) func([]byte) ([]byte, error) {
+	return func(body []byte) ([]byte, error) {
+		request, response := new(R), *new(Response)
+		err := any(request).(encoding.BinaryUnmarshaler).UnmarshalBinary(body)
+		if err == nil {
+			response, err = handle(ctx, request)
+		}
+		if err != nil {
+			return nil, err
+		}
+		return response.AppendBinary(nil)
+	}
+}
+
+func (t *unixTransport) UpdatePeers(peers map[NodeID]string) { t.peers.Store(&peers) }
+
+func (t *unixTransport) Close() error {
+	t.UpdatePeers(nil)
+	t.cancel()
+	t.tasks.Wait()
+	return nil
+}
+
+func (t *unixTransport) CallVote(ctx context.Context, to NodeID, r *VoteRequest) (*VoteResponse, error) {
+	return callUnix[VoteResponse](ctx, t, to, 1, r)
+}
+func (t *unixTransport) CallHeartbeat(ctx context.Context, to NodeID, r *Heartbeat) (*HeartbeatResponse, error) {
+	return callUnix[HeartbeatResponse](ctx, t, to, 2, r)
+}
+func (t *unixTransport) CallAppend(ctx context.Context, to NodeID, r *AppendEntries) (*AppendResponse, error) {
+	return callUnix[AppendResponse](ctx, t, to, 3, r)
+}
+func (t *unixTransport) CallSnapshot(ctx context.Context, to NodeID, r *InstallSnapshot) (*SnapshotResponse, error) {
+	return callUnix[SnapshotResponse](ctx, t, to, 4, r)
+}
+func (t *unixTransport) CallTimeoutNow(ctx context.Context, to NodeID, r *TimeoutNow) (*TimeoutNowResponse, error) {
+	return callUnix[TimeoutNowResponse](ctx, t, to, 5, r)
+}
+func (t *unixTransport) CallForward(ctx context.Context, to NodeID, r *ForwardRequest) (*ForwardResponse, error) {
+	return callUnix[ForwardResponse](ctx, t, to, 6, r)
+}
+
+func callUnix[R any](ctx context.Context, t *unixTransport, peer NodeID, kind uint16, request encoding.BinaryAppender) (*R, error) {
+	body, err := request.AppendBinary(nil)
+	if err != nil {
+		return nil, err
+	}
+	path := (*t.peers.Load())[peer]
+	conn, err := new(net.Dialer).DialContext(ctx, "unix", path)
+	if err != nil { // certainly not handed over; from here on that cannot be known
+		return nil, fmt.Errorf("%w: %s at %q: %w", ErrUnreachable, peer, path, err)
+	}
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { conn.Close() })()
+	defer context.AfterFunc(t.ctx, func() { conn.Close() })()
+	writeUnixFrame(conn, kind, body) // a failure shows in the read
+	code, answer, err := readUnixFrame(conn)
+	if err != nil {
+		return nil, fmt.Errorf("call of %s at %s: %w", peer, path, errors.Join(ctx.Err(), err))
+	}
+	if ErrorCode(code) != CodeOK { // errors cross as codes: errors.Is works on this side
+		return nil, &RemoteError{Peer: peer, Code: ErrorCode(code), Message: string(answer)}
+	}
+	response := new(R)
+	return response, any(response).(encoding.BinaryUnmarshaler).UnmarshalBinary(answer)
+}
+
+func writeUnixFrame(w io.Writer, number uint16, body []byte) {
+	frame := binary.BigEndian.AppendUint32(nil, uint32(2+len(body)))
+	w.Write(append(binary.BigEndian.AppendUint16(frame, number), body...))
+}
+
+// readUnixFrame believes no length beyond that of any message: the rest is cut off, and not read.
+func readUnixFrame(r io.Reader) (number uint16, body []byte, err error) {
+	frame := make([]byte, 4)
+	if _, err = io.ReadFull(r, frame); err == nil {
+		frame = make([]byte, min(max(2, binary.BigEndian.Uint32(frame)), 64<<20))
+		_, err = io.ReadFull(r, frame)
+	}
+	return binary.BigEndian.Uint16(frame), frame[2:], err
 }

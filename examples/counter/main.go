@@ -42,11 +42,9 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	go func() {
-		if err := node.Run(ctx); err != nil {
-			log.Fatal(err)
-		}
-	}()
+	if err := node.Start(ctx); err != nil {
+		log.Fatal(err)
+	}
 	fmt.Println("waiting for a second member")
 	session, err := node.OpenSession(ctx) // retries without adding twice
 	if err != nil {

@@ -1,6 +1,8 @@
 package main
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"flag"
 	"fmt"
@@ -21,15 +23,20 @@ const usage = `Usage:
   kv_store                  three nodes in one process
   kv_store -id a            one node of them; run the others in other terminals
   kv_store -id a -raft 127.0.0.1:5001 -http 127.0.0.1:8001 -peers a=127.0.0.1:5001=127.0.0.1:8001,...
+  kv_store -id d -join a=127.0.0.1:5001
+                            a fourth one, which joins the cluster of a by itself
+  kv_store -id kv-0 -http kv-0:8001 -join kv-0=kv-0:5001,kv-1=kv-1:5001,kv-2=kv-2:5001
+                            the same for all members: they found the cluster together, or
+                            join it, with data or without
   kv_store -id d -raft 127.0.0.1:5004 -http 127.0.0.1:8004 -join
-                            a fourth one, which waits until POST /members adds it
+                            one that waits until POST /members adds it
 
 Each node keeps its data in a directory of its own, a.raft for node a, and goes
 on from there when it is started again, however it ended before. The first start
 makes the directory, and -peers says who founds the cluster. Later starts want
 the same directory and the same -peers. A node whose directory is lost does not
-count any more: take it out with DELETE /members/{id}, start it with -join, and add
-it again. The process of a node that is taken out ends, with exit status 0. From
+count any more: start it with -join and another member, and it comes back by itself.
+The process of a node that is taken out ends, with exit status 0. From
 time to time, or when it is asked to, a node writes all keys and values to a
 snapshot there, and forgets the commands that led to them.
 
@@ -53,13 +60,15 @@ type member struct {
 
 // options are what the flags say.
 type options struct {
-	members []member // who founded the cluster, in the order of -peers
-	local   []member // those that this process runs
-	single  bool     // -id was given
-	join    bool     // -join: it is no founder, or not as such
-	data    string   // -data
-	segment int      // -segment-bytes; 0: as raft has it
-	entries int      // -snapshot-entries; 0: as raft has it
+	members []member               // who founded the cluster, in the order of -peers
+	local   []member               // those that this process runs
+	single  bool                   // -id was given
+	join    bool                   // -join: it is no founder, or not as such
+	ask     map[raft.NodeID]string // whom -join names: they are asked to take the node in
+	data    string                 // -data
+	segment int                    // -segment-bytes; 0: as raft has it
+	entries int                    // -snapshot-entries; 0: as raft has it
+	repair  bool                   // -repair
 }
 
 // config returns the configuration of one node.
@@ -67,9 +76,12 @@ func (o options) config(id raft.NodeID) raft.Config {
 	peers := o.peers()
 	config := raft.NewConfig(id, peers[id], peers)
 	if o.join {
-		config = raft.Config{ID: id, Address: o.local[0].raft, Join: true}
+		m := o.local[0]
+		config = raft.Config{ID: id, Address: m.raft, Join: true, Peers: o.ask, Metadata: []byte(m.http)}
 	}
+	config.Admit = func(context.Context, raft.JoinRequest) error { return nil } // whoever reaches the port
 	config.DataDir = o.dataDir(id)
+	config.Repair = o.repair
 	config.LeaseReads = true // only reads with ?consistency=lease use it
 	config.SegmentBytes = o.segment
 	config.SnapshotEntries = o.entries
@@ -116,12 +128,14 @@ func parseFlags(args []string, stderr io.Writer) (options, error) {
 	id := flags.String("id", "", "the `node` that this process runs; empty: all of them")
 	raftAddress := flags.String("raft", "", "`address` for the other nodes, as in -peers, which is the default")
 	httpAddress := flags.String("http", "", "`address` for clients, as in -peers, which is the default")
-	join := flags.Bool("join", false, "with -id, -raft and -http: wait to be added to the cluster that -peers founded")
+	var join joinFlag
+	flags.Var(&join, "join", "with -id: join the cluster of these `members`, such as a=127.0.0.1:5001;\nwith none: wait to be added to it, which needs -raft and -http")
 	data := flags.String("data", "", "`directory` with the data: with -id that of the node, by default <id>.raft;\nwithout, the one that holds <id>.raft of each node, by default the working directory")
 	segment := flags.Int("segment-bytes", 32<<20, "the `size` up to which the files grow that the log consists of")
 	entries := flags.Int("snapshot-entries", 100_000, "take a snapshot and compact the log after so many `commands`, and keep a tenth of them")
+	repair := flags.Bool("repair", false, "set a damaged log or snapshot aside, and get the data from the other members")
 	peers := flags.String("peers", defaultPeers, "the nodes that found the cluster, the same on each: `id=raft=http,...`")
-	if err := flags.Parse(args); err != nil {
+	if err := flags.Parse(join.attach(args)); err != nil {
 		return options{}, err // the flag package has written it
 	}
 	var problems []error
@@ -133,7 +147,7 @@ func parseFlags(args []string, stderr io.Writer) (options, error) {
 	if err != nil {
 		problems = append(problems, err)
 	}
-	o := options{members: members, single: *id != "", join: *join, data: *data, segment: *segment, entries: *entries}
+	o := options{members: members, single: *id != "", join: join.isSet, ask: join.members, data: *data, segment: *segment, entries: *entries, repair: *repair}
 	var localErr error
 	if o.local, localErr = o.pick(raft.NodeID(*id), *raftAddress, *httpAddress); localErr != nil {
 		problems = append(problems, localErr)
@@ -145,7 +159,11 @@ func parseFlags(args []string, stderr io.Writer) (options, error) {
 		if o.join {
 			one = o.local[0]
 		}
-		if _, err := raft.NewNode(o.config(one.id), newStore(), raft.NewTCPTransport(nil, 0)); err != nil {
+		config := o.config(one.id)
+		if config.Address == anyPort {
+			config.Address = "127.0.0.1:1" // it gets one when the node listens
+		}
+		if _, err := raft.NewNode(config, newStore(), raft.NewTCPTransport(nil, 0)); err != nil {
 			problems = append(problems, err)
 		}
 	}
@@ -168,9 +186,12 @@ func parseFlags(args []string, stderr io.Writer) (options, error) {
 // pick returns the nodes that this process runs: one that joins, one of -peers, or
 // with an empty id all of these.
 func (o options) pick(id raft.NodeID, raftAddress, httpAddress string) ([]member, error) {
+	raftAddress = cmp.Or(raftAddress, o.ask[id])
 	switch {
 	case o.join && id == "":
 		return nil, errors.New("-join goes with -id, -raft and -http")
+	case len(o.ask) > 0 && raftAddress+httpAddress == "":
+		return []member{{id, anyPort, anyPort}}, nil
 	case o.join:
 		err := errors.Join(named("-raft", checkAddress(raftAddress)), named("-http", checkAddress(httpAddress)))
 		return []member{{id, raftAddress, httpAddress}}, err
@@ -192,6 +213,47 @@ func (o options) pick(id raft.NodeID, raftAddress, httpAddress string) ([]member
 		problems = append(problems, fmt.Errorf("-http %s: -peers has node %s at %s", httpAddress, id, m.http))
 	}
 	return []member{m}, errors.Join(problems...)
+}
+
+// anyPort is an address of this machine for a node whose port nobody need know beforehand. It may be
+// another one at each start: the node tells the others.
+const anyPort = "127.0.0.1:0"
+
+// joinFlag is -join, with or without members to ask.
+type joinFlag struct {
+	isSet   bool
+	members map[raft.NodeID]string
+}
+
+func (j *joinFlag) IsBoolFlag() bool { return true }
+func (j *joinFlag) String() string   { return "" }
+
+func (j *joinFlag) Set(value string) error {
+	if j.isSet = value != "false"; value == "true" || !j.isSet {
+		return nil
+	}
+	j.members = map[raft.NodeID]string{}
+	for part := range strings.SplitSeq(value, ",") {
+		id, address, _ := strings.Cut(part, "=")
+		if err := checkAddress(address); err != nil {
+			return fmt.Errorf("%q: want id=address, such as a=127.0.0.1:5001: %w", part, err)
+		}
+		j.members[raft.NodeID(id)] = address
+	}
+	return nil
+}
+
+// attach joins the flag with the members behind it: those of package flag that may stand alone take no
+// argument otherwise.
+func (*joinFlag) attach(args []string) []string {
+	args = slices.Clone(args)
+	for i := 0; i+1 < len(args); i++ {
+		if (args[i] == "-join" || args[i] == "--join") && strings.Contains(args[i+1], "=") && args[i+1][0] != '-' {
+			args[i] += "=" + args[i+1]
+			args = slices.Delete(args, i+1, i+2)
+		}
+	}
+	return args
 }
 
 // named says what an error is about.

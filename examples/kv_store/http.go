@@ -41,6 +41,7 @@ const (
 //	POST   /sessions            opens a session of writes, and answers with its id
 //	DELETE /sessions/{id}       closes it
 //	GET    /status              what this node knows about the cluster
+//	GET    /readyz              200 once this node is a full member and up to date, for probes
 //	POST   /snapshot            has this node take a snapshot now
 //	GET    /members             the members, as this node knows them
 //	POST   /members?id=&raft=&http=
@@ -135,7 +136,7 @@ func (a *api) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	methods := a.pages()[page]
 	switch serve := methods[r.Method]; {
 	case methods == nil:
-		refuse(w, http.StatusNotFound, errors.New("no such page: use /kv/{key}, /sessions, /status, /snapshot, /members or /transfer"))
+		refuse(w, http.StatusNotFound, errors.New("no such page: use /kv/{key}, /sessions, /status, /snapshot, /members, /transfer or /raft/"))
 	case serve == nil:
 		allowed := slices.Sorted(maps.Keys(methods))
 		w.Header().Set("Allow", strings.Join(allowed, ", "))
@@ -153,6 +154,7 @@ func (a *api) pages() map[string]map[string]http.HandlerFunc {
 		"/sessions":      {"POST": a.openSession},
 		"/sessions/{id}": {"DELETE": a.closeSession},
 		"/status":        {"GET": a.serveStatus, "HEAD": a.serveStatus},
+		"/readyz":        {"GET": a.serveReady},
 		"/snapshot":      {"POST": a.serveSnapshot},
 		"/members":       {"GET": a.serveMembers, "HEAD": a.serveMembers, "POST": a.addMember},
 		"/members/{id}":  {"DELETE": a.removeMember},
@@ -297,6 +299,19 @@ func (a *api) serveStatus(w http.ResponseWriter, _ *http.Request) {
 		raft.Status
 		HTTP map[raft.NodeID]string `json:"http"`
 	}{s, a.webs(s.Members)})
+}
+
+// serveReady answers a probe with 200 once this node has applied what was committed when it was asked,
+// and votes.
+func (a *api) serveReady(w http.ResponseWriter, r *http.Request) {
+	if _, err := a.node.Read(r.Context(), raft.ReadOptions{}); err != nil {
+		http.Error(w, err.Error(), http.StatusServiceUnavailable)
+		return
+	}
+	s := a.node.Status() // after the read: the log of a member that heals begins with configurations of old
+	if !slices.ContainsFunc(s.Members, func(m raft.Member) bool { return m.ID == s.ID && m.Role == raft.Voter }) {
+		http.Error(w, "it does not vote yet", http.StatusServiceUnavailable)
+	}
 }
 
 // writeJSON answers with JSON for people.

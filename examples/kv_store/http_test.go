@@ -202,70 +202,73 @@ func TestHTTP(t *testing.T) {
 	}
 }
 
+const saysApplied = `"outcome":"applied"`
+
+// requests follow each other.
+var requests = []struct {
+	method, path, content string
+	code                  int
+	want                  string // the value, or a part of the JSON
+}{
+	{"GET", "/kv/k", "", 404, "the key is absent"},
+	{"PUT", "/kv/k", "v", 200, saysApplied},
+	{"GET", "/kv/k", "", 200, "v"},
+	{"PUT", "/kv/k", "raw \x00\xff bytes\n", 200, saysApplied},
+	{"GET", "/kv/k", "", 200, "raw \x00\xff bytes\n"},
+	{"POST", "/kv/k?if=other", "w", 409, "raw \x00\xff bytes\n"},
+	{"POST", "/kv/k?if=raw+%00%ff%20bytes%0A", "w", 200, saysApplied},
+	{"GET", "/kv/k", "", 200, "w"},
+	{"POST", "/kv/k?if-absent", "x", 409, "w"},
+	{"GET", "/kv/k?consistency=linearizable", "", 200, "w"},
+	{"GET", "/kv/k?consistency=lease", "", 200, "w"},
+	{"GET", "/kv/k?max-staleness=0s&consistency=lease&min-index=1", "", 200, "w"},
+	{"DELETE", "/kv/k", "", 200, saysApplied},
+	{"DELETE", "/kv/k", "", 404, "the key is absent"},
+	{"POST", "/kv/k?if=", "x", 404, "the key is absent"},
+	{"POST", "/kv/k?if-absent", "", 200, saysApplied},
+	{"GET", "/kv/k", "", 200, ""},
+	{"POST", "/kv/k?if=", "x", 200, saysApplied},
+	{"HEAD", "/kv/k", "", 200, ""},
+	{"POST", "/kv/sum?add=2", "ignored", 200, "2"},
+	{"POST", "/kv/sum?add=-5", "", 200, "-3"},
+	{"GET", "/kv/sum", "", 200, "-3"},
+	{"POST", "/kv/k?add=1", "", 409, "x"},
+	{"PUT", "/kv/large", strings.Repeat("x", maxValueBytes), 200, saysApplied},
+	{"GET", "/kv/large", "", 200, strings.Repeat("x", maxValueBytes)},
+	{"PUT", "/kv/large", strings.Repeat("x", maxValueBytes+1), 413, "want at most 1048576 bytes"},
+	{"PUT", "/kv/" + strings.Repeat("k", 30000), strings.Repeat("x", maxValueBytes), 200, saysApplied},
+	{"PUT", "/kv/" + strings.Repeat("k", 80000), "", 431, ""},
+	{"PUT", "/kv/", "v", 400, "the key is empty"},
+	{"PUT", "/kv/k?if=x", "v", 400, "PUT takes no parameters"},
+	{"GET", "/kv/", "", 400, "the key is empty"},
+	{"GET", "/kv/k?if=x", "", 400, "want consistency, min-index and max-staleness"},
+	{"GET", "/kv/k?consistency=eventual", "", 400, "want linearizable, lease or stale"},
+	{"GET", "/kv/k?consistency=stale&consistency=lease", "", 400, "2 times"},
+	{"GET", "/kv/k?min-index=-1&consistency=x", "", 400, "parameter min-index: strconv"},
+	{"GET", "/kv/k?max-staleness=5", "", 400, "parameter max-staleness: time: missing unit"},
+	{"GET", "/kv/k?max-staleness=-1s", "", 400, "less than nothing"},
+	{"GET", "/kv/k?max-staleness=1s&consistency=stale", "", 400, "nobody knows how stale"},
+	{"POST", "/kv/k", "v", 400, "either ?if=old, ?if-absent or ?add=number"},
+	{"POST", "/kv/k?if=x&if-absent", "v", 400, "either ?if=old, ?if-absent or ?add=number"},
+	{"POST", "/kv/k?if=x&if=y", "v", 400, "either ?if=old, ?if-absent or ?add=number"},
+	{"POST", "/kv/k?add=1&if=x", "v", 400, "either ?if=old, ?if-absent or ?add=number"},
+	{"POST", "/kv/k?add=x", "v", 400, "parameter add: strconv"},
+	{"POST", "/kv/k?if=%zz", "v", 400, "the query does not parse"},
+	{"PATCH", "/kv/k", "v", 405, "method PATCH"},
+	{"DELETE", "/status", "", 405, "DELETE is not for /status"},
+	{"GET", "/snapshot", "", 405, "GET is not for /snapshot"},
+	{"GET", "/transfer", "", 405, "GET is not for /transfer: want POST"},
+	{"PUT", "/members", "", 405, "PUT is not for /members: want GET, HEAD and POST"},
+	{"GET", "/sessions", "", 405, "GET is not for /sessions: want POST"},
+	{"DELETE", "/sessions/0", "", 400, "want a number from 1 on"},
+	{"GET", "/members/a", "", 405, "GET is not for /members/{id}: want DELETE"},
+	{"GET", "/", "", 404, "use /kv/{key}, /sessions, /status"},
+	{"GET", "/kv", "", 404, "use /kv/{key}, /sessions, /status"},
+}
+
 func testRequests(t *testing.T, cluster *testCluster) {
 	curl := client(t)
-	const applied = `"outcome":"applied"`
-	tests := []struct {
-		method, path, content string
-		code                  int
-		want                  string // the value, or a part of the JSON
-	}{
-		{"GET", "/kv/k", "", 404, "the key is absent"},
-		{"PUT", "/kv/k", "v", 200, applied},
-		{"GET", "/kv/k", "", 200, "v"},
-		{"PUT", "/kv/k", "raw \x00\xff bytes\n", 200, applied},
-		{"GET", "/kv/k", "", 200, "raw \x00\xff bytes\n"},
-		{"POST", "/kv/k?if=other", "w", 409, "raw \x00\xff bytes\n"},
-		{"POST", "/kv/k?if=raw+%00%ff%20bytes%0A", "w", 200, applied},
-		{"GET", "/kv/k", "", 200, "w"},
-		{"POST", "/kv/k?if-absent", "x", 409, "w"},
-		{"GET", "/kv/k?consistency=linearizable", "", 200, "w"},
-		{"GET", "/kv/k?consistency=lease", "", 200, "w"},
-		{"GET", "/kv/k?max-staleness=0s&consistency=lease&min-index=1", "", 200, "w"},
-		{"DELETE", "/kv/k", "", 200, applied},
-		{"DELETE", "/kv/k", "", 404, "the key is absent"},
-		{"POST", "/kv/k?if=", "x", 404, "the key is absent"},
-		{"POST", "/kv/k?if-absent", "", 200, applied},
-		{"GET", "/kv/k", "", 200, ""},
-		{"POST", "/kv/k?if=", "x", 200, applied},
-		{"HEAD", "/kv/k", "", 200, ""},
-		{"POST", "/kv/sum?add=2", "ignored", 200, "2"},
-		{"POST", "/kv/sum?add=-5", "", 200, "-3"},
-		{"GET", "/kv/sum", "", 200, "-3"},
-		{"POST", "/kv/k?add=1", "", 409, "x"},
-		{"PUT", "/kv/large", strings.Repeat("x", maxValueBytes), 200, applied},
-		{"GET", "/kv/large", "", 200, strings.Repeat("x", maxValueBytes)},
-		{"PUT", "/kv/large", strings.Repeat("x", maxValueBytes+1), 413, "want at most 1048576 bytes"},
-		{"PUT", "/kv/" + strings.Repeat("k", 30000), strings.Repeat("x", maxValueBytes), 200, applied},
-		{"PUT", "/kv/" + strings.Repeat("k", 80000), "", 431, ""},
-		{"PUT", "/kv/", "v", 400, "the key is empty"},
-		{"PUT", "/kv/k?if=x", "v", 400, "PUT takes no parameters"},
-		{"GET", "/kv/", "", 400, "the key is empty"},
-		{"GET", "/kv/k?if=x", "", 400, "want consistency, min-index and max-staleness"},
-		{"GET", "/kv/k?consistency=eventual", "", 400, "want linearizable, lease or stale"},
-		{"GET", "/kv/k?consistency=stale&consistency=lease", "", 400, "2 times"},
-		{"GET", "/kv/k?min-index=-1&consistency=x", "", 400, "parameter min-index: strconv"},
-		{"GET", "/kv/k?max-staleness=5", "", 400, "parameter max-staleness: time: missing unit"},
-		{"GET", "/kv/k?max-staleness=-1s", "", 400, "less than nothing"},
-		{"GET", "/kv/k?max-staleness=1s&consistency=stale", "", 400, "nobody knows how stale"},
-		{"POST", "/kv/k", "v", 400, "either ?if=old, ?if-absent or ?add=number"},
-		{"POST", "/kv/k?if=x&if-absent", "v", 400, "either ?if=old, ?if-absent or ?add=number"},
-		{"POST", "/kv/k?if=x&if=y", "v", 400, "either ?if=old, ?if-absent or ?add=number"},
-		{"POST", "/kv/k?add=1&if=x", "v", 400, "either ?if=old, ?if-absent or ?add=number"},
-		{"POST", "/kv/k?add=x", "v", 400, "parameter add: strconv"},
-		{"POST", "/kv/k?if=%zz", "v", 400, "the query does not parse"},
-		{"PATCH", "/kv/k", "v", 405, "method PATCH"},
-		{"DELETE", "/status", "", 405, "DELETE is not for /status"},
-		{"GET", "/snapshot", "", 405, "GET is not for /snapshot"},
-		{"GET", "/transfer", "", 405, "GET is not for /transfer: want POST"},
-		{"PUT", "/members", "", 405, "PUT is not for /members: want GET, HEAD and POST"},
-		{"GET", "/sessions", "", 405, "GET is not for /sessions: want POST"},
-		{"DELETE", "/sessions/0", "", 400, "want a number from 1 on"},
-		{"GET", "/members/a", "", 405, "GET is not for /members/{id}: want DELETE"},
-		{"GET", "/", "", 404, "use /kv/{key}, /sessions, /status"},
-		{"GET", "/kv", "", 404, "use /kv/{key}, /sessions, /status"},
-	}
-	for i, test := range tests {
+	for i, test := range requests {
 		name := fmt.Sprintf("%s %.30s", test.method, test.path)
 		got := do(t, curl, cluster.members[i%3].http, test.method, test.path, test.content)
 		require.Equal(t, test.code, got.code, "%s: %.200s", name, got.body)

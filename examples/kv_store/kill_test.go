@@ -149,6 +149,7 @@ type loadClient struct {
 
 	appends, sets []write
 	gets          int
+	seen          []operation // if a history is wanted
 
 	failing time.Time     // since when no request of it has been served; zero: the last one was
 	outage  time.Duration // the longest such time
@@ -301,6 +302,7 @@ func (c *loadClient) append() (fate, error) {
 	}
 	longer := c.part + " " + w.value
 	present, err := c.send(&w, "POST", path, longer)
+	c.record(w, "cas", path, c.part, longer, present)
 	c.appends = append(c.appends, w)
 	if err != nil {
 		return 0, err
@@ -320,14 +322,16 @@ func (c *loadClient) append() (fate, error) {
 func (c *loadClient) set() (fate, error) {
 	w := c.begin()
 	_, err := c.send(&w, "PUT", registerKey(c.id), w.value)
+	c.record(w, "put", registerKey(c.id), "", w.value, "")
 	c.sets = append(c.sets, w)
 	return w.fate, err
 }
 
 // get reads the register.
 func (c *loadClient) get() (fate, error) {
-	var r write
+	r := write{start: c.load.clock.Add(1)}
 	present, err := c.send(&r, "GET", registerKey(c.id), "")
+	c.record(r, "get", registerKey(c.id), "", "", present)
 	if err == nil && r.fate == applied {
 		c.gets++
 		err = c.checkRegister(present)

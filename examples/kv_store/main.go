@@ -7,6 +7,7 @@
 //	read.go      reads: a node answers them by itself
 //	session.go   writes that are executed once, however often they are sent
 //	members.go   the part of it that changes the members
+//	admin.go     /raft/: the live page, metrics, and what raftctl calls
 //	main.go      the wiring of all that to raft, start and stop
 //	flags.go     the command line
 //
@@ -37,8 +38,13 @@
 //
 //	curl -X POST http://127.0.0.1:8001/snapshot
 //
-// With -join it runs a node that waits until it is added to a cluster that there is,
-// for good or in the place of another one, whose process then ends:
+// With -join and a member it runs one node more, which joins by itself. It comes back by itself too, if its
+// data is lost:
+//
+//	go run ./examples/kv_store -id d -join a=127.0.0.1:5001
+//
+// With -join alone a node waits until it is added, for good or in the place of another one, whose
+// process then ends:
 //
 //	go run ./examples/kv_store -id d -raft 127.0.0.1:5004 -http 127.0.0.1:8004 -join
 //	curl -L -X POST 'http://127.0.0.1:8001/members?id=d&raft=127.0.0.1:5004&http=127.0.0.1:8004&replace=c'
@@ -117,7 +123,7 @@ func serve(ctx context.Context, o options, logger *zap.Logger, stdout io.Writer)
 	defer cancel()
 	var replicas []*replica
 	for _, m := range o.local {
-		transport := raft.NewTCPTransport(o.peers(), transportTimeout, raft.WithListener(listeners[m.raft]))
+		transport := raft.NewTCPTransport(o.peers(), transportTimeout, raft.WithListener(listeners[m.id][0]))
 		config := o.config(m.id)
 		config.Logger = logger.Named(string(m.id))
 		r, err := newReplica(config, o.members, transport)
@@ -131,7 +137,7 @@ func serve(ctx context.Context, o options, logger *zap.Logger, stdout io.Writer)
 	for i, r := range replicas {
 		m := o.local[i]
 		running.Go(func() {
-			err := r.run(ctx, listeners[m.http])
+			err := r.run(ctx, listeners[m.id][1])
 			if errors.Is(err, raft.ErrRemoved) {
 				fmt.Fprintf(stdout, "Node %s was removed from the cluster and has stopped. Its data is in %s: a start with -join\nwaits until it is added again.\n", m.id, o.dataDir(m.id))
 				return
@@ -145,27 +151,35 @@ func serve(ctx context.Context, o options, logger *zap.Logger, stdout io.Writer)
 	return errors.Join(errs...)
 }
 
-// listenAll opens every local port, or none and reports all that failed.
-func listenAll(o options) (map[string]net.Listener, error) {
-	listeners := map[string]net.Listener{}
+// listenAll opens every local port, for the other nodes and for clients, or none and reports all that
+// failed. An address without a port gets that which was free.
+func listenAll(o options) (map[raft.NodeID][2]net.Listener, error) {
+	listeners := map[raft.NodeID][2]net.Listener{}
 	var problems []error
-	listen := func(m member, use, address string) {
-		l, err := net.Listen("tcp", address)
-		if err != nil {
-			problems = append(problems, fmt.Errorf("node %s, %s: %w", m.id, use, err))
-			return
+	for i, m := range o.local {
+		var pair [2]net.Listener
+		for use, address := range []*string{&o.local[i].raft, &o.local[i].http} {
+			l, err := net.Listen("tcp", *address)
+			if err != nil {
+				problems = append(problems, fmt.Errorf("node %s, %s: %w", m.id, []string{"raft", "http"}[use], err))
+				continue
+			}
+			pair[use] = l
+			if strings.HasSuffix(*address, ":0") {
+				*address = l.Addr().String()
+			}
 		}
-		listeners[address] = l
-	}
-	for _, m := range o.local {
-		listen(m, "raft", m.raft)
-		listen(m, "http", m.http)
+		listeners[m.id] = pair
 	}
 	if len(problems) == 0 {
 		return listeners, nil
 	}
-	for _, l := range listeners {
-		l.Close()
+	for _, pair := range listeners {
+		for _, l := range pair {
+			if l != nil {
+				l.Close()
+			}
+		}
 	}
 	return nil, fmt.Errorf("%w\nif another program uses a port, choose others with -peers, see -help", errors.Join(problems...))
 }
@@ -203,7 +217,7 @@ func newReplica(config raft.Config, founders []member, transport raft.Transport)
 	if err != nil {
 		return nil, err
 	}
-	return &replica{node, &http.Server{
+	web := &http.Server{
 		Handler: &api{node: node, store: s, founders: founders, timeout: requestTimeout},
 		// No client may hold a connection for ever.
 		ReadHeaderTimeout: 5 * time.Second,
@@ -212,7 +226,9 @@ func newReplica(config raft.Config, founders []member, transport raft.Transport)
 		IdleTimeout:       time.Minute,
 		MaxHeaderBytes:    maxHeaderBytes,
 		ErrorLog:          zap.NewStdLog(config.Logger.Named("http")),
-	}}, nil
+	}
+	mountAdmin(web, node)
+	return &replica{node, web}, nil
 }
 
 // run serves until ctx ends, and returns nil then, or until something fails.
@@ -255,6 +271,8 @@ func greet(ctx context.Context, o options, node *raft.Node, stdout io.Writer) {
 	var b strings.Builder
 	fmt.Fprintf(&b, "\nA replicated key-value store. Its data is in %s.\n", list(o.dataDirs()))
 	switch {
+	case len(o.ask) > 0:
+		fmt.Fprintf(&b, "This is node %s, which serves at http://%s and joins the cluster by itself.\n", o.local[0].id, o.local[0].http)
 	case o.join:
 		m := o.local[0]
 		fmt.Fprintf(&b, "This is node %s. If it is in no cluster yet it waits until one adds it:\n\n  curl -L -X POST 'http://%s/members?%s'\n",

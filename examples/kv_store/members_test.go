@@ -71,7 +71,7 @@ func TestReadmeChangesTheMembers(t *testing.T) {
 	require.Equal(t, 200, do(t, curl, addresses[1], "PUT", "/kv/hello", "world").code)
 
 	want := []string{"a:voter b:voter c:voter", "b:voter d:voter"}
-	for _, line := range readmeLines(t, "\n## Members", "The processes of") {
+	for _, line := range readmeLines(t, "You can decide each step instead", "The processes of") {
 		line = here.Replace(line)
 		if _, flags, ok := strings.Cut(line, "kv_store -id d "); ok {
 			start("d", strings.Fields(flags)...)
@@ -106,17 +106,7 @@ func TestReadmeChangesTheMembers(t *testing.T) {
 	path := "/members?id=a&raft=" + addresses[0] + "&http=" + addresses[1]
 	r := do(t, curl, addresses[3], "POST", path, "")
 	require.Equal(t, 200, r.code, r.body)
-	for path, code := range map[string]int{
-		"id=a&raft=host:1&http=host:2":               409, // at another address
-		"id=e&raft=host:1&http=host:2&replace=x":     404,
-		"id=e!&raft=host:1&http=host:2":              400,
-		"id=e&raft=" + addresses[0] + "&http=host:2": 400, // of another member
-	} {
-		r := do(t, curl, addresses[1], "POST", "/members?"+path, "")
-		require.Equal(t, code, r.code, "%s: %s", path, r.body)
-	}
-	require.Equal(t, 404, do(t, curl, addresses[1], "DELETE", "/members/x", "").code)
-	require.Equal(t, 404, do(t, curl, addresses[1], "POST", "/transfer?to=x", "").code)
+	testRefusedChanges(t, curl, addresses)
 
 	// One that there is gets another priority.
 	require.Equal(t, 200, do(t, curl, addresses[3], "POST", path+"&priority=7", "").code)
@@ -239,4 +229,19 @@ func TestReplacementWaitsForTheNewcomer(t *testing.T) {
 			require.Equal(t, test.code == 200, len(changed) == 2)
 		})
 	}
+}
+
+// testRefusedChanges asks for changes of the members that cannot be made.
+func testRefusedChanges(t *testing.T, curl *http.Client, addresses []string) {
+	for path, code := range map[string]int{
+		"id=a&raft=host:1&http=host:2":               409, // at another address
+		"id=e&raft=host:1&http=host:2&replace=x":     404,
+		"id=e!&raft=host:1&http=host:2":              400,
+		"id=e&raft=" + addresses[0] + "&http=host:2": 400, // of another member
+	} {
+		r := do(t, curl, addresses[1], "POST", "/members?"+path, "")
+		require.Equal(t, code, r.code, "%s: %s", path, r.body)
+	}
+	require.Equal(t, 404, do(t, curl, addresses[1], "DELETE", "/members/x", "").code)
+	require.Equal(t, 404, do(t, curl, addresses[1], "POST", "/transfer?to=x", "").code)
 }

@@ -107,9 +107,13 @@ func (s *store) RestoreFrom(ctx context.Context, r io.Reader) error {
 	if err != nil {
 		return fmt.Errorf("snapshot: %w", err)
 	}
+	var sum uint64
+	for key, value := range values {
+		sum += hashOf(key, value)
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.values, s.index, s.changes, s.view = values, index, nil, nil // a view that is open has the old map
+	s.values, s.index, s.sum, s.changes, s.view = values, index, sum, nil, nil // a view that is open has the old map
 	return nil
 }
 

@@ -22,6 +22,7 @@ type store struct {
 	mu     sync.RWMutex // guards all that follows
 	values map[string][]byte
 	index  raft.Index // of the last command that was executed
+	sum    uint64     // of hashOf each key and its value
 
 	// While a snapshot is being written, see snapshot.go.
 	view    *view             // of values, which stays as it is; nil: none is open
@@ -105,24 +106,50 @@ func (s *store) execute(c command) reply {
 	done := reply{outcome: outcomeDone}
 	switch {
 	case c.op == opSet, c.op == opCreate && !exists:
-		s.put(c.key, c.value)
+		s.replace(c.key, present, c.value)
 	case c.op == opAdd:
 		sum, ok := add(present, exists, c.value)
 		if !ok {
 			return reply{outcome: outcomeConflict, value: present}
 		}
-		s.put(c.key, sum)
+		s.replace(c.key, present, sum)
 		done.value = sum
 	case !exists: // nothing to delete or compare with
 		return reply{outcome: outcomeAbsent}
 	case c.op == opDelete:
-		s.put(c.key, nil)
+		s.replace(c.key, present, nil)
 	case c.op == opSwap && bytes.Equal(present, c.old):
-		s.put(c.key, c.value)
+		s.replace(c.key, present, c.value)
 	default:
 		return reply{outcome: outcomeConflict, value: present}
 	}
 	return done
+}
+
+// replace gives a key another value, and keeps the checksum up to date. nil is no value.
+func (s *store) replace(key string, present, value []byte) {
+	s.sum += hashOf(key, value) - hashOf(key, present)
+	s.put(key, value)
+}
+
+// Checksum lets the members compare their stores. A sum does not depend on the order of the keys, and
+// a command changes it without reading the others.
+func (s *store) Checksum() (uint64, error) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.sum, nil
+}
+
+// hashOf is what a key adds to the checksum. Changing it takes another Config.ApplicationVersion.
+func hashOf(key string, value []byte) uint64 {
+	if value == nil {
+		return 0
+	}
+	h := uint64(checksum([]byte(key)))<<32 | uint64(^checksum(value))
+	for range 2 { // mixed, or the sum would stay the same if two keys exchanged their values
+		h = (h ^ h>>32) * 0x9e3779b97f4a7c15
+	}
+	return h
 }
 
 // add adds n to the present value, unless that is no number or the sum is too large.

@@ -161,3 +161,37 @@ func FuzzStore(f *testing.F) {
 		require.Equal(t, s.index, again.index)
 	})
 }
+
+func TestChecksumDependsOnlyOnTheContents(t *testing.T) {
+	sumAfter := func(s *store, commands ...command) uint64 {
+		apply(t, s, commands...)
+		sum, err := raft.ChecksumStateMachine(s).Checksum()
+		require.NoError(t, err)
+		return sum
+	}
+	want := sumAfter(newStore(), set("a", "1"), set("b", "2"))
+	require.NotEqual(t, want, sumAfter(newStore(), set("a", "2"), set("b", "1")))
+	require.NotEqual(t, want, sumAfter(newStore(), set("a", "1"), set("b", "2"), set("c", "")))
+
+	s := newStore()
+	apply(t, s, create("b", "x"), set("c", ""))
+	view, err := s.CaptureSnapshot()
+	require.NoError(t, err)
+	require.Equal(t, want, sumAfter(s, swap("b", "x", "2"), swap("b", "x", "3"), remove("c"), plus("a", "1")), "beside a view")
+	require.NoError(t, view.Close())
+	require.Equal(t, want, sumAfter(s, remove("c")), "after the merge")
+
+	snapshot, err := s.Snapshot()
+	require.NoError(t, err)
+	apply(t, s, set("d", "4"))
+	require.NoError(t, s.Restore(snapshot))
+	require.Equal(t, want, sumAfter(s), "after a restore")
+}
+
+func TestRepairIsOptional(t *testing.T) {
+	for want, args := range map[bool][]string{false: nil, true: {"-repair"}} {
+		o, err := parseFlags(args, t.Output())
+		require.NoError(t, err)
+		require.Equal(t, want, o.config("a").Repair)
+	}
+}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"net"
+	"net/http"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -16,6 +17,7 @@ import (
 	"go.uber.org/zap/zapcore"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/admin"
 )
 
 // transportTimeout is what the transport gives a peer to answer: an election
@@ -65,14 +67,22 @@ type cluster struct {
 	ids     []raft.NodeID // sorted
 	log     *zap.Logger   // of what the story does itself
 	nodeLog *zap.Logger
+	dir     string // has a data directory for each node
+	faults  *faults
+	events  *eventLog
+	options admin.Options
+
+	// mu guards what follows. While the tour lasts nothing else writes, so it reads without mu.
+	mu      sync.Mutex
 	members map[raft.NodeID]*member // those that run
-	dir     string                  // has a data directory for each node
+	latest  map[raft.NodeID]*member // also those that have stopped
 }
 
 // member is one running node.
 type member struct {
 	node    *raft.Node
 	journal *journal
+	admin   http.Handler
 	crash   context.CancelFunc // ends it abruptly
 }
 
@@ -84,6 +94,9 @@ func newCluster(peers map[raft.NodeID]string, dir string, log *zap.Logger) *clus
 		nodeLog: log,
 		members: map[raft.NodeID]*member{},
 		dir:     dir,
+		latest:  map[raft.NodeID]*member{},
+		faults:  newFaults(),
+		events:  newEventLog(),
 	}
 }
 
@@ -105,9 +118,13 @@ func (c *cluster) other(id raft.NodeID) raft.NodeID {
 	panic("no other node runs")
 }
 
+func (c *cluster) dataDir(id raft.NodeID) string { return filepath.Join(c.dir, string(id)+".raft") }
+
 // start makes a node and runs it. One that ran before comes back with its data
 // directory: that holds its vote and its log, which the others rely on.
 func (c *cluster) start(id raft.NodeID) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	// The transport could listen itself. Doing it here tells a busy port from
 	// other troubles.
 	listener, err := net.Listen("tcp", c.peers[id])
@@ -115,28 +132,42 @@ func (c *cluster) start(id raft.NodeID) error {
 		return fmt.Errorf("%s: %w\nif another program uses the port, choose others with -base-port", id, err)
 	}
 	config := raft.NewConfig(id, c.peers[id], c.peers)
-	config.DataDir = filepath.Join(c.dir, string(id)+".raft")
+	config.DataDir = c.dataDir(id)
 	config.SegmentBytes = 1 << 20 // reserved twice for each node: a tour needs little
 	config.TrailingEntries = 1    // kept behind a snapshot
 	config.Logger = c.nodeLog.Named(string(id))
+	// A node that was wiped or removed asks to join, and the leader admits it.
+	config.Join = c.latest[id] != nil
+	config.Admit = func(context.Context, raft.JoinRequest) error { return nil }
 	life, crash := context.WithCancel(context.Background())
 	m := &member{journal: new(journal), crash: crash}
-	transport := raft.NewTCPTransport(c.peers, transportTimeout, raft.WithListener(listener))
+	transport := raft.NewTCPTransport(c.peers, transportTimeout, raft.WithListener(listener), c.faults.dialer(c.peers[id]))
 	if m.node, err = raft.NewNode(config, m.journal, transport); err != nil {
 		crash()
 		listener.Close()
 		return err
 	}
-	c.members[id] = m
+	m.admin = admin.Handler(m.node, c.options)
+	c.members[id], c.latest[id] = m, m
+	go c.events.collect(m.node.Events(context.Background()))
 	go m.node.Run(life) // until stop or crash, which tell how it ended
 	return nil
+}
+
+// release takes a node off the list of those that run, and ends its fault.
+func (c *cluster) release(id raft.NodeID) *member {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	m := c.members[id]
+	delete(c.members, id)
+	c.faults.set(c.peers[id], healthy)
+	return m
 }
 
 // crash ends a node without a word to the others, and waits until it has ended. Its
 // data directory can be opened again then.
 func (c *cluster) crash(id raft.NodeID) error {
-	m := c.members[id]
-	delete(c.members, id)
+	m := c.release(id)
 	m.crash()
 	<-m.node.Done()
 	return m.node.Err()
@@ -144,8 +175,7 @@ func (c *cluster) crash(id raft.NodeID) error {
 
 // stop ends a node in good order and waits until it has ended.
 func (c *cluster) stop(ctx context.Context, id raft.NodeID) error {
-	m := c.members[id]
-	delete(c.members, id)
+	m := c.release(id)
 	defer m.crash()
 	return errors.Join(m.node.Stop(ctx), m.node.Err())
 }
@@ -153,7 +183,9 @@ func (c *cluster) stop(ctx context.Context, id raft.NodeID) error {
 func (c *cluster) stopAll(ctx context.Context) error {
 	var errs []error
 	for id := range c.members {
-		errs = append(errs, c.stop(ctx, id))
+		if err := c.stop(ctx, id); !errors.Is(err, raft.ErrRemoved) {
+			errs = append(errs, err)
+		}
 	}
 	return errors.Join(errs...)
 }
@@ -179,16 +211,62 @@ func (c *cluster) awaitLeader(ctx context.Context, at, old raft.NodeID) (raft.No
 func (c *cluster) propose(ctx context.Context, command string) (raft.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
-	at := c.other("")
+	ticker := time.NewTicker(20 * time.Millisecond)
+	defer ticker.Stop()
 	for {
-		result, err := c.members[at].node.Propose(ctx, []byte(command))
-		if err == nil || !errors.Is(err, raft.ErrNotAccepted) || ctx.Err() != nil {
-			return result, err
+		if m := c.front(); m != nil {
+			result, err := m.node.Propose(ctx, []byte(command))
+			if !errors.Is(err, raft.ErrNotAccepted) {
+				return result, err
+			}
 		}
-		if at, err = c.awaitLeader(ctx, c.other(""), ""); err != nil {
-			return raft.Result{}, err
+		select {
+		case <-ticker.C:
+		case <-ctx.Done():
+			return raft.Result{}, fmt.Errorf("no leader has accepted the command: %w", context.Cause(ctx))
 		}
 	}
+}
+
+// statuses asks each node directly. Unlike Node.ClusterStatus it sees both sides of a cut.
+func (c *cluster) statuses() []raft.MemberStatus {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	var all []raft.MemberStatus
+	for _, id := range c.ids {
+		s := raft.MemberStatus{Member: raft.Member{ID: id, Address: c.peers[id], Role: raft.Voter}}
+		switch m, fault := c.members[id], c.faults.of(c.peers[id]); {
+		case m == nil:
+			s.Err = errors.New("stopped")
+		case fault == frozen:
+			s.Err = errors.New(string(frozen))
+		default:
+			if s.Err = m.node.Err(); s.Err == nil {
+				s.Status = m.node.Status()
+			}
+		}
+		all = append(all, s)
+	}
+	return all
+}
+
+// front returns the leader of the highest term, or else any node that answers, or else nil.
+func (c *cluster) front() *member {
+	var best raft.Status
+	for _, m := range c.statuses() {
+		s := m.Status
+		if best.ID == "" || s.Role == raft.Leader && (best.Role != raft.Leader || s.Term > best.Term) {
+			best = s
+		}
+	}
+	return c.running(best.ID)
+}
+
+// running returns a node, or nil if it was stopped.
+func (c *cluster) running(id raft.NodeID) *member {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.members[id]
 }
 
 // compact has the nodes that run take a snapshot and forget the entries before it.

@@ -5,11 +5,12 @@
 //
 //	go run ./examples/three_node_cluster
 //
+// It prints the address of a live page, whose buttons break the cluster.
 // The nodes keep their data in a temporary directory, which is removed at the
 // end.
 //
 // main.go has the story, cluster.go how the nodes are made, started, stopped
-// and asked.
+// and asked. page.go serves the page, with buttons.go, faults.go and events.go.
 package main
 
 import (
@@ -30,6 +31,7 @@ import (
 	"go.uber.org/zap/zapcore"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/admin"
 )
 
 const (
@@ -47,10 +49,11 @@ const (
 func main() {
 	flags := flag.NewFlagSet("three_node_cluster", flag.ExitOnError)
 	once := flags.Bool("once", false, "end after the tour, made without pauses, with status 0 if all three nodes have the same state")
-	basePort := flags.Int("base-port", 5001, "`port` of the first node; the others take the next two")
+	basePort := flags.Int("base-port", 5001, "`port` of the first node; the others take the next two, and the page the one after")
+	noTour := flags.Bool("no-tour", false, "start the nodes and leave the rest to the buttons of the page")
 	flags.Parse(os.Args[1:])
-	if flags.NArg() > 0 || *basePort < 1 || *basePort > 65535-2 {
-		fmt.Fprintln(os.Stderr, "three_node_cluster: want flags only, and a -base-port from 1 to 65533")
+	if flags.NArg() > 0 || *basePort < 1 || *basePort > 65535-3 || *once && *noTour {
+		fmt.Fprintln(os.Stderr, "three_node_cluster: want flags only, a -base-port from 1 to 65532, and not both -once and -no-tour")
 		flags.Usage()
 		os.Exit(2)
 	}
@@ -58,11 +61,11 @@ func main() {
 	defer stop()
 	context.AfterFunc(ctx, stop) // a second Ctrl-C ends the program at once
 
-	pause := readingTime
+	p := plan{noTour: *noTour, pause: readingTime, pagePort: *basePort + 3}
 	if *once {
-		pause = 0
+		p = plan{once: true}
 	}
-	if err := run(ctx, addresses(*basePort), *once, pause, os.Stdout); err != nil {
+	if err := run(ctx, addresses(*basePort), p, os.Stdout); err != nil {
 		fmt.Fprintf(os.Stderr, "three_node_cluster: %v\n", err)
 		os.Exit(1)
 	}
@@ -76,15 +79,23 @@ func addresses(basePort int) map[raft.NodeID]string {
 	return peers
 }
 
+// plan is what the flags ask for.
+type plan struct {
+	once     bool // the tour alone, without the page
+	noTour   bool
+	pause    time.Duration // before each step of the tour but the first
+	pagePort int           // 0: any
+}
+
 // run makes the tour, and unless that was all goes on until ctx ends.
-func run(ctx context.Context, peers map[raft.NodeID]string, once bool, pause time.Duration, out io.Writer) (err error) {
+func run(ctx context.Context, peers map[raft.NodeID]string, p plan, out io.Writer) (err error) {
 	dir, err := os.MkdirTemp("", "three_node_cluster-")
 	if err != nil {
 		return err
 	}
 	// The story and the log share one writer, so that their lines keep their order.
 	locked := zapcore.Lock(zapcore.AddSync(out))
-	s := &story{cluster: newCluster(peers, dir, newLogger(locked)), out: locked, pause: pause}
+	s := &story{cluster: newCluster(peers, dir, newLogger(locked)), out: locked, pause: p.pause}
 	defer func() {
 		// Not ctx, which may have ended: stopping gets its own time.
 		stopping, cancel := context.WithTimeout(context.WithoutCancel(ctx), stepTimeout)
@@ -99,21 +110,33 @@ func run(ctx context.Context, peers map[raft.NodeID]string, once bool, pause tim
 	}()
 	tour, cancel := context.WithTimeout(ctx, tourTimeout)
 	defer cancel()
-	if err := s.tour(tour); err != nil {
-		switch {
-		case ctx.Err() == nil:
-			return err
-		case once:
+	buttons := newButtons(s.cluster, cancel)
+	s.options = admin.Options{AllowChanges: true, Actions: buttons.actions()}
+	if err := s.begin(); err != nil {
+		return err
+	}
+	if p.once {
+		if err = s.tour(tour); err != nil && ctx.Err() != nil {
 			return errors.New("interrupted before the end of the tour: nothing was compared")
-		default:
-			return nil // Ctrl-C is no failure
 		}
+		return err
 	}
-	if once {
-		return nil
+	server, err := s.servePage(p.pagePort)
+	if err != nil {
+		return err
 	}
-	s.step(ctx, `That was the tour. The cluster goes on with a command every second.
-Ctrl-C stops it.`)
+	defer server.Close()
+	s.tell("Watch the cluster, and break it, at http://%s/", server.Addr)
+	if !p.noTour {
+		// Neither Ctrl-C nor a button is a failure.
+		if err := s.tour(tour); err != nil && !errors.Is(tour.Err(), context.Canceled) {
+			return err
+		}
+		s.step(tour, `That was the tour. The cluster goes on with a command every second.
+It is your turn at http://%s/ and Ctrl-C stops it.`, server.Addr)
+	}
+	buttons.enable()
+	defer buttons.disable()
 	return s.goOn(ctx)
 }
 
@@ -141,8 +164,8 @@ func (s *story) tell(format string, args ...any) {
 	io.WriteString(s.out, "\n>>> "+strings.ReplaceAll(text, "\n", "\n>>> ")+"\n\n")
 }
 
-// tour is the story.
-func (s *story) tour(ctx context.Context) error {
+// begin starts all nodes.
+func (s *story) begin() error {
 	s.tell(`Three nodes start, on %s.
 Each keeps its term, its vote and its log in a directory below
 %s. Nobody leads yet: the first whose election
@@ -153,6 +176,11 @@ of three, its own included, it leads.`, strings.Join(s.listAddresses(), ", "), s
 			return err
 		}
 	}
+	return nil
+}
+
+// tour is the story.
+func (s *story) tour(ctx context.Context) error {
 	leader, err := s.awaitLeader(ctx, s.ids[0], "")
 	if err != nil {
 		return err
@@ -165,8 +193,11 @@ committed once it is on the disks of two nodes, and then applied by all three.`,
 	}
 
 	s.step(ctx, `Now the leader, %s, stops, without a word to the others. Two nodes of three are
-still a majority: when they have heard nothing for an election timeout, they elect
-another leader.`, leader)
+still a majority: they elect another leader as soon as they find its port closed, or
+else after an election timeout.`, leader)
+	if err := ctx.Err(); err != nil {
+		return err
+	}
 	if err := s.crash(leader); err != nil {
 		return err
 	}

@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -19,7 +20,7 @@ func TestTour(t *testing.T) {
 	t.Parallel()
 	var out bytes.Buffer
 	start := time.Now()
-	require.NoError(t, run(t.Context(), freeAddresses(t), true, 0, &out), "%s", &out)
+	require.NoError(t, run(t.Context(), freeAddresses(t), plan{once: true}, &out), "%s", &out)
 	require.Less(t, time.Since(start), 20*time.Second)
 	for _, line := range []string{
 		"ask for pre-votes", "grant vote", "become leader", "committed", "Now the leader",
@@ -29,7 +30,8 @@ func TestTour(t *testing.T) {
 	}
 	_, loss, _ := strings.Cut(out.String(), "Now the leader")
 	loss, _, _ = strings.Cut(loss, "leads now")
-	require.Contains(t, loss, "no leader was heard from for a whole election wait", "the story says that the others wait for that")
+	require.Regexp(t, "its address refuses|no leader was heard from for a whole election wait", loss, "the story names these two ways")
+	require.NotContains(t, loss, "hand over leadership")
 }
 
 func TestGoesOnUntilItIsStopped(t *testing.T) {
@@ -38,7 +40,7 @@ func TestGoesOnUntilItIsStopped(t *testing.T) {
 	defer cancel()
 	out := &watchedBuffer{want: []byte("deposit 70 coins"), found: cancel}
 	time.AfterFunc(20*time.Second, cancel)
-	require.NoError(t, run(ctx, freeAddresses(t), false, 10*time.Millisecond, out), "%s", &out.Buffer)
+	require.NoError(t, run(ctx, freeAddresses(t), plan{pause: 10 * time.Millisecond}, out), "%s", &out.Buffer)
 	require.Contains(t, out.String(), "deposit 70 coins")
 	require.Contains(t, out.String(), "All nodes have stopped")
 }
@@ -63,7 +65,7 @@ func TestInterruptedTourIsAFailure(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	out := &watchedBuffer{want: []byte("Now the leader"), found: cancel}
-	require.ErrorContains(t, run(ctx, freeAddresses(t), true, 0, out), "interrupted before the end")
+	require.ErrorContains(t, run(ctx, freeAddresses(t), plan{once: true}, out), "interrupted before the end")
 }
 
 // However it ends, it removes its data.
@@ -73,13 +75,13 @@ func TestLeavesNothingBehind(t *testing.T) {
 	t.Setenv("TMP", dir) // on Windows
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
-	require.NoError(t, run(ended, freeAddresses(t), false, 0, new(bytes.Buffer)))
-	require.NoError(t, run(t.Context(), freeAddresses(t), true, 0, new(bytes.Buffer)))
+	require.NoError(t, run(ended, freeAddresses(t), plan{}, new(bytes.Buffer)))
+	require.NoError(t, run(t.Context(), freeAddresses(t), plan{once: true}, new(bytes.Buffer)))
 	peers := freeAddresses(t)
 	taken, err := net.Listen("tcp", peers["node2"])
 	require.NoError(t, err)
 	defer taken.Close()
-	require.Error(t, run(t.Context(), peers, true, 0, new(bytes.Buffer)))
+	require.Error(t, run(t.Context(), peers, plan{once: true}, new(bytes.Buffer)))
 	left, err := os.ReadDir(dir)
 	require.NoError(t, err)
 	require.Empty(t, left)
@@ -91,7 +93,7 @@ func TestPortInUse(t *testing.T) {
 	taken, err := net.Listen("tcp", peers["node2"])
 	require.NoError(t, err)
 	defer taken.Close()
-	err = run(t.Context(), peers, true, 0, new(bytes.Buffer))
+	err = run(t.Context(), peers, plan{once: true}, new(bytes.Buffer))
 	require.ErrorContains(t, err, "node2")
 	require.ErrorContains(t, err, "-base-port")
 }
@@ -123,12 +125,18 @@ func TestJournalSurvivesASnapshot(t *testing.T) {
 	}
 }
 
+// Parallel tests get different ports, also while a node is stopped.
+var (
+	firstPort  = rand.IntN(4990)
+	portsTaken atomic.Int32
+)
+
 // freeAddresses returns three addresses that nobody uses. They lie below the
 // range that systems take the ports of outgoing connections from, and where tests of
 // other packages take none, so that no other test gets one by chance.
 func freeAddresses(t *testing.T) map[raft.NodeID]string {
 	for range 100 {
-		peers := addresses(15000 + rand.IntN(4990))
+		peers := addresses(15000 + (firstPort+int(portsTaken.Add(3)))%4990)
 		free := true
 		for _, address := range peers {
 			l, err := net.Listen("tcp", address)

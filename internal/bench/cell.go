@@ -9,6 +9,7 @@ import (
 	"log"
 	"os"
 	"runtime"
+	"slices"
 	"time"
 )
 
@@ -29,6 +30,10 @@ func (t task) perform(ctx context.Context, out io.Writer) error {
 	switch t.Row.Kind {
 	case election:
 		err = t.elections(ctx, s)
+	case failover:
+		err = t.failovers(ctx, s)
+	case rolling:
+		err = t.rolling(ctx, p, s)
 	case restart:
 		err = t.restart(ctx, p, s)
 	case lag:
@@ -53,14 +58,17 @@ func (t task) options() options {
 	return options{
 		Dir:           t.Dir,
 		Bytes:         largest,
-		ShortTimeouts: t.Row.Kind == election || t.Row.Kind == restart,
+		ShortTimeouts: slices.Contains([]kind{election, restart, rolling, failover}, t.Row.Kind),
+		Members:       t.Row.members(),
+		RoundTrip:     t.Row.RoundTrip,
+		Forward:       t.Row.Kind == rolling,
 		LeaseReads:    t.Row.Kind == leaseRead,
 		WholeLog:      t.Row.Kind == restart,
 		Ours:          t.Ours,
 	}
 }
 
-// open opens the three nodes.
+// open opens the nodes.
 func (t task) open(ctx context.Context, p peer, o options) (*cluster, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
@@ -74,7 +82,7 @@ func (t task) steady(ctx context.Context, p peer, s samples) error {
 		return err
 	}
 	l := proposals(c, t.Row, t.Dir)
-	if t.Row.Kind != propose {
+	if slices.Contains([]kind{leaderRead, followerRead, leaseRead}, t.Row.Kind) {
 		if l, err = t.reads(c); err != nil {
 			return err
 		}

@@ -13,23 +13,23 @@ import (
 	"time"
 )
 
-// cluster is three nodes of one peer in this process, that talk TCP over loopback.
+// cluster is the nodes of one peer in this process, that talk TCP over loopback.
 type cluster struct {
-	nodes  [3]node // nil: closed
+	nodes  []node // nil: closed
 	leader atomic.Pointer[node]
 }
 
-// openCluster opens the three nodes at once, since some wait for others, and waits
+// openCluster opens all nodes at once, since some wait for others, and waits
 // until one of them leads and a command was committed.
 func openCluster(ctx context.Context, p peer, o options) (*cluster, error) {
-	c := new(cluster)
-	var errs [3]error
+	c := &cluster{nodes: make([]node, o.Members)}
+	errs := make([]error, o.Members)
 	var group sync.WaitGroup
 	for i := range c.nodes {
 		group.Go(func() { c.nodes[i], errs[i] = openNode(p, o, i) })
 	}
 	group.Wait()
-	if err := errors.Join(errs[:]...); err != nil {
+	if err := errors.Join(errs...); err != nil {
 		return nil, err
 	}
 	return c, c.firstWrite(ctx)
@@ -37,7 +37,7 @@ func openCluster(ctx context.Context, p peer, o options) (*cluster, error) {
 
 // openNode opens one node, in a directory of its own below the one that they share.
 func openNode(p peer, o options, i int) (node, error) {
-	addresses, err := addressesIn(o.Dir)
+	addresses, err := addressesIn(o.Dir, o.Members)
 	if err != nil {
 		return nil, err
 	}
@@ -52,17 +52,18 @@ func nodeDir(dir string, i int) string { return filepath.Join(dir, fmt.Sprintf("
 
 // addressesIn returns the addresses of the nodes, which makeAddresses has left in
 // their directory: they are the same after a restart.
-func addressesIn(dir string) (addresses [3]string, err error) {
+func addressesIn(dir string, members int) ([]string, error) {
 	data, err := os.ReadFile(filepath.Join(dir, "addresses"))
-	if copy(addresses[:], strings.Fields(string(data))) < len(addresses) && err == nil {
-		err = fmt.Errorf("%q are not three addresses", data)
+	addresses := strings.Fields(string(data))
+	if len(addresses) != members && err == nil {
+		err = fmt.Errorf("%q are not %d addresses", data, members)
 	}
 	return addresses, err
 }
 
-// makeAddresses finds three free addresses.
-func makeAddresses(dir string) error {
-	var addresses [3]string
+// makeAddresses finds a free address for each member.
+func makeAddresses(dir string, members int) error {
+	addresses := make([]string, members)
 	for i := range addresses {
 		listener, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
@@ -71,7 +72,7 @@ func makeAddresses(dir string) error {
 		defer listener.Close()
 		addresses[i] = listener.Addr().String()
 	}
-	return os.WriteFile(filepath.Join(dir, "addresses"), []byte(strings.Join(addresses[:], " ")), 0o644)
+	return os.WriteFile(filepath.Join(dir, "addresses"), []byte(strings.Join(addresses, " ")), 0o644)
 }
 
 // awaitLeader looks for a node that leads, as long as it takes.
@@ -111,6 +112,19 @@ func firstWrite(ctx context.Context, n node) error {
 		_ = pause(ctx, 500*time.Microsecond)
 	}
 	return err
+}
+
+// catchUp returns once the node has applied all that was committed before the call.
+func catchUp(ctx context.Context, n node) error {
+	for {
+		err := n.ReadIndex(ctx)
+		if err == nil {
+			return nil
+		}
+		if pause(ctx, time.Millisecond) != nil {
+			return fmt.Errorf("the node has not caught up: %w", err)
+		}
+	}
 }
 
 // follower returns a node that does not lead.

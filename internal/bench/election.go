@@ -16,9 +16,10 @@ import (
 
 // What a node of an election prints, each in a line.
 const (
-	sayLeads  = "leads"  // it has become leader
-	sayWrote  = "wrote"  // and has committed and applied a command
-	sayServes = "serves" // and many more, and goes on with that
+	sayLeads    = "leads"     // it has become leader
+	sayWrote    = "wrote"     // and has committed and applied a command
+	sayServes   = "serves"    // and many more, and goes on with that
+	sayCaughtUp = "caught up" // in a failover: it has applied all that was committed before its start
 )
 
 // elections measures, several times, how long a cluster is without a leader when that
@@ -45,9 +46,7 @@ func (t task) election(ctx context.Context, s samples) error {
 	said := make(chan saying, 64)
 	var processes [3]*exec.Cmd
 	for i := range processes {
-		part := t
-		part.Part, part.Node = oneNode, i
-		cmd, err := part.start(ctx, said)
+		cmd, err := t.start(ctx, i, said)
 		if err != nil {
 			return err
 		}
@@ -58,19 +57,24 @@ func (t task) election(ctx context.Context, s samples) error {
 	if err != nil {
 		return err
 	}
+	return t.replace(ctx, processes[leader.node], leader.node, said, s)
+}
+
+// replace signals the leader's process, and measures the time until another node leads and writes.
+func (t task) replace(ctx context.Context, process *exec.Cmd, leader int, said <-chan saying, s samples) error {
 	end := syscall.SIGKILL
 	if t.Row.Frozen {
 		end = syscall.SIGSTOP
 	}
 	began := time.Now()
-	if err := processes[leader.node].Process.Signal(end); err != nil {
+	if err := process.Process.Signal(end); err != nil {
 		return err
 	}
-	next, err := hear(ctx, said, sayLeads, leader.node)
+	next, err := hear(ctx, said, sayLeads, leader)
 	if err != nil {
 		return err
 	}
-	first, err := hear(ctx, said, sayWrote, leader.node)
+	first, err := hear(ctx, said, sayWrote, leader)
 	if err != nil {
 		return err
 	}
@@ -101,7 +105,8 @@ func hear(ctx context.Context, said <-chan saying, what string, except int) (say
 }
 
 // start starts a process that is one node. It ends with ctx.
-func (t task) start(ctx context.Context, said chan<- saying) (*exec.Cmd, error) {
+func (t task) start(ctx context.Context, node int, said chan<- saying) (*exec.Cmd, error) {
+	t.Part, t.Node = oneNode, node
 	cmd, err := t.command(ctx)
 	if err != nil {
 		return nil, err
@@ -129,7 +134,14 @@ func (t task) beNode(ctx context.Context, p peer, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	c := &cluster{}
+	if t.Row.Kind == failover {
+		go func() {
+			if catchUp(ctx, n) == nil {
+				fmt.Fprintln(out, sayCaughtUp)
+			}
+		}()
+	}
+	c := &cluster{nodes: make([]node, t.Row.members())}
 	c.nodes[t.Node] = n
 	for {
 		if err := c.awaitLeader(ctx); err != nil {
@@ -154,7 +166,11 @@ func (t task) serve(ctx context.Context, c *cluster, out io.Writer) error {
 	some.count = math.MaxInt                // until it is told to stop
 	go func() { _ = some.run(samples{}) }() // whose callers may still find out that nobody leads
 	defer some.stage.Store(stopping)
-	if err := pause(ctx, 300*time.Millisecond); err != nil {
+	warmUp := 300 * time.Millisecond
+	if t.Row.Kind == failover {
+		warmUp = leaderWarmUp
+	}
+	if err := pause(ctx, warmUp); err != nil {
 		return err
 	}
 	fmt.Fprintln(out, sayServes)

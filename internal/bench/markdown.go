@@ -96,10 +96,14 @@ func (t table) write(w io.Writer, rs results) {
 	if limited(columns) {
 		head = append(head, "ours / limit")
 	}
-	fmt.Fprintf(w, "\n### %s\n\n| %s |\n|---|%s\n", t.title, strings.Join(head, " | "), strings.Repeat("---:|", len(head)-1))
+	writeHead(w, t.title, head)
 	for _, l := range measured {
 		l.write(w, rs, columns)
 	}
+}
+
+func writeHead(w io.Writer, title string, head []string) {
+	fmt.Fprintf(w, "\n### %s\n\n| %s |\n|---|%s\n", title, strings.Join(head, " | "), strings.Repeat("---:|", len(head)-1))
 }
 
 // limited reports whether the limit is one of the columns.
@@ -139,6 +143,14 @@ func (r row) label() string {
 			where = ", log in memory"
 		}
 		return fmt.Sprintf("%s, %s%s", size(r.Bytes, " "), r.who("caller"), where)
+	case clusterSize:
+		return fmt.Sprintf("%d members, %s, %s", r.members(), size(r.Bytes, " "), r.who("caller"))
+	case roundTrip:
+		return fmt.Sprintf("%v ms, %s, %s", millis(r.RoundTrip), size(r.Bytes, " "), r.who("caller"))
+	case rolling:
+		return "longest time between two acknowledged writes while the leader is stopped and started again"
+	case failover:
+		return "from killing the leader until the next one has committed and applied a command"
 	case leaderRead:
 		return r.who("reader") + " on the leader"
 	case followerRead:

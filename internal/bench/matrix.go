@@ -263,7 +263,7 @@ func (r result) String() string {
 	for _, m := range []struct {
 		metric metric
 		unit   string
-	}{{rate, "/s"}, {p99, " µs p99"}, {cpuMicros, " µs CPU"}, {wrote, " ms to write"}, {applied, " ms to apply"}, {peakMemory, " MiB"}} {
+	}{{rate, "/s"}, {p99, " µs p99"}, {cpuMicros, " µs CPU"}, {wrote, " ms to write"}, {longestGap, " ms between writes"}, {applied, " ms to apply"}, {peakMemory, " MiB"}} {
 		if v, ok := median(r.Samples[m.metric]); ok {
 			told = append(told, fmt.Sprintf("%.0f%s", v, m.unit))
 		}

@@ -44,6 +44,16 @@ func TestPeersFollowOnDifferentOnes(t *testing.T) {
 	}
 }
 
+func TestSomeRowsAreOursOnly(t *testing.T) {
+	chosen, err := chooseRows("^(members/[357]|roundtrip/50?ms/(1|256)|rolling|failover)$")
+	require.NoError(t, err)
+	cells := (&matrix{peers: peers, rows: chosen, rounds: 1}).cells()
+	require.Len(t, cells, 9)
+	for _, c := range cells {
+		require.Equal(t, ours, c.peer.name)
+	}
+}
+
 // Results tell rows apart by their names.
 func TestRowsHaveNamesOfTheirOwn(t *testing.T) {
 	seen := map[string]bool{}
@@ -51,7 +61,7 @@ func TestRowsHaveNamesOfTheirOwn(t *testing.T) {
 		require.False(t, seen[r.name()], r.name())
 		seen[r.name()] = true
 	}
-	require.Len(t, seen, 30)
+	require.Len(t, seen, 39)
 	chosen, err := chooseRows("^propose/1KiB/4096-async$")
 	require.NoError(t, err)
 	require.Equal(t, []row{{Kind: propose, Bytes: 1024, Window: 4096}}, chosen)

@@ -51,6 +51,7 @@ func openOurs(o options) (node, error) {
 	config := raft.NewConfig(id(o.Node), o.Addresses[o.Node], addresses)
 	config.DataDir = o.Dir
 	config.LeaseReads = o.LeaseReads
+	config.ForwardProposals = o.Forward
 	if o.ShortTimeouts {
 		config.ElectionTimeout = 150 * time.Millisecond
 	}
@@ -60,8 +61,12 @@ func openOurs(o options) (node, error) {
 	if err := configure(&config, o.Ours); err != nil {
 		return nil, err
 	}
+	var tcp []raft.TCPOption
+	if o.RoundTrip > 0 {
+		tcp = append(tcp, raft.WithDialer(delayedDialer(o.RoundTrip)))
+	}
 	m := new(machine)
-	n, err := raft.NewNode(config, ourMachine{m}, raft.NewTCPTransport(addresses, 2*time.Second))
+	n, err := raft.NewNode(config, ourMachine{m}, raft.NewTCPTransport(addresses, 2*time.Second, tcp...))
 	if err != nil {
 		return nil, err
 	}

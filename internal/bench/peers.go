@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 )
 
 // peer is a library that is measured, or the limit of what there is to measure.
@@ -67,23 +68,28 @@ func choosePeers(names string) ([]peer, error) {
 }
 
 // can reports whether the peer has rows of a kind.
-func (p peer) can(k kind) bool { return !slices.Contains(p.lacks, k) }
-
-// options are what a node is opened with. Each peer translates them into settings of
-// its own; none may change what is measured: three nodes, TCP, synced writes.
-type options struct {
-	Node          int       // 0, 1 or 2
-	Addresses     [3]string // of all nodes
-	Dir           string    // the node's own
-	Bytes         int       // of a command: a hint for tuning
-	ShortTimeouts bool      // elections after 150 to 300 ms, instead of the peer's own choice
-	Resume        bool      // go on with what an earlier node has left in Dir
-	LeaseReads    bool      // ReadIndex by the leader's clock
-	WholeLog      bool      // no snapshots: a node that resumes applies every entry
-	Ours          string    // fields of this library's Config that are to be others, in JSON
+func (p peer) can(k kind) bool {
+	return !slices.Contains(p.lacks, k) && (p.name == ours || !k.oursOnly())
 }
 
-// node is one of three nodes, with a log on the disk of its own.
+// options are what a node is opened with. Each peer translates them into settings of
+// its own; none may change what is measured: the number of nodes, TCP, synced writes.
+type options struct {
+	Node          int           // from 0
+	Members       int           // of the cluster
+	Addresses     []string      // of all nodes
+	Dir           string        // the node's own
+	Bytes         int           // of a command: a hint for tuning
+	ShortTimeouts bool          // elections after 150 to 300 ms, instead of the peer's own choice
+	Resume        bool          // go on with what an earlier node has left in Dir
+	LeaseReads    bool          // ReadIndex by the leader's clock
+	WholeLog      bool          // no snapshots: a node that resumes applies every entry
+	Ours          string        // fields of this library's Config that are to be others, in JSON
+	RoundTrip     time.Duration // added between any two nodes; this library only
+	Forward       bool          // followers forward commands; this library only
+}
+
+// node is a member of a cluster, with a log on the disk of its own.
 type node interface {
 	// Leads reports whether the node can be given commands.
 	Leads() bool

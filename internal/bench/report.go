@@ -51,7 +51,7 @@ func writeReport(out, page string) error {
 	return updatePage(page, tables.String(), picture.Bytes())
 }
 
-// howToRead explains the last two columns of each table.
+// howToRead explains the last two columns of each table that compares.
 const howToRead = "\nThe best library is bold. `ours / best` is this library divided by the best of the others, `ours / limit` by the log " +
 	"without Raft. More than 1 is better for rates, less than 1 for times, CPU and memory. Both are medians of the ratios of " +
 	"each round, not ratios of the medians beside them. For elections all trials are compared together. For latencies the best " +
@@ -60,6 +60,9 @@ const howToRead = "\nThe best library is bold. `ours / best` is this library div
 func writeTables(w io.Writer, rs results) {
 	fmt.Fprintf(w, "\n![Commands per second, as a part of the limit](%s)\n\n%s%s", pictureFile, summary(rs), howToRead)
 	for _, t := range tables {
+		t.write(w, rs)
+	}
+	for _, t := range ourTables {
 		t.write(w, rs)
 	}
 }

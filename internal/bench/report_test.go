@@ -49,12 +49,33 @@ func TestTables(t *testing.T) {
 	require.Contains(t, written(twice), "| 1.50 (1.00 to 2.00) | 0.75 (0.50 to 1.00) |\n")
 }
 
+// Figures of this library alone are taken over the samples of all rounds.
+func TestOurTables(t *testing.T) {
+	rs := results{{Row: "members/5", Peer: ours, Round: 1, Samples: samples{rate: {50_000}, p50: {4000}}}}
+	for i := range 200 {
+		rs = append(rs, measured("failover", ours, 1+i/40, wrote, float64(200-i)), measured("rolling", ours, 1+i/40, longestGap, float64(i)))
+	}
+	var out bytes.Buffer
+	writeTables(&out, rs)
+	require.Contains(t, out.String(), "|---|---:|---:|\n| 5 members, 128 B, 256 callers | 50,000 | 4,000 |\n\n")
+	require.Contains(t, out.String(), "started again | 99.5 | 199.0 | 200 |\n")
+	require.Contains(t, out.String(), "a command | 100.5 | 198.0 | 200 |\n")
+	require.NotContains(t, out.String(), "round trip")
+}
+
 // Every metric of every row is in some table.
 func TestTablesAreComplete(t *testing.T) {
 	shown := map[string]bool{}
 	for _, table := range tables {
 		for _, l := range table.lines {
 			shown[l.row.name()+" "+string(l.metric)] = true
+		}
+	}
+	for _, table := range ourTables {
+		for _, c := range table.columns {
+			for _, l := range linesOf(c.metric, c.digits, table.kind) {
+				shown[l.row.name()+" "+string(l.metric)] = true
+			}
 		}
 	}
 	for _, r := range rows {

@@ -30,6 +30,7 @@ const (
 	elected     metric = "electedMillis"
 	wrote       metric = "wroteMillis"   // until the new leader has committed and applied a command
 	applied     metric = "appliedMillis" // until three nodes have applied all that was in their logs
+	longestGap  metric = "gapMillis"     // between two acknowledged writes
 	otherCores  metric = "otherCores"    // CPUs that other processes were using
 	failures    metric = "failures"      // operations that returned an error
 )
@@ -235,6 +236,11 @@ func divided(row string, m metric, parts []results, by func(results) (float64, b
 		r.least, r.most = slices.Min(all), slices.Max(all)
 	}
 	return r, ok
+}
+
+// percentile returns the least value that percent of the values do not exceed. There must be one.
+func percentile(values []float64, percent int) float64 {
+	return slices.Sorted(slices.Values(values))[(len(values)*percent+99)/100-1]
 }
 
 func median(values []float64) (v float64, ok bool) {

@@ -1,8 +1,10 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
+	"time"
 )
 
 // kind is what a row measures.
@@ -17,7 +19,16 @@ const (
 	restart      kind = "restart"       // from three processes' start to all of a long log applied
 	lag          kind = "lag"           // commands while one follower is dead
 	beside       kind = "beside"        // commands beside large ones of others
+	clusterSize  kind = "members"       // commands, by the number of members
+	roundTrip    kind = "roundtrip"     // commands, by the round trip between members
+	rolling      kind = "rolling"       // pauses in writes while leaders are stopped and started again
+	failover     kind = "failover"      // elections in one cluster whose leaders are killed and started again
 )
+
+// oursOnly reports whether rows of the kind are measured for this library only.
+func (k kind) oursOnly() bool {
+	return k == clusterSize || k == roundTrip || k == rolling || k == failover
+}
 
 // row is one line of the tables: the same work for every peer.
 type row struct {
@@ -27,10 +38,15 @@ type row struct {
 	Window   int  `json:"window,omitempty"`   // or commands outstanding, of four submitters
 	InMemory bool `json:"inMemory,omitempty"` // the logs are in memory: what remains is CPU
 	Commands int  `json:"commands,omitempty"` // so many, instead of for a time
-	Trials   int  `json:"trials,omitempty"`   // elections in a cell
+	Trials   int  `json:"trials,omitempty"`   // changes of the leader in a cell
 	Frozen   bool `json:"frozen,omitempty"`   // the leader is stopped, not killed
 	Drawn    bool `json:"drawn,omitempty"`    // in the picture, too
+
+	Members   int           `json:"members,omitempty"`   // 0: three
+	RoundTrip time.Duration `json:"roundTrip,omitempty"` // added between any two members
 }
+
+func (r row) members() int { return cmp.Or(r.Members, 3) }
 
 // largeBytes and largeCallers are the large commands that others are proposed beside.
 const (
@@ -57,12 +73,23 @@ func allRows() []row {
 			all = append(all, row{Kind: k, Bytes: 128, Callers: callers})
 		}
 	}
-	return append(all,
+	all = append(all,
 		row{Kind: election, Bytes: 128, Trials: 4},
 		row{Kind: election, Bytes: 128, Trials: 4, Frozen: true},
 		row{Kind: restart, Bytes: 128, Window: 4096, Commands: 1_000_000},
 		row{Kind: lag, Bytes: 1024, Callers: 256, Commands: 512 << 10},
 		row{Kind: beside, Bytes: 128, Callers: 1})
+	for _, members := range []int{3, 5, 7} {
+		all = append(all, row{Kind: clusterSize, Bytes: 128, Callers: 256, Members: members})
+	}
+	for _, delay := range []time.Duration{5 * time.Millisecond, 50 * time.Millisecond} {
+		for _, callers := range []int{1, 256} {
+			all = append(all, row{Kind: roundTrip, Bytes: 128, Callers: callers, RoundTrip: delay})
+		}
+	}
+	return append(all,
+		row{Kind: rolling, Bytes: 128, Callers: 16, Trials: 8},
+		row{Kind: failover, Bytes: 128, Trials: 40})
 }
 
 // name is how a row is called in results and chosen with -rows.
@@ -70,7 +97,11 @@ func (r row) name() string {
 	switch r.Kind {
 	case election:
 		return fmt.Sprintf("%s/%s", r.Kind, r.end())
-	case restart, lag, beside:
+	case clusterSize:
+		return fmt.Sprintf("%s/%d", r.Kind, r.members())
+	case roundTrip:
+		return fmt.Sprintf("%s/%v/%s", r.Kind, r.RoundTrip, r.load())
+	case restart, lag, beside, rolling, failover:
 		return string(r.Kind)
 	case propose:
 		where := ""

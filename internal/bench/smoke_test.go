@@ -8,6 +8,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -24,7 +25,7 @@ func TestMain(m *testing.M) {
 	}
 }
 
-// small are rows of every kind that take next to no time.
+// small are rows of every kind that is compared. They take next to no time.
 var small = []row{
 	{Kind: propose, Bytes: 128, Callers: 16},
 	{Kind: propose, Bytes: 1024, Window: 256},
@@ -48,6 +49,10 @@ var promised = map[kind][]metric{
 	restart:      {applied, cpuMicros, peakMemory},
 	lag:          {rate, p99, healthyRate, healthyP99, healthyPeak, idleMemory, peakMemory},
 	beside:       {rate, p50, p99, largeRate},
+	clusterSize:  {rate, p50},
+	roundTrip:    {rate, p50},
+	rolling:      {longestGap},
+	failover:     {wrote},
 }
 
 func smoke(t *testing.T, names string, rows []row) (m *matrix, progress *bytes.Buffer) {
@@ -74,7 +79,7 @@ func smoke(t *testing.T, names string, rows []row) (m *matrix, progress *bytes.B
 	return m, progress
 }
 
-// This library and the limit do all that is measured, and a run that is started again
+// This library and the limit do all that is compared, and a run that is started again
 // has nothing left to do.
 func TestOursAndLimit(t *testing.T) {
 	m, progress := smoke(t, "ours,limit", small)
@@ -87,6 +92,21 @@ func TestOursAndLimit(t *testing.T) {
 	require.NoError(t, m.run(t.Context()), "nothing is left to measure, however long")
 	m.rounds = 2
 	require.ErrorContains(t, m.run(t.Context()), "go on with -seconds 0.2")
+}
+
+// The second change of the leader needs the vote of the node that was started again.
+func TestOursAlone(t *testing.T) {
+	m, _ := smoke(t, ours, []row{
+		{Kind: clusterSize, Bytes: 128, Callers: 16, Members: 5},
+		{Kind: roundTrip, Bytes: 128, Callers: 1, RoundTrip: 5 * time.Millisecond},
+		{Kind: rolling, Bytes: 128, Callers: 16, Trials: 2},
+		{Kind: failover, Bytes: 128, Trials: 2},
+	})
+	rs, err := readResults(resultsFile(m.out))
+	require.NoError(t, err)
+	require.Greater(t, rs.values("roundtrip/5ms/1", ours, p50)[0], 4500.)
+	require.Len(t, rs.values("rolling", ours, longestGap), 2)
+	require.Len(t, rs.values("failover", ours, wrote), 2)
 }
 
 // The others work.

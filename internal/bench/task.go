@@ -35,7 +35,7 @@ type part string
 
 const (
 	wholeCell part = ""
-	oneNode   part = "node" // of an election
+	oneNode   part = "node" // of an election or a failover
 	fillLogs  part = "fill" // before a restart
 )
 
@@ -59,7 +59,7 @@ var dragonboatSettings []byte
 // prepare makes the directory ready that processes of a cell work in.
 func (t task) prepare() error {
 	settings := filepath.Join(t.Dir, "dragonboat-soft-settings.json")
-	return errors.Join(os.WriteFile(settings, dragonboatSettings, 0o644), makeAddresses(t.Dir))
+	return errors.Join(os.WriteFile(settings, dragonboatSettings, 0o644), makeAddresses(t.Dir, t.Row.members()))
 }
 
 // command returns the process for the task, not started yet. What this process has for its

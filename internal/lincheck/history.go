@@ -18,7 +18,7 @@ type operation struct {
 	Command  string        `json:"command"`
 	Outcome  string        `json:"outcome"`
 	Index    uint64        `json:"index"`
-	Response string        `json:"response"` // of one that is done: the value before
+	Response string        `json:"response"` // of one that is done: the value before; empty: a put did not tell it
 
 	command command
 }
@@ -71,14 +71,14 @@ func (op *operation) understand() (err error) {
 		if op.Return < op.Call {
 			return fmt.Errorf("it returned at %d, and was called at %d", op.Return, op.Call)
 		}
-		if op.Response == "" {
-			return errors.New("it is done, and has no response")
-		}
 	case refused, unknown, pending:
 	default:
 		return fmt.Errorf("%q is no outcome", op.Outcome)
 	}
 	op.command, err = parseCommand(op.Command)
+	if err == nil && op.Outcome == done && op.Response == "" && op.command.verb != "put" {
+		err = errors.New("it is done, and has no response")
+	}
 	return err
 }
 

@@ -61,6 +61,17 @@ func TestIllegalHistoriesAreFound(t *testing.T) {
 	}
 }
 
+// A write may say nothing of the value before.
+func TestPutNeedNotTellTheValueBefore(t *testing.T) {
+	const history = `{"call":1,"return":2,"command":"1.1 put k 1","outcome":"done"}
+{"call":3,"return":4,"command":"1.2 put k 2","outcome":"done"}
+{"call":5,"return":6,"command":"1.3 get k","outcome":"done","response":"%s"}`
+	_, err := check(checker{}, written(t, fmt.Sprintf(history, "2")))
+	require.NoError(t, err)
+	_, err = check(checker{}, written(t, fmt.Sprintf(history, "1")))
+	require.ErrorContains(t, err, "1 are not linearizable")
+}
+
 // All histories of a directory are checked, and each that is wrong is named.
 func TestDirectoryIsCheckedToItsEnd(t *testing.T) {
 	out, err := check(checker{}, "testdata")

@@ -155,14 +155,15 @@ func (m mutant) bounds(content string) (start, end int, err error) {
 	return at[0], end, nil
 }
 
-// packageOf returns the package of the test: that of the file, if it is there, or the root.
+// packageOf returns the package of the test: that of the file, if it is there, the root, or that
+// of the stories about the whole library.
 func (m mutant) packageOf(root string) (string, error) {
 	test, script, _ := strings.Cut(m.test, "/")
 	if test == "TestScript" {
 		_, err := os.Stat(filepath.Join(root, "testdata/scripts", script+".txt"))
 		return ".", err
 	}
-	for _, dir := range []string{path.Dir(m.file), "."} {
+	for _, dir := range []string{path.Dir(m.file), ".", "internal/acceptance"} {
 		names, err := filepath.Glob(filepath.Join(root, dir, "*_test.go"))
 		if err != nil {
 			return "", err

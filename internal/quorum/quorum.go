@@ -7,12 +7,12 @@ import "slices"
 func Majority(n int) int { return n/2 + 1 }
 
 // Reached returns the largest value that a majority of the voters has reached,
-// given the value of each. It sorts values. Without voters it is 0: nobody can
-// agree on anything.
+// given the value of each. It sorts values. Without voters it returns 0.
 //
-// With matchIndex values this is the index that is on a majority (thesis
-// §3.6.2); with times of last contact, since when a majority was in contact; with
-// 1 for each vote that was granted and 0 for others, whether an election is won.
+// For match indexes, the result is the last index that a majority stores (thesis
+// §3.6.2). For times of last contact, it is the time since which a majority has been
+// in contact. With 1 for each granted vote and 0 for the others, it is 1 if the
+// election is won.
 func Reached(values []uint64) uint64 {
 	if len(values) == 0 {
 		return 0
@@ -21,10 +21,10 @@ func Reached(values []uint64) uint64 {
 	return values[len(values)-Majority(len(values))]
 }
 
-// ReachedByBoth returns the largest value that a majority of either configuration
-// of a joint phase has reached (§4.3): of the voters of the one that is entered, and
-// of those of the one that is left. A voter of both has its value in both. Where
-// none is left there is no joint phase, and the voters of the other decide.
+// ReachedByBoth returns the largest value that a majority of the incoming voters and a
+// majority of the outgoing voters have both reached (§4.3). A voter of both
+// configurations has its value in both lists. Outside a joint phase outgoing is empty,
+// and incoming decides alone.
 func ReachedByBoth(incoming, outgoing []uint64) uint64 {
 	reached := Reached(incoming)
 	if len(outgoing) > 0 {

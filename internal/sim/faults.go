@@ -37,6 +37,9 @@ const (
 	Move                        // a machine moves to another address
 	MoveAll                     // all do, at the same instant
 	Misdirect                   // the address of a node leads to that of another cluster
+	Rot                         // a bit of the log or the newest snapshot flips
+	Diverge                     // a state machine comes to differ from the others
+	Backup                      // a backup is taken of a node, in whatever condition
 
 	// What an operator does, who goes to whoever leads then.
 
@@ -57,6 +60,7 @@ const (
 var faultNames = [FaultKinds]string{
 	"isolate", "split", "one-way", "sever", "flap", "bad link", "bad network", "clog", "kill", "power cut", "blackout",
 	"pause", "freeze", "drift", "leap", "slow disk", "hung disk", "bad disk", "slow apply", "wipe", "ruin", "move", "move all", "misdirect",
+	"rot", "diverge", "backup",
 	"add learner", "add voter", "promote", "demote", "remove", "remove leader", "joint change", "replace all", "leave one", "race", "transfer",
 }
 
@@ -137,6 +141,7 @@ var usual = [FaultKinds]struct {
 	Blackout: {500 * time.Millisecond, 15}, Pause: {time.Second, 40}, Freeze: {time.Second, 40},
 	Drift: {5 * time.Second, 30}, Leap: {0, 40}, SlowDisk: {2 * time.Second, 40},
 	HungDisk: {time.Second, 40}, BadDisk: {time.Second, 25}, SlowApply: {2 * time.Second, 40}, Wipe: {500 * time.Millisecond, 60}, Ruin: {1500 * time.Millisecond, 20}, Move: {500 * time.Millisecond, 20}, MoveAll: {500 * time.Millisecond, 10}, Misdirect: {time.Second, 120},
+	Rot: {0, 80}, Diverge: {0, 30}, Backup: {0, 60},
 	AddLearner: {0, 60}, AddVoter: {0, 120}, Promote: {0, 60}, Demote: {0, 30}, Remove: {0, 60}, RemoveLeader: {0, 40},
 	Joint: {0, 100}, ReplaceAll: {0, 40}, LeaveOne: {0, 50}, Race: {0, 40}, Transfer: {0, 80},
 }
@@ -194,6 +199,9 @@ type Machines interface {
 	Move(node int)                  // it ends, and is at another address from then on
 	MoveAll()                       // all do
 	Misdirect(node int, is bool)    // who looks for it finds that of another cluster, if there is one
+	Rot(node int, seed uint64)      // a bit of its files flips
+	Diverge(node int)               // its state differs from then on
+	Backup(node int)                // it writes a backup
 	Operate(f Fault)                // an operator does something
 
 	// InWrite has something happen in the middle of the node's next write.
@@ -229,10 +237,6 @@ func (w *World) Inflict(plan Plan, net *Network, machines Machines) {
 // begin begins a fault and returns what ends it.
 func begin(w *World, f Fault, n int, net *Network, machines Machines) (end func()) {
 	random := rand.New(rand.NewPCG(f.Seed, 0))
-	if f.Kind.byOperator() {
-		machines.Operate(f)
-		return nil
-	}
 	switch f.Kind {
 	case Isolate:
 		return cutBetween(net, n, func(i int) bool { return i == f.Node })
@@ -255,14 +259,35 @@ func begin(w *World, f Fault, n int, net *Network, machines Machines) (end func(
 	case Clog:
 		net.Clog(f.Node, f.Peer, w.now+f.For)
 		return nil
+	case Blackout:
+		return blackout(w, f, n, machines)
+	case Ruin:
+		machines.Kill(f.Node) // what the others do meanwhile will be lost
+		return func() {
+			machines.Ruin(f.Node)
+			startAll(w, f, n, machines)()
+		}
+	case MoveAll:
+		machines.MoveAll()
+		return startAll(w, f, n, machines)
+	default:
+		return beginAt(f, machines)
+	}
+}
+
+// beginAt begins a fault of one machine, or what an operator does, and returns what ends it.
+func beginAt(f Fault, machines Machines) (end func()) {
+	if f.Kind.byOperator() {
+		machines.Operate(f)
+		return nil
+	}
+	switch f.Kind {
 	case Kill:
 		machines.Kill(f.Node)
 		return func() { machines.Start(f.Node) }
 	case PowerCut:
 		strike(f, machines, func() { machines.PowerCut(f.Node, f.Seed) })
 		return func() { machines.Start(f.Node) }
-	case Blackout:
-		return blackout(w, f, n, machines)
 	case Pause:
 		machines.Clock(f.Node).pause(true)
 		machines.Freeze(f.Node, true)
@@ -294,21 +319,21 @@ func begin(w *World, f Fault, n int, net *Network, machines Machines) (end func(
 	case Wipe:
 		machines.Wipe(f.Node, f.Seed)
 		return func() { machines.Start(f.Node) }
-	case Ruin:
-		machines.Kill(f.Node) // what the others do meanwhile will be lost
-		return func() {
-			machines.Ruin(f.Node)
-			startAll(w, f, n, machines)()
-		}
 	case Move:
 		machines.Move(f.Node)
 		return func() { machines.Start(f.Node) }
-	case MoveAll:
-		machines.MoveAll()
-		return startAll(w, f, n, machines)
 	case Misdirect:
 		machines.Misdirect(f.Node, true)
 		return func() { machines.Misdirect(f.Node, false) }
+	case Rot:
+		machines.Rot(f.Node, f.Seed)
+		return nil
+	case Diverge:
+		machines.Diverge(f.Node)
+		return nil
+	case Backup:
+		machines.Backup(f.Node)
+		return nil
 	default:
 		panic(fmt.Sprintf("sim: no way to inflict %v", f.Kind))
 	}

@@ -13,6 +13,7 @@ type Observation struct {
 	Leads     bool
 	Commit    uint64
 	Applied   uint64
+	Survived  uint64 // what its state machine had applied when a repair replaced the log; 0: none did
 	First     uint64 // of the log, with what is compacted taken off
 	Last      uint64
 	Forgotten uint64 // the term of the entry before First; 0: none was forgotten
@@ -118,7 +119,7 @@ func (j *Judge) neverBack(o Observation, k *known) {
 		j.Accuse("one vote a term", "node %d votes for %d and for %d in term %d", o.Node, before.Vote, o.Vote, o.Term)
 	case o.Life == was.Life && (o.Commit < was.Commit || o.Applied < was.Applied):
 		j.Accuse("monotone commit", "node %d goes from commit index %d to %d, applied %d to %d", o.Node, was.Commit, o.Commit, was.Applied, o.Applied)
-	case o.Applied > o.Commit || o.Commit > o.Last:
+	case o.Applied > max(o.Commit, o.Survived) || o.Survived > j.Committed() || o.Commit > o.Last:
 		j.Accuse("order of indexes", "node %d has applied %d, committed %d, last %d", o.Node, o.Applied, o.Commit, o.Last)
 	}
 }

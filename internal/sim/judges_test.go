@@ -124,49 +124,51 @@ func TestJudgeAllowsWhatRaftDoes(t *testing.T) {
 	require.Equal(t, uint64(3), j.Committed())
 }
 
+func applyAll(o *Oracle, commands ...string) error {
+	for n, command := range commands {
+		if err := o.Apply(0, n, Applied{uint64(n + 1), command}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func end(o *Oracle, call, end time.Duration, command string, outcome Outcome, index uint64, response string) {
+	op := o.Begin(0, 0, call, command)
+	op.Return, op.Outcome, op.Index, op.Response = end, outcome, index, response
+}
+
 func TestOracleFindsEachLie(t *testing.T) {
 	type story func(o *Oracle) error
-	apply := func(o *Oracle, commands ...string) error {
-		for n, command := range commands {
-			if err := o.Apply(0, n, Applied{uint64(n + 1), command}); err != nil {
-				return err
-			}
-		}
-		return nil
-	}
-	ended := func(o *Oracle, call, end time.Duration, command string, outcome Outcome, index uint64, response string) {
-		op := o.Begin(0, 0, call, command)
-		op.Return, op.Outcome, op.Index, op.Response = end, outcome, index, response
-	}
 	stories := map[string]story{
 		"durability": func(o *Oracle) error {
-			ended(o, 1, 2, "1 put k v", Done, 1, "-")
+			end(o, 1, 2, "1 put k v", Done, 1, "-")
 			return o.Check()
 		},
 		"was refused": func(o *Oracle) error {
-			ended(o, 1, 2, "1 put k v", Refused, 0, "")
-			_ = apply(o, "1 put k v")
+			end(o, 1, 2, "1 put k v", Refused, 0, "")
+			_ = applyAll(o, "1 put k v")
 			return o.Check()
 		},
 		"was answered with": func(o *Oracle) error {
-			ended(o, 1, 2, "1 put k v", Done, 1, "-")
-			ended(o, 3, 4, "2 get k", Done, 2, "-")
-			_ = apply(o, "1 put k v", "2 get k")
+			end(o, 1, 2, "1 put k v", Done, 1, "-")
+			end(o, 3, 4, "2 get k", Done, 2, "-")
+			_ = applyAll(o, "1 put k v", "2 get k")
 			return o.Check()
 		},
 		"acknowledged at": func(o *Oracle) error {
-			ended(o, 1, 2, "1 put k v", Done, 2, "-")
-			_ = apply(o, "1 put k v")
+			end(o, 1, 2, "1 put k v", Done, 2, "-")
+			_ = applyAll(o, "1 put k v")
 			return o.Check()
 		},
 		"real-time order": func(o *Oracle) error {
-			ended(o, 1, 2, "1 put k v", Done, 2, "w")
-			ended(o, 3, 4, "2 put k w", Done, 1, "-")
-			_ = apply(o, "2 put k w", "1 put k v")
+			end(o, 1, 2, "1 put k v", Done, 2, "w")
+			end(o, 3, 4, "2 put k w", Done, 1, "-")
+			_ = applyAll(o, "2 put k w", "1 put k v")
 			return o.Check()
 		},
 		"and nobody did": func(o *Oracle) error {
-			ended(o, 1, 2, "1 put k v", Unknown, 0, "")
+			end(o, 1, 2, "1 put k v", Unknown, 0, "")
 			o.Operations[0].Executed = true
 			return o.Check()
 		},
@@ -175,24 +177,27 @@ func TestOracleFindsEachLie(t *testing.T) {
 			return o.Sessions(1, 7, []byte("another"))
 		},
 		"comes from nowhere": func(o *Oracle) error {
-			_ = apply(o, "1 put k v")
+			_ = applyAll(o, "1 put k v")
 			return o.Check()
 		},
-		"at most once": func(o *Oracle) error { return apply(o, "1 put k v", "1 put k v") },
+		"at most once": func(o *Oracle) error { return applyAll(o, "1 put k v", "1 put k v") },
 		"state machine safety": func(o *Oracle) error {
-			_ = apply(o, "1 put k v")
+			_ = applyAll(o, "1 put k v")
 			return o.Apply(1, 0, Applied{1, "2 put k v"})
 		},
 	}
 	for what, tell := range stories {
 		t.Run(what, func(t *testing.T) { require.ErrorContains(t, tell(NewOracle()), what) })
 	}
+}
+
+func TestOracleBelievesTheTruth(t *testing.T) {
 	o := NewOracle()
-	ended(o, 1, 5, "1 put k v", Done, 2, "w")
-	ended(o, 2, 4, "2 put k w", Done, 1, "-")
-	ended(o, 3, 0, "3 put k x", Unknown, 0, "")
-	ended(o, 3, 0, "4 put k y", Pending, 0, "")
-	require.NoError(t, apply(o, "2 put k w", "1 put k v", "3 put k x"))
+	end(o, 1, 5, "1 put k v", Done, 2, "w")
+	end(o, 2, 4, "2 put k w", Done, 1, "-")
+	end(o, 3, 0, "3 put k x", Unknown, 0, "")
+	end(o, 3, 0, "4 put k y", Pending, 0, "")
+	require.NoError(t, applyAll(o, "2 put k w", "1 put k v", "3 put k x"))
 	o.Operations[2].Executed = true
 	require.NoError(t, o.Check())
 	require.Equal(t, 2, o.Acknowledged())

@@ -108,6 +108,9 @@ func (j *Judge) Written(node int, vote Ballot, log Mark) {
 	j.votes[vote][node] = true
 }
 
+// HasWritten reports whether the last log that counted of a node reaches an index.
+func (j *Judge) HasWritten(node int, index uint64) bool { return j.kept[node].Index >= index }
+
 // votersElect: a leader has the votes, on their disks, of a majority of the voters, in
 // a joint phase of both halves (§3.4, §4.3).
 func (j *Judge) votersElect(o Observation, k *known) {

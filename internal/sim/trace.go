@@ -7,6 +7,8 @@ import (
 	"io"
 	"strings"
 	"time"
+
+	"github.com/raft/raft/internal/look"
 )
 
 // Trace records a life so that one can look at it: what the nodes were at each
@@ -171,8 +173,14 @@ func (t *Trace) heal() {
 	}
 }
 
-//go:embed trace.html
-var tracePage string
+var (
+	//go:embed trace.html
+	traceHTML string
+	//go:embed trace.css
+	traceCSS string
+	//go:embed trace.js
+	traceJS string
+)
 
 // dataMark is where the page has its data.
 const dataMark = "{{life}}"
@@ -183,7 +191,8 @@ const dataMark = "{{life}}"
 func (t *Trace) WritePage(w io.Writer, title string, remarks []string, verdict error) error {
 	data, err := json.Marshal(t.life(title, remarks, verdict)) // in which no < is left, so that nothing in it ends the script
 	if err == nil {
-		_, err = io.WriteString(w, strings.Replace(tracePage, dataMark, string(data), 1))
+		page, _ := look.Page(traceHTML, traceCSS, traceJS)
+		_, err = io.WriteString(w, strings.Replace(page, dataMark, string(data), 1))
 	}
 	return err
 }

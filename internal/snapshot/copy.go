@@ -8,10 +8,9 @@ import (
 	"github.com/raft/raft/internal/vfs"
 )
 
-// CopyFor makes a copy of a snapshot for a cluster of another fingerprint, durable
-// when it returns. Nothing changes by it: the copy takes the place of the snapshot when
-// the directory is opened with that fingerprint, and Clean removes it if it is
-// opened with any other.
+// CopyFor durably copies a snapshot for a cluster with another fingerprint. The copy has no
+// effect yet. It replaces the snapshot when the directory is opened with that fingerprint.
+// With any other fingerprint, Clean removes it.
 func (s *Store) CopyFor(fingerprint [16]byte, id ID) error {
 	raw, err := s.Raw(id)
 	if err != nil {
@@ -58,8 +57,8 @@ func (s *Store) fill(file vfs.File, copied plan, raw *Raw) error {
 	return file.Sync()
 }
 
-// adopt gives the copies among these files that were made for the store's cluster the
-// names of the snapshots whose place they take, and reports whether there is one.
+// adopt renames the copies that were made for the store's cluster, so that they replace
+// their snapshots. It reports whether these files include such a copy.
 func (s *Store) adopt(names []string) (adopted bool, err error) {
 	for _, name := range names {
 		id, ok := parseCopy(name)

@@ -17,8 +17,7 @@
 //	r, err := other.Receive(raw.Info())  // there: r.Next, r.Write
 //	info, err := r.Commit()
 //
-// The caller has locked the directory: a store is the only one of its process, and
-// of all others.
+// The caller must lock the directory, so that only one store in any process uses it.
 //
 // # What is assumed of the disk
 //
@@ -34,22 +33,22 @@
 //	00000000000003e8-0000000000000003-0000000000100000-5be0cd19137e2179.part  index, term, size, identity
 //	00000000000003e8-0000000000000003.copy                                 index, term
 //
-// A .snap is whole. It has got this name when all of it was durable, and counts
-// once its name is durable too. Then the newest [Options].Keep that are not known
-// to be damaged stay, and the others go. What cannot be removed, as files that are
-// open on some systems, is tried again after the next snapshot.
+// A .snap is complete. It gets this name once its content is durable, and counts once
+// the name is durable too. The store then keeps the newest [Options].Keep snapshots
+// that are not known to be damaged, and removes the others. A removal that fails, as it
+// does for open files on some systems, is retried after the next snapshot.
 //
-// A .tmp is a snapshot that this node takes. If one is there when the directory is
-// opened, nobody will finish it, and [Store.Clean] removes it. A .part is one that is being
-// received, and goes on: there is one at most. A .copy is a .snap for a cluster of
-// another fingerprint, of which only the header differs. It waits for a directory
-// that becomes that cluster's in one step: once it is opened with the fingerprint the
-// .copy becomes the .snap, and if it never is, [Store.Clean] removes it.
+// A .tmp is a snapshot that this node is writing. One that exists when the directory is opened
+// is abandoned, and [Store.Clean] removes it. A .part is a snapshot that is being received.
+// There is at most one, and its transfer can resume. A .copy is a .snap for a cluster with
+// another fingerprint; only the header differs. It lets a directory change its cluster in one
+// step. Opening the directory with that fingerprint turns the .copy into the .snap. Otherwise
+// [Store.Clean] removes it.
 //
-// All numbers are big endian. Checksums are CRC-32C, each of everything in its
-// part of the file but itself. But for that of the header they are seeded with the
-// file's identity and the offset of the part, so that bytes which came from
-// elsewhere, such as a client's, never look like a part of this file.
+// All numbers are big endian. Each part of the file has a CRC-32C that covers the rest
+// of that part. Except in the header, it is seeded with the file's identity and the
+// offset of the part. So bytes from elsewhere, such as a client's, never look like a
+// part of this file.
 //
 //	header    0          8         12         16         24         32         40
 //	          +----------+----------+----------+----------+----------+----------+
@@ -95,12 +94,12 @@
 //	          |          | u32      | u64      |
 //	          +----------+----------+----------+
 //
-// There is room for two marks, which take turns, so that one is whole whatever a
-// crash does to the other. A mark is written when the sync has returned, and of
-// whole parts that were checked. So after a restart the transfer goes on where a
-// mark says, and no byte counts of which only the memory of the system was known
-// to have it, as may be after a sync that failed. What is before the mark is read
-// and checked again; if it is not what was received, the transfer begins anew.
+// Two marks are written alternately, so one is intact whatever a crash does to the
+// other. A mark is written after the sync has returned, and covers only complete,
+// checked parts. After a restart the transfer resumes at a mark. So it never relies on
+// bytes that may exist only in the page cache, as after a failed sync. The bytes
+// before the mark are read and checked again. If they are damaged, the transfer starts
+// over.
 //
 // When a received file gets its name, each of its parts was checked, once since the
 // directory was opened, as the system gave it back after writing it; and a sync has
@@ -109,8 +108,7 @@
 //
 // # Opening
 //
-// Opening reads the headers and trailers, and not what is in between. A file that
-// is damaged as far as that shows is listed, with the error, and left alone: whether
-// an older one will do is the caller's to decide. One that a later release has
-// written is an error, and then nothing is changed.
+// Opening reads only headers and trailers. A file that shows damage there is listed with
+// its error and left alone: the caller decides whether an older one will do. If a later
+// release has written a file, opening fails and changes nothing.
 package snapshot

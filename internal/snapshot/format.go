@@ -76,7 +76,11 @@ func decodeHeader(b []byte) (header, error) {
 	case v == 0:
 		return header{}, errors.New("it has format version 0, which there never was")
 	case v != version:
-		return header{}, vfs.NewerError{Have: v, Known: version}
+		newer, known := vfs.NewerError{Have: v, Known: version}, bytes.Clone(b)
+		if get.PutUint32(known[8:], version); headerChecksum(known) == get.Uint32(b[12:]) {
+			return header{}, newer.Rotten()
+		}
+		return header{}, newer
 	}
 	if headerChecksum(b) != get.Uint32(b[12:]) {
 		return header{}, errors.New("the checksum of its header is wrong")
@@ -92,8 +96,8 @@ func decodeHeader(b []byte) (header, error) {
 	return h, nil
 }
 
-// plan is what follows from the header and the length of a file: where everything
-// stands in it.
+// plan is the position of every part of a file. It follows from the header and the
+// file's length.
 type plan struct {
 	header
 	size   int64 // of the file
@@ -101,7 +105,7 @@ type plan struct {
 	chunks int64 // how many there are
 }
 
-// newPlan says what a file of that length holds. Not every length can be.
+// newPlan returns the plan of a file of that length. Not every length is valid.
 func newPlan(h header, size int64) (plan, error) {
 	whole := chunkHeadBytes + h.chunk
 	chunks := (h.metadata + h.chunk - 1) / h.chunk
@@ -129,7 +133,7 @@ func (p plan) trailer() []byte {
 	return b
 }
 
-// sealChunk completes a chunk, whose content stands behind the place of its head.
+// sealChunk fills in the head of a chunk, for which there is room before the content.
 func sealChunk(b []byte, kind uint32, identity uint64, offset int64) {
 	binary.BigEndian.PutUint32(b[8:], uint32(len(b)-chunkHeadBytes))
 	seal(b, kind, identity, offset)
@@ -140,8 +144,8 @@ func isChunk(b []byte, kind uint32, identity uint64, offset int64) bool {
 	return sealed(b, kind, identity, offset) && binary.BigEndian.Uint32(b[8:]) == uint32(len(b)-chunkHeadBytes)
 }
 
-// newMark says that a file is durable through an offset. It has its place at
-// another one.
+// newMark returns a mark that declares a file durable through one offset, and is
+// stored at another.
 func newMark(through int64, identity uint64, offset int64) []byte {
 	b := make([]byte, markBytes)
 	binary.BigEndian.PutUint64(b[8:], uint64(through))

@@ -10,9 +10,9 @@ import (
 	"github.com/raft/raft/internal/vfs"
 )
 
-// Raw is a snapshot's file as it is sent: bytes at offsets, which are checked by
-// who receives them. It stays whole while it is open, though the store may have
-// removed it. Its methods may be called from any goroutine.
+// Raw is a snapshot's file as it is sent: bytes at offsets, which the receiver
+// checks. It stays readable while it is open, even if the store removes it. Its
+// methods may be called from any goroutine.
 type Raw struct {
 	store *Store
 	file  vfs.File
@@ -66,21 +66,48 @@ func (r *Raw) next(w *walker) (content []byte, ok bool, err error) {
 	return content, ok, err
 }
 
-// Verify reads all of a snapshot and checks it. The error is a *vfs.CorruptError
-// if it is not what was written, and that of the ctx if that ends before. How long
-// ago the system has read the bytes from the disk is not known.
+// Verify reads and checks a whole snapshot. It returns a *vfs.CorruptError for damage,
+// and the error of ctx if that ends first. The bytes may come from the system's cache.
 func (s *Store) Verify(ctx context.Context, id ID) error {
 	raw, err := s.Raw(id)
 	if err != nil {
 		return err
 	}
-	w := newWalker(raw.file, raw.name, raw.plan)
+	return errors.Join(raw.verify(ctx, raw.file), raw.Close())
+}
+
+// Scrub is Verify for a file at rest, see [vfs.ForScrub]. A snapshot that newer ones have replaced
+// is no error. One that has vanished otherwise is damaged.
+func (s *Store) Scrub(id ID, pace vfs.Pace) error {
+	s.naming.Lock() // so that the file is not pruned in between
+	info, replaced := s.find(id)
+	raw, err := s.Raw(id)
+	s.naming.Unlock()
+	switch {
+	case replaced != nil, info.foreign: // the recovery of a cluster leaves foreign ones
+		return nil
+	case errors.Is(err, ErrNotOpened), errors.As(err, new(*vfs.CorruptError)):
+		return err
+	case err != nil:
+		return vfs.Corruptf(s.path(s.nameOf(id)), 0, "%v", err)
+	}
+	defer raw.Close() // it was only read
+	file := vfs.ForScrub(raw.file, raw.name, raw.plan.size, pace)
+	if _, err := s.readHeader(file, raw.name, id); err != nil {
+		return err
+	}
+	return raw.verify(context.Background(), file)
+}
+
+// verify checks all parts behind the header.
+func (r *Raw) verify(ctx context.Context, file io.ReaderAt) (err error) {
+	w := newWalker(file, r.name, r.plan)
 	for more := true; more && err == nil; {
 		if err = ctx.Err(); err == nil {
-			_, more, err = raw.next(w)
+			_, more, err = r.next(w)
 		}
 	}
-	return errors.Join(err, raw.Close())
+	return err
 }
 
 // Reader reads a snapshot. It is used by one goroutine at a time. It stays whole
@@ -108,7 +135,8 @@ func (s *Store) Open(id ID) (*Reader, error) {
 	return r, nil
 }
 
-// readMetadata reads it into memory. The file is longer, so its length is no lie.
+// readMetadata reads the metadata into memory. Its length is safe to allocate, because the file is
+// longer.
 func (r *Reader) readMetadata() error {
 	r.metadata = make([]byte, 0, r.walker.metadata)
 	for r.walker.read < r.walker.metadata {
@@ -130,8 +158,8 @@ func (r *Reader) Metadata() []byte { return r.metadata }
 // DataSize returns how long the data is.
 func (r *Reader) DataSize() int64 { return r.walker.data }
 
-// Read reads the data. It returns only what was checked, and io.EOF only if all
-// there was is whole.
+// Read reads the data. It returns only checked bytes, and io.EOF only if the whole
+// file was intact.
 func (r *Reader) Read(p []byte) (int, error) {
 	for len(r.rest) == 0 && len(p) > 0 {
 		if r.err != nil {

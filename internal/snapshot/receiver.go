@@ -8,8 +8,8 @@ import (
 	"github.com/raft/raft/internal/vfs"
 )
 
-// ErrGap is returned by [Receiver.Write] for bytes that others are missing before,
-// and by Commit if some are missing. Next says which ones are wanted.
+// ErrGap is returned by [Receiver.Write] if earlier bytes are missing, and by Commit if
+// any are. Next returns the first missing offset.
 var ErrGap = errors.New("bytes are missing")
 
 // Receiver receives the file of a snapshot. It is used by one goroutine at a time,
@@ -26,10 +26,10 @@ type Receiver struct {
 	err    error   // why it has ended
 }
 
-// Receive begins to receive a file, or goes on with one that was interrupted, also
-// by a restart. Another one that was interrupted is given up: the .part is of the
-// transfer that began last. There is space for all of the file when it returns, if
-// the system can reserve it.
+// Receive starts receiving a file, or resumes an interrupted transfer of it, even after
+// a restart. It discards an interrupted transfer of another file, because the .part
+// belongs to the latest transfer. It reserves space for the whole file if the system
+// can.
 func (s *Store) Receive(info Info) (*Receiver, error) {
 	info.Err = nil
 	if info.Index == 0 || info.Size < headerBytes+trailerBytes {
@@ -73,8 +73,7 @@ func (r *Receiver) begin() error {
 	return s.fs.SyncDir(s.dir)
 }
 
-// resume goes on with a file that is there. It reports false if that cannot be, and
-// the transfer must begin anew.
+// resume continues an existing file. It returns false if the transfer must start over.
 func (r *Receiver) resume() (bool, error) {
 	file, err := r.store.fs.Open(r.store.path(r.name()))
 	if errors.Is(err, iofs.ErrNotExist) {
@@ -93,8 +92,8 @@ func (r *Receiver) resume() (bool, error) {
 	return false, file.Close()
 }
 
-// restore finds out how far the file is durable. What it takes for damage may as
-// well be a transfer that has not come far enough.
+// restore finds out how far the file is durable. What looks like damage may also be a
+// transfer that stopped early.
 func (r *Receiver) restore() error {
 	size, err := r.file.Size()
 	if err != nil {
@@ -138,10 +137,9 @@ func (r *Receiver) trailer() int64 { return r.info.Size - trailerBytes }
 // Next returns the offset of the byte that is wanted next.
 func (r *Receiver) Next() int64 { return r.next }
 
-// Write writes bytes at an offset. Those that are there already are ignored. The
-// error matches ErrGap if others are missing before, and is a *vfs.CorruptError if
-// the bytes are not those of a snapshot. A place that cannot be written to is an
-// error that changes nothing.
+// Write writes bytes at an offset, and ignores those that it already has. The error
+// matches ErrGap if earlier bytes are missing, and is a *vfs.CorruptError if the bytes
+// are not those of a snapshot. An invalid position is an error that changes nothing.
 func (r *Receiver) Write(offset int64, p []byte) error {
 	switch {
 	case r.err != nil:
@@ -217,8 +215,8 @@ func (r *Receiver) readHeader() error {
 	return nil
 }
 
-// sync makes durable what there is, and then says so in the file, unless the
-// trailer is there already.
+// sync makes the received bytes durable, and then writes a mark, unless the trailer
+// has already arrived.
 func (r *Receiver) sync() error {
 	r.synced = r.checked()
 	if err := r.file.Sync(); err != nil {
@@ -252,8 +250,8 @@ func (r *Receiver) Commit() (Info, error) {
 	return r.info, nil
 }
 
-// Close interrupts the transfer. Receive goes on with it. Behind the end it does
-// nothing.
+// Close interrupts the transfer, which Receive can resume. It does nothing once the
+// transfer has ended.
 func (r *Receiver) Close() error {
 	if r.err != nil {
 		return nil
@@ -266,7 +264,7 @@ func (r *Receiver) Close() error {
 	return r.file.Close()
 }
 
-// Abort gives up the transfer and removes what has arrived. Behind the end it does nothing.
+// Abort gives up the transfer and removes what has arrived. It does nothing once the transfer has ended.
 func (r *Receiver) Abort() {
 	if r.err == nil {
 		_ = r.fail(errFinished)
@@ -279,7 +277,7 @@ func (r *Receiver) fail(err error) error {
 	if r.file != nil {
 		_ = r.file.Close()
 	}
-	_ = r.store.removePartial() // or else it goes when the directory is opened, or is gone on with as far as a mark says
+	_ = r.store.removePartial() // on failure, the next start removes it or resumes at its mark
 	r.store.release(&r.store.receiving)
 	return err
 }

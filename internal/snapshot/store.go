@@ -28,8 +28,10 @@ func (id ID) String() string { return fmt.Sprintf("entry %d of term %d", id.Inde
 type Info struct {
 	ID
 	Size     int64  // of the file, as it is sent
-	Identity uint64 // tells it from other files of the same snapshot
+	Identity uint64 // distinguishes it from other files of the same snapshot
 	Err      error  // why it cannot be used, a *vfs.CorruptError; nil as far as is known
+
+	foreign bool // it had another fingerprint when the store was opened
 }
 
 // Options of a store. The zero value is fit for use.
@@ -49,10 +51,13 @@ type Options struct {
 	// more than twice as much. Default 8 MiB.
 	SyncBytes int64
 
+	// WriteBehind has a Writer start the disk in place of those syncs, and wait for it only at the end.
+	WriteBehind bool
+
 	// Random returns random numbers. nil: those of the system.
 	Random func() uint64
 
-	// ReadOnly has nothing changed. A copy that was made for this cluster is read where it is.
+	// ReadOnly changes no file. A copy that was made for this cluster is read in place.
 	ReadOnly bool
 }
 
@@ -98,15 +103,15 @@ type Store struct {
 
 	mu        sync.Mutex // guards what follows; never held for I/O
 	files     []Info     // newest first
-	partial   *Info      // what there is a .part of
+	partial   *Info      // the snapshot in the .part
 	writing   bool
-	receiving bool // who does it owns the .part
+	receiving bool // the receiver owns the .part
 }
 
-// Open opens the snapshots in a directory, which it makes if need be and which the
-// caller has locked. Files that are damaged as far as header and trailer show are
-// listed with their error. It changes no file, but that copies which were made for this
-// cluster take their places: call Clean once the snapshots are known to be of use.
+// Open opens the snapshots in a directory, and creates it if needed. The caller has locked
+// it. Files with a damaged header or trailer are listed with their error. Open changes no
+// file, except that copies made for this cluster replace their snapshots. Call Clean once
+// the snapshots are known to be usable.
 func Open(fs vfs.FS, dir string, options Options) (*Store, error) {
 	if err := options.complete(); err != nil {
 		return nil, err
@@ -147,8 +152,8 @@ func Newest(fs vfs.FS, dir string) (string, error) {
 	return newest, err
 }
 
-// Clean removes what a process has left behind that ended in the middle of something.
-// It is called before anything is written.
+// Clean removes the leftovers of an interrupted process. Call it before anything is
+// written.
 func (s *Store) Clean() error {
 	if len(s.leftovers) == 0 {
 		return nil
@@ -162,7 +167,25 @@ func (s *Store) Clean() error {
 	return s.fs.SyncDir(s.dir)
 }
 
-// list finds out what there is, and what should not be.
+// Scratch makes a file in the directory that is removed when it is closed. [Store.Clean] removes what an
+// interrupted process has left.
+func (s *Store) Scratch() (vfs.File, error) {
+	name := tempName(ID{}, s.options.Random())
+	file, err := s.fs.Create(s.path(name))
+	if err != nil {
+		return nil, err
+	}
+	return scratch{file, func() error { return s.remove(name) }}, nil
+}
+
+type scratch struct {
+	vfs.File
+	remove func() error
+}
+
+func (f scratch) Close() error { return errors.Join(f.File.Close(), f.remove()) }
+
+// list finds the snapshots and the leftovers in the directory.
 func (s *Store) list() error {
 	names, err := s.fs.List(s.dir)
 	if err != nil {
@@ -226,7 +249,7 @@ func (s *Store) inspect(name string, id ID) (Info, error) {
 	p, err := s.examine(file, s.path(name), id)
 	var corrupt *vfs.CorruptError
 	if errors.As(err, &corrupt) {
-		info.Err = err
+		info.Err, info.foreign = err, corrupt.Reason == ofAnotherCluster
 		return info, nil
 	}
 	info.Identity = p.identity
@@ -276,8 +299,8 @@ func (s *Store) wanted(id ID) error {
 	return nil
 }
 
-// claim makes the caller the only one who writes, or who receives, until release.
-// It waits for the end of a prune, which may remove the .part of nobody.
+// claim makes the caller the only writer, or the only receiver, until release. It
+// waits for a running prune, which may remove a .part that has no receiver.
 func (s *Store) claim(id ID, busy *bool) error {
 	s.naming.Lock()
 	defer s.naming.Unlock()
@@ -299,8 +322,8 @@ func (s *Store) release(busy *bool) {
 	*busy = false
 }
 
-// establish makes a file durable that has everything, and then its name. From then
-// on it counts, and those that it replaces go.
+// establish makes a complete file durable, and then its name. From then on it counts,
+// and the files that it replaces are removed.
 func (s *Store) establish(file vfs.File, name string, info Info) error {
 	if err := file.Sync(); err != nil {
 		return err
@@ -336,8 +359,8 @@ func (s *Store) publish(info Info) {
 	slices.SortFunc(s.files, newestFirst)
 }
 
-// prune removes what is not needed any more. What cannot be removed stays, and
-// meets the next prune. The removals need not be durable.
+// prune removes obsolete files. The next prune retries a removal that fails. The
+// removals need not be durable.
 func (s *Store) prune() {
 	for _, info := range s.obsolete() {
 		if s.remove(fileName(info.ID)) == nil {
@@ -371,14 +394,14 @@ func (s *Store) forget(info Info) {
 	s.files = slices.DeleteFunc(s.files, func(f Info) bool { return f.ID == info.ID })
 }
 
-// partialIsObsolete reports whether nobody will go on with the .part.
+// partialIsObsolete reports whether the transfer of the .part will never resume.
 func (s *Store) partialIsObsolete() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.partial != nil && !s.receiving && s.wanted(s.partial.ID) != nil
 }
 
-// Interrupted returns what has arrived in part and waits for the rest; false: nothing.
+// Interrupted returns the snapshot whose transfer waits to be resumed, or false if there is none.
 func (s *Store) Interrupted() (ID, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -388,7 +411,7 @@ func (s *Store) Interrupted() (ID, bool) {
 	return s.partial.ID, true
 }
 
-// RemoveInterrupted removes that: nobody will go on with it.
+// RemoveInterrupted removes that snapshot, for a caller that will not resume it.
 func (s *Store) RemoveInterrupted() error {
 	if _, ok := s.Interrupted(); !ok {
 		return nil
@@ -396,7 +419,7 @@ func (s *Store) RemoveInterrupted() error {
 	return s.removePartial()
 }
 
-// setPartial says whose .part there is from now on.
+// setPartial records which snapshot the .part belongs to.
 func (s *Store) setPartial(info *Info) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

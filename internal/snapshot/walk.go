@@ -40,9 +40,9 @@ func (w *walker) part() (kind uint32, length int64) {
 	}
 }
 
-// next reads the next part and goes on behind it. It returns the content of a
-// chunk, which is valid until the next call, and false if the part ends behind
-// limit or there is none.
+// next reads the next part and advances past it. It returns the content of a chunk,
+// which is valid until the next call. It returns false if no part is left, or if
+// the part ends after limit.
 func (w *walker) next(limit int64) (content []byte, ok bool, err error) {
 	kind, length := w.part()
 	if length == 0 || w.offset+length > limit {
@@ -82,6 +82,8 @@ func readFull(file io.ReaderAt, name string, b []byte, offset int64) error {
 	}
 }
 
+const ofAnotherCluster = "it belongs to another cluster"
+
 // readHeader reads the header of a file, which must be that of a snapshot and of
 // this cluster.
 func (s *Store) readHeader(file io.ReaderAt, name string, id ID) (header, error) {
@@ -98,7 +100,7 @@ func (s *Store) readHeader(file io.ReaderAt, name string, id ID) (header, error)
 	case h.id != id:
 		return header{}, vfs.Corruptf(name, 0, "it is the snapshot at %v, where the one at %v should be", h.id, id)
 	case h.fingerprint != s.options.Fingerprint:
-		return header{}, vfs.Corruptf(name, 0, "it belongs to another cluster")
+		return header{}, vfs.Corruptf(name, 0, ofAnotherCluster)
 	default:
 		return h, nil
 	}

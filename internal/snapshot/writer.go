@@ -99,6 +99,10 @@ func (w *Writer) flush(kind uint32) error {
 		return nil
 	}
 	w.synced = w.offset
+	if w.store.options.WriteBehind {
+		vfs.StartWriting(w.file)
+		return nil
+	}
 	return w.file.Sync()
 }
 
@@ -139,8 +143,8 @@ func (w *Writer) finish() (Info, error) {
 	return info, w.store.establish(w.file, w.name(), info)
 }
 
-// Abort gives up the snapshot and removes its file. Behind the end it does
-// nothing.
+// Abort gives up the snapshot and removes its file. It does nothing once the Writer
+// has ended.
 func (w *Writer) Abort() error {
 	if w.err != nil {
 		return nil

@@ -9,13 +9,13 @@ import (
 	"syscall"
 )
 
-// flock is a locked file. The lock belongs to the opening of the file, not to the
-// process: a second one in the same process meets it too, and it ends with the process,
-// however that ends.
+// flock is a locked file. The lock belongs to the open file, not to the process, so it also
+// excludes a second open in the same process. The system releases it however the process
+// ends.
 type flock struct{ *os.File }
 
-// lock locks a file, which it makes unless flag says otherwise. Who only reads shares the lock
-// with others who do: over NFS there is no other lock on a file that is not open for writing.
+// lock locks a file, and creates it unless flag says otherwise. Readers share the lock, because NFS
+// allows no exclusive lock on a file that is not open for writing.
 func lock(name string, flag int) (io.Closer, error) {
 	file, err := os.OpenFile(name, flag, 0o666)
 	if err != nil {
@@ -37,8 +37,8 @@ func lock(name string, flag int) (io.Closer, error) {
 	return nil, errors.Join(&os.PathError{Op: "lock", Path: name, Err: err}, file.Close())
 }
 
-// Close unlocks before it closes: a child that is being started shares the opening of the
-// file until it has become another program, and the lock would last as long.
+// Close unlocks before it closes. A child process shares the open file between fork and exec,
+// and would keep the lock until then.
 func (f flock) Close() error {
 	conn, err := f.SyscallConn()
 	if err == nil {

@@ -8,8 +8,7 @@ import (
 	"os"
 )
 
-// lock refuses, since two processes that both believe to be alone would ruin
-// each other's files.
+// lock fails, because two processes without a lock would ruin each other's files.
 func lock(name string, _ int) (io.Closer, error) {
 	return nil, &os.PathError{Op: "lock", Path: name, Err: errors.ErrUnsupported}
 }

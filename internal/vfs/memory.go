@@ -97,9 +97,9 @@ type nameChange struct {
 
 func (c *nameChange) touches(dir *node) bool { return c.from.dir == dir || c.to.dir == dir }
 
-// dependsOn reports whether the change makes no sense without an earlier one.
-// What happened to the name that it takes the node from need not be looked at:
-// the node came there by an earlier change, which depends on that.
+// dependsOn reports whether the change requires an earlier one. It ignores the
+// history of the source name: an earlier change put the node there, and that change
+// depends on the history.
 func (c *nameChange) dependsOn(earlier *nameChange) bool {
 	return c.node == earlier.node ||
 		c.to.dir != nil && (c.to == earlier.from || c.to == earlier.to)
@@ -183,7 +183,7 @@ func (m *Memory) findPlace(name string) (place, error) {
 	return place{parent, base}, err
 }
 
-// move changes a name at once, and durably when SyncDir comes.
+// move changes a name at once. SyncDir makes the change durable.
 func (m *Memory) move(n *node, from, to place) {
 	if from.dir != nil {
 		delete(from.dir.entries, from.name)
@@ -200,7 +200,7 @@ func (m *Memory) move(n *node, from, to place) {
 	m.names = append(m.names, nameChange{number: m.sequence, node: n, from: from, to: to})
 }
 
-// recycle remembers some of the sectors of a file that goes.
+// recycle remembers some sectors of a file that is being removed.
 func (m *Memory) recycle(sectors []*sector) {
 	const most = 16
 	for i := 0; i < len(sectors); i += 1 + len(sectors)/most {
@@ -213,8 +213,8 @@ func (m *Memory) recycle(sectors []*sector) {
 	}
 }
 
-// MkdirAll is two operations for every directory that it makes, the making and
-// the sync of the parent, and a sync for the one that it finds.
+// MkdirAll counts as two operations for each new directory: creating it and syncing
+// its parent. The directory that already exists costs one sync.
 func (m *Memory) MkdirAll(dir string) error {
 	dir = clean(dir)
 	if dir == "" {
@@ -363,7 +363,7 @@ func (m *Memory) SyncDir(dir string) error {
 		if err != nil {
 			return err
 		}
-		m.settleNames(func(c *nameChange) bool { return c.number <= mark && c.touches(n) })
+		m.persistNames(func(c *nameChange) bool { return c.number <= mark && c.touches(n) })
 		return nil
 	})
 }
@@ -375,9 +375,9 @@ func (m *Memory) mark() uint64 {
 	return m.sequence
 }
 
-// settleNames makes durable the changes that keep takes, and those they depend
-// on. The rest goes on waiting.
-func (m *Memory) settleNames(keep func(*nameChange) bool) {
+// persistNames makes durable the changes that keep selects, and those they depend
+// on. The others stay pending.
+func (m *Memory) persistNames(keep func(*nameChange) bool) {
 	kept := make([]bool, len(m.names))
 	for i := range slices.Backward(m.names) {
 		if kept[i] = kept[i] || keep(&m.names[i]); !kept[i] {

@@ -19,9 +19,9 @@ const (
 	// CrashKeep keeps all of them, and makes them durable.
 	CrashKeep
 
-	// CrashTear keeps those up to a point of time, over all files and names,
-	// and tears the write at that point: of it there are the first bytes, the
-	// first sectors, or any sectors.
+	// CrashTear keeps the changes up to a point in time, across all files and names,
+	// and tears the write at that point. Its first bytes, its first sectors, or any of
+	// its sectors survive.
 	CrashTear
 
 	// CrashScatter keeps any of them, whatever their order, as the comment of
@@ -69,12 +69,12 @@ func (m *Memory) CrashClone(mode CrashMode, seed uint64) *Memory {
 	default:
 		panic(fmt.Sprintf("vfs: unknown crash mode %d", mode))
 	}
-	c.settled()
+	c.showDurable()
 	return c
 }
 
-// LastWrite returns how many bytes the last write has that is not durable, or
-// truncation, 0 without one. TearClone tears it.
+// LastWrite returns the size in bytes of the last write or truncation that is not
+// durable, or 0 if there is none. TearClone tears it.
 func (m *Memory) LastWrite() int64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -84,8 +84,8 @@ func (m *Memory) LastWrite() int64 {
 	return 0
 }
 
-// TearClone is CrashClone in a mode of its own: everything is kept but the last
-// write, and of that the first bytes.
+// TearClone is like CrashClone, but keeps everything before the last write, and the
+// first bytes of that write.
 func (m *Memory) TearClone(keep int64) *Memory {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -101,7 +101,7 @@ func (m *Memory) TearClone(keep int64) *Memory {
 		n.changes = nil
 	}
 	c.loseFrom(c.sequence + 1)
-	c.settled()
+	c.showDurable()
 	return c
 }
 
@@ -199,7 +199,7 @@ func (m *Memory) loseFrom(number uint64) {
 		}
 		n.changes = nil
 	}
-	m.settleNames(func(c *nameChange) bool { return c.number < number })
+	m.persistNames(func(c *nameChange) bool { return c.number < number })
 }
 
 func (m *Memory) tear(random *rand.Rand) {
@@ -247,11 +247,11 @@ func (m *Memory) scatter(seed uint64) {
 	}
 	random := rand.New(rand.NewPCG(seed, 0))
 	kept := []float64{0, 0.1, 0.5, 0.9, 1}[random.IntN(5)]
-	m.settleNames(func(*nameChange) bool { return random.Float64() < kept })
+	m.persistNames(func(*nameChange) bool { return random.Float64() < kept })
 }
 
-// settled lets the process see what is durable, and nothing else.
-func (m *Memory) settled() {
+// showDurable lets the process see what is durable, and nothing else.
+func (m *Memory) showDurable() {
 	m.names = nil
 	for _, n := range m.all() {
 		if n.isDir() {

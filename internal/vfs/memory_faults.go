@@ -83,10 +83,9 @@ func (e *ShortWrite) Error() string {
 
 func (e *ShortWrite) Unwrap() error { return e.Err }
 
-// Inject sets a hook that every operation passes before it takes effect; nil
-// takes it away. The hook runs in the goroutine of the operation, without any
-// lock, so it may block, which stalls that operation and no other; what the
-// machine does meanwhile comes first.
+// Inject sets a hook that runs before every operation; nil removes it. The hook
+// runs on the operation's goroutine without any lock, so it may block. That stalls
+// only this operation, and others overtake it.
 //
 // The operation returns the error of the hook and has no effect, with three
 // exceptions: after a Sync that fails the bytes it should have made durable are
@@ -107,18 +106,18 @@ func (m *Memory) KeepAfterFailedSync(keep bool) {
 	m.keepFailed = keep
 }
 
-// SetCapacity bounds the sum of the sizes of all files; 0 takes the bound away.
-// A write that needs more is done as far as it fits and returns ErrNoSpace, as
-// Allocate and Truncate do without any effect.
+// SetCapacity bounds the total size of all files; 0 removes the bound. A write that
+// exceeds it writes what fits and returns ErrNoSpace. Allocate and Truncate return
+// ErrNoSpace and have no effect.
 func (m *Memory) SetCapacity(bytes int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.capacity = bytes
 }
 
-// FailAfter sets the operation, as Operations counts, from which on everything
-// returns ErrCrashed: that one has no effect any more. If it is past, the
-// machine crashes now.
+// FailAfter sets the first operation that returns ErrCrashed, numbered as by
+// Operations. That operation and all later ones have no effect. If it is in the
+// past, the machine crashes at once.
 func (m *Memory) FailAfter(operation int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -205,8 +204,8 @@ func Nth(kind OpKind, n int, err error) func(Op) error {
 	}
 }
 
-// Gate stalls those who pass it while it is held. The zero value is open. To
-// stall the syncs of a disk:
+// Gate blocks callers of Pass while it is held. The zero value is open. To stall
+// the syncs of a disk:
 //
 //	var gate vfs.Gate
 //	disk.Inject(func(op vfs.Op) error {
@@ -233,7 +232,7 @@ func (g *Gate) Hold() {
 	}
 }
 
-// Release opens the gate and lets all go on who wait at it.
+// Release opens the gate and wakes all waiting goroutines.
 func (g *Gate) Release() {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -134,8 +134,8 @@ func (c *change) apply(m *image) {
 	m.size = c.size
 }
 
-// tear makes the change up to a byte of it, or to those sectors of it which
-// pick takes. The size changes or not, whatever becomes of the content.
+// tear applies part of the change: up to a byte, or the sectors that pick selects.
+// Whether the size changes is independent of the content.
 func (c *change) tear(m *image, keep int64, pick func() bool, resized bool) {
 	for _, v := range c.sectors {
 		if !pick() {

@@ -72,9 +72,9 @@ func (f *osFS) MkdirAll(dir string) error {
 	return syncDir(parent)
 }
 
-// syncNameOfOld makes durable the name of a directory that was there before. A
-// parent that this process may not read, or that cannot be synced at all, was
-// not the place of an unfinished MkdirAll.
+// syncNameOfOld makes the name of an existing directory durable. It skips a parent
+// that this process cannot read or that cannot be synced, because no unfinished
+// MkdirAll can have worked there.
 func syncNameOfOld(dir string) error {
 	err := syncDir(filepath.Dir(dir))
 	if errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EINVAL) || isReadOnly(err) {
@@ -295,5 +295,16 @@ func uninterrupted(call func() error) error {
 		if err := call(); err != syscall.EINTR {
 			return err
 		}
+	}
+}
+
+// StartWriting lets the disk begin with what was written to a file, so that a later sync has little to
+// do. It promises nothing, and does nothing unless file is one of [OS] or an *os.File, on Linux.
+func StartWriting(file any) {
+	if plain, ok := file.(*os.File); ok {
+		file = &osFile{File: plain}
+	}
+	if f, ok := file.(interface{ startWriting() }); ok {
+		f.startWriting()
 	}
 }

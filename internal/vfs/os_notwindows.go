@@ -28,9 +28,9 @@ func syncDir(dir string) error {
 	return errors.Join(file.Sync(), file.Close())
 }
 
-// Resolve returns the one name of a directory, which need not be there: it stays the same
-// when the process changes its working directory, and leads through symbolic links and out
-// of them as the system does, so that whoever cleans it still means the same directory.
+// Resolve returns the canonical name of a directory, which need not exist. The name is
+// independent of the working directory. Symbolic links and ".." are resolved as the system
+// resolves them, so cleaning the name does not change its meaning.
 func Resolve(dir string) (string, error) {
 	if !filepath.IsAbs(dir) {
 		here, err := os.Getwd()

@@ -43,24 +43,24 @@ func createFile(op, name string, share, disposition uint32) (*os.File, error) {
 	return os.NewFile(uintptr(handle), name), nil
 }
 
-// patience is how long a file is tried again that another program, such as a virus scanner or
-// a backup, has open.
-const patience = 30 * time.Second
+// retryTimeout bounds the retries on a file that another program has open, such as a virus scanner
+// or a backup.
+const retryTimeout = 30 * time.Second
 
 // rename returns when the new name is on the disk.
 func rename(from, to string) error {
-	return patiently(func() error { return renameOnce(from, to) })
+	return retryWhileHeld(func() error { return renameOnce(from, to) })
 }
 
 func remove(name string) error {
-	return patiently(func() error { return os.Remove(name) })
+	return retryWhileHeld(func() error { return os.Remove(name) })
 }
 
-func patiently(call func() error) error {
+func retryWhileHeld(call func() error) error {
 	for pause, began := time.Millisecond, time.Now(); ; pause = min(2*pause, time.Second) {
 		err := call()
 		isHeld := errors.Is(err, errorSharingViolation) || errors.Is(err, syscall.ERROR_ACCESS_DENIED)
-		if !isHeld || time.Since(began) > patience {
+		if !isHeld || time.Since(began) > retryTimeout {
 			return err
 		}
 		time.Sleep(pause)
@@ -90,8 +90,8 @@ func renameOnce(from, to string) error {
 // openDir returns none: no directory is synced.
 func openDir(string) (*os.File, error) { return nil, nil }
 
-// Resolve returns the one name of a directory, which need not be there: it stays the same
-// when the process changes its working directory.
+// Resolve returns the canonical name of a directory, which need not exist. The name is
+// independent of the working directory.
 func Resolve(dir string) (string, error) {
 	dir, err := filepath.Abs(dir) // cleans the name, as the system does
 	return filepath.ToSlash(dir), err

@@ -9,8 +9,8 @@ import (
 
 // FS is the only door to the disk. Names are slash-separated paths.
 type FS interface {
-	// MkdirAll creates a directory and its parents, and makes their names
-	// durable. For one that is there it only makes sure of its name.
+	// MkdirAll creates a directory and its parents, and makes their names durable. If
+	// the directory exists, it only makes its name durable.
 	MkdirAll(dir string) error
 
 	// Create makes a file that must not be there yet, and opens it for reading
@@ -45,8 +45,8 @@ type File interface {
 	io.WriterAt
 	io.Closer
 
-	// WritevAt writes the pieces one after another at an offset: it takes none
-	// or all of them, and reports how many bytes before an error.
+	// WritevAt writes the pieces one after another at an offset. It writes all of
+	// them, or returns an error and the number of bytes written before it.
 	WritevAt(pieces [][]byte, offset int64) (int, error)
 
 	// Sync makes the content durable, and the size as far as reading the

@@ -126,6 +126,11 @@ func TestSpareIsMadeAhead(t *testing.T) {
 	log, _, err := Open(disk, "log", Options{SegmentBytes: 1 << 10})
 	require.NoError(t, err)
 	for number := uint64(2); number < 6; number++ {
+		require.Equal(t, number > 2, log.spare == nil, "a used file may still become free")
+		for log.position <= log.active().size/2 {
+			require.NoError(t, log.Append(batchOf(log.Contents().Last.Index+1, 50).batch))
+		}
+		require.NotNil(t, log.spare)
 		made := <-log.spare
 		require.NotNil(t, made.file)
 		log.spare <- made
@@ -138,9 +143,11 @@ func TestSpareIsMadeAhead(t *testing.T) {
 			return nil
 		})
 		for log.active().number < number {
-			require.NoError(t, log.Append(batchOf(log.index.last.Index+1, 300).batch))
+			require.NoError(t, log.Append(batchOf(log.index.last.Index+1, 50).batch))
 		}
 	}
+	require.NoError(t, log.Append(batchOf(log.index.last.Index+1, 900).batch))
+	require.NotNil(t, log.spare, "one batch has filled a new file")
 	require.NoError(t, log.Close())
 	for _, name := range segmentsOf(disk.Files()) {
 		require.True(t, strings.HasSuffix(name, segmentSuffix), "%s is left", name)
@@ -161,7 +168,7 @@ func TestCloseWaitsForTheBackground(t *testing.T) {
 	log, _, err := Open(disk, "log", Options{SegmentBytes: 1 << 10})
 	require.NoError(t, err)
 	gate.Hold()
-	for log.active().number < 6 {
+	for log.active().number < 6 || log.spare == nil {
 		require.NoError(t, log.Append(batchOf(log.index.last.Index+1, 300).batch))
 	}
 	for gate.Waiting() < 1 { // else a file that is not needed any more becomes the spare

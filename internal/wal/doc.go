@@ -1,10 +1,8 @@
-// Package wal keeps a log of entries on disk: a write-ahead log that entries
-// are appended to, whose end can be replaced, and whose beginning can be
-// forgotten, or all of it, so that it starts anew further on. Entries are opaque
-// bytes in runs of one term; beside them the log keeps a commit index, and a
-// state of the caller's that is replaced as a whole. Everything that one
-// [Log.Append] is given becomes durable together, with one write and one sync,
-// or not at all.
+// Package wal is a write-ahead log on disk. Callers append entries, replace the end
+// of the log, and compact its beginning. They may also discard the whole log and
+// restart it at a later index. Entries are opaque bytes in runs of one term. The log
+// also keeps a commit index, and a state of the caller that is replaced as a whole.
+// Each [Log.Append] is atomic, and costs one write and one sync.
 //
 //	log, contents, err := wal.Open(vfs.OS(), "node1.raft", wal.Options{})
 //	err = log.Append(wal.Batch{State: vote, Runs: []wal.Run{{Term: 2, First: 7, Count: 1, Body: entry}}})
@@ -20,11 +18,10 @@
 // says nothing about what it was to make durable, whatever a later one says:
 // nothing is written after it.
 //
-// Bytes at rest may rot: every byte that counts is under a checksum, which is
-// looked at when the log is opened and when entries are read. What was durable
-// and is not what was written is an error, and the files stay as they are. That
-// the last batch before a crash was durable is not known to anybody but the
-// caller, though: if it is damaged, it looks like one that was cut short.
+// Bytes at rest may rot. A checksum covers every byte that counts, and is verified
+// when the log is opened, read or scrubbed. Damage to durable bytes is an error, and
+// the files stay as they are. The last batch before a crash is the exception: only
+// the caller knows that it was durable, so damage to it looks like a torn write.
 //
 // # Segments
 //
@@ -35,12 +32,12 @@
 // before it gets its seal. So a segment that is there has a header, and a sealed
 // one has a successor.
 //
-// The files of up to two removed segments become spares, too: a sync takes less time
-// where the disk was written before. For the same reason zeros may be written behind a
-// batch, as a part of the same write, in a file of which that is not known, a new one or
-// the last one after a start: as many bytes as the segment has by then, from 64 KiB to
-// half a MiB. What follows goes there. So behind its batches a segment holds zeros, or
-// whatever its file held before.
+// The files of up to two removed segments also become spares, because a sync is faster where
+// the disk was written before. For the same reason, the write of a batch may include zeros
+// for later batches to overwrite. This happens in files not known to have been written: a new
+// one, or the last one after a start. The zeros are as long as the segment is by then, from
+// 64 KiB to half a MiB. So after its batches a segment holds zeros, or whatever its file held
+// before.
 //
 // All numbers are big endian. Checksums are CRC-32C.
 //
@@ -98,9 +95,9 @@
 // at the end of a segment, and has the number of the batch that follows it. A
 // batch without records says that the log was closed.
 //
-// They take effect in this order too, but for compact, which comes between
-// truncate and the runs: what is forgotten is of the log as it was. Each is to
-// fit what the log says by then, or the batch is damaged:
+// They also take effect in this order, except that compact comes between truncate
+// and the runs, and so applies to the old entries. Each record must fit the log at
+// that point, or the batch is damaged:
 //
 //	truncate  is below the last entry, and not below the commit index
 //	compact   is above the compacted entry of before. It is an entry of the log, or
@@ -110,10 +107,9 @@
 //	          no other, and its term is not lower
 //	commit    is not below the one before, and not above the last entry
 //
-// So for a log that is to start anew at an index where it has an entry of another
-// term, which is not committed, the same batch cuts it at its commit index first.
-// Nothing that is read depends on entries that are forgotten: it comes out the
-// same whether the segments with them are still there or not.
+// To restart the log at an index where it has an uncommitted entry of another term,
+// the same batch first truncates it to the commit index. No result depends on
+// compacted entries, so it does not matter whether their segments still exist.
 //
 // # Recovery
 //
@@ -123,8 +119,8 @@
 // Otherwise data was lost, and [CorruptError] says where. The same goes for a
 // file that is not as long as it was made, and for missing or exchanged files.
 //
-// Then the place behind the last batch is cleared, where the head may be of one that
-// is not whole, so that no later one completes it. The last batch is written again,
-// since it counts from now on: nothing says that it is durable. If
-// that file has no batch yet, the one before is sealed again.
+// Recovery then clears the bytes after the last batch. They may hold the head of a torn
+// batch, which a later write must not complete. It rewrites the last batch, which counts
+// from here on but is not known to be durable. If the last file has no batch yet,
+// recovery seals the previous file again.
 package wal

@@ -48,8 +48,8 @@ const maxRecordsBytes = 4 << 20
 // maxSegmentBytes is how long a file may be: positions in it have 32 bits.
 const maxSegmentBytes int64 = math.MaxUint32
 
-// farthest is where numbers and indexes end, so that adding to one is safe.
-// Nobody gets there by counting.
+// farthest bounds numbers and indexes, so that adding to one cannot overflow.
+// Counting never reaches it.
 const farthest = 1 << 62
 
 // sealBytes is what every segment keeps free at its end for its seal.
@@ -175,9 +175,9 @@ type head struct {
 }
 
 // length is the size of the whole batch, padding included.
-func (h head) length() int64 {
-	return align(headBytes + int64(h.recordsLength) + int64(h.bodiesLength))
-}
+func (h head) length() int64 { return align(h.unpadded()) }
+
+func (h head) unpadded() int64 { return headBytes + int64(h.recordsLength) + int64(h.bodiesLength) }
 
 // encode writes the head to the front of b, for a batch that stands at offset in
 // a segment of that salt, and returns its checksum.

@@ -30,16 +30,18 @@ type segment struct {
 	file vfs.File
 	end  uint64 // the last index of the log as of this segment's last entry
 
-	// written is up to where the disk was written before, as far as is known; of the
-	// goroutine that appends.
+	filled int64 // where its durable batches end; guarded by the log's mu
+
+	// written is the offset up to which the file is known to have been written before.
+	// The appending goroutine owns it.
 	written int64
 
 	// spans are the runs of entries that this segment holds, without those that
 	// later ones have replaced, in order.
 	spans []span
 
-	// use is held for reading while the file is read, and for writing by who
-	// closes it.
+	// use is held for reading while the file is read, and for writing while it is
+	// closed.
 	use sync.RWMutex
 }
 
@@ -73,8 +75,8 @@ func (x *index) termAt(i uint64) (uint64, bool) {
 	return x.terms[after-1].Term, true
 }
 
-// place adds to the runs of a batch what else is to be done to this very log:
-// where it is compacted, where it is cut, and how far it is committed.
+// place completes the records of a batch for the current log: where to compact,
+// where to truncate, and how far to commit.
 func (x *index) place(r *records, compact Position, commit uint64) {
 	end := x.last.Index
 	if compact.Index > x.compacted.Index {
@@ -125,7 +127,7 @@ func (x *index) check(r *records) error {
 	return nil
 }
 
-// checkCompaction is of a log that is cut behind last.
+// checkCompaction checks a compaction against the log as truncated after last.
 func (x *index) checkCompaction(to Position, last uint64) error {
 	if to.Index <= x.compacted.Index || to.Index > farthest {
 		return fmt.Errorf("it compacts up to entry %d a log that is compacted up to %d", to.Index, x.compacted.Index)
@@ -136,7 +138,7 @@ func (x *index) checkCompaction(to Position, last uint64) error {
 	return nil
 }
 
-// apply takes over a batch that was checked. Its bodies start at offset in s.
+// apply adds a checked batch to the index. Its bodies start at offset in s.
 func (x *index) apply(r *records, s *segment, offset int64) {
 	if r.state != nil {
 		x.state = bytes.Clone(r.state)
@@ -199,8 +201,8 @@ func (x *index) compact(to Position) {
 	}
 }
 
-// obsolete takes out the segments of which nothing is needed any more: there is
-// a later one, whose header has everything but entries.
+// obsolete removes the segments that are not needed from the index, and returns
+// them. The header of a later segment repeats everything but their entries.
 func (x *index) obsolete() []*segment {
 	n := 0
 	for n < len(x.segments)-1 && x.segments[n].end <= x.compacted.Index {
@@ -211,8 +213,8 @@ func (x *index) obsolete() []*segment {
 	return out
 }
 
-// missing returns the first entry that the log should have and has not; 0: it
-// is all there.
+// missing returns the first entry that the log should have but lacks, or 0 if it is
+// complete.
 func (x *index) missing() uint64 {
 	next := x.compacted.Index + 1
 	for _, s := range x.segments {

@@ -170,7 +170,7 @@ func TestMustExist(t *testing.T) {
 	require.NotErrorIs(t, err, ErrNoLog)
 }
 
-// TestAbandon leaves the bytes as they are, and lets go of the directory.
+// TestAbandon leaves the bytes as they are, and releases the directory.
 func TestAbandon(t *testing.T) {
 	for _, background := range []bool{false, true} {
 		for _, s := range specimens(t) {

@@ -13,8 +13,7 @@ import (
 // ErrCompacted is returned by Read for entries that were compacted.
 var ErrCompacted = errors.New("the entries were compacted")
 
-// maxGap is how many bytes between two bodies are read along, rather than asked
-// for separately.
+// maxGap is the largest gap between two bodies that one read spans.
 const maxGap = 4 << 10
 
 // piece is a stretch of one file that holds the bodies of several runs.
@@ -26,10 +25,10 @@ type piece struct {
 	terms   []uint64
 }
 
-// Read returns the runs that hold the entries from first up to last, or of the
-// first of these as many as take about maxBytes, one run at least. The first
-// run may begin before first. It may be called from any goroutine, and does not
-// wait for an Append that is under way, whose entries it does not see.
+// Read returns the runs that hold the entries from first to last. It stops at about
+// maxBytes, but returns at least one run. The first run may begin before first. Read
+// may be called from any goroutine. It neither waits for a running Append nor sees
+// its entries.
 //
 // The error matches ErrCompacted if the log begins behind first, and is a
 // *CorruptError if the bytes are not those that were written.
@@ -38,7 +37,7 @@ func (l *Log) Read(first, last uint64, maxBytes int) ([]Run, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer letGo(pieces)
+	defer unlockFiles(pieces)
 	var runs []Run
 	for _, p := range pieces {
 		if runs, err = p.read(runs); err != nil {
@@ -89,9 +88,9 @@ func (l *Log) locate(first, last uint64, maxBytes int) ([]piece, error) {
 	return pieces, nil
 }
 
-// letGo lets the files be closed. Each was locked once: a second time would wait
-// for who waits to close it.
-func letGo(pieces []piece) {
+// unlockFiles allows the files to be closed. Each was locked only once, because a
+// second read lock would wait for a pending close.
+func unlockFiles(pieces []piece) {
 	for i, p := range pieces {
 		if i == 0 || pieces[i-1].segment != p.segment {
 			p.segment.use.RUnlock()

@@ -26,12 +26,14 @@ type recovery struct {
 	last int64 // where its last batch starts; 0: it has none
 	end  int64 // where the whole batches end
 
+	padding int64 // the bytes at the end of its last batch that no checksum covers
+
 	sealed bool // it says that another one follows
 }
 
-// recover reads the whole log, checks it, and unless that is all, repairs what a
-// crash has left behind: a batch at the end that is not whole was never
-// acknowledged and goes.
+// recover reads and checks the whole log. Unless the log is read-only, it then
+// repairs what a crash has left: an incomplete batch at the end was never
+// acknowledged, and is dropped.
 func (l *Log) recover() error {
 	r := &recovery{log: l}
 	if err := r.list(); err != nil {
@@ -83,7 +85,7 @@ func (r *recovery) list() error {
 	return nil
 }
 
-// replay reads one segment and takes over what it says.
+// replay reads one segment into the index.
 func (r *recovery) replay(number uint64, isLast bool) error {
 	l := r.log
 	s := &segment{name: l.path(fileName(number, segmentSuffix))}
@@ -108,7 +110,7 @@ func (r *recovery) replay(number uint64, isLast bool) error {
 		return err
 	}
 	s.end = l.index.last.Index
-	r.before, r.last, r.end, r.sealed = r.end, 0, s.length(), false
+	r.before, r.last, r.end, r.padding, r.sealed = r.end, 0, s.length(), 0, false
 	for {
 		more, err := r.readBatch(s)
 		if err != nil {
@@ -118,7 +120,7 @@ func (r *recovery) replay(number uint64, isLast bool) error {
 			break
 		}
 	}
-	l.position = r.end
+	l.position, s.filled = r.end, r.end
 	if isLast {
 		return r.examineRest(s)
 	}
@@ -138,7 +140,10 @@ func (r *recovery) readHeader(s *segment, number uint64, size int64) error {
 		return err
 	}
 	length, err := headerLength(b)
-	if _, ok := err.(vfs.NewerError); ok {
+	if newer, ok := err.(vfs.NewerError); ok {
+		if r.fitsKnownVersion(size) {
+			err = newer.Rotten()
+		}
 		return fmt.Errorf("%s: %w", s.name, err)
 	}
 	if err != nil {
@@ -162,10 +167,22 @@ func (r *recovery) readHeader(s *segment, number uint64, size int64) error {
 	return nil
 }
 
-// continues checks that a segment goes on where the one before ended. Its header
-// was written when everything before was durable: what the one before has less
-// of was lost. It must say what those before say, since it will be all that is
-// left of them.
+// fitsKnownVersion reports whether a header is whole but for its version.
+func (r *recovery) fitsKnownVersion(size int64) bool {
+	b, err := r.window.at(0, min(size, align(headerBytes+maxStateBytes)))
+	if err != nil {
+		return false
+	}
+	b = bytes.Clone(b)
+	binary.BigEndian.PutUint32(b[8:], version)
+	length, err := headerLength(b)
+	return err == nil && length <= size && headerChecksum(b[:length]) == binary.BigEndian.Uint32(b[12:])
+}
+
+// continues checks that a segment starts where the previous one ended. Its header was
+// written when everything before it was durable, so anything that the previous
+// segment lacks was lost. The header must agree with the earlier segments, because it
+// outlives them.
 func (r *recovery) continues(s *segment) error {
 	l := r.log
 	before := l.index.segments[len(l.index.segments)-2]
@@ -210,7 +227,7 @@ func (r *recovery) readBatch(s *segment) (bool, error) {
 		return corrupt("%v", err)
 	}
 	l.index.apply(&r.records, s, r.end+headBytes+int64(h.recordsLength))
-	r.last, r.end = r.end, r.end+h.length()
+	r.last, r.end, r.padding = r.end, r.end+h.length(), h.length()-h.unpadded()
 	l.next++
 	l.previous = h.checksum
 	return true, nil
@@ -262,9 +279,9 @@ func (r *recovery) readRecords(s *segment, h head) (bool, error) {
 	return true, nil
 }
 
-// examineRest looks at what follows the last whole batch. If anything there says
-// that more was durable, it was lost. Else it is what a crash has left of a batch
-// that was never acknowledged.
+// examineRest checks the bytes after the last complete batch. If they show that more
+// was durable, data was lost. Otherwise they are the remains of a batch that was never
+// acknowledged.
 func (r *recovery) examineRest(s *segment) error {
 	if r.sealed {
 		return vfs.Corruptf(r.log.path(fileName(s.number+1, segmentSuffix)), 0, "it is missing: %s says that it follows", s.name)
@@ -298,8 +315,8 @@ func nextHead(b []byte, from int) int {
 	return from + i
 }
 
-// repair makes durable what was found, since it counts from now on, and removes
-// what does not. If it is interrupted, the next one does the same.
+// repair makes the recovered log durable, because it counts from here on, and
+// removes the rest. If it is interrupted, the next recovery repeats it.
 func (r *recovery) repair() error {
 	l := r.log
 	for _, name := range r.spares {
@@ -329,18 +346,18 @@ func (r *recovery) repairSeal() error {
 	return l.seal(l.index.segments[n-2], r.before)
 }
 
-// repairLast clears the place behind the last batch, where the head is of the one
-// that is cut now: no part of a later batch completes that any more. It does so
-// whatever is seen there, and writes the last batch again, of which nothing says that
-// it is durable: after a failed sync a system may show bytes that it believes to be on
-// the disk, and that are not. What else is left of the cut one, or of whoever had the
-// file before, has no head that is valid.
+// repairLast clears the head of the dropped batch, after the last complete one, so that no
+// later write can complete it. It also rewrites the last batch, which is not known to be
+// durable. It does both whatever it reads there, because after a failed sync the system may
+// show bytes that are not on the disk. Other remains, of the dropped batch or of an earlier
+// use of the file, have no valid head.
 func (r *recovery) repairLast(s *segment) error {
-	if _, err := s.file.WriteAt(make([]byte, min(headBytes, s.size-r.end)), r.end); err != nil {
+	end := r.end - r.padding // the write may be torn in its padding, where Scrub wants zeros
+	if _, err := s.file.WriteAt(make([]byte, r.padding+min(headBytes, s.size-r.end)), end); err != nil {
 		return err
 	}
-	for at := r.last; at > 0 && at < r.end; {
-		b, err := r.window.at(at, min(windowBytes, r.end-at))
+	for at := r.last; at > 0 && at < end; {
+		b, err := r.window.at(at, min(windowBytes, end-at))
 		if err != nil {
 			return err
 		}

@@ -29,8 +29,8 @@ func fileNumber(name, suffix string) (uint64, bool) {
 	return number, err == nil && number > 0 && fileName(number, suffix) == name
 }
 
-// markName is the name of an empty file that says that a log was begun in its
-// directory: one that has lost all its segments must not begin anew.
+// markName names an empty file that shows that its directory has held a log. A log
+// that has lost all its segments must not start again empty.
 const markName = "begun"
 
 // mark makes the mark, once there is a segment that must not get lost.
@@ -48,34 +48,33 @@ func (l *Log) mark() error {
 	return l.fs.SyncDir(l.dir)
 }
 
-// makeRoom goes on in a new segment unless a batch of so many bytes fits into
-// this one.
+// makeRoom switches to a new segment unless size bytes fit into the active one. The next file is
+// chosen once the active one is half full, because a used file may have become free by then.
 func (l *Log) makeRoom(size int64) error {
-	old := l.active()
-	if l.position+size+sealBytes <= old.size {
-		return nil
+	if old, end := l.active(), l.position; end+size+sealBytes > old.size {
+		if err := l.addSegment(old.number+1, size); err != nil {
+			return err
+		}
+		if err := l.seal(old, end); err != nil {
+			return err
+		}
 	}
-	end := l.position
-	if err := l.addSegment(old.number+1, size); err != nil {
-		return err
+	if l.spare == nil && l.position+size > l.active().size/2 {
+		l.startSpare()
 	}
-	if err := l.seal(old, end); err != nil {
-		return err
-	}
-	l.startSpare()
 	return nil
 }
 
-// addSegment makes a segment with room for a batch of so many bytes, durably,
-// and goes on in it.
+// addSegment durably creates a segment for a batch of room bytes, and makes it the
+// active one.
 func (l *Log) addSegment(number uint64, room int64) error {
 	h := header{number: number, salt: l.options.Random(), firstBatch: l.next, previous: l.previous, base: l.index.snapshot}
-	spare, err := l.takeSpare(number, h.length()+room+sealBytes)
+	spare, err := l.claimSpare(number, h.length()+room+sealBytes)
 	if err != nil {
 		return err
 	}
 	h.size = spare.size
-	s := &segment{header: h, name: l.path(fileName(number, segmentSuffix)), file: spare.file, end: h.base.last.Index, written: spare.written}
+	s := &segment{header: h, name: l.path(fileName(number, segmentSuffix)), file: spare.file, end: h.base.last.Index, filled: h.length(), written: spare.written}
 	if err := l.establish(s, spare.name); err != nil {
 		return errors.Join(err, spare.file.Close())
 	}
@@ -100,8 +99,8 @@ func (l *Log) establish(s *segment, spare string) error {
 	return l.fs.SyncDir(l.dir)
 }
 
-// seal says at the end of a segment that there is another one, so that it is
-// noticed if that gets lost. A seal has the number of the batch that follows.
+// seal records at the end of a segment that it has a successor, so that the loss of
+// the successor is noticed. A seal has the number of the batch that follows.
 func (l *Log) seal(s *segment, offset int64) error {
 	r := records{seal: true}
 	b := r.appendTo(make([]byte, headBytes, sealBytes))
@@ -124,7 +123,7 @@ type spare struct {
 	written int64 // up to here it was written before, as far as that matters
 }
 
-// startSpare has a file for the next segment got ready in the background.
+// startSpare prepares a file for the next segment in the background.
 func (l *Log) startSpare() {
 	if l.options.Inline {
 		return
@@ -133,7 +132,7 @@ func (l *Log) startSpare() {
 	ready := make(chan spare, 1)
 	l.spare = ready
 	l.background.Go(func() {
-		s, _ := l.findSpare(number, size) // takeSpare tries again
+		s, _ := l.findSpare(number, size) // claimSpare tries again
 		ready <- s
 	})
 }
@@ -151,21 +150,23 @@ func (l *Log) nextSize() int64 {
 	return min(size, l.options.SegmentBytes)
 }
 
-// retryAfter is how long a file waits that cannot be made for want of a descriptor.
+// retryAfter is the pause between attempts to create a file while no descriptor is free.
 const retryAfter = 50 * time.Millisecond
 
-// findSpare returns a file, one that was used before if there is one: a sync takes much
-// longer where space is only reserved than where it was written before. While the process
-// has too many files open it waits, since that passes.
+// findSpare returns a file for a segment. It prefers a used one, because a sync is much slower
+// on space that is only reserved. It waits while the process has too many files open, because
+// that is temporary.
 func (l *Log) findSpare(number uint64, size int64) (spare, error) {
+	defer l.shortage.Store(nil)
 	for {
-		if s, ok := l.takeUsed(); ok {
+		if s, ok := l.claimUsed(); ok {
 			return s, nil
 		}
 		s, err := l.makeSpare(number, size)
 		if !vfs.LacksDescriptors(err) {
 			return s, err
 		}
+		l.shortage.Store(&err)
 		select {
 		case <-time.After(retryAfter):
 		case <-l.releasing:
@@ -190,8 +191,8 @@ func (l *Log) makeSpare(number uint64, size int64) (spare, error) {
 	return spare{name, file, size, 0}, nil
 }
 
-// takeUsed returns the file of a removed segment.
-func (l *Log) takeUsed() (spare, bool) {
+// claimUsed returns the file of a removed segment.
+func (l *Log) claimUsed() (spare, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	n := len(l.used)
@@ -203,9 +204,11 @@ func (l *Log) takeUsed() (spare, bool) {
 	return s, true
 }
 
-// takeSpare returns a file of at least that size. If none could be made before, it
+// claimSpare returns a file of at least that size. If none could be made before, it
 // tries again: there may be room now.
-func (l *Log) takeSpare(number uint64, size int64) (s spare, err error) {
+func (l *Log) claimSpare(number uint64, size int64) (s spare, err error) {
+	l.awaitsSpare.Store(true)
+	defer l.awaitsSpare.Store(false)
 	if l.spare != nil {
 		s = <-l.spare
 		l.spare = nil
@@ -240,8 +243,7 @@ func (l *Log) dropSpares() error {
 	return err
 }
 
-// remove removes segments in the background, after those that it removes
-// already.
+// remove queues segments for removal in the background.
 func (l *Log) remove(segments []*segment) {
 	l.mu.Lock()
 	l.removals = append(l.removals, segments...)
@@ -285,8 +287,8 @@ func (l *Log) removeAll() {
 // maxUsed is how many files of removed segments are kept for later ones.
 const maxUsed = 2
 
-// removeOne removes a segment, or makes a spare of it. Its file is let go of once
-// nobody reads it any more.
+// removeOne removes a segment, or turns it into a spare. It releases the file once all
+// reads of it have ended.
 func (l *Log) removeOne(s *segment, keep bool) error {
 	name := l.path(fileName(s.number, spareSuffix))
 	var err error

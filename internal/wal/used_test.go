@@ -90,7 +90,7 @@ func TestFileThatIsReadIsNotUsedAgain(t *testing.T) {
 	runs, err := pieces[0].read(nil)
 	require.NoError(t, err)
 	require.Equal(t, uint64(1), runs[0].First)
-	letGo(pieces)
+	unlockFiles(pieces)
 	for { // it is kept, or closed, now
 		log.mu.RLock()
 		waits := log.removing

@@ -10,6 +10,7 @@ import (
 	iofs "io/fs"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/raft/raft/internal/crc32c"
 	"github.com/raft/raft/internal/vfs"
@@ -31,11 +32,10 @@ type Run struct {
 // Batch is what one Append makes durable. Its parts take effect in this order.
 type Batch struct {
 	State []byte // what the caller keeps beside entries; nil: as before
-	// Compact has the entries up to there forgotten, and the commit index is at
-	// least as high. A log that has no such entry is forgotten as a whole and
-	// starts anew behind it: one that ends before, or that has an entry of
-	// another term there, which is not committed. One that is not above what was
-	// forgotten before changes nothing.
+	// Compact discards the entries up to this one, and raises the commit index at
+	// least to it. If the log ends earlier, or has an uncommitted entry of another
+	// term there, the whole log is discarded and restarts after Compact. A position at
+	// or below the previous one changes nothing.
 	Compact Position
 	Runs    []Run  // they replace what the log holds from the first one's First on
 	Commit  uint64 // an index; counts as far as the log goes, and never moves back
@@ -57,8 +57,8 @@ type Options struct {
 	// larger one for itself. Default 32 MiB.
 	SegmentBytes int64
 
-	// Inline has everything done by the goroutine that calls, and nothing in
-	// the background, so that equal calls make equal files.
+	// Inline does all work on the calling goroutine, so that equal calls make equal
+	// files.
 	Inline bool
 
 	// Random returns random numbers. nil: those of the system.
@@ -68,13 +68,13 @@ type Options struct {
 	// nothing there.
 	MustExist bool
 
-	// Prewrite has zeros written behind a batch where nothing was written before, for many
-	// batches at once. A sync takes up to twice as long where space is only reserved. Where
-	// a file system reserves none, a disk may be full half a MiB earlier.
+	// Prewrite writes zeros into the fresh space after a batch, enough for many batches. A sync
+	// takes up to twice as long on space that is only reserved. If the file system reserves
+	// none, the disk may be full half a MiB earlier.
 	Prewrite bool
 
-	// ReadOnly has a log read and checked, and nothing changed: what a crash has
-	// left behind stays, and Append fails. Like MustExist it makes no log.
+	// ReadOnly reads and checks a log without changing it. The leftovers of a crash
+	// stay, and Append fails. Like MustExist, it creates no log.
 	ReadOnly bool
 
 	first int64 // the size of the first segment, for tests; 0: firstBytes
@@ -103,7 +103,7 @@ type Log struct {
 	buffer   []byte   // head and records of a batch
 	pieces   [][]byte // of a batch
 	spare    chan spare
-	marked   bool // the directory is, as one in which a log was begun
+	marked   bool // the file markName exists
 
 	mu    sync.RWMutex // never held for I/O
 	index index        // written by the goroutine that appends
@@ -114,6 +114,9 @@ type Log struct {
 	removeErr  error      // guarded by mu
 	background sync.WaitGroup
 	releasing  chan struct{} // closed to end waits for descriptors
+
+	awaitsSpare atomic.Bool           // an Append needs the next file
+	shortage    atomic.Pointer[error] // why that file cannot be created yet
 }
 
 // Open opens the log in a directory, which it makes if need be, and locks it
@@ -169,6 +172,13 @@ func (l *Log) Contents() Contents {
 	defer l.mu.RUnlock()
 	x := &l.index
 	return Contents{State: bytes.Clone(x.state), Commit: x.commit, Compacted: x.compacted, Last: x.last, Terms: slices.Clone(x.terms)}
+}
+
+// Segments returns how many files hold the log. It may be called from any goroutine.
+func (l *Log) Segments() int {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	return len(l.index.segments)
 }
 
 // systemRandom returns a number from the system's source.
@@ -280,6 +290,7 @@ func (l *Log) write(r *records) error {
 	}
 	l.mu.Lock()
 	l.index.apply(r, s, l.position+int64(len(l.buffer)))
+	s.filled = l.position + h.length()
 	l.mu.Unlock()
 	l.position += h.length()
 	l.next++
@@ -287,7 +298,7 @@ func (l *Log) write(r *records) error {
 	return nil
 }
 
-// zeros are what no batch has written.
+// zeros is the source of padding and of prewritten space.
 var zeros [512 << 10]byte
 
 const (
@@ -295,9 +306,8 @@ const (
 	largeBatch = 256 << 10 // costs more with zeros than a quicker sync gains, where bandwidth is short
 )
 
-// ahead returns the zeros that are to be written behind a batch that ends there, so that
-// later ones are where the disk was written before: few of them at first, for many a log
-// stays small.
+// ahead returns the zeros to write after a batch that ends at end, so that later batches
+// overwrite written space. It starts with few, because many logs stay small.
 func (l *Log) ahead(s *segment, end int64) []byte {
 	if end <= s.written {
 		return nil
@@ -329,6 +339,15 @@ func (l *Log) fail(err error) error {
 // active is the segment that is written to.
 func (l *Log) active() *segment { return l.index.segments[len(l.index.segments)-1] }
 
+// Shortage returns the system's error while an Append waits for a file descriptor, and otherwise
+// nil. It may be called from any goroutine.
+func (l *Log) Shortage() error {
+	if err := l.shortage.Load(); err != nil && l.awaitsSpare.Load() {
+		return *err
+	}
+	return nil
+}
+
 // Hurry ends the wait for a file that cannot be opened for the moment: an Append that needs one
 // fails. It may be called while Append runs, and is for a caller that is about to close the log.
 func (l *Log) Hurry() {
@@ -340,7 +359,7 @@ func (l *Log) Hurry() {
 }
 
 // Close marks the log as complete, so that whatever is lost afterwards is
-// noticed, and lets go of the directory. It returns the first error, also that
+// noticed, and releases the directory. It returns the first error, also that
 // of an Append before.
 func (l *Log) Close() error {
 	l.Hurry()
@@ -354,8 +373,8 @@ func (l *Log) Close() error {
 	return errors.Join(err, l.release())
 }
 
-// Abandon lets go of the directory without a word in the log, for a caller that
-// has found that it is not its own.
+// Abandon releases the directory without writing to the log. It is for a caller that
+// finds that the log is not its own.
 func (l *Log) Abandon() error {
 	l.failed = errClosed
 	return l.release()

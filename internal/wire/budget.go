@@ -5,9 +5,9 @@ import (
 	"sync"
 )
 
-// Budget bounds the bytes of received frames that are in memory until they
-// have been dealt with. A frame larger than the whole budget is admitted when
-// nothing else is. Who waits is served in order.
+// Budget bounds the bytes of received frames that wait in memory to be handled. A
+// frame larger than the whole budget is admitted when the budget is unused. Waiting
+// callers are served in order.
 type Budget struct {
 	total int
 
@@ -24,8 +24,8 @@ type waiter struct {
 // NewBudget returns a Budget of so many bytes.
 func NewBudget(bytes int) *Budget { return &Budget{total: bytes} }
 
-// Acquire takes bytes, waiting until they are free. It returns false, and takes
-// nothing, if done is closed first.
+// Acquire reserves bytes, and waits until they are free. It returns false and
+// reserves nothing if done is closed first.
 func (b *Budget) Acquire(done <-chan struct{}, bytes int) bool {
 	b.mu.Lock()
 	if len(b.waiters) == 0 && b.fits(bytes) {
@@ -61,7 +61,7 @@ func (b *Budget) Release(bytes int) {
 	b.admit()
 }
 
-// Used returns how many bytes are taken.
+// Used returns how many bytes are reserved.
 func (b *Budget) Used() int {
 	b.mu.Lock()
 	defer b.mu.Unlock()

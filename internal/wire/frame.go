@@ -91,11 +91,11 @@ func BeginFrame(dst []byte, kind, id uint64) []byte {
 type Part struct {
 	At, Size int // where it is in the buffer, and its bytes
 	Sum      uint32
-	Apart    bool // it is not in the buffer, and is to be written when that was up to At
+	Apart    bool // it is not in the buffer, and is written after the first At bytes of it
 }
 
 // EndFrame completes the frame that starts at dst[start:] and reaches to the
-// end of dst. It does not read what is known.
+// end of dst. It does not read the known part.
 func EndFrame(dst []byte, start int, known Part) error {
 	frame := dst[start:]
 	length := len(frame) - headerBytes + checksumBytes
@@ -123,7 +123,7 @@ type Gate struct {
 	Limit   int                   // the longest length accepted; 0 means MaxFrame
 	Extend  func() error          // called before each read that may block, to move a deadline
 	Reserve func(bytes int) error // called before the memory for a body is allocated; may wait
-	Release func(bytes int)       // takes a reservation back when the rest of the frame does not come
+	Release func(bytes int)       // cancels a reservation if the rest of the frame does not come
 }
 
 // ReadFrame reads one frame and returns its body, which belongs to the caller,

@@ -8,8 +8,8 @@ import (
 	"io"
 )
 
-// Preamble opens both directions of a connection. Its first byte is not ASCII,
-// so that no text protocol is taken for it, nor it for one.
+// Preamble opens both directions of a connection. Its first byte is not ASCII, so
+// it cannot be confused with a text protocol.
 const Preamble = "\x8craft\r\n\x00"
 
 // The versions of the protocol that this package speaks. Two nodes use the
@@ -68,19 +68,16 @@ type Hello struct {
 
 // Append appends the preamble and the frame.
 func (h *Hello) Append(dst []byte) []byte {
-	dst = append(dst, Preamble...)
-	start := len(dst)
-	dst = BeginFrame(dst, KindHello, 0)
-	dst = AppendArrayLen(dst, helloFields+1)
-	dst = AppendUint(dst, h.MinVersion)
-	dst = AppendUint(dst, h.MaxVersion)
-	dst = AppendBytes(dst, h.Fingerprint[:])
-	dst = AppendString(dst, h.From)
-	dst = AppendString(dst, h.To)
-	dst = AppendUint(dst, h.Incarnation)
-	dst = AppendUint(dst, h.Purpose)
-	dst = AppendUint(dst, h.Timeout)
-	return endSmallFrame(dst, start)
+	m := AppendArrayLen(nil, helloFields+1)
+	m = AppendUint(m, h.MinVersion)
+	m = AppendUint(m, h.MaxVersion)
+	m = AppendBytes(m, h.Fingerprint[:])
+	m = AppendString(m, h.From)
+	m = AppendString(m, h.To)
+	m = AppendUint(m, h.Incarnation)
+	m = AppendUint(m, h.Purpose)
+	m = AppendUint(m, h.Timeout)
+	return appendHandshake(dst, KindHello, m)
 }
 
 // ReadHello reads the preamble and a hello.
@@ -118,14 +115,11 @@ type Welcome struct {
 
 // Append appends the preamble and the frame.
 func (w *Welcome) Append(dst []byte) []byte {
-	dst = append(dst, Preamble...)
-	start := len(dst)
-	dst = BeginFrame(dst, KindWelcome, 0)
-	dst = AppendArrayLen(dst, welcomeFields+1)
-	dst = AppendUint(dst, w.Version)
-	dst = AppendUint(dst, w.Incarnation)
-	dst = AppendUint(dst, w.Timeout)
-	return endSmallFrame(dst, start)
+	m := AppendArrayLen(nil, welcomeFields+1)
+	m = AppendUint(m, w.Version)
+	m = AppendUint(m, w.Incarnation)
+	m = AppendUint(m, w.Timeout)
+	return appendHandshake(dst, KindWelcome, m)
 }
 
 // Refusal is the answer to a Hello that is not. It is an error.
@@ -138,13 +132,10 @@ func (e *Refusal) Error() string { return e.Reason }
 
 // Append appends the preamble and the frame.
 func (e *Refusal) Append(dst []byte) []byte {
-	dst = append(dst, Preamble...)
-	start := len(dst)
-	dst = BeginFrame(dst, KindRefusal, 0)
-	dst = AppendArrayLen(dst, refusalFields)
-	dst = AppendUint(dst, e.Code)
-	dst = AppendString(dst, Clip(e.Reason, maxReason))
-	return endSmallFrame(dst, start)
+	m := AppendArrayLen(nil, refusalFields)
+	m = AppendUint(m, e.Code)
+	m = AppendString(m, Clip(e.Reason, maxReason))
+	return appendHandshake(dst, KindRefusal, m)
 }
 
 // ReadWelcome reads the preamble and a welcome. A refusal is returned as the
@@ -215,8 +206,11 @@ func readHandshake(r *bufio.Reader) (kind uint64, fields Reader, err error) {
 	return kind, NewReader(message), err
 }
 
-// endSmallFrame ends a frame that cannot be too large.
-func endSmallFrame(dst []byte, start int) []byte {
+// appendHandshake appends the preamble and the frame of a message, which cannot be too large.
+func appendHandshake(dst []byte, kind uint64, message []byte) []byte {
+	dst = append(dst, Preamble...)
+	start := len(dst)
+	dst = append(BeginFrame(dst, kind, 0), message...)
 	if err := EndFrame(dst, start, Part{}); err != nil {
 		panic(fmt.Sprintf("wire: frame of a handshake: %v", err))
 	}

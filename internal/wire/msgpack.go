@@ -48,8 +48,8 @@ func AppendBool(dst []byte, v bool) []byte {
 	return append(dst, 0xc2)
 }
 
-// Clip returns what a text for people has within maxBytes. It cuts no character in two, and
-// what it need not cut it leaves as it is, even if that is no text.
+// Clip shortens a text to at most maxBytes without splitting a character. It leaves the rest
+// unchanged, even if that is not valid UTF-8.
 func Clip(text string, maxBytes int) string {
 	if len(text) <= maxBytes {
 		return text
@@ -163,8 +163,8 @@ func (r *Reader) Fail(what string) {
 	r.data = nil
 }
 
-// take returns the next n bytes, aliasing the data.
-func (r *Reader) take(n int) []byte {
+// next returns the next n bytes, aliasing the data.
+func (r *Reader) next(n int) []byte {
 	if n > len(r.data) {
 		r.Fail("value ends early")
 		return nil
@@ -175,7 +175,7 @@ func (r *Reader) take(n int) []byte {
 }
 
 func (r *Reader) code() byte {
-	if b := r.take(1); b != nil {
+	if b := r.next(1); b != nil {
 		return b[0]
 	}
 	return 0xc1 // never used by MessagePack
@@ -183,7 +183,7 @@ func (r *Reader) code() byte {
 
 // sized reads a big-endian unsigned integer of 1, 2, 4 or 8 bytes.
 func (r *Reader) sized(bytes int) uint64 {
-	b := r.take(bytes)
+	b := r.next(bytes)
 	if b == nil {
 		return 0
 	}
@@ -262,7 +262,7 @@ func (r *Reader) lengthed(n uint64) []byte {
 		r.Fail("length exceeds what is left")
 		return nil
 	}
-	return r.take(int(n))
+	return r.next(int(n))
 }
 
 // ArrayLen reads the header of an array and returns the number of its
@@ -373,7 +373,7 @@ func layoutOf(c byte) (l layout, ok bool) {
 func ReadValue(fill func([]byte) error, limit int) ([]byte, error) {
 	c := collector{fill: fill, limit: limit}
 	for left := uint64(1); left > 0; left-- {
-		code := c.take(1)
+		code := c.next(1)
 		if c.err != nil {
 			return nil, c.err
 		}
@@ -382,10 +382,10 @@ func ReadValue(fill func([]byte) error, limit int) ([]byte, error) {
 			return nil, fmt.Errorf("%w: unknown type", ErrMalformed)
 		}
 		var n uint64
-		for _, b := range c.take(uint64(l.lengthBytes)) {
+		for _, b := range c.next(uint64(l.lengthBytes)) {
 			n = n<<8 | uint64(b)
 		}
-		c.take(l.bytes + n*l.bytesPer)
+		c.next(l.bytes + n*l.bytesPer)
 		left += l.values + n*l.valuesPer
 		if c.err == nil && left-1 > uint64(limit-len(c.data)) {
 			c.err = fmt.Errorf("%w: value longer than %d bytes", ErrMalformed, limit)
@@ -405,8 +405,8 @@ type collector struct {
 	err   error // the first one; nothing is read after it
 }
 
-// take reads n more bytes and returns them.
-func (c *collector) take(n uint64) []byte {
+// next reads n more bytes and returns them.
+func (c *collector) next(n uint64) []byte {
 	start := len(c.data)
 	if c.err == nil && n > uint64(c.limit-start) {
 		c.err = fmt.Errorf("%w: value longer than %d bytes", ErrMalformed, c.limit)

@@ -1,0 +1,112 @@
+// Package admin serves a node to its operators over HTTP: a live page, metrics for Prometheus, health
+// checks, events and, if allowed, changes. The command raftctl is its client.
+//
+// The handler authenticates nobody. Serve it on loopback, or wrap it in a handler that does.
+// docs/monitoring.md lists the endpoints and the metrics.
+package admin
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"net/http"
+	"slices"
+
+	"github.com/raft/raft"
+)
+
+// Options are the settings of a [Handler]. The zero value is read-only.
+type Options struct {
+	// AllowChanges lets every client change the members, transfer leadership, take snapshots, run
+	// Actions and download the whole state. Requests that a browser makes for another site are refused.
+	AllowChanges bool
+
+	// Hosts are the DNS names of the handler, without ports. They guard against a site that points its
+	// own name at the handler's address (DNS rebinding). IP addresses and localhost always work. Under
+	// any other name browsers cannot make changes, and if Hosts is set, nothing is served at all.
+	Hosts []string
+
+	// MaxReadyLag is how many committed entries a ready node may have still to apply. Default 10,000.
+	MaxReadyLag uint64
+
+	// Actions are buttons that the application adds to the page. They need AllowChanges.
+	Actions []Action
+}
+
+// Action is a button on the page. One without Name or Do, or with the Name of an earlier one, is left out.
+type Action struct {
+	Name      string `json:"name"`
+	ForMember bool   `json:"for_member"` // each member has the button
+
+	// Do runs the action, perhaps for several requests at once. With ForMember, member is the text
+	// that the client has sent, which need not name a member. Otherwise it is empty.
+	Do func(ctx context.Context, member raft.NodeID) error `json:"-"`
+}
+
+type handler struct {
+	node    *raft.Node
+	options Options
+	history *history
+}
+
+// Handler returns the handler for a node. To mount it below a path, use [http.StripPrefix].
+//
+// It keeps the last 256 events, so call it once, and before the node starts if it is to show them all.
+// Its goroutine and all streams of events end when the node stops. [http.Server.Shutdown] waits for
+// these streams, so stop the node first, or cancel the contexts of their requests.
+func Handler(node *raft.Node, options Options) http.Handler {
+	options.Hosts = slices.Clone(options.Hosts)
+	options.MaxReadyLag = cmp.Or(options.MaxReadyLag, 10_000)
+	options.Actions = options.usableActions()
+	h := &handler{node, options, newHistory()}
+	go h.history.record(node.Events(context.Background()))
+
+	mux := http.NewServeMux()
+	mux.HandleFunc("GET /{$}", servePage)
+	mux.HandleFunc("GET /metrics", h.serveMetrics)
+	mux.HandleFunc("GET /healthz", h.serveHealth)
+	mux.HandleFunc("GET /readyz", h.serveReadiness)
+	mux.Handle("GET /events", h.history)
+	mux.Handle("GET /status", view(func(context.Context) any { return node.Status() }))
+	mux.Handle("GET /cluster", view(func(ctx context.Context) any { return node.ClusterStatus(ctx) }))
+	mux.Handle("GET /metrics.json", view(func(context.Context) any { return node.Metrics() }))
+	mux.Handle("GET /options", view(func(context.Context) any {
+		return object{"allow_changes": options.AllowChanges, "actions": options.Actions}
+	}))
+	mux.Handle("POST /members", change(h.ensureMember))
+	mux.Handle("DELETE /members/{id}", change(h.removeMember))
+	mux.Handle("POST /transfer", change(h.transfer))
+	mux.Handle("POST /snapshot", change(h.snapshot))
+	mux.Handle("POST /actions/{name}", change(h.runAction))
+	mux.HandleFunc("POST /backup", h.serveBackup)
+	return options.guard(mux)
+}
+
+func (o Options) usableActions() []Action {
+	usable, seen := []Action{}, map[string]bool{"": true}
+	for _, a := range o.Actions {
+		if o.AllowChanges && a.Do != nil && !seen[a.Name] {
+			usable, seen[a.Name] = append(usable, a), true
+		}
+	}
+	return usable
+}
+
+type object = map[string]any
+
+// view is an endpoint that answers with JSON and cannot fail.
+type view func(context.Context) any
+
+func (v view) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	writeJSON(w, http.StatusOK, v(r.Context()))
+}
+
+func writeJSON(w http.ResponseWriter, status int, value any) {
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(status)
+	_ = json.NewEncoder(w).Encode(value) // fails only if the client has left
+}
+
+func writeError(w http.ResponseWriter, status int, err error) {
+	writeJSON(w, status, object{"error": err.Error()})
+}

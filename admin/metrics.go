@@ -1,0 +1,162 @@
+package admin
+
+import (
+	"cmp"
+	"maps"
+	"net/http"
+	"slices"
+
+	"github.com/raft/raft"
+)
+
+// serveMetrics waits for a turn of the event loop, and never for a disk or a peer.
+func (h *handler) serveMetrics(w http.ResponseWriter, _ *http.Request) {
+	w.Header().Set("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
+	_, _ = w.Write(expose(h.node.Status(), h.node.Metrics())) // fails only if the client has left
+}
+
+func expose(s raft.Status, m raft.Metrics) []byte {
+	e := &exposition{node: s.ID}
+	e.leadership(s, m)
+	e.log(s, m)
+	e.requests(m)
+	e.peers(s, m)
+	e.snapshots(s, m)
+	e.transfers(s)
+	e.integrity(s)
+	return e.text.Bytes()
+}
+
+func (e *exposition) leadership(s raft.Status, m raft.Metrics) {
+	e.gauge("raft_has_leader", "Whether the node knows a leader.").add(s.Leader != "")
+	e.gauge("raft_is_leader", "Whether the node leads.").add(s.Role == raft.Leader)
+	e.gauge("raft_term", "The current term.").add(s.Term)
+	e.counter("raft_leader_changes_total", "Terms whose leader the node came to know.").add(m.LeaderChanges)
+	e.counter("raft_elections_total", "Elections in which the node was a candidate.")
+	e.add(m.ElectionsWon, label("result", "won"))
+	e.add(m.ElectionsLost, label("result", "lost"))
+	e.histogram("raft_election_seconds", "Times in which the node knew no leader.").add(m.Election)
+	e.gauge("raft_cause", "1 for each present cause of no leader or no progress, absent otherwise.")
+	for _, cause := range s.Causes {
+		e.add(1, label("cause", cause))
+	}
+	members := map[raft.MemberRole]int{}
+	for _, member := range s.Members {
+		members[member.Role]++
+	}
+	e.gauge("raft_members", "Members in the node's configuration.")
+	for role := raft.Voter; role <= raft.Leaving; role++ {
+		e.add(members[role], label("role", role.String()))
+	}
+}
+
+func (e *exposition) log(s raft.Status, m raft.Metrics) {
+	e.gauge("raft_first_index", "The first entry of the log, 0 if it has none.").add(s.FirstIndex)
+	e.gauge("raft_last_index", "The last entry of the log.").add(s.LastIndex)
+	e.gauge("raft_durable_index", "The last entry on the node's disk.").add(s.DurableIndex)
+	e.gauge("raft_commit_index", "The last entry known to be committed.").add(s.CommitIndex)
+	e.gauge("raft_applied_index", "The last entry applied.").add(s.AppliedIndex)
+	e.gauge("raft_oldest_entry_age_seconds", "Rough age of the first entry, at most the time since the start.").add(m.OldestEntryAge.Seconds())
+	e.histogram("raft_wal_fsync_seconds", "Writes to the log, each with its sync.").add(m.Sync)
+	e.counter("raft_wal_written_bytes_total", "Bytes of entries written to the log.").add(m.WrittenBytes)
+	e.gauge("raft_wal_segments", "Files of the log.").add(m.Segments)
+}
+
+func (e *exposition) requests(m raft.Metrics) {
+	e.counter("raft_proposals_total", "Proposals by their result on this node.")
+	e.add(m.ProposalsCommitted, label("result", "committed"))
+	e.add(m.ProposalsNotLeader, label("result", "not_leader"))
+	e.add(m.ProposalsRefused, label("result", "refused"))
+	e.add(m.ProposalsUnknown, label("result", "unknown"))
+	e.gauge("raft_proposals_pending", "Proposals that are queued, or appended and not applied.").add(m.ProposalsPending)
+	e.histogram("raft_proposal_seconds", "Commands on the leader, from the queue until applied.").add(m.Proposal)
+	e.histogram("raft_proposal_stage_seconds", "Stages of commands on the leader. Disk and network overlap.")
+	e.add(m.StageQueue, label("stage", "queue"))
+	e.add(m.StageDisk, label("stage", "disk"))
+	e.add(m.StageNetwork, label("stage", "network"))
+	e.add(m.StageApply, label("stage", "apply"))
+	e.histogram("raft_apply_seconds", "Batches of entries in the state machine.").add(m.Apply)
+	e.histogram("raft_apply_batch_entries", "Entries in each batch for the state machine.").add(m.ApplyEntries)
+	e.counter("raft_reads_total", "Reads by how they were served.")
+	e.add(m.ReadsLinearizable, label("mode", "linearizable"))
+	e.add(m.ReadsConfirmed, label("mode", "confirmed"))
+	e.add(m.ReadsLocal, label("mode", "local"))
+	e.add(m.ReadsByLease, label("mode", "lease"))
+	e.histogram("raft_read_seconds", "Waits of reads for a majority, or for the leader.").add(m.Read)
+}
+
+func (e *exposition) peers(s raft.Status, m raft.Metrics) {
+	e.gauge("raft_peer_lag_entries", "On the leader, entries that a peer is not known to have.")
+	for _, p := range s.Peers {
+		e.add(distance(p.Match, s.LastIndex), label("peer", p.ID))
+	}
+	e.gauge("raft_peer_last_contact_seconds", "On the leader, time since a peer's last answer.")
+	for _, p := range s.Peers {
+		e.add(p.LastContact.Seconds(), label("peer", p.ID))
+	}
+	e.gauge("raft_peer_rtt_seconds", "On the leader, moving average of the round trip of heartbeats.")
+	for _, p := range s.Peers {
+		e.add(p.RoundTrip.Seconds(), label("peer", p.ID))
+	}
+	e.counter("raft_peer_errors_total", "Failed requests to a peer.")
+	for _, member := range s.Members {
+		if member.ID != s.ID {
+			e.add(m.PeerErrors[member.ID], label("peer", member.ID))
+		}
+	}
+	e.counter("raft_refused_requests_total", "Requests of another cluster, for another node or disk, or malformed.").add(s.Refused)
+}
+
+func (e *exposition) snapshots(s raft.Status, m raft.Metrics) {
+	e.gauge("raft_snapshot_index", "The last entry that the newest snapshot covers.").add(s.SnapshotIndex)
+	e.gauge("raft_snapshot_size_bytes", "Size of the newest snapshot.").add(s.SnapshotBytes)
+	e.histogram("raft_snapshot_seconds", "Writing and restoring snapshots.")
+	e.add(m.SnapshotWrite, label("op", "write"))
+	e.add(m.SnapshotRestore, label("op", "restore"))
+	e.gauge("raft_restore_seconds", "Mean time to restore a snapshot, 0 before the first.").add(m.SnapshotRestore.Sum / float64(max(1, m.SnapshotRestore.Count)))
+	e.counter("raft_snapshot_transferred_bytes_total", "Bytes of snapshots sent to peers and received from them.")
+	e.add(m.SnapshotBytesSent, label("direction", "send"))
+	e.add(m.SnapshotBytesReceived, label("direction", "receive"))
+}
+
+func (e *exposition) transfers(s raft.Status) {
+	byLabels := map[string]*raft.SnapshotTransfer{}
+	note := func(direction string, t *raft.SnapshotTransfer) {
+		if t != nil {
+			byLabels[label("direction", direction)+","+label("peer", t.Peer)] = t
+		}
+	}
+	note("receive", s.Receiving)
+	note("backup", s.Backup)
+	for _, p := range s.Peers {
+		note("send", p.Snapshot)
+	}
+	sorted := slices.Sorted(maps.Keys(byLabels))
+	e.gauge("raft_snapshot_transfer_bytes", "Bytes done of a transfer or backup under way.")
+	for _, labels := range sorted {
+		e.add(byLabels[labels].Done, labels)
+	}
+	e.gauge("raft_snapshot_transfer_size_bytes", "Size of a transfer under way, 0 if not known.")
+	for _, labels := range sorted {
+		e.add(byLabels[labels].Total, labels)
+	}
+	e.gauge("raft_snapshot_transfer_bytes_per_second", "Rate of a transfer or backup under way.")
+	for _, labels := range sorted {
+		e.add(byLabels[labels].BytesPerSecond, labels)
+	}
+}
+
+func (e *exposition) integrity(s raft.Status) {
+	e.gauge("raft_scrub_timestamp_seconds", "When the last pass over the files ended, absent before the first.")
+	if s.Scrub != nil {
+		e.add(s.Scrub.Ended.Unix())
+	}
+	scrub := cmp.Or(s.Scrub, &raft.ScrubStatus{})
+	e.gauge("raft_scrub_bytes", "Bytes that the last pass read.").add(scrub.Bytes)
+	e.gauge("raft_scrub_failed", "Whether the last pass found damage or could not read a file.").add(scrub.Found != "")
+	e.counter("raft_repairs_total", "Times that the node set damaged data aside.").add(s.Repairs)
+	comparison := cmp.Or(s.Comparison, &raft.Comparison{})
+	e.gauge("raft_comparison_index", "The entry at which states were last compared.").add(comparison.Index)
+	e.gauge("raft_state_diverged", "Whether the node's state differs from the majority's.").add(hasDiverged(s))
+	e.gauge("raft_state_split", "Whether states differ and no majority agrees.").add(comparison.Split)
+}

@@ -1,0 +1,35 @@
+package admin
+
+import (
+	_ "embed"
+	"io"
+	"net/http"
+	"sync"
+
+	"github.com/raft/raft/internal/look"
+)
+
+var (
+	//go:embed page.html
+	pageHTML string
+	//go:embed page.css
+	pageCSS string
+	//go:embed page_history.js
+	pageHistoryJS string
+	//go:embed page_members.js
+	pageMembersJS string
+	//go:embed page.js
+	pageJS string
+)
+
+var livePage = sync.OnceValues(func() (page, policy string) {
+	return look.Page(pageHTML, pageCSS, pageHistoryJS+pageMembersJS+pageJS)
+})
+
+// servePage serves the live page. It is the same for every node, and asks for all that it shows.
+func servePage(w http.ResponseWriter, _ *http.Request) {
+	page, policy := livePage()
+	w.Header().Set("Content-Type", "text/html; charset=utf-8")
+	w.Header().Set("Content-Security-Policy", policy)
+	io.WriteString(w, page)
+}

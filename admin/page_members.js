@@ -1,0 +1,92 @@
+
+// ---- A card for each member. Cards change in place, so that focus and selected text survive ----
+
+const cards = new Map();
+const marks = { snapshot: "snapshot_index", applied: "applied_index", committed: "commit_index", durable: "durable_index", last: "last_index" };
+
+function setText(element, words) {
+  if (element.textContent !== words) element.textContent = words;
+}
+
+function newCard(id) {
+  const card = {
+    role: make("span", "", "role"), about: make("p", "", "soft"), metadata: make("p", "", "metadata"), contact: make("p", "", "soft"),
+    trouble: make("p", "", "trouble"), transfers: make("div"), buttons: make("div", memberButtons(id), "buttons"),
+    marks: Object.entries(marks).map(([name, field]) => ({ name, field, bar: make("i", "", name), value: make("dd", "–") })),
+  };
+  card.element = make("article", [
+    make("div", [make("h2", id), card.role], "title"), card.about, card.metadata,
+    make("div", card.marks.map(m => m.bar).reverse(), "log"),
+    make("dl", card.marks.map(m => make("div", [make("dt", m.name), m.value], m.name))),
+    card.buttons, card.contact, card.transfers, card.trouble, // what grows comes last, so that the buttons stay in place
+  ]);
+  card.element.dataset.id = id;
+  return card;
+}
+
+function showMembers({ members, leader }) {
+  for (const [id, card] of cards) {
+    if (members.some(m => m.member.id === id)) continue;
+    card.element.remove();
+    cards.delete(id);
+  }
+  members.forEach((m, n) => {
+    const { id } = m.member, list = byId("members");
+    if (!cards.has(id)) list.insertBefore(cards.set(id, newCard(id)).get(id).element, list.children[n] ?? null);
+    showCard(cards.get(id), m, leader);
+  });
+  showLogs();
+}
+
+function showCard(card, { member, status, state, peer, error }, leader) {
+  if (status) Object.assign(card, { status, seen: now() });
+  card.element.className = "panel member " + state.role;
+  card.element.style.setProperty("--tone", status ? roleColor(state) : "transparent");
+  setText(card.role, status ? `${state.role} · term ${state.term}` : "✕ no answer");
+  setText(card.about, listed(member.address, member.role, member.priority && `priority ${member.priority}`));
+  setText(card.metadata, metadataText(member.metadata ?? ""));
+  setText(card.contact, contactText(card, status, peer, leader));
+  // Entries that are under way are no trouble while the indexes move.
+  const progress = `${status?.commit_index} ${status?.applied_index}`;
+  const busy = progress !== card.progress && status?.causes?.every(cause => cause === "uncommitted" || cause === "unapplied");
+  card.progress = progress;
+  setText(card.trouble, error || listed(!busy && status.reason, peer?.trouble, status.scrub?.found));
+  const snapshot = peer?.snapshot ?? status?.receiving;
+  fill(card.transfers, ...[["receives a snapshot", snapshot], ["writes a backup", status?.backup]].filter(([, t]) => t).map(transferBar));
+}
+
+const listed = (...parts) => parts.filter(Boolean).join(" · ");
+
+function contactText(card, status, peer, leader) {
+  if (peer) {
+    const lag = peer.match ? number(leader.last_index - peer.match) : "unknown";
+    return listed(`lag ${lag}`, `contact ${duration(peer.last_contact_ns / 1e6)} ago`, status && `round trip ${duration(peer.round_trip_ns / 1e6)}`);
+  }
+  if (!status) return card.seen ? `last seen at ${clock(card.seen)}` : "";
+  if (status.role === "leader") return `uncommitted ${number(status.last_index - status.commit_index)}`;
+  return status.leader ? `follows ${status.leader}` : "knows no leader";
+}
+
+function metadataText(base64) {
+  const data = Uint8Array.from(atob(base64), letter => letter.charCodeAt(0)), words = new TextDecoder().decode(data);
+  return /[\0-\x08\ufffd]/.test(words) ? `${bytes(data.length)} of binary metadata` : words;
+}
+
+function transferBar([what, { done, total, bytes_per_second }]) {
+  const bar = make("progress");
+  if (total) bar.value = done / total;
+  return make("label", [`${what}: ${bytes(done)}${total ? " of " + bytes(total) : ""}, ${bytes(bytes_per_second)}/s`, bar]);
+}
+
+// showLogs draws all logs to one scale, which begins a little before the oldest snapshot.
+function showLogs() {
+  const known = [...cards.values()].filter(card => card.status);
+  const high = Math.max(1, ...known.map(card => card.status.last_index)), oldest = Math.min(...known.map(card => card.status.snapshot_index));
+  const low = Math.max(0, oldest - Math.max(10, (high - oldest) / 4));
+  for (const card of known) for (const { field, bar, value } of card.marks) {
+    const index = card.status[field];
+    bar.hidden = !index;
+    bar.style.width = 100 * Math.min(1, Math.max(0, index - low) / (high - low)) + "%";
+    setText(value, number(index));
+  }
+}

@@ -1,0 +1,550 @@
+package raft
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"runtime"
+	"runtime/debug"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/raft/raft/internal/session"
+	"github.com/raft/raft/internal/snapshot"
+)
+
+// applyTask asks the applier to apply a run of committed entries, to restore a snapshot, or to
+// capture the state. It also has the callers that wait for the entries. The applier and a node that
+// stops share it.
+type applyTask struct {
+	restore EntryID      // if not zero
+	capture *captureTask // if not nil
+
+	first, last Index
+	entries     Entries    // all of them; empty: the applier reads them
+	terms       termStarts // of the log
+
+	mu      sync.Mutex
+	waiting []waitingRun // not answered yet, in order
+}
+
+// claim removes the waits for entries up to an index from the task, and returns them. The caller
+// must end them.
+func (t *applyTask) claim(index Index) []waitingRun {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return claimWaiting(&t.waiting, index)
+}
+
+// applier passes committed commands to the state machine, and answers their proposers. It runs on a
+// separate goroutine.
+type applier struct {
+	machine   StateMachine
+	sessions  *session.Table
+	batch     func([]Command, []ApplyResult) error // of the machine, in place of Apply; nil: it has none
+	report    func(event any)                      // posts an event to the loop
+	stopped   *atomic.Bool                         // the node is stopping, so leave the rest of the task
+	ctx       context.Context                      // ends when the node stops, also while a snapshot is restored
+	storage   Storage                              // for entries that are not in memory
+	readBytes int                                  // how many bytes are read at once
+
+	kept    Index // see [driver]: commands up to here change only the sessions
+	reached Index // the last entry that the state machine and the sessions reflect, unless halfway is set
+	halfway bool  // a change of the state has begun and not ended
+
+	answered  atomic.Uint64 // the last entry whose proposer was answered; the loop learns it later
+	answering bool          // callbacks of proposers are running, not the state machine
+	claimed   []waitingRun  // callers that are still to be answered
+
+	size     int // of the next chunk, in commands
+	commands []Command
+	results  []ApplyResult
+	steps    []sessionStep // of the session entries in the chunk
+}
+
+func newApplier(ctx context.Context, machine StateMachine, sessions *session.Table, storage Storage, readBytes int, report func(any), stopped *atomic.Bool) *applier {
+	return &applier{ctx: ctx, machine: machine, sessions: sessions, batch: batchOf(machine), storage: storage, readBytes: readBytes, report: report, stopped: stopped}
+}
+
+const (
+	// maxApplyCommands bounds a chunk, which is what ApplyBatch gets at once.
+	maxApplyCommands = 4096
+
+	// slowChunk is how long a chunk may take for the next one to be larger.
+	slowChunk = 5 * time.Millisecond
+)
+
+// run carries out a task.
+func (a *applier) run(task *applyTask) error {
+	switch {
+	case task.restore != EntryID{}:
+		return a.restore(task)
+	case task.capture != nil:
+		return a.capture(task.capture)
+	default:
+		return a.applyAll(task)
+	}
+}
+
+// applyAll applies entries. It reads those that are not in memory piece by piece, and stops if a
+// snapshot has replaced them meanwhile.
+func (a *applier) applyAll(task *applyTask) error {
+	a.commands, a.steps = a.commands[:0], a.steps[:0]
+	a.size = 1
+	if a.batch != nil {
+		a.size = maxApplyCommands
+	}
+	for next := task.first; next <= task.last; {
+		entries, err := a.entries(task, next)
+		if errors.Is(err, ErrCompacted) {
+			a.report(outrun{task: task})
+			return nil
+		}
+		if err != nil {
+			return fmt.Errorf("entries %d to %d of the log cannot be read to apply them: %w", next, task.last, err)
+		}
+		a.halfway = true
+		if err := a.feed(task, entries); err != nil || a.stopped.Load() {
+			return err
+		}
+		a.reached, a.halfway = entries.last(), false
+		next = entries.last() + 1
+		a.report(appliedUpTo{index: next - 1, bytes: entries.Size(), done: next > task.last})
+	}
+	return nil
+}
+
+// entries returns entries of a task, from first on.
+func (a *applier) entries(task *applyTask, first Index) (Entries, error) {
+	if len(task.entries.runs) > 0 {
+		return task.entries, nil
+	}
+	entries, err := a.storage.Entries(first, task.last, a.readBytes)
+	if err == nil {
+		err = task.terms.check(entries, first, task.last)
+	}
+	return entries, err
+}
+
+// feed applies entries in chunks, and answers their proposers after each. A BatchStateMachine gets
+// as many commands as there are. For any other one the chunks grow from one command to two, four
+// and so on while they are fast. So many answers are given together, and none waits for long.
+func (a *applier) feed(task *applyTask, entries Entries) error {
+	start := time.Now()
+	reported := start
+	for entry := range entries.All() {
+		if err := entry.checkKind(); err != nil {
+			return err
+		}
+		command, ok := a.commandIn(entry)
+		if !ok {
+			continue
+		}
+		a.commands = append(a.commands, Command{entry.Index, entry.Term, command})
+		if len(a.commands) < a.size {
+			continue
+		}
+		if err := a.apply(task); err != nil || a.stopped.Load() {
+			return err
+		}
+		now := time.Now()
+		if now.Sub(reported) >= slowChunk { // otherwise the end of the task comes soon enough
+			a.report(appliedUpTo{index: entry.Index})
+			reported = now
+		}
+		if took := now.Sub(start); took < slowChunk {
+			a.size = min(2*a.size, maxApplyCommands)
+		} else if a.batch == nil {
+			a.size = max(1, a.size/2)
+		}
+		start = now
+	}
+	return a.apply(task)
+}
+
+// commandIn returns the command of an entry, if it has one to execute.
+func (a *applier) commandIn(entry LogEntry) (command []byte, ok bool) {
+	if entry.Index <= a.kept {
+		replaySession(a.sessions, entry)
+		return nil, false
+	}
+	switch entry.Kind {
+	case EntryCommand:
+		return entry.Data, true
+	case EntryOpenSession, EntrySessionCommand, EntryCloseSession:
+		step, command := sessionStepOf(a.sessions, entry)
+		a.steps = append(a.steps, step)
+		return command, step.Executes
+	default:
+		return nil, false
+	}
+}
+
+// apply applies the gathered commands, and answers their proposers.
+func (a *applier) apply(task *applyTask) error {
+	n := len(a.commands)
+	if n == 0 && len(a.steps) == 0 {
+		return nil
+	}
+	a.results = slices.Grow(a.results[:0], n)[:n]
+	if err := a.execute(); err != nil || a.stopped.Load() {
+		return err
+	}
+	a.finishSessions()
+	a.answering = true
+	a.answer(task)
+	a.answering = false
+	clear(a.results) // frees what was answered, and the next commands must find their results empty
+	clear(a.commands)
+	clear(a.steps)
+	a.commands, a.steps = a.commands[:0], a.steps[:0]
+	return nil
+}
+
+// finishSessions records the results of session commands in their sessions.
+func (a *applier) finishSessions() {
+	next := 0
+	for i := range a.steps {
+		step, reply := &a.steps[i], (*session.Reply)(nil)
+		if step.Executes {
+			for a.commands[next].Index < step.Index {
+				next++
+			}
+			reply = replyOf(a.results[next])
+		}
+		a.sessions.Finish(&step.Step, reply)
+	}
+}
+
+// execute passes the gathered commands to the state machine. A panic becomes an error, which stops
+// the node.
+func (a *applier) execute() (err error) {
+	if len(a.commands) == 0 {
+		return nil
+	}
+	at := a.commands[0].Index
+	defer func() {
+		if p := recover(); p != nil {
+			err = fmt.Errorf("state machine panicked at entry %d: %v\n%s", at, p, debug.Stack())
+		}
+	}()
+	if a.batch != nil {
+		if err := a.batch(a.commands, a.results); err != nil {
+			return fmt.Errorf("state machine could not apply entries %d to %d: %w", at, a.lastGathered(), err)
+		}
+		return nil
+	}
+	for i, command := range a.commands {
+		if a.stopped.Load() {
+			break
+		}
+		at = command.Index
+		a.results[i].Response, a.results[i].Err = a.machine.Apply(command.Data)
+	}
+	return nil
+}
+
+// answer ends the waits for the gathered commands.
+func (a *applier) answer(task *applyTask) {
+	last := a.lastGathered()
+	a.answered.Store(uint64(last)) // first, so that the status covers every answer
+	a.claimed = task.claim(last)
+	a.endClaimed()
+}
+
+// endClaimed ends the claimed waits. Each proposal is removed before its callback runs. If the
+// callback exits the goroutine, a new one continues with the next.
+func (a *applier) endClaimed() {
+	commands, results, steps := a.commands, a.results, a.steps
+	for ; len(a.claimed) > 0; a.claimed = a.claimed[1:] {
+		for w := &a.claimed[0]; len(w.proposals) > 0; {
+			index, p := w.first, w.proposals[0]
+			w.proposals[0] = proposal{} // the array may live on, and must not keep what the callback holds
+			w.first, w.proposals = w.first+1, w.proposals[1:]
+			for len(steps) > 0 && steps[0].Index < index {
+				steps = steps[1:]
+			}
+			if len(steps) > 0 && steps[0].EntryID == (EntryID{index, w.term}) {
+				p.complete(steps[0].outcome())
+				continue
+			}
+			for len(commands) > 0 && commands[0].Index < index {
+				commands, results = commands[1:], results[1:]
+			}
+			if len(commands) == 0 || commands[0].Index != index || commands[0].Term != w.term {
+				panic(fmt.Sprintf("raft: a caller waits for entry %d of term %d, which was not applied", index, w.term))
+			}
+			var err error
+			if results[0].Err != nil {
+				err = &ApplyError{index, results[0].Err}
+			}
+			p.complete(Result{index, w.term, results[0].Response}, err)
+		}
+	}
+	a.claimed = nil
+}
+
+// lastGathered returns the index of the last gathered entry.
+func (a *applier) lastGathered() (last Index) {
+	if n := len(a.commands); n > 0 {
+		last = a.commands[n-1].Index
+	}
+	if n := len(a.steps); n > 0 {
+		last = max(last, a.steps[n-1].Index)
+	}
+	return last
+}
+
+// restore has the state machine restore a snapshot.
+func (a *applier) restore(task *applyTask) (err error) {
+	id := task.restore
+	defer func() {
+		if p := recover(); p != nil {
+			err = fmt.Errorf("state machine panicked while it restored the snapshot of entry %d: %v\n%s", id.Index, p, debug.Stack())
+		}
+	}()
+	reader, err := a.storage.Snapshots().openSnapshot(id)
+	if isUnopened(err) {
+		a.pause()
+		a.report(outrun{task, err})
+		return nil
+	}
+	if isGone(err) { // a newer one has replaced it
+		a.report(outrun{task: task})
+		return nil
+	}
+	if err == nil {
+		a.halfway = true
+		err = errors.Join(a.restoreSessions(reader), a.restoreFrom(reader), reader.Close())
+	}
+	if err != nil {
+		if a.stopped.Load() {
+			return nil
+		}
+		return fmt.Errorf("state machine could not restore the snapshot of entry %d: %w", id.Index, diskError(err))
+	}
+	a.reached, a.halfway = id.Index, false
+	a.report(restored{id, uint64(reader.Info().Size)})
+	return nil
+}
+
+// reopenAfter is the pause after a snapshot could not be opened to be restored.
+const reopenAfter = 100 * time.Millisecond
+
+// pause waits for reopenAfter, or until the node stops.
+func (a *applier) pause() {
+	select {
+	case <-time.After(reopenAfter):
+	case <-a.ctx.Done():
+	}
+}
+
+// restoreSessions replaces the sessions with those of a snapshot.
+func (a *applier) restoreSessions(reader *snapshot.Reader) error {
+	var m SnapshotMetadata
+	if err := m.unmarshal(reader.Metadata()); err != nil {
+		return err
+	}
+	table, err := session.Decode(m.Sessions)
+	if err == nil {
+		*a.sessions = *table
+	}
+	return err
+}
+
+func (a *applier) restoreFrom(reader *snapshot.Reader) error {
+	if Index(reader.Info().Index) <= a.kept {
+		return nil // the state must not go back
+	}
+	if streaming, ok := a.machine.(StreamingStateMachine); ok {
+		return streaming.RestoreFrom(a.ctx, reader)
+	}
+	state := make([]byte, reader.DataSize())
+	if _, err := io.ReadFull(reader, state); err != nil {
+		return err
+	}
+	return a.machine.Restore(state)
+}
+
+// capture has the state machine capture its state, return its checksum, or only make it durable. That is not
+// enough once there has been a session, because only snapshots hold the sessions, and the log is
+// not compacted without them.
+func (a *applier) capture(task *captureTask) (err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			err = fmt.Errorf("state machine panicked while it was asked for a snapshot of entry %d: %v\n%s", task.metadata.Index, p, debug.Stack())
+		}
+	}()
+	if !task.forChecksum {
+		task.metadata.Sessions = a.sessions.Encode()
+	} else if machine, ok := a.machine.(ChecksumStateMachine); ok {
+		sum, err := machine.Checksum()
+		a.report(checksummed{task.metadata.Index, sum, err})
+		return nil
+	}
+	if task.syncOnly && len(task.metadata.Sessions) == 0 {
+		index, err := a.machine.(DurableStateMachine).Sync()
+		a.report(synced{index, err})
+		return nil
+	}
+	view, err := a.view()
+	switch {
+	case err != nil:
+		view = nil
+	case view == nil:
+		err = errors.New("the state machine returned neither a view of its state nor an error")
+	}
+	a.report(captured{snapshotJob{task.metadata, view, task.backup, task.forChecksum}, err})
+	return nil
+}
+
+func (a *applier) view() (SnapshotView, error) {
+	if streaming, ok := a.machine.(StreamingStateMachine); ok {
+		return streaming.CaptureSnapshot()
+	}
+	state, err := a.machine.Snapshot()
+	return stateView(state), err
+}
+
+// stateView is the view of a state that is in memory as a whole.
+type stateView []byte
+
+func (v stateView) WriteTo(_ context.Context, w io.Writer) error {
+	_, err := w.Write(v)
+	return err
+}
+
+func (v stateView) Close() error { return nil }
+
+// callbacks calls the proposers whose asynchronous commands failed. The applier calls those whose
+// commands were applied.
+type callbacks struct {
+	pending atomic.Int64 // calls that have not begun
+
+	mu      sync.Mutex // guards what follows
+	queue   []func()
+	running bool          // a goroutine makes the calls
+	closed  bool          // the node has stopped
+	slowed  chan struct{} // closed when the calls have caught up; nil: no proposer waits
+	group   sync.WaitGroup
+}
+
+// add has f called on a goroutine that does nothing else, because neither the loop nor a caller of
+// ProposeAsync may run a user's code. close waits for f unless f is added later: a callback that
+// proposes again without end must not keep a node from stopping.
+func (c *callbacks) add(f func()) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.pending.Add(1)
+	if c.closed {
+		go func() {
+			defer c.begun()
+			f()
+		}()
+		return
+	}
+	if c.queue = append(c.queue, f); !c.running {
+		c.running = true
+		c.group.Go(c.run)
+	}
+}
+
+// close waits for the calls that were added before it.
+func (c *callbacks) close() {
+	c.mu.Lock()
+	c.closed = true
+	c.mu.Unlock()
+	c.group.Wait()
+}
+
+// run makes the calls in order, and ends when none is left. If a callback exits the goroutine, as a
+// failing assertion of a test does, another one continues with the next.
+func (c *callbacks) run() {
+	ended := false
+	defer func() {
+		if !ended {
+			c.group.Go(c.run)
+		}
+	}()
+	for {
+		c.mu.Lock()
+		if c.running = len(c.queue) > 0; !c.running {
+			c.queue, ended = nil, true
+			c.mu.Unlock()
+			return
+		}
+		call := c.queue[0]
+		c.queue[0] = nil
+		c.queue = c.queue[1:]
+		c.mu.Unlock()
+		c.begun()
+		call()
+	}
+}
+
+// maxCalls is how many callbacks may be pending before proposers are slowed down.
+const maxCalls = 1 << 14
+
+// slowDown blocks a proposer while more than maxCalls callbacks are pending, for at most 10 ms. A
+// callback may be waiting for the proposer, although it must not.
+func (c *callbacks) slowDown() {
+	if c.pending.Load() <= maxCalls || calledByLibrary() {
+		return
+	}
+	c.mu.Lock()
+	if c.pending.Load() <= maxCalls {
+		c.mu.Unlock()
+		return
+	}
+	if c.slowed == nil {
+		c.slowed = make(chan struct{})
+	}
+	caughtUp := c.slowed
+	c.mu.Unlock()
+	timeout := time.NewTimer(10 * time.Millisecond)
+	defer timeout.Stop()
+	select {
+	case <-caughtUp:
+	case <-timeout.C:
+	}
+}
+
+// begun records that a pending call has begun. It wakes the blocked proposers once the calls have
+// caught up.
+func (c *callbacks) begun() {
+	if c.pending.Add(-1) != maxCalls {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.slowed != nil {
+		close(c.slowed)
+		c.slowed = nil
+	}
+}
+
+// calledByLibrary reports whether this library has called the caller of ProposeAsync, as it does
+// with callbacks. Such a caller must not wait, because it would hold up the very calls that it
+// waits for.
+func calledByLibrary() bool {
+	calls := make([]uintptr, 64)
+	for runtime.Callers(1, calls) == len(calls) {
+		calls = make([]uintptr, 2*len(calls))
+	}
+	frames := runtime.CallersFrames(calls[:runtime.Callers(1, calls)])
+	frame, more := frames.Next()
+	library := strings.TrimSuffix(frame.Function, "calledByLibrary")
+	for calling := true; more; {
+		frame, more = frames.Next()
+		if own := strings.HasPrefix(frame.Function, library); own && !calling {
+			return true
+		} else if !own {
+			calling = false // this one has called ProposeAsync
+		}
+	}
+	return false
+}

@@ -1,0 +1,83 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/url"
+
+	"github.com/raft/raft"
+)
+
+// change sends a request, and prints its answer or the sentence done.
+func (t *tool) change(ctx context.Context, r request, done string) error {
+	var answer json.RawMessage
+	if err := t.call(ctx, r, &answer); err != nil {
+		return err
+	}
+	return t.print(answer, row{done})
+}
+
+func (t *tool) ensure(ctx context.Context, member raft.Member, done string) error {
+	body, err := json.Marshal(member)
+	if err != nil {
+		return err
+	}
+	return t.change(ctx, request{http.MethodPost, "/members", body}, done)
+}
+
+// member returns a member with the priority and metadata of the flags.
+func (t *tool) member(id, address string) raft.Member {
+	return raft.Member{ID: raft.NodeID(id), Address: address, Priority: uint8(t.priority), Metadata: []byte(t.metadata)}
+}
+
+func (t *tool) add(ctx context.Context) error {
+	id, address := t.args[0], t.args[1]
+	member := t.member(id, address)
+	if t.learner {
+		member.Role = raft.Learner
+	}
+	return t.ensure(ctx, member, id+" is a member at "+address+".")
+}
+
+func (t *tool) promote(ctx context.Context) error {
+	var s raft.Status
+	if err := t.call(ctx, request{http.MethodGet, "/status", nil}, &s); err != nil {
+		return err
+	}
+	if s.Leader == "" {
+		return failf(exitUnhealthy, "%s knows no leader, so its members may be out of date: ask another node", s.ID)
+	}
+	id := t.args[0]
+	for _, m := range s.Members {
+		if string(m.ID) == id {
+			return t.ensure(ctx, raft.Member{ID: m.ID, Role: raft.Voter}, id+" is a voter.")
+		}
+	}
+	return fmt.Errorf(`%s knows no member %q: see "raftctl members"`, s.ID, id)
+}
+
+func (t *tool) remove(ctx context.Context) error {
+	id := t.args[0]
+	return t.change(ctx, request{http.MethodDelete, "/members/" + url.PathEscape(id), nil}, id+" is removed.")
+}
+
+func (t *tool) transfer(ctx context.Context) error {
+	to, done := "", "Leadership is handed over."
+	if len(t.args) > 0 {
+		to, done = t.args[0], t.args[0]+" leads."
+	}
+	return t.change(ctx, request{http.MethodPost, "/transfer?to=" + url.QueryEscape(to), nil}, done)
+}
+
+func (t *tool) snapshot(ctx context.Context) error {
+	var answer struct {
+		ID    raft.NodeID `json:"id"`
+		Index raft.Index  `json:"index"`
+	}
+	if err := t.call(ctx, request{http.MethodPost, "/snapshot", nil}, &answer); err != nil {
+		return err
+	}
+	return t.printf(answer, "The newest snapshot of %s covers entry %d.", answer.ID, answer.Index)
+}

@@ -1,0 +1,160 @@
+package main
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+type command struct {
+	names  []string // the name, then its aliases
+	args   string   // optional ones in brackets
+	flags  string   // beyond the common ones
+	online bool     // it talks to a running node
+	run    func(*tool, context.Context) error
+
+	summary, details, example string
+}
+
+var commands = []*command{
+	{
+		names: []string{"status"}, online: true, run: (*tool).status,
+		summary: "show one node, and why it makes no progress",
+		details: `Exits with 4 if the node knows no leader.`,
+		example: "status -addr 127.0.0.1:8001/raft",
+	},
+	{
+		names: []string{"members", "list-peers"}, online: true, run: (*tool).members,
+		summary: "show all members, as each sees itself",
+		details: `Works without a leader. Exits with 4 if none leads, or a member does not answer.`,
+		example: "members -addr http://127.0.0.1:8001/raft -o json",
+	},
+	{
+		names: []string{"add"}, args: "ID ADDRESS", flags: "learner priority metadata", online: true, run: (*tool).add,
+		summary: "add a member, change it, or replace its lost disk",
+		details: `ADDRESS is the Raft address, not that of the admin handler. First start the new node,
+with Config.Join and an empty directory. The command may be repeated. To replace a disk
+it removes the member first: if it fails then, start the node and repeat it.`,
+		example: "add node4 10.0.0.4:7000 -learner",
+	},
+	{
+		names: []string{"promote"}, args: "ID", online: true, run: (*tool).promote,
+		summary: "make a learner a voter",
+		details: `Waits until the learner has caught up.`,
+		example: "promote node4 -timeout 5m",
+	},
+	{
+		names: []string{"remove"}, args: "ID", online: true, run: (*tool).remove,
+		summary: "remove a member",
+		details: `Needs a leader. If a majority is lost for good, see "raftctl help recover".`,
+		example: "remove node3 -addr 127.0.0.1:8001/raft,127.0.0.1:8002/raft",
+	},
+	{
+		names: []string{"transfer", "transfer-leader"}, args: "[ID]", online: true, run: (*tool).transfer,
+		summary: "hand leadership to another voter",
+		details: `Without ID the most up-to-date voter takes over.`,
+		example: "transfer node2",
+	},
+	{
+		names: []string{"snapshot"}, online: true, run: (*tool).snapshot,
+		summary: "make a node take a snapshot and compact its log",
+		details: `The snapshot stays on the node. For files see "snapshot save", "snapshot inspect"
+and "snapshot restore".`,
+		example: "snapshot",
+	},
+	{
+		names: []string{"backup", "snapshot save"}, args: "FILE", online: true, run: (*tool).backup,
+		summary: "save the state of a node to a file",
+		details: `Works without a leader. FILE is created or replaced only once the backup is whole
+and checked. With - it goes to standard output.`,
+		example: "backup monday.backup",
+	},
+	{
+		names: []string{"events"}, flags: "f", online: true, run: (*tool).events,
+		summary: "print the recent events of a node",
+		details: `With -f it exits with 3 when the node stops. -o json prints an object per line.`,
+		example: "events -f",
+	},
+	{
+		names: []string{"inspect", "info"}, args: "DIR", run: (*tool).inspect,
+		summary: "show whose directory it is, and where its log ends",
+		details: `Changes nothing. It passes over a damaged snapshot, which "verify" reports.`,
+		example: "inspect node1.raft",
+	},
+	{
+		names: []string{"log", "logs"}, args: "DIR", flags: "from n", run: (*tool).log,
+		summary: "print the entries of the log",
+		details: `Of a command the table shows 48 bytes. -o json prints an object per line, with
+all data in base64. The last entries may be uncommitted. Changes nothing.`,
+		example: "log node1.raft -from 100 -n 20",
+	},
+	{
+		names: []string{"verify"}, args: "DIR", run: (*tool).verify,
+		summary: "check the log and every snapshot",
+		details: `Changes nothing. Exits with 6 if something is damaged. If the other members have a
+leader, move the directory away, start the node with Config.Join and "add" it.
+If they have none for good, "recover" an undamaged member, or "restore" a backup.`,
+		example: "verify node1.raft",
+	},
+	{
+		names: []string{"recover"}, args: "DIR ID", flags: "yes new-address", run: (*tool).recover,
+		summary: "make a survivor the only member, after a majority is lost",
+		details: `THIS CAN LOSE ACKNOWLEDGED COMMANDS. If the lost disks can come back, wait for them.
+  1. Stop all nodes that are left, and copy their directories.
+  2. "inspect" each. Choose the highest last term, then the highest last index.
+  3. Recover that one only, and start it as before.
+  4. Start the others with empty directories and Config.Join, and "add" them.`,
+		example: "recover node1.raft node1",
+	},
+	{
+		names: []string{"restore", "snapshot restore"}, args: "FILE DIR ID ADDRESS", flags: "priority metadata", run: (*tool).restore,
+		summary: "begin a new cluster from a backup",
+		details: `DIR must be missing or empty. ID and the Raft ADDRESS are those of the first member.
+FILE may be - for standard input.`,
+		example: "restore monday.backup node1.raft node1 10.0.0.1:7000",
+	},
+	{
+		names: []string{"snapshot inspect"}, args: "FILE", run: (*tool).inspectBackup,
+		summary: "check a backup, and show what it covers",
+		details: `Exits with 6 if it is damaged or cut off. FILE may be - for standard input.`,
+		example: "snapshot inspect monday.backup",
+	},
+}
+
+// findCommand returns the command with the longest name that words begin with, or nil.
+func findCommand(words []string) (c *command, args []string) {
+	for n := min(2, len(words)); n > 0; n-- {
+		for _, c := range commands {
+			if slices.Contains(c.names, strings.Join(words[:n], " ")) {
+				return c, words[n:]
+			}
+		}
+	}
+	return nil, nil
+}
+
+func (c *command) usage() string { return strings.TrimSpace(c.names[0] + " " + c.args) }
+
+func (c *command) flagNames() []string {
+	names := append(strings.Fields(c.flags), "o")
+	if c.online {
+		names = append(names, "addr", "timeout", "cacert", "cert", "key")
+	}
+	return names
+}
+
+// check refuses flags of other commands, and wrong arguments. An empty one is usually an unset variable.
+func (c *command) check(flags *flag.FlagSet, args []string) (err error) {
+	most := len(strings.Fields(c.args))
+	if len(args) > most || len(args) < most-strings.Count(c.args, "[") || slices.Contains(args, "") {
+		return fmt.Errorf("the arguments are %q: want raftctl %s", args, c.usage())
+	}
+	flags.Visit(func(f *flag.Flag) {
+		if !slices.Contains(c.flagNames(), f.Name) {
+			err = fmt.Errorf("%s has no flag -%s", c.names[0], f.Name)
+		}
+	})
+	return err
+}

@@ -1,0 +1,55 @@
+package main
+
+import (
+	"flag"
+	"fmt"
+	"io"
+	"strings"
+)
+
+const overviewEnd = `
+Examples:
+  export RAFTCTL_ADDR=127.0.0.1:8001/raft,127.0.0.1:8002/raft,127.0.0.1:8003/raft
+  raftctl members
+  raftctl status -addr https://db1.example.com/raft -o json
+  raftctl help recover
+
+-addr is where the application serves admin.Handler, not the Raft address. Of several,
+the first that can do the job is used. Changes and backups need its AllowChanges.
+Credentials come from $RAFTCTL_TOKEN (bearer) or $RAFTCTL_USER (NAME:PASSWORD).
+
+Exit codes: 0 done, 1 failed or refused, 2 wrong usage, 3 no node reached, 4 no leader
+or a member is down, 5 outcome of a change unknown, 6 damaged data.
+`
+
+func printOverview(out io.Writer) error {
+	w := newTable(out)
+	list := func(title string, online bool) {
+		fmt.Fprintf(w, "\n%s:\n", title)
+		for _, c := range commands {
+			if c.online == online {
+				fmt.Fprintf(w, "  %s\t%s\n", c.usage(), c.summary)
+			}
+		}
+	}
+	fmt.Fprintln(w, "Usage: raftctl COMMAND [ARGUMENTS] [FLAGS]")
+	list("On a running node", true)
+	list("On files that no node uses", false)
+	fmt.Fprint(w, overviewEnd)
+	return w.Flush()
+}
+
+func (c *command) printHelp(out io.Writer, flags *flag.FlagSet) error {
+	w := newTable(out)
+	fmt.Fprintf(w, "Usage: raftctl %s [FLAGS]\n", c.usage())
+	for _, alias := range c.names[1:] {
+		fmt.Fprintf(w, "Alias: raftctl %s\n", alias)
+	}
+	fmt.Fprintf(w, "\n%s%s.\n%s\n", strings.ToUpper(c.summary[:1]), c.summary[1:], c.details)
+	fmt.Fprintf(w, "\nExample:\n  raftctl %s\n\nFlags:\n", c.example)
+	for _, name := range c.flagNames() {
+		value, usage := flag.UnquoteUsage(flags.Lookup(name))
+		fmt.Fprintf(w, "  -%s %s\t%s\n", name, value, usage)
+	}
+	return w.Flush()
+}

@@ -1,0 +1,77 @@
+package main
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+	"text/tabwriter"
+	"unicode/utf16"
+)
+
+type (
+	object = map[string]any
+	row    []any
+)
+
+func newTable(w io.Writer) *tabwriter.Writer { return tabwriter.NewWriter(w, 0, 0, 2, ' ', 0) }
+
+// print writes value as a line of JSON or rows as a table, as -o says.
+func (t *tool) print(value any, rows ...row) error {
+	if t.output == "json" {
+		return printJSON(t.stdout, value)
+	}
+	w := newTable(t.stdout)
+	for _, r := range rows {
+		cells := make([]string, len(r))
+		for i, cell := range r {
+			cells[i] = cmp.Or(printable(fmt.Sprint(cell)), "-")
+		}
+		fmt.Fprintln(w, strings.Join(cells, "\t"))
+	}
+	return w.Flush()
+}
+
+// printf is print with one line in place of a table.
+func (t *tool) printf(value any, format string, args ...any) error {
+	return t.print(value, row{fmt.Sprintf(format, args...)})
+}
+
+func (t *tool) warnf(format string, args ...any) {
+	fmt.Fprintln(t.stderr, "Warning:", printable(fmt.Sprintf(format, args...)))
+}
+
+// printable escapes what a terminal would obey and not show.
+func printable(text string) string {
+	var b strings.Builder
+	for _, r := range text {
+		if strconv.IsPrint(r) {
+			b.WriteRune(r)
+		} else {
+			b.WriteString(strings.Trim(strconv.QuoteRune(r), "'"))
+		}
+	}
+	return b.String()
+}
+
+// printJSON writes one line. It also escapes the control characters that JSON allows in a string.
+func printJSON(w io.Writer, value any) error {
+	data, err := json.Marshal(value)
+	if err != nil {
+		return err
+	}
+	var line strings.Builder
+	for _, r := range string(data) {
+		if strconv.IsPrint(r) {
+			line.WriteRune(r)
+			continue
+		}
+		for _, unit := range utf16.AppendRune(nil, r) {
+			fmt.Fprintf(&line, `\u%04x`, unit)
+		}
+	}
+	_, err = fmt.Fprintln(w, line.String())
+	return err
+}

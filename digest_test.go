@@ -1,0 +1,729 @@
+package raft
+
+import (
+	"encoding/binary"
+	"fmt"
+	"hash/fnv"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft/internal/testenv"
+)
+
+// Copies and digests of a driver's state. The simulation and the exploration go back to what was,
+// and find out whether they have been somewhere before.
+
+// clone returns an independent copy, but for the callers that wait, who are
+// shared.
+func (d *driver) clone() *driver {
+	e := *d
+	e.core = d.core.clone()
+	e.appendReplies = slices.Clone(d.appendReplies)
+	e.replies = slices.Clone(d.replies)
+	e.work.replies = slices.Clone(d.work.replies)
+	e.requests = slices.Clone(d.requests)
+	e.waiting = slices.Clone(d.waiting)
+	e.unfinished = slices.Clone(d.unfinished)
+	e.rejected, e.loggedAt = maps.Clone(d.rejected), maps.Clone(d.loggedAt)
+	e.comparison.sums = maps.Clone(d.comparison.sums)
+	e.addresses = d.addresses.clone()
+	e.reconfiguration, e.reads = d.reconfiguration.clone(), d.reads.clone()
+	e.resolutions = slices.Clone(d.resolutions)
+	e.compaction.marks, e.compaction.waiters = slices.Clone(d.compaction.marks), slices.Clone(d.compaction.waiters)
+	return &e
+}
+
+// hash returns a digest of the state that later steps depend on.
+func (d *driver) hash() uint64 {
+	h := fnv.New64a()
+	fmt.Fprintln(h, d.core.hash(), d.applied, d.applying, d.unfinished, d.unfinishedBytes, len(d.replies), len(d.appendReplies), d.rejected)
+	p := d.compaction
+	fmt.Fprintln(h, p.capturing, p.writing, p.wanted, p.retryAt, p.fresh, p.sessions, p.size, p.last, p.bytes, p.marks, len(p.waiters))
+	fmt.Fprintln(h, d.reconfiguration.words()...)
+	fmt.Fprintln(h, d.reads.words()...)
+	for _, r := range d.resolutions {
+		fmt.Fprintln(h, r.EntryID)
+	}
+	for _, r := range d.requests {
+		fmt.Fprintln(h, r.to, r.term, r.role, r.promise, r.message)
+	}
+	for _, r := range slices.Concat(d.replies, d.appendReplies) {
+		fmt.Fprintln(h, r.term, r.promise, r.response)
+	}
+	for _, w := range d.waiting {
+		fmt.Fprintln(h, w.first, w.term, len(w.proposals))
+	}
+	return h.Sum64()
+}
+
+// clone returns an independent copy.
+func (c *core) clone() *core {
+	d := *c
+	d.earlier = slices.Clone(c.earlier)
+	d.failover.held = slices.Clone(c.failover.held)
+	d.log = c.log.clone()
+	d.incoming = c.incoming.clone()
+	if c.handover != nil {
+		h := *c.handover
+		d.handover = &h
+	}
+	d.ballots = make(map[NodeID]ballot, len(c.ballots))
+	for id, b := range c.ballots {
+		d.ballots[id] = b
+	}
+	d.peers = make([]*progress, len(c.peers))
+	for i, p := range c.peers {
+		d.peers[i] = p.clone()
+	}
+	d.out.requests, d.out.replies = slices.Clone(c.out.requests), slices.Clone(c.out.replies)
+	d.out.reads, d.out.snapshotReads = slices.Clone(c.out.reads), slices.Clone(c.out.snapshotReads)
+	d.out.chunks, d.out.closes = slices.Clone(c.out.chunks), slices.Clone(c.out.closes)
+	d.out.resets, d.out.notes = slices.Clone(c.out.resets), slices.Clone(c.out.notes)
+	return &d
+}
+
+// hash returns a digest of the state that later steps depend on. Two cores of
+// equal hash act alike.
+func (c *core) hash() uint64 {
+	var b []byte
+	number := func(values ...uint64) {
+		for _, v := range values {
+			b = binary.AppendUvarint(b, v)
+		}
+	}
+	text := func(s string) { number(uint64(len(s))); b = append(b, s...) }
+	flag := func(v bool) { number(boolToUint(v)) }
+	chance, _ := c.chance.MarshalBinary()
+	text(string(chance))
+	text(string(c.settings.id))
+	number(uint64(c.currentTerm), c.lastChange, c.durableChange, c.writingChange, uint64(c.writingSince))
+	text(string(c.votedFor))
+	number(c.votedDisk)
+	flag(c.isWriting)
+	for _, entry := range c.configurationEntries() {
+		number(uint64(entry.Index))
+		text(string(entry.Data))
+	}
+	number(uint64(c.log.durable), uint64(c.log.handed), uint64(c.log.writing), uint64(c.commitIndex), uint64(c.announced))
+	number(uint64(c.log.compacted.Index), uint64(c.log.compacted.Term), uint64(c.log.told), uint64(c.log.end), uint64(c.log.cachedFrom()))
+	number(uint64(c.snapshot.Index), uint64(c.snapshot.Term), c.installing, c.founded, c.endingAfter)
+	for _, start := range c.log.terms {
+		number(uint64(start.First), uint64(start.Term))
+	}
+	for entry := range (Entries{c.log.runs}).All() {
+		number(uint64(entry.Kind))
+		text(string(entry.Data))
+	}
+	number(uint64(c.role), uint64(c.leaderContact), uint64(c.quietUntil))
+	text(string(c.leader))
+	text(c.leaderAddress)
+	number(c.leaderDisk)
+	flag(c.heardLeader)
+	f := c.failover
+	number(uint64(f.term), uint64(f.tried), boolToUint(f.watches), boolToUint(f.isGone), uint64(f.turn), uint64(len(f.held)), uint64(f.heldUntil))
+	number(uint64(c.electionDeadline), c.candidacy, uint64(c.heartbeatDue), c.round, c.readRound, uint64(c.hedgeAt))
+	for _, id := range sortedKeys(c.ballots) {
+		text(string(id))
+		flag(c.ballots[id].granted)
+	}
+	for _, p := range c.peers {
+		text(string(p.id))
+		number(p.numbers()...)
+	}
+	if h := c.handover; h != nil {
+		text(string(h.to))
+		number(uint64(h.deadline), boolToUint(h.sent))
+	}
+	number(uint64(c.departure), uint64(c.preferAt), boolToUint(c.belonged), boolToUint(c.joined), boolToUint(c.removed), c.settings.incarnation)
+	number(boolToUint(c.lease.held), uint64(c.lease.since), c.lease.round, uint64(c.lease.sent), boolToUint(c.lease.under == c.reconfigured), boolToUint(c.lease.void))
+	h := fnv.New64a()
+	h.Write(b)
+	return h.Sum64()
+}
+
+func (l *raftLog) clone() raftLog {
+	l.runs, l.terms = slices.Clip(l.runs), slices.Clip(l.terms)
+	return *l
+}
+
+func (p *progress) clone() *progress {
+	q := *p
+	q.inflight = slices.Clone(p.inflight)
+	q.transfer = p.transfer.clone()
+	return &q
+}
+
+// numbers lists the state for a digest.
+func (p *progress) numbers() []uint64 {
+	n := []uint64{
+		uint64(p.match), uint64(p.next), uint64(p.bytes), uint64(p.sentCommit), uint64(p.lastAck),
+		uint64(p.contact), uint64(p.retryAt), uint64(len(p.inflight)),
+	}
+	for _, f := range p.inflight {
+		n = append(n, uint64(f.prev), uint64(f.last), uint64(f.bytes), uint64(f.sent))
+	}
+	if t := p.transfer; t != nil {
+		n = append(n, uint64(t.id.Index), uint64(t.id.Term), t.size, t.next, boolToUint(t.busy), uint64(t.pace.at), uint64(t.pace.credit), uint64(t.sent), uint64(t.timeout))
+	}
+	return append(n,
+		uint64(p.pace.at), uint64(p.pace.credit), p.pace.grown, boolToUint(p.paced), uint64(p.slow),
+		boolToUint(p.probing), boolToUint(p.otherDisk), boolToUint(p.reading), boolToUint(p.granted), p.disk, uint64(p.lastKind),
+		uint64(p.since), boolToUint(p.removed), uint64(p.removedAt), p.removalRound, boolToUint(p.knowsRemoval), p.asked, p.answered, p.timed, uint64(p.timedAt), uint64(p.took), uint64(p.quiet))
+}
+
+func (t *transfer) clone() *transfer {
+	if t == nil {
+		return nil
+	}
+	u := *t
+	return &u
+}
+
+// clone returns an independent copy, but for those who wait.
+func (r reconfiguration) clone() reconfiguration {
+	r.early, r.inquiries, r.catchUps = slices.Clone(r.early), slices.Clone(r.inquiries), slices.Clone(r.catchUps)
+	for i, q := range r.inquiries {
+		p := *q
+		p.disks = maps.Clone(q.disks)
+		r.inquiries[i] = &p
+	}
+	for i, u := range r.catchUps {
+		v := *u
+		r.catchUps[i] = &v
+	}
+	if r.change != nil {
+		w := *r.change
+		r.change = &w
+	}
+	return r
+}
+
+// words lists the state for a digest.
+func (r reconfiguration) words() []any {
+	words := []any{len(r.early), r.asked}
+	for _, e := range r.early {
+		words = append(words, e.expected, e.changes)
+	}
+	for _, q := range r.inquiries {
+		words = append(words, q.expected, q.changes, q.number, q.since, q.disks, q.askAt, q.until)
+	}
+	for _, u := range r.catchUps {
+		words = append(words, u.id, u.target, u.since, u.rounds, u.got, u.gotAt)
+	}
+	if w := r.change; w != nil {
+		words = append(words, w.index, w.term)
+	}
+	if w := r.handover; w != nil {
+		words = append(words, w.to, w.until)
+	}
+	return words
+}
+
+// clone returns an independent copy, but for those who wait.
+func (r reads) clone() reads {
+	r.batches, r.applies = slices.Clone(r.batches), slices.Clone(r.applies)
+	for i := range r.batches {
+		r.batches[i].waiting = slices.Clone(r.batches[i].waiting)
+	}
+	return r
+}
+
+// words lists the state for a digest.
+func (r reads) words() []any {
+	words := []any{r.term, r.leader, r.count, r.unnotified, r.notifyAt, r.fresh, r.call != nil}
+	for _, b := range r.batches {
+		words = append(words, b.round, b.index, b.since, b.level, len(b.waiting))
+	}
+	for _, a := range r.applies {
+		words = append(words, a.index)
+	}
+	return words
+}
+
+func (a addresses) clone() addresses {
+	a.said, a.heard, a.logged = maps.Clone(a.said), maps.Clone(a.heard), maps.Clone(a.logged)
+	a.failures, a.turns = maps.Clone(a.failures), maps.Clone(a.turns)
+	return a
+}
+
+// step is what one advance was given.
+type step struct {
+	now     time.Duration
+	wait    time.Duration // the end of the election wait, which timeOut moves
+	events  []any
+	batches []*batch
+}
+
+// describe says what an advance led to, for comparison.
+func describe(w work) string {
+	text := fmt.Sprintln(w.resets, w.notes, w.failure, w.snapshotReads, w.closes, len(w.chunks), len(w.outcomes))
+	if w.save != nil {
+		text += fmt.Sprintln(w.save.HardState, w.save.Commit, termsOf(w.save.Entries), w.save.Compacted)
+	}
+	if w.apply != nil {
+		text += fmt.Sprintln("apply", w.apply.first, w.apply.last, w.apply.entries.Len(), w.apply.restore, w.apply.capture)
+	}
+	if w.snapshot != nil {
+		text += fmt.Sprintf("write %+v\n", w.snapshot.metadata)
+	}
+	for _, r := range w.reads {
+		text += fmt.Sprintf("read %+v\n", r)
+	}
+	for _, r := range w.requests {
+		text += fmt.Sprintf("to %s %T %+v\n", r.to, r.message, r.message)
+	}
+	for _, r := range w.replies {
+		text += fmt.Sprintf("reply %T %+v\n", r.response, r.response)
+	}
+	for _, f := range w.failed {
+		text += fmt.Sprintln("failed", f.first, f.term, len(f.proposals), f.err)
+	}
+	return text
+}
+
+// A clone is a world of its own: whatever happens to it never shows in the
+// original, and what happens to both alike leads to the same.
+func TestCloneIsIndependentAndActsAlike(t *testing.T) {
+	t.Parallel()
+	seeds := uint64(40)
+	if testenv.Brief() {
+		seeds = 8
+	}
+	for seed := range seeds {
+		w := newWalk(t, seed, "a b c")
+		clones := map[NodeID]*driver{}
+		lives := map[NodeID]int{}
+		hashes := map[NodeID]uint64{}
+		record := func(n *rigNode, s step, out work) {
+			if clones[n.id] == nil || lives[n.id] != n.life {
+				return
+			}
+			require.Equal(t, hashes[n.id], clones[n.id].hash(), "seed %d: stepping the original changed the clone", seed)
+			clones[n.id].core.electionDeadline = s.wait
+			before := n.driver.hash()
+			require.Equal(t, describe(out), describe(clones[n.id].advance(s.now, s.events, s.batches)), "seed %d", seed)
+			require.Equal(t, before, n.driver.hash(), "seed %d: stepping the clone changed the original", seed)
+			require.Equal(t, before, clones[n.id].hash(), "seed %d: equal steps, equal hashes", seed)
+			hashes[n.id] = before
+		}
+		w.watch = record
+		for i := range 600 {
+			if i%50 == 0 {
+				clear(clones)
+				for _, id := range w.ids {
+					if w.up(id) {
+						clones[id] = w.node(id).driver.clone()
+						hashes[id], lives[id] = clones[id].hash(), w.node(id).life
+						require.Equal(t, w.node(id).driver.hash(), hashes[id])
+					}
+				}
+			}
+			w.act()
+		}
+	}
+}
+
+// Equal tests run equally: two walks of one seed end in the same states.
+func TestEqualWalksHaveEqualHashes(t *testing.T) {
+	for seed := range uint64(6) {
+		one, two := newWalk(t, seed, "a b c"), newWalk(t, seed, "a b c")
+		for i := range 500 {
+			one.act()
+			two.act()
+			for _, id := range one.ids {
+				require.Equal(t, one.up(id), two.up(id))
+				if one.up(id) {
+					require.Equal(t, one.node(id).driver.hash(), two.node(id).driver.hash(), "seed %d, action %d", seed, i)
+				}
+			}
+		}
+	}
+}
+
+// partsOfTheState change one part each of a driver that leads.
+var partsOfTheState = map[string]func(d *driver, c *core){
+	"currentTerm":      func(_ *driver, c *core) { c.currentTerm++ },
+	"votedDisk":        func(_ *driver, c *core) { c.votedDisk++ },
+	"votedFor":         func(_ *driver, c *core) { c.votedFor = "a" },
+	"remembered":       func(_ *driver, c *core) { c.lastChange++ },
+	"durable":          func(_ *driver, c *core) { c.durableChange++ },
+	"writing":          func(_ *driver, c *core) { c.writingChange++ },
+	"writingSince":     func(_ *driver, c *core) { c.writingSince++ },
+	"isWriting":        func(_ *driver, c *core) { c.isWriting = !c.isWriting },
+	"log":              func(_ *driver, c *core) { c.log.truncate(4) },
+	"log.durable":      func(_ *driver, c *core) { c.log.durable++ },
+	"log.handed":       func(_ *driver, c *core) { c.log.handed-- },
+	"log.writing":      func(_ *driver, c *core) { c.log.writing-- },
+	"commitIndex":      func(_ *driver, c *core) { c.commitIndex++ },
+	"role":             func(_ *driver, c *core) { c.role = Candidate },
+	"leader":           func(_ *driver, c *core) { c.leader = "" },
+	"leaderAddress":    func(_ *driver, c *core) { c.leaderAddress = "elsewhere" },
+	"leaderDisk":       func(_ *driver, c *core) { c.leaderDisk++ },
+	"belonged":         func(_ *driver, c *core) { c.belonged = !c.belonged },
+	"joined":           func(_ *driver, c *core) { c.joined = !c.joined },
+	"incarnation":      func(_ *driver, c *core) { c.settings.incarnation++ },
+	"removed":          func(_ *driver, c *core) { c.removed = !c.removed },
+	"endingAfter":      func(_ *driver, c *core) { c.endingAfter++ },
+	"founded":          func(_ *driver, c *core) { c.founded++ },
+	"leaderContact":    func(_ *driver, c *core) { c.leaderContact++ },
+	"heardLeader":      func(_ *driver, c *core) { c.heardLeader = !c.heardLeader },
+	"quietUntil":       func(_ *driver, c *core) { c.quietUntil++ },
+	"electionDeadline": func(_ *driver, c *core) { c.electionDeadline++ },
+	"candidacy":        func(_ *driver, c *core) { c.candidacy++ },
+	"ballots":          func(_ *driver, c *core) { c.ballots["a"] = ballot{granted: true} },
+	"heartbeatDue":     func(_ *driver, c *core) { c.heartbeatDue++ },
+	"round":            func(_ *driver, c *core) { c.round++ },
+	"readRound":        func(_ *driver, c *core) { c.readRound++ },
+	"hedgeAt":          func(_ *driver, c *core) { c.hedgeAt++ },
+	"asked":            func(_ *driver, c *core) { c.peers[0].asked++ },
+	"timed":            func(_ *driver, c *core) { c.peers[0].timed++ },
+	"timedAt":          func(_ *driver, c *core) { c.peers[0].timedAt++ },
+	"answered":         func(_ *driver, c *core) { c.peers[0].answered++ },
+	"took":             func(_ *driver, c *core) { c.peers[0].took++ },
+	"quiet":            func(_ *driver, c *core) { c.peers[0].quiet++ },
+	"lease":            func(_ *driver, c *core) { c.lease.held = !c.lease.held },
+	"lease's start":    func(_ *driver, c *core) { c.lease.since++ },
+	"lease's round":    func(_ *driver, c *core) { c.lease.round++ },
+	"lease's sending":  func(_ *driver, c *core) { c.lease.sent++ },
+	"lease's members":  func(_ *driver, c *core) { c.lease.under++ },
+	"lease's end":      func(_ *driver, c *core) { c.lease.void = true },
+	"reads":            func(d *driver, _ *core) { d.reads.batches = []readBatch{{round: 1}} },
+	"untold":           func(d *driver, _ *core) { d.reads.unnotified = true },
+	"tellAt":           func(d *driver, _ *core) { d.reads.notifyAt++ },
+	"question":         func(d *driver, _ *core) { d.reads.call = new(ForwardRequest) },
+	"confirmed reads":  func(d *driver, _ *core) { d.reads.applies = []appliedWait{{index: 1}} },
+	"freshness":        func(d *driver, _ *core) { d.reads.fresh[ReadConfirmed].at++ },
+	"chance":           func(_ *driver, c *core) { c.drawElectionWait() },
+	"match":            func(_ *driver, c *core) { c.peers[0].match++ },
+	"next":             func(_ *driver, c *core) { c.peers[0].next++ },
+	"probing":          func(_ *driver, c *core) { c.peers[0].probing = !c.peers[0].probing },
+	"inflight":         func(_ *driver, c *core) { c.peers[0].inflight = nil },
+	"bytes":            func(_ *driver, c *core) { c.peers[0].bytes++ },
+	"sentCommit":       func(_ *driver, c *core) { c.peers[0].sentCommit++ },
+	"contact":          func(_ *driver, c *core) { c.peers[0].contact++ },
+	"retryAt":          func(_ *driver, c *core) { c.peers[0].retryAt++ },
+	"log.told":         func(_ *driver, c *core) { c.log.told++ },
+	"snapshot":         func(_ *driver, c *core) { c.snapshot.Index++ },
+	"snapshot's term":  func(_ *driver, c *core) { c.snapshot.Term++ },
+	"installing":       func(_ *driver, c *core) { c.installing++ },
+	"transfer":         func(_ *driver, c *core) { c.peers[0].transfer = new(transfer) },
+	"log.compacted":    func(_ *driver, c *core) { c.log.compacted.Term++ },
+	"log.terms":        func(_ *driver, c *core) { c.log.terms[0].Term++ },
+	"log.end":          func(_ *driver, c *core) { c.log.end++ },
+	"log.runs":         func(_ *driver, c *core) { c.log.runs = c.log.runs[1:] },
+	"reading":          func(_ *driver, c *core) { c.peers[0].reading = true },
+	"otherDisk":        func(_ *driver, c *core) { c.peers[0].otherDisk = true },
+	"applied":          func(d *driver, _ *core) { d.applied++ },
+	"unsettled":        func(d *driver, _ *core) { d.unfinished[0].last++ },
+	"unsettledBytes":   func(d *driver, _ *core) { d.unfinishedBytes++ },
+	"applying":         func(d *driver, _ *core) { d.applying = !d.applying },
+	"waiting":          func(d *driver, _ *core) { d.waiting[0].first++ },
+	"rejected":         func(d *driver, _ *core) { d.rejected["a"] = "why" },
+	"requests": func(d *driver, _ *core) {
+		d.requests = []request{{to: "a", message: &VoteRequest{Term: 3}, term: 3}}
+	},
+	"a request's role": func(d *driver, _ *core) {
+		d.requests = []request{{to: "a", message: &VoteRequest{Term: 3}, term: 3, role: Candidate}}
+	},
+	"a request's message": func(d *driver, _ *core) {
+		d.requests = []request{{to: "a", message: &VoteRequest{Term: 4}, term: 3}}
+	},
+	"capturing":          func(d *driver, _ *core) { d.compaction.capturing = true },
+	"writing a snapshot": func(d *driver, _ *core) { d.compaction.writing = true },
+	"wanted":             func(d *driver, _ *core) { d.compaction.wanted = true },
+	"snapshot retried":   func(d *driver, _ *core) { d.compaction.retryAt++ },
+	"fresh":              func(d *driver, _ *core) { d.compaction.fresh = !d.compaction.fresh },
+	"sessions":           func(d *driver, _ *core) { d.compaction.sessions = true },
+	"snapshot's size":    func(d *driver, _ *core) { d.compaction.size++ },
+	"last snapshot":      func(d *driver, _ *core) { d.compaction.last.index++ },
+	"bytes applied":      func(d *driver, _ *core) { d.compaction.bytes++ },
+	"marks":              func(d *driver, _ *core) { d.compaction.marks = []mark{{1, 1}} },
+	"resolutions":        func(d *driver, _ *core) { d.resolutions = []*resolution{{EntryID: EntryID{1, 1}}} },
+	"snapshot's waiters": func(d *driver, _ *core) { d.compaction.waiters = []snapshotWaiter{{index: 1}} },
+	"replies":            func(d *driver, _ *core) { d.replies = []reply{{response: &HeartbeatResponse{Round: 1}}} },
+	"other replies":      func(d *driver, _ *core) { d.replies = []reply{{response: &HeartbeatResponse{Round: 2}}} },
+	"appendReplies":      func(d *driver, _ *core) { d.appendReplies = []reply{{response: &AppendResponse{Match: 1}}} },
+}
+
+// Each part of the state that later steps depend on shows in the hash.
+func TestHashShowsEveryPartOfTheState(t *testing.T) {
+	base := func() *driver {
+		r := leading(t, at{log: "1 1 2", term: 2, commit: 1})
+		r.propose("b", "x")
+		return r.node("b").driver
+	}
+	require.Equal(t, base().hash(), base().hash())
+	for name, change := range partsOfTheState {
+		d := base()
+		change(d, d.core)
+		require.NotEqual(t, base().hash(), d.hash(), name)
+	}
+	sending := func(t transfer) uint64 {
+		d := base()
+		d.core.peers[0].transfer = &t
+		return d.hash()
+	}
+	for name, other := range map[string]transfer{
+		"index": {id: EntryID{1, 0}}, "term": {id: EntryID{0, 1}}, "size": {size: 1}, "next": {next: 1}, "busy": {busy: true},
+		"pace's time": {pace: pace{at: 1}}, "pace's credit": {pace: pace{credit: 1}},
+		"sent": {sent: 1}, "patience": {timeout: 1},
+	} {
+		require.NotEqual(t, sending(transfer{}), sending(other), "a transfer's %s", name)
+	}
+	paced := func(p pace) uint64 {
+		d := base()
+		d.core.peers[0].pace = p
+		return d.hash()
+	}
+	for name, other := range map[string]pace{"at": {at: 1}, "credit": {credit: 1}, "grown": {grown: 1}} {
+		require.NotEqual(t, paced(pace{}), paced(other), "a pace's %s", name)
+	}
+}
+
+// walk is a rig that is shaken at random.
+type walk struct {
+	*rig
+	random    *rand.Rand
+	proposals []*outcome
+	texts     []string
+	decisions []walkDecision // of those who want other members or another leader
+}
+
+// walkDecision is to come from a process, as long as that lives.
+type walkDecision struct {
+	*decision
+	node *rigNode
+	life int
+}
+
+func newWalk(t *testing.T, seed uint64, names string) *walk {
+	r := newRig(t, names)
+	if seed%4 > 1 {
+		r.addJoiners("x y")
+	}
+	return startWalk(r, seed)
+}
+
+func startWalk(r *rig, seed uint64) *walk {
+	r.seed = seed
+	r.cache = []int{32 << 20, 1, 400}[seed%3] // bytes
+	r.every, r.sync, r.trail = []int{0, 2, 6}[seed/3%3], []int64{0, 60}[seed/2%2], 1+int(seed%3)
+	r.tune = func(s *coreSettings) {
+		s.maxInflightMessages, s.maxBatchBytes, s.maxInflightBytes, s.chunkBytes = 4, 40, 100, 120
+	}
+	for _, id := range r.ids {
+		r.start(id)
+	}
+	return &walk{rig: r, random: chance(seed)}
+}
+
+func (w *walk) someone() NodeID { return w.ids[w.random.IntN(len(w.ids))] }
+
+// act does one thing at random. Most of it is delivering and writing, so that
+// the cluster gets somewhere; the rest is what goes wrong.
+func (w *walk) act() {
+	id := w.someone()
+	switch p := w.random.IntN(1000); {
+	case p < 480:
+		w.deliverOne()
+	case p < 500:
+		w.disturbOne()
+	case p < 720:
+		w.finishWrite(id)
+	case p < 780:
+		w.apply(id)
+	case p < 800:
+		w.read(id)
+	case p < 840:
+		w.workOnSnapshots(id)
+	case p < 940:
+		w.elapse()
+	case p < 967:
+		if w.up(id) {
+			w.proposeOne(id)
+		}
+	case p < 970:
+		if leader := w.leader(); leader != "" && w.ids[len(w.ids)-1] == "y" {
+			w.reconfigure(leader)
+		}
+	case p < 975:
+		if w.up(id) && w.core(id).role != Leader {
+			w.timeOut(id)
+		}
+	case p < 978:
+		w.disconnect(id, w.someone())
+	case p < 981:
+		w.isolate(id)
+	case p < 986:
+		w.heal()
+	case p < 989:
+		w.crash(id)
+	case p < 991:
+		w.crashAfterWrite(id)
+	case p < 993:
+		w.wantSnapshot(id, func(Index, error) {})
+	default:
+		if !w.up(id) {
+			w.restart(id)
+		}
+	}
+}
+
+// deliverOne delivers one message, more often than not the oldest.
+func (w *walk) deliverOne() {
+	if len(w.table) == 0 {
+		return
+	}
+	i := 0
+	if w.random.IntN(4) == 0 {
+		i = w.random.IntN(len(w.table))
+	}
+	p := w.table[i]
+	w.table = slices.Delete(w.table, i, i+1)
+	w.deliver(p)
+}
+
+// disturbOne drops a message or repeats it.
+func (w *walk) disturbOne() {
+	if len(w.table) == 0 {
+		return
+	}
+	i := w.random.IntN(len(w.table))
+	p := w.table[i]
+	if p.lost || len(w.table) > 200 || w.random.IntN(2) == 0 {
+		w.table = slices.Delete(w.table, i, i+1)
+		if !p.lost && w.random.IntN(2) == 0 {
+			w.lose(p)
+		}
+		return
+	}
+	again := *p
+	w.table = slices.Insert(w.table, w.random.IntN(len(w.table)+1), &again)
+}
+
+// elapse moves time on; who has something due may be late.
+func (w *walk) elapse() {
+	w.now += time.Duration(w.random.Int64N(int64(beat / 3)))
+	for _, id := range w.ids {
+		if w.up(id) && w.core(id).deadline() <= w.now && w.random.IntN(4) > 0 {
+			w.do(id)
+		}
+		w.expire(id)
+	}
+}
+
+func (w *walk) proposeOne(id NodeID) {
+	if leader := w.leader(); leader != "" && w.random.IntN(4) > 0 {
+		id = leader
+	}
+	text := fmt.Sprintf("command %d", len(w.proposals))
+	w.texts = append(w.texts, text)
+	w.proposals = append(w.proposals, w.propose(id, text)...)
+}
+
+// reconfigure wants up to three changes of the members at once, or another leader.
+func (w *walk) reconfigure(leader NodeID) {
+	n := w.nodes[leader]
+	if w.random.IntN(4) == 0 {
+		w.decisions = append(w.decisions, walkDecision{w.transfer(leader, w.someone()), n, n.life})
+		return
+	}
+	var changes []MemberChange
+	for range 1 + w.random.IntN(3) {
+		id := w.someone()
+		_, member := w.core(leader).configuration.member(id)
+		kinds := []MemberChange{w.adds(id), w.addsLearner(id)}
+		if member {
+			kinds = []MemberChange{w.promotes(id), w.demotes(id), removes(id)}
+		}
+		changes = append(changes, kinds[w.random.IntN(len(kinds))])
+	}
+	w.decisions = append(w.decisions, walkDecision{w.change(leader, 0, changes...), n, n.life})
+}
+
+// finish heals everything and requires that the cluster recovers, and that
+// every proposer was told the truth.
+func (w *walk) finish() {
+	w.heal()
+	for _, id := range w.ids {
+		if !w.up(id) {
+			w.restart(id)
+		}
+	}
+	w.requireHealthy()
+	for _, d := range w.decisions {
+		require.True(w.t, d.ended || d.life != d.node.life || !w.up(d.node.id), "somebody still waits for %s", d.node.id)
+	}
+	for i, o := range w.proposals {
+		n := 0
+		for _, command := range w.commands {
+			if command == w.texts[i] {
+				n++
+			}
+		}
+		require.LessOrEqual(w.t, n, 1, "%s was applied twice", w.texts[i])
+		if !o.ended {
+			continue // proposed to a process that crashed
+		}
+		switch {
+		case o.err == nil:
+			require.Equal(w.t, 1, n, "%s was acknowledged and is gone", w.texts[i])
+			require.Equal(w.t, "did "+w.texts[i], string(o.result.Response))
+			if term, kept := w.core(w.leader()).log.term(o.result.Index); kept {
+				require.Equal(w.t, o.result.Term, term)
+			}
+		default:
+			_, unknown := o.err.(*OutcomeUnknownError)
+			if !unknown {
+				require.ErrorIs(w.t, o.err, ErrNotAccepted)
+				require.Zero(w.t, n, "%s was refused and applied", w.texts[i])
+			}
+		}
+	}
+}
+
+func TestRandomWalks(t *testing.T) {
+	t.Parallel()
+	seeds := 200
+	if testenv.Brief() {
+		seeds = 20
+	}
+	var came atomic.Int64
+	t.Cleanup(func() { require.Positive(t, came.Load(), "no snapshot was ever sent and received") })
+	for i := range 4 {
+		t.Run(fmt.Sprint(i), func(t *testing.T) {
+			t.Parallel()
+			for seed := i; seed < seeds; seed += 4 {
+				came.Add(int64(randomWalk(t, uint64(seed))))
+			}
+		})
+	}
+}
+
+// randomWalk returns how many snapshots arrived at a node.
+func randomWalk(t *testing.T, seed uint64) int {
+	defer func() {
+		if p := recover(); p != nil {
+			panic(fmt.Sprintf("seed %d: %v", seed, p))
+		}
+		if t.Failed() {
+			t.Logf("seed %d", seed)
+		}
+	}()
+	names := "a b c"
+	if seed%2 == 1 {
+		names = "a b c d e"
+	}
+	w := newWalk(t, seed, names)
+	for range 2000 {
+		w.act()
+	}
+	w.finish()
+	return w.came
+}

@@ -1,0 +1,277 @@
+package raft
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/raft/raft/internal/quorum"
+	"github.com/raft/raft/internal/wire"
+)
+
+// Members compare their states. From time to time the leader appends a mark. Each member applies the
+// log up to exactly there, computes a checksum, and exchanges it with all others. Each judges for itself.
+
+// Comparison is what a node has found when members last compared the checksums of their states, see
+// [ChecksumStateMachine].
+type Comparison struct {
+	Index    Index    `json:"index"`           // the last entry that the states reflect
+	Checksum uint64   `json:"checksum,string"` // of this node's state
+	Compared []NodeID `json:"compared"`        // members of this node's ApplicationVersion whose checksum it knows, itself included
+
+	// Differing are the members whose state is not that of a majority of the voters.
+	Differing []NodeID `json:"differing,omitempty"`
+
+	// Split says that states differ and no majority agrees, so that no member can be named.
+	Split bool `json:"split,omitempty"`
+}
+
+// finding says in words what is wrong, if anything.
+func (r Comparison) finding() string {
+	switch {
+	case r.Split:
+		return fmt.Sprintf("the states of %v differ at entry %d, and no majority agrees: the state machine may not be deterministic", r.Compared, r.Index)
+	case len(r.Differing) > 0:
+		return fmt.Sprintf("the state of %v differs from the majority's at entry %d", r.Differing, r.Index)
+	default:
+		return ""
+	}
+}
+
+// comparisonMark is the data of an EntryNoop at which states are compared. Earlier releases ignore it.
+const comparisonMark = "compare"
+
+// checksumSource says where the checksums of a state machine come from.
+type checksumSource uint8
+
+const (
+	noChecksums     checksumSource = iota
+	machineChecksum                // it is a ChecksumStateMachine
+	viewChecksum                   // its views are ChecksumViews
+	unknownChecksum                // it has views, and none was seen yet
+)
+
+// comparison is what a driver knows about checksums.
+type comparison struct {
+	source    checksumSource
+	since     time.Duration       // when the last comparison began or ended on this node
+	passed    Index               // the last mark that the state machine has reached
+	viewing   bool                // the view that is captured or open is for a checksum
+	sums      map[NodeID]stateSum // the latest of each member, and of this node
+	waitUntil time.Duration       // for the checksums of others; 0 once that is over
+	stopAt    time.Duration       // when this node stops because it differs; 0 if it does not
+	result    Comparison
+}
+
+// stateSum is the checksum of a member's state at a mark.
+type stateSum struct {
+	index   Index
+	sum     uint64
+	version string
+}
+
+// checksummed: the state machine has returned its checksum at an entry, or an error.
+type checksummed struct {
+	index Index
+	sum   uint64
+	err   error
+}
+
+var errNoChecksum = errors.New("the view of the state machine has no checksum")
+
+// marshal encodes it as [index, checksum, version].
+func (s stateSum) marshal() []byte {
+	return wire.AppendString(wire.AppendUint(wire.AppendUint(wire.AppendArrayLen(nil, 3), uint64(s.index)), s.sum), s.version)
+}
+
+// unmarshal reads what marshal wrote, and ignores further fields.
+func (s *stateSum) unmarshal(data []byte) error {
+	r := wire.NewReader(data)
+	fields := r.ArrayLen()
+	*s = stateSum{Index(r.Uint()), r.Uint(), r.String(maxNameBytes)}
+	if r.Skip(fields - 3); r.Err() != nil {
+		return fmt.Errorf("%w: checksum of a state: %w", ErrInvalidMessage, r.Err())
+	}
+	return nil
+}
+
+// isComparisonDue reports whether this node leads and is to begin a comparison.
+func (d *driver) isComparisonDue(now time.Duration) bool {
+	c, p := d.core, &d.comparison
+	return c.role == Leader && now-p.since >= d.settings.compareInterval && len(c.configuration.members) > 1 &&
+		c.handover == nil && !p.viewing && (c.marked <= d.applied || c.marked > c.log.last())
+}
+
+// advanceComparison does what is due by time.
+func (d *driver) advanceComparison(now time.Duration) {
+	c, p := d.core, &d.comparison
+	if p.source == noChecksums {
+		return
+	}
+	if p.source != unknownChecksum && d.isComparisonDue(now) {
+		d.step(now, proposed{1, appendEntry(nil, EntryNoop, []byte(comparisonMark))})
+		c.marked, p.since = c.log.last(), now
+	}
+	if p.waitUntil > 0 && now >= p.waitUntil {
+		p.waitUntil = 0
+		d.judge(now)
+	}
+	if p.stopAt > 0 && now >= p.stopAt {
+		_ = c.fail(fmt.Errorf("%w: node %s, at entry %d: find the cause, then replace the member by one with an empty storage", ErrDiverged, c.settings.id, p.result.Index))
+	}
+}
+
+// scheduleChecksum asks the applier for a checksum if the state is at a mark, and reports whether it
+// did. A leader also asks once to learn whether views have checksums. There is only one view at a
+// time, and commands must not wait for it, so a member that is writing a snapshot misses the mark.
+func (d *driver) scheduleChecksum(now time.Duration) bool {
+	p := &d.comparison
+	if p.source == noChecksums || d.isAhead() {
+		return false
+	}
+	if d.applied == d.core.marked && d.applied > p.passed {
+		p.passed = d.applied
+	} else if p.source != unknownChecksum || !d.isComparisonDue(now) {
+		return false
+	}
+	if p.source != machineChecksum && d.compaction.writing {
+		return false
+	}
+	p.since, p.viewing = now, p.source != machineChecksum
+	task := &captureTask{metadata: SnapshotMetadata{EntryID: EntryID{Index: d.applied}}, forChecksum: true}
+	d.applying, d.work.apply = true, &applyTask{capture: task}
+	return true
+}
+
+// learnSource records what the first view shows.
+func (p *comparison) learnSource(view SnapshotView) {
+	if p.source != unknownChecksum || view == nil {
+		return
+	}
+	p.source = noChecksums
+	if _, ok := view.(ChecksumView); ok {
+		p.source = viewChecksum
+	}
+}
+
+// handleChecksummed sends this node's checksum to all other members. They answer with theirs, so each
+// pair has two chances.
+func (d *driver) handleChecksummed(now time.Duration, e checksummed) {
+	c, p := d.core, &d.comparison
+	p.viewing = false
+	switch {
+	case errors.Is(e.err, errNoChecksum):
+		return
+	case e.err != nil:
+		c.warn("compute no checksum", "", "at entry %d: %s", e.index, wordsOf(e.err))
+		return
+	case p.passed == 0: // it only showed that there are checksums
+		p.since = 0
+		return
+	}
+	own := stateSum{e.index, e.sum, d.settings.version}
+	p.since, p.waitUntil = now, now+10*c.settings.electionTimeout
+	for _, m := range c.configuration.members {
+		if m.ID != c.settings.id {
+			call := &ForwardRequest{Header: c.header(m.ID, c.configuration.disk(m.ID)), Kind: ForwardChecksum, Payload: own.marshal()}
+			d.work.requests = append(d.work.requests, request{to: m.ID, message: call, term: c.currentTerm, role: c.role, timeout: 2 * c.settings.electionTimeout})
+		}
+	}
+	d.recordSum(now, c.settings.id, own)
+}
+
+// handleChecksum records the checksum of a member, and answers with the latest of this node.
+func (d *driver) handleChecksum(now time.Duration, r *ForwardRequest, respond responder) {
+	var theirs stateSum
+	err := theirs.unmarshal(r.Payload)
+	if err == nil && d.core.checkAnswer(r.From, r.Incarnation) == nil {
+		d.recordSum(now, r.From, theirs)
+	}
+	own := d.comparison.sums[d.core.settings.id]
+	d.work.replies = append(d.work.replies, reply{respond: respond, response: forwardResponse(Result{Response: own.marshal()}, err)})
+}
+
+// handleChecksumAnswer records the checksum in an answer, if there is one.
+func (d *driver) handleChecksumAnswer(now time.Duration, e answered) {
+	var theirs stateSum
+	if r, ok := e.response.(*ForwardResponse); ok && theirs.unmarshal(r.Payload) == nil {
+		d.recordSum(now, e.from, theirs)
+	}
+}
+
+// recordSum keeps the latest checksum of each member, and none of other nodes.
+func (d *driver) recordSum(now time.Duration, id NodeID, s stateSum) {
+	p := &d.comparison
+	if s.index <= p.sums[id].index {
+		return
+	}
+	if p.sums == nil {
+		p.sums = map[NodeID]stateSum{}
+	}
+	p.sums[id] = s
+	maps.DeleteFunc(p.sums, func(id NodeID, _ stateSum) bool {
+		_, member := d.core.configuration.member(id)
+		return !member
+	})
+	if s.index == p.sums[d.core.settings.id].index {
+		d.judge(now)
+	}
+}
+
+// judge publishes a result once a member is known to differ, all have answered, or the wait is over.
+func (d *driver) judge(now time.Duration) {
+	c, p := d.core, &d.comparison
+	result, isComplete := compareSums(c.configuration, p.sums, p.sums[c.settings.id])
+	if result.Index == 0 || len(result.Differing) == 0 && !isComplete && p.waitUntil > 0 {
+		return
+	}
+	if finding := result.finding(); finding != "" && finding != p.result.finding() {
+		for _, id := range result.Differing {
+			c.warn("state differs", id, "%s", finding)
+		}
+		if result.Split {
+			c.warn("state differs", "", "%s", finding)
+		}
+	}
+	p.result, p.waitUntil = result, 0
+	if d.settings.stopOnDivergence && p.stopAt == 0 && slices.Contains(result.Differing, c.settings.id) {
+		p.stopAt = now + c.settings.electionTimeout // so that its checksum reaches the others
+	}
+}
+
+// compareSums compares the checksums of the index and version of own. A majority is one of the voters
+// that may run this version: those that have not answered count against it.
+func compareSums(c configuration, sums map[NodeID]stateSum, own stateSum) (r Comparison, isComplete bool) {
+	r, isComplete = Comparison{Index: own.index, Checksum: own.sum}, true
+	voters, votes := c.voters(), map[uint64]int{}
+	for _, m := range c.members {
+		switch s, weight := sums[m.ID], int(boolToUint(c.isVoter(m.ID))); {
+		case s.index != own.index:
+			isComplete = false
+		case s.version != own.version:
+			voters -= weight
+		default:
+			r.Compared = append(r.Compared, m.ID)
+			votes[s.sum] += weight
+		}
+	}
+	for sum, agreeing := range votes { // at most one has a majority
+		if agreeing >= quorum.Majority(voters) {
+			r.Differing = slices.DeleteFunc(slices.Clone(r.Compared), func(id NodeID) bool { return sums[id].sum == sum })
+		}
+	}
+	r.Split = len(votes) > 1 && len(r.Differing) == 0
+	return r, isComplete
+}
+
+// status returns a copy of the last result, or nil if there is none.
+func (p *comparison) status() *Comparison {
+	if p.result.Index == 0 {
+		return nil
+	}
+	r := p.result
+	r.Compared, r.Differing = slices.Clone(r.Compared), append([]NodeID(nil), r.Differing...)
+	return &r
+}

@@ -1,0 +1,525 @@
+package raft
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+)
+
+// Which messages a node accepts. A request names the disk and the founding that it is meant for,
+// and a response names the disk that sent it. The sender of a request need not be a member, because
+// terms and logs decide what the request achieves (thesis §4.1).
+
+// admitRequest passes on a request that is meant for this node and its disk.
+func (d *driver) admitRequest(now time.Duration, event any) {
+	e := event.(arrived)
+	if question, ok := e.request.(*VoteRequest); ok && question.Disk == whichDisk {
+		d.handleQuestion(now, question, e.respond)
+		return
+	}
+	if !d.isAdmitted(now, e) {
+		return
+	}
+	if call, ok := e.request.(*ForwardRequest); ok {
+		d.handleForward(now, call, e.respond)
+		return
+	}
+	d.step(now, event)
+}
+
+// isAdmitted reports whether a request is meant for this node and its disk. It refuses any other.
+func (d *driver) isAdmitted(now time.Duration, e arrived) bool {
+	c, h, invalid := d.core, e.request.header(), e.request.valid()
+	if call, ok := e.request.(*ForwardRequest); ok && call.Kind == ForwardJoin && h.Fingerprint == [16]byte{} {
+		h.Fingerprint = c.settings.fingerprint // it belongs to no cluster yet
+	}
+	beat, isBeat := e.request.(*Heartbeat)
+	if isBeat && h.Disk == 0 {
+		h.Disk = beat.expected(c.settings.id)
+	}
+	if invalid == nil {
+		c.joinCluster(h, e.request)
+	}
+	err := c.checkHeader(h)
+	if err == nil {
+		err = invalid
+	} else if errors.Is(err, ErrOtherDisk) && c.standsAlone() {
+		err = c.renounce(err)
+	} else if errors.Is(err, ErrOtherDisk) && isBeat && c.isReplaced(beat) {
+		err = c.fail(err)
+	}
+	if err != nil {
+		if errors.Is(err, ErrOtherDisk) && (h.Founding > 0 || h.Disk != anyFounder) {
+			d.missedUntil = now + 10*c.settings.electionTimeout
+		}
+		if isBeat && invalid == nil && errors.Is(err, ErrOtherDisk) {
+			d.noteCaller(beat)
+		}
+		d.refuse(now, h.From, e.respond, err)
+		return false
+	}
+	d.accept(h.From)
+	if address := addressIn(e.request); address != d.addresses.said[h.From] {
+		if _, member := c.configuration.member(h.From); member && c.checkAnswer(h.From, h.Incarnation) == nil {
+			d.addresses.hear(h.From, address)
+		}
+	}
+	if isBeat && beat.Term == c.currentTerm {
+		d.reconfiguration.announced = beat.Configuration
+		d.findLeader(beat)
+	}
+	return true
+}
+
+// refuse answers a request with an error.
+func (d *driver) refuse(now time.Duration, from NodeID, respond responder, err error) {
+	d.work.replies = append(d.work.replies, reply{respond: respond, response: err})
+	d.refused++
+	d.reject(now, from, err)
+}
+
+// addressIn returns where the sender of a request listens, or "" if the request does not say.
+func addressIn(request any) string {
+	switch r := request.(type) {
+	case *VoteRequest:
+		return r.Address
+	case *Heartbeat:
+		return r.LeaderAddress
+	default:
+		return ""
+	}
+}
+
+// expected returns the disk that a heartbeat names for a member in Contacts, or 0 if it names none.
+// Leaders of version 0.1.0 name disks nowhere else.
+func (r *Heartbeat) expected(id NodeID) uint64 {
+	for _, contact := range r.Contacts {
+		if contact.ID == id {
+			return contact.Incarnation
+		}
+	}
+	return 0
+}
+
+// joinCluster gives a node that waits to be added the fingerprint of its cluster. It comes from the
+// first leader or candidate that addresses this node's disk. The leader that adds the node may fail
+// before it sends anything, and the node's vote may be needed.
+func (c *core) joinCluster(h Header, request any) {
+	if c.settings.fingerprint != ([16]byte{}) || h.To != c.settings.id || h.From == c.settings.id || !h.From.valid() || !c.isFor(h.Disk) {
+		return
+	}
+	switch request.(type) {
+	case *VoteRequest, *Heartbeat, *AppendEntries:
+		c.settings.fingerprint = h.Fingerprint
+		c.noteChange()
+		c.note("join cluster", h.From, "it is of the cluster of fingerprint %x", h.Fingerprint)
+	}
+}
+
+// isFor reports whether disk, as a request names it, stands for the disk of this node.
+func (c *core) isFor(disk uint64) bool {
+	return disk == c.settings.incarnation || disk == 0 || disk == anyFounder && !c.joined
+}
+
+// checkHeader returns an error if a request is not for this node. A node that waits to be added has
+// no fingerprint yet. So if a request names another disk, the error is about the disk and not about
+// the cluster.
+func (c *core) checkHeader(h Header) error {
+	founding := c.configurationAt(c.commitIndex).founding // an uncommitted one may still be replaced
+	otherDisk, waits := !c.isFor(h.Disk), c.settings.fingerprint == [16]byte{}
+	switch {
+	case h.Fingerprint != c.settings.fingerprint && !(otherDisk && waits) || h.Group != 0:
+		return fmt.Errorf("%w: %s has fingerprint %x, %s has %x: they were founded with other names, Peers or addresses, or one of them was recovered", ErrWrongCluster, h.From, h.Fingerprint, c.settings.id, c.settings.fingerprint)
+	case h.To != c.settings.id || h.From == c.settings.id || !h.From.valid():
+		return fmt.Errorf("%w: from %q to %q arrived at %q: look at the addresses in Peers", ErrWrongNode, h.From, h.To, c.settings.id)
+	case !isSameFounding(h.Founding, founding) && !(otherDisk && c.standsAlone()):
+		return fmt.Errorf("%w: %s belongs to founding %016x, %s to founding %016x: two clusters have the same name, Peers and addresses, and one calls at an address of the other", ErrWrongCluster, h.From, h.Founding, c.settings.id, founding)
+	case otherDisk && h.Disk == anyFounder:
+		return fmt.Errorf("%w: the cluster of %s has not heard from node %s since it was founded, and this storage waits to be added: remove the member, then add it", ErrOtherDisk, h.From, c.settings.id)
+	case otherDisk:
+		return fmt.Errorf("%w: the cluster of %s knows node %s with disk %016x, and its storage is %016x: give it that storage back, or remove the member, then add it with Join", ErrOtherDisk, h.From, c.settings.id, h.Disk, c.settings.incarnation)
+	default:
+		return nil
+	}
+}
+
+// isSameFounding compares the numbers of two foundings. Zero means unknown, and matches any number.
+func isSameFounding(a, b uint64) bool { return a == b || a == 0 || b == 0 }
+
+// standsAlone reports whether this node was about to found a cluster, or has founded one as its
+// only member and has led it alone since. If another node then knows it with another disk, that
+// disk is lost and the cluster exists already. This node must neither vote nor lead.
+func (c *core) standsAlone() bool {
+	isFirst := c.soleVoter() && c.configuration.index <= foundingIndex+1 // the entry that names its disk
+	if c.commitIndex > foundingIndex && !isFirst {
+		return false // others rely, or relied, on what it has committed
+	}
+	for id, from := range c.configuration.origins {
+		if from.disk > 0 && (id != c.settings.id || from.disk != c.settings.incarnation) {
+			return false
+		}
+	}
+	return !c.joined
+}
+
+// isReplaced reports whether a heartbeat for another disk proves that this node's disk has been
+// replaced. It does if the last configuration on this node names its own disk, and a later one
+// names the other. A node that waits to be added keeps waiting. So does a node that the leader
+// takes for a removed member, because the change that added it may have been lost.
+func (c *core) isReplaced(r *Heartbeat) bool {
+	wasNamed := c.configuration.origins[c.settings.id].disk == c.settings.incarnation
+	isLater := r.Configuration > c.configuration.index && r.Term >= c.currentTerm
+	isOtherNamed := r.expected(c.settings.id) > 0
+	return wasNamed && isLater && isOtherNamed && r.Founding == c.configuration.founding && r.Founding > 0
+}
+
+// admitAnswer passes on the answers to this node's requests. A response counts only if it comes
+// from the disk that the configuration names.
+func (d *driver) admitAnswer(now time.Duration, event any) {
+	e := event.(answered)
+	vote, isVote := e.request.(*VoteRequest)
+	_, isBeat := e.request.(*Heartbeat)
+	call, isCall := e.request.(*ForwardRequest)
+	switch {
+	case isCall && call.Kind == ForwardChecksum:
+		d.handleChecksumAnswer(now, e)
+	case isCall:
+		d.handleForwardAnswer(call, e)
+	case isVote && vote.Disk == whichDisk:
+		d.handleDisk(now, vote.LastLogIndex, e)
+	case e.response != nil:
+		d.admitResponse(now, event)
+	case isVote:
+		d.addresses.answered(e.from, e.err, 1)
+		d.step(now, event)
+	case isBeat:
+		d.addresses.answered(e.from, e.err, triesOfAnAddress)
+		d.noteRefusal(now, e.from, e.err)
+		d.step(now, event)
+	default:
+		d.step(now, event)
+	}
+}
+
+// admitResponse passes on a member's response if it comes from the disk that the configuration
+// names. When a founding member first responds to a leader, the leader enters its disk into the
+// configuration before the response counts.
+func (d *driver) admitResponse(now time.Duration, event any) {
+	e := event.(answered)
+	c, from := d.core, e.from
+	p := c.peer(from)
+	if _, member := c.configuration.member(from); !member {
+		if p != nil { // a removed member that must still learn of its removal
+			d.step(now, event)
+		}
+		return
+	}
+	term, incarnation, address := e.response.(peerResponse).origin()
+	err := c.checkAnswer(from, incarnation)
+	if term > maxTerm { // the core would adopt it
+		err = fmt.Errorf("%w: answer of term %d", ErrInvalidMessage, term)
+	}
+	if err != nil && p.isNewAt(now, c.settings.electionTimeout) {
+		return
+	}
+	if p != nil {
+		p.otherDisk = err != nil
+	}
+	d.addresses.answered(from, err, triesOfAnAddress)
+	if err != nil {
+		d.reject(now, from, err)
+		return
+	}
+	d.accept(from)
+	d.addresses.hear(from, address)
+	vote, isVote := e.response.(*VoteResponse)
+	if isVote {
+		d.meetLeader(vote)
+	}
+	// A response to a vote request does not name the disk, because it may come from a node of another
+	// cluster. That node cannot refuse the first candidate, which has no founding number yet.
+	if p != nil && p.disk == anyFounder && !isVote && incarnation > 0 && e.term == c.currentTerm && term == c.currentTerm {
+		d.step(now, founderHeard{from, incarnation})
+		if p.disk == anyFounder {
+			return // it does not count until the configuration names its disk
+		}
+	}
+	d.step(now, event)
+}
+
+// noteRefusal records that a member refuses a leader's requests because it has another disk. The
+// member may stop after that, and not say so again.
+func (d *driver) noteRefusal(now time.Duration, from NodeID, err error) {
+	p := d.core.peer(from)
+	if p != nil && errors.Is(err, ErrOtherDisk) && !p.isNewAt(now, d.core.settings.electionTimeout) {
+		p.otherDisk = true
+		d.reject(now, from, err)
+	}
+}
+
+// logInterval is the least time between two log lines about the same refused peer. A peer may be
+// refused and accepted by turns, for example if another process uses its name too.
+const logInterval = time.Minute
+
+// reject records why a peer is refused. It logs each reason once, until the peer is accepted again.
+func (d *driver) reject(now time.Duration, from NodeID, err error) {
+	reason := wordsOf(err)
+	if !d.concerns(from) || d.rejected[from] == reason {
+		return
+	}
+	if d.core.configuration.index == 0 { // any number of clusters may call a node that waits to be added
+		clear(d.rejected)
+		if len(d.loggedAt) == maxEarly {
+			clear(d.loggedAt)
+		}
+	}
+	d.rejected[from] = reason
+	if last, ok := d.loggedAt[from]; ok && now < last+logInterval {
+		return
+	}
+	d.loggedAt[from] = now
+	d.core.warn("turn peer away", from, "%s", reason)
+}
+
+// concerns reports whether it matters that a peer is refused. It does for another member, for the
+// leader, and for any caller of a node that waits to be added.
+func (d *driver) concerns(id NodeID) bool {
+	_, member := d.core.configuration.member(id)
+	waits := d.core.configuration.index == 0 && id.valid()
+	return id != d.core.settings.id && (member || waits || id != "" && id == d.core.leader)
+}
+
+// accept forgets why a peer was refused.
+func (d *driver) accept(from NodeID) {
+	if len(d.rejected) > 0 {
+		delete(d.rejected, from)
+	}
+}
+
+// Where other nodes listen. An address is a hint, because a request that arrives at another node or
+// another disk is refused there. So a node tries the addresses that it knows in turn, until it gets
+// an answer.
+
+// addresses is what a driver knows about where other nodes listen.
+type addresses struct {
+	configured map[NodeID]string // Config.Peers of this start
+	said       map[NodeID]string // what each node last said about itself
+	heard      map[NodeID]string // the same, until the log gets a newer address
+	logged     map[NodeID]string // by the configuration in force
+	failures   map[NodeID]int    // calls in a row without an answer
+	turns      map[NodeID]int    // which of the known addresses to try, see pick
+	current    map[NodeID]string // what the transport uses
+	newLeader  Member            // a leader that the log does not know yet; no ID: none
+	tried      attempt           // the last one to reach a leader that may have moved
+	changed    bool              // current must be rebuilt
+	moved      bool              // a member may have been found elsewhere than the log says
+	builtFor   uint64            // the value of core.reconfigured that current was built for
+}
+
+// attempt identifies a call to the leader of a term at one of its addresses.
+type attempt struct {
+	term    Term
+	turn    int
+	address string
+}
+
+// triesOfAnAddress is how many heartbeats in a row may fail before the next address is tried. A
+// change of the address closes the connection, and a slow peer loses the entries that are under way
+// on it.
+const triesOfAnAddress = 3
+
+func newAddresses(configured map[NodeID]string) addresses {
+	return addresses{
+		configured: configured, said: map[NodeID]string{}, heard: map[NodeID]string{}, logged: map[NodeID]string{}, failures: map[NodeID]int{},
+		turns: map[NodeID]int{}, current: map[NodeID]string{}, changed: true,
+	}
+}
+
+// hear records where a member says that it listens. If the member does not answer at the address in
+// the log, this one is tried next. The log's comes first, because a member may know itself by an
+// address such as 0.0.0.0, which is useless to others.
+func (a *addresses) hear(id NodeID, address string) {
+	if address == "" || a.said[id] == address {
+		return
+	}
+	a.said[id], a.heard[id], a.changed = address, address, true
+	if a.failures[id] > 0 {
+		a.turns[id] = 1
+	}
+}
+
+// answered records the end of a call. After every tries failures in a row, the next address is
+// tried.
+func (a *addresses) answered(id NodeID, err error, tries int) {
+	if err == nil {
+		if a.failures[id] > 0 {
+			delete(a.failures, id)
+			a.moved = true
+		}
+		return
+	}
+	if a.failures[id]++; a.failures[id]%tries == 0 {
+		a.turns[id]++
+		a.changed = true
+	}
+}
+
+// pick returns the address to try for a member.
+func (a *addresses) pick(id NodeID, logged string) string {
+	var known []string
+	for _, address := range []string{logged, a.heard[id], a.configured[id]} {
+		if address != "" && !slices.Contains(known, address) {
+			known = append(known, address)
+		}
+	}
+	if len(known) == 0 {
+		return ""
+	}
+	return known[a.turns[id]%len(known)]
+}
+
+// meetLeader records the leader that a voter follows. This node has not heard from that leader, so
+// one of them has moved. If the log does not know the leader yet, this node also sends it a
+// request, so that the leader learns where this node listens.
+func (d *driver) meetLeader(r *VoteResponse) {
+	a, c := &d.addresses, d.core
+	if r.Leader == "" || r.LeaderAddress == "" || c.leader != "" {
+		return
+	}
+	if _, known := c.configuration.member(r.Leader); known {
+		a.hear(r.Leader, r.LeaderAddress)
+		return
+	}
+	a.newLeader = Member{ID: r.Leader, Address: r.LeaderAddress}
+	a.changed = true
+	d.greet(r.Leader, 0)
+}
+
+// noteCaller records a leader that calls an empty node by its lost disk. The node asks that leader
+// to add it, because Config.Peers may name no other member.
+func (d *driver) noteCaller(beat *Heartbeat) {
+	if a := &d.addresses; d.core.isNew() && len(a.configured) > 0 {
+		a.newLeader, a.changed = Member{ID: beat.From, Address: beat.LeaderAddress}, true
+	}
+}
+
+// findLeader tests the address of a leader that may have moved, because forwarded calls and reads
+// need it. A failure selects the next address, which the next heartbeat tests.
+func (d *driver) findLeader(beat *Heartbeat) {
+	a, id := &d.addresses, beat.From
+	said, next := a.said[id], attempt{beat.Term, a.turns[id], a.current[id]}
+	if said == "" || said == a.logged[id] && said == next.address || next == a.tried {
+		return
+	}
+	a.tried = next
+	d.greet(id, beat.Incarnation)
+}
+
+// greet sends a pre-vote request that no member grants, because it describes an empty log.
+func (d *driver) greet(id NodeID, disk uint64) {
+	c := d.core
+	question := &VoteRequest{Header: c.header(id, disk), Term: c.currentTerm + 1, PreVote: true, Address: c.settings.address}
+	d.work.requests = append(d.work.requests, request{to: id, message: question, term: c.currentTerm, role: c.role})
+}
+
+// updateAddresses returns the addresses that the transport is to use, or nil if it has them
+// already. They are those of members, of nodes that were removed not long ago, and of nodes that
+// are to be added.
+func (d *driver) updateAddresses() map[NodeID]string {
+	a, c := &d.addresses, d.core
+	if !a.changed && a.builtFor == c.reconfigured {
+		return nil
+	}
+	a.changed, a.builtFor = false, c.reconfigured
+	book := map[NodeID]string{}
+	for _, p := range c.peers {
+		if address := a.current[p.id]; address != "" {
+			book[p.id] = address
+		}
+	}
+	if _, known := c.configuration.member(a.newLeader.ID); known {
+		a.newLeader = Member{}
+	}
+	if a.newLeader.ID != "" {
+		book[a.newLeader.ID] = a.newLeader.Address
+	}
+	if c.configuration.index == 0 || c.settings.join { // it may ask them to be taken in
+		maps.Copy(book, a.configured)
+	}
+	for _, m := range c.configuration.members {
+		if before := a.logged[m.ID]; before != "" && before != m.Address {
+			delete(a.heard, m.ID) // the log has a newer address
+			delete(a.said, m.ID)  // but perhaps the member has not moved yet
+			a.turns[m.ID] = 0
+		}
+		a.logged[m.ID] = m.Address
+	}
+	for _, one := range append(slices.Clip(c.earlier), c.configuration) {
+		for _, m := range one.members {
+			book[m.ID] = a.pick(m.ID, m.Address)
+		}
+	}
+	for _, q := range d.reconfiguration.inquiries {
+		for _, change := range q.changes {
+			if change.Kind == ChangeAdd {
+				book[change.Member.ID] = change.Member.Address
+			}
+		}
+	}
+	if maps.Equal(a.current, book) {
+		return nil
+	}
+	a.current = book
+	d.forgetStrangers()
+	return book
+}
+
+// followMoves makes a leader enter the new addresses of members that have moved into the log, if no
+// other change is under way. They are only needed to find the members after the next start. All
+// moves are one change, because two members may have exchanged their addresses.
+func (d *driver) followMoves(now time.Duration) {
+	a, c := &d.addresses, d.core
+	if c.role != Leader || !a.moved {
+		return
+	}
+	var moves []MemberChange
+	for _, id := range sortedKeys(a.heard) {
+		m, member := c.configuration.member(id)
+		if found := a.current[id]; member && found == a.heard[id] && found != m.Address && a.failures[id] == 0 {
+			m.Address = found
+			moves = append(moves, MemberChange{Kind: ChangeUpdate, Member: m})
+		}
+	}
+	own, _ := c.configuration.member(c.settings.id)
+	if slices.ContainsFunc(moves, func(move MemberChange) bool { return move.Member.Address == own.Address }) {
+		own.Address = c.settings.address // another member is at the one in the log
+		moves = append(moves, MemberChange{Kind: ChangeUpdate, Member: own})
+	}
+	if len(moves) > 0 {
+		next, err := c.plannedChange(0, moves)
+		if err == nil {
+			d.step(now, configurationProposed{next})
+		}
+		if !errors.Is(err, ErrInvalidChange) { // otherwise another member has such an address
+			return
+		}
+	}
+	a.moved = false
+}
+
+// forgetStrangers forgets what is known about nodes that are not members and are not to be added.
+func (d *driver) forgetStrangers() {
+	a := &d.addresses
+	isStranger := func(id NodeID) bool { return a.current[id] == "" }
+	for _, known := range []map[NodeID]string{a.said, a.heard, a.logged} {
+		maps.DeleteFunc(known, func(id NodeID, _ string) bool { return isStranger(id) })
+	}
+	maps.DeleteFunc(a.failures, func(id NodeID, _ int) bool { return isStranger(id) })
+	maps.DeleteFunc(a.turns, func(id NodeID, _ int) bool { return isStranger(id) })
+	if d.core.configuration.index > 0 {
+		maps.DeleteFunc(d.rejected, func(id NodeID, _ string) bool { return isStranger(id) })
+		maps.DeleteFunc(d.loggedAt, func(id NodeID, _ time.Duration) bool { return isStranger(id) })
+	}
+}

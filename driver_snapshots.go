@@ -1,0 +1,378 @@
+package raft
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/raft/raft/internal/snapshot"
+)
+
+// When a node takes a snapshot, and how much of the log it keeps (thesis §5.1, §5.1.2): the
+// driver's part. The applier asks the state machine for its state between two tasks, and the
+// snapshot writer writes the file.
+
+// compaction is what a driver knows about its own snapshots. For a DurableStateMachine it takes
+// none until a caller or a follower needs one, or there are sessions. The log is then compacted up
+// to what the state machine has made durable.
+type compaction struct {
+	capturing bool          // the applier is asked for the state, or to make it durable
+	writing   bool          // a snapshot is being written
+	wanted    bool          // a follower needs one
+	retryAt   time.Duration // no attempt before, because the last one failed
+	lastError string        // why the last attempt failed
+
+	unrestored string // why the snapshot that the state machine needs could not be opened
+
+	sessions  bool   // the last captured state has sessions, see [applier.capture]
+	restoring Index  // the snapshot that the state machine is restoring; 0: none
+	fresh     bool   // nothing was restored or applied since the start
+	size      uint64 // of the newest snapshot
+	last      mark   // what the newest snapshot covers, or what the state machine has made durable
+	captured  mark   // what the last captured state covers; more is applied while it is written
+	bytes     uint64 // of entries applied since the start
+	marks     []mark // recorded on the way, oldest first
+	waiters   []snapshotWaiter
+	backups   []*backupJob // that wait for a view of the state
+	copying   *backupJob   // that has the view, or is about to get it; nil: none
+}
+
+// mark says how many bytes had been applied when the applied index was index.
+type mark struct {
+	index Index
+	bytes uint64
+}
+
+// snapshotWaiter is a caller that waits for a snapshot of everything up to index.
+type snapshotWaiter struct {
+	index Index
+	done
+}
+
+// captureTask asks the applier to capture the state, or only to make it durable.
+type captureTask struct {
+	metadata    SnapshotMetadata
+	syncOnly    bool
+	backup      *backupJob // gets the state in place of a snapshot; nil: none
+	forChecksum bool       // only its checksum is wanted
+}
+
+type (
+	// snapshotWanted: a caller wants a snapshot of everything that is applied.
+	snapshotWanted struct{ done }
+	// backupWanted: a caller wants a copy of everything that is applied.
+	backupWanted struct{ *backupJob }
+	// captured: the applier has captured the state, or could not.
+	captured struct {
+		job snapshotJob
+		err error
+	}
+	// synced: the state machine has made its state durable up to an index.
+	synced struct {
+		index Index
+		err   error
+	}
+	// snapshotWritten: a snapshot is on disk, or could not be written.
+	snapshotWritten struct {
+		id     EntryID
+		size   uint64
+		err    error
+		newest EntryID // the newest one on disk, if it is newer than id
+		sum    uint64  // of a view that was for a checksum
+	}
+	// outrun: the applier needs entries that are compacted, or a snapshot that was replaced or
+	// could not be opened.
+	outrun struct {
+		task *applyTask
+		err  error // why the snapshot could not be opened; nil: what it needs was replaced
+	}
+)
+
+// retrySnapshot is the pause after a snapshot failed. A caller that wants one does not wait for it.
+const retrySnapshot = time.Minute
+
+// needsRestore reports whether the state machine lacks entries that the log does not have. After
+// the start it also restores a newer snapshot, which saves it from applying the entries that this
+// covers.
+func (d *driver) needsRestore() bool {
+	c := d.core
+	return d.applied < c.log.compacted.Index || d.compaction.fresh && d.applied < c.snapshot.Index
+}
+
+// needsCapture reports whether it is time for a snapshot.
+func (d *driver) needsCapture(now time.Duration) bool {
+	p := &d.compaction
+	switch {
+	case p.capturing || p.writing || d.applied == 0 || d.isAhead():
+		return false
+	case !d.core.knowsConfigurationAt(d.applied): // soon more is applied, up to where it is known
+		return false
+	case len(p.waiters)+len(p.backups) > 0:
+		return true
+	case now < p.retryAt || d.applied <= d.core.snapshot.Index:
+		return false
+	case p.wanted:
+		return true
+	default:
+		return d.logIsLong()
+	}
+}
+
+// isAhead reports whether the state machine has more than the log or the sessions, after a repair.
+func (d *driver) isAhead() bool { return d.applied < d.kept || d.applied > d.core.commitIndex }
+
+// reached returns the entry that both the state machine and the sessions reflect at the start. There
+// is none while a restore is due, because a DurableStateMachine gets its sessions only from that.
+func (d *driver) reached() Index {
+	if d.needsRestore() {
+		return 0
+	}
+	return d.applied
+}
+
+// resumeAt makes the driver of a new disk go on with a state machine and sessions that are at an entry.
+func (d *driver) resumeAt(applied Index) {
+	d.applied, d.compaction.last = applied, mark{index: applied}
+}
+
+// logIsLong reports whether a snapshot is due, after SnapshotEntries or SnapshotBytes. The log must
+// also have as many bytes as the last snapshot, so that a large state is not written again for few
+// changes (§5.1.2). That does not matter if no snapshot is written.
+func (d *driver) logIsLong() bool {
+	p := &d.compaction
+	if d.settings.snapshotEntries == 0 {
+		return false
+	}
+	entries, bytes := d.applied-p.last.index, p.bytes-p.last.bytes
+	long := entries >= Index(d.settings.snapshotEntries) || bytes >= uint64(d.settings.snapshotBytes)
+	return d.applied > p.last.index && long && (bytes >= p.size || d.settings.durableMachine && !p.sessions)
+}
+
+func (d *driver) scheduleCapture() {
+	c, p := d.core, &d.compaction
+	term, _ := c.log.term(d.applied)
+	configuration := c.configurationAt(d.applied)
+	task := &captureTask{metadata: SnapshotMetadata{
+		EntryID:       EntryID{d.applied, term},
+		Configuration: ConfigurationEntry{configuration.index, configuration.data},
+	}}
+	if len(p.backups) > 0 {
+		task.backup, p.copying, p.backups = p.backups[0], p.backups[0], p.backups[1:]
+	}
+	task.syncOnly = d.settings.durableMachine && !p.wanted && len(p.waiters) == 0 && task.backup == nil
+	p.capturing, d.applying, p.captured = true, true, mark{d.applied, p.bytes}
+	d.work.apply = &applyTask{capture: task}
+}
+
+// handleCaptured has a captured state written as a snapshot.
+func (d *driver) handleCaptured(now time.Duration, e captured) {
+	d.applying, d.compaction.capturing = false, false
+	d.comparison.learnSource(e.job.view)
+	if !e.job.forChecksum {
+		d.compaction.sessions = len(e.job.metadata.Sessions) > 0
+	} else if e.err != nil {
+		d.handleChecksummed(now, checksummed{index: e.job.metadata.Index, err: e.err})
+		return
+	}
+	if e.err != nil && d.compaction.copying != nil {
+		d.endBackup(e.err)
+		return
+	}
+	if e.err != nil {
+		d.snapshotFailed(now, e.err)
+		return
+	}
+	d.compaction.writing = true
+	d.work.snapshot = &e.job
+}
+
+// handleSynced compacts the log of a DurableStateMachine.
+func (d *driver) handleSynced(now time.Duration, e synced) {
+	d.applying, d.compaction.capturing = false, false
+	if e.err != nil {
+		d.snapshotFailed(now, e.err)
+		return
+	}
+	p := &d.compaction
+	d.compact(now, p.markAt(min(e.index, d.applied)), p.size)
+	p.last = p.captured // even if less is durable, it is not asked again at once
+}
+
+// handleSnapshotWritten records a new snapshot, and compacts the log.
+func (d *driver) handleSnapshotWritten(now time.Duration, e snapshotWritten) {
+	p := &d.compaction
+	p.writing = false
+	if d.comparison.viewing {
+		d.handleChecksummed(now, checksummed{e.id.Index, e.sum, e.err})
+		return
+	}
+	if p.copying != nil {
+		d.endBackup(e.err)
+		return
+	}
+	if errors.Is(e.err, snapshot.ErrNotNewer) { // a leader has sent a newer one meanwhile
+		d.core.snapshotTaken(e.newest)
+		d.endSnapshotWaitsUpTo(e.newest.Index)
+		return
+	}
+	if e.err != nil {
+		d.snapshotFailed(now, e.err)
+		return
+	}
+	p.wanted = false
+	d.core.snapshotTaken(e.id)
+	d.compact(now, p.captured, e.size)
+	d.endSnapshotWaitsUpTo(e.id.Index)
+	d.core.note("snapshot taken", "", "it covers entry %d, in %d bytes; the log starts at %d", e.id.Index, e.size, d.core.log.firstKept())
+}
+
+// snapshotFailed records why there is no new snapshot. The node continues with a longer log.
+func (d *driver) snapshotFailed(now time.Duration, err error) {
+	p := &d.compaction
+	p.lastError, p.retryAt = wordsOf(err), now+retrySnapshot
+	d.endSnapshotWaits(fmt.Errorf("raft: node %s could not take a snapshot: %w", d.core.settings.id, err))
+	d.core.note("no snapshot taken", "", "%s", p.lastError)
+}
+
+// endSnapshotWaitsUpTo ends the waits for snapshots that cover entries up to index.
+func (d *driver) endSnapshotWaitsUpTo(index Index) {
+	p := &d.compaction
+	p.waiters = slices.DeleteFunc(p.waiters, func(w snapshotWaiter) bool {
+		ends := w.index <= index
+		if ends {
+			d.endWait(w.done, index, nil)
+		}
+		return ends
+	})
+}
+
+// endBackup ends the part of the node in a backup. The caller may still have a lot to write.
+func (d *driver) endBackup(err error) {
+	d.endWait(d.compaction.copying.done, 0, err)
+	d.compaction.copying = nil
+}
+
+// endBackups ends all of them, because the node stops.
+func (d *driver) endBackups(err error) {
+	if d.compaction.copying != nil {
+		d.endBackup(err)
+	}
+	for _, job := range d.compaction.backups {
+		d.endWait(job.done, 0, err)
+	}
+	d.compaction.backups = nil
+}
+
+func (d *driver) endSnapshotWaits(err error) {
+	for _, w := range d.compaction.waiters {
+		d.endWait(w.done, 0, err)
+	}
+	d.compaction.waiters = nil
+}
+
+// handleSnapshotWanted takes no snapshot if the newest one covers everything that is applied.
+func (d *driver) handleSnapshotWanted(e snapshotWanted) {
+	if newest := d.core.snapshot.Index; d.applied > 0 && d.applied <= newest {
+		d.endWait(e.done, newest, nil)
+		return
+	}
+	d.compaction.waiters = append(d.compaction.waiters, snapshotWaiter{d.applied, e.done})
+}
+
+// compact removes entries up to a mark from the log, because what is durable covers them. It keeps
+// the trailing ones, and those that followers in contact need. Both are bounded in bytes.
+func (d *driver) compact(now time.Duration, at mark, size uint64) {
+	p, covered := &d.compaction, at.index
+	p.last, p.size, p.lastError = at, size, ""
+	upTo := covered - min(covered, Index(d.settings.trailingEntries))
+	upTo = max(upTo, p.within(at, uint64(d.settings.snapshotBytes)))
+	d.core.forget(now, min(upTo, covered), p.within(at, 4*max(uint64(d.settings.snapshotBytes), size)))
+	first := d.core.log.firstKept()
+	p.marks = slices.DeleteFunc(p.marks, func(m mark) bool { return m.index < first })
+}
+
+// advanceMark counts the bytes of entries that were applied.
+func (d *driver) advanceMark(bytes int) {
+	p := &d.compaction
+	p.bytes += uint64(bytes)
+	if d.settings.snapshotEntries == 0 {
+		return
+	}
+	if n := len(p.marks); n == 0 || p.bytes-p.marks[n-1].bytes >= uint64(d.settings.snapshotBytes)/32 {
+		p.marks = append(p.marks, mark{d.applied, p.bytes})
+	}
+}
+
+// markAt returns about how many bytes had been applied at an index.
+func (p *compaction) markAt(index Index) mark {
+	at := mark{index, p.bytes}
+	for _, m := range slices.Backward(p.marks) {
+		if m.index < index {
+			break
+		}
+		at.bytes = m.bytes
+	}
+	return at
+}
+
+// within returns an index such that the entries after it, up to a mark, have about the given number
+// of bytes at most. It returns 0 if the whole log has no more than that.
+func (p *compaction) within(at mark, bytes uint64) Index {
+	for _, m := range slices.Backward(p.marks) {
+		if m.index <= at.index && at.bytes-m.bytes > bytes {
+			return m.index
+		}
+	}
+	return 0
+}
+
+// handleRestored records that the state machine has restored a snapshot.
+func (d *driver) handleRestored(e restored) {
+	d.applied, d.applying = e.id.Index, false
+	p := &d.compaction
+	p.last, p.size, p.restoring, p.unrestored = mark{e.id.Index, p.bytes}, e.size, 0, ""
+	p.marks = nil
+	d.endOvertaken(e.id.Index) // the log may still have them
+}
+
+// handleOutrun ends a task whose entries or snapshot are gone. If a snapshot has replaced the
+// entries, the callers that wait for them do not learn their outcome.
+func (d *driver) handleOutrun(e outrun) {
+	d.applying, d.compaction.restoring = false, 0
+	if e.task.restore != (EntryID{}) {
+		d.noteUnrestored(e.err)
+		return // the next task is the newer snapshot, the log, or the same snapshot if it still exists
+	}
+	if d.core.log.compacted.Index <= d.applied {
+		_ = d.core.fail(fmt.Errorf("raft: node %s: entries from %d on of the log cannot be read to apply them: %w, and no snapshot has taken their place", d.core.settings.id, d.applied+1, ErrCompacted))
+		return
+	}
+	for _, w := range e.task.claim(e.task.last) {
+		d.work.failed = append(d.work.failed, failedRun{w, errOvertaken})
+	}
+}
+
+// noteUnrestored records why a snapshot could not be opened to be restored, and logs each reason
+// once. The state machine must still begin with that snapshot.
+func (d *driver) noteUnrestored(err error) {
+	p := &d.compaction
+	if err == nil {
+		p.unrestored = ""
+		return
+	}
+	p.fresh = true
+	if reason := wordsOf(err); reason != p.unrestored {
+		p.unrestored = reason
+		d.core.note("cannot restore snapshot", "", "%s", reason)
+	}
+}
+
+// endOvertaken ends the waits for entries up to an index, because a snapshot has replaced them.
+func (d *driver) endOvertaken(index Index) {
+	for _, w := range claimWaiting(&d.waiting, index) {
+		d.work.failed = append(d.work.failed, failedRun{w, errOvertaken})
+	}
+}
+
+var errOvertaken = errors.New("a snapshot replaced the entry before it was applied here")

@@ -1,0 +1,35 @@
+package main
+
+import (
+	"context"
+	"net/http"
+	"strings"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/admin"
+)
+
+// mountAdmin makes a server answer below /raft/ with the live page, metrics and all that raftctl
+// needs. Like the rest of the API it authenticates nobody.
+func mountAdmin(server *http.Server, node *raft.Node) {
+	clients := server.Handler
+	operators := http.StripPrefix("/raft", admin.Handler(node, admin.Options{AllowChanges: true}))
+
+	// Shutdown waits for all requests, and a stream of events lasts as long as the node.
+	serving, stop := context.WithCancel(context.Background())
+	server.RegisterOnShutdown(stop)
+
+	server.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case r.URL.Path == "/raft/events":
+			ctx, cancel := context.WithCancel(r.Context())
+			defer cancel()
+			defer context.AfterFunc(serving, cancel)()
+			operators.ServeHTTP(w, r.WithContext(ctx))
+		case strings.HasPrefix(r.URL.Path, "/raft/"):
+			operators.ServeHTTP(w, r)
+		default:
+			clients.ServeHTTP(w, r)
+		}
+	})
+}

@@ -1,0 +1,53 @@
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"net"
+	"net/http"
+	"net/url"
+)
+
+// servePage serves the live page on loopback. An application mounts admin.Handler on each node and is
+// done. This page must outlive every node, so it gathers statuses and events itself.
+func (c *cluster) servePage(port int) (*http.Server, error) {
+	listener, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port))
+	if err != nil {
+		return nil, fmt.Errorf("the page: %w\nif another program uses the port, choose others with -base-port", err)
+	}
+	mux := http.NewServeMux()
+	for _, pattern := range []string{"/{$}", "/options", "/actions/"} {
+		mux.Handle(pattern, c.running(c.ids[0]).admin) // these also work once that node has stopped
+	}
+	mux.Handle("GET /events", c.events)
+	mux.HandleFunc("GET /cluster", func(w http.ResponseWriter, _ *http.Request) {
+		reply(w, http.StatusOK, c.statuses())
+	})
+	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
+		if m := c.front(); m != nil {
+			m.admin.ServeHTTP(w, r)
+		} else {
+			reply(w, http.StatusServiceUnavailable, map[string]string{"error": "no node runs"})
+		}
+	})
+	server := &http.Server{Addr: listener.Addr().String(), Handler: localOnly(mux), ReadHeaderTimeout: stepTimeout}
+	go server.Serve(listener) // until Close
+	return server, nil
+}
+
+// localOnly refuses other host names, because any site can point its name at 127.0.0.1.
+func localOnly(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if host := (&url.URL{Host: r.Host}).Hostname(); host != "127.0.0.1" && host != "localhost" {
+			reply(w, http.StatusForbidden, map[string]string{"error": "open this page at 127.0.0.1 or localhost"})
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
+func reply(w http.ResponseWriter, status int, body any) {
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(status)
+	json.NewEncoder(w).Encode(body)
+}

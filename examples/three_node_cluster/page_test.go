@@ -1,0 +1,99 @@
+package main
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"go.uber.org/zap/zapcore"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/admin"
+)
+
+// visitor uses the page of a running cluster.
+type visitor struct {
+	*cluster
+	t    *testing.T
+	page http.Handler
+}
+
+func visit(t *testing.T) visitor {
+	t.Parallel()
+	c := newCluster(freeAddresses(t), t.TempDir(), newLogger(zapcore.AddSync(io.Discard)))
+	b := newButtons(c, func() {})
+	b.enable()
+	c.options = admin.Options{AllowChanges: true, Actions: b.actions()}
+	t.Cleanup(func() { require.NoError(t, c.stopAll(context.Background())) })
+	require.NoError(t, (&story{cluster: c, out: io.Discard}).begin())
+	server, err := c.servePage(0)
+	require.NoError(t, err)
+	t.Cleanup(func() { server.Close() })
+	return visitor{c, t, server.Handler}
+}
+
+func (v visitor) request(method, address string) *httptest.ResponseRecorder {
+	w := httptest.NewRecorder()
+	v.page.ServeHTTP(w, httptest.NewRequest(method, "http://"+address, nil))
+	return w
+}
+
+// press returns the error of a button, or nothing.
+func (v visitor) press(name string, id raft.NodeID) string {
+	if w := v.request("POST", "localhost/actions/"+url.PathEscape(name)+"?member="+string(id)); w.Code >= 300 {
+		return w.Body.String()
+	}
+	return ""
+}
+
+// leaderOf waits until so many nodes, all voters, have applied the log of a leader that is not old.
+func (v visitor) leaderOf(nodes int, old raft.NodeID) (leader raft.NodeID) {
+	require.Eventually(v.t, func() bool {
+		s := v.front().node.Status()
+		leader = s.ID
+		level := slices.DeleteFunc(v.statuses(), func(m raft.MemberStatus) bool { return m.Status.AppliedIndex < s.LastIndex })
+		voters := slices.DeleteFunc(s.Members, func(m raft.Member) bool { return m.Role != raft.Voter })
+		return s.Role == raft.Leader && leader != old && len(level) >= nodes && len(voters) == 3
+	}, time.Minute, 20*time.Millisecond)
+	return leader
+}
+
+func TestClusterHealsAfterEachButton(t *testing.T) {
+	v := visit(t)
+	for _, pair := range [][2]string{{"stop", "start"}, {"freeze", "thaw"}, {"cut off", "reconnect"}} {
+		leader := v.leaderOf(3, "")
+		require.Empty(t, v.press(pair[0], leader))
+		v.leaderOf(2, leader)
+		require.Empty(t, v.press(pair[1], leader))
+	}
+	leader := v.leaderOf(3, "")
+	before := v.running(leader).node.Status().LastIndex
+	require.Empty(t, v.press("wipe", leader))
+	require.Greater(t, v.running(v.leaderOf(3, "")).node.Status().ConfigurationIndex, before, "the wiped node was admitted")
+	require.Eventually(t, func() bool { return v.press("propose", "") == "" }, time.Minute, 20*time.Millisecond)
+}
+
+func TestPageOutlivesAllNodes(t *testing.T) {
+	v := visit(t)
+	v.leaderOf(3, "")
+	for _, id := range v.ids {
+		require.Contains(t, v.press("start", id), "already runs")
+		require.Contains(t, v.press("thaw", id), "is not frozen")
+		require.Empty(t, v.press("stop", id))
+		require.Contains(t, v.press("stop", id), "already stopped")
+		require.Contains(t, v.press("freeze", id), "is stopped")
+		require.Contains(t, v.request("GET", "localhost/events?follow=false").Body.String(), `"node":"`+string(id)+`"`)
+	}
+	require.Contains(t, v.press("wipe", "node4"), "is none of")
+	require.Equal(t, http.StatusOK, v.request("GET", "localhost/").Code)
+	require.Contains(t, v.request("GET", "localhost/cluster").Body.String(), `"error":"stopped"`)
+	require.Equal(t, http.StatusServiceUnavailable, v.request("GET", "localhost/status").Code)
+	require.Equal(t, http.StatusForbidden, v.request("GET", "other.test/cluster").Code)
+	require.Empty(t, v.press("start", "node2"))
+}

@@ -1,0 +1,298 @@
+package raft_test
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net"
+	"runtime"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+)
+
+// What commands and reads cost.
+
+// BenchmarkPropose measures three nodes in one process that keep their logs in
+// memory, so what it shows is the library and not a disk: commands of 128 bytes
+// from blocking callers, and from one that keeps many outstanding. Allocations
+// are those of all three nodes.
+func BenchmarkPropose(b *testing.B) {
+	transports := []struct {
+		name    string
+		connect func(b testing.TB, ids []raft.NodeID) (map[raft.NodeID]string, map[raft.NodeID]raft.Transport)
+	}{
+		{"tcp", connectByTCP},
+		{"memory", connectInMemory},
+	}
+	for _, transport := range transports {
+		for _, callers := range []int{1, 256} {
+			b.Run(fmt.Sprintf("%s/callers=%d", transport.name, callers), func(b *testing.B) {
+				leader, _ := benchCluster(b, transport.connect)
+				measure(b, func() { proposeBlocking(b, leader, callers) })
+			})
+		}
+		b.Run(transport.name+"/outstanding=4096", func(b *testing.B) {
+			leader, _ := benchCluster(b, transport.connect)
+			measure(b, func() { proposeOutstanding(b, leader, 4096, b.N) })
+		})
+	}
+}
+
+var benchCommand = make([]byte, 128)
+
+// measure times f, which proposes b.N commands.
+func measure(b *testing.B, f func()) {
+	b.ReportAllocs()
+	b.ResetTimer()
+	f()
+	b.StopTimer()
+	b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "cmds/s")
+}
+
+// BenchmarkReadIndex measures linearizable reads over loopback, on the leader and on
+// another member.
+func BenchmarkReadIndex(b *testing.B) {
+	for _, callers := range []int{1, 256} {
+		for _, onLeader := range []bool{true, false} {
+			b.Run(fmt.Sprintf("leader=%v/callers=%d", onLeader, callers), func(b *testing.B) {
+				leader, follower := benchCluster(b, connectByTCP)
+				node := follower
+				if onLeader {
+					node = leader
+				}
+				_, err := node.Read(b.Context(), raft.ReadOptions{Level: raft.ReadLocal, MinIndex: leader.Status().CommitIndex})
+				require.NoError(b, err) // it knows the leader by now
+				measure(b, func() {
+					share(b, callers, func() error {
+						_, err := node.ReadIndex(context.Background())
+						return err
+					})
+				})
+			})
+		}
+	}
+}
+
+// proposeBlocking has callers share the work, each waiting for every command.
+func proposeBlocking(b *testing.B, leader *raft.Node, callers int) {
+	share(b, callers, func() error {
+		_, err := leader.Propose(context.Background(), benchCommand)
+		return err
+	})
+}
+
+// share has callers make b.N calls together, each one after the other.
+func share(b *testing.B, callers int, call func() error) {
+	var next atomic.Int64
+	var group sync.WaitGroup
+	for range callers {
+		group.Go(func() {
+			for next.Add(1) <= int64(b.N) {
+				if err := call(); err != nil {
+					b.Error(err)
+					return
+				}
+			}
+		})
+	}
+	group.Wait()
+}
+
+// An asynchronous command costs all three nodes together less than half an allocation.
+func TestAsynchronousCommandsAllocateLittle(t *testing.T) {
+	leader, _ := benchCluster(t, connectByTCP)
+	const commands = 50_000
+	proposeOutstanding(t, leader, 4096, commands) // queues and buffers grow
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	proposeOutstanding(t, leader, 4096, commands)
+	runtime.ReadMemStats(&after)
+	each := float64(after.Mallocs-before.Mallocs) / commands
+	t.Logf("%.3f allocations for each command", each)
+	require.Less(t, each, 0.5)
+}
+
+// proposeOutstanding proposes commands and keeps that many under way.
+func proposeOutstanding(b testing.TB, leader *raft.Node, outstanding, commands int) {
+	tokens := make(chan struct{}, outstanding)
+	var failure atomic.Pointer[error]
+	done := func(_ raft.Result, err error) {
+		if err != nil {
+			first := err // the parameter must not escape: what is allocated here is counted
+			failure.CompareAndSwap(nil, &first)
+		}
+		<-tokens
+	}
+	for range commands {
+		if failure.Load() != nil {
+			break
+		}
+		tokens <- struct{}{}
+		leader.ProposeAsync(benchCommand, done)
+	}
+	for range outstanding {
+		tokens <- struct{}{}
+	}
+	if err := failure.Load(); err != nil {
+		require.NoError(b, *err)
+	}
+}
+
+// benchCluster runs three nodes until the benchmark ends, and returns two of them.
+func benchCluster(b testing.TB, connect func(b testing.TB, ids []raft.NodeID) (map[raft.NodeID]string, map[raft.NodeID]raft.Transport)) (leader, follower *raft.Node) {
+	withoutVerification(b)
+	ids := []raft.NodeID{"a", "b", "c"}
+	addresses, transports := connect(b, ids)
+	nodes := map[raft.NodeID]*raft.Node{}
+	for _, id := range ids {
+		config := raft.NewConfig(id, addresses[id], addresses)
+		config.Storage = raft.NewMemoryStorage()
+		config.ElectionTimeout = time.Second // busy cores are no reason for an election
+		node, err := raft.NewNode(config, new(counting), transports[id])
+		require.NoError(b, err)
+		nodes[id] = node
+		ended := make(chan error, 1)
+		ctx, cancel := context.WithCancel(context.Background())
+		go func() { ended <- node.Run(ctx) }()
+		b.Cleanup(func() {
+			cancel() // nobody is to lead after this one
+			require.NoError(b, <-ended)
+		})
+	}
+	for leadership := range nodes["a"].WatchLeader(b.Context()) {
+		if leadership.Leader == "" {
+			continue
+		}
+		leader := nodes[leadership.Leader]
+		if _, err := leader.Propose(b.Context(), benchCommand); err == nil {
+			delete(nodes, leadership.Leader)
+			return leader, nodes[slices.Min(slices.Collect(maps.Keys(nodes)))]
+		}
+	}
+	b.Fatal("the benchmark ended before a leader was elected")
+	return nil, nil
+}
+
+func connectInMemory(_ testing.TB, ids []raft.NodeID) (map[raft.NodeID]string, map[raft.NodeID]raft.Transport) {
+	network := raft.NewMemoryNetwork()
+	addresses, transports := map[raft.NodeID]string{}, map[raft.NodeID]raft.Transport{}
+	for _, id := range ids {
+		addresses[id], transports[id] = string(id), network.Transport(id)
+	}
+	return addresses, transports
+}
+
+func connectByTCP(b testing.TB, ids []raft.NodeID) (map[raft.NodeID]string, map[raft.NodeID]raft.Transport) {
+	addresses, transports := map[raft.NodeID]string{}, map[raft.NodeID]raft.Transport{}
+	listeners := map[raft.NodeID]net.Listener{}
+	for _, id := range ids {
+		listener, err := net.Listen("tcp", "127.0.0.1:0")
+		require.NoError(b, err)
+		addresses[id], listeners[id] = listener.Addr().String(), listener
+	}
+	for _, id := range ids {
+		transports[id] = raft.NewTCPTransport(addresses, time.Second, raft.WithListener(listeners[id]))
+	}
+	return addresses, transports
+}
+
+// What a command waits for: one round trip and one write of a majority's disks, and what was under
+// way when it came. The time of these tests is virtual, so only waits count.
+
+const (
+	diskTime = 10 * time.Millisecond
+	linkTime = 2 * time.Millisecond // one way
+	cycle    = 2*linkTime + diskTime
+)
+
+// startTimed starts three nodes whose disks and links take their time.
+func startTimed(t *testing.T, configure func(*raft.Config)) (*cluster, *raft.Node) {
+	c := startCluster(t, 3, clusterOptions{configure: configure, machine: func(raft.NodeID) raft.StateMachine { return new(counting) }})
+	for _, id := range c.ids {
+		c.disk(id).slow(diskTime)
+	}
+	c.network.Delay("", "", linkTime, linkTime)
+	leader := c.leader()
+	c.steady(leader, time.Second, "with slow disks and links")
+	return c, c.node(leader)
+}
+
+// latencies returns how long each of a caller's commands took, one after the other.
+func latencies(t *testing.T, node *raft.Node, size, count int) []time.Duration {
+	took := make([]time.Duration, count)
+	for i := range took {
+		began := time.Now()
+		_, err := node.Propose(t.Context(), make([]byte, size))
+		require.NoError(t, err)
+		took[i] = time.Since(began)
+		time.Sleep(time.Duration(i%7) * time.Millisecond) // at any moment of the others' cycles
+	}
+	return took
+}
+
+// amidst has others propose all the time while f runs.
+func amidst(t *testing.T, node *raft.Node, others, size int, f func()) {
+	ctx, cancel := context.WithCancel(t.Context())
+	var group sync.WaitGroup
+	for range others {
+		group.Go(func() {
+			for command := make([]byte, size); ctx.Err() == nil; {
+				_, _ = node.Propose(ctx, command)
+			}
+		})
+	}
+	f()
+	cancel()
+	group.Wait()
+}
+
+// The leader writes while it sends, and the followers write at the same time.
+func TestCommandAloneTakesOneCycle(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		_, node := startTimed(t, nil)
+		for _, took := range latencies(t, node, 100, 20) {
+			require.Equal(t, cycle, took)
+		}
+	})
+}
+
+// Whoever comes while a write is under way waits for that one, and for its own: not for
+// as many as there are others.
+func TestCommandAmongManyTakesTwoCycles(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		_, node := startTimed(t, func(config *raft.Config) {
+			config.MaxInflightMessages = 1024 // where callers take long to run, each command may be a message of its own
+		})
+		amidst(t, node, 255, 100, func() {
+			for _, took := range latencies(t, node, 100, 20) {
+				require.LessOrEqual(t, took, 2*cycle)
+			}
+		})
+	})
+}
+
+// A small command waits for the large ones that came before it, which fill the link for a
+// time, and not for those that come after it.
+func TestLargeCommandsDoNotStarveASmallOne(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		const others, size, bandwidth = 32, 64 << 10, 64 << 20
+		c, node := startTimed(t, nil)
+		c.network.Bandwidth("", "", bandwidth)
+		const before = others * size * time.Second / bandwidth // what each of them has under way
+		amidst(t, node, others, size, func() {
+			for _, took := range latencies(t, node, 100, 20) {
+				require.LessOrEqual(t, took, before+2*cycle)
+			}
+		})
+	})
+}

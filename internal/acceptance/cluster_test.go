@@ -1,0 +1,467 @@
+package raft_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+)
+
+// The default times of the clusters in these tests.
+const (
+	heartbeat       = 100 * time.Millisecond
+	electionTimeout = 500 * time.Millisecond
+
+	// soon is when a cluster without faults must have settled.
+	soon = 10 * electionTimeout
+)
+
+// cluster is some nodes of one process on a memory network, in the virtual time
+// of a bubble. Its end stops all nodes; a goroutine that is left then fails the
+// test, since the bubble cannot end.
+type cluster struct {
+	t       *testing.T
+	network *raft.MemoryNetwork
+	ids     []raft.NodeID
+	members map[raft.NodeID]*member
+	options clusterOptions
+}
+
+// clusterOptions are what a test wants to be different.
+type clusterOptions struct {
+	configure func(*raft.Config)
+	machine   func(raft.NodeID) raft.StateMachine  // instead of a recorder
+	transport func(raft.Transport) raft.Transport  // wraps each transport
+	each      func(raft.NodeID, *raft.Config)      // configures one node
+	ended     func(*testing.T, raft.NodeID, error) // instead of requiring that Run returns nil
+}
+
+// member is a node with what outlives it, its disk, and its present life.
+type member struct {
+	id      raft.NodeID
+	disk    *disk
+	node    *raft.Node
+	machine raft.StateMachine
+	kill    context.CancelFunc
+	joins   bool          // a cluster that there is
+	ended   chan struct{} // closed when Run has returned
+	err     error         // what Run returned, once ended
+}
+
+// bubble runs a test in a bubble of virtual time.
+func bubble(t *testing.T, f func(t *testing.T)) {
+	t.Helper()
+	synctest.Test(t, f)
+}
+
+// newCluster returns n nodes, a, b, c and so on, that do not run yet.
+func newCluster(t *testing.T, n int, options clusterOptions) *cluster {
+	c := &cluster{t: t, network: raft.NewMemoryNetwork(), members: map[raft.NodeID]*member{}, options: options}
+	for i := range n {
+		id := raft.NodeID('a' + rune(i))
+		c.ids = append(c.ids, id)
+		c.members[id] = &member{id: id, disk: newDisk()}
+	}
+	t.Cleanup(c.stopAll)
+	return c
+}
+
+// startCluster starts n nodes and waits until one of them leads.
+func startCluster(t *testing.T, n int, options clusterOptions) *cluster {
+	c := newCluster(t, n, options)
+	for _, id := range c.ids {
+		c.start(id)
+	}
+	c.leader()
+	return c
+}
+
+func (c *cluster) addresses() map[raft.NodeID]string {
+	book := map[raft.NodeID]string{}
+	for _, id := range c.ids {
+		if !c.members[id].joins {
+			book[id] = addressOf(id)
+		}
+	}
+	return book
+}
+
+func addressOf(id raft.NodeID) string { return "address of " + string(id) }
+
+// join starts a new node that waits to be added.
+func (c *cluster) join(id raft.NodeID) {
+	c.ids = append(c.ids, id)
+	c.members[id] = &member{id: id, disk: newDisk(), joins: true}
+	c.start(id)
+}
+
+// config returns the configuration of a node.
+func (c *cluster) config(id raft.NodeID) raft.Config {
+	config := raft.NewConfig(id, addressOf(id), c.addresses())
+	if c.members[id].joins {
+		config.Peers, config.Join = nil, true
+	}
+	config.HeartbeatInterval, config.ElectionTimeout = heartbeat, electionTimeout
+	config.Storage = c.members[id].disk
+	if c.options.configure != nil {
+		c.options.configure(&config)
+	}
+	if c.options.each != nil {
+		c.options.each(id, &config)
+	}
+	return config
+}
+
+// build makes a node with its disk, a new transport and a new state machine.
+func (c *cluster) build(id raft.NodeID) *member {
+	m := c.members[id]
+	m.machine = newRecorder()
+	if c.options.machine != nil {
+		m.machine = c.options.machine(id)
+	}
+	transport := c.network.Transport(id)
+	if c.options.transport != nil {
+		transport = c.options.transport(transport)
+	}
+	node, err := raft.NewNode(c.config(id), m.machine, transport)
+	require.NoError(c.t, err)
+	m.node = node
+	return m
+}
+
+// lostItsDisk is for clusters in which a founding member comes back without its disk, which
+// ends once the cluster has told it.
+func lostItsDisk(t *testing.T, _ raft.NodeID, err error) {
+	if err != nil {
+		require.ErrorIs(t, err, raft.ErrOtherDisk)
+	}
+}
+
+// start makes a node and runs it. It goes on where its disk is.
+func (c *cluster) start(id raft.NodeID) {
+	c.run(c.build(id))
+}
+
+func (c *cluster) run(m *member) {
+	ctx, cancel := context.WithCancel(context.Background())
+	m.kill, m.ended = cancel, make(chan struct{})
+	go func() {
+		defer close(m.ended)
+		m.err = m.node.Run(ctx)
+	}()
+}
+
+// stop ends a node in good order.
+func (c *cluster) stop(id raft.NodeID) {
+	m := c.members[id]
+	require.NoError(c.t, m.node.Stop(context.Background()))
+	c.buried(m)
+}
+
+// kill ends a node abruptly, and with it the write that hangs, if any.
+func (c *cluster) kill(id raft.NodeID) {
+	m := c.members[id]
+	m.kill()
+	m.disk.lose()
+	<-m.ended
+	c.buried(m)
+}
+
+// buried checks how a node ended.
+func (c *cluster) buried(m *member) {
+	<-m.ended
+	m.kill()
+	if c.options.ended != nil {
+		c.options.ended(c.t, m.id, m.err)
+	} else {
+		require.NoError(c.t, m.err, "Run of %s", m.id)
+	}
+	m.node = nil
+}
+
+func (c *cluster) stopAll() {
+	for _, id := range c.ids {
+		c.members[id].disk.resume()
+	}
+	for _, id := range c.ids {
+		if c.members[id].ended != nil && c.members[id].node != nil {
+			c.stop(id)
+		}
+	}
+}
+
+func (c *cluster) node(id raft.NodeID) *raft.Node    { return c.members[id].node }
+func (c *cluster) disk(id raft.NodeID) *disk         { return c.members[id].disk }
+func (c *cluster) status(id raft.NodeID) raft.Status { return c.members[id].node.Status() }
+func (c *cluster) applied(id raft.NodeID) []string {
+	return c.members[id].machine.(interface{ seen() []string }).seen()
+}
+func (c *cluster) isRunning(id raft.NodeID) bool { return c.members[id].node != nil }
+func (c *cluster) isLeader(id raft.NodeID) bool  { return c.status(id).Role == raft.Leader }
+func (c *cluster) others(id raft.NodeID) []raft.NodeID {
+	return slices.DeleteFunc(slices.Clone(c.ids), func(other raft.NodeID) bool { return other == id })
+}
+
+// running returns the nodes that run.
+func (c *cluster) running() []raft.NodeID {
+	return slices.DeleteFunc(slices.Clone(c.ids), func(id raft.NodeID) bool { return !c.isRunning(id) })
+}
+
+// eventually waits until something holds.
+func (c *cluster) eventually(within time.Duration, what string, holds func() bool) {
+	c.t.Helper()
+	for end := time.Now().Add(within); ; time.Sleep(10 * time.Millisecond) {
+		if holds() {
+			return
+		}
+		if !time.Now().Before(end) {
+			for _, id := range c.running() {
+				c.t.Logf("%+v", c.status(id))
+			}
+			require.FailNow(c.t, what+" did not come true", "within %v", within)
+		}
+	}
+}
+
+// awaitEnd waits for a node that is to stop by itself.
+func (c *cluster) awaitEnd(id raft.NodeID) {
+	c.t.Helper()
+	select {
+	case <-c.node(id).Done():
+	case <-time.After(10 * electionTimeout):
+		require.FailNow(c.t, "the node goes on", "%s", id)
+	}
+}
+
+// leader waits until one of the running nodes leads, all of them follow it,
+// and it has committed an entry of its own; it returns it.
+func (c *cluster) leader() raft.NodeID {
+	c.t.Helper()
+	return c.leaderOf(c.running()...)
+}
+
+// leaderOf is leader for some of the nodes.
+func (c *cluster) leaderOf(ids ...raft.NodeID) raft.NodeID {
+	c.t.Helper()
+	var leader raft.NodeID
+	c.eventually(soon, fmt.Sprintf("a leader of %v", ids), func() bool {
+		leader = c.status(ids[0]).Leader
+		if !slices.Contains(ids, leader) {
+			return false
+		}
+		s := c.status(leader)
+		if s.Role != raft.Leader || s.AppliedIndex < s.LastIndex {
+			return false
+		}
+		for _, id := range ids {
+			if peer := c.status(id); peer.Leader != leader || peer.Term != s.Term {
+				return false
+			}
+		}
+		return true
+	})
+	return leader
+}
+
+// propose proposes a command and requires that it is applied.
+func (c *cluster) propose(id raft.NodeID, command string) raft.Result {
+	c.t.Helper()
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	result, err := c.node(id).Propose(ctx, []byte(command))
+	require.NoError(c.t, err)
+	return result
+}
+
+// settled waits until the recorders of all running nodes have seen these
+// commands, in this order and nothing else.
+func (c *cluster) settled(commands ...string) {
+	c.t.Helper()
+	c.eventually(soon, fmt.Sprintf("%d commands applied everywhere", len(commands)), func() bool {
+		for _, id := range c.running() {
+			if !slices.Equal(c.applied(id), commands) {
+				return false
+			}
+		}
+		return true
+	})
+}
+
+// equal waits until all running recorders have seen the same, and returns it.
+func (c *cluster) equal() []string {
+	c.t.Helper()
+	leader := c.leader()
+	c.eventually(soon, "the same commands applied everywhere", func() bool {
+		for _, id := range c.running() {
+			if !slices.Equal(c.applied(id), c.applied(leader)) {
+				return false
+			}
+		}
+		return true
+	})
+	return c.applied(leader)
+}
+
+// outcome is how a proposal ended.
+type outcome struct {
+	result raft.Result
+	err    error
+}
+
+// proposeLater proposes in the background.
+func (c *cluster) proposeLater(ctx context.Context, id raft.NodeID, command string) <-chan outcome {
+	node, ended := c.node(id), make(chan outcome, 1)
+	go func() {
+		result, err := node.Propose(ctx, []byte(command))
+		ended <- outcome{result, err}
+	}()
+	return ended
+}
+
+// requireUnknown requires that an error says that nobody knows.
+func requireUnknown(t *testing.T, err error) *raft.OutcomeUnknownError {
+	t.Helper()
+	var unknown *raft.OutcomeUnknownError
+	require.ErrorAs(t, err, &unknown)
+	require.ErrorIs(t, err, raft.ErrOutcomeUnknown)
+	require.NotErrorIs(t, err, raft.ErrNotAccepted)
+	return unknown
+}
+
+// requireRefused requires that an error says that the command is in no log.
+func requireRefused(t *testing.T, err error) {
+	t.Helper()
+	require.ErrorIs(t, err, raft.ErrNotAccepted)
+	require.NotErrorIs(t, err, raft.ErrOutcomeUnknown)
+}
+
+// receive takes a value that must be there at once, in virtual time.
+func receive[T any](t *testing.T, from <-chan T, what string) T {
+	t.Helper()
+	synctest.Wait()
+	select {
+	case value := <-from:
+		return value
+	default:
+		require.FailNow(t, what+" is not there")
+		panic("unreachable")
+	}
+}
+
+func newMember(id raft.NodeID) raft.Member { return raft.Member{ID: id, Address: addressOf(id)} }
+
+// within returns a context that ends soon.
+func within(t *testing.T) context.Context {
+	ctx, cancel := context.WithTimeout(context.Background(), soon)
+	t.Cleanup(cancel)
+	return ctx
+}
+
+// dismissed is for clusters whose nodes are taken out.
+func dismissed(t *testing.T, _ raft.NodeID, err error) {
+	if err != nil {
+		require.ErrorIs(t, err, raft.ErrRemoved)
+	}
+}
+
+// mayLoseDisks is for clusters in which members end since they are out, or have lost their disks.
+func mayLoseDisks(t *testing.T, id raft.NodeID, err error) {
+	if err != nil && !errors.Is(err, raft.ErrRemoved) {
+		require.ErrorIs(t, err, raft.ErrOtherDisk, "%s", id)
+	}
+}
+
+// roles lists the members as a node knows them.
+func (c *cluster) roles(id raft.NodeID) string {
+	text := ""
+	for _, m := range c.status(id).Members {
+		text += fmt.Sprintf("%s:%s ", m.ID, m.Role)
+	}
+	return text
+}
+
+// steady requires that a node leads in one term for a time, and that commands
+// succeed meanwhile.
+func (c *cluster) steady(leader raft.NodeID, period time.Duration, how string) {
+	c.t.Helper()
+	term := c.status(leader).Term
+	for end := time.Now().Add(period); time.Now().Before(end); time.Sleep(electionTimeout / 2) {
+		c.propose(leader, fmt.Sprintf("%s %v", how, time.Until(end)))
+		require.Equal(c.t, term, c.status(leader).Term, how)
+		require.True(c.t, c.isLeader(leader), how)
+	}
+}
+
+// proposeMany proposes commands, numbered from a number on, each when all have the one
+// before.
+func (c *cluster) proposeMany(id raft.NodeID, from, n int) {
+	c.t.Helper()
+	for i := range n {
+		c.propose(id, fmt.Sprint("command ", from+i))
+		synctest.Wait()
+	}
+}
+
+// often makes nodes take a snapshot every few entries.
+func often(config *raft.Config) {
+	config.SnapshotEntries, config.SnapshotBytes, config.TrailingEntries = 20, 1<<20, 5
+}
+
+func (c *cluster) restored(id raft.NodeID) int {
+	return c.members[id].machine.(interface{ restores() int }).restores()
+}
+
+// session opens a session at a node.
+func (c *cluster) session(id raft.NodeID) *raft.Session {
+	c.t.Helper()
+	s, err := c.node(id).OpenSession(c.t.Context())
+	require.NoError(c.t, err)
+	return s
+}
+
+// lead hands leadership to a node.
+func (c *cluster) lead(id raft.NodeID) {
+	c.t.Helper()
+	if leader := c.leader(); leader != id {
+		require.NoError(c.t, c.node(leader).TransferLeadership(c.t.Context(), id))
+	}
+	require.Equal(c.t, id, c.leader())
+}
+
+// await waits for an outcome, in virtual time.
+func (c *cluster) await(ended <-chan outcome) outcome {
+	c.t.Helper()
+	select {
+	case o := <-ended:
+		return o
+	case <-time.After(soon):
+		require.FailNow(c.t, "no outcome")
+		panic("unreachable")
+	}
+}
+
+func forwarding(config *raft.Config) { config.ForwardProposals = true }
+
+// requireUnknownOrRefused requires the error of a command at a node that has stopped.
+func requireUnknownOrRefused(t *testing.T, err error) {
+	t.Helper()
+	require.True(t, errors.Is(err, raft.ErrNotAccepted) || errors.Is(err, raft.ErrOutcomeUnknown), "%v", err)
+}
+
+// directories gives every node a data directory, which outlives it.
+func directories(t *testing.T) clusterOptions {
+	root := t.TempDir()
+	return clusterOptions{each: func(id raft.NodeID, config *raft.Config) {
+		config.Storage, config.DataDir = nil, filepath.Join(root, string(id))
+		config.SegmentBytes = 64 << 10
+		config.LogCacheBytes = 1 << 10
+	}}
+}

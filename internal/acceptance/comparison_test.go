@@ -1,0 +1,238 @@
+package raft_test
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"hash/fnv"
+	"io"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
+
+	"github.com/raft/raft"
+)
+
+func sumOf(commands []string) uint64 {
+	h := fnv.New64a()
+	fmt.Fprintf(h, "%q", commands)
+	return h.Sum64()
+}
+
+// careless is a recorder with two commands that are not deterministic.
+type careless struct{ *recorder }
+
+func (m careless) Apply(command []byte) ([]byte, error) {
+	switch string(command) {
+	case "time":
+		command = fmt.Append(nil, time.Now().Unix())
+	case "map order":
+		keys := map[byte]bool{}
+		for key := range byte(100) {
+			keys[key] = true
+		}
+		command = nil
+		for key := range keys {
+			command = append(command, key)
+		}
+	}
+	return m.recorder.Apply(command)
+}
+
+// summing has a checksum itself.
+type summing struct{ careless }
+
+func (m summing) Checksum() (uint64, error) { return sumOf(m.seen()), nil }
+
+// summingViews has views whose checksum takes two seconds, and so does writing them.
+type summingViews struct {
+	careless
+	isOpen atomic.Bool
+	fails  bool
+}
+
+func (m *summingViews) CaptureSnapshot() (raft.SnapshotView, error) {
+	if m.isOpen.Swap(true) {
+		panic("two views at once")
+	}
+	return summingView{m, m.seen()}, nil
+}
+
+func (m *summingViews) RestoreFrom(_ context.Context, r io.Reader) error {
+	state, err := io.ReadAll(r)
+	if err != nil {
+		return err
+	}
+	return m.Restore(state)
+}
+
+type summingView struct {
+	of       *summingViews
+	commands []string
+}
+
+func (v summingView) Close() error { v.of.isOpen.Store(false); return nil }
+
+func (v summingView) WriteTo(_ context.Context, w io.Writer) error {
+	time.Sleep(2 * time.Second)
+	return json.NewEncoder(w).Encode(v.commands)
+}
+
+func (v summingView) Checksum(context.Context) (uint64, error) {
+	if time.Sleep(2 * time.Second); v.of.fails {
+		return 0, errVault
+	}
+	return sumOf(v.commands), nil
+}
+
+func newSumming(raft.NodeID) raft.StateMachine { return summing{careless{newRecorder()}} }
+func newSummingViews(raft.NodeID) raft.StateMachine {
+	return &summingViews{careless: careless{newRecorder()}}
+}
+
+func stoppingOnDivergence(config *raft.Config) { config.StopOnDivergence = true }
+
+// diverge has a member other than a apply the time a second later than the others.
+func (c *cluster) diverge(id raft.NodeID) {
+	c.lead("a")
+	time.Sleep(time.Until(time.Now().Truncate(time.Second).Add(time.Second)))
+	c.network.Isolate(id)
+	c.propose("a", "time")
+	time.Sleep(time.Second)
+	c.network.Heal()
+}
+
+// A follower that was cut off gets the mark amid commands, and still sums the state at the mark.
+func TestD31DivergedMemberIsNamed(t *testing.T) {
+	t.Parallel()
+	for name, machine := range map[string]func(raft.NodeID) raft.StateMachine{"machine": newSumming, "view": newSummingViews} {
+		for _, leader := range []raft.NodeID{"a", "b"} {
+			t.Run(fmt.Sprint(name, " ", leader), func(t *testing.T) {
+				bubble(t, func(t *testing.T) {
+					sink, lines := observer.New(zap.WarnLevel)
+					c := startCluster(t, 3, clusterOptions{machine: machine, configure: func(config *raft.Config) { config.Logger = zap.New(sink) }})
+					c.lead("a")
+					c.network.Isolate("c")
+					c.steady("a", 63*time.Second, "before")
+					c.network.Heal()
+					c.steady("a", 10*time.Second, "equal")
+					first := c.status("a").Comparison
+					require.Equal(t, &raft.Comparison{Index: first.Index, Checksum: first.Checksum, Compared: c.ids}, first)
+
+					c.diverge("b")
+					c.lead(leader)
+					c.steady(leader, time.Minute, "differing")
+					for _, id := range c.ids {
+						require.Equal(t, []raft.NodeID{"b"}, c.status(id).Comparison.Differing, id)
+						require.Contains(t, c.status(id).Reason, "the state of [b] differs")
+					}
+					require.Equal(t, 3, lines.FilterMessage("state differs").FilterField(zap.String("peer", "b")).Len())
+				})
+			})
+		}
+	}
+}
+
+func TestDivergedMemberStops(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startCluster(t, 3, clusterOptions{machine: newSumming, configure: stoppingOnDivergence, ended: func(t *testing.T, id raft.NodeID, err error) {
+			require.Equal(t, id == "b", err != nil, "%s: %v", id, err)
+		}})
+		c.diverge("b")
+		time.Sleep(time.Minute)
+		require.ErrorIs(t, c.node("b").Err(), raft.ErrDiverged)
+		require.Equal(t, []raft.NodeID{"b"}, c.status("c").Comparison.Differing)
+	})
+}
+
+// Nobody is named and nobody stops unless a majority of all voters agrees.
+func TestStatesWithoutAMajority(t *testing.T) {
+	t.Parallel()
+	for name, happen := range map[string]func(c *cluster){
+		"all differ":      func(c *cluster) { c.propose(c.leader(), "map order") },
+		"two against one": func(c *cluster) { c.diverge("b"); c.stop("d"); c.stop("e") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := startCluster(t, 5, clusterOptions{machine: newSumming, configure: stoppingOnDivergence})
+				happen(c)
+				time.Sleep(time.Minute + 2*soon)
+				for _, id := range c.running() {
+					require.True(t, c.status(id).Comparison.Split)
+					require.Empty(t, c.status(id).Comparison.Differing)
+					require.Contains(t, c.status(id).Reason, "no majority agrees")
+				}
+			})
+		})
+	}
+}
+
+func TestMemberIsNotCompared(t *testing.T) {
+	t.Parallel()
+	for name, options := range map[string]clusterOptions{
+		"another version": {machine: newSumming, each: func(id raft.NodeID, config *raft.Config) { config.ApplicationVersion = fmt.Sprint(id == "b") }},
+		"its checksum fails": {machine: func(id raft.NodeID) raft.StateMachine {
+			return &summingViews{careless: careless{newRecorder()}, fails: id == "b"}
+		}},
+		"it takes no part": {machine: newSumming, each: func(id raft.NodeID, config *raft.Config) {
+			if id == "b" {
+				config.CompareInterval = -1
+			}
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				options.configure = stoppingOnDivergence
+				c := startCluster(t, 3, options)
+				c.diverge("b")
+				time.Sleep(time.Minute + 2*soon)
+				require.Equal(t, []raft.NodeID{"a", "c"}, c.status("a").Comparison.Compared)
+				require.Empty(t, c.status("a").Reason+c.status("b").Reason)
+			})
+		})
+	}
+}
+
+// Snapshots and checksums take turns at the one view, and commands wait for neither.
+func TestComparisonsBesideSnapshots(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startCluster(t, 3, clusterOptions{machine: newSummingViews, configure: func(config *raft.Config) {
+			config.SnapshotEntries, config.CompareInterval, config.StopOnDivergence = 5, time.Second, true
+		}})
+		leader := c.leader()
+		for range 200 {
+			time.Sleep(heartbeat)
+			began := time.Now()
+			c.propose(leader, "some command")
+			require.Zero(t, time.Since(began))
+		}
+		require.Greater(t, c.status(leader).SnapshotIndex, raft.Index(50))
+		require.Greater(t, c.status(leader).Comparison.Index, raft.Index(50))
+	})
+}
+
+func TestNoMarksWithoutChecksums(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startCluster(t, 3, clusterOptions{machine: func(raft.NodeID) raft.StateMachine { return viewsOnly{newSummingViews("").(*summingViews)} }})
+		time.Sleep(soon)
+		before := c.status("a")
+		time.Sleep(3 * time.Minute)
+		require.Equal(t, before.LastIndex, c.status("a").LastIndex)
+		require.Nil(t, c.status("a").Comparison)
+	})
+}
+
+// viewsOnly has views without checksums.
+type viewsOnly struct{ *summingViews }
+
+func (m viewsOnly) CaptureSnapshot() (raft.SnapshotView, error) {
+	view, err := m.summingViews.CaptureSnapshot()
+	return struct{ raft.SnapshotView }{view}, err
+}

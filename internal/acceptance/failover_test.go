@@ -1,0 +1,176 @@
+package raft_test
+
+import (
+	"flag"
+	"math/rand/v2"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+)
+
+var wiredLives = flag.Uint64("failover.lives", 20, "how many clusters live through broken connections")
+
+// The log lines that these tests count.
+const (
+	givesUp   = "give up on leader"
+	campaigns = "start election"
+)
+
+func TestE16KilledLeadersAreReplacedAtOnce(t *testing.T) {
+	t.Parallel()
+	for _, members := range []int{3, 5} {
+		bubble(t, func(t *testing.T) {
+			c := startWired(t, members, false)
+			leader := c.leader("")
+			for range members / 2 {
+				c.disturb((*wire).reset, touching(leader)) // the followers must find it again
+				c.mend()
+				time.Sleep(electionTimeout)
+				killed, before := time.Now(), c.count(campaigns)
+				c.kill(leader)
+				leader = c.leader(leader)
+				require.Less(t, time.Since(killed), electionTimeout/10)
+				require.Equal(t, before+1, c.count(campaigns))
+			}
+		})
+	}
+}
+
+func TestE17BrokenConnectionsAreNoEvidence(t *testing.T) {
+	t.Parallel()
+	incoming := func(id raft.NodeID) func(*wire) bool { return func(w *wire) bool { return w.to == id } }
+	for name, fault := range map[string]struct {
+		happen func(*wire) error
+		chosen func(leader raft.NodeID) func(*wire) bool
+	}{
+		"broken cable":                    {(*wire).unplug, touching},
+		"frozen process":                  {(*wire).freeze, touching},
+		"proxy that resets":               {(*wire).reset, touching},
+		"firewall that drops and refuses": {(*wire).reject, touching},
+		"proxy that refuses, for incoming connections only": {(*wire).refuse, incoming},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := startWired(t, 3, false)
+				leader, before := c.leader(""), c.count(campaigns)
+				c.disturb(fault.happen, fault.chosen(leader))
+				time.Sleep(electionTimeout * 55 / 100)
+				c.mend()
+				time.Sleep(5 * electionTimeout)
+				require.Zero(t, c.count(givesUp))
+				require.Equal(t, before, c.count(campaigns))
+			})
+		})
+	}
+}
+
+// The leader lives behind a proxy that makes it look dead.
+func TestE17ProxyThatRefusesCausesNoStaleRead(t *testing.T) {
+	t.Parallel()
+	for _, leases := range []bool{false, true} {
+		bubble(t, func(t *testing.T) {
+			c := startWired(t, 3, leases)
+			old, began := c.leader(""), time.Now()
+			c.disturb((*wire).refuse, touching(old))
+			next := c.leader(old)
+			require.Equal(t, leases, time.Since(began) >= electionTimeout, "only a lease is waited for")
+			elections := c.count(campaigns)
+			_, err := c.nodes[old].ReadIndex(within(t))
+			require.ErrorIs(t, err, raft.ErrNotLeader, "it lacks what %s has committed", next)
+			c.mend()
+			time.Sleep(5 * electionTimeout)
+			require.Equal(t, elections, c.count(campaigns))
+		})
+	}
+}
+
+func TestE16EarlierTroubleDoesNotSlowFailover(t *testing.T) {
+	t.Parallel()
+	for name, trouble := range map[string]func(*wired, raft.NodeID){
+		"false alarm": func(c *wired, leader raft.NodeID) {
+			c.disturb((*wire).refuse, func(w *wire) bool { return touching(leader)(w) && touching(c.lastInTurn(leader))(w) })
+			time.Sleep(electionTimeout / 10)
+			require.Equal(c.t, 1, c.count(givesUp))
+			c.mend()
+			time.Sleep(2 * electionTimeout)
+		},
+		"reset just before": func(c *wired, leader raft.NodeID) {
+			c.disturb((*wire).reset, touching(leader))
+			c.mend()
+			synctest.Wait()
+		},
+	} {
+		bubble(t, func(t *testing.T) {
+			c := startWired(t, 3, false)
+			leader := c.leader("")
+			trouble(c, leader)
+			killed := time.Now()
+			c.kill(leader)
+			c.leader(leader)
+			require.Less(t, time.Since(killed), electionTimeout/5, name)
+		})
+	}
+}
+
+func TestE17ConnectionsThatTimedOutBeforeAreNoEvidence(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startWired(t, 3, false)
+		leader := c.leader("")
+		c.disturb((*wire).freeze, func(w *wire) bool { return w.from == leader })
+		time.Sleep(electionTimeout * 2 / 5)
+		c.disturb((*wire).refuse, touching(leader))
+		require.Zero(t, c.count(givesUp))
+	})
+}
+
+// No fault lasts for an election timeout, so any election would be one too many.
+func TestE17LivesWithBrokenConnectionsHaveNoElection(t *testing.T) {
+	t.Parallel()
+	for seed := range *wiredLives {
+		bubble(t, func(t *testing.T) { liveWithBrokenConnections(t, seed) })
+	}
+}
+
+func liveWithBrokenConnections(t *testing.T, seed uint64) {
+	random := rand.New(rand.NewPCG(seed, 17))
+	c := startWired(t, 3+2*random.IntN(2), false)
+	leader, before := c.leader(""), c.count(campaigns)
+	faults := []func(*wire) error{(*wire).reset, (*wire).closeNear, (*wire).closeFar, (*wire).freeze, (*wire).unplug, (*wire).reject}
+	for range 3 {
+		spared, direction := c.ids[random.IntN(len(c.ids))], random.IntN(4)
+		fault := faults[random.IntN(len(faults))]
+		if direction < 2 && random.IntN(2) == 0 { // in both directions it would look like the end
+			fault = (*wire).refuse
+		}
+		c.disturb(fault, func(w *wire) bool {
+			return w.from == leader && w.to != spared && direction != 0 || w.to == leader && w.from != spared && direction != 1
+		})
+		time.Sleep(time.Duration(random.Int64N(int64(electionTimeout / 3))))
+		c.mend()
+		time.Sleep(electionTimeout)
+	}
+	require.Zero(t, c.count(givesUp), "seed %d", seed)
+	require.Equal(t, before, c.count(campaigns), "seed %d", seed)
+}
+
+func TestSessionFollowsANewLeaderWithoutAPause(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startWired(t, 3, false)
+		leader := c.leader("")
+		session, err := c.nodes[c.lastInTurn(leader)].OpenSession(within(t))
+		require.NoError(t, err)
+		synctest.Wait()
+		c.disturb((*wire).freeze, touching(leader))
+		began := time.Now()
+		time.AfterFunc(time.Millisecond, func() { c.disturb((*wire).refuse, touching(leader)) })
+		_, err = session.Propose(within(t), nil)
+		require.NoError(t, err)
+		require.Less(t, time.Since(began), electionTimeout/10)
+	})
+}

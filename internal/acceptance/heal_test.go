@@ -1,0 +1,475 @@
+package raft_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"go.uber.org/zap"
+	"go.uber.org/zap/zapcore"
+	"go.uber.org/zap/zaptest/observer"
+
+	"github.com/raft/raft"
+)
+
+// What goes wrong while members are taken in or replaced.
+
+// startWithLog starts an open cluster whose log takes 20 s to reach c.
+func startWithLog(t *testing.T, d *doorman) *cluster {
+	c := startOpenCluster(t, d)
+	for i := range 200 {
+		c.propose("a", fmt.Sprint(i, strings.Repeat("x", 10_000)))
+	}
+	c.network.Bandwidth("a", "c", 100_000)
+	return c
+}
+
+// wipe takes the disk of a member away, which comes back with an empty one.
+func (c *cluster) wipe(id raft.NodeID) {
+	c.kill(id)
+	c.members[id].disk, c.members[id].joins = newDisk(), true
+	c.start(id)
+}
+
+// healed waits until all members are voters again.
+func (c *cluster) healed(all string) {
+	c.t.Helper()
+	c.eventually(10*time.Minute, "all members to vote", func() bool {
+		for _, id := range c.running() {
+			if voters(c.status(id)) != all {
+				return false
+			}
+		}
+		return true
+	})
+}
+
+// While a wiped member catches up, its log has configurations in which it is a voter with the disk
+// that it has lost. It goes on asking until it is a voter with the new one.
+func TestHealingSurvivesInterruptions(t *testing.T) {
+	t.Parallel()
+	for name, interrupt := range map[string]func(c *cluster){
+		"the link fails": func(c *cluster) {
+			c.network.Isolate("c")
+			time.Sleep(10 * time.Second)
+		},
+		"the leader restarts": func(c *cluster) {
+			time.Sleep(8 * time.Second)
+			c.kill("a")
+			c.start("a")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := startWithLog(t, new(doorman))
+				c.wipe("c")
+				c.eventually(time.Minute, "c to learn", func() bool { return strings.Contains(c.roles("a"), "c:learner") })
+				interrupt(c)
+				c.network.Heal()
+				c.healed("abc")
+			})
+		})
+	}
+}
+
+// Leadership moves between the removal of a member and its return. What it was is not lost.
+func TestReplacedMemberKeepsWhatItWas(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startCluster(t, 3, clusterOptions{ended: mayLoseDisks})
+		c.lead("a")
+		require.NoError(t, c.node("a").EnsureMember(t.Context(), raft.Member{ID: "c", Metadata: []byte("rack 7")}))
+		c.wipe("c")
+		c.delayAll(20 * time.Millisecond) // c is out for one round trip, which the test must not miss
+		ended := make(chan error, 1)
+		go func() { ended <- c.node("b").EnsureMember(t.Context(), raft.Member{ID: "c"}) }()
+		c.eventually(time.Minute, "c to be out", func() bool {
+			s := c.status("a")
+			return !strings.Contains(c.roles("a"), "c:") && s.CommitIndex >= s.ConfigurationIndex
+		})
+		_ = c.node("a").TransferLeadership(t.Context(), "b")
+		require.NoError(t, <-ended)
+		c.healed("abc")
+		require.Equal(t, []byte("rack 7"), c.status("b").Members[2].Metadata)
+	})
+}
+
+// A node that may not be promoted while another voter is dead stays a learner and asks again.
+func TestNodeJoinsWhileAVoterIsDead(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startOpenCluster(t, new(doorman))
+		c.kill("c")
+		time.Sleep(time.Minute)
+		c.join("d")
+		time.Sleep(5 * time.Minute)
+		require.Equal(t, "a:voter b:voter c:voter d:learner", strings.TrimSpace(c.roles("d")))
+		c.start("c")
+		c.healed("abcd")
+	})
+}
+
+// An address is recorded at which nobody listens yet. The member is still found where it is, so its
+// disk is not taken for a lost one.
+func TestMemberThatHasNotMovedYetIsFound(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		m := newMovingCluster(t)
+		m.configure = func(c *raft.Config) { c.Admit = func(context.Context, raft.JoinRequest) error { return nil } }
+		nodes := []*raft.Node{m.start("a", homes), m.start("b", homes), m.start("c", homes)}
+		awaitLeader(t, nodes...)
+		m.configure = func(c *raft.Config) {
+			c.Storage, c.Join, c.Peers = raft.NewMemoryStorage(), true, map[raft.NodeID]string{"a": "a:1", "b": "b:1"}
+		}
+		d := m.start("d", map[raft.NodeID]string{"a": "a:1", "b": "b:1", "d": "d:1"})
+		time.Sleep(30 * time.Second)
+		require.NoError(t, nodes[0].EnsureMember(t.Context(), raft.Member{ID: "d", Address: "d:2"}))
+		time.Sleep(time.Minute)
+		require.NotEmpty(t, d.Status().Leader)
+		second := m.start("d", map[raft.NodeID]string{"a": "a:1", "b": "b:1", "d": "d:2"})
+		time.Sleep(time.Minute)
+		require.Empty(t, second.Status().Members, "the disk of d was not replaced")
+	})
+}
+
+// A node that was removed asks the members in Config.Peers, not those that it knew.
+func TestRemovedNodeFindsItsPeers(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		m := newMovingCluster(t)
+		admit := func(c *raft.Config) { c.Admit = func(context.Context, raft.JoinRequest) error { return nil } }
+		m.configure = admit
+		nodes := []*raft.Node{m.start("a", homes), m.start("b", homes), m.start("c", homes)}
+		disk := m.storages["c"]
+		remove := func(id raft.NodeID) {
+			for nodes[len(nodes)-1].RemoveMember(t.Context(), id) != nil { // it may not lead
+				_ = awaitLeader(t, nodes...).TransferLeadership(t.Context(), nodes[len(nodes)-1].Status().ID)
+				time.Sleep(time.Second)
+			}
+			time.Sleep(10 * time.Second)
+		}
+		remove("c") // it knows nobody who comes later
+		nodes = slices.Delete(nodes, 2, 3)
+		for _, id := range []raft.NodeID{"e", "f", "g"} {
+			m.configure = func(c *raft.Config) {
+				admit(c)
+				c.Storage, c.Join, c.Peers = raft.NewMemoryStorage(), true, map[raft.NodeID]string{"a": "a:1", "b": "b:1"}
+			}
+			nodes = append(nodes, m.start(id, map[raft.NodeID]string{"a": "a:1", "b": "b:1", id: string(id) + ":1"}))
+			time.Sleep(20 * time.Second)
+		}
+		remove("a")
+		remove("b")
+		nodes = nodes[2:]
+		m.configure = func(c *raft.Config) {
+			admit(c)
+			c.Storage, c.Join, c.Peers = disk, true, map[raft.NodeID]string{"e": "e:1", "f": "f:1"}
+		}
+		m.start("c", map[raft.NodeID]string{"e": "e:1", "f": "f:1", "c": "c:9"})
+		time.Sleep(5 * time.Minute)
+		require.Equal(t, "cefg", voters(awaitLeader(t, nodes...).Status()))
+	})
+}
+
+// Admit decides about what is, also while another change is under way.
+func TestAdmitIsToldOfTheDisk(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startCluster(t, 3, clusterOptions{ended: mayLoseDisks, each: func(id raft.NodeID, config *raft.Config) {
+			config.Admit = func(_ context.Context, r raft.JoinRequest) error {
+				if time.Sleep(100 * time.Millisecond); r.Current != nil || r.NewDisk { // it asks an inventory
+					return errors.New("an operator looks at members that lost their disks")
+				}
+				return nil
+			}
+			if config.Join {
+				config.Peers = map[raft.NodeID]string{"a": addressOf("a")}
+			}
+		}})
+		c.lead("a")
+		c.wipe("c")
+		c.network.Delay("a", "b", 20*time.Millisecond, 20*time.Millisecond)
+		for i := range 100 {
+			_ = c.node("a").EnsureMember(t.Context(), raft.Member{ID: "b", Metadata: []byte(fmt.Sprint(i))})
+			time.Sleep(130 * time.Millisecond)
+		}
+		time.Sleep(time.Minute)
+		require.Empty(t, c.status("c").Members)
+	})
+}
+
+// A majority that was wiped is not healed, and a survivor that does not lead admits nobody. It says what to do.
+func TestWipedMajorityIsNotHealed(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		d := new(doorman)
+		c := startOpenCluster(t, d)
+		core, logs := observer.New(zapcore.WarnLevel)
+		c.options.configure = func(config *raft.Config) { config.Logger = zap.New(core) }
+		c.kill("a")
+		c.start("a")
+		c.leader()
+		c.kill("b")
+		c.wipe("c")
+		c.wipe("b")
+		asked := len(d.requests())
+		time.Sleep(10 * time.Minute)
+		require.Len(t, d.requests(), asked)
+		require.Equal(t, "a:voter b:voter c:voter", strings.TrimSpace(c.roles("a")))
+		require.Empty(t, c.status("b").Members)
+		require.Contains(t, c.status("a").Reason, "RecoverCluster")
+		require.Len(t, logs.FilterMessage("cannot elect a leader").All(), 1)
+	})
+}
+
+// A change that a member waits for is not lost with its leader, though that never answers.
+func TestChangeOutlivesItsLeader(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startCluster(t, 3, clusterOptions{ended: mayLoseDisks})
+		c.lead("a")
+		c.join("d")
+		c.network.Cut("a", "d")
+		ended := make(chan error, 1)
+		go func() { ended <- c.node("b").EnsureMember(t.Context(), newMember("d")) }()
+		time.Sleep(time.Second)
+		c.network.Isolate("a")
+		c.eventually(5*time.Minute, "an outcome", func() bool { return len(ended) == 1 })
+		c.network.Heal()
+	})
+}
+
+// The first attempt to add d succeeds in part, and its answer is lost with the leader. The second one fails.
+func TestChangeOfAnEarlierAttemptIsNotForgotten(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startWithLog(t, new(doorman))
+		c.options.each = nil // d waits to be added
+		c.join("d")
+		c.network.Bandwidth("a", "d", 100_000)
+		ended := make(chan error, 1)
+		go func() { ended <- c.node("b").EnsureMember(t.Context(), newMember("d")) }()
+		c.eventually(soon, "d to be a learner", func() bool { return strings.Contains(c.roles("b"), "d:learner") })
+		c.kill("d")
+		c.kill("a")
+		err := <-ended
+		require.ErrorIs(t, err, raft.ErrOutcomeUnknown)
+		require.NotErrorIs(t, err, raft.ErrNotAccepted)
+	})
+}
+
+// A caller without a majority learns that its context has ended.
+func TestEnsureMemberEndsWithItsContext(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startCluster(t, 3, clusterOptions{})
+		c.kill("b")
+		c.kill("c")
+		err := c.node("a").EnsureMember(within(t), raft.Member{ID: "b", Priority: 7})
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		requireRefused(t, err)
+	})
+}
+
+// Who replaces a member that then cannot follow is not told that nothing has changed.
+func TestReplacementThatFailsHalfWay(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		for _, by := range []raft.NodeID{"a", "b"} {
+			c := startCluster(t, 3, clusterOptions{ended: mayLoseDisks})
+			c.lead("a")
+			c.kill("c")
+			c.members["c"].disk = newDisk()
+			c.start("c") // as a founder, which does not wait to be added
+			c.awaitEnd("c")
+			err := c.node(by).EnsureMember(t.Context(), newMember("c"))
+			require.ErrorIs(t, err, raft.ErrOutcomeUnknown)
+			require.NotErrorIs(t, err, raft.ErrNotAccepted)
+			require.Equal(t, "ab", voters(c.status("a")))
+		}
+	})
+}
+
+// Only members have the leader change the members.
+func TestStrangersChangeNothing(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startCluster(t, 3, clusterOptions{configure: forwardingAll})
+		c.lead("a")
+		requests := make(chan raft.ForwardRequest, 1)
+		c.network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
+			if r, ok := message.(*raft.ForwardRequest); ok {
+				requests <- *r
+			}
+			return raft.Verdict{}
+		})
+		require.ErrorIs(t, c.node("b").RemoveMember(t.Context(), "x"), raft.ErrUnknownMember)
+		r := <-requests
+		r.From = "stranger"
+		response, err := c.node("a").HandleForward(t.Context(), &r)
+		require.NoError(t, err)
+		require.Contains(t, response.Message, "stranger")
+	})
+}
+
+// The only node in Peers loses its disk, and asks the leader that calls it.
+func TestWipedSoleFounderHeals(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startAlike(t, 1, anybody)
+		c.propose("a", "x")
+		c.wipe("a")
+		c.healed("abc")
+		c.settled("x")
+	})
+}
+
+// The leader stops calling a wiped founder, but still answers it. So the cluster exists.
+func TestRefusedFounderFoundsNoSecondCluster(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startAlike(t, 1, func(_ context.Context, r raft.JoinRequest) error {
+			if r.Member.ID == "a" {
+				return errors.New("not in the inventory")
+			}
+			return nil
+		})
+		c.wipe("a")
+		time.Sleep(10 * time.Second)
+		require.NoError(t, c.node(c.leaderOf("b", "c")).RemoveMember(t.Context(), "a"))
+		time.Sleep(time.Minute)
+		require.Empty(t, c.status("a").Members)
+	})
+}
+
+// The log of a node that was removed while down says that it votes. No leader confirms that, so it asks.
+func TestMemberRemovedWhileDownAsksAgain(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		d := new(doorman)
+		c := startAlike(t, 3, d.admit)
+		c.propose("a", "x")
+		c.propose("a", "y")
+		c.stop("c")
+		require.NoError(t, c.node("a").RemoveMember(t.Context(), "c"))
+		time.Sleep(time.Minute)
+		asked := len(d.requests())
+		c.start("c")
+		c.healed("abc")
+		require.Nil(t, d.requests()[asked].Current, "it was removed on purpose")
+
+		running := c.node("c")
+		require.NoError(t, c.node("a").RemoveMember(t.Context(), "c"))
+		time.Sleep(time.Minute)
+		require.ErrorIs(t, running.Err(), raft.ErrRemoved)
+		require.Len(t, c.status("a").Members, 2)
+	})
+}
+
+// interruptHealing returns a cluster that admits only its members. Its leader has removed the wiped
+// member c, and waits for the new disk, which is down.
+func interruptHealing(t *testing.T) *cluster {
+	c := startAlike(t, 3, func(_ context.Context, r raft.JoinRequest) error {
+		if r.Current == nil {
+			return errors.New("only members may return")
+		}
+		return nil
+	})
+	require.NoError(t, c.node("a").EnsureMember(t.Context(), raft.Member{ID: "c", Priority: 1, Metadata: []byte("rack 7")}))
+	c.delayAll(20 * time.Millisecond)
+	c.wipe("c")
+	c.eventually(time.Minute, "c to be out", func() bool { return len(c.status("b").Members) == 2 })
+	c.kill("c")
+	time.Sleep(electionTimeout)
+	require.Len(t, c.status("b").Members, 2)
+	return c
+}
+
+// The next leader knows what a member was whose disk is being replaced.
+func TestHealingMemberOutlivesItsLeader(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := interruptHealing(t)
+		leader := c.leaderOf("a", "b")
+		c.kill(leader)
+		c.start(leader)
+		for i := range 3 { // the configuration that had c is forgotten
+			require.NoError(t, c.node("b").EnsureMember(t.Context(), raft.Member{ID: "b", Metadata: []byte{byte(i)}}))
+		}
+		c.start("c")
+		c.healed("abc")
+		require.Equal(t, raft.Member{ID: "c", Address: addressOf("c"), Role: raft.Voter, Priority: 1, Metadata: []byte("rack 7")}, c.status("a").Members[2])
+	})
+}
+
+// An operator removes a member between its two disks. Admit then sees a stranger.
+func TestMemberRemovedWhileHealingIsAStranger(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := interruptHealing(t)
+		leader := c.node(c.leaderOf("a", "b"))
+		require.NoError(t, leader.RemoveMember(t.Context(), "c"))
+		require.ErrorIs(t, leader.RemoveMember(t.Context(), "c"), raft.ErrUnknownMember)
+		c.start("c")
+		time.Sleep(time.Minute)
+		require.Contains(t, c.status("c").Reason, "only members may return")
+	})
+}
+
+// Metadata is set while a new member catches up, and its promotion keeps it.
+func TestPromotionKeepsWhatChangedMeanwhile(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startWithLog(t, new(doorman))
+		c.wipe("c")
+		c.eventually(time.Minute, "c to learn", func() bool { return strings.Contains(c.roles("a"), "c:learner") })
+		require.NoError(t, c.node("b").EnsureMember(t.Context(), raft.Member{ID: "c", Metadata: []byte("rack 7")}))
+		c.healed("abc")
+		require.Equal(t, []byte("rack 7"), c.status("a").Members[2].Metadata)
+	})
+}
+
+// A node of another cluster has the id of a member that is down. Neither it nor an operator evicts that member.
+func TestNodeOfAnotherClusterEvictsNobody(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		for _, address := range []string{"c:1", "c:2"} {
+			m := newMovingCluster(t)
+			a, _, c := m.startOpen("production")
+			require.NoError(t, c.Stop(t.Context()))
+			before := a.Status().ConfigurationIndex
+			m.configure = func(c *raft.Config) {
+				c.Cluster, c.Storage, c.Join, c.Peers = "staging", raft.NewMemoryStorage(), true, map[raft.NodeID]string{"b": "b:1"}
+			}
+			stranger := m.start("c", map[raft.NodeID]string{"c": address})
+			time.Sleep(10 * time.Second)
+			require.Contains(t, stranger.Status().Reason, "staging")
+			require.ErrorIs(t, a.EnsureMember(t.Context(), raft.Member{ID: "c", Address: address}), raft.ErrWrongCluster)
+			require.Equal(t, before, a.Status().ConfigurationIndex)
+		}
+	})
+}
+
+// The survivor cannot reach the new disks of a majority, and learns of them when they ask to join.
+func TestWipedMajorityThatMovedIsNamed(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		m := newMovingCluster(t)
+		a, b, c := m.startOpen("")
+		require.NoError(t, b.Stop(t.Context()))
+		require.NoError(t, c.Stop(t.Context()))
+		peers := map[raft.NodeID]string{"a": "a:1"}
+		m.startEmpty("b", "b:2", peers)
+		time.Sleep(time.Minute)
+		require.NotContains(t, a.Status().Reason, "RecoverCluster", "c may return with its disk")
+		m.startEmpty("c", "c:2", peers)
+		time.Sleep(time.Minute)
+		require.Contains(t, a.Status().Reason, "other disks: [b c]")
+		require.Contains(t, a.Status().Reason, "RecoverCluster")
+	})
+}

@@ -1,0 +1,161 @@
+package raft_test
+
+import (
+	"context"
+	"encoding/json"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+)
+
+func TestClusterStatus(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startFilled(t, 3, clusterOptions{})
+		since := c.status("a").LeaderSince
+		require.WithinDuration(t, time.Now(), since, electionTimeout)
+		c.network.Isolate("c")
+		time.Sleep(soon)
+		all := c.node("b").ClusterStatus(t.Context())
+		require.Len(t, all[0].Status.Peers, 2)
+		require.True(t, since.Equal(all[0].Status.LeaderSince))
+		require.Equal(t, c.status("b"), all[1].Status)
+		require.Zero(t, all[2].Status)
+
+		data, err := json.Marshal(all)
+		require.NoError(t, err)
+		var read []raft.MemberStatus
+		require.NoError(t, json.Unmarshal(data, &read))
+		require.Equal(t, all[0], read[0])
+		require.EqualError(t, read[2].Err, all[2].Err.Error())
+
+		c.network.Heal()
+		require.Equal(t, raft.NodeID("c"), c.node("b").ClusterStatus(t.Context())[2].Status.ID, "a member that does not lead answers too")
+	})
+}
+
+func TestCauses(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startFilled(t, 3, clusterOptions{})
+		require.Empty(t, c.status("a").Causes)
+		c.network.Isolate("c")
+		c.join("d")
+		c.disk("b").stall()
+		c.proposeLater(t.Context(), "a", "stuck")
+		time.Sleep(soon)
+		require.Equal(t, []raft.Cause{raft.CauseUncommitted}, c.status("a").Causes)
+		require.Equal(t, []raft.Cause{raft.CauseDiskStalled}, c.status("b").Causes)
+		require.Equal(t, []raft.Cause{raft.CauseNoLeader, raft.CauseVoteUnanswered}, c.status("c").Causes)
+		require.Equal(t, []raft.Cause{raft.CauseNoLeader, raft.CauseNotMember}, c.status("d").Causes)
+		d := c.node("d")
+		c.stop("d")
+		require.Equal(t, []raft.Cause{raft.CauseStopped}, d.Status().Causes)
+	})
+}
+
+// Each stage takes a known time.
+func TestMetricsTimeTheStages(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		const ms = time.Millisecond
+		c := startCluster(t, 3, clusterOptions{machine: recorders(func(string) error { time.Sleep(3 * ms); return nil })})
+		c.lead("a")
+		time.Sleep(soon)
+		c.disk("a").slow(2 * ms)
+		for _, id := range c.others("a") {
+			c.network.Delay("a", id, 10*ms, 10*ms)
+		}
+		c.proposeMany("a", 0, 10)
+		_, err := c.node("a").ReadIndex(t.Context())
+		require.NoError(t, err)
+		m := c.node("a").Metrics()
+		for want, histograms := range map[time.Duration][]raft.Histogram{
+			0: {m.StageQueue}, 20 * ms: {m.StageDisk, m.Sync}, 100 * ms: {m.StageNetwork},
+			30 * ms: {m.StageApply, m.Apply}, 130 * ms: {m.Proposal}, 10 * ms: {m.Read},
+		} {
+			for _, h := range histograms {
+				require.InDelta(t, want.Seconds(), h.Sum, 1e-9)
+			}
+		}
+		require.Equal(t, []raft.Bucket{{UpperBound: 0.008192}, {UpperBound: 0.016384, Count: 10}}, m.Proposal.Buckets[9:11])
+		require.Equal(t, []uint64{10, 10, 1, 1}, []uint64{m.Proposal.Count, m.ProposalsCommitted, m.ReadsLinearizable, m.ElectionsWon})
+		require.EqualValues(t, c.status("a").AppliedIndex, m.ApplyEntries.Sum)
+		require.Greater(t, m.WrittenBytes, uint64(100))
+		require.Greater(t, m.OldestEntryAge, soon-time.Second)
+		require.Zero(t, m.ProposalsPending)
+	})
+}
+
+func TestMetricsCountTrouble(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		options := directories(t)
+		options.configure = often
+		c := startFilled(t, 3, options)
+		a := c.node("a")
+		before := a.Metrics()
+		c.network.Isolate("a")
+		lost := c.proposeLater(t.Context(), "a", "lost")
+		synctest.Wait()
+		require.Equal(t, 1, a.Metrics().ProposalsPending)
+		requireUnknown(t, c.await(lost).err)
+		for _, command := range [][]byte{nil, make([]byte, 2<<20)} {
+			_, err := a.Propose(t.Context(), command)
+			requireRefused(t, err)
+		}
+		leader := c.leaderOf("b", "c")
+		time.Sleep(soon)
+		c.proposeMany(leader, 30, 60)
+		c.network.Heal()
+		c.equal()
+		size := c.status("a").SnapshotBytes
+		c.stop("a")
+
+		m := a.Metrics()
+		require.Equal(t, []uint64{30, 1, 1, 1}, []uint64{m.ProposalsCommitted, m.ProposalsUnknown, m.ProposalsNotLeader, m.ProposalsRefused})
+		require.EqualValues(t, 30, m.Proposal.Count)
+		require.Equal(t, before.LeaderChanges+1, m.LeaderChanges)
+		require.Greater(t, m.Election.Sum-before.Election.Sum, soon.Seconds())
+		require.Positive(t, m.PeerErrors["b"])
+		require.Equal(t, []uint64{1, 1, size, size}, []uint64{m.SnapshotWrite.Count, m.SnapshotRestore.Count, m.SnapshotBytesReceived, c.node(leader).Metrics().SnapshotBytesSent})
+		require.Equal(t, 1, m.Segments)
+	})
+}
+
+func TestSlowReaderOfEventsIsToldWhatItMissed(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startCluster(t, 2, clusterOptions{})
+		c.lead("a")
+		a := c.node("a")
+		ctx, cancel := context.WithCancel(t.Context())
+		brief := a.Events(ctx)
+		term := c.status("a").Term
+		c.lead("b")
+		cancel()
+		e := <-brief
+		require.Equal(t, raft.Event{Time: e.Time, Node: "a", Level: "info", Action: "hand over leadership", Because: "it is to lead", Peer: "b", Term: term, Fields: map[string]string{}}, e)
+		for range brief { // until it is closed
+		}
+
+		slow := a.Events(t.Context())
+		for range 600 {
+			_, err := a.Read(t.Context(), raft.ReadOptions{Level: raft.ReadLocal, MinIndex: c.propose("b", "").Index})
+			require.NoError(t, err)
+			_, err = a.TakeSnapshot(t.Context())
+			require.NoError(t, err)
+		}
+		c.stop("a")
+		var got, missed uint64
+		for e = range slow {
+			got, missed = got+1, missed+e.Missed
+		}
+		require.Equal(t, "stopped", e.Action)
+		require.Equal(t, []uint64{256, 601 - 256}, []uint64{got, missed})
+	})
+}

@@ -1,0 +1,230 @@
+package raft_test
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+)
+
+// Repairs during which something else goes wrong.
+
+// damageWhileNeeded damages a node while c is down, so that its pauses between requests grow long.
+func (c *cluster) damageWhileNeeded(id raft.NodeID) {
+	c.stop("c")
+	c.rot(id, logFiles, "command 7")
+	time.Sleep(time.Minute)
+	c.start("c")
+}
+
+// slowCheck answers for a leader whose files take long to read. The result of that is good for ten
+// election timeouts.
+type slowCheck struct {
+	raft.Transport
+	began time.Time
+}
+
+func (s *slowCheck) CallForward(ctx context.Context, peer raft.NodeID, r *raft.ForwardRequest) (*raft.ForwardResponse, error) {
+	response, err := s.Transport.CallForward(ctx, peer, r)
+	if err == nil && r.Kind == raft.ForwardRepair && response.Code == raft.CodeOK && time.Since(s.began) > soon {
+		s.began = time.Now()
+		return &raft.ForwardResponse{Code: raft.CodeOverloaded}, nil
+	}
+	return response, err
+}
+
+func TestRepairAsksAgainBeforeTheLeadersCheckIsStale(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		options := repairing(t)
+		options.transport = func(inner raft.Transport) raft.Transport { return &slowCheck{Transport: inner} }
+		c := startFilled(t, 3, options)
+		c.damageWhileNeeded("b")
+		c.repaired(c.applied("a"), "b")
+	})
+}
+
+// The successor must agree before it hands leadership back.
+func TestPreferredLeaderIsRepaired(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startFilled(t, 3, repairing(t, func(config *raft.Config) {
+			config.Admit = func(ctx context.Context, _ raft.JoinRequest) error { return sleep(ctx, 6*electionTimeout) }
+		}))
+		require.NoError(t, c.node("a").EnsureMember(t.Context(), raft.Member{ID: "a", Priority: 5}))
+		c.damageWhileNeeded("a")
+		c.eventually(3*time.Minute, "a new disk", func() bool { return c.status("a").Repairs == 1 })
+		time.Sleep(3 * soon)
+		c.repaired(c.applied("b"), "a")
+	})
+}
+
+// The leader reads the damage for the member that returns. Without the leader c would be no majority.
+func TestLeaderIsDamagedDuringTheRepairOfAnother(t *testing.T) {
+	t.Parallel()
+	for files, configure := range map[string]func(*raft.Config){logFiles: forwarding, snapshotFiles: often} {
+		bubble(t, func(t *testing.T) {
+			c := startFilled(t, 3, repairing(t, configure, func(config *raft.Config) { config.ScrubInterval = -1 }))
+			c.stop("b")
+			c.rot("b", logFiles, "command 25")
+			c.start("b")
+			c.eventually(soon, "a new disk", func() bool { return c.status("b").Repairs == 1 })
+			c.rot("a", files, "command 1")
+			c.repaired(c.applied("c"), "b", "a")
+			c.healed("abc")
+		})
+	}
+}
+
+func TestNewDiskIsDamagedToo(t *testing.T) {
+	t.Parallel()
+	for _, files := range []string{logFiles, "repair"} {
+		bubble(t, func(t *testing.T) {
+			c := startFilled(t, 3, repairing(t))
+			c.rot("b", logFiles, "command 7")
+			c.eventually(time.Minute, "a new disk", func() bool { return c.status("b").LastIndex == 0 })
+			c.stop("b")
+			flipAt(t, c.newestFile("b", files), 30)
+			c.start("b")
+			c.repaired(c.applied("a"), "b")
+			c.healed("abc")
+		})
+	}
+}
+
+// A node that has lost an acknowledged write renounces its disk before it asks. The files look whole.
+func TestRepairOfALostWriteGoesOnAfterARestart(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startFilled(t, 3, repairing(t))
+		name := c.newestFile("c", logFiles)
+		older, err := os.ReadFile(name)
+		require.NoError(t, err)
+		c.proposeMany("a", 30, 1)
+		c.kill("c")
+		require.NoError(t, os.WriteFile(name, older, 0o600))
+		c.network.Cut("a", "b")
+		c.start("c")
+		time.Sleep(3 * heartbeat)
+		require.Contains(t, c.status("c").Reason, "asks a leader to take it back")
+		c.kill("c")
+		c.network.Heal()
+		c.start("c")
+		c.repaired(c.applied("a"), "c")
+		c.healed("abc")
+	})
+}
+
+// In the first second the state machine is still busy with a command of the damaged disk.
+func TestNodeStopsAtAnyMomentOfARepair(t *testing.T) {
+	t.Parallel()
+	for i := range 12 {
+		after := time.Duration(i) * 4 * heartbeat
+		t.Run(fmt.Sprint(after), func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				var isSlow atomic.Bool
+				options := repairing(t)
+				options.machine = recorders(func(string) error {
+					if isSlow.Load() {
+						time.Sleep(time.Second)
+					}
+					return nil
+				})
+				c := startCluster(t, 3, options)
+				c.lead("a")
+				c.proposeMany("a", 0, 3)
+				c.rot("b", logFiles, "command 1")
+				c.eventually(time.Minute, "a finding", func() bool { s := c.status("b").Scrub; return s != nil && s.Found != "" })
+				isSlow.Store(true)
+				slow := c.proposeLater(t.Context(), "a", "slow")
+				c.eventually(soon, "b to fall silent", func() bool { return c.status("b").Leader == "" })
+				time.Sleep(after)
+				isSlow.Store(false)
+				[]func(raft.NodeID){c.stop, c.kill}[i%2]("b")
+				require.NoError(t, c.await(slow).err)
+				c.start("b")
+				c.repaired(c.applied("a"), "b")
+				c.healed("abc")
+			})
+		})
+	}
+}
+
+// beforeServing is a transport on which something happens once its node has checked the storage.
+type beforeServing struct {
+	raft.Transport
+	happen func()
+}
+
+func (b beforeServing) Serve(local raft.Local, handler raft.Handler) error {
+	b.happen()
+	return b.Transport.Serve(local, handler)
+}
+
+// A durable state machine is behind the snapshot, so the sessions are to come from there. The damage
+// shows when that is opened.
+func TestRepairBeforeTheSessionsAreRestored(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		options := repairing(t, func(config *raft.Config) { config.TrailingEntries = 1 })
+		options.machine = archives(nil).machine
+		c := startCluster(t, 3, options)
+		c.lead("a")
+		s := c.session("a")
+		c.proposeMany("a", 0, 3)
+		c.equal()
+		behind, err := c.archive("c").Snapshot()
+		require.NoError(t, err)
+		c.proposeMany("a", 3, 5)
+		c.equal()
+		_, err = c.node("c").TakeSnapshot(t.Context())
+		require.NoError(t, err)
+		_, err = s.Propose(t.Context(), []byte("in the session"))
+		require.NoError(t, err)
+		had := c.equal()
+		c.stop("c")
+		require.NoError(t, c.archive("c").Restore(behind))
+		c.options.transport = func(inner raft.Transport) raft.Transport {
+			return beforeServing{inner, func() { flipAt(t, c.newestFile("c", snapshotFiles), 30) }}
+		}
+		c.start("c")
+		c.repaired(had, "c")
+	})
+}
+
+// A recovery leaves the older snapshot with the fingerprint from before.
+func TestScrubbingFindsNothingAfterARecovery(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startFilled(t, 3, repairing(t, often))
+		_, err := c.node("a").TakeSnapshot(t.Context())
+		require.NoError(t, err)
+		c.stopAll()
+		_, err = raft.RecoverCluster(c.config("a").DataDir, raft.Member{ID: "a"})
+		require.NoError(t, err)
+		c.start("a")
+		time.Sleep(2 * soon)
+		require.Empty(t, c.status("a").Scrub.Found)
+	})
+}
+
+func TestDamageDuringARestoreIsRepairedAtTheNextStart(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startFilled(t, 3, repairing(t, often))
+		c.stop("c")
+		c.options.transport = func(inner raft.Transport) raft.Transport {
+			return beforeServing{inner, func() { c.rot("c", snapshotFiles, "command 5") }}
+		}
+		require.ErrorIs(t, c.build("c").node.Run(t.Context()), raft.ErrCorrupt)
+		c.options.transport = nil
+		c.start("c")
+		c.repaired(c.applied("a"), "c")
+	})
+}

@@ -1,0 +1,647 @@
+package raft_test
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+)
+
+// How snapshots are taken, and what goes wrong in state machines and on disks meanwhile.
+
+// A cluster that starts again has its state from snapshots and what follows them.
+func TestRestartFromSnapshotAndTail(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startCluster(t, 3, clusterOptions{configure: often})
+		c.proposeMany(c.leader(), 0, 110)
+		c.equal()
+		for _, id := range c.ids {
+			c.kill(id)
+		}
+		for _, id := range c.ids {
+			c.start(id)
+		}
+		require.Len(t, c.equal(), 110)
+		for _, id := range c.ids {
+			require.Equal(t, 1, c.restored(id))
+			require.Greater(t, c.status(id).SnapshotIndex, raft.Index(50))
+		}
+	})
+}
+
+// TakeSnapshot covers all that was applied when it was called, and compacts.
+func TestTakeSnapshot(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startCluster(t, 3, clusterOptions{configure: func(config *raft.Config) { config.TrailingEntries = 3 }})
+		leader := c.leader()
+		c.proposeMany(leader, 0, 20)
+		c.eventually(soon, "all acknowledged", func() bool { // what is not is kept
+			s := c.status(leader)
+			return !slices.ContainsFunc(s.Peers, func(p raft.PeerStatus) bool { return p.Match < s.LastIndex })
+		})
+		for _, id := range c.ids {
+			applied := c.status(id).AppliedIndex
+			index, err := c.node(id).TakeSnapshot(t.Context())
+			require.NoError(t, err)
+			require.GreaterOrEqual(t, index, applied)
+			again, err := c.node(id).TakeSnapshot(t.Context())
+			require.NoError(t, err)
+			require.Equal(t, index, again, "nothing was applied since")
+			require.Equal(t, index, c.status(id).SnapshotIndex)
+			require.Equal(t, index-2, c.status(id).FirstIndex)
+		}
+		ended, cancel := context.WithCancel(t.Context())
+		cancel()
+		_, err := c.node(leader).TakeSnapshot(ended)
+		require.ErrorIs(t, err, context.Canceled)
+		node := c.node(leader)
+		c.stop(leader)
+		_, err = node.TakeSnapshot(t.Context())
+		require.ErrorIs(t, err, raft.ErrStopped)
+	})
+}
+
+// A state machine that keeps its own state is not given what a crash could take from
+// the log again: it would be ahead of that for ever.
+func TestDurableStateMachineIsNotAheadOfTheLog(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		keepers := map[raft.NodeID]*keeper{}
+		c := startCluster(t, 3, clusterOptions{machine: func(id raft.NodeID) raft.StateMachine {
+			if keepers[id] == nil {
+				keepers[id] = new(keeper)
+			}
+			return keepers[id]
+		}})
+		leader := c.leader()
+		slow := c.others(leader)[0]
+		c.proposeMany(leader, 0, 3)
+		c.disk(slow).stall()
+		c.proposeMany(leader, 3, 3)
+		time.Sleep(heartbeat)
+		s := c.status(slow)
+		require.Greater(t, s.CommitIndex, s.DurableIndex)
+		require.LessOrEqual(t, s.AppliedIndex, s.DurableIndex)
+		c.kill(slow)
+		c.start(slow)
+		c.eventually(soon, "all to be applied", func() bool { return c.status(slow).AppliedIndex == c.status(leader).LastIndex })
+		require.Equal(t, keepers[leader].seen(), keepers[slow].seen(), "each once")
+	})
+}
+
+// keeper is a recorder that keeps what it has over restarts of its node.
+type keeper struct {
+	recorder
+	applied raft.Index
+}
+
+func (k *keeper) ApplyBatch(commands []raft.Command, results []raft.ApplyResult) {
+	for i, command := range commands {
+		results[i].Response, results[i].Err = k.Apply(command.Data)
+		k.applied = command.Index
+	}
+}
+
+func (k *keeper) AppliedIndex() (raft.Index, error) { return k.applied, nil }
+func (k *keeper) Sync() (raft.Index, error)         { return k.applied, nil }
+
+// A view is closed also if its node stops before it is written.
+func TestViewIsClosedIfTheNodeStops(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		s := &slowToCapture{asked: make(chan struct{}), goOn: make(chan struct{})}
+		c := startCluster(t, 1, clusterOptions{machine: func(raft.NodeID) raft.StateMachine { return s }})
+		go c.node("a").TakeSnapshot(t.Context())
+		<-s.asked
+		stopped := make(chan error, 1)
+		go func() { stopped <- c.node("a").Stop(t.Context()) }()
+		synctest.Wait() // it waits for the state machine
+		close(s.goOn)
+		require.NoError(t, <-stopped)
+		require.True(t, s.closed.Load())
+	})
+}
+
+// slowToCapture is a state machine that takes its time to capture a view.
+type slowToCapture struct {
+	recorder
+	asked, goOn chan struct{}
+	closed      atomic.Bool
+}
+
+func (s *slowToCapture) CaptureSnapshot() (raft.SnapshotView, error) {
+	close(s.asked)
+	<-s.goOn
+	return s, nil
+}
+
+func (s *slowToCapture) RestoreFrom(context.Context, io.Reader) error   { return nil }
+func (s *slowToCapture) WriteTo(ctx context.Context, _ io.Writer) error { return ctx.Err() }
+func (s *slowToCapture) Close() error {
+	s.closed.Store(true)
+	return nil
+}
+
+// A5: TakeSnapshot waits for Run, and for something to cover. It needs no leader.
+func TestA5TakeSnapshotBeforeThereIsAnything(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := newCluster(t, 3, clusterOptions{})
+		a := c.build("a")
+		taken := make(chan raft.Index, 1)
+		go func() {
+			index, err := a.node.TakeSnapshot(t.Context())
+			require.NoError(t, err)
+			taken <- index
+		}()
+		ctx, cancel := context.WithTimeout(t.Context(), electionTimeout)
+		defer cancel()
+		c.run(a)
+		_, err := a.node.TakeSnapshot(ctx)
+		require.NoError(t, err, "the first configuration is applied")
+		require.EqualValues(t, 1, receive(t, taken, "the index"))
+		require.Empty(t, c.status("a").Leader)
+		_, err = a.node.TakeSnapshot(ctx)
+		require.NoError(t, err)
+
+		b := c.build("b")
+		b.kill, b.ended = func() {}, make(chan struct{})
+		close(b.ended)
+		ended := make(chan error, 1)
+		go func() {
+			_, err := b.node.TakeSnapshot(t.Context())
+			ended <- err
+		}()
+		synctest.Wait()
+		require.NoError(t, b.node.Stop(t.Context()))
+		require.ErrorIs(t, <-ended, raft.ErrStopped)
+	})
+}
+
+// F7: a snapshot that takes ten seconds to write, or a state that takes as long to copy, and clients that go on writing: no heartbeat is missed, no leader deposed. The
+// clients do not notice it, unless the state machine makes them wait.
+func TestF7TakingASnapshotHoldsUpNobody(t *testing.T) {
+	const takes = 10 * time.Second
+	withoutVerification(t)
+	for name, test := range map[string]struct {
+		machine func() raft.StateMachine
+		waits   bool // the clients do
+	}{
+		"streamed": {machine: func() raft.StateMachine {
+			v := new(vault)
+			v.writing = func(ctx context.Context, w io.Writer, state []byte) error {
+				if err := sleep(ctx, takes); err != nil {
+					return err
+				}
+				_, err := w.Write(state)
+				return err
+			}
+			return v
+		}},
+		"copied": {waits: true, machine: func() raft.StateMachine {
+			s := new(spoiled)
+			s.snapshot = func() ([]byte, error) {
+				time.Sleep(takes)
+				return s.recorder.Snapshot()
+			}
+			return s
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := startCluster(t, 3, clusterOptions{machine: func(raft.NodeID) raft.StateMachine { return test.machine() }})
+				c.network.Delay("", "", time.Millisecond, 2*time.Millisecond)
+				for _, id := range c.ids {
+					c.disk(id).slow(time.Millisecond)
+				}
+				leader := c.leader()
+				term := c.status(leader).Term
+				gaps := c.heartbeatGaps(leader)
+				normal := c.load(leader, 8, takes)
+				taken := make(chan error, 3)
+				for _, id := range c.ids {
+					go func() {
+						_, err := c.node(id).TakeSnapshot(t.Context())
+						taken <- err
+					}()
+				}
+				meanwhile := c.load(leader, 8, takes-time.Second)
+				require.Empty(t, taken, "it is not over yet")
+				for range c.ids {
+					require.NoError(t, <-taken)
+				}
+				require.Equal(t, term, c.status(leader).Term)
+				require.Less(t, gaps(), heartbeat+heartbeat/2, "the longest time without a heartbeat")
+				if !test.waits {
+					require.Greater(t, len(meanwhile), 1000)
+					require.Less(t, p99(meanwhile), 10*p99(normal))
+				}
+				c.equal()
+			})
+		})
+	}
+}
+
+// heartbeatGaps watches the heartbeats of a leader. The function that it returns tells
+// the longest time in which one of the others was sent none.
+func (c *cluster) heartbeatGaps(leader raft.NodeID) func() time.Duration {
+	var longest atomic.Int64
+	last := map[raft.NodeID]*atomic.Int64{}
+	began := time.Now()
+	for _, id := range c.others(leader) {
+		last[id] = new(atomic.Int64)
+	}
+	c.network.Intercept(func(from, to raft.NodeID, message any) raft.Verdict {
+		if _, ok := message.(*raft.Heartbeat); ok && from == leader {
+			now := int64(time.Since(began))
+			gap := now - last[to].Swap(now)
+			for was := longest.Load(); gap > was && !longest.CompareAndSwap(was, gap); was = longest.Load() {
+			}
+		}
+		return raft.Verdict{}
+	})
+	return func() time.Duration { return time.Duration(longest.Load()) }
+}
+
+// load has clients propose one command after the other for a time, and returns how long
+// each took.
+func (c *cluster) load(leader raft.NodeID, clients int, period time.Duration) []time.Duration {
+	ctx, cancel := context.WithTimeout(context.Background(), period)
+	defer cancel()
+	took := make(chan []time.Duration, clients)
+	node := c.node(leader)
+	for range clients {
+		go func() {
+			var all []time.Duration
+			for ctx.Err() == nil {
+				began := time.Now()
+				if _, err := node.Propose(ctx, []byte("x")); err == nil {
+					all = append(all, time.Since(began))
+				}
+				_ = sleep(ctx, 20*time.Millisecond)
+			}
+			took <- all
+		}()
+	}
+	var all []time.Duration
+	for range clients {
+		all = append(all, <-took...)
+	}
+	return all
+}
+
+func p99(took []time.Duration) time.Duration {
+	slices.Sort(took)
+	return took[len(took)*99/100]
+}
+
+// snapshotsIn returns the files of the snapshots in a data directory, the newest first.
+func snapshotsIn(t *testing.T, dir string) []string {
+	names, err := filepath.Glob(filepath.Join(dir, "snapshots", "*.snap"))
+	require.NoError(t, err)
+	slices.Sort(names)
+	slices.Reverse(names)
+	return names
+}
+
+// flip changes one bit of a file.
+func flip(t *testing.T, name string, offset int64) {
+	file, err := os.OpenFile(name, os.O_RDWR, 0)
+	require.NoError(t, err)
+	var b [1]byte
+	_, err = file.ReadAt(b[:], offset)
+	require.NoError(t, err)
+	b[0] ^= 1
+	_, err = file.WriteAt(b[:], offset)
+	require.NoError(t, err)
+	require.NoError(t, file.Close())
+}
+
+// S12: the newest snapshot in a data directory is damaged.
+func TestS12DamagedSnapshotInADirectory(t *testing.T) {
+	t.Parallel()
+	for name, covered := range map[string]bool{"covered": true, "not covered": false} {
+		t.Run(name, func(t *testing.T) {
+			options := directories(t)
+			options.ended = func(*testing.T, raft.NodeID, error) {}
+			bubble(t, func(t *testing.T) {
+				options.configure = func(config *raft.Config) {
+					config.TrailingEntries = 10
+					if covered {
+						config.TrailingEntries = 1000
+					}
+				}
+				c := startCluster(t, 1, options)
+				for i := range 2 {
+					c.proposeMany("a", 50*i, 50)
+					_, err := c.node("a").TakeSnapshot(t.Context())
+					require.NoError(t, err)
+				}
+				c.propose("a", "the end")
+				c.kill("a")
+				dir := c.config("a").DataDir
+				names := snapshotsIn(t, dir)
+				require.Len(t, names, 2)
+				flip(t, names[0], 200)
+				damaged := contents(t, dir)
+				c.start("a")
+				if !covered {
+					<-c.node("a").Done()
+					var corrupt *raft.CorruptError
+					require.ErrorAs(t, c.node("a").Err(), &corrupt)
+					require.Equal(t, filepath.ToSlash(names[0]), corrupt.File)
+					require.ErrorIs(t, c.node("a").Err(), raft.ErrCorrupt)
+					require.Contains(t, c.status("a").Reason, corrupt.File)
+					require.Equal(t, damaged, contents(t, dir))
+					return
+				}
+				c.leader()
+				require.Len(t, c.applied("a"), 101)
+				require.EqualValues(t, 52, c.status("a").SnapshotIndex)
+				require.Equal(t, 1, c.restored("a"))
+				require.FileExists(t, names[0], "until there is another one")
+				index, err := c.node("a").TakeSnapshot(t.Context())
+				require.NoError(t, err)
+				require.Equal(t, index, c.status("a").SnapshotIndex)
+				require.NoFileExists(t, names[0])
+			})
+		})
+	}
+}
+
+// A state that cannot be captured, or a view that cannot be written, costs a snapshot
+// and nothing else, whatever the way in which it fails: the state machine itself is as
+// it was. The next snapshot succeeds.
+func TestSnapshotThatFailsStopsNothing(t *testing.T) {
+	t.Parallel()
+	none := func(raft.SnapshotView) raft.SnapshotView { return nil }
+	for name, failure := range map[string]struct {
+		spoil func(*vault)
+		says  string
+	}{
+		"no capture":  {func(v *vault) { v.capturing = func() error { return errVault } }, errVault.Error()},
+		"no view":     {func(v *vault) { v.replaced = none }, "neither a view of its state nor an error"},
+		"write fails": {func(v *vault) { v.writing = func(context.Context, io.Writer, []byte) error { return errVault } }, errVault.Error()},
+		"write panics": {func(v *vault) {
+			v.writing = func(context.Context, io.Writer, []byte) error { panic("a slip of the pen") }
+		}, "the view of the state machine panicked: a slip of the pen"},
+		"write panics in the middle": {func(v *vault) {
+			v.writing = func(_ context.Context, w io.Writer, state []byte) error {
+				_, err := w.Write(state)
+				panic(fmt.Sprint("a slip of the pen: ", err))
+			}
+		}, "the view of the state machine panicked: a slip of the pen: <nil>"},
+		"write ends its goroutine": {func(v *vault) {
+			v.writing = func(context.Context, io.Writer, []byte) error { runtime.Goexit(); return nil }
+		}, "ended the goroutine"},
+		"close fails":  {func(v *vault) { v.closing = func() error { return errVault } }, errVault.Error()},
+		"close panics": {func(v *vault) { v.closing = func() error { panic("the door is stuck") } }, "panicked: the door is stuck"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := startCluster(t, 1, clusterOptions{machine: vaults})
+				v := c.vault("a")
+				c.proposeMany("a", 0, 3)
+				failure.spoil(v)
+				_, err := c.node("a").TakeSnapshot(t.Context())
+				require.ErrorContains(t, err, "raft: node a could not take a snapshot: ")
+				require.ErrorContains(t, err, failure.says)
+				require.Contains(t, c.status("a").Reason, "no snapshot could be taken: ")
+				require.Zero(t, c.status("a").SnapshotIndex)
+				require.Zero(t, v.open.Load(), "views that are open")
+
+				v.capturing, v.replaced, v.writing, v.closing = nil, nil, nil, nil
+				index, err := c.node("a").TakeSnapshot(t.Context())
+				require.NoError(t, err, "nothing is left of the failure")
+				require.Equal(t, c.status("a").AppliedIndex, index)
+				require.Empty(t, c.status("a").Reason)
+				require.Zero(t, v.open.Load())
+				c.proposeMany("a", 3, 3)
+				c.stop("a")
+				c.start("a")
+				c.leader()
+				require.Len(t, c.applied("a"), 6)
+				require.Equal(t, 1, c.restored("a"))
+			})
+		})
+	}
+}
+
+// spoiled is a recorder with other methods for snapshots.
+type spoiled struct {
+	recorder
+	snapshot func() ([]byte, error)
+	restore  func([]byte) error
+}
+
+func (s *spoiled) Snapshot() ([]byte, error) {
+	if s.snapshot != nil {
+		return s.snapshot()
+	}
+	return s.recorder.Snapshot()
+}
+
+func (s *spoiled) Restore(state []byte) error {
+	if s.restore != nil {
+		return s.restore(state)
+	}
+	return s.recorder.Restore(state)
+}
+
+// A state machine that panics, or cannot become what a snapshot says, is in no state
+// that anybody knows. The node stops, with that as the cause, and who waits is told.
+func TestA3PanicForASnapshotStopsTheNode(t *testing.T) {
+	t.Parallel()
+	oops := func() { panic("oops") }
+	for name, test := range map[string]struct {
+		machine func() raft.StateMachine
+		says    string
+	}{
+		"Snapshot panics": {func() raft.StateMachine {
+			return &spoiled{snapshot: func() ([]byte, error) { oops(); return nil, nil }}
+		}, "state machine panicked while it was asked for a snapshot of entry 5: oops"},
+		"Snapshot ends": {func() raft.StateMachine {
+			return &spoiled{snapshot: func() ([]byte, error) { runtime.Goexit(); return nil, nil }}
+		}, "the state machine ended the goroutine that it was called from"},
+		"CaptureSnapshot panics": {func() raft.StateMachine { return &vault{capturing: func() error { oops(); return nil }} }, "state machine panicked while it was asked for a snapshot of entry 5: oops"},
+		"CaptureSnapshot ends":   {func() raft.StateMachine { return &vault{capturing: func() error { runtime.Goexit(); return nil }} }, "the state machine ended the goroutine that it was called from"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := startCluster(t, 1, clusterOptions{machine: func(raft.NodeID) raft.StateMachine { return test.machine() }, ended: func(*testing.T, raft.NodeID, error) {}})
+				c.proposeMany("a", 0, 3)
+				node := c.node("a")
+				_, err := node.TakeSnapshot(t.Context())
+				require.ErrorIs(t, err, raft.ErrStopped)
+				require.ErrorContains(t, err, test.says)
+				<-node.Done()
+				require.ErrorContains(t, node.Err(), test.says)
+				requireUnknownOrRefused(t, propose(t.Context(), node))
+			})
+		})
+	}
+	for name, test := range map[string]struct {
+		machine func() raft.StateMachine
+		says    string
+	}{
+		"Restore fails":  {func() raft.StateMachine { return &spoiled{restore: func([]byte) error { return errVault }} }, "state machine could not restore the snapshot of entry 5: the vault is locked"},
+		"Restore panics": {func() raft.StateMachine { return &spoiled{restore: func([]byte) error { oops(); return nil }} }, "state machine panicked while it restored the snapshot of entry 5: oops"},
+		"Restore ends": {func() raft.StateMachine {
+			return &spoiled{restore: func([]byte) error { runtime.Goexit(); return nil }}
+		}, "the state machine ended the goroutine that it was called from"},
+		"RestoreFrom fails":  {func() raft.StateMachine { return &vault{restoring: func(context.Context) error { return errVault }} }, "state machine could not restore the snapshot of entry 5: the vault is locked"},
+		"RestoreFrom panics": {func() raft.StateMachine { return &vault{restoring: func(context.Context) error { oops(); return nil }} }, "state machine panicked while it restored the snapshot of entry 5: oops"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				next := func() raft.StateMachine { return newRecorder() }
+				c := startCluster(t, 1, clusterOptions{machine: func(raft.NodeID) raft.StateMachine { return next() }, ended: func(*testing.T, raft.NodeID, error) {}})
+				c.proposeMany("a", 0, 3)
+				_, err := c.node("a").TakeSnapshot(t.Context())
+				require.NoError(t, err)
+				c.stop("a")
+				next = test.machine
+				c.start("a")
+				node := c.node("a")
+				<-node.Done()
+				require.ErrorContains(t, node.Err(), test.says)
+				c.stop("a")
+				next = func() raft.StateMachine { return newRecorder() }
+				c.start("a")
+				c.leader()
+				require.Len(t, c.applied("a"), 3, "the snapshot is as it was")
+			})
+		})
+	}
+}
+
+// What a view writes is the state at the moment of its capture, however long it takes
+// and whatever is applied meanwhile.
+func TestViewIsWrittenWhileCommandsAreApplied(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startCluster(t, 1, clusterOptions{machine: vaults, configure: func(config *raft.Config) { config.TrailingEntries = 1 }})
+		c.vault("a").writing = func(ctx context.Context, w io.Writer, state []byte) error {
+			for i := range state {
+				if err := sleep(ctx, 100*time.Millisecond); err != nil {
+					return err
+				}
+				if _, err := w.Write(state[i : i+1]); err != nil {
+					return err
+				}
+			}
+			return nil
+		}
+		c.proposeMany("a", 0, 3)
+		covered := c.status("a").AppliedIndex
+		taken := make(chan raft.Index, 2)
+		for range 2 { // the second one wants no less than the first
+			go func() {
+				index, err := c.node("a").TakeSnapshot(t.Context())
+				require.NoError(t, err)
+				taken <- index
+			}()
+		}
+		time.Sleep(time.Second)
+		began := time.Now()
+		c.proposeMany("a", 3, 50)
+		require.Zero(t, time.Since(began), "commands do not wait")
+		require.Equal(t, covered, <-taken)
+		require.Equal(t, covered, <-taken)
+		require.EqualValues(t, 1, c.vault("a").captured.Load())
+		require.Equal(t, covered, c.status("a").FirstIndex, "the log was compacted")
+		require.Greater(t, time.Since(began), 2*time.Second)
+		c.kill("a")
+		c.start("a")
+		c.leader()
+		require.Len(t, c.applied("a"), 53)
+		require.Equal(t, 1, c.restored("a"))
+	})
+}
+
+// A restore may wait for the view that is being written, as one has to that replaces a database:
+// the view is told to end, because the restored snapshot makes its own needless. A backup has to begin anew.
+func TestViewMakesRoomForARestore(t *testing.T) {
+	t.Parallel()
+	for _, isBackup := range []bool{false, true} {
+		bubble(t, func(t *testing.T) { makeRoom(t, isBackup) })
+	}
+}
+
+func makeRoom(t *testing.T, isBackup bool) {
+	c := startCluster(t, 3, clusterOptions{machine: vaults, configure: func(config *raft.Config) { config.TrailingEntries = 1 }})
+	leader := c.leader()
+	away := c.others(leader)[0]
+	v := c.vault(away)
+	v.writing = func(ctx context.Context, _ io.Writer, _ []byte) error {
+		<-ctx.Done()
+		return ctx.Err()
+	}
+	v.restoring = func(ctx context.Context) error {
+		for v.open.Load() > 0 {
+			if err := sleep(ctx, heartbeat); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	c.proposeMany(leader, 0, 3)
+	taken, node := make(chan outcome, 1), c.node(away)
+	go func() {
+		take := node.TakeSnapshot
+		if isBackup {
+			take = func(ctx context.Context) (raft.Index, error) { return node.Backup(ctx, io.Discard) }
+		}
+		index, err := take(t.Context())
+		taken <- outcome{raft.Result{Index: index}, err}
+	}()
+	c.eventually(soon, "a view to be written", func() bool { return v.open.Load() > 0 })
+	c.network.Isolate(away)
+	time.Sleep(2 * electionTimeout) // nothing is kept for it any more
+	c.proposeMany(leader, 3, 50)
+	covered, err := c.node(leader).TakeSnapshot(t.Context())
+	require.NoError(t, err)
+	c.network.Heal()
+	require.Len(t, c.equal(), 53)
+	if o := receive(t, taken, "an outcome"); isBackup {
+		require.ErrorContains(t, o.err, "try again")
+	} else {
+		require.Equal(t, outcome{raft.Result{Index: covered}, nil}, o, "the snapshot that came instead counts")
+	}
+	require.Empty(t, c.status(away).Reason)
+}
+
+// A snapshot that is due and fails is tried again after a minute, not at once, and the
+// log grows until then.
+func TestFailedSnapshotIsTriedAgainLater(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startCluster(t, 1, clusterOptions{machine: vaults, configure: often})
+		v := c.vault("a")
+		var attempts atomic.Int64
+		v.writing = func(context.Context, io.Writer, []byte) error { attempts.Add(1); return errVault }
+		for i := range 50 {
+			c.propose("a", fmt.Sprint("command ", i))
+			time.Sleep(time.Second)
+		}
+		require.EqualValues(t, 1, attempts.Load())
+		require.EqualValues(t, 1, c.status("a").FirstIndex)
+		require.Contains(t, c.status("a").Reason, errVault.Error())
+		v.writing = nil
+		c.eventually(time.Minute, "the log is compacted", func() bool { return c.status("a").FirstIndex > 20 })
+		require.Empty(t, c.status("a").Reason)
+	})
+}

@@ -1,0 +1,97 @@
+package backup
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"math/rand/v2"
+	"os"
+	"testing"
+	"testing/iotest"
+
+	"github.com/stretchr/testify/require"
+)
+
+// temporary is a file that is removed when it is closed.
+type temporary struct{ *os.File }
+
+func (f temporary) Close() error { return errors.Join(f.File.Close(), os.Remove(f.Name())) }
+
+func TestSpoolKeepsTheOrder(t *testing.T) {
+	chance := rand.New(rand.NewPCG(1, 1))
+	for round := range 50 {
+		dir := t.TempDir()
+		s := NewSpool(round*100, func() (File, error) {
+			file, err := os.CreateTemp(dir, "")
+			return temporary{file}, err
+		})
+		var want bytes.Buffer
+		go func() {
+			for range 100 {
+				piece := bytes.Repeat([]byte{byte(chance.Uint32())}, chance.IntN(100))
+				want.Write(piece)
+				if _, err := s.Write(piece); err != nil {
+					s.End(err)
+					return
+				}
+			}
+			s.End(io.EOF)
+		}()
+		got, err := io.ReadAll(iotest.HalfReader(s))
+		require.NoError(t, err)
+		require.True(t, bytes.Equal(want.Bytes(), got))
+		require.NoError(t, s.Close())
+		left, err := os.ReadDir(dir)
+		require.NoError(t, err)
+		require.Empty(t, left)
+	}
+}
+
+// A writer never waits: it fails once the reader has gone, and its own end reaches the reader.
+func TestSpoolEnds(t *testing.T) {
+	s := NewSpool(10, nil)
+	_, err := s.Write([]byte("12345"))
+	require.NoError(t, err)
+	s.End(io.ErrClosedPipe)
+	got, err := io.ReadAll(s)
+	require.Equal(t, "12345", string(got))
+	require.ErrorIs(t, err, io.ErrClosedPipe)
+	require.NoError(t, s.Close())
+	_, err = s.Write([]byte("6"))
+	require.Error(t, err)
+
+	full := errors.New("the disk is full")
+	s = NewSpool(10, func() (File, error) { return nil, full })
+	_, err = s.Write(make([]byte, 11))
+	require.ErrorIs(t, err, full)
+	require.NoError(t, s.Close())
+}
+
+// A file that was cut or changed must not become a backup with good checksums.
+func TestSpoolChecksItsFile(t *testing.T) {
+	for _, content := range []string{"", "1234", "12x45"} {
+		name := t.TempDir() + "/spool"
+		s := NewSpool(0, func() (File, error) { return os.Create(name) })
+		_, err := s.Write([]byte("12345"))
+		require.NoError(t, err)
+		s.End(io.EOF)
+		require.NoError(t, os.WriteFile(name, []byte(content), 0o600))
+		_, err = io.ReadAll(s)
+		require.ErrorContains(t, err, "temporary file")
+		require.NoError(t, s.Close())
+	}
+}
+
+func TestSpoolEndsWhileItsDiskIsBusy(t *testing.T) {
+	var s *Spool
+	name := t.TempDir() + "/spool"
+	s = NewSpool(0, func() (File, error) {
+		s.End(io.ErrClosedPipe)
+		require.NoError(t, s.Close())
+		file, err := os.Create(name)
+		return temporary{file}, err
+	})
+	_, err := s.Write([]byte("12345"))
+	require.ErrorIs(t, err, errAbandoned)
+	require.NoFileExists(t, name)
+}

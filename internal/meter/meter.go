@@ -1,0 +1,160 @@
+// Package meter counts and times without locks and without allocating. It reads no clock: the caller
+// passes times that it has anyway.
+package meter
+
+import (
+	"math/bits"
+	"sync/atomic"
+	"time"
+	"unsafe"
+)
+
+// Histogram counts whole numbers in buckets whose bounds are 1, 2, 4 and so on. Its methods may be
+// called from any goroutine.
+type Histogram struct {
+	sum    atomic.Uint64
+	counts [33]atomic.Uint64 // the last has no bound
+}
+
+// Add counts a value n times.
+func (h *Histogram) Add(value uint64, n int) {
+	h.counts[min(bits.Len64(max(value, 1)-1), len(h.counts)-1)].Add(uint64(n))
+	h.sum.Add(value * uint64(n))
+}
+
+// Time counts a duration n times, in microseconds.
+func (h *Histogram) Time(d time.Duration, n int) { h.Add(uint64(max(d, 0)/time.Microsecond), n) }
+
+// Read returns how many values are at most 1<<i, for each i, and their sum. The last count is that of all.
+func (h *Histogram) Read() (upTo [33]uint64, sum uint64) {
+	all := uint64(0)
+	for i := range h.counts {
+		all += h.counts[i].Load()
+		upTo[i] = all
+	}
+	return upTo, h.sum.Load()
+}
+
+// Counter is for many goroutines that count millions of times a second. With a single number their
+// processors would spend half the time on passing its cache line around.
+type Counter struct {
+	stripes [64]struct {
+		atomic.Uint64
+		_ [56]byte
+	}
+}
+
+// Increment adds one, to a stripe that the address of the goroutine's stack chooses.
+func (c *Counter) Increment() {
+	var local byte
+	c.stripes[uint64(uintptr(unsafe.Pointer(&local)))*0x9e3779b97f4a7c15>>58].Add(1)
+}
+
+// Load returns the count.
+func (c *Counter) Load() (sum uint64) {
+	for i := range c.stripes {
+		sum += c.stripes[i].Load()
+	}
+	return sum
+}
+
+// Span times work of which one piece at a time is under way.
+type Span struct {
+	into  *Histogram
+	since time.Duration
+}
+
+// Begin ends the piece under way, and begins one that counts into a histogram, if that is not nil.
+func (s *Span) Begin(now time.Duration, into *Histogram) {
+	s.End(now)
+	s.into, s.since = into, now
+}
+
+// End ends the piece under way, if there is one.
+func (s *Span) End(now time.Duration) {
+	if s.into != nil {
+		s.into.Time(now-s.since, 1)
+		s.into = nil
+	}
+}
+
+// Stages follows batches of commands through a leader. One goroutine calls its methods.
+type Stages struct {
+	Queue, Disk, Network, Apply, Total Histogram
+	Pending                            atomic.Int64 // commands that are appended and not applied
+
+	batches                     []batch
+	durable, committed, applied int // how many of the batches are
+}
+
+type batch struct {
+	last                         uint64
+	commands                     int
+	arrived, appended, committed time.Duration
+}
+
+// Append begins to follow commands that end at the index last.
+func (s *Stages) Append(now, arrived time.Duration, last uint64, commands int) {
+	s.Queue.Time(now-arrived, commands)
+	s.Pending.Add(int64(commands))
+	s.batches = append(s.batches, batch{last: last, commands: commands, arrived: arrived, appended: now})
+}
+
+// Advance counts the stages that end at these indexes.
+func (s *Stages) Advance(now time.Duration, durable, committed, applied uint64) {
+	for ; s.durable < len(s.batches) && s.batches[s.durable].last <= durable; s.durable++ {
+		b := &s.batches[s.durable]
+		s.Disk.Time(now-b.appended, b.commands)
+	}
+	for ; s.committed < len(s.batches) && s.batches[s.committed].last <= committed; s.committed++ {
+		b := &s.batches[s.committed]
+		b.committed = now
+		s.Network.Time(now-b.appended, b.commands)
+	}
+	for ; s.applied < s.committed && s.batches[s.applied].last <= applied; s.applied++ {
+		b := &s.batches[s.applied]
+		s.Apply.Time(now-b.committed, b.commands)
+		s.Total.Time(now-b.arrived, b.commands)
+		s.Pending.Add(-int64(b.commands))
+	}
+	if done := min(s.durable, s.applied); 2*done > len(s.batches) {
+		s.batches = append(s.batches[:0], s.batches[done:]...)
+		s.durable, s.committed, s.applied = s.durable-done, s.committed-done, s.applied-done
+	}
+}
+
+// Reset forgets all batches, because the leadership has ended.
+func (s *Stages) Reset() {
+	s.batches, s.durable, s.committed, s.applied = nil, 0, 0, 0
+	s.Pending.Store(0)
+}
+
+// Ages knows roughly since when a log has had its entries. One goroutine uses it.
+type Ages struct{ samples []sample }
+
+type sample struct {
+	last uint64
+	at   time.Duration
+}
+
+const maxSamples = 1024
+
+// Oldest records that the log has the entries from first to last, and returns the age of the first.
+func (a *Ages) Oldest(now time.Duration, first, last uint64) time.Duration {
+	if len(a.samples) == maxSamples { // keep every second one
+		for i := range maxSamples / 2 {
+			a.samples[i] = a.samples[2*i]
+		}
+		a.samples = a.samples[:maxSamples/2]
+	}
+	if n := len(a.samples); n == 0 || a.samples[n-1].last < last {
+		a.samples = append(a.samples, sample{last, now})
+	}
+	for len(a.samples) > 0 && a.samples[0].last < first {
+		a.samples = a.samples[1:]
+	}
+	if len(a.samples) == 0 {
+		return 0
+	}
+	return now - a.samples[0].at
+}

@@ -1,0 +1,163 @@
+package rpc
+
+import (
+	"bufio"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"time"
+
+	"github.com/raft/raft/internal/wire"
+)
+
+// receiveHello does the accepting side's part of the handshake. It returns the hello together
+// with an error if it has read one.
+func (t *Transport) receiveHello(socket net.Conn, service *service) (net.Conn, *bufio.Reader, *wire.Hello, error) {
+	if err := socket.SetDeadline(time.Now().Add(t.options.Timeout)); err != nil {
+		return nil, nil, nil, err
+	}
+	secured := socket
+	config, err := t.options.currentTLS()
+	if err != nil {
+		return nil, nil, nil, fmt.Errorf("handshake: %w", err)
+	}
+	if config != nil {
+		session := tls.Server(socket, config)
+		err := session.HandshakeContext(t.ctx)
+		var notTLS tls.RecordHeaderError
+		if errors.As(err, &notTLS) {
+			err = errors.New("peer does not speak TLS, this node does")
+			refuse(socket, &wire.Refusal{Code: t.errs.Code(t.errs.WrongNode), Reason: "this node speaks TLS, the peer does not"})
+		}
+		if err != nil {
+			linger(socket) // the peer reads the alert of TLS
+			return nil, nil, nil, fmt.Errorf("handshake: %w", brokenOffTLS(err))
+		}
+		secured = session
+	}
+	reader := bufio.NewReaderSize(secured, readBuffer)
+	hello, err := wire.ReadHello(reader)
+	if err != nil {
+		if errors.Is(err, wire.ErrMalformed) {
+			t.stats.malformedFrames.Add(1)
+		}
+		if !errors.Is(err, io.EOF) {
+			_ = socket.SetWriteDeadline(time.Now().Add(t.options.Timeout)) // the one from before may have passed
+			refuse(secured, &wire.Refusal{Code: t.errs.Code(t.errs.InvalidMessage), Reason: err.Error()})
+		}
+		return nil, nil, nil, fmt.Errorf("handshake: %w", err)
+	}
+	version, err := t.checkHello(hello, &service.local)
+	if session, ok := secured.(*tls.Conn); ok && t.options.checksNames(config) {
+		if wrong := t.options.checkCertificate(hello.From, session.ConnectionState().PeerCertificates); wrong != nil {
+			err = wrong // an impostor learns nothing else
+		}
+	}
+	if err != nil {
+		refuse(secured, &wire.Refusal{Code: t.errs.Code(err), Reason: err.Error()})
+		return nil, nil, hello, err
+	}
+	welcome := wire.Welcome{Version: version, Incarnation: t.incarnation.Load(), Timeout: uint64(t.options.Timeout.Microseconds())}
+	if _, err := secured.Write(welcome.Append(nil)); err != nil {
+		return nil, nil, hello, err
+	}
+	return secured, reader, hello, nil
+}
+
+// checkHello decides whether a peer may connect, and with which version. A side without a
+// fingerprint is joining a cluster, and its requests are checked above this package.
+func (t *Transport) checkHello(hello *wire.Hello, local *Node) (version uint64, err error) {
+	version = min(hello.MaxVersion, wire.MaxVersion)
+	var none [16]byte
+	switch {
+	case version < max(hello.MinVersion, wire.MinVersion):
+		return 0, fmt.Errorf("%w: peer %s speaks versions %d to %d of the protocol, node %s speaks %d to %d: run releases that overlap",
+			t.errs.Unsupported, hello.From, hello.MinVersion, hello.MaxVersion, local.ID, wire.MinVersion, wire.MaxVersion)
+	case hello.To != local.ID:
+		return 0, fmt.Errorf("%w: peer %s looks for node %s, and this is %s: correct the address of %s in its configuration",
+			t.errs.WrongNode, hello.From, hello.To, local.ID, hello.To)
+	case hello.From == "" || hello.From == local.ID:
+		return 0, fmt.Errorf("%w: the peer calls itself %q, and this is %s: every node needs a name of its own",
+			t.errs.WrongNode, hello.From, local.ID)
+	case hello.Fingerprint != local.Fingerprint && hello.Fingerprint != none && local.Fingerprint != none:
+		return 0, fmt.Errorf("%w: peer %s has fingerprint %x, node %s has %x: they were founded with other names, Peers or addresses, or one of them was recovered",
+			t.errs.WrongCluster, hello.From, hello.Fingerprint, local.ID, local.Fingerprint)
+	case hello.Purpose != wire.PurposeControl && hello.Purpose != wire.PurposeBulk:
+		return 0, fmt.Errorf("%w: peer %s wants a connection for purpose %d, which node %s does not know",
+			t.errs.Unsupported, hello.From, hello.Purpose, local.ID)
+	}
+	return version, nil
+}
+
+// refuse answers a handshake with a refusal.
+func refuse(conn net.Conn, refusal *wire.Refusal) {
+	if _, err := conn.Write(refusal.Append(nil)); err == nil {
+		linger(conn)
+	}
+}
+
+// brokenOffTLS explains the alert of a peer.
+func brokenOffTLS(err error) error {
+	var alert *net.OpError
+	if errors.As(err, &alert) && alert.Op == "remote error" {
+		return fmt.Errorf("the peer broke off TLS, look at the certificates of both: %w", err)
+	}
+	return err
+}
+
+// linger waits for the peer to close the connection, up to its deadline. If the system closes
+// a socket with unread bytes, it may discard the last bytes that were written.
+func linger(conn net.Conn) {
+	if half, ok := conn.(interface{ CloseWrite() error }); ok {
+		half.CloseWrite()
+	}
+	io.CopyN(io.Discard, conn, 16<<10)
+}
+
+// sendHello does the dialing side's part of the handshake.
+func (t *Transport) sendHello(ctx context.Context, socket net.Conn, peer string, address string, purpose uint64) (net.Conn, *bufio.Reader, *wire.Welcome, error) {
+	deadline, _ := ctx.Deadline()
+	if err := socket.SetDeadline(deadline); err != nil {
+		return nil, nil, nil, err
+	}
+	secured := socket
+	config, err := t.options.currentTLS()
+	if err != nil {
+		return nil, nil, nil, fmt.Errorf("handshake: %w", err)
+	}
+	if config != nil {
+		session := tls.Client(socket, t.options.dialTLS(config, peer, address))
+		err := session.HandshakeContext(ctx)
+		var notTLS tls.RecordHeaderError
+		if errors.As(err, &notTLS) {
+			err = errors.New("this node speaks TLS, the peer does not")
+		}
+		if err != nil {
+			return nil, nil, nil, fmt.Errorf("handshake: %w", brokenOffTLS(err))
+		}
+		secured = session
+	}
+	local := &t.service.Load().local
+	hello := wire.Hello{
+		MinVersion: wire.MinVersion, MaxVersion: wire.MaxVersion,
+		Fingerprint: local.Fingerprint, From: local.ID, To: peer,
+		Incarnation: t.incarnation.Load(), Purpose: purpose, Timeout: uint64(t.options.Timeout.Microseconds()),
+	}
+	if _, err := secured.Write(hello.Append(nil)); err != nil {
+		return nil, nil, nil, fmt.Errorf("handshake: %w", err)
+	}
+	reader := bufio.NewReaderSize(secured, readBuffer)
+	welcome, err := wire.ReadWelcome(reader)
+	switch {
+	case errors.Is(err, io.EOF):
+		return nil, nil, nil, errors.New("handshake: the peer closed the connection without a word")
+	case err != nil:
+		return nil, nil, nil, fmt.Errorf("handshake: %w", brokenOffTLS(err)) // under TLS 1.3 the peer checks this side's certificate only now
+	case welcome.Version < wire.MinVersion || welcome.Version > wire.MaxVersion:
+		return nil, nil, nil, fmt.Errorf("handshake: the peer chose version %d of the protocol, which this node does not speak", welcome.Version)
+	}
+	return secured, reader, welcome, nil
+}

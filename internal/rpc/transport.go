@@ -1,0 +1,194 @@
+// Package rpc carries calls and ordered streams between nodes over connections
+// that have a stream of bytes each way: TCP, with or without TLS. It speaks bytes,
+// strings and numbers. What a message means, and which kinds exist, is up to the
+// package above.
+//
+// A [Transport] keeps two connections to each peer that it calls, one for small and
+// urgent requests and one for bulk. It makes them when they are needed. Package wire
+// describes the bytes.
+package rpc
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/raft/raft/internal/wire"
+)
+
+// Transport is one node's end of its connections with all others.
+type Transport struct {
+	options Options // immutable
+	errs    *Errors // those of the options
+	budget  *wire.Budget
+	ctx     context.Context // ends with Close
+	cancel  context.CancelFunc
+
+	service     atomic.Pointer[service] // nil before Serve
+	incarnation atomic.Uint64           // of the storage that the node has now
+	stats       counters
+	reports     reportLimiter
+	tasks       sync.WaitGroup // all goroutines except handlers, which their connection waits for
+
+	mu        sync.Mutex // guards what follows; never held across I/O
+	closed    bool
+	listener  net.Listener
+	addresses map[string]string
+	links     map[linkKey]*link
+	sockets   map[net.Conn]bool // open connections, true for inbound ones
+	inbound   int
+	served    map[*conn]struct{} // inbound connections after their handshake
+}
+
+// Options are the settings of a [Transport]. Those without a meaning of zero are required.
+type Options struct {
+	// Timeout bounds the time to connect, including the handshake. It also bounds the
+	// silence on a connection, and the time in which a peer must accept some of a frame.
+	Timeout time.Duration
+
+	TLS            func() *tls.Config // called for each new connection; nil: plain text
+	AnyName        bool               // certificates need not name their node
+	Misuse         error              // if set, Serve and all calls fail with it
+	Listener       net.Listener       // nil: Serve listens on the node's address
+	Dial           func(ctx context.Context, address string) (net.Conn, error)
+	ReceiveBudget  int // bytes of received requests without an answer, over all connections
+	SendQueue      int // bytes to be written, for each connection and each stream
+	MaxConnections int // inbound
+	Errors         *Errors
+}
+
+// Node is what a transport knows of the node that it serves.
+type Node struct {
+	ID          string
+	Address     string
+	Fingerprint [16]byte // of its cluster; zero: not known yet
+	Incarnation uint64   // of its storage
+	Logger      *zap.Logger
+}
+
+type service struct {
+	local   Node
+	handler Handler
+}
+
+var errTransportClosed = errors.New("this node's transport is closed")
+
+// New returns a transport that knows the addresses of peers. It does nothing before Serve.
+func New(peers map[string]string, options Options) *Transport {
+	t := &Transport{
+		options:   options,
+		errs:      options.Errors,
+		budget:    wire.NewBudget(options.ReceiveBudget),
+		addresses: maps.Clone(peers),
+		links:     make(map[linkKey]*link),
+		sockets:   make(map[net.Conn]bool),
+		served:    make(map[*conn]struct{}),
+	}
+	t.ctx, t.cancel = context.WithCancel(context.Background())
+	return t
+}
+
+// Serve starts accepting connections and returns. It may be called once.
+func (t *Transport) Serve(local Node, handler Handler) error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.closed {
+		return fmt.Errorf("raft: cannot serve: %w", errTransportClosed)
+	}
+	if t.options.Misuse != nil {
+		return fmt.Errorf("raft: cannot serve: %w", t.options.Misuse)
+	}
+	if t.listener != nil {
+		return errors.New("raft: Serve was called before: a transport serves one node, once")
+	}
+	listener := t.options.Listener
+	if listener == nil {
+		var err error
+		if listener, err = net.Listen("tcp", local.Address); err != nil {
+			return fmt.Errorf("raft: cannot listen on %q, the address of node %s: %w; "+
+				"check that it is an address of this machine and that no other program uses the port, "+
+				"or give the transport a listener of your own with WithListener", local.Address, local.ID, err)
+		}
+	}
+	t.listener = listener
+	service := &service{local, handler}
+	t.SetIncarnation(local.Incarnation)
+	t.service.Store(service)
+	t.tasks.Go(func() { t.accept(listener, service) })
+	return nil
+}
+
+// SetIncarnation records that the node has another storage than at Serve.
+func (t *Transport) SetIncarnation(incarnation uint64) { t.incarnation.Store(incarnation) }
+
+// Addr returns the address that the transport listens on, nil before Serve.
+func (t *Transport) Addr() net.Addr {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.listener == nil {
+		return nil
+	}
+	return t.listener.Addr()
+}
+
+// UpdatePeers replaces the addresses of peers without blocking. It closes connections to peers
+// whose address has changed or is missing.
+func (t *Transport) UpdatePeers(peers map[string]string) {
+	t.mu.Lock()
+	t.addresses = maps.Clone(peers)
+	var stale []*link
+	for key, link := range t.links {
+		if t.addresses[key.peer] != link.address {
+			stale = append(stale, link)
+			delete(t.links, key)
+		}
+	}
+	t.mu.Unlock()
+	for _, link := range stale {
+		link.close(errors.New("the peer's address has changed"))
+	}
+}
+
+// Close breaks all connections, which ends the contexts of handlers, and waits for the
+// handlers to return. It may be called more than once.
+func (t *Transport) Close() error {
+	t.mu.Lock()
+	listener := t.listener
+	if listener == nil {
+		listener = t.options.Listener // owned even if Serve was never called
+	}
+	first := !t.closed
+	t.closed = true
+	t.cancel()
+	for socket := range t.sockets {
+		socket.Close()
+	}
+	t.mu.Unlock()
+
+	var err error
+	if first && listener != nil {
+		err = listener.Close()
+	}
+	t.tasks.Wait()
+	return err
+}
+
+// start runs task on a goroutine that Close waits for. It returns false if the transport is
+// closed.
+func (t *Transport) start(task func()) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.closed {
+		return false
+	}
+	t.tasks.Go(task)
+	return true
+}

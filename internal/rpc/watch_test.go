@@ -1,0 +1,63 @@
+package rpc
+
+import (
+	"context"
+	"net"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft/internal/testenv"
+	"github.com/raft/raft/internal/wire"
+)
+
+func TestEndCountsOnlyForTheDiskThatAnswered(t *testing.T) {
+	for _, expected := range []uint64{7, 9} {
+		synctest.Test(t, func(t *testing.T) {
+			a, b, _ := startPipePair(t, time.Second, time.Second)
+			b.SetIncarnation(7)
+			time.AfterFunc(time.Second, func() { b.Close() })
+			for _, isThere := range []bool{true, false} {
+				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+				require.Equal(t, isThere && expected == 7, a.AwaitEnd(ctx, "b", expected))
+				cancel()
+			}
+		})
+	}
+}
+
+func TestEndIsSeenOnSockets(t *testing.T) {
+	a, b := startPair(t, time.Minute)
+	b.SetIncarnation(7)
+	ended := make(chan bool, 1)
+	go func() { ended <- a.AwaitEnd(testenv.Context(t), "b", 7) }()
+	eventually(t, func() bool { return a.Stats().FramesReceived > 0 }, "b answers")
+	b.contact(t, a)
+	require.NoError(t, b.Close())
+	require.True(t, <-ended)
+}
+
+// A listener that closes after the connections resets the first new one.
+func TestRefusalIsFoundBehindAReset(t *testing.T) {
+	failures := []error{syscall.ECONNRESET, syscall.ECONNREFUSED}
+	a, _ := startPair(t, time.Minute, withDialer(func(context.Context, string) (_ net.Conn, err error) {
+		err, failures = failures[0], failures[1:]
+		return nil, err
+	}))
+	require.True(t, a.refuses(t.Context(), "b", "address"))
+}
+
+func TestPeerThatConnectsEndsTheBackOff(t *testing.T) {
+	a, b := startPair(t, time.Minute)
+	l, err := a.link("b", wire.PurposeControl)
+	require.NoError(t, err)
+	l.mu.Lock()
+	l.failure, l.retryAt = syscall.ECONNREFUSED, time.Now().Add(time.Hour)
+	l.mu.Unlock()
+	require.Error(t, a.beat(t, b))
+	require.NoError(t, b.beat(t, a))
+	require.NoError(t, a.beat(t, b))
+}

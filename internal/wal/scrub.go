@@ -1,0 +1,122 @@
+package wal
+
+import (
+	"bytes"
+	"errors"
+	iofs "io/fs"
+	"slices"
+
+	"github.com/raft/raft/internal/vfs"
+)
+
+// Scrub reads what is durable in the files of the log, and returns a *CorruptError for the first place
+// that is not what was written. It may be called from any goroutine, and holds up no other call.
+func (l *Log) Scrub(pace vfs.Pace) error {
+	l.mu.RLock()
+	segments := slices.Clone(l.index.segments)
+	l.mu.RUnlock()
+	var r recovery
+	for _, s := range segments {
+		filled, isSealed := l.extent(s)
+		if filled == 0 {
+			continue
+		}
+		err := r.scrub(l.fs, s, filled, isSealed, pace)
+		if still, _ := l.extent(s); still == 0 && errors.As(err, new(*CorruptError)) {
+			continue // it was removed meanwhile, and another segment may have its file
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// extent returns where the batches of a segment end, or 0 if it was removed. Its seal is known to be
+// durable once the next segment has a batch.
+func (l *Log) extent(s *segment) (filled int64, isSealed bool) {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	i := slices.Index(l.index.segments, s)
+	if i < 0 {
+		return 0, false
+	}
+	later := l.index.segments[i+1:]
+	return s.filled, len(later) > 0 && later[0].filled > later[0].length()
+}
+
+// scrub checks a segment. It opens the file anew, because the next start finds it by its name.
+func (r *recovery) scrub(fs vfs.FS, known *segment, filled int64, isSealed bool, pace vfs.Pace) error {
+	file, err := fs.Open(known.name)
+	if errors.Is(err, iofs.ErrNotExist) {
+		return vfs.Corruptf(known.name, 0, "it is missing")
+	}
+	if err != nil {
+		return err
+	}
+	defer file.Close() // it was only read
+	if isSealed {
+		filled += sealBytes
+	}
+	s := &segment{header: known.header, name: known.name, file: vfs.ForScrub(file, known.name, filled, pace)}
+	if size, err := file.Size(); err != nil {
+		return err
+	} else if size != s.size {
+		return vfs.Corruptf(s.name, 0, "it has %d bytes and was made with %d", size, s.size)
+	}
+	r.window.reset(s, filled)
+	if b, err := r.window.at(0, s.length()); err != nil {
+		return err
+	} else if !bytes.Equal(b, s.encode()) {
+		return vfs.Corruptf(s.name, 0, "its header is not what was written")
+	}
+	for r.end = s.length(); r.end < filled; {
+		if whole, err := r.scrubBatch(s); err != nil && err != errRecords {
+			return err
+		} else if !whole {
+			return vfs.Corruptf(s.name, r.end, "a batch is not what was written")
+		}
+	}
+	return nil
+}
+
+// scrubBatch moves behind the next batch if that is whole, with the zeros at its end.
+func (r *recovery) scrubBatch(s *segment) (whole bool, err error) {
+	h, whole, err := r.readHead(s)
+	if whole {
+		whole, err = r.readRecords(s, h)
+	}
+	if !whole {
+		return false, err
+	}
+	padding, err := r.window.at(r.end+h.unpadded(), h.length()-h.unpadded())
+	if err != nil || !bytes.Equal(padding, zeros[:len(padding)]) {
+		return false, err
+	}
+	r.end += h.length()
+	return true, nil
+}
+
+// Salvage returns the last state that can be read of a damaged log, or nil. It may be an old one.
+// The caller has locked the directory.
+func Salvage(fs vfs.FS, dir string) (state []byte) {
+	names, _ := fs.List(dir)
+	for _, name := range slices.Backward(names) {
+		if number, ok := fileNumber(name, segmentSuffix); ok && state == nil {
+			l := &Log{fs: fs, dir: dir}
+			_ = (&recovery{log: l}).replay(number, false) // as far as it gets
+			for _, s := range l.index.segments {
+				_ = s.file.Close() // it was only read
+			}
+			state = l.index.state
+		}
+	}
+	return state
+}
+
+// Owns reports whether a file in the directory of a log belongs to the log.
+func Owns(name string) bool {
+	_, isSegment := fileNumber(name, segmentSuffix)
+	_, isSpare := fileNumber(name, spareSuffix)
+	return isSegment || isSpare || name == markName
+}

@@ -1,0 +1,106 @@
+package wal
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft/internal/vfs"
+)
+
+func atOnce(int) error { return nil }
+
+// grow appends entries, each with a state, so that a few of them fill a segment.
+func grow(t *testing.T, log *Log, entries int) {
+	for range entries {
+		next := log.Contents().Last.Index + 1
+		require.NoError(t, log.Append(Batch{State: fmt.Append(nil, next), Runs: []Run{run(1, next, fmt.Sprint("entry ", next))}}))
+	}
+}
+
+func openSmall(t *testing.T, disk vfs.FS) *Log {
+	log, _, err := Open(disk, "log", Options{SegmentBytes: 1 << 10, Inline: true})
+	require.NoError(t, err)
+	return log
+}
+
+// Every byte that was written counts, before a restart and since, and no other does.
+func TestScrubFindsEveryFlip(t *testing.T) {
+	disk := vfs.NewMemory()
+	log := openSmall(t, disk)
+	grow(t, log, 12)
+	require.NoError(t, log.Close())
+	log = openSmall(t, disk)
+	grow(t, log, 12)
+	require.Len(t, log.index.segments, 3)
+	for _, s := range log.index.segments {
+		written := align(int64(len(bytes.TrimRight(disk.Files()[s.name], "\x00"))))
+		for offset := range s.size {
+			require.NoError(t, disk.Corrupt(s.name, offset, 4))
+			var corrupt *CorruptError
+			if err := log.Scrub(atOnce); offset < written {
+				require.ErrorAs(t, err, &corrupt, "%s at %d", s.name, offset)
+				require.Equal(t, s.name, corrupt.File)
+			} else {
+				require.NoError(t, err, "%s at %d", s.name, offset)
+			}
+			require.NoError(t, disk.Corrupt(s.name, offset, 4))
+		}
+	}
+	require.ErrorIs(t, log.Scrub(func(int) error { return io.ErrClosedPipe }), io.ErrClosedPipe)
+	require.NoError(t, disk.Cut(log.active().name, 1000))
+	require.ErrorContains(t, log.Scrub(atOnce), "it has 1000 bytes")
+}
+
+// beforeOpen is a disk on which something happens before a file is opened.
+type beforeOpen struct {
+	vfs.FS
+	happen func()
+}
+
+func (d *beforeOpen) Open(name string) (vfs.File, error) {
+	d.happen()
+	return d.FS.Open(name)
+}
+
+func TestScrubPassesOverRemovedSegments(t *testing.T) {
+	disk := &beforeOpen{FS: vfs.NewMemory()}
+	log := openSmall(t, disk)
+	grow(t, log, 30)
+	disk.happen = func() {
+		require.NoError(t, log.Append(Batch{Compact: log.Contents().Last}))
+		grow(t, log, 30)
+	}
+	require.NoError(t, log.Scrub(atOnce))
+}
+
+func TestSalvage(t *testing.T) {
+	disk := vfs.NewMemory()
+	log := openSmall(t, disk)
+	grow(t, log, 12)
+	first, last := log.index.segments[0], log.active()
+	require.NoError(t, log.Close())
+	require.Equal(t, "12", string(Salvage(disk, "log")))
+	require.NoError(t, disk.Corrupt(last.name, 20, 1))
+	require.Equal(t, fmt.Sprint(first.end), string(Salvage(disk, "log")))
+	require.NoError(t, disk.Corrupt(first.name, 20, 1))
+	require.Nil(t, Salvage(disk, "log"))
+}
+
+// A write may be torn behind its last byte that has a checksum. In a file that was used before, old
+// bytes then stand where the batch has zeros.
+func TestWriteTornInItsPaddingIsNoDamage(t *testing.T) {
+	disk := vfs.NewMemory()
+	log := openSmall(t, disk)
+	grow(t, log, 3)
+	name, last := log.active().name, log.position-1
+	require.Zero(t, disk.Files()[name][last])
+	disk = disk.CrashClone(vfs.CrashKeep, 0)
+	require.NoError(t, disk.Corrupt(name, last, 'x'))
+	log = openSmall(t, disk)
+	require.EqualValues(t, 3, log.Contents().Last.Index)
+	require.NoError(t, log.Scrub(atOnce))
+}

@@ -1,0 +1,44 @@
+package rafttest
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/raft/raft"
+)
+
+// Option changes how [NewCluster] sets up a cluster.
+type Option func(*Cluster)
+
+// WithSockets connects the members by TCP on loopback. It does not work in a testing/synctest bubble.
+func WithSockets() Option { return func(c *Cluster) { c.network = newSocketNetwork() } }
+
+// WithConfig lets change adjust the Config of a member before each of its starts. It must leave ID,
+// Address, Peers, Storage and DataDir as they are.
+func WithConfig(change func(member int, config *raft.Config)) Option {
+	return func(c *Cluster) {
+		if change != nil {
+			c.changes = append(c.changes, change)
+		}
+	}
+}
+
+func idOf(member int) raft.NodeID { return raft.NodeID(fmt.Sprint("m", member)) }
+
+// addressOf returns a name that only the networks of this package resolve.
+func addressOf(member int) string { return fmt.Sprintf("m%d.invalid:1", member) }
+
+// configOf returns the Config of a founding member, or of one that joins with a new disk.
+func configOf(member, members int, joins bool) raft.Config {
+	config := raft.Config{ID: idOf(member), Address: addressOf(member), Peers: map[raft.NodeID]string{}, Join: joins}
+	for i := range members {
+		if i != member || !joins {
+			config.Peers[idOf(i)] = addressOf(i)
+		}
+	}
+	return config
+}
+
+func isVoter(s raft.Status, id raft.NodeID) bool {
+	return slices.ContainsFunc(s.Members, func(m raft.Member) bool { return m.ID == id && m.Role == raft.Voter })
+}

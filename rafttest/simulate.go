@@ -1,0 +1,77 @@
+package rafttest
+
+import (
+	"cmp"
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"github.com/raft/raft"
+)
+
+// Simulation holds the settings of [Simulate]. Zero fields mean defaults.
+type Simulation struct {
+	// Lives is how many lives are simulated. Default 20.
+	Lives int
+
+	// Seed is the seed of the first life. The others count up from it. Default 1.
+	Seed uint64
+
+	// Judge is called at the end of each life. An error fails the test.
+	Judge func(History) error
+}
+
+// History is what happened in one life.
+type History struct {
+	Seed       uint64
+	Log        []Applied   // every command that was applied, in log order
+	Operations []Operation // what clients saw, in the order of their calls
+}
+
+// Applied is a command with the result on which the members agreed.
+type Applied struct {
+	raft.Command
+	raft.ApplyResult
+}
+
+// Operation is a proposal as its client saw it.
+type Operation struct {
+	Client       int
+	Command      []byte
+	Call, Return time.Duration // since the beginning of the life
+
+	// Result and Err are those of [raft.Node.Propose]. If Err matches [raft.ErrOutcomeUnknown], the
+	// command may take effect after Return, or never.
+	Result raft.Result
+	Err    error
+}
+
+// Simulate runs a state machine through whole lives of a cluster of three or five. Clients propose
+// what command draws, while the network, processes, disks and clocks fail, and members are replaced.
+// Then the faults end. The test fails if replies or checksums ever differ, if the machine stops a node,
+// if the members do not catch up, or if the Judge objects.
+//
+// A failure names the seed of its life. Everything runs on the calling goroutine, so with the same
+// release of this library that seed gives the same life again. That requires command to depend on its
+// argument alone. The machine's own chance is not replayed: its replies, the sizes of its snapshots
+// and the index that it has made durable must depend only on the calls that it got.
+func Simulate(t testing.TB, open func(dir string) (raft.StateMachine, error), command func(*rand.Rand) []byte, s Simulation) {
+	t.Helper()
+	if command == nil || s.Lives < 0 {
+		t.Fatalf("rafttest: want a function that draws commands, and Lives of 0 or more")
+		return
+	}
+	root := t.TempDir()
+	for i := range cmp.Or(s.Lives, 20) {
+		seed := cmp.Or(s.Seed, 1) + uint64(i)
+		l := newLife(seed, root, open, command)
+		err := l.run()
+		if err == nil && s.Judge != nil {
+			err = guard(func() { must("the judge objects: ", s.Judge(l.history)) })
+		}
+		if err != nil {
+			t.Fatalf("rafttest: at %v: %v\nTo replay this life, set Seed: %d in the Simulation. Its planned faults:\n%v", l.world.Now(), err, seed, l.plan)
+			return
+		}
+	}
+}

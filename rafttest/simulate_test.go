@@ -1,0 +1,70 @@
+package rafttest
+
+import (
+	"errors"
+	"flag"
+	"regexp"
+	"slices"
+	"strconv"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+)
+
+var lives = flag.Uint64("lives", 4, "how many lives of each machine are simulated twice")
+
+func TestASeedGivesTheSameLife(t *testing.T) {
+	counts, seed := map[string]int{}, uint64(0)
+	for _, name := range []string{"plain", "on file", "viewed"} {
+		for range *lives {
+			seed++
+			a, b := newLife(seed, t.TempDir(), rightMachines[name], draw), newLife(seed, t.TempDir(), rightMachines[name], draw)
+			require.NoError(t, errors.Join(a.run(), b.run()), "%s, seed %d", name, seed)
+			require.Equal(t, a.world.Events(), b.world.Events(), "%s, seed %d", name, seed)
+			require.Equal(t, a.history, b.history)
+			for what, n := range a.world.Counts() {
+				counts[what] += n
+			}
+		}
+	}
+	for _, what := range []string{"crashes", "members replaced", "messages lost", "messages cut off"} {
+		require.Positive(t, counts[what], what)
+	}
+}
+
+func TestTheReportedSeedReplaysAFailure(t *testing.T) {
+	for i, open := range []opener{opens(plain, "forgets"), opens(silent, "merges"), opens(onFile, "writes in Close")} {
+		report := reportOf(t, func(t testing.TB) { Simulate(t, open, draw, Simulation{Lives: 100}) })
+		found := regexp.MustCompile(`Seed: (\d+)`).FindStringSubmatch(report)
+		require.NotNil(t, found, "machine %d", i)
+		seed, err := strconv.ParseUint(found[1], 10, 64)
+		require.NoError(t, err)
+		t.Log("found with seed", seed)
+		require.Equal(t, report, reportOf(t, func(t testing.TB) { Simulate(t, open, draw, Simulation{Seed: seed, Lives: 1}) }))
+	}
+}
+
+func TestTheJudgeSeesTheHistory(t *testing.T) {
+	var h History
+	judge := func(seen History) error {
+		if h = seen; h.Seed < 3 {
+			return nil
+		}
+		return errors.New("not this one")
+	}
+	report := reportOf(t, func(t testing.TB) { Simulate(t, rightMachines["plain"], draw, Simulation{Judge: judge}) })
+	require.Contains(t, report, "not this one\nTo replay this life, set Seed: 3")
+	require.NotEmpty(t, h.Log)
+	for _, op := range h.Operations {
+		require.GreaterOrEqual(t, op.Return, op.Call)
+		if op.Err != nil {
+			require.NotEqual(t, errors.Is(op.Err, raft.ErrNotAccepted), errors.Is(op.Err, raft.ErrOutcomeUnknown))
+			continue
+		}
+		applied := h.Log[slices.IndexFunc(h.Log, func(a Applied) bool { return a.Index == op.Result.Index })]
+		require.Equal(t, op.Command, applied.Data)
+		require.Equal(t, op.Result.Response, applied.Response)
+	}
+}

@@ -1,0 +1,370 @@
+package raft
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/raft/raft/internal/aside"
+	"github.com/raft/raft/internal/vfs"
+	"github.com/raft/raft/internal/wal"
+)
+
+// Finding damage, and repairing it through the cluster. docs/repair.md has the steps, and why they
+// are safe. A damaged disk becomes a lost disk, which join.go replaces.
+
+// repairState is what outlives a damaged disk. It belongs to the goroutine of Run.
+type repairState struct {
+	ticket  *ticket  // nil unless the node is returning with a new disk
+	standIn *standIn // nil while the event loop has the inbox
+	disk    uint64   // the incarnation by which leaders call the node; 0: not known
+	applied Index    // what the state machine had applied at the end of that loop
+}
+
+// ticket is a leader's consent to a repair. It says where the node returns, and as which member.
+type ticket struct {
+	fingerprint [16]byte
+	configuration
+}
+
+// marshal returns the fingerprint, followed by the data of the configuration.
+func (t ticket) marshal() []byte { return append(t.fingerprint[:], t.data...) }
+
+// ticketIn reads the ticket of a member.
+func ticketIn(data []byte, id NodeID) (*ticket, error) {
+	t := new(ticket)
+	var err error
+	if t.configuration, err = decodeConfiguration(0, data[copy(t.fingerprint[:], data):]); err != nil {
+		return nil, err
+	}
+	if _, known := t.member(id); !known {
+		return nil, fmt.Errorf("%w: a repair among %s does not concern %s", ErrUnknownMember, t.configuration, id)
+	}
+	return t, nil
+}
+
+// isDamage reports whether err says that the storage has lost something that the node needs.
+func isDamage(err error) bool {
+	return errors.Is(err, ErrCorrupt) || errors.Is(err, vfs.ErrRottenVersion) || errors.Is(err, errOlderCopy)
+}
+
+// errRepairing is the cause that calls get between two disks. The node has not stopped.
+var errRepairing = errors.New("the node repairs its damaged storage")
+
+// scrubStorage reads the log, if it is in a data directory, and the snapshots. Damage to an older
+// snapshot does not match ErrCorrupt, because the node does not need that file.
+func scrubStorage(storage Storage, snapshots *SnapshotStore, pace vfs.Pace) error {
+	if disk, ok := storage.(*diskStorage); ok {
+		if err := disk.log.Scrub(pace); err != nil {
+			return diskError(err)
+		}
+	}
+	for i, info := range snapshots.files.List() {
+		switch err := snapshots.files.Scrub(info.ID, pace); {
+		case err != nil && i == 0:
+			return diskError(err)
+		case err != nil:
+			return fmt.Errorf("an older snapshot, which the next one replaces: %w", err)
+		}
+	}
+	return nil
+}
+
+// scrub is the goroutine that checks files at rest. It logs each finding once.
+func (l *loop) scrub() {
+	logged := ""
+	l.node.scrubber.Run(l.ctx, func(pace vfs.Pace) error {
+		err := scrubStorage(l.node.storage, l.snapshots, pace)
+		if isFinding := isDamage(err) || errors.As(err, new(*vfs.CorruptError)); isFinding && wordsOf(err) != logged {
+			logged = wordsOf(err)
+			l.node.log.Error("found damage", zap.String("because", logged))
+		}
+		return err
+	})
+}
+
+// watchFiles ends the event loop once a pass has found damage and the leader can do without this
+// node. Until then the node works on, since most of what it has is good.
+func (l *loop) watchFiles(next <-chan struct{}) {
+	n, timeout := l.node, l.node.config.ElectionTimeout
+	if files := l.snapshots.files.List(); len(files) > 0 && files[0].Err != nil { // the start passed over it
+		_, _ = n.scrubber.Fresh(l.ctx, timeout)
+	}
+	for attempt := 0; ; {
+		select {
+		case <-next:
+		case <-l.ctx.Done():
+			return
+		}
+		pass, later := n.scrubber.Last()
+		if !isDamage(pass.Err) {
+			next, attempt = later, 0
+			n.joining.note("")
+			continue
+		}
+		err := n.offerToLeave(l.ctx, attempt)
+		if pass, _ = n.scrubber.Last(); !isDamage(pass.Err) {
+			continue // compaction has removed the file meanwhile
+		}
+		if err == nil {
+			n.inbox.post(failed{pass.Err})
+			return
+		}
+		n.joining.note("its repair has to wait: " + wordsOf(err))
+		pause := timeout // the leader's check of its files is good for ten of these
+		if !errors.Is(err, ErrOverloaded) {
+			attempt++
+			pause <<= min(attempt/2, 7)
+		}
+		if !n.pause(l.ctx, pause) {
+			return
+		}
+	}
+}
+
+// offerToLeave asks whether the leader would agree to a repair. A leader first hands over, at each
+// attempt to another voter, because that one may be damaged too.
+func (n *Node) offerToLeave(ctx context.Context, attempt int) error {
+	if s := n.Status(); s.Role == Leader {
+		others := slices.DeleteFunc(s.Members, func(m Member) bool { return m.ID == s.ID || m.Role != Voter })
+		if len(others) < 2 {
+			return errors.New("the other voters are no majority")
+		}
+		if err := n.transferLeadership(ctx, others[attempt%len(others)].ID); err != nil {
+			return err
+		}
+	}
+	_, err := n.askForTicket(ctx, *n.identity.Load())
+	return err
+}
+
+// resignsOver reports whether this node has given up leading because a read for a follower met damage.
+// It then works on until it is repaired. If it fell silent at once, the others might be no majority,
+// because that follower may be returning from a repair itself.
+func (l *loop) resignsOver(err error) bool {
+	n, timeout := l.node, l.node.config.ElectionTimeout
+	if !n.config.Repair || !isDamage(err) {
+		return false
+	}
+	for attempt := 0; attempt < 10 && n.pause(l.ctx, timeout); attempt++ {
+		if err := n.transferLeadership(l.ctx, ""); err == nil || errors.Is(err, ErrNotLeader) {
+			_, _ = n.scrubber.Fresh(l.ctx, timeout/2) // for watchFiles
+			return true
+		}
+	}
+	return false
+}
+
+// askForTicket asks the leader that header names.
+func (n *Node) askForTicket(ctx context.Context, header Header) (*ticket, error) {
+	if header.To == "" {
+		return nil, errors.New("no leader is known")
+	}
+	ctx, cancel := context.WithTimeout(ctx, 10*n.config.ElectionTimeout)
+	defer cancel()
+	result, err := n.ask(ctx, header, ForwardRepair)
+	if err != nil {
+		return nil, err
+	}
+	return ticketIn(result.Response, n.config.ID)
+}
+
+// grantTicket decides on the leader whether a member may give its disk up. The application must take it
+// back, a majority without it must have the log, and the leader's own copy must be good. The error
+// matches ErrOverloaded while that copy is being read.
+func (n *Node) grantTicket(ctx context.Context, id NodeID) (Result, error) {
+	current, err := n.lookUp(ctx, id)
+	if err != nil {
+		return Result{}, err
+	}
+	if current.Role != Voter && current.Role != Learner {
+		return Result{}, fmt.Errorf("%w: %q", ErrUnknownMember, id)
+	}
+	if err := n.admit(ctx, JoinRequest{Member: current.Member, Current: &current.Member, NewDisk: true}); err != nil {
+		return Result{}, err
+	}
+	if err := n.awaitMember(ctx, id, dispensable); err != nil { // before all files are read for nothing
+		return Result{}, err
+	}
+	reading, cancel := context.WithTimeout(ctx, 4*n.config.ElectionTimeout)
+	defer cancel()
+	switch pass, err := n.scrubber.Fresh(reading, 10*n.config.ElectionTimeout); {
+	case err != nil:
+		return Result{}, fmt.Errorf("%w: %s is still checking its own files", ErrOverloaded, n.config.ID)
+	case pass.Err != nil && !errors.As(pass.Err, new(*vfs.CorruptError)): // that is of an older snapshot
+		return Result{}, fmt.Errorf("%w: the leader's own copy is not known to be good: %s", ErrNotAccepted, wordsOf(pass.Err))
+	}
+	return Result{Response: current.ticket.marshal()}, n.awaitMember(ctx, id, dispensable)
+}
+
+// standIn serves the inbox between two disks. It refuses everything, so the node neither votes nor
+// acknowledges, and learns from heartbeats whom to ask.
+type standIn struct {
+	ctx     context.Context // ends when the node is to stop
+	dismiss func()          // returns once the inbox is free
+	heard   atomic.Pointer[Heartbeat]
+}
+
+// callStandIn leaves the inbox to a stand-in, which answers Status with last.
+func (n *Node) callStandIn(ctx context.Context, last Status, damage error) {
+	n.log.Warn("repair storage", zap.String("because", wordsOf(damage)))
+	n.identity.Store(new(Header))
+	n.mu.Lock()
+	n.last = last.inactive(CauseRepairing, "it asks a leader to take it back with a new disk: "+wordsOf(damage))
+	n.mu.Unlock()
+	n.publish(Leadership{Term: last.Term})
+	ctx, stop := context.WithCancel(ctx)
+	dismissed := make(chan struct{})
+	s := &standIn{ctx: ctx, dismiss: func() { dismissed <- struct{}{} }}
+	n.repair.standIn = s
+	go func() {
+		defer stop()
+		for {
+			if n.toStop.Load() {
+				stop()
+			}
+			in := n.inbox.dequeue(nil, math.MaxInt, true)
+			s.listen(in.events, n.config.ID)
+			n.refuse(in, errRepairing)
+			select {
+			case <-n.inbox.wake:
+			case <-dismissed:
+				return
+			}
+		}
+	}()
+}
+
+// listen keeps the last heartbeat for this node.
+func (s *standIn) listen(events []any, id NodeID) {
+	for _, event := range events {
+		e, _ := event.(arrived)
+		if beat, ok := e.request.(*Heartbeat); ok && beat.To == id {
+			s.heard.Store(beat)
+		}
+	}
+}
+
+// dismissStandIn takes the inbox back, if a stand-in has it.
+func (n *Node) dismissStandIn() {
+	if s := n.repair.standIn; s != nil {
+		s.dismiss()
+		n.repair.standIn = nil
+		n.refuse(n.inbox.dequeue(nil, 0, false), errRepairing) // no event of the last disk may reach the next one
+		n.closingViews.Wait()
+		n.inbox.signal()
+	}
+}
+
+// setAside moves the damaged files away once a leader has agreed. Without that they stay as they are.
+func (n *Node) setAside(damage error) error {
+	fs, dir := vfs.OS(), n.config.DataDir
+	unreadable := n.resumeRepair()
+	if unreadable != nil && !isDamage(unreadable) {
+		return unreadable
+	}
+	lock, err := fs.Lock(dir)
+	if err != nil {
+		return diskError(err)
+	}
+	defer lock.Close() // the next step reports it if the directory stays locked
+	var was HardState
+	if was.unmarshal(wal.Salvage(fs, dir)) == nil && was.ID != n.config.ID {
+		return fmt.Errorf("this is the storage of node %s", was.ID)
+	}
+	if err := n.listen(Local{}); err != nil {
+		return err
+	}
+	disk := cmp.Or(n.repair.disk, was.Incarnation)
+	if n.repair.ticket != nil || unreadable != nil {
+		disk = 0 // the leader may still call the disk before
+	}
+	granted, err := n.awaitTicket(disk)
+	if err != nil {
+		return err
+	}
+	granted = cmp.Or(n.repair.ticket, granted) // during its return a voter is a learner
+	if err := aside.Move(fs, dir, granted.marshal(), wordsOf(damage)); err != nil {
+		return err
+	}
+	n.repairs.Add(1)
+	n.log.Warn("set damaged data aside", zap.String("directory", dir+"/"+aside.Name), zap.String("because", "the leader has a good copy, and takes this node back"))
+	return nil
+}
+
+// awaitTicket asks the leaders that call a disk, or any if disk is 0. It gives up after 20 election
+// timeouts, without counting the time in which a leader checks its files.
+func (n *Node) awaitTicket(disk uint64) (*ticket, error) {
+	s := n.repair.standIn
+	err := errors.New("no leader has called, so this may be the last copy of something")
+	for since := time.Now(); time.Since(since) < 20*n.config.ElectionTimeout && n.pause(s.ctx, n.config.HeartbeatInterval); {
+		beat := s.heard.Swap(nil)
+		switch {
+		case beat == nil:
+		case disk > 0 && beat.Disk != disk && beat.Disk != anyFounder && beat.Disk > 0:
+			err = fmt.Errorf("the cluster of %s knows this node with another disk", beat.From)
+		default:
+			n.transport.UpdatePeers(map[NodeID]string{beat.From: beat.LeaderAddress})
+			header := Header{Fingerprint: beat.Fingerprint, From: beat.To, To: beat.From, Disk: beat.Incarnation, Founding: beat.Founding}
+			var granted *ticket
+			if granted, err = n.askForTicket(s.ctx, header); err == nil {
+				return granted, nil
+			}
+			if errors.Is(err, ErrOverloaded) {
+				since = time.Now()
+			}
+			n.pause(s.ctx, n.config.ElectionTimeout)
+		}
+	}
+	return nil, err
+}
+
+// resumeRepair finds out whether the node is returning with a new disk.
+func (n *Node) resumeRepair() error {
+	n.repair.ticket = nil
+	data, err := aside.Resume(vfs.OS(), n.config.DataDir)
+	if data != nil {
+		n.repair.ticket, err = ticketIn(data, n.config.ID)
+	}
+	return diskError(err)
+}
+
+// checkRenounced returns damage if the node gave its disk up as an older copy, and ended before a
+// leader agreed to the repair. The leader still calls the disk that the log names.
+func (n *Node) checkRenounced(c *core) error {
+	named := c.configuration.origins[n.config.ID].disk
+	asksToJoin := n.repair.ticket != nil || n.config.Join && len(n.config.Peers) > 0
+	if !n.config.Repair || !c.removed || named == 0 || asksToJoin {
+		return nil
+	}
+	n.repair.disk = named
+	return fmt.Errorf("%w: node %s has given its disk up: %w", ErrOtherDisk, n.config.ID, errOlderCopy)
+}
+
+// comeBack has the new disk taken in, as the member that the node was. It returns false if the event
+// loop ends first.
+func (n *Node) comeBack(ctx context.Context, t *ticket) bool {
+	own, _ := t.member(n.config.ID)
+	own.Address = n.config.Address
+	others := slices.DeleteFunc(sortedKeys(n.knownPeers()), func(id NodeID) bool { return id == own.ID })
+	if !n.join(ctx, own, &founders{self: Header{Founding: t.founding}, others: others}) {
+		return false
+	}
+	for added := n.Status().ConfigurationIndex; n.Status().DurableIndex < added; {
+		if !n.pause(ctx, n.config.HeartbeatInterval) {
+			return false
+		}
+	}
+	if err := aside.Finish(vfs.OS(), n.config.DataDir); err != nil {
+		n.log.Warn("could not remove the ticket of a repair", zap.Error(err))
+	}
+	n.log.Info("storage repaired", zap.String("because", "the node is a member with its new disk"))
+	return true
+}

@@ -1,0 +1,617 @@
+package raft
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/raft/raft/internal/sim"
+	"github.com/raft/raft/internal/vfs"
+)
+
+// The whole of a node but its goroutines, sockets and kernel, plugged into a
+// simulated world: driver and core, the inbox with its batches, the storage in
+// files on a disk that crashes, the applier, and the bytes of all messages.
+
+// simulation is one life of a cluster in a world of its own.
+type simulation struct {
+	seed      uint64
+	name      string
+	world     *sim.World
+	network   *sim.Network
+	judge     *sim.Judge
+	oracle    *sim.Oracle
+	plan      sim.Plan
+	nodes     []*simNode
+	peers     map[NodeID]string   // Config.Peers of the founding members
+	places    map[string]*simNode // who listens at an address
+	directory map[NodeID]string   // where everybody is, as operators tell who starts
+	random    *rand.Rand          // of the cluster's own chances: delays of disks and the like
+	settings  simSettings
+	over      bool // the faults are
+	members   simMembers
+	commits   []simCommit
+	trace     *sim.Trace  // nil: nobody will look
+	twin      *simulation // another cluster of the same template; nil: there is none
+
+	divergence simDivergence
+
+	lies func(*simNode) bool // a disk says that it has written, and has not
+}
+
+// simSettings are drawn for each seed.
+type simSettings struct {
+	nodes        int
+	cacheBytes   int
+	batchBytes   int
+	window       int
+	segmentBytes int64
+	pending      int  // bytes of proposals that a node takes at most
+	unapplied    int  // bytes of entries, likewise
+	snapshots    int  // entries after which one is taken; 0: never
+	trailing     int  // entries that are kept behind one
+	uneven       bool // members have settings of their own for that
+	chunkBytes   int
+	snapshotRate int           // bytes per second
+	faulty       time.Duration // how long the first phase lasts
+	clients      int
+	thinks       time.Duration // a client, between two commands
+
+	twins        bool        // there are two clusters
+	forwards     bool        // nodes send commands on to the leader
+	leases       bool        // leaders answer reads by their clocks
+	clockDrift   float64     // by which those may differ
+	beyond       bool        // they differ more
+	levels       []ReadLevel // of reads
+	maxSessions  int
+	turnover     bool // members come and go all the time, each under a name of its own
+	durable      bool // state machines keep their own state
+	sessionBytes int  // of replies that are kept in them
+	checksums    checksumSource
+}
+
+func drawSettings(random *rand.Rand) simSettings {
+	settings := simSettings{
+		nodes:        []int{1, 2, 3, 3, 3, 3, 3, 3, 5, 5, 5, 5}[random.IntN(12)],
+		cacheBytes:   []int{1, 2 << 10, 1 << 20}[random.IntN(3)],
+		batchBytes:   []int{300, 4 << 10, 1 << 20}[random.IntN(3)],
+		window:       []int{1, 4, 64}[random.IntN(3)],
+		segmentBytes: []int64{1 << 10, 4 << 10, 64 << 10}[random.IntN(3)],
+		pending:      []int{1 << 10, 1 << 20}[random.IntN(2)],
+		unapplied:    []int{1 << 10, 1 << 20}[random.IntN(2)],
+		snapshots:    []int{0, 5, 5, 5, 5, 10, 10, 10, 10, 20, 20, 20}[random.IntN(12)],
+		trailing:     []int{1, 5, 10}[random.IntN(3)],
+		chunkBytes:   []int{100, 300, 1 << 20}[random.IntN(3)],
+		snapshotRate: []int{8 << 10, 1 << 20}[random.IntN(2)],
+		faulty:       time.Duration(2000+random.IntN(4000)) * time.Millisecond,
+		clients:      1 + random.IntN(6),
+		thinks:       time.Duration(5+random.IntN(40)) * time.Millisecond,
+		forwards:     random.IntN(2) == 0,
+		leases:       random.IntN(2) == 0,
+		clockDrift:   []float64{0.1, 0.3, 0.6}[random.IntN(3)],
+		beyond:       random.IntN(4) == 0,
+		levels:       []ReadLevel{ReadLinearizable, ReadConfirmed, ReadLocal},
+		maxSessions:  []int{1, 3, 6, 20}[random.IntN(4)],
+		sessionBytes: []int{1, 150, 500, 4 << 10}[random.IntN(4)],
+	}
+	if settings.turnover = random.IntN(40) == 0; settings.turnover {
+		settings.clients, settings.faulty = 1, 10*time.Second
+	}
+	settings.durable = random.IntN(4) == 0
+	settings.uneven = settings.snapshots > 0 && random.IntN(3) == 0
+	settings.twins = settings.nodes == 3 && random.IntN(8) == 0
+	settings.checksums = []checksumSource{noChecksums, noChecksums, machineChecksum, unknownChecksum}[random.IntN(4)]
+	return settings
+}
+
+// newSimulation returns the life of a seed, about to begin. A plan of nil is the
+// seed's own.
+func newSimulation(seed uint64, plan sim.Plan) *simulation {
+	w := sim.NewWorld(seed)
+	s := newSimCluster(w, "", drawSettings(w.Random("settings")))
+	s.seed, s.plan = seed, plan
+	if plan == nil {
+		s.plan = sim.DrawPlan(w.Random("plan"), len(s.nodes), s.settings.faulty)
+	}
+	if s.settings.twins {
+		s.addTwin()
+	}
+	return s
+}
+
+// newSimCluster returns the machines of a cluster. Its name is for its chances.
+func newSimCluster(w *sim.World, name string, settings simSettings) *simulation {
+	s := &simulation{
+		name: name, world: w, judge: sim.NewJudge(), oracle: sim.NewOracle(), peers: map[NodeID]string{}, places: map[string]*simNode{}, directory: map[NodeID]string{},
+		members: simMembers{added: map[NodeID]Index{}, named: map[NodeID][]uint64{}},
+		random:  w.Random(name + "machines"), settings: settings,
+	}
+	s.network = w.NewNetwork(s.settings.nodes+simSpares, sim.Quality{Delay: 50 * time.Microsecond, Jitter: time.Millisecond})
+	for i := range s.settings.nodes + simSpares {
+		id := NodeID('a' + rune(i))
+		founds := i < s.settings.nodes
+		s.directory[id] = addressOfSim(id)
+		if founds {
+			s.peers[id] = s.directory[id]
+		}
+		n := &simNode{
+			simulation: s, number: i, id: id, disk: vfs.NewMemory(), simMembership: simMembership{employed: founds, joins: !founds},
+			simPlace: simPlace{address: addressOfSim(id)},
+			clock:    w.NewClock(time.Duration(s.random.Int64N(int64(time.Hour))), 1+(s.random.Float64()-0.5)/50),
+			salts:    w.Random(name + "salts of " + string(id)),
+		}
+		n.clock.Bound = s.settings.clockBound()
+		n.disk.KeepAfterFailedSync(s.random.IntN(2) == 0)
+		n.snapshots, n.trailing = s.settings.snapshots, s.settings.trailing
+		if s.settings.uneven && s.random.IntN(2) == 0 {
+			n.snapshots, n.trailing = 3+s.random.IntN(60), 1+s.random.IntN(60)
+		}
+		s.nodes = append(s.nodes, n)
+	}
+	return s
+}
+
+// run lives the life and returns the promise that was broken; nil: none.
+func (s *simulation) run() error {
+	clusters := []*simulation{s}
+	if s.twin != nil {
+		clusters = append(clusters, s.twin)
+	}
+	for _, c := range clusters {
+		c.begin()
+	}
+	stop := func() bool {
+		return slices.ContainsFunc(clusters, func(c *simulation) bool { return c.judge.Verdict() != nil || c.members.divided })
+	}
+	s.world.RunUntil(s.settings.faulty, stop)
+	s.countCompactions()
+	for _, c := range clusters {
+		if !stop() {
+			if err := c.recoverAll(stop); err != nil {
+				return err
+			}
+		}
+	}
+	for _, c := range clusters {
+		if err := cmp.Or(c.judge.Verdict(), c.oracle.Check()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// begin has the machines start, and everybody who has to do with them.
+func (s *simulation) begin() {
+	founders := s.nodes[:s.settings.nodes]
+	late := s.random.IntN(len(founders)) // a member that begins when the others have gone on
+	for i, n := range founders {
+		after := time.Duration(s.random.Int64N(int64(100 * time.Millisecond)))
+		if len(founders) > 1 && i == late && s.settings.snapshots > 0 {
+			after += 2 * time.Second
+		}
+		s.world.After(after, n.start)
+	}
+	for i := range s.settings.clients {
+		newSimClient(s, i)
+	}
+	newSimOperator(s)
+	s.refuseSoon()
+	if s.settings.turnover {
+		s.replaceMembers()
+	}
+	s.world.Inflict(s.plan, s.network, simMachines{s})
+}
+
+// recoverAll ends all faults, but for those of a minority, and requires of the other
+// members that something good happens: a leader and a fresh command soon, and all of them equal
+// soon after, with no change under way.
+func (s *simulation) recoverAll(stop func() bool) error {
+	s.over = true
+	s.network.Heal()
+	s.world.Note(sim.Line{Kind: "all faults end", Node: -1, Peer: -1})
+	for _, n := range s.nodes {
+		n.heal()
+		n.retired = n.retired && !s.mayBelong(n)
+		n.start()
+	}
+	s.undoVitalRot()
+	var away []*simNode
+	if s.random.IntN(2) == 0 && !slices.ContainsFunc(s.nodes, func(n *simNode) bool { return n.damage != nil || n.ticket != nil }) {
+		away = s.minority()
+	}
+	for _, n := range away {
+		n.keptAway = true
+	}
+	for _, n := range away {
+		s.keepAway(n)
+	}
+	fresh, err := s.goOn(stop)
+	if err == nil {
+		err = s.awaitRepairs(stop)
+	}
+	if err == nil {
+		err = s.becomeEqual(fresh, len(away) > 0, stop)
+	}
+	if err == nil {
+		err = s.awaitNaming(stop)
+	}
+	if err != nil {
+		return err
+	}
+	return s.readAll(stop)
+}
+
+// goOn waits until a fresh command is done, and returns it. That takes 10 election timeouts at
+// most. If members that moved have not found each other by then, they get as long again after
+// an operator has told them where the others are.
+func (s *simulation) goOn(stop func() bool) (fresh string, err error) {
+	done := func() bool { return stop() || fresh != "" && slices.ContainsFunc(s.whole(), applied(fresh)) }
+	attempt := 0
+	try := func(patience time.Duration) {
+		for end := s.world.Now() + patience; s.world.Now() < end && !done(); attempt++ {
+			if leader := s.leader(); leader != nil && fresh == "" {
+				command := fmt.Sprintf("fresh%d put fresh %d", attempt, attempt)
+				op := s.oracle.Begin(-1, leader.number, s.world.Now(), command)
+				leader.propose(op, func() {
+					if op.Outcome == sim.Done {
+						fresh = command
+					}
+				})
+			}
+			s.world.RunUntil(s.world.Now()+simElectionTimeout/10, stop)
+		}
+	}
+	try(10 * simElectionTimeout)
+	if !done() && s.tellAddresses() {
+		try(10 * simElectionTimeout)
+	}
+	if !done() {
+		return "", fmt.Errorf("liveness: no fresh command was done soon: %s", s)
+	}
+	return fresh, nil
+}
+
+// becomeEqual waits until all members that should are equal.
+func (s *simulation) becomeEqual(fresh string, someAreAway bool, stop func() bool) error {
+	const bytesPerEntry = 200 // at most, with the configurations of many members
+	began, patience := s.world.Now(), 20*simElectionTimeout
+	patience += time.Duration(s.committed()) * bytesPerEntry * time.Second / time.Duration(s.settings.snapshotRate)
+	if someAreAway {
+		patience *= 3 // whom they follow may have bad links only
+	}
+	equal := func() bool {
+		return stop() || s.isSettled() && !slices.ContainsFunc(s.whole(), not(applied(fresh))) && !slices.ContainsFunc(s.whole(), (*simNode).hasReaders)
+	}
+	for told := false; s.world.Now() < began+patience && !equal(); {
+		if s.world.Now() > began+10*simElectionTimeout {
+			told = told || s.leader() == nil && s.tellAddresses()
+			s.correctAddresses()
+		}
+		s.world.RunUntil(s.world.Now()+simElectionTimeout/10, stop)
+	}
+	if !equal() {
+		return fmt.Errorf("liveness: the members did not become equal soon: %s", s)
+	}
+	return nil
+}
+
+// keepAway leaves a node dead, or able to disturb the others and unable to be of use to
+// them.
+func (s *simulation) keepAway(n *simNode) {
+	away := s.random.IntN(4)
+	s.world.Count("nodes kept away")
+	if away == 0 {
+		n.kill()
+		return
+	}
+	for _, other := range s.nodes {
+		if other.keptAway {
+			continue
+		}
+		fault := sim.Fault{For: time.Hour, Kind: sim.OneWay, Node: n.number, Peer: other.number, Seed: s.random.Uint64()}
+		switch away {
+		case 1: // it is not heard
+		case 2: // it hears nothing
+			fault.Node, fault.Peer = fault.Peer, fault.Node
+		case 3:
+			fault.Kind = sim.Flap
+		}
+		s.world.Inflict(sim.Plan{fault}, s.network, simMachines{s})
+	}
+}
+
+// applied tells nodes on which a command was applied from others.
+func applied(command string) func(*simNode) bool {
+	return func(n *simNode) bool { return n.driver != nil && slices.Contains(n.machine.recent, command) }
+}
+
+func not(is func(*simNode) bool) func(*simNode) bool {
+	return func(n *simNode) bool { return !is(n) }
+}
+
+// leader returns the one of the latest term.
+func (s *simulation) leader() (leader *simNode) {
+	for _, n := range s.nodes {
+		if n.driver != nil && !n.frozen && n.driver.core.role == Leader && (leader == nil || n.driver.core.currentTerm > leader.driver.core.currentTerm) {
+			leader = n
+		}
+	}
+	return leader
+}
+
+func (s *simulation) String() string {
+	text := fmt.Sprintf("at %v", s.world.Now())
+	for _, n := range s.nodes {
+		if !n.employed {
+			continue
+		}
+		if n.driver == nil {
+			text += fmt.Sprintf("; %s is down", n.id)
+			continue
+		}
+		st := n.driver.status(n.clock.Now())
+		text += fmt.Sprintf("; %s: %v in term %d, last %d, commit %d, applied %d (%s); it knows %d: %v", n.id, st.Role, st.Term, st.LastIndex, st.CommitIndex, st.AppliedIndex, st.Reason, n.driver.core.configuration.index, n.driver.core.configuration)
+	}
+	return text
+}
+
+const (
+	simHeartbeat       = 100 * time.Millisecond
+	simElectionTimeout = 500 * time.Millisecond
+	simBatch           = 1 << 10 // bytes of proposals that are taken at once
+	simWindow          = 2 << 10 // bytes that are under way to a follower
+)
+
+// Two clusters from one template: their members have the same ids, addresses and Peers, each
+// cluster in a network of its own. Now and then an address leads into the other network.
+
+// simTwinClients is the number of the first client of the second cluster.
+const simTwinClients = 100
+
+// addTwin has another cluster live in the same world. Nothing happens to it but what comes
+// of the first one.
+func (s *simulation) addTwin() {
+	settings := s.settings
+	settings.clients, settings.snapshots = 1, 0
+	s.twin = newSimCluster(s.world, "other cluster: ", settings)
+	s.twin.plan, s.twin.twin = sim.Plan{}, s
+}
+
+// Misdirect has whoever looks for a founding member find that of the other cluster. One
+// that does not know yet which cluster it belongs to would be taken in there, or stopped, and
+// nobody could tell. So would a founder that leads alone be stopped: it looks like one that has lost
+// its disk. And so would any newcomer be taken in, so no addresses are mixed up where members come
+// and go all the time.
+func (m simMachines) Misdirect(i int, is bool) {
+	if m.twin == nil || m.over || i >= m.settings.nodes || m.settings.turnover {
+		return
+	}
+	for _, cluster := range []*simulation{m.simulation, m.twin} {
+		own, other := cluster.nodes[i], cluster.twin.nodes[i]
+		switch {
+		case !is:
+			cluster.places[own.address] = own
+		case other.driver != nil && other.driver.core.commitIndex > 1 && !other.driver.core.standsAlone():
+			cluster.places[own.address] = other
+			m.world.Count("addresses that led to another cluster")
+		}
+		for _, n := range cluster.nodes {
+			if p := n.peers[own.id]; p != nil {
+				p.stream.Break()
+			}
+		}
+	}
+}
+
+// Hundreds of members that come and go in one life of a cluster, as where each start of a
+// machine has a name of its own. What the others keep of them must not pile up.
+
+// replaceMembers has one member after the other added and taken out again.
+func (s *simulation) replaceMembers() {
+	random := s.world.Random("turnover")
+	kinds := []sim.FaultKind{sim.AddLearner, sim.AddLearner, sim.AddVoter, sim.Remove, sim.Remove, sim.Remove, sim.Joint}
+	var act func()
+	act = func() {
+		if s.over {
+			return
+		}
+		simMachines{s}.Operate(sim.Fault{Kind: kinds[random.IntN(len(kinds))], Seed: random.Uint64()})
+		s.world.After(time.Duration(random.Int64N(int64(20*time.Millisecond))), act)
+	}
+	s.world.After(time.Second, act)
+}
+
+// rename sets up a machine anew, under a name that nobody had before.
+func (n *simNode) rename() {
+	n.empty()
+	delete(n.places, n.address)
+	n.names++
+	n.id = NodeID(fmt.Sprintf("%c%d", n.id[0], n.names))
+	n.address = addressOfSim(n.id)
+	n.places[n.address], n.directory[n.id] = n, n.address
+	n.world.Count("members with a name of their own")
+}
+
+// outdated returns how many configurations the node keeps that nothing needs any more.
+func (n *simNode) outdated() (count int) {
+	c := n.driver.core
+	for i, one := range c.earlier {
+		count += int(boolToUint(i > 0 && one.index <= n.driver.applied))
+	}
+	return count + int(boolToUint(len(c.earlier) > 0 && c.configuration.index <= n.driver.applied))
+}
+
+// Where the nodes of a simulation listen, and where others look for them.
+
+func addressOfSim(id NodeID) string { return string(id) + ".example:1" }
+
+// simPlace is where a node is, and what its transport knows of others.
+type simPlace struct {
+	address string
+	moves   int
+	names   int // that it had before
+	book    map[NodeID]string
+}
+
+// listen has a process be found at the address of its machine.
+func (n *simNode) listen() {
+	n.places[n.address] = n
+	n.book = n.driver.updateAddresses()
+}
+
+// find returns whom a request to a member gets to: at an address may be another node, or
+// nobody.
+func (n *simNode) find(id NodeID) *simNode {
+	if to := n.places[n.book[id]]; to != nil {
+		return to
+	}
+	return &simNode{simulation: n.simulation, number: n.numberOf(id)}
+}
+
+// Move has a machine stop, and come back at another address. Those that start from then on
+// are told so, and the others are not.
+func (m simMachines) Move(i int) {
+	if n := m.node(i); !m.over && n.employed {
+		n.kill()
+		n.move()
+		m.world.Count("members that moved")
+	}
+}
+
+// MoveAll has all machines do so at once.
+func (m simMachines) MoveAll() {
+	if m.over {
+		return
+	}
+	for _, n := range m.nodes {
+		n.kill()
+		n.move()
+	}
+	m.world.Count("clusters that moved")
+}
+
+func (n *simNode) move() {
+	delete(n.places, n.address)
+	n.moves++
+	n.address = fmt.Sprintf("%s.example:%d", n.id, 1+n.moves)
+	n.places[n.address], n.directory[n.id] = n, n.address
+}
+
+// tellAddresses has an operator start the members again with Peers that say where all are now,
+// if some have moved. It takes that if nobody is left whom both they and the others know.
+func (s *simulation) tellAddresses() bool {
+	if !slices.ContainsFunc(s.nodes, func(n *simNode) bool { return n.moves > 0 }) {
+		return false
+	}
+	s.world.Count("clusters that were started again with new addresses")
+	for _, n := range s.nodes {
+		if n.driver != nil && !n.keptAway {
+			n.kill()
+			n.start()
+		}
+	}
+	return true
+}
+
+// correctAddresses has an operator tell the leader where members are, who may neither know it
+// nor be known to them.
+func (s *simulation) correctAddresses() {
+	leader := s.leader()
+	if leader == nil || s.changing() {
+		return
+	}
+	var changes []MemberChange
+	for _, m := range leader.driver.core.configuration.members {
+		if address := s.directory[m.ID]; m.Address != address {
+			m.Address = address
+			changes = append(changes, MemberChange{Kind: ChangeUpdate, Member: m})
+		}
+	}
+	if len(changes) > 0 {
+		s.world.Count("addresses that operators corrected")
+		simOperator{simulation: s, leader: leader}.ask(0, changes, func(Index, error) {})
+	}
+}
+
+// What clients of a simulation find out later, and the loss of a majority, which they live
+// through.
+
+// resolveSoon has a client ask, some time later and on any node, what has become of its
+// command, as [Node.Resolve] does.
+func (s *simulation) resolveSoon(op *sim.Operation) {
+	if op.Index == 0 || op.Term == 0 {
+		return
+	}
+	id := EntryID{Index(op.Index), Term(op.Term)}
+	s.world.After(time.Duration(s.random.Int64N(int64(3*time.Second))), func() {
+		n := s.nodes[s.random.IntN(len(s.nodes))]
+		recoveries := len(s.members.recovered)
+		n.post(resolveWanted{&resolution{id, func(at Index, err error) {
+			switch {
+			case recoveries != len(s.members.recovered): // what it was told is of a history that was lost
+			case err != nil:
+				s.world.Count("outcomes that stayed open")
+			case at > 0:
+				op.Executed = true
+				s.world.Count("outcomes found committed")
+			default:
+				op.Outcome = sim.Refused
+				s.world.Count("outcomes found lost")
+			}
+		}}})
+	})
+}
+
+// Ruin has all machines but one lose their disks, for good. The survivor is recovered, and
+// goes on with the clients that there are.
+func (m simMachines) Ruin(i int) {
+	n := m.node(i)
+	if m.over || m.twin != nil || !n.employed || n.isUnsound() || n.ticket != nil || n.retired || n.last == 0 {
+		return
+	}
+	for _, other := range m.nodes {
+		other.kill()
+	}
+	n.disk.Inject(nil)
+	switch _, err := recoverCluster(n.disk, "data", Member{ID: n.id}, n.salts.Uint64); {
+	case errors.Is(err, ErrInvalidChange) || errors.Is(err, ErrNoData):
+		m.world.Count("recoveries refused")
+		return
+	case err != nil:
+		m.judge.Accuse("recovery", "%s cannot be recovered: %v", n.id, err)
+		return
+	}
+	m.world.Count("recoveries")
+	for _, other := range m.nodes {
+		if other != n {
+			other.empty()
+			other.employed, other.lost = false, false
+		}
+	}
+	n.start()
+	if n.driver != nil {
+		m.goOnWith(n)
+	}
+}
+
+// goOnWith has everybody know that what the survivor lacks is lost.
+func (s *simulation) goOnWith(n *simNode) {
+	log := &n.driver.core.log
+	kept := s.judge.Lose(uint64(log.last()), func(i uint64) uint64 {
+		term, _ := log.term(Index(i))
+		return uint64(term)
+	})
+	for len(s.commits) > 0 && s.committed() > Index(kept) {
+		s.commits = s.commits[:len(s.commits)-1]
+	}
+	index := n.driver.core.configuration.index
+	s.members.recovered = append(s.members.recovered, index)
+	s.members.settled, s.members.added = index, map[NodeID]Index{}
+	for _, op := range s.oracle.Lose(kept) {
+		s.world.Count("acknowledged commands that were lost")
+		s.resolveSoon(op)
+	}
+}

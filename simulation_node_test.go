@@ -1,0 +1,786 @@
+package raft
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"hash/fnv"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/vmihailenco/msgpack/v5"
+
+	"github.com/raft/raft/internal/session"
+	"github.com/raft/raft/internal/sim"
+	"github.com/raft/raft/internal/vfs"
+	"github.com/raft/raft/internal/wal"
+	"github.com/raft/raft/internal/wire"
+)
+
+// simNode is a machine with a disk and a clock, and the process that may run on
+// it.
+type simNode struct {
+	*simulation
+	number int
+	id     NodeID
+	simPlace
+	clock *sim.Clock
+	disk  *vfs.Memory
+	salts *rand.Rand
+
+	snapshots int // entries after which it takes one
+	trailing  int // entries that it keeps behind one
+
+	simMembership
+	simRepair
+	kept []byte // by a state machine that keeps its own state
+
+	frozen    bool
+	hung      bool    // the disk is
+	inWrite   func()  // what comes in the middle of the next write, if anything
+	slowDisk  float64 // 0: as usual
+	slowApply float64
+
+	// The process; driver is nil if none runs.
+	life      int
+	driver    *driver
+	storage   *diskStorage
+	inbox     *inbox
+	machine   *simMachine
+	sessions  *session.Table
+	saving    *SaveBatch
+	waiting   func() // what waits for a disk that hangs
+	durable   HardState
+	last      Index // on disk
+	turn      *sim.Event
+	alarm     *sim.Event
+	held      []sim.Held // room for what holds returns
+	looked    simEntry
+	events    []any
+	turns     int
+	peers     map[NodeID]*simPeer
+	chunk     Entries // read last, to look at
+	works     []*diskWork
+	receiver  snapshotReceiver
+	rotten    bool  // a snapshot of this machine was damaged
+	compacted Index // up to there the log was forgotten, in this process or the last
+}
+
+// simPeer is a node's append stream to another.
+type simPeer struct {
+	term   Term
+	to     *simNode
+	stream *sim.Stream
+}
+
+// start makes a process of what the disk holds.
+func (n *simNode) start() {
+	if n.driver != nil || n.disk == nil || !n.employed || n.retired || n.silent {
+		return
+	}
+	n.life++
+	n.since, n.told = n.clock.Now(), 0
+	storage, err := openDiskStorage(n.disk, "data", wal.Options{SegmentBytes: n.settings.segmentBytes, Inline: true, Random: n.salts.Uint64})
+	if err == nil {
+		err = n.boot(storage)
+	}
+	if errors.Is(err, vfs.ErrIO) {
+		n.disk = n.disk.CrashClone(vfs.CrashKill, 0)
+		return // a bad disk; it is tried again when that is over
+	}
+	if isDamage(err) && n.damage != nil {
+		n.disk, n.silent = n.disk.CrashClone(vfs.CrashKill, 0), true
+		n.world.Count("damage found at a start")
+		return
+	}
+	if err != nil {
+		n.judge.Accuse("recovery", "node %s does not start: %v", n.id, err)
+		return
+	}
+	n.world.Note(sim.Line{Kind: "start", Node: n.number, Peer: -1})
+	n.world.Count("starts")
+	_ = n.scrub() // whatever a crash has left is no damage
+	if n.ticket != nil {
+		n.returnSoon(n.life)
+	}
+	n.show()
+	n.wake()
+}
+
+func (n *simNode) boot(storage *diskStorage) error {
+	state, err := storage.Load()
+	if err != nil {
+		return err
+	}
+	isNew := state.HardState.Incarnation == 0
+	if isNew {
+		batch := bootstrap(NewConfig(n.id, n.simulation.peers[n.id], n.simulation.peers), n.salts.Uint64()|1)
+		if n.joins {
+			batch = SaveBatch{HardState: &HardState{ID: n.id, Incarnation: n.salts.Uint64() | 1, Joined: true}}
+		}
+		if n.ticket != nil {
+			batch.HardState.Fingerprint = n.ticket.fingerprint
+		}
+		if err := storage.Save(batch); err != nil {
+			return err
+		}
+		if state, err = storage.Load(); err != nil {
+			return err
+		}
+	}
+	n.joins = n.joins || state.HardState.Removed && !n.mayBelong(n) // as the error advises that it ends with otherwise
+	settings := coreSettings{
+		id: n.id, address: n.address, join: n.joins,
+		fingerprint: state.HardState.Fingerprint, incarnation: state.HardState.Incarnation,
+		heartbeatInterval: simHeartbeat, electionTimeout: simElectionTimeout, diskStallLimit: 5 * simElectionTimeout,
+		maxBatchBytes: n.settings.batchBytes, maxInflightBytes: simWindow, maxInflightMessages: n.settings.window,
+		snapshotRate: n.settings.snapshotRate, chunkBytes: n.settings.chunkBytes, lease: n.settings.lease(),
+	}
+	c, err := newCore(settings, state, n.salts.Uint64(), n.clock.Now())
+	if err != nil {
+		return err
+	}
+	n.storage, n.durable = storage, state.HardState
+	n.noteWritten()
+	n.fingerprint = state.HardState.Fingerprint
+	snapshots := storage.Snapshots()
+	snapshots.options.SyncBytes, snapshots.options.ChunkBytes = 200, 100
+	machine := &simMachine{node: n, store: sim.NewStore()}
+	d, err := startDriver(context.Background(), c, snapshots, machine.resume(), driverSettings{
+		peers: maps.Clone(n.directory), maxApplyBytes: 4 << 10, maxUnappliedBytes: n.settings.unapplied, logCacheBytes: n.settings.cacheBytes,
+		snapshotEntries: n.snapshots, snapshotBytes: 4 << 10, trailingEntries: n.trailing,
+		returning: n.ticket != nil, checksums: n.settings.checksums, compareInterval: simCompareInterval,
+	})
+	if err != nil {
+		return err
+	}
+	if list := snapshots.files.List(); len(list) > 0 && list[0].Err != nil || len(list) > 0 && Index(list[0].Index) > c.snapshot.Index {
+		n.world.Count("snapshots fallen back from")
+	}
+	n.driver, n.receiver, n.unsure = d, snapshotReceiver{store: snapshots}, false
+	n.driver.verify = false // the judge looks at it, without a copy for each step
+	n.inbox = newInbox(n.settings.pending, simBatch)
+	if err := n.resumeState(machine); err != nil {
+		n.driver = nil
+		return err
+	}
+	n.saving, n.waiting, n.chunk, n.events = nil, nil, Entries{}, nil
+	n.peers = map[NodeID]*simPeer{}
+	n.listen()
+	return nil
+}
+
+// resumeState gives the process its state machine and sessions, unless these have outlived a damaged disk.
+func (n *simNode) resumeState(fresh *simMachine) (err error) {
+	if n.survives > 0 {
+		n.driver.resumeAt(n.survives)
+		n.machine.survived, n.survives = n.survives, 0
+		n.world.Count("state machines that outlived their log")
+		return nil
+	}
+	n.machine, n.sessions = fresh, session.New()
+	if n.settings.durable {
+		n.sessions, err = recoverSessions(n.storage, n.driver)
+	}
+	if n.machine.reached = n.driver.reached(); n.driver.kept > 0 {
+		n.world.Count("durable states ahead of a new log")
+	}
+	return err
+}
+
+// end ends the process: nothing that it had begun comes to it any more.
+func (n *simNode) end() {
+	if n.alarm != nil {
+		n.alarm.Cancel()
+	}
+	for _, p := range n.peers {
+		p.stream.Close()
+	}
+	n.driver, n.storage, n.saving, n.waiting, n.turn, n.alarm, n.works = nil, nil, nil, nil, nil, nil, nil
+	n.show()
+}
+
+// kill ends the process as a signal does: the system keeps what was written.
+func (n *simNode) kill() { n.crash(vfs.CrashKill, 0) }
+
+// crash ends the process, and the machine too unless the mode is CrashKill. A
+// write under way gets as far as it happens to.
+func (n *simNode) crash(mode vfs.CrashMode, seed uint64) {
+	n.silent, n.survives = false, 0
+	n.unsure = n.unsure || n.driver != nil && n.saving != nil
+	if n.driver != nil && n.saving != nil && n.random.IntN(4) > 0 {
+		n.disk.FailAfter(n.disk.Operations() + 2 + int(n.random.ExpFloat64())) // mostly before the sync
+		_ = n.storage.Save(*n.saving)                                          // nobody hears of it
+		n.world.Count("writes cut short")
+	} else if n.driver != nil {
+		n.cutShort()
+	}
+	if n.driver != nil {
+		n.world.Note(sim.Line{Kind: "crash", Node: n.number, Peer: -1, Text: mode.String()})
+		n.world.Count("crashes")
+	}
+	if mode == vfs.CrashKill {
+		n.reportGone("leaders that were seen to end")
+	}
+	if n.driver != nil && n.driver.core.incoming != nil {
+		n.world.Count("transfers interrupted")
+	}
+	if n.driver != nil && n.driver.core.configuration.isJoint() {
+		n.world.Count("crashes in a joint phase")
+	}
+	n.keepState(mode != vfs.CrashKill)
+	before := n.disk
+	n.disk = before.CrashClone(mode, seed)
+	if mode != vfs.CrashKill {
+		n.countLoss(before)
+	}
+	if mode != vfs.CrashKill && !n.rotten && n.damage == nil && n.random.IntN(2) == 0 {
+		n.rot()
+	}
+	n.end()
+}
+
+// countLoss counts what a power cut has done to a disk that was as before.
+func (n *simNode) countLoss(before *vfs.Memory) {
+	is := func(mode vfs.CrashMode) bool {
+		return maps.EqualFunc(n.disk.Files(), before.CrashClone(mode, 0).Files(), bytes.Equal)
+	}
+	switch lost, kept := is(vfs.CrashLose), is(vfs.CrashKeep); {
+	case !lost && !kept:
+		n.world.Count("writes torn")
+	case !kept:
+		n.world.Count("writes lost")
+	}
+}
+
+// fail ends the process by itself, with a cause: who waits is told. A disk that
+// fails or has rotted, and to be no member any more, are the only good ones: a node that lacks what
+// it should have, or is sent what must not be, has found out that another promise was
+// broken.
+func (n *simNode) fail(cause error, w work) {
+	repairs := isDamage(cause) && n.damage != nil && !errors.Is(cause, errOlderCopy)
+	switch {
+	case repairs:
+	case errors.Is(cause, ErrRemoved):
+		n.leave()
+	case errors.Is(cause, ErrOtherDisk) && n.mayStop():
+		if n.mayBelong(n) {
+			n.lose()
+		}
+		n.world.Count("members that were told of their other disk")
+	case !errors.Is(cause, vfs.ErrIO):
+		n.judge.Accuse("no node has to stop", "%v", cause)
+	}
+	n.world.Note(sim.Line{Kind: "stop", Node: n.number, Peer: -1, Text: cause.Error()})
+	n.world.Count("nodes that stopped by themselves")
+	left := n.inbox.close(stoppedBy(n.id, cause))
+	for _, event := range left.events {
+		if w, ok := event.(*readWait); ok {
+			w.done(0, stoppedBy(n.id, cause))
+		}
+	}
+	for _, b := range left.batches {
+		for i := range b.proposals {
+			b.proposals[i].complete(Result{}, stoppedBy(n.id, cause))
+		}
+	}
+	d := n.driver
+	d.work.failed, d.work.outcomes = w.failed, w.outcomes
+	d.failFrom(0, cause)
+	d.endMembershipWaits(stoppedBy(n.id, cause))
+	d.endReads(stoppedBy(n.id, cause))
+	for _, o := range d.work.outcomes {
+		o.done(o.index, o.err)
+	}
+	for _, task := range []*applyTask{w.apply, n.machine.task} {
+		if task != nil {
+			for _, waits := range task.claim(task.last) {
+				d.work.failed = append(d.work.failed, failedRun{waits, cause})
+			}
+		}
+	}
+	failAll(d.work.failed, endAtOnce)
+	if repairs {
+		n.leaveDisk()
+	}
+	_ = n.storage.Close()
+	n.keepState(false)
+	n.disk = n.disk.CrashClone(vfs.CrashKill, 0)
+	n.end()
+	if n.over && errors.Is(cause, vfs.ErrIO) { // it hears only now of a write that failed before
+		n.world.After(simElectionTimeout/10, n.start)
+	}
+}
+
+// heal ends what faults did to the machine.
+func (n *simNode) heal() {
+	n.slowDisk, n.slowApply, n.inWrite = 0, 0, nil
+	n.clock.SetRate(1)
+	n.clock.Hold(false)
+	n.disk.Inject(nil)
+	n.freeze(false)
+	n.hang(false)
+	n.places[n.address] = n
+	if n.twin != nil {
+		other := n.twin.nodes[n.number]
+		other.places[other.address] = other
+	}
+}
+
+func (n *simNode) freeze(frozen bool) {
+	if n.frozen = frozen; !frozen {
+		n.wake()
+	}
+	n.show()
+}
+
+func (n *simNode) hang(hung bool) {
+	n.hung = hung
+	if waiting := n.waiting; !hung && waiting != nil {
+		n.waiting = nil
+		waiting()
+	}
+}
+
+// post leaves an event for the process.
+func (n *simNode) post(event any) {
+	if n.driver != nil && n.inbox.post(event) {
+		n.wake()
+	}
+}
+
+// postIn leaves an event for one life of the process.
+func (n *simNode) postIn(life int, event any) {
+	if n.life == life {
+		n.post(event)
+	}
+}
+
+// wake has the loop turn, a moment later: what comes meanwhile is taken along.
+func (n *simNode) wake() {
+	if n.driver == nil || n.frozen || n.turn != nil {
+		return
+	}
+	life := n.life
+	n.turn = n.world.After(time.Duration(n.random.Int64N(int64(200*time.Microsecond))), func() {
+		if n.life == life && n.driver != nil {
+			n.turn = nil
+			n.serve()
+		}
+	})
+}
+
+// serve is a turn of the event loop.
+func (n *simNode) serve() {
+	if n.frozen {
+		return // who thaws it wakes it
+	}
+	in := n.inbox.dequeue(n.events, n.driver.proposalRoom(), n.driver.wantsReads())
+	compared, members := n.driver.comparison.result, n.driver.core.configuration
+	w := n.driver.advance(n.clock.Now(), in.events, in.batches)
+	n.judgeComparison(compared, members)
+	clear(in.events)
+	n.events = in.events
+	if n.turns++; n.turns%50 == 0 { // it looks at the whole log
+		n.driver.core.checkInvariants()
+	}
+	n.driver.checkWaiting()
+	n.carryOut(w)
+	if n.driver == nil {
+		return
+	}
+	if n.foundsAgain() {
+		n.world.Count("clusters that were founded twice")
+		n.members.divided = true
+		return
+	}
+	n.observe()
+	n.show()
+	if n.driver.wantsMore(in) {
+		n.wake()
+	}
+	if n.alarm == nil {
+		n.alarm = n.world.After(0, n.wake)
+	}
+	n.alarm.Reset(n.clock.Until(n.driver.core.deadline()))
+}
+
+func (n *simNode) carryOut(w work) {
+	for _, note := range w.notes {
+		n.world.Count(note.action)
+		n.world.Note(sim.Line{Kind: note.action, Node: n.number, Peer: n.numberOf(note.peer), Text: n.name + note.fact})
+	}
+	if w.failure != nil {
+		n.reply(w.replies)
+		n.fail(w.failure, w)
+		return
+	}
+	if joined := n.driver.core.settings.fingerprint; joined != n.fingerprint {
+		n.fingerprint = joined
+		n.storage.Snapshots().join(joined)
+	}
+	if w.peers != nil {
+		n.book = w.peers
+	}
+	for _, id := range w.resets {
+		n.reset(id)
+	}
+	for _, r := range w.requests {
+		n.checkRequest(r)
+		n.send(r)
+	}
+	if w.save != nil {
+		n.save(w.save)
+	}
+	n.reply(w.replies)
+	n.carryOutSnapshots(w)
+	for _, r := range w.reads {
+		n.read(r)
+	}
+	if w.apply != nil {
+		n.apply(w.apply)
+	}
+	failAll(w.failed, endAtOnce)
+}
+
+func (n *simNode) numberOf(id NodeID) int {
+	if id == "" {
+		return -1
+	}
+	return int(id[0] - 'a')
+}
+
+func (n *simNode) reply(replies []reply) {
+	for _, r := range replies {
+		if err, ok := r.response.(error); ok {
+			r.respond(nil, err)
+		} else {
+			r.respond(r.response, nil)
+		}
+	}
+}
+
+// save writes a batch, which takes a while.
+func (n *simNode) save(batch *SaveBatch) {
+	n.saving = batch
+	life := n.life
+	takes := time.Duration(n.random.Int64N(int64(2*time.Millisecond))) + time.Duration(n.slowDisk*float64(n.random.Int64N(int64(2*time.Second))))
+	n.world.After(takes, func() {
+		if n.life != life || n.driver == nil {
+			return
+		}
+		if happen := n.inWrite; happen != nil {
+			n.inWrite = nil
+			happen()
+			return
+		}
+		if n.hung {
+			n.world.Count("writes that hung")
+			n.waiting = n.written
+			return
+		}
+		n.written()
+	})
+}
+
+func (n *simNode) written() {
+	batch := *n.saving
+	n.saving = nil
+	if n.lies != nil && n.lies(n) {
+		batch = SaveBatch{}
+	}
+	if err := n.storage.Save(batch); err != nil {
+		n.post(failed{fmt.Errorf("raft: node %s cannot write to its storage: %w", n.id, err)})
+		return
+	}
+	if batch.HardState != nil {
+		n.durable = *batch.HardState
+	}
+	if first := batch.Entries.First(); first > 0 && first <= n.last {
+		n.world.Count("suffixes truncated")
+	}
+	n.noteWritten()
+	if n.isLeftAlone(batch) {
+		n.restartAlone()
+	}
+	n.post(written{})
+}
+
+// noteWritten shows the judge what the disk holds.
+func (n *simNode) noteWritten() {
+	last := n.storage.log.Contents().Last
+	n.last = Index(last.Index)
+	n.judge.Written(n.number, n.ballot(), sim.Mark{Index: last.Index, Term: last.Term})
+}
+
+// ballot is the vote on the disk.
+func (n *simNode) ballot() sim.Ballot {
+	return sim.Ballot{Term: uint64(n.durable.Term), Vote: markOf(n.durable.VotedFor)}
+}
+
+// read reads entries for a follower, which takes a while.
+func (n *simNode) read(r read) {
+	n.world.Count("reads for followers")
+	life := n.life
+	n.world.After(time.Duration(n.random.Int64N(int64(5*time.Millisecond))), func() {
+		if n.life == life && n.driver != nil {
+			entries, err := n.storage.Entries(r.first, r.last, r.maxBytes)
+			n.post(entriesRead{r, entries, err})
+		}
+	})
+}
+
+// apply has the applier work on a task, which takes a while.
+func (n *simNode) apply(task *applyTask) {
+	life := n.life
+	n.machine.task = task
+	takes := time.Duration(n.random.Int64N(int64(time.Millisecond))) + time.Duration(n.slowApply*float64(n.random.Int64N(int64(3*time.Second))))
+	n.world.After(takes, func() {
+		if n.life != life || n.driver == nil {
+			return
+		}
+		report := func(event any) {
+			n.noteSessions(event)
+			n.postIn(life, event)
+		}
+		if err := n.runTask(task, report); err != nil {
+			n.post(failed{err})
+		}
+	})
+}
+
+func (n *simNode) runTask(task *applyTask, report func(any)) error {
+	m := n.machine
+	a := newApplier(context.Background(), m.withChecksums(), n.sessions, n.storage, 4<<10, report, &m.stopped)
+	m.task, a.kept, a.reached = nil, n.driver.kept, m.reached
+	err := a.run(task)
+	m.reached, m.halfway = a.reached, a.halfway
+	return err
+}
+
+// observe shows the judge what has become of the node.
+func (n *simNode) observe() {
+	c := n.driver.core
+	n.compacted = c.log.compacted.Index
+	n.noteMembers()
+	n.judge.Observe(sim.Observation{
+		Node: n.number, Life: n.life, Term: uint64(c.currentTerm), Vote: markOf(c.votedFor), Leads: c.role == Leader,
+		OnDisk: n.ballot(), Survived: uint64(n.machine.survived),
+		Commit: uint64(c.commitIndex), Applied: uint64(n.driver.applied), First: uint64(c.log.firstKept()), Last: uint64(c.log.last()),
+		Forgotten: uint64(c.log.compacted.Term),
+		Held:      n.holds(), Entry: n.entry,
+		Members: n.known,
+	})
+	n.noteCommitted()
+}
+
+// holds lists what the node keeps in memory. What it takes at once may be more than
+// there is room for.
+func (n *simNode) holds() []sim.Held {
+	log := &n.driver.core.log
+	batch := simBatch / wire.EntrySize(len("1.1 get k0")) * proposalSize(len("1.1 get k0"))
+	cached, most := 0, n.settings.cacheBytes
+	if len(log.runs) > 0 && log.runs[0].last() <= log.durable { // else it cannot be read back
+		cached = log.cachedBytes
+		if log.runs[0].last() > n.driver.applied {
+			most = unappliedCaches*most + unappliedCaches - 1 // which is rounded
+		}
+	}
+	held := append(n.held[:0], []sim.Held{
+		{What: "commands in the queue", Bytes: n.inbox.pending, Most: n.settings.pending},
+		{What: "commands that are not applied", Bytes: n.driver.unfinishedBytes, Most: n.settings.unapplied + min(batch, n.settings.pending)},
+		{What: "entries that are on its disk", Bytes: cached, Most: most},
+		{What: "configurations that are over", Bytes: n.outdated(), Most: 100},
+		{What: "replies in sessions", Bytes: int(n.sessions.ReplyBytes()), Most: n.settings.sessionBytes},
+	}...)
+	for _, p := range n.driver.core.peers {
+		held = append(held, sim.Held{What: "entries under way", Bytes: p.bytes, Most: simWindow + n.settings.batchBytes})
+	}
+	n.held = held
+	return held
+}
+
+// markOf is a candidate as a judge writes it down.
+func markOf(votedFor NodeID) (mark uint64) {
+	for _, b := range []byte(votedFor) {
+		mark = mark<<8 | uint64(b)
+	}
+	return mark
+}
+
+// simEntry is an entry that a process was seen to have.
+type simEntry struct {
+	id     EntryID
+	life   int
+	digest uint64
+}
+
+// entry returns the term and a digest of an entry, from memory or disk.
+func (n *simNode) entry(index uint64) (term, digest uint64) {
+	i, log := Index(index), &n.driver.core.log
+	t, _ := log.term(i)
+	if n.looked.id == (EntryID{i, t}) && n.looked.life == n.life { // in each turn at the last one
+		return uint64(t), n.looked.digest
+	}
+	defer func() { n.looked = simEntry{EntryID{i, t}, n.life, digest} }()
+	var e Entries
+	if i >= log.cachedFrom() {
+		e = log.from(i, 1)
+	} else {
+		if first := n.chunk.First(); first == 0 || i < first || i > n.chunk.last() || n.chunkTerm(i) != t {
+			var err error
+			if n.chunk, err = n.asWritten(i, log.cachedFrom()-1); err != nil {
+				n.judge.Accuse("reading back", "node %s cannot read entry %d: %v", n.id, i, err)
+				return uint64(t), 0
+			}
+		}
+		e = n.chunk.from(i, 1)
+	}
+	for one := range e.All() {
+		h := fnv.New64a()
+		h.Write([]byte{byte(one.Kind)})
+		h.Write(one.Data)
+		return uint64(one.Term), h.Sum64()
+	}
+	return uint64(t), 0
+}
+
+func (n *simNode) chunkTerm(i Index) Term { return n.chunk.runs[n.chunk.position(i)].term }
+
+// checkRequest checks what a request promises against the disk: whoever campaigns
+// or leads has voted for itself. A pre-vote promises nothing, nor does a question to a leader.
+func (n *simNode) checkRequest(r request) {
+	lastLogIndex := uint64(0)
+	switch m := r.message.(type) {
+	case *VoteRequest:
+		if m.PreVote {
+			return
+		}
+		lastLogIndex = uint64(m.LastLogIndex)
+	case *ForwardRequest:
+		return
+	}
+	n.judge.Promise(n.number, "a request", uint64(r.term), uint64(n.durable.Term), lastLogIndex, uint64(n.last))
+	if n.durable.VotedFor != n.id {
+		n.judge.Accuse("nothing is promised before it is durable", "%s sends a request in term %d and its disk says that it voted for %q", n.id, r.term, n.durable.VotedFor)
+	}
+}
+
+// checkAnswer checks what an answer promises against the disk.
+func (n *simNode) checkAnswer(to NodeID, response any) {
+	switch m := response.(type) {
+	case *VoteResponse:
+		n.judge.Promise(n.number, "a vote", uint64(m.Term), uint64(n.durable.Term), 0, 0)
+		if m.VoteGranted && !m.PreVote && n.durable.VotedFor != to {
+			n.judge.Accuse("nothing is promised before it is durable", "%s votes for %s in term %d and its disk says %q", n.id, to, m.Term, n.durable.VotedFor)
+		}
+	case *TimeoutNowResponse:
+		n.judge.Promise(n.number, "a successor's answer", uint64(m.Term), uint64(n.durable.Term), 0, 0)
+	case *HeartbeatResponse:
+		n.judge.Promise(n.number, "a heartbeat's answer", uint64(m.Term), uint64(n.durable.Term), 0, 0)
+	case *SnapshotResponse:
+		n.judge.Promise(n.number, "a snapshot's acknowledgement", uint64(m.Term), uint64(n.durable.Term), uint64(m.Match), uint64(n.last))
+	case *AppendResponse:
+		n.judge.Promise(n.number, "an acknowledgement", uint64(m.Term), uint64(n.durable.Term), uint64(m.Match), uint64(n.last))
+	}
+}
+
+var errSimTimeout = errors.New("no answer in time")
+
+// simMachine is the state machine of a process.
+type simMachine struct {
+	node    *simNode
+	store   *sim.Store
+	n       int
+	index   Index    // of the last command
+	recent  []string // commands
+	task    *applyTask
+	stopped atomic.Bool
+
+	reached  Index // see [applier]
+	halfway  bool
+	survived Index // what it had applied at the last repair
+}
+
+func (m *simMachine) Apply([]byte) ([]byte, error) { panic("not called: it takes batches") }
+
+func (m *simMachine) ApplyBatch(commands []Command, results []ApplyResult) {
+	for i, c := range commands {
+		command := string(c.Data)
+		if err := m.node.oracle.Apply(m.node.number, m.n, sim.Applied{Index: uint64(c.Index), Command: command}); err != nil {
+			m.node.judge.Accuse("the clients' view", "%v", err)
+		}
+		m.n++
+		m.index = c.Index
+		results[i].Response = []byte(m.store.Apply(command))
+		if m.recent = append(m.recent, command); len(m.recent) > 200 {
+			m.recent = slices.Clone(m.recent[100:])
+		}
+	}
+}
+
+// State machines of a simulation that keep their own state, as in a database.
+
+// AppliedIndex is asked of a machine that keeps its own state.
+func (m *simMachine) AppliedIndex() (Index, error) { return m.index, nil }
+
+// Sync makes durable what was applied.
+func (m *simMachine) Sync() (Index, error) {
+	m.node.world.Count("state machines synced")
+	var err error
+	m.node.kept, err = m.Snapshot()
+	return m.index, err
+}
+
+// resume has a machine that keeps its own state go on with that, and returns it; nil: it
+// keeps none.
+func (m *simMachine) resume() DurableStateMachine {
+	if !m.node.settings.durable {
+		return nil
+	}
+	if kept := m.node.kept; kept != nil {
+		if err := m.Restore(kept); err != nil {
+			panic(err)
+		}
+		m.node.world.Count("state machines that went on")
+	}
+	return m
+}
+
+// keepState has the state outlive a process that ends. A power cut may take what was not
+// synced.
+func (n *simNode) keepState(powerCut bool) {
+	if n.driver == nil || !n.settings.durable || powerCut && n.random.IntN(2) == 0 {
+		return
+	}
+	var err error
+	if n.kept, err = n.machine.Snapshot(); err != nil {
+		panic(err)
+	}
+}
+
+// withoutReplies returns what all members know of sessions: a machine that keeps its own
+// state does not say again what it has replied.
+func withoutReplies(table []byte) []byte {
+	if len(table) == 0 {
+		return nil
+	}
+	var content sessionsContent
+	err := msgpack.Unmarshal(table, &content)
+	for _, s := range content.Sessions {
+		for i := range s.Executed {
+			s.Executed[i].Kind, s.Executed[i].Reply = 0, nil
+		}
+	}
+	var data bytes.Buffer
+	encoder := msgpack.NewEncoder(&data)
+	encoder.UseArrayEncodedStructs(true)
+	if err = errors.Join(err, encoder.Encode(&content)); err != nil {
+		panic(err)
+	}
+	return data.Bytes()
+}
