@@ -246,7 +246,6 @@ func (d *driver) advanceMembership(now time.Duration) {
 	r := &d.reconfiguration
 	d.advanceInquiries(now)
 	d.finishChange()
-	r.catchUps = slices.DeleteFunc(r.catchUps, func(u *catchUp) bool { return d.finishCatchUp(now, u) })
 	d.finishHandover(now)
 	d.followMoves(now)
 	if len(r.early) > 0 && d.core.role == Leader && d.core.committedInTerm() {
@@ -256,6 +255,8 @@ func (d *driver) advanceMembership(now time.Duration) {
 			d.handleChangeWanted(now, e)
 		}
 	}
+	// This comes last, so that a consent to a repair holds for the voters that these changes leave.
+	r.catchUps = slices.DeleteFunc(r.catchUps, func(u *catchUp) bool { return d.finishCatchUp(now, u) })
 }
 
 // finishChange ends the wait for a change once its last configuration is committed.
@@ -336,6 +337,7 @@ func (d *driver) finishCatchUp(now time.Duration, u *catchUp) bool {
 // answers to heartbeats after its request count, and none of members that are about to do the same.
 func (d *driver) finishExcuse(now time.Duration, u *catchUp, leaving *progress) bool {
 	c := d.core
+	u.target = max(u.target, c.configuration.index) // a crash must not bring back voters that need the member
 	stays := func(p *progress) uint64 {
 		return boolToUint(p != leaving && now >= p.excusedUntil && p.answered > u.beat && p.match >= u.target)
 	}

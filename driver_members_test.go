@@ -649,3 +649,76 @@ func TestNewcomerThatListensEverywhere(t *testing.T) {
 	m, _ := r.core("a").configuration.member("d")
 	require.Equal(t, "d.example:1", m.Address, "where all others would look for themselves")
 }
+
+// excuse asks a leader whether a member may give its disk up.
+func (r *rig) excuse(leader, id NodeID) *decision {
+	o := new(decision)
+	r.do(leader, catchUpWanted{id, o.end(r.t), dispensable})
+	return o
+}
+
+// A member that may give its disk up has just answered, and may never do so again.
+func TestChangeDoesNotCountOnARepairingMember(t *testing.T) {
+	removal := func() (*rig, *decision) {
+		r := newCluster(t, "a b c")
+		r.elect("a")
+		consent := r.excuse("a", "c")
+		r.pass(2 * beat)
+		require.True(t, consent.ended && consent.err == nil, "%v", consent)
+		o := r.change("a", 0, removes("b"))
+		require.Equal(t, "a b c", r.membersOf("a"), "a and c could never replace the disk of c")
+		return r, o
+	}
+
+	r, o := removal()
+	r.crash("c")
+	r.pass(2 * wait)
+	require.ErrorIs(t, o.err, ErrInvalidChange)
+	require.Equal(t, "a b c", r.membersOf("a"))
+
+	r, o = removal()
+	r.pass(11 * wait)
+	require.True(t, o.ended && o.err == nil, "c has kept its disk: %v", o)
+	require.Equal(t, "a c", r.membersOf("a"))
+}
+
+// A crash can undo the change that makes a member dispensable, until a majority has written it.
+func TestRepairWaitsForTheChangeThatAllowsIt(t *testing.T) {
+	r := withJoiners(t, "a b", "c")
+	r.change("a", 0, r.addsLearner("c"))
+	r.pass(beat)
+	r.crash("b")
+	consent := r.excuse("a", "b")
+	r.stall("a")
+	r.hold("a", "c")
+	r.change("a", 0, r.promotes("c"))
+	require.Equal(t, "a b c", r.membersOf("a"))
+	r.pass(beat)
+	for _, p := range r.remove(func(p *packet) bool { _, ok := p.request.(*Heartbeat); return ok }) {
+		r.deliver(p)
+	}
+	r.settle()
+	require.False(t, consent.ended, "on every disk, a and b are the only voters")
+	r.resume("a")
+	r.release("a", "c")
+	r.pass(beat)
+	require.True(t, consent.ended && consent.err == nil, "%v", consent)
+}
+
+// The same write lets a waiting change begin and completes the majority of the voters before it.
+func TestRepairYieldsToAWaitingChange(t *testing.T) {
+	r := newRig(t, "a b c d e")
+	r.startAt("a", at{log: "1", term: 1, commit: 1})
+	r.crown("a")
+	r.change("a", 0, r.demotes("e"))
+	consent := r.excuse("a", "d")
+	for _, id := range []NodeID{"b", "c", "e"} {
+		r.core("a").peer(id).answered = r.core("a").round + 1
+	}
+	r.acknowledge("a", "c", 1)
+	r.acknowledge("a", "b", 2)
+	r.acknowledge("a", "e", 2)
+	r.finishWrite("a")
+	require.Equal(t, "a b c d, learners e", r.membersOf("a"))
+	require.False(t, consent.ended, "without d, two of four voters have the log")
+}

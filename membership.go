@@ -227,10 +227,10 @@ func (c *core) plannedChange(expected Index, changes []MemberChange) (configurat
 // voters, at the next failure. If dead members were replaced by new ones and never removed, they
 // would pile up until too few voters work. Nodes that are being added count as working, because
 // they have just answered. If the result depends on voters that have not answered a new leader yet,
-// the change waits for them.
+// or that may be about to give their disks up, the change waits for them.
 func (c *core) checkWorking(now time.Duration, next configuration) error {
 	timeout := c.settings.electionTimeout
-	dead := c.silent(now, timeout, next)
+	dead := append(c.silent(now, timeout, next), c.excused(now, next)...)
 	mayAnswer := slices.ContainsFunc(dead, func(id NodeID) bool {
 		p := c.peer(id)
 		return !p.otherDisk && now < p.contact+timeout
@@ -256,6 +256,14 @@ func (c *core) silent(now, timeout time.Duration, next configuration) []NodeID {
 	return slices.DeleteFunc(slices.Concat(next.incoming, next.outgoing), func(id NodeID) bool {
 		p := c.peer(id)
 		return id == c.settings.id || p == nil || p.removed || !p.otherDisk && p.isHeard() && now < p.contact+timeout
+	})
+}
+
+// excused returns the voters of a configuration that have this leader's consent to a repair.
+func (c *core) excused(now time.Duration, next configuration) []NodeID {
+	return slices.DeleteFunc(slices.Concat(next.incoming, next.outgoing), func(id NodeID) bool {
+		p := c.peer(id)
+		return p == nil || p.removed || now >= p.excusedUntil
 	})
 }
 
