@@ -385,6 +385,9 @@ func (s *simulation) awaitNaming(stop func() bool) error {
 		return n.driver != nil && slices.Contains(n.driver.comparison.result.Differing, wrong.id)
 	}
 	for began := s.world.Now(); !stop() && slices.ContainsFunc(s.whole(), not(names)); {
+		if !slices.Contains(s.whole(), wrong) {
+			return nil // a change that was under way has removed it
+		}
 		if s.world.Now() > began+20*simElectionTimeout {
 			return fmt.Errorf("liveness: not all members name %s, which has diverged: %s", wrong.id, s)
 		}
