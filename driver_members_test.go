@@ -659,27 +659,39 @@ func (r *rig) excuse(leader, id NodeID) *decision {
 
 // A member that may give its disk up has just answered, and may never do so again.
 func TestChangeDoesNotCountOnARepairingMember(t *testing.T) {
-	removal := func() (*rig, *decision) {
-		r := newCluster(t, "a b c")
-		r.elect("a")
-		consent := r.excuse("a", "c")
-		r.pass(2 * beat)
-		require.True(t, consent.ended && consent.err == nil, "%v", consent)
-		o := r.change("a", 0, removes("b"))
-		require.Equal(t, "a b c", r.membersOf("a"), "a and c could never replace the disk of c")
-		return r, o
-	}
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	consent := r.excuse("a", "c")
+	r.pass(2 * beat)
+	require.True(t, consent.ended && consent.err == nil, "%v", consent)
+	require.ErrorIs(t, r.change("a", 0, removes("b")).err, ErrChangeInProgress, "a and c could never replace the disk of c")
+	r.pass(10 * wait)
+	require.Equal(t, "a b c", r.membersOf("a"), "a refused change is not made later")
+	require.NoError(t, r.change("a", 0, removes("b")).err, "c has kept its disk")
+	require.Equal(t, "a c", r.membersOf("a"))
+}
 
-	r, o := removal()
+// A member votes for the next leader, and then gives its disk up with the consent of the last one.
+func TestChangeDoesNotCountOnAVote(t *testing.T) {
+	r := newCluster(t, "a b c d e")
+	r.elect("a")
+	r.pass(beat)
+	for _, id := range []NodeID{"a", "d", "e"} {
+		r.hold("b", id)
+	}
+	r.transfer("a", "b")
+	r.settle()
+	require.Equal(t, NodeID("b"), r.core("c").votedFor)
 	r.crash("c")
+	consent := r.excuse("a", "c")
+	r.pass(2 * beat)
+	require.True(t, consent.ended && consent.err == nil, "%v", consent)
+	r.heal()
+	r.pass(beat)
+	o := r.change("b", 0, removes("a"), removes("d"), removes("e"))
 	r.pass(2 * wait)
 	require.ErrorIs(t, o.err, ErrInvalidChange)
-	require.Equal(t, "a b c", r.membersOf("a"))
-
-	r, o = removal()
-	r.pass(11 * wait)
-	require.True(t, o.ended && o.err == nil, "c has kept its disk: %v", o)
-	require.Equal(t, "a c", r.membersOf("a"))
+	require.Equal(t, "a b c d e", r.membersOf("b"))
 }
 
 // A crash can undo the change that makes a member dispensable, until a majority has written it.

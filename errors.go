@@ -106,6 +106,7 @@ func (e *CorruptError) Is(target error) bool { return target == ErrCorrupt }
 var (
 	// ErrChangeInProgress is returned while another change is under way: its entry is not
 	// committed, its joint phase has not ended, or leadership is being handed over. Try again soon.
+	// It is also returned if the change needs a voter that is about to repair its storage.
 	ErrChangeInProgress = errors.New("raft: another change is in progress")
 
 	// ErrUnknownMember is returned for an id that no member has.

@@ -227,10 +227,10 @@ func (c *core) plannedChange(expected Index, changes []MemberChange) (configurat
 // voters, at the next failure. If dead members were replaced by new ones and never removed, they
 // would pile up until too few voters work. Nodes that are being added count as working, because
 // they have just answered. If the result depends on voters that have not answered a new leader yet,
-// or that may be about to give their disks up, the change waits for them.
+// the change waits for them.
 func (c *core) checkWorking(now time.Duration, next configuration) error {
 	timeout := c.settings.electionTimeout
-	dead := append(c.silent(now, timeout, next), c.excused(now, next)...)
+	dead := c.silent(now, timeout, next)
 	mayAnswer := slices.ContainsFunc(dead, func(id NodeID) bool {
 		p := c.peer(id)
 		return !p.otherDisk && now < p.contact+timeout
@@ -240,7 +240,7 @@ func (c *core) checkWorking(now time.Duration, next configuration) error {
 	longDead := c.silent(now, 10*timeout, after)
 	switch stops, isTight := !next.survives(dead, 0), slices.ContainsFunc(after.incoming, isNew) && len(longDead) > 0 && !after.survives(longDead, 1); {
 	case !stops && !isTight:
-		return nil
+		return c.checkRepairs(now, next, dead)
 	case mayAnswer:
 		return errTooEarly
 	case stops:
@@ -259,12 +259,17 @@ func (c *core) silent(now, timeout time.Duration, next configuration) []NodeID {
 	})
 }
 
-// excused returns the voters of a configuration that have this leader's consent to a repair.
-func (c *core) excused(now time.Duration, next configuration) []NodeID {
-	return slices.DeleteFunc(slices.Concat(next.incoming, next.outgoing), func(id NodeID) bool {
+// checkRepairs refuses a change whose majority, without the dead voters, needs one that has this
+// leader's consent to a repair.
+func (c *core) checkRepairs(now time.Duration, next configuration, dead []NodeID) error {
+	excused := slices.DeleteFunc(slices.Concat(next.incoming, next.outgoing), func(id NodeID) bool {
 		p := c.peer(id)
 		return p == nil || p.removed || now >= p.excusedUntil
 	})
+	if next.survives(slices.Concat(dead, excused), 0) {
+		return nil
+	}
+	return fmt.Errorf("%w: no working majority would be left during the repair of %v", ErrChangeInProgress, excused)
 }
 
 // survives reports whether a majority, in a joint phase of each half, works without the dead voters

@@ -437,7 +437,7 @@ func (n *Node) isRemoved(ctx context.Context, id NodeID) bool {
 //
 // expected is the index of the configuration that the changes are based on, as Status shows it, or
 // 0 for any. If another one is in force, the error is a [*ConfigurationMismatchError].
-// [ErrChangeInProgress] means that another change is under way. [ErrMemberExists],
+// [ErrChangeInProgress] means that another change or a repair is under way. [ErrMemberExists],
 // [ErrUnknownMember] and [ErrInvalidChange] mean that these changes are wrong, and
 // [*NotLeaderError] that another node leads. After all of these errors nothing has changed.
 //

@@ -79,8 +79,9 @@ func newProgress(id NodeID, next Index, now time.Duration) *progress {
 	return &progress{id: id, next: next, window: window{probing: true, retryAt: now}, contact: now}
 }
 
-// isHeard reports whether a member has answered this leader or voted for it.
-func (p *progress) isHeard() bool { return p.granted || p.answered > 0 || p.match > 0 }
+// isHeard reports whether a member has answered this leader. A vote is not enough, because the
+// previous leader may have let the voter give its disk up since.
+func (p *progress) isHeard() bool { return p.answered > 0 || p.match > 0 }
 
 // isNewAt reports whether a member was added again less than two election timeouts ago. Late
 // answers may then still come from the disk that it had before.
