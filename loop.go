@@ -328,11 +328,11 @@ func (l *loop) closeSent(raw *snapshot.Raw) {
 
 // endWaits ends all waits but those for proposals, and notifies readers whose reads are slow.
 func (l *loop) endWaits(w work) {
+	for _, notify := range w.notices { // first, because the last work of a failed node also ends these reads
+		notify()
+	}
 	for _, o := range w.outcomes {
 		o.done(o.index, o.err)
-	}
-	for _, notify := range w.notices {
-		notify()
 	}
 	if w.slowReads {
 		l.node.inbox.notifyReaders()
