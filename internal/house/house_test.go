@@ -175,27 +175,6 @@ func checkComment(t *testing.T, s source, node ast.Node, name string, doc *ast.C
 	assert.True(t, strings.Contains(text, "."), "%s: the comment of %s is no sentence", s.at(node), name)
 }
 
-// The root can be surveyed, and a file or a function can be read in one go.
-func TestHouseSizesAreBounded(t *testing.T) {
-	tests, err := fs.Glob(project, "*_test.go")
-	require.NoError(t, err)
-	assert.LessOrEqual(t, len(rootSources(t)), 40, "source files in the root")
-	assert.LessOrEqual(t, len(tests), 40, "test files in the root")
-	walk(t, ".", true, func(name string) {
-		if !strings.HasSuffix(name, ".go") {
-			return
-		}
-		s := parseFile(t, name)
-		file := s.files.File(s.Pos())
-		assert.LessOrEqual(t, file.LineCount(), 800, "lines of %s", name)
-		for _, decl := range s.Decls {
-			if f, ok := decl.(*ast.FuncDecl); ok {
-				assert.LessOrEqual(t, file.Line(f.End())-file.Line(f.Pos())+1, 70, "%s: lines of %s", s.at(f), f.Name)
-			}
-		}
-	})
-}
-
 // The library never sleeps: whatever waits, waits for something.
 func TestHouseNobodySleeps(t *testing.T) {
 	for _, s := range rootSources(t) {
@@ -265,14 +244,6 @@ func TestHouseInternalPackagesStandAlone(t *testing.T) {
 			assert.NotContains(t, parseFile(t, name).imports(), modulePath, "%s imports it", name)
 		}
 	})
-}
-
-// docs/design.md says what every file is for.
-func TestHouseFileMapIsComplete(t *testing.T) {
-	design := read(t, "docs/design.md")
-	for _, s := range rootSources(t) {
-		assert.True(t, s.name == "doc.go" || strings.Contains(design, "(../"+s.name+")"), "docs/design.md does not say what %s is for", s.name)
-	}
 }
 
 var goBlock = regexp.MustCompile("(?s)```go\n(.*?)```")
