@@ -1,0 +1,44 @@
+package main
+
+import (
+	"context"
+	"io"
+	"os"
+
+	"github.com/raft/raft"
+)
+
+func (t *tool) openInput(name string) (io.ReadCloser, error) {
+	if name == "-" {
+		return io.NopCloser(t.stdin), nil
+	}
+	return os.Open(name)
+}
+
+func (t *tool) inspectBackup(context.Context) error {
+	file, err := t.openInput(t.args[0])
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	last, size, err := raft.InspectBackup(file)
+	if err != nil {
+		return err
+	}
+	return t.printBackup(last, size)
+}
+
+func (t *tool) restore(context.Context) error {
+	file, err := t.openInput(t.args[0])
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	dir := t.args[1]
+	member := t.member(t.args[2], t.args[3])
+	t.warnOfAddress(member.Address)
+	if err := raft.RestoreBackup(file, dir, member); err != nil {
+		return err
+	}
+	return t.printf(object{"id": member.ID}, "Restored. Start %s on %s with itself as its only peer. %s", member.ID, dir, addTheOthers)
+}
