@@ -54,9 +54,10 @@ type Node struct {
 
 	backup atomic.Pointer[backupProgress] // the last one that was begun, until it ends
 
-	listening bool // the transport serves; owned by Run
-	repair    repairState
-	repairs   atomic.Uint64 // how often data were set aside
+	listening  bool // the transport serves; owned by Run
+	repair     repairState
+	repairs    atomic.Uint64 // how often data were set aside
+	repairedAt atomic.Pointer[time.Time]
 
 	watchers watchers[Leadership]
 	events   watchers[Event]
@@ -414,6 +415,9 @@ func (n *Node) Status() Status {
 	}
 	s = s.clone()
 	s.Backup, s.Repairs = n.backup.Load().status(), n.repairs.Load()
+	if at := n.repairedAt.Load(); at != nil {
+		s.LastRepair = *at
+	}
 	if pass, _ := n.scrubber.Last(); !pass.Ended.IsZero() {
 		s.Scrub = &ScrubStatus{Ended: pass.Ended, Bytes: pass.Bytes}
 		if pass.Err != nil {

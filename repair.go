@@ -294,6 +294,8 @@ func (n *Node) setAside(damage error) error {
 	if err := aside.Move(fs, dir, granted.marshal(), wordsOf(damage)); err != nil {
 		return err
 	}
+	now := time.Now()
+	n.repairedAt.Store(&now)
 	n.repairs.Add(1)
 	n.log.Warn("set damaged data aside", zap.String("directory", dir+"/"+aside.Name), zap.String("because", "the leader has a good copy, and takes this node back"))
 	return nil

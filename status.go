@@ -24,6 +24,18 @@ type Status struct {
 	DurableIndex  Index    `json:"durable_index"`  // up to here the log is on this node's disk
 	Members       []Member `json:"members"`
 
+	// LeaderCommitIndex is the highest index that this node knows to be committed. Unlike CommitIndex
+	// it may lie beyond the end of this node's log.
+	LeaderCommitIndex Index `json:"leader_commit_index,omitempty"`
+
+	// Fingerprint and Founding identify the cluster, in hexadecimal. Each is empty until the node
+	// knows it. Two nodes belong to different clusters if both know one of these, and it differs.
+	Fingerprint string `json:"fingerprint,omitempty"`
+	Founding    string `json:"founding,omitempty"`
+
+	// OtherCluster lists the nodes of Config.Peers that belong to another cluster.
+	OtherCluster []NodeID `json:"other_cluster,omitempty"`
+
 	// LeaderSince is since when this node has known Leader in this term, without a break.
 	LeaderSince time.Time `json:"leader_since,omitzero"`
 
@@ -49,6 +61,9 @@ type Status struct {
 
 	// Repairs counts how often the node has set damaged data aside since its start, see Config.Repair.
 	Repairs uint64 `json:"repairs,omitempty"`
+
+	// LastRepair is when it last did so.
+	LastRepair time.Time `json:"last_repair,omitzero"`
 
 	// Comparison is the result of the last comparison of the members' states, or nil.
 	Comparison *Comparison `json:"comparison,omitempty"`
@@ -86,6 +101,10 @@ const (
 	CauseSnapshotFailed Cause = "snapshot_failed" // one could not be taken, stored or opened
 	CausePeerRefused    Cause = "peer_refused"    // a member is of another cluster, or has another disk
 	CauseStatesDiffer   Cause = "states_differ"   // see Status.Comparison
+	CauseApplyStalled   Cause = "apply_stalled"   // the state machine has work, and has made no progress for long
+	CauseCatchingUp     Cause = "catching_up"     // it has not reached its leader's commit index since it started or fell behind
+	CauseNotVoting      Cause = "not_voting"      // it is meant to vote, and does not yet
+	CauseOtherCluster   Cause = "other_cluster"   // see Status.OtherCluster
 )
 
 // ScrubStatus is the result of reading and checking the log and the snapshots of a node.
@@ -178,6 +197,7 @@ func (d *driver) statusWith(now time.Duration, applied Index, shortage error) St
 		Refused:    d.refused,
 		Comparison: d.comparison.status(),
 	}
+	s.Fingerprint, s.Founding = c.clusterIdentity()
 	d.explain(now, &s, shortage)
 	if c.log.last() >= c.log.firstKept() {
 		s.FirstIndex = c.log.firstKept()
@@ -190,6 +210,17 @@ func (d *driver) statusWith(now time.Duration, applied Index, shortage error) St
 		})
 	}
 	return s
+}
+
+// clusterIdentity returns Status.Fingerprint and Status.Founding.
+func (c *core) clusterIdentity() (fingerprint, founding string) {
+	if c.settings.fingerprint != [16]byte{} {
+		fingerprint = fmt.Sprintf("%x", c.settings.fingerprint)
+	}
+	if number := c.configurationAt(c.commitIndex).founding; number != 0 {
+		founding = fmt.Sprintf("%016x", number)
+	}
+	return fingerprint, founding
 }
 
 // lastErrorOf says in words what is wrong with a peer.
