@@ -1,0 +1,193 @@
+package raft
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/raft/raft/internal/vfs"
+	"github.com/raft/raft/internal/wal"
+)
+
+// Survivor describes the data directory of a node that is not running.
+type Survivor struct {
+	ID          NodeID   `json:"id"`
+	Fingerprint [16]byte `json:"-"`    // of its cluster
+	Term        Term     `json:"term"` // the latest that it has seen
+
+	// LastIndex is the end of the log. Later entries of the other members are lost with them. Of
+	// two survivors, the one with the later LastTerm has more, and with equal terms the one with
+	// the higher LastIndex.
+	LastIndex Index `json:"last_index"`
+	LastTerm  Term  `json:"last_term"`
+
+	// CommitIndex is the last entry known to be committed. Later ones may also be committed and
+	// acknowledged, which a survivor cannot tell.
+	CommitIndex Index `json:"commit_index"`
+
+	FirstIndex         Index    `json:"first_index"`         // where the log starts
+	SnapshotIndex      Index    `json:"snapshot_index"`      // the last entry that the newest snapshot covers; 0 if there is none
+	ConfigurationIndex Index    `json:"configuration_index"` // the last configuration in the log
+	Members            []Member `json:"members"`             // the members in that configuration
+
+	renounced bool // the log names another disk for this node
+}
+
+// String returns what an operator needs to know before a recovery.
+func (s Survivor) String() string {
+	snapshot := fmt.Sprintf("its newest snapshot covers entry %d", s.SnapshotIndex)
+	if s.SnapshotIndex+1 < s.FirstIndex {
+		snapshot = fmt.Sprintf("there is no snapshot of the entries before %d: only a state machine that keeps its own state has them", s.FirstIndex)
+	}
+	return fmt.Sprintf("node %s of cluster %x: its log ends at entry %d of term %d, and is known to be committed up to entry %d; %s; the members are %s",
+		s.ID, s.Fingerprint, s.LastIndex, s.LastTerm, s.CommitIndex, snapshot, configuration{members: s.Members})
+}
+
+// InspectSurvivor reads and checks the data directory of a node that is not running. It changes
+// nothing, so the directory may be on a read-only medium. Compare all survivors before you recover
+// one. Errors are those of [RecoverCluster].
+func InspectSurvivor(dataDir string) (Survivor, error) {
+	return inspectDataDir(dataDir)
+}
+
+// VerifyDataDir is [InspectSurvivor], and also checks what a node can start without: it reads every entry
+// and every snapshot. For damage the error is a [*CorruptError].
+func VerifyDataDir(dataDir string) (Survivor, error) {
+	return inspectDataDir(dataDir, visitLog(0, func(LogEntry) bool { return true }), verifySnapshots)
+}
+
+// InspectLog calls visit for each entry from the index first on that a data directory still has, until
+// visit returns false. The last entries may be uncommitted. In all else it is like [InspectSurvivor].
+func InspectLog(dataDir string, first Index, visit func(LogEntry) bool) error {
+	_, err := inspectDataDir(dataDir, visitLog(first, visit))
+	return err
+}
+
+// Summary returns the content of an entry as a line for people: the members of a configuration, the session,
+// or the first 48 bytes of a command, quoted. Its words may change between releases.
+func (e LogEntry) Summary() string {
+	switch e.Kind {
+	case EntryConfiguration, EntryWideConfiguration:
+		if c, err := decodeConfiguration(e.Index, e.Data); err == nil {
+			return c.String()
+		}
+	case EntryOpenSession:
+		return fmt.Sprint("session ", EntryID{e.Index, e.Term}.session())
+	case EntrySessionCommand:
+		if c := new(sessionCommand); c.unmarshal(e.Data) == nil {
+			return fmt.Sprintf("session %d, sequence %d: %s", c.Session, c.Sequence, quoteStart(c.command))
+		}
+	case EntryCloseSession:
+		if c := new(sessionClosing); c.unmarshal(e.Data) == nil {
+			return fmt.Sprint("session ", c.session)
+		}
+	}
+	return quoteStart(e.Data)
+}
+
+func quoteStart(data []byte) string {
+	const shown = 48
+	if len(data) > shown {
+		return fmt.Sprintf("%q...", data[:shown])
+	}
+	return fmt.Sprintf("%q", data)
+}
+
+// inspection reads more of a storage than a start does.
+type inspection func(*diskStorage) error
+
+func inspectDataDir(dataDir string, more ...inspection) (survivor Survivor, err error) {
+	dir, err := vfs.Resolve(dataDir)
+	if err == nil {
+		survivor, err = inspectSurvivor(vfs.OSForReading(), dir, more...)
+	}
+	if err != nil {
+		return Survivor{}, fmt.Errorf("raft: cannot inspect %s: %w", dataDir, err)
+	}
+	return survivor, nil
+}
+
+func visitLog(first Index, visit func(LogEntry) bool) inspection {
+	return func(storage *diskStorage) error {
+		state, err := storage.Load()
+		if err != nil {
+			return err
+		}
+		for next := max(first, state.Compacted.Index+1); next <= state.Last; {
+			entries, err := storage.Entries(next, state.Last, 1<<20)
+			if err != nil {
+				return err
+			}
+			for entry := range entries.All() {
+				if !visit(entry) {
+					return nil
+				}
+			}
+			next += Index(entries.Len())
+		}
+		return nil
+	}
+}
+
+func verifySnapshots(storage *diskStorage) (damage error) {
+	files := storage.snapshots.files
+	for _, info := range files.List() {
+		err := info.Err
+		if err == nil {
+			err = files.Verify(context.Background(), info.ID)
+		}
+		damage = errors.Join(damage, diskError(err))
+	}
+	return damage
+}
+
+func inspectSurvivor(fs vfs.FS, dir string, more ...inspection) (survivor Survivor, err error) {
+	storage, err := openDiskStorage(fs, dir, wal.Options{ReadOnly: true})
+	if err != nil {
+		return Survivor{}, err
+	}
+	defer func() { err = errors.Join(err, storage.abandon()) }()
+	c, err := survivingCore(storage)
+	if err != nil {
+		return Survivor{}, err
+	}
+	for _, inspect := range more {
+		if err := inspect(storage); err != nil {
+			return Survivor{}, err
+		}
+	}
+	return c.survivor(), nil
+}
+
+// survivingCore returns the core with which the node of a storage would start.
+func survivingCore(storage *diskStorage) (*core, error) {
+	state, err := storage.Load()
+	if err != nil {
+		return nil, err
+	}
+	if state.HardState.Incarnation == 0 {
+		return nil, fmt.Errorf("%w: no node has ever run on it", ErrNoData)
+	}
+	hard := state.HardState
+	c, err := newCore(coreSettings{id: hard.ID, fingerprint: hard.Fingerprint, incarnation: hard.Incarnation, electionTimeout: 1}, state, 0, 0)
+	if err != nil {
+		return nil, err
+	}
+	if err := storage.snapshots.open(hard.Fingerprint); err != nil {
+		return nil, err
+	}
+	newest, _, err := storage.snapshots.newest(context.Background(), c.log.compacted.Index)
+	if err == nil && newest != nil { // a DurableStateMachine needs none
+		err = c.install(0, *newest)
+	}
+	return c, err
+}
+
+func (c *core) survivor() Survivor {
+	return Survivor{
+		ID: c.settings.id, Fingerprint: c.settings.fingerprint, Term: c.currentTerm,
+		FirstIndex: c.log.firstKept(), LastIndex: c.log.last(), LastTerm: c.log.lastTerm(), CommitIndex: c.commitIndex, SnapshotIndex: c.snapshot.Index,
+		ConfigurationIndex: c.configuration.index, Members: c.configuration.members,
+		renounced: !c.counts(c.configuration),
+	}
+}
