@@ -93,6 +93,7 @@ func (l *loop) run(ctx context.Context) error {
 	l.identify()
 	_, nextPass := l.node.scrubber.Last()
 	l.group.Go(l.scrub)
+	l.group.Go(l.watchLog)
 	l.group.Go(func() {
 		if t := l.node.repair.ticket; t != nil && !l.node.comeBack(l.ctx, t) {
 			return

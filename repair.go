@@ -238,6 +238,9 @@ func (n *Node) setAside(damage error) error {
 	if unreadable != nil && !isDamage(unreadable) {
 		return unreadable
 	}
+	if err := fs.MkdirAll(dir); err != nil { // the damage may be that it was deleted
+		return err
+	}
 	lock, err := fs.Lock(dir)
 	if err != nil {
 		return diskError(err)

@@ -40,3 +40,16 @@ func (l *loop) scrub() {
 		return err
 	})
 }
+
+// watchLog is the goroutine that ends the event loop once the file that the log writes to is gone.
+// The next write would notice too, but until then an idle node would pass for a good copy.
+func (l *loop) watchLog() {
+	n := l.node
+	disk, ok := n.storage.(*diskStorage)
+	for ok && n.pause(l.ctx, 4*n.config.ElectionTimeout) {
+		if err := disk.log.CheckName(); err != nil {
+			n.inbox.post(failed{fmt.Errorf("raft: node %s cannot write to its storage: %w", n.config.ID, diskError(err))})
+			return
+		}
+	}
+}

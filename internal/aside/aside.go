@@ -141,7 +141,7 @@ func each(fs vfs.FS, dir string, do func(name string) error) error {
 }
 
 func write(fs vfs.FS, name string, content []byte) error {
-	if err := fs.Remove(name); err != nil && !errors.Is(err, iofs.ErrNotExist) {
+	if err := vfs.RemoveIfExists(fs, name); err != nil {
 		return err
 	}
 	file, err := fs.Create(name)

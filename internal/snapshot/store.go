@@ -442,13 +442,7 @@ func (s *Store) removePartial() error {
 }
 
 // remove removes a file that may be missing already.
-func (s *Store) remove(name string) error {
-	err := s.fs.Remove(s.path(name))
-	if errors.Is(err, iofs.ErrNotExist) {
-		return nil
-	}
-	return err
-}
+func (s *Store) remove(name string) error { return vfs.RemoveIfExists(s.fs, s.path(name)) }
 
 // path does not clean the directory's name: some systems have names that must not
 // be cleaned.

@@ -134,7 +134,12 @@ func (m *Memory) newNode(dir bool) *node {
 
 // clean returns the path from the root, which is the empty one. Relative paths
 // begin at the root too.
-func clean(name string) string { return path.Clean("/" + name)[1:] }
+func clean(name string) string {
+	if name != "." && fs.ValidPath(name) {
+		return name // allocate nothing
+	}
+	return path.Clean("/" + name)[1:]
+}
 
 // find returns the node of a path.
 func (m *Memory) find(name string) (*node, error) {
@@ -559,6 +564,13 @@ func (f *memoryFile) Size() (size int64, err error) {
 		return injected
 	})
 	return size, err
+}
+
+func (f *memoryFile) Lost(name string) bool {
+	f.disk.mu.Lock()
+	defer f.disk.mu.Unlock()
+	named, _ := f.disk.find(name)
+	return named != f.node
 }
 
 func (f *memoryFile) Close() error {

@@ -196,6 +196,8 @@ type osFile struct {
 
 	// write is one call to the system. Tests put others in its place.
 	write vectorWrite
+
+	lookup quickLookup
 }
 
 func newOSFile(file *os.File) *osFile {
@@ -241,6 +243,20 @@ func (f *osFile) Size() (int64, error) {
 		return 0, err
 	}
 	return info.Size(), nil
+}
+
+// Lost looks the name up. The number of links would miss a renamed directory, a second hard link,
+// and NFS, whose client renames an open file in place of deleting it.
+func (f *osFile) Lost(name string) bool {
+	if f.lookup.finds(f, name) {
+		return false
+	}
+	named, err := os.Stat(filepath.FromSlash(name))
+	if err != nil {
+		return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR)
+	}
+	open, err := f.Stat()
+	return err == nil && !os.SameFile(open, named)
 }
 
 // wrap says what was tried on which file, unless the error does already.

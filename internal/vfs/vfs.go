@@ -5,6 +5,7 @@ package vfs
 import (
 	"errors"
 	"io"
+	iofs "io/fs"
 )
 
 // FS is the only door to the disk. Names are slash-separated paths.
@@ -62,8 +63,20 @@ type File interface {
 	Truncate(size int64) error
 
 	Size() (int64, error)
+
+	// Lost reports whether a name is known to lead to no file, or to another one. An open file
+	// takes writes and syncs after it was deleted, but no later process finds them.
+	Lost(name string) bool
 }
 
 // ErrLocked is returned by Lock when another process, or another part of this
 // one, holds the lock.
 var ErrLocked = errors.New("directory is locked")
+
+// RemoveIfExists removes a file that may be missing already.
+func RemoveIfExists(fs FS, name string) error {
+	if err := fs.Remove(name); !errors.Is(err, iofs.ErrNotExist) {
+		return err
+	}
+	return nil
+}

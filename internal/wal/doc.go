@@ -18,6 +18,9 @@
 // says nothing about what it was to make durable, whatever a later one says:
 // nothing is written after it.
 //
+// Another program may delete, move or replace an open file. So after its sync an Append
+// checks that the name of the segment still leads to the file that it wrote.
+//
 // Bytes at rest may rot. A checksum covers every byte that counts, and is verified
 // when the log is opened, read or scrubbed. Damage to durable bytes is an error, and
 // the files stay as they are. The last batch before a crash is the exception: only

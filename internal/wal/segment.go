@@ -52,6 +52,9 @@ func (l *Log) mark() error {
 // chosen once the active one is half full, because a used file may have become free by then.
 func (l *Log) makeRoom(size int64) error {
 	if old, end := l.active(), l.position; end+size+sealBytes > old.size {
+		if err := old.checkName(); err != nil {
+			return err
+		}
 		if err := l.addSegment(old.number+1, size); err != nil {
 			return err
 		}
@@ -61,6 +64,14 @@ func (l *Log) makeRoom(size int64) error {
 	}
 	if l.spare == nil && l.position+size > l.active().size/2 {
 		l.startSpare()
+	}
+	return nil
+}
+
+// checkName returns an error if the next Open would not find the file of a segment.
+func (s *segment) checkName() error {
+	if s.file.Lost(s.name) {
+		return vfs.Corruptf(s.name, 0, "it is missing: it was deleted, moved or replaced while it was in use")
 	}
 	return nil
 }
@@ -213,9 +224,15 @@ func (l *Log) claimSpare(number uint64, size int64) (s spare, err error) {
 		s = <-l.spare
 		l.spare = nil
 	}
-	if s.file == nil {
+	for s.file == nil || s.file.Lost(s.name) { // a spare holds nothing, so another one will do
+		if err := l.dropSpare(s); err != nil {
+			return spare{}, err
+		}
 		if s, err = l.findSpare(number, l.nextSize()); err != nil {
 			return spare{}, err
+		}
+		if s.written == 0 {
+			break // it was just made
 		}
 	}
 	if size > s.size {
@@ -236,11 +253,16 @@ func (l *Log) dropSpares() error {
 	l.used, l.spare = nil, nil
 	var err error
 	for _, s := range spares {
-		if s.file != nil {
-			err = errors.Join(err, s.file.Close(), l.fs.Remove(s.name))
-		}
+		err = errors.Join(err, l.dropSpare(s))
 	}
 	return err
+}
+
+func (l *Log) dropSpare(s spare) error {
+	if s.file == nil {
+		return nil
+	}
+	return errors.Join(s.file.Close(), vfs.RemoveIfExists(l.fs, s.name))
 }
 
 // remove queues segments for removal in the background.
@@ -292,10 +314,10 @@ const maxUsed = 2
 func (l *Log) removeOne(s *segment, keep bool) error {
 	name := l.path(fileName(s.number, spareSuffix))
 	var err error
-	if keep {
+	if keep = keep && !s.file.Lost(s.name); keep {
 		err = l.fs.Rename(s.name, name)
 	} else {
-		err = l.fs.Remove(s.name)
+		err = vfs.RemoveIfExists(l.fs, s.name)
 	}
 	if err == nil {
 		err = l.fs.SyncDir(l.dir)

@@ -288,6 +288,9 @@ func (l *Log) write(r *records) error {
 	if err := l.put(s, l.position); err != nil {
 		return l.fail(err)
 	}
+	if err := s.checkName(); err != nil {
+		return l.fail(err)
+	}
 	l.mu.Lock()
 	l.index.apply(r, s, l.position+int64(len(l.buffer)))
 	s.filled = l.position + h.length()
@@ -338,6 +341,21 @@ func (l *Log) fail(err error) error {
 
 // active is the segment that is written to.
 func (l *Log) active() *segment { return l.index.segments[len(l.index.segments)-1] }
+
+// CheckName returns a *CorruptError if the file that is written to was deleted, moved or replaced.
+// Every Append checks that after its sync. CheckName may be called from any goroutine.
+func (l *Log) CheckName() error {
+	active := func() *segment {
+		l.mu.RLock()
+		defer l.mu.RUnlock()
+		return l.active()
+	}
+	s := active()
+	if err := s.checkName(); s == active() { // otherwise compaction may have removed it
+		return err
+	}
+	return nil
+}
 
 // Shortage returns the system's error while an Append waits for a file descriptor, and otherwise
 // nil. It may be called from any goroutine.

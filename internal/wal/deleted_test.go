@@ -1,0 +1,64 @@
+package wal
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft/internal/vfs"
+)
+
+// The batch may fit into the deleted segment, or need the next one.
+func TestNothingIsAppendedAfterTheSegmentIsDeleted(t *testing.T) {
+	for _, size := range []int{1, 2 << 10} {
+		disk := vfs.NewMemory()
+		log, _, err := Open(disk, "log", inline(1<<10))
+		require.NoError(t, err)
+		require.NoError(t, log.CheckName())
+		require.NoError(t, disk.Remove(log.active().name))
+		require.ErrorAs(t, log.CheckName(), new(*CorruptError))
+		require.ErrorAs(t, log.Append(Batch{Runs: []Run{run(1, 1, strings.Repeat("x", size))}}), new(*CorruptError))
+		require.Zero(t, log.Contents().Last)
+		require.Error(t, log.Close())
+	}
+}
+
+// Spares and compacted segments hold nothing that counts.
+func TestNeedlessFilesMayBeDeletedOrReplaced(t *testing.T) {
+	for _, replace := range []bool{false, true} {
+		disk := vfs.NewMemory()
+		log, _, err := Open(disk, "log", Options{SegmentBytes: 1 << 10})
+		require.NoError(t, err)
+		for i := uint64(1); i <= 40; i++ {
+			require.NoError(t, log.Append(Batch{Runs: []Run{run(1, i, strings.Repeat("x", 300))}}))
+			log.background.Wait()
+			for name, content := range disk.Files() {
+				if strings.HasSuffix(name, spareSuffix) || i > 20 && strings.HasSuffix(name, segmentSuffix) && name != log.active().name {
+					require.NoError(t, disk.Remove(name))
+					if replace {
+						require.NoError(t, disk.Put(name, content))
+					}
+				}
+			}
+			require.NoError(t, log.Append(Batch{Compact: Position{i, 1}}))
+		}
+		require.NoError(t, log.Close())
+		log, contents, err := Open(disk, "log", Options{})
+		require.NoError(t, err)
+		require.EqualValues(t, 40, contents.Last.Index)
+		require.NoError(t, log.Close())
+	}
+}
+
+// BenchmarkCheckName is what each Append pays to notice a deleted file.
+func BenchmarkCheckName(b *testing.B) {
+	log := openReal(b, b.TempDir())
+	b.ReportAllocs()
+	for b.Loop() {
+		if err := log.CheckName(); err != nil {
+			b.Fatal(err)
+		}
+	}
+	require.NoError(b, log.Close())
+}
