@@ -1,6 +1,7 @@
 package raft
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -361,7 +362,8 @@ func (a *applier) restoreFrom(reader *snapshot.Reader) error {
 		return nil // the state must not go back
 	}
 	if streaming, ok := a.machine.(StreamingStateMachine); ok {
-		return streaming.RestoreFrom(a.ctx, reader)
+		err := streaming.RestoreFrom(a.ctx, reader)
+		return cmp.Or(reader.Err(), err) // the state machine may have taken a failed read for the end
 	}
 	state := make([]byte, reader.DataSize())
 	if _, err := io.ReadFull(reader, state); err != nil {

@@ -1,7 +1,6 @@
 package raft
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,15 +19,20 @@ import (
 //
 // A slow w holds up neither snapshots nor the node. What it has not taken yet is kept in memory, up to 16 MiB, and
 // from then on in a file beside the snapshots, which needs at most as much space as the state. Status shows the progress.
+// A node has one such file. While it is in use, another backup fails with [ErrOverloaded] after it has waited five seconds
+// in all for its w.
 //
-// After an error what w has received is no backup, which RestoreBackup notices. If the node stops, the error
-// matches [ErrStopped]. If the node restores the snapshot of a leader meanwhile, call Backup again.
+// Backup ends with ctx and with the node, but it does not interrupt a call of w.Write. After an error what w has received
+// is no backup, which RestoreBackup notices. If the node stops, the error matches [ErrStopped]. If the node restores the
+// snapshot of a leader meanwhile, call Backup again.
 func (n *Node) Backup(ctx context.Context, w io.Writer) (Index, error) {
 	if ctx.Err() != nil {
 		return 0, contextError(ctx)
 	}
-	state := backup.NewSpool(maxSpoolBytes, func() (backup.File, error) { return n.storage.Snapshots().files.Scratch() })
-	job := &backupJob{begun: make(chan SnapshotMetadata, 1), state: state, done: func(_ Index, err error) { state.End(cmp.Or(err, io.EOF)) }}
+	state := backup.NewSpool(maxSpoolBytes, func() (backup.File, error) { return n.storage.Snapshots().createSpoolFile() })
+	job := &backupJob{begun: make(chan SnapshotMetadata, 1), state: state}
+	job.done = job.end
+	defer state.Close() // also if w panics
 	if !n.inbox.post(backupWanted{job}) {
 		return 0, n.inbox.closedBecause()
 	}
@@ -49,6 +53,40 @@ type backupJob struct {
 	begun chan SnapshotMetadata // receives what belongs to the state, before that
 	state *backup.Spool
 	done  // is called once the state is written, or cannot be
+}
+
+// end tells the reader of the state that nothing follows. Only io.EOF itself says that the state is
+// complete, so an error is wrapped: the state machine may fail with io.EOF too.
+func (j *backupJob) end(_ Index, err error) {
+	if err == nil {
+		j.state.End(io.EOF)
+		return
+	}
+	j.state.End(fmt.Errorf("the state is incomplete: %w", err))
+}
+
+// createSpoolFile makes the file for a backup with a slow destination. There is one at a time,
+// because it shares a disk with the log.
+func (s *SnapshotStore) createSpoolFile() (backup.File, error) {
+	if !s.spooling.CompareAndSwap(false, true) {
+		return nil, fmt.Errorf("%w: %w: try again when that has ended", ErrOverloaded, backup.ErrBusy)
+	}
+	file, err := s.files.Scratch()
+	if err != nil {
+		s.spooling.Store(false)
+		return nil, err
+	}
+	return spoolFile{file, s}, nil
+}
+
+type spoolFile struct {
+	backup.File
+	store *SnapshotStore
+}
+
+func (f spoolFile) Close() error {
+	defer f.store.spooling.Store(false)
+	return f.File.Close()
 }
 
 // copyBackup writes a backup as its state arrives.

@@ -2,6 +2,7 @@ package raft
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	iofs "io/fs"
 	"runtime/debug"
 	"sync"
+	"sync/atomic"
 
 	"github.com/raft/raft/internal/snapshot"
 	"github.com/raft/raft/internal/vfs"
@@ -219,6 +221,7 @@ type SnapshotStore struct {
 
 	unresolved error // why the directory cannot be resolved
 	files      *snapshot.Store
+	spooling   atomic.Bool // a backup has a temporary file here
 
 	mu      sync.Mutex               // guards sending; never held during I/O, because the event loop takes it
 	sending map[NodeID]*snapshot.Raw // files being sent, by peer; still complete after newer ones have replaced them
@@ -342,7 +345,7 @@ type snapshotJob struct {
 func (j snapshotJob) writeTo(ctx context.Context, w io.Writer) (err error) {
 	defer func() { err = errors.Join(err, j.close()) }()
 	defer viewPanicked(&err)
-	return j.view.WriteTo(ctx, w)
+	return cmp.Or(j.view.WriteTo(ctx, w), ctx.Err()) // a view may give up without an error
 }
 
 // checksum is writeTo for the checksum of the view.
@@ -350,7 +353,8 @@ func (j snapshotJob) checksum(ctx context.Context) (sum uint64, err error) {
 	defer func() { err = errors.Join(err, j.close()) }()
 	defer viewPanicked(&err)
 	if view, ok := j.view.(ChecksumView); ok {
-		return view.Checksum(ctx)
+		sum, err = view.Checksum(ctx)
+		return sum, cmp.Or(err, ctx.Err())
 	}
 	return 0, errNoChecksum
 }

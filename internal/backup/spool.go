@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -29,6 +30,8 @@ type Spool struct {
 	written   int64         // to the file
 	sums      [2]uint32     // of what was written to the file, and of what was taken
 	mayWait   time.Duration // how long the writer may still wait
+	retries   int           // how often it waits again while no file is to be had
+	failure   error         // of a write; the reader gets it at once
 	end       error         // why nothing follows; io.EOF if all was written
 	abandoned bool          // the reader has gone
 }
@@ -42,10 +45,14 @@ type File interface {
 
 // NewSpool returns a spool with a limit in bytes. create makes the file.
 func NewSpool(limit int, create func() (File, error)) *Spool {
-	s := &Spool{limit: limit, create: create, mayWait: time.Second}
+	s := &Spool{limit: limit, create: create, mayWait: time.Second, retries: 4}
 	s.changed.L = &s.mu
 	return s
 }
+
+// ErrBusy is matched by the error of create while no file is to be had. The writer then keeps to the
+// pace of the reader, and fails with that error after it has waited for five seconds in all.
+var ErrBusy = errors.New("the temporary file for a slow destination is in use by another backup")
 
 var errAbandoned = errors.New("nobody reads the backup any more")
 
@@ -53,11 +60,35 @@ var errAbandoned = errors.New("nobody reads the backup any more")
 func (s *Spool) Write(p []byte) (written int, err error) {
 	for part := range slices.Chunk(p, partBytes) {
 		n, err := s.writePart(part)
+		for errors.Is(err, ErrBusy) && s.waitsAgain() {
+			n, err = s.writePart(part)
+		}
 		if written += n; err != nil {
+			s.fail(err)
 			return written, err
 		}
 	}
 	return written, nil
+}
+
+// waitsAgain gives the writer another second, if it has one left.
+func (s *Spool) waitsAgain() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.retries--
+	s.mayWait = time.Second
+	return s.retries >= 0
+}
+
+// fail records that the state has a gap, even if the writer ignores the error. It frees the file at
+// once, because the log may need the space.
+func (s *Spool) fail(err error) {
+	s.mu.Lock()
+	if s.failure == nil {
+		s.failure = fmt.Errorf("the state is incomplete: %w", err)
+	}
+	s.mu.Unlock()
+	_ = s.Close() // the next start removes a file that is left
 }
 
 // unlocked runs f without mu, which the caller holds.
@@ -154,7 +185,7 @@ func (s *Spool) unspill(p []byte) (n int, err error) {
 	file, offset := s.file, s.taken
 	p = p[:min(int64(len(p)), s.written-offset)]
 	if s.unlocked(func() { n, err = file.ReadAt(p, offset) }); n < len(p) {
-		return 0, fmt.Errorf("its temporary file cannot be read: %v", err) // io.EOF would end the state
+		return 0, cmp.Or(s.failure, fmt.Errorf("its temporary file cannot be read: %v", err)) // io.EOF would end the state
 	}
 	s.taken, s.sums[1] = offset+int64(n), crc32c.Extend(s.sums[1], p)
 	if s.taken == s.written && s.sums[0] != s.sums[1] {
@@ -179,6 +210,8 @@ func (s *Spool) Read(p []byte) (int, error) {
 	defer s.mu.Unlock()
 	for {
 		switch {
+		case s.failure != nil:
+			return 0, s.failure
 		case len(s.pieces) > 0:
 			n := copy(p, s.pieces[0][s.from:])
 			s.bytes -= n

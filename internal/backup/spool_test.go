@@ -95,3 +95,13 @@ func TestSpoolEndsWhileItsDiskIsBusy(t *testing.T) {
 	require.ErrorIs(t, err, errAbandoned)
 	require.NoFileExists(t, name)
 }
+
+func TestIgnoredWriteErrorReachesTheReader(t *testing.T) {
+	full := errors.New("the disk is full")
+	s := NewSpool(10, func() (File, error) { return nil, full })
+	_, _ = s.Write(make([]byte, 11))
+	_, _ = s.Write([]byte("the rest"))
+	s.End(io.EOF)
+	_, err := io.ReadAll(s)
+	require.ErrorIs(t, err, full)
+}

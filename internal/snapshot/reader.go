@@ -176,5 +176,13 @@ func (r *Reader) Read(p []byte) (int, error) {
 	return n, nil
 }
 
+// Err returns the error that Read has met, or nil. The end of the data is none.
+func (r *Reader) Err() error {
+	if r.err == io.EOF {
+		return nil
+	}
+	return r.err
+}
+
 // Close closes the file.
 func (r *Reader) Close() error { return r.raw.Close() }

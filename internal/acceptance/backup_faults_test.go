@@ -1,0 +1,140 @@
+package raft_test
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"path/filepath"
+	"runtime"
+	"sync"
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+)
+
+// hookedState is a streaming state machine, and its own view. A test supplies the steps.
+type hookedState struct {
+	counting
+	capture, close func() error
+	write          func(context.Context, io.Writer) error
+	restore        func(io.Reader) error
+}
+
+func (m *hookedState) CaptureSnapshot() (raft.SnapshotView, error)      { return m, m.capture() }
+func (m *hookedState) WriteTo(ctx context.Context, w io.Writer) error   { return m.write(ctx, w) }
+func (m *hookedState) Close() error                                     { return m.close() }
+func (m *hookedState) RestoreFrom(_ context.Context, r io.Reader) error { return m.restore(r) }
+
+// startHooked starts one node with a directory, whose state has a size.
+func startHooked(t *testing.T, size int) (*cluster, *hookedState) {
+	succeed, state := func() error { return nil }, make([]byte, size)
+	m := &hookedState{capture: succeed, close: succeed, write: func(_ context.Context, w io.Writer) error {
+		_, err := w.Write(state)
+		return err
+	}}
+	options := directories(t)
+	options.machine = func(raft.NodeID) raft.StateMachine { return m }
+	options.configure = func(config *raft.Config) { config.CompareInterval = -1 }
+	c := startCluster(t, 1, options)
+	c.propose("a", "x")
+	return c, m
+}
+
+func TestFailureOfTheStateMachineEndsBackupAndSnapshot(t *testing.T) {
+	t.Parallel()
+	faults := map[string]func() error{
+		"panicked":            func() error { panic(io.EOF) },
+		"ended the goroutine": func() error { runtime.Goexit(); return nil },
+	}
+	for _, err := range []error{io.EOF, fmt.Errorf("short file: %w", io.EOF), io.ErrUnexpectedEOF, io.ErrClosedPipe, context.Canceled} {
+		faults[err.Error()] = func() error { return err }
+	}
+	for words, fail := range faults {
+		for step, place := range map[string]func(*hookedState){
+			"capture": func(m *hookedState) { m.capture = fail },
+			"close":   func(m *hookedState) { m.close = fail },
+			"write":   func(m *hookedState) { m.write = func(context.Context, io.Writer) error { return fail() } },
+			"midway": func(m *hookedState) {
+				half := m.write
+				m.write = func(ctx context.Context, w io.Writer) error { return cmp.Or(half(ctx, w), fail()) }
+			},
+		} {
+			t.Run(step+", "+words, func(t *testing.T) {
+				bubble(t, func(t *testing.T) {
+					c, m := startHooked(t, 300<<10)
+					c.options.ended = func(*testing.T, raft.NodeID, error) {} // a panic in a capture stops the node
+					place(m)
+					var copied bytes.Buffer
+					_, err := c.node("a").Backup(within(t), &copied)
+					require.ErrorContains(t, err, words)
+					_, _, err = raft.InspectBackup(&copied)
+					require.ErrorIs(t, err, raft.ErrCorrupt)
+					_, err = c.node("a").TakeSnapshot(within(t))
+					require.ErrorContains(t, err, words)
+				})
+			})
+		}
+	}
+}
+
+func TestViewThatGivesUpSilentlyMakesNoSnapshot(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c, m := startHooked(t, 0)
+		m.write = func(ctx context.Context, _ io.Writer) error { <-ctx.Done(); return nil }
+		go c.node("a").TakeSnapshot(t.Context())
+		synctest.Wait()
+		c.stop("a")
+		require.Zero(t, c.inspect("a").SnapshotIndex)
+	})
+}
+
+func TestRestoreThatIgnoresAFailedReadStopsTheNode(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c, m := startHooked(t, 1000)
+		_, err := c.node("a").TakeSnapshot(t.Context())
+		require.NoError(t, err)
+		c.stop("a")
+		name := c.newestFile("a", snapshotFiles)
+		m.restore = func(r io.Reader) error {
+			flipAt(t, name, 900)
+			_, _ = io.Copy(io.Discard, r)
+			return nil
+		}
+		c.options.ended = func(t *testing.T, _ raft.NodeID, err error) { require.ErrorIs(t, err, raft.ErrCorrupt) }
+		c.start("a")
+		c.awaitEnd("a")
+	})
+}
+
+func TestSlowBackupsUseOneTemporaryFile(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c, _ := startHooked(t, 17<<20)
+		for range 2 { // the file is free again after the first round
+			goOn, errs := make(chan struct{}), make([]error, 3)
+			var clients sync.WaitGroup
+			for i := range errs {
+				clients.Go(func() {
+					_, errs[i] = c.node("a").Backup(t.Context(), writerFunc(func(p []byte) (int, error) { <-goOn; return len(p), nil }))
+				})
+				synctest.Wait()
+			}
+			_, fast := c.node("a").Backup(t.Context(), io.Discard)
+			files, _ := filepath.Glob(c.config("a").DataDir + "/snapshots/*.tmp")
+			close(goOn)
+			clients.Wait()
+			require.NoError(t, fast)
+			require.Len(t, files, 1)
+			require.NoError(t, errs[0])
+			require.ErrorIs(t, errs[1], raft.ErrOverloaded)
+			require.ErrorIs(t, errs[2], raft.ErrOverloaded)
+		}
+	})
+}
