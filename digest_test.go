@@ -47,6 +47,8 @@ func (d *driver) hash() uint64 {
 	fmt.Fprintln(h, p.capturing, p.writing, p.wanted, p.retryAt, p.fresh, p.sessions, p.size, p.last, p.bytes, p.marks, len(p.waiters))
 	fmt.Fprintln(h, d.reconfiguration.words()...)
 	fmt.Fprintln(h, d.reads.words()...)
+	b := d.backlog
+	fmt.Fprintln(h, b.first, b.target, b.targetAt, b.currentUntil, b.applied, b.movedAt, b.question != nil, b.askAt, d.demotion)
 	for _, r := range d.resolutions {
 		fmt.Fprintln(h, r.EntryID)
 	}
@@ -125,6 +127,7 @@ func (c *core) hash() uint64 {
 	text(c.leaderAddress)
 	number(c.leaderDisk)
 	flag(c.heardLeader)
+	number(uint64(c.leaderCommit.index), boolToUint(c.leaderCommit.isUntold), uint64(c.handicap), uint64(c.namedIn), uint64(c.yieldAt))
 	f := c.failover
 	number(uint64(f.term), uint64(f.tried), boolToUint(f.watches), boolToUint(f.isGone), uint64(f.turn), uint64(len(f.held)), uint64(f.heldUntil))
 	number(uint64(c.electionDeadline), c.candidacy, uint64(c.heartbeatDue), c.round, c.readRound, uint64(c.hedgeAt))
@@ -138,7 +141,7 @@ func (c *core) hash() uint64 {
 	}
 	if h := c.handover; h != nil {
 		text(string(h.to))
-		number(uint64(h.deadline), boolToUint(h.sent))
+		number(uint64(h.deadline), boolToUint(h.sent), boolToUint(h.isNamed))
 	}
 	number(uint64(c.departure), uint64(c.preferAt), boolToUint(c.belonged), boolToUint(c.joined), boolToUint(c.removed), c.settings.incarnation)
 	number(boolToUint(c.lease.held), uint64(c.lease.since), c.lease.round, uint64(c.lease.sent), boolToUint(c.lease.under == c.reconfigured), boolToUint(c.lease.void))
@@ -172,7 +175,7 @@ func (p *progress) numbers() []uint64 {
 		n = append(n, uint64(t.id.Index), uint64(t.id.Term), t.size, t.next, boolToUint(t.busy), uint64(t.pace.at), uint64(t.pace.credit), uint64(t.sent), uint64(t.timeout))
 	}
 	return append(n,
-		uint64(p.pace.at), uint64(p.pace.credit), p.pace.grown, boolToUint(p.paced), uint64(p.slow),
+		uint64(p.pace.at), uint64(p.pace.credit), p.pace.grown, boolToUint(p.paced), uint64(p.slow), uint64(p.handicap), boolToUint(p.mayHaveRestarted),
 		boolToUint(p.probing), boolToUint(p.otherDisk), boolToUint(p.reading), boolToUint(p.granted), p.disk, uint64(p.lastKind),
 		uint64(p.since), boolToUint(p.removed), uint64(p.removedAt), p.removalRound, boolToUint(p.knowsRemoval), p.asked, p.answered, p.timed, uint64(p.timedAt), uint64(p.took), uint64(p.quiet))
 }

@@ -39,6 +39,8 @@ type driver struct {
 	missedUntil time.Duration            // a cluster has called this node by another disk, and counts as alive until then
 	work        work
 
+	backlog         backlog
+	demotion        demotion
 	compaction      compaction
 	comparison      comparison
 	addresses       addresses
@@ -56,7 +58,8 @@ type driverSettings struct {
 	trailingEntries   int
 	durableMachine    bool // the state machine is a DurableStateMachine
 	peers             map[NodeID]string
-	returning         bool // the disk replaces a damaged one, so the state machine may be ahead of the log
+	returnsAs         MemberRole // if not 0, the disk replaces a damaged one, so the state machine may be ahead of the log
+	asksToJoin        bool       // the node asks to become a voter
 
 	checksums        checksumSource
 	compareInterval  time.Duration
@@ -143,6 +146,7 @@ func newDriver(c *core, settings driverSettings) *driver {
 	return &driver{
 		core: c, settings: settings, verify: invariants.Checked, rejected: map[NodeID]string{}, loggedAt: map[NodeID]time.Duration{},
 		compaction: compaction{fresh: true}, addresses: newAddresses(settings.peers), comparison: comparison{source: settings.checksums},
+		demotion: newDemotion(c, settings),
 	}
 }
 
@@ -153,12 +157,14 @@ func (d *driver) advance(now time.Duration, events []any, batches []*batch) work
 	for _, event := range events {
 		d.admit(now, event)
 	}
+	d.advanceReadiness(now)
 	d.step(now, tick{})
 	for _, b := range batches {
 		d.propose(now, b)
 	}
 	d.advanceMembership(now)
 	d.advanceReads(now)
+	d.askForCommit(now)
 	d.advanceComparison(now)
 	d.finishResolutions()
 	effects := d.core.finish(now)
@@ -288,6 +294,8 @@ func (d *driver) admit(now time.Duration, event any) {
 		d.handleResolveWanted(e)
 	case resolveCancelled:
 		d.handleResolveCancelled(e)
+	case promotionRefused:
+		d.handlePromotionRefused()
 	case failed:
 		_ = d.core.fail(e.err)
 	default:
@@ -368,6 +376,9 @@ func (d *driver) failFrom(index Index, cause error) {
 func (d *driver) collect(e effects) {
 	d.requests = append(d.requests, e.requests...)
 	for _, r := range e.replies {
+		if beat, ok := r.response.(*HeartbeatResponse); ok {
+			beat.Handicap = uint8(d.core.handicap) // only here does it reflect the heartbeat itself
+		}
 		if _, ok := r.response.(*AppendResponse); ok {
 			d.appendReplies = append(d.appendReplies, r)
 		} else {

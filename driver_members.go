@@ -51,7 +51,7 @@ type (
 	}
 	// transferWanted: a caller wants another leader.
 	transferWanted struct {
-		to NodeID // empty: the most up-to-date voter
+		to NodeID // empty: the best successor
 		done
 	}
 )
@@ -211,8 +211,9 @@ func (d *driver) handleTransferWanted(now time.Duration, e transferWanted) {
 		return
 	}
 	d.finishHandover(now) // the previous one may have failed just now
-	if e.to == "" {
-		e.to = c.mostUpToDate(now)
+	isNamed := e.to != ""
+	if !isNamed {
+		e.to = c.bestSuccessor(now)
 	}
 	switch err := c.checkSuccessor(e.to); {
 	case e.to == c.settings.id:
@@ -222,7 +223,7 @@ func (d *driver) handleTransferWanted(now time.Duration, e transferWanted) {
 	case err != nil:
 		d.endWait(e.done, 0, err)
 	default:
-		d.step(now, handoverWanted{e.to})
+		d.step(now, handoverWanted{to: e.to, isNamed: isNamed})
 		d.reconfiguration.handover = &handoverWaiter{e.to, now + 2*c.settings.electionTimeout, e.done}
 	}
 }

@@ -512,11 +512,11 @@ func TestHandoverToWhomTheLeaderHasHeard(t *testing.T) {
 	}
 	voters := slices.DeleteFunc(slices.Clone(c.peers), func(p *progress) bool { return !p.granted })
 	require.Len(t, voters, 1, "one vote has made it the leader")
-	require.Equal(t, voters[0].id, c.mostUpToDate(r.now))
+	require.Equal(t, voters[0].id, c.bestSuccessor(r.now))
 	voters[0].granted = false
-	require.Empty(t, c.mostUpToDate(r.now))
+	require.Empty(t, c.bestSuccessor(r.now))
 	c.peer("c").match = 1
-	require.Equal(t, NodeID("c"), c.mostUpToDate(r.now))
+	require.Equal(t, NodeID("c"), c.bestSuccessor(r.now))
 }
 
 // M11: the sole voter restarts, and its learner has lost its disk meanwhile. The leader has not heard

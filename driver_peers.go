@@ -185,6 +185,8 @@ func (d *driver) admitAnswer(now time.Duration, event any) {
 	switch {
 	case isCall && call.Kind == ForwardChecksum:
 		d.handleChecksumAnswer(now, e)
+	case isCall && call == d.backlog.question:
+		d.handleCommitAnswer(e)
 	case isCall:
 		d.handleForwardAnswer(call, e)
 	case isVote && vote.Disk == whichDisk:

@@ -37,8 +37,11 @@ func (c *core) handleStandstill(now time.Duration, e stoodStill) {
 	c.warn("wait for a leader again", "", "this process stood still for %v or more", e.late)
 }
 
-// campaign starts a pre-election, or an election at once if this node alone is a majority.
+// campaign starts a pre-election, or an election at once if this node alone is a majority. A node
+// that does not campaign has lost its leader all the same.
 func (c *core) campaign(now time.Duration) {
+	hadLeader := c.leader != ""
+	c.leader, c.leaderAddress = "", ""
 	if !c.mayLead() {
 		if c.removed && c.ending == nil && !c.settings.join {
 			_ = c.fail(c.removedError())
@@ -62,6 +65,11 @@ func (c *core) campaign(now time.Duration) {
 	}
 	if c.soleVoter() {
 		c.startElection(now)
+		return
+	}
+	if hadLeader && c.handicap > noHandicap {
+		c.electionDeadline = now + c.settings.electionTimeout // the waits of all other voters end within that time
+		c.note("let others campaign first", "", "the election wait is over, but this node could not serve at once")
 		return
 	}
 	switch c.role {
@@ -344,6 +352,8 @@ func (c *core) sendHeartbeat(now time.Duration, p *progress) {
 	c.send(p.id, &Heartbeat{
 		Header: c.header(p.id, p.disk), Term: c.currentTerm, Commit: commit, Match: p.match,
 		Round: c.round, LeaderAddress: c.settings.address, Contacts: p.contacts, Configuration: c.configuration.index,
+		LeaderCommit: max(c.commitIndex, foundingIndex),
+
 		NoLease: c.settings.lease == 0,
 	}, promise{})
 }
@@ -358,6 +368,8 @@ func (c *core) handleHeartbeat(now time.Duration, r *Heartbeat, respond responde
 	}
 	if c.followLeader(now, r.Term, &r.Header, r.LeaderAddress) {
 		c.failover.noteHeartbeat(r)
+		c.leaderCommit.raise(r.LeaderCommit)
+		c.leaderCommit.isUntold = r.LeaderCommit == 0
 		if r.Match > c.log.last() {
 			c.reply(respond, c.stopOlderCopy(r), promise{})
 			return
@@ -417,7 +429,7 @@ func (c *core) handleHeartbeatResponse(now time.Duration, e answered) {
 	response, _ := e.response.(*HeartbeatResponse)
 	if response == nil {
 		if p := c.peer(e.from); p != nil && e.term == c.currentTerm {
-			p.lastError = wordsOf(e.err)
+			p.lastError, p.mayHaveRestarted = wordsOf(e.err), true
 		}
 		return
 	}
@@ -426,6 +438,9 @@ func (c *core) handleHeartbeatResponse(now time.Duration, e answered) {
 	}
 	if p := c.peer(e.from); p != nil {
 		p.contact, p.lastError = now, ""
+		if response.Round >= p.answered {
+			p.handicap, p.mayHaveRestarted = handicap(response.Handicap), false
+		}
 		p.answer(now, min(response.Round, c.round), c.settings.heartbeatInterval)
 		p.quiet = time.Duration(min(response.Quiet, math.MaxInt64))
 		p.lastKind = response.LastKind
@@ -510,13 +525,14 @@ func (c *core) watchedTerm() Term {
 }
 
 // handleLeaderGone ends this node's quiet. The survivors ask for pre-votes in turns,
-// so that they do not split the vote.
+// so that they do not split the vote. A handicap puts a survivor behind all that have a lesser one.
 func (c *core) handleLeaderGone(now time.Duration, e leaderGone) {
 	if e.term != c.watchedTerm() {
 		return
 	}
 	f := &c.failover
 	f.isGone, f.turn = true, now
+	f.turn += time.Duration(int(c.handicap)*c.configuration.voters()) * c.settings.electionTimeout / turnsPerTimeout
 	for _, m := range c.configuration.members {
 		if m.ID != c.leader && c.configuration.isVoter(m.ID) && c.precedes(m.ID, c.settings.id) {
 			f.turn += c.settings.electionTimeout / turnsPerTimeout
@@ -527,9 +543,8 @@ func (c *core) handleLeaderGone(now time.Duration, e leaderGone) {
 
 // precedes reports whether one member's turn comes before another's: by priority, then by ID.
 func (c *core) precedes(one, other NodeID) bool {
-	a, _ := c.configuration.member(one)
-	b, _ := c.configuration.member(other)
-	return a.Priority > b.Priority || a.Priority == b.Priority && one < other
+	a, b := c.priorityOf(one), c.priorityOf(other)
+	return a > b || a == b && one < other
 }
 
 // holdBack delays the answer to an early request for up to a heartbeat interval, and reports whether
@@ -606,13 +621,16 @@ func (c *core) isFitToLead(now time.Duration) bool {
 
 // handover is a transfer of leadership under way.
 type handover struct {
-	to       NodeID
+	handoverWanted
 	deadline time.Duration // when the leader gives up and stays
 	sent     bool          // the successor was asked to campaign
 }
 
 // handoverWanted: the leader is to hand over to another voter.
-type handoverWanted struct{ to NodeID }
+type handoverWanted struct {
+	to      NodeID
+	isNamed bool // a caller has named it; otherwise it is the best successor
+}
 
 // checkSuccessor returns an error if leadership cannot be handed over to a member.
 func (c *core) checkSuccessor(to NodeID) error {
@@ -631,29 +649,13 @@ func (c *core) checkSuccessor(to NodeID) error {
 	}
 }
 
-// mostUpToDate returns the voter in contact that has acknowledged most of the log. If none has
-// acknowledged anything yet, it returns one that voted for this leader, or "" if there is none.
-func (c *core) mostUpToDate(now time.Duration) (best NodeID) {
-	var match Index
-	for _, id := range c.configuration.incoming {
-		p := c.peer(id)
-		if p == nil || p.otherDisk || now >= p.contact+c.settings.electionTimeout {
-			continue
-		}
-		if p.match > match || best == "" && p.granted {
-			best, match = id, p.match
-		}
-	}
-	return best
+func (c *core) startHandover(now time.Duration, e handoverWanted) {
+	c.handover = &handover{handoverWanted: e, deadline: now + c.settings.electionTimeout}
+	c.note("hand over leadership", e.to, "it is to lead")
 }
 
-func (c *core) startHandover(now time.Duration, to NodeID) {
-	c.handover = &handover{to: to, deadline: now + c.settings.electionTimeout}
-	c.note("hand over leadership", to, "it is to lead")
-}
-
-// advanceHandover asks the successor to campaign once it has the whole log. It gives up after an
-// election timeout.
+// advanceHandover asks the successor to campaign once it has the whole log. A named one must also be
+// able to serve, unless this node is no better. It gives up after an election timeout.
 func (c *core) advanceHandover(now time.Duration) {
 	h := c.handover
 	if h == nil {
@@ -664,11 +666,15 @@ func (c *core) advanceHandover(now time.Duration) {
 	switch {
 	case p == nil || m.Role != Voter:
 		c.endHandover(fmt.Sprintf("%s is not a voter any more", h.to))
+	case h.isNamed && !h.sent && p.handicap > max(c.handicap, handicapSlow):
+		if now >= h.deadline {
+			c.endHandover(fmt.Sprintf("%s is not ready to serve, and its status says why", h.to))
+		}
 	case now >= h.deadline:
 		c.endHandover(fmt.Sprintf("%s did not take over within %v: it has the log up to %d of %d", h.to, c.settings.electionTimeout, p.match, c.log.last()))
 	case !h.sent && p.match == c.log.last():
 		h.sent, c.lease.void = true, true
-		c.send(h.to, &TimeoutNow{Header: c.header(h.to, p.disk), Term: c.currentTerm}, promise{})
+		c.send(h.to, &TimeoutNow{Header: c.header(h.to, p.disk), Term: c.currentTerm, Named: h.isNamed}, promise{})
 	}
 }
 
@@ -683,9 +689,15 @@ func (c *core) endHandover(reason string) {
 // durable, as always.
 func (c *core) handleTimeoutNow(now time.Duration, r *TimeoutNow, respond responder) {
 	starts := r.Term == c.currentTerm && c.role == Follower && r.From == c.leader && c.isFitToLead(now)
+	if c.leaderCommit.isUntold && c.handicap >= handicapUnready {
+		starts = false // a leader of an earlier release has chosen without knowing that
+	}
 	if starts {
 		c.note("start election", r.From, "it hands leadership over")
 		c.becomeCandidate(now)
+		if r.Named {
+			c.namedIn = c.currentTerm
+		}
 		c.askForVotes(VoteRequest{Term: c.currentTerm, Transfer: true}, promise{c.candidacy, c.log.last()})
 		if c.soleVoter() {
 			c.countVotes(now)
@@ -708,26 +720,5 @@ func (c *core) handleTimeoutNowResponse(now time.Duration, e answered) {
 		c.endHandover(fmt.Sprintf("%s could not be asked: %s", e.from, wordsOf(e.err)))
 	case !response.Started:
 		c.endHandover(fmt.Sprintf("%s does not campaign", e.from))
-	}
-}
-
-// preferHigher hands leadership over to an up-to-date voter of a higher priority. It tries that at
-// most once in ten election timeouts.
-func (c *core) preferHigher(now time.Duration) {
-	own, _ := c.configuration.member(c.settings.id)
-	if now < c.preferAt || c.handover != nil || c.departure > 0 || !c.committedInTerm() {
-		return
-	}
-	best := own
-	for _, id := range c.configuration.incoming {
-		m, _ := c.configuration.member(id)
-		p := c.peer(id)
-		if m.Priority > best.Priority && p != nil && !p.otherDisk && p.match >= c.commitIndex && now < p.contact+2*c.settings.heartbeatInterval {
-			best = m
-		}
-	}
-	if best.ID != own.ID {
-		c.preferAt = now + 10*c.settings.electionTimeout
-		c.startHandover(now, best.ID)
 	}
 }

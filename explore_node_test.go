@@ -289,6 +289,7 @@ func (x *explorer) advance(p *process, events []any, batches []*batch) {
 		}
 		events, batches = p.followUp(), nil
 		stopTime(p.driver.core)
+		forgetHandicaps(p.driver)
 		switch {
 		case p.work.failure == nil:
 		case errors.Is(p.work.failure, ErrRemoved):
@@ -333,6 +334,16 @@ func stopTime(c *core) {
 		for i := range p.inflight {
 			p.inflight[i].sent = noon
 		}
+	}
+}
+
+// forgetHandicaps leaves every node fit to lead. A handicap prolongs a wait or picks a successor, and
+// here waits have no length.
+func forgetHandicaps(d *driver) {
+	c := d.core
+	d.backlog, c.leaderCommit = backlog{first: foundingIndex, currentUntil: never, movedAt: noon}, leaderCommit{}
+	for _, p := range c.peers {
+		p.handicap, p.mayHaveRestarted, p.lastError = noHandicap, false, ""
 	}
 }
 

@@ -17,12 +17,14 @@ import (
 
 // How a node becomes a member by itself: its request, and how members answer it.
 
+// asksToJoin reports whether the node asks to be added as a voter whenever it is none.
+func (c *Config) asksToJoin() bool { return c.Join && len(c.Peers) > 0 }
+
 // enroll makes this node a member as its Config describes. A node with Join and Peers asks to be added.
 // Every node has its Priority and Metadata recorded.
 func (n *Node) enroll(ctx context.Context) {
 	own := Member{ID: n.config.ID, Priority: n.config.Priority, Metadata: n.config.Metadata}
-	asks := n.config.Join && len(n.config.Peers) > 0
-	if asks && !n.join(ctx, own.with(Member{Address: n.config.Address, Role: Voter}), n.findFounders()) {
+	if n.config.asksToJoin() && !n.join(ctx, own.with(Member{Address: n.config.Address, Role: Voter}), n.findFounders()) {
 		return
 	}
 	if own.Priority == 0 && len(own.Metadata) == 0 {
@@ -84,6 +86,9 @@ func (n *Node) join(ctx context.Context, wanted Member, f *founders) bool {
 				n.joining.note("")
 			} else {
 				n.joining.note(fmt.Sprintf("it asked %s to join: %s", peer, wordsOf(err)))
+			}
+			if CodeOf(err) == CodeNotAccepted { // see admit
+				n.inbox.post(promotionRefused{})
 			}
 			if len(f.disks) > 0 {
 				pause = n.config.HeartbeatInterval

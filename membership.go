@@ -461,8 +461,8 @@ func (c *core) configurationCommitted(now time.Duration) {
 		c.enter(now, c.configuration.afterJoint())
 	case !c.isVoterOf(c.configuration) && c.departure == 0:
 		c.departure = now + c.settings.heartbeatInterval // until then it tells all members
-		if to := c.mostUpToDate(now); to != "" && c.handover == nil {
-			c.startHandover(now, to)
+		if to := c.bestSuccessor(now); to != "" && c.handover == nil {
+			c.startHandover(now, handoverWanted{to: to})
 		}
 	}
 }

@@ -159,6 +159,8 @@ type Heartbeat struct {
 	Match Index
 	// NoLease says that the leader uses no lease in this term, so the receiver promises it no quiet time.
 	NoLease bool
+	// LeaderCommit is the leader's commit index, by which the receiver judges its lag. Releases up to 0.2.0 send 0.
+	LeaderCommit Index
 }
 
 func (m *Heartbeat) fields(c *codec) {
@@ -173,6 +175,7 @@ func (m *Heartbeat) fields(c *codec) {
 	number(c, &m.Match)
 	c.receiver(&m.Header)
 	c.flag(&m.NoLease)
+	number(c, &m.LeaderCommit)
 }
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
@@ -201,6 +204,9 @@ type HeartbeatResponse struct {
 	// LastKind is the last kind of entries that the responder understands. Version 0.1.0 sends 0 and
 	// understands those up to [EntryCloseSession].
 	LastKind EntryKind
+
+	// Handicap is 0 if the responder could serve as leader at once, and the higher the worse it would.
+	Handicap uint8
 }
 
 func (m *HeartbeatResponse) fields(c *codec) {
@@ -211,6 +217,7 @@ func (m *HeartbeatResponse) fields(c *codec) {
 	c.later()
 	c.address(&m.Address)
 	number(c, &m.LastKind)
+	number(c, &m.Handicap)
 }
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
@@ -375,13 +382,15 @@ func (m *SnapshotResponse) UnmarshalBinary(data []byte) error {
 // TimeoutNow asks the receiver to campaign at once (thesis §3.10).
 type TimeoutNow struct {
 	Header
-	Term Term
+	Term  Term
+	Named bool // a caller has named the receiver, so it keeps leadership although it has entries to apply
 }
 
 func (m *TimeoutNow) fields(c *codec) {
 	c.header(&m.Header)
 	number(c, &m.Term)
 	c.receiver(&m.Header)
+	c.flag(&m.Named)
 }
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].

@@ -11,6 +11,7 @@ import (
 	"os"
 	"reflect"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 
@@ -223,9 +224,12 @@ const headerFields = 5
 
 // laterFields is how many fields, at the end, the messages of version 0.1.0 lack.
 var laterFields = map[string]int{
-	"VoteRequest": 5, "VoteResponse": 2, "Heartbeat": 4, "HeartbeatResponse": 2,
-	"AppendEntries": 2, "InstallSnapshot": 2, "TimeoutNow": 2, "ForwardRequest": 3,
+	"VoteRequest": 5, "VoteResponse": 2, "Heartbeat": 5, "HeartbeatResponse": 3,
+	"AppendEntries": 2, "InstallSnapshot": 2, "TimeoutNow": 3, "ForwardRequest": 3,
 }
+
+// afterHeader are the fields that follow the whole header.
+var afterHeader = []string{"VoteRequest.Early", "Heartbeat.NoLease", "Heartbeat.LeaderCommit", "TimeoutNow.Named", "ForwardRequest.SenderTerm"}
 
 func flatten(v reflect.Value) []reflect.Value {
 	var fields, last []reflect.Value
@@ -233,7 +237,7 @@ func flatten(v reflect.Value) []reflect.Value {
 		if v.Type().Field(i).Anonymous {
 			header := flatten(v.Field(i))
 			fields, last = header[:headerFields:headerFields], header[headerFields:]
-		} else if name := v.Type().Field(i).Name; name == "Early" || name == "NoLease" || name == "SenderTerm" { // these follow the whole header
+		} else if slices.Contains(afterHeader, v.Type().Name()+"."+v.Type().Field(i).Name) {
 			last = append(last, v.Field(i))
 		} else {
 			fields = append(fields, v.Field(i))
@@ -264,15 +268,15 @@ func golden() []anyMessage {
 		&VoteRequest{Header: header, Term: 5, LastLogIndex: 1000, LastLogTerm: 4, PreVote: true, Transfer: true, Address: "10.0.0.1:7000", Cluster: "production"},
 		&VoteResponse{Term: 5, VoteGranted: true, PreVote: true, Refusal: RefusalNone, Incarnation: 70000},
 		&VoteResponse{Term: 6, Refusal: RefusalHasLeader, Leader: "node-3", Incarnation: 70000, Address: "10.0.0.2:7000", LeaderAddress: "10.0.0.3:7000"},
-		&Heartbeat{Header: header, Term: 5, Commit: 999, Round: 128, LeaderAddress: "10.0.0.1:7000", Contacts: []Contact{{"node-2", 300}, {"node-3", 1 << 40}}, Match: 1000},
-		&HeartbeatResponse{Term: 5, Round: 128, Incarnation: 1 << 63, Quiet: 500_000_000, Address: "10.0.0.2:7000", LastKind: EntryCloseSession},
+		&Heartbeat{Header: header, Term: 5, Commit: 999, Round: 128, LeaderAddress: "10.0.0.1:7000", Contacts: []Contact{{"node-2", 300}, {"node-3", 1 << 40}}, Match: 1000, LeaderCommit: 1002},
+		&HeartbeatResponse{Term: 5, Round: 128, Incarnation: 1 << 63, Quiet: 500_000_000, Address: "10.0.0.2:7000", LastKind: EntryCloseSession, Handicap: 2},
 		&AppendEntries{Header: header, Term: 5, PrevLogIndex: 999, PrevLogTerm: 3, Entries: entries, LeaderCommit: 998, LeaderAddress: "10.0.0.1:7000"},
 		&AppendEntries{Header: header, Term: 5, PrevLogIndex: 999, PrevLogTerm: 3, LeaderCommit: 999},
 		&AppendResponse{Term: 5, Success: true, Match: 1003, Incarnation: 255},
 		&AppendResponse{Term: 5, PrevLogIndex: 999, ConflictIndex: 900, ConflictTerm: 2, Incarnation: 255},
 		&InstallSnapshot{Header: header, Term: 5, LastIndex: 100000, LastTerm: 4, Transfer: 7, Size: 1 << 32, Offset: 1 << 20, Data: []byte("chunk")},
 		&SnapshotResponse{Term: 5, Next: 1<<20 + 5, Match: 100000, Incarnation: 256},
-		&TimeoutNow{Header: header, Term: 5},
+		&TimeoutNow{Header: header, Term: 5, Named: true},
 		&TimeoutNowResponse{Term: 5, Started: true, Incarnation: 65536},
 		&ForwardRequest{Header: header, Kind: ForwardPropose, Payload: []byte("set x 1")},
 		&ForwardResponse{Code: CodeNotLeader, Term: 5, Leader: "node-3", Address: "10.0.0.3:7000", Message: "raft: not the leader: that is node-3 at 10.0.0.3:7000"},
@@ -315,17 +319,22 @@ func requireDecodes(t *testing.T, line string, m anyMessage) {
 	require.Equal(t, m, got)
 }
 
-// What a node of version 0.1.0 sends lacks the later fields, which are zero then.
-func TestV1MessagesOfTheFirstVersionAreRead(t *testing.T) {
-	text, err := os.ReadFile("testdata/golden/messages-0.1.0.txt")
-	require.NoError(t, err)
-	lines := strings.Split(string(text), "\n")
-	for i, m := range golden() {
-		fields := flatten(reflect.ValueOf(m).Elem())
-		for _, field := range fields[len(fields)-laterFields[nameOf(m)]:] {
-			field.SetZero()
+// What a node of an earlier release sends lacks the later fields, which are zero then.
+func TestV1MessagesOfEarlierReleasesAreRead(t *testing.T) {
+	for version, missing := range map[string]map[string]int{
+		"0.1.0": laterFields,
+		"0.2.0": {"Heartbeat": 1, "HeartbeatResponse": 1, "TimeoutNow": 1},
+	} {
+		text, err := os.ReadFile("testdata/golden/messages-" + version + ".txt")
+		require.NoError(t, err)
+		lines := strings.Split(string(text), "\n")
+		for i, m := range golden() {
+			fields := flatten(reflect.ValueOf(m).Elem())
+			for _, field := range fields[len(fields)-missing[nameOf(m)]:] {
+				field.SetZero()
+			}
+			requireDecodes(t, lines[i], m)
 		}
-		requireDecodes(t, lines[i], m)
 	}
 }
 
@@ -522,7 +531,7 @@ func TestW4NumbersOutOfRangeAreRefused(t *testing.T) {
 
 func TestW4FingerprintsHaveSixteenBytes(t *testing.T) {
 	data := encode(t, &TimeoutNow{Header: Header{From: "a", To: "b"}})
-	require.Equal(t, []byte{0x98, 0xc4, 16}, data[:3])
+	require.Equal(t, []byte{0x99, 0xc4, 16}, data[:3])
 	for _, n := range []int{0, 15, 17} {
 		requireInvalid(t, &TimeoutNow{}, append(wire.AppendBytes([]byte{0x98}, make([]byte, n)), data[19:]...))
 	}

@@ -495,13 +495,14 @@ func (n *Node) addressesAfter(changes []MemberChange) (addresses []string) {
 	return addresses
 }
 
-// TransferLeadership hands leadership over to another voter, or to the most up-to-date one if to is
-// empty. It returns once that voter leads (thesis §3.10). Proposals wait in their queue meanwhile.
+// TransferLeadership hands leadership over to another voter. If to is empty, it prefers a voter that
+// can serve, then the highest Priority, then the longest log.
+// It returns once that voter leads (thesis §3.10). Proposals wait in their queue meanwhile.
 // Call it on the leader. If to is the leader itself, it does nothing.
 //
 // The error matches [ErrTransferFailed] if the other voter does not take over within an election
-// timeout, and this node continues to lead. It also does if to is a learner or has returned with
-// another disk, and while another transfer is under way. If no member has the id, the error is
+// timeout, and this node continues to lead. It also does if to is a learner, has returned with
+// another disk or cannot serve although this node can, and while another transfer is under way. If no member has the id, the error is
 // [ErrUnknownMember]. If ctx ends, its error is returned, and the transfer continues.
 func (n *Node) TransferLeadership(ctx context.Context, to NodeID) error {
 	_, err := n.changeAnywhere(ctx, ForwardTransfer, about(Member{ID: to}))

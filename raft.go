@@ -95,6 +95,10 @@ type core struct {
 	heardLeader   bool          // since the start, so leaderContact is valid
 	quietUntil    time.Duration // no votes before, because a promise from before a restart may still hold
 	failover      failover
+	leaderCommit  leaderCommit
+
+	handicap handicap // of this node; the driver sets it
+	namedIn  Term     // the last term in which it campaigned because a caller named it
 
 	electionDeadline time.Duration // when to campaign, unless this node leads
 	secondWait       time.Duration // the deadline that was set because this process was paused
@@ -121,6 +125,7 @@ type leadership struct {
 	handoverEnd  string        // why the last handover failed
 	departure    time.Duration // when a leader that is not a voter steps down, unless it is handing over; 0 if it stays
 	preferAt     time.Duration // no handover to a voter of higher priority before
+	yieldAt      time.Duration // no handover because of this node's handicap before
 }
 
 // coreSettings are the parts of Config that the core needs, and the identity of the node.
@@ -349,7 +354,7 @@ func (c *core) step(now time.Duration, event any) {
 	case configurationProposed:
 		c.enter(now, e.next)
 	case handoverWanted:
-		c.startHandover(now, e.to)
+		c.startHandover(now, e)
 	case roundWanted:
 		c.startRound(now)
 	default:
@@ -385,7 +390,7 @@ func (c *core) tick(now time.Duration) {
 	}
 	if c.role == Leader {
 		c.forgetRemoved(now)
-		c.preferHigher(now)
+		c.preferBetter(now)
 		c.checkStreams(now)
 		if now >= c.heartbeatDue {
 			c.sendHeartbeats(now)
@@ -478,7 +483,7 @@ func (c *core) becomeLeader(now time.Duration) {
 	}
 	c.role, c.deadlock, c.claimed = Leader, "", nil
 	c.leader, c.leaderAddress = c.settings.id, c.settings.address
-	c.leadership = leadership{announced: c.commitIndex, preferAt: now + 10*c.settings.electionTimeout}
+	c.leadership = leadership{announced: c.commitIndex, preferAt: now + 10*c.settings.electionTimeout, yieldAt: now + c.settings.electionTimeout}
 	c.failover.end()
 	c.followMembers(now)
 	if first := c.namedByVoters(); !bytes.Equal(first.encode(), c.configuration.data) {

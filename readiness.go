@@ -10,7 +10,8 @@ import (
 
 // ReadyOptions adjust [Status.Readiness]. The zero value suits a readiness probe.
 type ReadyOptions struct {
-	// MaxLag is how many committed entries a ready node may have still to apply. Default 10,000.
+	// MaxLag is how many committed entries a ready node may have still to apply. By default that is
+	// 10,000, and none of those that were committed when the node started.
 	MaxLag uint64
 
 	// WithoutLeader leaves out the checks that need a leader: "member", "voter" and "leader". It suits
@@ -29,11 +30,12 @@ type Check struct {
 // Readiness says whether a member can serve. It can if all checks pass.
 type Readiness []Check
 
-// Err returns nil if all checks pass, and otherwise an error that names those that fail.
+// Err returns nil if all checks pass, and otherwise an error that says what is wrong.
 func (r Readiness) Err() error {
 	var failures []string
-	for _, c := range r {
-		if c.Failure != "" {
+	for i, c := range r {
+		isRepeated := slices.ContainsFunc(r[:i], func(earlier Check) bool { return earlier.Failure == c.Failure })
+		if c.Failure != "" && !isRepeated {
 			failures = append(failures, c.Name+": "+c.Failure)
 		}
 	}
@@ -43,25 +45,72 @@ func (r Readiness) Err() error {
 	return errors.New(strings.Join(failures, "; "))
 }
 
-// Readiness judges whether the node can serve.
+// Readiness judges whether the node can serve. Once it can, a rolling update may go on to the next
+// member. It looks at s alone, so s may come from another node. Later releases may add checks.
+//
+//	node      it runs, and is not between two disks
+//	disk      its disk answers
+//	snapshot  no snapshot is replacing its state
+//	applied   its state machine makes progress, and is near the leader's commit index
+//	state     its state is not known to differ from the majority's
+//	member    it is a member
+//	voter     it votes, if it is meant to
+//	leader    it is in contact with a leader
 func (s Status) Readiness(options ReadyOptions) Readiness {
-	has := func(cause Cause) bool { return slices.Contains(s.Causes, cause) }
-	var r Readiness
-	add := func(name string, fails bool, failure string) {
-		if r = append(r, Check{Name: name}); fails {
-			r[len(r)-1].Failure = cmp.Or(failure, "failed")
-		}
+	c := s.condition()
+	behind := s.Reason
+	if maxLag := cmp.Or(options.MaxLag, defaultMaxLag); c.lag > maxLag {
+		behind = fmt.Sprintf("%d committed entries are not applied, want at most %d", c.lag, maxLag)
 	}
-	lag, maxLag := uint64(max(s.LeaderCommitIndex, s.CommitIndex, s.AppliedIndex)-s.AppliedIndex), cmp.Or(options.MaxLag, defaultMaxLag)
-	add("node", has(CauseStarting) || has(CauseStopped) || has(CauseRepairing), s.Reason)
-	add("disk", has(CauseDiskStalled), s.Reason)
-	add("snapshot", s.Receiving != nil || has(CauseRestoring), "a snapshot is replacing the state")
-	add("applied", lag > maxLag, fmt.Sprintf("%d committed entries are not applied, want at most %d", lag, maxLag))
-	add("state", s.Comparison != nil && slices.Contains(s.Comparison.Differing, s.ID), "it differs from the majority's")
-	if !options.WithoutLeader {
-		add("member", has(CauseNotMember), s.Reason)
-		add("voter", has(CauseNotVoting), s.Reason)
-		add("leader", s.Leader == "", s.Reason)
+	r := Readiness{
+		newCheck("node", s.has(CauseStarting) || s.has(CauseStopped) || s.has(CauseRepairing), s.Reason),
+		newCheck("disk", c.diskStalled, s.Reason),
+		newCheck("snapshot", c.restoring, "a snapshot is replacing the state"),
+		newCheck("applied", c.isBehind(options.MaxLag), behind),
+		newCheck("state", c.diverged, "it differs from the majority's"),
 	}
-	return r
+	if options.WithoutLeader {
+		return r
+	}
+	return append(r,
+		newCheck("member", s.has(CauseNotMember), s.Reason),
+		newCheck("voter", s.has(CauseNotVoting), s.Reason),
+		newCheck("leader", s.Leader == "", s.Reason),
+	)
 }
+
+func newCheck(name string, fails bool, failure string) Check {
+	if !fails {
+		return Check{Name: name}
+	}
+	return Check{Name: name, Failure: orUnknown(failure)}
+}
+
+// condition is the part of readiness that also decides which voter should lead, see [driver.handicap].
+type condition struct {
+	diskStalled bool
+	restoring   bool
+	lag         uint64 // committed entries that are not applied
+	catchingUp  bool
+	stalled     bool
+	diverged    bool
+}
+
+func (s Status) condition() condition {
+	return condition{
+		diskStalled: s.has(CauseDiskStalled),
+		restoring:   s.Receiving != nil || s.has(CauseRestoring),
+		lag:         lagBetween(s.AppliedIndex, max(s.CommitIndex, s.LeaderCommitIndex)),
+		catchingUp:  s.has(CauseCatchingUp),
+		stalled:     s.has(CauseApplyStalled),
+		diverged:    s.Comparison != nil && slices.Contains(s.Comparison.Differing, s.ID),
+	}
+}
+
+// isBehind reports whether the check "applied" fails. maxLag is that of [ReadyOptions].
+func (c condition) isBehind(maxLag uint64) bool {
+	return c.stalled || c.lag > cmp.Or(maxLag, defaultMaxLag) || maxLag == 0 && c.catchingUp
+}
+
+// lagBetween returns how many committed entries are not applied. After a repair the state may be ahead.
+func lagBetween(applied, commit Index) uint64 { return uint64(commit - min(applied, commit)) }

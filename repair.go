@@ -50,6 +50,15 @@ func ticketIn(data []byte, id NodeID) (*ticket, error) {
 	return t, nil
 }
 
+// roleOf returns the role that a member had before its repair, or 0 if t is nil.
+func (t *ticket) roleOf(id NodeID) MemberRole {
+	if t == nil {
+		return 0
+	}
+	m, _ := t.member(id)
+	return m.Role
+}
+
 // isDamage reports whether err says that the storage has lost something that the node needs.
 func isDamage(err error) bool {
 	return errors.Is(err, ErrCorrupt) || errors.Is(err, vfs.ErrRottenVersion) || errors.Is(err, errOlderCopy)
@@ -313,7 +322,7 @@ func (n *Node) resumeRepair() error {
 // leader agreed to the repair. The leader still calls the disk that the log names.
 func (n *Node) checkRenounced(c *core) error {
 	named := c.configuration.origins[n.config.ID].disk
-	asksToJoin := n.repair.ticket != nil || n.config.Join && len(n.config.Peers) > 0
+	asksToJoin := n.repair.ticket != nil || n.config.asksToJoin()
 	if !n.config.Repair || !c.removed || named == 0 || asksToJoin {
 		return nil
 	}

@@ -56,6 +56,9 @@ type pulse struct {
 	timedAt  time.Duration // when the heartbeat of that round was sent
 	took     time.Duration // how long its answers take, as a moving average
 	quiet    time.Duration // how long it says it refuses votes after a heartbeat
+
+	handicap         handicap // as it last reported
+	mayHaveRestarted bool     // a message to it has failed since
 }
 
 // removal is what a leader knows about a member that was removed, and perhaps added again.
@@ -262,6 +265,7 @@ func (c *core) handleAppendEntries(now time.Duration, r *AppendEntries, respond 
 		c.rejectAppend(r, respond, 0, 0)
 		return
 	}
+	c.leaderCommit.raise(r.LeaderCommit)
 	entries := r.Entries
 	isSame := isSameFounding(r.Founding, c.configuration.founding)
 	if !isSame && r.PrevLogIndex > foundingIndex {
@@ -431,6 +435,7 @@ func (c *core) handleAppendLost(now time.Duration, e appendLost) {
 	if e.err != nil {
 		p.lastError = wordsOf(e.err)
 	}
+	p.mayHaveRestarted = true
 	p.probeAgain()
 	p.retryAt = now + c.settings.heartbeatInterval
 }

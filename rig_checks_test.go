@@ -48,7 +48,7 @@ func (r *rig) fillHeader(from, to NodeID, request any) {
 	case *VoteRequest:
 		m.Header = h
 	case *Heartbeat:
-		m.Header = h
+		m.Header, m.LeaderCommit = h, max(m.LeaderCommit, m.Commit, foundingIndex)
 	case *AppendEntries:
 		m.Header = h
 	case *InstallSnapshot:

@@ -611,7 +611,10 @@ func (r *rig) passUntil(limit time.Duration, what string, holds func() bool) {
 
 // timeOut ends a node's election wait.
 func (r *rig) timeOut(id NodeID) {
-	r.core(id).electionDeadline = r.now
+	c := r.core(id)
+	if c.electionDeadline = r.now; c.role == Follower && c.handicap > noHandicap {
+		c.leader = "" // the wait in which it lets others campaign is over too
+	}
 	r.do(id)
 }
 

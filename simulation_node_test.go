@@ -153,7 +153,7 @@ func (n *simNode) boot(storage *diskStorage) error {
 	d, err := startDriver(context.Background(), c, snapshots, machine.resume(), driverSettings{
 		peers: maps.Clone(n.directory), maxApplyBytes: 4 << 10, maxUnappliedBytes: n.settings.unapplied, logCacheBytes: n.settings.cacheBytes,
 		snapshotEntries: n.snapshots, snapshotBytes: 4 << 10, trailingEntries: n.trailing,
-		returning: n.ticket != nil, checksums: n.settings.checksums, compareInterval: simCompareInterval,
+		returnsAs: n.ticket.roleOf(c.settings.id), checksums: n.settings.checksums, compareInterval: simCompareInterval,
 	})
 	if err != nil {
 		return err

@@ -50,7 +50,8 @@ func (n *Node) startOn(ctx context.Context, storage Storage, now func() time.Dur
 		snapshotBytes:     n.config.SnapshotBytes,
 		trailingEntries:   n.config.TrailingEntries,
 		peers:             n.knownPeers(),
-		returning:         n.repair.ticket != nil,
+		returnsAs:         n.repair.ticket.roleOf(n.config.ID),
+		asksToJoin:        n.config.asksToJoin(),
 		checksums:         n.checksumSource(),
 		compareInterval:   n.config.CompareInterval,
 		version:           n.config.ApplicationVersion,
@@ -205,7 +206,7 @@ func startDriver(ctx context.Context, c *core, snapshots *SnapshotStore, durable
 	switch {
 	case err != nil:
 		return nil, err
-	case applied > c.log.last() && settings.returning:
+	case applied > c.log.last() && settings.returnsAs != 0:
 		applied, kept = 0, applied
 	case applied > c.log.last():
 		return nil, fmt.Errorf("raft: the state machine of node %s has applied entry %d, and its log ends at %d: one of them is another node's, or has lost something", id, applied, c.log.last())

@@ -101,8 +101,8 @@ const (
 	CauseSnapshotFailed Cause = "snapshot_failed" // one could not be taken, stored or opened
 	CausePeerRefused    Cause = "peer_refused"    // a member is of another cluster, or has another disk
 	CauseStatesDiffer   Cause = "states_differ"   // see Status.Comparison
-	CauseApplyStalled   Cause = "apply_stalled"   // the state machine has work, and has made no progress for long
-	CauseCatchingUp     Cause = "catching_up"     // it has not reached its leader's commit index since it started or fell behind
+	CauseApplyStalled   Cause = "apply_stalled"   // committed entries wait, and none was applied for 40 election timeouts
+	CauseCatchingUp     Cause = "catching_up"     // it has not applied all that was committed when it started
 	CauseNotVoting      Cause = "not_voting"      // it is meant to vote, and does not yet
 	CauseOtherCluster   Cause = "other_cluster"   // see Status.OtherCluster
 )
@@ -120,10 +120,12 @@ func (s *Status) addReason(cause Cause, reason string) {
 		return
 	}
 	s.Reason = strings.TrimPrefix(s.Reason+"; "+reason, "; ")
-	if !slices.Contains(s.Causes, cause) {
+	if !s.has(cause) {
 		s.Causes = append(s.Causes, cause)
 	}
 }
+
+func (s *Status) has(cause Cause) bool { return slices.Contains(s.Causes, cause) }
 
 func (s *Status) addf(cause Cause, format string, args ...any) {
 	s.addReason(cause, fmt.Sprintf(format, args...))
@@ -189,7 +191,7 @@ func (d *driver) statusWith(now time.Duration, applied Index, shortage error) St
 		ID: c.settings.id, Role: c.role, Term: c.currentTerm,
 		Leader: c.leader, LeaderAddress: d.leaderAddress(),
 		CommitIndex: c.commitIndex, AppliedIndex: applied, DurableIndex: c.log.durable,
-		LastIndex:          c.log.last(),
+		LastIndex: c.log.last(), LeaderCommitIndex: c.highestCommit(),
 		Members:            append([]Member(nil), c.configuration.members...),
 		ConfigurationIndex: c.configuration.index, Joint: c.configuration.isJoint(),
 		SnapshotIndex: c.snapshot.Index, SnapshotBytes: d.compaction.size,
@@ -264,6 +266,8 @@ func (d *driver) explain(now time.Duration, s *Status, shortage error) {
 		s.addf(CauseNotMember, "it waits until a leader adds it")
 	case !member:
 		s.addf(CauseNotMember, "it is not a member according to entry %d, its last configuration", c.configuration.index)
+	case disksDiffer(c.configuration.disk(c.settings.id), c.settings.incarnation):
+		s.addf(CauseNotMember, "entry %d, its last configuration, knows it with another disk", c.configuration.index)
 	}
 	if c.deadlock != "" {
 		s.addf(CauseMajorityLost, "%s", c.deadlock)
@@ -271,6 +275,7 @@ func (d *driver) explain(now time.Duration, s *Status, shortage error) {
 	if applied < c.commitIndex {
 		s.addf(CauseUnapplied, "the state machine has %d committed entries still to apply", c.commitIndex-applied)
 	}
+	d.explainReadiness(now, s)
 	if c.isInstalling() {
 		s.addf(CauseRestoring, "a snapshot is taking the place of the log")
 	}

@@ -1,0 +1,224 @@
+package raft
+
+import (
+	"slices"
+	"time"
+)
+
+// The facts that readiness.go judges, as the driver gathers them.
+
+// stallTimeouts is for how many election timeouts the applied index of a ready node may stand still.
+const stallTimeouts = 40
+
+// backlog follows the applied index on its way to the leader's commit index.
+type backlog struct {
+	first Index // the leader's commit index when this node first learned it; 0 until then
+
+	target       Index         // a commit index that the state machine works towards; 0: none
+	targetAt     time.Duration // when the leader had it
+	currentUntil time.Duration // an election timeout after the leader had the last target that is applied
+
+	applied Index         // at the last look
+	movedAt time.Duration // when that last grew, or had nothing to wait for
+
+	question *ForwardRequest // for the commit index of a leader of an earlier release; nil: none is under way
+	askAt    time.Duration   // no further one before
+}
+
+// leaderCommit is what a follower knows about the commit index of its leaders.
+type leaderCommit struct {
+	index    Index // the highest that any has stated since the start
+	isUntold bool  // the last heartbeat stated none, so its sender runs an earlier release
+}
+
+func (l *leaderCommit) raise(index Index) { l.index = max(l.index, index) }
+
+// highestCommit returns the highest index that this node knows to be committed.
+func (c *core) highestCommit() Index { return max(c.commitIndex, c.leaderCommit.index) }
+
+// reachableCommit returns how far this node can expect to apply. Without a leader no entries arrive.
+func (c *core) reachableCommit() Index {
+	if c.leader == "" {
+		return c.commitIndex
+	}
+	return c.highestCommit()
+}
+
+// advanceReadiness updates the facts, and tells the core what they mean for leading.
+func (d *driver) advanceReadiness(now time.Duration) {
+	d.followBacklog(now)
+	d.followRole()
+	d.core.handicap = d.handicap(now)
+}
+
+func (d *driver) followBacklog(now time.Duration) {
+	c, b := d.core, &d.backlog
+	commit := c.reachableCommit()
+	if d.applied != b.applied || d.applied >= commit || d.isRestoring() {
+		b.applied, b.movedAt = d.applied, now
+	}
+	if c.role != Leader && (c.leader == "" || c.leaderCommit.index == 0) {
+		return
+	}
+	if b.first == 0 {
+		b.first = commit
+	}
+	statedAt := c.leaderContact
+	if c.role == Leader {
+		statedAt = now
+	}
+	switch timeout := c.settings.electionTimeout; {
+	case d.applied >= commit:
+		b.target, b.currentUntil = 0, statedAt+timeout
+	case b.target == 0:
+		b.target, b.targetAt = commit, statedAt
+	case d.applied >= b.target:
+		b.target, b.targetAt, b.currentUntil = commit, statedAt, b.targetAt+timeout
+	}
+}
+
+// isRestoring reports whether a snapshot is arriving, or is replacing the log or the state.
+func (d *driver) isRestoring() bool {
+	return d.core.incoming != nil || d.core.isInstalling() || d.compaction.restoring > 0
+}
+
+// isCatchingUp reports whether the state machine may lack entries that were committed when this node started.
+func (d *driver) isCatchingUp(applied Index) bool {
+	c := d.core
+	if d.backlog.first == 0 {
+		return c.leader != "" || applied < c.commitIndex
+	}
+	return applied < min(d.backlog.first, c.reachableCommit())
+}
+
+// isStalled reports whether committed entries have waited for long, and none was applied.
+func (d *driver) isStalled(now time.Duration) bool {
+	return d.applied < d.core.reachableCommit() && now >= d.backlog.movedAt+stallTimeouts*d.core.settings.electionTimeout
+}
+
+// isSlow reports whether the state machine may lack entries that were committed an election timeout ago.
+func (d *driver) isSlow(now time.Duration) bool {
+	return d.applied < d.core.reachableCommit() && now >= d.backlog.currentUntil
+}
+
+// handicap rates this node as a leader. Under heavy load a healthy node lags by many entries for a
+// moment, so that counts in full only if the node is slow too.
+func (d *driver) handicap(now time.Duration) handicap {
+	c := d.core
+	own := condition{
+		diskStalled: c.diskHangs(now, c.settings.electionTimeout),
+		restoring:   d.isRestoring(),
+		lag:         lagBetween(d.applied, c.highestCommit()),
+		catchingUp:  d.isCatchingUp(d.applied) && d.applied < c.highestCommit(),
+		stalled:     d.isStalled(now),
+		diverged:    slices.Contains(d.comparison.result.Differing, c.settings.id),
+	}
+	if c.role == Leader {
+		own.diskStalled, own.restoring = false, d.compaction.restoring > 0 // checkDisk has its own limit
+	}
+	switch isSlow, isBehind := d.isSlow(now), own.isBehind(0); {
+	case own.diverged:
+		return handicapDiverged
+	case own.diskStalled, own.restoring, isSlow && (isBehind || d.wasElectedBehind()):
+		return handicapUnready
+	case isSlow, isBehind:
+		return handicapSlow
+	default:
+		return noHandicap
+	}
+}
+
+// wasElectedBehind reports whether this node leads without having been named, and still applies the
+// entries of earlier leaders. Until that ends it answers no caller.
+func (d *driver) wasElectedBehind() bool {
+	c := d.core
+	term, _ := c.log.term(d.applied + 1)
+	return c.role == Leader && c.namedIn != c.currentTerm && term < c.currentTerm
+}
+
+// askForCommit asks a leader of an earlier release for its commit index, as a read does. Its
+// heartbeats state no more than this node has acknowledged.
+func (d *driver) askForCommit(now time.Duration) {
+	c, b := d.core, &d.backlog
+	if !c.leaderCommit.isUntold || c.role != Follower || c.leader == "" || b.question != nil || now < b.askAt {
+		return
+	}
+	b.question, b.askAt = c.readRequest(ReadLinearizable), now+c.settings.electionTimeout
+	d.work.requests = append(d.work.requests, request{to: c.leader, message: b.question, term: c.currentTerm, role: c.role})
+}
+
+// handleCommitAnswer records the leader's commit index. Without an answer this node's own has to do.
+func (d *driver) handleCommitAnswer(e answered) {
+	c := d.core
+	d.backlog.question = nil
+	c.leaderCommit.raise(c.commitIndex)
+	if r, ok := e.response.(*ForwardResponse); ok && r.Code == CodeOK {
+		c.leaderCommit.raise(r.Index)
+	}
+}
+
+// demotion tells a learner that was demoted from one that waits for its promotion.
+type demotion struct {
+	seen Index // the last committed configuration that was looked at
+
+	// addedAt is the entry that had added this node when it was last a voter. A learner that the same
+	// entry added was demoted. That holds for 0 too, because founders begin as voters.
+	addedAt Index
+
+	// mayBeDemoted says that the node started as a learner whose earlier roles are not known.
+	mayBeDemoted bool
+}
+
+// promotionRefused reports that the application on the leader does not want this node as a voter.
+type promotionRefused struct{}
+
+func newDemotion(c *core, settings driverSettings) demotion {
+	own, _ := c.configuration.member(c.settings.id)
+	changedSince := c.configuration.origins[own.ID].added < c.configuration.index
+	return demotion{mayBeDemoted: settings.returnsAs == Learner || own.Role == Learner && changedSince && c.counts(c.configuration)}
+}
+
+func (d *driver) isMeantToVote() bool { return d.settings.asksToJoin || d.settings.returnsAs == Voter }
+
+// followRole looks at the configurations that were committed since its last call.
+func (d *driver) followRole() {
+	c, v := d.core, &d.demotion
+	if !d.isMeantToVote() || v.seen == c.configuration.index {
+		return
+	}
+	for _, one := range append(slices.Clip(c.earlier), c.configuration) {
+		if v.seen < one.index && one.index <= c.commitIndex {
+			if v.seen = one.index; one.isVoter(c.settings.id) {
+				v.addedAt = one.origins[c.settings.id].added
+			}
+		}
+	}
+}
+
+func (d *driver) handlePromotionRefused() {
+	if c := d.core; d.demotion.mayBeDemoted && c.counts(c.configuration) {
+		d.demotion.addedAt = c.configuration.origins[c.settings.id].added
+	}
+}
+
+// awaitsPromotion reports whether this node is meant to vote, and no committed configuration has made
+// its present disk a voter.
+func (d *driver) awaitsPromotion() bool {
+	c := d.core
+	own := c.configuration.origins[c.settings.id]
+	isUnnamed := own.disk == 0 && own.added > 0 && c.configuration.index >= d.reconfiguration.announced // by a leader of version 0.1.0
+	return d.isMeantToVote() && !((c.counts(c.configuration) || isUnnamed) && own.added == d.demotion.addedAt)
+}
+
+// explainReadiness adds the causes that this file finds.
+func (d *driver) explainReadiness(now time.Duration, s *Status) {
+	if d.isCatchingUp(s.AppliedIndex) {
+		s.addf(CauseCatchingUp, "it is catching up after its start")
+	}
+	if d.isStalled(now) {
+		s.addf(CauseApplyStalled, "entry %d is committed, and nothing has been applied for %v", d.applied+1, (now - d.backlog.movedAt).Round(time.Second))
+	}
+	if d.awaitsPromotion() {
+		s.addf(CauseNotVoting, "it is meant to vote, and is not a voter yet")
+	}
+}

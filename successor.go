@@ -1,0 +1,99 @@
+package raft
+
+import (
+	"cmp"
+	"time"
+)
+
+// Which member should lead: one that can serve, and among those one of the highest priority. These
+// are preferences. They delay a candidacy or choose a successor, and never decide a vote.
+
+// handicap says how badly a member would serve as leader. The numbers are part of the protocol.
+type handicap uint8
+
+const (
+	noHandicap       handicap = 0
+	handicapSlow     handicap = 1 // its first callers would wait
+	handicapUnready  handicap = 2 // it cannot serve
+	handicapSilent   handicap = 3 // it does not answer its leader
+	handicapDiverged handicap = 4 // it would give wrong answers
+)
+
+// handicapOf adds what a leader sees of a follower to what the follower has reported. Earlier releases
+// report nothing.
+func (c *core) handicapOf(now time.Duration, p *progress) handicap {
+	seen, interval := noHandicap, c.settings.heartbeatInterval
+	isOverdue := len(p.inflight) > 0 && now >= p.inflight[0].sent+c.settings.electionTimeout/2
+	switch {
+	case p.lastError != "" || now >= p.contact+2*interval:
+		seen = handicapSilent
+	case now < p.excusedUntil || c.lacksCompacted(p):
+		seen = handicapUnready
+	case p.mayHaveRestarted, p.match < c.commitIndex && (isOverdue || p.probing || p.next < c.log.cachedFrom()):
+		seen = handicapSlow
+	}
+	return max(seen, p.handicap)
+}
+
+// bestSuccessor returns the voter in contact with the least handicap, then the highest priority, then
+// the longest log. It has acknowledged entries or voted for this leader. The result is "" if there is none.
+func (c *core) bestSuccessor(now time.Duration) NodeID {
+	var best *progress
+	for _, id := range c.configuration.incoming {
+		p := c.peer(id)
+		if p == nil || p.otherDisk || now >= p.contact+c.settings.electionTimeout || p.match == 0 && !p.granted {
+			continue
+		}
+		if best == nil || c.compareSuccessors(now, p, best) < 0 {
+			best = p
+		}
+	}
+	if best == nil {
+		return ""
+	}
+	return best.id
+}
+
+// compareSuccessors is negative if p is the better successor.
+func (c *core) compareSuccessors(now time.Duration, p, q *progress) int {
+	return cmp.Or(
+		cmp.Compare(c.handicapOf(now, p), c.handicapOf(now, q)),
+		cmp.Compare(c.priorityOf(q.id), c.priorityOf(p.id)),
+		cmp.Compare(q.match, p.match),
+	)
+}
+
+func (c *core) priorityOf(id NodeID) uint8 {
+	m, _ := c.configuration.member(id)
+	return m.Priority
+}
+
+// preferBetter hands leadership over to an up-to-date voter without a handicap, if that has a higher
+// priority or this leader is far behind with applying. It tries that at most once in ten election timeouts.
+func (c *core) preferBetter(now time.Duration) {
+	yields := c.handicap == handicapUnready && now >= c.yieldAt
+	if !yields && (now < c.preferAt || !c.isOutranked()) || c.handover != nil || c.departure > 0 || !c.committedInTerm() {
+		return
+	}
+	p := c.peer(c.bestSuccessor(now))
+	if p == nil || p.answered == 0 || p.match < c.commitIndex || c.handicapOf(now, p) > noHandicap {
+		return
+	}
+	if yields {
+		c.warn("give up leadership", p.id, "this node cannot serve")
+	} else if c.priorityOf(p.id) <= c.priorityOf(c.settings.id) {
+		return
+	}
+	c.preferAt = now + 10*c.settings.electionTimeout
+	c.yieldAt = c.preferAt
+	c.startHandover(now, handoverWanted{to: p.id})
+}
+
+// isOutranked reports whether a member has a higher priority than this node.
+func (c *core) isOutranked() bool {
+	var highest uint8
+	for i := range c.configuration.members {
+		highest = max(highest, c.configuration.members[i].Priority)
+	}
+	return highest > 0 && highest > c.priorityOf(c.settings.id)
+}
