@@ -109,6 +109,9 @@ func (l *loop) watchFiles(next <-chan struct{}) {
 // offerToLeave asks whether the leader would agree to a repair. A leader first hands over, at each
 // attempt to another voter, because that one may be damaged too.
 func (n *Node) offerToLeave(ctx context.Context, attempt int) error {
+	if err := aside.Check(vfs.OS(), n.config.DataDir); err != nil {
+		return err
+	}
 	if s := n.Status(); s.Role == Leader {
 		others := slices.DeleteFunc(s.Members, func(m Member) bool { return m.ID == s.ID || m.Role != Voter })
 		if len(others) < 2 {

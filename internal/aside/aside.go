@@ -12,6 +12,7 @@ package aside
 import (
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"io"
 	iofs "io/fs"
 	"slices"
@@ -35,6 +36,9 @@ const (
 
 // Move sets the data in dir aside, with a file that has the reason. The caller has locked dir.
 func Move(fs vfs.FS, dir string, ticket []byte, reason string) error {
+	if err := Check(fs, dir); err != nil {
+		return err
+	}
 	to := dir + "/" + Name
 	if err := fs.MkdirAll(to + snapshots); err != nil {
 		return err
@@ -56,6 +60,43 @@ func Move(fs vfs.FS, dir string, ticket []byte, reason string) error {
 	return moveFiles(fs, dir)
 }
 
+// Check returns an error if Move could not finish, as when the snapshots are a mount of their own. It
+// renames an empty file, because two mounts of one file system look alike and refuse that too.
+func Check(fs vfs.FS, dir string) error {
+	for _, below := range []string{snapshots, ""} {
+		from, to := dir+below, dir
+		if names, err := list(fs, from); err != nil {
+			return err
+		} else if len(names) == 0 {
+			continue
+		}
+		for _, nearer := range []string{dir + "/" + Name, dir + "/" + Name + below} {
+			if _, err := fs.List(nearer); err == nil {
+				to = nearer
+			}
+		}
+		if err := tryRename(fs, from, to); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// tryRename moves an empty file between two directories, and removes it.
+func tryRename(fs vfs.FS, from, to string) error {
+	if from == to {
+		return nil
+	}
+	source, target := from+"/"+tempName, to+"/"+tempName
+	if err := write(fs, source, nil); err != nil {
+		return err
+	}
+	if err := fs.Rename(source, target); err != nil {
+		return errors.Join(fmt.Errorf("the files of %s cannot be set aside, which needs the whole data directory on one mount: %w", from, err), fs.Remove(source))
+	}
+	return fs.Remove(target)
+}
+
 // moveFiles moves what is left. The file that says that there was a log is the last by its name.
 func moveFiles(fs vfs.FS, dir string) error {
 	if err := fs.SyncDir(dir); err != nil {
@@ -71,7 +112,7 @@ func moveFiles(fs vfs.FS, dir string) error {
 				return nil
 			}
 			if err := fs.Rename(from+"/"+name, to+"/"+name); err != nil {
-				return err
+				return fmt.Errorf("%w: move that file by hand, and start the node again", err)
 			}
 			return fs.SyncDir(to)
 		})

@@ -1,6 +1,8 @@
 package aside
 
 import (
+	"errors"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -59,4 +61,22 @@ func TestTicketIsCheckedAndEnds(t *testing.T) {
 	ticket, err := Resume(disk.CrashClone(vfs.CrashLose, 0), "d")
 	require.NoError(t, err)
 	require.Nil(t, ticket)
+}
+
+func TestMoveAcrossMountsIsRefusedBeforeItBegins(t *testing.T) {
+	crossDevice := errors.New("invalid cross-device link")
+	for _, mount := range []string{"d/snapshots/", "d/damaged/"} {
+		disk := filled(t)
+		before := disk.Files()
+		disk.Inject(func(op vfs.Op) error {
+			if op.Kind == vfs.OpRename && strings.HasPrefix(op.Name, mount) != strings.HasPrefix(op.To, mount) {
+				return crossDevice
+			}
+			return nil
+		})
+		err := Move(disk, "d", []byte("ticket"), "rot")
+		require.ErrorIs(t, err, crossDevice)
+		require.ErrorContains(t, err, "one mount")
+		require.Equal(t, before, disk.Files())
+	}
 }
