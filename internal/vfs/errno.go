@@ -4,6 +4,7 @@ package vfs
 
 import (
 	"errors"
+	"runtime"
 	"syscall"
 )
 
@@ -15,4 +16,7 @@ func LacksDescriptors(err error) bool {
 	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
 }
 
-func isReadOnly(err error) bool { return errors.Is(err, syscall.EROFS) }
+func isReadOnly(err error) bool {
+	const writeProtect = syscall.Errno(19) // ERROR_WRITE_PROTECT
+	return errors.Is(err, syscall.EROFS) || runtime.GOOS == "windows" && errors.Is(err, writeProtect)
+}

@@ -27,16 +27,20 @@ func openFile(name string, flag int) (*os.File, error) {
 		disposition = syscall.CREATE_NEW
 	}
 	share := uint32(syscall.FILE_SHARE_READ | syscall.FILE_SHARE_WRITE | syscall.FILE_SHARE_DELETE)
-	return createFile("open", name, share, disposition)
+	return createFile("open", name, flag, share, disposition)
 }
 
-func createFile(op, name string, share, disposition uint32) (*os.File, error) {
+// createFile asks for write access only if flag does, because a read-only file or medium refuses it.
+func createFile(op, name string, flag int, share, disposition uint32) (*os.File, error) {
+	access := uint32(syscall.GENERIC_READ)
+	if flag&os.O_RDWR != 0 {
+		access |= syscall.GENERIC_WRITE
+	}
 	path, err := syscall.UTF16PtrFromString(name)
 	if err != nil {
 		return nil, &os.PathError{Op: op, Path: name, Err: err}
 	}
-	handle, err := syscall.CreateFile(path, syscall.GENERIC_READ|syscall.GENERIC_WRITE,
-		share, nil, disposition, syscall.FILE_ATTRIBUTE_NORMAL, 0)
+	handle, err := syscall.CreateFile(path, access, share, nil, disposition, syscall.FILE_ATTRIBUTE_NORMAL, 0)
 	if err != nil {
 		return nil, &os.PathError{Op: op, Path: name, Err: err}
 	}
@@ -105,10 +109,14 @@ func syncDir(dir string) error {
 	return err
 }
 
-// lock shares the file with nobody, in this process or another. The system
-// closes it with the process.
-func lock(name string, _ int) (io.Closer, error) {
-	file, err := createFile("lock", name, 0, syscall.OPEN_ALWAYS)
+// lock shares the file with nobody, in this process or another, except that readers share
+// it with each other. The system closes it with the process.
+func lock(name string, flag int) (io.Closer, error) {
+	share, disposition := uint32(0), uint32(syscall.OPEN_ALWAYS)
+	if flag == os.O_RDONLY {
+		share, disposition = syscall.FILE_SHARE_READ, syscall.OPEN_EXISTING
+	}
+	file, err := createFile("lock", name, flag, share, disposition)
 	if failed, ok := err.(*os.PathError); ok && failed.Err == errorSharingViolation {
 		failed.Err = ErrLocked
 	}

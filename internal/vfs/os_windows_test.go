@@ -1,6 +1,8 @@
 package vfs
 
 import (
+	"errors"
+	"os"
 	"path/filepath"
 	"syscall"
 	"testing"
@@ -16,7 +18,7 @@ func TestHeldFileIsWaitedFor(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, file.Close())
 	hold := func(name string) {
-		held, err := createFile("open", name, 0, syscall.OPEN_EXISTING)
+		held, err := createFile("open", name, os.O_RDWR, 0, syscall.OPEN_EXISTING)
 		require.NoError(t, err)
 		time.AfterFunc(50*time.Millisecond, func() { held.Close() })
 	}
@@ -24,4 +26,16 @@ func TestHeldFileIsWaitedFor(t *testing.T) {
 	require.NoError(t, fs.Rename(name, name+"2"))
 	hold(name + "2")
 	require.NoError(t, fs.Remove(name+"2"))
+}
+
+func TestReadOnlyFilesAreLockedAndOpened(t *testing.T) {
+	fs, dir := OSForReading(), t.TempDir()
+	for _, name := range []string{LockName, "file"} {
+		require.NoError(t, os.WriteFile(filepath.Join(dir, name), nil, 0o444))
+	}
+	held, err := fs.Lock(dir)
+	require.NoError(t, err)
+	file, err := fs.Open(dir + "/file")
+	require.NoError(t, err)
+	require.NoError(t, errors.Join(file.Close(), held.Close()))
 }
