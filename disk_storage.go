@@ -259,11 +259,11 @@ func (s *SnapshotStore) orphaned() error {
 	if s.unresolved != nil {
 		return s.unresolved
 	}
-	newest, err := snapshot.Newest(s.fs, s.dir)
-	if err != nil || newest == "" {
+	names, err := snapshot.Names(s.fs, s.dir)
+	if err != nil || len(names) == 0 {
 		return diskError(err)
 	}
-	return &CorruptError{File: s.dir + "/" + newest, Reason: "the log of this snapshot is missing: bring it back. If it is lost, replace this member by a new one with an empty directory; to found a new cluster, move the directory snapshots away"}
+	return &CorruptError{File: s.dir + "/" + names[0], Reason: "the log of this snapshot is missing: bring it back. If it is lost, replace this member by a new one with an empty directory; to found a new cluster, move the directory snapshots away"}
 }
 
 // join sets the fingerprint of the cluster that the node has joined. Until then the store is empty

@@ -4,6 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	iofs "io/fs"
+	"os"
+	"syscall"
 
 	"github.com/raft/raft/internal/vfs"
 	"github.com/raft/raft/internal/wal"
@@ -51,16 +54,32 @@ func InspectSurvivor(dataDir string) (Survivor, error) {
 }
 
 // VerifyDataDir is [InspectSurvivor], and also checks what a node can start without: it reads every entry
-// and every snapshot. For damage the error is a [*CorruptError].
+// and every snapshot. For damage the error wraps a [*CorruptError] for each damaged file.
 func VerifyDataDir(dataDir string) (Survivor, error) {
-	return inspectDataDir(dataDir, visitLog(0, func(LogEntry) bool { return true }), verifySnapshots)
+	survivor, err := inspectDataDir(dataDir, visitLog(0, func(LogEntry) bool { return true }), verifySnapshots)
+	if errors.Is(err, ErrCorrupt) {
+		err = readLocked(dataDir, func(fs vfs.FS, dir string) error { return allDamage(fs, dir, err) })
+		return Survivor{}, inspectionError(dataDir, err)
+	}
+	return survivor, err
 }
 
 // InspectLog calls visit for each entry from the index first on that a data directory still has, until
-// visit returns false. The last entries may be uncommitted. In all else it is like [InspectSurvivor].
+// visit returns false. The last entries may be uncommitted. In a damaged directory it visits the entries
+// before the damage, and then returns the error. In all else it is like [InspectSurvivor].
 func InspectLog(dataDir string, first Index, visit func(LogEntry) bool) error {
-	_, err := inspectDataDir(dataDir, visitLog(first, visit))
-	return err
+	opened := false
+	_, err := inspectDataDir(dataDir, func(storage *diskStorage) error {
+		opened = true
+		return visitLog(first, visit)(storage)
+	})
+	if opened || !isDamage(err) {
+		return err
+	}
+	return errors.Join(err, readLocked(dataDir, func(fs vfs.FS, dir string) error {
+		storage := &diskStorage{log: wal.UpToDamage(fs, dir), dir: dir}
+		return errors.Join(visitLog(first, visit)(storage), storage.abandon())
+	}))
 }
 
 // Summary returns the content of an entry as a line for people: the members of a configuration, the session,
@@ -97,14 +116,34 @@ func quoteStart(data []byte) string {
 type inspection func(*diskStorage) error
 
 func inspectDataDir(dataDir string, more ...inspection) (survivor Survivor, err error) {
-	dir, err := vfs.Resolve(dataDir)
+	dir, err := existingDir(dataDir)
 	if err == nil {
 		survivor, err = inspectSurvivor(vfs.OSForReading(), dir, more...)
 	}
 	if err != nil {
-		return Survivor{}, fmt.Errorf("raft: cannot inspect %s: %w", dataDir, err)
+		return Survivor{}, inspectionError(dataDir, err)
 	}
 	return survivor, nil
+}
+
+func inspectionError(dataDir string, err error) error {
+	return fmt.Errorf("raft: cannot inspect %s: %w", dataDir, err)
+}
+
+// existingDir returns the canonical name of a directory that must exist.
+func existingDir(dataDir string) (string, error) {
+	dir, err := vfs.Resolve(dataDir)
+	if err != nil {
+		return "", err
+	}
+	info, err := os.Stat(dir)
+	switch {
+	case errors.Is(err, iofs.ErrNotExist):
+		return "", matchingError{errors.New("no such directory"), errors.Join(ErrNoData, err)}
+	case err == nil && !info.IsDir():
+		return "", matchingError{errors.New("it is a file: want the data directory of a node"), syscall.ENOTDIR}
+	}
+	return dir, err
 }
 
 func visitLog(first Index, visit func(LogEntry) bool) inspection {
@@ -131,7 +170,10 @@ func visitLog(first Index, visit func(LogEntry) bool) inspection {
 
 func verifySnapshots(storage *diskStorage) (damage error) {
 	files := storage.snapshots.files
-	for _, info := range files.List() {
+	for i, info := range files.List() {
+		if info.Foreign && i > 0 { // the recovery of a cluster leaves the older one as it is
+			continue
+		}
 		err := info.Err
 		if err == nil {
 			err = files.Verify(context.Background(), info.ID)

@@ -56,9 +56,9 @@ const maxRecoveries = 1<<(64-recoveryShift) - 1
 // ever did. It is a [*CorruptError] if the directory is damaged. It matches [ErrInvalidChange] if
 // member is not the node of this directory, has a role other than [Voter] or zero, has a field that
 // no member may have, does not belong to the cluster, or is its only voter and needs no recovery.
-// After any of these errors no file was changed.
+// After any of these errors no file was changed. If every survivor is damaged, see [SalvageBackup].
 func RecoverCluster(dataDir string, member Member) (Survivor, error) {
-	dir, err := vfs.Resolve(dataDir)
+	dir, err := existingDir(dataDir)
 	if err != nil {
 		return Survivor{}, fmt.Errorf("raft: cannot recover a cluster from %s: %w", dataDir, err)
 	}

@@ -4,11 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	iofs "io/fs"
-	"os"
-	"path/filepath"
 
 	"github.com/raft/raft/internal/backup"
+	"github.com/raft/raft/internal/snapshot"
+	"github.com/raft/raft/internal/staging"
 	"github.com/raft/raft/internal/vfs"
 	"github.com/raft/raft/internal/wal"
 )
@@ -18,15 +17,25 @@ import (
 // a new fingerprint. Start the node with this directory, the same ID, and Peers that name just itself. It leads at once.
 // Then add others, from empty directories and with Config.Join. Sessions of clients continue.
 //
-// dataDir must be missing or empty, and no mount point. The backup is read into a new directory beside it, which gets its name at the end.
-// After an error dataDir is as before. The error matches [ErrCorrupt] if the backup is damaged or cut off,
-// [ErrUnsupported] if a later version of this library wrote it, and [fs.ErrExist] if dataDir has files.
+// r is read to its end. It may be compressed with gzip, and may be a file of a node's snapshots in place of a backup.
+//
+// dataDir must be missing or empty, apart from what a system keeps there, such as lost+found. It stays the same
+// directory, so it may be a mount point. After an error it is as before. After a crash no node starts on it, until
+// RestoreBackup is called again.
+//
+// The error matches [ErrCorrupt] if the backup is damaged, cut off or followed by other bytes. It matches
+// [ErrUnsupported] if a later version of this library wrote it or it is packed in another way, [fs.ErrExist] if
+// dataDir has files, and [ErrDataDirInUse] during another restore.
 func RestoreBackup(r io.Reader, dataDir string, member Member) error {
-	return backupError("restore a backup to "+dataDir, restoreBackup(r, dataDir, member))
+	dir, err := vfs.Resolve(dataDir)
+	if err == nil {
+		err = restoreBackup(vfs.OS(), r, dir, member)
+	}
+	return backupError("restore a backup to "+dataDir, err)
 }
 
 // InspectBackup reads and checks a whole backup. It returns the last entry that the backup covers, and the
-// size of its state. Errors are those of [RestoreBackup].
+// size of its state. Its input and its errors are those of [RestoreBackup].
 func InspectBackup(r io.Reader) (last EntryID, stateBytes int64, err error) {
 	source, m, err := openBackup(r)
 	if err == nil {
@@ -38,8 +47,17 @@ func InspectBackup(r io.Reader) (last EntryID, stateBytes int64, err error) {
 	return m.EntryID, stateBytes, nil
 }
 
-func openBackup(r io.Reader) (source *backup.Reader, m backupMetadata, err error) {
-	if source, err = backup.NewReader(r); err != nil {
+// openBackup returns the state in a backup or in a snapshot, and what belongs to it.
+func openBackup(r io.Reader) (state io.Reader, m backupMetadata, err error) {
+	r, start, err := backup.Unpack(r)
+	if err != nil {
+		return nil, m, err
+	}
+	if snapshot.Begins(start) {
+		return openSnapshotStream(r, "the snapshot")
+	}
+	source, err := backup.NewReader(r)
+	if err != nil {
 		return nil, m, err
 	}
 	if err := m.unmarshal(source.Metadata); err != nil {
@@ -48,56 +66,57 @@ func openBackup(r io.Reader) (source *backup.Reader, m backupMetadata, err error
 	return source, m, nil
 }
 
-// backupError converts an error of internal/backup to the error that users know.
+// openSnapshotStream is openBackup for the file of a snapshot.
+func openSnapshotStream(r io.Reader, name string) (io.Reader, backupMetadata, error) {
+	source, err := snapshot.NewStream(r, name)
+	if err != nil {
+		return nil, backupMetadata{}, err
+	}
+	m := SnapshotMetadata{EntryID: EntryID{Index(source.ID.Index), Term(source.ID.Term)}}
+	if m.unmarshal(source.Metadata) != nil || m.Term == 0 || m.Term > maxTerm {
+		return nil, backupMetadata{}, vfs.Corruptf(name, 0, "its metadata cannot be read")
+	}
+	return source, backupMetadata{m.EntryID, m.Sessions}, nil
+}
+
+// backupError converts an error of internal packages to the error that users know.
 func backupError(action string, err error) error {
-	switch {
-	case errors.Is(err, backup.ErrDamaged):
-		return fmt.Errorf("%w: cannot %s: %w", ErrCorrupt, action, err)
-	case errors.Is(err, backup.ErrNewer):
-		return fmt.Errorf("%w: cannot %s: %w", ErrUnsupported, action, err)
-	case err != nil:
-		return fmt.Errorf("raft: cannot %s: %w", action, err)
-	default:
+	if err == nil {
 		return nil
+	}
+	err = fmt.Errorf("raft: cannot %s: %w", action, err)
+	switch {
+	case errors.Is(err, backup.ErrDamaged), errors.As(err, new(*vfs.CorruptError)), errors.Is(err, vfs.ErrRottenVersion):
+		return matchingError{err, ErrCorrupt}
+	case errors.Is(err, backup.ErrNewer), errors.As(err, new(vfs.NewerError)), errors.Is(err, backup.ErrPacked):
+		return matchingError{err, ErrUnsupported}
+	case errors.Is(err, vfs.ErrLocked):
+		return matchingError{err, ErrDataDirInUse}
+	default:
+		return err
 	}
 }
 
-func restoreBackup(r io.Reader, dataDir string, member Member) error {
-	dir, err := vfs.Resolve(dataDir)
-	if err != nil {
-		return err
-	}
-	before, err := os.Stat(dir)
-	if err == nil {
-		if there, err := os.ReadDir(dir); err != nil || len(there) > 0 {
-			return fmt.Errorf("%w: want an empty directory, or none", iofs.ErrExist)
+// matchingError also matches a sentinel whose words would not fit.
+type matchingError struct {
+	error
+	sentinel error
+}
+
+func (e matchingError) Unwrap() []error { return []error{e.error, e.sentinel} }
+
+func restoreBackup(fs vfs.FS, r io.Reader, dir string, member Member) error {
+	return staging.Fill(fs, dir, func(fs vfs.FS) error {
+		source, m, err := openBackup(r)
+		if err != nil {
+			return err
 		}
-	}
-	source, m, err := openBackup(r)
-	if err != nil {
-		return err
-	}
-	unfinished := fmt.Sprintf("%s.unfinished-%016x", dir, drawNumber())
-	if before != nil { // the state may be secret
-		err = os.Mkdir(unfinished, before.Mode().Perm())
-	}
-	if err == nil {
-		err = writeRestored(source, m, unfinished, member)
-	}
-	if err == nil && before != nil {
-		err = os.Remove(dir) // fails if it has files by now, or is a mount point
-	}
-	if err == nil {
-		err = os.Rename(unfinished, dir)
-	}
-	if err != nil {
-		return errors.Join(err, os.RemoveAll(unfinished))
-	}
-	return vfs.OS().SyncDir(filepath.Dir(dir))
+		return writeRestored(fs, source, m, dir, member)
+	})
 }
 
 // writeRestored writes a data directory with the state of a backup.
-func writeRestored(source io.Reader, m backupMetadata, dir string, member Member) error {
+func writeRestored(fs vfs.FS, source io.Reader, m backupMetadata, dir string, member Member) error {
 	member.Role = Voter
 	disk := drawNumber()
 	alone := configuration{
@@ -115,7 +134,7 @@ func writeRestored(source io.Reader, m backupMetadata, dir string, member Member
 	if state.Term/termsPerRecovery > maxRecoveries {
 		return fmt.Errorf("%w: a log in term %d cannot begin anew once more", ErrInvalidChange, m.Term)
 	}
-	storage, err := openDiskStorage(vfs.OS(), dir, wal.Options{SegmentBytes: 64 << 10, Inline: true})
+	storage, err := openDiskStorage(fs, dir, wal.Options{SegmentBytes: 64 << 10, Inline: true})
 	if err != nil {
 		return err
 	}

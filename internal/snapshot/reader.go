@@ -84,7 +84,7 @@ func (s *Store) Scrub(id ID, pace vfs.Pace) error {
 	raw, err := s.Raw(id)
 	s.naming.Unlock()
 	switch {
-	case replaced != nil, info.foreign: // the recovery of a cluster leaves foreign ones
+	case replaced != nil, info.Foreign: // the recovery of a cluster leaves foreign ones
 		return nil
 	case errors.Is(err, ErrNotOpened), errors.As(err, new(*vfs.CorruptError)):
 		return err

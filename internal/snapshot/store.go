@@ -31,7 +31,7 @@ type Info struct {
 	Identity uint64 // distinguishes it from other files of the same snapshot
 	Err      error  // why it cannot be used, a *vfs.CorruptError; nil as far as is known
 
-	foreign bool // it had another fingerprint when the store was opened
+	Foreign bool // it had another fingerprint when the store was opened
 }
 
 // Options of a store. The zero value is fit for use.
@@ -136,20 +136,25 @@ func Open(fs vfs.FS, dir string, options Options) (*Store, error) {
 	return s, nil
 }
 
-// Newest returns the name of the newest whole snapshot in a directory that is not open; empty:
-// there is none. It looks into no file.
-func Newest(fs vfs.FS, dir string) (string, error) {
+// Names returns the names of the complete snapshots in a directory that is not open, the newest
+// first. It looks into no file.
+func Names(fs vfs.FS, dir string) ([]string, error) {
 	names, err := fs.List(dir)
 	if errors.Is(err, iofs.ErrNotExist) {
-		return "", nil
+		return nil, nil
 	}
-	newest := ""
-	for _, name := range names { // sorted, as snapshots are by age
-		if _, whole := parseFile(name); whole {
-			newest = name
-		}
-	}
-	return newest, err
+	slices.Reverse(names) // they were sorted, as snapshots are by age
+	return slices.DeleteFunc(names, func(name string) bool {
+		_, whole := parseFile(name)
+		return !whole
+	}), err
+}
+
+// IsWritten reports whether a [Writer] gives a file such a name, before or after its Commit.
+func IsWritten(name string) bool {
+	_, isWhole := parseFile(name)
+	_, isTemporary := parseName(name, tempSuffix, 3)
+	return isWhole || isTemporary
 }
 
 // Clean removes the leftovers of an interrupted process. Call it before anything is
@@ -249,7 +254,7 @@ func (s *Store) inspect(name string, id ID) (Info, error) {
 	p, err := s.examine(file, s.path(name), id)
 	var corrupt *vfs.CorruptError
 	if errors.As(err, &corrupt) {
-		info.Err, info.foreign = err, corrupt.Reason == ofAnotherCluster
+		info.Err, info.Foreign = err, corrupt.Reason == ofAnotherCluster
 		return info, nil
 	}
 	info.Identity = p.identity

@@ -93,10 +93,8 @@ func (s *Store) readHeader(file io.ReaderAt, name string, id ID) (header, error)
 	}
 	h, err := decodeHeader(b)
 	switch {
-	case errors.As(err, new(vfs.NewerError)):
-		return header{}, fmt.Errorf("%s: %w", name, err)
 	case err != nil:
-		return header{}, vfs.Corruptf(name, 0, "%v", err)
+		return header{}, headerError(name, err)
 	case h.id != id:
 		return header{}, vfs.Corruptf(name, 0, "it is the snapshot at %v, where the one at %v should be", h.id, id)
 	case h.fingerprint != s.options.Fingerprint:
@@ -104,6 +102,14 @@ func (s *Store) readHeader(file io.ReaderAt, name string, id ID) (header, error)
 	default:
 		return h, nil
 	}
+}
+
+// headerError adds the name of the file to an error of decodeHeader.
+func headerError(name string, err error) error {
+	if errors.As(err, new(vfs.NewerError)) {
+		return fmt.Errorf("%s: %w", name, err)
+	}
+	return vfs.Corruptf(name, 0, "%v", err)
 }
 
 // examine reads header and trailer of a whole file.

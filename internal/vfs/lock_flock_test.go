@@ -10,7 +10,7 @@ import (
 
 // NFS locks a file that is open for reading for readers only.
 func TestReadersShareALock(t *testing.T) {
-	name := filepath.Join(t.TempDir(), lockName)
+	name := filepath.Join(t.TempDir(), LockName)
 	must(t, os.WriteFile(name, nil, 0o644))
 	one, err := lock(name, os.O_RDONLY)
 	must(t, err)

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 )
 
 // Memory is a disk in memory that can crash and fail, for tests.
@@ -174,7 +175,7 @@ func (m *Memory) findFile(name string) (*node, error) {
 }
 
 var (
-	errNotDirectory = errors.New("not a directory")
+	errNotDirectory = syscall.ENOTDIR
 	errIsDirectory  = errors.New("is a directory")
 )
 
@@ -322,11 +323,19 @@ func (m *Memory) Rename(from, to string) error {
 }
 
 // Remove implements FS.
-func (m *Memory) Remove(name string) error {
+func (m *Memory) Remove(name string) error { return m.remove(name, m.findFile) }
+
+// RemoveDir implements FS.
+func (m *Memory) RemoveDir(dir string) error { return m.remove(dir, m.findDir) }
+
+func (m *Memory) remove(name string, find func(string) (*node, error)) error {
 	return m.do(Op{Kind: OpRemove, Name: name}, func() error {
-		n, err := m.findFile(name)
+		n, err := find(name)
 		if err != nil {
 			return err
+		}
+		if len(n.entries) > 0 || n.locked != nil {
+			return fs.ErrExist
 		}
 		at, err := m.findPlace(name)
 		if err != nil {
@@ -338,7 +347,12 @@ func (m *Memory) Remove(name string) error {
 }
 
 // List implements FS.
-func (m *Memory) List(dir string) ([]string, error) {
+func (m *Memory) List(dir string) ([]string, error) { return m.list(dir, false) }
+
+// ListAll implements FS.
+func (m *Memory) ListAll(dir string) ([]string, error) { return m.list(dir, true) }
+
+func (m *Memory) list(dir string, all bool) ([]string, error) {
 	names := []string{}
 	err := m.do(Op{Kind: OpList, Name: dir}, func() error {
 		n, err := m.findDir(dir)
@@ -346,7 +360,7 @@ func (m *Memory) List(dir string) ([]string, error) {
 			return err
 		}
 		for name, entry := range n.entries {
-			if !entry.isDir() {
+			if all || !entry.isDir() {
 				names = append(names, name)
 			}
 		}

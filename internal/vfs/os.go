@@ -6,14 +6,13 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 	"sync"
 	"syscall"
 )
 
-// lockName is the file inside a directory that Lock holds. It is never removed:
-// a process that removed it could leave two others holding locks on two files
-// of the same name.
-const lockName = "LOCK"
+// LockName is the file inside a directory that Lock holds. Only [RemoveLock] removes it.
+const LockName = "LOCK"
 
 // OS returns the file system of this machine. Its errors are *os.PathError or,
 // for Rename, *os.LinkError.
@@ -111,14 +110,26 @@ func (f *osFS) Remove(name string) error {
 	return remove(filepath.FromSlash(name))
 }
 
-func (f *osFS) List(dir string) ([]string, error) {
+func (f *osFS) RemoveDir(dir string) error {
+	dir = filepath.FromSlash(dir)
+	if info, err := os.Lstat(dir); err == nil && !info.IsDir() {
+		return &os.PathError{Op: "rmdir", Path: dir, Err: syscall.ENOTDIR}
+	}
+	return remove(dir)
+}
+
+func (f *osFS) List(dir string) ([]string, error) { return listOS(dir, false) }
+
+func (f *osFS) ListAll(dir string) ([]string, error) { return listOS(dir, true) }
+
+func listOS(dir string, all bool) ([]string, error) {
 	entries, err := os.ReadDir(filepath.FromSlash(dir))
 	if err != nil {
 		return nil, err
 	}
 	names := make([]string, 0, len(entries))
 	for _, entry := range entries {
-		if !entry.IsDir() && entry.Name() != lockName {
+		if all || !entry.IsDir() && entry.Name() != LockName {
 			names = append(names, entry.Name())
 		}
 	}
@@ -144,7 +155,7 @@ func (f *osFS) SyncDir(dir string) error {
 }
 
 func (f *osFS) Lock(dir string) (io.Closer, error) {
-	name := filepath.Join(filepath.FromSlash(dir), lockName)
+	name := filepath.Join(filepath.FromSlash(dir), LockName)
 	held, err := lock(name, os.O_RDWR|os.O_CREATE)
 	if f.tolerates(err) {
 		if held, err = lock(name, os.O_RDONLY); errors.Is(err, fs.ErrNotExist) {
@@ -187,6 +198,19 @@ func (l *dirLock) Close() error {
 		err = errors.Join(err, file.Close())
 	}
 	return err
+}
+
+// RemoveLock closes what Lock has returned, and removes its file.
+func RemoveLock(lock io.Closer) error {
+	l, ok := lock.(*dirLock)
+	if !ok {
+		return lock.Close()
+	}
+	name := filepath.Join(filepath.FromSlash(l.dir), LockName)
+	if runtime.GOOS == "windows" { // removes no file that somebody has locked
+		return errors.Join(l.Close(), os.Remove(name))
+	}
+	return errors.Join(os.Remove(name), l.Close()) // in this order, so that it is nobody else's lock
 }
 
 // osFile keeps the reads and writes of os.File, which go on until everything is

@@ -32,6 +32,12 @@ type FS interface {
 	// subdirectories and without what Lock may leave in it.
 	List(dir string) ([]string, error)
 
+	// ListAll is List with subdirectories, and with what Lock leaves.
+	ListAll(dir string) ([]string, error)
+
+	// RemoveDir removes an empty directory, and never a file or a symbolic link.
+	RemoveDir(dir string) error
+
 	// SyncDir makes durable which files are in a directory.
 	SyncDir(dir string) error
 

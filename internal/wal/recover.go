@@ -59,6 +59,9 @@ func (r *recovery) list() error {
 	if err != nil {
 		return err
 	}
+	if slices.Contains(names, UnfinishedName) {
+		return fmt.Errorf("%s: %w", r.log.dir, ErrUnfinished)
+	}
 	for _, name := range names {
 		if number, ok := fileNumber(name, segmentSuffix); ok {
 			r.files = append(r.files, number)

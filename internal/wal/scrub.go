@@ -97,23 +97,6 @@ func (r *recovery) scrubBatch(s *segment) (whole bool, err error) {
 	return true, nil
 }
 
-// Salvage returns the last state that can be read of a damaged log, or nil. It may be an old one.
-// The caller has locked the directory.
-func Salvage(fs vfs.FS, dir string) (state []byte) {
-	names, _ := fs.List(dir)
-	for _, name := range slices.Backward(names) {
-		if number, ok := fileNumber(name, segmentSuffix); ok && state == nil {
-			l := &Log{fs: fs, dir: dir}
-			_ = (&recovery{log: l}).replay(number, false) // as far as it gets
-			for _, s := range l.index.segments {
-				_ = s.file.Close() // it was only read
-			}
-			state = l.index.state
-		}
-	}
-	return state
-}
-
 // Owns reports whether a file in the directory of a log belongs to the log.
 func Owns(name string) bool {
 	_, isSegment := fileNumber(name, segmentSuffix)

@@ -33,6 +33,13 @@ func fileNumber(name, suffix string) (uint64, bool) {
 // that has lost all its segments must not start again empty.
 const markName = "begun"
 
+// UnfinishedName names an empty file that keeps Open from a directory which is being filled. It is
+// the name of a segment, so versions that do not know its meaning refuse the directory as damaged.
+const UnfinishedName = "ffffffffffffffff" + segmentSuffix
+
+// ErrUnfinished is returned by Open for a directory with that file.
+var ErrUnfinished = errors.New("it holds an unfinished restore of a backup: repeat the restore")
+
 // mark makes the mark, once there is a segment that must not get lost.
 func (l *Log) mark() error {
 	if l.marked {

@@ -1,0 +1,176 @@
+package raft_test
+
+import (
+	"archive/tar"
+	"bytes"
+	"compress/gzip"
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"testing/iotest"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+)
+
+func goldenBackup(t *testing.T) []byte {
+	whole, err := os.ReadFile("testdata/golden/version1.backup")
+	require.NoError(t, err)
+	return whole
+}
+
+// gzipped compresses each part as a member of one stream.
+func gzipped(t *testing.T, parts ...[]byte) []byte {
+	var b bytes.Buffer
+	for _, part := range parts {
+		z := gzip.NewWriter(&b)
+		_, err := z.Write(part)
+		require.NoError(t, errors.Join(err, z.Close()))
+	}
+	return b.Bytes()
+}
+
+// namesBelow returns all files and directories below a directory.
+func namesBelow(t *testing.T, dir string) (names []string) {
+	require.NoError(t, filepath.WalkDir(dir, func(name string, _ os.DirEntry, err error) error {
+		names = append(names, name)
+		return err
+	}))
+	return names
+}
+
+func TestRestoreKeepsItsDirectory(t *testing.T) {
+	whole := goldenBackup(t)
+	for _, name := range []string{".", "../volume/", "../link", "new/deep"} {
+		t.Run(name, func(t *testing.T) {
+			root := t.TempDir()
+			require.NoError(t, os.MkdirAll(root+"/volume/lost+found", 0o700))
+			require.NoError(t, os.MkdirAll(root+"/volume/snapshots/lost+found", 0o700))
+			require.NoError(t, os.Symlink("volume", root+"/link"))
+			require.NoError(t, os.Chmod(root, 0o500))
+			defer os.Chmod(root, 0o700)
+			t.Chdir(root + "/volume")
+			before, err := os.Stat(".")
+			require.NoError(t, err)
+			names := namesBelow(t, root)
+
+			require.ErrorIs(t, raft.RestoreBackup(bytes.NewReader(whole[:len(whole)-1]), name, newMember("b")), raft.ErrCorrupt)
+			require.Equal(t, names, namesBelow(t, root))
+
+			require.NoError(t, raft.RestoreBackup(bytes.NewReader(whole), name, newMember("b")))
+			after, err := os.Stat(root + "/link")
+			require.NoError(t, err)
+			require.True(t, os.SameFile(before, after))
+			require.Subset(t, namesBelow(t, root), names)
+			_, err = raft.VerifyDataDir(name)
+			require.NoError(t, err)
+		})
+	}
+}
+
+func TestRestoreLeavesADanglingLink(t *testing.T) {
+	t.Parallel()
+	root := t.TempDir()
+	require.NoError(t, os.Symlink("unmounted/data", root+"/link"))
+	before := namesBelow(t, root)
+	require.ErrorIs(t, raft.RestoreBackup(bytes.NewReader(goldenBackup(t)), root+"/link", newMember("b")), os.ErrNotExist)
+	require.Equal(t, before, namesBelow(t, root))
+}
+
+// A copy of the directory during a restore is what a killed process leaves.
+func TestNoNodeStartsOnAnUnfinishedRestore(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := newCluster(t, 1, repairing(t))
+		whole, busy, dir := goldenBackup(t), t.TempDir(), c.config("a").DataDir
+		restore := func(dir string) error { return raft.RestoreBackup(bytes.NewReader(whole), dir, newMember("a")) }
+		r, w := io.Pipe()
+		ended := make(chan error)
+		go func() { ended <- raft.RestoreBackup(r, busy, newMember("a")) }()
+		synctest.Wait()
+		require.ErrorIs(t, restore(busy), raft.ErrDataDirInUse)
+		require.NoError(t, os.CopyFS(dir, os.DirFS(busy)))
+		require.NoError(t, w.Close())
+		require.ErrorIs(t, <-ended, raft.ErrCorrupt)
+
+		m := c.build("a")
+		err := m.node.Start(t.Context())
+		m.node = nil
+		require.ErrorContains(t, err, "repeat the restore")
+		require.NotErrorIs(t, err, raft.ErrCorrupt)
+
+		require.NoError(t, os.Mkdir(dir+"/snapshots", 0o700))
+		for _, foreign := range []string{"/notes", "/snapshots/notes.tmp"} {
+			require.NoError(t, os.WriteFile(dir+foreign, nil, 0o600))
+			require.ErrorIs(t, restore(dir), os.ErrExist)
+			require.NoError(t, os.Remove(dir+foreign))
+		}
+		require.NoError(t, restore(dir))
+		c.start("a")
+		c.leader()
+		c.settled("one", "two")
+	})
+}
+
+func TestBackupIsWholeOnlyIfAllOfItsFileIs(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startCluster(t, 1, directories(t))
+		command := strings.Repeat("x", 600) // more than is read to tell the format
+		c.propose("a", command)
+		var copied bytes.Buffer
+		_, err := c.node("a").Backup(t.Context(), &copied)
+		require.NoError(t, err)
+		_, err = c.node("a").TakeSnapshot(t.Context())
+		require.NoError(t, err)
+		snap, err := os.ReadFile(c.newestFile("a", snapshotFiles))
+		require.NoError(t, err)
+		plain := copied.Bytes()
+		inspect := func(parts ...[]byte) error {
+			_, _, err := raft.InspectBackup(bytes.NewReader(slices.Concat(parts...)))
+			return err
+		}
+		for name, file := range map[string][]byte{
+			"plain": plain, "gzip": gzipped(t, plain), "members": gzipped(t, plain[:5], nil, plain[5:]),
+			"snapshot": snap, "gzip of a snapshot": gzipped(t, snap),
+		} {
+			require.Equal(t, []string{command}, restored(t, iotest.OneByteReader(bytes.NewReader(file)), "b").applied("b"), name)
+			for n := range file {
+				require.ErrorIs(t, inspect(file[:n]), raft.ErrCorrupt, "%s, cut at %d", name, n)
+			}
+			for _, more := range [][]byte{{'\n'}, make([]byte, 100), file} {
+				require.ErrorIs(t, inspect(file, more), raft.ErrCorrupt, name)
+			}
+			for n := len(file) - 8; n < len(file); n++ {
+				require.ErrorIs(t, inspect(file[:n], []byte{^file[n]}, file[n+1:]), raft.ErrCorrupt, "%s, byte %d", name, n)
+			}
+			_, _, err := raft.InspectBackup(io.MultiReader(bytes.NewReader(file), failingReader{io.ErrClosedPipe}))
+			require.ErrorIs(t, err, io.ErrClosedPipe, name)
+			require.NotErrorIs(t, err, raft.ErrCorrupt, name)
+		}
+		for n := range snap {
+			require.ErrorIs(t, inspect(snap[:n], []byte{^snap[n]}, snap[n+1:]), raft.ErrCorrupt, "byte %d", n)
+		}
+	})
+}
+
+func TestOtherPackingsAreNamed(t *testing.T) {
+	t.Parallel()
+	var archive bytes.Buffer
+	require.NoError(t, tar.NewWriter(&archive).WriteHeader(&tar.Header{Name: "raft.bak"}))
+	for words, file := range map[string][]byte{
+		"a tar": archive.Bytes(), "tar archive": gzipped(t, archive.Bytes()), "twice": gzipped(t, gzipped(t, goldenBackup(t))),
+		"zstd": {0x28, 0xb5, 0x2f, 0xfd, 4}, "bzip2": []byte("BZh91AY"),
+	} {
+		_, _, err := raft.InspectBackup(bytes.NewReader(file))
+		require.ErrorIs(t, err, raft.ErrUnsupported)
+		require.NotErrorIs(t, err, raft.ErrCorrupt)
+		require.ErrorContains(t, err, words)
+	}
+}

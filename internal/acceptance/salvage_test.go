@@ -1,0 +1,48 @@
+package raft_test
+
+import (
+	"bytes"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+)
+
+func TestDamagedSurvivorYieldsItsNewestGoodSnapshot(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startCluster(t, 1, directories(t))
+		dir, commands := c.config("a").DataDir, []string{"first" + strings.Repeat("x", 600<<10), "second"}
+		var files []string
+		for _, command := range commands {
+			c.propose("a", command)
+			_, err := c.node("a").TakeSnapshot(t.Context())
+			require.NoError(t, err)
+			files = append(files, c.newestFile("a", snapshotFiles))
+		}
+		c.propose("a", "third")
+		_, err := raft.SalvageBackup(dir, io.Discard)
+		require.ErrorIs(t, err, raft.ErrDataDirInUse)
+		c.stop("a")
+		c.rot("a", logFiles, "third")
+
+		for i, file := range slices.Backward(files) {
+			before := contents(t, dir)
+			var copied bytes.Buffer
+			_, err := raft.SalvageBackup(dir, &copied)
+			require.NoError(t, err)
+			require.True(t, maps.Equal(before, contents(t, dir)))
+			require.Equal(t, commands[:i+1], restored(t, &copied, "b").applied("b"))
+			flipAt(t, file, 500<<10)
+		}
+		_, err = raft.SalvageBackup(dir, io.Discard)
+		require.ErrorIs(t, err, raft.ErrCorrupt)
+		_, err = raft.SalvageBackup(t.TempDir(), io.Discard)
+		require.ErrorIs(t, err, raft.ErrNoData)
+	})
+}

@@ -1,0 +1,78 @@
+package wal
+
+import (
+	"io"
+	"slices"
+
+	"github.com/raft/raft/internal/vfs"
+)
+
+// Reading a log that Open refuses. Nothing here changes a file, and the caller has locked the directory.
+
+// segmentNumbers returns those of the segments in a directory, in order.
+func segmentNumbers(fs vfs.FS, dir string) (numbers []uint64) {
+	names, _ := fs.List(dir) // Open has reported the error
+	for _, name := range names {
+		if number, ok := fileNumber(name, segmentSuffix); ok {
+			numbers = append(numbers, number)
+		}
+	}
+	return numbers
+}
+
+// replayPart reads segments up to the first damage or gap. It returns a log with what came before,
+// also with an error. The caller abandons that log.
+func replayPart(fs vfs.FS, dir string, numbers []uint64) (l *Log, err error) {
+	l = &Log{fs: fs, dir: dir, lock: io.NopCloser(nil), failed: errReadOnly, releasing: make(chan struct{})}
+	r, all := &recovery{log: l}, segmentNumbers(fs, dir)
+	for _, number := range numbers {
+		isLast := !slices.Contains(all, number+1)
+		if err := r.replay(number, isLast); err != nil || isLast {
+			return l, err
+		}
+	}
+	return l, nil
+}
+
+// Salvage returns the last state that can be read of a damaged log, or nil. It may be an old one.
+func Salvage(fs vfs.FS, dir string) []byte {
+	for _, number := range slices.Backward(segmentNumbers(fs, dir)) {
+		l, _ := replayPart(fs, dir, []uint64{number})
+		_ = l.Abandon() // it was only read
+		if l.index.state != nil {
+			return l.index.state
+		}
+	}
+	return nil
+}
+
+// Damage returns the first damage in each segment, some of it twice.
+func Damage(fs vfs.FS, dir string) (found []error) {
+	numbers := segmentNumbers(fs, dir)
+	for i := range numbers {
+		l, err := replayPart(fs, dir, numbers[i:min(i+2, len(numbers))]) // only the next one tells where a segment ends
+		_ = l.Abandon()                                                  // it was only read
+		if err != nil {
+			found = append(found, err)
+		}
+	}
+	return found
+}
+
+// UpToDamage returns the log as it was before its first damaged batch, to be read and abandoned.
+// Entries before its first segment count as compacted.
+func UpToDamage(fs vfs.FS, dir string) *Log {
+	l, _ := replayPart(fs, dir, segmentNumbers(fs, dir))
+	x := &l.index
+	if len(x.segments) > 0 {
+		l.active().end = x.last.Index // its header may be the damage
+	}
+	absent := x.last.Index
+	for _, s := range x.segments {
+		if len(s.spans) > 0 {
+			absent = min(absent, s.spans[0].first-1)
+		}
+	}
+	x.compacted.Index = max(x.compacted.Index, absent)
+	return l
+}
