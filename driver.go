@@ -41,6 +41,7 @@ type driver struct {
 
 	backlog         backlog
 	demotion        demotion
+	survey          survey
 	compaction      compaction
 	comparison      comparison
 	addresses       addresses
@@ -165,6 +166,7 @@ func (d *driver) advance(now time.Duration, events []any, batches []*batch) work
 	d.advanceMembership(now)
 	d.advanceReads(now)
 	d.askForCommit(now)
+	d.advanceSurvey(now)
 	d.advanceComparison(now)
 	d.finishResolutions()
 	effects := d.core.finish(now)

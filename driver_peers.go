@@ -19,10 +19,16 @@ func (d *driver) admitRequest(now time.Duration, event any) {
 		d.handleQuestion(now, question, e.respond)
 		return
 	}
+	call, isCall := e.request.(*ForwardRequest)
+	if id := d.core.settings.id; isCall && call.Kind == ForwardStatus && d.core.settings.fingerprint == [16]byte{} {
+		err := fmt.Errorf("%w: %s has no data, and waits to be added", ErrOtherDisk, id)
+		d.work.replies = append(d.work.replies, reply{respond: e.respond, response: err})
+		return
+	}
 	if !d.isAdmitted(now, e) {
 		return
 	}
-	if call, ok := e.request.(*ForwardRequest); ok {
+	if isCall {
 		d.handleForward(now, call, e.respond)
 		return
 	}
@@ -130,7 +136,9 @@ func (c *core) checkHeader(h Header) error {
 	founding := c.configurationAt(c.commitIndex).founding // an uncommitted one may still be replaced
 	otherDisk, waits := !c.isFor(h.Disk), c.settings.fingerprint == [16]byte{}
 	switch {
-	case h.Fingerprint != c.settings.fingerprint && !(otherDisk && waits) || h.Group != 0:
+	case h.Fingerprint != c.settings.fingerprint && waits && !otherDisk:
+		return fmt.Errorf("%w: %s has no data, and belongs to no cluster yet", ErrWrongCluster, c.settings.id)
+	case h.Fingerprint != c.settings.fingerprint && !waits || h.Group != 0:
 		return fmt.Errorf("%w: %s has fingerprint %x, %s has %x: they were founded with other names, Peers or addresses, or one of them was recovered", ErrWrongCluster, h.From, h.Fingerprint, c.settings.id, c.settings.fingerprint)
 	case h.To != c.settings.id || h.From == c.settings.id || !h.From.valid():
 		return fmt.Errorf("%w: from %q to %q arrived at %q: look at the addresses in Peers", ErrWrongNode, h.From, h.To, c.settings.id)
@@ -187,6 +195,8 @@ func (d *driver) admitAnswer(now time.Duration, event any) {
 		d.handleChecksumAnswer(now, e)
 	case isCall && call == d.backlog.question:
 		d.handleCommitAnswer(e)
+	case isCall && call.Kind == ForwardStatus:
+		d.handleSurveyAnswer(e)
 	case isCall:
 		d.handleForwardAnswer(call, e)
 	case isVote && vote.Disk == whichDisk:
@@ -436,6 +446,9 @@ func (d *driver) updateAddresses() map[NodeID]string {
 	}
 	a.changed, a.builtFor = false, c.reconfigured
 	book := map[NodeID]string{}
+	for _, id := range d.survey.asking {
+		book[id] = a.configured[id]
+	}
 	for _, p := range c.peers {
 		if address := a.current[p.id]; address != "" {
 			book[p.id] = address

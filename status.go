@@ -133,7 +133,7 @@ func (s *Status) addf(cause Cause, format string, args ...any) {
 
 // clone copies what a status may share with the configuration, or with the last status of a stopped node.
 func (s Status) clone() Status {
-	s.Members, s.Causes = slices.Clone(s.Members), slices.Clone(s.Causes)
+	s.Members, s.Causes, s.OtherCluster = slices.Clone(s.Members), slices.Clone(s.Causes), slices.Clone(s.OtherCluster)
 	for i, m := range s.Members {
 		s.Members[i].Metadata = slices.Clone(m.Metadata)
 	}
@@ -195,9 +195,10 @@ func (d *driver) statusWith(now time.Duration, applied Index, shortage error) St
 		Members:            append([]Member(nil), c.configuration.members...),
 		ConfigurationIndex: c.configuration.index, Joint: c.configuration.isJoint(),
 		SnapshotIndex: c.snapshot.Index, SnapshotBytes: d.compaction.size,
-		Receiving:  c.incoming.status(now),
-		Refused:    d.refused,
-		Comparison: d.comparison.status(),
+		Receiving:    c.incoming.status(now),
+		Refused:      d.refused,
+		Comparison:   d.comparison.status(),
+		OtherCluster: append([]NodeID(nil), d.survey.foreign...),
 	}
 	s.Fingerprint, s.Founding = c.clusterIdentity()
 	d.explain(now, &s, shortage)
@@ -296,6 +297,7 @@ func (d *driver) explain(now time.Duration, s *Status, shortage error) {
 			s.addf(CausePeerRefused, "%s is turned away: %s", id, d.rejected[id])
 		}
 	}
+	s.addReason(CauseOtherCluster, d.survey.finding())
 	s.addReason(CauseStatesDiffer, d.comparison.result.finding())
 }
 

@@ -1,0 +1,77 @@
+package raft
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+// A node asks its Config.Peers from time to time whether they belong to its cluster. After a restore
+// or a recovery they need not be members, so no other message would show that there are two clusters.
+
+// surveyTimeouts is how many election timeouts lie between two surveys.
+const surveyTimeouts = 10
+
+// survey is what a driver knows about the clusters of its Config.Peers.
+type survey struct {
+	dueAt   time.Duration // 0: not set yet
+	asking  []NodeID      // whose answers are outstanding
+	foreign []NodeID      // those of another cluster, sorted
+}
+
+// advanceSurvey asks those of Config.Peers with which this node has no other contact. The question is
+// one for the status, which changes nothing in any release.
+func (d *driver) advanceSurvey(now time.Duration) {
+	c, s, timeout := d.core, &d.survey, d.core.settings.electionTimeout
+	if s.dueAt == 0 || c.configuration.index == 0 {
+		s.dueAt = now + 2*timeout
+	}
+	if now < s.dueAt {
+		return
+	}
+	s.dueAt, s.asking = now+surveyTimeouts*timeout, nil
+	for _, id := range sortedKeys(d.settings.peers) {
+		if p := c.peer(id); id == c.settings.id || id == c.leader || p != nil && p.isHeard() && now < p.contact+timeout {
+			s.foreign = without(s.foreign, id)
+			continue
+		}
+		call := &ForwardRequest{Header: c.header(id, 0), Kind: ForwardStatus}
+		call.Founding = c.configurationAt(c.commitIndex).founding // an uncommitted one may still be replaced
+		s.asking, d.addresses.changed = append(s.asking, id), true
+		d.work.requests = append(d.work.requests, request{to: id, message: call, term: c.currentTerm, role: c.role, timeout: 4 * timeout})
+	}
+}
+
+// handleSurveyAnswer records whether a peer answers for another cluster, and warns when it begins to.
+func (d *driver) handleSurveyAnswer(e answered) {
+	s := &d.survey
+	s.asking, d.addresses.changed = without(s.asking, e.from), true
+	switch at, isKnown := slices.BinarySearch(s.foreign, e.from); {
+	case !isOtherCluster(e.err):
+		s.foreign = without(s.foreign, e.from)
+	case !isKnown:
+		s.foreign = slices.Insert(slices.Clone(s.foreign), at, e.from)
+		d.core.warn("found another cluster", e.from, "%s: %s", s.finding(), wordsOf(e.err))
+	}
+}
+
+// isOtherCluster reports whether a refusal comes from a node of another cluster. Up to version 0.2.0
+// an empty node refuses in the same way, and names a fingerprint of zeros.
+func isOtherCluster(err error) bool {
+	return errors.Is(err, ErrWrongCluster) && !strings.Contains(err.Error(), fmt.Sprintf("%x", [16]byte{}))
+}
+
+// finding says in words what is wrong, if anything.
+func (s *survey) finding() string {
+	if len(s.foreign) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%v of its Peers belong to another cluster, which may take writes too: correct Peers, or keep one cluster and let the other nodes join it with empty directories", s.foreign)
+}
+
+// without returns a copy of ids that lacks id.
+func without(ids []NodeID, id NodeID) []NodeID {
+	return slices.DeleteFunc(slices.Clone(ids), func(other NodeID) bool { return other == id })
+}
