@@ -239,6 +239,10 @@ func (c *core) handleInstallSnapshot(now time.Duration, e snapshotChunk) {
 		c.replySnapshot(e, 0, 0)
 		return
 	}
+	if err := c.checkSnapshot(EntryID{r.LastIndex, r.LastTerm}); err != nil {
+		c.reply(e.respond, err, promise{})
+		return
+	}
 	if c.log.matches(r.LastIndex, r.LastTerm) && isSameFounding(r.Founding, c.configuration.founding) {
 		c.commitTo(r.LastIndex) // a snapshot covers only committed entries
 	}
@@ -253,6 +257,15 @@ func (c *core) handleInstallSnapshot(now time.Duration, e snapshotChunk) {
 	}
 	c.partial = r.LastIndex
 	c.out.chunks = append(c.out.chunks, e)
+}
+
+// checkSnapshot stops the node if its committed entries rule out the last entry of a snapshot, which is
+// committed too (§3.6.3, State Machine Safety).
+func (c *core) checkSnapshot(last EntryID) error {
+	if committed, settled, compacted := c.verdict(last); committed || !settled || compacted != nil {
+		return nil
+	}
+	return c.fail(fmt.Errorf("raft: node %s: a snapshot of entry %d of term %d conflicts with the committed entries (commit index %d): a member lost data, or members of two clusters were mixed", c.settings.id, last.Index, last.Term, c.commitIndex))
 }
 
 // endNeedlessTransfer gives up an incomplete snapshot once the log has all that it covers, because
@@ -324,6 +337,9 @@ func (c *core) handleChunkStored(now time.Duration, e chunkStored) {
 // Until the replacement is durable this node takes part in no election: its log is neither the old
 // one nor the new one.
 func (c *core) install(now time.Duration, s SnapshotMetadata) error {
+	if err := c.checkSnapshot(s.EntryID); err != nil {
+		return err
+	}
 	if s.Index > c.snapshot.Index {
 		c.snapshot = s.EntryID
 	}
