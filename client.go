@@ -369,17 +369,17 @@ func (n *Node) Read(ctx context.Context, options ReadOptions) (Index, error) {
 	if options.Level < ReadLocal && options.MinIndex == 0 && options.MaxStaleness <= 0 {
 		return n.readTogether(ctx, options.Level)
 	}
-	return n.readAlone(ctx, options)
+	return n.readAlone(ctx, &readWait{options: options})
 }
 
 // readAlone waits for a read whose options keep it from sharing a group.
-func (n *Node) readAlone(ctx context.Context, options ReadOptions) (Index, error) {
+func (n *Node) readAlone(ctx context.Context, w *readWait) (Index, error) {
 	type end struct {
 		index Index
 		err   error
 	}
 	ended := make(chan end, 1)
-	w := &readWait{options: options, done: func(index Index, err error) { ended <- end{index, err} }}
+	w.done = func(index Index, err error) { ended <- end{index, err} }
 	if err := n.inbox.enqueueRead(w); err != nil {
 		return 0, err
 	}

@@ -184,10 +184,11 @@ func (c *core) leaseEnd() time.Duration {
 // the read.
 type readWait struct {
 	done
-	options ReadOptions
-	notify  func() // called if the read is slow; may be nil
-	remote  bool   // from another member, which itself waits until it has applied the index
-	others  int    // how many more readers it stands for; only the loop uses it once it has the read
+	options   ReadOptions
+	notify    func() // called if the read is slow; may be nil
+	remote    bool   // from another member, which itself waits until it has applied the index
+	forwarded bool   // a leader has said that MinIndex is committed
+	others    int    // how many more readers it stands for; only the loop uses it once it has the read
 
 	// Guarded by the inbox's mu.
 	dequeued  bool // the loop has it
@@ -230,8 +231,9 @@ func (r *reads) renew(level ReadLevel, at time.Duration, index Index) {
 
 // appliedWait is a read that waits until this node has applied an entry.
 type appliedWait struct {
-	index Index
-	wait  *readWait
+	index    Index
+	wait     *readWait
+	promised Index // a leader has said that this entry is committed, and has to deliver it
 }
 
 // reads holds the reads that wait in a driver.
@@ -336,6 +338,7 @@ func (d *driver) advanceReads(now time.Duration) {
 		d.askLeader(now)
 	}
 	d.finishAppliedReads()
+	d.endStrandedReads(now)
 	d.notifySlowReaders(now)
 }
 
@@ -505,7 +508,10 @@ func (d *driver) confirm(b readBatch, index Index) {
 // read from another member ends at once.
 func (d *driver) awaitApplied(w *readWait, index Index) {
 	r := &d.reads
-	index = max(index, w.options.MinIndex)
+	promised := index
+	if index = max(index, w.options.MinIndex); w.forwarded {
+		promised = index
+	}
 	if w.remote {
 		d.endWait(w.done, index, nil)
 		return
@@ -517,7 +523,7 @@ func (d *driver) awaitApplied(w *readWait, index Index) {
 	at, _ := slices.BinarySearchFunc(r.applies, index, func(a appliedWait, index Index) int {
 		return cmp.Or(cmp.Compare(a.index, index), -1) // after those of the same index
 	})
-	r.applies = slices.Insert(r.applies, at, appliedWait{index, w})
+	r.applies = slices.Insert(r.applies, at, appliedWait{index: index, wait: w, promised: promised})
 	r.count += 1 + w.others
 	r.unnotified = true
 }
@@ -533,6 +539,31 @@ func (d *driver) finishAppliedReads() {
 		ready++
 	}
 	r.applies = slices.Delete(r.applies, 0, ready)
+}
+
+// endStrandedReads ends the waits for entries that a leader has promised and does not deliver. No leader
+// has called for 10 election timeouts, which leaves time for an election, or only heartbeats arrive.
+func (d *driver) endStrandedReads(now time.Duration) {
+	c, r := d.core, &d.reads
+	var err error
+	switch {
+	case len(r.applies) == 0:
+		return
+	case c.leader == "" && now >= c.leaderContact+10*c.settings.electionTimeout:
+		err = d.notLeader()
+	case d.isStalled(now):
+		err = fmt.Errorf("%w: committed entries do not reach node %s", ErrNotAccepted, c.settings.id)
+	default:
+		return
+	}
+	r.applies = slices.DeleteFunc(r.applies, func(a appliedWait) bool {
+		isStranded := a.promised > c.commitIndex
+		if isStranded {
+			d.endWait(a.wait.done, 0, err)
+			r.count -= 1 + a.wait.others
+		}
+		return isStranded
+	})
 }
 
 // endStaleReads ends the reads that another leader was to confirm, or the same one in another term.

@@ -136,17 +136,24 @@ func (n *Node) forward(ctx context.Context, leader NodeID, kind ForwardKind, dat
 		return Result{}, commandError(ctx, err)
 	}
 	if kind.isAboutMembers() { // the change is committed, even if this node is removed or cut off before it applies it
-		_, _ = n.Read(asking, ReadOptions{Level: ReadLocal, MinIndex: result.Index})
+		_ = n.awaitForwarded(asking, result.Index)
 		return result, err
 	}
-	if _, lost := n.Read(ctx, ReadOptions{Level: ReadLocal, MinIndex: result.Index}); lost != nil {
+	if lost := n.awaitForwarded(ctx, result.Index); lost != nil {
 		return Result{}, &OutcomeUnknownError{Index: result.Index, Term: result.Term, Cause: lost}
 	}
 	return result, err
 }
 
+// awaitForwarded waits until this node has applied an entry that the leader has committed for it, or
+// until it is clear that the entry does not arrive.
+func (n *Node) awaitForwarded(ctx context.Context, index Index) error {
+	_, err := n.readAlone(ctx, &readWait{options: ReadOptions{Level: ReadLocal, MinIndex: index}, forwarded: true})
+	return err
+}
+
 // cancelWithLeadership ends a call one election timeout after this node has lost contact with the
-// leader, or has seen another term. It polls, because a learner that is cut off keeps its leader.
+// leader, or has seen another term.
 func (n *Node) cancelWithLeadership(ctx context.Context, leader NodeID, cancel context.CancelFunc) {
 	for term := n.Status().Term; n.pause(ctx, n.config.HeartbeatInterval); {
 		own, _ := n.lookUp(ctx, n.config.ID)

@@ -258,7 +258,8 @@ func (n *Node) Err() error {
 // With Config.ForwardProposals, a member that does not lead forwards the command to the leader,
 // once. The same errors apply. [ErrUnreachable], and [ErrOverloaded] from a leader with too many
 // forwarded commands under way, also mean that the command is not in the log. If ctx has no
-// deadline, the leader has 10 election timeouts to answer.
+// deadline, the leader has 10 election timeouts to answer. If this member then has no leader for as
+// long, and still lacks the entry, the outcome is unknown.
 func (n *Node) Propose(ctx context.Context, command []byte) (Result, error) {
 	if err := n.checkCommand(command); err != nil {
 		return Result{}, err
