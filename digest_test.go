@@ -48,7 +48,7 @@ func (d *driver) hash() uint64 {
 	fmt.Fprintln(h, d.reconfiguration.words()...)
 	fmt.Fprintln(h, d.reads.words()...)
 	b := d.backlog
-	fmt.Fprintln(h, b.first, b.target, b.targetAt, b.currentUntil, b.applied, b.movedAt, b.question != nil, b.askAt, d.demotion, d.survey)
+	fmt.Fprintln(h, b.first, b.target, b.targetAt, b.currentUntil, b.applied, b.movedAt, b.question != nil, b.askAt, d.demotion, d.survey, d.holdsCalls)
 	for _, r := range d.resolutions {
 		fmt.Fprintln(h, r.EntryID)
 	}

@@ -30,6 +30,8 @@ type driver struct {
 	kept     Index        // a DurableStateMachine has this from before a repair, and the sessions have to catch up with it
 	applying bool         // the applier has a task
 
+	holdsCalls bool // until this node leads, see [core.isAboutToLead]
+
 	unfinished      []sized // this leader's batches that are not yet both applied and on its own disk, in order
 	unfinishedBytes int     // their sizes added up
 
@@ -147,7 +149,7 @@ func newDriver(c *core, settings driverSettings) *driver {
 	return &driver{
 		core: c, settings: settings, verify: invariants.Checked, rejected: map[NodeID]string{}, loggedAt: map[NodeID]time.Duration{},
 		compaction: compaction{fresh: true}, addresses: newAddresses(settings.peers), comparison: comparison{source: settings.checksums},
-		demotion: newDemotion(c, settings),
+		demotion: newDemotion(c, settings), holdsCalls: c.isAboutToLead(0),
 	}
 }
 
@@ -160,6 +162,7 @@ func (d *driver) advance(now time.Duration, events []any, batches []*batch) work
 	}
 	d.advanceReadiness(now)
 	d.step(now, tick{})
+	d.holdsCalls = d.holdsCalls && d.core.isAboutToLead(now)
 	for _, b := range batches {
 		d.propose(now, b)
 	}
@@ -318,6 +321,8 @@ func (d *driver) finishBatches() {
 // them gets all of them, to refuse them.
 func (d *driver) proposalRoom() int {
 	switch c := d.core; {
+	case d.holdsCalls:
+		return 0
 	case c.role != Leader:
 		return math.MaxInt
 	case c.handover != nil || c.departure > 0:

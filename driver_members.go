@@ -147,6 +147,10 @@ func (d *driver) handleChangeWanted(now time.Duration, e changeWanted) { d.chang
 // member that they add, or is nil if the disks are not known yet.
 func (d *driver) change(now time.Duration, e changeWanted, disks map[NodeID]uint64) {
 	c, r := d.core, &d.reconfiguration
+	if d.holdsCalls && len(r.early) < maxEarly {
+		r.early = append(r.early, e)
+		return
+	}
 	if c.role != Leader {
 		d.endWait(e.done, 0, d.notLeader())
 		return
@@ -206,7 +210,7 @@ const maxEarly = 64
 // handleTransferWanted starts to hand over leadership.
 func (d *driver) handleTransferWanted(now time.Duration, e transferWanted) {
 	c := d.core
-	if c.role != Leader {
+	if c.role != Leader && !d.holdsCalls { // the only voter knows the answer before it leads
 		d.endWait(e.done, 0, d.notLeader())
 		return
 	}
@@ -249,7 +253,7 @@ func (d *driver) advanceMembership(now time.Duration) {
 	d.finishChange()
 	d.finishHandover(now)
 	d.followMoves(now)
-	if len(r.early) > 0 && d.core.role == Leader && d.core.committedInTerm() {
+	if len(r.early) > 0 && !d.holdsCalls && (d.core.role != Leader || d.core.committedInTerm()) {
 		early := r.early
 		r.early = nil
 		for _, e := range early {
@@ -541,7 +545,7 @@ func (d *driver) handleDisk(now time.Duration, question Index, e answered) {
 	switch {
 	case errors.Is(e.err, ErrWrongCluster):
 		d.endInquiry(q)
-		d.endWait(q.done, 0, fmt.Errorf("%w: %w", ErrInvalidChange, e.err))
+		d.endWait(q.done, 0, fmt.Errorf("%w: %w: %w", ErrInvalidChange, ErrCannotFollow, e.err))
 	case q.isProbe:
 		d.endInquiry(q)
 		d.endWait(q.done, Index(cmp.Or(response, new(VoteResponse)).Incarnation), nil)

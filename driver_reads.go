@@ -273,7 +273,7 @@ func (d *driver) handleRead(now time.Duration, w *readWait) {
 		d.awaitApplied(w, 0)
 	case fresh.known && o.MaxStaleness > 0 && now-fresh.at <= o.MaxStaleness:
 		d.awaitApplied(w, fresh.index)
-	case c.leader == "":
+	case c.leader == "" && !d.holdsCalls:
 		d.endWait(w.done, 0, d.notLeader())
 	case o.Level == ReadLinearizable && c.holdsLease(now):
 		r.renew(ReadLinearizable, now, c.commitIndex)
@@ -296,7 +296,7 @@ func (d *driver) leaseEnd() time.Duration {
 func (d *driver) gather(now time.Duration, w *readWait) {
 	c, r := d.core, &d.reads
 	index, known := c.readIndex()
-	if !known {
+	if !known || d.holdsCalls {
 		index = 0
 	}
 	if d.lastHasBegun() {
@@ -416,7 +416,7 @@ func (r *reads) dequeue() readBatch {
 // askLeader asks the leader about the first batch, unless that question is under way.
 func (d *driver) askLeader(now time.Duration) {
 	c, r := d.core, &d.reads
-	if len(r.batches) == 0 || r.call != nil {
+	if len(r.batches) == 0 || r.call != nil || d.holdsCalls {
 		return
 	}
 	b := &r.batches[0]
@@ -569,7 +569,11 @@ func (d *driver) endStrandedReads(now time.Duration) {
 // endStaleReads ends the reads that another leader was to confirm, or the same one in another term.
 func (d *driver) endStaleReads() {
 	c, r := d.core, &d.reads
-	if len(r.batches) > 0 && (r.term != c.currentTerm || r.leader != c.leader) {
+	if r.leader == "" && (d.holdsCalls || c.role == Leader) { // they were held until this node leads
+		r.term, r.leader = c.currentTerm, c.leader
+		return
+	}
+	if len(r.batches) > 0 && (r.term != c.currentTerm || r.leader != c.leader || r.leader == "") {
 		d.endUnconfirmed(d.notLeader())
 	}
 }

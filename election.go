@@ -82,6 +82,12 @@ func (c *core) campaign(now time.Duration) {
 	c.askForVotes(VoteRequest{Term: c.currentTerm + 1, PreVote: true}, promise{})
 }
 
+// isAboutToLead reports whether this node is the only voter, and only waits for the end of its quiet
+// time or for its own vote. The driver holds calls until then, because no other node could take them.
+func (c *core) isAboutToLead(now time.Duration) bool {
+	return c.leader == "" && c.soleVoter() && c.ending == nil && !c.diskHangs(now, c.settings.electionTimeout)
+}
+
 // mayLead reports whether this node is a voter, or was one until a change that is not known to be
 // committed. In the second case its log may be the longest, so that no other node can win (§4.2.2).
 // It then does not count its own vote, and leads only until the change ends.

@@ -17,7 +17,7 @@ import (
 // waits for all of this. It ignores the Role of member.
 //
 // The error matches [ErrCannotFollow] if the node does not answer for 10 election timeouts or
-// cannot keep up, and [ErrWrongCluster] if it is configured for another cluster. A new member that
+// cannot keep up, and [ErrWrongCluster] too if it belongs to another cluster. A new member that
 // does not become a voter is removed again. This also happens if ctx ends, and AddVoter waits up to
 // 10 election timeouts for it. A forwarded call does not wait for that, and the leader knows only
 // the deadline of ctx: if ctx is cancelled earlier, the member may still become a voter.
