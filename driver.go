@@ -62,7 +62,7 @@ type driverSettings struct {
 	durableMachine    bool // the state machine is a DurableStateMachine
 	peers             map[NodeID]string
 	returnsAs         MemberRole // if not 0, the disk replaces a damaged one, so the state machine may be ahead of the log
-	asksToJoin        bool       // the node asks to become a voter
+	asksToVote        bool       // the node asks to become a voter
 
 	checksums        checksumSource
 	compareInterval  time.Duration

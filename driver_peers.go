@@ -144,6 +144,8 @@ func (c *core) checkHeader(h Header) error {
 		return fmt.Errorf("%w: from %q to %q arrived at %q: look at the addresses in Peers", ErrWrongNode, h.From, h.To, c.settings.id)
 	case !isSameFounding(h.Founding, founding) && !(otherDisk && c.standsAlone()):
 		return fmt.Errorf("%w: %s belongs to founding %016x, %s to founding %016x: two clusters have the same name, Peers and addresses, and one calls at an address of the other", ErrWrongCluster, h.From, h.Founding, c.settings.id, founding)
+	case otherDisk && c.settings.asksToJoin && c.joined && !c.counts(c.configuration):
+		return fmt.Errorf("%w: node %s has a new disk, and asks the cluster of %s to take it in", ErrOtherDisk, c.settings.id, h.From)
 	case otherDisk && h.Disk == anyFounder:
 		return fmt.Errorf("%w: the cluster of %s has not heard from node %s since it was founded, and this storage waits to be added: remove the member, then add it", ErrOtherDisk, h.From, c.settings.id)
 	case otherDisk:

@@ -178,7 +178,7 @@ func newDemotion(c *core, settings driverSettings) demotion {
 	return demotion{mayBeDemoted: settings.returnsAs == Learner || own.Role == Learner && changedSince && c.counts(c.configuration)}
 }
 
-func (d *driver) isMeantToVote() bool { return d.settings.asksToJoin || d.settings.returnsAs == Voter }
+func (d *driver) isMeantToVote() bool { return d.settings.asksToVote || d.settings.returnsAs == Voter }
 
 // followRole looks at the configurations that were committed since its last call.
 func (d *driver) followRole() {

@@ -392,7 +392,13 @@ func (c *core) handleHeartbeat(now time.Duration, r *Heartbeat, respond responde
 // stopOlderCopy stops a node whose log ends before an entry that its disk has acknowledged to the
 // leader. The storage is an older copy of that disk.
 func (c *core) stopOlderCopy(r *Heartbeat) error {
-	return c.renounce(fmt.Errorf("%w: node %s has acknowledged entry %d to %s, and its log ends at %d: %w; remove the member, then add it with Join and an empty storage", ErrOtherDisk, c.settings.id, r.Match, r.From, c.log.last(), errOlderCopy))
+	advice := "remove the member, then add it with Join and an empty storage"
+	if c.settings.repairs {
+		advice = "it asks to be repaired"
+	} else if c.settings.asksToJoin {
+		advice = "start it with an empty storage, and it asks to be taken in"
+	}
+	return c.renounce(fmt.Errorf("%w: node %s has acknowledged entry %d to %s, and its log ends at %d: %w; %s", ErrOtherDisk, c.settings.id, r.Match, r.From, c.log.last(), errOlderCopy, advice))
 }
 
 var errOlderCopy = errors.New("its storage is an older copy, or has lost something")

@@ -143,6 +143,8 @@ type coreSettings struct {
 	maxInflightBytes    int
 	maxInflightMessages int
 	join                bool // the node may start without a configuration and wait until it is added
+	asksToJoin          bool // with a new disk it asks to be added
+	repairs             bool // it replaces a damaged disk by itself
 	snapshotRate        int  // bytes per second to one follower
 	chunkBytes          int  // the size of a chunk of a snapshot
 }

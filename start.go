@@ -51,7 +51,7 @@ func (n *Node) startOn(ctx context.Context, storage Storage, now func() time.Dur
 		trailingEntries:   n.config.TrailingEntries,
 		peers:             n.knownPeers(),
 		returnsAs:         n.repair.ticket.roleOf(n.config.ID),
-		asksToJoin:        n.config.asksToJoin(),
+		asksToVote:        n.config.asksToJoin(),
 		checksums:         n.checksumSource(),
 		compareInterval:   n.config.CompareInterval,
 		version:           n.config.ApplicationVersion,
@@ -173,6 +173,7 @@ func (n *Node) coreSettings(state HardState) coreSettings {
 	config := &n.config
 	settings := coreSettings{
 		id: config.ID, address: config.Address, cluster: config.Cluster, join: config.Join || n.repair.ticket != nil,
+		asksToJoin: config.asksToJoin() || n.repair.ticket != nil, repairs: config.Repair,
 		fingerprint: state.Fingerprint, incarnation: state.Incarnation,
 		heartbeatInterval: config.HeartbeatInterval, electionTimeout: config.ElectionTimeout,
 		lease: config.lease(), diskStallLimit: config.DiskStallLimit,
