@@ -19,21 +19,31 @@ type survey struct {
 	dueAt   time.Duration // 0: not set yet
 	asking  []NodeID      // whose answers are outstanding
 	foreign []NodeID      // those of another cluster, sorted
+
+	isNews bool          // foreign has grown since the last warning
+	warnAt time.Duration // no further one before
 }
 
-// advanceSurvey asks those of Config.Peers with which this node has no other contact. The question is
+// advanceSurvey asks those of Config.Peers that may belong to another cluster. The question is
 // one for the status, which changes nothing in any release.
 func (d *driver) advanceSurvey(now time.Duration) {
 	c, s, timeout := d.core, &d.survey, d.core.settings.electionTimeout
 	if s.dueAt == 0 || c.configuration.index == 0 {
-		s.dueAt = now + 2*timeout
+		s.dueAt = now + 4*timeout // by then it normally has a leader
+	}
+	if s.isNews && len(s.foreign) > 0 && now >= s.warnAt {
+		s.isNews, s.warnAt = false, now+logInterval
+		c.warn("found another cluster", "", "%s", s.finding())
+	}
+	if c.role == Leader {
+		c.leaderSeesOtherCluster = len(s.foreign) > 0
 	}
 	if now < s.dueAt {
 		return
 	}
 	s.dueAt, s.asking = now+surveyTimeouts*timeout, nil
 	for _, id := range sortedKeys(d.settings.peers) {
-		if p := c.peer(id); id == c.settings.id || id == c.leader || p != nil && p.isHeard() && now < p.contact+timeout {
+		if !c.isInDoubt(now, id) {
 			s.foreign = without(s.foreign, id)
 			continue
 		}
@@ -44,7 +54,21 @@ func (d *driver) advanceSurvey(now time.Duration) {
 	}
 }
 
-// handleSurveyAnswer records whether a peer answers for another cluster, and warns when it begins to.
+// isInDoubt reports whether a node may belong to another cluster. A follower leaves the members to its
+// leader until that has found one, so a healthy cluster asks nothing.
+func (c *core) isInDoubt(now time.Duration, id NodeID) bool {
+	_, isMember := c.configuration.member(id)
+	switch p := c.peer(id); {
+	case id == c.settings.id || id == c.leader:
+		return false
+	case p != nil:
+		return !p.isHeard() || now >= p.contact+c.settings.electionTimeout
+	default:
+		return !isMember || c.leader == "" || c.leaderSeesOtherCluster
+	}
+}
+
+// handleSurveyAnswer records whether a peer answers for another cluster.
 func (d *driver) handleSurveyAnswer(e answered) {
 	s := &d.survey
 	s.asking, d.addresses.changed = without(s.asking, e.from), true
@@ -53,7 +77,7 @@ func (d *driver) handleSurveyAnswer(e answered) {
 		s.foreign = without(s.foreign, e.from)
 	case !isKnown:
 		s.foreign = slices.Insert(slices.Clone(s.foreign), at, e.from)
-		d.core.warn("found another cluster", e.from, "%s: %s", s.finding(), wordsOf(e.err))
+		s.isNews = true
 	}
 }
 

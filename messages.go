@@ -161,6 +161,8 @@ type Heartbeat struct {
 	NoLease bool
 	// LeaderCommit is the leader's commit index, by which the receiver judges its lag. Releases up to 0.2.0 send 0.
 	LeaderCommit Index
+	// OtherCluster says that the leader has found another cluster, so the receiver checks its Peers too.
+	OtherCluster bool
 }
 
 func (m *Heartbeat) fields(c *codec) {
@@ -176,6 +178,7 @@ func (m *Heartbeat) fields(c *codec) {
 	c.receiver(&m.Header)
 	c.flag(&m.NoLease)
 	number(c, &m.LeaderCommit)
+	c.flag(&m.OtherCluster)
 }
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].

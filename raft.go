@@ -97,6 +97,8 @@ type core struct {
 	failover      failover
 	leaderCommit  leaderCommit
 
+	leaderSeesOtherCluster bool // see [survey]
+
 	handicap handicap // of this node; the driver sets it
 	namedIn  Term     // the last term in which it campaigned because a caller named it
 

@@ -612,10 +612,12 @@ func (r *rig) passUntil(limit time.Duration, what string, holds func() bool) {
 // timeOut ends a node's election wait.
 func (r *rig) timeOut(id NodeID) {
 	c := r.core(id)
-	if c.electionDeadline = r.now; c.role == Follower && c.handicap > noHandicap {
-		c.leader = "" // the wait in which it lets others campaign is over too
+	letsOthersCampaign := c.role == Follower && c.leader != "" && c.handicap > noHandicap && c.isFitToLead(r.now)
+	c.electionDeadline = r.now
+	if r.do(id); letsOthersCampaign && r.up(id) && c.role == Follower {
+		c.electionDeadline = r.now
+		r.do(id)
 	}
-	r.do(id)
 }
 
 // elect lets a node campaign once everybody has waited for a leader in vain,
