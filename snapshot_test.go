@@ -554,3 +554,27 @@ func TestChunksThatWaitAreBounded(t *testing.T) {
 		require.ErrorIs(t, err, ErrStopped, "chunk %d", i)
 	}
 }
+
+// Entries 1 to 4 have the terms 1, 2, 3 and 3, and are committed. The first two are compacted.
+func TestSnapshotThatContradictsACommittedEntryStopsTheNode(t *testing.T) {
+	for last, contradicts := range map[EntryID]bool{
+		{1, 1}: false, {1, 3}: true, {2, 2}: false, {2, 1}: true, {3, 3}: false, {3, 4}: true,
+		{4, 2}: true, {9, 2}: true, {9, 3}: false, {5, 4}: false,
+	} {
+		r := follower(t, at{log: "1 2 3 3 3", term: 4, commit: 4})
+		c := r.core("b")
+		c.log.compact(EntryID{2, 2})
+		late := c.clone() // it has committed the entries while the chunks were stored
+		request := &InstallSnapshot{Header: Header{From: "a"}, Term: 4, LastIndex: last.Index, LastTerm: last.Term, Size: 1}
+		c.handleInstallSnapshot(r.now, snapshotChunk{request: request})
+		err := late.install(r.now, SnapshotMetadata{EntryID: last, Configuration: c.configurationEntries()[0]})
+		if !contradicts {
+			require.NoError(t, c.out.failure, last)
+			require.NoError(t, err, last)
+			continue
+		}
+		require.ErrorContains(t, c.out.failure, "conflicts with the committed", last)
+		require.Equal(t, c.out.failure, c.out.replies[0].response, "it acknowledges nothing")
+		require.Equal(t, c.out.failure, late.out.failure, last)
+	}
+}

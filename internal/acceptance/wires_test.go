@@ -70,6 +70,10 @@ func (w *wire) relay(to, from net.Conn) {
 }
 
 func startWired(t *testing.T, members int, leases bool) *wired {
+	return startWiredWith(t, members, leases, func(raft.NodeID) raft.StateMachine { return statelessMachine{} })
+}
+
+func startWiredWith(t *testing.T, members int, leases bool, machine func(raft.NodeID) raft.StateMachine) *wired {
 	core, logs := observer.New(zap.InfoLevel)
 	c := &wired{
 		t: t, ids: []raft.NodeID{"a", "b", "c", "d", "e"}[:members], logs: logs, pipes: testenv.NewPipeNetwork(),
@@ -87,7 +91,7 @@ func startWired(t *testing.T, members int, leases bool) *wired {
 		}
 		dial := func(ctx context.Context, to string) (net.Conn, error) { return c.dial(ctx, id, raft.NodeID(to)) }
 		transport := raft.NewTCPTransport(peers, electionTimeout/4, raft.WithListener(c.pipes.Listen(peers[id])), raft.WithDialer(dial))
-		node, err := raft.NewNode(config, statelessMachine{}, transport)
+		node, err := raft.NewNode(config, machine(id), transport)
 		require.NoError(t, err)
 		ctx, kill := context.WithCancel(context.Background())
 		c.nodes[id], c.kills[id] = node, kill

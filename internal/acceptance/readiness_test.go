@@ -1,0 +1,169 @@
+package raft_test
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+)
+
+// failing returns the names of the checks that a node fails.
+func (c *cluster) failing(id raft.NodeID, options raft.ReadyOptions) string {
+	var names []string
+	for _, check := range c.status(id).Readiness(options) {
+		if check.Failure != "" {
+			names = append(names, check.Name)
+		}
+	}
+	return strings.Join(names, " ")
+}
+
+func (c *cluster) awaitReady(id raft.NodeID) {
+	c.t.Helper()
+	c.eventually(2*time.Minute, string(id)+" is ready", func() bool { return c.status(id).Readiness(raft.ReadyOptions{}).Err() == nil })
+}
+
+// withholdEntries lets a node get heartbeats, and no entries.
+func (c *cluster) withholdEntries(id raft.NodeID) {
+	c.network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict {
+		_, isAppend := message.(*raft.AppendEntries)
+		return raft.Verdict{Drop: isAppend && to == id}
+	})
+}
+
+func TestRollingReplacementMayTrustReadiness(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startWithLog(t, new(doorman))
+		c.wipe("c")
+		c.eventually(time.Minute, "c is ready", func() bool { return c.failing("c", raft.ReadyOptions{MaxLag: 1000}) == "" })
+		require.Equal(t, "abc", voters(c.status("a")))
+		c.wipe("b")
+		c.awaitReady("b")
+		require.Len(t, c.applied("b"), 200)
+	})
+}
+
+func TestRepairedVoterIsReadyOnceItVotes(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startFilled(t, 3, repairing(t))
+		c.stop("c")
+		c.rot("c", "*.wal", "command 7")
+		c.network.Delay("", "", 30*time.Millisecond, 30*time.Millisecond)
+		c.start("c")
+		c.awaitReady("c")
+		s := c.status("c")
+		require.Equal(t, "abc", voters(s))
+		require.GreaterOrEqual(t, s.CommitIndex, s.ConfigurationIndex)
+		require.WithinDuration(t, time.Now(), s.LastRepair, time.Minute)
+	})
+}
+
+func TestLagCountsFromTheLeadersCommitIndex(t *testing.T) {
+	t.Parallel()
+	for name, options := range map[string]clusterOptions{"this release": {}, "earlier release": {transport: asEarlierRelease}} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := startFilled(t, 3, options)
+				c.stop("c")
+				c.start("c")
+				c.awaitReady("c") // although it gets nothing but heartbeats
+				c.withholdEntries("c")
+				c.proposeMany("a", 30, 20)
+				time.Sleep(2 * electionTimeout)
+				require.Equal(t, c.status("a").CommitIndex, c.status("c").LeaderCommitIndex)
+				require.Equal(t, "applied", c.failing("c", raft.ReadyOptions{MaxLag: 19}))
+				require.Empty(t, c.failing("c", raft.ReadyOptions{MaxLag: 20}))
+				require.Empty(t, c.failing("c", raft.ReadyOptions{}))
+
+				c.stop("c")
+				c.start("c")
+				time.Sleep(2 * electionTimeout)
+				require.Equal(t, "applied", c.failing("c", raft.ReadyOptions{}), "it lacks entries from before its start")
+				require.Empty(t, c.failing("c", raft.ReadyOptions{MaxLag: 20}))
+				c.network.Intercept(nil)
+				c.awaitReady("c")
+			})
+		})
+	}
+}
+
+func TestStuckApplyIsNotReady(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startCluster(t, 1, clusterOptions{machine: slowOn("a", time.Minute)})
+		time.Sleep(time.Minute)
+		c.node("a").ProposeAsync([]byte("command"), nil)
+		time.Sleep(39 * electionTimeout)
+		require.Empty(t, c.failing("a", raft.ReadyOptions{}), "idle time does not count")
+		time.Sleep(2 * electionTimeout)
+		require.Equal(t, "applied", c.failing("a", raft.ReadyOptions{MaxLag: 100, WithoutLeader: true}))
+		require.Contains(t, c.status("a").Causes, raft.CauseApplyStalled)
+		c.awaitReady("a")
+	})
+}
+
+func TestLearnerIsReadyWhileItHasALeader(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startCluster(t, 1, clusterOptions{})
+		c.join("b")
+		require.NoError(t, c.node("a").AddLearner(t.Context(), newMember("b")))
+		c.awaitReady("b")
+		c.kill("a")
+		time.Sleep(2 * electionTimeout)
+		require.Equal(t, "leader", c.failing("b", raft.ReadyOptions{}))
+		require.Empty(t, (<-c.node("b").WatchLeader(t.Context())).Leader)
+		time.Sleep(time.Minute)
+		require.Empty(t, c.failing("b", raft.ReadyOptions{WithoutLeader: true}))
+		c.start("a")
+		c.awaitReady("b")
+	})
+}
+
+func TestDemotedMemberIsReadyAndUnpromotedOneIsNot(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startOpenCluster(t, &doorman{refuse: errors.New("no")})
+		ensure := func(m raft.Member) {
+			require.NoError(t, c.node("a").EnsureMember(t.Context(), m))
+			time.Sleep(soon)
+		}
+		c.join("d")
+		ensure(raft.Member{ID: "d", Address: addressOf("d"), Role: raft.Learner})
+		require.Equal(t, "voter", c.failing("d", raft.ReadyOptions{}))
+		ensure(raft.Member{ID: "d", Role: raft.Voter})
+		ensure(raft.Member{ID: "d", Role: raft.Learner})
+		require.Empty(t, c.failing("d", raft.ReadyOptions{}))
+		for i := range 4 { // later configurations push the demotion out of its storage
+			c.stop("d")
+			c.start("d")
+			c.awaitReady("d")
+			ensure(raft.Member{ID: "b", Metadata: fmt.Append(nil, i)})
+		}
+	})
+}
+
+func TestHealingNodeAdvisesNoRemoval(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startOpenCluster(t, new(doorman))
+		events := c.node("a").Events(t.Context())
+		c.wipe("c")
+		time.Sleep(2 * heartbeat)
+		require.ErrorContains(t, c.node("a").ClusterStatus(t.Context())[2].Err, "c has no data")
+		said := c.status("c").Reason
+		c.awaitReady("c")
+		for len(events) > 0 {
+			said += (<-events).Because
+		}
+		require.Contains(t, said, "to take it in")
+		require.NotContains(t, said, "remove")
+	})
+}

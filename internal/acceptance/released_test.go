@@ -1,0 +1,67 @@
+package raft_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+)
+
+// Calls that programs for version 0.1.0 rely on.
+
+func TestSoleVoterHoldsEarlyCalls(t *testing.T) {
+	t.Parallel()
+	for name, call := range map[string]func(context.Context, *raft.Node) error{
+		"command": func(ctx context.Context, n *raft.Node) error { _, err := n.Propose(ctx, nil); return err },
+		"read":    func(ctx context.Context, n *raft.Node) error { _, err := n.ReadIndex(ctx); return err },
+		"session": func(ctx context.Context, n *raft.Node) error { _, err := n.OpenSession(ctx); return err },
+		"voter":   func(ctx context.Context, n *raft.Node) error { return n.AddVoter(ctx, newMember("b")) },
+	} {
+		start := func(t *testing.T) *cluster {
+			c := newCluster(t, 1, clusterOptions{})
+			c.start("a")
+			c.join("b")
+			time.Sleep(heartbeat)
+			require.False(t, c.isLeader("a"), "the quiet time is as long as ever")
+			return c
+		}
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) { require.NoError(t, call(within(t), start(t).node("a"))) })
+			bubble(t, func(t *testing.T) {
+				c := start(t)
+				ctx, cancel := context.WithTimeout(t.Context(), heartbeat)
+				defer cancel()
+				require.ErrorIs(t, call(ctx, c.node("a")), context.DeadlineExceeded)
+				require.False(t, c.isLeader("a"))
+			})
+			bubble(t, func(t *testing.T) {
+				c := start(t)
+				c.disk("a").stall()
+				require.ErrorIs(t, call(within(t), c.node("a")), raft.ErrNotLeader)
+			})
+			bubble(t, func(t *testing.T) {
+				c := start(t)
+				time.AfterFunc(heartbeat, c.members["a"].kill)
+				require.ErrorIs(t, call(within(t), c.node("a")), raft.ErrStopped)
+			})
+		})
+	}
+}
+
+func TestNodeOfAnotherClusterCannotFollow(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := newCluster(t, 2, clusterOptions{each: func(id raft.NodeID, config *raft.Config) {
+			config.Peers = map[raft.NodeID]string{id: addressOf(id)}
+		}})
+		c.start("a")
+		c.start("b")
+		err := c.node("a").AddVoter(within(t), newMember("b"))
+		for _, want := range []error{raft.ErrCannotFollow, raft.ErrWrongCluster, raft.ErrInvalidChange} {
+			require.ErrorIs(t, err, want)
+		}
+	})
+}

@@ -1,0 +1,59 @@
+package raft_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+)
+
+// The leader has answered, and the entries never reach the member that asked.
+func TestForwardedCallsOfAStrandedMemberEnd(t *testing.T) {
+	t.Parallel()
+	for name, strand := range map[string]func(*cluster){
+		"cut off":         func(c *cluster) { c.network.Isolate("c") },
+		"removed":         func(c *cluster) { require.NoError(c.t, c.node("a").RemoveMember(c.t.Context(), "c")) },
+		"heartbeats only": func(*cluster) {},
+	} {
+		for _, role := range []raft.MemberRole{raft.Voter, raft.Learner} {
+			t.Run(name+", "+role.String(), func(t *testing.T) {
+				bubble(t, func(t *testing.T) {
+					c := startFilled(t, 3, clusterOptions{configure: forwardingAll})
+					node, async, read, local := c.node("c"), make(chan error, 1), make(chan error, 1), make(chan error, 1)
+					require.NoError(t, node.EnsureMember(t.Context(), raft.Member{ID: "c", Role: role}))
+					c.withholdEntries("c")
+					proposed := c.proposeLater(t.Context(), "c", "x")
+					node.ProposeAsync([]byte("y"), func(_ raft.Result, err error) { async <- err })
+					time.Sleep(heartbeat)
+					go func() { _, err := node.ReadIndex(t.Context()); read <- err }()
+					go func() {
+						_, err := node.Read(t.Context(), raft.ReadOptions{Level: raft.ReadLocal, MinIndex: 1000})
+						local <- err
+					}()
+					time.Sleep(heartbeat)
+					strand(c)
+					time.Sleep(42 * electionTimeout)
+					require.NotZero(t, requireUnknown(t, receive(t, proposed, "the result").err).Index)
+					requireUnknown(t, receive(t, async, "the callback"))
+					requireRefused(t, receive(t, read, "the read"))
+					require.Empty(t, local, "a local read waits as long as its context")
+				})
+			})
+		}
+	}
+}
+
+func TestForwardedCommandOutlastsAnElection(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startFilled(t, 3, clusterOptions{configure: forwardingAll})
+		c.withholdEntries("c")
+		proposed := c.proposeLater(t.Context(), "c", "x")
+		time.Sleep(heartbeat)
+		c.kill("a")
+		c.network.Intercept(nil)
+		require.NoError(t, c.await(proposed).err)
+	})
+}

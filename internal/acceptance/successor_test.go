@@ -1,0 +1,178 @@
+package raft_test
+
+import (
+	"context"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+)
+
+// slowOn makes recorders, of which one takes a time for each of the commands of proposeMany.
+func slowOn(slow raft.NodeID, each time.Duration) func(raft.NodeID) raft.StateMachine {
+	return func(id raft.NodeID) raft.StateMachine {
+		return &recorder{before: func(command string) error {
+			if id == slow && strings.HasPrefix(command, "command") {
+				time.Sleep(each)
+			}
+			return nil
+		}}
+	}
+}
+
+// earlierRelease is a transport whose heartbeats lack what releases up to 0.2.0 do not know.
+type earlierRelease struct{ raft.Transport }
+
+func asEarlierRelease(t raft.Transport) raft.Transport { return earlierRelease{t} }
+
+func (t earlierRelease) CallHeartbeat(ctx context.Context, peer raft.NodeID, request *raft.Heartbeat) (*raft.HeartbeatResponse, error) {
+	beat := *request
+	beat.LeaderCommit = 0
+	response, err := t.Transport.CallHeartbeat(ctx, peer, &beat)
+	if err != nil {
+		return nil, err
+	}
+	answer := *response
+	answer.Handicap = 0
+	return &answer, nil
+}
+
+func (c *cluster) prefer(id raft.NodeID, priority uint8) {
+	require.NoError(c.t, c.node(id).EnsureMember(c.t.Context(), raft.Member{ID: id, Priority: priority}))
+}
+
+// startWithBacklog starts a cluster that a leads, and in which b has a minute of commands to apply.
+func startWithBacklog(t *testing.T, n int) *cluster {
+	c := startCluster(t, n, clusterOptions{machine: slowOn("b", time.Second), ended: dismissed})
+	c.lead("a")
+	c.prefer("a", 3)
+	c.prefer("b", 2)
+	c.prefer(c.ids[n-1], 1)
+	c.proposeMany("a", 0, 60)
+	time.Sleep(2 * electionTimeout)
+	return c
+}
+
+func TestSuccessorCanServeAndHasTheHighestPriority(t *testing.T) {
+	t.Parallel()
+	for name, leave := range map[string]func(*cluster){
+		"stop":     func(c *cluster) { c.stop("a") },
+		"transfer": func(c *cluster) { require.NoError(c.t, c.node("a").TransferLeadership(c.t.Context(), "")) },
+		"removal":  func(c *cluster) { require.NoError(c.t, c.node("a").RemoveMember(c.t.Context(), "a")) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := startWithBacklog(t, 5)
+				leave(c)
+				time.Sleep(heartbeat)
+				require.True(t, c.isLeader("e"))
+			})
+		})
+	}
+}
+
+func TestSlowMemberLetsOthersCampaignFirst(t *testing.T) {
+	t.Parallel()
+	for range 20 { // the waits are random
+		bubble(t, func(t *testing.T) {
+			c := startWithBacklog(t, 3)
+			term := c.status("a").Term
+			c.kill("a")
+			require.EqualValues(t, "c", c.leader())
+			require.Equal(t, term+1, c.status("c").Term)
+		})
+	}
+}
+
+func TestOnlyElectableMemberLeadsUntilAnotherCanServe(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startWithBacklog(t, 3)
+		c.withholdEntries("c")
+		c.propose("a", "only b has it")
+		c.kill("a")
+		time.Sleep(soon)
+		require.True(t, c.isLeader("b"))
+		c.network.Intercept(nil)
+		c.eventually(2*soon, "c leads", func() bool { return c.isLeader("c") })
+	})
+}
+
+func TestNamedSuccessorKeepsLeadershipDespiteItsBacklog(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startWithBacklog(t, 3)
+		require.NoError(t, c.node("a").TransferLeadership(t.Context(), "b"))
+		c.kill("a")
+		time.Sleep(4 * soon)
+		require.True(t, c.isLeader("b"))
+	})
+}
+
+func TestPreferredMemberLeadsOnlyAfterItsRestore(t *testing.T) {
+	t.Parallel()
+	for name, options := range map[string]clusterOptions{"this release": {}, "earlier release": {transport: asEarlierRelease}} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				options.machine = func(raft.NodeID) raft.StateMachine {
+					return &vault{restoring: func(ctx context.Context) error { return sleep(ctx, time.Minute) }}
+				}
+				c := startFilled(t, 3, options)
+				c.prefer("b", 1)
+				_, err := c.node("b").TakeSnapshot(t.Context())
+				require.NoError(t, err)
+				c.stop("b")
+				time.Sleep(2 * soon)
+				c.start("b")
+				c.steady("a", 52*time.Second, "during the restore")
+				require.Contains(t, c.failing("b", raft.ReadyOptions{}), "snapshot")
+				require.ErrorIs(t, c.node("a").TransferLeadership(t.Context(), "b"), raft.ErrTransferFailed)
+				c.eventually(4*soon, "b leads", func() bool { return c.isLeader("b") })
+			})
+		})
+	}
+}
+
+func TestLeaderWithAStuckApplyHandsOver(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startCluster(t, 3, clusterOptions{machine: slowOn("a", time.Minute)})
+		c.lead("a")
+		c.prefer("a", 1)
+		stuck := c.proposeLater(t.Context(), "a", "command")
+		time.Sleep(42 * electionTimeout)
+		c.steady(c.leaderOf("b", "c"), 30*time.Second, "meanwhile")
+		require.NoError(t, (<-stuck).err)
+	})
+}
+
+func TestDivergedMemberIsNoSuccessor(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startCluster(t, 3, clusterOptions{machine: newSumming})
+		c.diverge("b")
+		time.Sleep(70 * time.Second)
+		require.Equal(t, "state", c.failing("b", raft.ReadyOptions{}))
+		require.ErrorIs(t, c.node("a").TransferLeadership(t.Context(), "b"), raft.ErrTransferFailed)
+		c.stop("a")
+		require.EqualValues(t, "c", c.leader())
+	})
+}
+
+func TestFastFailoverPassesOverASlowMember(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startWiredWith(t, 3, false, slowOn("b", time.Second))
+		require.NoError(t, c.nodes[c.leader("")].TransferLeadership(t.Context(), "a"))
+		for range 10 {
+			c.nodes["a"].ProposeAsync([]byte("command"), nil)
+		}
+		time.Sleep(2 * electionTimeout)
+		c.kill("a")
+		time.Sleep(electionTimeout / 10)
+		require.Equal(t, raft.Leader, c.nodes["c"].Status().Role)
+	})
+}

@@ -1,0 +1,57 @@
+package raft_test
+
+import (
+	"bytes"
+	"os"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
+
+	"github.com/raft/raft"
+)
+
+func TestPeersOfAnotherClusterAreNoticed(t *testing.T) {
+	t.Parallel()
+	for _, others := range []map[raft.NodeID][]raft.NodeID{
+		{"a": {"b", "c"}, "b": {"a"}, "c": {"a"}},
+		{"a": {"b", "c"}, "b": {"a", "c"}, "c": {"a", "b"}},
+	} {
+		bubble(t, func(t *testing.T) {
+			sink, lines := observer.New(zap.WarnLevel)
+			options := directories(t)
+			options.configure = func(config *raft.Config) { config.Logger = zap.New(sink) }
+			c := startFilled(t, 3, options)
+			require.NotEmpty(t, c.status("a").Founding)
+			require.Equal(t, c.status("a").Fingerprint, c.status("b").Fingerprint)
+			var backup bytes.Buffer
+			_, err := c.node("a").Backup(t.Context(), &backup)
+			require.NoError(t, err)
+			for _, id := range c.ids {
+				if dir := c.config(id).DataDir; len(others[id]) == 2 {
+					c.stop(id)
+					require.NoError(t, os.RemoveAll(dir))
+					require.NoError(t, raft.RestoreBackup(bytes.NewReader(backup.Bytes()), dir, newMember(id)))
+					c.start(id)
+				}
+			}
+			time.Sleep(4 * soon)
+			require.NotEqual(t, c.status("a").Fingerprint, c.status("b").Fingerprint)
+			for id, want := range others {
+				require.Equal(t, want, c.status(id).OtherCluster, id)
+				require.Contains(t, c.status(id).Causes, raft.CauseOtherCluster)
+				require.Equal(t, 1, lines.FilterMessage("found another cluster").FilterField(zap.String("node", string(id))).Len())
+			}
+
+			c.stop("b")
+			c.stop("c")
+			require.NoError(t, os.RemoveAll(c.config("c").DataDir))
+			c.members["c"].joins = true
+			c.start("c")
+			time.Sleep(2 * soon)
+			require.Empty(t, c.status("a").Causes, "one is stopped, and one is empty")
+		})
+	}
+}
