@@ -60,8 +60,8 @@ type Member struct {
 	Address string     `json:"address"`
 	Role    MemberRole `json:"role,omitzero"`
 
-	// Priority is how much the member is preferred as leader. Leadership moves to an up-to-date
-	// voter of the highest priority. The default is 0.
+	// Priority is how much the member is preferred as leader. Leadership moves to the voter of the
+	// highest priority among those that can serve. The default is 0.
 	Priority uint8 `json:"priority,omitempty"`
 
 	// Metadata belongs to the application. All members return it in Status. It has at most 4 KiB.
