@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -98,14 +99,21 @@ func mustStart(ctx context.Context, config raft.Config) *raft.Node {
 	return node
 }
 
-// save writes a backup to a file, which is whole once there is no error.
+// save writes a backup with every acknowledged write. It replaces the file only by a whole backup.
 func save(ctx context.Context, node *raft.Node, name string) error {
-	file, err := os.Create(name)
+	if _, err := node.ReadIndex(ctx); err != nil {
+		return err
+	}
+	file, err := os.CreateTemp(filepath.Dir(name), "unfinished-backup-")
 	if err != nil {
 		return err
 	}
+	defer os.Remove(file.Name())
 	_, err = node.Backup(ctx, file)
-	return errors.Join(err, file.Sync(), file.Close())
+	if err := errors.Join(err, file.Sync(), file.Close()); err != nil {
+		return err
+	}
+	return os.Rename(file.Name(), name)
 }
 
 // restore makes a directory for node9 from a backup.

@@ -3,47 +3,64 @@ package main
 // offlineCommands work on backups, and on the directories of stopped nodes.
 var offlineCommands = []*command{
 	{
-		names: []string{"inspect", "info"}, args: "DIR", run: (*tool).inspect,
+		names: []string{"inspect", "info"}, args: "DIR...", run: (*tool).inspect,
 		summary: "show whose directory it is, and where its log ends",
-		details: `Changes nothing. It passes over a damaged snapshot, which "verify" reports.`,
-		example: "inspect node1.raft",
+		details: `Of several directories it says which to recover. Changes nothing. It passes over a
+damaged snapshot, which "verify" reports.`,
+		example: "inspect node1.raft node2.raft",
 	},
 	{
 		names: []string{"log", "logs"}, args: "DIR", flags: "from n", run: (*tool).log,
 		summary: "print the entries of the log",
 		details: `Of a command the table shows 48 bytes. -o json prints an object per line, with
-all data in base64. The last entries may be uncommitted. Changes nothing.`,
+all data in base64. The last entries may be uncommitted. Changes nothing.
+A damaged log is printed up to the damage, and the exit code is 6.`,
 		example: "log node1.raft -from 100 -n 20",
 	},
 	{
 		names: []string{"verify"}, args: "DIR", run: (*tool).verify,
 		summary: "check the log and every snapshot",
-		details: `Changes nothing. Exits with 6 if something is damaged. If the other members have a
-leader, move the directory away, start the node with Config.Join and "add" it.
-If they have none for good, "recover" an undamaged member, or "restore" a backup.`,
+		details: `Changes nothing. Lists every damaged file, and then exits with 6. Given a file, it
+checks it as a backup. What to do about damage:
+  - The others have a leader: with Config.Repair, start the node and it heals. Without,
+    move the directory away, start the node with Config.Join and "add" it.
+  - They have none for good: "recover" an undamaged member, or "restore" a backup.
+  - This is the last copy: "salvage" its snapshot.`,
 		example: "verify node1.raft",
 	},
 	{
-		names: []string{"recover"}, args: "DIR ID", flags: "yes new-address", run: (*tool).recover,
+		names: []string{"recover"}, args: "DIR ID", flags: "yes force new-address", run: (*tool).recover,
 		summary: "make a survivor the only member, after a majority is lost",
 		details: `THIS CAN LOSE ACKNOWLEDGED COMMANDS. If the lost disks can come back, wait for them.
-  1. Stop all nodes that are left, and copy their directories.
-  2. "inspect" each. Choose the highest last term, then the highest last index.
+  1. Stop all remaining nodes, and copy their directories.
+  2. "inspect" all directories in one command. It says which to recover.
   3. Recover that one only, and start it as before.
-  4. Start the others with empty directories and Config.Join, and "add" them.`,
+  4. Start the others with empty directories and Config.Join, and "add" them.
+A directory that lacks its snapshot needs -force. That is right only for a state
+machine that keeps its own state.`,
 		example: "recover node1.raft node1",
 	},
 	{
+		names: []string{"salvage"}, args: "DIR FILE", run: (*tool).salvage,
+		summary: "make a backup from a directory's newest good snapshot",
+		details: `For the last survivor, if its log is damaged. The backup lacks all commands after the
+snapshot, so prefer to "recover" an undamaged member. Changes nothing in DIR.`,
+		example: "salvage node1.raft last.backup",
+	},
+	{
 		names: []string{"restore", "snapshot restore"}, args: "FILE DIR ID ADDRESS", flags: "priority metadata", run: (*tool).restore,
-		summary: "begin a new cluster from a backup",
-		details: `DIR must be missing or empty. ID and the Raft ADDRESS are those of the first member.
-FILE may be - for standard input.`,
+		summary: "start a new cluster from a backup",
+		details: `DIR must be missing or empty. It may be a mount point, and have lost+found. ID and the
+Raft ADDRESS are those of the first member. Restore that one only: the others join it.
+FILE is a backup or a .snap file, plain or gzip, or - for standard input.
+If the command is interrupted, repeat it. Until then no node starts on DIR.`,
 		example: "restore monday.backup node1.raft node1 10.0.0.1:7000",
 	},
 	{
 		names: []string{"snapshot inspect"}, args: "FILE", run: (*tool).inspectBackup,
 		summary: "check a backup, and show what it covers",
-		details: `Exits with 6 if it is damaged or cut off. FILE may be - for standard input.`,
+		details: `Exits with 6 if it is damaged or cut off. FILE is a backup or a .snap file, plain or
+gzip, or - for standard input.`,
 		example: "snapshot inspect monday.backup",
 	},
 }

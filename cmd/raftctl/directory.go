@@ -4,42 +4,68 @@ import (
 	"bufio"
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"net"
-	"strings"
+	"os"
 
 	"github.com/raft/raft"
 )
 
-const addTheOthers = "Then add the others, from empty directories and with Config.Join."
+// isBackupArgument reports whether an argument names a file or standard input, and no directory.
+func isBackupArgument(name string) bool {
+	info, err := os.Stat(name)
+	return name == "-" || err == nil && !info.IsDir()
+}
 
-func (t *tool) inspect(context.Context) error {
+func (t *tool) inspect(ctx context.Context) error {
+	switch {
+	case len(t.args) > 1:
+		return t.compareSurvivors()
+	case isBackupArgument(t.args[0]):
+		return t.inspectBackup(ctx)
+	}
 	s, err := raft.InspectSurvivor(t.args[0])
 	if err != nil {
-		return err
+		return t.reportDamage(err)
 	}
 	return t.printSurvivor(s)
 }
 
-func (t *tool) verify(context.Context) error {
+func (t *tool) verify(ctx context.Context) error {
+	if isBackupArgument(t.args[0]) {
+		return t.inspectBackup(ctx)
+	}
 	s, err := raft.VerifyDataDir(t.args[0])
 	if err != nil {
-		return err
+		return t.reportDamage(err)
+	}
+	if lacksSnapshot(s) {
+		return t.printSurvivor(s, row{"Verified", "the log is intact, but it lacks a snapshot to start from"})
 	}
 	return t.printSurvivor(s, row{"Verified", "no damage in the log or in a snapshot"})
 }
 
+// lacksSnapshot reports whether some entries are neither in the log nor in a snapshot. That is
+// normal for a DurableStateMachine, and a directory does not tell whether it belongs to one.
+func lacksSnapshot(s raft.Survivor) bool { return s.SnapshotIndex+1 < s.FirstIndex }
+
+// survivorView is a directory as -o json prints it.
+type survivorView struct {
+	raft.Survivor
+	Cluster       string `json:"cluster"`
+	LacksSnapshot bool   `json:"lacks_snapshot,omitempty"`
+}
+
+func viewSurvivor(s raft.Survivor) *survivorView {
+	return &survivorView{s, fmt.Sprintf("%x", s.Fingerprint), lacksSnapshot(s)}
+}
+
 func (t *tool) printSurvivor(s raft.Survivor, more ...row) error {
-	value := struct {
-		raft.Survivor
-		Cluster string `json:"cluster"`
-	}{s, fmt.Sprintf("%x", s.Fingerprint)}
+	value := viewSurvivor(s)
 	rows := append([]row{
 		{"Node", s.ID}, {"Cluster", value.Cluster}, {"Term", s.Term}, {"Last term", s.LastTerm}, {"Last index", s.LastIndex},
 		{"Commit index", s.CommitIndex}, {"First index", s.FirstIndex}, {"Snapshot index", s.SnapshotIndex},
 	}, memberRows(s.Members)...)
-	if s.SnapshotIndex+1 < s.FirstIndex {
+	if value.LacksSnapshot {
 		t.warnf("no snapshot has the entries before %d. Only a state machine that keeps its own state can start.", s.FirstIndex)
 	}
 	return t.print(value, append(rows, more...)...)
@@ -69,42 +95,5 @@ func (t *tool) log(context.Context) error {
 	if err == nil && printed == 0 {
 		fmt.Fprintln(t.stderr, `No entries. "raftctl inspect" shows where the log begins and ends.`)
 	}
-	return cmp.Or(err, failed, out.Flush())
-}
-
-func (t *tool) recover(context.Context) error {
-	dir, id := t.args[0], raft.NodeID(t.args[1])
-	t.warnOfAddress(t.address)
-	if !t.yes {
-		if err := t.confirmRecovery(dir, id); err != nil {
-			return err
-		}
-	}
-	before, err := raft.RecoverCluster(dir, raft.Member{ID: id, Address: t.address})
-	if err != nil {
-		return err
-	}
-	return t.printf(before, "%s is the only member, with the entries up to %d. Start it as before. %s", id, before.LastIndex, addTheOthers)
-}
-
-func (t *tool) confirmRecovery(dir string, id raft.NodeID) error {
-	s, err := raft.InspectSurvivor(dir)
-	if err != nil {
-		return err
-	}
-	if s.ID != id {
-		return fmt.Errorf("%s is the directory of %q, not of %q", dir, s.ID, id)
-	}
-	fmt.Fprintf(t.stderr, "This is %s.\n\nAll other members are removed for good. Acknowledged commands that are not in this log are lost.\nType yes to recover: ", printable(s.String()))
-	if answer := bufio.NewScanner(t.stdin); !answer.Scan() || strings.TrimSpace(answer.Text()) != "yes" {
-		return errors.New("not confirmed, and nothing is changed; scripts pass -yes")
-	}
-	return nil
-}
-
-// warnOfAddress refuses nothing, because other transports have other addresses.
-func (t *tool) warnOfAddress(address string) {
-	if _, _, err := net.SplitHostPort(address); err != nil && address != "" {
-		t.warnf("the address %q is not HOST:PORT, which TCP needs.", address)
-	}
+	return cmp.Or(withSalvageHint(err), failed, out.Flush())
 }

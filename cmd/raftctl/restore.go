@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"os"
 
@@ -11,6 +12,9 @@ import (
 func (t *tool) openInput(name string) (io.ReadCloser, error) {
 	if name == "-" {
 		return io.NopCloser(t.stdin), nil
+	}
+	if info, err := os.Stat(name); err == nil && info.IsDir() {
+		return nil, fmt.Errorf(`%s is a directory: want a backup. "raftctl salvage" makes one from the snapshot in a data directory`, name)
 	}
 	return os.Open(name)
 }
@@ -23,7 +27,7 @@ func (t *tool) inspectBackup(context.Context) error {
 	defer file.Close()
 	last, size, err := raft.InspectBackup(file)
 	if err != nil {
-		return err
+		return t.reportDamage(err)
 	}
 	return t.printBackup(last, size)
 }

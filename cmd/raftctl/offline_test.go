@@ -1,0 +1,107 @@
+package main
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+)
+
+// flipIn changes the byte of a file where a text last begins.
+func (s *shell) flipIn(name, text string) {
+	data, err := os.ReadFile(name)
+	require.NoError(s, err)
+	data[bytes.LastIndex(data, []byte(text))]++
+	require.NoError(s, os.WriteFile(name, data, 0o600))
+}
+
+// snapshotTwice gives node a two snapshots, with a command after each, and returns their files.
+func (s *shell) snapshotTwice(a *raft.Node) []string {
+	for range 2 {
+		_, err := a.TakeSnapshot(s.Context())
+		require.NoError(s, err)
+		s.propose(a)
+	}
+	files, _ := filepath.Glob("a/snapshots/*.snap")
+	require.Len(s, files, 2)
+	return files
+}
+
+func TestLastSurvivorWithADamagedLog(t *testing.T) {
+	inBubble(t, func(t *testing.T, s *shell) {
+		a := s.start("a", false)
+		files := s.snapshotTwice(a)
+		s.propose(a)
+		last := a.Status().LastIndex
+		require.NoError(t, a.Stop(t.Context()))
+		s.flipIn("a/0000000000000001.wal", "hello")
+		s.run("inspect a", exitDamaged, "raftctl salvage")
+		s.run("recover a a -yes", exitDamaged, "raftctl salvage")
+		s.run("restore a z z z:1", exitFailed, "raftctl salvage")
+		s.run("log a", exitDamaged, fmt.Sprintf(`\n%d .*hello.*\nraftctl: .*damaged`, last-1))
+		s.run("salvage a file", 0, fmt.Sprint("lacks every command after entry ", last-2))
+		s.run("verify file", 0, "is whole")
+		s.run("snapshot inspect "+files[0], 0, "is whole")
+		s.run("restore file z z z:1", 0, "^Restored")
+		require.Equal(t, last-2, s.start("z", false).Status().SnapshotIndex)
+		s.stdin = s.run("salvage a -", 0, "^raft.bak")[:100]
+		s.run("verify - -o json", exitDamaged, `^{"damage":\[{"file":"-"`)
+
+		for _, file := range files {
+			s.flipIn(file, "data")
+		}
+		s.run("verify a", exitDamaged, `^FILE.*\n.*\.wal .*\n.*\.snap .*\n.*\.snap .*\n.*3 damaged files`)
+		s.run("verify a -o json", exitDamaged, `^{"damage":\[({"file":"[^"]+","offset":\d+,"reason":"[^"]+"},?){3}\]}\n`)
+		s.run("salvage a file", exitDamaged, "damaged")
+		s.run("inspect file", 0, "is whole")
+	})
+}
+
+func TestWrongPathsAreNamed(t *testing.T) {
+	s := newShell(t)
+	for _, line := range []string{"inspect nope", "verify nope", "log nope", "recover nope a", "salvage nope file"} {
+		s.run(line, exitFailed, "nope: no such directory\n$")
+	}
+	require.NoError(t, os.WriteFile("file", nil, 0o600))
+	s.run("log file", exitFailed, "it is a file")
+}
+
+func TestInspectSaysWhichSurvivorToRecover(t *testing.T) {
+	inBubble(t, func(t *testing.T, s *shell) {
+		other, b, c, a := s.start("x", false), s.start("b", true), s.start("c", true), s.start("a", false)
+		s.run("add b b:1", 0, "b is a member")
+		s.run("add c c:1", 0, "c is a member")
+		require.NoError(t, b.Stop(t.Context()))
+		s.snapshotTwice(a)
+		require.NotContains(t, s.run("inspect b a", exitFailed, "in use"), "raftctl recover")
+		require.NoError(t, errors.Join(c.Stop(t.Context()), a.Stop(t.Context()), other.Stop(t.Context())))
+		s.run("inspect b a", 0, "raftctl recover a a\n$")
+		s.run("inspect a b -o json", 0, `"dir":"b","id":"b".*"recover":"a"`)
+		require.NotContains(t, s.run("inspect a x", exitFailed, "different clusters"), "raftctl recover")
+		s.flipIn("c/0000000000000001.wal", "hello")
+		s.run("inspect c b", exitDamaged, "(?s)c is damaged.*raftctl recover b b")
+		s.run("recover a a -yes", 0, "only member")
+		s.run("verify a", 0, "no damage") // the older snapshot keeps the fingerprint from before
+	})
+}
+
+func TestRecoveryWithoutTheSnapshotNeedsForce(t *testing.T) {
+	inBubble(t, func(t *testing.T, s *shell) {
+		s.start("x", false)
+		s.run("backup file", 0, "is whole")
+		s.run("restore file a a a:1", 0, "^Restored") // its log starts after a snapshot
+		clear(s.env)
+		b, a := s.start("b", true), s.start("a", false)
+		s.run("add b b:1", 0, "b is a member")
+		require.NoError(t, errors.Join(b.Stop(t.Context()), a.Stop(t.Context()), os.RemoveAll("a/snapshots")))
+		require.NotContains(t, s.run("verify a", 0, "lacks a snapshot"), "no damage")
+		s.run("recover a a -yes", exitFailed, "nothing is changed.*-force")
+		s.run("recover a a -yes -force", 0, "only member")
+	})
+}

@@ -1,0 +1,70 @@
+package main
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/raft/raft"
+)
+
+// candidate is one of several directories that are compared.
+type candidate struct {
+	Dir           string `json:"dir"`
+	Error         string `json:"error,omitempty"`
+	*survivorView        // nil after an error
+}
+
+// compareSurvivors inspects several directories, and says which to recover.
+func (t *tool) compareSurvivors() error {
+	var all []candidate
+	var unread, damaged error
+	rows := []row{{"DIRECTORY", "NODE", "CLUSTER", "LAST TERM", "LAST INDEX", "COMMIT INDEX"}}
+	for _, dir := range t.args {
+		s, err := raft.InspectSurvivor(dir)
+		if err == nil {
+			c := candidate{Dir: dir, survivorView: viewSurvivor(s)}
+			all, rows = append(all, c), append(rows, row{dir, s.ID, c.Cluster[:8], s.LastTerm, s.LastIndex, s.CommitIndex})
+			continue
+		}
+		all, rows = append(all, candidate{Dir: dir, Error: err.Error()}), append(rows, row{dir, "", "", "", "", ""})
+		if errors.Is(err, raft.ErrCorrupt) {
+			t.warnf("%s is damaged and cannot be recovered. It may have had more than the others.", dir)
+			damaged = cmp.Or(damaged, withSalvageHint(err))
+		} else {
+			unread = cmp.Or(unread, err)
+		}
+	}
+	value := object{"directories": all}
+	best, err := bestSurvivor(all)
+	if err == nil && unread == nil { // a directory that is in use or misspelled may be the best
+		value["recover"] = best.Dir
+		rows = append(rows, row{}, row{fmt.Sprintf("If the majority is lost for good, recover %s: raftctl recover %[1]s %s", best.Dir, best.ID)})
+		if best.LacksSnapshot {
+			t.warnf("no snapshot in %s has the entries before %d. Unless the state machine keeps its own state, bring the snapshots back or leave it out.", best.Dir, best.FirstIndex)
+		}
+	}
+	return cmp.Or(t.print(value, rows...), unread, damaged, err)
+}
+
+// bestSurvivor returns the member with the most recent log.
+func bestSurvivor(all []candidate) (candidate, error) {
+	members := slices.DeleteFunc(slices.Clone(all), func(c candidate) bool {
+		return c.survivorView == nil || !slices.ContainsFunc(c.Members, func(m raft.Member) bool { return m.ID == c.ID })
+	})
+	if len(members) == 0 {
+		return candidate{}, errors.New("none of these nodes is a member of a cluster, so none can be recovered")
+	}
+	best := members[0]
+	for _, c := range members[1:] {
+		if c.Cluster != best.Cluster {
+			return candidate{}, fmt.Errorf("%s and %s belong to different clusters, so their logs cannot be compared", best.Dir, c.Dir)
+		}
+		order := cmp.Or(cmp.Compare(c.LastTerm, best.LastTerm), cmp.Compare(c.LastIndex, best.LastIndex))
+		if order > 0 || order == 0 && best.LacksSnapshot {
+			best = c
+		}
+	}
+	return best, nil
+}
