@@ -1,4 +1,5 @@
-# Example alerts for Prometheus. They expect the nodes in a job named "raft".
+# Example alerts for Prometheus. They expect the nodes of one cluster in a job named "raft".
+# If a target has a label "node" of its own, Prometheus renames the member's to "exported_node".
 groups:
   - name: raft
     rules:
@@ -13,25 +14,57 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "The leader {{ $labels.node }} does not hear from {{ $labels.peer }}."
+          summary: "The leader {{ or $labels.exported_node $labels.node }} does not hear from {{ $labels.peer }}."
       - alert: RaftNoLeader
         expr: raft_has_leader == 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.node }} knows no leader. raftctl status says why."
+          summary: "{{ or $labels.exported_node $labels.node }} knows no leader. raftctl status says why."
+      - alert: RaftNotReady
+        expr: raft_ready == 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ or $labels.exported_node $labels.node }} cannot serve. Its /readyz says why."
+      - alert: RaftSeveralLeaders
+        expr: sum by(job) (raft_is_leader) > 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} nodes of the job {{ $labels.job }} lead. Run raftctl members with all addresses."
+      - alert: RaftSeveralClusters
+        expr: >
+          count by(job) (count by(job, fingerprint) (raft_info{fingerprint!=""})) > 1
+          or count by(job) (count by(job, founding) (raft_info{founding!=""})) > 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The nodes of the job {{ $labels.job }} belong to different clusters. Run raftctl members with all addresses."
+      - alert: RaftPeerOfOtherCluster
+        expr: raft_other_cluster_peers > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Peers of {{ or $labels.exported_node $labels.node }} belong to another cluster. raftctl status names them."
       - alert: RaftLeaderFlapping
         expr: increase(raft_leader_changes_total[15m]) > 4
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.node }} keeps seeing new leaders. Look at disks and the network."
+          summary: "{{ or $labels.exported_node $labels.node }} keeps seeing new leaders. Look at disks and the network."
       - alert: RaftNoProgress
         expr: raft_last_index > raft_applied_index and changes(raft_applied_index[2m]) == 0
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.node }} has entries and applies none. raftctl status says why."
+          summary: "{{ or $labels.exported_node $labels.node }} has entries and applies none. raftctl status says why."
+      - alert: RaftApplyStalled
+        expr: raft_cause{cause="apply_stalled"}
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The state machine of {{ or $labels.exported_node $labels.node }} makes no progress. A goroutine dump shows where it waits."
       - alert: RaftPeerLagging
         expr: raft_peer_lag_entries > 100000
         for: 10m
@@ -43,26 +76,27 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "Syncs on {{ $labels.node }} take more than 250 ms."
+          summary: "Syncs on {{ or $labels.exported_node $labels.node }} take more than 250 ms."
       - alert: RaftSnapshotsFail
         expr: raft_cause{cause="snapshot_failed"}
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Snapshots fail on {{ $labels.node }}. Its disk may be full."
+          summary: "Snapshots fail on {{ or $labels.exported_node $labels.node }}. Its disk may be full."
       - alert: RaftLogTooShort
         expr: (raft_oldest_entry_age_seconds and raft_is_leader == 1 and raft_first_index > 1) < on(job) group_left max by(job) (raft_restore_seconds)
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "The log of {{ $labels.node }} covers less time than a restore takes. Raise TrailingEntries."
+          summary: "The log of {{ or $labels.exported_node $labels.node }} covers less time than a restore takes. Raise TrailingEntries."
       - alert: RaftDataDamaged
-        expr: raft_scrub_failed == 1 or increase(raft_repairs_total[1h]) > 0
+        # A repair before the first scrape shows only in the timestamp. Version 0.2.0 has only the counter.
+        expr: raft_scrub_failed == 1 or time() - raft_last_repair_timestamp_seconds < 3600 or increase(raft_repairs_total[1h]) > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.node }} has found damaged data. Look at its hardware."
+          summary: "{{ or $labels.exported_node $labels.node }} has found damaged data. Look at its hardware."
       - alert: RaftStatesDiffer
         expr: raft_state_diverged == 1 or raft_state_split == 1
         labels: {severity: critical}
         annotations:
-          summary: "The state of {{ $labels.node }} differs from that of other members."
+          summary: "The state of {{ or $labels.exported_node $labels.node }} differs from that of other members."

@@ -12,11 +12,14 @@ import (
 // serveMetrics waits for a turn of the event loop, and never for a disk or a peer.
 func (h *handler) serveMetrics(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
-	_, _ = w.Write(expose(h.node.Status(), h.node.Metrics())) // fails only if the client has left
+	text := expose(h.node.Status(), h.node.Metrics(), raft.ReadyOptions{MaxLag: h.options.MaxReadyLag})
+	_, _ = w.Write(text) // fails only if the client has left
 }
 
-func expose(s raft.Status, m raft.Metrics) []byte {
+func expose(s raft.Status, m raft.Metrics, ready raft.ReadyOptions) []byte {
 	e := &exposition{node: s.ID}
+	e.identity(s)
+	e.gauge("raft_ready", "Whether the node can serve, as /readyz says.").add(s.Readiness(ready).Err() == nil)
 	e.leadership(s, m)
 	e.log(s, m)
 	e.requests(m)
@@ -27,16 +30,22 @@ func expose(s raft.Status, m raft.Metrics) []byte {
 	return e.text.Bytes()
 }
 
+func (e *exposition) identity(s raft.Status) {
+	e.gauge("raft_info", "Always 1. The labels identify the member, its cluster and the version of the library.")
+	e.add(1, label("member", s.ID), label("fingerprint", s.Fingerprint), label("founding", s.Founding), label("version", libraryVersion()))
+	e.gauge("raft_other_cluster_peers", "Nodes of Config.Peers that belong to another cluster.").add(len(s.OtherCluster))
+}
+
 func (e *exposition) leadership(s raft.Status, m raft.Metrics) {
 	e.gauge("raft_has_leader", "Whether the node knows a leader.").add(s.Leader != "")
 	e.gauge("raft_is_leader", "Whether the node leads.").add(s.Role == raft.Leader)
 	e.gauge("raft_term", "The current term.").add(s.Term)
-	e.counter("raft_leader_changes_total", "Terms whose leader the node came to know.").add(m.LeaderChanges)
+	e.counter("raft_leader_changes_total", "New leaders that the node has seen, at most one per term.").add(m.LeaderChanges)
 	e.counter("raft_elections_total", "Elections in which the node was a candidate.")
 	e.add(m.ElectionsWon, label("result", "won"))
 	e.add(m.ElectionsLost, label("result", "lost"))
-	e.histogram("raft_election_seconds", "Times in which the node knew no leader.").add(m.Election)
-	e.gauge("raft_cause", "1 for each present cause of no leader or no progress, absent otherwise.")
+	e.histogram("raft_election_seconds", "Duration of each period without a known leader.").add(m.Election)
+	e.gauge("raft_cause", "1 for each code in Status.Causes, absent otherwise.")
 	for _, cause := range s.Causes {
 		e.add(1, label("cause", cause))
 	}
@@ -54,10 +63,11 @@ func (e *exposition) log(s raft.Status, m raft.Metrics) {
 	e.gauge("raft_first_index", "The first entry of the log, 0 if it has none.").add(s.FirstIndex)
 	e.gauge("raft_last_index", "The last entry of the log.").add(s.LastIndex)
 	e.gauge("raft_durable_index", "The last entry on the node's disk.").add(s.DurableIndex)
-	e.gauge("raft_commit_index", "The last entry known to be committed.").add(s.CommitIndex)
+	e.gauge("raft_commit_index", "The last entry of the node's log that is known to be committed.").add(s.CommitIndex)
+	e.gauge("raft_leader_commit_index", "The leader's commit index, as the node last heard it.").add(max(s.LeaderCommitIndex, s.CommitIndex))
 	e.gauge("raft_applied_index", "The last entry applied.").add(s.AppliedIndex)
 	e.gauge("raft_oldest_entry_age_seconds", "Rough age of the first entry, at most the time since the start.").add(m.OldestEntryAge.Seconds())
-	e.histogram("raft_wal_fsync_seconds", "Writes to the log, each with its sync.").add(m.Sync)
+	e.histogram("raft_wal_fsync_seconds", "Duration of each write to the log, including its sync.").add(m.Sync)
 	e.counter("raft_wal_written_bytes_total", "Bytes of entries written to the log.").add(m.WrittenBytes)
 	e.gauge("raft_wal_segments", "Files of the log.").add(m.Segments)
 }
@@ -69,20 +79,20 @@ func (e *exposition) requests(m raft.Metrics) {
 	e.add(m.ProposalsRefused, label("result", "refused"))
 	e.add(m.ProposalsUnknown, label("result", "unknown"))
 	e.gauge("raft_proposals_pending", "Proposals that are queued, or appended and not applied.").add(m.ProposalsPending)
-	e.histogram("raft_proposal_seconds", "Commands on the leader, from the queue until applied.").add(m.Proposal)
-	e.histogram("raft_proposal_stage_seconds", "Stages of commands on the leader. Disk and network overlap.")
+	e.histogram("raft_proposal_seconds", "On the leader, time from queueing a command until it is applied.").add(m.Proposal)
+	e.histogram("raft_proposal_stage_seconds", "On the leader, time that a command spends in each stage. Do not sum them: disk and network overlap.")
 	e.add(m.StageQueue, label("stage", "queue"))
 	e.add(m.StageDisk, label("stage", "disk"))
 	e.add(m.StageNetwork, label("stage", "network"))
 	e.add(m.StageApply, label("stage", "apply"))
-	e.histogram("raft_apply_seconds", "Batches of entries in the state machine.").add(m.Apply)
+	e.histogram("raft_apply_seconds", "Time that the state machine takes for a batch of entries.").add(m.Apply)
 	e.histogram("raft_apply_batch_entries", "Entries in each batch for the state machine.").add(m.ApplyEntries)
 	e.counter("raft_reads_total", "Reads by how they were served.")
 	e.add(m.ReadsLinearizable, label("mode", "linearizable"))
 	e.add(m.ReadsConfirmed, label("mode", "confirmed"))
 	e.add(m.ReadsLocal, label("mode", "local"))
 	e.add(m.ReadsByLease, label("mode", "lease"))
-	e.histogram("raft_read_seconds", "Waits of reads for a majority, or for the leader.").add(m.Read)
+	e.histogram("raft_read_seconds", "Time that a read waits for a majority, or for the leader.").add(m.Read)
 }
 
 func (e *exposition) peers(s raft.Status, m raft.Metrics) {
@@ -110,7 +120,7 @@ func (e *exposition) peers(s raft.Status, m raft.Metrics) {
 func (e *exposition) snapshots(s raft.Status, m raft.Metrics) {
 	e.gauge("raft_snapshot_index", "The last entry that the newest snapshot covers.").add(s.SnapshotIndex)
 	e.gauge("raft_snapshot_size_bytes", "Size of the newest snapshot.").add(s.SnapshotBytes)
-	e.histogram("raft_snapshot_seconds", "Writing and restoring snapshots.")
+	e.histogram("raft_snapshot_seconds", "Time to write or restore a snapshot.")
 	e.add(m.SnapshotWrite, label("op", "write"))
 	e.add(m.SnapshotRestore, label("op", "restore"))
 	e.gauge("raft_restore_seconds", "Mean time to restore a snapshot, 0 before the first.").add(m.SnapshotRestore.Sum / float64(max(1, m.SnapshotRestore.Count)))
@@ -154,7 +164,11 @@ func (e *exposition) integrity(s raft.Status) {
 	scrub := cmp.Or(s.Scrub, &raft.ScrubStatus{})
 	e.gauge("raft_scrub_bytes", "Bytes that the last pass read.").add(scrub.Bytes)
 	e.gauge("raft_scrub_failed", "Whether the last pass found damage or could not read a file.").add(scrub.Found != "")
-	e.counter("raft_repairs_total", "Times that the node set damaged data aside.").add(s.Repairs)
+	e.counter("raft_repairs_total", "Repairs in which the node set damaged data aside.").add(s.Repairs)
+	e.gauge("raft_last_repair_timestamp_seconds", "When the node last set damaged data aside, absent if it has not since its start.")
+	if !s.LastRepair.IsZero() {
+		e.add(s.LastRepair.Unix())
+	}
 	comparison := cmp.Or(s.Comparison, &raft.Comparison{})
 	e.gauge("raft_comparison_index", "The entry at which states were last compared.").add(comparison.Index)
 	e.gauge("raft_state_diverged", "Whether the node's state differs from the majority's.").add(hasDiverged(s))

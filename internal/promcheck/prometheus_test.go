@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
@@ -68,9 +69,12 @@ func (m *member) kill(t *testing.T) {
 	m.network.Heal()
 }
 
-func startCluster(t *testing.T) map[raft.NodeID]*member {
+func startCluster(t *testing.T, ids ...raft.NodeID) map[raft.NodeID]*member {
 	network, members := raft.NewMemoryNetwork(), map[raft.NodeID]*member{}
-	peers := map[raft.NodeID]string{"a": "a:1", "b": "b:1", "c": "c:1"}
+	peers := map[raft.NodeID]string{}
+	for _, id := range ids {
+		peers[id] = string(id) + ":1"
+	}
 	for id, address := range peers {
 		m := &member{network: network, config: raft.Config{ID: id, Address: address, Peers: peers, Storage: raft.NewMemoryStorage()}}
 		m.start(t)
@@ -84,13 +88,14 @@ func startCluster(t *testing.T) map[raft.NodeID]*member {
 type prometheus string
 
 // startPrometheus loads the shipped rules, with a second in place of each wait of one minute.
+// Each target has a label "node" that names a machine, as is common in Kubernetes.
 func startPrometheus(t *testing.T, members map[raft.NodeID]*member) (p prometheus) {
 	rules, err := os.ReadFile(rulesFile)
 	require.NoError(t, err)
 	t.Chdir(t.TempDir())
 	config := "global: {scrape_interval: 1s, evaluation_interval: 500ms}\nrule_files: [rules.yml]\nscrape_configs:\n- job_name: raft\n  static_configs:\n"
 	for id, m := range members {
-		config += fmt.Sprintf("  - {targets: [%q], labels: {instance: %s}}\n", m.server.Listener.Addr(), id)
+		config += fmt.Sprintf("  - {targets: [%q], labels: {instance: %s, node: machine}}\n", m.server.Listener.Addr(), id)
 	}
 	require.NoError(t, os.WriteFile("config.yml", []byte(config), 0o600))
 	require.NoError(t, os.WriteFile("rules.yml", []byte(strings.ReplaceAll(string(rules), "for: 1m", "for: 1s")), 0o600))
@@ -155,9 +160,9 @@ func TestEveryRuleFiresAndClearsOnGivenSeries(t *testing.T) {
 }
 
 func TestAlertsFireAndClear(t *testing.T) {
-	members := startCluster(t)
+	members := startCluster(t, "a", "b", "c")
 	p := startPrometheus(t, members)
-	p.await(t, 3, `raft_has_leader == 1 and raft_applied_index > 1`)
+	p.await(t, 3, `raft_ready == 1 and raft_applied_index > 1`)
 	p.await(t, 2, `raft_peer_lag_entries == 0`)
 	p.await(t, 0, `ALERTS{alertstate="firing"}`)
 	for _, m := range members {
@@ -168,11 +173,22 @@ func TestAlertsFireAndClear(t *testing.T) {
 	p.await(t, 1, `ALERTS{alertstate="firing",alertname="RaftNodeDown",instance="a"}`)
 	p.await(t, 1, `ALERTS{alertstate="firing",alertname="RaftPeerSilent",peer="a"}`)
 	members["b"].kill(t)
-	p.await(t, 1, `ALERTS{alertstate="firing",alertname="RaftNoLeader",node="c"}`)
+	p.await(t, 1, `ALERTS{alertstate="firing",alertname="RaftNoLeader",exported_node="c"}`)
+	require.Contains(t, get(t, string(p)+"/api/v1/alerts"), `"c knows no leader.`)
+	p.await(t, 1, `raft_ready * on(job, instance) group_left(member) raft_info{member="c"} == 0`)
 
 	members["a"].start(t)
 	members["b"].start(t)
 	p.await(t, 3, `raft_has_leader == 1`)
 	p.await(t, 0, `ALERTS{alertstate="firing"}`)
 	require.NotContains(t, get(t, string(p)+"/api/v1/rules"), `"health":"err"`)
+}
+
+func TestTwoClustersInOneJobRaiseAlerts(t *testing.T) {
+	members := startCluster(t, "a")
+	maps.Copy(members, startCluster(t, "b"))
+	p := startPrometheus(t, members)
+	p.await(t, 2, `ALERTS{alertstate="firing",alertname=~"RaftSeveralLeaders|RaftSeveralClusters"}`)
+	members["b"].kill(t)
+	p.await(t, 0, `ALERTS{alertname=~"RaftSeveralLeaders|RaftSeveralClusters"}`)
 }

@@ -139,3 +139,88 @@ tests:
         eval_time: 25m
         exp_samples: [{labels: '{alertname="RaftStatesDiffer",node="a"}', value: 1}]
       - {expr: ALERTS, eval_time: 90m, exp_samples: []}
+  # Node a repairs itself before its first scrape, so its counter never rises.
+  - interval: 1m
+    input_series:
+      - {series: 'raft_repairs_total{job="raft",node="a"}', values: _x20 1x80}
+      - {series: 'raft_last_repair_timestamp_seconds{job="raft",node="a"}', values: _x20 1190x80}
+    promql_expr_test:
+      - expr: count by(alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 25m
+        exp_samples: [{labels: '{alertname="RaftDataDamaged",node="a"}', value: 1}]
+      - {expr: ALERTS, eval_time: 90m, exp_samples: []}
+  - interval: 1m
+    input_series:
+      - {series: 'raft_ready{job="raft",node="a"}', values: 0x30 1x70}
+      - {series: 'raft_ready{job="raft",node="b"}', values: 1x17 0x8 1x75}
+    promql_expr_test:
+      - expr: count by(alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 25m
+        exp_samples: [{labels: '{alertname="RaftNotReady",node="a"}', value: 1}]
+      - {expr: ALERTS, eval_time: 90m, exp_samples: []}
+  - interval: 1m
+    input_series:
+      - {series: 'raft_cause{job="raft",node="a",cause="apply_stalled"}', values: 1x30 stale}
+      - {series: 'raft_cause{job="raft",node="b",cause="unapplied"}', values: 1x100}
+    promql_expr_test:
+      - expr: count by(alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 25m
+        exp_samples: [{labels: '{alertname="RaftApplyStalled",node="a"}', value: 1}]
+      - {expr: ALERTS, eval_time: 90m, exp_samples: []}
+  - interval: 1m
+    input_series:
+      - {series: 'raft_other_cluster_peers{job="raft",node="a"}', values: 2x30 0x70}
+      - {series: 'raft_other_cluster_peers{job="raft",node="b"}', values: 0x100}
+    promql_expr_test:
+      - expr: count by(alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 25m
+        exp_samples: [{labels: '{alertname="RaftPeerOfOtherCluster",node="a"}', value: 1}]
+      - {expr: ALERTS, eval_time: 90m, exp_samples: []}
+  # In the other job, leadership moves between the scrapes of two nodes.
+  - interval: 1m
+    input_series:
+      - {series: 'raft_is_leader{job="raft",node="a"}', values: 1x30 0x70}
+      - {series: 'raft_is_leader{job="raft",node="b"}', values: 1x100}
+      - {series: 'raft_is_leader{job="other",node="c"}', values: 1x25 0x75}
+      - {series: 'raft_is_leader{job="other",node="d"}', values: 0x24 1x76}
+    promql_expr_test:
+      - expr: count by(alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 25m
+        exp_samples: [{labels: '{alertname="RaftSeveralLeaders",job="raft"}', value: 1}]
+      - {expr: ALERTS, eval_time: 90m, exp_samples: []}
+  # Node c has no data yet, and belongs to no cluster.
+  - interval: 1m
+    input_series:
+      - {series: 'raft_info{job="raft",node="a",fingerprint="aa"}', values: 1x30 stale}
+      - {series: 'raft_info{job="raft",node="b",fingerprint="bb"}', values: 1x100}
+      - {series: 'raft_info{job="raft",node="c"}', values: 1x100}
+      - {series: 'raft_info{job="other",node="d",fingerprint="dd"}', values: 1x100}
+    promql_expr_test:
+      - expr: count by(alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 25m
+        exp_samples: [{labels: '{alertname="RaftSeveralClusters",job="raft"}', value: 1}]
+      - {expr: ALERTS, eval_time: 90m, exp_samples: []}
+  # The same Peers were founded twice. Node c does not know its founding yet.
+  - interval: 1m
+    input_series:
+      - {series: 'raft_info{job="raft",node="a",fingerprint="aa",founding="01"}', values: 1x30 stale}
+      - {series: 'raft_info{job="raft",node="b",fingerprint="aa",founding="02"}', values: 1x100}
+      - {series: 'raft_info{job="raft",node="c",fingerprint="aa"}', values: 1x100}
+    promql_expr_test:
+      - expr: count by(alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 25m
+        exp_samples: [{labels: '{alertname="RaftSeveralClusters",job="raft"}', value: 1}]
+      - {expr: ALERTS, eval_time: 90m, exp_samples: []}
+  # A summary names the member, also if the target's label "node" names a machine.
+  - interval: 1m
+    input_series:
+      - {series: 'raft_ready{node="machine-7",exported_node="a"}', values: 0x30}
+      - {series: 'raft_ready{node="b"}', values: 0x30}
+    alert_rule_test:
+      - alertname: RaftNotReady
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: {severity: warning, node: machine-7, exported_node: a}
+            exp_annotations: {summary: a cannot serve. Its /readyz says why.}
+          - exp_labels: {severity: warning, node: b}
+            exp_annotations: {summary: b cannot serve. Its /readyz says why.}
