@@ -18,12 +18,16 @@ var (
 	pageHistoryJS string
 	//go:embed page_members.js
 	pageMembersJS string
+	//go:embed page_buttons.js
+	pageButtonsJS string
+	//go:embed page_backup.js
+	pageBackupJS string
 	//go:embed page.js
 	pageJS string
 )
 
 var livePage = sync.OnceValues(func() (page, policy string) {
-	return look.Page(pageHTML, pageCSS, pageHistoryJS+pageMembersJS+pageJS)
+	return look.Page(pageHTML, pageCSS, pageHistoryJS+pageMembersJS+pageButtonsJS+pageBackupJS+pageJS)
 })
 
 // servePage serves the live page. It is the same for every node, and asks for all that it shows.

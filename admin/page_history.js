@@ -50,7 +50,7 @@ function drawTimeline() {
   const y = id => axis + laneHeight * (ids.indexOf(id) + .5);
   diagram.canvas.style.height = axis + laneHeight * ids.length + 6 + "px";
   fit(diagram);
-  const names = ids.map(id => id.length > 11 ? id.slice(0, 4) + "…" + id.slice(-6) : id);
+  const names = ids.map(printable).map(id => id.length > 11 ? id.slice(0, 4) + "…" + id.slice(-6) : id);
   gutter = 36 + 9 * Math.max(1, ...names.map(name => name.length));
   drawGrid();
   const link = (at, from, to, tone) => {
@@ -140,7 +140,8 @@ function recordEvent(data) {
   const e = JSON.parse(data), at = Date.parse(e.time), list = byId("events");
   const details = Object.entries({ term: e.term, ...e.fields, "events missed before:": e.missed }).filter(([, value]) => value);
   const action = make("b", e.action + (e.peer ? ` (${e.peer})` : ""), e.level, e.action === "become leader" ? `color: var(--term${e.term % 8})` : "");
-  const words = [make("span", e.because ? e.because + " → " : "", "soft"), action, make("small", details.map(pair => pair.join("\u00a0")).join(" · "), "soft")];
+  // The reason comes after the peer, because it may call the peer "it".
+  const words = [action, make("span", e.because ? ": " + e.because : "", "soft"), make("small", details.map(pair => pair.join("\u00a0")).join(" · "), "soft")];
   const place = firstWhere(events.length, i => events[i].at <= at);
   events.splice(place, 0, { ...e, at, data });
   list.insertBefore(make("li", [make("time", clock(at), "soft"), make("b", e.node), make("span", words)]), list.children[place] ?? null);

@@ -5,20 +5,22 @@ const cards = new Map();
 const marks = { snapshot: "snapshot_index", applied: "applied_index", committed: "commit_index", durable: "durable_index", last: "last_index" };
 
 function setText(element, words) {
-  if (element.textContent !== words) element.textContent = words;
+  const shown = printable(words);
+  if (element.textContent !== shown) element.textContent = shown;
 }
 
 function newCard(id) {
   const card = {
     role: make("span", "", "role"), about: make("p", "", "soft"), metadata: make("p", "", "metadata"), contact: make("p", "", "soft"),
-    trouble: make("p", "", "trouble"), transfers: make("div"), buttons: make("div", memberButtons(id), "buttons"),
+    readiness: make("p", "", "readiness"), trouble: make("p", "", "trouble"),
+    transfers: make("div"), buttons: make("div", memberButtons(id), "buttons"),
     marks: Object.entries(marks).map(([name, field]) => ({ name, field, bar: make("i", "", name), value: make("dd", "–") })),
   };
   card.element = make("article", [
     make("div", [make("h2", id), card.role], "title"), card.about, card.metadata,
     make("div", card.marks.map(m => m.bar).reverse(), "log"),
     make("dl", card.marks.map(m => make("div", [make("dt", m.name), m.value], m.name))),
-    card.buttons, card.contact, card.transfers, card.trouble, // what grows comes last, so that the buttons stay in place
+    card.buttons, card.contact, card.transfers, card.readiness, card.trouble, // what grows comes last, so that the buttons stay in place
   ]);
   card.element.dataset.id = id;
   return card;
@@ -27,6 +29,7 @@ function newCard(id) {
 function showMembers({ members, leader }) {
   for (const [id, card] of cards) {
     if (members.some(m => m.member.id === id)) continue;
+    if (card.element.contains(byId("notice"))) byId("below").append(byId("notice"));
     card.element.remove();
     cards.delete(id);
   }
@@ -38,19 +41,23 @@ function showMembers({ members, leader }) {
   showLogs();
 }
 
-function showCard(card, { member, status, state, peer, error }, leader) {
+function showCard(card, { member, status, state, peer, error, unready, removed }, leader) {
   if (status) Object.assign(card, { status, seen: now() });
   card.element.className = "panel member " + state.role;
+  card.element.classList.toggle("unready", !!unready);
+  card.element.classList.toggle("removed", removed);
   card.element.style.setProperty("--tone", status ? roleColor(state) : "transparent");
-  setText(card.role, status ? `${state.role} · term ${state.term}` : "✕ no answer");
-  setText(card.about, listed(member.address, member.role, member.priority && `priority ${member.priority}`));
+  setText(card.role, status ? `${state.role} · term ${state.term}` : removed ? "removed" : "✕ no answer");
+  setText(card.about, listed(member.address, removed ? "not a member" : member.role, member.priority && `priority ${member.priority}`));
   setText(card.metadata, metadataText(member.metadata ?? ""));
   setText(card.contact, contactText(card, status, peer, leader));
   // Entries that are under way are no trouble while the indexes move.
   const progress = `${status?.commit_index} ${status?.applied_index}`;
   const busy = progress !== card.progress && status?.causes?.every(cause => cause === "uncommitted" || cause === "unapplied");
   card.progress = progress;
-  setText(card.trouble, error || listed(!busy && status.reason, peer?.trouble, status.scrub?.found));
+  setText(card.readiness, status && unready ? "Not ready · " + unready : "");
+  const troubles = status ? [!busy && status.reason, peer?.trouble, status.scrub?.found].filter(words => !unready?.includes(words)) : [error];
+  setText(card.trouble, listed(...troubles));
   const snapshot = peer?.snapshot ?? status?.receiving;
   fill(card.transfers, ...[["receives a snapshot", snapshot], ["writes a backup", status?.backup]].filter(([, t]) => t).map(transferBar));
 }

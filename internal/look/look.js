@@ -3,11 +3,17 @@
 const byId = id => document.getElementById(id);
 const fill = (element, ...children) => element.replaceChildren(...children);
 
-// make returns an element. Strings in content become text, never markup.
+// printable escapes, as Go does, the characters that are invisible or reorder the text around them.
+const printable = words => words.replace(/(?![\n\t])[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu, character => {
+  const hex = character.codePointAt(0).toString(16);
+  return hex.length > 4 ? "\\U" + hex.padStart(8, "0") : "\\u" + hex.padStart(4, "0");
+});
+
+// make returns an element. Strings in content become printable text, never markup.
 function make(tag, content, name, style) {
   const element = document.createElement(tag);
-  if (typeof content === "string") element.textContent = content;
-  else if (content) element.append(...content);
+  if (typeof content === "string") element.textContent = printable(content);
+  else if (content) element.append(...content.map(part => typeof part === "string" ? printable(part) : part));
   if (name) element.className = name;
   if (style) element.style.cssText = style;
   return element;
