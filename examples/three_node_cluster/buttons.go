@@ -26,24 +26,27 @@ func (b *buttons) enable()  { b.turn <- struct{}{} }
 func (b *buttons) disable() { <-b.turn }
 
 func (b *buttons) actions() []admin.Action {
+	wipe := b.forNode("wipe", func(raft.NodeID) error { return nil }, b.wipeNode)
+	wipe.Confirm = "Delete this node's data and restart it? It can rejoin only while the others are a majority."
 	return []admin.Action{
-		b.forNode("stop", b.stopNode),
-		b.forNode("start", b.startNode),
-		b.forNode("freeze", b.changeFault(healthy, frozen)),
-		b.forNode("thaw", b.changeFault(frozen, healthy)),
-		b.forNode("cut off", b.changeFault(healthy, cutOff)),
-		b.forNode("reconnect", b.changeFault(cutOff, healthy)),
-		b.forNode("wipe", b.wipeNode),
-		{Name: "propose", Do: func(ctx context.Context, _ raft.NodeID) error {
+		b.forNode("stop", b.mayStop, b.ensureStopped),
+		b.forNode("start", b.mayStart, b.startNode),
+		b.forFault("freeze", healthy, frozen),
+		b.forFault("thaw", frozen, healthy),
+		b.forFault("cut off", healthy, cutOff),
+		b.forFault("reconnect", cutOff, healthy),
+		wipe,
+		{Name: "propose", Enabled: b.hasLeader, Do: func(ctx context.Context, _ raft.NodeID) error {
 			_, err := b.propose(ctx, "deposit 1 coin")
 			return err
 		}},
 	}
 }
 
-// forNode returns a button that ends the tour, waits for its turn and leaves an event.
-func (b *buttons) forNode(name string, do func(raft.NodeID) error) admin.Action {
-	return admin.Action{Name: name, ForMember: true, Do: func(ctx context.Context, id raft.NodeID) error {
+// forNode returns a button that is on while check passes. It ends the tour, waits for its turn and leaves an event.
+func (b *buttons) forNode(name string, check, do func(raft.NodeID) error) admin.Action {
+	enabled := func(id raft.NodeID) bool { return check(id) == nil }
+	return admin.Action{Name: name, ForMember: true, Enabled: enabled, Do: func(ctx context.Context, id raft.NodeID) error {
 		if b.peers[id] == "" {
 			return fmt.Errorf("%q is none of %v", id, b.ids)
 		}
@@ -54,6 +57,9 @@ func (b *buttons) forNode(name string, do func(raft.NodeID) error) admin.Action 
 		case <-ctx.Done():
 			return ctx.Err()
 		}
+		if err := check(id); err != nil {
+			return err
+		}
 		event := raft.Event{Time: time.Now(), Node: id, Level: "warn", Action: name, Because: "a button was pressed"}
 		if err := do(id); err != nil {
 			return err
@@ -63,11 +69,29 @@ func (b *buttons) forNode(name string, do func(raft.NodeID) error) admin.Action 
 	}}
 }
 
-func (b *buttons) stopNode(id raft.NodeID) error {
-	if b.running(id) == nil {
+func (b *buttons) hasLeader(raft.NodeID) bool {
+	m := b.front()
+	return m != nil && m.node.Status().Role == raft.Leader
+}
+
+// isUp reports whether a node runs. One that is removed stops by itself.
+func (b *buttons) isUp(id raft.NodeID) bool {
+	m := b.running(id)
+	return m != nil && m.node.Err() == nil
+}
+
+func (b *buttons) mayStop(id raft.NodeID) error {
+	if !b.isUp(id) {
 		return fmt.Errorf("%s is already stopped", id)
 	}
-	return b.ensureStopped(id)
+	return nil
+}
+
+func (b *buttons) mayStart(id raft.NodeID) error {
+	if b.isUp(id) {
+		return fmt.Errorf("%s already runs", id)
+	}
+	return nil
 }
 
 func (b *buttons) ensureStopped(id raft.NodeID) error {
@@ -80,9 +104,6 @@ func (b *buttons) ensureStopped(id raft.NodeID) error {
 }
 
 func (b *buttons) startNode(id raft.NodeID) error {
-	if m := b.running(id); m != nil && m.node.Err() == nil {
-		return fmt.Errorf("%s already runs", id)
-	}
 	if err := b.ensureStopped(id); err != nil {
 		return err
 	}
@@ -100,13 +121,13 @@ func (b *buttons) wipeNode(id raft.NodeID) error {
 	return b.start(id)
 }
 
-func (b *buttons) changeFault(from, to fault) func(raft.NodeID) error {
-	return func(id raft.NodeID) error {
+// forFault returns a button that changes the fault of a node.
+func (b *buttons) forFault(name string, from, to fault) admin.Action {
+	check := func(id raft.NodeID) error {
 		switch present := b.faults.of(b.peers[id]); {
-		case b.running(id) == nil:
+		case !b.isUp(id):
 			return fmt.Errorf("%s is stopped", id)
 		case present == from:
-			b.faults.set(b.peers[id], to)
 			return nil
 		case present == healthy:
 			return fmt.Errorf("%s is not %s", id, from)
@@ -114,4 +135,8 @@ func (b *buttons) changeFault(from, to fault) func(raft.NodeID) error {
 			return fmt.Errorf("%s is %s", id, present)
 		}
 	}
+	return b.forNode(name, check, func(id raft.NodeID) error {
+		b.faults.set(b.peers[id], to)
+		return nil
+	})
 }

@@ -229,12 +229,17 @@ func (c *cluster) propose(ctx context.Context, command string) (raft.Result, err
 }
 
 // statuses asks each node directly. Unlike Node.ClusterStatus it sees both sides of a cut.
+// A node that is not a member has no role.
 func (c *cluster) statuses() []raft.MemberStatus {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	var all []raft.MemberStatus
+	members := c.newestMembers()
 	for _, id := range c.ids {
-		s := raft.MemberStatus{Member: raft.Member{ID: id, Address: c.peers[id], Role: raft.Voter}}
+		s := raft.MemberStatus{Member: raft.Member{ID: id, Address: c.peers[id]}}
+		if i := slices.IndexFunc(members, func(m raft.Member) bool { return m.ID == id }); i >= 0 {
+			s.Member = members[i]
+		}
 		switch m, fault := c.members[id], c.faults.of(c.peers[id]); {
 		case m == nil:
 			s.Err = errors.New("stopped")
@@ -250,12 +255,23 @@ func (c *cluster) statuses() []raft.MemberStatus {
 	return all
 }
 
-// front returns the leader of the highest term, or else any node that answers, or else nil.
+// newestMembers returns the newest configuration that any node has. The caller holds mu.
+func (c *cluster) newestMembers() []raft.Member {
+	var newest raft.Status
+	for _, m := range c.latest {
+		if s := m.node.Status(); len(s.Members) > 0 && s.ConfigurationIndex >= newest.ConfigurationIndex {
+			newest = s
+		}
+	}
+	return newest.Members
+}
+
+// front returns the leader of the highest term, or else a node that answers and preferably has data, or else nil.
 func (c *cluster) front() *member {
 	var best raft.Status
 	for _, m := range c.statuses() {
 		s := m.Status
-		if best.ID == "" || s.Role == raft.Leader && (best.Role != raft.Leader || s.Term > best.Term) {
+		if s.ID != "" && len(best.Members) == 0 || s.Role == raft.Leader && (best.Role != raft.Leader || s.Term > best.Term) {
 			best = s
 		}
 	}

@@ -10,7 +10,8 @@
 // end.
 //
 // main.go has the story, cluster.go how the nodes are made, started, stopped
-// and asked. page.go serves the page, with buttons.go, faults.go and events.go.
+// and asked. page.go serves the page, with summary.go, buttons.go, faults.go
+// and events.go.
 package main
 
 import (
@@ -121,7 +122,7 @@ func run(ctx context.Context, peers map[raft.NodeID]string, p plan, out io.Write
 		}
 		return err
 	}
-	server, err := s.servePage(p.pagePort)
+	server, err := s.servePage(p.pagePort, cancel)
 	if err != nil {
 		return err
 	}

@@ -6,11 +6,12 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"strings"
 )
 
 // servePage serves the live page on loopback. An application mounts admin.Handler on each node and is
 // done. This page must outlive every node, so it gathers statuses and events itself.
-func (c *cluster) servePage(port int) (*http.Server, error) {
+func (c *cluster) servePage(port int, endTour func()) (*http.Server, error) {
 	listener, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port))
 	if err != nil {
 		return nil, fmt.Errorf("the page: %w\nif another program uses the port, choose others with -base-port", err)
@@ -20,10 +21,12 @@ func (c *cluster) servePage(port int) (*http.Server, error) {
 		mux.Handle(pattern, c.running(c.ids[0]).admin) // these also work once that node has stopped
 	}
 	mux.Handle("GET /events", c.events)
-	mux.HandleFunc("GET /cluster", func(w http.ResponseWriter, _ *http.Request) {
-		reply(w, http.StatusOK, c.statuses())
-	})
+	mux.HandleFunc("GET /cluster", c.serveCluster)
+	mux.HandleFunc("GET /summary", c.serveSummary)
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasPrefix(r.URL.Path, "/members") || r.URL.Path == "/transfer" {
+			endTour() // it relies on three voters, and on the leader that it has named
+		}
 		if m := c.front(); m != nil {
 			m.admin.ServeHTTP(w, r)
 		} else {
@@ -38,6 +41,7 @@ func (c *cluster) servePage(port int) (*http.Server, error) {
 // localOnly refuses other host names, because any site can point its name at 127.0.0.1.
 func localOnly(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Raft-Admin", "1") // raftctl accepts no answer without it
 		if host := (&url.URL{Host: r.Host}).Hostname(); host != "127.0.0.1" && host != "localhost" {
 			reply(w, http.StatusForbidden, map[string]string{"error": "open this page at 127.0.0.1 or localhost"})
 			return

@@ -32,7 +32,7 @@ func visit(t *testing.T) visitor {
 	c.options = admin.Options{AllowChanges: true, Actions: b.actions()}
 	t.Cleanup(func() { require.NoError(t, c.stopAll(context.Background())) })
 	require.NoError(t, (&story{cluster: c, out: io.Discard}).begin())
-	server, err := c.servePage(0)
+	server, err := c.servePage(0, func() {})
 	require.NoError(t, err)
 	t.Cleanup(func() { server.Close() })
 	return visitor{c, t, server.Handler}

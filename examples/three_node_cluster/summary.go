@@ -1,0 +1,43 @@
+package main
+
+import (
+	"encoding/json"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+
+	"github.com/raft/raft"
+)
+
+// serveCluster answers with the statuses of the members.
+func (c *cluster) serveCluster(w http.ResponseWriter, _ *http.Request) {
+	reply(w, http.StatusOK, slices.DeleteFunc(c.statuses(), func(m raft.MemberStatus) bool { return m.Member.Role == 0 }))
+}
+
+// serveSummary answers with the judgement of the front node, and with a card for every node.
+// A removed node keeps its card, because the card has the button that starts it again.
+func (c *cluster) serveSummary(w http.ResponseWriter, r *http.Request) {
+	judge, runs := c.frontOrStopped()
+	answer := httptest.NewRecorder()
+	judge.admin.ServeHTTP(answer, r)
+	var summary map[string]any
+	if err := json.Unmarshal(answer.Body.Bytes(), &summary); err != nil {
+		reply(w, http.StatusInternalServerError, map[string]string{"error": err.Error()})
+		return
+	}
+	summary["members"] = c.statuses()
+	if !runs {
+		summary["state"], summary["headline"], summary["advice"] = "down", "no node runs", "Start or thaw a majority of the voters."
+	}
+	reply(w, answer.Code, summary)
+}
+
+// frontOrStopped returns the front node or, if none answers, one that is stopped or frozen.
+func (c *cluster) frontOrStopped() (m *member, runs bool) {
+	if m := c.front(); m != nil {
+		return m, true
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.latest[c.ids[0]], false
+}
