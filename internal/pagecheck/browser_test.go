@@ -12,8 +12,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chromedp/cdproto/browser"
 	"github.com/chromedp/cdproto/log"
 	"github.com/chromedp/cdproto/network"
+	"github.com/chromedp/cdproto/page"
 	"github.com/chromedp/cdproto/runtime"
 	"github.com/chromedp/chromedp"
 	"github.com/stretchr/testify/assert"
@@ -29,6 +31,9 @@ type tab struct {
 	t       *testing.T
 	ctx     context.Context
 	address string
+
+	downloads string      // a directory
+	questions chan string // of dialogs that have opened
 
 	mu       sync.Mutex // guards what follows
 	requests int
@@ -47,6 +52,14 @@ func chromium(t *testing.T) string {
 }
 
 func open(t *testing.T, address string) *tab {
+	b := newTab(t, address)
+	b.load()
+	return b
+}
+
+func (b *tab) load() { b.do(chromedp.Navigate(b.address)) }
+
+func newTab(t *testing.T, address string) *tab {
 	options := []chromedp.ExecAllocatorOption{
 		chromedp.ExecPath(chromium(t)), chromedp.StartTimeout(2 * timeout), chromedp.Flag("no-sandbox", os.Geteuid() == 0),
 		chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"),
@@ -55,7 +68,7 @@ func open(t *testing.T, address string) *tab {
 		"disable-background-networking", "disable-component-update", "disable-sync"} {
 		options = append(options, chromedp.Flag(name, true))
 	}
-	b := &tab{t: t, address: address}
+	b := &tab{t: t, address: address, downloads: t.TempDir(), questions: make(chan string, 16)}
 	ctx, cancel := context.WithTimeout(context.Background(), 5*timeout)
 	t.Cleanup(cancel)
 	ctx, cancel = chromedp.NewExecAllocator(ctx, options...)
@@ -68,7 +81,9 @@ func open(t *testing.T, address string) *tab {
 		assert.Empty(t, b.problems)
 		assert.Positive(t, b.requests, "requests are observed")
 	})
-	b.do(chromedp.EmulateViewport(1360, 800), chromedp.Navigate(address))
+	b.do(chromedp.EmulateViewport(1400, 800))
+	_, err := chromedp.CallBrowser(b.ctx, browser.SetDownloadBehavior, browser.SetDownloadBehaviorParams{Behavior: "allow", DownloadPath: b.downloads})
+	require.NoError(t, err)
 	return b
 }
 
@@ -81,6 +96,8 @@ func (b *tab) observe(event any) {
 		if url := e.Request.URL; !strings.HasPrefix(url, b.address) && !strings.HasPrefix(url, "data:") {
 			b.problems = append(b.problems, "request to "+url)
 		}
+	case *page.EventJavascriptDialogOpening:
+		b.questions <- e.Message
 	case *runtime.EventExceptionThrown:
 		b.problems = append(b.problems, fmt.Sprintf("%+v", e.ExceptionDetails.Exception))
 	case *runtime.EventConsoleAPICalled:
@@ -129,11 +146,35 @@ func (b *tab) awaitText(selector, text string) {
 	b.await(`$(%q)?.textContent.includes(%q)`, selector, text)
 }
 
-// click does not go by position, because cards move when one above them gains a line.
+// click presses a button once it is on. It does not go by position, because cards move when one above them gains a line.
 func (b *tab) click(selector string) {
 	b.t.Helper()
-	b.await(`$(%q)?.checkVisibility()`, selector)
-	b.eval(fmt.Sprintf(`$(%q).click()`, selector))
+	b.await(`(e => %s && !e.click())($(%q))`, isOn, selector)
+}
+
+const isOn = `e?.checkVisibility() && e.ariaDisabled !== "true" && e.ariaBusy !== "true"`
+
+// clickAndAnswer presses a button that opens a dialog, and returns its question.
+func (b *tab) clickAndAnswer(selector string, accept bool) string {
+	b.t.Helper()
+	asked := make(chan string, 1)
+	go func() { // the dialog may block the click
+		select {
+		case question := <-b.questions:
+			_, err := chromedp.Call(b.ctx, page.HandleJavaScriptDialog, page.HandleJavaScriptDialogParams{Accept: accept})
+			assert.NoError(b.t, err)
+			asked <- question
+		case <-b.ctx.Done():
+		}
+	}()
+	b.click(selector)
+	select {
+	case question := <-asked:
+		return question
+	case <-time.After(timeout):
+		b.t.Fatalf("%s asks nothing\n%s", selector, b.eval("document.body.innerText"))
+		return ""
+	}
 }
 
 // awaitLeaderBand waits until the diagram has the colour of a term in its right half.
@@ -151,16 +192,16 @@ func (b *tab) awaitLeaderBand() {
 // checkLayouts checks that the page fits a phone and a desktop, and writes screenshots if asked to.
 func (b *tab) checkLayouts(name string) {
 	b.t.Helper()
-	for _, width := range []int64{375, 1360} {
+	for _, width := range []int64{375, 1400} {
 		b.do(chromedp.EmulateViewport(width, 800))
 		b.await(`innerWidth === %d && document.documentElement.scrollWidth <= innerWidth`, width)
-		b.screenshot(fmt.Sprint(name, "-", width))
+		for _, theme := range []string{"light", "dark"} {
+			b.screenshot(fmt.Sprint(name, "-", width, "-", theme))
+			background := b.eval(`getComputedStyle(document.body).backgroundColor`)
+			b.click("#theme")
+			b.await(`getComputedStyle(document.body).backgroundColor !== %q`, background)
+		}
 	}
-	background := b.eval(`getComputedStyle(document.body).backgroundColor`)
-	b.click("#theme")
-	b.await(`getComputedStyle(document.body).backgroundColor !== %q`, background)
-	b.screenshot(name + "-dark")
-	b.click("#theme")
 }
 
 func (b *tab) screenshot(name string) {

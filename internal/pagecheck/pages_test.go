@@ -1,11 +1,8 @@
 package pagecheck
 
 import (
-	"context"
-	"fmt"
 	"io"
 	"net/http"
-	"net/http/httptest"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -18,57 +15,33 @@ import (
 	"github.com/raft/raft/internal/sim"
 )
 
-const markup = `<img src=x onerror=alert(1)>`
-
-type stateless struct{}
-
-func (stateless) Apply([]byte) ([]byte, error) { return nil, nil }
-func (stateless) Snapshot() ([]byte, error)    { return nil, nil }
-func (stateless) Restore([]byte) error         { return nil }
-
-// startNodes starts a cluster whose first member has markup as its metadata.
-func startNodes(t *testing.T, count int) (nodes []*raft.Node) {
-	network, peers := raft.NewMemoryNetwork(), map[raft.NodeID]string{}
-	idOf := func(i int) raft.NodeID { return raft.NodeID(fmt.Sprint("db-", i+1)) }
-	for i := range count {
-		peers[idOf(i)] = fmt.Sprint(idOf(i), ":7000")
-	}
-	for i := range count {
-		config := raft.NewConfig(idOf(i), peers[idOf(i)], peers)
-		config.Storage = raft.NewMemoryStorage()
-		if i == 0 {
-			config.Metadata = []byte(markup)
-		}
-		node, err := raft.NewNode(config, stateless{}, network.Transport(config.ID))
-		require.NoError(t, err)
-		require.NoError(t, node.Start(t.Context()))
-		t.Cleanup(func() { node.Stop(context.Background()) })
-		nodes = append(nodes, node)
-	}
-	return nodes
-}
-
-func serve(t *testing.T, handler http.HandlerFunc) string {
-	server := httptest.NewServer(handler)
-	t.Cleanup(server.Close)
-	return server.URL + "/"
-}
+// markup is text that tries to be HTML, and to reverse what follows it.
+const (
+	markup      = "<img src=x onerror=alert(1)>\u202e"
+	shownMarkup = `<img src=x onerror=alert(1)>\u202e`
+)
 
 func TestReadOnlyPageBelowAPrefix(t *testing.T) {
-	nodes := startNodes(t, 7)
-	b := open(t, serve(t, http.StripPrefix("/raft", admin.Handler(nodes[0], admin.Options{})).ServeHTTP)+"raft/")
+	t.Parallel()
+	c := startCluster(t, 7, func(config *raft.Config) { config.Metadata = []byte(markup) })
+	b := open(t, serve(t, http.StripPrefix("/raft", admin.Handler(c.nodes["db-1"], admin.Options{})).ServeHTTP)+"raft/")
+	b.awaitHeadline("Healthy", "7 of 7")
 	b.awaitText("#facts", "7 of 7 answering · read-only")
-	b.awaitText(".metadata", markup)
+	b.awaitText(".metadata", shownMarkup)
 	require.Empty(t, b.eval(`$("img") || $(".buttons button")`))
 	b.checkLayouts("7")
-	require.NoError(t, nodes[4].Stop(t.Context()))
+	c.stop("db-5")
 	b.awaitText(".down h2", "db-5")
-	require.NoError(t, nodes[0].Stop(t.Context()))
-	b.awaitText("h1", "db-1 has stopped")
+	b.awaitHeadline("Degraded", "6 of 7")
+	c.stop("db-1")
+	b.awaitHeadline("Down", "db-1 has stopped")
+	b.awaitText("#advice", "another")
+	b.screenshot("stopped")
 }
 
-func TestChangesAndALostConnection(t *testing.T) {
-	handler := admin.Handler(startNodes(t, 1)[0], admin.Options{AllowChanges: true})
+func TestHeadlineWhileTheNodeDoesNotAnswer(t *testing.T) {
+	t.Parallel()
+	handler := startCluster(t, 1, nil).handler("db-1")
 	var gone atomic.Bool
 	b := open(t, serve(t, func(w http.ResponseWriter, r *http.Request) {
 		if gone.Load() {
@@ -76,48 +49,76 @@ func TestChangesAndALostConnection(t *testing.T) {
 		}
 		handler.ServeHTTP(w, r)
 	}))
-	b.awaitText("h1", "db-1 leads")
-	b.awaitText(".metadata", markup)
-	b.click(button("snapshot"))
-	b.await(`$(".snapshot dd").textContent > 0`)
+	b.awaitHeadline("Healthy", "1 of 1")
+	b.awaitButtons(card("db-1"), "")
 	b.checkLayouts("1")
 
-	b.click("[aria-expanded]")
-	b.eval(`["db-2", "db-2:7000", "learner"].forEach((value, i) => $("#add").elements[i].value = value)`)
 	b.expectFailedRequests()
-	b.click("#add button")
-	b.awaitText("#notice.failed", "add db-2: raft: ")
-
 	gone.Store(true)
-	b.awaitText(".stale h1", "Connection lost")
+	b.awaitHeadline("Down", "cannot reach db-1")
+	b.awaitText(".stale #advice", "Open the page of another member")
+	b.awaitButtons("#actions", "")
 	b.screenshot("gone")
 	gone.Store(false)
-	b.awaitText("body:not(.stale) h1", "db-1 leads")
+	b.awaitText("body:not(.stale) h1", "Healthy")
+	b.awaitButtons("#actions", "snapshot,backup,add member")
+}
+
+// serveAnswers serves the page with fixed answers, in which @ stands for markup. Other requests fail with it.
+func serveAnswers(t *testing.T, answers map[string]string) string {
+	handler := startCluster(t, 1, nil).handler("db-1")
+	return serve(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/" {
+			handler.ServeHTTP(w, r)
+			return
+		}
+		w.Header().Set("Content-Type", "text/event-stream")
+		answer, ok := answers[r.URL.Path]
+		if !ok {
+			w.WriteHeader(http.StatusServiceUnavailable)
+			answer = `{"error":"@"}`
+		}
+		io.WriteString(w, strings.ReplaceAll(answer, "@", markup))
+	})
 }
 
 // No node accepts such an ID, so the answers are written here.
 func TestWhatPeersSayStaysText(t *testing.T) {
-	handler := admin.Handler(startNodes(t, 1)[0], admin.Options{})
-	answers := map[string]string{
-		"/events": `data: {"time":"2026-01-01T00:00:00Z","node":"@","action":"@","because":"@","fields":{"@":"@"}}` + "\n\n",
-		"/cluster": `[{"member":{"id":"@","address":"@"},"error":"@"}, {"member":{"id":"b"},"status":{"role":"follower","term":2,"reason":"@",
+	t.Parallel()
+	b := open(t, serveAnswers(t, map[string]string{
+		"/options":      `{"allow_changes":true,"actions":[{"name":"@","for_member":true,"confirm":"@"}]}`,
+		"/status":       `{"id":"@"}`,
+		"/metrics.json": `null`,
+		"/events":       `data: {"time":"2026-01-01T00:00:00Z","node":"@","peer":"@","action":"@","because":"@","fields":{"@":"@"}}` + "\n\n",
+		"/summary": `{"state":"down","headline":"@","advice":"@","unready":{"b":"@"},"members":[
+			{"member":{"id":"@","address":"@","role":"voter"},"error":"@"},
+			{"member":{"id":"b","role":"voter"},"status":{"role":"follower","term":2,"reason":"@!","leader":"@",
 			"snapshot_index":1200000,"applied_index":1240000,"commit_index":1260000,"durable_index":1280000,"last_index":1290000,
-			"receiving":{"done":1024,"total":4096,"bytes_per_second":512}}}]`,
-	}
-	b := open(t, serve(t, func(w http.ResponseWriter, r *http.Request) {
-		if answer, ok := answers[r.URL.Path]; ok {
-			w.Header().Set("Content-Type", "text/event-stream")
-			io.WriteString(w, strings.ReplaceAll(answer, "@", markup))
-		} else {
-			handler.ServeHTTP(w, r)
-		}
+			"receiving":{"done":1024,"total":4096,"bytes_per_second":512}}}]}`,
 	}))
-	for _, selector := range []string{".down h2", ".down .trouble", ".follower .trouble", "#events"} {
-		b.awaitText(selector, markup)
+	b.expectFailedRequests()
+	require.Equal(t, shownMarkup+": "+shownMarkup, b.clickAndAnswer(".down button", true))
+	for _, selector := range []string{"title", "h1", "#advice", "#actions", "#notice.failed", ".down h2", ".down .trouble",
+		".follower .trouble", ".follower .readiness", "#plots", "#events"} {
+		b.awaitText(selector, shownMarkup)
 	}
 	require.Empty(t, b.eval(`$("img")`))
+	require.NotContains(t, b.eval(`$("html").textContent + $(".down button").ariaLabel`), "\u202e")
 	require.Equal(t, "0.25", b.eval(`$("progress").value`))
 	b.checkLayouts("transfer")
+}
+
+// three_node_cluster of version 0.2.0 answers like this while all its nodes are stopped.
+func TestPageOfAProgramThatServesOnlyCluster(t *testing.T) {
+	t.Parallel()
+	b := newTab(t, serveAnswers(t, map[string]string{
+		"/options": `{"allow_changes":true,"actions":[{"name":"start","for_member":true}]}`,
+		"/cluster": `[{"member":{"id":"a","role":"voter"},"error":"stopped"}]`,
+	}))
+	b.expectFailedRequests()
+	b.load()
+	b.awaitHeadline("Down", shownMarkup)
+	b.awaitButtons(card("a"), "start")
 }
 
 func TestTracePageDraws(t *testing.T) {
@@ -134,7 +135,7 @@ func TestTracePageDraws(t *testing.T) {
 	var page strings.Builder
 	require.NoError(t, trace.WritePage(&page, "a life", nil, nil))
 	b := open(t, serve(t, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, page.String()) }))
-	b.awaitText("#story", markup)
+	b.awaitText("#story", shownMarkup)
 	b.awaitLeaderBand()
 	b.click("#theme")
 	b.awaitLeaderBand()
