@@ -359,6 +359,7 @@ func (a *addresses) hear(id NodeID, address string) {
 		return
 	}
 	a.said[id], a.heard[id], a.changed = address, address, true
+	a.moved = true // an answer that states no address may have come first
 	if a.failures[id] > 0 {
 		a.turns[id] = 1
 	}
