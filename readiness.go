@@ -75,7 +75,7 @@ func (s Status) Readiness(options ReadyOptions) Readiness {
 	return append(r,
 		newCheck("member", s.has(CauseNotMember), s.Reason),
 		newCheck("voter", s.has(CauseNotVoting), s.Reason),
-		newCheck("leader", s.Leader == "", s.Reason),
+		newCheck("leader", s.Leader == "" && s.Role != Leader, s.Reason),
 	)
 }
 

@@ -6,7 +6,6 @@
 package admin
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"net/http"
@@ -26,7 +25,8 @@ type Options struct {
 	// any other name browsers cannot make changes, and if Hosts is set, nothing is served at all.
 	Hosts []string
 
-	// MaxReadyLag is how many committed entries a ready node may have still to apply. Default 10,000.
+	// MaxReadyLag is how many committed entries a ready node may have still to apply. See
+	// [raft.ReadyOptions] for the default.
 	MaxReadyLag uint64
 
 	// Actions are buttons that the application adds to the page. They need AllowChanges.
@@ -41,6 +41,13 @@ type Action struct {
 	// Do runs the action, perhaps for several requests at once. With ForMember, member is the text
 	// that the client has sent, which need not name a member. Otherwise it is empty.
 	Do func(ctx context.Context, member raft.NodeID) error `json:"-"`
+
+	// Confirm is a question that the page asks first, if it is not empty.
+	Confirm string `json:"confirm,omitempty"`
+
+	// Enabled says whether the page offers the button at present. With nil it always does. It is
+	// called often, and must not block. It does not keep a client from running Do.
+	Enabled func(member raft.NodeID) bool `json:"-"`
 }
 
 type handler struct {
@@ -56,7 +63,6 @@ type handler struct {
 // these streams, so stop the node first, or cancel the contexts of their requests.
 func Handler(node *raft.Node, options Options) http.Handler {
 	options.Hosts = slices.Clone(options.Hosts)
-	options.MaxReadyLag = cmp.Or(options.MaxReadyLag, 10_000)
 	options.Actions = options.usableActions()
 	h := &handler{node, options, newHistory()}
 	go h.history.record(node.Events(context.Background()))
@@ -69,6 +75,7 @@ func Handler(node *raft.Node, options Options) http.Handler {
 	mux.Handle("GET /events", h.history)
 	mux.Handle("GET /status", view(func(context.Context) any { return node.Status() }))
 	mux.Handle("GET /cluster", view(func(ctx context.Context) any { return node.ClusterStatus(ctx) }))
+	mux.Handle("GET /summary", view(func(ctx context.Context) any { return h.summarize(ctx) }))
 	mux.Handle("GET /metrics.json", view(func(context.Context) any { return node.Metrics() }))
 	mux.Handle("GET /options", view(func(context.Context) any {
 		return object{"allow_changes": options.AllowChanges, "actions": options.Actions}
@@ -79,7 +86,7 @@ func Handler(node *raft.Node, options Options) http.Handler {
 	mux.Handle("POST /snapshot", change(h.snapshot))
 	mux.Handle("POST /actions/{name}", change(h.runAction))
 	mux.HandleFunc("POST /backup", h.serveBackup)
-	return options.guard(mux)
+	return options.guard(route(mux))
 }
 
 func (o Options) usableActions() []Action {

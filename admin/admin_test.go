@@ -109,10 +109,11 @@ func TestOtherSitesAreRefused(t *testing.T) {
 
 func TestFailedChangesSayWhy(t *testing.T) {
 	fail := func(_ context.Context, id raft.NodeID) error { return errors.New("not " + string(id)) }
-	withLeader(t, Options{AllowChanges: true, Actions: []Action{{"cut off", true, fail}, {Name: "nil"}}}, func(t *testing.T, s served) {
-		for _, body := range []string{"", "{}", `{"id":"a","address":"a:1","rol":1}`, `{"id":"a","address":"a:1"}{}`, strings.Repeat(" ", maxBodyBytes) + `{"id":"a","address":"a:1"}`} {
+	withLeader(t, Options{AllowChanges: true, Actions: []Action{{Name: "cut off", ForMember: true, Do: fail}, {Name: "nil"}}}, func(t *testing.T, s served) {
+		for _, body := range []string{"", "{}", `{"id":"a","address":"a:1","rol":1}`, `{"id":"a","address":"a:1"}{}`} {
 			expect(t, s, 400, "POST /members "+body)
 		}
+		expect(t, s, 413, "POST /members "+strings.Repeat(" ", maxBodyBytes)+`{"id":"a","address":"a:1"}`)
 		expect(t, s, 404, "DELETE /members/b")
 		assert.Contains(t, expect(t, s, 400, "POST /transfer?to=b;"), "semicolon")
 		expect(t, s, 404, "POST /actions/nil")
@@ -183,8 +184,8 @@ func TestEachCheckOfReadinessCanFail(t *testing.T) {
 		"snapshot": {Leader: "b", Receiving: &raft.SnapshotTransfer{}},
 		"state":    {Leader: "b", ID: "a", Comparison: &raft.Comparison{Differing: []raft.NodeID{"a"}}},
 	} {
-		for _, c := range readiness(s, 5, true) {
-			assert.Equal(t, c.name == name, c.failed, "check %s in case %s", c.name, name)
+		for _, c := range s.Readiness(raft.ReadyOptions{MaxLag: 5}) {
+			assert.Equal(t, c.Name == name, c.Failure != "", "check %s in case %s", c.Name, name)
 		}
 	}
 }
@@ -219,7 +220,7 @@ func TestEventsResumeAfterTheLastID(t *testing.T) {
 
 func TestLabelsStayText(t *testing.T) {
 	peer := raft.PeerStatus{ID: "b", Match: 2, Snapshot: &raft.SnapshotTransfer{Peer: "b", Done: 3, BytesPerSecond: 2}}
-	text := string(expose(raft.Status{ID: "\"\\\n", LastIndex: 9, Peers: []raft.PeerStatus{peer}}, raft.Metrics{}))
+	text := string(expose(raft.Status{ID: "\"\\\n", LastIndex: 9, Peers: []raft.PeerStatus{peer}}, raft.Metrics{}, raft.ReadyOptions{}))
 	assert.Contains(t, text, `raft_peer_lag_entries{node="\"\\\n",peer="b"} 7`)
 	assert.Contains(t, text, `raft_snapshot_transfer_bytes_per_second{node="\"\\\n",direction="send",peer="b"} 2`)
 	assert.Contains(t, text, `raft_snapshot_transfer_bytes{node="\"\\\n",direction="send",peer="b"} 3`)
@@ -232,7 +233,7 @@ func TestManualAndAlertsNameTheMetrics(t *testing.T) {
 		require.NoError(t, err)
 		return names.FindAllString(string(text), -1)
 	}
-	text, manual := string(expose(raft.Status{}, raft.Metrics{})), namesIn("../docs/monitoring.md")
+	text, manual := string(expose(raft.Status{}, raft.Metrics{}, raft.ReadyOptions{})), namesIn("../docs/monitoring.md")
 	assert.Subset(t, names.FindAllString(text, -1), append(namesIn("alerts.yml"), manual...))
 	for _, family := range regexp.MustCompile(`# TYPE (\w+)`).FindAllStringSubmatch(text, -1) {
 		assert.Contains(t, manual, family[1])

@@ -65,13 +65,22 @@ func (h *history) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if number, ok := strings.CutPrefix(r.Header.Get("Last-Event-ID"), h.prefix); ok {
 		seen, _ = strconv.ParseUint(number, 10, 64) // a malformed one counts as none
 	}
-	follow := r.URL.Query().Get("follow") != "false" && r.Method != http.MethodHead
+	follow, err := boolParameter(r.URL.Query(), "follow", true)
+	if err != nil {
+		writeError(w, statusOf(err), err)
+		return
+	}
+	follow = follow && r.Method != http.MethodHead
 	w.Header().Set("Content-Type", "text/event-stream")
 	w.Header().Set("X-Accel-Buffering", "no")
 	body := &stream{response: w}
 	for {
 		events, last, changed := h.after(seen)
 		if _, err := body.Write(h.encode(events, last)); err != nil || !follow || changed == nil {
+			return
+		}
+		if body.isBuffered {
+			fmt.Fprint(body, "retry: 1000\n\n") // the client asks again, from the last id on
 			return
 		}
 		seen = last

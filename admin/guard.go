@@ -14,6 +14,9 @@ import (
 func (o Options) guard(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Raft-Admin", "1") // tells clients this handler from the application's own pages
+		if o.MaxReadyLag > 0 {
+			w.Header().Set("Raft-Max-Ready-Lag", fmt.Sprint(o.MaxReadyLag)) // so that raftctl judges as /readyz does
+		}
 		w.Header().Set("Cache-Control", "no-store")
 		w.Header().Set("Cross-Origin-Resource-Policy", "same-origin")
 		w.Header().Set("X-Content-Type-Options", "nosniff")
@@ -34,9 +37,12 @@ func (o Options) check(r *http.Request) error {
 	isBrowserChange := isChange && r.Header.Get("Origin") != "" // browsers send it with every POST and DELETE
 	host := (&url.URL{Host: r.Host}).Hostname()
 	if (isBrowserChange || len(o.Hosts) > 0) && !o.isOwnHost(host) {
-		return fmt.Errorf("the name %q is not in admin.Options.Hosts: add it, or use an IP address", host)
+		return fmt.Errorf("the name %q is not in admin.Options.Hosts: add it, use an IP address, or have the reverse proxy pass the Host header on", host)
 	}
-	return http.NewCrossOriginProtection().Check(r)
+	if http.NewCrossOriginProtection().Check(r) != nil {
+		return fmt.Errorf("cross-origin request from %q to %q: a reverse proxy must pass the Host header on with its port (nginx: proxy_set_header Host $http_host)", r.Header.Get("Origin"), r.Host)
+	}
+	return nil
 }
 
 func (o Options) isOwnHost(host string) bool {

@@ -1,68 +1,66 @@
 package admin
 
 import (
+	"context"
 	"fmt"
 	"net/http"
-	"slices"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/health"
 )
-
-// check is a line of /healthz or /readyz.
-type check struct {
-	name   string
-	failed bool
-	reason string // shown if it has failed
-}
-
-// checkCauses returns a check that fails if the status has one of the causes.
-func checkCauses(name string, s raft.Status, causes ...raft.Cause) check {
-	return check{name, slices.ContainsFunc(causes, func(c raft.Cause) bool { return slices.Contains(s.Causes, c) }), s.Reason}
-}
 
 // serveHealth fails only if a restart can help. A node that is starting, or has no leader, is healthy.
 func (h *handler) serveHealth(w http.ResponseWriter, _ *http.Request) {
-	writeChecks(w, checkCauses("node", h.node.Status(), raft.CauseStopped))
+	check := raft.Check{Name: "node"}
+	if s := h.node.Status(); health.HasStopped(s) {
+		check.Failure = s.Reason
+	}
+	writeChecks(w, raft.Readiness{check})
 }
 
 func (h *handler) serveReadiness(w http.ResponseWriter, r *http.Request) {
-	query := r.URL.Query()
-	needsLeader := !query.Has("noleader") || query.Get("noleader") == "false"
-	writeChecks(w, readiness(h.node.Status(), h.options.MaxReadyLag, needsLeader)...)
-}
-
-func readiness(s raft.Status, maxLag uint64, needsLeader bool) []check {
-	lag := distance(s.AppliedIndex, s.CommitIndex)
-	checks := []check{
-		checkCauses("node", s, raft.CauseStarting, raft.CauseStopped, raft.CauseRepairing),
-		checkCauses("disk", s, raft.CauseDiskStalled),
-		{"snapshot", s.Receiving != nil || slices.Contains(s.Causes, raft.CauseRestoring), "a snapshot is replacing the state"},
-		{"applied", lag > maxLag, fmt.Sprintf("%d committed entries are not applied, want at most %d", lag, maxLag)},
-		{"state", hasDiverged(s), "it differs from the majority's"},
+	withoutLeader, err := boolParameter(r.URL.Query(), "noleader", false)
+	if err != nil {
+		writeError(w, statusOf(err), err)
+		return
 	}
-	if needsLeader {
-		checks = append(checks, checkCauses("member", s, raft.CauseNotMember), check{"leader", s.Leader == "", s.Reason})
-	}
-	return checks
+	writeChecks(w, h.node.Status().Readiness(raft.ReadyOptions{MaxLag: h.options.MaxReadyLag, WithoutLeader: withoutLeader}))
 }
 
-// distance returns how far from is behind to, or 0 if it is not.
-func distance(from, to raft.Index) uint64 { return uint64(to - min(from, to)) }
-
-func hasDiverged(s raft.Status) bool {
-	return s.Comparison != nil && slices.Contains(s.Comparison.Differing, s.ID)
-}
-
-func writeChecks(w http.ResponseWriter, checks ...check) {
+func writeChecks(w http.ResponseWriter, checks raft.Readiness) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-	if slices.ContainsFunc(checks, func(c check) bool { return c.failed }) {
+	if checks.Err() != nil {
 		w.WriteHeader(http.StatusServiceUnavailable)
 	}
 	for _, c := range checks {
-		if c.failed {
-			fmt.Fprintf(w, "[-]%s failed: %q\n", c.name, c.reason)
+		if c.Failure != "" {
+			fmt.Fprintf(w, "[-]%s failed: %q\n", c.Name, c.Failure)
 		} else {
-			fmt.Fprintf(w, "[+]%s ok\n", c.name)
+			fmt.Fprintf(w, "[+]%s ok\n", c.Name)
 		}
 	}
+}
+
+// summary is what the page shows of the cluster.
+type summary struct {
+	health.Report
+	Members  []raft.MemberStatus      `json:"members"`
+	Disabled map[string][]raft.NodeID `json:"disabled"` // for whom each action is off; "" stands for the cluster
+}
+
+func (h *handler) summarize(ctx context.Context) summary {
+	s := summary{Members: h.node.ClusterStatus(ctx), Disabled: map[string][]raft.NodeID{}}
+	s.Report = health.Of(h.node.Status(), s.Members, raft.ReadyOptions{MaxLag: h.options.MaxReadyLag})
+	ids := []raft.NodeID{""}
+	for _, m := range s.Members {
+		ids = append(ids, m.Member.ID)
+	}
+	for _, a := range h.options.Actions {
+		for _, id := range ids {
+			if a.ForMember == (id != "") && a.Enabled != nil && !a.Enabled(id) {
+				s.Disabled[a.Name] = append(s.Disabled[a.Name], id)
+			}
+		}
+	}
+	return s
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/health"
 )
 
 // serveMetrics waits for a turn of the event loop, and never for a disk or a peer.
@@ -171,6 +172,9 @@ func (e *exposition) integrity(s raft.Status) {
 	}
 	comparison := cmp.Or(s.Comparison, &raft.Comparison{})
 	e.gauge("raft_comparison_index", "The entry at which states were last compared.").add(comparison.Index)
-	e.gauge("raft_state_diverged", "Whether the node's state differs from the majority's.").add(hasDiverged(s))
+	e.gauge("raft_state_diverged", "Whether the node's state differs from the majority's.").add(health.HasDiverged(s))
 	e.gauge("raft_state_split", "Whether states differ and no majority agrees.").add(comparison.Split)
 }
+
+// distance returns how far from is behind to, or 0 if it is not.
+func distance(from, to raft.Index) uint64 { return uint64(to - min(from, to)) }

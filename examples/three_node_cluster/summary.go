@@ -25,7 +25,7 @@ func (c *cluster) serveSummary(w http.ResponseWriter, r *http.Request) {
 		reply(w, http.StatusInternalServerError, map[string]string{"error": err.Error()})
 		return
 	}
-	summary["members"] = c.statuses()
+	summary["members"], summary["disabled"] = c.statuses(), c.disabledButtons()
 	if !runs {
 		summary["state"], summary["headline"], summary["advice"] = "down", "no node runs", "Start or thaw a majority of the voters."
 	}
@@ -40,4 +40,17 @@ func (c *cluster) frontOrStopped() (m *member, runs bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.latest[c.ids[0]], false
+}
+
+// disabledButtons lists for each action the nodes whose button is off, removed ones included.
+func (c *cluster) disabledButtons() map[string][]raft.NodeID {
+	disabled := map[string][]raft.NodeID{}
+	for _, action := range c.options.Actions {
+		ids := c.ids
+		if !action.ForMember {
+			ids = []raft.NodeID{""}
+		}
+		disabled[action.Name] = slices.DeleteFunc(slices.Clone(ids), action.Enabled)
+	}
+	return disabled
 }

@@ -236,11 +236,11 @@ func TestLS6NobodyLooksAtTheTimeOfDay(t *testing.T) {
 
 // What is internal speaks bytes and integers: it never imports package raft. The tests in
 // internal/acceptance, which are about the whole library, and nested modules, which are
-// programs around it, may.
+// programs around it, may. So may internal/health, which admin and raftctl share.
 func TestHouseInternalPackagesStandAlone(t *testing.T) {
 	walk(t, "internal", false, func(name string) {
 		story := strings.HasSuffix(name, "_test.go") && path.Dir(name) == "internal/acceptance"
-		if strings.HasSuffix(name, ".go") && !story {
+		if strings.HasSuffix(name, ".go") && !story && path.Dir(name) != "internal/health" {
 			assert.NotContains(t, parseFile(t, name).imports(), modulePath, "%s imports it", name)
 		}
 	})

@@ -1,0 +1,87 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/health"
+)
+
+// catchUpTimeout is how long a backup waits until its node has all that the leader has committed.
+const catchUpTimeout = 5 * time.Second
+
+var (
+	errStale    = errors.New("it may lack acknowledged writes: ask another member, or accept that with ?stale=true")
+	errDiverged = errors.New("its state differs from the majority's: ask another member, or accept that with ?diverged=true")
+)
+
+func (h *handler) serveBackup(w http.ResponseWriter, r *http.Request) {
+	liftDeadline(w)
+	s, isCurrent, err := h.prepareBackup(r)
+	if err != nil {
+		writeError(w, statusOf(err), err)
+		return
+	}
+	name := strings.ReplaceAll(string(s.ID), ":", "@") + time.Now().UTC().Format("-20060102T150405Z") + ".backup"
+	w.Header().Set("Raft-Node", url.PathEscape(string(s.ID)))
+	w.Header().Set("Raft-Has-Leader", fmt.Sprint(isCurrent || s.Leader != ""))
+	w.Header().Set("Raft-Current", fmt.Sprint(isCurrent))
+	w.Header().Set("Content-Disposition", fmt.Sprintf("attachment; filename=%q", name))
+	w.Header().Set("Content-Type", "application/octet-stream")
+	body := &stream{response: w}
+	switch _, err := h.node.Backup(r.Context(), body); {
+	case err == nil:
+	case body.started:
+		// The status is sent, so only a broken response can report the failure. The deadline in the
+		// past breaks it even if middleware recovers from the panic.
+		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(-time.Second))
+		panic(http.ErrAbortHandler)
+	default:
+		w.Header().Del("Content-Disposition")
+		writeError(w, statusOf(err), err)
+	}
+}
+
+// prepareBackup brings the node up to date if it can, and refuses a state that the client has not accepted.
+func (h *handler) prepareBackup(r *http.Request) (s raft.Status, isCurrent bool, err error) {
+	query, err := queryOnly(r, "POST /backup[?stale=true][&diverged=true]", "stale", "diverged")
+	if err != nil {
+		return s, false, err
+	}
+	isCurrent = h.catchUp(r.Context())
+	s = h.node.Status()
+	mayBeStale, badStale := boolParameter(query, "stale", s.Leader == "")
+	mayDiverge, badDiverged := boolParameter(query, "diverged", false)
+	switch err = errors.Join(badStale, badDiverged); {
+	case err != nil:
+	case health.HasStopped(s):
+		err = fmt.Errorf("%w: %s", raft.ErrStopped, s.ID)
+	case s.AppliedIndex == 0: // Backup would wait until the node is added
+		err = errNoState
+	case health.HasDiverged(s) && !mayDiverge:
+		err = fmt.Errorf("no backup of %s, because %w", s.ID, errDiverged)
+	case !isCurrent && !mayBeStale:
+		err = fmt.Errorf("no backup of %s, because %w", s.ID, errStale)
+	}
+	return s, isCurrent, err
+}
+
+// catchUp waits until the node has every write that was acknowledged before the call, and reports
+// whether it has. It outlasts an election.
+func (h *handler) catchUp(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
+	defer cancel()
+	for began := time.Now(); ; {
+		_, err := h.node.Read(ctx, raft.ReadOptions{Level: raft.ReadConfirmed})
+		isLeaderless := time.Since(began) >= leaderTimeout && h.node.Status().Leader == ""
+		if err == nil || isLeaderless || health.HasStopped(h.node.Status()) || pause(ctx, 50*time.Millisecond) != nil {
+			return err == nil
+		}
+	}
+}

@@ -1,0 +1,148 @@
+package admin
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/raft/raft"
+)
+
+const memberForm = `a body such as {"id":"n4","address":"10.0.0.4:7000","role":"learner"}, with "metadata" in base64`
+
+// moveTimeout is how long a new address must hold. A leader takes a wrong one back after three heartbeats.
+const moveTimeout = 2 * time.Second
+
+// memberRequest is the body of POST /members. Zero fields of Member keep what the member has.
+type memberRequest struct {
+	raft.Member
+	ClearPriority bool `json:"clear_priority"`
+	ClearMetadata bool `json:"clear_metadata"`
+}
+
+func readMember(r *http.Request) (m memberRequest, err error) {
+	if _, err := queryOf(r, memberForm); err != nil {
+		return m, err
+	}
+	data, err := io.ReadAll(r.Body)
+	if err != nil {
+		return m, fmt.Errorf("%w: want a member of at most %d bytes: %w", errBadRequest, maxBodyBytes, err)
+	}
+	body := json.NewDecoder(bytes.NewReader(bytes.TrimPrefix(data, []byte("\ufeff"))))
+	body.DisallowUnknownFields() // a misspelt "role" would make a voter of a learner
+	if err := body.Decode(&m); err != nil {
+		return m, fmt.Errorf("%w: want %s: %w", errBadRequest, memberForm, err)
+	}
+	if _, err := body.Token(); err != io.EOF {
+		return m, fmt.Errorf("%w: want nothing after the member", errBadRequest)
+	}
+	return m, nil
+}
+
+func (h *handler) ensureMember(r *http.Request) (object, error) {
+	m, err := readMember(r)
+	if err != nil {
+		return nil, err
+	}
+	// EnsureMember would wait until the client gives up, which then cannot know that nothing has changed.
+	ctx := r.Context()
+	waiting, cancel := context.WithTimeout(ctx, leaderTimeout)
+	defer cancel()
+	leader, err := h.node.WaitForLeader(waiting)
+	if err != nil {
+		return nil, &raft.NotLeaderError{}
+	}
+	if was := memberIn(h.node.Status(), m.ID); was.ID != "" && m.Address != "" && m.Address != was.Address && h.answers(ctx, m.ID) {
+		err = h.move(ctx, was, m.Address, leader)
+	}
+	if err == nil {
+		err = h.node.EnsureMember(ctx, m.Member)
+	}
+	if err == nil && (m.ClearPriority || m.ClearMetadata) {
+		err = h.clear(ctx, m)
+	}
+	return object{"id": m.ID}, err
+}
+
+// move gives a running member another address, if it answers there. EnsureMember alone also accepts an
+// address to which the member is yet to move.
+func (h *handler) move(ctx context.Context, was raft.Member, address string, leader raft.Leadership) error {
+	if was.ID == leader.Leader {
+		if address == leader.Address {
+			return nil
+		}
+		return fmt.Errorf("%w: %s leads, and its Raft address is %s; to record another name for it, transfer leadership first", raft.ErrInvalidChange, was.ID, leader.Address)
+	}
+	if err := h.node.EnsureMember(ctx, raft.Member{ID: was.ID, Address: address}); err != nil {
+		return err
+	}
+	if err := pause(ctx, moveTimeout); err != nil {
+		return err
+	}
+	if h.answers(ctx, was.ID) && memberIn(h.node.Status(), was.ID).Address == address {
+		return nil
+	}
+	if memberIn(h.node.Status(), was.ID).Address == address {
+		if err := h.node.EnsureMember(ctx, raft.Member{ID: was.ID, Address: was.Address}); err != nil {
+			return &raft.OutcomeUnknownError{Cause: err}
+		}
+	}
+	return fmt.Errorf("%w: %s does not answer at %s, and stays at %s: want its Raft address", raft.ErrInvalidChange, was.ID, address, was.Address)
+}
+
+func (h *handler) answers(ctx context.Context, id raft.NodeID) bool {
+	return slices.ContainsFunc(h.node.ClusterStatus(ctx), func(m raft.MemberStatus) bool { return m.Member.ID == id && m.Err == nil })
+}
+
+// clear sets fields of a member to zero, which EnsureMember cannot.
+func (h *handler) clear(ctx context.Context, request memberRequest) error {
+	if _, err := h.node.ReadIndex(ctx); err != nil {
+		return err
+	}
+	s := h.node.Status()
+	was := memberIn(s, request.ID)
+	m := was
+	if request.ClearPriority {
+		m.Priority = 0
+	}
+	if request.ClearMetadata {
+		m.Metadata = nil
+	}
+	if m.Priority == was.Priority && len(m.Metadata) == len(was.Metadata) {
+		return nil
+	}
+	_, err := h.node.ChangeMembers(ctx, s.ConfigurationIndex, raft.MemberChange{Kind: raft.ChangeUpdate, Member: m})
+	return err
+}
+
+// memberIn returns a member, or the zero value.
+func memberIn(s raft.Status, id raft.NodeID) raft.Member {
+	for _, m := range s.Members {
+		if m.ID == id {
+			return m
+		}
+	}
+	return raft.Member{}
+}
+
+func (h *handler) removeMember(r *http.Request) (object, error) {
+	id := raft.NodeID(r.PathValue("id"))
+	query, err := queryOnly(r, "DELETE /members/ID[?force=true]", "force")
+	if err != nil {
+		return nil, err
+	}
+	force, err := boolParameter(query, "force", false)
+	switch {
+	case err != nil:
+	case force:
+		_, err = h.node.ChangeMembers(r.Context(), 0, raft.MemberChange{Kind: raft.ChangeRemove, Member: raft.Member{ID: id}, Force: true})
+	default:
+		err = h.node.RemoveMember(r.Context(), id)
+	}
+	return object{"id": id}, err
+}

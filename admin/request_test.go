@@ -1,0 +1,113 @@
+package admin
+
+import (
+	"context"
+	"net"
+	"net/http"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/testenv"
+)
+
+func TestRequestsAreReadAsMeantOrRefused(t *testing.T) {
+	withLeader(t, Options{AllowChanges: true}, func(t *testing.T, s served) {
+		for _, request := range []string{
+			"POST /transfer to=a", `POST /transfer {"to":"a"}`, "POST /transfer?id=a", "POST /transfer?target=a", "POST /transfer?to=a&to=b",
+			"POST /snapshot?id=b", "POST /backup?stale=perhaps", "DELETE /members/a?force=perhaps", "GET /readyz?noleader=perhaps",
+			`POST /members?role=learner {"id":"a"}`, `POST /members {"id":"a","metadata":"zone-a"}`,
+		} {
+			assert.Contains(t, expect(t, s, 400, request), "want ", request)
+		}
+		expect(t, s, 200, "POST /transfer?to=a&token=x {}")
+		expect(t, s, 200, "POST /members \ufeff{\"id\":\"a\"}\r\n")
+		assert.Contains(t, expect(t, s, 200, "GET /readyz?noleader=0"), "leader")
+		assert.Contains(t, expect(t, s, 404, "GET /nothing"), `{"error":`)
+		assert.Contains(t, expect(t, s, 405, "GET /backup"), `takes POST, not GET"}`)
+		assert.Contains(t, expect(t, s, 403, "POST http://localhost/snapshot", "Origin: http://localhost:81"), "reverse proxy")
+		for _, prefix := range []string{"/raft", "/raft/"} {
+			for _, path := range []string{"/raft/", "/raft/status", "/raft//status/"} {
+				expect(t, http.StripPrefix(prefix, s), 200, "GET "+path)
+			}
+		}
+		expect(t, http.StripPrefix("/raft", s), 307, "GET /raft")
+	})
+}
+
+func TestChangeOutlastsTheWriteTimeout(t *testing.T) {
+	withLeader(t, Options{AllowChanges: true}, func(t *testing.T, s served) {
+		pipes, server := testenv.NewPipeNetwork(), &http.Server{Handler: s, ReadTimeout: time.Second, WriteTimeout: time.Second}
+		go server.Serve(pipes.Listen("pipe:1"))
+		defer server.Close()
+		dial := func(ctx context.Context, _, to string) (net.Conn, error) { return pipes.Dialer("client")(ctx, to) }
+		client := http.Client{Transport: &http.Transport{DialContext: dial}}
+		response, err := client.Post("http://pipe:1/members", "", strings.NewReader(`{"id":"b","address":"b:1"}`))
+		require.NoError(t, err)
+		defer response.Body.Close()
+		assert.Equal(t, http.StatusConflict, response.StatusCode)
+	})
+}
+
+// summed has a checksum that never changes.
+type summed struct {
+	megabyte
+	sum uint64
+}
+
+func (m summed) Checksum() (uint64, error) { return m.sum, nil }
+
+// withThree runs a test on three nodes over TCP transports. a leads, and the state of c differs, which
+// shows after a minute. Each address also answers with "alias." in front.
+func withThree(t *testing.T, test func(*testing.T, map[raft.NodeID]served)) {
+	synctest.Test(t, func(t *testing.T) {
+		pipes, all := testenv.NewPipeNetwork(), map[raft.NodeID]served{}
+		peers := map[raft.NodeID]string{"a": "a:1", "b": "b:1", "c": "c:1"}
+		for id, address := range peers {
+			dial := func(ctx context.Context, to string) (net.Conn, error) {
+				return pipes.Dialer(address)(ctx, strings.TrimPrefix(to, "alias."))
+			}
+			config := raft.Config{ID: id, Address: address, Peers: peers, Storage: raft.NewMemoryStorage(), Priority: 'c' - id[0]}
+			transport := raft.NewTCPTransport(peers, time.Second, raft.WithListener(pipes.Listen(address)), raft.WithDialer(dial))
+			node, err := raft.NewNode(config, summed{sum: uint64(id[0] / 'c')}, transport)
+			require.NoError(t, err)
+			require.NoError(t, node.Start(t.Context()))
+			defer node.Stop(t.Context())
+			all[id] = served{Handler: Handler(node, Options{AllowChanges: true}), node: node}
+		}
+		time.Sleep(15 * time.Second)
+		test(t, all)
+	})
+}
+
+func TestRunningMemberKeepsAnAddressThatWorks(t *testing.T) {
+	withThree(t, func(t *testing.T, all map[raft.NodeID]served) {
+		for _, s := range all {
+			assert.Contains(t, expect(t, s, 400, `POST /members {"id":"c","address":"c:8003"}`), "does not answer at c:8003")
+			assert.Contains(t, expect(t, s, 400, `POST /members {"id":"a","address":"a:8001"}`), "is a:1")
+			assert.Equal(t, "c:1", memberIn(s.node.Status(), "c").Address)
+		}
+		expect(t, all["b"], 200, `POST /members {"id":"c","address":"alias.c:1"}`)
+		assert.NotContains(t, expect(t, all["b"], 421, "POST /transfer"), "a:1", "no browser can use that address")
+	})
+}
+
+func TestBackupsAndSummaryFollowTheClustersHealth(t *testing.T) {
+	withThree(t, func(t *testing.T, all map[raft.NodeID]served) {
+		assert.Contains(t, expect(t, all["b"], 200, "GET /summary"), `"state":"healthy"`)
+		time.Sleep(time.Minute)
+		assert.Contains(t, expect(t, all["b"], 200, "GET /summary"), `"state":"degraded"`)
+		expect(t, all["c"], 409, "POST /backup?stale")
+		expect(t, all["c"], 200, "POST /backup?diverged&stale=false")
+		require.NoError(t, all["c"].node.Stop(t.Context()))
+		require.NoError(t, all["b"].node.Stop(t.Context()))
+		expect(t, all["a"], 503, "POST /backup?stale=false")
+		expect(t, all["a"], 200, "POST /backup")
+		assert.Contains(t, expect(t, all["a"], 200, "GET /summary"), `"state":"down"`)
+	})
+}
