@@ -10,21 +10,36 @@ import (
 	"github.com/raft/raft"
 )
 
+// inCluster runs a change once the nodes of its one cluster are found.
+func inCluster(change func(*tool, context.Context) error) func(*tool, context.Context) error {
+	return func(t *tool, ctx context.Context) (err error) {
+		if t.nodes, err = t.findCluster(ctx); err != nil {
+			return err
+		}
+		return change(t, ctx)
+	}
+}
+
 // change sends a request, and prints its answer or the sentence done.
 func (t *tool) change(ctx context.Context, r request, done string) error {
 	var answer json.RawMessage
-	if err := t.call(ctx, r, &answer); err != nil {
+	if err := t.call(ctx, t.nodes, r, &answer); err != nil {
 		return err
 	}
 	return t.print(answer, row{done})
 }
 
 func (t *tool) ensure(ctx context.Context, member raft.Member, done string) error {
-	body, err := json.Marshal(member)
+	was, _ := memberOf(bestInformed(t.nodes).status, member.ID)
+	body, err := json.Marshal(struct {
+		raft.Member
+		ClearPriority bool `json:"clear_priority,omitempty"`
+		ClearMetadata bool `json:"clear_metadata,omitempty"`
+	}{member, t.given["priority"] && t.priority == 0 && was.Priority > 0, t.given["metadata"] && t.metadata == "" && len(was.Metadata) > 0})
 	if err != nil {
 		return err
 	}
-	return t.change(ctx, request{http.MethodPost, "/members", body}, done)
+	return t.change(ctx, post("/members", body), done)
 }
 
 // member returns a member with the priority and metadata of the flags.
@@ -37,30 +52,27 @@ func (t *tool) add(ctx context.Context) error {
 	member := t.member(id, address)
 	if t.learner {
 		member.Role = raft.Learner
+	} else if t.given["learner"] {
+		member.Role = raft.Voter
 	}
 	return t.ensure(ctx, member, id+" is a member at "+address+".")
 }
 
 func (t *tool) promote(ctx context.Context) error {
-	var s raft.Status
-	if err := t.call(ctx, request{http.MethodGet, "/status", nil}, &s); err != nil {
-		return err
-	}
+	s := bestInformed(t.nodes).status
 	if s.Leader == "" {
 		return failf(exitUnhealthy, "%s knows no leader, so its members may be out of date: ask another node", s.ID)
 	}
 	id := t.args[0]
-	for _, m := range s.Members {
-		if string(m.ID) == id {
-			return t.ensure(ctx, raft.Member{ID: m.ID, Role: raft.Voter}, id+" is a voter.")
-		}
+	if m, ok := memberOf(s, raft.NodeID(id)); ok {
+		return t.ensure(ctx, raft.Member{ID: m.ID, Role: raft.Voter}, id+" is a voter.")
 	}
 	return fmt.Errorf(`%s knows no member %q: see "raftctl members"`, s.ID, id)
 }
 
 func (t *tool) remove(ctx context.Context) error {
 	id := t.args[0]
-	return t.change(ctx, request{http.MethodDelete, "/members/" + url.PathEscape(id), nil}, id+" is removed.")
+	return t.change(ctx, request{method: http.MethodDelete, path: fmt.Sprint("/members/", url.PathEscape(id), "?force=", t.force)}, id+" is removed.")
 }
 
 func (t *tool) transfer(ctx context.Context) error {
@@ -68,7 +80,7 @@ func (t *tool) transfer(ctx context.Context) error {
 	if len(t.args) > 0 {
 		to, done = t.args[0], t.args[0]+" leads."
 	}
-	return t.change(ctx, request{http.MethodPost, "/transfer?to=" + url.QueryEscape(to), nil}, done)
+	return t.change(ctx, post("/transfer?to="+url.QueryEscape(to), nil), done)
 }
 
 func (t *tool) snapshot(ctx context.Context) error {
@@ -76,8 +88,17 @@ func (t *tool) snapshot(ctx context.Context) error {
 		ID    raft.NodeID `json:"id"`
 		Index raft.Index  `json:"index"`
 	}
-	if err := t.call(ctx, request{http.MethodPost, "/snapshot", nil}, &answer); err != nil {
+	if err := t.call(ctx, t.nodes, post("/snapshot", nil), &answer); err != nil {
 		return err
 	}
 	return t.printf(answer, "The newest snapshot of %s covers entry %d.", answer.ID, answer.Index)
+}
+
+func memberOf(s raft.Status, id raft.NodeID) (raft.Member, bool) {
+	for _, m := range s.Members {
+		if m.ID == id {
+			return m, true
+		}
+	}
+	return raft.Member{}, false
 }

@@ -13,8 +13,8 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptrace"
-	"net/url"
 	"os"
+	"regexp"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -25,6 +25,11 @@ const maxAnswerBytes = 64 << 20
 
 const mountHint = "-addr must include the path at which the admin handler is mounted"
 
+var errNoHandler = errors.New("it is no admin handler: " + mountHint)
+
+// asFlags turns the parameters in the handler's advice into the flags that set them.
+var asFlags = strings.NewReplacer("?force=true", "-force", "?stale=true", "-stale", "?diverged=true", "-diverged")
+
 // isFromAdmin tells a response of the admin handler from one of a proxy or of the application.
 func isFromAdmin(response *http.Response) bool { return response.Header.Get("Raft-Admin") != "" }
 
@@ -32,9 +37,18 @@ func isFromAdmin(response *http.Response) bool { return response.Header.Get("Raf
 type request struct {
 	method, path string
 	body         []byte
+	lastEventID  string
 }
 
-func (r request) isChange() bool { return r.method != http.MethodGet && r.path != "/backup" }
+func get(path string) request { return request{method: http.MethodGet, path: path} }
+
+func post(path string, body []byte) request {
+	return request{method: http.MethodPost, path: path, body: body}
+}
+
+func (r request) isChange() bool {
+	return r.method != http.MethodGet && !strings.HasPrefix(r.path, "/backup")
+}
 
 // lost returns the error for a request that was sent and not answered.
 func (r request) lost(err error) error {
@@ -45,8 +59,8 @@ func (r request) lost(err error) error {
 }
 
 // call decodes the answer to a request into result.
-func (t *tool) call(ctx context.Context, r request, result any) error {
-	response, err := t.open(ctx, r)
+func (t *tool) call(ctx context.Context, nodes []node, r request, result any) error {
+	response, err := t.open(ctx, nodes, r)
 	if err != nil {
 		return err
 	}
@@ -57,68 +71,46 @@ func (t *tool) call(ctx context.Context, r request, result any) error {
 	return nil
 }
 
-// open tries the addresses in turn. It moves on only if the request has certainly changed nothing.
-func (t *tool) open(ctx context.Context, r request) (*http.Response, error) {
-	bases, err := t.baseURLs()
-	if err != nil {
-		return nil, exitError{err, exitUsage}
-	}
-	client, err := t.newClient()
-	if err != nil {
-		return nil, exitError{err, exitUsage}
-	}
-	var failures []string
-	code := exitUnreachable
-	for _, base := range bases {
-		response, err := t.send(ctx, client, base, r)
-		switch exitCode(err) {
-		case exitUnreachable:
-		case exitUnhealthy:
-			code = exitUnhealthy
-		default:
+// open tries the nodes in turn. It moves on only if the request has certainly changed nothing.
+func (t *tool) open(ctx context.Context, nodes []node, r request) (*http.Response, error) {
+	var failures []error
+	for _, n := range nodes {
+		response, err := t.send(ctx, n.base, r)
+		if code := exitCode(err); code != exitUnreachable && code != exitUnhealthy {
 			return response, err
 		}
-		failures = append(failures, err.Error())
+		failures = append(failures, err)
 	}
-	return nil, failf(code, "%s", strings.Join(failures, "; "))
+	return nil, joinFailures(failures)
 }
 
-func (t *tool) baseURLs() ([]string, error) {
-	list := cmp.Or(t.addr, t.getenv("RAFTCTL_ADDR"))
-	if list == "" {
-		return nil, errors.New("no node to ask: set -addr or $RAFTCTL_ADDR to the URL of an admin handler")
-	}
-	scheme := "http://"
-	if t.caCert != "" || t.cert != "" {
-		scheme = "https://"
-	}
-	bases := strings.Split(list, ",")
-	for i, base := range bases {
-		if base = strings.TrimSpace(base); !strings.Contains(base, "://") {
-			base = scheme + base
+// joinFailures returns the errors of several addresses in one line, with the exit code of the first that was reached.
+func joinFailures(failures []error) error {
+	all, code := failures[0], exitCode(failures[0])
+	for _, err := range failures[1:] {
+		if all = fmt.Errorf("%w; %w", all, err); code == exitUnreachable {
+			code = exitCode(err)
 		}
-		u, err := url.Parse(base)
-		if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" || strings.ContainsAny(base, "?#") {
-			return nil, fmt.Errorf("address %d is malformed: want [http[s]://]HOST:PORT[/PATH]", i+1) // it may hold a password
-		}
-		bases[i] = strings.TrimRight(base, "/")
 	}
-	return bases, nil
+	return exitError{all, code}
 }
 
-func (t *tool) send(ctx context.Context, client *http.Client, base string, r request) (*http.Response, error) {
+func (t *tool) send(ctx context.Context, base string, r request) (*http.Response, error) {
 	var connected atomic.Bool
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }})
 	out, err := http.NewRequestWithContext(ctx, r.method, base+r.path, bytes.NewReader(r.body))
 	if err != nil {
 		return nil, err
 	}
-	if token := t.getenv("RAFTCTL_TOKEN"); token != "" {
-		out.Header.Set("Authorization", "Bearer "+token)
-	} else if name, password, _ := strings.Cut(t.getenv("RAFTCTL_USER"), ":"); name != "" {
+	if r.lastEventID != "" {
+		out.Header.Set("Last-Event-ID", r.lastEventID)
+	}
+	if token := strings.TrimSpace(t.getenv("RAFTCTL_TOKEN")); token != "" {
+		out.Header.Set("Authorization", "Bearer "+strings.TrimPrefix(token, "Bearer "))
+	} else if name, password, _ := strings.Cut(strings.TrimRight(t.getenv("RAFTCTL_USER"), "\r\n"), ":"); name+password != "" {
 		out.SetBasicAuth(name, password)
 	}
-	response, err := client.Do(out)
+	response, err := t.client.Do(out)
 	switch {
 	case err != nil && ctx.Err() != nil && !r.isChange():
 		return nil, context.Cause(ctx)
@@ -126,14 +118,18 @@ func (t *tool) send(ctx context.Context, client *http.Client, base string, r req
 		return nil, exitError{err, exitUnreachable}
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		return nil, r.lost(fmt.Errorf("%s has not answered within -timeout %v", out.URL.Host, t.timeout))
+	case err != nil && r.path != "/status": // that has shown that the address is right
+		return nil, r.lost(err)
+	case err != nil && out.URL.Scheme == "https":
+		return nil, r.lost(fmt.Errorf("%w (a server that wants a client certificate needs -cert and -key)", err))
 	case err != nil:
-		return nil, r.lost(fmt.Errorf("%w (-addr must be an HTTP address, not the Raft address)", err))
+		return nil, r.lost(fmt.Errorf("%w (-addr must be an HTTP address, not the Raft address, and with https:// for TLS)", err))
 	case response.StatusCode != http.StatusOK:
 		defer response.Body.Close()
 		return nil, r.refusal(response)
 	case !isFromAdmin(response):
 		response.Body.Close()
-		return nil, r.lost(fmt.Errorf("%s is no admin handler: %s", out.URL.Redacted(), mountHint))
+		return nil, r.lost(fmt.Errorf("%s: %w", out.URL.Redacted(), errNoHandler))
 	default:
 		return response, nil
 	}
@@ -141,23 +137,42 @@ func (t *tool) send(ctx context.Context, client *http.Client, base string, r req
 
 // refusal returns the error of a response, which may be that of a proxy.
 func (r request) refusal(response *http.Response) error {
-	var answer struct{ Error string }
-	isOurs := json.NewDecoder(io.LimitReader(response.Body, maxAnswerBytes)).Decode(&answer) == nil && answer.Error != "" && isFromAdmin(response)
-	err := fmt.Errorf("%s: %s", response.Request.URL.Host, cmp.Or(strings.TrimPrefix(answer.Error, "raft: "), response.Status))
+	words, isOurs := wordsOf(response)
+	err := fmt.Errorf("%s: %s", response.Request.URL.Host, words)
+	location, _ := response.Location()
 	switch status := response.StatusCode; {
 	case status == http.StatusUnauthorized:
 		return fmt.Errorf("%w: check $RAFTCTL_TOKEN or $RAFTCTL_USER", err)
 	case status == http.StatusGatewayTimeout, status >= 500 && !isOurs:
 		return r.lost(err)
-	case !isOurs:
-		return fmt.Errorf("%w: %s", err, mountHint)
-	case status == http.StatusMisdirectedRequest:
+	case status/100 == 3 && location != nil:
+		return fmt.Errorf("%s redirects to %s: put the final address into -addr", response.Request.URL.Host, strings.TrimSuffix(location.Redacted(), r.path))
+	case status == http.StatusNotFound && (!isOurs || r.path == "/status"):
+		return fmt.Errorf("%w: %w", err, errNoHandler)
+	case !isOurs && strings.Contains(words, "HTTPS"):
+		return fmt.Errorf("%w: begin the address with https://", err)
+	case !isOurs && strings.Contains(words, "certificate"):
+		return fmt.Errorf("%w: check -cert and -key", err)
+	case status == http.StatusMisdirectedRequest && isOurs:
 		return failf(exitUnhealthy, "%w (-addr must include the leader's admin handler)", err)
 	case status == http.StatusServiceUnavailable:
 		return exitError{err, exitUnhealthy}
 	default:
 		return err
 	}
+}
+
+var markup = regexp.MustCompile(`(?is)<head>.*</head>|<[^>]*>`)
+
+// wordsOf returns the error of the admin handler, or the start of what another server says.
+func wordsOf(response *http.Response) (words string, isOurs bool) {
+	body, _ := io.ReadAll(io.LimitReader(response.Body, 1<<20)) // a part is better than nothing
+	var answer struct{ Error string }
+	if json.Unmarshal(body, &answer) == nil && answer.Error != "" && isFromAdmin(response) {
+		return asFlags.Replace(strings.TrimPrefix(answer.Error, "raft: ")), true
+	}
+	text := strings.Join(strings.Fields(cmp.Or(answer.Error, markup.ReplaceAllString(string(body), " "))), " ")
+	return strings.TrimSuffix(fmt.Sprintf("%s: %.200s", response.Status, text), ": "), false
 }
 
 func (t *tool) newClient() (*http.Client, error) {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
@@ -23,55 +24,59 @@ var commands = slices.Concat(onlineCommands, offlineCommands)
 // onlineCommands talk to running nodes.
 var onlineCommands = []*command{
 	{
-		names: []string{"status"}, online: true, run: (*tool).status,
+		names: []string{"status"}, args: "[ID]", online: true, run: (*tool).status,
 		summary: "show one node, and why it makes no progress",
-		details: `Exits with 4 if the node knows no leader.`,
+		details: `Without ID it is the first running node of -addr. Exits with 4 if it is not ready.`,
 		example: "status -addr 127.0.0.1:8001/raft",
 	},
 	{
-		names: []string{"members", "list-peers"}, online: true, run: (*tool).members,
+		names: []string{"members", "list-peers", "member list", "members list"}, online: true, run: (*tool).members,
 		summary: "show all members, as each sees itself",
-		details: `Works without a leader. Exits with 4 if none leads, or a member does not answer.`,
+		details: `Works without a leader. Exits with 4 if none leads, a member is not ready, or the
+addresses belong to different clusters.`,
 		example: "members -addr http://127.0.0.1:8001/raft -o json",
 	},
 	{
-		names: []string{"add"}, args: "ID ADDRESS", flags: "learner priority metadata", online: true, run: (*tool).add,
+		names: []string{"add", "member add"}, args: "ID ADDRESS", flags: "learner priority metadata", online: true, run: inCluster((*tool).add),
 		summary: "add a member, change it, or replace its lost disk",
 		details: `ADDRESS is the Raft address, not that of the admin handler. First start the new node,
 with Config.Join and an empty directory. The command may be repeated. To replace a disk
-it removes the member first: if it fails then, start the node and repeat it.`,
+it removes the member first: if it fails then, start the node and repeat it.
+-priority 0 and -metadata "" clear these.`,
 		example: "add node4 10.0.0.4:7000 -learner",
 	},
 	{
-		names: []string{"promote"}, args: "ID", online: true, run: (*tool).promote,
+		names: []string{"promote", "member promote"}, args: "ID", online: true, run: inCluster((*tool).promote),
 		summary: "make a learner a voter",
 		details: `Waits until the learner has caught up.`,
 		example: "promote node4 -timeout 5m",
 	},
 	{
-		names: []string{"remove"}, args: "ID", online: true, run: (*tool).remove,
+		names: []string{"remove", "member remove"}, args: "ID", flags: "force", online: true, run: inCluster((*tool).remove),
 		summary: "remove a member",
-		details: `Needs a leader. If a majority is lost for good, see "raftctl help recover".`,
+		details: `Needs a leader. -force removes it even if the running voters are no majority then,
+which stops the cluster until they are. If a majority is lost for good, see "raftctl help recover".`,
 		example: "remove node3 -addr 127.0.0.1:8001/raft,127.0.0.1:8002/raft",
 	},
 	{
-		names: []string{"transfer", "transfer-leader"}, args: "[ID]", online: true, run: (*tool).transfer,
+		names: []string{"transfer", "transfer-leader"}, args: "[ID]", online: true, run: inCluster((*tool).transfer),
 		summary: "hand leadership to another voter",
-		details: `Without ID the most up-to-date voter takes over.`,
+		details: `Without ID a voter that can serve takes over, by priority.`,
 		example: "transfer node2",
 	},
 	{
-		names: []string{"snapshot"}, online: true, run: (*tool).snapshot,
+		names: []string{"snapshot"}, online: true, run: inCluster((*tool).snapshot),
 		summary: "make a node take a snapshot and compact its log",
 		details: `The snapshot stays on the node. For files see "snapshot save", "snapshot inspect"
 and "snapshot restore".`,
 		example: "snapshot",
 	},
 	{
-		names: []string{"backup", "snapshot save"}, args: "FILE", online: true, run: (*tool).backup,
-		summary: "save the state of a node to a file",
-		details: `Works without a leader. FILE is created or replaced only once the backup is whole
-and checked. With - it goes to standard output.`,
+		names: []string{"backup", "snapshot save"}, args: "FILE", flags: "stale diverged", online: true, run: (*tool).backup,
+		summary: "save the state of the cluster to a file",
+		details: `It comes from the first node that has every acknowledged write. Without a leader it
+comes from the most advanced node, with a warning. FILE is replaced only once the
+backup is whole and checked. It may be a link, a pipe, or - for standard output.`,
 		example: "backup monday.backup",
 	},
 	{
@@ -86,7 +91,7 @@ and checked. With - it goes to standard output.`,
 func findCommand(words []string) (c *command, args []string) {
 	for n := min(2, len(words)); n > 0; n-- {
 		for _, c := range commands {
-			if slices.Contains(c.names, strings.Join(words[:n], " ")) {
+			if slices.Contains(c.names, strings.ToLower(strings.Join(words[:n], " "))) {
 				return c, words[n:]
 			}
 		}
@@ -107,11 +112,11 @@ func (c *command) flagNames() []string {
 // check refuses flags of other commands, and wrong arguments. An empty one is usually an unset variable.
 func (c *command) check(flags *flag.FlagSet, args []string) (err error) {
 	most := len(strings.Fields(c.args))
-	if len(args) > most || len(args) < most-strings.Count(c.args, "[") || slices.Contains(args, "") {
+	if len(args) > most && !strings.HasSuffix(c.args, "...") || len(args) < most-strings.Count(c.args, "[") || slices.Contains(args, "") {
 		return fmt.Errorf("the arguments are %q: want raftctl %s", args, c.usage())
 	}
 	flags.Visit(func(f *flag.Flag) {
-		if !slices.Contains(c.flagNames(), f.Name) {
+		if !slices.Contains(c.flagNames(), cmp.Or(flagAliases[f.Name], f.Name)) {
 			err = fmt.Errorf("%s has no flag -%s", c.names[0], f.Name)
 		}
 	})

@@ -68,10 +68,7 @@ func (t *tool) salvage(context.Context) error {
 		}
 		return err
 	}
-	if name == "-" {
-		return write(t.stdout)
-	}
-	if err := replaceFile(name, write); err != nil {
+	if isStdout, err := t.writeBackup(name, write); err != nil || isStdout {
 		return err
 	}
 	return t.printf(object{"index": last.Index, "term": last.Term}, `The backup covers entry %d of term %d. "raftctl restore" starts a new cluster from it.`, last.Index, last.Term)

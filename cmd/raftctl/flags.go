@@ -1,10 +1,13 @@
 package main
 
 import (
+	"errors"
 	"flag"
 	"fmt"
 	"io"
 	"math"
+	"strconv"
+	"strings"
 	"time"
 )
 
@@ -15,7 +18,13 @@ type settings struct {
 	timeout                    time.Duration
 	priority, from, limit      uint64
 	help, learner, follow, yes bool
+	force, stale, diverged     bool
+	version                    bool
+	given                      map[string]bool // the names of the flags on the command line
 }
+
+// flagAliases are other names of flags, as other tools have them.
+var flagAliases = map[string]string{"follow": "f", "output": "o", "y": "yes", "json": "o", "ojson": "o"}
 
 // flagSet returns the flags of all commands, because a flag may precede its command.
 func (s *settings) flagSet() *flag.FlagSet {
@@ -23,21 +32,68 @@ func (s *settings) flagSet() *flag.FlagSet {
 	f.SetOutput(io.Discard)
 	f.BoolVar(&s.help, "h", false, "")
 	f.BoolVar(&s.help, "help", false, "")
-	f.StringVar(&s.output, "o", "table", "output `FORMAT`: table (default) or json")
+	f.BoolVar(&s.version, "version", false, "")
+	s.output, s.timeout = "table", 30*time.Second
+	f.Func("o", "output `FORMAT`: table (default) or json", func(format string) error {
+		s.output = strings.ToLower(format)
+		return nil
+	})
 	f.StringVar(&s.addr, "addr", "", "`URL` of a node's admin handler, or several with commas (default $RAFTCTL_ADDR)")
-	f.DurationVar(&s.timeout, "timeout", 30*time.Second, "longest `DURATION` for which a node may be silent (default 30s)")
+	f.Func("timeout", "longest `DURATION` for which a node may be silent (default 30s)", s.setTimeout)
 	f.StringVar(&s.caCert, "cacert", "", "PEM `FILE` with the authorities to trust in place of the system's")
 	f.StringVar(&s.cert, "cert", "", "PEM `FILE` with a client certificate")
 	f.StringVar(&s.key, "key", "", "PEM `FILE` with its key")
 	f.BoolVar(&s.learner, "learner", false, "make it a learner, which has no vote")
-	f.Uint64Var(&s.priority, "priority", 0, "preference `N` as leader, 1 to 255")
+	f.Func("priority", "preference `N` as leader, 0 to 255", decimal(&s.priority))
 	f.StringVar(&s.metadata, "metadata", "", "`TEXT` that the application keeps with the member")
 	f.StringVar(&s.address, "new-address", "", "the survivor's Raft address `HOST:PORT`, if it has moved")
 	f.BoolVar(&s.follow, "f", false, "keep printing new events")
 	f.BoolVar(&s.yes, "yes", false, "do not ask for confirmation")
-	f.Uint64Var(&s.from, "from", 0, "begin at this `INDEX`")
-	f.Uint64Var(&s.limit, "n", 0, "print at most `N` entries")
+	f.Func("from", "begin at this `INDEX`", decimal(&s.from))
+	f.Func("n", "print at most `N` entries", decimal(&s.limit))
+	f.BoolVar(&s.force, "force", false, "do it despite the risk described above")
+	f.BoolVar(&s.stale, "stale", false, "accept a state that may lack acknowledged writes")
+	f.BoolVar(&s.diverged, "diverged", false, "accept a state that differs from the majority's")
+	for alias, name := range flagAliases {
+		if strings.HasSuffix(alias, "json") {
+			f.BoolFunc(alias, "", s.setJSON)
+		} else {
+			f.Var(f.Lookup(name).Value, alias, "")
+		}
+	}
 	return f
+}
+
+func (s *settings) setJSON(text string) error {
+	on, err := strconv.ParseBool(text)
+	if on {
+		s.output = "json"
+	}
+	return err
+}
+
+// setTimeout takes a bare number for seconds.
+func (s *settings) setTimeout(text string) (err error) {
+	if strings.Trim(text, "0123456789.") == "" {
+		text += "s"
+	}
+	if s.timeout, err = time.ParseDuration(text); err != nil {
+		return errors.New("want a duration such as 500ms, 5s or 2m")
+	}
+	return nil
+}
+
+// decimal reads a number. Package flag would take one with leading zeros, as in the names of files, for octal.
+func decimal(n *uint64) func(string) error {
+	return func(text string) (err error) {
+		if *n, err = strconv.ParseUint(text, 10, 64); err != nil {
+			*n, err = strconv.ParseUint(text, 0, 64)
+		}
+		if err != nil {
+			return errors.New("want a whole number, 0 or more")
+		}
+		return nil
+	}
 }
 
 func (s *settings) check() error {

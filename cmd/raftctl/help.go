@@ -19,7 +19,7 @@ the first that can do the job is used. Changes and backups need its AllowChanges
 Credentials come from $RAFTCTL_TOKEN (bearer) or $RAFTCTL_USER (NAME:PASSWORD).
 
 Exit codes: 0 done, 1 failed or refused, 2 wrong usage, 3 no node reached, 4 no leader
-or a member is down, 5 outcome of a change unknown, 6 damaged data.
+or a member not ready, 5 outcome of a change unknown, 6 damaged data.
 `
 
 func printOverview(out io.Writer) error {
@@ -34,7 +34,7 @@ func printOverview(out io.Writer) error {
 	}
 	fmt.Fprintln(w, "Usage: raftctl COMMAND [ARGUMENTS] [FLAGS]")
 	list("On a running node", true)
-	list("On files that no node uses", false)
+	list("Offline, on backups and the directories of stopped nodes", false)
 	fmt.Fprint(w, overviewEnd)
 	return w.Flush()
 }

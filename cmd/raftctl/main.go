@@ -9,8 +9,10 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/http"
 	"os"
 	"os/signal"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"syscall"
@@ -33,6 +35,8 @@ type exitError struct {
 	error
 	code int
 }
+
+func (e exitError) Unwrap() error { return e.error }
 
 func failf(code int, format string, args ...any) error {
 	return exitError{fmt.Errorf(format, args...), code}
@@ -62,6 +66,9 @@ type tool struct {
 
 	args []string // of the command, without flags
 	settings
+
+	client *http.Client // set by findNodes
+	nodes  []node       // that a change may go to
 }
 
 func main() {
@@ -91,7 +98,12 @@ func (t *tool) run(ctx context.Context, args []string) error {
 	if err != nil {
 		return exitError{err, exitUsage}
 	}
-	if len(words) > 0 && words[0] == "help" {
+	t.given = map[string]bool{}
+	flags.Visit(func(f *flag.Flag) { t.given[f.Name] = true })
+	if t.version || len(words) == 1 && strings.EqualFold(words[0], "version") {
+		return t.printVersion()
+	}
+	if len(words) > 0 && strings.EqualFold(words[0], "help") {
 		t.help, words = true, words[1:]
 	}
 	if len(words) == 0 && t.help {
@@ -111,6 +123,14 @@ func (t *tool) run(ctx context.Context, args []string) error {
 	}
 	t.args = rest
 	return c.run(t, ctx)
+}
+
+func (t *tool) printVersion() error {
+	version := "unknown"
+	if info, ok := debug.ReadBuildInfo(); ok {
+		version = info.Main.Version
+	}
+	return t.printf(object{"version": version}, "raftctl %s", version)
 }
 
 // parse sets the flags, wherever they stand before a "--", and returns the other words.

@@ -190,8 +190,14 @@ func TestCutBackupDoesNotReplaceAWholeOne(t *testing.T) {
 func TestUnansweredChangeIsNotSentAgain(t *testing.T) {
 	inBubble(t, func(t *testing.T, s *shell) {
 		s.serve(asAdmin(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `{"leader":"a\u001b\n"}`) }))
-		s.serve(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
+		s.serve(asAdmin(func(_ http.ResponseWriter, r *http.Request) {
+			if r.Method != http.MethodGet {
+				panic(http.ErrAbortHandler)
+			}
+		}))
 		s.run("remove a", exitUnknown, "may still happen")
+		s.serve(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
+		s.env["RAFTCTL_ADDR"] = "pipe:3/raft,pipe:1/raft"
 		s.run("status", 0, `Leader +a\\x1b\\n\n`)
 		clear(s.env)
 		s.serve(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
@@ -309,7 +315,7 @@ func TestPagesOfTheApplicationAreNotBelieved(t *testing.T) {
 		s.serve(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `{"leader":"a"}`) })
 		s.run("status", exitUnreachable, mountHint)
 		s.run("events", exitUnreachable, mountHint)
-		s.run("remove a", exitUnknown, mountHint)
+		s.run("remove a", exitUsage, mountHint)
 		s.serve(func(w http.ResponseWriter, _ *http.Request) {
 			http.Error(w, `{"error":"no such page"}`, http.StatusNotFound)
 		})

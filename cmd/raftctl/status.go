@@ -1,0 +1,99 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/raft/raft"
+)
+
+func (t *tool) status(ctx context.Context) error {
+	nodes, _, err := t.findNodes(ctx)
+	if err != nil {
+		return err
+	}
+	var s raft.Status
+	if len(t.args) == 0 {
+		err = t.call(ctx, nodes, get("/status"), &s)
+	} else {
+		s, err = t.statusOf(ctx, nodes, raft.NodeID(t.args[0]))
+	}
+	if err != nil {
+		return err
+	}
+	unready := s.Readiness(nodes[0].options).Err()
+	rows := []row{
+		{"Node", s.ID}, {"State", s.Role}, {"Term", s.Term}, {"Leader", s.Leader}, {"Ready", unready == nil}, {"Cluster", s.Fingerprint},
+		{"First index", s.FirstIndex}, {"Last index", s.LastIndex}, {"Durable index", s.DurableIndex},
+		{"Commit index", s.CommitIndex}, {"Applied index", s.AppliedIndex}, {"Snapshot index", s.SnapshotIndex},
+	}
+	rows = slices.Concat(rows, memberRows(s.Members), progressRows("Receiving", s.Receiving), progressRows("Backup", s.Backup))
+	for _, p := range s.Peers {
+		if rows = append(rows, progressRows("Sending to "+string(p.ID), p.Snapshot)...); p.Trouble != "" {
+			rows = append(rows, row{"Trouble", string(p.ID) + ": " + p.Trouble})
+		}
+	}
+	if s.Scrub != nil && s.Scrub.Found != "" {
+		rows = append(rows, row{"Damage", s.Scrub.Found})
+	}
+	if len(s.Causes) > 0 {
+		rows = append(rows, row{"Causes", s.Causes}, row{"Reason", s.Reason})
+	}
+	switch err := t.print(s, rows...); {
+	case err != nil:
+		return err
+	case slices.Contains(s.Causes, raft.CauseNoLeader):
+		return failf(exitUnhealthy, "%s knows no leader", s.ID)
+	case unready != nil:
+		return failf(exitUnhealthy, "%s is not ready: %w", s.ID, unready)
+	case len(s.OtherCluster) > 0:
+		return failf(exitUnhealthy, "%v of the Peers of %s belong to another cluster", s.OtherCluster, s.ID)
+	default:
+		return nil
+	}
+}
+
+// statusOf returns the status of a member, whose own handler need not be among the addresses.
+func (t *tool) statusOf(ctx context.Context, nodes []node, id raft.NodeID) (s raft.Status, err error) {
+	if i := slices.IndexFunc(nodes, func(n node) bool { return n.status.ID == id }); i >= 0 {
+		return nodes[i].status, nil
+	}
+	var members []raft.MemberStatus
+	err = t.call(ctx, []node{bestInformed(nodes)}, get("/cluster"), &members)
+	switch i := slices.IndexFunc(members, func(m raft.MemberStatus) bool { return m.Member.ID == id }); {
+	case err != nil:
+		return s, err
+	case i < 0:
+		return s, fmt.Errorf(`there is no member %q: see "raftctl members", and give addresses with -addr`, id)
+	case members[i].Err != nil:
+		return s, failf(exitUnhealthy, "no answer from %s: %w", id, members[i].Err)
+	default:
+		return members[i].Status, nil
+	}
+}
+
+func memberRows(members []raft.Member) (rows []row) {
+	for _, m := range members {
+		text := fmt.Sprintf("%s at %s, %s", m.ID, m.Address, m.Role)
+		if m.Priority > 0 {
+			text += fmt.Sprint(", priority ", m.Priority)
+		}
+		if len(m.Metadata) > 0 {
+			text += fmt.Sprintf(", metadata %q", m.Metadata)
+		}
+		rows = append(rows, row{"Member", text})
+	}
+	return rows
+}
+
+func progressRows(title string, p *raft.SnapshotTransfer) []row {
+	if p == nil {
+		return nil
+	}
+	done := fmt.Sprint(p.Done)
+	if p.Total > 0 {
+		done += fmt.Sprint(" of ", p.Total)
+	}
+	return []row{{title, fmt.Sprintf("%s bytes, %d per second", done, p.BytesPerSecond)}}
+}
