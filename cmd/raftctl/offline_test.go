@@ -75,8 +75,8 @@ func TestWrongPathsAreNamed(t *testing.T) {
 func TestInspectSaysWhichSurvivorToRecover(t *testing.T) {
 	inBubble(t, func(t *testing.T, s *shell) {
 		other, b, c, a := s.start("x", false), s.start("b", true), s.start("c", true), s.start("a", false)
-		s.run("add b b:1 -addr pipe:3/raft", 0, "b is a member")
-		s.run("add c c:1", 0, "c is a member")
+		s.run("add b b:1 -addr pipe:4/raft", 0, "b is a member")
+		s.run("add c c:1 -addr pipe:4/raft", 0, "c is a member")
 		require.NoError(t, b.Stop(t.Context()))
 		s.snapshotTwice(a)
 		require.NotContains(t, s.run("inspect b a", exitFailed, "in use"), "raftctl recover")
