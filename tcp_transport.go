@@ -30,6 +30,9 @@ import (
 // differ, and each sends something at least every half of the shorter one; in
 // this a timeout below 50 ms counts as 50 ms.
 //
+// A host name is looked up for each attempt. A slow lookup goes on after the attempt,
+// and the last good answer is used while the name service is slow or fails.
+//
 // Each connection starts with a handshake. It refuses peers of another cluster,
 // connections meant for another node, and other versions of the protocol, with a
 // reason that both sides log, at most one line a minute for each peer.
@@ -44,6 +47,7 @@ import (
 // Nothing is encrypted and nobody is authenticated without [WithTLS].
 type TCPTransport struct {
 	connections *rpc.Transport
+	names       *sockets.Resolver
 	timeout     time.Duration
 	dialsItself bool // the user dials, and knows what addresses look like
 }
@@ -110,11 +114,19 @@ func WithoutCertificateNames() TCPOption {
 	return func(o *tcpOptions) { o.AnyName = true }
 }
 
+// WithListenAddress makes Serve listen on address, such as ":7000", while other members dial
+// Config.Address. Use it behind a port mapping, or if the node's name may not resolve yet when it
+// starts. [WithListener] takes precedence.
+func WithListenAddress(address string) TCPOption {
+	return func(o *tcpOptions) { o.ListenAddress = address }
+}
+
 // WithListener makes Serve accept from listener in place of listening on the
 // node's address. The transport owns the listener and closes it. With WithTLS
 // the listener is a plain one: the transport does the TLS. Without it the
 // connections of other nodes begin with the byte 0x8c, which no text protocol
-// uses, so a port can be shared with clients.
+// uses, so a port can be shared with clients. If closing the listener does not end
+// its Accept within a second, that one goroutine outlives the node.
 func WithListener(listener net.Listener) TCPOption {
 	return func(o *tcpOptions) { o.Listener = listener }
 }
@@ -163,9 +175,10 @@ func NewTCPTransport(peers map[NodeID]string, timeout time.Duration, options ...
 	if timeout <= 0 {
 		timeout = defaultTCPTimeout
 	}
+	names := sockets.NewResolver()
 	o := tcpOptions{Options: rpc.Options{
 		Timeout:        timeout,
-		Dial:           sockets.NewDialer().Connect,
+		Dial:           sockets.NewDialer(names).Connect,
 		ReceiveBudget:  defaultReceiveBudget,
 		SendQueue:      defaultSendQueue,
 		MaxConnections: defaultMaxConnections,
@@ -174,7 +187,7 @@ func NewTCPTransport(peers map[NodeID]string, timeout time.Duration, options ...
 	for _, option := range options {
 		option(&o)
 	}
-	return &TCPTransport{rpc.New(addressesByName(peers), o.Options), timeout, o.dialsItself}
+	return &TCPTransport{rpc.New(addressesByName(peers), o.Options), names, timeout, o.dialsItself}
 }
 
 // addressesByName converts addresses for package rpc.
@@ -187,7 +200,7 @@ func addressesByName(peers map[NodeID]string) map[string]string {
 }
 
 // Serve listens on local.Address, unless the transport was made with
-// [WithListener], and returns. It may be called once. Its error says what to do
+// [WithListener] or [WithListenAddress], and returns. It may be called once. Its error says what to do
 // about the address.
 func (t *TCPTransport) Serve(local Local, handler Handler) error {
 	if local.Logger == nil {
@@ -209,7 +222,10 @@ func (t *TCPTransport) UpdatePeers(peers map[NodeID]string) {
 
 // Close implements [Transport]. It waits for handlers that are running; their
 // ctx has ended. It may be called more than once.
-func (t *TCPTransport) Close() error { return t.connections.Close() }
+func (t *TCPTransport) Close() error {
+	defer t.names.Close()
+	return t.connections.Close()
+}
 
 // TCPStats are counters of a [TCPTransport] since it was made, and its present
 // connections.
@@ -266,6 +282,7 @@ func (t *TCPTransport) CallSnapshot(ctx context.Context, peer NodeID, request *I
 func (t *TCPTransport) CallForward(ctx context.Context, peer NodeID, request *ForwardRequest) (*ForwardResponse, error) {
 	size := len(request.Payload)
 	call := rpc.Call{Peer: string(peer), Kind: kindForward, Bulk: size > largeForward, Size: size, Request: request}
+	call.Quiet = request.Kind == ForwardStatus // it also goes to nodes that were removed long ago
 	return callTCP(ctx, t, call, new(ForwardResponse))
 }
 

@@ -14,6 +14,7 @@ type Call struct {
 	Peer     string
 	Kind     uint64
 	Bulk     bool // use the connection for bulk
+	Quiet    bool // log nothing if the attempt to connect that it starts fails
 	Size     int  // bytes of the large part of the request
 	Request  Message
 	Response Message // the response is decoded into it
@@ -32,7 +33,7 @@ func (t *Transport) Call(ctx context.Context, call Call) error {
 	if err != nil {
 		return err
 	}
-	c, err := link.connection(ctx)
+	c, err := link.connection(ctx, call.Quiet)
 	if err != nil {
 		return t.errs.NotSent(call.Peer, link.address, err)
 	}

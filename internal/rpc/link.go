@@ -72,7 +72,7 @@ type link struct {
 
 // connection returns the connection, and waits for it until ctx ends. At most one attempt runs
 // at a time, and none starts during a back-off.
-func (l *link) connection(ctx context.Context) (*conn, error) {
+func (l *link) connection(ctx context.Context, quiet bool) (*conn, error) {
 	l.mu.Lock()
 	if conn := l.conn; conn != nil {
 		l.mu.Unlock()
@@ -84,7 +84,7 @@ func (l *link) connection(ctx context.Context) (*conn, error) {
 			return nil, l.failure
 		}
 		dialing := make(chan struct{})
-		if !l.transport.start(func() { l.run(dialing) }) {
+		if !l.transport.start(func() { l.run(dialing, quiet) }) {
 			l.mu.Unlock()
 			return nil, errTransportClosed
 		}
@@ -107,7 +107,7 @@ func (l *link) connection(ctx context.Context) (*conn, error) {
 }
 
 // run is the goroutine of one connection, from dialing to its end.
-func (l *link) run(dialing chan struct{}) {
+func (l *link) run(dialing chan struct{}, quiet bool) {
 	t := l.transport
 	logger := t.service.Load().local.Logger
 	conn, err := t.dial(l.ctx, l.peer, l.address, l.purpose)
@@ -127,7 +127,7 @@ func (l *link) run(dialing chan struct{}) {
 	close(dialing)
 	if err != nil {
 		t.stats.dialsFailed.Add(1)
-		if l.ctx.Err() == nil {
+		if l.ctx.Err() == nil && !quiet {
 			t.report(l.peer, "cannot connect to a peer", zap.String("peer", l.peer), zap.String("address", l.address), zap.Error(err))
 		}
 		return

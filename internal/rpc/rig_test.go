@@ -165,7 +165,7 @@ type option func(*Options)
 // testOptions are those that package raft has, and some more.
 func testOptions(timeout time.Duration, more ...option) Options {
 	o := Options{
-		Timeout: timeout, Dial: sockets.NewDialer().Connect, Errors: &testErrors,
+		Timeout: timeout, Dial: sockets.NewDialer(sockets.NewResolver()).Connect, Errors: &testErrors,
 		ReceiveBudget: 256 << 20, SendQueue: 32 << 20, MaxConnections: 1024,
 	}
 	for _, option := range more {
@@ -265,7 +265,7 @@ func (n *node) start(to *node, kind uint64, timeout time.Duration, request note)
 func (n *node) connection(t *testing.T, to *node, purpose uint64) *conn {
 	link, err := n.link(to.local.ID, purpose)
 	require.NoError(t, err)
-	c, err := link.connection(testenv.Context(t))
+	c, err := link.connection(testenv.Context(t), false)
 	require.NoError(t, err)
 	return c
 }

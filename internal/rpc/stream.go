@@ -56,7 +56,7 @@ func (t *Transport) connectStream(ctx context.Context, s *Stream) {
 		s.shut(err)
 		return
 	}
-	conn, err := link.connection(ctx)
+	conn, err := link.connection(ctx, false)
 	if err == nil {
 		err = s.connected(conn)
 	}

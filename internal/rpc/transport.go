@@ -9,6 +9,7 @@
 package rpc
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -36,7 +37,8 @@ type Transport struct {
 	incarnation atomic.Uint64           // of the storage that the node has now
 	stats       counters
 	reports     reportLimiter
-	tasks       sync.WaitGroup // all goroutines except handlers, which their connection waits for
+	tasks       sync.WaitGroup // all goroutines except that of the listener, and handlers, which their connection waits for
+	accepting   sync.WaitGroup // that of the listener
 
 	mu        sync.Mutex // guards what follows; never held across I/O
 	closed    bool
@@ -58,6 +60,7 @@ type Options struct {
 	AnyName        bool               // certificates need not name their node
 	Misuse         error              // if set, Serve and all calls fail with it
 	Listener       net.Listener       // nil: Serve listens on the node's address
+	ListenAddress  string             // in place of the node's address
 	Dial           func(ctx context.Context, address string) (net.Conn, error)
 	ReceiveBudget  int // bytes of received requests without an answer, over all connections
 	SendQueue      int // bytes to be written, for each connection and each stream
@@ -112,17 +115,18 @@ func (t *Transport) Serve(local Node, handler Handler) error {
 	listener := t.options.Listener
 	if listener == nil {
 		var err error
-		if listener, err = net.Listen("tcp", local.Address); err != nil {
+		address := cmp.Or(t.options.ListenAddress, local.Address)
+		if listener, err = net.Listen("tcp", address); err != nil {
 			return fmt.Errorf("raft: cannot listen on %q, the address of node %s: %w; "+
 				"check that it is an address of this machine and that no other program uses the port, "+
-				"or give the transport a listener of your own with WithListener", local.Address, local.ID, err)
+				"or listen elsewhere with WithListenAddress or WithListener", address, local.ID, err)
 		}
 	}
 	t.listener = listener
 	service := &service{local, handler}
 	t.SetIncarnation(local.Incarnation)
 	t.service.Store(service)
-	t.tasks.Go(func() { t.accept(listener, service) })
+	t.accepting.Go(func() { t.accept(listener, service) })
 	return nil
 }
 
@@ -175,10 +179,30 @@ func (t *Transport) Close() error {
 
 	var err error
 	if first && listener != nil {
-		err = listener.Close()
+		err = t.closeListener(listener)
 	}
 	t.tasks.Wait()
 	return err
+}
+
+// listenerTimeout is how long Close waits for a listener. One that shares a port may block until the
+// owner of the port closes it.
+const listenerTimeout = time.Second
+
+func (t *Transport) closeListener(listener net.Listener) error {
+	ended := make(chan error, 1)
+	go func() {
+		err := listener.Close()
+		t.accepting.Wait()
+		ended <- err
+	}()
+	select {
+	case err := <-ended:
+		return err
+	case <-time.After(listenerTimeout):
+		t.report("", "leave the listener behind", zap.String("because", "its Close or its Accept does not return"))
+		return nil
+	}
 }
 
 // start runs task on a goroutine that Close waits for. It returns false if the transport is

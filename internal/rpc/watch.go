@@ -37,7 +37,7 @@ func (t *Transport) identified(ctx context.Context, peer string, incarnation uin
 	if err != nil {
 		return nil
 	}
-	c, err := link.connection(ctx)
+	c, err := link.connection(ctx, false)
 	var answer disk
 	if err != nil || c.call(ctx, kindIdentify, new(disk), &answer, 0) != nil || answer.incarnation != incarnation {
 		return nil

@@ -46,7 +46,11 @@ func (c core) Check(entry zapcore.Entry, checked *zapcore.CheckedEntry) *zapcore
 }
 
 func (c core) Write(entry zapcore.Entry, fields []zapcore.Field) error {
-	record := slog.NewRecord(entry.Time, levelOf(entry.Level), entry.Message, entry.Caller.PC)
+	pc := entry.Caller.PC
+	if pc != 0 {
+		pc++ // slog wants a return address, and the PC of a runtime.Frame is one less
+	}
+	record := slog.NewRecord(entry.Time, levelOf(entry.Level), entry.Message, pc)
 	if entry.LoggerName != "" {
 		record.AddAttrs(slog.String("logger", entry.LoggerName))
 	}

@@ -20,9 +20,9 @@ type Dialer struct {
 	dial   func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
-// NewDialer returns a dialer that asks the system.
-func NewDialer() Dialer {
-	return Dialer{lookupHost, new(net.Dialer).DialContext}
+// NewDialer returns a dialer that finds hosts through names.
+func NewDialer(names *Resolver) Dialer {
+	return Dialer{names.lookup, new(net.Dialer).DialContext}
 }
 
 // lookupHost returns the addresses of a host with their zones, which LookupNetIP leaves out.

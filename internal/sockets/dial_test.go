@@ -136,7 +136,7 @@ func TestHostThatCannotBeReached(t *testing.T) {
 // An address that is good for one link alone, as multicast DNS finds it, is dialled on that link.
 func TestLookupKeepsTheZone(t *testing.T) {
 	for _, host := range []string{"fe80::1%lo", "192.0.2.1"} {
-		found, err := NewDialer().lookup(t.Context(), host)
+		found, err := NewDialer(NewResolver()).lookup(t.Context(), host)
 		require.NoError(t, err)
 		require.Equal(t, addressesOf(host), found)
 	}

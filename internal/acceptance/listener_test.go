@@ -1,0 +1,72 @@
+package raft_test
+
+import (
+	"io"
+	"net"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"go.uber.org/zap"
+
+	"github.com/raft/raft"
+)
+
+// sharedPort is a listener whose Accept does not end with Close.
+type sharedPort struct {
+	conns  chan net.Conn
+	closed chan struct{} // Close waits for it
+}
+
+func (l sharedPort) Accept() (net.Conn, error) { return <-l.conns, nil }
+func (l sharedPort) Close() error              { <-l.closed; return nil }
+func (sharedPort) Addr() net.Addr              { return &net.TCPAddr{Port: 1} }
+
+func startAloneAt(t *testing.T, address string, transport raft.Transport) *raft.Node {
+	config := raft.Config{ID: "a", Address: address, Peers: map[raft.NodeID]string{"a": address}, Storage: raft.NewMemoryStorage()}
+	node, err := raft.NewNode(config, statelessMachine{}, transport)
+	require.NoError(t, err)
+	require.NoError(t, node.Start(t.Context()))
+	return node
+}
+
+func TestStopEndsWhateverTheListenerDoes(t *testing.T) {
+	t.Parallel()
+	for _, closeTakes := range []time.Duration{0, time.Hour} {
+		bubble(t, func(t *testing.T) {
+			l := sharedPort{make(chan net.Conn), make(chan struct{})}
+			time.AfterFunc(closeTakes, func() { close(l.closed) })
+			node := startAloneAt(t, "a:1", raft.NewTCPTransport(nil, 0, raft.WithListener(l)))
+			require.NoError(t, node.Stop(within(t)))
+			require.NoError(t, node.Err())
+			client, late := net.Pipe()
+			l.conns <- late
+			_, err := client.Read(make([]byte, 1))
+			require.Equal(t, io.EOF, err)
+			<-l.closed
+		})
+	}
+}
+
+func TestNodeListensBeforeItsNameResolves(t *testing.T) {
+	t.Parallel()
+	transport := raft.NewTCPTransport(nil, 0, raft.WithListenAddress("127.0.0.1:0"))
+	node := startAloneAt(t, "kv-0.invalid:7000", transport)
+	require.Contains(t, transport.Addr().String(), "127.0.0.1:")
+	require.Equal(t, "kv-0.invalid:7000", node.Status().Members[0].Address)
+	require.NoError(t, node.Stop(t.Context()))
+}
+
+func TestRemovedFounderCausesNoWarnings(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startWired(t, 3, false)
+		leader := c.leader("")
+		c.kill(c.lastInTurn(leader))
+		require.NoError(t, c.nodes[leader].RemoveMember(t.Context(), c.lastInTurn(leader)))
+		time.Sleep(2 * soon)
+		c.logs.TakeAll()
+		time.Sleep(2 * time.Minute) // the others keep asking whether it is of another cluster
+		require.Empty(t, c.logs.FilterLevelExact(zap.WarnLevel).All())
+	})
+}
