@@ -13,7 +13,8 @@ import (
 // needs. Like the rest of the API it authenticates nobody.
 func mountAdmin(server *http.Server, node *raft.Node) {
 	clients := server.Handler
-	operators := http.StripPrefix("/raft", admin.Handler(node, admin.Options{AllowChanges: true}))
+	handler := admin.Handler(node, admin.Options{AllowChanges: true})
+	operators := http.StripPrefix("/raft", handler)
 
 	// Shutdown waits for all requests, and a stream of events lasts as long as the node.
 	serving, stop := context.WithCancel(context.Background())
@@ -21,6 +22,10 @@ func mountAdmin(server *http.Server, node *raft.Node) {
 
 	server.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
+		case r.Method == http.MethodGet && (r.URL.Path == "/" || r.URL.Path == "/raft"):
+			http.Redirect(w, r, "/raft/", http.StatusFound)
+		case r.URL.Path == "/readyz":
+			handler.ServeHTTP(w, r)
 		case r.URL.Path == "/raft/events":
 			ctx, cancel := context.WithCancel(r.Context())
 			defer cancel()

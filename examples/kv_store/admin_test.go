@@ -2,6 +2,7 @@ package main
 
 import (
 	"io"
+	"net/http"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -21,4 +22,24 @@ func TestAdminHandlerIsServedAndDoesNotDelayAStop(t *testing.T) {
 	stop()
 	_, err = io.Copy(io.Discard, events.Body)
 	require.NoError(t, err, "the stream was cut off, and did not end")
+}
+
+func TestFollowerServesThePageAndItsChanges(t *testing.T) {
+	t.Parallel()
+	o, err := parseFlags([]string{"-peers", freePeers(t), "-data", t.TempDir()}, io.Discard)
+	require.NoError(t, err)
+	out, _ := serveInBackground(t, o)
+	_, followers := (&testCluster{members: o.members}).leader(t)
+	curl, address := client(t), followers[0].http
+	require.Contains(t, out.String(), "http://"+o.members[0].http+"/raft/")
+	for _, path := range []string{"/", "/raft"} {
+		require.Contains(t, do(t, curl, address, "GET", path, "").body, "<title>")
+	}
+	await(t, "readiness", func() bool { return isReady(followers[0]) })
+	require.Contains(t, do(t, curl, address, "GET", "/readyz", "").body, "[+]voter ok")
+	for _, path := range []string{"/transfer", "/kv/k?add=1", "/raft/transfer"} {
+		require.Equal(t, 403, do(t, curl, address, "POST", path, "", http.Header{"Sec-Fetch-Site": {"cross-site"}}).code)
+	}
+	require.Equal(t, 400, do(t, curl, address, "POST", "/transfer", "to=a").code)
+	require.Equal(t, 200, do(t, curl, address, "DELETE", "/raft/members/"+string(followers[1].id), "").code)
 }

@@ -42,7 +42,7 @@ const (
 func TestCounterCountsOnce(t *testing.T) {
 	t.Parallel()
 	began := time.Now()
-	d := &disturbance{processes: startProcesses(t, "-segment-bytes", "262144", "-snapshot-entries", "500")}
+	d := &disturbance{processes: startProcesses(t, "-lease-reads", "-segment-bytes", "262144", "-snapshot-entries", "500")}
 	d.load = startCounting(t, d.members)
 	d.awaitProgress(t, d.members...)
 	faults := []func(*testing.T){d.freezeLeader, d.killLeader, d.killAny, d.killAll, d.freezeLeaderAndKillAnother}

@@ -10,6 +10,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -26,7 +27,7 @@ const usage = `Usage:
   kv_store -id d -join a=127.0.0.1:5001
                             a fourth one, which joins the cluster of a by itself
   kv_store -id kv-0 -http kv-0:8001 -join kv-0=kv-0:5001,kv-1=kv-1:5001,kv-2=kv-2:5001
-                            the same for all members: they found the cluster together, or
+                            the same for all members: they create the cluster together, or
                             join it, with data or without
   kv_store -id d -raft 127.0.0.1:5004 -http 127.0.0.1:8004 -join
                             one that waits until POST /members adds it
@@ -41,7 +42,7 @@ time to time, or when it is asked to, a node writes all keys and values to a
 snapshot there, and forgets the commands that led to them.
 
 Any node answers reads by itself. By default they see all that was written before,
-and rely on no clock; ?consistency=lease is cheaper and does rely on clocks,
+and rely on no clock; ?consistency=lease is cheaper with -lease-reads, and relies on clocks then,
 ?consistency=stale asks nobody, ?max-staleness=2s and ?min-index=N bound what may be
 missed. Writes go to the leader. Those under an Idempotency-Key, with the number of a
 session that POST /sessions has opened, may be sent again, and are executed once.
@@ -69,6 +70,8 @@ type options struct {
 	segment int                    // -segment-bytes; 0: as raft has it
 	entries int                    // -snapshot-entries; 0: as raft has it
 	repair  bool                   // -repair
+	leases  bool                   // -lease-reads
+	listen  [2]string              // the hosts to listen on for nodes and for clients; empty: that of the address
 }
 
 // config returns the configuration of one node.
@@ -82,7 +85,8 @@ func (o options) config(id raft.NodeID) raft.Config {
 	config.Admit = func(context.Context, raft.JoinRequest) error { return nil } // whoever reaches the port
 	config.DataDir = o.dataDir(id)
 	config.Repair = o.repair
-	config.LeaseReads = true // only reads with ?consistency=lease use it
+	config.ForwardAll = true     // for the page and raftctl on a follower
+	config.LeaseReads = o.leases // only reads with ?consistency=lease use it
 	config.SegmentBytes = o.segment
 	config.SnapshotEntries = o.entries
 	config.TrailingEntries = (o.entries + 9) / 10
@@ -134,6 +138,8 @@ func parseFlags(args []string, stderr io.Writer) (options, error) {
 	segment := flags.Int("segment-bytes", 32<<20, "the `size` up to which the files grow that the log consists of")
 	entries := flags.Int("snapshot-entries", 100_000, "take a snapshot and compact the log after so many `commands`, and keep a tenth of them")
 	repair := flags.Bool("repair", false, "set a damaged log or snapshot aside, and get the data from the other members")
+	leases := flags.Bool("lease-reads", false, "answer ?consistency=lease by the leader's clock; a killed leader is then replaced\nonly after an election timeout")
+	listen := flags.String("listen", "", "listen on this `host`, such as 0.0.0.0, in place of the hosts in the node's addresses")
 	peers := flags.String("peers", defaultPeers, "the nodes that found the cluster, the same on each: `id=raft=http,...`")
 	if err := flags.Parse(join.attach(args)); err != nil {
 		return options{}, err // the flag package has written it
@@ -148,6 +154,11 @@ func parseFlags(args []string, stderr io.Writer) (options, error) {
 		problems = append(problems, err)
 	}
 	o := options{members: members, single: *id != "", join: join.isSet, ask: join.members, data: *data, segment: *segment, entries: *entries, repair: *repair}
+	o.leases, o.listen = *leases, [2]string{*listen, *listen}
+	if _, _, err := net.SplitHostPort(*listen); err == nil {
+		problem("-listen %s: want a host without a port, such as 0.0.0.0", *listen)
+	}
+	o.fillHosts(raft.NodeID(*id), raftAddress, httpAddress)
 	var localErr error
 	if o.local, localErr = o.pick(raft.NodeID(*id), *raftAddress, *httpAddress); localErr != nil {
 		problems = append(problems, localErr)
@@ -183,10 +194,53 @@ func parseFlags(args []string, stderr io.Writer) (options, error) {
 	return options{}, err
 }
 
+// fillHosts completes addresses such as ":8001". The node listens on all interfaces there, and others
+// reach it at the host that -join, -raft or -peers has for it.
+func (o *options) fillHosts(id raft.NodeID, raftAddress, httpAddress *string) {
+	founder, _ := o.founder(id)
+	for use, address := range []*string{raftAddress, httpAddress} {
+		host := cmp.Or(hostOf(o.ask[id]), hostOf([]string{founder.raft, founder.http}[use]))
+		if o.join {
+			host = cmp.Or(hostOf(*raftAddress), host)
+		}
+		if *address = strings.TrimSpace(*address); strings.HasPrefix(*address, ":") && host != "" {
+			*address, o.listen[use] = withHost(host, *address), cmp.Or(o.listen[use], "0.0.0.0")
+		}
+	}
+}
+
+// listenAddress returns where to listen for an address. use is 0 for nodes, and 1 for clients.
+func (o options) listenAddress(use int, address string) string {
+	return withHost(cmp.Or(strings.Trim(o.listen[use], "[]"), hostOf(address)), address)
+}
+
+// hostOf returns the host of an address, or "" if that is malformed.
+func hostOf(address string) string {
+	host, _, _ := net.SplitHostPort(address)
+	return host
+}
+
+func withHost(host, address string) string {
+	_, port, _ := net.SplitHostPort(address)
+	return net.JoinHostPort(host, port)
+}
+
+// founder returns the node of -peers with an id.
+func (o options) founder(id raft.NodeID) (member, bool) {
+	if i := slices.IndexFunc(o.members, func(m member) bool { return m.id == id }); i >= 0 {
+		return o.members[i], true
+	}
+	return member{}, false
+}
+
 // pick returns the nodes that this process runs: one that joins, one of -peers, or
 // with an empty id all of these.
 func (o options) pick(id raft.NodeID, raftAddress, httpAddress string) ([]member, error) {
 	raftAddress = cmp.Or(raftAddress, o.ask[id])
+	m, isFounder := o.founder(id)
+	if isFounder && cmp.Or(raftAddress, m.raft) == m.raft { // it keeps its ports, also with -join
+		raftAddress, httpAddress = m.raft, cmp.Or(httpAddress, m.http)
+	}
 	switch {
 	case o.join && id == "":
 		return nil, errors.New("-join goes with -id, -raft and -http")
@@ -200,11 +254,9 @@ func (o options) pick(id raft.NodeID, raftAddress, httpAddress string) ([]member
 	case id == "":
 		return o.members, nil
 	}
-	i := slices.IndexFunc(o.members, func(m member) bool { return m.id == id })
-	if i < 0 {
+	if !isFounder {
 		return nil, fmt.Errorf("-id %s: -peers has no such node; one that is to join the others takes -join", id)
 	}
-	m := o.members[i]
 	var problems []error
 	if raftAddress != "" && raftAddress != m.raft {
 		problems = append(problems, fmt.Errorf("-raft %s: -peers has node %s at %s", raftAddress, id, m.raft))
@@ -233,8 +285,11 @@ func (j *joinFlag) Set(value string) error {
 		return nil
 	}
 	j.members = map[raft.NodeID]string{}
-	for part := range strings.SplitSeq(value, ",") {
+	for _, part := range splitList(value) {
 		id, address, _ := strings.Cut(part, "=")
+		if before := j.members[raft.NodeID(id)]; before != "" && before != address {
+			return fmt.Errorf("%q occurs twice", id)
+		}
 		if err := checkAddress(address); err != nil {
 			return fmt.Errorf("%q: want id=address, such as a=127.0.0.1:5001: %w", part, err)
 		}
@@ -248,12 +303,22 @@ func (j *joinFlag) Set(value string) error {
 func (*joinFlag) attach(args []string) []string {
 	args = slices.Clone(args)
 	for i := 0; i+1 < len(args); i++ {
-		if (args[i] == "-join" || args[i] == "--join") && strings.Contains(args[i+1], "=") && args[i+1][0] != '-' {
+		if (args[i] == "-join" || args[i] == "--join") && strings.ContainsAny(args[i+1], "=:") && args[i+1][0] != '-' {
 			args[i] += "=" + args[i+1]
 			args = slices.Delete(args, i+1, i+2)
 		}
 	}
 	return args
+}
+
+var (
+	listSeparator = regexp.MustCompile(`[\s,]+`)
+	equalSign     = regexp.MustCompile(`\s*=\s*`)
+)
+
+// splitList splits at commas and white space. An empty list has one empty item, which callers refuse.
+func splitList(list string) []string {
+	return listSeparator.Split(strings.Trim(equalSign.ReplaceAllString(list, "="), ", \t\r\n"), -1)
 }
 
 // named says what an error is about.
@@ -269,7 +334,7 @@ func parsePeers(s string) ([]member, error) {
 	var members []member
 	var problems []error
 	seen := map[string]bool{}
-	for part := range strings.SplitSeq(s, ",") {
+	for _, part := range splitList(s) {
 		fields := strings.Split(part, "=")
 		if len(fields) != 3 {
 			problems = append(problems, fmt.Errorf("-peers: %q: want id=raft=http, such as a=127.0.0.1:5001=127.0.0.1:8001", part))
@@ -293,7 +358,7 @@ func parsePeers(s string) ([]member, error) {
 func checkAddress(address string) error {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
-		return err
+		return fmt.Errorf("%w: want host:port, without a scheme, and IPv6 in brackets", err)
 	}
 	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 || host == "" {
 		return fmt.Errorf("address %s: want a host and a port from 1 to 65535", address)

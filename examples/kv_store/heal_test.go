@@ -56,7 +56,7 @@ func TestProcessesHealUnderLoad(t *testing.T) {
 
 // isReady asks a node as a readiness probe does.
 func isReady(m member) bool {
-	r, err := http.Get("http://" + m.http + "/readyz")
+	r, err := http.Get("http://" + m.http + "/raft/readyz")
 	if err == nil {
 		r.Body.Close()
 	}

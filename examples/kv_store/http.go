@@ -41,7 +41,7 @@ const (
 //	POST   /sessions            opens a session of writes, and answers with its id
 //	DELETE /sessions/{id}       closes it
 //	GET    /status              what this node knows about the cluster
-//	GET    /readyz              200 once this node is a full member and up to date, for probes
+//	GET    /readyz              the same as /raft/readyz: 200 while this node can serve
 //	POST   /snapshot            has this node take a snapshot now
 //	GET    /members             the members, as this node knows them
 //	POST   /members?id=&raft=&http=
@@ -51,7 +51,7 @@ const (
 //	                            preferred as leader. One that there is gets this HTTP address
 //	                            and priority
 //	DELETE /members/{id}        takes a member out
-//	POST   /transfer?to=id      has another voter lead; without to the most up-to-date one
+//	POST   /transfer?to=id      has another voter lead; without to one that can serve
 //
 // A change of members is refused with 409 while another one goes on, and for an id that
 // there is with another address, with 404 for a member that there is not, with 400 if it
@@ -72,8 +72,8 @@ const (
 // A read sees all that was written before it began, on any node, and relies on no clock.
 // It may do with less:
 //
-//	?consistency=lease   the same, as long as clocks run at about the same rate; the
-//	                     leader asks nobody for it
+//	?consistency=lease   the same; a leader with -lease-reads asks nobody for it, and
+//	                     relies on clocks that run at about the same rate
 //	?consistency=stale   what this node has, which asks nobody
 //	?max-staleness=2s    all that was written up to then (not if stale)
 //	?min-index=n         with each of them: all up to there in any case
@@ -121,6 +121,10 @@ type node interface {
 }
 
 func (a *api) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if err := new(http.CrossOriginProtection).Check(r); err != nil { // any site could make a browser write here
+		refuse(w, http.StatusForbidden, err)
+		return
+	}
 	// No http.ServeMux here: it would clean "/kv/a//b" and "/kv/..", which
 	// are keys like any other.
 	if key, isKey := strings.CutPrefix(r.URL.Path, "/kv/"); isKey {
@@ -154,7 +158,6 @@ func (a *api) pages() map[string]map[string]http.HandlerFunc {
 		"/sessions":      {"POST": a.openSession},
 		"/sessions/{id}": {"DELETE": a.closeSession},
 		"/status":        {"GET": a.serveStatus, "HEAD": a.serveStatus},
-		"/readyz":        {"GET": a.serveReady},
 		"/snapshot":      {"POST": a.serveSnapshot},
 		"/members":       {"GET": a.serveMembers, "HEAD": a.serveMembers, "POST": a.addMember},
 		"/members/{id}":  {"DELETE": a.removeMember},
@@ -299,19 +302,6 @@ func (a *api) serveStatus(w http.ResponseWriter, _ *http.Request) {
 		raft.Status
 		HTTP map[raft.NodeID]string `json:"http"`
 	}{s, a.webs(s.Members)})
-}
-
-// serveReady answers a probe with 200 once this node has applied what was committed when it was asked,
-// and votes.
-func (a *api) serveReady(w http.ResponseWriter, r *http.Request) {
-	if _, err := a.node.Read(r.Context(), raft.ReadOptions{}); err != nil {
-		http.Error(w, err.Error(), http.StatusServiceUnavailable)
-		return
-	}
-	s := a.node.Status() // after the read: the log of a member that heals begins with configurations of old
-	if !slices.ContainsFunc(s.Members, func(m raft.Member) bool { return m.ID == s.ID && m.Role == raft.Voter }) {
-		http.Error(w, "it does not vote yet", http.StatusServiceUnavailable)
-	}
 }
 
 // writeJSON answers with JSON for people.

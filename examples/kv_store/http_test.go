@@ -262,7 +262,7 @@ var requests = []struct {
 	{"GET", "/sessions", "", 405, "GET is not for /sessions: want POST"},
 	{"DELETE", "/sessions/0", "", 400, "want a number from 1 on"},
 	{"GET", "/members/a", "", 405, "GET is not for /members/{id}: want DELETE"},
-	{"GET", "/", "", 404, "use /kv/{key}, /sessions, /status"},
+	{"GET", "/nothing", "", 404, "use /kv/{key}, /sessions, /status"},
 	{"GET", "/kv", "", 404, "use /kv/{key}, /sessions, /status"},
 }
 
@@ -622,6 +622,9 @@ func TestReadOptions(t *testing.T) {
 		require.Equal(t, want, got, query)
 	}
 	o, err := parseFlags(nil, io.Discard)
+	require.NoError(t, err)
+	require.False(t, o.config("a").LeaseReads)
+	o, err = parseFlags([]string{"-lease-reads"}, io.Discard)
 	require.NoError(t, err)
 	require.True(t, o.config("a").LeaseReads)
 }

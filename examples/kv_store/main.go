@@ -7,6 +7,7 @@
 //	read.go      reads: a node answers them by itself
 //	session.go   writes that are executed once, however often they are sent
 //	members.go   the part of it that changes the members
+//	redirect.go  followers send clients to the leader
 //	admin.go     /raft/: the live page, metrics, and what raftctl calls
 //	main.go      the wiring of all that to raft, start and stop
 //	flags.go     the command line
@@ -139,7 +140,7 @@ func serve(ctx context.Context, o options, logger *zap.Logger, stdout io.Writer)
 		running.Go(func() {
 			err := r.run(ctx, listeners[m.id][1])
 			if errors.Is(err, raft.ErrRemoved) {
-				fmt.Fprintf(stdout, "Node %s was removed from the cluster and has stopped. Its data is in %s: a start with -join\nwaits until it is added again.\n", m.id, o.dataDir(m.id))
+				fmt.Fprintf(stdout, "Node %s was removed from the cluster and has stopped. Its data is in %s.\nStarted with -join and members, it joins again by itself. With -join alone it waits to be added.\n", m.id, o.dataDir(m.id))
 				return
 			}
 			errs[i] = explain(err, m.id, o.dataDir(m.id))
@@ -159,14 +160,14 @@ func listenAll(o options) (map[raft.NodeID][2]net.Listener, error) {
 	for i, m := range o.local {
 		var pair [2]net.Listener
 		for use, address := range []*string{&o.local[i].raft, &o.local[i].http} {
-			l, err := net.Listen("tcp", *address)
+			l, err := net.Listen("tcp", o.listenAddress(use, *address))
 			if err != nil {
 				problems = append(problems, fmt.Errorf("node %s, %s: %w", m.id, []string{"raft", "http"}[use], err))
 				continue
 			}
 			pair[use] = l
 			if strings.HasSuffix(*address, ":0") {
-				*address = l.Addr().String()
+				*address = withHost("127.0.0.1", l.Addr().String())
 			}
 		}
 		listeners[m.id] = pair
@@ -181,7 +182,11 @@ func listenAll(o options) (map[raft.NodeID][2]net.Listener, error) {
 			}
 		}
 	}
-	return nil, fmt.Errorf("%w\nif another program uses a port, choose others with -peers, see -help", errors.Join(problems...))
+	err := errors.Join(problems...)
+	if errors.As(err, new(*net.DNSError)) || errors.Is(err, syscall.EADDRNOTAVAIL) {
+		return nil, fmt.Errorf("%w\nif the host does not lead to this machine, or not yet, add -listen 0.0.0.0", err)
+	}
+	return nil, fmt.Errorf("%w\nif another program uses a port, choose others with -peers, or with -raft and -http, see -help", err)
 }
 
 // explain adds to the error of a node which data it is about, and what an operator
@@ -195,7 +200,7 @@ func explain(err error, id raft.NodeID, dir string) error {
 	case errors.Is(err, raft.ErrDataDirInUse):
 		return fmt.Errorf("%w\nanother process has this directory open: end that one, or name another directory with -data", err)
 	case errors.Is(err, raft.ErrCorrupt):
-		return fmt.Errorf("%w\nnothing was changed there. Keep the directory, see to the disk, and leave this node out:\nthe others have all that was acknowledged, and serve without it", err)
+		return fmt.Errorf("%w\nnothing was changed there. Check the disk. While the others have a leader, start this node with -repair,\nor move its directory away and start it with -join and the members. Otherwise see \"raftctl help verify\"", err)
 	default:
 		return err
 	}
@@ -218,7 +223,7 @@ func newReplica(config raft.Config, founders []member, transport raft.Transport)
 		return nil, err
 	}
 	web := &http.Server{
-		Handler: &api{node: node, store: s, founders: founders, timeout: requestTimeout},
+		Handler: &api{node: leaderOnly{node}, store: s, founders: founders, timeout: requestTimeout},
 		// No client may hold a connection for ever.
 		ReadHeaderTimeout: 5 * time.Second,
 		ReadTimeout:       20 * time.Second,
@@ -249,7 +254,7 @@ func (r *replica) run(ctx context.Context, listener net.Listener) error {
 	// serves them. A client that goes on for long is cut off. The node gets its own time.
 	transfer, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopTimeout)
 	defer cancel()
-	_ = r.node.TransferLeadership(transfer, "") // the others elect one anyway
+	_ = leaderOnly{r.node}.TransferLeadership(transfer, "") // the others elect one anyway
 	requests, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopTimeout)
 	defer cancel()
 	if e := r.web.Shutdown(requests); e != nil {
@@ -282,12 +287,16 @@ func greet(ctx context.Context, o options, node *raft.Node, stdout io.Writer) {
 			o.local[0].id, len(o.members)/2+1, len(o.members))
 		fmt.Fprintln(&b, "started again comes back with its data, and catches up.")
 	}
-	fmt.Fprintln(&b)
+	fmt.Fprintf(&b, "The live page is at http://%s/raft/\n\n", o.local[0].http)
 	io.WriteString(stdout, b.String())
 
+	known := o.members
+	if o.join { // -peers may describe another cluster
+		known = o.local
+	}
 	for l := range node.WatchLeader(ctx) { // its channel is closed when ctx ends
 		if l.Leader != "" {
-			fmt.Fprintf(stdout, "\nNode %s leads. Try, on any node (-L follows it to the leader, which writes):\n\n%s\nCtrl-C stops.\n\n", l.Leader, curls(o.members))
+			fmt.Fprintf(stdout, "\nNode %s leads. Try, on any node (-L follows it to the leader, which writes):\n\n%s\nCtrl-C stops.\n\n", l.Leader, curls(known))
 			return
 		}
 	}

@@ -190,6 +190,9 @@ func (a *api) removeMember(w http.ResponseWriter, r *http.Request) {
 // transfer has another voter lead.
 func (a *api) transfer(w http.ResponseWriter, r *http.Request) {
 	query, err := readQuery(r, "to")
+	if r.ContentLength > int64(len("{}")) {
+		err = errors.New("want /transfer?to=id, without a body")
+	}
 	if err != nil {
 		refuse(w, http.StatusBadRequest, err)
 		return

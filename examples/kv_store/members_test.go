@@ -71,7 +71,7 @@ func TestReadmeChangesTheMembers(t *testing.T) {
 	require.Equal(t, 200, do(t, curl, addresses[1], "PUT", "/kv/hello", "world").code)
 
 	want := []string{"a:voter b:voter c:voter", "b:voter d:voter"}
-	for _, line := range readmeLines(t, "You can decide each step instead", "The processes of") {
+	for _, line := range readmeLines(t, "With `-join` alone a node waits", "The processes of") {
 		line = here.Replace(line)
 		if _, flags, ok := strings.Cut(line, "kv_store -id d "); ok {
 			start("d", strings.Fields(flags)...)

@@ -18,7 +18,7 @@ import (
 // levels are what ?consistency= may be.
 var levels = map[string]raft.ReadLevel{
 	"linearizable": raft.ReadConfirmed,    // never by a clock
-	"lease":        raft.ReadLinearizable, // see Config.LeaseReads, which is on
+	"lease":        raft.ReadLinearizable, // by the clock if the leader has -lease-reads
 	"stale":        raft.ReadLocal,
 }
 

@@ -105,6 +105,6 @@ func (c *processes) comeBack(t *testing.T, m member) {
 	c.start(t, m)
 	c.await(t, "node "+string(m.id)+" to catch up", func() bool {
 		s, err := status(m.http)
-		return err == nil && s.Leader != "" && s.Applied >= behind.Applied
+		return err == nil && s.Leader != "" && s.Applied >= behind.Applied && (c.program[m.id] != "" || isReady(m)) // whichever release leads
 	}, c.members...)
 }
