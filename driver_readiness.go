@@ -1,6 +1,7 @@
 package raft
 
 import (
+	"errors"
 	"slices"
 	"time"
 )
@@ -27,11 +28,32 @@ type backlog struct {
 
 // leaderCommit is what a follower knows about the commit index of its leaders.
 type leaderCommit struct {
-	index    Index // the highest that any has stated since the start
-	isUntold bool  // the last heartbeat stated none, so its sender runs an earlier release
+	index     Index // the highest that any has stated since the start
+	isSettled bool  // one of them had committed an entry of its term by then
+	isUntold  bool  // the last heartbeat stated none, so its sender runs an earlier release
 }
 
 func (l *leaderCommit) raise(index Index) { l.index = max(l.index, index) }
+
+// settle records an index that covers all that was committed before this node started.
+func (l *leaderCommit) settle(index Index) { l.index, l.isSettled = max(l.index, index), true }
+
+// hear records Heartbeat.LeaderCommit.
+func (l *leaderCommit) hear(stated Index) {
+	l.isUntold = stated == 0
+	if stated > foundingIndex {
+		l.settle(stated)
+	}
+}
+
+// statedCommit returns Heartbeat.LeaderCommit. A new leader's commit index may lie far behind the
+// writes that were acknowledged, until it commits an entry of its term (§6.4).
+func (c *core) statedCommit() Index {
+	if !c.committedInTerm() {
+		return foundingIndex
+	}
+	return c.commitIndex
+}
 
 // highestCommit returns the highest index that this node knows to be committed.
 func (c *core) highestCommit() Index { return max(c.commitIndex, c.leaderCommit.index) }
@@ -57,11 +79,11 @@ func (d *driver) followBacklog(now time.Duration) {
 	if d.applied != b.applied || d.applied >= commit || d.isRestoring() {
 		b.applied, b.movedAt = d.applied, now
 	}
-	if c.role != Leader && (c.leader == "" || c.leaderCommit.index == 0) {
-		return
+	if b.first == 0 && (c.leaderCommit.isSettled || c.role == Leader && c.committedInTerm()) {
+		b.first = c.highestCommit()
 	}
-	if b.first == 0 {
-		b.first = commit
+	if c.leader == "" {
+		return
 	}
 	statedAt := c.leaderContact
 	if c.role == Leader {
@@ -147,13 +169,17 @@ func (d *driver) askForCommit(now time.Duration) {
 	d.work.requests = append(d.work.requests, request{to: c.leader, message: b.question, term: c.currentTerm, role: c.role})
 }
 
-// handleCommitAnswer records the leader's commit index. Without an answer this node's own has to do.
+// handleCommitAnswer records the leader's commit index. After a loss or a refusal the question is
+// repeated. If the transport cannot forward at all, this node's own index has to do.
 func (d *driver) handleCommitAnswer(e answered) {
 	c := d.core
 	d.backlog.question = nil
-	c.leaderCommit.raise(c.commitIndex)
-	if r, ok := e.response.(*ForwardResponse); ok && r.Code == CodeOK {
-		c.leaderCommit.raise(r.Index)
+	var timeout interface{ Timeout() bool }
+	switch r, ok := e.response.(*ForwardResponse); {
+	case ok && r.Code == CodeOK:
+		c.leaderCommit.settle(r.Index)
+	case !ok && !mayRepeat(e.err) && !errors.As(e.err, &timeout):
+		c.leaderCommit.settle(c.commitIndex)
 	}
 }
 
@@ -210,8 +236,11 @@ func (d *driver) awaitsPromotion() bool {
 	return d.isMeantToVote() && !((c.counts(c.configuration) || isUnnamed) && own.added == d.demotion.addedAt)
 }
 
-// explainReadiness adds the causes that this file finds.
+// explainReadiness adds what this file finds to a status.
 func (d *driver) explainReadiness(now time.Duration, s *Status) {
+	if d.backlog.first > 0 {
+		s.LeaderCommitIndex = d.core.highestCommit()
+	}
 	if d.isCatchingUp(s.AppliedIndex) {
 		s.addf(CauseCatchingUp, "it is catching up after its start")
 	}

@@ -358,7 +358,7 @@ func (c *core) sendHeartbeat(now time.Duration, p *progress) {
 	c.send(p.id, &Heartbeat{
 		Header: c.header(p.id, p.disk), Term: c.currentTerm, Commit: commit, Match: p.match,
 		Round: c.round, LeaderAddress: c.settings.address, Contacts: p.contacts, Configuration: c.configuration.index,
-		LeaderCommit: max(c.commitIndex, foundingIndex), OtherCluster: c.leaderSeesOtherCluster,
+		LeaderCommit: c.statedCommit(), OtherCluster: c.leaderSeesOtherCluster,
 
 		NoLease: c.settings.lease == 0,
 	}, promise{})
@@ -374,8 +374,7 @@ func (c *core) handleHeartbeat(now time.Duration, r *Heartbeat, respond responde
 	}
 	if c.followLeader(now, r.Term, &r.Header, r.LeaderAddress) {
 		c.failover.noteHeartbeat(r)
-		c.leaderCommit.raise(r.LeaderCommit)
-		c.leaderCommit.isUntold = r.LeaderCommit == 0
+		c.leaderCommit.hear(r.LeaderCommit)
 		c.leaderSeesOtherCluster = r.OtherCluster
 		if r.Match > c.log.last() {
 			c.reply(respond, c.stopOlderCopy(r), promise{})

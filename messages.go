@@ -159,7 +159,8 @@ type Heartbeat struct {
 	Match Index
 	// NoLease says that the leader uses no lease in this term, so the receiver promises it no quiet time.
 	NoLease bool
-	// LeaderCommit is the leader's commit index, by which the receiver judges its lag. Releases up to 0.2.0 send 0.
+	// LeaderCommit is the leader's commit index, by which the receiver judges its lag. It is 1 until the
+	// leader has committed an entry of its term. Releases up to 0.2.0 send 0.
 	LeaderCommit Index
 	// OtherCluster says that the leader has found another cluster, so the receiver checks its Peers too.
 	OtherCluster bool

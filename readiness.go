@@ -91,6 +91,7 @@ type condition struct {
 	diskStalled bool
 	restoring   bool
 	lag         uint64 // committed entries that are not applied
+	isUnknown   bool   // there is a leader, and the lag behind it is not known yet
 	catchingUp  bool
 	stalled     bool
 	diverged    bool
@@ -101,6 +102,7 @@ func (s Status) condition() condition {
 		diskStalled: s.has(CauseDiskStalled),
 		restoring:   s.Receiving != nil || s.has(CauseRestoring),
 		lag:         lagBetween(s.AppliedIndex, max(s.CommitIndex, s.LeaderCommitIndex)),
+		isUnknown:   s.has(CauseCatchingUp) && s.Leader != "" && s.LeaderCommitIndex == 0,
 		catchingUp:  s.has(CauseCatchingUp),
 		stalled:     s.has(CauseApplyStalled),
 		diverged:    s.Comparison != nil && slices.Contains(s.Comparison.Differing, s.ID),
@@ -109,7 +111,7 @@ func (s Status) condition() condition {
 
 // isBehind reports whether the check "applied" fails. maxLag is that of [ReadyOptions].
 func (c condition) isBehind(maxLag uint64) bool {
-	return c.stalled || c.lag > cmp.Or(maxLag, defaultMaxLag) || maxLag == 0 && c.catchingUp
+	return c.stalled || c.isUnknown || c.lag > cmp.Or(maxLag, defaultMaxLag) || maxLag == 0 && c.catchingUp
 }
 
 // lagBetween returns how many committed entries are not applied. After a repair the state may be ahead.

@@ -296,6 +296,9 @@ func (c *core) handleAppendEntries(now time.Duration, r *AppendEntries, respond 
 		}
 	}
 	c.commitTo(min(r.LeaderCommit, last))
+	if !c.leaderCommit.isSettled && c.log.matches(r.LeaderCommit, r.Term) {
+		c.leaderCommit.settle(r.LeaderCommit)
+	}
 	c.reply(respond, &AppendResponse{Term: c.currentTerm, Success: true, Match: last, Incarnation: c.settings.incarnation}, c.promised(last))
 }
 

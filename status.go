@@ -25,7 +25,7 @@ type Status struct {
 	Members       []Member `json:"members"`
 
 	// LeaderCommitIndex is the highest index that this node knows to be committed. Unlike CommitIndex
-	// it may lie beyond the end of this node's log.
+	// it may lie beyond the end of this node's log. It is 0 until the node has learned it from a leader.
 	LeaderCommitIndex Index `json:"leader_commit_index,omitempty"`
 
 	// Fingerprint and Founding identify the cluster, in hexadecimal. Each is empty until the node
@@ -191,7 +191,7 @@ func (d *driver) statusWith(now time.Duration, applied Index, shortage error) St
 		ID: c.settings.id, Role: c.role, Term: c.currentTerm,
 		Leader: c.leader, LeaderAddress: d.leaderAddress(),
 		CommitIndex: c.commitIndex, AppliedIndex: applied, DurableIndex: c.log.durable,
-		LastIndex: c.log.last(), LeaderCommitIndex: c.highestCommit(),
+		LastIndex:          c.log.last(),
 		Members:            append([]Member(nil), c.configuration.members...),
 		ConfigurationIndex: c.configuration.index, Joint: c.configuration.isJoint(),
 		SnapshotIndex: c.snapshot.Index, SnapshotBytes: d.compaction.size,

@@ -3,6 +3,7 @@ package raft_test
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -92,6 +93,59 @@ func TestLagCountsFromTheLeadersCommitIndex(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The commit index on the disks is older than the last writes, and so is that of a new leader.
+func TestMembersThatAllRestartedAreReadyOnceTheyHaveAllWrites(t *testing.T) {
+	t.Parallel()
+	for name, options := range map[string]clusterOptions{"this release": {}, "earlier release": {transport: asEarlierRelease}} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := startFilled(t, 3, options)
+				c.propose("a", "last")
+				for _, id := range c.ids {
+					c.kill(id)
+				}
+				c.options.machine = func(raft.NodeID) raft.StateMachine {
+					return &recorder{before: func(command string) error {
+						if command == "last" {
+							time.Sleep(10 * time.Second)
+						}
+						return nil
+					}}
+				}
+				c.delayAll(time.Millisecond)
+				for _, id := range c.ids {
+					c.start(id)
+				}
+				c.eventually(time.Minute, "one is ready", func() bool {
+					return slices.ContainsFunc(c.ids, func(id raft.NodeID) bool { return c.failing(id, raft.ReadyOptions{}) == "" })
+				})
+				for _, id := range c.ids {
+					if c.failing(id, raft.ReadyOptions{}) == "" {
+						require.Contains(t, c.applied(id), "last", id)
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestUnknownLagIsNotReady(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startFilled(t, 3, clusterOptions{transport: asEarlierRelease})
+		c.stop("c")
+		c.network.Intercept(func(from, _ raft.NodeID, message any) raft.Verdict {
+			_, asks := message.(*raft.ForwardRequest)
+			return raft.Verdict{Drop: asks && from == "c"}
+		})
+		c.start("c")
+		time.Sleep(soon)
+		require.Equal(t, "applied", c.failing("c", raft.ReadyOptions{MaxLag: 1000}))
+		c.network.Intercept(nil)
+		c.awaitReady("c")
+	})
 }
 
 func TestStuckApplyIsNotReady(t *testing.T) {
