@@ -143,7 +143,7 @@ func (c *core) hash() uint64 {
 		text(string(h.to))
 		number(uint64(h.deadline), boolToUint(h.sent), boolToUint(h.isNamed))
 	}
-	number(uint64(c.departure), uint64(c.preferAt), boolToUint(c.belonged), boolToUint(c.joined), boolToUint(c.removed), c.settings.incarnation)
+	number(uint64(c.departure), uint64(c.preferAt), boolToUint(c.belonged), boolToUint(c.joined), boolToUint(c.removed), boolToUint(c.demoted), c.settings.incarnation)
 	number(boolToUint(c.lease.held), uint64(c.lease.since), c.lease.round, uint64(c.lease.sent), boolToUint(c.lease.under == c.reconfigured), boolToUint(c.lease.void))
 	h := fnv.New64a()
 	h.Write(b)

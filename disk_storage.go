@@ -9,6 +9,7 @@ import (
 	"io"
 	iofs "io/fs"
 	"runtime/debug"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -193,18 +194,23 @@ func (h *HardState) fields(c *codec) {
 	}
 	number(c, &present.Index)
 	c.bytes(&present.Data)
-	isLong := h.Joined || h.Removed || h.VotedDisk > 0
-	if len(earlier) > 0 || isLong || c.reading && c.left > 0 {
+	// A later field is written if it or one after it is set.
+	isSet := []bool{len(earlier) > 0, h.Joined, h.Removed, h.VotedDisk > 0, h.Demoted}
+	has := func(field int) bool { return slices.Contains(isSet[field:], true) || c.reading && c.left > 0 }
+	if has(0) {
 		c.configurations(&earlier)
 	}
-	if isLong || c.reading && c.left > 0 {
+	if has(1) {
 		c.flag(&h.Joined)
 	}
-	if h.Removed || h.VotedDisk > 0 || c.reading && c.left > 0 {
+	if has(2) {
 		c.flag(&h.Removed)
 	}
-	if h.VotedDisk > 0 || c.reading && c.left > 0 {
+	if has(3) {
 		number(c, &h.VotedDisk)
+	}
+	if has(4) {
+		c.flag(&h.Demoted)
 	}
 	if c.reading && present.Index > 0 {
 		h.Configurations = append(earlier, present)

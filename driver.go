@@ -149,7 +149,7 @@ func newDriver(c *core, settings driverSettings) *driver {
 	return &driver{
 		core: c, settings: settings, verify: invariants.Checked, rejected: map[NodeID]string{}, loggedAt: map[NodeID]time.Duration{},
 		compaction: compaction{fresh: true}, addresses: newAddresses(settings.peers), comparison: comparison{source: settings.checksums},
-		demotion: newDemotion(c, settings), holdsCalls: c.isAboutToLead(0),
+		demotion: newDemotion(c), holdsCalls: c.isAboutToLead(0),
 	}
 }
 
@@ -299,8 +299,6 @@ func (d *driver) admit(now time.Duration, event any) {
 		d.handleResolveWanted(e)
 	case resolveCancelled:
 		d.handleResolveCancelled(e)
-	case promotionRefused:
-		d.handlePromotionRefused()
 	case failed:
 		_ = d.core.fail(e.err)
 	default:

@@ -190,40 +190,37 @@ type demotion struct {
 	// addedAt is the entry that had added this node when it was last a voter. A learner that the same
 	// entry added was demoted. That holds for 0 too, because founders begin as voters.
 	addedAt Index
-
-	// mayBeDemoted says that the node started as a learner whose earlier roles are not known.
-	mayBeDemoted bool
 }
 
-// promotionRefused reports that the application on the leader does not want this node as a voter.
-type promotionRefused struct{}
-
-func newDemotion(c *core, settings driverSettings) demotion {
-	own, _ := c.configuration.member(c.settings.id)
-	changedSince := c.configuration.origins[own.ID].added < c.configuration.index
-	return demotion{mayBeDemoted: settings.returnsAs == Learner || own.Role == Learner && changedSince && c.counts(c.configuration)}
+func newDemotion(c *core) demotion {
+	if c.demoted {
+		return demotion{addedAt: c.configuration.origins[c.settings.id].added}
+	}
+	return demotion{}
 }
 
 func (d *driver) isMeantToVote() bool { return d.settings.asksToVote || d.settings.returnsAs == Voter }
 
-// followRole looks at the configurations that were committed since its last call.
+// followRole looks at the configurations that were committed since its last call. It has a demotion
+// recorded on the disk, because the configurations that show it are soon forgotten.
 func (d *driver) followRole() {
-	c, v := d.core, &d.demotion
-	if !d.isMeantToVote() || v.seen == c.configuration.index {
+	c, v, id := d.core, &d.demotion, d.core.settings.id
+	if v.seen == c.configuration.index {
 		return
 	}
 	for _, one := range append(slices.Clip(c.earlier), c.configuration) {
 		if v.seen < one.index && one.index <= c.commitIndex {
-			if v.seen = one.index; one.isVoter(c.settings.id) {
-				v.addedAt = one.origins[c.settings.id].added
+			v.seen = one.index
+			returnsDemoted := d.settings.returnsAs == Learner && c.counts(one)
+			if one.isVoter(id) || returnsDemoted {
+				v.addedAt = one.origins[id].added
 			}
 		}
 	}
-}
-
-func (d *driver) handlePromotionRefused() {
-	if c := d.core; d.demotion.mayBeDemoted && c.counts(c.configuration) {
-		d.demotion.addedAt = c.configuration.origins[c.settings.id].added
+	isDemoted := !c.configuration.isVoter(id) && v.addedAt > 0 && v.addedAt == c.configuration.origins[id].added
+	if isDemoted != c.demoted {
+		c.demoted = isDemoted
+		c.noteChange()
 	}
 }
 

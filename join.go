@@ -87,9 +87,6 @@ func (n *Node) join(ctx context.Context, wanted Member, f *founders) bool {
 			} else {
 				n.joining.note(fmt.Sprintf("it asked %s to join: %s", peer, wordsOf(err)))
 			}
-			if CodeOf(err) == CodeNotAccepted { // see admit
-				n.inbox.post(promotionRefused{})
-			}
 			if len(f.disks) > 0 {
 				pause = n.config.HeartbeatInterval
 			} else if err != nil && ctx.Err() == nil && !errors.Is(err, ErrChangeInProgress) && time.Since(logged) > time.Minute {

@@ -66,6 +66,7 @@ type core struct {
 	votedDisk     uint64 // the incarnation of the disk of votedFor
 	joined        bool   // this disk does not belong to a founding member
 	removed       bool   // the node has learned that this disk belongs to no member
+	demoted       bool   // this disk has been a voter and is a learner; the driver sets it
 	lastChange    uint64 // counts the changes of these fields and of the configurations
 	durableChange uint64 // the last change on disk
 	writingChange uint64 // the last change in the write under way
@@ -289,6 +290,7 @@ func newCore(settings coreSettings, state StorageState, seed uint64, now time.Du
 		votedFor:    state.HardState.VotedFor,
 		votedDisk:   state.HardState.VotedDisk,
 		joined:      state.HardState.Joined,
+		demoted:     state.HardState.Demoted,
 		log:         newLog(state),
 		ballots:     map[NodeID]ballot{},
 	}
@@ -526,6 +528,7 @@ func (c *core) nextWrite(now time.Duration) (SaveBatch, bool) {
 			Contacts:       c.configuration.contacts(c.settings.id),
 			Joined:         c.joined,
 			Removed:        c.removed,
+			Demoted:        c.demoted,
 			Configurations: slices.DeleteFunc(c.configurationEntries(), func(e ConfigurationEntry) bool { return e.Index > c.log.handed }),
 		}
 	}

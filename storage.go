@@ -112,6 +112,9 @@ type HardState struct {
 	// waits for a leader, or refuses a second request for the same vote.
 	Removed   bool   // the node has learned that this storage belongs to no member
 	VotedDisk uint64 // the Incarnation of VotedFor
+	// Demoted says that the node has been a voter, and is a learner. A Storage may lose it too. Then a
+	// node with Join and Peers may not be ready after a restart, until it is promoted.
+	Demoted bool
 	// Configurations are the configuration in force, which is the last, and earlier ones that
 	// entries or snapshots of this storage may still need. So the log need not be searched for
 	// them. Configurations of entries that the log does not hold are not in force.

@@ -192,6 +192,11 @@ func TestDemotedMemberIsReadyAndUnpromotedOneIsNot(t *testing.T) {
 		c.join("d")
 		ensure(raft.Member{ID: "d", Address: addressOf("d"), Role: raft.Learner})
 		require.Equal(t, "voter", c.failing("d", raft.ReadyOptions{}))
+		ensure(raft.Member{ID: "c", Metadata: []byte("another change")})
+		c.stop("d")
+		c.start("d")
+		time.Sleep(4 * soon)
+		require.Equal(t, "voter", c.failing("d", raft.ReadyOptions{}), "a refusal is no demotion")
 		ensure(raft.Member{ID: "d", Role: raft.Voter})
 		ensure(raft.Member{ID: "d", Role: raft.Learner})
 		require.Empty(t, c.failing("d", raft.ReadyOptions{}))
@@ -201,6 +206,15 @@ func TestDemotedMemberIsReadyAndUnpromotedOneIsNot(t *testing.T) {
 			c.awaitReady("d")
 			ensure(raft.Member{ID: "b", Metadata: fmt.Append(nil, i)})
 		}
+
+		c.stop("d")
+		require.NoError(t, c.node("a").RemoveMember(t.Context(), "d"))
+		c.start("d")
+		ensure(raft.Member{ID: "d", Address: addressOf("d"), Role: raft.Learner})
+		c.stop("d")
+		c.start("d")
+		time.Sleep(soon)
+		require.Equal(t, "voter", c.failing("d", raft.ReadyOptions{}), "the demotion ended with its membership")
 	})
 }
 
