@@ -21,10 +21,11 @@ type Comparison struct {
 	Checksum uint64   `json:"checksum,string"` // of this node's state
 	Compared []NodeID `json:"compared"`        // members of this node's ApplicationVersion whose checksum it knows, itself included
 
-	// Differing are the members whose state is not that of a majority of the voters.
+	// Differing are the members whose state is not that of a majority of the voters. A member stays
+	// among them until it agrees with a majority, or is removed.
 	Differing []NodeID `json:"differing,omitempty"`
 
-	// Split says that states differ and no majority agrees, so that no member can be named.
+	// Split says that the states of other members differ and no majority agrees, so that none can be named.
 	Split bool `json:"split,omitempty"`
 }
 
@@ -100,7 +101,7 @@ func (s *stateSum) unmarshal(data []byte) error {
 // isComparisonDue reports whether this node leads and is to begin a comparison.
 func (d *driver) isComparisonDue(now time.Duration) bool {
 	c, p := d.core, &d.comparison
-	return c.role == Leader && now-p.since >= d.settings.compareInterval && len(c.configuration.members) > 1 &&
+	return c.role == Leader && (now-p.since >= d.settings.compareInterval || c.recompare) && len(c.configuration.members) > 1 &&
 		c.handover == nil && !p.viewing && (c.marked <= d.applied || c.marked > c.log.last())
 }
 
@@ -112,7 +113,7 @@ func (d *driver) advanceComparison(now time.Duration) {
 	}
 	if p.source != unknownChecksum && d.isComparisonDue(now) {
 		d.step(now, proposed{1, appendEntry(nil, EntryNoop, []byte(comparisonMark))})
-		c.marked, p.since = c.log.last(), now
+		c.marked, p.since, c.recompare = c.log.last(), now, false
 	}
 	if p.waitUntil > 0 && now >= p.waitUntil {
 		p.waitUntil = 0
@@ -121,6 +122,20 @@ func (d *driver) advanceComparison(now time.Duration) {
 	if p.stopAt > 0 && now >= p.stopAt {
 		_ = c.fail(fmt.Errorf("%w: node %s, at entry %d: find the cause, then replace the member by one with an empty storage", ErrDiverged, c.settings.id, p.result.Index))
 	}
+}
+
+// followDiverged tells the core which members are known to differ. It forgets those that were removed
+// or replaced since.
+func (d *driver) followDiverged() {
+	c, r := d.core, &d.comparison.result
+	isGone := func(id NodeID) bool {
+		from, isMember := c.configuration.origins[id]
+		return id != c.settings.id && (!isMember || from.added > r.Index)
+	}
+	if slices.ContainsFunc(r.Differing, isGone) {
+		r.Differing = slices.DeleteFunc(slices.Clone(r.Differing), isGone)
+	}
+	c.diverged = r.Differing
 }
 
 // scheduleChecksum asks the applier for a checksum if the state is at a mark, and reports whether it
@@ -223,8 +238,9 @@ func (d *driver) recordSum(now time.Duration, id NodeID, s stateSum) {
 // judge publishes a result once a member is known to differ, all have answered, or the wait is over.
 func (d *driver) judge(now time.Duration) {
 	c, p := d.core, &d.comparison
-	result, isComplete := compareSums(c.configuration, p.sums, p.sums[c.settings.id])
-	if result.Index == 0 || len(result.Differing) == 0 && !isComplete && p.waitUntil > 0 {
+	result, isComplete := compareSums(c.configuration, p.sums, p.sums[c.settings.id], p.result.Differing)
+	isNew := func(id NodeID) bool { return !slices.Contains(p.result.Differing, id) }
+	if result.Index == 0 || !slices.ContainsFunc(result.Differing, isNew) && !isComplete && p.waitUntil > 0 {
 		return
 	}
 	if finding := result.finding(); finding != "" && finding != p.result.finding() {
@@ -242,10 +258,11 @@ func (d *driver) judge(now time.Duration) {
 }
 
 // compareSums compares the checksums of the index and version of own. A majority is one of the voters
-// that may run this version: those that have not answered count against it.
-func compareSums(c configuration, sums map[NodeID]stateSum, own stateSum) (r Comparison, isComplete bool) {
+// that may run this version: those that have not answered count against it. Only a majority clears a
+// member that was named before.
+func compareSums(c configuration, sums map[NodeID]stateSum, own stateSum, named []NodeID) (r Comparison, isComplete bool) {
 	r, isComplete = Comparison{Index: own.index, Checksum: own.sum}, true
-	voters, votes := c.voters(), map[uint64]int{}
+	voters, votes, unnamed := c.voters(), map[uint64]int{}, map[uint64]bool{}
 	for _, m := range c.members {
 		switch s, weight := sums[m.ID], int(boolToUint(c.isVoter(m.ID))); {
 		case s.index != own.index:
@@ -257,12 +274,21 @@ func compareSums(c configuration, sums map[NodeID]stateSum, own stateSum) (r Com
 			votes[s.sum] += weight
 		}
 	}
-	for sum, agreeing := range votes { // at most one has a majority
-		if agreeing >= quorum.Majority(voters) {
-			r.Differing = slices.DeleteFunc(slices.Clone(r.Compared), func(id NodeID) bool { return sums[id].sum == sum })
+	for _, m := range c.members {
+		sum, isCompared := sums[m.ID].sum, slices.Contains(r.Compared, m.ID)
+		differs := slices.Contains(named, m.ID)
+		for other, agreeing := range votes { // at most one has a majority
+			if isCompared && agreeing >= quorum.Majority(voters) {
+				differs = sum != other
+			}
+		}
+		if differs {
+			r.Differing = append(r.Differing, m.ID)
+		} else if isCompared {
+			unnamed[sum] = true
 		}
 	}
-	r.Split = len(votes) > 1 && len(r.Differing) == 0
+	r.Split = len(unnamed) > 1
 	return r, isComplete
 }
 

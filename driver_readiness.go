@@ -70,6 +70,7 @@ func (c *core) reachableCommit() Index {
 func (d *driver) advanceReadiness(now time.Duration) {
 	d.followBacklog(now)
 	d.followRole()
+	d.followDiverged()
 	d.core.handicap = d.handicap(now)
 }
 
@@ -133,7 +134,7 @@ func (d *driver) handicap(now time.Duration) handicap {
 		lag:         lagBetween(d.applied, c.highestCommit()),
 		catchingUp:  d.isCatchingUp(d.applied) && d.applied < c.highestCommit(),
 		stalled:     d.isStalled(now),
-		diverged:    slices.Contains(d.comparison.result.Differing, c.settings.id),
+		diverged:    slices.Contains(c.diverged, c.settings.id),
 	}
 	if c.role == Leader {
 		own.diskStalled, own.restoring = false, d.compaction.restoring > 0 // checkDisk has its own limit

@@ -451,7 +451,7 @@ func (c *core) handleHeartbeatResponse(now time.Duration, e answered) {
 	if p := c.peer(e.from); p != nil {
 		p.contact, p.lastError = now, ""
 		if response.Round >= p.answered {
-			p.handicap, p.mayHaveRestarted = handicap(response.Handicap), false
+			c.hearHandicap(p, handicap(response.Handicap))
 		}
 		p.answer(now, min(response.Round, c.round), c.settings.heartbeatInterval)
 		p.quiet = time.Duration(min(response.Quiet, math.MaxInt64))
@@ -678,7 +678,7 @@ func (c *core) advanceHandover(now time.Duration) {
 	switch {
 	case p == nil || m.Role != Voter:
 		c.endHandover(fmt.Sprintf("%s is not a voter any more", h.to))
-	case h.isNamed && !h.sent && p.handicap > max(c.handicap, handicapSlow):
+	case h.isNamed && !h.sent && c.knownHandicap(p) > max(c.handicap, handicapSlow):
 		if now >= h.deadline {
 			c.endHandover(fmt.Sprintf("%s is not ready to serve, and its status says why", h.to))
 		}

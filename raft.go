@@ -101,6 +101,7 @@ type core struct {
 	leaderSeesOtherCluster bool // see [survey]
 
 	handicap handicap // of this node; the driver sets it
+	diverged []NodeID // members whose state is known to differ; the driver sets it
 	namedIn  Term     // the last term in which it campaigned because a caller named it
 
 	electionDeadline time.Duration // when to campaign, unless this node leads
@@ -129,6 +130,7 @@ type leadership struct {
 	departure    time.Duration // when a leader that is not a voter steps down, unless it is handing over; 0 if it stays
 	preferAt     time.Duration // no handover to a voter of higher priority before
 	yieldAt      time.Duration // no handover because of this node's handicap before
+	recompare    bool          // a diverged member has forgotten that, so states are to be compared at once
 }
 
 // coreSettings are the parts of Config that the core needs, and the identity of the node.

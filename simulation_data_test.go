@@ -354,13 +354,17 @@ func (m simViewing) RestoreFrom(_ context.Context, r io.Reader) error {
 }
 
 // judgeComparison requires of a new result that it names no sound member. Only a sole voter that
-// has diverged makes others differ, because it is the majority.
+// has diverged makes others differ, because it is the majority. An earlier name must go once all agree.
 func (n *simNode) judgeComparison(before Comparison, members configuration) {
 	r := n.driver.comparison.result
 	if r.Index == before.Index && r.Split == before.Split && slices.Equal(r.Differing, before.Differing) {
 		return
 	}
 	wrong := n.divergence.wrong[r.Index]
+	allAgree := wrong == "" && r.Index != before.Index && len(r.Compared) == len(members.members) && members.index == n.driver.core.configuration.index
+	r.Differing = slices.DeleteFunc(slices.Clone(r.Differing), func(id NodeID) bool {
+		return id != wrong && !allAgree && slices.Contains(before.Differing, id) // judged when it was named
+	})
 	isSole := func(one configuration) bool { return one.voters() == 1 && one.isVoter(wrong) }
 	switch {
 	case r.finding() == "":

@@ -2,6 +2,7 @@ package raft
 
 import (
 	"cmp"
+	"slices"
 	"time"
 )
 
@@ -19,6 +20,22 @@ const (
 	handicapDiverged handicap = 4 // it would give wrong answers
 )
 
+// hearHandicap records what a follower reports. One that has restarted does not know that it differs.
+func (c *core) hearHandicap(p *progress, reported handicap) {
+	if p.handicap == handicapDiverged && reported < handicapDiverged && slices.Contains(c.diverged, p.id) {
+		c.recompare = true
+	}
+	p.handicap, p.mayHaveRestarted = reported, false
+}
+
+// knownHandicap returns what a follower has reported, unless a comparison has found worse.
+func (c *core) knownHandicap(p *progress) handicap {
+	if slices.Contains(c.diverged, p.id) {
+		return handicapDiverged
+	}
+	return p.handicap
+}
+
 // handicapOf adds what a leader sees of a follower to what the follower has reported. Earlier releases
 // report nothing.
 func (c *core) handicapOf(now time.Duration, p *progress) handicap {
@@ -32,7 +49,7 @@ func (c *core) handicapOf(now time.Duration, p *progress) handicap {
 	case p.mayHaveRestarted, p.match < c.commitIndex && (isOverdue || p.probing || p.next < c.log.cachedFrom()):
 		seen = handicapSlow
 	}
-	return max(seen, p.handicap)
+	return max(seen, c.knownHandicap(p))
 }
 
 // bestSuccessor returns the voter in contact with the least handicap, then the highest priority, then

@@ -162,6 +162,53 @@ func TestDivergedMemberIsNoSuccessor(t *testing.T) {
 	})
 }
 
+func TestDivergedMemberStaysNamedUntilAMajorityClearsIt(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startCluster(t, 3, clusterOptions{machine: newSumming, ended: dismissed})
+		c.diverge("c")
+		time.Sleep(70 * time.Second)
+		c.prefer("c", 1)
+		c.stop("b")
+		c.steady("a", 2*time.Minute, "a and c are no majority")
+		require.Equal(t, "state", c.failing("c", raft.ReadyOptions{}))
+		require.False(t, c.status("a").Comparison.Split)
+
+		c.start("b")
+		c.stop("c")
+		time.Sleep(2 * time.Minute)
+		require.Contains(t, c.status("a").Comparison.Differing, raft.NodeID("c"), "it was not compared")
+		require.NoError(t, c.node("a").RemoveMember(t.Context(), "c"))
+		require.NotContains(t, c.status("a").Comparison.Differing, raft.NodeID("c"))
+	})
+}
+
+func TestRestartedMemberStillDiffers(t *testing.T) {
+	t.Parallel()
+	for name, options := range map[string]clusterOptions{"this release": {}, "earlier release": {transport: asEarlierRelease}} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				options.machine = newSumming
+				c := startCluster(t, 3, options)
+				c.diverge("b")
+				time.Sleep(70 * time.Second)
+				_, err := c.node("b").TakeSnapshot(t.Context())
+				require.NoError(t, err)
+				c.stop("b")
+				c.start("b")
+				time.Sleep(electionTimeout)
+				if options.transport == nil {
+					require.Equal(t, "state", c.failing("b", raft.ReadyOptions{}))
+				}
+				c.prefer("b", 1)
+				c.steady("a", 4*soon, "b is preferred")
+				c.stop("a")
+				require.EqualValues(t, "c", c.leader())
+			})
+		})
+	}
+}
+
 func TestFastFailoverPassesOverASlowMember(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
