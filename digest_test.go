@@ -222,6 +222,9 @@ func (r reconfiguration) words() []any {
 	if w := r.change; w != nil {
 		words = append(words, w.index, w.term)
 	}
+	if w := r.postponed; w != nil {
+		words = append(words, w.to, w.until)
+	}
 	if w := r.handover; w != nil {
 		words = append(words, w.to, w.until)
 	}

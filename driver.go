@@ -161,6 +161,7 @@ func (d *driver) advance(now time.Duration, events []any, batches []*batch) work
 		d.admit(now, event)
 	}
 	d.advanceReadiness(now)
+	d.resumeTransfer(now) // before the core hands over by priority
 	d.step(now, tick{})
 	d.holdsCalls = d.holdsCalls && d.core.isAboutToLead(now)
 	for _, b := range batches {
@@ -291,6 +292,8 @@ func (d *driver) admit(now time.Duration, event any) {
 		d.handleMemberWanted(now, e)
 	case transferWanted:
 		d.handleTransferWanted(now, e)
+	case leaveWanted:
+		d.handleLeaveWanted(now, e)
 	case *readWait:
 		d.handleRead(now, e)
 	case readCancelled:

@@ -14,13 +14,14 @@ import (
 
 // reconfiguration holds the changes that callers wait for.
 type reconfiguration struct {
-	early     []changeWanted  // they wait until the leader has committed an entry of its term
-	inquiries []*inquiry      // changes that wait until newcomers have named their disks
-	asked     Index           // counts the questions to newcomers
-	announced Index           // the leader's configuration, according to its last heartbeat
-	change    *changeWaiter   // nil: no caller waits
-	catchUps  []*catchUp      // newcomers that callers wait for
-	handover  *handoverWaiter // nil: no caller waits
+	early     []changeWanted     // they wait until the leader has committed an entry of its term
+	inquiries []*inquiry         // changes that wait until newcomers have named their disks
+	asked     Index              // counts the questions to newcomers
+	announced Index              // the leader's configuration, according to its last heartbeat
+	change    *changeWaiter      // nil: no caller waits
+	catchUps  []*catchUp         // newcomers that callers wait for
+	handover  *handoverWaiter    // nil: no caller waits
+	postponed *postponedTransfer // nil: no caller waits for a successor to become ready
 }
 
 type (
@@ -47,11 +48,6 @@ type (
 	memberWanted struct {
 		id    NodeID
 		found *knownMember // is set before the wait ends
-		done
-	}
-	// transferWanted: a caller wants another leader.
-	transferWanted struct {
-		to NodeID // empty: the best successor
 		done
 	}
 )
@@ -110,13 +106,6 @@ const (
 type changeWaiter struct {
 	index Index // of the last configuration that belongs to the change
 	term  Term
-	done
-}
-
-// handoverWaiter is a caller that waits for another leader.
-type handoverWaiter struct {
-	to    NodeID
-	until time.Duration
 	done
 }
 
@@ -206,31 +195,6 @@ func (d *driver) handleChangeCancelled(e changeCancelled) {
 // maxEarly bounds the changes that wait for the first commit of a leader. The lists of callers that
 // wait for newcomers have the same bound.
 const maxEarly = 64
-
-// handleTransferWanted starts to hand over leadership.
-func (d *driver) handleTransferWanted(now time.Duration, e transferWanted) {
-	c := d.core
-	if c.role != Leader && !d.holdsCalls { // the only voter knows the answer before it leads
-		d.endWait(e.done, 0, d.notLeader())
-		return
-	}
-	d.finishHandover(now) // the previous one may have failed just now
-	isNamed := e.to != ""
-	if !isNamed {
-		e.to = c.bestSuccessor(now)
-	}
-	switch err := c.checkSuccessor(e.to); {
-	case e.to == c.settings.id:
-		d.endWait(e.done, 0, nil) // this node leads already
-	case e.to == "":
-		d.endWait(e.done, 0, fmt.Errorf("%w: %s has heard no other voter", ErrTransferFailed, c.settings.id))
-	case err != nil:
-		d.endWait(e.done, 0, err)
-	default:
-		d.step(now, handoverWanted{to: e.to, isNamed: isNamed})
-		d.reconfiguration.handover = &handoverWaiter{e.to, now + 2*c.settings.electionTimeout, e.done}
-	}
-}
 
 // handleCatchUpWanted starts to follow a newcomer.
 func (d *driver) handleCatchUpWanted(now time.Duration, e catchUpWanted) {
@@ -377,29 +341,6 @@ func orUnknown(reason string) string {
 	return reason
 }
 
-// finishHandover ends the wait for another leader once there is one, or once this node continues to
-// lead.
-func (d *driver) finishHandover(now time.Duration) {
-	c, w := d.core, d.reconfiguration.handover
-	if w == nil {
-		return
-	}
-	var err error
-	switch {
-	case c.leader == w.to:
-	case c.role == Leader && c.handover == nil:
-		err = fmt.Errorf("%w: %s", ErrTransferFailed, c.handoverEnd)
-	case c.role != Leader && c.leader != "":
-		err = fmt.Errorf("%w: %s leads now, in term %d", ErrTransferFailed, c.leader, c.currentTerm)
-	case now >= w.until:
-		err = fmt.Errorf("%w: no leader is known", ErrTransferFailed)
-	default:
-		return
-	}
-	d.reconfiguration.handover = nil
-	d.endWait(w.done, 0, err)
-}
-
 // endLeadership ends the waits that only a leader can fulfil. Callers whose change is not in the
 // log receive err.
 func (d *driver) endLeadership(err error) {
@@ -418,6 +359,7 @@ func (d *driver) endLeadership(err error) {
 		d.endWait(u.done, 0, err)
 	}
 	r.early, r.inquiries, r.catchUps = nil, nil, nil
+	d.endPostponed(err)
 }
 
 // endMembershipWaits ends all these waits of a node that stops.

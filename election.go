@@ -666,8 +666,8 @@ func (c *core) startHandover(now time.Duration, e handoverWanted) {
 	c.note("hand over leadership", e.to, "it is to lead")
 }
 
-// advanceHandover asks the successor to campaign once it has the whole log. A named one must also be
-// able to serve, unless this node is no better. It gives up after an election timeout.
+// advanceHandover asks the successor to campaign once it has the whole log. It gives up after an
+// election timeout.
 func (c *core) advanceHandover(now time.Duration) {
 	h := c.handover
 	if h == nil {
@@ -678,10 +678,6 @@ func (c *core) advanceHandover(now time.Duration) {
 	switch {
 	case p == nil || m.Role != Voter:
 		c.endHandover(fmt.Sprintf("%s is not a voter any more", h.to))
-	case h.isNamed && !h.sent && c.knownHandicap(p) > max(c.handicap, handicapSlow):
-		if now >= h.deadline {
-			c.endHandover(fmt.Sprintf("%s is not ready to serve, and its status says why", h.to))
-		}
 	case now >= h.deadline:
 		c.endHandover(fmt.Sprintf("%s did not take over within %v: it has the log up to %d of %d", h.to, c.settings.electionTimeout, p.match, c.log.last()))
 	case !h.sent && p.match == c.log.last():

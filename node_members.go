@@ -500,10 +500,14 @@ func (n *Node) addressesAfter(changes []MemberChange) (addresses []string) {
 // It returns once that voter leads (thesis §3.10). Proposals wait in their queue meanwhile.
 // Call it on the leader. If to is the leader itself, it does nothing.
 //
-// The error matches [ErrTransferFailed] if the other voter does not take over within an election
-// timeout, and this node continues to lead. It also does if to is a learner, has returned with
-// another disk or cannot serve although this node can, and while another transfer is under way. If no member has the id, the error is
-// [ErrUnknownMember]. If ctx ends, its error is returned, and the transfer continues.
+// If this node can serve and the other voter cannot, the call first waits up to 8 election timeouts
+// for that to change. Commands go on meanwhile, and a later transfer replaces this one.
+//
+// The error matches [ErrTransferFailed] if the other voter does not become ready, or does not take
+// over within an election timeout, and this node continues to lead. It also does if to is a learner,
+// has diverged or has returned with another disk, and while another handover is under way. If no
+// member has the id, the error is [ErrUnknownMember]. If ctx ends, its error is returned, and the
+// transfer continues.
 func (n *Node) TransferLeadership(ctx context.Context, to NodeID) error {
 	_, err := n.changeAnywhere(ctx, ForwardTransfer, about(Member{ID: to}))
 	return err
@@ -526,5 +530,5 @@ func (n *Node) handOver(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*n.config.ElectionTimeout+time.Second)
 	defer cancel()
-	_ = n.transferLeadership(ctx, "") // if it fails, the others elect a leader
+	_, _, _ = n.awaitIndex(ctx, func(done done) any { return leaveWanted{done} }) // if it fails, the others elect a leader
 }

@@ -693,7 +693,10 @@ func (o simOperator) transfer() {
 	if m, ok := o.pick(Voter, Voter, Learner); ok && o.random.IntN(3) > 0 {
 		to = m.ID
 	}
-	o.leader.post(transferWanted{to, func(_ Index, err error) {
-		o.leader.count(err, "leadership handed over", "leadership not handed over")
-	}})
+	count := func(_ Index, err error) { o.leader.count(err, "leadership handed over", "leadership not handed over") }
+	if to == "" && o.random.IntN(2) == 0 {
+		o.leader.post(leaveWanted{count})
+	} else {
+		o.leader.post(transferWanted{to, count})
+	}
 }

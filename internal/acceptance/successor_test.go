@@ -136,6 +136,31 @@ func TestPreferredMemberLeadsOnlyAfterItsRestore(t *testing.T) {
 	}
 }
 
+func TestTransferWaitsForARestoreWithoutHoldingCommands(t *testing.T) {
+	t.Parallel()
+	for _, to := range []raft.NodeID{"b", ""} {
+		for restore, want := range map[time.Duration]error{6 * electionTimeout: nil, time.Minute: raft.ErrTransferFailed} {
+			bubble(t, func(t *testing.T) {
+				c := startFilled(t, 3, clusterOptions{machine: func(raft.NodeID) raft.StateMachine {
+					return &vault{restoring: func(ctx context.Context) error { return sleep(ctx, restore) }}
+				}})
+				_, err := c.node("b").TakeSnapshot(t.Context())
+				require.NoError(t, err)
+				c.stop("b")
+				c.start("b")
+				time.Sleep(heartbeat * 3)
+				c.stop("c")
+				time.Sleep(heartbeat * 3)
+				transferred := make(chan error, 1)
+				go func() { transferred <- c.node("a").TransferLeadership(t.Context(), to) }()
+				c.steady("a", 4*electionTimeout, "during the restore")
+				require.ErrorIs(t, <-transferred, want)
+				require.Equal(t, want != nil, c.isLeader("a"))
+			})
+		}
+	}
+}
+
 func TestLeaderWithAStuckApplyHandsOver(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {

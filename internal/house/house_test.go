@@ -193,7 +193,7 @@ func TestHouseTheCoreIsPure(t *testing.T) {
 	forbidden := []string{"context", "crypto/rand", "io", "net", "os", "sync", "sync/atomic", "go.uber.org/zap"}
 	pure := `raft.go messages.go election.go replication.go log.go snapshot.go configuration.go membership.go
 		driver.go driver_comparison.go driver_peers.go driver_members.go driver_reads.go driver_snapshots.go
-		session_entries.go status.go readiness.go driver_readiness.go successor.go driver_clusters.go`
+		session_entries.go status.go readiness.go driver_readiness.go successor.go driver_clusters.go driver_transfer.go`
 	for _, name := range strings.Fields(pure) {
 		s := parseFile(t, name)
 		for _, path := range s.imports() {
