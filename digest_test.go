@@ -247,7 +247,7 @@ func (r reads) words() []any {
 		words = append(words, b.round, b.index, b.since, b.level, len(b.waiting))
 	}
 	for _, a := range r.applies {
-		words = append(words, a.index)
+		words = append(words, a.index, r.delivery)
 	}
 	return words
 }

@@ -243,6 +243,7 @@ type reads struct {
 	batches    []readBatch     // in order; all but the last have begun
 	call       *ForwardRequest // the question about the first batch, if another node leads
 	applies    []appliedWait
+	delivery   delivery
 	count      int                  // of all readers that wait
 	unnotified bool                 // some of them may not know that their reads are slow
 	notifyAt   time.Duration        // when they are notified; 0: not set yet
@@ -524,6 +525,7 @@ func (d *driver) awaitApplied(w *readWait, index Index) {
 		return cmp.Or(cmp.Compare(a.index, index), -1) // after those of the same index
 	})
 	r.applies = slices.Insert(r.applies, at, appliedWait{index: index, wait: w, promised: promised})
+	r.delivery.promised = max(r.delivery.promised, promised)
 	r.count += 1 + w.others
 	r.unnotified = true
 }
@@ -541,21 +543,39 @@ func (d *driver) finishAppliedReads() {
 	r.applies = slices.Delete(r.applies, 0, ready)
 }
 
+// delivery follows the entries that leaders have promised to readers, on their way to this node.
+type delivery struct {
+	promised Index         // the last one
+	commit   Index         // this node's commit index at the last look
+	received uint64        // the most bytes of a snapshot that it has had since; a transfer may begin again for ever
+	movedAt  time.Duration // when one of these two last grew, or nothing was promised
+}
+
+func (v *delivery) follow(now time.Duration, c *core) {
+	if c.commitIndex > v.commit || c.commitIndex >= v.promised {
+		v.commit, v.received, v.movedAt = c.commitIndex, 0, now
+	}
+	if t := c.incoming; t != nil && t.next > v.received {
+		v.received, v.movedAt = t.next, now
+	}
+}
+
 // endStrandedReads ends the waits for entries that a leader has promised and does not deliver. No leader
-// has called for 10 election timeouts, which leaves time for an election, or only heartbeats arrive.
+// has called for 10 election timeouts, which leaves time for an election, or nothing of use arrives.
 func (d *driver) endStrandedReads(now time.Duration) {
 	c, r := d.core, &d.reads
 	var err error
-	switch {
-	case len(r.applies) == 0:
+	switch r.delivery.follow(now, c); {
+	case c.commitIndex >= r.delivery.promised:
 		return
 	case c.leader == "" && now >= c.leaderContact+10*c.settings.electionTimeout:
 		err = d.notLeader()
-	case d.isStalled(now):
+	case now >= r.delivery.movedAt+stallTimeouts*c.settings.electionTimeout:
 		err = fmt.Errorf("%w: committed entries do not reach node %s", ErrNotAccepted, c.settings.id)
 	default:
 		return
 	}
+	r.delivery.promised = 0
 	r.applies = slices.DeleteFunc(r.applies, func(a appliedWait) bool {
 		isStranded := a.promised > c.commitIndex
 		if isStranded {

@@ -16,6 +16,17 @@ func TestForwardedCallsOfAStrandedMemberEnd(t *testing.T) {
 		"cut off":         func(c *cluster) { c.network.Isolate("c") },
 		"removed":         func(c *cluster) { require.NoError(c.t, c.node("a").RemoveMember(c.t.Context(), "c")) },
 		"heartbeats only": func(*cluster) {},
+		"now and then": func(c *cluster) {
+			time.Sleep(10 * electionTimeout)
+			go func() {
+				for range 3 {
+					c.network.Cut("a", "c")
+					time.Sleep(4 * electionTimeout)
+					c.network.Mend("a", "c")
+					time.Sleep(9 * electionTimeout)
+				}
+			}()
+		},
 	} {
 		for _, role := range []raft.MemberRole{raft.Voter, raft.Learner} {
 			t.Run(name+", "+role.String(), func(t *testing.T) {
@@ -55,5 +66,43 @@ func TestForwardedCommandOutlastsAnElection(t *testing.T) {
 		c.kill("a")
 		c.network.Intercept(nil)
 		require.NoError(t, c.await(proposed).err)
+	})
+}
+
+func TestForwardedCommandWaitsForASnapshotOnlyWhileThatArrives(t *testing.T) {
+	t.Parallel()
+	for _, arrives := range []bool{true, false} {
+		bubble(t, func(t *testing.T) {
+			c, _, _, behind := startBehind(t, 4<<20, func(config *raft.Config) { config.ForwardAll, config.SnapshotRate = true, 100<<10 })
+			c.network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
+				chunk, isChunk := message.(*raft.InstallSnapshot)
+				return raft.Verdict{Drop: isChunk && chunk.Offset > 0 && !arrives}
+			})
+			c.start(behind)
+			c.eventually(soon, "the first chunk", func() bool { return c.received(behind) > 0 })
+			began, proposed := time.Now(), c.proposeLater(t.Context(), behind, "x")
+			c.eventually(2*time.Minute, "the result", func() bool { return len(proposed) > 0 })
+			if err := (<-proposed).err; arrives {
+				require.NoError(t, err)
+				require.Greater(t, time.Since(began), 50*electionTimeout)
+			} else {
+				requireUnknown(t, err)
+			}
+		})
+	}
+}
+
+func TestForwardedCommandOutlastsALongApply(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startCluster(t, 3, clusterOptions{configure: forwardingAll, machine: slowOn("c", time.Minute)})
+		c.lead("a")
+		c.propose("a", "command")
+		time.Sleep(50 * electionTimeout)
+		c.withholdEntries("c") // the answer overtakes the entry
+		proposed := c.proposeLater(t.Context(), "c", "x")
+		time.Sleep(heartbeat)
+		c.network.Intercept(nil)
+		require.NoError(t, (<-proposed).err)
 	})
 }
