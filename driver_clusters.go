@@ -10,6 +10,7 @@ import (
 
 // A node asks its Config.Peers from time to time whether they belong to its cluster. After a restore
 // or a recovery they need not be members, so no other message would show that there are two clusters.
+// A leader also asks silent members, on behalf of its followers.
 
 // surveyTimeouts is how many election timeouts lie between two surveys.
 const surveyTimeouts = 10
@@ -17,6 +18,7 @@ const surveyTimeouts = 10
 // survey is what a driver knows about the clusters of its Config.Peers.
 type survey struct {
 	dueAt   time.Duration // 0: not set yet
+	ledAt   time.Duration // when this node last knew a leader
 	asking  []NodeID      // whose answers are outstanding
 	foreign []NodeID      // those of another cluster, sorted
 
@@ -31,6 +33,9 @@ func (d *driver) advanceSurvey(now time.Duration) {
 	if s.dueAt == 0 || c.configuration.index == 0 {
 		s.dueAt = now + 4*timeout // by then it normally has a leader
 	}
+	if c.leader != "" {
+		s.ledAt = now
+	}
 	if s.isNews && len(s.foreign) > 0 && now >= s.warnAt {
 		s.isNews, s.warnAt = false, now+logInterval
 		c.warn("found another cluster", "", "%s", s.finding())
@@ -42,11 +47,15 @@ func (d *driver) advanceSurvey(now time.Duration) {
 		return
 	}
 	s.dueAt, s.asking = now+surveyTimeouts*timeout, nil
-	for _, id := range sortedKeys(d.settings.peers) {
-		if !c.isInDoubt(now, id) {
-			s.foreign = without(s.foreign, id)
-			continue
+	doubted := sortedKeys(d.settings.peers)
+	for _, p := range c.peers {
+		if !p.removed && !slices.Contains(doubted, p.id) {
+			doubted = append(doubted, p.id)
 		}
+	}
+	doubted = slices.DeleteFunc(doubted, func(id NodeID) bool { return !d.isInDoubt(now, id) })
+	s.foreign = slices.DeleteFunc(slices.Clone(s.foreign), func(id NodeID) bool { return !slices.Contains(doubted, id) })
+	for _, id := range doubted {
 		call := &ForwardRequest{Header: c.header(id, 0), Kind: ForwardStatus}
 		call.Founding = c.configurationAt(c.commitIndex).founding // an uncommitted one may still be replaced
 		s.asking, d.addresses.changed = append(s.asking, id), true
@@ -55,16 +64,20 @@ func (d *driver) advanceSurvey(now time.Duration) {
 }
 
 // isInDoubt reports whether a node may belong to another cluster. A follower leaves the members to its
-// leader until that has found one, so a healthy cluster asks nothing.
-func (c *core) isInDoubt(now time.Duration, id NodeID) bool {
+// leader, if that makes surveys, until it has found one. So a healthy cluster asks nothing, also during
+// an election.
+func (d *driver) isInDoubt(now time.Duration, id NodeID) bool {
+	c, timeout := d.core, d.core.settings.electionTimeout
 	_, isMember := c.configuration.member(id)
 	switch p := c.peer(id); {
 	case id == c.settings.id || id == c.leader:
 		return false
+	case !isMember:
+		return true
 	case p != nil:
-		return !p.isHeard() || now >= p.contact+c.settings.electionTimeout
+		return now >= p.contact+timeout || !p.isHeard() && slices.Contains(d.survey.foreign, id)
 	default:
-		return !isMember || c.leader == "" || c.leaderSeesOtherCluster
+		return now >= d.survey.ledAt+4*timeout || c.leaderSeesOtherCluster || c.leaderCommit.isUntold
 	}
 }
 
@@ -92,7 +105,7 @@ func (s *survey) finding() string {
 	if len(s.foreign) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("%v of its Peers belong to another cluster, which may take writes too: correct Peers, or keep one cluster and let the other nodes join it with empty directories", s.foreign)
+	return fmt.Sprintf("%v of its Peers or members belong to another cluster, which may take writes too: correct Peers, or keep one cluster and let the other nodes join it with empty directories", s.foreign)
 }
 
 // without returns a copy of ids that lacks id.

@@ -450,7 +450,9 @@ func (d *driver) updateAddresses() map[NodeID]string {
 	a.changed, a.builtFor = false, c.reconfigured
 	book := map[NodeID]string{}
 	for _, id := range d.survey.asking {
-		book[id] = a.configured[id]
+		if address := a.configured[id]; address != "" {
+			book[id] = address
+		}
 	}
 	for _, p := range c.peers {
 		if address := a.current[p.id]; address != "" {

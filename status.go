@@ -33,7 +33,7 @@ type Status struct {
 	Fingerprint string `json:"fingerprint,omitempty"`
 	Founding    string `json:"founding,omitempty"`
 
-	// OtherCluster lists the nodes of Config.Peers that belong to another cluster.
+	// OtherCluster lists the nodes of Config.Peers that belong to another cluster. A leader lists such members too.
 	OtherCluster []NodeID `json:"other_cluster,omitempty"`
 
 	// LeaderSince is since when this node has known Leader in this term, without a break.

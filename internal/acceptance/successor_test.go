@@ -30,7 +30,7 @@ func asEarlierRelease(t raft.Transport) raft.Transport { return earlierRelease{t
 
 func (t earlierRelease) CallHeartbeat(ctx context.Context, peer raft.NodeID, request *raft.Heartbeat) (*raft.HeartbeatResponse, error) {
 	beat := *request
-	beat.LeaderCommit = 0
+	beat.LeaderCommit, beat.OtherCluster = 0, false
 	response, err := t.Transport.CallHeartbeat(ctx, peer, &beat)
 	if err != nil {
 		return nil, err

@@ -55,3 +55,42 @@ func TestPeersOfAnotherClusterAreNoticed(t *testing.T) {
 		})
 	}
 }
+
+func TestOtherClusterIsNoticedUnderAnyLeader(t *testing.T) {
+	t.Parallel()
+	for name, transport := range map[string]func(raft.Transport) raft.Transport{"without Peers": nil, "of an earlier release": asEarlierRelease} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				options := directories(t)
+				options.transport = transport
+				c := startFilled(t, 3, options)
+				c.join("d")
+				require.NoError(t, c.node("a").AddVoter(t.Context(), newMember("d")))
+				c.lead("d")
+				c.stop("a")
+				_, err := raft.RecoverCluster(c.config("a").DataDir, newMember("a"))
+				require.NoError(t, err)
+				c.start("a")
+				time.Sleep(4 * soon)
+				require.True(t, c.isLeader("d"))
+				for _, id := range c.others("a") {
+					require.Equal(t, []raft.NodeID{"a"}, c.status(id).OtherCluster, id)
+				}
+			})
+		})
+	}
+}
+
+func TestHealthyClusterAsksNothingAboutOthers(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := newCluster(t, 3, clusterOptions{})
+		c.delayAll(10 * time.Millisecond)
+		asked := c.countForwarded(raft.ForwardStatus)
+		c.startWith(c.ids...)
+		for i := range 200 { // some surveys fall into an election
+			c.lead(c.ids[i%3])
+		}
+		require.Zero(t, asked.Load())
+	})
+}
