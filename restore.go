@@ -17,13 +17,14 @@ import (
 // a new fingerprint. Start the node with this directory, the same ID, and Peers that name just itself. It leads at once.
 // Then add others, from empty directories and with Config.Join. Sessions of clients continue.
 //
-// r is read to its end. It may be compressed with gzip, and may be a file of a node's snapshots in place of a backup.
+// r is read up to the end of the backup. It may also be compressed with gzip, or be a file of a node's snapshots. Then
+// it is read and checked to its own end.
 //
 // dataDir must be missing or empty, apart from what a system keeps there, such as lost+found. It stays the same
 // directory, so it may be a mount point. After an error it is as before. After a crash no node starts on it, until
 // RestoreBackup is called again.
 //
-// The error matches [ErrCorrupt] if the backup is damaged, cut off or followed by other bytes. It matches
+// The error matches [ErrCorrupt] if the backup is damaged or cut off. It matches
 // [ErrUnsupported] if a later version of this library wrote it or it is packed in another way, [fs.ErrExist] if
 // dataDir has files, and [ErrDataDirInUse] during another restore.
 func RestoreBackup(r io.Reader, dataDir string, member Member) error {
@@ -88,7 +89,7 @@ func backupError(action string, err error) error {
 	switch {
 	case errors.Is(err, backup.ErrDamaged), errors.As(err, new(*vfs.CorruptError)), errors.Is(err, vfs.ErrRottenVersion):
 		return matchingError{err, ErrCorrupt}
-	case errors.Is(err, backup.ErrNewer), errors.As(err, new(vfs.NewerError)), errors.Is(err, backup.ErrPacked):
+	case errors.Is(err, backup.ErrNewer), errors.As(err, new(vfs.NewerError)), errors.Is(err, backup.ErrPacked), errors.Is(err, backup.ErrLogFile):
 		return matchingError{err, ErrUnsupported}
 	case errors.Is(err, vfs.ErrLocked):
 		return matchingError{err, ErrDataDirInUse}

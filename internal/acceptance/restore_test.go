@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/backup"
 )
 
 func goldenBackup(t *testing.T) []byte {
@@ -133,7 +134,7 @@ func TestBackupIsWholeOnlyIfAllOfItsFileIs(t *testing.T) {
 		require.NoError(t, err)
 		plain := copied.Bytes()
 		inspect := func(parts ...[]byte) error {
-			_, _, err := raft.InspectBackup(bytes.NewReader(slices.Concat(parts...)))
+			_, _, err := raft.InspectBackup(backup.Entire{Reader: bytes.NewReader(slices.Concat(parts...))})
 			return err
 		}
 		for name, file := range map[string][]byte{
@@ -144,13 +145,16 @@ func TestBackupIsWholeOnlyIfAllOfItsFileIs(t *testing.T) {
 			for n := range file {
 				require.ErrorIs(t, inspect(file[:n]), raft.ErrCorrupt, "%s, cut at %d", name, n)
 			}
-			for _, more := range [][]byte{{'\n'}, make([]byte, 100), file} {
+			for _, more := range [][]byte{{'\n'}, append(make([]byte, 5000), 1), file} {
 				require.ErrorIs(t, inspect(file, more), raft.ErrCorrupt, name)
+			}
+			if name != "snapshot" { // a node would refuse that file too
+				require.NoError(t, inspect(file, make([]byte, 5000)), "%s with padding", name)
 			}
 			for n := len(file) - 8; n < len(file); n++ {
 				require.ErrorIs(t, inspect(file[:n], []byte{^file[n]}, file[n+1:]), raft.ErrCorrupt, "%s, byte %d", name, n)
 			}
-			_, _, err := raft.InspectBackup(io.MultiReader(bytes.NewReader(file), failingReader{io.ErrClosedPipe}))
+			_, _, err := raft.InspectBackup(backup.Entire{Reader: io.MultiReader(bytes.NewReader(file), failingReader{io.ErrClosedPipe})})
 			require.ErrorIs(t, err, io.ErrClosedPipe, name)
 			require.NotErrorIs(t, err, raft.ErrCorrupt, name)
 		}
@@ -160,13 +164,32 @@ func TestBackupIsWholeOnlyIfAllOfItsFileIs(t *testing.T) {
 	})
 }
 
+// A program may send a backup over a connection that stays open, or keep it amid other data.
+func TestBackupIsReadNoFurtherThanItsEnd(t *testing.T) {
+	t.Parallel()
+	stream := bytes.NewReader(slices.Concat(goldenBackup(t), goldenBackup(t), []byte("more")))
+	_, _, err := raft.InspectBackup(stream)
+	require.NoError(t, err)
+	require.NoError(t, raft.RestoreBackup(stream, t.TempDir(), newMember("b")))
+	require.Equal(t, len("more"), stream.Len())
+}
+
+// The backup in it is intact, so only gzip's own checksum shows the damage.
+func TestGzipIsCheckedToItsEnd(t *testing.T) {
+	t.Parallel()
+	file := gzipped(t, goldenBackup(t))
+	file[len(file)-5]++
+	_, _, err := raft.InspectBackup(bytes.NewReader(file))
+	require.ErrorIs(t, err, raft.ErrCorrupt)
+}
+
 func TestOtherPackingsAreNamed(t *testing.T) {
 	t.Parallel()
 	var archive bytes.Buffer
 	require.NoError(t, tar.NewWriter(&archive).WriteHeader(&tar.Header{Name: "raft.bak"}))
 	for words, file := range map[string][]byte{
 		"a tar": archive.Bytes(), "tar archive": gzipped(t, archive.Bytes()), "twice": gzipped(t, gzipped(t, goldenBackup(t))),
-		"zstd": {0x28, 0xb5, 0x2f, 0xfd, 4}, "bzip2": []byte("BZh91AY"),
+		"zstd": {0x28, 0xb5, 0x2f, 0xfd, 4}, "bzip2": []byte("BZh91AY"), "file of a log": []byte("raft.wal\x00\x00\x00\x01"),
 	} {
 		_, _, err := raft.InspectBackup(bytes.NewReader(file))
 		require.ErrorIs(t, err, raft.ErrUnsupported)

@@ -15,7 +15,7 @@
 //
 // The first part, of kind 1, has the metadata: the MessagePack array [index, term, sessions]. Then come those
 // of the state, of kind 2 and up to 256 KiB each, and one of kind 3 without content,
-// which ends the backup and the stream. All numbers are big endian. A checksum is the CRC-32C of everything before it but the
+// which ends the backup. All numbers are big endian. A checksum is the CRC-32C of everything before it but the
 // checksums, and of its content. So a part that is missing, repeated or of another backup does not fit.
 package backup
 
@@ -198,17 +198,12 @@ func (b *Reader) fill() {
 	}
 }
 
-// finish returns io.EOF if the stream ends with the backup. Reading to its end also makes a
-// decompressor check its trailer.
+// finish returns io.EOF. It reads no further, unless the stream is [Entire].
 func (b *Reader) finish() error {
-	switch _, err := io.ReadFull(b.r, make([]byte, 1)); err {
-	case io.EOF:
+	if _, ok := b.r.(Entire); !ok {
 		return io.EOF
-	case nil:
-		return damaged(nil, "other bytes follow its end")
-	default:
-		return damaged(err, "the stream around it ends early")
 	}
+	return skipPadding(b.r)
 }
 
 // WriteTo writes the state to w. It reads and checks the next parts while another goroutine writes.

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"bufio"
 	"bytes"
 	"compress/flate"
 	"compress/gzip"
@@ -12,7 +13,20 @@ import (
 // ErrPacked is matched by the error for an archive, or for a compression other than gzip.
 var ErrPacked = errors.New("unpack it first")
 
-const gzipMagic = "\x1f\x8b"
+// ErrLogFile is returned for a file of a log.
+var ErrLogFile = errors.New("it is a file of a log, and no backup: use the data directory that it belongs to")
+
+// Entire is a stream that holds a backup and nothing else, so all of it is checked. Any other stream may
+// stay open or go on after the backup.
+type Entire struct{ io.Reader }
+
+const (
+	gzipMagic = "\x1f\x8b"
+	logMagic  = "raft.wal"
+
+	// ownBytes are enough to tell a file of this library: its magic and its version.
+	ownBytes = 12
+)
 
 // packings are formats in which backups are kept, with the bytes that identify them.
 var packings = []struct {
@@ -29,54 +43,113 @@ var packings = []struct {
 	{257, "ustar", "a tar archive"},
 }
 
-// Unpack returns the content of a stream that may be compressed with gzip, and its first bytes.
+// Unpack returns the content of a stream that may be compressed with gzip, and its first bytes. The
+// content of a gzip stream is [Entire], because its checksum comes last.
 func Unpack(r io.Reader) (content io.Reader, start []byte, err error) {
+	_, isEntire := r.(Entire)
 	content, start, err = peek(r)
 	if err == nil && bytes.HasPrefix(start, []byte(gzipMagic)) {
-		var z *gzip.Reader
-		if z, err = gzip.NewReader(content); err != nil {
-			return nil, nil, gzipError(err)
-		}
-		content, start, err = peek(gzipReader{z})
+		isEntire = true
+		content, start, err = peek(&gzipReader{packed: bufio.NewReader(content)})
 	}
-	if err != nil {
-		return nil, nil, err
+	if err == nil {
+		err = checkFormat(start)
 	}
+	if isEntire {
+		content = Entire{content}
+	}
+	return content, start, err
+}
+
+// checkFormat returns an error for the beginning of something that is known to be no backup.
+func checkFormat(start []byte) error {
 	if isOwn(start) {
-		return content, start, nil
+		if bytes.HasPrefix(start, []byte(logMagic)) {
+			return ErrLogFile
+		}
+		return nil
 	}
 	for _, p := range packings {
 		if bytes.HasPrefix(start[min(p.offset, len(start)):], []byte(p.magic)) {
-			return nil, nil, fmt.Errorf("it is %s: %w", p.name, ErrPacked)
+			return fmt.Errorf("it is %s: %w", p.name, ErrPacked)
 		}
 	}
-	return content, start, nil
+	return nil
 }
 
 // isOwn reports whether start is that of a backup or a snapshot, whose state may hold any magic. A tar
 // archive begins with the name of a file, which may be "raft.bak", but no version follows that.
 func isOwn(start []byte) bool {
-	return len(start) >= 12 && bytes.HasPrefix(start, []byte("raft.")) && start[8] == 0 && start[11] != 0
+	return len(start) >= ownBytes && bytes.HasPrefix(start, []byte("raft.")) && start[8] == 0 && start[11] != 0
 }
 
-// peek returns all of r, and enough of its beginning to tell the format.
+// peek returns all of r, and enough of its beginning to tell the format. It never reads beyond a backup.
 func peek(r io.Reader) (io.Reader, []byte, error) {
-	start, err := io.ReadAll(io.LimitReader(r, 512))
+	start, err := io.ReadAll(io.LimitReader(r, ownBytes))
+	if err == nil && !isOwn(start) {
+		var more []byte
+		more, err = io.ReadAll(io.LimitReader(r, 512))
+		start = append(start, more...)
+	}
 	if err != nil {
 		return nil, nil, damaged(err, "it ends early")
 	}
 	return io.MultiReader(bytes.NewReader(start), r), start, nil
 }
 
-// gzipReader tells damage from errors of the stream below.
-type gzipReader struct{ z *gzip.Reader }
-
-func (r gzipReader) Read(p []byte) (int, error) {
-	n, err := r.z.Read(p)
-	if err != nil && err != io.EOF {
-		err = gzipError(err)
+// skipPadding reads r to its end, and returns io.EOF if it has only the zeros with which tapes and
+// block devices fill their last block.
+func skipPadding(r io.Reader) error {
+	for b := make([]byte, 4096); ; {
+		n, err := r.Read(b)
+		switch {
+		case bytes.Count(b[:n], []byte{0}) < n:
+			return damaged(nil, "other bytes follow its end")
+		case err != nil:
+			return err
+		}
 	}
-	return n, err
+}
+
+// gzipReader reads the members of a gzip stream, and its padding. It tells damage from errors of the
+// stream below.
+type gzipReader struct {
+	packed   *bufio.Reader
+	member   gzip.Reader
+	isInside bool // of a member
+}
+
+func (r *gzipReader) Read(p []byte) (n int, err error) {
+	for n == 0 && err == nil && len(p) > 0 {
+		if !r.isInside {
+			if err := r.beginMember(); err != nil {
+				return 0, err
+			}
+		}
+		if n, err = r.member.Read(p); err == io.EOF {
+			r.isInside, err = false, nil
+		}
+	}
+	if err != nil {
+		return n, gzipError(err)
+	}
+	return n, nil
+}
+
+// beginMember returns io.EOF if no member follows.
+func (r *gzipReader) beginMember() error {
+	switch next, err := r.packed.Peek(1); {
+	case err != nil:
+		return err
+	case next[0] == 0:
+		return skipPadding(r.packed)
+	}
+	if err := r.member.Reset(r.packed); err != nil {
+		return gzipError(err)
+	}
+	r.member.Multistream(false)
+	r.isInside = true
+	return nil
 }
 
 func gzipError(err error) error {
