@@ -12,9 +12,10 @@ import (
 	"github.com/raft/raft"
 )
 
-// deletions are ways in which the file that a node writes to loses its name.
+// deletions are ways in which the file that a node writes to loses its name or its content.
 var deletions = map[string]func(dir, file string) error{
 	"file deleted":      func(_, file string) error { return os.Remove(file) },
+	"file emptied":      func(_, file string) error { return os.Truncate(file, 0) },
 	"directory deleted": func(dir, _ string) error { return os.RemoveAll(dir) },
 	"directory renamed": func(dir, _ string) error { return os.Rename(dir, dir+".old") },
 	"file with a second link deleted": func(dir, file string) error {

@@ -28,7 +28,7 @@ func lock(name string, flag int) (io.Closer, error) {
 	err = uninterrupted(func() error {
 		return syscall.Flock(int(file.Fd()), how|syscall.LOCK_NB)
 	})
-	if err == nil && newOSFile(file).Lost(name) { // its last holder has removed it since it was opened
+	if err == nil && newOSFile(file).Lost(name, 0) { // its last holder has removed it since it was opened
 		err = ErrLocked
 	}
 	if err == nil {

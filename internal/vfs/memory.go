@@ -580,11 +580,11 @@ func (f *memoryFile) Size() (size int64, err error) {
 	return size, err
 }
 
-func (f *memoryFile) Lost(name string) bool {
+func (f *memoryFile) Lost(name string, size int64) bool {
 	f.disk.mu.Lock()
 	defer f.disk.mu.Unlock()
 	named, _ := f.disk.find(name)
-	return named != f.node
+	return named != f.node || named.content.size < size
 }
 
 func (f *memoryFile) Close() error {

@@ -271,8 +271,8 @@ func (f *osFile) Size() (int64, error) {
 
 // Lost looks the name up. The number of links would miss a renamed directory, a second hard link,
 // and NFS, whose client renames an open file in place of deleting it.
-func (f *osFile) Lost(name string) bool {
-	if f.lookup.finds(f, name) {
+func (f *osFile) Lost(name string, size int64) bool {
+	if f.lookup.finds(f, name, size) {
 		return false
 	}
 	named, err := os.Stat(filepath.FromSlash(name))
@@ -280,7 +280,7 @@ func (f *osFile) Lost(name string) bool {
 		return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR)
 	}
 	open, err := f.Stat()
-	return err == nil && !os.SameFile(open, named)
+	return err == nil && (!os.SameFile(open, named) || open.Size() < size)
 }
 
 // wrap says what was tried on which file, unless the error does already.

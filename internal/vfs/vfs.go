@@ -70,9 +70,10 @@ type File interface {
 
 	Size() (int64, error)
 
-	// Lost reports whether a name is known to lead to no file, or to another one. An open file
-	// takes writes and syncs after it was deleted, but no later process finds them.
-	Lost(name string) bool
+	// Lost reports whether a name is known to lead to no file, to another one, or to one of less
+	// than size bytes. An open file takes writes and syncs after it was deleted or emptied, but no
+	// later process can use them.
+	Lost(name string, size int64) bool
 }
 
 // ErrLocked is returned by Lock when another process, or another part of this

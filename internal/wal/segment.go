@@ -75,10 +75,10 @@ func (l *Log) makeRoom(size int64) error {
 	return nil
 }
 
-// checkName returns an error if the next Open would not find the file of a segment.
+// checkName returns an error if the next Open would not find the file of a segment, or not all of it.
 func (s *segment) checkName() error {
-	if s.file.Lost(s.name) {
-		return vfs.Corruptf(s.name, 0, "it is missing: it was deleted, moved or replaced while it was in use")
+	if s.file.Lost(s.name, s.size) {
+		return vfs.Corruptf(s.name, 0, "it is missing: it was cut short, deleted, moved or replaced while it was in use")
 	}
 	return nil
 }
@@ -231,7 +231,7 @@ func (l *Log) claimSpare(number uint64, size int64) (s spare, err error) {
 		s = <-l.spare
 		l.spare = nil
 	}
-	for s.file == nil || s.file.Lost(s.name) { // a spare holds nothing, so another one will do
+	for s.file == nil || s.file.Lost(s.name, s.size) { // a spare holds nothing, so another one will do
 		if err := l.dropSpare(s); err != nil {
 			return spare{}, err
 		}
@@ -321,7 +321,7 @@ const maxUsed = 2
 func (l *Log) removeOne(s *segment, keep bool) error {
 	name := l.path(fileName(s.number, spareSuffix))
 	var err error
-	if keep = keep && !s.file.Lost(s.name); keep {
+	if keep = keep && !s.file.Lost(s.name, s.size); keep {
 		err = l.fs.Rename(s.name, name)
 	} else {
 		err = vfs.RemoveIfExists(l.fs, s.name)

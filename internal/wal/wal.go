@@ -342,7 +342,7 @@ func (l *Log) fail(err error) error {
 // active is the segment that is written to.
 func (l *Log) active() *segment { return l.index.segments[len(l.index.segments)-1] }
 
-// CheckName returns a *CorruptError if the file that is written to was deleted, moved or replaced.
+// CheckName returns a *CorruptError if the file that is written to was cut short, deleted, moved or replaced.
 // Every Append checks that after its sync. CheckName may be called from any goroutine.
 func (l *Log) CheckName() error {
 	active := func() *segment {
