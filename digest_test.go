@@ -222,6 +222,7 @@ func (r reconfiguration) words() []any {
 	if w := r.change; w != nil {
 		words = append(words, w.index, w.term)
 	}
+	words = append(words, r.handover != nil && r.handover.leaves)
 	if w := r.postponed; w != nil {
 		words = append(words, w.to, w.until)
 	}

@@ -21,6 +21,7 @@ type handoverWaiter struct {
 	to    NodeID
 	until time.Duration
 	done
+	leaves bool // this node is about to stop, so it tries the next successor if one is gone
 }
 
 // postponedTransfer is a caller whose successor cannot serve yet. The leader takes commands meanwhile.
@@ -45,6 +46,7 @@ func (d *driver) handleLeaveWanted(now time.Duration, e leaveWanted) {
 		d.endWait(e.done, 0, err)
 	} else {
 		d.beginTransfer(now, handoverWanted{to: to}, e.done)
+		d.reconfiguration.handover.leaves = true
 	}
 }
 
@@ -99,7 +101,7 @@ func (d *driver) successorFor(now time.Duration, named NodeID) (NodeID, error) {
 
 func (d *driver) beginTransfer(now time.Duration, e handoverWanted, done done) {
 	d.step(now, e)
-	d.reconfiguration.handover = &handoverWaiter{e.to, now + 2*d.core.settings.electionTimeout, done}
+	d.reconfiguration.handover = &handoverWaiter{to: e.to, until: now + 2*d.core.settings.electionTimeout, done: done}
 }
 
 // finishHandover ends the wait for another leader once there is one, or once this node continues to
@@ -113,6 +115,12 @@ func (d *driver) finishHandover(now time.Duration) {
 	switch {
 	case c.leader == w.to:
 	case c.role == Leader && c.handover == nil:
+		next := c.peer(c.bestSuccessor(now))
+		if w.leaves && now < w.until && next != nil && next.id != w.to && c.handicapOf(now, next) < handicapSilent {
+			w.to = next.id
+			d.step(now, handoverWanted{to: w.to})
+			return
+		}
 		err = fmt.Errorf("%w: %s", ErrTransferFailed, c.handoverEnd)
 	case c.role != Leader && c.leader != "":
 		err = fmt.Errorf("%w: %s leads now, in term %d", ErrTransferFailed, c.leader, c.currentTerm)

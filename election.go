@@ -725,6 +725,9 @@ func (c *core) handleTimeoutNowResponse(now time.Duration, e answered) {
 	}
 	switch {
 	case response == nil:
+		if p := c.peer(e.from); p != nil {
+			p.lastError = wordsOf(e.err)
+		}
 		c.endHandover(fmt.Sprintf("%s could not be asked: %s", e.from, wordsOf(e.err)))
 	case !response.Started:
 		c.endHandover(fmt.Sprintf("%s does not campaign", e.from))

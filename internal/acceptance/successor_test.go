@@ -74,6 +74,29 @@ func TestSuccessorCanServeAndHasTheHighestPriority(t *testing.T) {
 	}
 }
 
+// justGone is a transport for which b and c go away between their last answers and a handover.
+type justGone struct{ raft.Transport }
+
+func (t justGone) CallTimeoutNow(ctx context.Context, peer raft.NodeID, request *raft.TimeoutNow) (*raft.TimeoutNowResponse, error) {
+	if peer == "b" || peer == "c" {
+		return nil, raft.ErrUnreachable
+	}
+	return t.Transport.CallTimeoutNow(ctx, peer, request)
+}
+
+func TestLeaderThatStopsTriesTheNextSuccessor(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startFilled(t, 5, clusterOptions{transport: func(t raft.Transport) raft.Transport { return justGone{t} }})
+		for i, id := range []raft.NodeID{"a", "b", "c", "e"} {
+			c.prefer(id, uint8(4-i))
+		}
+		time.Sleep(electionTimeout + heartbeat/2)
+		c.stop("a")
+		require.True(t, c.isLeader("e"))
+	})
+}
+
 func TestSlowMemberLetsOthersCampaignFirst(t *testing.T) {
 	t.Parallel()
 	for range 20 { // the waits are random
