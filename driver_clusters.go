@@ -10,17 +10,18 @@ import (
 
 // A node asks its Config.Peers from time to time whether they belong to its cluster. After a restore
 // or a recovery they need not be members, so no other message would show that there are two clusters.
-// A leader also asks silent members, on behalf of its followers.
+// A leader also asks the members that refuse it, on behalf of its followers.
 
 // surveyTimeouts is how many election timeouts lie between two surveys.
 const surveyTimeouts = 10
 
 // survey is what a driver knows about the clusters of its Config.Peers.
 type survey struct {
-	dueAt   time.Duration // 0: not set yet
-	ledAt   time.Duration // when this node last knew a leader
-	asking  []NodeID      // whose answers are outstanding
-	foreign []NodeID      // those of another cluster, sorted
+	dueAt    time.Duration // 0: not set yet
+	ledAt    time.Duration // when this node last knew a leader
+	asking   []NodeID      // whose answers are outstanding
+	refusing []NodeID      // members that have refused this leader since the last survey, as another cluster would
+	foreign  []NodeID      // those of another cluster, sorted
 
 	isNews bool          // foreign has grown since the last warning
 	warnAt time.Duration // no further one before
@@ -47,13 +48,10 @@ func (d *driver) advanceSurvey(now time.Duration) {
 		return
 	}
 	s.dueAt, s.asking = now+surveyTimeouts*timeout, nil
-	doubted := sortedKeys(d.settings.peers)
-	for _, p := range c.peers {
-		if !p.removed && !slices.Contains(doubted, p.id) {
-			doubted = append(doubted, p.id)
-		}
-	}
-	doubted = slices.DeleteFunc(doubted, func(id NodeID) bool { return !d.isInDoubt(now, id) })
+	doubted := slices.Concat(sortedKeys(d.settings.peers), s.refusing)
+	slices.Sort(doubted)
+	doubted = slices.DeleteFunc(slices.Compact(doubted), func(id NodeID) bool { return !d.isInDoubt(now, id) })
+	s.refusing = nil
 	s.foreign = slices.DeleteFunc(slices.Clone(s.foreign), func(id NodeID) bool { return !slices.Contains(doubted, id) })
 	for _, id := range doubted {
 		call := &ForwardRequest{Header: c.header(id, 0), Kind: ForwardStatus}

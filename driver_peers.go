@@ -267,6 +267,9 @@ func (d *driver) admitResponse(now time.Duration, event any) {
 // member may stop after that, and not say so again.
 func (d *driver) noteRefusal(now time.Duration, from NodeID, err error) {
 	p := d.core.peer(from)
+	if s := &d.survey; p != nil && !p.removed && isOtherCluster(err) && !slices.Contains(s.refusing, from) {
+		s.refusing = append(slices.Clip(s.refusing), from)
+	}
 	if p != nil && errors.Is(err, ErrOtherDisk) && !p.isNewAt(now, d.core.settings.electionTimeout) {
 		p.otherDisk = true
 		d.reject(now, from, err)
