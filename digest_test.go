@@ -42,7 +42,7 @@ func (d *driver) clone() *driver {
 // hash returns a digest of the state that later steps depend on.
 func (d *driver) hash() uint64 {
 	h := fnv.New64a()
-	fmt.Fprintln(h, d.core.hash(), d.applied, d.applying, d.unfinished, d.unfinishedBytes, len(d.replies), len(d.appendReplies), d.rejected)
+	fmt.Fprintln(h, d.core.hash(), d.applied, d.applying, max(d.applied, d.handedOut), d.unfinished, d.unfinishedBytes, len(d.replies), len(d.appendReplies), d.rejected)
 	p := d.compaction
 	fmt.Fprintln(h, p.capturing, p.writing, p.wanted, p.retryAt, p.fresh, p.sessions, p.size, p.last, p.bytes, p.marks, len(p.waiters))
 	fmt.Fprintln(h, d.reconfiguration.words()...)

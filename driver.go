@@ -25,10 +25,11 @@ type driver struct {
 	replies       []reply
 	requests      []request
 
-	waiting  []waitingRun // callers whose proposals are in this leader's log, by index
-	applied  Index        // after a repair it is ahead of the log for a while
-	kept     Index        // a DurableStateMachine has this from before a repair, and the sessions have to catch up with it
-	applying bool         // the applier has a task
+	waiting   []waitingRun // callers whose proposals are in this leader's log, by index
+	applied   Index        // after a repair it is ahead of the log for a while
+	kept      Index        // a DurableStateMachine has this from before a repair, and the sessions have to catch up with it
+	applying  bool         // the applier has a task
+	handedOut Index        // the last entry that it was given; callers may get their results before applied says so
 
 	holdsCalls bool // until this node leads, see [core.isAboutToLead]
 
@@ -493,7 +494,7 @@ func (d *driver) scheduleApply() {
 		task.last = task.entries.last()
 	}
 	task.waiting = claimWaiting(&d.waiting, task.last)
-	d.applying, d.work.apply = true, task
+	d.applying, d.work.apply, d.handedOut = true, task, task.last
 }
 
 // claimWaiting removes the waits for entries up to an index from waiting, and returns them.

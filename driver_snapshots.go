@@ -271,13 +271,14 @@ func (d *driver) endSnapshotWaits(err error) {
 	d.compaction.waiters = nil
 }
 
-// handleSnapshotWanted takes no snapshot if the newest one covers everything that is applied.
+// handleSnapshotWanted takes no snapshot if the newest one covers everything that may be applied.
 func (d *driver) handleSnapshotWanted(e snapshotWanted) {
-	if newest := d.core.snapshot.Index; d.applied > 0 && d.applied <= newest {
+	wanted := max(d.applied, d.handedOut)
+	if newest := d.core.snapshot.Index; wanted > 0 && wanted <= newest {
 		d.endWait(e.done, newest, nil)
 		return
 	}
-	d.compaction.waiters = append(d.compaction.waiters, snapshotWaiter{d.applied, e.done})
+	d.compaction.waiters = append(d.compaction.waiters, snapshotWaiter{wanted, e.done})
 }
 
 // compact removes entries up to a mark from the log, because what is durable covers them. It keeps
