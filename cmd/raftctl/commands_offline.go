@@ -44,7 +44,8 @@ machine that keeps its own state.`,
 		names: []string{"salvage"}, args: "DIR FILE", run: (*tool).salvage,
 		summary: "make a backup from a directory's newest good snapshot",
 		details: `For the last survivor, if its log is damaged. The backup lacks all commands after the
-snapshot, so prefer to "recover" an undamaged member. Changes nothing in DIR.`,
+snapshot, so prefer to "recover" an undamaged member. Changes nothing in DIR, so FILE
+must be outside it.`,
 		example: "salvage node1.raft last.backup",
 	},
 	{

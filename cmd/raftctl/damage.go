@@ -1,10 +1,8 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"io"
 	"path/filepath"
 	"slices"
 
@@ -57,19 +55,4 @@ func withSalvageHint(err error) error {
 		return err
 	}
 	return fmt.Errorf(`%w. If no other member has the data, "raftctl salvage" makes a backup from the newest good snapshot`, err)
-}
-
-func (t *tool) salvage(context.Context) error {
-	dir, name := t.args[0], t.args[1]
-	var last raft.EntryID
-	write := func(w io.Writer) (err error) {
-		if last, err = raft.SalvageBackup(dir, w); err == nil {
-			t.warnf(`the backup lacks every command after entry %d, acknowledged ones too. "raftctl log %s -from %d" shows those that can still be read.`, last.Index, dir, last.Index+1)
-		}
-		return err
-	}
-	if isStdout, err := t.writeBackup(name, write); err != nil || isStdout {
-		return err
-	}
-	return t.printf(object{"index": last.Index, "term": last.Term}, `The backup covers entry %d of term %d. "raftctl restore" starts a new cluster from it.`, last.Index, last.Term)
 }
