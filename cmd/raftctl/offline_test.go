@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/vfs"
 )
 
 // flipIn changes the byte of a file where a text last begins.
@@ -104,4 +105,25 @@ func TestRecoveryWithoutTheSnapshotNeedsForce(t *testing.T) {
 		s.run("recover a a -yes", exitFailed, "nothing is changed.*-force")
 		s.run("recover a a -yes -force", 0, "only member")
 	})
+}
+
+func TestSecondRestoreIsToldToWait(t *testing.T) {
+	s := newShell(t)
+	require.NoError(t, os.Mkdir("a", 0o700))
+	lock, err := vfs.OS().Lock("a")
+	require.NoError(t, err)
+	defer lock.Close()
+	s.run("restore - a a a:1", exitFailed, "another restore is under way in a: wait for it to end\n$")
+}
+
+func TestLaterTermBeatsALongerLog(t *testing.T) {
+	survivor := func(id raft.NodeID, term raft.Term, index raft.Index) candidate {
+		return candidate{survivorView: viewSurvivor(raft.Survivor{ID: id, LastTerm: term, LastIndex: index, Members: []raft.Member{{ID: id}}})}
+	}
+	longer, later := survivor("longer", 2, 90), survivor("later", 3, 10)
+	for _, all := range [][]candidate{{longer, later}, {later, longer}} {
+		best, err := bestSurvivor(all)
+		require.NoError(t, err)
+		require.Equal(t, later.ID, best.ID)
+	}
 }

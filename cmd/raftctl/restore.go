@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -41,7 +42,9 @@ func (t *tool) restore(context.Context) error {
 	dir := t.args[1]
 	member := t.member(t.args[2], t.args[3])
 	t.warnOfAddress(member.Address)
-	if err := raft.RestoreBackup(file, dir, member); err != nil {
+	if err := raft.RestoreBackup(file, dir, member); errors.Is(err, raft.ErrDataDirInUse) {
+		return fmt.Errorf("another restore is under way in %s: wait for it to end", dir) // a node's directory is refused as not empty
+	} else if err != nil {
 		return err
 	}
 	return t.printf(object{"id": member.ID}, "Restored. Start %s on %s with itself as its only peer. %s", member.ID, dir, addTheOthers)
