@@ -29,6 +29,10 @@ func (t *tool) backup(ctx context.Context) error {
 	isStdout, err := t.writeBackup(t.args[0], func(w io.Writer) (err error) {
 		ctx, stop := t.untilSignal(ctx) // to remove the unfinished file
 		defer stop()
+		if err := t.findCluster(ctx); err != nil {
+			return err
+		}
+		defer t.warnOfSkipped()
 		if d, err = t.openBackup(ctx); err != nil {
 			return err
 		}
@@ -66,26 +70,30 @@ func (t *tool) warnOfBackup(d download) {
 // openBackup takes the backup of the first node that has every acknowledged write. If none knows a
 // leader, or with -stale, it falls back on the node that has applied most.
 func (t *tool) openBackup(ctx context.Context) (download, error) {
-	nodes, err := t.backupSources(ctx)
-	if err != nil {
-		return download{}, err
-	}
+	var tried []node
 	var failures []error
-	for _, n := range nodes {
-		if slices.Contains(n.status.Causes, raft.CauseNoLeader) {
+	for {
+		nodes, err := t.backupSources()
+		i := slices.IndexFunc(nodes, func(n node) bool {
+			return !slices.Contains(n.status.Causes, raft.CauseNoLeader) && !slices.ContainsFunc(tried, n.is)
+		})
+		if i < 0 && exitCode(err) != exitUnhealthy && t.awaitSlow(ctx) {
 			continue
+		} else if err != nil {
+			return download{}, err
+		} else if i < 0 {
+			break
 		}
-		d, err := t.requestCurrent(ctx, n)
+		d, err := t.requestCurrent(ctx, nodes[i])
 		if err == nil || ctx.Err() != nil {
 			return d, err
 		}
-		failures = append(failures, err)
+		tried, failures = append(tried, nodes[i]), append(failures, err)
 	}
-	if len(failures) > 0 { // they may have lost their leader meanwhile
-		if nodes, err = t.backupSources(ctx); err != nil || !t.stale && slices.ContainsFunc(nodes, node.hasLeader) {
-			return download{}, joinFailures(failures)
-		}
+	if !t.stale && slices.ContainsFunc(tried, func(n node) bool { return t.probe(ctx, n.base).hasLeader() }) {
+		return download{}, joinFailures(failures)
 	}
+	nodes, _ := t.backupSources()
 	n := slices.MaxFunc(nodes, func(a, b node) int { return cmp.Compare(a.status.AppliedIndex, b.status.AppliedIndex) })
 	if t.stale {
 		return t.requestBackup(ctx, n, "&stale=true")
@@ -94,8 +102,8 @@ func (t *tool) openBackup(ctx context.Context) (download, error) {
 }
 
 // backupSources returns the nodes whose states are acceptable, however old.
-func (t *tool) backupSources(ctx context.Context) ([]node, error) {
-	nodes, err := t.findCluster(ctx)
+func (t *tool) backupSources() ([]node, error) {
+	nodes, err := t.oneCluster()
 	if err != nil || t.diverged {
 		return nodes, err
 	}

@@ -10,13 +10,22 @@ import (
 	"github.com/raft/raft"
 )
 
-// inCluster runs a change once the nodes of its one cluster are found.
+// inCluster runs a change once the nodes of its one cluster are found. If none of them is available, it
+// runs the change again after each slow address.
 func inCluster(change func(*tool, context.Context) error) func(*tool, context.Context) error {
 	return func(t *tool, ctx context.Context) (err error) {
-		if t.nodes, err = t.findCluster(ctx); err != nil {
+		if err := t.findCluster(ctx); err != nil {
 			return err
 		}
-		return change(t, ctx)
+		defer t.warnOfSkipped()
+		for {
+			if t.nodes, err = t.oneCluster(); err != nil {
+				return err
+			}
+			if err := change(t, ctx); !isUnavailable(err) || !t.awaitSlow(ctx) {
+				return err
+			}
+		}
 	}
 }
 

@@ -76,12 +76,17 @@ func (t *tool) open(ctx context.Context, nodes []node, r request) (*http.Respons
 	var failures []error
 	for _, n := range nodes {
 		response, err := t.send(ctx, n.base, r)
-		if code := exitCode(err); code != exitUnreachable && code != exitUnhealthy {
+		if !isUnavailable(err) {
 			return response, err
 		}
 		failures = append(failures, err)
 	}
 	return nil, joinFailures(failures)
+}
+
+// isUnavailable reports whether a request has changed nothing, and another node may be able to serve it.
+func isUnavailable(err error) bool {
+	return exitCode(err) == exitUnreachable || exitCode(err) == exitUnhealthy
 }
 
 // joinFailures returns the errors of several addresses in one line, with the exit code of the first that was reached.

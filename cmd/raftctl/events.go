@@ -19,11 +19,14 @@ func (t *tool) events(ctx context.Context) error {
 	if t.follow {
 		t.timeout = max(t.timeout, 30*time.Second) // an idle stream has a comment every 15 seconds
 	}
-	_, all, err := t.findNodes(ctx)
-	if err != nil {
+	if err := t.findNodes(ctx); err != nil {
 		return err
 	}
-	first := all[slices.IndexFunc(all, func(n node) bool { return n.err == nil })] // a stopped node tells why
+	first := t.usable()[0]
+	if i := slices.IndexFunc(t.asked, func(n node) bool { return n.err == nil }); i >= 0 && !t.follow {
+		first = t.asked[i] // a stopped node tells why
+	}
+	t.warnOfSkipped(first)
 	for r := get(fmt.Sprint("/events?follow=", t.follow)); ; time.Sleep(time.Second) {
 		if again, err := t.printEvents(ctx, first, &r); !again {
 			return err

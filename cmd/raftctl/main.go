@@ -68,7 +68,9 @@ type tool struct {
 	settings
 
 	client *http.Client // set by findNodes
-	nodes  []node       // that a change may go to
+	asked  []node       // all addresses, in the given order
+	probes chan probed
+	nodes  []node // that a change may go to
 }
 
 func main() {
@@ -122,6 +124,8 @@ func (t *tool) run(ctx context.Context, args []string) error {
 		return exitError{err, exitUsage}
 	}
 	t.args = rest
+	ctx, cancel := context.WithCancel(ctx) // ends the probes of slow addresses
+	defer cancel()
 	return c.run(t, ctx)
 }
 

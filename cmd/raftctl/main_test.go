@@ -131,7 +131,7 @@ func TestClusterGrowsBreaksAndIsRecovered(t *testing.T) {
 		require.NoError(t, a.Stop(t.Context()))
 		require.NoError(t, b.Stop(t.Context()))
 		s.run("members", exitUnhealthy, "(?s)no answer.*help recover")
-		s.run("events -f", exitUnreachable, "become leader")
+		s.run("events -f -addr pipe:3/raft", exitUnreachable, "become leader")
 		s.run("-o json events", 0, `"action":"become leader"`)
 		s.run("recover a a", exitFailed, "not confirmed")
 		s.run("info a", 0, "b at b:1, voter")

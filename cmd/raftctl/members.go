@@ -6,50 +6,79 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/health"
 )
 
-// members shows each cluster among the addresses, as its best informed node sees it.
+// strangerTimeout is how much longer a slow address may take, without -timeout, if all members serve.
+// It is no frozen member then, and may belong to another cluster.
+const strangerTimeout = 3 * time.Second
+
+// overview is each cluster among the addresses, as its best informed node sees it.
+type overview struct {
+	clusters [][]node
+	members  []raft.MemberStatus
+	rows     []row
+	report   health.Report // of the last cluster
+}
+
 func (t *tool) members(ctx context.Context) error {
-	nodes, asked, err := t.findNodes(ctx)
+	if err := t.findNodes(ctx); err != nil {
+		return err
+	}
+	defer t.warnOfSkipped()
+	o, err := t.overview(ctx)
+	for t.awaitSecondOpinion(ctx, o, err) {
+		o, err = t.overview(ctx)
+	}
 	if err != nil {
 		return err
 	}
-	clusters := byCluster(nodes)
-	if len(clusters) == 0 {
-		clusters = [][]node{nodes}
+	if err := t.print(o.members, o.rows[1:]...); err != nil {
+		return err
 	}
-	all := []raft.MemberStatus{}
-	var rows []row
-	var report health.Report
-	for _, cluster := range clusters {
+	switch nodes := t.usable(); {
+	case len(o.clusters) > 1:
+		return failf(exitUnhealthy, "%s. Keep one, and let the other nodes join it with empty directories", describeClusters(o.clusters))
+	case len(nodes) > 1 && !nodes[0].runs():
+		return failf(exitUnhealthy, `all these nodes have stopped: start them or, if a majority is lost for good, see "raftctl help recover"`)
+	case !o.report.AllServe:
+		return failf(exitUnhealthy, "%s: %s. %s", o.report.State, o.report.Headline, o.report.Advice)
+	default:
+		return nil
+	}
+}
+
+func (t *tool) overview(ctx context.Context) (overview, error) {
+	o := overview{clusters: byCluster(t.usable()), members: []raft.MemberStatus{}}
+	if len(o.clusters) == 0 {
+		o.clusters = [][]node{t.usable()}
+	}
+	for _, cluster := range o.clusters {
 		n := bestInformed(cluster)
 		var members []raft.MemberStatus
 		if err := t.call(ctx, []node{n}, get("/cluster"), &members); err != nil {
-			return err
+			return o, err
 		}
-		report = health.Of(n.status, members, n.options)
-		all, rows = append(all, members...), slices.Concat(rows, []row{{}}, memberTable(members, report))
+		o.report = health.Of(n.status, members, n.options)
+		o.members, o.rows = append(o.members, members...), slices.Concat(o.rows, []row{{}}, memberTable(members, o.report))
 	}
-	if err := t.print(all, rows[1:]...); err != nil {
-		return err
-	}
-	for _, n := range asked {
-		if n.err != nil {
-			t.warnf("%s does not answer as an admin handler, so its cluster is not known.", n.host())
-		}
-	}
+	return o, nil
+}
+
+// awaitSecondOpinion is awaitSlow for the verdicts that a slow address may overturn.
+func (t *tool) awaitSecondOpinion(ctx context.Context, o overview, err error) bool {
 	switch {
-	case len(clusters) > 1:
-		return failf(exitUnhealthy, "%s. Keep one, and let the other nodes join it with empty directories", describeClusters(clusters))
-	case len(nodes) > 1 && !nodes[0].runs():
-		return failf(exitUnhealthy, `all these nodes have stopped: start them or, if a majority is lost for good, see "raftctl help recover"`)
-	case !report.AllServe:
-		return failf(exitUnhealthy, "%s: %s. %s", report.State, report.Headline, report.Advice)
+	case len(o.clusters) > 1:
+		return false
+	case err != nil, o.report.State == health.Down, o.report.AllServe && t.given["timeout"]:
+		return t.awaitSlow(ctx)
 	default:
-		return nil
+		ctx, cancel := context.WithTimeout(ctx, strangerTimeout)
+		defer cancel()
+		return o.report.AllServe && t.awaitSlow(ctx)
 	}
 }
 

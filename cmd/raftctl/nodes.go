@@ -11,7 +11,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 	"unicode"
 
@@ -19,8 +18,11 @@ import (
 	"github.com/raft/raft/internal/health"
 )
 
-// probeGrace is how long other addresses may take once a running node has answered.
+// probeGrace is how long other addresses may take once a running node has answered. After that a command
+// begins without them, and calls awaitSlow if it cannot do its job.
 const probeGrace = 1500 * time.Millisecond
+
+var errSlow = errors.New("it is slower than the others, and has not answered yet")
 
 // node is one of the addresses, with what it has said about itself.
 type node struct {
@@ -30,106 +32,114 @@ type node struct {
 	err     error // why it did not answer
 }
 
-func (n node) runs() bool      { return n.err == nil && !health.HasStopped(n.status) }
-func (n node) hasLeader() bool { return n.status.Leader != "" }
+func (n node) runs() bool         { return n.err == nil && !health.HasStopped(n.status) }
+func (n node) is(other node) bool { return n.base == other.base }
+func (n node) isSlow() bool       { return n.err == errSlow }
+func (n node) hasLeader() bool    { return n.status.Leader != "" }
+
+// probed is the result of the probe of tool.asked[index].
+type probed struct {
+	index int
+	node  node
+}
 
 // findNodes asks all addresses for their status at once. So a frozen node delays no command for long, and
-// only admin handlers get changes. found are the running nodes in the given order, or else the stopped ones.
-func (t *tool) findNodes(ctx context.Context) (found, all []node, err error) {
+// only admin handlers get changes. The probes of slow addresses go on until ctx ends.
+func (t *tool) findNodes(ctx context.Context) error {
 	bases, err := t.baseURLs()
 	if err == nil {
 		t.client, err = t.newClient()
 	}
 	if err != nil {
-		return nil, nil, exitError{err, exitUsage}
+		return exitError{err, exitUsage}
 	}
-	probing, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	all = make([]node, len(bases))
-	var group sync.WaitGroup
+	t.probes = make(chan probed, len(bases))
 	for i, base := range bases {
-		group.Go(func() {
-			if all[i] = t.probe(probing, base); all[i].runs() {
-				time.AfterFunc(probeGrace, func() { cancel(errors.New("it is much slower than another address")) })
-			}
-		})
+		t.asked = append(t.asked, node{base: base, err: errSlow})
+		go func() { t.probes <- probed{i, t.probe(ctx, base)} }()
 	}
-	if group.Wait(); ctx.Err() != nil {
-		return nil, nil, context.Cause(ctx)
+	for !slices.ContainsFunc(t.asked, node.runs) && t.receiveProbe(ctx) {
+	}
+	grace, cancel := context.WithTimeout(ctx, probeGrace)
+	defer cancel()
+	for t.receiveProbe(grace) {
+	}
+	switch {
+	case ctx.Err() != nil:
+		return context.Cause(ctx)
+	case len(t.usable()) > 0:
+		return nil
 	}
 	var failures []error
-	for _, n := range all {
-		if n.err != nil {
-			failures = append(failures, n.err)
-		} else if n.runs() || !slices.ContainsFunc(all, node.runs) {
-			found = append(found, n)
+	for _, n := range t.asked {
+		failures = append(failures, n.err)
+	}
+	return joinFailures(failures)
+}
+
+// receiveProbe waits until one more probe has ended. It returns false if none is left, or ctx ends first.
+func (t *tool) receiveProbe(ctx context.Context) bool {
+	if !slices.ContainsFunc(t.asked, node.isSlow) {
+		return false
+	}
+	select {
+	case p := <-t.probes:
+		t.asked[p.index] = p.node
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// awaitSlow is receiveProbe for a command that would otherwise give up. It says what it waits for.
+func (t *tool) awaitSlow(ctx context.Context) bool {
+	var hosts []string
+	for _, n := range t.asked {
+		if n.isSlow() {
+			hosts = append(hosts, n.host())
 		}
 	}
-	if len(found) == 0 {
-		return nil, nil, joinFailures(failures)
+	if len(hosts) > 0 {
+		fmt.Fprintf(t.stderr, "Waiting for %s.\n", printable(strings.Join(hosts, ", ")))
 	}
-	return found, all, nil
+	return t.receiveProbe(ctx)
+}
+
+// usable returns the running nodes in the given order, or else the stopped ones.
+func (t *tool) usable() []node {
+	anyRuns := slices.ContainsFunc(t.asked, node.runs)
+	return slices.DeleteFunc(slices.Clone(t.asked), func(n node) bool { return n.err != nil || anyRuns && !n.runs() })
+}
+
+// warnOfSkipped names each address that is neither usable nor among used, with the reason.
+func (t *tool) warnOfSkipped(used ...node) {
+	used = append(used, t.usable()...)
+	for _, n := range t.asked {
+		switch {
+		case slices.ContainsFunc(used, n.is):
+		case n.err != nil:
+			t.warnf("%s is skipped: %s", n.host(), strings.TrimPrefix(n.err.Error(), n.host()+": "))
+		default:
+			t.warnf("%s is skipped: %s has stopped", n.host(), n.status.ID)
+		}
+	}
 }
 
 func (t *tool) probe(ctx context.Context, base string) node {
+	n := node{base: base}
 	response, err := t.send(ctx, base, get("/status"))
+	if errors.Is(err, errNoHandler) && strings.Contains(n.url().Path, ";") {
+		err = failf(exitUsage, "its path has a semicolon: separate addresses with commas")
+	}
 	if err != nil {
 		return node{base: base, err: err}
 	}
 	defer response.Body.Close()
-	n := node{base: base}
 	n.options.MaxLag, _ = strconv.ParseUint(response.Header.Get("Raft-Max-Ready-Lag"), 10, 64) // absent: the default
 	if json.NewDecoder(io.LimitReader(response.Body, maxAnswerBytes)).Decode(&n.status) != nil {
 		n.status = raft.Status{} // the command's own request shows what is wrong
 	}
 	return n
-}
-
-// findCluster is findNodes for a command that must not pick one of two clusters by chance.
-func (t *tool) findCluster(ctx context.Context) ([]node, error) {
-	nodes, _, err := t.findNodes(ctx)
-	if errors.Is(err, errNoHandler) {
-		return nil, exitError{err, exitUsage}
-	}
-	if clusters := byCluster(nodes); len(clusters) > 1 {
-		return nil, failf(exitUnhealthy, "%s, and nothing is done: give -addr those of one", describeClusters(clusters))
-	}
-	return nodes, err
-}
-
-// byCluster groups the nodes that know members.
-func byCluster(nodes []node) (clusters [][]node) {
-	for _, n := range nodes {
-		fits := func(cluster []node) bool { return !slices.ContainsFunc(cluster, n.isForeignTo) }
-		switch i := slices.IndexFunc(clusters, fits); {
-		case len(n.status.Members) == 0:
-		case i < 0:
-			clusters = append(clusters, []node{n})
-		default:
-			clusters[i] = append(clusters[i], n)
-		}
-	}
-	return clusters
-}
-
-// isForeignTo reports whether two nodes belong to different clusters. Version 0.2.0 states no identity. But
-// a term has one leader, and each restore or recovery goes on at the next multiple of 2^32.
-func (n node) isForeignTo(other node) bool {
-	a, b := n.status, other.status
-	differ := func(x, y string) bool { return x != "" && y != "" && x != y }
-	return differ(a.Fingerprint, b.Fingerprint) || differ(a.Founding, b.Founding) ||
-		a.Term>>32 != b.Term>>32 || a.Term == b.Term && differ(string(a.Leader), string(b.Leader))
-}
-
-func describeClusters(clusters [][]node) string {
-	ids := make([][]raft.NodeID, len(clusters))
-	for i, cluster := range clusters {
-		for _, n := range cluster {
-			ids[i] = append(ids[i], n.status.ID)
-		}
-	}
-	text := fmt.Sprint(ids)
-	return fmt.Sprintf("the addresses belong to %d different clusters, %s", len(clusters), text[1:len(text)-1])
 }
 
 // bestInformed returns a leader of the latest term, or else a node that knows one, or else the first.
@@ -169,8 +179,10 @@ func (t *tool) baseURLs() ([]string, error) {
 	return bases, nil
 }
 
-// host returns the address without the password that it may hold.
-func (n node) host() string {
+func (n node) url() *url.URL {
 	u, _ := url.Parse(n.base) // baseURLs has checked it
-	return u.Host
+	return u
 }
+
+// host returns the address without the password that it may hold.
+func (n node) host() string { return n.url().Host }

@@ -9,20 +9,15 @@ import (
 )
 
 func (t *tool) status(ctx context.Context) error {
-	nodes, _, err := t.findNodes(ctx)
+	if err := t.findNodes(ctx); err != nil {
+		return err
+	}
+	defer t.warnOfSkipped()
+	s, err := t.chooseStatus(ctx)
 	if err != nil {
 		return err
 	}
-	var s raft.Status
-	if len(t.args) == 0 {
-		err = t.call(ctx, nodes, get("/status"), &s)
-	} else {
-		s, err = t.statusOf(ctx, nodes, raft.NodeID(t.args[0]))
-	}
-	if err != nil {
-		return err
-	}
-	unready := s.Readiness(nodes[0].options).Err()
+	unready := s.Readiness(t.usable()[0].options).Err()
 	rows := []row{
 		{"Node", s.ID}, {"State", s.Role}, {"Term", s.Term}, {"Leader", s.Leader}, {"Ready", unready == nil}, {"Cluster", s.Fingerprint},
 		{"First index", s.FirstIndex}, {"Last index", s.LastIndex}, {"Durable index", s.DurableIndex},
@@ -52,6 +47,26 @@ func (t *tool) status(ctx context.Context) error {
 	default:
 		return nil
 	}
+}
+
+// chooseStatus returns the status of the member that the argument names, or else of the first running node.
+// A node without a leader does not stand in for a slow one that precedes it.
+func (t *tool) chooseStatus(ctx context.Context) (s raft.Status, err error) {
+	if len(t.args) > 0 {
+		for {
+			if s, err = t.statusOf(ctx, t.usable(), raft.NodeID(t.args[0])); err == nil || !t.awaitSlow(ctx) {
+				return s, err
+			}
+		}
+	}
+	isSlowFirst := func() bool {
+		i := slices.IndexFunc(t.asked, func(n node) bool { return n.runs() || n.isSlow() })
+		return i >= 0 && t.asked[i].isSlow()
+	}
+	for !t.usable()[0].hasLeader() && isSlowFirst() && t.awaitSlow(ctx) {
+	}
+	err = t.call(ctx, t.usable(), get("/status"), &s)
+	return s, err
 }
 
 // statusOf returns the status of a member, whose own handler need not be among the addresses.
