@@ -42,13 +42,27 @@ func byCluster(nodes []node) (clusters [][]node) {
 	return clusters
 }
 
-// isForeignTo reports whether two nodes belong to different clusters. Version 0.2.0 states no identity. But
-// a term has one leader, and each restore or recovery goes on at the next multiple of 2^32.
+// isForeignTo reports whether two nodes belong to different clusters.
 func (n node) isForeignTo(other node) bool {
 	a, b := n.status, other.status
-	differ := func(x, y string) bool { return x != "" && y != "" && x != y }
-	return differ(a.Fingerprint, b.Fingerprint) || differ(a.Founding, b.Founding) ||
-		a.Term>>32 != b.Term>>32 || a.Term == b.Term && differ(string(a.Leader), string(b.Leader))
+	if differ(a.Fingerprint, b.Fingerprint) || differ(a.Founding, b.Founding) {
+		return true
+	}
+	// Version 0.2.0 states no identity. But each restore or recovery goes on at the next multiple of 2^32,
+	// a term has one leader, and of two leaders of one cluster at least one lists the other.
+	return (a.Fingerprint == "" || b.Fingerprint == "") && (a.Term>>32 != b.Term>>32 ||
+		differ(a.Leader, b.Leader) && (a.Term == b.Term || votesWithout(a, b.Leader) && votesWithout(b, a.Leader)))
+}
+
+// differ reports whether two values are both known, and not the same.
+func differ[T ~string](x, y T) bool { return x != "" && y != "" && x != y }
+
+// votesWithout reports whether a node is a voter that does not list id. A learner proves nothing,
+// because one of version 0.2.0 names its last leader for ever.
+func votesWithout(s raft.Status, id raft.NodeID) bool {
+	own, _ := memberOf(s, s.ID)
+	_, lists := memberOf(s, id)
+	return own.Role == raft.Voter && !lists
 }
 
 func describeClusters(clusters [][]node) string {
