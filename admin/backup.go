@@ -18,7 +18,7 @@ const catchUpTimeout = 5 * time.Second
 
 var (
 	errStale    = errors.New("it may lack acknowledged writes: ask another member, or accept that with ?stale=true")
-	errDiverged = errors.New("its state differs from the majority's: ask another member, or accept that with ?diverged=true")
+	errDiverged = errors.New("accept that with ?diverged=true")
 )
 
 func (h *handler) serveBackup(w http.ResponseWriter, r *http.Request) {
@@ -32,6 +32,7 @@ func (h *handler) serveBackup(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Raft-Node", url.PathEscape(string(s.ID)))
 	w.Header().Set("Raft-Has-Leader", fmt.Sprint(isCurrent || s.Leader != ""))
 	w.Header().Set("Raft-Current", fmt.Sprint(isCurrent))
+	w.Header().Set("Raft-Diverged", fmt.Sprint(health.HasDiverged(s) || isSplit(s)))
 	w.Header().Set("Content-Disposition", fmt.Sprintf("attachment; filename=%q", name))
 	w.Header().Set("Content-Type", "application/octet-stream")
 	body := &stream{response: w}
@@ -65,12 +66,16 @@ func (h *handler) prepareBackup(r *http.Request) (s raft.Status, isCurrent bool,
 	case s.AppliedIndex == 0: // Backup would wait until the node is added
 		err = errNoState
 	case health.HasDiverged(s) && !mayDiverge:
-		err = fmt.Errorf("no backup of %s, because %w", s.ID, errDiverged)
+		err = fmt.Errorf("no backup of %s, because its state differs from the majority's: ask another member, or %w", s.ID, errDiverged)
+	case isSplit(s) && !mayDiverge:
+		err = fmt.Errorf("no backup of %s, because the members' states differ and no majority agrees: find the cause, or %w", s.ID, errDiverged)
 	case !isCurrent && !mayBeStale:
 		err = fmt.Errorf("no backup of %s, because %w", s.ID, errStale)
 	}
 	return s, isCurrent, err
 }
+
+func isSplit(s raft.Status) bool { return s.Comparison != nil && s.Comparison.Split }
 
 // catchUp waits until the node has every write that was acknowledged before the call, and reports
 // whether it has. It outlasts an election.
