@@ -6,11 +6,9 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"slices"
-	"time"
+	"net/url"
 
 	"github.com/raft/raft"
-	"github.com/raft/raft/internal/health"
 )
 
 const wholeBackup = "The backup is whole. It covers entry %d of term %d, with %d bytes of state."
@@ -22,125 +20,107 @@ type download struct {
 	isCurrent bool // it has every write that was acknowledged before the command
 }
 
+// source returns the id of the node, or else its address.
+func (d download) source() string {
+	id, _ := url.PathUnescape(d.Header.Get("Raft-Node")) // malformed: unknown
+	return cmp.Or(string(d.from.status.ID), id, d.from.host())
+}
+
+// divergence is that of the node's status, unless the handler knows of a later comparison.
+func (d download) divergence() string {
+	if known := d.from.divergence(); known != "" || d.Header.Get("Raft-Diverged") != "true" {
+		return known
+	}
+	return "differs from that of other members"
+}
+
 func (t *tool) backup(ctx context.Context) error {
-	var d download
-	var last raft.EntryID
-	var size int64
-	isStdout, err := t.writeBackup(t.args[0], func(w io.Writer) (err error) {
+	var r receiver
+	isStdout, err := t.writeBackup(t.args[0], func(w io.Writer) error {
 		ctx, stop := t.untilSignal(ctx) // to remove the unfinished file
 		defer stop()
 		if err := t.findCluster(ctx); err != nil {
 			return err
 		}
 		defer t.warnOfSkipped()
-		if d, err = t.openBackup(ctx); err != nil {
-			return err
-		}
-		defer d.Body.Close()
-		t.warnOfBackup(d)
-		if last, size, err = raft.InspectBackup(io.TeeReader(d.Body, w)); err != nil {
-			return failf(exitFailed, "the backup has not arrived whole: %w", err)
-		}
-		return nil
+		r = receiver{tool: t, destination: w}
+		return r.fromBestNode(ctx)
 	})
-	if err != nil || isStdout {
+	if err != nil {
 		return err
 	}
-	s, verdict := d.from.status, "has every acknowledged write"
-	if health.HasDiverged(s) {
-		verdict = "differs from the majority's state"
+	d := r.received
+	if t.warnOfBackup(d); isStdout {
+		return nil
+	}
+	verdict := "has every acknowledged write"
+	if d.divergence() != "" {
+		verdict = "its state " + d.divergence()
 	} else if !d.isCurrent {
 		verdict = "may be old"
 	}
-	result := object{"index": last.Index, "term": last.Term, "state_bytes": size, "node": s.ID, "current": d.isCurrent, "diverged": health.HasDiverged(s)}
-	return t.printf(result, wholeBackup+" It is from %s, and %s.", last.Index, last.Term, size, s.ID, verdict)
+	result := object{"index": r.last.Index, "term": r.last.Term, "state_bytes": r.size, "node": d.source(), "current": d.isCurrent, "diverged": d.divergence() != ""}
+	return t.printf(result, wholeBackup+" It is from %s, and %s.", r.last.Index, r.last.Term, r.size, d.source(), verdict)
 }
 
 func (t *tool) warnOfBackup(d download) {
-	if d.Header.Get("Raft-Has-Leader") == "false" {
-		t.warnf("%s knows no leader, so the backup may be old and lack acknowledged writes.", d.from.host())
-	} else if !d.isCurrent {
-		t.warnf("%s is behind its leader, so the backup may be old and lack acknowledged writes.", d.from.host())
+	const mayBeOld = "%s %s, so the backup may be old and lack acknowledged writes."
+	switch {
+	case d.isCurrent:
+	case d.Header.Get("Raft-Has-Leader") == "false":
+		t.warnf(mayBeOld, d.from.host(), "knows no leader")
+	default:
+		t.warnf(mayBeOld, d.from.host(), "is not known to be up to date")
 	}
-	if health.HasDiverged(d.from.status) {
-		t.warnf("the state of %s differs from the majority's.", d.from.status.ID)
+	if d.divergence() != "" {
+		t.warnf("the state of %s %s.", d.source(), d.divergence())
+	}
+	if others := d.from.status.OtherCluster; len(others) > 0 {
+		t.warnf("%v of the Peers of %s belong to another cluster, whose writes the backup lacks.", others, d.source())
 	}
 }
 
-// openBackup takes the backup of the first node that has every acknowledged write. If none knows a
-// leader, or with -stale, it falls back on the node that has applied most.
-func (t *tool) openBackup(ctx context.Context) (download, error) {
-	var tried []node
-	var failures []error
-	for {
-		nodes, err := t.backupSources()
-		i := slices.IndexFunc(nodes, func(n node) bool {
-			return !slices.Contains(n.status.Causes, raft.CauseNoLeader) && !slices.ContainsFunc(tried, n.is)
-		})
-		if i < 0 && exitCode(err) != exitUnhealthy && t.awaitSlow(ctx) {
-			continue
-		} else if err != nil {
-			return download{}, err
-		} else if i < 0 {
-			break
-		}
-		d, err := t.requestCurrent(ctx, nodes[i])
-		if err == nil || ctx.Err() != nil {
-			return d, err
-		}
-		tried, failures = append(tried, nodes[i]), append(failures, err)
-	}
-	if !t.stale && slices.ContainsFunc(tried, func(n node) bool { return t.probe(ctx, n.base).hasLeader() }) {
-		return download{}, joinFailures(failures)
-	}
-	nodes, _ := t.backupSources()
-	n := slices.MaxFunc(nodes, func(a, b node) int { return cmp.Compare(a.status.AppliedIndex, b.status.AppliedIndex) })
-	if t.stale {
-		return t.requestBackup(ctx, n, "&stale=true")
-	}
-	return t.requestBackup(ctx, n, "")
+// receiver gets one backup into a destination, from as many nodes as it takes.
+type receiver struct {
+	tool        *tool
+	destination io.Writer
+
+	received download
+	last     raft.EntryID
+	size     int64
 }
 
-// backupSources returns the nodes whose states are acceptable, however old.
-func (t *tool) backupSources() ([]node, error) {
-	nodes, err := t.oneCluster()
-	if err != nil || t.diverged {
-		return nodes, err
+// receive checks a download while it copies it. If it fails, retry says whether the destination is
+// ready for the backup of another node.
+func (r *receiver) receive(ctx context.Context, d download) (retry bool, err error) {
+	defer d.Body.Close()
+	body := &watchedReader{Reader: d.Body}
+	r.received = d
+	switch r.last, r.size, err = raft.InspectBackup(io.TeeReader(body, r.destination)); {
+	case err == nil:
+		return false, nil
+	case ctx.Err() != nil:
+		return false, context.Cause(ctx)
+	case body.err == nil:
+		return false, failf(exitFailed, "the backup has not arrived whole: %w", err)
 	}
-	first := nodes[0].status.ID
-	if nodes = slices.DeleteFunc(nodes, func(n node) bool { return health.HasDiverged(n.status) }); len(nodes) == 0 {
-		return nil, fmt.Errorf("the state of %s differs from the majority's: ask another member, or accept that with -diverged", first)
-	}
-	return nodes, nil
+	err = fmt.Errorf("%s broke the transfer off (%w): it may be busy with another backup, or have stopped", d.from.host(), body.err)
+	file, isDraft := r.destination.(draft)
+	return isDraft && file.empty() == nil, err
 }
 
-// requestCurrent asks for a backup that has every acknowledged write.
-func (t *tool) requestCurrent(ctx context.Context, n node) (download, error) {
-	if n.status.Fingerprint != "" || !n.hasLeader() {
-		return t.requestBackup(ctx, n, "&stale=false")
-	}
-	// A handler of version 0.2.0 confirms nothing, so the leader's commit index is awaited here.
-	var members []raft.MemberStatus
-	if err := t.call(ctx, []node{n}, get("/cluster"), &members); err != nil {
-		return download{}, err
-	}
-	leader := health.Leader(members)
-	for end := time.Now().Add(2 * time.Second); leader.ID != "" && time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
-		if t.probe(ctx, n.base).status.AppliedIndex >= leader.CommitIndex {
-			d, err := t.requestBackup(ctx, n, "")
-			d.isCurrent = err == nil && d.Header.Get("Raft-Has-Leader") != "false"
-			return d, err
-		}
-	}
-	return download{}, failf(exitUnhealthy, "%s may lack acknowledged writes: ask another member, or accept that with -stale", n.status.ID)
+// watchedReader keeps the error of its source, which tells a broken transfer from a damaged backup.
+type watchedReader struct {
+	io.Reader
+	err error
 }
 
-func (t *tool) requestBackup(ctx context.Context, n node, parameters string) (download, error) {
-	response, err := t.send(ctx, n.base, post(fmt.Sprint("/backup?diverged=", t.diverged, parameters), nil))
-	if err != nil {
-		return download{}, err
+func (w *watchedReader) Read(p []byte) (int, error) {
+	n, err := w.Reader.Read(p)
+	if err != nil && err != io.EOF {
+		w.err = err
 	}
-	return download{Response: response, from: n, isCurrent: response.Header.Get("Raft-Current") == "true"}, nil
+	return n, err
 }
 
 func (t *tool) printBackup(last raft.EntryID, size int64) error {

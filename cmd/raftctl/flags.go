@@ -53,7 +53,7 @@ func (s *settings) flagSet() *flag.FlagSet {
 	f.Func("n", "print at most `N` entries", decimal(&s.limit))
 	f.BoolVar(&s.force, "force", false, "do it despite the risk described above")
 	f.BoolVar(&s.stale, "stale", false, "accept a state that may lack acknowledged writes")
-	f.BoolVar(&s.diverged, "diverged", false, "accept a state that differs from the majority's")
+	f.BoolVar(&s.diverged, "diverged", false, "accept a state that differs from the majority's, or on which no majority agrees")
 	for alias, name := range flagAliases {
 		if strings.HasSuffix(alias, "json") {
 			f.BoolFunc(alias, "", s.setJSON)

@@ -27,6 +27,13 @@ func (constant) Apply([]byte) ([]byte, error) { return nil, nil }
 func (constant) Snapshot() ([]byte, error)    { return make([]byte, 1000), nil }
 func (constant) Restore([]byte) error         { return nil }
 
+type summed struct {
+	constant
+	sum uint64
+}
+
+func (m summed) Checksum() (uint64, error) { return m.sum, nil }
+
 // shell runs the tool in an empty directory.
 type shell struct {
 	*testing.T
@@ -35,7 +42,8 @@ type shell struct {
 	network   *raft.MemoryNetwork
 	pipes     *testenv.PipeNetwork // nil: sockets
 	servers   int
-	interrupt context.CancelFunc // of the running command
+	checksums map[raft.NodeID]uint64 // of the states of the nodes that compare them
+	interrupt context.CancelFunc     // of the running command
 }
 
 func newShell(t *testing.T) *shell {
@@ -92,7 +100,11 @@ func (s *shell) start(id raft.NodeID, join bool) *raft.Node {
 	if !join {
 		config.Peers = map[raft.NodeID]string{id: config.Address}
 	}
-	node, err := raft.NewNode(config, constant{}, s.network.Transport(id))
+	var machine raft.StateMachine = constant{}
+	if sum, ok := s.checksums[id]; ok {
+		machine = summed{sum: sum}
+	}
+	node, err := raft.NewNode(config, machine, s.network.Transport(id))
 	require.NoError(s, err)
 	s.serve(admin.Handler(node, admin.Options{AllowChanges: true}).ServeHTTP)
 	require.NoError(s, node.Start(s.Context()))

@@ -1,0 +1,186 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/health"
+)
+
+// fromBestNode takes the backup of the first node that has every acknowledged write. If none has a
+// leader, or with -stale, it falls back on the node that has applied most.
+func (r *receiver) fromBestNode(ctx context.Context) error {
+	t := r.tool
+	var tried, reached []node
+	var failures []error
+	for {
+		nodes, err := t.backupSources(ctx, tried)
+		if err != nil {
+			return err
+		}
+		i := slices.IndexFunc(nodes, mayBeCurrent(tried))
+		if i < 0 {
+			if !t.stale && slices.ContainsFunc(reached, func(n node) bool { return t.reachesLeader(ctx, n) }) {
+				return joinFailures(failures)
+			}
+			return r.fromMostAdvanced(ctx, nodes)
+		}
+		retry, err := r.try(ctx, nodes[i], t.requestCurrent)
+		if !retry {
+			return err
+		}
+		tried, failures = append(tried, nodes[i]), append(failures, err)
+		if exitCode(err) != exitUnreachable {
+			reached = append(reached, nodes[i])
+		}
+	}
+}
+
+func (r *receiver) fromMostAdvanced(ctx context.Context, nodes []node) error {
+	slices.SortStableFunc(nodes, func(a, b node) int {
+		return cmp.Or(falseFirst(a.divergence() != "", b.divergence() != ""), cmp.Compare(b.status.AppliedIndex, a.status.AppliedIndex))
+	})
+	var failures []error
+	for _, n := range nodes {
+		retry, err := r.try(ctx, n, r.tool.requestAnyAge)
+		if !retry {
+			return err
+		}
+		failures = append(failures, err)
+	}
+	return joinFailures(failures)
+}
+
+// try asks one node for its backup, and receives it. retry is as for receive.
+func (r *receiver) try(ctx context.Context, n node, request func(context.Context, node) (download, error)) (retry bool, err error) {
+	d, err := request(ctx, n)
+	if err != nil {
+		return ctx.Err() == nil, err
+	}
+	if retry, err = r.receive(ctx, d); retry {
+		r.tool.warnf("%s broke the transfer off.", n.host())
+	}
+	return retry, err
+}
+
+// mayBeCurrent returns a test for the nodes that are still worth asking for a current backup.
+func mayBeCurrent(tried []node) func(node) bool {
+	return func(n node) bool {
+		return !slices.Contains(n.status.Causes, raft.CauseNoLeader) && !slices.ContainsFunc(tried, n.is)
+	}
+}
+
+// backupSources returns the nodes whose states are acceptable, however old, with the best first. It waits
+// for slow addresses unless a node that has not been tried may have a current state that has not diverged.
+func (t *tool) backupSources(ctx context.Context, tried []node) ([]node, error) {
+	isGood := func(n node) bool { return mayBeCurrent(tried)(n) && n.divergence() == "" }
+	nodes, err := t.oneCluster()
+	for err == nil && !slices.ContainsFunc(nodes, isGood) && t.awaitSlow(ctx) {
+		nodes, err = t.oneCluster()
+	}
+	if err = cmp.Or(err, context.Cause(ctx)); err != nil {
+		return nil, err
+	}
+	slices.SortStableFunc(nodes, func(a, b node) int {
+		return cmp.Or(falseFirst(a.divergence() != "", b.divergence() != ""), falseFirst(a.status.Backup != nil, b.status.Backup != nil))
+	})
+	if t.diverged {
+		return nodes, nil
+	}
+	if first := nodes[0]; first.divergence() != "" {
+		advice := "find the cause"
+		if health.HasDiverged(first.status) {
+			advice = "ask another member"
+		}
+		return nil, fmt.Errorf("the state of %s %s: %s, or accept that with -diverged", first.status.ID, first.divergence(), advice)
+	}
+	return slices.DeleteFunc(nodes, func(n node) bool { return n.divergence() != "" }), nil
+}
+
+func falseFirst(a, b bool) int {
+	switch {
+	case a == b:
+		return 0
+	case a:
+		return 1
+	default:
+		return -1
+	}
+}
+
+// divergence says what is wrong with the node's state, if anything.
+func (n node) divergence() string {
+	switch c := n.status.Comparison; {
+	case health.HasDiverged(n.status):
+		return "differs from the majority's"
+	case c != nil && c.Split:
+		return "differs from that of other members, and no majority agrees"
+	default:
+		return ""
+	}
+}
+
+// namesLeaderUnchecked reports whether the node is of version 0.2.0, and names a leader. Its handler
+// does not confirm a backup with that leader, and as a learner it names a dead one for ever.
+func (n node) namesLeaderUnchecked() bool { return n.status.Fingerprint == "" && n.hasLeader() }
+
+// liveLeader returns the status of the leader that answers a node.
+func (t *tool) liveLeader(ctx context.Context, n node) (raft.Status, error) {
+	var members []raft.MemberStatus
+	if err := t.call(ctx, []node{n}, get("/cluster"), &members); err != nil {
+		return raft.Status{}, err
+	}
+	if leader := health.Leader(members); leader.ID != "" {
+		return leader, nil
+	}
+	return raft.Status{}, failf(exitUnhealthy, "%s reaches no leader", n.status.ID)
+}
+
+// reachesLeader asks a node anew, because it may have lost its leader since the probe.
+func (t *tool) reachesLeader(ctx context.Context, n node) bool {
+	if n = t.probe(ctx, n.base); n.namesLeaderUnchecked() {
+		_, err := t.liveLeader(ctx, n)
+		return err == nil
+	}
+	return n.hasLeader()
+}
+
+// requestCurrent asks for a backup that has every acknowledged write.
+func (t *tool) requestCurrent(ctx context.Context, n node) (download, error) {
+	if !n.namesLeaderUnchecked() {
+		return t.requestBackup(ctx, n, "&stale=false")
+	}
+	leader, err := t.liveLeader(ctx, n)
+	if err != nil {
+		return download{}, err
+	}
+	// A new leader's log has every acknowledged write before its commit index says so (section 6.4).
+	for end := time.Now().Add(2 * time.Second); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
+		if t.probe(ctx, n.base).status.AppliedIndex >= leader.LastIndex {
+			d, err := t.requestBackup(ctx, n, "")
+			d.isCurrent = err == nil && d.Header.Get("Raft-Has-Leader") != "false"
+			return d, err
+		}
+	}
+	return download{}, failf(exitUnhealthy, "%s may lack acknowledged writes: ask another member, or accept that with -stale", n.status.ID)
+}
+
+// requestAnyAge accepts an old backup with -stale, or from a node without a leader.
+func (t *tool) requestAnyAge(ctx context.Context, n node) (download, error) {
+	if t.stale {
+		return t.requestBackup(ctx, n, "&stale=true")
+	}
+	return t.requestBackup(ctx, n, "")
+}
+
+func (t *tool) requestBackup(ctx context.Context, n node, parameters string) (download, error) {
+	response, err := t.send(ctx, n.base, post(fmt.Sprint("/backup?diverged=", t.diverged, parameters), nil))
+	if err != nil {
+		return download{}, err
+	}
+	return download{Response: response, from: n, isCurrent: response.Header.Get("Raft-Current") == "true"}, nil
+}
