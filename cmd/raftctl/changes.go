@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 
 	"github.com/raft/raft"
 )
@@ -19,12 +20,34 @@ func inCluster(change func(*tool, context.Context) error) func(*tool, context.Co
 		}
 		defer t.warnOfSkipped()
 		for {
-			if t.nodes, err = t.oneCluster(); err != nil {
+			if t.nodes, err = t.changeable(ctx); err != nil {
 				return err
 			}
 			if err := change(t, ctx); !isUnavailable(err) || !t.awaitSlow(ctx) {
 				return err
 			}
+		}
+	}
+}
+
+// changeable returns the nodes that may get a change. One that denies its status is not known to be an
+// admin handler, and an application may have a /snapshot of its own. So it gets a change only if the
+// address has a path, and there are credentials, which may be good for that change alone.
+func (t *tool) changeable(ctx context.Context) ([]node, error) {
+	hasCredentials := t.getenv("RAFTCTL_TOKEN")+t.getenv("RAFTCTL_USER")+t.cert != ""
+	for {
+		nodes, err := t.oneCluster()
+		if err != nil {
+			return nil, err
+		}
+		err = nodes[0].err
+		nodes = slices.DeleteFunc(nodes, func(n node) bool {
+			return n.isDenied() && (n.url().Path == "" || !hasCredentials && n.url().User == nil)
+		})
+		if len(nodes) > 0 {
+			return nodes, nil
+		} else if !t.awaitSlow(ctx) {
+			return nil, fmt.Errorf("%w (the change is not sent, because GET /status is refused)", err)
 		}
 	}
 }
@@ -68,8 +91,11 @@ func (t *tool) add(ctx context.Context) error {
 }
 
 func (t *tool) promote(ctx context.Context) error {
-	s := bestInformed(t.nodes).status
-	if s.Leader == "" {
+	n := bestInformed(t.nodes)
+	s := n.status
+	if n.err != nil {
+		return n.err
+	} else if s.Leader == "" {
 		return failf(exitUnhealthy, "%s knows no leader, so its members may be out of date: ask another node", s.ID)
 	}
 	id := t.args[0]

@@ -140,6 +140,9 @@ func (t *tool) send(ctx context.Context, base string, r request) (*http.Response
 	}
 }
 
+// denial is the refusal of a wrapper around the handler. It may allow the same client other endpoints.
+type denial struct{ error }
+
 // refusal returns the error of a response, which may be that of a proxy.
 func (r request) refusal(response *http.Response) error {
 	words, isOurs := wordsOf(response)
@@ -147,7 +150,7 @@ func (r request) refusal(response *http.Response) error {
 	location, _ := response.Location()
 	switch status := response.StatusCode; {
 	case status == http.StatusUnauthorized:
-		return fmt.Errorf("%w: check $RAFTCTL_TOKEN or $RAFTCTL_USER", err)
+		return denial{fmt.Errorf("%w: check $RAFTCTL_TOKEN or $RAFTCTL_USER", err)}
 	case status == http.StatusGatewayTimeout, status >= 500 && !isOurs:
 		return r.lost(err)
 	case status/100 == 3 && location != nil:
@@ -158,6 +161,8 @@ func (r request) refusal(response *http.Response) error {
 		return fmt.Errorf("%w: begin the address with https://", err)
 	case !isOurs && strings.Contains(words, "certificate"):
 		return fmt.Errorf("%w: check -cert and -key", err)
+	case status == http.StatusForbidden && !isOurs:
+		return denial{err}
 	case status == http.StatusMisdirectedRequest && isOurs:
 		return failf(exitUnhealthy, "%w (-addr must include the leader's admin handler)", err)
 	case status == http.StatusServiceUnavailable:

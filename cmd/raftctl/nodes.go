@@ -34,6 +34,7 @@ type node struct {
 
 func (n node) runs() bool         { return n.err == nil && !health.HasStopped(n.status) }
 func (n node) is(other node) bool { return n.base == other.base }
+func (n node) isDenied() bool     { return errors.As(n.err, new(denial)) }
 func (n node) isSlow() bool       { return n.err == errSlow }
 func (n node) hasLeader() bool    { return n.status.Leader != "" }
 
@@ -58,7 +59,7 @@ func (t *tool) findNodes(ctx context.Context) error {
 		t.asked = append(t.asked, node{base: base, err: errSlow})
 		go func() { t.probes <- probed{i, t.probe(ctx, base)} }()
 	}
-	for !slices.ContainsFunc(t.asked, node.runs) && t.receiveProbe(ctx) {
+	for !slices.ContainsFunc(t.asked, node.runs) && !slices.ContainsFunc(t.asked, node.isDenied) && t.receiveProbe(ctx) {
 	}
 	grace, cancel := context.WithTimeout(ctx, probeGrace)
 	defer cancel()
@@ -105,10 +106,19 @@ func (t *tool) awaitSlow(ctx context.Context) bool {
 	return t.receiveProbe(ctx)
 }
 
-// usable returns the running nodes in the given order, or else the stopped ones.
+// usable returns the running nodes in the given order, or else the stopped ones. Those that deny their
+// status follow, because they may allow the command's own request.
 func (t *tool) usable() []node {
 	anyRuns := slices.ContainsFunc(t.asked, node.runs)
-	return slices.DeleteFunc(slices.Clone(t.asked), func(n node) bool { return n.err != nil || anyRuns && !n.runs() })
+	var known, denied []node
+	for _, n := range t.asked {
+		if n.isDenied() {
+			denied = append(denied, n)
+		} else if n.runs() || n.err == nil && !anyRuns {
+			known = append(known, n)
+		}
+	}
+	return append(known, denied...)
 }
 
 // warnOfSkipped names each address that is neither usable nor among used, with the reason.
@@ -116,6 +126,8 @@ func (t *tool) warnOfSkipped(used ...node) {
 	used = append(used, t.usable()...)
 	for _, n := range t.asked {
 		switch {
+		case n.isDenied() && slices.ContainsFunc(t.asked, node.runs):
+			t.warnf("no status from %v", n.err)
 		case slices.ContainsFunc(used, n.is):
 		case n.err != nil:
 			t.warnf("%s is skipped: %s", n.host(), strings.TrimPrefix(n.err.Error(), n.host()+": "))
