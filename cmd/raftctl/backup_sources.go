@@ -130,8 +130,8 @@ func (n node) namesLeaderUnchecked() bool { return n.status.Fingerprint == "" &&
 
 // liveLeader returns the status of the leader that answers a node.
 func (t *tool) liveLeader(ctx context.Context, n node) (raft.Status, error) {
-	var members []raft.MemberStatus
-	if err := t.call(ctx, []node{n}, get("/cluster"), &members); err != nil {
+	members, err := t.clusterStatus(ctx, n)
+	if err != nil {
 		return raft.Status{}, err
 	}
 	if leader := health.Leader(members); leader.ID != "" {

@@ -3,10 +3,12 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
 	"slices"
+	"strings"
 
 	"github.com/raft/raft"
 )
@@ -61,17 +63,29 @@ func (t *tool) change(ctx context.Context, r request, done string) error {
 	return t.print(answer, row{done})
 }
 
-func (t *tool) ensure(ctx context.Context, member raft.Member, done string) error {
-	was, _ := memberOf(bestInformed(t.nodes).status, member.ID)
-	body, err := json.Marshal(struct {
-		raft.Member
-		ClearPriority bool `json:"clear_priority,omitempty"`
-		ClearMetadata bool `json:"clear_metadata,omitempty"`
-	}{member, t.given["priority"] && t.priority == 0 && was.Priority > 0, t.given["metadata"] && t.metadata == "" && len(was.Metadata) > 0})
-	if err != nil {
-		return err
+// ensure adds or changes a member. If no node can clear what the flags clear, it does the rest.
+func (t *tool) ensure(ctx context.Context, member raft.Member) (answer json.RawMessage, err error) {
+	send := func(clearPriority, clearMetadata bool) error {
+		body, err := json.Marshal(struct {
+			raft.Member
+			ClearPriority bool `json:"clear_priority,omitempty"`
+			ClearMetadata bool `json:"clear_metadata,omitempty"`
+		}{member, clearPriority, clearMetadata})
+		if err != nil {
+			return err
+		}
+		return t.call(ctx, t.nodes, post("/members", body), &answer)
 	}
-	return t.change(ctx, post("/members", body), done)
+	n := bestInformed(t.nodes)
+	was, _ := memberOf(n.status, member.ID)
+	err = send(t.given["priority"] && t.priority == 0 && (was.Priority > 0 || n.isDenied()),
+		t.given["metadata"] && t.metadata == "" && (len(was.Metadata) > 0 || n.isDenied()))
+	if tooOld := err; errors.Is(tooOld, errCannotClear) {
+		if err = send(false, false); err == nil {
+			t.warnf("nothing is cleared. %v.", tooOld)
+		}
+	}
+	return answer, err
 }
 
 // member returns a member with the priority and metadata of the flags.
@@ -87,7 +101,24 @@ func (t *tool) add(ctx context.Context) error {
 	} else if t.given["learner"] {
 		member.Role = raft.Voter
 	}
-	return t.ensure(ctx, member, id+" is a member at "+address+".")
+	answer, err := t.ensure(ctx, member)
+	if err != nil {
+		return err
+	}
+	if t.isSilent(ctx, member.ID) {
+		t.warnf("%s has not answered at %s yet. Start it there, or repeat the command with its Raft address.", id, address)
+		return t.printf(answer, "%s is a member, and is expected at %s.", id, address)
+	}
+	return t.printf(answer, "%s is a member at %s.", id, address)
+}
+
+// isSilent reports whether a member is known not to answer. The handler accepts any address for such a
+// member, which may be about to move. One of version 0.1.0 answers, if only with ErrUnsupported.
+func (t *tool) isSilent(ctx context.Context, id raft.NodeID) bool {
+	members, _ := t.clusterStatus(ctx, bestInformed(t.nodes)) // the change is made in any case
+	return slices.ContainsFunc(members, func(m raft.MemberStatus) bool {
+		return m.Member.ID == id && m.Err != nil && !strings.Contains(m.Err.Error(), strings.TrimPrefix(raft.ErrUnsupported.Error(), "raft: "))
+	})
 }
 
 func (t *tool) promote(ctx context.Context) error {
@@ -99,10 +130,15 @@ func (t *tool) promote(ctx context.Context) error {
 		return failf(exitUnhealthy, "%s knows no leader, so its members may be out of date: ask another node", s.ID)
 	}
 	id := t.args[0]
-	if m, ok := memberOf(s, raft.NodeID(id)); ok {
-		return t.ensure(ctx, raft.Member{ID: m.ID, Role: raft.Voter}, id+" is a voter.")
+	m, ok := memberOf(s, raft.NodeID(id))
+	if !ok {
+		return fmt.Errorf(`%s knows no member %q: see "raftctl members"`, s.ID, id)
 	}
-	return fmt.Errorf(`%s knows no member %q: see "raftctl members"`, s.ID, id)
+	answer, err := t.ensure(ctx, raft.Member{ID: m.ID, Role: raft.Voter})
+	if err != nil {
+		return err
+	}
+	return t.printf(answer, "%s is a voter.", id)
 }
 
 func (t *tool) remove(ctx context.Context) error {

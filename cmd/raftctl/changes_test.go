@@ -1,6 +1,9 @@
 package main
 
 import (
+	"bytes"
+	"fmt"
+	"io"
 	"net/http"
 	"testing"
 
@@ -47,5 +50,39 @@ func TestApplicationThatDeniesItsStatusGetsNoChange(t *testing.T) {
 		defer server.Close()
 		s.env["RAFTCTL_TOKEN"] = "secret"
 		s.run("snapshot -addr pipe:1", exitFailed, "the change is not sent")
+	})
+}
+
+func TestAddSaysThatAMemberHasNotAnswered(t *testing.T) {
+	inBubble(t, func(t *testing.T, s *shell) {
+		s.startThree()
+		s.run("add c c:1", 0, "^c is a member at c:1.\n$")
+		s.network.Isolate("c")
+		require.NotContains(t, s.run("add c wrong:1 -addr pipe:1/raft", 0, "c has not answered at wrong:1 yet"), "is a member at")
+	})
+}
+
+func TestHandlerThatCanNeitherClearNorForce(t *testing.T) {
+	inBubble(t, func(t *testing.T, s *shell) {
+		a := s.start("a", false)
+		s.run("add a a:1 -metadata x", 0, "")
+		handler := admin.Handler(a, admin.Options{AllowChanges: true})
+		s.serve(asAdmin(func(w http.ResponseWriter, r *http.Request) { // as version 0.2.0
+			body, _ := io.ReadAll(r.Body)
+			r.Body = io.NopCloser(bytes.NewReader(body))
+			refusal := "raft: no working majority would be left; set Force to do it anyway"
+			if bytes.Contains(body, []byte("clear_")) {
+				refusal = `bad request: json: unknown field "clear_metadata"`
+			} else if r.Method != http.MethodDelete {
+				handler.ServeHTTP(w, r)
+				return
+			}
+			http.Error(w, fmt.Sprintf(`{"error":%q}`, refusal), http.StatusBadRequest)
+		}))
+		s.run("add a a:1 -metadata= -priority 3 -addr pipe:2/raft", 0, "(?s)nothing is cleared.*too old.*a is a member")
+		s.run("status", 0, `priority 3, metadata "x"`)
+		s.run("remove a -force -addr pipe:2/raft", exitFailed, "would be left; the node is too old to force")
+		s.run("add a a:1 -metadata=", 0, "^a is a member") // by the second address
+		s.run("status", 0, "priority 3\n")
 	})
 }

@@ -27,6 +27,12 @@ const mountHint = "-addr must include the path at which the admin handler is mou
 
 var errNoHandler = errors.New("it is no admin handler: " + mountHint)
 
+// A handler of version 0.2.0 refuses these requests before it changes anything.
+var (
+	errCannotClear = errors.New("the node is too old to clear a priority or metadata: upgrade it")
+	errCannotForce = errors.New("the node is too old to force a change: upgrade it")
+)
+
 // asFlags turns the parameters in the handler's advice into the flags that set them.
 var asFlags = strings.NewReplacer("?force=true", "-force", "?stale=true", "-stale", "?diverged=true", "-diverged")
 
@@ -74,12 +80,18 @@ func (t *tool) call(ctx context.Context, nodes []node, r request, result any) er
 // open tries the nodes in turn. It moves on only if the request has certainly changed nothing.
 func (t *tool) open(ctx context.Context, nodes []node, r request) (*http.Response, error) {
 	var failures []error
+	var tooOld error
 	for _, n := range nodes {
 		response, err := t.send(ctx, n.base, r)
-		if !isUnavailable(err) {
+		if errors.Is(err, errCannotClear) || errors.Is(err, errCannotForce) {
+			tooOld = err
+		} else if !isUnavailable(err) {
 			return response, err
 		}
 		failures = append(failures, err)
+	}
+	if tooOld != nil {
+		return nil, tooOld
 	}
 	return nil, joinFailures(failures)
 }
@@ -140,6 +152,9 @@ func (t *tool) send(ctx context.Context, base string, r request) (*http.Response
 	}
 }
 
+// forceAdvice is for Go programs. Only a handler of version 0.2.0 passes it on.
+var forceAdvice = regexp.MustCompile(`(;|, or) set Force.*`)
+
 // denial is the refusal of a wrapper around the handler. It may allow the same client other endpoints.
 type denial struct{ error }
 
@@ -151,6 +166,10 @@ func (r request) refusal(response *http.Response) error {
 	switch status := response.StatusCode; {
 	case status == http.StatusUnauthorized:
 		return denial{fmt.Errorf("%w: check $RAFTCTL_TOKEN or $RAFTCTL_USER", err)}
+	case status == http.StatusBadRequest && isOurs && strings.Contains(words, `unknown field "clear_`):
+		return fmt.Errorf("%s: %w", response.Request.URL.Host, errCannotClear)
+	case status == http.StatusBadRequest && isOurs && forceAdvice.MatchString(words):
+		return fmt.Errorf("%s; %w", forceAdvice.ReplaceAllString(err.Error(), ""), errCannotForce)
 	case status == http.StatusGatewayTimeout, status >= 500 && !isOurs:
 		return r.lost(err)
 	case status/100 == 3 && location != nil:

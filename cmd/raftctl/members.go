@@ -58,14 +58,20 @@ func (t *tool) overview(ctx context.Context) (overview, error) {
 	}
 	for _, cluster := range o.clusters {
 		n := bestInformed(cluster)
-		var members []raft.MemberStatus
-		if err := t.call(ctx, []node{n}, get("/cluster"), &members); err != nil {
+		members, err := t.clusterStatus(ctx, n)
+		if err != nil {
 			return o, err
 		}
 		o.report = health.Of(n.status, members, n.options)
 		o.members, o.rows = append(o.members, members...), slices.Concat(o.rows, []row{{}}, memberTable(members, o.report))
 	}
 	return o, nil
+}
+
+// clusterStatus returns what all members tell a node about themselves.
+func (t *tool) clusterStatus(ctx context.Context, n node) (members []raft.MemberStatus, err error) {
+	err = t.call(ctx, []node{n}, get("/cluster"), &members)
+	return members, err
 }
 
 // awaitSecondOpinion is awaitSlow for the verdicts that a slow address may overturn.

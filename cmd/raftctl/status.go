@@ -74,8 +74,7 @@ func (t *tool) statusOf(ctx context.Context, nodes []node, id raft.NodeID) (s ra
 	if i := slices.IndexFunc(nodes, func(n node) bool { return n.status.ID == id }); i >= 0 {
 		return nodes[i].status, nil
 	}
-	var members []raft.MemberStatus
-	err = t.call(ctx, []node{bestInformed(nodes)}, get("/cluster"), &members)
+	members, err := t.clusterStatus(ctx, bestInformed(nodes))
 	switch i := slices.IndexFunc(members, func(m raft.MemberStatus) bool { return m.Member.ID == id }); {
 	case err != nil:
 		return s, err
