@@ -32,11 +32,15 @@ type node struct {
 	err     error // why it did not answer
 }
 
-func (n node) runs() bool         { return n.err == nil && !health.HasStopped(n.status) }
-func (n node) is(other node) bool { return n.base == other.base }
-func (n node) isDenied() bool     { return errors.As(n.err, new(denial)) }
-func (n node) isSlow() bool       { return n.err == errSlow }
-func (n node) hasLeader() bool    { return n.status.Leader != "" }
+func (n node) runs() bool      { return n.err == nil && !health.HasStopped(n.status) }
+func (n node) isDenied() bool  { return errors.As(n.err, new(denial)) }
+func (n node) isSlow() bool    { return n.err == errSlow }
+func (n node) hasLeader() bool { return n.status.Leader != "" }
+
+// is reports whether both are the same address, under the same leader.
+func (n node) is(other node) bool {
+	return n.base == other.base && n.status.Leader == other.status.Leader && n.status.Term == other.status.Term
+}
 
 // probed is the result of the probe of tool.asked[index].
 type probed struct {
@@ -92,7 +96,8 @@ func (t *tool) receiveProbe(ctx context.Context) bool {
 	}
 }
 
-// awaitSlow is receiveProbe for a command that would otherwise give up. It says what it waits for.
+// awaitSlow is receiveProbe for a command that would otherwise give up. It says what it waits for. It also
+// returns true once the others have a new leader, because the slow address may be the frozen old one.
 func (t *tool) awaitSlow(ctx context.Context) bool {
 	var hosts []string
 	for _, n := range t.asked {
@@ -103,7 +108,29 @@ func (t *tool) awaitSlow(ctx context.Context) bool {
 	if len(hosts) > 0 {
 		fmt.Fprintf(t.stderr, "Waiting for %s.\n", printable(strings.Join(hosts, ", ")))
 	}
-	return t.receiveProbe(ctx)
+	for len(hosts) > 0 && ctx.Err() == nil {
+		second, cancel := context.WithTimeout(ctx, time.Second)
+		hasEnded := t.receiveProbe(second)
+		if cancel(); hasEnded || t.learnOfElection(ctx) {
+			return true
+		}
+	}
+	return false
+}
+
+// learnOfElection probes the running nodes again, and reports whether one of them has a new leader.
+func (t *tool) learnOfElection(ctx context.Context) (isNew bool) {
+	ctx, cancel := context.WithTimeout(ctx, probeGrace)
+	defer cancel()
+	for i, before := range t.asked {
+		if !before.runs() {
+			continue
+		}
+		if n := t.probe(ctx, before.base); n.hasLeader() && !n.is(before) {
+			t.asked[i], isNew = n, true
+		}
+	}
+	return isNew
 }
 
 // usable returns the running nodes in the given order, or else the stopped ones. Those that deny their

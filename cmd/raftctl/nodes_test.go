@@ -53,6 +53,21 @@ func TestFrozenAddressIsNamedAndHoldsNothingUp(t *testing.T) {
 	})
 }
 
+func TestElectionEndsTheWaitForAFrozenLeader(t *testing.T) {
+	for _, line := range []string{"remove a", "backup f"} {
+		inBubble(t, func(t *testing.T, s *shell) {
+			a, _, _ := s.startThree()
+			s.serve(delayed(a, time.Hour))
+			began := time.Now()
+			s.network.Intercept(func(from, to raft.NodeID, _ any) raft.Verdict {
+				return raft.Verdict{Drop: from == "a" || to == "a" || time.Since(began) < 10*time.Second}
+			})
+			require.NotContains(t, s.run(line+" -addr pipe:4/raft,pipe:2/raft,pipe:3/raft", 0, "Waiting for pipe:4"), "may be old")
+			require.Less(t, time.Since(began), 20*time.Second, line)
+		})
+	}
+}
+
 func TestMembersNoticesASlowSecondCluster(t *testing.T) {
 	inBubble(t, func(t *testing.T, s *shell) {
 		s.start("a", false)
