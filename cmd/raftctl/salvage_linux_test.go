@@ -14,7 +14,8 @@ import (
 func TestSalvageWritesNothingIntoTheSurvivor(t *testing.T) {
 	inBubble(t, func(t *testing.T, s *shell) {
 		a := s.start("a", false)
-		files := s.snapshotTwice(a)
+		s.run("snapshot", 0, "covers entry")
+		files, _ := filepath.Glob("a/snapshots/*.snap")
 		require.NoError(t, a.Stop(t.Context()))
 		const log = "a/0000000000000001.wal"
 		require.NoError(t, errors.Join(os.Symlink("a", "dir"), os.Symlink(log, "link"), os.Symlink("../outside", "a/exit")))
@@ -34,7 +35,7 @@ func TestSalvageWritesNothingIntoTheSurvivor(t *testing.T) {
 func TestInterruptedSalvageLeavesNoFile(t *testing.T) {
 	inBubble(t, func(t *testing.T, s *shell) {
 		a := s.start("a", false)
-		s.snapshotTwice(a)
+		s.run("snapshot", 0, "covers entry")
 		require.NoError(t, a.Stop(t.Context()))
 		signalled := func(ctx context.Context) (context.Context, context.CancelFunc) { return context.WithTimeout(ctx, 0) }
 		tool := &tool{stdout: io.Discard, stderr: io.Discard, untilSignal: signalled}
