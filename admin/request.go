@@ -7,42 +7,9 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
-	"path"
 	"slices"
 	"strings"
 )
-
-// route passes requests to mux, and answers those that match nothing with JSON. It cleans paths itself,
-// because a redirect of mux would lose the prefix at which the handler is mounted.
-func route(mux *http.ServeMux) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if whole, _, _ := strings.Cut(r.RequestURI, "?"); r.URL.Path == "" && strings.HasPrefix(whole, "/") && !strings.HasSuffix(whole, "/") {
-			w.Header().Set("Location", "./"+path.Base(whole)+"/") // the page has relative links
-			w.WriteHeader(http.StatusTemporaryRedirect)
-			return
-		}
-		r = r.Clone(r.Context())
-		r.URL.RawPath = path.Clean("/" + r.URL.EscapedPath())
-		r.URL.Path, _ = url.PathUnescape(r.URL.RawPath) // EscapedPath is valid
-		refuse, pattern := mux.Handler(r)
-		if pattern != "" {
-			mux.ServeHTTP(w, r)
-			return
-		}
-		refuse.ServeHTTP(headersOnly{w}, r)
-		if allowed := w.Header().Get("Allow"); allowed != "" {
-			writeError(w, http.StatusMethodNotAllowed, fmt.Errorf("%q takes %s, not %s", r.URL.Path, allowed, r.Method))
-		} else {
-			writeError(w, http.StatusNotFound, fmt.Errorf("the admin handler has no endpoint %q", r.URL.Path))
-		}
-	})
-}
-
-// headersOnly drops the status and the body of a response.
-type headersOnly struct{ http.ResponseWriter }
-
-func (headersOnly) WriteHeader(int)             {}
-func (headersOnly) Write(p []byte) (int, error) { return len(p), nil }
 
 // meaningful are parameters that a client expects to have an effect. Others may be for middleware.
 var meaningful = strings.Fields("id to node member address role learner priority metadata force stale diverged")

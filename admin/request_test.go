@@ -31,12 +31,6 @@ func TestRequestsAreReadAsMeantOrRefused(t *testing.T) {
 		assert.Contains(t, expect(t, s, 404, "GET /nothing"), `{"error":`)
 		assert.Contains(t, expect(t, s, 405, "GET /backup"), `takes POST, not GET"}`)
 		assert.Contains(t, expect(t, s, 403, "POST http://localhost/snapshot", "Origin: http://localhost:81"), "reverse proxy")
-		for _, prefix := range []string{"/raft", "/raft/"} {
-			for _, path := range []string{"/raft/", "/raft/status", "/raft//status/"} {
-				expect(t, http.StripPrefix(prefix, s), 200, "GET "+path)
-			}
-		}
-		expect(t, http.StripPrefix("/raft", s), 307, "GET /raft")
 	})
 }
 
