@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -87,17 +89,31 @@ func statusOf(err error) int {
 	return http.StatusInternalServerError
 }
 
-// transfer is strict, because a successor that it overlooked would mean any voter.
+// transfer refuses a member's name in any other place than "to", because without "to" any voter leads.
+// An empty "to" means the same, and raftctl sends it.
 func (h *handler) transfer(r *http.Request) (object, error) {
 	const form = "POST /transfer[?to=ID]"
-	query, err := queryOnly(r, form, "to")
+	query, body, err := argumentsOf(r, form, "to")
 	if err != nil {
 		return nil, err
 	}
-	if len(query) > 0 && !query.Has("to") {
-		return nil, fmt.Errorf("%w: want %s", errBadRequest, form)
+	to := raft.NodeID(query.Get("to"))
+	for _, m := range h.node.Status().Members {
+		if to == "" && (mentions(query, m.ID) || mentions(body, m.ID)) {
+			return nil, fmt.Errorf("%w: the request names %s, but not as the successor: want %s", errBadRequest, m.ID, form)
+		}
 	}
-	return object{}, h.node.TransferLeadership(r.Context(), raft.NodeID(query.Get("to")))
+	return object{}, h.node.TransferLeadership(r.Context(), to)
+}
+
+// mentions reports whether id is the name or the value of a field. The name may be a string in JSON.
+func mentions(fields url.Values, id raft.NodeID) bool {
+	for name, values := range fields {
+		if strings.Trim(name, `"`) == string(id) || slices.Contains(values, string(id)) {
+			return true
+		}
+	}
+	return false
 }
 
 func (h *handler) snapshot(r *http.Request) (object, error) {

@@ -19,11 +19,8 @@ func (h *handler) serveHealth(w http.ResponseWriter, _ *http.Request) {
 }
 
 func (h *handler) serveReadiness(w http.ResponseWriter, r *http.Request) {
-	withoutLeader, err := boolParameter(r.URL.Query(), "noleader", false)
-	if err != nil {
-		writeError(w, statusOf(err), err)
-		return
-	}
+	isOn, err := boolParameter(r.URL.Query(), "noleader", false)
+	withoutLeader := isOn || err != nil // a 400 would fail the probe for good
 	writeChecks(w, h.node.Status().Readiness(raft.ReadyOptions{MaxLag: h.options.MaxReadyLag, WithoutLeader: withoutLeader}))
 }
 

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"slices"
 	"time"
@@ -73,10 +74,11 @@ func (h *handler) ensureMember(r *http.Request) (object, error) {
 // address to which the member is yet to move.
 func (h *handler) move(ctx context.Context, was raft.Member, address string, leader raft.Leadership) error {
 	if was.ID == leader.Leader {
-		if address == leader.Address {
+		// No member reports where it reaches the leader, so only the port can be checked.
+		if port := portOf(address); port == portOf(leader.Address) || port == portOf(was.Address) {
 			return nil
 		}
-		return fmt.Errorf("%w: %s leads, and its Raft address is %s; to record another name for it, transfer leadership first", raft.ErrInvalidChange, was.ID, leader.Address)
+		return fmt.Errorf("%w: %s leads, and its Raft address is %s; to record another port for it, transfer leadership first", raft.ErrInvalidChange, was.ID, leader.Address)
 	}
 	if err := h.node.EnsureMember(ctx, raft.Member{ID: was.ID, Address: address}); err != nil {
 		return err
@@ -93,6 +95,12 @@ func (h *handler) move(ctx context.Context, was raft.Member, address string, lea
 		}
 	}
 	return fmt.Errorf("%w: %s does not answer at %s, and stays at %s: want its Raft address", raft.ErrInvalidChange, was.ID, address, was.Address)
+}
+
+// portOf returns the port of an address, or "" if it has none.
+func portOf(address string) string {
+	_, port, _ := net.SplitHostPort(address)
+	return port
 }
 
 func (h *handler) answers(ctx context.Context, id raft.NodeID) bool {

@@ -20,17 +20,34 @@ func TestRequestsAreReadAsMeantOrRefused(t *testing.T) {
 	withLeader(t, Options{AllowChanges: true}, func(t *testing.T, s served) {
 		for _, request := range []string{
 			"POST /transfer to=a", `POST /transfer {"to":"a"}`, "POST /transfer?id=a", "POST /transfer?target=a", "POST /transfer?to=a&to=b",
-			"POST /snapshot?id=b", "POST /backup?stale=perhaps", "DELETE /members/a?force=perhaps", "GET /readyz?noleader=perhaps",
+			"POST /snapshot?id=b", "POST /backup?stale=perhaps", "DELETE /members/a?force=perhaps",
+			"POST /transfer a", `POST /transfer "a"`, "POST /transfer?a", "POST /transfer target=a", "POST /transfer?to=a to=b", "POST /snapshot id=b",
 			`POST /members?role=learner {"id":"a"}`, `POST /members {"id":"a","metadata":"zone-a"}`,
 		} {
 			assert.Contains(t, expect(t, s, 400, request), "want ", request)
 		}
+		expect(t, s, 400, "POST /transfer --x\r\nContent-Disposition: form-data; name=\"to\"\r\n\r\nb\r\n--x--\r\n", "Content-Type: multipart/form-data; boundary=x")
 		expect(t, s, 200, "POST /transfer?to=a&token=x {}")
 		expect(t, s, 200, "POST /members \ufeff{\"id\":\"a\"}\r\n")
 		assert.Contains(t, expect(t, s, 200, "GET /readyz?noleader=0"), "leader")
 		assert.Contains(t, expect(t, s, 404, "GET /nothing"), `{"error":`)
 		assert.Contains(t, expect(t, s, 405, "GET /backup"), `takes POST, not GET"}`)
 		assert.Contains(t, expect(t, s, 403, "POST http://localhost/snapshot", "Origin: http://localhost:81"), "reverse proxy")
+	})
+}
+
+func TestHarmlessExtrasAreAccepted(t *testing.T) {
+	withThree(t, func(t *testing.T, all map[raft.NodeID]served) {
+		for _, request := range []string{
+			"POST /transfer?token=s3", "POST /transfer?to=", "POST /transfer token=s3", "POST /transfer?to=c to=c", `POST /transfer?to=b {"to":"b"}`,
+			"POST /snapshot x", "POST /backup x",
+		} {
+			expect(t, all[all["a"].node.Status().Leader], 200, request)
+			time.Sleep(time.Second)
+		}
+		for _, value := range []string{"y", "t", "ok"} {
+			assert.NotContains(t, expect(t, all["a"], 200, "GET /readyz?noleader="+value), "leader")
+		}
 	})
 }
 
@@ -87,6 +104,8 @@ func TestRunningMemberKeepsAnAddressThatWorks(t *testing.T) {
 			assert.Equal(t, "c:1", memberIn(s.node.Status(), "c").Address)
 		}
 		expect(t, all["b"], 200, `POST /members {"id":"c","address":"alias.c:1"}`)
+		expect(t, all["b"], 200, `POST /members {"id":"a","address":"alias.a:1"}`)
+		assert.Equal(t, "alias.a:1", memberIn(all["a"].node.Status(), "a").Address)
 		assert.NotContains(t, expect(t, all["b"], 421, "POST /transfer"), "a:1", "no browser can use that address")
 	})
 }
