@@ -3,6 +3,7 @@ package health
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -26,108 +27,139 @@ type Report struct {
 	Advice   string                 `json:"advice"`
 	Unready  map[raft.NodeID]string `json:"unready"` // why each cannot serve
 
-	// AllServe says that all members serve one state. Some may have damaged files.
+	// AllServe says that all members serve one state. Some may have damaged files, or fail to take snapshots.
 	AllServe bool `json:"-"`
 }
 
 // Of judges what the node with the status own has learned from ClusterStatus.
 func Of(own raft.Status, members []raft.MemberStatus, options raft.ReadyOptions) Report {
 	t := count(members, options)
-	r := Report{State: Degraded, Unready: t.reasons, Headline: t.ofVoters(t.ready, "is ready", "are ready")}
+	r := Report{State: Down, Unready: t.reasons}
 	switch needed := quorum.Majority(t.voters); {
 	case HasStopped(own):
-		r.State, r.Headline = Down, fmt.Sprintf("%s has stopped", own.ID)
+		r.Headline = fmt.Sprintf("%s has stopped", own.ID)
 		r.Advice = "The cluster may be fine: ask another member. The log of this node says why it stopped."
 	case len(members) == 0:
-		r.State, r.Headline = Down, fmt.Sprintf("%s knows no members yet", own.ID)
+		r.Headline = fmt.Sprintf("%s knows no members yet", own.ID)
 		r.Advice = "Ask another member, or add this node to the cluster."
-	case Leader(members).ID == "":
-		r.State, r.Advice = Down, t.adviceWithoutLeader(own)
-		r.Headline = t.ofVoters(t.running, "runs", "run") + ", and none leads"
+	case t.leader.ID == "":
+		r.Headline, r.Advice = t.ofVoters(t.running, "runs", "run")+", and none leads", t.adviceWithoutLeader(own)
 		if t.running < needed {
 			r.Headline = fmt.Sprintf("%s, %d are needed", t.ofVoters(t.running, "runs", "run"), needed)
 		}
+		if witness := witnessOfLeader(own, members); witness.ID != "" && t.voters-t.unable >= needed {
+			r.State, r.Headline = Degraded, fmt.Sprintf("%s does not reach the leader %s, which %s follows", own.ID, witness.Leader, witness.ID)
+			r.Advice = fmt.Sprintf("If it lasts, repair the link between %s and %s.", own.ID, witness.Leader) + stopNoOther
+		}
+	case t.unable > 0 && t.voters-t.unable < needed:
+		r.Headline = fmt.Sprintf("%s, %d are needed", t.ofVoters(t.voters-t.unable, "can store entries", "can store entries"), needed)
+		r.Advice = t.adviceForUnready()
+	default:
+		r = t.withQuorum()
+	}
+	return r
+}
+
+// withQuorum judges a cluster whose leader can commit.
+func (t tally) withQuorum() Report {
+	r := Report{State: Degraded, Unready: t.reasons, Headline: t.ofVoters(t.ready, "is ready", "are ready")}
+	switch failing := t.with[raft.CauseSnapshotFailed]; {
 	case len(t.foreign) > 0:
 		r.Headline += ", and there is a second cluster"
 		r.Advice = "Another cluster answers for " + list(t.foreign) + ". Keep one cluster and let the other nodes join it with empty directories, or correct Peers."
 	case t.isSplit:
 		r.Headline += ", and their states differ"
 		r.Advice = "No majority agrees. Find out why the state machine is not deterministic."
-	case len(t.diverged) > 0:
-		r.Advice = "The state of " + list(t.diverged) + " differs from the majority's. Find the cause, then replace its data with an empty directory."
-	case len(t.silent) > 0:
-		r.Advice = "Start or reconnect " + list(t.silent) + ". Stop no other member meanwhile."
-	case len(t.waiting) > 0:
-		r.Advice = "Wait for " + list(t.waiting) + ", and stop no other member meanwhile. If it lasts, read the reason."
+	case len(t.reasons) > 0:
+		if r.Advice = t.adviceForUnready(); t.ready == t.voters {
+			r.Headline += ", but not " + list(slices.Collect(maps.Keys(t.reasons)))
+		}
+		if t.ready < t.voters || len(t.with[raft.CauseNotVoting]) > 0 {
+			r.Advice += stopNoOther
+		}
 	case len(t.damaged) > 0:
+		r.Headline += ", and files are damaged"
 		r.AllServe, r.Advice = true, "Files of "+list(t.damaged)+" are damaged. Repair them, and check the hardware."
+	case len(failing) > 0:
+		r.Headline += ", and snapshots fail"
+		r.AllServe, r.Advice = true, fmt.Sprintf(snapshotAdvice, list(failing))
+	case slices.Contains(t.leader.Causes, raft.CausePeerRefused): // a follower keeps this cause until that member calls it
+		r.Headline += ", and the leader refuses a node"
+		r.AllServe, r.Advice = true, fmt.Sprintf("A second process may use the ID of a member. Read the reason of %s, and stop that process.", t.leader.ID)
 	default:
 		r.AllServe, r.State = true, Healthy
 	}
-	if t.voters > 0 && t.ready == 0 {
+	if t.ready == 0 || slices.Contains(t.leader.Causes, raft.CauseApplyStalled) {
 		r.State = Down
 	}
 	return r
 }
 
-// tally counts the voters, and sorts all members by what is wrong with them.
-type tally struct {
-	voters, running, ready                      int
-	silent, waiting, diverged, damaged, foreign []raft.NodeID
-	isSplit, isMajorityLost                     bool
-	reasons                                     map[raft.NodeID]string
+const (
+	diskAdvice     = "Writes to the disk hang on %s. Check the disk, and the limit of open files."
+	snapshotAdvice = "Snapshots fail on %s. Read the reason, and check the free disk space and the state machine."
+	stopNoOther    = " Stop no other member meanwhile."
+)
+
+// remedies are for causes that waiting does not end, in order of urgency.
+var remedies = []struct {
+	cause  raft.Cause
+	advice string
+}{
+	{raft.CauseDiskStalled, diskAdvice},
+	{raft.CauseSnapshotFailed, snapshotAdvice},
+	{raft.CauseApplyStalled, "Apply does not return on %s. Find out why from a goroutine dump, then restart the process."},
+	{raft.CauseNotAdmitted, "The last request to join has failed on %s. If it lasts, read the reason and check Config.Admit."},
+	{raft.CauseNoLeader, "No leader is known on %s. If it lasts, repair the link to the leader."},
 }
 
-func count(members []raft.MemberStatus, options raft.ReadyOptions) tally {
-	t := tally{reasons: map[raft.NodeID]string{}}
-	for _, m := range members {
-		id, s, votes := m.Member.ID, m.Status, 0
-		if m.Member.Role == raft.Voter || m.Member.Role == raft.Leaving {
-			votes = 1
-		}
-		t.voters += votes
-		switch err := s.Readiness(options).Err(); {
-		case IsEmpty(m):
-			t.waiting, t.reasons[id] = append(t.waiting, id), string(id)+" has no data, and waits to be added"
-		case m.Err != nil:
-			t.silent, t.reasons[id] = append(t.silent, id), strings.TrimPrefix(m.Err.Error(), "raft: ")
-		case HasStopped(s):
-			t.silent, t.reasons[id] = append(t.silent, id), s.Reason
-		case err != nil:
-			t.waiting, t.reasons[id] = append(t.waiting, id), err.Error()
-			t.running += votes
-		default:
-			t.running, t.ready = t.running+votes, t.ready+votes
-		}
-		if HasDiverged(s) {
-			t.diverged = append(t.diverged, id)
-		}
-		if s.Scrub != nil && s.Scrub.Found != "" {
-			t.damaged = append(t.damaged, id)
-		}
-		t.foreign = append(t.foreign, s.OtherCluster...)
-		t.isSplit = t.isSplit || s.Comparison != nil && s.Comparison.Split
-		t.isMajorityLost = t.isMajorityLost || slices.Contains(s.Causes, raft.CauseMajorityLost)
+// adviceForUnready says what to do about the members that are not ready, while there is a leader.
+func (t tally) adviceForUnready() string {
+	var advice []string
+	if len(t.diverged) > 0 {
+		advice = append(advice, "The state of "+list(t.diverged)+" differs from the majority's. Find the cause, then replace its data with an empty directory.")
 	}
-	return t
-}
-
-func (t tally) ofVoters(n int, singular, plural string) string {
-	if n == 1 {
-		plural = singular
+	if len(t.silent) > 0 {
+		advice = append(advice, "Start or reconnect "+list(t.silent)+".")
 	}
-	return fmt.Sprintf("%d of %d voters %s", n, t.voters, plural)
+	rest := slices.DeleteFunc(slices.Clone(t.waiting), func(id raft.NodeID) bool { return slices.Contains(t.diverged, id) })
+	for _, remedy := range remedies {
+		lacksCause := func(id raft.NodeID) bool { return !slices.Contains(t.with[remedy.cause], id) }
+		if ids := slices.DeleteFunc(slices.Clone(rest), lacksCause); len(ids) > 0 {
+			advice = append(advice, fmt.Sprintf(remedy.advice, list(ids)))
+			rest = slices.DeleteFunc(rest, func(id raft.NodeID) bool { return !lacksCause(id) })
+		}
+	}
+	if len(rest) > 0 {
+		advice = append(advice, "Wait for "+list(rest)+". If it lasts, read the reason.")
+	}
+	return strings.Join(advice, " ")
 }
 
 func (t tally) adviceWithoutLeader(own raft.Status) string {
-	switch {
-	case t.isMajorityLost:
+	switch stalled := t.with[raft.CauseDiskStalled]; {
+	case len(t.with[raft.CauseMajorityLost]) > 0:
 		return `A majority of the voters has lost its data. Bring those disks back, or see "raftctl help recover".`
-	case t.running >= quorum.Majority(t.voters) || len(t.silent) == 0:
-		return "Wait for the election. If it lasts, read the reasons of the voters."
+	case t.running < quorum.Majority(t.voters) && len(t.silent) > 0:
+		return fmt.Sprintf(`Start or reconnect %s. If only %s is cut off, ask another member. If a majority is lost for good, see "raftctl help recover".`, list(t.silent), own.ID)
+	case len(stalled) > 0:
+		return fmt.Sprintf(diskAdvice, list(stalled))
 	default:
-		return fmt.Sprintf(`Start %s. If they run, %s is cut off: ask one of them. If they are lost for good, see "raftctl help recover".`, list(t.silent), own.ID)
+		return "Wait for the election. If it lasts, read the reasons of the voters."
 	}
+}
+
+// witnessOfLeader returns the status of another member that follows a leader in the latest term, if
+// that leader has not answered. Otherwise it returns the zero value.
+func witnessOfLeader(own raft.Status, members []raft.MemberStatus) raft.Status {
+	for _, m := range members {
+		s := m.Status
+		refutes := func(other raft.MemberStatus) bool { return other.Status.Term > s.Term || other.Status.ID == s.Leader }
+		if s.Leader != "" && s.ID != own.ID && !slices.ContainsFunc(members, refutes) {
+			return s
+		}
+	}
+	return raft.Status{}
 }
 
 func list(ids []raft.NodeID) string {
