@@ -28,7 +28,7 @@ async function perform(element, label, id, change) {
 
 function failureText(error) {
   if (error instanceof TypeError) return `the connection failed, so the outcome is unknown (${error.message}).`;
-  if (error.status !== 421) return error.message;
+  if (error.status !== 421) return error.message.replace("?force=true", '"raftctl remove -force"'); // the page forces nothing
   // The node's own words name the leader's Raft address, which a browser cannot use.
   return `this node does not lead, and nothing has changed. Use the page of ${latest.leader?.id ?? "the leader"}, or set Config.ForwardAll.`;
 }
@@ -67,12 +67,20 @@ function actionButtons(id) {
   }));
 }
 
+// removalObstacle says why the leader would refuse to remove a member, if it would.
+function removalObstacle(id, leader, members) {
+  const others = leader.members.filter(m => m.id !== id && m.role === "voter");
+  const works = voter => members.some(m => m.member.id === voter.id && (m.status || m.peer && !m.peer.trouble));
+  if (!others.length) return "It is the only voter.";
+  return 2 * others.filter(works).length <= others.length && "No working majority would be left.";
+}
+
 function memberButtons(id) {
   if (!options.allow_changes) return [];
   const withLeader = obstacle => ({ leader, members }) => {
     const m = members.find(m => m.member.id === id);
     if (!leader) return "This needs a leader.";
-    return m.removed ? "It is not a member." : obstacle(m, leader);
+    return m.removed ? "It is not a member." : obstacle(m, leader, members);
   };
   return [
     ...actionButtons(id),
@@ -83,7 +91,7 @@ function memberButtons(id) {
     }),
     button("remove", id, {
       change: () => request("members/" + encodeURIComponent(id), { method: "DELETE" }),
-      obstacle: withLeader((_, leader) => !leader.members.some(m => m.id !== id && m.role === "voter") && "It is the only voter."),
+      obstacle: withLeader((_, leader, members) => removalObstacle(id, leader, members)),
       question: `Remove ${id} from the cluster?`,
     }),
   ];

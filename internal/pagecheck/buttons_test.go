@@ -3,6 +3,7 @@ package pagecheck
 import (
 	"context"
 	"errors"
+	"net/http"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -104,4 +105,31 @@ func TestFailureCoversNothing(t *testing.T) {
 	b.submitMember("db-2", "db-1:7000", "learner")
 	b.awaitText("#notice.failed", "add db-2: raft: ")
 	b.checkLayouts("failure")
+}
+
+func TestOnlyTheDeadVoterCanBeRemoved(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 3, nil)
+	b := c.open("db-1")
+	c.stop("db-3")
+	b.awaitHeadline("Degraded", "2 of 3")
+	b.awaitButtons(card("db-1"), "")
+	b.awaitButtons(card("db-2"), "make leader")
+	b.awaitButtons(card("db-3"), "remove")
+}
+
+func TestRefusedRemovalAdvisesRaftctl(t *testing.T) {
+	t.Parallel()
+	handler := startCluster(t, 3, nil).handler("db-1")
+	b := open(t, serve(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodDelete {
+			http.Error(w, `{"error":"use ?force=true to do it anyway"}`, http.StatusBadRequest)
+			return
+		}
+		handler.ServeHTTP(w, r)
+	}))
+	b.expectFailedRequests()
+	b.awaitButtons(card("db-2"), "make leader,remove")
+	b.clickAndAnswer(button("remove", "db-2"), true)
+	b.awaitText("#notice.failed", `use "raftctl remove -force" to do it anyway`)
 }
