@@ -7,6 +7,7 @@ import (
 	"net/http/httptest"
 	"net/url"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -96,4 +97,18 @@ func TestPageOutlivesAllNodes(t *testing.T) {
 	require.Equal(t, http.StatusServiceUnavailable, v.request("GET", "localhost/status").Code)
 	require.Equal(t, http.StatusForbidden, v.request("GET", "other.test/cluster").Code)
 	require.Empty(t, v.press("start", "node2"))
+}
+
+func TestNodesThatAreCutOffAreNotCalledStopped(t *testing.T) {
+	v := visit(t)
+	v.leaderOf(3, "")
+	require.Empty(t, v.press("cut off", "node2"))
+	require.Empty(t, v.press("cut off", "node3"))
+	var summary string
+	require.Eventually(t, func() bool {
+		summary = v.request("GET", "localhost/summary").Body.String()
+		return strings.Contains(summary, `"state":"down"`)
+	}, time.Minute, 20*time.Millisecond)
+	require.Contains(t, summary, `"headline":"no write commits, with node2, node3 cut off"`)
+	require.Contains(t, summary, `"advice":"Reconnect node2, node3."`)
 }

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"slices"
+	"strings"
 
 	"github.com/raft/raft"
 )
@@ -26,10 +27,27 @@ func (c *cluster) serveSummary(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	summary["members"], summary["disabled"] = c.statuses(), c.disabledButtons()
+	if cut := c.cutOffNodes(); cut != "" && summary["state"] == "down" { // the judge cannot tell them from stopped ones
+		summary["headline"], summary["advice"] = "no write commits, with "+cut+" cut off", "Reconnect "+cut+"."
+		if slices.ContainsFunc(c.statuses(), func(m raft.MemberStatus) bool { return m.Err != nil && m.Member.Role == raft.Voter }) {
+			summary["advice"] = "Reconnect " + cut + ", and start or thaw the voters that do not answer."
+		}
+	}
 	if !runs {
 		summary["state"], summary["headline"], summary["advice"] = "down", "no node runs", "Start or thaw a majority of the voters."
 	}
 	reply(w, answer.Code, summary)
+}
+
+// cutOffNodes lists the nodes that run and are cut off.
+func (c *cluster) cutOffNodes() string {
+	var ids []string
+	for _, m := range c.statuses() {
+		if m.Err == nil && c.faults.of(c.peers[m.Member.ID]) == cutOff {
+			ids = append(ids, string(m.Member.ID))
+		}
+	}
+	return strings.Join(ids, ", ")
 }
 
 // frontOrStopped returns the front node or, if none answers, one that is stopped or frozen.
