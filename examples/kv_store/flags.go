@@ -71,6 +71,7 @@ type options struct {
 	entries int                    // -snapshot-entries; 0: as raft has it
 	repair  bool                   // -repair
 	leases  bool                   // -lease-reads
+	hosts   []string               // -hosts
 	listen  [2]string              // the hosts to listen on for nodes and for clients; empty: that of the address
 }
 
@@ -140,6 +141,7 @@ func parseFlags(args []string, stderr io.Writer) (options, error) {
 	repair := flags.Bool("repair", false, "set a damaged log or snapshot aside, and get the data from the other members")
 	leases := flags.Bool("lease-reads", false, "answer ?consistency=lease by the leader's clock; a killed leader is then replaced\nonly after an election timeout")
 	listen := flags.String("listen", "", "listen on this `host`, such as 0.0.0.0, in place of the hosts in the node's addresses")
+	hosts := flags.String("hosts", "", "further DNS `names` under which browsers may make changes, such as kv-client,kv.example.com;\nthe host of -http, localhost and IP addresses always work")
 	peers := flags.String("peers", defaultPeers, "the nodes that found the cluster, the same on each: `id=raft=http,...`")
 	if err := flags.Parse(join.attach(args)); err != nil {
 		return options{}, err // the flag package has written it
@@ -157,6 +159,12 @@ func parseFlags(args []string, stderr io.Writer) (options, error) {
 	o.leases, o.listen = *leases, [2]string{*listen, *listen}
 	if _, _, err := net.SplitHostPort(*listen); err == nil {
 		problem("-listen %s: want a host without a port, such as 0.0.0.0", *listen)
+	}
+	if *hosts != "" {
+		o.hosts = splitList(*hosts)
+	}
+	if strings.ContainsAny(*hosts, ":/") {
+		problem("-hosts %s: want names without a scheme or a port", *hosts)
 	}
 	o.fillHosts(raft.NodeID(*id), raftAddress, httpAddress)
 	var localErr error

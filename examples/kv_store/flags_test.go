@@ -24,6 +24,7 @@ func TestAddressesAreReadAsMeant(t *testing.T) {
 	for args, want := range map[string]string{
 		"-id|d|-join|h:1": "want id=address", "-id|d|-join|a=http://h:1": "without a scheme", "-id|d|-join|a=h:1,a=h:2": "twice",
 		"-id|d|-join=": "want id=address", "-peers|,": "want id=raft=http", "-listen|:7000": "without a port",
+		"-hosts|kv:8001": "without a scheme or a port",
 	} {
 		_, err := parseFlags(strings.Split(args, "|"), io.Discard)
 		require.ErrorContains(t, err, want, args)

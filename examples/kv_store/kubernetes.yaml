@@ -82,6 +82,7 @@ spec:
             - -raft=$(POD_NAME).kv.$(POD_NAMESPACE).svc:5001
             - -http=$(POD_NAME).kv.$(POD_NAMESPACE).svc:8001
             - -listen=0.0.0.0
+            - -hosts=kv-client,kv-client.$(POD_NAMESPACE),kv-client.$(POD_NAMESPACE).svc,kv-client.$(POD_NAMESPACE).svc.cluster.local
             - -join=kv-0=kv-0.kv.$(POD_NAMESPACE).svc:5001,kv-1=kv-1.kv.$(POD_NAMESPACE).svc:5001,kv-2=kv-2.kv.$(POD_NAMESPACE).svc:5001
             - -data=/data
             - -repair

@@ -9,6 +9,7 @@
 //	members.go   the part of it that changes the members
 //	redirect.go  followers send clients to the leader
 //	admin.go     /raft/: the live page, metrics, and what raftctl calls
+//	browsers.go  other sites cannot make changes through a browser
 //	main.go      the wiring of all that to raft, start and stop
 //	flags.go     the command line
 //
@@ -131,6 +132,7 @@ func serve(ctx context.Context, o options, logger *zap.Logger, stdout io.Writer)
 		if err != nil {
 			return err // parseFlags has checked it: a mistake in this program
 		}
+		r.web.Handler = guardBrowsers(append([]string{hostOf(m.http)}, o.hosts...), r.web.Handler)
 		replicas = append(replicas, r)
 	}
 	var running sync.WaitGroup

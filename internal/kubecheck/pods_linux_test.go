@@ -71,7 +71,7 @@ func (p *pods) start(i int) {
 	for j := range int(*p.set.Spec.Replicas) + 1 {
 		args = strings.ReplaceAll(args, p.name(j)+"."+p.peers.Name+".test.svc", p.ip(j))
 	}
-	require.NotContains(p, args, ".svc", "a name that no pod has")
+	require.NotContains(p, strings.ReplaceAll(args, p.clients.Name+".test.svc", ""), ".svc", "a name that no pod or Service has")
 	args = strings.NewReplacer("0.0.0.0", p.ip(i), container.VolumeMounts[0].MountPath, p.volumes[i]).Replace(args)
 	pod := exec.Command(p.image+p.entrypoint, strings.Split(args, "\n")...)
 	pod.Stderr = p.Output()
