@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"net/url"
 	"slices"
@@ -190,14 +191,25 @@ func (a *api) removeMember(w http.ResponseWriter, r *http.Request) {
 // transfer has another voter lead.
 func (a *api) transfer(w http.ResponseWriter, r *http.Request) {
 	query, err := readQuery(r, "to")
-	if r.ContentLength > int64(len("{}")) {
-		err = errors.New("want /transfer?to=id, without a body")
+	if err == nil && query.Get("to") == "" {
+		err = a.checkNoSuccessorIn(r.Body)
 	}
 	if err != nil {
 		refuse(w, http.StatusBadRequest, err)
 		return
 	}
 	a.answerChange(w, r, a.node.TransferLeadership(r.Context(), raft.NodeID(query.Get("to"))))
+}
+
+// checkNoSuccessorIn refuses a body with a field or with the id of a member. Ignoring it would let any voter lead.
+func (a *api) checkNoSuccessorIn(body io.Reader) error {
+	data, err := io.ReadAll(io.LimitReader(body, maxHeaderBytes))
+	text := strings.Trim(string(data), "\" \r\n")
+	isNamed := func(m raft.Member) bool { return string(m.ID) == text }
+	if err != nil || strings.ContainsAny(text, "=:") || slices.ContainsFunc(a.node.Status().Members, isNamed) {
+		return errors.New("want /transfer?to=id, without a body")
+	}
+	return nil
 }
 
 // lastAsLongAsItTakes lifts the deadlines of the server for a request: a newcomer may

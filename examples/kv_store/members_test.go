@@ -245,3 +245,16 @@ func testRefusedChanges(t *testing.T, curl *http.Client, addresses []string) {
 	require.Equal(t, 404, do(t, curl, addresses[1], "DELETE", "/members/x", "").code)
 	require.Equal(t, 404, do(t, curl, addresses[1], "POST", "/transfer?to=x", "").code)
 }
+
+func TestSuccessorInTheBodyIsNotOverlooked(t *testing.T) {
+	for request, want := range map[string]int{
+		"/transfer to=b": 400, `/transfer {"to":"b"}`: 400, "/transfer b": 400,
+		"/transfer {}": 200, "/transfer x": 200, "/transfer?to= ": 200, "/transfer?to=b to=b": 200,
+	} {
+		target, content, _ := strings.Cut(request, " ")
+		r, w := httptest.NewRequest("POST", target, strings.NewReader(content)), httptest.NewRecorder()
+		r.ContentLength = -1 // chunked
+		(&api{failingNode{}, newStore(), nil, time.Second}).ServeHTTP(w, r)
+		require.Equal(t, want, w.Code, request)
+	}
+}
