@@ -71,6 +71,7 @@ type options struct {
 	entries int                    // -snapshot-entries; 0: as raft has it
 	repair  bool                   // -repair
 	leases  bool                   // -lease-reads
+	mayMove bool                   // a node with -join has named no address, so it may use any port
 	hosts   []string               // -hosts
 	listen  [2]string              // the hosts to listen on for nodes and for clients; empty: that of the address
 }
@@ -167,6 +168,7 @@ func parseFlags(args []string, stderr io.Writer) (options, error) {
 		problem("-hosts %s: want names without a scheme or a port", *hosts)
 	}
 	o.fillHosts(raft.NodeID(*id), raftAddress, httpAddress)
+	o.mayMove = len(o.ask) > 0 && *raftAddress+*httpAddress+o.ask[raft.NodeID(*id)] == ""
 	var localErr error
 	if o.local, localErr = o.pick(raft.NodeID(*id), *raftAddress, *httpAddress); localErr != nil {
 		problems = append(problems, localErr)
@@ -246,7 +248,7 @@ func (o options) founder(id raft.NodeID) (member, bool) {
 func (o options) pick(id raft.NodeID, raftAddress, httpAddress string) ([]member, error) {
 	raftAddress = cmp.Or(raftAddress, o.ask[id])
 	m, isFounder := o.founder(id)
-	if isFounder && cmp.Or(raftAddress, m.raft) == m.raft { // it keeps its ports, also with -join
+	if isFounder && cmp.Or(raftAddress, m.raft) == m.raft { // it keeps its ports, also with -join if they are free
 		raftAddress, httpAddress = m.raft, cmp.Or(httpAddress, m.http)
 	}
 	switch {

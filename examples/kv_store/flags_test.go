@@ -2,6 +2,7 @@ package main
 
 import (
 	"io"
+	"net"
 	"strings"
 	"testing"
 
@@ -29,4 +30,25 @@ func TestAddressesAreReadAsMeant(t *testing.T) {
 		_, err := parseFlags(strings.Split(args, "|"), io.Discard)
 		require.ErrorContains(t, err, want, args)
 	}
+}
+
+func TestJoiningFounderMovesIfItsPortIsTaken(t *testing.T) {
+	taken, err := net.Listen("tcp", anyPort)
+	require.NoError(t, err)
+	defer taken.Close()
+	address := taken.Addr().String()
+	args := []string{"-id", "c", "-join", "x=127.0.0.1:1", "-peers", "c=" + address + "=" + withHost("localhost", address)}
+	o, err := parseFlags(append(args, "-listen", "127.0.0.1"), io.Discard)
+	require.NoError(t, err)
+	listeners, err := listenAll(o)
+	require.NoError(t, err)
+	for use, advertised := range []string{o.local[0].raft, o.local[0].http} {
+		require.Equal(t, listeners["c"][use].Addr().String(), advertised)
+		require.NoError(t, listeners["c"][use].Close())
+	}
+
+	o, err = parseFlags(append(args, "-raft", address), io.Discard)
+	require.NoError(t, err)
+	_, err = listenAll(o)
+	require.Error(t, err, "an address that was asked for stays")
 }

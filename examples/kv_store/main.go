@@ -163,6 +163,10 @@ func listenAll(o options) (map[raft.NodeID][2]net.Listener, error) {
 		var pair [2]net.Listener
 		for use, address := range []*string{&o.local[i].raft, &o.local[i].http} {
 			l, err := net.Listen("tcp", o.listenAddress(use, *address))
+			if err != nil && o.mayMove {
+				*address = anyPort
+				l, err = net.Listen("tcp", o.listenAddress(use, anyPort))
+			}
 			if err != nil {
 				problems = append(problems, fmt.Errorf("node %s, %s: %w", m.id, []string{"raft", "http"}[use], err))
 				continue
