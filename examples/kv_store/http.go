@@ -272,7 +272,7 @@ func (a *api) fail(w http.ResponseWriter, r *http.Request, err error) {
 	var refused *raft.ApplyError
 	leader := "" // its HTTP address, if this node knows it
 	if errors.As(err, &notLeader) {
-		leader = a.webs(a.node.Status().Members)[notLeader.Leader]
+		leader = a.awaitWeb(r.Context(), notLeader.Leader)
 	}
 	switch {
 	case leader != "":

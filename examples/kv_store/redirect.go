@@ -2,9 +2,30 @@ package main
 
 import (
 	"context"
+	"time"
 
 	"github.com/raft/raft"
 )
+
+// awaitWeb returns where clients reach a leader, or "" if that stays unknown. A node with -join enters
+// its address into the log itself, so the first leader of a cluster leads a moment before that.
+func (a *api) awaitWeb(ctx context.Context, leader raft.NodeID) string {
+	ctx, cancel := context.WithTimeout(ctx, a.timeout)
+	defer cancel()
+	ticker := time.NewTicker(20 * time.Millisecond)
+	defer ticker.Stop()
+	for {
+		s := a.node.Status()
+		if web, isMember := a.webs(s.Members)[leader]; web != "" || !isMember || s.Leader != leader {
+			return web
+		}
+		select {
+		case <-ticker.C:
+		case <-ctx.Done():
+			return ""
+		}
+	}
+}
 
 // leaderOnly is a node that refuses writes and changes unless it leads, so that the API redirects its
 // clients. The node itself would forward them, because the live page needs Config.ForwardAll.

@@ -128,7 +128,10 @@ func TestPodsStartRollScaleAndRestore(t *testing.T) {
 	for i := range replicas {
 		p.await(i, p.container().ReadinessProbe)
 	}
-	require.Eventually(t, func() bool { _, ok := request("PUT", p.url(0, "/kv/hello"), "world"); return ok }, time.Minute, 100*time.Millisecond)
+	for i := range replicas {
+		answer, ok := request("PUT", p.url(i, "/kv/hello"), "world")
+		require.True(t, ok, "ready pod %d takes no write: %s", i, answer)
+	}
 
 	for i := range replicas {
 		if p.stop(i); i > 0 {
