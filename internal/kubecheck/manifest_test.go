@@ -1,6 +1,7 @@
 package kubecheck
 
 import (
+	"fmt"
 	"os"
 	"slices"
 	"strings"
@@ -85,4 +86,14 @@ func TestObjectsFitTogether(t *testing.T) {
 	require.Contains(t, m.container().Args, "-data="+m.container().VolumeMounts[0].MountPath)
 	require.Contains(t, strings.Join(m.container().Args, " "), "-hosts="+m.clients.Name+",")
 	require.Contains(t, readExample(t, "Dockerfile"), "-t "+m.container().Image)
+}
+
+// Local processes show neither of these, because they have an address and own their directories.
+func TestPodCanListenAndWriteItsVolume(t *testing.T) {
+	m := readManifest(t)
+	require.Contains(t, m.container().Args, "-listen=0.0.0.0", "a new pod's name does not resolve yet, and port-forward calls localhost")
+	security := m.set.Spec.Template.Spec.SecurityContext
+	require.NotNil(t, security.RunAsUser)
+	require.NotNil(t, security.FSGroup, "a new volume belongs to root")
+	require.Contains(t, readExample(t, "Dockerfile"), fmt.Sprintf("USER %d:%d\n", *security.RunAsUser, *security.FSGroup))
 }
