@@ -34,7 +34,7 @@ const usage = `Usage:
 
 Each node keeps its data in a directory of its own, a.raft for node a, and goes
 on from there when it is started again, however it ended before. The first start
-makes the directory, and -peers says who founds the cluster. Later starts want
+makes the directory, and -peers says who creates the cluster. Later starts want
 the same directory and the same -peers. A node whose directory is lost does not
 count any more: start it with -join and another member, and it comes back by itself.
 The process of a node that is taken out ends, with exit status 0. From
@@ -143,7 +143,7 @@ func parseFlags(args []string, stderr io.Writer) (options, error) {
 	leases := flags.Bool("lease-reads", false, "answer ?consistency=lease by the leader's clock; a killed leader is then replaced\nonly after an election timeout")
 	listen := flags.String("listen", "", "listen on this `host`, such as 0.0.0.0, in place of the hosts in the node's addresses")
 	hosts := flags.String("hosts", "", "further DNS `names` under which browsers may make changes, such as kv-client,kv.example.com;\nthe host of -http, localhost and IP addresses always work")
-	peers := flags.String("peers", defaultPeers, "the nodes that found the cluster, the same on each: `id=raft=http,...`")
+	peers := flags.String("peers", defaultPeers, "the nodes that create the cluster, the same on each: `id=raft=http,...`")
 	if err := flags.Parse(join.attach(args)); err != nil {
 		return options{}, err // the flag package has written it
 	}

@@ -153,7 +153,7 @@ func TestPodsStartRollScaleAndRestore(t *testing.T) {
 		p.stop(i)
 		p.newVolume(i)
 	}
-	p.raftctl("restore", backup, p.volumes[0], p.name(0), fmt.Sprint(p.ip(0), ":", p.peers.Spec.Ports[0].Port))
+	p.run("sh", "-c", `cat "$0" | "$@"`, backup, p.image+"/bin/raftctl", "restore", "-", p.volumes[0], p.name(0), fmt.Sprint(p.ip(0), ":", p.peers.Spec.Ports[0].Port))
 	for i := range replicas {
 		p.start(i)
 	}
