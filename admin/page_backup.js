@@ -3,7 +3,7 @@
 
 // The handler refuses these backups unless the request has the flag. Its error names the flag.
 const backupRisks = [
-  { flag: "diverged", status: 409, problem: "has a state that differs from the majority's" },
+  { flag: "diverged", status: 409, problem: "has a state that differs from that of other members" },
   { flag: "stale", status: 503, problem: "is not up to date with the leader, so acknowledged writes may be missing" },
 ];
 
@@ -48,7 +48,7 @@ async function downloadBackup() {
   const name = /filename="?([^";]+)/.exec(header("Content-Disposition"))?.[1] ?? "raft.backup";
   saveFile(blob, name);
   const warnings = [];
-  if (flags.includes("diverged")) warnings.push("Its state differs from the majority's.");
+  if (flags.includes("diverged")) warnings.push("Its state differs from that of other members.");
   if (header("Raft-Current") !== "true") {
     const reason = header("Raft-Has-Leader") === "false" ? "knows no leader" : "is not known to be up to date";
     warnings.push(`It may be old: ${node} ${reason}, so acknowledged writes may be missing.`);

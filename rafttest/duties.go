@@ -17,7 +17,7 @@ type duty struct {
 const (
 	equalReplicas    = "equal replicas"
 	noClock          = "no dependence on time, order or chance"
-	nothingKept      = "nothing kept that was only lent"
+	nothingKept      = "nothing kept without a copy"
 	restoreReplaces  = "restore replaces everything"
 	snapshotAnywhere = "snapshot and restore at any point"
 )

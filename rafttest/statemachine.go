@@ -27,7 +27,7 @@ const (
 //
 //   - equal replicas
 //   - no dependence on time, order or chance
-//   - nothing kept that was only lent
+//   - nothing kept without a copy
 //   - batches equal single commands
 //   - snapshot and restore at any point
 //   - a snapshot does not change

@@ -9,6 +9,7 @@ import (
 	"net/url"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/backup"
 )
 
 const wholeBackup = "The backup is whole. It covers entry %d of term %d, with %d bytes of state."
@@ -96,7 +97,7 @@ func (r *receiver) receive(ctx context.Context, d download) (retry bool, err err
 	defer d.Body.Close()
 	body := &watchedReader{Reader: d.Body}
 	r.received = d
-	switch r.last, r.size, err = raft.InspectBackup(io.TeeReader(body, r.destination)); {
+	switch r.last, r.size, err = raft.InspectBackup(backup.Entire{Reader: io.TeeReader(body, r.destination)}); {
 	case err == nil:
 		return false, nil
 	case ctx.Err() != nil:

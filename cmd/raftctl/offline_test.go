@@ -51,6 +51,14 @@ func TestLastSurvivorWithADamagedLog(t *testing.T) {
 		s.run("snapshot inspect "+files[0], 0, "is whole")
 		s.run("restore file z z z:1", 0, "^Restored")
 		require.Equal(t, last-2, s.start("z", false).Status().SnapshotIndex)
+		whole, err := os.ReadFile("file")
+		require.NoError(t, err)
+		s.stdin = string(whole) + "\x00\x00"
+		s.run("verify -", 0, "is whole")
+		s.stdin = string(whole) + string(whole)
+		s.run("verify -", exitDamaged, "other bytes follow")
+		s.run("restore - y y y:1", exitDamaged, "other bytes follow")
+		s.run("verify a/0000000000000001.wal", exitFailed, "file of a log")
 		s.stdin = s.run("salvage a -", 0, "^raft.bak")[:100]
 		s.run("verify - -o json", exitDamaged, `^{"damage":\[{"file":"-"`)
 

@@ -8,6 +8,7 @@ import (
 	"os"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/backup"
 )
 
 func (t *tool) openInput(name string) (io.ReadCloser, error) {
@@ -26,7 +27,7 @@ func (t *tool) inspectBackup(context.Context) error {
 		return err
 	}
 	defer file.Close()
-	last, size, err := raft.InspectBackup(file)
+	last, size, err := raft.InspectBackup(backup.Entire{Reader: file})
 	if err != nil {
 		return t.reportDamage(err)
 	}
@@ -42,7 +43,7 @@ func (t *tool) restore(context.Context) error {
 	dir := t.args[1]
 	member := t.member(t.args[2], t.args[3])
 	t.warnOfAddress(member.Address)
-	if err := raft.RestoreBackup(file, dir, member); errors.Is(err, raft.ErrDataDirInUse) {
+	if err := raft.RestoreBackup(backup.Entire{Reader: file}, dir, member); errors.Is(err, raft.ErrDataDirInUse) {
 		return fmt.Errorf("another restore is under way in %s: wait for it to end", dir) // a node's directory is refused as not empty
 	} else if err != nil {
 		return err

@@ -206,7 +206,7 @@ func explain(err error, id raft.NodeID, dir string) error {
 	case errors.Is(err, raft.ErrDataDirInUse):
 		return fmt.Errorf("%w\nanother process has this directory open: end that one, or name another directory with -data", err)
 	case errors.Is(err, raft.ErrCorrupt):
-		return fmt.Errorf("%w\nnothing was changed there. Check the disk. While the others have a leader, start this node with -repair,\nor move its directory away and start it with -join and the members. Otherwise see \"raftctl help verify\"", err)
+		return fmt.Errorf("%w\nnothing was changed there. Check the disk. While the others have a leader, start this node with -repair.\nIf that was refused, move its directory away and start it with -join and the members. Otherwise see \"raftctl help verify\"", err)
 	default:
 		return err
 	}
