@@ -24,6 +24,22 @@ func TestNothingIsAppendedAfterTheSegmentIsDeleted(t *testing.T) {
 	}
 }
 
+func TestNothingIsAppendedAfterTheSegmentIsEmptied(t *testing.T) {
+	for filled := range uint64(40) {
+		disk, options := vfs.NewMemory(), inline(256<<10)
+		options.Prewrite = true
+		log, _, err := Open(disk, "log", options)
+		require.NoError(t, err)
+		next := func(i uint64) Batch { return Batch{Runs: []Run{run(1, i+1, strings.Repeat("x", 10<<10))}} }
+		for i := range filled {
+			require.NoError(t, log.Append(next(i)))
+		}
+		require.NoError(t, log.active().file.Truncate(0))
+		require.ErrorAs(t, log.Append(next(filled)), new(*CorruptError), "after %d batches", filled)
+		require.Error(t, log.Close())
+	}
+}
+
 // Spares and compacted segments hold nothing that counts.
 func TestNeedlessFilesMayBeDeletedOrReplaced(t *testing.T) {
 	for _, replace := range []bool{false, true} {

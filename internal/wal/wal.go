@@ -284,7 +284,13 @@ func (l *Log) write(r *records) error {
 	s := l.active()
 	sum := h.encode(l.buffer, s.salt, l.position)
 	l.pieces[0] = l.buffer
-	l.pieces = append(l.pieces, zeros[:h.length()-int64(len(l.buffer))-bodies], l.ahead(s, l.position+h.length()))
+	ahead := l.ahead(s, l.position+h.length())
+	l.pieces = append(l.pieces, zeros[:h.length()-int64(len(l.buffer))-bodies], ahead)
+	if len(ahead) > 0 { // they may give an emptied file its full size again
+		if err := s.checkName(); err != nil {
+			return l.fail(err)
+		}
+	}
 	if err := l.put(s, l.position); err != nil {
 		return l.fail(err)
 	}
