@@ -21,7 +21,8 @@ type handoverWaiter struct {
 	to    NodeID
 	until time.Duration
 	done
-	leaves bool // this node is about to stop, so it tries the next successor if one is gone
+	leaves bool               // this node is about to stop, so it tries the next successor if one is gone
+	wanted *postponedTransfer // to wait again if the successor turns out not to be ready; nil if this node leaves
 }
 
 // postponedTransfer is a caller whose successor cannot serve yet. The leader takes commands meanwhile.
@@ -42,6 +43,9 @@ func (d *driver) handleTransferWanted(now time.Duration, e transferWanted) {
 
 func (d *driver) handleLeaveWanted(now time.Duration, e leaveWanted) {
 	d.endPostponed(fmt.Errorf("%w: %s stops", ErrTransferFailed, d.core.settings.id))
+	if c := d.core; c.handover != nil && !c.handover.sent {
+		c.endHandover(fmt.Sprintf("%s stops, and chooses its successor anew", c.settings.id))
+	}
 	if to, err := d.successorFor(now, ""); err != nil {
 		d.endWait(e.done, 0, err)
 	} else {
@@ -50,22 +54,25 @@ func (d *driver) handleLeaveWanted(now time.Duration, e leaveWanted) {
 	}
 }
 
-// resumeTransfer hands over once the successor can serve, or is no worse than this node.
+// resumeTransfer hands over once the successor can serve, or is no worse than this node. What a restarted
+// successor reports may arrive only during the handover, which is then taken back.
 func (d *driver) resumeTransfer(now time.Duration) {
-	c, w := d.core, d.reconfiguration.postponed
+	c, r := d.core, &d.reconfiguration
+	if w, h := r.handover, c.handover; w != nil && w.wanted != nil && h != nil && h.to == w.to && !h.sent && c.isWorse(w.to) {
+		c.endHandover(fmt.Sprintf("%s is not ready to serve", w.to))
+		r.handover, r.postponed = nil, w.wanted
+	}
+	w := r.postponed
 	if w == nil {
 		return
 	}
-	to, err := d.successorFor(now, w.to)
-	if err != nil || to == c.settings.id {
+	switch to, err := d.successorFor(now, w.to); {
+	case err != nil || to == c.settings.id:
 		d.endPostponed(err)
-		return
-	}
-	switch theirs := c.knownHandicap(c.peer(to)); {
-	case theirs <= max(c.handicap, handicapSlow):
-		d.reconfiguration.postponed = nil
+	case !c.isWorse(to):
 		d.beginTransfer(now, handoverWanted{to: to, isNamed: w.to != ""}, w.done)
-	case now >= w.until || theirs == handicapDiverged:
+		r.handover.wanted, r.postponed = w, nil
+	case now >= w.until || c.knownHandicap(c.peer(to)) == handicapDiverged:
 		d.endPostponed(fmt.Errorf("%w: %s is not ready to serve, and its status says why", ErrTransferFailed, to))
 	}
 }

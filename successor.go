@@ -36,6 +36,12 @@ func (c *core) knownHandicap(p *progress) handicap {
 	return p.handicap
 }
 
+// isWorse reports whether a follower is known to be unable to serve, and is worse than this leader.
+func (c *core) isWorse(id NodeID) bool {
+	p := c.peer(id)
+	return p != nil && c.knownHandicap(p) > max(c.handicap, handicapSlow)
+}
+
 // handicapOf adds what a leader sees of a follower to what the follower has reported. Earlier releases
 // report nothing.
 func (c *core) handicapOf(now time.Duration, p *progress) handicap {

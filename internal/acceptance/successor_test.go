@@ -184,6 +184,40 @@ func TestTransferWaitsForARestoreWithoutHoldingCommands(t *testing.T) {
 	}
 }
 
+// The leader's last news of b is from before its restart.
+func TestTransferRightAfterARestartWaitsForTheRestore(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startFilled(t, 3, clusterOptions{machine: func(raft.NodeID) raft.StateMachine {
+			return &vault{restoring: func(ctx context.Context) error { return sleep(ctx, time.Minute) }}
+		}})
+		_, err := c.node("b").TakeSnapshot(t.Context())
+		require.NoError(t, err)
+		c.delayAll(time.Millisecond)
+		c.stop("b")
+		c.propose("a", "b lacks this")
+		time.Sleep(2 * electionTimeout)
+		c.start("b")
+		require.ErrorContains(t, c.node("a").TransferLeadership(t.Context(), "b"), "not ready to serve")
+		require.True(t, c.isLeader("a"))
+	})
+}
+
+func TestStopReplacesAHandoverThatWaits(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startFilled(t, 3, clusterOptions{})
+		c.withholdEntries("c")
+		c.propose("a", "c lacks this")
+		node, transferred := c.node("a"), make(chan error)
+		go func() { transferred <- node.TransferLeadership(t.Context(), "c") }()
+		time.Sleep(heartbeat)
+		c.stop("a")
+		require.ErrorIs(t, <-transferred, raft.ErrTransferFailed)
+		require.True(t, c.isLeader("b"))
+	})
+}
+
 func TestLeaderWithAStuckApplyHandsOver(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
