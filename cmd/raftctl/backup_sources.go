@@ -27,6 +27,10 @@ func (r *receiver) fromBestNode(ctx context.Context) error {
 			if !t.stale && slices.ContainsFunc(reached, func(n node) bool { return t.reachesLeader(ctx, n) }) {
 				return joinFailures(failures)
 			}
+			if i := slices.IndexFunc(t.usable(), node.divergesUnderALeader); i >= 0 && !t.stale && !t.diverged {
+				const text = "the state of %s %s, and the other addresses may lack acknowledged writes: ask another member, or accept one of these with -diverged or -stale"
+				return failf(exitUnhealthy, text, t.usable()[i].status.ID, t.usable()[i].divergence())
+			}
 			return r.fromMostAdvanced(ctx, nodes)
 		}
 		retry, err := r.try(ctx, nodes[i], t.requestCurrent)
@@ -123,6 +127,8 @@ func (n node) divergence() string {
 		return ""
 	}
 }
+
+func (n node) divergesUnderALeader() bool { return n.divergence() != "" && n.hasLeader() }
 
 // namesLeaderUnchecked reports whether the node is of version 0.2.0, and names a leader. Its handler
 // does not confirm a backup with that leader, and as a learner it names a dead one for ever.

@@ -101,3 +101,16 @@ func TestBackupWarnsOfASecondCluster(t *testing.T) {
 		s.run("backup f", 0, `Warning: \[b\] of the Peers of a belong to another cluster`)
 	})
 }
+
+// The cluster works, so the backup of a member that is cut off would be old without need.
+func TestDivergedLeaderIsNoReasonForAnOldBackup(t *testing.T) {
+	inBubble(t, func(t *testing.T, s *shell) {
+		s.checksums = map[raft.NodeID]uint64{"a": 2, "b": 1, "c": 1}
+		s.startThree()
+		time.Sleep(75 * time.Second)
+		s.network.Isolate("c")
+		time.Sleep(5 * time.Second)
+		s.run("backup f -addr pipe:1/raft,pipe:3/raft", exitUnhealthy, "-diverged or -stale")
+		s.run("backup f -addr pipe:1/raft,pipe:3/raft -stale", 0, "from c, and may be old")
+	})
+}
