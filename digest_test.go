@@ -127,7 +127,7 @@ func (c *core) hash() uint64 {
 	text(c.leaderAddress)
 	number(c.leaderDisk)
 	flag(c.heardLeader)
-	number(uint64(c.leaderCommit.index), boolToUint(c.leaderCommit.isSettled), boolToUint(c.leaderCommit.isUntold), uint64(c.handicap), uint64(c.namedIn), uint64(c.yieldAt), uint64(len(c.diverged)), boolToUint(c.recompare), boolToUint(c.leaderSeesOtherCluster))
+	number(uint64(c.leaderCommit.index), boolToUint(c.leaderCommit.isSettled), boolToUint(c.leaderCommit.isUntold), uint64(c.handicap), uint64(c.namedIn), uint64(c.yieldAt), uint64(len(c.diverged)), uint64(c.comparedAt), uint64(c.leaderNamesAt), boolToUint(c.recompare), boolToUint(c.leaderSeesOtherCluster))
 	f := c.failover
 	number(uint64(f.term), uint64(f.tried), boolToUint(f.watches), boolToUint(f.isGone), uint64(f.turn), uint64(len(f.held)), uint64(f.heldUntil))
 	number(uint64(c.electionDeadline), c.candidacy, uint64(c.heartbeatDue), c.round, c.readRound, uint64(c.hedgeAt))

@@ -1,6 +1,7 @@
 package raft
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -22,7 +23,7 @@ type Comparison struct {
 	Compared []NodeID `json:"compared"`        // members of this node's ApplicationVersion whose checksum it knows, itself included
 
 	// Differing are the members whose state is not that of a majority of the voters. A member stays
-	// among them until it agrees with a majority, or is removed.
+	// among them until it agrees with a majority, changes its ApplicationVersion or is removed.
 	Differing []NodeID `json:"differing,omitempty"`
 
 	// Split says that the states of other members differ and no majority agrees, so that none can be named.
@@ -100,8 +101,11 @@ func (s *stateSum) unmarshal(data []byte) error {
 
 // isComparisonDue reports whether this node leads and is to begin a comparison.
 func (d *driver) isComparisonDue(now time.Duration) bool {
-	c, p := d.core, &d.comparison
-	return c.role == Leader && (now-p.since >= d.settings.compareInterval || c.recompare) && len(c.configuration.members) > 1 &&
+	c, p, interval := d.core, &d.comparison, d.settings.compareInterval
+	if c.recompare {
+		interval = min(interval, 10*c.settings.electionTimeout)
+	}
+	return c.role == Leader && now-p.since >= interval && len(c.configuration.members) > 1 &&
 		c.handover == nil && !p.viewing && (c.marked <= d.applied || c.marked > c.log.last())
 }
 
@@ -135,7 +139,20 @@ func (d *driver) followDiverged() {
 	if slices.ContainsFunc(r.Differing, isGone) {
 		r.Differing = slices.DeleteFunc(slices.Clone(r.Differing), isGone)
 	}
-	c.diverged = r.Differing
+	c.diverged, c.comparedAt = d.comparisonResult().Differing, r.Index
+}
+
+// comparisonResult returns the last result, with this node among the differing if its leader says so. It may have
+// restarted since, or lack the checksums of others. Its own later agreement with others counts more.
+func (d *driver) comparisonResult() Comparison {
+	r, at, id := d.comparison.result, d.core.leaderNamesAt, d.core.settings.id
+	knowsBetter := r.Index >= at && len(r.Compared) > 1 && !r.Split
+	if at == 0 || knowsBetter || slices.Contains(r.Differing, id) {
+		return r
+	}
+	r.Index, r.Split = cmp.Or(r.Index, at), false
+	r.Differing = slices.Sorted(slices.Values(append(slices.Clip(r.Differing), id)))
+	return r
 }
 
 // scheduleChecksum asks the applier for a checksum if the state is at a mark, and reports whether it
@@ -258,8 +275,8 @@ func (d *driver) judge(now time.Duration) {
 }
 
 // compareSums compares the checksums of the index and version of own. A majority is one of the voters
-// that may run this version: those that have not answered count against it. Only a majority clears a
-// member that was named before.
+// that may run this version: those that have not answered count against it. A member that was named
+// before needs a majority of all voters to be cleared, or else it could clear itself during an upgrade.
 func compareSums(c configuration, sums map[NodeID]stateSum, own stateSum, named []NodeID) (r Comparison, isComplete bool) {
 	r, isComplete = Comparison{Index: own.index, Checksum: own.sum}, true
 	voters, votes, unnamed := c.voters(), map[uint64]int{}, map[uint64]bool{}
@@ -276,10 +293,11 @@ func compareSums(c configuration, sums map[NodeID]stateSum, own stateSum, named 
 	}
 	for _, m := range c.members {
 		sum, isCompared := sums[m.ID].sum, slices.Contains(r.Compared, m.ID)
-		differs := slices.Contains(named, m.ID)
+		isUpgraded := sums[m.ID].index == own.index && !isCompared
+		differs := slices.Contains(named, m.ID) && !isUpgraded
 		for other, agreeing := range votes { // at most one has a majority
 			if isCompared && agreeing >= quorum.Majority(voters) {
-				differs = sum != other
+				differs = sum != other || differs && agreeing < quorum.Majority(c.voters())
 			}
 		}
 		if differs {
@@ -292,12 +310,11 @@ func compareSums(c configuration, sums map[NodeID]stateSum, own stateSum, named 
 	return r, isComplete
 }
 
-// status returns a copy of the last result, or nil if there is none.
-func (p *comparison) status() *Comparison {
-	if p.result.Index == 0 {
+// status returns a copy, or nil if there has been no comparison.
+func (r Comparison) status() *Comparison {
+	if r.Index == 0 {
 		return nil
 	}
-	r := p.result
 	r.Compared, r.Differing = slices.Clone(r.Compared), append([]NodeID(nil), r.Differing...)
 	return &r
 }

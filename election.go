@@ -358,7 +358,7 @@ func (c *core) sendHeartbeat(now time.Duration, p *progress) {
 	c.send(p.id, &Heartbeat{
 		Header: c.header(p.id, p.disk), Term: c.currentTerm, Commit: commit, Match: p.match,
 		Round: c.round, LeaderAddress: c.settings.address, Contacts: p.contacts, Configuration: c.configuration.index,
-		LeaderCommit: c.statedCommit(), OtherCluster: c.leaderSeesOtherCluster,
+		LeaderCommit: c.statedCommit(), OtherCluster: c.leaderSeesOtherCluster, DiffersAt: c.differsAt(p),
 
 		NoLease: c.settings.lease == 0,
 	}, promise{})
@@ -376,6 +376,7 @@ func (c *core) handleHeartbeat(now time.Duration, r *Heartbeat, respond responde
 		c.failover.noteHeartbeat(r)
 		c.leaderCommit.hear(r.LeaderCommit)
 		c.leaderSeesOtherCluster = r.OtherCluster
+		c.leaderNamesAt = r.DiffersAt
 		if r.Match > c.log.last() {
 			c.reply(respond, c.stopOlderCopy(r), promise{})
 			return
@@ -680,6 +681,7 @@ func (c *core) advanceHandover(now time.Duration) {
 		c.endHandover(fmt.Sprintf("%s is not a voter any more", h.to))
 	case now >= h.deadline:
 		c.endHandover(fmt.Sprintf("%s did not take over within %v: it has the log up to %d of %d", h.to, c.settings.electionTimeout, p.match, c.log.last()))
+	case h.isNamed && p.mayHaveRestarted: // its next answer says whether it can serve
 	case !h.sent && p.match == c.log.last():
 		h.sent, c.lease.void = true, true
 		c.send(h.to, &TimeoutNow{Header: c.header(h.to, p.disk), Term: c.currentTerm, Named: h.isNamed}, promise{})

@@ -164,6 +164,8 @@ type Heartbeat struct {
 	LeaderCommit Index
 	// OtherCluster says that the leader has found another cluster, so the receiver checks its Peers too.
 	OtherCluster bool
+	// DiffersAt is the entry of the leader's last [Comparison] if that names the receiver, and otherwise 0.
+	DiffersAt Index
 }
 
 func (m *Heartbeat) fields(c *codec) {
@@ -180,6 +182,7 @@ func (m *Heartbeat) fields(c *codec) {
 	c.flag(&m.NoLease)
 	number(c, &m.LeaderCommit)
 	c.flag(&m.OtherCluster)
+	number(c, &m.DiffersAt)
 }
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].

@@ -101,8 +101,11 @@ type core struct {
 	leaderSeesOtherCluster bool // see [survey]
 
 	handicap handicap // of this node; the driver sets it
-	diverged []NodeID // members whose state is known to differ; the driver sets it
 	namedIn  Term     // the last term in which it campaigned because a caller named it
+
+	diverged      []NodeID // members whose state is known to differ; the driver sets it
+	comparedAt    Index    // the entry of the last comparison; the driver sets it
+	leaderNamesAt Index    // Heartbeat.DiffersAt
 
 	electionDeadline time.Duration // when to campaign, unless this node leads
 	secondWait       time.Duration // the deadline that was set because this process was paused
@@ -130,7 +133,7 @@ type leadership struct {
 	departure    time.Duration // when a leader that is not a voter steps down, unless it is handing over; 0 if it stays
 	preferAt     time.Duration // no handover to a voter of higher priority before
 	yieldAt      time.Duration // no handover because of this node's handicap before
-	recompare    bool          // a diverged member has forgotten that, so states are to be compared at once
+	recompare    bool          // a diverged member may have been healed by a restart, so states are compared early
 }
 
 // coreSettings are the parts of Config that the core needs, and the identity of the node.

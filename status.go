@@ -197,7 +197,7 @@ func (d *driver) statusWith(now time.Duration, applied Index, shortage error) St
 		SnapshotIndex: c.snapshot.Index, SnapshotBytes: d.compaction.size,
 		Receiving:    c.incoming.status(now),
 		Refused:      d.refused,
-		Comparison:   d.comparison.status(),
+		Comparison:   d.comparisonResult().status(),
 		OtherCluster: append([]NodeID(nil), d.survey.foreign...),
 	}
 	s.Fingerprint, s.Founding = c.clusterIdentity()
@@ -298,7 +298,7 @@ func (d *driver) explain(now time.Duration, s *Status, shortage error) {
 		}
 	}
 	s.addReason(CauseOtherCluster, d.survey.finding())
-	s.addReason(CauseStatesDiffer, d.comparison.result.finding())
+	s.addReason(CauseStatesDiffer, d.comparisonResult().finding())
 }
 
 // addBallots says how the present election or pre-election stands.

@@ -20,12 +20,20 @@ const (
 	handicapDiverged handicap = 4 // it would give wrong answers
 )
 
-// hearHandicap records what a follower reports. One that has restarted does not know that it differs.
+// hearHandicap records what a follower reports.
 func (c *core) hearHandicap(p *progress, reported handicap) {
-	if p.handicap == handicapDiverged && reported < handicapDiverged && slices.Contains(c.diverged, p.id) {
+	if p.mayHaveRestarted && slices.Contains(c.diverged, p.id) {
 		c.recompare = true
 	}
 	p.handicap, p.mayHaveRestarted = reported, false
+}
+
+// differsAt returns Heartbeat.DiffersAt for a follower.
+func (c *core) differsAt(p *progress) Index {
+	if !slices.Contains(c.diverged, p.id) {
+		return 0
+	}
+	return c.comparedAt
 }
 
 // knownHandicap returns what a follower has reported, unless a comparison has found worse.

@@ -30,7 +30,7 @@ func asEarlierRelease(t raft.Transport) raft.Transport { return earlierRelease{t
 
 func (t earlierRelease) CallHeartbeat(ctx context.Context, peer raft.NodeID, request *raft.Heartbeat) (*raft.HeartbeatResponse, error) {
 	beat := *request
-	beat.LeaderCommit, beat.OtherCluster = 0, false
+	beat.LeaderCommit, beat.OtherCluster, beat.DiffersAt = 0, false, 0
 	response, err := t.Transport.CallHeartbeat(ctx, peer, &beat)
 	if err != nil {
 		return nil, err
@@ -289,6 +289,65 @@ func TestRestartedMemberStillDiffers(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestMemberLearnsFromItsLeaderThatItDiffers(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startCluster(t, 3, clusterOptions{machine: newSumming})
+		c.diverge("c")
+		c.network.Cut("b", "c")
+		c.network.Cut("c", "b")
+		time.Sleep(70 * time.Second)
+		require.Equal(t, "state", c.failing("c", raft.ReadyOptions{}))
+		require.False(t, c.status("c").Comparison.Split)
+	})
+}
+
+// startWithFlaw starts a cluster in which c is known to differ, until it applies its log again.
+func startWithFlaw(t *testing.T, version *string) *cluster {
+	c := startCluster(t, 3, clusterOptions{machine: newSumming, configure: func(config *raft.Config) { config.ApplicationVersion = *version }})
+	c.lead("a")
+	c.propose("a", "x")
+	c.equal()
+	_, err := c.members["c"].machine.Apply([]byte("not in the log"))
+	require.NoError(t, err)
+	c.eventually(2*time.Minute, "c is named", func() bool { return c.failing("c", raft.ReadyOptions{}) == "state" })
+	time.Sleep(heartbeat)
+	return c
+}
+
+func TestMemberThatARestartHasHealedIsSoonCleared(t *testing.T) {
+	t.Parallel()
+	for _, later := range []string{"1", "2"} {
+		bubble(t, func(t *testing.T) {
+			version := "1"
+			c := startWithFlaw(t, &version)
+			c.stop("c")
+			time.Sleep(electionTimeout)
+			version = later
+			c.start("c")
+			time.Sleep(3 * soon)
+			require.Empty(t, c.failing("c", raft.ReadyOptions{}), later)
+			require.NoError(t, c.node("a").TransferLeadership(t.Context(), "c"), later)
+		})
+	}
+}
+
+func TestDivergedMemberDoesNotClearItselfDuringAnUpgrade(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		version := "1"
+		c := startWithFlaw(t, &version)
+		version = "2"
+		for _, id := range []raft.NodeID{"b", "a"} {
+			c.stop(id)
+			c.start(id)
+			c.awaitReady(id)
+		}
+		time.Sleep(3 * time.Minute)
+		require.Equal(t, "state", c.failing("c", raft.ReadyOptions{}))
+	})
 }
 
 func TestFastFailoverPassesOverASlowMember(t *testing.T) {
