@@ -210,6 +210,11 @@ func startDriver(ctx context.Context, c *core, snapshots *SnapshotStore, durable
 	case applied > c.log.last() && settings.returnsAs != 0:
 		applied, kept = 0, applied
 	case applied > c.log.last():
+		for _, file := range snapshots.files.List() {
+			if file.Err != nil && Index(file.Index) >= applied { // it was restored, and had not replaced the log yet
+				return nil, fmt.Errorf("raft: node %s needs a snapshot, because its state machine has applied entry %d and its log ends at %d: %w", id, applied, c.log.last(), diskError(file.Err))
+			}
+		}
 		return nil, fmt.Errorf("raft: the state machine of node %s has applied entry %d, and its log ends at %d: one of them is another node's, or has lost something", id, applied, c.log.last())
 	}
 	if err := snapshots.clean(); err != nil {

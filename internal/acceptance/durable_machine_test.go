@@ -1,6 +1,8 @@
 package raft_test
 
 import (
+	"errors"
+	"os"
 	"testing"
 	"time"
 
@@ -231,5 +233,29 @@ func TestDurableStateMachineReplacesADamagedSnapshot(t *testing.T) {
 		c.start("a")
 		c.leader()
 		require.Len(t, c.applied("a"), 35)
+	})
+}
+
+// The state machine has restored a leader's snapshot, the power failed before that replaced the log, and
+// then the snapshot was damaged. That is damage, which Repair can mend, and no mix-up of nodes.
+func TestDurableStateMachineAheadByADamagedSnapshot(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		options := archives(nil)
+		options.each, options.ended = directories(t).each, func(*testing.T, raft.NodeID, error) {}
+		c := startCluster(t, 1, options)
+		dir, before := c.config("a").DataDir, t.TempDir()
+		require.NoError(t, os.CopyFS(before, os.DirFS(dir)))
+		c.proposeMany("a", 0, 5)
+		_, err := c.node("a").TakeSnapshot(t.Context())
+		require.NoError(t, err)
+		c.stop("a")
+		require.NoError(t, os.CopyFS(before+"/snapshots", os.DirFS(dir+"/snapshots")))
+		require.NoError(t, errors.Join(os.RemoveAll(dir), os.Rename(before, dir)))
+		flipAt(t, c.newestFile("a", snapshotFiles), 100)
+		c.start("a")
+		<-c.node("a").Done()
+		require.ErrorIs(t, c.node("a").Err(), raft.ErrCorrupt)
+		require.ErrorContains(t, c.node("a").Err(), "needs a snapshot")
 	})
 }
