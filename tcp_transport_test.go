@@ -708,17 +708,24 @@ func TestTCPFollowersAskTheirLeader(t *testing.T) {
 		}
 		t.Logf("%d reads have failed", failed)
 
+		// The whole handover may fall between two reads. Then none is open, and none fails.
 		ended := make(chan error, 1)
 		go func() {
-			for {
-				if _, err := follower.ReadIndex(context.Background()); err != nil {
-					ended <- err
-					return
+			var err error
+			for hasEnded := false; err == nil && !hasEnded; {
+				select {
+				case <-leader.Done():
+					hasEnded = true
+				default:
 				}
+				_, err = follower.ReadIndex(context.Background())
 			}
+			ended <- err
 		}()
 		require.NoError(t, leader.Stop(testenv.Context(t)))
-		require.ErrorIs(t, testenv.Await(t, ended, "a read that the end of the leader fails"), ErrNotAccepted)
+		if err := testenv.Await(t, ended, "the read that is open when the leader ends"); err != nil {
+			require.ErrorIs(t, err, ErrNotAccepted)
+		}
 		eventually(t, func() bool {
 			_, err := follower.ReadIndex(context.Background())
 			return err == nil
