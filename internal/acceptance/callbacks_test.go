@@ -370,14 +370,15 @@ func (h *held) made() int {
 	return len(h.all)
 }
 
-func (h *held) count() (n int) {
-	runtime.GC()
-	for _, p := range h.all {
-		if p.Value() != nil {
-			n++
-		}
+// count returns how many survive several collections. One is not enough: the collector scans the frame
+// of a preempted goroutine conservatively, so a stale word on the stack of any test can keep one alive.
+func (h *held) count() int {
+	alive := slices.Clone(h.all)
+	for i := 0; i < 10 && len(alive) > 0; i++ {
+		runtime.GC()
+		alive = slices.DeleteFunc(alive, func(p weak.Pointer[byte]) bool { return p.Value() == nil })
 	}
-	return n
+	return len(alive)
 }
 
 // responder is a state machine whose responses are large.
