@@ -30,6 +30,19 @@ func TestRestartedNodeStaysQuiet(t *testing.T) {
 	}
 }
 
+// A leader may fail between the heartbeats to two followers, so their waits begin that far apart.
+func TestUnfitVoterOutwaitsOneThatHeardTheLeaderLater(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	b := r.core("b")
+	shortest := b.leaderContact + wait
+	longestOfOthers := b.leaderContact + b.settings.heartbeatInterval + 2*wait
+	b.handicap = handicapSlow
+	b.campaign(shortest)
+	require.Equal(t, Follower, b.role)
+	require.GreaterOrEqual(t, b.electionDeadline, longestOfOthers)
+}
+
 // Who comes back with another disk does not count, in any way, and shows.
 func TestW1MemberWithAnotherDiskDoesNotCount(t *testing.T) {
 	r := newRig(t, "a b c")

@@ -68,7 +68,8 @@ func (c *core) campaign(now time.Duration) {
 		return
 	}
 	if hadLeader && c.handicap > noHandicap {
-		c.electionDeadline = now + c.settings.electionTimeout // the waits of all other voters end within that time
+		// The waits of all other voters end within that time, even if they have heard one more heartbeat.
+		c.electionDeadline = now + c.settings.electionTimeout + c.settings.heartbeatInterval
 		c.note("let others campaign first", "", "the election wait is over, but this node could not serve at once")
 		return
 	}
