@@ -530,8 +530,18 @@ func (n *Node) run(ctx context.Context) (err error) {
 			break
 		}
 	}
+	if errors.Is(err, ErrOtherDisk) && n.listening {
+		select {
+		case <-time.After(refusalTime):
+		case <-ctx.Done():
+		}
+	}
 	return joinClose(err, n.transport.Close())
 }
+
+// refusalTime is how long the transport stays open after a request for another disk has stopped the
+// node. Closing it at once could drop the refusal, which is how the leader learns of the other disk.
+const refusalTime = 50 * time.Millisecond
 
 // runOnDisk recovers the state and runs the event loop. Afterwards the inbox is closed, or a stand-in
 // has it because the error is damage that is to be repaired.

@@ -1,6 +1,7 @@
 package raft_test
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -423,5 +424,36 @@ func TestW3NewcomerOfAnotherCluster(t *testing.T) {
 		require.Equal(t, before, c.status("a").ConfigurationIndex)
 		c.join("c")
 		require.NoError(t, c.node("a").AddVoter(t.Context(), newMember("c")))
+	})
+}
+
+// slowToAnswer is a transport that takes a moment to send the answer to a heartbeat.
+type slowToAnswer struct {
+	raft.Transport
+	raft.Handler
+}
+
+func (s *slowToAnswer) Serve(local raft.Local, handler raft.Handler) error {
+	s.Handler = handler
+	return s.Transport.Serve(local, s)
+}
+
+func (s *slowToAnswer) HandleHeartbeat(ctx context.Context, request *raft.Heartbeat) (*raft.HeartbeatResponse, error) {
+	defer time.Sleep(time.Millisecond)
+	return s.Handler.HandleHeartbeat(ctx, request)
+}
+
+func TestLeaderGetsTheRefusalThatStopsANode(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startCluster(t, 3, clusterOptions{ended: lostItsDisk, transport: func(t raft.Transport) raft.Transport { return &slowToAnswer{Transport: t} }})
+		c.lead("a")
+		time.Sleep(soon)
+		c.kill("c")
+		c.members["c"].disk = newDisk()
+		c.start("c")
+		c.awaitEnd("c")
+		time.Sleep(heartbeat)
+		require.ErrorIs(t, c.node("a").AddVoter(t.Context(), newMember("c")), raft.ErrOtherDisk)
 	})
 }
