@@ -541,6 +541,7 @@ func TestTransportThatHangsHoldsUpNothing(t *testing.T) {
 		c.join("b")
 		require.NoError(t, c.node("a").AddVoter(t.Context(), raft.Member{ID: "b", Address: addressOf("b")}))
 		c.propose("a", "one")
+		synctest.Wait() // the transport of b hangs by now
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		require.ErrorIs(t, c.node("b").Stop(ctx), context.DeadlineExceeded)

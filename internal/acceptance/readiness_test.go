@@ -209,6 +209,7 @@ func TestDemotedMemberIsReadyAndUnpromotedOneIsNot(t *testing.T) {
 
 		c.stop("d")
 		require.NoError(t, c.node("a").RemoveMember(t.Context(), "d"))
+		time.Sleep(2 * soon) // the leader gives up telling it, which would stop it
 		c.start("d")
 		ensure(raft.Member{ID: "d", Address: addressOf("d"), Role: raft.Learner})
 		c.stop("d")
