@@ -204,7 +204,8 @@ func (d *driver) handleChecksummed(now time.Duration, e checksummed) {
 		return
 	}
 	own := stateSum{e.index, e.sum, d.settings.version}
-	p.since, p.waitUntil = now, now+10*c.settings.electionTimeout
+	p.since = now
+	p.waitUntil = now + min(10*c.settings.electionTimeout, d.settings.compareInterval/2) // over before the next mark begins a new wait
 	for _, m := range c.configuration.members {
 		if m.ID != c.settings.id {
 			call := &ForwardRequest{Header: c.header(m.ID, c.configuration.disk(m.ID)), Kind: ForwardChecksum, Payload: own.marshal()}

@@ -236,3 +236,20 @@ func (m viewsOnly) CaptureSnapshot() (raft.SnapshotView, error) {
 	view, err := m.summingViews.CaptureSnapshot()
 	return struct{ raft.SnapshotView }{view}, err
 }
+
+func TestFrequentComparisonsGoOnWithoutAMember(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startCluster(t, 3, clusterOptions{machine: newSumming, configure: func(config *raft.Config) { config.CompareInterval = time.Second }})
+		c.lead("a")
+		c.stop("c")
+		index := c.propose("a", "some command").Index
+		time.Sleep(3 * time.Second)
+		for _, id := range []raft.NodeID{"a", "b"} {
+			found := c.status(id).Comparison
+			require.NotNil(t, found)
+			require.Greater(t, found.Index, index)
+			require.Equal(t, []raft.NodeID{"a", "b"}, found.Compared)
+		}
+	})
+}
