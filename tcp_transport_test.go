@@ -254,6 +254,7 @@ func TestW3TCPRequestsThatBreakTheConnection(t *testing.T) {
 			eventually(t, func() bool { return b.tcp.Stats().MalformedFrames == before+1 }, "the connection to be broken")
 		}
 	}
+	eventually(t, func() bool { return b.logs.Len() > 0 }, "a line in the log")
 	assert.Contains(t, b.logs.All()[0].ContextMap()["error"], "raft: invalid message: ")
 }
 

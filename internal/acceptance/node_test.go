@@ -78,6 +78,7 @@ func TestA3PanicInApplyStopsTheNode(t *testing.T) {
 				mu.Lock()
 				defer mu.Unlock()
 				if armed && command == "7" {
+					time.Sleep(heartbeat) // the commands behind it get into the log
 					panic("seven is too many")
 				}
 				return nil
