@@ -493,7 +493,7 @@ func TestFollowersProcessAllocatesForBatchesOnly(t *testing.T) {
 		require.Equal(t, leader.last, response.Match)
 		return per
 	}
-	trials := make([]float64, 7) // the median counts, because with -race pools drop their contents at random
+	trials := make([]float64, 3) // the median counts, because the runtime allocates now and then
 	for i := range trials {
 		t.Run("large frames", func(t *testing.T) { trials[i] = allocations(t, 20_000) })
 	}

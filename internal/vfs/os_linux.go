@@ -3,7 +3,6 @@ package vfs
 import (
 	"errors"
 	"io/fs"
-	"sync"
 	"syscall"
 	"unsafe"
 )
@@ -16,11 +15,8 @@ const (
 	maxWrite = 1 << 30
 )
 
-// vectors recycles the lists that pwritev reads.
-var vectors = sync.Pool{New: func() any { return new([maxVector]syscall.Iovec) }}
-
 func (f *osFile) writeVector(pieces [][]byte, skip int, offset int64) (int, error) {
-	vector := vectors.Get().(*[maxVector]syscall.Iovec)
+	var vector [maxVector]syscall.Iovec // stays on the stack
 	count, size := 0, 0
 	for _, piece := range pieces {
 		piece, skip = piece[skip:], 0
@@ -40,7 +36,7 @@ func (f *osFile) writeVector(pieces [][]byte, skip int, offset int64) (int, erro
 		// The offset goes in two words. Where a word holds all of it, the
 		// system shifts the other one out.
 		written, _, errno := syscall.Syscall6(syscall.SYS_PWRITEV, fd,
-			uintptr(unsafe.Pointer(vector)), uintptr(count),
+			uintptr(unsafe.Pointer(&vector)), uintptr(count),
 			uintptr(offset), uintptr(uint64(offset)>>32), 0)
 		if errno != 0 {
 			return errno
@@ -48,8 +44,6 @@ func (f *osFile) writeVector(pieces [][]byte, skip int, offset int64) (int, erro
 		n = int(written)
 		return nil
 	})
-	clear(vector[:count])
-	vectors.Put(vector)
 	return n, err
 }
 
