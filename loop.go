@@ -77,7 +77,8 @@ func newLoop(n *Node, d *driver, start time.Time) *loop {
 	l.stopApplier = func() { l.stopped.Store(true); cancel() }
 	l.applier = newApplier(applying, n.machine, n.sessions, n.storage, d.settings.maxApplyBytes, l.report, &l.stopped)
 	l.applier.kept, l.applier.reached = d.kept, d.reached()
-	l.alarm = time.AfterFunc(0, n.inbox.signal)
+	l.alarm = time.AfterFunc(n.config.HeartbeatInterval, n.inbox.signal) // the first turn sets it anew
+	n.inbox.signal()
 	return l
 }
 
@@ -165,7 +166,11 @@ func (l *loop) setAlarm(now time.Duration) {
 		return
 	}
 	l.alarmAt = deadline
-	l.alarm.Reset(deadline - l.now())
+	if wait := deadline - l.now(); wait > 0 {
+		l.alarm.Reset(wait)
+		return
+	}
+	l.node.inbox.signal() // a timer that is due at once can crash the race detector, see CONTRIBUTING.md
 }
 
 // carryOut hands work to the goroutines that do it.
