@@ -1,6 +1,7 @@
 package raft
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"math"
@@ -372,4 +373,36 @@ func (e *RemoteError) Unwrap() error {
 		}
 	}
 	return nil
+}
+
+// stoppedBy returns the error of calls on a node whose event loop has ended.
+func stoppedBy(id NodeID, cause error) error {
+	switch cause {
+	case nil:
+		return fmt.Errorf("%w: %s", ErrStopped, id)
+	case errRepairing:
+		return fmt.Errorf("%w: %s: %v", &NotLeaderError{}, id, cause)
+	default:
+		return fmt.Errorf("%w: %s, because: %v", ErrStopped, id, cause)
+	}
+}
+
+// leftQueue returns the error of a caller whose ctx ended before its command was in the log. The
+// command is not in the queue either.
+func leftQueue(ctx context.Context) error {
+	return fmt.Errorf("%w: %w before the command was in the log", ErrNotAccepted, contextError(ctx))
+}
+
+// contextError returns the error of ctx, with its cause if that is another. The cause may be the
+// outcome of another command, which must not pass for the outcome of this one.
+func contextError(ctx context.Context) error {
+	err, cause := ctx.Err(), context.Cause(ctx)
+	switch {
+	case cause == err:
+		return err
+	case unclassified(cause) == nil:
+		return fmt.Errorf("%w (%v)", err, cause)
+	default:
+		return fmt.Errorf("%w (%w)", err, cause)
+	}
 }

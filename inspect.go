@@ -64,54 +64,6 @@ func VerifyDataDir(dataDir string) (Survivor, error) {
 	return survivor, err
 }
 
-// InspectLog calls visit for each entry from the index first on that a data directory still has, until
-// visit returns false. The last entries may be uncommitted. In a damaged directory it visits the entries
-// before the damage, and then returns the error. In all else it is like [InspectSurvivor].
-func InspectLog(dataDir string, first Index, visit func(LogEntry) bool) error {
-	opened := false
-	_, err := inspectDataDir(dataDir, func(storage *diskStorage) error {
-		opened = true
-		return visitLog(first, visit)(storage)
-	})
-	if opened || !isDamage(err) {
-		return err
-	}
-	return errors.Join(err, readLocked(dataDir, func(fs vfs.FS, dir string) error {
-		storage := &diskStorage{log: wal.UpToDamage(fs, dir), dir: dir}
-		return errors.Join(visitLog(first, visit)(storage), storage.abandon())
-	}))
-}
-
-// Summary returns the content of an entry as a line for people: the members of a configuration, the session,
-// or the first 48 bytes of a command, quoted. Its words may change between releases.
-func (e LogEntry) Summary() string {
-	switch e.Kind {
-	case EntryConfiguration, EntryWideConfiguration:
-		if c, err := decodeConfiguration(e.Index, e.Data); err == nil {
-			return c.String()
-		}
-	case EntryOpenSession:
-		return fmt.Sprint("session ", EntryID{e.Index, e.Term}.session())
-	case EntrySessionCommand:
-		if c := new(sessionCommand); c.unmarshal(e.Data) == nil {
-			return fmt.Sprintf("session %d, sequence %d: %s", c.Session, c.Sequence, quoteStart(c.command))
-		}
-	case EntryCloseSession:
-		if c := new(sessionClosing); c.unmarshal(e.Data) == nil {
-			return fmt.Sprint("session ", c.session)
-		}
-	}
-	return quoteStart(e.Data)
-}
-
-func quoteStart(data []byte) string {
-	const shown = 48
-	if len(data) > shown {
-		return fmt.Sprintf("%q...", data[:shown])
-	}
-	return fmt.Sprintf("%q", data)
-}
-
 // inspection reads more of a storage than a start does.
 type inspection func(*diskStorage) error
 

@@ -1,7 +1,6 @@
 package raft
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -246,210 +245,6 @@ func (n *Node) Err() error {
 	return n.err
 }
 
-// Propose replicates a command. It returns once the command is committed and applied on this node,
-// with the response of the state machine. While the queue of proposals is full, Propose waits for
-// room until ctx ends. The caller may reuse command after the call.
-//
-// Errors that match [ErrNotAccepted] mean that the command is not in the log and never will be:
-// [*NotLeaderError], [ErrTooLarge], [ErrStopped], or the error of ctx if it ended before the
-// command was in the log. An [*OutcomeUnknownError] means that the command may or may not be
-// applied. An [*ApplyError] means that the command was applied and the state machine refused it.
-//
-// With Config.ForwardProposals, a member that does not lead forwards the command to the leader,
-// once. The same errors apply. [ErrUnreachable], and [ErrOverloaded] from a leader with too many
-// forwarded commands under way, also mean that the command is not in the log. If ctx has no
-// deadline, the leader has 10 election timeouts to answer. If this member then has no leader for as
-// long, and still lacks the entry, the outcome is unknown.
-func (n *Node) Propose(ctx context.Context, command []byte) (Result, error) {
-	if err := n.checkCommand(command); err != nil {
-		return Result{}, err
-	}
-	return n.proposeOrForward(ctx, EntryCommand, command)
-}
-
-// proposeOrForward is Propose for an entry of any kind whose outcome the applier knows.
-func (n *Node) proposeOrForward(ctx context.Context, kind EntryKind, data []byte) (Result, error) {
-	result, err := n.propose(ctx, kind, data)
-	var elsewhere *NotLeaderError
-	if n.config.ForwardProposals && errors.As(err, &elsewhere) && elsewhere.Leader != "" {
-		return n.forward(ctx, elsewhere.Leader, forwardKinds[kind], data)
-	}
-	return result, err
-}
-
-// propose is proposeOrForward without forwarding.
-func (n *Node) propose(ctx context.Context, kind EntryKind, data []byte) (Result, error) {
-	if ctx.Err() != nil {
-		return Result{}, leftQueue(ctx)
-	}
-	if common := EntryKind(n.commonKind.Load()); kind > common {
-		return Result{}, fmt.Errorf("%w: %w: an entry of kind %d, and some member understands them up to kind %d: update all members first", ErrNotAccepted, ErrUnsupported, kind, common)
-	}
-	w := n.pool.Get().(*waiter)
-	if err := n.inbox.enqueueWait(ctx, kind, data, proposal{wait: w}); err != nil {
-		n.meters.refused.Add(1)
-		w.batch = nil // a large command was encoded even if the node has stopped since
-		n.pool.Put(w)
-		return Result{}, err
-	}
-	select {
-	case <-w.ready:
-	case <-ctx.Done():
-		if err := n.cancel(ctx, w); err != nil {
-			return Result{}, err
-		}
-	}
-	result, err := w.result, w.err
-	w.result, w.err, w.batch = Result{}, nil, nil
-	n.pool.Put(w)
-	return result, err
-}
-
-// cancel stops waiting for the result. If the result has already arrived, cancel returns nil.
-func (n *Node) cancel(ctx context.Context, w *waiter) error {
-	if n.inbox.cancel(w) {
-		return leftQueue(ctx)
-	}
-	select {
-	case <-w.ready:
-		return nil
-	default:
-	}
-	unknown := &OutcomeUnknownError{Cause: contextError(ctx)}
-	if first := w.batch.first.Load(); first > 0 {
-		unknown.Index = Index(first) + Index(w.position)
-		unknown.Term = Term(w.batch.term.Load())
-	}
-	return unknown
-}
-
-// ProposeAsync replicates a copy of command and does not wait for the outcome. The node calls done
-// exactly once, on one of its goroutines and never from inside ProposeAsync. It passes what Propose
-// would have returned, or [ErrOverloaded] if the queue of proposals is full. Successes arrive in
-// log order, and failures may overtake them. With Config.ForwardAll, a member that does not lead
-// forwards the command, and successes arrive in any order.
-//
-// done must not wait for anything. It may call ProposeAsync. A nil done ignores the outcome. If the
-// callback of an applied command exits its goroutine, as runtime.Goexit and t.FailNow do, the node
-// stops with an error that says so.
-//
-// While more than 16,384 callbacks with errors are pending, ProposeAsync blocks for up to 10 ms,
-// unless a callback calls it. A callback should propose at most one command: if each proposes
-// several that are refused, ever more callbacks are pending.
-func (n *Node) ProposeAsync(command []byte, done func(Result, error)) {
-	if done == nil {
-		done = func(Result, error) {}
-	}
-	n.callbacks.slowDown()
-	err := n.checkCommand(command)
-	switch leader := n.identity.Load().To; {
-	case err != nil:
-	case n.config.ForwardAll && leader != "" && leader != n.config.ID:
-		err = n.forwardAsync(leader, bytes.Clone(command), done)
-	default:
-		err = n.inbox.enqueue(EntryCommand, command, proposal{done: done})
-	}
-	if err == ErrOverloaded {
-		n.meters.refused.Add(1)
-	}
-	if err != nil {
-		n.callbacks.add(func() { done(Result{}, err) })
-	}
-}
-
-func (n *Node) checkCommand(command []byte) error {
-	if len(command) > n.config.MaxCommandBytes {
-		n.meters.refused.Add(1)
-		return fmt.Errorf("%w: %d bytes, MaxCommandBytes is %d", ErrTooLarge, len(command), n.config.MaxCommandBytes)
-	}
-	return nil
-}
-
-// Resolve finds the outcome of a command from the Index and Term of an [*OutcomeUnknownError]. It
-// returns true if the entry is committed, and thus is or will be applied. It returns false if the
-// entry is not committed and never will be: then proposing the command again cannot apply it twice.
-// Resolve works on any member. It waits until the member knows the outcome, which takes a leader
-// that commits entries, or until ctx ends.
-//
-// The error matches [ErrCompacted] if the entry was compacted and the rest of the log does not show
-// the outcome. It matches [ErrStopped] if the node stops, and [ErrOverloaded] if 4096 callers are
-// already waiting. Both say nothing about the entry. An error whose Index is 0 cannot be resolved.
-func (n *Node) Resolve(ctx context.Context, index Index, term Term) (committed bool, err error) {
-	if index == 0 || term == 0 {
-		return false, fmt.Errorf("raft: cannot resolve entry %d of term %d: want an index and a term above 0; the place of this command in the log is not known", index, term)
-	}
-	if ctx.Err() != nil {
-		return false, contextError(ctx)
-	}
-	r := &resolution{EntryID: EntryID{index, term}}
-	at, err, inTime := n.awaitIndex(ctx, func(done done) any {
-		r.done = done
-		return resolveWanted{r}
-	})
-	if !inTime {
-		n.inbox.post(resolveCancelled{r})
-	}
-	return at > 0, err
-}
-
-// end ends the wait for a proposal with an error.
-func (n *Node) end(p *proposal, err error) {
-	if done := p.done; done != nil {
-		n.callbacks.add(func() { done(Result{}, err) })
-		return
-	}
-	p.complete(Result{}, err)
-}
-
-// Status returns what the node knows at this moment. It waits for the event loop, which never
-// blocks.
-func (n *Node) Status() Status {
-	n.mu.Lock()
-	serving := n.serving
-	n.mu.Unlock()
-	var s Status
-	if answer := make(chan Status, 1); serving && n.inbox.ask(answer) {
-		s = <-answer
-		s.addReason(CauseNotAdmitted, n.joining.reason())
-	} else {
-		s = n.lastStatus()
-	}
-	s = s.clone()
-	s.Backup, s.Repairs = n.backup.Load().status(), n.repairs.Load()
-	if at := n.repairedAt.Load(); at != nil {
-		s.LastRepair = *at
-	}
-	if pass, _ := n.scrubber.Last(); !pass.Ended.IsZero() {
-		s.Scrub = &ScrubStatus{Ended: pass.Ended, Bytes: pass.Bytes}
-		if pass.Err != nil {
-			s.Scrub.Found = wordsOf(pass.Err)
-		}
-	}
-	return s
-}
-
-// lastStatus returns the status of a node without an event loop.
-func (n *Node) lastStatus() Status {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.last
-}
-
-// TakeSnapshot takes a snapshot of the state at the time of the call or later. It returns the last
-// index that the snapshot covers, once the snapshot is durable and the log compacted. If the newest
-// snapshot already covers everything that is applied, TakeSnapshot returns the index of that one.
-// It works on any member.
-//
-// An error says why no snapshot could be taken, and does not stop the node. If ctx ends, the
-// snapshot is still taken. If the node has stopped, the error matches [ErrStopped].
-func (n *Node) TakeSnapshot(ctx context.Context) (Index, error) {
-	if ctx.Err() != nil {
-		return 0, contextError(ctx)
-	}
-	index, err, _ := n.awaitIndex(ctx, func(done done) any { return snapshotWanted{done} })
-	return index, err
-}
-
 // awaitIndex posts an event that leads to an index or an error, and waits for it. If ctx ends
 // first, it returns the error of ctx, and inTime is false.
 func (n *Node) awaitIndex(ctx context.Context, event func(done done) any) (index Index, err error, inTime bool) {
@@ -466,51 +261,6 @@ func (n *Node) awaitIndex(ctx context.Context, event func(done done) any) (index
 		return o.index, o.err, true
 	case <-ctx.Done():
 		return 0, contextError(ctx), false
-	}
-}
-
-// Leadership says which node leads, as far as one node knows.
-type Leadership struct {
-	Term    Term
-	Leader  NodeID // empty if not known
-	Address string // of the leader; empty if not known
-	IsSelf  bool   // this node leads
-}
-
-// WatchLeader returns a new channel that holds the current leadership and then receives every
-// change. A slow reader gets only the latest value and never delays the node. The channel is closed
-// once ctx has ended or the node has stopped.
-func (n *Node) WatchLeader(ctx context.Context) <-chan Leadership {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	ch := make(chan Leadership, 1)
-	ch <- n.leadership
-	return n.watchers.add(ctx, ch)
-}
-
-// WaitForLeader returns the leadership once this node knows a leader. The error matches [ErrStopped]
-// if the node stops first. If ctx ends, it is that of ctx.
-func (n *Node) WaitForLeader(ctx context.Context) (Leadership, error) {
-	watching, cancel := context.WithCancel(ctx)
-	defer cancel()
-	for leadership := range n.WatchLeader(watching) {
-		if leadership.Leader != "" {
-			return leadership, nil
-		}
-	}
-	if ctx.Err() != nil {
-		return Leadership{}, contextError(ctx)
-	}
-	return Leadership{}, stoppedBy(n.config.ID, n.Err())
-}
-
-// publish tells the watchers who leads, in place of what they have not read yet.
-func (n *Node) publish(l Leadership) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.leadership != l {
-		n.leadership = l
-		n.watchers.send(func(*Leadership) Leadership { return l })
 	}
 }
 
@@ -612,18 +362,6 @@ func joinClose(err, closeErr error) error {
 	return err
 }
 
-// stoppedBy returns the error of calls on a node whose event loop has ended.
-func stoppedBy(id NodeID, cause error) error {
-	switch cause {
-	case nil:
-		return fmt.Errorf("%w: %s", ErrStopped, id)
-	case errRepairing:
-		return fmt.Errorf("%w: %s: %v", &NotLeaderError{}, id, cause)
-	default:
-		return fmt.Errorf("%w: %s, because: %v", ErrStopped, id, cause)
-	}
-}
-
 // close makes all further calls fail, and returns what the loop has not handled.
 func (n *Node) close(last Status, cause error) dequeued {
 	last = last.inactive(CauseStopped, "the node has stopped")
@@ -704,4 +442,15 @@ func (n *Node) finish(err error) {
 	n.events.close()
 	n.lines.Flush()
 	close(n.done)
+}
+
+// pause waits for d. It returns false if ctx ends or the node stops first.
+func (n *Node) pause(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+	case <-n.inbox.ended:
+	}
+	return false
 }

@@ -1,673 +1,429 @@
+// Package raft replicates a state machine over a cluster of nodes with the Raft consensus
+// algorithm. While a majority of the nodes works, the cluster accepts commands. Every node applies
+// them in the same order, and no acknowledged command is lost.
+//
+// # Usage
+//
+// Implement a [StateMachine], connect the nodes by a [Transport], and run a [Node] in each process:
+//
+//	// start is what each of the three processes does, under its own id.
+//	func start(ctx context.Context, id raft.NodeID) (*raft.Node, error) {
+//		config := raft.NewConfig(id, peers[id], peers) // data in <id>.raft, see DataDir
+//		transport := raft.NewTCPTransport(peers, 500*time.Millisecond)
+//		node, err := raft.NewNode(config, new(counter), transport)
+//		if err != nil {
+//			return nil, err
+//		}
+//		go func() {
+//			if err := node.Run(ctx); err != nil { // nil after ctx or node.Stop
+//				log.Print(err)
+//			}
+//		}()
+//		return node, nil
+//	}
+//
+// On the leader, node.Propose(ctx, command) returns the response of the state machine. Other nodes
+// return a [*NotLeaderError] that names the leader, or forward the command if
+// Config.ForwardProposals is set. A node that has just started has no leader yet, even in a cluster
+// of one. [Node.WaitForLeader] waits for one, and with ForwardProposals so does a [Session].
+//
+// # Guarantees
+//
+//   - Every member applies the same commands in the same order, each of them once. If
+//     [Node.Propose] returned no error, or an [*ApplyError], its command stays in that order.
+//   - An error that matches [ErrNotAccepted] means that the command is not in the log and never
+//     will be. One that matches [ErrOutcomeUnknown] means that this node does not know the outcome:
+//     call [Node.Resolve], or use a [Session], which retries a command and executes it once. No
+//     error matches both.
+//   - After [Node.ReadIndex] a read of the local state machine sees everything that was committed
+//     before the call.
+//   - Every call ends: with its context, with the loss of leadership, or with the node.
+//   - A node that cannot keep its promises stops. The first failed write ends [Node.Run] with that
+//     error. Damaged data is refused with a [*CorruptError] and not changed, unless Config.Repair
+//     lets the cluster replace it.
+//
+// This holds if nodes fail only by stopping, and if a node returns with everything that its disk
+// has synced. Never start a node with less. Safety does not depend on clocks, except for reads with
+// Config.LeaseReads. Progress needs a majority that answers well within Config.ElectionTimeout.
+//
+// # Where to look
+//
+// Every program uses [NewConfig], [StateMachine], [NewNode], [Node], [NewTCPTransport], [Result] and
+// the errors [NotLeaderError], [ApplyError], [OutcomeUnknownError] and [ErrNotAccepted].
+//
+// Others are for special needs:
+//
+//   - large or stored states: [StreamingStateMachine], [DurableStateMachine], [BatchStateMachine]
+//   - retries that execute once: [Node.OpenSession], [Session], [Node.ProposeInSession]
+//   - reads that cost less: [Node.Read], [ReadOptions], [ReadLevel]
+//   - members: [Node.EnsureMember], [Node.AddVoter], [Node.ChangeMembers], [Node.TransferLeadership], [Member]
+//   - operation: [Node.Status], [Node.Metrics], [Node.Events], [Node.WatchLeader], and package admin
+//   - data: [Node.TakeSnapshot], [Node.Backup], [RestoreBackup], Config.Repair, [ChecksumStateMachine]
+//   - the loss of a majority: [InspectSurvivor], [RecoverCluster]
+//   - tests: package rafttest, [MemoryNetwork], [MemoryStorage]
+//
+// To write a Transport, see [Transport], [Handler], [AppendStreamer], [Local], [Header], [CodeOf],
+// [RemoteError], and the messages: [VoteRequest], [Heartbeat], [AppendEntries], [InstallSnapshot],
+// [TimeoutNow], [ForwardRequest] and their responses.
+//
+// To write a Storage, see [Storage], [CheckStorage], [SaveBatch], [StorageState], [HardState],
+// [Entries], [LogEntry], [SnapshotStore] and [ErrCompacted].
+//
+// example_test.go has an example of each use. The directory docs of the repository has a page for
+// each topic, with tables of errors and settings, the design, and the departures from the thesis
+// that comments cite as §3.4: Diego Ongaro, "Consensus: Bridging Theory and Practice" (2014).
 package raft
 
 import (
-	"bytes"
+	"context"
+	"errors"
 	"fmt"
-	"math/rand/v2"
-	"slices"
+	"log/slog"
+	"maps"
+	"math"
+	"strings"
 	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/raft/raft/internal/session"
+	"github.com/raft/raft/internal/slogcore"
 )
 
-// Role is the role of a node in its cluster (thesis §3.3).
-type Role uint8
+// NodeID names a member of a cluster: 1 to 128 letters, digits or characters of ._-:[], not starting
+// with a dot. An address may be an ID.
+type NodeID string
 
-// The roles. A PreCandidate asks whether it could win an election before it starts a new term
-// (§9.6).
-const (
-	Follower Role = iota
-	PreCandidate
-	Candidate
-	Leader
-)
+// Term is a logical time with at most one leader (thesis §3.3).
+type Term uint64
 
-func (r Role) String() string {
-	switch r {
-	case Follower:
-		return "follower"
-	case PreCandidate:
-		return "pre-candidate"
-	case Candidate:
-		return "candidate"
-	case Leader:
-		return "leader"
-	default:
-		return fmt.Sprintf("role(%d)", uint8(r))
+// Index is a position in the log. The first entry stands at index 1.
+type Index uint64
+
+// Config holds the settings of a node. Zero fields mean defaults. NewNode copies the Config, checks
+// it and reports every problem at once.
+type Config struct {
+	// ID names this node. A member is an ID together with a storage. If a member loses its storage,
+	// it does not count under its ID until it has been removed and added again.
+	ID NodeID
+
+	// Address is where this node listens, in the form in which its peers reach it. It equals the
+	// entry of this node in Peers.
+	Address string
+
+	// Peers are the first members of the cluster, with their addresses. They include this node and
+	// are the same on each founding node: nodes founded with different Peers refuse each other.
+	// Peers determines the members only while the storage is empty. Its addresses are tried on
+	// every start, after those in the log.
+	Peers map[NodeID]string
+
+	// Join makes the node join an existing cluster. It starts empty and waits until a leader adds
+	// it. With Peers, which are some members of the cluster, it asks them to be taken in as a voter,
+	// until it is one: see Admit. So it also returns by itself if it has lost its disk. If Peers
+	// include the node itself, it founds a cluster with them once all of them run and none knows one.
+	// So all members may have the same Peers and Join. While the node is a member, Join has no effect. Run returns ErrRemoved once
+	// a leader reports that the node was removed. Started again with Join, the node waits to be
+	// added again. Without Join, Run returns ErrRemoved on every later start.
+	Join bool
+
+	// Admit decides on the leader whether a node that asks may join, or come back with another
+	// disk. An error says why not, and the node goes on asking. If Admit is nil nobody is taken in who
+	// asks. The leader adds the node as [Node.EnsureMember] does. Set it on every member, because each
+	// may lead. It may be called from several goroutines at once.
+	Admit func(ctx context.Context, request JoinRequest) error
+
+	// Priority and Metadata are those of this node as a [Member]. If they are set and the log has others,
+	// the node has the leader record them at each start, and when it joins.
+	Priority uint8
+	Metadata []byte
+
+	// Cluster is the name of the cluster. It is part of the cluster's fingerprint, so that nodes of
+	// two clusters never take each other for peers.
+	Cluster string
+
+	// DataDir is the directory that keeps term, vote, log and snapshots. It is created if needed,
+	// and locked while the node runs. A new Node with the same DataDir continues where the last one
+	// stopped. Default "<ID>.raft" in the working directory, with @ in place of each colon.
+	DataDir string
+
+	// RequireExisting makes Run refuse to start with an empty storage. It keeps a node that lost
+	// its disk, or was given the wrong one, from starting anew. Leave it unset for the first start
+	// of each node.
+	RequireExisting bool
+
+	// Repair makes a node that finds its log or its newest snapshot damaged return with a new disk,
+	// without a restart. It first asks the leader, which agrees if Admit does, if a majority works
+	// without the node, and if its own files are good. Only then the node moves its files to
+	// DataDir/damaged. Otherwise it does what it does without Repair. It needs DataDir, not Storage.
+	Repair bool
+
+	// ScrubInterval is the pause before each pass that reads and checks the log and the snapshots in
+	// the background, see Status.Scrub. Default 120 election timeouts, which is a minute. A negative
+	// value turns scrubbing off.
+	ScrubInterval time.Duration
+
+	// ScrubRate is how many bytes such a pass reads in a second. Default 4 MiB.
+	ScrubRate int
+
+	// CompareInterval is the pause between two comparisons of the members' states, if the state
+	// machine has checksums: see [ChecksumStateMachine]. The leader's setting applies. Default 120
+	// election timeouts, which is a minute. With a negative value this node takes no part.
+	CompareInterval time.Duration
+
+	// ApplicationVersion names the way in which the state machine computes checksums. Members are
+	// compared only with those of the same version. At most 256 bytes.
+	ApplicationVersion string
+
+	// StopOnDivergence makes the node stop with [ErrDiverged] if its state differs from that of a
+	// majority of the voters. Otherwise only the log and Status say so.
+	StopOnDivergence bool
+
+	// SegmentBytes is the largest size of the files in DataDir that hold the log. Each file is
+	// twice as large as the one before, up to this size. Space is reserved and freed in whole
+	// files, and one file is always in reserve. Up to two files that are not needed any more are
+	// kept while the node runs, because syncs are faster where the disk was written before. Default
+	// 32 MiB, at least 64 KiB, at most 1 GiB.
+	SegmentBytes int
+
+	// Storage keeps term, vote and log in place of DataDir: NewMemoryStorage() in tests, or your
+	// own implementation. The node does not close it.
+	Storage Storage
+
+	// HeartbeatInterval is the time between two heartbeats of a leader. Default 100 ms, or a fifth
+	// of an ElectionTimeout below 500 ms.
+	HeartbeatInterval time.Duration
+
+	// ElectionTimeout is how long a node waits without hearing from a leader before it campaigns.
+	// Each wait is drawn anew from [ElectionTimeout, 2*ElectionTimeout). With up to three voters,
+	// short waits are likelier than long ones. A leader that has not heard from a majority for an
+	// ElectionTimeout steps down. At least 3 heartbeats; default 500 ms.
+	ElectionTimeout time.Duration
+
+	// ForwardProposals makes Propose forward the command to the leader, once, if this member does
+	// not lead. Opening and closing sessions and their commands are forwarded too, and these may be
+	// sent again. For other calls see ForwardAll.
+	ForwardProposals bool
+
+	// ForwardAll makes every call that needs the leader work on any member: those of
+	// ForwardProposals, ProposeAsync, TransferLeadership and all that change the members. A member
+	// of a release that does not know such calls refuses them with [ErrUnsupported].
+	ForwardAll bool
+
+	// LeaseReads lets a leader answer reads by its clock, without a message, for a while after a
+	// majority has answered a heartbeat. Members that answered refuse votes to others for an
+	// ElectionTimeout, and the leader relies on that time less MaxClockDrift. Members with a
+	// shorter ElectionTimeout than the leader's do not count. If the lease is in doubt, as after a
+	// pause, a read proceeds as without LeaseReads.
+	//
+	// Such reads are linearizable only while all clocks keep to MaxClockDrift, and if no member is
+	// restarted with a shorter ElectionTimeout than before. Suspending a machine breaks this,
+	// because Go's clock may stand still meanwhile. So the default is false, and reads then depend
+	// on no clock. A leader with LeaseReads is replaced only after an ElectionTimeout, even if its
+	// process is seen to end.
+	LeaseReads bool
+
+	// MaxClockDrift bounds how much faster the clock of one member runs than that of another, as a
+	// fraction. Only LeaseReads relies on it. Default 0.1, less than 1.
+	MaxClockDrift float64
+
+	// DiskStallLimit is how long a write of a leader may take before it gives up leadership. At
+	// least an ElectionTimeout; default 5 of them.
+	DiskStallLimit time.Duration
+
+	// MaxCommandBytes is the size of the largest command that Propose accepts. Default 1 MiB, at
+	// most 32 MiB.
+	MaxCommandBytes int
+
+	// MaxBatchBytes bounds the entries in one AppendEntries. One entry is always sent, however
+	// large. Default 256 KiB, at most 16 MiB.
+	MaxBatchBytes int
+
+	// MaxInflightBytes bounds the entries under way to one peer. At least one batch is always sent.
+	// Default 16 MiB.
+	MaxInflightBytes int
+
+	// MaxInflightMessages bounds the AppendEntries under way to one peer. Default 64, at most
+	// 65,536.
+	MaxInflightMessages int
+
+	// MaxPendingBytes bounds the queue of proposals that are not in the log yet. Each counts 64
+	// bytes more than its size. At the bound, Propose waits for room and ProposeAsync reports
+	// ErrOverloaded. Default 64 MiB.
+	MaxPendingBytes int
+
+	// MaxUnappliedBytes bounds the entries in a leader's log that are not applied yet, or not on
+	// the leader's own disk, counted in the same way. Beyond it, proposals wait in their queue. So
+	// a slow state machine, a slow disk or a lost majority slows down the callers. Default 64 MiB.
+	MaxUnappliedBytes int
+
+	// LogCacheBytes bounds the end of the log that stays in memory. Each batch counts 64 bytes more
+	// than its entries. Unapplied entries may use four times as much, and entries that are not on
+	// disk yet always stay. Older entries are read from the Storage, for followers that lag and for
+	// a slow state machine. Default 8 MiB.
+	LogCacheBytes int
+
+	// SnapshotEntries and SnapshotBytes say when a snapshot is taken and the log compacted: once so
+	// many entries, or so many bytes of entries, were applied since the last snapshot, and at least
+	// as many bytes as that snapshot has. Default 100,000 and 32 MiB.
+	SnapshotEntries, SnapshotBytes int
+
+	// TrailingEntries is how many entries before a snapshot are kept for followers that lag a
+	// little. They are kept only up to SnapshotBytes. Entries that followers in contact still lack
+	// are kept beyond that, up to four times SnapshotBytes or four times the size of the snapshot,
+	// whichever is more. Default 10,000.
+	TrailingEntries int
+
+	// SnapshotRate bounds how fast a follower that lags far is brought up to date, in bytes per
+	// second: by a snapshot, or by entries that are not in memory any more. Such entries are sent
+	// that much faster than the log grows. Default 32 MiB.
+	SnapshotRate int
+
+	// MaxSessions bounds the sessions of clients. When one more is opened, the session expires
+	// whose last use is furthest back in the log. The setting of the leader that opens a session
+	// applies on all members. Default 4096, at most 65,536.
+	MaxSessions int
+
+	// SessionReplyBytes bounds the replies to commands in sessions that are kept until their
+	// clients have them. Each counts 64 bytes more than its size. Beyond the bound the oldest
+	// replies are dropped. Replies are part of each snapshot. The setting of the leader that opens
+	// a session applies on all members. Default 16 MiB, at most 256 MiB.
+	SessionReplyBytes int
+
+	// Logger receives what operators need to know. Nothing is logged per message. If Logger is nil,
+	// nothing is logged.
+	Logger *zap.Logger
+}
+
+// NewConfig returns a Config with default settings for one of the founding members of a cluster.
+func NewConfig(id NodeID, address string, peers map[NodeID]string) Config {
+	return Config{ID: id, Address: address, Peers: maps.Clone(peers)}
+}
+
+// withDefaults returns a copy in which zero fields have their defaults.
+func (c Config) withDefaults() Config {
+	c.Peers = maps.Clone(c.Peers)
+	if c.ElectionTimeout > 0 {
+		defaultTo(&c.HeartbeatInterval, min(100*time.Millisecond, max(1, c.ElectionTimeout/5)))
+	}
+	defaultTo(&c.HeartbeatInterval, 100*time.Millisecond)
+	defaultTo(&c.ElectionTimeout, max(500*time.Millisecond, 3*c.HeartbeatInterval))
+	defaultTo(&c.DiskStallLimit, 5*c.ElectionTimeout)
+	defaultTo(&c.ScrubInterval, 120*c.ElectionTimeout)
+	defaultTo(&c.ScrubRate, 4<<20)
+	defaultTo(&c.CompareInterval, 120*c.ElectionTimeout)
+	defaultTo(&c.MaxClockDrift, 0.1)
+	defaultTo(&c.MaxCommandBytes, 1<<20)
+	defaultTo(&c.MaxBatchBytes, 256<<10)
+	defaultTo(&c.MaxInflightBytes, 16<<20)
+	defaultTo(&c.MaxInflightMessages, 64)
+	defaultTo(&c.MaxPendingBytes, 64<<20)
+	defaultTo(&c.MaxUnappliedBytes, 64<<20)
+	defaultTo(&c.SegmentBytes, 32<<20)
+	if c.Storage == nil {
+		defaultTo(&c.DataDir, strings.ReplaceAll(string(c.ID), ":", "@")+".raft") // Windows allows no colon
+	}
+	defaultTo(&c.LogCacheBytes, 8<<20)
+	defaultTo(&c.SnapshotEntries, 100_000)
+	defaultTo(&c.SnapshotBytes, 32<<20)
+	defaultTo(&c.TrailingEntries, 10_000)
+	defaultTo(&c.SnapshotRate, 32<<20)
+	defaultTo(&c.MaxSessions, 4096)
+	defaultTo(&c.SessionReplyBytes, 16<<20)
+	if c.Logger == nil {
+		c.Logger = zap.NewNop()
+	}
+	c.ForwardProposals = c.ForwardProposals || c.ForwardAll
+	return c
+}
+
+// JoinRequest is what [Config.Admit] decides about.
+type JoinRequest struct {
+	Member  Member  // the node as it is to be added
+	Current *Member // the member with its ID, also while its disk is being replaced; nil if there is none
+	NewDisk bool    // the node has another disk than that member
+}
+
+// NewSlogLogger returns a logger for [Config.Logger] that writes to logger, or to slog.Default() if
+// that is nil. Levels, fields and callers arrive as slog has them, and namespaces as groups.
+func NewSlogLogger(logger *slog.Logger) *zap.Logger {
+	if logger == nil {
+		logger = slog.Default()
+	}
+	return zap.New(slogcore.New(logger.Handler()), zap.AddCaller())
+}
+
+// lease returns how long after sending a heartbeat a leader may answer reads by its clock.
+func (c Config) lease() time.Duration {
+	if !c.LeaseReads {
+		return 0
+	}
+	return time.Duration(float64(c.ElectionTimeout) * (1 - c.MaxClockDrift))
+}
+
+func defaultTo[T comparable](field *T, value T) {
+	var zero T
+	if *field == zero {
+		*field = value
 	}
 }
 
-// MarshalText returns the name of the role, so that it is readable in JSON.
-func (r Role) MarshalText() ([]byte, error) { return []byte(r.String()), nil }
-
-// UnmarshalText sets the role by its name.
-func (r *Role) UnmarshalText(text []byte) error {
-	for role := Follower; role <= Leader; role++ {
-		if role.String() == string(text) {
-			*r = role
-			return nil
-		}
-	}
-	return fmt.Errorf("raft: %q is not a role", text)
-}
-
-// core is the Raft algorithm as a plain value. A step takes an event and the time, and records
-// effects. It has no goroutine, lock, clock, disk, socket, logger or global random source, so equal
-// states and equal events always lead to equal results. Times are durations since an arbitrary
-// start.
-//
-// The rules of the Raft paper are methods in this file, election.go, replication.go, log.go and
-// configuration.go.
-type core struct {
-	settings coreSettings
-	chance   rand.PCG // the only source of randomness
-
-	// Durable state, and how much of it is on disk. Methods that change it call noteChange.
-	currentTerm   Term
-	votedFor      NodeID
-	votedDisk     uint64 // the incarnation of the disk of votedFor
-	joined        bool   // this disk does not belong to a founding member
-	removed       bool   // the node has learned that this disk belongs to no member
-	demoted       bool   // this disk has been a voter and is a learner; the driver sets it
-	lastChange    uint64 // counts the changes of these fields and of the configurations
-	durableChange uint64 // the last change on disk
-	writingChange uint64 // the last change in the write under way
-	writingSince  time.Duration
-	isWriting     bool
-	configuration configuration   // in force
-	earlier       []configuration // earlier ones that are still needed, oldest first
-	belonged      bool            // this node was a member in a configuration that was in force
-	reconfigured  uint64          // counts the changes of the configuration in force
-
-	log         raftLog
-	commitIndex Index
-	marked      Index     // the last entry that was appended as a mark for a comparison; it may have been replaced
-	ending      error     // why this node stops once its removal is on disk; nil if it does not
-	endingAfter uint64    // the change that records the removal
-	founded     uint64    // the change that records that the founding is committed
-	snapshot    EntryID   // the last entry that the newest snapshot on disk covers; zero if there is none
-	installing  uint64    // the change by which a snapshot replaces the log
-	incoming    *transfer // the snapshot that a leader is sending
-	partial     Index     // the last entry of an incomplete snapshot, perhaps from before a restart; 0 if there is none
-
-	role          Role
-	leader        NodeID // in currentTerm; empty if unknown
-	leaderAddress string
-	leaderDisk    uint64
-	leaderContact time.Duration // when the leader was last heard from
-	heardLeader   bool          // since the start, so leaderContact is valid
-	quietUntil    time.Duration // no votes before, because a promise from before a restart may still hold
-	failover      failover
-	leaderCommit  leaderCommit
-
-	leaderSeesOtherCluster bool // see [survey]
-
-	handicap handicap // of this node; the driver sets it
-	namedIn  Term     // the last term in which it campaigned because a caller named it
-
-	diverged      []NodeID // members whose state is known to differ; the driver sets it
-	comparedAt    Index    // the entry of the last comparison; the driver sets it
-	leaderNamesAt Index    // Heartbeat.DiffersAt
-
-	electionDeadline time.Duration // when to campaign, unless this node leads
-	secondWait       time.Duration // the deadline that was set because this process was paused
-	candidacy        uint64        // the change that records a candidate's own vote
-	ballots          map[NodeID]ballot
-	deadlock         string   // why no election can be won, until a leader is known; empty if one can
-	claimed          []NodeID // members for which another disk has asked to join, until a leader is known
-
-	leadership // zero unless this node leads
-
-	out effects
-}
-
-// leadership is the state that only a leader has, from its election until it steps down.
-type leadership struct {
-	peers        []*progress   // the other members, and recently removed ones, sorted by ID
-	heartbeatDue time.Duration // when the next round to all peers starts
-	round        uint64        // counts rounds of heartbeats
-	readRound    uint64        // the last round that was started for reads
-	hedgeAt      time.Duration // when to ask the remaining voters; 0 if there is no need
-	lease        lease         // the right to answer reads by the clock
-	announced    Index         // commitIndex before this batch of steps, see replicate
-	handover     *handover     // nil if none is under way
-	handoverEnd  string        // why the last handover failed
-	departure    time.Duration // when a leader that is not a voter steps down, unless it is handing over; 0 if it stays
-	preferAt     time.Duration // no handover to a voter of higher priority before
-	yieldAt      time.Duration // no handover because of this node's handicap before
-	recompare    bool          // a diverged member may have been healed by a restart, so states are compared early
-}
-
-// coreSettings are the parts of Config that the core needs, and the identity of the node.
-type coreSettings struct {
-	id                  NodeID
-	address             string
-	cluster             string
-	fingerprint         [16]byte
-	incarnation         uint64
-	heartbeatInterval   time.Duration
-	electionTimeout     time.Duration
-	lease               time.Duration // how long a leader answers reads by its clock; 0 if never
-	diskStallLimit      time.Duration
-	maxBatchBytes       int
-	maxInflightBytes    int
-	maxInflightMessages int
-	join                bool // the node may start without a configuration and wait until it is added
-	asksToJoin          bool // with a new disk it asks to be added
-	repairs             bool // it replaces a damaged disk by itself
-	snapshotRate        int  // bytes per second to one follower
-	chunkBytes          int  // the size of a chunk of a snapshot
-}
-
-// ballot is the answer of a peer in the current election or pre-election.
-type ballot struct {
-	granted bool
-	disk    uint64 // the incarnation that answered
-	lost    bool   // no answer arrived
-	isOther bool   // the voter came back with another disk
-	reason  string // why the vote was refused, or why no answer arrived
-}
-
-// effects are the results of a batch of steps, in order. This type and [driver.release] state and
-// enforce the one rule of durability: a request or a reply is sent only once its promise is on
-// disk. A leader's AppendEntries, chunks of its snapshots and requests for pre-votes promise
-// nothing, so they may be sent at once.
-type effects struct {
-	errands
-	requests     []request
-	replies      []reply
-	wantSnapshot bool // a follower needs a newer snapshot than there is
-}
-
-// errands are effects that do not wait for the disk.
-type errands struct {
-	reads         []read
-	snapshotReads []snapshotRead
-	chunks        []snapshotChunk // to store
-	needless      Index           // incomplete snapshots up to this index can go; 0: no change
-	closes        []NodeID        // followers that get no more chunks, so their snapshot files can be closed
-	notes         []note
-	resets        []NodeID // append streams to reopen
-	failure       error    // why the node must stop; nil if it need not
-}
-
-// promise is what must be durable before a message is sent: the hard state up to a change, and the
-// log up to an index. A response promises its term, too, so that a node never restarts in an
-// earlier term than it has used.
-type promise struct {
-	change uint64
-	index  Index
-}
-
-// request is a message to a peer.
-type request struct {
-	to      NodeID
-	message any // *VoteRequest, *Heartbeat, *AppendEntries, *InstallSnapshot, *TimeoutNow or *ForwardRequest
-	term    Term
-	role    Role // the sender's role; the request is dropped if that changes
-	promise promise
-
-	timeout time.Duration // how long to wait for the answer to entries and chunks
-}
-
-// responder sends the answer to a peer's request. The core only passes it on.
-type responder func(response any, err error)
-
-// reply is the answer to a peer's request.
-type reply struct {
-	respond  responder
-	response any  // a response message, or an error
-	term     Term // the term in which it was made; in a later term it is stale
-	promise  promise
-}
-
-// read asks for entries that a follower lacks and that are not in memory. They arrive with the
-// event entriesRead.
-type read struct {
-	peer        NodeID
-	term        Term // in which this node leads
-	first, last Index
-	maxBytes    int
-}
-
-// note is a log line about a rare event: an action, and the fact that led to it.
-type note struct {
-	action string // constant
-	peer   NodeID // the peer that it is about; empty if none
-	fact   string
-	term   Term
-
-	isWarning bool
-}
-
-// Events of the core.
-type (
-	tick       struct{}                     // time has passed
-	stoodStill struct{ late time.Duration } // this process was paused, so messages may be unread
-	// arrived: a peer has sent a request. respond answers it.
-	arrived struct {
-		request peerRequest
-		respond responder
-	}
-	// answered: a peer has answered a request of this node, or no answer arrived.
-	answered struct {
-		from     NodeID
-		term     Term // of the request
-		request  any  // nil for an AppendEntries
-		response any  // nil if err is set
-		err      error
-	}
-	// appendLost: some AppendEntries of that term, or their answers, were lost.
-	appendLost struct {
-		to   NodeID
-		term Term
-		err  error
-	}
-	// appendUnsent: the stream to the peer had no room for an AppendEntries.
-	appendUnsent struct {
-		to   NodeID
-		term Term
-		prev Index // its PrevLogIndex
-	}
-	// proposed: commands for a leader to append, encoded as entries without index and term.
-	proposed struct {
-		count int
-		body  []byte
-	}
-	// written: the write under way is durable.
-	written struct{}
-	// entriesRead: the result of a read.
-	entriesRead struct {
-		read
-		entries Entries
-		err     error // instead of entries
-	}
-)
-
-// newCore returns a follower with the state that a storage has kept. For an election timeout it
-// neither campaigns nor grants votes, because it may have promised a leader to be quiet.
-//
-// A new disk has promised nothing, but may have replaced a lost one. It waits three heartbeat
-// intervals before it grants votes, so that a living leader can tell it so.
-func newCore(settings coreSettings, state StorageState, seed uint64, now time.Duration) (*core, error) {
-	c := &core{
-		settings:    settings,
-		chance:      *rand.NewPCG(seed, settings.incarnation),
-		currentTerm: state.HardState.Term,
-		votedFor:    state.HardState.VotedFor,
-		votedDisk:   state.HardState.VotedDisk,
-		joined:      state.HardState.Joined,
-		demoted:     state.HardState.Demoted,
-		log:         newLog(state),
-		ballots:     map[NodeID]ballot{},
-	}
-	if err := state.check(); err != nil {
-		return nil, fmt.Errorf("raft: storage of node %q does not fit together: %w", settings.id, err)
-	}
-	c.commitIndex = state.Commit
-	if err := c.loadConfigurations(state.HardState); err != nil {
-		return nil, err
-	}
-	c.keepQuiet(now)
-	if c.soleVoter() && c.hasLedAlone() {
-		c.electionDeadline = now
-	}
-	c.postponeStop(now)
-	return c, nil
-}
-
-// keepQuiet begins the time after a start in which the node neither campaigns nor grants votes.
-func (c *core) keepQuiet(now time.Duration) {
-	c.electionDeadline, c.quietUntil = now+c.drawElectionWait(), now+c.settings.electionTimeout
-	if c.currentTerm <= foundingTerm {
-		c.quietUntil = now + 3*c.settings.heartbeatInterval
-	}
-}
-
-// hasLedAlone reports whether a sole voter may campaign as soon as it starts. It was a candidate in
-// its last term, so no leader relies on its quiet. The configuration that makes it the sole voter
-// is committed, so nothing has been committed without it since.
-func (c *core) hasLedAlone() bool {
-	return c.votedFor == c.settings.id && c.configuration.index <= c.commitIndex
-}
-
-// step handles one event. The time must not be earlier than in the step before.
-func (c *core) step(now time.Duration, event any) {
-	switch e := event.(type) {
-	case tick:
-		c.tick(now)
-	case stoodStill:
-		c.handleStandstill(now, e)
-	case leaderGone:
-		c.handleLeaderGone(now, e)
-	case arrived:
-		c.handleRequest(now, e)
-	case answered:
-		c.handleAnswer(now, e)
-	case appendLost:
-		c.handleAppendLost(now, e)
-	case proposed:
-		c.handleProposal(e)
-	case written:
-		c.handleWritten(now)
-	case appendUnsent:
-		c.handleAppendUnsent(now, e)
-	case entriesRead:
-		c.handleEntriesRead(now, e)
-	case chunkRead:
-		c.handleChunkRead(now, e)
-	case chunkStored:
-		c.handleChunkStored(now, e)
-	case foundingWanted:
-		c.found(now, e.first)
-	case diskClaimed:
-		c.handleDiskClaimed(e)
-	case founderHeard:
-		c.handleFounderHeard(now, e)
-	case configurationProposed:
-		c.enter(now, e.next)
-	case handoverWanted:
-		c.startHandover(now, e)
-	case roundWanted:
-		c.startRound(now)
-	default:
-		panic(fmt.Sprintf("raft: core has no rule for event %T", event))
-	}
-}
-
-// finish ends a batch of steps. It sends each follower what has become due, merged over the whole
-// batch, and returns the effects of all steps.
-func (c *core) finish(now time.Duration) effects {
-	if c.role == Leader {
-		c.advanceHandover(now)
-		for _, p := range c.peers {
-			c.replicate(now, p)
-		}
-		c.announced = c.commitIndex
-	}
-	c.endNeedlessTransfer()
-	out := c.out
-	c.out = effects{}
-	return out
-}
-
-// tick does what is due by time alone.
-func (c *core) tick(now time.Duration) {
-	c.advanceFailover(now)
-	if c.role == Leader {
-		c.checkQuorum(now)
-		c.checkDisk(now)
-	}
-	if c.role == Leader && c.departure > 0 && now >= c.departure && c.handover == nil {
-		c.becomeFollower(now, c.currentTerm, "")
-	}
-	if c.role == Leader {
-		c.forgetRemoved(now)
-		c.preferBetter(now)
-		c.checkStreams(now)
-		if now >= c.heartbeatDue {
-			c.sendHeartbeats(now)
-		}
-		if c.hedgeAt > 0 && now >= c.hedgeAt {
-			c.hedge(now)
-		}
-		return
-	}
-	if now >= c.electionDeadline {
-		c.campaign(now)
-	}
-}
-
-// deadline returns when the next tick is due.
-func (c *core) deadline() time.Duration {
-	if c.role != Leader {
-		return c.failover.before(c.electionDeadline)
-	}
-	next := c.heartbeatDue // often enough for the checks in tick, too
-	if c.handover != nil {
-		next = min(next, c.handover.deadline)
-	}
-	if c.hedgeAt > 0 {
-		next = min(next, c.hedgeAt)
-	}
-	for _, p := range c.peers {
-		if t := p.transfer; t != nil && !t.busy && !p.otherDisk || p.paced {
-			next = min(next, max(c.due(p), p.retryAt))
-		}
-	}
-	return next
-}
-
-// Only the following four methods assign role.
-
-// becomeFollower makes the node a follower of leader, which may be unknown, in the current term or
-// a later one. Only a leader that steps down draws a new election wait. Other nodes keep their
-// deadline, so that a stale candidate cannot keep them from campaigning by sending requests.
-func (c *core) becomeFollower(now time.Duration, term Term, leader NodeID) {
-	if term < c.currentTerm {
-		panic(fmt.Sprintf("raft: %s would go back from term %d to %d", c.settings.id, c.currentTerm, term))
-	}
-	wasLeader := c.role == Leader
-	if term > c.currentTerm {
-		c.currentTerm, c.votedFor, c.votedDisk = term, "", 0
-		c.noteChange()
-		c.leader = ""
-	}
-	if c.leader != leader {
-		c.leader, c.leaderAddress = leader, ""
-	}
-	if c.departure > 0 {
-		c.depart()
-	}
-	c.role = Follower
-	c.leadership = leadership{}
-	clear(c.ballots)
-	if wasLeader {
-		c.electionDeadline = now + c.drawElectionWait()
-	}
-}
-
-// becomePreCandidate starts a pre-election (§9.6). Nothing durable changes.
-func (c *core) becomePreCandidate(now time.Duration) {
-	c.role = PreCandidate
-	c.leader, c.leaderAddress = "", ""
-	clear(c.ballots)
-	c.electionDeadline = now + c.drawElectionWait()
-}
-
-// becomeCandidate starts an election in the next term (§3.4). The node's own vote counts once it is
-// durable, like any other vote.
-func (c *core) becomeCandidate(now time.Duration) {
-	c.role = Candidate
-	c.leader, c.leaderAddress = "", ""
-	c.currentTerm++
-	c.votedFor, c.votedDisk = c.settings.id, c.settings.incarnation
-	c.candidacy = c.noteChange()
-	clear(c.ballots)
-	c.electionDeadline = now + c.drawElectionWait()
-}
-
-// becomeLeader takes over after the node has won an election. It appends an entry of the new term
-// at once, a configuration or a no-op, so that entries of earlier leaders can be committed (§3.6.2,
-// §6.4). A first round of heartbeats announces the new leader.
-func (c *core) becomeLeader(now time.Duration) {
-	if c.role != Candidate {
-		panic(fmt.Sprintf("raft: %s becomes leader as %s", c.settings.id, c.role))
-	}
-	c.role, c.deadlock, c.claimed = Leader, "", nil
-	c.leader, c.leaderAddress = c.settings.id, c.settings.address
-	c.leadership = leadership{announced: c.commitIndex, preferAt: now + 10*c.settings.electionTimeout, yieldAt: now + c.settings.electionTimeout}
-	c.failover.end()
-	c.followMembers(now)
-	if first := c.namedByVoters(); !bytes.Equal(first.encode(), c.configuration.data) {
-		c.enter(now, first)
-	} else {
-		c.log.appendRun(run{term: c.currentTerm, first: c.log.last() + 1, count: 1, body: appendEntry(nil, EntryNoop, nil)})
-	}
-	for _, p := range c.peers {
-		p.granted = c.ballots[p.id].granted
-	}
-	clear(c.ballots)
-	c.sendHeartbeats(now)
-}
-
-// noteChange counts a change of the hard state and returns its number. Whatever depends on the change
-// waits until that number is durable.
-func (c *core) noteChange() uint64 {
-	c.lastChange++
-	return c.lastChange
-}
-
-// nextWrite returns what is not durable yet. It returns false if there is nothing to write, or if a
-// write is under way: changes then gather for the next one. The event written must follow.
-func (c *core) nextWrite(now time.Duration) (SaveBatch, bool) {
-	if c.isWriting || c.writingChange == c.lastChange && c.log.isHanded() {
-		return SaveBatch{}, false
-	}
-	var batch SaveBatch
-	batch.Compacted, batch.Entries = c.log.hand()
-	batch.Commit = min(c.commitIndex, c.log.handed) // the storage never has a commit index beyond its log
-	if c.writingChange != c.lastChange {
-		c.forgetConfigurations(batch.Commit)
-		batch.HardState = &HardState{
-			ID: c.settings.id, Term: c.currentTerm, VotedFor: c.votedFor, VotedDisk: c.votedDisk,
-			Incarnation: c.settings.incarnation, Fingerprint: c.settings.fingerprint,
-			Contacts:       c.configuration.contacts(c.settings.id),
-			Joined:         c.joined,
-			Removed:        c.removed,
-			Demoted:        c.demoted,
-			Configurations: slices.DeleteFunc(c.configurationEntries(), func(e ConfigurationEntry) bool { return e.Index > c.log.handed }),
-		}
-	}
-	c.isWriting, c.writingSince, c.writingChange = true, now, c.lastChange
-	if c.configuration.index > c.log.handed {
-		c.noteChange() // the next write includes it, together with its entry
-	}
-	return batch, true
-}
-
-// handleWritten handles the end of the write under way. From then on, a candidate's own vote and a
-// leader's own entries count.
-func (c *core) handleWritten(now time.Duration) {
-	c.isWriting = false
-	c.durableChange = c.writingChange
-	c.log.written()
-	if c.ending != nil && c.endingAfter <= c.durableChange {
-		_ = c.fail(c.ending)
-	}
-	switch c.role {
-	case Candidate:
-		c.countVotes(now)
-	case Leader:
-		c.advanceCommit(now)
-	}
-}
-
-// isDurable reports whether a promise is durable.
-func (c *core) isDurable(p promise) bool {
-	return p.change <= c.durableChange && p.index <= c.log.durable
-}
-
-// promised returns the promise of the current hard state, and of the log up to index.
-func (c *core) promised(index Index) promise { return promise{c.lastChange, index} }
-
-func (c *core) header(to NodeID, disk uint64) Header {
-	return Header{
-		Fingerprint: c.settings.fingerprint, From: c.settings.id, To: to, Incarnation: c.settings.incarnation,
-		Disk: disk, Founding: c.configuration.founding,
-	}
-}
-
-func (c *core) reply(respond responder, response any, p promise) {
-	c.out.replies = append(c.out.replies, reply{respond, response, c.currentTerm, p})
-}
-
-func (c *core) send(to NodeID, message any, p promise) {
-	c.out.requests = append(c.out.requests, request{to: to, message: message, term: c.currentTerm, role: c.role, promise: p})
-}
-
-// note records a log line about a rare event: the action, and the fact about a peer that led to it.
-func (c *core) note(action string, peer NodeID, format string, args ...any) {
-	c.out.notes = append(c.out.notes, note{action: action, peer: peer, fact: fmt.Sprintf(format, args...), term: c.currentTerm})
-}
-
-// warn is note for events that an operator should look at.
-func (c *core) warn(action string, peer NodeID, format string, args ...any) {
-	c.note(action, peer, format, args...)
-	c.out.notes[len(c.out.notes)-1].isWarning = true
-}
-
-// fail stops the node because it cannot continue without breaking a promise. It returns err.
-func (c *core) fail(err error) error {
-	if c.out.failure == nil {
-		c.out.failure = err
-	}
-	return err
-}
-
-func boolToUint(v bool) uint64 {
-	if v {
-		return 1
-	}
-	return 0
-}
-
-// checkInvariants panics if the node is in a state that no correct node can reach.
-func (c *core) checkInvariants() {
-	must := func(ok bool, format string, args ...any) {
+// validate reports every problem of a Config whose defaults are filled in.
+func (c Config) validate() error {
+	var problems []error
+	check := func(ok bool, format string, args ...any) {
 		if !ok {
-			panic(fmt.Sprintf("raft: invariant broken on %s in term %d: ", c.settings.id, c.currentTerm) + fmt.Sprintf(format, args...))
+			problems = append(problems, fmt.Errorf(format, args...))
 		}
 	}
-	last := c.log.last()
-	must(c.commitIndex <= last, "commit index %d is beyond the last entry %d", c.commitIndex, last)
-	must(c.log.durable <= c.log.handed && c.log.writing <= c.log.handed && c.log.handed <= last,
-		"durable %d, writing %d <= handed %d <= last %d", c.log.durable, c.log.writing, c.log.handed, last)
-	must(c.durableChange <= c.writingChange && c.writingChange <= c.lastChange, "changes durable %d <= writing %d <= remembered %d", c.durableChange, c.writingChange, c.lastChange)
-	must(c.log.lastTerm() <= c.currentTerm, "last entry is of the later term %d", c.log.lastTerm())
-	must(!c.isInstalling() || c.role == Follower, "%s while a snapshot takes the log's place", c.role)
-	must(c.commitIndex >= c.log.compacted.Index, "commit index %d is before the compacted entry %d", c.commitIndex, c.log.compacted.Index)
-	c.log.checkInvariants(must)
-	must((c.role == Leader) == (c.leader == c.settings.id), "role %s with leader %q", c.role, c.leader)
-	must(c.role != Leader || c.votedFor == c.settings.id, "leads, having voted for %q", c.votedFor)
-	must(c.role == Leader || len(c.peers) == 0 && c.round == 0 && c.handover == nil, "%s keeps what only a leader knows", c.role)
-	for _, p := range c.peers {
-		must(p.match < p.next && p.match <= last && p.next <= last+1, "peer %s: match %d < next %d, last %d", p.id, p.match, p.next, last)
-		bytes := 0
-		for _, f := range p.inflight {
-			bytes += f.bytes
+	check(c.ID.valid(), "ID %q: want %s", c.ID, validID)
+	check(c.Address != "", "Address is empty: want the address at which peers reach this node")
+	check(len(c.Address) <= maxAddressBytes, "Address has %d bytes: want at most %d", len(c.Address), maxAddressBytes)
+	check(c.Storage == nil || c.DataDir == "", "Storage is set, and DataDir is %q: want only one of them", c.DataDir)
+	check(c.Storage == nil || !c.Repair, "Storage is set, and so is Repair: only a DataDir can be set aside")
+	check(len(c.Peers) <= maxContacts, "Peers has %d members: want at most %d", len(c.Peers), maxContacts)
+	check(len(c.Peers) > 0 || c.Join, "Peers is empty: want the first members, this node included, or Join")
+	if address, ok := c.Peers[c.ID]; len(c.Peers) > 0 {
+		check(ok || c.Join, "Peers has no entry for this node, %q", c.ID)
+		check(!ok || address == c.Address, "Peers has this node at %q, Address is %q: want them equal", address, c.Address)
+	}
+	seen := map[string]NodeID{}
+	for _, id := range sortedKeys(c.Peers) {
+		address := c.Peers[id]
+		check(id.valid(), "Peers: id %q: want %s", id, validID)
+		check(address != "", "Peers: %q has no address", id)
+		check(len(address) <= maxAddressBytes, "Peers: the address of %q has %d bytes: want at most %d", id, len(address), maxAddressBytes)
+		if other, ok := seen[address]; ok && address != "" {
+			check(false, "Peers: %q and %q have the same address %q", other, id, address)
 		}
-		must(p.bytes == bytes, "peer %s: %d bytes under way, not %d", p.id, p.bytes, bytes)
+		seen[address] = id
 	}
-}
-
-// milestone is the part of the state that checkStep compares before and after a step.
-type milestone struct {
-	term     Term
-	votedFor NodeID
-	role     Role
-	commit   EntryID // the last entry known to be committed
-	last     EntryID // the last entry of the log
-}
-
-func (c *core) milestone() milestone {
-	term, _ := c.log.term(c.commitIndex)
-	return milestone{c.currentTerm, c.votedFor, c.role, EntryID{c.commitIndex, term}, EntryID{c.log.last(), c.log.lastTerm()}}
-}
-
-// checkStep panics if a step has changed the state in a way that is never correct.
-func checkStep(before milestone, after *core) {
-	must := func(ok bool, format string, args ...any) {
-		if !ok {
-			panic(fmt.Sprintf("raft: step broke an invariant on %s: ", after.settings.id) + fmt.Sprintf(format, args...))
-		}
+	check(len(c.Metadata) <= maxMetadataBytes, "Metadata has %d bytes: want at most %d", len(c.Metadata), maxMetadataBytes)
+	check(len(c.Cluster) <= maxNameBytes, "Cluster has %d bytes: want at most %d", len(c.Cluster), maxNameBytes)
+	check(len(c.ApplicationVersion) <= maxNameBytes, "ApplicationVersion has %d bytes: want at most %d", len(c.ApplicationVersion), maxNameBytes)
+	check(c.HeartbeatInterval > 0, "HeartbeatInterval is %v: want more than 0", c.HeartbeatInterval)
+	check(c.ElectionTimeout >= 3*c.HeartbeatInterval, "ElectionTimeout is %v: want at least 3 heartbeats, %v", c.ElectionTimeout, 3*c.HeartbeatInterval)
+	check(c.DiskStallLimit >= c.ElectionTimeout, "DiskStallLimit is %v: want at least the ElectionTimeout, %v", c.DiskStallLimit, c.ElectionTimeout)
+	check(c.MaxClockDrift > 0 && c.MaxClockDrift < 1, "MaxClockDrift is %v: want more than 0 and less than 1", c.MaxClockDrift)
+	checkBytes := func(name string, value, least, most int) {
+		check(value >= least && value <= most, "%s is %d: want %d to %d", name, value, least, most)
 	}
-	must(after.currentTerm >= before.term, "term %d after %d", after.currentTerm, before.term)
-	must(after.currentTerm > before.term || before.votedFor == "" || after.votedFor == before.votedFor,
-		"vote for %q after one for %q in term %d", after.votedFor, before.votedFor, after.currentTerm)
-	must(after.commitIndex >= before.commit.Index, "commit index %d after %d", after.commitIndex, before.commit.Index)
-	must(before.commit.Index < after.log.compacted.Index || after.log.matches(before.commit.Index, before.commit.Term),
-		"committed entry %d of term %d is gone", before.commit.Index, before.commit.Term)
-	if before.role == Leader && after.role == Leader { // §3.5, Leader Append-Only
-		must(after.currentTerm == before.term, "a leader changed its term from %d to %d", before.term, after.currentTerm)
-		must(after.log.matches(before.last.Index, before.last.Term), "a leader lost entry %d of its log", before.last.Index)
+	checkBytes("SegmentBytes", c.SegmentBytes, 64<<10, 1<<30)
+	checkBytes("MaxCommandBytes", c.MaxCommandBytes, 1, 32<<20)
+	checkBytes("MaxBatchBytes", c.MaxBatchBytes, 1, 16<<20)
+	checkBytes("MaxInflightBytes", c.MaxInflightBytes, 1, math.MaxInt)
+	checkBytes("MaxInflightMessages", c.MaxInflightMessages, 1, maxWindow)
+	checkBytes("MaxPendingBytes", c.MaxPendingBytes, proposalSize(c.MaxCommandBytes), math.MaxInt)
+	checkBytes("MaxUnappliedBytes", c.MaxUnappliedBytes, 1, math.MaxInt)
+	checkBytes("LogCacheBytes", c.LogCacheBytes, 1, math.MaxInt)
+	checkBytes("SnapshotEntries", c.SnapshotEntries, 1, math.MaxInt)
+	checkBytes("SnapshotBytes", c.SnapshotBytes, 1, math.MaxInt)
+	checkBytes("TrailingEntries", c.TrailingEntries, 1, math.MaxInt)
+	checkBytes("SnapshotRate", c.SnapshotRate, 1, math.MaxInt)
+	checkBytes("ScrubRate", c.ScrubRate, 1, math.MaxInt)
+	checkBytes("MaxSessions", c.MaxSessions, 1, session.MaxSessions)
+	checkBytes("SessionReplyBytes", c.SessionReplyBytes, 1, session.MaxReplyBytes)
+	if len(problems) == 0 {
+		return nil
 	}
+	return fmt.Errorf("%w of node %q: %w", ErrConfig, c.ID, errors.Join(problems...))
 }

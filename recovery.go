@@ -170,21 +170,3 @@ func (s Survivor) alone(member Member) (configuration, error) {
 	next := configuration{members: []Member{alone}, incoming: []NodeID{alone.ID}}
 	return next, next.checkMembers()
 }
-
-// recoverAs appends a configuration to the log and commits everything up to it. The entry has a new
-// term, in which no other node can lead, because this node votes for itself. The recorded disks of
-// other members are dropped, since none of them may return under its old identity.
-func (c *core) recoverAs(alone configuration) error {
-	alone.origins = map[NodeID]origin{c.settings.id: {disk: c.settings.incarnation}}
-	alone.founding = c.configuration.founding // new members learn it from the log, and the fingerprint keeps others away
-	next, err := decodeConfiguration(c.log.last()+1, alone.encode())
-	if err != nil {
-		return err
-	}
-	c.currentTerm = (c.currentTerm/termsPerRecovery + 1) * termsPerRecovery
-	c.votedFor, c.votedDisk = c.settings.id, c.settings.incarnation
-	c.log.appendRun(run{term: c.currentTerm, first: next.index, count: 1, body: appendEntry(nil, next.kind(), next.data)})
-	c.adopt(next)
-	c.commitIndex = next.index
-	return nil
-}

@@ -1,540 +1,165 @@
 package raft
 
 import (
-	"cmp"
+	"bytes"
+	"context"
 	"errors"
 	"fmt"
-	"math"
-	"time"
 )
 
-// progress is what a leader knows about one follower (thesis §3.5).
+// How commands enter the log. The rules of replication are in core_replication.go.
+
+// Propose replicates a command. It returns once the command is committed and applied on this node,
+// with the response of the state machine. While the queue of proposals is full, Propose waits for
+// room until ctx ends. The caller may reuse command after the call.
 //
-// The leader probes a follower, with one message at a time, until it knows where their logs agree.
-// From then on it sends entries before earlier ones are acknowledged, as far as the window allows.
-type progress struct {
-	id       NodeID
-	disk     uint64    // Header.Disk of messages to it
-	contacts []Contact // the same in the form of version 0.1.0; nil if no disk is named
-	lastKind EntryKind // the last kind of entries that it says it understands; 0 for version 0.1.0
-
-	match Index // up to here the follower's log is durable and matches the leader's; matchIndex in the thesis
-	next  Index // the next entry to send; nextIndex in the thesis
-	window
-
-	contact      time.Duration // when it last answered
-	granted      bool          // it voted for this leader
-	otherDisk    bool          // it answers from another disk, or with impossible terms, so it does not count
-	lastError    string        // why the last message failed; empty once it answers
-	excusedUntil time.Duration // until then it may give its disk up for a repair at any moment
-	pulse
-	removal
-
-	transfer *transfer // of a snapshot that it needs
-	reading  bool      // entries are being read for it, and no others are sent until then
-	pace     pace      // limits the entries that are read for it
-	paced    bool      // only pace delays the next read
-}
-
-// window is what was sent to a follower and is not answered, and when more may be sent.
-type window struct {
-	probing    bool
-	inflight   []flight      // oldest first
-	bytes      int           // size of the entries in inflight
-	sentCommit Index         // the commit index that the follower knows once it has received what was sent
-	lastAck    time.Duration // when it last acknowledged an AppendEntries
-	retryAt    time.Duration // nothing is sent before, because the last attempt failed
-	slow       int           // how slow its link is taken to be, see ackTimeout
-	stuck      string        // what it did not acknowledge in time; empty once it acknowledges something
-}
-
-// pulse is what a leader knows about a member's answers to heartbeats.
-type pulse struct {
-	asked    uint64        // the last round in which it was sent a heartbeat
-	answered uint64        // the last round that it answered
-	timed    uint64        // the round whose answer is being timed, or was timed last
-	timedAt  time.Duration // when the heartbeat of that round was sent
-	took     time.Duration // how long its answers take, as a moving average
-	quiet    time.Duration // how long it says it refuses votes after a heartbeat
-
-	handicap         handicap // as it last reported
-	mayHaveRestarted bool     // a message to it has failed since
-}
-
-// removal is what a leader knows about a member that was removed, and perhaps added again.
-type removal struct {
-	since        time.Duration // when it was added again; 0 if it was not
-	removed      bool          // it is not a member, and heartbeats tell it so
-	removedAt    time.Duration
-	removalRound uint64 // the first round whose heartbeat tells it
-	knowsRemoval bool   // it has answered that round or a later one
-}
-
-// flight is an AppendEntries that was sent and is not answered.
-type flight struct {
-	prev  Index // PrevLogIndex
-	last  Index // prev plus the number of entries
-	bytes int
-	sent  time.Duration
-}
-
-func newProgress(id NodeID, next Index, now time.Duration) *progress {
-	return &progress{id: id, next: next, window: window{probing: true, retryAt: now}, contact: now}
-}
-
-// isHeard reports whether a member has answered this leader. A vote is not enough, because the
-// previous leader may have let the voter give its disk up since.
-func (p *progress) isHeard() bool { return p.answered > 0 || p.match > 0 }
-
-// isNewAt reports whether a member was added again less than two election timeouts ago. Late
-// answers may then still come from the disk that it had before.
-func (p *progress) isNewAt(now, electionTimeout time.Duration) bool {
-	return p != nil && p.since > 0 && now < p.since+2*electionTimeout
-}
-
-// removeUpTo removes the messages from the window that end at index or before.
-func (w *window) removeUpTo(index Index) {
-	for len(w.inflight) > 0 && w.inflight[0].last <= index {
-		w.bytes -= w.inflight[0].bytes
-		w.inflight = w.inflight[1:]
+// Errors that match [ErrNotAccepted] mean that the command is not in the log and never will be:
+// [*NotLeaderError], [ErrTooLarge], [ErrStopped], or the error of ctx if it ended before the
+// command was in the log. An [*OutcomeUnknownError] means that the command may or may not be
+// applied. An [*ApplyError] means that the command was applied and the state machine refused it.
+//
+// With Config.ForwardProposals, a member that does not lead forwards the command to the leader,
+// once. The same errors apply. [ErrUnreachable], and [ErrOverloaded] from a leader with too many
+// forwarded commands under way, also mean that the command is not in the log. If ctx has no
+// deadline, the leader has 10 election timeouts to answer. If this member then has no leader for as
+// long, and still lacks the entry, the outcome is unknown.
+func (n *Node) Propose(ctx context.Context, command []byte) (Result, error) {
+	if err := n.checkCommand(command); err != nil {
+		return Result{}, err
 	}
+	return n.proposeOrForward(ctx, EntryCommand, command)
 }
 
-// probe starts to probe the follower at next, but never at an entry that it has acknowledged. It
-// forgets what is in flight.
-func (p *progress) probe(next Index) {
-	p.probing = true
-	p.next = max(next, p.match+1)
-	p.inflight, p.bytes = nil, 0
-	p.sentCommit = 0
-}
-
-// probeAgain probes a follower after messages to it were lost. If it was being probed, it is probed
-// at the same index again, because it may well have entries beyond match. Otherwise one lost
-// message after an election would make the leader send the whole log again.
-func (p *progress) probeAgain() {
-	next := p.match + 1
-	if p.probing {
-		next = p.next
+// proposeOrForward is Propose for an entry of any kind whose outcome the applier knows.
+func (n *Node) proposeOrForward(ctx context.Context, kind EntryKind, data []byte) (Result, error) {
+	result, err := n.propose(ctx, kind, data)
+	var elsewhere *NotLeaderError
+	if n.config.ForwardProposals && errors.As(err, &elsewhere) && elsewhere.Leader != "" {
+		return n.forward(ctx, elsewhere.Leader, forwardKinds[kind], data)
 	}
-	p.probe(next)
+	return result, err
 }
 
-func (c *core) peer(id NodeID) *progress {
-	for _, p := range c.peers {
-		if p.id == id {
-			return p
+// propose is proposeOrForward without forwarding.
+func (n *Node) propose(ctx context.Context, kind EntryKind, data []byte) (Result, error) {
+	if ctx.Err() != nil {
+		return Result{}, leftQueue(ctx)
+	}
+	if common := EntryKind(n.commonKind.Load()); kind > common {
+		return Result{}, fmt.Errorf("%w: %w: an entry of kind %d, and some member understands them up to kind %d: update all members first", ErrNotAccepted, ErrUnsupported, kind, common)
+	}
+	w := n.pool.Get().(*waiter)
+	if err := n.inbox.enqueueWait(ctx, kind, data, proposal{wait: w}); err != nil {
+		n.meters.refused.Add(1)
+		w.batch = nil // a large command was encoded even if the node has stopped since
+		n.pool.Put(w)
+		return Result{}, err
+	}
+	select {
+	case <-w.ready:
+	case <-ctx.Done():
+		if err := n.cancel(ctx, w); err != nil {
+			return Result{}, err
 		}
+	}
+	result, err := w.result, w.err
+	w.result, w.err, w.batch = Result{}, nil, nil
+	n.pool.Put(w)
+	return result, err
+}
+
+// cancel stops waiting for the result. If the result has already arrived, cancel returns nil.
+func (n *Node) cancel(ctx context.Context, w *waiter) error {
+	if n.inbox.cancel(w) {
+		return leftQueue(ctx)
+	}
+	select {
+	case <-w.ready:
+		return nil
+	default:
+	}
+	unknown := &OutcomeUnknownError{Cause: contextError(ctx)}
+	if first := w.batch.first.Load(); first > 0 {
+		unknown.Index = Index(first) + Index(w.position)
+		unknown.Term = Term(w.batch.term.Load())
+	}
+	return unknown
+}
+
+// ProposeAsync replicates a copy of command and does not wait for the outcome. The node calls done
+// exactly once, on one of its goroutines and never from inside ProposeAsync. It passes what Propose
+// would have returned, or [ErrOverloaded] if the queue of proposals is full. Successes arrive in
+// log order, and failures may overtake them. With Config.ForwardAll, a member that does not lead
+// forwards the command, and successes arrive in any order.
+//
+// done must not wait for anything. It may call ProposeAsync. A nil done ignores the outcome. If the
+// callback of an applied command exits its goroutine, as runtime.Goexit and t.FailNow do, the node
+// stops with an error that says so.
+//
+// While more than 16,384 callbacks with errors are pending, ProposeAsync blocks for up to 10 ms,
+// unless a callback calls it. A callback should propose at most one command: if each proposes
+// several that are refused, ever more callbacks are pending.
+func (n *Node) ProposeAsync(command []byte, done func(Result, error)) {
+	if done == nil {
+		done = func(Result, error) {}
+	}
+	n.callbacks.slowDown()
+	err := n.checkCommand(command)
+	switch leader := n.identity.Load().To; {
+	case err != nil:
+	case n.config.ForwardAll && leader != "" && leader != n.config.ID:
+		err = n.forwardAsync(leader, bytes.Clone(command), done)
+	default:
+		err = n.inbox.enqueue(EntryCommand, command, proposal{done: done})
+	}
+	if err == ErrOverloaded {
+		n.meters.refused.Add(1)
+	}
+	if err != nil {
+		n.callbacks.add(func() { done(Result{}, err) })
+	}
+}
+
+func (n *Node) checkCommand(command []byte) error {
+	if len(command) > n.config.MaxCommandBytes {
+		n.meters.refused.Add(1)
+		return fmt.Errorf("%w: %d bytes, MaxCommandBytes is %d", ErrTooLarge, len(command), n.config.MaxCommandBytes)
 	}
 	return nil
 }
 
-// replicate sends a follower what it lacks, as far as its window allows.
+// Resolve finds the outcome of a command from the Index and Term of an [*OutcomeUnknownError]. It
+// returns true if the entry is committed, and thus is or will be applied. It returns false if the
+// entry is not committed and never will be: then proposing the command again cannot apply it twice.
+// Resolve works on any member. It waits until the member knows the outcome, which takes a leader
+// that commits entries, or until ctx ends.
 //
-// Entries that are not in memory are read first, and handleEntriesRead sends them. Until then the
-// follower gets only heartbeats. Such reads are paced unless commands wait for this follower. While
-// a follower is probed nothing is read, because a message without entries is enough to find where
-// the logs agree. A follower that lacks compacted entries gets a snapshot.
-//
-// A new commit index is announced without entries one batch of steps later, because entries that
-// carry it may follow at once.
-func (c *core) replicate(now time.Duration, p *progress) {
-	if c.lacksCompacted(p) && !p.otherDisk {
-		if !p.removed {
-			c.sendSnapshot(now, p)
-		}
-		return
+// The error matches [ErrCompacted] if the entry was compacted and the rest of the log does not show
+// the outcome. It matches [ErrStopped] if the node stops, and [ErrOverloaded] if 4096 callers are
+// already waiting. Both say nothing about the entry. An error whose Index is 0 cannot be resolved.
+func (n *Node) Resolve(ctx context.Context, index Index, term Term) (committed bool, err error) {
+	if index == 0 || term == 0 {
+		return false, fmt.Errorf("raft: cannot resolve entry %d of term %d: want an index and a term above 0; the place of this command in the log is not known", index, term)
 	}
-	c.endTransfer(p) // it needs none
-	p.paced = false
-	for !p.otherDisk && !p.reading && now >= p.retryAt && c.windowHasRoom(p) {
-		var entries Entries
-		switch inMemory := p.next >= c.log.cachedFrom(); {
-		case inMemory:
-			entries = c.log.from(p.next, c.batchBytes(p))
-		case !p.probing && now < c.due(p) && c.majorityIsAhead(now, p):
-			p.paced = true
-			return
-		case !p.probing:
-			p.reading = true
-			c.out.reads = append(c.out.reads, read{p.id, c.currentTerm, p.next, c.log.cachedFrom() - 1, c.batchBytes(p)})
-			return
-		}
-		announce := min(c.announced, p.match) > p.sentCommit && len(p.inflight) == 0
-		if entries.Len() == 0 && !announce && !(p.probing && p.match < c.log.last()) {
-			return
-		}
-		c.sendEntries(now, p, entries)
+	if ctx.Err() != nil {
+		return false, contextError(ctx)
 	}
-}
-
-// lacksCompacted reports whether a follower lacks, or may lack, entries that are compacted.
-func (c *core) lacksCompacted(p *progress) bool { return p.next < c.log.firstKept() }
-
-// due returns when the next chunk of a snapshot, or the next entries that must be read, may be sent
-// to a follower.
-func (c *core) due(p *progress) time.Duration {
-	if p.transfer != nil {
-		return p.transfer.pace.due(0, c.settings.snapshotRate)
-	}
-	return p.pace.due(c.log.grown, c.settings.snapshotRate)
-}
-
-// majorityIsAhead reports whether a majority in contact has more of the log than a follower. In
-// that case a slow follower delays no commit.
-func (c *core) majorityIsAhead(now time.Duration, follower *progress) bool {
-	matched := c.reached(uint64(c.log.durable), func(p *progress) uint64 {
-		if p != follower && now < p.contact+c.settings.electionTimeout {
-			return uint64(p.match)
-		}
-		return 0
+	r := &resolution{EntryID: EntryID{index, term}}
+	at, err, inTime := n.awaitIndex(ctx, func(done done) any {
+		r.done = done
+		return resolveWanted{r}
 	})
-	return Index(matched) > follower.match
+	if !inTime {
+		n.inbox.post(resolveCancelled{r})
+	}
+	return at > 0, err
 }
 
-// sendEntries sends a follower the next entries that it needs, or a message without entries.
-func (c *core) sendEntries(now time.Duration, p *progress, entries Entries) {
-	prevTerm, ok := c.log.term(p.next - 1)
-	if !ok {
-		panic(fmt.Sprintf("raft: next index %d of %s is not in the log from %d to %d", p.next, p.id, c.log.firstKept(), c.log.last()))
-	}
-	message := &AppendEntries{
-		Header: c.header(p.id, p.disk), Term: c.currentTerm,
-		PrevLogIndex: p.next - 1, PrevLogTerm: prevTerm, Entries: entries,
-		LeaderCommit: c.commitIndex, LeaderAddress: c.settings.address,
-	}
-	r := request{to: p.id, message: message, term: c.currentTerm, role: c.role, timeout: c.ackTimeout(p, entries.Size())}
-	c.out.requests = append(c.out.requests, r)
-	last := p.next - 1 + Index(entries.Len())
-	p.inflight = append(p.inflight, flight{p.next - 1, last, entries.Size(), now})
-	p.bytes += entries.Size()
-	p.sentCommit = min(c.commitIndex, last)
-	if !p.probing {
-		p.next = last + 1 // optimistically
-	}
-}
-
-// handleEntriesRead sends the entries that were read for a follower, if it still needs them. The
-// node stops if its log cannot be read, or differs from what was written. The result of a read in
-// an earlier term is ignored, because the entries may have been replaced since.
-func (c *core) handleEntriesRead(now time.Duration, e entriesRead) {
-	p := c.peer(e.peer)
-	if p == nil || e.term != c.currentTerm {
+// end ends the wait for a proposal with an error.
+func (n *Node) end(p *proposal, err error) {
+	if done := p.done; done != nil {
+		n.callbacks.add(func() { done(Result{}, err) })
 		return
 	}
-	p.reading = false
-	if e.first < c.log.firstKept() {
-		return // it needs a snapshot
-	}
-	err := e.err
-	if err == nil {
-		err = c.log.terms.check(e.entries, e.first, e.last)
-	}
-	switch {
-	case errors.Is(err, ErrCompacted):
-		p.lastError = wordsOf(err)
-		p.retryAt = now + c.settings.heartbeatInterval
-	case err != nil:
-		_ = c.fail(fmt.Errorf("raft: node %s cannot read entries %d to %d of its log: %w", c.settings.id, e.first, e.last, err))
-	case p.next == e.first && !p.probing && !p.otherDisk && now >= p.retryAt:
-		entries := e.entries.from(e.first, e.maxBytes)
-		c.sendEntries(now, p, entries)
-		p.pace.spend(now, entries.Size(), c.log.grown, c.settings.snapshotRate, c.settings.maxInflightBytes)
-	}
-}
-
-// windowHasRoom reports whether one more message may be sent to a follower.
-func (c *core) windowHasRoom(p *progress) bool {
-	if len(p.inflight) == 0 {
-		return true
-	}
-	return !p.probing && len(p.inflight) < c.settings.maxInflightMessages && p.bytes < c.settings.maxInflightBytes
-}
-
-// handleProposal appends commands to the leader's log.
-func (c *core) handleProposal(e proposed) {
-	if c.role != Leader {
-		panic(fmt.Sprintf("raft: proposal to %s, which is a %s", c.settings.id, c.role))
-	}
-	c.log.appendRun(run{term: c.currentTerm, first: c.log.last() + 1, count: e.count, body: e.body}.summed())
-}
-
-// handleAppendEntries implements the receiver of AppendEntries (§3.5).
-func (c *core) handleAppendEntries(now time.Duration, r *AppendEntries, respond responder) {
-	if !c.followLeader(now, r.Term, &r.Header, r.LeaderAddress) {
-		c.rejectAppend(r, respond, 0, 0)
-		return
-	}
-	c.leaderCommit.raise(r.LeaderCommit)
-	entries := r.Entries
-	isSame := isSameFounding(r.Founding, c.configuration.founding)
-	if !isSame && r.PrevLogIndex > foundingIndex {
-		c.rejectAppend(r, respond, foundingIndex, foundingTerm)
-		return
-	}
-	if r.PrevLogIndex < c.log.compacted.Index {
-		var err error
-		if entries, err = c.afterCompacted(r.From, entries); err != nil {
-			c.reply(respond, err, promise{})
-			return
-		}
-	} else if !c.log.matches(r.PrevLogIndex, r.PrevLogTerm) {
-		index, term := c.log.agreement(r.PrevLogIndex, r.PrevLogTerm)
-		c.note("reject entries", r.From, "this log has no entry %d of term %d before them: the logs may agree up to %d", r.PrevLogIndex, r.PrevLogTerm, index)
-		c.rejectAppend(r, respond, index, term)
-		return
-	}
-	last := r.PrevLogIndex + Index(r.Entries.Len())
-	fresh := c.missing(entries)
-	if !isSame { // the founding that this node knows was abandoned, so equal terms prove nothing
-		fresh = entries.from(foundingIndex+1, math.MaxInt)
-	}
-	if len(fresh.runs) > 0 {
-		if err := c.appendFresh(r.From, fresh); err != nil {
-			c.reply(respond, err, promise{})
-			return
-		}
-	}
-	c.commitTo(min(r.LeaderCommit, last))
-	if !c.leaderCommit.isSettled && c.log.matches(r.LeaderCommit, r.Term) {
-		c.leaderCommit.settle(r.LeaderCommit)
-	}
-	c.reply(respond, &AppendResponse{Term: c.currentTerm, Success: true, Match: last, Incarnation: c.settings.incarnation}, c.promised(last))
-}
-
-func (c *core) rejectAppend(r *AppendEntries, respond responder, index Index, term Term) {
-	c.reply(respond, &AppendResponse{
-		Term: c.currentTerm, PrevLogIndex: r.PrevLogIndex,
-		ConflictIndex: index, ConflictTerm: term, Incarnation: c.settings.incarnation,
-	}, c.promised(0))
-}
-
-// afterCompacted returns the entries of a late message that are not compacted here. The compacted
-// ones, and the entry before them, are committed, so both logs agree on them (§3.6.3, Leader
-// Completeness). This is checked for the last compacted entry, whose term is still known.
-func (c *core) afterCompacted(from NodeID, entries Entries) (Entries, error) {
-	compacted := c.log.compacted
-	if covered := entries.upTo(compacted.Index); covered.last() == compacted.Index && covered.runs[len(covered.runs)-1].term != compacted.Term {
-		return Entries{}, c.refuseToReplace(from, compacted.Index)
-	}
-	return entries.from(compacted.Index+1, math.MaxInt), nil
-}
-
-// missing returns the entries from the first one on that the log does not have. Those before it are
-// left alone, because a late message must not remove the entries that came after it.
-func (c *core) missing(entries Entries) Entries {
-	for i, r := range entries.runs {
-		if c.log.matches(r.last(), r.term) {
-			continue // and so does everything before it (Log Matching)
-		}
-		known := 0
-		for c.log.matches(r.first+Index(known), r.term) {
-			known++
-		}
-		if known == 0 {
-			return Entries{entries.runs[i:]}
-		}
-		_, r = r.split(known)
-		return Entries{append([]run{r}, entries.runs[i+1:]...)}
-	}
-	return Entries{}
-}
-
-// appendFresh appends entries that the log does not have, in place of conflicting ones. It refuses
-// to replace a committed entry, because then a node has lost data that it had promised to keep.
-func (c *core) appendFresh(from NodeID, fresh Entries) error {
-	first := fresh.First()
-	if first <= c.commitIndex {
-		return c.refuseToReplace(from, first)
-	}
-	if first <= c.log.last() {
-		c.note("replace entries", from, "entries %d to %d conflict with its own", first, c.log.last())
-		c.rollBack(first)
-	}
-	if err := c.log.replaceFrom(fresh); err != nil {
-		panic(err) // impossible, since the entries follow one that the log has
-	}
-	return c.adoptFrom(fresh)
-}
-
-func (c *core) refuseToReplace(from NodeID, index Index) error {
-	return c.fail(fmt.Errorf("raft: node %s: leader %s of term %d sent an entry %d that conflicts with the committed one (commit index %d): a member lost data, or members of two clusters were mixed", c.settings.id, from, c.currentTerm, index, c.commitIndex))
-}
-
-// commitTo raises the commit index, which never falls. Once it covers the first entry of a
-// founding, this node follows no other founding. A record of that is durable before anything is
-// applied.
-func (c *core) commitTo(index Index) {
-	before := c.commitIndex
-	c.commitIndex = max(before, min(index, c.log.last()))
-	if before <= foundingIndex && c.commitIndex > foundingIndex && c.configuration.founding > 0 {
-		c.founded = c.noteChange()
-	}
-}
-
-// handleAppendResponse learns from a follower's answer where the logs agree.
-func (c *core) handleAppendResponse(now time.Duration, e answered) {
-	r := e.response.(*AppendResponse)
-	if c.stepsDownFor(now, e.from, r.Term) || c.role != Leader || e.term != c.currentTerm || r.Term != c.currentTerm {
-		return
-	}
-	p := c.peer(e.from)
-	if p == nil {
-		return
-	}
-	p.contact, p.lastError, p.stuck = now, "", ""
-	p.retryAt = now // its stream has room again
-	if r.Success {
-		c.noteFastAck(now, p, r.Match)
-		p.lastAck = now
-		c.acknowledged(now, p, r.Match)
-		return
-	}
-	stale := r.PrevLogIndex <= p.match || p.probing && r.PrevLogIndex != p.next-1
-	if stale {
-		return
-	}
-	index, _ := c.log.agreement(r.ConflictIndex, r.ConflictTerm)
-	c.note("probe follower", e.from, "its log lacks entry %d: the logs may agree up to %d", r.PrevLogIndex, index)
-	p.probe(min(index+1, r.PrevLogIndex))
-}
-
-// acknowledged records that a follower durably has the leader's log up to match.
-func (c *core) acknowledged(now time.Duration, p *progress, match Index) {
-	if match > c.log.last() {
-		c.note("ignore acknowledgement", p.id, "it is of entry %d, the log ends at %d", match, c.log.last())
-		return
-	}
-	p.removeUpTo(match)
-	if p.probing && match >= p.next-1 {
-		p.probing = false
-		p.inflight, p.bytes = nil, 0
-	}
-	p.next = max(p.next, match+1)
-	if match > p.match {
-		p.match = match
-		c.advanceCommit(now)
-	}
-}
-
-// advanceCommit commits what a majority has on disk. The leader itself counts as far as its own
-// disk has the log. Only an entry of the current term is committed by counting, and it commits all
-// entries before it (§3.6.2).
-func (c *core) advanceCommit(now time.Duration) {
-	index := Index(c.reached(uint64(c.log.durable), func(p *progress) uint64 { return uint64(p.match) }))
-	if index > c.commitIndex && c.log.matches(index, c.currentTerm) {
-		c.commitTo(index)
-		c.configurationCommitted(now)
-	}
-}
-
-// handleAppendLost probes a follower after messages to it were lost. It waits for a heartbeat
-// interval first, so that an unreachable peer costs one attempt in each.
-func (c *core) handleAppendLost(now time.Duration, e appendLost) {
-	p := c.peer(e.to)
-	if p == nil || e.term != c.currentTerm {
-		return
-	}
-	if e.err != nil {
-		p.lastError = wordsOf(e.err)
-	}
-	p.mayHaveRestarted = true
-	p.probeAgain()
-	p.retryAt = now + c.settings.heartbeatInterval
-}
-
-// handleAppendUnsent takes back the messages from e.prev on, because the stream to the follower had
-// no room for them. Earlier messages are in the stream and stay in the window.
-func (c *core) handleAppendUnsent(now time.Duration, e appendUnsent) {
-	p := c.peer(e.to)
-	if p == nil || e.term != c.currentTerm {
-		return
-	}
-	for n := len(p.inflight); n > 0 && p.inflight[n-1].prev >= e.prev; n-- {
-		p.bytes -= p.inflight[n-1].bytes
-		p.inflight = p.inflight[:n-1]
-	}
-	p.sentCommit = min(p.sentCommit, e.prev)
-	p.next = min(p.next, max(p.match, e.prev)+1)
-	p.lastError = cmp.Or(p.lastError, "its append stream is full")
-	p.retryAt = now + c.settings.heartbeatInterval
-}
-
-// ackTimeout returns how long a follower may take to acknowledge entries of a given size, from when
-// it acknowledged the entries before them. After that they are sent again. It allows two election
-// timeouts, and the time that a slow link needs for the bytes.
-//
-// If a reachable follower exceeds it, the leader takes its link to be half as fast. It makes
-// batches a quarter as large and chunks of snapshots half as large, up to maxSlow times. A stream
-// may also be stuck instead of slow, so small messages never wait for much longer.
-func (c *core) ackTimeout(p *progress, bytes int) time.Duration {
-	const slowLink = 512 << 10 // bytes per second
-	return 2*c.settings.electionTimeout + time.Duration(bytes)*time.Second/slowLink<<p.slow
-}
-
-const maxSlow = 6
-
-// batchBytes returns the largest size of the entries in one message to a follower.
-func (c *core) batchBytes(p *progress) int { return c.settings.maxBatchBytes >> (2 * p.slow) }
-
-// noteFastAck takes a follower's link to be faster again if it acknowledges in less than an eighth
-// of its timeout.
-func (c *core) noteFastAck(now time.Duration, p *progress, match Index) {
-	if p.slow == 0 || len(p.inflight) == 0 || p.inflight[0].last > match {
-		return
-	}
-	first := p.inflight[0]
-	if took := now - max(first.sent, p.lastAck); 8*took < c.ackTimeout(p, first.bytes) {
-		p.slow--
-	}
-}
-
-// checkStreams gives up on messages that were not acknowledged in time. Their stream may be stuck,
-// or may have lost a message.
-func (c *core) checkStreams(now time.Duration) {
-	for _, p := range c.peers {
-		if len(p.inflight) == 0 {
-			continue
-		}
-		first := p.inflight[0]
-		waits := now - max(first.sent, p.lastAck)
-		if waits >= c.ackTimeout(p, first.bytes) {
-			logged := p.stuck != "" // do not log it again until the follower acknowledges something
-			p.stuck = fmt.Sprintf("entries up to %d were not acknowledged for %v", first.last, waits)
-			if !logged {
-				c.note("probe follower", p.id, "%s", p.stuck)
-			}
-			p.probeAgain()
-			if now < p.contact+c.settings.electionTimeout {
-				p.slow = min(p.slow+1, maxSlow)
-			}
-			c.out.resets = append(c.out.resets, p.id)
-		}
-	}
-}
-
-// pace limits the rate at which a follower that lags far behind is brought up to date, because this
-// shares disks, links and processors with the writes that clients wait for.
-//
-// When entries are sent, the growth of the log does not count against the rate. So a follower comes
-// nearer at the full rate, however fast the log grows.
-type pace struct {
-	at     time.Duration
-	credit int64  // bytes that could have been sent by then and were not; negative if more were sent
-	grown  uint64 // size of all entries that the log had been given by then
-}
-
-// due returns when more may be sent at rate bytes per second. grown is the size of all entries that
-// the log was given so far.
-func (p *pace) due(grown uint64, rate int) time.Duration {
-	short := -float64(p.credit) - float64(grown-p.grown)
-	return p.at + time.Duration(max(0, short)/float64(rate)*float64(time.Second))
-}
-
-// spend records that bytes are sent. Of the unused allowance from before, at most saved bytes are
-// kept.
-func (p *pace) spend(now time.Duration, bytes int, grown uint64, rate, saved int) {
-	earned := (now-p.at).Seconds()*float64(rate) + float64(grown-p.grown)
-	p.credit = int64(min(float64(saved), float64(p.credit)+earned)) - int64(bytes)
-	p.at, p.grown = now, grown
+	p.complete(Result{}, err)
 }

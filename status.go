@@ -1,10 +1,13 @@
 package raft
 
 import (
-	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 )
 
@@ -181,170 +184,112 @@ type SnapshotTransfer struct {
 	BytesPerSecond int64  `json:"bytes_per_second"`
 }
 
-// status returns the status of the node.
-func (d *driver) status(now time.Duration) Status { return d.statusWith(now, d.applied, nil) }
-
-// statusWith is status with a newer applied index, and with the result of [shortageOf].
-func (d *driver) statusWith(now time.Duration, applied Index, shortage error) Status {
-	c := d.core
-	s := Status{
-		ID: c.settings.id, Role: c.role, Term: c.currentTerm,
-		Leader: c.leader, LeaderAddress: d.leaderAddress(),
-		CommitIndex: c.commitIndex, AppliedIndex: applied, DurableIndex: c.log.durable,
-		LastIndex:          c.log.last(),
-		Members:            append([]Member(nil), c.configuration.members...),
-		ConfigurationIndex: c.configuration.index, Joint: c.configuration.isJoint(),
-		SnapshotIndex: c.snapshot.Index, SnapshotBytes: d.compaction.size,
-		Receiving:    c.incoming.status(now),
-		Refused:      d.refused,
-		Comparison:   d.comparisonResult().status(),
-		OtherCluster: append([]NodeID(nil), d.survey.foreign...),
+// Status returns what the node knows at this moment. It waits for the event loop, which never
+// blocks.
+func (n *Node) Status() Status {
+	n.mu.Lock()
+	serving := n.serving
+	n.mu.Unlock()
+	var s Status
+	if answer := make(chan Status, 1); serving && n.inbox.ask(answer) {
+		s = <-answer
+		s.addReason(CauseNotAdmitted, n.joining.reason())
+	} else {
+		s = n.lastStatus()
 	}
-	s.Fingerprint, s.Founding = c.clusterIdentity()
-	d.explain(now, &s, shortage)
-	if c.log.last() >= c.log.firstKept() {
-		s.FirstIndex = c.log.firstKept()
+	s = s.clone()
+	s.Backup, s.Repairs = n.backup.Load().status(), n.repairs.Load()
+	if at := n.repairedAt.Load(); at != nil {
+		s.LastRepair = *at
 	}
-	for _, p := range c.peers {
-		s.Peers = append(s.Peers, PeerStatus{
-			ID: p.id, Match: p.match, Next: p.next, Replicating: !p.probing,
-			Inflight: len(p.inflight), InflightBytes: p.bytes,
-			LastContact: now - p.contact, RoundTrip: p.took, Trouble: d.lastErrorOf(p), Snapshot: p.transfer.status(now),
-		})
+	if pass, _ := n.scrubber.Last(); !pass.Ended.IsZero() {
+		s.Scrub = &ScrubStatus{Ended: pass.Ended, Bytes: pass.Bytes}
+		if pass.Err != nil {
+			s.Scrub.Found = wordsOf(pass.Err)
+		}
 	}
 	return s
 }
 
-// clusterIdentity returns Status.Fingerprint and Status.Founding.
-func (c *core) clusterIdentity() (fingerprint, founding string) {
-	if c.settings.fingerprint != [16]byte{} {
-		fingerprint = fmt.Sprintf("%x", c.settings.fingerprint)
-	}
-	if number := c.configurationAt(c.commitIndex).founding; number != 0 {
-		founding = fmt.Sprintf("%016x", number)
-	}
-	return fingerprint, founding
+// lastStatus returns the status of a node without an event loop.
+func (n *Node) lastStatus() Status {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.last
 }
 
-// lastErrorOf says in words what is wrong with a peer.
-func (d *driver) lastErrorOf(p *progress) string {
-	if reason := d.rejected[p.id]; reason != "" {
-		return reason
-	}
-	if c := d.core; c.lacksCompacted(p) && p.transfer == nil {
-		return fmt.Sprintf("it needs entries from %d on, and the log starts at %d: it waits for a snapshot", p.next, c.log.firstKept())
-	}
-	lastError := cmp.Or(p.stuck, p.lastError)
-	if p.disk == anyFounder && !p.removed {
-		return strings.TrimPrefix(lastError+"; it has not been heard from since the cluster was founded", "; ")
-	}
-	return lastError
+// MemberStatus is the status of one member, or why it is not known.
+type MemberStatus struct {
+	Member Member
+	Status Status // zero if Err is set
+	Err    error  // why the member did not answer; JSON has its text as "error"
 }
 
-// explain says why there is no leader or no progress.
-func (d *driver) explain(now time.Duration, s *Status, shortage error) {
-	c, applied := d.core, s.AppliedIndex
-	if shortage != nil {
-		s.addf(CauseDiskStalled, "the log waits for a free file descriptor: %v", shortage)
-	} else if c.diskHangs(now, c.settings.electionTimeout) {
-		s.addf(CauseDiskStalled, "the disk has not answered for %v", (now - c.writingSince).Round(time.Millisecond))
-	}
-	switch {
-	case c.role == Leader:
-		d.addLag(now, s)
-	case c.role != Follower:
-		s.Causes = append(s.Causes, CauseNoLeader)
-		d.addBallots(s)
-	case c.leader == "" && c.mayLead():
-		s.addf(CauseNoLeader, "no leader is known; this node campaigns in %v unless one is heard from", max(0, c.electionDeadline-now).Round(time.Millisecond))
-	case c.leader == "":
-		s.addf(CauseNoLeader, "no leader is known, and this node does not campaign")
-	}
-	switch _, member := c.configuration.member(c.settings.id); {
-	case c.configuration.index == 0 && d.settings.peers[c.settings.id] != "":
-		s.addf(CauseNotMember, "it waits until a leader adds it, or until all of Peers run and know no cluster")
-	case c.configuration.index == 0:
-		s.addf(CauseNotMember, "it waits until a leader adds it")
-	case !member:
-		s.addf(CauseNotMember, "it is not a member according to entry %d, its last configuration", c.configuration.index)
-	case disksDiffer(c.configuration.disk(c.settings.id), c.settings.incarnation):
-		s.addf(CauseNotMember, "entry %d, its last configuration, knows it with another disk", c.configuration.index)
-	}
-	if c.deadlock != "" {
-		s.addf(CauseMajorityLost, "%s", c.deadlock)
-	}
-	if applied < c.commitIndex {
-		s.addf(CauseUnapplied, "the state machine has %d committed entries still to apply", c.commitIndex-applied)
-	}
-	d.explainReadiness(now, s)
-	if c.isInstalling() {
-		s.addf(CauseRestoring, "a snapshot is taking the place of the log")
-	}
-	if index := d.compaction.restoring; index > 0 {
-		s.addf(CauseRestoring, "the state machine is restoring the snapshot of entry %d", index)
-	}
-	if reason := d.compaction.unrestored; reason != "" {
-		s.addf(CauseSnapshotFailed, "the state machine waits for its snapshot: %s", reason)
-	}
-	if reason := d.compaction.lastError; reason != "" {
-		s.addf(CauseSnapshotFailed, "no snapshot could be taken: %s", reason)
-	}
-	if t := c.incoming; t != nil && t.lastError != "" {
-		s.addf(CauseSnapshotFailed, "the snapshot that %s sends cannot be stored: %s", t.peer, t.lastError)
-	}
-	for _, id := range sortedKeys(d.rejected) {
-		if d.concerns(id) {
-			s.addf(CausePeerRefused, "%s is turned away: %s", id, d.rejected[id])
-		}
-	}
-	s.addReason(CauseOtherCluster, d.survey.finding())
-	s.addReason(CauseStatesDiffer, d.comparisonResult().finding())
+type memberStatusJSON struct {
+	Member Member `json:"member"`
+	Status Status `json:"status,omitzero"`
+	Error  string `json:"error,omitempty"`
 }
 
-// addBallots says how the present election or pre-election stands.
-func (d *driver) addBallots(s *Status) {
-	c := d.core
-	what := "vote"
-	if c.role == PreCandidate {
-		what = "pre-vote"
+// MarshalJSON returns an object with "member", and "status" or "error".
+func (m MemberStatus) MarshalJSON() ([]byte, error) {
+	j := memberStatusJSON{Member: m.Member, Status: m.Status}
+	if m.Err != nil {
+		j.Error = m.Err.Error()
 	}
-	for _, m := range c.configuration.members {
-		b, answered := c.ballots[m.ID]
-		switch {
-		case !c.configuration.isVoter(m.ID):
-		case m.ID == c.settings.id:
-			if c.role == Candidate && c.candidacy > c.durableChange {
-				s.addf(CauseNoLeader, "its own vote is not on disk yet")
-			}
-		case !answered:
-			s.addf(CauseVoteUnanswered, "%s not answered by %s yet", what, m.ID)
-		case b.lost:
-			s.addf(CauseVoteUnanswered, "%s not answered by %s: %s", what, m.ID, b.reason)
-		case !b.granted:
-			s.addf(CauseVoteRefused, "%s refused by %s: %s", what, m.ID, b.reason)
-		}
-	}
+	return json.Marshal(j)
 }
 
-// addLag says what a leader's uncommitted entries wait for.
-func (d *driver) addLag(now time.Duration, s *Status) {
-	c := d.core
-	last := c.log.last()
-	if c.commitIndex == last {
-		return
+// UnmarshalJSON reads what MarshalJSON wrote. Of Err only the text is left.
+func (m *MemberStatus) UnmarshalJSON(data []byte) error {
+	var j memberStatusJSON
+	if err := json.Unmarshal(data, &j); err != nil {
+		return err
 	}
-	s.addf(CauseUncommitted, "entries %d to %d wait for %s", c.commitIndex+1, last, c.configuration.quorumWords())
-	if c.log.durable < last {
-		s.addf(CauseUncommitted, "this node's disk has them up to %d", c.log.durable)
+	if *m = (MemberStatus{Member: j.Member, Status: j.Status}); j.Error != "" {
+		m.Err = errors.New(j.Error)
 	}
-	for _, p := range c.peers {
-		if p.match >= last {
-			continue
+	return nil
+}
+
+// ClusterStatus asks all members that this node knows for their status, at once and over the
+// transport. The result is sorted by ID, and empty while the node waits to be added. It works on any
+// member, also without a leader. A member has two election timeouts to answer, unless ctx ends
+// earlier. One of version 0.1.0 answers with [ErrUnsupported].
+func (n *Node) ClusterStatus(ctx context.Context) []MemberStatus {
+	ctx, cancel := context.WithTimeout(ctx, 2*n.config.ElectionTimeout)
+	defer cancel()
+	own := n.Status()
+	all := make([]MemberStatus, len(own.Members))
+	var group sync.WaitGroup
+	for i, m := range own.Members {
+		if all[i].Member = m; m.ID == own.ID {
+			all[i].Status = own
+		} else {
+			group.Go(func() { all[i].Status, all[i].Err = n.statusOf(ctx, m.ID) })
 		}
-		line := fmt.Sprintf("%s has them up to %d and last answered %v ago", p.id, p.match, (now - p.contact).Round(time.Millisecond))
-		if t := d.lastErrorOf(p); t != "" {
-			line += " (" + t + ")"
-		}
-		s.addf(CauseUncommitted, "%s", line)
 	}
+	group.Wait()
+	return all
+}
+
+func (n *Node) statusOf(ctx context.Context, id NodeID) (s Status, err error) {
+	header := *n.identity.Load()
+	if header.To, header.Disk = id, 0; header.From == "" {
+		return s, stoppedBy(n.config.ID, errRepairing)
+	}
+	result, err := n.ask(ctx, header, ForwardStatus)
+	if err != nil {
+		return s, err
+	}
+	if err := json.Unmarshal(result.Response, &s); err != nil {
+		return Status{}, fmt.Errorf("%w: status of %s: %w", ErrInvalidMessage, id, err)
+	}
+	return s, nil
+}
+
+// statusForPeer returns the status as JSON, to which later releases can add.
+func (n *Node) statusForPeer() (Result, error) {
+	data, err := json.Marshal(n.Status())
+	return Result{Response: data}, err
 }

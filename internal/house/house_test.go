@@ -70,6 +70,17 @@ func rootSources(t *testing.T) []source {
 	return sources
 }
 
+// sourcesNamed returns the files of package raft whose names have one of the prefixes.
+func sourcesNamed(t *testing.T, prefixes ...string) []source {
+	var sources []source
+	for _, prefix := range prefixes {
+		named := slices.DeleteFunc(rootSources(t), func(s source) bool { return !strings.HasPrefix(s.name, prefix) })
+		require.NotEmpty(t, named, prefix)
+		sources = append(sources, named...)
+	}
+	return sources
+}
+
 // walk calls visit with every file of the project, those of nested modules only
 // if nested is set.
 func walk(t *testing.T, root string, nested bool, visit func(name string)) {
@@ -191,11 +202,8 @@ func TestHouseNobodySleeps(t *testing.T) {
 // or logger can be reached from them.
 func TestHouseTheCoreIsPure(t *testing.T) {
 	forbidden := []string{"context", "crypto/rand", "io", "net", "os", "sync", "sync/atomic", "go.uber.org/zap"}
-	pure := `raft.go messages.go election.go replication.go log.go snapshot.go configuration.go membership.go
-		driver.go driver_comparison.go driver_peers.go driver_members.go driver_reads.go driver_snapshots.go
-		session_entries.go status.go readiness.go driver_readiness.go successor.go driver_clusters.go driver_transfer.go`
-	for _, name := range strings.Fields(pure) {
-		s := parseFile(t, name)
+	for _, s := range sourcesNamed(t, "core_", "proto_", "readiness.go", "replica_sessions.go") {
+		name := s.name
 		for _, path := range s.imports() {
 			assert.NotContains(t, forbidden, path, "%s imports it", name)
 		}
@@ -259,9 +267,9 @@ func TestHouseShownCodeRuns(t *testing.T) {
 		}
 	}
 	var parser comment.Parser
-	for _, block := range parser.Parse(parseFile(t, "doc.go").Doc.Text()).Content {
+	for _, block := range parser.Parse(parseFile(t, "raft.go").Doc.Text()).Content {
 		if code, ok := block.(*comment.Code); ok {
-			checkShown(t, "doc.go", code.Text, examples)
+			checkShown(t, "raft.go", code.Text, examples)
 		}
 	}
 }

@@ -3,43 +3,13 @@ package raft
 import (
 	"bytes"
 	"context"
-	"fmt"
-	"math"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/raft/raft/internal/buffer"
 	"github.com/raft/raft/internal/wire"
 )
-
-// inbox holds what other goroutines leave for the event loop. Its lock is held only to swap slices,
-// or to copy a bounded amount: one command below largeCommand, for which a new body may be
-// allocated, or the rest of a body that is dequeued after callers have cancelled or while it is
-// less than half full.
-type inbox struct {
-	maxPendingBytes int
-	maxBatchBytes   int
-	made            time.Time
-	wake            chan struct{} // holds one token while there is something new
-
-	mu     sync.Mutex // guards what follows
-	events []any
-	asked  []chan<- Status // callers of Node.Status
-	closed error           // why the inbox accepts nothing; nil while it is open
-	ended  chan struct{}   // closed when the inbox is
-	readQueue
-	proposalQueue
-}
-
-// readQueue holds reads that gather for the next round or question.
-type readQueue struct {
-	reads     []*readWait
-	cancelled int        // how many of them are cancelled
-	groups    readGroups // those among them that more readers may join
-	soon      bool       // the loop will end these reads soon, or notify their readers that they are slow
-}
 
 // proposalQueue holds commands until the loop appends them to the log, and callers that wait for
 // room.
@@ -107,143 +77,6 @@ type roomWaiter struct {
 	ready     chan struct{}
 }
 
-func newInbox(maxPendingBytes, maxBatchBytes int) *inbox {
-	return &inbox{maxPendingBytes: maxPendingBytes, maxBatchBytes: maxBatchBytes, made: time.Now(), wake: make(chan struct{}, 1), ended: make(chan struct{})}
-}
-
-func (q *inbox) signal() {
-	select {
-	case q.wake <- struct{}{}:
-	default:
-	}
-}
-
-// post leaves an event for the loop. It reports false if the inbox is closed.
-func (q *inbox) post(event any) bool {
-	q.mu.Lock()
-	open := q.closed == nil
-	if open {
-		q.events = append(q.events, event)
-	}
-	first := len(q.events) == 1
-	q.mu.Unlock()
-	if open && first {
-		q.signal()
-	}
-	return open
-}
-
-// enqueueRead leaves a read for the loop, together with those that the next round or question will
-// confirm. If the read may need neither, it goes with the events.
-func (q *inbox) enqueueRead(w *readWait) error {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	switch {
-	case q.closed != nil:
-		return q.closed
-	case w.options.Level == ReadLocal || w.options.MaxStaleness > 0:
-		w.dequeued = true
-		if q.events = append(q.events, w); len(q.events) == 1 {
-			q.signal()
-		}
-		return nil
-	case len(q.reads) >= maxReads:
-		return errTooManyReads
-	default:
-		q.gatherRead(w)
-		return nil
-	}
-}
-
-// gatherRead adds a read to those that gather. Called with mu held.
-func (q *inbox) gatherRead(w *readWait) {
-	if q.reads = append(q.reads, w); len(q.reads) == 1 {
-		q.signal()
-	}
-}
-
-// joinRead adds a read without MinIndex to the group of its level that gathers. If soon is set, the
-// readers are notified when the group is slow, and need not watch anything else before.
-func (q *inbox) joinRead(level ReadLevel) (g *readGroup, soon bool, err error) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if q.closed != nil {
-		return nil, false, q.closed
-	}
-	g = q.groups[level]
-	if g == nil {
-		g = newReadGroup(level)
-		g.notified = !q.soon
-		q.groups[level] = g
-		q.gatherRead(&g.readWait)
-	}
-	if g.members >= maxReads {
-		return nil, false, errTooManyReads
-	}
-	g.members++
-	return g, !g.notified, nil
-}
-
-// cancelGroupRead removes a reader from a group. It reports false if the loop has the group.
-func (q *inbox) cancelGroupRead(g *readGroup) bool {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if g.dequeued {
-		return false
-	}
-	g.members--
-	return true
-}
-
-// notifyReaders notifies the groups that gather, and those that start before the loop next takes
-// reads.
-func (q *inbox) notifyReaders() {
-	q.mu.Lock()
-	q.soon = false
-	var unnotified []*readGroup
-	for _, g := range q.groups {
-		if g != nil && g.markNotified() {
-			unnotified = append(unnotified, g)
-		}
-	}
-	q.mu.Unlock()
-	for _, g := range unnotified { // without the lock, because a group may have many readers
-		close(g.woken)
-	}
-}
-
-// cancelRead cancels a read in the queue. It reports false if the loop has the read.
-func (q *inbox) cancelRead(w *readWait) bool {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if w.dequeued {
-		return false
-	}
-	w.cancelled = true
-	if q.cancelled++; 2*q.cancelled > len(q.reads) { // many may be cancelled at the same moment
-		q.reads = slices.DeleteFunc(q.reads, func(w *readWait) bool { return w.cancelled })
-		q.cancelled = 0
-	}
-	return true
-}
-
-// dequeueReads adds the reads that have gathered to events. Called with mu held.
-func (q *inbox) dequeueReads(events []any) []any {
-	for _, g := range q.groups {
-		if g != nil {
-			g.cancelled, g.others = g.members == 0, g.members-1
-		}
-	}
-	for _, w := range q.reads {
-		if w.dequeued = true; !w.cancelled {
-			events = append(events, w)
-		}
-	}
-	clear(q.reads)
-	q.reads, q.cancelled, q.groups, q.soon = q.reads[:0], 0, readGroups{}, true
-	return events
-}
-
 // queued returns how many proposals wait for the loop, or for room.
 func (q *inbox) queued() int {
 	q.mu.Lock()
@@ -253,25 +86,6 @@ func (q *inbox) queued() int {
 		n += len(b.proposals)
 	}
 	return n
-}
-
-// closedBecause returns why the inbox is closed, or nil.
-func (q *inbox) closedBecause() error {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	return q.closed
-}
-
-// ask requests the status from the loop. It reports false if the inbox is closed.
-func (q *inbox) ask(answer chan<- Status) bool {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if q.closed != nil {
-		return false
-	}
-	q.asked = append(q.asked, answer)
-	q.signal()
-	return true
 }
 
 // largeCommand is the size from which a command gets a separate batch, which its caller encodes
@@ -391,26 +205,6 @@ func (q *inbox) forget(w *roomWaiter) {
 	}
 }
 
-// leftQueue returns the error of a caller whose ctx ended before its command was in the log. The
-// command is not in the queue either.
-func leftQueue(ctx context.Context) error {
-	return fmt.Errorf("%w: %w before the command was in the log", ErrNotAccepted, contextError(ctx))
-}
-
-// contextError returns the error of ctx, with its cause if that is another. The cause may be the
-// outcome of another command, which must not pass for the outcome of this one.
-func contextError(ctx context.Context) error {
-	err, cause := ctx.Err(), context.Cause(ctx)
-	switch {
-	case cause == err:
-		return err
-	case unclassified(cause) == nil:
-		return fmt.Errorf("%w (%v)", err, cause)
-	default:
-		return fmt.Errorf("%w (%w)", err, cause)
-	}
-}
-
 // grantRoom reserves room for waiting callers, in order. Called with mu held.
 func (q *inbox) grantRoom() {
 	for len(q.waiting) > 0 {
@@ -427,16 +221,6 @@ func (q *inbox) grantRoom() {
 		q.pending += w.bytes
 		w.granted = true
 		q.granted = append(q.granted, w)
-	}
-}
-
-// unlock unlocks mu, and then wakes the callers that were granted room. They may be many.
-func (q *inbox) unlock() {
-	granted := q.granted
-	q.granted = nil
-	q.mu.Unlock()
-	for _, w := range granted {
-		close(w.ready)
 	}
 }
 
@@ -511,34 +295,6 @@ func (q *inbox) cancel(w *waiter) bool {
 	return true
 }
 
-// dequeued is what the loop takes out of the inbox.
-type dequeued struct {
-	events  []any
-	asked   []chan<- Status
-	batches []*batch
-	more    bool // proposals are left
-	reading bool // reads are left
-}
-
-// dequeue returns all events, about room bytes of proposals, and the gathered reads if reads is
-// set. The inbox reuses the given slice for new events.
-func (q *inbox) dequeue(events []any, room int, reads bool) dequeued {
-	q.mu.Lock()
-	defer q.unlock()
-	out := dequeued{events: q.events, asked: q.asked}
-	q.events, q.asked = events[:0], nil
-	if reads {
-		out.events = q.dequeueReads(out.events)
-	}
-	out.reading = len(q.reads) > 0
-	out.batches = q.dequeueBatches(room)
-	out.more = len(q.batches) > 0
-	if len(out.batches) > 0 {
-		q.grantRoom()
-	}
-	return out
-}
-
 // dequeueBatches returns batches until they fill the room. Called with mu held.
 func (q *inbox) dequeueBatches(room int) []*batch {
 	n, small, count := 0, 0, 0
@@ -590,19 +346,4 @@ func (b *batch) compact() {
 		start = p.end
 	}
 	b.body, b.proposals, b.cancelled = body, kept, 0
-}
-
-// close makes the inbox refuse everything with err, and returns what is left in it.
-func (q *inbox) close(err error) dequeued {
-	q.mu.Lock()
-	defer q.unlock()
-	if q.closed != nil {
-		return dequeued{}
-	}
-	q.closed = err
-	close(q.ended)
-	q.grantRoom() // callers that wait for room find out that the inbox is closed
-	out := dequeued{events: q.dequeueReads(q.events), asked: q.asked, batches: q.dequeueBatches(math.MaxInt)}
-	q.events, q.asked = nil, nil
-	return out
 }

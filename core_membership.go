@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -27,9 +26,6 @@ const (
 // changeVacate removes a member that has lost its disk, and leaves a vacancy for its new disk.
 // Callers of ChangeMembers cannot use it.
 const changeVacate ChangeKind = 128
-
-// maxVacancies bounds the vacancies of a configuration. The oldest is dropped first.
-const maxVacancies = 8
 
 // MemberChange is one of the changes that [Node.ChangeMembers] makes together.
 type MemberChange struct {
@@ -291,62 +287,10 @@ func (c *core) silence(now time.Duration, dead []NodeID) string {
 	return fmt.Sprintf("%s has not answered for %v", p.id, (now - p.contact).Round(time.Millisecond))
 }
 
-// maxConfigurationBytes bounds the size of a configuration. The hard state holds at most
-// maxConfigurations of that size, see [core.forgetConfigurations], because a log accepts a hard
-// state of at most 1 MiB.
-const (
-	maxConfigurationBytes = 160 << 10
-	maxConfigurations     = 5
-)
-
 // hasMembersOf reports whether two configurations have the same members. They may still differ in
 // the disks that they name.
 func (c configuration) hasMembersOf(other configuration) bool {
 	return slices.EqualFunc(c.members, other.members, Member.equals)
-}
-
-// founderHeard: a founding member has answered this leader, and the configuration does not name its
-// disk.
-type founderHeard struct {
-	id   NodeID
-	disk uint64
-}
-
-// handleFounderHeard names the disk of a founding member. From then on this disk counts, and no
-// other. Such an entry changes no ID, so it does not wait for the end of other changes. A majority
-// may depend on it.
-func (c *core) handleFounderHeard(now time.Duration, e founderHeard) {
-	next := c.configuration
-	next.origins = maps.Clone(next.origins)
-	next.origins[e.id] = origin{disk: e.disk}
-	size := len(next.encode())
-	for _, entry := range c.configurationEntries() {
-		size += len(entry.Data)
-	}
-	if size <= maxConfigurations*maxConfigurationBytes { // else it waits until commits have made room
-		c.enter(now, next)
-	}
-}
-
-// namedByVoters returns the configuration with which a leader begins. As long as the log does not
-// name the disks of all founding members, it adds the leader's own disk and those of its voters.
-// The first leader of the cluster also draws the number of the founding.
-func (c *core) namedByVoters() configuration {
-	next := c.configuration
-	next.origins = maps.Clone(next.origins)
-	for id, from := range next.origins {
-		disk := c.ballots[id].disk
-		if id == c.settings.id {
-			disk = c.settings.incarnation
-		}
-		if from.disk == 0 && from.added == 0 && disk > 0 && (id == c.settings.id || c.ballots[id].granted) {
-			next.origins[id] = origin{disk: disk}
-			if id == c.settings.id && c.log.last() == foundingIndex {
-				next.founding = c.chance.Uint64() | 1
-			}
-		}
-	}
-	return next
 }
 
 // commonKind returns the last kind of entries that all members understand. A leader appends no

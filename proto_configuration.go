@@ -1,15 +1,13 @@
 package raft
 
 import (
+	"bytes"
 	"cmp"
-	"crypto/sha256"
 	"errors"
 	"fmt"
-	"maps"
 	"math"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/raft/raft/internal/quorum"
 	"github.com/raft/raft/internal/wire"
@@ -344,260 +342,29 @@ func areInOrder[E any](list []E, compare func(a, b E) int) bool {
 	return true
 }
 
-// Every founding member starts with this entry. The one after it has the number of the founding.
+// maxVacancies bounds the vacancies of a configuration. The oldest is dropped first.
+const maxVacancies = 8
+
+// maxConfigurationBytes bounds the size of a configuration. The hard state holds at most
+// maxConfigurations of that size, see [core.forgetConfigurations], because a log accepts a hard
+// state of at most 1 MiB.
 const (
-	foundingIndex Index = 1
-	foundingTerm  Term  = 1
+	maxConfigurationBytes = 160 << 10
+	maxConfigurations     = 5
 )
 
-// bootstrap returns the state with which every founding member starts: entry 1 of term 1,
-// committed, with all members sorted by ID. Its bytes are the same on all of them. The fingerprint
-// of the cluster is a hash of the cluster's name and these bytes, so nodes that were founded with
-// other peers belong to another cluster.
-func bootstrap(config Config, incarnation uint64) SaveBatch {
-	var first configuration
-	for _, id := range sortedKeys(config.Peers) {
-		first.members = append(first.members, Member{ID: id, Address: config.Peers[id], Role: Voter})
+// with returns m with each field replaced that is set in other.
+func (m Member) with(other Member) Member {
+	m.Address = cmp.Or(other.Address, m.Address)
+	m.Role = cmp.Or(other.Role, m.Role)
+	m.Priority = cmp.Or(other.Priority, m.Priority)
+	if len(other.Metadata) > 0 {
+		m.Metadata = other.Metadata
 	}
-	data := first.encode()
-	sum := sha256.Sum256(append(wire.AppendString(nil, config.Cluster), data...))
-	state := &HardState{
-		ID: config.ID, Term: 1, Incarnation: incarnation, Fingerprint: [16]byte(sum[:16]),
-		Configurations: []ConfigurationEntry{{1, data}},
-	}
-	return SaveBatch{
-		HardState: state,
-		Commit:    1,
-		Entries:   MakeEntries(LogEntry{Term: 1, Index: 1, Kind: first.kind(), Data: data}),
-	}
+	return m
 }
 
-// foundingWanted: a node that waits to be added is to found a cluster, since the other founders wait
-// like it.
-type foundingWanted struct {
-	first SaveBatch // what bootstrap has returned
-}
-
-// isNew reports whether this node waits to be added and has never been called by a cluster.
-func (c *core) isNew() bool {
-	return c.settings.fingerprint == [16]byte{} && c.configuration.index == 0 && c.currentTerm == 0
-}
-
-// found makes a new node a founding member. Like any founder it first waits for a living leader.
-func (c *core) found(now time.Duration, first SaveBatch) {
-	if !c.isNew() {
-		return
-	}
-	c.settings.fingerprint, c.joined = first.HardState.Fingerprint, false
-	c.becomeFollower(now, foundingTerm, "")
-	if c.log.replaceFrom(first.Entries) != nil || c.adoptFrom(first.Entries) != nil {
-		panic("raft: the first entry does not fit into an empty log")
-	}
-	c.commitTo(foundingIndex)
-	c.keepQuiet(now)
-	c.note("found cluster", "", "no member of Peers knows one: %s", c.configuration)
-}
-
-// counts reports whether a configuration names this node's disk. For a founding member it may name
-// none yet. The disk then counts unless it began by waiting to be added, because such a disk may
-// have replaced that of a founding member, whose promises are lost.
-func (c *core) counts(configuration configuration) bool {
-	own, member := configuration.origins[c.settings.id]
-	return member && (own.disk == c.settings.incarnation || own.disk == 0 && own.added == 0 && !c.joined)
-}
-
-// isVoterOf reports whether this node, with its disk, is a voter of a configuration.
-func (c *core) isVoterOf(configuration configuration) bool {
-	return c.counts(configuration) && configuration.isVoter(c.settings.id)
-}
-
-// soleVoter reports whether this node alone is a majority.
-func (c *core) soleVoter() bool {
-	return c.isVoterOf(c.configuration) && c.configuration.voters() == 1
-}
-
-// reached returns the largest value that a majority has reached. own is the value of this node, if
-// it counts, and of returns those of other members.
-func (c *core) reached(own uint64, of func(*progress) uint64) uint64 {
-	if !c.counts(c.configuration) {
-		own = 0
-	}
-	return c.configuration.reached(func(id NodeID) uint64 {
-		if id == c.settings.id {
-			return own
-		}
-		return of(c.peer(id))
-	})
-}
-
-// checkAnswer returns an error if a member's answer does not count, because it comes from another
-// disk than the one that the configuration names. Other implementations may send 0, which names no
-// disk and counts.
-func (c *core) checkAnswer(from NodeID, disk uint64) error {
-	named := c.configuration.disk(from)
-	if disk == 0 || disk == named || named == anyFounder || c.settings.incarnation == 0 {
-		return nil
-	}
-	return fmt.Errorf("%w: %s answers with disk %016x, and the configuration of entry %d names %016x: what it promised before is lost; remove the member, then add it with Join", ErrOtherDisk, from, disk, c.configuration.index, named)
-}
-
-// sortedKeys returns the keys of m in order, so that results never depend on the order of map
-// iteration.
-func sortedKeys[K cmp.Ordered, V any](m map[K]V) []K {
-	return slices.Sorted(maps.Keys(m))
-}
-
-// The configurations of a log (thesis §4.1). Each is in force as soon as its entry is appended,
-// committed or not. If the entry is replaced, the configuration before it is in force again.
-
-// adopt puts a configuration into force whose entry was appended.
-func (c *core) adopt(next configuration) {
-	if c.configuration.index > 0 {
-		c.earlier = append(slices.Clip(c.earlier), c.configuration)
-	}
-	c.putInForce(next)
-	c.noteChange()
-}
-
-// putInForce makes next the configuration in force.
-func (c *core) putInForce(next configuration) {
-	_, member := next.member(c.settings.id)
-	c.configuration = next
-	c.belonged = c.belonged || member
-	if c.removed && c.counts(next) { // it was added again
-		c.removed, c.ending = false, nil
-	}
-	c.reconfigured++
-}
-
-// adoptFrom puts the configurations into force that are among appended entries, and notes marks.
-func (c *core) adoptFrom(entries Entries) error {
-	for entry := range entries.All() {
-		if err := entry.checkKind(); err != nil {
-			return c.fail(err)
-		}
-		if entry.Kind == EntryNoop && string(entry.Data) == comparisonMark {
-			c.marked = entry.Index
-		}
-		if !entry.Kind.isConfiguration() {
-			continue
-		}
-		next, err := decodeConfiguration(entry.Index, slices.Clone(entry.Data))
-		if err != nil {
-			return c.fail(fmt.Errorf("raft: node %s: %w", c.settings.id, err))
-		}
-		c.adopt(next)
-	}
-	return nil
-}
-
-func (k EntryKind) isConfiguration() bool {
-	return k == EntryConfiguration || k == EntryWideConfiguration
-}
-
-// checkKind returns an error for an entry that this version does not understand. Skipping the entry
-// would make equal logs lead to different states.
-func (e LogEntry) checkKind() error {
-	if e.Kind > lastKind {
-		return fmt.Errorf("%w: entry %d is of kind %d, and this node understands kinds up to %d: a later version of this library wrote it, so run that version here", ErrUnsupported, e.Index, e.Kind, lastKind)
-	}
-	return nil
-}
-
-// rollBack returns to the configuration before first, because the entries from there on are
-// replaced.
-func (c *core) rollBack(first Index) {
-	for c.configuration.index >= first && len(c.earlier) > 0 {
-		last := len(c.earlier) - 1
-		before := c.earlier[last]
-		c.earlier = c.earlier[:last]
-		c.putInForce(before)
-		c.noteChange()
-	}
-}
-
-// configurationAt returns the configuration that is in force at an entry. A snapshot of that entry
-// contains it (§5.1).
-func (c *core) configurationAt(index Index) configuration {
-	at := c.configuration
-	for i := len(c.earlier) - 1; i >= 0 && at.index > index; i-- {
-		at = c.earlier[i]
-	}
-	return at
-}
-
-// knowsConfigurationAt reports whether the configuration that is in force at an entry is still
-// known.
-func (c *core) knowsConfigurationAt(index Index) bool { return c.configurationAt(index).index <= index }
-
-// forgetConfigurations forgets old configurations. settled is an entry that is committed, and on
-// disk after the next write. The configuration in force there is kept, and so is the one before it,
-// because the members that were removed between them may not know it yet.
-func (c *core) forgetConfigurations(settled Index) {
-	n := 0
-	for n < len(c.earlier) && c.earlier[n].index <= settled {
-		n++
-	}
-	if n == len(c.earlier) && c.configuration.index <= settled {
-		n++
-	}
-	c.earlier = slices.Clone(c.earlier[max(0, n-2):])
-}
-
-// configurationEntries returns the configurations that are still known.
-func (c *core) configurationEntries() []ConfigurationEntry {
-	var entries []ConfigurationEntry
-	for _, configuration := range append(slices.Clip(c.earlier), c.configuration) {
-		if configuration.index > 0 {
-			entries = append(entries, ConfigurationEntry{configuration.index, configuration.data})
-		}
-	}
-	return entries
-}
-
-// loadConfigurations restores the configurations that the storage keeps beside the log. It ignores
-// those whose entries are not in the log, and forgets those that are not needed.
-func (c *core) loadConfigurations(state HardState) error {
-	for _, entry := range state.Configurations {
-		if entry.Index > c.log.last() {
-			break
-		}
-		next, err := decodeConfiguration(entry.Index, entry.Data)
-		if err != nil {
-			return err
-		}
-		if c.configuration.index > 0 {
-			c.earlier = append(c.earlier, c.configuration)
-		}
-		c.putInForce(next)
-	}
-	c.fillNames(state.Contacts)
-	c.removed = state.Removed && !c.counts(c.configuration)
-	c.forgetConfigurations(c.commitIndex)
-	if _, member := c.configuration.member(c.settings.id); c.settings.join && !member {
-		c.belonged = false // it was removed, and waits until it is added again
-	}
-	if c.configuration.index == 0 && !c.settings.join {
-		return fmt.Errorf("raft: storage of node %q holds no configuration", c.settings.id)
-	}
-	return nil
-}
-
-// fillNames sets the disks of members if version 0.1.0 founded the cluster, because that version
-// keeps them beside the log. The next leader writes them into the log.
-func (c *core) fillNames(contacts []Contact) {
-	if c.configuration.founding > 0 {
-		return
-	}
-	if c.configuration.origins[c.settings.id].added > 0 {
-		contacts = append(slices.Clip(contacts), Contact{c.settings.id, c.settings.incarnation})
-	}
-	for _, configuration := range append(slices.Clip(c.earlier), c.configuration) {
-		for _, contact := range contacts {
-			from, member := configuration.origins[contact.ID]
-			if member && from.disk == 0 && from.added == c.configuration.origins[contact.ID].added {
-				configuration.origins[contact.ID] = origin{from.added, contact.Incarnation}
-			}
-		}
-	}
+// equals reports whether two members are equal in all fields.
+func (m Member) equals(other Member) bool {
+	return m.ID == other.ID && m.Address == other.Address && m.Role == other.Role && m.Priority == other.Priority && bytes.Equal(m.Metadata, other.Metadata)
 }

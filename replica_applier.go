@@ -6,10 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"runtime"
 	"runtime/debug"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -17,29 +15,6 @@ import (
 	"github.com/raft/raft/internal/session"
 	"github.com/raft/raft/internal/snapshot"
 )
-
-// applyTask asks the applier to apply a run of committed entries, to restore a snapshot, or to
-// capture the state. It also has the callers that wait for the entries. The applier and a node that
-// stops share it.
-type applyTask struct {
-	restore EntryID      // if not zero
-	capture *captureTask // if not nil
-
-	first, last Index
-	entries     Entries    // all of them; empty: the applier reads them
-	terms       termStarts // of the log
-
-	mu      sync.Mutex
-	waiting []waitingRun // not answered yet, in order
-}
-
-// claim removes the waits for entries up to an index from the task, and returns them. The caller
-// must end them.
-func (t *applyTask) claim(index Index) []waitingRun {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return claimWaiting(&t.waiting, index)
-}
 
 // applier passes committed commands to the state machine, and answers their proposers. It runs on a
 // separate goroutine.
@@ -422,131 +397,25 @@ func (v stateView) WriteTo(_ context.Context, w io.Writer) error {
 
 func (v stateView) Close() error { return nil }
 
-// callbacks calls the proposers whose asynchronous commands failed. The applier calls those whose
-// commands were applied.
-type callbacks struct {
-	pending atomic.Int64 // calls that have not begun
+// applyTask asks the applier to apply a run of committed entries, to restore a snapshot, or to
+// capture the state. It also has the callers that wait for the entries. The applier and a node that
+// stops share it.
+type applyTask struct {
+	restore EntryID      // if not zero
+	capture *captureTask // if not nil
 
-	mu      sync.Mutex // guards what follows
-	queue   []func()
-	running bool          // a goroutine makes the calls
-	closed  bool          // the node has stopped
-	slowed  chan struct{} // closed when the calls have caught up; nil: no proposer waits
-	group   sync.WaitGroup
+	first, last Index
+	entries     Entries    // all of them; empty: the applier reads them
+	terms       termStarts // of the log
+
+	mu      sync.Mutex
+	waiting []waitingRun // not answered yet, in order
 }
 
-// add has f called on a goroutine that does nothing else, because neither the loop nor a caller of
-// ProposeAsync may run a user's code. close waits for f unless f is added later: a callback that
-// proposes again without end must not keep a node from stopping.
-func (c *callbacks) add(f func()) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.pending.Add(1)
-	if c.closed {
-		go func() {
-			defer c.begun()
-			f()
-		}()
-		return
-	}
-	if c.queue = append(c.queue, f); !c.running {
-		c.running = true
-		c.group.Go(c.run)
-	}
-}
-
-// close waits for the calls that were added before it.
-func (c *callbacks) close() {
-	c.mu.Lock()
-	c.closed = true
-	c.mu.Unlock()
-	c.group.Wait()
-}
-
-// run makes the calls in order, and ends when none is left. If a callback exits the goroutine, as a
-// failing assertion of a test does, another one continues with the next.
-func (c *callbacks) run() {
-	ended := false
-	defer func() {
-		if !ended {
-			c.group.Go(c.run)
-		}
-	}()
-	for {
-		c.mu.Lock()
-		if c.running = len(c.queue) > 0; !c.running {
-			c.queue, ended = nil, true
-			c.mu.Unlock()
-			return
-		}
-		call := c.queue[0]
-		c.queue[0] = nil
-		c.queue = c.queue[1:]
-		c.mu.Unlock()
-		c.begun()
-		call()
-	}
-}
-
-// maxCalls is how many callbacks may be pending before proposers are slowed down.
-const maxCalls = 1 << 14
-
-// slowDown blocks a proposer while more than maxCalls callbacks are pending, for at most 10 ms. A
-// callback may be waiting for the proposer, although it must not.
-func (c *callbacks) slowDown() {
-	if c.pending.Load() <= maxCalls || calledByLibrary() {
-		return
-	}
-	c.mu.Lock()
-	if c.pending.Load() <= maxCalls {
-		c.mu.Unlock()
-		return
-	}
-	if c.slowed == nil {
-		c.slowed = make(chan struct{})
-	}
-	caughtUp := c.slowed
-	c.mu.Unlock()
-	timeout := time.NewTimer(10 * time.Millisecond)
-	defer timeout.Stop()
-	select {
-	case <-caughtUp:
-	case <-timeout.C:
-	}
-}
-
-// begun records that a pending call has begun. It wakes the blocked proposers once the calls have
-// caught up.
-func (c *callbacks) begun() {
-	if c.pending.Add(-1) != maxCalls {
-		return
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.slowed != nil {
-		close(c.slowed)
-		c.slowed = nil
-	}
-}
-
-// calledByLibrary reports whether this library has called the caller of ProposeAsync, as it does
-// with callbacks. Such a caller must not wait, because it would hold up the very calls that it
-// waits for.
-func calledByLibrary() bool {
-	calls := make([]uintptr, 64)
-	for runtime.Callers(1, calls) == len(calls) {
-		calls = make([]uintptr, 2*len(calls))
-	}
-	frames := runtime.CallersFrames(calls[:runtime.Callers(1, calls)])
-	frame, more := frames.Next()
-	library := strings.TrimSuffix(frame.Function, "calledByLibrary")
-	for calling := true; more; {
-		frame, more = frames.Next()
-		if own := strings.HasPrefix(frame.Function, library); own && !calling {
-			return true
-		} else if !own {
-			calling = false // this one has called ProposeAsync
-		}
-	}
-	return false
+// claim removes the waits for entries up to an index from the task, and returns them. The caller
+// must end them.
+func (t *applyTask) claim(index Index) []waitingRun {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return claimWaiting(&t.waiting, index)
 }

@@ -354,22 +354,6 @@ func (n *Node) addAs(ctx context.Context, member Member) error {
 	return afterChange(n.promote(ctx, knownMember{Member: member, index: added}))
 }
 
-// with returns m with each field replaced that is set in other.
-func (m Member) with(other Member) Member {
-	m.Address = cmp.Or(other.Address, m.Address)
-	m.Role = cmp.Or(other.Role, m.Role)
-	m.Priority = cmp.Or(other.Priority, m.Priority)
-	if len(other.Metadata) > 0 {
-		m.Metadata = other.Metadata
-	}
-	return m
-}
-
-// equals reports whether two members are equal in all fields.
-func (m Member) equals(other Member) bool {
-	return m.ID == other.ID && m.Address == other.Address && m.Role == other.Role && m.Priority == other.Priority && bytes.Equal(m.Metadata, other.Metadata)
-}
-
 // AddLearner adds a member that receives the log but does not count in elections and commits. The
 // node must be running with Config.Join, as for [Node.AddVoter]. AddLearner returns once the change
 // is committed, and the learner catches up afterwards. It ignores the Role of member.
@@ -493,42 +477,4 @@ func (n *Node) addressesAfter(changes []MemberChange) (addresses []string) {
 		}
 	}
 	return addresses
-}
-
-// TransferLeadership hands leadership over to another voter. If to is empty, it prefers a voter that
-// can serve, then the highest Priority, then the longest log.
-// It returns once that voter leads (thesis §3.10). Proposals wait in their queue meanwhile.
-// Call it on the leader. If to is the leader itself, it does nothing.
-//
-// If this node can serve and the other voter cannot, the call first waits up to 8 election timeouts
-// for that to change. Commands go on meanwhile, and a later transfer replaces this one.
-//
-// The error matches [ErrTransferFailed] if the other voter does not become ready, or does not take
-// over within an election timeout, and this node continues to lead. It also does if to is a learner,
-// has diverged or has returned with another disk, and while another handover is under way. If no
-// member has the id, the error is [ErrUnknownMember]. If ctx ends, its error is returned, and the
-// transfer continues.
-func (n *Node) TransferLeadership(ctx context.Context, to NodeID) error {
-	_, err := n.changeAnywhere(ctx, ForwardTransfer, about(Member{ID: to}))
-	return err
-}
-
-// transferLeadership is TransferLeadership on the leader.
-func (n *Node) transferLeadership(ctx context.Context, to NodeID) error {
-	if ctx.Err() != nil {
-		return contextError(ctx)
-	}
-	_, err, _ := n.awaitIndex(ctx, func(done done) any { return transferWanted{to, done} })
-	return err
-}
-
-// handOver transfers leadership before this node stops, if it leads and another voter can take
-// over.
-func (n *Node) handOver(ctx context.Context) {
-	if n.Status().Role != Leader {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, 2*n.config.ElectionTimeout+time.Second)
-	defer cancel()
-	_, _, _ = n.awaitIndex(ctx, func(done done) any { return leaveWanted{done} }) // if it fails, the others elect a leader
 }

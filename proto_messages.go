@@ -3,20 +3,7 @@ package raft
 import (
 	"fmt"
 	"math"
-	"time"
-
-	"github.com/vmihailenco/msgpack/v5"
 )
-
-// NodeID names a member of a cluster: 1 to 128 letters, digits or characters of ._-:[], not starting
-// with a dot. An address may be an ID.
-type NodeID string
-
-// Term is a logical time with at most one leader (thesis §3.3).
-type Term uint64
-
-// Index is a position in the log. The first entry stands at index 1.
-type Index uint64
 
 // Header opens every request. The Node checks it, so safety never depends on a transport's handshake.
 type Header struct {
@@ -531,13 +518,6 @@ func (m *ForwardResponse) UnmarshalBinary(data []byte) error {
 	return c.done()
 }
 
-// maxTerm bounds the terms that a node accepts from others. No cluster holds so many elections, and a
-// term below it never overflows.
-const maxTerm Term = 1 << 62
-
-// isPossible reports whether a node can lead or campaign in the term.
-func (t Term) isPossible() bool { return 0 < t && t <= maxTerm }
-
 // peerRequest is what every request has in common. A node checks it first.
 type peerRequest interface {
 	sender() NodeID
@@ -560,61 +540,6 @@ func (r *HeartbeatResponse) origin() (Term, uint64, string)  { return r.Term, r.
 func (r *AppendResponse) origin() (Term, uint64, string)     { return r.Term, r.Incarnation, "" }
 func (r *SnapshotResponse) origin() (Term, uint64, string)   { return r.Term, r.Incarnation, "" }
 func (r *TimeoutNowResponse) origin() (Term, uint64, string) { return r.Term, r.Incarnation, "" }
-
-// handleRequest dispatches a request to its rule.
-func (c *core) handleRequest(now time.Duration, e arrived) {
-	switch r := e.request.(type) {
-	case *VoteRequest:
-		c.handleVoteRequest(now, r, e.respond)
-	case *Heartbeat:
-		c.handleHeartbeat(now, r, e.respond)
-	case *AppendEntries:
-		c.handleAppendEntries(now, r, e.respond)
-	case *InstallSnapshot:
-		c.handleInstallSnapshot(now, snapshotChunk{r, e.respond})
-	case *TimeoutNow:
-		c.handleTimeoutNow(now, r, e.respond)
-	default:
-		panic(fmt.Sprintf("raft: core has no rule for a %T", r))
-	}
-}
-
-// handleAnswer dispatches an answer by what was asked.
-func (c *core) handleAnswer(now time.Duration, e answered) {
-	switch r := e.request.(type) {
-	case nil, *AppendEntries:
-		c.handleAppendResponse(now, e)
-	case *VoteRequest:
-		c.handleVoteResponse(now, r, e)
-	case *Heartbeat:
-		c.handleHeartbeatResponse(now, e)
-	case *InstallSnapshot:
-		c.handleSnapshotResponse(now, r, e)
-	case *TimeoutNow:
-		c.handleTimeoutNowResponse(now, e)
-	default:
-		panic(fmt.Sprintf("raft: core has no rule for the answer to a %T", r))
-	}
-}
-
-// outdated returns the answer that replaces one of an earlier term: it grants and acknowledges
-// nothing.
-func (c *core) outdated(response any) any {
-	switch r := response.(type) {
-	case *VoteResponse:
-		return &VoteResponse{Term: c.currentTerm, PreVote: r.PreVote, Refusal: RefusalStaleTerm, Incarnation: c.settings.incarnation}
-	case *HeartbeatResponse:
-		return &HeartbeatResponse{Term: c.currentTerm, Round: r.Round, Incarnation: c.settings.incarnation}
-	case *AppendResponse:
-		return &AppendResponse{Term: c.currentTerm, PrevLogIndex: r.PrevLogIndex, Incarnation: c.settings.incarnation}
-	case *TimeoutNowResponse:
-		return &TimeoutNowResponse{Term: c.currentTerm, Incarnation: c.settings.incarnation}
-	case *SnapshotResponse:
-		return &SnapshotResponse{Term: c.currentTerm, Incarnation: c.settings.incarnation}
-	default:
-		panic(fmt.Sprintf("raft: no rule for an outdated %T", response))
-	}
-}
 
 // valid checks how the fields fit together, which no decoder can. A valid request cannot break an
 // invariant of the core.
@@ -647,112 +572,9 @@ func (r *AppendEntries) valid() error {
 	}
 }
 
-// Adapters for the encoders that a user's transport may use. Every message has the same three.
-
-// MarshalBinary returns the encoded message, see AppendBinary.
-func (m VoteRequest) MarshalBinary() ([]byte, error) { return m.AppendBinary(nil) }
-
-// EncodeMsgpack writes the bytes of AppendBinary, one MessagePack value.
-func (m VoteRequest) EncodeMsgpack(e *msgpack.Encoder) error { return encodeMsgpack(e, m) }
-
-// DecodeMsgpack reads what EncodeMsgpack wrote, into memory of its own.
-func (m *VoteRequest) DecodeMsgpack(d *msgpack.Decoder) error { return decodeMsgpack(d, m) }
-
-// MarshalBinary returns the encoded message, see AppendBinary.
-func (m VoteResponse) MarshalBinary() ([]byte, error) { return m.AppendBinary(nil) }
-
-// EncodeMsgpack writes the bytes of AppendBinary, one MessagePack value.
-func (m VoteResponse) EncodeMsgpack(e *msgpack.Encoder) error { return encodeMsgpack(e, m) }
-
-// DecodeMsgpack reads what EncodeMsgpack wrote, into memory of its own.
-func (m *VoteResponse) DecodeMsgpack(d *msgpack.Decoder) error { return decodeMsgpack(d, m) }
-
-// MarshalBinary returns the encoded message, see AppendBinary.
-func (m Heartbeat) MarshalBinary() ([]byte, error) { return m.AppendBinary(nil) }
-
-// EncodeMsgpack writes the bytes of AppendBinary, one MessagePack value.
-func (m Heartbeat) EncodeMsgpack(e *msgpack.Encoder) error { return encodeMsgpack(e, m) }
-
-// DecodeMsgpack reads what EncodeMsgpack wrote, into memory of its own.
-func (m *Heartbeat) DecodeMsgpack(d *msgpack.Decoder) error { return decodeMsgpack(d, m) }
-
-// MarshalBinary returns the encoded message, see AppendBinary.
-func (m HeartbeatResponse) MarshalBinary() ([]byte, error) { return m.AppendBinary(nil) }
-
-// EncodeMsgpack writes the bytes of AppendBinary, one MessagePack value.
-func (m HeartbeatResponse) EncodeMsgpack(e *msgpack.Encoder) error { return encodeMsgpack(e, m) }
-
-// DecodeMsgpack reads what EncodeMsgpack wrote, into memory of its own.
-func (m *HeartbeatResponse) DecodeMsgpack(d *msgpack.Decoder) error { return decodeMsgpack(d, m) }
-
-// MarshalBinary returns the encoded message, see AppendBinary.
-func (m AppendEntries) MarshalBinary() ([]byte, error) { return m.AppendBinary(nil) }
-
-// EncodeMsgpack writes the bytes of AppendBinary, one MessagePack value.
-func (m AppendEntries) EncodeMsgpack(e *msgpack.Encoder) error { return encodeMsgpack(e, m) }
-
-// DecodeMsgpack reads what EncodeMsgpack wrote, into memory of its own.
-func (m *AppendEntries) DecodeMsgpack(d *msgpack.Decoder) error { return decodeMsgpack(d, m) }
-
-// MarshalBinary returns the encoded message, see AppendBinary.
-func (m AppendResponse) MarshalBinary() ([]byte, error) { return m.AppendBinary(nil) }
-
-// EncodeMsgpack writes the bytes of AppendBinary, one MessagePack value.
-func (m AppendResponse) EncodeMsgpack(e *msgpack.Encoder) error { return encodeMsgpack(e, m) }
-
-// DecodeMsgpack reads what EncodeMsgpack wrote, into memory of its own.
-func (m *AppendResponse) DecodeMsgpack(d *msgpack.Decoder) error { return decodeMsgpack(d, m) }
-
-// MarshalBinary returns the encoded message, see AppendBinary.
-func (m InstallSnapshot) MarshalBinary() ([]byte, error) { return m.AppendBinary(nil) }
-
-// EncodeMsgpack writes the bytes of AppendBinary, one MessagePack value.
-func (m InstallSnapshot) EncodeMsgpack(e *msgpack.Encoder) error { return encodeMsgpack(e, m) }
-
-// DecodeMsgpack reads what EncodeMsgpack wrote, into memory of its own.
-func (m *InstallSnapshot) DecodeMsgpack(d *msgpack.Decoder) error { return decodeMsgpack(d, m) }
-
-// MarshalBinary returns the encoded message, see AppendBinary.
-func (m SnapshotResponse) MarshalBinary() ([]byte, error) { return m.AppendBinary(nil) }
-
-// EncodeMsgpack writes the bytes of AppendBinary, one MessagePack value.
-func (m SnapshotResponse) EncodeMsgpack(e *msgpack.Encoder) error { return encodeMsgpack(e, m) }
-
-// DecodeMsgpack reads what EncodeMsgpack wrote, into memory of its own.
-func (m *SnapshotResponse) DecodeMsgpack(d *msgpack.Decoder) error { return decodeMsgpack(d, m) }
-
-// MarshalBinary returns the encoded message, see AppendBinary.
-func (m TimeoutNow) MarshalBinary() ([]byte, error) { return m.AppendBinary(nil) }
-
-// EncodeMsgpack writes the bytes of AppendBinary, one MessagePack value.
-func (m TimeoutNow) EncodeMsgpack(e *msgpack.Encoder) error { return encodeMsgpack(e, m) }
-
-// DecodeMsgpack reads what EncodeMsgpack wrote, into memory of its own.
-func (m *TimeoutNow) DecodeMsgpack(d *msgpack.Decoder) error { return decodeMsgpack(d, m) }
-
-// MarshalBinary returns the encoded message, see AppendBinary.
-func (m TimeoutNowResponse) MarshalBinary() ([]byte, error) { return m.AppendBinary(nil) }
-
-// EncodeMsgpack writes the bytes of AppendBinary, one MessagePack value.
-func (m TimeoutNowResponse) EncodeMsgpack(e *msgpack.Encoder) error { return encodeMsgpack(e, m) }
-
-// DecodeMsgpack reads what EncodeMsgpack wrote, into memory of its own.
-func (m *TimeoutNowResponse) DecodeMsgpack(d *msgpack.Decoder) error { return decodeMsgpack(d, m) }
-
-// MarshalBinary returns the encoded message, see AppendBinary.
-func (m ForwardRequest) MarshalBinary() ([]byte, error) { return m.AppendBinary(nil) }
-
-// EncodeMsgpack writes the bytes of AppendBinary, one MessagePack value.
-func (m ForwardRequest) EncodeMsgpack(e *msgpack.Encoder) error { return encodeMsgpack(e, m) }
-
-// DecodeMsgpack reads what EncodeMsgpack wrote, into memory of its own.
-func (m *ForwardRequest) DecodeMsgpack(d *msgpack.Decoder) error { return decodeMsgpack(d, m) }
-
-// MarshalBinary returns the encoded message, see AppendBinary.
-func (m ForwardResponse) MarshalBinary() ([]byte, error) { return m.AppendBinary(nil) }
-
-// EncodeMsgpack writes the bytes of AppendBinary, one MessagePack value.
-func (m ForwardResponse) EncodeMsgpack(e *msgpack.Encoder) error { return encodeMsgpack(e, m) }
-
-// DecodeMsgpack reads what EncodeMsgpack wrote, into memory of its own.
-func (m *ForwardResponse) DecodeMsgpack(d *msgpack.Decoder) error { return decodeMsgpack(d, m) }
+func (r *InstallSnapshot) valid() error {
+	if !r.Term.isPossible() || r.LastTerm == 0 || r.LastTerm > r.Term || r.LastIndex == 0 || r.Offset >= r.Size || uint64(len(r.Data)) > r.Size-r.Offset {
+		return fmt.Errorf("%w: %d bytes at %d of %d of the snapshot of entry %d of term %d, from a leader of term %d", ErrInvalidMessage, len(r.Data), r.Offset, r.Size, r.LastIndex, r.LastTerm, r.Term)
+	}
+	return nil
+}

@@ -5,6 +5,113 @@ import (
 	"time"
 )
 
+// Leadership transfer (thesis §3.10), the core's part. The leader takes no proposals during a
+// handover. Once its successor has the whole log, the leader asks it to campaign at once.
+
+// handover is a transfer of leadership under way.
+type handover struct {
+	handoverWanted
+	deadline time.Duration // when the leader gives up and stays
+	sent     bool          // the successor was asked to campaign
+}
+
+// handoverWanted: the leader is to hand over to another voter.
+type handoverWanted struct {
+	to      NodeID
+	isNamed bool // a caller has named it; otherwise it is the best successor
+}
+
+// checkSuccessor returns an error if leadership cannot be handed over to a member.
+func (c *core) checkSuccessor(to NodeID) error {
+	m, known := c.configuration.member(to)
+	switch {
+	case c.handover != nil:
+		return fmt.Errorf("%w: leadership is being handed over to %s", ErrTransferFailed, c.handover.to)
+	case !known:
+		return fmt.Errorf("%w: %q", ErrUnknownMember, to)
+	case m.Role != Voter:
+		return fmt.Errorf("%w: %s is a %s", ErrTransferFailed, to, m.Role)
+	case to != c.settings.id && c.peer(to).otherDisk:
+		return fmt.Errorf("%w: %s came back with another disk, and does not count", ErrTransferFailed, to)
+	default:
+		return nil
+	}
+}
+
+func (c *core) startHandover(now time.Duration, e handoverWanted) {
+	c.handover = &handover{handoverWanted: e, deadline: now + c.settings.electionTimeout}
+	c.note("hand over leadership", e.to, "it is to lead")
+}
+
+// advanceHandover asks the successor to campaign once it has the whole log. It gives up after an
+// election timeout.
+func (c *core) advanceHandover(now time.Duration) {
+	h := c.handover
+	if h == nil {
+		return
+	}
+	p := c.peer(h.to)
+	m, _ := c.configuration.member(h.to)
+	switch {
+	case p == nil || m.Role != Voter:
+		c.endHandover(fmt.Sprintf("%s is not a voter any more", h.to))
+	case now >= h.deadline:
+		c.endHandover(fmt.Sprintf("%s did not take over within %v: it has the log up to %d of %d", h.to, c.settings.electionTimeout, p.match, c.log.last()))
+	case h.isNamed && p.mayHaveRestarted: // its next answer says whether it can serve
+	case !h.sent && p.match == c.log.last():
+		h.sent, c.lease.void = true, true
+		c.send(h.to, &TimeoutNow{Header: c.header(h.to, p.disk), Term: c.currentTerm, Named: h.isNamed}, promise{})
+	}
+}
+
+// endHandover gives up a handover, so that this node stays leader.
+func (c *core) endHandover(reason string) {
+	c.note("keep leadership", c.handover.to, "%s", reason)
+	c.handover, c.handoverEnd = nil, reason
+}
+
+// handleTimeoutNow campaigns because the leader asks for it (§3.10). There is no pre-vote, because
+// the voters are still in contact with the leader. The vote requests are sent once the whole log is
+// durable, as always.
+func (c *core) handleTimeoutNow(now time.Duration, r *TimeoutNow, respond responder) {
+	starts := r.Term == c.currentTerm && c.role == Follower && r.From == c.leader && c.isFitToLead(now)
+	if c.leaderCommit.isUntold && c.handicap >= handicapUnready {
+		starts = false // a leader of an earlier release has chosen without knowing that
+	}
+	if starts {
+		c.note("start election", r.From, "it hands leadership over")
+		c.becomeCandidate(now)
+		if r.Named {
+			c.namedIn = c.currentTerm
+		}
+		c.askForVotes(VoteRequest{Term: c.currentTerm, Transfer: true}, promise{c.candidacy, c.log.last()})
+		if c.soleVoter() {
+			c.countVotes(now)
+		}
+	}
+	c.reply(respond, &TimeoutNowResponse{Term: c.currentTerm, Started: starts, Incarnation: c.settings.incarnation}, c.promised(0))
+}
+
+// handleTimeoutNowResponse gives up the handover if the successor does not campaign.
+func (c *core) handleTimeoutNowResponse(now time.Duration, e answered) {
+	response, _ := e.response.(*TimeoutNowResponse)
+	if response != nil && c.stepsDownFor(now, e.from, response.Term) {
+		return
+	}
+	if h := c.handover; h == nil || h.to != e.from || e.term != c.currentTerm {
+		return
+	}
+	switch {
+	case response == nil:
+		if p := c.peer(e.from); p != nil {
+			p.lastError = wordsOf(e.err)
+		}
+		c.endHandover(fmt.Sprintf("%s could not be asked: %s", e.from, wordsOf(e.err)))
+	case !response.Started:
+		c.endHandover(fmt.Sprintf("%s does not campaign", e.from))
+	}
+}
+
 // Callers that want another leader (thesis §3.10). The core hands over, see [handover].
 
 // transferWanted: a caller wants another leader.

@@ -9,8 +9,6 @@ import (
 
 	"github.com/vmihailenco/msgpack/v5"
 
-	"github.com/raft/raft/internal/crc32c"
-	"github.com/raft/raft/internal/rpc"
 	"github.com/raft/raft/internal/wire"
 )
 
@@ -348,88 +346,4 @@ func decodeMsgpack(d *msgpack.Decoder, m encoding.BinaryUnmarshaler) error {
 		return err
 	}
 	return m.UnmarshalBinary(data)
-}
-
-// The bytes of many entries are read for their checksum once by the leader that appends
-// them, and once by each follower, which derives it from that of the frame that brought
-// them: the frames of append streams and the logs of all members share it.
-
-// summedBytes is how many bytes have a checksum that is kept: with fewer it costs as much
-// to derive one.
-const summedBytes = 32 << 10
-
-// apartBytes is how large bodies are on average that are written from where they are: to
-// copy smaller ones costs less than to list them.
-const apartBytes = 4 << 10
-
-// checksum is that of a run's body, if it is known.
-type checksum struct {
-	sum   uint32
-	known bool
-}
-
-// summed returns the run with its checksum, if that is worth it.
-func (r run) summed() run {
-	if len(r.body) >= summedBytes {
-		r.checksum = checksum{crc32c.Checksum(r.body), true}
-	}
-	return r
-}
-
-// part returns the bodies as a part of a frame, with their checksum; none if nothing is
-// known of it.
-func (e Entries) part() (p wire.Part) {
-	known := slices.ContainsFunc(e.runs, func(r run) bool { return r.known })
-	if !known || e.groupCount(0) != e.Len() { // heads of groups stand between the bodies
-		return p
-	}
-	p.Size = e.Size()
-	for _, r := range e.runs {
-		if r.known {
-			p.Sum = crc32c.Join(p.Sum, r.sum, len(r.body))
-		} else {
-			p.Sum = crc32c.Extend(p.Sum, r.body)
-		}
-	}
-	return p
-}
-
-// summedAppend is an AppendEntries that passes the checksums of its entries to its frame. It
-// implements [rpc.SummedMessage].
-type summedAppend struct{ *AppendEntries }
-
-// AppendSummed implements [rpc.SummedMessage]. It leaves out the bodies of large entries.
-func (m summedAppend) AppendSummed(dst []byte, mayLeaveOut bool) ([]byte, wire.Part, error) {
-	c := appending(dst, "AppendEntries")
-	part := m.Entries.part()
-	part.Apart = mayLeaveOut && part.Size >= apartBytes*len(m.Entries.runs) && part.Size > 0
-	c.leaveOut = part.Apart
-	m.fields(&c)
-	dst, err := c.appended()
-	if part.At = c.entriesEnd; !part.Apart {
-		part.At -= part.Size
-	}
-	return dst, part, err
-}
-
-// AppendLeftOut implements [rpc.SummedMessage].
-func (m summedAppend) AppendLeftOut(pieces [][]byte) [][]byte {
-	for _, r := range m.Entries.runs {
-		pieces = append(pieces, r.body)
-	}
-	return pieces
-}
-
-// unmarshalFrame is UnmarshalBinary of what a frame has brought.
-func (m *AppendEntries) unmarshalFrame(f *rpc.Frame) error {
-	c := reading(f.Message, "AppendEntries")
-	m.fields(&c)
-	if err := c.done(); err != nil {
-		return err
-	}
-	if m.Entries.Size() >= summedBytes && len(m.Entries.runs) == 1 {
-		r := &m.Entries.runs[0]
-		r.sum, r.known = f.Checksum(r.body, c.entriesEnd)
-	}
-	return nil
 }

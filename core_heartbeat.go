@@ -1,0 +1,177 @@
+package raft
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"time"
+)
+
+// sendHeartbeats starts a round of heartbeats to all peers. A heartbeat proves contact. It says
+// nothing about the log beyond what the follower has acknowledged.
+func (c *core) sendHeartbeats(now time.Duration) {
+	c.beginRound(now)
+	c.heartbeatDue = now + c.settings.heartbeatInterval
+	for _, p := range c.peers {
+		c.sendHeartbeat(now, p)
+	}
+}
+
+// beginRound starts a new round, to which all heartbeats belong that are sent from then on.
+func (c *core) beginRound(now time.Duration) {
+	c.round++
+	c.renewWith(c.round, now)
+}
+
+// sendHeartbeat sends a heartbeat of the current round.
+func (c *core) sendHeartbeat(now time.Duration, p *progress) {
+	commit := min(c.commitIndex, p.match)
+	if p.removed && p.removalRound == 0 && commit >= c.configuration.index && c.log.matches(commit, c.currentTerm) { // else it cannot tell yet that this is committed
+		p.removalRound = c.round
+	}
+	p.ask(now, c.round)
+	c.send(p.id, &Heartbeat{
+		Header: c.header(p.id, p.disk), Term: c.currentTerm, Commit: commit, Match: p.match,
+		Round: c.round, LeaderAddress: c.settings.address, Contacts: p.contacts, Configuration: c.configuration.index,
+		LeaderCommit: c.statedCommit(), OtherCluster: c.leaderSeesOtherCluster, DiffersAt: c.differsAt(p),
+
+		NoLease: c.settings.lease == 0,
+	}, promise{})
+}
+
+// handleHeartbeat answers a heartbeat. Its commit index counts only if the log ends in an entry of
+// the leader's term. That entry came from the leader, so the whole log matches the leader's (§3.5,
+// Log Matching). Any other log may have entries that the leader does not have.
+func (c *core) handleHeartbeat(now time.Duration, r *Heartbeat, respond responder) {
+	response := &HeartbeatResponse{Round: r.Round, Incarnation: c.settings.incarnation, Address: c.settings.address, LastKind: lastKind}
+	if !r.NoLease {
+		response.Quiet = uint64(c.settings.electionTimeout)
+	}
+	if c.followLeader(now, r.Term, &r.Header, r.LeaderAddress) {
+		c.failover.noteHeartbeat(r)
+		c.leaderCommit.hear(r.LeaderCommit)
+		c.leaderSeesOtherCluster = r.OtherCluster
+		c.leaderNamesAt = r.DiffersAt
+		if r.Match > c.log.last() {
+			c.reply(respond, c.stopOlderCopy(r), promise{})
+			return
+		}
+		if c.log.lastTerm() == c.currentTerm {
+			c.commitTo(r.Commit)
+			c.checkRemoved(r.Configuration)
+		}
+	}
+	response.Term = c.currentTerm
+	c.reply(respond, response, c.promised(0))
+}
+
+// stopOlderCopy stops a node whose log ends before an entry that its disk has acknowledged to the
+// leader. The storage is an older copy of that disk.
+func (c *core) stopOlderCopy(r *Heartbeat) error {
+	advice := "remove the member, then add it with Join and an empty storage"
+	if c.settings.repairs {
+		advice = "it asks to be repaired"
+	} else if c.settings.asksToJoin {
+		advice = "start it with an empty storage, and it asks to be taken in"
+	}
+	return c.renounce(fmt.Errorf("%w: node %s has acknowledged entry %d to %s, and its log ends at %d: %w; %s", ErrOtherDisk, c.settings.id, r.Match, r.From, c.log.last(), errOlderCopy, advice))
+}
+
+var errOlderCopy = errors.New("its storage is an older copy, or has lost something")
+
+// renounce stops a node whose disk does not count, after giving the disk a new incarnation. So no
+// node ever counts the disk again, even if the next process on it is not told.
+func (c *core) renounce(err error) error {
+	if c.ending == nil {
+		c.settings.incarnation, c.joined = c.chance.Uint64()|1, true
+		c.endRemoved(err)
+	}
+	return c.ending
+}
+
+// followLeader handles what all messages of a leader have in common. It reports whether to follow
+// the sender: a leader of an earlier term is ignored (§3.3).
+func (c *core) followLeader(now time.Duration, term Term, h *Header, address string) bool {
+	from := h.From
+	if term < c.currentTerm {
+		return false
+	}
+	if term == c.currentTerm && (c.role == Leader || c.leader != "" && c.leader != from) {
+		c.note("ignore leader", from, "it claims to lead term %d, which %s leads", term, c.leader)
+		return false
+	}
+	if c.leader != from || term > c.currentTerm || c.role != Follower {
+		c.note("follow leader", from, "it leads term %d", term)
+		c.becomeFollower(now, term, from)
+	}
+	c.leaderAddress, c.leaderDisk, c.deadlock, c.claimed = address, h.Incarnation, "", nil
+	c.leaderContact, c.heardLeader = now, true
+	c.failover.end()
+	c.electionDeadline = now + c.drawElectionWait()
+	return true
+}
+
+// handleHeartbeatResponse counts an answer to this leader as contact. An answer from a later term
+// does not count, and ends the leadership (§3.3).
+func (c *core) handleHeartbeatResponse(now time.Duration, e answered) {
+	response, _ := e.response.(*HeartbeatResponse)
+	if response == nil {
+		if p := c.peer(e.from); p != nil && e.term == c.currentTerm {
+			p.lastError, p.mayHaveRestarted = wordsOf(e.err), true
+		}
+		return
+	}
+	if c.stepsDownFor(now, e.from, response.Term) || c.role != Leader || e.term != c.currentTerm || response.Term != c.currentTerm {
+		return
+	}
+	if p := c.peer(e.from); p != nil {
+		p.contact, p.lastError = now, ""
+		if response.Round >= p.answered {
+			c.hearHandicap(p, handicap(response.Handicap))
+		}
+		p.answer(now, min(response.Round, c.round), c.settings.heartbeatInterval)
+		p.quiet = time.Duration(min(response.Quiet, math.MaxInt64))
+		p.lastKind = response.LastKind
+		if c.readRound == 0 || response.Round > c.readRound { // reads may start thousands of rounds in a second
+			p.retryAt = now // it is reachable, so try again what was lost
+		}
+		p.knowsRemoval = p.removalRound > 0 && response.Round >= p.removalRound
+		c.renewLease()
+	}
+}
+
+// stepsDownFor makes this node a follower if a response has a later term, and reports whether it
+// did. The term of a removed member changes nothing: that member only needs to learn of its
+// removal.
+func (c *core) stepsDownFor(now time.Duration, from NodeID, term Term) bool {
+	if _, member := c.configuration.member(from); term <= c.currentTerm || !member {
+		return false
+	}
+	c.note("become follower", from, "it answers from term %d", term)
+	c.becomeFollower(now, term, "")
+	return true
+}
+
+// checkQuorum makes a leader step down if it had no contact with a majority for an election timeout
+// (§6.2). The others may have elected a new leader, and clients must learn that their commands may
+// never be committed.
+func (c *core) checkQuorum(now time.Duration) {
+	since := time.Duration(c.reached(uint64(now), func(p *progress) uint64 { return uint64(p.contact) }))
+	if now >= since+c.settings.electionTimeout {
+		c.note("step down", "", "no majority was in contact for %v", now-since)
+		c.becomeFollower(now, c.currentTerm, "")
+	}
+}
+
+// checkDisk makes a leader step down if its own disk does not answer. Its followers could still
+// commit entries, but the leader would contribute nothing.
+func (c *core) checkDisk(now time.Duration) {
+	if c.diskHangs(now, c.settings.diskStallLimit) {
+		c.note("step down", "", "the disk has not answered for %v", now-c.writingSince)
+		c.becomeFollower(now, c.currentTerm, "")
+	}
+}
+
+func (c *core) diskHangs(now, limit time.Duration) bool {
+	return c.isWriting && now >= c.writingSince+limit
+}

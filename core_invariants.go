@@ -1,0 +1,65 @@
+package raft
+
+import "fmt"
+
+// checkInvariants panics if the node is in a state that no correct node can reach.
+func (c *core) checkInvariants() {
+	must := func(ok bool, format string, args ...any) {
+		if !ok {
+			panic(fmt.Sprintf("raft: invariant broken on %s in term %d: ", c.settings.id, c.currentTerm) + fmt.Sprintf(format, args...))
+		}
+	}
+	last := c.log.last()
+	must(c.commitIndex <= last, "commit index %d is beyond the last entry %d", c.commitIndex, last)
+	must(c.log.durable <= c.log.handed && c.log.writing <= c.log.handed && c.log.handed <= last,
+		"durable %d, writing %d <= handed %d <= last %d", c.log.durable, c.log.writing, c.log.handed, last)
+	must(c.durableChange <= c.writingChange && c.writingChange <= c.lastChange, "changes durable %d <= writing %d <= remembered %d", c.durableChange, c.writingChange, c.lastChange)
+	must(c.log.lastTerm() <= c.currentTerm, "last entry is of the later term %d", c.log.lastTerm())
+	must(!c.isInstalling() || c.role == Follower, "%s while a snapshot takes the log's place", c.role)
+	must(c.commitIndex >= c.log.compacted.Index, "commit index %d is before the compacted entry %d", c.commitIndex, c.log.compacted.Index)
+	c.log.checkInvariants(must)
+	must((c.role == Leader) == (c.leader == c.settings.id), "role %s with leader %q", c.role, c.leader)
+	must(c.role != Leader || c.votedFor == c.settings.id, "leads, having voted for %q", c.votedFor)
+	must(c.role == Leader || len(c.peers) == 0 && c.round == 0 && c.handover == nil, "%s keeps what only a leader knows", c.role)
+	for _, p := range c.peers {
+		must(p.match < p.next && p.match <= last && p.next <= last+1, "peer %s: match %d < next %d, last %d", p.id, p.match, p.next, last)
+		bytes := 0
+		for _, f := range p.inflight {
+			bytes += f.bytes
+		}
+		must(p.bytes == bytes, "peer %s: %d bytes under way, not %d", p.id, p.bytes, bytes)
+	}
+}
+
+// milestone is the part of the state that checkStep compares before and after a step.
+type milestone struct {
+	term     Term
+	votedFor NodeID
+	role     Role
+	commit   EntryID // the last entry known to be committed
+	last     EntryID // the last entry of the log
+}
+
+func (c *core) milestone() milestone {
+	term, _ := c.log.term(c.commitIndex)
+	return milestone{c.currentTerm, c.votedFor, c.role, EntryID{c.commitIndex, term}, EntryID{c.log.last(), c.log.lastTerm()}}
+}
+
+// checkStep panics if a step has changed the state in a way that is never correct.
+func checkStep(before milestone, after *core) {
+	must := func(ok bool, format string, args ...any) {
+		if !ok {
+			panic(fmt.Sprintf("raft: step broke an invariant on %s: ", after.settings.id) + fmt.Sprintf(format, args...))
+		}
+	}
+	must(after.currentTerm >= before.term, "term %d after %d", after.currentTerm, before.term)
+	must(after.currentTerm > before.term || before.votedFor == "" || after.votedFor == before.votedFor,
+		"vote for %q after one for %q in term %d", after.votedFor, before.votedFor, after.currentTerm)
+	must(after.commitIndex >= before.commit.Index, "commit index %d after %d", after.commitIndex, before.commit.Index)
+	must(before.commit.Index < after.log.compacted.Index || after.log.matches(before.commit.Index, before.commit.Term),
+		"committed entry %d of term %d is gone", before.commit.Index, before.commit.Term)
+	if before.role == Leader && after.role == Leader { // §3.5, Leader Append-Only
+		must(after.currentTerm == before.term, "a leader changed its term from %d to %d", before.term, after.currentTerm)
+		must(after.log.matches(before.last.Index, before.last.Term), "a leader lost entry %d of its log", before.last.Index)
+	}
+}

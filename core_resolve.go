@@ -1,0 +1,80 @@
+package raft
+
+import (
+	"fmt"
+	"slices"
+)
+
+// [Node.Resolve] finds out later whether an entry with an unknown outcome is committed.
+
+// resolution is a caller of Node.Resolve that waits for the outcome of an entry.
+type resolution struct {
+	EntryID
+	done // receives the index if the entry is committed, else 0
+}
+
+type (
+	// resolveWanted: a caller wants to know the outcome of an entry.
+	resolveWanted struct{ *resolution }
+	// resolveCancelled: the caller has stopped waiting.
+	resolveCancelled struct{ *resolution }
+)
+
+// maxResolutions bounds the callers of Node.Resolve that wait.
+const maxResolutions = 1 << 12
+
+// verdict reports whether an entry is committed, and whether that is settled. The term of the
+// committed entry at its index decides. If that term is not known, the entries around it may
+// decide, because terms never decrease along a log. The entry can never be committed if an earlier
+// index has a committed entry of a later term, or a later index one of an earlier term.
+func (c *core) verdict(id EntryID) (committed, settled bool, err error) {
+	if id.Index > c.commitIndex {
+		last, _ := c.log.term(c.commitIndex)
+		return false, last > id.Term, nil
+	}
+	term, known := c.log.term(id.Index)
+	switch {
+	case known:
+		return term == id.Term, true, nil
+	case c.log.compacted.Term < id.Term:
+		return false, true, nil
+	default:
+		return false, true, fmt.Errorf("raft: node %s: %w: entry %d of a log that starts at %d", c.settings.id, ErrCompacted, id.Index, c.log.firstKept())
+	}
+}
+
+// finishResolutions ends the waits for entries whose outcome is settled.
+func (d *driver) finishResolutions() {
+	d.resolutions = slices.DeleteFunc(d.resolutions, func(r *resolution) bool {
+		committed, settled, err := d.core.verdict(r.EntryID)
+		switch {
+		case !settled:
+			return false
+		case committed:
+			d.endWait(r.done, r.Index, nil)
+		default:
+			d.endWait(r.done, 0, err)
+		}
+		return true
+	})
+}
+
+func (d *driver) handleResolveWanted(e resolveWanted) {
+	if len(d.resolutions) >= maxResolutions {
+		d.endWait(e.done, 0, fmt.Errorf("%w: %d callers wait for the outcome of an entry", ErrOverloaded, maxResolutions))
+		return
+	}
+	d.resolutions = append(d.resolutions, e.resolution)
+}
+
+func (d *driver) handleResolveCancelled(e resolveCancelled) {
+	d.resolutions = slices.DeleteFunc(d.resolutions, func(r *resolution) bool { return r == e.resolution })
+}
+
+// endResolutions ends all waits for the outcome of an entry.
+func (d *driver) endResolutions(err error) {
+	for _, r := range d.resolutions {
+		d.endWait(r.done, 0, err)
+	}
+	d.resolutions = nil
+}

@@ -1,0 +1,104 @@
+package raft
+
+import (
+	"maps"
+	"time"
+
+	"github.com/raft/raft/internal/meter"
+)
+
+// Metrics is what a node has counted since its start. It is a copy. Indexes, the leader and the lag
+// of peers are in [Status]. Histograms count seconds unless they say otherwise.
+type Metrics struct {
+	// Proposals by their result on this node. A forwarded one counts as NotLeader here, and again on the leader.
+	ProposalsCommitted uint64 `json:"proposals_committed"`
+	ProposalsNotLeader uint64 `json:"proposals_not_leader"`
+	ProposalsRefused   uint64 `json:"proposals_refused"` // too large, or no room in the queue
+	ProposalsUnknown   uint64 `json:"proposals_unknown"` // appended, and then leadership was lost
+	ProposalsPending   int    `json:"proposals_pending"` // at present: queued, or appended and not applied
+
+	// The stages of commands on a leader. Commands that arrive together are timed together, from the
+	// first of them. Disk and network overlap, and the other three add up to Proposal.
+	Proposal     Histogram `json:"proposal"`      // from entering the queue until applied
+	StageQueue   Histogram `json:"stage_queue"`   // until appended
+	StageDisk    Histogram `json:"stage_disk"`    // from appended until on the leader's disk
+	StageNetwork Histogram `json:"stage_network"` // from appended until on the disks of a majority
+	StageApply   Histogram `json:"stage_apply"`   // from there until applied
+
+	Apply        Histogram `json:"apply"`         // of each run of entries that the state machine gets
+	ApplyEntries Histogram `json:"apply_entries"` // how many entries these runs have
+
+	Sync           Histogram     `json:"sync"`                // of each write to the log, with its sync
+	WrittenBytes   uint64        `json:"written_bytes"`       // of entries in these writes
+	Segments       int           `json:"segments"`            // files of the log at present; 0 with Config.Storage
+	OldestEntryAge time.Duration `json:"oldest_entry_age_ns"` // roughly, and at most since the start
+
+	LeaderChanges uint64    `json:"leader_changes"` // terms whose leader this node came to know
+	ElectionsWon  uint64    `json:"elections_won"`
+	ElectionsLost uint64    `json:"elections_lost"` // without pre-elections
+	Election      Histogram `json:"election"`       // of each time in which this node knew no leader
+
+	// Reads by the level that they asked for. Those under a lease count as ReadsByLease instead, if they waited for nothing.
+	ReadsLinearizable uint64    `json:"reads_linearizable"`
+	ReadsConfirmed    uint64    `json:"reads_confirmed"`
+	ReadsLocal        uint64    `json:"reads_local"`
+	ReadsByLease      uint64    `json:"reads_by_lease"`
+	Read              Histogram `json:"read"` // how long reads waited for a majority, or for the leader
+
+	SnapshotWrite         Histogram `json:"snapshot_write"`
+	SnapshotRestore       Histogram `json:"snapshot_restore"`
+	SnapshotBytesSent     uint64    `json:"snapshot_bytes_sent"`
+	SnapshotBytesReceived uint64    `json:"snapshot_bytes_received"`
+
+	PeerErrors map[NodeID]uint64 `json:"peer_errors"` // failed requests to each member
+}
+
+// Histogram counts values in buckets, as Prometheus does.
+type Histogram struct {
+	Count   uint64   `json:"count"`
+	Sum     float64  `json:"sum"`
+	Buckets []Bucket `json:"buckets"` // each bound is twice the one before
+}
+
+// Bucket says how many values of a [Histogram] are at most UpperBound.
+type Bucket struct {
+	UpperBound float64 `json:"le"`
+	Count      uint64  `json:"count"`
+}
+
+// histogram copies the buckets from 1<<first to 1<<last, with values divided by unit.
+func histogram(h *meter.Histogram, first, last int, unit float64) Histogram {
+	upTo, sum := h.Read()
+	out := Histogram{Count: upTo[len(upTo)-1], Sum: float64(sum) / unit}
+	for i := first; i <= last; i++ {
+		out.Buckets = append(out.Buckets, Bucket{float64(uint64(1)<<i) / unit, upTo[i]})
+	}
+	return out
+}
+
+// Metrics returns a copy of the node's counters. It waits neither for the event loop nor for a disk,
+// and works before Run and after it.
+func (n *Node) Metrics() Metrics {
+	m := &n.meters
+	short := func(h *meter.Histogram) Histogram { return histogram(h, 4, 23, 1e6) } // 16 µs to 8 s
+	long := func(h *meter.Histogram) Histogram { return histogram(h, 10, 30, 1e6) } // 1 ms to 18 min
+	m.mu.Lock()
+	peerErrors := maps.Clone(m.peerErrors)
+	m.mu.Unlock()
+	return Metrics{
+		ProposalsCommitted: m.committed.Load(), ProposalsNotLeader: m.notLeader.Load(),
+		ProposalsRefused: m.refused.Load(), ProposalsUnknown: m.unknown.Load(),
+		ProposalsPending: n.inbox.queued() + int(m.stages.Pending.Load()),
+		Proposal:         short(&m.stages.Total), StageQueue: short(&m.stages.Queue), StageDisk: short(&m.stages.Disk),
+		StageNetwork: short(&m.stages.Network), StageApply: short(&m.stages.Apply),
+		Apply: short(&m.apply), ApplyEntries: histogram(&m.applyEntries, 0, 16, 1),
+		Sync: short(&m.sync), WrittenBytes: m.written.Load(),
+		Segments: int(m.segments.Load()), OldestEntryAge: time.Duration(m.oldest.Load()),
+		LeaderChanges: m.leaders.Load(), ElectionsWon: m.won.Load(), ElectionsLost: m.lost.Load(), Election: long(&m.election),
+		ReadsLinearizable: m.reads[ReadLinearizable].Load(), ReadsConfirmed: m.reads[ReadConfirmed].Load(),
+		ReadsLocal: m.reads[ReadLocal].Load(), ReadsByLease: m.leased.Load(), Read: short(&m.read),
+		SnapshotWrite: long(&m.snapshot), SnapshotRestore: long(&m.restore),
+		SnapshotBytesSent: m.sent.Load(), SnapshotBytesReceived: m.received.Load(),
+		PeerErrors: peerErrors,
+	}
+}

@@ -1,0 +1,66 @@
+package raft
+
+import (
+	"bytes"
+	"slices"
+)
+
+// recoveredMark precedes the hard state of a node whose cluster was recovered. Version 0.1.0
+// refuses to start with it. That version names sessions by their index alone, so it would not
+// execute the same commands as the other members.
+const recoveredMark = "\xc0" // nil in MessagePack
+
+// marshal appends the hard state to dst, encoded like a message.
+func (h *HardState) marshal(dst []byte) ([]byte, error) {
+	if h.Term >= termsPerRecovery {
+		dst = append(dst, recoveredMark...)
+	}
+	c := appending(dst, "HardState")
+	h.fields(&c)
+	return c.appended()
+}
+
+// unmarshal reads what marshal wrote. It copies what it keeps.
+func (h *HardState) unmarshal(data []byte) error {
+	c := reading(append([]byte(nil), bytes.TrimPrefix(data, []byte(recoveredMark))...), "HardState")
+	h.fields(&c)
+	return c.done()
+}
+
+func (h *HardState) fields(c *codec) {
+	c.member(&h.ID)
+	number(c, &h.Term)
+	c.node(&h.VotedFor)
+	number(c, &h.Incarnation)
+	c.fingerprint(&h.Fingerprint)
+	c.contacts(&h.Contacts)
+	// The last configuration comes first, then earlier ones, which most nodes do not have.
+	var present ConfigurationEntry
+	var earlier []ConfigurationEntry
+	if n := len(h.Configurations); n > 0 {
+		present, earlier = h.Configurations[n-1], h.Configurations[:n-1]
+	}
+	number(c, &present.Index)
+	c.bytes(&present.Data)
+	// A later field is written if it or one after it is set.
+	isSet := []bool{len(earlier) > 0, h.Joined, h.Removed, h.VotedDisk > 0, h.Demoted}
+	has := func(field int) bool { return slices.Contains(isSet[field:], true) || c.reading && c.left > 0 }
+	if has(0) {
+		c.configurations(&earlier)
+	}
+	if has(1) {
+		c.flag(&h.Joined)
+	}
+	if has(2) {
+		c.flag(&h.Removed)
+	}
+	if has(3) {
+		number(c, &h.VotedDisk)
+	}
+	if has(4) {
+		c.flag(&h.Demoted)
+	}
+	if c.reading && present.Index > 0 {
+		h.Configurations = append(earlier, present)
+	}
+}

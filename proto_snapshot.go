@@ -1,0 +1,39 @@
+package raft
+
+// SnapshotMetadata describes what a snapshot covers.
+type SnapshotMetadata struct {
+	EntryID                          // the last entry that it covers
+	Configuration ConfigurationEntry // in force at that entry (§5.1)
+	Sessions      []byte             // client sessions at that entry (§6.3), see [sessionTable]; empty if there never were any
+}
+
+// snapshotJob is a state to be written.
+type snapshotJob struct {
+	metadata    SnapshotMetadata
+	view        SnapshotView // nil if there is none
+	backup      *backupJob   // gets the state in place of a file; nil: none
+	forChecksum bool         // nothing is written
+}
+
+// marshal appends the metadata, except for what the header of the file says.
+func (m *SnapshotMetadata) marshal(dst []byte) ([]byte, error) {
+	c := appending(dst, "SnapshotMetadata")
+	m.fields(&c)
+	return c.appended()
+}
+
+// unmarshal reads what marshal wrote. It copies what it keeps.
+func (m *SnapshotMetadata) unmarshal(data []byte) error {
+	c := reading(append([]byte(nil), data...), "SnapshotMetadata")
+	m.fields(&c)
+	return c.done()
+}
+
+func (m *SnapshotMetadata) fields(c *codec) {
+	number(c, &m.Configuration.Index)
+	c.bytes(&m.Configuration.Data)
+	if c.reading && c.left == 0 || !c.reading && len(m.Sessions) == 0 { // files without sessions end here
+		return
+	}
+	c.bytes(&m.Sessions)
+}

@@ -1,0 +1,122 @@
+package raft
+
+import (
+	"context"
+	"time"
+)
+
+// ReadLevel says what a read may miss and what it relies on.
+type ReadLevel uint8
+
+// The levels of reads. docs/reads.md has a table of what each guarantees and costs.
+const (
+	ReadLinearizable ReadLevel = 0 // sees everything committed when it began; relies on the leader's clock if that has Config.LeaseReads
+	ReadConfirmed    ReadLevel = 1 // the same, without relying on any clock
+	ReadLocal        ReadLevel = 2 // sees what this member has applied, without a message
+)
+
+// ReadOptions are the options of [Node.Read]. With the zero value it does the same as
+// [Node.ReadIndex].
+type ReadOptions struct {
+	Level ReadLevel
+
+	// MinIndex makes the read wait until this member has applied this entry. With the Index of a
+	// Result, a client reads its own writes at any level.
+	MinIndex Index
+
+	// MaxStaleness lets the read miss what was committed less than this long before it began. If
+	// this member has confirmed a read within that time, it asks no other member. Only the clock of
+	// this member counts. ReadLocal ignores MaxStaleness.
+	MaxStaleness time.Duration
+}
+
+// ReadIndex returns once this node has applied everything that was committed when the call began. A
+// read of the local state machine after it is linearizable. ReadIndex works on any member, and
+// returns an index up to which the state machine has applied the log. It writes nothing.
+//
+// The leader confirms that it still leads by a round of heartbeats, which all reads share that came
+// before the round began (thesis §6.4). It first asks a majority, the members that answer soonest,
+// and then the others if these take long. With Config.LeaseReads it may rely on its lease instead.
+// Another member asks the leader, with one question for all reads that came before the question was
+// sent. If the two are a majority, no round is needed.
+//
+// All errors except that of ctx match [ErrNotAccepted], so reading again is safe. The error is a
+// [*NotLeaderError] if no leader is known or the leader changes meanwhile, and [ErrOverloaded] if
+// 65,536 reads are already waiting. ReadIndex may notice the end of ctx up to 10 ms late.
+func (n *Node) ReadIndex(ctx context.Context) (Index, error) {
+	return n.Read(ctx, ReadOptions{})
+}
+
+// Read is [Node.ReadIndex] with options: for reads that may miss something, or must not rely on a
+// clock.
+func (n *Node) Read(ctx context.Context, options ReadOptions) (Index, error) {
+	if ctx.Err() != nil {
+		return 0, contextError(ctx)
+	}
+	if index, ok := n.lease.read(options); ok {
+		n.meters.leased.Increment()
+		return index, nil
+	}
+	if options.Level < ReadLocal && options.MinIndex == 0 && options.MaxStaleness <= 0 {
+		return n.readTogether(ctx, options.Level)
+	}
+	return n.readAlone(ctx, &readWait{options: options})
+}
+
+// readAlone waits for a read whose options keep it from sharing a group.
+func (n *Node) readAlone(ctx context.Context, w *readWait) (Index, error) {
+	type end struct {
+		index Index
+		err   error
+	}
+	ended := make(chan end, 1)
+	w.done = func(index Index, err error) { ended <- end{index, err} }
+	if err := n.inbox.enqueueRead(w); err != nil {
+		return 0, err
+	}
+	select {
+	case e := <-ended:
+		return e.index, e.err
+	case <-ctx.Done():
+		if !n.inbox.cancelRead(w) {
+			n.inbox.post(readCancelled{w})
+		}
+		return 0, contextError(ctx)
+	}
+}
+
+// readTogether waits for a read as one of a group. Most reads end so soon that selecting on ctx,
+// which many callers share, would be a large part of their cost. So the callers wait for the group
+// alone, and look at ctx only once it is woken because the read is slow.
+func (n *Node) readTogether(ctx context.Context, level ReadLevel) (Index, error) {
+	g, soon, err := n.inbox.joinRead(level)
+	if err != nil {
+		return 0, err
+	}
+	if soon {
+		<-g.woken
+	} else {
+		select {
+		case <-g.woken:
+		case <-ctx.Done():
+			return n.cancelGroupRead(ctx, g)
+		}
+	}
+	if g.ended == nil {
+		return g.index, g.err
+	}
+	select {
+	case <-g.ended:
+		return g.index, g.err
+	case <-ctx.Done():
+		return n.cancelGroupRead(ctx, g)
+	}
+}
+
+// cancelGroupRead ends a read of a group because its ctx has ended.
+func (n *Node) cancelGroupRead(ctx context.Context, g *readGroup) (Index, error) {
+	if !n.inbox.cancelGroupRead(g) {
+		n.inbox.post(readCancelled{&g.readWait})
+	}
+	return 0, contextError(ctx)
+}

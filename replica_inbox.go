@@ -1,0 +1,124 @@
+package raft
+
+import (
+	"math"
+	"sync"
+	"time"
+)
+
+// inbox holds what other goroutines leave for the event loop. Its lock is held only to swap slices,
+// or to copy a bounded amount: one command below largeCommand, for which a new body may be
+// allocated, or the rest of a body that is dequeued after callers have cancelled or while it is
+// less than half full.
+type inbox struct {
+	maxPendingBytes int
+	maxBatchBytes   int
+	made            time.Time
+	wake            chan struct{} // holds one token while there is something new
+
+	mu     sync.Mutex // guards what follows
+	events []any
+	asked  []chan<- Status // callers of Node.Status
+	closed error           // why the inbox accepts nothing; nil while it is open
+	ended  chan struct{}   // closed when the inbox is
+	readQueue
+	proposalQueue
+}
+
+func newInbox(maxPendingBytes, maxBatchBytes int) *inbox {
+	return &inbox{maxPendingBytes: maxPendingBytes, maxBatchBytes: maxBatchBytes, made: time.Now(), wake: make(chan struct{}, 1), ended: make(chan struct{})}
+}
+
+func (q *inbox) signal() {
+	select {
+	case q.wake <- struct{}{}:
+	default:
+	}
+}
+
+// post leaves an event for the loop. It reports false if the inbox is closed.
+func (q *inbox) post(event any) bool {
+	q.mu.Lock()
+	open := q.closed == nil
+	if open {
+		q.events = append(q.events, event)
+	}
+	first := len(q.events) == 1
+	q.mu.Unlock()
+	if open && first {
+		q.signal()
+	}
+	return open
+}
+
+// closedBecause returns why the inbox is closed, or nil.
+func (q *inbox) closedBecause() error {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.closed
+}
+
+// ask requests the status from the loop. It reports false if the inbox is closed.
+func (q *inbox) ask(answer chan<- Status) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.closed != nil {
+		return false
+	}
+	q.asked = append(q.asked, answer)
+	q.signal()
+	return true
+}
+
+// unlock unlocks mu, and then wakes the callers that were granted room. They may be many.
+func (q *inbox) unlock() {
+	granted := q.granted
+	q.granted = nil
+	q.mu.Unlock()
+	for _, w := range granted {
+		close(w.ready)
+	}
+}
+
+// dequeued is what the loop takes out of the inbox.
+type dequeued struct {
+	events  []any
+	asked   []chan<- Status
+	batches []*batch
+	more    bool // proposals are left
+	reading bool // reads are left
+}
+
+// dequeue returns all events, about room bytes of proposals, and the gathered reads if reads is
+// set. The inbox reuses the given slice for new events.
+func (q *inbox) dequeue(events []any, room int, reads bool) dequeued {
+	q.mu.Lock()
+	defer q.unlock()
+	out := dequeued{events: q.events, asked: q.asked}
+	q.events, q.asked = events[:0], nil
+	if reads {
+		out.events = q.dequeueReads(out.events)
+	}
+	out.reading = len(q.reads) > 0
+	out.batches = q.dequeueBatches(room)
+	out.more = len(q.batches) > 0
+	if len(out.batches) > 0 {
+		q.grantRoom()
+	}
+	return out
+}
+
+// close makes the inbox refuse everything with err, and returns what is left in it.
+func (q *inbox) close(err error) dequeued {
+	q.mu.Lock()
+	defer q.unlock()
+	if q.closed != nil {
+		return dequeued{}
+	}
+	q.closed = err
+	close(q.ended)
+	q.grantRoom() // callers that wait for room find out that the inbox is closed
+	out := dequeued{events: q.dequeueReads(q.events), asked: q.asked, batches: q.dequeueBatches(math.MaxInt)}
+	q.events, q.asked = nil, nil
+	return out
+}

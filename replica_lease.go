@@ -1,0 +1,55 @@
+package raft
+
+import (
+	"sync/atomic"
+	"time"
+)
+
+// leaseView shows this node's lease to the goroutines of readers, so that they can read without the
+// loop. The loop updates it after every step, before any message or result of that step leaves.
+// That makes reading it as safe as asking the core:
+//
+//   - An entry may be known as committed, or its effect seen, only after the view showed the entry
+//     or showed no lease, because a lease is shown only while everything committed is applied. The
+//     reader loads the end of the lease first and then the index, which only grows. So the index
+//     covers everything that was committed when the read began.
+//   - When the reader loads an end that is not 0, nothing has been sent that voids the lease early:
+//     no TimeoutNow, and no entry of another configuration. The reader looks at its clock after
+//     that. If the clock is not at the end yet, no other node could have been elected, or have
+//     committed anything, when the read began.
+//
+// However long the reader pauses between these steps, its answer is correct for the moment when it
+// began.
+type leaseView struct {
+	start   time.Time // start of the driver's clock; set before the first end
+	end     atomic.Int64
+	applied atomic.Uint64
+}
+
+// now returns the time on the driver's clock, which stands at 0 until the first event loop begins.
+func (v *leaseView) now() time.Duration {
+	if v.start.IsZero() {
+		return 0
+	}
+	return time.Since(v.start)
+}
+
+// show publishes the lease. Only the loop calls it. An end of 0 means that there is no lease.
+func (v *leaseView) show(end time.Duration, applied Index) {
+	if v.applied.Load() != uint64(applied) { // avoid a store that would invalidate the readers' caches
+		v.applied.Store(uint64(applied))
+	}
+	if v.end.Load() != int64(end) {
+		v.end.Store(int64(end))
+	}
+}
+
+// read returns the applied index if the lease is enough to answer the read.
+func (v *leaseView) read(o ReadOptions) (Index, bool) {
+	end := time.Duration(v.end.Load())
+	if end == 0 || o.Level != ReadLinearizable || time.Since(v.start) >= end {
+		return 0, false
+	}
+	index := Index(v.applied.Load())
+	return index, index >= o.MinIndex
+}

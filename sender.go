@@ -1,0 +1,178 @@
+package raft
+
+import (
+	"cmp"
+	"context"
+	"sync/atomic"
+	"time"
+)
+
+// sender sends the messages of a leader or a candidate to one peer. Heartbeats and votes get a
+// goroutine each, so that nothing delays them. Entries go through a separate stream. Only the loop
+// uses a sender.
+type sender struct {
+	loop       *loop
+	peer       NodeID
+	heartbeats atomic.Int32 // under way
+
+	stream *peerStream
+	call   *appendCall
+}
+
+// peerStream is an append stream of one term.
+type peerStream struct {
+	AppendStream
+	term   Term
+	broken atomic.Bool
+}
+
+// appendCall is a CallAppend under way. Once it is given up its result is ignored, because it must
+// not disturb the call that replaced it.
+type appendCall struct {
+	cancel  context.CancelFunc
+	givenUp atomic.Bool
+}
+
+// maxHeartbeats bounds the heartbeats under way to one peer. There are fewer, because of their
+// deadline, unless the transport ignores that.
+const maxHeartbeats = 16
+
+func (l *loop) sender(id NodeID) *sender {
+	s, ok := l.senders[id]
+	if !ok {
+		s = &sender{loop: l, peer: id}
+		l.senders[id] = s
+	}
+	return s
+}
+
+// forgetSenders removes the senders of nodes that are not among peers.
+func (l *loop) forgetSenders(peers map[NodeID]string) {
+	for id, s := range l.senders {
+		if _, stays := peers[id]; !stays {
+			s.reset()
+			delete(l.senders, id)
+		}
+	}
+}
+
+func (l *loop) send(r request) {
+	s := l.sender(r.to)
+	switch m := r.message.(type) {
+	case *Heartbeat:
+		s.heartbeat(m)
+	case *AppendEntries:
+		s.append(m, r.timeout)
+	default:
+		s.ask(r)
+	}
+}
+
+// background runs f on a new goroutine, under a deadline, once the transport knows where the peer
+// listens.
+func (s *sender) background(timeout time.Duration, f func(ctx context.Context)) context.CancelFunc {
+	ctx, cancel := context.WithTimeout(s.loop.ctx, timeout)
+	newBook := s.loop.newBook
+	s.loop.group.Go(func() {
+		defer cancel()
+		if newBook != nil {
+			select {
+			case <-newBook:
+			case <-ctx.Done():
+			}
+		}
+		f(ctx)
+	})
+	return cancel
+}
+
+func (s *sender) post(event any) { s.loop.node.inbox.post(event) }
+
+// start makes the transport's call for a request without waiting, and passes the answer to done.
+// A wrapper of TCPTransport gets no shortcut, because it may override the calls.
+func (s *sender) start(message any, timeout time.Duration, done responder) {
+	if t, ok := s.loop.node.transport.(*TCPTransport); ok && t.start(s.peer, message, timeout, done) {
+		return
+	}
+	s.background(timeout, func(ctx context.Context) { done(callPeer(ctx, s.loop.node.transport, s.peer, message)) })
+}
+
+// ask sends a request, and posts the answer.
+func (s *sender) ask(r request) {
+	s.start(r.message, cmp.Or(r.timeout, s.loop.node.config.ElectionTimeout), func(response any, err error) {
+		s.post(answered{s.peer, r.term, r.message, response, err})
+	})
+}
+
+func (s *sender) heartbeat(m *Heartbeat) {
+	if s.heartbeats.Load() >= maxHeartbeats {
+		return
+	}
+	s.heartbeats.Add(1)
+	s.start(m, s.loop.node.config.ElectionTimeout/2, func(response any, err error) {
+		s.heartbeats.Add(-1)
+		s.post(answered{s.peer, m.Term, m, response, err})
+	})
+}
+
+func (s *sender) append(m *AppendEntries, timeout time.Duration) {
+	streamer, ok := s.loop.node.transport.(AppendStreamer)
+	if !ok {
+		s.appendByCall(m, timeout)
+		return
+	}
+	if s.stream == nil || s.stream.term != m.Term || s.stream.broken.Load() {
+		s.reset()
+		s.stream = s.open(streamer, m.Term)
+	}
+	if !s.stream.Send(m) { // a broken stream reports that itself
+		s.post(appendUnsent{s.peer, m.Term, m.PrevLogIndex})
+	}
+}
+
+func (s *sender) open(streamer AppendStreamer, term Term) *peerStream {
+	stream := &peerStream{term: term}
+	stream.AppendStream = streamer.OpenAppendStream(s.peer,
+		func(response *AppendResponse) {
+			if response == nil {
+				s.post(appendLost{s.peer, term, errNoResponse})
+				return
+			}
+			s.post(answered{from: s.peer, term: term, response: response})
+		},
+		func(err error) {
+			stream.broken.Store(true)
+			s.post(appendLost{s.peer, term, err})
+		})
+	return stream
+}
+
+// appendByCall sends entries through a transport without streams.
+func (s *sender) appendByCall(m *AppendEntries, timeout time.Duration) {
+	s.reset()
+	call := new(appendCall)
+	s.call = call
+	call.cancel = s.background(timeout, func(ctx context.Context) {
+		response, err := callPeer(ctx, s.loop.node.transport, s.peer, m)
+		switch {
+		case call.givenUp.Load():
+		case err != nil:
+			s.post(appendLost{s.peer, m.Term, err})
+		default:
+			s.post(answered{from: s.peer, term: m.Term, response: response})
+		}
+	})
+}
+
+// reset gives up the stream or the call under way.
+func (s *sender) reset() {
+	if s.stream != nil {
+		s.stream.Close()
+		s.stream = nil
+	}
+	if s.call != nil {
+		s.call.givenUp.Store(true)
+		s.call.cancel()
+		s.call = nil
+	}
+}

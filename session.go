@@ -1,0 +1,251 @@
+package raft
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/raft/raft/internal/session"
+)
+
+// Session is a client of the cluster whose commands are executed once each, however often they are
+// proposed. [Session.Propose] retries by itself when the leader changes. Make a Session with
+// [Node.OpenSession]. Its methods may be called from any goroutine. Several commands may be under
+// way in it at once, and are executed in any order.
+//
+// The members remember what was executed in each session, and the replies that its client still
+// waits for, as part of the replicated state and its snapshots. Both are bounded. If
+// Config.MaxSessions sessions exist and one more is opened, the session that was not used for the
+// longest time expires. Later commands in it fail with [ErrSessionExpired] and are not executed. If
+// all replies take more than Config.SessionReplyBytes, the oldest are dropped, see
+// [ErrReplyDropped].
+//
+// A Session belongs to its node. While that node does not lead, commands wait until it does. With
+// Config.ForwardProposals they are forwarded to the leader once there is one.
+type Session struct {
+	node *Node
+	id   Index
+
+	mu           sync.Mutex
+	next         uint64              // the sequence number of the next command
+	firstAwaited uint64              // every lower number has ended
+	ended        map[uint64]struct{} // higher numbers that have ended
+	moved        chan struct{}       // closed and replaced when firstAwaited grows
+}
+
+// OpenSession opens a session for a client, by an entry of the log. Call it on the leader. With
+// Config.ForwardProposals any member can open one, and retries until ctx ends, even while there is
+// no leader. The errors are those of [Node.Propose]. An unknown outcome may leave an unused session
+// behind.
+func (n *Node) OpenSession(ctx context.Context) (*Session, error) {
+	data, err := n.sessionOpening()
+	if err != nil {
+		return nil, err
+	}
+	propose := n.proposeOrForward
+	if n.config.ForwardProposals {
+		propose = n.proposeUntilKnown
+	}
+	result, err := propose(ctx, EntryOpenSession, data)
+	if err != nil {
+		return nil, err
+	}
+	return newSession(n, EntryID{result.Index, result.Term}.session()), nil
+}
+
+// sessionOpening returns the data of an entry that opens a session, with this node's settings.
+func (n *Node) sessionOpening() ([]byte, error) {
+	opening := sessionOpening{uint64(n.config.MaxSessions), uint64(n.config.SessionReplyBytes)}
+	return opening.marshal()
+}
+
+func newSession(n *Node, id Index) *Session {
+	return &Session{node: n, id: id, next: 1, firstAwaited: 1, ended: map[uint64]struct{}{}, moved: make(chan struct{})}
+}
+
+// ID returns the name of the session: the index of the entry that opened it, plus 2^48 for each
+// earlier [RecoverCluster]. It is never used again in the cluster.
+func (s *Session) ID() Index { return s.id }
+
+// SessionPlace is the place of a command in a session. It is for clients in other processes, which
+// number their own commands and may propose one again, as the same command, on any member.
+type SessionPlace struct {
+	Session      Index  // as [Session.ID] returned it
+	Sequence     uint64 // number of the command, unique in its session; the first is 1
+	FirstAwaited uint64 // the lowest number whose reply the client still waits for, at most Sequence
+}
+
+// valid returns an error for a place that no correct client uses. Members remember what was
+// executed from FirstAwaited on, so Sequence must be less than session.Window above it.
+func (p SessionPlace) valid() error {
+	switch {
+	case p.Session == 0 || p.Sequence == 0 || p.FirstAwaited == 0:
+		return fmt.Errorf("command %d of session %d with FirstAwaited %d: none of these numbers may be 0", p.Sequence, p.Session, p.FirstAwaited)
+	case p.Sequence < p.FirstAwaited || p.Sequence-p.FirstAwaited >= session.Window:
+		return fmt.Errorf("command %d of session %d with FirstAwaited %d: want a command number from FirstAwaited on and less than %d above it", p.Sequence, p.Session, p.FirstAwaited, session.Window)
+	default:
+		return nil
+	}
+}
+
+// Propose is like [Node.Propose], but the command is executed at most once. Propose retries until
+// ctx ends if leadership is lost or the outcome is unknown. The result is that of the one
+// execution, as it was first given. An [*ApplyError] holds only the text of the state machine's
+// error.
+//
+// If ctx ends or the node stops, the error matches either ErrNotAccepted or ErrOutcomeUnknown, as
+// that of Node.Propose does. After an [*OutcomeUnknownError] the command may still be executed,
+// once. Proposing it again would be another command. If the error has an Index, [Node.Resolve]
+// finds the outcome: a committed command was executed, unless the session had expired.
+//
+// [ErrSessionExpired] means that the session does not exist any more. The error also matches
+// [ErrNotAccepted] if the command was not executed and never will be, and otherwise
+// [ErrOutcomeUnknown].
+func (s *Session) Propose(ctx context.Context, command []byte) (Result, error) {
+	if err := s.node.checkCommand(command); err != nil {
+		return Result{}, err
+	}
+	place, err := s.begin(ctx)
+	if err != nil {
+		return Result{}, err
+	}
+	defer s.end(place.Sequence)
+	return s.node.ProposeInSession(ctx, place, command)
+}
+
+// ProposeInSession is [Session.Propose] for a client in another process, which keeps the numbers
+// itself. However often the client asks, and whichever members, a command with the same place is
+// executed once, and every call returns the same reply.
+//
+// The client must use each place for one command only. FirstAwaited must not exceed the number of
+// any command that the client may propose again: commands below it are not executed any more, and
+// their error matches [ErrReplyDropped], with an empty Result.
+//
+// A place with a zero, or with a Sequence 256 or more above FirstAwaited, is refused with
+// [ErrNotAccepted]. Errors are about this call. An earlier call with the same place may have had
+// another outcome.
+func (n *Node) ProposeInSession(ctx context.Context, at SessionPlace, command []byte) (Result, error) {
+	if err := at.valid(); err != nil {
+		return Result{}, fmt.Errorf("%w: %w", ErrNotAccepted, err)
+	}
+	if err := n.checkCommand(command); err != nil {
+		return Result{}, err
+	}
+	data, err := (&sessionCommand{at, command}).marshal()
+	if err != nil {
+		return Result{}, err
+	}
+	return n.proposeUntilKnown(ctx, EntrySessionCommand, data)
+}
+
+// Close ends the session, as [Node.CloseSession] does.
+func (s *Session) Close(ctx context.Context) error { return s.node.CloseSession(ctx, s.id) }
+
+// CloseSession ends a session: no further command is executed in it. A session that is never
+// closed, because its client crashed, stays until its place is needed for another one. CloseSession
+// retries until ctx ends. If the session does not exist, it does nothing.
+func (n *Node) CloseSession(ctx context.Context, id Index) error {
+	data, err := (&sessionClosing{id}).marshal()
+	if err != nil {
+		return err
+	}
+	if _, err = n.proposeUntilKnown(ctx, EntryCloseSession, data); errors.Is(err, ErrSessionExpired) {
+		return nil
+	}
+	return err
+}
+
+// proposeUntilKnown proposes an entry until its outcome is known. The entry must do no harm if it
+// is in the log twice.
+func (n *Node) proposeUntilKnown(ctx context.Context, kind EntryKind, data []byte) (Result, error) {
+	var tries attempts
+	for {
+		tried := n.identity.Load().To
+		result, err := n.proposeOrForward(ctx, kind, data)
+		if !tries.mayRetry(ctx, err) {
+			return result, tries.outcome(ctx, err)
+		}
+		if !n.awaitLeader(ctx, tried) {
+			return Result{}, tries.outcome(ctx, fmt.Errorf("%w, and then: %w", err, n.stoppedWaiting(ctx)))
+		}
+	}
+}
+
+// begin assigns the next place to a command. While the first command under way is session.Window
+// numbers back, which is as far as members remember, begin waits.
+func (s *Session) begin(ctx context.Context) (SessionPlace, error) {
+	for {
+		s.mu.Lock()
+		place, moved := SessionPlace{s.id, s.next, s.firstAwaited}, s.moved
+		room := place.valid() == nil
+		if room {
+			s.next++
+		}
+		s.mu.Unlock()
+		if room {
+			return place, nil
+		}
+		select {
+		case <-moved:
+		case <-ctx.Done():
+			return SessionPlace{}, leftQueue(ctx)
+		}
+	}
+}
+
+// end records that no caller waits for a command any more.
+func (s *Session) end(sequence uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.ended[sequence] = struct{}{}
+	if sequence != s.firstAwaited {
+		return
+	}
+	for range len(s.ended) {
+		if _, ok := s.ended[s.firstAwaited]; !ok {
+			break
+		}
+		delete(s.ended, s.firstAwaited)
+		s.firstAwaited++
+	}
+	close(s.moved)
+	s.moved = make(chan struct{})
+}
+
+// awaitLeader waits until it makes sense to propose again: this node leads, or knows a leader that
+// it may forward to. The leader that was just tried gets its next attempt after a pause. awaitLeader
+// returns false if ctx ends or the node stops first.
+func (n *Node) awaitLeader(ctx context.Context, tried NodeID) bool {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	leaders := n.WatchLeader(ctx)
+	var paused <-chan time.Time
+	for {
+		select {
+		case present, open := <-leaders:
+			mayForward := n.config.ForwardProposals && present.Leader != ""
+			switch {
+			case !open:
+				return false
+			case present.IsSelf, mayForward && present.Leader != tried:
+				return true
+			case mayForward:
+				paused = time.After(n.config.HeartbeatInterval)
+			}
+		case <-paused:
+			return true
+		case <-n.inbox.ended: // Run may return much later, for example if the disk hangs
+			return false
+		}
+	}
+}
+
+// stoppedWaiting returns the reason why a wait for a leader has ended.
+func (n *Node) stoppedWaiting(ctx context.Context) error {
+	if ctx.Err() != nil {
+		return contextError(ctx)
+	}
+	return stoppedBy(n.config.ID, n.Err())
+}
