@@ -333,13 +333,6 @@ func (u *catchUp) look(now time.Duration, c *core, p *progress) {
 	}
 }
 
-func orUnknown(reason string) string {
-	if reason == "" {
-		return "the reason is unknown"
-	}
-	return reason
-}
-
 // endLeadership ends the waits that only a leader can fulfil. Callers whose change is not in the
 // log receive err.
 func (d *driver) endLeadership(err error) {

@@ -15,21 +15,6 @@ import (
 // Members compare their states. From time to time the leader appends a mark. Each member applies the
 // log up to exactly there, computes a checksum, and exchanges it with all others. Each judges for itself.
 
-// Comparison is what a node has found when members last compared the checksums of their states, see
-// [ChecksumStateMachine].
-type Comparison struct {
-	Index    Index    `json:"index"`           // the last entry that the states reflect
-	Checksum uint64   `json:"checksum,string"` // of this node's state
-	Compared []NodeID `json:"compared"`        // members of this node's ApplicationVersion whose checksum it knows, itself included
-
-	// Differing are the members whose state is not that of a majority of the voters. A member stays
-	// among them until it agrees with a majority, changes its ApplicationVersion or is removed.
-	Differing []NodeID `json:"differing,omitempty"`
-
-	// Split says that the states of other members differ and no majority agrees, so that none can be named.
-	Split bool `json:"split,omitempty"`
-}
-
 // finding says in words what is wrong, if anything.
 func (r Comparison) finding() string {
 	switch {
@@ -80,8 +65,6 @@ type checksummed struct {
 	sum   uint64
 	err   error
 }
-
-var errNoChecksum = errors.New("the view of the state machine has no checksum")
 
 // marshal encodes it as [index, checksum, version].
 func (s stateSum) marshal() []byte {

@@ -1,7 +1,6 @@
 package raft
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -516,8 +515,6 @@ func claimWaiting(waiting *[]waitingRun, index Index) []waitingRun {
 	return claimed
 }
 
-var errNodeStopped = errors.New("the node stopped")
-
 // stop ends all waits, and returns the work that notifies the callers. Other nodes may still apply
 // commands that are in the log.
 func (d *driver) stop(cause error) work {
@@ -549,6 +546,3 @@ func (d *driver) abandon(task *applyTask, cause error) {
 		d.work.failed = append(d.work.failed, failedRun{w, orStopped(cause)})
 	}
 }
-
-// orStopped returns cause, or errNodeStopped if the node stopped without a failure.
-func orStopped(cause error) error { return cmp.Or(cause, errNodeStopped) }

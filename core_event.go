@@ -44,9 +44,6 @@ type request struct {
 	timeout time.Duration // how long to wait for the answer to entries and chunks
 }
 
-// responder sends the answer to a peer's request. The core only passes it on.
-type responder func(response any, err error)
-
 // reply is the answer to a peer's request.
 type reply struct {
 	respond  responder

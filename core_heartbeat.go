@@ -1,7 +1,6 @@
 package raft
 
 import (
-	"errors"
 	"fmt"
 	"math"
 	"time"
@@ -76,8 +75,6 @@ func (c *core) stopOlderCopy(r *Heartbeat) error {
 	}
 	return c.renounce(fmt.Errorf("%w: node %s has acknowledged entry %d to %s, and its log ends at %d: %w; %s", ErrOtherDisk, c.settings.id, r.Match, r.From, c.log.last(), errOlderCopy, advice))
 }
-
-var errOlderCopy = errors.New("its storage is an older copy, or has lost something")
 
 // renounce stops a node whose disk does not count, after giving the disk a new incarnation. So no
 // node ever counts the disk again, even if the next process on it is not told.

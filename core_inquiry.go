@@ -105,12 +105,6 @@ func (d *driver) handleQuestion(now time.Duration, r *VoteRequest, respond respo
 	c.answerVote(respond, &VoteResponse{PreVote: true})
 }
 
-// namesDiffer compares the names of two clusters. An empty name matches any.
-func namesDiffer(a, b string) bool { return a != "" && b != "" && a != b }
-
-// disksDiffer reports whether a configuration names a disk for a member, and the node has another.
-func disksDiffer(named, disk uint64) bool { return named > 0 && named != anyFounder && named != disk }
-
 // handleDisk records a newcomer's answer to a question, and makes the change once all newcomers
 // have answered. Answers to earlier questions do not count, because the newcomer may have lost that
 // disk since.

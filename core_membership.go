@@ -13,31 +13,6 @@ import (
 
 // Membership changes (thesis §4.1 to §4.3), the core's part.
 
-// ChangeKind says what a [MemberChange] does.
-type ChangeKind uint8
-
-// The kinds of changes.
-const (
-	ChangeAdd    ChangeKind = 1 // adds a new member
-	ChangeUpdate ChangeKind = 2 // replaces a member by the given one: promotes it, demotes it, or changes its address
-	ChangeRemove ChangeKind = 3 // removes a member; only the ID of Member counts
-)
-
-// changeVacate removes a member that has lost its disk, and leaves a vacancy for its new disk.
-// Callers of ChangeMembers cannot use it.
-const changeVacate ChangeKind = 128
-
-// MemberChange is one of the changes that [Node.ChangeMembers] makes together.
-type MemberChange struct {
-	Kind   ChangeKind
-	Member Member
-
-	// Force makes a leader accept changes that it would refuse because too few of the voters that
-	// it can reach would remain: no majority, or none after one more failure. It is enough to set
-	// it in one of the changes that are made together.
-	Force bool
-}
-
 // changed returns the configuration that changes lead to. It is a joint one if more than one voter
 // changes, because otherwise two majorities might have no voter in common (§4.3).
 func (c configuration) changed(changes []MemberChange) (configuration, error) {

@@ -2,9 +2,6 @@ package raft
 
 import "time"
 
-// maxWindow is the largest MaxInflightMessages.
-const maxWindow = 1 << 16
-
 // progress is what a leader knows about one follower (thesis §3.5).
 //
 // The leader probes a follower, with one message at a time, until it knows where their logs agree.

@@ -1,11 +1,14 @@
 package raft
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"math"
 	"strings"
+
+	"github.com/raft/raft/internal/vfs"
 )
 
 // Errors of a proposal that is certainly not in the log. All of them match [ErrNotAccepted], so a
@@ -405,4 +408,40 @@ func contextError(ctx context.Context) error {
 	default:
 		return fmt.Errorf("%w (%w)", err, cause)
 	}
+}
+
+// isDamage reports whether err says that the storage has lost something that the node needs.
+func isDamage(err error) bool {
+	return errors.Is(err, ErrCorrupt) || errors.Is(err, vfs.ErrRottenVersion) || errors.Is(err, errOlderCopy)
+}
+
+// errRepairing is the cause that calls get between two disks. The node has not stopped.
+var errRepairing = errors.New("the node repairs its damaged storage")
+
+// mayRepeat reports whether a call that may be repeated can succeed later.
+func mayRepeat(err error) bool {
+	return errors.Is(err, ErrChangeInProgress) || errors.Is(err, ErrNotLeader) || errors.Is(err, ErrUnreachable) ||
+		errors.Is(err, ErrOverloaded) || errors.Is(err, ErrOutcomeUnknown) || isTemporary(err)
+}
+
+// isTemporary reports whether a leader refused what it, or the next leader, may accept later.
+func isTemporary(err error) bool {
+	_, ok := refusalIn(err)
+	return ok && (errors.Is(err, ErrStopped) || errors.Is(err, ErrOverloaded))
+}
+
+var errNodeStopped = errors.New("the node stopped")
+
+// orStopped returns cause, or errNodeStopped if the node stopped without a failure.
+func orStopped(cause error) error { return cmp.Or(cause, errNodeStopped) }
+
+var errNoChecksum = errors.New("the view of the state machine has no checksum")
+
+var errOlderCopy = errors.New("its storage is an older copy, or has lost something")
+
+func orUnknown(reason string) string {
+	if reason == "" {
+		return "the reason is unknown"
+	}
+	return reason
 }

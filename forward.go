@@ -6,16 +6,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/raft/raft/internal/wire"
 )
 
-// Calls that one member makes for a caller on another, and their outcomes on the wire.
+// Calls that one member makes for a caller on another.
 
 // HandleForward answers a call that another member has forwarded to its leader. It is for the
 // transport. It never forwards a call again. An error means that nothing was accepted. All other
@@ -65,26 +62,6 @@ var forwardKinds = map[EntryKind]ForwardKind{
 	EntryOpenSession:    ForwardOpenSession,
 	EntrySessionCommand: ForwardSessionCommand,
 	EntryCloseSession:   ForwardCloseSession,
-}
-
-// isServed reports whether nodes make calls of a kind for each other.
-func isServed(kind ForwardKind) bool {
-	switch kind {
-	case ForwardPropose, ForwardReadIndex, ForwardOpenSession, ForwardSessionCommand, ForwardCloseSession, ForwardJoin, ForwardRepair:
-		return true
-	default:
-		return kind.isAboutMembers()
-	}
-}
-
-// isAboutMembers reports whether a call changes the members or the leader.
-func (k ForwardKind) isAboutMembers() bool {
-	switch k {
-	case ForwardChangeMembers, ForwardTransfer, ForwardAddVoter, ForwardAddLearner, ForwardEnsureMember:
-		return true
-	default:
-		return false
-	}
 }
 
 // proposeFor proposes for another member. The limits of this node apply, not that member's.
@@ -227,58 +204,6 @@ func commandError(ctx context.Context, err error) error {
 	return &OutcomeUnknownError{Cause: err}
 }
 
-// forwardResponse returns the response that carries an outcome.
-func forwardResponse(result Result, err error) *ForwardResponse {
-	r := &ForwardResponse{Code: CodeOf(err), Index: result.Index, Term: result.Term, Payload: result.Response}
-	if err == nil {
-		return r
-	}
-	var apply *ApplyError
-	var unknown *OutcomeUnknownError
-	var notLeader *NotLeaderError
-	var mismatch *ConfigurationMismatchError
-	text := err.Error()
-	switch {
-	case errors.As(err, &mismatch):
-		r.Index = mismatch.Have
-	case errors.As(err, &apply):
-		r.Index, text = apply.Index, apply.Err.Error()
-	case errors.As(err, &unknown):
-		r.Index, r.Term, text = unknown.Index, unknown.Term, unknown.Cause.Error()
-	case errors.As(err, &notLeader):
-		r.Leader, r.Address = notLeader.Leader, notLeader.Address
-	}
-	r.Message = wire.Clip(text, maxForwardedText)
-	return r
-}
-
-// maxForwardedText bounds the text of an error in a response.
-const maxForwardedText = 64 << 10
-
-// outcome returns the outcome that forwardResponse was given, except for the types of errors that
-// have no code.
-func (r *ForwardResponse) outcome(from NodeID) (Result, error) {
-	result := Result{Index: r.Index, Term: r.Term, Response: r.Payload}
-	switch r.Code {
-	case CodeOK:
-		return result, nil
-	case CodeApply:
-		return result, &ApplyError{Index: r.Index, Err: errors.New(r.Message)}
-	case CodeOutcomeUnknown:
-		return Result{}, &OutcomeUnknownError{Index: r.Index, Term: r.Term, Cause: errors.New(r.Message)}
-	case CodeSessionExpired:
-		return Result{}, ErrSessionExpired
-	case CodeReplyDropped:
-		return result, ErrReplyDropped
-	case CodeNotLeader:
-		return Result{}, &NotLeaderError{Leader: r.Leader, Address: r.Address}
-	case CodeConfigurationMismatch:
-		return Result{}, &ConfigurationMismatchError{Have: r.Index}
-	default:
-		return Result{}, &RemoteError{Peer: from, Code: r.Code, Message: r.Message}
-	}
-}
-
 // changeFor changes the members or the leader for another member.
 func (n *Node) changeFor(ctx context.Context, request *ForwardRequest) (Result, error) {
 	c, err := memberCallIn(request)
@@ -336,75 +261,4 @@ func (n *Node) forwardChange(ctx context.Context, leader NodeID, kind ForwardKin
 	}
 	result, err := n.forward(ctx, leader, kind, c.marshal())
 	return result.Index, err
-}
-
-// memberCall holds the arguments of a call about members. Calls about one member have one change.
-type memberCall struct {
-	expected Index // for ForwardJoin: the incarnation of the node's disk
-	changes  []MemberChange
-	timeout  time.Duration // until the caller's deadline; 0: it has none
-	cluster  string        // for ForwardJoin: the node's Config.Cluster
-}
-
-// memberCallIn returns the call in a request.
-func memberCallIn(request *ForwardRequest) (c memberCall, err error) {
-	err = c.unmarshal(request.Payload)
-	if err == nil && len(c.changes) == 0 && request.Kind != ForwardChangeMembers {
-		err = fmt.Errorf("%w: a call of kind %d names no member", ErrInvalidMessage, request.Kind)
-	}
-	return c, err
-}
-
-// about returns the call about one member.
-func about(member Member) memberCall { return memberCall{changes: []MemberChange{{Member: member}}} }
-
-// marshal encodes the call as [expected, [[kind, force, id, address, role, priority, metadata], ...], timeout, cluster].
-func (c memberCall) marshal() []byte {
-	b := wire.AppendUint(wire.AppendArrayLen(nil, 4), uint64(c.expected))
-	b = wire.AppendArrayLen(b, len(c.changes))
-	for _, change := range c.changes {
-		m := change.Member
-		b = wire.AppendBool(wire.AppendUint(wire.AppendArrayLen(b, 7), uint64(change.Kind)), change.Force)
-		b = wire.AppendString(wire.AppendString(b, string(m.ID)), m.Address)
-		b = wire.AppendBytes(wire.AppendUint(wire.AppendUint(b, uint64(m.Role)), uint64(m.Priority)), m.Metadata)
-	}
-	return wire.AppendString(wire.AppendUint(b, uint64(c.timeout)), c.cluster)
-}
-
-// unmarshal reads what marshal wrote, and ignores further fields.
-func (c *memberCall) unmarshal(data []byte) error {
-	r := wire.NewReader(data)
-	fields := r.ArrayLen()
-	c.expected = Index(r.Uint())
-	n := r.ArrayLen()
-	if n > 2*maxContacts {
-		r.Fail("too many changes")
-	}
-	for i := 0; i < n && r.Err() == nil; i++ {
-		fields := r.ArrayLen()
-		kind, force := r.Uint(), r.Bool()
-		m := Member{ID: NodeID(r.String(maxIDBytes)), Address: r.String(maxAddressBytes)}
-		role, priority := r.Uint(), r.Uint()
-		m.Role, m.Priority = MemberRole(role), uint8(priority)
-		if metadata := r.Bytes(); len(metadata) > 0 {
-			m.Metadata = metadata
-		}
-		if r.Skip(fields - 7); fields < 7 || max(kind, role, priority) > math.MaxUint8 {
-			r.Fail("not a change of a member")
-		}
-		c.changes = append(c.changes, MemberChange{Kind: ChangeKind(kind), Member: m, Force: force})
-	}
-	if fields > 2 {
-		c.timeout = time.Duration(min(r.Uint(), math.MaxInt64))
-	}
-	if fields > 3 {
-		c.cluster = r.String(len(data))
-	}
-	if r.Skip(fields - min(fields, 4)); fields < 2 {
-		r.Fail("not a call about members")
-	}
-	if r.Err() != nil {
-		return fmt.Errorf("%w: call about members: %w", ErrInvalidMessage, r.Err())
-	}
-	return nil
 }

@@ -210,12 +210,6 @@ func afterChange(err error) error {
 	return &OutcomeUnknownError{Cause: err}
 }
 
-// mayRepeat reports whether a call that may be repeated can succeed later.
-func mayRepeat(err error) bool {
-	return errors.Is(err, ErrChangeInProgress) || errors.Is(err, ErrNotLeader) || errors.Is(err, ErrUnreachable) ||
-		errors.Is(err, ErrOverloaded) || errors.Is(err, ErrOutcomeUnknown) || isTemporary(err)
-}
-
 // lookUpSettled is lookUp on a leader whose configuration is committed.
 func (n *Node) lookUpSettled(ctx context.Context, id NodeID) (knownMember, error) {
 	found, err := n.lookUp(ctx, id)

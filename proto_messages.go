@@ -26,6 +26,12 @@ const (
 	whichDisk  uint64 = math.MaxUint64 - 3 // a leader asks a node which disk it has, before it adds it
 )
 
+// namesDiffer compares the names of two clusters. An empty name matches any.
+func namesDiffer(a, b string) bool { return a != "" && b != "" && a != b }
+
+// disksDiffer reports whether a configuration names a disk for a member, and the node has another.
+func disksDiffer(named, disk uint64) bool { return named > 0 && named != anyFounder && named != disk }
+
 // VoteRequest asks for a vote (thesis §3.4). With PreVote it asks whether a vote would be granted
 // (§9.6). The candidate is Header.From.
 type VoteRequest struct {
@@ -578,3 +584,6 @@ func (r *InstallSnapshot) valid() error {
 	}
 	return nil
 }
+
+// responder sends the answer to a peer's request. The core only passes it on.
+type responder func(response any, err error)

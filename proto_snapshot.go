@@ -37,3 +37,34 @@ func (m *SnapshotMetadata) fields(c *codec) {
 	}
 	c.bytes(&m.Sessions)
 }
+
+type (
+	// snapshotRead asks for a chunk of a snapshot for a follower. It arrives with the event
+	// chunkRead.
+	snapshotRead struct {
+		peer   NodeID
+		term   Term // in which this node leads
+		id     EntryID
+		offset uint64
+		bytes  int // at most
+	}
+	// chunkRead: the result of a snapshotRead.
+	chunkRead struct {
+		snapshotRead
+		number, size uint64 // of the snapshot
+		data         []byte
+		err          error // instead of data
+	}
+	// snapshotChunk is a chunk that a leader has sent.
+	snapshotChunk struct {
+		request *InstallSnapshot
+		respond responder
+	}
+	// chunkStored: a chunk was stored, or could not be.
+	chunkStored struct {
+		chunk    snapshotChunk
+		next     uint64            // the offset that is needed next
+		complete *SnapshotMetadata // set once the whole snapshot is durable
+		err      error
+	}
+)

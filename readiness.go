@@ -19,8 +19,6 @@ type ReadyOptions struct {
 	WithoutLeader bool
 }
 
-const defaultMaxLag = 10_000
-
 // Check is one condition of [Readiness].
 type Check struct {
 	Name    string `json:"name"`
@@ -86,17 +84,6 @@ func newCheck(name string, fails bool, failure string) Check {
 	return Check{Name: name, Failure: orUnknown(failure)}
 }
 
-// condition is the part of readiness that also decides which voter should lead, see [driver.handicap].
-type condition struct {
-	diskStalled bool
-	restoring   bool
-	lag         uint64 // committed entries that are not applied
-	isUnknown   bool   // there is a leader, and the lag behind it is not known yet
-	catchingUp  bool
-	stalled     bool
-	diverged    bool
-}
-
 func (s Status) condition() condition {
 	return condition{
 		diskStalled: s.has(CauseDiskStalled),
@@ -108,11 +95,3 @@ func (s Status) condition() condition {
 		diverged:    s.Comparison != nil && slices.Contains(s.Comparison.Differing, s.ID),
 	}
 }
-
-// isBehind reports whether the check "applied" fails. maxLag is that of [ReadyOptions].
-func (c condition) isBehind(maxLag uint64) bool {
-	return c.stalled || c.isUnknown || c.lag > cmp.Or(maxLag, defaultMaxLag) || maxLag == 0 && c.catchingUp
-}
-
-// lagBetween returns how many committed entries are not applied. After a repair the state may be ahead.
-func lagBetween(applied, commit Index) uint64 { return uint64(commit - min(applied, commit)) }

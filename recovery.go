@@ -14,16 +14,6 @@ import (
 // Recovery from the permanent loss of a majority: a survivor, which must not be running, becomes
 // the only member of its own cluster.
 
-// termsPerRecovery separates the terms before a recovery from those after it: the log continues
-// with the next multiple. The lost members may have reached terms that the survivor does not know,
-// but not through that many elections. So no two entries ever have the same index and term, and
-// what clients know about lost entries matches no entry of the recovered cluster.
-const termsPerRecovery = 1 << 32
-
-// maxRecoveries follows from the bits that the names of sessions have for recoveries. Terms stay
-// far below maxTerm.
-const maxRecoveries = 1<<(64-recoveryShift) - 1
-
 // RecoverCluster makes a node the only member of its cluster, permanently. Use it when a majority
 // of the voters is lost for good, so that nothing can be committed any more. The node must not be
 // running. RecoverCluster works in its data directory and returns what was there before. When the

@@ -28,45 +28,6 @@ type repairState struct {
 	applied Index    // what the state machine had applied at the end of that loop
 }
 
-// ticket is a leader's consent to a repair. It says where the node returns, and as which member.
-type ticket struct {
-	fingerprint [16]byte
-	configuration
-}
-
-// marshal returns the fingerprint, followed by the data of the configuration.
-func (t ticket) marshal() []byte { return append(t.fingerprint[:], t.data...) }
-
-// ticketIn reads the ticket of a member.
-func ticketIn(data []byte, id NodeID) (*ticket, error) {
-	t := new(ticket)
-	var err error
-	if t.configuration, err = decodeConfiguration(0, data[copy(t.fingerprint[:], data):]); err != nil {
-		return nil, err
-	}
-	if _, known := t.member(id); !known {
-		return nil, fmt.Errorf("%w: a repair among %s does not concern %s", ErrUnknownMember, t.configuration, id)
-	}
-	return t, nil
-}
-
-// roleOf returns the role that a member had before its repair, or 0 if t is nil.
-func (t *ticket) roleOf(id NodeID) MemberRole {
-	if t == nil {
-		return 0
-	}
-	m, _ := t.member(id)
-	return m.Role
-}
-
-// isDamage reports whether err says that the storage has lost something that the node needs.
-func isDamage(err error) bool {
-	return errors.Is(err, ErrCorrupt) || errors.Is(err, vfs.ErrRottenVersion) || errors.Is(err, errOlderCopy)
-}
-
-// errRepairing is the cause that calls get between two disks. The node has not stopped.
-var errRepairing = errors.New("the node repairs its damaged storage")
-
 // watchFiles ends the event loop once a pass has found damage and the leader can do without this
 // node. Until then the node works on, since most of what it has is good.
 func (l *loop) watchFiles(next <-chan struct{}) {

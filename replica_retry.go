@@ -26,12 +26,6 @@ func (a *attempts) mayRetry(ctx context.Context, err error) bool {
 	}
 }
 
-// isTemporary reports whether a leader refused what it, or the next leader, may accept later.
-func isTemporary(err error) bool {
-	_, ok := refusalIn(err)
-	return ok && (errors.Is(err, ErrStopped) || errors.Is(err, ErrOverloaded))
-}
-
 // outcome returns the error of all attempts together, given that of the last. Even if the last was
 // refused, an earlier one may have been accepted. The place of the command is known only if one
 // attempt had an unknown outcome. It is left out if the session has expired, because the entry may

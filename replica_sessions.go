@@ -27,10 +27,6 @@ type (
 	sessionClosing struct{ session Index }
 )
 
-// recoveryShift is the position, in the name of a session, of the number of recoveries before it.
-// No index reaches that bit.
-const recoveryShift = 48
-
 // session returns the name of the session that an entry opens: its index, and above that the number
 // of earlier recoveries. After a recovery, new entries get the indexes of lost ones, while clients
 // of lost sessions still use their names.

@@ -117,6 +117,21 @@ type ScrubStatus struct {
 	Found string    `json:"found,omitempty"` // the first damage, or why a file could not be checked; empty if all is well
 }
 
+// Comparison is what a node has found when members last compared the checksums of their states, see
+// [ChecksumStateMachine].
+type Comparison struct {
+	Index    Index    `json:"index"`           // the last entry that the states reflect
+	Checksum uint64   `json:"checksum,string"` // of this node's state
+	Compared []NodeID `json:"compared"`        // members of this node's ApplicationVersion whose checksum it knows, itself included
+
+	// Differing are the members whose state is not that of a majority of the voters. A member stays
+	// among them until it agrees with a majority, changes its ApplicationVersion or is removed.
+	Differing []NodeID `json:"differing,omitempty"`
+
+	// Split says that the states of other members differ and no majority agrees, so that none can be named.
+	Split bool `json:"split,omitempty"`
+}
+
 // addReason appends to Reason and Causes, unless reason is empty.
 func (s *Status) addReason(cause Cause, reason string) {
 	if reason == "" {

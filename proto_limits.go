@@ -1,11 +1,6 @@
 package raft
 
-import (
-	"cmp"
-	"maps"
-	"slices"
-	"strings"
-)
+import "strings"
 
 // maxTerm bounds the terms that a node accepts from others. No cluster holds so many elections, and a
 // term below it never overflows.
@@ -39,15 +34,19 @@ func (id NodeID) valid() bool {
 	return true
 }
 
-func boolToUint(v bool) uint64 {
-	if v {
-		return 1
-	}
-	return 0
-}
+// termsPerRecovery separates the terms before a recovery from those after it: the log continues
+// with the next multiple. The lost members may have reached terms that the survivor does not know,
+// but not through that many elections. So no two entries ever have the same index and term, and
+// what clients know about lost entries matches no entry of the recovered cluster.
+const termsPerRecovery = 1 << 32
 
-// sortedKeys returns the keys of m in order, so that results never depend on the order of map
-// iteration.
-func sortedKeys[K cmp.Ordered, V any](m map[K]V) []K {
-	return slices.Sorted(maps.Keys(m))
-}
+// recoveryShift is the position, in the name of a session, of the number of recoveries before it.
+// No index reaches that bit.
+const recoveryShift = 48
+
+// maxRecoveries follows from the bits that the names of sessions have for recoveries. Terms stay
+// far below maxTerm.
+const maxRecoveries = 1<<(64-recoveryShift) - 1
+
+// maxWindow is the largest MaxInflightMessages.
+const maxWindow = 1 << 16
