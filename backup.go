@@ -31,7 +31,6 @@ func (n *Node) Backup(ctx context.Context, w io.Writer) (Index, error) {
 	}
 	state := backup.NewSpool(maxSpoolBytes, func() (backup.File, error) { return n.storage.Snapshots().createSpoolFile() })
 	job := &backupJob{begun: make(chan SnapshotMetadata, 1), state: state}
-	job.done = job.end
 	defer state.Close() // also if w panics
 	if !n.inbox.post(backupWanted{job}) {
 		return 0, n.inbox.closedBecause()
@@ -48,12 +47,15 @@ func (n *Node) Backup(ctx context.Context, w io.Writer) (Index, error) {
 // maxSpoolBytes bounds the memory of a backup.
 const maxSpoolBytes = 16 << 20
 
-// backupJob is a backup that wants the state.
+// backupJob is the [backupTarget] of a caller of Backup.
 type backupJob struct {
 	begun chan SnapshotMetadata // receives what belongs to the state, before that
 	state *backup.Spool
-	done  // is called once the state is written, or cannot be
 }
+
+func (j *backupJob) begin(m SnapshotMetadata)        { j.begun <- m }
+func (j *backupJob) Write(state []byte) (int, error) { return j.state.Write(state) }
+func (j *backupJob) abort(err error)                 { j.state.End(err) }
 
 // end tells the reader of the state that nothing follows. Only io.EOF itself says that the state is
 // complete, so an error is wrapped: the state machine may fail with io.EOF too.

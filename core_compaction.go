@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"time"
-
-	"github.com/raft/raft/internal/snapshot"
 )
 
 // When a node takes a snapshot, and how much of the log it keeps (thesis §5.1, §5.1.2): the
@@ -34,8 +32,8 @@ type compaction struct {
 	bytes     uint64 // of entries applied since the start
 	marks     []mark // recorded on the way, oldest first
 	waiters   []snapshotWaiter
-	backups   []*backupJob // that wait for a view of the state
-	copying   *backupJob   // that has the view, or is about to get it; nil: none
+	backups   []backupTarget // that wait for a view of the state
+	copying   backupTarget   // that has the view, or is about to get it; nil: none
 }
 
 // mark says how many bytes had been applied when the applied index was index.
@@ -54,15 +52,15 @@ type snapshotWaiter struct {
 type captureTask struct {
 	metadata    SnapshotMetadata
 	syncOnly    bool
-	backup      *backupJob // gets the state in place of a snapshot; nil: none
-	forChecksum bool       // only its checksum is wanted
+	backup      backupTarget // gets the state in place of a snapshot; nil: none
+	forChecksum bool         // only its checksum is wanted
 }
 
 type (
 	// snapshotWanted: a caller wants a snapshot of everything that is applied.
 	snapshotWanted struct{ done }
 	// backupWanted: a caller wants a copy of everything that is applied.
-	backupWanted struct{ *backupJob }
+	backupWanted struct{ target backupTarget }
 	// captured: the applier has captured the state, or could not.
 	captured struct {
 		job snapshotJob
@@ -73,21 +71,17 @@ type (
 		index Index
 		err   error
 	}
-	// snapshotWritten: a snapshot is on disk, or could not be written.
-	snapshotWritten struct {
-		id     EntryID
-		size   uint64
-		err    error
-		newest EntryID // the newest one on disk, if it is newer than id
-		sum    uint64  // of a view that was for a checksum
-	}
-	// outrun: the applier needs entries that are compacted, or a snapshot that was replaced or
-	// could not be opened.
+	// outrun: the applier needs entries that are compacted.
 	outrun struct {
-		task *applyTask
-		err  error // why the snapshot could not be opened; nil: what it needs was replaced
+		claim func() []waitingRun // takes the callers that are left from the applier
+	}
+	// restoreFailed: the snapshot that the applier is to restore was replaced, or could not be opened.
+	restoreFailed struct {
+		err error // why it could not be opened; nil: it was replaced
 	}
 )
+
+func (e backupWanted) waiter() done { return e.target.end }
 
 // retrySnapshot is the pause after a snapshot failed. A caller that wants one does not wait for it.
 const retrySnapshot = time.Minute
@@ -211,7 +205,7 @@ func (d *driver) handleSnapshotWritten(now time.Duration, e snapshotWritten) {
 		d.endBackup(e.err)
 		return
 	}
-	if errors.Is(e.err, snapshot.ErrNotNewer) { // a leader has sent a newer one meanwhile
+	if e.superseded { // a leader has sent a newer one meanwhile
 		d.core.snapshotTaken(e.newest)
 		d.endSnapshotWaitsUpTo(e.newest.Index)
 		return
@@ -249,7 +243,7 @@ func (d *driver) endSnapshotWaitsUpTo(index Index) {
 
 // endBackup ends the part of the node in a backup. The caller may still have a lot to write.
 func (d *driver) endBackup(err error) {
-	d.endWait(d.compaction.copying.done, 0, err)
+	d.endWait(d.compaction.copying.end, 0, err)
 	d.compaction.copying = nil
 }
 
@@ -259,7 +253,7 @@ func (d *driver) endBackups(err error) {
 		d.endBackup(err)
 	}
 	for _, job := range d.compaction.backups {
-		d.endWait(job.done, 0, err)
+		d.endWait(job.end, 0, err)
 	}
 	d.compaction.backups = nil
 }
@@ -337,27 +331,24 @@ func (d *driver) handleRestored(e restored) {
 	d.endOvertaken(e.id.Index) // the log may still have them
 }
 
-// handleOutrun ends a task whose entries or snapshot are gone. If a snapshot has replaced the
-// entries, the callers that wait for them do not learn their outcome.
+// handleOutrun ends a task whose entries are gone. If a snapshot has replaced them, the callers that
+// wait for them do not learn their outcome.
 func (d *driver) handleOutrun(e outrun) {
-	d.applying, d.compaction.restoring = false, 0
-	if e.task.restore != (EntryID{}) {
-		d.noteUnrestored(e.err)
-		return // the next task is the newer snapshot, the log, or the same snapshot if it still exists
-	}
+	d.applying = false
 	if d.core.log.compacted.Index <= d.applied {
 		_ = d.core.fail(fmt.Errorf("raft: node %s: entries from %d on of the log cannot be read to apply them: %w, and no snapshot has taken their place", d.core.settings.id, d.applied+1, ErrCompacted))
 		return
 	}
-	for _, w := range e.task.claim(e.task.last) {
+	for _, w := range e.claim() {
 		d.work.failed = append(d.work.failed, failedRun{w, errOvertaken})
 	}
 }
 
-// noteUnrestored records why a snapshot could not be opened to be restored, and logs each reason
-// once. The state machine must still begin with that snapshot.
-func (d *driver) noteUnrestored(err error) {
+// handleRestoreFailed records why a snapshot could not be opened, and logs each reason once. The next
+// task is a newer snapshot, the log, or the same snapshot if it still exists.
+func (d *driver) handleRestoreFailed(err error) {
 	p := &d.compaction
+	d.applying, p.restoring = false, 0
 	if err == nil {
 		p.unrestored = ""
 		return

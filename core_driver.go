@@ -70,10 +70,48 @@ type driverSettings struct {
 	stopOnDivergence bool
 }
 
-// sized is the size of a batch in the log; see [batch.size].
+// sized is the size of a batch in the log; see [commandBatch.size].
 type sized struct {
 	last  Index
 	bytes int
+}
+
+// commandBatch is a run of commands for a leader to append. Its body goes into the log as it is, and
+// from there into every frame.
+type commandBatch struct {
+	body      []byte
+	proposals []proposal
+	appended  EntryID // the first entry, once the log has it
+}
+
+// proposalBytes is what a command counts in addition to its entry, for its place in the queue and
+// its waiting caller. Otherwise small commands would take far more memory than the bounds say.
+const proposalBytes = 64
+
+// size returns what the batch counts against the bounds on memory.
+func (b *commandBatch) size() int { return len(b.body) + proposalBytes*len(b.proposals) }
+
+// proposal is one command in a batch.
+type proposal struct {
+	end    int    // of its entry in the batch's body
+	caller caller // nil if it has cancelled while the batch was in the inbox
+}
+
+// caller waits for the outcome of a command. The driver only passes it on.
+type caller interface {
+	complete(Result, error)
+}
+
+// applyTask asks the applier to apply a run of committed entries, to restore a snapshot, or to
+// capture the state.
+type applyTask struct {
+	restore EntryID      // if not zero
+	capture *captureTask // if not nil
+
+	first, last Index
+	entries     Entries      // all of them; empty: the applier reads them
+	terms       termStarts   // of the log
+	waiting     []waitingRun // the callers that wait for the entries, in order
 }
 
 // waitingRun holds callers that wait for consecutive entries of one term. The log holds these
@@ -156,7 +194,7 @@ func newDriver(c *core, settings driverSettings) *driver {
 // advance handles the events in order, then the time that has passed, then the batches of
 // proposals, and returns the resulting work. The loop dequeues as many batches as proposalRoom
 // allows.
-func (d *driver) advance(now time.Duration, events []any, batches []*batch) work {
+func (d *driver) advance(now time.Duration, events []any, batches []*commandBatch) work {
 	for _, event := range events {
 		d.admit(now, event)
 	}
@@ -187,12 +225,6 @@ func (d *driver) advance(now time.Duration, events []any, batches []*batch) work
 	out := d.work
 	d.work = work{}
 	return out
-}
-
-// wantsMore reports whether the driver has a use for what dequeue left in the inbox. The loop must
-// then continue at once, because nothing else wakes it.
-func (d *driver) wantsMore(in dequeued) bool {
-	return in.more && d.proposalRoom() > 0 || in.reading && d.wantsReads()
 }
 
 // reuse takes back the work that advance returned, once it is carried out. The next work reuses its
@@ -267,6 +299,8 @@ func (d *driver) admit(now time.Duration, event any) {
 		d.finishBatches()
 	case outrun:
 		d.handleOutrun(e)
+	case restoreFailed:
+		d.handleRestoreFailed(e.err)
 	case captured:
 		d.handleCaptured(now, e)
 	case checksummed:
@@ -279,7 +313,7 @@ func (d *driver) admit(now time.Duration, event any) {
 	case snapshotWanted:
 		d.handleSnapshotWanted(e)
 	case backupWanted:
-		d.compaction.backups = append(d.compaction.backups, e.backupJob)
+		d.compaction.backups = append(d.compaction.backups, e.target)
 	case changeWanted:
 		d.handleChangeWanted(now, e)
 	case changeCancelled:
@@ -333,7 +367,7 @@ func (d *driver) proposalRoom() int {
 }
 
 // propose appends a batch of commands to the log, or refuses it.
-func (d *driver) propose(now time.Duration, b *batch) {
+func (d *driver) propose(now time.Duration, b *commandBatch) {
 	if len(b.proposals) == 0 {
 		return
 	}
@@ -345,8 +379,7 @@ func (d *driver) propose(now time.Duration, b *batch) {
 	}
 	first := c.log.last() + 1
 	d.step(now, proposed{len(b.proposals), b.body})
-	b.term.Store(uint64(c.currentTerm))
-	b.first.Store(uint64(first)) // stored last, so that term is set wherever first is
+	b.appended = EntryID{first, c.currentTerm}
 	d.waiting = append(d.waiting, waitingRun{first, c.currentTerm, b.proposals})
 	d.unfinished = append(d.unfinished, sized{c.log.last(), b.size()})
 	d.unfinishedBytes += b.size()
@@ -530,7 +563,7 @@ func (d *driver) stop(cause error) work {
 	}
 	d.failFrom(0, orStopped(cause))
 	if d.work.apply != nil {
-		d.abandon(d.work.apply, cause)
+		d.abandon(d.work.apply.waiting, cause)
 	}
 	d.endSnapshotWaits(err)
 	d.endBackups(err)
@@ -541,8 +574,8 @@ func (d *driver) stop(cause error) work {
 }
 
 // abandon fails the callers of a task that the applier does not finish.
-func (d *driver) abandon(task *applyTask, cause error) {
-	for _, w := range task.claim(math.MaxUint64) {
+func (d *driver) abandon(waiting []waitingRun, cause error) {
+	for _, w := range waiting {
 		d.work.failed = append(d.work.failed, failedRun{w, orStopped(cause)})
 	}
 }

@@ -18,15 +18,15 @@ const (
 // committed, with all members sorted by ID. Its bytes are the same on all of them. The fingerprint
 // of the cluster is a hash of the cluster's name and these bytes, so nodes that were founded with
 // other peers belong to another cluster.
-func bootstrap(config Config, incarnation uint64) SaveBatch {
+func bootstrap(self NodeID, cluster string, founders map[NodeID]string, incarnation uint64) SaveBatch {
 	var first configuration
-	for _, id := range sortedKeys(config.Peers) {
-		first.members = append(first.members, Member{ID: id, Address: config.Peers[id], Role: Voter})
+	for _, id := range sortedKeys(founders) {
+		first.members = append(first.members, Member{ID: id, Address: founders[id], Role: Voter})
 	}
 	data := first.encode()
-	sum := sha256.Sum256(append(wire.AppendString(nil, config.Cluster), data...))
+	sum := sha256.Sum256(append(wire.AppendString(nil, cluster), data...))
 	state := &HardState{
-		ID: config.ID, Term: 1, Incarnation: incarnation, Fingerprint: [16]byte(sum[:16]),
+		ID: self, Term: 1, Incarnation: incarnation, Fingerprint: [16]byte(sum[:16]),
 		Configurations: []ConfigurationEntry{{1, data}},
 	}
 	return SaveBatch{

@@ -89,7 +89,7 @@ func (c *core) handleChunkRead(now time.Duration, e chunkRead) {
 	case !c.lacksCompacted(p):
 		c.endTransfer(p)
 		return
-	case isUnopened(e.err):
+	case e.unopened:
 		c.delayTransfer(now, p, wordsOf(e.err))
 		return
 	case e.err != nil && c.snapshot != t.id:

@@ -264,7 +264,7 @@ type step struct {
 	now     time.Duration
 	wait    time.Duration // the end of the election wait, which timeOut moves
 	events  []any
-	batches []*batch
+	batches []*commandBatch
 }
 
 // describe says what an advance led to, for comparison.

@@ -747,7 +747,7 @@ func TestSoleMemberThatGaveItsDiskUpIsRecovered(t *testing.T) {
 	disk := vfs.NewMemory()
 	storage, err := openDiskStorage(disk, survivorDir, wal.Options{SegmentBytes: 64 << 10, Inline: true})
 	require.NoError(t, err)
-	batch := bootstrap(NewConfig("b", "b:1", map[NodeID]string{"b": "b:1"}), 5)
+	batch := bootstrap("b", "", map[NodeID]string{"b": "b:1"}, 5)
 	named, err := decodeConfiguration(1, batch.HardState.Configurations[0].Data)
 	require.NoError(t, err)
 	named.origins["b"], named.founding = origin{disk: 5}, 7

@@ -163,7 +163,7 @@ func (x *explorer) step(m *member, c choice) (r *reaction) {
 
 // prepare makes a choice come true. It returns what the driver is to be told: of
 // a timeout nothing, since that is due from now on.
-func (x *explorer) prepare(p *process, c choice) (events []any, batches []*batch) {
+func (x *explorer) prepare(p *process, c choice) (events []any, batches []*commandBatch) {
 	core := p.driver.core
 	switch c.happening {
 	case delivered:
@@ -191,9 +191,9 @@ func (x *explorer) prepare(p *process, c choice) (events []any, batches []*batch
 		peer := core.peer(exploredIDs[c.number])
 		peer.lastAck, peer.inflight[0].sent = 0, 0
 	case commanded:
-		b := &batch{body: appendEntry(nil, EntryCommand, []byte{'0' + byte(c.number)})}
-		b.proposals = []proposal{{end: len(b.body), done: func(Result, error) {}}}
-		return nil, []*batch{b}
+		b := &commandBatch{body: appendEntry(nil, EntryCommand, []byte{'0' + byte(c.number)})}
+		b.proposals = []proposal{{end: len(b.body), caller: callback(func(Result, error) {})}}
+		return nil, []*commandBatch{b}
 	case reconfigured:
 		changes := x.changes
 		if c.number > 0 {
@@ -276,7 +276,7 @@ func (x *explorer) reboot(p *process) {
 // advance lets the driver take events and carries out what comes of them, as
 // far as that is not left to the network and the disk: the state machine and
 // reads of the log take no time.
-func (x *explorer) advance(p *process, events []any, batches []*batch) {
+func (x *explorer) advance(p *process, events []any, batches []*commandBatch) {
 	for first := true; first || len(events) > 0 || p.again; first = false {
 		p.again = false
 		p.work = p.driver.advance(noon, events, batches)
@@ -577,7 +577,7 @@ func (x *explorer) blank(self int, disk uint64) *MemoryStorage {
 			peers[id] = "address " + string(id)
 		}
 	}
-	batch := bootstrap(NewConfig(exploredIDs[self], "address", peers), disk)
+	batch := bootstrap(exploredIDs[self], "", peers, disk)
 	if x.wipes+len(x.changes) == 0 {
 		nameFounders(&batch, func(id NodeID) uint64 { return uint64(numberOf(id)) + 1 })
 	}

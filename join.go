@@ -173,7 +173,7 @@ func (n *Node) findFounders() *founders {
 		}
 	}
 	if len(f.others) < len(n.config.Peers) {
-		f.first = bootstrap(n.config, 0)
+		f.first = bootstrap(n.config.ID, n.config.Cluster, n.config.Peers, 0)
 	}
 	return f
 }

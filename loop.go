@@ -34,7 +34,6 @@ type loop struct {
 	outdate     context.CancelCauseFunc // ends the last view that is being written
 	books       chan addressBook        // the newest one, until the transport has it
 	applier     *applier
-	task        *applyTask  // the last one that the applier was given
 	stopped     atomic.Bool // tells the applier to leave the rest of its task
 	stopApplier func()      // sets stopped, and ends a restore
 
@@ -127,7 +126,7 @@ func (l *loop) serve(ctx context.Context) error {
 		if late := now - l.alarmAt; late > l.node.config.HeartbeatInterval/2 {
 			in.events = slices.Insert(in.events, 0, any(stoodStill{late}))
 		}
-		work := l.driver.advance(now, in.events, in.batches)
+		work := in.advance(l.driver, now)
 		l.node.lease.show(l.driver.leaseEnd(), l.driver.applied)
 		l.observe(now, &in, &work)
 		clear(in.events)
@@ -139,7 +138,7 @@ func (l *loop) serve(ctx context.Context) error {
 			return err
 		}
 		l.driver.reuse(work)
-		if l.driver.wantsMore(in) {
+		if in.hasMoreFor(l.driver) {
 			l.node.inbox.signal()
 		}
 		l.setAlarm(now)
@@ -206,7 +205,7 @@ func (l *loop) carryOut(w work) error {
 	l.endWaits(w)
 	sendReplies(w.replies)
 	if w.apply != nil {
-		l.task = w.apply
+		l.applier.accept(w.apply)
 		l.applies <- w.apply
 	}
 	failAll(w.failed, l.node.end)
@@ -408,14 +407,14 @@ func sendReplies(replies []reply) {
 }
 
 // failAll ends waits with errors.
-func failAll(runs []failedRun, end func(*proposal, error)) {
+func failAll(runs []failedRun, end func(caller, error)) {
 	for _, run := range runs {
-		for i := range run.proposals {
+		for i, p := range run.proposals {
 			err := run.err
 			if run.first > 0 {
 				err = &OutcomeUnknownError{Index: run.first + Index(i), Term: run.term, Cause: run.err}
 			}
-			end(&run.proposals[i], err)
+			end(p.caller, err)
 		}
 	}
 }
@@ -542,9 +541,7 @@ func (l *loop) leaveDisk(ctx context.Context, damage error) error {
 // lastStatus ends the lease and the applier's answers, and returns a status that covers all of them.
 func (l *loop) lastStatus(cause error) Status {
 	l.node.lease.show(0, l.driver.applied)
-	if l.task != nil {
-		l.driver.abandon(l.task, cause)
-	}
+	l.driver.abandon(l.applier.claimAll(), cause)
 	return l.status(l.now())
 }
 

@@ -35,6 +35,8 @@ func newStoppedLoop(t testing.TB) *loop {
 	return newLoop(n, d, time.Now())
 }
 
+var ignoreOutcome = callback(func(Result, error) {})
+
 type noMachine struct{}
 
 func (noMachine) Apply([]byte) ([]byte, error) { return nil, nil }
@@ -47,7 +49,7 @@ func TestStepThatFailsEndsTheWaitsForWhatItCommitted(t *testing.T) {
 	l := newStoppedLoop(t)
 	cause := errors.New("the disk is gone")
 	var outcomes []error
-	run := waitingRun{first: 7, term: 1, proposals: []proposal{{done: func(_ Result, err error) { outcomes = append(outcomes, err) }}}}
+	run := waitingRun{first: 7, term: 1, proposals: []proposal{{caller: callback(func(_ Result, err error) { outcomes = append(outcomes, err) })}}}
 	err := l.carryOut(work{errands: errands{failure: cause}, apply: &applyTask{waiting: []waitingRun{run}}})
 	require.Equal(t, cause, err)
 	l.shutDown(err)
@@ -75,7 +77,7 @@ func TestStatusInACallbackOfAFailingStepIsAnswered(t *testing.T) {
 	l := newStoppedLoop(t)
 	l.node.serving = true
 	var status Status
-	run := waitingRun{proposals: []proposal{{done: func(Result, error) { status = l.node.Status() }}}}
+	run := waitingRun{proposals: []proposal{{caller: callback(func(Result, error) { status = l.node.Status() })}}}
 	err := l.carryOut(work{errands: errands{failure: errors.New("the disk is gone")}, failed: []failedRun{{run, ErrNotLeader}}})
 	l.shutDown(err)
 	l.node.callbacks.close()
@@ -87,10 +89,12 @@ func TestStatusInACallbackOfAFailingStepIsAnswered(t *testing.T) {
 func TestStatusIsNotOlderThanAnAnswer(t *testing.T) {
 	l := newStoppedLoop(t)
 	var applied []Index
-	look := proposal{done: func(Result, error) { applied = append(applied, l.status(0).AppliedIndex) }}
+	look := proposal{caller: callback(func(Result, error) { applied = append(applied, l.status(0).AppliedIndex) })}
 	run := waitingRun{first: 1, term: 1, proposals: []proposal{look, look}}
 	commands := MakeEntries(LogEntry{Term: 1, Index: 1, Kind: EntryCommand}, LogEntry{Term: 1, Index: 2, Kind: EntryCommand})
-	require.NoError(t, l.applier.run(&applyTask{first: 1, last: 2, entries: commands, waiting: []waitingRun{run}}))
+	task := &applyTask{first: 1, last: 2, entries: commands, waiting: []waitingRun{run}}
+	l.applier.accept(task)
+	require.NoError(t, l.applier.run(task))
 	require.Equal(t, []Index{1, 2}, applied, "nor newer than what is applied")
 	l.shutDown(nil)
 	require.Equal(t, Index(2), l.node.Status().AppliedIndex)
@@ -240,7 +244,7 @@ func TestQueueCountsWhatACommandCosts(t *testing.T) {
 	const bound = 1 << 20
 	q := newInbox(bound, 1<<16)
 	n := 0
-	for n < bound && q.enqueue(EntryCommand, nil, proposal{done: func(Result, error) {}}) == nil {
+	for n < bound && q.enqueue(EntryCommand, nil, ignoreOutcome) == nil {
 		n++
 	}
 	require.LessOrEqual(t, n, bound/proposalBytes)
@@ -252,7 +256,7 @@ func TestBatchesOfLargeCommandsAreFull(t *testing.T) {
 	const size = 64 << 10
 	q := newInbox(64<<20, 256<<10) // a batch has room for three, with what each has around it
 	for range 40 {
-		require.NoError(t, q.enqueue(EntryCommand, make([]byte, size), proposal{done: func(Result, error) {}}))
+		require.NoError(t, q.enqueue(EntryCommand, make([]byte, size), ignoreOutcome))
 	}
 	batches := q.dequeue(nil, 1<<30, true).batches
 	for _, b := range batches[2 : len(batches)-1] { // the first ones are smaller, and the last has what is left
@@ -267,7 +271,7 @@ func TestLargeCommandsHaveBatchesOfTheirOwn(t *testing.T) {
 	q := newInbox(64<<20, 256<<10)
 	sizes := []int{1, largeCommand, 2, 3, largeCommand + 1, largeCommand + 2, 4}
 	for _, size := range sizes {
-		require.NoError(t, q.enqueue(EntryCommand, make([]byte, size), proposal{done: func(Result, error) {}}))
+		require.NoError(t, q.enqueue(EntryCommand, make([]byte, size), ignoreOutcome))
 	}
 	require.Len(t, q.wake, 1)
 	var taken []int
@@ -284,7 +288,7 @@ func TestLargeCommandsHaveBatchesOfTheirOwn(t *testing.T) {
 	require.Equal(t, sizes, taken)
 	require.Zero(t, q.pending)
 
-	require.NoError(t, q.enqueue(EntryCommand, nil, proposal{done: func(Result, error) {}}))
+	require.NoError(t, q.enqueue(EntryCommand, nil, ignoreOutcome))
 	require.Less(t, cap(q.batches[0].body), 256)
 }
 
@@ -293,7 +297,7 @@ func TestLargeCommandsHaveBatchesOfTheirOwn(t *testing.T) {
 func TestSmallCommandsBesideLargeOnes(t *testing.T) {
 	q := newInbox(64<<20, 256<<10)
 	enqueue := func(size int) {
-		require.NoError(t, q.enqueue(EntryCommand, make([]byte, size), proposal{done: func(Result, error) {}}))
+		require.NoError(t, q.enqueue(EntryCommand, make([]byte, size), ignoreOutcome))
 	}
 	for range 2 {
 		for range 256 {
@@ -323,7 +327,7 @@ func TestSmallCommandsBesideLargeOnes(t *testing.T) {
 func TestQueueForgetsWhatWasTaken(t *testing.T) {
 	q := newInbox(64<<20, 256<<10)
 	for range 3 {
-		require.NoError(t, q.enqueue(EntryCommand, make([]byte, largeCommand), proposal{done: func(Result, error) {}}))
+		require.NoError(t, q.enqueue(EntryCommand, make([]byte, largeCommand), ignoreOutcome))
 	}
 	taken := weak.Make(q.dequeue(nil, 1, true).batches[0])
 	require.Len(t, q.batches, 2)
@@ -338,7 +342,7 @@ func TestQueueForgetsWhatWasTaken(t *testing.T) {
 func TestLargeCommandThatIsNotTaken(t *testing.T) {
 	q := newInbox(64<<20, 256<<10)
 	w := newWaiter().(*waiter)
-	require.NoError(t, q.enqueue(EntryCommand, make([]byte, largeCommand), proposal{wait: w}))
+	require.NoError(t, q.enqueue(EntryCommand, make([]byte, largeCommand), w))
 	require.True(t, q.cancel(w))
 	require.Zero(t, q.pending, "its room is free at once")
 	for _, b := range q.dequeue(nil, 1<<30, true).batches {
@@ -348,7 +352,7 @@ func TestLargeCommandThatIsNotTaken(t *testing.T) {
 
 	require.NoError(t, q.reserveRoom(proposalSize(largeCommand)))
 	require.Empty(t, q.close(ErrStopped).batches)
-	require.Equal(t, ErrStopped, q.enqueueReserved(EntryCommand, make([]byte, largeCommand), proposal{wait: w}))
+	require.Equal(t, ErrStopped, q.enqueueReserved(EntryCommand, make([]byte, largeCommand), w))
 	require.Empty(t, q.batches)
 }
 
@@ -356,7 +360,7 @@ func TestLargeCommandThatIsNotTaken(t *testing.T) {
 func TestQueueIsTakenAsFarAsThereIsRoom(t *testing.T) {
 	q := newInbox(1<<20, 1000)
 	for range 50 {
-		require.NoError(t, q.enqueue(EntryCommand, make([]byte, 400), proposal{done: func(Result, error) {}}))
+		require.NoError(t, q.enqueue(EntryCommand, make([]byte, 400), ignoreOutcome))
 	}
 	pending := q.pending
 	require.Empty(t, q.dequeue(nil, 0, true).batches)
@@ -380,13 +384,13 @@ func TestQueueIsTakenAsFarAsThereIsRoom(t *testing.T) {
 func TestManyCallersLeaveAFullQueueAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := newInbox(1000, 1000)
-		require.NoError(t, q.enqueue(EntryCommand, make([]byte, 900), proposal{done: func(Result, error) {}}))
+		require.NoError(t, q.enqueue(EntryCommand, make([]byte, 900), ignoreOutcome))
 		const callers = 20_000
 		ctx, cancel := context.WithCancel(t.Context())
 		left := make(chan error, callers)
 		for range callers {
 			go func() {
-				left <- q.enqueueWait(ctx, EntryCommand, make([]byte, 900), proposal{done: func(Result, error) {}})
+				left <- q.enqueueWait(ctx, EntryCommand, make([]byte, 900), ignoreOutcome)
 			}()
 		}
 		synctest.Wait()
@@ -404,7 +408,7 @@ func TestManyCallersLeaveAFullQueueAtOnce(t *testing.T) {
 		// Who comes after them gets the room, once there is some.
 		last := make(chan error, 1)
 		go func() {
-			last <- q.enqueueWait(t.Context(), EntryCommand, make([]byte, 900), proposal{done: func(Result, error) {}})
+			last <- q.enqueueWait(t.Context(), EntryCommand, make([]byte, 900), ignoreOutcome)
 		}()
 		time.Sleep(time.Second)
 		require.Empty(t, last)
@@ -418,14 +422,14 @@ func TestManyCallersLeaveAFullQueueAtOnce(t *testing.T) {
 func TestCallersBehindOneThatLeftGetTheirTurn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := newInbox(1000, 1000)
-		require.NoError(t, q.enqueue(EntryCommand, make([]byte, 900), proposal{done: func(Result, error) {}}))
+		require.NoError(t, q.enqueue(EntryCommand, make([]byte, 900), ignoreOutcome))
 		served := make(chan int, 5)
 		var leave []context.CancelFunc
 		for i := range 5 {
 			ctx, cancel := context.WithCancel(t.Context())
 			leave = append(leave, cancel)
 			go func() {
-				if q.enqueueWait(ctx, EntryCommand, make([]byte, 900), proposal{done: func(Result, error) {}}) == nil {
+				if q.enqueueWait(ctx, EntryCommand, make([]byte, 900), ignoreOutcome) == nil {
 					served <- i
 				}
 			}()
@@ -453,7 +457,7 @@ func TestRoomGoesInTurn(t *testing.T) {
 		enqueue := func(ctx context.Context, size int) chan error {
 			ended := make(chan error, 1)
 			go func() {
-				ended <- q.enqueueWait(ctx, EntryCommand, make([]byte, size), proposal{done: func(Result, error) {}})
+				ended <- q.enqueueWait(ctx, EntryCommand, make([]byte, size), ignoreOutcome)
 			}()
 			synctest.Wait()
 			return ended
@@ -463,7 +467,7 @@ func TestRoomGoesInTurn(t *testing.T) {
 		first := enqueue(ctx, 800)
 		second := enqueue(t.Context(), 100)
 		require.Empty(t, second, "there is room, but somebody waits before it")
-		require.ErrorIs(t, q.enqueue(EntryCommand, make([]byte, 100), proposal{done: func(Result, error) {}}), ErrOverloaded)
+		require.ErrorIs(t, q.enqueue(EntryCommand, make([]byte, 100), ignoreOutcome), ErrOverloaded)
 		leave()
 		require.ErrorIs(t, <-first, ErrNotAccepted)
 		synctest.Wait()
@@ -480,7 +484,7 @@ func TestWithdrawnCommandsGiveBackTheirRoom(t *testing.T) {
 	q.lastBytes = 1000 // one batch has room for all
 	w := newWaiter().(*waiter)
 	for range 5 {
-		require.NoError(t, q.enqueue(EntryCommand, make([]byte, 100), proposal{wait: w}))
+		require.NoError(t, q.enqueue(EntryCommand, make([]byte, 100), w))
 	}
 	require.Len(t, q.batches, 1)
 	require.True(t, q.cancel(w))
@@ -497,7 +501,7 @@ func TestA2RoomOfACallerWhoLeavesIsFreeAgain(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		left := make(chan error, 1)
 		go func() {
-			left <- q.enqueueWait(ctx, EntryCommand, make([]byte, 100), proposal{done: func(Result, error) {}})
+			left <- q.enqueueWait(ctx, EntryCommand, make([]byte, 100), ignoreOutcome)
 		}()
 		synctest.Wait()
 		q.mu.Lock()
@@ -516,11 +520,11 @@ func TestA2RoomOfACallerWhoLeavesIsFreeAgain(t *testing.T) {
 func TestA2WaitForRoomEndsWithTheQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := newInbox(1000, 1000)
-		require.NoError(t, q.enqueue(EntryCommand, make([]byte, 900), proposal{done: func(Result, error) {}}))
+		require.NoError(t, q.enqueue(EntryCommand, make([]byte, 900), ignoreOutcome))
 		ended := make(chan error, 3)
 		for range cap(ended) {
 			go func() {
-				ended <- q.enqueueWait(t.Context(), EntryCommand, make([]byte, 900), proposal{done: func(Result, error) {}})
+				ended <- q.enqueueWait(t.Context(), EntryCommand, make([]byte, 900), ignoreOutcome)
 			}()
 		}
 		synctest.Wait()
@@ -662,7 +666,7 @@ func TestMain(m *testing.M) {
 // the time of its arrival, and the turns in which it is appended, written, committed and applied.
 func meteredBatch(t testing.TB, commands int) func() {
 	l := newStoppedLoop(t)
-	d, b := l.driver, &batch{proposals: make([]proposal, commands)}
+	d, b := l.driver, &batch{commandBatch: commandBatch{proposals: make([]proposal, commands)}}
 	task := &applyTask{first: 1, last: Index(commands), waiting: []waitingRun{{proposals: b.proposals}}}
 	proposing, answer := dequeued{batches: []*batch{b}}, dequeued{events: []any{answered{}}}
 	saving, applying, nothing := work{save: new(SaveBatch)}, work{apply: task}, work{}

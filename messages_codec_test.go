@@ -198,7 +198,7 @@ func broughtBy(t *testing.T, m *AppendEntries) *AppendEntries {
 	_, _, f.Message, err = wire.ParseBody(f.Body)
 	require.NoError(t, err)
 	read := new(AppendEntries)
-	require.NoError(t, read.unmarshalFrame(f))
+	require.NoError(t, read.unmarshalFrame(f.Message, f))
 	return read
 }
 
@@ -260,7 +260,7 @@ func TestChecksumsWithFieldsOfALaterRelease(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, f.Message, len(message))
 	read := new(AppendEntries)
-	require.NoError(t, read.unmarshalFrame(f))
+	require.NoError(t, read.unmarshalFrame(f.Message, f))
 	got := read.Entries.runs[0]
 	assert.True(t, got.known)
 	assert.Equal(t, crc32c.Checksum(sent.Entries.runs[0].body), got.sum)

@@ -26,8 +26,7 @@ import (
 type Node struct {
 	// Immutable.
 	config    Config
-	machine   StateMachine
-	durable   DurableStateMachine // machine, if it implements this; otherwise nil
+	machine   machineFuncs
 	transport Transport
 	log       *zap.Logger     // never blocks
 	lines     *logqueue.Queue // from log to the user's logger
@@ -104,10 +103,9 @@ func NewNode(config Config, sm StateMachine, transport Transport) (*Node, error)
 	if err := checkMachine(sm); err != nil {
 		return nil, fmt.Errorf("%w of node %q: %w", ErrConfig, config.ID, err)
 	}
-	durable, _ := sm.(DurableStateMachine)
 	logger, lines := logqueue.New(config.Logger)
 	n := &Node{
-		config: config, machine: sm, durable: durable, transport: transport,
+		config: config, machine: funcsOf(sm), transport: transport,
 		lines:    lines,
 		inbox:    newInbox(config.MaxPendingBytes, config.MaxBatchBytes),
 		scrubber: scrub.New(config.ScrubInterval, config.ScrubRate),
@@ -392,8 +390,8 @@ func (n *Node) refuse(remaining dequeued, cause error) {
 		}
 	}
 	for _, b := range remaining.batches {
-		for i := range b.proposals {
-			n.end(&b.proposals[i], err)
+		for _, p := range b.proposals {
+			n.end(p.caller, err)
 		}
 	}
 }

@@ -577,7 +577,7 @@ func TestStatusReadsItsOwnJSON(t *testing.T) {
 // A cluster is founded once there was a moment at which nobody knew one.
 func TestFoundersSayItTwice(t *testing.T) {
 	config := Config{ID: "a", Peers: map[NodeID]string{"a": "1", "b": "2", "c": "3"}}
-	own := bootstrap(config, 0).HardState.Fingerprint
+	own := bootstrap(config.ID, config.Cluster, config.Peers, 0).HardState.Fingerprint
 	for script, agree := range map[string]bool{
 		"b1 c1":                false, // b may have voted since
 		"b1 c1 b1":             false,

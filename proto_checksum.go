@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/raft/raft/internal/crc32c"
-	"github.com/raft/raft/internal/rpc"
 	"github.com/raft/raft/internal/wire"
 )
 
@@ -53,10 +52,10 @@ func (e Entries) part() (p wire.Part) {
 }
 
 // summedAppend is an AppendEntries that passes the checksums of its entries to its frame. It
-// implements [rpc.SummedMessage].
+// implements SummedMessage of internal/rpc.
 type summedAppend struct{ *AppendEntries }
 
-// AppendSummed implements [rpc.SummedMessage]. It leaves out the bodies of large entries.
+// AppendSummed implements SummedMessage of internal/rpc. It leaves out the bodies of large entries.
 func (m summedAppend) AppendSummed(dst []byte, mayLeaveOut bool) ([]byte, wire.Part, error) {
 	c := appending(dst, "AppendEntries")
 	part := m.Entries.part()
@@ -70,7 +69,7 @@ func (m summedAppend) AppendSummed(dst []byte, mayLeaveOut bool) ([]byte, wire.P
 	return dst, part, err
 }
 
-// AppendLeftOut implements [rpc.SummedMessage].
+// AppendLeftOut implements SummedMessage of internal/rpc.
 func (m summedAppend) AppendLeftOut(pieces [][]byte) [][]byte {
 	for _, r := range m.Entries.runs {
 		pieces = append(pieces, r.body)
@@ -78,9 +77,14 @@ func (m summedAppend) AppendLeftOut(pieces [][]byte) [][]byte {
 	return pieces
 }
 
-// unmarshalFrame is UnmarshalBinary of what a frame has brought.
-func (m *AppendEntries) unmarshalFrame(f *rpc.Frame) error {
-	c := reading(f.Message, "AppendEntries")
+// summedFrame derives the checksum of a part of its message, which ends at an offset, from its own.
+type summedFrame interface {
+	Checksum(part []byte, end int) (sum uint32, known bool)
+}
+
+// unmarshalFrame is UnmarshalBinary of the message that a frame has brought.
+func (m *AppendEntries) unmarshalFrame(message []byte, f summedFrame) error {
+	c := reading(message, "AppendEntries")
 	m.fields(&c)
 	if err := c.done(); err != nil {
 		return err

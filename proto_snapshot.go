@@ -7,11 +7,19 @@ type SnapshotMetadata struct {
 	Sessions      []byte             // client sessions at that entry (§6.3), see [sessionTable]; empty if there never were any
 }
 
+// backupTarget receives a state in place of a snapshot file.
+type backupTarget interface {
+	begin(SnapshotMetadata) // before the first Write
+	Write(state []byte) (int, error)
+	abort(error)      // makes a Write that waits return
+	end(Index, error) // the state is written, or cannot be
+}
+
 // snapshotJob is a state to be written.
 type snapshotJob struct {
 	metadata    SnapshotMetadata
 	view        SnapshotView // nil if there is none
-	backup      *backupJob   // gets the state in place of a file; nil: none
+	backup      backupTarget // gets the state in place of a file; nil: none
 	forChecksum bool         // nothing is written
 }
 
@@ -54,6 +62,16 @@ type (
 		number, size uint64 // of the snapshot
 		data         []byte
 		err          error // instead of data
+		unopened     bool  // err says that the file cannot be opened at the moment
+	}
+	// snapshotWritten: a snapshot is on disk, or could not be written.
+	snapshotWritten struct {
+		id         EntryID
+		size       uint64
+		err        error
+		superseded bool    // it was not written because there is a newer one
+		newest     EntryID // that one
+		sum        uint64  // of a view that was for a checksum
 	}
 	// snapshotChunk is a chunk that a leader has sent.
 	snapshotChunk struct {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"runtime/debug"
 	"slices"
 	"sync"
@@ -16,21 +17,38 @@ import (
 	"github.com/raft/raft/internal/snapshot"
 )
 
+// machineFuncs is a state machine with its extensions. The function of an extension that it lacks is nil.
+type machineFuncs struct {
+	apply      func(command []byte) ([]byte, error)
+	applyBatch func([]Command, []ApplyResult) error // in place of apply
+	capture    func() (SnapshotView, error)
+	restore    func(ctx context.Context, state io.Reader, size int64) error
+
+	checksum  func() (uint64, error)
+	checksums checksumSource
+
+	appliedIndex, sync func() (Index, error) // of a DurableStateMachine
+}
+
+func (m machineFuncs) isDurable() bool { return m.sync != nil }
+
 // applier passes committed commands to the state machine, and answers their proposers. It runs on a
 // separate goroutine.
 type applier struct {
-	machine   StateMachine
+	machine   machineFuncs
 	sessions  *session.Table
-	batch     func([]Command, []ApplyResult) error // of the machine, in place of Apply; nil: it has none
-	report    func(event any)                      // posts an event to the loop
-	stopped   *atomic.Bool                         // the node is stopping, so leave the rest of the task
-	ctx       context.Context                      // ends when the node stops, also while a snapshot is restored
-	storage   Storage                              // for entries that are not in memory
-	readBytes int                                  // how many bytes are read at once
+	report    func(event any) // posts an event to the loop
+	stopped   *atomic.Bool    // the node is stopping, so leave the rest of the task
+	ctx       context.Context // ends when the node stops, also while a snapshot is restored
+	storage   Storage         // for entries that are not in memory
+	readBytes int             // how many bytes are read at once
 
 	kept    Index // see [driver]: commands up to here change only the sessions
 	reached Index // the last entry that the state machine and the sessions reflect, unless halfway is set
 	halfway bool  // a change of the state has begun and not ended
+
+	mu      sync.Mutex   // guards waiting, which a node that stops claims too
+	waiting []waitingRun // callers of the present task that are not answered yet, in order
 
 	answered  atomic.Uint64 // the last entry whose proposer was answered; the loop learns it later
 	answering bool          // callbacks of proposers are running, not the state machine
@@ -42,8 +60,8 @@ type applier struct {
 	steps    []sessionStep // of the session entries in the chunk
 }
 
-func newApplier(ctx context.Context, machine StateMachine, sessions *session.Table, storage Storage, readBytes int, report func(any), stopped *atomic.Bool) *applier {
-	return &applier{ctx: ctx, machine: machine, sessions: sessions, batch: batchOf(machine), storage: storage, readBytes: readBytes, report: report, stopped: stopped}
+func newApplier(ctx context.Context, machine machineFuncs, sessions *session.Table, storage Storage, readBytes int, report func(any), stopped *atomic.Bool) *applier {
+	return &applier{ctx: ctx, machine: machine, sessions: sessions, storage: storage, readBytes: readBytes, report: report, stopped: stopped}
 }
 
 const (
@@ -54,11 +72,28 @@ const (
 	slowChunk = 5 * time.Millisecond
 )
 
+// accept takes over the callers of a task, before the task is run.
+func (a *applier) accept(task *applyTask) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.waiting = task.waiting
+}
+
+// claim removes the waits for entries up to an index, and returns them. The caller must end them.
+func (a *applier) claim(index Index) []waitingRun {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return claimWaiting(&a.waiting, index)
+}
+
+// claimAll is claim for a task that is not finished.
+func (a *applier) claimAll() []waitingRun { return a.claim(math.MaxUint64) }
+
 // run carries out a task.
 func (a *applier) run(task *applyTask) error {
 	switch {
 	case task.restore != EntryID{}:
-		return a.restore(task)
+		return a.restore(task.restore)
 	case task.capture != nil:
 		return a.capture(task.capture)
 	default:
@@ -71,20 +106,20 @@ func (a *applier) run(task *applyTask) error {
 func (a *applier) applyAll(task *applyTask) error {
 	a.commands, a.steps = a.commands[:0], a.steps[:0]
 	a.size = 1
-	if a.batch != nil {
+	if a.machine.applyBatch != nil {
 		a.size = maxApplyCommands
 	}
 	for next := task.first; next <= task.last; {
 		entries, err := a.entries(task, next)
 		if errors.Is(err, ErrCompacted) {
-			a.report(outrun{task: task})
+			a.report(outrun{claim: a.claimAll})
 			return nil
 		}
 		if err != nil {
 			return fmt.Errorf("entries %d to %d of the log cannot be read to apply them: %w", next, task.last, err)
 		}
 		a.halfway = true
-		if err := a.feed(task, entries); err != nil || a.stopped.Load() {
+		if err := a.feed(entries); err != nil || a.stopped.Load() {
 			return err
 		}
 		a.reached, a.halfway = entries.last(), false
@@ -109,7 +144,7 @@ func (a *applier) entries(task *applyTask, first Index) (Entries, error) {
 // feed applies entries in chunks, and answers their proposers after each. A BatchStateMachine gets
 // as many commands as there are. For any other one the chunks grow from one command to two, four
 // and so on while they are fast. So many answers are given together, and none waits for long.
-func (a *applier) feed(task *applyTask, entries Entries) error {
+func (a *applier) feed(entries Entries) error {
 	start := time.Now()
 	reported := start
 	for entry := range entries.All() {
@@ -124,7 +159,7 @@ func (a *applier) feed(task *applyTask, entries Entries) error {
 		if len(a.commands) < a.size {
 			continue
 		}
-		if err := a.apply(task); err != nil || a.stopped.Load() {
+		if err := a.apply(); err != nil || a.stopped.Load() {
 			return err
 		}
 		now := time.Now()
@@ -134,12 +169,12 @@ func (a *applier) feed(task *applyTask, entries Entries) error {
 		}
 		if took := now.Sub(start); took < slowChunk {
 			a.size = min(2*a.size, maxApplyCommands)
-		} else if a.batch == nil {
+		} else if a.machine.applyBatch == nil {
 			a.size = max(1, a.size/2)
 		}
 		start = now
 	}
-	return a.apply(task)
+	return a.apply()
 }
 
 // commandIn returns the command of an entry, if it has one to execute.
@@ -161,7 +196,7 @@ func (a *applier) commandIn(entry LogEntry) (command []byte, ok bool) {
 }
 
 // apply applies the gathered commands, and answers their proposers.
-func (a *applier) apply(task *applyTask) error {
+func (a *applier) apply() error {
 	n := len(a.commands)
 	if n == 0 && len(a.steps) == 0 {
 		return nil
@@ -172,7 +207,7 @@ func (a *applier) apply(task *applyTask) error {
 	}
 	a.finishSessions()
 	a.answering = true
-	a.answer(task)
+	a.answer()
 	a.answering = false
 	clear(a.results) // frees what was answered, and the next commands must find their results empty
 	clear(a.commands)
@@ -208,8 +243,8 @@ func (a *applier) execute() (err error) {
 			err = fmt.Errorf("state machine panicked at entry %d: %v\n%s", at, p, debug.Stack())
 		}
 	}()
-	if a.batch != nil {
-		if err := a.batch(a.commands, a.results); err != nil {
+	if a.machine.applyBatch != nil {
+		if err := a.machine.applyBatch(a.commands, a.results); err != nil {
 			return fmt.Errorf("state machine could not apply entries %d to %d: %w", at, a.lastGathered(), err)
 		}
 		return nil
@@ -219,16 +254,16 @@ func (a *applier) execute() (err error) {
 			break
 		}
 		at = command.Index
-		a.results[i].Response, a.results[i].Err = a.machine.Apply(command.Data)
+		a.results[i].Response, a.results[i].Err = a.machine.apply(command.Data)
 	}
 	return nil
 }
 
 // answer ends the waits for the gathered commands.
-func (a *applier) answer(task *applyTask) {
+func (a *applier) answer() {
 	last := a.lastGathered()
 	a.answered.Store(uint64(last)) // first, so that the status covers every answer
-	a.claimed = task.claim(last)
+	a.claimed = a.claim(last)
 	a.endClaimed()
 }
 
@@ -245,7 +280,7 @@ func (a *applier) endClaimed() {
 				steps = steps[1:]
 			}
 			if len(steps) > 0 && steps[0].EntryID == (EntryID{index, w.term}) {
-				p.complete(steps[0].outcome())
+				p.caller.complete(steps[0].outcome())
 				continue
 			}
 			for len(commands) > 0 && commands[0].Index < index {
@@ -258,7 +293,7 @@ func (a *applier) endClaimed() {
 			if results[0].Err != nil {
 				err = &ApplyError{index, results[0].Err}
 			}
-			p.complete(Result{index, w.term, results[0].Response}, err)
+			p.caller.complete(Result{index, w.term, results[0].Response}, err)
 		}
 	}
 	a.claimed = nil
@@ -276,8 +311,7 @@ func (a *applier) lastGathered() (last Index) {
 }
 
 // restore has the state machine restore a snapshot.
-func (a *applier) restore(task *applyTask) (err error) {
-	id := task.restore
+func (a *applier) restore(id EntryID) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("state machine panicked while it restored the snapshot of entry %d: %v\n%s", id.Index, p, debug.Stack())
@@ -286,11 +320,11 @@ func (a *applier) restore(task *applyTask) (err error) {
 	reader, err := a.storage.Snapshots().openSnapshot(id)
 	if isUnopened(err) {
 		a.pause()
-		a.report(outrun{task, err})
+		a.report(restoreFailed{err})
 		return nil
 	}
 	if isGone(err) { // a newer one has replaced it
-		a.report(outrun{task: task})
+		a.report(restoreFailed{})
 		return nil
 	}
 	if err == nil {
@@ -336,15 +370,8 @@ func (a *applier) restoreFrom(reader *snapshot.Reader) error {
 	if Index(reader.Info().Index) <= a.kept {
 		return nil // the state must not go back
 	}
-	if streaming, ok := a.machine.(StreamingStateMachine); ok {
-		err := streaming.RestoreFrom(a.ctx, reader)
-		return cmp.Or(reader.Err(), err) // the state machine may have taken a failed read for the end
-	}
-	state := make([]byte, reader.DataSize())
-	if _, err := io.ReadFull(reader, state); err != nil {
-		return err
-	}
-	return a.machine.Restore(state)
+	err := a.machine.restore(a.ctx, reader, reader.DataSize())
+	return cmp.Or(reader.Err(), err) // the state machine may have taken a failed read for the end
 }
 
 // capture has the state machine capture its state, return its checksum, or only make it durable. That is not
@@ -358,17 +385,17 @@ func (a *applier) capture(task *captureTask) (err error) {
 	}()
 	if !task.forChecksum {
 		task.metadata.Sessions = a.sessions.Encode()
-	} else if machine, ok := a.machine.(ChecksumStateMachine); ok {
-		sum, err := machine.Checksum()
+	} else if a.machine.checksum != nil {
+		sum, err := a.machine.checksum()
 		a.report(checksummed{task.metadata.Index, sum, err})
 		return nil
 	}
 	if task.syncOnly && len(task.metadata.Sessions) == 0 {
-		index, err := a.machine.(DurableStateMachine).Sync()
+		index, err := a.machine.sync()
 		a.report(synced{index, err})
 		return nil
 	}
-	view, err := a.view()
+	view, err := a.machine.capture()
 	switch {
 	case err != nil:
 		view = nil
@@ -377,45 +404,4 @@ func (a *applier) capture(task *captureTask) (err error) {
 	}
 	a.report(captured{snapshotJob{task.metadata, view, task.backup, task.forChecksum}, err})
 	return nil
-}
-
-func (a *applier) view() (SnapshotView, error) {
-	if streaming, ok := a.machine.(StreamingStateMachine); ok {
-		return streaming.CaptureSnapshot()
-	}
-	state, err := a.machine.Snapshot()
-	return stateView(state), err
-}
-
-// stateView is the view of a state that is in memory as a whole.
-type stateView []byte
-
-func (v stateView) WriteTo(_ context.Context, w io.Writer) error {
-	_, err := w.Write(v)
-	return err
-}
-
-func (v stateView) Close() error { return nil }
-
-// applyTask asks the applier to apply a run of committed entries, to restore a snapshot, or to
-// capture the state. It also has the callers that wait for the entries. The applier and a node that
-// stops share it.
-type applyTask struct {
-	restore EntryID      // if not zero
-	capture *captureTask // if not nil
-
-	first, last Index
-	entries     Entries    // all of them; empty: the applier reads them
-	terms       termStarts // of the log
-
-	mu      sync.Mutex
-	waiting []waitingRun // not answered yet, in order
-}
-
-// claim removes the waits for entries up to an index from the task, and returns them. The caller
-// must end them.
-func (t *applyTask) claim(index Index) []waitingRun {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return claimWaiting(&t.waiting, index)
 }

@@ -89,6 +89,25 @@ type dequeued struct {
 	reading bool // reads are left
 }
 
+// advance passes it to the driver.
+func (in *dequeued) advance(d *driver, now time.Duration) work {
+	commands := make([]*commandBatch, 0, 8) // on the stack, unless there are more
+	for _, b := range in.batches {
+		commands = append(commands, &b.commandBatch)
+	}
+	w := d.advance(now, in.events, commands)
+	for _, b := range in.batches {
+		b.publish()
+	}
+	return w
+}
+
+// hasMoreFor reports whether the driver has a use for what dequeue left in the inbox. The loop must
+// then continue at once, because nothing else wakes it.
+func (in *dequeued) hasMoreFor(d *driver) bool {
+	return in.more && d.proposalRoom() > 0 || in.reading && d.wantsReads()
+}
+
 // dequeue returns all events, about room bytes of proposals, and the gathered reads if reads is
 // set. The inbox reuses the given slice for new events.
 func (q *inbox) dequeue(events []any, room int, reads bool) dequeued {

@@ -23,27 +23,28 @@ type proposalQueue struct {
 	lastCount      int           // how many these were
 }
 
-// batch is a run of proposals that gathers in the inbox. Its body goes into the log as it is, and
-// from there into every frame.
+// batch is a run of proposals that gathers in the inbox.
 type batch struct {
-	body      []byte
-	proposals []proposal
+	commandBatch
 	cancelled int           // bytes of cancelled proposals
 	large     bool          // it holds one large command, and no others are added
 	arrived   time.Duration // of the first proposal, since the inbox was made
 
 	dequeued bool // the loop has it; guarded by the inbox's mu
-	// first and term are the index and term of the first entry, once the log has it.
+	// first and term show appended to callers that cancel.
 	first, term atomic.Uint64
 }
 
-// proposal is one command in a batch, and the caller that waits for it. Either done or wait is set,
-// or neither if the caller has cancelled.
-type proposal struct {
-	end  int // of its entry in the batch's body
-	done func(Result, error)
-	wait *waiter
+// publish shows callers where the log has the batch, if it does.
+func (b *batch) publish() {
+	b.term.Store(uint64(b.appended.Term))
+	b.first.Store(uint64(b.appended.Index)) // stored last, so that term is set wherever first is
 }
+
+// callback is a caller of ProposeAsync.
+type callback func(Result, error)
+
+func (f callback) complete(result Result, err error) { f(result, err) }
 
 // waiter is a blocked caller of Propose. result and err are written before ready receives its
 // token.
@@ -58,15 +59,9 @@ type waiter struct {
 
 func newWaiter() any { return &waiter{ready: make(chan struct{}, 1)} }
 
-// complete ends the wait for a proposal.
-func (p *proposal) complete(result Result, err error) {
-	switch {
-	case p.done != nil:
-		p.done(result, err)
-	case p.wait != nil:
-		p.wait.result, p.wait.err = result, err
-		p.wait.ready <- struct{}{}
-	}
+func (w *waiter) complete(result Result, err error) {
+	w.result, w.err = result, err
+	w.ready <- struct{}{}
 }
 
 // roomWaiter is a caller that waits for room in the queue of proposals.
@@ -93,19 +88,19 @@ func (q *inbox) queued() int {
 const largeCommand = 128 << 10
 
 // enqueue leaves a command for the loop if there is room.
-func (q *inbox) enqueue(kind EntryKind, command []byte, p proposal) error {
+func (q *inbox) enqueue(kind EntryKind, command []byte, c caller) error {
 	if len(command) >= largeCommand {
 		if err := q.reserveRoom(proposalSize(len(command))); err != nil {
 			return err
 		}
-		return q.enqueueReserved(kind, command, p)
+		return q.enqueueReserved(kind, command, c)
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if err := q.reserve(proposalSize(len(command))); err != nil {
 		return err
 	}
-	q.add(kind, command, p)
+	q.add(kind, command, c)
 	return nil
 }
 
@@ -130,12 +125,12 @@ func (q *inbox) reserve(size int) error {
 }
 
 // enqueueReserved leaves a command for the loop whose room is reserved.
-func (q *inbox) enqueueReserved(kind EntryKind, command []byte, p proposal) error {
+func (q *inbox) enqueueReserved(kind EntryKind, command []byte, c caller) error {
 	var alone *batch
 	if len(command) >= largeCommand {
 		alone = &batch{arrived: time.Since(q.made), large: true}
 		alone.body = buffer.Uncleared(wire.EntrySize(len(command)))
-		alone.add(kind, command, p)
+		alone.add(kind, command, c)
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -143,32 +138,25 @@ func (q *inbox) enqueueReserved(kind EntryKind, command []byte, p proposal) erro
 		return q.closed
 	}
 	if alone == nil {
-		q.add(kind, command, p)
+		q.add(kind, command, c)
 	} else if q.batches = append(q.batches, alone); len(q.batches) == 1 {
 		q.signal()
 	}
 	return nil
 }
 
-// proposalBytes is what a command counts in addition to its entry, for its place in the queue and
-// its waiting caller. Otherwise small commands would take far more memory than the bounds say.
-const proposalBytes = 64
-
 // proposalSize returns what a command of commandBytes counts in the queue.
 func proposalSize(commandBytes int) int { return wire.EntrySize(commandBytes) + proposalBytes }
 
-// size returns what the batch counts in the queue.
-func (b *batch) size() int { return len(b.body) + proposalBytes*len(b.proposals) }
-
 // enqueueWait is like enqueue, but waits in line for room.
-func (q *inbox) enqueueWait(ctx context.Context, kind EntryKind, command []byte, p proposal) error {
-	if err := q.enqueue(kind, command, p); err != ErrOverloaded {
+func (q *inbox) enqueueWait(ctx context.Context, kind EntryKind, command []byte, c caller) error {
+	if err := q.enqueue(kind, command, c); err != ErrOverloaded {
 		return err
 	}
 	if err := q.awaitRoom(ctx, proposalSize(len(command))); err != nil {
 		return err
 	}
-	return q.enqueueReserved(kind, command, p)
+	return q.enqueueReserved(kind, command, c)
 }
 
 // awaitRoom waits until size bytes are reserved for the caller.
@@ -225,22 +213,21 @@ func (q *inbox) grantRoom() {
 }
 
 // add encodes a command into the last batch. Called with mu held.
-func (q *inbox) add(kind EntryKind, command []byte, p proposal) {
+func (q *inbox) add(kind EntryKind, command []byte, c caller) {
 	b := q.batchFor(wire.EntrySize(len(command)))
-	b.add(kind, command, p)
+	b.add(kind, command, c)
 	if len(q.batches) == 1 && len(b.proposals) == 1 {
 		q.signal()
 	}
 }
 
 // add encodes a command into the batch.
-func (b *batch) add(kind EntryKind, command []byte, p proposal) {
-	if p.wait != nil {
-		p.wait.batch, p.wait.position = b, len(b.proposals)
+func (b *batch) add(kind EntryKind, command []byte, c caller) {
+	if w, ok := c.(*waiter); ok {
+		w.batch, w.position = b, len(b.proposals)
 	}
 	b.body = appendEntry(b.body, kind, command)
-	p.end = len(b.body)
-	b.proposals = append(b.proposals, p)
+	b.proposals = append(b.proposals, proposal{end: len(b.body), caller: c})
 }
 
 // What a batch may allocate for commands that do not come: places for their proposals, and unused
@@ -267,7 +254,9 @@ func (q *inbox) batchFor(size int) *batch {
 			room, places = 2*cap(last.body), 2*len(last.proposals)
 		}
 	}
-	b := &batch{arrived: time.Since(q.made), body: buffer.Uncleared(max(size, min(room, q.maxBatchBytes)/size*size)), proposals: make([]proposal, 0, min(places, maxPlaces))}
+	b := &batch{arrived: time.Since(q.made)}
+	b.body = buffer.Uncleared(max(size, min(room, q.maxBatchBytes)/size*size))
+	b.proposals = make([]proposal, 0, min(places, maxPlaces))
 	q.batches = append(q.batches, b)
 	return b
 }
@@ -284,7 +273,7 @@ func (q *inbox) cancel(w *waiter) bool {
 	if w.position > 0 {
 		start = b.proposals[w.position-1].end
 	}
-	b.proposals[w.position].wait = nil
+	b.proposals[w.position].caller = nil
 	b.cancelled += b.proposals[w.position].end - start
 	if 2*b.cancelled > len(b.body) {
 		before := b.size()
@@ -334,11 +323,11 @@ func (b *batch) compact() {
 	var kept []proposal
 	start := 0
 	for _, p := range b.proposals {
-		if p.done != nil || p.wait != nil {
+		if p.caller != nil {
 			body = append(body, b.body[start:p.end]...)
 			start, p.end = p.end, len(body)
-			if p.wait != nil {
-				p.wait.position = len(kept)
+			if w, ok := p.caller.(*waiter); ok {
+				w.position = len(kept)
 			}
 			kept = append(kept, p)
 			continue

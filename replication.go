@@ -49,7 +49,7 @@ func (n *Node) propose(ctx context.Context, kind EntryKind, data []byte) (Result
 		return Result{}, fmt.Errorf("%w: %w: an entry of kind %d, and some member understands them up to kind %d: update all members first", ErrNotAccepted, ErrUnsupported, kind, common)
 	}
 	w := n.pool.Get().(*waiter)
-	if err := n.inbox.enqueueWait(ctx, kind, data, proposal{wait: w}); err != nil {
+	if err := n.inbox.enqueueWait(ctx, kind, data, w); err != nil {
 		n.meters.refused.Add(1)
 		w.batch = nil // a large command was encoded even if the node has stopped since
 		n.pool.Put(w)
@@ -110,7 +110,7 @@ func (n *Node) ProposeAsync(command []byte, done func(Result, error)) {
 	case n.config.ForwardAll && leader != "" && leader != n.config.ID:
 		err = n.forwardAsync(leader, bytes.Clone(command), done)
 	default:
-		err = n.inbox.enqueue(EntryCommand, command, proposal{done: done})
+		err = n.inbox.enqueue(EntryCommand, command, callback(done))
 	}
 	if err == ErrOverloaded {
 		n.meters.refused.Add(1)
@@ -156,10 +156,10 @@ func (n *Node) Resolve(ctx context.Context, index Index, term Term) (committed b
 }
 
 // end ends the wait for a proposal with an error.
-func (n *Node) end(p *proposal, err error) {
-	if done := p.done; done != nil {
+func (n *Node) end(c caller, err error) {
+	if done, ok := c.(callback); ok {
 		n.callbacks.add(func() { done(Result{}, err) })
 		return
 	}
-	p.complete(Result{}, err)
+	c.complete(Result{}, err)
 }

@@ -105,21 +105,21 @@ type outcome struct {
 
 // propose proposes commands at a node, in one batch.
 func (r *rig) propose(id NodeID, commands ...string) []*outcome {
-	b := new(batch)
+	b := new(commandBatch)
 	var outcomes []*outcome
 	for _, command := range commands {
 		o := new(outcome)
 		outcomes = append(outcomes, o)
 		b.body = appendEntry(b.body, EntryCommand, []byte(command))
-		b.proposals = append(b.proposals, proposal{end: len(b.body), done: func(result Result, err error) {
+		b.proposals = append(b.proposals, proposal{end: len(b.body), caller: callback(func(result Result, err error) {
 			require.False(r.t, o.ended, "a second outcome")
 			*o = outcome{true, result, err}
 			if r.ended != nil {
 				r.ended(id, command, o)
 			}
-		}})
+		})})
 	}
-	r.nodes[id].advance(nil, []*batch{b})
+	r.nodes[id].advance(nil, []*commandBatch{b})
 	return outcomes
 }
 

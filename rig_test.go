@@ -215,7 +215,8 @@ func (r *rig) first(id NodeID) SaveBatch {
 	if n := r.nodes[id]; n.joins {
 		return SaveBatch{HardState: &HardState{ID: id, Incarnation: n.incarnation, Joined: true}}
 	}
-	batch := bootstrap(r.configOf(id), r.nodes[id].incarnation)
+	config := r.configOf(id)
+	batch := bootstrap(id, config.Cluster, config.Peers, r.nodes[id].incarnation)
 	if !r.founding {
 		nameFounders(&batch, func(id NodeID) uint64 { return r.nodes[id].firstDisk })
 	}
@@ -340,7 +341,7 @@ func (n *rigNode) boot(restarted bool) {
 	}
 	require.GreaterOrEqual(n.rig.t, c.currentTerm, n.used, "G6: %s comes back in a term before one that it has used", n.id)
 	n.Snapshots().options.SyncBytes = n.rig.sync
-	n.driver, err = startDriver(n.rig.t.Context(), c, n.Snapshots(), nil, driverSettings{
+	n.driver, err = startDriver(n.rig.t.Context(), c, n.Snapshots(), machineFuncs{}, driverSettings{
 		maxApplyBytes: 4 << 20, maxUnappliedBytes: n.rig.queue, logCacheBytes: n.rig.cache,
 		snapshotEntries: n.rig.every, snapshotBytes: 1 << 20, trailingEntries: n.rig.trail,
 	})
@@ -401,7 +402,7 @@ func (r *rig) wipe(id NodeID) {
 // as that is not left to the network, the disk and the state machine.
 func (r *rig) do(id NodeID, events ...any) { r.nodes[id].advance(events, nil) }
 
-func (n *rigNode) advance(events []any, batches []*batch) {
+func (n *rigNode) advance(events []any, batches []*commandBatch) {
 	if n.driver == nil {
 		return
 	}
@@ -439,7 +440,7 @@ func (n *rigNode) advance(events []any, batches []*batch) {
 	n.inspect()
 }
 
-func endAtOnce(p *proposal, err error) { p.complete(Result{}, err) }
+func endAtOnce(c caller, err error) { c.complete(Result{}, err) }
 
 func (n *rigNode) answer(replies []reply) {
 	for _, reply := range replies {
@@ -484,9 +485,10 @@ func (r *rig) apply(id NodeID) {
 		return
 	}
 	var events []any
-	a := newApplier(r.t.Context(), &n.machine, n.sessions, n, 100, func(event any) { events = append(events, event) }, new(atomic.Bool))
+	a := newApplier(r.t.Context(), funcsOf(&n.machine), n.sessions, n, 100, func(event any) { events = append(events, event) }, new(atomic.Bool))
 	task := n.task
 	n.task = nil
+	a.accept(task)
 	err := a.run(task)
 	if n.lostPower() {
 		return

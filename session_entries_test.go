@@ -74,22 +74,22 @@ func (l *sessionLog) close(t *testing.T, session Index) Index {
 	return l.add(EntryCloseSession, bytesOf(t, &sessionClosing{session}))
 }
 
-// replica is an applier with what it has said.
-type replica struct {
+// player is an applier with what it has said.
+type player struct {
 	*applier
 	answers map[Index]string
 	next    Index
 }
 
-func newReplica(t *testing.T, machine StateMachine) *replica {
-	return &replica{
-		applier: newApplier(t.Context(), machine, session.New(), nil, 0, func(any) {}, new(atomic.Bool)),
+func newPlayer(t *testing.T, machine StateMachine) *player {
+	return &player{
+		applier: newApplier(t.Context(), funcsOf(machine), session.New(), nil, 0, func(any) {}, new(atomic.Bool)),
 		answers: map[Index]string{}, next: 1,
 	}
 }
 
 // play applies so many more entries of a log, in one task.
-func (r *replica) play(t *testing.T, l *sessionLog, n int) {
+func (r *player) play(t *testing.T, l *sessionLog, n int) {
 	first := r.next
 	r.next = min(first+Index(n), Index(len(l.entries)+1))
 	task := &applyTask{first: first, last: r.next - 1, entries: MakeEntries(l.entries[first-1 : r.next-1]...)}
@@ -97,19 +97,20 @@ func (r *replica) play(t *testing.T, l *sessionLog, n int) {
 		if e.Kind == EntryNoop {
 			continue
 		}
-		task.waiting = append(task.waiting, waitingRun{e.Index, e.Term, []proposal{{done: func(result Result, err error) {
+		task.waiting = append(task.waiting, waitingRun{e.Index, e.Term, []proposal{{caller: callback(func(result Result, err error) {
 			r.answers[e.Index] = fmt.Sprintf("%d@%d %q %v", result.Index, result.Term, result.Response, err)
 			for i := range result.Response {
 				result.Response[i] = 'x' // it is the proposer's
 			}
-		}}}})
+		})}}})
 	}
+	r.accept(task)
 	require.NoError(t, r.run(task))
 }
 
-func playAll(t *testing.T, l *sessionLog) (*replica, *journals) {
+func playAll(t *testing.T, l *sessionLog) (*player, *journals) {
 	j := new(journals)
-	r := newReplica(t, j)
+	r := newPlayer(t, j)
 	r.play(t, l, len(l.entries))
 	return r, j
 }
@@ -203,7 +204,7 @@ func TestCS3TheTableIsAFunctionOfTheLog(t *testing.T) {
 			if random.IntN(2) == 0 {
 				plain = new(journals)
 			}
-			other := newReplica(t, plain)
+			other := newPlayer(t, plain)
 			for int(other.next) <= len(l.entries) {
 				other.play(t, l, 1+random.IntN(1+random.IntN(80)))
 				if random.IntN(5) == 0 {
@@ -219,7 +220,7 @@ func TestCS3TheTableIsAFunctionOfTheLog(t *testing.T) {
 }
 
 // restart has the replica go on with what a snapshot tells of its sessions.
-func (r *replica) restart(t *testing.T) {
+func (r *player) restart(t *testing.T) {
 	data := r.sessions.Encode()
 	table, err := session.Decode(data)
 	require.NoError(t, err)
@@ -403,7 +404,7 @@ func TestSessionsOfAStateMachineThatIsAhead(t *testing.T) {
 		return table, d, err
 	}
 	take := func(index Index) {
-		r := newReplica(t, new(journal))
+		r := newPlayer(t, new(journal))
 		r.play(t, l, int(index))
 		written := storage.Snapshots().write(t.Context(), snapshotJob{SnapshotMetadata{EntryID: EntryID{index, 1}, Sessions: r.sessions.Encode()}, stateView(nil), nil, false})
 		require.NoError(t, written.err)

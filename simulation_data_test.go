@@ -2,7 +2,6 @@ package raft
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -412,8 +411,7 @@ func (m simMachines) Backup(i int) {
 	}
 	applied := n.driver.applied
 	job := &backupJob{begun: make(chan SnapshotMetadata, 1), state: backup.NewSpool(maxSpoolBytes, nil)}
-	job.done = func(_ Index, err error) {
-		job.state.End(cmp.Or(err, io.EOF))
+	check := func() {
 		var stream bytes.Buffer
 		if _, err := (&Node{inbox: n.inbox}).copyBackup(context.Background(), &stream, job); errors.Is(err, ErrStopped) {
 			return
@@ -423,7 +421,18 @@ func (m simMachines) Backup(i int) {
 		}
 		n.world.Count("backups checked")
 	}
-	n.post(backupWanted{job})
+	n.post(backupWanted{simBackup{job, check}})
+}
+
+// simBackup is a backup that is read once all of it is written.
+type simBackup struct {
+	*backupJob
+	read func()
+}
+
+func (b simBackup) end(index Index, err error) {
+	b.backupJob.end(index, err)
+	b.read()
 }
 
 // checkBackup requires that a backup has the state and the sessions of exactly its index.

@@ -118,7 +118,7 @@ func (n *simNode) boot(storage *diskStorage) error {
 	}
 	isNew := state.HardState.Incarnation == 0
 	if isNew {
-		batch := bootstrap(NewConfig(n.id, n.simulation.peers[n.id], n.simulation.peers), n.salts.Uint64()|1)
+		batch := bootstrap(n.id, "", n.simulation.peers, n.salts.Uint64()|1)
 		if n.joins {
 			batch = SaveBatch{HardState: &HardState{ID: n.id, Incarnation: n.salts.Uint64() | 1, Joined: true}}
 		}
@@ -284,8 +284,8 @@ func (n *simNode) fail(cause error, w work) {
 		}
 	}
 	for _, b := range left.batches {
-		for i := range b.proposals {
-			b.proposals[i].complete(Result{}, stoppedBy(n.id, cause))
+		for _, p := range b.proposals {
+			p.caller.complete(Result{}, stoppedBy(n.id, cause))
 		}
 	}
 	d := n.driver
@@ -298,7 +298,7 @@ func (n *simNode) fail(cause error, w work) {
 	}
 	for _, task := range []*applyTask{w.apply, n.machine.task} {
 		if task != nil {
-			for _, waits := range task.claim(task.last) {
+			for _, waits := range claimWaiting(&task.waiting, task.last) {
 				d.work.failed = append(d.work.failed, failedRun{waits, cause})
 			}
 		}
@@ -381,7 +381,7 @@ func (n *simNode) serve() {
 	}
 	in := n.inbox.dequeue(n.events, n.driver.proposalRoom(), n.driver.wantsReads())
 	compared, members := n.driver.comparison.result, n.driver.core.configuration
-	w := n.driver.advance(n.clock.Now(), in.events, in.batches)
+	w := in.advance(n.driver, n.clock.Now())
 	n.judgeComparison(compared, members)
 	clear(in.events)
 	n.events = in.events
@@ -400,7 +400,7 @@ func (n *simNode) serve() {
 	}
 	n.observe()
 	n.show()
-	if n.driver.wantsMore(in) {
+	if in.hasMoreFor(n.driver) {
 		n.wake()
 	}
 	if n.alarm == nil {
@@ -555,8 +555,9 @@ func (n *simNode) apply(task *applyTask) {
 
 func (n *simNode) runTask(task *applyTask, report func(any)) error {
 	m := n.machine
-	a := newApplier(context.Background(), m.withChecksums(), n.sessions, n.storage, 4<<10, report, &m.stopped)
+	a := newApplier(context.Background(), funcsOf(m.withChecksums()), n.sessions, n.storage, 4<<10, report, &m.stopped)
 	m.task, a.kept, a.reached = nil, n.driver.kept, m.reached
+	a.accept(task)
 	err := a.run(task)
 	m.reached, m.halfway = a.reached, a.halfway
 	return err
@@ -738,9 +739,9 @@ func (m *simMachine) Sync() (Index, error) {
 
 // resume has a machine that keeps its own state go on with that, and returns it; nil: it
 // keeps none.
-func (m *simMachine) resume() DurableStateMachine {
+func (m *simMachine) resume() machineFuncs {
 	if !m.node.settings.durable {
-		return nil
+		return machineFuncs{}
 	}
 	if kept := m.node.kept; kept != nil {
 		if err := m.Restore(kept); err != nil {
@@ -748,7 +749,7 @@ func (m *simMachine) resume() DurableStateMachine {
 		}
 		m.node.world.Count("state machines that went on")
 	}
-	return m
+	return funcsOf(m)
 }
 
 // keepState has the state outlive a process that ends. A power cut may take what was not

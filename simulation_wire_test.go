@@ -264,7 +264,7 @@ func (m simMachines) unlessOver(by float64) float64 {
 
 // enqueue leaves an entry with the node, and calls back when its outcome is known.
 func (n *simNode) enqueue(kind EntryKind, data []byte, done func(Result, error)) {
-	if err := n.inbox.enqueue(kind, data, proposal{done: done}); err != nil {
+	if err := n.inbox.enqueue(kind, data, callback(done)); err != nil {
 		done(Result{}, err)
 		return
 	}

@@ -355,7 +355,7 @@ func startOn(r *rig, disk *vfs.Memory) (*driver, error) {
 	if err != nil {
 		return nil, err
 	}
-	return startDriver(r.t.Context(), c, s.Snapshots(), nil, driverSettings{})
+	return startDriver(r.t.Context(), c, s.Snapshots(), machineFuncs{}, driverSettings{})
 }
 
 // S11: what looks like the newest snapshot and is empty, or cut, is one that is damaged.

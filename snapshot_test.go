@@ -399,7 +399,7 @@ func TestWaitsForWhatIsRestored(t *testing.T) {
 	r.settle()
 	require.Equal(t, EntryID{20, 1}, r.node("b").task.restore)
 	var outcomes []error
-	wait := proposal{done: func(_ Result, err error) { outcomes = append(outcomes, err) }}
+	wait := proposal{caller: callback(func(_ Result, err error) { outcomes = append(outcomes, err) })}
 	r.node("b").driver.waiting = []waitingRun{{19, 1, []proposal{wait, wait, wait}}}
 	r.node("b").slow = false
 	r.settle()

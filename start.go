@@ -42,7 +42,7 @@ func (n *Node) startOn(ctx context.Context, storage Storage, now func() time.Dur
 	if err != nil {
 		return nil, err
 	}
-	d, err := startDriver(ctx, c, storage.Snapshots(), n.durable, driverSettings{
+	d, err := startDriver(ctx, c, storage.Snapshots(), n.machine, driverSettings{
 		maxApplyBytes:     4 * n.config.MaxBatchBytes,
 		maxUnappliedBytes: n.config.MaxUnappliedBytes,
 		logCacheBytes:     n.config.LogCacheBytes,
@@ -65,7 +65,7 @@ func (n *Node) startOn(ctx context.Context, storage Storage, now func() time.Dur
 		return d, nil
 	}
 	n.sessions = session.New()
-	if n.durable != nil {
+	if n.machine.isDurable() {
 		n.sessions, err = recoverSessions(storage, d)
 	}
 	return d, err
@@ -73,12 +73,7 @@ func (n *Node) startOn(ctx context.Context, storage Storage, now func() time.Dur
 
 func (n *Node) checksumSource() checksumSource {
 	if n.config.CompareInterval > 0 {
-		switch n.machine.(type) {
-		case ChecksumStateMachine:
-			return machineChecksum
-		case StreamingStateMachine:
-			return unknownChecksum
-		}
+		return n.machine.checksums
 	}
 	return noChecksums
 }
@@ -156,7 +151,7 @@ func (n *Node) firstState(storage Storage, draw func() uint64) (state StorageSta
 			return state, fmt.Errorf("raft: node %s cannot begin with an empty log: %w", n.config.ID, err)
 		}
 	}
-	batch := bootstrap(n.config, draw())
+	batch := bootstrap(n.config.ID, n.config.Cluster, n.config.Peers, draw())
 	if n.config.Join || returning != nil {
 		batch = SaveBatch{HardState: &HardState{ID: n.config.ID, Incarnation: draw(), Joined: true}}
 	}
@@ -188,7 +183,7 @@ func (n *Node) coreSettings(state HardState) coreSettings {
 
 // startDriver returns the driver of a node that starts. The state machine begins with the newest
 // snapshot, or with what it has kept itself.
-func startDriver(ctx context.Context, c *core, snapshots *SnapshotStore, durable DurableStateMachine, settings driverSettings) (*driver, error) {
+func startDriver(ctx context.Context, c *core, snapshots *SnapshotStore, machine machineFuncs, settings driverSettings) (*driver, error) {
 	id := c.settings.id
 	if snapshots == nil {
 		return nil, fmt.Errorf("%w of node %q: its Storage returns no SnapshotStore", ErrConfig, id)
@@ -197,13 +192,14 @@ func startDriver(ctx context.Context, c *core, snapshots *SnapshotStore, durable
 		return nil, fmt.Errorf("raft: node %s cannot open its snapshots: %w", id, err)
 	}
 	var applied, kept Index
-	if settings.durableMachine = durable != nil; durable != nil {
+	durable := machine.isDurable()
+	if settings.durableMachine = durable; durable {
 		var err error
-		if applied, err = durable.AppliedIndex(); err != nil {
+		if applied, err = machine.appliedIndex(); err != nil {
 			return nil, fmt.Errorf("raft: the state machine of node %s does not say what it has applied: %w", id, err)
 		}
 	}
-	size, err := c.beginAtSnapshot(ctx, snapshots, applied, durable != nil)
+	size, err := beginAtSnapshot(ctx, c, snapshots, applied, durable)
 	switch {
 	case err != nil:
 		return nil, err
@@ -226,10 +222,10 @@ func startDriver(ctx context.Context, c *core, snapshots *SnapshotStore, durable
 	for _, info := range snapshots.files.List() {
 		if info.Err != nil {
 			c.note("pass over snapshot", "", "that of entry %d is damaged: %v", info.Index, info.Err)
-			d.compaction.wanted = durable != nil // otherwise nothing on disk would hold its sessions
+			d.compaction.wanted = durable // otherwise nothing on disk would hold its sessions
 		}
 	}
-	if durable != nil {
+	if durable {
 		c.commitTo(applied) // a state machine is given only committed entries
 		d.applied = applied
 		d.compaction.fresh, d.compaction.last = false, mark{index: min(applied, max(c.log.compacted.Index, c.snapshot.Index))}
@@ -240,7 +236,7 @@ func startDriver(ctx context.Context, c *core, snapshots *SnapshotStore, durable
 // beginAtSnapshot passes the newest undamaged snapshot to the core, and returns its size. Without a
 // snapshot the node cannot start if entries are compacted that the state machine has not made
 // durable.
-func (c *core) beginAtSnapshot(ctx context.Context, snapshots *SnapshotStore, applied Index, isDurable bool) (uint64, error) {
+func beginAtSnapshot(ctx context.Context, c *core, snapshots *SnapshotStore, applied Index, isDurable bool) (uint64, error) {
 	id, first := c.settings.id, c.log.firstKept()
 	newest, size, err := snapshots.newest(ctx, first-1)
 	var damage *CorruptError

@@ -108,6 +108,43 @@ func batchOf(sm StateMachine) func([]Command, []ApplyResult) error {
 	}
 }
 
+// funcsOf finds the extensions of a state machine.
+func funcsOf(sm StateMachine) machineFuncs {
+	m := machineFuncs{apply: sm.Apply, applyBatch: batchOf(sm)}
+	m.capture = func() (SnapshotView, error) {
+		state, err := sm.Snapshot()
+		return stateView(state), err
+	}
+	m.restore = func(_ context.Context, r io.Reader, size int64) error {
+		state := make([]byte, size)
+		if _, err := io.ReadFull(r, state); err != nil {
+			return err
+		}
+		return sm.Restore(state)
+	}
+	if streaming, ok := sm.(StreamingStateMachine); ok {
+		m.capture, m.checksums = streaming.CaptureSnapshot, unknownChecksum
+		m.restore = func(ctx context.Context, r io.Reader, _ int64) error { return streaming.RestoreFrom(ctx, r) }
+	}
+	if summing, ok := sm.(ChecksumStateMachine); ok {
+		m.checksum, m.checksums = summing.Checksum, machineChecksum
+	}
+	if durable, ok := sm.(DurableStateMachine); ok {
+		m.appliedIndex, m.sync = durable.AppliedIndex, durable.Sync
+	}
+	return m
+}
+
+// stateView is the view of a state that is in memory as a whole.
+type stateView []byte
+
+func (v stateView) WriteTo(_ context.Context, w io.Writer) error {
+	_, err := w.Write(v)
+	return err
+}
+
+func (v stateView) Close() error { return nil }
+
 // StreamingStateMachine is an optional extension of [StateMachine] for large states, found by type
 // assertion. Snapshots are written while commands are applied, and are neither written nor read as
 // one piece of memory. The node then does not call Snapshot and Restore.

@@ -30,8 +30,7 @@ func startStepped(config Config, machine StateMachine, host stepped.Host) (stepp
 	if err != nil {
 		return nil, err
 	}
-	durable, _ := machine.(DurableStateMachine)
-	node := &Node{config: config, machine: machine, durable: durable}
+	node := &Node{config: config, machine: funcsOf(machine)}
 	d, err := node.startOn(context.Background(), storage, host.Now, func() uint64 { return host.Random() | 1 })
 	if err != nil {
 		return nil, err
@@ -40,7 +39,7 @@ func startStepped(config Config, machine StateMachine, host stepped.Host) (stepp
 		host: host, driver: d, storage: storage, inbox: newInbox(config.MaxPendingBytes, config.MaxBatchBytes),
 		receiver: snapshotReceiver{store: storage.Snapshots()}, appends: map[NodeID]*AppendEntries{},
 	}
-	n.applier = newApplier(context.Background(), machine, node.sessions, storage, d.settings.maxApplyBytes, n.post, new(atomic.Bool))
+	n.applier = newApplier(context.Background(), node.machine, node.sessions, storage, d.settings.maxApplyBytes, n.post, new(atomic.Bool))
 	return n, nil
 }
 
@@ -54,7 +53,7 @@ func (n *steppedNode) Receive(request any, respond func(any, error)) {
 }
 
 func (n *steppedNode) Propose(command []byte, done func(Result, error)) {
-	if err := n.inbox.enqueue(EntryCommand, command, proposal{done: done}); err != nil {
+	if err := n.inbox.enqueue(EntryCommand, command, callback(done)); err != nil {
 		done(Result{}, err)
 	}
 	n.host.Wake()
@@ -71,7 +70,7 @@ func (n *steppedNode) ChangeMembers(expected uint64, change MemberChange) {
 func (n *steppedNode) Turn() (time.Duration, error) {
 	in := n.inbox.dequeue(nil, n.driver.proposalRoom(), n.driver.wantsReads())
 	fingerprint := n.driver.core.settings.fingerprint
-	w := n.driver.advance(n.host.Now(), in.events, in.batches)
+	w := in.advance(n.driver, n.host.Now())
 	if w.failure != nil {
 		return 0, w.failure
 	}
@@ -87,14 +86,15 @@ func (n *steppedNode) Turn() (time.Duration, error) {
 	n.useDisk(w)
 	sendReplies(w.replies)
 	if w.apply != nil {
+		n.applier.accept(w.apply)
 		n.host.Later(stepped.Apply, func() {
 			if err := n.applier.run(w.apply); err != nil {
 				n.post(failed{err})
 			}
 		})
 	}
-	failAll(w.failed, func(p *proposal, err error) { p.complete(Result{}, err) })
-	if n.driver.wantsMore(in) {
+	failAll(w.failed, func(c caller, err error) { c.complete(Result{}, err) })
+	if in.hasMoreFor(n.driver) {
 		n.host.Wake()
 	}
 	return n.driver.deadline(), nil

@@ -175,9 +175,9 @@ func (s *SnapshotStore) write(ctx context.Context, job snapshotJob) (e snapshotW
 		return e
 	}
 	if job.backup != nil {
-		job.backup.begun <- job.metadata
-		defer context.AfterFunc(ctx, func() { job.backup.state.End(viewEnded(ctx)) })()
-		if e.err = job.writeTo(ctx, job.backup.state); e.err != nil && ctx.Err() != nil {
+		job.backup.begin(job.metadata)
+		defer context.AfterFunc(ctx, func() { job.backup.abort(viewEnded(ctx)) })()
+		if e.err = job.writeTo(ctx, job.backup); e.err != nil && ctx.Err() != nil {
 			e.err = viewEnded(ctx) // whichever of the two is first
 		}
 		return e
@@ -197,7 +197,7 @@ func (s *SnapshotStore) write(ctx context.Context, job snapshotJob) (e snapshotW
 		e.err = snapshot.ErrNotNewer
 	}
 	if errors.Is(e.err, snapshot.ErrNotNewer) {
-		e.newest = s.newestWhole()
+		e.superseded, e.newest = true, s.newestWhole()
 	}
 	return e
 }
@@ -254,7 +254,7 @@ func (s *SnapshotStore) read(ctx context.Context, r snapshotRead) chunkRead {
 	e := chunkRead{snapshotRead: r}
 	raw, err := s.claim(ctx, r)
 	if err != nil {
-		e.err = diskError(err)
+		e.err, e.unopened = diskError(err), isUnopened(err)
 		return e
 	}
 	more := false

@@ -456,7 +456,7 @@ func newTCPRequest[Message any](h *tcpHandler, class rpc.Class) *tcpRequest {
 
 func (r *tcpRequest) Read(f *rpc.Frame) (from string, err error) {
 	if r.class == rpc.Ordered {
-		err = r.message.(*AppendEntries).unmarshalFrame(f)
+		err = r.message.(*AppendEntries).unmarshalFrame(f.Message, f)
 	} else {
 		err = r.message.(rpc.Message).UnmarshalBinary(f.Message)
 	}

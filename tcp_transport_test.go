@@ -398,8 +398,9 @@ func TestTCPForwardedCommandsLeaveRoomForReads(t *testing.T) {
 // wiredNode is a node on a TCPTransport.
 type wiredNode struct {
 	*Node
-	tcp  *TCPTransport
-	logs *observer.ObservedLogs
+	tcp   *TCPTransport
+	logs  *observer.ObservedLogs
+	state *countingMachine
 }
 
 // wiredTimeout is the default election timeout, which these nodes have.
@@ -416,9 +417,10 @@ func startWired(t *testing.T, name string, peers map[NodeID]string, listen func(
 		config := NewConfig(id, peers[id], peers)
 		config.Cluster, config.Storage, config.Logger = name, NewMemoryStorage(), zap.New(core)
 		tcp := NewTCPTransport(peers, wiredTimeout, WithListener(listen(id)), WithDialer(dialer(id)))
-		node, err := NewNode(config, new(countingMachine), tcp)
+		state := new(countingMachine)
+		node, err := NewNode(config, state, tcp)
 		require.NoError(t, err)
-		nodes[id] = &wiredNode{node, tcp, logs}
+		nodes[id] = &wiredNode{node, tcp, logs, state}
 		ended := make(chan error, 1)
 		go func() { ended <- node.Run(context.Background()) }()
 		t.Cleanup(func() {
@@ -547,7 +549,7 @@ func TestW3TCPClustersAtEachOthersAddresses(t *testing.T) {
 					assert.Contains(t, p.Trouble, "c at c:1 refuses the connection: request from another cluster: ")
 				}
 			}
-			assert.EqualValues(t, 200, leader.machine.(*countingMachine).applied.Load(), "nothing came from the other cluster")
+			assert.EqualValues(t, 200, leader.state.applied.Load(), "nothing came from the other cluster")
 		}
 	})
 }
