@@ -21,7 +21,8 @@ type compaction struct {
 	retryAt   time.Duration // no attempt before, because the last one failed
 	lastError string        // why the last attempt failed
 
-	unrestored string // why the snapshot that the state machine needs could not be opened
+	unrestored string        // why the snapshot that the state machine needs could not be opened
+	reopenAt   time.Duration // when to try that again; 0: nothing waits
 
 	sessions  bool   // the last captured state has sessions, see [applier.capture]
 	restoring Index  // the snapshot that the state machine is restoring; 0: none
@@ -85,6 +86,9 @@ func (e backupWanted) waiter() done { return e.target.end }
 
 // retrySnapshot is the pause after a snapshot failed. A caller that wants one does not wait for it.
 const retrySnapshot = time.Minute
+
+// reopenAfter is the pause after a snapshot could not be opened to be restored.
+const reopenAfter = 100 * time.Millisecond
 
 // needsRestore reports whether the state machine lacks entries that the log does not have. After
 // the start it also restores a newer snapshot, which saves it from applying the entries that this
@@ -346,14 +350,14 @@ func (d *driver) handleOutrun(e outrun) {
 
 // handleRestoreFailed records why a snapshot could not be opened, and logs each reason once. The next
 // task is a newer snapshot, the log, or the same snapshot if it still exists.
-func (d *driver) handleRestoreFailed(err error) {
+func (d *driver) handleRestoreFailed(now time.Duration, err error) {
 	p := &d.compaction
-	d.applying, p.restoring = false, 0
+	d.applying = false
 	if err == nil {
-		p.unrestored = ""
+		p.restoring, p.unrestored = 0, ""
 		return
 	}
-	p.fresh = true
+	p.fresh, p.reopenAt = true, now+reopenAfter
 	if reason := wordsOf(err); reason != p.unrestored {
 		p.unrestored = reason
 		d.core.note("cannot restore snapshot", "", "%s", reason)

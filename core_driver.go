@@ -227,6 +227,17 @@ func (d *driver) advance(now time.Duration, events []any, batches []*commandBatc
 	return out
 }
 
+// deadline returns when the driver must be advanced at the latest.
+func (d *driver) deadline() time.Duration {
+	next := d.core.deadline()
+	for _, at := range [...]time.Duration{d.reads.notifyAt, d.compaction.reopenAt} {
+		if at > 0 {
+			next = min(next, at)
+		}
+	}
+	return next
+}
+
 // reuse takes back the work that advance returned, once it is carried out. The next work reuses its
 // slice of replies.
 func (d *driver) reuse(w work) { d.work.replies = emptied(w.replies) }
@@ -300,7 +311,7 @@ func (d *driver) admit(now time.Duration, event any) {
 	case outrun:
 		d.handleOutrun(e)
 	case restoreFailed:
-		d.handleRestoreFailed(e.err)
+		d.handleRestoreFailed(now, e.err)
 	case captured:
 		d.handleCaptured(now, e)
 	case checksummed:
@@ -487,8 +498,11 @@ func (d *driver) releaseReply(r reply) bool {
 
 // schedule gives the applier its next task, one at a time.
 func (d *driver) schedule(now time.Duration) {
+	if now >= d.compaction.reopenAt {
+		d.compaction.reopenAt = 0
+	}
 	switch {
-	case d.applying:
+	case d.applying || d.compaction.reopenAt > 0:
 	case d.needsRestore():
 		d.compaction.fresh, d.compaction.restoring = false, d.core.snapshot.Index
 		d.applying, d.work.apply = true, &applyTask{restore: d.core.snapshot}

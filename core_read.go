@@ -198,14 +198,6 @@ func (d *driver) notify(w *readWait) {
 	}
 }
 
-// deadline returns when the driver must be advanced at the latest.
-func (d *driver) deadline() time.Duration {
-	if at := d.reads.notifyAt; at > 0 {
-		return min(at, d.core.deadline())
-	}
-	return d.core.deadline()
-}
-
 // advanceRounds ends a leader's reads whose round is confirmed, and starts the next round.
 func (d *driver) advanceRounds(now time.Duration) {
 	c, r := d.core, &d.reads

@@ -44,7 +44,7 @@ func (d *driver) hash() uint64 {
 	h := fnv.New64a()
 	fmt.Fprintln(h, d.core.hash(), d.applied, d.applying, max(d.applied, d.handedOut), d.unfinished, d.unfinishedBytes, len(d.replies), len(d.appendReplies), d.rejected)
 	p := d.compaction
-	fmt.Fprintln(h, p.capturing, p.writing, p.wanted, p.retryAt, p.fresh, p.sessions, p.size, p.last, p.bytes, p.marks, len(p.waiters))
+	fmt.Fprintln(h, p.capturing, p.writing, p.wanted, p.retryAt, p.reopenAt, p.fresh, p.sessions, p.size, p.last, p.bytes, p.marks, len(p.waiters))
 	fmt.Fprintln(h, d.reconfiguration.words()...)
 	fmt.Fprintln(h, d.reads.words()...)
 	b := d.backlog
@@ -445,6 +445,7 @@ var partsOfTheState = map[string]func(d *driver, c *core){
 	"writing a snapshot": func(d *driver, _ *core) { d.compaction.writing = true },
 	"wanted":             func(d *driver, _ *core) { d.compaction.wanted = true },
 	"snapshot retried":   func(d *driver, _ *core) { d.compaction.retryAt++ },
+	"snapshot reopened":  func(d *driver, _ *core) { d.compaction.reopenAt++ },
 	"fresh":              func(d *driver, _ *core) { d.compaction.fresh = !d.compaction.fresh },
 	"sessions":           func(d *driver, _ *core) { d.compaction.sessions = true },
 	"snapshot's size":    func(d *driver, _ *core) { d.compaction.size++ },

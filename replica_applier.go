@@ -319,7 +319,6 @@ func (a *applier) restore(id EntryID) (err error) {
 	}()
 	reader, err := a.storage.Snapshots().openSnapshot(id)
 	if isUnopened(err) {
-		a.pause()
 		a.report(restoreFailed{err})
 		return nil
 	}
@@ -340,17 +339,6 @@ func (a *applier) restore(id EntryID) (err error) {
 	a.reached, a.halfway = id.Index, false
 	a.report(restored{id, uint64(reader.Info().Size)})
 	return nil
-}
-
-// reopenAfter is the pause after a snapshot could not be opened to be restored.
-const reopenAfter = 100 * time.Millisecond
-
-// pause waits for reopenAfter, or until the node stops.
-func (a *applier) pause() {
-	select {
-	case <-time.After(reopenAfter):
-	case <-a.ctx.Done():
-	}
 }
 
 // restoreSessions replaces the sessions with those of a snapshot.

@@ -384,6 +384,11 @@ func TestSnapshotIsRestoredOnceItCanBeOpened(t *testing.T) {
 	require.Zero(t, b.machine.restores)
 	refuseToOpen(b.disk, ".snap", nil)
 	r.settle()
+	require.Zero(t, b.machine.restores, "the driver pauses between attempts")
+	require.Equal(t, r.now+reopenAfter, b.driver.deadline())
+	r.now += reopenAfter
+	r.do("b")
+	r.settle()
 	require.Equal(t, 1, b.machine.restores)
 	r.requireApplied("b", strings.TrimSpace(strings.Repeat("1 ", 22)))
 	require.NotContains(t, b.driver.statusWith(r.now, 0, nil).Reason, "too many")
