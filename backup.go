@@ -32,8 +32,8 @@ func (n *Node) Backup(ctx context.Context, w io.Writer) (Index, error) {
 	state := backup.NewSpool(maxSpoolBytes, func() (backup.File, error) { return n.storage.Snapshots().createSpoolFile() })
 	job := &backupJob{begun: make(chan SnapshotMetadata, 1), state: state}
 	defer state.Close() // also if w panics
-	if !n.inbox.post(backupWanted{job}) {
-		return 0, n.inbox.closedBecause()
+	if !n.replica.inbox.post(backupWanted{job}) {
+		return 0, n.replica.inbox.closedBecause()
 	}
 	stop := context.AfterFunc(ctx, func() { state.End(contextError(ctx)) })
 	defer stop()
@@ -111,7 +111,7 @@ func (n *Node) copyBackup(ctx context.Context, w io.Writer, job *backupJob) (Ind
 			return 0, failed
 		}
 		progress.done.Add(uint64(size))
-		if stopped := n.inbox.closedBecause(); stopped != nil {
+		if stopped := n.replica.inbox.closedBecause(); stopped != nil {
 			return 0, stopped
 		}
 		if ctx.Err() != nil {

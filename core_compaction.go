@@ -120,20 +120,6 @@ func (d *driver) needsCapture(now time.Duration) bool {
 // isAhead reports whether the state machine has more than the log or the sessions, after a repair.
 func (d *driver) isAhead() bool { return d.applied < d.kept || d.applied > d.core.commitIndex }
 
-// reached returns the entry that both the state machine and the sessions reflect at the start. There
-// is none while a restore is due, because a DurableStateMachine gets its sessions only from that.
-func (d *driver) reached() Index {
-	if d.needsRestore() {
-		return 0
-	}
-	return d.applied
-}
-
-// resumeAt makes the driver of a new disk go on with a state machine and sessions that are at an entry.
-func (d *driver) resumeAt(applied Index) {
-	d.applied, d.compaction.last = applied, mark{index: applied}
-}
-
 // logIsLong reports whether a snapshot is due, after SnapshotEntries or SnapshotBytes. The log must
 // also have as many bytes as the last snapshot, so that a large state is not written again for few
 // changes (§5.1.2). That does not matter if no snapshot is written.

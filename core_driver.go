@@ -242,6 +242,13 @@ func (d *driver) deadline() time.Duration {
 // slice of replies.
 func (d *driver) reuse(w work) { d.work.replies = emptied(w.replies) }
 
+// takeBack takes back the work of a step that has failed, once its replies are sent. stop ends the
+// waits in it.
+func (d *driver) takeBack(w work) {
+	d.work = w
+	d.work.replies = nil
+}
+
 // emptied clears a slice of replies for reuse. It drops a slice that has grown beyond maxParked.
 func emptied(replies []reply) []reply {
 	if cap(replies) > maxParked {

@@ -10,9 +10,9 @@ import (
 // status returns the status of the node.
 func (d *driver) status(now time.Duration) Status { return d.statusWith(now, d.applied, nil) }
 
-// statusWith is status with a newer applied index, and with the result of [shortageOf].
+// statusWith is status with an applied index that may be newer, and with the result of [logFiles.Shortage].
 func (d *driver) statusWith(now time.Duration, applied Index, shortage error) Status {
-	c := d.core
+	c, applied := d.core, max(applied, d.applied)
 	s := Status{
 		ID: c.settings.id, Role: c.role, Term: c.currentTerm,
 		Leader: c.leader, LeaderAddress: d.leaderAddress(),

@@ -776,22 +776,3 @@ func TestForwardedReads(t *testing.T) {
 	require.Equal(t, NodeID("a"), response.Leader)
 	require.Equal(t, "a.example:1", response.Address)
 }
-
-// The last work of a node can both end a read and call it slow.
-func TestReadBecomesSlowAsTheNodeFails(t *testing.T) {
-	r := newCluster(t, "a b c")
-	r.elect("a")
-	g := newReadGroup(ReadLinearizable)
-	r.do("a", &g.readWait)
-	d := r.node("a").driver
-	l := &loop{node: &Node{}, driver: d}
-	w := d.advance(r.now+readDelay, []any{failed{ErrCorrupt}}, nil)
-	require.Len(t, w.notices, 1)
-	require.ErrorIs(t, l.carryOut(w), ErrCorrupt)
-	w = d.stop(ErrCorrupt)
-	w.slowReads = false // no reads wait in an inbox
-	l.endWaits(w)
-	<-g.woken
-	<-g.ended
-	require.ErrorIs(t, g.err, ErrStopped)
-}

@@ -131,3 +131,19 @@ func (n *Node) handOver(ctx context.Context) {
 	defer cancel()
 	_, _, _ = n.awaitIndex(ctx, func(done done) any { return leaveWanted{done} }) // if it fails, the others elect a leader
 }
+
+// watchLeader implements [env], if the transport is over TCP.
+func (l *loop) watchLeader(term Term, leader NodeID, disk uint64) {
+	l.endWatch()
+	tcp := l.node.features.tcp
+	if tcp == nil || term == 0 {
+		return
+	}
+	ctx, cancel := context.WithCancel(l.ctx)
+	l.endWatch = cancel
+	l.workers.Go(func() {
+		for tcp.connections.AwaitEnd(ctx, string(leader), disk) { // after a false alarm the leader answers again
+			l.node.replica.post(leaderGone{term})
+		}
+	})
+}

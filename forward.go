@@ -99,7 +99,7 @@ func (n *Node) forward(ctx context.Context, leader NodeID, kind ForwardKind, dat
 		go n.cancelWithLeadership(asking, leader, cancel)
 	}
 	// The payload is cloned because the request may be under way for longer than ctx lasts.
-	request := &ForwardRequest{Header: *n.identity.Load(), Kind: kind, Payload: bytes.Clone(data)}
+	request := &ForwardRequest{Header: *n.replica.identity.Load(), Kind: kind, Payload: bytes.Clone(data)}
 	if request.To != leader { // the leader has changed since
 		request.To, request.Disk = leader, 0
 	}
@@ -160,9 +160,9 @@ func (n *Node) forwardAsync(leader NodeID, command []byte, done func(Result, err
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.inbox.closedBecause() != nil { // finish waits for the group
+	if n.replica.inbox.closedBecause() != nil { // finish waits for the group
 		n.forwards.underWay.Add(-1)
-		return n.inbox.closedBecause()
+		return n.replica.inbox.closedBecause()
 	}
 	n.forwards.group.Go(func() {
 		result, err := n.forward(context.Background(), leader, ForwardPropose, command)

@@ -77,7 +77,7 @@ func (n *Node) join(ctx context.Context, wanted Member, f *founders) bool {
 		case own.isLeaving: // it stops with ErrRemoved, unless a later entry adds it again
 		case !isIn && (f.isInvited || own.knowsNone && f.agree() && !time.Now().Before(f.notBefore)):
 			n.joining.foundWith(f.disks)
-			n.inbox.post(foundingWanted{f.first})
+			n.replica.inbox.post(foundingWanted{f.first})
 			f.isInvited = false
 		case len(f.others)+len(own.contacts) > 0 && (!isIn || turn >= 10): // after a start it learns from the leader what is committed
 			peer := f.next(own.contacts)
@@ -108,7 +108,7 @@ func (n *Node) askToJoin(ctx context.Context, peer NodeID, wanted Member, f *fou
 	if wanted.Role == Learner { // it returns from a repair; newcomers become voters
 		c.changes[0].Kind = ChangeUpdate
 	}
-	header := *n.identity.Load()
+	header := *n.replica.identity.Load()
 	c.expected, c.cluster = Index(header.Incarnation), n.config.Cluster
 	header.From, header.To, header.Disk = n.config.ID, peer, 0
 	header.Founding = cmp.Or(header.Founding, f.self.Founding)
@@ -166,7 +166,7 @@ type founding struct {
 }
 
 func (n *Node) findFounders() *founders {
-	f := &founders{self: *n.identity.Load(), disks: map[NodeID]uint64{}}
+	f := &founders{self: *n.replica.identity.Load(), disks: map[NodeID]uint64{}}
 	for _, id := range sortedKeys(n.config.Peers) {
 		if id != n.config.ID {
 			f.others = append(f.others, id)
@@ -235,7 +235,7 @@ func foundingIn(data []byte) (f founding) {
 
 // founding returns this node's answer to a join request.
 func (n *Node) founding() founding {
-	own := n.identity.Load()
+	own := n.replica.identity.Load()
 	f := founding{fingerprint: own.Fingerprint, disk: own.Incarnation, disks: n.joining.founders()}
 	if first := n.findFounders().first.HardState; own.Fingerprint == [16]byte{} && first != nil {
 		f.fingerprint = first.Fingerprint
@@ -256,7 +256,7 @@ func (n *Node) takeIn(ctx context.Context, request *ForwardRequest, leader NodeI
 		return Result{Response: f.marshal()}, &NotLeaderError{}
 	}
 	if leader != "" && leader != n.config.ID && request.From == member.ID {
-		header := *n.identity.Load()
+		header := *n.replica.identity.Load()
 		header.To, header.Disk = leader, 0
 		answer, err := callPeer(ctx, n.transport, leader, &ForwardRequest{Header: header, Kind: ForwardJoin, Payload: request.Payload})
 		if err != nil {
@@ -273,7 +273,7 @@ func (n *Node) takeIn(ctx context.Context, request *ForwardRequest, leader NodeI
 	case namesDiffer(c.cluster, n.config.Cluster):
 		return Result{}, fmt.Errorf("%w: %s is configured for cluster %q, and %s belongs to cluster %q", ErrWrongCluster, member.ID, c.cluster, n.config.ID, n.config.Cluster)
 	case !current.isLeader:
-		n.inbox.post(diskClaimed{member.ID, uint64(c.expected)})
+		n.replica.inbox.post(diskClaimed{member.ID, uint64(c.expected)})
 		return Result{}, &NotLeaderError{}
 	}
 	return Result{}, n.takeInHere(ctx, c, current)

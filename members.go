@@ -449,7 +449,7 @@ func (n *Node) changeAndNotify(ctx context.Context, expected Index, changes []Me
 		return changeWanted{expected, copies, func(index Index, err error) { notify(err); done(index, err) }}
 	})
 	if !inTime {
-		n.inbox.post(changeCancelled{copies})
+		n.replica.inbox.post(changeCancelled{copies})
 		return 0, &OutcomeUnknownError{Cause: err}
 	}
 	return index, err

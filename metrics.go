@@ -79,7 +79,7 @@ func histogram(h *meter.Histogram, first, last int, unit float64) Histogram {
 // Metrics returns a copy of the node's counters. It waits neither for the event loop nor for a disk,
 // and works before Run and after it.
 func (n *Node) Metrics() Metrics {
-	m := &n.meters
+	m := &n.replica.meters
 	short := func(h *meter.Histogram) Histogram { return histogram(h, 4, 23, 1e6) } // 16 µs to 8 s
 	long := func(h *meter.Histogram) Histogram { return histogram(h, 10, 30, 1e6) } // 1 ms to 18 min
 	m.mu.Lock()
@@ -88,7 +88,7 @@ func (n *Node) Metrics() Metrics {
 	return Metrics{
 		ProposalsCommitted: m.committed.Load(), ProposalsNotLeader: m.notLeader.Load(),
 		ProposalsRefused: m.refused.Load(), ProposalsUnknown: m.unknown.Load(),
-		ProposalsPending: n.inbox.queued() + int(m.stages.Pending.Load()),
+		ProposalsPending: n.replica.inbox.queued() + int(m.stages.Pending.Load()),
 		Proposal:         short(&m.stages.Total), StageQueue: short(&m.stages.Queue), StageDisk: short(&m.stages.Disk),
 		StageNetwork: short(&m.stages.Network), StageApply: short(&m.stages.Apply),
 		Apply: short(&m.apply), ApplyEntries: histogram(&m.applyEntries, 0, 16, 1),

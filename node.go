@@ -16,7 +16,6 @@ import (
 
 	"github.com/raft/raft/internal/logqueue"
 	"github.com/raft/raft/internal/scrub"
-	"github.com/raft/raft/internal/session"
 	"github.com/raft/raft/internal/vfs"
 )
 
@@ -26,27 +25,25 @@ import (
 type Node struct {
 	// Immutable.
 	config    Config
-	machine   machineFuncs
+	replica   *replica
+	loop      *loop
 	transport Transport
+	features  transportFeatures
 	log       *zap.Logger     // never blocks
 	lines     *logqueue.Queue // from log to the user's logger
-	inbox     *inbox
 	scrubber  *scrub.Scrubber
 	started   chan struct{} // closed once the loop runs
 	done      chan struct{} // closed at the end of Run
 
-	storage  Storage                // set by Run before anything else uses it
-	known    Index                  // the last entry that the storage has as committed; set by Run
-	sessions *session.Table         // set by Run, then owned by the applier
-	doubted  string                 // the last doubt about Address that was logged; set by Run, then owned by the goroutine that calls UpdatePeers
-	identity atomic.Pointer[Header] // header of the requests that callers' goroutines send; set by Run and by the loop
+	// Set by Run before anything else uses them.
+	storage Storage
+	dataDir *diskStorage // storage, unless that is Config.Storage
+	known   Index        // the last entry that the storage has as committed
+	doubted string       // the last doubt about Address that was logged; then owned by the goroutine that calls UpdatePeers
 
 	// pool holds waiters between calls of Propose. Each node has its own, because a channel made in
 	// a testing/synctest bubble must not leave it.
-	pool  sync.Pool
-	lease leaseView
-
-	commonKind atomic.Uint32 // the last kind of entries that may be proposed; set by the loop
+	pool sync.Pool
 
 	toStop atomic.Bool // tells the loop to end
 
@@ -59,19 +56,16 @@ type Node struct {
 
 	watchers watchers[Leadership]
 	events   watchers[Event]
-	meters   meters
 
-	closingViews sync.WaitGroup
-	callbacks    callbacks
-	forwards     forwards
-	joining      joining
+	callbacks callbacks
+	forwards  forwards
+	joining   joining
 
 	mu         sync.Mutex // guards what follows
 	ran        bool
 	stopping   bool
 	serving    bool       // the loop has begun
-	err        error      // why the node stopped; set before any call returns ErrStopped
-	last       Status     // used while no loop runs
+	err        error      // what Run returns
 	leadership Leadership // what the watchers know
 }
 
@@ -105,19 +99,25 @@ func NewNode(config Config, sm StateMachine, transport Transport) (*Node, error)
 	}
 	logger, lines := logqueue.New(config.Logger)
 	n := &Node{
-		config: config, machine: funcsOf(sm), transport: transport,
+		config: config, transport: transport, features: featuresOf(transport),
 		lines:    lines,
-		inbox:    newInbox(config.MaxPendingBytes, config.MaxBatchBytes),
 		scrubber: scrub.New(config.ScrubInterval, config.ScrubRate),
 		started:  make(chan struct{}), done: make(chan struct{}),
 		pool: sync.Pool{New: newWaiter},
-		last: Status{ID: config.ID}.inactive(CauseStarting, "the node is not running: Run has not been called"),
 	}
+	n.loop = newLoop(n)
+	machine := funcsOf(sm)
+	settings := config.replicaSettings(machine, n.features.streamer != nil)
+	settings.epoch = n.loop.epoch
+	n.replica = newReplica(settings, machine, n.loop)
+	n.showStarting("the node is not running: Run has not been called")
 	withEvents := zap.WrapCore(func(core zapcore.Core) zapcore.Core { return zapcore.NewTee(core, eventCore{readers: &n.events}) })
 	n.log = logger.WithOptions(withEvents).Named("raft").With(zap.String("node", string(config.ID)))
-	n.commonKind.Store(uint32(lastKind))
-	n.identity.Store(new(Header))
 	return n, nil
+}
+
+func (n *Node) showStarting(reason string) {
+	n.replica.showInactive(Status{ID: n.config.ID}, CauseStarting, reason)
 }
 
 // Run starts the node and serves until ctx ends, [Node.Stop] is called, or the node meets an error
@@ -149,7 +149,7 @@ func (n *Node) claimRun() error {
 		return stoppedBy(n.config.ID, nil)
 	}
 	n.ran = true
-	n.last.Reason = "the node is starting: it reads what its storage holds"
+	n.showStarting("the node is starting: it reads what its storage holds")
 	return nil
 }
 
@@ -213,10 +213,10 @@ func (n *Node) Stop(ctx context.Context) error {
 	}
 	if first {
 		n.toStop.Store(true)
-		n.inbox.signal()
+		n.loop.wake()
 	}
 	if first && !ran {
-		n.abort(nil)
+		n.replica.stop(nil)
 		go func() { n.finish(n.transport.Close()) }()
 	}
 	select {
@@ -240,7 +240,7 @@ func (n *Node) Done() <-chan struct{} { return n.done }
 func (n *Node) Err() error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.err
+	return cmp.Or(n.err, n.replica.stopCause())
 }
 
 // awaitIndex posts an event that leads to an index or an error, and waits for it. If ctx ends
@@ -251,8 +251,8 @@ func (n *Node) awaitIndex(ctx context.Context, event func(done done) any) (index
 		err   error
 	}
 	outcomes := make(chan outcome, 1)
-	if !n.inbox.post(event(func(index Index, err error) { outcomes <- outcome{index, err} })) {
-		return 0, n.inbox.closedBecause(), true
+	if !n.replica.inbox.post(event(func(index Index, err error) { outcomes <- outcome{index, err} })) {
+		return 0, n.replica.inbox.closedBecause(), true
 	}
 	select {
 	case o := <-outcomes:
@@ -291,65 +291,62 @@ func (n *Node) run(ctx context.Context) (err error) {
 // node. Closing it at once could drop the refusal, which is how the leader learns of the other disk.
 const refusalTime = 50 * time.Millisecond
 
-// runOnDisk recovers the state and runs the event loop. Afterwards the inbox is closed, or a stand-in
-// has it because the error is damage that is to be repaired.
+// runOnDisk starts the replica and runs the event loop. Afterwards the replica has stopped, or a
+// stand-in turns it because the error is damage that is to be repaired.
 func (n *Node) runOnDisk(ctx context.Context) error {
-	d, err := n.start(ctx)
+	r := n.replica
+	v, err := n.start(ctx)
+	n.dismissStandIn()
 	if err != nil {
-		n.abandonStorage()
 		if errors.Is(err, ctx.Err()) {
 			err = nil // ctx ended while the node was reading its storage
 		}
-		if n.config.Repair && isDamage(err) && n.repair.standIn == nil {
-			n.callStandIn(ctx, n.last, err)
-		} else {
-			n.abort(err)
+		if r.fail(err); r.state == stateBetweenDisks {
+			n.callStandIn(ctx)
 		}
 		return err
 	}
-	c := d.core
-	l := newLoop(n, d, time.Now()) // start of the first election timeout: no leader could reach this node earlier
-	n.checkAddress(c.configuration)
-	n.comparePeers(c.configuration)
-	book := d.updateAddresses()
-	n.transport.UpdatePeers(book)
-	if err := n.listen(Local{Fingerprint: c.settings.fingerprint, Incarnation: c.settings.incarnation}); err != nil {
-		n.abort(err)
-		return err
-	}
-	if t := tcpIn(n.transport); t != nil {
-		t.connections.SetIncarnation(c.settings.incarnation) // after a repair it serves another disk
-	}
-	n.checkListening(book)
-	n.log.Info("started", zap.Uint64("term", uint64(c.currentTerm)), zap.Uint64("last_index", uint64(c.log.last())), zap.Int("members", len(c.configuration.members)))
-	n.dismissStandIn()
-	n.repair.disk = c.settings.incarnation
+	r.serve()
+	n.loop.closingViews.Wait() // those of the last disk, before another view is captured
 	n.mu.Lock()
 	if !n.serving {
-		n.serving, n.known = true, c.commitIndex
+		n.serving, n.known = true, v.commit
 		close(n.started)
 	}
 	n.mu.Unlock()
-	return l.run(ctx)
+	n.loop.startWorkers()
+	n.loop.startBackground()
+	return n.endDisk(ctx, n.loop.serve(ctx))
 }
 
-// listen has the transport serve, unless it does already. local has what the storage says.
-func (n *Node) listen(local Local) error {
-	if n.listening {
-		return nil
+// endDisk waits for the work on a disk that the replica has left because of cause. It returns cause,
+// or nil if the node was stopped while it left a damaged disk. If the state machine has failed halfway,
+// the node stops in place of a repair.
+func (n *Node) endDisk(ctx context.Context, cause error) error {
+	r := n.replica
+	if r.state == stateStopped {
+		n.loop.stopWorkers()
+		r.release()
+		n.loop.closingViews.Wait()
+		return cause
 	}
-	n.listening = true
-	local.ID, local.Address, local.Cluster, local.Logger = n.config.ID, n.config.Address, n.config.Cluster, n.log
-	if err := n.transport.Serve(local, n); err != nil {
-		return fmt.Errorf("raft: node %s cannot serve at %s: %w", n.config.ID, n.config.Address, err)
+	s := n.callStandIn(ctx)
+	context.AfterFunc(s.ctx, r.applier.stop)
+	n.loop.stopWorkers()
+	n.joining.note("")
+	if s.ctx.Err() != nil {
+		cause = nil
 	}
-	return nil
+	if isIntact := r.release(); !isIntact || cause == nil {
+		n.abort(cause)
+	}
+	return cause
 }
 
-// abort ends all calls of a node that stops while it has no event loop.
+// abort stops a node that is between disks.
 func (n *Node) abort(cause error) {
 	n.dismissStandIn()
-	n.refuse(n.close(n.last, cause), cause)
+	n.replica.stop(cause)
 }
 
 // joinClose returns err, or closeErr if err is nil.
@@ -360,74 +357,15 @@ func joinClose(err, closeErr error) error {
 	return err
 }
 
-// close makes all further calls fail, and returns what the loop has not handled.
-func (n *Node) close(last Status, cause error) dequeued {
-	last = last.inactive(CauseStopped, "the node has stopped")
-	if cause != nil {
-		last.Reason += ": " + cause.Error()
-	}
-	n.mu.Lock()
-	n.last, n.err = last, cause
-	n.mu.Unlock()
-	return n.inbox.close(stoppedBy(n.config.ID, cause))
-}
-
-// refuse ends calls from the inbox that no event loop will handle.
-func (n *Node) refuse(remaining dequeued, cause error) {
-	err := stoppedBy(n.config.ID, cause)
-	for _, answer := range remaining.asked {
-		answer <- n.lastStatus()
-	}
-	for _, event := range remaining.events {
-		if respond := responderOf(event); respond != nil {
-			respond(nil, err)
-		}
-		if e, ok := event.(interface{ waiter() done }); ok {
-			e.waiter()(0, err)
-		}
-		if e, ok := event.(captured); ok && e.err == nil {
-			n.closeView(&e.job)
-		}
-	}
-	for _, b := range remaining.batches {
-		for _, p := range b.proposals {
-			n.end(p.caller, err)
-		}
-	}
-}
-
-// closeView closes the view of a snapshot that is not going to be written.
-func (n *Node) closeView(job *snapshotJob) {
-	if job == nil {
-		return
-	}
-	n.closingViews.Go(func() {
-		if err := job.close(); err != nil {
-			n.log.Warn("could not close a view of the state machine", zap.Error(err))
-		}
-	})
-}
-
-// responderOf returns the function that answers the request in an event, or nil if there is none.
-func responderOf(event any) responder {
-	switch e := event.(type) {
-	case arrived:
-		return e.respond
-	case chunkStored:
-		return e.chunk.respond
-	default:
-		return nil
-	}
-}
-
 // finish publishes that the node has stopped.
 func (n *Node) finish(err error) {
 	n.mu.Lock()
 	n.err = err
 	n.mu.Unlock()
-	n.publish(Leadership{Term: n.lastStatus().Term})
+	n.publish(Leadership{Term: n.replica.lastStatus().Term})
 	n.watchers.close()
 	n.forwards.group.Wait() // the transport is closed, which has ended them
+	n.loop.closingViews.Wait()
 	n.callbacks.close()
 	switch {
 	case errors.Is(err, ErrRemoved):
@@ -448,7 +386,7 @@ func (n *Node) pause(ctx context.Context, d time.Duration) bool {
 	case <-time.After(d):
 		return true
 	case <-ctx.Done():
-	case <-n.inbox.ended:
+	case <-n.replica.inbox.ended:
 	}
 	return false
 }

@@ -99,11 +99,11 @@ func waitingReads(n *Node) int {
 				close(last)
 			}
 		}}
-		n.inbox.post(waits[i])
+		n.replica.inbox.post(waits[i])
 	}
 	<-last
 	for _, w := range waits {
-		n.inbox.post(readCancelled{w})
+		n.replica.inbox.post(readCancelled{w})
 	}
 	return refused - 1 // there is no room for the last one in any case
 }
@@ -219,7 +219,7 @@ func TestT3LeaseEndsBeforeAnybodyIsTold(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		showsLease := func(n *Node) bool {
-			_, shown := n.lease.read(ReadOptions{})
+			_, shown := n.replica.lease.read(ReadOptions{})
 			return shown
 		}
 		var shown []bool // at the leader, when such an entry leaves
@@ -270,7 +270,7 @@ func (w watchedStream) Send(m *AppendEntries) bool {
 // LS2: what readers see of a lease ends by their own clock, whatever the loop does.
 func TestLS2LeaseViewEndsByTheClock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		v := leaseView{start: time.Now()}
+		v := leaseView{clock: newLoop(nil)}
 		requireRead := func(answered bool, o ReadOptions) {
 			t.Helper()
 			index, ok := v.read(o)
@@ -309,9 +309,9 @@ func TestR6LeaseViewWaitsForTheStateMachine(t *testing.T) {
 // A read costs nothing but its part of a round: of no goroutine, no memory, and with a
 // lease not even the loop, which does not turn here.
 func TestReadsAllocateLittle(t *testing.T) {
-	l := newStoppedLoop(t)
+	l := newStoppedLoop(t, unwrapped)
 	n := l.node
-	n.lease.show(time.Hour, 7)
+	n.replica.lease.show(time.Hour, 7)
 	require.Zero(t, testing.AllocsPerRun(100, func() {
 		index, err := n.ReadIndex(t.Context())
 		require.NoError(t, err)
@@ -340,7 +340,7 @@ func TestReadsAllocateLittle(t *testing.T) {
 	}
 	require.InDelta(t, round(1), round(256), 3, "those who share a round")
 
-	q := newInbox(1<<20, 1<<20)
+	q := newInbox(1<<20, 1<<20, new(manualEnv))
 	var events []any
 	require.LessOrEqual(t, testing.AllocsPerRun(100, func() {
 		for range 256 {
@@ -587,8 +587,8 @@ func TestFoundersSayItTwice(t *testing.T) {
 		"b1 c1 b- c1 b1":       false, // b did not answer, or knows a cluster
 		"b1 c1 b- c1 b1 c1 b1": true,
 	} {
-		n := &Node{config: config}
-		n.identity.Store(&Header{From: "a", Incarnation: 9})
+		n := &Node{config: config, replica: new(replica)}
+		n.replica.identity.Store(&Header{From: "a", Incarnation: 9})
 		f := n.findFounders()
 		for _, word := range strings.Fields(script) {
 			said := founding{}

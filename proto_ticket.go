@@ -1,6 +1,9 @@
 package raft
 
-import "fmt"
+import (
+	"fmt"
+	"maps"
+)
 
 // ticket is a leader's consent to a repair. It says where the node returns, and as which member.
 type ticket struct {
@@ -24,11 +27,20 @@ func ticketIn(data []byte, id NodeID) (*ticket, error) {
 	return t, nil
 }
 
-// roleOf returns the role that a member had before its repair, or 0 if t is nil.
+// roleOf returns the role that a member had before its repair.
 func (t *ticket) roleOf(id NodeID) MemberRole {
-	if t == nil {
-		return 0
-	}
 	m, _ := t.member(id)
 	return m.Role
+}
+
+// peersOf returns where a returning member may find the others: as the ticket says, or as it is
+// configured. The member itself is left out, so that it founds no cluster.
+func (t *ticket) peersOf(id NodeID, configured map[NodeID]string) map[NodeID]string {
+	peers := map[NodeID]string{}
+	maps.Copy(peers, configured)
+	for _, m := range t.members {
+		peers[m.ID] = m.Address
+	}
+	delete(peers, id)
+	return peers
 }

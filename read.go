@@ -53,8 +53,8 @@ func (n *Node) Read(ctx context.Context, options ReadOptions) (Index, error) {
 	if ctx.Err() != nil {
 		return 0, contextError(ctx)
 	}
-	if index, ok := n.lease.read(options); ok {
-		n.meters.leased.Increment()
+	if index, ok := n.replica.lease.read(options); ok {
+		n.replica.meters.leased.Increment()
 		return index, nil
 	}
 	if options.Level < ReadLocal && options.MinIndex == 0 && options.MaxStaleness <= 0 {
@@ -71,15 +71,15 @@ func (n *Node) readAlone(ctx context.Context, w *readWait) (Index, error) {
 	}
 	ended := make(chan end, 1)
 	w.done = func(index Index, err error) { ended <- end{index, err} }
-	if err := n.inbox.enqueueRead(w); err != nil {
+	if err := n.replica.inbox.enqueueRead(w); err != nil {
 		return 0, err
 	}
 	select {
 	case e := <-ended:
 		return e.index, e.err
 	case <-ctx.Done():
-		if !n.inbox.cancelRead(w) {
-			n.inbox.post(readCancelled{w})
+		if !n.replica.inbox.cancelRead(w) {
+			n.replica.inbox.post(readCancelled{w})
 		}
 		return 0, contextError(ctx)
 	}
@@ -89,7 +89,7 @@ func (n *Node) readAlone(ctx context.Context, w *readWait) (Index, error) {
 // which many callers share, would be a large part of their cost. So the callers wait for the group
 // alone, and look at ctx only once it is woken because the read is slow.
 func (n *Node) readTogether(ctx context.Context, level ReadLevel) (Index, error) {
-	g, soon, err := n.inbox.joinRead(level)
+	g, soon, err := n.replica.inbox.joinRead(level)
 	if err != nil {
 		return 0, err
 	}
@@ -115,8 +115,8 @@ func (n *Node) readTogether(ctx context.Context, level ReadLevel) (Index, error)
 
 // cancelGroupRead ends a read of a group because its ctx has ended.
 func (n *Node) cancelGroupRead(ctx context.Context, g *readGroup) (Index, error) {
-	if !n.inbox.cancelGroupRead(g) {
-		n.inbox.post(readCancelled{&g.readWait})
+	if !n.replica.inbox.cancelGroupRead(g) {
+		n.replica.inbox.post(readCancelled{&g.readWait})
 	}
 	return 0, contextError(ctx)
 }

@@ -5,9 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
@@ -20,19 +18,17 @@ import (
 // Finding damage, and repairing it through the cluster. docs/repair.md has the steps, and why they
 // are safe. A damaged disk becomes a lost disk, which join.go replaces.
 
-// repairState is what outlives a damaged disk. It belongs to the goroutine of Run.
+// repairState is how far a node is with a repair. It belongs to the goroutine of Run.
 type repairState struct {
 	ticket  *ticket  // nil unless the node is returning with a new disk
-	standIn *standIn // nil while the event loop has the inbox
-	disk    uint64   // the incarnation by which leaders call the node; 0: not known
-	applied Index    // what the state machine had applied at the end of that loop
+	standIn *standIn // nil while the event loop turns the replica
 }
 
 // watchFiles ends the event loop once a pass has found damage and the leader can do without this
 // node. Until then the node works on, since most of what it has is good.
 func (l *loop) watchFiles(next <-chan struct{}) {
 	n, timeout := l.node, l.node.config.ElectionTimeout
-	if files := l.snapshots.files.List(); len(files) > 0 && files[0].Err != nil { // the start passed over it
+	if files := n.replica.snapshots.files.List(); len(files) > 0 && files[0].Err != nil { // the start passed over it
 		_, _ = n.scrubber.Fresh(l.ctx, timeout)
 	}
 	for attempt := 0; ; {
@@ -52,7 +48,7 @@ func (l *loop) watchFiles(next <-chan struct{}) {
 			continue // compaction has removed the file meanwhile
 		}
 		if err == nil {
-			n.inbox.post(failed{pass.Err})
+			n.replica.inbox.post(failed{pass.Err})
 			return
 		}
 		n.joining.note("its repair has to wait: " + wordsOf(err))
@@ -82,14 +78,21 @@ func (n *Node) offerToLeave(ctx context.Context, attempt int) error {
 			return err
 		}
 	}
-	_, err := n.askForTicket(ctx, *n.identity.Load())
+	_, err := n.askForTicket(ctx, *n.replica.identity.Load())
 	return err
 }
 
-// resignsOver reports whether this node has given up leading because a read for a follower met damage.
-// It then works on until it is repaired. If it fell silent at once, the others might be no majority,
-// because that follower may be returning from a repair itself.
-func (l *loop) resignsOver(err error) bool {
+// resignsOver reports whether this node has given up leading because the result of a job is a read for
+// a follower that met damage. It then works on until it is repaired. If it fell silent at once, the
+// others might be no majority, because that follower may be returning from a repair itself.
+func (l *loop) resignsOver(result any) bool {
+	var err error
+	switch read := result.(type) {
+	case entriesRead:
+		err = read.err
+	case chunkRead:
+		err = read.err
+	}
 	n, timeout := l.node, l.node.config.ElectionTimeout
 	if !n.config.Repair || !isDamage(err) {
 		return false
@@ -145,25 +148,16 @@ func (n *Node) grantTicket(ctx context.Context, id NodeID) (Result, error) {
 	return Result{Response: current.ticket.marshal()}, n.awaitMember(ctx, id, dispensable)
 }
 
-// standIn serves the inbox between two disks. It refuses everything, so the node neither votes nor
-// acknowledges, and learns from heartbeats whom to ask.
+// standIn is the goroutine that turns the replica between two disks, while that of Run moves and
+// reads files.
 type standIn struct {
-	ctx     context.Context // ends when the node is to stop
-	dismiss func()          // returns once the inbox is free
-	heard   atomic.Pointer[Heartbeat]
+	ctx       context.Context // ends when the node is to stop
+	dismissed chan struct{}
 }
 
-// callStandIn leaves the inbox to a stand-in, which answers Status with last.
-func (n *Node) callStandIn(ctx context.Context, last Status, damage error) {
-	n.log.Warn("repair storage", zap.String("because", wordsOf(damage)))
-	n.identity.Store(new(Header))
-	n.mu.Lock()
-	n.last = last.inactive(CauseRepairing, "it asks a leader to take it back with a new disk: "+wordsOf(damage))
-	n.mu.Unlock()
-	n.publish(Leadership{Term: last.Term})
+func (n *Node) callStandIn(ctx context.Context) *standIn {
 	ctx, stop := context.WithCancel(ctx)
-	dismissed := make(chan struct{})
-	s := &standIn{ctx: ctx, dismiss: func() { dismissed <- struct{}{} }}
+	s := &standIn{ctx: ctx, dismissed: make(chan struct{})}
 	n.repair.standIn = s
 	go func() {
 		defer stop()
@@ -171,36 +165,22 @@ func (n *Node) callStandIn(ctx context.Context, last Status, damage error) {
 			if n.toStop.Load() {
 				stop()
 			}
-			in := n.inbox.dequeue(nil, math.MaxInt, true)
-			s.listen(in.events, n.config.ID)
-			n.refuse(in, errRepairing)
+			_, _ = n.replica.turn() // without a disk it has no alarm and cannot fail
 			select {
-			case <-n.inbox.wake:
-			case <-dismissed:
+			case <-n.loop.woken:
+			case <-s.dismissed:
 				return
 			}
 		}
 	}()
+	return s
 }
 
-// listen keeps the last heartbeat for this node.
-func (s *standIn) listen(events []any, id NodeID) {
-	for _, event := range events {
-		e, _ := event.(arrived)
-		if beat, ok := e.request.(*Heartbeat); ok && beat.To == id {
-			s.heard.Store(beat)
-		}
-	}
-}
-
-// dismissStandIn takes the inbox back, if a stand-in has it.
+// dismissStandIn takes the replica back, if a stand-in has it.
 func (n *Node) dismissStandIn() {
 	if s := n.repair.standIn; s != nil {
-		s.dismiss()
+		s.dismissed <- struct{}{}
 		n.repair.standIn = nil
-		n.refuse(n.inbox.dequeue(nil, 0, false), errRepairing) // no event of the last disk may reach the next one
-		n.closingViews.Wait()
-		n.inbox.signal()
 	}
 }
 
@@ -226,7 +206,7 @@ func (n *Node) setAside(damage error) error {
 	if err := n.listen(Local{}); err != nil {
 		return err
 	}
-	disk := cmp.Or(n.repair.disk, was.Incarnation)
+	disk := cmp.Or(n.replica.lastDisk, was.Incarnation)
 	if n.repair.ticket != nil || unreadable != nil {
 		disk = 0 // the leader may still call the disk before
 	}
@@ -251,7 +231,7 @@ func (n *Node) awaitTicket(disk uint64) (*ticket, error) {
 	s := n.repair.standIn
 	err := errors.New("no leader has called, so this may be the last copy of something")
 	for since := time.Now(); time.Since(since) < 20*n.config.ElectionTimeout && n.pause(s.ctx, n.config.HeartbeatInterval); {
-		beat := s.heard.Swap(nil)
+		beat := n.replica.heard.Swap(nil)
 		switch {
 		case beat == nil:
 		case disk > 0 && beat.Disk != disk && beat.Disk != anyFounder && beat.Disk > 0:
@@ -282,24 +262,12 @@ func (n *Node) resumeRepair() error {
 	return diskError(err)
 }
 
-// checkRenounced returns damage if the node gave its disk up as an older copy, and ended before a
-// leader agreed to the repair. The leader still calls the disk that the log names.
-func (n *Node) checkRenounced(c *core) error {
-	named := c.configuration.origins[n.config.ID].disk
-	asksToJoin := n.repair.ticket != nil || n.config.asksToJoin()
-	if !n.config.Repair || !c.removed || named == 0 || asksToJoin {
-		return nil
-	}
-	n.repair.disk = named
-	return fmt.Errorf("%w: node %s has given its disk up: %w", ErrOtherDisk, n.config.ID, errOlderCopy)
-}
-
 // comeBack has the new disk taken in, as the member that the node was. It returns false if the event
 // loop ends first.
 func (n *Node) comeBack(ctx context.Context, t *ticket) bool {
 	own, _ := t.member(n.config.ID)
 	own.Address = n.config.Address
-	others := slices.DeleteFunc(sortedKeys(n.knownPeers()), func(id NodeID) bool { return id == own.ID })
+	others := sortedKeys(t.peersOf(own.ID, n.config.Peers))
 	if !n.join(ctx, own, &founders{self: Header{Founding: t.founding}, others: others}) {
 		return false
 	}

@@ -32,16 +32,18 @@ type machineFuncs struct {
 
 func (m machineFuncs) isDurable() bool { return m.sync != nil }
 
-// applier passes committed commands to the state machine, and answers their proposers. It runs on a
-// separate goroutine.
+// applier passes committed commands to the state machine, and answers their proposers. In a Node it runs
+// on a separate goroutine.
 type applier struct {
 	machine   machineFuncs
 	sessions  *session.Table
-	report    func(event any) // posts an event to the loop
-	stopped   *atomic.Bool    // the node is stopping, so leave the rest of the task
-	ctx       context.Context // ends when the node stops, also while a snapshot is restored
-	storage   Storage         // for entries that are not in memory
-	readBytes int             // how many bytes are read at once
+	now       func() time.Duration
+	report    func(event any) // posts an event to the replica
+	stopped   atomic.Bool     // the node is stopping, so leave the rest of the task
+	ctx       context.Context // ends at the same time, for a restore
+	cancel    context.CancelFunc
+	storage   Storage // for entries that are not in memory
+	readBytes int     // how many bytes are read at once
 
 	kept    Index // see [driver]: commands up to here change only the sessions
 	reached Index // the last entry that the state machine and the sessions reflect, unless halfway is set
@@ -60,8 +62,16 @@ type applier struct {
 	steps    []sessionStep // of the session entries in the chunk
 }
 
-func newApplier(ctx context.Context, machine machineFuncs, sessions *session.Table, storage Storage, readBytes int, report func(any), stopped *atomic.Bool) *applier {
-	return &applier{ctx: ctx, machine: machine, sessions: sessions, storage: storage, readBytes: readBytes, report: report, stopped: stopped}
+func newApplier(machine machineFuncs, sessions *session.Table, storage Storage, readBytes int, now func() time.Duration, report func(any)) *applier {
+	a := &applier{machine: machine, sessions: sessions, storage: storage, readBytes: readBytes, now: now, report: report}
+	a.ctx, a.cancel = context.WithCancel(context.Background())
+	return a
+}
+
+// stop makes the applier leave the rest of its task. Any goroutine may call it.
+func (a *applier) stop() {
+	a.stopped.Store(true)
+	a.cancel()
 }
 
 const (
@@ -145,7 +155,7 @@ func (a *applier) entries(task *applyTask, first Index) (Entries, error) {
 // as many commands as there are. For any other one the chunks grow from one command to two, four
 // and so on while they are fast. So many answers are given together, and none waits for long.
 func (a *applier) feed(entries Entries) error {
-	start := time.Now()
+	start := a.now()
 	reported := start
 	for entry := range entries.All() {
 		if err := entry.checkKind(); err != nil {
@@ -162,12 +172,12 @@ func (a *applier) feed(entries Entries) error {
 		if err := a.apply(); err != nil || a.stopped.Load() {
 			return err
 		}
-		now := time.Now()
-		if now.Sub(reported) >= slowChunk { // otherwise the end of the task comes soon enough
+		now := a.now()
+		if now-reported >= slowChunk { // otherwise the end of the task comes soon enough
 			a.report(appliedUpTo{index: entry.Index})
 			reported = now
 		}
-		if took := now.Sub(start); took < slowChunk {
+		if took := now - start; took < slowChunk {
 			a.size = min(2*a.size, maxApplyCommands)
 		} else if a.machine.applyBatch == nil {
 			a.size = max(1, a.size/2)

@@ -13,8 +13,7 @@ import (
 type inbox struct {
 	maxPendingBytes int
 	maxBatchBytes   int
-	made            time.Time
-	wake            chan struct{} // holds one token while there is something new
+	scheduler       scheduler
 
 	mu     sync.Mutex // guards what follows
 	events []any
@@ -25,15 +24,8 @@ type inbox struct {
 	proposalQueue
 }
 
-func newInbox(maxPendingBytes, maxBatchBytes int) *inbox {
-	return &inbox{maxPendingBytes: maxPendingBytes, maxBatchBytes: maxBatchBytes, made: time.Now(), wake: make(chan struct{}, 1), ended: make(chan struct{})}
-}
-
-func (q *inbox) signal() {
-	select {
-	case q.wake <- struct{}{}:
-	default:
-	}
+func newInbox(maxPendingBytes, maxBatchBytes int, s scheduler) *inbox {
+	return &inbox{maxPendingBytes: maxPendingBytes, maxBatchBytes: maxBatchBytes, scheduler: s, ended: make(chan struct{})}
 }
 
 // post leaves an event for the loop. It reports false if the inbox is closed.
@@ -46,7 +38,7 @@ func (q *inbox) post(event any) bool {
 	first := len(q.events) == 1
 	q.mu.Unlock()
 	if open && first {
-		q.signal()
+		q.scheduler.wake()
 	}
 	return open
 }
@@ -66,7 +58,7 @@ func (q *inbox) ask(answer chan<- Status) bool {
 		return false
 	}
 	q.asked = append(q.asked, answer)
-	q.signal()
+	q.scheduler.wake()
 	return true
 }
 

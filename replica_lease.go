@@ -21,17 +21,9 @@ import (
 // However long the reader pauses between these steps, its answer is correct for the moment when it
 // began.
 type leaseView struct {
-	start   time.Time // start of the driver's clock; set before the first end
+	clock   scheduler // the driver's
 	end     atomic.Int64
 	applied atomic.Uint64
-}
-
-// now returns the time on the driver's clock, which stands at 0 until the first event loop begins.
-func (v *leaseView) now() time.Duration {
-	if v.start.IsZero() {
-		return 0
-	}
-	return time.Since(v.start)
 }
 
 // show publishes the lease. Only the loop calls it. An end of 0 means that there is no lease.
@@ -47,7 +39,7 @@ func (v *leaseView) show(end time.Duration, applied Index) {
 // read returns the applied index if the lease is enough to answer the read.
 func (v *leaseView) read(o ReadOptions) (Index, bool) {
 	end := time.Duration(v.end.Load())
-	if end == 0 || o.Level != ReadLinearizable || time.Since(v.start) >= end {
+	if end == 0 || o.Level != ReadLinearizable || v.clock.now() >= end {
 		return 0, false
 	}
 	index := Index(v.applied.Load())

@@ -25,8 +25,8 @@ type meters struct {
 	peerErrors map[NodeID]uint64
 }
 
-// turnMeter fills the meters from what goes into the driver and what comes out. It belongs to the
-// loop, uses the time of each turn, and does nothing for single commands.
+// turnMeter fills the meters from what goes into the driver and what comes out. It
+// uses the time of each turn, and does nothing for single commands.
 type turnMeter struct {
 	*meters
 	saving, applying, writing meter.Span
@@ -40,41 +40,37 @@ type turnMeter struct {
 	leaderSince time.Duration // when hasLeader or ledTerm last changed
 }
 
-// observe counts one turn of the loop.
-func (l *loop) observe(now time.Duration, in *dequeued, w *work) {
-	o, d := &l.turnMeter, l.driver
-	c := d.core
-	o.observeEvents(c, in.events)
-	o.observeLeader(now, c)
+// observe counts one turn.
+func (o *turnMeter) observe(now time.Duration, in *dequeued, w *work, v *view, files logFiles) {
+	o.observeEvents(v, in.events)
+	o.observeLeader(now, v)
 	for _, b := range in.batches {
-		if first := b.first.Load(); first > 0 {
-			o.stages.Append(now, b.arrived-l.inboxAge, first+uint64(len(b.proposals))-1, len(b.proposals))
+		if first := uint64(b.appended.Index); first > 0 {
+			o.stages.Append(now, b.arrived, first+uint64(len(b.proposals))-1, len(b.proposals))
 		}
 	}
-	o.stages.Advance(now, uint64(c.log.durable), uint64(c.commitIndex), uint64(d.applied))
-	o.observeWork(now, d, w)
+	o.stages.Advance(now, uint64(v.durable), uint64(v.commit), uint64(v.applied))
+	o.observeWork(now, v, w)
 	if o.sampledAt == 0 || now >= o.sampledAt+time.Second {
 		o.sampledAt = now
-		o.oldest.Store(int64(o.ages.Oldest(now, uint64(c.log.firstKept()), uint64(c.log.last()))))
-		if disk, ok := l.node.storage.(*diskStorage); ok {
-			o.segments.Store(int64(disk.log.Segments()))
-		}
+		o.oldest.Store(int64(o.ages.Oldest(now, uint64(v.first), uint64(v.last))))
+		o.segments.Store(int64(files.Segments()))
 	}
 }
 
-func (o *turnMeter) observeEvents(c *core, events []any) {
+func (o *turnMeter) observeEvents(v *view, events []any) {
 	for _, event := range events {
 		switch e := event.(type) {
 		case *readWait:
 			o.reads[min(e.options.Level, ReadLocal)].Add(uint64(max(1, 1+e.others)))
 		case answered:
 			if e.err != nil {
-				o.countError(c, e.from)
+				o.countError(v, e.from)
 			} else if chunk, ok := e.request.(*InstallSnapshot); ok {
 				o.sent.Add(uint64(len(chunk.Data)))
 			}
 		case appendLost:
-			o.countError(c, e.to)
+			o.countError(v, e.to)
 		case chunkStored:
 			o.received.Add(uint64(len(e.chunk.request.Data)))
 		}
@@ -82,7 +78,7 @@ func (o *turnMeter) observeEvents(c *core, events []any) {
 }
 
 // countError counts a failed request, and forgets nodes that are no members.
-func (o *turnMeter) countError(c *core, peer NodeID) {
+func (o *turnMeter) countError(v *view, peer NodeID) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.peerErrors == nil {
@@ -90,23 +86,23 @@ func (o *turnMeter) countError(c *core, peer NodeID) {
 	}
 	o.peerErrors[peer]++
 	maps.DeleteFunc(o.peerErrors, func(id NodeID, _ uint64) bool {
-		_, member := c.configuration.member(id)
+		_, member := v.configuration.member(id)
 		return !member
 	})
 }
 
-func (o *turnMeter) observeLeader(now time.Duration, c *core) {
+func (o *turnMeter) observeLeader(now time.Duration, v *view) {
 	switch {
-	case o.campaign == c.currentTerm && c.role == Leader:
+	case o.campaign == v.term && v.role == Leader:
 		o.won.Add(1)
-	case o.campaign > 0 && (o.campaign < c.currentTerm || c.role != Candidate):
+	case o.campaign > 0 && (o.campaign < v.term || v.role != Candidate):
 		o.lost.Add(1)
 	}
-	if o.campaign = 0; c.role == Candidate {
-		o.campaign = c.currentTerm
+	if o.campaign = 0; v.role == Candidate {
+		o.campaign = v.term
 	}
-	hasLeader := c.leader != ""
-	isNew := hasLeader && o.ledTerm != c.currentTerm
+	hasLeader := v.leader != ""
+	isNew := hasLeader && o.ledTerm != v.term
 	if hasLeader == o.hasLeader && !isNew {
 		return
 	}
@@ -114,27 +110,27 @@ func (o *turnMeter) observeLeader(now time.Duration, c *core) {
 		o.election.Time(now-o.leaderSince, 1)
 	}
 	if isNew {
-		o.ledTerm = c.currentTerm
+		o.ledTerm = v.term
 		o.leaders.Add(1)
 	}
 	o.hasLeader, o.leaderSince = hasLeader, now
 	o.stages.Reset()
 }
 
-func (o *turnMeter) observeWork(now time.Duration, d *driver, w *work) {
+func (o *turnMeter) observeWork(now time.Duration, v *view, w *work) {
 	if w.save != nil {
 		o.saving.Begin(now, &o.sync)
 		o.written.Add(uint64(w.save.Entries.Size()))
-	} else if !d.core.isWriting {
+	} else if !v.saving {
 		o.saving.End(now)
 	}
 	if job := w.snapshot; job != nil && job.backup == nil && !job.forChecksum {
 		o.writing.Begin(now, &o.snapshot)
-	} else if !d.compaction.writing {
+	} else if !v.writingSnapshot {
 		o.writing.End(now)
 	}
 	switch task := w.apply; {
-	case task == nil && d.applying:
+	case task == nil && v.applying:
 	case task == nil || task.capture != nil:
 		o.applying.End(now)
 	case task.restore != EntryID{}:

@@ -28,7 +28,7 @@ type batch struct {
 	commandBatch
 	cancelled int           // bytes of cancelled proposals
 	large     bool          // it holds one large command, and no others are added
-	arrived   time.Duration // of the first proposal, since the inbox was made
+	arrived   time.Duration // when the first proposal did
 
 	dequeued bool // the loop has it; guarded by the inbox's mu
 	// first and term show appended to callers that cancel.
@@ -128,7 +128,7 @@ func (q *inbox) reserve(size int) error {
 func (q *inbox) enqueueReserved(kind EntryKind, command []byte, c caller) error {
 	var alone *batch
 	if len(command) >= largeCommand {
-		alone = &batch{arrived: time.Since(q.made), large: true}
+		alone = &batch{arrived: q.scheduler.now(), large: true}
 		alone.body = buffer.Uncleared(wire.EntrySize(len(command)))
 		alone.add(kind, command, c)
 	}
@@ -140,7 +140,7 @@ func (q *inbox) enqueueReserved(kind EntryKind, command []byte, c caller) error 
 	if alone == nil {
 		q.add(kind, command, c)
 	} else if q.batches = append(q.batches, alone); len(q.batches) == 1 {
-		q.signal()
+		q.scheduler.wake()
 	}
 	return nil
 }
@@ -217,7 +217,7 @@ func (q *inbox) add(kind EntryKind, command []byte, c caller) {
 	b := q.batchFor(wire.EntrySize(len(command)))
 	b.add(kind, command, c)
 	if len(q.batches) == 1 && len(b.proposals) == 1 {
-		q.signal()
+		q.scheduler.wake()
 	}
 }
 
@@ -254,7 +254,7 @@ func (q *inbox) batchFor(size int) *batch {
 			room, places = 2*cap(last.body), 2*len(last.proposals)
 		}
 	}
-	b := &batch{arrived: time.Since(q.made)}
+	b := &batch{arrived: q.scheduler.now()}
 	b.body = buffer.Uncleared(max(size, min(room, q.maxBatchBytes)/size*size))
 	b.proposals = make([]proposal, 0, min(places, maxPlaces))
 	q.batches = append(q.batches, b)

@@ -70,7 +70,7 @@ func (q *inbox) enqueueRead(w *readWait) error {
 	case w.options.Level == ReadLocal || w.options.MaxStaleness > 0:
 		w.dequeued = true
 		if q.events = append(q.events, w); len(q.events) == 1 {
-			q.signal()
+			q.scheduler.wake()
 		}
 		return nil
 	case len(q.reads) >= maxReads:
@@ -84,7 +84,7 @@ func (q *inbox) enqueueRead(w *readWait) error {
 // gatherRead adds a read to those that gather. Called with mu held.
 func (q *inbox) gatherRead(w *readWait) {
 	if q.reads = append(q.reads, w); len(q.reads) == 1 {
-		q.signal()
+		q.scheduler.wake()
 	}
 }
 

@@ -155,26 +155,27 @@ func (s *sessionCommand) fields(c *codec) {
 // replies, which cannot be produced again. If all snapshots with sessions are ahead of the state
 // machine, it must restore the newest one.
 func recoverSessions(storage Storage, d *driver) (*session.Table, error) {
-	c, snapshots := d.core, storage.Snapshots()
-	table, at, err := snapshots.sessionsAt(d.applied, c.log.compacted.Index)
+	v, snapshots := d.view(), storage.Snapshots()
+	id := v.header.From
+	table, at, err := snapshots.sessionsAt(v.applied, v.first-1)
 	switch {
 	case err != nil:
-		return nil, fmt.Errorf("raft: node %s cannot find out which sessions its clients have: %w", c.settings.id, err)
-	case table == nil && c.snapshot.Index <= d.applied:
+		return nil, fmt.Errorf("raft: node %s cannot find out which sessions its clients have: %w", id, err)
+	case table == nil && v.snapshot <= v.applied:
 		missing := &CorruptError{File: snapshots.dir, Reason: "no snapshot that is whole says which sessions clients have"}
-		return nil, fmt.Errorf("raft: node %s cannot start at entry %d: %w", c.settings.id, d.applied, missing)
+		return nil, fmt.Errorf("raft: node %s cannot start at entry %d: %w", id, v.applied, missing)
 	case table == nil:
-		d.compaction.fresh = true
+		d.restoreFirst()
 		return session.New(), nil
 	}
 	const readBytes = 4 << 20
-	for at < d.applied {
-		entries, err := storage.Entries(at+1, d.applied, readBytes)
+	for at < v.applied {
+		entries, err := storage.Entries(at+1, v.applied, readBytes)
 		if err == nil {
-			err = c.log.terms.check(entries, at+1, d.applied)
+			err = v.terms.check(entries, at+1, v.applied)
 		}
 		if err != nil {
-			return nil, fmt.Errorf("raft: node %s: entries %d to %d of the log cannot be read for the sessions in them: %w", c.settings.id, at+1, d.applied, err)
+			return nil, fmt.Errorf("raft: node %s: entries %d to %d of the log cannot be read for the sessions in them: %w", id, at+1, v.applied, err)
 		}
 		for entry := range entries.All() {
 			replaySession(table, entry)

@@ -45,12 +45,12 @@ func (n *Node) propose(ctx context.Context, kind EntryKind, data []byte) (Result
 	if ctx.Err() != nil {
 		return Result{}, leftQueue(ctx)
 	}
-	if common := EntryKind(n.commonKind.Load()); kind > common {
+	if common := EntryKind(n.replica.commonKind.Load()); kind > common {
 		return Result{}, fmt.Errorf("%w: %w: an entry of kind %d, and some member understands them up to kind %d: update all members first", ErrNotAccepted, ErrUnsupported, kind, common)
 	}
 	w := n.pool.Get().(*waiter)
-	if err := n.inbox.enqueueWait(ctx, kind, data, w); err != nil {
-		n.meters.refused.Add(1)
+	if err := n.replica.inbox.enqueueWait(ctx, kind, data, w); err != nil {
+		n.replica.meters.refused.Add(1)
 		w.batch = nil // a large command was encoded even if the node has stopped since
 		n.pool.Put(w)
 		return Result{}, err
@@ -70,7 +70,7 @@ func (n *Node) propose(ctx context.Context, kind EntryKind, data []byte) (Result
 
 // cancel stops waiting for the result. If the result has already arrived, cancel returns nil.
 func (n *Node) cancel(ctx context.Context, w *waiter) error {
-	if n.inbox.cancel(w) {
+	if n.replica.inbox.cancel(w) {
 		return leftQueue(ctx)
 	}
 	select {
@@ -105,15 +105,15 @@ func (n *Node) ProposeAsync(command []byte, done func(Result, error)) {
 	}
 	n.callbacks.slowDown()
 	err := n.checkCommand(command)
-	switch leader := n.identity.Load().To; {
+	switch leader := n.replica.identity.Load().To; {
 	case err != nil:
 	case n.config.ForwardAll && leader != "" && leader != n.config.ID:
 		err = n.forwardAsync(leader, bytes.Clone(command), done)
 	default:
-		err = n.inbox.enqueue(EntryCommand, command, callback(done))
+		err = n.replica.inbox.enqueue(EntryCommand, command, callback(done))
 	}
 	if err == ErrOverloaded {
-		n.meters.refused.Add(1)
+		n.replica.meters.refused.Add(1)
 	}
 	if err != nil {
 		n.callbacks.add(func() { done(Result{}, err) })
@@ -122,7 +122,7 @@ func (n *Node) ProposeAsync(command []byte, done func(Result, error)) {
 
 func (n *Node) checkCommand(command []byte) error {
 	if len(command) > n.config.MaxCommandBytes {
-		n.meters.refused.Add(1)
+		n.replica.meters.refused.Add(1)
 		return fmt.Errorf("%w: %d bytes, MaxCommandBytes is %d", ErrTooLarge, len(command), n.config.MaxCommandBytes)
 	}
 	return nil
@@ -150,16 +150,7 @@ func (n *Node) Resolve(ctx context.Context, index Index, term Term) (committed b
 		return resolveWanted{r}
 	})
 	if !inTime {
-		n.inbox.post(resolveCancelled{r})
+		n.replica.inbox.post(resolveCancelled{r})
 	}
 	return at > 0, err
-}
-
-// end ends the wait for a proposal with an error.
-func (n *Node) end(c caller, err error) {
-	if done, ok := c.(callback); ok {
-		n.callbacks.add(func() { done(Result{}, err) })
-		return
-	}
-	c.complete(Result{}, err)
 }

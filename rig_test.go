@@ -6,7 +6,6 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -485,7 +484,7 @@ func (r *rig) apply(id NodeID) {
 		return
 	}
 	var events []any
-	a := newApplier(r.t.Context(), funcsOf(&n.machine), n.sessions, n, 100, func(event any) { events = append(events, event) }, new(atomic.Bool))
+	a := newApplier(funcsOf(&n.machine), n.sessions, n, 100, new(manualEnv).now, func(event any) { events = append(events, event) })
 	task := n.task
 	n.task = nil
 	a.accept(task)

@@ -1,7 +1,6 @@
 package raft
 
 import (
-	"cmp"
 	"context"
 	"sync/atomic"
 	"time"
@@ -56,11 +55,19 @@ func (l *loop) forgetSenders(peers map[NodeID]string) {
 	}
 }
 
+func (l *loop) closeStream(peer NodeID) { l.sender(peer).reset() }
+
+func (l *loop) closeStreams() {
+	for _, s := range l.senders {
+		s.reset()
+	}
+}
+
 func (l *loop) send(r request) {
 	s := l.sender(r.to)
 	switch m := r.message.(type) {
 	case *Heartbeat:
-		s.heartbeat(m)
+		s.heartbeat(m, r.timeout)
 	case *AppendEntries:
 		s.append(m, r.timeout)
 	default:
@@ -73,7 +80,7 @@ func (l *loop) send(r request) {
 func (s *sender) background(timeout time.Duration, f func(ctx context.Context)) context.CancelFunc {
 	ctx, cancel := context.WithTimeout(s.loop.ctx, timeout)
 	newBook := s.loop.newBook
-	s.loop.group.Go(func() {
+	s.loop.workers.Go(func() {
 		defer cancel()
 		if newBook != nil {
 			select {
@@ -86,12 +93,11 @@ func (s *sender) background(timeout time.Duration, f func(ctx context.Context)) 
 	return cancel
 }
 
-func (s *sender) post(event any) { s.loop.node.inbox.post(event) }
+func (s *sender) post(event any) { s.loop.node.replica.post(event) }
 
 // start makes the transport's call for a request without waiting, and passes the answer to done.
-// A wrapper of TCPTransport gets no shortcut, because it may override the calls.
 func (s *sender) start(message any, timeout time.Duration, done responder) {
-	if t, ok := s.loop.node.transport.(*TCPTransport); ok && t.start(s.peer, message, timeout, done) {
+	if tcp := s.loop.node.features.bareTCP; tcp != nil && tcp.start(s.peer, message, timeout, done) {
 		return
 	}
 	s.background(timeout, func(ctx context.Context) { done(callPeer(ctx, s.loop.node.transport, s.peer, message)) })
@@ -99,25 +105,25 @@ func (s *sender) start(message any, timeout time.Duration, done responder) {
 
 // ask sends a request, and posts the answer.
 func (s *sender) ask(r request) {
-	s.start(r.message, cmp.Or(r.timeout, s.loop.node.config.ElectionTimeout), func(response any, err error) {
+	s.start(r.message, r.timeout, func(response any, err error) {
 		s.post(answered{s.peer, r.term, r.message, response, err})
 	})
 }
 
-func (s *sender) heartbeat(m *Heartbeat) {
+func (s *sender) heartbeat(m *Heartbeat, timeout time.Duration) {
 	if s.heartbeats.Load() >= maxHeartbeats {
 		return
 	}
 	s.heartbeats.Add(1)
-	s.start(m, s.loop.node.config.ElectionTimeout/2, func(response any, err error) {
+	s.start(m, timeout, func(response any, err error) {
 		s.heartbeats.Add(-1)
 		s.post(answered{s.peer, m.Term, m, response, err})
 	})
 }
 
 func (s *sender) append(m *AppendEntries, timeout time.Duration) {
-	streamer, ok := s.loop.node.transport.(AppendStreamer)
-	if !ok {
+	streamer := s.loop.node.features.streamer
+	if streamer == nil {
 		s.appendByCall(m, timeout)
 		return
 	}

@@ -162,7 +162,7 @@ func (n *Node) CloseSession(ctx context.Context, id Index) error {
 func (n *Node) proposeUntilKnown(ctx context.Context, kind EntryKind, data []byte) (Result, error) {
 	var tries attempts
 	for {
-		tried := n.identity.Load().To
+		tried := n.replica.identity.Load().To
 		result, err := n.proposeOrForward(ctx, kind, data)
 		if !tries.mayRetry(ctx, err) {
 			return result, tries.outcome(ctx, err)
@@ -236,7 +236,7 @@ func (n *Node) awaitLeader(ctx context.Context, tried NodeID) bool {
 			}
 		case <-paused:
 			return true
-		case <-n.inbox.ended: // Run may return much later, for example if the disk hangs
+		case <-n.replica.inbox.ended: // Run may return much later, for example if the disk hangs
 			return false
 		}
 	}

@@ -6,7 +6,6 @@ import (
 	"math"
 	"math/rand/v2"
 	"strings"
-	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -81,9 +80,9 @@ type player struct {
 	next    Index
 }
 
-func newPlayer(t *testing.T, machine StateMachine) *player {
+func newPlayer(machine StateMachine) *player {
 	return &player{
-		applier: newApplier(t.Context(), funcsOf(machine), session.New(), nil, 0, func(any) {}, new(atomic.Bool)),
+		applier: newApplier(funcsOf(machine), session.New(), nil, 0, new(manualEnv).now, func(any) {}),
 		answers: map[Index]string{}, next: 1,
 	}
 }
@@ -110,7 +109,7 @@ func (r *player) play(t *testing.T, l *sessionLog, n int) {
 
 func playAll(t *testing.T, l *sessionLog) (*player, *journals) {
 	j := new(journals)
-	r := newPlayer(t, j)
+	r := newPlayer(j)
 	r.play(t, l, len(l.entries))
 	return r, j
 }
@@ -204,7 +203,7 @@ func TestCS3TheTableIsAFunctionOfTheLog(t *testing.T) {
 			if random.IntN(2) == 0 {
 				plain = new(journals)
 			}
-			other := newPlayer(t, plain)
+			other := newPlayer(plain)
 			for int(other.next) <= len(l.entries) {
 				other.play(t, l, 1+random.IntN(1+random.IntN(80)))
 				if random.IntN(5) == 0 {
@@ -404,7 +403,7 @@ func TestSessionsOfAStateMachineThatIsAhead(t *testing.T) {
 		return table, d, err
 	}
 	take := func(index Index) {
-		r := newPlayer(t, new(journal))
+		r := newPlayer(new(journal))
 		r.play(t, l, int(index))
 		written := storage.Snapshots().write(t.Context(), snapshotJob{SnapshotMetadata{EntryID: EntryID{index, 1}, Sessions: r.sessions.Encode()}, stateView(nil), nil, false})
 		require.NoError(t, written.err)

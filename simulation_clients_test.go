@@ -458,7 +458,7 @@ func (n *simNode) noteSessions(event any) {
 	default:
 		return
 	}
-	table := n.sessions.Encode()
+	table := n.replica.sessions.Encode()
 	if n.settings.durable {
 		table = withoutReplies(table)
 	}

@@ -456,12 +456,6 @@ type simPlace struct {
 	book    map[NodeID]string
 }
 
-// listen has a process be found at the address of its machine.
-func (n *simNode) listen() {
-	n.places[n.address] = n
-	n.book = n.driver.updateAddresses()
-}
-
 // find returns whom a request to a member gets to: at an address may be another node, or
 // nobody.
 func (n *simNode) find(id NodeID) *simNode {

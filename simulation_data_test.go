@@ -29,7 +29,7 @@ type simRepair struct {
 	damage   *simFlip // nil: Rot has left none
 	silent   bool     // its process waits for consent, without a driver
 	ticket   *ticket  // nil unless it is returning with a new disk
-	survives Index    // what the state machine had applied that outlives the damaged disk; 0: none does
+	survivor *replica // that has outlived the damaged disk; nil: none has
 }
 
 // simFlip is a bit that has changed.
@@ -96,7 +96,7 @@ func (n *simNode) asWritten(first, last Index) (Entries, error) {
 
 // scrub makes a pass, which must find nothing on a disk that has not rotted.
 func (n *simNode) scrub() error {
-	err := scrubStorage(n.storage, n.storage.snapshots, func(int) error { return nil })
+	err := n.replica.scrub(func(int) error { return nil })
 	if err != nil && n.damage == nil && !n.rotten {
 		n.judge.Accuse("no false alarms", "scrubbing on %s finds: %v", n.id, err)
 	}
@@ -161,16 +161,6 @@ func (n *simNode) judgeConsent(leader *simNode, committed Index) {
 	has := func(other *simNode) bool { return other != n && n.judge.HasWritten(other.number, uint64(committed)) }
 	if members := leader.driver.core.configuration; !n.isAgreed(members, has) {
 		n.judge.Accuse("repairs lose nothing", "%s lets %s go, and no majority of %v without it has entry %d", leader.id, n.id, members, committed)
-	}
-}
-
-// leaveDisk does what [loop.leaveDisk] does, once all waits have ended.
-func (n *simNode) leaveDisk() {
-	if task := n.machine.task; task != nil {
-		_ = n.runTask(task, n.noteSessions) // it may meet the damage too
-	}
-	if n.silent = true; !n.machine.halfway {
-		n.survives = n.machine.reached
 	}
 }
 
@@ -313,7 +303,7 @@ func (m simMachines) Diverge(i int) {
 func (m *simMachine) sum() uint64 {
 	n, h := m.node, fnv.New64a()
 	if n.divergence.node == n {
-		n.divergence.wrong[m.reached] = n.id
+		n.divergence.wrong[n.replica.applier.reached] = n.id
 	}
 	fmt.Fprint(h, m.n, m.store.Values(), n.divergence.node == n)
 	return h.Sum64()
@@ -409,11 +399,12 @@ func (m simMachines) Backup(i int) {
 	if n.driver == nil {
 		return
 	}
-	applied := n.driver.applied
+	node, applied := &Node{replica: n.replica}, n.driver.applied
 	job := &backupJob{begun: make(chan SnapshotMetadata, 1), state: backup.NewSpool(maxSpoolBytes, nil)}
 	check := func() {
 		var stream bytes.Buffer
-		if _, err := (&Node{inbox: n.inbox}).copyBackup(context.Background(), &stream, job); errors.Is(err, ErrStopped) {
+		if _, err := node.copyBackup(context.Background(), &stream, job); errors.Is(err, ErrStopped) || errors.Is(err, ErrNotLeader) || errors.Is(err, errStateReplaced) {
+			n.world.Count("backups that were interrupted")
 			return
 		}
 		if err := n.checkBackup(&stream, applied); err != nil {

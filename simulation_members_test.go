@@ -48,11 +48,10 @@ type simMembership struct {
 	since    time.Duration // when its process started, by its clock
 	told     Term          // from which on its process knows that another disk counts; 0: it does not
 
-	fingerprint [16]byte // that its snapshots have
-	seen        *core    // and its change of the configuration, of which this is known
-	change      uint64
-	noted       Index // the commit index at which it was looked at last
-	known       []sim.Configuration
+	seen   *core // the core, and its change of the configuration, of which this is known
+	change uint64
+	noted  Index // the commit index at which it was looked at last
+	known  []sim.Configuration
 }
 
 // noteMembers looks at the configurations that the node knows.

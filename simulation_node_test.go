@@ -4,17 +4,14 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"fmt"
 	"hash/fnv"
 	"maps"
 	"math/rand/v2"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/vmihailenco/msgpack/v5"
 
-	"github.com/raft/raft/internal/session"
 	"github.com/raft/raft/internal/sim"
 	"github.com/raft/raft/internal/vfs"
 	"github.com/raft/raft/internal/wal"
@@ -47,27 +44,25 @@ type simNode struct {
 
 	// The process; driver is nil if none runs.
 	life      int
+	replica   *replica
 	driver    *driver
 	storage   *diskStorage
-	inbox     *inbox
 	machine   *simMachine
-	sessions  *session.Table
 	saving    *SaveBatch
-	waiting   func() // what waits for a disk that hangs
+	waiting   func()     // what waits for a disk that hangs
+	task      *applyTask // that the applier has not begun
+	jobs      []*job     // that have not begun
 	durable   HardState
 	last      Index // on disk
-	turn      *sim.Event
+	awake     bool  // a turn is scheduled
 	alarm     *sim.Event
 	held      []sim.Held // room for what holds returns
 	looked    simEntry
-	events    []any
 	turns     int
 	peers     map[NodeID]*simPeer
 	chunk     Entries // read last, to look at
-	works     []*diskWork
-	receiver  snapshotReceiver
-	rotten    bool  // a snapshot of this machine was damaged
-	compacted Index // up to there the log was forgotten, in this process or the last
+	rotten    bool    // a snapshot of this machine was damaged
+	compacted Index   // up to there the log was forgotten, in this process or the last
 }
 
 // simPeer is a node's append stream to another.
@@ -108,88 +103,70 @@ func (n *simNode) start() {
 		n.returnSoon(n.life)
 	}
 	n.show()
-	n.wake()
 }
 
+// boot starts a replica on a storage: a new one, or the one that has outlived a damaged disk.
 func (n *simNode) boot(storage *diskStorage) error {
 	state, err := storage.Load()
 	if err != nil {
 		return err
 	}
-	isNew := state.HardState.Incarnation == 0
-	if isNew {
-		batch := bootstrap(n.id, "", n.simulation.peers, n.salts.Uint64()|1)
-		if n.joins {
-			batch = SaveBatch{HardState: &HardState{ID: n.id, Incarnation: n.salts.Uint64() | 1, Joined: true}}
-		}
-		if n.ticket != nil {
-			batch.HardState.Fingerprint = n.ticket.fingerprint
-		}
-		if err := storage.Save(batch); err != nil {
-			return err
-		}
-		if state, err = storage.Load(); err != nil {
-			return err
-		}
-	}
 	n.joins = n.joins || state.HardState.Removed && !n.mayBelong(n) // as the error advises that it ends with otherwise
-	settings := coreSettings{
-		id: n.id, address: n.address, join: n.joins,
-		fingerprint: state.HardState.Fingerprint, incarnation: state.HardState.Incarnation,
-		heartbeatInterval: simHeartbeat, electionTimeout: simElectionTimeout, diskStallLimit: 5 * simElectionTimeout,
-		maxBatchBytes: n.settings.batchBytes, maxInflightBytes: simWindow, maxInflightMessages: n.settings.window,
-		snapshotRate: n.settings.snapshotRate, chunkBytes: n.settings.chunkBytes, lease: n.settings.lease(),
+	r := n.survivor
+	if n.survivor = nil; r == nil {
+		n.machine = &simMachine{node: n, store: sim.NewStore()}
+		r = newReplica(n.replicaSettings(), n.machine.resume(), simEnv{n})
 	}
-	c, err := newCore(settings, state, n.salts.Uint64(), n.clock.Now())
-	if err != nil {
-		return err
-	}
-	n.storage, n.durable = storage, state.HardState
-	n.noteWritten()
-	n.fingerprint = state.HardState.Fingerprint
 	snapshots := storage.Snapshots()
 	snapshots.options.SyncBytes, snapshots.options.ChunkBytes = 200, 100
-	machine := &simMachine{node: n, store: sim.NewStore()}
-	d, err := startDriver(context.Background(), c, snapshots, machine.resume(), driverSettings{
-		peers: maps.Clone(n.directory), maxApplyBytes: 4 << 10, maxUnappliedBytes: n.settings.unapplied, logCacheBytes: n.settings.cacheBytes,
-		snapshotEntries: n.snapshots, snapshotBytes: 4 << 10, trailingEntries: n.trailing,
-		returnsAs: n.ticket.roleOf(c.settings.id), checksums: n.settings.checksums, compareInterval: simCompareInterval,
-	})
+	n.book, err = r.start(context.Background(), storage, n.ticket)
+	if state, _ = storage.Load(); state.HardState.Incarnation > 0 {
+		n.storage, n.durable = storage, state.HardState
+		n.noteWritten()
+	}
 	if err != nil {
 		return err
 	}
-	if list := snapshots.files.List(); len(list) > 0 && list[0].Err != nil || len(list) > 0 && Index(list[0].Index) > c.snapshot.Index {
-		n.world.Count("snapshots fallen back from")
-	}
-	n.driver, n.receiver, n.unsure = d, snapshotReceiver{store: snapshots}, false
+	n.replica, n.driver, n.unsure = r, r.driver, false
 	n.driver.verify = false // the judge looks at it, without a copy for each step
-	n.inbox = newInbox(n.settings.pending, simBatch)
-	if err := n.resumeState(machine); err != nil {
-		n.driver = nil
-		return err
+	n.chunk, n.peers = Entries{}, map[NodeID]*simPeer{}
+	n.places[n.address] = n
+	r.applier.report = func(event any) {
+		n.noteSessions(event)
+		r.post(event)
 	}
-	n.saving, n.waiting, n.chunk, n.events = nil, nil, Entries{}, nil
-	n.peers = map[NodeID]*simPeer{}
-	n.listen()
+	r.serve()
+	n.countStart()
 	return nil
 }
 
-// resumeState gives the process its state machine and sessions, unless these have outlived a damaged disk.
-func (n *simNode) resumeState(fresh *simMachine) (err error) {
-	if n.survives > 0 {
-		n.driver.resumeAt(n.survives)
-		n.machine.survived, n.survives = n.survives, 0
+func (n *simNode) replicaSettings() replicaSettings {
+	return replicaSettings{
+		core: coreSettings{
+			id: n.id, address: n.address, join: n.joins,
+			heartbeatInterval: simHeartbeat, electionTimeout: simElectionTimeout, diskStallLimit: 5 * simElectionTimeout,
+			maxBatchBytes: n.settings.batchBytes, maxInflightBytes: simWindow, maxInflightMessages: n.settings.window,
+			snapshotRate: n.settings.snapshotRate, chunkBytes: n.settings.chunkBytes, lease: n.settings.lease(),
+		},
+		driver: driverSettings{
+			peers: maps.Clone(n.directory), maxApplyBytes: 4 << 10, maxUnappliedBytes: n.settings.unapplied, logCacheBytes: n.settings.cacheBytes,
+			snapshotEntries: n.snapshots, snapshotBytes: 4 << 10, trailingEntries: n.trailing,
+			checksums: n.settings.checksums, compareInterval: simCompareInterval,
+		},
+		founders: n.simulation.peers, maxPendingBytes: n.settings.pending, maxBatchBytes: simBatch,
+	}
+}
+
+// countStart counts what is special about the start of a process.
+func (n *simNode) countStart() {
+	if list := n.storage.snapshots.files.List(); len(list) > 0 && (list[0].Err != nil || Index(list[0].Index) > n.driver.core.snapshot.Index) {
+		n.world.Count("snapshots fallen back from")
+	}
+	if n.replica.survived > 0 {
 		n.world.Count("state machines that outlived their log")
-		return nil
-	}
-	n.machine, n.sessions = fresh, session.New()
-	if n.settings.durable {
-		n.sessions, err = recoverSessions(n.storage, n.driver)
-	}
-	if n.machine.reached = n.driver.reached(); n.driver.kept > 0 {
+	} else if n.driver.kept > 0 {
 		n.world.Count("durable states ahead of a new log")
 	}
-	return err
 }
 
 // end ends the process: nothing that it had begun comes to it any more.
@@ -200,7 +177,8 @@ func (n *simNode) end() {
 	for _, p := range n.peers {
 		p.stream.Close()
 	}
-	n.driver, n.storage, n.saving, n.waiting, n.turn, n.alarm, n.works = nil, nil, nil, nil, nil, nil, nil
+	n.replica, n.driver, n.storage, n.alarm, n.awake = nil, nil, nil, nil, false
+	n.saving, n.waiting, n.task, n.jobs = nil, nil, nil, nil
 	n.show()
 }
 
@@ -210,7 +188,7 @@ func (n *simNode) kill() { n.crash(vfs.CrashKill, 0) }
 // crash ends the process, and the machine too unless the mode is CrashKill. A
 // write under way gets as far as it happens to.
 func (n *simNode) crash(mode vfs.CrashMode, seed uint64) {
-	n.silent, n.survives = false, 0
+	n.silent, n.survivor = false, nil
 	n.unsure = n.unsure || n.driver != nil && n.saving != nil
 	if n.driver != nil && n.saving != nil && n.random.IntN(4) > 0 {
 		n.disk.FailAfter(n.disk.Operations() + 2 + int(n.random.ExpFloat64())) // mostly before the sync
@@ -257,12 +235,10 @@ func (n *simNode) countLoss(before *vfs.Memory) {
 	}
 }
 
-// fail ends the process by itself, with a cause: who waits is told. A disk that
-// fails or has rotted, and to be no member any more, are the only good ones: a node that lacks what
-// it should have, or is sent what must not be, has found out that another promise was
-// broken.
-func (n *simNode) fail(cause error, w work) {
-	repairs := isDamage(cause) && n.damage != nil && !errors.Is(cause, errOlderCopy)
+// fail ends the process after a turn has failed. The only good causes are a disk that fails or has
+// rotted, and a removal. Any other means that the node has found a broken promise.
+func (n *simNode) fail(cause error) {
+	repairs := n.replica.state == stateBetweenDisks && !errors.Is(cause, errOlderCopy)
 	switch {
 	case repairs:
 	case errors.Is(cause, ErrRemoved):
@@ -277,43 +253,30 @@ func (n *simNode) fail(cause error, w work) {
 	}
 	n.world.Note(sim.Line{Kind: "stop", Node: n.number, Peer: -1, Text: cause.Error()})
 	n.world.Count("nodes that stopped by themselves")
-	left := n.inbox.close(stoppedBy(n.id, cause))
-	for _, event := range left.events {
-		if w, ok := event.(*readWait); ok {
-			w.done(0, stoppedBy(n.id, cause))
-		}
+	r := n.replica
+	if n.silent = repairs; n.release() && repairs {
+		n.survivor = r
 	}
-	for _, b := range left.batches {
-		for _, p := range b.proposals {
-			p.caller.complete(Result{}, stoppedBy(n.id, cause))
-		}
+	if n.over && errors.Is(cause, vfs.ErrIO) { // it hears only now of a write that failed before
+		n.world.After(simElectionTimeout/10, n.start)
 	}
-	d := n.driver
-	d.work.failed, d.work.outcomes = w.failed, w.outcomes
-	d.failFrom(0, cause)
-	d.endMembershipWaits(stoppedBy(n.id, cause))
-	d.endReads(stoppedBy(n.id, cause))
-	for _, o := range d.work.outcomes {
-		o.done(o.index, o.err)
+}
+
+// release lets the work that was handed out come to its end, but for a write, and closes the storage.
+// It returns what [replica.release] does.
+func (n *simNode) release() bool {
+	if n.task != nil {
+		n.runTask()
 	}
-	for _, task := range []*applyTask{w.apply, n.machine.task} {
-		if task != nil {
-			for _, waits := range claimWaiting(&task.waiting, task.last) {
-				d.work.failed = append(d.work.failed, failedRun{waits, cause})
-			}
-		}
+	for len(n.jobs) > 0 {
+		n.runJob(n.jobs[0])
 	}
-	failAll(d.work.failed, endAtOnce)
-	if repairs {
-		n.leaveDisk()
-	}
+	isIntact := n.replica.release()
 	_ = n.storage.Close()
 	n.keepState(false)
 	n.disk = n.disk.CrashClone(vfs.CrashKill, 0)
 	n.end()
-	if n.over && errors.Is(cause, vfs.ErrIO) { // it hears only now of a write that failed before
-		n.world.After(simElectionTimeout/10, n.start)
-	}
+	return isIntact
 }
 
 // heal ends what faults did to the machine.
@@ -348,8 +311,8 @@ func (n *simNode) hang(hung bool) {
 
 // post leaves an event for the process.
 func (n *simNode) post(event any) {
-	if n.driver != nil && n.inbox.post(event) {
-		n.wake()
+	if n.driver != nil {
+		n.replica.post(event)
 	}
 }
 
@@ -362,15 +325,13 @@ func (n *simNode) postIn(life int, event any) {
 
 // wake has the loop turn, a moment later: what comes meanwhile is taken along.
 func (n *simNode) wake() {
-	if n.driver == nil || n.frozen || n.turn != nil {
+	if n.driver == nil || n.frozen || n.awake {
 		return
 	}
-	life := n.life
-	n.turn = n.world.After(time.Duration(n.random.Int64N(int64(200*time.Microsecond))), func() {
-		if n.life == life && n.driver != nil {
-			n.turn = nil
-			n.serve()
-		}
+	n.awake = true
+	n.later(n.takes(200*time.Microsecond), func() {
+		n.awake = false
+		n.serve()
 	})
 }
 
@@ -379,18 +340,16 @@ func (n *simNode) serve() {
 	if n.frozen {
 		return // who thaws it wakes it
 	}
-	in := n.inbox.dequeue(n.events, n.driver.proposalRoom(), n.driver.wantsReads())
 	compared, members := n.driver.comparison.result, n.driver.core.configuration
-	w := in.advance(n.driver, n.clock.Now())
+	n.replica.settings.core.repairs = n.damage != nil // only rot is repaired here
+	alarm, err := n.replica.turn()
 	n.judgeComparison(compared, members)
-	clear(in.events)
-	n.events = in.events
 	if n.turns++; n.turns%50 == 0 { // it looks at the whole log
 		n.driver.core.checkInvariants()
 	}
 	n.driver.checkWaiting()
-	n.carryOut(w)
-	if n.driver == nil {
+	if err != nil {
+		n.fail(err)
 		return
 	}
 	if n.foundsAgain() {
@@ -400,51 +359,10 @@ func (n *simNode) serve() {
 	}
 	n.observe()
 	n.show()
-	if in.hasMoreFor(n.driver) {
-		n.wake()
-	}
 	if n.alarm == nil {
 		n.alarm = n.world.After(0, n.wake)
 	}
-	n.alarm.Reset(n.clock.Until(n.driver.core.deadline()))
-}
-
-func (n *simNode) carryOut(w work) {
-	for _, note := range w.notes {
-		n.world.Count(note.action)
-		n.world.Note(sim.Line{Kind: note.action, Node: n.number, Peer: n.numberOf(note.peer), Text: n.name + note.fact})
-	}
-	if w.failure != nil {
-		n.reply(w.replies)
-		n.fail(w.failure, w)
-		return
-	}
-	if joined := n.driver.core.settings.fingerprint; joined != n.fingerprint {
-		n.fingerprint = joined
-		n.storage.Snapshots().join(joined)
-	}
-	if w.peers != nil {
-		n.book = w.peers
-	}
-	for _, id := range w.resets {
-		n.reset(id)
-	}
-	for _, r := range w.requests {
-		n.checkRequest(r)
-		n.send(r)
-	}
-	if w.save != nil {
-		n.save(w.save)
-	}
-	n.reply(w.replies)
-	n.carryOutSnapshots(w)
-	for _, r := range w.reads {
-		n.read(r)
-	}
-	if w.apply != nil {
-		n.apply(w.apply)
-	}
-	failAll(w.failed, endAtOnce)
+	n.alarm.Reset(n.clock.Until(alarm))
 }
 
 func (n *simNode) numberOf(id NodeID) int {
@@ -454,39 +372,6 @@ func (n *simNode) numberOf(id NodeID) int {
 	return int(id[0] - 'a')
 }
 
-func (n *simNode) reply(replies []reply) {
-	for _, r := range replies {
-		if err, ok := r.response.(error); ok {
-			r.respond(nil, err)
-		} else {
-			r.respond(r.response, nil)
-		}
-	}
-}
-
-// save writes a batch, which takes a while.
-func (n *simNode) save(batch *SaveBatch) {
-	n.saving = batch
-	life := n.life
-	takes := time.Duration(n.random.Int64N(int64(2*time.Millisecond))) + time.Duration(n.slowDisk*float64(n.random.Int64N(int64(2*time.Second))))
-	n.world.After(takes, func() {
-		if n.life != life || n.driver == nil {
-			return
-		}
-		if happen := n.inWrite; happen != nil {
-			n.inWrite = nil
-			happen()
-			return
-		}
-		if n.hung {
-			n.world.Count("writes that hung")
-			n.waiting = n.written
-			return
-		}
-		n.written()
-	})
-}
-
 func (n *simNode) written() {
 	batch := *n.saving
 	n.saving = nil
@@ -494,7 +379,7 @@ func (n *simNode) written() {
 		batch = SaveBatch{}
 	}
 	if err := n.storage.Save(batch); err != nil {
-		n.post(failed{fmt.Errorf("raft: node %s cannot write to its storage: %w", n.id, err)})
+		n.replica.saved(err)
 		return
 	}
 	if batch.HardState != nil {
@@ -507,7 +392,7 @@ func (n *simNode) written() {
 	if n.isLeftAlone(batch) {
 		n.restartAlone()
 	}
-	n.post(written{})
+	n.replica.saved(nil)
 }
 
 // noteWritten shows the judge what the disk holds.
@@ -522,47 +407,6 @@ func (n *simNode) ballot() sim.Ballot {
 	return sim.Ballot{Term: uint64(n.durable.Term), Vote: markOf(n.durable.VotedFor)}
 }
 
-// read reads entries for a follower, which takes a while.
-func (n *simNode) read(r read) {
-	n.world.Count("reads for followers")
-	life := n.life
-	n.world.After(time.Duration(n.random.Int64N(int64(5*time.Millisecond))), func() {
-		if n.life == life && n.driver != nil {
-			entries, err := n.storage.Entries(r.first, r.last, r.maxBytes)
-			n.post(entriesRead{r, entries, err})
-		}
-	})
-}
-
-// apply has the applier work on a task, which takes a while.
-func (n *simNode) apply(task *applyTask) {
-	life := n.life
-	n.machine.task = task
-	takes := time.Duration(n.random.Int64N(int64(time.Millisecond))) + time.Duration(n.slowApply*float64(n.random.Int64N(int64(3*time.Second))))
-	n.world.After(takes, func() {
-		if n.life != life || n.driver == nil {
-			return
-		}
-		report := func(event any) {
-			n.noteSessions(event)
-			n.postIn(life, event)
-		}
-		if err := n.runTask(task, report); err != nil {
-			n.post(failed{err})
-		}
-	})
-}
-
-func (n *simNode) runTask(task *applyTask, report func(any)) error {
-	m := n.machine
-	a := newApplier(context.Background(), funcsOf(m.withChecksums()), n.sessions, n.storage, 4<<10, report, &m.stopped)
-	m.task, a.kept, a.reached = nil, n.driver.kept, m.reached
-	a.accept(task)
-	err := a.run(task)
-	m.reached, m.halfway = a.reached, a.halfway
-	return err
-}
-
 // observe shows the judge what has become of the node.
 func (n *simNode) observe() {
 	c := n.driver.core
@@ -570,7 +414,7 @@ func (n *simNode) observe() {
 	n.noteMembers()
 	n.judge.Observe(sim.Observation{
 		Node: n.number, Life: n.life, Term: uint64(c.currentTerm), Vote: markOf(c.votedFor), Leads: c.role == Leader,
-		OnDisk: n.ballot(), Survived: uint64(n.machine.survived),
+		OnDisk: n.ballot(), Survived: uint64(n.replica.survived),
 		Commit: uint64(c.commitIndex), Applied: uint64(n.driver.applied), First: uint64(c.log.firstKept()), Last: uint64(c.log.last()),
 		Forgotten: uint64(c.log.compacted.Term),
 		Held:      n.holds(), Entry: n.entry,
@@ -592,11 +436,11 @@ func (n *simNode) holds() []sim.Held {
 		}
 	}
 	held := append(n.held[:0], []sim.Held{
-		{What: "commands in the queue", Bytes: n.inbox.pending, Most: n.settings.pending},
+		{What: "commands in the queue", Bytes: n.replica.inbox.pending, Most: n.settings.pending},
 		{What: "commands that are not applied", Bytes: n.driver.unfinishedBytes, Most: n.settings.unapplied + min(batch, n.settings.pending)},
 		{What: "entries that are on its disk", Bytes: cached, Most: most},
 		{What: "configurations that are over", Bytes: n.outdated(), Most: 100},
-		{What: "replies in sessions", Bytes: int(n.sessions.ReplyBytes()), Most: n.settings.sessionBytes},
+		{What: "replies in sessions", Bytes: int(n.replica.sessions.ReplyBytes()), Most: n.settings.sessionBytes},
 	}...)
 	for _, p := range n.driver.core.peers {
 		held = append(held, sim.Held{What: "entries under way", Bytes: p.bytes, Most: simWindow + n.settings.batchBytes})
@@ -694,17 +538,11 @@ var errSimTimeout = errors.New("no answer in time")
 
 // simMachine is the state machine of a process.
 type simMachine struct {
-	node    *simNode
-	store   *sim.Store
-	n       int
-	index   Index    // of the last command
-	recent  []string // commands
-	task    *applyTask
-	stopped atomic.Bool
-
-	reached  Index // see [applier]
-	halfway  bool
-	survived Index // what it had applied at the last repair
+	node   *simNode
+	store  *sim.Store
+	n      int
+	index  Index    // of the last command
+	recent []string // commands
 }
 
 func (m *simMachine) Apply([]byte) ([]byte, error) { panic("not called: it takes batches") }
@@ -737,19 +575,19 @@ func (m *simMachine) Sync() (Index, error) {
 	return m.index, err
 }
 
-// resume has a machine that keeps its own state go on with that, and returns it; nil: it
-// keeps none.
+// resume returns the functions that the machine has in this life. If it keeps its own state, it goes
+// on with that.
 func (m *simMachine) resume() machineFuncs {
+	funcs := funcsOf(m.withChecksums())
 	if !m.node.settings.durable {
-		return machineFuncs{}
-	}
-	if kept := m.node.kept; kept != nil {
+		funcs.appliedIndex, funcs.sync = nil, nil
+	} else if kept := m.node.kept; kept != nil {
 		if err := m.Restore(kept); err != nil {
 			panic(err)
 		}
 		m.node.world.Count("state machines that went on")
 	}
-	return funcsOf(m)
+	return funcs
 }
 
 // keepState has the state outlive a process that ends. A power cut may take what was not

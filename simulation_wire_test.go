@@ -43,15 +43,15 @@ func decoded[M any, P interface {
 func (n *simNode) send(r request) {
 	switch m := r.message.(type) {
 	case *VoteRequest:
-		ask[VoteRequest, VoteResponse](n, r, simElectionTimeout)
+		ask[VoteRequest, VoteResponse](n, r)
 	case *Heartbeat:
-		ask[Heartbeat, HeartbeatResponse](n, r, simElectionTimeout/2)
+		ask[Heartbeat, HeartbeatResponse](n, r)
 	case *TimeoutNow:
-		ask[TimeoutNow, TimeoutNowResponse](n, r, simElectionTimeout)
+		ask[TimeoutNow, TimeoutNowResponse](n, r)
 	case *ForwardRequest:
-		ask[ForwardRequest, ForwardResponse](n, r, r.timeout)
+		ask[ForwardRequest, ForwardResponse](n, r)
 	case *InstallSnapshot:
-		ask[InstallSnapshot, SnapshotResponse](n, r, r.timeout)
+		ask[InstallSnapshot, SnapshotResponse](n, r)
 	case *AppendEntries:
 		n.stream(r.to, m)
 	default:
@@ -67,8 +67,8 @@ func ask[Request, Response any, Q interface {
 }, A interface {
 	*Response
 	encoding.BinaryUnmarshaler
-}](n *simNode, r request, patience time.Duration) {
-	n.call(n.find(r.to), r.message.(encoding.BinaryAppender), patience,
+}](n *simNode, r request) {
+	n.call(n.find(r.to), r.message.(encoding.BinaryAppender), r.timeout,
 		func(b []byte, respond responder) any { return arrived{Q(decoded[Request, Q](b)), respond} },
 		func(b []byte, err error) any {
 			answer := answered{from: r.to, term: r.term, request: r.message, err: err}
@@ -264,11 +264,9 @@ func (m simMachines) unlessOver(by float64) float64 {
 
 // enqueue leaves an entry with the node, and calls back when its outcome is known.
 func (n *simNode) enqueue(kind EntryKind, data []byte, done func(Result, error)) {
-	if err := n.inbox.enqueue(kind, data, callback(done)); err != nil {
+	if err := n.replica.inbox.enqueue(kind, data, callback(done)); err != nil {
 		done(Result{}, err)
-		return
 	}
-	n.wake()
 }
 
 // propose leaves a client's command with the node, which may send it on to its leader,
@@ -358,84 +356,6 @@ func (n *simNode) conclude(op *sim.Operation, result Result, err error) {
 }
 
 // What is done for snapshots in a simulation.
-
-// diskWork is work on a node's disk that takes a while. A crash cuts it short.
-type diskWork struct{ do func() any }
-
-// onDisk has something done on the disk, after a while, and posts its result.
-func (n *simNode) onDisk(takes time.Duration, do func() any) {
-	life, w := n.life, &diskWork{do}
-	n.works = append(n.works, w)
-	n.world.After(takes, func() {
-		if n.life == life && n.driver != nil {
-			n.works = slices.DeleteFunc(n.works, func(other *diskWork) bool { return other == w })
-			n.post(w.do())
-		}
-	})
-}
-
-// cutShort lets the work on the disk get as far as it happens to.
-func (n *simNode) cutShort() {
-	for _, w := range n.works {
-		if n.random.IntN(2) == 0 {
-			n.disk.FailAfter(n.disk.Operations() + 1 + n.random.IntN(12))
-			w.do() // nobody hears of it
-			n.world.Count("snapshots cut short")
-			return
-		}
-	}
-}
-
-func (n *simNode) carryOutSnapshots(w work) {
-	snapshots := n.storage.Snapshots()
-	if job := w.snapshot; job != nil {
-		n.onDisk(n.takes(20*time.Millisecond), func() any {
-			written := snapshots.write(context.Background(), *job)
-			if job.forChecksum || job.backup != nil {
-				return written
-			}
-			n.count(written.err, "snapshots taken", "snapshots that could not be taken")
-			if covers := job.metadata.Configuration; written.err == nil {
-				if of, err := decodeConfiguration(covers.Index, covers.Data); err != nil || of.isJoint() {
-					n.count(err, "snapshots in a joint phase", "snapshots without members")
-				}
-			}
-			return written
-		})
-	}
-	for _, peer := range w.closes {
-		closeSent(snapshots, peer)
-	}
-	for _, r := range w.snapshotReads {
-		n.onDisk(n.takes(2*time.Millisecond), func() any { return snapshots.read(context.Background(), r) })
-	}
-	if w.needless > 0 {
-		_ = n.receiver.giveUp(w.needless) // a disk that is broken keeps it
-	}
-	for _, chunk := range w.chunks {
-		n.onDisk(n.takes(2*time.Millisecond), func() any { return n.store(chunk) })
-	}
-	for _, o := range w.outcomes {
-		o.done(o.index, o.err)
-	}
-}
-
-func (n *simNode) store(chunk snapshotChunk) any {
-	begins := n.receiver.file == nil
-	stored := n.receiver.take(chunk)
-	n.count(stored.err, "chunks stored", "chunks that could not be stored")
-	fresh := uint64(0) // what a file that is new would have
-	if chunk.request.Offset == 0 {
-		fresh = uint64(len(chunk.request.Data))
-	}
-	if begins && stored.err == nil && stored.complete == nil && stored.next > fresh {
-		n.world.Count("transfers resumed")
-	}
-	if stored.complete == nil && !n.over && n.random.IntN(20) == 0 {
-		n.failSoon()
-	}
-	return stored
-}
 
 // failSoon ends the process when that hurts most, and has it come back.
 func (n *simNode) failSoon() {

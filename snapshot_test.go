@@ -1,8 +1,6 @@
 package raft
 
 import (
-	"errors"
-	"fmt"
 	"math"
 	"slices"
 	"strings"
@@ -531,28 +529,6 @@ func TestEntriesAppliedBesideASnapshotCount(t *testing.T) {
 	r.node("b").snapshots.slow = false
 	r.settle()
 	require.Equal(t, r.node("b").driver.applied, r.core("b").snapshot.Index, "the second one, and nobody proposes any more")
-}
-
-// More chunks than can be stored at a time are refused, and those that wait when the
-// node stops are answered.
-func TestChunksThatWaitAreBounded(t *testing.T) {
-	l := newStoppedLoop(t)
-	answered := make([]error, maxChunks+2)
-	w := work{}
-	for i := range answered {
-		w.chunks = append(w.chunks, snapshotChunk{&InstallSnapshot{}, func(_ any, err error) { answered[i] = err }})
-	}
-	l.carryOutSnapshots(w)
-	for i, err := range answered {
-		require.Equal(t, i >= maxChunks, err != nil, "chunk %d", i)
-	}
-	require.ErrorContains(t, answered[maxChunks], fmt.Sprintf("has %d chunks of snapshots to store already", maxChunks))
-	l.group.Go(l.receive)
-	require.True(t, l.node.inbox.post(chunkStored{chunk: snapshotChunk{&InstallSnapshot{}, func(_ any, err error) { answered[maxChunks] = err }}}))
-	l.shutDown(errors.New("the disk is gone"))
-	for i, err := range answered[:maxChunks+1] {
-		require.ErrorIs(t, err, ErrStopped, "chunk %d", i)
-	}
 }
 
 // Entries 1 to 4 have the terms 1, 2, 3 and 3, and are committed. The first two are compacted.

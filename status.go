@@ -206,11 +206,11 @@ func (n *Node) Status() Status {
 	serving := n.serving
 	n.mu.Unlock()
 	var s Status
-	if answer := make(chan Status, 1); serving && n.inbox.ask(answer) {
+	if answer := make(chan Status, 1); serving && n.replica.inbox.ask(answer) {
 		s = <-answer
 		s.addReason(CauseNotAdmitted, n.joining.reason())
 	} else {
-		s = n.lastStatus()
+		s = n.replica.lastStatus()
 	}
 	s = s.clone()
 	s.Backup, s.Repairs = n.backup.Load().status(), n.repairs.Load()
@@ -224,13 +224,6 @@ func (n *Node) Status() Status {
 		}
 	}
 	return s
-}
-
-// lastStatus returns the status of a node without an event loop.
-func (n *Node) lastStatus() Status {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.last
 }
 
 // MemberStatus is the status of one member, or why it is not known.
@@ -289,7 +282,7 @@ func (n *Node) ClusterStatus(ctx context.Context) []MemberStatus {
 }
 
 func (n *Node) statusOf(ctx context.Context, id NodeID) (s Status, err error) {
-	header := *n.identity.Load()
+	header := *n.replica.identity.Load()
 	if header.To, header.Disk = id, 0; header.From == "" {
 		return s, stoppedBy(n.config.ID, errRepairing)
 	}

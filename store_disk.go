@@ -40,13 +40,28 @@ func openDiskStorage(fs vfs.FS, dir string, options wal.Options) (*diskStorage, 
 // Snapshots returns the store in the data directory.
 func (s *diskStorage) Snapshots() *SnapshotStore { return s.snapshots }
 
-// shortageOf returns the system's error while a write waits for a file descriptor, and otherwise nil.
-func shortageOf(storage Storage) error {
-	if disk, ok := storage.(*diskStorage); ok {
-		return disk.log.Shortage()
-	}
-	return nil
+// logFiles is what the log in a data directory offers beyond [Storage].
+type logFiles interface {
+	Shortage() error // the system's error while a write waits for a file descriptor
+	Hurry()          // ends that wait
+	Segments() int
+	Scrub(vfs.Pace) error
 }
+
+// filesOf returns the files of a storage's log. Only a data directory has any.
+func filesOf(storage Storage) logFiles {
+	if disk, ok := storage.(*diskStorage); ok {
+		return disk.log
+	}
+	return noFiles{}
+}
+
+type noFiles struct{}
+
+func (noFiles) Shortage() error      { return nil }
+func (noFiles) Hurry()               {}
+func (noFiles) Segments() int        { return 0 }
+func (noFiles) Scrub(vfs.Pace) error { return nil }
 
 // diskError converts an error of internal/wal to the error that users know.
 func diskError(err error) error {

@@ -175,11 +175,7 @@ func (s *SnapshotStore) write(ctx context.Context, job snapshotJob) (e snapshotW
 		return e
 	}
 	if job.backup != nil {
-		job.backup.begin(job.metadata)
-		defer context.AfterFunc(ctx, func() { job.backup.abort(viewEnded(ctx)) })()
-		if e.err = job.writeTo(ctx, job.backup); e.err != nil && ctx.Err() != nil {
-			e.err = viewEnded(ctx) // whichever of the two is first
-		}
+		e.err = job.copyToBackup(ctx)
 		return e
 	}
 	w, err := s.create(job.metadata)
@@ -202,10 +198,26 @@ func (s *SnapshotStore) write(ctx context.Context, job snapshotJob) (e snapshotW
 	return e
 }
 
+// copyToBackup is writeTo for a backup.
+func (j snapshotJob) copyToBackup(ctx context.Context) error {
+	if ctx.Err() != nil { // AfterFunc would start a goroutine, which a simulation cannot repeat
+		return errors.Join(viewEnded(ctx), j.close())
+	}
+	j.backup.begin(j.metadata)
+	defer context.AfterFunc(ctx, func() { j.backup.abort(viewEnded(ctx)) })()
+	err := j.writeTo(ctx, j.backup)
+	if err != nil && ctx.Err() != nil {
+		return viewEnded(ctx) // whichever of the two is first
+	}
+	return err
+}
+
+var errStateReplaced = errors.New("a leader's snapshot has replaced the state meanwhile: try again")
+
 // viewEnded says why a view for a backup had to end.
 func viewEnded(ctx context.Context) error {
 	if errors.Is(context.Cause(ctx), snapshot.ErrNotNewer) {
-		return errors.New("a leader's snapshot has replaced the state meanwhile: try again")
+		return errStateReplaced
 	}
 	return errNodeStopped
 }

@@ -98,6 +98,20 @@ type AppendStream interface {
 	Close()
 }
 
+// transportFeatures is what a transport offers beyond [Transport]. A field is nil if it lacks that.
+type transportFeatures struct {
+	streamer AppendStreamer
+	tcp      *TCPTransport // that it is, or embeds
+	bareTCP  *TCPTransport // that it is; a wrapper may override the calls
+}
+
+func featuresOf(t Transport) (f transportFeatures) {
+	f.streamer, _ = t.(AppendStreamer)
+	f.bareTCP, _ = t.(*TCPTransport)
+	f.tcp = tcpIn(t)
+	return f
+}
+
 // callPeer makes the call that matches the type of a request.
 func callPeer(ctx context.Context, t Transport, peer NodeID, request any) (any, error) {
 	switch r := request.(type) {
@@ -187,9 +201,7 @@ func (n *Node) HandleTimeoutNow(ctx context.Context, request *TimeoutNow) (*Time
 
 // begin posts a request to the loop, which answers it later through respond.
 func (n *Node) begin(request peerRequest, respond responder) {
-	if !n.inbox.post(arrived{request, respond}) {
-		respond(nil, stoppedBy(n.config.ID, nil))
-	}
+	n.replica.post(arrived{request, respond})
 }
 
 // await posts a request to the loop and waits for the answer.

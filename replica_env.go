@@ -1,0 +1,60 @@
+package raft
+
+import "time"
+
+// env is all that a [replica] knows of the world. A Node implements it with goroutines, and a
+// simulation with a seeded scheduler. No method blocks, and none turns the replica. Results come back
+// as events, through [replica.post].
+type env interface {
+	scheduler
+	random() uint64 // odd, so that it can name a disk
+
+	// updatePeers replaces the addresses of other nodes, before the requests that follow.
+	updatePeers(addresses map[NodeID]string)
+	// send sends a request, and posts answered. For entries it may post appendLost or appendUnsent.
+	send(request)
+	// closeStream gives up the entries that are on their way to a peer, and closeStreams those to all.
+	closeStream(peer NodeID)
+	closeStreams()
+	// watchLeader posts leaderGone if it finds that the process of a leader has ended. It replaces the
+	// watch before. A term of 0 only ends that.
+	watchLeader(term Term, leader NodeID, disk uint64)
+
+	// save makes a batch durable, and then calls [replica.saved]. One is under way at a time.
+	save(*SaveBatch)
+	// apply calls [replica.apply]. One task is under way at a time.
+	apply(*applyTask)
+	// run does a job, and posts its result. Any goroutine may call it.
+	run(job)
+
+	// note logs a line. shortage is why the disk does not answer, if that is known.
+	note(n note, shortage error)
+	// warn logs a failure that the replica can live with. Any goroutine may call it.
+	warn(action string, err error)
+	showLeadership(Leadership)
+	// callBack passes an error to a callback, which must not hold up the turn.
+	callBack(done callback, err error)
+}
+
+// scheduler is the part of an [env] that any goroutine may use.
+type scheduler interface {
+	now() time.Duration // on a monotonic clock
+	wake()              // has the replica turn soon
+}
+
+// job is work that may block, other than saving and applying. Jobs run in any order, or at once.
+type job struct {
+	kind jobKind
+	do   func() (result any) // returns an event, or nil
+}
+
+type jobKind uint8
+
+const (
+	jobRead      jobKind = iota // reads entries, or a chunk of a snapshot, for a follower
+	jobWriteView                // writes a snapshot or a backup, or computes a checksum
+	jobReceive                  // stores a chunk of a snapshot, or removes a partial one
+	jobCloseFile                // may free the space of a snapshot
+	jobCloseView                // also comes between two disks, and after the stop
+	jobAnswer                   // calls proposers in place of an applier whose goroutine has exited
+)
