@@ -12,9 +12,8 @@ import (
 	"github.com/raft/raft/internal/vfs"
 )
 
-// The whole of a node but its goroutines, sockets and kernel, plugged into a
-// simulated world: driver and core, the inbox with its batches, the storage in
-// files on a disk that crashes, the applier, and the bytes of all messages.
+// Replicas in a simulated world: all of a node but its goroutines, sockets and kernel. Their storage
+// is in files on a disk that crashes, and their messages travel as bytes.
 
 // simulation is one life of a cluster in a world of its own.
 type simulation struct {

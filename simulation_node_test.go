@@ -262,9 +262,21 @@ func (n *simNode) fail(cause error) {
 	}
 }
 
-// release lets the work that was handed out come to its end, but for a write, and closes the storage.
-// It returns what [replica.release] does.
+// stop ends the process as the end of Run's context does.
+func (n *simNode) stop() {
+	n.world.Note(sim.Line{Kind: "stop", Node: n.number, Peer: -1})
+	n.world.Count("nodes that were stopped")
+	n.reportGone("leaders that were seen to end")
+	n.replica.stop(nil)
+	n.release()
+}
+
+// release finishes the work that was handed out, and closes the storage. It returns what
+// [replica.release] does.
 func (n *simNode) release() bool {
+	if n.saving != nil {
+		n.written()
+	}
 	if n.task != nil {
 		n.runTask()
 	}

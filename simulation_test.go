@@ -88,7 +88,7 @@ var simulated = []string{
 	"give up on leader", "leaders that were seen to end", "living leaders that were taken for gone",
 	"replace entries", "reject entries", "probe follower", "step down",
 	"crashes", "starts", "power cut, lose", "power cut, keep", "power cut, tear", "power cut, scatter", "writes cut short", "writes lost",
-	"suffixes truncated", "reads for followers", "nodes that stopped by themselves", "writes that hung",
+	"suffixes truncated", "reads for followers", "nodes that stopped by themselves", "nodes that were stopped", "writes that hung", "wait for a leader again",
 	"messages cut off", "messages lost", "messages doubled", "streams broken",
 	"operations done", "operations refused", "operations unknown", "operations tried again", "nodes kept away",
 	"snapshots taken", "snapshots on demand", "snapshots restored", "send snapshot", "snapshot arrived", "install snapshot",

@@ -207,9 +207,14 @@ type simMachines struct{ *simulation }
 
 func (m simMachines) node(i int) *simNode { return m.nodes[i] }
 
+// Kill ends a process, now and then in order.
 func (m simMachines) Kill(i int) {
-	if !m.over {
-		m.node(i).kill()
+	switch n := m.node(i); {
+	case m.over:
+	case n.driver != nil && !n.frozen && !n.hung && n.random.IntN(8) == 0:
+		n.stop()
+	default:
+		n.kill()
 	}
 }
 

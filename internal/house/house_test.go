@@ -203,23 +203,48 @@ func TestHouseNobodySleeps(t *testing.T) {
 func TestHouseTheCoreIsPure(t *testing.T) {
 	forbidden := []string{"context", "crypto/rand", "io", "net", "os", "sync", "sync/atomic", "go.uber.org/zap"}
 	for _, s := range sourcesNamed(t, "core_", "proto_", "readiness.go", "replica_sessions.go") {
-		name := s.name
 		for _, path := range s.imports() {
-			assert.NotContains(t, forbidden, path, "%s imports it", name)
+			assert.NotContains(t, forbidden, path, "%s imports it", s.name)
 		}
 		ast.Inspect(s.File, func(node ast.Node) bool {
 			switch n := node.(type) {
-			case *ast.GoStmt, *ast.ChanType, *ast.SelectStmt, *ast.SendStmt:
-				t.Errorf("%s: a goroutine or a channel", s.at(n))
-			case *ast.SelectorExpr:
-				if x, ok := n.X.(*ast.Ident); ok && x.Name == "time" {
-					clock := []string{"Now", "Since", "Until", "After", "AfterFunc", "NewTimer", "NewTicker", "Tick"}
-					assert.NotContains(t, clock, n.Sel.Name, "%s: reads a clock", s.at(n))
-				}
+			case *ast.ChanType, *ast.SelectStmt, *ast.SendStmt:
+				t.Errorf("%s: a channel", s.at(n))
 			}
 			return true
 		})
+		checkStepped(t, s)
 	}
+}
+
+// A replica gets time and concurrency from its env, so that a simulation can supply them.
+func TestHouseTheReplicaIsStepped(t *testing.T) {
+	for _, s := range sourcesNamed(t, "replica.go", "replica_") {
+		for _, path := range s.imports() {
+			assert.NotContains(t, []string{"crypto/rand", "math/rand/v2", "net", "os", "go.uber.org/zap"}, path, "%s imports it", s.name)
+		}
+		checkStepped(t, s)
+	}
+}
+
+// checkStepped requires that a file starts no goroutine and reads no clock.
+func checkStepped(t *testing.T, s source) {
+	timed := map[string][]string{
+		"time":    {"Now", "Since", "Until", "After", "AfterFunc", "NewTimer", "NewTicker", "Tick"},
+		"context": {"AfterFunc", "WithTimeout", "WithTimeoutCause", "WithDeadline", "WithDeadlineCause"},
+	}
+	ast.Inspect(s.File, func(node ast.Node) bool {
+		switch n := node.(type) {
+		case *ast.GoStmt:
+			t.Errorf("%s: starts a goroutine", s.at(n))
+		case *ast.SelectorExpr:
+			assert.NotEqual(t, "Go", n.Sel.Name, "%s: starts a goroutine", s.at(n))
+			if x, ok := n.X.(*ast.Ident); ok {
+				assert.NotContains(t, timed[x.Name], n.Sel.Name, "%s: reads a clock or starts a goroutine", s.at(n))
+			}
+		}
+		return true
+	})
 }
 
 // LS6: a clock that is set moves nothing. Times are only compared with each other, by the
