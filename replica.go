@@ -107,6 +107,9 @@ func newReplica(settings replicaSettings, machine machineFuncs, env env) *replic
 
 func (r *replica) id() NodeID { return r.settings.core.id }
 
+// view returns what the driver of the last start knows.
+func (r *replica) view() view { return r.driver.view() }
+
 // post leaves an event for the next turn. If the replica has stopped, it refuses the event. It
 // ignores nil. Any goroutine may call it.
 func (r *replica) post(event any) {

@@ -54,7 +54,7 @@ func (n *Node) start(ctx context.Context) (view, error) {
 		n.abandonStorage()
 		return view{}, err
 	}
-	v := n.replica.driver.view()
+	v := n.replica.view()
 	n.checkAddress(v.configuration)
 	n.comparePeers(v.configuration)
 	n.transport.UpdatePeers(addresses)
