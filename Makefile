@@ -8,6 +8,9 @@ ROUNDS     ?= 5
 MUTANTS    ?= .
 STATICCHECK = $(GO) run honnef.co/go/tools/cmd/staticcheck@v0.8.2
 
+# Selects the full sweeps, and the tests that kill real processes.
+FULL = RAFT_TEST_FULL=1
+
 # The modules below the main one, each a directory with a go.mod.
 NESTED = $(patsubst %/go.mod,%,$(sort $(shell find internal -name go.mod)))
 
@@ -21,8 +24,8 @@ verify:
 	$(GO) vet ./...
 	$(STATICCHECK) ./...
 	$(GO) doc -all . > /dev/null
-	$(GO) test -race ./...
-	@set -e; for module in $(NESTED); do echo "in $$module"; (cd "$$module" && $(GO) mod tidy -diff && $(GO) vet ./... && $(STATICCHECK) ./... && $(GO) test -race ./...); done
+	$(FULL) $(GO) test -race ./...
+	@set -e; for module in $(NESTED); do echo "in $$module"; (cd "$$module" && $(GO) mod tidy -diff && $(GO) vet ./... && $(STATICCHECK) ./... && $(FULL) $(GO) test -race ./...); done
 
 fix:
 	gofmt -w .
@@ -35,14 +38,14 @@ test:
 	$(GO) test ./...
 
 race:
-	$(GO) test -race ./...
+	$(FULL) $(GO) test -race ./...
 
 # Go fuzzes one target of one package at a time.
 fuzz:
 	@set -e; for package in $$($(GO) list ./...); do \
 		for target in $$($(GO) test -list '^Fuzz' "$$package" | grep '^Fuzz' || true); do \
 			echo "$$package $$target, $(FUZZTIME)"; \
-			$(GO) test -run '^$$' -fuzz "^$$target\$$" -fuzztime $(FUZZTIME) -fuzzminimizetime 100x "$$package"; \
+			$(FULL) $(GO) test -run '^$$' -fuzz "^$$target\$$" -fuzztime $(FUZZTIME) -fuzzminimizetime 100x "$$package"; \
 		done; \
 	done
 

@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/testenv"
 )
 
 var rounds = flag.Int("rounds", 1, "how often TestKilledProcessesLoseNothing kills")
@@ -39,6 +40,7 @@ const (
 // The verdict does not depend on the moments, which are different each time. The
 // segments are small and snapshots frequent, so that the files change often.
 func TestKilledProcessesLoseNothing(t *testing.T) {
+	testenv.KillsProcesses(t, "rounds")
 	t.Parallel()
 	began := time.Now()
 	c := startProcesses(t, "-segment-bytes", "262144", "-snapshot-entries", "50")

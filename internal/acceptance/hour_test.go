@@ -97,7 +97,7 @@ type hour struct {
 
 // Clusters of three and of five nodes, side by side, survive faults of all kinds.
 func TestClustersSurviveAnHourOfFaults(t *testing.T) {
-	if !testing.Short() || testenv.Race {
+	if testenv.Full() || testenv.Race {
 		withoutVerification(t) // it takes longer with each entry
 	}
 	for _, nodes := range []int{3, 5} {
@@ -110,15 +110,15 @@ func TestClustersSurviveAnHourOfFaults(t *testing.T) {
 
 // surviveAnHour is an hour of virtual time in which clients propose all the
 // while and something always breaks; then all is healed and the books are
-// compared. For more than three nodes it is 20 minutes. With -short it is a tenth,
-// with the invariants checked at every step; under the race detector a quarter.
+// compared. For more than three nodes it is 20 minutes. The default run takes a tenth,
+// and checks the invariants at every step. The full run takes a quarter under the race detector.
 func surviveAnHour(t *testing.T, nodes int) {
 	length := time.Hour
 	if nodes > 3 {
 		length /= 3 // which takes as long
 	}
 	switch {
-	case testing.Short():
+	case !testenv.Full():
 		length /= 10
 	case testenv.Race:
 		length /= 4

@@ -10,6 +10,8 @@ import (
 	"regexp"
 	"strings"
 	"time"
+
+	"github.com/raft/raft/internal/testenv"
 )
 
 // outcome is what became of a mutant.
@@ -22,7 +24,8 @@ type outcome struct {
 }
 
 // try makes the mistake in a copy of the module, runs the test that is known to
-// notice it, all tests if it does not, and takes the mistake back.
+// notice it, all tests if it does not, and takes the mistake back. The known test
+// runs in its default size first, and then in full. All tests run in full.
 func try(ctx context.Context, root string, m mutant) outcome {
 	start := time.Now()
 	o := outcome{mutant: m}
@@ -38,10 +41,13 @@ func try(ctx context.Context, root string, m mutant) outcome {
 			o.problem = err
 			return o
 		}
-		o.run(ctx, root, "-short", "-timeout=2m", "-run="+m.pattern(), dir)
+		o.run(ctx, root, defaultRun, "-timeout=2m", "-run="+m.pattern(), dir)
+		if o.undecided() {
+			o.run(ctx, root, fullRun, "-timeout=10m", "-run="+m.pattern(), dir)
+		}
 	}
-	if o.by == "" && o.problem == nil {
-		o.run(ctx, root, "-timeout=10m", "-skip="+ownTest, "./...")
+	if o.undecided() {
+		o.run(ctx, root, fullRun, "-timeout=10m", "-skip="+ownTest, "./...")
 		if o.by != "" && m.test != "" {
 			o.how = ", and not by " + m.test
 		}
@@ -49,6 +55,14 @@ func try(ctx context.Context, root string, m mutant) outcome {
 	o.took = time.Since(start)
 	return o
 }
+
+func (o outcome) undecided() bool { return o.by == "" && o.problem == nil }
+
+// These settings of the environment select the size of a run.
+const (
+	defaultRun = testenv.FullVariable + "="
+	fullRun    = testenv.FullVariable + "=1"
+)
 
 // ownTest compares the mutants with the files that they change: it would notice
 // every mutant, without knowing why it is wrong.
@@ -72,9 +86,10 @@ func (m mutant) make(root string) (undo func(), err error) {
 }
 
 // run runs tests up to the first that fails.
-func (o *outcome) run(ctx context.Context, root string, arguments ...string) {
+func (o *outcome) run(ctx context.Context, root, size string, arguments ...string) {
 	command := exec.CommandContext(ctx, "go", append([]string{"test", "-vet=off", "-count=1", "-failfast", "-v"}, arguments...)...)
 	command.Dir = root
+	command.Env = append(command.Environ(), size)
 	command.Cancel = func() error { return command.Process.Signal(os.Interrupt) }
 	output, err := command.CombinedOutput()
 	var exit *exec.ExitError

@@ -1,11 +1,14 @@
-// Package testenv knows how the tests of a process are run. Only tests and package rafttest import it.
+// Package testenv knows how the tests of a process are run. Only tests, package rafttest and
+// command mutants import it.
 package testenv
 
 import (
 	"context"
 	"flag"
+	"os"
 	"runtime"
 	"runtime/debug"
+	"slices"
 	"testing"
 	"time"
 )
@@ -24,8 +27,34 @@ func Begin() {
 // at work.
 const Race = raceEnabled
 
-// Brief tells whether tests are to do a part only of what takes long.
-func Brief() bool { return testing.Short() || Race }
+// FullVariable is the environment variable that selects the full run, with the value 1.
+const FullVariable = "RAFT_TEST_FULL"
+
+// Full reports whether this is the full run. It reads the variable at each call, because
+// the cache of go test records only variables that are read while tests run.
+func Full() bool { return os.Getenv(FullVariable) == "1" }
+
+// Brief reports whether the longest sweeps are cut short: by default, and under the race detector.
+func Brief() bool { return !Full() || Race }
+
+// Size returns full in the full run, also under the race detector, and small otherwise.
+func Size[T any](small, full T) T {
+	if Full() {
+		return full
+	}
+	return small
+}
+
+// KillsProcesses skips a test that kills real processes, unless this is the full run or the
+// command line sets one of the test's flags.
+func KillsProcesses(t testing.TB, flags ...string) {
+	t.Helper()
+	wanted := Full()
+	flag.Visit(func(f *flag.Flag) { wanted = wanted || slices.Contains(flags, f.Name) })
+	if !wanted {
+		t.Skipf("kills real processes; set %s=1 to run it", FullVariable)
+	}
+}
 
 // HeapBytes returns how much of the heap is in use. What a pool holds is free once it
 // was collected twice.

@@ -218,10 +218,7 @@ func checkFailedRemoval(t *testing.T, kind vfs.OpKind, nth int) {
 // TestOpenAndCloseLeakNothing opens and closes a log on a real disk many times.
 func TestOpenAndCloseLeakNothing(t *testing.T) {
 	dir := filepath.ToSlash(t.TempDir())
-	cycles := 200
-	if testing.Short() {
-		cycles = 20
-	}
+	cycles := testenv.Size(20, 200)
 	var goroutines, files int
 	for i := range cycles {
 		log, contents, err := Open(vfs.OS(), dir, Options{SegmentBytes: 4 << 10})
