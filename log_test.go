@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/vmihailenco/msgpack/v5"
 
+	"github.com/raft/raft/internal/testenv"
 	"github.com/raft/raft/internal/wire"
 )
 
@@ -135,7 +136,7 @@ func newTwins(random *rand.Rand) (*twinLog, raftLog) {
 
 func TestLogEqualsItsTwin(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(40) {
+	for seed := range testenv.Size[uint64](10, 40) {
 		random := chance(seed)
 		w, l := newTwins(random)
 		requireLog(t, w, &l)

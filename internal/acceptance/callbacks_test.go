@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/testenv"
 )
 
 // Callbacks of ProposeAsync: each is called once, delays nobody, and is not kept.
@@ -114,6 +115,7 @@ func TestProposeAsyncCallsBackExactlyOnce(t *testing.T) {
 // them wait, and the end waits for no more.
 func TestA11CallbacksOfTheRefusedAreBounded(t *testing.T) {
 	t.Parallel()
+	proposals := testenv.Size[int64](60_000, 300_000)
 	for _, stopped := range []bool{false, true} {
 		bubble(t, func(t *testing.T) {
 			c := newCluster(t, 3, clusterOptions{configure: func(config *raft.Config) {
@@ -127,7 +129,7 @@ func TestA11CallbacksOfTheRefusedAreBounded(t *testing.T) {
 			var called atomic.Int64
 			var ended sync.WaitGroup
 			most, began := int64(0), time.Now()
-			for i := range int64(300_000) {
+			for i := range proposals {
 				ended.Add(1)
 				node.ProposeAsync(nil, func(_ raft.Result, err error) {
 					defer ended.Done()
@@ -140,12 +142,12 @@ func TestA11CallbacksOfTheRefusedAreBounded(t *testing.T) {
 			}
 			require.LessOrEqual(t, most, int64(20_000))
 			require.True(t, stopped || most > 10_000, most)
-			require.LessOrEqual(t, time.Since(began), 31*time.Second, "as slow as the callbacks, no slower")
+			require.LessOrEqual(t, time.Since(began), time.Duration(proposals/10_000+1)*time.Second, "as slow as the callbacks, no slower")
 			began = time.Now()
 			require.NoError(t, node.Stop(t.Context()))
 			require.Less(t, time.Since(began), 5*time.Second)
 			ended.Wait()
-			require.Equal(t, int64(300_000), called.Load())
+			require.Equal(t, proposals, called.Load())
 			synctest.Wait()
 			began = time.Now()
 			node.ProposeAsync(nil, nil)

@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/testenv"
 	"github.com/raft/raft/internal/vfs"
 	"github.com/raft/raft/internal/wal"
 )
@@ -494,7 +495,7 @@ func TestA6DataDirectoriesAndSocketsAreLetGo(t *testing.T) {
 	require.NoError(t, os.WriteFile(filepath.Join(root, "file"), nil, 0o644))
 	require.NoError(t, start(0))
 	goroutines, files, names := runtime.NumGoroutine(), openFiles(), listing(t, root)
-	for i := range 200 {
+	for i := range testenv.Size(40, 200) {
 		switch err := start(i); i % 4 {
 		case 1, 2:
 			require.Error(t, err)

@@ -1,6 +1,7 @@
 package raft_test
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/testenv"
 )
 
 // All members have the same Config, and none of them is told to found the cluster.
@@ -181,13 +183,13 @@ func TestFoundersWithOtherPeersWait(t *testing.T) {
 	})
 }
 
-var foundings = flag.Uint64("foundings", 30, "clusters that are founded while disks are lost")
+var foundings = flag.Uint64("foundings", 0, "clusters that are founded while disks are lost; 0: 6, or 30 in the full run")
 
 // Founders start when they like, links are slow, and less than half of the disks are lost. What was
 // acknowledged is never lost, and there is never a second cluster.
 func TestFoundingSurvivesLostDisks(t *testing.T) {
 	t.Parallel()
-	for seed := range *foundings {
+	for seed := range cmp.Or(*foundings, testenv.Size[uint64](6, 30)) {
 		bubble(t, func(t *testing.T) { foundByChance(t, seed) })
 	}
 }

@@ -351,10 +351,11 @@ func TestSnapshotsAreAsRareAsTheStateIsLarge(t *testing.T) {
 	})
 }
 
-// F5: what is compacted is free. A hundred times the entries that are kept have gone
+// F5: what is compacted is free. Many times the entries that are kept have gone
 // through the log, and what is left takes no more than those and their successors do.
 func TestF5CompactedEntriesAreFree(t *testing.T) {
-	const size, window, commands = 32 << 10, 100, 10_000
+	const size, window = 32 << 10, 100
+	commands := testenv.Size(2000, 10_000)
 	config := raft.NewConfig("a", "a", map[raft.NodeID]string{"a": "a"})
 	config.Storage = raft.NewMemoryStorage()
 	config.SnapshotEntries, config.TrailingEntries = window, window
@@ -388,7 +389,7 @@ func TestF5CompactedEntriesAreFree(t *testing.T) {
 func TestN3LogIsCompactedWithoutAFollower(t *testing.T) {
 	const size, limit = 256 << 10, 4 << 20
 	commands := 700
-	if testing.Short() || testenv.Race {
+	if testenv.Brief() {
 		commands = 400
 	}
 	withoutVerification(t)

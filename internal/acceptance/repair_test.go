@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/testenv"
 )
 
 // repairing gives every node a data directory that it may repair.
@@ -96,6 +97,10 @@ const logFiles, snapshotFiles = "*.wal", "snapshots/*.snap"
 
 func TestD30DamageIsRepaired(t *testing.T) {
 	t.Parallel()
+	places := map[string]raft.NodeID{"on the leader": "a", "at the start": "c"}
+	if testenv.Full() {
+		places["on a follower"] = "b"
+	}
 	for name, damage := range map[string]func(c *cluster, id raft.NodeID){
 		"an entry":                  func(c *cluster, id raft.NodeID) { c.rot(id, logFiles, "command 25") },
 		"the header of the log":     func(c *cluster, id raft.NodeID) { flipAt(c.t, c.newestFile(id, logFiles), 30) },
@@ -105,7 +110,7 @@ func TestD30DamageIsRepaired(t *testing.T) {
 		"the version of a snapshot": func(c *cluster, id raft.NodeID) { flipAt(c.t, c.newestFile(id, snapshotFiles), 10) },
 		"a lost snapshot":           func(c *cluster, id raft.NodeID) { require.NoError(c.t, os.Remove(c.newestFile(id, snapshotFiles))) },
 	} {
-		for when, id := range map[string]raft.NodeID{"on the leader": "a", "on a follower": "b", "at the start": "c"} {
+		for when, id := range places {
 			t.Run(name+" "+when, func(t *testing.T) {
 				bubble(t, func(t *testing.T) {
 					hasRun := false

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/testenv"
 )
 
 // How commands reach all members, over slow links and beside members that do not answer.
@@ -282,7 +283,8 @@ func TestN1BulkDelaysNoHeartbeat(t *testing.T) {
 	for name, slow := range map[string]int{"one slow link": 1, "both links slow": 2} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
-				const entries, size, rate = 64, 1 << 20, 1_000_000
+				const size, rate = 1 << 20, 1_000_000
+				entries := testenv.Size(12, 64)
 				c := startCluster(t, 3, clusterOptions{
 					machine: func(raft.NodeID) raft.StateMachine { return new(counting) },
 					configure: func(config *raft.Config) {
@@ -306,7 +308,7 @@ func TestN1BulkDelaysNoHeartbeat(t *testing.T) {
 						require.NoError(t, receive(t, outcomes, "an outcome").err, "the fast majority goes on at full speed")
 					}
 				}
-				transfer := entries * size * time.Second / rate
+				transfer := time.Duration(entries) * size * time.Second / rate
 				c.eventually(transfer*3/2, "the arrival of everything", func() bool {
 					for _, id := range c.ids {
 						if s := c.status(id); s.Leader != leader || s.Term != term {

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/testenv"
 )
 
 // Followers that are brought up to date by a snapshot, over links that are slow or cut, and from
@@ -68,14 +69,15 @@ func TestFollowerGetsTheNewestSnapshot(t *testing.T) {
 	})
 }
 
-// N1: a snapshot of 100 MB over a link that carries 1 MB in a second does not keep
-// heartbeats from arriving.
+// N1: a snapshot of 20 MB, or 100 MB in the full run, over a link that carries 1 MB in a second
+// does not keep heartbeats from arriving.
 func TestN1SnapshotOverASlowLink(t *testing.T) {
 	t.Parallel()
+	mib := testenv.Size(20, 100)
 	bubble(t, func(t *testing.T) {
 		c := newCluster(t, 3, clusterOptions{
 			configure: func(config *raft.Config) { config.TrailingEntries = 5 },
-			machine:   func(raft.NodeID) raft.StateMachine { return &bulky{size: 100 << 20} },
+			machine:   func(raft.NodeID) raft.StateMachine { return &bulky{size: mib << 20} },
 		})
 		for _, id := range c.ids {
 			c.start(id)
@@ -92,7 +94,7 @@ func TestN1SnapshotOverASlowLink(t *testing.T) {
 		c.start(away)
 		began := time.Now()
 		c.eventually(3*time.Minute, "the snapshot installed", func() bool { return c.status(away).AppliedIndex >= c.status(leader).SnapshotIndex })
-		require.Greater(t, time.Since(began), 90*time.Second)
+		require.Greater(t, time.Since(began), time.Duration(mib)*time.Second*9/10)
 		require.Equal(t, term, c.status(leader).Term)
 		c.steady(leader, 2*electionTimeout, "after the transfer")
 	})
