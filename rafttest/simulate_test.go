@@ -16,6 +16,7 @@ import (
 var lives = flag.Uint64("lives", 4, "how many lives of each machine are simulated twice")
 
 func TestASeedGivesTheSameLife(t *testing.T) {
+	t.Parallel()
 	counts, seed := map[string]int{}, uint64(0)
 	for _, name := range []string{"plain", "on file", "viewed"} {
 		for range *lives {

@@ -22,6 +22,7 @@ func inVirtualTime(t *testing.T, name string, test func(*testing.T)) {
 }
 
 func TestRightMachinesPass(t *testing.T) {
+	t.Parallel()
 	for name, open := range rightMachines {
 		inVirtualTime(t, name, func(t *testing.T) { TestStateMachine(t, open, draw) })
 	}
@@ -83,6 +84,7 @@ func pasted(t *testing.T, report string) Case {
 }
 
 func TestWrongMachinesAreCaught(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		kind      func(*table) (raft.StateMachine, error)
 		bug, duty string

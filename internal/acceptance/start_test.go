@@ -122,6 +122,7 @@ func TestWaitForLeaderEndsWithItsContext(t *testing.T) {
 }
 
 func TestSlogLogger(t *testing.T) {
+	t.Parallel()
 	var b bytes.Buffer
 	n, _ := alone(t, func(c *raft.Config) {
 		c.Logger = raft.NewSlogLogger(slog.New(slog.NewTextHandler(&b, &slog.HandlerOptions{AddSource: true})).With("app", "test"))

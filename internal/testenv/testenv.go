@@ -9,17 +9,22 @@ import (
 	"runtime"
 	"runtime/debug"
 	"slices"
+	"strconv"
 	"testing"
 	"time"
 )
 
 // Begin is called by a TestMain before its tests run. Tests make many small things
 // in a small heap: collecting it less often halves their time. Benchmarks measure
-// what users get.
+// what users get. The default run lets at least four parallel tests run at a time,
+// because many of them wait for a clock or a disk.
 func Begin() {
 	flag.Parse()
 	if flag.Lookup("test.bench").Value.String() == "" {
 		debug.SetGCPercent(400)
+	}
+	if parallel := flag.Lookup("test.parallel"); !Full() && !Race && parallel.Value.String() == parallel.DefValue {
+		flag.Set("test.parallel", strconv.Itoa(max(4, runtime.GOMAXPROCS(0))))
 	}
 }
 
