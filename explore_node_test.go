@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/internal/quorum"
+	"github.com/raft/raft/internal/testenv"
 )
 
 // One node in the exploration: what it is, and what each thing that may happen
@@ -701,7 +702,7 @@ func TestExplorationFindsFaults(t *testing.T) {
 // come into nodes of equal hash by whatever happens to them, and send the same.
 func TestExploredNodesOfEqualHashActAlike(t *testing.T) {
 	t.Parallel()
-	for _, s := range scopes {
+	for _, s := range scopes[:testenv.Size(3, len(scopes))] {
 		x := newExplorer(s)
 		x.twins = map[*member]*member{}
 		x.explore(20_000, func(string, ...any) {})

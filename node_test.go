@@ -386,6 +386,7 @@ func TestAddressesThatNameNoHost(t *testing.T) {
 }
 
 func TestAddressesThatNobodyCanDial(t *testing.T) {
+	t.Parallel()
 	tcp := NewTCPTransport(nil, 0)
 	defer tcp.Close()
 	n, _, _ := startAt(t, "db1:7000", map[NodeID]string{"a": "db1:7000"})
@@ -457,6 +458,7 @@ func TestNewcomerThatListensWhereNobodyLooks(t *testing.T) {
 }
 
 func TestNodeIsAloneOnItsMachineOnceOthersCome(t *testing.T) {
+	t.Parallel()
 	n, listening, logs := startAt(t, "localhost:7000", map[NodeID]string{"a": "localhost:7000"})
 	eventually(t, func() bool { return n.Status().Role == Leader }, "a leader")
 	require.Empty(t, logs.All())
@@ -470,6 +472,7 @@ func TestNodeIsAloneOnItsMachineOnceOthersCome(t *testing.T) {
 
 // A leader dials its followers, so such a cluster works until another member needs to call the founder.
 func TestFounderThatNobodyCanDialWarnsOnceOthersCome(t *testing.T) {
+	t.Parallel()
 	for _, address := range []string{"127.0.0.1:0", ":0", "*:7000"} {
 		n, listening, logs := startAt(t, address, map[NodeID]string{"a": address})
 		eventually(t, func() bool { return n.Status().Role == Leader }, "a leader")
@@ -483,6 +486,7 @@ func TestFounderThatNobodyCanDialWarnsOnceOthersCome(t *testing.T) {
 }
 
 func TestMemberWithoutAHostBesideOthers(t *testing.T) {
+	t.Parallel()
 	n, _, _ := startAt(t, "db1:7000", map[NodeID]string{"a": "db1:7000"})
 	eventually(t, func() bool { return n.Status().Role == Leader }, "a leader")
 	require.ErrorIs(t, n.AddVoter(t.Context(), Member{ID: "b", Address: ":7000"}), ErrInvalidChange)

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/internal/sim"
+	"github.com/raft/raft/internal/testenv"
 )
 
 // The clients of a simulation.
@@ -421,7 +422,7 @@ func TestLS5LeasesWithinTheBoundAreNot(t *testing.T) {
 	}
 	byLease := 0
 	for i, clock := range []sim.Fault{{Kind: sim.Drift, For: 2 * time.Second}, {Kind: sim.Leap, Level: 1}, {Kind: sim.Freeze, At: 2 * simHeartbeat, For: 900 * time.Millisecond}} {
-		for seed := range uint64(3) {
+		for seed := range testenv.Size[uint64](1, 3) {
 			s := leasingLife(10*uint64(1+i)+seed, append(slices.Clip(faults), clock)...)
 			require.NoError(t, s.run(), "seed %d", s.seed)
 			byLease += s.world.Counts()["reads by a lease"]
@@ -435,7 +436,7 @@ func TestLS5LeasesWithinTheBoundAreNot(t *testing.T) {
 func TestLS5SoleVoterKeepsQuietAfterARestart(t *testing.T) {
 	t.Parallel()
 	restarts := 0
-	for seed := range uint64(10) {
+	for seed := range testenv.Size[uint64](3, 10) {
 		s := leasingLife(100+seed, sim.Fault{Kind: sim.LeaveOne, Seed: seed}, sim.Fault{At: 3 * time.Second / 2, Kind: sim.Promote}, sim.Fault{At: 2 * time.Second, Kind: sim.Promote})
 		require.NoError(t, s.run(), "seed %d", s.seed)
 		restarts += s.world.Counts()["changes that left one voter, which restarted at once"]

@@ -191,7 +191,7 @@ func tellLife(t *testing.T, v variant) {
 	require.NoError(t, err, "seed %d", v.seed)
 }
 
-// The same seed leads to the same life, and leaves the same nodes behind, a hundred
+// The same seed leads to the same life, and leaves the same nodes behind, up to a hundred
 // times, whatever else the machine does.
 func TestSimulationIsDeterministic(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(0))
@@ -199,7 +199,7 @@ func TestSimulationIsDeterministic(t *testing.T) {
 	for seed := range want {
 		want[seed] = endOfLife(t, uint64(seed+1))
 	}
-	for turn := range 10 {
+	for turn := range testenv.Size(2, 10) {
 		runtime.GOMAXPROCS(1 + turn%4)
 		var lives sync.WaitGroup
 		for seed := range want {
