@@ -19,7 +19,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
-	"github.com/raft/raft/internal/testenv"
 )
 
 var counterTime = flag.Duration("counter", 0, "how long TestCounterCountsOnce kills and freezes processes, after the first two times")
@@ -41,7 +40,7 @@ const (
 // happened to how many of its requests. Others read meanwhile, from any process: what one
 // has seen, or was told to be counted, all who read later see.
 func TestCounterCountsOnce(t *testing.T) {
-	testenv.KillsProcesses(t, "counter")
+	killsProcesses(t, "counter")
 	t.Parallel()
 	began := time.Now()
 	d := &disturbance{processes: startProcesses(t, "-lease-reads", "-segment-bytes", "262144", "-snapshot-entries", "500")}

@@ -13,7 +13,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
-	"github.com/raft/raft/internal/testenv"
 )
 
 var healing = flag.Duration("healing", 3*time.Second, "for how long TestProcessesHealUnderLoad takes data away")
@@ -21,7 +20,7 @@ var healing = flag.Duration("healing", 3*time.Second, "for how long TestProcesse
 // TestProcessesHealUnderLoad kills processes while clients write, and takes the data of some of them
 // away. Each comes back as a full voter by itself, and nothing that was acknowledged is lost.
 func TestProcessesHealUnderLoad(t *testing.T) {
-	testenv.KillsProcesses(t, "healing", "history")
+	killsProcesses(t, "healing", "history")
 	t.Parallel()
 	c := startProcesses(t, "-segment-bytes", "262144", "-snapshot-entries", "50")
 	load := startLoad(t, c.members)
@@ -68,7 +67,7 @@ func isReady(m member) bool {
 // A fourth node needs nothing but one member, and may be started again without its data. It is at
 // other ports then.
 func TestFourthNodeJoins(t *testing.T) {
-	testenv.KillsProcesses(t)
+	killsProcesses(t)
 	t.Parallel()
 	c := startProcesses(t)
 	data := filepath.Join(t.TempDir(), "d.raft")

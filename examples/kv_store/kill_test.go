@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -19,7 +20,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
-	"github.com/raft/raft/internal/testenv"
 )
 
 var rounds = flag.Int("rounds", 1, "how often TestKilledProcessesLoseNothing kills")
@@ -40,7 +40,7 @@ const (
 // The verdict does not depend on the moments, which are different each time. The
 // segments are small and snapshots frequent, so that the files change often.
 func TestKilledProcessesLoseNothing(t *testing.T) {
-	testenv.KillsProcesses(t, "rounds")
+	killsProcesses(t, "rounds")
 	t.Parallel()
 	began := time.Now()
 	c := startProcesses(t, "-segment-bytes", "262144", "-snapshot-entries", "50")
@@ -565,5 +565,16 @@ func TestLoadFindsWhatIsWrong(t *testing.T) {
 	l.clients[0].sets = []write{{"x", 1, 2, applied, 7}, {"y", 3, 4, unknown, 0}, {"z", 5, 6, refused, 0}}
 	for value, ok := range map[string]bool{"": false, "x": true, "y": true, "z": false, "w": false} {
 		require.Equal(t, ok, l.clients[0].checkRegister(value) == nil, "%q", value)
+	}
+}
+
+// killsProcesses skips a test that kills real processes, unless this is the full run or the
+// command line sets one of the test's flags.
+func killsProcesses(t *testing.T, flags ...string) {
+	t.Helper()
+	wanted := os.Getenv("RAFT_TEST_FULL") == "1"
+	flag.Visit(func(f *flag.Flag) { wanted = wanted || slices.Contains(flags, f.Name) })
+	if !wanted {
+		t.Skip("kills real processes; set RAFT_TEST_FULL=1 to run it")
 	}
 }

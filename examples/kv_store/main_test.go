@@ -27,7 +27,6 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/raft/raft"
-	"github.com/raft/raft/internal/testenv"
 )
 
 func TestFlags(t *testing.T) {
@@ -338,7 +337,7 @@ func TestStoppedLeaderHandsOverFirst(t *testing.T) {
 // TestThreeProcesses kills the leader and starts it again, as a user with three
 // terminals may.
 func TestThreeProcesses(t *testing.T) {
-	testenv.KillsProcesses(t)
+	killsProcesses(t)
 	t.Parallel()
 	c := startProcesses(t)
 	curl := client(t)

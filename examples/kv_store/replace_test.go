@@ -13,7 +13,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
-	"github.com/raft/raft/internal/testenv"
 )
 
 var replacements = flag.Int("replacements", 1, "how often TestProcessesAreReplacedUnderLoad replaces all processes")
@@ -26,7 +25,7 @@ const longestOutage = time.Second
 // whose request fails tries again, and is served within a second. At the end every
 // write that was acknowledged is there, once and in its place.
 func TestProcessesAreReplacedUnderLoad(t *testing.T) {
-	testenv.KillsProcesses(t, "replacements")
+	killsProcesses(t, "replacements")
 	t.Parallel()
 	began := time.Now()
 	c := startProcesses(t, "-segment-bytes", "262144", "-snapshot-entries", "50")

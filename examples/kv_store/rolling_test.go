@@ -11,7 +11,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
-	"github.com/raft/raft/internal/testenv"
 )
 
 var (
@@ -21,7 +20,7 @@ var (
 
 // Under load each process is replaced by an empty one, as soon as the one before is ready.
 func TestRollingReplacementTrustsReadyz(t *testing.T) {
-	testenv.KillsProcesses(t, "rolling.mb", "rolling.rounds")
+	killsProcesses(t, "rolling.mb", "rolling.rounds")
 	t.Parallel()
 	c := &processes{peers: freePeers(t), dir: t.TempDir(), running: map[raft.NodeID]*process{}}
 	var err error

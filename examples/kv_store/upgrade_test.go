@@ -10,8 +10,6 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/raft/raft/internal/testenv"
 )
 
 var oldProgram = flag.String("old", "", "the kv_store of another release, which TestProcessesAreUpgradedUnderLoad upgrades; by default this one")
@@ -23,7 +21,7 @@ const longestPause = 2 * time.Second
 // TestProcessesAreUpgradedUnderLoad upgrades a cluster from the old release, and takes one back
 // to it that this release has founded.
 func TestProcessesAreUpgradedUnderLoad(t *testing.T) {
-	testenv.KillsProcesses(t, "old")
+	killsProcesses(t, "old")
 	t.Parallel()
 	changeProgram(t, *oldProgram, "")
 	if *oldProgram != "" {

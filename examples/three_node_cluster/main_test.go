@@ -14,13 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
-	"github.com/raft/raft/internal/testenv"
 )
-
-func TestMain(m *testing.M) {
-	testenv.Begin()
-	os.Exit(m.Run())
-}
 
 func TestTour(t *testing.T) {
 	t.Parallel()

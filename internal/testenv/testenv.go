@@ -8,7 +8,6 @@ import (
 	"os"
 	"runtime"
 	"runtime/debug"
-	"slices"
 	"strconv"
 	"testing"
 	"time"
@@ -48,17 +47,6 @@ func Size[T any](small, full T) T {
 		return full
 	}
 	return small
-}
-
-// KillsProcesses skips a test that kills real processes, unless this is the full run or the
-// command line sets one of the test's flags.
-func KillsProcesses(t testing.TB, flags ...string) {
-	t.Helper()
-	wanted := Full()
-	flag.Visit(func(f *flag.Flag) { wanted = wanted || slices.Contains(flags, f.Name) })
-	if !wanted {
-		t.Skipf("kills real processes; set %s=1 to run it", FullVariable)
-	}
 }
 
 // HeapBytes returns how much of the heap is in use. What a pool holds is free once it
