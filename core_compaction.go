@@ -74,7 +74,7 @@ type (
 	}
 	// outrun: the applier needs entries that are compacted.
 	outrun struct {
-		claim func() []waitingRun // takes the callers that are left from the applier
+		waiting []waitingRun // the callers of its task that are not answered
 	}
 	// restoreFailed: the snapshot that the applier is to restore was replaced, or could not be opened.
 	restoreFailed struct {
@@ -325,13 +325,11 @@ func (d *driver) handleRestored(e restored) {
 // wait for them do not learn their outcome.
 func (d *driver) handleOutrun(e outrun) {
 	d.applying = false
+	cause := errOvertaken
 	if d.core.log.compacted.Index <= d.applied {
-		_ = d.core.fail(fmt.Errorf("raft: node %s: entries from %d on of the log cannot be read to apply them: %w, and no snapshot has taken their place", d.core.settings.id, d.applied+1, ErrCompacted))
-		return
+		cause = d.core.fail(fmt.Errorf("raft: node %s: entries from %d on of the log cannot be read to apply them: %w, and no snapshot has taken their place", d.core.settings.id, d.applied+1, ErrCompacted))
 	}
-	for _, w := range e.claim() {
-		d.work.failed = append(d.work.failed, failedRun{w, errOvertaken})
-	}
+	d.abandon(e.waiting, cause)
 }
 
 // handleRestoreFailed records why a snapshot could not be opened, and logs each reason once. The next

@@ -7,10 +7,8 @@ import (
 	"time"
 )
 
-// status returns the status of the node.
-func (d *driver) status(now time.Duration) Status { return d.statusWith(now, d.applied, nil) }
-
-// statusWith is status with an applied index that may be newer, and with the result of [logFiles.Shortage].
+// statusWith returns the status of the node. applied may be newer than what the driver knows. shortage
+// is why a write does not end, if that is known.
 func (d *driver) statusWith(now time.Duration, applied Index, shortage error) Status {
 	c, applied := d.core, max(applied, d.applied)
 	s := Status{

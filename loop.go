@@ -71,6 +71,7 @@ func (l *loop) stopWorkers() {
 	close(l.applies)
 	close(l.books)
 	l.workers.Wait()
+	l.senders = nil
 }
 
 // serve turns the replica until it has stopped or left its disk, and returns why.

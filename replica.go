@@ -20,7 +20,8 @@ import (
 //	release  once the env has finished all work
 //
 // If a turn fails over damage that is to be repaired, the replica is between disks. Its turns then
-// refuse everything, also during release and the next start, until it serves the new disk.
+// refuse everything, until it serves the new disk. They never touch onDisk, so another goroutine may
+// make them during release and the next start.
 type replica struct {
 	// Immutable.
 	settings replicaSettings

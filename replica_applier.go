@@ -122,7 +122,7 @@ func (a *applier) applyAll(task *applyTask) error {
 	for next := task.first; next <= task.last; {
 		entries, err := a.entries(task, next)
 		if errors.Is(err, ErrCompacted) {
-			a.report(outrun{claim: a.claimAll})
+			a.report(outrun{a.claimAll()})
 			return nil
 		}
 		if err != nil {

@@ -32,7 +32,7 @@ type env interface {
 	// warn logs a failure that the replica can live with. Any goroutine may call it.
 	warn(action string, err error)
 	showLeadership(Leadership)
-	// callBack passes an error to a callback, which must not hold up the turn.
+	// callBack passes an error to a callback, which must not hold up the turn. Any goroutine may call it.
 	callBack(done callback, err error)
 }
 

@@ -82,8 +82,9 @@ func (r *replica) release() (isIntact bool) {
 	if err := r.receiving.receiver.close(); err != nil {
 		r.env.warn("could not keep what has arrived of a snapshot", err)
 	}
-	r.survived = r.applier.reached
-	return !r.applier.halfway
+	r.survived, isIntact = r.applier.reached, !r.applier.halfway
+	r.onDisk = onDisk{} // users may keep a stopped Node, which must not keep the log's entries
+	return isIntact
 }
 
 // refuseBetweenDisks is the turn of a replica without a disk. It neither votes nor acknowledges, and
@@ -124,6 +125,10 @@ func (r *replica) refuseEvent(event any, err error) {
 		e.chunk.respond(nil, err)
 	case interface{ waiter() done }:
 		e.waiter()(0, err)
+	case outrun:
+		for _, w := range e.waiting {
+			failAll([]failedRun{{w, errOvertaken}}, r.refuseCaller)
+		}
 	case captured:
 		if e.err == nil {
 			r.closeView(&e.job)

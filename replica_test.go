@@ -3,10 +3,12 @@ package raft
 import (
 	"errors"
 	"fmt"
+	"runtime"
 	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
+	"weak"
 
 	"github.com/stretchr/testify/require"
 )
@@ -123,7 +125,7 @@ func TestLateTurnStartsNoElection(t *testing.T) {
 // Without its disk a node promises nothing, and what was meant for that disk never reaches the next one.
 func TestReplicaBetweenDisksRefusesEverything(t *testing.T) {
 	r, _ := newManualReplica(t)
-	beat := heartbeatOf(r)
+	beat, granted := heartbeatOf(r), &ticket{r.fingerprint, r.view().configuration}
 	r.post(failed{&CorruptError{File: "log"}})
 	_, err := r.turn()
 	require.ErrorIs(t, err, ErrCorrupt)
@@ -140,13 +142,40 @@ func TestReplicaBetweenDisksRefusesEverything(t *testing.T) {
 
 	r.post(arrived{beat, refuse})
 	r.post(failed{errors.New("the last write to the damaged disk")})
-	_, err = r.start(t.Context(), NewMemoryStorage(), &ticket{r.fingerprint, r.driver.view().configuration})
+	_, err = r.start(t.Context(), NewMemoryStorage(), granted)
 	require.NoError(t, err)
 	r.serve()
 	mustTurn(t, r)
 	require.Len(t, refusals, 3)
 	for _, err := range refusals {
 		require.ErrorIs(t, err, ErrNotLeader)
+	}
+}
+
+// A stopped node may be kept for its status. It must not keep the entries in its memory.
+func TestReleasedReplicaFreesItsDriver(t *testing.T) {
+	r, _ := newManualReplica(t)
+	mustTurn(t, r)
+	driver := weak.Make(r.driver)
+	r.stop(nil)
+	r.release()
+	runtime.GC()
+	require.Nil(t, driver.Value())
+	require.Equal(t, []Cause{CauseStopped}, r.lastStatus().Causes)
+}
+
+// The applier may find its entries compacted just before the node stops, or just after.
+func TestOutrunCallersAreAnsweredAtTheEnd(t *testing.T) {
+	r, _ := newManualReplica(t)
+	var outcomes []error
+	wait := proposal{caller: callback(func(_ Result, err error) { outcomes = append(outcomes, err) })}
+	event := outrun{[]waitingRun{{first: 7, term: 1, proposals: []proposal{wait}}}}
+	r.post(event)
+	r.stop(nil)
+	r.post(event)
+	require.Len(t, outcomes, 2)
+	for _, err := range outcomes {
+		require.Equal(t, &OutcomeUnknownError{Index: 7, Term: 1, Cause: errOvertaken}, err)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -446,3 +447,6 @@ func (r *rig) requireEqual() {
 		require.Equal(r.t, r.commands, r.nodes[id].machine.commands, "commands of %s", id)
 	}
 }
+
+// status returns the status of the node.
+func (d *driver) status(now time.Duration) Status { return d.statusWith(now, 0, nil) }

@@ -399,11 +399,14 @@ func (m simMachines) Backup(i int) {
 	if n.driver == nil {
 		return
 	}
-	node, applied := &Node{replica: n.replica}, n.driver.applied
+	r, applied, restores := n.replica, n.driver.applied, n.restores
 	job := &backupJob{begun: make(chan SnapshotMetadata, 1), state: backup.NewSpool(maxSpoolBytes, nil)}
 	check := func() {
 		var stream bytes.Buffer
-		if _, err := node.copyBackup(context.Background(), &stream, job); errors.Is(err, ErrStopped) || errors.Is(err, ErrNotLeader) || errors.Is(err, errStateReplaced) {
+		switch _, err := (&Node{replica: r}).copyBackup(context.Background(), &stream, job); {
+		case errors.Is(err, ErrStopped) && r.state == stateStopped,
+			errors.Is(err, ErrNotLeader) && r.state == stateBetweenDisks,
+			errors.Is(err, errStateReplaced) && n.restores > restores:
 			n.world.Count("backups that were interrupted")
 			return
 		}

@@ -51,7 +51,9 @@ func (e simEnv) save(batch *SaveBatch) {
 
 func (e simEnv) apply(task *applyTask) {
 	n := e.n
-	n.task = task
+	if n.task = task; task.restore != (EntryID{}) {
+		n.restores++
+	}
 	n.later(n.takes(time.Millisecond)+time.Duration(n.slowApply*float64(n.takes(3*time.Second))), n.runTask)
 }
 
@@ -91,6 +93,12 @@ func (n *simNode) runTask() {
 	task := n.task
 	n.task = nil
 	n.replica.apply(task)
+}
+
+func (n *simNode) runJobs() {
+	for len(n.jobs) > 0 {
+		n.runJob(n.jobs[0])
+	}
 }
 
 func (n *simNode) runJob(j *job) {

@@ -51,6 +51,7 @@ type simNode struct {
 	saving    *SaveBatch
 	waiting   func()     // what waits for a disk that hangs
 	task      *applyTask // that the applier has not begun
+	restores  int        // how many such tasks have restored a snapshot
 	jobs      []*job     // that have not begun
 	durable   HardState
 	last      Index // on disk
@@ -280,8 +281,10 @@ func (n *simNode) release() bool {
 	if n.task != nil {
 		n.runTask()
 	}
-	for len(n.jobs) > 0 {
-		n.runJob(n.jobs[0])
+	n.runJobs()
+	if n.replica.state == stateBetweenDisks {
+		_, _ = n.replica.turn() // refuses the calls that are left in the inbox
+		n.runJobs()
 	}
 	isIntact := n.replica.release()
 	_ = n.storage.Close()
