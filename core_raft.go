@@ -2,6 +2,7 @@ package raft
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -26,6 +27,7 @@ type core struct {
 	joined        bool   // this disk does not belong to a founding member
 	removed       bool   // the node has learned that this disk belongs to no member
 	demoted       bool   // this disk has been a voter and is a learner; the driver sets it
+	learned       learned
 	lastChange    uint64 // counts the changes of these fields and of the configurations
 	durableChange uint64 // the last change on disk
 	writingChange uint64 // the last change in the write under way
@@ -142,7 +144,7 @@ func newCore(settings coreSettings, state StorageState, seed uint64, now time.Du
 		log:         newLog(state),
 		ballots:     map[NodeID]ballot{},
 	}
-	if err := state.check(); err != nil {
+	if err := cmp.Or(state.check(), c.learned.unmarshal(state.HardState.Learned)); err != nil {
 		return nil, fmt.Errorf("raft: storage of node %q does not fit together: %w", settings.id, err)
 	}
 	c.commitIndex = state.Commit
@@ -377,6 +379,7 @@ func (c *core) nextWrite(now time.Duration) (SaveBatch, bool) {
 			Joined:         c.joined,
 			Removed:        c.removed,
 			Demoted:        c.demoted,
+			Learned:        c.learned.marshal(),
 			Configurations: slices.DeleteFunc(c.configurationEntries(), func(e ConfigurationEntry) bool { return e.Index > c.log.handed }),
 		}
 	}

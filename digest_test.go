@@ -107,6 +107,7 @@ func (c *core) hash() uint64 {
 	number(uint64(c.currentTerm), c.lastChange, c.durableChange, c.writingChange, uint64(c.writingSince))
 	text(string(c.votedFor))
 	number(c.votedDisk)
+	text(string(c.learned.marshal()))
 	flag(c.isWriting)
 	for _, entry := range c.configurationEntries() {
 		number(uint64(entry.Index))

@@ -43,7 +43,7 @@ func (h *HardState) fields(c *codec) {
 	number(c, &present.Index)
 	c.bytes(&present.Data)
 	// A later field is written if it or one after it is set.
-	isSet := []bool{len(earlier) > 0, h.Joined, h.Removed, h.VotedDisk > 0, h.Demoted}
+	isSet := []bool{len(earlier) > 0, h.Joined, h.Removed, h.VotedDisk > 0, h.Demoted, len(h.Learned) > 0}
 	has := func(field int) bool { return slices.Contains(isSet[field:], true) || c.reading && c.left > 0 }
 	if has(0) {
 		c.configurations(&earlier)
@@ -59,6 +59,9 @@ func (h *HardState) fields(c *codec) {
 	}
 	if has(4) {
 		c.flag(&h.Demoted)
+	}
+	if has(5) {
+		c.bytes(&h.Learned)
 	}
 	if c.reading && present.Index > 0 {
 		h.Configurations = append(earlier, present)

@@ -100,6 +100,9 @@ type HardState struct {
 	// Demoted says that the node has been a voter, and is a learner. A Storage may lose it too. Then a
 	// node with Join and Peers may not be ready after a restart, until it is promoted.
 	Demoted bool
+	// Learned is what else the node has found out, in an encoding of this package: which cluster it has
+	// met, for example. If a Storage loses it, the node knows these facts only until it is restarted.
+	Learned []byte
 	// Configurations are the configuration in force, which is the last, and earlier ones that
 	// entries or snapshots of this storage may still need. So the log need not be searched for
 	// them. Configurations of entries that the log does not hold are not in force.

@@ -1,0 +1,42 @@
+package raft
+
+// learned is what a node has found out by itself and must not forget in a restart. It is kept in
+// HardState.Learned. Its slices never change.
+type learned struct {
+	met     []Contact // members of a cluster that this disk knew of before it belonged to one
+	invited []Contact // the disks with which the other founders may still begin
+}
+
+func (l *learned) fields(c *codec) {
+	c.later()
+	c.contacts(&l.met)
+	c.contacts(&l.invited)
+}
+
+// marshal returns nil if nothing was learned.
+func (l learned) marshal() []byte {
+	if data := l.encode(); string(data) != string(learned{}.encode()) {
+		return data
+	}
+	return nil
+}
+
+func (l learned) encode() []byte {
+	c := appending(nil, "learned")
+	l.fields(&c)
+	data, err := c.appended()
+	if err != nil {
+		panic(err) // all of it was checked when it was learned
+	}
+	return data
+}
+
+// unmarshal reads what marshal wrote, and ignores further fields.
+func (l *learned) unmarshal(data []byte) error {
+	if len(data) == 0 {
+		return nil
+	}
+	c := reading(data, "learned")
+	l.fields(&c)
+	return c.done()
+}

@@ -1,0 +1,79 @@
+package raft
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"path"
+	"strings"
+
+	"github.com/raft/raft/internal/backup"
+	"github.com/raft/raft/internal/sim"
+)
+
+// Backups in a simulation.
+
+// Backup has a node do what [Node.Backup] does.
+func (m simMachines) Backup(i int) {
+	n := m.node(i)
+	if n.driver == nil {
+		return
+	}
+	r, applied, restores := n.replica, n.driver.applied, n.restores
+	job := &backupJob{begun: make(chan SnapshotMetadata, 1), state: backup.NewSpool(maxSpoolBytes, nil)}
+	check := func() {
+		var stream bytes.Buffer
+		switch _, err := (&Node{replica: r}).copyBackup(context.Background(), &stream, job); {
+		case errors.Is(err, ErrStopped) && r.state == stateStopped,
+			errors.Is(err, ErrNotLeader) && r.state == stateBetweenDisks,
+			errors.Is(err, errStateReplaced) && n.restores > restores:
+			n.world.Count("backups that were interrupted")
+			return
+		}
+		if err := n.checkBackup(&stream, applied); err != nil {
+			n.judge.Accuse("backups are consistent", "that of %s: %v", n.id, err)
+		}
+		n.world.Count("backups checked")
+	}
+	n.post(backupWanted{simBackup{job, check}})
+}
+
+// simBackup is a backup that is read once all of it is written.
+type simBackup struct {
+	*backupJob
+	read func()
+}
+
+func (b simBackup) end(index Index, err error) {
+	b.backupJob.end(index, err)
+	b.read()
+}
+
+// checkBackup requires that a backup has the state and the sessions of exactly its index.
+func (n *simNode) checkBackup(stream io.Reader, atLeast Index) error {
+	r, err := backup.NewReader(stream)
+	if err != nil {
+		return err
+	}
+	var m backupMetadata
+	var state simState
+	data, err := io.ReadAll(r)
+	if err = errors.Join(err, m.unmarshal(r.Metadata), json.Unmarshal(data, &state)); err != nil {
+		return err
+	}
+	if _, misses := n.oracle.Misses(state.Applied, uint64(m.Index)); misses || m.Index < max(atLeast, state.Index) {
+		return fmt.Errorf("it is of entry %d, its last command is at %d, and %d was applied before", m.Index, state.Index, atLeast)
+	}
+	if n.settings.durable {
+		m.sessions = withoutReplies(m.sessions)
+	}
+	return errors.Join(n.oracle.Restored(n.number, state.Applied, sim.StoreOf(state.Values)), n.oracle.Sessions(n.number, uint64(m.Index), m.sessions))
+}
+
+// isSnapshot reports whether a file is a snapshot that was not set aside.
+func isSnapshot(name string) bool {
+	return strings.HasPrefix(name, "data/snapshots/") && path.Ext(name) == ".snap"
+}
