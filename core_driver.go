@@ -210,7 +210,7 @@ func (d *driver) advance(now time.Duration, events []any, batches []*commandBatc
 	d.askForCommit(now)
 	d.advanceSurvey(now)
 	d.advanceComparison(now)
-	d.finishResolutions()
+	d.finishResolutions(now)
 	effects := d.core.finish(now)
 	d.collect(effects)
 	if batch, ok := d.core.nextWrite(now); ok {

@@ -3,6 +3,7 @@ package raft
 import (
 	"fmt"
 	"slices"
+	"time"
 )
 
 // [Node.Resolve] finds out later whether an entry with an unknown outcome is committed.
@@ -11,6 +12,10 @@ import (
 type resolution struct {
 	EntryID
 	done // receives the index if the entry is committed, else 0
+
+	// For an entry that may be of another history, see [driver.isOfAnotherHistory].
+	since time.Duration // when the wait began
+	askAt time.Duration // when to confirm the leader next; 0: since is not set
 }
 
 type (
@@ -43,12 +48,33 @@ func (c *core) verdict(id EntryID) (committed, settled bool, err error) {
 	}
 }
 
+// isOfAnotherHistory reports whether an entry with a later term than this node's is of another history.
+// This log may never reach its index or its term. A leader that was confirmed after the wait began
+// decides: no later term had a leader before that (§6.4). So the driver asks for a confirmed read.
+func (d *driver) isOfAnotherHistory(now time.Duration, r *resolution) bool {
+	c := d.core
+	if r.Term.recoveries() == 0 || r.Term <= c.currentTerm {
+		return false
+	}
+	if r.askAt == 0 {
+		r.since, r.askAt = now, now+1
+	}
+	if fresh := d.reads.fresh[ReadConfirmed]; fresh.known && fresh.at > r.since {
+		return true
+	}
+	if now >= r.askAt && c.leader != "" {
+		r.askAt = now + c.settings.heartbeatInterval
+		d.handleRead(now, &readWait{options: ReadOptions{Level: ReadConfirmed}, remote: true, done: func(Index, error) {}})
+	}
+	return false
+}
+
 // finishResolutions ends the waits for entries whose outcome is settled.
-func (d *driver) finishResolutions() {
+func (d *driver) finishResolutions(now time.Duration) {
 	d.resolutions = slices.DeleteFunc(d.resolutions, func(r *resolution) bool {
 		committed, settled, err := d.core.verdict(r.EntryID)
 		switch {
-		case !settled:
+		case !settled && !d.isOfAnotherHistory(now, r):
 			return false
 		case committed:
 			d.endWait(r.done, r.Index, nil)

@@ -50,7 +50,7 @@ func (d *driver) hash() uint64 {
 	b := d.backlog
 	fmt.Fprintln(h, b.first, b.target, b.targetAt, b.currentUntil, b.applied, b.movedAt, b.question != nil, b.askAt, d.demotion, d.survey, d.holdsCalls)
 	for _, r := range d.resolutions {
-		fmt.Fprintln(h, r.EntryID)
+		fmt.Fprintln(h, r.EntryID, r.since, r.askAt)
 	}
 	for _, r := range d.requests {
 		fmt.Fprintln(h, r.to, r.term, r.role, r.promise, r.message)

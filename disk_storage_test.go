@@ -99,6 +99,13 @@ func TestHardStateGolden(t *testing.T) {
 	require.NoError(t, h.unmarshal(marked))
 	require.Equal(t, recovered, h)
 
+	recovered.Term = recovered.Term.nextHistory(0)
+	marked, err = recovered.marshal(nil)
+	require.NoError(t, err)
+	require.Equal(t, recoveredMark+recoveredMark, string(marked[:2]), "version 0.2.0 must not go on with it")
+	require.NoError(t, h.unmarshal(marked))
+	require.Equal(t, recovered, h)
+
 	got[0]++ // a later version has one more field
 	require.NoError(t, h.unmarshal(append(got, 0x07)))
 	require.Equal(t, before, h)
@@ -502,7 +509,7 @@ func requireRecovered(r *rig, terms string, before Survivor, want Member) {
 	after, err := inspectSurvivor(b.disk, survivorDir)
 	require.NoError(r.t, err)
 	require.NotEqual(r.t, before.Fingerprint, after.Fingerprint)
-	require.EqualValues(r.t, uint64(1)<<32, after.Term)
+	require.EqualValues(r.t, 0b110, after.Term>>30, "one recovery, and a drawn term")
 	require.Equal(r.t, after.Term, after.LastTerm)
 	require.Equal(r.t, before.LastIndex+1, after.LastIndex)
 	require.Equal(r.t, after.LastIndex, after.CommitIndex)

@@ -34,19 +34,5 @@ func (id NodeID) valid() bool {
 	return true
 }
 
-// termsPerRecovery separates the terms before a recovery from those after it: the log continues
-// with the next multiple. The lost members may have reached terms that the survivor does not know,
-// but not through that many elections. So no two entries ever have the same index and term, and
-// what clients know about lost entries matches no entry of the recovered cluster.
-const termsPerRecovery = 1 << 32
-
-// recoveryShift is the position, in the name of a session, of the number of recoveries before it.
-// No index reaches that bit.
-const recoveryShift = 48
-
-// maxRecoveries follows from the bits that the names of sessions have for recoveries. Terms stay
-// far below maxTerm.
-const maxRecoveries = 1<<(64-recoveryShift) - 1
-
 // maxWindow is the largest MaxInflightMessages.
 const maxWindow = 1 << 16

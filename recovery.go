@@ -27,7 +27,8 @@ import (
 // [Survivor]), and only when the others are really lost. A majority that comes back would continue
 // without this node, with another history. To keep the two apart, the recovered cluster gets a new
 // fingerprint. Its nodes and those from before refuse each other with [ErrWrongCluster], and so do
-// two survivors that were both recovered.
+// two survivors that were both recovered. Sessions that the log holds continue, and others get
+// [ErrSessionExpired].
 //
 // member identifies the survivor, as a check that the directory is the right one. If its Address,
 // Metadata or Priority is zero, the value in the log is kept. No other members can be given: the
@@ -35,8 +36,8 @@ import (
 //
 // The change takes effect in one write, after all others. After a crash or a disk error the
 // directory is either as before or recovered. The log gets a configuration as its last entry, in a
-// term after all that it has seen. Snapshots are copied, so the disk needs room for the newest one
-// again. Keep a copy of the old directory, and never run it.
+// random term after all that it has seen. Snapshots are copied, so the disk needs room for the newest
+// one again. Keep a copy of the old directory, and never run it.
 //
 // The log of a [DurableStateMachine] may start after entries that are in no snapshot. For any other
 // state machine this means that the snapshots are lost, which [Survivor.String] reports. Bring them
@@ -100,7 +101,7 @@ func recoverStorage(storage *diskStorage, member Member, draw func() uint64) (Su
 			return Survivor{}, diskError(err)
 		}
 	}
-	if err := c.recoverAs(next); err != nil {
+	if err := c.recoverAs(next, draw()); err != nil {
 		return Survivor{}, err
 	}
 	if err := saveAll(storage, c); err != nil {
@@ -147,7 +148,7 @@ func (s Survivor) alone(member Member) (configuration, error) {
 		return configuration{}, fmt.Errorf("%w: %s is not a member of the cluster: the members in entry %d are %s", ErrInvalidChange, s.ID, s.ConfigurationIndex, configuration{members: s.Members})
 	case known.Role == Voter && others == 0 && !s.renounced:
 		return configuration{}, fmt.Errorf("%w: %s is the only voter already, and needs no recovery", ErrInvalidChange, s.ID)
-	case s.Term/termsPerRecovery >= maxRecoveries:
+	case s.Term.recoveries() >= maxRecoveries:
 		return configuration{}, fmt.Errorf("%w: %s is in term %d: no cluster can be recovered after term %d", ErrInvalidChange, s.ID, s.Term, Term(maxRecoveries*termsPerRecovery-1))
 	}
 	alone := Member{

@@ -27,13 +27,6 @@ type (
 	sessionClosing struct{ session Index }
 )
 
-// session returns the name of the session that an entry opens: its index, and above that the number
-// of earlier recoveries. After a recovery, new entries get the indexes of lost ones, while clients
-// of lost sessions still use their names.
-func (id EntryID) session() Index {
-	return id.Index + Index(id.Term/termsPerRecovery)<<recoveryShift
-}
-
 // sessionStep is an entry of a session while it passes through the table of sessions.
 type sessionStep struct {
 	EntryID

@@ -132,7 +132,8 @@ func (n *Node) checkCommand(command []byte) error {
 // returns true if the entry is committed, and thus is or will be applied. It returns false if the
 // entry is not committed and never will be: then proposing the command again cannot apply it twice.
 // Resolve works on any member. It waits until the member knows the outcome, which takes a leader
-// that commits entries, or until ctx ends.
+// that commits entries, or until ctx ends. It returns false for an entry that a recovery or a restore
+// has lost, and for one of another recovery or restore of the same log.
 //
 // The error matches [ErrCompacted] if the entry was compacted and the rest of the log does not show
 // the outcome. It matches [ErrStopped] if the node stops, and [ErrOverloaded] if 4096 callers are

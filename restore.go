@@ -15,7 +15,8 @@ import (
 // RestoreBackup makes dataDir the directory of a new cluster from what [Node.Backup] has written. member is its only
 // member, and begins with the state of the backup. It has nothing of the old members: its ID may be any, and the cluster has
 // a new fingerprint. Start the node with this directory, the same ID, and Peers that name just itself. It leads at once.
-// Then add others, from empty directories and with Config.Join. Sessions of clients continue.
+// Then add others, from empty directories and with Config.Join. The sessions in the backup continue. Others get
+// [ErrSessionExpired], also those of another restore of the same backup.
 //
 // r is read up to the end of the backup. It may also be compressed with gzip, or be a file of a node's snapshots. Then
 // it is read and checked to its own end.
@@ -30,7 +31,7 @@ import (
 func RestoreBackup(r io.Reader, dataDir string, member Member) error {
 	dir, err := vfs.Resolve(dataDir)
 	if err == nil {
-		err = restoreBackup(vfs.OS(), r, dir, member)
+		err = restoreBackup(vfs.OS(), r, dir, member, drawNumber)
 	}
 	return backupError("restore a backup to "+dataDir, err)
 }
@@ -106,36 +107,37 @@ type matchingError struct {
 
 func (e matchingError) Unwrap() []error { return []error{e.error, e.sentinel} }
 
-func restoreBackup(fs vfs.FS, r io.Reader, dir string, member Member) error {
+// restoreBackup takes all random numbers from draw.
+func restoreBackup(fs vfs.FS, r io.Reader, dir string, member Member, draw func() uint64) error {
 	return staging.Fill(fs, dir, func(fs vfs.FS) error {
 		source, m, err := openBackup(r)
 		if err != nil {
 			return err
 		}
-		return writeRestored(fs, source, m, dir, member)
+		return writeRestored(fs, source, m, dir, member, draw)
 	})
 }
 
 // writeRestored writes a data directory with the state of a backup.
-func writeRestored(fs vfs.FS, source io.Reader, m backupMetadata, dir string, member Member) error {
+func writeRestored(fs vfs.FS, source io.Reader, m backupMetadata, dir string, member Member, draw func() uint64) error {
 	member.Role = Voter
-	disk := drawNumber()
+	disk := draw() | 1
 	alone := configuration{
 		members: []Member{member}, incoming: []NodeID{member.ID},
-		origins: map[NodeID]origin{member.ID: {disk: disk}}, founding: drawNumber(),
+		origins: map[NodeID]origin{member.ID: {disk: disk}}, founding: draw() | 1,
 	}
 	if err := alone.checkMembers(); err != nil {
 		return err
 	}
 	settled := ConfigurationEntry{m.Index, alone.encode()}
 	state := &HardState{
-		ID: member.ID, Term: (m.Term/termsPerRecovery + 1) * termsPerRecovery, VotedFor: member.ID, VotedDisk: disk,
-		Incarnation: disk, Fingerprint: drawFingerprint(drawNumber), Configurations: []ConfigurationEntry{settled},
+		ID: member.ID, Term: m.Term.nextHistory(draw()), VotedFor: member.ID, VotedDisk: disk,
+		Incarnation: disk, Fingerprint: drawFingerprint(draw), Configurations: []ConfigurationEntry{settled},
 	}
-	if state.Term/termsPerRecovery > maxRecoveries {
+	if state.Term.recoveries() > maxRecoveries {
 		return fmt.Errorf("%w: a log in term %d cannot begin anew once more", ErrInvalidChange, m.Term)
 	}
-	storage, err := openDiskStorage(fs, dir, wal.Options{SegmentBytes: 64 << 10, Inline: true})
+	storage, err := openDiskStorage(fs, dir, wal.Options{SegmentBytes: 64 << 10, Inline: true, Random: draw})
 	if err != nil {
 		return err
 	}

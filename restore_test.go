@@ -27,7 +27,7 @@ func backupOf(t *testing.T, state string) io.Reader {
 }
 
 func restoreOn(t *testing.T, disk vfs.FS, id NodeID) error {
-	return restoreBackup(disk, backupOf(t, "state"), restoredDir, Member{ID: id, Address: "host:1"})
+	return restoreBackup(disk, backupOf(t, "state"), restoredDir, Member{ID: id, Address: "host:1"}, drawNumber)
 }
 
 func requireRestored(t *testing.T, disk *vfs.Memory, id NodeID) {

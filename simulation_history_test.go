@@ -20,7 +20,7 @@ func (s *simulation) resolveSoon(op *sim.Operation) {
 	s.world.After(time.Duration(s.random.Int64N(int64(3*time.Second))), func() {
 		n := s.nodes[s.random.IntN(len(s.nodes))]
 		recoveries := len(s.members.recovered)
-		n.post(resolveWanted{&resolution{id, func(at Index, err error) {
+		n.post(resolveWanted{&resolution{EntryID: id, done: func(at Index, err error) {
 			switch {
 			case recoveries != len(s.members.recovered): // what it was told is of a history that was lost
 			case err != nil:

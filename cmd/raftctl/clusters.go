@@ -48,7 +48,7 @@ func (n node) isForeignTo(other node) bool {
 	if differ(a.Fingerprint, b.Fingerprint) || differ(a.Founding, b.Founding) {
 		return true
 	}
-	// Version 0.2.0 states no identity. But each restore or recovery goes on at the next multiple of 2^32,
+	// Version 0.2.0 states no identity. But each restore or recovery passes the next multiple of 2^32,
 	// a term has one leader, and of two leaders of one cluster at least one lists the other.
 	return (a.Fingerprint == "" || b.Fingerprint == "") && (a.Term>>32 != b.Term>>32 ||
 		differ(a.Leader, b.Leader) && (a.Term == b.Term || votesWithout(a, b.Leader) && votesWithout(b, a.Leader)))

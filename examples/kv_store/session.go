@@ -115,7 +115,10 @@ func (a *api) openSession(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	id := session.ID()
-	index := id % (1 << 48) // above it are the recoveries of the cluster
+	index := id
+	if id >= 1<<48 { // after a recovery or a restore the id is no index
+		index = a.node.Status().CommitIndex
+	}
 	writeValue(w, http.StatusOK, index, strconv.AppendUint(nil, uint64(id), 10))
 }
 

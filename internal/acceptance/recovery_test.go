@@ -295,7 +295,7 @@ func TestRecoveriesInARow(t *testing.T) {
 			c.leaderOf(a)
 			s := c.session(a)
 			require.Equal(t, round+1, s.ID()>>48)
-			require.LessOrEqual(t, s.ID()%(1<<48), c.status(a).LastIndex)
+			require.Equal(t, c.status(a).LastIndex, s.ID()-raft.Index(c.status(a).Term)<<16)
 			for other := range sessions {
 				require.NotEqual(t, other.ID(), s.ID())
 			}

@@ -1,0 +1,198 @@
+package raft_test
+
+import (
+	"bytes"
+	"context"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/testenv"
+)
+
+// Histories that continue the same log: restores of one backup, and recoveries of several survivors.
+
+func (c *cluster) backupAt(id raft.NodeID) []byte {
+	var backup bytes.Buffer
+	_, err := c.node(id).Backup(c.t.Context(), &backup)
+	require.NoError(c.t, err)
+	return backup.Bytes()
+}
+
+// visit is a session with one command.
+type visit struct {
+	place  raft.SessionPlace
+	result raft.Result
+}
+
+func (c *cluster) visit(id raft.NodeID) visit {
+	place := raft.SessionPlace{Session: c.session(id).ID(), Sequence: 1, FirstAwaited: 1}
+	result, err := c.node(id).ProposeInSession(within(c.t), place, []byte("visit"))
+	require.NoError(c.t, err)
+	return visit{place, result}
+}
+
+func (c *cluster) requireKept(id raft.NodeID, v visit) {
+	c.t.Helper()
+	again, err := c.node(id).ProposeInSession(within(c.t), v.place, []byte("visit"))
+	require.NoError(c.t, err)
+	require.Equal(c.t, v.result, again)
+}
+
+func (c *cluster) requireLost(id raft.NodeID, v visit) {
+	c.t.Helper()
+	committed, err := c.node(id).Resolve(within(c.t), v.result.Index, v.result.Term)
+	require.NoError(c.t, err)
+	require.False(c.t, committed)
+	_, err = c.node(id).ProposeInSession(within(c.t), v.place, []byte("visit"))
+	require.ErrorIs(c.t, err, raft.ErrSessionExpired)
+}
+
+func TestRestoresOfOneBackupShareNothingNew(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startCluster(t, 1, clusterOptions{})
+		kept := c.visit("a")
+		backup := c.backupAt("a")
+		before := c.visit("a")
+		sessions, terms := map[raft.Index]bool{}, map[raft.Term]bool{}
+		for range testenv.Size(10, 100) {
+			r := restored(t, bytes.NewReader(backup), "a")
+			v := r.visit("a")
+			require.False(t, sessions[v.place.Session] || terms[v.result.Term])
+			sessions[v.place.Session], terms[v.result.Term] = true, true
+			r.requireKept("a", kept)
+			r.requireLost("a", before)
+			r.stop("a")
+			before = v
+		}
+	})
+}
+
+func TestRestoresInARowRise(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startCluster(t, 1, clusterOptions{})
+		visits := []visit{c.visit("a")}
+		for i := range testenv.Size(5, 50) {
+			backup := c.backupAt("a")
+			c.stop("a")
+			c = restored(t, bytes.NewReader(backup), "a")
+			v := c.visit("a")
+			require.Greater(t, v.place.Session, visits[i].place.Session)
+			require.Greater(t, v.result.Term, visits[i].result.Term)
+			visits = append(visits, v)
+		}
+		for _, v := range visits {
+			c.requireKept("a", v)
+		}
+	})
+}
+
+func TestRecoveriesAndARestoreShareNothingNew(t *testing.T) {
+	t.Parallel()
+	options := directories(t)
+	bubble(t, func(t *testing.T) {
+		c := startCluster(t, 3, options)
+		kept := c.visit(c.leader())
+		c.equal()
+		backup := c.backupAt("a")
+		for _, id := range c.ids {
+			c.kill(id)
+		}
+		var lost []visit
+		check := func(c *cluster, id raft.NodeID) {
+			own := c.visit(id)
+			for _, v := range lost {
+				c.requireLost(id, v)
+			}
+			c.requireKept(id, kept)
+			c.stop(id)
+			lost = append(lost, own)
+		}
+		for _, id := range c.ids {
+			_, err := raft.RecoverCluster(c.config(id).DataDir, raft.Member{ID: id})
+			require.NoError(t, err)
+			c.start(id)
+			check(c, c.leaderOf(id))
+		}
+		check(restored(t, bytes.NewReader(backup), "a"), "a")
+	})
+}
+
+// The log of an idle cluster never reaches the index of the entry.
+func TestEntryOfAnotherHistoryIsResolvedAnywhere(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		original := startCluster(t, 3, clusterOptions{})
+		backup := original.backupAt(original.leader())
+		one, other := restored(t, bytes.NewReader(backup), "a"), restored(t, bytes.NewReader(backup), "a")
+		one.join("b")
+		require.NoError(t, one.node("a").AddVoter(within(t), newMember("b")))
+		for _, pair := range [][2]*cluster{{one, other}, {other, one}, {original, one}} {
+			asked, last := pair[0], pair[1].propose("a", "elsewhere")
+			for _, id := range asked.ids {
+				committed, err := asked.node(id).Resolve(within(t), last.Index+100, last.Term)
+				require.NoError(t, err)
+				require.False(t, committed)
+			}
+		}
+	})
+}
+
+func TestLaterTermOfTheOwnHistoryIsAwaited(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		original := startCluster(t, 1, clusterOptions{})
+		c := restored(t, bytes.NewReader(original.backupAt("a")), "a")
+		for _, id := range []raft.NodeID{"b", "c"} {
+			c.join(id)
+			require.NoError(t, c.node("a").AddVoter(within(t), newMember(id)))
+		}
+		_, err := c.node("c").Read(within(t), raft.ReadOptions{Level: raft.ReadConfirmed})
+		require.NoError(t, err)
+		c.network.Partition([]raft.NodeID{"c"}, []raft.NodeID{"a", "b"})
+		require.NoError(t, c.node("a").TransferLeadership(within(t), "b"))
+		last := c.propose("b", "in a later term")
+		ctx, cancel := context.WithTimeout(t.Context(), soon)
+		defer cancel()
+		_, err = c.node("c").Resolve(ctx, last.Index, last.Term)
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		c.network.Heal()
+		committed, err := c.node("c").Resolve(within(t), last.Index, last.Term)
+		require.NoError(t, err)
+		require.True(t, committed)
+	})
+}
+
+// newcomersOf020 is a transport whose peers answer the question for their disk as version 0.2.0 does.
+type newcomersOf020 struct{ raft.Transport }
+
+func (o newcomersOf020) CallVote(ctx context.Context, peer raft.NodeID, request *raft.VoteRequest) (*raft.VoteResponse, error) {
+	response, err := o.Transport.CallVote(ctx, peer, request)
+	if response == nil {
+		return nil, err
+	}
+	answer := *response
+	answer.VoteGranted = false
+	return &answer, err
+}
+
+func TestVersion020DoesNotJoinADrawnHistory(t *testing.T) {
+	t.Parallel()
+	options := directories(t)
+	bubble(t, func(t *testing.T) {
+		c, a, _, _ := lostMajority(t, options)
+		_, err := raft.RecoverCluster(c.config(a).DataDir, raft.Member{ID: a})
+		require.NoError(t, err)
+		c.options.transport = func(transport raft.Transport) raft.Transport { return newcomersOf020{transport} }
+		c.start(a)
+		c.leader()
+		c.join("x")
+		err = c.node(a).AddVoter(within(t), newMember("x"))
+		require.ErrorIs(t, err, raft.ErrInvalidChange)
+		require.ErrorContains(t, err, "upgrade x first")
+		require.Zero(t, c.status("x").LastIndex)
+	})
+}
