@@ -1,6 +1,7 @@
 package raft
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -49,7 +50,7 @@ func (d *driver) isAdmitted(now time.Duration, e arrived) bool {
 	}
 	err := c.checkHeader(h)
 	if err == nil {
-		err = invalid
+		err = cmp.Or(invalid, c.checkName(e.request))
 	} else if errors.Is(err, ErrOtherDisk) && c.standsAlone() {
 		err = c.renounce(err)
 	} else if errors.Is(err, ErrOtherDisk) && isBeat && c.isReplaced(beat) {

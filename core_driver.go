@@ -211,6 +211,7 @@ func (d *driver) advance(now time.Duration, events []any, batches []*commandBatc
 	d.advanceSurvey(now)
 	d.advanceComparison(now)
 	d.finishResolutions(now)
+	d.core.recordName()
 	effects := d.core.finish(now)
 	d.collect(effects)
 	if batch, ok := d.core.nextWrite(now); ok {

@@ -107,6 +107,7 @@ func (c *core) startElection(now time.Duration) {
 func (c *core) askForVotes(request VoteRequest, p promise) {
 	request.LastLogIndex, request.LastLogTerm = c.log.last(), c.log.lastTerm()
 	request.Added, request.Address = c.configuration.origins[c.settings.id].added, c.settings.address
+	request.Cluster = c.claimedName()
 	for _, m := range c.configuration.members {
 		if m.ID == c.settings.id || !c.configuration.isVoter(m.ID) {
 			continue

@@ -23,6 +23,7 @@ type damagedSnapshot struct {
 // resume makes a new driver continue with what its node has found.
 func (d *driver) resume(found foundState) {
 	c := d.core
+	c.recordName()
 	c.partial, d.compaction.size, d.kept = found.partial, found.snapshotBytes, found.kept
 	for _, snapshot := range found.damaged {
 		c.note("pass over snapshot", "", "that of entry %d is damaged: %v", snapshot.index, snapshot.err)

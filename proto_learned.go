@@ -5,12 +5,17 @@ package raft
 type learned struct {
 	met     []Contact // members of a cluster that this disk knew of before it belonged to one
 	invited []Contact // the disks with which the other founders may still begin
+
+	naming  naming
+	parting parting
 }
 
 func (l *learned) fields(c *codec) {
 	c.later()
 	c.contacts(&l.met)
 	c.contacts(&l.invited)
+	l.naming.fields(c)
+	l.parting.fields(c)
 }
 
 // marshal returns nil if nothing was learned.

@@ -47,7 +47,7 @@ type VoteRequest struct {
 	Added Index
 
 	Address string // where the sender listens
-	Cluster string // its Config.Cluster, if it asks which disk the receiver has
+	Cluster string // its Config.Cluster, if it asks which disk the receiver has, or may be a copy of a member
 
 	Early bool // a pre-vote before the election timeout: the sender has seen the leader's process end
 }

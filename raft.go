@@ -138,7 +138,8 @@ type Config struct {
 	Metadata []byte
 
 	// Cluster is the name of the cluster. It is part of the cluster's fingerprint, so that nodes of
-	// two clusters never take each other for peers.
+	// two clusters never take each other for peers. It may change between two starts of a node if
+	// Address stays. A node that changes both is taken for a copy, and leaves its cluster.
 	Cluster string
 
 	// DataDir is the directory that keeps term, vote, log and snapshots. It is created if needed,

@@ -49,7 +49,12 @@ func (n *Node) start(ctx context.Context) (view, error) {
 	if err := n.openStorage(); err != nil {
 		return view{}, fmt.Errorf("raft: node %s cannot open its storage: %w", n.config.ID, err)
 	}
-	addresses, err := n.replica.start(ctx, n.storage, n.repair.ticket)
+	storage, err := n.separateCopy(ctx)
+	if err != nil {
+		n.abandonStorage()
+		return view{}, err
+	}
+	addresses, err := n.replica.start(ctx, storage, n.repair.ticket)
 	if err != nil {
 		n.abandonStorage()
 		return view{}, err
