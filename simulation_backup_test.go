@@ -33,10 +33,12 @@ func (m simMachines) Backup(i int) {
 			n.world.Count("backups that were interrupted")
 			return
 		}
-		if err := n.checkBackup(&stream, applied); err != nil {
+		if err := n.checkBackup(bytes.NewReader(stream.Bytes()), applied); err != nil {
 			n.judge.Accuse("backups are consistent", "that of %s: %v", n.id, err)
+			return
 		}
 		n.world.Count("backups checked")
+		m.planRestores(stream.Bytes())
 	}
 	n.post(backupWanted{simBackup{job, check}})
 }

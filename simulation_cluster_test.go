@@ -36,6 +36,7 @@ type simulation struct {
 	twin      *simulation // another cluster of the same template; nil: there is none
 
 	divergence simDivergence
+	history    simHistory
 
 	lies func(*simNode) bool // a disk says that it has written, and has not
 }

@@ -1,14 +1,29 @@
 package raft
 
 import (
+	"bytes"
 	"errors"
+	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/raft/raft/internal/sim"
 )
 
-// What clients of a simulation find out later, and the loss of a majority, which they live
-// through.
+// What clients of a simulation find out later, and the recoveries and restores that they live through.
+
+// simHistory is what a simulation knows of the histories of its cluster.
+type simHistory struct {
+	kept   []Index // by each recovery or restore, of the log before it
+	visits []*simVisit
+}
+
+// simVisit is a session that a client has opened at the start of a history. The client returns in each later one.
+type simVisit struct {
+	opened EntryID
+	isLost bool
+}
 
 // resolveSoon has a client ask, some time later and on any node, what has become of its
 // command, as [Node.Resolve] does.
@@ -56,7 +71,60 @@ func (m simMachines) Ruin(i int) {
 		return
 	}
 	m.world.Count("recoveries")
-	for _, other := range m.nodes {
+	m.beginHistory(n)
+}
+
+// planRestores has some backups restored later: once, twice, or after a recovery.
+func (m simMachines) planRestores(backup []byte) {
+	if m.twin != nil || m.random.IntN(3) > 0 {
+		return
+	}
+	_, metadata, err := openBackup(bytes.NewReader(backup))
+	if err != nil {
+		panic(err) // it was checked
+	}
+	taken := len(m.history.kept)
+	restore := func(count string) func(int) {
+		return func(i int) {
+			// The oracle knows one history, so the backup must still be a part of it.
+			isLost := slices.ContainsFunc(m.history.kept[taken:], func(kept Index) bool { return kept < metadata.Index })
+			if !m.over && !isLost {
+				m.world.Count(count)
+				m.restore(m.nodes[i], backup)
+			}
+		}
+	}
+	first := restore("backups restored")
+	steps := [][]func(int){
+		{first},
+		{first, restore("backups restored again")},
+		{m.Ruin, restore("backups restored after a recovery")},
+	}[m.random.IntN(3)]
+	var after time.Duration
+	for _, step := range steps {
+		i := m.random.IntN(m.settings.nodes)
+		after += time.Duration(m.random.Int64N(int64(2 * simElectionTimeout)))
+		m.world.After(after, func() { step(i) })
+	}
+}
+
+// restore has all machines lose their disks, and one begin again with a backup.
+func (s *simulation) restore(n *simNode, backup []byte) {
+	for _, other := range s.nodes {
+		other.kill()
+	}
+	n.empty()
+	n.employed, n.retired, n.lost = true, false, false
+	if err := restoreBackup(n.disk, bytes.NewReader(backup), "data", Member{ID: n.id, Address: n.address}, n.salts.Uint64); err != nil {
+		s.judge.Accuse("recovery", "a backup cannot be restored on %s: %v", n.id, err)
+		return
+	}
+	s.beginHistory(n)
+}
+
+// beginHistory starts a node that was recovered or restored. All other machines lose their disks.
+func (s *simulation) beginHistory(n *simNode) {
+	for _, other := range s.nodes {
 		if other != n {
 			other.empty()
 			other.employed, other.lost = false, false
@@ -64,13 +132,14 @@ func (m simMachines) Ruin(i int) {
 	}
 	n.start()
 	if n.driver != nil {
-		m.goOnWith(n)
+		s.goOnWith(n)
 	}
 }
 
 // goOnWith has everybody know that what the survivor lacks is lost.
 func (s *simulation) goOnWith(n *simNode) {
 	log := &n.driver.core.log
+	n.compacted = log.compacted.Index // a restored node cannot do without its snapshot, even before its first turn
 	kept := s.judge.Lose(uint64(log.last()), func(i uint64) uint64 {
 		term, _ := log.term(Index(i))
 		return uint64(term)
@@ -85,4 +154,55 @@ func (s *simulation) goOnWith(n *simNode) {
 		s.world.Count("acknowledged commands that were lost")
 		s.resolveSoon(op)
 	}
+	maps.DeleteFunc(s.divergence.wrong, func(at Index, _ NodeID) bool { return at > Index(kept) })
+	s.history.kept = append(s.history.kept, Index(kept))
+	for _, v := range s.history.visits {
+		v.isLost = v.isLost || v.opened.Index > Index(kept)
+	}
+	s.visit(n, len(s.history.kept))
+}
+
+// visit opens a session as early as possible, so that it has the index of one in another history.
+// Then the clients of lost visits return.
+func (s *simulation) visit(n *simNode, history int) {
+	isOver := func() bool { return s.over || history != len(s.history.kept) || n.driver == nil }
+	if isOver() {
+		return
+	}
+	opening := sessionOpening{uint64(s.settings.maxSessions), uint64(s.settings.sessionBytes)}
+	n.enqueue(EntryOpenSession, mustMarshal(&opening), func(result Result, err error) {
+		if err != nil {
+			return
+		}
+		s.history.visits = append(s.history.visits, &simVisit{opened: EntryID{result.Index, result.Term}})
+		s.world.After(0, func() {
+			for _, v := range s.history.visits {
+				if v.isLost && !isOver() {
+					n.revisit(v.opened)
+				}
+			}
+		})
+	})
+}
+
+// revisit requires that a lost entry is not confirmed, and that the session it has opened has expired.
+func (n *simNode) revisit(opened EntryID) {
+	n.post(resolveWanted{&resolution{EntryID: opened, done: func(at Index, err error) {
+		if at > 0 {
+			n.judge.Accuse("histories are apart", "%s confirms the lost entry %v", n.id, opened)
+		} else if err == nil {
+			n.world.Count("entries of another history found lost")
+		}
+	}}})
+	op := n.oracle.Begin(-1, n.number, n.world.Now(), fmt.Sprintf("visit%d get k0", len(n.oracle.Operations)))
+	command := sessionCommand{SessionPlace{opened.session(), 1, 1}, []byte(op.Command)}
+	n.enqueue(EntrySessionCommand, mustMarshal(&command), func(_ Result, err error) {
+		switch {
+		case errors.Is(err, ErrSessionExpired):
+			op.Outcome, op.Return = sim.Refused, n.world.Now()
+			n.world.Count("sessions of another history expired")
+		case err == nil || errors.Is(err, ErrReplyDropped):
+			n.judge.Accuse("histories are apart", "%s executes a command in the session of the lost entry %v", n.id, opened)
+		}
+	})
 }

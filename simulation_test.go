@@ -106,7 +106,7 @@ var simulated = []string{
 	"state machines synced", "state machines that went on", "recoveries", "outcomes found committed", "outcomes found lost",
 	"logs that rotted", "snapshots that rotted", "scrubs that found nothing", "scrubs that found damage", "damage found at a start",
 	"repairs refused", "disks set aside", "state machines that outlived their log", "repairs completed", "backups checked",
-	"comparisons that agreed", "states that diverged", "diverged members named", "diverged members that all had to name",
+	"backups restored", "comparisons that agreed", "states that diverged", "diverged members named", "diverged members that all had to name",
 }
 
 // simulatedRarely is what a thousand lives must have had.
@@ -115,6 +115,7 @@ var simulatedRarely = []string{
 	"members without their disk taken out", "ids that came back with an empty disk", "removed nodes that were taken in again", "newcomers that could not follow",
 	"members that were told of their other disk", "members with a name of their own", "changes that left one voter, which restarted at once",
 	"acknowledged commands that were lost", "addresses that led to another cluster",
+	"backups restored again", "backups restored after a recovery", "entries of another history found lost", "sessions of another history expired",
 	"moves of damaged files cut short", "durable states ahead of a new log", "repaired voters promoted", "rot that compaction removed",
 }
 
