@@ -272,7 +272,11 @@ func (d *driver) compact(now time.Duration, at mark, size uint64) {
 	p.last, p.size, p.lastError = at, size, ""
 	upTo := covered - min(covered, Index(d.settings.trailingEntries))
 	upTo = max(upTo, p.within(at, uint64(d.settings.snapshotBytes)))
-	d.core.forget(now, min(upTo, covered), p.within(at, 4*max(uint64(d.settings.snapshotBytes), size)))
+	keep := p.within(at, 4*max(uint64(d.settings.snapshotBytes), size))
+	if d.core.withholdsState() && len(p.waiters) == 0 { // entries are all that it can give to a voter that lags
+		upTo = min(upTo, keep)
+	}
+	d.core.forget(now, min(upTo, covered), keep)
 	first := d.core.log.firstKept()
 	p.marks = slices.DeleteFunc(p.marks, func(m mark) bool { return m.index < first })
 }
@@ -318,6 +322,7 @@ func (d *driver) handleRestored(e restored) {
 	p := &d.compaction
 	p.last, p.size, p.restoring, p.unrestored = mark{e.id.Index, p.bytes}, e.size, 0, ""
 	p.marks = nil
+	d.doubtRestored(e.id.Index)
 	d.endOvertaken(e.id.Index) // the log may still have them
 }
 

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/quorum"
-	"github.com/raft/raft/internal/wire"
 )
 
 // Members compare their states. From time to time the leader appends a mark. Each member applies the
@@ -48,15 +47,28 @@ type comparison struct {
 	viewing   bool                // the view that is captured or open is for a checksum
 	sums      map[NodeID]stateSum // the latest of each member, and of this node
 	waitUntil time.Duration       // for the checksums of others; 0 once that is over
-	stopAt    time.Duration       // when this node stops because it differs; 0 if it does not
 	result    Comparison
+
+	// With StopOnDivergence, a diverged node stops once this time has come and this change is durable.
+	stopAt     time.Duration
+	recordedBy uint64
 }
+
+// findings has the last entry at which each member of Comparison.Differing was found to differ. It
+// never changes.
+type findings map[NodeID]Index
 
 // stateSum is the checksum of a member's state at a mark.
 type stateSum struct {
 	index   Index
 	sum     uint64
 	version string
+
+	// The member's own record when it computed the checksum, see [divergence]. Others may have forgotten it.
+	differedAt Index
+	isDoubted  bool
+
+	receiverDiffersAt Index // like Heartbeat.DiffersAt, because a leader gets no heartbeats
 }
 
 // checksummed: the state machine has returned its checksum at an entry, or an error.
@@ -66,20 +78,31 @@ type checksummed struct {
 	err   error
 }
 
-// marshal encodes it as [index, checksum, version].
+func (s *stateSum) fields(c *codec) {
+	number(c, &s.index)
+	number(c, &s.sum)
+	c.text(&s.version, maxNameBytes)
+	c.later()
+	number(c, &s.differedAt)
+	c.flag(&s.isDoubted)
+	number(c, &s.receiverDiffersAt)
+}
+
 func (s stateSum) marshal() []byte {
-	return wire.AppendString(wire.AppendUint(wire.AppendUint(wire.AppendArrayLen(nil, 3), uint64(s.index)), s.sum), s.version)
+	c := appending(nil, "checksum of a state")
+	s.fields(&c)
+	data, err := c.appended()
+	if err != nil {
+		panic(err) // the version was checked with the Config
+	}
+	return data
 }
 
 // unmarshal reads what marshal wrote, and ignores further fields.
 func (s *stateSum) unmarshal(data []byte) error {
-	r := wire.NewReader(data)
-	fields := r.ArrayLen()
-	*s = stateSum{Index(r.Uint()), r.Uint(), r.String(maxNameBytes)}
-	if r.Skip(fields - 3); r.Err() != nil {
-		return fmt.Errorf("%w: checksum of a state: %w", ErrInvalidMessage, r.Err())
-	}
-	return nil
+	c := reading(data, "checksum of a state")
+	s.fields(&c)
+	return c.done()
 }
 
 // isComparisonDue reports whether this node leads and is to begin a comparison.
@@ -106,9 +129,6 @@ func (d *driver) advanceComparison(now time.Duration) {
 		p.waitUntil = 0
 		d.judge(now)
 	}
-	if p.stopAt > 0 && now >= p.stopAt {
-		_ = c.fail(fmt.Errorf("%w: node %s, at entry %d: find the cause, then replace the member by one with an empty storage", ErrDiverged, c.settings.id, p.result.Index))
-	}
 }
 
 // followDiverged tells the core which members are known to differ. It forgets those that were removed
@@ -122,24 +142,32 @@ func (d *driver) followDiverged() {
 	if slices.ContainsFunc(r.Differing, isGone) {
 		r.Differing = slices.DeleteFunc(slices.Clone(r.Differing), isGone)
 	}
-	c.diverged, c.comparedAt = d.comparisonResult().Differing, r.Index
+	c.diverged = d.comparisonResult().Differing
 }
 
-// comparisonResult returns the last result, with this node among the differing if its leader says so. It may have
-// restarted since, or lack the checksums of others. Its own later agreement with others counts more.
+// comparisonResult returns the last result, with this node among the differing exactly if its record
+// says so. It may have restarted since, or lack the checksums of others.
 func (d *driver) comparisonResult() Comparison {
-	r, at, id := d.comparison.result, d.core.leaderNamesAt, d.core.settings.id
-	knowsBetter := r.Index >= at && len(r.Compared) > 1 && !r.Split
-	if at == 0 || knowsBetter || slices.Contains(r.Differing, id) {
-		return r
+	c, r := d.core, d.comparison.result
+	switch isListed := slices.Contains(r.Differing, c.settings.id); {
+	case c.isDiverged() && !isListed:
+		r.Index, r.Split = cmp.Or(r.Index, c.divergence().at), false
+		r.Differing = slices.Sorted(slices.Values(append(slices.Clip(r.Differing), c.settings.id)))
+	case !c.isDiverged() && isListed:
+		r.Differing = slices.DeleteFunc(slices.Clone(r.Differing), func(id NodeID) bool { return id == c.settings.id })
 	}
-	r.Index, r.Split = cmp.Or(r.Index, at), false
-	r.Differing = slices.Sorted(slices.Values(append(slices.Clip(r.Differing), id)))
 	return r
 }
 
+// wantsSource reports whether it is time to learn whether views have checksums. A leader needs that
+// to begin a comparison, and a doubted node to know whether one can clear it.
+func (d *driver) wantsSource(now time.Duration) bool {
+	c, p := d.core, &d.comparison
+	return p.source == unknownChecksum && (d.isComparisonDue(now) || c.withholdsState() && now-p.since >= 10*c.settings.electionTimeout)
+}
+
 // scheduleChecksum asks the applier for a checksum if the state is at a mark, and reports whether it
-// did. A leader also asks once to learn whether views have checksums. There is only one view at a
+// did. It also asks once to learn whether views have checksums. There is only one view at a
 // time, and commands must not wait for it, so a member that is writing a snapshot misses the mark.
 func (d *driver) scheduleChecksum(now time.Duration) bool {
 	p := &d.comparison
@@ -148,7 +176,7 @@ func (d *driver) scheduleChecksum(now time.Duration) bool {
 	}
 	if d.applied == d.core.marked && d.applied > p.passed {
 		p.passed = d.applied
-	} else if p.source != unknownChecksum || !d.isComparisonDue(now) {
+	} else if !d.wantsSource(now) {
 		return false
 	}
 	if p.source != machineChecksum && d.compaction.writing {
@@ -186,16 +214,23 @@ func (d *driver) handleChecksummed(now time.Duration, e checksummed) {
 		p.since = 0
 		return
 	}
-	own := stateSum{e.index, e.sum, d.settings.version}
+	own := stateSum{index: e.index, sum: e.sum, version: d.settings.version, differedAt: c.divergence().at, isDoubted: c.divergence().isDoubted}
 	p.since = now
 	p.waitUntil = now + min(10*c.settings.electionTimeout, d.settings.compareInterval/2) // over before the next mark begins a new wait
 	for _, m := range c.configuration.members {
 		if m.ID != c.settings.id {
-			call := &ForwardRequest{Header: c.header(m.ID, c.configuration.disk(m.ID)), Kind: ForwardChecksum, Payload: own.marshal()}
-			d.work.requests = append(d.work.requests, request{to: m.ID, message: call, term: c.currentTerm, role: c.role, timeout: 2 * c.settings.electionTimeout})
+			d.sendSum(m.ID, own)
 		}
 	}
 	d.recordSum(now, c.settings.id, own)
+}
+
+// sendSum sends this node's checksum to a member, with what this node has found about that member.
+func (d *driver) sendSum(to NodeID, own stateSum) {
+	c := d.core
+	own.receiverDiffersAt = c.differsAt(to)
+	call := &ForwardRequest{Header: c.header(to, c.configuration.disk(to)), Kind: ForwardChecksum, Payload: own.marshal()}
+	d.work.requests = append(d.work.requests, request{to: to, message: call, term: c.currentTerm, role: c.role, timeout: 2 * c.settings.electionTimeout})
 }
 
 // handleChecksum records the checksum of a member, and answers with the latest of this node.
@@ -204,6 +239,9 @@ func (d *driver) handleChecksum(now time.Duration, r *ForwardRequest, respond re
 	err := theirs.unmarshal(r.Payload)
 	if err == nil && d.core.checkAnswer(r.From, r.Incarnation) == nil {
 		d.recordSum(now, r.From, theirs)
+		if _, isMember := d.core.configuration.member(r.From); isMember {
+			d.hearDiffering(now, r.From, theirs.receiverDiffersAt)
+		}
 	}
 	own := d.comparison.sums[d.core.settings.id]
 	d.work.replies = append(d.work.replies, reply{respond: respond, response: forwardResponse(Result{Response: own.marshal()}, err)})
@@ -236,34 +274,55 @@ func (d *driver) recordSum(now time.Duration, id NodeID, s stateSum) {
 	}
 }
 
-// judge publishes a result once a member is known to differ, all have answered, or the wait is over.
+// judge publishes a result once a member is found to differ, all have answered, or the wait is over.
 func (d *driver) judge(now time.Duration) {
-	c, p := d.core, &d.comparison
-	result, isComplete := compareSums(c.configuration, p.sums, p.sums[c.settings.id], p.result.Differing)
-	isNew := func(id NodeID) bool { return !slices.Contains(p.result.Differing, id) }
-	if result.Index == 0 || !slices.ContainsFunc(result.Differing, isNew) && !isComplete && p.waitUntil > 0 {
+	c, p, self := d.core, &d.comparison, d.core.settings.id
+	before := d.comparisonResult()
+	o := compareSums(c.configuration, p.sums, p.sums[self], before.Differing)
+	isNew := func(id NodeID) bool { return !slices.Contains(before.Differing, id) }
+	if o.Index == 0 || !slices.ContainsFunc(o.outvoted, isNew) && !o.isComplete && p.waitUntil > 0 {
 		return
 	}
-	if finding := result.finding(); finding != "" && finding != p.result.finding() {
-		for _, id := range result.Differing {
+	if finding := o.finding(); finding != "" && finding != p.result.finding() {
+		for _, id := range o.Differing {
 			c.warn("state differs", id, "%s", finding)
 		}
-		if result.Split {
+		if o.Split {
 			c.warn("state differs", "", "%s", finding)
 		}
 	}
-	p.result, p.waitUntil = result, 0
-	if d.settings.stopOnDivergence && p.stopAt == 0 && slices.Contains(result.Differing, c.settings.id) {
-		p.stopAt = now + c.settings.electionTimeout // so that its checksum reaches the others
+	found := findings{}
+	for _, id := range o.Differing {
+		if found[id] = c.findings[id]; slices.Contains(o.outvoted, id) {
+			found[id] = o.Index
+		}
 	}
+	p.result, p.waitUntil, c.findings = o.Comparison, 0, found
+	if slices.Contains(o.outvoted, self) {
+		d.noteDiffering(now, o.Index)
+	} else if slices.Contains(o.confirmed, self) {
+		d.noteAgreeing(o.Index)
+	}
+	d.followDiverged()
+	if id := c.leader; id != self && isNew(id) && slices.Contains(o.outvoted, id) {
+		d.sendSum(id, p.sums[self]) // it may lack the checksums that show it
+	}
+}
+
+// sumsOutcome is what the checksums of one mark show.
+type sumsOutcome struct {
+	Comparison
+	outvoted   []NodeID // differ from the majority at this mark; the rest of Differing did so earlier
+	confirmed  []NodeID // agree with a majority of all voters
+	isComplete bool
 }
 
 // compareSums compares the checksums of the index and version of own. A majority is one of the voters
 // that may run this version: those that have not answered count against it. A member that was named
 // before needs a majority of all voters to be cleared, or else it could clear itself during an upgrade.
-func compareSums(c configuration, sums map[NodeID]stateSum, own stateSum, named []NodeID) (r Comparison, isComplete bool) {
-	r, isComplete = Comparison{Index: own.index, Checksum: own.sum}, true
-	voters, votes, unnamed := c.voters(), map[uint64]int{}, map[uint64]bool{}
+func compareSums(c configuration, sums map[NodeID]stateSum, own stateSum, named []NodeID) sumsOutcome {
+	r, isComplete := sumsOutcome{Comparison: Comparison{Index: own.index, Checksum: own.sum}}, true
+	voters, votes, sound, unnamed := c.voters(), map[uint64]int{}, map[uint64]int{}, map[uint64]bool{}
 	for _, m := range c.members {
 		switch s, weight := sums[m.ID], int(boolToUint(c.isVoter(m.ID))); {
 		case s.index != own.index:
@@ -273,16 +332,24 @@ func compareSums(c configuration, sums map[NodeID]stateSum, own stateSum, named 
 		default:
 			r.Compared = append(r.Compared, m.ID)
 			votes[s.sum] += weight
+			if s.differedAt > 0 && !s.isDoubted {
+				named = append(slices.Clip(named), m.ID)
+			} else if s.differedAt == 0 && weight > 0 && !slices.Contains(named, m.ID) {
+				sound[s.sum]++
+			}
 		}
 	}
+	right, isDecided := majoritySum(votes, sound, quorum.Majority(voters))
 	for _, m := range c.members {
 		sum, isCompared := sums[m.ID].sum, slices.Contains(r.Compared, m.ID)
 		isUpgraded := sums[m.ID].index == own.index && !isCompared
 		differs := slices.Contains(named, m.ID) && !isUpgraded
-		for other, agreeing := range votes { // at most one has a majority
-			if isCompared && agreeing >= quorum.Majority(voters) {
-				differs = sum != other || differs && agreeing < quorum.Majority(c.voters())
-			}
+		switch {
+		case !isCompared || !isDecided:
+		case sum != right:
+			differs, r.outvoted = true, append(r.outvoted, m.ID)
+		case votes[right] >= quorum.Majority(c.voters()):
+			differs, r.confirmed = false, append(r.confirmed, m.ID)
 		}
 		if differs {
 			r.Differing = append(r.Differing, m.ID)
@@ -290,8 +357,20 @@ func compareSums(c configuration, sums map[NodeID]stateSum, own stateSum, named 
 			unnamed[sum] = true
 		}
 	}
-	r.Split = len(unnamed) > 1
-	return r, isComplete
+	r.Split, r.isComplete = len(unnamed) > 1, isComplete
+	return r
+}
+
+// majoritySum returns the checksum of a majority, if there is one. sound counts the votes of members
+// that have not differed. The other votes count only if they join all of these. Otherwise a wrong
+// state would outvote the last right one as soon as sound voters are missing.
+func majoritySum(votes, sound map[uint64]int, majority int) (sum uint64, ok bool) {
+	for sum, count := range sound { // at most one has a majority
+		if count >= majority || len(sound) == 1 && votes[sum] >= majority {
+			return sum, true
+		}
+	}
+	return 0, false
 }
 
 // status returns a copy, or nil if there has been no comparison.

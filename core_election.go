@@ -286,7 +286,9 @@ func (c *core) countVotes(now time.Duration) {
 		return
 	}
 	if c.role == PreCandidate {
-		c.startElection(now)
+		if !c.defersElection(now) {
+			c.startElection(now)
+		}
 		return
 	}
 	granted := 0

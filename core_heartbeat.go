@@ -32,7 +32,7 @@ func (c *core) sendHeartbeat(now time.Duration, p *progress) {
 	c.send(p.id, &Heartbeat{
 		Header: c.header(p.id, p.disk), Term: c.currentTerm, Commit: commit, Match: p.match,
 		Round: c.round, LeaderAddress: c.settings.address, Contacts: p.contacts, Configuration: c.configuration.index,
-		LeaderCommit: c.statedCommit(), OtherCluster: c.leaderSeesOtherCluster, DiffersAt: c.differsAt(p),
+		LeaderCommit: c.statedCommit(), OtherCluster: c.leaderSeesOtherCluster, DiffersAt: c.differsAt(p.id),
 
 		NoLease: c.settings.lease == 0,
 	}, promise{})

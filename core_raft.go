@@ -65,8 +65,9 @@ type core struct {
 	namedIn  Term     // the last term in which it campaigned because a caller named it
 
 	diverged      []NodeID // members whose state is known to differ; the driver sets it
-	comparedAt    Index    // the entry of the last comparison; the driver sets it
+	findings      findings // the driver sets it
 	leaderNamesAt Index    // Heartbeat.DiffersAt
+	deferredIn    Term     // the last term in which this node, diverged, let others campaign first
 
 	electionDeadline time.Duration // when to campaign, unless this node leads
 	secondWait       time.Duration // the deadline that was set because this process was paused
@@ -94,6 +95,7 @@ type leadership struct {
 	departure    time.Duration // when a leader that is not a voter steps down, unless it is handing over; 0 if it stays
 	preferAt     time.Duration // no handover to a voter of higher priority before
 	yieldAt      time.Duration // no handover because of this node's handicap before
+	resignAt     time.Duration // no handover because this node has diverged before
 	recompare    bool          // a diverged member may have been healed by a restart, so states are compared early
 }
 

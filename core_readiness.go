@@ -71,6 +71,7 @@ func (c *core) reachableCommit() Index {
 func (d *driver) advanceReadiness(now time.Duration) {
 	d.followBacklog(now)
 	d.followRole()
+	d.advanceDivergence(now)
 	d.followDiverged()
 	d.core.handicap = d.handicap(now)
 }
@@ -135,7 +136,7 @@ func (d *driver) handicap(now time.Duration) handicap {
 		lag:         lagBetween(d.applied, c.highestCommit()),
 		catchingUp:  d.isCatchingUp(d.applied) && d.applied < c.highestCommit(),
 		stalled:     d.isStalled(now),
-		diverged:    slices.Contains(c.diverged, c.settings.id),
+		diverged:    c.isDiverged(),
 	}
 	if c.role == Leader {
 		own.diskStalled, own.restoring = false, d.compaction.restoring > 0 // checkDisk has its own limit
@@ -143,9 +144,9 @@ func (d *driver) handicap(now time.Duration) handicap {
 	switch isSlow, isBehind := d.isSlow(now), own.isBehind(0); {
 	case own.diverged:
 		return handicapDiverged
-	case own.diskStalled, own.restoring, isSlow && (isBehind || d.wasElectedBehind()):
+	case own.diskStalled, own.restoring, c.owesState(), isSlow && (isBehind || d.wasElectedBehind()):
 		return handicapUnready
-	case isSlow, isBehind:
+	case isSlow, isBehind, c.withholdsState():
 		return handicapSlow
 	default:
 		return noHandicap

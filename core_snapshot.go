@@ -44,6 +44,9 @@ func (c *core) sendSnapshot(now time.Duration, p *progress) {
 		return
 	}
 	if t == nil {
+		if !c.maySendSnapshot() {
+			return
+		}
 		if c.snapshot.Index < c.log.compacted.Index {
 			c.out.wantSnapshot = true // a state machine that keeps its own state has no snapshot until one is wanted
 			return

@@ -55,6 +55,9 @@ func (d *driver) lastErrorOf(p *progress) string {
 	if reason := d.rejected[p.id]; reason != "" {
 		return reason
 	}
+	if c := d.core; c.lacksCompacted(p) && c.withholdsState() {
+		return "it needs a snapshot, and this node sends none until its state agrees with a majority"
+	}
 	if c := d.core; c.lacksCompacted(p) && p.transfer == nil {
 		return fmt.Sprintf("it needs entries from %d on, and the log starts at %d: it waits for a snapshot", p.next, c.log.firstKept())
 	}

@@ -22,18 +22,20 @@ const (
 
 // hearHandicap records what a follower reports.
 func (c *core) hearHandicap(p *progress, reported handicap) {
-	if p.mayHaveRestarted && slices.Contains(c.diverged, p.id) {
+	isNamed, saysSo := slices.Contains(c.diverged, p.id), reported == handicapDiverged
+	if p.mayHaveRestarted && (isNamed || saysSo) || saysSo && !isNamed && p.handicap != reported {
 		c.recompare = true
 	}
 	p.handicap, p.mayHaveRestarted = reported, false
 }
 
-// differsAt returns Heartbeat.DiffersAt for a follower.
-func (c *core) differsAt(p *progress) Index {
-	if !slices.Contains(c.diverged, p.id) {
-		return 0
+// differsAt returns the last entry at which a member was found to differ, or 0 if it is not known to
+// differ. A finding from before the member was added is about another disk.
+func (c *core) differsAt(id NodeID) Index {
+	if at := c.findings[id]; at >= c.configuration.origins[id].added && slices.Contains(c.diverged, id) {
+		return at
 	}
-	return c.comparedAt
+	return 0
 }
 
 // knownHandicap returns what a follower has reported, unless a comparison has found worse.
@@ -102,6 +104,10 @@ func (c *core) priorityOf(id NodeID) uint8 {
 // preferBetter hands leadership over to an up-to-date voter without a handicap, if that has a higher
 // priority or this leader is far behind with applying. It tries that at most once in ten election timeouts.
 func (c *core) preferBetter(now time.Duration) {
+	if c.isDiverged() {
+		c.resignDiverged(now)
+		return
+	}
 	yields := c.handicap == handicapUnready && now >= c.yieldAt
 	if !yields && (now < c.preferAt || !c.isOutranked()) || c.handover != nil || c.departure > 0 || !c.committedInTerm() {
 		return

@@ -78,6 +78,9 @@ func (c *core) handleTimeoutNow(now time.Duration, r *TimeoutNow, respond respon
 	if c.leaderCommit.isUntold && c.handicap >= handicapUnready {
 		starts = false // a leader of an earlier release has chosen without knowing that
 	}
+	if c.isDiverged() {
+		starts = false // the leader may have chosen before it knew that
+	}
 	if starts {
 		c.note("start election", r.From, "it hands leadership over")
 		c.becomeCandidate(now)

@@ -49,6 +49,7 @@ func (d *driver) hash() uint64 {
 	fmt.Fprintln(h, d.reads.words()...)
 	b := d.backlog
 	fmt.Fprintln(h, b.first, b.target, b.targetAt, b.currentUntil, b.applied, b.movedAt, b.question != nil, b.askAt, d.demotion, d.survey, d.holdsCalls)
+	fmt.Fprintln(h, d.comparison.stopAt, d.comparison.recordedBy)
 	for _, r := range d.resolutions {
 		fmt.Fprintln(h, r.EntryID, r.since, r.askAt)
 	}
@@ -128,7 +129,11 @@ func (c *core) hash() uint64 {
 	text(c.leaderAddress)
 	number(c.leaderDisk)
 	flag(c.heardLeader)
-	number(uint64(c.leaderCommit.index), boolToUint(c.leaderCommit.isSettled), boolToUint(c.leaderCommit.isUntold), uint64(c.handicap), uint64(c.namedIn), uint64(c.yieldAt), uint64(len(c.diverged)), uint64(c.comparedAt), uint64(c.leaderNamesAt), boolToUint(c.recompare), boolToUint(c.leaderSeesOtherCluster))
+	number(uint64(c.leaderCommit.index), boolToUint(c.leaderCommit.isSettled), boolToUint(c.leaderCommit.isUntold), uint64(c.handicap), uint64(c.namedIn), uint64(c.yieldAt), uint64(len(c.diverged)), uint64(c.deferredIn), uint64(c.resignAt), uint64(c.leaderNamesAt), boolToUint(c.recompare), boolToUint(c.leaderSeesOtherCluster))
+	for _, id := range c.diverged {
+		text(string(id))
+		number(uint64(c.findings[id]))
+	}
 	f := c.failover
 	number(uint64(f.term), uint64(f.tried), boolToUint(f.watches), boolToUint(f.isGone), uint64(f.turn), uint64(len(f.held)), uint64(f.heldUntil))
 	number(uint64(c.electionDeadline), c.candidacy, uint64(c.heartbeatDue), c.round, c.readRound, uint64(c.hedgeAt))

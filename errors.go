@@ -84,8 +84,8 @@ var (
 	ErrCorrupt = errors.New("raft: storage is damaged")
 )
 
-// ErrDiverged is returned by Run, with Config.StopOnDivergence, when the state of this node differs
-// from that of a majority.
+// ErrDiverged is returned by Run and Start, with Config.StopOnDivergence, when the state of this node
+// differs from that of a majority, or its storage says that it did.
 var ErrDiverged = errors.New("raft: state differs from the majority's")
 
 // CorruptError is returned by Run when a file in the data directory is missing or does not hold

@@ -34,6 +34,7 @@ type Survivor struct {
 	Members            []Member `json:"members"`             // the members in that configuration
 
 	renounced bool // the log names another disk for this node
+	diverged  bool // its state is known to differ from the majority's
 }
 
 // String returns what an operator needs to know before a recovery.
@@ -41,6 +42,9 @@ func (s Survivor) String() string {
 	snapshot := fmt.Sprintf("its newest snapshot covers entry %d", s.SnapshotIndex)
 	if s.SnapshotIndex+1 < s.FirstIndex {
 		snapshot = fmt.Sprintf("there is no snapshot of the entries before %d: only a state machine that keeps its own state has them", s.FirstIndex)
+	}
+	if s.diverged {
+		snapshot += "; its state differs from the majority's"
 	}
 	return fmt.Sprintf("node %s of cluster %x: its log ends at entry %d of term %d, and is known to be committed up to entry %d; %s; the members are %s",
 		s.ID, s.Fingerprint, s.LastIndex, s.LastTerm, s.CommitIndex, snapshot, configuration{members: s.Members})
@@ -182,6 +186,6 @@ func (c *core) survivor() Survivor {
 		ID: c.settings.id, Fingerprint: c.settings.fingerprint, Term: c.currentTerm,
 		FirstIndex: c.log.firstKept(), LastIndex: c.log.last(), LastTerm: c.log.lastTerm(), CommitIndex: c.commitIndex, SnapshotIndex: c.snapshot.Index,
 		ConfigurationIndex: c.configuration.index, Members: c.configuration.members,
-		renounced: !c.counts(c.configuration),
+		renounced: !c.counts(c.configuration), diverged: c.isDiverged(),
 	}
 }

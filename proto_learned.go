@@ -6,8 +6,9 @@ type learned struct {
 	met     []Contact // members of a cluster that this disk knew of before it belonged to one
 	invited []Contact // the disks with which the other founders may still begin
 
-	naming  naming
-	parting parting
+	naming     naming
+	parting    parting
+	divergence divergence
 }
 
 func (l *learned) fields(c *codec) {
@@ -16,6 +17,7 @@ func (l *learned) fields(c *codec) {
 	c.contacts(&l.invited)
 	l.naming.fields(c)
 	l.parting.fields(c)
+	l.divergence.fields(c)
 }
 
 // marshal returns nil if nothing was learned.

@@ -157,7 +157,8 @@ type Heartbeat struct {
 	LeaderCommit Index
 	// OtherCluster says that the leader has found another cluster, so the receiver checks its Peers too.
 	OtherCluster bool
-	// DiffersAt is the entry of the leader's last [Comparison] if that names the receiver, and otherwise 0.
+	// DiffersAt is the last entry at which the receiver was found to differ, if the leader's [Comparison]
+	// names it, and otherwise 0.
 	DiffersAt Index
 }
 

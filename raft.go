@@ -172,11 +172,14 @@ type Config struct {
 	CompareInterval time.Duration
 
 	// ApplicationVersion names the way in which the state machine computes checksums. Members are
-	// compared only with those of the same version. At most 256 bytes.
+	// compared only with those of the same version. A node that was found to differ serves again
+	// under a new version, but sends no snapshot until it agrees with a majority. At most 256 bytes.
 	ApplicationVersion string
 
 	// StopOnDivergence makes the node stop with [ErrDiverged] if its state differs from that of a
-	// majority of the voters. Otherwise only the log and Status say so.
+	// majority of the voters. The finding is on its disk by then, so it does not start again with this
+	// setting and the same ApplicationVersion. Without the setting such a node runs on, but is not
+	// ready, hands leadership over and sends no snapshot.
 	StopOnDivergence bool
 
 	// SegmentBytes is the largest size of the files in DataDir that hold the log. Each file is

@@ -30,6 +30,9 @@ import (
 // two survivors that were both recovered. Sessions that the log holds continue, and others get
 // [ErrSessionExpired].
 //
+// The survivor's state becomes the cluster's, even if a comparison has found that it differs.
+// [Survivor.String] reports that. Such a node may be recovered although it is the only voter.
+//
 // member identifies the survivor, as a check that the directory is the right one. If its Address,
 // Metadata or Priority is zero, the value in the log is kept. No other members can be given: the
 // cluster must not wait for a lost member, and a new one is brought up to date before it counts.
@@ -146,7 +149,7 @@ func (s Survivor) alone(member Member) (configuration, error) {
 		return configuration{}, fmt.Errorf("%w: the role of %s is %s: want a voter, because it must lead", ErrInvalidChange, s.ID, member.Role)
 	case !belongs:
 		return configuration{}, fmt.Errorf("%w: %s is not a member of the cluster: the members in entry %d are %s", ErrInvalidChange, s.ID, s.ConfigurationIndex, configuration{members: s.Members})
-	case known.Role == Voter && others == 0 && !s.renounced:
+	case known.Role == Voter && others == 0 && !s.renounced && !s.diverged:
 		return configuration{}, fmt.Errorf("%w: %s is the only voter already, and needs no recovery", ErrInvalidChange, s.ID)
 	case s.Term.recoveries() >= maxRecoveries:
 		return configuration{}, fmt.Errorf("%w: %s is in term %d: no cluster can be recovered after term %d", ErrInvalidChange, s.ID, s.Term, Term(maxRecoveries*termsPerRecovery-1))

@@ -36,6 +36,8 @@ type replica struct {
 	survived Index          // what the state machine had applied when the last disk was released
 	lastDisk uint64         // the incarnation by which leaders call this node; 0: not known
 
+	divergence *divergence // the last disk's record about the state machine; nil if none could be read
+
 	onDisk
 
 	// What other goroutines may read.

@@ -26,6 +26,9 @@ func (r *replica) start(ctx context.Context, storage Storage, returning *ticket)
 		r.lastDisk = disk
 		return nil, fmt.Errorf("%w: node %s has given its disk up: %w", ErrOtherDisk, r.id(), errOlderCopy)
 	}
+	if err := r.resumeDivergence(c); err != nil {
+		return nil, err
+	}
 	snapshots := storage.Snapshots()
 	d, err := startDriver(ctx, c, snapshots, r.machine, settings.driver)
 	if err != nil {
@@ -101,6 +104,7 @@ func (r *replica) saveFirstState(storage Storage, returning *ticket) (state Stor
 	switch {
 	case returning != nil:
 		batch.HardState.Fingerprint = returning.fingerprint // the state machine fits no other cluster
+		batch.HardState.Learned = r.inherited().marshal()
 	case !r.settings.core.join:
 		batch = bootstrap(r.id(), r.settings.core.cluster, r.settings.founders, disk)
 	}

@@ -83,6 +83,7 @@ func (r *replica) release() (isIntact bool) {
 		r.env.warn("could not keep what has arrived of a snapshot", err)
 	}
 	r.survived, isIntact = r.applier.reached, !r.applier.halfway
+	r.keepDivergence(r.driver.core)
 	r.onDisk = onDisk{} // users may keep a stopped Node, which must not keep the log's entries
 	return isIntact
 }

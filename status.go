@@ -125,7 +125,9 @@ type Comparison struct {
 	Compared []NodeID `json:"compared"`        // members of this node's ApplicationVersion whose checksum it knows, itself included
 
 	// Differing are the members whose state is not that of a majority of the voters. A member stays
-	// among them until it agrees with a majority, changes its ApplicationVersion or is removed.
+	// among them until it agrees with a majority, changes its ApplicationVersion or is removed. A node
+	// keeps the finding about itself across restarts. Until the next comparison only Index and Differing
+	// are set then.
 	Differing []NodeID `json:"differing,omitempty"`
 
 	// Split says that the states of other members differ and no majority agrees, so that none can be named.

@@ -125,7 +125,17 @@ func TestD31DivergedMemberIsNamed(t *testing.T) {
 
 					c.diverge("b")
 					c.lead(leader)
-					c.steady(leader, time.Minute, "differing")
+					if leader == "b" { // it leads only until it is found out
+						c.eventually(time.Minute, "b hands over", func() bool {
+							_, err := c.node("b").Propose(t.Context(), []byte("leading"))
+							time.Sleep(electionTimeout / 2)
+							return err != nil
+						})
+						require.NotEqualValues(t, "b", c.leader())
+						c.steady(c.leader(), soon, "differing")
+					} else {
+						c.steady(leader, time.Minute, "differing")
+					}
 					for _, id := range c.ids {
 						require.Equal(t, []raft.NodeID{"b"}, c.status(id).Comparison.Differing, id)
 						require.Contains(t, c.status(id).Reason, "the state of [b] differs")
