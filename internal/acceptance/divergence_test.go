@@ -1,0 +1,490 @@
+package raft_test
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+)
+
+// What a member does once its state is known to differ.
+
+const (
+	flaw         = "not in the log"
+	compareEvery = 20 * time.Second
+)
+
+// comparing compares often, and keeps so few entries that a member which lags needs a snapshot.
+func comparing(config *raft.Config) { config.CompareInterval, config.TrailingEntries = compareEvery, 1 }
+
+// startCompared starts a cluster that a leads. more may change its mind between the starts of a node.
+func startCompared(t *testing.T, n int, more func(*raft.Config)) *cluster {
+	return startFilled(t, n, clusterOptions{machine: newSumming, ended: mayDiverge, configure: func(config *raft.Config) {
+		if comparing(config); more != nil {
+			more(config)
+		}
+	}})
+}
+
+func mayDiverge(t *testing.T, id raft.NodeID, err error) {
+	if !errors.Is(err, raft.ErrDiverged) {
+		mayLoseDisks(t, id, err)
+	}
+}
+
+// spoil gives the states of members the same flaw, and waits until they know.
+func (c *cluster) spoil(ids ...raft.NodeID) {
+	c.t.Helper()
+	for _, id := range ids {
+		if a, ok := c.members[id].machine.(summingArchive); ok {
+			a.isSpoiled.Store(true)
+			continue
+		}
+		_, err := c.members[id].machine.Apply([]byte(flaw))
+		require.NoError(c.t, err)
+	}
+	for _, id := range ids {
+		c.eventually(2*compareEvery, string(id)+" knows that it differs", func() bool { return c.differs(id) })
+	}
+	time.Sleep(heartbeat)
+}
+
+// mend takes the flaw out of a state again.
+func (c *cluster) mend(id raft.NodeID) {
+	state, err := json.Marshal(slices.DeleteFunc(c.applied(id), func(command string) bool { return command == flaw }))
+	require.NoError(c.t, err)
+	require.NoError(c.t, c.members[id].machine.Restore(state))
+}
+
+func (c *cluster) differs(id raft.NodeID) bool {
+	r := c.status(id).Comparison
+	return r != nil && slices.Contains(r.Differing, id)
+}
+
+func (c *cluster) takeSnapshot(id raft.NodeID) {
+	c.t.Helper()
+	time.Sleep(heartbeat)
+	_, err := c.node(id).TakeSnapshot(c.t.Context())
+	require.NoError(c.t, err)
+}
+
+// neverLeads requires for a time that a member does not lead.
+func (c *cluster) neverLeads(id raft.NodeID, period time.Duration) {
+	c.t.Helper()
+	for end := time.Now().Add(period); time.Now().Before(end); time.Sleep(heartbeat / 4) {
+		require.False(c.t, c.isLeader(id))
+	}
+}
+
+// countChunks counts the chunks of snapshots that a member sends from now on.
+func (c *cluster) countChunks(id raft.NodeID) *atomic.Int64 {
+	count := new(atomic.Int64)
+	c.network.Intercept(func(from, _ raft.NodeID, message any) raft.Verdict {
+		if _, isChunk := message.(*raft.InstallSnapshot); isChunk && from == id {
+			count.Add(1)
+		}
+		return raft.Verdict{}
+	})
+	return count
+}
+
+func TestDivergedLeaderHandsOverForGood(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startCompared(t, 3, nil)
+		c.prefer("a", 9)
+		c.spoil("a")
+		c.neverLeads("a", 2*compareEvery)
+		c.takeSnapshot("a")
+
+		leader := c.leader()
+		c.kill(leader)
+		c.start(leader)
+		c.neverLeads("a", compareEvery)
+
+		for _, id := range c.ids {
+			c.kill(id)
+		}
+		c.start("a")
+		time.Sleep(soon)
+		require.Contains(t, c.failing("a", raft.ReadyOptions{WithoutLeader: true}), "state")
+		c.start("b")
+		c.neverLeads("a", 2*compareEvery)
+		require.ErrorIs(t, c.node("b").TransferLeadership(t.Context(), "a"), raft.ErrTransferFailed)
+		require.Equal(t, []raft.NodeID{"a"}, c.status("b").Comparison.Differing, "b has it from a")
+		require.False(t, c.status("b").Comparison.Split)
+	})
+}
+
+// The leader has no checksum from c, so it sees only that two states differ.
+func TestLeaderLearnsFromAFollowerThatItDiffers(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startCompared(t, 3, nil)
+		c.network.Intercept(func(from, to raft.NodeID, message any) raft.Verdict {
+			call, ok := message.(*raft.ForwardRequest)
+			return raft.Verdict{Drop: ok && call.Kind == raft.ForwardChecksum && from != "b" && to != "b"}
+		})
+		c.spoil("a")
+		c.neverLeads("a", soon)
+	})
+}
+
+func TestOnlyElectableMemberDiffers(t *testing.T) {
+	t.Parallel()
+	// b lags, a has the entries that it lacks, and c is gone.
+	strand := func(t *testing.T, more func(*raft.Config)) *cluster {
+		c := startCompared(t, 3, more)
+		c.spoil("a")
+		c.lead("c")
+		c.stop("b")
+		c.proposeMany("c", 100, 50)
+		return c
+	}
+	t.Run("entries suffice", func(t *testing.T) {
+		bubble(t, func(t *testing.T) {
+			c := strand(t, often)
+			want := c.applied("c")
+			c.kill("c")
+			c.start("b")
+			c.eventually(soon, "b leads", func() bool { return c.isLeader("b") })
+			c.propose("b", "afterwards")
+			require.Equal(t, append(want, "afterwards"), c.applied("b"))
+		})
+	})
+	for name, restarts := range map[string]bool{"a snapshot is needed": false, "a snapshot is needed after a restart": true} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := strand(t, nil)
+				c.takeSnapshot("a")
+				chunks := c.countChunks("a")
+				c.kill("c")
+				if restarts {
+					c.kill("a")
+					c.start("a")
+				}
+				c.start("b")
+				time.Sleep(3 * compareEvery)
+				require.Contains(t, c.status("a").Reason, "this node sends none")
+				c.start("c")
+				c.eventually(soon, "b catches up", func() bool { return slices.Contains(c.applied("b"), "command 149") })
+				require.NotContains(t, c.applied("b"), flaw)
+				require.Zero(t, chunks.Load())
+			})
+		})
+	}
+}
+
+func TestSnapshotTransferEndsWhenItsSenderIsFoundToDiffer(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startCompared(t, 3, func(config *raft.Config) { config.SnapshotRate = 64 << 10 })
+		c.propose("a", string(bytes.Repeat([]byte("x"), 900<<10)))
+		c.propose("a", string(bytes.Repeat([]byte("y"), 900<<10)))
+		c.equal()
+		_, err := c.members["a"].machine.Apply([]byte(flaw))
+		require.NoError(t, err)
+		c.takeSnapshot("a")
+		c.network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
+			_, isHandover := message.(*raft.TimeoutNow)
+			return raft.Verdict{Drop: isHandover}
+		})
+		c.join("d")
+		require.NoError(t, c.node("a").AddLearner(t.Context(), newMember("d")))
+		c.eventually(soon, "d receives", func() bool { return c.status("d").Receiving != nil })
+		time.Sleep(3 * compareEvery)
+		require.True(t, c.isLeader("a") && c.differs("a"))
+		require.Empty(t, c.applied("d"))
+	})
+}
+
+func TestMemberThatStoppedOverDivergenceServesNothing(t *testing.T) {
+	t.Parallel()
+	for name, prepare := range map[string]func(*cluster){
+		"a follower":          func(c *cluster) { c.lead("b") },
+		"the leader":          func(*cluster) {},
+		"told by a heartbeat": func(c *cluster) { c.lead("b"); c.network.Cut("a", "c"); c.network.Cut("c", "a") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := startCompared(t, 3, stoppingOnDivergence)
+				prepare(c)
+				c.spoil("a")
+				c.awaitEnd("a")
+				require.ErrorIs(t, c.node("a").Err(), raft.ErrDiverged)
+				for range 2 {
+					node := c.build("a").node
+					require.ErrorIs(t, node.Start(t.Context()), raft.ErrDiverged)
+					_, err := node.Read(t.Context(), raft.ReadOptions{Level: raft.ReadLocal})
+					require.ErrorIs(t, err, raft.ErrStopped)
+					_, err = node.Backup(t.Context(), new(bytes.Buffer))
+					require.ErrorIs(t, err, raft.ErrStopped)
+					require.Error(t, node.Status().Readiness(raft.ReadyOptions{WithoutLeader: true}).Err())
+					require.Empty(t, c.applied("a"))
+				}
+			})
+		})
+	}
+}
+
+func TestDivergenceIsOnDiskBeforeTheStop(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startCompared(t, 3, stoppingOnDivergence)
+		c.disk("b").slow(4 * electionTimeout) // the write of the mark is under way when b learns it
+		c.spoil("b")
+		c.awaitEnd("b")
+		require.ErrorIs(t, c.build("b").node.Start(t.Context()), raft.ErrDiverged)
+	})
+}
+
+func TestWaysOutOfAStopOverDivergence(t *testing.T) {
+	t.Parallel()
+	for name, change := range map[string]func(*raft.Config){
+		"without StopOnDivergence": func(config *raft.Config) { config.StopOnDivergence = false },
+		"another version":          func(config *raft.Config) { config.ApplicationVersion = "2" },
+		"an empty disk":            nil,
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := startCompared(t, 3, stoppingOnDivergence)
+				c.spoil("c")
+				c.awaitEnd("c")
+				if change == nil {
+					require.NoError(t, c.node("a").RemoveMember(t.Context(), "c"))
+					c.wipe("c")
+					require.NoError(t, c.node("a").AddVoter(t.Context(), newMember("c")))
+				} else {
+					c.options.each = func(_ raft.NodeID, config *raft.Config) { change(config) }
+					c.start("c")
+				}
+				time.Sleep(2 * soon)
+				require.Empty(t, c.failing("c", raft.ReadyOptions{}))
+				c.options.each = nil
+				c.stop("c")
+				c.start("c")
+				time.Sleep(2 * compareEvery)
+				require.Empty(t, c.failing("c", raft.ReadyOptions{}))
+				c.lead("c")
+			})
+		})
+	}
+}
+
+// A new version says nothing about the state, so a rolling upgrade must not spread it.
+func TestUpgradedMemberStillWithholdsItsState(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		version := "1"
+		c := startCompared(t, 3, func(config *raft.Config) { config.ApplicationVersion = version })
+		c.spoil("c")
+		c.takeSnapshot("c")
+		c.stop("c")
+		version = "2"
+		c.start("c")
+		time.Sleep(2 * compareEvery)
+		c.lead("c")
+		c.join("d")
+		require.NoError(t, c.node("c").AddLearner(t.Context(), newMember("d")))
+		time.Sleep(2 * compareEvery)
+		require.Equal(t, c.applied("a"), c.applied("d"))
+		require.False(t, c.differs("d"), "c alone is no majority of its version")
+	})
+}
+
+func TestSnapshotFromTheTimeOfDivergenceIsNotUsed(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startCompared(t, 3, nil)
+		c.spoil("c")
+		c.takeSnapshot("c")
+		c.mend("c")
+		c.eventually(2*compareEvery, "c agrees", func() bool { return !c.differs("c") })
+		time.Sleep(electionTimeout)
+		c.stop("c")
+		c.start("c")
+		c.awaitReady("c")
+		c.lead("c")
+		c.join("d")
+		require.NoError(t, c.node("c").AddVoter(t.Context(), newMember("d")))
+		require.NotContains(t, c.equal(), flaw)
+		require.Positive(t, c.restored("d"))
+	})
+}
+
+// refusing takes no snapshots while it is told so.
+type refusing struct {
+	summing
+	refuses *atomic.Bool
+}
+
+func (m refusing) Snapshot() ([]byte, error) {
+	if m.refuses.Load() {
+		return nil, errVault
+	}
+	return m.summing.Snapshot()
+}
+
+// The member agrees again, and cannot replace the snapshot that has the flaw.
+func TestSnapshotFromTheTimeOfDivergenceIsNotSent(t *testing.T) {
+	t.Parallel()
+	for _, restarts := range []bool{false, true} {
+		bubble(t, func(t *testing.T) {
+			var refuses atomic.Bool
+			c := startFilled(t, 3, clusterOptions{configure: comparing, machine: func(raft.NodeID) raft.StateMachine {
+				return refusing{summing{careless{newRecorder()}}, &refuses}
+			}})
+			c.spoil("c")
+			c.takeSnapshot("c")
+			refuses.Store(true)
+			c.mend("c")
+			c.eventually(2*compareEvery, "c agrees", func() bool { return !c.differs("c") })
+			time.Sleep(electionTimeout)
+			if restarts { // and so has the flaw again
+				c.stop("c")
+				c.start("c")
+				refuses.Store(false)
+				c.awaitReady("c")
+			}
+			c.lead("c")
+			c.join("d")
+			require.NoError(t, c.node("c").AddLearner(t.Context(), newMember("d")))
+			time.Sleep(soon)
+			refuses.Store(false)
+			time.Sleep(70 * time.Second)
+			require.Equal(t, c.applied("a"), c.applied("d"))
+		})
+	}
+}
+
+// Two of five have the same flaw. Once two sound voters are out, those are two of three.
+func TestLastSoundMemberIsNotBlamed(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startCompared(t, 5, nil)
+		c.spoil("b", "c")
+		for _, id := range []raft.NodeID{"d", "e"} {
+			c.stop(id)
+			require.NoError(t, c.node("a").RemoveMember(t.Context(), id))
+		}
+		c.kill("a")
+		c.start("a") // it forgets the names
+		time.Sleep(3 * compareEvery)
+		require.EqualValues(t, "a", c.leader())
+		for _, id := range c.running() {
+			require.Equal(t, []raft.NodeID{"b", "c"}, c.status(id).Comparison.Differing, id)
+		}
+	})
+}
+
+func TestWaysOutForADivergedSoleVoter(t *testing.T) {
+	t.Parallel()
+	for name, accept := range map[string]func(c *cluster, version *string){
+		"another version": func(_ *cluster, version *string) { *version = "2" },
+		"a recovery": func(c *cluster, _ *string) {
+			survivor, err := raft.RecoverCluster(c.config("c").DataDir, raft.Member{ID: "c"})
+			require.NoError(c.t, err)
+			require.Contains(c.t, survivor.String(), "its state differs")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				version, options := "1", directories(t)
+				options.machine, options.ended = newSumming, dismissed
+				options.configure = func(config *raft.Config) { comparing(config); config.ApplicationVersion = version }
+				c := startFilled(t, 3, options)
+				c.spoil("c")
+				c.takeSnapshot("c")
+				require.NoError(t, c.node("a").RemoveMember(t.Context(), "b"))
+				require.NoError(t, c.node("a").RemoveMember(t.Context(), "a"))
+				c.stop("a")
+				c.stop("b")
+				time.Sleep(2 * compareEvery)
+				require.Equal(t, "state", c.failing("c", raft.ReadyOptions{}))
+
+				c.stop("c")
+				accept(c, &version)
+				c.start("c")
+				c.awaitReady("c")
+				c.join("d")
+				require.NoError(t, c.node("c").AddVoter(within(t), newMember("d")))
+				require.Contains(t, c.equal(), flaw)
+			})
+		})
+	}
+}
+
+func TestRepairKeepsTheFindingAboutTheStateMachine(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		options := repairing(t, comparing)
+		options.machine = newSumming
+		c := startFilled(t, 3, options)
+		c.spoil("c")
+		c.network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict { // so that no comparison finds it again
+			call, ok := message.(*raft.ForwardRequest)
+			return raft.Verdict{Drop: ok && call.Kind == raft.ForwardChecksum}
+		})
+		c.rot("c", logFiles, "command 25")
+		c.eventually(time.Minute, "c is repaired", func() bool { return c.status("c").Repairs > 0 })
+		time.Sleep(2 * soon)
+		require.Contains(t, c.applied("c"), flaw)
+		require.Equal(t, "state", c.failing("c", raft.ReadyOptions{}))
+	})
+}
+
+// summingArchive is a DurableStateMachine whose checksum can be spoiled.
+type summingArchive struct {
+	*archive
+	isSpoiled *atomic.Bool
+}
+
+func (a summingArchive) Checksum() (uint64, error) {
+	if a.isSpoiled.Load() {
+		return 0, nil
+	}
+	return sumOf(a.seen()), nil
+}
+
+// The finding is lost with a log that cannot be read at the start, and the state is not.
+func TestDurableStateIsWithheldAfterItsLogWasUnreadable(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		options, machines := repairing(t, comparing), map[raft.NodeID]summingArchive{}
+		options.machine = func(id raft.NodeID) raft.StateMachine {
+			if _, exists := machines[id]; !exists {
+				machines[id] = summingArchive{new(archive), new(atomic.Bool)}
+			}
+			return machines[id]
+		}
+		c := startFilled(t, 3, options)
+		c.spoil("c")
+		c.stop("c")
+		c.rot("c", logFiles, "command 25")
+		var chunks atomic.Int64
+		c.network.Intercept(func(from, _ raft.NodeID, message any) raft.Verdict {
+			if _, isChunk := message.(*raft.InstallSnapshot); isChunk && from == "c" {
+				chunks.Add(1)
+			}
+			call, ok := message.(*raft.ForwardRequest)
+			return raft.Verdict{Drop: ok && call.Kind == raft.ForwardChecksum}
+		})
+		c.start("c")
+		c.eventually(time.Minute, "c is repaired", func() bool { return c.status("c").Repairs > 0 })
+		c.awaitReady("c")
+		c.takeSnapshot("c")
+		c.lead("c")
+		c.join("d")
+		require.NoError(t, c.node("c").AddLearner(t.Context(), newMember("d")))
+		time.Sleep(2 * soon)
+		require.Equal(t, c.applied("a"), c.applied("d"))
+		require.Zero(t, chunks.Load())
+	})
+}
