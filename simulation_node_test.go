@@ -88,6 +88,10 @@ func (n *simNode) start() {
 		n.disk = n.disk.CrashClone(vfs.CrashKill, 0)
 		return // a bad disk; it is tried again when that is over
 	}
+	if errors.Is(err, ErrDiverged) {
+		n.refusedOverDivergence()
+		return
+	}
 	if isDamage(err) && n.damage != nil {
 		n.disk, n.silent = n.disk.CrashClone(vfs.CrashKill, 0), true
 		n.world.Count("damage found at a start")
@@ -152,7 +156,7 @@ func (n *simNode) replicaSettings() replicaSettings {
 		driver: driverSettings{
 			peers: maps.Clone(n.directory), maxApplyBytes: 4 << 10, maxUnappliedBytes: n.settings.unapplied, logCacheBytes: n.settings.cacheBytes,
 			snapshotEntries: n.snapshots, snapshotBytes: 4 << 10, trailingEntries: n.trailing,
-			checksums: n.settings.checksums, compareInterval: simCompareInterval,
+			checksums: n.checksums(), compareInterval: simCompareInterval, version: n.version(), stopOnDivergence: n.stopsOnDivergence(),
 		},
 		founders: n.simulation.peers, maxPendingBytes: n.settings.pending, maxBatchBytes: simBatch,
 	}
@@ -242,6 +246,8 @@ func (n *simNode) fail(cause error) {
 	repairs := n.replica.state == stateBetweenDisks && !errors.Is(cause, errOlderCopy)
 	switch {
 	case repairs:
+	case errors.Is(cause, ErrDiverged):
+		n.stoppedOverDivergence()
 	case errors.Is(cause, ErrRemoved):
 		n.leave()
 	case errors.Is(cause, ErrOtherDisk) && n.mayStop():
@@ -521,6 +527,8 @@ func (n *simNode) checkRequest(r request) {
 			return
 		}
 		lastLogIndex = uint64(m.LastLogIndex)
+	case *InstallSnapshot:
+		n.judgeChunk(m)
 	case *ForwardRequest:
 		return
 	}
@@ -558,6 +566,7 @@ type simMachine struct {
 	n      int
 	index  Index    // of the last command
 	recent []string // commands
+	wrong  bool     // see [simMachines.Diverge]
 }
 
 func (m *simMachine) Apply([]byte) ([]byte, error) { panic("not called: it takes batches") }

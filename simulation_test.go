@@ -107,6 +107,7 @@ var simulated = []string{
 	"logs that rotted", "snapshots that rotted", "scrubs that found nothing", "scrubs that found damage", "damage found at a start",
 	"repairs refused", "disks set aside", "state machines that outlived their log", "repairs completed", "backups checked",
 	"backups restored", "comparisons that agreed", "states that diverged", "diverged members named", "diverged members that all had to name",
+	"turns in which a snapshot was withheld",
 }
 
 // simulatedRarely is what a thousand lives must have had.

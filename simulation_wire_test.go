@@ -414,12 +414,13 @@ type simState struct {
 	Values  map[string]string
 	Recent  []string
 	Index   Index // of the last command
+	Wrong   bool  `json:",omitempty"`
 }
 
 func (m *simMachine) Snapshot() ([]byte, error) {
 	latest := max(0, len(m.recent)-20)
 	recent := slices.DeleteFunc(slices.Clone(m.recent[:latest]), func(command string) bool { return !strings.HasPrefix(command, "fresh") })
-	return json.Marshal(simState{m.n, m.store.Values(), append(recent, m.recent[latest:]...), m.index})
+	return json.Marshal(simState{m.n, m.store.Values(), append(recent, m.recent[latest:]...), m.index, m.wrong})
 }
 
 func (m *simMachine) Restore(snapshot []byte) error {
@@ -428,6 +429,7 @@ func (m *simMachine) Restore(snapshot []byte) error {
 		return err
 	}
 	m.n, m.store, m.recent, m.index = state.Applied, sim.StoreOf(state.Values), state.Recent, state.Index
+	m.wrong = state.Wrong
 	if err := m.node.oracle.Restored(m.node.number, m.n, m.store); err != nil {
 		m.node.judge.Accuse("the clients' view", "%v", err)
 	}
