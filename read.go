@@ -53,11 +53,10 @@ func (n *Node) Read(ctx context.Context, options ReadOptions) (Index, error) {
 	if ctx.Err() != nil {
 		return 0, contextError(ctx)
 	}
-	if index, ok := n.replica.lease.read(options); ok {
-		n.replica.meters.leased.Increment()
+	if index, ok := n.replica.readByLease(options); ok {
 		return index, nil
 	}
-	if options.Level < ReadLocal && options.MinIndex == 0 && options.MaxStaleness <= 0 {
+	if options.sharesGroup() {
 		return n.readTogether(ctx, options.Level)
 	}
 	return n.readAlone(ctx, &readWait{options: options})
@@ -78,9 +77,7 @@ func (n *Node) readAlone(ctx context.Context, w *readWait) (Index, error) {
 	case e := <-ended:
 		return e.index, e.err
 	case <-ctx.Done():
-		if !n.replica.inbox.cancelRead(w) {
-			n.replica.inbox.post(readCancelled{w})
-		}
+		n.replica.inbox.leaveRead(w)
 		return 0, contextError(ctx)
 	}
 }
@@ -115,8 +112,6 @@ func (n *Node) readTogether(ctx context.Context, level ReadLevel) (Index, error)
 
 // cancelGroupRead ends a read of a group because its ctx has ended.
 func (n *Node) cancelGroupRead(ctx context.Context, g *readGroup) (Index, error) {
-	if !n.replica.inbox.cancelGroupRead(g) {
-		n.replica.inbox.post(readCancelled{&g.readWait})
-	}
+	n.replica.inbox.leaveGroup(g)
 	return 0, contextError(ctx)
 }

@@ -45,3 +45,12 @@ func (v *leaseView) read(o ReadOptions) (Index, bool) {
 	index := Index(v.applied.Load())
 	return index, index >= o.MinIndex
 }
+
+// readByLease is [leaseView.read], and counts the reads that it answers. Any goroutine may call it.
+func (r *replica) readByLease(o ReadOptions) (Index, bool) {
+	index, ok := r.lease.read(o)
+	if ok {
+		r.meters.leased.Increment()
+	}
+	return index, ok
+}

@@ -161,25 +161,36 @@ func (q *inbox) enqueueWait(ctx context.Context, kind EntryKind, command []byte,
 
 // awaitRoom waits until size bytes are reserved for the caller.
 func (q *inbox) awaitRoom(ctx context.Context, size int) error {
-	w := &roomWaiter{bytes: size, ready: make(chan struct{})}
-	q.mu.Lock()
-	q.waiting = append(q.waiting, w)
-	q.grantRoom()
-	q.unlock()
+	w := q.joinLine(size)
 	select {
 	case <-w.ready:
 		return nil
 	case <-ctx.Done():
+		q.leaveLine(w)
+		return leftQueue(ctx)
 	}
+}
+
+// joinLine begins a wait for size bytes of room. They are reserved when ready is closed.
+func (q *inbox) joinLine(size int) *roomWaiter {
+	w := &roomWaiter{bytes: size, ready: make(chan struct{})}
+	q.mu.Lock()
+	defer q.unlock()
+	q.waiting = append(q.waiting, w)
+	q.grantRoom()
+	return w
+}
+
+// leaveLine ends a wait for room, and gives back the room if it was granted meanwhile.
+func (q *inbox) leaveLine(w *roomWaiter) {
 	q.mu.Lock()
 	defer q.unlock()
 	if w.granted {
-		q.pending -= size
+		q.pending -= w.bytes
 	} else {
 		q.forget(w)
 	}
 	q.grantRoom()
-	return leftQueue(ctx)
 }
 
 // forget cancels a wait for room. Cancelled waits are removed together, because many may be

@@ -19,6 +19,11 @@ type readGroup struct {
 // readGroups holds one group per level.
 type readGroups [ReadLocal]*readGroup
 
+// sharesGroup reports whether a read has no options that a group could not honour.
+func (o ReadOptions) sharesGroup() bool {
+	return o.Level < ReadLocal && o.MinIndex == 0 && o.MaxStaleness <= 0
+}
+
 func newReadGroup(level ReadLevel) *readGroup {
 	g := &readGroup{woken: make(chan struct{})}
 	g.options.Level, g.done, g.notify = level, g.end, g.wake
@@ -110,6 +115,13 @@ func (q *inbox) joinRead(level ReadLevel) (g *readGroup, soon bool, err error) {
 	return g, !g.notified, nil
 }
 
+// leaveGroup ends the wait of one reader of a group, wherever the group is.
+func (q *inbox) leaveGroup(g *readGroup) {
+	if !q.cancelGroupRead(g) {
+		q.post(readCancelled{&g.readWait})
+	}
+}
+
 // cancelGroupRead removes a reader from a group. It reports false if the loop has the group.
 func (q *inbox) cancelGroupRead(g *readGroup) bool {
 	q.mu.Lock()
@@ -135,6 +147,13 @@ func (q *inbox) notifyReaders() {
 	q.mu.Unlock()
 	for _, g := range unnotified { // without the lock, because a group may have many readers
 		close(g.woken)
+	}
+}
+
+// leaveRead ends the wait for a read, wherever the read is.
+func (q *inbox) leaveRead(w *readWait) {
+	if !q.cancelRead(w) {
+		q.post(readCancelled{w})
 	}
 }
 
