@@ -29,6 +29,7 @@ func (m simMachines) Backup(i int) {
 		switch _, err := (&Node{replica: r}).copyBackup(context.Background(), &stream, job); {
 		case errors.Is(err, ErrStopped) && r.state == stateStopped,
 			errors.Is(err, ErrNotLeader) && r.state == stateBetweenDisks,
+			errors.Is(err, errSimMachine),
 			errors.Is(err, errStateReplaced) && n.restores > restores:
 			n.world.Count("backups that were interrupted")
 			return

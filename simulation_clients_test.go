@@ -22,7 +22,9 @@ type simClient struct {
 	*simulation
 	number  int
 	random  *rand.Rand
-	node    *simNode // that it went to last
+	node    *simNode         // that it went to last
+	replica *replica         // that ran there
+	done    []*sim.Operation // its commands outside of sessions that were done
 	sent    int
 	again   string   // what is to be tried again, if anything
 	wrote   Index    // of the last command that was done
@@ -47,18 +49,27 @@ func (c *simClient) act() {
 	if c.over {
 		return
 	}
+	if c.replica != nil && c.replica.state == stateStopped {
+		c.callStopped(c.replica)
+		c.replica = nil
+	}
 	n := c.someone()
 	if n == nil {
 		c.later()
 		return
 	}
-	switch p := c.random.IntN(10); {
-	case p < 4:
+	c.replica = n.replica
+	switch p := c.random.IntN(32); {
+	case p < 12:
 		c.write(n, c.burst())
-	case p < 7:
+	case p < 21:
 		c.read(n, c.burst())
-	default:
+	case p < 30:
 		c.useSession(n)
+	case p == 30 && len(c.done) > 0:
+		c.resolveKnown(n, c.done[c.random.IntN(len(c.done))])
+	default:
+		n.askStatus(0, c.waiting(1))
 	}
 }
 
@@ -90,6 +101,14 @@ func (c *simClient) burst() int {
 	return 1
 }
 
+// timeout draws when the context of a call ends. Some end before the node has seen the call.
+func (c *simClient) timeout() time.Duration {
+	if c.random.IntN(8) == 0 {
+		return 20 * time.Microsecond << c.random.IntN(14)
+	}
+	return simPatience
+}
+
 // waiting returns what is to be called for each of several answers: after the last one, or
 // once patience is lost, the client goes on. Its calls may still end.
 func (c *simClient) waiting(answers int) (answered func()) {
@@ -108,18 +127,25 @@ func (c *simClient) waiting(answers int) (answered func()) {
 	}
 }
 
-// write proposes commands.
+// write proposes commands, with callbacks or as callers that block.
 func (c *simClient) write(n *simNode, burst int) {
-	answered := c.waiting(burst)
+	answered, blocks := c.waiting(burst), c.random.IntN(2) == 0
 	for range burst {
 		op := c.oracle.Begin(c.number, n.number, c.world.Now(), c.command())
-		n.propose(op, func() {
+		ended := func() {
 			c.wrote = max(c.wrote, Index(op.Index))
-			if op.Outcome != sim.Done && c.random.IntN(2) == 0 {
+			if op.Outcome == sim.Done {
+				c.done = append(c.done, op)
+			} else if c.random.IntN(2) == 0 {
 				_, c.again, _ = strings.Cut(op.Command, " ")
 			}
 			answered()
-		})
+		}
+		if blocks {
+			c.submit(n, op, c.timeout(), ended)
+		} else {
+			n.propose(op, ended)
+		}
 	}
 }
 
@@ -159,6 +185,6 @@ func (c *simClient) read(n *simNode, burst int) {
 		if c.random.IntN(3) == 0 {
 			options.MinIndex = c.wrote
 		}
-		n.readRegister(c.number, fmt.Sprintf("%d.%d get k%d", c.number, c.sent, c.random.IntN(4)), options, answered)
+		n.readRegister(c.number, fmt.Sprintf("%d.%d get k%d", c.number, c.sent, c.random.IntN(4)), options, c.timeout(), answered)
 	}
 }

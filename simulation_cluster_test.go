@@ -70,6 +70,10 @@ type simSettings struct {
 	durable      bool // state machines keep their own state
 	sessionBytes int  // of replies that are kept in them
 	checksums    checksumSource
+
+	largest  int  // bytes of the few large commands; 0: there are none
+	singly   bool // most state machines have no ApplyBatch
+	verifies bool // drivers check their invariants after every step
 }
 
 func drawSettings(random *rand.Rand) simSettings {
@@ -103,6 +107,10 @@ func drawSettings(random *rand.Rand) simSettings {
 	settings.uneven = settings.snapshots > 0 && random.IntN(3) == 0
 	settings.twins = settings.nodes == 3 && random.IntN(8) == 0
 	settings.checksums = []checksumSource{noChecksums, noChecksums, machineChecksum, unknownChecksum}[random.IntN(4)]
+	settings.singly, settings.verifies = random.IntN(3) == 0, random.IntN(40) == 0
+	if random.IntN(20) == 0 && settings.pending > largeCommand {
+		settings.largest = largeCommand
+	}
 	return settings
 }
 
@@ -282,7 +290,7 @@ func (s *simulation) becomeEqual(fresh string, someAreAway bool, stop func() boo
 		patience *= 3 // whom they follow may have bad links only
 	}
 	equal := func() bool {
-		return stop() || s.isSettled() && !slices.ContainsFunc(s.whole(), not(applied(fresh))) && !slices.ContainsFunc(s.whole(), (*simNode).hasReaders)
+		return stop() || s.isSettled() && !slices.ContainsFunc(s.whole(), not(applied(fresh))) && !slices.ContainsFunc(s.whole(), (*simNode).hasCallers)
 	}
 	for told := false; s.world.Now() < began+patience && !equal(); {
 		if s.world.Now() > began+10*simElectionTimeout {

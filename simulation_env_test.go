@@ -26,7 +26,9 @@ func (e simEnv) closeStreams() {
 
 func (e simEnv) send(r request) {
 	e.n.checkRequest(r)
-	e.n.send(r)
+	if !e.n.hasNoRoomFor(r) {
+		e.n.send(r)
+	}
 }
 
 // watchLeader does nothing, because [simNode.reportGone] also tells nodes that do not watch.
@@ -90,6 +92,7 @@ func (n *simNode) later(after time.Duration, do func()) {
 }
 
 func (n *simNode) runTask() {
+	defer n.work()()
 	task := n.task
 	n.task = nil
 	n.replica.apply(task)
@@ -102,6 +105,7 @@ func (n *simNode) runJobs() {
 }
 
 func (n *simNode) runJob(j *job) {
+	defer n.work()()
 	n.jobs = slices.DeleteFunc(n.jobs, func(other *job) bool { return other == j })
 	wasReceiving := n.replica.receiving.receiver.file != nil
 	result := j.do()

@@ -34,6 +34,7 @@ type simNode struct {
 
 	simMembership
 	simRepair
+	simHindrances
 	kept []byte // by a state machine that keeps its own state
 
 	frozen    bool
@@ -124,6 +125,7 @@ func (n *simNode) boot(storage *diskStorage) error {
 	}
 	snapshots := storage.Snapshots()
 	snapshots.options.SyncBytes, snapshots.options.ChunkBytes = 200, 100
+	snapshots.fs = simSnapshotFiles{snapshots.fs, n}
 	n.book, err = r.start(context.Background(), storage, n.ticket)
 	if state, _ = storage.Load(); state.HardState.Incarnation > 0 {
 		n.storage, n.durable = storage, state.HardState
@@ -133,7 +135,8 @@ func (n *simNode) boot(storage *diskStorage) error {
 		return err
 	}
 	n.replica, n.driver, n.unsure = r, r.driver, false
-	n.driver.verify = false // the judge looks at it, without a copy for each step
+	n.driver.verify = n.settings.verifies // in most lives the judge looks at it, without a copy for each step
+	r.applier.now = n.applierTime
 	n.chunk, n.peers = Entries{}, map[NodeID]*simPeer{}
 	n.places[n.address] = n
 	r.applier.report = func(event any) {
@@ -458,13 +461,13 @@ func (n *simNode) holds() []sim.Held {
 	}
 	held := append(n.held[:0], []sim.Held{
 		{What: "commands in the queue", Bytes: n.replica.inbox.pending, Most: n.settings.pending},
-		{What: "commands that are not applied", Bytes: n.driver.unfinishedBytes, Most: n.settings.unapplied + min(batch, n.settings.pending)},
+		{What: "commands that are not applied", Bytes: n.driver.unfinishedBytes, Most: n.settings.unapplied + min(max(batch, n.settings.largestProposal()), n.settings.pending)},
 		{What: "entries that are on its disk", Bytes: cached, Most: most},
 		{What: "configurations that are over", Bytes: n.outdated(), Most: 100},
 		{What: "replies in sessions", Bytes: int(n.replica.sessions.ReplyBytes()), Most: n.settings.sessionBytes},
 	}...)
 	for _, p := range n.driver.core.peers {
-		held = append(held, sim.Held{What: "entries under way", Bytes: p.bytes, Most: simWindow + n.settings.batchBytes})
+		held = append(held, sim.Held{What: "entries under way", Bytes: p.bytes, Most: simWindow + max(n.settings.batchBytes, n.settings.largestProposal())})
 	}
 	n.held = held
 	return held
@@ -602,7 +605,7 @@ func (m *simMachine) Sync() (Index, error) {
 // resume returns the functions that the machine has in this life. If it keeps its own state, it goes
 // on with that.
 func (m *simMachine) resume() machineFuncs {
-	funcs := funcsOf(m.withChecksums())
+	funcs := m.hindered(funcsOf(m.withChecksums()))
 	if !m.node.settings.durable {
 		funcs.appliedIndex, funcs.sync = nil, nil
 	} else if kept := m.node.kept; kept != nil {

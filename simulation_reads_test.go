@@ -68,30 +68,11 @@ func (n *simNode) committedBefore(shown time.Duration) Index {
 	return n.commits[at-1].index
 }
 
-// await reads on the node, as [Node.Read] does, and gives up in time.
-func (n *simNode) await(options ReadOptions, done func(Index, error)) {
-	life, ended := n.life, false
-	end := func(index Index, err error) {
-		if !ended {
-			ended = true
-			done(index, err)
-		}
-	}
-	w := &readWait{options: options, done: end}
-	n.post(w)
-	n.world.After(simPatience, func() {
-		if !ended {
-			n.postIn(life, readCancelled{w})
-			end(0, errSimTimeout)
-		}
-	})
-}
-
 // readRegister has a client read a register, and calls back when that has ended.
-func (n *simNode) readRegister(client int, command string, options ReadOptions, ended func()) {
-	r := simRead{simNode: n, options: options, round: n.driver.core.round, sees: n.mustSee(options)}
+func (n *simNode) readRegister(client int, command string, options ReadOptions, timeout time.Duration, ended func()) {
+	r := simRead{simNode: n, options: options, core: n.driver.core, round: n.driver.core.round, sees: n.mustSee(options)}
 	op := n.oracle.BeginRead(client, n.number, n.world.Now(), command, r.isWeak())
-	n.await(options, func(index Index, err error) {
+	n.read(options, timeout, func(index Index, err error) {
 		op.Return, op.Outcome = n.world.Now(), sim.Refused
 		switch {
 		case err == nil:
@@ -124,6 +105,7 @@ func (n *simNode) mustSee(o ReadOptions) Index {
 type simRead struct {
 	*simNode
 	options ReadOptions
+	core    *core  // which outlasts a node that stops in the turn that ends the read
 	round   uint64 // of the node's heartbeats, when it began
 	sees    Index  // all up to there
 }
@@ -154,7 +136,7 @@ func (r simRead) judge(command string, index Index) {
 
 // count counts what kind of a read has ended with a value.
 func (r simRead) count() {
-	c, o := r.driver.core, r.options
+	c, o := r.core, r.options
 	r.world.Count([]string{"reads, linearizable", "reads, confirmed", "reads, local"}[o.Level])
 	if o.MinIndex > 0 {
 		r.world.Count("reads of what was written")
@@ -174,11 +156,6 @@ func (r simRead) count() {
 	}
 }
 
-// hasReaders reports whether anybody waits for a read.
-func (n *simNode) hasReaders() bool {
-	return n.driver != nil && (n.driver.reads.count > 0 || len(n.driver.reads.cancelled) > 0)
-}
-
 // readAll requires of members that are well, and equal, that each of them answers reads.
 func (s *simulation) readAll(stop func() bool) error {
 	deadline := s.world.Now() + 10*simElectionTimeout
@@ -188,7 +165,7 @@ func (s *simulation) readAll(stop func() bool) error {
 		for _, n := range s.whole() {
 			if lacks(n) && n.driver != nil {
 				command := fmt.Sprintf("%s.%d get k0", n.id, s.world.Events())
-				n.readRegister(-1, command, ReadOptions{Level: ReadConfirmed}, func() { answered[n.id] = true })
+				n.readRegister(-1, command, ReadOptions{Level: ReadConfirmed}, simPatience, func() { answered[n.id] = true })
 			}
 		}
 		s.world.RunUntil(s.world.Now()+simElectionTimeout, stop)

@@ -108,6 +108,9 @@ var simulated = []string{
 	"repairs refused", "disks set aside", "state machines that outlived their log", "repairs completed", "backups checked",
 	"backups restored", "comparisons that agreed", "states that diverged", "diverged members named", "diverged members that all had to name",
 	"turns in which a snapshot was withheld",
+	"waits for room", "waits for room given up", "commands given up in the queue", "errors of state machines returned", "commands applied singly",
+	"reads without a turn", "reads that shared a group", "statuses checked", "calls on stopped nodes",
+	"resolutions checked", "resolutions given up", "resolutions that came too late",
 }
 
 // simulatedRarely is what a thousand lives must have had.
@@ -118,6 +121,8 @@ var simulatedRarely = []string{
 	"acknowledged commands that were lost", "addresses that led to another cluster",
 	"backups restored again", "backups restored after a recovery", "entries of another history found lost", "sessions of another history expired",
 	"moves of damaged files cut short", "durable states ahead of a new log", "repaired voters promoted", "rot that compaction removed",
+	"large commands done", "transactions that failed", "restores that failed", "captures that failed", "false starts refused",
+	"cannot restore snapshot", "cannot send snapshot", "cannot store snapshot", "entries that a stream had no room for",
 }
 
 // tally adds up what many lives had.

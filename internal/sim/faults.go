@@ -41,6 +41,13 @@ const (
 	Diverge                     // a state machine comes to differ from the others
 	Backup                      // a backup is taken of a node, in whatever condition
 
+	// What goes wrong with the things that a node is given.
+
+	BadMachine  // a method of the state machine fails
+	NoFiles     // a process cannot open more files
+	FullStreams // a transport has no room for entries
+	FalseStart  // a process is started with the wrong data or settings, and later with the right ones
+
 	// What an operator does, who goes to whoever leads then.
 
 	AddLearner   // a machine joins
@@ -61,6 +68,7 @@ var faultNames = [FaultKinds]string{
 	"isolate", "split", "one-way", "sever", "flap", "bad link", "bad network", "clog", "kill", "power cut", "blackout",
 	"pause", "freeze", "drift", "leap", "slow disk", "hung disk", "bad disk", "slow apply", "wipe", "ruin", "move", "move all", "misdirect",
 	"rot", "diverge", "backup",
+	"bad machine", "no files", "full streams", "false start",
 	"add learner", "add voter", "promote", "demote", "remove", "remove leader", "joint change", "replace all", "leave one", "race", "transfer",
 }
 
@@ -142,6 +150,7 @@ var usual = [FaultKinds]struct {
 	Drift: {5 * time.Second, 30}, Leap: {0, 40}, SlowDisk: {2 * time.Second, 40},
 	HungDisk: {time.Second, 40}, BadDisk: {time.Second, 25}, SlowApply: {2 * time.Second, 40}, Wipe: {500 * time.Millisecond, 60}, Ruin: {1500 * time.Millisecond, 20}, Move: {500 * time.Millisecond, 20}, MoveAll: {500 * time.Millisecond, 10}, Misdirect: {time.Second, 120},
 	Rot: {0, 80}, Diverge: {0, 30}, Backup: {0, 60},
+	BadMachine: {time.Second, 30}, NoFiles: {1500 * time.Millisecond, 40}, FullStreams: {500 * time.Millisecond, 15}, FalseStart: {300 * time.Millisecond, 15},
 	AddLearner: {0, 60}, AddVoter: {0, 120}, Promote: {0, 60}, Demote: {0, 30}, Remove: {0, 60}, RemoveLeader: {0, 40},
 	Joint: {0, 100}, ReplaceAll: {0, 40}, LeaveOne: {0, 50}, Race: {0, 40}, Transfer: {0, 80},
 }
@@ -203,6 +212,9 @@ type Machines interface {
 	Diverge(node int)               // its state differs from then on
 	Backup(node int)                // it writes a backup
 	Operate(f Fault)                // an operator does something
+
+	// Hinder begins a fault of the things that a node is given, and returns what ends it, or nil.
+	Hinder(f Fault) (end func())
 
 	// InWrite has something happen in the middle of the node's next write.
 	InWrite(node int, happen func())
@@ -334,6 +346,8 @@ func beginAt(f Fault, machines Machines) (end func()) {
 	case Backup:
 		machines.Backup(f.Node)
 		return nil
+	case BadMachine, NoFiles, FullStreams, FalseStart:
+		return machines.Hinder(f)
 	default:
 		panic(fmt.Sprintf("sim: no way to inflict %v", f.Kind))
 	}

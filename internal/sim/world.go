@@ -37,6 +37,7 @@ type World struct {
 	Tell func(at time.Duration, line Line)
 
 	counts map[string]int
+	polls  []func() bool
 }
 
 // Line is a line of the story.
@@ -103,6 +104,22 @@ func (w *World) After(d time.Duration, happen func()) *Event {
 	return e
 }
 
+// Poll calls ended after every event until it returns true. It stands for a goroutine that is
+// blocked. Polls are called in the order in which they began.
+func (w *World) Poll(ended func() bool) { w.polls = append(w.polls, ended) }
+
+func (w *World) poll() {
+	kept := 0
+	for i := 0; i < len(w.polls); i++ { // a poll may begin others
+		if ended := w.polls[i]; !ended() {
+			w.polls[kept] = ended
+			kept++
+		}
+	}
+	clear(w.polls[kept:])
+	w.polls = w.polls[:kept]
+}
+
 // RunUntil lets everything happen up to a time, or until stop says so after an
 // event.
 func (w *World) RunUntil(end time.Duration, stop func() bool) {
@@ -111,6 +128,7 @@ func (w *World) RunUntil(end time.Duration, stop func() bool) {
 		w.now = e.at
 		w.done++
 		e.happen()
+		w.poll()
 		if stop() {
 			return
 		}
