@@ -24,6 +24,7 @@ type addresses struct {
 	tried      attempt           // the last one to reach a leader that may have moved
 	changed    bool              // current must be rebuilt
 	moved      bool              // a member may have been found elsewhere than the log says
+	ownIsDue   bool              // this node is to enter its own address, should it lead as the only voter
 	builtFor   uint64            // the value of core.reconfigured that current was built for
 }
 
@@ -39,10 +40,10 @@ type attempt struct {
 // on it.
 const triesOfAnAddress = 3
 
-func newAddresses(configured map[NodeID]string) addresses {
+func newAddresses(configured map[NodeID]string, statesOwn bool) addresses {
 	return addresses{
 		configured: configured, said: map[NodeID]string{}, heard: map[NodeID]string{}, logged: map[NodeID]string{}, failures: map[NodeID]int{},
-		turns: map[NodeID]int{}, current: map[NodeID]string{}, changed: true,
+		turns: map[NodeID]int{}, current: map[NodeID]string{}, changed: true, ownIsDue: statesOwn,
 	}
 }
 
@@ -176,6 +177,11 @@ func (d *driver) updateAddresses() map[NodeID]string {
 			book[m.ID] = a.pick(m.ID, m.Address)
 		}
 	}
+	for _, m := range c.configuration.vacancies {
+		if c.configuration.intents[m.ID].generation > 0 {
+			book[m.ID] = m.Address
+		}
+	}
 	for _, q := range d.reconfiguration.inquiries {
 		for _, change := range q.changes {
 			if change.Kind == ChangeAdd {
@@ -193,10 +199,12 @@ func (d *driver) updateAddresses() map[NodeID]string {
 
 // followMoves makes a leader enter the new addresses of members that have moved into the log, if no
 // other change is under way. They are only needed to find the members after the next start. All
-// moves are one change, because two members may have exchanged their addresses.
+// moves are one change, because two members may have exchanged their addresses. A leader leaves its own to
+// the next one, which knows whether it works, unless there can be no next one.
 func (d *driver) followMoves(now time.Duration) {
 	a, c := &d.addresses, d.core
-	if c.role != Leader || !a.moved {
+	statesOwn := a.ownIsDue && c.role == Leader && len(c.configuration.incoming) == 1 && c.soleVoter()
+	if c.role != Leader || !a.moved && !statesOwn {
 		return
 	}
 	var moves []MemberChange
@@ -208,12 +216,13 @@ func (d *driver) followMoves(now time.Duration) {
 		}
 	}
 	own, _ := c.configuration.member(c.settings.id)
-	if slices.ContainsFunc(moves, func(move MemberChange) bool { return move.Member.Address == own.Address }) {
-		own.Address = c.settings.address // another member is at the one in the log
+	isTaken := slices.ContainsFunc(moves, func(move MemberChange) bool { return move.Member.Address == own.Address })
+	if isTaken || statesOwn && own.Address != c.settings.address {
+		own.Address = c.settings.address
 		moves = append(moves, MemberChange{Kind: ChangeUpdate, Member: own})
 	}
 	if len(moves) > 0 {
-		next, err := c.plannedChange(0, moves)
+		next, err := c.plannedChange(0, moves, nil)
 		if err == nil {
 			d.step(now, configurationProposed{next})
 		}
@@ -221,7 +230,7 @@ func (d *driver) followMoves(now time.Duration) {
 			return
 		}
 	}
-	a.moved = false
+	a.moved, a.ownIsDue = false, a.ownIsDue && !statesOwn
 }
 
 // forgetStrangers forgets what is known about nodes that are not members and are not to be added.

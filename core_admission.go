@@ -47,11 +47,12 @@ func (d *driver) isAdmitted(now time.Duration, e arrived) bool {
 	}
 	if invalid == nil {
 		c.joinCluster(h, e.request)
+		c.abandonFounding(h, membersIn(e.request))
 	}
 	err := c.checkHeader(h)
 	if err == nil {
 		err = cmp.Or(invalid, c.checkName(e.request))
-	} else if errors.Is(err, ErrOtherDisk) && c.standsAlone() {
+	} else if errors.Is(err, ErrOtherDisk) && c.standsAlone() && h.Disk != awaitedDisk {
 		err = c.renounce(err)
 	} else if errors.Is(err, ErrOtherDisk) && isBeat && c.isReplaced(beat) {
 		err = c.fail(err)
@@ -59,6 +60,7 @@ func (d *driver) isAdmitted(now time.Duration, e arrived) bool {
 	if err != nil {
 		if errors.Is(err, ErrOtherDisk) && (h.Founding > 0 || h.Disk != anyFounder) {
 			d.missedUntil = now + 10*c.settings.electionTimeout
+			c.meet(h.From, append(slices.Clip(membersIn(e.request)), Contact{c.settings.id, h.Disk}))
 		}
 		if isBeat && invalid == nil && errors.Is(err, ErrOtherDisk) {
 			d.noteCaller(beat)
@@ -98,15 +100,23 @@ func addressIn(request any) string {
 	}
 }
 
+// membersIn returns the members that a request lists, if any.
+func membersIn(request peerRequest) []Contact {
+	switch r := request.(type) {
+	case *VoteRequest:
+		return r.Members
+	case *Heartbeat:
+		return r.Members
+	default:
+		return nil
+	}
+}
+
 // expected returns the disk that a heartbeat names for a member in Contacts, or 0 if it names none.
 // Leaders of version 0.1.0 name disks nowhere else.
 func (r *Heartbeat) expected(id NodeID) uint64 {
-	for _, contact := range r.Contacts {
-		if contact.ID == id {
-			return contact.Incarnation
-		}
-	}
-	return 0
+	disk, _ := diskIn(r.Contacts, id)
+	return disk
 }
 
 // joinCluster gives a node that waits to be added the fingerprint of its cluster. It comes from the
@@ -133,7 +143,7 @@ func (c *core) isFor(disk uint64) bool {
 // no fingerprint yet. So if a request names another disk, the error is about the disk and not about
 // the cluster.
 func (c *core) checkHeader(h Header) error {
-	founding := c.configurationAt(c.commitIndex).founding // an uncommitted one may still be replaced
+	founding := cmp.Or(c.configurationAt(c.commitIndex).founding, c.settings.founding) // an uncommitted one may still be replaced
 	otherDisk, waits := !c.isFor(h.Disk), c.settings.fingerprint == [16]byte{}
 	switch {
 	case h.Fingerprint != c.settings.fingerprint && waits && !otherDisk:
@@ -146,6 +156,8 @@ func (c *core) checkHeader(h Header) error {
 		return fmt.Errorf("%w: %s belongs to founding %016x, %s to founding %016x: two clusters have the same name, Peers and addresses, and one calls at an address of the other", ErrWrongCluster, h.From, h.Founding, c.settings.id, founding)
 	case otherDisk && c.settings.asksToJoin && c.joined && !c.counts(c.configuration):
 		return fmt.Errorf("%w: node %s has a new disk, and asks the cluster of %s to take it in", ErrOtherDisk, c.settings.id, h.From)
+	case otherDisk && h.Disk == anyFounder && h.Founding == 0:
+		return fmt.Errorf("%w: %s counts on node %s to found a cluster, and this storage waits to be added: start all founders alike, with the same Peers, or start %s with an empty storage and only itself in Peers", ErrOtherDisk, h.From, c.settings.id, h.From)
 	case otherDisk && h.Disk == anyFounder:
 		return fmt.Errorf("%w: the cluster of %s has not heard from node %s since it was founded, and this storage waits to be added: remove the member, then add it", ErrOtherDisk, h.From, c.settings.id)
 	case otherDisk:

@@ -166,7 +166,7 @@ func (c *core) loadConfigurations(state HardState) error {
 		c.belonged = false // it was removed, and waits until it is added again
 	}
 	if c.configuration.index == 0 && !c.settings.join {
-		return fmt.Errorf("raft: storage of node %q holds no configuration", c.settings.id)
+		return fmt.Errorf("raft: storage of node %q holds no configuration, and has met a cluster that is to add it: start it with Join, or with an empty storage to found another cluster", c.settings.id)
 	}
 	return nil
 }

@@ -136,7 +136,7 @@ func (c *core) maySendSnapshot() bool {
 // owesState reports whether a follower waits for a snapshot that this leader withholds.
 func (c *core) owesState() bool {
 	return c.withholdsState() && slices.ContainsFunc(c.peers, func(p *progress) bool {
-		return c.lacksCompacted(p) && !p.removed && !p.otherDisk
+		return c.lacksCompacted(p) && !p.removed && !p.otherDisk && p.disk != awaitedDisk
 	})
 }
 

@@ -32,6 +32,11 @@ type driver struct {
 
 	holdsCalls bool // until this node leads, see [core.isAboutToLead]
 
+	// A leader may excuse this node at any moment, or has done so. The node reports a handicap meanwhile, so
+	// that no leader takes the excuse back.
+	asksForRepair bool
+	damage        error // what the last pass over the files has found, if it is to be repaired
+
 	unfinished      []sized // this leader's batches that are not yet both applied and on its own disk, in order
 	unfinishedBytes int     // their sizes added up
 
@@ -42,12 +47,12 @@ type driver struct {
 	work        work
 
 	backlog         backlog
-	demotion        demotion
 	survey          survey
 	compaction      compaction
 	comparison      comparison
 	addresses       addresses
 	reconfiguration reconfiguration
+	reconciler      reconciler
 	reads           reads
 	resolutions     []*resolution // callers of Node.Resolve
 }
@@ -63,6 +68,8 @@ type driverSettings struct {
 	peers             map[NodeID]string
 	returnsAs         MemberRole // if not 0, the disk replaces a damaged one, so the state machine may be ahead of the log
 	asksToVote        bool       // the node asks to become a voter
+	statesAddress     bool       // its own address is one that others can use
+	removeDeadAfter   time.Duration
 
 	checksums        checksumSource
 	compareInterval  time.Duration
@@ -179,6 +186,10 @@ type (
 		id   EntryID
 		size uint64
 	}
+	// scrubbed: a pass over the files has ended.
+	scrubbed struct{ damage error }
+	// repairAsked sets driver.asksForRepair.
+	repairAsked struct{ isUnderWay bool }
 	// failed: a goroutine met an error that stops the node.
 	failed struct{ err error }
 )
@@ -186,8 +197,8 @@ type (
 func newDriver(c *core, settings driverSettings) *driver {
 	return &driver{
 		core: c, settings: settings, verify: invariants.Checked, rejected: map[NodeID]string{}, loggedAt: map[NodeID]time.Duration{},
-		compaction: compaction{fresh: true}, addresses: newAddresses(settings.peers), comparison: comparison{source: settings.checksums},
-		demotion: newDemotion(c), holdsCalls: c.isAboutToLead(0),
+		compaction: compaction{fresh: true}, addresses: newAddresses(settings.peers, settings.statesAddress), comparison: comparison{source: settings.checksums},
+		holdsCalls: c.isAboutToLead(0),
 	}
 }
 
@@ -339,10 +350,16 @@ func (d *driver) admit(now time.Duration, event any) {
 		d.handleChangeCancelled(e)
 	case diskWanted:
 		d.handleDiskWanted(now, e)
-	case catchUpWanted:
-		d.handleCatchUpWanted(now, e)
-	case memberWanted:
-		d.handleMemberWanted(now, e)
+	case observationWanted:
+		d.handleObservationWanted(now, e)
+	case *intentAwaited:
+		d.handleIntentAwaited(now, e)
+	case intentWaitCancelled:
+		d.handleIntentWaitCancelled(e)
+	case scrubbed:
+		d.damage = e.damage
+	case repairAsked:
+		d.asksForRepair = e.isUnderWay
 	case transferWanted:
 		d.handleTransferWanted(now, e)
 	case leaveWanted:

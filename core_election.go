@@ -29,6 +29,9 @@ func (c *core) drawElectionWait() time.Duration {
 // heartbeats from that time may still be unread. It does so only once, since a machine may be slow
 // for long.
 func (c *core) handleStandstill(now time.Duration, e stoodStill) {
+	if c.role == Leader && e.late >= c.settings.electionTimeout/2 {
+		c.awakeSince = now
+	}
 	if c.role == Leader || c.soleVoter() || now < c.electionDeadline || c.electionDeadline == c.secondWait {
 		return
 	}
@@ -108,6 +111,9 @@ func (c *core) askForVotes(request VoteRequest, p promise) {
 	request.LastLogIndex, request.LastLogTerm = c.log.last(), c.log.lastTerm()
 	request.Added, request.Address = c.configuration.origins[c.settings.id].added, c.settings.address
 	request.Cluster = c.claimedName()
+	if request.PreVote {
+		request.Members = c.configuration.roster()
+	}
 	for _, m := range c.configuration.members {
 		if m.ID == c.settings.id || !c.configuration.isVoter(m.ID) {
 			continue

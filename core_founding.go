@@ -39,7 +39,8 @@ func bootstrap(self NodeID, cluster string, founders map[NodeID]string, incarnat
 // foundingWanted: a node that waits to be added is to found a cluster, since the other founders wait
 // like it.
 type foundingWanted struct {
-	first SaveBatch // what bootstrap has returned
+	first   SaveBatch // what bootstrap has returned
+	invited []Contact // the disks of the founders at a moment when none of them knew a cluster
 }
 
 // isNew reports whether this node waits to be added and has never been called by a cluster.
@@ -48,10 +49,12 @@ func (c *core) isNew() bool {
 }
 
 // found makes a new node a founding member. Like any founder it first waits for a living leader.
-func (c *core) found(now time.Duration, first SaveBatch) {
+func (c *core) found(now time.Duration, e foundingWanted) {
+	first := e.first
 	if !c.isNew() {
 		return
 	}
+	c.learned.invited = e.invited
 	c.settings.fingerprint, c.joined = first.HardState.Fingerprint, false
 	c.becomeFollower(now, foundingTerm, "")
 	if c.log.replaceFrom(first.Entries) != nil || c.adoptFrom(first.Entries) != nil {

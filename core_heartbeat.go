@@ -24,6 +24,13 @@ func (c *core) beginRound(now time.Duration) {
 
 // sendHeartbeat sends a heartbeat of the current round.
 func (c *core) sendHeartbeat(now time.Duration, p *progress) {
+	if p.disk == awaitedDisk { // a [search] asks it instead
+		return
+	}
+	var members []Contact
+	if p.removed || p.otherDisk {
+		members = c.configuration.roster()
+	}
 	commit := min(c.commitIndex, p.match)
 	if p.removed && p.removalRound == 0 && commit >= c.configuration.index && c.log.matches(commit, c.currentTerm) { // else it cannot tell yet that this is committed
 		p.removalRound = c.round
@@ -34,7 +41,7 @@ func (c *core) sendHeartbeat(now time.Duration, p *progress) {
 		Round: c.round, LeaderAddress: c.settings.address, Contacts: p.contacts, Configuration: c.configuration.index,
 		LeaderCommit: c.statedCommit(), OtherCluster: c.leaderSeesOtherCluster, DiffersAt: c.differsAt(p.id),
 
-		NoLease: c.settings.lease == 0,
+		NoLease: c.settings.lease == 0, Members: members,
 	}, promise{})
 }
 

@@ -1,7 +1,6 @@
 package raft
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -9,19 +8,34 @@ import (
 )
 
 // Before a leader adds a node, it asks which disk the node has, so that the configuration that adds
-// a member names its disk. The question is a pre-vote request for the disk whichDisk. It changes
-// nothing on the newcomer.
+// a member names its disk. The question is a pre-vote request for the disk whichDisk.
 
 // inquiry is a change that waits until the members that it adds have named their disks.
 type inquiry struct {
 	changeWanted
+	purpose   inquiryPurpose
 	number    Index             // of the question
-	since     time.Duration     // when the question was first sent
+	began     time.Duration     // when the first question was sent
+	since     time.Duration     // when the present one was first sent
 	disks     map[NodeID]uint64 // 0: no answer yet
 	askAt     time.Duration     // when the question is repeated
-	until     time.Duration     // when the change fails
 	lastError string            // why the last question had no answer
-	isProbe   bool              // the first answer or failure ends it, and nothing changes
+	isRefused bool              // that was a refusal, so the node runs
+}
+
+type inquiryPurpose uint8
+
+const (
+	forChange      inquiryPurpose = iota // the change is made
+	forDisk                              // the caller gets the disk
+	forFirstAnswer                       // the caller gets the disk, or 0 if the first question fails
+)
+
+// diskWanted: a caller wants to know which disk answers for an id at an address.
+type diskWanted struct {
+	member  Member
+	purpose inquiryPurpose
+	done
 }
 
 // newcomers returns the ids of the members that a change adds, with no disks yet.
@@ -41,17 +55,17 @@ func (d *driver) handleDiskWanted(now time.Duration, e diskWanted) {
 		d.endWait(e.done, 0, d.notLeader())
 		return
 	}
-	d.inquire(now, changeWanted{0, []MemberChange{{Kind: ChangeAdd, Member: e.member}}, e.done}, true)
+	d.inquire(now, changeWanted{changes: []MemberChange{{Kind: ChangeAdd, Member: e.member}}, done: e.done}, e.purpose)
 }
 
 // inquire starts to ask the members that a change adds for their disks.
-func (d *driver) inquire(now time.Duration, e changeWanted, isProbe bool) {
+func (d *driver) inquire(now time.Duration, e changeWanted, purpose inquiryPurpose) {
 	r := &d.reconfiguration
 	if len(r.inquiries) == maxEarly {
 		d.endWait(e.done, 0, fmt.Errorf("%w: %d others wait for newcomers", ErrChangeInProgress, maxEarly))
 		return
 	}
-	q := &inquiry{changeWanted: e, isProbe: isProbe, until: now + 10*d.core.settings.electionTimeout}
+	q := &inquiry{changeWanted: e, purpose: purpose, began: now}
 	r.inquiries = append(r.inquiries, q)
 	d.addresses.changed = true
 	d.askAll(now, q)
@@ -71,15 +85,19 @@ func (q *inquiry) missing() []NodeID {
 
 // ask sends the present question to the newcomers that have not answered.
 func (d *driver) ask(now time.Duration, q *inquiry) {
-	c := d.core
-	q.askAt = now + c.settings.heartbeatInterval
+	q.askAt = now + d.core.settings.heartbeatInterval
 	for _, id := range q.missing() {
-		question := &VoteRequest{
-			Header: c.header(id, whichDisk), Term: c.currentTerm + 1, PreVote: true, LastLogIndex: q.number,
-			Address: c.settings.address, Cluster: c.settings.cluster,
-		}
-		d.work.requests = append(d.work.requests, request{to: id, message: question, term: c.currentTerm, role: c.role})
+		d.askForDisk(id, q.number)
 	}
+}
+
+func (d *driver) askForDisk(id NodeID, number Index) {
+	c := d.core
+	question := &VoteRequest{
+		Header: c.header(id, whichDisk), Term: c.currentTerm + 1, PreVote: true, LastLogIndex: number,
+		Address: c.settings.address, Cluster: c.settings.cluster, Members: c.configuration.roster(),
+	}
+	d.work.requests = append(d.work.requests, request{to: id, message: question, term: c.currentTerm, role: c.role})
 }
 
 // handleQuestion answers a leader that is about to add this node. Only here the names of the
@@ -95,6 +113,10 @@ func (d *driver) handleQuestion(now time.Duration, r *VoteRequest, respond respo
 	if own, asks := c.settings.cluster, r.Cluster; err == nil && joins && namesDiffer(own, asks) {
 		err = fmt.Errorf("%w: %s is configured for cluster %q, and %s belongs to cluster %q", ErrWrongCluster, c.settings.id, own, h.From, asks)
 	}
+	if err == nil {
+		c.meet(h.From, r.Members)
+		c.abandonFounding(r.Header, r.Members)
+	}
 	if err == nil && c.standsAlone() { // it may give its disk up at any time
 		err = fmt.Errorf("%w: %s was started to found a cluster: start it with Join and an empty storage", ErrOtherDisk, c.settings.id)
 	}
@@ -105,30 +127,42 @@ func (d *driver) handleQuestion(now time.Duration, r *VoteRequest, respond respo
 	c.answerVote(respond, &VoteResponse{PreVote: true})
 }
 
+// diskInAnswer returns the disk that a node has named, or why it cannot be added.
+func (d *driver) diskInAnswer(e answered) (uint64, error) {
+	switch response, _ := e.response.(*VoteResponse); {
+	case errors.Is(e.err, ErrWrongCluster):
+		return 0, fmt.Errorf("%w: %w: %w", ErrInvalidChange, ErrCannotFollow, e.err)
+	case response == nil:
+		return 0, e.err
+	case response.Address == "" && d.core.currentTerm >= termsPerRecovery:
+		return 0, fmt.Errorf("%w: %s runs version 0.1.0, which does not know how sessions are named after a recovery: upgrade %s first", ErrInvalidChange, e.from, e.from)
+	default:
+		return response.Incarnation, nil
+	}
+}
+
 // handleDisk records a newcomer's answer to a question, and makes the change once all newcomers
 // have answered. Answers to earlier questions do not count, because the newcomer may have lost that
 // disk since.
 func (d *driver) handleDisk(now time.Duration, question Index, e answered) {
 	i := slices.IndexFunc(d.reconfiguration.inquiries, func(q *inquiry) bool { return q.number == question })
 	if i < 0 {
+		d.handleSearchAnswer(question, e)
 		return
 	}
 	q := d.reconfiguration.inquiries[i]
-	response, _ := e.response.(*VoteResponse)
-	switch {
-	case errors.Is(e.err, ErrWrongCluster):
+	switch disk, err := d.diskInAnswer(e); {
+	case errors.Is(err, ErrInvalidChange):
 		d.endInquiry(q)
-		d.endWait(q.done, 0, fmt.Errorf("%w: %w: %w", ErrInvalidChange, ErrCannotFollow, e.err))
-	case q.isProbe:
+		d.endWait(q.done, 0, err)
+	case q.purpose == forFirstAnswer, q.purpose == forDisk && err == nil:
 		d.endInquiry(q)
-		d.endWait(q.done, Index(cmp.Or(response, new(VoteResponse)).Incarnation), nil)
-	case response == nil:
-		q.lastError = wordsOf(e.err)
-	case response.Address == "" && d.core.currentTerm >= termsPerRecovery:
-		d.endInquiry(q)
-		d.endWait(q.done, 0, fmt.Errorf("%w: %s runs version 0.1.0, which does not know how sessions are named after a recovery: upgrade %s first", ErrInvalidChange, e.from, e.from))
+		d.endWait(q.done, Index(disk), nil)
+	case err != nil:
+		_, q.isRefused = refusalIn(err)
+		q.lastError = wordsOf(err)
 	default:
-		q.disks[e.from] = response.Incarnation
+		q.disks[e.from] = disk
 		switch {
 		case len(q.missing()) > 0:
 		case now >= q.since+d.core.settings.electionTimeout:
@@ -147,15 +181,24 @@ func (d *driver) endInquiry(q *inquiry) {
 	r.inquiries = slices.DeleteFunc(slices.Clone(r.inquiries), func(other *inquiry) bool { return other == q })
 }
 
-// advanceInquiries repeats unanswered questions. After 10 election timeouts it fails the change.
+// advanceInquiries repeats unanswered questions. After 10 election timeouts it fails the change. A learner
+// that may await its disk is added after one.
 func (d *driver) advanceInquiries(now time.Duration) {
+	timeout := d.core.settings.electionTimeout
 	for _, q := range d.reconfiguration.inquiries {
 		switch {
-		case now >= q.until:
+		case q.mayAwaitDisk && !q.isRefused && now >= q.began+timeout:
 			d.endInquiry(q)
-			d.endWait(q.done, 0, fmt.Errorf("%w: %s has not answered for %v, so its disk is not known: %s; start it with Join, then add it", ErrCannotFollow, q.missing()[0], 10*d.core.settings.electionTimeout, orUnknown(q.lastError)))
+			d.change(now, q.changeWanted, map[NodeID]uint64{q.missing()[0]: awaitedDisk})
+		case now >= q.began+10*timeout:
+			d.endInquiry(q)
+			d.endWait(q.done, 0, silentNewcomer(q.missing()[0], 10*timeout, q.lastError))
 		case now >= q.askAt:
 			d.ask(now, q)
 		}
 	}
+}
+
+func silentNewcomer(id NodeID, waited time.Duration, lastError string) error {
+	return fmt.Errorf("%w: %s has not answered for %v, so its disk is not known: %s; start it with Join, then add it", ErrCannotFollow, id, waited, orUnknown(lastError))
 }

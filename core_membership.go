@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -14,8 +15,9 @@ import (
 // Membership changes (thesis §4.1 to §4.3), the core's part.
 
 // changed returns the configuration that changes lead to. It is a joint one if more than one voter
-// changes, because otherwise two majorities might have no voter in common (§4.3).
-func (c configuration) changed(changes []MemberChange) (configuration, error) {
+// changes, because otherwise two majorities might have no voter in common (§4.3). stated has intents
+// in place of those that follow from the changes.
+func (c configuration) changed(changes []MemberChange, stated map[NodeID]intent) (configuration, error) {
 	if len(changes) == 0 {
 		return configuration{}, fmt.Errorf("%w: no changes are given", ErrInvalidChange)
 	}
@@ -29,8 +31,8 @@ func (c configuration) changed(changes []MemberChange) (configuration, error) {
 			return configuration{}, fmt.Errorf("%w: %q is changed twice at once", ErrInvalidChange, change.Member.ID)
 		}
 		touched[change.Member.ID] = true
-		if change.Kind == ChangeRemove && c.vacancy(change.Member.ID).ID != "" {
-			continue // only its vacancy is left to remove
+		if change.Kind == changeIntent || change.Kind == ChangeRemove && c.vacancy(change.Member.ID).ID != "" {
+			continue // the members stay as they are
 		}
 		if err := change.apply(after); err != nil {
 			return configuration{}, err
@@ -38,16 +40,49 @@ func (c configuration) changed(changes []MemberChange) (configuration, error) {
 	}
 	next := c.between(after)
 	next.vacancies = c.vacanciesAfter(changes)
+	next.intents = map[NodeID]intent{}
+	maps.Copy(next.intents, c.intents)
+	for _, change := range changes {
+		if _, isStated := stated[change.Member.ID]; isStated {
+			continue
+		}
+		if err := c.seat(change.Member.ID).followChange(change, next.intents); err != nil {
+			return configuration{}, err
+		}
+	}
+	maps.Copy(next.intents, stated)
 	if err := next.checkMembers(); err != nil {
 		return configuration{}, err
 	}
 	return next, nil
 }
 
+// followChange sets the intent that follows from a caller's change of this seat. A learner on its way to a
+// vote goes on if the change sets another field. Otherwise the change can only mean that it stays a learner.
+func (s seat) followChange(change MemberChange, intents map[NodeID]intent) error {
+	switch m := change.Member; {
+	case change.Kind == ChangeAdd:
+		delete(intents, m.ID)
+	case change.Kind != ChangeUpdate || s.Role == Voter && m.Role == Voter:
+	case m.Role == Voter && s.disk == awaitedDisk:
+		return fmt.Errorf("%w: %s has not answered since it was added, so its disk is not known: start it with Join", ErrCannotFollow, m.ID)
+	case m.Role == Voter && s.intent.stage == stageExcused && !change.Force:
+		return fmt.Errorf("%w: %s is about to repair its storage", ErrChangeInProgress, m.ID)
+	case m.Role == Voter:
+		intents[m.ID] = intent{}
+	case s.Role == Voter, s.intent.role == Voter && s.with(m).equals(s.Member):
+		intents[m.ID] = s.intent.withRole(Learner, fallbackRetry)
+	}
+	return nil
+}
+
 // vacanciesAfter returns the vacancies that changes leave. Adding or removing an id ends its vacancy.
 func (c configuration) vacanciesAfter(changes []MemberChange) []Member {
 	vacancies := slices.Clone(c.vacancies)
 	for _, change := range changes {
+		if change.Kind == changeIntent {
+			continue
+		}
 		vacancies = slices.DeleteFunc(vacancies, func(m Member) bool { return m.ID == change.Member.ID })
 		if change.Kind == changeVacate {
 			vacancies = append(vacancies, change.Member)
@@ -103,7 +138,7 @@ func (c configuration) between(after map[NodeID]Member) configuration {
 			differ++
 		}
 	}
-	next := configuration{origins: c.origins, founding: c.founding}
+	next := configuration{origins: c.origins, founding: c.founding, lastRemoval: c.lastRemoval}
 	for _, id := range sortedKeys(after) {
 		m := after[id]
 		next.members = append(next.members, m)
@@ -129,8 +164,9 @@ func (c configuration) between(after map[NodeID]Member) configuration {
 
 // afterJoint returns the configuration that follows the joint phase.
 func (c configuration) afterJoint() configuration {
-	members := slices.DeleteFunc(slices.Clone(c.members), func(m Member) bool { return m.Role == Leaving })
-	return configuration{members: members, incoming: c.incoming, origins: c.origins, founding: c.founding, vacancies: c.vacancies}
+	c.members = slices.DeleteFunc(slices.Clone(c.members), func(m Member) bool { return m.Role == Leaving })
+	c.index, c.outgoing, c.data = 0, nil, nil
+	return c
 }
 
 // checkMembers returns an error if a leader must not enter the configuration.
@@ -172,7 +208,7 @@ var errTooEarly = errors.New("the change has to wait")
 
 // plannedChange returns the configuration that changes lead to from the one in force, if the leader
 // may enter it now. Only one change is made at a time.
-func (c *core) plannedChange(expected Index, changes []MemberChange) (configuration, error) {
+func (c *core) plannedChange(expected Index, changes []MemberChange, intents map[NodeID]intent) (configuration, error) {
 	switch {
 	case !c.committedInTerm():
 		return configuration{}, errTooEarly
@@ -185,9 +221,9 @@ func (c *core) plannedChange(expected Index, changes []MemberChange) (configurat
 	case expected != 0 && expected != c.configuration.index:
 		return configuration{}, &ConfigurationMismatchError{Have: c.configuration.index}
 	case c.configuration.index > min(c.commitIndex, c.log.durable):
-		return configuration{}, errTooEarly // its last entry only names a disk, or is not on this node's disk yet
+		return configuration{}, errTooEarly // its last entry only names a disk or an intent, or is not on this node's disk yet
 	}
-	next, err := c.configuration.changed(changes)
+	next, err := c.configuration.changed(changes, intents)
 	if size := len(next.encode()); err == nil && size > max(maxConfigurationBytes, len(c.configuration.data)) {
 		err = fmt.Errorf("%w: the members and their metadata would take %d bytes: want at most %d", ErrInvalidChange, size, maxConfigurationBytes)
 	}
@@ -211,7 +247,7 @@ func (c *core) checkWorking(now time.Duration, next configuration) error {
 	longDead := c.silent(now, 10*timeout, after)
 	switch stops, isTight := !next.survives(dead, 0), slices.ContainsFunc(after.incoming, isNew) && len(longDead) > 0 && !after.survives(longDead, 1); {
 	case !stops && !isTight:
-		return c.checkRepairs(now, next, dead)
+		return nil
 	case mayAnswer:
 		return errTooEarly
 	case stops:
@@ -228,19 +264,6 @@ func (c *core) silent(now, timeout time.Duration, next configuration) []NodeID {
 		p := c.peer(id)
 		return id == c.settings.id || p == nil || p.removed || !p.otherDisk && p.isHeard() && now < p.contact+timeout
 	})
-}
-
-// checkRepairs refuses a change whose majority, without the dead voters, needs one that has this
-// leader's consent to a repair.
-func (c *core) checkRepairs(now time.Duration, next configuration, dead []NodeID) error {
-	excused := slices.DeleteFunc(slices.Concat(next.incoming, next.outgoing), func(id NodeID) bool {
-		p := c.peer(id)
-		return p == nil || p.removed || now >= p.excusedUntil
-	})
-	if next.survives(slices.Concat(dead, excused), 0) {
-		return nil
-	}
-	return fmt.Errorf("%w: no working majority would be left during the repair of %v", ErrChangeInProgress, excused)
 }
 
 // survives reports whether a majority, in a joint phase of each half, works without the dead voters
@@ -273,7 +296,7 @@ func (c configuration) hasMembersOf(other configuration) bool {
 func (c *core) commonKind() EntryKind {
 	common := lastKind
 	for _, p := range c.peers {
-		if !p.removed {
+		if !p.removed && p.disk != awaitedDisk {
 			common = min(common, max(p.lastKind, EntryCloseSession))
 		}
 	}
@@ -288,7 +311,7 @@ func (c *core) checkUnderstood(now time.Duration, next configuration) error {
 	}
 	for _, p := range c.peers {
 		switch {
-		case p.removed || p.lastKind >= next.kind():
+		case p.removed || p.disk == awaitedDisk || p.lastKind >= next.kind():
 		case p.answered == 0 && now < p.contact+c.settings.electionTimeout:
 			return errTooEarly
 		default:
@@ -304,18 +327,37 @@ func (c *core) committedInTerm() bool {
 	return ok && term == c.currentTerm
 }
 
-// enter appends the entry of a configuration, which puts it into force.
-func (c *core) enter(now time.Duration, next configuration) {
-	origins := map[NodeID]origin{}
-	for _, m := range next.members {
-		from := next.origins[m.ID]
-		if _, known := c.configuration.member(m.ID); !known {
-			from.added = c.log.last() + 1
+// isSettled reports whether the configuration in force is committed, and is not joint.
+func (c *core) isSettled() bool {
+	return c.configuration.index <= c.commitIndex && !c.configuration.isJoint()
+}
+
+// following returns c with the index of its entry wherever that is the generation of a seat.
+func (c configuration) following(before configuration, index Index) configuration {
+	origins, intents := map[NodeID]origin{}, map[NodeID]intent{}
+	for _, m := range c.members {
+		from := c.origins[m.ID]
+		if was, known := before.origins[m.ID]; !known || was.disk == awaitedDisk && from.disk != awaitedDisk {
+			from.added = index
 		}
 		origins[m.ID] = from
 	}
-	next.origins = origins
-	data := next.encode()
+	for id, meant := range c.intents {
+		meant.generation = cmp.Or(meant.generation, index)
+		intents[id] = meant
+	}
+	c.origins, c.intents = origins, intents
+	for _, m := range slices.Concat(before.members, before.vacancies) {
+		if c.seat(m.ID).ID == "" {
+			c.lastRemoval = index
+		}
+	}
+	return c
+}
+
+// enter appends the entry of a configuration, which puts it into force.
+func (c *core) enter(now time.Duration, next configuration) {
+	data := next.following(c.configuration, c.log.last()+1).encode()
 	next, err := decodeConfiguration(c.log.last()+1, data)
 	if err != nil {
 		panic(fmt.Sprintf("raft: %s would enter an invalid configuration: %v", c.settings.id, err))
@@ -337,7 +379,8 @@ func (c *core) followMembers(now time.Duration) {
 	for _, m := range slices.Concat(c.configuration.members, before.members) {
 		p := c.peer(m.ID)
 		_, member := c.configuration.member(m.ID)
-		if m.ID == c.settings.id || p != nil && (!p.removed || !member) {
+		isNamedNow := p != nil && member && p.disk == awaitedDisk && c.configuration.disk(m.ID) != awaitedDisk
+		if m.ID == c.settings.id || p != nil && (!p.removed || !member) && !isNamedNow {
 			continue
 		}
 		c.peers = slices.DeleteFunc(c.peers, func(other *progress) bool { return other == p })
@@ -366,7 +409,7 @@ func (c *core) followMembers(now time.Duration) {
 // timeouts.
 func (c *core) forgetRemoved(now time.Duration) {
 	c.peers = slices.DeleteFunc(c.peers, func(p *progress) bool {
-		return p.removed && (p.knowsRemoval || now >= p.removedAt+10*c.settings.electionTimeout)
+		return p.removed && (p.knowsRemoval || p.disk == awaitedDisk || now >= p.removedAt+10*c.settings.electionTimeout)
 	})
 }
 

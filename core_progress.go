@@ -16,11 +16,10 @@ type progress struct {
 	next  Index // the next entry to send; nextIndex in the thesis
 	window
 
-	contact      time.Duration // when it last answered
-	granted      bool          // it voted for this leader
-	otherDisk    bool          // it answers from another disk, or with impossible terms, so it does not count
-	lastError    string        // why the last message failed; empty once it answers
-	excusedUntil time.Duration // until then it may give its disk up for a repair at any moment
+	contact   time.Duration // when it last answered
+	granted   bool          // it voted for this leader
+	otherDisk bool          // it answers from another disk, or with impossible terms, so it does not count
+	lastError string        // why the last message failed; empty once it answers
 	pulse
 	removal
 

@@ -26,7 +26,6 @@ type core struct {
 	votedDisk     uint64 // the incarnation of the disk of votedFor
 	joined        bool   // this disk does not belong to a founding member
 	removed       bool   // the node has learned that this disk belongs to no member
-	demoted       bool   // this disk has been a voter and is a learner; the driver sets it
 	learned       learned
 	lastChange    uint64 // counts the changes of these fields and of the configurations
 	durableChange uint64 // the last change on disk
@@ -96,6 +95,7 @@ type leadership struct {
 	preferAt     time.Duration // no handover to a voter of higher priority before
 	yieldAt      time.Duration // no handover because of this node's handicap before
 	resignAt     time.Duration // no handover because this node has diverged before
+	awakeSince   time.Duration // when this process last stood still for long
 	recompare    bool          // a diverged member may have been healed by a restart, so states are compared early
 }
 
@@ -105,6 +105,7 @@ type coreSettings struct {
 	address             string
 	cluster             string
 	fingerprint         [16]byte
+	founding            uint64 // of the cluster that a repaired node returns to; otherwise 0
 	incarnation         uint64
 	heartbeatInterval   time.Duration
 	electionTimeout     time.Duration
@@ -142,7 +143,6 @@ func newCore(settings coreSettings, state StorageState, seed uint64, now time.Du
 		votedFor:    state.HardState.VotedFor,
 		votedDisk:   state.HardState.VotedDisk,
 		joined:      state.HardState.Joined,
-		demoted:     state.HardState.Demoted,
 		log:         newLog(state),
 		ballots:     map[NodeID]ballot{},
 	}
@@ -204,7 +204,9 @@ func (c *core) step(now time.Duration, event any) {
 	case chunkStored:
 		c.handleChunkStored(now, e)
 	case foundingWanted:
-		c.found(now, e.first)
+		c.found(now, e)
+	case clusterMet:
+		c.meet(e.peer, e.members)
 	case diskClaimed:
 		c.handleDiskClaimed(e)
 	case founderHeard:
@@ -380,7 +382,6 @@ func (c *core) nextWrite(now time.Duration) (SaveBatch, bool) {
 			Contacts:       c.configuration.contacts(c.settings.id),
 			Joined:         c.joined,
 			Removed:        c.removed,
-			Demoted:        c.demoted,
 			Learned:        c.learned.marshal(),
 			Configurations: slices.DeleteFunc(c.configurationEntries(), func(e ConfigurationEntry) bool { return e.Index > c.log.handed }),
 		}

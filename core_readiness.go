@@ -3,7 +3,6 @@ package raft
 import (
 	"cmp"
 	"errors"
-	"slices"
 	"time"
 )
 
@@ -70,7 +69,6 @@ func (c *core) reachableCommit() Index {
 // advanceReadiness updates the facts, and tells the core what they mean for leading.
 func (d *driver) advanceReadiness(now time.Duration) {
 	d.followBacklog(now)
-	d.followRole()
 	d.advanceDivergence(now)
 	d.followDiverged()
 	d.core.handicap = d.handicap(now)
@@ -144,7 +142,7 @@ func (d *driver) handicap(now time.Duration) handicap {
 	switch isSlow, isBehind := d.isSlow(now), own.isBehind(0); {
 	case own.diverged:
 		return handicapDiverged
-	case own.diskStalled, own.restoring, c.owesState(), isSlow && (isBehind || d.wasElectedBehind()):
+	case own.diskStalled, own.restoring, c.owesState(), d.asksForRepair, isSlow && (isBehind || d.wasElectedBehind()):
 		return handicapUnready
 	case isSlow, isBehind, c.withholdsState():
 		return handicapSlow
@@ -186,54 +184,22 @@ func (d *driver) handleCommitAnswer(e answered) {
 	}
 }
 
-// demotion tells a learner that was demoted from one that waits for its promotion.
-type demotion struct {
-	seen Index // the last committed configuration that was looked at
-
-	// addedAt is the entry that had added this node when it was last a voter. A learner that the same
-	// entry added was demoted. That holds for 0 too, because founders begin as voters.
-	addedAt Index
-}
-
-func newDemotion(c *core) demotion {
-	if c.demoted {
-		return demotion{addedAt: c.configuration.origins[c.settings.id].added}
-	}
-	return demotion{}
-}
-
-func (d *driver) isMeantToVote() bool { return d.settings.asksToVote || d.settings.returnsAs == Voter }
-
-// followRole looks at the configurations that were committed since its last call. It has a demotion
-// recorded on the disk, because the configurations that show it are soon forgotten.
-func (d *driver) followRole() {
-	c, v, id := d.core, &d.demotion, d.core.settings.id
-	if v.seen == c.configuration.index {
-		return
-	}
-	for _, one := range append(slices.Clip(c.earlier), c.configuration) {
-		if v.seen < one.index && one.index <= c.commitIndex {
-			v.seen = one.index
-			returnsDemoted := d.settings.returnsAs == Learner && c.counts(one)
-			if one.isVoter(id) || returnsDemoted {
-				v.addedAt = one.origins[id].added
-			}
-		}
-	}
-	isDemoted := !c.configuration.isVoter(id) && v.addedAt > 0 && v.addedAt == c.configuration.origins[id].added
-	if isDemoted != c.demoted {
-		c.demoted = isDemoted
-		c.noteChange()
-	}
-}
-
 // awaitsPromotion reports whether this node is meant to vote, and no committed configuration has made
-// its present disk a voter.
+// its present disk a voter. Where the log states no intent, the node's own settings decide.
 func (d *driver) awaitsPromotion() bool {
-	c := d.core
-	own := c.configuration.origins[c.settings.id]
+	c, asks := d.core, d.settings.asksToVote || d.settings.returnsAs == Voter
+	committed, own := c.configurationAt(c.commitIndex), c.configuration.origins[c.settings.id]
 	isUnnamed := own.disk == 0 && own.added > 0 && c.configuration.index >= d.reconfiguration.announced // by a leader of version 0.1.0
-	return d.isMeantToVote() && !((c.counts(c.configuration) || isUnnamed) && own.added == d.demotion.addedAt)
+	switch s := committed.seat(c.settings.id); {
+	case !c.counts(c.configuration) && !isUnnamed, !s.isMember(), s.added != own.added:
+		return asks
+	case committed.isVoter(s.ID):
+		return false
+	case s.intent.role != 0:
+		return s.intent.role == Voter
+	default:
+		return asks && s.added > 0 // a founder that does not vote was demoted
+	}
 }
 
 // explainReadiness adds what this file finds to a status.

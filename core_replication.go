@@ -18,6 +18,9 @@ import (
 // A new commit index is announced without entries one batch of steps later, because entries that
 // carry it may follow at once.
 func (c *core) replicate(now time.Duration, p *progress) {
+	if p.disk == awaitedDisk {
+		return
+	}
 	if c.lacksCompacted(p) && !p.otherDisk {
 		if !p.removed {
 			c.sendSnapshot(now, p)

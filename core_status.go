@@ -55,6 +55,9 @@ func (d *driver) lastErrorOf(p *progress) string {
 	if reason := d.rejected[p.id]; reason != "" {
 		return reason
 	}
+	if p.disk == awaitedDisk {
+		return strings.TrimPrefix(d.searchOf(p.id).lastError+"; it has not answered since it was added", "; ")
+	}
 	if c := d.core; c.lacksCompacted(p) && c.withholdsState() {
 		return "it needs a snapshot, and this node sends none until its state agrees with a majority"
 	}
@@ -88,6 +91,8 @@ func (d *driver) explain(now time.Duration, s *Status, shortage error) {
 		s.addf(CauseNoLeader, "no leader is known, and this node does not campaign")
 	}
 	switch _, member := c.configuration.member(c.settings.id); {
+	case c.configuration.index == 0 && d.settings.peers[c.settings.id] != "" && len(d.standing(now).survivors) > 0:
+		s.addf(CauseNotMember, "it waits until a leader adds it, and founds no cluster, because it has met one with %v; if that is gone for good, start it with an empty storage", d.standing(now).survivors)
 	case c.configuration.index == 0 && d.settings.peers[c.settings.id] != "":
 		s.addf(CauseNotMember, "it waits until a leader adds it, or until all of Peers run and know no cluster")
 	case c.configuration.index == 0:

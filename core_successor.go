@@ -60,7 +60,7 @@ func (c *core) handicapOf(now time.Duration, p *progress) handicap {
 	switch {
 	case p.lastError != "" || now >= p.contact+2*interval:
 		seen = handicapSilent
-	case now < p.excusedUntil || c.lacksCompacted(p):
+	case c.lacksCompacted(p):
 		seen = handicapUnready
 	case p.mayHaveRestarted, p.match < c.commitIndex && (isOverdue || p.probing || p.next < c.log.cachedFrom()):
 		seen = handicapSlow

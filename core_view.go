@@ -39,12 +39,13 @@ type view struct {
 	applied         Index
 	applying        bool // the applier has a task
 	writingSnapshot bool
+	damage          error // nil unless the disk is to be repaired
 }
 
 func (d *driver) view() view {
 	return view{
 		coreView: d.core.view(), leaderAddress: d.leaderAddress(),
 		watchedTerm: d.core.watchedTerm(), commonKind: d.core.commonKind(), leaseEnd: d.leaseEnd(),
-		applied: d.applied, applying: d.applying, writingSnapshot: d.compaction.writing,
+		applied: d.applied, applying: d.applying, writingSnapshot: d.compaction.writing, damage: d.damage,
 	}
 }

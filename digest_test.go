@@ -34,6 +34,7 @@ func (d *driver) clone() *driver {
 	e.comparison.sums = maps.Clone(d.comparison.sums)
 	e.addresses = d.addresses.clone()
 	e.reconfiguration, e.reads = d.reconfiguration.clone(), d.reads.clone()
+	e.reconciler.catchUps, e.reconciler.searches, e.reconciler.waits = slices.Clone(d.reconciler.catchUps), slices.Clone(d.reconciler.searches), slices.Clone(d.reconciler.waits)
 	e.resolutions = slices.Clone(d.resolutions)
 	e.compaction.marks, e.compaction.waiters = slices.Clone(d.compaction.marks), slices.Clone(d.compaction.waiters)
 	return &e
@@ -46,9 +47,10 @@ func (d *driver) hash() uint64 {
 	p := d.compaction
 	fmt.Fprintln(h, p.capturing, p.writing, p.wanted, p.retryAt, p.reopenAt, p.fresh, p.sessions, p.size, p.last, p.bytes, p.marks, len(p.waiters))
 	fmt.Fprintln(h, d.reconfiguration.words()...)
+	fmt.Fprintln(h, d.reconciler.catchUps, d.reconciler.searches, len(d.reconciler.waits))
 	fmt.Fprintln(h, d.reads.words()...)
 	b := d.backlog
-	fmt.Fprintln(h, b.first, b.target, b.targetAt, b.currentUntil, b.applied, b.movedAt, b.question != nil, b.askAt, d.demotion, d.survey, d.holdsCalls)
+	fmt.Fprintln(h, b.first, b.target, b.targetAt, b.currentUntil, b.applied, b.movedAt, b.question != nil, b.askAt, d.asksForRepair, d.damage, d.survey, d.holdsCalls)
 	fmt.Fprintln(h, d.comparison.stopAt, d.comparison.recordedBy)
 	for _, r := range d.resolutions {
 		fmt.Fprintln(h, r.EntryID, r.since, r.askAt)
@@ -149,7 +151,7 @@ func (c *core) hash() uint64 {
 		text(string(h.to))
 		number(uint64(h.deadline), boolToUint(h.sent), boolToUint(h.isNamed))
 	}
-	number(uint64(c.departure), uint64(c.preferAt), boolToUint(c.belonged), boolToUint(c.joined), boolToUint(c.removed), boolToUint(c.demoted), c.settings.incarnation)
+	number(uint64(c.departure), uint64(c.preferAt), boolToUint(c.belonged), boolToUint(c.joined), boolToUint(c.removed), uint64(c.awakeSince), c.settings.incarnation)
 	number(boolToUint(c.lease.held), uint64(c.lease.since), c.lease.round, uint64(c.lease.sent), boolToUint(c.lease.under == c.reconfigured), boolToUint(c.lease.void))
 	h := fnv.New64a()
 	h.Write(b)
@@ -196,15 +198,11 @@ func (t *transfer) clone() *transfer {
 
 // clone returns an independent copy, but for those who wait.
 func (r reconfiguration) clone() reconfiguration {
-	r.early, r.inquiries, r.catchUps = slices.Clone(r.early), slices.Clone(r.inquiries), slices.Clone(r.catchUps)
+	r.early, r.inquiries, r.observations = slices.Clone(r.early), slices.Clone(r.inquiries), slices.Clone(r.observations)
 	for i, q := range r.inquiries {
 		p := *q
 		p.disks = maps.Clone(q.disks)
 		r.inquiries[i] = &p
-	}
-	for i, u := range r.catchUps {
-		v := *u
-		r.catchUps[i] = &v
 	}
 	if r.change != nil {
 		w := *r.change
@@ -220,10 +218,10 @@ func (r reconfiguration) words() []any {
 		words = append(words, e.expected, e.changes)
 	}
 	for _, q := range r.inquiries {
-		words = append(words, q.expected, q.changes, q.number, q.since, q.disks, q.askAt, q.until)
+		words = append(words, q.expected, q.changes, q.number, q.since, q.disks, q.askAt, q.began)
 	}
-	for _, u := range r.catchUps {
-		words = append(words, u.id, u.target, u.since, u.rounds, u.got, u.gotAt)
+	for _, o := range r.observations {
+		words = append(words, o.id, o.goal, o.since, o.round, o.last)
 	}
 	if w := r.change; w != nil {
 		words = append(words, w.index, w.term)

@@ -81,7 +81,6 @@ func TestHardStateGolden(t *testing.T) {
 
 	for _, set := range []func(){
 		func() { before.Joined = true }, func() { before.Removed = true }, func() { before.VotedDisk = 1 << 63 },
-		func() { before.Demoted = true },
 		func() { before.Learned = learned{met: []Contact{{"b", 7}}}.marshal() },
 	} {
 		set()

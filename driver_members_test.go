@@ -653,22 +653,8 @@ func TestNewcomerThatListensEverywhere(t *testing.T) {
 // excuse asks a leader whether a member may give its disk up.
 func (r *rig) excuse(leader, id NodeID) *decision {
 	o := new(decision)
-	r.do(leader, catchUpWanted{id, o.end(r.t), dispensable})
+	r.do(leader, observationWanted{id, dispensable, o.end(r.t)})
 	return o
-}
-
-// A member that may give its disk up has just answered, and may never do so again.
-func TestChangeDoesNotCountOnARepairingMember(t *testing.T) {
-	r := newCluster(t, "a b c")
-	r.elect("a")
-	consent := r.excuse("a", "c")
-	r.pass(2 * beat)
-	require.True(t, consent.ended && consent.err == nil, "%v", consent)
-	require.ErrorIs(t, r.change("a", 0, removes("b")).err, ErrChangeInProgress, "a and c could never replace the disk of c")
-	r.pass(10 * wait)
-	require.Equal(t, "a b c", r.membersOf("a"), "a refused change is not made later")
-	require.NoError(t, r.change("a", 0, removes("b")).err, "c has kept its disk")
-	require.Equal(t, "a c", r.membersOf("a"))
 }
 
 // A member votes for the next leader, and then gives its disk up with the consent of the last one.

@@ -494,7 +494,7 @@ func TestRecordsOfTheFirstVersion(t *testing.T) {
 // Who is not found where the log says is tried where it says that it is; else all that is known is
 // tried in turns.
 func TestAddressesAreTriedInTurns(t *testing.T) {
-	a := newAddresses(map[NodeID]string{"b": "configured"})
+	a := newAddresses(map[NodeID]string{"b": "configured"}, false)
 	require.Equal(t, "logged", a.pick("b", "logged"))
 	fail := func(times int) {
 		for range times {
@@ -595,7 +595,7 @@ func TestW1LateAnswerOfANewcomer(t *testing.T) {
 	r.elect("a")
 	r.addJoiners("d")
 	r.start("d")
-	r.do("a", changeWanted{0, []MemberChange{r.adds("d")}, new(decision).end(t)})
+	r.do("a", changeWanted{changes: []MemberChange{r.adds("d")}, done: new(decision).end(t)})
 	first := r.node("a").driver.reconfiguration.inquiries[0].number
 	r.isolate("d")
 	r.pass(11 * wait)
@@ -606,7 +606,7 @@ func TestW1LateAnswerOfANewcomer(t *testing.T) {
 	r.heal()
 
 	o := new(decision)
-	r.do("a", changeWanted{0, []MemberChange{r.adds("d")}, o.end(t)})
+	r.do("a", changeWanted{changes: []MemberChange{r.adds("d")}, done: o.end(t)})
 	r.do("a", diskAnswered("d", first, &VoteResponse{PreVote: true, Incarnation: before}))
 	r.tellDisks("a")
 	r.pass(2 * beat)
@@ -626,7 +626,7 @@ func TestLateAnswerDoesNotTurnANewcomerAway(t *testing.T) {
 	r.node("c").incarnation += 2
 	r.change("a", 0, r.addsLearner("c"))
 	o := new(decision)
-	r.do("a", catchUpWanted{id: "c", done: o.end(t)})
+	r.do("a", observationWanted{"c", diskKnown, o.end(t)})
 	r.do("a", late)
 	require.NoError(t, o.err, "AddVoter fails, and takes the newcomer out again")
 	require.False(t, r.core("a").peer("c").otherDisk)
@@ -772,7 +772,7 @@ func TestW1NewcomersThatLostTheirDisks(t *testing.T) {
 	r.start("d")
 	r.start("e")
 	o := new(decision)
-	r.do("a", changeWanted{0, []MemberChange{r.adds("d"), r.adds("e"), r.adds("f")}, o.end(t)})
+	r.do("a", changeWanted{changes: []MemberChange{r.adds("d"), r.adds("e"), r.adds("f")}, done: o.end(t)})
 	r.pass(2 * beat)
 	require.False(t, o.ended, "%v", o)
 	for _, id := range []NodeID{"d", "e"} {

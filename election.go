@@ -108,16 +108,10 @@ func (n *Node) publish(l Leadership) {
 // member has the id, the error is [ErrUnknownMember]. If ctx ends, its error is returned, and the
 // transfer continues.
 func (n *Node) TransferLeadership(ctx context.Context, to NodeID) error {
-	_, err := n.changeAnywhere(ctx, ForwardTransfer, about(Member{ID: to}))
-	return err
-}
-
-// transferLeadership is TransferLeadership on the leader.
-func (n *Node) transferLeadership(ctx context.Context, to NodeID) error {
 	if ctx.Err() != nil {
 		return contextError(ctx)
 	}
-	_, err, _ := n.awaitIndex(ctx, func(done done) any { return transferWanted{to, done} })
+	_, err := n.callLeader(ctx, ForwardTransfer, callAbout(Member{ID: to}))
 	return err
 }
 

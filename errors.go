@@ -110,7 +110,7 @@ func (e *CorruptError) Is(target error) bool { return target == ErrCorrupt }
 var (
 	// ErrChangeInProgress is returned while another change is under way: its entry is not
 	// committed, its joint phase has not ended, or leadership is being handed over. Try again soon.
-	// It is also returned if the change needs a voter that is about to repair its storage.
+	// It is also returned for the promotion of a member that is about to repair its storage.
 	ErrChangeInProgress = errors.New("raft: another change is in progress")
 
 	// ErrUnknownMember is returned for an id that no member has.
@@ -392,8 +392,10 @@ func stoppedBy(id NodeID, cause error) error {
 
 // leftQueue returns the error of a caller whose ctx ended before its command was in the log. The
 // command is not in the queue either.
-func leftQueue(ctx context.Context) error {
-	return fmt.Errorf("%w: %w before the command was in the log", ErrNotAccepted, contextError(ctx))
+func leftQueue(ctx context.Context) error { return notInLog(contextError(ctx)) }
+
+func notInLog(cause error) error {
+	return fmt.Errorf("%w: %w before the command was in the log", ErrNotAccepted, cause)
 }
 
 // contextError returns the error of ctx, with its cause if that is another. The cause may be the

@@ -200,7 +200,7 @@ func (x *explorer) prepare(p *process, c choice) (events []any, batches []*comma
 		if c.number > 0 {
 			changes = x.second
 		}
-		if next, err := core.plannedChange(0, changes); err == nil {
+		if next, err := core.plannedChange(0, changes, nil); err == nil {
 			return []any{configurationProposed{x.withDisks(next, changes)}}, nil
 		}
 	case departed:

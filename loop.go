@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/raft/raft/internal/vfs"
 	"go.uber.org/zap"
 )
 
@@ -19,62 +20,69 @@ type loop struct {
 	woken chan struct{} // holds one token while a turn is due
 
 	closingViews sync.WaitGroup // views are closed between two disks too
+	betweenDisks sync.WaitGroup // jobs of that kind
+	calls        sync.WaitGroup // of peers and of Config.Admit, for procedures
 
 	// Made anew for each disk.
-	ctx      context.Context
-	cancel   context.CancelFunc
-	workers  sync.WaitGroup
-	senders  map[NodeID]*sender
-	saves    chan *SaveBatch  // one at a time
-	applies  chan *applyTask  // one at a time
-	books    chan addressBook // the newest one, until the transport has it
-	newBook  chan struct{}    // the requests of this turn wait until it is closed; nil: they need not
-	endWatch context.CancelFunc
+	hasWorkers bool
+	ctx        context.Context
+	cancel     context.CancelFunc
+	workers    sync.WaitGroup
+	senders    map[NodeID]*sender
+	saves      chan *SaveBatch  // one at a time
+	applies    chan *applyTask  // one at a time
+	books      chan addressBook // the newest one, until the transport has it
+	newBook    chan struct{}    // the requests of this turn wait until it is closed; nil: they need not
+	endWatch   context.CancelFunc
 }
 
 func newLoop(n *Node) *loop {
 	return &loop{node: n, epoch: time.Now(), woken: make(chan struct{}, 1)}
 }
 
-// startWorkers starts the goroutines that run as long as the replica serves one disk.
-func (l *loop) startWorkers() {
+// beginDisk starts the goroutines that run as long as the replica serves one disk.
+func (l *loop) beginDisk() {
 	l.ctx, l.cancel = context.WithCancel(context.Background())
-	l.senders, l.endWatch = map[NodeID]*sender{}, func() {}
+	l.hasWorkers, l.senders, l.endWatch = true, map[NodeID]*sender{}, func() {}
 	l.saves, l.applies, l.books = make(chan *SaveBatch, 1), make(chan *applyTask, 1), make(chan addressBook, 1)
 	l.workers.Go(l.saveBatches)
 	l.workers.Go(l.applyTasks)
 	l.workers.Go(l.passOnBooks)
-}
-
-// startBackground starts the goroutines that watch the files, and make the node the member that its
-// Config describes.
-func (l *loop) startBackground() {
-	n := l.node
-	_, nextPass := n.scrubber.Last()
 	l.workers.Go(l.scrub)
 	l.workers.Go(l.watchLog)
-	l.workers.Go(func() {
-		if t := n.repair.ticket; t != nil && !n.comeBack(l.ctx, t) {
-			return
-		}
-		if n.config.Repair {
-			l.workers.Go(func() { l.watchFiles(nextPass) })
-		}
-		n.enroll(l.ctx)
-	})
+	l.node.noteServing(l.node.replica.view().commit)
 }
 
-// stopWorkers ends all goroutines that use the disk, and waits for them.
-func (l *loop) stopWorkers() {
+// releaseDisk ends all goroutines that use the disk, and waits for them. It returns what [replica.release] does.
+func (l *loop) releaseDisk() (isIntact bool) {
+	if !l.hasWorkers {
+		return true
+	}
 	l.cancel()
 	close(l.saves)
 	close(l.applies)
 	close(l.books)
 	l.workers.Wait()
-	l.senders = nil
+	l.hasWorkers, l.senders = false, nil
+	return l.node.replica.release()
 }
 
-// serve turns the replica until it has stopped or left its disk, and returns why.
+func (l *loop) closeDisk() bool {
+	isIntact := l.releaseDisk()
+	_ = l.node.closeStorage() // it is known to be damaged
+	return isIntact
+}
+
+func (l *loop) openDisk(ctx context.Context) error {
+	err := l.node.start(ctx)
+	l.closingViews.Wait() // those of the last disk, before another view is captured
+	return err
+}
+
+func (l *loop) dataDir() (vfs.FS, string) { return vfs.OS(), l.node.config.DataDir }
+func (l *loop) listen() error             { return l.node.listen(Local{}) }
+
+// serve turns the replica until it has stopped, and returns why.
 func (l *loop) serve(ctx context.Context) error {
 	r := l.node.replica
 	defer context.AfterFunc(ctx, l.wake)()
@@ -89,7 +97,7 @@ func (l *loop) serve(ctx context.Context) error {
 		}
 		l.newBook = nil
 		alarm, err := r.turn()
-		if err != nil {
+		if r.state == stateStopped {
 			return err
 		}
 		if alarm != timerAt {
@@ -146,14 +154,15 @@ func (l *loop) applyTasks() {
 // run gives a job its own goroutine.
 func (l *loop) run(j job) {
 	group := &l.workers
-	if j.kind == jobCloseView {
+	switch j.kind {
+	case jobCloseView:
 		group = &l.closingViews
+	case jobAdmit, jobCheckFiles:
+		group = &l.calls
+	case jobBetweenDisks:
+		group = &l.betweenDisks
 	}
-	group.Go(func() {
-		if result := j.do(); !l.resignsOver(result) {
-			l.node.replica.post(result)
-		}
-	})
+	group.Go(func() { l.node.replica.post(j.do()) })
 }
 
 // addressBook says where other nodes listen.

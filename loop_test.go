@@ -19,10 +19,9 @@ func newStoppedLoop(t testing.TB, wrap func(Transport) Transport) *loop {
 	config.Storage = NewMemoryStorage()
 	n, err := NewNode(config, noMachine{}, wrap(NewMemoryNetwork().Transport("a")))
 	require.NoError(t, err)
-	_, err = n.start(t.Context())
+	err = n.start(t.Context())
 	require.NoError(t, err)
 	n.replica.serve()
-	n.loop.startWorkers()
 	return n.loop
 }
 
@@ -31,7 +30,8 @@ func unwrapped(t Transport) Transport { return t }
 // shutDown stops the replica, and waits for the goroutines.
 func (l *loop) shutDown(cause error) {
 	l.node.replica.stop(cause)
-	_ = l.node.endDisk(context.Background(), cause)
+	l.releaseDisk()
+	l.closingViews.Wait()
 }
 
 type noMachine struct{}
@@ -111,7 +111,7 @@ func TestGivenUpCallIsNotHeardOfAgain(t *testing.T) {
 	require.Same(t, first, <-ended)
 	s.reset()
 	require.Same(t, second, <-ended)
-	l.stopWorkers()
+	l.releaseDisk()
 	require.Empty(t, l.node.replica.inbox.dequeue(nil, 0, true).events)
 }
 

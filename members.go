@@ -2,10 +2,8 @@ package raft
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 )
@@ -22,120 +20,29 @@ import (
 // 10 election timeouts for it. A forwarded call does not wait for that, and the leader knows only
 // the deadline of ctx: if ctx is cancelled earlier, the member may still become a voter.
 //
-// If leadership is lost, or another change is under way when the new member should be promoted, the
-// error is an [*OutcomeUnknownError], and the member may stay a learner. Status shows it. Calling
-// AddVoter on the leader then continues with this learner, as with any other. If the member is
-// removed by another call meanwhile, the error is [ErrUnknownMember].
+// If leadership is lost, the error is an [*OutcomeUnknownError]. The next leader then promotes the
+// learner, or removes it if it cannot follow. If another call removes the member meanwhile, the
+// error is [ErrUnknownMember], and if one makes it a learner, [ErrInvalidChange].
 //
-// If a voter with this ID and address exists, AddVoter changes nothing, not even Priority and
-// Metadata. It returns nil, or [ErrOtherDisk] if the member does not count because it has lost its
-// storage. In that case remove the member, then add it. If the address differs, the error is
-// [ErrMemberExists]. [Node.ChangeMembers] lists further errors.
+// A learner with this ID and address is promoted, and keeps the Priority and Metadata that member
+// does not set. If a voter with this ID and address exists, AddVoter changes nothing. It returns nil,
+// or [ErrOtherDisk] if the member does not count because it has lost its storage. In that case call
+// [Node.EnsureMember]. If the address differs, the error is [ErrMemberExists].
+// [Node.ChangeMembers] lists further errors.
 func (n *Node) AddVoter(ctx context.Context, member Member) error {
-	_, err := n.changeAnywhere(ctx, ForwardAddVoter, about(member))
+	_, err := n.callLeader(ctx, ForwardAddVoter, callAbout(member))
 	return err
-}
-
-// addVoter is AddVoter on the leader.
-func (n *Node) addVoter(ctx context.Context, member Member) error {
-	member.Role = Learner
-	present, known := n.member(member.ID)
-	switch {
-	case known && present.Address != member.Address:
-		return fmt.Errorf("%w: %s, at %s", ErrMemberExists, member.ID, present.Address)
-	case known && present.Role == Voter && member.ID == n.config.ID:
-		return nil
-	case known && present.Role == Voter:
-		return n.awaitMember(ctx, member.ID, diskKnown)
-	case !known:
-		if err := n.addNewcomer(ctx, member); n.turnsOutToExist(member.ID, err) {
-			return n.addVoter(ctx, member)
-		} else if err != nil {
-			return err
-		}
-	}
-	err := n.awaitMember(ctx, member.ID, caughtUp)
-	if err == nil {
-		member.Role = Voter
-		_, err = n.changeMembers(ctx, 0, []MemberChange{{Kind: ChangeUpdate, Member: member}})
-	}
-	if err == nil || known {
-		return err
-	}
-	return n.notPromoted(ctx, member.ID, err)
-}
-
-// addNewcomer adds the learner that AddVoter promotes. If ctx ends while the entry is in the log, it
-// waits for the commit and removes the learner.
-func (n *Node) addNewcomer(ctx context.Context, member Member) error {
-	outcome := make(chan error, 1)
-	_, err := n.changeAndNotify(ctx, 0, []MemberChange{{Kind: ChangeAdd, Member: member}}, func(err error) { outcome <- err })
-	if ctx.Err() == nil || !errors.Is(err, ErrOutcomeUnknown) {
-		return err
-	}
-	select {
-	case failure := <-outcome:
-		if failure == nil {
-			return n.removeNewcomer(member.ID, err)
-		}
-	case <-time.After(10 * n.config.ElectionTimeout):
-	}
-	return err
-}
-
-// notPromoted handles the error that kept a new learner from becoming a voter. The learner was
-// added, so the error it returns never matches ErrNotAccepted.
-func (n *Node) notPromoted(ctx context.Context, id NodeID, err error) error {
-	switch {
-	case errors.Is(err, ErrOutcomeUnknown), errors.Is(err, ErrUnknownMember):
-		return err
-	case ctx.Err() != nil:
-		return n.removeNewcomer(id, contextError(ctx))
-	case errors.Is(err, ErrCannotFollow), errors.Is(err, ErrOtherDisk), errors.Is(err, ErrInvalidChange):
-		return n.removeNewcomer(id, err)
-	default: // leadership was lost, or another change is under way
-		return &OutcomeUnknownError{Cause: err}
-	}
-}
-
-// awaitMember waits until a member has reached a goal, or cannot.
-func (n *Node) awaitMember(ctx context.Context, id NodeID, goal memberGoal) error {
-	_, err, _ := n.awaitIndex(ctx, func(done done) any { return catchUpWanted{id, done, goal} })
-	return err
-}
-
-// removeNewcomer removes a new member that did not become a voter because of err.
-func (n *Node) removeNewcomer(id NodeID, err error) error {
-	ctx, cancel := context.WithTimeout(context.Background(), 10*n.config.ElectionTimeout)
-	defer cancel()
-	if _, removeErr := n.changeMembers(ctx, 0, []MemberChange{{Kind: ChangeRemove, Member: Member{ID: id}}}); removeErr != nil {
-		return &OutcomeUnknownError{Cause: fmt.Errorf("%w; it is still a learner: %v", err, removeErr)}
-	}
-	return err
-}
-
-// turnsOutToExist reports whether an addition has failed because the member exists. [Node.member] did not
-// show it if the configuration was not committed yet, so the call has to look again.
-func (n *Node) turnsOutToExist(id NodeID, err error) bool {
-	return errors.Is(err, ErrMemberExists) && slices.ContainsFunc(n.Status().Members, func(m Member) bool { return m.ID == id })
-}
-
-// member returns the member with an id if this node leads and its configuration is committed.
-// Otherwise the members might be rolled back, and a call that finds nothing to do would promise too
-// much.
-func (n *Node) member(id NodeID) (Member, bool) {
-	s := n.Status()
-	if s.Role != Leader || s.ConfigurationIndex > s.CommitIndex {
-		return Member{}, false
-	}
-	return configuration{members: s.Members}.member(id)
 }
 
 // EnsureMember makes a node a member as given, whatever it is before: it adds the node, records its
 // new address, promotes or demotes it, or replaces its lost disk. It changes nothing if nothing
 // differs, so it may be repeated. It works on any member, without Config.ForwardAll too. A zero Role, Priority
-// or Metadata keeps what the member has. A new member is a [Voter] by default. If it cannot be promoted
-// yet, it stays a learner, and the error says why.
+// or Metadata keeps what the member has. A new member is a [Voter] by default.
+//
+// A member that is to vote but cannot be promoted yet stays a learner, and the error says why. Any leader
+// promotes it once that is possible, also after ctx has ended. A call with a zero Role that finds nothing
+// else to change waits for such a promotion. If another call removes or demotes the member while this one
+// is under way, that holds, and this one fails.
 //
 // A node that is added, or whose disk is replaced, must be running with Config.Join. A disk is only
 // replaced if the member answers with another one and the disk that the cluster knows has been
@@ -145,231 +52,23 @@ func (n *Node) member(id NodeID) (Member, bool) {
 // For other errors see [Node.AddVoter] and [Node.ChangeMembers]. If something may have changed before
 // one of them, the error is an [*OutcomeUnknownError] with that cause.
 func (n *Node) EnsureMember(ctx context.Context, member Member) error {
-	wanted, changed := member, false
-	before, err := n.lookUpConfirmed(ctx, member.ID)
-	if err != nil {
-		return err
-	}
-	for {
-		leadership, err := n.WaitForLeader(ctx)
-		switch {
-		case err != nil:
-		case leadership.IsSelf:
-			err = n.ensureMember(ctx, wanted)
-		default:
-			_, err = n.forwardChange(ctx, leadership.Leader, ForwardEnsureMember, about(wanted))
-		}
-		changed = changed || errors.Is(err, ErrOutcomeUnknown)
-		switch {
-		case mayRepeat(err) && n.pause(ctx, n.config.HeartbeatInterval):
-			if changed && wanted.Role == 0 {
-				wanted.Role = n.roleToRestore(ctx, member.ID, before)
-			}
-		case mayRepeat(err) && ctx.Err() != nil && !changed:
-			return leftQueue(ctx)
-		case changed:
-			return afterChange(err)
-		default:
-			return err
-		}
-	}
-}
-
-// roleToRestore returns the role for a member that an interrupted call may have added as a learner.
-// It returns 0 if the member was not added since before, so that a demotion by another call stays.
-func (n *Node) roleToRestore(ctx context.Context, id NodeID, before knownMember) MemberRole {
-	if present, _ := n.lookUpConfirmed(ctx, id); present.ID != "" && present.added == before.added {
-		return 0
-	}
-	return cmp.Or(before.Role, before.vacancy.Role, Voter)
-}
-
-// lookUpConfirmed is lookUp once this node has all that was committed before the call.
-func (n *Node) lookUpConfirmed(ctx context.Context, id NodeID) (knownMember, error) {
-	for {
-		var found knownMember
-		_, err := n.Read(ctx, ReadOptions{Level: ReadConfirmed})
-		if err == nil {
-			found, err = n.lookUp(ctx, id)
-		}
-		switch {
-		case ctx.Err() != nil:
-			return knownMember{}, leftQueue(ctx)
-		case err == nil, errors.Is(err, ErrStopped):
-			return found, err
-		}
-		n.pause(ctx, n.config.HeartbeatInterval)
-	}
-}
-
-// afterChange returns the error of a call that has changed something before it failed.
-func afterChange(err error) error {
-	if err == nil || errors.Is(err, ErrOutcomeUnknown) {
-		return err
-	}
-	return &OutcomeUnknownError{Cause: err}
-}
-
-// lookUpSettled is lookUp on a leader whose configuration is committed.
-func (n *Node) lookUpSettled(ctx context.Context, id NodeID) (knownMember, error) {
-	found, err := n.lookUp(ctx, id)
-	switch {
-	case ctx.Err() != nil:
-		err = leftQueue(ctx)
-	case err != nil:
-	case !found.isLeader:
-		err = &NotLeaderError{}
-	case !found.isSettled:
-		err = fmt.Errorf("%w: the configuration of entry %d is not committed yet", ErrChangeInProgress, found.index)
-	}
-	return found, err
-}
-
-// ensureMember is EnsureMember on the leader.
-func (n *Node) ensureMember(ctx context.Context, member Member) error {
-	present, err := n.lookUpSettled(ctx, member.ID)
-	if err != nil {
-		return err
-	}
-	if present.ID == "" {
-		return n.addAs(ctx, member)
-	}
-	wanted := present.with(member)
-	isAt := member.ID == n.config.ID || wanted.Address == present.Address
-	if !isAt && n.awaitMember(ctx, member.ID, diskGone) == nil {
-		isAt = true // the known disk is silent, so the new address has no second process
-		disk, err := n.diskAt(ctx, wanted)
-		if err != nil {
-			return err
-		}
-		if disk > 0 && disksDiffer(present.disk, disk) { // no update first: the log may have another lost member at that address
-			return n.replaceDisk(ctx, present, member)
-		}
-	}
-	update := member
-	if update.Role == Voter {
-		update.Role = 0 // a learner has to catch up first
-	}
-	differs := !present.equals(present.with(update))
-	if differs {
-		err = n.amend(ctx, ChangeUpdate, present, update)
-	}
-	if err != nil || member.ID == n.config.ID {
-		return err
-	}
-	err = n.awaitMember(ctx, member.ID, diskKnown)
-	switch {
-	case errors.Is(err, ErrOtherDisk) && isAt:
-		err = n.replaceDisk(ctx, present, member)
-	case errors.Is(err, ErrOtherDisk): // the member is still where it was
-		err = cmp.Or(afterChange(n.amend(ctx, ChangeUpdate, present, Member{Address: present.Address})), err)
-		update.Address = ""
-		differs = !present.equals(present.with(update))
-	case err == nil && wanted.Role < present.Role:
-		err = n.promote(ctx, present)
-	}
-	if differs {
-		return afterChange(err)
-	}
+	member.Metadata = bytes.Clone(member.Metadata)
+	_, err := n.carryOut(ctx, &repeating{member: member, deadline: n.deadlineOf(ctx)})
 	return err
 }
 
-// amend changes a member, unless it was removed or replaced since it was looked up. Only the fields
-// that are set in update change, so what other calls have changed meanwhile stays.
-func (n *Node) amend(ctx context.Context, kind ChangeKind, was knownMember, update Member) error {
-	for {
-		present, err := n.lookUpSettled(ctx, was.ID)
-		if err != nil {
-			return err
-		}
-		if present.ID == "" || present.added > was.index {
-			return fmt.Errorf("%w: %s was removed or replaced meanwhile", ErrChangeInProgress, was.ID)
-		}
-		_, err = n.changeMembers(ctx, present.index, []MemberChange{{Kind: kind, Member: present.with(update)}})
-		if !errors.As(err, new(*ConfigurationMismatchError)) {
-			return err
-		}
-	}
-}
-
-// promote makes a learner a voter once it has caught up.
-func (n *Node) promote(ctx context.Context, learner knownMember) error {
-	if err := n.awaitMember(ctx, learner.ID, caughtUp); err != nil {
-		return err
-	}
-	return n.amend(ctx, ChangeUpdate, learner, Member{Role: Voter})
-}
-
-// diskAt returns the disk of the node at the address of member, or 0 if none answers for its id. The
-// error matches ErrWrongCluster if the node is configured for another cluster.
-func (n *Node) diskAt(ctx context.Context, member Member) (uint64, error) {
-	disk, err, _ := n.awaitIndex(ctx, func(done done) any { return diskWanted{member, done} })
-	return uint64(disk), err
-}
-
-// replaceDisk removes a member that has lost its disk and adds it again, unless that disk still answers.
-func (n *Node) replaceDisk(ctx context.Context, present knownMember, member Member) error {
-	if err := n.awaitMember(ctx, member.ID, diskGone); err != nil {
-		return err
-	}
-	if _, err := n.diskAt(ctx, present.with(member)); err != nil {
-		return err
-	}
-	if err := n.amend(ctx, changeVacate, present, Member{}); err != nil {
-		return err
-	}
-	return afterChange(n.addAs(ctx, member))
-}
-
-// addAs adds a member. Fields that are not set come from its vacancy, and the default role is Voter.
-// Unlike AddVoter it keeps a learner that cannot be promoted yet, because a node that asks to join
-// would stop if it was removed.
-func (n *Node) addAs(ctx context.Context, member Member) error {
-	found, err := n.lookUpSettled(ctx, member.ID)
-	if err != nil {
-		return err
-	}
-	member = Member{ID: member.ID}.with(found.vacancy).with(member)
-	changes := []MemberChange{{Kind: ChangeAdd, Member: member.with(Member{Role: Learner})}}
-	var expected Index
-	if found.vacancy.ID != "" {
-		expected = found.index // an operator may remove the vacancy while the node is asked for its disk
-	}
-	if own, _ := n.self(); own.Address == member.Address { // this leader may have moved away from there
-		expected, changes = found.index, append(changes, MemberChange{Kind: ChangeUpdate, Member: own.with(Member{Address: n.config.Address})})
-	}
-	added, err := n.changeMembers(ctx, expected, changes)
-	if errors.Is(err, ErrMemberExists) || errors.As(err, new(*ConfigurationMismatchError)) {
-		return fmt.Errorf("%w: the members changed before %s was added", ErrChangeInProgress, member.ID)
-	}
-	if err != nil || member.Role == Learner {
-		return err
-	}
-	return afterChange(n.promote(ctx, knownMember{Member: member, index: added}))
-}
-
-// AddLearner adds a member that receives the log but does not count in elections and commits. The
-// node must be running with Config.Join, as for [Node.AddVoter]. AddLearner returns once the change
-// is committed, and the learner catches up afterwards. It ignores the Role of member.
+// AddLearner adds a member that receives the log but does not count in elections and commits. It
+// returns once the change is committed, and the learner catches up afterwards. It ignores the Role
+// of member.
+//
+// The node needs Config.Join, but need not run yet. If it does not answer for an election timeout, it is
+// added without a disk, and the first node that answers for it becomes that member. Until then it cannot
+// be promoted.
 //
 // If a learner with this ID and address exists, AddLearner changes nothing, and returns nil or
 // [ErrOtherDisk] as AddVoter does. [Node.ChangeMembers] lists further errors.
 func (n *Node) AddLearner(ctx context.Context, member Member) error {
-	_, err := n.changeAnywhere(ctx, ForwardAddLearner, about(member))
-	return err
-}
-
-// addLearner is AddLearner on the leader.
-func (n *Node) addLearner(ctx context.Context, member Member) error {
-	member.Role = Learner
-	present, known := n.member(member.ID)
-	if known && present.Role == Learner && present.Address == member.Address {
-		return n.awaitMember(ctx, member.ID, diskKnown)
-	}
-	_, err := n.changeMembers(ctx, 0, []MemberChange{{Kind: ChangeAdd, Member: member}})
-	if !known && n.turnsOutToExist(member.ID, err) {
-		return n.addLearner(ctx, member)
-	}
+	_, err := n.callLeader(ctx, ForwardAddLearner, callAbout(member))
 	return err
 }
 
@@ -378,24 +77,11 @@ func (n *Node) addLearner(ctx context.Context, member Member) error {
 // learns of its removal. If no member has the id, the error is [ErrUnknownMember].
 // [Node.ChangeMembers] lists further errors.
 func (n *Node) RemoveMember(ctx context.Context, id NodeID) error {
-	forwardsToIt := n.config.ForwardAll && id != n.config.ID && id == n.Status().Leader
-	_, err := n.ChangeMembers(ctx, 0, MemberChange{Kind: ChangeRemove, Member: Member{ID: id}})
-	switch {
-	case !n.config.ForwardAll || !errors.Is(err, ErrOutcomeUnknown):
-	case forwardsToIt && n.isRemoved(ctx, id): // the leader stopped before its answer left
-		return nil
-	case id == n.config.ID && errors.Is(n.Err(), ErrRemoved): // this node stopped before it arrived
-		return nil
+	_, err := n.carryOut(ctx, newRemoving(id, n.deadlineOf(ctx)))
+	if id == n.config.ID && n.config.ForwardAll && errors.Is(err, ErrOutcomeUnknown) && errors.Is(n.Err(), ErrRemoved) {
+		return nil // this node stopped before the answer arrived
 	}
 	return err
-}
-
-// isRemoved reports whether a leader confirms, within 10 election timeouts, that no member has the id.
-func (n *Node) isRemoved(ctx context.Context, id NodeID) bool {
-	ctx, cancel := context.WithTimeout(ctx, 10*n.config.ElectionTimeout)
-	defer cancel()
-	found, err := n.lookUpConfirmed(ctx, id)
-	return err == nil && found.isSettled && found.ID == "" && found.vacancy.ID == ""
 }
 
 // ChangeMembers changes the membership, all changes or none. It returns the index of the resulting
@@ -407,6 +93,9 @@ func (n *Node) isRemoved(ctx context.Context, id NodeID) bool {
 // Nodes that are added must be running with Config.Join. The leader first asks them for the
 // identities of their disks, for up to 10 election timeouts. [ErrCannotFollow] means that one did
 // not answer.
+//
+// A learner that is on its way to a vote goes on if an update sets another address, priority or
+// metadata. An update that sets nothing new makes it stay a learner.
 //
 // The error is [ErrInvalidChange] if the voters that the leader reaches would not be a majority
 // after the change. The same holds for a new voter while another voter has been dead for 10
@@ -422,53 +111,23 @@ func (n *Node) isRemoved(ctx context.Context, id NodeID) bool {
 // The error is an [*OutcomeUnknownError] if ctx ends or leadership is lost while the change is
 // under way. Status then shows what became of it.
 func (n *Node) ChangeMembers(ctx context.Context, expected Index, changes ...MemberChange) (Index, error) {
-	return n.changeAnywhere(ctx, ForwardChangeMembers, memberCall{expected: expected, changes: changes})
+	return n.callLeader(ctx, ForwardChangeMembers, memberCall{expected: expected, changes: changes})
 }
 
-// changeMembers is ChangeMembers on the leader.
-func (n *Node) changeMembers(ctx context.Context, expected Index, changes []MemberChange) (Index, error) {
-	return n.changeAndNotify(ctx, expected, changes, func(error) {})
+// callLeader makes a call about members on this node or, with ForwardAll, on the leader.
+func (n *Node) callLeader(ctx context.Context, kind ForwardKind, c memberCall) (Index, error) {
+	c.changes = slices.Clone(c.changes)
+	for i := range c.changes {
+		c.changes[i].Member.Metadata = bytes.Clone(c.changes[i].Member.Metadata)
+	}
+	result, err := n.carryOut(ctx, &calling{kind: kind, call: c, deadline: n.deadlineOf(ctx)})
+	return result.Index, err
 }
 
-// changeAndNotify is changeMembers. The event loop also passes the outcome to notify, even after ctx
-// has ended.
-func (n *Node) changeAndNotify(ctx context.Context, expected Index, changes []MemberChange, notify func(error)) (Index, error) {
-	if ctx.Err() != nil {
-		return 0, leftQueue(ctx)
+// deadlineOf returns the deadline of ctx on the replica's clock, or 0 if it has none.
+func (n *Node) deadlineOf(ctx context.Context) time.Duration {
+	if deadline, ok := ctx.Deadline(); ok {
+		return max(1, deadline.Sub(n.loop.epoch))
 	}
-	copies := make([]MemberChange, len(changes))
-	addresses := n.addressesAfter(changes)
-	for i, change := range changes {
-		if err := checkAddress(n.transport, change.Member.Address, addresses); err != nil && change.Kind != ChangeRemove {
-			return 0, fmt.Errorf("%w: %s: %w", ErrInvalidChange, change.Member.ID, err)
-		}
-		change.Member.Metadata = bytes.Clone(change.Member.Metadata)
-		copies[i] = change
-	}
-	index, err, inTime := n.awaitIndex(ctx, func(done done) any {
-		return changeWanted{expected, copies, func(index Index, err error) { notify(err); done(index, err) }}
-	})
-	if !inTime {
-		n.replica.inbox.post(changeCancelled{copies})
-		return 0, &OutcomeUnknownError{Cause: err}
-	}
-	return index, err
-}
-
-// addressesAfter returns the addresses of the members that result from changes.
-func (n *Node) addressesAfter(changes []MemberChange) (addresses []string) {
-	if dialsAddresses(n.transport) == nil {
-		return nil
-	}
-	for _, change := range changes {
-		if change.Kind != ChangeRemove {
-			addresses = append(addresses, change.Member.Address)
-		}
-	}
-	for _, m := range n.Status().Members {
-		if !slices.ContainsFunc(changes, func(change MemberChange) bool { return change.Member.ID == m.ID }) {
-			addresses = append(addresses, m.Address)
-		}
-	}
-	return addresses
+	return 0
 }

@@ -325,7 +325,7 @@ func TestM2MemberIsAddedAgainAtOnce(t *testing.T) {
 	require.True(t, o.ended && o.err == nil, "%v", o)
 	require.True(t, r.up("b"))
 	r.hold("b", "a") // its answer is on its way while the leader's next heartbeat is
-	r.do("a", changeWanted{0, []MemberChange{r.adds("b")}, new(decision).end(t)})
+	r.do("a", changeWanted{changes: []MemberChange{r.adds("b")}, done: new(decision).end(t)})
 	r.settle()
 	r.pass(beat)
 	require.ErrorIs(t, r.node("b").failure, ErrRemoved)
@@ -498,11 +498,10 @@ func TestM11NewcomerWhoseDiskHangs(t *testing.T) {
 	r.pass(3 * beat)
 	r.stall("d")
 	r.propose("a", "x")
-	first, last := new(decision), new(decision)
-	r.do("a", catchUpWanted{id: "d", done: first.end(t)})
-	for range 100 {
-		last = new(decision)
-		r.do("a", catchUpWanted{id: "d", done: last.end(t)})
+	r.state("a", "d", intent{role: Voter})
+	first, last := r.awaitVoter("a", "d"), new(decision)
+	for range maxIntentWaits {
+		last = r.awaitVoter("a", "d")
 	}
 	require.ErrorIs(t, last.err, ErrChangeInProgress)
 	r.pass(99 * wait)
@@ -670,7 +669,7 @@ func TestM6BothHalvesMustAgree(t *testing.T) {
 func TestM14OneChangeAtATime(t *testing.T) {
 	r := withJoiners(t, "a b c", "d e")
 	first, second := new(decision), new(decision)
-	r.do("a", changeWanted{0, []MemberChange{r.adds("d")}, first.end(t)}, changeWanted{0, []MemberChange{r.adds("e")}, second.end(t)})
+	r.do("a", changeWanted{changes: []MemberChange{r.adds("d")}, done: first.end(t)}, changeWanted{changes: []MemberChange{r.adds("e")}, done: second.end(t)})
 	r.tellDisks("a")
 	require.ErrorIs(t, second.err, ErrChangeInProgress)
 	require.False(t, first.ended)
@@ -683,7 +682,7 @@ func TestM14OneChangeAtATime(t *testing.T) {
 	acknowledged := appendAnswered("b", 2, &AppendResponse{Term: 2, Success: true, Match: 3, Incarnation: r.node("b").incarnation})
 	joiner := appendAnswered("d", 2, &AppendResponse{Term: 2, Success: true, Match: 3, Incarnation: r.node("d").incarnation})
 	third := new(decision)
-	r.do("a", acknowledged, joiner, changeWanted{3, []MemberChange{r.adds("e")}, third.end(t)})
+	r.do("a", acknowledged, joiner, changeWanted{expected: 3, changes: []MemberChange{r.adds("e")}, done: third.end(t)})
 	require.Equal(t, decision{true, 3, nil}, *first)
 	r.heal()
 	r.pass(beat)

@@ -654,16 +654,26 @@ func TestCallsAboutMembersAreChecked(t *testing.T) {
 	many.changes = append(many.changes, one)
 	require.ErrorIs(t, new(memberCall).unmarshal(many.marshal()), ErrInvalidMessage)
 
-	said := founding{[16]byte{1, 2}, 3, map[NodeID]uint64{"a": 4, "b": 5}}
-	require.Equal(t, said, foundingIn(said.marshal()))
+	said := joinAnswer{[16]byte{1, 2}, 3, []Contact{{"a", 4}, {"b", 5}}, []Contact{{"c", 6}}}
+	require.Equal(t, said, decodeJoinAnswer(said.marshal()))
 	for n := range len(said.marshal()) {
-		require.Equal(t, founding{}, foundingIn(said.marshal()[:n]), "%d bytes", n)
+		require.Equal(t, joinAnswer{}, decodeJoinAnswer(said.marshal()[:n]), "%d bytes", n)
+	}
+
+	asked := joinRequest{member: one.Member, disk: 9, cluster: "prod", isReturning: true, generation: 7}
+	got, err := decodeJoinRequest(asked.marshal())
+	require.NoError(t, err)
+	require.Equal(t, asked, got)
+	for n := range len(asked.marshal()) {
+		_, err := decodeJoinRequest(asked.marshal()[:n])
+		require.ErrorIs(t, err, ErrInvalidMessage, "%d bytes", n)
 	}
 }
 
 func FuzzCallsAboutMembers(f *testing.F) {
-	f.Add(about(Member{ID: "a", Address: "a:1"}).marshal())
-	f.Add(founding{disk: 3, disks: map[NodeID]uint64{"a": 4}}.marshal())
+	f.Add(callAbout(Member{ID: "a", Address: "a:1"}).marshal())
+	f.Add(joinAnswer{disk: 3, invited: []Contact{{"a", 4}}}.marshal())
+	f.Add(joinRequest{member: Member{ID: "a"}, disk: 3, isReturning: true}.marshal())
 	f.Fuzz(func(t *testing.T, data []byte) {
 		var c memberCall
 		if c.unmarshal(data) == nil {
@@ -671,7 +681,8 @@ func FuzzCallsAboutMembers(f *testing.F) {
 			require.NoError(t, again.unmarshal(c.marshal()))
 			require.Equal(t, c, again)
 		}
-		foundingIn(data)
+		decodeJoinAnswer(data)
+		_, _ = decodeJoinRequest(data)
 	})
 }
 

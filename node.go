@@ -49,17 +49,13 @@ type Node struct {
 
 	backup atomic.Pointer[backupProgress] // the last one that was begun, until it ends
 
-	listening  bool // the transport serves; owned by Run
-	repair     repairState
-	repairs    atomic.Uint64 // how often data were set aside
-	repairedAt atomic.Pointer[time.Time]
+	listening bool // the transport serves; owned by Run, and by the jobs between two disks
 
 	watchers watchers[Leadership]
 	events   watchers[Event]
 
 	callbacks callbacks
-	forwards  forwards
-	joining   joining
+	forwards  atomic.Int64 // asynchronous commands on their way to the leader
 
 	mu         sync.Mutex // guards what follows
 	ran        bool
@@ -109,6 +105,7 @@ func NewNode(config Config, sm StateMachine, transport Transport) (*Node, error)
 	machine := funcsOf(sm)
 	settings := config.replicaSettings(machine, n.features.streamer != nil)
 	settings.epoch = n.loop.epoch
+	settings.procedures.checkAddress = func(address string, all []string) error { return checkAddress(transport, address, all) }
 	n.replica = newReplica(settings, machine, n.loop)
 	n.showStarting("the node is not running: Run has not been called")
 	withEvents := zap.WrapCore(func(core zapcore.Core) zapcore.Core { return zapcore.NewTee(core, eventCore{readers: &n.events}) })
@@ -262,22 +259,47 @@ func (n *Node) awaitIndex(ctx context.Context, event func(done done) any) (index
 	}
 }
 
-// run serves until the node stops: with one disk, or after repairs with one after another.
-func (n *Node) run(ctx context.Context) (err error) {
-	for {
-		err = joinClose(n.runOnDisk(ctx), n.closeStorage())
-		s := n.repair.standIn
-		if s == nil {
-			break
-		}
-		if refused := n.setAside(err); refused != nil {
-			if err = fmt.Errorf("%w; it cannot be repaired: %s", err, wordsOf(refused)); s.ctx.Err() != nil {
-				err = nil // the node was stopped
-			}
-			n.abort(err)
-			break
-		}
+// carryOut has the replica run a procedure, and waits for its result. If ctx ends, the procedure decides how
+// the call ends.
+func (n *Node) carryOut(ctx context.Context, p procedure) (Result, error) {
+	if ctx.Err() != nil {
+		return Result{}, leftQueue(ctx)
 	}
+	ends := make(chan finish, 1)
+	t := n.replica.begin(ctx, p, func(result Result, err error) { ends <- finish{result, err} })
+	select {
+	case end := <-ends:
+		return end.result, end.err
+	case <-ctx.Done():
+	}
+	if !n.replica.interrupt(t) {
+		return Result{}, leftQueue(ctx)
+	}
+	end := <-ends
+	return end.result, end.err
+}
+
+// run serves until the node stops: with one disk, or after repairs with one after another.
+func (n *Node) run(ctx context.Context) error {
+	r, l := n.replica, n.loop
+	err := n.start(ctx)
+	switch {
+	case err == nil:
+		r.serve()
+	case errors.Is(err, ctx.Err()): // ctx ended while the node was reading its storage
+		err = nil
+		r.stop(nil)
+	default:
+		r.fail(err)
+	}
+	if r.state != stateStopped {
+		err = l.serve(ctx)
+	}
+	l.betweenDisks.Wait()
+	r.unlockDirectory()
+	l.releaseDisk()
+	l.closingViews.Wait()
+	err = joinClose(err, n.closeStorage())
 	if errors.Is(err, ErrOtherDisk) && n.listening {
 		select {
 		case <-time.After(refusalTime):
@@ -291,62 +313,14 @@ func (n *Node) run(ctx context.Context) (err error) {
 // node. Closing it at once could drop the refusal, which is how the leader learns of the other disk.
 const refusalTime = 50 * time.Millisecond
 
-// runOnDisk starts the replica and runs the event loop. Afterwards the replica has stopped, or a
-// stand-in turns it because the error is damage that is to be repaired.
-func (n *Node) runOnDisk(ctx context.Context) error {
-	r := n.replica
-	v, err := n.start(ctx)
-	n.dismissStandIn()
-	if err != nil {
-		if errors.Is(err, ctx.Err()) {
-			err = nil // ctx ended while the node was reading its storage
-		}
-		if r.fail(err); r.state == stateBetweenDisks {
-			n.callStandIn(ctx)
-		}
-		return err
-	}
-	r.serve()
-	n.loop.closingViews.Wait() // those of the last disk, before another view is captured
+// noteServing records the first start. known is the last entry that the storage has as committed.
+func (n *Node) noteServing(known Index) {
 	n.mu.Lock()
+	defer n.mu.Unlock()
 	if !n.serving {
-		n.serving, n.known = true, v.commit
+		n.serving, n.known = true, known
 		close(n.started)
 	}
-	n.mu.Unlock()
-	n.loop.startWorkers()
-	n.loop.startBackground()
-	return n.endDisk(ctx, n.loop.serve(ctx))
-}
-
-// endDisk waits for the work on a disk that the replica has left because of cause. It returns cause,
-// or nil if the node was stopped while it left a damaged disk. If the state machine has failed halfway,
-// the node stops in place of a repair.
-func (n *Node) endDisk(ctx context.Context, cause error) error {
-	r := n.replica
-	if r.state == stateStopped {
-		n.loop.stopWorkers()
-		r.release()
-		n.loop.closingViews.Wait()
-		return cause
-	}
-	s := n.callStandIn(ctx)
-	context.AfterFunc(s.ctx, r.applier.stop)
-	n.loop.stopWorkers()
-	n.joining.note("")
-	if s.ctx.Err() != nil {
-		cause = nil
-	}
-	if isIntact := r.release(); !isIntact || cause == nil {
-		n.abort(cause)
-	}
-	return cause
-}
-
-// abort stops a node that is between disks.
-func (n *Node) abort(cause error) {
-	n.dismissStandIn()
-	n.replica.stop(cause)
 }
 
 // joinClose returns err, or closeErr if err is nil.
@@ -364,7 +338,7 @@ func (n *Node) finish(err error) {
 	n.mu.Unlock()
 	n.publish(Leadership{Term: n.replica.lastStatus().Term})
 	n.watchers.close()
-	n.forwards.group.Wait() // the transport is closed, which has ended them
+	n.loop.calls.Wait() // the transport is closed, which has ended them
 	n.loop.closingViews.Wait()
 	n.callbacks.close()
 	switch {

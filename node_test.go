@@ -591,15 +591,13 @@ func TestFoundersSayItTwice(t *testing.T) {
 		"b1 c1 b- c1 b1":       false, // b did not answer, or knows a cluster
 		"b1 c1 b- c1 b1 c1 b1": true,
 	} {
-		n := &Node{config: config, replica: new(replica)}
-		n.replica.identity.Store(&Header{From: "a", Incarnation: 9})
-		f := n.findFounders()
+		f := newFounders(config.ID, config.Cluster, config.Peers)
 		for _, word := range strings.Fields(script) {
-			said := founding{}
+			said := joinAnswer{}
 			if word[1] != '-' {
-				said = founding{fingerprint: own, disk: uint64(word[1])}
+				said = joinAnswer{fingerprint: own, disk: uint64(word[1])}
 			}
-			f.hear(NodeID(word[:1]), foundingIn(said.marshal()))
+			require.NoError(t, f.hear(Contact{"a", 9}, NodeID(word[:1]), decodeJoinAnswer(said.marshal())))
 		}
 		require.Equal(t, agree, f.agree(), script)
 	}

@@ -76,9 +76,11 @@ const (
 	ChangeRemove ChangeKind = 3 // removes a member; only the ID of Member counts
 )
 
-// changeVacate removes a member that has lost its disk, and leaves a vacancy for its new disk.
-// Callers of ChangeMembers cannot use it.
-const changeVacate ChangeKind = 128
+// The kinds of changes that callers of ChangeMembers cannot use.
+const (
+	changeVacate ChangeKind = 128 // removes a member that has lost its disk, and leaves the given vacancy
+	changeIntent ChangeKind = 129 // leaves a member or a vacancy as it is, but for its intent or its first disk
+)
 
 // MemberChange is one of the changes that [Node.ChangeMembers] makes together.
 type MemberChange struct {
@@ -113,6 +115,9 @@ type configuration struct {
 	// Members that were removed for their lost disks and are not added again yet, oldest first. They
 	// count for nothing. The next leader learns from them what these members were.
 	vacancies []Member
+
+	intents     map[NodeID]intent // of members and vacancies
+	lastRemoval Index             // the last entry by which an id lost its seat; 0: not known
 }
 
 // isJoint reports whether decisions need majorities of two configurations (§4.3).
@@ -189,7 +194,7 @@ func (c configuration) disk(id NodeID) uint64 {
 func (c configuration) contacts(self NodeID) []Contact {
 	var contacts []Contact
 	for _, m := range c.members {
-		if disk := c.origins[m.ID].disk; disk > 0 && m.ID != self {
+		if disk := c.origins[m.ID].disk; disk > 0 && disk != awaitedDisk && m.ID != self {
 			contacts = append(contacts, Contact{m.ID, disk})
 		}
 	}
@@ -208,13 +213,15 @@ func (c configuration) kind() EntryKind {
 
 // encode returns the data of a configuration entry,
 //
-//	[[[id, address, role, priority, metadata, added, disk], ...], [outgoing id, ...], founding, [vacancy, ...]]
+//	[[[id, address, role, priority, metadata, added, disk, intent], ...], [outgoing id, ...], founding, [vacancy, ...], lastRemoval]
 //
 // without trailing fields that are zero or empty, also within a member. So equal members have equal
 // bytes.
 func (c configuration) encode() []byte {
 	fields := 1
 	switch {
+	case c.lastRemoval > 0:
+		fields = 5
 	case len(c.vacancies) > 0:
 		fields = 4
 	case c.founding > 0:
@@ -225,7 +232,7 @@ func (c configuration) encode() []byte {
 	dst := wire.AppendArrayLen(nil, fields)
 	dst = wire.AppendArrayLen(dst, len(c.members))
 	for _, m := range c.members {
-		dst = m.encode(dst, c.origins[m.ID])
+		dst = m.encode(dst, c.origins[m.ID], c.intents[m.ID])
 	}
 	if fields > 1 {
 		dst = wire.AppendArrayLen(dst, len(c.outgoing))
@@ -239,15 +246,20 @@ func (c configuration) encode() []byte {
 	if fields > 3 {
 		dst = wire.AppendArrayLen(dst, len(c.vacancies))
 		for _, m := range c.vacancies {
-			dst = m.encode(dst, origin{})
+			dst = m.encode(dst, origin{}, c.intents[m.ID])
 		}
+	}
+	if fields > 4 {
+		dst = wire.AppendUint(dst, uint64(c.lastRemoval))
 	}
 	return dst
 }
 
-func (m Member) encode(dst []byte, from origin) []byte {
+func (m Member) encode(dst []byte, from origin, meant intent) []byte {
 	fields := 3
 	switch {
+	case meant != intent{}:
+		fields = 8
 	case from.disk > 0:
 		fields = 7
 	case from.added > 0:
@@ -273,11 +285,14 @@ func (m Member) encode(dst []byte, from origin) []byte {
 	if fields > 6 {
 		dst = wire.AppendUint(dst, from.disk)
 	}
+	if fields > 7 {
+		dst = meant.encode(dst)
+	}
 	return dst
 }
 
-// decodeMember reads what Member.encode wrote. It ignores further fields.
-func decodeMember(r *wire.Reader) (Member, origin) {
+// decodeMember reads what Member.encode wrote, and records the intent. It ignores further fields.
+func (c *configuration) decodeMember(r *wire.Reader) (Member, origin) {
 	n := r.ArrayLen()
 	m := Member{ID: NodeID(r.String(maxIDBytes)), Address: r.String(maxAddressBytes), Role: MemberRole(r.Uint())}
 	if n > 3 {
@@ -296,17 +311,20 @@ func decodeMember(r *wire.Reader) (Member, origin) {
 	if n > 6 {
 		from.disk = r.Uint()
 	}
-	r.Skip(n - max(3, min(n, 7)))
+	if n > 7 {
+		c.intents[m.ID] = decodeIntent(r)
+	}
+	r.Skip(n - max(3, min(n, 8)))
 	return m, from
 }
 
 // decodeConfiguration reads what encode wrote. It ignores further fields.
 func decodeConfiguration(index Index, data []byte) (configuration, error) {
-	c := configuration{index: index, data: data, origins: map[NodeID]origin{}}
+	c := configuration{index: index, data: data, origins: map[NodeID]origin{}, intents: map[NodeID]intent{}}
 	r := wire.NewReader(data)
 	fields := r.ArrayLen()
 	for range r.ArrayLen() {
-		m, from := decodeMember(&r)
+		m, from := c.decodeMember(&r)
 		c.members = append(c.members, m)
 		c.origins[m.ID] = from
 		if m.Role == Voter {
@@ -323,11 +341,14 @@ func decodeConfiguration(index Index, data []byte) (configuration, error) {
 	}
 	if fields > 3 {
 		for range r.ArrayLen() {
-			m, _ := decodeMember(&r)
+			m, _ := c.decodeMember(&r)
 			c.vacancies = append(c.vacancies, m)
 		}
 	}
-	r.Skip(fields - max(1, min(fields, 4)))
+	if fields > 4 {
+		c.lastRemoval = Index(r.Uint())
+	}
+	r.Skip(fields - max(1, min(fields, 5)))
 	if r.Err() != nil {
 		return configuration{}, fmt.Errorf("%w: configuration entry %d: %w", ErrInvalidMessage, index, r.Err())
 	}

@@ -85,14 +85,15 @@ func (r *ForwardResponse) outcome(from NodeID) (Result, error) {
 
 // memberCall holds the arguments of a call about members. Calls about one member have one change.
 type memberCall struct {
-	expected Index // for ForwardJoin: the incarnation of the node's disk
+	// For ChangeMembers, the configuration that the changes are based on. For EnsureMember, the entry after
+	// which a removal or a demotion by another call prevails. 0: none.
+	expected Index
 	changes  []MemberChange
 	timeout  time.Duration // until the caller's deadline; 0: it has none
-	cluster  string        // for ForwardJoin: the node's Config.Cluster
 }
 
-// memberCallIn returns the call in a request.
-func memberCallIn(request *ForwardRequest) (c memberCall, err error) {
+// decodeMemberCall returns the call in a request.
+func decodeMemberCall(request *ForwardRequest) (c memberCall, err error) {
 	err = c.unmarshal(request.Payload)
 	if err == nil && len(c.changes) == 0 && request.Kind != ForwardChangeMembers {
 		err = fmt.Errorf("%w: a call of kind %d names no member", ErrInvalidMessage, request.Kind)
@@ -100,25 +101,36 @@ func memberCallIn(request *ForwardRequest) (c memberCall, err error) {
 	return c, err
 }
 
-// about returns the call about one member.
-func about(member Member) memberCall { return memberCall{changes: []MemberChange{{Member: member}}} }
+// callAbout returns the call about one member.
+func callAbout(member Member) memberCall {
+	return memberCall{changes: []MemberChange{{Member: member}}}
+}
 
-// marshal encodes the call as [expected, [[kind, force, id, address, role, priority, metadata], ...], timeout, cluster].
-func (c memberCall) marshal() []byte {
-	b := wire.AppendUint(wire.AppendArrayLen(nil, 4), uint64(c.expected))
-	b = wire.AppendArrayLen(b, len(c.changes))
+// marshal encodes the call as [expected, [[kind, force, id, address, role, priority, metadata], ...], timeout].
+func (c memberCall) marshal() []byte { return c.appendFields(wire.AppendArrayLen(nil, 3)) }
+
+func (c memberCall) appendFields(b []byte) []byte {
+	b = wire.AppendArrayLen(wire.AppendUint(b, uint64(c.expected)), len(c.changes))
 	for _, change := range c.changes {
 		m := change.Member
 		b = wire.AppendBool(wire.AppendUint(wire.AppendArrayLen(b, 7), uint64(change.Kind)), change.Force)
 		b = wire.AppendString(wire.AppendString(b, string(m.ID)), m.Address)
 		b = wire.AppendBytes(wire.AppendUint(wire.AppendUint(b, uint64(m.Role)), uint64(m.Priority)), m.Metadata)
 	}
-	return wire.AppendString(wire.AppendUint(b, uint64(c.timeout)), c.cluster)
+	return wire.AppendUint(b, uint64(c.timeout))
 }
 
 // unmarshal reads what marshal wrote, and ignores further fields.
 func (c *memberCall) unmarshal(data []byte) error {
 	r := wire.NewReader(data)
+	if r.Skip(c.readFields(&r)); r.Err() != nil {
+		return fmt.Errorf("%w: call about members: %w", ErrInvalidMessage, r.Err())
+	}
+	return nil
+}
+
+// readFields reads the start of an array, and returns how many fields follow.
+func (c *memberCall) readFields(r *wire.Reader) (left int) {
 	fields := r.ArrayLen()
 	c.expected = Index(r.Uint())
 	n := r.ArrayLen()
@@ -142,14 +154,8 @@ func (c *memberCall) unmarshal(data []byte) error {
 	if fields > 2 {
 		c.timeout = time.Duration(min(r.Uint(), math.MaxInt64))
 	}
-	if fields > 3 {
-		c.cluster = r.String(len(data))
-	}
-	if r.Skip(fields - min(fields, 4)); fields < 2 {
+	if fields < 2 {
 		r.Fail("not a call about members")
 	}
-	if r.Err() != nil {
-		return fmt.Errorf("%w: call about members: %w", ErrInvalidMessage, r.Err())
-	}
-	return nil
+	return fields - min(fields, 3)
 }

@@ -50,7 +50,7 @@ func (h *HardState) fields(c *codec) {
 	number(c, &present.Index)
 	c.bytes(&present.Data)
 	// A later field is written if it or one after it is set.
-	isSet := []bool{len(earlier) > 0, h.Joined, h.Removed, h.VotedDisk > 0, h.Demoted, len(h.Learned) > 0}
+	isSet := []bool{len(earlier) > 0, h.Joined, h.Removed, h.VotedDisk > 0, false, len(h.Learned) > 0}
 	has := func(field int) bool { return slices.Contains(isSet[field:], true) || c.reading && c.left > 0 }
 	if has(0) {
 		c.configurations(&earlier)
@@ -65,7 +65,7 @@ func (h *HardState) fields(c *codec) {
 		number(c, &h.VotedDisk)
 	}
 	if has(4) {
-		c.flag(&h.Demoted)
+		c.flag(new(bool)) // not used
 	}
 	if has(5) {
 		c.bytes(&h.Learned)
@@ -73,4 +73,11 @@ func (h *HardState) fields(c *codec) {
 	if c.reading && present.Index > 0 {
 		h.Configurations = append(earlier, present)
 	}
+}
+
+// hasOnlyWaited reports whether the node has waited to be added, and has never heard of a cluster. Its
+// storage is as good as empty.
+func (h *HardState) hasOnlyWaited() bool {
+	var l learned
+	return h.Joined && h.Term == 0 && h.Fingerprint == [16]byte{} && l.unmarshal(h.Learned) == nil && len(l.met) == 0
 }

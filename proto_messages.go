@@ -22,15 +22,18 @@ type Header struct {
 // Values of Header.Disk that name no disk. Incarnations are odd, and so is the mark of version 0.1.0
 // for a disk that does not count.
 const (
-	anyFounder uint64 = math.MaxUint64 - 1 // the log does not name this founding member yet
-	whichDisk  uint64 = math.MaxUint64 - 3 // a leader asks a node which disk it has, before it adds it
+	anyFounder  uint64 = math.MaxUint64 - 1 // the log does not name this founding member yet
+	whichDisk   uint64 = math.MaxUint64 - 3 // a leader asks a node which disk it has, before it adds it
+	awaitedDisk uint64 = math.MaxUint64 - 5 // in the log: the learner was added before it ran, and no disk counts
 )
 
 // namesDiffer compares the names of two clusters. An empty name matches any.
 func namesDiffer(a, b string) bool { return a != "" && b != "" && a != b }
 
 // disksDiffer reports whether a configuration names a disk for a member, and the node has another.
-func disksDiffer(named, disk uint64) bool { return named > 0 && named != anyFounder && named != disk }
+func disksDiffer(named, disk uint64) bool {
+	return named > 0 && named != anyFounder && named != awaitedDisk && named != disk
+}
 
 // VoteRequest asks for a vote (thesis §3.4). With PreVote it asks whether a vote would be granted
 // (§9.6). The candidate is Header.From.
@@ -50,6 +53,9 @@ type VoteRequest struct {
 	Cluster string // its Config.Cluster, if it asks which disk the receiver has, or may be a copy of a member
 
 	Early bool // a pre-vote before the election timeout: the sender has seen the leader's process end
+
+	// Members lists the sender's members with their disks, in a pre-vote, for a receiver that has lost its log.
+	Members []Contact
 }
 
 func (m *VoteRequest) fields(c *codec) {
@@ -65,6 +71,7 @@ func (m *VoteRequest) fields(c *codec) {
 	c.address(&m.Cluster)
 	c.receiver(&m.Header)
 	c.flag(&m.Early)
+	c.contacts(&m.Members)
 }
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
@@ -160,6 +167,8 @@ type Heartbeat struct {
 	// DiffersAt is the last entry at which the receiver was found to differ, if the leader's [Comparison]
 	// names it, and otherwise 0.
 	DiffersAt Index
+	// Members lists the leader's members with their disks, if the receiver was removed or has another disk.
+	Members []Contact
 }
 
 func (m *Heartbeat) fields(c *codec) {
@@ -177,6 +186,7 @@ func (m *Heartbeat) fields(c *codec) {
 	number(c, &m.LeaderCommit)
 	c.flag(&m.OtherCluster)
 	number(c, &m.DiffersAt)
+	c.contacts(&m.Members)
 }
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].

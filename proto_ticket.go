@@ -1,21 +1,33 @@
 package raft
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
+	"slices"
 )
 
-// ticket is a leader's consent to a repair. It says where the node returns, and as which member.
+// ticket is a leader's consent to a repair. It says where the node returns, as which member, and in
+// which generation that was decided.
 type ticket struct {
 	fingerprint [16]byte
 	configuration
 }
 
+// newTicket returns a ticket that lists a member as given.
+func newTicket(fingerprint [16]byte, c configuration, m Member) *ticket {
+	c.members = append(slices.DeleteFunc(slices.Clone(c.members), func(other Member) bool { return other.ID == m.ID }), m)
+	slices.SortFunc(c.members, byID)
+	c.vacancies = nil
+	c.data = c.encode()
+	return &ticket{fingerprint, c}
+}
+
 // marshal returns the fingerprint, followed by the data of the configuration.
 func (t ticket) marshal() []byte { return append(t.fingerprint[:], t.data...) }
 
-// ticketIn reads the ticket of a member.
-func ticketIn(data []byte, id NodeID) (*ticket, error) {
+// decodeTicket reads the ticket of a member.
+func decodeTicket(data []byte, id NodeID) (*ticket, error) {
 	t := new(ticket)
 	var err error
 	if t.configuration, err = decodeConfiguration(0, data[copy(t.fingerprint[:], data):]); err != nil {
@@ -25,12 +37,6 @@ func ticketIn(data []byte, id NodeID) (*ticket, error) {
 		return nil, fmt.Errorf("%w: a repair among %s does not concern %s", ErrUnknownMember, t.configuration, id)
 	}
 	return t, nil
-}
-
-// roleOf returns the role that a member had before its repair.
-func (t *ticket) roleOf(id NodeID) MemberRole {
-	m, _ := t.member(id)
-	return m.Role
 }
 
 // peersOf returns where a returning member may find the others: as the ticket says, or as it is
@@ -43,4 +49,45 @@ func (t *ticket) peersOf(id NodeID, configured map[NodeID]string) map[NodeID]str
 	}
 	delete(peers, id)
 	return peers
+}
+
+// clusterID tells a cluster from all others. The zero value means that it is not known.
+type clusterID struct {
+	fingerprint [16]byte
+	founding    uint64
+}
+
+func (id *clusterID) fields(c *codec) {
+	c.fingerprint(&id.fingerprint)
+	number(c, &id.founding)
+}
+
+func (id clusterID) marshal() ([]byte, error) {
+	c := appending(nil, "clusterID")
+	id.fields(&c)
+	return c.appended()
+}
+
+func (id *clusterID) unmarshal(data []byte) error {
+	c := reading(data, "clusterID")
+	id.fields(&c)
+	return c.done()
+}
+
+// cluster returns the zero value if there is no ticket.
+func (t *ticket) cluster() clusterID {
+	if t == nil {
+		return clusterID{}
+	}
+	return clusterID{t.fingerprint, t.founding}
+}
+
+// cluster returns the cluster of the oldest configuration that names a founding.
+func (h HardState) cluster() clusterID {
+	id := clusterID{fingerprint: h.Fingerprint}
+	for _, entry := range h.Configurations {
+		c, _ := decodeConfiguration(entry.Index, entry.Data)
+		id.founding = cmp.Or(id.founding, c.founding)
+	}
+	return id
 }

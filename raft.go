@@ -75,6 +75,7 @@
 package raft
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -131,6 +132,13 @@ type Config struct {
 	// asks. The leader adds the node as [Node.EnsureMember] does. Set it on every member, because each
 	// may lead. It may be called from several goroutines at once.
 	Admit func(ctx context.Context, request JoinRequest) error
+
+	// RemoveDeadAfter makes a leader remove members that have not answered it for so long, and for at least
+	// an election timeout. 0 means never. A voter leaves only together with the promotion of a member that
+	// is meant to vote and has caught up, so the number of voters never falls. While a voter is silent,
+	// such a promotion waits for its answer or for this time. Learners that have never run are exempt.
+	// The leader's setting applies, and silence counts from its election at the earliest.
+	RemoveDeadAfter time.Duration
 
 	// Priority and Metadata are those of this node as a [Member]. If they are set and the log has others,
 	// the node has the leader record them at each start, and when it joins.
@@ -305,7 +313,7 @@ func NewConfig(id NodeID, address string, peers map[NodeID]string) Config {
 
 // withDefaults returns a copy in which zero fields have their defaults.
 func (c Config) withDefaults() Config {
-	c.Peers = maps.Clone(c.Peers)
+	c.Peers, c.Metadata = maps.Clone(c.Peers), bytes.Clone(c.Metadata)
 	if c.ElectionTimeout > 0 {
 		defaultTo(&c.HeartbeatInterval, min(100*time.Millisecond, max(1, c.ElectionTimeout/5)))
 	}
@@ -355,6 +363,9 @@ func NewSlogLogger(logger *slog.Logger) *zap.Logger {
 	}
 	return zap.New(slogcore.New(logger.Handler()), zap.AddCaller())
 }
+
+// asksToJoin reports whether the node asks to be added as a voter whenever it is none.
+func (c *Config) asksToJoin() bool { return c.Join && len(c.Peers) > 0 }
 
 // lease returns how long after sending a heartbeat a leader may answer reads by its clock.
 func (c Config) lease() time.Duration {
@@ -407,6 +418,7 @@ func (c Config) validate() error {
 	check(c.HeartbeatInterval > 0, "HeartbeatInterval is %v: want more than 0", c.HeartbeatInterval)
 	check(c.ElectionTimeout >= 3*c.HeartbeatInterval, "ElectionTimeout is %v: want at least 3 heartbeats, %v", c.ElectionTimeout, 3*c.HeartbeatInterval)
 	check(c.DiskStallLimit >= c.ElectionTimeout, "DiskStallLimit is %v: want at least the ElectionTimeout, %v", c.DiskStallLimit, c.ElectionTimeout)
+	check(c.RemoveDeadAfter >= 0, "RemoveDeadAfter is %v: want 0 for never, or more", c.RemoveDeadAfter)
 	check(c.MaxClockDrift > 0 && c.MaxClockDrift < 1, "MaxClockDrift is %v: want more than 0 and less than 1", c.MaxClockDrift)
 	checkBytes := func(name string, value, least, most int) {
 		check(value >= least && value <= most, "%s is %d: want %d to %d", name, value, least, most)

@@ -20,8 +20,8 @@ import (
 //	release  once the env has finished all work
 //
 // If a turn fails over damage that is to be repaired, the replica is between disks. Its turns then
-// refuse everything, until it serves the new disk. They never touch onDisk, so another goroutine may
-// make them during release and the next start.
+// refuse everything and step the repair, until it serves the new disk. They never touch onDisk, so jobs
+// may call release and start meanwhile.
 type replica struct {
 	// Immutable.
 	settings replicaSettings
@@ -30,11 +30,12 @@ type replica struct {
 	inbox    *inbox
 
 	state replicaState
+	tasks tasks
 
 	// What outlives a damaged disk.
 	sessions *session.Table // owned by the applier while there is one
 	survived Index          // what the state machine had applied when the last disk was released
-	lastDisk uint64         // the incarnation by which leaders call this node; 0: not known
+	repairState
 
 	divergence *divergence // the last disk's record about the state machine; nil if none could be read
 
@@ -43,9 +44,10 @@ type replica struct {
 	// What other goroutines may read.
 	meters     meters
 	lease      leaseView
-	identity   atomic.Pointer[Header]    // of a request to the leader
-	commonKind atomic.Uint32             // the last kind of entries that may be proposed
-	heard      atomic.Pointer[Heartbeat] // the last one between two disks
+	identity   atomic.Pointer[Header] // of a request to the leader
+	commonKind atomic.Uint32          // the last kind of entries that may be proposed
+	repairs    atomic.Uint64          // how often data were set aside
+	repairedAt atomic.Int64           // when that last happened
 
 	mu    sync.Mutex // guards what follows
 	last  Status     // while the replica does not serve
@@ -54,8 +56,10 @@ type replica struct {
 
 // replicaSettings are the parts of Config that a replica needs.
 type replicaSettings struct {
-	core   coreSettings // without the fingerprint and the incarnation, which the storage has
-	driver driverSettings
+	core       coreSettings // without the fingerprint and the incarnation, which the storage has
+	driver     driverSettings
+	procedures procedureSettings
+	admit      func(context.Context, JoinRequest) error
 
 	founders        map[NodeID]string // with whom an empty storage founds a cluster, unless core.join is set
 	requireExisting bool
@@ -82,6 +86,10 @@ type onDisk struct {
 	applier   *applier
 	receiving receiving
 
+	ticket    *ticket // nil unless this disk replaces a damaged one
+	offer     *task   // the last one to give this disk up
+	hindrance string  // why the node is not taken in or repaired
+
 	jobs       context.Context // ends when the replica leaves the disk
 	cancelJobs context.CancelFunc
 	outdate    context.CancelCauseFunc // ends the last view that is being written
@@ -102,7 +110,7 @@ func newReplica(settings replicaSettings, machine machineFuncs, env env) *replic
 		inbox: newInbox(settings.maxPendingBytes, settings.maxBatchBytes, env),
 		last:  Status{ID: settings.core.id},
 	}
-	r.lease.clock = env
+	r.lease.clock, r.tasks.alarm = env, noAlarm
 	r.commonKind.Store(uint32(lastKind))
 	r.identity.Store(new(Header))
 	return r
@@ -128,6 +136,7 @@ func (r *replica) status(now time.Duration) Status {
 	if s.Leader != "" {
 		s.LeaderSince = r.settings.epoch.Add(r.turnMeter.leaderSince)
 	}
+	s.addReason(CauseNotAdmitted, r.hindrance)
 	return s
 }
 

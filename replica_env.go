@@ -1,18 +1,27 @@
 package raft
 
-import "time"
+import (
+	"context"
+	"time"
+
+	"github.com/raft/raft/internal/vfs"
+)
 
 // env is all that a [replica] knows of the world. A Node implements it with goroutines, and a
 // simulation with a seeded scheduler. No method blocks, and none turns the replica. Results come back
 // as events, through [replica.post].
 type env interface {
 	scheduler
+	premises
 	random() uint64 // odd, so that it can name a disk
 
 	// updatePeers replaces the addresses of other nodes, before the requests that follow.
 	updatePeers(addresses map[NodeID]string)
 	// send sends a request, and posts answered. For entries it may post appendLost or appendUnsent.
 	send(request)
+	// call makes a call for a procedure, until ctx ends, and passes the outcome to done. It also works between
+	// two disks.
+	call(ctx context.Context, a askPeer, done func(*ForwardResponse, error))
 	// closeStream gives up the entries that are on their way to a peer, and closeStreams those to all.
 	closeStream(peer NodeID)
 	closeStreams()
@@ -20,6 +29,8 @@ type env interface {
 	// watch before. A term of 0 only ends that.
 	watchLeader(term Term, leader NodeID, disk uint64)
 
+	// beginDisk prepares for the work on a disk. It is called before the first turn that serves it.
+	beginDisk()
 	// save makes a batch durable, and then calls [replica.saved]. One is under way at a time.
 	save(*SaveBatch)
 	// apply calls [replica.apply]. One task is under way at a time.
@@ -42,6 +53,19 @@ type scheduler interface {
 	wake()              // has the replica turn soon
 }
 
+// premises is the part of an [env] that a repair needs. Its methods may block, so only jobs call them.
+type premises interface {
+	dataDir() (vfs.FS, string)
+	// checkFiles returns what a pass of [replica.scrub] at full speed has found within maxAge.
+	checkFiles(ctx context.Context, maxAge time.Duration) error
+	// closeDisk waits for all work on the disk, and closes its storage. It returns what [replica.release] does.
+	closeDisk() (isIntact bool)
+	// listen has requests of peers delivered, unless they are already.
+	listen() error
+	// openDisk opens the storage, and calls [replica.start].
+	openDisk(context.Context) error
+}
+
 // job is work that may block, other than saving and applying. Jobs run in any order, or at once.
 type job struct {
 	kind jobKind
@@ -57,4 +81,10 @@ const (
 	jobCloseFile                // may free the space of a snapshot
 	jobCloseView                // also comes between two disks, and after the stop
 	jobAnswer                   // calls proposers in place of an applier whose goroutine has exited
+	jobDirectory                // changes the data directory beside the log
+
+	// These do not belong to a disk.
+	jobAdmit        // calls Config.Admit
+	jobCheckFiles   // waits for a pass over the files
+	jobBetweenDisks // closes a damaged disk, moves its files, or opens the next one
 )

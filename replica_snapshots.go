@@ -23,7 +23,10 @@ func (r *replica) carryOutSnapshots(w work) {
 		}
 	}
 	for _, read := range w.snapshotReads {
-		r.env.run(job{jobRead, func() any { return r.snapshots.read(r.jobs, read) }})
+		r.env.run(job{jobRead, func() any {
+			chunk := r.snapshots.read(r.jobs, read)
+			return r.unlessDamaged(chunk, chunk.err)
+		}})
 	}
 	q := &r.receiving
 	q.needless = max(q.needless, w.needless)

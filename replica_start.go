@@ -43,6 +43,7 @@ func (r *replica) start(ctx context.Context, storage Storage, returning *ticket)
 		receiving:   receiving{receiver: snapshotReceiver{store: snapshots}},
 		outdate:     func(error) {},
 		fingerprint: settings.core.fingerprint,
+		ticket:      returning,
 	}
 	r.applier.kept, r.applier.reached = d.progress()
 	return d.updateAddresses(), nil
@@ -61,14 +62,16 @@ func (r *replica) serve() {
 	v := r.driver.view()
 	r.identify(&v)
 	r.state, r.lastDisk = stateServing, v.header.Incarnation
+	r.env.beginDisk()
+	r.beginUpkeep()
 	r.env.wake()
 }
 
 // after returns the settings for the disk that follows a repair, or s if there is no ticket.
 func (s replicaSettings) after(returning *ticket) replicaSettings {
 	if returning != nil {
-		s.core.join, s.core.asksToJoin = true, true
-		s.driver.returnsAs = returning.roleOf(s.core.id)
+		s.core.join, s.core.asksToJoin, s.core.founding = true, true, returning.founding
+		s.driver.returnsAs = returning.seat(s.core.id).Role
 		s.driver.peers = returning.peersOf(s.core.id, s.driver.peers)
 	}
 	return s
@@ -85,6 +88,8 @@ func (r *replica) loadState(storage Storage, returning *ticket) (StorageState, e
 		return r.saveFirstState(storage, returning)
 	case id != r.id():
 		return state, fmt.Errorf("raft: node %s was given the storage of node %s: each node needs its own", r.id(), id)
+	case !r.settings.core.join && returning == nil && state.HardState.hasOnlyWaited():
+		return r.saveFirstState(storage, nil)
 	default:
 		return state, nil
 	}
@@ -175,7 +180,11 @@ func aheadOfLog(id NodeID, snapshots *SnapshotStore, applied, last Index) error 
 			return fmt.Errorf("raft: node %s needs a snapshot, because its state machine has applied entry %d and its log ends at %d: %w", id, applied, last, diskError(file.Err))
 		}
 	}
-	return fmt.Errorf("raft: the state machine of node %s has applied entry %d, and its log ends at %d: one of them is another node's, or has lost something", id, applied, last)
+	err := fmt.Errorf("raft: the state machine of node %s has applied entry %d, and its log ends at %d: one of them is another node's, or has lost something", id, applied, last)
+	if last > foundingIndex { // its last write may be damaged, which looks like a torn one
+		return matchingError{err, errOlderCopy}
+	}
+	return err
 }
 
 // beginAtSnapshot passes the newest undamaged snapshot to the core, and returns its size. Without a

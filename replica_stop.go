@@ -17,6 +17,8 @@ func (r *replica) stop(cause error) {
 	wasServing := r.state == stateServing
 	if wasServing {
 		r.applier.stop()
+	} else if r.stopApplier != nil {
+		r.stopApplier()
 	}
 	reason := "the node has stopped"
 	if cause != nil {
@@ -32,6 +34,7 @@ func (r *replica) stop(cause error) {
 		r.endWork(cause) // first, because these requests came before those in the inbox
 	}
 	r.refuse(left, cause)
+	r.interruptTasks(r.env.now())
 }
 
 // leaveDisk is stop for a replica that goes on with another disk. The applier completes its task,
@@ -41,13 +44,18 @@ func (r *replica) leaveDisk(damage error) {
 	last := r.finalStatus(errRepairing)
 	r.env.note(note{action: "repair storage", fact: wordsOf(damage), term: last.Term, isWarning: true}, nil)
 	r.identity.Store(new(Header))
-	r.heard.Store(nil)
 	r.showInactive(last, CauseRepairing, "it asks a leader to take it back with a new disk: "+wordsOf(damage))
 	r.env.showLeadership(Leadership{Term: last.Term})
 	r.state = stateBetweenDisks
 	if wasServing {
+		r.stopApplier = r.applier.stop
+		if v, s := r.driver.view(), r.driver.standing(r.env.now()); v.commit > foundingIndex {
+			r.lastCluster = clusterID{v.header.Fingerprint, s.committedFounding}
+		}
 		r.endWork(errRepairing)
+		r.interruptTasks(r.env.now())
 	}
+	r.beginReplacement(damage)
 }
 
 // finalStatus ends the lease and the applier's answers, and returns a status that covers all of them.
@@ -71,6 +79,7 @@ func (r *replica) endWork(cause error) {
 	r.meters.stages.Reset()
 	failAll(w.failed, r.refuseCaller)
 	r.endWaits(w)
+	r.refuseTaskEvents(cause)
 	r.cancelJobs()
 	r.env.closeStreams()
 	r.files.Hurry()
@@ -89,16 +98,29 @@ func (r *replica) release() (isIntact bool) {
 }
 
 // refuseBetweenDisks is the turn of a replica without a disk. It neither votes nor acknowledges, and
-// learns from heartbeats whom to ask for its repair.
+// learns from the calls of leaders whom to ask for its repair.
 func (r *replica) refuseBetweenDisks() {
 	in := r.inbox.dequeue(nil, math.MaxInt, true)
 	for _, event := range in.events {
 		e, _ := event.(arrived)
-		if beat, ok := e.request.(*Heartbeat); ok && beat.To == r.id() {
-			r.heard.Store(beat)
+		if c := callIn(e.request); c != nil && c.To == r.id() {
+			r.caller = c
 		}
 	}
 	r.refuse(in, errRepairing)
+}
+
+// callIn returns the call of a leader in a request, or nil.
+func callIn(request peerRequest) *call {
+	switch m := request.(type) {
+	case *Heartbeat:
+		return &call{m.Header, m.LeaderAddress, m.LeaderCommit}
+	case *VoteRequest:
+		if m.Disk == whichDisk { // this node has a vacancy
+			return &call{Header: m.Header, address: m.Address}
+		}
+	}
+	return nil
 }
 
 // refuse ends calls from the inbox that no driver will handle.

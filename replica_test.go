@@ -1,6 +1,7 @@
 package raft
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"runtime"
@@ -10,11 +11,14 @@ import (
 	"time"
 	"weak"
 
+	"github.com/raft/raft/internal/vfs"
 	"github.com/stretchr/testify/require"
 )
 
 // manualEnv is an [env] that keeps the work until a test does it.
 type manualEnv struct {
+	premises // nil: no test runs the jobs of a repair
+
 	clock time.Duration
 	woken atomic.Bool
 
@@ -25,21 +29,24 @@ type manualEnv struct {
 	actions []string // of the log
 }
 
-func (e *manualEnv) now() time.Duration                { return e.clock }
-func (e *manualEnv) wake()                             { e.woken.Store(true) }
-func (e *manualEnv) random() uint64                    { return 7 }
-func (e *manualEnv) updatePeers(map[NodeID]string)     {}
-func (e *manualEnv) send(r request)                    { e.sent = append(e.sent, r) }
-func (e *manualEnv) closeStream(NodeID)                {}
-func (e *manualEnv) closeStreams()                     {}
-func (e *manualEnv) watchLeader(Term, NodeID, uint64)  {}
-func (e *manualEnv) save(batch *SaveBatch)             { e.saving = batch }
-func (e *manualEnv) apply(task *applyTask)             { e.task = task }
-func (e *manualEnv) run(j job)                         { e.jobs = append(e.jobs, j) }
-func (e *manualEnv) note(n note, _ error)              { e.actions = append(e.actions, n.action) }
-func (e *manualEnv) warn(action string, _ error)       { e.actions = append(e.actions, action) }
-func (e *manualEnv) showLeadership(Leadership)         {}
-func (e *manualEnv) callBack(done callback, err error) { done(Result{}, err) }
+func (e *manualEnv) now() time.Duration                                           { return e.clock }
+func (e *manualEnv) wake()                                                        { e.woken.Store(true) }
+func (e *manualEnv) random() uint64                                               { return 7 }
+func (e *manualEnv) updatePeers(map[NodeID]string)                                {}
+func (e *manualEnv) send(r request)                                               { e.sent = append(e.sent, r) }
+func (e *manualEnv) closeStream(NodeID)                                           {}
+func (e *manualEnv) beginDisk()                                                   {}
+func (e *manualEnv) dataDir() (vfs.FS, string)                                    { return nil, "" }
+func (e *manualEnv) call(context.Context, askPeer, func(*ForwardResponse, error)) {}
+func (e *manualEnv) closeStreams()                                                {}
+func (e *manualEnv) watchLeader(Term, NodeID, uint64)                             {}
+func (e *manualEnv) save(batch *SaveBatch)                                        { e.saving = batch }
+func (e *manualEnv) apply(task *applyTask)                                        { e.task = task }
+func (e *manualEnv) run(j job)                                                    { e.jobs = append(e.jobs, j) }
+func (e *manualEnv) note(n note, _ error)                                         { e.actions = append(e.actions, n.action) }
+func (e *manualEnv) warn(action string, _ error)                                  { e.actions = append(e.actions, action) }
+func (e *manualEnv) showLeadership(Leadership)                                    {}
+func (e *manualEnv) callBack(done callback, err error)                            { done(Result{}, err) }
 
 // runJob does the oldest job, and returns its result.
 func (e *manualEnv) runJob() any {
@@ -138,7 +145,7 @@ func TestReplicaBetweenDisksRefusesEverything(t *testing.T) {
 	r.post(arrived{beat, refuse})
 	require.NoError(t, r.inbox.enqueue(EntryCommand, nil, callback(func(_ Result, err error) { refuse(nil, err) })))
 	require.Equal(t, noAlarm, mustTurn(t, r))
-	require.Same(t, beat, r.heard.Load())
+	require.Equal(t, beat.Header, r.caller.Header)
 
 	r.post(arrived{beat, refuse})
 	r.post(failed{errors.New("the last write to the damaged disk")})

@@ -12,16 +12,20 @@ import (
 const noAlarm = time.Duration(math.MaxInt64)
 
 // turn takes everything that waits in the inbox, steps the driver with it, and hands out the
-// resulting work. It returns when the next turn is due at the latest. After an error the replica has
-// stopped, or is between disks.
+// resulting work. It steps the procedures before and after that. It returns when the next turn is due at
+// the latest. After an error the replica has stopped, or is between disks.
 func (r *replica) turn() (alarm time.Duration, err error) {
 	if r.state != stateServing {
 		r.refuseBetweenDisks()
-		return noAlarm, nil
+		r.stepTasks(r.env.now())
+		return r.tasks.alarm, r.stopCause()
 	}
 	d := r.driver
 	in := r.inbox.dequeue(r.events, d.proposalRoom(), d.wantsReads())
 	now := r.env.now() // after dequeue, so that no event is later than the time at which it is handled
+	if r.stepTasks(now); len(r.tasks.events) > 0 {
+		in.events, r.tasks.events = slices.Insert(in.events, 0, r.tasks.events...), nil
+	}
 	if late := now - r.alarm; late > r.settings.core.heartbeatInterval/2 {
 		in.events = slices.Insert(in.events, 0, any(stoodStill{late}))
 	}
@@ -37,13 +41,14 @@ func (r *replica) turn() (alarm time.Duration, err error) {
 	}
 	if err := r.carryOut(w, &v); err != nil {
 		r.fail(err)
-		return noAlarm, err
+		return r.tasks.alarm, err
 	}
 	d.reuse(w)
-	if r.setAlarm(now); r.alarm <= now || in.hasMoreFor(d) {
+	r.stepTasks(now)
+	if r.setAlarm(now); r.alarm <= now || in.hasMoreFor(d) || len(r.tasks.events) > 0 {
 		r.env.wake()
 	}
-	return r.alarm, nil
+	return min(r.alarm, r.tasks.alarm), nil
 }
 
 // setAlarm moves the alarm to the driver's deadline, unless it is earlier and still to come. The
@@ -91,6 +96,9 @@ func (r *replica) carryOut(w work, v *view) error {
 	}
 	failAll(w.failed, r.refuseCaller)
 	r.publish(v)
+	if v.damage != nil {
+		r.offerDisk()
+	}
 	if v.watchedTerm != r.watched {
 		r.watched = v.watchedTerm
 		r.env.watchLeader(v.watchedTerm, v.leader, v.leaderDisk)
@@ -142,7 +150,7 @@ func saveError(id NodeID, err error) error {
 func (r *replica) readEntries(read read) {
 	r.env.run(job{jobRead, func() any {
 		entries, err := r.storage.Entries(read.first, read.last, read.maxBytes)
-		return entriesRead{read, entries, err}
+		return r.unlessDamaged(entriesRead{read, entries, err}, err)
 	}})
 }
 

@@ -60,7 +60,7 @@ func (o *decision) end(t require.TestingT) func(Index, error) {
 // stands for any.
 func (r *rig) change(id NodeID, expected Index, changes ...MemberChange) *decision {
 	o := new(decision)
-	r.do(id, changeWanted{expected, changes, o.end(r.t)})
+	r.do(id, changeWanted{expected: expected, changes: changes, done: o.end(r.t)})
 	r.tellDisks(id)
 	return o
 }
@@ -715,4 +715,19 @@ func (r *rig) deliverable(p *packet) bool {
 		receiver = p.from
 	}
 	return p.due <= r.now && !r.held[p.link] && r.nodes[receiver].started && !r.nodes[receiver].frozen
+}
+
+// state has a leader enter the intent of a member. A voter that is excused becomes a learner.
+func (r *rig) state(leader, id NodeID, next intent) *decision {
+	o, e := new(decision), restatement(r.memberCalled(id, Learner), next)
+	e.done = o.end(r.t)
+	r.do(leader, e)
+	return o
+}
+
+// awaitVoter waits until the reconciler has promoted a member.
+func (r *rig) awaitVoter(leader, id NodeID) *decision {
+	o := new(decision)
+	r.do(leader, &intentAwaited{id: id, role: Voter, done: o.end(r.t)})
+	return o
 }

@@ -371,7 +371,7 @@ func (s *script) changeMembers() {
 		expected = Index(s.number(s.word("an index")))
 	}
 	changes := s.readChanges()
-	s.rig.do(id, changeWanted{expected, changes, func(index Index, err error) {
+	s.rig.do(id, changeWanted{expected: expected, changes: changes, done: func(index Index, err error) {
 		switch {
 		case s.hidden["answers"]:
 		case err != nil:

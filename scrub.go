@@ -1,7 +1,9 @@
 package raft
 
 import (
-	"errors"
+	"cmp"
+	"context"
+	"time"
 
 	"go.uber.org/zap"
 
@@ -13,10 +15,11 @@ func (l *loop) scrub() {
 	logged := ""
 	l.node.scrubber.Run(l.ctx, func(pace vfs.Pace) error {
 		err := l.node.replica.scrub(pace)
-		if isFinding := isDamage(err) || errors.As(err, new(*vfs.CorruptError)); isFinding && wordsOf(err) != logged {
+		if isFinding := isDamage(err) || isOfOlderSnapshot(err); isFinding && wordsOf(err) != logged {
 			logged = wordsOf(err)
 			l.node.log.Error("found damage", zap.String("because", logged))
 		}
+		l.node.replica.reportFinding(err)
 		return err
 	})
 }
@@ -31,4 +34,10 @@ func (l *loop) watchLog() {
 			return
 		}
 	}
+}
+
+// checkFiles implements [env].
+func (l *loop) checkFiles(ctx context.Context, maxAge time.Duration) error {
+	pass, err := l.node.scrubber.Fresh(ctx, maxAge)
+	return cmp.Or(err, pass.Err)
 }

@@ -285,7 +285,7 @@ func (n *simNode) checkStatus(s Status, r *replica, returned Index) error {
 func (n *simNode) resolve(id EntryID, timeout time.Duration, done func(committed bool, err error)) {
 	var end *waitOutcome
 	r, cancelled := n.replica, false
-	wait := &resolution{id, func(index Index, err error) {
+	wait := &resolution{EntryID: id, done: func(index Index, err error) {
 		if end != nil || cancelled && err == nil {
 			n.judge.Accuse("every call ends once", "%s resolves entry %d for a caller that has gone", r.id(), id.Index)
 		}

@@ -38,6 +38,10 @@ type simulation struct {
 	divergence simDivergence
 	history    simHistory
 
+	calls      []*simCall
+	stepsSeen  map[*task]int  // the serial of each one's action
+	stepCounts map[string]int // how often each step was taken
+
 	lies func(*simNode) bool // a disk says that it has written, and has not
 }
 
@@ -74,6 +78,13 @@ type simSettings struct {
 	largest  int  // bytes of the few large commands; 0: there are none
 	singly   bool // most state machines have no ApplyBatch
 	verifies bool // drivers check their invariants after every step
+
+	repairs         bool // Config.Repair
+	alike           bool // all nodes have Join and the same Peers
+	onlyMembers     bool // Admit refuses strangers
+	labels          bool // some nodes have Config.Metadata
+	disturbs        bool // see [simNode.disturbSteps]
+	removeDeadAfter time.Duration
 }
 
 func drawSettings(random *rand.Rand) simSettings {
@@ -111,6 +122,15 @@ func drawSettings(random *rand.Rand) simSettings {
 	if random.IntN(20) == 0 && settings.pending > largeCommand {
 		settings.largest = largeCommand
 	}
+	isPlain := !settings.twins && !settings.turnover
+	settings.repairs, settings.alike = isPlain && random.IntN(5) > 0, isPlain && random.IntN(4) == 0
+	settings.onlyMembers, settings.labels, settings.disturbs = random.IntN(2) == 0, random.IntN(5) == 0, random.IntN(3) == 0
+	if settings.alike {
+		settings.faulty += 6 * simElectionTimeout // for the founding
+	}
+	if isPlain && random.IntN(5) == 0 {
+		settings.removeDeadAfter = time.Duration(1+random.IntN(4)) * simElectionTimeout
+	}
 	return settings
 }
 
@@ -133,8 +153,9 @@ func newSimulation(seed uint64, plan sim.Plan) *simulation {
 func newSimCluster(w *sim.World, name string, settings simSettings) *simulation {
 	s := &simulation{
 		name: name, world: w, judge: sim.NewJudge(), oracle: sim.NewOracle(), peers: map[NodeID]string{}, places: map[string]*simNode{}, directory: map[NodeID]string{},
-		members: simMembers{added: map[NodeID]Index{}, named: map[NodeID][]uint64{}},
-		random:  w.Random(name + "machines"), settings: settings,
+		members:   simMembers{added: map[NodeID]Index{}, named: map[NodeID][]uint64{}, orders: map[NodeID]simOrder{}, permitted: map[NodeID]time.Duration{}, permitting: map[NodeID]int{}},
+		stepsSeen: map[*task]int{}, stepCounts: map[string]int{},
+		random: w.Random(name + "machines"), settings: settings,
 	}
 	s.network = w.NewNetwork(s.settings.nodes+simSpares, sim.Quality{Delay: 50 * time.Microsecond, Jitter: time.Millisecond})
 	for i := range s.settings.nodes + simSpares {
@@ -145,7 +166,7 @@ func newSimCluster(w *sim.World, name string, settings simSettings) *simulation 
 			s.peers[id] = s.directory[id]
 		}
 		n := &simNode{
-			simulation: s, number: i, id: id, disk: vfs.NewMemory(), simMembership: simMembership{employed: founds, joins: !founds},
+			simulation: s, number: i, id: id, disk: vfs.NewMemory(), simMembership: simMembership{employed: founds, joins: !founds || settings.alike},
 			simPlace: simPlace{address: addressOfSim(id)},
 			clock:    w.NewClock(time.Duration(s.random.Int64N(int64(time.Hour))), 1+(s.random.Float64()-0.5)/50),
 			salts:    w.Random(name + "salts of " + string(id)),
@@ -224,9 +245,9 @@ func (s *simulation) recoverAll(stop func() bool) error {
 		n.retired = n.retired && !s.mayBelong(n)
 		n.start()
 	}
-	s.undoVitalRot()
+	s.watchHopelessRot()
 	var away []*simNode
-	if s.random.IntN(2) == 0 && !slices.ContainsFunc(s.nodes, func(n *simNode) bool { return n.damage != nil || n.ticket != nil }) {
+	if s.random.IntN(2) == 0 && !slices.ContainsFunc(s.nodes, func(n *simNode) bool { return n.isDamaged() || n.ticket != nil }) {
 		away = s.minority()
 	}
 	for _, n := range away {
@@ -240,15 +261,24 @@ func (s *simulation) recoverAll(stop func() bool) error {
 		err = s.awaitRepairs(stop)
 	}
 	if err == nil {
+		err = s.awaitIntents(stop)
+	}
+	if err == nil {
 		err = s.becomeEqual(fresh, len(away) > 0, stop)
 	}
 	if err == nil {
 		err = s.awaitNaming(stop)
 	}
-	if err != nil {
-		return err
+	if err == nil {
+		err = s.readAll(stop)
 	}
-	return s.readAll(stop)
+	if err == nil {
+		err = s.awaitCalls(stop)
+	}
+	if err == nil {
+		s.loseFounders(stop)
+	}
+	return err
 }
 
 // goOn waits until a fresh command is done, and returns it. That takes 10 election timeouts at
@@ -270,6 +300,9 @@ func (s *simulation) goOn(stop func() bool) (fresh string, err error) {
 			}
 			s.world.RunUntil(s.world.Now()+simElectionTimeout/10, stop)
 		}
+	}
+	if s.settings.alike && s.committed() <= foundingIndex {
+		try(30 * simElectionTimeout) // a lost request to found takes ten
 	}
 	try(10 * simElectionTimeout)
 	if !done() && s.tellAddresses() {
@@ -356,7 +389,7 @@ func (s *simulation) String() string {
 			continue
 		}
 		if n.driver == nil {
-			text += fmt.Sprintf("; %s is down", n.id)
+			text += fmt.Sprintf("; %s is %s", n.id, map[bool]string{true: "down", false: "between disks"}[n.replica == nil])
 			continue
 		}
 		st := n.driver.status(n.clock.Now())
@@ -475,7 +508,7 @@ func (n *simNode) find(id NodeID) *simNode {
 // Move has a machine stop, and come back at another address. Those that start from then on
 // are told so, and the others are not.
 func (m simMachines) Move(i int) {
-	if n := m.node(i); !m.over && n.employed {
+	if n := m.node(i); !m.over && n.employed && m.isFounded() {
 		n.kill()
 		n.move()
 		m.world.Count("members that moved")
@@ -484,7 +517,7 @@ func (m simMachines) Move(i int) {
 
 // MoveAll has all machines do so at once.
 func (m simMachines) MoveAll() {
-	if m.over {
+	if m.over || !m.isFounded() {
 		return
 	}
 	for _, n := range m.nodes {
@@ -492,6 +525,11 @@ func (m simMachines) MoveAll() {
 		n.move()
 	}
 	m.world.Count("clusters that moved")
+}
+
+// isFounded reports whether no founder has to find the others by its Peers any more.
+func (s *simulation) isFounded() bool {
+	return !s.settings.alike || !slices.ContainsFunc(s.nodes[:s.settings.nodes], func(n *simNode) bool { return n.last == 0 && !n.emptied })
 }
 
 func (n *simNode) move() {
@@ -509,7 +547,7 @@ func (s *simulation) tellAddresses() bool {
 	}
 	s.world.Count("clusters that were started again with new addresses")
 	for _, n := range s.nodes {
-		if n.driver != nil && !n.keptAway {
+		if n.replica != nil && !n.keptAway {
 			n.kill()
 			n.start()
 		}

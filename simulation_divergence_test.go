@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/sim"
-	"github.com/raft/raft/internal/vfs"
 )
 
 // States that diverge in a simulation, and the comparisons that find them.
@@ -114,7 +113,6 @@ func (n *simNode) stoppedOverDivergence() {
 func (n *simNode) refusedOverDivergence() {
 	f := n.finding()
 	f.stopped, f.tolerated = false, true
-	n.disk = n.disk.CrashClone(vfs.CrashKill, 0)
 	n.world.Count("starts refused over divergence")
 	n.world.After(simHeartbeat, n.start)
 }

@@ -1,10 +1,12 @@
 package raft
 
 import (
+	"context"
 	"slices"
 	"time"
 
 	"github.com/raft/raft/internal/sim"
+	"github.com/raft/raft/internal/vfs"
 )
 
 // simEnv is the [env] of a replica on a simulated machine. All work takes a while, and is lost if
@@ -62,6 +64,9 @@ func (e simEnv) apply(task *applyTask) {
 func (e simEnv) run(j job) {
 	n, most := e.n, 2*time.Millisecond
 	switch j.kind {
+	case jobAdmit, jobCheckFiles, jobBetweenDisks:
+		n.runInProcess(j)
+		return
 	case jobRead:
 		most = 5 * time.Millisecond
 	case jobWriteView:
@@ -73,7 +78,12 @@ func (e simEnv) run(j job) {
 
 func (e simEnv) note(note note, _ error) {
 	n := e.n
-	n.world.Count(note.action)
+	switch n.world.Count(note.action); note.action {
+	case "storage repaired", "could not remove the ticket of a repair":
+		n.ticket = nil
+	case "found cluster":
+		n.judgeFounding()
+	}
 	n.world.Note(sim.Line{Kind: note.action, Node: n.number, Peer: n.numberOf(note.peer), Text: n.name + note.fact})
 }
 
@@ -87,6 +97,54 @@ func (n *simNode) later(after time.Duration, do func()) {
 	n.world.After(after, func() {
 		if n.life == life && n.driver != nil {
 			do()
+		}
+	})
+}
+
+// laterInProcess is later for what outlasts a disk.
+func (n *simNode) laterInProcess(after time.Duration, do func()) {
+	process := n.process
+	n.world.After(after, func() {
+		if n.process == process && n.replica != nil {
+			do()
+		}
+	})
+}
+
+// runInProcess runs a job that belongs to no disk. Admit and the check of all files may be slow.
+func (n *simNode) runInProcess(j job) {
+	most := 5 * time.Millisecond
+	if j.kind != jobBetweenDisks && !n.over && n.random.IntN(4) == 0 {
+		most = 6 * simElectionTimeout
+		n.world.Count("slow answers of Admit or of a check of the files")
+	}
+	n.laterInProcess(n.takes(most), func() {
+		moves := j.kind == jobBetweenDisks && n.replica.replacement.procedure.(*replacing).state == replacingMoves
+		fails := moves && n.beforeSettingAside()
+		if j.do(); fails {
+			n.crash(vfs.CrashScatter, n.random.Uint64())
+			n.start()
+		}
+	})
+}
+
+func (e simEnv) call(_ context.Context, a askPeer, done func(*ForwardResponse, error)) {
+	n, process, peer := e.n, e.n.process, a.request.To
+	if a.address != "" {
+		n.book = map[NodeID]string{peer: a.address}
+	}
+	to := n.find(peer)
+	arrival := func(b []byte, respond responder) any {
+		request := decoded[ForwardRequest](b)
+		return arrived{request, to.serving(request, a.timeout, respond)}
+	}
+	n.carry(to, a.request, a.timeout, arrival, func(b []byte, err error) {
+		switch {
+		case n.process != process || n.replica == nil:
+		case err != nil:
+			done(nil, err)
+		default:
+			done(decoded[ForwardResponse](b), nil)
 		}
 	})
 }

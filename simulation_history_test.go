@@ -150,11 +150,12 @@ func (s *simulation) goOnWith(n *simNode) {
 	index := n.driver.core.configuration.index
 	s.members.recovered = append(s.members.recovered, index)
 	s.members.settled, s.members.added = index, map[NodeID]Index{}
+	clear(s.members.orders)
 	for _, op := range s.oracle.Lose(kept) {
 		s.world.Count("acknowledged commands that were lost")
 		s.resolveSoon(op)
 	}
-	maps.DeleteFunc(s.divergence.wrong, func(at Index, _ NodeID) bool { return at > Index(kept) })
+	maps.DeleteFunc(s.divergence.wrong, func(at Index, _ []NodeID) bool { return at > Index(kept) })
 	s.history.kept = append(s.history.kept, Index(kept))
 	for _, v := range s.history.visits {
 		v.isLost = v.isLost || v.opened.Index > Index(kept)

@@ -1,8 +1,6 @@
 package raft
 
 import (
-	"errors"
-	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -18,19 +16,18 @@ const simSpares = 3
 
 // simMembers is what a simulation knows of its members.
 type simMembers struct {
-	settled   Index               // the latest configuration that was seen committed
-	added     map[NodeID]Index    // the configuration that added a member last
-	changes   []*simChange        // that leaders were asked for
-	named     map[NodeID][]uint64 // the disks that the log has ever named
-	recovered []Index             // the configurations of survivors
-	divided   bool                // there are two clusters now, as nobody could know
-}
+	settled      Index               // the latest configuration that was seen committed
+	added        map[NodeID]Index    // the configuration that added a member last
+	changes      []*simCall          // that may change which disks are needed
+	unknownUntil time.Duration       // a forwarded one may still arrive
+	named        map[NodeID][]uint64 // the disks that the log has ever named
+	recovered    []Index             // the configurations of survivors
+	divided      bool                // there are two clusters now, as nobody could know
 
-// simChange is a change that a leader was asked for.
-type simChange struct {
-	node  *simNode
-	life  int
-	ended bool
+	orders     map[NodeID]simOrder
+	permitted  map[NodeID]time.Duration // until when a call that has ended, or Admit, may give an id a seat or a vote
+	permitting map[NodeID]int           // such calls that are under way
+	hasMet     map[*simNode]bool        // see [simulation.loseFounders]; nil before that
 }
 
 // simMembership is what a machine is to the cluster.
@@ -72,7 +69,7 @@ func (n *simNode) noteMembers() {
 		})
 		for _, m := range one.members {
 			n.findAgain(m.ID, one.origins[m.ID].disk)
-			if disk := one.origins[m.ID].disk; disk > 0 && !slices.Contains(n.members.named[m.ID], disk) {
+			if disk := one.origins[m.ID].disk; disk > 0 && disk != awaitedDisk && !slices.Contains(n.members.named[m.ID], disk) {
 				n.members.named[m.ID] = append(n.members.named[m.ID], disk)
 			}
 			if _, stays := before.member(m.ID); !stays && before.index > 0 {
@@ -94,8 +91,9 @@ func (n *simNode) settled(c *core) {
 			break
 		}
 		n.members.settled = max(n.members.settled, one.index)
+		n.judgeOrders(one)
 		for _, other := range n.nodes {
-			if _, member := one.member(other.id); other.lost && !member && one.index > other.lostAt {
+			if _, member := one.member(other.id); other.lost && (!member || one.disk(other.id) == awaitedDisk) && one.index > other.lostAt {
 				other.lost = false
 				n.judge.SetAside(other.number, false)
 				n.world.Count("members without their disk taken out")
@@ -143,8 +141,30 @@ func (s *simulation) numbersOf(ids []NodeID) []int {
 }
 
 // possible returns the configurations that are in force, or may come into force by
-// themselves.
+// themselves: also by the promotion of learners that are meant to vote.
 func (s *simulation) possible() []configuration {
+	var all []configuration
+	for _, one := range s.inForce() {
+		all = append(all, withPromotions(one)...)
+	}
+	return all
+}
+
+// withPromotions returns a configuration, and the voters that any choice of its pending promotions leads to.
+func withPromotions(one configuration) []configuration {
+	variants := []configuration{one}
+	for _, m := range one.members {
+		for i := len(variants) - 1; i >= 0 && m.Role == Learner && one.intents[m.ID].role == Voter; i-- {
+			promoted := variants[i]
+			promoted.incoming = append(slices.Clip(promoted.incoming), m.ID)
+			variants = append(variants, promoted)
+		}
+	}
+	return variants
+}
+
+// inForce returns the configurations that are in force on some node, unless a later one is committed.
+func (s *simulation) inForce() []configuration {
 	var all []configuration
 	for _, n := range s.nodes {
 		for _, one := range n.configurations() {
@@ -158,7 +178,7 @@ func (s *simulation) possible() []configuration {
 
 // mayBelong reports whether a machine is a member, or may come to be one.
 func (s *simulation) mayBelong(n *simNode) bool {
-	return slices.ContainsFunc(s.possible(), func(one configuration) bool { _, is := one.member(n.id); return is })
+	return slices.ContainsFunc(s.inForce(), func(one configuration) bool { return one.seat(n.id).ID != "" })
 }
 
 // isAgreed reports whether those who are so are enough in a configuration.
@@ -174,10 +194,8 @@ func (s *simulation) sane(next configuration) bool {
 
 // changing reports whether a change may still begin.
 func (s *simulation) changing() bool {
-	s.members.changes = slices.DeleteFunc(s.members.changes, func(c *simChange) bool {
-		return c.ended || c.node.life != c.life || c.node.driver == nil
-	})
-	return len(s.members.changes) > 0
+	s.members.changes = slices.DeleteFunc(s.members.changes, func(c *simCall) bool { return c.ended || c.isLost() })
+	return len(s.members.changes) > 0 || s.world.Now() < s.members.unknownUntil && !s.over
 }
 
 // mayForget reports whether a machine may lose its disk: the log says that this is the one
@@ -189,7 +207,7 @@ func (s *simulation) mayForget(n *simNode, joins bool) bool {
 	switch {
 	case slices.ContainsFunc(s.nodes, isUnsure):
 		return false
-	case n.joins:
+	case n.durable.Joined || n.joins && n.last == 0:
 		return true
 	case s.isNamed(n):
 		return joins || !slices.ContainsFunc(s.nodes, n.isNamelessAt)
@@ -214,7 +232,7 @@ func (n *simNode) isNamelessAt(other *simNode) bool {
 
 // isNamed reports whether a configuration that is committed names the disk of a machine.
 func (s *simulation) isNamed(n *simNode) bool {
-	return slices.ContainsFunc(s.possible(), func(one configuration) bool {
+	return slices.ContainsFunc(s.inForce(), func(one configuration) bool {
 		return n.durable.Incarnation > 0 && one.index <= s.committed() && one.origins[n.id].disk == n.durable.Incarnation
 	})
 }
@@ -228,7 +246,7 @@ func (n *simNode) mayStop() bool {
 
 // noteTold takes note that a request which the node has answered was for another disk: from
 // then on it knows that the cluster has been founded, and that it does not count.
-func (n *simNode) noteTold(request any) {
+func (n *simNode) noteTold(from *simNode, request any) {
 	var h Header
 	switch m := request.(type) {
 	case *VoteRequest:
@@ -237,6 +255,10 @@ func (n *simNode) noteTold(request any) {
 		h = m.Header
 	case *AppendEntries:
 		h = m.Header
+	}
+	if met := n.members.hasMet; met != nil && h.Disk%2 == 1 && from.number >= n.settings.nodes && n.last == 0 {
+		life := n.life
+		n.world.After(simHeartbeat, func() { met[n] = met[n] || n.life == life }) // it is on its disk by then
 	}
 	if n.driver != nil && n.told == 0 && h.Disk%2 == 1 && h.Disk != n.durable.Incarnation {
 		n.told = n.driver.core.currentTerm + Term(boolToUint(n.driver.core.votedFor != "")) // no vote is taken back
@@ -255,7 +277,7 @@ func (n *simNode) foundsAgain() bool {
 	voters, lost := 0, 0
 	for _, other := range n.nodes[:n.settings.nodes] {
 		switch {
-		case other.durable.Term != c.currentTerm || other.durable.VotedFor != n.id || other.joins || other != n && other.last > 1:
+		case other.durable.Term != c.currentTerm || other.durable.VotedFor != n.id || other.durable.Joined || other != n && other.last > 1:
 		case other.emptied && (other.told > 0 && other.told <= c.currentTerm || other.clock.Now() < other.since+3*simHeartbeat):
 			return false
 		default:
@@ -268,7 +290,7 @@ func (n *simNode) foundsAgain() bool {
 
 // empty gives a machine an empty disk.
 func (n *simNode) empty() {
-	if n.driver != nil {
+	if n.replica != nil {
 		n.kill()
 	}
 	n.disk, n.kept, n.simRepair = vfs.NewMemory(), nil, simRepair{}
@@ -292,8 +314,11 @@ func (m simMachines) Wipe(i int, seed uint64) {
 	}
 	isMisled := m.twin != nil && m.twin.places[n.address] == n // the other cluster would take in a founder without entries
 	isOver := len(m.members.recovered) > 0                     // since a recovery Peers found another cluster
-	joins := seed%2 == 1 || i >= m.settings.nodes || isMisled || isOver
+	joins := seed%2 == 1 || i >= m.settings.nodes || isMisled || isOver || m.settings.alike
 	isVital := slices.ContainsFunc(m.possible(), func(one configuration) bool { return !enough(one) })
+	if m.settings.removeDeadAfter > 0 && len(m.possible()) > len(m.inForce()) { // a swap may remove any voter
+		isVital = true
+	}
 	if m.over || !n.employed || n.retired || n.lost || !m.mayBelong(n) || isVital || m.changing() || !m.mayForget(n, joins) {
 		m.world.Count("disks that were not lost")
 		return
@@ -319,16 +344,17 @@ func (n *simNode) lose() {
 // again, or once it is: somebody sees that it is away.
 func (n *simNode) leave() {
 	c := n.driver.core
-	if _, member := c.configurationAt(c.commitIndex).member(n.id); member {
+	if c.counts(c.configurationAt(c.commitIndex)) {
 		n.judge.Accuse("who stays goes on", "%s ends as one that was taken out, and knows configuration %d: %v", n.id, c.configuration.index, c.configuration)
 	}
 	n.world.Count("removed nodes that ended")
 	n.retired = !n.mayBelong(n)
+	n.joins = n.joins || n.ticket != nil // as the error advises
 	n.world.After(simElectionTimeout, n.comeBack)
 }
 
 func (n *simNode) comeBack() {
-	if n.driver != nil {
+	if n.replica != nil || n.members.hasMet != nil {
 		return
 	}
 	if n.retired = !n.mayBelong(n); n.retired {
@@ -380,7 +406,7 @@ func (s *simulation) whole() (whole []*simNode) {
 		return nil
 	}
 	for _, m := range leader.driver.core.configuration.members {
-		if n := s.nodes[leader.numberOf(m.ID)]; !n.lost && !n.keptAway {
+		if n := s.nodes[leader.numberOf(m.ID)]; !n.lost && !n.keptAway && leader.driver.core.configuration.disk(m.ID) != awaitedDisk {
 			whole = append(whole, n)
 		}
 	}
@@ -395,307 +421,4 @@ func (s *simulation) isSettled() bool {
 	}
 	c := leader.driver.core
 	return !c.configuration.isJoint() && c.configuration.index <= c.commitIndex
-}
-
-// Operators.
-
-// simOperator is somebody who has gone to whoever seems to lead.
-type simOperator struct {
-	*simulation
-	leader *simNode
-	random *rand.Rand
-}
-
-// Operate has an operator do something.
-func (m simMachines) Operate(f sim.Fault) {
-	o := simOperator{m.simulation, m.leader(), rand.New(rand.NewPCG(f.Seed, 2))}
-	if o.over || o.leader == nil {
-		return
-	}
-	switch f.Kind {
-	case sim.AddLearner:
-		o.add(func(NodeID) {})
-	case sim.AddVoter:
-		o.add(o.awaitCatchUp)
-	case sim.Promote:
-		o.update(Learner, Voter, "learners promoted")
-	case sim.Demote:
-		o.update(Voter, Learner, "voters demoted")
-	case sim.Remove:
-		if m, ok := o.pick(Voter, Learner); ok {
-			o.change("members taken out", nil, remove(m.ID))
-		}
-	case sim.RemoveLeader:
-		o.change("leaders taken out", nil, remove(o.leader.id))
-	case sim.Joint:
-		o.joint()
-	case sim.ReplaceAll:
-		o.replaceAll()
-	case sim.LeaveOne:
-		o.leaveOne()
-	case sim.Race:
-		o.race()
-	case sim.Transfer:
-		o.transfer()
-	}
-}
-
-func (o simOperator) configuration() configuration { return o.leader.driver.core.configuration }
-
-func remove(id NodeID) MemberChange {
-	return MemberChange{Kind: ChangeRemove, Member: Member{ID: id}}
-}
-
-// as returns a member with a role, now and then preferred as a leader.
-func (o simOperator) as(id NodeID, role MemberRole) Member {
-	m := Member{ID: id, Address: o.directory[id], Role: role}
-	if o.random.IntN(4) == 0 {
-		m.Priority = uint8(o.random.IntN(3))
-	}
-	return m
-}
-
-// pick draws a member of one of these roles.
-func (o simOperator) pick(roles ...MemberRole) (Member, bool) {
-	members := slices.DeleteFunc(slices.Clone(o.configuration().members), func(m Member) bool { return !slices.Contains(roles, m.Role) })
-	if len(members) == 0 {
-		return Member{}, false
-	}
-	return members[o.random.IntN(len(members))], true
-}
-
-// newcomers returns machines that are no members, with a process that waits to be
-// added: a new one, or one that was a member, with the disk that it had or an empty
-// one.
-func (o simOperator) newcomers(most int) (ids []NodeID) {
-	for _, i := range o.random.Perm(len(o.nodes)) {
-		n := o.nodes[i]
-		if _, member := o.configuration().member(n.id); member || len(ids) == most || o.mayBelong(n) {
-			continue
-		}
-		founds := n.emptied && !n.joins // started without Join, which no leader adds
-		if n.employed && (founds || o.random.IntN(3) > 0) && !o.changing() && o.mayForget(n, true) {
-			n.empty()
-			o.world.Count("ids that came back with an empty disk")
-		} else if founds {
-			continue
-		}
-		if o.settings.turnover && !o.changing() {
-			n.rename()
-		}
-		n.employed, n.retired = true, false
-		n.start()
-		ids = append(ids, n.id)
-	}
-	return ids
-}
-
-// change asks the leader for a change, as ChangeMembers does, if it would not be the end
-// of the cluster. What it leads to is counted under a name; then goes on.
-func (o simOperator) change(name string, then func(), changes ...MemberChange) {
-	if o.over || o.leader.driver == nil {
-		return
-	}
-	before := o.configuration()
-	if next, err := before.changed(changes); err == nil && !o.sane(next) {
-		o.world.Count("changes that nobody dares")
-		return
-	}
-	expected := before.index
-	if !o.changing() && o.random.IntN(2) == 0 {
-		expected = 0
-	}
-	o.ask(expected, changes, func(index Index, err error) {
-		if err != nil {
-			return
-		}
-		o.world.Count(name)
-		c := o.leader.driver.core
-		if at := c.configurationAt(index); index > c.commitIndex || at.index == index && at.isJoint() {
-			o.judge.Accuse("changes are committed", "%s says so of entry %d, its commit index is %d, and there is %v", o.leader.id, index, c.commitIndex, at)
-		}
-		if then != nil {
-			then()
-		}
-	})
-}
-
-// ask leaves a change with the leader.
-func (o simOperator) ask(expected Index, changes []MemberChange, done func(Index, error)) {
-	asked := &simChange{node: o.leader, life: o.leader.life}
-	o.members.changes = append(o.members.changes, asked)
-	o.leader.post(changeWanted{expected, changes, func(index Index, err error) {
-		asked.ended = true
-		o.world.Count("changes " + outcomeOf(err))
-		if outcomeOf(err) == "of another kind" {
-			o.judge.Accuse("documented errors", "a change of members ends with %v", err)
-		}
-		done(index, err)
-	}})
-}
-
-// outcomeOf says what an operator is told.
-func outcomeOf(err error) string {
-	var mismatch *ConfigurationMismatchError
-	refusals := []error{ErrNotLeader, ErrChangeInProgress, ErrMemberExists, ErrUnknownMember, ErrInvalidChange, ErrCannotFollow, ErrOtherDisk, ErrStopped}
-	switch {
-	case errors.As(err, &mismatch):
-		return "refused"
-	case err == nil:
-		return "made"
-	case errors.Is(err, ErrOutcomeUnknown):
-		return "of unknown outcome"
-	case slices.ContainsFunc(refusals, func(refusal error) bool { return errors.Is(err, refusal) }):
-		return "refused"
-	default:
-		return "of another kind"
-	}
-}
-
-// add has a machine join as a learner.
-func (o simOperator) add(then func(NodeID)) {
-	for _, id := range o.newcomers(1) {
-		o.change("learners added", func() { then(id) }, MemberChange{Kind: ChangeAdd, Member: o.as(id, Learner)})
-	}
-}
-
-// awaitCatchUp goes on as AddVoter does: what cannot follow is taken out again.
-func (o simOperator) awaitCatchUp(id NodeID) {
-	o.leader.post(catchUpWanted{id: id, done: func(_ Index, err error) {
-		switch {
-		case o.over || o.leader.driver == nil:
-		case err == nil:
-			o.change("voters added", nil, MemberChange{Kind: ChangeUpdate, Member: o.as(id, Voter)})
-		case !errors.Is(err, ErrNotAccepted):
-			o.world.Count("newcomers that could not follow")
-			o.change("members taken out", nil, remove(id))
-		}
-	}})
-}
-
-// update has a member of one role take another.
-func (o simOperator) update(from, to MemberRole, name string) {
-	if m, ok := o.pick(from); ok {
-		o.change(name, nil, MemberChange{Kind: ChangeUpdate, Member: o.as(m.ID, to)})
-	}
-}
-
-// joint makes several changes at once.
-func (o simOperator) joint() {
-	var changes []MemberChange
-	for _, id := range o.newcomers(o.random.IntN(3)) {
-		changes = append(changes, MemberChange{Kind: ChangeAdd, Member: o.as(id, Voter)})
-	}
-	for _, m := range o.configuration().members {
-		switch p := o.random.IntN(6); {
-		case p == 0:
-			changes = append(changes, remove(m.ID))
-		case p == 1:
-			changes = append(changes, MemberChange{Kind: ChangeUpdate, Member: o.as(m.ID, Voter+Learner-min(m.Role, Learner))})
-		}
-	}
-	name := "changes of one voter at most"
-	if next, err := o.configuration().changed(changes); err == nil && next.isJoint() {
-		name = "joint changes"
-	}
-	o.change(name, nil, changes...)
-}
-
-// replaceAll has other machines take the place of all members.
-func (o simOperator) replaceAll() {
-	var changes []MemberChange
-	for _, id := range o.newcomers(len(o.configuration().incoming)) {
-		changes = append(changes, MemberChange{Kind: ChangeAdd, Member: o.as(id, Voter)})
-	}
-	for _, m := range o.configuration().members {
-		changes = append(changes, remove(m.ID))
-	}
-	o.change("members that were all replaced", nil, changes...)
-}
-
-// leaveOne takes out all voters but one, also the leader, or makes learners of them.
-func (o simOperator) leaveOne() {
-	voters := slices.DeleteFunc(slices.Clone(o.configuration().members), func(m Member) bool { return m.Role != Voter })
-	one := voters[o.random.IntN(len(voters))].ID
-	if one == o.leader.id {
-		return
-	}
-	var changes []MemberChange
-	for _, m := range voters {
-		switch {
-		case m.ID == one:
-		case o.random.IntN(2) == 0:
-			changes = append(changes, remove(m.ID))
-		default:
-			changes = append(changes, MemberChange{Kind: ChangeUpdate, Member: o.as(m.ID, Learner)})
-		}
-	}
-	n := o.nodes[o.leader.numberOf(one)]
-	n.left = o.leader
-	o.change("changes that leave one voter", func() { n.left = nil }, changes...)
-}
-
-// isLeftAlone reports whether a write says that the node is the only voter that is left.
-func (n *simNode) isLeftAlone(batch SaveBatch) bool {
-	if n.left == nil || n.over || batch.HardState == nil || len(batch.HardState.Configurations) == 0 {
-		return false
-	}
-	all := batch.HardState.Configurations
-	last, err := decodeConfiguration(0, all[len(all)-1].Data)
-	return err == nil && !last.isJoint() && len(last.incoming) == 1 && last.incoming[0] == n.id
-}
-
-// restartAlone has the only voter that is left restart soon. Until then the leader before hears
-// from it, but not that it has the change, and may answer reads by its clock for a while.
-func (n *simNode) restartAlone() {
-	n.mute = true
-	life := n.life
-	n.world.After(simHeartbeat+n.takes(2*simHeartbeat), func() {
-		before := n.left
-		n.left, n.mute = nil, false
-		if before == nil || n.over || n.life != life || n.driver == nil {
-			return
-		}
-		n.world.Count("changes that left one voter, which restarted at once")
-		cut := sim.Fault{For: 2 * simElectionTimeout, Kind: sim.Sever, Node: n.number, Peer: before.number}
-		n.world.Inflict(sim.Plan{cut}, n.network, simMachines{n.simulation})
-		n.kill()
-		n.start()
-	})
-}
-
-// race has two operators ask for something else, both of the same configuration: one of
-// them at most gets it.
-func (o simOperator) race() {
-	m, _ := o.pick(Voter, Learner)
-	made := 0
-	expected := o.configuration().index
-	for _, role := range []MemberRole{Voter, Learner} {
-		changes := []MemberChange{{Kind: ChangeUpdate, Member: o.as(m.ID, role)}}
-		if next, err := o.configuration().changed(changes); err == nil && !o.sane(next) {
-			continue
-		}
-		o.ask(expected, changes, func(_ Index, err error) {
-			if err == nil {
-				made++
-			}
-			if made == 2 {
-				o.judge.Accuse("changes of one configuration", "two that expect entry %d were made", expected)
-			}
-		})
-	}
-}
-
-// transfer has leadership handed over, to a member or to whoever is most up-to-date.
-func (o simOperator) transfer() {
-	to := NodeID("")
-	if m, ok := o.pick(Voter, Voter, Learner); ok && o.random.IntN(3) > 0 {
-		to = m.ID
-	}
-	count := func(_ Index, err error) { o.leader.count(err, "leadership handed over", "leadership not handed over") }
-	if to == "" && o.random.IntN(2) == 0 {
-		o.leader.post(leaveWanted{count})
-	} else {
-		o.leader.post(transferWanted{to, count})
-	}
 }

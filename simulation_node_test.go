@@ -2,7 +2,6 @@ package raft
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"hash/fnv"
 	"maps"
@@ -14,7 +13,6 @@ import (
 
 	"github.com/raft/raft/internal/sim"
 	"github.com/raft/raft/internal/vfs"
-	"github.com/raft/raft/internal/wal"
 	"github.com/raft/raft/internal/wire"
 )
 
@@ -43,8 +41,9 @@ type simNode struct {
 	slowDisk  float64 // 0: as usual
 	slowApply float64
 
-	// The process; driver is nil if none runs.
-	life      int
+	// The process; replica is nil if none runs, and driver also while it is between two disks.
+	process   int
+	life      int // counts the starts on a disk
 	replica   *replica
 	driver    *driver
 	storage   *diskStorage
@@ -74,129 +73,12 @@ type simPeer struct {
 	stream *sim.Stream
 }
 
-// start makes a process of what the disk holds.
-func (n *simNode) start() {
-	if n.driver != nil || n.disk == nil || !n.employed || n.retired || n.silent {
-		return
-	}
-	n.life++
-	n.since, n.told = n.clock.Now(), 0
-	storage, err := openDiskStorage(n.disk, "data", wal.Options{SegmentBytes: n.settings.segmentBytes, Inline: true, Random: n.salts.Uint64})
-	if err == nil {
-		err = n.boot(storage)
-	}
-	if errors.Is(err, vfs.ErrIO) {
-		n.disk = n.disk.CrashClone(vfs.CrashKill, 0)
-		return // a bad disk; it is tried again when that is over
-	}
-	if errors.Is(err, ErrDiverged) {
-		n.refusedOverDivergence()
-		return
-	}
-	if isDamage(err) && n.damage != nil {
-		n.disk, n.silent = n.disk.CrashClone(vfs.CrashKill, 0), true
-		n.world.Count("damage found at a start")
-		return
-	}
-	if err != nil {
-		n.judge.Accuse("recovery", "node %s does not start: %v", n.id, err)
-		return
-	}
-	n.world.Note(sim.Line{Kind: "start", Node: n.number, Peer: -1})
-	n.world.Count("starts")
-	_ = n.scrub() // whatever a crash has left is no damage
-	if n.ticket != nil {
-		n.returnSoon(n.life)
-	}
-	n.show()
-}
-
-// boot starts a replica on a storage: a new one, or the one that has outlived a damaged disk.
-func (n *simNode) boot(storage *diskStorage) error {
-	state, err := storage.Load()
-	if err != nil {
-		return err
-	}
-	n.joins = n.joins || state.HardState.Removed && !n.mayBelong(n) // as the error advises that it ends with otherwise
-	r := n.survivor
-	if n.survivor = nil; r == nil {
-		n.machine = &simMachine{node: n, store: sim.NewStore()}
-		r = newReplica(n.replicaSettings(), n.machine.resume(), simEnv{n})
-	}
-	snapshots := storage.Snapshots()
-	snapshots.options.SyncBytes, snapshots.options.ChunkBytes = 200, 100
-	snapshots.fs = simSnapshotFiles{snapshots.fs, n}
-	n.book, err = r.start(context.Background(), storage, n.ticket)
-	if state, _ = storage.Load(); state.HardState.Incarnation > 0 {
-		n.storage, n.durable = storage, state.HardState
-		n.noteWritten()
-	}
-	if err != nil {
-		return err
-	}
-	n.replica, n.driver, n.unsure = r, r.driver, false
-	n.driver.verify = n.settings.verifies // in most lives the judge looks at it, without a copy for each step
-	r.applier.now = n.applierTime
-	n.chunk, n.peers = Entries{}, map[NodeID]*simPeer{}
-	n.places[n.address] = n
-	r.applier.report = func(event any) {
-		n.noteSessions(event)
-		r.post(event)
-	}
-	r.serve()
-	n.countStart()
-	return nil
-}
-
-func (n *simNode) replicaSettings() replicaSettings {
-	return replicaSettings{
-		core: coreSettings{
-			id: n.id, address: n.address, join: n.joins,
-			heartbeatInterval: simHeartbeat, electionTimeout: simElectionTimeout, diskStallLimit: 5 * simElectionTimeout,
-			maxBatchBytes: n.settings.batchBytes, maxInflightBytes: simWindow, maxInflightMessages: n.settings.window,
-			snapshotRate: n.settings.snapshotRate, chunkBytes: n.settings.chunkBytes, lease: n.settings.lease(),
-		},
-		driver: driverSettings{
-			peers: maps.Clone(n.directory), maxApplyBytes: 4 << 10, maxUnappliedBytes: n.settings.unapplied, logCacheBytes: n.settings.cacheBytes,
-			snapshotEntries: n.snapshots, snapshotBytes: 4 << 10, trailingEntries: n.trailing,
-			checksums: n.checksums(), compareInterval: simCompareInterval, version: n.version(), stopOnDivergence: n.stopsOnDivergence(),
-		},
-		founders: n.simulation.peers, maxPendingBytes: n.settings.pending, maxBatchBytes: simBatch,
-	}
-}
-
-// countStart counts what is special about the start of a process.
-func (n *simNode) countStart() {
-	if list := n.storage.snapshots.files.List(); len(list) > 0 && (list[0].Err != nil || Index(list[0].Index) > n.driver.core.snapshot.Index) {
-		n.world.Count("snapshots fallen back from")
-	}
-	if n.replica.survived > 0 {
-		n.world.Count("state machines that outlived their log")
-	} else if n.driver.kept > 0 {
-		n.world.Count("durable states ahead of a new log")
-	}
-}
-
-// end ends the process: nothing that it had begun comes to it any more.
-func (n *simNode) end() {
-	if n.alarm != nil {
-		n.alarm.Cancel()
-	}
-	for _, p := range n.peers {
-		p.stream.Close()
-	}
-	n.replica, n.driver, n.storage, n.alarm, n.awake = nil, nil, nil, nil, false
-	n.saving, n.waiting, n.task, n.jobs = nil, nil, nil, nil
-	n.show()
-}
-
 // kill ends the process as a signal does: the system keeps what was written.
 func (n *simNode) kill() { n.crash(vfs.CrashKill, 0) }
 
 // crash ends the process, and the machine too unless the mode is CrashKill. A
 // write under way gets as far as it happens to.
 func (n *simNode) crash(mode vfs.CrashMode, seed uint64) {
-	n.silent, n.survivor = false, nil
 	n.unsure = n.unsure || n.driver != nil && n.saving != nil
 	if n.driver != nil && n.saving != nil && n.random.IntN(4) > 0 {
 		n.disk.FailAfter(n.disk.Operations() + 2 + int(n.random.ExpFloat64())) // mostly before the sync
@@ -224,7 +106,7 @@ func (n *simNode) crash(mode vfs.CrashMode, seed uint64) {
 	if mode != vfs.CrashKill {
 		n.countLoss(before)
 	}
-	if mode != vfs.CrashKill && !n.rotten && n.damage == nil && n.random.IntN(2) == 0 {
+	if mode != vfs.CrashKill && !n.rotten && n.damage == nil && n.ticket == nil && n.random.IntN(2) == 0 {
 		n.rot()
 	}
 	n.end()
@@ -241,66 +123,6 @@ func (n *simNode) countLoss(before *vfs.Memory) {
 	case !kept:
 		n.world.Count("writes lost")
 	}
-}
-
-// fail ends the process after a turn has failed. The only good causes are a disk that fails or has
-// rotted, and a removal. Any other means that the node has found a broken promise.
-func (n *simNode) fail(cause error) {
-	repairs := n.replica.state == stateBetweenDisks && !errors.Is(cause, errOlderCopy)
-	switch {
-	case repairs:
-	case errors.Is(cause, ErrDiverged):
-		n.stoppedOverDivergence()
-	case errors.Is(cause, ErrRemoved):
-		n.leave()
-	case errors.Is(cause, ErrOtherDisk) && n.mayStop():
-		if n.mayBelong(n) {
-			n.lose()
-		}
-		n.world.Count("members that were told of their other disk")
-	case !errors.Is(cause, vfs.ErrIO):
-		n.judge.Accuse("no node has to stop", "%v", cause)
-	}
-	n.world.Note(sim.Line{Kind: "stop", Node: n.number, Peer: -1, Text: cause.Error()})
-	n.world.Count("nodes that stopped by themselves")
-	r := n.replica
-	if n.silent = repairs; n.release() && repairs {
-		n.survivor = r
-	}
-	if n.over && errors.Is(cause, vfs.ErrIO) { // it hears only now of a write that failed before
-		n.world.After(simElectionTimeout/10, n.start)
-	}
-}
-
-// stop ends the process as the end of Run's context does.
-func (n *simNode) stop() {
-	n.world.Note(sim.Line{Kind: "stop", Node: n.number, Peer: -1})
-	n.world.Count("nodes that were stopped")
-	n.reportGone("leaders that were seen to end")
-	n.replica.stop(nil)
-	n.release()
-}
-
-// release finishes the work that was handed out, and closes the storage. It returns what
-// [replica.release] does.
-func (n *simNode) release() bool {
-	if n.saving != nil {
-		n.written()
-	}
-	if n.task != nil {
-		n.runTask()
-	}
-	n.runJobs()
-	if n.replica.state == stateBetweenDisks {
-		_, _ = n.replica.turn() // refuses the calls that are left in the inbox
-		n.runJobs()
-	}
-	isIntact := n.replica.release()
-	_ = n.storage.Close()
-	n.keepState(false)
-	n.disk = n.disk.CrashClone(vfs.CrashKill, 0)
-	n.end()
-	return isIntact
 }
 
 // heal ends what faults did to the machine.
@@ -335,25 +157,25 @@ func (n *simNode) hang(hung bool) {
 
 // post leaves an event for the process.
 func (n *simNode) post(event any) {
-	if n.driver != nil {
+	if n.replica != nil {
 		n.replica.post(event)
 	}
 }
 
 // postIn leaves an event for one life of the process.
 func (n *simNode) postIn(life int, event any) {
-	if n.life == life {
+	if n.life == life && n.driver != nil {
 		n.post(event)
 	}
 }
 
 // wake has the loop turn, a moment later: what comes meanwhile is taken along.
 func (n *simNode) wake() {
-	if n.driver == nil || n.frozen || n.awake {
+	if n.replica == nil || n.frozen || n.awake {
 		return
 	}
 	n.awake = true
-	n.later(n.takes(200*time.Microsecond), func() {
+	n.laterInProcess(n.takes(200*time.Microsecond), func() {
 		n.awake = false
 		n.serve()
 	})
@@ -364,29 +186,43 @@ func (n *simNode) serve() {
 	if n.frozen {
 		return // who thaws it wakes it
 	}
+	var alarm time.Duration
+	var err error
+	if n.driver == nil {
+		alarm, err = n.replica.turn()
+	} else {
+		alarm, err = n.turnOnDisk()
+	}
+	if err != nil {
+		n.fail(err)
+	}
+	if n.replica == nil || n.disturbSteps() {
+		return
+	}
+	if n.alarm == nil {
+		n.alarm = n.world.After(0, n.wake)
+	}
+	n.alarm.Reset(n.clock.Until(min(alarm, n.clock.Now()+time.Hour)))
+}
+
+// turnOnDisk makes a turn, and shows the judges its result.
+func (n *simNode) turnOnDisk() (time.Duration, error) {
 	compared, members := n.driver.comparison.result, n.driver.core.configuration
-	n.replica.settings.core.repairs = n.damage != nil // only rot is repaired here
 	alarm, err := n.replica.turn()
 	n.judgeComparison(compared, members)
 	if n.turns++; n.turns%50 == 0 { // it looks at the whole log
 		n.driver.core.checkInvariants()
 	}
 	n.driver.checkWaiting()
-	if err != nil {
-		n.fail(err)
-		return
-	}
-	if n.foundsAgain() {
+	if err == nil && n.foundsAgain() {
 		n.world.Count("clusters that were founded twice")
 		n.members.divided = true
-		return
 	}
-	n.observe()
-	n.show()
-	if n.alarm == nil {
-		n.alarm = n.world.After(0, n.wake)
+	if err == nil && !n.members.divided {
+		n.observe()
+		n.show()
 	}
-	n.alarm.Reset(n.clock.Until(alarm))
+	return alarm, err
 }
 
 func (n *simNode) numberOf(id NodeID) int {
@@ -620,7 +456,7 @@ func (m *simMachine) resume() machineFuncs {
 // keepState has the state outlive a process that ends. A power cut may take what was not
 // synced.
 func (n *simNode) keepState(powerCut bool) {
-	if n.driver == nil || !n.settings.durable || powerCut && n.random.IntN(2) == 0 {
+	if n.replica == nil || !n.settings.durable || powerCut && n.random.IntN(2) == 0 {
 		return
 	}
 	var err error

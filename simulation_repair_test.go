@@ -2,27 +2,28 @@ package raft
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"path"
 	"slices"
+	"strings"
+	"time"
 
-	"github.com/raft/raft/internal/aside"
 	"github.com/raft/raft/internal/sim"
 	"github.com/raft/raft/internal/testenv"
-	"github.com/raft/raft/internal/vfs"
 )
 
-// Rot and repair, comparisons and backups in a simulation. Any number of disks may rot, so only the
-// leader's consent keeps repairs from destroying a majority. The steps that goroutines take in
-// repair.go and join.go are events here.
+// Rot and repair in a simulation. Any number of disks may rot, so only the leader's consent keeps repairs
+// from destroying a majority.
 
 // simRepair is how far a machine is with damage.
 type simRepair struct {
-	damage   *simFlip // nil: Rot has left none
-	silent   bool     // its process waits for consent, without a driver
-	ticket   *ticket  // nil unless it is returning with a new disk
-	survivor *replica // that has outlived the damaged disk; nil: none has
+	damage        *simFlip // nil: Rot has left none
+	ticket        *ticket  // nil unless it is returning with a new disk
+	isExcused     bool     // it could have worked on, and has left its disk with a leader's consent
+	isInterrupted bool     // its state machine was, when it left its disk
+	refusal       error    // with which its last repair has ended; nil: none has
 }
 
 // simFlip is a bit that has changed.
@@ -36,7 +37,7 @@ type simFlip struct {
 // may not be synced, and damage to the last durable one looks like a torn write.
 func (m simMachines) Rot(i int, seed uint64) {
 	n, random := m.node(i), rand.New(rand.NewPCG(seed, 3))
-	if m.over || m.twin != nil || n.driver == nil || n.isUnsound() || n.rotten || n.ticket != nil || m.changing() {
+	if m.over || !m.settings.repairs || n.driver == nil || n.isUnsound() || n.rotten {
 		return
 	}
 	files := n.disk.Files()
@@ -59,7 +60,7 @@ func (m simMachines) Rot(i int, seed uint64) {
 	if random.IntN(4) == 0 {
 		n.failSoon()
 	}
-	n.watch(f)
+	n.keepScrubbing()
 }
 
 // toggle flips the bit, or flips it back.
@@ -73,8 +74,11 @@ func (n *simNode) hasFlip() bool {
 	return n.damage != nil && bytes.HasPrefix(n.disk.Files()[n.damage.name], n.damage.prefix)
 }
 
+// isDamaged reports whether the node may find a reason to give its disk up.
+func (n *simNode) isDamaged() bool { return n.damage != nil || n.rotten && n.settings.repairs }
+
 // isUnsound reports whether the disk is lost, or may be given up at any moment.
-func (n *simNode) isUnsound() bool { return n.lost || n.damage != nil }
+func (n *simNode) isUnsound() bool { return n.lost || n.isDamaged() }
 
 // asWritten reads entries for the judge, who sees through rot.
 func (n *simNode) asWritten(first, last Index) (Entries, error) {
@@ -97,176 +101,136 @@ func (n *simNode) scrub() error {
 	return err
 }
 
-// watch does what [loop.watchFiles] and [Node.awaitTicket] do, as long as a flip is there.
-func (n *simNode) watch(f *simFlip) {
-	n.world.After(simHeartbeat+n.takes(simElectionTimeout), func() {
-		if n.damage != f {
-			return
-		}
-		n.watch(f)
-		switch {
-		case n.frozen:
-		case n.silent:
-			n.askForConsent(n.setAside)
-		case n.driver == nil:
-		case !n.hasFlip() && n.disk.SyncDir(path.Dir(f.name)) == nil: // no power cut brings the file back
-			n.damage = nil
-			n.world.Count("rot that compaction removed")
-		case !isDamage(n.scrub()):
-		case n.driver.core.role == Leader:
-			simOperator{n.simulation, n, n.random}.transfer()
-		default:
-			n.askForConsent(func(ticket) { n.post(failed{&CorruptError{File: f.name}}) })
-		}
-	})
-}
-
-// askForConsent has the leader do what [Node.grantTicket] does.
-func (n *simNode) askForConsent(granted func(ticket)) {
-	leader := n.leader()
-	if leader == nil {
-		return
+func (e simEnv) checkFiles(context.Context, time.Duration) error {
+	if e.n.driver == nil {
+		return context.Canceled
 	}
-	life, was, committed, found := n.life, n.simRepair, n.committed(), new(knownMember)
-	isCurrent := func() bool { return n.life == life && n.simRepair == was }
-	decide := func(_ Index, err error) {
-		if err != nil || found.Role != Voter && found.Role != Learner || isDamage(leader.scrub()) {
-			n.world.Count("repairs refused")
-			return
-		}
-		if was.silent && isCurrent() {
-			n.judgeConsent(leader, committed)
-		}
-		n.network.Send(leader.number, n.number, new(ForwardResponse), func() {
-			if isCurrent() {
-				granted(found.ticket)
-			}
-		})
-	}
-	n.network.Send(n.number, leader.number, &ForwardRequest{Kind: ForwardRepair}, func() {
-		leader.post(memberWanted{n.id, found, func(Index, error) {}})
-		leader.post(catchUpWanted{n.id, decide, dispensable})
-	})
-}
-
-// judgeConsent requires that a majority without the node has written what was committed when it asked.
-func (n *simNode) judgeConsent(leader *simNode, committed Index) {
-	has := func(other *simNode) bool { return other != n && n.judge.HasWritten(other.number, uint64(committed)) }
-	if members := leader.driver.core.configuration; !n.isAgreed(members, has) {
-		n.judge.Accuse("repairs lose nothing", "%s lets %s go, and no majority of %v without it has entry %d", leader.id, n.id, members, committed)
-	}
-}
-
-// setAside moves the files and starts with a new disk. The power may fail in between.
-func (n *simNode) setAside(t ticket) {
-	if !n.over && n.random.IntN(4) == 0 {
-		n.disk.FailAfter(n.disk.Operations() + 1 + n.random.IntN(40))
-	}
-	if aside.Move(n.disk, "data", t.marshal(), "rot") != nil {
-		n.crash(vfs.CrashScatter, n.random.Uint64())
-		n.world.Count("moves of damaged files cut short")
-	}
-	n.disk, n.silent = n.disk.CrashClone(vfs.CrashKill, 0), false // nothing fails from here on
-	if err := n.resumeRepair(); err != nil {
-		n.judge.Accuse("recovery", "%s cannot go on with its repair: %v", n.id, err)
-	}
-	if n.ticket != nil {
-		n.world.Count("disks set aside")
-		n.damage = nil
-		n.lose()
-		n.forgetDisk()
-	}
-	n.start()
-	simMachines{n.simulation}.Backup(n.number) // while the state is ahead of the log
-}
-
-func (n *simNode) resumeRepair() error {
-	data, err := aside.Resume(n.disk, "data")
-	if data != nil {
-		n.ticket, err = ticketIn(data, n.id)
-	}
+	err := e.n.scrub()
+	e.n.replica.reportFinding(err)
 	return err
 }
 
-// returnSoon does what [Node.comeBack] does, in one life of the process.
-func (n *simNode) returnSoon(life int) {
-	n.world.After(simHeartbeat, func() {
-		if n.life != life || n.driver == nil {
+// keepScrubbing makes passes as long as there is something to find.
+func (n *simNode) keepScrubbing() {
+	f := n.damage
+	n.world.After(simHeartbeat+n.takes(simElectionTimeout), func() {
+		if n.damage != f || !n.isDamaged() {
 			return
 		}
-		c, o := n.driver.core, simOperator{n.simulation, n.leader(), n.random}
-		if !c.counts(c.configuration) || c.configuration.index > min(c.commitIndex, c.log.durable) {
-			o.takeBack(n)
-			n.returnSoon(life)
+		n.keepScrubbing()
+		if n.frozen || n.driver == nil {
 			return
 		}
-		n.disk.Inject(nil)
-		if err := aside.Finish(n.disk, "data"); err != nil {
-			panic(err)
+		isClean := simEnv{n}.checkFiles(context.Background(), 0) == nil
+		if isClean && f != nil && !n.hasFlip() && n.driver.damage == nil && n.disk.SyncDir(path.Dir(f.name)) == nil { // no power cut brings the file back
+			n.damage = nil
+			n.world.Count("rot that compaction removed")
 		}
-		if n.ticket.isVoter(n.id) && o.leader != nil {
-			o.change("repaired voters promoted", nil, MemberChange{Kind: ChangeUpdate, Member: o.as(n.id, Voter)})
-		}
-		n.ticket = nil
-		n.world.Count("repairs completed")
 	})
 }
 
-// takeBack takes the next step of [Node.replaceDisk].
-func (o simOperator) takeBack(n *simNode) {
-	if o.leader == nil || o.changing() {
-		return
+// leaveDamagedDisk judges a node that is between two disks from now on. If it could have worked on, no
+// configuration that can come into force may count on it.
+func (n *simNode) leaveDamagedDisk(cause error) {
+	if !n.isDamaged() {
+		n.judge.Accuse("no node has to stop", "%v", cause)
 	}
-	present, change := o.configuration(), remove(n.id)
-	if _, isMember := present.member(n.id); !isMember {
-		change = MemberChange{Kind: ChangeAdd, Member: o.as(n.id, Learner)}
-	} else if present.disk(n.id) == n.durable.Incarnation {
-		return
+	if n.isExcused = n.driver != nil && cause == n.driver.damage; n.isExcused {
+		n.judgeRelease("falls silent")
+		n.world.Count("nodes that left their disk with consent")
 	}
-	o.ask(present.index, []MemberChange{change}, func(Index, error) {})
+	n.releaseDisk()
 }
 
-// undoVitalRot ends rot like any other fault, unless the sound members are enough to repair it. It
-// brings back no disk that was set aside.
-func (s *simulation) undoVitalRot() {
-	if !slices.ContainsFunc(s.nodes, func(n *simNode) bool { return n.damage != nil }) {
-		return
-	}
-	isStuck := func(n *simNode) bool { return n.rotten && n.driver != nil && isDamage(n.scrub()) } // as a leader it never agrees
-	isVital := func(one configuration) bool { return !s.sane(one) }
-	if s.canElect(not((*simNode).isUnsound)) && !slices.ContainsFunc(s.possible(), isVital) && !slices.ContainsFunc(s.nodes, isStuck) {
-		return
-	}
-	for _, n := range s.nodes {
-		if n.damage != nil {
-			n.undoRot()
-			n.start()
+func (n *simNode) judgeRelease(what string) {
+	disk := n.durable.Incarnation
+	for _, one := range n.inForce() {
+		if one.isVoter(n.id) && one.origins[n.id].disk == disk && one.index <= n.committed() && one.index >= n.members.settled {
+			n.judge.Accuse("repair never costs a working majority", "%s %s, and is a voter in entry %d: %v", n.id, what, one.index, one)
 		}
 	}
 }
 
-// undoRot ends the process, and flips the bit back.
-func (n *simNode) undoRot() {
-	if n.kill(); n.hasFlip() {
-		n.toggle()
-		n.world.Count("rot that was undone")
+// beforeSettingAside judges a ticket, and now and then has the power fail during the move. It reports whether
+// it does.
+func (n *simNode) beforeSettingAside() bool {
+	n.judgeRelease("gives its disk up")
+	fails := !n.over && n.random.IntN(4) == 0
+	if fails {
+		n.disk.FailAfter(n.disk.Operations() + 1 + n.random.IntN(40))
+		n.world.Count("moves of damaged files cut short")
 	}
-	n.damage = nil
+	return fails
 }
 
-// needsRepair reports whether the machine is returning, or a member with damage that matters.
-func (n *simNode) needsRepair() bool {
-	if n.ticket != nil || n.damage == nil {
-		return n.ticket != nil && !n.retired
+// noteSetAside records that a node begins with a new disk.
+func (n *simNode) noteSetAside() {
+	n.world.Count("disks set aside")
+	n.damage, n.refusal = nil, nil
+	n.lose()
+	joins := n.joins
+	n.forgetDisk()
+	n.joins = joins
+}
+
+// isSilenced reports whether damage keeps a node from working, without any leader's doing.
+func (n *simNode) isSilenced() bool { return n.damage != nil && n.driver == nil && !n.isExcused }
+
+// mayBeRepaired reports whether docs/repair.md promises the repair of a node: a majority works without it, and
+// one of these can lead and has a good copy.
+func (s *simulation) mayBeRepaired(damaged *simNode) bool {
+	works := func(n *simNode) bool { return n != damaged && !n.lost && n.driver != nil }
+	isGood := func(n *simNode) bool {
+		return works(n) && n.driver.core.mayLead() && n.last >= s.committed() && !n.driver.core.withholdsState() && (!n.isDamaged() || !isDamage(n.scrub()))
 	}
+	isEnough := func(one configuration) bool {
+		votes, working := 0, 0
+		for _, m := range one.members {
+			votes += int(boolToUint(one.seat(m.ID).holdsVote()))
+			working += int(boolToUint(m.Role == Voter && works(s.nodes[damaged.numberOf(m.ID)])))
+		}
+		return 2*working > votes && s.isAgreed(one, works)
+	}
+	return slices.ContainsFunc(s.nodes, isGood) && s.canElect(works) && !slices.ContainsFunc(s.inForce(), func(one configuration) bool { return !isEnough(one) })
+}
+
+// watchHopelessRot takes damage back once the faults are over, if it has silenced a node in a case that the
+// documentation calls lost: no majority can work without the node, no good copy is left, or nothing tells
+// which cluster its state belongs to. It never helps a node that works, or that a leader has sent away.
+func (s *simulation) watchHopelessRot() {
+	for _, n := range s.nodes {
+		isNameless := n.refusal != nil && strings.Contains(n.refusal.Error(), "its state machine")
+		if n.damage != nil && n.driver == nil && s.mayBelong(n) && (isNameless || n.isSilenced() && !s.mayBeRepaired(n)) {
+			if n.kill(); n.hasFlip() {
+				n.toggle()
+				n.damage, n.refusal = nil, nil
+				n.world.Count("rot that no repair could have mended")
+			}
+			n.start()
+		}
+	}
+	if slices.ContainsFunc(s.nodes, func(n *simNode) bool { return n.damage != nil }) {
+		s.world.After(simHeartbeat, s.watchHopelessRot)
+	}
+}
+
+// needsRepair reports whether the machine is returning, or is a member whose damage must be repaired.
+func (n *simNode) needsRepair() bool {
 	isMember := n.leader() == nil && n.mayBelong(n) || slices.Contains(n.whole(), n)
-	return isMember && (n.driver == nil || isDamage(n.scrub()))
+	switch {
+	case n.ticket != nil && !n.isDamaged():
+		return n.leader() == nil || n.leader().driver.core.configuration.seat(n.id).ID != "" && n.mayVote(n)
+	case !n.isDamaged() || !isMember:
+		return false
+	default:
+		return n.driver == nil || isDamage(n.scrub()) && n.mayBeRepaired(n)
+	}
 }
 
 // awaitRepairs requires that all repairs end.
 func (s *simulation) awaitRepairs(stop func() bool) error {
 	for began := s.world.Now(); !stop() && slices.ContainsFunc(s.nodes, (*simNode).needsRepair); {
-		if s.world.Now() > began+100*simElectionTimeout {
+		if s.world.Now() > began+400*simElectionTimeout { // a node pauses for up to 128 between two requests
 			return fmt.Errorf("liveness: a repair does not end: %s", s)
 		}
 		s.correctAddresses()

@@ -1,6 +1,7 @@
 package raft
 
 import (
+	"cmp"
 	"encoding/json"
 	"flag"
 	"fmt"
@@ -105,7 +106,7 @@ var simulated = []string{
 	"founding members that came back with an empty disk", "clusters that moved", "members that moved", "members that compact at different times",
 	"state machines synced", "state machines that went on", "recoveries", "outcomes found committed", "outcomes found lost",
 	"logs that rotted", "snapshots that rotted", "scrubs that found nothing", "scrubs that found damage", "damage found at a start",
-	"repairs refused", "disks set aside", "state machines that outlived their log", "repairs completed", "backups checked",
+	"disks set aside", "state machines that outlived their log", "storage repaired", "backups checked",
 	"backups restored", "comparisons that agreed", "states that diverged", "diverged members named", "diverged members that all had to name",
 	"turns in which a snapshot was withheld",
 	"waits for room", "waits for room given up", "commands given up in the queue", "errors of state machines returned", "commands applied singly",
@@ -120,7 +121,7 @@ var simulatedRarely = []string{
 	"members that were told of their other disk", "members with a name of their own", "changes that left one voter, which restarted at once",
 	"acknowledged commands that were lost", "addresses that led to another cluster",
 	"backups restored again", "backups restored after a recovery", "entries of another history found lost", "sessions of another history expired",
-	"moves of damaged files cut short", "durable states ahead of a new log", "repaired voters promoted", "rot that compaction removed",
+	"moves of damaged files cut short", "durable states ahead of a new log", "rot that compaction removed",
 	"large commands done", "transactions that failed", "restores that failed", "captures that failed", "false starts refused",
 	"cannot restore snapshot", "cannot send snapshot", "cannot store snapshot", "entries that a stream had no room for",
 }
@@ -595,8 +596,8 @@ func labelOf(message any) sim.Label {
 		if m.Kind == ForwardPropose {
 			return sim.Label{Kind: "append", Text: fmt.Sprintf("propose %q", m.Payload)}
 		}
-		questions := map[ForwardKind]string{ForwardReadIndex: "what is a read to see?", ForwardChecksum: "what is your checksum?", ForwardRepair: "may I give my disk up?"}
-		return sim.Label{Kind: "heartbeat", Text: questions[m.Kind]}
+		questions := map[ForwardKind]string{ForwardReadIndex: "what is a read to see?", ForwardChecksum: "what is your checksum?", ForwardRepair: "may I give my disk up?", ForwardJoin: "may I join?"}
+		return sim.Label{Kind: "heartbeat", Text: cmp.Or(questions[m.Kind], "change the members")}
 	case *ForwardResponse:
 		return sim.Label{Kind: "append", Answer: true, Refused: m.Code != CodeOK, Text: fmt.Sprintf("of what was forwarded: entry %d, code %d %s", m.Index, m.Code, m.Message)}
 	case error:

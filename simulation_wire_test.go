@@ -1,7 +1,6 @@
 package raft
 
 import (
-	"context"
 	"encoding"
 	"encoding/json"
 	"errors"
@@ -99,16 +98,16 @@ func (n *simNode) carry(to *simNode, message encoding.BinaryAppender, patience t
 	}
 	timeout := n.world.After(patience, func() { end(nil, errSimTimeout) })
 	n.network.Send(n.number, to.number, message, func() {
-		if _, isForward := message.(*ForwardRequest); to.driver == nil || came && isForward {
+		if _, isForward := message.(*ForwardRequest); to.replica == nil || came && isForward {
 			return
 		}
 		came = true
-		theirs := to.life
+		theirs := to.process
 		to.post(arrival(request, func(response any, err error) {
-			if to.life != theirs {
+			if to.process != theirs {
 				return
 			}
-			to.noteTold(message)
+			to.noteTold(n, message)
 			var answer []byte
 			if err == nil {
 				answer = to.answer(self, response)
@@ -152,7 +151,7 @@ func (n *simNode) stream(id NodeID, m *AppendEntries) {
 		}
 		theirs := to.life
 		to.post(arrived{decoded[AppendEntries](b), func(response any, err error) {
-			to.noteTold(m)
+			to.noteTold(n, m)
 			switch {
 			case to.life != theirs:
 			case err != nil:
@@ -211,7 +210,7 @@ func (m simMachines) node(i int) *simNode { return m.nodes[i] }
 func (m simMachines) Kill(i int) {
 	switch n := m.node(i); {
 	case m.over:
-	case n.driver != nil && !n.frozen && !n.hung && n.random.IntN(8) == 0:
+	case n.replica != nil && !n.frozen && !n.hung && n.random.IntN(8) == 0:
 		n.stop()
 	default:
 		n.kill()
@@ -284,61 +283,34 @@ func (n *simNode) propose(op *sim.Operation, ended func()) {
 	n.enqueue(EntryCommand, []byte(op.Command), func(result Result, err error) {
 		var elsewhere *NotLeaderError
 		if n.settings.forwards && errors.As(err, &elsewhere) && elsewhere.Leader != "" {
-			n.forward(elsewhere.Leader, []byte(op.Command), conclude)
+			n.world.Count("commands forwarded")
+			n.carryOut(&forwarding{leader: elsewhere.Leader, kind: ForwardPropose, payload: []byte(op.Command)}, simPatience, func(result Result, err error) {
+				n.count(err, "forwarded commands done", "forwarded commands that failed")
+				conclude(result, err)
+			})
 			return
 		}
 		conclude(result, err)
 	})
 }
 
-// forward does what [Node.forward] does.
-func (n *simNode) forward(leader NodeID, command []byte, done func(Result, error)) {
-	n.world.Count("commands forwarded")
-	life, to := n.life, n.find(leader)
-	c := n.driver.core
-	request := &ForwardRequest{Header: c.header(leader, 0), Kind: ForwardPropose, Payload: command}
-	if leader == c.leader {
-		request.Disk = c.leaderDisk
-	}
-	arrival := func(b []byte, respond responder) any {
-		call := decoded[ForwardRequest](b)
-		return arrived{call, to.serving(call, respond)}
-	}
-	n.carry(to, request, simPatience, arrival, func(b []byte, err error) {
-		if n.life != life || n.driver == nil {
-			return
-		}
-		if err != nil {
-			done(Result{}, commandError(context.Background(), err))
-			return
-		}
-		response := decoded[ForwardResponse](b)
-		result, err := response.outcome(leader)
-		if response.Code != CodeOK {
-			done(Result{}, commandError(context.Background(), err))
-			return
-		}
-		n.world.Count("forwarded commands done")
-		n.await(ReadOptions{Level: ReadLocal, MinIndex: result.Index}, func(_ Index, lost error) {
-			if lost != nil {
-				done(Result{}, &OutcomeUnknownError{Index: result.Index, Term: result.Term, Cause: lost})
-				return
-			}
-			done(result, nil)
-		})
-	})
-}
-
-// serving does what [Node.HandleForward] does once the driver has answered.
-func (n *simNode) serving(request *ForwardRequest, respond responder) responder {
+// serving returns what takes the driver's answer to a call of a procedure. The transport ends the context of the
+// call after patience.
+func (n *simNode) serving(request *ForwardRequest, patience time.Duration, respond responder) responder {
+	answer := func(result Result, err error) { respond(forwardResponse(result, err), nil) }
 	return func(response any, err error) {
-		if err != nil || response.(*ForwardResponse).Code != CodeOK {
-			respond(response, err)
+		if err != nil {
+			respond(nil, err)
 			return
 		}
-		n.enqueue(EntryCommand, request.Payload, func(result Result, err error) {
-			respond(forwardResponse(result, err), nil)
-		})
+		switch p := servingProcedure(request, response.(*ForwardResponse)); {
+		case p != nil:
+			n.carryOut(p, min(patience, 20*simElectionTimeout), answer)
+		case response.(*ForwardResponse).Code == CodeOK:
+			n.enqueue(EntryCommand, request.Payload, answer)
+		default:
+			respond(response, nil)
+		}
 	}
 }
 
@@ -395,6 +367,7 @@ func (n *simNode) rot() {
 		panic(err)
 	}
 	n.rotten = true
+	n.keepScrubbing()
 	n.world.Count("snapshots damaged")
 	n.world.Note(sim.Line{Kind: "damage", Node: n.number, Peer: -1, Text: newest})
 }

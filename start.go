@@ -31,7 +31,15 @@ func (c *Config) replicaSettings(machine machineFuncs, hasStreams bool) replicaS
 			snapshotEntries: c.SnapshotEntries, snapshotBytes: c.SnapshotBytes, trailingEntries: c.TrailingEntries,
 			peers: c.Peers, asksToVote: c.asksToJoin(),
 			compareInterval: c.CompareInterval, version: c.ApplicationVersion, stopOnDivergence: c.StopOnDivergence,
+			statesAddress: namesOnePlace(c.Address), removeDeadAfter: c.RemoveDeadAfter,
 		},
+		procedures: procedureSettings{
+			self:    Member{ID: c.ID, Address: c.Address, Priority: c.Priority, Metadata: c.Metadata},
+			cluster: c.Cluster, peers: c.Peers, join: c.Join, forwardsAll: c.ForwardAll,
+			heartbeatInterval: c.HeartbeatInterval, electionTimeout: c.ElectionTimeout,
+			checkAddress: func(string, []string) error { return nil },
+		},
+		admit:    c.Admit,
 		founders: c.Peers, requireExisting: c.RequireExisting,
 		maxPendingBytes: c.MaxPendingBytes, maxBatchBytes: c.MaxBatchBytes,
 	}
@@ -45,33 +53,34 @@ func (c *Config) replicaSettings(machine machineFuncs, hasStreams bool) replicaS
 }
 
 // start opens the storage, starts the replica on it, and has the transport serve.
-func (n *Node) start(ctx context.Context) (view, error) {
-	if err := n.openStorage(); err != nil {
-		return view{}, fmt.Errorf("raft: node %s cannot open its storage: %w", n.config.ID, err)
+func (n *Node) start(ctx context.Context) error {
+	returning, err := n.openStorage()
+	if err != nil {
+		return fmt.Errorf("raft: node %s cannot open its storage: %w", n.config.ID, err)
 	}
 	storage, err := n.separateCopy(ctx)
 	if err != nil {
 		n.abandonStorage()
-		return view{}, err
+		return err
 	}
-	addresses, err := n.replica.start(ctx, storage, n.repair.ticket)
+	addresses, err := n.replica.start(ctx, storage, returning)
 	if err != nil {
 		n.abandonStorage()
-		return view{}, err
+		return err
 	}
 	v := n.replica.view()
 	n.checkAddress(v.configuration)
 	n.comparePeers(v.configuration)
 	n.transport.UpdatePeers(addresses)
 	if err := n.listen(Local{Fingerprint: v.header.Fingerprint, Incarnation: v.header.Incarnation}); err != nil {
-		return view{}, err
+		return err
 	}
 	if tcp := n.features.tcp; tcp != nil {
 		tcp.connections.SetIncarnation(v.header.Incarnation) // after a repair it serves another disk
 	}
 	n.checkListening(addresses)
 	n.log.Info("started", zap.Uint64("term", uint64(v.term)), zap.Uint64("last_index", uint64(v.last)), zap.Int("members", len(v.configuration.members)))
-	return v, nil
+	return nil
 }
 
 // listen has the transport serve, unless it does already. local has what the storage says.
@@ -87,21 +96,22 @@ func (n *Node) listen(local Local) error {
 	return nil
 }
 
-// openStorage opens the data directory, unless the user has set Config.Storage.
-func (n *Node) openStorage() (err error) {
+// openStorage opens the data directory, unless the user has set Config.Storage. It returns the ticket of a
+// repair that has not ended, or nil.
+func (n *Node) openStorage() (returning *ticket, err error) {
 	if n.storage = n.config.Storage; n.storage != nil {
-		return nil
+		return nil, nil
 	}
-	if err := n.resumeRepair(); err != nil {
-		return err
+	if returning, err = resumeRepair(vfs.OS(), n.config.DataDir, n.config.ID); err != nil {
+		return nil, err
 	}
 	n.dataDir, err = openDiskStorage(vfs.OS(), n.config.DataDir, wal.Options{
-		SegmentBytes: int64(n.config.SegmentBytes), MustExist: n.config.RequireExisting && n.repair.ticket == nil, Prewrite: true,
+		SegmentBytes: int64(n.config.SegmentBytes), MustExist: n.config.RequireExisting && returning == nil, Prewrite: true,
 	})
 	if err == nil {
 		n.storage = n.dataDir
 	}
-	return err
+	return returning, err
 }
 
 // abandonStorage closes a data directory that this node cannot start with, and leaves it as it is.

@@ -210,14 +210,12 @@ func (n *Node) Status() Status {
 	var s Status
 	if answer := make(chan Status, 1); serving && n.replica.inbox.ask(answer) {
 		s = <-answer
-		s.addReason(CauseNotAdmitted, n.joining.reason())
 	} else {
 		s = n.replica.lastStatus()
 	}
 	s = s.clone()
-	s.Backup, s.Repairs = n.backup.Load().status(), n.repairs.Load()
-	if at := n.repairedAt.Load(); at != nil {
-		s.LastRepair = *at
+	if s.Backup, s.Repairs = n.backup.Load().status(), n.replica.repairs.Load(); s.Repairs > 0 {
+		s.LastRepair = n.loop.epoch.Add(time.Duration(n.replica.repairedAt.Load()))
 	}
 	if pass, _ := n.scrubber.Last(); !pass.Ended.IsZero() {
 		s.Scrub = &ScrubStatus{Ended: pass.Ended, Bytes: pass.Bytes}
@@ -288,7 +286,11 @@ func (n *Node) statusOf(ctx context.Context, id NodeID) (s Status, err error) {
 	if header.To, header.Disk = id, 0; header.From == "" {
 		return s, stoppedBy(n.config.ID, errRepairing)
 	}
-	result, err := n.ask(ctx, header, ForwardStatus)
+	answer, err := callPeer(ctx, n.transport, id, &ForwardRequest{Header: header, Kind: ForwardStatus})
+	if err != nil {
+		return s, err
+	}
+	result, err := answer.(*ForwardResponse).outcome(id)
 	if err != nil {
 		return s, err
 	}

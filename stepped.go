@@ -13,9 +13,10 @@ func init() { stepped.Start = startStepped }
 // steppedNode is a replica for rafttest.Simulate, and its [env]. It gives its host the work that
 // [loop] gives to goroutines. It sends entries as over a transport without streams.
 type steppedNode struct {
-	host    stepped.Host
-	replica *replica
-	appends map[NodeID]*AppendEntries // under way, and not given up
+	premises // nil, because its nodes repair nothing
+	host     stepped.Host
+	replica  *replica
+	appends  map[NodeID]*AppendEntries // under way, and not given up
 }
 
 func startStepped(config Config, sm StateMachine, host stepped.Host) (stepped.Node[Status, Result, MemberChange], error) {
@@ -25,7 +26,9 @@ func startStepped(config Config, sm StateMachine, host stepped.Host) (stepped.No
 		return nil, err
 	}
 	n, machine := &steppedNode{host: host, appends: map[NodeID]*AppendEntries{}}, funcsOf(sm)
-	n.replica = newReplica(config.replicaSettings(machine, false), machine, n)
+	settings := config.replicaSettings(machine, false)
+	settings.procedures.join = false // the host adds the members
+	n.replica = newReplica(settings, machine, n)
 	if _, err := n.replica.start(context.Background(), storage, nil); err != nil {
 		return nil, err
 	}
@@ -52,7 +55,7 @@ func (n *steppedNode) TakeSnapshot()       { n.replica.post(snapshotWanted{func(
 func (n *steppedNode) TransferLeadership() { n.replica.post(transferWanted{"", func(Index, error) {}}) }
 
 func (n *steppedNode) ChangeMembers(expected uint64, change MemberChange) {
-	n.replica.post(changeWanted{Index(expected), []MemberChange{change}, func(Index, error) {}})
+	n.replica.post(changeWanted{expected: Index(expected), changes: []MemberChange{change}, done: func(Index, error) {}})
 }
 
 // What the replica calls.
@@ -78,6 +81,15 @@ func (n *steppedNode) send(r request) {
 		}
 	})
 }
+
+func (n *steppedNode) call(_ context.Context, a askPeer, done func(*ForwardResponse, error)) {
+	n.host.Call(string(a.request.To), a.request, a.timeout, func(answer any, err error) {
+		response, _ := answer.(*ForwardResponse)
+		done(response, err)
+	})
+}
+
+func (n *steppedNode) beginDisk() {}
 
 func (n *steppedNode) closeStream(peer NodeID) { delete(n.appends, peer) }
 func (n *steppedNode) closeStreams()           { clear(n.appends) }

@@ -97,9 +97,6 @@ type HardState struct {
 	// waits for a leader, or refuses a second request for the same vote.
 	Removed   bool   // the node has learned that this storage belongs to no member
 	VotedDisk uint64 // the Incarnation of VotedFor
-	// Demoted says that the node has been a voter, and is a learner. A Storage may lose it too. Then a
-	// node with Join and Peers may not be ready after a restart, until it is promoted.
-	Demoted bool
 	// Learned is what else the node has found out, in an encoding of this package: which cluster it has
 	// met, for example. If a Storage loses it, the node knows these facts only until it is restarted.
 	Learned []byte

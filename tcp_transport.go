@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	"go.uber.org/zap"
@@ -571,6 +572,11 @@ func isEveryHost(address string) bool {
 	host, _, err := net.SplitHostPort(address)
 	ip, _ := netip.ParseAddr(host)
 	return err == nil && (host == "" || ip.Unmap().IsUnspecified())
+}
+
+// namesOnePlace reports whether an address leaves neither the host nor the port open.
+func namesOnePlace(address string) bool {
+	return !isEveryHost(address) && !strings.HasSuffix(address, ":0")
 }
 
 // isThisHost reports whether dialing an address reaches the local machine.

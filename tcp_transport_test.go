@@ -316,7 +316,7 @@ func (n *tcpNode) askForward(t *testing.T, to *tcpNode, kind ForwardKind) error 
 	ctx := testenv.Context(t)
 	_, err := n.CallForward(ctx, to.id, &ForwardRequest{Header: n.headerTo(to.transportNode), Kind: kind})
 	if err != nil {
-		err = commandError(ctx, err)
+		err = commandError(err, ctx.Err())
 	}
 	return err
 }

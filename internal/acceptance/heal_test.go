@@ -283,14 +283,15 @@ func TestReplacementThatFailsHalfWay(t *testing.T) {
 		for _, by := range []raft.NodeID{"a", "b"} {
 			c := startCluster(t, 3, clusterOptions{ended: mayLoseDisks})
 			c.lead("a")
+			c.delayAll(20 * time.Millisecond)
+			c.wipe("c")
+			ended := c.ensureLater(t.Context(), by, newMember("c"))
+			c.eventually(soon, "c to be out", func() bool { return len(c.status("a").Members) == 2 })
 			c.kill("c")
-			c.members["c"].disk = newDisk()
-			c.start("c") // as a founder, which does not wait to be added
-			c.awaitEnd("c")
-			err := c.node(by).EnsureMember(t.Context(), newMember("c"))
-			require.ErrorIs(t, err, raft.ErrOutcomeUnknown)
-			require.NotErrorIs(t, err, raft.ErrNotAccepted)
+			requireUnknown(t, <-ended)
 			require.Equal(t, "ab", voters(c.status("a")))
+			c.start("c")
+			c.healed("abc")
 		}
 	})
 }
@@ -472,4 +473,11 @@ func TestWipedMajorityThatMovedIsNamed(t *testing.T) {
 		require.Contains(t, a.Status().Reason, "other disks: [b c]")
 		require.Contains(t, a.Status().Reason, "RecoverCluster")
 	})
+}
+
+// ensureLater calls EnsureMember in the background.
+func (c *cluster) ensureLater(ctx context.Context, by raft.NodeID, m raft.Member) <-chan error {
+	node, ended := c.node(by), make(chan error, 1)
+	go func() { ended <- node.EnsureMember(ctx, m) }()
+	return ended
 }

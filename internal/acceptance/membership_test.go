@@ -478,7 +478,7 @@ func TestN6ChangesBesideAPeerThatNeverAnswers(t *testing.T) {
 		c.join("d")
 		c.network.Drop("d", "", 1)
 		added := make(chan error, 1)
-		go func() { added <- c.node(next).AddLearner(context.Background(), newMember("d")) }()
+		go func() { added <- c.node(next).AddVoter(context.Background(), newMember("d")) }()
 		synctest.Wait()
 		c.propose(next, "beside two mute peers")
 		c.join("e")

@@ -30,7 +30,7 @@ func asEarlierRelease(t raft.Transport) raft.Transport { return earlierRelease{t
 
 func (t earlierRelease) CallHeartbeat(ctx context.Context, peer raft.NodeID, request *raft.Heartbeat) (*raft.HeartbeatResponse, error) {
 	beat := *request
-	beat.LeaderCommit, beat.OtherCluster, beat.DiffersAt = 0, false, 0
+	beat.LeaderCommit, beat.OtherCluster, beat.DiffersAt, beat.Members = 0, false, 0, nil
 	response, err := t.Transport.CallHeartbeat(ctx, peer, &beat)
 	if err != nil {
 		return nil, err

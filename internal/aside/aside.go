@@ -10,6 +10,7 @@
 package aside
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -29,6 +30,7 @@ const (
 	ticketName = "repair"
 	movingName = "repair.moving"
 	tempName   = "repair.tmp"
+	ownerName  = "cluster"
 	snapshots  = "/snapshots"
 
 	maxTicketBytes = 1 << 20
@@ -51,7 +53,7 @@ func Move(fs vfs.FS, dir string, ticket []byte, reason string) error {
 	if err := write(fs, to+"/REASON", []byte(reason+"\n")); err != nil {
 		return err
 	}
-	if err := write(fs, dir+"/"+tempName, binary.BigEndian.AppendUint32(slices.Clip(ticket), crc32c.Checksum(ticket))); err != nil {
+	if err := write(fs, dir+"/"+tempName, withChecksum(ticket)); err != nil {
 		return err
 	}
 	if err := fs.Rename(dir+"/"+tempName, dir+"/"+movingName); err != nil {
@@ -156,6 +158,25 @@ func Finish(fs vfs.FS, dir string) error {
 		return err
 	}
 	return fs.SyncDir(dir)
+}
+
+// Record keeps a few bytes that say whose data dir holds, for when the log cannot tell. A crash may leave
+// them unreadable, until the next call.
+func Record(fs vfs.FS, dir string, owner []byte) error {
+	if was, _ := Recorded(fs, dir); bytes.Equal(was, owner) {
+		return nil
+	}
+	if err := write(fs, dir+"/"+ownerName, withChecksum(owner)); err != nil {
+		return err
+	}
+	return fs.SyncDir(dir)
+}
+
+// Recorded returns what [Record] has kept.
+func Recorded(fs vfs.FS, dir string) ([]byte, error) { return read(fs, dir+"/"+ownerName) }
+
+func withChecksum(data []byte) []byte {
+	return binary.BigEndian.AppendUint32(slices.Clip(data), crc32c.Checksum(data))
 }
 
 // list takes a missing directory for an empty one.

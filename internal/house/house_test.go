@@ -202,7 +202,7 @@ func TestHouseNobodySleeps(t *testing.T) {
 // or logger can be reached from them.
 func TestHouseTheCoreIsPure(t *testing.T) {
 	forbidden := []string{"context", "crypto/rand", "io", "net", "os", "sync", "sync/atomic", "go.uber.org/zap"}
-	for _, s := range sourcesNamed(t, "core_", "proto_", "readiness.go", "replica_sessions.go") {
+	for _, s := range sourcesNamed(t, "core_", "proto_", "procedure", "readiness.go", "replica_sessions.go") {
 		for _, path := range s.imports() {
 			assert.NotContains(t, forbidden, path, "%s imports it", s.name)
 		}

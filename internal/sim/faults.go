@@ -52,6 +52,7 @@ const (
 
 	AddLearner   // a machine joins
 	AddVoter     // so it does, and is promoted once it has caught up
+	Ensure       // a machine is made a member, whatever it is before
 	Promote      // a learner becomes a voter
 	Demote       // a voter becomes a learner
 	Remove       // a member is taken out
@@ -69,7 +70,7 @@ var faultNames = [FaultKinds]string{
 	"pause", "freeze", "drift", "leap", "slow disk", "hung disk", "bad disk", "slow apply", "wipe", "ruin", "move", "move all", "misdirect",
 	"rot", "diverge", "backup",
 	"bad machine", "no files", "full streams", "false start",
-	"add learner", "add voter", "promote", "demote", "remove", "remove leader", "joint change", "replace all", "leave one", "race", "transfer",
+	"add learner", "add voter", "ensure", "promote", "demote", "remove", "remove leader", "joint change", "replace all", "leave one", "race", "transfer",
 }
 
 func (k FaultKind) String() string { return faultNames[k] }
@@ -151,7 +152,7 @@ var usual = [FaultKinds]struct {
 	HungDisk: {time.Second, 40}, BadDisk: {time.Second, 25}, SlowApply: {2 * time.Second, 40}, Wipe: {500 * time.Millisecond, 60}, Ruin: {1500 * time.Millisecond, 20}, Move: {500 * time.Millisecond, 20}, MoveAll: {500 * time.Millisecond, 10}, Misdirect: {time.Second, 120},
 	Rot: {0, 80}, Diverge: {0, 30}, Backup: {0, 60},
 	BadMachine: {time.Second, 30}, NoFiles: {1500 * time.Millisecond, 40}, FullStreams: {500 * time.Millisecond, 15}, FalseStart: {300 * time.Millisecond, 15},
-	AddLearner: {0, 60}, AddVoter: {0, 120}, Promote: {0, 60}, Demote: {0, 30}, Remove: {0, 60}, RemoveLeader: {0, 40},
+	AddLearner: {0, 60}, AddVoter: {0, 120}, Ensure: {0, 120}, Promote: {0, 60}, Demote: {0, 30}, Remove: {0, 60}, RemoveLeader: {0, 40},
 	Joint: {0, 100}, ReplaceAll: {0, 40}, LeaveOne: {0, 50}, Race: {0, 40}, Transfer: {0, 80},
 }
 
