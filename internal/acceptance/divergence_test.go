@@ -103,6 +103,13 @@ func TestDivergedLeaderHandsOverForGood(t *testing.T) {
 		c.spoil("a")
 		c.neverLeads("a", 2*compareEvery)
 		c.takeSnapshot("a")
+		var hasLed atomic.Bool // if only for an instant
+		c.network.Intercept(func(from, _ raft.NodeID, message any) raft.Verdict {
+			if _, isHeartbeat := message.(*raft.Heartbeat); isHeartbeat && from == "a" {
+				hasLed.Store(true)
+			}
+			return raft.Verdict{}
+		})
 
 		leader := c.leader()
 		c.kill(leader)
@@ -120,6 +127,16 @@ func TestDivergedLeaderHandsOverForGood(t *testing.T) {
 		require.ErrorIs(t, c.node("b").TransferLeadership(t.Context(), "a"), raft.ErrTransferFailed)
 		require.Equal(t, []raft.NodeID{"a"}, c.status("b").Comparison.Differing, "b has it from a")
 		require.False(t, c.status("b").Comparison.Split)
+
+		for range 10 { // it is chance whose wait ends first
+			c.kill("b")
+			time.Sleep(4 * electionTimeout)
+			c.start("b")
+			c.leader()
+			time.Sleep(electionTimeout)
+		}
+		time.Sleep(soon)
+		require.False(t, hasLed.Load())
 	})
 }
 
