@@ -23,7 +23,7 @@ const (
 // hearHandicap records what a follower reports.
 func (c *core) hearHandicap(p *progress, reported handicap) {
 	isNamed, saysSo := slices.Contains(c.diverged, p.id), reported == handicapDiverged
-	if p.mayHaveRestarted && (isNamed || saysSo) || saysSo && !isNamed && p.handicap != reported {
+	if p.mayHaveRestarted && (isNamed || saysSo) || saysSo && !isNamed && p.answered == 0 { // the latter after an election
 		c.recompare = true
 	}
 	p.handicap, p.mayHaveRestarted = reported, false
