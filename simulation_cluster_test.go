@@ -119,7 +119,7 @@ func drawSettings(random *rand.Rand) simSettings {
 	settings.twins = settings.nodes == 3 && random.IntN(8) == 0
 	settings.checksums = []checksumSource{noChecksums, noChecksums, machineChecksum, unknownChecksum}[random.IntN(4)]
 	settings.singly, settings.verifies = random.IntN(3) == 0, random.IntN(40) == 0
-	if random.IntN(20) == 0 && settings.pending > largeCommand {
+	if random.IntN(10) == 0 && min(settings.pending, settings.snapshotRate) > largeCommand { // that rate also paces followers that catch up
 		settings.largest = largeCommand
 	}
 	isPlain := !settings.twins && !settings.turnover
