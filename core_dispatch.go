@@ -1,9 +1,8 @@
 package raft
 
-import (
-	"fmt"
-	"time"
-)
+import "time"
+
+// Each switch here asserts its last type, so a message without a rule panics with the name of its type.
 
 // handleRequest dispatches a request to its rule.
 func (c *core) handleRequest(now time.Duration, e arrived) {
@@ -16,10 +15,8 @@ func (c *core) handleRequest(now time.Duration, e arrived) {
 		c.handleAppendEntries(now, r, e.respond)
 	case *InstallSnapshot:
 		c.handleInstallSnapshot(now, snapshotChunk{r, e.respond})
-	case *TimeoutNow:
-		c.handleTimeoutNow(now, r, e.respond)
 	default:
-		panic(fmt.Sprintf("raft: core has no rule for a %T", r))
+		c.handleTimeoutNow(now, r.(*TimeoutNow), e.respond)
 	}
 }
 
@@ -32,12 +29,10 @@ func (c *core) handleAnswer(now time.Duration, e answered) {
 		c.handleVoteResponse(now, r, e)
 	case *Heartbeat:
 		c.handleHeartbeatResponse(now, e)
-	case *InstallSnapshot:
-		c.handleSnapshotResponse(now, r, e)
 	case *TimeoutNow:
 		c.handleTimeoutNowResponse(now, e)
 	default:
-		panic(fmt.Sprintf("raft: core has no rule for the answer to a %T", r))
+		c.handleSnapshotResponse(now, r.(*InstallSnapshot), e)
 	}
 }
 
@@ -49,13 +44,11 @@ func (c *core) outdated(response any) any {
 		return &VoteResponse{Term: c.currentTerm, PreVote: r.PreVote, Refusal: RefusalStaleTerm, Incarnation: c.settings.incarnation}
 	case *HeartbeatResponse:
 		return &HeartbeatResponse{Term: c.currentTerm, Round: r.Round, Incarnation: c.settings.incarnation}
-	case *AppendResponse:
-		return &AppendResponse{Term: c.currentTerm, PrevLogIndex: r.PrevLogIndex, Incarnation: c.settings.incarnation}
 	case *TimeoutNowResponse:
 		return &TimeoutNowResponse{Term: c.currentTerm, Incarnation: c.settings.incarnation}
 	case *SnapshotResponse:
 		return &SnapshotResponse{Term: c.currentTerm, Incarnation: c.settings.incarnation}
 	default:
-		panic(fmt.Sprintf("raft: no rule for an outdated %T", response))
+		return &AppendResponse{Term: c.currentTerm, PrevLogIndex: r.(*AppendResponse).PrevLogIndex, Incarnation: c.settings.incarnation}
 	}
 }
