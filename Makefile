@@ -4,6 +4,7 @@ GO         ?= go
 FUZZTIME   ?= 1m
 BENCH      ?= .
 HISTORIES  ?= 300
+LIVES      ?= 3000
 ROUNDS     ?= 5
 MUTANTS    ?= .
 STATICCHECK = $(GO) run honnef.co/go/tools/cmd/staticcheck@v0.8.2
@@ -14,7 +15,7 @@ FULL = RAFT_TEST_FULL=1
 # The modules below the main one, each a directory with a go.mod.
 NESTED = $(patsubst %/go.mod,%,$(sort $(shell find internal -name go.mod)))
 
-.PHONY: all verify fix build test race fuzz lincheck bench bench-peers mutants
+.PHONY: all verify fix build test race fuzz lincheck simcover bench bench-peers mutants
 
 all: verify
 
@@ -55,6 +56,12 @@ lincheck:
 	mkdir -p bin/histories
 	$(GO) test -count=1 -run '^TestSimulation$$' . -sim.seeds=$(HISTORIES) -sim.histories=bin/histories
 	cd internal/lincheck && $(GO) run . -html ../../bin/histories ../../bin/histories
+
+# Whether the simulation executes the code that decides. The profile stays, for go tool cover.
+simcover:
+	mkdir -p bin
+	$(GO) test -count=1 -timeout 20m -run '^TestSimulation$$' . -sim.seeds=$(LIVES) -coverprofile=bin/simulation.out
+	$(GO) run ./internal/simcover bin/simulation.out
 
 bench:
 	$(GO) test -run '^$$' -bench '$(BENCH)' -benchmem ./...
