@@ -17,7 +17,7 @@ func (n *Node) separateCopy(ctx context.Context) (Storage, error) {
 		return nil, fmt.Errorf("raft: node %s cannot load its storage: %w", n.config.ID, err)
 	}
 	unchanged := n.storage
-	if n.dataDir == nil {
+	if _, isDisk := n.storage.(*diskStorage); !isDisk { // the replica must recognize a data directory
 		unchanged = loadedStorage{n.storage, state}
 	}
 	hard, snapshots := state.HardState, n.storage.Snapshots()

@@ -16,7 +16,7 @@ import (
 func (d *driver) admitRequest(now time.Duration, event any) {
 	e := event.(arrived)
 	if question, ok := e.request.(*VoteRequest); ok && question.Disk == whichDisk {
-		d.handleQuestion(now, question, acceptingHistory(question, e.respond))
+		d.handleQuestion(now, question, e.respond)
 		return
 	}
 	call, isCall := e.request.(*ForwardRequest)
@@ -214,7 +214,7 @@ func (d *driver) admitAnswer(now time.Duration, event any) {
 	case isCall:
 		d.handleForwardAnswer(call, e)
 	case isVote && vote.Disk == whichDisk:
-		d.handleDisk(now, vote.LastLogIndex, checkHistory(vote, e))
+		d.handleDisk(now, vote.LastLogIndex, e)
 	case e.response != nil:
 		d.admitResponse(now, event)
 	case isVote:

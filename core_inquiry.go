@@ -134,7 +134,7 @@ func (d *driver) diskInAnswer(e answered) (uint64, error) {
 		return 0, fmt.Errorf("%w: %w: %w", ErrInvalidChange, ErrCannotFollow, e.err)
 	case response == nil:
 		return 0, e.err
-	case response.Address == "" && d.core.currentTerm >= termsPerRecovery:
+	case response.Address == "" && d.core.currentTerm >= termsPerHistory:
 		return 0, fmt.Errorf("%w: %s runs version 0.1.0, which does not know how sessions are named after a recovery: upgrade %s first", ErrInvalidChange, e.from, e.from)
 	default:
 		return response.Incarnation, nil

@@ -53,7 +53,7 @@ func (c *core) verdict(id EntryID) (committed, settled bool, err error) {
 // decides: no later term had a leader before that (§6.4). So the driver asks for a confirmed read.
 func (d *driver) isOfAnotherHistory(now time.Duration, r *resolution) bool {
 	c := d.core
-	if r.Term.recoveries() == 0 || r.Term <= c.currentTerm {
+	if r.Term.history() == 0 || r.Term <= c.currentTerm {
 		return false
 	}
 	if r.askAt == 0 {

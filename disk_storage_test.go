@@ -91,17 +91,10 @@ func TestHardStateGolden(t *testing.T) {
 	}
 
 	recovered := before
-	recovered.Term = termsPerRecovery
+	recovered.Term = termsPerHistory
 	marked, err := recovered.marshal(nil)
 	require.NoError(t, err)
 	require.Equal(t, recoveredMark, string(marked[:1]), "version 0.1.0 must not go on with it")
-	require.NoError(t, h.unmarshal(marked))
-	require.Equal(t, recovered, h)
-
-	recovered.Term = recovered.Term.nextHistory(0)
-	marked, err = recovered.marshal(nil)
-	require.NoError(t, err)
-	require.Equal(t, recoveredMark+recoveredMark, string(marked[:2]), "version 0.2.0 must not go on with it")
 	require.NoError(t, h.unmarshal(marked))
 	require.Equal(t, recovered, h)
 
@@ -508,7 +501,7 @@ func requireRecovered(r *rig, terms string, before Survivor, want Member) {
 	after, err := inspectSurvivor(b.disk, survivorDir)
 	require.NoError(r.t, err)
 	require.NotEqual(r.t, before.Fingerprint, after.Fingerprint)
-	require.EqualValues(r.t, 0b110, after.Term>>30, "one recovery, and a drawn term")
+	require.Positive(r.t, after.Term.history())
 	require.Equal(r.t, after.Term, after.LastTerm)
 	require.Equal(r.t, before.LastIndex+1, after.LastIndex)
 	require.Equal(r.t, after.LastIndex, after.CommitIndex)

@@ -496,9 +496,12 @@ func TestM11NewcomerWhoseDiskHangs(t *testing.T) {
 	r := withJoiners(t, "a b c", "d")
 	r.change("a", 0, r.addsLearner("d"))
 	r.pass(3 * beat)
+	r.block("d", "a") // until it has the intent
+	r.state("a", "d", intent{role: Voter})
+	r.pass(2 * wait)
 	r.stall("d")
 	r.propose("a", "x")
-	r.state("a", "d", intent{role: Voter})
+	r.heal()
 	first, last := r.awaitVoter("a", "d"), new(decision)
 	for range maxIntentWaits {
 		last = r.awaitVoter("a", "d")

@@ -512,6 +512,7 @@ func TestShortageOfDescriptorsIsNoHungDisk(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, n.Start(t.Context()))
 		defer n.Stop(t.Context())
+		defer disk.Inject(nil)
 		time.Sleep(time.Minute)
 		disk.Inject(func(op vfs.Op) error {
 			if op.Kind == vfs.OpCreate {

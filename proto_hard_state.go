@@ -7,16 +7,12 @@ import (
 
 // recoveredMark precedes the hard state of a node whose cluster was recovered. Version 0.1.0
 // refuses to start with it. That version names sessions by their index alone, so it would not
-// execute the same commands as the other members. Version 0.2.0 refuses two marks, which precede a
-// drawn term for the same reason.
+// execute the same commands as the other members.
 const recoveredMark = "\xc0" // nil in MessagePack
 
 // marshal appends the hard state to dst, encoded like a message.
 func (h *HardState) marshal(dst []byte) ([]byte, error) {
-	if h.Term >= termsPerRecovery {
-		dst = append(dst, recoveredMark...)
-	}
-	if h.Term.isDrawn() {
+	if h.Term >= termsPerHistory {
 		dst = append(dst, recoveredMark...)
 	}
 	c := appending(dst, "HardState")
@@ -26,10 +22,7 @@ func (h *HardState) marshal(dst []byte) ([]byte, error) {
 
 // unmarshal reads what marshal wrote. It copies what it keeps.
 func (h *HardState) unmarshal(data []byte) error {
-	for range 2 {
-		data = bytes.TrimPrefix(data, []byte(recoveredMark))
-	}
-	c := reading(append([]byte(nil), data...), "HardState")
+	c := reading(append([]byte(nil), bytes.TrimPrefix(data, []byte(recoveredMark))...), "HardState")
 	h.fields(&c)
 	return c.done()
 }

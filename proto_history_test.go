@@ -1,27 +1,40 @@
 package raft
 
 import (
-	"math"
+	"math/rand/v2"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 )
 
-func TestSessionsOfVersion020KeepTheirNames(t *testing.T) {
-	for _, recoveries := range []Term{0, 1, 2, maxRecoveries} {
-		for _, elections := range []Term{0, 1, 1 << 20} {
-			require.Equal(t, 77+Index(recoveries)<<48, EntryID{77, recoveries<<32 + elections}.session())
+func TestSessionNameEndsWithItsIndex(t *testing.T) {
+	for _, history := range []Term{0, 1, 2, lastHistory} {
+		for _, elections := range []Term{0, 1, 1 << 31} {
+			require.Equal(t, 77+Index(history)<<48, EntryID{77, history<<32 + elections}.session())
 		}
 	}
 }
 
-func TestTermsAndSessionsRiseThroughAllHistories(t *testing.T) {
-	last := EntryID{1 << 40, 5}
-	for n := range uint64(maxRecoveries) {
-		first := EntryID{last.Index + 1, last.Term.nextHistory(n % 2 * math.MaxUint64)}
-		require.True(t, first.Term > last.Term && first.session() > last.session(), "%v follows %v", first, last)
-		last = EntryID{first.Index + 1, first.Term + firstTerms}
-		require.True(t, first.Term.isDrawn() && last.Term.isDrawn() && last.Term.recoveries() == Term(n+1), "%v to %v", first, last)
-		last.Term -= firstTerms / 2
+// docs/recovery.md states these numbers.
+func TestHistoriesInARow(t *testing.T) {
+	inARow := func(draw func(left Term) uint64) (n int) {
+		for last := (EntryID{1 << 40, 5}); last.Term.history() < lastHistory; n++ {
+			first := EntryID{last.Index + 1, last.Term.nextHistory(draw(lastHistory - last.Term.history()))}
+			require.True(t, first.Term > last.Term && first.session() > last.session(), "%v follows %v", first, last)
+			require.LessOrEqual(t, first.Term.history(), Term(lastHistory))
+			last = first
+		}
+		return n
 	}
+	require.GreaterOrEqual(t, inARow(func(left Term) uint64 { return uint64(max(1, left/8)-1) << 32 }), 75)
+	random := rand.New(rand.NewPCG(1, 2))
+	require.InDelta(t, 150, inARow(func(Term) uint64 { return random.Uint64() }), 15)
+}
+
+func TestFirstRecoveryDrawsFrom8191Histories(t *testing.T) {
+	histories := map[Term]bool{}
+	for random := range uint64(1 << 14) {
+		histories[Term(7).nextHistory(random<<32|1).history()] = true
+	}
+	require.Len(t, histories, 8191)
 }

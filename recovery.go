@@ -151,8 +151,8 @@ func (s Survivor) alone(member Member) (configuration, error) {
 		return configuration{}, fmt.Errorf("%w: %s is not a member of the cluster: the members in entry %d are %s", ErrInvalidChange, s.ID, s.ConfigurationIndex, configuration{members: s.Members})
 	case known.Role == Voter && others == 0 && !s.renounced && !s.diverged:
 		return configuration{}, fmt.Errorf("%w: %s is the only voter already, and needs no recovery", ErrInvalidChange, s.ID)
-	case s.Term.recoveries() >= maxRecoveries:
-		return configuration{}, fmt.Errorf("%w: %s is in term %d: no cluster can be recovered after term %d", ErrInvalidChange, s.ID, s.Term, Term(maxRecoveries*termsPerRecovery-1))
+	case s.Term.history() >= lastHistory:
+		return configuration{}, fmt.Errorf("%w: %s is in term %d: no cluster can be recovered after term %d", ErrInvalidChange, s.ID, s.Term, Term(lastHistory*termsPerHistory-1))
 	}
 	alone := Member{
 		ID: s.ID, Role: Voter, Address: cmp.Or(member.Address, known.Address),

@@ -134,7 +134,7 @@ func writeRestored(fs vfs.FS, source io.Reader, m backupMetadata, dir string, me
 		ID: member.ID, Term: m.Term.nextHistory(draw()), VotedFor: member.ID, VotedDisk: disk,
 		Incarnation: disk, Fingerprint: drawFingerprint(draw), Configurations: []ConfigurationEntry{settled},
 	}
-	if state.Term.recoveries() > maxRecoveries {
+	if state.Term.history() > lastHistory {
 		return fmt.Errorf("%w: a log in term %d cannot begin anew once more", ErrInvalidChange, m.Term)
 	}
 	storage, err := openDiskStorage(fs, dir, wal.Options{SegmentBytes: 64 << 10, Inline: true, Random: draw})

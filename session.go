@@ -65,9 +65,8 @@ func newSession(n *Node, id Index) *Session {
 	return &Session{node: n, id: id, next: 1, firstAwaited: 1, ended: map[uint64]struct{}{}, moved: make(chan struct{})}
 }
 
-// ID returns the name of the session. Names rise, and are never used again in the cluster. The name is
-// the index of the entry that opened the session, until the cluster is recovered or restored. From then on
-// it uses all 64 bits and has a random part, so it does not tell the index.
+// ID returns the name of the session: the index of the entry that opened it, plus a multiple of 2^48 that
+// rises at random with each [RecoverCluster] and [RestoreBackup]. It is never used again in the cluster.
 func (s *Session) ID() Index { return s.id }
 
 // SessionPlace is the place of a command in a session. It is for clients in other processes, which

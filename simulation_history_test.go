@@ -19,6 +19,13 @@ type simHistory struct {
 	visits []*simVisit
 }
 
+// draw returns the random numbers of the next recovery or restore. They never give two histories the same
+// number, which docs/recovery.md leaves to chance: sums of different powers of two differ.
+func (h *simHistory) draw(n *simNode) func() uint64 {
+	step := uint64(1) << ((5*len(h.kept) + n.settings.nodes) % 11)
+	return func() uint64 { return (step-1)<<32 | n.salts.Uint64()>>32 }
+}
+
 // simVisit is a session that a client has opened at the start of a history. The client returns in each later one.
 type simVisit struct {
 	opened EntryID
@@ -62,7 +69,7 @@ func (m simMachines) Ruin(i int) {
 		other.kill()
 	}
 	n.disk.Inject(nil)
-	switch _, err := recoverCluster(n.disk, "data", Member{ID: n.id}, n.salts.Uint64); {
+	switch _, err := recoverCluster(n.disk, "data", Member{ID: n.id}, n.history.draw(n)); {
 	case errors.Is(err, ErrInvalidChange) || errors.Is(err, ErrNoData):
 		m.world.Count("recoveries refused")
 		return
@@ -115,7 +122,7 @@ func (s *simulation) restore(n *simNode, backup []byte) {
 	}
 	n.empty()
 	n.employed, n.retired, n.lost = true, false, false
-	if err := restoreBackup(n.disk, bytes.NewReader(backup), "data", Member{ID: n.id, Address: n.address}, n.salts.Uint64); err != nil {
+	if err := restoreBackup(n.disk, bytes.NewReader(backup), "data", Member{ID: n.id, Address: n.address}, s.history.draw(n)); err != nil {
 		s.judge.Accuse("recovery", "a backup cannot be restored on %s: %v", n.id, err)
 		return
 	}

@@ -164,6 +164,7 @@ type nodeStatus struct {
 	ID       raft.NodeID            `json:"id"`
 	Role     string                 `json:"role"`
 	Leader   raft.NodeID            `json:"leader"`
+	Term     raft.Term              `json:"term"`
 	Applied  raft.Index             `json:"applied_index"`
 	First    raft.Index             `json:"first_index"`
 	Last     raft.Index             `json:"last_index"`

@@ -115,10 +115,7 @@ func (a *api) openSession(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	id := session.ID()
-	index := id
-	if id >= 1<<48 { // after a recovery or a restore the id is no index
-		index = a.node.Status().CommitIndex
-	}
+	index := id % (1 << 48) // above it is the number of the cluster's history
 	writeValue(w, http.StatusOK, index, strconv.AppendUint(nil, uint64(id), 10))
 }
 

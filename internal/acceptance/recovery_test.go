@@ -294,8 +294,8 @@ func TestRecoveriesInARow(t *testing.T) {
 			c.start(a)
 			c.leaderOf(a)
 			s := c.session(a)
-			require.Equal(t, round+1, s.ID()>>48)
-			require.Equal(t, c.status(a).LastIndex, s.ID()-raft.Index(c.status(a).Term)<<16)
+			require.Greater(t, s.ID()>>48, round)
+			require.LessOrEqual(t, s.ID()%(1<<48), c.status(a).LastIndex)
 			for other := range sessions {
 				require.NotEqual(t, other.ID(), s.ID())
 			}
