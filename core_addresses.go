@@ -1,6 +1,7 @@
 package raft
 
 import (
+	"cmp"
 	"errors"
 	"maps"
 	"slices"
@@ -111,8 +112,25 @@ func (d *driver) meetLeader(r *VoteResponse) {
 // noteCaller records a leader that calls an empty node by its lost disk. The node asks that leader
 // to add it, because Config.Peers may name no other member.
 func (d *driver) noteCaller(beat *Heartbeat) {
-	if a := &d.addresses; d.core.isNew() && len(a.configured) > 0 {
+	switch a := &d.addresses; {
+	case d.core.configuration.index > 0 || len(a.configured) == 0:
+	case a.configured[beat.From] != "":
+		a.hear(beat.From, beat.LeaderAddress)
+	case d.core.isNew() || beat.Fingerprint == d.core.settings.fingerprint:
 		a.newLeader, a.changed = Member{ID: beat.From, Address: beat.LeaderAddress}, true
+	}
+}
+
+// joinAsked: a request to be taken in has ended. err is not nil if the peer has not answered it.
+type joinAsked struct {
+	peer NodeID
+	err  error
+}
+
+// handleJoinAsked lets a node without a log try another address. Others learn that from their votes.
+func (d *driver) handleJoinAsked(e joinAsked) {
+	if d.core.configuration.index == 0 {
+		d.addresses.answered(e.peer, e.err, 1)
 	}
 }
 
@@ -162,7 +180,9 @@ func (d *driver) updateAddresses() map[NodeID]string {
 		book[a.newLeader.ID] = a.newLeader.Address
 	}
 	if c.configuration.index == 0 || c.settings.join { // it may ask them to be taken in
-		maps.Copy(book, a.configured)
+		for id := range a.configured {
+			book[id] = a.pick(id, cmp.Or(d.settings.ticketed[id], a.configured[id]))
+		}
 	}
 	for _, m := range c.configuration.members {
 		if before := a.logged[m.ID]; before != "" && before != m.Address {

@@ -66,9 +66,10 @@ type driverSettings struct {
 	trailingEntries   int
 	durableMachine    bool // the state machine is a DurableStateMachine
 	peers             map[NodeID]string
-	returnsAs         MemberRole // if not 0, the disk replaces a damaged one, so the state machine may be ahead of the log
-	asksToVote        bool       // the node asks to become a voter
-	statesAddress     bool       // its own address is one that others can use
+	ticketed          map[NodeID]string // the addresses in the ticket of a repair
+	returnsAs         MemberRole        // if not 0, the disk replaces a damaged one, so the state machine may be ahead of the log
+	asksToVote        bool              // the node asks to become a voter
+	statesAddress     bool              // its own address is one that others can use
 	removeDeadAfter   time.Duration
 
 	checksums        checksumSource
@@ -358,6 +359,8 @@ func (d *driver) admit(now time.Duration, event any) {
 		d.handleIntentWaitCancelled(e)
 	case scrubbed:
 		d.damage = e.damage
+	case joinAsked:
+		d.handleJoinAsked(e)
 	case repairAsked:
 		d.asksForRepair = e.isUnderWay
 	case transferWanted:

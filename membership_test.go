@@ -507,7 +507,7 @@ func TestM11NewcomerWhoseDiskHangs(t *testing.T) {
 		last = r.awaitVoter("a", "d")
 	}
 	require.ErrorIs(t, last.err, ErrChangeInProgress)
-	r.pass(99 * wait)
+	r.pass(97 * wait)
 	require.False(t, first.ended)
 	require.Less(t, r.now-r.core("a").peer("d").contact, wait, "it answers")
 	r.pass(9 * wait)

@@ -101,6 +101,7 @@ func (p *joining) hear(m *moment) action {
 	p.asked = ""
 	var said joinAnswer
 	_, err := m.answer(peer)
+	m.tell(joinAsked{peer, m.last.err})
 	if r := m.last.response; r != nil {
 		said = decodeJoinAnswer(r.Payload)
 		if said.disk > 0 {

@@ -28,7 +28,11 @@ func TestHistoriesInARow(t *testing.T) {
 	}
 	require.GreaterOrEqual(t, inARow(func(left Term) uint64 { return uint64(max(1, left/8)-1) << 32 }), 75)
 	random := rand.New(rand.NewPCG(1, 2))
-	require.InDelta(t, 150, inARow(func(Term) uint64 { return random.Uint64() }), 15)
+	sum := 0
+	for range 100 {
+		sum += inARow(func(Term) uint64 { return random.Uint64() })
+	}
+	require.InDelta(t, 140, sum/100, 5)
 }
 
 func TestFirstRecoveryDrawsFrom8191Histories(t *testing.T) {

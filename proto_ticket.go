@@ -39,14 +39,14 @@ func decodeTicket(data []byte, id NodeID) (*ticket, error) {
 	return t, nil
 }
 
-// peersOf returns where a returning member may find the others: as the ticket says, or as it is
-// configured. The member itself is left out, so that it founds no cluster.
+// peersOf returns where a returning member may find the others: as it is configured, or else as the ticket
+// says. The member itself is left out, so that it founds no cluster.
 func (t *ticket) peersOf(id NodeID, configured map[NodeID]string) map[NodeID]string {
 	peers := map[NodeID]string{}
-	maps.Copy(peers, configured)
 	for _, m := range t.members {
 		peers[m.ID] = m.Address
 	}
+	maps.Copy(peers, configured)
 	delete(peers, id)
 	return peers
 }

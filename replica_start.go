@@ -72,7 +72,7 @@ func (s replicaSettings) after(returning *ticket) replicaSettings {
 	if returning != nil {
 		s.core.join, s.core.asksToJoin, s.core.founding = true, true, returning.founding
 		s.driver.returnsAs = returning.seat(s.core.id).Role
-		s.driver.peers = returning.peersOf(s.core.id, s.driver.peers)
+		s.driver.peers, s.driver.ticketed = returning.peersOf(s.core.id, s.driver.peers), returning.peersOf(s.core.id, nil)
 	}
 	return s
 }

@@ -35,6 +35,8 @@ type simulation struct {
 	trace     *sim.Trace  // nil: nobody will look
 	twin      *simulation // another cluster of the same template; nil: there is none
 
+	toldAddresses bool // see [simulation.tellAddresses]
+
 	divergence simDivergence
 	history    simHistory
 
@@ -304,6 +306,9 @@ func (s *simulation) goOn(stop func() bool) (fresh string, err error) {
 	if s.settings.alike && s.committed() <= foundingIndex {
 		try(30 * simElectionTimeout) // a lost request to found takes ten
 	}
+	if slices.ContainsFunc(s.nodes, (*simNode).isDamaged) {
+		try(25 * simElectionTimeout) // a leader with the only copy tries ten times to hand over
+	}
 	try(10 * simElectionTimeout)
 	if !done() && s.tellAddresses() {
 		try(10 * simElectionTimeout)
@@ -546,6 +551,7 @@ func (s *simulation) tellAddresses() bool {
 		return false
 	}
 	s.world.Count("clusters that were started again with new addresses")
+	s.toldAddresses = true
 	for _, n := range s.nodes {
 		if n.replica != nil && !n.keptAway {
 			n.kill()

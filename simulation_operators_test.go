@@ -265,8 +265,11 @@ func (o simOperator) add(kind ForwardKind, name string) {
 		o.world.Count("nodes that were added before they ran")
 	}
 	for _, id := range ids {
+		if o.leader.driver == nil { // it was the newcomer
+			return
+		}
 		m := o.as(id, Voter)
-		if n := o.someone(o.settings.forwards); o.leader.driver != nil && (kind == ForwardAddLearner || !o.nodes[n.numberOf(id)].isDamaged()) {
+		if n := o.someone(o.settings.forwards); kind == ForwardAddLearner || !o.nodes[n.numberOf(id)].isDamaged() {
 			call := &calling{kind: kind, call: callAbout(m)}
 			if o.random.IntN(4) == 0 {
 				call.deadline = n.clock.Now() + n.takes(simPatience)

@@ -309,6 +309,10 @@ func (s *simulation) loseFounders(stop func() bool) {
 
 // judgeFounding is called when a node begins a cluster.
 func (n *simNode) judgeFounding() {
+	if n.lost && len(n.members.named[n.id]) == 0 { // the disk that it has lost never counted
+		n.lost = false
+		n.judge.SetAside(n.number, false)
+	}
 	if n.members.hasMet[n] {
 		n.judge.Accuse("a node that has met its cluster founds no other", "%s does", n.id)
 	}

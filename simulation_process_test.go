@@ -60,7 +60,7 @@ func (n *simNode) replicaSettings() replicaSettings {
 	}
 	if n.settings.alike {
 		s.core.asksToJoin, s.driver.asksToVote, s.procedures.peers = true, true, n.simulation.peers
-		maps.DeleteFunc(s.driver.peers, func(id NodeID, _ string) bool { return n.simulation.peers[id] == "" })
+		maps.DeleteFunc(s.driver.peers, func(id NodeID, _ string) bool { return n.simulation.peers[id] == "" && !n.toldAddresses })
 	}
 	return s
 }

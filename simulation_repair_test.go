@@ -200,7 +200,8 @@ func (s *simulation) mayBeRepaired(damaged *simNode) bool {
 func (s *simulation) watchHopelessRot() {
 	for _, n := range s.nodes {
 		isNameless := n.refusal != nil && strings.Contains(n.refusal.Error(), "its state machine")
-		if n.damage != nil && n.driver == nil && s.mayBelong(n) && (isNameless || n.isSilenced() && !s.mayBeRepaired(n)) {
+		isNeeded := s.mayBelong(n) || s.committed() <= foundingIndex // a founding needs all of Peers
+		if n.damage != nil && n.driver == nil && isNeeded && (isNameless || n.isSilenced() && !s.mayBeRepaired(n)) {
 			if n.kill(); n.hasFlip() {
 				n.toggle()
 				n.damage, n.refusal = nil, nil
