@@ -83,10 +83,11 @@ func (p *offering) step(m *moment) action {
 	}
 }
 
-// handOver chooses another voter at each attempt, because that one may be damaged too.
+// handOver chooses another voter at each attempt, because that one may be damaged too. Even the only other
+// voter takes over if there is a third member, whose repair may need a leader with a good copy.
 func (p *offering) handOver(m *moment) action {
 	others := without(m.configuration.incoming, m.self.ID)
-	if len(others) < 2 {
+	if len(others) == 0 || len(m.configuration.members) < 3 {
 		return p.pause(m, errors.New("the other voters are no majority"))
 	}
 	p.state = offeringHandsOver

@@ -303,11 +303,11 @@ func (s *simulation) goOn(stop func() bool) (fresh string, err error) {
 			s.world.RunUntil(s.world.Now()+simElectionTimeout/10, stop)
 		}
 	}
-	if s.settings.alike && s.committed() <= foundingIndex {
-		try(30 * simElectionTimeout) // a lost request to found takes ten
+	if s.settings.alike && (s.committed() <= foundingIndex || !s.isFounded()) {
+		try(time.Duration(s.settings.nodes+1) * 11 * simElectionTimeout) // a founder waits ten for each node that is silent
 	}
 	if slices.ContainsFunc(s.nodes, (*simNode).isDamaged) {
-		try(25 * simElectionTimeout) // a leader with the only copy tries ten times to hand over
+		try(12 * (postponeTimeouts + 1) * simElectionTimeout) // a leader with the only copy tries ten times to hand over
 	}
 	try(10 * simElectionTimeout)
 	if !done() && s.tellAddresses() {
@@ -324,6 +324,9 @@ func (s *simulation) becomeEqual(fresh string, someAreAway bool, stop func() boo
 	const bytesPerEntry = 200 // at most, with the configurations of many members
 	began, patience := s.world.Now(), 20*simElectionTimeout
 	patience += time.Duration(s.committed()) * bytesPerEntry * time.Second / time.Duration(s.settings.snapshotRate)
+	if leader := s.leader(); leader != nil && leader.driver.compaction.lastError != "" {
+		patience += retrySnapshot
+	}
 	if someAreAway {
 		patience *= 3 // whom they follow may have bad links only
 	}

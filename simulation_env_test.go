@@ -133,6 +133,7 @@ func (e simEnv) call(_ context.Context, a askPeer, done func(*ForwardResponse, e
 	if a.address != "" {
 		n.book = map[NodeID]string{peer: a.address}
 	}
+	a.timeout = min(a.timeout, 60*simElectionTimeout) // a connection that loses a message breaks in the end
 	to := n.find(peer)
 	arrival := func(b []byte, respond responder) any {
 		request := decoded[ForwardRequest](b)
