@@ -104,9 +104,10 @@ func (n *Node) RemoveMember(ctx context.Context, id NodeID) error {
 //
 // expected is the index of the configuration that the changes are based on, as Status shows it, or
 // 0 for any. If another one is in force, the error is a [*ConfigurationMismatchError].
-// [ErrChangeInProgress] means that another change or a repair is under way. [ErrMemberExists],
-// [ErrUnknownMember] and [ErrInvalidChange] mean that these changes are wrong, and
-// [*NotLeaderError] that another node leads. After all of these errors nothing has changed.
+// [ErrChangeInProgress] means that another change is under way, or the repair of a member that is to
+// be promoted. [ErrMemberExists], [ErrUnknownMember] and [ErrInvalidChange] mean that these changes
+// are wrong, and [*NotLeaderError] that another node leads. After all of these errors nothing has
+// changed.
 //
 // The error is an [*OutcomeUnknownError] if ctx ends or leadership is lost while the change is
 // under way. Status then shows what became of it.

@@ -120,24 +120,29 @@ type Config struct {
 
 	// Join makes the node join an existing cluster. It starts empty and waits until a leader adds
 	// it. With Peers, which are some members of the cluster, it asks them to be taken in as a voter,
-	// until it is one: see Admit. So it also returns by itself if it has lost its disk. If Peers
-	// include the node itself, it founds a cluster with them once all of them run and none knows one.
-	// So all members may have the same Peers and Join. While the node is a member, Join has no effect. Run returns ErrRemoved once
-	// a leader reports that the node was removed. Started again with Join, the node waits to be
-	// added again. Without Join, Run returns ErrRemoved on every later start.
+	// unless it was demoted: see Admit. So it also returns by itself if it has lost its disk.
+	//
+	// If Peers include the node itself, it founds a cluster with them once all of them run and none
+	// knows one. So all members may have the same Peers and Join. It founds none once it has met a
+	// cluster with members outside its Peers.
+	//
+	// Run returns ErrRemoved once a leader reports that the node was removed. Started again with Join,
+	// the node waits or asks to be added again. Without Join, Run returns ErrRemoved on every later start.
 	Join bool
 
 	// Admit decides on the leader whether a node that asks may join, or come back with another
 	// disk. An error says why not, and the node goes on asking. If Admit is nil nobody is taken in who
-	// asks. The leader adds the node as [Node.EnsureMember] does. Set it on every member, because each
-	// may lead. It may be called from several goroutines at once.
+	// asks, except a founder that the cluster has never heard from. The leader adds the node as
+	// [Node.EnsureMember] does. Once the consent is in the log, later leaders do not ask again. Set Admit
+	// on every member, because each may lead. It may be called from several goroutines at once.
 	Admit func(ctx context.Context, request JoinRequest) error
 
 	// RemoveDeadAfter makes a leader remove members that have not answered it for so long, and for at least
 	// an election timeout. 0 means never. A voter leaves only together with the promotion of a member that
 	// is meant to vote and has caught up, so the number of voters never falls. While a voter is silent,
-	// such a promotion waits for its answer or for this time. Learners that have never run are exempt.
-	// The leader's setting applies, and silence counts from its election at the earliest.
+	// such a promotion waits for its answer or for this time. A learner that was added before it ran is
+	// exempt until it has answered. The leader's setting applies, and silence counts from its election at
+	// the earliest.
 	RemoveDeadAfter time.Duration
 
 	// Priority and Metadata are those of this node as a [Member]. If they are set and the log has others,
@@ -162,8 +167,9 @@ type Config struct {
 
 	// Repair makes a node that finds its log or its newest snapshot damaged return with a new disk,
 	// without a restart. It first asks the leader, which agrees if Admit does, if a majority works
-	// without the node, and if its own files are good. Only then the node moves its files to
-	// DataDir/damaged. Otherwise it does what it does without Repair. It needs DataDir, not Storage.
+	// without the node, and if its own files and state are good. Only then does the node move its files
+	// to DataDir/damaged. A voter is a learner from that consent until it has caught up. Without consent
+	// the node does what it does without Repair. It needs DataDir, not Storage.
 	Repair bool
 
 	// ScrubInterval is the pause before each pass that reads and checks the log and the snapshots in

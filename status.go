@@ -126,8 +126,8 @@ type Comparison struct {
 
 	// Differing are the members whose state is not that of a majority of the voters. A member stays
 	// among them until it agrees with a majority, changes its ApplicationVersion or is removed. A node
-	// keeps the finding about itself across restarts. Until the next comparison only Index and Differing
-	// are set then.
+	// keeps the finding about itself across restarts. After a restart only Index and Differing are set,
+	// until the next comparison.
 	Differing []NodeID `json:"differing,omitempty"`
 
 	// Split says that the states of other members differ and no majority agrees, so that none can be named.
