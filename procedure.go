@@ -20,6 +20,7 @@ type procedureSettings struct {
 	peers             map[NodeID]string
 	join              bool
 	forwardsAll       bool
+	hasAdmit          bool
 	heartbeatInterval time.Duration
 	electionTimeout   time.Duration
 

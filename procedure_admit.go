@@ -106,7 +106,9 @@ func (p *admitting) decide(m *moment) action {
 		p.state = admittingEnsures
 		p.rest = &oneAction{begin: func(*moment) action { return awaitIntent(intentAwaited{id: s.ID, role: s.meant().Role}) }}
 		return p.goOn(m)
-	case isGranted && j.isReturning && s.intent.stage == stageExcused, isAt && s.disk == anyFounder: // no disk of that founder has ever counted
+	case isGranted && j.isReturning && s.intent.stage == stageExcused:
+		return p.ensure(m)
+	case isAt && s.disk == anyFounder && !m.hasAdmit: // no disk of that founder has ever counted, and any could by founding
 		return p.ensure(m)
 	}
 	ask := JoinRequest{Member: j.member, NewDisk: isNewDisk}

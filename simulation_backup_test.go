@@ -22,6 +22,7 @@ func (m simMachines) Backup(i int) {
 	if n.driver == nil {
 		return
 	}
+	n.checkCopy()
 	r, applied, restores := n.replica, n.driver.applied, n.restores
 	job := &backupJob{begun: make(chan SnapshotMetadata, 1), state: backup.NewSpool(maxSpoolBytes, nil)}
 	check := func() {

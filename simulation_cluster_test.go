@@ -86,6 +86,7 @@ type simSettings struct {
 	onlyMembers     bool // Admit refuses strangers
 	labels          bool // some nodes have Config.Metadata
 	disturbs        bool // see [simNode.disturbSteps]
+	drills          bool // see [simulation.drill]
 	removeDeadAfter time.Duration
 }
 
@@ -133,6 +134,10 @@ func drawSettings(random *rand.Rand) simSettings {
 	if isPlain && random.IntN(5) == 0 {
 		settings.removeDeadAfter = time.Duration(1+random.IntN(4)) * simElectionTimeout
 	}
+	if settings.drills = isPlain && settings.nodes >= 3 && random.IntN(12) == 0; settings.drills {
+		settings.repairs, settings.disturbs, settings.alike = true, true, random.IntN(2) == 0
+		settings.clients, settings.thinks, settings.faulty = 1, 300*time.Millisecond, simDrillTime
+	}
 	return settings
 }
 
@@ -142,8 +147,11 @@ func newSimulation(seed uint64, plan sim.Plan) *simulation {
 	w := sim.NewWorld(seed)
 	s := newSimCluster(w, "", drawSettings(w.Random("settings")))
 	s.seed, s.plan = seed, plan
-	if plan == nil {
-		s.plan = sim.DrawPlan(w.Random("plan"), len(s.nodes), s.settings.faulty)
+	if until := s.settings.faulty; plan == nil {
+		if s.settings.drills {
+			until = simDrillPlan
+		}
+		s.plan = sim.DrawPlan(w.Random("plan"), len(s.nodes), until)
 	}
 	if s.settings.twins {
 		s.addTwin()
@@ -231,6 +239,9 @@ func (s *simulation) begin() {
 	s.refuseSoon()
 	if s.settings.turnover {
 		s.replaceMembers()
+	}
+	if s.settings.drills {
+		s.drill(s.world.Random("drills"))
 	}
 	s.world.Inflict(s.plan, s.network, simMachines{s})
 }
@@ -542,10 +553,12 @@ func (s *simulation) isFounded() bool {
 
 func (n *simNode) move() {
 	delete(n.places, n.address)
+	n.address = n.nextAddress()
 	n.moves++
-	n.address = fmt.Sprintf("%s.example:%d", n.id, 1+n.moves)
 	n.places[n.address], n.directory[n.id] = n, n.address
 }
+
+func (n *simNode) nextAddress() string { return fmt.Sprintf("%s.example:%d", n.id, 2+n.moves) }
 
 // tellAddresses has an operator start the members again with Peers that say where all are now,
 // if some have moved. It takes that if nobody is left whom both they and the others know.

@@ -17,6 +17,7 @@ const simSpares = 3
 // simMembers is what a simulation knows of its members.
 type simMembers struct {
 	settled      Index               // the latest configuration that was seen committed
+	committed    configuration       // that one
 	added        map[NodeID]Index    // the configuration that added a member last
 	changes      []*simCall          // that may change which disks are needed
 	unknownUntil time.Duration       // a forwarded one may still arrive
@@ -90,7 +91,9 @@ func (n *simNode) settled(c *core) {
 		if one.index > c.commitIndex {
 			break
 		}
-		n.members.settled = max(n.members.settled, one.index)
+		if one.index >= n.members.settled {
+			n.members.settled, n.members.committed = one.index, one
+		}
 		n.judgeOrders(one)
 		for _, other := range n.nodes {
 			if _, member := one.member(other.id); other.lost && (!member || one.disk(other.id) == awaitedDisk) && one.index > other.lostAt {
@@ -305,21 +308,23 @@ func (n *simNode) forgetDisk() {
 	n.world.Note(sim.Line{Kind: "lose disk", Node: n.number, Peer: -1})
 }
 
+// mayLose reports whether a member may lose its disk now, without that being the end of the cluster.
+func (s *simulation) mayLose(n *simNode, joins bool) bool {
+	isVital := slices.ContainsFunc(s.possible(), func(one configuration) bool {
+		return !s.isAgreed(one, func(other *simNode) bool { return other != n && !other.isUnsound() })
+	})
+	maySwap := s.settings.removeDeadAfter > 0 && len(s.possible()) > len(s.inForce()) // which may remove any voter
+	return !s.over && n.employed && !n.retired && !n.lost && s.mayBelong(n) && !isVital && !maySwap && !s.changing() && s.mayForget(n, joins)
+}
+
 // Wipe has a member lose its disk. It comes back to wait for a leader, or as the
 // founding member that it once was.
 func (m simMachines) Wipe(i int, seed uint64) {
 	n := m.node(i)
-	enough := func(one configuration) bool {
-		return m.isAgreed(one, func(other *simNode) bool { return other != n && !other.isUnsound() })
-	}
 	isMisled := m.twin != nil && m.twin.places[n.address] == n // the other cluster would take in a founder without entries
 	isOver := len(m.members.recovered) > 0                     // since a recovery Peers found another cluster
 	joins := seed%2 == 1 || i >= m.settings.nodes || isMisled || isOver || m.settings.alike
-	isVital := slices.ContainsFunc(m.possible(), func(one configuration) bool { return !enough(one) })
-	if m.settings.removeDeadAfter > 0 && len(m.possible()) > len(m.inForce()) { // a swap may remove any voter
-		isVital = true
-	}
-	if m.over || !n.employed || n.retired || n.lost || !m.mayBelong(n) || isVital || m.changing() || !m.mayForget(n, joins) {
+	if !m.mayLose(n, joins) {
 		m.world.Count("disks that were not lost")
 		return
 	}

@@ -48,13 +48,14 @@ func (n *simNode) carryOut(p procedure, patience time.Duration, done func(Result
 
 // awaitCalls requires that every call ends. A member that answers and receives nothing takes longest.
 func (s *simulation) awaitCalls(stop func() bool) error {
+	calls := slices.Clone(s.calls) // a node that is kept away makes new ones for ever
 	for began := s.world.Now(); !stop(); s.world.RunUntil(s.world.Now()+simElectionTimeout, stop) {
-		i := slices.IndexFunc(s.calls, func(c *simCall) bool { return !c.ended && !c.isLost() })
+		i := slices.IndexFunc(calls, func(c *simCall) bool { return !c.ended && !c.isLost() })
 		if i < 0 {
 			break
 		}
 		if s.world.Now() > began+120*simElectionTimeout {
-			return fmt.Errorf("every call ends: %s on %s does not: %s", s.calls[i].what, s.calls[i].node.id, s)
+			return fmt.Errorf("every call ends: %s on %s does not: %s", calls[i].what, calls[i].node.id, s)
 		}
 	}
 	return nil
@@ -245,11 +246,12 @@ func (n *simNode) disturbSteps() bool {
 			continue
 		}
 		n.stepsSeen[t] = t.serial
-		step := stepOf(t.procedure)
-		if n.stepCounts[step]++; step == "" || n.random.IntN(2+2*n.stepCounts[step]*n.stepCounts[step]) > 0 { // frequent steps get no more than rare ones
+		step, leader := stepOf(t.procedure), n.leader()
+		kind := fmt.Sprint(step, leader == nil)
+		if n.stepCounts[kind]++; step == "" || n.random.IntN(1+n.stepCounts[kind]*n.stepCounts[kind]) > 0 { // frequent steps get no more than rare ones
 			continue
 		}
-		if leader := n.leader(); leader != nil && n.random.IntN(2) == 0 {
+		if leader != nil && n.random.IntN(2) == 0 {
 			n.world.Count(simChangeAt + step)
 			n.unseat(leader)
 			return n.replica == nil

@@ -49,7 +49,7 @@ func (n *simNode) replicaSettings() replicaSettings {
 			statesAddress: true, removeDeadAfter: n.settings.removeDeadAfter,
 		},
 		procedures: procedureSettings{
-			self: Member{ID: n.id, Address: n.address}, join: n.joins, forwardsAll: n.settings.forwards,
+			self: Member{ID: n.id, Address: n.address}, join: n.joins, forwardsAll: n.settings.forwards, hasAdmit: true,
 			heartbeatInterval: simHeartbeat, electionTimeout: simElectionTimeout, checkAddress: checkSimAddress,
 		},
 		admit:    n.admit,

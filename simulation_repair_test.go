@@ -143,11 +143,8 @@ func (n *simNode) leaveDamagedDisk(cause error) {
 }
 
 func (n *simNode) judgeRelease(what string) {
-	disk := n.durable.Incarnation
-	for _, one := range n.inForce() {
-		if one.isVoter(n.id) && one.origins[n.id].disk == disk && one.index <= n.committed() && one.index >= n.members.settled {
-			n.judge.Accuse("repair never costs a working majority", "%s %s, and is a voter in entry %d: %v", n.id, what, one.index, one)
-		}
+	if one := n.members.committed; one.isVoter(n.id) && one.origins[n.id].disk == n.durable.Incarnation {
+		n.judge.Accuse("repair never costs a working majority", "%s %s, and is a voter in entry %d: %v", n.id, what, one.index, one)
 	}
 }
 
@@ -171,6 +168,9 @@ func (n *simNode) noteSetAside() {
 	joins := n.joins
 	n.forgetDisk()
 	n.joins = joins
+	if n.settings.drills && !n.over {
+		n.hinderReturn()
+	}
 }
 
 // isSilenced reports whether damage keeps a node from working, without any leader's doing.

@@ -76,6 +76,12 @@ func TestSimulation(t *testing.T) {
 				require.Positive(t, total.counts[kind], "no life had %q", kind)
 			}
 		}
+		for _, step := range simSteps() {
+			if lives >= 3000 {
+				assert.Positive(t, total.counts[simCrashAt+step], "no life had %q", simCrashAt+step)
+				assert.Positive(t, total.counts[simChangeAt+step], "no life had %q", simChangeAt+step)
+			}
+		}
 		for kind := range sim.FaultKinds {
 			require.Positive(t, total.counts[kind.String()], "no life had the fault %v", kind)
 		}

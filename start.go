@@ -35,7 +35,7 @@ func (c *Config) replicaSettings(machine machineFuncs, hasStreams bool) replicaS
 		},
 		procedures: procedureSettings{
 			self:    Member{ID: c.ID, Address: c.Address, Priority: c.Priority, Metadata: c.Metadata},
-			cluster: c.Cluster, peers: c.Peers, join: c.Join, forwardsAll: c.ForwardAll,
+			cluster: c.Cluster, peers: c.Peers, join: c.Join, forwardsAll: c.ForwardAll, hasAdmit: c.Admit != nil,
 			heartbeatInterval: c.HeartbeatInterval, electionTimeout: c.ElectionTimeout,
 			checkAddress: func(string, []string) error { return nil },
 		},
