@@ -1,0 +1,67 @@
+package raft_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+)
+
+// Calls and repairs at moments in which a single check keeps them from doing harm.
+
+// The caller would wait for ever, so it is the call to the leader that times out.
+func TestForwardedCommandWhoseCallTimesOut(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startCluster(t, 3, clusterOptions{configure: forwarding})
+		c.lead("a")
+		c.network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
+			_, isAnswer := message.(*raft.ForwardResponse)
+			return raft.Verdict{Drop: isAnswer}
+		})
+		_, err := c.node("b").Propose(t.Context(), []byte("arrived"))
+		requireUnknown(t, err)
+		c.network.Intercept(nil)
+		c.settled("arrived")
+	})
+}
+
+// leaveForRepair damages a follower, and waits until it has left its disk with the leader's consent.
+func (c *cluster) leaveForRepair(id raft.NodeID) {
+	c.t.Helper()
+	c.rot(id, logFiles, "command 7")
+	c.eventually(time.Minute, string(id)+" to fall silent", func() bool { return c.status(id).Leader == "" })
+}
+
+// A member that gives its disk up has just answered, and never does so again.
+func TestChangeDoesNotCountOnARepairingMember(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		options := repairing(t)
+		options.ended = dismissed
+		c := startFilled(t, 3, options)
+		c.leaveForRepair("c")
+		c.network.Isolate("c")
+		require.NoError(t, c.node("a").RemoveMember(within(t), "b"))
+		c.awaitEnd("b")
+		c.propose("a", "without c")
+	})
+}
+
+// The leader could work as the only voter, but its disk would then have the only copy.
+func TestRepairWaitsForTheRepairOfAnother(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startFilled(t, 3, repairing(t))
+		c.leaveForRepair("c")
+		c.kill("c")
+		c.rot("b", logFiles, "command 7")
+		time.Sleep(20 * time.Second)
+		require.Contains(t, c.status("b").Reason, "without b no majority")
+		require.Zero(t, c.status("b").Repairs)
+		c.start("c")
+		c.repaired(c.applied("a"), "b", "c")
+	})
+}
