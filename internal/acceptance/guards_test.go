@@ -1,6 +1,7 @@
 package raft_test
 
 import (
+	"errors"
 	"testing"
 	"time"
 
@@ -63,5 +64,39 @@ func TestRepairWaitsForTheRepairOfAnother(t *testing.T) {
 		require.Zero(t, c.status("b").Repairs)
 		c.start("c")
 		c.repaired(c.applied("a"), "b", "c")
+	})
+}
+
+// Admit agrees to a second process under the id of a follower, and the first one still answers.
+func TestFollowerThatAnswersKeepsItsSeat(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		m := newMovingCluster(t)
+		a, _, c := m.startOpen("")
+		before := a.Status().ConfigurationIndex
+		impostor := m.startEmpty("c", "c:2", map[raft.NodeID]string{"a": "a:1"})
+		time.Sleep(time.Minute)
+		require.Contains(t, impostor.Status().Reason, "still answers")
+		require.Equal(t, before, a.Status().ConfigurationIndex)
+		require.NoError(t, c.Err())
+	})
+}
+
+// An operator adds a wiped voter as a learner, so the log has no intent that it votes. While it catches
+// up, it reads configurations in which it is a voter with the disk that it has lost.
+func TestWipedVoterThatIsAddedAsALearnerGoesOnAsking(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		d := &doorman{refuse: errors.New("not yet")}
+		c := startWithLog(t, d)
+		c.wipe("c")
+		require.NoError(t, c.node("a").RemoveMember(t.Context(), "c"))
+		require.NoError(t, c.node("a").AddLearner(t.Context(), newMember("c")))
+		time.Sleep(time.Minute)
+		require.Contains(t, c.roles("a"), "c:learner")
+		d.mu.Lock()
+		d.refuse = nil
+		d.mu.Unlock()
+		c.healed("abc")
 	})
 }
