@@ -76,8 +76,8 @@ func (d *driver) observe(now time.Duration, o observation) (isKnown bool, err er
 }
 
 // isDispensable reports whether a majority without a member has the log, and has answered heartbeats that
-// left after the observation began. Voters whose disks are being replaced count against that majority, so
-// repairs never shrink it.
+// left after the observation began. Members that are learners only for a repair count against that
+// majority. Vacancies do not: one may never be filled.
 func (c *core) isDispensable(o observation) bool {
 	last := max(o.last, c.configuration.index) // a crash must not bring back voters that need the member
 	votes, staying := 0, 0

@@ -81,12 +81,12 @@ type simSettings struct {
 	singly   bool // most state machines have no ApplyBatch
 	verifies bool // drivers check their invariants after every step
 
-	repairs         bool // Config.Repair
-	alike           bool // all nodes have Join and the same Peers
-	onlyMembers     bool // Admit refuses strangers
-	labels          bool // some nodes have Config.Metadata
-	disturbs        bool // see [simNode.disturbSteps]
-	drills          bool // see [simulation.drill]
+	repairs         bool   // Config.Repair
+	alike           bool   // all nodes have Join and the same Peers
+	onlyMembers     bool   // Admit refuses strangers
+	labels          bool   // some nodes have Config.Metadata
+	disturbs        bool   // see [simNode.disturbSteps]
+	drill           string // see [simulation.drill]
 	removeDeadAfter time.Duration
 }
 
@@ -134,9 +134,8 @@ func drawSettings(random *rand.Rand) simSettings {
 	if isPlain && random.IntN(5) == 0 {
 		settings.removeDeadAfter = time.Duration(1+random.IntN(4)) * simElectionTimeout
 	}
-	if settings.drills = isPlain && settings.nodes >= 3 && random.IntN(12) == 0; settings.drills {
-		settings.repairs, settings.disturbs, settings.alike = true, true, random.IntN(2) == 0
-		settings.clients, settings.thinks, settings.faulty = 1, 300*time.Millisecond, simDrillTime
+	if steps := simSteps(); isPlain && settings.nodes >= 3 && random.IntN(8) == 0 {
+		return settings.drillAt(steps[random.IntN(len(steps))], random)
 	}
 	return settings
 }
@@ -147,11 +146,8 @@ func newSimulation(seed uint64, plan sim.Plan) *simulation {
 	w := sim.NewWorld(seed)
 	s := newSimCluster(w, "", drawSettings(w.Random("settings")))
 	s.seed, s.plan = seed, plan
-	if until := s.settings.faulty; plan == nil {
-		if s.settings.drills {
-			until = simDrillPlan
-		}
-		s.plan = sim.DrawPlan(w.Random("plan"), len(s.nodes), until)
+	if plan == nil && s.settings.drill == "" {
+		s.plan = sim.DrawPlan(w.Random("plan"), len(s.nodes), s.settings.faulty)
 	}
 	if s.settings.twins {
 		s.addTwin()
@@ -240,7 +236,7 @@ func (s *simulation) begin() {
 	if s.settings.turnover {
 		s.replaceMembers()
 	}
-	if s.settings.drills {
+	if s.settings.drill != "" {
 		s.drill(s.world.Random("drills"))
 	}
 	s.world.Inflict(s.plan, s.network, simMachines{s})
@@ -412,7 +408,7 @@ func (s *simulation) String() string {
 			continue
 		}
 		st := n.driver.status(n.clock.Now())
-		text += fmt.Sprintf("; %s: %v in term %d, last %d, commit %d, applied %d (%s); it knows %d: %v", n.id, st.Role, st.Term, st.LastIndex, st.CommitIndex, st.AppliedIndex, st.Reason, n.driver.core.configuration.index, n.driver.core.configuration)
+		text += fmt.Sprintf("; %s: %v in term %d, last %d, commit %d, applied %d (%s); it knows %d: %v", n.id, st.Role, st.Term, st.LastIndex, st.CommitIndex, st.AppliedIndex, st.Reason+n.replica.hindrance, n.driver.core.configuration.index, n.driver.core.configuration)
 	}
 	return text
 }

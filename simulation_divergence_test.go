@@ -310,7 +310,7 @@ func (s *simulation) leaveToWrong(stop func() bool) error {
 		n.kill()
 	}
 	var done string
-	for i := range 12 {
+	for i := 0; i < 12 && leader.replica != nil; i++ {
 		command := fmt.Sprintf("fresh-ahead%d put ahead %d", i, i)
 		op := s.oracle.Begin(-1, leader.number, s.world.Now(), command)
 		leader.propose(op, func() {

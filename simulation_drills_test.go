@@ -1,45 +1,84 @@
 package raft
 
 import (
+	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
+	"testing"
 	"time"
+
+	"github.com/raft/raft/internal/sim"
+	"github.com/stretchr/testify/require"
 )
 
-// Drawn faults seldom leave a cluster well enough for a long procedure. So some lives have few of them, and
-// drills instead: one mishap after the other, with [simNode.disturbSteps] in between.
+// Drawn faults seldom leave a cluster well enough for a long procedure. So some lives have a drill instead: the
+// same mishap again and again, which leads to one step, and [simNode.disturbSteps] at that step alone.
 
-const (
-	simDrillTime = 30 * time.Second
-	simDrillPlan = time.Second // for which such a life draws faults
-)
+// drillAt returns the settings of such a life.
+func (s simSettings) drillAt(step string, random *rand.Rand) simSettings {
+	s.drill, s.repairs, s.disturbs, s.removeDeadAfter = step, true, true, 0
+	s.alike = strings.HasPrefix(step, "admitting") || strings.HasPrefix(step, "joining")
+	s.forwards = s.forwards || strings.HasPrefix(step, "forwarding")
+	s.clients, s.thinks, s.faulty = 1, 300*time.Millisecond, 20*time.Second
+	s.snapshots, s.cacheBytes = 1000*random.IntN(2), 1 // compaction would remove most rot, and a cache hide it
+	return s
+}
+
+// Each step of each procedure meets a crash, and a change of the leader.
+func TestSimulationDisturbsEachStep(t *testing.T) {
+	t.Parallel()
+	missing := map[string]bool{}
+	for _, step := range simSteps() {
+		missing[simCrashAt+step], missing[simChangeAt+step] = true, true
+	}
+	for seed := uint64(1); len(missing) > 0; seed++ {
+		require.Less(t, seed, uint64(50_000), "no life had %q", sortedKeys(missing))
+		if step := drawSettings(sim.NewWorld(seed).Random("settings")).drill; !missing[simCrashAt+step] && !missing[simChangeAt+step] {
+			continue
+		}
+		s := newSimulation(seed, nil)
+		require.NoError(t, s.live(), drawn(seed).command())
+		for kind := range s.world.Counts() {
+			delete(missing, kind)
+		}
+	}
+}
 
 func (s *simulation) drill(random *rand.Rand) {
 	if s.over {
 		return
 	}
-	s.world.After(time.Second+time.Duration(random.Int64N(int64(2*time.Second))), func() { s.drill(random) })
+	s.world.After(time.Second+time.Duration(random.Int64N(int64(time.Second))), func() { s.drill(random) })
 	o := simOperator{s, s.leader(), random}
 	if o.leader == nil {
 		return
 	}
 	m, _ := o.pick(Voter, Learner)
 	n, machines := s.nodes[o.leader.numberOf(m.ID)], simMachines{s}
-	switch isBusy := slices.ContainsFunc(s.nodes, func(n *simNode) bool { return n.lost && n.ticket == nil }); {
-	case isBusy:
-		o.ensure()
-	case random.IntN(4) == 0:
-		machines.Rot(n.number, random.Uint64())
-	case random.IntN(4) == 0: // the leader meets its damage when it reads for the newcomer
-		machines.Rot(o.leader.number, random.Uint64())
-		o.add(ForwardAddLearner, "learners added")
-	case random.IntN(5) == 0:
-		o.newcomers(1)
-	case random.IntN(2) == 0:
+	isMember := func(n *simNode) bool { return o.configuration().seat(n.id).ID != "" }
+	switch procedure, _, _ := strings.Cut(s.settings.drill, " "); {
+	case slices.ContainsFunc(s.nodes, func(n *simNode) bool { return isMember(n) && n.lost && n.ticket == nil }):
+		if !s.settings.alike {
+			o.ensure()
+		}
+	case slices.ContainsFunc(s.nodes, func(n *simNode) bool { return isMember(n) && n.isUnsound() }):
+	case procedure == "adding" && random.IntN(2) == 0:
+		o.update(Voter, Learner, "voters demoted")
+	case procedure == "adding" || procedure == "forwarding" || len(o.configuration().incoming) < 3:
+		o.add(ForwardAddVoter, "voters added")
+	case s.settings.drill == fmt.Sprint("ensuring ", ensuringMovesBack):
 		o.mistakeAddress(n)
-	default:
+	case procedure == "ensuring" && random.IntN(3) == 0:
+		o.ensure()
+	case procedure == "ensuring" || s.settings.alike:
 		machines.Wipe(n.number, 1)
 		n.start()
+	case procedure == "resigning": // the leader meets its damage when it reads for the newcomer
+		machines.Rot(o.leader.number, random.Uint64())
+		o.add(ForwardAddLearner, "learners added")
+	default:
+		machines.Rot(n.number, random.Uint64())
 	}
 }
 
@@ -48,24 +87,38 @@ func (o simOperator) mistakeAddress(n *simNode) {
 	if n == o.leader || n.driver == nil || o.changing() || !o.mayLose(n, true) || !o.isFounded() {
 		return
 	}
-	address := n.nextAddress()
-	o.leader.carryOut(&repeating{member: Member{ID: n.id, Address: address}}, simPatience, func(Result, error) {})
-	o.world.After(simHeartbeat+n.takes(simHeartbeat), func() {
-		if (simMachines{o.simulation}).Wipe(n.number, 1); n.replica == nil && n.nextAddress() == address && !o.over {
+	p := &repeating{member: Member{ID: n.id, Address: n.nextAddress()}}
+	call := o.leader.carryOut(p, simPatience, func(Result, error) {})
+	var watch func()
+	watch = func() {
+		if call.ended || call.isLost() {
+			return
+		}
+		if stepOf(p) != fmt.Sprint("ensuring ", ensuringUpdates) {
+			o.world.After(time.Millisecond, watch)
+		} else if (simMachines{o.simulation}).Wipe(n.number, 1); n.replica == nil {
 			n.move()
 			n.start()
 		}
-	})
+	}
+	watch()
 }
 
 // hinderReturn removes a node that has just set its disk aside, or makes its new disk slow.
 func (n *simNode) hinderReturn() {
-	switch o := (simOperator{n.simulation, n.leader(), n.random}); n.random.IntN(3) {
-	case 0:
-		n.slowDisk = 0.1
-	case 1:
-		if o.leader != nil {
-			o.remove("members taken out during their repair", n.id)
-		}
+	switch o := (simOperator{n.simulation, n.leader(), n.random}); {
+	case n.settings.drill == fmt.Sprint("returning ", returningSyncs):
+		n.slowDisk = 0.4
+	case n.settings.drill == fmt.Sprint("returning ", returningWaits) && o.leader != nil:
+		n.joins = true // at its next start
+		o.change("members taken out during their repair", func() { n.world.After(simHeartbeat, func() { o.restart(n) }) }, remove(n.id))
+	}
+}
+
+func (o simOperator) restart(n *simNode) {
+	if !o.over {
+		n.kill()
+		n.retired = false
+		n.start()
 	}
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/raft/raft/internal/sim"
 	"github.com/raft/raft/internal/vfs"
+	"github.com/raft/raft/internal/wire"
 )
 
 // Members come and go in a simulation, as operators want it, and machines lose their
@@ -23,6 +24,7 @@ type simMembers struct {
 	unknownUntil time.Duration       // a forwarded one may still arrive
 	named        map[NodeID][]uint64 // the disks that the log has ever named
 	recovered    []Index             // the configurations of survivors
+	largest      int                 // bytes of an entry with a configuration
 	divided      bool                // there are two clusters now, as nobody could know
 
 	orders     map[NodeID]simOrder
@@ -77,7 +79,7 @@ func (n *simNode) noteMembers() {
 				n.members.added[m.ID] = max(n.members.added[m.ID], one.index)
 			}
 		}
-		before = one
+		before, n.members.largest = one, max(n.members.largest, wire.EntrySize(len(one.data)))
 	}
 	if c.configuration.isJoint() && !n.over && n.random.IntN(10) == 0 {
 		n.failSoon()

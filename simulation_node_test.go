@@ -127,7 +127,7 @@ func (n *simNode) countLoss(before *vfs.Memory) {
 
 // heal ends what faults did to the machine.
 func (n *simNode) heal() {
-	n.slowDisk, n.slowApply, n.inWrite = 0, 0, nil
+	n.slowDisk, n.slowApply, n.inWrite, n.refusal = 0, 0, nil, nil
 	n.clock.SetRate(1)
 	n.clock.Hold(false)
 	n.disk.Inject(nil)
@@ -303,7 +303,7 @@ func (n *simNode) holds() []sim.Held {
 		{What: "replies in sessions", Bytes: int(n.replica.sessions.ReplyBytes()), Most: n.settings.sessionBytes},
 	}...)
 	for _, p := range n.driver.core.peers {
-		held = append(held, sim.Held{What: "entries under way", Bytes: p.bytes, Most: simWindow + max(n.settings.batchBytes, n.settings.largestProposal())})
+		held = append(held, sim.Held{What: "entries under way", Bytes: p.bytes, Most: simWindow + max(n.settings.batchBytes, n.settings.largestProposal(), n.members.largest)})
 	}
 	n.held = held
 	return held

@@ -144,6 +144,7 @@ func (s *simulation) unreached() *simNode {
 		switch {
 		case seat.disk == awaitedDisk && !n.driver.core.standsAlone(), seat.isVacant && seat.intent.disk == disk:
 			return n
+		case seat.intent.stage == stageExcused && n.driver.core.isDiverged(): // it cannot say that it keeps its disk
 		case seat.disk == disk && seat.intent.isPending() && s.mayVote(n):
 			return n
 		case s.settings.alike && seat.disk != disk && n.driver.core.isNew(): // it heals by itself
@@ -248,7 +249,12 @@ func (n *simNode) disturbSteps() bool {
 		n.stepsSeen[t] = t.serial
 		step, leader := stepOf(t.procedure), n.leader()
 		kind := fmt.Sprint(step, leader == nil)
-		if n.stepCounts[kind]++; step == "" || n.random.IntN(1+n.stepCounts[kind]*n.stepCounts[kind]) > 0 { // frequent steps get no more than rare ones
+		n.stepCounts[kind]++
+		odds := 2 + 2*n.stepCounts[kind]*n.stepCounts[kind] // frequent steps get no more than rare ones
+		if drill := n.settings.drill; drill != "" {
+			odds = n.stepCounts[kind] * int(boolToUint(step == drill))
+		}
+		if step == "" || odds == 0 || n.random.IntN(odds) > 0 {
 			continue
 		}
 		if leader != nil && n.random.IntN(2) == 0 {

@@ -118,7 +118,7 @@ func (n *simNode) keepScrubbing() {
 			return
 		}
 		n.keepScrubbing()
-		if n.frozen || n.driver == nil {
+		if n.frozen || n.driver == nil || !n.over && strings.HasPrefix(n.settings.drill, "resigning") { // a read is to find it
 			return
 		}
 		isClean := simEnv{n}.checkFiles(context.Background(), 0) == nil
@@ -168,7 +168,7 @@ func (n *simNode) noteSetAside() {
 	joins := n.joins
 	n.forgetDisk()
 	n.joins = joins
-	if n.settings.drills && !n.over {
+	if !n.over {
 		n.hinderReturn()
 	}
 }
@@ -194,14 +194,14 @@ func (s *simulation) mayBeRepaired(damaged *simNode) bool {
 	return slices.ContainsFunc(s.nodes, isGood) && s.canElect(works) && !slices.ContainsFunc(s.inForce(), func(one configuration) bool { return !isEnough(one) })
 }
 
-// watchHopelessRot takes damage back once the faults are over, if it has silenced a node in a case that the
+// watchHopelessRot takes damage back once the faults are over, if a node has given its repair up in a case that the
 // documentation calls lost: no majority can work without the node, no good copy is left, or nothing tells
 // which cluster its state belongs to. It never helps a node that works, or that a leader has sent away.
 func (s *simulation) watchHopelessRot() {
 	for _, n := range s.nodes {
 		isNameless := n.refusal != nil && strings.Contains(n.refusal.Error(), "its state machine")
 		isNeeded := s.mayBelong(n) || s.committed() <= foundingIndex // a founding needs all of Peers
-		if n.damage != nil && n.driver == nil && isNeeded && (isNameless || n.isSilenced() && !s.mayBeRepaired(n)) {
+		if n.damage != nil && n.driver == nil && n.refusal != nil && isNeeded && (isNameless || n.isSilenced() && !s.mayBeRepaired(n)) {
 			if n.kill(); n.hasFlip() {
 				n.toggle()
 				n.damage, n.refusal = nil, nil

@@ -76,12 +76,6 @@ func TestSimulation(t *testing.T) {
 				require.Positive(t, total.counts[kind], "no life had %q", kind)
 			}
 		}
-		for _, step := range simSteps() {
-			if lives >= 3000 {
-				assert.Positive(t, total.counts[simCrashAt+step], "no life had %q", simCrashAt+step)
-				assert.Positive(t, total.counts[simChangeAt+step], "no life had %q", simChangeAt+step)
-			}
-		}
 		for kind := range sim.FaultKinds {
 			require.Positive(t, total.counts[kind.String()], "no life had the fault %v", kind)
 		}
@@ -118,6 +112,8 @@ var simulated = []string{
 	"waits for room", "waits for room given up", "commands given up in the queue", "errors of state machines returned", "commands applied singly",
 	"reads without a turn", "reads that shared a group", "statuses checked", "calls on stopped nodes",
 	"resolutions checked", "resolutions given up", "resolutions that came too late",
+	"found cluster", "members ensured", "new disks at new addresses", "nodes that were added before they ran", "copies checked",
+	"requests that Admit granted", "requests that Admit refused", "slow answers of Admit or of a check of the files", "nodes that left their disk with consent",
 }
 
 // simulatedRarely is what a thousand lives must have had.
@@ -130,6 +126,7 @@ var simulatedRarely = []string{
 	"moves of damaged files cut short", "durable states ahead of a new log", "rot that compaction removed",
 	"large commands done", "transactions that failed", "restores that failed", "captures that failed", "false starts refused",
 	"cannot restore snapshot", "cannot send snapshot", "cannot store snapshot", "entries that a stream had no room for",
+	"founders that lost their disks and met a survivor", "removed founders that came back with their old Peers", "remove dead member",
 }
 
 // tally adds up what many lives had.
