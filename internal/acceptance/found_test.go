@@ -57,21 +57,27 @@ func TestNodesFoundAClusterTogether(t *testing.T) {
 	}
 }
 
+// foundWithoutC has a and b found a cluster of three. c answers them, and its own calls are lost.
+func foundWithoutC(t *testing.T, admit func(context.Context, raft.JoinRequest) error) *cluster {
+	c := newCluster(t, 3, alike(3, admit))
+	c.network.Intercept(func(from, _ raft.NodeID, message any) raft.Verdict {
+		_, asks := message.(*raft.ForwardRequest)
+		return raft.Verdict{Drop: asks && from == "c"}
+	})
+	for _, id := range c.ids {
+		c.start(id)
+	}
+	c.leaderOf("a", "b")
+	return c
+}
+
 // c begins once the others have a leader. If c has lost its disk since they founded the cluster, the
 // leader takes it in without Admit, because it is expected. If b has, c is needed for a majority.
 func TestLateFounderIsTakenIn(t *testing.T) {
 	t.Parallel()
 	for lost, admit := range map[raft.NodeID]func(context.Context, raft.JoinRequest) error{"b": anybody, "c": nil} {
 		bubble(t, func(t *testing.T) {
-			c := newCluster(t, 3, alike(3, admit))
-			c.network.Intercept(func(from, _ raft.NodeID, message any) raft.Verdict {
-				_, asks := message.(*raft.ForwardRequest)
-				return raft.Verdict{Drop: asks && from == "c"}
-			})
-			for _, id := range c.ids {
-				c.start(id)
-			}
-			c.leaderOf("a", "b")
+			c := foundWithoutC(t, admit)
 			require.Empty(t, c.status("c").Members)
 			require.Contains(t, c.status("c").Reason, "Peers")
 			c.wipe(lost)
@@ -79,6 +85,110 @@ func TestLateFounderIsTakenIn(t *testing.T) {
 			c.healed("abc")
 		})
 	}
+}
+
+// The late founder has lost its disk, so it is a learner first. It needs no Admit under the next leader either.
+func TestLateFounderOutlastsItsLeader(t *testing.T) {
+	t.Parallel()
+	acrossLeaders(t, func(t *testing.T, succeed func(*cluster) raft.NodeID) {
+		c := foundWithoutC(t, nil)
+		c.kill("c")
+		c.restart("a", "b")
+		c.lead("a")
+		c.propose("a", "x")
+		c.withoutEntries("c")
+		c.members["c"].disk = newDisk()
+		c.start("c")
+		c.awaitRoles("a:voter b:voter c:learner")
+		succeed(c)
+		c.network.Intercept(nil)
+		c.healed("abc")
+		c.settled("x")
+	})
+}
+
+// An invitation outlasts the processes of both founders. Without it the two would never be a majority.
+func TestLateFounderMakesAMajority(t *testing.T) {
+	t.Parallel()
+	for _, restarted := range [][]raft.NodeID{{"a"}, {"a", "c"}} {
+		bubble(t, func(t *testing.T) {
+			c := foundWithoutC(t, nil)
+			c.propose(c.leading(), "x")
+			c.kill("b")
+			c.restart(restarted...)
+			c.network.Intercept(nil)
+			c.leading()
+			c.settled("x")
+		})
+	}
+}
+
+// All nodes in Peers return empty, and hear from the two other members. These stop, as for a recovery.
+func TestFoundersThatMetTheirClusterFoundNoOther(t *testing.T) {
+	t.Parallel()
+	for _, restarted := range [][]raft.NodeID{nil, {"a", "b", "c"}} {
+		bubble(t, func(t *testing.T) {
+			c := startAlike(t, 3, anybody)
+			c.join("d")
+			c.join("e")
+			c.healed("abcde")
+			time.Sleep(time.Second)
+			founders := c.ids[:3]
+			c.network.Isolate(founders...)
+			for _, id := range founders {
+				c.wipe(id)
+			}
+			c.network.Heal()
+			time.Sleep(soon)
+			c.kill("d")
+			c.kill("e")
+			c.restart(restarted...)
+			time.Sleep(time.Minute)
+			for _, id := range founders {
+				require.Empty(t, c.status(id).Members)
+			}
+		})
+	}
+}
+
+func TestNodeThatOnlyWaitedFoundsACluster(t *testing.T) {
+	t.Parallel()
+	for _, n := range []int{1, 3} {
+		bubble(t, func(t *testing.T) {
+			c := newCluster(t, n, clusterOptions{})
+			for _, joins := range []bool{true, false} {
+				c.stopAll()
+				for _, m := range c.members {
+					m.joins = joins
+				}
+				for _, id := range c.ids {
+					c.start(id)
+				}
+				time.Sleep(soon)
+			}
+			c.propose(c.leader(), "x")
+			c.settled("x")
+		})
+	}
+}
+
+// No change of the members helps, because that needs a leader. The advice names Peers, and works.
+func TestFounderAmongWaitingNodesSaysWhatToDo(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := newCluster(t, 3, founding(3))
+		c.members["b"].joins, c.members["c"].joins = true, true
+		for _, id := range c.ids {
+			c.start(id)
+		}
+		time.Sleep(time.Minute)
+		require.Empty(t, c.status("a").Leader)
+		require.Contains(t, c.status("a").Reason, "Peers")
+		c.members["b"].joins, c.members["c"].joins = false, false
+		c.restart("b", "c")
+		c.propose(c.leader(), "x")
+		c.settled("x")
+	})
 }
 
 // Members that have lost their disks found no second cluster while one that has not is away.

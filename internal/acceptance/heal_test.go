@@ -375,12 +375,7 @@ func TestMemberRemovedWhileDownAsksAgain(t *testing.T) {
 // interruptHealing returns a cluster that admits only its members. Its leader has removed the wiped
 // member c, and waits for the new disk, which is down.
 func interruptHealing(t *testing.T) *cluster {
-	c := startAlike(t, 3, func(_ context.Context, r raft.JoinRequest) error {
-		if r.Current == nil {
-			return errors.New("only members may return")
-		}
-		return nil
-	})
+	c := startAlike(t, 3, onlyMembers)
 	require.NoError(t, c.node("a").EnsureMember(t.Context(), raft.Member{ID: "c", Priority: 1, Metadata: []byte("rack 7")}))
 	c.delayAll(20 * time.Millisecond)
 	c.wipe("c")

@@ -207,3 +207,17 @@ func TestNodeJoinsWhereTheLeaderWas(t *testing.T) {
 		require.Equal(t, "ab", voters(a.Status()))
 	})
 }
+
+// No other leader will record the address of a sole voter.
+func TestSoleVoterRecordsItsNewAddress(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		m := newMovingCluster(t)
+		for _, address := range []string{"a:1", "a:2", "a:3"} {
+			a := m.start("a", map[raft.NodeID]string{"a": address})
+			time.Sleep(soon)
+			require.Equal(t, address, a.Status().Members[0].Address)
+			require.NoError(t, a.Stop(t.Context()))
+		}
+	})
+}

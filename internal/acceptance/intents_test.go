@@ -1,0 +1,428 @@
+package raft_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+)
+
+// The log says what a member is meant to be, so that outlasts callers and leaders.
+
+// leading waits until a running node leads and has committed its log. Other nodes need not follow it.
+func (c *cluster) leading() (leader raft.NodeID) {
+	c.t.Helper()
+	c.eventually(time.Minute, "a leader", func() bool {
+		return slices.ContainsFunc(c.running(), func(id raft.NodeID) bool {
+			s := c.status(id)
+			leader = id
+			return s.Role == raft.Leader && s.CommitIndex == s.LastIndex
+		})
+	})
+	return leader
+}
+
+// restart kills nodes together, and starts them again.
+func (c *cluster) restart(ids ...raft.NodeID) {
+	for _, id := range ids {
+		c.kill(id)
+	}
+	for _, id := range ids {
+		c.start(id)
+	}
+}
+
+// acrossLeaders runs a story once for each way in which the term of a can end. The story calls
+// succeed for that, which returns the next leader.
+func acrossLeaders(t *testing.T, story func(t *testing.T, succeed func(*cluster) raft.NodeID)) {
+	for name, end := range map[string]func(c *cluster){
+		"handover":       func(c *cluster) { require.NoError(c.t, c.node("a").TransferLeadership(within(c.t), "b")) },
+		"crash":          func(c *cluster) { c.restart("a") },
+		"restart of all": func(c *cluster) { c.restart(c.running()...) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				story(t, func(c *cluster) raft.NodeID { end(c); return c.leading() })
+			})
+		})
+	}
+}
+
+// awaitRoles waits until a leader has committed these members.
+func (c *cluster) awaitRoles(roles string) {
+	c.t.Helper()
+	c.eventually(time.Minute, roles, func() bool { return strings.TrimSpace(c.roles(c.leading())) == roles })
+}
+
+// keepsRoles requires that the leader has these members, also after every timeout of an intent.
+func (c *cluster) keepsRoles(roles string) {
+	c.t.Helper()
+	for range 30 {
+		require.Equal(c.t, roles, strings.TrimSpace(c.roles(c.leading())))
+		time.Sleep(time.Second)
+	}
+}
+
+// addLater calls AddVoter in the background.
+func (c *cluster) addLater(ctx context.Context, by, id raft.NodeID) <-chan error {
+	node, ended := c.node(by), make(chan error, 1)
+	go func() { ended <- node.AddVoter(ctx, newMember(id)) }()
+	return ended
+}
+
+const threeVoters = "a:voter b:voter c:voter"
+
+// overrulings are the calls by which an operator ends the way of c to a vote, with the members that remain.
+var overrulings = map[string]func(c *cluster, leader raft.NodeID) string{
+	"removal": func(c *cluster, leader raft.NodeID) string {
+		require.NoError(c.t, c.node(leader).RemoveMember(within(c.t), "c"))
+		return "a:voter b:voter"
+	},
+	"demotion": func(c *cluster, leader raft.NodeID) string {
+		require.NoError(c.t, c.node(leader).EnsureMember(within(c.t), raft.Member{ID: "c", Role: raft.Learner}))
+		return "a:voter b:voter c:learner"
+	},
+}
+
+func TestVotersAreAddedTogether(t *testing.T) {
+	t.Parallel()
+	for _, by := range []raft.NodeID{"a", "b"} {
+		bubble(t, func(t *testing.T) {
+			c := startCluster(t, 2, clusterOptions{configure: forwardingAll})
+			c.lead("a")
+			c.network.Delay("", "", time.Millisecond, 2*time.Millisecond)
+			results := map[raft.NodeID]<-chan error{}
+			for _, id := range []raft.NodeID{"c", "d", "e", "f"} {
+				c.join(id)
+				results[id] = c.addLater(t.Context(), by, id)
+			}
+			want := "a:voter b:voter"
+			for _, id := range c.ids[2:] {
+				if err := <-results[id]; err != nil {
+					require.ErrorIs(t, err, raft.ErrChangeInProgress)
+					continue
+				}
+				want += fmt.Sprintf(" %s:voter", id)
+			}
+			require.Contains(t, want, "b:voter ", "at least one is added")
+			c.keepsRoles(want)
+		})
+	}
+}
+
+func TestNextLeaderEndsAnAddition(t *testing.T) {
+	t.Parallel()
+	for want, then := range map[string]func(c *cluster){
+		threeVoters + " d:voter": func(c *cluster) { c.network.Intercept(nil) },
+		threeVoters:              func(c *cluster) { c.kill("d") },
+	} {
+		acrossLeaders(t, func(t *testing.T, succeed func(*cluster) raft.NodeID) {
+			c := startCluster(t, 3, clusterOptions{})
+			c.lead("a")
+			c.join("d")
+			c.withoutEntries("d")
+			added := c.addLater(t.Context(), "a", "d")
+			c.awaitRoles(threeVoters + " d:learner")
+			succeed(c)
+			requireUnknown(t, <-added)
+			then(c)
+			c.awaitRoles(want)
+		})
+	}
+}
+
+// A message takes 10 ms, so the deadlines fall into every stage, from the question for the disk to the commit
+// of the promotion. The result tells what has happened, and a failed call leaves the members as they were.
+func TestAddVoterEndsWithItsContextAtAnyStage(t *testing.T) {
+	t.Parallel()
+	for _, before := range []string{threeVoters, threeVoters + " d:learner"} {
+		outcomes := map[bool]int{}
+		for limit := 5 * time.Millisecond; limit < 140*time.Millisecond; limit += 10 * time.Millisecond {
+			bubble(t, func(t *testing.T) {
+				c := startCluster(t, 3, clusterOptions{ended: dismissed})
+				c.lead("a")
+				if c.join("d"); before != threeVoters {
+					require.NoError(t, c.node("a").AddLearner(t.Context(), newMember("d")))
+				}
+				c.delayAll(10 * time.Millisecond)
+				ctx, cancel := context.WithTimeout(t.Context(), limit)
+				defer cancel()
+				err := c.node("a").AddVoter(ctx, newMember("d"))
+				want := threeVoters + " d:voter"
+				if outcomes[err == nil]++; err != nil {
+					require.ErrorIs(t, err, context.DeadlineExceeded, limit)
+					want = before
+				}
+				require.Equal(t, want+" ", c.roles("a"), "%v: %v", limit, err)
+				time.Sleep(soon)
+				require.Equal(t, want+" ", c.roles("a"), "%v: %v", limit, err)
+			})
+		}
+		require.Len(t, outcomes, 2, "some deadlines are too early, and some are not")
+	}
+}
+
+func TestAddVoterDoesNotUndoAnotherCall(t *testing.T) {
+	t.Parallel()
+	for name, overrule := range overrulings {
+		for _, call := range []func(*raft.Node, context.Context, raft.Member) error{(*raft.Node).AddVoter, (*raft.Node).EnsureMember} {
+			bubble(t, func(t *testing.T) {
+				c := startCluster(t, 2, clusterOptions{ended: dismissed})
+				c.lead("a")
+				c.join("c")
+				c.withoutEntries("c")
+				node, ended := c.node("a"), make(chan error, 1)
+				go func() { ended <- call(node, t.Context(), raft.Member{ID: "c", Address: addressOf("c"), Role: raft.Voter}) }()
+				c.awaitRoles("a:voter b:voter c:learner")
+				want := overrule(c, "a")
+				c.network.Intercept(nil)
+				require.ErrorIs(t, <-ended, map[string]error{"removal": raft.ErrUnknownMember, "demotion": raft.ErrInvalidChange}[name])
+				c.keepsRoles(want)
+			})
+		}
+	}
+}
+
+// interruptReplacement returns a cluster in which the new disk of c gets no entries, and the caller has given up.
+func interruptReplacement(t *testing.T) *cluster {
+	c := startCluster(t, 3, clusterOptions{ended: mayLoseDisks})
+	c.lead("a")
+	c.withoutEntries("c")
+	c.wipe("c")
+	requireUnknown(t, c.node("a").EnsureMember(within(t), newMember("c")))
+	require.Equal(t, "a:voter b:voter c:learner ", c.roles("a"))
+	return c
+}
+
+func TestReplacementOutlastsItsCaller(t *testing.T) {
+	t.Parallel()
+	acrossLeaders(t, func(t *testing.T, succeed func(*cluster) raft.NodeID) {
+		c := interruptReplacement(t)
+		succeed(c)
+		c.network.Intercept(nil)
+		c.healed("abc")
+	})
+}
+
+func TestRepeatedEnsureMemberWaitsForTheVote(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := interruptReplacement(t)
+		ended := c.ensureLater(t.Context(), "b", newMember("c"))
+		time.Sleep(2 * electionTimeout)
+		require.Empty(t, ended)
+		c.network.Intercept(nil)
+		require.NoError(t, <-ended)
+		require.Equal(t, "abc", voters(c.status("a")))
+	})
+}
+
+func TestEnsureMemberKeepsAMemberWhoseNewDiskIsSilent(t *testing.T) {
+	t.Parallel()
+	for _, by := range []raft.NodeID{"a", "b"} {
+		bubble(t, func(t *testing.T) {
+			c := startCluster(t, 3, clusterOptions{ended: lostItsDisk})
+			c.lead("a")
+			time.Sleep(time.Second)
+			c.kill("c")
+			c.members["c"].disk = newDisk()
+			c.start("c")
+			c.awaitEnd("c")
+			before := c.status("a").ConfigurationIndex
+			require.Error(t, c.node(by).EnsureMember(t.Context(), newMember("c")))
+			require.Equal(t, before, c.status("a").ConfigurationIndex)
+		})
+	}
+}
+
+func TestPromotionKeepsWhatTheConfigHasSet(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startCluster(t, 3, clusterOptions{each: func(id raft.NodeID, config *raft.Config) {
+			if id == "d" {
+				config.Priority, config.Metadata = 2, []byte("rack 7")
+			}
+		}})
+		c.lead("a")
+		c.join("d")
+		require.NoError(t, c.node("a").AddLearner(t.Context(), newMember("d")))
+		time.Sleep(soon)
+		require.NoError(t, c.node("a").AddVoter(t.Context(), newMember("d")))
+		require.Equal(t, raft.Member{ID: "d", Address: addressOf("d"), Role: raft.Voter, Priority: 2, Metadata: []byte("rack 7")}, c.status("a").Members[3])
+	})
+}
+
+// Admit agrees once. It is not asked again, although the leader that asked it is gone.
+func TestAdmissionOutlastsItsLeader(t *testing.T) {
+	t.Parallel()
+	for id, all := range map[raft.NodeID]string{"c": "abc", "d": "abcd"} {
+		acrossLeaders(t, func(t *testing.T, succeed func(*cluster) raft.NodeID) {
+			var asked atomic.Int64
+			c := startAlike(t, 3, func(context.Context, raft.JoinRequest) error {
+				if asked.Add(1) > 1 {
+					return errors.New("the inventory is closed")
+				}
+				return nil
+			})
+			if c.withoutEntries(id); id == "c" {
+				c.wipe(id)
+			} else {
+				c.join(id)
+			}
+			c.eventually(time.Minute, "a learner", func() bool { return strings.Contains(c.roles(c.leading()), "learner") })
+			succeed(c)
+			time.Sleep(2 * soon)
+			c.network.Intercept(nil)
+			c.healed(all)
+			require.EqualValues(t, 1, asked.Load())
+		})
+	}
+}
+
+// onlyMembers is an Admit that refuses strangers.
+func onlyMembers(_ context.Context, r raft.JoinRequest) error {
+	if r.Current == nil {
+		return errors.New("only members may return")
+	}
+	return nil
+}
+
+func TestOperatorOverrulesANodeThatJoins(t *testing.T) {
+	t.Parallel()
+	for name, overrule := range overrulings {
+		t.Run(name, func(t *testing.T) {
+			acrossLeaders(t, func(t *testing.T, succeed func(*cluster) raft.NodeID) {
+				c := startAlike(t, 3, onlyMembers)
+				c.withoutEntries("c")
+				c.wipe("c")
+				c.awaitRoles("a:voter b:voter c:learner")
+				want := overrule(c, "a")
+				succeed(c)
+				c.network.Intercept(nil)
+				c.keepsRoles(want)
+				c.restart("c")
+				c.keepsRoles(want)
+			})
+		})
+	}
+}
+
+// Admit agrees to a member. It is a stranger by the time the answer is there.
+func TestAdmissionDoesNotUndoARemoval(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		asked, decided := make(chan struct{}), make(chan struct{})
+		var once sync.Once
+		c := startAlike(t, 3, func(ctx context.Context, r raft.JoinRequest) error {
+			once.Do(func() { close(asked); <-decided })
+			return onlyMembers(ctx, r)
+		})
+		c.wipe("c")
+		<-asked
+		err := c.node("a").RemoveMember(within(t), "c")
+		close(decided)
+		require.NoError(t, err)
+		c.keepsRoles("a:voter b:voter")
+		require.Contains(t, c.status("c").Reason, "only members may return")
+	})
+}
+
+func TestDemotedMemberLosesItsDisk(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startAlike(t, 3, anybody)
+		c.propose("a", "x")
+		want := overrulings["demotion"](c, "a")
+		c.wipe("c")
+		c.settled("x")
+		c.keepsRoles(want)
+	})
+}
+
+func TestLearnerIsAddedBeforeItRuns(t *testing.T) {
+	t.Parallel()
+	acrossLeaders(t, func(t *testing.T, succeed func(*cluster) raft.NodeID) {
+		c := startCluster(t, 3, clusterOptions{ended: mayLoseDisks})
+		c.lead("a")
+		require.NoError(t, c.node("a").AddLearner(within(t), newMember("d")))
+		c.propose("a", "x")
+		succeed(c)
+		c.keepsRoles(threeVoters + " d:learner")
+		c.join("d")
+		c.settled("x")
+		c.wipe("d")
+		time.Sleep(soon)
+		require.Empty(t, c.applied("d"), "only the first disk becomes the member")
+		require.ErrorIs(t, c.node(c.leading()).AddLearner(within(t), newMember("d")), raft.ErrOtherDisk)
+	})
+}
+
+func TestLearnerWithoutADiskIsNotPromoted(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startCluster(t, 1, clusterOptions{})
+		a := c.node("a")
+		require.NoError(t, a.AddLearner(within(t), newMember("b")))
+		require.NoError(t, a.AddLearner(within(t), newMember("b")), "the call may be repeated")
+		require.ErrorIs(t, a.AddVoter(t.Context(), newMember("b")), raft.ErrCannotFollow)
+		voter := raft.Member{ID: "b", Address: addressOf("b"), Role: raft.Voter}
+		_, err := a.ChangeMembers(within(t), 0, raft.MemberChange{Kind: raft.ChangeUpdate, Member: voter, Force: true})
+		require.ErrorIs(t, err, raft.ErrCannotFollow)
+		c.propose("a", "x")
+		c.join("b")
+		c.settled("x")
+		c.keepsRoles("a:voter b:learner")
+		require.NoError(t, a.AddVoter(within(t), voter))
+	})
+}
+
+func TestNodeOfAnotherClusterFillsNoAwaitedSeat(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := newCluster(t, 2, clusterOptions{each: func(id raft.NodeID, config *raft.Config) {
+			if !config.Join {
+				config.Peers = map[raft.NodeID]string{id: addressOf(id)}
+			}
+		}})
+		c.start("a")
+		require.NoError(t, c.node("a").AddLearner(within(t), newMember("b")))
+		before := c.status("a").ConfigurationIndex
+		c.propose("a", "x")
+		c.start("b")
+		time.Sleep(soon)
+		require.Equal(t, before, c.status("a").ConfigurationIndex)
+		require.Equal(t, "b:voter ", c.roles("b"))
+		c.wipe("b")
+		c.settled("x")
+	})
+}
+
+func TestOnlyAddLearnerTakesASilentNode(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startCluster(t, 3, clusterOptions{})
+		c.lead("a")
+		time.Sleep(time.Second)
+		a, before := c.node("a"), c.status("a").LastIndex
+		require.ErrorIs(t, a.AddVoter(t.Context(), newMember("d")), raft.ErrCannotFollow)
+		learner := raft.Member{ID: "d", Address: addressOf("d"), Role: raft.Learner}
+		require.ErrorIs(t, a.EnsureMember(t.Context(), learner), raft.ErrCannotFollow)
+		_, err := a.ChangeMembers(t.Context(), 0, raft.MemberChange{Kind: raft.ChangeAdd, Member: learner})
+		require.ErrorIs(t, err, raft.ErrCannotFollow)
+		require.Equal(t, before, c.status("a").LastIndex)
+
+		c.join("d")
+		require.NoError(t, a.AddLearner(t.Context(), learner))
+		time.Sleep(soon)
+		require.Equal(t, before+1, c.status("d").LastIndex, "a node that answers takes one entry")
+	})
+}
