@@ -52,7 +52,7 @@ func (d *driver) isAdmitted(now time.Duration, e arrived) bool {
 	err := c.checkHeader(h)
 	if err == nil {
 		err = cmp.Or(invalid, c.checkName(e.request))
-	} else if errors.Is(err, ErrOtherDisk) && c.standsAlone() && h.Disk != awaitedDisk {
+	} else if errors.Is(err, ErrOtherDisk) && c.standsAlone() && h.Disk != awaitedDisk && !carriesLog(e.request) {
 		err = c.renounce(err)
 	} else if errors.Is(err, ErrOtherDisk) && isBeat && c.isReplaced(beat) {
 		err = c.fail(err)
@@ -97,6 +97,17 @@ func addressIn(request any) string {
 		return r.LeaderAddress
 	default:
 		return ""
+	}
+}
+
+// carriesLog reports whether a request has entries or a snapshot. A leader sends those to removed members too,
+// and only its heartbeats tell whether the receiver is one.
+func carriesLog(request peerRequest) bool {
+	switch request.(type) {
+	case *AppendEntries, *InstallSnapshot:
+		return true
+	default:
+		return false
 	}
 }
 

@@ -65,3 +65,30 @@ func TestNodeOfAnotherClusterCannotFollow(t *testing.T) {
 		}
 	})
 }
+
+// The node has its old Peers and no Join, so it begins as a founder again.
+func TestRemovedFounderIsAddedAgainWithAnEmptyDisk(t *testing.T) {
+	t.Parallel()
+	for _, id := range []raft.NodeID{"a", "c"} {
+		for _, pause := range []time.Duration{0, time.Minute} {
+			bubble(t, func(t *testing.T) {
+				c := startCluster(t, 3, clusterOptions{ended: dismissed})
+				c.lead("a")
+				c.propose("a", "x")
+				require.NoError(t, c.node("a").RemoveMember(within(t), id))
+				c.awaitEnd(id)
+				c.stop(id)
+				leader := c.leader()
+				c.members[id].disk = newDisk()
+				c.start(id)
+				time.Sleep(pause)
+				require.NoError(t, c.node(leader).AddVoter(within(t), newMember(id)))
+				c.settled("x")
+				c.restart(id)
+				c.kill("b")
+				c.propose(c.leader(), "y")
+				c.settled("x", "y")
+			})
+		}
+	}
+}
