@@ -1,0 +1,243 @@
+package raft_test
+
+import (
+	"os"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+)
+
+// The consent to a repair is an entry of the log, and holds for one generation of the member.
+
+// setAside damages a node, and waits until it has a ticket and a new disk.
+func (c *cluster) setAside(id raft.NodeID) {
+	c.t.Helper()
+	c.rot(id, logFiles, "command 7")
+	c.eventually(time.Minute, "a new disk", func() bool { return c.status(id).Repairs == 1 })
+}
+
+// holdConsent damages a node, and holds the first consent to its repair back until the network releases it.
+func (c *cluster) holdConsent(id raft.NodeID) {
+	c.t.Helper()
+	var isHeld atomic.Bool
+	c.network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict {
+		r, ok := message.(*raft.ForwardResponse)
+		return raft.Verdict{Hold: ok && to == id && r.Code == raft.CodeOK && !isHeld.Swap(true)}
+	})
+	c.rot(id, logFiles, "command 7")
+	c.eventually(time.Minute, "a consent", isHeld.Load)
+}
+
+// The next leader is damaged too. It must not count on c, whose consent is still under way, and has to hand
+// over so that c gets a good copy.
+func TestConsentOutlastsItsLeader(t *testing.T) {
+	t.Parallel()
+	acrossLeaders(t, func(t *testing.T, succeed func(*cluster) raft.NodeID) {
+		c := startFilled(t, 3, repairing(t, func(config *raft.Config) { config.ScrubInterval = time.Second }))
+		had := c.applied("a")
+		c.holdConsent("c")
+		leader := succeed(c)
+		c.rot(leader, logFiles, "command 7")
+		for range 30 {
+			time.Sleep(heartbeat)
+			require.GreaterOrEqual(t, len(voters(c.status(c.leading()))), 2)
+		}
+		c.network.Release("", "")
+		c.repaired(had, "c", leader)
+		c.healed("abc")
+	})
+}
+
+// c answers, and may give its disk up at any moment. Were b removed with c as a voter, a could not replace that disk.
+func TestChangeDoesNotCountOnAMemberWithConsent(t *testing.T) {
+	t.Parallel()
+	acrossLeaders(t, func(t *testing.T, succeed func(*cluster) raft.NodeID) {
+		options := repairing(t)
+		options.ended = dismissed
+		c := startFilled(t, 3, options)
+		had := c.applied("a")
+		c.holdConsent("c")
+		require.Equal(t, "ab", voters(c.status("a")))
+		leader := succeed(c)
+		other := map[raft.NodeID]raft.NodeID{"a": "b", "b": "a"}[leader]
+		require.NoError(t, c.node(leader).RemoveMember(within(t), other))
+		require.Equal(t, string(leader), voters(c.status(leader)))
+		c.stop(other)
+		c.network.Release("", "")
+		c.repaired(had, "c")
+		c.healed(string(leader) + "c")
+	})
+}
+
+func TestMemberWithConsentIsNotPromotedByHand(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startFilled(t, 3, repairing(t))
+		c.holdConsent("c")
+		voter := raft.Member{ID: "c", Address: addressOf("c"), Role: raft.Voter}
+		_, err := c.node("a").ChangeMembers(within(t), 0, raft.MemberChange{Kind: raft.ChangeUpdate, Member: voter})
+		require.ErrorIs(t, err, raft.ErrChangeInProgress)
+		added := c.addLater(t.Context(), "a", "c")
+		time.Sleep(4 * electionTimeout)
+		require.Equal(t, "ab", voters(c.status("a")))
+		c.network.Release("", "")
+		c.repaired(c.applied("a"), "c")
+		c.healed("abc")
+		require.NoError(t, <-added)
+	})
+}
+
+// The consent never arrives, and the damage is gone when the node starts again.
+func TestUnusedConsentEnds(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startFilled(t, 3, repairing(t))
+		name := c.newestFile("c", logFiles)
+		sound, err := os.ReadFile(name)
+		require.NoError(t, err)
+		c.holdConsent("c")
+		c.stop("c")
+		flipAt(t, name, strings.Index(string(sound), "command 7"))
+		c.start("c")
+		c.awaitRoles(threeVoters)
+		require.Zero(t, c.status("c").Repairs)
+	})
+}
+
+func TestOperatorOverrulesARepair(t *testing.T) {
+	t.Parallel()
+	for when, reach := range map[string]func(c *cluster){
+		"with consent": func(c *cluster) { c.holdConsent("c") },
+		"with a ticket": func(c *cluster) {
+			c.setAside("c")
+			c.network.Isolate("c")
+		},
+		"while it catches up": func(c *cluster) {
+			c.setAside("c")
+			c.withoutEntries("c")
+			time.Sleep(soon)
+		},
+	} {
+		for name, overrule := range overrulings {
+			t.Run(name+" "+when, func(t *testing.T) {
+				bubble(t, func(t *testing.T) {
+					options := repairing(t)
+					options.ended = func(*testing.T, raft.NodeID, error) {}
+					c := startFilled(t, 3, options)
+					reach(c)
+					if name == "demotion" { // EnsureMember would wait for the member to answer
+						learner := raft.Member{ID: "c", Address: addressOf("c"), Role: raft.Learner}
+						overrule = func(c *cluster, _ raft.NodeID) string {
+							_, err := c.node("a").ChangeMembers(within(t), 0, raft.MemberChange{Kind: raft.ChangeUpdate, Member: learner})
+							require.NoError(t, err)
+							return "a:voter b:voter c:learner"
+						}
+					}
+					want := overrule(c, "a")
+					require.NoError(t, c.node("a").TransferLeadership(within(t), "b"))
+					c.network.Intercept(nil)
+					c.network.Release("", "")
+					c.network.Heal()
+					time.Sleep(2 * soon)
+					c.keepsRoles(want)
+					if name == "removal" {
+						require.Error(t, c.node("c").Err())
+					} else {
+						c.repaired(c.applied("a"), "c")
+					}
+					c.restart("c")
+					c.keepsRoles(want)
+				})
+			})
+		}
+	}
+}
+
+// The node is down with its ticket, while another one takes its name. That one is down when it returns.
+func TestTicketOfAnEarlierGenerationIsRefused(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		options := repairing(t)
+		options.ended = mayLoseDisks
+		c := startFilled(t, 3, options)
+		c.setAside("c")
+		c.kill("c")
+		require.NoError(t, c.node("a").RemoveMember(within(t), "c"))
+		withTicket := c.options
+		c.options, c.members["c"].joins = clusterOptions{}, true
+		c.start("c")
+		require.NoError(t, c.node("a").AddVoter(within(t), newMember("c")))
+		c.stop("c")
+		before := c.status("a").ConfigurationIndex
+
+		c.options, c.members["c"].joins = withTicket, false
+		c.start("c")
+		time.Sleep(time.Minute)
+		require.Equal(t, before, c.status("a").ConfigurationIndex)
+		require.Contains(t, c.status("c").Reason, "another node has become c")
+		require.Empty(t, c.applied("c"))
+	})
+}
+
+// The log of c has lost a write that its state machine has applied.
+func TestLastWriteIsRepairedUnderADurableMachine(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		options := repairing(t)
+		options.machine = archives(nil).machine
+		c := startFilled(t, 3, options)
+		name := c.newestFile("c", logFiles)
+		unclosed, err := os.ReadFile(name)
+		require.NoError(t, err)
+		c.kill("c")
+		require.NoError(t, os.WriteFile(name, unclosed, 0o600))
+		c.rot("c", logFiles, "command 29")
+		c.start("c")
+		c.repaired(c.applied("a"), "c")
+		c.healed("abc")
+	})
+}
+
+// The other two have lost everything, and found a cluster with the same Peers, whose log is longer.
+func TestRepairCarriesNoStateIntoAnotherCluster(t *testing.T) {
+	t.Parallel()
+	for name, damage := range map[string]func(c *cluster){
+		"an entry":   func(c *cluster) { c.rot("c", logFiles, "command 7") },
+		"the header": func(c *cluster) { flipAt(c.t, c.newestFile("c", logFiles), 0) },
+		"a ticket":   nil,
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				options := repairing(t)
+				options.machine, options.ended = archives(nil).machine, func(*testing.T, raft.NodeID, error) {}
+				c := startFilled(t, 3, options)
+				time.Sleep(time.Second)
+				had := c.applied("c")
+				if damage == nil {
+					c.setAside("c")
+				}
+				if c.stopAll(); damage != nil {
+					damage(c)
+				}
+				c.options.machine = nil
+				for _, id := range c.others("c") {
+					require.NoError(t, os.RemoveAll(c.config(id).DataDir))
+					c.start(id)
+				}
+				c.proposeMany(c.leader(), 100, 40)
+				c.options.machine = options.machine
+				c.start("c")
+				time.Sleep(time.Minute)
+				c.propose(c.leading(), "afterwards")
+				time.Sleep(time.Second)
+				require.Equal(t, had, c.applied("c"))
+				require.Zero(t, c.status("c").Repairs)
+			})
+		})
+	}
+}
