@@ -76,13 +76,13 @@ func (d *driver) observe(now time.Duration, o observation) (isKnown bool, err er
 }
 
 // isDispensable reports whether a majority without a member has the log, and has answered heartbeats that
-// left after the observation began. Members that are learners only for a repair count against that
-// majority. Vacancies do not: one may never be filled.
+// left after the observation began. Others that are learners only for a repair count against that majority.
+// Vacancies do not, because one may never be filled. A member that has given its vote up takes nothing more away.
 func (c *core) isDispensable(o observation) bool {
 	last := max(o.last, c.configuration.index) // a crash must not bring back voters that need the member
 	votes, staying := 0, 0
 	for _, m := range c.configuration.members {
-		votes += int(boolToUint(c.configuration.seat(m.ID).holdsVote()))
+		votes += int(boolToUint(m.Role == Voter || m.ID != o.id && c.configuration.seat(m.ID).holdsVote()))
 		switch p := c.peer(m.ID); {
 		case m.Role != Voter || m.ID == o.id:
 		case p == nil && c.log.durable >= last, p != nil && p.answered > o.round && p.match >= last:
