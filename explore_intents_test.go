@@ -1,0 +1,182 @@
+package raft
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft/internal/testenv"
+)
+
+// The reconciler waits for rounds of heartbeats, which the [explorer] leaves out together with time. So the
+// rules of intents are explored in a rig, by all short sequences of decisions about the member c.
+
+// intentStory is a cluster that a or b leads, and what its callers have been told.
+type intentStory struct {
+	*rig
+	told []string // the steps so far
+
+	// The entries of acknowledged decisions; 0: there is none, or a later call has asked for the opposite.
+	promoted, demoted, removed, excused Index
+}
+
+// intentStep is one thing that happens in a story.
+type intentStep struct {
+	name string
+	take func(*intentStory)
+}
+
+// intentSteps has each call twice. Either it ends, or its leader crashes once the other voter has the entry.
+func intentSteps() []intentStep {
+	steps := []intentStep{
+		{"another leader", (*intentStory).succeed},
+		{"an excuse runs out", func(s *intentStory) { s.pass((excuseTimeouts + 1) * wait) }},
+	}
+	for _, call := range []intentStep{
+		{"promote", (*intentStory).promote}, {"demote", (*intentStory).demote},
+		{"remove", (*intentStory).remove}, {"excuse", (*intentStory).excuse},
+	} {
+		steps = append(steps,
+			intentStep{call.name, func(s *intentStory) { call.take(s); s.settle() }},
+			intentStep{call.name + " and crash", func(s *intentStory) { call.take(s); s.interrupt() }})
+	}
+	return steps
+}
+
+func (s *intentStory) seat() seat { return s.core(s.leader()).configuration.seat("c") }
+
+func (s *intentStory) other() NodeID { return without([]NodeID{"a", "b"}, s.leader())[0] }
+
+func (s *intentStory) succeed() {
+	next := s.other()
+	s.restart(s.leader())
+	s.passUntil(10*wait, "the next leader", func() bool {
+		for _, id := range without(s.ids, next) {
+			if s.up(id) {
+				s.core(id).electionDeadline = s.now + wait
+			}
+		}
+		return s.leader() == next
+	})
+	s.pass(beat)
+}
+
+func (s *intentStory) interrupt() {
+	last, other := s.core(s.leader()).log.last(), s.core(s.other())
+	s.settleUntil(func() bool { return other.log.last() >= last })
+	s.succeed()
+}
+
+// noting returns the end of a wait, which records the entry of an acknowledged change.
+func noting(entry *Index) done {
+	return func(index Index, err error) {
+		if err == nil {
+			*entry = index
+		}
+	}
+}
+
+func (s *intentStory) want(e changeWanted, entry *Index) {
+	e.done = noting(entry)
+	s.do(s.leader(), e)
+}
+
+func (s *intentStory) promote() {
+	if c := s.seat(); c.Role == Learner {
+		s.demoted = 0
+		s.want(restatement(c.Member, c.intent.withRole(Voter, fallbackRetry)), &s.promoted)
+	}
+}
+
+func (s *intentStory) demote() {
+	s.promoted = 0
+	s.want(changeWanted{changes: []MemberChange{s.demotes("c")}}, &s.demoted)
+}
+
+func (s *intentStory) remove() {
+	s.promoted = 0
+	s.want(changeWanted{changes: []MemberChange{removes("c")}}, &s.removed)
+}
+
+// excuse has c ask for consent to a repair. It goes on answering, and may give its disk up at any moment.
+func (s *intentStory) excuse() {
+	if c := s.seat(); c.isMember() {
+		s.do("c", repairAsked{isUnderWay: true})
+		settings := &procedureSettings{checkAddress: func(string, []string) error { return nil }}
+		entering := new(excusing).enter(&moment{procedureSettings: settings}, c).(askDriver)
+		s.do(s.leader(), entering.event(noting(&s.excused)))
+	}
+}
+
+// judge requires that no committed configuration goes against an acknowledged decision.
+func (s *intentStory) judge() {
+	for _, entry := range s.configurations {
+		c, err := decodeConfiguration(entry.Index, entry.Data)
+		require.NoError(s.t, err)
+		follows := func(decision Index) bool { return decision > 0 && entry.Index >= decision }
+		require.False(s.t, follows(s.removed) && c.seat("c").ID != "", "%q: entry %d undoes a removal", s.told, entry.Index)
+		require.False(s.t, follows(s.demoted) && c.isVoter("c"), "%q: entry %d undoes a demotion", s.told, entry.Index)
+		require.False(s.t, follows(s.excused) && c.isVoter("c"), "%q: entry %d counts an excused disk", s.told, entry.Index)
+	}
+}
+
+// end lets c catch up, and then keep its disk. By then it votes if it is meant to.
+func (s *intentStory) end() {
+	if s.up("c") {
+		s.resume("c")
+	}
+	pause := 3 * beat
+	if s.seat().intent.stage == stageExcused {
+		pause += excuseTimeouts * wait
+	}
+	s.pass(pause)
+	s.judge()
+	s.excused = 0
+	s.do("c", repairAsked{})
+	s.pass(2 * wait)
+	s.judge()
+	c := s.seat()
+	require.False(s.t, c.intent.isPending(), "%q: an intent is not reached", s.told)
+	require.False(s.t, s.promoted > 0 && c.isMember() && c.Role != Voter, "%q: a promotion is lost", s.told)
+}
+
+func TestExplorationOfIntents(t *testing.T) {
+	t.Parallel()
+	steps, length := intentSteps(), 3
+	if testenv.Brief() {
+		length = 2
+	}
+	for name, begin := range map[string]func(*intentStory){
+		"a voter": func(*intentStory) {},
+		"a learner that catches up": func(s *intentStory) {
+			s.demote()
+			s.settle()
+			s.stall("c")
+			s.promote()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var explore func(sequence []intentStep)
+			explore = func(sequence []intentStep) {
+				if len(sequence) < length {
+					for _, step := range steps {
+						explore(append(slices.Clip(sequence), step))
+					}
+					return
+				}
+				s := &intentStory{rig: newCluster(t, "a b c")}
+				s.elect("a")
+				begin(s)
+				s.pass(beat)
+				for _, step := range sequence {
+					s.told = append(s.told, step.name)
+					step.take(s)
+					s.judge()
+				}
+				s.end()
+			}
+			explore(nil)
+		})
+	}
+}
