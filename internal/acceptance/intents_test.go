@@ -113,7 +113,7 @@ func TestVotersAreAddedTogether(t *testing.T) {
 				}
 				want += fmt.Sprintf(" %s:voter", id)
 			}
-			require.Contains(t, want, "b:voter ", "at least one is added")
+			require.NotEqual(t, "a:voter b:voter", want, "at least one is added")
 			c.keepsRoles(want)
 		})
 	}
@@ -181,7 +181,9 @@ func TestAddVoterDoesNotUndoAnotherCall(t *testing.T) {
 				c.join("c")
 				c.withoutEntries("c")
 				node, ended := c.node("a"), make(chan error, 1)
-				go func() { ended <- call(node, t.Context(), raft.Member{ID: "c", Address: addressOf("c"), Role: raft.Voter}) }()
+				go func() {
+					ended <- call(node, t.Context(), raft.Member{ID: "c", Address: addressOf("c"), Role: raft.Voter})
+				}()
 				c.awaitRoles("a:voter b:voter c:learner")
 				want := overrule(c, "a")
 				c.network.Intercept(nil)
