@@ -287,14 +287,16 @@ func TestRecoveriesInARow(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c, a, _, _ := lostMajority(t, options)
 		sessions := map[*raft.Session]uint64{} // how many commands each has had
-		for round := range raft.Index(3) {
+		var history raft.Index
+		for round := range 3 {
 			found, err := raft.RecoverCluster(c.config(a).DataDir, raft.Member{ID: a})
 			require.NoError(t, err)
-			require.Equal(t, round, raft.Index(found.Term>>32))
+			require.Equal(t, history, raft.Index(found.Term>>32))
 			c.start(a)
 			c.leaderOf(a)
 			s := c.session(a)
-			require.Greater(t, s.ID()>>48, round)
+			require.Greater(t, s.ID()>>48, history)
+			history = s.ID() >> 48
 			require.LessOrEqual(t, s.ID()%(1<<48), c.status(a).LastIndex)
 			for other := range sessions {
 				require.NotEqual(t, other.ID(), s.ID())
