@@ -57,7 +57,7 @@ func (a *addresses) hear(id NodeID, address string) {
 	}
 	a.said[id], a.heard[id], a.changed = address, address, true
 	a.moved = true // an answer that states no address may have come first
-	if a.failures[id] > 0 {
+	if a.failures[id] > 0 && address != a.logged[id] {
 		a.turns[id] = 1
 	}
 }
@@ -188,7 +188,7 @@ func (d *driver) updateAddresses() map[NodeID]string {
 		if before := a.logged[m.ID]; before != "" && before != m.Address {
 			delete(a.heard, m.ID) // the log has a newer address
 			delete(a.said, m.ID)  // but perhaps the member has not moved yet
-			a.turns[m.ID] = 0
+			a.turns[m.ID], a.tried = 0, attempt{}
 		}
 		a.logged[m.ID] = m.Address
 	}

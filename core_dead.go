@@ -1,6 +1,7 @@
 package raft
 
 import (
+	"cmp"
 	"slices"
 	"time"
 )
@@ -26,34 +27,37 @@ func (d *driver) removeDeadLearner(now time.Duration) {
 	}
 }
 
-// promoteOrSwap promotes a learner that has caught up, in place of the voter that has been dead for longest.
-// While a voter is silent and not dead yet, it waits: a dead voter that stays behind a promotion would make
-// the majority larger, and might never be swapped. A member that returns to its own vote replaces nobody,
-// unless it cannot be promoted otherwise.
-func (d *driver) promoteOrSwap(now time.Duration, u *catchUp, s seat, promotion changeWanted) error {
+// promoteOrSwap promotes a learner that has caught up, in place of a dead voter: the one that has been silent for
+// longest, if that leaves a working majority. While a voter is silent and not dead yet, it waits: a dead voter
+// that stays behind a promotion would make the majority larger, and might never be swapped. A member that returns
+// to its own vote replaces nobody, unless it cannot be promoted otherwise.
+func (d *driver) promoteOrSwap(now time.Duration, u *catchUp, s seat, promotion changeWanted) (err error) {
 	c := d.core
-	var silent *progress
-	for _, p := range c.peers {
-		if p.answered <= u.heartbeat && !p.removed && c.configuration.seat(p.id).holdsVote() && (silent == nil || p.contact < silent.contact) {
-			silent = p
-		}
-	}
-	if silent == nil || s.holdsVote() {
-		if err := d.tryChange(now, promotion, nil); err == nil || silent == nil {
+	silent := slices.DeleteFunc(slices.Clone(c.peers), func(p *progress) bool {
+		return p.answered > u.heartbeat || p.removed || !c.configuration.seat(p.id).holdsVote()
+	})
+	if len(silent) == 0 || s.holdsVote() {
+		if err := d.tryChange(now, promotion, nil); err == nil || len(silent) == 0 {
 			return err
 		}
 	}
-	if !d.isDead(now, silent) {
-		return nil
+	slices.SortStableFunc(silent, func(a, b *progress) int { return cmp.Compare(a.contact, b.contact) })
+	for _, p := range silent {
+		if !d.isDead(now, p) {
+			return nil
+		}
+		if err = d.tryRemoval(now, promotion, p); err == nil {
+			break
+		}
 	}
-	return d.tryRemoval(now, promotion, silent)
+	return err
 }
 
 // tryRemoval makes a change together with the removal of a dead member.
 func (d *driver) tryRemoval(now time.Duration, e changeWanted, dead *progress) error {
 	c := d.core
 	before := c.configuration.index
-	e.changes = append(e.changes, MemberChange{Kind: ChangeRemove, Member: Member{ID: dead.id}})
+	e.changes = append(slices.Clip(e.changes), MemberChange{Kind: ChangeRemove, Member: Member{ID: dead.id}})
 	err := d.tryChange(now, e, nil)
 	if c.configuration.index != before {
 		c.warn("remove dead member", dead.id, "it has not answered for %v", (now - dead.contact).Round(time.Millisecond))

@@ -70,7 +70,7 @@ func (s seat) followChange(change MemberChange, intents map[NodeID]intent) error
 		return fmt.Errorf("%w: %s is about to repair its storage", ErrChangeInProgress, m.ID)
 	case m.Role == Voter:
 		intents[m.ID] = intent{}
-	case s.Role == Voter, s.intent.role == Voter && s.with(m).equals(s.Member):
+	case s.Role == Voter, s.intent.role == Voter && m.equals(s.Member):
 		intents[m.ID] = s.intent.withRole(Learner, fallbackRetry)
 	}
 	return nil

@@ -18,6 +18,7 @@ type standing struct {
 	withholdsState     bool // it may differ from the majority's
 	hasCommittedInTerm bool
 	committedFounding  uint64
+	announced          Index  // the configuration of the leader that it follows; 0: it follows none
 	newLeader          NodeID // a leader that the log does not name; empty if none is known
 
 	// This node knows no cluster. It waits to be added, or for the first candidate since the founding.
@@ -34,6 +35,9 @@ func (d *driver) standing(now time.Duration) standing {
 	s.withholdsState = c.withholdsState()
 	s.follows = c.heardLeader && now < c.leaderContact+c.settings.electionTimeout
 	s.isCurrent = c.role == Leader || s.follows && d.reconfiguration.announced == c.configuration.index
+	if s.follows {
+		s.announced = d.reconfiguration.announced
+	}
 	s.isLeaving = s.follows && c.belonged && !s.counts
 	for _, met := range c.learned.met {
 		if met.ID == c.settings.id {

@@ -42,7 +42,7 @@ type moment struct {
 	view
 	standing
 
-	caller *call // between two disks: the last call of a leader since the step before
+	callers []call // between two disks: the last call from each cluster since the step before
 
 	stepResults
 }

@@ -1,6 +1,7 @@
 package raft
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 )
@@ -29,6 +30,9 @@ const (
 func (p *admitting) step(m *moment) action {
 	next := p.next(m)
 	if end, isOver := next.(finish); isOver && end.result.Response == nil {
+		if errors.Is(end.err, ErrUnknownMember) { // whatever was changed before, the node must learn that
+			end.err = removedMeanwhile(p.joiner.member.ID)
+		}
 		return finish{Result{Response: joinAnswer{members: m.configuration.roster()}.marshal()}, end.err}
 	}
 	return next
@@ -89,11 +93,19 @@ func (p *admitting) decide(m *moment) action {
 	if err == nil && j.isReturning {
 		err = checkTicket(m, s, j)
 	}
+	mayBeRemoved := m.configuration.lastRemoval > j.generation
+	if err == nil && s.ID == "" && j.generation > 0 && mayBeRemoved {
+		err = removedMeanwhile(j.member.ID)
+	}
 	if err != nil {
 		return fail(err)
 	}
-	if j.isReturning { // the log knows better than the ticket what the member is
-		j.member = s.meant().with(Member{Address: j.member.Address, Role: min(j.member.Role, s.meant().Role)})
+	if j.isReturning { // the log knows better than the ticket what the member is, unless version 0.2.0 has dropped an intent
+		role := min(j.member.Role, s.meant().Role)
+		if mayBeRemoved && s.added > j.generation {
+			role = s.meant().Role
+		}
+		j.member = s.meant().with(Member{Address: j.member.Address, Role: role})
 	}
 	if s.intent.role == Learner { // a demotion holds
 		j.member.Role = Learner

@@ -37,6 +37,7 @@ type joining struct {
 	founders founders
 
 	turns     int
+	isGranted bool          // the last answer says that it is what it is meant to be
 	asked     NodeID        // whose answer it waits for; empty: it pauses
 	notBefore time.Duration // the earliest time to found a cluster without an invitation
 	warnAt    time.Duration
@@ -57,12 +58,15 @@ func (p *joining) step(m *moment) action {
 	switch {
 	case m.ended != nil:
 		return fail(m.ended)
+	case p.asked != "" && m.last.isDue:
+		p.watchSeat(m)
+		return keepWaiting{}
 	case p.asked != "":
 		return p.hear(m)
 	}
 	p.turns++
 	f, own := &p.founders, m.configuration.seat(m.self.ID)
-	isIn := m.counts && (own.Role == Voter || own.intent.role == Learner || own.intent.role == 0 && p.request.member.Role == Learner)
+	isIn := m.counts && (own.Role == Voter || p.isGranted || own.intent.role == Learner || own.intent.role == 0 && p.request.member.Role == Learner)
 	contacts := p.contacts(m)
 	switch {
 	case isIn && m.isSettled && m.isCurrent:
@@ -93,7 +97,15 @@ func (p *joining) ask(m *moment, peer NodeID) action {
 	header := m.headerTo(peer)
 	header.Disk, header.Founding = 0, cmp.Or(header.Founding, p.founding)
 	p.asked, p.request.disk = peer, header.Incarnation
+	p.watchSeat(m)
 	return askPeer{request: &ForwardRequest{Header: header, Kind: ForwardJoin, Payload: p.request.marshal()}, timeout: 10 * m.electionTimeout}
+}
+
+// watchSeat notes when a leader first leads this node. A removal after that holds against its further requests.
+func (p *joining) watchSeat(m *moment) {
+	if r := &p.request; !r.isReturning && r.generation == 0 {
+		r.generation, m.alarm = m.announced, m.now+m.heartbeatInterval
+	}
 }
 
 func (p *joining) hear(m *moment) action {
@@ -113,9 +125,13 @@ func (p *joining) hear(m *moment) action {
 			p.notBefore = m.now + 10*m.electionTimeout
 		}
 	}
-	if p.request.isReturning && errors.Is(err, ErrUnknownMember) {
+	if errors.Is(err, ErrUnknownMember) {
+		if !p.request.isReturning { // its log may be too short to tell it
+			m.tell(failed{fmt.Errorf("%w: %s", ErrRemoved, wordsOf(err))})
+		}
 		return fail(err)
 	}
+	p.isGranted = err == nil && said.disk == 0
 	m.explain("")
 	if err = cmp.Or(f.hear(Contact{m.self.ID, m.header.Incarnation}, peer, said), err); err != nil {
 		m.explain(fmt.Sprintf("it asked %s to join: %s", peer, wordsOf(err)))

@@ -3,6 +3,7 @@ package raft
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -25,8 +26,8 @@ type (
 	openDisk struct{}
 	// discardTicket ends a repair.
 	discardTicket struct{}
-	// recordCluster writes down which cluster the directory belongs to, beside the log.
-	recordCluster struct{ id clusterID }
+	// writeKeepsake replaces the file beside the log.
+	writeKeepsake struct{ keepsake }
 )
 
 func (checkMovable) isAction()  {}
@@ -35,7 +36,7 @@ func (examineDisk) isAction()   {}
 func (setAside) isAction()      {}
 func (openDisk) isAction()      {}
 func (discardTicket) isAction() {}
-func (recordCluster) isAction() {}
+func (writeKeepsake) isAction() {}
 
 // offering makes a node that works leave its disk, once a pass has found damage and the leader can do without
 // it. Until then the node works on, since most of what it has is good.
@@ -227,31 +228,32 @@ func (p *replacing) listen(m *moment) action {
 	if m.now >= p.giveUpAt {
 		return p.giveUp(p.refusal)
 	}
-	c := m.caller
-	if c == nil {
+	i := slices.IndexFunc(m.callers, func(c call) bool { return p.found.check(c) == nil })
+	if i < 0 {
+		for _, c := range m.callers {
+			p.refusal = p.found.check(c)
+		}
 		return m.pause(m.heartbeatInterval)
 	}
-	if err := p.found.check(c); err != nil {
-		p.refusal = err
-		return m.pause(m.heartbeatInterval)
-	}
+	c := m.callers[i]
 	p.state, p.leader = replacingAsks, c.From
 	header := Header{Fingerprint: c.Fingerprint, From: c.To, To: c.From, Disk: c.Incarnation, Founding: c.Founding}
 	return askPeer{request: &ForwardRequest{Header: header, Kind: ForwardRepair}, timeout: 10 * m.electionTimeout, address: c.address}
 }
 
 // check returns an error unless a call is for this node, from a cluster whose log leads to the node's state.
-func (r remains) check(c *call) error {
-	isNamed := c.Disk != 0 && c.Disk != anyFounder
+// The right disk proves less than the right cluster, because a copy of the cluster names the same disks.
+func (r remains) check(c call) error {
+	isNamed, knowsCluster := c.Disk != 0 && c.Disk != anyFounder, r.cluster != clusterID{}
 	switch isProven := isNamed && r.disk > 0; {
 	case isProven && c.Disk != r.disk:
 		return fmt.Errorf("the cluster of %s knows this node with another disk", c.From)
+	case knowsCluster && (r.cluster.fingerprint != c.Fingerprint || !isSameFounding(r.cluster.founding, c.Founding)):
+		return fmt.Errorf("%s belongs to another cluster than this node and its state machine", c.From)
 	case r.applied == 0:
 		return nil
-	case !isProven && r.cluster == clusterID{}:
-		return errors.New("nothing tells which cluster its state machine belongs to: empty that and the directory, and start the node with Join")
 	case !isProven && r.cluster != clusterID{c.Fingerprint, c.Founding}:
-		return fmt.Errorf("%s belongs to another cluster than its state machine", c.From)
+		return errors.New("nothing tells which cluster its state machine belongs to: empty that and the directory, and start the node with Join")
 	case c.commit > 0 && c.commit < r.applied:
 		return fmt.Errorf("its state machine has applied entry %d, and %s has committed %d", r.applied, c.From, c.commit)
 	default:
@@ -351,21 +353,19 @@ func (p *returning) afterRemoval(m *moment, err error) action {
 	return m.pause(m.electionTimeout)
 }
 
-// recording writes down which cluster a durable state machine belongs to, once that is committed. The log
-// says it too, but may be unreadable when a repair has to know.
-type recording struct{ hasBegun bool }
+// recording writes a [keepsake] down.
+type recording struct {
+	keepsake
+	hasBegun bool
+}
 
 func (p *recording) step(m *moment) action {
-	switch {
-	case p.hasBegun && m.last.err != nil && m.ended == nil:
-		m.warn("could not record the cluster of the directory", "", wordsOf(m.last.err))
-		return finish{}
-	case p.hasBegun || m.ended != nil:
-		return finish{}
-	case m.commit <= foundingIndex:
-		return m.pause(m.heartbeatInterval)
-	default:
+	if !p.hasBegun {
 		p.hasBegun = true
-		return recordCluster{clusterID{m.header.Fingerprint, m.committedFounding}}
+		return writeKeepsake{p.keepsake}
 	}
+	if m.last.err != nil && m.ended == nil {
+		m.warn("could not record the cluster of the directory", "", wordsOf(m.last.err))
+	}
+	return finish{}
 }

@@ -15,7 +15,7 @@ type joinRequest struct {
 	cluster string // the node's Config.Cluster
 
 	isReturning bool  // it has a ticket
-	generation  Index // of that ticket
+	generation  Index // of that ticket; without one, a configuration since which it has had a seat, or 0
 }
 
 // marshal encodes it as a [memberCall], whose further fields are [isReturning, generation].

@@ -57,20 +57,27 @@ type clusterID struct {
 	founding    uint64
 }
 
-func (id *clusterID) fields(c *codec) {
-	c.fingerprint(&id.fingerprint)
-	number(c, &id.founding)
+// keepsake is what a repair must know even if the log is unreadable. It is in a file beside the log.
+type keepsake struct {
+	cluster    clusterID
+	divergence divergence
 }
 
-func (id clusterID) marshal() ([]byte, error) {
-	c := appending(nil, "clusterID")
-	id.fields(&c)
+func (k *keepsake) fields(c *codec) {
+	c.fingerprint(&k.cluster.fingerprint)
+	number(c, &k.cluster.founding)
+	k.divergence.fields(c)
+}
+
+func (k keepsake) marshal() ([]byte, error) {
+	c := appending(nil, "keepsake")
+	k.fields(&c)
 	return c.appended()
 }
 
-func (id *clusterID) unmarshal(data []byte) error {
-	c := reading(data, "clusterID")
-	id.fields(&c)
+func (k *keepsake) unmarshal(data []byte) error {
+	c := reading(data, "keepsake")
+	k.fields(&c)
 	return c.done()
 }
 

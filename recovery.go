@@ -6,7 +6,9 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"path/filepath"
 
+	"github.com/raft/raft/internal/aside"
 	"github.com/raft/raft/internal/vfs"
 	"github.com/raft/raft/internal/wal"
 )
@@ -49,7 +51,8 @@ import (
 // The error matches [ErrDataDirInUse] if a node is running on the directory, [ErrNoData] if none
 // ever did. It is a [*CorruptError] if the directory is damaged. It matches [ErrInvalidChange] if
 // member is not the node of this directory, has a role other than [Voter] or zero, has a field that
-// no member may have, does not belong to the cluster, or is its only voter and needs no recovery.
+// no member may have, does not belong to the cluster, is its only voter and needs no recovery, or has
+// not got its log back after a repair.
 // After any of these errors no file was changed. If every survivor is damaged, see [SalvageBackup].
 func RecoverCluster(dataDir string, member Member) (Survivor, error) {
 	dir, err := existingDir(dataDir)
@@ -73,6 +76,9 @@ func recoverCluster(fs vfs.FS, dir string, member Member, draw func() uint64) (S
 	if _, err := survivor.alone(member); err != nil {
 		return Survivor{}, err
 	}
+	if err := survivor.checkRepair(fs, dir); err != nil {
+		return Survivor{}, err
+	}
 	storage, err := openDiskStorage(fs, dir, wal.Options{SegmentBytes: 64 << 10, Inline: true, MustExist: true, Random: draw})
 	if err != nil {
 		return Survivor{}, err
@@ -81,6 +87,22 @@ func recoverCluster(fs vfs.FS, dir string, member Member, draw func() uint64) (S
 		return Survivor{}, errors.Join(err, storage.abandon())
 	}
 	return survivor, storage.Close()
+}
+
+// checkRepair returns an error if the survivor has given up more for a repair than it has got back. A
+// durable state machine would be ahead of its log, and skip the commands of the new history.
+func (s Survivor) checkRepair(fs vfs.FS, dir string) error {
+	data, isBehind, err := aside.Ticket(fs, dir)
+	if data != nil {
+		var t *ticket
+		if t, err = decodeTicket(data, s.ID); err == nil {
+			isBehind = s.LastIndex < t.seat(s.ID).generation
+		}
+	}
+	if isBehind {
+		return fmt.Errorf("%w: %s is in the middle of a repair, and lacks entries that it had before: recover another survivor, or salvage a backup from %s", ErrInvalidChange, s.ID, filepath.Join(dir, aside.Name))
+	}
+	return diskError(err)
 }
 
 // recoverStorage makes the change. It takes effect with the last Save: what is written before that

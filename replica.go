@@ -86,9 +86,11 @@ type onDisk struct {
 	applier   *applier
 	receiving receiving
 
-	ticket    *ticket // nil unless this disk replaces a damaged one
-	offer     *task   // the last one to give this disk up
-	hindrance string  // why the node is not taken in or repaired
+	ticket         *ticket // nil unless this disk replaces a damaged one
+	recording      *task   // the last one that writes a keepsake; nil: none
+	hasStaleTicket bool    // of the cluster that the directory has left
+	offer          *task   // the last one to give this disk up
+	hindrance      string  // why the node is not taken in or repaired
 
 	jobs       context.Context // ends when the replica leaves the disk
 	cancelJobs context.CancelFunc

@@ -212,7 +212,7 @@ func (r *replica) moment(now time.Duration, t *task, last actionResult) *moment 
 	case r.state == stateServing:
 		m.view, m.standing = r.driver.view(), r.driver.standing(now)
 	case t == r.replacement && last.isDue:
-		m.caller, r.caller = r.caller, nil
+		m.callers, r.callers = r.callers, nil
 	}
 	return m
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/raft/raft/internal/aside"
@@ -20,15 +21,24 @@ func (r *replica) beginUpkeep() {
 	if p := enrollment(&r.settings.procedures, r.ticket); p != nil {
 		r.beginOwn(p)
 	}
+	if r.hasStaleTicket {
+		r.beginOwn(&oneAction{begin: func(*moment) action { return discardTicket{} }})
+	}
 	if !r.settings.core.repairs {
 		return
-	}
-	if r.machine.isDurable() {
-		r.beginOwn(new(recording))
 	}
 	if files := r.snapshots.files.List(); len(files) > 0 && files[0].Err != nil { // the start passed over it
 		r.beginOwn(&oneAction{begin: func(m *moment) action { return checkFiles{m.electionTimeout} }})
 	}
+}
+
+// renewKeepsake has the keepsake written once the cluster is known for good, and whenever it changes.
+func (r *replica) renewKeepsake(v *view) {
+	c, last := r.driver.core, r.recording
+	if v.commit <= foundingIndex || last != nil && (!last.isOver || last.procedure.(*recording).divergence == c.divergence()) {
+		return
+	}
+	r.recording = r.beginOwn(&recording{keepsake: keepsake{clusterID{v.header.Fingerprint, c.configurationAt(v.commit).founding}, c.divergence()}})
 }
 
 // offerDisk begins to give the disk up, unless that is under way.
@@ -83,6 +93,12 @@ func (r *replica) beginReplacement(damage error) {
 	})
 }
 
+// noteCall keeps a leader's call for the replacement. Calls from a copy of the cluster must not hide the others.
+func (r *replica) noteCall(c call) {
+	others := slices.DeleteFunc(r.callers, func(was call) bool { return was.Fingerprint == c.Fingerprint && was.Founding == c.Founding })
+	r.callers = append(others[max(0, len(others)-maxEarly):], c)
+}
+
 func (r *replica) directoryJobKind() jobKind {
 	if r.state == stateServing {
 		return jobDirectory
@@ -113,7 +129,7 @@ func (r *replica) directoryWork(ctx context.Context, a action) func() error {
 		case discardTicket:
 			return aside.Finish(fs, dir)
 		default:
-			data, err := a.(recordCluster).id.marshal()
+			data, err := a.(writeKeepsake).marshal()
 			return cmp.Or(err, aside.Record(fs, dir, data))
 		}
 	}
@@ -156,11 +172,14 @@ func (r *replica) examineDisk(fs vfs.FS, dir string, found *remains) error {
 			return err
 		}
 	}
-	var recorded clusterID
-	if data, err := aside.Recorded(fs, dir); err != nil || recorded.unmarshal(data) != nil {
-		recorded = clusterID{}
+	var kept keepsake
+	if data, err := aside.Recorded(fs, dir); err != nil || kept.unmarshal(data) != nil {
+		kept = keepsake{}
 	}
-	found.cluster = cmp.Or(earlier.cluster(), r.lastCluster, recorded, was.cluster())
+	if r.divergence == nil && kept.divergence.at > 0 {
+		r.divergence = &kept.divergence
+	}
+	found.cluster = cmp.Or(earlier.cluster(), r.lastCluster, kept.cluster, was.cluster())
 	return r.env.listen()
 }
 
@@ -184,7 +203,7 @@ func (r *replica) unlockDirectory() {
 // repairState is what a replica knows about repairs.
 type repairState struct {
 	replacement   *task     // nil unless it is between two disks
-	caller        *call     // the last one since the replacement's last step
+	callers       []call    // see [moment]
 	stopApplier   func()    // of the last disk
 	directoryLock io.Closer // owned by the jobs between two disks
 	lastDisk      uint64    // the incarnation by which leaders call this node; 0: not known

@@ -12,11 +12,15 @@ import (
 // driver, and finds out where the state machine continues. With a ticket the storage replaces a
 // damaged one. start returns the addresses of the other nodes.
 func (r *replica) start(ctx context.Context, storage Storage, returning *ticket) (map[NodeID]string, error) {
-	settings := r.settings.after(returning)
 	state, err := r.loadState(storage, returning)
 	if err != nil {
 		return nil, err
 	}
+	isStale := returning != nil && state.HardState.Fingerprint != [16]byte{} && state.HardState.Fingerprint != returning.fingerprint
+	if isStale { // the directory was recovered, or is a copy
+		returning = nil
+	}
+	settings := r.settings.after(returning)
 	settings.core.fingerprint, settings.core.incarnation = state.HardState.Fingerprint, state.HardState.Incarnation
 	c, err := newCore(settings.core, state, r.env.random(), 0)
 	if err != nil {
@@ -39,11 +43,12 @@ func (r *replica) start(ctx context.Context, storage Storage, returning *ticket)
 	}
 	r.onDisk = onDisk{
 		storage: storage, files: filesOf(storage), snapshots: snapshots, driver: d,
-		applier:     newApplier(r.machine, r.sessions, storage, settings.driver.maxApplyBytes, r.env.now, r.post),
-		receiving:   receiving{receiver: snapshotReceiver{store: snapshots}},
-		outdate:     func(error) {},
-		fingerprint: settings.core.fingerprint,
-		ticket:      returning,
+		applier:        newApplier(r.machine, r.sessions, storage, settings.driver.maxApplyBytes, r.env.now, r.post),
+		receiving:      receiving{receiver: snapshotReceiver{store: snapshots}},
+		outdate:        func(error) {},
+		fingerprint:    settings.core.fingerprint,
+		ticket:         returning,
+		hasStaleTicket: isStale,
 	}
 	r.applier.kept, r.applier.reached = d.progress()
 	return d.updateAddresses(), nil

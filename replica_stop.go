@@ -104,7 +104,7 @@ func (r *replica) refuseBetweenDisks() {
 	for _, event := range in.events {
 		e, _ := event.(arrived)
 		if c := callIn(e.request); c != nil && c.To == r.id() {
-			r.caller = c
+			r.noteCall(*c)
 		}
 	}
 	r.refuse(in, errRepairing)

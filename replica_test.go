@@ -145,7 +145,7 @@ func TestReplicaBetweenDisksRefusesEverything(t *testing.T) {
 	r.post(arrived{beat, refuse})
 	require.NoError(t, r.inbox.enqueue(EntryCommand, nil, callback(func(_ Result, err error) { refuse(nil, err) })))
 	require.Equal(t, noAlarm, mustTurn(t, r))
-	require.Equal(t, beat.Header, r.caller.Header)
+	require.Equal(t, beat.Header, r.callers[0].Header)
 
 	r.post(arrived{beat, refuse})
 	r.post(failed{errors.New("the last write to the damaged disk")})

@@ -96,6 +96,9 @@ func (r *replica) carryOut(w work, v *view) error {
 	}
 	failAll(w.failed, r.refuseCaller)
 	r.publish(v)
+	if r.settings.core.repairs {
+		r.renewKeepsake(v)
+	}
 	if v.damage != nil {
 		r.offerDisk()
 	}

@@ -155,11 +155,6 @@ func (n *simNode) read(options ReadOptions, timeout time.Duration, done func(Ind
 	}
 }
 
-// await is a read that waits as long as clients usually do.
-func (n *simNode) await(options ReadOptions, done func(Index, error)) {
-	n.read(options, simPatience, done)
-}
-
 // readAlone does what [Node.readAlone] does.
 func (n *simNode) readAlone(options ReadOptions, timeout time.Duration, done func(Index, error)) {
 	var end *waitOutcome

@@ -62,7 +62,7 @@ func (s *simulation) resolveSoon(op *sim.Operation) {
 // goes on with the clients that there are.
 func (m simMachines) Ruin(i int) {
 	n := m.node(i)
-	if m.over || m.twin != nil || !n.employed || n.isUnsound() || n.ticket != nil || n.retired || n.last == 0 {
+	if m.over || m.twin != nil || !n.employed || n.isUnsound() || n.retired || n.last == 0 {
 		return
 	}
 	for _, other := range m.nodes {

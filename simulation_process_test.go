@@ -96,7 +96,7 @@ func (e simEnv) openDisk(ctx context.Context) error {
 		n.storage = nil
 		return joinClose(err, storage.abandon())
 	}
-	n.book, n.unsure = book, false
+	n.book, n.unsure, n.ticket = book, false, r.ticket
 	return nil
 }
 

@@ -179,7 +179,9 @@ func (n *simNode) isSilenced() bool { return n.damage != nil && n.driver == nil 
 // mayBeRepaired reports whether docs/repair.md promises the repair of a node: a majority works without it, and
 // one of these can lead and has a good copy.
 func (s *simulation) mayBeRepaired(damaged *simNode) bool {
-	works := func(n *simNode) bool { return n != damaged && !n.lost && n.driver != nil }
+	works := func(n *simNode) bool {
+		return n != damaged && !n.lost && n.driver != nil && (damaged.driver == nil || !n.driver.core.isDiverged())
+	}
 	isGood := func(n *simNode) bool {
 		return works(n) && n.driver.core.mayLead() && n.last >= s.committed() && !n.driver.core.withholdsState() && (!n.isDamaged() || !isDamage(n.scrub()))
 	}

@@ -472,7 +472,7 @@ func TestSimulationIsReduced(t *testing.T) {
 	reduced := 0
 	for seed := uint64(1); reduced < 5; seed++ {
 		f, failed := drawn(seed).living(lie)
-		if !failed {
+		if !failed || len(f.plan) == 0 { // a drill
 			continue
 		}
 		reduced++

@@ -152,6 +152,18 @@ func Resume(fs vfs.FS, dir string) (ticket []byte, err error) {
 	return read(fs, dir+"/"+ticketName)
 }
 
+// Ticket returns the ticket, or nil if there is none. Unlike [Resume] it changes nothing.
+func Ticket(fs vfs.FS, dir string) (ticket []byte, isMoving bool, err error) {
+	switch names, err := list(fs, dir); {
+	case slices.Contains(names, movingName):
+		return nil, true, nil
+	case !slices.Contains(names, ticketName):
+		return nil, false, err
+	}
+	ticket, err = read(fs, dir+"/"+ticketName)
+	return ticket, false, err
+}
+
 // Finish removes the ticket, because the node has returned.
 func Finish(fs vfs.FS, dir string) error {
 	if err := fs.Remove(dir + "/" + ticketName); err != nil {
