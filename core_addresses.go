@@ -112,12 +112,10 @@ func (d *driver) meetLeader(r *VoteResponse) {
 // noteCaller records a leader that calls an empty node by its lost disk. The node asks that leader
 // to add it, because Config.Peers may name no other member.
 func (d *driver) noteCaller(beat *Heartbeat) {
-	switch a := &d.addresses; {
-	case d.core.configuration.index > 0 || len(a.configured) == 0:
-	case a.configured[beat.From] != "":
-		a.hear(beat.From, beat.LeaderAddress)
-	case d.core.isNew() || beat.Fingerprint == d.core.settings.fingerprint:
+	a, c := &d.addresses, d.core
+	if len(a.configured) > 0 && c.configuration.index == 0 && (c.isNew() || beat.Fingerprint == c.settings.fingerprint) {
 		a.newLeader, a.changed = Member{ID: beat.From, Address: beat.LeaderAddress}, true
+		a.hear(beat.From, beat.LeaderAddress) // in case it is in Peers with another address
 	}
 }
 

@@ -43,6 +43,7 @@ func (d *driver) handleSearchAnswer(question Index, e answered) {
 		return
 	}
 	q := &d.reconciler.searches[i]
+	d.addresses.answered(q.id, e.err, triesOfAnAddress)
 	var err error
 	if q.disk, err = d.diskInAnswer(e); err != nil {
 		q.lastError = wordsOf(err)

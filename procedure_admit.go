@@ -1,6 +1,7 @@
 package raft
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -30,12 +31,21 @@ const (
 func (p *admitting) step(m *moment) action {
 	next := p.next(m)
 	if end, isOver := next.(finish); isOver && end.result.Response == nil {
-		if errors.Is(end.err, ErrUnknownMember) { // whatever was changed before, the node must learn that
-			end.err = removedMeanwhile(p.joiner.member.ID)
+		if errors.Is(end.err, ErrUnknownMember) && p.state != admittingRelays {
+			end.err = p.removal(m)
 		}
 		return finish{Result{Response: joinAnswer{members: m.configuration.roster()}.marshal()}, end.err}
 	}
 	return next
+}
+
+// removal returns the error for a node that was removed, whatever was changed before. The node stops for
+// it, so the removal must be committed.
+func (p *admitting) removal(m *moment) error {
+	if s, err := m.settledSeat(p.joiner.member.ID); err != nil || s.ID != "" {
+		return cmp.Or(err, ErrChangeInProgress)
+	}
+	return removedMeanwhile(p.joiner.member.ID)
 }
 
 func (p *admitting) next(m *moment) action {

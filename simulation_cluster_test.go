@@ -314,7 +314,7 @@ func (s *simulation) goOn(stop func() bool) (fresh string, err error) {
 		try(time.Duration(s.settings.nodes+1) * 11 * simElectionTimeout) // a founder waits ten for each node that is silent
 	}
 	if slices.ContainsFunc(s.nodes, (*simNode).isDamaged) {
-		try(12 * (postponeTimeouts + 1) * simElectionTimeout) // a leader with the only copy tries ten times to hand over
+		try(simLastCopyTime)
 	}
 	try(10 * simElectionTimeout)
 	if !done() && s.tellAddresses() {
@@ -333,6 +333,9 @@ func (s *simulation) becomeEqual(fresh string, someAreAway bool, stop func() boo
 	patience += time.Duration(s.committed()) * bytesPerEntry * time.Second / time.Duration(s.settings.snapshotRate)
 	if leader := s.leader(); leader != nil && leader.driver.compaction.lastError != "" {
 		patience += retrySnapshot
+	}
+	if slices.ContainsFunc(s.nodes, (*simNode).isDamaged) {
+		patience += simLastCopyTime
 	}
 	if someAreAway {
 		patience *= 3 // whom they follow may have bad links only

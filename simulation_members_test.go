@@ -351,7 +351,7 @@ func (n *simNode) lose() {
 // again, or once it is: somebody sees that it is away.
 func (n *simNode) leave() {
 	c := n.driver.core
-	if c.counts(c.configurationAt(c.commitIndex)) {
+	if c.counts(c.configurationAt(c.commitIndex)) && c.counts(n.members.committed) { // a leader may have told it
 		n.judge.Accuse("who stays goes on", "%s ends as one that was taken out, and knows configuration %d: %v", n.id, c.configuration.index, c.configuration)
 	}
 	n.world.Count("removed nodes that ended")
@@ -377,7 +377,7 @@ func (n *simNode) comeBack() {
 // minority draws members that the others can do without, whatever comes into force. All
 // machines run: what a crash has left of a change is known.
 func (s *simulation) minority() (away []*simNode) {
-	if s.changing() {
+	if s.changing() || slices.ContainsFunc(s.calls, func(c *simCall) bool { return c.what == "*raft.admitting" && !c.ended && !c.isLost() }) {
 		return nil
 	}
 	for _, n := range s.nodes {

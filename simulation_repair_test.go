@@ -17,6 +17,10 @@ import (
 // Rot and repair in a simulation. Any number of disks may rot, so only the leader's consent keeps repairs
 // from destroying a majority.
 
+// simLastCopyTime is how long a leader with the only copy of something takes to give up: it tries ten times to
+// hand over, and then waits for another leader.
+const simLastCopyTime = (10*(postponeTimeouts+1) + 40) * simElectionTimeout
+
 // simRepair is how far a machine is with damage.
 type simRepair struct {
 	damage        *simFlip // nil: Rot has left none

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
+	"os"
+	"path/filepath"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -470,7 +472,7 @@ func (a summingArchive) Checksum() (uint64, error) {
 	return sumOf(a.seen()), nil
 }
 
-// The finding is lost with a log that cannot be read at the start, and the state is not.
+// The finding is lost with the files that had it, and the state is not.
 func TestDurableStateIsWithheldAfterItsLogWasUnreadable(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
@@ -485,6 +487,7 @@ func TestDurableStateIsWithheldAfterItsLogWasUnreadable(t *testing.T) {
 		c.spoil("c")
 		c.stop("c")
 		c.rot("c", logFiles, "command 25")
+		require.NoError(t, os.Remove(filepath.Join(c.config("c").DataDir, "cluster")))
 		var chunks atomic.Int64
 		c.network.Intercept(func(from, _ raft.NodeID, message any) raft.Verdict {
 			if _, isChunk := message.(*raft.InstallSnapshot); isChunk && from == "c" {
