@@ -377,7 +377,7 @@ func (n *simNode) comeBack() {
 // minority draws members that the others can do without, whatever comes into force. All
 // machines run: what a crash has left of a change is known.
 func (s *simulation) minority() (away []*simNode) {
-	if s.changing() || slices.ContainsFunc(s.calls, func(c *simCall) bool { return c.what == "*raft.admitting" && !c.ended && !c.isLost() }) {
+	if s.changing() || slices.ContainsFunc(s.calls, func(c *simCall) bool { return c.what != "*raft.forwarding" && !c.ended && !c.isLost() }) {
 		return nil
 	}
 	for _, n := range s.nodes {

@@ -284,7 +284,17 @@ func (s *simulation) unseat(leader *simNode) {
 // member that has not. Then that one is stopped, as for a recovery. They must found no other cluster.
 func (s *simulation) loseFounders(stop func() bool) {
 	founders, leader := s.nodes[:s.settings.nodes], s.leader()
-	if !s.settings.alike || stop() || !s.isSettled() || slices.ContainsFunc(s.nodes, func(n *simNode) bool { return n.keptAway || n.isUnsound() }) {
+	if !s.settings.alike || s.random.IntN(2) == 0 || stop() || !s.isSettled() || slices.ContainsFunc(s.nodes, func(n *simNode) bool { return n.keptAway || n.isUnsound() }) {
+		return
+	}
+	if spare := s.nodes[len(s.nodes)-1]; !spare.employed && spare.last == 0 {
+		spare.employed = true
+		spare.start()
+		s.members.permit(spare.id, s.world.Now(), nil)
+		leader.carryOut(&adding{member: Member{ID: spare.id, Address: spare.address, Role: Voter}}, 0, func(Result, error) {})
+		s.world.RunUntil(s.world.Now()+simElectionTimeout, stop)
+	}
+	if leader != s.leader() {
 		return
 	}
 	members := leader.driver.core.configuration
