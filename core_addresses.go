@@ -119,7 +119,8 @@ func (d *driver) noteCaller(beat *Heartbeat) {
 	}
 }
 
-// joinAsked: a request to be taken in has ended. err is not nil if the peer has not answered it.
+// joinAsked: a request to be taken in has ended. err is not nil if the peer has not answered it, or
+// is of another cluster.
 type joinAsked struct {
 	peer NodeID
 	err  error

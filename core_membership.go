@@ -138,7 +138,7 @@ func (c configuration) between(after map[NodeID]Member) configuration {
 			differ++
 		}
 	}
-	next := configuration{origins: c.origins, founding: c.founding, lastRemoval: c.lastRemoval}
+	next := configuration{origins: c.origins, founding: c.founding, lastRemoval: c.lastRemoval, copiedAt: c.copiedAt}
 	for _, id := range sortedKeys(after) {
 		m := after[id]
 		next.members = append(next.members, m)

@@ -77,6 +77,15 @@ func (c *core) recordName() {
 	}
 }
 
+// markedIfCopy returns the configuration with which a leader begins. The first leader of a copy writes that
+// down for all later members, because the addresses in the log still lead to nodes of the original.
+func (c *core) markedIfCopy(first configuration) configuration {
+	if p := c.learned.parting; p != (parting{}) && c.configuration.index <= p.last {
+		first.copiedAt = c.log.last()
+	}
+	return first
+}
+
 // claimedName returns the name that a candidate states. It is empty unless the node may be a copy.
 func (c *core) claimedName() string {
 	if c.learned.naming.isKnown() || !c.mayBeCopy(c.settings.fingerprint) {

@@ -346,7 +346,7 @@ func (c *core) becomeLeader(now time.Duration) {
 	c.leadership = leadership{announced: c.commitIndex, preferAt: now + 10*c.settings.electionTimeout, yieldAt: now + c.settings.electionTimeout}
 	c.failover.end()
 	c.followMembers(now)
-	if first := c.namedByVoters(); !bytes.Equal(first.encode(), c.configuration.data) {
+	if first := c.markedIfCopy(c.namedByVoters()); !bytes.Equal(first.encode(), c.configuration.data) {
 		c.enter(now, first)
 	} else {
 		c.log.appendRun(run{term: c.currentTerm, first: c.log.last() + 1, count: 1, body: appendEntry(nil, EntryNoop, nil)})

@@ -45,7 +45,8 @@ func (d *driver) followIntents(now time.Duration) {
 	r := reconciler{builtFor: c.configuration.index, waits: was.waits}
 	for _, m := range slices.Concat(c.configuration.members, c.configuration.vacancies) {
 		s := c.configuration.seat(m.ID)
-		if s.disk == awaitedDisk || s.isVacant && s.intent.generation > 0 {
+		isOwn := s.generation > c.configuration.copiedAt // otherwise the original waits for the same node
+		if isOwn && (s.disk == awaitedDisk || s.isVacant && s.intent.generation > 0) {
 			r.searches = append(r.searches, d.searchFor(now, s, was.searches))
 		}
 		if s.isMember() && s.intent.isPending() && m.ID != c.settings.id {

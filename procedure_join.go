@@ -113,7 +113,11 @@ func (p *joining) hear(m *moment) action {
 	p.asked = ""
 	var said joinAnswer
 	_, err := m.answer(peer)
-	m.tell(joinAsked{peer, m.last.err})
+	if errors.Is(err, ErrWrongCluster) {
+		m.tell(joinAsked{peer, err})
+	} else {
+		m.tell(joinAsked{peer, m.last.err})
+	}
 	if r := m.last.response; r != nil {
 		said = decodeJoinAnswer(r.Payload)
 		if said.disk > 0 {

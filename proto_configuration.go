@@ -118,6 +118,7 @@ type configuration struct {
 
 	intents     map[NodeID]intent // of members and vacancies
 	lastRemoval Index             // the last entry by which an id lost its seat; 0: not known
+	copiedAt    Index             // the last entry that a copy of a cluster has from the original; 0: it is no copy
 }
 
 // isJoint reports whether decisions need majorities of two configurations (§4.3).
@@ -213,13 +214,15 @@ func (c configuration) kind() EntryKind {
 
 // encode returns the data of a configuration entry,
 //
-//	[[[id, address, role, priority, metadata, added, disk, intent], ...], [outgoing id, ...], founding, [vacancy, ...], lastRemoval]
+//	[[[id, address, role, priority, metadata, added, disk, intent], ...], [outgoing id, ...], founding, [vacancy, ...], lastRemoval, copiedAt]
 //
 // without trailing fields that are zero or empty, also within a member. So equal members have equal
 // bytes.
 func (c configuration) encode() []byte {
 	fields := 1
 	switch {
+	case c.copiedAt > 0:
+		fields = 6
 	case c.lastRemoval > 0:
 		fields = 5
 	case len(c.vacancies) > 0:
@@ -251,6 +254,9 @@ func (c configuration) encode() []byte {
 	}
 	if fields > 4 {
 		dst = wire.AppendUint(dst, uint64(c.lastRemoval))
+	}
+	if fields > 5 {
+		dst = wire.AppendUint(dst, uint64(c.copiedAt))
 	}
 	return dst
 }
@@ -348,7 +354,10 @@ func decodeConfiguration(index Index, data []byte) (configuration, error) {
 	if fields > 4 {
 		c.lastRemoval = Index(r.Uint())
 	}
-	r.Skip(fields - max(1, min(fields, 5)))
+	if fields > 5 {
+		c.copiedAt = Index(r.Uint())
+	}
+	r.Skip(fields - max(1, min(fields, 6)))
 	if r.Err() != nil {
 		return configuration{}, fmt.Errorf("%w: configuration entry %d: %w", ErrInvalidMessage, index, r.Err())
 	}

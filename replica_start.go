@@ -114,7 +114,9 @@ func (r *replica) saveFirstState(storage Storage, returning *ticket) (state Stor
 	switch {
 	case returning != nil:
 		batch.HardState.Fingerprint = returning.fingerprint // the state machine fits no other cluster
-		batch.HardState.Learned = r.inherited().marshal()
+		known := r.inherited()
+		known.naming = naming{r.settings.core.cluster, r.settings.core.address} // so that a copy does not return in its place
+		batch.HardState.Learned = known.marshal()
 	case !r.settings.core.join:
 		batch = bootstrap(r.id(), r.settings.core.cluster, r.settings.founders, disk)
 	}

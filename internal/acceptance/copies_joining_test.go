@@ -1,0 +1,112 @@
+package raft_test
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/testenv"
+)
+
+// underNames runs a test for an original and a copy whose Cluster names differ.
+func underNames(t *testing.T, f func(t *testing.T, production *site, copyName string)) {
+	for _, names := range [][2]string{{"production", "staging"}, {"", "staging"}, {"production", ""}} {
+		t.Run(fmt.Sprintf("%q copied as %q", names[0], names[1]), func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				production := newSite(t, testenv.NewPipeNetwork(), "production", names[0])
+				production.configure = repairingAtSite
+				production.start(siteIDs...)
+				production.write()
+				f(t, production, names[1])
+			})
+		})
+	}
+}
+
+// The directories are copied while c has a ticket and an empty new disk. The original c stays down.
+func TestCopyWithATicketTakesNoSeat(t *testing.T) {
+	t.Parallel()
+	underNames(t, func(t *testing.T, production *site, copyName string) {
+		staging := copyDuringRepair(t, production, copyName)
+		production.start("a", "b")
+		staging.start(siteIDs...)
+		time.Sleep(2 * time.Minute)
+		for _, m := range production.nodes["a"].Status().Members {
+			require.Equal(t, production.address(m.ID), m.Address, "%s is a %s of production", m.ID, m.Role)
+		}
+	})
+}
+
+// copyDuringRepair stops a site once c has set its files aside, and returns a copy of it.
+func copyDuringRepair(t *testing.T, production *site, copyName string) *site {
+	production.stop("c")
+	production.write()
+	names, _ := filepath.Glob(production.dirs["c"] + "/*.wal")
+	content, err := os.ReadFile(names[0])
+	require.NoError(t, err)
+	flipAt(t, names[0], bytes.Index(content, []byte("production")))
+	production.start("c")
+	for i := 0; production.nodes["c"].Status().Repairs == 0; i++ {
+		require.Less(t, i, 60_000, "no repair")
+		time.Sleep(time.Millisecond)
+	}
+	production.stop("c", "a", "b")
+	staging := newSite(t, production.network, "staging", copyName)
+	staging.configure = repairingAtSite
+	for _, id := range siteIDs {
+		require.NoError(t, os.CopyFS(staging.dirs[id], os.DirFS(production.dirs[id])))
+	}
+	return staging
+}
+
+// Production has added d before it runs. The copy inherits that, and asks at the same address.
+func TestCopyTakesNoAwaitedLearnerOfTheOriginal(t *testing.T) {
+	t.Parallel()
+	for i := range 4 { // which leader asks first is a matter of chance
+		t.Run(fmt.Sprint(i), func(t *testing.T) {
+			underNames(t, func(t *testing.T, production *site, copyName string) {
+				require.NoError(t, production.write().AddLearner(t.Context(), raft.Member{ID: "d", Address: production.address("d")}))
+				staging := production.copyAs(copyName)
+				staging.start(siteIDs...)
+				staging.write()
+
+				time.Sleep(time.Duration(i) * 130 * time.Millisecond)
+				production.dirs["d"] = t.TempDir()
+				production.configure = func(config *raft.Config) { config.Join, config.Peers = true, nil }
+				production.start("d")
+				time.Sleep(time.Minute)
+				d := production.nodes["d"].Status().Fingerprint
+				require.NotEqual(t, staging.nodes["a"].Status().Fingerprint, d, "d of production follows staging")
+				require.Equal(t, production.nodes["a"].Status().Fingerprint, d)
+			})
+		})
+	}
+}
+
+// Staging runs on copies of a and b. Production restarts, and c, which has lost its disk, is up first.
+func TestWipedMemberJoinsNoCopy(t *testing.T) {
+	t.Parallel()
+	underNames(t, func(t *testing.T, production *site, copyName string) {
+		staging := production.copyAs(copyName)
+		staging.configure = func(config *raft.Config) { repairingAtSite(config); delete(config.Peers, "c") }
+		staging.start("a", "b")
+		staging.write()
+
+		production.stop(siteIDs...)
+		require.NoError(t, os.RemoveAll(production.dirs["c"]))
+		production.configure = func(config *raft.Config) { repairingAtSite(config); config.Join = true }
+		production.start("c")
+		time.Sleep(20 * time.Second)
+		production.start("a", "b")
+		time.Sleep(time.Minute)
+		c := production.nodes["c"].Status()
+		require.NotEqual(t, staging.nodes["a"].Status().Fingerprint, c.Fingerprint, "c of production follows staging, with the voters %s", voters(c))
+		require.Equal(t, production.nodes["a"].Status().Fingerprint, c.Fingerprint, c.Reason)
+	})
+}
