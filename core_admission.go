@@ -115,7 +115,7 @@ func carriesLog(request peerRequest) bool {
 func membersIn(request peerRequest) []Contact {
 	switch r := request.(type) {
 	case *VoteRequest:
-		return r.Members
+		return r.members()
 	case *Heartbeat:
 		return r.Members
 	default:

@@ -112,7 +112,8 @@ func (c *core) askForVotes(request VoteRequest, p promise) {
 	request.Added, request.Address = c.configuration.origins[c.settings.id].added, c.settings.address
 	request.Cluster = c.claimedName()
 	if request.PreVote {
-		request.Members = c.configuration.roster()
+		members := c.configuration.roster()
+		request.Members = &members
 	}
 	for _, m := range c.configuration.members {
 		if m.ID == c.settings.id || !c.configuration.isVoter(m.ID) {

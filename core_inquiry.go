@@ -92,10 +92,10 @@ func (d *driver) ask(now time.Duration, q *inquiry) {
 }
 
 func (d *driver) askForDisk(id NodeID, number Index) {
-	c := d.core
+	c, members := d.core, d.core.configuration.roster()
 	question := &VoteRequest{
 		Header: c.header(id, whichDisk), Term: c.currentTerm + 1, PreVote: true, LastLogIndex: number,
-		Address: c.settings.address, Cluster: c.settings.cluster, Members: c.configuration.roster(),
+		Address: c.settings.address, Cluster: c.settings.cluster, Members: &members,
 	}
 	d.work.requests = append(d.work.requests, request{to: id, message: question, term: c.currentTerm, role: c.role})
 }
@@ -114,8 +114,8 @@ func (d *driver) handleQuestion(now time.Duration, r *VoteRequest, respond respo
 		err = fmt.Errorf("%w: %s is configured for cluster %q, and %s belongs to cluster %q", ErrWrongCluster, c.settings.id, own, h.From, asks)
 	}
 	if err == nil {
-		c.meet(h.From, r.Members)
-		c.abandonFounding(r.Header, r.Members)
+		c.meet(h.From, r.members())
+		c.abandonFounding(r.Header, r.members())
 	}
 	if err == nil && c.standsAlone() { // it may give its disk up at any time
 		err = fmt.Errorf("%w: %s was started to found a cluster: start it with Join and an empty storage", ErrOtherDisk, c.settings.id)

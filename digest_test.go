@@ -56,7 +56,7 @@ func (d *driver) hash() uint64 {
 		fmt.Fprintln(h, r.EntryID, r.since, r.askAt)
 	}
 	for _, r := range d.requests {
-		fmt.Fprintln(h, r.to, r.term, r.role, r.promise, r.message)
+		fmt.Fprintln(h, r.to, r.term, r.role, r.promise, withoutPointers(r.message))
 	}
 	for _, r := range slices.Concat(d.replies, d.appendReplies) {
 		fmt.Fprintln(h, r.term, r.promise, r.response)
@@ -287,7 +287,7 @@ func describe(w work) string {
 		text += fmt.Sprintf("read %+v\n", r)
 	}
 	for _, r := range w.requests {
-		text += fmt.Sprintf("to %s %T %+v\n", r.to, r.message, r.message)
+		text += fmt.Sprintf("to %s %T %+v\n", r.to, r.message, withoutPointers(r.message))
 	}
 	for _, r := range w.replies {
 		text += fmt.Sprintf("reply %T %+v\n", r.response, r.response)
@@ -738,4 +738,14 @@ func randomWalk(t *testing.T, seed uint64) int {
 	}
 	w.finish()
 	return w.came
+}
+
+// withoutPointers returns what prints alike for equal messages.
+func withoutPointers(message any) any {
+	if r, ok := message.(*VoteRequest); ok && r.Members != nil {
+		plain := *r
+		plain.Members = nil
+		return []any{plain, r.members()}
+	}
+	return message
 }

@@ -97,6 +97,10 @@ func fillStruct(random *rand.Rand, v reflect.Value) {
 				*p = bytes.Repeat([]byte{byte(random.Uint32())}, 1+randomLength(random))
 			}
 		case *Entries:
+		case **[]Contact:
+			if random.IntN(2) == 0 {
+				*p = &[]Contact{{randomID(random), randomNumber(random)}}
+			}
 		case *[]Contact:
 			for range random.IntN(4) {
 				*p = append(*p, Contact{randomID(random), randomNumber(random)})
@@ -192,6 +196,9 @@ func reference(t *testing.T, m anyMessage) []byte {
 	fields := flatten(reflect.ValueOf(m).Elem())
 	require.NoError(t, e.EncodeArrayLen(len(fields)))
 	for _, field := range fields {
+		if field.Kind() == reflect.Pointer {
+			field = reflect.ValueOf(m.(*VoteRequest).members())
+		}
 		switch v := field.Interface().(type) {
 		case bool:
 			require.NoError(t, e.EncodeBool(v))
@@ -265,7 +272,7 @@ func golden() []anyMessage {
 		LogEntry{Term: 5, Index: 1003, Kind: EntryCommand, Data: bytes.Repeat([]byte{0xab}, 300)},
 	)
 	return []anyMessage{
-		&VoteRequest{Header: header, Term: 5, LastLogIndex: 1000, LastLogTerm: 4, PreVote: true, Transfer: true, Address: "10.0.0.1:7000", Cluster: "production", Members: []Contact{{"node-1", 70}}},
+		&VoteRequest{Header: header, Term: 5, LastLogIndex: 1000, LastLogTerm: 4, PreVote: true, Transfer: true, Address: "10.0.0.1:7000", Cluster: "production", Members: &[]Contact{{"node-1", 70}}},
 		&VoteResponse{Term: 5, VoteGranted: true, PreVote: true, Refusal: RefusalNone, Incarnation: 70000},
 		&VoteResponse{Term: 6, Refusal: RefusalHasLeader, Leader: "node-3", Incarnation: 70000, Address: "10.0.0.2:7000", LeaderAddress: "10.0.0.3:7000"},
 		&Heartbeat{Header: header, Term: 5, Commit: 999, Round: 128, LeaderAddress: "10.0.0.1:7000", Contacts: []Contact{{"node-2", 300}, {"node-3", 1 << 40}}, Match: 1000, LeaderCommit: 1002, OtherCluster: true, DiffersAt: 900, Members: []Contact{{"node-1", 70}}},
@@ -456,7 +463,7 @@ func TestW4WrongTypesAreRefused(t *testing.T) {
 			case reflect.Slice, reflect.Array, reflect.Struct:
 				own = "bytes"
 			}
-			if field.Type() == reflect.TypeFor[[]Contact]() {
+			if field.Type() == reflect.TypeFor[[]Contact]() || field.Kind() == reflect.Pointer {
 				own = "array"
 			}
 			r := wire.NewReader(data)
@@ -764,3 +771,6 @@ func TestDecodedMessagesAliasTheirBytes(t *testing.T) {
 	require.Same(t, &data[bytes.Index(data, m.Payload)], &m.Payload[0])
 	require.Equal(t, len(m.Payload), cap(m.Payload))
 }
+
+// Programs may compare these requests, or use them as keys.
+var _ = map[VoteRequest]bool{}

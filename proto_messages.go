@@ -55,7 +55,15 @@ type VoteRequest struct {
 	Early bool // a pre-vote before the election timeout: the sender has seen the leader's process end
 
 	// Members lists the sender's members with their disks, in a pre-vote, for a receiver that has lost its log.
-	Members []Contact
+	// It is nil if there are none, and a pointer so that requests stay comparable.
+	Members *[]Contact
+}
+
+func (m *VoteRequest) members() []Contact {
+	if m.Members == nil {
+		return nil
+	}
+	return *m.Members
 }
 
 func (m *VoteRequest) fields(c *codec) {
@@ -71,7 +79,13 @@ func (m *VoteRequest) fields(c *codec) {
 	c.address(&m.Cluster)
 	c.receiver(&m.Header)
 	c.flag(&m.Early)
-	c.contacts(&m.Members)
+	members := m.members()
+	if c.contacts(&members); c.reading && len(members) > 0 {
+		read := members // only this one escapes
+		m.Members = &read
+	} else if c.reading {
+		m.Members = nil
+	}
 }
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].

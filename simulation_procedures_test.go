@@ -142,7 +142,7 @@ func (s *simulation) unreached() *simNode {
 		}
 		disk := n.driver.core.settings.incarnation
 		switch {
-		case seat.disk == awaitedDisk && !n.driver.core.standsAlone(), seat.isVacant && seat.intent.disk == disk:
+		case seat.disk == awaitedDisk && !n.driver.core.standsAlone(), seat.isVacant && seat.intent.disk == disk && seat.Address == n.address:
 			return n
 		case seat.intent.stage == stageExcused && n.driver.core.isDiverged(): // it cannot say that it keeps its disk
 		case seat.disk == disk && seat.intent.isPending() && s.mayVote(n):
