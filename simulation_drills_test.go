@@ -63,6 +63,10 @@ func (s *simulation) drill(random *rand.Rand) {
 			o.ensure()
 		}
 	case slices.ContainsFunc(s.nodes, func(n *simNode) bool { return isMember(n) && n.isUnsound() }):
+	case procedure == "adding" && s.world.Now() < 3*time.Second: // a node that never runs
+		absent := Member{ID: n.id + "0", Address: "nowhere:1", Role: Voter}
+		count := o.counting("voters added")
+		o.leader.carryOut(&adding{member: absent}, 0, func(_ Result, err error) { count(0, err) })
 	case procedure == "adding" && random.IntN(2) == 0:
 		o.update(Voter, Learner, "voters demoted")
 	case procedure == "adding" || procedure == "forwarding" || len(o.configuration().incoming) < 3:
