@@ -87,11 +87,9 @@ func TestSurvivorThatLacksItsLogAfterARepairIsRefused(t *testing.T) {
 func TestAdmitThatOutlastsTheCallAdmits(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		asked := 0
-		c := startAlike(t, 3, func(context.Context, raft.JoinRequest) error { asked++; time.Sleep(11 * electionTimeout); return nil })
+		c := startAlike(t, 3, func(context.Context, raft.JoinRequest) error { time.Sleep(11 * electionTimeout); return nil })
 		c.join("d")
-		time.Sleep(3 * time.Minute)
-		require.Equal(t, "abcd", voters(c.status("a")), "Admit agreed %d times", asked)
+		c.eventually(3*time.Minute, "d to vote", func() bool { return voters(c.status("a")) == "abcd" })
 	})
 }
 
@@ -110,8 +108,8 @@ func TestClearedMetadataKeepsTheVoteOfARepairingMember(t *testing.T) {
 		_, err := c.node("a").ChangeMembers(within(t), s.ConfigurationIndex, raft.MemberChange{Kind: raft.ChangeUpdate, Member: m})
 		require.NoError(t, err)
 		c.repaired(had, "c")
-		time.Sleep(time.Minute)
-		require.Equal(t, "a:voter b:voter c:voter ", c.roles("a"))
+		c.healed("abc")
+		c.keepsRoles(threeVoters)
 	})
 }
 
@@ -130,8 +128,7 @@ func TestDeadExcusedMemberHoldsUpNoSwap(t *testing.T) {
 			c.join(id)
 			require.NoError(t, c.node("a").EnsureMember(within(t), newMember(id)))
 		}
-		time.Sleep(5 * time.Minute)
-		require.Equal(t, "a:voter c:voter e:voter f:voter ", c.roles("a"))
+		c.eventually(5*time.Minute, "both swaps", func() bool { return c.roles("a") == "a:voter c:voter e:voter f:voter " })
 	})
 }
 

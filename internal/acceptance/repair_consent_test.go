@@ -191,12 +191,7 @@ func TestLastWriteIsRepairedUnderADurableMachine(t *testing.T) {
 		options := repairing(t)
 		options.machine = archives(nil).machine
 		c := startFilled(t, 3, options)
-		name := c.newestFile("c", logFiles)
-		unclosed, err := os.ReadFile(name)
-		require.NoError(t, err)
-		c.kill("c")
-		require.NoError(t, os.WriteFile(name, unclosed, 0o600))
-		c.rot("c", logFiles, "command 29")
+		c.rotLastWrite("c")
 		c.start("c")
 		c.repaired(c.applied("a"), "c")
 		c.healed("abc")

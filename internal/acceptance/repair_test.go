@@ -66,6 +66,16 @@ func (c *cluster) rot(id raft.NodeID, pattern, command string) {
 	flipAt(c.t, name, bytes.Index(content, []byte(command)))
 }
 
+// rotLastWrite kills a node of a filled cluster, and damages the write that ends its log.
+func (c *cluster) rotLastWrite(id raft.NodeID) {
+	name := c.newestFile(id, logFiles)
+	unclosed, err := os.ReadFile(name)
+	require.NoError(c.t, err)
+	c.kill(id)
+	require.NoError(c.t, os.WriteFile(name, unclosed, 0o600))
+	c.rot(id, logFiles, "command 29")
+}
+
 // repaired waits until nodes are back from a repair, and requires that nothing is lost or applied twice.
 func (c *cluster) repaired(had []string, ids ...raft.NodeID) {
 	c.t.Helper()
@@ -238,12 +248,7 @@ func TestDamageIsFoundWithoutScrubbing(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startFilled(t, 3, repairing(t, func(config *raft.Config) { config.ScrubInterval = -1 }))
-		name := c.newestFile("c", logFiles)
-		unclosed, err := os.ReadFile(name)
-		require.NoError(t, err)
-		c.kill("c")
-		require.NoError(t, os.WriteFile(name, unclosed, 0o600))
-		c.rot("c", logFiles, "command 29")
+		c.rotLastWrite("c")
 		c.start("c")
 		c.repaired(c.applied("a"), "c")
 
