@@ -84,6 +84,9 @@ func (d *driver) change(now time.Duration, e changeWanted, disks map[NodeID]uint
 // checkedChange returns the configuration that a change leads to, if the leader may enter it now.
 func (c *core) checkedChange(now time.Duration, e changeWanted) (configuration, error) {
 	next, err := c.plannedChange(e.expected, e.changes, e.intents)
+	if err == nil && e.expected == 0 && e.intents == nil {
+		err = c.configuration.checkPlain(e.changes)
+	}
 	if err == nil && !slices.ContainsFunc(e.changes, func(change MemberChange) bool { return change.Force }) {
 		err = c.checkWorking(now, next)
 	}

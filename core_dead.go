@@ -30,16 +30,14 @@ func (d *driver) removeDeadLearner(now time.Duration) {
 // promoteOrSwap promotes a learner that has caught up, in place of a dead voter: the one that has been silent for
 // longest, if that leaves a working majority. While a voter is silent and not dead yet, it waits: a dead voter
 // that stays behind a promotion would make the majority larger, and might never be swapped. A member that returns
-// to its own vote replaces nobody, unless it cannot be promoted otherwise.
+// to its own vote replaces nobody.
 func (d *driver) promoteOrSwap(now time.Duration, u *catchUp, s seat, promotion changeWanted) (err error) {
 	c := d.core
 	silent := slices.DeleteFunc(slices.Clone(c.peers), func(p *progress) bool {
 		return p.answered > u.heartbeat || p.removed || !c.configuration.seat(p.id).holdsVote()
 	})
 	if len(silent) == 0 || s.holdsVote() {
-		if err := d.tryChange(now, promotion, nil); err == nil || len(silent) == 0 {
-			return err
-		}
+		return d.tryChange(now, promotion, nil)
 	}
 	slices.SortStableFunc(silent, func(a, b *progress) int { return cmp.Compare(a.contact, b.contact) })
 	for _, p := range silent {

@@ -43,26 +43,45 @@ func (c configuration) changed(changes []MemberChange, stated map[NodeID]intent)
 	next.intents = map[NodeID]intent{}
 	maps.Copy(next.intents, c.intents)
 	for _, change := range changes {
-		if _, isStated := stated[change.Member.ID]; isStated {
-			continue
-		}
-		if err := c.seat(change.Member.ID).followChange(change, next.intents); err != nil {
-			return configuration{}, err
+		id := change.Member.ID
+		switch meant, isStated := stated[id]; {
+		case change.Kind == ChangeAdd:
+			if next.intents[id] = c.seat(id).afterAddition(change.Member.Role, meant); next.intents[id] == (intent{}) {
+				delete(next.intents, id)
+			}
+		case isStated:
+			next.intents[id] = meant
+		default:
+			if err := c.seat(id).followChange(change, next.intents); err != nil {
+				return configuration{}, err
+			}
 		}
 	}
-	maps.Copy(next.intents, stated)
 	if err := next.checkMembers(); err != nil {
 		return configuration{}, err
 	}
 	return next, nil
 }
 
+// afterAddition returns the intent with which an id is added. One that fills a vacancy is no newcomer: it keeps
+// its claim to a vote unless it is demoted, and the end of no call removes it.
+func (s seat) afterAddition(role MemberRole, stated intent) intent {
+	switch {
+	case !s.isVacant || role == Voter:
+		return stated
+	case stated.role == Voter && s.Role == Voter:
+		return intent{role: Voter, stage: stageReturning}
+	case stated.role == 0 && (s.Role == Voter || s.intent.role == Learner):
+		return intent{role: Learner}
+	default:
+		return stated.kept()
+	}
+}
+
 // followChange sets the intent that follows from a caller's change of this seat. A learner on its way to a
 // vote goes on if the change sets another field. Otherwise the change can only mean that it stays a learner.
 func (s seat) followChange(change MemberChange, intents map[NodeID]intent) error {
 	switch m := change.Member; {
-	case change.Kind == ChangeAdd:
-		delete(intents, m.ID)
 	case change.Kind != ChangeUpdate || s.Role == Voter && m.Role == Voter:
 	case m.Role == Voter && s.disk == awaitedDisk:
 		return fmt.Errorf("%w: %s has not answered since it was added, so its disk is not known: start it with Join", ErrCannotFollow, m.ID)
@@ -72,6 +91,18 @@ func (s seat) followChange(change MemberChange, intents map[NodeID]intent) error
 		intents[m.ID] = intent{}
 	case s.Role == Voter, s.intent.role == Voter && m.equals(s.Member):
 		intents[m.ID] = s.intent.withRole(Learner, fallbackRetry)
+	}
+	return nil
+}
+
+// checkPlain returns an error for an update that may or may not mean a demotion. It comes from a caller that
+// has not said which configuration it has seen, and so may not know that a voter is a learner for a repair.
+func (c configuration) checkPlain(changes []MemberChange) error {
+	for _, change := range changes {
+		s := c.seat(change.Member.ID)
+		if change.Kind == ChangeUpdate && change.Member.Role == Learner && s.Role == Learner && s.holdsVote() && !change.Member.equals(s.Member) {
+			return fmt.Errorf("%w: %s is a learner until its disk is replaced: demote or update it with EnsureMember", ErrChangeInProgress, s.ID)
+		}
 	}
 	return nil
 }
@@ -243,7 +274,7 @@ func (c *core) checkWorking(now time.Duration, next configuration) error {
 		return !p.otherDisk && now < p.contact+timeout
 	})
 	after := next.afterJoint()
-	isNew := func(id NodeID) bool { return !c.configuration.isVoter(id) }
+	isNew := func(id NodeID) bool { return !c.configuration.isVoter(id) && !c.configuration.seat(id).holdsVote() }
 	longDead := c.silent(now, 10*timeout, after)
 	switch stops, isTight := !next.survives(dead, 0), slices.ContainsFunc(after.incoming, isNew) && len(longDead) > 0 && !after.survives(longDead, 1); {
 	case !stops && !isTight:

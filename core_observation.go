@@ -19,7 +19,7 @@ type observationWanted struct {
 type observationGoal uint8
 
 const (
-	diskKnown   observationGoal = iota // the leader knows whether the member counts
+	diskKnown   observationGoal = iota // the leader knows whether the member counts, and that it still leads
 	diskGone                           // the disk that counts has been silent for two election timeouts
 	dispensable                        // a majority without it follows this leader, and has the log
 )
@@ -39,6 +39,9 @@ func (d *driver) handleObservationWanted(now time.Duration, e observationWanted)
 		d.endWait(e.done, 0, fmt.Errorf("%w: %d others wait for members", ErrChangeInProgress, maxEarly))
 	default:
 		r.observations = append(r.observations, observation{observationWanted: e, since: now, round: d.core.round, last: d.core.log.last()})
+		if e.id == d.core.settings.id {
+			d.core.sendHeartbeats(now)
+		}
 	}
 }
 
@@ -53,15 +56,18 @@ func (d *driver) finishObservation(now time.Duration, o observation) bool {
 
 func (d *driver) observe(now time.Duration, o observation) (isKnown bool, err error) {
 	c, timeout := d.core, d.core.settings.electionTimeout
+	stillLeads := c.confirmedRound() > o.round // otherwise another leader may have changed what the caller has seen
 	switch p := c.peer(o.id); {
 	case c.configuration.vacancy(o.id).ID != "":
 		return true, fmt.Errorf("%w: the disk of %s is being replaced", ErrChangeInProgress, o.id)
+	case o.goal == diskKnown && o.id == c.settings.id:
+		return stillLeads, nil
 	case p == nil || p.removed:
 		return true, removedMeanwhile(o.id)
 	case o.goal == diskKnown && p.otherDisk:
 		return true, d.otherDiskError(p)
 	case o.goal == diskKnown:
-		return p.contact > o.since || now >= o.since+timeout || p.disk == awaitedDisk, nil
+		return stillLeads && (p.contact > o.since || now >= o.since+timeout || p.disk == awaitedDisk), nil
 	case o.goal == diskGone && p.contact > o.since:
 		return true, fmt.Errorf("%w: the disk that the cluster knows of %s still answers", ErrMemberExists, o.id)
 	case o.goal == diskGone:

@@ -144,7 +144,7 @@ func (d *driver) handicap(now time.Duration) handicap {
 		return handicapDiverged
 	case own.diskStalled, own.restoring, c.owesState(), d.asksForRepair, isSlow && (isBehind || d.wasElectedBehind()):
 		return handicapUnready
-	case isSlow, isBehind, c.withholdsState():
+	case isSlow, isBehind, c.withholdsState(), d.damage != nil:
 		return handicapSlow
 	default:
 		return noHandicap

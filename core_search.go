@@ -76,11 +76,8 @@ func (d *driver) advanceSearch(now time.Duration, q *search) {
 // leader may have moved away from the member's address, and then states its own.
 func (c configuration) addition(m Member, leader NodeID, leaderAddress string) changeWanted {
 	e := changeWanted{changes: []MemberChange{{Kind: ChangeAdd, Member: m.with(Member{Role: Learner})}}}
-	switch was := c.seat(m.ID); {
-	case m.Role == Voter && was.Role == Voter:
-		e.intents = map[NodeID]intent{m.ID: {role: Voter, stage: stageReturning}}
-	case m.Role == Voter || was.Role == Voter || was.intent.role == Learner:
-		e.intents = map[NodeID]intent{m.ID: {role: m.Role}}
+	if m.Role == Voter {
+		e.intents = map[NodeID]intent{m.ID: {role: Voter}}
 	}
 	if own, _ := c.member(leader); own.Address == m.Address {
 		e.changes = append(e.changes, MemberChange{Kind: ChangeUpdate, Member: own.with(Member{Address: leaderAddress})})

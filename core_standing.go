@@ -17,7 +17,7 @@ type standing struct {
 
 	withholdsState     bool // it may differ from the majority's
 	hasCommittedInTerm bool
-	committedFounding  uint64
+	committed          configuration
 	announced          Index  // the configuration of the leader that it follows; 0: it follows none
 	newLeader          NodeID // a leader that the log does not name; empty if none is known
 
@@ -31,7 +31,7 @@ type standing struct {
 func (d *driver) standing(now time.Duration) standing {
 	c := d.core
 	s := standing{counts: c.counts(c.configuration), isSettled: c.isSettled(), newLeader: d.addresses.newLeader.ID}
-	s.hasCommittedInTerm, s.committedFounding = c.committedInTerm(), c.configurationAt(c.commitIndex).founding
+	s.hasCommittedInTerm, s.committed = c.committedInTerm(), c.configurationAt(c.commitIndex)
 	s.withholdsState = c.withholdsState()
 	s.follows = c.heardLeader && now < c.leaderContact+c.settings.electionTimeout
 	s.isCurrent = c.role == Leader || s.follows && d.reconfiguration.announced == c.configuration.index

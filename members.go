@@ -95,7 +95,8 @@ func (n *Node) RemoveMember(ctx context.Context, id NodeID) error {
 // not answer.
 //
 // A learner that is on its way to a vote goes on if an update sets another address, priority or
-// metadata. An update that sets nothing new makes it stay a learner.
+// metadata. An update that sets nothing new makes it stay a learner. If a voter is a learner only
+// for a repair or a new disk, an update of the first kind needs expected, since it might mean either.
 //
 // The error is [ErrInvalidChange] if the voters that the leader reaches would not be a majority
 // after the change. The same holds for a new voter while another voter has been dead for 10
@@ -105,7 +106,7 @@ func (n *Node) RemoveMember(ctx context.Context, id NodeID) error {
 // expected is the index of the configuration that the changes are based on, as Status shows it, or
 // 0 for any. If another one is in force, the error is a [*ConfigurationMismatchError].
 // [ErrChangeInProgress] means that another change is under way, or the repair of a member that is to
-// be promoted. [ErrMemberExists], [ErrUnknownMember] and [ErrInvalidChange] mean that these changes
+// be changed. [ErrMemberExists], [ErrUnknownMember] and [ErrInvalidChange] mean that these changes
 // are wrong, and [*NotLeaderError] that another node leads. After all of these errors nothing has
 // changed.
 //

@@ -61,8 +61,8 @@ func (p *adding) look(m *moment) action {
 		return m.change(e)
 	case s.Address != p.member.Address, p.member.Role == Learner && s.holdsVote():
 		return fail(fmt.Errorf("%w: %s, at %s", ErrMemberExists, id, s.Address))
-	case id == m.self.ID:
-		return finish{}
+	case s.Role == p.member.Role && s.intent.fallback == fallbackRemove:
+		return p.restate(m, s.Member, s.intent.kept())
 	case s.Role == p.member.Role:
 		p.state = addingChecks
 		return observe(id, diskKnown)
@@ -73,7 +73,11 @@ func (p *adding) look(m *moment) action {
 	} else if updated.equals(s.Member) {
 		return p.await()
 	}
-	e := restatement(updated, next)
+	return p.restate(m, updated, next)
+}
+
+func (p *adding) restate(m *moment, member Member, next intent) action {
+	e := restatement(member, next)
 	p.state, e.expected = addingRestates, m.configuration.index
 	return m.change(e)
 }

@@ -76,6 +76,9 @@ func (p *ensuring) next(m *moment) action {
 	case ensuringAsksMoved, ensuringAsksNew:
 		return p.afterDisk(m)
 	case ensuringUpdates:
+		if now := m.configuration.seat(id).generation; p.consent != nil && now <= m.last.index {
+			p.consent.generation = now // its own entry
+		}
 		p.hasChanged = true
 		return p.check(m)
 	case ensuringMovesBack:
@@ -106,7 +109,7 @@ func (p *ensuring) seat(m *moment) (seat, error) {
 		err = removedMeanwhile(id)
 	case isLater && p.member.Role == Voter && s.intent.role == Learner:
 		err = demotedMeanwhile(id)
-	case p.consent != nil && !p.hasChanged && s.generation != p.consent.generation:
+	case p.consent != nil && s.generation != p.consent.generation:
 		err = fmt.Errorf("%w: %s was changed since it was admitted", ErrChangeInProgress, id)
 	case p.was.isMember() && (s.isVacant || s.added != p.was.added):
 		err = fmt.Errorf("%w: %s was replaced meanwhile", ErrChangeInProgress, id)
@@ -177,6 +180,9 @@ func (p *ensuring) update(m *moment) action {
 	}
 	if next == s.intent && updated.equals(s.Member) {
 		return p.check(m)
+	}
+	if p.member.Address != "" { // so the call would have added the member, if another had not
+		next = next.kept()
 	}
 	p.hasUpdated = next != s.intent || !updated.with(Member{Address: s.Address}).equals(s.Member)
 	return p.restate(m, ensuringUpdates, updated, next)

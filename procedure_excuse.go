@@ -41,11 +41,12 @@ func (p *excusing) step(m *moment) action {
 	if err != nil {
 		return fail(err)
 	}
-	s := m.configuration.seat(id)
-	if p.state != excusingEnters || s.ID == "" {
-		if s, err = p.seat(m); err != nil {
-			return fail(err)
-		}
+	if p.state == excusingEnters {
+		return p.grant(m)
+	}
+	s, err := p.seat(m)
+	if err != nil {
+		return fail(err)
 	}
 	switch p.state++; p.state {
 	case excusingConsults:
@@ -62,11 +63,18 @@ func (p *excusing) step(m *moment) action {
 	case excusingReads:
 		m.alarm = m.now + 4*m.electionTimeout
 		return checkFiles{10 * m.electionTimeout}
-	case excusingEnters:
-		return p.enter(m, s)
 	default:
-		return finish{result: Result{Response: newTicket(m.header.Fingerprint, m.configuration, s.meant()).marshal()}}
+		return p.enter(m, s)
 	}
+}
+
+// grant returns the ticket. It has the committed configuration, because a later one may be lost with this leader.
+func (p *excusing) grant(m *moment) action {
+	s := m.committed.seat(p.request.From)
+	if s.ID == "" {
+		return fail(removedMeanwhile(p.request.From))
+	}
+	return finish{result: Result{Response: newTicket(m.header.Fingerprint, m.committed, s.meant()).marshal()}}
 }
 
 func (p *excusing) seat(m *moment) (seat, error) {

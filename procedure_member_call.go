@@ -87,6 +87,8 @@ func (p *servingCall) step(m *moment) action {
 		return fail(err)
 	case !caller.isMember() || p.request.Incarnation > 0 && disksDiffer(caller.disk, p.request.Incarnation):
 		return fail(fmt.Errorf("%w: %s, which asks for a change", ErrUnknownMember, p.request.From))
+	case c.basis > 0 && m.configuration.index > c.basis:
+		return fail(fmt.Errorf("%w: entry %d has changed the members since the call was sent", ErrChangeInProgress, m.configuration.index))
 	case c.timeout > 0:
 		m.deadline = m.now + min(c.timeout, maxCallTime)
 	}
@@ -137,7 +139,7 @@ func (p *repeating) step(m *moment) action {
 			return p.giveUp(m)
 		}
 		call := callAbout(p.member)
-		if p.wasSeated || p.hasChanged {
+		if call.basis = m.commit; p.wasSeated || p.hasChanged {
 			call.expected = p.confirmed
 		}
 		p.attempt = &calling{kind: ForwardEnsureMember, call: call, deadline: p.deadline, mayForward: true}

@@ -90,6 +90,10 @@ type memberCall struct {
 	expected Index
 	changes  []MemberChange
 	timeout  time.Duration // until the caller's deadline; 0: it has none
+
+	// basis is the commit index of a caller that may repeat the call. The leader refuses it if the members have
+	// changed since, so that an attempt that is late in the network undoes no later call. 0: none.
+	basis Index
 }
 
 // decodeMemberCall returns the call in a request.
@@ -106,8 +110,10 @@ func callAbout(member Member) memberCall {
 	return memberCall{changes: []MemberChange{{Member: member}}}
 }
 
-// marshal encodes the call as [expected, [[kind, force, id, address, role, priority, metadata], ...], timeout].
-func (c memberCall) marshal() []byte { return c.appendFields(wire.AppendArrayLen(nil, 3)) }
+// marshal encodes the call as [expected, [[kind, force, id, address, role, priority, metadata], ...], timeout, basis].
+func (c memberCall) marshal() []byte {
+	return wire.AppendUint(c.appendFields(wire.AppendArrayLen(nil, 4)), uint64(c.basis))
+}
 
 func (c memberCall) appendFields(b []byte) []byte {
 	b = wire.AppendArrayLen(wire.AppendUint(b, uint64(c.expected)), len(c.changes))
@@ -123,7 +129,11 @@ func (c memberCall) appendFields(b []byte) []byte {
 // unmarshal reads what marshal wrote, and ignores further fields.
 func (c *memberCall) unmarshal(data []byte) error {
 	r := wire.NewReader(data)
-	if r.Skip(c.readFields(&r)); r.Err() != nil {
+	left := c.readFields(&r)
+	if left > 0 {
+		c.basis, left = Index(r.Uint()), left-1
+	}
+	if r.Skip(left); r.Err() != nil {
 		return fmt.Errorf("%w: call about members: %w", ErrInvalidMessage, r.Err())
 	}
 	return nil

@@ -51,6 +51,12 @@ func (i intent) withRole(role MemberRole, ifStuck fallback) intent {
 	return next
 }
 
+// kept returns the intent without the removal that would undo an addition, because somebody else relies on the member.
+func (i intent) kept() intent {
+	i.fallback = min(i.fallback, fallbackStay)
+	return i
+}
+
 // isPending reports whether a leader has something to do for a member with this intent.
 func (i intent) isPending() bool { return i.role == Voter || i.stage == stageExcused }
 

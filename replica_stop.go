@@ -50,7 +50,7 @@ func (r *replica) leaveDisk(damage error) {
 	if wasServing {
 		r.stopApplier = r.applier.stop
 		if v, s := r.driver.view(), r.driver.standing(r.env.now()); v.commit > foundingIndex {
-			r.lastCluster = clusterID{v.header.Fingerprint, s.committedFounding}
+			r.lastCluster = clusterID{v.header.Fingerprint, s.committed.founding}
 		}
 		r.endWork(errRepairing)
 		r.interruptTasks(r.env.now())

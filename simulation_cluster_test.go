@@ -592,6 +592,6 @@ func (s *simulation) correctAddresses() {
 	}
 	if len(changes) > 0 {
 		s.world.Count("addresses that operators corrected")
-		simOperator{simulation: s, leader: leader}.ask(0, changes, func(Index, error) {})
+		simOperator{simulation: s, leader: leader}.ask(leader.driver.core.configuration.index, changes, func(Index, error) {})
 	}
 }

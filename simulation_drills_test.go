@@ -8,8 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raft/raft/internal/sim"
 	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft/internal/sim"
 )
 
 // Drawn faults seldom leave a cluster well enough for a long procedure. So some lives have a drill instead: the

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/vmihailenco/msgpack/v5"
@@ -420,7 +421,7 @@ func (m *simMachine) ApplyBatch(commands []Command, results []ApplyResult) {
 		m.index = c.Index
 		results[i].Response = []byte(m.store.Apply(command))
 		if m.recent = append(m.recent, command); len(m.recent) > 200 {
-			m.recent = slices.Clone(m.recent[100:])
+			m.recent = m.latest(100)
 		}
 	}
 }
@@ -485,4 +486,11 @@ func withoutReplies(table []byte) []byte {
 		panic(err)
 	}
 	return data.Bytes()
+}
+
+// latest returns the last commands, after the earlier ones by which a life tells that its members are equal.
+func (m *simMachine) latest(count int) []string {
+	first := max(0, len(m.recent)-count)
+	fresh := slices.DeleteFunc(slices.Clone(m.recent[:first]), func(command string) bool { return !strings.HasPrefix(command, "fresh") })
+	return append(fresh, m.recent[first:]...)
 }

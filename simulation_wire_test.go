@@ -9,7 +9,6 @@ import (
 	"math/rand/v2"
 	"path"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/raft/raft/internal/sim"
@@ -391,9 +390,7 @@ type simState struct {
 }
 
 func (m *simMachine) Snapshot() ([]byte, error) {
-	latest := max(0, len(m.recent)-20)
-	recent := slices.DeleteFunc(slices.Clone(m.recent[:latest]), func(command string) bool { return !strings.HasPrefix(command, "fresh") })
-	return json.Marshal(simState{m.n, m.store.Values(), append(recent, m.recent[latest:]...), m.index, m.wrong})
+	return json.Marshal(simState{m.n, m.store.Values(), m.latest(20), m.index, m.wrong})
 }
 
 func (m *simMachine) Restore(snapshot []byte) error {

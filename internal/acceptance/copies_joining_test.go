@@ -35,11 +35,14 @@ func TestCopyWithATicketTakesNoSeat(t *testing.T) {
 	underNames(t, func(t *testing.T, production *site, copyName string) {
 		staging := copyDuringRepair(t, production, copyName)
 		production.start("a", "b")
+		staging.configure = func(config *raft.Config) { repairingAtSite(config); config.Join = true }
 		staging.start(siteIDs...)
 		time.Sleep(2 * time.Minute)
 		for _, m := range production.nodes["a"].Status().Members {
 			require.Equal(t, production.address(m.ID), m.Address, "%s is a %s of production", m.ID, m.Role)
 		}
+		require.FileExists(t, production.dirs["c"]+"/repair")
+		require.NoFileExists(t, staging.dirs["c"]+"/repair")
 	})
 }
 

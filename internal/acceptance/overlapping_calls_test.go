@@ -1,0 +1,138 @@
+package raft_test
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+)
+
+// A call about members that has succeeded holds, whatever an earlier call still does.
+
+func updateTo(id raft.NodeID, role raft.MemberRole) raft.MemberChange {
+	return raft.MemberChange{Kind: raft.ChangeUpdate, Member: raft.Member{ID: id, Address: addressOf(id), Role: role}}
+}
+
+func TestAddVoterOfALeaderThatWasJustDemoted(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startCluster(t, 3, clusterOptions{})
+		c.lead("a")
+		c.delayAll(time.Millisecond)
+		require.NoError(t, c.node("a").AddVoter(within(t), newMember("a")))
+		require.NoError(t, c.node("a").EnsureMember(within(t), raft.Member{ID: "a", Role: raft.Learner}))
+		require.ErrorIs(t, c.node("a").AddVoter(within(t), newMember("a")), raft.ErrChangeInProgress)
+	})
+}
+
+// a has handed over, and has not heard of it. The next leader demotes a member that only a still reaches.
+func TestDeposedLeaderConfirmsNoVoter(t *testing.T) {
+	t.Parallel()
+	for _, id := range []raft.NodeID{"a", "e"} {
+		t.Run(string(id), func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := startCluster(t, 5, clusterOptions{})
+				c.lead("a")
+				time.Sleep(time.Second)
+				c.network.Intercept(func(from, to raft.NodeID, message any) raft.Verdict {
+					_, handsOver := message.(*raft.TimeoutNow)
+					return raft.Verdict{Drop: !handsOver && (from == "a" || from == "e") != (to == "a" || to == "e")}
+				})
+				a := c.node("a")
+				go a.TransferLeadership(t.Context(), "b")
+				c.eventually(soon, "b to lead", func() bool { return c.isLeader("b") })
+				_, err := c.node("b").ChangeMembers(within(t), 0, updateTo(id, raft.Learner))
+				require.NoError(t, err)
+				require.ErrorIs(t, a.AddVoter(within(t), newMember(id)), raft.ErrNotLeader)
+			})
+		})
+	}
+}
+
+// The leader takes a late founder in with two entries, for its metadata and for its disk.
+func TestDemotionOfALateFounderHolds(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := newCluster(t, 3, clusterOptions{each: func(id raft.NodeID, config *raft.Config) {
+			if id == "c" {
+				config.Join, config.Metadata = true, []byte("rack 7")
+			}
+		}})
+		c.start("a")
+		c.start("b")
+		c.lead("a")
+		c.start("c")
+		c.eventually(soon, "the first entry", func() bool { return c.status("a").Members[2].Metadata != nil })
+		time.Sleep(heartbeat)
+		s := c.status("a")
+		_, err := c.node("a").ChangeMembers(within(t), s.ConfigurationIndex, updateTo("c", raft.Learner))
+		require.NoError(t, err)
+		time.Sleep(soon)
+		c.keepsRoles("a:voter b:voter c:learner")
+	})
+}
+
+func TestEndedAddVoterUndoesNoOtherAddition(t *testing.T) {
+	t.Parallel()
+	for name, call := range map[string]func(*raft.Node, context.Context, raft.Member) error{
+		"AddLearner": (*raft.Node).AddLearner, "EnsureMember": (*raft.Node).EnsureMember,
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := startCluster(t, 3, clusterOptions{})
+				c.lead("a")
+				c.join("d")
+				c.withoutEntries("d")
+				ctx, cancel := context.WithCancel(t.Context())
+				added := c.addLater(ctx, "a", "d")
+				c.awaitRoles(threeVoters + " d:learner")
+				require.NoError(t, call(c.node("a"), within(t), raft.Member{ID: "d", Address: addressOf("d"), Priority: 1}))
+				cancel()
+				require.ErrorIs(t, <-added, context.Canceled)
+				c.network.Intercept(nil)
+				c.keepsRoles(threeVoters + " d:learner")
+			})
+		})
+	}
+}
+
+// The first attempt of an EnsureMember is late in the network. The second succeeds, and so does the opposite call.
+func TestLateAttemptUndoesNoLaterCall(t *testing.T) {
+	t.Parallel()
+	for _, v := range []struct {
+		id            raft.NodeID
+		first, second raft.MemberRole
+		roles         string
+	}{
+		{"c", raft.Learner, raft.Voter, threeVoters},
+		{"d", raft.Voter, raft.Learner, threeVoters + " d:learner"},
+	} {
+		t.Run(fmt.Sprint(v.first), func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := startCluster(t, 3, clusterOptions{})
+				c.lead("a")
+				c.join("d")
+				var isLate atomic.Bool
+				c.network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
+					if r, ok := message.(*raft.ForwardRequest); ok && r.Kind == raft.ForwardEnsureMember && !isLate.Swap(true) {
+						return raft.Verdict{Delay: 4 * time.Second}
+					}
+					return raft.Verdict{}
+				})
+				ended := c.ensureLater(t.Context(), "b", raft.Member{ID: v.id, Address: addressOf(v.id), Role: v.first})
+				time.Sleep(heartbeat)
+				c.network.Cut("a", "b")
+				time.Sleep(3 * electionTimeout)
+				c.network.Mend("a", "b")
+				require.NoError(t, <-ended)
+				require.NoError(t, c.node("b").EnsureMember(within(t), raft.Member{ID: v.id, Role: v.second}))
+				c.keepsRoles(v.roles)
+			})
+		})
+	}
+}

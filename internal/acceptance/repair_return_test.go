@@ -1,0 +1,146 @@
+package raft_test
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+)
+
+// A member that is being repaired gets its vote back, whatever else happens meanwhile.
+
+// Alone, either promotion would leave a cluster that the next failure stops.
+func TestTwoRepairedVotersReturnBesideADeadOne(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startFilled(t, 5, repairing(t))
+		c.network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict {
+			_, entries := message.(*raft.AppendEntries)
+			return raft.Verdict{Drop: entries && slices.Contains([]raft.NodeID{"c", "d"}, to)}
+		})
+		c.setAside("c")
+		c.setAside("d")
+		time.Sleep(soon)
+		c.kill("e")
+		time.Sleep(2 * soon)
+		c.network.Intercept(nil)
+		c.healed("abcde")
+	})
+}
+
+// From the consent on, two voters are left, so the cluster needs both.
+func TestRepairGoesOnWhenAFailedVoterReturns(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startFilled(t, 3, repairing(t))
+		had := c.applied("a")
+		c.holdConsent("c")
+		c.kill("a")
+		time.Sleep(time.Minute)
+		require.False(t, slices.ContainsFunc(c.running(), c.isLeader))
+		c.start("a")
+		c.repaired(had, "c")
+		c.healed("abc")
+	})
+}
+
+// A change waits for the entry of the consent, is entered before the ticket is written, and is lost with its leader.
+func TestTicketRestsOnNoLostEntry(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startFilled(t, 5, repairing(t))
+		c.delayAll(10 * time.Millisecond)
+		had, consent := c.applied("a"), c.status("a").LastIndex+2 // the second one, asked for between the disks
+		c.network.Intercept(func(from, _ raft.NodeID, message any) raft.Verdict {
+			r, ok := message.(*raft.AppendEntries)
+			return raft.Verdict{Drop: ok && from == "a" && r.PrevLogIndex >= consent}
+		})
+		c.rot("c", logFiles, "command 7")
+		c.eventually(time.Minute, "the consent", func() bool { return c.status("a").LastIndex >= consent })
+		go c.node("a").ChangeMembers(t.Context(), 0, updateTo("c", raft.Learner))
+		c.eventually(time.Minute, "a new disk", func() bool { return c.status("c").Repairs == 1 })
+		require.Equal(t, consent+1, c.status("a").LastIndex)
+		c.kill("a")
+		c.network.Intercept(nil)
+		c.leading()
+		c.start("a")
+		c.repaired(had, "c")
+		c.healed("abcde")
+	})
+}
+
+// Status does not list c while its disk is replaced, so an operator adds it.
+func TestAdditionOfAVacancy(t *testing.T) {
+	t.Parallel()
+	vacate := func(t *testing.T) *cluster {
+		c := startFilled(t, 3, repairing(t))
+		c.delayAll(10 * time.Millisecond)
+		c.rot("c", logFiles, "command 7")
+		c.eventually(time.Minute, "the vacancy", func() bool { return !strings.Contains(c.roles("a"), "c:") })
+		c.kill("c")
+		time.Sleep(2*electionTimeout + heartbeat/2)
+		return c
+	}
+	bubble(t, func(t *testing.T) {
+		c := vacate(t)
+		c.withoutEntries("c")
+		c.start("c")
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+		defer cancel()
+		require.ErrorIs(t, c.node("a").AddVoter(ctx, newMember("c")), raft.ErrOutcomeUnknown)
+		c.network.Intercept(nil)
+		c.healed("abc")
+	})
+	bubble(t, func(t *testing.T) {
+		c := vacate(t)
+		require.NoError(t, c.node("a").AddLearner(within(t), newMember("c")))
+		c.start("c")
+		c.keepsRoles("a:voter b:voter c:learner")
+		c.equal()
+	})
+}
+
+// Without an expected configuration, the caller may or may not know that the member is a learner for now.
+func TestUpdateThatMayMeanADemotionIsRefused(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startFilled(t, 3, repairing(t))
+		require.NoError(t, c.node("a").EnsureMember(within(t), raft.Member{ID: "c", Metadata: []byte("rack 7")}))
+		c.holdConsent("c")
+		_, err := c.node("a").ChangeMembers(within(t), 0, updateTo("c", raft.Learner))
+		require.ErrorIs(t, err, raft.ErrChangeInProgress)
+		c.network.Release("", "")
+		c.healed("abc")
+	})
+}
+
+// The sound leader needs more than ten election timeouts to send its snapshot to c.
+func TestDamagedMemberIsNotPreferredAsLeader(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startCluster(t, 3, repairing(t, func(config *raft.Config) { config.ScrubInterval, config.TrailingEntries = 30*time.Second, 5 }))
+		c.lead("a")
+		c.prefer("a", 5)
+		for i := range 20 {
+			c.propose("a", fmt.Sprint("command ", i, " ", strings.Repeat("x", 20_000)))
+		}
+		for _, id := range c.ids {
+			c.propose("a", "each node has a snapshot of its own")
+			c.equal()
+			c.takeSnapshot(id)
+		}
+		had := c.applied("a")
+		c.network.Bandwidth("", "c", 30_000)
+		c.rot("c", snapshotFiles, "command 10")
+		c.eventually(2*time.Minute, "a new disk", func() bool { return c.status("c").Repairs == 1 })
+		c.rot("a", snapshotFiles, "command 10")
+		c.repaired(had, "c", "a")
+		c.healed("abc")
+	})
+}
