@@ -56,6 +56,8 @@ func (d *driver) isAdmitted(now time.Duration, e arrived) bool {
 		err = c.renounce(err)
 	} else if errors.Is(err, ErrOtherDisk) && isBeat && c.isReplaced(beat) {
 		err = c.fail(err)
+	} else if isBeat && invalid == nil && c.foundsAgain(beat) {
+		err = c.renounce(c.otherDisk(h))
 	}
 	if err != nil {
 		if errors.Is(err, ErrOtherDisk) && (h.Founding > 0 || h.Disk != anyFounder) {
@@ -172,10 +174,23 @@ func (c *core) checkHeader(h Header) error {
 	case otherDisk && h.Disk == anyFounder:
 		return fmt.Errorf("%w: the cluster of %s has not heard from node %s since it was founded, and this storage waits to be added: remove the member, then add it", ErrOtherDisk, h.From, c.settings.id)
 	case otherDisk:
-		return fmt.Errorf("%w: the cluster of %s knows node %s with disk %016x, and its storage is %016x: give it that storage back, or remove the member, then add it with Join", ErrOtherDisk, h.From, c.settings.id, h.Disk, c.settings.incarnation)
+		return c.otherDisk(h)
 	default:
 		return nil
 	}
+}
+
+func (c *core) otherDisk(h Header) error {
+	return fmt.Errorf("%w: the cluster of %s knows node %s with disk %016x, and its storage is %016x: give it that storage back, or remove the member, then add it with Join", ErrOtherDisk, h.From, c.settings.id, h.Disk, c.settings.incarnation)
+}
+
+// foundsAgain reports whether this founder has no entries, and a leader with the same name and another
+// fingerprint knows it with another disk. After a recovery, a restore or a new name, Config no longer
+// leads to the fingerprint of the cluster.
+func (c *core) foundsAgain(r *Heartbeat) bool {
+	disk, isListed := diskIn(r.Members, c.settings.id)
+	isMeant := r.To == c.settings.id && r.Group == 0 && r.Cluster == c.settings.cluster && r.Fingerprint != c.settings.fingerprint
+	return isMeant && isListed && disk == r.Disk && !c.isFor(disk) && c.standsAlone() && c.log.last() == foundingIndex
 }
 
 // isSameFounding compares the numbers of two foundings. Zero means unknown, and matches any number.

@@ -49,6 +49,11 @@ type comparison struct {
 	waitUntil time.Duration       // for the checksums of others; 0 once that is over
 	result    Comparison
 
+	// A mark is judged among the members that it had. Later ones would weigh old checksums against
+	// fewer voters, or count the state that they got from one of them twice.
+	computedFor configuration // of the checksum that is being computed; zero if that is of no mark
+	members     configuration // of this node's last checksum
+
 	// With StopOnDivergence, a diverged node stops once this time has come and this change is durable.
 	stopAt     time.Duration
 	recordedBy uint64
@@ -68,7 +73,7 @@ type stateSum struct {
 	differedAt Index
 	isDoubted  bool
 
-	receiverDiffersAt Index // like Heartbeat.DiffersAt, because a leader gets no heartbeats
+	receiverDiffersAt Index // like Heartbeat.DiffersAt, for a follower whose leader has missed the finding
 }
 
 // checksummed: the state machine has returned its checksum at an entry, or an error.
@@ -174,18 +179,25 @@ func (d *driver) scheduleChecksum(now time.Duration) bool {
 	if p.source == noChecksums || d.isAhead() {
 		return false
 	}
-	if d.applied == d.core.marked && d.applied > p.passed {
+	isAtMark := d.applied == d.core.marked && d.applied > p.passed
+	if isAtMark {
 		p.passed = d.applied
-	} else if !d.wantsSource(now) {
+	}
+	if isAtMark && !d.core.wasMemberAt(d.applied) || !isAtMark && !d.wantsSource(now) || p.source != machineChecksum && d.compaction.writing {
 		return false
 	}
-	if p.source != machineChecksum && d.compaction.writing {
-		return false
+	if p.computedFor = (configuration{}); isAtMark {
+		p.computedFor = d.core.configurationAt(d.applied)
 	}
 	p.since, p.viewing = now, p.source != machineChecksum
 	task := &captureTask{metadata: SnapshotMetadata{EntryID: EntryID{Index: d.applied}}, forChecksum: true}
 	d.applying, d.work.apply = true, &applyTask{capture: task}
 	return true
+}
+
+// wasMemberAt reports whether this node is known to have been a member at an entry, with its present disk.
+func (c *core) wasMemberAt(index Index) bool {
+	return c.knowsConfigurationAt(index) && c.counts(c.configurationAt(index))
 }
 
 // learnSource records what the first view shows.
@@ -210,12 +222,12 @@ func (d *driver) handleChecksummed(now time.Duration, e checksummed) {
 	case e.err != nil:
 		c.warn("compute no checksum", "", "at entry %d: %s", e.index, wordsOf(e.err))
 		return
-	case p.passed == 0: // it only showed that there are checksums
+	case p.computedFor.index == 0: // it only showed that there are checksums
 		p.since = 0
 		return
 	}
 	own := stateSum{index: e.index, sum: e.sum, version: d.settings.version, differedAt: c.divergence().at, isDoubted: c.divergence().isDoubted}
-	p.since = now
+	p.since, p.members = now, p.computedFor
 	p.waitUntil = now + min(10*c.settings.electionTimeout, d.settings.compareInterval/2) // over before the next mark begins a new wait
 	for _, m := range c.configuration.members {
 		if m.ID != c.settings.id {
@@ -278,7 +290,7 @@ func (d *driver) recordSum(now time.Duration, id NodeID, s stateSum) {
 func (d *driver) judge(now time.Duration) {
 	c, p, self := d.core, &d.comparison, d.core.settings.id
 	before := d.comparisonResult()
-	o := compareSums(c.configuration, p.sums, p.sums[self], before.Differing)
+	o := compareSums(p.members, p.sums, p.sums[self], before.Differing)
 	isNew := func(id NodeID) bool { return !slices.Contains(before.Differing, id) }
 	if o.Index == 0 || !slices.ContainsFunc(o.outvoted, isNew) && !o.isComplete && p.waitUntil > 0 {
 		return
@@ -304,9 +316,6 @@ func (d *driver) judge(now time.Duration) {
 		d.noteAgreeing(o.Index)
 	}
 	d.followDiverged()
-	if id := c.leader; id != self && isNew(id) && slices.Contains(o.outvoted, id) {
-		d.sendSum(id, p.sums[self]) // it may lack the checksums that show it
-	}
 }
 
 // sumsOutcome is what the checksums of one mark show.

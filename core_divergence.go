@@ -76,10 +76,23 @@ func (d *driver) noteDiffering(now time.Duration, at Index) {
 	d.comparison.recordedBy = cmp.Or(d.comparison.recordedBy, c.lastChange)
 }
 
-// hearDiffering records what another member has found, unless this node knows something newer.
+// accusation is what another member has found about this node. Leaders and followers repeat it to each other in
+// every round of heartbeats.
+type accusation struct {
+	by NodeID
+	at Index
+}
+
+func (c *core) hearAccusation(by NodeID, at Index) {
+	if at > c.accusation.at {
+		c.accusation = accusation{by, at}
+	}
+}
+
+// hearDiffering records what another member has found, unless this node knows something newer or was added since.
 func (d *driver) hearDiffering(now time.Duration, from NodeID, at Index) {
 	c, v := d.core, &d.core.learned.divergence
-	if at <= max(v.at, v.agreedAt, v.voidUpTo) {
+	if at <= max(v.at, v.agreedAt, v.voidUpTo) || at < c.configuration.origins[c.settings.id].added {
 		return
 	}
 	if !c.isDiverged() {
@@ -111,7 +124,7 @@ func (d *driver) doubtRestored(snapshot Index) {
 // settle, or replaces a suspect snapshot.
 func (d *driver) advanceDivergence(now time.Duration) {
 	c, p := d.core, &d.comparison
-	d.hearDiffering(now, c.leader, c.leaderNamesAt)
+	d.hearDiffering(now, c.accusation.by, c.accusation.at)
 	switch v := c.learned.divergence; {
 	case c.isDiverged():
 		if d.settings.stopOnDivergence && now >= p.stopAt && p.recordedBy <= c.durableChange {

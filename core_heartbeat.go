@@ -28,8 +28,9 @@ func (c *core) sendHeartbeat(now time.Duration, p *progress) {
 		return
 	}
 	var members []Contact
-	if p.removed || p.otherDisk {
-		members = c.configuration.roster()
+	var cluster string
+	if p.removed || p.otherDisk || p.lastError != "" {
+		members, cluster = c.configuration.roster(), c.settings.cluster
 	}
 	commit := min(c.commitIndex, p.match)
 	if p.removed && p.removalRound == 0 && commit >= c.configuration.index && c.log.matches(commit, c.currentTerm) { // else it cannot tell yet that this is committed
@@ -41,7 +42,7 @@ func (c *core) sendHeartbeat(now time.Duration, p *progress) {
 		Round: c.round, LeaderAddress: c.settings.address, Contacts: p.contacts, Configuration: c.configuration.index,
 		LeaderCommit: c.statedCommit(), OtherCluster: c.leaderSeesOtherCluster, DiffersAt: c.differsAt(p.id),
 
-		NoLease: c.settings.lease == 0, Members: members,
+		NoLease: c.settings.lease == 0, Members: members, Cluster: cluster,
 	}, promise{})
 }
 
@@ -57,7 +58,8 @@ func (c *core) handleHeartbeat(now time.Duration, r *Heartbeat, respond responde
 		c.failover.noteHeartbeat(r)
 		c.leaderCommit.hear(r.LeaderCommit)
 		c.leaderSeesOtherCluster = r.OtherCluster
-		c.leaderNamesAt = r.DiffersAt
+		c.hearAccusation(r.From, r.DiffersAt)
+		response.DiffersAt = c.differsAt(r.From)
 		if r.Match > c.log.last() {
 			c.reply(respond, c.stopOlderCopy(r), promise{})
 			return
@@ -136,6 +138,9 @@ func (c *core) handleHeartbeatResponse(now time.Duration, e answered) {
 		p.answer(now, min(response.Round, c.round), c.settings.heartbeatInterval)
 		p.quiet = time.Duration(min(response.Quiet, math.MaxInt64))
 		p.lastKind = response.LastKind
+		if !p.removed {
+			c.hearAccusation(p.id, response.DiffersAt)
+		}
 		if c.readRound == 0 || response.Round > c.readRound { // reads may start thousands of rounds in a second
 			p.retryAt = now // it is reachable, so try again what was lost
 		}

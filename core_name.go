@@ -10,7 +10,9 @@ import (
 // the two apart. A member changes the name of its cluster or its own address, and a copy changes both.
 // The copy then gets another fingerprint, which all copies under that name share.
 
-func (c *core) naming() naming { return naming{c.settings.cluster, c.settings.address} }
+func (s *coreSettings) naming() naming { return naming{s.cluster, s.address} }
+
+func (c *core) naming() naming { return c.settings.naming() }
 
 // identify returns the fingerprint with which a node that starts must continue, and what it has to
 // record with it.
@@ -36,7 +38,7 @@ func (c *core) identify(peers map[NodeID]string) ([16]byte, learned) {
 // original refuses them by their name.
 func (c *core) isCopy(fingerprint [16]byte, last naming, peers map[NodeID]string) bool {
 	if last.isKnown() {
-		return last.cluster != c.settings.cluster && last.address != c.settings.address
+		return c.naming().isCopyOf(last)
 	}
 	isElsewhere := func(id NodeID) uint64 {
 		m, _ := c.configuration.member(id)

@@ -63,10 +63,10 @@ type core struct {
 	handicap handicap // of this node; the driver sets it
 	namedIn  Term     // the last term in which it campaigned because a caller named it
 
-	diverged      []NodeID // members whose state is known to differ; the driver sets it
-	findings      findings // the driver sets it
-	leaderNamesAt Index    // Heartbeat.DiffersAt
-	deferredIn    Term     // the last term in which this node, diverged, let others campaign first
+	diverged   []NodeID   // members whose state is known to differ; the driver sets it
+	findings   findings   // the driver sets it
+	accusation accusation // the latest, in a heartbeat or in an answer to one
+	deferredIn Term       // the last term in which this node, diverged, let others campaign first
 
 	electionDeadline time.Duration // when to campaign, unless this node leads
 	secondWait       time.Duration // the deadline that was set because this process was paused

@@ -18,3 +18,13 @@ func (c *core) recoverAs(alone configuration, random uint64) error {
 	c.commitIndex = next.index
 	return nil
 }
+
+// lastApplicable returns the last entry that a durable state machine can have applied. The entry of a recovery
+// is no command, and must not hide that the entry at its index was lost.
+func (c *core) lastApplicable() Index {
+	last := c.log.last()
+	if before, ok := c.log.term(last - 1); ok && last > c.snapshot.Index && before.history() < c.log.lastTerm().history() {
+		return last - 1
+	}
+	return last
+}

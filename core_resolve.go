@@ -1,6 +1,7 @@
 package raft
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -16,6 +17,7 @@ type resolution struct {
 	// For an entry that may be of another history, see [driver.isOfAnotherHistory].
 	since time.Duration // when the wait began
 	askAt time.Duration // when to confirm the leader next; 0: since is not set
+	known Index         // what that leader had committed; 0 until it is confirmed
 }
 
 type (
@@ -50,7 +52,8 @@ func (c *core) verdict(id EntryID) (committed, settled bool, err error) {
 
 // isOfAnotherHistory reports whether an entry with a later term than this node's is of another history.
 // This log may never reach its index or its term. A leader that was confirmed after the wait began
-// decides: no later term had a leader before that (§6.4). So the driver asks for a confirmed read.
+// decides: no later term had a leader before that (§6.4). So the driver asks for a confirmed read. The
+// answer may come from a later term than this node's, which it knows once it has committed as much.
 func (d *driver) isOfAnotherHistory(now time.Duration, r *resolution) bool {
 	c := d.core
 	if r.Term.history() == 0 || r.Term <= c.currentTerm {
@@ -60,7 +63,8 @@ func (d *driver) isOfAnotherHistory(now time.Duration, r *resolution) bool {
 		r.since, r.askAt = now, now+1
 	}
 	if fresh := d.reads.fresh[ReadConfirmed]; fresh.known && fresh.at > r.since {
-		return true
+		r.known = cmp.Or(r.known, fresh.index)
+		return c.commitIndex >= r.known
 	}
 	if now >= r.askAt && c.leader != "" {
 		r.askAt = now + c.settings.heartbeatInterval

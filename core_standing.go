@@ -16,6 +16,7 @@ type standing struct {
 	isLeaving bool // a leader is about to confirm the removal of this node
 
 	withholdsState     bool // it may differ from the majority's
+	mayBeCopy          bool // see [core.claimedName]
 	hasCommittedInTerm bool
 	committed          configuration
 	announced          Index  // the configuration of the leader that it follows; 0: it follows none
@@ -32,7 +33,7 @@ func (d *driver) standing(now time.Duration) standing {
 	c := d.core
 	s := standing{counts: c.counts(c.configuration), isSettled: c.isSettled(), newLeader: d.addresses.newLeader.ID}
 	s.hasCommittedInTerm, s.committed = c.committedInTerm(), c.configurationAt(c.commitIndex)
-	s.withholdsState = c.withholdsState()
+	s.withholdsState, s.mayBeCopy = c.withholdsState(), c.claimedName() != ""
 	s.follows = c.heardLeader && now < c.leaderContact+c.settings.electionTimeout
 	s.isCurrent = c.role == Leader || s.follows && d.reconfiguration.announced == c.configuration.index
 	if s.follows {

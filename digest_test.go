@@ -131,7 +131,7 @@ func (c *core) hash() uint64 {
 	text(c.leaderAddress)
 	number(c.leaderDisk)
 	flag(c.heardLeader)
-	number(uint64(c.leaderCommit.index), boolToUint(c.leaderCommit.isSettled), boolToUint(c.leaderCommit.isUntold), uint64(c.handicap), uint64(c.namedIn), uint64(c.yieldAt), uint64(len(c.diverged)), uint64(c.deferredIn), uint64(c.resignAt), uint64(c.leaderNamesAt), boolToUint(c.recompare), boolToUint(c.leaderSeesOtherCluster))
+	number(uint64(c.leaderCommit.index), boolToUint(c.leaderCommit.isSettled), boolToUint(c.leaderCommit.isUntold), uint64(c.handicap), uint64(c.namedIn), uint64(c.yieldAt), uint64(len(c.diverged)), uint64(c.deferredIn), uint64(c.resignAt), uint64(c.accusation.at), boolToUint(c.recompare), boolToUint(c.leaderSeesOtherCluster))
 	for _, id := range c.diverged {
 		text(string(id))
 		number(uint64(c.findings[id]))

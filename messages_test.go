@@ -231,12 +231,12 @@ const headerFields = 5
 
 // laterFields is how many fields, at the end, the messages of version 0.1.0 lack.
 var laterFields = map[string]int{
-	"VoteRequest": 6, "VoteResponse": 2, "Heartbeat": 8, "HeartbeatResponse": 3,
+	"VoteRequest": 6, "VoteResponse": 2, "Heartbeat": 9, "HeartbeatResponse": 4,
 	"AppendEntries": 2, "InstallSnapshot": 2, "TimeoutNow": 3, "ForwardRequest": 3,
 }
 
 // afterHeader are the fields that follow the whole header.
-var afterHeader = []string{"VoteRequest.Early", "VoteRequest.Members", "Heartbeat.Members", "Heartbeat.NoLease", "Heartbeat.LeaderCommit", "Heartbeat.OtherCluster", "Heartbeat.DiffersAt", "TimeoutNow.Named", "ForwardRequest.SenderTerm"}
+var afterHeader = []string{"VoteRequest.Early", "VoteRequest.Members", "Heartbeat.Members", "Heartbeat.Cluster", "Heartbeat.NoLease", "Heartbeat.LeaderCommit", "Heartbeat.OtherCluster", "Heartbeat.DiffersAt", "TimeoutNow.Named", "ForwardRequest.SenderTerm"}
 
 func flatten(v reflect.Value) []reflect.Value {
 	var fields, last []reflect.Value
@@ -275,8 +275,8 @@ func golden() []anyMessage {
 		&VoteRequest{Header: header, Term: 5, LastLogIndex: 1000, LastLogTerm: 4, PreVote: true, Transfer: true, Address: "10.0.0.1:7000", Cluster: "production", Members: &[]Contact{{"node-1", 70}}},
 		&VoteResponse{Term: 5, VoteGranted: true, PreVote: true, Refusal: RefusalNone, Incarnation: 70000},
 		&VoteResponse{Term: 6, Refusal: RefusalHasLeader, Leader: "node-3", Incarnation: 70000, Address: "10.0.0.2:7000", LeaderAddress: "10.0.0.3:7000"},
-		&Heartbeat{Header: header, Term: 5, Commit: 999, Round: 128, LeaderAddress: "10.0.0.1:7000", Contacts: []Contact{{"node-2", 300}, {"node-3", 1 << 40}}, Match: 1000, LeaderCommit: 1002, OtherCluster: true, DiffersAt: 900, Members: []Contact{{"node-1", 70}}},
-		&HeartbeatResponse{Term: 5, Round: 128, Incarnation: 1 << 63, Quiet: 500_000_000, Address: "10.0.0.2:7000", LastKind: EntryCloseSession, Handicap: 2},
+		&Heartbeat{Header: header, Term: 5, Commit: 999, Round: 128, LeaderAddress: "10.0.0.1:7000", Contacts: []Contact{{"node-2", 300}, {"node-3", 1 << 40}}, Match: 1000, LeaderCommit: 1002, OtherCluster: true, DiffersAt: 900, Members: []Contact{{"node-1", 70}}, Cluster: "production"},
+		&HeartbeatResponse{Term: 5, Round: 128, Incarnation: 1 << 63, Quiet: 500_000_000, Address: "10.0.0.2:7000", LastKind: EntryCloseSession, Handicap: 2, DiffersAt: 900},
 		&AppendEntries{Header: header, Term: 5, PrevLogIndex: 999, PrevLogTerm: 3, Entries: entries, LeaderCommit: 998, LeaderAddress: "10.0.0.1:7000"},
 		&AppendEntries{Header: header, Term: 5, PrevLogIndex: 999, PrevLogTerm: 3, LeaderCommit: 999},
 		&AppendResponse{Term: 5, Success: true, Match: 1003, Incarnation: 255},
@@ -330,7 +330,7 @@ func requireDecodes(t *testing.T, line string, m anyMessage) {
 func TestV1MessagesOfEarlierReleasesAreRead(t *testing.T) {
 	for version, missing := range map[string]map[string]int{
 		"0.1.0": laterFields,
-		"0.2.0": {"VoteRequest": 1, "Heartbeat": 4, "HeartbeatResponse": 1, "TimeoutNow": 1},
+		"0.2.0": {"VoteRequest": 1, "Heartbeat": 5, "HeartbeatResponse": 2, "TimeoutNow": 1},
 	} {
 		text, err := os.ReadFile("testdata/golden/messages-" + version + ".txt")
 		require.NoError(t, err)

@@ -74,7 +74,7 @@ func (p *admitting) begin(m *moment) action {
 	switch isNew := p.request.Fingerprint == [16]byte{}; {
 	case isNew && slices.Contains(m.invited, Contact{id, p.joiner.disk}), m.knowsNone:
 		return finish{Result{Response: p.foundingAnswer(m).marshal()}, &NotLeaderError{}}
-	case namesDiffer(p.joiner.cluster, m.cluster), m.configuration.copiedAt > 0 && p.joiner.cluster != m.cluster:
+	case namesDiffer(p.joiner.cluster, m.cluster), (p.joiner.mayBeCopy || m.configuration.copiedAt > 0) && p.joiner.cluster != m.cluster:
 		return fail(fmt.Errorf("%w: %s is configured for cluster %q, and %s belongs to cluster %q", ErrWrongCluster, id, p.joiner.cluster, m.self.ID, m.cluster))
 	case m.role == Leader:
 		return p.decide(m)

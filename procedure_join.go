@@ -96,7 +96,7 @@ func (p *joining) contacts(m *moment) (ids []NodeID) {
 func (p *joining) ask(m *moment, peer NodeID) action {
 	header := m.headerTo(peer)
 	header.Disk, header.Founding = 0, cmp.Or(header.Founding, p.founding)
-	p.asked, p.request.disk = peer, header.Incarnation
+	p.asked, p.request.disk, p.request.mayBeCopy = peer, header.Incarnation, m.mayBeCopy
 	p.watchSeat(m)
 	return askPeer{request: &ForwardRequest{Header: header, Kind: ForwardJoin, Payload: p.request.marshal()}, timeout: 10 * m.electionTimeout}
 }

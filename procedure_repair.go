@@ -84,15 +84,14 @@ func (p *offering) step(m *moment) action {
 	}
 }
 
-// handOver chooses another voter at each attempt, because that one may be damaged too. Even the only other
-// voter takes over if there is a third member, whose repair may need a leader with a good copy.
+// handOver leaves the choice to the driver, which prefers voters without damage. Even the only other voter
+// takes over if there is a third member, whose repair may need a leader with a good copy.
 func (p *offering) handOver(m *moment) action {
-	others := without(m.configuration.incoming, m.self.ID)
-	if len(others) == 0 || len(m.configuration.members) < 3 {
+	if len(without(m.configuration.incoming, m.self.ID)) == 0 || len(m.configuration.members) < 3 {
 		return p.pause(m, errors.New("the other voters are no majority"))
 	}
 	p.state = offeringHandsOver
-	return transferTo(others[p.attempts%len(others)])
+	return transferTo("")
 }
 
 func (p *offering) pause(m *moment, err error) action {

@@ -16,16 +16,19 @@ type joinRequest struct {
 
 	isReturning bool  // it has a ticket
 	generation  Index // of that ticket; without one, a configuration since which it has had a seat, or 0
+
+	mayBeCopy bool // so its cluster must have exactly that name
 }
 
-// marshal encodes it as a [memberCall], whose further fields are [isReturning, generation].
+// marshal encodes it as a [memberCall], whose further fields are [cluster, isReturning, generation, mayBeCopy].
 func (r joinRequest) marshal() []byte {
 	change := MemberChange{Member: r.member}
 	if r.member.Role == Learner {
 		change.Kind = ChangeUpdate
 	}
-	b := memberCall{expected: Index(r.disk), changes: []MemberChange{change}}.appendFields(wire.AppendArrayLen(nil, 6))
-	return wire.AppendUint(wire.AppendBool(wire.AppendString(b, r.cluster), r.isReturning), uint64(r.generation))
+	b := memberCall{expected: Index(r.disk), changes: []MemberChange{change}}.appendFields(wire.AppendArrayLen(nil, 7))
+	b = wire.AppendUint(wire.AppendBool(wire.AppendString(b, r.cluster), r.isReturning), uint64(r.generation))
+	return wire.AppendBool(b, r.mayBeCopy)
 }
 
 // decodeJoinRequest reads what marshal wrote, and ignores further fields.
@@ -36,8 +39,8 @@ func decodeJoinRequest(data []byte) (request joinRequest, err error) {
 	if left > 0 {
 		request.cluster, left = r.String(len(data)), left-1
 	}
-	if left > 1 {
-		request.isReturning, request.generation, left = r.Bool(), Index(r.Uint()), left-2
+	if left > 2 {
+		request.isReturning, request.generation, request.mayBeCopy, left = r.Bool(), Index(r.Uint()), r.Bool(), left-3
 	}
 	if r.Skip(left); len(c.changes) == 0 {
 		r.Fail("it names no member")

@@ -181,8 +181,10 @@ type Heartbeat struct {
 	// DiffersAt is the last entry at which the receiver was found to differ, if the leader's [Comparison]
 	// names it, and otherwise 0.
 	DiffersAt Index
-	// Members lists the leader's members with their disks, if the receiver was removed or has another disk.
+	// Members lists the leader's members with their disks, if the receiver was removed, has another disk, or has
+	// not answered the last heartbeat. Cluster is the leader's Config.Cluster then.
 	Members []Contact
+	Cluster string
 }
 
 func (m *Heartbeat) fields(c *codec) {
@@ -201,6 +203,7 @@ func (m *Heartbeat) fields(c *codec) {
 	c.flag(&m.OtherCluster)
 	number(c, &m.DiffersAt)
 	c.contacts(&m.Members)
+	c.text(&m.Cluster, maxNameBytes)
 }
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
@@ -232,6 +235,9 @@ type HeartbeatResponse struct {
 
 	// Handicap is 0 if the responder could serve as leader at once, and the higher the worse it would.
 	Handicap uint8
+
+	// DiffersAt is Heartbeat.DiffersAt in the other direction: what the responder has found about the leader.
+	DiffersAt Index
 }
 
 func (m *HeartbeatResponse) fields(c *codec) {
@@ -243,6 +249,7 @@ func (m *HeartbeatResponse) fields(c *codec) {
 	c.address(&m.Address)
 	number(c, &m.LastKind)
 	number(c, &m.Handicap)
+	number(c, &m.DiffersAt)
 }
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].

@@ -6,6 +6,11 @@ type naming struct{ cluster, address string }
 
 func (n naming) isKnown() bool { return n.address != "" }
 
+// isCopyOf reports whether both have changed since the last use.
+func (n naming) isCopyOf(last naming) bool {
+	return last.isKnown() && last.cluster != n.cluster && last.address != n.address
+}
+
 func (n *naming) fields(c *codec) {
 	c.text(&n.cluster, maxNameBytes)
 	c.address(&n.address)

@@ -61,12 +61,15 @@ type clusterID struct {
 type keepsake struct {
 	cluster    clusterID
 	divergence divergence
+	naming     naming
 }
 
 func (k *keepsake) fields(c *codec) {
 	c.fingerprint(&k.cluster.fingerprint)
 	number(c, &k.cluster.founding)
 	k.divergence.fields(c)
+	c.later()
+	k.naming.fields(c)
 }
 
 func (k keepsake) marshal() ([]byte, error) {

@@ -38,7 +38,7 @@ func (r *replica) renewKeepsake(v *view) {
 	if v.commit <= foundingIndex || last != nil && (!last.isOver || last.procedure.(*recording).divergence == c.divergence()) {
 		return
 	}
-	r.recording = r.beginOwn(&recording{keepsake: keepsake{clusterID{v.header.Fingerprint, c.configurationAt(v.commit).founding}, c.divergence()}})
+	r.recording = r.beginOwn(&recording{keepsake: keepsake{clusterID{v.header.Fingerprint, c.configurationAt(v.commit).founding}, c.divergence(), c.naming()}})
 }
 
 // offerDisk begins to give the disk up, unless that is under way.
@@ -129,10 +129,29 @@ func (r *replica) directoryWork(ctx context.Context, a action) func() error {
 		case discardTicket:
 			return aside.Finish(fs, dir)
 		default:
-			data, err := a.(writeKeepsake).marshal()
-			return cmp.Or(err, aside.Record(fs, dir, data))
+			return a.(writeKeepsake).write(fs, dir)
 		}
 	}
+}
+
+func (k keepsake) write(fs vfs.FS, dir string) error {
+	data, err := k.marshal()
+	if err != nil {
+		return err
+	}
+	return aside.Record(fs, dir, data)
+}
+
+// recall returns the keepsake, or the zero value if it is unreadable. If that says that the state differs,
+// and the replica knows nothing else, the next disk inherits it.
+func (r *replica) recall() (kept keepsake) {
+	if data, err := aside.Recorded(r.env.dataDir()); err != nil || kept.unmarshal(data) != nil {
+		return keepsake{}
+	}
+	if r.divergence == nil && kept.divergence.at > 0 {
+		r.divergence = &kept.divergence
+	}
+	return kept
 }
 
 // resumeRepair completes a move of files that was interrupted. It returns the ticket if the node is
@@ -172,19 +191,21 @@ func (r *replica) examineDisk(fs vfs.FS, dir string, found *remains) error {
 			return err
 		}
 	}
-	var kept keepsake
-	if data, err := aside.Recorded(fs, dir); err != nil || kept.unmarshal(data) != nil {
-		kept = keepsake{}
-	}
-	if r.divergence == nil && kept.divergence.at > 0 {
-		r.divergence = &kept.divergence
+	kept := r.recall()
+	var known learned
+	if known.unmarshal(was.Learned) == nil && known.parting.fingerprint == kept.cluster.fingerprint {
+		kept.cluster = clusterID{} // it has left that cluster as a copy, and has not served since
 	}
 	found.cluster = cmp.Or(earlier.cluster(), r.lastCluster, kept.cluster, was.cluster())
 	return r.env.listen()
 }
 
 func (r *replica) setAside(fs vfs.FS, dir string, a setAside) error {
-	err := aside.Move(fs, dir, a.ticket.marshal(), a.reason)
+	kept := keepsake{a.ticket.cluster(), *cmp.Or(r.divergence, new(divergence)), r.settings.core.naming()}
+	err := kept.write(fs, dir) // until the first write to the new disk, nothing else says all this
+	if err == nil {
+		err = aside.Move(fs, dir, a.ticket.marshal(), a.reason)
+	}
 	if r.unlockDirectory(); err == nil {
 		r.repairedAt.Store(int64(r.env.now()))
 		r.repairs.Add(1)

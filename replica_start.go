@@ -113,9 +113,12 @@ func (r *replica) saveFirstState(storage Storage, returning *ticket) (state Stor
 	batch := SaveBatch{HardState: &HardState{ID: r.id(), Incarnation: disk, Joined: true}}
 	switch {
 	case returning != nil:
+		if last := r.recall().naming; r.settings.core.naming().isCopyOf(last) {
+			return state, fmt.Errorf("%w: the directory of node %s was in the middle of a repair at %s, in cluster %q, and is taken for a copy: empty it and the state, and start the node with Join", ErrWrongCluster, r.id(), last.address, last.cluster)
+		}
 		batch.HardState.Fingerprint = returning.fingerprint // the state machine fits no other cluster
 		known := r.inherited()
-		known.naming = naming{r.settings.core.cluster, r.settings.core.address} // so that a copy does not return in its place
+		known.naming = r.settings.core.naming() // so that a copy does not return in its place
 		batch.HardState.Learned = known.marshal()
 	case !r.settings.core.join:
 		batch = bootstrap(r.id(), r.settings.core.cluster, r.settings.founders, disk)
@@ -160,7 +163,7 @@ func startDriver(ctx context.Context, c *core, snapshots *SnapshotStore, machine
 	if found.snapshotBytes, err = beginAtSnapshot(ctx, c, snapshots, found.applied, settings.durableMachine); err != nil {
 		return nil, err
 	}
-	if last := c.view().last; found.applied > last {
+	if last := c.lastApplicable(); found.applied > last {
 		if settings.returnsAs == 0 {
 			return nil, aheadOfLog(id, snapshots, found.applied, last)
 		}

@@ -237,7 +237,7 @@ func (n *simNode) judgeComparison(before Comparison, members configuration) {
 		case !isFound && v.named[id] && !allAgree: // judged when it was named
 		case isFound && isWrong(id):
 			n.world.Count("diverged members named")
-		case isFound && (isWrongMajority(members) || isWrongMajority(c.configuration) || r.Index == before.Index && slices.Contains(before.Differing, id)):
+		case isFound && (isWrongMajority(p.members) || r.Index == before.Index && slices.Contains(before.Differing, id)):
 			n.world.Count("comparisons without a sound majority")
 		default:
 			n.judge.Accuse("no sound member is named", "%s finds that %s, and %q have diverged", n.id, r.finding(), wrong)

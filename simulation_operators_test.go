@@ -174,7 +174,8 @@ func (o simOperator) call(n *simNode, p procedure, changes []MemberChange, done 
 	}
 	permit(1, began)
 	patience := 1 + time.Duration(o.simulation.random.ExpFloat64()*float64([]time.Duration{simHeartbeat / 10, simPatience, 2 * simPatience}[o.simulation.random.IntN(3)]))
-	if _, isEndless := p.(*repeating); !isEndless && o.settings.removeDeadAfter == 0 && o.simulation.random.IntN(2) == 0 {
+	_, isEndless := p.(*repeating)
+	if !isEndless && o.settings.removeDeadAfter == 0 && o.simulation.random.IntN(2) == 0 {
 		patience = 0
 	}
 	m.changes = append(m.changes, n.carryOut(p, patience, func(result Result, err error) {
@@ -184,6 +185,9 @@ func (o simOperator) call(n *simNode, p procedure, changes []MemberChange, done 
 		}
 		if outcome == "of unknown outcome" {
 			until += time.Hour
+		}
+		if isEndless && err != nil { // its last attempt may have gone to another leader
+			m.unknownUntil = o.world.Now() + 4*simElectionTimeout
 		}
 		permit(-1, until)
 		for _, change := range changes {

@@ -263,3 +263,50 @@ func TestFrequentComparisonsGoOnWithoutAMember(t *testing.T) {
 		}
 	})
 }
+
+// The newcomer applies a mark that is older than its seat. The checksums of that mark show two of three
+// present voters with one state, and do not say that they were found to differ.
+func TestOldMarkIsNotJudgedByLaterMembers(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startCompared(t, 5, nil)
+		c.spoil("b", "c")
+		for _, id := range []raft.NodeID{"d", "e"} {
+			c.stop(id)
+			require.NoError(t, c.node("a").RemoveMember(t.Context(), id))
+		}
+		c.join("f")
+		require.NoError(t, c.node("a").AddLearner(t.Context(), newMember("f")))
+		time.Sleep(3 * compareEvery)
+		for _, id := range c.running() {
+			require.Equal(t, []raft.NodeID{"b", "c"}, c.status(id).Comparison.Differing, id)
+		}
+	})
+}
+
+// Two silent voters are removed while the others wait for their checksums. Two of five are still no majority.
+func TestMarkIsJudgedAmongItsOwnMembers(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startCompared(t, 5, nil)
+		for _, id := range []raft.NodeID{"b", "c"} {
+			_, err := c.members[id].machine.Apply([]byte(flaw))
+			require.NoError(t, err)
+		}
+		c.stop("d")
+		c.stop("e")
+		var isSent atomic.Bool
+		c.network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
+			if call, ok := message.(*raft.ForwardRequest); ok && call.Kind == raft.ForwardChecksum {
+				isSent.Store(true)
+			}
+			return raft.Verdict{}
+		})
+		c.eventually(2*compareEvery, "a mark", isSent.Load)
+		for _, id := range []raft.NodeID{"d", "e"} {
+			require.NoError(t, c.node("a").RemoveMember(t.Context(), id))
+		}
+		c.eventually(compareEvery, "a result", func() bool { return c.status("a").Comparison != nil && c.status("a").Comparison.Split })
+		require.False(t, c.differs("a"))
+	})
+}

@@ -46,6 +46,64 @@ func TestCopyWithATicketTakesNoSeat(t *testing.T) {
 	})
 }
 
+// The directories are copied before the first write to the new disk of c.
+func TestCopyWithOnlyATicketDoesNotStart(t *testing.T) {
+	t.Parallel()
+	underNames(t, func(t *testing.T, production *site, copyName string) {
+		staging := copyDuringRepair(t, production, copyName)
+		dropNewDisk(t, staging.dirs["c"])
+		dropNewDisk(t, production.dirs["c"])
+		production.start("a", "b")
+		staging.start("c")
+		time.Sleep(soon)
+		require.ErrorIs(t, staging.nodes["c"].Err(), raft.ErrWrongCluster)
+		production.start("c")
+		require.Equal(t, "abc", voters(production.write().Status()))
+	})
+}
+
+// A directory of version 0.2.0, of a cluster without a name, is copied and started with a name and with Join.
+func TestSuspectCopyIsNotAdmitted(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		production := foundSite(t, "", true)
+		production.configure = func(config *raft.Config) { config.Admit = anybody }
+		staging := production.copyAs("staging")
+		production.stop(siteIDs...)
+		production.start("b", "c")
+		production.write()
+		staging.configure = func(config *raft.Config) {
+			config.Join, config.Peers = true, map[raft.NodeID]string{"a": config.Address}
+		}
+		staging.start("a")
+		time.Sleep(time.Minute)
+		production.requireAtHome()
+	})
+}
+
+// The file that names the cluster of the directory still names the original.
+func TestCopyWithADamagedSnapshotIsRepaired(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		production := newSite(t, testenv.NewPipeNetwork(), "production", "production")
+		production.configure = repairingAtSite
+		production.start(siteIDs...)
+		production.write()
+		_, err := production.nodes["c"].TakeSnapshot(t.Context())
+		require.NoError(t, err)
+		staging := production.copyAs("staging")
+		staging.configure = repairingAtSite
+		names, _ := filepath.Glob(staging.dirs["c"] + "/snapshots/*.snap")
+		content, err := os.ReadFile(names[0])
+		require.NoError(t, err)
+		flipAt(t, names[0], bytes.LastIndex(content, []byte(`"production"`)))
+		staging.start(siteIDs...)
+		time.Sleep(time.Minute)
+		staging.write()
+		require.EqualValues(t, 1, staging.nodes["c"].Status().Repairs)
+	})
+}
+
 // copyDuringRepair stops a site once c has set its files aside, and returns a copy of it.
 func copyDuringRepair(t *testing.T, production *site, copyName string) *site {
 	production.stop("c")

@@ -295,3 +295,33 @@ func TestMemberThatWasTakenForACopyReturns(t *testing.T) {
 		}
 	})
 }
+
+// After a new name the Config of a leads to another fingerprint than that of its cluster. A cluster of
+// another name stops nobody.
+func TestSoleFounderOfARenamedClusterReturnsEmpty(t *testing.T) {
+	t.Parallel()
+	for name, want := range map[string]error{"second": raft.ErrOtherDisk, "third": nil} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				s := newSite(t, testenv.NewPipeNetwork(), "production", "first")
+				s.configure = func(config *raft.Config) {
+					if config.Peers, config.Join = map[raft.NodeID]string{"a": s.address("a")}, config.ID != "a"; config.Join {
+						config.Peers = nil
+					}
+				}
+				s.start(siteIDs...)
+				for _, id := range siteIDs[1:] {
+					require.NoError(t, awaitLeader(t, s.nodes["a"]).AddVoter(within(t), raft.Member{ID: id, Address: s.address(id)}))
+				}
+				s.name = "second"
+				s.roll()
+				s.stop("a")
+				s.write()
+				s.name, s.dirs["a"] = name, t.TempDir()
+				s.start("a")
+				time.Sleep(soon)
+				require.ErrorIs(t, s.nodes["a"].Err(), want)
+			})
+		})
+	}
+}

@@ -222,17 +222,17 @@ func TestMemberStoppedForDivergenceServesNothingAfterARepair(t *testing.T) {
 		c.buried(c.members["c"])
 		c.rot("c", logFiles, "command 7")
 		c.start("c")
-		served, ready := 0, 0
-		for range 600 {
-			time.Sleep(heartbeat)
-			if _, err := c.node("c").Read(within(t), raft.ReadOptions{}); err == nil {
-				served++
-				if c.status("c").Reason == "" {
-					ready++
-				}
-			}
-		}
-		require.Zero(t, served, "linearizable reads of the wrong state, one every 100 ms; %d without any Reason", ready)
+		c.eventually(time.Minute, "the end", func() bool {
+			_, err := c.node("c").Read(within(t), raft.ReadOptions{})
+			require.Error(t, err)
+			return c.node("c").Err() != nil
+		})
+		require.ErrorIs(t, c.node("c").Err(), raft.ErrDiverged)
+
+		c.buried(c.members["c"])
+		dropNewDisk(t, c.config("c").DataDir)
+		require.ErrorIs(t, c.build("c").node.Start(t.Context()), raft.ErrDiverged)
+		c.members["c"].node = nil
 	})
 }
 

@@ -147,9 +147,12 @@ func TestLeaderLearnsFromAFollowerThatItDiffers(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCompared(t, 3, nil)
-		c.network.Intercept(func(from, to raft.NodeID, message any) raft.Verdict {
-			call, ok := message.(*raft.ForwardRequest)
-			return raft.Verdict{Drop: ok && call.Kind == raft.ForwardChecksum && from != "b" && to != "b"}
+		c.network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict {
+			switch message.(type) {
+			case *raft.ForwardRequest, *raft.ForwardResponse: // with the checksums
+				return raft.Verdict{Drop: to == "a"}
+			}
+			return raft.Verdict{}
 		})
 		c.spoil("a")
 		c.neverLeads("a", soon)

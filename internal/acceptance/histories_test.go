@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -166,5 +167,56 @@ func TestLaterTermOfTheOwnHistoryIsAwaited(t *testing.T) {
 		committed, err := c.node("c").Resolve(within(t), last.Index, last.Term)
 		require.NoError(t, err)
 		require.True(t, committed)
+	})
+}
+
+// c misses two handovers, from a to b and back. Then a confirms its read, in a term that c does not know.
+func TestEntryOfALaterTermOfTheSameLeaderIsAwaited(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := restored(t, bytes.NewReader(startCluster(t, 1, clusterOptions{}).backupAt("a")), "a")
+		c.grow("b", "c")
+		time.Sleep(soon + heartbeat/2)
+		c.network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict {
+			_, isAnswer := message.(*raft.ForwardResponse)
+			return raft.Verdict{Drop: to == "c" && !isAnswer}
+		})
+		for _, from := range []raft.NodeID{"a", "b"} {
+			require.NoError(t, c.node(from).TransferLeadership(within(t), map[raft.NodeID]raft.NodeID{"a": "b", "b": "a"}[from]))
+			c.leaderOf("a", "b")
+		}
+		acknowledged := c.propose("a", "pay")
+		c.delayAll(time.Millisecond)
+		time.AfterFunc(3*heartbeat, func() { c.network.Intercept(nil) })
+		node := c.node("c")
+		for _, after := range []time.Duration{heartbeat / 10, heartbeat + heartbeat/2} { // each call gives c a turn
+			time.AfterFunc(after, func() { node.Status() })
+		}
+		committed, err := node.Resolve(within(t), acknowledged.Index, acknowledged.Term)
+		require.NoError(t, err)
+		require.True(t, committed)
+	})
+}
+
+// grow adds voters to a cluster that a leads.
+func (c *cluster) grow(ids ...raft.NodeID) {
+	for _, id := range ids {
+		c.join(id)
+		require.NoError(c.t, c.node("a").AddVoter(within(c.t), newMember(id)))
+	}
+}
+
+// The entry of the recovery gets the index of a command that the log has lost and the state machine has applied.
+func TestRecoveryHidesNoStateMachineThatIsAhead(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		options := directories(t)
+		options.machine = archives(nil).machine
+		c := startFilled(t, 3, options)
+		c.rotLastWrite("c")
+		_, err := raft.RecoverCluster(c.config("c").DataDir, raft.Member{ID: "c"})
+		require.NoError(t, err)
+		require.ErrorContains(t, c.build("c").node.Start(t.Context()), "has applied entry")
+		c.members["c"].node = nil
 	})
 }

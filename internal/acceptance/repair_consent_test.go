@@ -2,6 +2,8 @@ package raft_test
 
 import (
 	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -19,6 +21,17 @@ func (c *cluster) setAside(id raft.NodeID) {
 	c.t.Helper()
 	c.rot(id, logFiles, "command 7")
 	c.eventually(time.Minute, "a new disk", func() bool { return c.status(id).Repairs == 1 })
+}
+
+// dropNewDisk leaves a directory as a crash does between the move of the damaged files and the first write.
+func dropNewDisk(t *testing.T, dir string) {
+	require.FileExists(t, dir+"/repair")
+	names, _ := filepath.Glob(dir + "/*")
+	for _, name := range names {
+		if !slices.Contains([]string{"damaged", "repair", "cluster", "LOCK", "snapshots"}, filepath.Base(name)) {
+			require.NoError(t, os.Remove(name))
+		}
+	}
 }
 
 // holdConsent damages a node, and holds the first consent to its repair back until the network releases it.
