@@ -184,13 +184,13 @@ func (c *core) otherDisk(h Header) error {
 	return fmt.Errorf("%w: the cluster of %s knows node %s with disk %016x, and its storage is %016x: give it that storage back, or remove the member, then add it with Join", ErrOtherDisk, h.From, c.settings.id, h.Disk, c.settings.incarnation)
 }
 
-// foundsAgain reports whether this founder has no entries, and a leader with the same name and another
+// foundsAgain reports whether this sole founder has no entries, and a leader with the same name and another
 // fingerprint knows it with another disk. After a recovery, a restore or a new name, Config no longer
 // leads to the fingerprint of the cluster.
 func (c *core) foundsAgain(r *Heartbeat) bool {
 	disk, isListed := diskIn(r.Members, c.settings.id)
 	isMeant := r.To == c.settings.id && r.Group == 0 && r.Cluster == c.settings.cluster && r.Fingerprint != c.settings.fingerprint
-	return isMeant && isListed && disk == r.Disk && !c.isFor(disk) && c.standsAlone() && c.log.last() == foundingIndex
+	return isMeant && isListed && disk == r.Disk && !c.isFor(disk) && c.standsAlone() && c.soleVoter() && c.log.last() == foundingIndex
 }
 
 // isSameFounding compares the numbers of two foundings. Zero means unknown, and matches any number.

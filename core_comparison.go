@@ -179,16 +179,19 @@ func (d *driver) scheduleChecksum(now time.Duration) bool {
 	if p.source == noChecksums || d.isAhead() {
 		return false
 	}
-	isAtMark := d.applied == d.core.marked && d.applied > p.passed
-	if isAtMark {
-		p.passed = d.applied
-	}
-	if isAtMark && !d.core.wasMemberAt(d.applied) || !isAtMark && !d.wantsSource(now) || p.source != machineChecksum && d.compaction.writing {
+	var members configuration
+	if d.applied == d.core.marked && d.applied > p.passed {
+		if p.passed = d.applied; !d.core.wasMemberAt(d.applied) {
+			return false
+		}
+		members = d.core.configurationAt(d.applied)
+	} else if !d.wantsSource(now) {
 		return false
 	}
-	if p.computedFor = (configuration{}); isAtMark {
-		p.computedFor = d.core.configurationAt(d.applied)
+	if p.source != machineChecksum && d.compaction.writing {
+		return false
 	}
+	p.computedFor = members
 	p.since, p.viewing = now, p.source != machineChecksum
 	task := &captureTask{metadata: SnapshotMetadata{EntryID: EntryID{Index: d.applied}}, forChecksum: true}
 	d.applying, d.work.apply = true, &applyTask{capture: task}

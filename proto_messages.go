@@ -203,7 +203,7 @@ func (m *Heartbeat) fields(c *codec) {
 	c.flag(&m.OtherCluster)
 	number(c, &m.DiffersAt)
 	c.contacts(&m.Members)
-	c.text(&m.Cluster, maxNameBytes)
+	c.address(&m.Cluster)
 }
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].

@@ -36,7 +36,7 @@ func (e *manualEnv) updatePeers(map[NodeID]string)                              
 func (e *manualEnv) send(r request)                                               { e.sent = append(e.sent, r) }
 func (e *manualEnv) closeStream(NodeID)                                           {}
 func (e *manualEnv) beginDisk()                                                   {}
-func (e *manualEnv) dataDir() (vfs.FS, string)                                    { return nil, "" }
+func (e *manualEnv) dataDir() (vfs.FS, string)                                    { return vfs.NewMemory(), "data" }
 func (e *manualEnv) call(context.Context, askPeer, func(*ForwardResponse, error)) {}
 func (e *manualEnv) closeStreams()                                                {}
 func (e *manualEnv) watchLeader(Term, NodeID, uint64)                             {}
