@@ -57,7 +57,7 @@ func (d *driver) isAdmitted(now time.Duration, e arrived) bool {
 	} else if errors.Is(err, ErrOtherDisk) && isBeat && c.isReplaced(beat) {
 		err = c.fail(err)
 	} else if isBeat && invalid == nil && c.foundsAgain(beat) {
-		err = c.renounce(c.otherDisk(h))
+		err = c.renounce(fmt.Errorf("%w: the cluster of %s knows node %s with another disk, so this node would found a second one: start it with Join and an empty storage, and replace the member", ErrOtherDisk, h.From, c.settings.id))
 	}
 	if err != nil {
 		if errors.Is(err, ErrOtherDisk) && (h.Founding > 0 || h.Disk != anyFounder) {
@@ -66,6 +66,9 @@ func (d *driver) isAdmitted(now time.Duration, e arrived) bool {
 		}
 		if isBeat && invalid == nil && errors.Is(err, ErrOtherDisk) {
 			d.noteCaller(beat)
+			if h.Disk == d.settings.outlived { // the finding is about the state, and not about the disk
+				c.hearAccusation(h.From, beat.DiffersAt)
+			}
 		}
 		d.refuse(now, h.From, e.respond, err)
 		return false
@@ -139,6 +142,9 @@ func (c *core) joinCluster(h Header, request any) {
 	if c.settings.fingerprint != ([16]byte{}) || h.To != c.settings.id || h.From == c.settings.id || !h.From.valid() || !c.isFor(h.Disk) {
 		return
 	}
+	if asker := c.learned.askedBy; asker != [16]byte{} && asker != h.Fingerprint && h.Disk != 0 {
+		return // a copy of that cluster names the same disk
+	}
 	switch request.(type) {
 	case *VoteRequest, *Heartbeat, *AppendEntries:
 		c.settings.fingerprint = h.Fingerprint
@@ -174,23 +180,19 @@ func (c *core) checkHeader(h Header) error {
 	case otherDisk && h.Disk == anyFounder:
 		return fmt.Errorf("%w: the cluster of %s has not heard from node %s since it was founded, and this storage waits to be added: remove the member, then add it", ErrOtherDisk, h.From, c.settings.id)
 	case otherDisk:
-		return c.otherDisk(h)
+		return fmt.Errorf("%w: the cluster of %s knows node %s with disk %016x, and its storage is %016x: give it that storage back, or remove the member, then add it with Join", ErrOtherDisk, h.From, c.settings.id, h.Disk, c.settings.incarnation)
 	default:
 		return nil
 	}
 }
 
-func (c *core) otherDisk(h Header) error {
-	return fmt.Errorf("%w: the cluster of %s knows node %s with disk %016x, and its storage is %016x: give it that storage back, or remove the member, then add it with Join", ErrOtherDisk, h.From, c.settings.id, h.Disk, c.settings.incarnation)
-}
-
-// foundsAgain reports whether this sole founder has no entries, and a leader with the same name and another
+// foundsAgain reports whether this node has just founded a cluster of one, and a leader with the same name and another
 // fingerprint knows it with another disk. After a recovery, a restore or a new name, Config no longer
 // leads to the fingerprint of the cluster.
 func (c *core) foundsAgain(r *Heartbeat) bool {
 	disk, isListed := diskIn(r.Members, c.settings.id)
 	isMeant := r.To == c.settings.id && r.Group == 0 && r.Cluster == c.settings.cluster && r.Fingerprint != c.settings.fingerprint
-	return isMeant && isListed && disk == r.Disk && !c.isFor(disk) && c.standsAlone() && c.soleVoter() && c.log.last() == foundingIndex
+	return isMeant && isListed && disk == r.Disk && !c.isFor(disk) && c.standsAlone() && c.beganAlone
 }
 
 // isSameFounding compares the numbers of two foundings. Zero means unknown, and matches any number.

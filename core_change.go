@@ -87,6 +87,9 @@ func (c *core) checkedChange(now time.Duration, e changeWanted) (configuration, 
 	if err == nil && e.expected == 0 && e.intents == nil {
 		err = c.configuration.checkPlain(e.changes)
 	}
+	if err == nil && c.contradictsState() && len(e.newcomers()) > 0 {
+		err = errTooEarly
+	}
 	if err == nil && !slices.ContainsFunc(e.changes, func(change MemberChange) bool { return change.Force }) {
 		err = c.checkWorking(now, next)
 	}

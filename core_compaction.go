@@ -276,6 +276,9 @@ func (d *driver) compact(now time.Duration, at mark, size uint64) {
 	if d.core.withholdsState() && len(p.waiters) == 0 { // entries are all that it can give to a voter that lags
 		upTo = min(upTo, keep)
 	}
+	if accepted := d.core.learned.acceptedAt; accepted <= covered {
+		upTo, keep = max(upTo, accepted), max(keep, accepted)
+	}
 	d.core.forget(now, min(upTo, covered), keep)
 	first := d.core.log.firstKept()
 	p.marks = slices.DeleteFunc(p.marks, func(m mark) bool { return m.index < first })

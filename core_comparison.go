@@ -48,6 +48,7 @@ type comparison struct {
 	sums      map[NodeID]stateSum // the latest of each member, and of this node
 	waitUntil time.Duration       // for the checksums of others; 0 once that is over
 	result    Comparison
+	agreedAt  Index // the last mark at which this node had the majority's checksum
 
 	// A mark is judged among the members that it had. Later ones would weigh old checksums against
 	// fewer voters, or count the state that they got from one of them twice.
@@ -316,6 +317,7 @@ func (d *driver) judge(now time.Duration) {
 	if slices.Contains(o.outvoted, self) {
 		d.noteDiffering(now, o.Index)
 	} else if slices.Contains(o.confirmed, self) {
+		p.agreedAt = o.Index
 		d.noteAgreeing(o.Index)
 	}
 	d.followDiverged()
@@ -330,7 +332,7 @@ type sumsOutcome struct {
 }
 
 // compareSums compares the checksums of the index and version of own. A majority is one of the voters
-// that may run this version: those that have not answered count against it. A member that was named
+// that may run this version: those that have not answered count against it, and one of several is none. A member that was named
 // before needs a majority of all voters to be cleared, or else it could clear itself during an upgrade.
 func compareSums(c configuration, sums map[NodeID]stateSum, own stateSum, named []NodeID) sumsOutcome {
 	r, isComplete := sumsOutcome{Comparison: Comparison{Index: own.index, Checksum: own.sum}}, true
@@ -351,7 +353,7 @@ func compareSums(c configuration, sums map[NodeID]stateSum, own stateSum, named 
 			}
 		}
 	}
-	right, isDecided := majoritySum(votes, sound, quorum.Majority(voters))
+	right, isDecided := majoritySum(votes, sound, max(quorum.Majority(voters), min(2, c.voters())))
 	for _, m := range c.members {
 		sum, isCompared := sums[m.ID].sum, slices.Contains(r.Compared, m.ID)
 		isUpgraded := sums[m.ID].index == own.index && !isCompared

@@ -30,6 +30,9 @@ func (c *core) isSuspect(snapshot Index) bool {
 	return snapshot > 0 && snapshot < c.learned.divergence.agreedAt
 }
 
+// contradictsState reports whether the log has entries from before a differing state was accepted.
+func (c *core) contradictsState() bool { return c.log.compacted.Index < c.learned.acceptedAt }
+
 // recordDivergence changes the durable record. It also ends the snapshot transfers, and takes back
 // the chunks of this batch of steps.
 func (c *core) recordDivergence(v divergence) {
@@ -95,6 +98,10 @@ func (d *driver) hearDiffering(now time.Duration, from NodeID, at Index) {
 	if at <= max(v.at, v.agreedAt, v.voidUpTo) || at < c.configuration.origins[c.settings.id].added {
 		return
 	}
+	if agreedAt := d.comparison.agreedAt; at <= agreedAt && !c.withholdsState() { // only its earlier snapshots may be wrong
+		c.recordDivergence(divergence{agreedAt: agreedAt, voidUpTo: v.voidUpTo})
+		return
+	}
 	if !c.isDiverged() {
 		c.warn("withhold state", from, "it has found that this node's state differs from the majority's at entry %d", at)
 	}
@@ -132,9 +139,10 @@ func (d *driver) advanceDivergence(now time.Duration) {
 		}
 	case v.isDoubted:
 		if p.source == noChecksums || c.soleVoter() && c.configuration.index <= c.commitIndex {
+			c.learned.acceptedAt = c.commitIndex
 			c.recordDivergence(divergence{voidUpTo: max(v.voidUpTo, v.agreedAt)})
 		}
-	case c.isSuspect(c.snapshot.Index) && d.applied >= v.agreedAt:
+	case c.isSuspect(c.snapshot.Index) && d.applied >= v.agreedAt, c.contradictsState() && d.applied >= c.learned.acceptedAt:
 		d.compaction.wanted = true
 	}
 }

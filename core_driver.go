@@ -35,7 +35,9 @@ type driver struct {
 	// A leader may excuse this node at any moment, or has done so. The node reports a handicap meanwhile, so
 	// that no leader takes the excuse back.
 	asksForRepair bool
-	damage        error // what the last pass over the files has found, if it is to be repaired
+
+	owesConsentUntil time.Duration // so long it is unready as a leader, and lets a sound voter take over
+	damage           error         // what the last pass over the files has found, if it is to be repaired
 
 	unfinished      []sized // this leader's batches that are not yet both applied and on its own disk, in order
 	unfinishedBytes int     // their sizes added up
@@ -68,6 +70,7 @@ type driverSettings struct {
 	peers             map[NodeID]string
 	ticketed          map[NodeID]string // the addresses in the ticket of a repair
 	returnsAs         MemberRole        // if not 0, the disk replaces a damaged one, so the state machine may be ahead of the log
+	outlived          uint64            // that damaged disk, if the state machine has kept the state that it had with it
 	asksToVote        bool              // the node asks to become a voter
 	statesAddress     bool              // its own address is one that others can use
 	removeDeadAfter   time.Duration
@@ -191,6 +194,8 @@ type (
 	scrubbed struct{ damage error }
 	// repairAsked sets driver.asksForRepair.
 	repairAsked struct{ isUnderWay bool }
+	// consentWithheld: a member has asked for a repair, and this leader withholds its state.
+	consentWithheld struct{}
 	// failed: a goroutine met an error that stops the node.
 	failed struct{ err error }
 )
@@ -363,6 +368,8 @@ func (d *driver) admit(now time.Duration, event any) {
 		d.handleJoinAsked(e)
 	case repairAsked:
 		d.asksForRepair = e.isUnderWay
+	case consentWithheld:
+		d.owesConsentUntil = now + 2*d.core.settings.electionTimeout
 	case transferWanted:
 		d.handleTransferWanted(now, e)
 	case leaveWanted:

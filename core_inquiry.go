@@ -114,6 +114,10 @@ func (d *driver) handleQuestion(now time.Duration, r *VoteRequest, respond respo
 		err = fmt.Errorf("%w: %s is configured for cluster %q, and %s belongs to cluster %q", ErrWrongCluster, c.settings.id, own, h.From, asks)
 	}
 	if err == nil {
+		if joins && c.learned.askedBy != r.Fingerprint {
+			c.learned.askedBy = r.Fingerprint
+			c.noteChange()
+		}
 		c.meet(h.From, r.members())
 		c.abandonFounding(r.Header, r.members())
 	}

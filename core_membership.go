@@ -64,12 +64,12 @@ func (c configuration) changed(changes []MemberChange, stated map[NodeID]intent)
 }
 
 // afterAddition returns the intent with which an id is added. One that fills a vacancy is no newcomer: it keeps
-// its claim to a vote unless it is demoted, and the end of no call removes it.
+// any claim to a vote unless it is demoted, and the end of no call removes it.
 func (s seat) afterAddition(role MemberRole, stated intent) intent {
 	switch {
 	case !s.isVacant || role == Voter:
 		return stated
-	case stated.role == Voter && s.Role == Voter:
+	case stated.role == Voter && s.holdsVote():
 		return intent{role: Voter, stage: stageReturning}
 	case stated.role == 0 && (s.Role == Voter || s.intent.role == Learner):
 		return intent{role: Learner}

@@ -82,15 +82,15 @@ func (d *driver) observe(now time.Duration, o observation) (isKnown bool, err er
 }
 
 // isDispensable reports whether a majority without a member has the log, and has answered heartbeats that
-// left after the observation began. Others that are learners only for a repair count against that majority.
-// Vacancies do not, because one may never be filled. A member that has given its vote up takes nothing more away.
+// left after the observation began. If the member votes, those that are learners only for a repair count against
+// that majority. Vacancies do not, because one may never be filled. A member without a vote takes nothing more away.
 // While the member still votes, no voter that differs may stand in for it: that one may stop at any moment.
 func (c *core) isDispensable(now time.Duration, o observation) bool {
 	works := c.configuration.isVoter(o.id) && now < c.peer(o.id).contact+c.settings.electionTimeout
 	last := max(o.last, c.configuration.index) // a crash must not bring back voters that need the member
 	votes, staying := 0, 0
 	for _, m := range c.configuration.members {
-		votes += int(boolToUint(m.Role == Voter || m.ID != o.id && c.configuration.seat(m.ID).holdsVote()))
+		votes += int(boolToUint(m.Role == Voter || c.configuration.isVoter(o.id) && c.configuration.seat(m.ID).holdsVote()))
 		switch p := c.peer(m.ID); {
 		case m.Role != Voter || m.ID == o.id, works && p != nil && c.knownHandicap(p) == handicapDiverged:
 		case p == nil && c.log.durable >= last, p != nil && p.answered > o.round && p.match >= last:

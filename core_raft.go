@@ -59,6 +59,7 @@ type core struct {
 	leaderCommit  leaderCommit
 
 	leaderSeesOtherCluster bool // see [survey]
+	beganAlone             bool // at this start it was the only founder, and had no entries
 
 	handicap handicap // of this node; the driver sets it
 	namedIn  Term     // the last term in which it campaigned because a caller named it
@@ -154,6 +155,7 @@ func newCore(settings coreSettings, state StorageState, seed uint64, now time.Du
 		return nil, err
 	}
 	c.keepQuiet(now)
+	c.beganAlone = c.soleVoter() && c.log.last() == foundingIndex
 	if c.soleVoter() && c.hasLedAlone() {
 		c.electionDeadline = now
 	}

@@ -142,7 +142,7 @@ func (d *driver) handicap(now time.Duration) handicap {
 	switch isSlow, isBehind := d.isSlow(now), own.isBehind(0); {
 	case own.diverged:
 		return handicapDiverged
-	case own.diskStalled, own.restoring, c.owesState(), d.asksForRepair, isSlow && (isBehind || d.wasElectedBehind()):
+	case own.diskStalled, own.restoring, c.owesState(), now < d.owesConsentUntil, d.asksForRepair, isSlow && (isBehind || d.wasElectedBehind()):
 		return handicapUnready
 	case isSlow, isBehind, c.withholdsState(), d.damage != nil:
 		return handicapSlow

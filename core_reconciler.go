@@ -114,8 +114,9 @@ func (d *driver) complete(now time.Duration, u *catchUp, s seat) error {
 
 // giveUp applies the fallback of a learner.
 func (d *driver) giveUp(now time.Duration, s seat, failure error) {
+	isWithdrawn := d.withdrawalOf(s) != nil // the end of one caller's context is no error for the others
 	for i := range d.reconciler.waits {
-		if w := &d.reconciler.waits[i]; w.id == s.ID {
+		if w := &d.reconciler.waits[i]; w.id == s.ID && (!isWithdrawn || w.withdrawal != nil) {
 			w.failure = failure
 		}
 	}

@@ -50,7 +50,7 @@ func (d *driver) hash() uint64 {
 	fmt.Fprintln(h, d.reconciler.catchUps, d.reconciler.searches, len(d.reconciler.waits))
 	fmt.Fprintln(h, d.reads.words()...)
 	b := d.backlog
-	fmt.Fprintln(h, b.first, b.target, b.targetAt, b.currentUntil, b.applied, b.movedAt, b.question != nil, b.askAt, d.asksForRepair, d.damage, d.survey, d.holdsCalls)
+	fmt.Fprintln(h, b.first, b.target, b.targetAt, b.currentUntil, b.applied, b.movedAt, b.question != nil, b.askAt, d.asksForRepair, d.owesConsentUntil, d.damage, d.survey, d.holdsCalls)
 	fmt.Fprintln(h, d.comparison.stopAt, d.comparison.recordedBy)
 	for _, r := range d.resolutions {
 		fmt.Fprintln(h, r.EntryID, r.since, r.askAt)

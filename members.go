@@ -41,7 +41,7 @@ func (n *Node) AddVoter(ctx context.Context, member Member) error {
 //
 // A member that is to vote but cannot be promoted yet stays a learner, and the error says why. Any leader
 // promotes it once that is possible, also after ctx has ended. A call with a zero Role that finds nothing
-// else to change waits for such a promotion. If another call removes or demotes the member while this one
+// else to change waits for such a promotion. If another call removes or demotes an existing member while this one
 // is under way, that holds, and this one fails if it wants otherwise.
 //
 // A node that is added, or whose disk is replaced, must be running with Config.Join. A disk is only

@@ -72,7 +72,7 @@ func (p *admitting) begin(m *moment) action {
 	}
 	id := p.joiner.member.ID
 	switch isNew := p.request.Fingerprint == [16]byte{}; {
-	case isNew && slices.Contains(m.invited, Contact{id, p.joiner.disk}), m.knowsNone:
+	case isNew && !p.joiner.declines && slices.Contains(m.invited, Contact{id, p.joiner.disk}), m.knowsNone:
 		return finish{Result{Response: p.foundingAnswer(m).marshal()}, &NotLeaderError{}}
 	case namesDiffer(p.joiner.cluster, m.cluster), (p.joiner.mayBeCopy || m.configuration.copiedAt > 0) && p.joiner.cluster != m.cluster:
 		return fail(fmt.Errorf("%w: %s is configured for cluster %q, and %s belongs to cluster %q", ErrWrongCluster, id, p.joiner.cluster, m.self.ID, m.cluster))
@@ -159,7 +159,11 @@ func checkTicket(m *moment, s seat, j *joinRequest) error {
 }
 
 func (p *admitting) ensure(m *moment) action {
-	p.state, p.rest = admittingEnsures, &ensuring{member: p.joiner.member, consent: &p.consent}
+	wanted := p.joiner.member
+	if p.joiner.isReturning { // its other fields are whatever the log says by then
+		wanted = Member{ID: wanted.ID, Address: wanted.Address, Role: wanted.Role}
+	}
+	p.state, p.rest = admittingEnsures, &ensuring{member: wanted, consent: &p.consent}
 	m.last = actionResult{}
 	return p.goOn(m)
 }

@@ -16,9 +16,10 @@ type ensuring struct {
 	overruledAfter Index
 	consent        *consent // nil unless the node has asked for this itself
 
-	was        seat // at the first look
-	isAt       bool // no known disk answers elsewhere than at the wanted address
-	hasUpdated bool // a field other than the address
+	was        seat  // at the first look
+	known      *seat // the same, or as this call has changed it; nil before that look
+	isAt       bool  // no known disk answers elsewhere than at the wanted address
+	hasUpdated bool  // a field other than the address
 	hasChanged bool
 	newDisk    uint64
 }
@@ -67,6 +68,9 @@ func (p *ensuring) next(m *moment) action {
 	case err != nil:
 		return fail(err)
 	}
+	if isOwn := p.state == ensuringUpdates || p.state == ensuringAdds; isOwn && m.configuration.index == m.last.index {
+		*p.known = m.configuration.seat(id)
+	}
 	switch p.state {
 	case ensuringWatchesMoved:
 		p.isAt = true
@@ -76,9 +80,6 @@ func (p *ensuring) next(m *moment) action {
 	case ensuringAsksMoved, ensuringAsksNew:
 		return p.afterDisk(m)
 	case ensuringUpdates:
-		if now := m.configuration.seat(id).generation; p.consent != nil && now <= m.last.index {
-			p.consent.generation = now // its own entry
-		}
 		p.hasChanged = true
 		return p.check(m)
 	case ensuringMovesBack:
@@ -98,7 +99,8 @@ func (p *ensuring) next(m *moment) action {
 	return finish{}
 }
 
-// seat returns the seat, unless another call has decided something about it that this one must not undo.
+// seat returns the seat, unless another call has changed it. Only the caller may try again then, because it may
+// have ended through another attempt, and so be earlier than that call.
 func (p *ensuring) seat(m *moment) (seat, error) {
 	id := p.member.ID
 	s, err := m.settledSeat(id)
@@ -109,10 +111,10 @@ func (p *ensuring) seat(m *moment) (seat, error) {
 		err = removedMeanwhile(id)
 	case isLater && p.member.Role == Voter && s.intent.role == Learner:
 		err = demotedMeanwhile(id)
-	case p.consent != nil && s.generation != p.consent.generation:
+	case p.known == nil && p.consent != nil && s.generation != p.consent.generation:
 		err = fmt.Errorf("%w: %s was changed since it was admitted", ErrChangeInProgress, id)
-	case p.was.isMember() && (s.isVacant || s.added != p.was.added):
-		err = fmt.Errorf("%w: %s was replaced meanwhile", ErrChangeInProgress, id)
+	case p.known != nil && (s.generation != p.known.generation || !s.equals(p.known.Member)):
+		err = fmt.Errorf("%w: %s was changed meanwhile", ErrChangeInProgress, id)
 	}
 	return s, err
 }
@@ -122,7 +124,7 @@ func (p *ensuring) look(m *moment) action {
 	if err != nil {
 		return fail(err)
 	}
-	p.was = s
+	p.was, p.known = s, &s
 	wanted := Member{ID: p.member.ID, Role: Voter}.with(s.meant()).with(p.member)
 	p.isAt = s.ID == m.self.ID || wanted.Address == s.Address
 	switch {
@@ -222,7 +224,7 @@ func (p *ensuring) vacate(m *moment) action {
 	if err != nil {
 		return fail(err)
 	}
-	vacancy, next := s.meant().with(p.member), intent{disk: p.newDisk, added: s.added}
+	vacancy, next := s.meant().with(p.member), intent{disk: p.newDisk, added: s.added, lacksVote: !s.holdsVote()}
 	if vacancy.Role == Learner && (s.meant().Role == Voter || s.intent.role == Learner) {
 		next.role = Learner
 	}

@@ -90,7 +90,10 @@ func (p *excusing) seat(m *moment) (seat, error) {
 	case err != nil:
 	case s.ID == "" || s.Role == Leaving || s.ID == m.self.ID:
 		err = fmt.Errorf("%w: %q", ErrUnknownMember, id)
+	case p.request.Incarnation > 0 && disksDiffer(s.disk, p.request.Incarnation):
+		err = fmt.Errorf("%w: the cluster knows %s with another disk than the one that asks", ErrOtherDisk, id)
 	case m.withholdsState:
+		m.tell(consentWithheld{})
 		err = fmt.Errorf("%w: the leader's own state may differ from the majority's", ErrNotAccepted)
 	case p.state != excusingBegins && s.generation != p.generation:
 		err = fmt.Errorf("%w: %s was changed since it was admitted", ErrChangeInProgress, id)
@@ -101,7 +104,7 @@ func (p *excusing) seat(m *moment) (seat, error) {
 // enter writes a new entry even if the member is excused already. A promotion needs an answer of the old
 // disk after that entry, so none can rest on what the member said before it asked.
 func (p *excusing) enter(m *moment, s seat) action {
-	next := intent{role: s.intent.role, stage: stageExcused, added: s.intent.added}
+	next := intent{role: s.intent.role, stage: stageExcused, added: s.intent.added, lacksVote: !s.holdsVote()}
 	change := MemberChange{Kind: changeIntent, Member: s.Member}
 	if s.isMember() && s.Role == Voter {
 		next.role, change.Kind, change.Member.Role = Voter, ChangeUpdate, Learner

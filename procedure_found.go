@@ -49,7 +49,7 @@ func (f *founders) hear(self Contact, id NodeID, said joinAnswer) error {
 	case h == nil && said.disk > 0:
 		return fmt.Errorf("%s knows no cluster either: wait for one, or have Peers include this node, too", id)
 	case h == nil || !slices.Contains(f.others, id):
-	case said.disk == 0 || said.fingerprint != h.Fingerprint:
+	case said.disk == 0 || !f.wouldFound(said.fingerprint):
 		f.disks, f.agreed = nil, 0
 		if said.disk > 0 {
 			return fmt.Errorf("%s knows no cluster either, and cannot found one with this node: its Peers, its addresses or its Cluster differ", id)
@@ -62,6 +62,10 @@ func (f *founders) hear(self Contact, id NodeID, said joinAnswer) error {
 		f.agreed++
 	}
 	return nil
+}
+
+func (f *founders) wouldFound(fingerprint [16]byte) bool {
+	return f.first.HardState != nil && f.first.HardState.Fingerprint == fingerprint
 }
 
 // agree reports whether none of the founders knew a cluster at some moment.

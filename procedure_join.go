@@ -11,7 +11,8 @@ import (
 // How a node becomes the member that its Config or its ticket describes.
 
 // enrollment returns what a node has to do for that after its start, or nil. returning is its ticket, or nil.
-func enrollment(s *procedureSettings, returning *ticket) procedure {
+// It describes itself once in a process, so that a repair keeps what callers have set since.
+func enrollment(s *procedureSettings, returning *ticket, isDescribed bool) procedure {
 	var steps []procedure
 	if returning != nil {
 		steps = append(steps, newReturning(s, returning))
@@ -19,7 +20,7 @@ func enrollment(s *procedureSettings, returning *ticket) procedure {
 	if s.join && len(s.peers) > 0 && returning == nil {
 		steps = append(steps, newJoining(s))
 	}
-	if s.self.Priority > 0 || len(s.self.Metadata) > 0 {
+	if !isDescribed && (s.self.Priority > 0 || len(s.self.Metadata) > 0) {
 		steps = append(steps, new(describing))
 	}
 	if len(steps) == 0 {
@@ -137,7 +138,9 @@ func (p *joining) hear(m *moment) action {
 	}
 	p.isGranted = err == nil && said.disk == 0
 	m.explain("")
-	if err = cmp.Or(f.hear(Contact{m.self.ID, m.header.Incarnation}, peer, said), err); err != nil {
+	self := Contact{m.self.ID, m.header.Incarnation}
+	p.request.declines = p.request.declines || slices.Contains(said.invited, self) && !f.wouldFound(said.fingerprint)
+	if err = cmp.Or(f.hear(self, peer, said), err); err != nil {
 		m.explain(fmt.Sprintf("it asked %s to join: %s", peer, wordsOf(err)))
 	}
 	if len(f.disks) > 0 {
@@ -157,7 +160,9 @@ func (p *describing) step(m *moment) action {
 	wanted := Member{ID: m.self.ID, Priority: m.self.Priority, Metadata: m.self.Metadata}
 	if own, _ := m.configuration.member(wanted.ID); p.call == nil {
 		switch {
-		case m.ended != nil, m.counts && m.isCurrent && own.equals(own.with(wanted)):
+		case m.ended != nil:
+			return fail(m.ended)
+		case m.counts && m.isCurrent && own.equals(own.with(wanted)):
 			return finish{}
 		case !m.counts || !m.isCurrent:
 			return m.pause(m.electionTimeout)

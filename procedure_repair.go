@@ -236,7 +236,7 @@ func (p *replacing) listen(m *moment) action {
 	}
 	c := m.callers[i]
 	p.state, p.leader = replacingAsks, c.From
-	header := Header{Fingerprint: c.Fingerprint, From: c.To, To: c.From, Disk: c.Incarnation, Founding: c.Founding}
+	header := Header{Fingerprint: c.Fingerprint, From: c.To, To: c.From, Disk: c.Incarnation, Founding: c.Founding, Incarnation: p.found.disk}
 	return askPeer{request: &ForwardRequest{Header: header, Kind: ForwardRepair}, timeout: 10 * m.electionTimeout, address: c.address}
 }
 

@@ -22,6 +22,9 @@ type intent struct {
 	// Only of a vacancy.
 	disk  uint64 // the new disk that may fill it without further consent
 	added Index  // the entry that had added the member
+
+	// lacksVote says that a member had no vote when it began to replace its disk, whatever it is meant to be.
+	lacksVote bool
 }
 
 // stage is how far a member is with the replacement of its disk. The numbers are part of the format.
@@ -48,6 +51,7 @@ func (i intent) withRole(role MemberRole, ifStuck fallback) intent {
 	if role == Learner && i.stage == stageReturning {
 		next.stage = stageNone
 	}
+	next.lacksVote = next.stage == stageExcused && (i.lacksVote || role == Learner)
 	return next
 }
 
@@ -60,11 +64,14 @@ func (i intent) kept() intent {
 // isPending reports whether a leader has something to do for a member with this intent.
 func (i intent) isPending() bool { return i.role == Voter || i.stage == stageExcused }
 
-// encode appends [role, stage, fallback, generation, disk, added].
+// encode appends [role, stage, fallback, generation, disk, added], followed by lacksVote if that is set.
 func (i intent) encode(dst []byte) []byte {
-	dst = wire.AppendArrayLen(dst, 6)
+	dst = wire.AppendArrayLen(dst, 6+int(boolToUint(i.lacksVote)))
 	for _, n := range [...]uint64{uint64(i.role), uint64(i.stage), uint64(i.fallback), uint64(i.generation), i.disk, uint64(i.added)} {
 		dst = wire.AppendUint(dst, n)
+	}
+	if i.lacksVote {
+		dst = wire.AppendBool(dst, true)
 	}
 	return dst
 }
@@ -74,6 +81,9 @@ func decodeIntent(r *wire.Reader) intent {
 	fields := r.ArrayLen()
 	small := func() uint8 { return uint8(min(r.Uint(), math.MaxUint8)) }
 	i := intent{role: MemberRole(small()), stage: stage(small()), fallback: fallback(small()), generation: Index(r.Uint()), disk: r.Uint(), added: Index(r.Uint())}
+	if fields > 6 {
+		i.lacksVote, fields = r.Bool(), fields-1
+	}
 	if r.Skip(fields - 6); fields < 6 || i.role > Learner {
 		r.Fail("not an intent")
 	}
@@ -116,7 +126,7 @@ func (s seat) meant() Member {
 
 // holdsVote reports whether the member is a voter, or is a learner only because its disk is being replaced.
 func (s seat) holdsVote() bool {
-	return s.Role == Voter || s.intent.role == Voter && s.intent.stage != stageNone
+	return !s.intent.lacksVote && (s.Role == Voter || s.intent.role == Voter && s.intent.stage != stageNone)
 }
 
 // roster lists the members with their disks, for a node that may lack the log.

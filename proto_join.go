@@ -18,17 +18,18 @@ type joinRequest struct {
 	generation  Index // of that ticket; without one, a configuration since which it has had a seat, or 0
 
 	mayBeCopy bool // so its cluster must have exactly that name
+	declines  bool // an invitation to found, because its Config no longer leads to that cluster
 }
 
-// marshal encodes it as a [memberCall], whose further fields are [cluster, isReturning, generation, mayBeCopy].
+// marshal encodes it as a [memberCall], whose further fields are [cluster, isReturning, generation, mayBeCopy, declines].
 func (r joinRequest) marshal() []byte {
 	change := MemberChange{Member: r.member}
 	if r.member.Role == Learner {
 		change.Kind = ChangeUpdate
 	}
-	b := memberCall{expected: Index(r.disk), changes: []MemberChange{change}}.appendFields(wire.AppendArrayLen(nil, 7))
+	b := memberCall{expected: Index(r.disk), changes: []MemberChange{change}}.appendFields(wire.AppendArrayLen(nil, 8))
 	b = wire.AppendUint(wire.AppendBool(wire.AppendString(b, r.cluster), r.isReturning), uint64(r.generation))
-	return wire.AppendBool(b, r.mayBeCopy)
+	return wire.AppendBool(wire.AppendBool(b, r.mayBeCopy), r.declines)
 }
 
 // decodeJoinRequest reads what marshal wrote, and ignores further fields.
@@ -39,8 +40,11 @@ func decodeJoinRequest(data []byte) (request joinRequest, err error) {
 	if left > 0 {
 		request.cluster, left = r.String(len(data)), left-1
 	}
-	if left > 2 {
-		request.isReturning, request.generation, request.mayBeCopy, left = r.Bool(), Index(r.Uint()), r.Bool(), left-3
+	if left > 1 {
+		request.isReturning, request.generation, left = r.Bool(), Index(r.Uint()), left-2
+	}
+	if left > 1 {
+		request.mayBeCopy, request.declines, left = r.Bool(), r.Bool(), left-2
 	}
 	if r.Skip(left); len(c.changes) == 0 {
 		r.Fail("it names no member")

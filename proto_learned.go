@@ -9,6 +9,12 @@ type learned struct {
 	naming     naming
 	parting    parting
 	divergence divergence
+
+	// acceptedAt is an entry at which a state that differed became the cluster's. The log up to there
+	// leads to another state, so no newcomer may get it.
+	acceptedAt Index
+
+	askedBy [16]byte // the cluster that last asked for this disk while it belonged to none
 }
 
 func (l *learned) fields(c *codec) {
@@ -18,6 +24,8 @@ func (l *learned) fields(c *codec) {
 	l.naming.fields(c)
 	l.parting.fields(c)
 	l.divergence.fields(c)
+	number(c, &l.acceptedAt)
+	c.fingerprint(&l.askedBy)
 }
 
 // marshal returns nil if nothing was learned.

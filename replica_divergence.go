@@ -5,7 +5,7 @@ package raft
 // have been a finding.
 func (r *replica) inherited() learned {
 	switch last := r.divergence; {
-	case r.survived == 0 && !r.machine.isDurable():
+	case !r.keepsState():
 		return learned{}
 	case last == nil:
 		return learned{divergence: divergence{isDoubted: r.settings.driver.checksums != noChecksums}}
@@ -27,3 +27,6 @@ func (r *replica) keepDivergence(c *core) {
 	v := c.divergence()
 	r.divergence = &v
 }
+
+// keepsState reports whether the state machine outlives a damaged disk.
+func (r *replica) keepsState() bool { return r.survived > 0 || r.machine.isDurable() }

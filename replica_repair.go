@@ -18,8 +18,8 @@ import (
 
 // beginUpkeep begins the procedures of a disk that is served.
 func (r *replica) beginUpkeep() {
-	if p := enrollment(&r.settings.procedures, r.ticket); p != nil {
-		r.beginOwn(p)
+	if p := enrollment(&r.settings.procedures, r.ticket, r.isDescribed); p != nil {
+		r.begin(r.jobs, p, func(_ Result, err error) { r.isDescribed = r.isDescribed || err == nil })
 	}
 	if r.hasStaleTicket {
 		r.beginOwn(&oneAction{begin: func(*moment) action { return discardTicket{} }})
@@ -229,4 +229,5 @@ type repairState struct {
 	directoryLock io.Closer // owned by the jobs between two disks
 	lastDisk      uint64    // the incarnation by which leaders call this node; 0: not known
 	lastCluster   clusterID
+	isDescribed   bool // see [enrollment]
 }

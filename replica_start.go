@@ -21,6 +21,9 @@ func (r *replica) start(ctx context.Context, storage Storage, returning *ticket)
 		returning = nil
 	}
 	settings := r.settings.after(returning)
+	if returning != nil && r.keepsState() {
+		settings.driver.outlived = returning.disk(r.id())
+	}
 	settings.core.fingerprint, settings.core.incarnation = state.HardState.Fingerprint, state.HardState.Incarnation
 	c, err := newCore(settings.core, state, r.env.random(), 0)
 	if err != nil {

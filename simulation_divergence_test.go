@@ -213,10 +213,10 @@ func (m simViewing) RestoreFrom(_ context.Context, r io.Reader) error {
 
 // judgeComparison requires of a new result that it names no sound member. Only a wrong state that a
 // majority has, before each of them was found out, makes others differ. An earlier name must go once all agree.
-func (n *simNode) judgeComparison(before Comparison, members configuration) {
+func (n *simNode) judgeComparison(before Comparison) {
 	n.followFinding()
 	c, p, v := n.driver.core, &n.driver.comparison, &n.divergence
-	r, wrong := p.result, v.wrong[p.result.Index]
+	r, wrong, members := p.result, v.wrong[p.result.Index], p.members
 	if c.owesState() {
 		n.world.Count("turns in which a snapshot was withheld")
 	}
@@ -231,13 +231,13 @@ func (n *simNode) judgeComparison(before Comparison, members configuration) {
 	hasWitness := slices.ContainsFunc(r.Compared, func(id NodeID) bool {
 		return members.isVoter(id) && p.sums[id].differedAt == 0 && !slices.Contains(before.Differing, id) && (id != n.id || !c.isDiverged())
 	})
-	allAgree := len(wrong) == 0 && hasWitness && r.Index != before.Index && len(r.Compared) == len(members.members) && members.index == c.configuration.index
+	allAgree := len(wrong) == 0 && hasWitness && r.Index != before.Index && len(r.Compared) == len(members.members)
 	for _, id := range r.Differing {
 		switch isFound := c.findings[id] == r.Index; {
 		case !isFound && v.named[id] && !allAgree: // judged when it was named
 		case isFound && isWrong(id):
 			n.world.Count("diverged members named")
-		case isFound && (isWrongMajority(p.members) || r.Index == before.Index && slices.Contains(before.Differing, id)):
+		case isFound && (isWrongMajority(members) || r.Index == before.Index && slices.Contains(before.Differing, id)):
 			n.world.Count("comparisons without a sound majority")
 		default:
 			n.judge.Accuse("no sound member is named", "%s finds that %s, and %q have diverged", n.id, r.finding(), wrong)

@@ -208,9 +208,9 @@ func (n *simNode) serve() {
 
 // turnOnDisk makes a turn, and shows the judges its result.
 func (n *simNode) turnOnDisk() (time.Duration, error) {
-	compared, members := n.driver.comparison.result, n.driver.core.configuration
+	compared := n.driver.comparison.result
 	alarm, err := n.replica.turn()
-	n.judgeComparison(compared, members)
+	n.judgeComparison(compared)
 	if n.turns++; n.turns%50 == 0 { // it looks at the whole log
 		n.driver.core.checkInvariants()
 	}

@@ -73,7 +73,7 @@ func (n *Node) start(ctx context.Context) error {
 	n.comparePeers(v.configuration)
 	n.transport.UpdatePeers(addresses)
 	if tcp := n.features.tcp; tcp != nil && v.last == foundingIndex && len(v.configuration.members) == 1 { // see [core.foundsAgain]
-		tcp.connections.OpenWhile(func() bool { return n.replica.identity.Load().Founding == 0 })
+		tcp.connections.OpenToAnyCluster()
 	}
 	if err := n.listen(Local{Fingerprint: v.header.Fingerprint, Incarnation: v.header.Incarnation}); err != nil {
 		return err

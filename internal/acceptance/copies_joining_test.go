@@ -171,3 +171,40 @@ func TestWipedMemberJoinsNoCopy(t *testing.T) {
 		require.Equal(t, production.nodes["a"].Status().Fingerprint, c.Fingerprint, c.Reason)
 	})
 }
+
+// Production has named the disk of d, which was down before the first entry reached it. The copy names it too.
+func TestCopyTakesNoNamedNewcomerOfTheOriginal(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		options := directories(t)
+		c := startFilled(t, 3, options)
+		c.network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict {
+			_, isQuestion := message.(*raft.VoteRequest)
+			return raft.Verdict{Drop: to == "d" && !isQuestion}
+		})
+		c.join("d")
+		require.NoError(t, c.node("a").AddLearner(within(t), newMember("d")))
+		time.Sleep(heartbeat)
+		c.stopAll()
+		c.network.Intercept(nil)
+
+		root := t.TempDir()
+		c.options.each = func(id raft.NodeID, config *raft.Config) {
+			if options.each(id, config); id != "d" {
+				require.NoError(t, os.CopyFS(filepath.Join(root, string(id)), os.DirFS(config.DataDir)))
+				config.DataDir, config.Cluster, config.Address = filepath.Join(root, string(id)), "staging", "staging "+string(id)
+				config.Peers = map[raft.NodeID]string{"a": "staging a", "b": "staging b", "c": "staging c"}
+			}
+		}
+		c.restart("a", "b", "c", "d")
+		c.propose(c.leaderOf("a", "b", "c"), "staging")
+		time.Sleep(soon)
+		require.Empty(t, c.applied("d"))
+
+		c.stopAll()
+		c.options.each = options.each
+		c.restart("a", "b", "c", "d")
+		c.leader()
+		require.NotContains(t, c.equal(), "staging")
+	})
+}

@@ -296,8 +296,8 @@ func TestMemberThatWasTakenForACopyReturns(t *testing.T) {
 	})
 }
 
-// After a new name the Config of a leads to another fingerprint than that of its cluster. A cluster of
-// another name stops nobody.
+// After a new name the Config of a leads to another fingerprint than that of its cluster, which has a
+// leader only after a has led alone. A cluster of another name stops nobody.
 func TestSoleFounderOfARenamedClusterReturnsEmpty(t *testing.T) {
 	t.Parallel()
 	for name, want := range map[string]error{"second": raft.ErrOtherDisk, "third": nil} {
@@ -316,10 +316,14 @@ func TestSoleFounderOfARenamedClusterReturnsEmpty(t *testing.T) {
 				s.name = "second"
 				s.roll()
 				s.stop("a")
-				s.write()
+				s.stop("b")
+				time.Sleep(soon)
 				s.name, s.dirs["a"] = name, t.TempDir()
 				s.start("a")
-				time.Sleep(soon)
+				awaitLeader(t, s.nodes["a"])
+				s.name = "second"
+				s.start("b")
+				time.Sleep(2 * soon)
 				require.ErrorIs(t, s.nodes["a"].Err(), want)
 			})
 		})

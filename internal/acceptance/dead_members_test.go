@@ -1,6 +1,7 @@
 package raft_test
 
 import (
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -259,4 +260,33 @@ func TestVoterDiesDuringItsRepair(t *testing.T) {
 		require.NoError(t, c.node("a").AddVoter(t.Context(), newMember("d")))
 		require.Equal(t, "a:voter b:voter d:voter", strings.TrimSpace(c.roles("a")))
 	})
+}
+
+// d waits to be swapped for c. It has never voted, so a new disk does not make it a voter that returns.
+func TestNewcomerWithANewDiskIsStillSwapped(t *testing.T) {
+	t.Parallel()
+	for name, replaceDisk := range map[string]func(*cluster){
+		"repaired": func(c *cluster) { c.setAside("d") },
+		"wiped": func(c *cluster) {
+			c.kill("d")
+			require.NoError(c.t, os.RemoveAll(c.config("d").DataDir))
+			c.start("d")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := startFilled(t, 3, repairing(t, func(config *raft.Config) {
+					if config.RemoveDeadAfter = time.Minute; config.Join {
+						config.Peers = map[raft.NodeID]string{"a": addressOf("a")}
+					}
+				}))
+				c.kill("c")
+				c.join("d")
+				time.Sleep(soon)
+				require.Equal(t, threeVoters+" d:learner ", c.roles("a"))
+				replaceDisk(c)
+				c.eventually(2*time.Minute, "the swap", func() bool { return c.roles("a") == "a:voter b:voter d:voter " })
+			})
+		})
+	}
 }

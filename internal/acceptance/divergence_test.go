@@ -491,6 +491,7 @@ func TestDurableStateIsWithheldAfterItsLogWasUnreadable(t *testing.T) {
 		c.stop("c")
 		c.rot("c", logFiles, "command 25")
 		require.NoError(t, os.Remove(filepath.Join(c.config("c").DataDir, "cluster")))
+		c.restart("a", "b") // so nobody knows
 		var chunks atomic.Int64
 		c.network.Intercept(func(from, _ raft.NodeID, message any) raft.Verdict {
 			if _, isChunk := message.(*raft.InstallSnapshot); isChunk && from == "c" {

@@ -369,3 +369,26 @@ func startAlike(t *testing.T, n int, admit func(context.Context, raft.JoinReques
 	time.Sleep(5 * time.Second)
 	return c
 }
+
+// c is down before it begins, and the Config with which it returns no longer leads to the cluster that has invited it.
+func TestLateFounderWithAnotherConfigJoins(t *testing.T) {
+	t.Parallel()
+	for name, change := range map[string]func(*raft.Config){
+		"a name":     func(config *raft.Config) { config.Cluster = "named" },
+		"more Peers": func(config *raft.Config) { config.Peers["d"] = addressOf("d") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := foundWithoutC(t, anybody)
+				c.propose(c.leading(), "x")
+				c.kill("c")
+				c.network.Intercept(nil)
+				c.options.each = func(_ raft.NodeID, config *raft.Config) { change(config) }
+				c.restart("a", "b")
+				c.start("c")
+				c.healed("abc")
+				c.settled("x")
+			})
+		})
+	}
+}

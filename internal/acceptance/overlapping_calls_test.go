@@ -136,3 +136,44 @@ func TestLateAttemptUndoesNoLaterCall(t *testing.T) {
 		})
 	}
 }
+
+// The first attempt has reached the leader in time, and still waits there for the disk of d when the second has succeeded.
+func TestEarlierAttemptUndoesNoLaterCall(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startCluster(t, 3, clusterOptions{})
+		c.lead("a")
+		c.join("d")
+		c.network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict {
+			r, ok := message.(*raft.VoteRequest)
+			return raft.Verdict{Drop: ok && to == "d" && r.LastLogIndex == 1} // the number of the first question
+		})
+		ended := c.ensureLater(t.Context(), "b", raft.Member{ID: "d", Address: addressOf("d"), Role: raft.Voter})
+		time.Sleep(heartbeat)
+		c.network.Cut("a", "b")
+		time.Sleep(3 * electionTimeout)
+		c.network.Mend("a", "b")
+		require.NoError(t, <-ended)
+		require.NoError(t, c.node("a").EnsureMember(within(t), raft.Member{ID: "d", Role: raft.Learner}))
+		c.network.Intercept(nil)
+		c.keepsRoles(threeVoters + " d:learner")
+	})
+}
+
+func TestEndOfAContextIsNoErrorOfAnotherCall(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startCluster(t, 3, clusterOptions{ended: dismissed})
+		c.lead("a")
+		c.join("d")
+		c.withoutEntries("d")
+		ctx, cancel := context.WithCancel(t.Context())
+		first := c.addLater(ctx, "a", "d")
+		c.awaitRoles(threeVoters + " d:learner")
+		second := c.addLater(t.Context(), "a", "d")
+		time.Sleep(heartbeat)
+		cancel()
+		require.ErrorIs(t, <-first, context.Canceled)
+		require.ErrorIs(t, <-second, raft.ErrUnknownMember)
+	})
+}

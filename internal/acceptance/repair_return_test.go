@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -142,5 +143,66 @@ func TestDamagedMemberIsNotPreferredAsLeader(t *testing.T) {
 		c.rot("a", snapshotFiles, "command 10")
 		c.repaired(had, "c", "a")
 		c.healed("abc")
+	})
+}
+
+// Neither the fields that the leader saw when the node asked, nor those in its Config, come back.
+func TestUpdateDuringARepairHolds(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startFilled(t, 3, repairing(t, func(config *raft.Config) { config.Metadata = []byte("old") }))
+		time.Sleep(soon)
+		c.setAside("c")
+		time.Sleep(electionTimeout)
+		s := c.status("a")
+		m := s.Members[2]
+		m.Metadata = []byte("new")
+		_, err := c.node("a").ChangeMembers(within(t), s.ConfigurationIndex, raft.MemberChange{Kind: raft.ChangeUpdate, Member: m})
+		require.NoError(t, err)
+		c.healed("abc")
+		time.Sleep(soon)
+		require.Equal(t, "new", string(c.status("a").Members[2].Metadata))
+	})
+}
+
+// Two of five have given their votes up, and a third fails before they ask for their tickets again.
+func TestExcusedMembersDoNotBlockEachOther(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startFilled(t, 5, repairing(t))
+		hasConsent := map[raft.NodeID]*atomic.Bool{"c": {}, "d": {}}
+		c.network.Intercept(func(from, to raft.NodeID, message any) raft.Verdict {
+			if r, ok := message.(*raft.ForwardResponse); ok && r.Code == raft.CodeOK && hasConsent[to] != nil {
+				hasConsent[to].Store(true)
+			}
+			r, ok := message.(*raft.ForwardRequest)
+			return raft.Verdict{Hold: ok && r.Kind == raft.ForwardRepair && hasConsent[from].Load()}
+		})
+		c.rot("c", logFiles, "command 7")
+		c.rot("d", logFiles, "command 7")
+		c.awaitRoles("a:voter b:voter c:learner d:learner e:voter")
+		time.Sleep(electionTimeout)
+		c.kill("e")
+		c.network.Intercept(nil)
+		c.network.Release("", "")
+		c.healed("abcde")
+	})
+}
+
+func TestLateRequestOfAReplacedDiskTakesNoVote(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startFilled(t, 3, repairing(t))
+		var isLate atomic.Bool
+		c.network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
+			if r, ok := message.(*raft.ForwardRequest); ok && r.Kind == raft.ForwardRepair && !isLate.Swap(true) {
+				return raft.Verdict{Delay: 20 * time.Second}
+			}
+			return raft.Verdict{}
+		})
+		had := c.applied("a")
+		c.setAside("c")
+		c.repaired(had, "c")
+		c.keepsRoles(threeVoters)
 	})
 }

@@ -82,7 +82,7 @@ func (t *Transport) checkHello(hello *wire.Hello, local *Node) (version uint64, 
 	case hello.From == "" || hello.From == local.ID:
 		return 0, fmt.Errorf("%w: the peer calls itself %q, and this is %s: every node needs a name of its own",
 			t.errs.WrongNode, hello.From, local.ID)
-	case hello.Fingerprint != local.Fingerprint && hello.Fingerprint != none && local.Fingerprint != none && !t.isOpen():
+	case hello.Fingerprint != local.Fingerprint && hello.Fingerprint != none && local.Fingerprint != none && !t.isOpen.Load():
 		return 0, fmt.Errorf("%w: peer %s has fingerprint %x, node %s has %x: they were founded with other names, Peers or addresses, or one of them was recovered",
 			t.errs.WrongCluster, hello.From, hello.Fingerprint, local.ID, local.Fingerprint)
 	case hello.Purpose != wire.PurposeControl && hello.Purpose != wire.PurposeBulk:

@@ -35,7 +35,7 @@ type Transport struct {
 
 	service     atomic.Pointer[service] // nil before Serve
 	incarnation atomic.Uint64           // of the storage that the node has now
-	openWhile   atomic.Pointer[func() bool]
+	isOpen      atomic.Bool             // to any cluster
 	stats       counters
 	reports     reportLimiter
 	tasks       sync.WaitGroup // all goroutines except that of the listener, and handlers, which their connection waits for
@@ -134,14 +134,8 @@ func (t *Transport) Serve(local Node, handler Handler) error {
 // SetIncarnation records that the node has another storage than at Serve.
 func (t *Transport) SetIncarnation(incarnation uint64) { t.incarnation.Store(incarnation) }
 
-// OpenWhile lets the nodes of any cluster connect as long as isOpen reports true, so that their requests are
-// checked above this package.
-func (t *Transport) OpenWhile(isOpen func() bool) { t.openWhile.Store(&isOpen) }
-
-func (t *Transport) isOpen() bool {
-	isOpen := t.openWhile.Load()
-	return isOpen != nil && (*isOpen)()
-}
+// OpenToAnyCluster lets the nodes of any cluster connect, so that their requests are checked above this package.
+func (t *Transport) OpenToAnyCluster() { t.isOpen.Store(true) }
 
 // Addr returns the address that the transport listens on, nil before Serve.
 func (t *Transport) Addr() net.Addr {

@@ -1,0 +1,132 @@
+package raft_test
+
+import (
+	"os"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+)
+
+// What becomes of the finding that a member differs, when the member or its cluster changes.
+
+// nameUnheard makes the state of a member wrong, and waits until another has found that. From its own checksum
+// on, no message reaches the member.
+func (c *cluster) nameUnheard(id, by raft.NodeID) {
+	_, err := c.members[id].machine.Apply([]byte(flaw))
+	require.NoError(c.t, err)
+	var hasSent atomic.Bool
+	c.network.Intercept(func(from, to raft.NodeID, message any) raft.Verdict {
+		call, ok := message.(*raft.ForwardRequest)
+		isChecksum := ok && call.Kind == raft.ForwardChecksum
+		if isChecksum && from == id {
+			hasSent.Store(true)
+		}
+		return raft.Verdict{Drop: to == id && (hasSent.Load() || isChecksum)}
+	})
+	c.eventually(2*compareEvery, "the finding", func() bool {
+		r := c.status(by).Comparison
+		return r != nil && slices.Contains(r.Differing, id)
+	})
+}
+
+// The disk of c fails before c has heard of the finding. Its state machine outlives the repair.
+func TestFindingReachesTheNextDisk(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		options := repairing(t, comparing, stoppingOnDivergence, func(config *raft.Config) { config.ScrubInterval = time.Second })
+		options.machine, options.ended = newSumming, mayDiverge
+		c := startFilled(t, 3, options)
+		c.nameUnheard("c", "a")
+		require.NoError(t, os.Remove(c.newestFile("c", logFiles)))
+		time.Sleep(4 * electionTimeout)
+		c.network.Intercept(nil)
+		c.awaitEnd("c")
+		require.ErrorIs(t, c.node("c").Err(), raft.ErrDiverged)
+	})
+}
+
+// The flaw was in the memory of a, which restarts and agrees in a later comparison. b misses that one.
+func TestOldFindingStopsNoMemberThatHasAgreedSince(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startCompared(t, 3, stoppingOnDivergence)
+		c.nameUnheard("a", "b")
+		c.network.Isolate("b")
+		c.restart("a", "c")
+		c.network.Intercept(nil)
+		require.NoError(t, c.node(c.leaderOf("a", "c")).TransferLeadership(within(t), "a"))
+		time.Sleep(2 * compareEvery)
+		last := c.status("a").LastIndex
+		c.eventually(2*compareEvery, "a further mark", func() bool { return c.status("a").LastIndex > last })
+		c.proposeMany("a", 100, 5)
+		c.takeSnapshot("a")
+		c.network.Heal()
+		time.Sleep(soon)
+		require.NoError(t, c.node("a").Err())
+		c.equal()
+	})
+}
+
+// The log from entry 1 on leads to the state of the lost majority.
+func TestRecoveredStateReachesNewcomers(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		options := directories(t)
+		options.machine, options.configure = newSumming, func(config *raft.Config) { config.CompareInterval = compareEvery }
+		c := startFilled(t, 3, options)
+		c.spoil("c")
+		c.takeSnapshot("c")
+		c.stopAll()
+		_, err := raft.RecoverCluster(c.config("c").DataDir, raft.Member{ID: "c"})
+		require.NoError(t, err)
+		c.start("c")
+		c.join("d")
+		require.NoError(t, c.node("c").AddVoter(within(t), newMember("d")))
+		require.Contains(t, c.equal(), flaw)
+	})
+}
+
+// c and the learner d are upgraded first. d has the state of two of three voters.
+func TestOneUpgradedVoterNamesNobody(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		versions := map[raft.NodeID]string{}
+		c := startCompared(t, 3, func(config *raft.Config) { config.ApplicationVersion = versions[config.ID] })
+		c.join("d")
+		require.NoError(t, c.node("a").AddLearner(within(t), newMember("d")))
+		c.equal()
+		versions["c"], versions["d"] = "2", "2"
+		c.restart("c", "d")
+		c.equal()
+		_, err := c.members["c"].machine.Apply([]byte(flaw))
+		require.NoError(t, err)
+		time.Sleep(2 * compareEvery)
+		require.True(t, c.status("d").Comparison.Split)
+		require.False(t, c.differs("d"))
+	})
+}
+
+// No comparison can clear c while it alone has its version.
+func TestDoubtedLeaderHandsOverForARepair(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		versions := map[raft.NodeID]string{}
+		options := repairing(t, comparing, func(config *raft.Config) { config.ApplicationVersion = versions[config.ID] })
+		options.machine = newSumming
+		c := startFilled(t, 3, options)
+		c.spoil("c")
+		versions["c"] = "2"
+		c.restart("c")
+		time.Sleep(2 * compareEvery)
+		c.lead("c")
+		c.stop("b")
+		c.rot("b", logFiles, "command 7")
+		c.start("b")
+		c.eventually(time.Minute, "a new disk", func() bool { return c.status("b").Repairs == 1 })
+	})
+}
