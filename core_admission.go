@@ -202,16 +202,11 @@ func isSameFounding(a, b uint64) bool { return a == b || a == 0 || b == 0 }
 // only member and has led it alone since. If another node then knows it with another disk, that
 // disk is lost and the cluster exists already. This node must neither vote nor lead.
 func (c *core) standsAlone() bool {
-	isFirst := c.soleVoter() && c.configuration.index <= foundingIndex+1 // the entry that names its disk
+	isFirst := c.soleVoter() && (c.learned.isAlone || c.configuration.index <= foundingIndex+1) // version 0.2.0 has no record
 	if c.commitIndex > foundingIndex && !isFirst {
 		return false // others rely, or relied, on what it has committed
 	}
-	for id, from := range c.configuration.origins {
-		if from.disk > 0 && (id != c.settings.id || from.disk != c.settings.incarnation) {
-			return false
-		}
-	}
-	return !c.joined
+	return !c.joined && !c.namesOtherDisk()
 }
 
 // isReplaced reports whether a heartbeat for another disk proves that this node's disk has been

@@ -61,8 +61,26 @@ func (c *core) found(now time.Duration, e foundingWanted) {
 		panic("raft: the first entry does not fit into an empty log")
 	}
 	c.commitTo(foundingIndex)
+	c.noteBeginning()
 	c.keepQuiet(now)
 	c.note("found cluster", "", "no member of Peers knows one: %s", c.configuration)
+}
+
+// noteBeginning records that this node is about to found a cluster of one, if it is.
+func (c *core) noteBeginning() {
+	if c.soleVoter() && c.log.last() == foundingIndex && c.currentTerm.history() == 0 {
+		c.beganAlone, c.learned.isAlone = true, true // it is written with the first vote
+	}
+}
+
+// namesOtherDisk reports whether the configuration names a disk other than this node's.
+func (c *core) namesOtherDisk() bool {
+	for id, from := range c.configuration.origins {
+		if from.disk > 0 && from.disk != awaitedDisk && (id != c.settings.id || from.disk != c.settings.incarnation) {
+			return true
+		}
+	}
+	return false
 }
 
 // founderHeard: a founding member has answered this leader, and the configuration does not name its

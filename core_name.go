@@ -79,6 +79,15 @@ func (c *core) recordName() {
 	}
 }
 
+// nextTerm returns the term to campaign in. The first candidate of a copy begins a history, because another
+// member may have been copied later, with entries of the original's next terms.
+func (c *core) nextTerm() Term {
+	if p, now := c.learned.parting, c.currentTerm.history(); p != (parting{}) && now == p.term.history() && now < lastHistory {
+		return c.currentTerm.nextHistory(c.chance.Uint64())
+	}
+	return c.currentTerm + 1
+}
+
 // markedIfCopy returns the configuration with which a leader begins. The first leader of a copy writes that
 // down for all later members, because the addresses in the log still lead to nodes of the original.
 func (c *core) markedIfCopy(first configuration) configuration {

@@ -59,7 +59,7 @@ type core struct {
 	leaderCommit  leaderCommit
 
 	leaderSeesOtherCluster bool // see [survey]
-	beganAlone             bool // at this start it was the only founder, and had no entries
+	beganAlone             bool // since this start, as the only founder
 
 	handicap handicap // of this node; the driver sets it
 	namedIn  Term     // the last term in which it campaigned because a caller named it
@@ -155,7 +155,7 @@ func newCore(settings coreSettings, state StorageState, seed uint64, now time.Du
 		return nil, err
 	}
 	c.keepQuiet(now)
-	c.beganAlone = c.soleVoter() && c.log.last() == foundingIndex
+	c.noteBeginning()
 	if c.soleVoter() && c.hasLedAlone() {
 		c.electionDeadline = now
 	}
@@ -329,7 +329,7 @@ func (c *core) becomePreCandidate(now time.Duration) {
 func (c *core) becomeCandidate(now time.Duration) {
 	c.role = Candidate
 	c.leader, c.leaderAddress = "", ""
-	c.currentTerm++
+	c.currentTerm = c.nextTerm()
 	c.votedFor, c.votedDisk = c.settings.id, c.settings.incarnation
 	c.candidacy = c.noteChange()
 	clear(c.ballots)

@@ -55,7 +55,7 @@ func (d *driver) advanceSearch(now time.Duration, q *search) {
 	c := d.core
 	s, found := c.configuration.seat(q.id), map[NodeID]uint64{q.id: q.disk}
 	switch {
-	case q.disk == 0 || s.generation != q.generation:
+	case q.disk == 0 || s.generation != q.generation || c.contradictsState():
 	case !s.isVacant:
 		_ = d.tryChange(now, changeWanted{changes: []MemberChange{{Kind: changeIntent, Member: s.Member, Force: true}}}, found)
 	case q.disk != s.intent.disk:

@@ -90,6 +90,10 @@ func (d *driver) forgetLearned() {
 		l.met = nil
 		c.noteChange()
 	}
+	if l.isAlone && c.namesOtherDisk() {
+		l.isAlone = false
+		c.noteChange()
+	}
 	if l.invited != nil && c.isSettled() && !slices.ContainsFunc(l.invited, func(founder Contact) bool { return c.configuration.disk(founder.ID) == anyFounder }) {
 		l.invited = nil
 		c.noteChange()

@@ -17,6 +17,7 @@ type coreView struct {
 	terms           termStarts
 	snapshot        Index // the last entry that the newest snapshot covers
 	saving          bool  // a write is under way
+	beganAlone      bool
 }
 
 func (c *core) view() coreView {
@@ -24,7 +25,7 @@ func (c *core) view() coreView {
 		role: c.role, term: c.currentTerm, leader: c.leader, leaderDisk: c.leaderDisk,
 		header: c.header(c.leader, c.leaderDisk), configuration: c.configuration,
 		first: c.log.firstKept(), last: c.log.last(), durable: c.log.durable, commit: c.commitIndex,
-		terms: c.log.terms, snapshot: c.snapshot.Index, saving: c.isWriting,
+		terms: c.log.terms, snapshot: c.snapshot.Index, saving: c.isWriting, beganAlone: c.beganAlone,
 	}
 }
 

@@ -15,6 +15,7 @@ type learned struct {
 	acceptedAt Index
 
 	askedBy [16]byte // the cluster that last asked for this disk while it belonged to none
+	isAlone bool     // it has founded a cluster of one, whose log has never named another disk
 }
 
 func (l *learned) fields(c *codec) {
@@ -26,6 +27,7 @@ func (l *learned) fields(c *codec) {
 	l.divergence.fields(c)
 	number(c, &l.acceptedAt)
 	c.fingerprint(&l.askedBy)
+	c.flag(&l.isAlone)
 }
 
 // marshal returns nil if nothing was learned.

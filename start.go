@@ -72,7 +72,7 @@ func (n *Node) start(ctx context.Context) error {
 	n.checkAddress(v.configuration)
 	n.comparePeers(v.configuration)
 	n.transport.UpdatePeers(addresses)
-	if tcp := n.features.tcp; tcp != nil && v.last == foundingIndex && len(v.configuration.members) == 1 { // see [core.foundsAgain]
+	if tcp := n.features.tcp; tcp != nil && v.beganAlone { // see [core.foundsAgain]
 		tcp.connections.OpenToAnyCluster()
 	}
 	if err := n.listen(Local{Fingerprint: v.header.Fingerprint, Incarnation: v.header.Incarnation}); err != nil {

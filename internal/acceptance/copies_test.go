@@ -3,6 +3,7 @@ package raft_test
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -296,36 +297,38 @@ func TestMemberThatWasTakenForACopyReturns(t *testing.T) {
 	})
 }
 
-// After a new name the Config of a leads to another fingerprint than that of its cluster, which has a
-// leader only after a has led alone. A cluster of another name stops nobody.
-func TestSoleFounderOfARenamedClusterReturnsEmpty(t *testing.T) {
+// The volume of c is copied after an election and a write in production. The other two copies have a leader by
+// then, which must not have given another command the same index and term.
+func TestLaterCopyDoesNotPassForAMember(t *testing.T) {
 	t.Parallel()
-	for name, want := range map[string]error{"second": raft.ErrOtherDisk, "third": nil} {
-		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				s := newSite(t, testenv.NewPipeNetwork(), "production", "first")
-				s.configure = func(config *raft.Config) {
-					if config.Peers, config.Join = map[raft.NodeID]string{"a": s.address("a")}, config.ID != "a"; config.Join {
-						config.Peers = nil
-					}
-				}
-				s.start(siteIDs...)
-				for _, id := range siteIDs[1:] {
-					require.NoError(t, awaitLeader(t, s.nodes["a"]).AddVoter(within(t), raft.Member{ID: id, Address: s.address(id)}))
-				}
-				s.name = "second"
-				s.roll()
-				s.stop("a")
-				s.stop("b")
-				time.Sleep(soon)
-				s.name, s.dirs["a"] = name, t.TempDir()
-				s.start("a")
-				awaitLeader(t, s.nodes["a"])
-				s.name = "second"
-				s.start("b")
-				time.Sleep(2 * soon)
-				require.ErrorIs(t, s.nodes["a"].Err(), want)
-			})
-		})
-	}
+	bubble(t, func(t *testing.T) {
+		production, root := startFilled(t, 3, directories(t)), t.TempDir()
+		copyOf := func(ids ...raft.NodeID) {
+			time.Sleep(soon)
+			for _, id := range ids {
+				require.NoError(t, os.CopyFS(filepath.Join(root, string(id)), os.DirFS(production.config(id).DataDir)))
+			}
+		}
+		copyOf("a", "b")
+		production.lead("b")
+		lost := production.propose("b", "production")
+		copyOf("c")
+
+		staging := newCluster(t, 3, clusterOptions{ended: func(*testing.T, raft.NodeID, error) {}, each: func(id raft.NodeID, config *raft.Config) {
+			config.Storage, config.DataDir = nil, filepath.Join(root, string(id))
+			config.Cluster, config.Address = "staging", "staging "+string(id)
+			config.Peers = map[raft.NodeID]string{"a": "staging a", "b": "staging b", "c": "staging c"}
+		}})
+		staging.start("a")
+		staging.start("b")
+		leader := staging.leader()
+		staging.propose(leader, "staging")
+		committed, err := staging.node(leader).Resolve(within(t), lost.Index, lost.Term)
+		require.NoError(t, err)
+		require.False(t, committed)
+		staging.start("c")
+		time.Sleep(soon)
+		require.True(t, staging.node("c").Err() != nil || slices.Equal(staging.applied("c"), staging.applied(leader)))
+		staging.propose(leader, "later")
+	})
 }

@@ -63,11 +63,19 @@ func TestOldFindingStopsNoMemberThatHasAgreedSince(t *testing.T) {
 		time.Sleep(2 * compareEvery)
 		last := c.status("a").LastIndex
 		c.eventually(2*compareEvery, "a further mark", func() bool { return c.status("a").LastIndex > last })
+		time.Sleep(soon + time.Second) // it waits for the checksum of b
 		c.proposeMany("a", 100, 5)
 		c.takeSnapshot("a")
+		require.Contains(t, c.status("b").Comparison.Differing, raft.NodeID("a"))
 		c.network.Heal()
-		time.Sleep(soon)
-		require.NoError(t, c.node("a").Err())
+		c.network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
+			call, ok := message.(*raft.ForwardRequest)
+			return raft.Verdict{Drop: ok && call.Kind == raft.ForwardChecksum} // no further comparison clears a
+		})
+		for range 50 {
+			time.Sleep(heartbeat)
+			require.False(t, c.differs("a"))
+		}
 		c.equal()
 	})
 }
