@@ -79,6 +79,9 @@ func (d *driver) isAdmitted(now time.Duration, e arrived) bool {
 			d.addresses.hear(h.From, address)
 		}
 	}
+	if isBeat && beat.Term >= c.currentTerm {
+		d.reconfiguration.ledSince = cmp.Or(d.reconfiguration.ledSince, beat.Configuration)
+	}
 	if isBeat && beat.Term == c.currentTerm {
 		d.reconfiguration.announced = beat.Configuration
 		d.findLeader(beat)

@@ -67,7 +67,8 @@ func (d *driver) observe(now time.Duration, o observation) (isKnown bool, err er
 	case o.goal == diskKnown && p.otherDisk:
 		return true, d.otherDiskError(p)
 	case o.goal == diskKnown:
-		return stillLeads && (p.contact > o.since || now >= o.since+timeout || p.disk == awaitedDisk), nil
+		isSilent := now >= o.since+timeout && !p.isNewAt(now-timeout, timeout) // the refusals of a new one do not count
+		return stillLeads && (p.contact > o.since || isSilent || p.disk == awaitedDisk), nil
 	case o.goal == diskGone && p.contact > o.since:
 		return true, fmt.Errorf("%w: the disk that the cluster knows of %s still answers", ErrMemberExists, o.id)
 	case o.goal == diskGone:

@@ -19,7 +19,7 @@ type standing struct {
 	mayBeCopy          bool // see [core.claimedName]
 	hasCommittedInTerm bool
 	committed          configuration
-	announced          Index  // the configuration of the leader that it follows; 0: it follows none
+	ledSince           Index  // the configuration of the first leader that has led it since its start; 0: none has
 	newLeader          NodeID // a leader that the log does not name; empty if none is known
 
 	// This node knows no cluster. It waits to be added, or for the first candidate since the founding.
@@ -36,9 +36,7 @@ func (d *driver) standing(now time.Duration) standing {
 	s.withholdsState, s.mayBeCopy = c.withholdsState(), c.claimedName() != ""
 	s.follows = c.heardLeader && now < c.leaderContact+c.settings.electionTimeout
 	s.isCurrent = c.role == Leader || s.follows && d.reconfiguration.announced == c.configuration.index
-	if s.follows {
-		s.announced = d.reconfiguration.announced
-	}
+	s.ledSince = d.reconfiguration.ledSince
 	s.isLeaving = s.follows && c.belonged && !s.counts
 	for _, met := range c.learned.met {
 		if met.ID == c.settings.id {

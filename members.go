@@ -47,7 +47,8 @@ func (n *Node) AddVoter(ctx context.Context, member Member) error {
 // A node that is added, or whose disk is replaced, must be running with Config.Join. A disk is only
 // replaced if the member answers with another one and the disk that the cluster knows has been
 // silent for two election timeouts. The member is removed and added again then. If the voters that
-// still count would be no majority, the error matches [ErrInvalidChange].
+// still count would be no majority, the error matches [ErrInvalidChange]. A member that does not
+// answer at all is taken to be down with its disk.
 //
 // For other errors see [Node.AddVoter] and [Node.ChangeMembers]. If something may have changed before
 // one of them, the error is an [*OutcomeUnknownError] with that cause.

@@ -59,9 +59,6 @@ func (p *joining) step(m *moment) action {
 	switch {
 	case m.ended != nil:
 		return fail(m.ended)
-	case p.asked != "" && m.last.isDue:
-		p.watchSeat(m)
-		return keepWaiting{}
 	case p.asked != "":
 		return p.hear(m)
 	}
@@ -98,15 +95,10 @@ func (p *joining) ask(m *moment, peer NodeID) action {
 	header := m.headerTo(peer)
 	header.Disk, header.Founding = 0, cmp.Or(header.Founding, p.founding)
 	p.asked, p.request.disk, p.request.mayBeCopy = peer, header.Incarnation, m.mayBeCopy
-	p.watchSeat(m)
-	return askPeer{request: &ForwardRequest{Header: header, Kind: ForwardJoin, Payload: p.request.marshal()}, timeout: 10 * m.electionTimeout}
-}
-
-// watchSeat notes when a leader first leads this node. A removal after that holds against its further requests.
-func (p *joining) watchSeat(m *moment) {
-	if r := &p.request; !r.isReturning && r.generation == 0 {
-		r.generation, m.alarm = m.announced, m.now+m.heartbeatInterval
+	if !p.request.isReturning { // a removal since then holds against its requests
+		p.request.generation = m.ledSince
 	}
+	return askPeer{request: &ForwardRequest{Header: header, Kind: ForwardJoin, Payload: p.request.marshal()}, timeout: 10 * m.electionTimeout}
 }
 
 func (p *joining) hear(m *moment) action {

@@ -177,3 +177,35 @@ func TestEndOfAContextIsNoErrorOfAnotherCall(t *testing.T) {
 		require.ErrorIs(t, <-second, raft.ErrUnknownMember)
 	})
 }
+
+// c has restarted and follows its leader, but lacks the last configuration. It asks to join only after the removal.
+func TestRemovalOfARestartedMemberThatIsBehindHolds(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startAlike(t, 3, anybody)
+		c.options.ended = dismissed
+		c.kill("c")
+		require.NoError(t, c.node("a").EnsureMember(within(t), raft.Member{ID: "b", Metadata: []byte("rack 7")}))
+		c.withoutEntries("c")
+		c.start("c")
+		time.Sleep(time.Second)
+		require.NoError(t, c.node("a").RemoveMember(within(t), "c"))
+		c.keepsRoles("a:voter b:voter")
+		require.ErrorIs(t, c.node("c").Err(), raft.ErrRemoved)
+	})
+}
+
+// The leader passes over the refusals of a member that it has just added, because they may be late ones.
+func TestEnsureMemberReplacesADiskThatWasJustAdded(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startCluster(t, 3, clusterOptions{ended: mayLoseDisks})
+		c.lead("a")
+		for range 2 {
+			c.wipe("c")
+			require.NoError(t, c.node("a").EnsureMember(within(t), newMember("c")))
+		}
+		c.propose("a", "x")
+		c.settled("x")
+	})
+}
