@@ -79,8 +79,8 @@ func (d *driver) isAdmitted(now time.Duration, e arrived) bool {
 			d.addresses.hear(h.From, address)
 		}
 	}
-	if isBeat && beat.Term >= c.currentTerm {
-		d.reconfiguration.ledSince = cmp.Or(d.reconfiguration.ledSince, beat.Configuration)
+	if r := &d.reconfiguration; isBeat && beat.Term >= c.currentTerm {
+		r.ledSince = min(cmp.Or(r.ledSince, beat.Configuration), beat.Configuration)
 	}
 	if isBeat && beat.Term == c.currentTerm {
 		d.reconfiguration.announced = beat.Configuration

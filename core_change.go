@@ -17,7 +17,7 @@ type reconfiguration struct {
 	inquiries    []*inquiry         // changes that wait until newcomers have named their disks
 	asked        Index              // counts the questions to newcomers
 	announced    Index              // the leader's configuration, according to its last heartbeat
-	ledSince     Index              // the same, according to the first one since the start
+	ledSince     Index              // the lowest of those since the start; the first may be lost with its leader
 	change       *changeWaiter      // nil: no caller waits
 	observations []observation      // of members that callers wait for
 	handover     *handoverWaiter    // nil: no caller waits

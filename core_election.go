@@ -112,7 +112,7 @@ func (c *core) askForVotes(request VoteRequest, p promise) {
 	request.Added, request.Address = c.configuration.origins[c.settings.id].added, c.settings.address
 	request.Cluster = c.claimedName()
 	if request.PreVote {
-		members := c.configuration.roster()
+		members := c.roster()
 		request.Members = &members
 	}
 	for _, m := range c.configuration.members {

@@ -30,7 +30,7 @@ func (c *core) sendHeartbeat(now time.Duration, p *progress) {
 	var members []Contact
 	var cluster string
 	if p.removed || p.otherDisk || p.lastError != "" {
-		members, cluster = c.configuration.roster(), c.settings.cluster
+		members, cluster = c.roster(), c.settings.cluster
 	}
 	commit := min(c.commitIndex, p.match)
 	if p.removed && p.removalRound == 0 && commit >= c.configuration.index && c.log.matches(commit, c.currentTerm) { // else it cannot tell yet that this is committed

@@ -92,7 +92,7 @@ func (d *driver) ask(now time.Duration, q *inquiry) {
 }
 
 func (d *driver) askForDisk(id NodeID, number Index) {
-	c, members := d.core, d.core.configuration.roster()
+	c, members := d.core, d.core.roster()
 	question := &VoteRequest{
 		Header: c.header(id, whichDisk), Term: c.currentTerm + 1, PreVote: true, LastLogIndex: number,
 		Address: c.settings.address, Cluster: c.settings.cluster, Members: &members,

@@ -148,12 +148,12 @@ func (change MemberChange) apply(members map[NodeID]Member) error {
 	default:
 		return fmt.Errorf("%w: unknown kind of change %d", ErrInvalidChange, change.Kind)
 	}
-	switch {
-	case change.Kind == ChangeRemove, change.Kind == changeVacate:
+	if change.Kind == ChangeRemove || change.Kind == changeVacate {
 		delete(members, m.ID)
 		return nil
-	case m.Role != Voter && m.Role != Learner:
-		return fmt.Errorf("%w: the role of %s is %v: want a voter or a learner", ErrInvalidChange, m.ID, m.Role)
+	}
+	if err := m.checkRole(); err != nil {
+		return err
 	}
 	m.Metadata = bytes.Clone(m.Metadata)
 	members[m.ID] = m
@@ -200,19 +200,37 @@ func (c configuration) afterJoint() configuration {
 	return c
 }
 
+// check returns an error if a field other than the role is one that no member may have.
+func (m Member) check() error {
+	switch {
+	case !m.ID.valid():
+		return fmt.Errorf("%w: id %q: want %s", ErrInvalidChange, m.ID, validID)
+	case m.Address == "" || len(m.Address) > maxAddressBytes:
+		return fmt.Errorf("%w: %s has an address of %d bytes: want 1 to %d", ErrInvalidChange, m.ID, len(m.Address), maxAddressBytes)
+	case len(m.Metadata) > maxMetadataBytes:
+		return fmt.Errorf("%w: %s has %d bytes of metadata: want at most %d", ErrInvalidChange, m.ID, len(m.Metadata), maxMetadataBytes)
+	default:
+		return nil
+	}
+}
+
+// checkRole returns an error unless a caller may ask for the role.
+func (m Member) checkRole() error {
+	if m.Role != Voter && m.Role != Learner {
+		return fmt.Errorf("%w: the role of %s is %v: want a voter or a learner", ErrInvalidChange, m.ID, m.Role)
+	}
+	return nil
+}
+
 // checkMembers returns an error if a leader must not enter the configuration.
 func (c configuration) checkMembers() error {
 	seen := map[string]NodeID{}
 	for _, m := range c.members {
-		switch other, taken := seen[m.Address]; {
-		case !m.ID.valid():
-			return fmt.Errorf("%w: id %q: want %s", ErrInvalidChange, m.ID, validID)
-		case m.Address == "" || len(m.Address) > maxAddressBytes:
-			return fmt.Errorf("%w: %s has an address of %d bytes: want 1 to %d", ErrInvalidChange, m.ID, len(m.Address), maxAddressBytes)
-		case taken && m.Role != Leaving:
+		if err := m.check(); err != nil {
+			return err
+		}
+		if other, taken := seen[m.Address]; taken && m.Role != Leaving {
 			return fmt.Errorf("%w: %s and %s have the same address %s", ErrInvalidChange, other, m.ID, m.Address)
-		case len(m.Metadata) > maxMetadataBytes:
-			return fmt.Errorf("%w: %s has %d bytes of metadata: want at most %d", ErrInvalidChange, m.ID, len(m.Metadata), maxMetadataBytes)
 		}
 		if m.Role != Leaving {
 			seen[m.Address] = m.ID

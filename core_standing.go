@@ -19,7 +19,7 @@ type standing struct {
 	mayBeCopy          bool // see [core.claimedName]
 	hasCommittedInTerm bool
 	committed          configuration
-	ledSince           Index  // the configuration of the first leader that has led it since its start; 0: none has
+	ledSince           Index  // the earliest configuration in which a leader has led it since its start; 0: none has
 	newLeader          NodeID // a leader that the log does not name; empty if none is known
 
 	// This node knows no cluster. It waits to be added, or for the first candidate since the founding.
@@ -96,6 +96,21 @@ func (d *driver) forgetLearned() {
 		l.invited = nil
 		c.noteChange()
 	}
+}
+
+// roster lists the members for a request. It has those whose removal is not committed too, because a founder
+// that is missing from it gives its seat up for good.
+func (c *core) roster() []Contact {
+	roster := c.configuration.roster()
+	for _, m := range c.configurationAt(c.commitIndex).roster() {
+		if _, isListed := diskIn(roster, m.ID); !isListed {
+			roster = append(roster, m)
+		}
+	}
+	if len(roster) > maxContacts {
+		return nil
+	}
+	return roster
 }
 
 // abandonFounding makes a founder wait to be added, because its cluster exists and has removed it. That is

@@ -126,6 +126,9 @@ func (p *ensuring) look(m *moment) action {
 	}
 	p.was, p.known = s, &s
 	wanted := Member{ID: p.member.ID, Role: Voter}.with(s.meant()).with(p.member)
+	if err := cmp.Or(wanted.check(), wanted.checkRole()); err != nil { // before a vacancy or an intent keeps it
+		return fail(err)
+	}
 	p.isAt = s.ID == m.self.ID || wanted.Address == s.Address
 	switch {
 	case !s.isMember():

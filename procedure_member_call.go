@@ -120,7 +120,7 @@ type repeating struct {
 	deadline time.Duration
 
 	confirmation confirming
-	confirmed    Index // the configuration before the first attempt; 0 until that is known
+	confirmed    Index // the committed configuration before the first attempt; 0 until that is known
 	wasSeated    bool
 	attempt      procedure // nil between two
 	hasChanged   bool      // an attempt may have changed something
@@ -132,7 +132,7 @@ func (p *repeating) step(m *moment) action {
 		if next := p.confirmation.step(m); !isSuccess(next) {
 			return next
 		}
-		p.confirmed, p.wasSeated = max(m.configuration.index, foundingIndex), m.configuration.seat(p.member.ID).ID != ""
+		p.confirmed, p.wasSeated = max(m.committed.index, foundingIndex), m.committed.seat(p.member.ID).ID != ""
 	}
 	if p.attempt == nil {
 		if m.ended != nil {

@@ -428,3 +428,20 @@ func TestOnlyAddLearnerTakesASilentNode(t *testing.T) {
 		require.Equal(t, before+1, c.status("d").LastIndex, "a node that answers takes one entry")
 	})
 }
+
+func TestEnsureMemberChangesNothingForBadFields(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startFilled(t, 3, clusterOptions{})
+		c.options.each = func(_ raft.NodeID, config *raft.Config) { config.Address = "elsewhere" }
+		c.wipe("c")
+		before := c.status("a").ConfigurationIndex
+		for _, id := range []raft.NodeID{"c", "d"} {
+			for _, m := range []raft.Member{{Metadata: make([]byte, 5000)}, {Role: raft.Leaving}, {Role: 9}} {
+				m.ID, m.Address = id, "elsewhere"
+				require.ErrorIs(t, c.node("a").EnsureMember(within(t), m), raft.ErrInvalidChange)
+			}
+		}
+		require.Equal(t, before, c.status("a").ConfigurationIndex)
+	})
+}

@@ -1,0 +1,89 @@
+package raft_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+)
+
+// No lasting decision rests on a change of the members that is lost with its leader.
+
+// commitNothing drops all entries, and gives a ten that only it has. So its next change gets a higher index
+// than those of the next leader.
+func (c *cluster) commitNothing() {
+	c.network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
+		_, entries := message.(*raft.AppendEntries)
+		return raft.Verdict{Drop: entries}
+	})
+	for i := range 10 {
+		c.proposeLater(c.t.Context(), "a", fmt.Sprint(i))
+	}
+	time.Sleep(time.Millisecond)
+}
+
+func TestLateFounderKeepsItsSeatAfterALostRemoval(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := newCluster(t, 3, clusterOptions{})
+		c.start("a")
+		c.start("b")
+		c.lead("a")
+		c.propose("a", "x")
+		c.commitNothing()
+		go c.node("a").RemoveMember(within(t), "c")
+		c.start("c")
+		time.Sleep(2 * heartbeat)
+		require.Equal(t, "ab", voters(c.status("a")))
+		c.kill("a")
+		c.network.Intercept(nil)
+		c.propose(c.leaderOf("b", "c"), "y")
+	})
+}
+
+func TestRemovalHoldsAfterALostAddition(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startAlike(t, 3, anybody)
+		c.options.ended = dismissed
+		c.commitNothing()
+		c.join("d")
+		c.eventually(time.Second, "a to lead d", func() bool { return c.status("d").Leader == "a" })
+		time.Sleep(heartbeat)
+		c.kill("a")
+		c.withoutEntries("d")
+		leader := c.leaderOf("b", "c")
+		c.start("a")
+		c.awaitRoles(threeVoters + " d:learner")
+		c.eventually(soon, "d to follow", func() bool { return c.status("d").Leader == leader })
+		time.Sleep(time.Second)
+		c.network.Isolate("d")
+		c.network.Intercept(nil)
+		require.NoError(t, c.node(leader).RemoveMember(within(t), "d"))
+		time.Sleep(2 * soon)
+		c.network.Heal()
+		c.keepsRoles(threeVoters)
+	})
+}
+
+func TestDemotionHoldsAgainstACallThatBeganAfterALostChange(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startFilled(t, 4, clusterOptions{})
+		c.commitNothing()
+		go c.node("a").ChangeMembers(within(t), 0, updateTo("b", raft.Voter))
+		time.Sleep(time.Millisecond)
+		ended := c.ensureLater(t.Context(), "a", raft.Member{ID: "d", Role: raft.Voter})
+		time.Sleep(2 * heartbeat)
+		c.network.Isolate("a")
+		c.network.Intercept(nil)
+		c.leaderOf("b", "c", "d")
+		require.NoError(t, c.node("b").EnsureMember(within(t), raft.Member{ID: "d", Role: raft.Learner}))
+		c.network.Heal()
+		require.ErrorIs(t, <-ended, raft.ErrInvalidChange)
+		c.keepsRoles(threeVoters + " d:learner")
+	})
+}
