@@ -13,7 +13,8 @@ func (c *core) recoverAs(alone configuration, random uint64) error {
 	c.currentTerm = c.currentTerm.nextHistory(random)
 	c.votedFor, c.votedDisk = c.settings.id, c.settings.incarnation
 	c.log.appendRun(run{term: c.currentTerm, first: next.index, count: 1, body: appendEntry(nil, next.kind(), next.data)})
-	if c.learned.isAlone = false; c.withholdsState() {
+	c.learned.isAlone, c.learned.keepsSessions = false, false // the sessions that it has are the cluster's
+	if c.withholdsState() {
 		c.learned.acceptedAt = next.index
 	}
 	c.learned.divergence.at, c.learned.divergence.isDoubted = 0, false // its state is the cluster's from here on

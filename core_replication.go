@@ -156,7 +156,7 @@ func (c *core) handleAppendEntries(now time.Duration, r *AppendEntries, respond 
 	}
 	if r.PrevLogIndex < c.log.compacted.Index {
 		var err error
-		if entries, err = c.afterCompacted(r.From, entries); err != nil {
+		if entries, err = c.afterCompacted(r); err != nil {
 			c.reply(respond, err, promise{})
 			return
 		}
@@ -193,11 +193,14 @@ func (c *core) rejectAppend(r *AppendEntries, respond responder, index Index, te
 
 // afterCompacted returns the entries of a late message that are not compacted here. The compacted
 // ones, and the entry before them, are committed, so both logs agree on them (§3.6.3, Leader
-// Completeness). This is checked for the last compacted entry, whose term is still known.
-func (c *core) afterCompacted(from NodeID, entries Entries) (Entries, error) {
-	compacted := c.log.compacted
-	if covered := entries.upTo(compacted.Index); covered.last() == compacted.Index && covered.runs[len(covered.runs)-1].term != compacted.Term {
-		return Entries{}, c.refuseToReplace(from, compacted.Index)
+// Completeness). This is checked by the term of the last compacted entry, which no earlier one exceeds.
+func (c *core) afterCompacted(r *AppendEntries) (Entries, error) {
+	compacted, entries, last := c.log.compacted, r.Entries, EntryID{r.PrevLogIndex, r.PrevLogTerm}
+	if covered := entries.upTo(compacted.Index); len(covered.runs) > 0 {
+		last = EntryID{covered.last(), covered.runs[len(covered.runs)-1].term}
+	}
+	if last.Term > compacted.Term || last.Index == compacted.Index && last.Term != compacted.Term {
+		return Entries{}, c.refuseToReplace(r.From, last.Index)
 	}
 	return entries.from(compacted.Index+1, math.MaxInt), nil
 }

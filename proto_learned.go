@@ -16,6 +16,10 @@ type learned struct {
 
 	askedBy [16]byte // the cluster that last asked for this disk while it belonged to none
 	isAlone bool     // it has founded a cluster of one, whose log has never named another disk
+
+	// keepsSessions says that the sessions of a durable state machine are in a snapshot. Without this, a log
+	// that starts after all snapshots means that there was no session.
+	keepsSessions bool
 }
 
 func (l *learned) fields(c *codec) {
@@ -28,6 +32,7 @@ func (l *learned) fields(c *codec) {
 	number(c, &l.acceptedAt)
 	c.fingerprint(&l.askedBy)
 	c.flag(&l.isAlone)
+	c.flag(&l.keepsSessions)
 }
 
 // marshal returns nil if nothing was learned.

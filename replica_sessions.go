@@ -150,7 +150,7 @@ func (s *sessionCommand) fields(c *codec) {
 func recoverSessions(storage Storage, d *driver) (*session.Table, error) {
 	v, snapshots := d.view(), storage.Snapshots()
 	id := v.header.From
-	table, at, err := snapshots.sessionsAt(v.applied, v.first-1)
+	table, at, err := snapshots.sessionsAt(v.applied, v.first-1, v.sharesSessions)
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("raft: node %s cannot find out which sessions its clients have: %w", id, err)
@@ -188,8 +188,8 @@ func replaySession(table *session.Table, entry LogEntry) {
 // continues, and the index of that entry. It reads only the metadata of snapshots, so their data
 // may be damaged. It returns nil if all snapshots with sessions are ahead of applied. If no
 // snapshot is as new as the start of the log, there was no session before that, see
-// [applier.capture].
-func (s *SnapshotStore) sessionsAt(applied, compacted Index) (*session.Table, Index, error) {
+// [applier.capture]. With mustExist that snapshot is missing instead, and the result is nil too.
+func (s *SnapshotStore) sessionsAt(applied, compacted Index, mustExist bool) (*session.Table, Index, error) {
 	var damage error
 	ahead := false
 	for _, info := range s.files.List() {
@@ -212,7 +212,7 @@ func (s *SnapshotStore) sessionsAt(applied, compacted Index) (*session.Table, In
 		}
 	}
 	switch {
-	case compacted == 0 || damage == nil && !ahead:
+	case compacted == 0 || damage == nil && !ahead && !mustExist:
 		return session.New(), compacted, nil
 	case ahead:
 		return nil, 0, nil

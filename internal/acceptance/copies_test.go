@@ -1,9 +1,9 @@
 package raft_test
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"testing"
 	"time"
 
@@ -301,8 +301,16 @@ func TestMemberThatWasTakenForACopyReturns(t *testing.T) {
 // then, which must not have given another command the same index and term.
 func TestLaterCopyDoesNotPassForAMember(t *testing.T) {
 	t.Parallel()
+	for _, compacts := range []bool{false, true} {
+		t.Run(fmt.Sprint("compacts ", compacts), func(t *testing.T) { laterCopyDoesNotPass(t, compacts) })
+	}
+}
+
+func laterCopyDoesNotPass(t *testing.T, compacts bool) {
 	bubble(t, func(t *testing.T) {
-		production, root := startFilled(t, 3, directories(t)), t.TempDir()
+		options := directories(t)
+		options.configure = func(config *raft.Config) { config.TrailingEntries = 1 }
+		production, root := startFilled(t, 3, options), t.TempDir()
 		copyOf := func(ids ...raft.NodeID) {
 			time.Sleep(soon)
 			for _, id := range ids {
@@ -312,6 +320,10 @@ func TestLaterCopyDoesNotPassForAMember(t *testing.T) {
 		copyOf("a", "b")
 		production.lead("b")
 		lost := production.propose("b", "production")
+		if production.proposeMany("b", 100, 30); compacts {
+			production.equal()
+			production.takeSnapshot("c")
+		}
 		copyOf("c")
 
 		staging := newCluster(t, 3, clusterOptions{ended: func(*testing.T, raft.NodeID, error) {}, each: func(id raft.NodeID, config *raft.Config) {
@@ -328,7 +340,7 @@ func TestLaterCopyDoesNotPassForAMember(t *testing.T) {
 		require.False(t, committed)
 		staging.start("c")
 		time.Sleep(soon)
-		require.True(t, staging.node("c").Err() != nil || slices.Equal(staging.applied("c"), staging.applied(leader)))
+		require.ErrorContains(t, staging.node("c").Err(), "conflicts with the committed")
 		staging.propose(leader, "later")
 	})
 }
