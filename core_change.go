@@ -40,7 +40,7 @@ type (
 
 // changeWaiter is a caller that waits for a change that the leader has entered.
 type changeWaiter struct {
-	index Index // of the last configuration that belongs to the change
+	index Index // of its first entry, which decides it: any leader ends a joint phase
 	term  Term
 	done
 }
@@ -160,10 +160,9 @@ func (d *driver) finishChange() {
 	if w == nil || c.role != Leader {
 		return
 	}
-	w.index = c.configuration.index // no other change is under way: it may be the end of the joint phase
 	if c.isSettled() {
 		d.reconfiguration.change = nil
-		d.endWait(w.done, w.index, nil)
+		d.endWait(w.done, c.configuration.index, nil) // no other change is under way: it may be the end of the joint phase
 	}
 }
 

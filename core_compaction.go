@@ -205,19 +205,11 @@ func (d *driver) handleSnapshotWritten(now time.Duration, e snapshotWritten) {
 		return
 	}
 	p.wanted = false
-	d.noteSessionsIn(p.sessions)
+	d.core.noteSessionsIn(p.sessions)
 	d.core.snapshotTaken(e.id)
 	d.compact(now, p.captured, e.size)
 	d.endSnapshotWaitsUpTo(e.id.Index)
 	d.core.note("snapshot taken", "", "it covers entry %d, in %d bytes; the log starts at %d", e.id.Index, e.size, d.core.log.firstKept())
-}
-
-// noteSessionsIn is told whether a stored snapshot has sessions.
-func (d *driver) noteSessionsIn(hasSessions bool) {
-	if c := d.core; hasSessions && d.settings.durableMachine && !c.learned.keepsSessions {
-		c.learned.keepsSessions = true
-		c.noteChange()
-	}
 }
 
 // snapshotFailed records why there is no new snapshot. The node continues with a longer log.
@@ -334,7 +326,6 @@ func (d *driver) handleRestored(e restored) {
 	p := &d.compaction
 	p.last, p.size, p.restoring, p.unrestored = mark{e.id.Index, p.bytes}, e.size, 0, ""
 	p.marks = nil
-	d.noteSessionsIn(e.hasSessions)
 	d.doubtRestored(e.id.Index)
 	d.endOvertaken(e.id.Index) // the log may still have them
 }

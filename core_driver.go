@@ -189,8 +189,6 @@ type (
 	restored struct {
 		id   EntryID
 		size uint64
-
-		hasSessions bool
 	}
 	// scrubbed: a pass over the files has ended.
 	scrubbed struct{ damage error }

@@ -302,6 +302,7 @@ func (c *core) handleChunkStored(now time.Duration, e chunkStored) {
 // Until the replacement is durable this node takes part in no election: its log is neither the old
 // one nor the new one.
 func (c *core) install(now time.Duration, s SnapshotMetadata) error {
+	c.noteSessionsIn(len(s.Sessions) > 0)
 	if err := c.checkSnapshot(s.EntryID); err != nil {
 		return err
 	}
@@ -362,5 +363,14 @@ func (c *core) forget(now time.Duration, upTo, keep Index) {
 	}
 	if term, ok := c.log.term(upTo); ok && upTo > c.log.compacted.Index {
 		c.log.compact(EntryID{upTo, term})
+	}
+}
+
+// noteSessionsIn is told whether a stored snapshot has sessions: one that this node has written, received, or
+// found at its start. So the record is saved no later than any compaction that rests on such a snapshot.
+func (c *core) noteSessionsIn(hasSessions bool) {
+	if hasSessions && !c.learned.keepsSessions {
+		c.learned.keepsSessions = true
+		c.noteChange()
 	}
 }

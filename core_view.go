@@ -18,7 +18,7 @@ type coreView struct {
 	snapshot        Index // the last entry that the newest snapshot covers
 	saving          bool  // a write is under way
 	beganAlone      bool
-	sharesSessions  bool // other members have the sessions that it keeps in a snapshot
+	keepsSessions   bool // see [learned]
 }
 
 func (c *core) view() coreView {
@@ -27,7 +27,7 @@ func (c *core) view() coreView {
 		header: c.header(c.leader, c.leaderDisk), configuration: c.configuration,
 		first: c.log.firstKept(), last: c.log.last(), durable: c.log.durable, commit: c.commitIndex,
 		terms: c.log.terms, snapshot: c.snapshot.Index, saving: c.isWriting, beganAlone: c.beganAlone,
-		sharesSessions: c.learned.keepsSessions && len(c.configuration.members) > 1,
+		keepsSessions: c.learned.keepsSessions,
 	}
 }
 

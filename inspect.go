@@ -33,8 +33,9 @@ type Survivor struct {
 	ConfigurationIndex Index    `json:"configuration_index"` // the last configuration in the log
 	Members            []Member `json:"members"`             // the members in that configuration
 
-	renounced bool // the log names another disk for this node
-	diverged  bool // its state is known to differ from the majority's
+	renounced     bool // the log names another disk for this node
+	lacksSessions bool // the snapshot with them is missing
+	diverged      bool // its state is known to differ from the majority's
 }
 
 // String returns what an operator needs to know before a recovery.
@@ -187,5 +188,6 @@ func (c *core) survivor() Survivor {
 		FirstIndex: c.log.firstKept(), LastIndex: c.log.last(), LastTerm: c.log.lastTerm(), CommitIndex: c.commitIndex, SnapshotIndex: c.snapshot.Index,
 		ConfigurationIndex: c.configuration.index, Members: c.configuration.members,
 		renounced: !c.counts(c.configuration), diverged: c.isDiverged(),
+		lacksSessions: c.learned.keepsSessions && c.snapshot.Index < c.log.compacted.Index,
 	}
 }

@@ -208,12 +208,17 @@ func transferTo(id NodeID) action {
 // isMismatch reports whether a change was refused because the configuration has changed since it was looked at.
 func isMismatch(err error) bool { return errors.As(err, new(*ConfigurationMismatchError)) }
 
-// afterChange returns the error of a call that has changed something before it failed.
+// afterChange returns the error of a call that has changed something before it failed. It names no entry,
+// because none decides the whole call.
 func afterChange(err error) error {
-	if err == nil || errors.Is(err, ErrOutcomeUnknown) {
+	switch unknown, isOwn := err.(*OutcomeUnknownError); {
+	case isOwn:
+		return &OutcomeUnknownError{Cause: unknown.Cause}
+	case err == nil || errors.Is(err, ErrOutcomeUnknown):
 		return err
+	default:
+		return &OutcomeUnknownError{Cause: err}
 	}
-	return &OutcomeUnknownError{Cause: err}
 }
 
 // sequence takes procedures in turn, until one fails.

@@ -17,8 +17,8 @@ type learned struct {
 	askedBy [16]byte // the cluster that last asked for this disk while it belonged to none
 	isAlone bool     // it has founded a cluster of one, whose log has never named another disk
 
-	// keepsSessions says that the sessions of a durable state machine are in a snapshot. Without this, a log
-	// that starts after all snapshots means that there was no session.
+	// keepsSessions says that a snapshot has had sessions. Without this, the log of a durable state machine
+	// may start after all snapshots, because there was no session.
 	keepsSessions bool
 }
 

@@ -46,7 +46,9 @@ import (
 //
 // The log of a [DurableStateMachine] may start after entries that are in no snapshot. For any other
 // state machine this means that the snapshots are lost, which [Survivor.String] reports. Bring them
-// back before the recovery, because afterwards they belong to another cluster.
+// back before the recovery, because afterwards they belong to another cluster. If a durable state
+// machine is recovered without them, even as the only voter, the sessions in them end. Commands of
+// those sessions that it had not made durable are then lost.
 //
 // The error matches [ErrDataDirInUse] if a node is running on the directory, [ErrNoData] if none
 // ever did. It is a [*CorruptError] if the directory is damaged. It matches [ErrInvalidChange] if
@@ -171,7 +173,7 @@ func (s Survivor) alone(member Member) (configuration, error) {
 		return configuration{}, fmt.Errorf("%w: the role of %s is %s: want a voter, because it must lead", ErrInvalidChange, s.ID, member.Role)
 	case !belongs:
 		return configuration{}, fmt.Errorf("%w: %s is not a member of the cluster: the members in entry %d are %s", ErrInvalidChange, s.ID, s.ConfigurationIndex, configuration{members: s.Members})
-	case known.Role == Voter && others == 0 && !s.renounced && !s.diverged:
+	case known.Role == Voter && others == 0 && !s.renounced && !s.diverged && !s.lacksSessions:
 		return configuration{}, fmt.Errorf("%w: %s is the only voter already, and needs no recovery", ErrInvalidChange, s.ID)
 	case s.Term.history() >= lastHistory:
 		return configuration{}, fmt.Errorf("%w: %s is in term %d: no cluster can be recovered after term %d", ErrInvalidChange, s.ID, s.Term, Term(lastHistory*termsPerHistory-1))

@@ -347,7 +347,7 @@ func (a *applier) restore(id EntryID) (err error) {
 		return fmt.Errorf("state machine could not restore the snapshot of entry %d: %w", id.Index, diskError(err))
 	}
 	a.reached, a.halfway = id.Index, false
-	a.report(restored{id, uint64(reader.Info().Size), len(a.sessions.Encode()) > 0})
+	a.report(restored{id, uint64(reader.Info().Size)})
 	return nil
 }
 

@@ -150,7 +150,7 @@ func (s *sessionCommand) fields(c *codec) {
 func recoverSessions(storage Storage, d *driver) (*session.Table, error) {
 	v, snapshots := d.view(), storage.Snapshots()
 	id := v.header.From
-	table, at, err := snapshots.sessionsAt(v.applied, v.first-1, v.sharesSessions)
+	table, at, err := snapshots.sessionsAt(v.applied, v.first-1, v.keepsSessions)
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("raft: node %s cannot find out which sessions its clients have: %w", id, err)

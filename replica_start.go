@@ -215,7 +215,7 @@ func beginAtSnapshot(ctx context.Context, c *core, snapshots *SnapshotStore, app
 		return size, c.install(0, *newest)
 	case covered:
 		return size, nil
-	case isDurable:
+	case isDurable && !v.keepsSessions:
 		return 0, fmt.Errorf("raft: the state machine of node %s has lost data: it has applied entry %d, and the entries up to %d are in no log and no snapshot here, since it had made them durable. The data directory is intact. Give the state machine its data back, or replace this member by a new one with an empty directory", id, applied, first-1)
 	default:
 		missing := &CorruptError{File: snapshots.dir, Reason: "a snapshot is missing"}

@@ -319,28 +319,3 @@ func TestCallsEndDuringRepairsAndRestarts(t *testing.T) {
 		})
 	}
 }
-
-// The log of a durable state machine starts after all snapshots only if there was no session. c has lost that file.
-func TestMissingSnapshotWithSessionsIsRepaired(t *testing.T) {
-	t.Parallel()
-	bubble(t, func(t *testing.T) {
-		options := repairing(t, often)
-		options.machine = archives(nil).machine
-		c := startFilled(t, 3, options)
-		v := c.visit("a")
-		c.proposeMany("a", 100, 60)
-		c.equal()
-		c.stop("c")
-		names, _ := filepath.Glob(filepath.Join(c.config("c").DataDir, snapshotFiles))
-		for _, name := range names {
-			require.NoError(t, os.Remove(name))
-		}
-		c.start("c")
-		c.eventually(time.Minute, "a new disk", func() bool { return c.status("c").Repairs == 1 })
-		c.healed("abc")
-		v.place.Sequence = 2
-		_, err := c.node("a").ProposeInSession(within(t), v.place, []byte("pay"))
-		require.NoError(t, err)
-		require.Contains(t, c.equal(), "pay")
-	})
-}

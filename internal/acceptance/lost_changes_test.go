@@ -87,3 +87,23 @@ func TestDemotionHoldsAgainstACallThatBeganAfterALostChange(t *testing.T) {
 		c.keepsRoles(threeVoters + " d:learner")
 	})
 }
+
+// The entry that ends the joint phase is lost, and the next leader writes another.
+func TestJointChangeIsResolvedByItsFirstEntry(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startFilled(t, 5, clusterOptions{})
+		a, joint := c.node("a"), c.status("a").LastIndex+1
+		c.network.Intercept(func(from, _ raft.NodeID, message any) raft.Verdict {
+			r, ok := message.(*raft.AppendEntries)
+			return raft.Verdict{Drop: ok && from == "a" && r.PrevLogIndex >= joint}
+		})
+		time.AfterFunc(heartbeat/2, func() { c.network.Isolate("a") })
+		_, err := a.ChangeMembers(t.Context(), 0, updateTo("d", raft.Learner), updateTo("e", raft.Learner))
+		unknown := requireUnknown(t, err)
+		c.healed("abc")
+		committed, err := c.node("b").Resolve(within(t), unknown.Index, unknown.Term)
+		require.NoError(t, err)
+		require.True(t, committed)
+	})
+}

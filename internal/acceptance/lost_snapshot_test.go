@@ -1,0 +1,79 @@
+package raft_test
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+)
+
+// The log of a durable state machine may start after all snapshots, but only if there was no session.
+
+// startWithOldSession returns a cluster of durable state machines, with a session that only snapshots have.
+func startWithOldSession(t *testing.T, n int) (*cluster, visit) {
+	options := repairing(t, often)
+	options.machine = archives(nil).machine
+	c := startFilled(t, n, options)
+	v := c.visit("a")
+	c.proposeMany("a", 100, 60)
+	c.equal()
+	return c, v
+}
+
+func (c *cluster) loseSnapshots(id raft.NodeID) {
+	c.stop(id)
+	names, _ := filepath.Glob(filepath.Join(c.config(id).DataDir, snapshotFiles))
+	require.NotEmpty(c.t, names)
+	for _, name := range names {
+		require.NoError(c.t, os.Remove(name))
+	}
+}
+
+func TestMissingSnapshotWithSessionsIsRepaired(t *testing.T) {
+	t.Parallel()
+	for name, lose := range map[string]func(c *cluster){
+		"its own": func(c *cluster) { c.loseSnapshots("c") },
+		"one that it has received in a repair": func(c *cluster) {
+			c.rot("c", logFiles, "command 159")
+			c.repaired(c.applied("a"), "c")
+			c.healed("abc")
+			c.loseSnapshots("c")
+		},
+		"with what the state machine had not synced": func(c *cluster) {
+			c.loseSnapshots("c")
+			c.archive("c").crash()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c, v := startWithOldSession(t, 3)
+				lose(c)
+				c.start("c")
+				c.eventually(time.Minute, "a new disk", func() bool { return c.status("c").Repairs == 1 })
+				c.healed("abc")
+				v.place.Sequence = 2
+				_, err := c.node("a").ProposeInSession(within(t), v.place, []byte("pay"))
+				require.NoError(t, err)
+				require.Contains(t, c.equal(), "pay")
+			})
+		})
+	}
+}
+
+func TestSoleVoterWithoutItsSessionsNeedsARecovery(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c, v := startWithOldSession(t, 1)
+		c.loseSnapshots("a")
+		c.refuses("a", "which sessions")
+		_, err := raft.RecoverCluster(c.config("a").DataDir, raft.Member{ID: "a"})
+		require.NoError(t, err)
+		c.start("a")
+		_, err = c.node("a").ProposeInSession(within(t), v.place, []byte("visit"))
+		require.ErrorIs(t, err, raft.ErrSessionExpired)
+	})
+}
