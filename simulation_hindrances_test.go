@@ -274,7 +274,9 @@ func (m *simMistake) make(random *rand.Rand) (err error) {
 		}
 		if m.refusal = "a snapshot is missing"; p == 0 {
 			hasApplied(state.Compacted.Index-1, nil)
-			m.refusal = "has lost data"
+			if known := new(learned); known.unmarshal(state.HardState.Learned) == nil && !known.keepsSessions { // so it may never have had a snapshot
+				m.refusal = "has lost data"
+			}
 		}
 	case p == 2 && len(snapshots) > 0: // a Storage may keep its log elsewhere
 		kept := m.storage.snapshots
