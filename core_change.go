@@ -65,7 +65,7 @@ func (d *driver) change(now time.Duration, e changeWanted, disks map[NodeID]uint
 		return
 	}
 	d.finishChange() // the previous change may have been committed just now
-	next, err := c.checkedChange(now, e)
+	next, err := d.checkedChange(now, e)
 	switch {
 	case errors.Is(err, errTooEarly) && len(r.early) < maxEarly:
 		r.early = append(r.early, e)
@@ -83,8 +83,9 @@ func (d *driver) change(now time.Duration, e changeWanted, disks map[NodeID]uint
 }
 
 // checkedChange returns the configuration that a change leads to, if the leader may enter it now.
-func (c *core) checkedChange(now time.Duration, e changeWanted) (configuration, error) {
-	next, err := c.plannedChange(e.expected, e.changes, e.intents)
+func (d *driver) checkedChange(now time.Duration, e changeWanted) (configuration, error) {
+	c := d.core
+	next, err := c.plannedChange(e.expected, e.changes, e.intents, d.deadMembers(now)...)
 	if err == nil && e.expected == 0 && e.intents == nil {
 		err = c.configuration.checkPlain(e.changes)
 	}

@@ -130,7 +130,7 @@ func (d *driver) logIsLong() bool {
 	}
 	entries, bytes := d.applied-p.last.index, p.bytes-p.last.bytes
 	long := entries >= Index(d.settings.snapshotEntries) || bytes >= uint64(d.settings.snapshotBytes)
-	return d.applied > p.last.index && long && (bytes >= p.size || d.settings.durableMachine && !p.sessions)
+	return d.applied > p.last.index && long && (bytes >= p.size || d.core.settings.durableMachine && !p.sessions)
 }
 
 func (d *driver) scheduleCapture() {
@@ -144,7 +144,7 @@ func (d *driver) scheduleCapture() {
 	if len(p.backups) > 0 {
 		task.backup, p.copying, p.backups = p.backups[0], p.backups[0], p.backups[1:]
 	}
-	task.syncOnly = d.settings.durableMachine && !p.wanted && len(p.waiters) == 0 && task.backup == nil
+	task.syncOnly = d.core.settings.durableMachine && !p.wanted && len(p.waiters) == 0 && task.backup == nil
 	p.capturing, d.applying, p.captured = true, true, mark{d.applied, p.bytes}
 	d.work.apply = &applyTask{capture: task}
 }

@@ -16,6 +16,29 @@ func (d *driver) isDead(now time.Duration, p *progress) bool {
 	return !p.removed && p.disk != awaitedDisk && now-max(p.contact, d.core.awakeSince) >= limit
 }
 
+// deadMembers returns the members that are to leave. The machine that replaces one may have got its address, and
+// must become a learner before the swap.
+func (d *driver) deadMembers(now time.Duration) (dead []NodeID) {
+	for _, p := range d.core.peers {
+		if d.settings.removeDeadAfter > 0 && d.isDead(now, p) {
+			dead = append(dead, p.id)
+		}
+	}
+	return dead
+}
+
+// displaced returns the members whose address a later one has got. The next leader does not know yet that they are dead.
+func (c configuration) displaced() (ids []NodeID) {
+	for _, m := range c.members {
+		if slices.ContainsFunc(c.members, func(other Member) bool {
+			return other.ID != m.ID && other.Address == m.Address && c.origins[other.ID].added >= c.origins[m.ID].added
+		}) {
+			ids = append(ids, m.ID)
+		}
+	}
+	return ids
+}
+
 func (d *driver) removeDeadLearner(now time.Duration) {
 	c := d.core
 	if d.settings.removeDeadAfter == 0 {

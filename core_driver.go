@@ -66,7 +66,6 @@ type driverSettings struct {
 	snapshotEntries   int // 0: only when a caller or a follower needs one
 	snapshotBytes     int
 	trailingEntries   int
-	durableMachine    bool // the state machine is a DurableStateMachine
 	peers             map[NodeID]string
 	ticketed          map[NodeID]string // the addresses in the ticket of a repair
 	returnsAs         MemberRole        // if not 0, the disk replaces a damaged one, so the state machine may be ahead of the log
@@ -558,7 +557,7 @@ func (d *driver) schedule(now time.Duration) {
 func (d *driver) scheduleApply() {
 	c := d.core
 	until := c.commitIndex
-	if d.settings.durableMachine { // after a crash the state must not be ahead of the log
+	if d.core.settings.durableMachine { // after a crash the state must not be ahead of the log
 		until = min(until, c.log.durable)
 	}
 	if d.applied < c.marked {

@@ -16,8 +16,8 @@ import (
 
 // changed returns the configuration that changes lead to. It is a joint one if more than one voter
 // changes, because otherwise two majorities might have no voter in common (§4.3). stated has intents
-// in place of those that follow from the changes.
-func (c configuration) changed(changes []MemberChange, stated map[NodeID]intent) (configuration, error) {
+// in place of those that follow from the changes. The addresses of the dead members are free for others.
+func (c configuration) changed(changes []MemberChange, stated map[NodeID]intent, dead ...NodeID) (configuration, error) {
 	if len(changes) == 0 {
 		return configuration{}, fmt.Errorf("%w: no changes are given", ErrInvalidChange)
 	}
@@ -57,7 +57,7 @@ func (c configuration) changed(changes []MemberChange, stated map[NodeID]intent)
 			}
 		}
 	}
-	if err := next.checkMembers(); err != nil {
+	if err := next.checkMembers(append(c.displaced(), dead...)...); err != nil {
 		return configuration{}, err
 	}
 	return next, nil
@@ -222,19 +222,21 @@ func (m Member) checkRole() error {
 	return nil
 }
 
-// checkMembers returns an error if a leader must not enter the configuration.
-func (c configuration) checkMembers() error {
+// checkMembers returns an error if a leader must not enter the configuration. No two members have the same
+// address, unless one of them is leaving or displaced.
+func (c configuration) checkMembers(displaced ...NodeID) error {
 	seen := map[string]NodeID{}
 	for _, m := range c.members {
 		if err := m.check(); err != nil {
 			return err
 		}
-		if other, taken := seen[m.Address]; taken && m.Role != Leaving {
+		if m.Role == Leaving || slices.Contains(displaced, m.ID) {
+			continue
+		}
+		if other, taken := seen[m.Address]; taken {
 			return fmt.Errorf("%w: %s and %s have the same address %s", ErrInvalidChange, other, m.ID, m.Address)
 		}
-		if m.Role != Leaving {
-			seen[m.Address] = m.ID
-		}
+		seen[m.Address] = m.ID
 	}
 	switch {
 	case len(c.incoming) == 0:
@@ -257,7 +259,7 @@ var errTooEarly = errors.New("the change has to wait")
 
 // plannedChange returns the configuration that changes lead to from the one in force, if the leader
 // may enter it now. Only one change is made at a time.
-func (c *core) plannedChange(expected Index, changes []MemberChange, intents map[NodeID]intent) (configuration, error) {
+func (c *core) plannedChange(expected Index, changes []MemberChange, intents map[NodeID]intent, dead ...NodeID) (configuration, error) {
 	switch {
 	case !c.committedInTerm():
 		return configuration{}, errTooEarly
@@ -272,7 +274,7 @@ func (c *core) plannedChange(expected Index, changes []MemberChange, intents map
 	case c.configuration.index > min(c.commitIndex, c.log.durable):
 		return configuration{}, errTooEarly // its last entry only names a disk or an intent, or is not on this node's disk yet
 	}
-	next, err := c.configuration.changed(changes, intents)
+	next, err := c.configuration.changed(changes, intents, dead...)
 	if size := len(next.encode()); err == nil && size > max(maxConfigurationBytes, len(c.configuration.data)) {
 		err = fmt.Errorf("%w: the members and their metadata would take %d bytes: want at most %d", ErrInvalidChange, size, maxConfigurationBytes)
 	}

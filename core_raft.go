@@ -118,6 +118,7 @@ type coreSettings struct {
 	join                bool // the node may start without a configuration and wait until it is added
 	asksToJoin          bool // with a new disk it asks to be added
 	repairs             bool // it replaces a damaged disk by itself
+	durableMachine      bool // its state machine keeps its own state
 	snapshotRate        int  // bytes per second to one follower
 	chunkBytes          int  // the size of a chunk of a snapshot
 }

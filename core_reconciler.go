@@ -135,7 +135,7 @@ func restatement(m Member, next intent) changeWanted {
 
 // tryChange makes a change for which no caller waits. It returns nil also if the change has to wait.
 func (d *driver) tryChange(now time.Duration, e changeWanted, disks map[NodeID]uint64) error {
-	next, err := d.core.checkedChange(now, e)
+	next, err := d.checkedChange(now, e)
 	switch {
 	case err == nil:
 		d.enter(now, next, disks)

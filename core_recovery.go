@@ -13,7 +13,8 @@ func (c *core) recoverAs(alone configuration, random uint64) error {
 	c.currentTerm = c.currentTerm.nextHistory(random)
 	c.votedFor, c.votedDisk = c.settings.id, c.settings.incarnation
 	c.log.appendRun(run{term: c.currentTerm, first: next.index, count: 1, body: appendEntry(nil, next.kind(), next.data)})
-	c.learned.isAlone, c.learned.keepsSessions = false, false // the sessions that it has are the cluster's
+	c.learned.isAlone = false
+	c.learned.keepsSessions = c.learned.keepsSessions && !c.lacksSessions() // those that it lacks end
 	if c.withholdsState() {
 		c.learned.acceptedAt = next.index
 	}
@@ -31,4 +32,9 @@ func (c *core) lastApplicable() Index {
 		return last - 1
 	}
 	return last
+}
+
+// lacksSessions reports whether the snapshot with the sessions of a durable state machine is missing.
+func (c *core) lacksSessions() bool {
+	return c.learned.keepsSessions && c.snapshot.Index < c.log.compacted.Index
 }

@@ -369,7 +369,7 @@ func (c *core) forget(now time.Duration, upTo, keep Index) {
 // noteSessionsIn is told whether a stored snapshot has sessions: one that this node has written, received, or
 // found at its start. So the record is saved no later than any compaction that rests on such a snapshot.
 func (c *core) noteSessionsIn(hasSessions bool) {
-	if hasSessions && !c.learned.keepsSessions {
+	if hasSessions && c.settings.durableMachine && !c.learned.keepsSessions {
 		c.learned.keepsSessions = true
 		c.noteChange()
 	}

@@ -27,9 +27,9 @@ func (d *driver) resume(found foundState) {
 	c.partial, d.compaction.size, d.kept = found.partial, found.snapshotBytes, found.kept
 	for _, snapshot := range found.damaged {
 		c.note("pass over snapshot", "", "that of entry %d is damaged: %v", snapshot.index, snapshot.err)
-		d.compaction.wanted = d.settings.durableMachine // otherwise nothing on disk would hold its sessions
+		d.compaction.wanted = d.core.settings.durableMachine // otherwise nothing on disk would hold its sessions
 	}
-	if d.settings.durableMachine {
+	if d.core.settings.durableMachine {
 		c.commitTo(found.applied) // a state machine is given only committed entries
 		d.applied = found.applied
 		d.compaction.fresh, d.compaction.last = false, mark{index: min(found.applied, max(c.log.compacted.Index, c.snapshot.Index))}

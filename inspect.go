@@ -188,6 +188,6 @@ func (c *core) survivor() Survivor {
 		FirstIndex: c.log.firstKept(), LastIndex: c.log.last(), LastTerm: c.log.lastTerm(), CommitIndex: c.commitIndex, SnapshotIndex: c.snapshot.Index,
 		ConfigurationIndex: c.configuration.index, Members: c.configuration.members,
 		renounced: !c.counts(c.configuration), diverged: c.isDiverged(),
-		lacksSessions: c.learned.keepsSessions && c.snapshot.Index < c.log.compacted.Index,
+		lacksSessions: c.lacksSessions(),
 	}
 }

@@ -766,3 +766,20 @@ func TestM16LearnersStayWhenVotersChange(t *testing.T) {
 	require.Equal(t, []string{"x"}, r.node("d").machine.commands)
 	r.requireHealthy()
 }
+
+// The next leader has not yet found the member dead whose address a newcomer has got.
+func TestSharedAddressHoldsUpNoLaterChange(t *testing.T) {
+	a, b := Member{ID: "a", Address: "1", Role: Voter}, Member{ID: "b", Address: "2", Role: Voter}
+	before := configuration{members: []Member{a, b}, incoming: []NodeID{"a", "b"}, origins: map[NodeID]origin{"a": {}, "b": {}}}
+	addition := []MemberChange{{Kind: ChangeAdd, Member: Member{ID: "c", Address: "2", Role: Learner}}}
+	_, err := before.changed(addition, nil)
+	require.ErrorIs(t, err, ErrInvalidChange)
+	shared, err := before.changed(addition, nil, "b")
+	require.NoError(t, err)
+
+	shared, a.Priority = shared.following(before, 5), 1
+	_, err = shared.changed([]MemberChange{{Kind: ChangeUpdate, Member: a}}, nil)
+	require.NoError(t, err)
+	_, err = shared.changed([]MemberChange{{Kind: ChangeAdd, Member: Member{ID: "d", Address: "2", Role: Learner}}}, nil)
+	require.ErrorIs(t, err, ErrInvalidChange)
+}

@@ -91,6 +91,8 @@ func (p *adding) afterChange(m *moment) action {
 	case isMismatch(err), errors.Is(err, ErrMemberExists) && m.configuration.seat(p.member.ID).isMember():
 		p.hasStated = false
 		return p.look(m)
+	case p.member.Role == Voter && errors.Is(err, ErrOutcomeUnknown):
+		return fail(afterChange(err))
 	case err != nil || p.member.Role == Learner:
 		return fail(err)
 	default:

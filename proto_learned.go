@@ -17,7 +17,7 @@ type learned struct {
 	askedBy [16]byte // the cluster that last asked for this disk while it belonged to none
 	isAlone bool     // it has founded a cluster of one, whose log has never named another disk
 
-	// keepsSessions says that a snapshot has had sessions. Without this, the log of a durable state machine
+	// keepsSessions says that a snapshot of a durable state machine has had sessions. Without this, its log
 	// may start after all snapshots, because there was no session.
 	keepsSessions bool
 }

@@ -158,12 +158,12 @@ func startDriver(ctx context.Context, c *core, snapshots *SnapshotStore, machine
 	}
 	var found foundState
 	var err error
-	if settings.durableMachine = machine.isDurable(); settings.durableMachine {
+	if c.settings.durableMachine = machine.isDurable(); machine.isDurable() {
 		if found.applied, err = machine.appliedIndex(); err != nil {
 			return nil, fmt.Errorf("raft: the state machine of node %s does not say what it has applied: %w", id, err)
 		}
 	}
-	if found.snapshotBytes, err = beginAtSnapshot(ctx, c, snapshots, found.applied, settings.durableMachine); err != nil {
+	if found.snapshotBytes, err = beginAtSnapshot(ctx, c, snapshots, found.applied, machine.isDurable()); err != nil {
 		return nil, err
 	}
 	if last := c.lastApplicable(); found.applied > last {

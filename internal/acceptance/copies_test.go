@@ -1,6 +1,7 @@
 package raft_test
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -25,6 +26,7 @@ type site struct {
 	nodes   map[raft.NodeID]*raft.Node
 
 	storages  map[raft.NodeID]raft.Storage // instead of dirs
+	places    map[raft.NodeID]raft.NodeID  // whose address a node has, if not its own
 	configure func(*raft.Config)
 }
 
@@ -68,7 +70,9 @@ func foundSite(t *testing.T, name string, isOld bool) *site {
 	return s
 }
 
-func (s *site) address(id raft.NodeID) string { return string(id) + "." + s.host + ":1" }
+func (s *site) address(id raft.NodeID) string {
+	return string(cmp.Or(s.places[id], id)) + "." + s.host + ":1"
+}
 
 func (s *site) start(ids ...raft.NodeID) {
 	for _, id := range ids {

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/testenv"
 )
 
 // Config.RemoveDeadAfter.
@@ -289,4 +290,26 @@ func TestNewcomerWithANewDiskIsStillSwapped(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The new machine gets the address of the one that it replaces.
+func TestReplacementHasTheAddressOfTheDead(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		s := newSite(t, testenv.NewPipeNetwork(), "production", "")
+		s.configure = func(config *raft.Config) {
+			if config.Admit, config.RemoveDeadAfter = anybody, deadAfter; config.ID == "d" {
+				config.Join, config.Peers = true, map[raft.NodeID]string{"a": s.address("a")}
+			}
+		}
+		s.start(siteIDs...)
+		s.write()
+		s.stop("c")
+		s.places, s.dirs["d"] = map[raft.NodeID]raft.NodeID{"d": "c"}, t.TempDir()
+		s.start("d")
+		time.Sleep(deadAfter / 2)
+		require.Contains(t, s.nodes["d"].Status().Reason, "the same address")
+		time.Sleep(deadAfter)
+		require.Equal(t, "abd", voters(s.write().Status()))
+	})
 }

@@ -26,6 +26,10 @@ func startWithOldSession(t *testing.T, n int) (*cluster, visit) {
 
 func (c *cluster) loseSnapshots(id raft.NodeID) {
 	c.stop(id)
+	c.removeSnapshots(id)
+}
+
+func (c *cluster) removeSnapshots(id raft.NodeID) {
 	names, _ := filepath.Glob(filepath.Join(c.config(id).DataDir, snapshotFiles))
 	require.NotEmpty(c.t, names)
 	for _, name := range names {
@@ -75,5 +79,17 @@ func TestSoleVoterWithoutItsSessionsNeedsARecovery(t *testing.T) {
 		c.start("a")
 		_, err = c.node("a").ProposeInSession(within(t), v.place, []byte("visit"))
 		require.ErrorIs(t, err, raft.ErrSessionExpired)
+	})
+}
+
+func TestRecoveryWithTheSessionsStillNeedsThem(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c, _ := startWithOldSession(t, 3)
+		c.stopAll()
+		_, err := raft.RecoverCluster(c.config("a").DataDir, raft.Member{ID: "a"})
+		require.NoError(t, err)
+		c.removeSnapshots("a")
+		c.refuses("a", "which sessions")
 	})
 }
