@@ -377,6 +377,10 @@ func (n *simNode) comeBack() {
 // minority draws members that the others can do without, whatever comes into force. All
 // machines run: what a crash has left of a change is known.
 func (s *simulation) minority() (away []*simNode) {
+	hasQueued := func(n *simNode) bool { return n.driver != nil && len(n.driver.reconfiguration.early) > 0 } // for a caller that has left
+	if s.world.Now() < s.members.unknownUntil || slices.ContainsFunc(s.nodes, hasQueued) {
+		return nil
+	}
 	if s.changing() || slices.ContainsFunc(s.calls, func(c *simCall) bool { return c.what != "*raft.forwarding" && !c.ended && !c.isLost() }) {
 		return nil
 	}
