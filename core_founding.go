@@ -94,6 +94,9 @@ type founderHeard struct {
 // other. Such an entry changes no ID, so it does not wait for the end of other changes. A majority
 // may depend on it.
 func (c *core) handleFounderHeard(now time.Duration, e founderHeard) {
+	if c.hasAskedSuccessor() {
+		return // the founder answers again, to whoever leads then
+	}
 	next := c.configuration
 	next.origins = maps.Clone(next.origins)
 	next.origins[e.id] = origin{disk: e.disk}

@@ -38,11 +38,12 @@ type milestone struct {
 	role     Role
 	commit   EntryID // the last entry known to be committed
 	last     EntryID // the last entry of the log
+	hasAsked bool    // a successor may be campaigning
 }
 
 func (c *core) milestone() milestone {
 	term, _ := c.log.term(c.commitIndex)
-	return milestone{c.currentTerm, c.votedFor, c.role, EntryID{c.commitIndex, term}, EntryID{c.log.last(), c.log.lastTerm()}}
+	return milestone{c.currentTerm, c.votedFor, c.role, EntryID{c.commitIndex, term}, EntryID{c.log.last(), c.log.lastTerm()}, c.hasAskedSuccessor()}
 }
 
 // checkStep panics if a step has changed the state in a way that is never correct.
@@ -61,5 +62,6 @@ func checkStep(before milestone, after *core) {
 	if before.role == Leader && after.role == Leader { // §3.5, Leader Append-Only
 		must(after.currentTerm == before.term, "a leader changed its term from %d to %d", before.term, after.currentTerm)
 		must(after.log.matches(before.last.Index, before.last.Term), "a leader lost entry %d of its log", before.last.Index)
+		must(!before.hasAsked || after.configuration.index <= before.last.Index, "a leader entered a configuration after it asked its successor to campaign")
 	}
 }

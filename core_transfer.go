@@ -58,11 +58,16 @@ func (c *core) advanceHandover(now time.Duration) {
 	case now >= h.deadline:
 		c.endHandover(fmt.Sprintf("%s did not take over within %v: it has the log up to %d of %d", h.to, c.settings.electionTimeout, p.match, c.log.last()))
 	case h.isNamed && p.mayHaveRestarted: // its next answer says whether it can serve
+	case c.configuration.isJoint(): // another entry follows
 	case !h.sent && p.match == c.log.last():
 		h.sent, c.lease.void = true, true
 		c.send(h.to, &TimeoutNow{Header: c.header(h.to, p.disk), Term: c.currentTerm, Named: h.isNamed}, promise{})
 	}
 }
+
+// hasAskedSuccessor reports whether a successor may be campaigning. The leader then appends nothing,
+// because voters with a longer log would refuse it.
+func (c *core) hasAskedSuccessor() bool { return c.handover != nil && c.handover.sent }
 
 // endHandover gives up a handover, so that this node stays leader.
 func (c *core) endHandover(reason string) {

@@ -98,6 +98,45 @@ func TestT4TransferAfterOneThatFailed(t *testing.T) {
 	require.NoError(t, second.err)
 }
 
+// T4: voters would refuse a successor that lacks an entry which its leader has appended after asking it.
+func TestT4SuccessorHasTheLastEntry(t *testing.T) {
+	takesOver := func(t *testing.T, r *rig, meanwhile func()) {
+		transfer := r.transfer("a", "b")
+		r.hold("a", "b")
+		meanwhile()
+		r.pass(r.core("a").settings.heartbeatInterval)
+		r.release("a", "b")
+		r.settle()
+		require.Equal(t, NodeID("b"), r.leader())
+		require.True(t, transfer.ended)
+		require.NoError(t, transfer.err)
+	}
+	t.Run("a founder answers late", func(t *testing.T) {
+		r := newFounding(t, "a b c")
+		r.isolate("c")
+		r.elect("a")
+		takesOver(t, r, func() { clear(r.gone) })
+		require.Equal(t, r.node("c").incarnation, r.core("b").configuration.disk("c"))
+	})
+	t.Run("a joint phase ends", func(t *testing.T) {
+		r := newCluster(t, "a b c d e")
+		r.elect("a")
+		others := []NodeID{"c", "d", "e"}
+		for _, id := range others {
+			r.hold(id, "a")
+		}
+		r.change("a", 0, r.demotes("d"), r.demotes("e"))
+		r.settle()
+		require.True(t, r.core("a").configuration.isJoint())
+		takesOver(t, r, func() {
+			for _, id := range others {
+				r.release(id, "a")
+			}
+		})
+		require.Equal(t, "a b c, learners d e", r.membersOf("b"))
+	})
+}
+
 // C6: learners may acknowledge, answer and vote as they like.
 func TestC6LearnersAreNotCounted(t *testing.T) {
 	learning := func(t *testing.T) *rig {
