@@ -668,6 +668,13 @@ func TestCallsAboutMembersAreChecked(t *testing.T) {
 		_, err := decodeJoinRequest(asked.marshal()[:n])
 		require.ErrorIs(t, err, ErrInvalidMessage, "%d bytes", n)
 	}
+
+	asked.mayBeCopy = true
+	short := asked.marshal()
+	short[0]-- // the length of the array, which now ends before declines
+	got, err = decodeJoinRequest(short[:len(short)-1])
+	require.NoError(t, err)
+	require.Equal(t, asked, got)
 }
 
 func FuzzCallsAboutMembers(f *testing.F) {

@@ -43,8 +43,11 @@ func decodeJoinRequest(data []byte) (request joinRequest, err error) {
 	if left > 1 {
 		request.isReturning, request.generation, left = r.Bool(), Index(r.Uint()), left-2
 	}
-	if left > 1 {
-		request.mayBeCopy, request.declines, left = r.Bool(), r.Bool(), left-2
+	if left > 0 {
+		request.mayBeCopy, left = r.Bool(), left-1
+	}
+	if left > 0 {
+		request.declines, left = r.Bool(), left-1
 	}
 	if r.Skip(left); len(c.changes) == 0 {
 		r.Fail("it names no member")
