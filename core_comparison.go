@@ -332,8 +332,9 @@ type sumsOutcome struct {
 }
 
 // compareSums compares the checksums of the index and version of own. A majority is one of the voters
-// that may run this version: those that have not answered count against it, and one of several is none. A member that was named
-// before needs a majority of all voters to be cleared, or else it could clear itself during an upgrade.
+// that may run this version: those that have not answered count against it, and one of several is
+// none. A member that was named before needs a majority of all voters to be cleared, or else it could
+// clear itself during an upgrade.
 func compareSums(c configuration, sums map[NodeID]stateSum, own stateSum, named []NodeID) sumsOutcome {
 	r, isComplete := sumsOutcome{Comparison: Comparison{Index: own.index, Checksum: own.sum}}, true
 	voters, votes, sound, unnamed := c.voters(), map[uint64]int{}, map[uint64]int{}, map[uint64]bool{}

@@ -269,12 +269,7 @@ func TestFrequentComparisonsGoOnWithoutAMember(t *testing.T) {
 func TestOldMarkIsNotJudgedByLaterMembers(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startCompared(t, 5, nil)
-		c.spoil("b", "c")
-		for _, id := range []raft.NodeID{"d", "e"} {
-			c.stop(id)
-			require.NoError(t, c.node("a").RemoveMember(t.Context(), id))
-		}
+		c := startWithFlawedMajority(t)
 		c.join("f")
 		require.NoError(t, c.node("a").AddLearner(t.Context(), newMember("f")))
 		time.Sleep(3 * compareEvery)

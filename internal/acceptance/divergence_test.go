@@ -386,16 +386,22 @@ func TestSnapshotFromTheTimeOfDivergenceIsNotSent(t *testing.T) {
 	}
 }
 
-// Two of five have the same flaw. Once two sound voters are out, those are two of three.
+// startWithFlawedMajority gives b and c of five voters the same flaw. Once they are found to differ it
+// removes two sound voters, so that b and c are two of three.
+func startWithFlawedMajority(t *testing.T) *cluster {
+	c := startCompared(t, 5, nil)
+	c.spoil("b", "c")
+	for _, id := range []raft.NodeID{"d", "e"} {
+		c.stop(id)
+		require.NoError(t, c.node("a").RemoveMember(t.Context(), id))
+	}
+	return c
+}
+
 func TestLastSoundMemberIsNotBlamed(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startCompared(t, 5, nil)
-		c.spoil("b", "c")
-		for _, id := range []raft.NodeID{"d", "e"} {
-			c.stop(id)
-			require.NoError(t, c.node("a").RemoveMember(t.Context(), id))
-		}
+		c := startWithFlawedMajority(t)
 		c.kill("a")
 		c.start("a") // it forgets the names
 		time.Sleep(3 * compareEvery)
