@@ -1,6 +1,7 @@
 package raft
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -93,7 +94,7 @@ func (d *driver) checkedChange(now time.Duration, e changeWanted) (configuration
 		err = errTooEarly
 	}
 	if err == nil && !slices.ContainsFunc(e.changes, func(change MemberChange) bool { return change.Force }) {
-		err = c.checkWorking(now, next)
+		err = cmp.Or(c.checkWorking(now, next), c.checkSupplied(now, next))
 	}
 	if err == nil {
 		err = c.checkUnderstood(now, next)

@@ -161,16 +161,31 @@ func (c *core) owesState() bool {
 	})
 }
 
+// checkSupplied refuses a change whose majority would wait for a snapshot that this leader withholds.
+func (c *core) checkSupplied(now time.Duration, next configuration) error {
+	if !c.withholdsState() || c.log.compacted.Index == 0 {
+		return nil
+	}
+	lacking := slices.DeleteFunc(slices.Concat(next.incoming, next.outgoing), func(id NodeID) bool {
+		p := c.peer(id)
+		return id == c.settings.id || p != nil && !p.removed && !c.lacksCompacted(p)
+	})
+	if len(lacking) == 0 || next.survives(append(c.silent(now, c.settings.electionTimeout, next), lacking...), 0) {
+		return nil
+	}
+	return fmt.Errorf("%w: no working majority would be left, because %s needs a snapshot, and the state of the leader %s differs or is in doubt; transfer leadership first",
+		ErrInvalidChange, lacking[0], c.settings.id)
+}
+
 // resignDiverged hands the leadership of a diverged node to the best voter that needs no snapshot.
 // Even an unready one is better, because it gives no wrong answers.
 func (c *core) resignDiverged(now time.Duration) {
-	if now < c.resignAt || c.handover != nil || c.departure > 0 || !c.committedInTerm() {
+	if now < c.resignAt || !c.mayResign() {
 		return
 	}
 	var best *progress
-	for _, id := range c.configuration.incoming {
-		p := c.peer(id)
-		if p == nil || p.otherDisk || p.answered == 0 || c.lacksCompacted(p) {
+	for _, p := range c.peers {
+		if !c.configuration.isVoter(p.id) || p.otherDisk || p.answered == 0 || c.lacksCompacted(p) {
 			continue
 		}
 		rating := c.handicapOf(now, p)

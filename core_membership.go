@@ -470,6 +470,7 @@ func (c *core) forgetRemoved(now time.Duration) {
 func (c *core) configurationCommitted(now time.Duration) {
 	switch {
 	case c.role != Leader || c.configuration.index > c.commitIndex || !c.committedInTerm():
+	case c.configuration.isJoint() && c.hasAskedSuccessor(): // the successor ends it, or a tick after the handover has failed
 	case c.configuration.isJoint():
 		c.enter(now, c.configuration.afterJoint())
 	case !c.isVoterOf(c.configuration) && c.departure == 0:

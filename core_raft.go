@@ -252,6 +252,9 @@ func (c *core) tick(now time.Duration) {
 		c.becomeFollower(now, c.currentTerm, "")
 	}
 	if c.role == Leader {
+		if c.configuration.isJoint() {
+			c.configurationCommitted(now)
+		}
 		c.forgetRemoved(now)
 		c.preferBetter(now)
 		c.checkStreams(now)

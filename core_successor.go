@@ -68,13 +68,16 @@ func (c *core) handicapOf(now time.Duration, p *progress) handicap {
 	return max(seen, c.knownHandicap(p))
 }
 
-// bestSuccessor returns the voter in contact with the least handicap, then the highest priority, then
-// the longest log. It has acknowledged entries or voted for this leader. The result is "" if there is none.
+// bestSuccessor returns the best voter in contact that has acknowledged entries or voted for this leader,
+// or "" if there is none. A joint phase may depend on a voter that leaves: it can send a snapshot that this
+// leader cannot.
 func (c *core) bestSuccessor(now time.Duration) NodeID {
 	var best *progress
-	for _, id := range c.configuration.incoming {
-		p := c.peer(id)
-		if p == nil || p.otherDisk || now >= p.contact+c.settings.electionTimeout || p.match == 0 && !p.granted {
+	for _, p := range c.peers {
+		if !c.configuration.isVoter(p.id) {
+			continue
+		}
+		if p.otherDisk || now >= p.contact+c.settings.electionTimeout || p.match == 0 && !p.granted {
 			continue
 		}
 		if best == nil || c.compareSuccessors(now, p, best) < 0 {
@@ -87,13 +90,24 @@ func (c *core) bestSuccessor(now time.Duration) NodeID {
 	return best.id
 }
 
-// compareSuccessors is negative if p is the better successor.
+// compareSuccessors is negative if p is the better successor: by the least handicap, then by keeping its
+// vote, then by the highest priority, then by the longest log.
 func (c *core) compareSuccessors(now time.Duration, p, q *progress) int {
 	return cmp.Or(
 		cmp.Compare(c.handicapOf(now, p), c.handicapOf(now, q)),
+		cmp.Compare(boolToUint(c.keepsVote(q.id)), boolToUint(c.keepsVote(p.id))),
 		cmp.Compare(c.priorityOf(q.id), c.priorityOf(p.id)),
 		cmp.Compare(q.match, p.match),
 	)
+}
+
+// keepsVote reports whether a member is a voter, also once a joint phase has ended.
+func (c *core) keepsVote(id NodeID) bool { return slices.Contains(c.configuration.incoming, id) }
+
+// mayResign reports whether this leader may begin a handover of its own accord. It commits an entry first,
+// unless a follower waits for a snapshot that it withholds: the commit may depend on that follower.
+func (c *core) mayResign() bool {
+	return c.handover == nil && c.departure == 0 && (c.committedInTerm() || c.owesState())
 }
 
 func (c *core) priorityOf(id NodeID) uint8 {
@@ -109,7 +123,7 @@ func (c *core) preferBetter(now time.Duration) {
 		return
 	}
 	yields := c.handicap == handicapUnready && now >= c.yieldAt
-	if !yields && (now < c.preferAt || !c.isOutranked()) || c.handover != nil || c.departure > 0 || !c.committedInTerm() {
+	if !yields && (now < c.preferAt || !c.isOutranked()) || !c.mayResign() {
 		return
 	}
 	p := c.peer(c.bestSuccessor(now))
@@ -118,7 +132,7 @@ func (c *core) preferBetter(now time.Duration) {
 	}
 	if yields {
 		c.warn("give up leadership", p.id, "this node cannot serve")
-	} else if c.priorityOf(p.id) <= c.priorityOf(c.settings.id) {
+	} else if !c.keepsVote(p.id) || c.priorityOf(p.id) <= c.priorityOf(c.settings.id) {
 		return
 	}
 	c.preferAt = now + 10*c.settings.electionTimeout

@@ -21,15 +21,16 @@ type handoverWanted struct {
 	isNamed bool // a caller has named it; otherwise it is the best successor
 }
 
-// checkSuccessor returns an error if leadership cannot be handed over to a member.
-func (c *core) checkSuccessor(to NodeID) error {
+// checkSuccessor returns an error if leadership cannot be handed over to a member. No caller can name one
+// that loses its vote in the joint phase.
+func (c *core) checkSuccessor(to NodeID, isNamed bool) error {
 	m, known := c.configuration.member(to)
 	switch {
 	case c.handover != nil:
 		return fmt.Errorf("%w: leadership is being handed over to %s", ErrTransferFailed, c.handover.to)
 	case !known:
 		return fmt.Errorf("%w: %q", ErrUnknownMember, to)
-	case m.Role != Voter:
+	case m.Role != Voter && isNamed:
 		return fmt.Errorf("%w: %s is a %s", ErrTransferFailed, to, m.Role)
 	case to != c.settings.id && c.peer(to).otherDisk:
 		return fmt.Errorf("%w: %s came back with another disk, and does not count", ErrTransferFailed, to)
@@ -51,14 +52,12 @@ func (c *core) advanceHandover(now time.Duration) {
 		return
 	}
 	p := c.peer(h.to)
-	m, _ := c.configuration.member(h.to)
 	switch {
-	case p == nil || m.Role != Voter:
+	case p == nil || !c.configuration.isVoter(h.to):
 		c.endHandover(fmt.Sprintf("%s is not a voter any more", h.to))
 	case now >= h.deadline:
 		c.endHandover(fmt.Sprintf("%s did not take over within %v: it has the log up to %d of %d", h.to, c.settings.electionTimeout, p.match, c.log.last()))
 	case h.isNamed && p.mayHaveRestarted: // its next answer says whether it can serve
-	case c.configuration.isJoint(): // another entry follows
 	case !h.sent && p.match == c.log.last():
 		h.sent, c.lease.void = true, true
 		c.send(h.to, &TimeoutNow{Header: c.header(h.to, p.disk), Term: c.currentTerm, Named: h.isNamed}, promise{})
@@ -217,7 +216,7 @@ func (d *driver) successorFor(now time.Duration, named NodeID) (NodeID, error) {
 	case "":
 		return "", fmt.Errorf("%w: %s has heard no other voter", ErrTransferFailed, c.settings.id)
 	default:
-		return to, c.checkSuccessor(to)
+		return to, c.checkSuccessor(to, named != "")
 	}
 }
 

@@ -137,6 +137,28 @@ func TestT4SuccessorHasTheLastEntry(t *testing.T) {
 	})
 }
 
+func TestT4JointPhaseEndsAfterAFailedHandover(t *testing.T) {
+	r := newCluster(t, "a b c d e")
+	r.elect("a")
+	others := []NodeID{"c", "d", "e"}
+	for _, id := range others {
+		r.hold(id, "a")
+	}
+	r.change("a", 0, r.demotes("d"), r.demotes("e"))
+	r.settle()
+	transfer := r.transfer("a", "b")
+	r.hold("a", "b")
+	for _, id := range others {
+		r.release(id, "a")
+	}
+	r.settle()
+	a := r.core("a")
+	require.True(t, a.hasAskedSuccessor() && a.configuration.isJoint() && a.commitIndex == a.log.last())
+	r.pass(a.settings.electionTimeout + a.settings.heartbeatInterval)
+	require.ErrorIs(t, transfer.err, ErrTransferFailed)
+	require.Equal(t, "a b c, learners d e", r.membersOf("a"))
+}
+
 // C6: learners may acknowledge, answer and vote as they like.
 func TestC6LearnersAreNotCounted(t *testing.T) {
 	learning := func(t *testing.T) *rig {

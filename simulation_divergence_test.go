@@ -128,7 +128,7 @@ func (s *simulation) watchDeadEnds() {
 	c := leader.driver.core
 	canGive := func(n *simNode) bool {
 		return n.driver != nil && c.configuration.isVoter(n.id) && !n.driver.core.withholdsState() && !c.peer(n.id).otherDisk &&
-			!c.lacksCompacted(c.peer(n.id)) && c.committedInTerm()
+			!c.lacksCompacted(c.peer(n.id))
 	}
 	if slices.ContainsFunc(s.whole(), canGive) {
 		return

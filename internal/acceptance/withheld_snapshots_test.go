@@ -1,0 +1,176 @@
+package raft_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+)
+
+// A majority needs a snapshot that its leader cannot send.
+
+// votersBecome returns the changes that lead from the voters a, b and c to those with these letters, and
+// starts the newcomers.
+func (c *cluster) votersBecome(letters string) (changes []raft.MemberChange) {
+	for _, letter := range "abcdef" {
+		switch id, stays := raft.NodeID(letter), strings.ContainsRune(letters, letter); {
+		case id <= "c" && !stays:
+			changes = append(changes, raft.MemberChange{Kind: raft.ChangeRemove, Member: raft.Member{ID: id}})
+		case id > "c" && stays:
+			c.join(id)
+			added := updateTo(id, raft.Voter)
+			added.Kind = raft.ChangeAdd
+			changes = append(changes, added)
+		}
+	}
+	return changes
+}
+
+// awaitVoters waits until the members with these letters are the voters and have a command that d accepts.
+func (c *cluster) awaitVoters(letters string) {
+	c.t.Helper()
+	c.eventually(5*time.Minute, letters+" are the voters", func() bool {
+		s := c.status("d")
+		return voters(s) == letters && !slices.ContainsFunc(s.Members, func(m raft.Member) bool { return m.Role == raft.Leaving })
+	})
+	time.Sleep(soon)
+	c.propose(c.leaderOf(c.status("d").Leader), "afterwards")
+	c.eventually(time.Minute, "d has the command", func() bool { return slices.Contains(c.applied("d"), "afterwards") })
+	require.NotContains(c.t, c.applied("d"), flaw)
+}
+
+// startWithSlowSnapshots starts three voters whose state takes half a minute to send.
+func startWithSlowSnapshots(t *testing.T) *cluster {
+	c := startCompared(t, 3, func(config *raft.Config) { config.SnapshotRate = 64 << 10 })
+	c.propose("a", strings.Repeat("x", 900<<10))
+	c.propose("a", strings.Repeat("y", 900<<10))
+	c.equal()
+	return c
+}
+
+// startWithDoubtfulMember starts n voters. a differs, has compacted its log, and runs another version since.
+func startWithDoubtfulMember(t *testing.T, n int) *cluster {
+	versions := map[raft.NodeID]string{}
+	c := startCompared(t, n, func(config *raft.Config) { config.ApplicationVersion = versions[config.ID] })
+	c.spoil("a")
+	c.takeSnapshot("a")
+	versions["a"] = "2"
+	c.restart("a")
+	time.Sleep(2 * compareEvery)
+	return c
+}
+
+func TestJointPhaseOutlastsALeaderThatSendsNoSnapshot(t *testing.T) {
+	t.Parallel()
+	for name, start := range map[string]func(t *testing.T) *cluster{
+		"it learns that it differs": func(t *testing.T) *cluster {
+			c := startWithSlowSnapshots(t)
+			_, err := c.members["a"].machine.Apply([]byte(flaw))
+			require.NoError(t, err)
+			c.takeSnapshot("a")
+			compared := make(chan struct{}, 1)
+			c.network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
+				if call, ok := message.(*raft.ForwardRequest); !ok || call.Kind != raft.ForwardChecksum {
+					return raft.Verdict{}
+				}
+				select {
+				case compared <- struct{}{}:
+				default:
+				}
+				return raft.Verdict{Delay: 2 * heartbeat}
+			})
+			<-compared
+			return c
+		},
+		"it is in doubt": func(t *testing.T) *cluster {
+			c := startWithDoubtfulMember(t, 3)
+			c.lead("a")
+			return c
+		},
+		"its snapshot is damaged": func(t *testing.T) *cluster {
+			options := repairing(t, func(config *raft.Config) { config.ScrubInterval, config.TrailingEntries = time.Hour, 1 })
+			options.ended = mayLoseDisks
+			c := startFilled(t, 3, options)
+			c.takeSnapshot("a")
+			c.kill("c")
+			c.rot("a", snapshotFiles, "command 7")
+			return c
+		},
+	} {
+		for _, letters := range []string{"abde", "ade", "def"} {
+			t.Run(name+"/"+letters, func(t *testing.T) {
+				bubble(t, func(t *testing.T) {
+					c := start(t)
+					changes := c.votersBecome(letters)
+					changes[0].Force = true
+					_, err := c.node("a").ChangeMembers(within(t), 0, changes...)
+					require.ErrorIs(t, err, raft.ErrOutcomeUnknown)
+					c.awaitVoters(letters)
+				})
+			})
+		}
+	}
+}
+
+func TestLeaderInDoubtRefusesAChangeThatNeedsItsSnapshot(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startWithDoubtfulMember(t, 3)
+		c.lead("a")
+		changes := c.votersBecome("ade")
+		_, err := c.node("a").ChangeMembers(within(t), 0, changes...)
+		require.ErrorIs(t, err, raft.ErrInvalidChange)
+		require.ErrorContains(t, err, "d needs a snapshot")
+
+		require.NoError(t, c.node("a").TransferLeadership(within(t), "b"))
+		_, err = c.node("b").ChangeMembers(within(t), 0, changes...)
+		require.NoError(t, err)
+		c.awaitVoters("ade")
+	})
+}
+
+func TestTransferWhileNewVotersGetTheirSnapshot(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startWithSlowSnapshots(t)
+		c.takeSnapshot("a")
+		go c.node("a").ChangeMembers(t.Context(), 0, c.votersBecome("abde")...)
+		time.Sleep(time.Second)
+		require.ErrorIs(t, c.node("a").TransferLeadership(within(t), "c"), raft.ErrTransferFailed)
+		require.NoError(t, c.node("a").TransferLeadership(within(t), ""))
+		require.True(t, c.isLeader("b"), "it stays, and has the log")
+		c.awaitVoters("abde")
+	})
+}
+
+// Only a can be elected. The sound b then has its log, and the first commit needs c, which needs a snapshot.
+func TestLeaderThatWithholdsItsStateResignsWithoutACommit(t *testing.T) {
+	t.Parallel()
+	for name, start := range map[string]func(t *testing.T) *cluster{
+		"it differs":     func(t *testing.T) *cluster { c := startCompared(t, 5, nil); c.spoil("a"); return c },
+		"it is in doubt": func(t *testing.T) *cluster { return startWithDoubtfulMember(t, 5) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := start(t)
+				c.lead("e")
+				c.stop("c")
+				c.proposeMany("e", 100, 50)
+				c.takeSnapshot("a")
+				c.network.Cut("e", "b")
+				c.propose("e", "b lacks only this")
+				c.kill("e")
+				c.kill("d")
+				c.network.Heal()
+				c.start("c")
+				c.eventually(time.Minute, "c has caught up", func() bool { return slices.Contains(c.applied("c"), "b lacks only this") })
+				c.propose(c.leader(), "afterwards")
+				require.NotContains(t, c.applied("c"), flaw)
+			})
+		})
+	}
+}
