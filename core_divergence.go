@@ -185,7 +185,7 @@ func (c *core) resignDiverged(now time.Duration) {
 	}
 	var best *progress
 	for _, p := range c.peers {
-		if !c.configuration.isVoter(p.id) || p.otherDisk || p.answered == 0 || c.lacksCompacted(p) {
+		if !c.maySucceed(p.id) || p.otherDisk || p.answered == 0 || c.lacksCompacted(p) {
 			continue
 		}
 		rating := c.handicapOf(now, p)

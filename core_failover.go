@@ -103,7 +103,7 @@ func (c *core) advanceFailover(now time.Duration) {
 		return
 	}
 	f.turn = 0
-	if c.role != Follower || f.term != c.currentTerm || f.tried == f.term || !c.isFitToLead(now) {
+	if c.role != Follower || f.term != c.currentTerm || f.tried == f.term || !c.isVoterOf(c.configuration) || !c.isFitToLead(now) {
 		return
 	}
 	f.tried = f.term
@@ -127,5 +127,5 @@ func (f *failover) before(deadline time.Duration) time.Duration {
 
 // isFitToLead reports whether this node may campaign before its election wait is over.
 func (c *core) isFitToLead(now time.Duration) bool {
-	return c.isVoterOf(c.configuration) && !c.isInstalling() && !c.diskHangs(now, c.settings.electionTimeout)
+	return c.mayLead() && !c.isInstalling() && !c.diskHangs(now, c.settings.electionTimeout)
 }

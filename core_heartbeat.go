@@ -150,10 +150,10 @@ func (c *core) handleHeartbeatResponse(now time.Duration, e answered) {
 }
 
 // stepsDownFor makes this node a follower if a response has a later term, and reports whether it
-// did. The term of a removed member changes nothing: that member only needs to learn of its
-// removal.
+// did. The term of a removed member changes nothing, unless that may still have to lead: it only
+// needs to learn of its removal.
 func (c *core) stepsDownFor(now time.Duration, from NodeID, term Term) bool {
-	if _, member := c.configuration.member(from); term <= c.currentTerm || !member {
+	if _, member := c.configuration.member(from); term <= c.currentTerm || !member && !c.maySucceed(from) {
 		return false
 	}
 	c.note("become follower", from, "it answers from term %d", term)

@@ -457,8 +457,13 @@ func (c *core) followMembers(now time.Duration) {
 }
 
 // forgetRemoved forgets removed members once they know of their removal, or after ten election
-// timeouts.
+// timeouts. For a voter those count from the commit.
 func (c *core) forgetRemoved(now time.Duration) {
+	for _, p := range c.peers {
+		if p.removed && c.maySucceed(p.id) {
+			p.removedAt = now
+		}
+	}
 	c.peers = slices.DeleteFunc(c.peers, func(p *progress) bool {
 		return p.removed && (p.knowsRemoval || p.disk == awaitedDisk || now >= p.removedAt+10*c.settings.electionTimeout)
 	})

@@ -68,13 +68,18 @@ func (c *core) handicapOf(now time.Duration, p *progress) handicap {
 	return max(seen, c.knownHandicap(p))
 }
 
+// maySucceed is [core.mayLead] for another member. A change may depend on a voter that leaves, because
+// that can send what this leader withholds or cannot read.
+func (c *core) maySucceed(id NodeID) bool {
+	return c.configuration.isVoter(id) || c.configurationAt(c.commitIndex).isVoter(id)
+}
+
 // bestSuccessor returns the best voter in contact that has acknowledged entries or voted for this leader,
-// or "" if there is none. A joint phase may depend on a voter that leaves: it can send a snapshot that this
-// leader cannot.
+// or "" if there is none.
 func (c *core) bestSuccessor(now time.Duration) NodeID {
 	var best *progress
 	for _, p := range c.peers {
-		if !c.configuration.isVoter(p.id) {
+		if !c.maySucceed(p.id) {
 			continue
 		}
 		if p.otherDisk || now >= p.contact+c.settings.electionTimeout || p.match == 0 && !p.granted {
@@ -101,7 +106,7 @@ func (c *core) compareSuccessors(now time.Duration, p, q *progress) int {
 	)
 }
 
-// keepsVote reports whether a member is a voter, also once a joint phase has ended.
+// keepsVote reports whether a member is a voter, also once the change under way has ended.
 func (c *core) keepsVote(id NodeID) bool { return slices.Contains(c.configuration.incoming, id) }
 
 // mayResign reports whether this leader may begin a handover of its own accord. It commits an entry first,

@@ -21,16 +21,18 @@ type handoverWanted struct {
 	isNamed bool // a caller has named it; otherwise it is the best successor
 }
 
-// checkSuccessor returns an error if leadership cannot be handed over to a member. No caller can name one
-// that loses its vote in the joint phase.
+// checkSuccessor returns an error if leadership cannot be handed over to a member. The best successor may be
+// losing its vote, and a named one may not.
 func (c *core) checkSuccessor(to NodeID, isNamed bool) error {
 	m, known := c.configuration.member(to)
 	switch {
 	case c.handover != nil:
 		return fmt.Errorf("%w: leadership is being handed over to %s", ErrTransferFailed, c.handover.to)
+	case !isNamed:
+		return nil
 	case !known:
 		return fmt.Errorf("%w: %q", ErrUnknownMember, to)
-	case m.Role != Voter && isNamed:
+	case m.Role != Voter:
 		return fmt.Errorf("%w: %s is a %s", ErrTransferFailed, to, m.Role)
 	case to != c.settings.id && c.peer(to).otherDisk:
 		return fmt.Errorf("%w: %s came back with another disk, and does not count", ErrTransferFailed, to)
@@ -53,7 +55,7 @@ func (c *core) advanceHandover(now time.Duration) {
 	}
 	p := c.peer(h.to)
 	switch {
-	case p == nil || !c.configuration.isVoter(h.to):
+	case p == nil || !h.sent && !c.maySucceed(h.to):
 		c.endHandover(fmt.Sprintf("%s is not a voter any more", h.to))
 	case now >= h.deadline:
 		c.endHandover(fmt.Sprintf("%s did not take over within %v: it has the log up to %d of %d", h.to, c.settings.electionTimeout, p.match, c.log.last()))

@@ -261,6 +261,18 @@ func TestM2AnswerOfARemovedMemberDeposesNobody(t *testing.T) {
 	require.Equal(t, late, r.core("a").currentTerm, "a member's does")
 }
 
+// M2: a voter in a later term takes no entries from this leader, and so could not succeed it.
+func TestM2VoterDeposesUntilItsRemovalIsCommitted(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	r.hold("a", "c")
+	r.change("a", 0, removes("b"))
+	r.settle()
+	term := r.core("a").currentTerm
+	r.do("a", heartbeatAnswered("b", term, &HeartbeatResponse{Term: term + 1, Incarnation: r.node("b").incarnation}, nil))
+	require.Equal(t, term+1, r.core("a").currentTerm)
+}
+
 // M2: who has left and has not the whole log yet, of a leader since, does not know yet
 // what it is told, and is told so again.
 func TestM2RemovedMemberReadsUpToTheLeader(t *testing.T) {

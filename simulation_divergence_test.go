@@ -127,7 +127,7 @@ func (s *simulation) watchDeadEnds() {
 	}
 	c := leader.driver.core
 	canGive := func(n *simNode) bool {
-		return n.driver != nil && c.configuration.isVoter(n.id) && !n.driver.core.withholdsState() && !c.peer(n.id).otherDisk &&
+		return n.driver != nil && c.peer(n.id) != nil && c.maySucceed(n.id) && !n.driver.core.withholdsState() && !c.peer(n.id).otherDisk &&
 			!c.lacksCompacted(c.peer(n.id))
 	}
 	if slices.ContainsFunc(s.whole(), canGive) {

@@ -116,6 +116,61 @@ func TestJointPhaseOutlastsALeaderThatSendsNoSnapshot(t *testing.T) {
 	}
 }
 
+// b begins its own departure while c gets a snapshot, and restarts. a is elected by c.
+func TestDepartureOutlastsALeaderThatSendsNoSnapshot(t *testing.T) {
+	t.Parallel()
+	for _, trouble := range []string{"differs", "in doubt", "damaged"} {
+		for how, change := range map[string]raft.MemberChange{
+			"removed": {Kind: raft.ChangeRemove, Member: raft.Member{ID: "b"}},
+			"demoted": updateTo("b", raft.Learner),
+		} {
+			t.Run(trouble+"/"+how, func(t *testing.T) {
+				bubble(t, func(t *testing.T) {
+					version, away := "1", time.Minute
+					options := repairing(t, func(config *raft.Config) {
+						comparing(config)
+						config.ApplicationVersion, config.ScrubInterval, config.SnapshotRate = version, time.Hour, 64<<10
+					})
+					options.machine, options.ended = newSumming, mayDiverge
+					c := startFilled(t, 3, options)
+					if trouble != "damaged" {
+						c.spoil("a")
+					}
+					c.lead("b")
+					c.stop("c")
+					if trouble == "in doubt" {
+						version = "2"
+						c.restart("a")
+					}
+					c.propose("b", strings.Repeat("x", 900<<10))
+					c.propose("b", strings.Repeat("y", 900<<10))
+					c.proposeMany("b", 100, 5)
+					time.Sleep(time.Minute)
+					c.takeSnapshot("a")
+					c.takeSnapshot("b")
+					if trouble == "damaged" {
+						c.rot("a", snapshotFiles, "command 7")
+						away = time.Second
+					}
+					c.start("c")
+					time.Sleep(time.Second)
+					_, err := c.node("b").ChangeMembers(within(t), 0, change)
+					require.ErrorIs(t, err, raft.ErrOutcomeUnknown)
+					c.stop("b")
+					time.Sleep(away)
+					c.start("b")
+
+					c.eventually(5*time.Minute, "c has caught up", func() bool { return slices.Contains(c.applied("c"), "command 104") })
+					time.Sleep(soon)
+					c.propose(c.leaderOf("a", "c"), "afterwards")
+					require.Equal(t, "ac", voters(c.status("c")))
+					require.NotContains(t, c.applied("c"), flaw)
+				})
+			})
+		}
+	}
+}
+
 func TestLeaderInDoubtRefusesAChangeThatNeedsItsSnapshot(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
