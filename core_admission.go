@@ -262,13 +262,13 @@ func (d *driver) admitResponse(now time.Duration, event any) {
 	e := event.(answered)
 	c, from := d.core, e.from
 	p := c.peer(from)
+	term, incarnation, address := e.response.(peerResponse).origin()
 	if _, member := c.configuration.member(from); !member {
-		if p != nil { // a removed member that must still learn of its removal
+		if p != nil && term <= maxTerm { // a removed member that must still learn of its removal
 			d.step(now, event)
 		}
 		return
 	}
-	term, incarnation, address := e.response.(peerResponse).origin()
 	err := c.checkAnswer(from, incarnation)
 	if term > maxTerm { // the core would adopt it
 		err = fmt.Errorf("%w: answer of term %d", ErrInvalidMessage, term)

@@ -269,6 +269,8 @@ func TestM2VoterDeposesUntilItsRemovalIsCommitted(t *testing.T) {
 	r.change("a", 0, removes("b"))
 	r.settle()
 	term := r.core("a").currentTerm
+	r.do("a", heartbeatAnswered("b", term, &HeartbeatResponse{Term: maxTerm + 1, Incarnation: r.node("b").incarnation}, nil))
+	require.Equal(t, term, r.core("a").currentTerm, "no member can be in that term")
 	r.do("a", heartbeatAnswered("b", term, &HeartbeatResponse{Term: term + 1, Incarnation: r.node("b").incarnation}, nil))
 	require.Equal(t, term+1, r.core("a").currentTerm)
 }
