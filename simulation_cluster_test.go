@@ -313,12 +313,14 @@ func (s *simulation) goOn(stop func() bool) (fresh string, err error) {
 	if s.settings.alike && (s.committed() <= foundingIndex || !s.isFounded()) {
 		try(time.Duration(s.settings.nodes+1) * 11 * simElectionTimeout) // a founder waits ten for each node that is silent
 	}
-	if slices.ContainsFunc(s.nodes, (*simNode).isDamaged) {
-		try(simLastCopyTime)
-	}
-	try(10 * simElectionTimeout)
-	if !done() && s.tellAddresses() {
+	tryAfterStart := func() {
+		if slices.ContainsFunc(s.nodes, (*simNode).isDamaged) {
+			try(simLastCopyTime)
+		}
 		try(10 * simElectionTimeout)
+	}
+	if tryAfterStart(); !done() && s.tellAddresses() {
+		tryAfterStart() // a start finds the damage that a node has worked with
 	}
 	if !done() {
 		return "", fmt.Errorf("liveness: no fresh command was done soon: %s", s)

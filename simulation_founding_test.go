@@ -20,7 +20,7 @@ func (s *simulation) loseFounders(stop func() bool) {
 		leader.carryOut(&adding{member: Member{ID: spare.id, Address: spare.address, Role: Voter}}, 0, func(Result, error) {})
 		s.world.RunUntil(s.world.Now()+simElectionTimeout, stop)
 	}
-	if leader != s.leader() {
+	if leader != s.leader() || s.toldAddresses { // then Peers list the survivors too
 		return
 	}
 	members := leader.driver.core.configuration
