@@ -145,7 +145,7 @@ func (c *core) joinCluster(h Header, request any) {
 	if c.settings.fingerprint != ([16]byte{}) || h.To != c.settings.id || h.From == c.settings.id || !h.From.valid() || !c.isFor(h.Disk) {
 		return
 	}
-	if asker := c.learned.askedBy; asker != [16]byte{} && asker != h.Fingerprint && h.Disk != 0 {
+	if c.learned.wasAskedByOthersOnly(h.Fingerprint) && h.Disk != 0 {
 		return // a copy of that cluster names the same disk
 	}
 	switch request.(type) {

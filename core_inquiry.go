@@ -115,7 +115,7 @@ func (d *driver) handleQuestion(now time.Duration, r *VoteRequest, respond respo
 	}
 	if err == nil {
 		if joins && c.learned.askedBy != r.Fingerprint {
-			c.learned.askedBy = r.Fingerprint
+			c.learned.noteAsker(r.Fingerprint)
 			c.noteChange()
 		}
 		c.meet(h.From, r.members())

@@ -147,6 +147,28 @@ func (c *codec) fingerprint(f *[16]byte) {
 	}
 }
 
+// fingerprints is one string of bytes.
+func (c *codec) fingerprints(all *[][16]byte) {
+	if !c.next() {
+		return
+	}
+	if !c.reading {
+		var b []byte
+		for _, f := range *all {
+			b = append(b, f[:]...)
+		}
+		c.dst = wire.AppendBytes(c.dst, b)
+		return
+	}
+	b := c.r.Bytes()
+	for *all = nil; len(b) >= 16; b = b[16:] {
+		*all = append(*all, [16]byte(b))
+	}
+	if len(b) > 0 {
+		c.r.Fail("not a list of fingerprints")
+	}
+}
+
 func number[T ~uint8 | ~uint16 | ~uint64](c *codec, n *T) {
 	if !c.next() {
 		return

@@ -1,5 +1,7 @@
 package raft
 
+import "slices"
+
 // learned is what a node has found out by itself and must not forget in a restart. It is kept in
 // HardState.Learned. Its slices never change.
 type learned struct {
@@ -14,8 +16,9 @@ type learned struct {
 	// leads to another state, so no newcomer may get it.
 	acceptedAt Index
 
-	askedBy [16]byte // the cluster that last asked for this disk while it belonged to none
-	isAlone bool     // it has founded a cluster of one, whose log has never named another disk
+	askedBy     [16]byte   // the cluster that last asked for this disk while it belonged to none
+	askedBefore [][16]byte // other clusters that have, the latest first
+	isAlone     bool       // it has founded a cluster of one, whose log has never named another disk
 
 	// keepsSessions says that a snapshot of a durable state machine has had sessions. Without this, its log
 	// may start after all snapshots, because there was no session.
@@ -33,6 +36,26 @@ func (l *learned) fields(c *codec) {
 	c.fingerprint(&l.askedBy)
 	c.flag(&l.isAlone)
 	c.flag(&l.keepsSessions)
+	if c.reading || l.askedBefore != nil {
+		c.fingerprints(&l.askedBefore)
+	}
+}
+
+// maxAskedBefore bounds learned.askedBefore.
+const maxAskedBefore = 15
+
+// noteAsker records that a cluster has asked for this disk. One that asked earlier may be adding it by now.
+func (l *learned) noteAsker(cluster [16]byte) {
+	if l.askedBy != [16]byte{} {
+		others := slices.DeleteFunc(append([][16]byte{l.askedBy}, l.askedBefore...), func(other [16]byte) bool { return other == cluster })
+		l.askedBefore = others[:min(len(others), maxAskedBefore)]
+	}
+	l.askedBy = cluster
+}
+
+// wasAskedByOthersOnly reports whether clusters have asked for this disk, and this one has not.
+func (l *learned) wasAskedByOthersOnly(cluster [16]byte) bool {
+	return l.askedBy != [16]byte{} && l.askedBy != cluster && !slices.Contains(l.askedBefore, cluster)
 }
 
 // marshal returns nil if nothing was learned.

@@ -2,9 +2,11 @@ package raft_test
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -169,6 +171,36 @@ func TestWipedMemberJoinsNoCopy(t *testing.T) {
 		c := production.nodes["c"].Status()
 		require.NotEqual(t, staging.nodes["a"].Status().Fingerprint, c.Fingerprint, "c of production follows staging, with the voters %s", voters(c))
 		require.Equal(t, production.nodes["a"].Status().Fingerprint, c.Fingerprint, c.Reason)
+	})
+}
+
+// Another cluster asks for the disk of d between the question and the first entry of the one that adds it.
+func TestNewcomerFollowsAnyClusterThatHasAskedForIt(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startFilled(t, 3, directories(t))
+		var question atomic.Pointer[raft.VoteRequest]
+		c.network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict {
+			request, isQuestion := message.(*raft.VoteRequest)
+			if isQuestion && to == "d" {
+				kept := *request
+				question.Store(&kept)
+			}
+			return raft.Verdict{Drop: to == "d" && !isQuestion}
+		})
+		c.join("d")
+		require.NoError(t, c.node("a").AddLearner(within(t), newMember("d")))
+
+		other := *question.Load()
+		other.From = "z"
+		other.Fingerprint[0]++
+		z := c.network.Transport("z")
+		_, err := z.CallVote(within(t), "d", &other)
+		require.NoError(t, errors.Join(err, z.Close()))
+		c.restart("d")
+		c.network.Intercept(nil)
+		c.propose("a", "afterwards")
+		require.Contains(t, c.equal(), "afterwards")
 	})
 }
 
