@@ -2,6 +2,7 @@ package raft
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 )
 
@@ -63,6 +64,9 @@ func (c *core) adopt(next configuration) {
 // putInForce makes next the configuration in force.
 func (c *core) putInForce(next configuration) {
 	_, member := next.member(c.settings.id)
+	if c.configuration.founding == 0 { // it may have names that are in no entry, see fillNames
+		next = next.withNames(c.configuration.origins)
+	}
 	c.configuration = next
 	c.belonged = c.belonged || member
 	if c.removed && c.counts(next) { // it was added again
@@ -160,6 +164,9 @@ func (c *core) loadConfigurations(state HardState) error {
 		c.putInForce(next)
 	}
 	c.fillNames(state.Contacts)
+	if c.configuration.origins[c.settings.id].added > 0 { // the contacts leave this node out
+		c.fillNames([]Contact{{c.settings.id, c.settings.incarnation}})
+	}
 	c.removed = state.Removed && !c.counts(c.configuration)
 	c.forgetConfigurations(c.commitIndex)
 	if _, member := c.configuration.member(c.settings.id); c.settings.join && !member {
@@ -171,21 +178,37 @@ func (c *core) loadConfigurations(state HardState) error {
 	return nil
 }
 
-// fillNames sets the disks of members if version 0.1.0 founded the cluster, because that version
-// keeps them beside the log. The next leader writes them into the log.
-func (c *core) fillNames(contacts []Contact) {
-	if c.configuration.founding > 0 {
-		return
+// fillNames sets the disks that the configuration in force does not name, and reports whether there were
+// any. Version 0.1.0 keeps them beside the log, and its leaders list them in heartbeats. The next leader
+// of a later release writes them into the log.
+func (c *core) fillNames(contacts []Contact) bool {
+	isNew := func(contact Contact) bool {
+		from, member := c.configuration.origins[contact.ID]
+		return member && from.disk == 0
 	}
-	if c.configuration.origins[c.settings.id].added > 0 {
-		contacts = append(slices.Clip(contacts), Contact{c.settings.id, c.settings.incarnation})
+	if c.configuration.founding > 0 || !slices.ContainsFunc(contacts, isNew) {
+		return false
 	}
-	for _, configuration := range append(slices.Clip(c.earlier), c.configuration) {
-		for _, contact := range contacts {
-			from, member := configuration.origins[contact.ID]
-			if member && from.disk == 0 && from.added == c.configuration.origins[contact.ID].added {
-				configuration.origins[contact.ID] = origin{from.added, contact.Incarnation}
-			}
+	known := map[NodeID]origin{}
+	for _, contact := range contacts {
+		known[contact.ID] = origin{c.configuration.origins[contact.ID].added, contact.Incarnation}
+	}
+	c.earlier = slices.Clone(c.earlier)
+	for i, one := range c.earlier {
+		c.earlier[i] = one.withNames(known)
+	}
+	c.putInForce(c.configuration.withNames(known))
+	return true
+}
+
+// withNames returns c with the known disks of the members whose disks it does not name. A disk
+// belongs to one addition of its id.
+func (c configuration) withNames(known map[NodeID]origin) configuration {
+	c.origins = maps.Clone(c.origins)
+	for id, from := range c.origins {
+		if name := known[id]; c.founding == 0 && from.disk == 0 && name.added == from.added && name.disk != awaitedDisk {
+			c.origins[id] = name
 		}
 	}
+	return c
 }

@@ -111,11 +111,15 @@ func (c *core) handleFounderHeard(now time.Duration, e founderHeard) {
 
 // namedByVoters returns the configuration with which a leader begins. As long as the log does not
 // name the disks of all founding members, it adds the leader's own disk and those of its voters.
-// The first leader of the cluster also draws the number of the founding.
+// The first leader of the cluster also draws the number of the founding. A learner that version 0.1.0
+// has added, and whose disk this node does not know, awaits one.
 func (c *core) namedByVoters() configuration {
 	next := c.configuration
 	next.origins = maps.Clone(next.origins)
 	for id, from := range next.origins {
+		if from.disk == 0 && from.added > 0 && !next.isVoter(id) {
+			next.origins[id] = origin{from.added, awaitedDisk}
+		}
 		disk := c.ballots[id].disk
 		if id == c.settings.id {
 			disk = c.settings.incarnation

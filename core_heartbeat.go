@@ -65,6 +65,9 @@ func (c *core) handleHeartbeat(now time.Duration, r *Heartbeat, respond responde
 			return
 		}
 		if c.log.lastTerm() == c.currentTerm {
+			if r.Configuration == c.configuration.index && c.fillNames(r.Contacts) {
+				c.noteChange()
+			}
 			c.commitTo(r.Commit)
 			c.checkRemoved(r.Configuration)
 		}
