@@ -184,7 +184,7 @@ func (c *core) loadConfigurations(state HardState) error {
 func (c *core) fillNames(contacts []Contact) bool {
 	isNew := func(contact Contact) bool {
 		from, member := c.configuration.origins[contact.ID]
-		return member && from.disk == 0
+		return member && from.disk == 0 && contact.Incarnation > 0
 	}
 	if c.configuration.founding > 0 || !slices.ContainsFunc(contacts, isNew) {
 		return false

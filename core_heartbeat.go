@@ -65,15 +65,24 @@ func (c *core) handleHeartbeat(now time.Duration, r *Heartbeat, respond responde
 			return
 		}
 		if c.log.lastTerm() == c.currentTerm {
-			if r.Configuration == c.configuration.index && c.fillNames(r.Contacts) {
-				c.noteChange()
-			}
+			c.hearNames(r)
 			c.commitTo(r.Commit)
 			c.checkRemoved(r.Configuration)
 		}
 	}
 	response.Term = c.currentTerm
 	c.reply(respond, response, c.promised(0))
+}
+
+// hearNames records the disks that a leader of version 0.1.0 counts: those that it lists, and its own.
+// They belong to its configuration, in which an id may have been added again.
+func (c *core) hearNames(r *Heartbeat) {
+	if r.Configuration != c.configuration.index {
+		return
+	}
+	if listed, own := c.fillNames(r.Contacts), c.fillNames([]Contact{{r.From, r.Incarnation}}); listed || own {
+		c.noteChange()
+	}
 }
 
 // stopOlderCopy stops a node whose log ends before an entry that its disk has acknowledged to the

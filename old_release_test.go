@@ -55,6 +55,13 @@ func TestV1HeartbeatsNameTheDisksThatNoEntryNames(t *testing.T) {
 	require.ErrorIs(t, r.core("b").checkAnswer("d", 0xdd), ErrOtherDisk)
 }
 
+func TestV1HeartbeatNamesTheDiskOfItsSender(t *testing.T) {
+	r := withUnnamedMember(t, "b", Voter)
+	r.askAndSettle("d", "b", &Heartbeat{Term: 2, Configuration: 2})
+	r.restart("b")
+	require.Equal(t, uint64(0xa2), r.named("b")["d"])
+}
+
 func TestV1NameBelongsToOneAddition(t *testing.T) {
 	r := withUnnamedMember(t, "b", Voter, Contact{"d", 0xa2})
 	again := r.core("b").configuration
