@@ -1,6 +1,7 @@
 package raft
 
 import (
+	"bytes"
 	"fmt"
 	"maps"
 	"slices"
@@ -64,10 +65,7 @@ func (c *core) adopt(next configuration) {
 // putInForce makes next the configuration in force.
 func (c *core) putInForce(next configuration) {
 	_, member := next.member(c.settings.id)
-	if c.configuration.founding == 0 { // it may have names that are in no entry, see fillNames
-		next = next.withNames(c.configuration.origins)
-	}
-	c.configuration = next
+	c.configuration = next.withNames(c.oldNames())
 	c.belonged = c.belonged || member
 	if c.removed && c.counts(next) { // it was added again
 		c.removed, c.ending = false, nil
@@ -163,10 +161,11 @@ func (c *core) loadConfigurations(state HardState) error {
 		}
 		c.putInForce(next)
 	}
-	c.fillNames(state.Contacts)
-	if c.configuration.origins[c.settings.id].added > 0 { // the contacts leave this node out
-		c.fillNames([]Contact{{c.settings.id, c.settings.incarnation}})
+	contacts := state.Contacts
+	if c.oldNames()[c.settings.id].added > 0 { // they leave this node out
+		contacts = append(slices.Clip(contacts), Contact{c.settings.id, c.settings.incarnation})
 	}
+	c.fillNames(contacts)
 	c.removed = state.Removed && !c.counts(c.configuration)
 	c.forgetConfigurations(c.commitIndex)
 	if _, member := c.configuration.member(c.settings.id); c.settings.join && !member {
@@ -178,27 +177,35 @@ func (c *core) loadConfigurations(state HardState) error {
 	return nil
 }
 
-// fillNames sets the disks that the configuration in force does not name, and reports whether there were
-// any. Version 0.1.0 keeps them beside the log, and its leaders list them in heartbeats. The next leader
-// of a later release writes them into the log.
+// Version 0.1.0 leaves the disks of founders, and of members that it adds, out of the log. It keeps them
+// beside the log, and its leaders list them in heartbeats. The configurations in memory have these names,
+// until a leader of a later release writes them into the log.
+
+// oldNames returns the latest addition of each id in the configurations that are or may again be in
+// force, unless the cluster has a founding number.
+func (c *core) oldNames() map[NodeID]origin {
+	names, committed := map[NodeID]origin{}, c.configurationAt(c.commitIndex).index
+	for _, one := range append(slices.Clip(c.earlier), c.configuration) {
+		if one.index >= committed && c.configuration.founding == 0 {
+			maps.Copy(names, one.origins)
+		}
+	}
+	return names
+}
+
+// fillNames gives disks to the latest additions of their ids, where these have none. It reports whether
+// oldNames has changed.
 func (c *core) fillNames(contacts []Contact) bool {
-	isNew := func(contact Contact) bool {
-		from, member := c.configuration.origins[contact.ID]
-		return member && from.disk == 0 && contact.Incarnation > 0
-	}
-	if c.configuration.founding > 0 || !slices.ContainsFunc(contacts, isNew) {
-		return false
-	}
-	known := map[NodeID]origin{}
+	before, known := c.oldNames(), map[NodeID]origin{}
 	for _, contact := range contacts {
-		known[contact.ID] = origin{c.configuration.origins[contact.ID].added, contact.Incarnation}
+		known[contact.ID] = origin{before[contact.ID].added, contact.Incarnation}
 	}
 	c.earlier = slices.Clone(c.earlier)
 	for i, one := range c.earlier {
 		c.earlier[i] = one.withNames(known)
 	}
-	c.putInForce(c.configuration.withNames(known))
-	return true
+	c.configuration = c.configuration.withNames(known)
+	return !maps.Equal(before, c.oldNames())
 }
 
 // withNames returns c with the known disks of the members whose disks it does not name. A disk
@@ -211,4 +218,26 @@ func (c configuration) withNames(known map[NodeID]origin) configuration {
 		}
 	}
 	return c
+}
+
+// savedContacts returns HardState.Contacts. They include a member whose removal may be rolled back to an
+// entry that does not name its disk.
+func (c *core) savedContacts() []Contact {
+	all := configuration{origins: c.oldNames()}
+	if !slices.ContainsFunc(c.earlier, func(one configuration) bool { return !bytes.Equal(one.encode(), one.data) }) {
+		clear(all.origins)
+	}
+	maps.Copy(all.origins, c.configuration.origins)
+	for _, id := range sortedKeys(all.origins) {
+		all.members = append(all.members, Member{ID: id})
+	}
+	contacts := all.contacts(c.settings.id)
+	return contacts[:min(len(contacts), maxContacts)]
+}
+
+// isUnnamedMember reports whether version 0.1.0 has added this disk, so that others may lack its name. Only
+// a leader that counted the disk has sent it that entry. A later release would have asked for it first.
+func (c *core) isUnnamedMember() bool {
+	own := c.oldNames()[c.settings.id]
+	return own.added > 0 && !disksDiffer(own.disk, c.settings.incarnation) && c.learned.askedBy == [16]byte{}
 }

@@ -3,6 +3,7 @@ package raft
 import (
 	"fmt"
 	"math"
+	"slices"
 	"time"
 )
 
@@ -77,10 +78,8 @@ func (c *core) handleHeartbeat(now time.Duration, r *Heartbeat, respond responde
 // hearNames records the disks that a leader of version 0.1.0 counts: those that it lists, and its own.
 // They belong to its configuration, in which an id may have been added again.
 func (c *core) hearNames(r *Heartbeat) {
-	if r.Configuration != c.configuration.index {
-		return
-	}
-	if listed, own := c.fillNames(r.Contacts), c.fillNames([]Contact{{r.From, r.Incarnation}}); listed || own {
+	isOld := r.Disk == 0 && r.Configuration == c.configuration.index
+	if isOld && c.fillNames(append(slices.Clip(r.Contacts), Contact{r.From, r.Incarnation})) {
 		c.noteChange()
 	}
 }

@@ -385,7 +385,7 @@ func (c *core) nextWrite(now time.Duration) (SaveBatch, bool) {
 		batch.HardState = &HardState{
 			ID: c.settings.id, Term: c.currentTerm, VotedFor: c.votedFor, VotedDisk: c.votedDisk,
 			Incarnation: c.settings.incarnation, Fingerprint: c.settings.fingerprint,
-			Contacts:       c.configuration.contacts(c.settings.id),
+			Contacts:       c.savedContacts(),
 			Joined:         c.joined,
 			Removed:        c.removed,
 			Learned:        c.learned.marshal(),

@@ -332,9 +332,8 @@ func (c *core) install(now time.Duration, s SnapshotMetadata) error {
 		c.currentTerm, c.votedFor, c.votedDisk = s.Term, "", 0
 	}
 	c.log.compact(s.EntryID)
-	c.commitIndex = s.Index
-	c.earlier = nil
 	c.putInForce(configuration)
+	c.commitIndex, c.earlier = s.Index, nil
 	c.installing = c.noteChange()
 	return nil
 }

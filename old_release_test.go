@@ -1,6 +1,7 @@
 package raft
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -71,11 +72,61 @@ func TestV1NameBelongsToOneAddition(t *testing.T) {
 	require.Equal(t, origin{added: 4}, r.core("b").configuration.origins["d"])
 }
 
-// Any disk may become a learner's first. A voter may have promised something with another one.
+func TestV1RemovalThatIsRolledBackKeepsTheDisk(t *testing.T) {
+	r := withUnnamedMember(t, "b", Voter, Contact{"a", 0xa0}, Contact{"d", 0xa2})
+	r.appendRemoval("b", "d")
+	r.restart("b")
+	r.restart("b")
+	r.askAndSettle("a", "b", &AppendEntries{Term: 3, PrevLogIndex: 2, PrevLogTerm: 2, Entries: entry(3, 3)})
+	require.Equal(t, map[NodeID]uint64{"a": 0xa0, "b": 0, "d": 0xa2}, r.named("b"))
+}
+
+// Its log is the longest, so nobody else may be able to lead.
+func TestV1MemberMayLeadUntilItsRemovalIsCommitted(t *testing.T) {
+	r := withUnnamedMember(t, "d", Voter)
+	r.appendRemoval("d", "d")
+	r.restart("d")
+	require.True(t, r.core("d").mayLead())
+}
+
+// appendRemoval gives a node an uncommitted entry 3 that removes a member, and names no disks.
+func (r *rig) appendRemoval(id, removed NodeID) {
+	next := configuration{members: slices.DeleteFunc(slices.Clone(r.core(id).configuration.members), func(m Member) bool { return m.ID == removed })}
+	removal := MakeEntries(LogEntry{Term: 2, Index: 3, Kind: EntryConfiguration, Data: next.encode()})
+	r.askAndSettle("a", id, &AppendEntries{Term: 2, PrevLogIndex: 2, PrevLogTerm: 2, LeaderCommit: 2, Entries: removal})
+	require.Equal(r.t, Index(3), r.core(id).configuration.index)
+}
+
+// Any disk may become a learner's first.
 func TestV1UnnamedLearnerAwaitsADisk(t *testing.T) {
-	for role, want := range map[MemberRole]uint64{Learner: awaitedDisk, Voter: 0} {
-		r := withUnnamedMember(t, "b", role)
-		r.crown("b")
-		require.Equal(t, want, r.named("b")["d"])
+	r := withUnnamedMember(t, "b", Learner)
+	r.crown("b")
+	require.Equal(t, awaitedDisk, r.named("b")["d"])
+}
+
+func TestV1UnnamedVoterIsNamedByItsVoteOrItsAnswer(t *testing.T) {
+	for _, voter := range []NodeID{"a", "d"} {
+		r := withUnnamedMember(t, "b", Voter)
+		r.timeOut("b")
+		r.grantFrom("b", voter)
+		r.finishWrite("b")
+		r.grantFrom("b", voter)
+		require.Equal(t, Leader, r.core("b").role)
+		if voter != "d" {
+			require.Equal(t, anyFounder, r.core("b").configuration.disk("d"))
+			r.do("b", heartbeatAnswered("d", 3, &HeartbeatResponse{Term: 3, Incarnation: 0xa2}, nil))
+		}
+		require.Equal(t, origin{added: 2, disk: 0xa2}, r.core("b").configuration.origins["d"])
 	}
+}
+
+// A disk that replaces the member has forgotten its promises, also while it reads the old addition in the log.
+func TestV1EmptyNameIsForTheDiskThatWasAdded(t *testing.T) {
+	r := withUnnamedMember(t, "d", Voter)
+	require.True(t, r.core("d").isFor(anyFounder))
+	r.core("d").learned.noteAsker(r.fingerprint)
+	require.False(t, r.core("d").isFor(anyFounder))
+	r.wipe("d")
+	r.start("d")
+	require.False(t, r.core("d").isFor(anyFounder))
 }
