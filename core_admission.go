@@ -158,7 +158,7 @@ func (c *core) joinCluster(h Header, request any) {
 
 // isFor reports whether disk, as a request names it, stands for the disk of this node.
 func (c *core) isFor(disk uint64) bool {
-	return disk == c.settings.incarnation || disk == 0 || disk == anyFounder && (!c.joined || c.isUnnamedMember())
+	return disk == c.settings.incarnation || disk == 0 || disk == anyFounder && !c.joined
 }
 
 // checkHeader returns an error if a request is not for this node. A node that waits to be added has

@@ -234,10 +234,3 @@ func (c *core) savedContacts() []Contact {
 	contacts := all.contacts(c.settings.id)
 	return contacts[:min(len(contacts), maxContacts)]
 }
-
-// isUnnamedMember reports whether version 0.1.0 has added this disk, so that others may lack its name. Only
-// a leader that counted the disk has sent it that entry. A later release would have asked for it first.
-func (c *core) isUnnamedMember() bool {
-	own := c.oldNames()[c.settings.id]
-	return own.added > 0 && !disksDiffer(own.disk, c.settings.incarnation) && c.learned.askedBy == [16]byte{}
-}

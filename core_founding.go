@@ -99,7 +99,7 @@ func (c *core) handleFounderHeard(now time.Duration, e founderHeard) {
 	}
 	next := c.configuration
 	next.origins = maps.Clone(next.origins)
-	next.origins[e.id] = origin{next.origins[e.id].added, e.disk}
+	next.origins[e.id] = origin{disk: e.disk}
 	size := len(next.encode())
 	for _, entry := range c.configurationEntries() {
 		size += len(entry.Data)
@@ -124,8 +124,8 @@ func (c *core) namedByVoters() configuration {
 		if id == c.settings.id {
 			disk = c.settings.incarnation
 		}
-		if from.disk == 0 && disk > 0 && (id == c.settings.id || c.ballots[id].granted) {
-			next.origins[id] = origin{from.added, disk}
+		if from.disk == 0 && from.added == 0 && disk > 0 && (id == c.settings.id || c.ballots[id].granted) {
+			next.origins[id] = origin{disk: disk}
 			if id == c.settings.id && c.log.last() == foundingIndex {
 				next.founding = c.chance.Uint64() | 1
 			}

@@ -65,8 +65,8 @@ func (c *core) handleHeartbeat(now time.Duration, r *Heartbeat, respond responde
 			c.reply(respond, c.stopOlderCopy(r), promise{})
 			return
 		}
+		c.hearNames(r)
 		if c.log.lastTerm() == c.currentTerm {
-			c.hearNames(r)
 			c.commitTo(r.Commit)
 			c.checkRemoved(r.Configuration)
 		}

@@ -65,7 +65,7 @@ func (d *driver) lastErrorOf(p *progress) string {
 		return fmt.Sprintf("it needs entries from %d on, and the log starts at %d: it waits for a snapshot", p.next, c.log.firstKept())
 	}
 	lastError := cmp.Or(p.stuck, p.lastError)
-	if p.disk == anyFounder && !p.removed && d.core.configuration.origins[p.id].added == 0 {
+	if p.disk == anyFounder && !p.removed {
 		return strings.TrimPrefix(lastError+"; it has not been heard from since the cluster was founded", "; ")
 	}
 	return lastError

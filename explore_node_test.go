@@ -263,7 +263,7 @@ func (x *explorer) reboot(p *process) {
 		maxBatchBytes: 1, maxInflightBytes: 1 << 20, maxInflightMessages: x.window, join: true,
 	}
 	if len(x.changes) > 0 && x.wipes == 0 {
-		settings.incarnation, state.HardState.Joined = 0, false // so the empty name stands for any of them
+		settings.incarnation = 0
 	}
 	core, err := newCore(settings, state, 1, noon)
 	if err != nil {

@@ -58,7 +58,7 @@ func TestV1HeartbeatsNameTheDisksThatNoEntryNames(t *testing.T) {
 
 func TestV1HeartbeatNamesTheDiskOfItsSender(t *testing.T) {
 	r := withUnnamedMember(t, "b", Voter)
-	r.askAndSettle("d", "b", &Heartbeat{Term: 2, Configuration: 2})
+	r.askAndSettle("d", "b", &Heartbeat{Term: 3, Configuration: 2}) // before any entry of that term
 	r.restart("b")
 	require.Equal(t, uint64(0xa2), r.named("b")["d"])
 }
@@ -97,36 +97,21 @@ func (r *rig) appendRemoval(id, removed NodeID) {
 	require.Equal(r.t, Index(3), r.core(id).configuration.index)
 }
 
-// Any disk may become a learner's first.
+// Any disk may become a learner's first. A voter may have promised something with another one.
 func TestV1UnnamedLearnerAwaitsADisk(t *testing.T) {
-	r := withUnnamedMember(t, "b", Learner)
-	r.crown("b")
-	require.Equal(t, awaitedDisk, r.named("b")["d"])
-}
-
-func TestV1UnnamedVoterIsNamedByItsVoteOrItsAnswer(t *testing.T) {
-	for _, voter := range []NodeID{"a", "d"} {
-		r := withUnnamedMember(t, "b", Voter)
-		r.timeOut("b")
-		r.grantFrom("b", voter)
-		r.finishWrite("b")
-		r.grantFrom("b", voter)
-		require.Equal(t, Leader, r.core("b").role)
-		if voter != "d" {
-			require.Equal(t, anyFounder, r.core("b").configuration.disk("d"))
-			r.do("b", heartbeatAnswered("d", 3, &HeartbeatResponse{Term: 3, Incarnation: 0xa2}, nil))
-		}
-		require.Equal(t, origin{added: 2, disk: 0xa2}, r.core("b").configuration.origins["d"])
+	for role, want := range map[MemberRole]uint64{Learner: awaitedDisk, Voter: 0} {
+		r := withUnnamedMember(t, "b", role)
+		r.crown("b")
+		require.Equal(t, want, r.named("b")["d"])
 	}
 }
 
-// A disk that replaces the member has forgotten its promises, also while it reads the old addition in the log.
-func TestV1EmptyNameIsForTheDiskThatWasAdded(t *testing.T) {
-	r := withUnnamedMember(t, "d", Voter)
-	require.True(t, r.core("d").isFor(anyFounder))
-	r.core("d").learned.noteAsker(r.fingerprint)
-	require.False(t, r.core("d").isFor(anyFounder))
-	r.wipe("d")
-	r.start("d")
-	require.False(t, r.core("d").isFor(anyFounder))
+// Others may know the voter with another disk, which has acknowledged entries that this node lacks.
+func TestV1UnnamedVoterDoesNotCount(t *testing.T) {
+	r := withUnnamedMember(t, "b", Voter)
+	r.timeOut("b")
+	r.grantFrom("b", "d")
+	require.Equal(t, PreCandidate, r.core("b").role)
+	r.grantFrom("b", "a")
+	require.Equal(t, Candidate, r.core("b").role)
 }

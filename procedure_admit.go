@@ -130,7 +130,7 @@ func (p *admitting) decide(m *moment) action {
 		return p.goOn(m)
 	case isGranted && j.isReturning && s.intent.stage == stageExcused:
 		return p.ensure(m)
-	case isAt && s.disk == anyFounder && s.added == 0 && !m.hasAdmit: // no disk of that founder has ever counted, and any could by founding
+	case isAt && s.disk == anyFounder && !m.hasAdmit: // no disk of that founder has ever counted, and any could by founding
 		return p.ensure(m)
 	}
 	ask := JoinRequest{Member: j.member, NewDisk: isNewDisk}

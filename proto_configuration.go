@@ -185,7 +185,7 @@ func (c configuration) member(id NodeID) (Member, bool) {
 // disk returns Header.Disk for requests to a member.
 func (c configuration) disk(id NodeID) uint64 {
 	from, known := c.origins[id]
-	if known && from.disk == 0 {
+	if known && from == (origin{}) {
 		return anyFounder
 	}
 	return from.disk

@@ -22,7 +22,7 @@ type Header struct {
 // Values of Header.Disk that name no disk. Incarnations are odd, and so is the mark of version 0.1.0
 // for a disk that does not count.
 const (
-	anyFounder  uint64 = math.MaxUint64 - 1 // the log does not name the disk of this founder yet, or of a member that version 0.1.0 has added
+	anyFounder  uint64 = math.MaxUint64 - 1 // the log does not name this founding member yet
 	whichDisk   uint64 = math.MaxUint64 - 3 // a leader asks a node which disk it has, before it adds it
 	awaitedDisk uint64 = math.MaxUint64 - 5 // in the log: the learner was added before it ran, and no disk counts
 )
