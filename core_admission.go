@@ -37,13 +37,13 @@ func (d *driver) admitRequest(now time.Duration, event any) {
 
 // isAdmitted reports whether a request is meant for this node and its disk. It refuses any other.
 func (d *driver) isAdmitted(now time.Duration, e arrived) bool {
-	c, h, invalid := d.core, e.request.header(), e.request.valid()
+	c, h, invalid := d.core, headerOf(e.request), checkRequest(e.request)
 	if call, ok := e.request.(*ForwardRequest); ok && call.Kind == ForwardJoin && h.Fingerprint == [16]byte{} {
 		h.Fingerprint = c.settings.fingerprint // it belongs to no cluster yet
 	}
 	beat, isBeat := e.request.(*Heartbeat)
 	if isBeat && h.Disk == 0 {
-		h.Disk = beat.expected(c.settings.id)
+		h.Disk = expectedDisk(beat, c.settings.id)
 	}
 	if invalid == nil {
 		c.joinCluster(h, e.request)
@@ -123,7 +123,7 @@ func carriesLog(request peerRequest) bool {
 func membersIn(request peerRequest) []Contact {
 	switch r := request.(type) {
 	case *VoteRequest:
-		return r.members()
+		return listedMembers(r)
 	case *Heartbeat:
 		return r.Members
 	default:
@@ -131,9 +131,9 @@ func membersIn(request peerRequest) []Contact {
 	}
 }
 
-// expected returns the disk that a heartbeat names for a member in Contacts, or 0 if it names none.
+// expectedDisk returns the disk that a heartbeat names for a member in Contacts, or 0 if it names none.
 // Leaders of version 0.1.0 name disks nowhere else.
-func (r *Heartbeat) expected(id NodeID) uint64 {
+func expectedDisk(r *Heartbeat, id NodeID) uint64 {
 	disk, _ := diskIn(r.Contacts, id)
 	return disk
 }
@@ -142,7 +142,7 @@ func (r *Heartbeat) expected(id NodeID) uint64 {
 // first leader or candidate that addresses this node's disk. The leader that adds the node may fail
 // before it sends anything, and the node's vote may be needed.
 func (c *core) joinCluster(h Header, request any) {
-	if c.settings.fingerprint != ([16]byte{}) || h.To != c.settings.id || h.From == c.settings.id || !h.From.valid() || !c.isFor(h.Disk) {
+	if c.settings.fingerprint != ([16]byte{}) || h.To != c.settings.id || h.From == c.settings.id || !isValidID(h.From) || !c.isFor(h.Disk) {
 		return
 	}
 	if c.learned.wasAskedByOthersOnly(h.Fingerprint) && h.Disk != 0 {
@@ -172,7 +172,7 @@ func (c *core) checkHeader(h Header) error {
 		return fmt.Errorf("%w: %s has no data, and belongs to no cluster yet", ErrWrongCluster, c.settings.id)
 	case h.Fingerprint != c.settings.fingerprint && !waits || h.Group != 0:
 		return fmt.Errorf("%w: %s has fingerprint %x, %s has %x: they were founded with other names, Peers or addresses, or one of them was recovered", ErrWrongCluster, h.From, h.Fingerprint, c.settings.id, c.settings.fingerprint)
-	case h.To != c.settings.id || h.From == c.settings.id || !h.From.valid():
+	case h.To != c.settings.id || h.From == c.settings.id || !isValidID(h.From):
 		return fmt.Errorf("%w: from %q to %q arrived at %q: look at the addresses in Peers", ErrWrongNode, h.From, h.To, c.settings.id)
 	case !isSameFounding(h.Founding, founding) && !(otherDisk && c.standsAlone()):
 		return fmt.Errorf("%w: %s belongs to founding %016x, %s to founding %016x: two clusters have the same name, Peers and addresses, and one calls at an address of the other", ErrWrongCluster, h.From, h.Founding, c.settings.id, founding)
@@ -219,7 +219,7 @@ func (c *core) standsAlone() bool {
 func (c *core) isReplaced(r *Heartbeat) bool {
 	wasNamed := c.configuration.origins[c.settings.id].disk == c.settings.incarnation
 	isLater := r.Configuration > c.configuration.index && r.Term >= c.currentTerm
-	isOtherNamed := r.expected(c.settings.id) > 0
+	isOtherNamed := expectedDisk(r, c.settings.id) > 0
 	return wasNamed && isLater && isOtherNamed && r.Founding == c.configuration.founding && r.Founding > 0
 }
 
@@ -262,7 +262,7 @@ func (d *driver) admitResponse(now time.Duration, event any) {
 	e := event.(answered)
 	c, from := d.core, e.from
 	p := c.peer(from)
-	term, incarnation, address := e.response.(peerResponse).origin()
+	term, incarnation, address := responderOf(e.response.(peerResponse))
 	if _, member := c.configuration.member(from); !member {
 		if p != nil && term <= maxTerm { // a removed member that must still learn of its removal
 			d.step(now, event)
@@ -342,7 +342,7 @@ func (d *driver) reject(now time.Duration, from NodeID, err error) {
 // leader, and for any caller of a node that waits to be added.
 func (d *driver) concerns(id NodeID) bool {
 	_, member := d.core.configuration.member(id)
-	waits := d.core.configuration.index == 0 && id.valid()
+	waits := d.core.configuration.index == 0 && isValidID(id)
 	return id != d.core.settings.id && (member || waits || id != "" && id == d.core.leader)
 }
 

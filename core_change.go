@@ -88,7 +88,7 @@ func (d *driver) checkedChange(now time.Duration, e changeWanted) (configuration
 	c := d.core
 	next, err := c.plannedChange(e.expected, e.changes, e.intents, d.deadMembers(now)...)
 	if err == nil && e.expected == 0 && e.intents == nil {
-		err = c.configuration.checkPlain(e.changes)
+		err = checkAmbiguousUpdates(c.configuration, e.changes)
 	}
 	if err == nil && c.contradictsState() && len(e.newcomers()) > 0 {
 		err = errTooEarly

@@ -14,8 +14,8 @@ import (
 // Members compare their states. From time to time the leader appends a mark. Each member applies the
 // log up to exactly there, computes a checksum, and exchanges it with all others. Each judges for itself.
 
-// finding says in words what is wrong, if anything.
-func (r Comparison) finding() string {
+// describeComparison says in words what is wrong, if anything.
+func describeComparison(r Comparison) string {
 	switch {
 	case r.Split:
 		return fmt.Sprintf("the states of %v differ at entry %d, and no majority agrees: the state machine may not be deterministic", r.Compared, r.Index)
@@ -64,51 +64,11 @@ type comparison struct {
 // never changes.
 type findings map[NodeID]Index
 
-// stateSum is the checksum of a member's state at a mark.
-type stateSum struct {
-	index   Index
-	sum     uint64
-	version string
-
-	// The member's own record when it computed the checksum, see [divergence]. Others may have forgotten it.
-	differedAt Index
-	isDoubted  bool
-
-	receiverDiffersAt Index // like Heartbeat.DiffersAt, for a follower whose leader has missed the finding
-}
-
 // checksummed: the state machine has returned its checksum at an entry, or an error.
 type checksummed struct {
 	index Index
 	sum   uint64
 	err   error
-}
-
-func (s *stateSum) fields(c *codec) {
-	number(c, &s.index)
-	number(c, &s.sum)
-	c.text(&s.version, maxNameBytes)
-	c.later()
-	number(c, &s.differedAt)
-	c.flag(&s.isDoubted)
-	number(c, &s.receiverDiffersAt)
-}
-
-func (s stateSum) marshal() []byte {
-	c := appending(nil, "checksum of a state")
-	s.fields(&c)
-	data, err := c.appended()
-	if err != nil {
-		panic(err) // the version was checked with the Config
-	}
-	return data
-}
-
-// unmarshal reads what marshal wrote, and ignores further fields.
-func (s *stateSum) unmarshal(data []byte) error {
-	c := reading(data, "checksum of a state")
-	s.fields(&c)
-	return c.done()
 }
 
 // isComparisonDue reports whether this node leads and is to begin a comparison.
@@ -299,7 +259,7 @@ func (d *driver) judge(now time.Duration) {
 	if o.Index == 0 || !slices.ContainsFunc(o.outvoted, isNew) && !o.isComplete && p.waitUntil > 0 {
 		return
 	}
-	if finding := o.finding(); finding != "" && finding != p.result.finding() {
+	if finding := describeComparison(o.Comparison); finding != "" && finding != describeComparison(p.result) {
 		for _, id := range o.Differing {
 			c.warn("state differs", id, "%s", finding)
 		}
@@ -388,8 +348,8 @@ func majoritySum(votes, sound map[uint64]int, majority int) (sum uint64, ok bool
 	return 0, false
 }
 
-// status returns a copy, or nil if there has been no comparison.
-func (r Comparison) status() *Comparison {
+// comparisonStatus returns a copy, or nil if there has been no comparison.
+func comparisonStatus(r Comparison) *Comparison {
 	if r.Index == 0 {
 		return nil
 	}

@@ -76,13 +76,13 @@ func (c *core) putInForce(next configuration) {
 // adoptFrom puts the configurations into force that are among appended entries, and notes marks.
 func (c *core) adoptFrom(entries Entries) error {
 	for entry := range entries.All() {
-		if err := entry.checkKind(); err != nil {
+		if err := checkKind(entry); err != nil {
 			return c.fail(err)
 		}
 		if entry.Kind == EntryNoop && string(entry.Data) == comparisonMark {
 			c.marked = entry.Index
 		}
-		if !entry.Kind.isConfiguration() {
+		if !isConfiguration(entry.Kind) {
 			continue
 		}
 		next, err := decodeConfiguration(entry.Index, slices.Clone(entry.Data))

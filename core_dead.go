@@ -27,8 +27,8 @@ func (d *driver) deadMembers(now time.Duration) (dead []NodeID) {
 	return dead
 }
 
-// displaced returns the members whose address a later one has got. The next leader does not know yet that they are dead.
-func (c configuration) displaced() (ids []NodeID) {
+// displacedMembers returns the members whose address a later one has got. The next leader does not know yet that they are dead.
+func displacedMembers(c configuration) (ids []NodeID) {
 	for _, m := range c.members {
 		if slices.ContainsFunc(c.members, func(other Member) bool {
 			return other.ID != m.ID && other.Address == m.Address && c.origins[other.ID].added >= c.origins[m.ID].added

@@ -170,7 +170,7 @@ func (c *core) checkSupplied(now time.Duration, next configuration) error {
 		p := c.peer(id)
 		return id == c.settings.id || p != nil && !p.removed && !c.lacksCompacted(p)
 	})
-	if len(lacking) == 0 || next.survives(append(c.silent(now, c.settings.electionTimeout, next), lacking...), 0) {
+	if len(lacking) == 0 || hasMajorityWithout(next, append(c.silent(now, c.settings.electionTimeout, next), lacking...), 0) {
 		return nil
 	}
 	return fmt.Errorf("%w: no working majority would be left, because %s needs a snapshot, and the state of the leader %s differs or is in doubt; transfer leadership first",

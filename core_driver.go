@@ -570,8 +570,8 @@ func (d *driver) scheduleApply() {
 	if from := c.log.cachedFrom(); task.first < from {
 		task.last = min(until, from-1)
 	} else {
-		task.entries = c.log.from(task.first, d.settings.maxApplyBytes).upTo(until)
-		task.last = task.entries.last()
+		task.entries = entriesUpTo(c.log.from(task.first, d.settings.maxApplyBytes), until)
+		task.last = lastIndex(task.entries)
 	}
 	task.waiting = claimWaiting(&d.waiting, task.last)
 	d.applying, d.work.apply, d.handedOut = true, task, task.last

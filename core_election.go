@@ -196,7 +196,7 @@ func (c *core) earlyRefusal(now time.Duration, r *VoteRequest) VoteRefusal {
 
 func (c *core) refuseVote(r *VoteRequest, respond responder, refusal VoteRefusal) {
 	if !r.PreVote {
-		c.note("refuse vote", r.From, "%s", aboutThisNode.Replace(refusal.reason(c.leader)))
+		c.note("refuse vote", r.From, "%s", aboutThisNode.Replace(refusalReason(refusal, c.leader)))
 	}
 	c.answerVote(respond, &VoteResponse{PreVote: r.PreVote, Refusal: refusal, Leader: c.leader, LeaderAddress: c.leaderAddress})
 }
@@ -233,7 +233,7 @@ func (c *core) handleVoteResponse(now time.Duration, asked *VoteRequest, e answe
 	if response.VoteGranted && !asked.PreVote && (response.PreVote || response.Term != c.currentTerm) {
 		return // the vote was granted in another election
 	}
-	c.ballots[e.from] = ballot{granted: response.VoteGranted, disk: response.Incarnation, reason: response.Refusal.reason(response.Leader)}
+	c.ballots[e.from] = ballot{granted: response.VoteGranted, disk: response.Incarnation, reason: refusalReason(response.Refusal, response.Leader)}
 	c.countVotes(now)
 }
 
@@ -251,7 +251,7 @@ func (c *core) isOfThisElection(asked *VoteRequest) bool {
 // without looking at it.
 func lostBallot(err error) ballot {
 	if refusal, ok := refusalIn(err); ok {
-		return ballot{reason: refusal.words(), isOther: errors.Is(refusal, ErrOtherDisk)}
+		return ballot{reason: remoteText(refusal), isOther: errors.Is(refusal, ErrOtherDisk)}
 	}
 	return ballot{lost: true, reason: wordsOf(err)}
 }
@@ -280,7 +280,7 @@ func (c *core) checkDeadlock() {
 			lost = append(lost, id)
 		}
 	}
-	if c.deadlock != "" || c.configuration.survives(lost, 0) {
+	if c.deadlock != "" || hasMajorityWithout(c.configuration, lost, 0) {
 		return
 	}
 	c.deadlock = fmt.Sprintf("no majority is left, because these voters came back with other disks: %v. Give them their disks back, or recover the cluster with RecoverCluster. If they work without %s, it was removed", lost, c.settings.id)
@@ -318,8 +318,8 @@ func (c *core) hasVoteOf(id NodeID) bool {
 // aboutThisNode turns a reason that was written about a peer into one about this node.
 var aboutThisNode = strings.NewReplacer("its ", "this node's ", "it ", "this node ")
 
-// reason describes a refusal in words. "It" is the peer that refused.
-func (r VoteRefusal) reason(leader NodeID) string {
+// refusalReason describes a refusal in words. "It" is the peer that refused.
+func refusalReason(r VoteRefusal, leader NodeID) string {
 	switch r {
 	case RefusalNone:
 		return "no reason given"

@@ -68,7 +68,7 @@ func (c *core) found(now time.Duration, e foundingWanted) {
 
 // noteBeginning records that this node is about to found a cluster of one, if it is.
 func (c *core) noteBeginning() {
-	if c.soleVoter() && c.log.last() == foundingIndex && c.currentTerm.history() == 0 {
+	if c.soleVoter() && c.log.last() == foundingIndex && historyOf(c.currentTerm) == 0 {
 		c.beganAlone, c.learned.isAlone = true, true // it is written with the first vote
 	}
 }

@@ -118,8 +118,8 @@ func (d *driver) handleQuestion(now time.Duration, r *VoteRequest, respond respo
 			c.learned.noteAsker(r.Fingerprint)
 			c.noteChange()
 		}
-		c.meet(h.From, r.members())
-		c.abandonFounding(r.Header, r.members())
+		c.meet(h.From, listedMembers(r))
+		c.abandonFounding(r.Header, listedMembers(r))
 	}
 	if err == nil && c.standsAlone() { // it may give its disk up at any time
 		err = fmt.Errorf("%w: %s was started to found a cluster: start it with Join and an empty storage", ErrOtherDisk, c.settings.id)

@@ -101,12 +101,12 @@ func (l *raftLog) agreement(index Index, term Term) (Index, Term) {
 	return index, have
 }
 
-// from is [Entries.from] for the entries in memory.
+// from is [entriesFrom] for the entries in memory.
 func (l *raftLog) from(index Index, maxBytes int) Entries {
 	if index < l.cachedFrom() {
 		panic(fmt.Sprintf("raft: entries from %d on are not in memory, only those from %d on", index, l.cachedFrom()))
 	}
-	return Entries{l.runs}.from(index, maxBytes)
+	return entriesFrom(Entries{l.runs}, index, maxBytes)
 }
 
 // appendRun appends entries of one term.
@@ -115,7 +115,7 @@ func (l *raftLog) appendRun(r run) {
 		l.terms = append(l.terms, TermStart{r.first, r.term})
 	}
 	l.runs = append(l.runs, r)
-	l.cachedBytes += r.weight()
+	l.cachedBytes += runWeight(r)
 	l.grown += uint64(len(r.body))
 	l.end = r.last()
 }
@@ -144,7 +144,7 @@ func (l *raftLog) truncate(index Index) {
 		n++
 	}
 	l.terms = slices.Clip(l.terms[:n])
-	l.keep(Entries{l.runs}.upTo(l.end).runs)
+	l.keep(entriesUpTo(Entries{l.runs}, l.end).runs)
 	l.durable = min(l.durable, l.end)
 	l.handed = min(l.handed, l.end)
 	l.writing = min(l.writing, l.end)
@@ -168,7 +168,7 @@ func (l *raftLog) compact(to EntryID) {
 	}
 	l.handed = max(l.handed, to.Index)
 	if l.cachedFrom() <= to.Index {
-		l.keep(Entries{l.runs}.from(to.Index+1, math.MaxInt).runs)
+		l.keep(entriesFrom(Entries{l.runs}, to.Index+1, math.MaxInt).runs)
 	}
 }
 
@@ -177,7 +177,7 @@ func (l *raftLog) keep(runs []run) {
 	l.runs = append([]run(nil), runs...)
 	l.cachedBytes, l.evicted = 0, 0
 	for _, r := range l.runs {
-		l.cachedBytes += r.weight()
+		l.cachedBytes += runWeight(r)
 	}
 }
 
@@ -199,10 +199,10 @@ func (l *raftLog) hand() (compacted EntryID, e Entries) {
 	if l.durable >= compacted.Index {
 		e = l.from(l.handed+1, maxWriteBytes)
 	}
-	if len(e.runs) > maxWriteRuns {
-		e.runs = e.runs[:maxWriteRuns:maxWriteRuns]
+	if runs := runsOf(e); len(runs) > maxWriteRuns {
+		e = entriesOfRuns(runs[:maxWriteRuns:maxWriteRuns])
 	}
-	l.handed = max(l.handed, e.last())
+	l.handed = max(l.handed, lastIndex(e))
 	l.writing = l.handed
 	return compacted, e
 }
@@ -216,8 +216,8 @@ const runBytes = 64
 // unappliedCaches is how many times the bound on memory applies to entries that are not applied yet.
 const unappliedCaches = 4
 
-// weight is what the run counts towards the bound on memory.
-func (r run) weight() int { return len(r.body) + runBytes }
+// runWeight is what the run counts towards the bound on memory.
+func runWeight(r run) int { return len(r.body) + runBytes }
 
 // evict removes the oldest entries from memory until the others weigh at most maxBytes. Unapplied entries may
 // weigh a few times as much, because they are needed again soon. Entries that are not durable stay, because
@@ -228,8 +228,8 @@ func (l *raftLog) evict(maxBytes int, applied Index) {
 		if l.cachedBytes <= maxBytes || l.runs[n].last() > applied && l.cachedBytes/unappliedCaches <= maxBytes {
 			break
 		}
-		l.cachedBytes -= l.runs[n].weight()
-		l.evicted += l.runs[n].weight()
+		l.cachedBytes -= runWeight(l.runs[n])
+		l.evicted += runWeight(l.runs[n])
 	}
 	l.runs = l.runs[n:]
 	if n > 0 && l.evicted >= runBytes*len(l.runs) {
@@ -259,7 +259,7 @@ func (l *raftLog) checkInvariants(must func(ok bool, format string, args ...any)
 		if r.first != next || r.count == 0 || r.term != terms[0].Term || len(terms) > 1 && r.last() >= terms[1].First {
 			must(false, "run of %d entries of term %d at %d follows entry %d", r.count, r.term, r.first, next-1)
 		}
-		next, bytes = r.last()+1, bytes+r.weight()
+		next, bytes = r.last()+1, bytes+runWeight(r)
 	}
 	if n := len(l.runs); n > 0 && l.runs[n-1].known { // each was the last once
 		must(l.runs[n-1].sum == crc32c.Checksum(l.runs[n-1].body), "the checksum of the run at %d is wrong", l.runs[n-1].first)

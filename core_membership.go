@@ -14,10 +14,10 @@ import (
 
 // Membership changes (thesis §4.1 to §4.3), the core's part.
 
-// changed returns the configuration that changes lead to. It is a joint one if more than one voter
+// applyChanges returns the configuration that changes lead to. It is a joint one if more than one voter
 // changes, because otherwise two majorities might have no voter in common (§4.3). stated has intents
 // in place of those that follow from the changes. The addresses of the dead members are free for others.
-func (c configuration) changed(changes []MemberChange, stated map[NodeID]intent, dead ...NodeID) (configuration, error) {
+func applyChanges(c configuration, changes []MemberChange, stated map[NodeID]intent, dead ...NodeID) (configuration, error) {
 	if len(changes) == 0 {
 		return configuration{}, fmt.Errorf("%w: no changes are given", ErrInvalidChange)
 	}
@@ -34,38 +34,38 @@ func (c configuration) changed(changes []MemberChange, stated map[NodeID]intent,
 		if change.Kind == changeIntent || change.Kind == ChangeRemove && c.vacancy(change.Member.ID).ID != "" {
 			continue // the members stay as they are
 		}
-		if err := change.apply(after); err != nil {
+		if err := applyChange(change, after); err != nil {
 			return configuration{}, err
 		}
 	}
-	next := c.between(after)
-	next.vacancies = c.vacanciesAfter(changes)
+	next := nextConfiguration(c, after)
+	next.vacancies = vacanciesAfter(c, changes)
 	next.intents = map[NodeID]intent{}
 	maps.Copy(next.intents, c.intents)
 	for _, change := range changes {
 		id := change.Member.ID
 		switch meant, isStated := stated[id]; {
 		case change.Kind == ChangeAdd:
-			if next.intents[id] = c.seat(id).afterAddition(change.Member.Role, meant); next.intents[id] == (intent{}) {
+			if next.intents[id] = intentAfterAddition(c.seat(id), change.Member.Role, meant); next.intents[id] == (intent{}) {
 				delete(next.intents, id)
 			}
 		case isStated:
 			next.intents[id] = meant
 		default:
-			if err := c.seat(id).followChange(change, next.intents); err != nil {
+			if err := updateIntent(c.seat(id), change, next.intents); err != nil {
 				return configuration{}, err
 			}
 		}
 	}
-	if err := next.checkMembers(append(c.displaced(), dead...)...); err != nil {
+	if err := checkMembers(next, append(displacedMembers(c), dead...)...); err != nil {
 		return configuration{}, err
 	}
 	return next, nil
 }
 
-// afterAddition returns the intent with which an id is added. One that fills a vacancy is no newcomer: it keeps
+// intentAfterAddition returns the intent with which an id is added. One that fills a vacancy is no newcomer: it keeps
 // any claim to a vote unless it is demoted, and the end of no call removes it.
-func (s seat) afterAddition(role MemberRole, stated intent) intent {
+func intentAfterAddition(s seat, role MemberRole, stated intent) intent {
 	switch {
 	case !s.isVacant || role == Voter:
 		return stated
@@ -78,9 +78,9 @@ func (s seat) afterAddition(role MemberRole, stated intent) intent {
 	}
 }
 
-// followChange sets the intent that follows from a caller's change of this seat. A learner on its way to a
+// updateIntent sets the intent that follows from a caller's change of this seat. A learner on its way to a
 // vote goes on if the change sets another field. Otherwise the change can only mean that it stays a learner.
-func (s seat) followChange(change MemberChange, intents map[NodeID]intent) error {
+func updateIntent(s seat, change MemberChange, intents map[NodeID]intent) error {
 	switch m := change.Member; {
 	case change.Kind != ChangeUpdate || s.Role == Voter && m.Role == Voter:
 	case m.Role == Voter && s.disk == awaitedDisk:
@@ -89,18 +89,18 @@ func (s seat) followChange(change MemberChange, intents map[NodeID]intent) error
 		return fmt.Errorf("%w: %s is about to repair its storage", ErrChangeInProgress, m.ID)
 	case m.Role == Voter:
 		intents[m.ID] = intent{}
-	case s.Role == Voter, s.intent.role == Voter && m.equals(s.Member):
+	case s.Role == Voter, s.intent.role == Voter && equalMembers(m, s.Member):
 		intents[m.ID] = s.intent.withRole(Learner, fallbackRetry)
 	}
 	return nil
 }
 
-// checkPlain returns an error for an update that may or may not mean a demotion. It comes from a caller that
+// checkAmbiguousUpdates returns an error for an update that may or may not mean a demotion. It comes from a caller that
 // has not said which configuration it has seen, and so may not know that a voter is a learner for a repair.
-func (c configuration) checkPlain(changes []MemberChange) error {
+func checkAmbiguousUpdates(c configuration, changes []MemberChange) error {
 	for _, change := range changes {
 		s := c.seat(change.Member.ID)
-		if change.Kind == ChangeUpdate && change.Member.Role == Learner && s.Role == Learner && s.holdsVote() && !change.Member.equals(s.Member) {
+		if change.Kind == ChangeUpdate && change.Member.Role == Learner && s.Role == Learner && s.holdsVote() && !equalMembers(change.Member, s.Member) {
 			return fmt.Errorf("%w: %s is a learner until its disk is replaced: demote or update it with EnsureMember", ErrChangeInProgress, s.ID)
 		}
 	}
@@ -108,7 +108,7 @@ func (c configuration) checkPlain(changes []MemberChange) error {
 }
 
 // vacanciesAfter returns the vacancies that changes leave. Adding or removing an id ends its vacancy.
-func (c configuration) vacanciesAfter(changes []MemberChange) []Member {
+func vacanciesAfter(c configuration, changes []MemberChange) []Member {
 	vacancies := slices.Clone(c.vacancies)
 	for _, change := range changes {
 		if change.Kind == changeIntent {
@@ -122,18 +122,8 @@ func (c configuration) vacanciesAfter(changes []MemberChange) []Member {
 	return vacancies[max(0, len(vacancies)-maxVacancies):]
 }
 
-// vacancy returns the member that was removed for its lost disk, or the zero value.
-func (c configuration) vacancy(id NodeID) Member {
-	for _, m := range c.vacancies {
-		if m.ID == id {
-			return m
-		}
-	}
-	return Member{}
-}
-
-// apply makes the change in members.
-func (change MemberChange) apply(members map[NodeID]Member) error {
+// applyChange makes the change in members.
+func applyChange(change MemberChange, members map[NodeID]Member) error {
 	m := change.Member
 	present, known := members[m.ID]
 	switch change.Kind {
@@ -152,7 +142,7 @@ func (change MemberChange) apply(members map[NodeID]Member) error {
 		delete(members, m.ID)
 		return nil
 	}
-	if err := m.checkRole(); err != nil {
+	if err := checkRole(m); err != nil {
 		return err
 	}
 	m.Metadata = bytes.Clone(m.Metadata)
@@ -160,9 +150,9 @@ func (change MemberChange) apply(members map[NodeID]Member) error {
 	return nil
 }
 
-// between returns the next configuration on the way to the members in after. That is the last one,
+// nextConfiguration returns the next configuration on the way to the members in after. That is the last one,
 // or a joint one before it.
-func (c configuration) between(after map[NodeID]Member) configuration {
+func nextConfiguration(c configuration, after map[NodeID]Member) configuration {
 	differ := 0
 	for _, id := range c.incoming {
 		if after[id].Role != Voter {
@@ -194,16 +184,16 @@ func (c configuration) between(after map[NodeID]Member) configuration {
 }
 
 // afterJoint returns the configuration that follows the joint phase.
-func (c configuration) afterJoint() configuration {
+func afterJoint(c configuration) configuration {
 	c.members = slices.DeleteFunc(slices.Clone(c.members), func(m Member) bool { return m.Role == Leaving })
 	c.index, c.outgoing, c.data = 0, nil, nil
 	return c
 }
 
-// check returns an error if a field other than the role is one that no member may have.
-func (m Member) check() error {
+// checkMember returns an error if a field other than the role is one that no member may have.
+func checkMember(m Member) error {
 	switch {
-	case !m.ID.valid():
+	case !isValidID(m.ID):
 		return fmt.Errorf("%w: id %q: want %s", ErrInvalidChange, m.ID, validID)
 	case m.Address == "" || len(m.Address) > maxAddressBytes:
 		return fmt.Errorf("%w: %s has an address of %d bytes: want 1 to %d", ErrInvalidChange, m.ID, len(m.Address), maxAddressBytes)
@@ -215,7 +205,7 @@ func (m Member) check() error {
 }
 
 // checkRole returns an error unless a caller may ask for the role.
-func (m Member) checkRole() error {
+func checkRole(m Member) error {
 	if m.Role != Voter && m.Role != Learner {
 		return fmt.Errorf("%w: the role of %s is %v: want a voter or a learner", ErrInvalidChange, m.ID, m.Role)
 	}
@@ -224,10 +214,10 @@ func (m Member) checkRole() error {
 
 // checkMembers returns an error if a leader must not enter the configuration. No two members have the same
 // address, unless one of them is leaving or displaced.
-func (c configuration) checkMembers(displaced ...NodeID) error {
+func checkMembers(c configuration, displaced ...NodeID) error {
 	seen := map[string]NodeID{}
 	for _, m := range c.members {
-		if err := m.check(); err != nil {
+		if err := checkMember(m); err != nil {
 			return err
 		}
 		if m.Role == Leaving || slices.Contains(displaced, m.ID) {
@@ -263,7 +253,7 @@ func (c *core) plannedChange(expected Index, changes []MemberChange, intents map
 	switch {
 	case !c.committedInTerm():
 		return configuration{}, errTooEarly
-	case c.configuration.isJoint() || !c.configuration.hasMembersOf(c.configurationAt(c.commitIndex)):
+	case c.configuration.isJoint() || !haveSameMembers(c.configuration, c.configurationAt(c.commitIndex)):
 		return configuration{}, fmt.Errorf("%w: the configuration of entry %d is joint or not committed yet", ErrChangeInProgress, c.configuration.index)
 	case c.handover != nil:
 		return configuration{}, fmt.Errorf("%w: leadership is being handed over to %s", ErrChangeInProgress, c.handover.to)
@@ -274,7 +264,7 @@ func (c *core) plannedChange(expected Index, changes []MemberChange, intents map
 	case c.configuration.index > min(c.commitIndex, c.log.durable):
 		return configuration{}, errTooEarly // its last entry only names a disk or an intent, or is not on this node's disk yet
 	}
-	next, err := c.configuration.changed(changes, intents, dead...)
+	next, err := applyChanges(c.configuration, changes, intents, dead...)
 	if size := len(next.encode()); err == nil && size > max(maxConfigurationBytes, len(c.configuration.data)) {
 		err = fmt.Errorf("%w: the members and their metadata would take %d bytes: want at most %d", ErrInvalidChange, size, maxConfigurationBytes)
 	}
@@ -293,10 +283,10 @@ func (c *core) checkWorking(now time.Duration, next configuration) error {
 		p := c.peer(id)
 		return !p.otherDisk && now < p.contact+timeout
 	})
-	after := next.afterJoint()
+	after := afterJoint(next)
 	isNew := func(id NodeID) bool { return !c.configuration.isVoter(id) && !c.configuration.seat(id).holdsVote() }
 	longDead := c.silent(now, 10*timeout, after)
-	switch stops, isTight := !next.survives(dead, 0), slices.ContainsFunc(after.incoming, isNew) && len(longDead) > 0 && !after.survives(longDead, 1); {
+	switch stops, isTight := !hasMajorityWithout(next, dead, 0), slices.ContainsFunc(after.incoming, isNew) && len(longDead) > 0 && !hasMajorityWithout(after, longDead, 1); {
 	case !stops && !isTight:
 		return nil
 	case mayAnswer:
@@ -317,9 +307,9 @@ func (c *core) silent(now, timeout time.Duration, next configuration) []NodeID {
 	})
 }
 
-// survives reports whether a majority, in a joint phase of each half, works without the dead voters
+// hasMajorityWithout reports whether a majority, in a joint phase of each half, works without the dead voters
 // and more others.
-func (c configuration) survives(dead []NodeID, more int) bool {
+func hasMajorityWithout(c configuration, dead []NodeID, more int) bool {
 	enough := func(voters []NodeID) bool {
 		working := slices.DeleteFunc(slices.Clone(voters), func(id NodeID) bool { return slices.Contains(dead, id) })
 		return len(voters) == 0 || len(working)-more >= quorum.Majority(len(voters))
@@ -336,10 +326,10 @@ func (c *core) silence(now time.Duration, dead []NodeID) string {
 	return fmt.Sprintf("%s has not answered for %v", p.id, (now - p.contact).Round(time.Millisecond))
 }
 
-// hasMembersOf reports whether two configurations have the same members. They may still differ in
+// haveSameMembers reports whether two configurations have the same members. They may still differ in
 // the disks that they name.
-func (c configuration) hasMembersOf(other configuration) bool {
-	return slices.EqualFunc(c.members, other.members, Member.equals)
+func haveSameMembers(c configuration, other configuration) bool {
+	return slices.EqualFunc(c.members, other.members, equalMembers)
 }
 
 // commonKind returns the last kind of entries that all members understand. A leader appends no
@@ -383,8 +373,8 @@ func (c *core) isSettled() bool {
 	return c.configuration.index <= c.commitIndex && !c.configuration.isJoint()
 }
 
-// following returns c with the index of its entry wherever that is the generation of a seat.
-func (c configuration) following(before configuration, index Index) configuration {
+// withGenerations returns c with the index of its entry wherever that is the generation of a seat.
+func withGenerations(c configuration, before configuration, index Index) configuration {
 	origins, intents := map[NodeID]origin{}, map[NodeID]intent{}
 	for _, m := range c.members {
 		from := c.origins[m.ID]
@@ -408,7 +398,7 @@ func (c configuration) following(before configuration, index Index) configuratio
 
 // enter appends the entry of a configuration, which puts it into force.
 func (c *core) enter(now time.Duration, next configuration) {
-	data := next.following(c.configuration, c.log.last()+1).encode()
+	data := withGenerations(next, c.configuration, c.log.last()+1).encode()
 	next, err := decodeConfiguration(c.log.last()+1, data)
 	if err != nil {
 		panic(fmt.Sprintf("raft: %s would enter an invalid configuration: %v", c.settings.id, err))
@@ -477,7 +467,7 @@ func (c *core) configurationCommitted(now time.Duration) {
 	case c.role != Leader || c.configuration.index > c.commitIndex || !c.committedInTerm():
 	case c.configuration.isJoint() && c.hasAskedSuccessor(): // the successor ends it, or a tick after the handover has failed
 	case c.configuration.isJoint():
-		c.enter(now, c.configuration.afterJoint())
+		c.enter(now, afterJoint(c.configuration))
 	case !c.isVoterOf(c.configuration) && c.departure == 0:
 		c.departure = now + c.settings.heartbeatInterval // until then it tells all members
 		if to := c.bestSuccessor(now); to != "" && c.handover == nil {

@@ -82,8 +82,8 @@ func (c *core) recordName() {
 // nextTerm returns the term to campaign in. The first candidate of a copy begins a history, because another
 // member may have been copied later, with entries of the original's next terms.
 func (c *core) nextTerm() Term {
-	if p, now := c.learned.parting, c.currentTerm.history(); p != (parting{}) && now == p.term.history() && now < lastHistory {
-		return c.currentTerm.nextHistory(c.chance.Uint64())
+	if p, now := c.learned.parting, historyOf(c.currentTerm); p != (parting{}) && now == historyOf(p.term) && now < lastHistory {
+		return nextHistory(c.currentTerm, c.chance.Uint64())
 	}
 	return c.currentTerm + 1
 }

@@ -148,7 +148,7 @@ func newCore(settings coreSettings, state StorageState, seed uint64, now time.Du
 		log:         newLog(state),
 		ballots:     map[NodeID]ballot{},
 	}
-	if err := cmp.Or(state.check(), c.learned.unmarshal(state.HardState.Learned)); err != nil {
+	if err := cmp.Or(checkStorageState(state), c.learned.unmarshal(state.HardState.Learned)); err != nil {
 		return nil, fmt.Errorf("raft: storage of node %q does not fit together: %w", settings.id, err)
 	}
 	c.commitIndex = state.Commit

@@ -292,7 +292,7 @@ func (d *driver) handleForwardAnswer(call *ForwardRequest, e answered) {
 	var result Result
 	err := e.err
 	if response, ok := e.response.(*ForwardResponse); ok {
-		result, err = response.outcome(e.from)
+		result, err = forwardedOutcome(response, e.from)
 	}
 	if err == nil {
 		d.confirm(b, result.Index)

@@ -1,7 +1,6 @@
 package raft
 
 import (
-	"cmp"
 	"errors"
 	"time"
 )
@@ -217,24 +216,3 @@ func (d *driver) explainReadiness(now time.Duration, s *Status) {
 		s.addf(CauseNotVoting, "it is meant to vote, and is not a voter yet")
 	}
 }
-
-// condition is the part of readiness that also decides which voter should lead, see [driver.handicap].
-type condition struct {
-	diskStalled bool
-	restoring   bool
-	lag         uint64 // committed entries that are not applied
-	isUnknown   bool   // there is a leader, and the lag behind it is not known yet
-	catchingUp  bool
-	stalled     bool
-	diverged    bool
-}
-
-// isBehind reports whether the check "applied" fails. maxLag is that of [ReadyOptions].
-func (c condition) isBehind(maxLag uint64) bool {
-	return c.stalled || c.isUnknown || c.lag > cmp.Or(maxLag, defaultMaxLag) || maxLag == 0 && c.catchingUp
-}
-
-// lagBetween returns how many committed entries are not applied. After a repair the state may be ahead.
-func lagBetween(applied, commit Index) uint64 { return uint64(commit - min(applied, commit)) }
-
-const defaultMaxLag = 10_000

@@ -144,3 +144,13 @@ func (d *driver) tryChange(now time.Duration, e changeWanted, disks map[NodeID]u
 	}
 	return err
 }
+
+// consentToRepair returns the change that excuses a member for a repair. It takes the member's vote away.
+func consentToRepair(s seat) changeWanted {
+	next := intent{role: s.intent.role, stage: stageExcused, added: s.intent.added, lacksVote: !s.holdsVote()}
+	change := MemberChange{Kind: changeIntent, Member: s.Member}
+	if s.isMember() && s.Role == Voter {
+		next.role, change.Kind, change.Member.Role = Voter, ChangeUpdate, Learner
+	}
+	return changeWanted{changes: []MemberChange{change}, intents: map[NodeID]intent{s.ID: next}}
+}

@@ -3,14 +3,15 @@ package raft
 // recoverAs appends a configuration to the log and commits everything up to it. The entry has a new
 // term, in which no other node can lead, because this node votes for itself. The recorded disks of
 // other members are dropped, since none of them may return under its old identity.
-func (c *core) recoverAs(alone configuration, random uint64) error {
+func (c *core) recoverAs(alone configuration, fingerprint [16]byte, random uint64) error {
+	c.settings.fingerprint = fingerprint
 	alone.origins = map[NodeID]origin{c.settings.id: {disk: c.settings.incarnation}}
 	alone.founding = c.configuration.founding // new members learn it from the log, and the fingerprint keeps others away
 	next, err := decodeConfiguration(c.log.last()+1, alone.encode())
 	if err != nil {
 		return err
 	}
-	c.currentTerm = c.currentTerm.nextHistory(random)
+	c.currentTerm = nextHistory(c.currentTerm, random)
 	c.votedFor, c.votedDisk = c.settings.id, c.settings.incarnation
 	c.log.appendRun(run{term: c.currentTerm, first: next.index, count: 1, body: appendEntry(nil, next.kind(), next.data)})
 	c.learned.isAlone = false
@@ -28,7 +29,7 @@ func (c *core) recoverAs(alone configuration, random uint64) error {
 // is no command, and must not hide that the entry at its index was lost.
 func (c *core) lastApplicable() Index {
 	last := c.log.last()
-	if before, ok := c.log.term(last - 1); ok && last > c.snapshot.Index && before.history() < c.log.lastTerm().history() {
+	if before, ok := c.log.term(last - 1); ok && last > c.snapshot.Index && historyOf(before) < historyOf(c.log.lastTerm()) {
 		return last - 1
 	}
 	return last
@@ -38,3 +39,23 @@ func (c *core) lastApplicable() Index {
 func (c *core) lacksSessions() bool {
 	return c.learned.keepsSessions && c.snapshot.Index < c.log.compacted.Index
 }
+
+// saveAll saves what the storage lacks, for a core that no driver steps.
+func (c *core) saveAll(save func(SaveBatch) error) error {
+	for {
+		batch, more := c.nextWrite(0)
+		if !more {
+			return nil
+		}
+		if err := save(batch); err != nil {
+			return err
+		}
+		c.step(0, written{})
+	}
+}
+
+// lastTerm returns the term of the last entry.
+func (c *core) lastTerm() Term { return c.log.lastTerm() }
+
+// lastSnapshot returns the last entry that the newest snapshot covers, or the zero value.
+func (c *core) lastSnapshot() EntryID { return c.snapshot }

@@ -119,7 +119,7 @@ func (c *core) handleEntriesRead(now time.Duration, e entriesRead) {
 	case err != nil:
 		_ = c.fail(fmt.Errorf("raft: node %s cannot read entries %d to %d of its log: %w", c.settings.id, e.first, e.last, err))
 	case p.next == e.first && !p.probing && !p.otherDisk && now >= p.retryAt:
-		entries := e.entries.from(e.first, e.maxBytes)
+		entries := entriesFrom(e.entries, e.first, e.maxBytes)
 		c.sendEntries(now, p, entries)
 		p.pace.spend(now, entries.Size(), c.log.grown, c.settings.snapshotRate, c.settings.maxInflightBytes)
 	}
@@ -169,7 +169,7 @@ func (c *core) handleAppendEntries(now time.Duration, r *AppendEntries, respond 
 	last := r.PrevLogIndex + Index(r.Entries.Len())
 	fresh := c.missing(entries)
 	if !isSame { // the founding that this node knows was abandoned, so equal terms prove nothing
-		fresh = entries.from(foundingIndex+1, math.MaxInt)
+		fresh = entriesFrom(entries, foundingIndex+1, math.MaxInt)
 	}
 	if len(fresh.runs) > 0 {
 		if err := c.appendFresh(r.From, fresh); err != nil {
@@ -196,13 +196,13 @@ func (c *core) rejectAppend(r *AppendEntries, respond responder, index Index, te
 // Completeness). This is checked by the term of the last compacted entry, which no earlier one exceeds.
 func (c *core) afterCompacted(r *AppendEntries) (Entries, error) {
 	compacted, entries, last := c.log.compacted, r.Entries, EntryID{r.PrevLogIndex, r.PrevLogTerm}
-	if covered := entries.upTo(compacted.Index); len(covered.runs) > 0 {
-		last = EntryID{covered.last(), covered.runs[len(covered.runs)-1].term}
+	if covered := entriesUpTo(entries, compacted.Index); len(covered.runs) > 0 {
+		last = EntryID{lastIndex(covered), covered.runs[len(covered.runs)-1].term}
 	}
 	if last.Term > compacted.Term || last.Index == compacted.Index && last.Term != compacted.Term {
 		return Entries{}, c.refuseToReplace(r.From, last.Index)
 	}
-	return entries.from(compacted.Index+1, math.MaxInt), nil
+	return entriesFrom(entries, compacted.Index+1, math.MaxInt), nil
 }
 
 // missing returns the entries from the first one on that the log does not have. Those before it are

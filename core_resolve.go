@@ -56,7 +56,7 @@ func (c *core) verdict(id EntryID) (committed, settled bool, err error) {
 // answer may come from a later term than this node's, which it knows once it has committed as much.
 func (d *driver) isOfAnotherHistory(now time.Duration, r *resolution) bool {
 	c := d.core
-	if r.Term.history() == 0 || r.Term <= c.currentTerm {
+	if historyOf(r.Term) == 0 || r.Term <= c.currentTerm {
 		return false
 	}
 	if r.askAt == 0 {

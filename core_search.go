@@ -61,7 +61,7 @@ func (d *driver) advanceSearch(now time.Duration, q *search) {
 	case q.disk != s.intent.disk:
 		q.lastError = "it has another disk than the one that was admitted"
 	default:
-		if err := d.tryChange(now, c.configuration.addition(s.Member, c.settings.id, c.settings.address), found); err != nil {
+		if err := d.tryChange(now, addition(c.configuration, s.Member, c.settings.id, c.settings.address), found); err != nil {
 			d.endIntentWaits(q.id, err)
 			q.disk, q.lastError = 0, wordsOf(err)
 		}
@@ -74,13 +74,13 @@ func (d *driver) advanceSearch(now time.Duration, q *search) {
 
 // addition returns the change that adds a member as a learner, with the intent that it gets its role. The
 // leader may have moved away from the member's address, and then states its own.
-func (c configuration) addition(m Member, leader NodeID, leaderAddress string) changeWanted {
-	e := changeWanted{changes: []MemberChange{{Kind: ChangeAdd, Member: m.with(Member{Role: Learner})}}}
+func addition(c configuration, m Member, leader NodeID, leaderAddress string) changeWanted {
+	e := changeWanted{changes: []MemberChange{{Kind: ChangeAdd, Member: mergeMember(m, Member{Role: Learner})}}}
 	if m.Role == Voter {
 		e.intents = map[NodeID]intent{m.ID: {role: Voter}}
 	}
 	if own, _ := c.member(leader); own.Address == m.Address {
-		e.changes = append(e.changes, MemberChange{Kind: ChangeUpdate, Member: own.with(Member{Address: leaderAddress})})
+		e.changes = append(e.changes, MemberChange{Kind: ChangeUpdate, Member: mergeMember(own, Member{Address: leaderAddress})})
 	}
 	return e
 }

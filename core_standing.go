@@ -47,15 +47,15 @@ func (d *driver) standing(now time.Duration) standing {
 	}
 	s.knowsNone = c.isNew() && now >= d.missedUntil && len(s.survivors) == 0 || c.standsAlone() && c.currentTerm == foundingTerm
 	for _, founder := range c.learned.invited {
-		if c.configuration.expects(founder) {
+		if expectsFounder(c.configuration, founder) {
 			s.invited = append(s.invited, founder)
 		}
 	}
 	return s
 }
 
-// expects reports whether a founder is still in its first generation, and has no other disk.
-func (c configuration) expects(founder Contact) bool {
+// expectsFounder reports whether a founder is still in its first generation, and has no other disk.
+func expectsFounder(c configuration, founder Contact) bool {
 	s := c.seat(founder.ID)
 	return s.isMember() && s.added == 0 && !disksDiffer(s.disk, founder.Incarnation)
 }
@@ -69,12 +69,12 @@ type clusterMet struct {
 // meet makes a new node remember a member of a cluster, and those that it lists. As long as one of them
 // may have its disk, the node founds no other cluster.
 func (c *core) meet(peer NodeID, members []Contact) {
-	if !c.isNew() || !peer.valid() {
+	if !c.isNew() || !isValidID(peer) {
 		return
 	}
 	for _, m := range append(slices.Clip(members), Contact{ID: peer}) {
 		isNoFounder := m.ID != c.settings.id || disksDiffer(m.Incarnation, c.settings.incarnation)
-		if _, isKnown := diskIn(c.learned.met, m.ID); !isKnown && isNoFounder && m.ID.valid() && len(c.learned.met) < maxContacts {
+		if _, isKnown := diskIn(c.learned.met, m.ID); !isKnown && isNoFounder && isValidID(m.ID) && len(c.learned.met) < maxContacts {
 			c.learned.met = append(slices.Clip(c.learned.met), m)
 			c.noteChange()
 		}

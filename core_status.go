@@ -21,7 +21,7 @@ func (d *driver) statusWith(now time.Duration, applied Index, shortage error) St
 		SnapshotIndex: c.snapshot.Index, SnapshotBytes: d.compaction.size,
 		Receiving:    c.incoming.status(now),
 		Refused:      d.refused,
-		Comparison:   d.comparisonResult().status(),
+		Comparison:   comparisonStatus(d.comparisonResult()),
 		OtherCluster: append([]NodeID(nil), d.survey.foreign...),
 	}
 	s.Fingerprint, s.Founding = c.clusterIdentity()
@@ -130,7 +130,7 @@ func (d *driver) explain(now time.Duration, s *Status, shortage error) {
 		}
 	}
 	s.addReason(CauseOtherCluster, d.survey.finding())
-	s.addReason(CauseStatesDiffer, d.comparisonResult().finding())
+	s.addReason(CauseStatesDiffer, describeComparison(d.comparisonResult()))
 }
 
 // addBallots says how the present election or pre-election stands.

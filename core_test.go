@@ -168,7 +168,7 @@ func TestWindowIsBounded(t *testing.T) {
 		r.acknowledge("b", "a", 4)
 		more := mail[*AppendEntries](r, "b", "a")
 		require.NotEmpty(t, more, "an answer makes room")
-		require.Equal(t, sent[len(sent)-1].Entries.last()+1, more[0].Entries.First())
+		require.Equal(t, lastIndex(sent[len(sent)-1].Entries)+1, more[0].Entries.First())
 		require.LessOrEqual(t, len(r.core("b").peer("a").inflight), c.want)
 	}
 }

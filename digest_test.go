@@ -745,7 +745,7 @@ func withoutPointers(message any) any {
 	if r, ok := message.(*VoteRequest); ok && r.Members != nil {
 		plain := *r
 		plain.Members = nil
-		return []any{plain, r.members()}
+		return []any{plain, listedMembers(r)}
 	}
 	return message
 }

@@ -63,20 +63,20 @@ var someHardState = HardState{
 
 // The bytes of a hard state are on disks: they must be readable for ever.
 func TestHardStateGolden(t *testing.T) {
-	got, err := someHardState.marshal(nil)
+	got, err := appendHardState(&someHardState, nil)
 	require.NoError(t, err)
 	const golden = "98a161cd012ca3622d31cfffffffffffffffffc410010000000000000000000000000000109292a3622d310792a163cf0000010000000000" + "01c4029190"
 	require.Equal(t, golden, fmt.Sprintf("%x", got))
 	var h HardState
-	require.NoError(t, h.unmarshal(got))
+	require.NoError(t, unmarshalHardState(&h, got))
 	require.Equal(t, someHardState, h)
 
 	before := someHardState
 	before.Configurations = append([]ConfigurationEntry{{Index: 1, Data: []byte{0x90}}}, ConfigurationEntry{Index: 7, Data: []byte{0x91, 0x90}})
-	got, err = before.marshal(nil)
+	got, err = appendHardState(&before, nil)
 	require.NoError(t, err)
 	require.Equal(t, strings.Replace(strings.Replace(golden, "98", "99", 1), "01c4029190", "07c402919091"+"9201c40190", 1), fmt.Sprintf("%x", got))
-	require.NoError(t, h.unmarshal(got))
+	require.NoError(t, unmarshalHardState(&h, got))
 	require.Equal(t, before, h)
 
 	for _, set := range []func(){
@@ -84,37 +84,37 @@ func TestHardStateGolden(t *testing.T) {
 		func() { before.Learned = learned{met: []Contact{{"b", 7}}}.marshal() },
 	} {
 		set()
-		got, err = before.marshal(nil)
+		got, err = appendHardState(&before, nil)
 		require.NoError(t, err)
-		require.NoError(t, h.unmarshal(got))
+		require.NoError(t, unmarshalHardState(&h, got))
 		require.Equal(t, before, h)
 	}
 
 	recovered := before
 	recovered.Term = termsPerHistory
-	marked, err := recovered.marshal(nil)
+	marked, err := appendHardState(&recovered, nil)
 	require.NoError(t, err)
 	require.Equal(t, recoveredMark, string(marked[:1]), "version 0.1.0 must not go on with it")
-	require.NoError(t, h.unmarshal(marked))
+	require.NoError(t, unmarshalHardState(&h, marked))
 	require.Equal(t, recovered, h)
 
 	got[0]++ // a later version has one more field
-	require.NoError(t, h.unmarshal(append(got, 0x07)))
+	require.NoError(t, unmarshalHardState(&h, append(got, 0x07)))
 	require.Equal(t, before, h)
 }
 
 func FuzzHardState(f *testing.F) {
-	b, _ := someHardState.marshal(nil)
+	b, _ := appendHardState(&someHardState, nil)
 	f.Add(b)
 	f.Add([]byte{0x90})
 	f.Fuzz(func(t *testing.T, data []byte) {
 		var h, again HardState
-		if h.unmarshal(data) != nil {
+		if unmarshalHardState(&h, data) != nil {
 			return
 		}
-		b, err := h.marshal(nil)
+		b, err := appendHardState(&h, nil)
 		require.NoError(t, err)
-		require.NoError(t, again.unmarshal(b))
+		require.NoError(t, unmarshalHardState(&again, b))
 		require.Equal(t, h, again)
 	})
 }
@@ -501,7 +501,7 @@ func requireRecovered(r *rig, terms string, before Survivor, want Member) {
 	after, err := inspectSurvivor(b.disk, survivorDir)
 	require.NoError(r.t, err)
 	require.NotEqual(r.t, before.Fingerprint, after.Fingerprint)
-	require.Positive(r.t, after.Term.history())
+	require.Positive(r.t, historyOf(after.Term))
 	require.Equal(r.t, after.Term, after.LastTerm)
 	require.Equal(r.t, before.LastIndex+1, after.LastIndex)
 	require.Equal(r.t, after.LastIndex, after.CommitIndex)
@@ -606,7 +606,7 @@ func TestLeftoverOfARecoveryGoes(t *testing.T) {
 	store, err := openTestStorage(b.disk)
 	require.NoError(t, err)
 	require.NoError(t, store.snapshots.open(r.fingerprint))
-	require.NoError(t, store.snapshots.files.CopyFor([16]byte{1}, store.snapshots.newestWhole().file()))
+	require.NoError(t, store.snapshots.files.CopyFor([16]byte{1}, fileID(store.snapshots.newestWhole())))
 	require.NoError(t, store.abandon())
 	hasCopy := func() bool {
 		return slices.ContainsFunc(slices.Collect(maps.Keys(b.disk.Files())), func(name string) bool { return strings.HasSuffix(name, ".copy") })

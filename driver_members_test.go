@@ -556,7 +556,7 @@ func TestSnapshotHasTheMembersOfItsEntry(t *testing.T) {
 	r.settle()
 	require.Equal(t, "a b c d", r.membersOf("a"))
 	require.Equal(t, Index(2), r.takeSnapshot("a"))
-	metadata, err := r.node("a").Snapshots().metadata(EntryID{2, 2}.file())
+	metadata, err := r.node("a").Snapshots().metadata(fileID(EntryID{2, 2}))
 	require.NoError(t, err)
 	require.Equal(t, Index(1), metadata.Configuration.Index)
 }

@@ -2,60 +2,10 @@ package raft
 
 import (
 	"context"
-	"fmt"
 	"time"
 )
 
 // Who leads, as users see it. The rules of elections are in core_election.go.
-
-// Role is the role of a node in its cluster (thesis §3.3).
-type Role uint8
-
-// The roles. A PreCandidate asks whether it could win an election before it starts a new term
-// (§9.6).
-const (
-	Follower Role = iota
-	PreCandidate
-	Candidate
-	Leader
-)
-
-func (r Role) String() string {
-	switch r {
-	case Follower:
-		return "follower"
-	case PreCandidate:
-		return "pre-candidate"
-	case Candidate:
-		return "candidate"
-	case Leader:
-		return "leader"
-	default:
-		return fmt.Sprintf("role(%d)", uint8(r))
-	}
-}
-
-// MarshalText returns the name of the role, so that it is readable in JSON.
-func (r Role) MarshalText() ([]byte, error) { return []byte(r.String()), nil }
-
-// UnmarshalText sets the role by its name.
-func (r *Role) UnmarshalText(text []byte) error {
-	for role := Follower; role <= Leader; role++ {
-		if role.String() == string(text) {
-			*r = role
-			return nil
-		}
-	}
-	return fmt.Errorf("raft: %q is not a role", text)
-}
-
-// Leadership says which node leads, as far as one node knows.
-type Leadership struct {
-	Term    Term
-	Leader  NodeID // empty if not known
-	Address string // of the leader; empty if not known
-	IsSelf  bool   // this node leads
-}
 
 // WatchLeader returns a new channel that holds the current leadership and then receives every
 // change. A slow reader gets only the latest value and never delays the node. The channel is closed
@@ -123,7 +73,9 @@ func (n *Node) handOver(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*n.config.ElectionTimeout+time.Second)
 	defer cancel()
-	_, _, _ = n.awaitIndex(ctx, func(done done) any { return leaveWanted{done} }) // if it fails, the others elect a leader
+	outcomes := newOutcomes()
+	n.replica.handOver(outcomes.send)
+	_, _ = outcomes.await(ctx, func() {}) // if it fails, the others elect a leader
 }
 
 // watchLeader implements [env], if the transport is over TCP.
@@ -137,7 +89,7 @@ func (l *loop) watchLeader(term Term, leader NodeID, disk uint64) {
 	l.endWatch = cancel
 	l.workers.Go(func() {
 		for tcp.connections.AwaitEnd(ctx, string(leader), disk) { // after a false alarm the leader answers again
-			l.node.replica.post(leaderGone{term})
+			l.node.replica.leaderEnded(term)
 		}
 	})
 }

@@ -103,9 +103,7 @@ func (s *intentStory) remove() {
 func (s *intentStory) excuse() {
 	if c := s.seat(); c.isMember() {
 		s.do("c", repairAsked{isUnderWay: true})
-		settings := &procedureSettings{checkAddress: func(string, []string) error { return nil }}
-		entering := new(excusing).enter(&moment{procedureSettings: settings}, c).(askDriver)
-		s.do(s.leader(), entering.event(noting(&s.excused)))
+		s.want(consentToRepair(c), &s.excused)
 	}
 }
 

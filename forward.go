@@ -66,7 +66,7 @@ func (n *Node) proposeFor(ctx context.Context, request *ForwardRequest) (Result,
 // forward proposes at the leader, once, and waits until the entry is also applied on this node.
 func (n *Node) forward(ctx context.Context, leader NodeID, kind ForwardKind, data []byte) (Result, error) {
 	// The payload is cloned because the request may be under way for longer than ctx lasts.
-	return n.carryOut(ctx, &forwarding{leader: leader, kind: kind, payload: bytes.Clone(data)})
+	return n.carryOut(ctx, newForwarding(leader, kind, bytes.Clone(data)))
 }
 
 // maxForwards bounds the asynchronous commands on their way to the leader. It is the most that a leader
@@ -79,7 +79,7 @@ func (n *Node) forwardAsync(leader NodeID, command []byte, done func(Result, err
 		n.forwards.Add(-1)
 		return ErrOverloaded
 	}
-	n.replica.begin(context.Background(), &forwarding{leader: leader, kind: ForwardPropose, payload: command}, func(result Result, err error) {
+	n.replica.begin(context.Background(), newForwarding(leader, ForwardPropose, command), func(result Result, err error) {
 		n.forwards.Add(-1)
 		n.callbacks.add(func() { done(result, err) })
 	})

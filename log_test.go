@@ -246,7 +246,7 @@ func requireLookups(t *testing.T, random *rand.Rand, w *twinLog, l *raftLog) {
 		}
 		start := int(l.cachedFrom()) - 1
 		end := max(start, min(int(index), len(w.entries)))
-		require.Equal(t, append([]LogEntry(nil), w.entries[start:end]...), entriesOf(Entries{l.runs}.upTo(index)))
+		require.Equal(t, append([]LogEntry(nil), w.entries[start:end]...), entriesOf(entriesUpTo(Entries{l.runs}, index)))
 	}
 }
 
@@ -397,10 +397,10 @@ func requireUsable(t *testing.T, e Entries, first Index) {
 	require.Len(t, all, e.Len())
 	if len(all) == 0 {
 		require.Zero(t, e.First())
-		require.Zero(t, e.last())
+		require.Zero(t, lastIndex(e))
 	} else {
 		require.Equal(t, first, e.First())
-		require.Equal(t, all[len(all)-1].Index, e.last())
+		require.Equal(t, all[len(all)-1].Index, lastIndex(e))
 	}
 	for i, entry := range all {
 		require.Equal(t, first+Index(i), entry.Index)
@@ -426,7 +426,7 @@ func requireUsable(t *testing.T, e Entries, first Index) {
 	}
 	encoded, err := e.AppendBinary(nil)
 	require.NoError(t, err)
-	require.Len(t, encoded, e.encodedSize())
+	require.Len(t, encoded, encodedSize(e))
 	again, err := ParseEntries(first, encoded)
 	require.NoError(t, err)
 	require.Equal(t, all, slices.Collect(again.All()))
@@ -459,7 +459,7 @@ func TestEntriesOfTheZeroValue(t *testing.T) {
 	require.Equal(t, Entries{}, e)
 	require.Zero(t, e.Len())
 	require.Zero(t, e.Size())
-	require.Zero(t, e.encodedSize())
+	require.Zero(t, encodedSize(e))
 }
 
 func TestEntriesAreOneGroupPerTerm(t *testing.T) {
@@ -470,7 +470,7 @@ func TestEntriesAreOneGroupPerTerm(t *testing.T) {
 	)
 	require.Equal(t, 3, e.Len())
 	require.EqualValues(t, 5, e.First())
-	require.EqualValues(t, 7, e.last())
+	require.EqualValues(t, 7, lastIndex(e))
 	require.Equal(t, 5+4+6, e.Size())
 	encoded, err := e.AppendBinary(nil)
 	require.NoError(t, err)

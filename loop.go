@@ -8,8 +8,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/raft/raft/internal/vfs"
 	"go.uber.org/zap"
+
+	"github.com/raft/raft/internal/vfs"
 )
 
 // loop is the [env] of a Node: the event loop, which turns the replica, and the goroutines that do
@@ -97,7 +98,7 @@ func (l *loop) serve(ctx context.Context) error {
 		}
 		l.newBook = nil
 		alarm, err := r.turn()
-		if r.state == stateStopped {
+		if r.hasStopped() {
 			return err
 		}
 		if alarm != timerAt {

@@ -69,7 +69,7 @@ func TestTransportThatReturnsNothingIsAnError(t *testing.T) {
 	l := newStoppedLoop(t, func(t Transport) Transport { return nothingTransport{t} })
 	s := l.sender("b")
 	s.ask(request{message: &VoteRequest{}})
-	s.heartbeat(&Heartbeat{}, time.Second)
+	s.heartbeat(request{to: s.peer, message: &Heartbeat{}, timeout: time.Second})
 	s.append(&AppendEntries{}, time.Second)
 	var lost, unanswered int
 	require.Eventually(t, func() bool {
@@ -152,7 +152,7 @@ func TestLoopDoesNotWaitUntilSnapshotsAreClosed(t *testing.T) {
 	require.NoError(t, store.open(r.fingerprint))
 	<-disk.closing
 	send := func(peer NodeID) *snapshot.Raw {
-		raw, err := store.files.Raw(id.file())
+		raw, err := store.files.Raw(fileID(id))
 		require.NoError(t, err)
 		store.keep(peer, raw, true)
 		return raw

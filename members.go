@@ -54,7 +54,7 @@ func (n *Node) AddVoter(ctx context.Context, member Member) error {
 // one of them, the error is an [*OutcomeUnknownError] with that cause.
 func (n *Node) EnsureMember(ctx context.Context, member Member) error {
 	member.Metadata = bytes.Clone(member.Metadata)
-	_, err := n.carryOut(ctx, &repeating{member: member, deadline: n.deadlineOf(ctx)})
+	_, err := n.carryOut(ctx, newRepeating(member, n.deadlineOf(ctx)))
 	return err
 }
 
@@ -123,7 +123,7 @@ func (n *Node) callLeader(ctx context.Context, kind ForwardKind, c memberCall) (
 	for i := range c.changes {
 		c.changes[i].Member.Metadata = bytes.Clone(c.changes[i].Member.Metadata)
 	}
-	result, err := n.carryOut(ctx, &calling{kind: kind, call: c, deadline: n.deadlineOf(ctx)})
+	result, err := n.carryOut(ctx, newCalling(kind, c, n.deadlineOf(ctx)))
 	return result.Index, err
 }
 

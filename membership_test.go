@@ -480,7 +480,7 @@ func TestConfigurationsFitIntoTheHardState(t *testing.T) {
 	fits := func() {
 		for _, id := range r.ids[:3] {
 			state := r.hardState(id)
-			bytes, err := state.marshal(nil)
+			bytes, err := appendHardState(&state, nil)
 			require.NoError(t, err)
 			require.Less(t, len(bytes), 1<<20)
 		}
@@ -786,14 +786,14 @@ func TestSharedAddressHoldsUpNoLaterChange(t *testing.T) {
 	a, b := Member{ID: "a", Address: "1", Role: Voter}, Member{ID: "b", Address: "2", Role: Voter}
 	before := configuration{members: []Member{a, b}, incoming: []NodeID{"a", "b"}, origins: map[NodeID]origin{"a": {}, "b": {}}}
 	addition := []MemberChange{{Kind: ChangeAdd, Member: Member{ID: "c", Address: "2", Role: Learner}}}
-	_, err := before.changed(addition, nil)
+	_, err := applyChanges(before, addition, nil)
 	require.ErrorIs(t, err, ErrInvalidChange)
-	shared, err := before.changed(addition, nil, "b")
+	shared, err := applyChanges(before, addition, nil, "b")
 	require.NoError(t, err)
 
-	shared, a.Priority = shared.following(before, 5), 1
-	_, err = shared.changed([]MemberChange{{Kind: ChangeUpdate, Member: a}}, nil)
+	shared, a.Priority = withGenerations(shared, before, 5), 1
+	_, err = applyChanges(shared, []MemberChange{{Kind: ChangeUpdate, Member: a}}, nil)
 	require.NoError(t, err)
-	_, err = shared.changed([]MemberChange{{Kind: ChangeAdd, Member: Member{ID: "d", Address: "2", Role: Learner}}}, nil)
+	_, err = applyChanges(shared, []MemberChange{{Kind: ChangeAdd, Member: Member{ID: "d", Address: "2", Role: Learner}}}, nil)
 	require.ErrorIs(t, err, ErrInvalidChange)
 }

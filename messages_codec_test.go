@@ -102,7 +102,7 @@ func TestV1GoldenDirectories(t *testing.T) {
 				e, err := s.Entries(next, got.Last, math.MaxInt)
 				require.NoError(t, err)
 				list = append(list, listOf(e)...)
-				next = e.last() + 1
+				next = lastIndex(e) + 1
 			}
 			require.Equal(t, listOf(entries), list, golden)
 			if more == 0 {
@@ -198,7 +198,7 @@ func broughtBy(t *testing.T, m *AppendEntries) *AppendEntries {
 	_, _, f.Message, err = wire.ParseBody(f.Body)
 	require.NoError(t, err)
 	read := new(AppendEntries)
-	require.NoError(t, read.unmarshalFrame(f.Message, f))
+	require.NoError(t, unmarshalAppendFrame(read, f.Message, f))
 	return read
 }
 
@@ -260,7 +260,7 @@ func TestChecksumsWithFieldsOfALaterRelease(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, f.Message, len(message))
 	read := new(AppendEntries)
-	require.NoError(t, read.unmarshalFrame(f.Message, f))
+	require.NoError(t, unmarshalAppendFrame(read, f.Message, f))
 	got := read.Entries.runs[0]
 	assert.True(t, got.known)
 	assert.Equal(t, crc32c.Checksum(sent.Entries.runs[0].body), got.sum)
@@ -278,7 +278,7 @@ func TestPartsOfRunsHaveNoChecksum(t *testing.T) {
 		}
 	}
 	assert.Equal(t, whole, log.from(1, 1<<20).runs[0])
-	assert.False(t, Entries{log.runs}.upTo(9).runs[0].known)
+	assert.False(t, entriesUpTo(Entries{log.runs}, 9).runs[0].known)
 }
 
 // What a member has on its disk can be read after a restart, whoever has computed the

@@ -197,7 +197,7 @@ func reference(t *testing.T, m anyMessage) []byte {
 	require.NoError(t, e.EncodeArrayLen(len(fields)))
 	for _, field := range fields {
 		if field.Kind() == reflect.Pointer {
-			field = reflect.ValueOf(m.(*VoteRequest).members())
+			field = reflect.ValueOf(listedMembers(m.(*VoteRequest)))
 		}
 		switch v := field.Interface().(type) {
 		case bool:

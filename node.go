@@ -47,8 +47,6 @@ type Node struct {
 
 	toStop atomic.Bool // tells the loop to end
 
-	backup atomic.Pointer[backupProgress] // the last one that was begun, until it ends
-
 	listening bool // the transport serves; owned by Run, and by the jobs between two disks
 
 	watchers watchers[Leadership]
@@ -99,7 +97,7 @@ func NewNode(config Config, sm StateMachine, transport Transport) (*Node, error)
 		lines:    lines,
 		scrubber: scrub.New(config.ScrubInterval, config.ScrubRate),
 		started:  make(chan struct{}), done: make(chan struct{}),
-		pool: sync.Pool{New: newWaiter},
+		pool: sync.Pool{New: func() any { return newWaiter() }},
 	}
 	n.loop = newLoop(n)
 	machine := funcsOf(sm)
@@ -240,22 +238,26 @@ func (n *Node) Err() error {
 	return cmp.Or(n.err, n.replica.stopCause())
 }
 
-// awaitIndex posts an event that leads to an index or an error, and waits for it. If ctx ends
-// first, it returns the error of ctx, and inTime is false.
-func (n *Node) awaitIndex(ctx context.Context, event func(done done) any) (index Index, err error, inTime bool) {
-	type outcome struct {
-		index Index
-		err   error
-	}
-	outcomes := make(chan outcome, 1)
-	if !n.replica.inbox.post(event(func(index Index, err error) { outcomes <- outcome{index, err} })) {
-		return 0, n.replica.inbox.closedBecause(), true
-	}
+// outcomes carries the one outcome of a request to the replica.
+type outcomes chan indexOutcome
+
+type indexOutcome struct {
+	index Index
+	err   error
+}
+
+func newOutcomes() outcomes { return make(outcomes, 1) }
+
+func (c outcomes) send(index Index, err error) { c <- indexOutcome{index, err} }
+
+// await waits for the outcome. If ctx ends first, it calls cancel and returns the error of ctx.
+func (c outcomes) await(ctx context.Context, cancel func()) (Index, error) {
 	select {
-	case o := <-outcomes:
-		return o.index, o.err, true
+	case o := <-c:
+		return o.index, o.err
 	case <-ctx.Done():
-		return 0, contextError(ctx), false
+		cancel()
+		return 0, contextError(ctx)
 	}
 }
 
@@ -265,8 +267,12 @@ func (n *Node) carryOut(ctx context.Context, p procedure) (Result, error) {
 	if ctx.Err() != nil {
 		return Result{}, leftQueue(ctx)
 	}
-	ends := make(chan finish, 1)
-	t := n.replica.begin(ctx, p, func(result Result, err error) { ends <- finish{result, err} })
+	type ending struct {
+		result Result
+		err    error
+	}
+	ends := make(chan ending, 1)
+	t := n.replica.begin(ctx, p, func(result Result, err error) { ends <- ending{result, err} })
 	select {
 	case end := <-ends:
 		return end.result, end.err
@@ -292,7 +298,7 @@ func (n *Node) run(ctx context.Context) error {
 	default:
 		r.fail(err)
 	}
-	if r.state != stateStopped {
+	if !r.hasStopped() {
 		err = l.serve(ctx)
 	}
 	l.betweenDisks.Wait()

@@ -133,7 +133,7 @@ func (m *moment) answer(peer NodeID) (Result, error) {
 	if m.last.err != nil {
 		return Result{}, m.last.err
 	}
-	return m.last.response.outcome(peer)
+	return forwardedOutcome(m.last.response, peer)
 }
 
 // headerTo returns the header of a request to any node. It names the disk only of the leader.

@@ -54,7 +54,7 @@ func (p *adding) look(m *moment) action {
 	switch {
 	case !s.isMember():
 		p.state = addingAdds
-		e := changeWanted{changes: []MemberChange{{Kind: ChangeAdd, Member: p.member.with(Member{Role: Learner})}}, mayAwaitDisk: p.member.Role == Learner}
+		e := changeWanted{changes: []MemberChange{{Kind: ChangeAdd, Member: mergeMember(p.member, Member{Role: Learner})}}, mayAwaitDisk: p.member.Role == Learner}
 		if p.member.Role == Voter {
 			e.intents = map[NodeID]intent{id: {role: Voter, fallback: fallbackRemove}}
 		}
@@ -67,10 +67,10 @@ func (p *adding) look(m *moment) action {
 		p.state = addingChecks
 		return observe(id, diskKnown)
 	}
-	updated, next := s.with(p.member).with(Member{Role: Learner}), s.intent
+	updated, next := mergeMember(mergeMember(s.Member, p.member), Member{Role: Learner}), s.intent
 	if p.hasStated = s.intent.role != Voter; p.hasStated {
 		next = s.intent.withRole(Voter, fallbackStay)
-	} else if updated.equals(s.Member) {
+	} else if equalMembers(updated, s.Member) {
 		return p.await()
 	}
 	return p.restate(m, updated, next)

@@ -115,7 +115,7 @@ func (p *admitting) decide(m *moment) action {
 		if mayBeRemoved && s.added > j.generation {
 			role = s.meant().Role
 		}
-		j.member = s.meant().with(Member{Address: j.member.Address, Role: role})
+		j.member = mergeMember(s.meant(), Member{Address: j.member.Address, Role: role})
 	}
 	if s.intent.role == Learner { // a demotion holds
 		j.member.Role = Learner

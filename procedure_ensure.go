@@ -113,7 +113,7 @@ func (p *ensuring) seat(m *moment) (seat, error) {
 		err = demotedMeanwhile(id)
 	case p.known == nil && p.consent != nil && s.generation != p.consent.generation:
 		err = fmt.Errorf("%w: %s was changed since it was admitted", ErrChangeInProgress, id)
-	case p.known != nil && (s.generation != p.known.generation || !s.equals(p.known.Member)):
+	case p.known != nil && (s.generation != p.known.generation || !equalMembers(s.Member, p.known.Member)):
 		err = fmt.Errorf("%w: %s was changed meanwhile", ErrChangeInProgress, id)
 	}
 	return s, err
@@ -125,14 +125,14 @@ func (p *ensuring) look(m *moment) action {
 		return fail(err)
 	}
 	p.was, p.known = s, &s
-	wanted := Member{ID: p.member.ID, Role: Voter}.with(s.meant()).with(p.member)
-	if err := cmp.Or(wanted.check(), wanted.checkRole()); err != nil { // before a vacancy or an intent keeps it
+	wanted := mergeMember(mergeMember(Member{ID: p.member.ID, Role: Voter}, s.meant()), p.member)
+	if err := cmp.Or(checkMember(wanted), checkRole(wanted)); err != nil { // before a vacancy or an intent keeps it
 		return fail(err)
 	}
 	p.isAt = s.ID == m.self.ID || wanted.Address == s.Address
 	switch {
 	case !s.isMember():
-		e := m.configuration.addition(wanted, m.self.ID, m.self.Address)
+		e := addition(m.configuration, wanted, m.self.ID, m.self.Address)
 		p.state, e.expected = ensuringAdds, m.configuration.index
 		return m.change(e)
 	case p.consent != nil && disksDiffer(s.disk, p.consent.disk):
@@ -151,7 +151,7 @@ func (p *ensuring) watch(state ensuringState) action {
 
 func (p *ensuring) askForDisk(state ensuringState, purpose inquiryPurpose) action {
 	p.state = state
-	member := p.was.with(p.member)
+	member := mergeMember(p.was.Member, p.member)
 	return askDriver{event: func(done done) any { return diskWanted{member, purpose, done} }}
 }
 
@@ -176,20 +176,20 @@ func (p *ensuring) update(m *moment) action {
 	if err != nil {
 		return fail(err)
 	}
-	updated, next := s.with(p.member), s.intent
+	updated, next := mergeMember(s.Member, p.member), s.intent
 	if updated.Role == Voter {
 		updated.Role = s.Role // a learner has to catch up first
 	}
 	if role := p.member.Role; role != 0 && (role != s.meant().Role || s.intent.fallback != fallbackRetry) {
 		next = s.intent.withRole(role, fallbackRetry)
 	}
-	if next == s.intent && updated.equals(s.Member) {
+	if next == s.intent && equalMembers(updated, s.Member) {
 		return p.check(m)
 	}
 	if p.member.Address != "" { // so the call would have added the member, if another had not
 		next = next.kept()
 	}
-	p.hasUpdated = next != s.intent || !updated.with(Member{Address: s.Address}).equals(s.Member)
+	p.hasUpdated = next != s.intent || !equalMembers(mergeMember(updated, Member{Address: s.Address}), s.Member)
 	return p.restate(m, ensuringUpdates, updated, next)
 }
 
@@ -218,7 +218,7 @@ func (p *ensuring) afterOtherDisk(m *moment) action {
 	if err != nil {
 		return fail(err)
 	}
-	return p.restate(m, ensuringMovesBack, s.with(Member{Address: p.was.Address}), s.intent)
+	return p.restate(m, ensuringMovesBack, mergeMember(s.Member, Member{Address: p.was.Address}), s.intent)
 }
 
 // vacate removes the member, and records which disk may take its place.
@@ -227,7 +227,7 @@ func (p *ensuring) vacate(m *moment) action {
 	if err != nil {
 		return fail(err)
 	}
-	vacancy, next := s.meant().with(p.member), intent{disk: p.newDisk, added: s.added, lacksVote: !s.holdsVote()}
+	vacancy, next := mergeMember(s.meant(), p.member), intent{disk: p.newDisk, added: s.added, lacksVote: !s.holdsVote()}
 	if vacancy.Role == Learner && (s.meant().Role == Voter || s.intent.role == Learner) {
 		next.role = Learner
 	}

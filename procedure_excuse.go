@@ -104,10 +104,7 @@ func (p *excusing) seat(m *moment) (seat, error) {
 // enter writes a new entry even if the member is excused already. A promotion needs an answer of the old
 // disk after that entry, so none can rest on what the member said before it asked.
 func (p *excusing) enter(m *moment, s seat) action {
-	next := intent{role: s.intent.role, stage: stageExcused, added: s.intent.added, lacksVote: !s.holdsVote()}
-	change := MemberChange{Kind: changeIntent, Member: s.Member}
-	if s.isMember() && s.Role == Voter {
-		next.role, change.Kind, change.Member.Role = Voter, ChangeUpdate, Learner
-	}
-	return m.change(changeWanted{expected: p.basis, changes: []MemberChange{change}, intents: map[NodeID]intent{s.ID: next}})
+	e := consentToRepair(s)
+	e.expected = p.basis
+	return m.change(e)
 }

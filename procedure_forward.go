@@ -19,6 +19,11 @@ type forwarding struct {
 	err      error // of the leader, for a command that it has applied
 }
 
+// newForwarding returns the procedure that makes a call at a leader. payload must not change.
+func newForwarding(leader NodeID, kind ForwardKind, payload []byte) procedure {
+	return &forwarding{leader: leader, kind: kind, payload: payload}
+}
+
 type forwardingState uint8
 
 const (
@@ -38,7 +43,7 @@ func (p *forwarding) step(m *moment) action {
 		return p.watchLeader(m)
 	case p.state == forwardingCalls:
 		return p.afterCall(m)
-	case m.last.err == nil || p.kind.isAboutMembers(): // a change is committed, even if this node never applies it
+	case m.last.err == nil || isAboutMembers(p.kind): // a change is committed, even if this node never applies it
 		return finish{p.result, p.err}
 	case m.ended != nil:
 		return fail(&OutcomeUnknownError{Index: p.result.Index, Term: p.result.Term, Cause: m.ended})
@@ -48,7 +53,7 @@ func (p *forwarding) step(m *moment) action {
 }
 
 // isLong reports whether the call lasts as long as its leader, and not only 10 election timeouts.
-func (p *forwarding) isLong() bool { return p.kind.isAboutMembers() && p.kind != ForwardTransfer }
+func (p *forwarding) isLong() bool { return isAboutMembers(p.kind) && p.kind != ForwardTransfer }
 
 func (p *forwarding) call(m *moment) action {
 	if m.header.From == "" {
@@ -116,7 +121,7 @@ func servingProcedure(request *ForwardRequest, response *ForwardResponse) proced
 		return nil
 	case request.Kind == ForwardRepair:
 		return &excusing{request: request}
-	case request.Kind.isAboutMembers():
+	case isAboutMembers(request.Kind):
 		return &servingCall{request: request}
 	default:
 		return nil

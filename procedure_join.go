@@ -46,7 +46,7 @@ type joining struct {
 
 func newJoining(s *procedureSettings) *joining {
 	return &joining{
-		request:  joinRequest{member: s.self.with(Member{Role: Voter}), cluster: s.cluster},
+		request:  joinRequest{member: mergeMember(s.self, Member{Role: Voter}), cluster: s.cluster},
 		founders: newFounders(s.self.ID, s.cluster, s.peers),
 	}
 }
@@ -154,7 +154,7 @@ func (p *describing) step(m *moment) action {
 		switch {
 		case m.ended != nil:
 			return fail(m.ended)
-		case m.counts && m.isCurrent && own.equals(own.with(wanted)):
+		case m.counts && m.isCurrent && equalMembers(own, mergeMember(own, wanted)):
 			return finish{}
 		case !m.counts || !m.isCurrent:
 			return m.pause(m.electionTimeout)

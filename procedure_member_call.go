@@ -15,9 +15,9 @@ func procedureFor(kind ForwardKind, c memberCall) procedure {
 	case ForwardTransfer:
 		return &transferring{to: c.changes[0].Member.ID}
 	case ForwardAddVoter:
-		return &adding{member: c.changes[0].Member.with(Member{Role: Voter})}
+		return &adding{member: mergeMember(c.changes[0].Member, Member{Role: Voter})}
 	case ForwardAddLearner:
-		return &adding{member: c.changes[0].Member.with(Member{Role: Learner})}
+		return &adding{member: mergeMember(c.changes[0].Member, Member{Role: Learner})}
 	case ForwardEnsureMember:
 		return &ensuring{member: c.changes[0].Member, overruledAfter: c.expected}
 	}
@@ -54,6 +54,11 @@ type calling struct {
 	deadline   time.Duration // of the caller; 0: it has none
 	mayForward bool          // without Config.ForwardAll too
 	chosen     procedure
+}
+
+// newCalling returns the procedure of a call about members. A deadline of 0 means none.
+func newCalling(kind ForwardKind, c memberCall, deadline time.Duration) procedure {
+	return &calling{kind: kind, call: c, deadline: deadline}
 }
 
 func (p *calling) step(m *moment) action {
@@ -127,6 +132,11 @@ type repeating struct {
 	lastError    error
 }
 
+// newRepeating returns the procedure of EnsureMember. A deadline of 0 means none.
+func newRepeating(member Member, deadline time.Duration) procedure {
+	return &repeating{member: member, deadline: deadline}
+}
+
 func (p *repeating) step(m *moment) action {
 	if p.confirmed == 0 {
 		if next := p.confirmation.step(m); !isSuccess(next) {
@@ -184,7 +194,8 @@ type removing struct {
 	confirmation confirming
 }
 
-func newRemoving(id NodeID, deadline time.Duration) *removing {
+// newRemoving returns the procedure of RemoveMember. A deadline of 0 means none.
+func newRemoving(id NodeID, deadline time.Duration) procedure {
 	change := MemberChange{Kind: ChangeRemove, Member: Member{ID: id}}
 	return &removing{call: calling{kind: ForwardChangeMembers, call: memberCall{changes: []MemberChange{change}}, deadline: deadline}}
 }

@@ -299,7 +299,7 @@ const (
 func newReturning(s *procedureSettings, t *ticket) *returning {
 	own := t.seat(s.self.ID)
 	return &returning{joining: &joining{
-		request:  joinRequest{member: own.with(Member{Address: s.self.Address}), cluster: s.cluster, isReturning: true, generation: own.generation},
+		request:  joinRequest{member: mergeMember(own.Member, Member{Address: s.self.Address}), cluster: s.cluster, isReturning: true, generation: own.generation},
 		founding: t.founding,
 		founders: founders{others: sortedKeys(t.peersOf(s.self.ID, s.peers))},
 	}}

@@ -82,8 +82,8 @@ type summedFrame interface {
 	Checksum(part []byte, end int) (sum uint32, known bool)
 }
 
-// unmarshalFrame is UnmarshalBinary of the message that a frame has brought.
-func (m *AppendEntries) unmarshalFrame(message []byte, f summedFrame) error {
+// unmarshalAppendFrame is UnmarshalBinary of the message that a frame has brought.
+func unmarshalAppendFrame(m *AppendEntries, message []byte, f summedFrame) error {
 	c := reading(message, "AppendEntries")
 	m.fields(&c)
 	if err := c.done(); err != nil {

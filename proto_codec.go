@@ -204,7 +204,7 @@ func (c *codec) member(id *NodeID) {
 
 func (c *codec) node(id *NodeID) {
 	c.text((*string)(id), maxIDBytes)
-	if *id != "" && !id.valid() {
+	if *id != "" && !isValidID(*id) {
 		c.fail(errors.New("not a node id"))
 	}
 }
@@ -265,7 +265,7 @@ func (c *codec) entries(prev Index, e *Entries) {
 		c.fail(fmt.Errorf("entries from index %d on, of term %d, after index %d", e.First(), e.runs[0].term, prev))
 		return
 	}
-	size := e.encodedSize()
+	size := encodedSize(*e)
 	if c.leaveOut {
 		c.dst = e.appendHead(wire.AppendBytesLen(c.dst, size), 0)
 	} else {
@@ -315,7 +315,7 @@ func (c *codec) contacts(contacts *[]Contact) {
 	if !c.reading {
 		c.dst = wire.AppendArrayLen(c.dst, len(*contacts))
 		for _, contact := range *contacts {
-			if len(*contacts) > maxContacts || !contact.ID.valid() {
+			if len(*contacts) > maxContacts || !isValidID(contact.ID) {
 				c.fail(errors.New("not a contact, or too many"))
 				return
 			}
@@ -335,7 +335,7 @@ func (c *codec) contacts(contacts *[]Contact) {
 		fields := c.r.ArrayLen()
 		contact := Contact{NodeID(c.r.String(maxIDBytes)), c.r.Uint()}
 		c.r.Skip(fields - 2)
-		if fields < 2 || !contact.ID.valid() {
+		if fields < 2 || !isValidID(contact.ID) {
 			c.r.Fail("not a contact")
 		}
 		if c.r.Err() != nil {

@@ -370,7 +370,7 @@ func decodeConfiguration(index Index, data []byte) (configuration, error) {
 // check returns an error if the configuration is one that no leader enters.
 func (c configuration) check() error {
 	for _, m := range c.members {
-		if !m.ID.valid() || m.Role < Voter || m.Role > Leaving || m.Role == Leaving && !slices.Contains(c.outgoing, m.ID) {
+		if !isValidID(m.ID) || m.Role < Voter || m.Role > Leaving || m.Role == Leaving && !slices.Contains(c.outgoing, m.ID) {
 			return fmt.Errorf("member %q is a %s", m.ID, m.Role)
 		}
 	}
@@ -408,8 +408,8 @@ const (
 	maxConfigurations     = 5
 )
 
-// with returns m with each field replaced that is set in other.
-func (m Member) with(other Member) Member {
+// mergeMember returns m with each field replaced that is set in other.
+func mergeMember(m Member, other Member) Member {
 	m.Address = cmp.Or(other.Address, m.Address)
 	m.Role = cmp.Or(other.Role, m.Role)
 	m.Priority = cmp.Or(other.Priority, m.Priority)
@@ -419,7 +419,17 @@ func (m Member) with(other Member) Member {
 	return m
 }
 
-// equals reports whether two members are equal in all fields.
-func (m Member) equals(other Member) bool {
+// equalMembers reports whether two members are equal in all fields.
+func equalMembers(m Member, other Member) bool {
 	return m.ID == other.ID && m.Address == other.Address && m.Role == other.Role && m.Priority == other.Priority && bytes.Equal(m.Metadata, other.Metadata)
+}
+
+// vacancy returns the member that was removed for its lost disk, or the zero value.
+func (c configuration) vacancy(id NodeID) Member {
+	for _, m := range c.vacancies {
+		if m.ID == id {
+			return m
+		}
+	}
+	return Member{}
 }

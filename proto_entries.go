@@ -143,6 +143,15 @@ func parseGroup(r *wire.Reader) (run, error) {
 	return group, r.Err()
 }
 
+// entriesOfRuns returns the entries in consecutive runs, whose elements must not change afterwards.
+func entriesOfRuns(runs []run) Entries { return Entries{runs} }
+
+// runsOf returns the runs of entries. They must not be changed.
+func runsOf(e Entries) []run { return e.runs }
+
+// termAt returns the term of an entry that is among e.
+func termAt(e Entries, index Index) Term { return e.runs[e.position(index)].term }
+
 // Len returns the number of entries.
 func (e Entries) Len() int {
 	n := 0
@@ -160,16 +169,16 @@ func (e Entries) First() Index {
 	return e.runs[0].first
 }
 
-// last returns the index of the last entry, 0 if there is none.
-func (e Entries) last() Index {
+// lastIndex returns the index of the last entry, 0 if there is none.
+func lastIndex(e Entries) Index {
 	if len(e.runs) == 0 {
 		return 0
 	}
 	return e.runs[len(e.runs)-1].last()
 }
 
-// terms returns where each term starts.
-func (e Entries) terms() termStarts {
+// termStartsOf returns where each term starts.
+func termStartsOf(e Entries) termStarts {
 	var starts termStarts
 	for i, r := range e.runs {
 		if i == 0 || r.term != e.runs[i-1].term {
@@ -179,8 +188,8 @@ func (e Entries) terms() termStarts {
 	return starts
 }
 
-// upTo returns the entries up to index.
-func (e Entries) upTo(index Index) Entries {
+// entriesUpTo returns the entries up to index.
+func entriesUpTo(e Entries, index Index) Entries {
 	end := sort.Search(len(e.runs), func(i int) bool { return e.runs[i].last() > index })
 	if end == len(e.runs) || e.runs[end].first > index {
 		return Entries{e.runs[:end:end]}
@@ -194,10 +203,10 @@ func (e Entries) position(index Index) int {
 	return sort.Search(len(e.runs), func(i int) bool { return e.runs[i].last() >= index })
 }
 
-// from returns entries from index on. It returns whole runs if they fit into maxBytes, and at least one
+// entriesFrom returns entries from index on. It returns whole runs if they fit into maxBytes, and at least one
 // entry if there is one.
-func (e Entries) from(index Index, maxBytes int) Entries {
-	if index > e.last() {
+func entriesFrom(e Entries, index Index, maxBytes int) Entries {
+	if index > lastIndex(e) {
 		return Entries{}
 	}
 	i := e.position(index)
@@ -267,7 +276,7 @@ func (e Entries) appendHead(dst []byte, i int) []byte {
 }
 
 // encodedSize is the number of bytes that AppendBinary appends.
-func (e Entries) encodedSize() int {
+func encodedSize(e Entries) int {
 	n := e.Size()
 	for i, r := range e.runs {
 		if i == 0 || r.term != e.runs[i-1].term {

@@ -17,12 +17,12 @@ func isServed(kind ForwardKind) bool {
 	case ForwardPropose, ForwardReadIndex, ForwardOpenSession, ForwardSessionCommand, ForwardCloseSession, ForwardJoin, ForwardRepair:
 		return true
 	default:
-		return kind.isAboutMembers()
+		return isAboutMembers(kind)
 	}
 }
 
 // isAboutMembers reports whether a call changes the members or the leader.
-func (k ForwardKind) isAboutMembers() bool {
+func isAboutMembers(k ForwardKind) bool {
 	switch k {
 	case ForwardChangeMembers, ForwardTransfer, ForwardAddVoter, ForwardAddLearner, ForwardEnsureMember:
 		return true
@@ -59,9 +59,9 @@ func forwardResponse(result Result, err error) *ForwardResponse {
 // maxForwardedText bounds the text of an error in a response.
 const maxForwardedText = 64 << 10
 
-// outcome returns the outcome that forwardResponse was given, except for the types of errors that
+// forwardedOutcome returns the outcome that forwardResponse was given, except for the types of errors that
 // have no code.
-func (r *ForwardResponse) outcome(from NodeID) (Result, error) {
+func forwardedOutcome(r *ForwardResponse, from NodeID) (Result, error) {
 	result := Result{Index: r.Index, Term: r.Term, Response: r.Payload}
 	switch r.Code {
 	case CodeOK:

@@ -21,18 +21,18 @@ const (
 	lastHistory = 1<<(64-historyShift) - 1
 )
 
-func (t Term) history() Term { return t / termsPerHistory }
+func historyOf(t Term) Term { return t / termsPerHistory }
 
 // nextHistory returns the first term of a history that continues a log of term t. Its number is drawn
 // from the first eighth of those that are left, so that further histories can draw too. The lowest bit
 // of random is not used, because drawn numbers are odd.
-func (t Term) nextHistory(random uint64) Term {
-	choices := max(1, (lastHistory-min(t.history(), lastHistory))/8)
-	return (t.history()+1+Term(random>>32)%choices)*termsPerHistory + Term(random>>1%firstTerms)
+func nextHistory(t Term, random uint64) Term {
+	choices := max(1, (lastHistory-min(historyOf(t), lastHistory))/8)
+	return (historyOf(t)+1+Term(random>>32)%choices)*termsPerHistory + Term(random>>1%firstTerms)
 }
 
-// session returns the name of the session that an entry opens. Names rise along a log. After a recovery,
+// sessionID returns the name of the session that an entry opens. Names rise along a log. After a recovery,
 // new entries get the indexes of lost ones, while clients of lost sessions still use their names.
-func (id EntryID) session() Index {
-	return id.Index + Index(id.Term.history())<<historyShift
+func sessionID(id EntryID) Index {
+	return id.Index + Index(historyOf(id.Term))<<historyShift
 }

@@ -10,7 +10,7 @@ import (
 func TestSessionNameEndsWithItsIndex(t *testing.T) {
 	for _, history := range []Term{0, 1, 2, lastHistory} {
 		for _, elections := range []Term{0, 1, 1 << 31} {
-			require.Equal(t, 77+Index(history)<<48, EntryID{77, history<<32 + elections}.session())
+			require.Equal(t, 77+Index(history)<<48, sessionID(EntryID{77, history<<32 + elections}))
 		}
 	}
 }
@@ -18,10 +18,10 @@ func TestSessionNameEndsWithItsIndex(t *testing.T) {
 // docs/recovery.md states these numbers.
 func TestHistoriesInARow(t *testing.T) {
 	inARow := func(draw func(left Term) uint64) (n int) {
-		for last := (EntryID{1 << 40, 5}); last.Term.history() < lastHistory; n++ {
-			first := EntryID{last.Index + 1, last.Term.nextHistory(draw(lastHistory - last.Term.history()))}
-			require.True(t, first.Term > last.Term && first.session() > last.session(), "%v follows %v", first, last)
-			require.LessOrEqual(t, first.Term.history(), Term(lastHistory))
+		for last := (EntryID{1 << 40, 5}); historyOf(last.Term) < lastHistory; n++ {
+			first := EntryID{last.Index + 1, nextHistory(last.Term, draw(lastHistory-historyOf(last.Term)))}
+			require.True(t, first.Term > last.Term && sessionID(first) > sessionID(last), "%v follows %v", first, last)
+			require.LessOrEqual(t, historyOf(first.Term), Term(lastHistory))
 			last = first
 		}
 		return n
@@ -38,7 +38,7 @@ func TestHistoriesInARow(t *testing.T) {
 func TestFirstRecoveryDrawsFrom8191Histories(t *testing.T) {
 	histories := map[Term]bool{}
 	for random := range uint64(1 << 14) {
-		histories[Term(7).nextHistory(random<<32|1).history()] = true
+		histories[historyOf(nextHistory(Term(7), random<<32|1))] = true
 	}
 	require.Len(t, histories, 8191)
 }

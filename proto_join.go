@@ -95,3 +95,10 @@ func decodeJoinAnswer(data []byte) (a joinAnswer) {
 	}
 	return a
 }
+
+// JoinRequest is what [Config.Admit] decides about.
+type JoinRequest struct {
+	Member  Member  // the node as it is to be added
+	Current *Member // the member with its ID, also while its disk is being replaced; nil if there is none
+	NewDisk bool    // the node has another disk than that member
+}

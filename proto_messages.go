@@ -59,7 +59,7 @@ type VoteRequest struct {
 	Members *[]Contact
 }
 
-func (m *VoteRequest) members() []Contact {
+func listedMembers(m *VoteRequest) []Contact {
 	if m.Members == nil {
 		return nil
 	}
@@ -79,7 +79,7 @@ func (m *VoteRequest) fields(c *codec) {
 	c.address(&m.Cluster)
 	c.receiver(&m.Header)
 	c.flag(&m.Early)
-	members := m.members()
+	members := listedMembers(m)
 	if c.contacts(&members); c.reading && len(members) > 0 {
 		read := members // only this one escapes
 		m.Members = &read
@@ -558,12 +558,19 @@ func (m *ForwardResponse) UnmarshalBinary(data []byte) error {
 
 // peerRequest is what every request has in common. A node checks it first.
 type peerRequest interface {
-	sender() NodeID
 	header() Header
 	valid() error
 }
 
-func (h *Header) sender() NodeID { return h.From }
+// headerOf returns the header of a request.
+func headerOf(r peerRequest) Header { return r.header() }
+
+// checkRequest returns an error for a request that no correct peer sends.
+func checkRequest(r peerRequest) error { return r.valid() }
+
+// responderOf returns what a response says about its sender. address may be empty.
+func responderOf(r peerResponse) (term Term, incarnation uint64, address string) { return r.origin() }
+
 func (h *Header) header() Header { return *h }
 func (h *Header) valid() error   { return nil }
 

@@ -1,5 +1,10 @@
 package raft
 
+import (
+	"context"
+	"io"
+)
+
 // SnapshotMetadata describes what a snapshot covers.
 type SnapshotMetadata struct {
 	EntryID                          // the last entry that it covers
@@ -23,15 +28,15 @@ type snapshotJob struct {
 	forChecksum bool         // nothing is written
 }
 
-// marshal appends the metadata, except for what the header of the file says.
-func (m *SnapshotMetadata) marshal(dst []byte) ([]byte, error) {
+// appendSnapshotMetadata appends the metadata, except for what the header of the file says.
+func appendSnapshotMetadata(m *SnapshotMetadata, dst []byte) ([]byte, error) {
 	c := appending(dst, "SnapshotMetadata")
 	m.fields(&c)
 	return c.appended()
 }
 
-// unmarshal reads what marshal wrote. It copies what it keeps.
-func (m *SnapshotMetadata) unmarshal(data []byte) error {
+// unmarshalSnapshotMetadata reads what marshal wrote. It copies what it keeps.
+func unmarshalSnapshotMetadata(m *SnapshotMetadata, data []byte) error {
 	c := reading(append([]byte(nil), data...), "SnapshotMetadata")
 	m.fields(&c)
 	return c.done()
@@ -86,3 +91,23 @@ type (
 		err      error
 	}
 )
+
+// SnapshotView is the state of a state machine at one moment.
+type SnapshotView interface {
+	// WriteTo writes the state. It is called at most once, on a separate goroutine, while commands
+	// are applied. It should return soon after ctx has ended, which it does when the node stops or
+	// restores a newer snapshot, and must return the error of a failed write.
+	WriteTo(ctx context.Context, w io.Writer) error
+
+	// Close releases the view. It is always called, once.
+	Close() error
+}
+
+// ChecksumView is an optional extension of [SnapshotView], found by type assertion, for a state
+// whose checksum takes long. It has the effect of [ChecksumStateMachine], which is preferred if both
+// exist. A leader that has seen no view yet captures one to find out.
+type ChecksumView interface {
+	// Checksum is called in place of WriteTo, under the same rules, while commands are applied. No
+	// snapshot is taken meanwhile.
+	Checksum(ctx context.Context) (uint64, error)
+}

@@ -92,8 +92,8 @@ func (t *ticket) cluster() clusterID {
 	return clusterID{t.fingerprint, t.founding}
 }
 
-// cluster returns the cluster of the oldest configuration that names a founding.
-func (h HardState) cluster() clusterID {
+// clusterOf returns the cluster of the oldest configuration that names a founding.
+func clusterOf(h HardState) clusterID {
 	id := clusterID{fingerprint: h.Fingerprint}
 	for _, entry := range h.Configurations {
 		c, _ := decodeConfiguration(entry.Index, entry.Data)

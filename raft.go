@@ -91,16 +91,6 @@ import (
 	"github.com/raft/raft/internal/slogcore"
 )
 
-// NodeID names a member of a cluster: 1 to 128 letters, digits or characters of ._-:[], not starting
-// with a dot. An address may be an ID.
-type NodeID string
-
-// Term is a logical time with at most one leader (thesis §3.3).
-type Term uint64
-
-// Index is a position in the log. The first entry stands at index 1.
-type Index uint64
-
 // Config holds the settings of a node. Zero fields mean defaults. NewNode copies the Config, checks
 // it and reports every problem at once.
 type Config struct {
@@ -354,13 +344,6 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// JoinRequest is what [Config.Admit] decides about.
-type JoinRequest struct {
-	Member  Member  // the node as it is to be added
-	Current *Member // the member with its ID, also while its disk is being replaced; nil if there is none
-	NewDisk bool    // the node has another disk than that member
-}
-
 // NewSlogLogger returns a logger for [Config.Logger] that writes to logger, or to slog.Default() if
 // that is nil. Levels, fields and callers arrive as slog has them, and namespaces as groups.
 func NewSlogLogger(logger *slog.Logger) *zap.Logger {
@@ -396,7 +379,7 @@ func (c Config) validate() error {
 			problems = append(problems, fmt.Errorf(format, args...))
 		}
 	}
-	check(c.ID.valid(), "ID %q: want %s", c.ID, validID)
+	check(isValidID(c.ID), "ID %q: want %s", c.ID, validID)
 	check(c.Address != "", "Address is empty: want the address at which peers reach this node")
 	check(len(c.Address) <= maxAddressBytes, "Address has %d bytes: want at most %d", len(c.Address), maxAddressBytes)
 	check(c.Storage == nil || c.DataDir == "", "Storage is set, and DataDir is %q: want only one of them", c.DataDir)
@@ -410,7 +393,7 @@ func (c Config) validate() error {
 	seen := map[string]NodeID{}
 	for _, id := range sortedKeys(c.Peers) {
 		address := c.Peers[id]
-		check(id.valid(), "Peers: id %q: want %s", id, validID)
+		check(isValidID(id), "Peers: id %q: want %s", id, validID)
 		check(address != "", "Peers: %q has no address", id)
 		check(len(address) <= maxAddressBytes, "Peers: the address of %q has %d bytes: want at most %d", id, len(address), maxAddressBytes)
 		if other, ok := seen[address]; ok && address != "" {

@@ -2,33 +2,7 @@ package raft
 
 import (
 	"context"
-	"time"
 )
-
-// ReadLevel says what a read may miss and what it relies on.
-type ReadLevel uint8
-
-// The levels of reads. docs/reads.md has a table of what each guarantees and costs.
-const (
-	ReadLinearizable ReadLevel = 0 // sees everything committed when it began; relies on the leader's clock if that has Config.LeaseReads
-	ReadConfirmed    ReadLevel = 1 // the same, without relying on any clock
-	ReadLocal        ReadLevel = 2 // sees what this member has applied, without a message
-)
-
-// ReadOptions are the options of [Node.Read]. With the zero value it does the same as
-// [Node.ReadIndex].
-type ReadOptions struct {
-	Level ReadLevel
-
-	// MinIndex makes the read wait until this member has applied this entry. With the Index of a
-	// Result, a client reads its own writes at any level.
-	MinIndex Index
-
-	// MaxStaleness lets the read miss what was committed less than this long before it began. If
-	// this member has confirmed a read within that time, it asks no other member. Only the clock of
-	// this member counts. ReadLocal ignores MaxStaleness.
-	MaxStaleness time.Duration
-}
 
 // ReadIndex returns once this node has applied everything that was committed when the call began. A
 // read of the local state machine after it is linearizable. ReadIndex works on any member, and
@@ -56,30 +30,12 @@ func (n *Node) Read(ctx context.Context, options ReadOptions) (Index, error) {
 	if index, ok := n.replica.readByLease(options); ok {
 		return index, nil
 	}
-	if options.sharesGroup() {
+	if sharesGroup(options) {
 		return n.readTogether(ctx, options.Level)
 	}
-	return n.readAlone(ctx, &readWait{options: options})
-}
-
-// readAlone waits for a read whose options keep it from sharing a group.
-func (n *Node) readAlone(ctx context.Context, w *readWait) (Index, error) {
-	type end struct {
-		index Index
-		err   error
-	}
-	ended := make(chan end, 1)
-	w.done = func(index Index, err error) { ended <- end{index, err} }
-	if err := n.replica.inbox.enqueueRead(w); err != nil {
-		return 0, err
-	}
-	select {
-	case e := <-ended:
-		return e.index, e.err
-	case <-ctx.Done():
-		n.replica.inbox.leaveRead(w)
-		return 0, contextError(ctx)
-	}
+	outcomes := newOutcomes()
+	cancel := n.replica.readAlone(options, outcomes.send)
+	return outcomes.await(ctx, cancel)
 }
 
 // readTogether waits for a read as one of a group. Most reads end so soon that selecting on ctx,

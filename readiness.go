@@ -83,15 +83,3 @@ func newCheck(name string, fails bool, failure string) Check {
 	}
 	return Check{Name: name, Failure: orUnknown(failure)}
 }
-
-func (s Status) condition() condition {
-	return condition{
-		diskStalled: s.has(CauseDiskStalled),
-		restoring:   s.Receiving != nil || s.has(CauseRestoring),
-		lag:         lagBetween(s.AppliedIndex, max(s.CommitIndex, s.LeaderCommitIndex)),
-		isUnknown:   s.has(CauseCatchingUp) && s.Leader != "" && s.LeaderCommitIndex == 0,
-		catchingUp:  s.has(CauseCatchingUp),
-		stalled:     s.has(CauseApplyStalled),
-		diverged:    s.Comparison != nil && slices.Contains(s.Comparison.Differing, s.ID),
-	}
-}

@@ -44,10 +44,11 @@ type replica struct {
 	// What other goroutines may read.
 	meters     meters
 	lease      leaseView
-	identity   atomic.Pointer[Header] // of a request to the leader
-	commonKind atomic.Uint32          // the last kind of entries that may be proposed
-	repairs    atomic.Uint64          // how often data were set aside
-	repairedAt atomic.Int64           // when that last happened
+	identity   atomic.Pointer[Header]         // of a request to the leader
+	commonKind atomic.Uint32                  // the last kind of entries that may be proposed
+	repairs    atomic.Uint64                  // how often data were set aside
+	repairedAt atomic.Int64                   // when that last happened
+	backup     atomic.Pointer[backupProgress] // the last one that was begun, until it ends
 
 	mu    sync.Mutex // guards what follows
 	last  Status     // while the replica does not serve
@@ -162,3 +163,19 @@ func (r *replica) stopCause() error {
 	defer r.mu.Unlock()
 	return r.cause
 }
+
+// completeStatus adds what outlives a disk to a status. Any goroutine may call it.
+func (r *replica) completeStatus(s *Status) {
+	if s.Backup, s.Repairs = r.backupStatus(), r.repairs.Load(); s.Repairs > 0 {
+		s.LastRepair = r.settings.epoch.Add(time.Duration(r.repairedAt.Load()))
+	}
+}
+
+// header returns the header of a request to the leader. It is zero without a disk. Any goroutine may call it.
+func (r *replica) header() Header { return *r.identity.Load() }
+
+// lastCommonKind returns the last kind of entries that may be proposed. Any goroutine may call it.
+func (r *replica) lastCommonKind() EntryKind { return EntryKind(r.commonKind.Load()) }
+
+// hasStopped reports whether the replica has stopped. Only its owner may call it.
+func (r *replica) hasStopped() bool { return r.state == stateStopped }

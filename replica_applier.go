@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math"
 	"runtime/debug"
 	"slices"
@@ -16,21 +15,6 @@ import (
 	"github.com/raft/raft/internal/session"
 	"github.com/raft/raft/internal/snapshot"
 )
-
-// machineFuncs is a state machine with its extensions. The function of an extension that it lacks is nil.
-type machineFuncs struct {
-	apply      func(command []byte) ([]byte, error)
-	applyBatch func([]Command, []ApplyResult) error // in place of apply
-	capture    func() (SnapshotView, error)
-	restore    func(ctx context.Context, state io.Reader, size int64) error
-
-	checksum  func() (uint64, error)
-	checksums checksumSource
-
-	appliedIndex, sync func() (Index, error) // of a DurableStateMachine
-}
-
-func (m machineFuncs) isDurable() bool { return m.sync != nil }
 
 // applier passes committed commands to the state machine, and answers their proposers. In a Node it runs
 // on a separate goroutine.
@@ -132,8 +116,8 @@ func (a *applier) applyAll(task *applyTask) error {
 		if err := a.feed(entries); err != nil || a.stopped.Load() {
 			return err
 		}
-		a.reached, a.halfway = entries.last(), false
-		next = entries.last() + 1
+		a.reached, a.halfway = lastIndex(entries), false
+		next = lastIndex(entries) + 1
 		a.report(appliedUpTo{index: next - 1, bytes: entries.Size(), done: next > task.last})
 	}
 	return nil
@@ -141,7 +125,7 @@ func (a *applier) applyAll(task *applyTask) error {
 
 // entries returns entries of a task, from first on.
 func (a *applier) entries(task *applyTask, first Index) (Entries, error) {
-	if len(task.entries.runs) > 0 {
+	if task.entries.First() > 0 {
 		return task.entries, nil
 	}
 	entries, err := a.storage.Entries(first, task.last, a.readBytes)
@@ -158,7 +142,7 @@ func (a *applier) feed(entries Entries) error {
 	start := a.now()
 	reported := start
 	for entry := range entries.All() {
-		if err := entry.checkKind(); err != nil {
+		if err := checkKind(entry); err != nil {
 			return err
 		}
 		command, ok := a.commandIn(entry)
@@ -354,7 +338,7 @@ func (a *applier) restore(id EntryID) (err error) {
 // restoreSessions replaces the sessions with those of a snapshot.
 func (a *applier) restoreSessions(reader *snapshot.Reader) error {
 	var m SnapshotMetadata
-	if err := m.unmarshal(reader.Metadata()); err != nil {
+	if err := unmarshalSnapshotMetadata(&m, reader.Metadata()); err != nil {
 		return err
 	}
 	table, err := session.Decode(m.Sessions)

@@ -88,3 +88,34 @@ const (
 	jobCheckFiles   // waits for a pass over the files
 	jobBetweenDisks // closes a damaged disk, moves its files, or opens the next one
 )
+
+// Leadership says which node leads, as far as one node knows.
+type Leadership struct {
+	Term    Term
+	Leader  NodeID // empty if not known
+	Address string // of the leader; empty if not known
+	IsSelf  bool   // this node leads
+}
+
+// The results of an env's work. Any goroutine may report them.
+
+// answered reports the response to a request that is not an AppendEntries, or why there is none.
+func (r *replica) answered(sent request, response any, err error) {
+	r.post(answered{sent.to, sent.term, sent.message, response, err})
+}
+
+// appendAnswered reports the response to an AppendEntries of a term.
+func (r *replica) appendAnswered(peer NodeID, term Term, response *AppendResponse) {
+	r.post(answered{from: peer, term: term, response: response})
+}
+
+// appendLost reports that some AppendEntries of a term, or their responses, were lost.
+func (r *replica) appendLost(peer NodeID, term Term, err error) { r.post(appendLost{peer, term, err}) }
+
+// appendUnsent reports that the stream to a peer had no room for a request.
+func (r *replica) appendUnsent(peer NodeID, m *AppendEntries) {
+	r.post(appendUnsent{peer, m.Term, m.PrevLogIndex})
+}
+
+// leaderEnded reports that the process of a term's leader has ended.
+func (r *replica) leaderEnded(term Term) { r.post(leaderGone{term}) }

@@ -118,7 +118,7 @@ func TestQueueForgetsWhatWasTaken(t *testing.T) {
 // leave after that, and the queue may be closed before.
 func TestLargeCommandThatIsNotTaken(t *testing.T) {
 	q := newInbox(64<<20, 256<<10, new(manualEnv))
-	w := newWaiter().(*waiter)
+	w := newWaiter()
 	require.NoError(t, q.enqueue(EntryCommand, make([]byte, largeCommand), w))
 	require.True(t, q.cancel(w))
 	require.Zero(t, q.pending, "its room is free at once")
@@ -259,7 +259,7 @@ func TestRoomGoesInTurn(t *testing.T) {
 func TestWithdrawnCommandsGiveBackTheirRoom(t *testing.T) {
 	q := newInbox(1<<20, 1<<20, new(manualEnv))
 	q.lastBytes = 1000 // one batch has room for all
-	w := newWaiter().(*waiter)
+	w := newWaiter()
 	for range 5 {
 		require.NoError(t, q.enqueue(EntryCommand, make([]byte, 100), w))
 	}

@@ -57,7 +57,15 @@ type waiter struct {
 	position int
 }
 
-func newWaiter() any { return &waiter{ready: make(chan struct{}, 1)} }
+// newWaiter returns a waiter, which may be used for one proposal after another.
+func newWaiter() *waiter { return &waiter{ready: make(chan struct{}, 1)} }
+
+// takeOutcome returns the outcome, and makes the waiter ready for the next proposal.
+func (w *waiter) takeOutcome() (Result, error) {
+	result, err := w.result, w.err
+	w.result, w.err, w.batch = Result{}, nil, nil
+	return result, err
+}
 
 func (w *waiter) complete(result Result, err error) {
 	w.result, w.err = result, err
@@ -346,4 +354,22 @@ func (b *batch) compact() {
 		start = p.end
 	}
 	b.body, b.proposals, b.cancelled = body, kept, 0
+}
+
+// abandon stops waiting for a result because ctx has ended. If the result has already arrived, it returns nil.
+func (q *inbox) abandon(ctx context.Context, w *waiter) error {
+	if q.cancel(w) {
+		return leftQueue(ctx)
+	}
+	select {
+	case <-w.ready:
+		return nil
+	default:
+	}
+	unknown := &OutcomeUnknownError{Cause: contextError(ctx)}
+	if first := w.batch.first.Load(); first > 0 {
+		unknown.Index = Index(first) + Index(w.position)
+		unknown.Term = Term(w.batch.term.Load())
+	}
+	return unknown
 }

@@ -20,7 +20,7 @@ type readGroup struct {
 type readGroups [ReadLocal]*readGroup
 
 // sharesGroup reports whether a read has no options that a group could not honour.
-func (o ReadOptions) sharesGroup() bool {
+func sharesGroup(o ReadOptions) bool {
 	return o.Level < ReadLocal && o.MinIndex == 0 && o.MaxStaleness <= 0
 }
 

@@ -59,9 +59,6 @@ func (r *replica) reportFinding(err error) {
 	}
 }
 
-// isOfOlderSnapshot reports whether a pass has found damage only in a file that the node does not need.
-func isOfOlderSnapshot(err error) bool { return errors.As(err, new(*vfs.CorruptError)) }
-
 // checkOwnCopy returns an error unless the files that the node needs are good.
 func (r *replica) checkOwnCopy(ctx context.Context, maxAge time.Duration) error {
 	if err := r.env.checkFiles(ctx, maxAge); !isOfOlderSnapshot(err) {
@@ -129,12 +126,12 @@ func (r *replica) directoryWork(ctx context.Context, a action) func() error {
 		case discardTicket:
 			return aside.Finish(fs, dir)
 		default:
-			return a.(writeKeepsake).write(fs, dir)
+			return saveKeepsake(a.(writeKeepsake).keepsake, fs, dir)
 		}
 	}
 }
 
-func (k keepsake) write(fs vfs.FS, dir string) error {
+func saveKeepsake(k keepsake, fs vfs.FS, dir string) error {
 	data, err := k.marshal()
 	if err != nil {
 		return err
@@ -179,7 +176,7 @@ func (r *replica) examineDisk(fs vfs.FS, dir string, found *remains) error {
 	}
 	r.directoryLock = lock
 	var was HardState
-	if was.unmarshal(wal.Salvage(fs, dir)) == nil && was.ID != r.id() {
+	if unmarshalHardState(&was, wal.Salvage(fs, dir)) == nil && was.ID != r.id() {
 		return fmt.Errorf("this is the storage of node %s", was.ID)
 	}
 	*found = remains{disk: cmp.Or(r.lastDisk, was.Incarnation), applied: r.survived, ticket: earlier}
@@ -196,13 +193,13 @@ func (r *replica) examineDisk(fs vfs.FS, dir string, found *remains) error {
 	if known.unmarshal(was.Learned) == nil && known.parting.fingerprint == kept.cluster.fingerprint {
 		kept.cluster = clusterID{} // it has left that cluster as a copy, and has not served since
 	}
-	found.cluster = cmp.Or(earlier.cluster(), r.lastCluster, kept.cluster, was.cluster())
+	found.cluster = cmp.Or(earlier.cluster(), r.lastCluster, kept.cluster, clusterOf(was))
 	return r.env.listen()
 }
 
 func (r *replica) setAside(fs vfs.FS, dir string, a setAside) error {
 	kept := keepsake{a.ticket.cluster(), *cmp.Or(r.divergence, new(divergence)), r.settings.core.naming()}
-	err := kept.write(fs, dir) // until the first write to the new disk, nothing else says all this
+	err := saveKeepsake(kept, fs, dir) // until the first write to the new disk, nothing else says all this
 	if err == nil {
 		err = aside.Move(fs, dir, a.ticket.marshal(), a.reason)
 	}

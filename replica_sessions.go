@@ -11,22 +11,6 @@ import (
 // Sessions in the log and in snapshots (thesis §6.3): their entries, and how these change the
 // [session.Table] that the applier keeps.
 
-// The data of the entries of sessions.
-type (
-	// sessionOpening is the data of an EntryOpenSession. [EntryID.session] names the session.
-	sessionOpening struct {
-		maxSessions   uint64
-		maxReplyBytes uint64
-	}
-	// sessionCommand is the data of an EntrySessionCommand.
-	sessionCommand struct {
-		SessionPlace
-		command []byte
-	}
-	// sessionClosing is the data of an EntryCloseSession.
-	sessionClosing struct{ session Index }
-)
-
 // sessionStep is an entry of a session while it passes through the table of sessions.
 type sessionStep struct {
 	EntryID
@@ -43,7 +27,7 @@ func sessionStepOf(t *session.Table, entry LogEntry) (step sessionStep, command 
 	case EntryOpenSession:
 		var o sessionOpening
 		if step.invalid = o.unmarshal(entry.Data); step.invalid == nil {
-			step.Step = t.Open(at, uint64(id.session()), o.maxSessions, o.maxReplyBytes)
+			step.Step = t.Open(at, uint64(sessionID(id)), o.maxSessions, o.maxReplyBytes)
 		}
 	case EntrySessionCommand:
 		var c sessionCommand
@@ -91,58 +75,6 @@ func replyOf(r ApplyResult) *session.Reply {
 	return &session.Reply{Response: r.Response}
 }
 
-func (o *sessionOpening) marshal() ([]byte, error) {
-	c := appending(nil, "sessionOpening")
-	o.fields(&c)
-	return c.appended()
-}
-
-func (o *sessionOpening) unmarshal(data []byte) error {
-	c := reading(data, "sessionOpening")
-	o.fields(&c)
-	return c.done()
-}
-
-func (o *sessionOpening) fields(c *codec) {
-	number(c, &o.maxSessions)
-	number(c, &o.maxReplyBytes)
-}
-
-func (s *sessionClosing) marshal() ([]byte, error) {
-	c := appending(nil, "sessionClosing")
-	number(&c, &s.session)
-	return c.appended()
-}
-
-func (s *sessionClosing) unmarshal(data []byte) error {
-	c := reading(data, "sessionClosing")
-	number(&c, &s.session)
-	return c.done()
-}
-
-func (s *sessionCommand) marshal() ([]byte, error) {
-	c := appending(nil, "sessionCommand")
-	s.fields(&c)
-	return c.appended()
-}
-
-// unmarshal also checks the numbers. The command aliases data.
-func (s *sessionCommand) unmarshal(data []byte) error {
-	c := reading(data, "sessionCommand")
-	s.fields(&c)
-	if err := s.valid(); err != nil {
-		c.fail(err)
-	}
-	return c.done()
-}
-
-func (s *sessionCommand) fields(c *codec) {
-	number(c, &s.Session)
-	number(c, &s.Sequence)
-	number(c, &s.FirstAwaited)
-	c.bytes(&s.command)
-}
-
 // recoverSessions returns the table of sessions as of the last entry that a [DurableStateMachine]
 // has applied. It takes the table of a snapshot and brings it up to date from the log, without the
 // replies, which cannot be produced again. If all snapshots with sessions are ahead of the state
@@ -173,7 +105,7 @@ func recoverSessions(storage Storage, d *driver) (*session.Table, error) {
 		for entry := range entries.All() {
 			replaySession(table, entry)
 		}
-		at = entries.last()
+		at = lastIndex(entries)
 	}
 	return table, nil
 }

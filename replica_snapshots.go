@@ -62,7 +62,7 @@ func (r *replica) closeView(captured *snapshotJob) {
 		return
 	}
 	r.env.run(job{jobCloseView, func() any {
-		if err := captured.close(); err != nil {
+		if err := closeView(*captured); err != nil {
 			r.env.warn("could not close a view of the state machine", err)
 		}
 		return nil

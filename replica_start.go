@@ -96,7 +96,7 @@ func (r *replica) loadState(storage Storage, returning *ticket) (StorageState, e
 		return r.saveFirstState(storage, returning)
 	case id != r.id():
 		return state, fmt.Errorf("raft: node %s was given the storage of node %s: each node needs its own", r.id(), id)
-	case !r.settings.core.join && returning == nil && state.HardState.hasOnlyWaited():
+	case !r.settings.core.join && returning == nil && hasOnlyWaited(&state.HardState):
 		return r.saveFirstState(storage, nil)
 	default:
 		return state, nil
@@ -129,7 +129,7 @@ func (r *replica) saveFirstState(storage Storage, returning *ticket) (state Stor
 	if err := storage.Save(batch); err != nil {
 		return state, fmt.Errorf("raft: node %s cannot save its first state: %w", r.id(), err)
 	}
-	return StorageState{HardState: *batch.HardState, Commit: batch.Commit, Last: batch.Entries.last(), Terms: batch.Entries.terms()}, nil
+	return StorageState{HardState: *batch.HardState, Commit: batch.Commit, Last: lastIndex(batch.Entries), Terms: termStartsOf(batch.Entries)}, nil
 }
 
 // resumeState finds the sessions that belong to the state machine, unless both have outlived a damaged disk.

@@ -11,8 +11,9 @@ import (
 	"time"
 	"weak"
 
-	"github.com/raft/raft/internal/vfs"
 	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft/internal/vfs"
 )
 
 // manualEnv is an [env] that keeps the work until a test does it.

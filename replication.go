@@ -45,45 +45,24 @@ func (n *Node) propose(ctx context.Context, kind EntryKind, data []byte) (Result
 	if ctx.Err() != nil {
 		return Result{}, leftQueue(ctx)
 	}
-	if common := EntryKind(n.replica.commonKind.Load()); kind > common {
+	if common := n.replica.lastCommonKind(); kind > common {
 		return Result{}, fmt.Errorf("%w: %w: an entry of kind %d, and some member understands them up to kind %d: update all members first", ErrNotAccepted, ErrUnsupported, kind, common)
 	}
 	w := n.pool.Get().(*waiter)
 	if err := n.replica.inbox.enqueueWait(ctx, kind, data, w); err != nil {
 		n.replica.meters.refused.Add(1)
-		w.batch = nil // a large command was encoded even if the node has stopped since
-		n.pool.Put(w)
 		return Result{}, err
 	}
 	select {
 	case <-w.ready:
 	case <-ctx.Done():
-		if err := n.cancel(ctx, w); err != nil {
+		if err := n.replica.inbox.abandon(ctx, w); err != nil {
 			return Result{}, err
 		}
 	}
-	result, err := w.result, w.err
-	w.result, w.err, w.batch = Result{}, nil, nil
+	result, err := w.takeOutcome()
 	n.pool.Put(w)
 	return result, err
-}
-
-// cancel stops waiting for the result. If the result has already arrived, cancel returns nil.
-func (n *Node) cancel(ctx context.Context, w *waiter) error {
-	if n.replica.inbox.cancel(w) {
-		return leftQueue(ctx)
-	}
-	select {
-	case <-w.ready:
-		return nil
-	default:
-	}
-	unknown := &OutcomeUnknownError{Cause: contextError(ctx)}
-	if first := w.batch.first.Load(); first > 0 {
-		unknown.Index = Index(first) + Index(w.position)
-		unknown.Term = Term(w.batch.term.Load())
-	}
-	return unknown
 }
 
 // ProposeAsync replicates a copy of command and does not wait for the outcome. The node calls done
@@ -105,7 +84,7 @@ func (n *Node) ProposeAsync(command []byte, done func(Result, error)) {
 	}
 	n.callbacks.slowDown()
 	err := n.checkCommand(command)
-	switch leader := n.replica.identity.Load().To; {
+	switch leader := n.replica.header().To; {
 	case err != nil:
 	case n.config.ForwardAll && leader != "" && leader != n.config.ID:
 		err = n.forwardAsync(leader, bytes.Clone(command), done)
@@ -145,13 +124,8 @@ func (n *Node) Resolve(ctx context.Context, index Index, term Term) (committed b
 	if ctx.Err() != nil {
 		return false, contextError(ctx)
 	}
-	r := &resolution{EntryID: EntryID{index, term}}
-	at, err, inTime := n.awaitIndex(ctx, func(done done) any {
-		r.done = done
-		return resolveWanted{r}
-	})
-	if !inTime {
-		n.replica.inbox.post(resolveCancelled{r})
-	}
+	outcomes := newOutcomes()
+	cancel := n.replica.resolve(EntryID{index, term}, outcomes.send)
+	at, err := outcomes.await(ctx, cancel)
 	return at > 0, err
 }

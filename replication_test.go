@@ -196,7 +196,7 @@ func TestWritesAreBounded(t *testing.T) {
 	r.node("a").driver.verify = false // which would copy it all for each step
 	for r.node("a").saving != nil {
 		require.LessOrEqual(t, len(r.node("a").saving.Entries.runs), maxWriteRuns)
-		require.LessOrEqual(t, r.node("a").saving.Commit, r.node("a").saving.Entries.last())
+		require.LessOrEqual(t, r.node("a").saving.Commit, lastIndex(r.node("a").saving.Entries))
 		r.finishWrite("a")
 		writes++
 	}
@@ -529,7 +529,7 @@ func TestFailedReadOfTheApplierStopsTheNode(t *testing.T) {
 		"input/output error": func(n *rigNode) { n.readErr = errReadInRig },
 		"of term 1": func(n *rigNode) {
 			memory := n.storage.(*MemoryStorage)
-			memory.runs = append(Entries{memory.runs}.upTo(1).runs, entry(2, 1).runs...)
+			memory.runs = append(entriesUpTo(Entries{memory.runs}, 1).runs, entry(2, 1).runs...)
 		},
 		"compacted": func(n *rigNode) { require.NoError(t, n.storage.Save(SaveBatch{Compacted: EntryID{2, 2}})) },
 	} {
@@ -623,9 +623,9 @@ func TestF5UnappliedEntriesStayForAWhile(t *testing.T) {
 // What does not fit together is refused, whatever a storage says.
 func TestStorageStateIsChecked(t *testing.T) {
 	good := StorageState{HardState: HardState{Term: 3}, Commit: 5, Compacted: EntryID{4, 2}, Last: 7, Terms: []TermStart{{5, 2}, {6, 3}}}
-	require.NoError(t, good.check())
-	require.NoError(t, StorageState{}.check())
-	require.NoError(t, StorageState{HardState: HardState{Term: 3}, Commit: 4, Compacted: EntryID{4, 2}, Last: 4}.check())
+	require.NoError(t, checkStorageState(good))
+	require.NoError(t, checkStorageState(StorageState{}))
+	require.NoError(t, checkStorageState(StorageState{HardState: HardState{Term: 3}, Commit: 4, Compacted: EntryID{4, 2}, Last: 4}))
 	for name, change := range map[string]func(s *StorageState){
 		"commit index beyond the log":      func(s *StorageState) { s.Commit = 8 },
 		"commit index before the log":      func(s *StorageState) { s.Commit = 3 },
@@ -642,7 +642,7 @@ func TestStorageStateIsChecked(t *testing.T) {
 		state := good
 		state.Terms = []TermStart{{5, 2}, {6, 3}}
 		change(&state)
-		require.Error(t, state.check(), name)
+		require.Error(t, checkStorageState(state), name)
 	}
 }
 

@@ -1,15 +1,7 @@
 package raft
 
 import (
-	"errors"
-	"fmt"
 	"io"
-
-	"github.com/raft/raft/internal/backup"
-	"github.com/raft/raft/internal/snapshot"
-	"github.com/raft/raft/internal/staging"
-	"github.com/raft/raft/internal/vfs"
-	"github.com/raft/raft/internal/wal"
 )
 
 // RestoreBackup makes dataDir the directory of a new cluster from what [Node.Backup] has written. member is its only
@@ -29,138 +21,11 @@ import (
 // [ErrUnsupported] if a later version of this library wrote it or it is packed in another way, [fs.ErrExist] if
 // dataDir has files, and [ErrDataDirInUse] during another restore.
 func RestoreBackup(r io.Reader, dataDir string, member Member) error {
-	dir, err := vfs.Resolve(dataDir)
-	if err == nil {
-		err = restoreBackup(vfs.OS(), r, dir, member, drawNumber)
-	}
-	return backupError("restore a backup to "+dataDir, err)
+	return restoreDataDir(r, dataDir, member, drawNumber)
 }
 
 // InspectBackup reads and checks a whole backup. It returns the last entry that the backup covers, and the
 // size of its state. Its input and its errors are those of [RestoreBackup].
 func InspectBackup(r io.Reader) (last EntryID, stateBytes int64, err error) {
-	source, m, err := openBackup(r)
-	if err == nil {
-		stateBytes, err = io.Copy(io.Discard, source)
-	}
-	if err != nil {
-		return EntryID{}, 0, backupError("read a backup", err)
-	}
-	return m.EntryID, stateBytes, nil
-}
-
-// openBackup returns the state in a backup or in a snapshot, and what belongs to it.
-func openBackup(r io.Reader) (state io.Reader, m backupMetadata, err error) {
-	r, start, err := backup.Unpack(r)
-	if err != nil {
-		return nil, m, err
-	}
-	if snapshot.Begins(start) {
-		return openSnapshotStream(r, "the snapshot")
-	}
-	source, err := backup.NewReader(r)
-	if err != nil {
-		return nil, m, err
-	}
-	if err := m.unmarshal(source.Metadata); err != nil {
-		return nil, m, fmt.Errorf("%w: its metadata cannot be read: %w", backup.ErrDamaged, err)
-	}
-	return source, m, nil
-}
-
-// openSnapshotStream is openBackup for the file of a snapshot.
-func openSnapshotStream(r io.Reader, name string) (io.Reader, backupMetadata, error) {
-	source, err := snapshot.NewStream(r, name)
-	if err != nil {
-		return nil, backupMetadata{}, err
-	}
-	m := SnapshotMetadata{EntryID: EntryID{Index(source.ID.Index), Term(source.ID.Term)}}
-	if m.unmarshal(source.Metadata) != nil || m.Term == 0 || m.Term > maxTerm {
-		return nil, backupMetadata{}, vfs.Corruptf(name, 0, "its metadata cannot be read")
-	}
-	return source, backupMetadata{m.EntryID, m.Sessions}, nil
-}
-
-// backupError converts an error of internal packages to the error that users know.
-func backupError(action string, err error) error {
-	if err == nil {
-		return nil
-	}
-	err = fmt.Errorf("raft: cannot %s: %w", action, err)
-	switch {
-	case errors.Is(err, backup.ErrDamaged), errors.As(err, new(*vfs.CorruptError)), errors.Is(err, vfs.ErrRottenVersion):
-		return matchingError{err, ErrCorrupt}
-	case errors.Is(err, backup.ErrNewer), errors.As(err, new(vfs.NewerError)), errors.Is(err, backup.ErrPacked), errors.Is(err, backup.ErrLogFile):
-		return matchingError{err, ErrUnsupported}
-	case errors.Is(err, vfs.ErrLocked):
-		return matchingError{err, ErrDataDirInUse}
-	default:
-		return err
-	}
-}
-
-// matchingError also matches a sentinel whose words would not fit.
-type matchingError struct {
-	error
-	sentinel error
-}
-
-func (e matchingError) Unwrap() []error { return []error{e.error, e.sentinel} }
-
-// restoreBackup takes all random numbers from draw.
-func restoreBackup(fs vfs.FS, r io.Reader, dir string, member Member, draw func() uint64) error {
-	return staging.Fill(fs, dir, func(fs vfs.FS) error {
-		source, m, err := openBackup(r)
-		if err != nil {
-			return err
-		}
-		return writeRestored(fs, source, m, dir, member, draw)
-	})
-}
-
-// writeRestored writes a data directory with the state of a backup.
-func writeRestored(fs vfs.FS, source io.Reader, m backupMetadata, dir string, member Member, draw func() uint64) error {
-	member.Role = Voter
-	disk := draw() | 1
-	alone := configuration{
-		members: []Member{member}, incoming: []NodeID{member.ID},
-		origins: map[NodeID]origin{member.ID: {disk: disk}}, founding: draw() | 1,
-	}
-	if err := alone.checkMembers(); err != nil {
-		return err
-	}
-	settled := ConfigurationEntry{m.Index, alone.encode()}
-	state := &HardState{
-		ID: member.ID, Term: m.Term.nextHistory(draw()), VotedFor: member.ID, VotedDisk: disk,
-		Incarnation: disk, Fingerprint: drawFingerprint(draw), Configurations: []ConfigurationEntry{settled},
-	}
-	if state.Term.history() > lastHistory {
-		return fmt.Errorf("%w: a log in term %d cannot begin anew once more", ErrInvalidChange, m.Term)
-	}
-	storage, err := openDiskStorage(fs, dir, wal.Options{SegmentBytes: 64 << 10, Inline: true, Random: draw})
-	if err != nil {
-		return err
-	}
-	storage.snapshots.options.WriteBehind = true // no log waits for this disk
-	err = storage.snapshots.copyFrom(source, state.Fingerprint, SnapshotMetadata{m.EntryID, settled, m.sessions})
-	if err == nil {
-		err = storage.Save(SaveBatch{HardState: state, Compacted: m.EntryID, Commit: m.Index})
-	}
-	return errors.Join(err, storage.Close())
-}
-
-// copyFrom writes a snapshot with a state that comes from elsewhere.
-func (s *SnapshotStore) copyFrom(state io.Reader, fingerprint [16]byte, m SnapshotMetadata) error {
-	if err := s.open(fingerprint); err != nil {
-		return err
-	}
-	w, err := s.create(m)
-	if err != nil {
-		return diskError(err)
-	}
-	if _, err := io.Copy(w, state); err != nil {
-		return errors.Join(err, w.Abort())
-	}
-	_, err = w.Commit()
-	return diskError(err)
+	return inspectBackup(r)
 }

@@ -43,7 +43,7 @@ func (r *rig) fillHeader(from, to NodeID, request any) {
 	if n, ok := r.nodes[from]; ok {
 		h.Incarnation = n.incarnation
 	}
-	given := request.(peerRequest).header()
+	given := headerOf(request.(peerRequest))
 	h.Disk, h.Founding = given.Disk, given.Founding
 	switch m := request.(type) {
 	case *VoteRequest:
@@ -172,7 +172,7 @@ func loaded(s Storage) StorageState {
 func kept(s Storage) Entries {
 	state := loaded(s)
 	var all Entries
-	for next := state.Compacted.Index + 1; next <= state.Last; next = all.last() + 1 {
+	for next := state.Compacted.Index + 1; next <= state.Last; next = lastIndex(all) + 1 {
 		entries, err := s.Entries(next, state.Last, math.MaxInt)
 		if err != nil {
 			panic(err)
@@ -353,7 +353,7 @@ func (n *rigNode) checkRequest(request request) {
 // and that the one before them is.
 func (n *rigNode) checkEntries(m *AppendEntries) {
 	r, log := n.rig, &n.driver.core.log
-	require.NoError(r.t, m.valid())
+	require.NoError(r.t, checkRequest(m))
 	r.must(log.matches(m.PrevLogIndex, m.PrevLogTerm), "L8: %s sends entries behind %d@%d, which is not in its log", n.id, m.PrevLogIndex, m.PrevLogTerm)
 	before := m.PrevLogTerm
 	for entry := range m.Entries.All() {

@@ -256,9 +256,9 @@ func (r *rig) startAt(id NodeID, s at) {
 	n := r.nodes[id]
 	n.open()
 	require.NoError(r.t, n.storage.Save(batch))
-	r.noteCommitted(batch.Entries.upTo(max(s.snapshot, s.compacted)))
+	r.noteCommitted(entriesUpTo(batch.Entries, max(s.snapshot, s.compacted)))
 	if covered := max(s.snapshot, s.compacted); covered > 0 {
-		n.keepSnapshot(batch.Entries.upTo(covered))
+		n.keepSnapshot(entriesUpTo(batch.Entries, covered))
 	}
 	if s.compacted > 0 {
 		term := termStarts(loaded(n.storage).Terms).term(s.compacted)
@@ -278,7 +278,7 @@ func (n *rigNode) warm() {
 	log := &n.driver.core.log
 	log.runs = slices.Clip(kept(n.storage).runs)
 	for _, r := range log.runs {
-		log.cachedBytes += r.weight()
+		log.cachedBytes += runWeight(r)
 	}
 	n.was.log = log.clone()
 }

@@ -145,7 +145,7 @@ func (n *rigNode) checkConfigurations() {
 	r, c := n.rig, n.driver.core
 	if was := n.was; was != nil && was.reconfigured == c.reconfigured && was.log.compacted == c.log.compacted && c.log.matches(was.log.last(), was.log.lastTerm()) {
 		for entry := range r.stored(n.id, was.log.last()+1).All() { // those before are as they were
-			r.must(!entry.Kind.isConfiguration(), "M3: %s does not know the configuration of entry %d", n.id, entry.Index)
+			r.must(!isConfiguration(entry.Kind), "M3: %s does not know the configuration of entry %d", n.id, entry.Index)
 		}
 		if c.commitIndex > was.commitIndex {
 			r.noteConfigurations(c)
@@ -154,7 +154,7 @@ func (n *rigNode) checkConfigurations() {
 	}
 	var want []ConfigurationEntry
 	for entry := range r.stored(n.id, c.log.firstKept()).All() {
-		if entry.Kind.isConfiguration() {
+		if isConfiguration(entry.Kind) {
 			want = append(want, ConfigurationEntry{entry.Index, entry.Data})
 		}
 	}
@@ -266,7 +266,7 @@ func (r *rig) noteCommitted(entries Entries) {
 
 // writeSnapshot writes the snapshot of a log from the first entry on to a store.
 func (r *rig) writeSnapshot(store *SnapshotStore, entries Entries) {
-	id := EntryID{entries.last(), entries.terms()[len(entries.terms())-1].Term}
+	id := EntryID{lastIndex(entries), termStartsOf(entries)[len(termStartsOf(entries))-1].Term}
 	require.NoError(r.t, store.open(r.fingerprint))
 	members := r.configuration
 	if members.Index == 0 {
@@ -287,7 +287,7 @@ func (n *rigNode) keepSnapshot(entries Entries) { n.rig.writeSnapshot(n.storage.
 // first entry on.
 func (r *rig) snapshotOf(term Term, entries Entries) *InstallSnapshot {
 	r.noteCommitted(entries)
-	last := EntryID{entries.last(), r.committed[entries.last()-1].term}
+	last := EntryID{lastIndex(entries), r.committed[lastIndex(entries)-1].term}
 	chunk, ok := r.chunks[last]
 	if !ok {
 		store := NewMemorySnapshotStore()
@@ -457,7 +457,7 @@ func (r *rig) expire(id NodeID) bool {
 // committed.
 func (n *rigNode) checkSnapshot(m *InstallSnapshot) {
 	r := n.rig
-	require.NoError(r.t, m.valid())
+	require.NoError(r.t, checkRequest(m))
 	require.LessOrEqual(r.t, m.LastIndex, n.driver.core.commitIndex, "%s sends a snapshot of what it has not committed", n.id)
 	require.Equal(r.t, r.committed[m.LastIndex-1].term, m.LastTerm, "G3: %s sends a snapshot of entry %d", n.id, m.LastIndex)
 }

@@ -39,7 +39,7 @@ func (s *script) names(taken []string) []string {
 	var names []string
 	for len(s.words) > 0 && !slices.Contains([]string{"joining", "founding", "in"}, s.words[0]) {
 		name := s.word("")
-		if slices.Contains(names, name) || slices.Contains(taken, name) || !NodeID(name).valid() {
+		if slices.Contains(names, name) || slices.Contains(taken, name) || !isValidID(NodeID(name)) {
 			s.mistake("%q cannot be the name of a node", name)
 		}
 		names = append(names, name)

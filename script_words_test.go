@@ -116,7 +116,7 @@ func messageLine(message any) string {
 		if m.VoteGranted {
 			add("granted")
 		} else {
-			add("refused: %s", m.Refusal.reason(m.Leader))
+			add("refused: %s", refusalReason(m.Refusal, m.Leader))
 		}
 	case *Heartbeat:
 		add("term %d", m.Term)
@@ -127,7 +127,7 @@ func messageLine(message any) string {
 		add("term %d", m.Term)
 		add("prev %d@%d", m.PrevLogIndex, m.PrevLogTerm)
 		if m.Entries.Len() > 0 {
-			add("entries %s", runsLine(m.Entries.terms(), m.Entries.last()))
+			add("entries %s", runsLine(termStartsOf(m.Entries), lastIndex(m.Entries)))
 		}
 		add("commit %d", m.LeaderCommit)
 	case *AppendResponse:
@@ -288,7 +288,7 @@ func batchLine(batch *SaveBatch, before StorageState) string {
 		add("compacted %d@%d", at.Index, at.Term)
 	}
 	if batch.Entries.Len() > 0 {
-		add("entries %s", runsLine(batch.Entries.terms(), batch.Entries.last()))
+		add("entries %s", runsLine(termStartsOf(batch.Entries), lastIndex(batch.Entries)))
 	}
 	return strings.Join(fields, ", ")
 }
@@ -509,7 +509,7 @@ func parseVoteResponse(pre bool, body string) (any, error) {
 	}
 	response := &VoteResponse{Term: f.term(&err), VoteGranted: f.has("granted"), PreVote: pre}
 	for _, refusal := range []VoteRefusal{RefusalStaleTerm, RefusalVoted, RefusalLongerLog, RefusalRestarted} {
-		if f["refused"] == refusal.reason("") {
+		if f["refused"] == refusalReason(refusal, "") {
 			response.Refusal = refusal
 		}
 	}

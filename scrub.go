@@ -29,8 +29,8 @@ func (l *loop) scrub() {
 func (l *loop) watchLog() {
 	n := l.node
 	for n.dataDir != nil && n.pause(l.ctx, 4*n.config.ElectionTimeout) {
-		if err := n.dataDir.log.CheckName(); err != nil {
-			n.replica.post(failed{saveError(n.config.ID, diskError(err))})
+		if err := n.dataDir.checkName(); err != nil {
+			n.replica.saved(err)
 			return
 		}
 	}

@@ -67,7 +67,7 @@ func (l *loop) send(r request) {
 	s := l.sender(r.to)
 	switch m := r.message.(type) {
 	case *Heartbeat:
-		s.heartbeat(m, r.timeout)
+		s.heartbeat(r)
 	case *AppendEntries:
 		s.append(m, r.timeout)
 	default:
@@ -93,7 +93,7 @@ func (s *sender) background(timeout time.Duration, f func(ctx context.Context)) 
 	return cancel
 }
 
-func (s *sender) post(event any) { s.loop.node.replica.post(event) }
+func (s *sender) replica() *replica { return s.loop.node.replica }
 
 // start makes the transport's call for a request without waiting, and passes the answer to done.
 func (s *sender) start(message any, timeout time.Duration, done responder) {
@@ -105,19 +105,17 @@ func (s *sender) start(message any, timeout time.Duration, done responder) {
 
 // ask sends a request, and posts the answer.
 func (s *sender) ask(r request) {
-	s.start(r.message, r.timeout, func(response any, err error) {
-		s.post(answered{s.peer, r.term, r.message, response, err})
-	})
+	s.start(r.message, r.timeout, func(response any, err error) { s.replica().answered(r, response, err) })
 }
 
-func (s *sender) heartbeat(m *Heartbeat, timeout time.Duration) {
+func (s *sender) heartbeat(r request) {
 	if s.heartbeats.Load() >= maxHeartbeats {
 		return
 	}
 	s.heartbeats.Add(1)
-	s.start(m, timeout, func(response any, err error) {
+	s.start(r.message, r.timeout, func(response any, err error) {
 		s.heartbeats.Add(-1)
-		s.post(answered{s.peer, m.Term, m, response, err})
+		s.replica().answered(r, response, err)
 	})
 }
 
@@ -132,7 +130,7 @@ func (s *sender) append(m *AppendEntries, timeout time.Duration) {
 		s.stream = s.open(streamer, m.Term)
 	}
 	if !s.stream.Send(m) { // a broken stream reports that itself
-		s.post(appendUnsent{s.peer, m.Term, m.PrevLogIndex})
+		s.replica().appendUnsent(s.peer, m)
 	}
 }
 
@@ -141,14 +139,14 @@ func (s *sender) open(streamer AppendStreamer, term Term) *peerStream {
 	stream.AppendStream = streamer.OpenAppendStream(s.peer,
 		func(response *AppendResponse) {
 			if response == nil {
-				s.post(appendLost{s.peer, term, errNoResponse})
+				s.replica().appendLost(s.peer, term, errNoResponse)
 				return
 			}
-			s.post(answered{from: s.peer, term: term, response: response})
+			s.replica().appendAnswered(s.peer, term, response)
 		},
 		func(err error) {
 			stream.broken.Store(true)
-			s.post(appendLost{s.peer, term, err})
+			s.replica().appendLost(s.peer, term, err)
 		})
 	return stream
 }
@@ -163,9 +161,9 @@ func (s *sender) appendByCall(m *AppendEntries, timeout time.Duration) {
 		switch {
 		case call.givenUp.Load():
 		case err != nil:
-			s.post(appendLost{s.peer, m.Term, err})
+			s.replica().appendLost(s.peer, m.Term, err)
 		default:
-			s.post(answered{from: s.peer, term: m.Term, response: response})
+			s.replica().appendAnswered(s.peer, m.Term, response.(*AppendResponse))
 		}
 	})
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/raft/raft/internal/session"
@@ -25,14 +24,9 @@ import (
 // A Session belongs to its node. While that node does not lead, commands wait until it does. With
 // Config.ForwardProposals they are forwarded to the leader once there is one.
 type Session struct {
-	node *Node
-	id   Index
-
-	mu           sync.Mutex
-	next         uint64              // the sequence number of the next command
-	firstAwaited uint64              // every lower number has ended
-	ended        map[uint64]struct{} // higher numbers that have ended
-	moved        chan struct{}       // closed and replaced when firstAwaited grows
+	node   *Node
+	id     Index
+	client *session.Client
 }
 
 // OpenSession opens a session for a client, by an entry of the log. Call it on the leader. With
@@ -52,7 +46,7 @@ func (n *Node) OpenSession(ctx context.Context) (*Session, error) {
 	if err != nil {
 		return nil, err
 	}
-	return newSession(n, EntryID{result.Index, result.Term}.session()), nil
+	return &Session{node: n, id: sessionID(EntryID{result.Index, result.Term}), client: session.NewClient()}, nil
 }
 
 // sessionOpening returns the data of an entry that opens a session, with this node's settings.
@@ -61,34 +55,9 @@ func (n *Node) sessionOpening() ([]byte, error) {
 	return opening.marshal()
 }
 
-func newSession(n *Node, id Index) *Session {
-	return &Session{node: n, id: id, next: 1, firstAwaited: 1, ended: map[uint64]struct{}{}, moved: make(chan struct{})}
-}
-
 // ID returns the name of the session: the index of the entry that opened it, plus a multiple of 2^48 that
 // rises at random with each [RecoverCluster] and [RestoreBackup]. It is never used again in the cluster.
 func (s *Session) ID() Index { return s.id }
-
-// SessionPlace is the place of a command in a session. It is for clients in other processes, which
-// number their own commands and may propose one again, as the same command, on any member.
-type SessionPlace struct {
-	Session      Index  // as [Session.ID] returned it
-	Sequence     uint64 // number of the command, unique in its session; the first is 1
-	FirstAwaited uint64 // the lowest number whose reply the client still waits for, at most Sequence
-}
-
-// valid returns an error for a place that no correct client uses. Members remember what was
-// executed from FirstAwaited on, so Sequence must be less than session.Window above it.
-func (p SessionPlace) valid() error {
-	switch {
-	case p.Session == 0 || p.Sequence == 0 || p.FirstAwaited == 0:
-		return fmt.Errorf("command %d of session %d with FirstAwaited %d: none of these numbers may be 0", p.Sequence, p.Session, p.FirstAwaited)
-	case p.Sequence < p.FirstAwaited || p.Sequence-p.FirstAwaited >= session.Window:
-		return fmt.Errorf("command %d of session %d with FirstAwaited %d: want a command number from FirstAwaited on and less than %d above it", p.Sequence, p.Session, p.FirstAwaited, session.Window)
-	default:
-		return nil
-	}
-}
 
 // Propose is like [Node.Propose], but the command is executed at most once. Propose retries until
 // ctx ends if leadership is lost or the outcome is unknown. The result is that of the one
@@ -111,7 +80,7 @@ func (s *Session) Propose(ctx context.Context, command []byte) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
-	defer s.end(place.Sequence)
+	defer s.client.End(place.Sequence)
 	return s.node.ProposeInSession(ctx, place, command)
 }
 
@@ -162,7 +131,7 @@ func (n *Node) CloseSession(ctx context.Context, id Index) error {
 func (n *Node) proposeUntilKnown(ctx context.Context, kind EntryKind, data []byte) (Result, error) {
 	var tries attempts
 	for {
-		tried := n.replica.identity.Load().To
+		tried := n.replica.header().To
 		result, err := n.proposeOrForward(ctx, kind, data)
 		if !tries.mayRetry(ctx, err) {
 			return result, tries.outcome(ctx, err)
@@ -173,45 +142,19 @@ func (n *Node) proposeUntilKnown(ctx context.Context, kind EntryKind, data []byt
 	}
 }
 
-// begin assigns the next place to a command. While the first command under way is session.Window
-// numbers back, which is as far as members remember, begin waits.
+// begin assigns the next place to a command. It waits while the session's window is full.
 func (s *Session) begin(ctx context.Context) (SessionPlace, error) {
 	for {
-		s.mu.Lock()
-		place, moved := SessionPlace{s.id, s.next, s.firstAwaited}, s.moved
-		room := place.valid() == nil
-		if room {
-			s.next++
-		}
-		s.mu.Unlock()
-		if room {
-			return place, nil
+		sequence, firstAwaited, full := s.client.Begin()
+		if full == nil {
+			return SessionPlace{s.id, sequence, firstAwaited}, nil
 		}
 		select {
-		case <-moved:
+		case <-full:
 		case <-ctx.Done():
 			return SessionPlace{}, leftQueue(ctx)
 		}
 	}
-}
-
-// end records that no caller waits for a command any more.
-func (s *Session) end(sequence uint64) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.ended[sequence] = struct{}{}
-	if sequence != s.firstAwaited {
-		return
-	}
-	for range len(s.ended) {
-		if _, ok := s.ended[s.firstAwaited]; !ok {
-			break
-		}
-		delete(s.ended, s.firstAwaited)
-		s.firstAwaited++
-	}
-	close(s.moved)
-	s.moved = make(chan struct{})
 }
 
 // awaitLeader waits until it makes sense to propose again: this node leads, or knows a leader that

@@ -363,19 +363,19 @@ func TestV1BytesOfSessions(t *testing.T) {
 // bytes can be read.
 func TestSnapshotMetadataWithSessions(t *testing.T) {
 	without := SnapshotMetadata{Configuration: ConfigurationEntry{7, []byte("members")}}
-	data, err := without.marshal(nil)
+	data, err := appendSnapshotMetadata(&without, nil)
 	require.NoError(t, err)
 	require.Equal(t, byte(0x92), data[0], "two fields")
 	with := without
 	with.Sessions = []byte("sessions")
-	more, err := with.marshal(nil)
+	more, err := appendSnapshotMetadata(&with, nil)
 	require.NoError(t, err)
 	for _, c := range []struct {
 		want SnapshotMetadata
 		data []byte
 	}{{without, data}, {with, more}} {
 		var read SnapshotMetadata
-		require.NoError(t, read.unmarshal(c.data))
+		require.NoError(t, unmarshalSnapshotMetadata(&read, c.data))
 		require.Equal(t, c.want, read)
 	}
 }
@@ -477,20 +477,20 @@ func FuzzSessionEntries(f *testing.F) {
 func FuzzSnapshotMetadata(f *testing.F) {
 	for _, sessions := range [][]byte{nil, []byte("sessions")} {
 		m := SnapshotMetadata{Configuration: ConfigurationEntry{5, []byte("members")}, Sessions: sessions}
-		data, err := m.marshal(nil)
+		data, err := appendSnapshotMetadata(&m, nil)
 		require.NoError(f, err)
 		f.Add(data)
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
 		var m, again SnapshotMetadata
-		if err := m.unmarshal(data); err != nil {
+		if err := unmarshalSnapshotMetadata(&m, data); err != nil {
 			require.ErrorIs(t, err, ErrInvalidMessage)
 			return
 		}
-		once, err := m.marshal(nil)
+		once, err := appendSnapshotMetadata(&m, nil)
 		require.NoError(t, err)
-		require.NoError(t, again.unmarshal(once))
-		twice, err := again.marshal(nil)
+		require.NoError(t, unmarshalSnapshotMetadata(&again, once))
+		twice, err := appendSnapshotMetadata(&again, nil)
 		require.NoError(t, err)
 		require.Equal(t, once, twice)
 	})

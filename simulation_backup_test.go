@@ -24,10 +24,10 @@ func (m simMachines) Backup(i int) {
 	}
 	n.checkCopy()
 	r, applied, restores := n.replica, n.driver.applied, n.restores
-	job := &backupJob{begun: make(chan SnapshotMetadata, 1), state: backup.NewSpool(maxSpoolBytes, nil)}
+	job := newBackupJob(nil)
 	check := func() {
 		var stream bytes.Buffer
-		switch _, err := (&Node{replica: r}).copyBackup(context.Background(), &stream, job); {
+		switch _, err := r.copyBackup(context.Background(), &stream, job); {
 		case errors.Is(err, ErrStopped) && r.state == stateStopped,
 			errors.Is(err, ErrNotLeader) && r.state == stateBetweenDisks,
 			errors.Is(err, errSimMachine),
@@ -42,7 +42,9 @@ func (m simMachines) Backup(i int) {
 		n.world.Count("backups checked")
 		m.planRestores(stream.Bytes())
 	}
-	n.post(backupWanted{simBackup{job, check}})
+	if err := r.beginBackup(simBackup{job, check}); err != nil {
+		n.judge.Accuse("backups are consistent", "%s runs, and refuses one: %v", n.id, err)
+	}
 }
 
 // simBackup is a backup that is read once all of it is written.

@@ -63,7 +63,7 @@ func (n *simNode) hasCallers() bool {
 
 // proposeAndWait does what [Node.propose] does.
 func (n *simNode) proposeAndWait(data []byte, timeout time.Duration, done func(Result, error)) {
-	node, q, w := &Node{replica: n.replica}, n.replica.inbox, newWaiter().(*waiter)
+	q, w := n.replica.inbox, newWaiter()
 	var room *roomWaiter
 	err := q.enqueue(EntryCommand, data, w)
 	if err == ErrOverloaded {
@@ -89,7 +89,7 @@ func (n *simNode) proposeAndWait(data []byte, timeout time.Duration, done func(R
 		case !expired:
 			return false
 		default:
-			if err = node.cancel(endedContext, w); errors.Is(err, ErrNotAccepted) {
+			if err = q.abandon(endedContext, w); errors.Is(err, ErrNotAccepted) {
 				n.world.Count("commands given up in the queue")
 			}
 		}
@@ -148,7 +148,7 @@ func (n *simNode) read(options ReadOptions, timeout time.Duration, done func(Ind
 	case ok:
 		n.world.Count("reads without a turn")
 		done(index, nil)
-	case options.sharesGroup():
+	case sharesGroup(options):
 		n.readTogether(options.Level, timeout, done)
 	default:
 		n.readAlone(options, timeout, done)
@@ -333,7 +333,7 @@ func (c *simClient) callStopped(r *replica) {
 	errs := []error{
 		groupErr,
 		r.inbox.enqueueRead(&readWait{options: ReadOptions{Level: ReadLocal}}),
-		r.inbox.enqueue(EntryCommand, []byte("late"), newWaiter().(*waiter)),
+		r.inbox.enqueue(EntryCommand, []byte("late"), newWaiter()),
 		r.inbox.closedBecause(),
 	}
 	for _, err := range errs {

@@ -26,10 +26,10 @@ type simClient struct {
 	replica *replica         // that ran there
 	done    []*sim.Operation // its commands outside of sessions that were done
 	sent    int
-	again   string   // what is to be tried again, if anything
-	wrote   Index    // of the last command that was done
-	session *Session // nil: it has none
-	active  int      // its commands under way in that
+	again   string      // what is to be tried again, if anything
+	wrote   Index       // of the last command that was done
+	session *simSession // nil: it has none
+	active  int         // its commands under way in that
 }
 
 func newSimClient(s *simulation, number int) {

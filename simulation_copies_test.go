@@ -4,8 +4,6 @@ import (
 	"context"
 	"maps"
 
-	"go.uber.org/zap"
-
 	"github.com/raft/raft/internal/vfs"
 	"github.com/raft/raft/internal/wal"
 )
@@ -24,8 +22,8 @@ func (n *simNode) checkCopy() {
 	}
 	defer storage.Close()
 	start := func(cluster, address string, peers map[NodeID]string) *core {
-		node := &Node{config: Config{ID: n.id, Cluster: cluster, Address: address, Peers: peers}, storage: storage, log: zap.NewNop()}
-		_, _ = node.separateCopy(context.Background()) // an error leaves the fingerprint as it was
+		as := startedAs{id: n.id, cluster: cluster, address: address, peers: peers}
+		_, _, _ = separateCopy(context.Background(), storage, as) // an error leaves the fingerprint as it was
 		state, _ := storage.Load()
 		settings := n.driver.core.settings
 		settings.cluster, settings.address, settings.fingerprint = cluster, address, state.HardState.Fingerprint

@@ -240,15 +240,15 @@ func (n *simNode) judgeComparison(before Comparison) {
 		case isFound && (isWrongMajority(members) || r.Index == before.Index && slices.Contains(before.Differing, id)):
 			n.world.Count("comparisons without a sound majority")
 		default:
-			n.judge.Accuse("no sound member is named", "%s finds that %s, and %q have diverged", n.id, r.finding(), wrong)
+			n.judge.Accuse("no sound member is named", "%s finds that %s, and %q have diverged", n.id, describeComparison(r), wrong)
 		}
 		v.named[id] = true
 	}
 	switch {
-	case r.finding() == "":
+	case describeComparison(r) == "":
 		n.world.Count("comparisons that agreed")
 	case r.Split && !slices.ContainsFunc(r.Compared, isWrong):
-		n.judge.Accuse("no sound member is named", "%s finds that %s, and %q have diverged", n.id, r.finding(), wrong)
+		n.judge.Accuse("no sound member is named", "%s finds that %s, and %q have diverged", n.id, describeComparison(r), wrong)
 	}
 }
 

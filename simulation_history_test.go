@@ -203,7 +203,7 @@ func (n *simNode) revisit(opened EntryID) {
 		}
 	}}})
 	op := n.oracle.Begin(-1, n.number, n.world.Now(), fmt.Sprintf("visit%d get k0", len(n.oracle.Operations)))
-	command := sessionCommand{SessionPlace{opened.session(), 1, 1}, []byte(op.Command)}
+	command := sessionCommand{SessionPlace{sessionID(opened), 1, 1}, []byte(op.Command)}
 	n.enqueue(EntrySessionCommand, mustMarshal(&command), func(_ Result, err error) {
 		switch {
 		case errors.Is(err, ErrSessionExpired):

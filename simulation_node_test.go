@@ -337,14 +337,14 @@ func (n *simNode) entry(index uint64) (term, digest uint64) {
 	if i >= log.cachedFrom() {
 		e = log.from(i, 1)
 	} else {
-		if first := n.chunk.First(); first == 0 || i < first || i > n.chunk.last() || n.chunkTerm(i) != t {
+		if first := n.chunk.First(); first == 0 || i < first || i > lastIndex(n.chunk) || n.chunkTerm(i) != t {
 			var err error
 			if n.chunk, err = n.asWritten(i, log.cachedFrom()-1); err != nil {
 				n.judge.Accuse("reading back", "node %s cannot read entry %d: %v", n.id, i, err)
 				return uint64(t), 0
 			}
 		}
-		e = n.chunk.from(i, 1)
+		e = entriesFrom(n.chunk, i, 1)
 	}
 	for one := range e.All() {
 		h := fnv.New64a()
@@ -355,7 +355,7 @@ func (n *simNode) entry(index uint64) (term, digest uint64) {
 	return uint64(t), 0
 }
 
-func (n *simNode) chunkTerm(i Index) Term { return n.chunk.runs[n.chunk.position(i)].term }
+func (n *simNode) chunkTerm(i Index) Term { return termAt(n.chunk, i) }
 
 // checkRequest checks what a request promises against the disk: whoever campaigns
 // or leads has voted for itself. A pre-vote promises nothing, nor does a question to a leader.

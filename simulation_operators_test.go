@@ -119,7 +119,7 @@ func (o simOperator) mayFoundAgain(n *simNode) bool {
 
 // dares reports whether changes would not be the end of the cluster, whichever learners are promoted after them.
 func (o simOperator) dares(changes ...MemberChange) bool {
-	next, err := o.configuration().changed(changes, nil)
+	next, err := applyChanges(o.configuration(), changes, nil)
 	if err == nil && slices.ContainsFunc(withPromotions(next), func(one configuration) bool { return !o.sane(one) }) {
 		o.world.Count("changes that nobody dares")
 		return false
@@ -356,7 +356,7 @@ func (o simOperator) joint() {
 		}
 	}
 	name := "changes of one voter at most"
-	if next, err := o.configuration().changed(changes, nil); err == nil && next.isJoint() {
+	if next, err := applyChanges(o.configuration(), changes, nil); err == nil && next.isJoint() {
 		name = "joint changes"
 	}
 	o.change(name, nil, changes...)

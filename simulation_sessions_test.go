@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/raft/raft/internal/session"
 	"github.com/raft/raft/internal/sim"
 )
 
@@ -58,7 +59,7 @@ func (c *simClient) openSession(n *simNode) {
 	n.enqueue(EntryOpenSession, mustMarshal(&opening), func(result Result, err error) {
 		if err == nil {
 			c.world.Count("sessions opened")
-			c.session, c.active = newSession(nil, EntryID{result.Index, result.Term}.session()), 0
+			c.session, c.active = &simSession{session.NewClient(), sessionID(EntryID{result.Index, result.Term})}, 0
 		}
 		answered()
 	})
@@ -87,7 +88,7 @@ func mustMarshal(m interface{ marshal() ([]byte, error) }) []byte {
 // simCommand is a command in a session.
 type simCommand struct {
 	*simClient
-	session *Session
+	session *simSession
 	place   SessionPlace
 	op      *sim.Operation
 	open    attempts
@@ -97,13 +98,20 @@ type simCommand struct {
 	lives   int // recoveries of the cluster before that
 }
 
+// simSession is an open session of a client.
+type simSession struct {
+	*session.Client
+	id Index
+}
+
 // inSession proposes a command in the session, until its outcome is known or patience is
 // lost.
 func (c *simClient) inSession(n *simNode, ended func()) {
-	place, err := c.session.begin(context.Background())
-	if err != nil {
-		panic(err)
+	sequence, firstAwaited, full := c.session.Begin()
+	if full != nil {
+		panic("the window of a session is full")
 	}
+	place := SessionPlace{c.session.id, sequence, firstAwaited}
 	op := c.oracle.Begin(c.number, n.number, c.world.Now(), c.command())
 	command := &simCommand{simClient: c, session: c.session, place: place, op: op, ended: ended}
 	c.active++
@@ -199,7 +207,7 @@ func (x *simCommand) check(result Result, err error) {
 
 // end tells the client what has become of the command.
 func (x *simCommand) end(result Result, err error) {
-	x.session.end(x.place.Sequence)
+	x.session.End(x.place.Sequence)
 	x.op.Return = x.world.Now()
 	switch {
 	case err == nil:

@@ -629,7 +629,7 @@ func rangeOf(entries Entries) string {
 	case 1:
 		return fmt.Sprint(entries.First())
 	default:
-		return fmt.Sprintf("%d-%d", entries.First(), entries.last())
+		return fmt.Sprintf("%d-%d", entries.First(), lastIndex(entries))
 	}
 }
 

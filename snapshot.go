@@ -13,6 +13,7 @@ func (n *Node) TakeSnapshot(ctx context.Context) (Index, error) {
 	if ctx.Err() != nil {
 		return 0, contextError(ctx)
 	}
-	index, err, _ := n.awaitIndex(ctx, func(done done) any { return snapshotWanted{done} })
-	return index, err
+	outcomes := newOutcomes()
+	n.replica.takeSnapshot(outcomes.send)
+	return outcomes.await(ctx, func() {})
 }

@@ -82,7 +82,7 @@ func (r *rig) tells(requests ...any) {
 func (r *rig) requireApplied(id NodeID, terms string) {
 	applied := r.node(id).driver.applied
 	require.Equal(r.t, r.core(id).commitIndex, applied)
-	want := string(stateAfter(r.log(terms).upTo(applied)))
+	want := string(stateAfter(entriesUpTo(r.log(terms), applied)))
 	require.Equal(r.t, want, string(rigState(r.node(id).machine.commands)), "the state up to entry %d", applied)
 }
 
@@ -145,7 +145,7 @@ func TestSnapshotThatIsNotNeededAnyMore(t *testing.T) {
 			r.boot("b")
 		}
 		tell := func(first, last, commit Index) {
-			r.tells(&AppendEntries{Term: 2, PrevLogIndex: first - 1, PrevLogTerm: r.log(terms).terms().term(first - 1), Entries: r.tail(terms, first).upTo(last), LeaderCommit: commit})
+			r.tells(&AppendEntries{Term: 2, PrevLogIndex: first - 1, PrevLogTerm: termStartsOf(r.log(terms)).term(first - 1), Entries: entriesUpTo(r.tail(terms, first), last), LeaderCommit: commit})
 		}
 		tell(3, 8, 7)
 		require.True(t, left(), "it may still be of use")

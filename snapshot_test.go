@@ -266,13 +266,13 @@ func TestDamagedSnapshotDoesNotAnswerForAnother(t *testing.T) {
 	terms := strings.TrimSpace(strings.Repeat("1 ", 20))
 	store := NewMemorySnapshotStore()
 	store.options = r.fileOptions()
-	r.writeSnapshot(store, r.log(terms).upTo(10))
+	r.writeSnapshot(store, entriesUpTo(r.log(terms), 10))
 	r.writeSnapshot(store, r.log(terms))
 	disk := store.fs.(*vfs.Memory)
 	require.NoError(t, disk.Corrupt(slices.Max(sortedKeys(disk.Files())), 100, 1))
-	require.ErrorIs(t, diskError(store.files.Verify(t.Context(), EntryID{20, 1}.file())), ErrCorrupt)
+	require.ErrorIs(t, diskError(store.files.Verify(t.Context(), fileID(EntryID{20, 1}))), ErrCorrupt)
 	receiver := snapshotReceiver{store: store}
-	stored := receiver.take(snapshotChunk{request: r.snapshotOf(1, r.log(terms).upTo(10))})
+	stored := receiver.take(snapshotChunk{request: r.snapshotOf(1, entriesUpTo(r.log(terms), 10))})
 	require.NoError(t, stored.err)
 	require.Equal(t, EntryID{10, 1}, stored.complete.EntryID)
 }
@@ -284,8 +284,8 @@ func TestReadsOfTwoLeaderships(t *testing.T) {
 	store := NewMemorySnapshotStore()
 	store.options = r.fileOptions()
 	terms := strings.TrimSpace(strings.Repeat("1 ", 30))
-	r.writeSnapshot(store, r.log(terms).upTo(10))
-	r.writeSnapshot(store, r.log(terms).upTo(20))
+	r.writeSnapshot(store, entriesUpTo(r.log(terms), 10))
+	r.writeSnapshot(store, entriesUpTo(r.log(terms), 20))
 	older, newer := snapshotRead{peer: "b", id: EntryID{10, 1}, bytes: 100}, snapshotRead{peer: "b", id: EntryID{20, 1}, bytes: 100}
 	late, err := store.claim(t.Context(), older)
 	require.NoError(t, err)
@@ -419,7 +419,7 @@ func TestLogIsFasterThanTheSnapshot(t *testing.T) {
 	require.Equal(t, Index(2), r.node("b").driver.applied)
 	r.node("b").snapshots.slow = true
 	part := r.ask("a", "b", r.snapshotOf(2, r.log(terms)))
-	r.ask("a", "b", &AppendEntries{Term: 2, PrevLogIndex: 2, PrevLogTerm: 1, Entries: r.log(terms).from(3, math.MaxInt), LeaderCommit: 2})
+	r.ask("a", "b", &AppendEntries{Term: 2, PrevLogIndex: 2, PrevLogTerm: 1, Entries: entriesFrom(r.log(terms), 3, math.MaxInt), LeaderCommit: 2})
 	r.node("b").snapshots.slow = false
 	r.settle()
 	require.True(t, part.done)
@@ -475,7 +475,7 @@ func TestMembersComeWithASnapshot(t *testing.T) {
 	r.ask("a", "b", &AppendEntries{Term: 2, PrevLogIndex: 8, PrevLogTerm: 2, Entries: entry(9, 2), LeaderCommit: 9})
 	r.settle()
 	require.Equal(t, Index(9), r.takeSnapshot("b"))
-	metadata, err := r.node("b").Snapshots().metadata(EntryID{9, 2}.file())
+	metadata, err := r.node("b").Snapshots().metadata(fileID(EntryID{9, 2}))
 	require.NoError(t, err)
 	require.Equal(t, moved, metadata.Configuration)
 }

@@ -86,6 +86,20 @@ func (n *Node) start(ctx context.Context) error {
 	return nil
 }
 
+// separateCopy makes a copy of a member's storage leave its cluster, or return to it. It returns the
+// storage to start the replica with.
+func (n *Node) separateCopy(ctx context.Context) (Storage, error) {
+	c := &n.config
+	storage, done, err := separateCopy(ctx, n.storage, startedAs{id: c.ID, address: c.Address, cluster: c.Cluster, peers: c.Peers})
+	switch done {
+	case returnedToCluster:
+		n.log.Info("return to cluster", zap.String("because", "it has its former name or address, and has done nothing as a copy"))
+	case leftCluster:
+		n.log.Warn("leave cluster as a copy", zap.String("because", fmt.Sprintf("it has another Cluster name, %q, and another address, %s: a member changes one of them at a time", c.Cluster, c.Address)))
+	}
+	return storage, err
+}
+
 // listen has the transport serve, unless it does already. local has what the storage says.
 func (n *Node) listen(local Local) error {
 	if n.listening {

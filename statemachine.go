@@ -32,19 +32,6 @@ type StateMachine interface {
 	Restore(snapshot []byte) error
 }
 
-// Command is a committed command with its place in the log.
-type Command struct {
-	Index Index
-	Term  Term
-	Data  []byte // valid only during the call; must not be changed
-}
-
-// ApplyResult is the result of a command.
-type ApplyResult struct {
-	Response []byte
-	Err      error // reaches the proposer as [*ApplyError]
-}
-
 // BatchStateMachine is an optional extension of [StateMachine], found by type assertion. The node
 // then calls ApplyBatch in place of Apply, with as many commands as are ready.
 type BatchStateMachine interface {
@@ -135,16 +122,6 @@ func funcsOf(sm StateMachine) machineFuncs {
 	return m
 }
 
-// stateView is the view of a state that is in memory as a whole.
-type stateView []byte
-
-func (v stateView) WriteTo(_ context.Context, w io.Writer) error {
-	_, err := w.Write(v)
-	return err
-}
-
-func (v stateView) Close() error { return nil }
-
 // StreamingStateMachine is an optional extension of [StateMachine] for large states, found by type
 // assertion. Snapshots are written while commands are applied, and are neither written nor read as
 // one piece of memory. The node then does not call Snapshot and Restore.
@@ -164,17 +141,6 @@ type StreamingStateMachine interface {
 	RestoreFrom(ctx context.Context, r io.Reader) error
 }
 
-// SnapshotView is the state of a state machine at one moment.
-type SnapshotView interface {
-	// WriteTo writes the state. It is called at most once, on a separate goroutine, while commands
-	// are applied. It should return soon after ctx has ended, which it does when the node stops or
-	// restores a newer snapshot, and must return the error of a failed write.
-	WriteTo(ctx context.Context, w io.Writer) error
-
-	// Close releases the view. It is always called, once.
-	Close() error
-}
-
 // ChecksumStateMachine is an optional extension of [StateMachine], found by type assertion. Members
 // then compare their states every Config.CompareInterval, and Status.Comparison names one that differs.
 type ChecksumStateMachine interface {
@@ -182,15 +148,6 @@ type ChecksumStateMachine interface {
 	// between two commands, and the next one waits for it, so keep the sum up to date as commands
 	// are applied. After an error this node misses one comparison.
 	Checksum() (uint64, error)
-}
-
-// ChecksumView is an optional extension of [SnapshotView], found by type assertion, for a state
-// whose checksum takes long. It has the effect of [ChecksumStateMachine], which is preferred if both
-// exist. A leader that has seen no view yet captures one to find out.
-type ChecksumView interface {
-	// Checksum is called in place of WriteTo, under the same rules, while commands are applied. No
-	// snapshot is taken meanwhile.
-	Checksum(ctx context.Context) (uint64, error)
 }
 
 // DurableStateMachine is an optional extension of [StateMachine] for one that keeps its state on a
@@ -211,11 +168,4 @@ type DurableStateMachine interface {
 	// Sync makes durable what was applied, and returns the index up to which everything is durable.
 	// The log is compacted up to that index.
 	Sync() (Index, error)
-}
-
-// Result is the result of a command.
-type Result struct {
-	Index    Index  // its place in the log
-	Term     Term   // of its entry
-	Response []byte // what the state machine returned
 }

@@ -16,6 +16,7 @@ type steppedNode struct {
 	premises // nil, because its nodes repair nothing
 	host     stepped.Host
 	replica  *replica
+	storage  *diskStorage
 	appends  map[NodeID]*AppendEntries // under way, and not given up
 }
 
@@ -25,7 +26,7 @@ func startStepped(config Config, sm StateMachine, host stepped.Host) (stepped.No
 	if err != nil {
 		return nil, err
 	}
-	n, machine := &steppedNode{host: host, appends: map[NodeID]*AppendEntries{}}, funcsOf(sm)
+	n, machine := &steppedNode{host: host, storage: storage, appends: map[NodeID]*AppendEntries{}}, funcsOf(sm)
 	settings := config.replicaSettings(machine, false)
 	settings.procedures.join = false // the host adds the members
 	n.replica = newReplica(settings, machine, n)
@@ -42,7 +43,7 @@ func (n *steppedNode) Turn() (time.Duration, error) { return n.replica.turn() }
 func (n *steppedNode) Status() Status               { return n.replica.status(n.now()) }
 
 func (n *steppedNode) Receive(request any, respond func(any, error)) {
-	n.replica.post(arrived{request.(peerRequest), respond})
+	n.replica.receive(request.(peerRequest), respond)
 }
 
 func (n *steppedNode) Propose(command []byte, done func(Result, error)) {
@@ -51,7 +52,7 @@ func (n *steppedNode) Propose(command []byte, done func(Result, error)) {
 	}
 }
 
-func (n *steppedNode) TakeSnapshot()       { n.replica.post(snapshotWanted{func(Index, error) {}}) }
+func (n *steppedNode) TakeSnapshot()       { n.replica.takeSnapshot(func(Index, error) {}) }
 func (n *steppedNode) TransferLeadership() { n.replica.post(transferWanted{"", func(Index, error) {}}) }
 
 func (n *steppedNode) ChangeMembers(expected uint64, change MemberChange) {
@@ -72,12 +73,12 @@ func (n *steppedNode) send(r request) {
 	n.host.Call(string(r.to), r.message, r.timeout, func(response any, err error) {
 		switch {
 		case !isAppend:
-			n.replica.post(answered{r.to, r.term, r.message, response, err})
+			n.replica.answered(r, response, err)
 		case n.appends[r.to] != entries:
 		case err != nil:
-			n.replica.post(appendLost{r.to, entries.Term, err})
+			n.replica.appendLost(r.to, entries.Term, err)
 		default:
-			n.replica.post(answered{from: r.to, term: entries.Term, response: response})
+			n.replica.appendAnswered(r.to, entries.Term, response.(*AppendResponse))
 		}
 	})
 }
@@ -95,7 +96,7 @@ func (n *steppedNode) closeStream(peer NodeID) { delete(n.appends, peer) }
 func (n *steppedNode) closeStreams()           { clear(n.appends) }
 
 func (n *steppedNode) save(batch *SaveBatch) {
-	n.host.Later(stepped.Save, func() { n.replica.saved(n.replica.storage.Save(*batch)) })
+	n.host.Later(stepped.Save, func() { n.replica.saved(n.storage.Save(*batch)) })
 }
 
 func (n *steppedNode) apply(task *applyTask) {

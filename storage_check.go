@@ -249,7 +249,7 @@ func (c *storageCheck) save(what string, batch SaveBatch) {
 // keep applies a batch to the expected contents.
 func (c *storageCheck) keep(batch SaveBatch) {
 	if batch.HardState != nil {
-		c.state.HardState = batch.HardState.clone()
+		c.state.HardState = cloneHardState(*batch.HardState)
 	}
 	if to := batch.Compacted; to.Index > c.state.Compacted.Index {
 		if to.Index > c.last() || c.id(to.Index) != to {
@@ -392,7 +392,7 @@ func (c *storageCheck) checkContents() {
 			c.problem("%w", err)
 			return
 		}
-		first = entries.last() + 1
+		first = lastIndex(entries) + 1
 	}
 	if _, err := c.storage.Entries(c.last()+1, c.last()+1, 1); err == nil {
 		c.problem("Entries(%d, %d): want an error, since the last entry is %d, got none", c.last()+1, c.last()+1, c.last())

@@ -107,7 +107,7 @@ func replaces(s *MemoryStorage, batch SaveBatch) bool {
 func changing(change func(state *HardState)) broken {
 	return saving(func(_ *MemoryStorage, batch *SaveBatch) {
 		if batch.HardState != nil {
-			state := batch.HardState.clone()
+			state := cloneHardState(*batch.HardState)
 			change(&state)
 			batch.HardState = &state
 		}
@@ -153,8 +153,8 @@ var brokenStorages = map[string]broken{
 		return s.Save(batch)
 	}},
 	"after Save of an entry in place of four: Entries(11, 11): want an error, since the last entry is 10, got none": {save: func(s *MemoryStorage, batch SaveBatch) error {
-		first, last := batch.Entries.First(), batch.Entries.last()
-		rest := Entries{s.runs}.from(last+1, math.MaxInt)
+		first, last := batch.Entries.First(), lastIndex(batch.Entries)
+		rest := entriesFrom(Entries{s.runs}, last+1, math.MaxInt)
 		err := s.Save(batch)
 		if first > 0 && rest.Len() > 1 {
 			s.runs = append(s.runs, rest.runs...) // only what was overwritten is gone
@@ -295,7 +295,7 @@ var brokenStorages = map[string]broken{
 		return replaces(s, batch) && batch.Compacted.Index <= s.last()
 	}),
 	"after Save of a Compacted of another term: Entries(2168, 2168): want an error": {save: func(s *MemoryStorage, batch SaveBatch) error {
-		tail := Entries{s.runs}.from(batch.Compacted.Index+1, math.MaxInt)
+		tail := entriesFrom(Entries{s.runs}, batch.Compacted.Index+1, math.MaxInt)
 		kept := replaces(s, batch) && tail.Len() > 0
 		err := s.Save(batch)
 		if kept {

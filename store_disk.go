@@ -37,51 +37,16 @@ func openDiskStorage(fs vfs.FS, dir string, options wal.Options) (*diskStorage, 
 	return &diskStorage{log: log, dir: dir, snapshots: snapshots}, nil
 }
 
+// openUpToDamage returns the entries before the damage in a directory, for reading.
+func openUpToDamage(fs vfs.FS, dir string) *diskStorage {
+	return &diskStorage{log: wal.UpToDamage(fs, dir), dir: dir}
+}
+
+// checkName returns an error once the file that the log writes to is gone.
+func (s *diskStorage) checkName() error { return diskError(s.log.CheckName()) }
+
 // Snapshots returns the store in the data directory.
 func (s *diskStorage) Snapshots() *SnapshotStore { return s.snapshots }
-
-// logFiles is what the log in a data directory offers beyond [Storage].
-type logFiles interface {
-	Shortage() error // the system's error while a write waits for a file descriptor
-	Hurry()          // ends that wait
-	Segments() int
-	Scrub(vfs.Pace) error
-}
-
-// filesOf returns the files of a storage's log. Only a data directory has any.
-func filesOf(storage Storage) logFiles {
-	if disk, ok := storage.(*diskStorage); ok {
-		return disk.log
-	}
-	return noFiles{}
-}
-
-type noFiles struct{}
-
-func (noFiles) Shortage() error      { return nil }
-func (noFiles) Hurry()               {}
-func (noFiles) Segments() int        { return 0 }
-func (noFiles) Scrub(vfs.Pace) error { return nil }
-
-// diskError converts an error of internal/wal to the error that users know.
-func diskError(err error) error {
-	if err == nil {
-		return nil // allocate nothing
-	}
-	var corrupt *wal.CorruptError
-	switch {
-	case errors.As(err, &corrupt):
-		return &CorruptError{corrupt.File, corrupt.Offset, corrupt.Reason}
-	case errors.Is(err, vfs.ErrLocked):
-		return fmt.Errorf("%w: %w", ErrDataDirInUse, err)
-	case errors.Is(err, wal.ErrNoLog):
-		return fmt.Errorf("%w: %w", ErrNoData, err)
-	case errors.Is(err, wal.ErrCompacted):
-		return fmt.Errorf("%w: %w", ErrCompacted, err)
-	default:
-		return err
-	}
-}
 
 // Load returns what is durable.
 func (s *diskStorage) Load() (StorageState, error) {
@@ -97,7 +62,7 @@ func (s *diskStorage) Load() (StorageState, error) {
 	if c.State == nil {
 		return state, nil
 	}
-	if err := state.HardState.unmarshal(c.State); err != nil {
+	if err := unmarshalHardState(&state.HardState, c.State); err != nil {
 		return StorageState{}, &CorruptError{File: s.dir, Reason: fmt.Sprintf("its hard state cannot be read: %v", err)}
 	}
 	return state, nil
@@ -112,7 +77,7 @@ func (s *diskStorage) Save(batch SaveBatch) error {
 	}
 	if batch.HardState != nil {
 		var err error
-		if s.state, err = batch.HardState.marshal(s.state[:0]); err != nil {
+		if s.state, err = appendHardState(batch.HardState, s.state[:0]); err != nil {
 			return err
 		}
 		b.State = s.state
@@ -131,19 +96,19 @@ func (s *diskStorage) Entries(first, last Index, maxBytes int) (Entries, error) 
 	if first == 0 {
 		return Entries{}, fmt.Errorf("raft: entries %d to %d of a log, which starts at 1", first, last)
 	}
-	runs, err := s.log.Read(uint64(first), uint64(last), maxBytes)
+	stored, err := s.log.Read(uint64(first), uint64(last), maxBytes)
 	if err != nil {
 		return Entries{}, diskError(err)
 	}
-	e := Entries{make([]run, 0, len(runs))}
-	for _, r := range runs {
+	runs := make([]run, 0, len(stored))
+	for _, r := range stored {
 		body, err := bodyOf(r)
 		if err != nil {
 			return Entries{}, &CorruptError{File: s.dir, Reason: fmt.Sprintf("entries %d to %d cannot be read: %v", r.First, r.First+uint64(r.Count)-1, err)}
 		}
-		e.runs = append(e.runs, run{term: Term(r.Term), first: Index(r.First), count: r.Count, body: body})
+		runs = append(runs, run{term: Term(r.Term), first: Index(r.First), count: r.Count, body: body})
 	}
-	return e.from(first, maxBytes).upTo(last), nil
+	return entriesUpTo(entriesFrom(entriesOfRuns(runs), first, maxBytes), last), nil
 }
 
 // bodyOf returns the bytes of the entries in a run that are still valid. It checks that they are

@@ -29,8 +29,8 @@ func (s *MemoryStorage) Snapshots() *SnapshotStore { return s.snapshots }
 func (s *MemoryStorage) Load() (StorageState, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	state := StorageState{HardState: s.hardState.clone(), Commit: s.commit, Compacted: s.compacted, Last: s.last()}
-	state.Terms = Entries{s.runs}.terms()
+	state := StorageState{HardState: cloneHardState(s.hardState), Commit: s.commit, Compacted: s.compacted, Last: s.last()}
+	state.Terms = termStartsOf(Entries{s.runs})
 	return state, nil
 }
 
@@ -49,7 +49,7 @@ func (s *MemoryStorage) Save(batch SaveBatch) error {
 	log.commit = max(log.commit, min(batch.Commit, log.last()))
 	s.memoryLog = log
 	if batch.HardState != nil {
-		s.hardState = batch.HardState.clone()
+		s.hardState = cloneHardState(*batch.HardState)
 	}
 	return nil
 }
@@ -65,7 +65,7 @@ func (s *MemoryStorage) Entries(first, last Index, maxBytes int) (Entries, error
 	case first == 0 || first > last || last > end:
 		return Entries{}, fmt.Errorf("raft: entries %d to %d of a log from %d to %d", first, last, compacted+1, end)
 	}
-	return Entries{runs}.from(first, maxBytes).upTo(last), nil
+	return entriesUpTo(entriesFrom(Entries{runs}, first, maxBytes), last), nil
 }
 
 // memoryLog is the log of a MemoryStorage. Changing a memoryLog does not change its copies.
@@ -82,7 +82,7 @@ func (l *memoryLog) compact(to EntryID) error {
 	}
 	switch has := to.Index <= l.last() && l.term(to.Index) == to.Term; {
 	case has:
-		l.runs = slices.Clone(Entries{l.runs}.from(to.Index+1, math.MaxInt).runs) // so that the old runs can be freed
+		l.runs = slices.Clone(entriesFrom(Entries{l.runs}, to.Index+1, math.MaxInt).runs) // so that the old runs can be freed
 	case to.Index <= l.commit:
 		return fmt.Errorf("%w: cannot compact the log up to entry %d of term %d: it is committed up to %d and has another entry there", ErrInvalidMessage, to.Index, to.Term, l.commit)
 	default:
@@ -103,18 +103,13 @@ func (l *memoryLog) append(entries Entries) error {
 		return fmt.Errorf("%w: entries at %d do not continue a log that ends at %d and is committed up to %d", ErrInvalidMessage, first, l.last(), l.commit)
 	}
 	if first <= l.last() {
-		l.runs = Entries{l.runs}.upTo(first - 1).runs // clipped, so the next append copies
+		l.runs = entriesUpTo(Entries{l.runs}, first-1).runs // clipped, so the next append copies
 	}
 	l.runs = append(l.runs, entries.runs...)
 	return nil
 }
 
-func (l *memoryLog) last() Index { return max(l.compacted.Index, Entries{l.runs}.last()) }
+func (l *memoryLog) last() Index { return max(l.compacted.Index, lastIndex(Entries{l.runs})) }
 
 // term returns the term of an entry that the log has.
-func (l *memoryLog) term(index Index) Term { return l.runs[Entries{l.runs}.position(index)].term }
-
-func (h HardState) clone() HardState {
-	h.Contacts, h.Configurations = slices.Clone(h.Contacts), slices.Clone(h.Configurations)
-	return h
-}
+func (l *memoryLog) term(index Index) Term { return termAt(Entries{l.runs}, index) }

@@ -25,7 +25,7 @@ func (r *snapshotReceiver) take(e snapshotChunk) chunkStored {
 		stored.next = m.Size
 		return stored
 	}
-	info := snapshot.Info{ID: EntryID{m.LastIndex, m.LastTerm}.file(), Size: int64(m.Size), Identity: m.Transfer}
+	info := snapshot.Info{ID: fileID(EntryID{m.LastIndex, m.LastTerm}), Size: int64(m.Size), Identity: m.Transfer}
 	if err := r.switchTo(info); errors.Is(err, snapshot.ErrNotNewer) {
 		stored.next = m.Size
 		stored.complete, stored.err = r.store.newestMetadata()

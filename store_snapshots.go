@@ -1,13 +1,10 @@
 package raft
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	iofs "io/fs"
-	"runtime/debug"
 	"sync"
 	"sync/atomic"
 
@@ -129,41 +126,11 @@ func (s *SnapshotStore) metadata(id snapshot.ID) (SnapshotMetadata, error) {
 		return SnapshotMetadata{}, diskError(err)
 	}
 	m := SnapshotMetadata{EntryID: EntryID{Index(id.Index), Term(id.Term)}}
-	if err := m.unmarshal(reader.Metadata()); err != nil {
+	if err := unmarshalSnapshotMetadata(&m, reader.Metadata()); err != nil {
 		err = &CorruptError{File: s.dir, Reason: fmt.Sprintf("the snapshot of %v: its metadata cannot be read: %v", id, err)}
 		return SnapshotMetadata{}, errors.Join(err, reader.Close())
 	}
 	return m, reader.Close()
-}
-
-// writeTo makes the view write its state, and closes it. If the view panics, writeTo returns an
-// error and the node continues, because the state machine itself is unchanged.
-func (j snapshotJob) writeTo(ctx context.Context, w io.Writer) (err error) {
-	defer func() { err = errors.Join(err, j.close()) }()
-	defer viewPanicked(&err)
-	return cmp.Or(j.view.WriteTo(ctx, w), ctx.Err()) // a view may give up without an error
-}
-
-// checksum is writeTo for the checksum of the view.
-func (j snapshotJob) checksum(ctx context.Context) (sum uint64, err error) {
-	defer func() { err = errors.Join(err, j.close()) }()
-	defer viewPanicked(&err)
-	if view, ok := j.view.(ChecksumView); ok {
-		sum, err = view.Checksum(ctx)
-		return sum, cmp.Or(err, ctx.Err())
-	}
-	return 0, errNoChecksum
-}
-
-func (j snapshotJob) close() (err error) {
-	defer viewPanicked(&err)
-	return j.view.Close()
-}
-
-func viewPanicked(err *error) {
-	if p := recover(); p != nil {
-		*err = fmt.Errorf("the view of the state machine panicked: %v\n%s", p, debug.Stack())
-	}
 }
 
 // write writes a snapshot and makes it durable. If ctx ends because a newer one is being restored,
@@ -171,19 +138,19 @@ func viewPanicked(err *error) {
 func (s *SnapshotStore) write(ctx context.Context, job snapshotJob) (e snapshotWritten) {
 	e.id = job.metadata.EntryID
 	if job.forChecksum {
-		e.sum, e.err = job.checksum(ctx)
+		e.sum, e.err = checksumOfView(job, ctx)
 		return e
 	}
 	if job.backup != nil {
-		e.err = job.copyToBackup(ctx)
+		e.err = copyToBackup(job, ctx)
 		return e
 	}
 	w, err := s.create(job.metadata)
 	if err != nil {
-		e.err = errors.Join(err, job.close())
+		e.err = errors.Join(err, closeView(job))
 	} else {
 		defer w.Abort() // has no effect after Commit
-		if e.err = job.writeTo(ctx, w); e.err == nil {
+		if e.err = writeState(job, ctx, w); e.err == nil {
 			var info snapshot.Info
 			info, e.err = w.Commit()
 			e.size = uint64(info.Size)
@@ -198,36 +165,12 @@ func (s *SnapshotStore) write(ctx context.Context, job snapshotJob) (e snapshotW
 	return e
 }
 
-// copyToBackup is writeTo for a backup.
-func (j snapshotJob) copyToBackup(ctx context.Context) error {
-	if ctx.Err() != nil { // AfterFunc would start a goroutine, which a simulation cannot repeat
-		return errors.Join(viewEnded(ctx), j.close())
-	}
-	j.backup.begin(j.metadata)
-	defer context.AfterFunc(ctx, func() { j.backup.abort(viewEnded(ctx)) })()
-	err := j.writeTo(ctx, j.backup)
-	if err != nil && ctx.Err() != nil {
-		return viewEnded(ctx) // whichever of the two is first
-	}
-	return err
-}
-
-var errStateReplaced = errors.New("a leader's snapshot has replaced the state meanwhile: try again")
-
-// viewEnded says why a view for a backup had to end.
-func viewEnded(ctx context.Context) error {
-	if errors.Is(context.Cause(ctx), snapshot.ErrNotNewer) {
-		return errStateReplaced
-	}
-	return errNodeStopped
-}
-
 func (s *SnapshotStore) create(m SnapshotMetadata) (*snapshot.Writer, error) {
-	metadata, err := m.marshal(nil)
+	metadata, err := appendSnapshotMetadata(&m, nil)
 	if err != nil {
 		return nil, err
 	}
-	return s.files.Create(m.file(), metadata)
+	return s.files.Create(fileID(m.EntryID), metadata)
 }
 
 // interrupted returns the last entry that a partly received snapshot covers, or 0 if there is none.
@@ -249,14 +192,14 @@ func (s *SnapshotStore) newestWhole() (id EntryID) {
 
 // newestMetadata reads the metadata of that snapshot.
 func (s *SnapshotStore) newestMetadata() (*SnapshotMetadata, error) {
-	m, err := s.metadata(s.newestWhole().file())
+	m, err := s.metadata(fileID(s.newestWhole()))
 	if err != nil {
 		return nil, err
 	}
 	return &m, nil
 }
 
-func (id EntryID) file() snapshot.ID {
+func fileID(id EntryID) snapshot.ID {
 	return snapshot.ID{Index: uint64(id.Index), Term: uint64(id.Term)}
 }
 
@@ -289,7 +232,7 @@ func (s *SnapshotStore) read(ctx context.Context, r snapshotRead) chunkRead {
 // the file: a read of an earlier leadership may still be running.
 func (s *SnapshotStore) claim(ctx context.Context, r snapshotRead) (*snapshot.Raw, error) {
 	raw := s.detach(r.peer)
-	id := r.id.file()
+	id := fileID(r.id)
 	if raw != nil && raw.Info().ID == id {
 		return raw, nil
 	}
@@ -336,13 +279,43 @@ func (s *SnapshotStore) keep(peer NodeID, raw *snapshot.Raw, more bool) {
 
 // openSnapshot opens a snapshot for the state machine.
 func (s *SnapshotStore) openSnapshot(id EntryID) (*snapshot.Reader, error) {
-	reader, err := s.files.Open(id.file())
+	reader, err := s.files.Open(fileID(id))
 	return reader, diskError(err)
 }
 
-// isGone reports whether err says that a snapshot was replaced by newer ones.
-func isGone(err error) bool { return errors.Is(err, iofs.ErrNotExist) }
+// copyNewest prepares the newest undamaged snapshot, if there is one, for a store with another fingerprint.
+func (s *SnapshotStore) copyNewest(ctx context.Context, from, to [16]byte, compacted Index) error {
+	if err := s.open(from); err != nil {
+		return err
+	}
+	newest, _, err := s.newest(ctx, compacted)
+	switch {
+	case errors.Is(err, ErrCorrupt):
+		return nil // a copy must not ask the original for a repair
+	case err != nil || newest == nil:
+		return err
+	default:
+		return s.copyFor(to, newest.EntryID)
+	}
+}
 
-// isUnopened reports whether err says that the system cannot open a snapshot at the moment, for
-// example because the process has too many files open.
-func isUnopened(err error) bool { return errors.Is(err, snapshot.ErrNotOpened) }
+// copyFor prepares a snapshot for a store with another fingerprint. The next open with that puts it in place.
+func (s *SnapshotStore) copyFor(fingerprint [16]byte, id EntryID) error {
+	return diskError(s.files.CopyFor(fingerprint, fileID(id)))
+}
+
+// copyFrom writes a snapshot with a state that comes from elsewhere.
+func (s *SnapshotStore) copyFrom(state io.Reader, fingerprint [16]byte, m SnapshotMetadata) error {
+	if err := s.open(fingerprint); err != nil {
+		return err
+	}
+	w, err := s.create(m)
+	if err != nil {
+		return diskError(err)
+	}
+	if _, err := io.Copy(w, state); err != nil {
+		return errors.Join(err, w.Abort())
+	}
+	_, err = w.Commit()
+	return diskError(err)
+}

@@ -265,7 +265,7 @@ func (t *TCPTransport) CallTimeoutNow(ctx context.Context, peer NodeID, request 
 
 // CallAppend implements [Transport].
 func (t *TCPTransport) CallAppend(ctx context.Context, peer NodeID, request *AppendEntries) (*AppendResponse, error) {
-	if size := request.Entries.encodedSize(); size > maxStreamed {
+	if size := encodedSize(request.Entries); size > maxStreamed {
 		return nil, fmt.Errorf("%w: entries of %d bytes for %s do not fit into a frame, which takes %d", ErrTooLarge, size, peer, maxStreamed)
 	}
 	call := rpc.Call{Peer: string(peer), Kind: kindAppend, Bulk: true, Size: request.Entries.Size(), Request: summedAppend{request}}
@@ -339,7 +339,7 @@ func (t *TCPTransport) OpenAppendStream(peer NodeID, onResponse func(*AppendResp
 type tcpStream struct{ stream *rpc.Stream }
 
 func (s tcpStream) Send(request *AppendEntries) bool {
-	return request.Entries.encodedSize() <= maxStreamed && s.stream.Send(summedAppend{request}, new(AppendResponse), request.Entries.Size())
+	return encodedSize(request.Entries) <= maxStreamed && s.stream.Send(summedAppend{request}, new(AppendResponse), request.Entries.Size())
 }
 
 func (s tcpStream) Close() { s.stream.Close() }
@@ -370,7 +370,7 @@ var tcpErrors = rpc.Errors{
 func unreachable(peer NodeID, address string, cause error) error {
 	text := fmt.Sprintf("%v: %s at %s: %s", ErrUnreachable, peer, address, wordsOf(cause))
 	if refusal, ok := refusalIn(cause); ok {
-		text = fmt.Sprintf("raft: %s at %s refuses the connection: %s", peer, address, refusal.words())
+		text = fmt.Sprintf("raft: %s at %s refuses the connection: %s", peer, address, remoteText(refusal))
 	}
 	return &notHandedOver{lostError{text, cause}}
 }
@@ -457,11 +457,11 @@ func newTCPRequest[Message any](h *tcpHandler, class rpc.Class) *tcpRequest {
 
 func (r *tcpRequest) Read(f *rpc.Frame) (from string, err error) {
 	if r.class == rpc.Ordered {
-		err = r.message.(*AppendEntries).unmarshalFrame(f.Message, f)
+		err = unmarshalAppendFrame(r.message.(*AppendEntries), f.Message, f)
 	} else {
 		err = r.message.(rpc.Message).UnmarshalBinary(f.Message)
 	}
-	return string(r.message.sender()), err
+	return string(headerOf(r.message).From), err
 }
 
 // Class lets reads pass forwarded commands. They are few, since the reads of a follower share

@@ -159,7 +159,7 @@ func TestTCPTooLargeAppendIsRefused(t *testing.T) {
 	largest.From, largest.To = NodeID(strings.Repeat("f", maxIDBytes)), NodeID(strings.Repeat("t", maxIDBytes))
 	body, err := largest.AppendBinary(wire.BeginFrame(make([]byte, 0, wire.MaxFrame), kindStreamedAppend, 1<<63))
 	require.NoError(t, err)
-	assert.LessOrEqual(t, largest.Entries.encodedSize(), maxStreamed)
+	assert.LessOrEqual(t, encodedSize(largest.Entries), maxStreamed)
 	assert.NoError(t, wire.EndFrame(body, 0, wire.Part{}))
 }
 

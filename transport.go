@@ -201,7 +201,7 @@ func (n *Node) HandleTimeoutNow(ctx context.Context, request *TimeoutNow) (*Time
 
 // begin posts a request to the loop, which answers it later through respond.
 func (n *Node) begin(request peerRequest, respond responder) {
-	n.replica.post(arrived{request, respond})
+	n.replica.receive(request, respond)
 }
 
 // await posts a request to the loop and waits for the answer.

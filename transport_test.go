@@ -15,10 +15,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raft/raft/internal/testenv"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"go.uber.org/zap"
+
+	"github.com/raft/raft/internal/testenv"
 )
 
 // transportUnderTest is a transport that does not serve yet, with what it is to
@@ -195,7 +196,7 @@ func (h *fakeHandler) HandleHeartbeat(ctx context.Context, r *Heartbeat) (*Heart
 }
 
 func (h *fakeHandler) HandleAppend(ctx context.Context, r *AppendEntries) (*AppendResponse, error) {
-	return &AppendResponse{Term: r.Term, Success: true, Match: r.Entries.last()}, nil
+	return &AppendResponse{Term: r.Term, Success: true, Match: lastIndex(r.Entries)}, nil
 }
 
 func (h *fakeHandler) HandleSnapshot(ctx context.Context, r *InstallSnapshot) (*SnapshotResponse, error) {
