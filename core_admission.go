@@ -13,7 +13,7 @@ import (
 // terms and logs decide what the request achieves (thesis §4.1).
 
 // admitRequest passes on a request that is meant for this node and its disk.
-func (d *driver) admitRequest(now time.Duration, event any) {
+func (d *driver) admitRequest(now time.Duration, event driverEvent) {
 	e := event.(arrived)
 	if question, ok := e.request.(*VoteRequest); ok && question.Disk == whichDisk {
 		d.handleQuestion(now, question, e.respond)
@@ -22,7 +22,7 @@ func (d *driver) admitRequest(now time.Duration, event any) {
 	call, isCall := e.request.(*ForwardRequest)
 	if id := d.core.settings.id; isCall && call.Kind == ForwardStatus && d.core.settings.fingerprint == [16]byte{} {
 		err := fmt.Errorf("%w: %s has no data, and waits to be added", ErrOtherDisk, id)
-		d.work.replies = append(d.work.replies, reply{respond: e.respond, response: err})
+		d.work.replies = append(d.work.replies, reply{respond: e.respond, err: err})
 		return
 	}
 	if !d.isAdmitted(now, e) {
@@ -91,13 +91,13 @@ func (d *driver) isAdmitted(now time.Duration, e arrived) bool {
 
 // refuse answers a request with an error.
 func (d *driver) refuse(now time.Duration, from NodeID, respond responder, err error) {
-	d.work.replies = append(d.work.replies, reply{respond: respond, response: err})
+	d.work.replies = append(d.work.replies, reply{respond: respond, err: err})
 	d.refused++
 	d.reject(now, from, err)
 }
 
 // addressIn returns where the sender of a request listens, or "" if the request does not say.
-func addressIn(request any) string {
+func addressIn(request peerRequest) string {
 	switch r := request.(type) {
 	case *VoteRequest:
 		return r.Address
@@ -141,7 +141,7 @@ func expectedDisk(r *Heartbeat, id NodeID) uint64 {
 // joinCluster gives a node that waits to be added the fingerprint of its cluster. It comes from the
 // first leader or candidate that addresses this node's disk. The leader that adds the node may fail
 // before it sends anything, and the node's vote may be needed.
-func (c *core) joinCluster(h Header, request any) {
+func (c *core) joinCluster(h Header, request peerRequest) {
 	if c.settings.fingerprint != ([16]byte{}) || h.To != c.settings.id || h.From == c.settings.id || !isValidID(h.From) || !c.isFor(h.Disk) {
 		return
 	}
@@ -225,7 +225,7 @@ func (c *core) isReplaced(r *Heartbeat) bool {
 
 // admitAnswer passes on the answers to this node's requests. A response counts only if it comes
 // from the disk that the configuration names.
-func (d *driver) admitAnswer(now time.Duration, event any) {
+func (d *driver) admitAnswer(now time.Duration, event driverEvent) {
 	e := event.(answered)
 	vote, isVote := e.request.(*VoteRequest)
 	_, isBeat := e.request.(*Heartbeat)
@@ -258,11 +258,11 @@ func (d *driver) admitAnswer(now time.Duration, event any) {
 // admitResponse passes on a member's response if it comes from the disk that the configuration
 // names. When a founding member first responds to a leader, the leader enters its disk into the
 // configuration before the response counts.
-func (d *driver) admitResponse(now time.Duration, event any) {
+func (d *driver) admitResponse(now time.Duration, event driverEvent) {
 	e := event.(answered)
 	c, from := d.core, e.from
 	p := c.peer(from)
-	term, incarnation, address := responderOf(e.response.(peerResponse))
+	term, incarnation, address := responderOf(e.response)
 	if _, member := c.configuration.member(from); !member {
 		if p != nil && term <= maxTerm { // a removed member that must still learn of its removal
 			d.step(now, event)

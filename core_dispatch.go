@@ -38,7 +38,7 @@ func (c *core) handleAnswer(now time.Duration, e answered) {
 
 // outdated returns the answer that replaces one of an earlier term: it grants and acknowledges
 // nothing.
-func (c *core) outdated(response any) any {
+func (c *core) outdated(response peerResponse) peerResponse {
 	switch r := response.(type) {
 	case *VoteResponse:
 		return &VoteResponse{Term: c.currentTerm, PreVote: r.PreVote, Refusal: RefusalStaleTerm, Incarnation: c.settings.incarnation}

@@ -189,6 +189,8 @@ type (
 		id   EntryID
 		size uint64
 	}
+	// partialRemoved: the store has dealt with errands.needless.
+	partialRemoved struct{}
 	// scrubbed: a pass over the files has ended.
 	scrubbed struct{ damage error }
 	// repairAsked sets driver.asksForRepair.
@@ -210,7 +212,7 @@ func newDriver(c *core, settings driverSettings) *driver {
 // advance handles the events in order, then the time that has passed, then the batches of
 // proposals, and returns the resulting work. The loop dequeues as many batches as proposalRoom
 // allows.
-func (d *driver) advance(now time.Duration, events []any, batches []*commandBatch) work {
+func (d *driver) advance(now time.Duration, events []driverEvent, batches []*commandBatch) work {
 	for _, event := range events {
 		d.admit(now, event)
 	}
@@ -277,7 +279,7 @@ func emptied(replies []reply) []reply {
 
 // step passes one event to the core and ends the waits that fail because of it. If verify is set,
 // it checks the invariants.
-func (d *driver) step(now time.Duration, event any) {
+func (d *driver) step(now time.Duration, event driverEvent) {
 	wasLeader, committed := d.core.role == Leader, d.core.commitIndex
 	var before milestone
 	if d.verify {
@@ -312,7 +314,7 @@ func (d *driver) checkWaiting() {
 }
 
 // admit handles one event. Events for the core are checked first and then passed on.
-func (d *driver) admit(now time.Duration, event any) {
+func (d *driver) admit(now time.Duration, event driverEvent) {
 	switch e := event.(type) {
 	case arrived:
 		d.admitRequest(now, event)
@@ -361,6 +363,7 @@ func (d *driver) admit(now time.Duration, event any) {
 		d.handleIntentAwaited(now, e)
 	case intentWaitCancelled:
 		d.handleIntentWaitCancelled(e)
+	case partialRemoved:
 	case scrubbed:
 		d.damage = e.damage
 	case joinAsked:
@@ -487,7 +490,7 @@ const maxParked = 1024
 func (d *driver) boundParked(replies *[]reply, most int) {
 	for n := len(*replies) - most; n > 0; n-- {
 		err := fmt.Errorf("raft: node %s: too many answers wait for its disk", d.core.settings.id)
-		d.work.replies = append(d.work.replies, reply{respond: (*replies)[0].respond, response: err})
+		d.work.replies = append(d.work.replies, reply{respond: (*replies)[0].respond, err: err})
 		*replies = (*replies)[1:]
 	}
 }
@@ -520,7 +523,7 @@ func (d *driver) release() {
 // releaseReply hands out a reply if it may leave. An error is valid in any term.
 func (d *driver) releaseReply(r reply) bool {
 	c := d.core
-	if _, isError := r.response.(error); r.term != c.currentTerm && !isError {
+	if r.term != c.currentTerm && r.err == nil {
 		r.response, r.promise = c.outdated(r.response), c.promised(0)
 	}
 	if !c.isDurable(r.promise) {
@@ -601,13 +604,13 @@ func claimWaiting(waiting *[]waitingRun, index Index) []waitingRun {
 func (d *driver) stop(cause error) work {
 	err := stoppedBy(d.core.settings.id, cause)
 	for _, r := range slices.Concat(d.replies, d.appendReplies) {
-		d.work.replies = append(d.work.replies, reply{respond: r.respond, response: err})
+		d.work.replies = append(d.work.replies, reply{respond: r.respond, err: err})
 	}
 	for _, e := range d.core.failover.held {
-		d.work.replies = append(d.work.replies, reply{respond: e.respond, response: err})
+		d.work.replies = append(d.work.replies, reply{respond: e.respond, err: err})
 	}
 	for _, chunk := range d.work.chunks {
-		d.work.replies = append(d.work.replies, reply{respond: chunk.respond, response: err})
+		d.work.replies = append(d.work.replies, reply{respond: chunk.respond, err: err})
 	}
 	d.failFrom(0, orStopped(cause))
 	if d.work.apply != nil {

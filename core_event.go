@@ -36,7 +36,7 @@ type promise struct {
 // request is a message to a peer.
 type request struct {
 	to      NodeID
-	message any // *VoteRequest, *Heartbeat, *AppendEntries, *InstallSnapshot, *TimeoutNow or *ForwardRequest
+	message peerRequest
 	term    Term
 	role    Role // the sender's role; the request is dropped if that changes
 	promise promise
@@ -47,10 +47,14 @@ type request struct {
 // reply is the answer to a peer's request.
 type reply struct {
 	respond  responder
-	response any  // a response message, or an error
-	term     Term // the term in which it was made; in a later term it is stale
+	response peerResponse
+	err      error // in place of a response
+	term     Term  // the term in which it was made; in a later term it is stale
 	promise  promise
 }
+
+// send passes the reply to the peer.
+func (r reply) send() { r.respond(r.response, r.err) }
 
 // read asks for entries that a follower lacks and that are not in memory. They arrive with the
 // event entriesRead.
@@ -71,6 +75,10 @@ type note struct {
 	isWarning bool
 }
 
+// driverEvent is something that has happened, or that a caller wants. The driver and the core change only by
+// events and by the passing of time.
+type driverEvent interface{ isEvent() }
+
 // Events of the core.
 type (
 	tick       struct{}                     // time has passed
@@ -83,9 +91,9 @@ type (
 	// answered: a peer has answered a request of this node, or no answer arrived.
 	answered struct {
 		from     NodeID
-		term     Term // of the request
-		request  any  // nil for an AppendEntries
-		response any  // nil if err is set
+		term     Term         // of the request
+		request  peerRequest  // nil for an AppendEntries
+		response peerResponse // nil if err is set
 		err      error
 	}
 	// appendLost: some AppendEntries of that term, or their answers, were lost.
@@ -114,3 +122,51 @@ type (
 		err     error // instead of entries
 	}
 )
+
+func (answered) isEvent()              {}
+func (appendLost) isEvent()            {}
+func (appendUnsent) isEvent()          {}
+func (appliedUpTo) isEvent()           {}
+func (arrived) isEvent()               {}
+func (backupWanted) isEvent()          {}
+func (captured) isEvent()              {}
+func (changeCancelled) isEvent()       {}
+func (changeWanted) isEvent()          {}
+func (checksummed) isEvent()           {}
+func (chunkRead) isEvent()             {}
+func (chunkStored) isEvent()           {}
+func (clusterMet) isEvent()            {}
+func (configurationProposed) isEvent() {}
+func (consentWithheld) isEvent()       {}
+func (diskClaimed) isEvent()           {}
+func (diskWanted) isEvent()            {}
+func (entriesRead) isEvent()           {}
+func (failed) isEvent()                {}
+func (founderHeard) isEvent()          {}
+func (foundingWanted) isEvent()        {}
+func (handoverWanted) isEvent()        {}
+func (*intentAwaited) isEvent()        {}
+func (intentWaitCancelled) isEvent()   {}
+func (joinAsked) isEvent()             {}
+func (leaderGone) isEvent()            {}
+func (leaveWanted) isEvent()           {}
+func (observationWanted) isEvent()     {}
+func (outrun) isEvent()                {}
+func (partialRemoved) isEvent()        {}
+func (proposed) isEvent()              {}
+func (readCancelled) isEvent()         {}
+func (*readWait) isEvent()             {}
+func (repairAsked) isEvent()           {}
+func (resolveCancelled) isEvent()      {}
+func (resolveWanted) isEvent()         {}
+func (restoreFailed) isEvent()         {}
+func (restored) isEvent()              {}
+func (roundWanted) isEvent()           {}
+func (scrubbed) isEvent()              {}
+func (snapshotWanted) isEvent()        {}
+func (snapshotWritten) isEvent()       {}
+func (stoodStill) isEvent()            {}
+func (synced) isEvent()                {}
+func (tick) isEvent()                  {}
+func (transferWanted) isEvent()        {}
+func (written) isEvent()               {}

@@ -62,7 +62,7 @@ func (c *core) handleHeartbeat(now time.Duration, r *Heartbeat, respond responde
 		c.hearAccusation(r.From, r.DiffersAt)
 		response.DiffersAt = c.differsAt(r.From)
 		if r.Match > c.log.last() {
-			c.reply(respond, c.stopOlderCopy(r), promise{})
+			c.replyError(respond, c.stopOlderCopy(r))
 			return
 		}
 		c.hearNames(r)

@@ -106,7 +106,7 @@ func (c *core) claimedName() string {
 }
 
 // checkName returns an error for a candidate that may be a copy, and has another name than this node.
-func (c *core) checkName(request any) error {
+func (c *core) checkName(request peerRequest) error {
 	if r, ok := request.(*VoteRequest); ok && r.Cluster != "" && r.Cluster != c.settings.cluster {
 		return fmt.Errorf("%w: %s has moved and is configured for cluster %q, and %s belongs to cluster %q: it is taken for a copy", ErrWrongCluster, r.From, r.Cluster, c.settings.id, c.settings.cluster)
 	}

@@ -180,7 +180,7 @@ func (c *core) hasLedAlone() bool {
 }
 
 // step handles one event. The time must not be earlier than in the step before.
-func (c *core) step(now time.Duration, event any) {
+func (c *core) step(now time.Duration, event driverEvent) {
 	switch e := event.(type) {
 	case tick:
 		c.tick(now)
@@ -431,11 +431,16 @@ func (c *core) header(to NodeID, disk uint64) Header {
 	}
 }
 
-func (c *core) reply(respond responder, response any, p promise) {
-	c.out.replies = append(c.out.replies, reply{respond, response, c.currentTerm, p})
+func (c *core) reply(respond responder, response peerResponse, p promise) {
+	c.out.replies = append(c.out.replies, reply{respond: respond, response: response, term: c.currentTerm, promise: p})
 }
 
-func (c *core) send(to NodeID, message any, p promise) {
+// replyError refuses a request. An error promises nothing.
+func (c *core) replyError(respond responder, err error) {
+	c.out.replies = append(c.out.replies, reply{respond: respond, err: err, term: c.currentTerm})
+}
+
+func (c *core) send(to NodeID, message peerRequest, p promise) {
 	c.out.requests = append(c.out.requests, request{to: to, message: message, term: c.currentTerm, role: c.role, promise: p})
 }
 

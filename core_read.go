@@ -253,7 +253,7 @@ func (d *driver) handleForward(now time.Duration, r *ForwardRequest, respond res
 		answer(new(ForwardResponse))
 	case !isServed(r.Kind):
 		err := fmt.Errorf("%w: node %s does not serve forwarded calls of kind %d", ErrUnsupported, d.core.settings.id, r.Kind)
-		d.work.replies = append(d.work.replies, reply{respond: respond, response: err})
+		d.work.replies = append(d.work.replies, reply{respond: respond, err: err})
 	case d.core.role != Leader:
 		answer(forwardResponse(Result{}, d.notLeader()))
 	case r.Kind == ForwardReadIndex && d.core.confirmsItself(r):

@@ -157,7 +157,7 @@ func (c *core) handleAppendEntries(now time.Duration, r *AppendEntries, respond 
 	if r.PrevLogIndex < c.log.compacted.Index {
 		var err error
 		if entries, err = c.afterCompacted(r); err != nil {
-			c.reply(respond, err, promise{})
+			c.replyError(respond, err)
 			return
 		}
 	} else if !c.log.matches(r.PrevLogIndex, r.PrevLogTerm) {
@@ -173,7 +173,7 @@ func (c *core) handleAppendEntries(now time.Duration, r *AppendEntries, respond 
 	}
 	if len(fresh.runs) > 0 {
 		if err := c.appendFresh(r.From, fresh); err != nil {
-			c.reply(respond, err, promise{})
+			c.replyError(respond, err)
 			return
 		}
 	}

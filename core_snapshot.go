@@ -205,7 +205,7 @@ func (c *core) handleInstallSnapshot(now time.Duration, e snapshotChunk) {
 		return
 	}
 	if err := c.checkSnapshot(EntryID{r.LastIndex, r.LastTerm}); err != nil {
-		c.reply(e.respond, err, promise{})
+		c.replyError(e.respond, err)
 		return
 	}
 	if c.log.matches(r.LastIndex, r.LastTerm) && isSameFounding(r.Founding, c.configuration.founding) {
@@ -277,7 +277,7 @@ func (c *core) handleChunkStored(now time.Duration, e chunkStored) {
 			t.lastError = reason
 			c.note("cannot store snapshot", t.peer, "%s", reason)
 		}
-		c.reply(e.chunk.respond, fmt.Errorf("raft: node %s cannot store a snapshot: %w", c.settings.id, e.err), promise{})
+		c.replyError(e.chunk.respond, fmt.Errorf("raft: node %s cannot store a snapshot: %w", c.settings.id, e.err))
 	case e.complete == nil:
 		if t != nil {
 			t.next, t.lastError = e.next, ""
@@ -288,7 +288,7 @@ func (c *core) handleChunkStored(now time.Duration, e chunkStored) {
 	default:
 		c.incoming = nil
 		if err := c.install(now, *e.complete); err != nil {
-			c.reply(e.chunk.respond, err, promise{})
+			c.replyError(e.chunk.respond, err)
 			return
 		}
 		c.replySnapshot(e.chunk, e.next, c.commitIndex)

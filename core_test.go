@@ -126,7 +126,7 @@ func TestStatusSaysWhy(t *testing.T) {
 	r = leading(t, at{log: "1 1", term: 2, commit: 2})
 	r.settle()
 	refusal.Peer = "a"
-	for message, trouble := range map[any]string{
+	for message, trouble := range map[driverEvent]string{
 		appendLost{"a", 3, refusal}:                                      "peer a answered: request from another cluster: look at the names",
 		appendLost{"a", 3, unreachable("a", "a:1", refusal)}:             "a at a:1 refuses the connection: request from another cluster: look at the names",
 		heartbeatAnswered("a", 3, nil, unreachable("a", "a:1", refusal)): "a at a:1 refuses the connection: request from another cluster: look at the names",
@@ -520,7 +520,7 @@ func TestL12WrongHeadersAreRefused(t *testing.T) {
 	heartbeat := &Heartbeat{Term: 9, Commit: 99}
 	r.fillHeader("a", "b", heartbeat)
 	var refusal error
-	r.do("c", arrived{heartbeat, func(_ any, err error) { refusal = err }})
+	r.do("c", arrived{heartbeat, func(_ peerResponse, err error) { refusal = err }})
 	require.ErrorIs(t, refusal, ErrWrongNode)
 	require.Equal(t, Term(2), r.core("c").currentTerm)
 	require.Zero(t, r.core("c").commitIndex)
@@ -528,16 +528,16 @@ func TestL12WrongHeadersAreRefused(t *testing.T) {
 
 	r.fillHeader("a", "c", heartbeat)
 	heartbeat.Fingerprint[0]++
-	r.do("c", arrived{heartbeat, func(_ any, err error) { refusal = err }})
+	r.do("c", arrived{heartbeat, func(_ peerResponse, err error) { refusal = err }})
 	require.ErrorIs(t, refusal, ErrWrongCluster)
 	heartbeat.Fingerprint[0]--
 	heartbeat.Group = 1
-	r.do("c", arrived{heartbeat, func(_ any, err error) { refusal = err }})
+	r.do("c", arrived{heartbeat, func(_ peerResponse, err error) { refusal = err }})
 	require.ErrorIs(t, refusal, ErrWrongCluster)
 
 	for _, from := range []NodeID{"c", "", "."} {
 		r.fillHeader(from, "c", heartbeat)
-		r.do("c", arrived{heartbeat, func(_ any, err error) { refusal = err }})
+		r.do("c", arrived{heartbeat, func(_ peerResponse, err error) { refusal = err }})
 		require.ErrorIs(t, refusal, ErrWrongNode, "from %q", from)
 	}
 	require.Equal(t, uint64(6), r.node("c").driver.status(r.now).Refused)
@@ -570,8 +570,8 @@ func TestW6LeaderThatLostCommittedEntriesStopsTheFollower(t *testing.T) {
 	r.fillHeader("c", "b", later)
 	var refusal error
 	r.do("b",
-		arrived{append, func(_ any, err error) { refusal = err }},
-		arrived{later, func(any, error) {}})
+		arrived{append, func(_ peerResponse, err error) { refusal = err }},
+		arrived{later, func(peerResponse, error) {}})
 	require.Error(t, refusal)
 	require.False(t, r.up("b"))
 	for _, words := range []string{"conflicts with the committed one", "leader a", "lost data"} {
@@ -718,7 +718,7 @@ func TestW4TermsThatNoElectionComesToAreRefused(t *testing.T) {
 		r.settle()
 		was := r.core("a").currentTerm
 		last := r.core("c").log.last()
-		requests := []any{
+		requests := []peerRequest{
 			&VoteRequest{Term: term, LastLogIndex: 99, LastLogTerm: was, Transfer: true},
 			&VoteRequest{Term: term, LastLogIndex: 99, LastLogTerm: was, PreVote: true},
 			&Heartbeat{Term: term},
@@ -732,14 +732,14 @@ func TestW4TermsThatNoElectionComesToAreRefused(t *testing.T) {
 		}
 		require.False(t, answerOf[*TimeoutNowResponse](r, r.ask("a", "c", &TimeoutNow{Term: term})).Started)
 		b := r.nodes["b"].incarnation
-		for _, event := range []any{
+		for _, event := range []driverEvent{
 			endOfCall("b", &VoteRequest{Header: Header{To: "b"}, Term: was}, &VoteResponse{Term: term, Incarnation: b}, nil),
 			endOfCall("b", &Heartbeat{Term: was}, &HeartbeatResponse{Term: term, Incarnation: b}, nil),
 			endOfCall("b", &AppendEntries{Term: was}, &AppendResponse{Term: term, Incarnation: b}, nil),
 			endOfCall("b", &InstallSnapshot{Term: was}, &SnapshotResponse{Term: term, Incarnation: b}, nil),
 			endOfCall("b", &TimeoutNow{Term: was}, &TimeoutNowResponse{Term: term, Incarnation: b}, nil),
 		} {
-			r.nodes["a"].advance([]any{event}, nil)
+			r.nodes["a"].advance([]driverEvent{event}, nil)
 			require.Equal(t, Leader, r.core("a").role, "%T", event)
 			require.True(t, r.core("a").peer("b").otherDisk, "%T: what is under way to it ends", event)
 		}

@@ -59,7 +59,7 @@ func (d *driver) hash() uint64 {
 		fmt.Fprintln(h, r.to, r.term, r.role, r.promise, withoutPointers(r.message))
 	}
 	for _, r := range slices.Concat(d.replies, d.appendReplies) {
-		fmt.Fprintln(h, r.term, r.promise, r.response)
+		fmt.Fprintln(h, r.term, r.promise, r.response, r.err)
 	}
 	for _, w := range d.waiting {
 		fmt.Fprintln(h, w.first, w.term, len(w.proposals))
@@ -267,7 +267,7 @@ func (a addresses) clone() addresses {
 type step struct {
 	now     time.Duration
 	wait    time.Duration // the end of the election wait, which timeOut moves
-	events  []any
+	events  []driverEvent
 	batches []*commandBatch
 }
 
@@ -290,7 +290,7 @@ func describe(w work) string {
 		text += fmt.Sprintf("to %s %T %+v\n", r.to, r.message, withoutPointers(r.message))
 	}
 	for _, r := range w.replies {
-		text += fmt.Sprintf("reply %T %+v\n", r.response, r.response)
+		text += fmt.Sprintf("reply %T %+v %v\n", r.response, r.response, r.err)
 	}
 	for _, f := range w.failed {
 		text += fmt.Sprintln("failed", f.first, f.term, len(f.proposals), f.err)

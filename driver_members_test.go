@@ -405,11 +405,11 @@ func TestW3JoinerBelongsToOneCluster(t *testing.T) {
 	r.addJoiners("d")
 	r.start("d")
 	other := [16]byte{0xff}
-	refused := func(want error, header Header, request any) {
+	refused := func(want error, header Header, request peerRequest) {
 		t.Helper()
 		var refusal error
 		answered := false
-		respond := func(_ any, err error) { refusal, answered = err, true }
+		respond := func(_ peerResponse, err error) { refusal, answered = err, true }
 		switch m := request.(type) {
 		case *Heartbeat:
 			m.Header = header

@@ -79,7 +79,7 @@ func TestW1JoinerIsNoFounder(t *testing.T) {
 	r.start("b")
 	r.node("c").joins = true
 	r.start("c")
-	for _, request := range []any{
+	for _, request := range []peerRequest{
 		&VoteRequest{Header: Header{Disk: anyFounder}, Term: 5, LastLogIndex: 9, LastLogTerm: 4},
 		&Heartbeat{Header: Header{Disk: anyFounder}, Term: 5},
 		&AppendEntries{Header: Header{Disk: anyFounder}, Term: 5},
@@ -695,7 +695,7 @@ func TestWaitingNodeForgetsStrangers(t *testing.T) {
 	r.start("d")
 	for i := range 5000 {
 		h := &Heartbeat{Header: Header{From: NodeID(fmt.Sprintf("stranger-%d", i)), To: "d", Disk: 7, Incarnation: 9}, Term: 2, Configuration: 1}
-		r.do("d", arrived{h, func(any, error) {}})
+		r.do("d", arrived{h, func(peerResponse, error) {}})
 	}
 	require.Less(t, len(r.node("d").driver.loggedAt), 1000)
 }

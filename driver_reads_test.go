@@ -204,7 +204,7 @@ func TestR6ReadsWaitForTheStateMachine(t *testing.T) {
 // left are forgotten.
 func TestR7WaitingReadsAreBounded(t *testing.T) {
 	r := settledLeader(t)
-	var events []any
+	var events []driverEvent
 	overloaded, lost := 0, 0
 	for i := range maxReads + 10 {
 		events = append(events, &readWait{done: func(_ Index, err error) {

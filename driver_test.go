@@ -61,7 +61,7 @@ func TestResolveTellsWhatTheLogTells(t *testing.T) {
 func TestResolutionsAreBounded(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.startAt("a", at{log: "1 1 2", term: 2, commit: 2})
-	var events []any
+	var events []driverEvent
 	overloaded, stopped := 0, 0
 	for range maxResolutions + 10 {
 		events = append(events, resolveWanted{&resolution{EntryID: EntryID{3, 2}, done: func(_ Index, err error) {
@@ -243,7 +243,7 @@ func TestE1VoteReplyWaitsForTheDisk(t *testing.T) {
 }
 
 // askAndSettle asks a node, and lets everything happen that takes no time.
-func (r *rig) askAndSettle(from, to NodeID, request any) *given {
+func (r *rig) askAndSettle(from, to NodeID, request peerRequest) *given {
 	answer := r.ask(from, to, request)
 	r.settle()
 	return answer
@@ -339,7 +339,7 @@ func TestSeedDefect04HeartbeatsCarryWhatIsCommittedNow(t *testing.T) {
 
 // 5: a deposed leader goes on sending.
 func TestSeedDefect05DeposedLeaderFallsSilent(t *testing.T) {
-	for name, request := range map[string]any{
+	for name, request := range map[string]peerRequest{
 		"heartbeat": &Heartbeat{Term: 9},
 		"append":    &AppendEntries{Term: 9, PrevLogIndex: 2, PrevLogTerm: 1},
 		"vote":      &VoteRequest{Term: 9, LastLogIndex: 9, LastLogTerm: 8, Transfer: true},
@@ -729,7 +729,7 @@ func TestHeldRequestsAreBoundedAndAnsweredAtTheEnd(t *testing.T) {
 	answers := 0
 	request := &VoteRequest{Header: r.core("b").header("c", 0), Term: r.core("b").currentTerm + 1, PreVote: true, Early: true}
 	for range 10 {
-		r.do("c", arrived{request, func(any, error) { answers++ }})
+		r.do("c", arrived{request, func(peerResponse, error) { answers++ }})
 	}
 	require.Equal(t, 7, answers)
 	sendReplies(r.node("c").driver.stop(nil).replies)
@@ -741,8 +741,8 @@ func TestR3QuestionOfAVoterIsHalfOfARound(t *testing.T) {
 		question := &ForwardRequest{Kind: ForwardReadIndex, SenderTerm: r.core("b").currentTerm}
 		r.fillHeader("a", "b", question)
 		change(question)
-		var answer any
-		r.do("b", arrived{question, func(response any, _ error) { answer = response }})
+		var answer peerResponse
+		r.do("b", arrived{question, func(response peerResponse, _ error) { answer = response }})
 		if answer != nil {
 			require.Equal(t, &ForwardResponse{Index: 4}, answer)
 		}

@@ -178,7 +178,7 @@ func onlyDurablePromises(p *process, l *letter) *breach {
 		log := entrySums(p.storage.runs)
 		return int(index) <= len(log) && (index == 0 || log[index-1].term == term)
 	}
-	message := l.request
+	var message any = l.request
 	if l.answer != nil {
 		message = l.answer
 	}
@@ -338,7 +338,7 @@ func diskWord(disk uint64) uint64 {
 	}
 }
 
-func requestWords(request any) []uint64 {
+func requestWords(request peerRequest) []uint64 {
 	switch r := request.(type) {
 	case *VoteRequest:
 		return []uint64{1, uint64(r.LastLogIndex), uint64(r.LastLogTerm), boolToUint(r.PreVote), boolToUint(r.Transfer)}
@@ -354,7 +354,7 @@ func requestWords(request any) []uint64 {
 }
 
 // answerWords has of the request only what goes with the answer to the core.
-func answerWords(request, answer any) []uint64 {
+func answerWords(request peerRequest, answer peerResponse) []uint64 {
 	switch r := answer.(type) {
 	case *VoteResponse:
 		return []uint64{4, boolToUint(request.(*VoteRequest).PreVote), uint64(r.Term), boolToUint(r.VoteGranted), boolToUint(r.PreVote), diskWord(r.Incarnation)}

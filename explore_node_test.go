@@ -73,8 +73,8 @@ func whatOf(kind EntryKind, data []byte) uint64 { return digest(append([]byte{by
 type letter struct {
 	number   int32
 	from, to int
-	request  any // to which answer is the answer, if there is one
-	answer   any
+	request  peerRequest // to which answer is the answer, if there is one
+	answer   peerResponse
 	tells    bool // which disk a node has, which leaders may not know yet, or any more
 	sums     sums
 }
@@ -164,14 +164,14 @@ func (x *explorer) step(m *member, c choice) (r *reaction) {
 
 // prepare makes a choice come true. It returns what the driver is to be told: of
 // a timeout nothing, since that is due from now on.
-func (x *explorer) prepare(p *process, c choice) (events []any, batches []*commandBatch) {
+func (x *explorer) prepare(p *process, c choice) (events []driverEvent, batches []*commandBatch) {
 	core := p.driver.core
 	switch c.happening {
 	case delivered:
-		return []any{x.eventOf(x.letters[c.number])}, nil
+		return []driverEvent{x.eventOf(x.letters[c.number])}, nil
 	case wroteDisk:
 		p.save()
-		return []any{written{}}, nil
+		return []driverEvent{written{}}, nil
 	case crashedLate:
 		p.save()
 		x.reboot(p)
@@ -201,7 +201,7 @@ func (x *explorer) prepare(p *process, c choice) (events []any, batches []*comma
 			changes = x.second
 		}
 		if next, err := core.plannedChange(0, changes, nil); err == nil {
-			return []any{configurationProposed{x.withDisks(next, changes)}}, nil
+			return []driverEvent{configurationProposed{x.withDisks(next, changes)}}, nil
 		}
 	case departed:
 		core.departure = noon
@@ -222,8 +222,8 @@ func (x *explorer) withDisks(next configuration, changes []MemberChange) configu
 }
 
 // grantedPreVotes are the answers of all others, who would vote for this node.
-func grantedPreVotes(c *core) []any {
-	var events []any
+func grantedPreVotes(c *core) []driverEvent {
+	var events []driverEvent
 	for _, m := range c.configuration.members {
 		if m.ID != c.settings.id && c.configuration.isVoter(m.ID) {
 			response := &VoteResponse{Term: c.currentTerm, VoteGranted: true, PreVote: true}
@@ -277,7 +277,7 @@ func (x *explorer) reboot(p *process) {
 // advance lets the driver take events and carries out what comes of them, as
 // far as that is not left to the network and the disk: the state machine and
 // reads of the log take no time.
-func (x *explorer) advance(p *process, events []any, batches []*commandBatch) {
+func (x *explorer) advance(p *process, events []driverEvent, batches []*commandBatch) {
 	for first := true; first || len(events) > 0 || p.again; first = false {
 		p.again = false
 		p.work = p.driver.advance(noon, events, batches)
@@ -306,8 +306,8 @@ func (x *explorer) advance(p *process, events []any, batches []*commandBatch) {
 
 // followUp applies and reads what the driver asked for, and returns what it is
 // to be told of that.
-func (p *process) followUp() []any {
-	var events []any
+func (p *process) followUp() []driverEvent {
+	var events []driverEvent
 	if task := p.work.apply; task != nil {
 		p.broken = cmp.Or(p.broken, appliedInOrder(p, task))
 		p.applied = task.last
@@ -378,11 +378,11 @@ func (x *explorer) send(p *process, l *letter) {
 
 // eventOf is the event of a letter that arrives. What the receiver replies
 // comes out of [explorer.replied].
-func (x *explorer) eventOf(l *letter) any {
+func (x *explorer) eventOf(l *letter) driverEvent {
 	if l.answer != nil {
 		return endOfCall(exploredIDs[l.from], l.request, l.answer, nil)
 	}
-	return arrived{l.request.(peerRequest), func(response any, err error) {
+	return arrived{l.request, func(response peerResponse, err error) {
 		if err == nil {
 			x.reply = x.internLetter(letter{from: l.to, to: l.from, request: l.request, answer: response})
 		}
@@ -392,11 +392,7 @@ func (x *explorer) eventOf(l *letter) any {
 // replied returns the letter that a reply is, nil for an error.
 func (x *explorer) replied(r reply) *letter {
 	x.reply = nil
-	if err, ok := r.response.(error); ok {
-		r.respond(nil, err)
-	} else {
-		r.respond(r.response, nil)
-	}
+	r.send()
 	return x.reply
 }
 
@@ -436,7 +432,7 @@ func (l *letter) isForAnother(m *member) bool {
 	return l.answer != nil && h.Incarnation > 0 && h.Incarnation != m.storage.hardState.Incarnation
 }
 
-func headerIn(request any) Header {
+func headerIn(request peerRequest) Header {
 	switch m := request.(type) {
 	case *VoteRequest:
 		return m.Header

@@ -569,7 +569,7 @@ var happeningWords = []string{
 }
 
 func (l *letter) String() string {
-	message := l.request
+	var message any = l.request
 	if l.answer != nil {
 		message = l.answer
 	}

@@ -422,8 +422,8 @@ func TestFollowerAllocatesForBatchesOnly(t *testing.T) {
 			}))
 		}
 		acknowledged := Index(0)
-		now, events := r.now, make([]any, 1)
-		respond := func(response any, err error) {
+		now, events := r.now, make([]driverEvent, 1)
+		respond := func(response peerResponse, err error) {
 			require.NoError(t, err)
 			acknowledged = response.(*AppendResponse).Match
 		}
@@ -439,7 +439,7 @@ func TestFollowerAllocatesForBatchesOnly(t *testing.T) {
 			events[0] = written{}
 			w := d.advance(now, events, nil)
 			for _, reply := range w.replies {
-				reply.respond(reply.response, nil)
+				reply.send()
 			}
 			if acknowledged != m.PrevLogIndex+Index(count) {
 				t.Error("not acknowledged")

@@ -324,14 +324,14 @@ func TestReadsAllocateLittle(t *testing.T) {
 		d.verify = false
 		term, incarnation := r.core("b").currentTerm, r.nodes["a"].incarnation
 		ended := 0
-		var events []any
+		var events []driverEvent
 		for range reads {
 			events = append(events, &readWait{done: func(Index, error) { ended++ }})
 		}
 		return testing.AllocsPerRun(100, func() {
 			ended = 0
 			d.advance(r.now, events, nil)
-			w := d.advance(r.now, []any{heartbeatAnswered("a", term, &HeartbeatResponse{Term: term, Round: d.core.round, Incarnation: incarnation}, nil)}, nil)
+			w := d.advance(r.now, []driverEvent{heartbeatAnswered("a", term, &HeartbeatResponse{Term: term, Round: d.core.round, Incarnation: incarnation}, nil)}, nil)
 			for _, o := range w.outcomes {
 				o.done(o.index, o.err)
 			}
@@ -341,7 +341,7 @@ func TestReadsAllocateLittle(t *testing.T) {
 	require.InDelta(t, round(1), round(256), 3, "those who share a round")
 
 	q := newInbox(1<<20, 1<<20, new(manualEnv))
-	var events []any
+	var events []driverEvent
 	require.LessOrEqual(t, testing.AllocsPerRun(100, func() {
 		for range 256 {
 			_, _, err := q.joinRead(ReadLinearizable)

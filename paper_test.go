@@ -32,7 +32,7 @@ func leading(t *testing.T, s at) *rig {
 
 // Figure 3.1, persistent state: currentTerm is on disk before an answer.
 func TestPaperCurrentTermIsDurableBeforeAnAnswer(t *testing.T) {
-	for name, request := range map[string]any{
+	for name, request := range map[string]peerRequest{
 		"vote":      &VoteRequest{Term: 7},
 		"heartbeat": &Heartbeat{Term: 7},
 		"append":    &AppendEntries{Term: 7, PrevLogIndex: 9, PrevLogTerm: 3},
@@ -248,7 +248,7 @@ func TestPaperCommittedEntriesAreAppliedInOrder(t *testing.T) {
 // term, as a follower (§3.3). For a leader's quiet see the stickiness tests.
 func TestPaperRequestOfALaterTermMakesAFollower(t *testing.T) {
 	for _, role := range []Role{Follower, PreCandidate, Candidate} {
-		for name, request := range map[string]any{
+		for name, request := range map[string]peerRequest{
 			"vote":      &VoteRequest{Term: 9},
 			"heartbeat": &Heartbeat{Term: 9},
 			"append":    &AppendEntries{Term: 9},
@@ -268,17 +268,17 @@ func TestPaperRequestOfALaterTermMakesAFollower(t *testing.T) {
 // role and any kind of answer (§3.3).
 func TestPaperAnswerFromALaterTermMakesAFollower(t *testing.T) {
 	for _, role := range []Role{Follower, PreCandidate, Candidate, Leader} {
-		for name, answer := range map[string]func(r *rig) any{
-			"vote": func(r *rig) any {
+		for name, answer := range map[string]func(r *rig) driverEvent{
+			"vote": func(r *rig) driverEvent {
 				return voteAnswered("c", r.core("b").currentTerm, false, &VoteResponse{Term: 9, Incarnation: r.node("c").incarnation}, nil)
 			},
-			"pre-vote": func(r *rig) any {
+			"pre-vote": func(r *rig) driverEvent {
 				return voteAnswered("c", r.core("b").currentTerm+1, true, &VoteResponse{Term: 9, PreVote: true, Incarnation: r.node("c").incarnation}, nil)
 			},
-			"heartbeat": func(r *rig) any {
+			"heartbeat": func(r *rig) driverEvent {
 				return heartbeatAnswered("c", r.core("b").currentTerm, &HeartbeatResponse{Term: 9, Incarnation: r.node("c").incarnation}, nil)
 			},
-			"append": func(r *rig) any {
+			"append": func(r *rig) driverEvent {
 				return appendAnswered("c", r.core("b").currentTerm, &AppendResponse{Term: 9, Incarnation: r.node("c").incarnation})
 			},
 		} {
@@ -332,7 +332,7 @@ func TestPaperFollowerCampaignsWhenItsWaitIsOver(t *testing.T) {
 func TestPaperWhatRestartsTheElectionWait(t *testing.T) {
 	for _, c := range []struct {
 		name     string
-		request  any
+		request  peerRequest
 		restarts bool
 	}{
 		{"heartbeat", &Heartbeat{Term: 2}, true},
@@ -414,7 +414,7 @@ func TestPaperOwnVoteCountsOnceItIsDurable(t *testing.T) {
 
 // Figure 3.1, candidates: a message of the term's leader makes a follower (§3.4).
 func TestPaperCandidateFollowsTheLeaderOfItsTerm(t *testing.T) {
-	for name, request := range map[string]any{
+	for name, request := range map[string]peerRequest{
 		"heartbeat": &Heartbeat{Term: 3},
 		"append":    &AppendEntries{Term: 3, PrevLogIndex: 7, PrevLogTerm: 1},
 	} {

@@ -51,7 +51,7 @@ type stepResults struct {
 	alarm     time.Duration // when to step again, even if the action is still under way; 0: never
 	deadline  time.Duration // if not 0, when the caller stops waiting
 	isLasting bool          // the action goes on if the caller stops waiting
-	events    []any         // for the driver
+	events    []driverEvent // for the driver
 	notes     []note
 	hindrance *string // why the node is not taken in or repaired, for Status; nil: as before
 }
@@ -81,9 +81,9 @@ type (
 	}
 	// askDriver passes an event to the driver, and waits for its result.
 	askDriver struct {
-		event     func(done) any
-		cancel    any  // the event that tells the driver that nobody waits any more; may be nil
-		isAChange bool // so its outcome is unknown if it is abandoned
+		event     func(done) driverEvent
+		cancel    driverEvent // the event that tells the driver that nobody waits any more; may be nil
+		isAChange bool        // so its outcome is unknown if it is abandoned
 	}
 	// askPeer makes a call at another node. The timeout applies unless the caller has a deadline.
 	askPeer struct {
@@ -112,7 +112,7 @@ func (m *moment) pause(d time.Duration) action {
 	return pause{}
 }
 
-func (m *moment) tell(event any) { m.events = append(m.events, event) }
+func (m *moment) tell(event driverEvent) { m.events = append(m.events, event) }
 
 func (m *moment) explain(hindrance string) { m.hindrance = &hindrance }
 
@@ -163,7 +163,7 @@ func (m *moment) change(e changeWanted) action {
 	if err := m.checkAddresses(e.changes); err != nil {
 		return fail(err)
 	}
-	return askDriver{event: func(done done) any { e.done = done; return e }, cancel: changeCancelled{e.changes}, isAChange: true}
+	return askDriver{event: func(done done) driverEvent { e.done = done; return e }, cancel: changeCancelled{e.changes}, isAChange: true}
 }
 
 // checkAddresses returns an error if some member could not be dialed after the changes.
@@ -190,19 +190,19 @@ func (m *moment) checkAddresses(changes []MemberChange) error {
 }
 
 func observe(id NodeID, goal observationGoal) action {
-	return askDriver{event: func(done done) any { return observationWanted{id, goal, done} }}
+	return askDriver{event: func(done done) driverEvent { return observationWanted{id, goal, done} }}
 }
 
 func awaitIntent(e intentAwaited) action {
-	return askDriver{event: func(done done) any { e.done = done; return &e }, cancel: intentWaitCancelled{&e}}
+	return askDriver{event: func(done done) driverEvent { e.done = done; return &e }, cancel: intentWaitCancelled{&e}}
 }
 
 func awaitRead(w *readWait) action {
-	return askDriver{event: func(done done) any { w.done = done; return w }, cancel: readCancelled{w}}
+	return askDriver{event: func(done done) driverEvent { w.done = done; return w }, cancel: readCancelled{w}}
 }
 
 func transferTo(id NodeID) action {
-	return askDriver{event: func(done done) any { return transferWanted{id, done} }}
+	return askDriver{event: func(done done) driverEvent { return transferWanted{id, done} }}
 }
 
 // isMismatch reports whether a change was refused because the configuration has changed since it was looked at.

@@ -152,7 +152,7 @@ func (p *ensuring) watch(state ensuringState) action {
 func (p *ensuring) askForDisk(state ensuringState, purpose inquiryPurpose) action {
 	p.state = state
 	member := mergeMember(p.was.Member, p.member)
-	return askDriver{event: func(done done) any { return diskWanted{member, purpose, done} }}
+	return askDriver{event: func(done done) driverEvent { return diskWanted{member, purpose, done} }}
 }
 
 // afterDisk replaces the disk only if a node has answered with another. No update comes first, because the

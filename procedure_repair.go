@@ -117,7 +117,7 @@ func (m *moment) ticket(leader NodeID) (*ticket, error) {
 // it is repaired. If it fell silent at once, the others might be no majority, because that follower may be
 // returning from a repair itself.
 type resigning struct {
-	read     any // the event that ends the use of the disk, if no voter takes over
+	read     driverEvent // the event that ends the use of the disk, if no voter takes over
 	attempts int
 	state    resigningState
 }

@@ -1,6 +1,7 @@
 package raft
 
 import (
+	"encoding"
 	"fmt"
 	"math"
 )
@@ -558,6 +559,7 @@ func (m *ForwardResponse) UnmarshalBinary(data []byte) error {
 
 // peerRequest is what every request has in common. A node checks it first.
 type peerRequest interface {
+	encoding.BinaryAppender
 	header() Header
 	valid() error
 }
@@ -568,18 +570,20 @@ func headerOf(r peerRequest) Header { return r.header() }
 // checkRequest returns an error for a request that no correct peer sends.
 func checkRequest(r peerRequest) error { return r.valid() }
 
-// responderOf returns what a response says about its sender. address may be empty.
+// responderOf returns what a response says about its sender. address may be empty. A
+// ForwardResponse says nothing.
 func responderOf(r peerResponse) (term Term, incarnation uint64, address string) { return r.origin() }
 
 func (h *Header) header() Header { return *h }
 func (h *Header) valid() error   { return nil }
 
-// peerResponse is what answers of a member to its leader or a candidate have in common. A node checks it
-// first.
+// peerResponse is the response to a peerRequest.
 type peerResponse interface {
+	encoding.BinaryAppender
 	origin() (term Term, incarnation uint64, address string) // address may be empty
 }
 
+func (r *ForwardResponse) origin() (Term, uint64, string)    { return 0, 0, "" }
 func (r *VoteResponse) origin() (Term, uint64, string)       { return r.Term, r.Incarnation, r.Address }
 func (r *HeartbeatResponse) origin() (Term, uint64, string)  { return r.Term, r.Incarnation, r.Address }
 func (r *AppendResponse) origin() (Term, uint64, string)     { return r.Term, r.Incarnation, "" }
@@ -625,4 +629,4 @@ func (r *InstallSnapshot) valid() error {
 }
 
 // responder sends the answer to a peer's request. The core only passes it on.
-type responder func(response any, err error)
+type responder func(response peerResponse, err error)

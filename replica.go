@@ -97,7 +97,7 @@ type onDisk struct {
 	cancelJobs context.CancelFunc
 	outdate    context.CancelCauseFunc // ends the last view that is being written
 
-	events    []any         // for the inbox to reuse
+	events    []driverEvent // for the inbox to reuse
 	alarm     time.Duration // when the next turn is due at the latest
 	turnMeter turnMeter
 
@@ -126,7 +126,7 @@ func (r *replica) view() view { return r.driver.view() }
 
 // post leaves an event for the next turn. If the replica has stopped, it refuses the event. It
 // ignores nil. Any goroutine may call it.
-func (r *replica) post(event any) {
+func (r *replica) post(event driverEvent) {
 	if event != nil && !r.inbox.post(event) {
 		r.refuseEvent(event, stoppedBy(r.id(), nil))
 	}

@@ -22,9 +22,9 @@ type applier struct {
 	machine   machineFuncs
 	sessions  *session.Table
 	now       func() time.Duration
-	report    func(event any) // posts an event to the replica
-	stopped   atomic.Bool     // the node is stopping, so leave the rest of the task
-	ctx       context.Context // ends at the same time, for a restore
+	report    func(event driverEvent) // posts an event to the replica
+	stopped   atomic.Bool             // the node is stopping, so leave the rest of the task
+	ctx       context.Context         // ends at the same time, for a restore
 	cancel    context.CancelFunc
 	storage   Storage // for entries that are not in memory
 	readBytes int     // how many bytes are read at once
@@ -46,7 +46,7 @@ type applier struct {
 	steps    []sessionStep // of the session entries in the chunk
 }
 
-func newApplier(machine machineFuncs, sessions *session.Table, storage Storage, readBytes int, now func() time.Duration, report func(any)) *applier {
+func newApplier(machine machineFuncs, sessions *session.Table, storage Storage, readBytes int, now func() time.Duration, report func(driverEvent)) *applier {
 	a := &applier{machine: machine, sessions: sessions, storage: storage, readBytes: readBytes, now: now, report: report}
 	a.ctx, a.cancel = context.WithCancel(context.Background())
 	return a

@@ -69,7 +69,7 @@ type premises interface {
 // job is work that may block, other than saving and applying. Jobs run in any order, or at once.
 type job struct {
 	kind jobKind
-	do   func() (result any) // returns an event, or nil
+	do   func() driverEvent // may return nil
 }
 
 type jobKind uint8
@@ -100,7 +100,7 @@ type Leadership struct {
 // The results of an env's work. Any goroutine may report them.
 
 // answered reports the response to a request that is not an AppendEntries, or why there is none.
-func (r *replica) answered(sent request, response any, err error) {
+func (r *replica) answered(sent request, response peerResponse, err error) {
 	r.post(answered{sent.to, sent.term, sent.message, response, err})
 }
 

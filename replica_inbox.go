@@ -16,7 +16,7 @@ type inbox struct {
 	scheduler       scheduler
 
 	mu     sync.Mutex // guards what follows
-	events []any
+	events []driverEvent
 	asked  []chan<- Status // callers of Node.Status
 	closed error           // why the inbox accepts nothing; nil while it is open
 	ended  chan struct{}   // closed when the inbox is
@@ -29,7 +29,7 @@ func newInbox(maxPendingBytes, maxBatchBytes int, s scheduler) *inbox {
 }
 
 // post leaves an event for the loop. It reports false if the inbox is closed.
-func (q *inbox) post(event any) bool {
+func (q *inbox) post(event driverEvent) bool {
 	q.mu.Lock()
 	open := q.closed == nil
 	if open {
@@ -74,7 +74,7 @@ func (q *inbox) unlock() {
 
 // dequeued is what the loop takes out of the inbox.
 type dequeued struct {
-	events  []any
+	events  []driverEvent
 	asked   []chan<- Status
 	batches []*batch
 	more    bool // proposals are left
@@ -102,7 +102,7 @@ func (in *dequeued) hasMoreFor(d *driver) bool {
 
 // dequeue returns all events, about room bytes of proposals, and the gathered reads if reads is
 // set. The inbox reuses the given slice for new events.
-func (q *inbox) dequeue(events []any, room int, reads bool) dequeued {
+func (q *inbox) dequeue(events []driverEvent, room int, reads bool) dequeued {
 	q.mu.Lock()
 	defer q.unlock()
 	out := dequeued{events: q.events, asked: q.asked}

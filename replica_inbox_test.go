@@ -331,10 +331,10 @@ func TestR3ReadsGatherBeforeTheLoop(t *testing.T) {
 	local, stale, second := read(ReadOptions{Level: ReadLocal}), read(ReadOptions{MaxStaleness: 1}), read(ReadOptions{Level: ReadConfirmed})
 	require.True(t, q.cancelRead(first))
 	in = q.dequeue(nil, 0, false)
-	require.Equal(t, []any{local, stale}, in.events)
+	require.Equal(t, []driverEvent{local, stale}, in.events)
 	require.False(t, q.cancelRead(local), "the loop has it")
 	in = q.dequeue(nil, 0, true)
-	require.Equal(t, []any{second}, in.events)
+	require.Equal(t, []driverEvent{second}, in.events)
 	require.False(t, in.reading)
 
 	var all []*readWait
@@ -348,7 +348,7 @@ func TestR3ReadsGatherBeforeTheLoop(t *testing.T) {
 	require.Empty(t, q.reads)
 	left := read(ReadOptions{})
 	stopped := q.close(ErrStopped)
-	require.Equal(t, []any{left}, stopped.events)
+	require.Equal(t, []driverEvent{left}, stopped.events)
 	require.ErrorIs(t, q.enqueueRead(new(readWait)), ErrStopped)
 }
 
@@ -369,7 +369,7 @@ func TestR3ReadersOfAGroup(t *testing.T) {
 	require.True(t, q.cancelGroupRead(first))
 	require.True(t, q.cancelGroupRead(confirmed))
 	in := q.dequeue(nil, 0, true)
-	require.Equal(t, []any{&first.readWait}, in.events, "nobody waits for the other")
+	require.Equal(t, []driverEvent{&first.readWait}, in.events, "nobody waits for the other")
 	require.Equal(t, 0, first.others)
 	require.Equal(t, ReadLinearizable, first.options.Level)
 

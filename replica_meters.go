@@ -58,7 +58,7 @@ func (o *turnMeter) observe(now time.Duration, in *dequeued, w *work, v *view, f
 	}
 }
 
-func (o *turnMeter) observeEvents(v *view, events []any) {
+func (o *turnMeter) observeEvents(v *view, events []driverEvent) {
 	for _, event := range events {
 		switch e := event.(type) {
 		case *readWait:

@@ -13,7 +13,7 @@ func meteredBatch(t testing.TB, commands int) func() {
 	r, _ := newManualReplica(t)
 	v, b := r.driver.view(), &batch{commandBatch: commandBatch{proposals: make([]proposal, commands)}}
 	task := &applyTask{first: 1, last: Index(commands), waiting: []waitingRun{{proposals: b.proposals}}}
-	proposing, answer := dequeued{batches: []*batch{b}}, dequeued{events: []any{answered{}}}
+	proposing, answer := dequeued{batches: []*batch{b}}, dequeued{events: []driverEvent{answered{}}}
 	saving, applying, nothing := work{save: new(SaveBatch)}, work{apply: task}, work{}
 	clock := newLoop(nil)
 	return func() {

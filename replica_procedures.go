@@ -42,7 +42,7 @@ type tasks struct {
 	running []*task
 	over    int           // how many of them have ended
 	alarm   time.Duration // none of them is due before
-	events  []any         // that they have for the driver
+	events  []driverEvent // that they have for the driver
 
 	hasNews atomic.Bool
 	mu      sync.Mutex // guards what follows
@@ -234,7 +234,7 @@ func (r *replica) takeResults(t *task, m *moment) {
 }
 
 // tellDriver leaves an event for the driver's next step, where it comes before those of the inbox.
-func (r *replica) tellDriver(event any) {
+func (r *replica) tellDriver(event driverEvent) {
 	if r.state == stateServing {
 		r.tasks.events = append(r.tasks.events, event)
 		return
@@ -282,12 +282,12 @@ func (r *replica) carryOutAction(t *task, next action) {
 		t.isAChange = true
 		r.env.call(ctx, a, func(response *ForwardResponse, err error) { report(actionResult{response: response, err: err}) })
 	case askAdmit:
-		r.env.run(job{jobAdmit, func() any { report(actionResult{err: r.admit(ctx, a.request)}); return nil }})
+		r.env.run(job{jobAdmit, func() driverEvent { report(actionResult{err: r.admit(ctx, a.request)}); return nil }})
 	case checkFiles:
-		r.env.run(job{jobCheckFiles, func() any { report(actionResult{err: r.checkOwnCopy(ctx, a.maxAge)}); return nil }})
+		r.env.run(job{jobCheckFiles, func() driverEvent { report(actionResult{err: r.checkOwnCopy(ctx, a.maxAge)}); return nil }})
 	default:
 		do := r.directoryWork(ctx, next)
-		r.env.run(job{r.directoryJobKind(), func() any { report(actionResult{err: do()}); return nil }})
+		r.env.run(job{r.directoryJobKind(), func() driverEvent { report(actionResult{err: do()}); return nil }})
 	}
 }
 

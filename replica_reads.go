@@ -173,7 +173,7 @@ func (q *inbox) cancelRead(w *readWait) bool {
 }
 
 // dequeueReads adds the reads that have gathered to events. Called with mu held.
-func (q *inbox) dequeueReads(events []any) []any {
+func (q *inbox) dequeueReads(events []driverEvent) []driverEvent {
 	for _, g := range q.groups {
 		if g != nil {
 			g.cancelled, g.others = g.members == 0, g.members-1

@@ -69,7 +69,7 @@ func (r *replica) checkOwnCopy(ctx context.Context, maxAge time.Duration) error 
 
 // unlessDamaged returns the result of a read for a follower. If the read has met damage that is to be
 // repaired, it returns nil, and the node first tries to hand over.
-func (r *replica) unlessDamaged(read any, err error) any {
+func (r *replica) unlessDamaged(read driverEvent, err error) driverEvent {
 	if !r.settings.core.repairs || !isDamage(err) {
 		return read
 	}

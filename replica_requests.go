@@ -31,14 +31,14 @@ func (r *replica) readAlone(options ReadOptions, done func(Index, error)) (cance
 }
 
 // await posts an event that ends with done. If the replica has stopped, done gets the reason at once.
-func (r *replica) await(event any, done func(Index, error)) {
+func (r *replica) await(event driverEvent, done func(Index, error)) {
 	if err := r.request(event); err != nil {
 		done(0, err)
 	}
 }
 
 // request posts an event, or returns why the replica has stopped.
-func (r *replica) request(event any) error {
+func (r *replica) request(event driverEvent) error {
 	if r.inbox.post(event) {
 		return nil
 	}

@@ -23,7 +23,7 @@ func (r *replica) carryOutSnapshots(w work) {
 		}
 	}
 	for _, read := range w.snapshotReads {
-		r.env.run(job{jobRead, func() any {
+		r.env.run(job{jobRead, func() driverEvent {
 			chunk := r.snapshots.read(r.jobs, read)
 			return r.unlessDamaged(chunk, chunk.err)
 		}})
@@ -44,7 +44,7 @@ func (r *replica) carryOutSnapshots(w work) {
 func (r *replica) writeView(captured snapshotJob) {
 	ctx, outdate := context.WithCancelCause(r.jobs)
 	r.outdate = outdate
-	r.env.run(job{jobWriteView, func() (written any) {
+	r.env.run(job{jobWriteView, func() (written driverEvent) {
 		defer func() {
 			if outdate(nil); written == nil {
 				r.post(snapshotWritten{id: captured.metadata.EntryID, err: errViewExited})
@@ -61,7 +61,7 @@ func (r *replica) closeView(captured *snapshotJob) {
 	if captured == nil {
 		return
 	}
-	r.env.run(job{jobCloseView, func() any {
+	r.env.run(job{jobCloseView, func() driverEvent {
 		if err := closeView(*captured); err != nil {
 			r.env.warn("could not close a view of the state machine", err)
 		}
@@ -72,7 +72,7 @@ func (r *replica) closeView(captured *snapshotJob) {
 // closeSent closes a snapshot that was being sent. If newer ones have replaced it, this frees its
 // space, which may take long.
 func (r *replica) closeSent(raw *snapshot.Raw) {
-	r.env.run(job{jobCloseFile, func() any {
+	r.env.run(job{jobCloseFile, func() driverEvent {
 		_ = raw.Close() // it was only read
 		return nil
 	}})
@@ -89,9 +89,6 @@ type receiving struct {
 // maxChunks bounds the chunks that wait to be stored. A leader sends one at a time.
 const maxChunks = 8
 
-// partialRemoved reports that the receiver has dealt with errands.needless.
-type partialRemoved struct{}
-
 // receiveNext gives the receiver its next job, if it is free.
 func (r *replica) receiveNext() {
 	switch q := &r.receiving; {
@@ -99,7 +96,7 @@ func (r *replica) receiveNext() {
 	case q.needless > 0:
 		upTo := q.needless
 		q.busy, q.needless = true, 0
-		r.env.run(job{jobReceive, func() any {
+		r.env.run(job{jobReceive, func() driverEvent {
 			if err := q.receiver.giveUp(upTo); err != nil {
 				r.env.warn("could not remove what has arrived of a snapshot", err)
 			}
@@ -108,19 +105,16 @@ func (r *replica) receiveNext() {
 	case len(q.chunks) > 0:
 		chunk := q.chunks[0]
 		q.busy, q.chunks = true, slices.Delete(q.chunks, 0, 1)
-		r.env.run(job{jobReceive, func() any { return q.receiver.take(chunk) }})
+		r.env.run(job{jobReceive, func() driverEvent { return q.receiver.take(chunk) }})
 	}
 }
 
-// noteEnd looks for the end of the receiver's job among events, and returns those for the driver.
-func (q *receiving) noteEnd(events []any) []any {
+// noteEnd looks for the end of the receiver's job among events.
+func (q *receiving) noteEnd(events []driverEvent) {
 	for i := 0; q.busy && i < len(events); i++ {
 		switch events[i].(type) {
-		case chunkStored:
+		case chunkStored, partialRemoved:
 			q.busy = false
-		case partialRemoved:
-			q.busy, events = false, slices.Delete(events, i, i+1)
 		}
 	}
-	return events
 }

@@ -140,7 +140,7 @@ func (r *replica) refuse(in dequeued, cause error) {
 }
 
 // refuseEvent ends the wait behind an event that no driver will handle, and frees what it holds.
-func (r *replica) refuseEvent(event any, err error) {
+func (r *replica) refuseEvent(event driverEvent, err error) {
 	switch e := event.(type) {
 	case arrived:
 		e.respond(nil, err)

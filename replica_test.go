@@ -50,7 +50,7 @@ func (e *manualEnv) showLeadership(Leadership)                                  
 func (e *manualEnv) callBack(done callback, err error)                            { done(Result{}, err) }
 
 // runJob does the oldest job, and returns its result.
-func (e *manualEnv) runJob() any {
+func (e *manualEnv) runJob() driverEvent {
 	j := e.jobs[0]
 	e.jobs = e.jobs[1:]
 	return j.do()
@@ -92,7 +92,7 @@ func heartbeatOf(r *replica) *Heartbeat {
 	return &Heartbeat{Header: header, Term: 2, LeaderAddress: "b:1", LeaderCommit: foundingIndex}
 }
 
-func ignoreAnswer(any, error) {}
+func ignoreAnswer(peerResponse, error) {}
 
 // No leader can reach a node while it reads its storage, so that time is no silence of the leader.
 // The node keeps quiet after it too.
@@ -142,7 +142,7 @@ func TestReplicaBetweenDisksRefusesEverything(t *testing.T) {
 	require.True(t, r.release())
 
 	var refusals []error
-	refuse := func(_ any, err error) { refusals = append(refusals, err) }
+	refuse := func(_ peerResponse, err error) { refusals = append(refusals, err) }
 	r.post(arrived{beat, refuse})
 	require.NoError(t, r.inbox.enqueue(EntryCommand, nil, callback(func(_ Result, err error) { refuse(nil, err) })))
 	require.Equal(t, noAlarm, mustTurn(t, r))
@@ -225,14 +225,14 @@ func TestChunksThatWaitAreBounded(t *testing.T) {
 	answered := make([]error, maxChunks+2)
 	w := work{}
 	for i := range answered {
-		w.chunks = append(w.chunks, snapshotChunk{&InstallSnapshot{}, func(_ any, err error) { answered[i] = err }})
+		w.chunks = append(w.chunks, snapshotChunk{&InstallSnapshot{}, func(_ peerResponse, err error) { answered[i] = err }})
 	}
 	r.carryOutSnapshots(w)
 	for i, err := range answered {
 		require.Equal(t, i >= maxChunks, err != nil, "chunk %d", i)
 	}
 	require.ErrorContains(t, answered[maxChunks], fmt.Sprintf("has %d chunks of snapshots to store already", maxChunks))
-	require.True(t, r.inbox.post(chunkStored{chunk: snapshotChunk{&InstallSnapshot{}, func(_ any, err error) { answered[maxChunks] = err }}}))
+	require.True(t, r.inbox.post(chunkStored{chunk: snapshotChunk{&InstallSnapshot{}, func(_ peerResponse, err error) { answered[maxChunks] = err }}}))
 	r.stop(errors.New("the disk is gone"))
 	r.post(e.runJob())
 	for i, err := range answered[:maxChunks+1] {
@@ -248,7 +248,7 @@ func TestReadBecomesSlowAsTheNodeFails(t *testing.T) {
 	cluster.do("a", &g.readWait)
 	r, _ := newManualReplica(t)
 	r.driver = cluster.node("a").driver
-	w := r.driver.advance(cluster.now+readDelay, []any{failed{ErrCorrupt}}, nil)
+	w := r.driver.advance(cluster.now+readDelay, []driverEvent{failed{ErrCorrupt}}, nil)
 	require.Len(t, w.notices, 1)
 	require.ErrorIs(t, r.carryOutNow(w), ErrCorrupt)
 	r.stop(ErrCorrupt)
@@ -307,7 +307,7 @@ func TestAppendsAreAnsweredInOrderAtTheEnd(t *testing.T) {
 	r, _ := newManualReplica(t)
 	var answered []int
 	respond := func(i int) responder {
-		return func(any, error) { answered = append(answered, i) }
+		return func(peerResponse, error) { answered = append(answered, i) }
 	}
 	r.driver.appendReplies = []reply{{respond: respond(1)}}
 	require.True(t, r.inbox.post(arrived{&AppendEntries{}, respond(2)}))

@@ -27,9 +27,9 @@ func (r *replica) turn() (alarm time.Duration, err error) {
 		in.events, r.tasks.events = slices.Insert(in.events, 0, r.tasks.events...), nil
 	}
 	if late := now - r.alarm; late > r.settings.core.heartbeatInterval/2 {
-		in.events = slices.Insert(in.events, 0, any(stoodStill{late}))
+		in.events = slices.Insert(in.events, 0, driverEvent(stoodStill{late}))
 	}
-	in.events = r.receiving.noteEnd(in.events)
+	r.receiving.noteEnd(in.events)
 	w := in.advance(d, now)
 	v := d.view()
 	r.lease.show(v.leaseEnd, v.applied) // before anything of this step leaves
@@ -151,7 +151,7 @@ func saveError(id NodeID, err error) error {
 
 // readEntries reads entries for a follower. Neither the turn nor other followers wait for it.
 func (r *replica) readEntries(read read) {
-	r.env.run(job{jobRead, func() any {
+	r.env.run(job{jobRead, func() driverEvent {
 		entries, err := r.storage.Entries(read.first, read.last, read.maxBytes)
 		return r.unlessDamaged(entriesRead{read, entries, err}, err)
 	}})
@@ -182,7 +182,7 @@ func (r *replica) apply(task *applyTask) {
 // answerRest ends the remaining waits after a callback has exited its goroutine. Their entries are
 // applied.
 func (r *replica) answerRest() {
-	r.env.run(job{jobAnswer, func() any {
+	r.env.run(job{jobAnswer, func() driverEvent {
 		defer func() {
 			if len(r.applier.claimed) > 0 {
 				r.answerRest()
@@ -208,11 +208,7 @@ func (r *replica) endWaits(w work) {
 
 func sendReplies(replies []reply) {
 	for _, r := range replies {
-		if err, ok := r.response.(error); ok {
-			r.respond(nil, err)
-		} else {
-			r.respond(r.response, nil)
-		}
+		r.send()
 	}
 }
 

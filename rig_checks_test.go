@@ -15,17 +15,17 @@ import (
 // given is what becomes of a request.
 type given struct {
 	done     bool
-	response any
+	response peerResponse
 	err      error
 }
 
 // ask delivers a request as one from another member, and returns the answer,
 // which comes once the disk allows it.
-func (r *rig) ask(from, to NodeID, request any) *given {
+func (r *rig) ask(from, to NodeID, request peerRequest) *given {
 	r.fillHeader(from, to, request)
 	a := new(given)
 	n := r.nodes[to]
-	n.advance([]any{arrived{request.(peerRequest), func(response any, err error) {
+	n.advance([]driverEvent{arrived{request, func(response peerResponse, err error) {
 		require.False(r.t, a.done, "a second answer")
 		if err == nil {
 			n.checkAnswer(from, response)
@@ -38,12 +38,12 @@ func (r *rig) ask(from, to NodeID, request any) *given {
 	return a
 }
 
-func (r *rig) fillHeader(from, to NodeID, request any) {
+func (r *rig) fillHeader(from, to NodeID, request peerRequest) {
 	h := Header{Fingerprint: r.fingerprint, From: from, To: to}
 	if n, ok := r.nodes[from]; ok {
 		h.Incarnation = n.incarnation
 	}
-	given := headerOf(request.(peerRequest))
+	given := headerOf(request)
 	h.Disk, h.Founding = given.Disk, given.Founding
 	switch m := request.(type) {
 	case *VoteRequest:
@@ -367,7 +367,7 @@ func (n *rigNode) checkEntries(m *AppendEntries) {
 }
 
 // checkAnswer is G8 for answers.
-func (n *rigNode) checkAnswer(to NodeID, response any) {
+func (n *rigNode) checkAnswer(to NodeID, response peerResponse) {
 	r := n.rig
 	saved := loaded(n.storage)
 	var term Term

@@ -94,8 +94,8 @@ type packet struct {
 	link
 	due     time.Duration
 	life    int // of the process that waits for the answer
-	request any
-	answer  any // nil: this is the request itself
+	request peerRequest
+	answer  peerResponse // nil: this is the request itself
 	err     error
 	lost    bool // the sender of the request learns that it got no answer
 }
@@ -399,9 +399,9 @@ func (r *rig) wipe(id NodeID) {
 
 // do lets events happen to a node and carries out what comes of them, as far
 // as that is not left to the network, the disk and the state machine.
-func (r *rig) do(id NodeID, events ...any) { r.nodes[id].advance(events, nil) }
+func (r *rig) do(id NodeID, events ...driverEvent) { r.nodes[id].advance(events, nil) }
 
-func (n *rigNode) advance(events []any, batches []*commandBatch) {
+func (n *rigNode) advance(events []driverEvent, batches []*commandBatch) {
 	if n.driver == nil {
 		return
 	}
@@ -443,11 +443,7 @@ func endAtOnce(c caller, err error) { c.complete(Result{}, err) }
 
 func (n *rigNode) answer(replies []reply) {
 	for _, reply := range replies {
-		if err, ok := reply.response.(error); ok {
-			reply.respond(nil, err)
-		} else {
-			reply.respond(reply.response, nil)
-		}
+		reply.send()
 	}
 }
 
@@ -466,7 +462,7 @@ func (r *rig) finishWrite(id NodeID) {
 		return
 	}
 	require.NoError(r.t, err)
-	n.advance([]any{written{}}, nil)
+	n.advance([]driverEvent{written{}}, nil)
 }
 
 // stall keeps a disk from finishing writes, until resume.
@@ -483,8 +479,8 @@ func (r *rig) apply(id NodeID) {
 	if n.task == nil {
 		return
 	}
-	var events []any
-	a := newApplier(funcsOf(&n.machine), n.sessions, n, 100, new(manualEnv).now, func(event any) { events = append(events, event) })
+	var events []driverEvent
+	a := newApplier(funcsOf(&n.machine), n.sessions, n, 100, new(manualEnv).now, func(event driverEvent) { events = append(events, event) })
 	task := n.task
 	n.task = nil
 	a.accept(task)
@@ -508,7 +504,7 @@ func (r *rig) read(id NodeID) {
 	first := n.reads[0]
 	n.reads = n.reads[1:]
 	entries, err := n.Entries(first.first, first.last, first.maxBytes)
-	n.advance([]any{entriesRead{first, entries, err}}, nil)
+	n.advance([]driverEvent{entriesRead{first, entries, err}}, nil)
 }
 
 // A node of the rig is the Storage that its applier reads from.

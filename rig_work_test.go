@@ -391,9 +391,9 @@ func (r *rig) workOnSnapshots(id NodeID) bool {
 }
 
 // tellUnlessDark tells a node what its disk has done, if the power has not gone.
-func (n *rigNode) tellUnlessDark(event any) {
+func (n *rigNode) tellUnlessDark(event driverEvent) {
 	if !n.lostPower() {
-		n.advance([]any{event}, nil)
+		n.advance([]driverEvent{event}, nil)
 	}
 }
 
@@ -417,7 +417,7 @@ func (n *rigNode) call(r request) {
 
 // called reports whether the answer to a request is still waited for, and ends the
 // wait for a chunk's.
-func (n *rigNode) called(request any) bool {
+func (n *rigNode) called(request peerRequest) bool {
 	m, ok := request.(*InstallSnapshot)
 	if !ok {
 		return true
@@ -446,7 +446,7 @@ func (r *rig) expire(id NodeID) bool {
 	for _, call := range n.snapshots.calls {
 		if call.until <= r.now {
 			n.called(call.request)
-			n.advance([]any{endOfCall(call.to, call.request, nil, context.DeadlineExceeded)}, nil)
+			n.advance([]driverEvent{endOfCall(call.to, call.request, nil, context.DeadlineExceeded)}, nil)
 			return true
 		}
 	}
@@ -595,7 +595,7 @@ func (r *rig) deliverRequest(p *packet) {
 		return
 	}
 	life := n.life
-	respond := func(response any, err error) {
+	respond := func(response peerResponse, err error) {
 		if n.life == life {
 			if err == nil {
 				n.checkAnswer(p.from, response)
@@ -603,7 +603,7 @@ func (r *rig) deliverRequest(p *packet) {
 			r.put(&packet{link: link{p.to, p.from}, life: p.life, request: p.request, answer: response, err: err})
 		}
 	}
-	n.advance([]any{arrived{p.request.(peerRequest), respond}}, nil)
+	n.advance([]driverEvent{arrived{p.request, respond}}, nil)
 }
 
 func (r *rig) deliverAnswer(p *packet) {
@@ -611,11 +611,11 @@ func (r *rig) deliverAnswer(p *packet) {
 	if n.driver == nil || n.life != p.life || !n.called(p.request) {
 		return
 	}
-	n.advance([]any{endOfCall(p.from, p.request, p.answer, p.err)}, nil)
+	n.advance([]driverEvent{endOfCall(p.from, p.request, p.answer, p.err)}, nil)
 }
 
 // endOfCall is the event of an answer, or of an error in place of one.
-func endOfCall(from NodeID, request, answer any, err error) any {
+func endOfCall(from NodeID, request peerRequest, answer peerResponse, err error) driverEvent {
 	term := termOf(request)
 	if _, ok := request.(*AppendEntries); ok && err != nil {
 		return appendLost{from, term, err}
@@ -623,7 +623,7 @@ func endOfCall(from NodeID, request, answer any, err error) any {
 	return answered{from, term, request, answer, err}
 }
 
-func termOf(request any) Term {
+func termOf(request peerRequest) Term {
 	switch m := request.(type) {
 	case *Heartbeat:
 		return m.Term
@@ -668,7 +668,10 @@ func forwardAnswered(from NodeID, request *ForwardRequest, response *ForwardResp
 	return answerTo(from, 0, request, response, err)
 }
 
-func answerTo[R any](from NodeID, term Term, request any, response *R, err error) answered {
+func answerTo[R interface {
+	*M
+	peerResponse
+}, M any](from NodeID, term Term, request peerRequest, response R, err error) answered {
 	e := answered{from: from, term: term, request: request, err: err}
 	if response != nil {
 		e.response = response
@@ -685,7 +688,7 @@ func (r *rig) deliverLoss(p *packet) {
 	}
 	n := r.nodes[asker]
 	if n.driver != nil && n.life == p.life && n.called(p.request) {
-		n.advance([]any{endOfCall(other, p.request, nil, errUnreachableInRig)}, nil)
+		n.advance([]driverEvent{endOfCall(other, p.request, nil, errUnreachableInRig)}, nil)
 	}
 }
 

@@ -186,8 +186,8 @@ func (s *script) arrive(l link, to NodeID) {
 	if !s.rig.awake(to) {
 		s.mistake("%s does not run", to)
 	}
-	s.rig.fillHeader(l.from, l.to, message)
-	s.rig.deliver(&packet{link: link{l.from, to}, life: s.rig.nodes[l.from].life, request: message})
+	s.rig.fillHeader(l.from, l.to, message.(peerRequest))
+	s.rig.deliver(&packet{link: link{l.from, to}, life: s.rig.nodes[l.from].life, request: message.(peerRequest)})
 }
 
 func (s *script) reply() {
@@ -204,7 +204,7 @@ func (s *script) reply() {
 		if p.link == (link{l.to, l.from}) && answerKind(p.request) == kind && !p.lost {
 			s.rig.table = slices.Delete(s.rig.table, i, i+1)
 			fillAnswer(answer, p.request, s.rig.nodes[l.from].incarnation)
-			s.rig.deliver(&packet{link: l, life: p.life, request: p.request, answer: answer})
+			s.rig.deliver(&packet{link: l, life: p.life, request: p.request, answer: answer.(peerResponse)})
 			return
 		}
 	}

@@ -54,7 +54,7 @@ func messageKind(message any) string {
 }
 
 // answerKind returns the kind of the answer to a request.
-func answerKind(request any) string {
+func answerKind(request peerRequest) string {
 	switch kind := messageKind(request); kind {
 	case "RequestVote":
 		return "VoteAnswer"
@@ -552,7 +552,7 @@ func parseInstallSnapshot(r *rig, body string) (any, error) {
 }
 
 // fillAnswer sets what scripts leave out.
-func fillAnswer(answer, request any, incarnation uint64) {
+func fillAnswer(answer any, request peerRequest, incarnation uint64) {
 	switch m := answer.(type) {
 	case *VoteResponse:
 		m.Incarnation = incarnation

@@ -96,7 +96,7 @@ func (s *sender) background(timeout time.Duration, f func(ctx context.Context)) 
 func (s *sender) replica() *replica { return s.loop.node.replica }
 
 // start makes the transport's call for a request without waiting, and passes the answer to done.
-func (s *sender) start(message any, timeout time.Duration, done responder) {
+func (s *sender) start(message peerRequest, timeout time.Duration, done responder) {
 	if tcp := s.loop.node.features.bareTCP; tcp != nil && tcp.start(s.peer, message, timeout, done) {
 		return
 	}
@@ -105,7 +105,7 @@ func (s *sender) start(message any, timeout time.Duration, done responder) {
 
 // ask sends a request, and posts the answer.
 func (s *sender) ask(r request) {
-	s.start(r.message, r.timeout, func(response any, err error) { s.replica().answered(r, response, err) })
+	s.start(r.message, r.timeout, func(response peerResponse, err error) { s.replica().answered(r, response, err) })
 }
 
 func (s *sender) heartbeat(r request) {
@@ -113,7 +113,7 @@ func (s *sender) heartbeat(r request) {
 		return
 	}
 	s.heartbeats.Add(1)
-	s.start(r.message, r.timeout, func(response any, err error) {
+	s.start(r.message, r.timeout, func(response peerResponse, err error) {
 		s.heartbeats.Add(-1)
 		s.replica().answered(r, response, err)
 	})

@@ -82,7 +82,7 @@ type player struct {
 
 func newPlayer(machine StateMachine) *player {
 	return &player{
-		applier: newApplier(funcsOf(machine), session.New(), nil, 0, new(manualEnv).now, func(any) {}),
+		applier: newApplier(funcsOf(machine), session.New(), nil, 0, new(manualEnv).now, func(driverEvent) {}),
 		answers: map[Index]string{}, next: 1,
 	}
 }

@@ -155,18 +155,23 @@ func (n *simNode) read(options ReadOptions, timeout time.Duration, done func(Ind
 	}
 }
 
-// readAlone does what [Node.readAlone] does.
+// simOutcome is how a wait has ended.
+type simOutcome struct {
+	index Index
+	err   error
+}
+
+// readAlone does what [Node.Read] does for a read that shares no group.
 func (n *simNode) readAlone(options ReadOptions, timeout time.Duration, done func(Index, error)) {
-	var end *waitOutcome
-	q := n.replica.inbox
-	w := &readWait{options: options, done: func(index Index, err error) {
+	var end *simOutcome
+	cancel := n.replica.readAlone(options, func(index Index, err error) {
 		if end != nil {
 			n.judge.Accuse("every call ends once", "a read on %s ends with %v, and again with %v", n.id, end.err, err)
 		}
-		end = &waitOutcome{index: index, err: err}
-	}}
-	if err := q.enqueueRead(w); err != nil {
-		done(0, err)
+		end = &simOutcome{index, err}
+	})
+	if end != nil {
+		done(end.index, end.err)
 		return
 	}
 	n.block(timeout, func(expired bool) bool {
@@ -174,7 +179,7 @@ func (n *simNode) readAlone(options ReadOptions, timeout time.Duration, done fun
 		case end != nil:
 			done(end.index, end.err)
 		case expired:
-			q.leaveRead(w)
+			cancel()
 			done(0, errSimTimeout)
 		}
 		return end != nil || expired
@@ -278,22 +283,21 @@ func (n *simNode) checkStatus(s Status, r *replica, returned Index) error {
 
 // resolve does what [Node.Resolve] does. The error of its context is errSimTimeout.
 func (n *simNode) resolve(id EntryID, timeout time.Duration, done func(committed bool, err error)) {
-	var end *waitOutcome
+	var end *simOutcome
 	r, cancelled := n.replica, false
-	wait := &resolution{EntryID: id, done: func(index Index, err error) {
+	cancel := r.resolve(id, func(index Index, err error) {
 		if end != nil || cancelled && err == nil {
 			n.judge.Accuse("every call ends once", "%s resolves entry %d for a caller that has gone", r.id(), id.Index)
 		}
-		end = &waitOutcome{index: index, err: err}
-	}}
-	r.post(resolveWanted{wait})
+		end = &simOutcome{index, err}
+	})
 	n.block(timeout, func(expired bool) bool {
 		switch {
 		case end != nil:
 			done(end.index > 0, end.err)
 		case expired:
 			cancelled = true
-			r.post(resolveCancelled{wait})
+			cancel()
 			done(false, errSimTimeout)
 		}
 		return end != nil || expired
@@ -330,9 +334,11 @@ func (c *simClient) callStopped(r *replica) {
 		reason = cause.Error()
 	}
 	_, _, groupErr := r.inbox.joinRead(ReadConfirmed)
+	var readErr error
+	r.readAlone(ReadOptions{Level: ReadLocal}, func(_ Index, err error) { readErr = err })()
 	errs := []error{
 		groupErr,
-		r.inbox.enqueueRead(&readWait{options: ReadOptions{Level: ReadLocal}}),
+		readErr,
 		r.inbox.enqueue(EntryCommand, []byte("late"), newWaiter()),
 		r.inbox.closedBecause(),
 	}
@@ -342,7 +348,7 @@ func (c *simClient) callStopped(r *replica) {
 		}
 	}
 	var refusal error
-	r.post(snapshotWanted{func(_ Index, err error) { refusal = err }})
+	r.takeSnapshot(func(_ Index, err error) { refusal = err })
 	_, leased := r.readByLease(ReadOptions{})
 	if leased || !errors.Is(refusal, ErrStopped) {
 		c.judge.Accuse("documented errors", "%s has stopped; it reads by its lease: %v, and answers an event with %v", r.id(), leased, refusal)

@@ -320,7 +320,7 @@ func (s *simulation) leaveToWrong(stop func() bool) error {
 		})
 		wait(simHeartbeat / 10)
 	}
-	wrong.post(snapshotWanted{func(Index, error) {}})
+	wrong.takeSnapshot(func(Index, error) {})
 	wait(simHeartbeat)
 	if s.random.IntN(2) == 0 {
 		wrong.kill()

@@ -135,11 +135,11 @@ func (e simEnv) call(_ context.Context, a askPeer, done func(*ForwardResponse, e
 	}
 	a.timeout = min(a.timeout, 60*simElectionTimeout) // a connection that loses a message breaks in the end
 	to := n.find(peer)
-	arrival := func(b []byte, respond responder) any {
+	arrive := func(b []byte, respond responder) {
 		request := decoded[ForwardRequest](b)
-		return arrived{request, to.serving(request, a.timeout, respond)}
+		to.replica.receive(request, to.serving(request, a.timeout, respond))
 	}
-	n.carry(to, a.request, a.timeout, arrival, func(b []byte, err error) {
+	n.carry(to, a.request, a.timeout, arrive, func(b []byte, err error) {
 		switch {
 		case n.process != process || n.replica == nil:
 		case err != nil:
@@ -190,13 +190,13 @@ func (n *simNode) cutShort() {
 }
 
 // countingSnapshots returns write, which also counts its result if the view is for a snapshot.
-func (n *simNode) countingSnapshots(write func() any) func() any {
+func (n *simNode) countingSnapshots(write func() driverEvent) func() driverEvent {
 	d := n.driver
 	if d.comparison.viewing || d.compaction.copying != nil {
 		return write
 	}
 	isJoint := d.core.configurationAt(d.compaction.captured.index).isJoint()
-	return func() any {
+	return func() driverEvent {
 		written := write().(snapshotWritten)
 		n.count(written.err, "snapshots taken", "snapshots that could not be taken")
 		if written.err == nil && isJoint {

@@ -177,7 +177,7 @@ func (n *simNode) snapshotSoon() {
 		n.snapshotDue = true
 		n.world.After(simElectionTimeout/2, func() {
 			n.snapshotDue = false
-			n.post(snapshotWanted{func(_ Index, err error) { n.count(err, "snapshots on demand", "snapshots on demand that failed") }})
+			n.takeSnapshot(func(_ Index, err error) { n.count(err, "snapshots on demand", "snapshots on demand that failed") })
 		})
 	}
 }
@@ -218,7 +218,7 @@ func (n *simNode) hasNoRoomFor(r request) bool {
 		return false
 	}
 	n.world.Count("entries that a stream had no room for")
-	n.post(appendUnsent{r.to, m.Term, m.PrevLogIndex})
+	n.replica.appendUnsent(r.to, m)
 	return true
 }
 

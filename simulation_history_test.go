@@ -42,7 +42,7 @@ func (s *simulation) resolveSoon(op *sim.Operation) {
 	s.world.After(time.Duration(s.random.Int64N(int64(3*time.Second))), func() {
 		n := s.nodes[s.random.IntN(len(s.nodes))]
 		recoveries := len(s.members.recovered)
-		n.post(resolveWanted{&resolution{EntryID: id, done: func(at Index, err error) {
+		n.askResolve(id, func(at Index, err error) {
 			switch {
 			case recoveries != len(s.members.recovered): // what it was told is of a history that was lost
 			case err != nil:
@@ -54,7 +54,7 @@ func (s *simulation) resolveSoon(op *sim.Operation) {
 				op.Outcome = sim.Refused
 				s.world.Count("outcomes found lost")
 			}
-		}}})
+		})
 	})
 }
 
@@ -195,13 +195,13 @@ func (s *simulation) visit(n *simNode, history int) {
 
 // revisit requires that a lost entry is not confirmed, and that the session it has opened has expired.
 func (n *simNode) revisit(opened EntryID) {
-	n.post(resolveWanted{&resolution{EntryID: opened, done: func(at Index, err error) {
+	n.askResolve(opened, func(at Index, err error) {
 		if at > 0 {
 			n.judge.Accuse("histories are apart", "%s confirms the lost entry %v", n.id, opened)
 		} else if err == nil {
 			n.world.Count("entries of another history found lost")
 		}
-	}}})
+	})
 	op := n.oracle.Begin(-1, n.number, n.world.Now(), fmt.Sprintf("visit%d get k0", len(n.oracle.Operations)))
 	command := sessionCommand{SessionPlace{sessionID(opened), 1, 1}, []byte(op.Command)}
 	n.enqueue(EntrySessionCommand, mustMarshal(&command), func(_ Result, err error) {

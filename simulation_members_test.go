@@ -106,7 +106,7 @@ func (n *simNode) settled(c *core) {
 		}
 	}
 	if joint := c.configuration; joint.isJoint() && n.driver.applied >= joint.index && !n.over && n.random.IntN(4) == 0 {
-		n.post(snapshotWanted{func(Index, error) {}})
+		n.takeSnapshot(func(Index, error) {})
 	}
 }
 
@@ -251,7 +251,7 @@ func (n *simNode) mayStop() bool {
 
 // noteTold takes note that a request which the node has answered was for another disk: from
 // then on it knows that the cluster has been founded, and that it does not count.
-func (n *simNode) noteTold(from *simNode, request any) {
+func (n *simNode) noteTold(from *simNode, request peerRequest) {
 	var h Header
 	switch m := request.(type) {
 	case *VoteRequest:

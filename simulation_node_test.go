@@ -156,17 +156,20 @@ func (n *simNode) hang(hung bool) {
 	}
 }
 
-// post leaves an event for the process.
-func (n *simNode) post(event any) {
+// isIn reports whether the process still serves the disk of that start.
+func (n *simNode) isIn(life int) bool { return n.life == life && n.driver != nil }
+
+// takeSnapshot asks the process for a snapshot, if one runs.
+func (n *simNode) takeSnapshot(done func(Index, error)) {
 	if n.replica != nil {
-		n.replica.post(event)
+		n.replica.takeSnapshot(done)
 	}
 }
 
-// postIn leaves an event for one life of the process.
-func (n *simNode) postIn(life int, event any) {
-	if n.life == life && n.driver != nil {
-		n.post(event)
+// askResolve asks the process whether an entry is committed, if one runs.
+func (n *simNode) askResolve(id EntryID, done func(Index, error)) {
+	if n.replica != nil {
+		n.replica.resolve(id, done)
 	}
 }
 
@@ -379,7 +382,7 @@ func (n *simNode) checkRequest(r request) {
 }
 
 // checkAnswer checks what an answer promises against the disk.
-func (n *simNode) checkAnswer(to NodeID, response any) {
+func (n *simNode) checkAnswer(to NodeID, response peerResponse) {
 	switch m := response.(type) {
 	case *VoteResponse:
 		n.judge.Promise(n.number, "a vote", uint64(m.Term), uint64(n.durable.Term), 0, 0)

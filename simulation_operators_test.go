@@ -455,7 +455,7 @@ func (o simOperator) transfer() {
 	}
 	count := func(_ Index, err error) { o.leader.count(err, "leadership handed over", "leadership not handed over") }
 	if to == "" && o.random.IntN(2) == 0 {
-		o.leader.post(leaveWanted{count})
+		o.leader.replica.handOver(count)
 	} else {
 		o.someone(o.settings.forwards).carryOut(&calling{kind: ForwardTransfer, call: callAbout(Member{ID: to})}, o.leader.takes(simPatience), func(_ Result, err error) { count(0, err) })
 	}

@@ -106,7 +106,7 @@ func (e simEnv) beginDisk() {
 	n.driver.verify = n.settings.verifies // in most lives the judge looks at it, without a copy for each step
 	n.chunk, n.peers = Entries{}, map[NodeID]*simPeer{}
 	r.applier.now = n.applierTime
-	r.applier.report = func(event any) {
+	r.applier.report = func(event driverEvent) {
 		n.noteSessions(event)
 		r.post(event)
 	}

@@ -14,7 +14,7 @@ import (
 
 // noteSessions has the oracle compare the sessions that the node knows with those that
 // others knew at the same entry.
-func (n *simNode) noteSessions(event any) {
+func (n *simNode) noteSessions(event driverEvent) {
 	var index Index
 	switch e := event.(type) {
 	case appliedUpTo:

@@ -115,7 +115,7 @@ func (n *simNode) disturbSteps() bool {
 // unseat has a leader hand over, or cuts it off.
 func (s *simulation) unseat(leader *simNode) {
 	if s.random.IntN(2) == 0 {
-		leader.post(transferWanted{"", func(Index, error) {}})
+		leader.replica.post(transferWanted{"", func(Index, error) {}})
 		return
 	}
 	s.world.Inflict(sim.Plan{{For: 3 * simElectionTimeout, Kind: sim.Isolate, Node: leader.number}}, s.network, simMachines{s})

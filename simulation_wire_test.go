@@ -64,29 +64,26 @@ func ask[Request, Response any, Q interface {
 	encoding.BinaryUnmarshaler
 }, A interface {
 	*Response
+	peerResponse
 	encoding.BinaryUnmarshaler
 }](n *simNode, r request) {
-	n.call(n.find(r.to), r.message.(encoding.BinaryAppender), r.timeout,
-		func(b []byte, respond responder) any { return arrived{Q(decoded[Request, Q](b)), respond} },
-		func(b []byte, err error) any {
-			answer := answered{from: r.to, term: r.term, request: r.message, err: err}
-			if err == nil {
-				answer.response = decoded[Response, A](b)
-			}
-			return answer
-		})
-}
-
-// call is carry for what comes out of a driver, which is to see the answer.
-func (n *simNode) call(to *simNode, message encoding.BinaryAppender, patience time.Duration, arrival func([]byte, responder) any, answer func([]byte, error) any) {
-	life := n.life
-	n.carry(to, message, patience, arrival, func(response []byte, err error) { n.postIn(life, answer(response, err)) })
+	life, to := n.life, n.find(r.to)
+	arrive := func(b []byte, respond responder) { to.replica.receive(Q(decoded[Request, Q](b)), respond) }
+	n.carry(to, r.message, r.timeout, arrive, func(b []byte, err error) {
+		switch {
+		case !n.isIn(life):
+		case err != nil:
+			n.replica.answered(r, nil, err)
+		default:
+			n.replica.answered(r, A(decoded[Response, A](b)), nil)
+		}
+	})
 }
 
 // carry carries a request to a node and its answer back, or reports after a while
 // that there is none. What it doubles is more than a transport may do: commands come
 // once at most.
-func (n *simNode) carry(to *simNode, message encoding.BinaryAppender, patience time.Duration, arrival func([]byte, responder) any, answer func([]byte, error)) {
+func (n *simNode) carry(to *simNode, message peerRequest, patience time.Duration, arrive func([]byte, responder), answer func([]byte, error)) {
 	ended, came, request := false, false, encoded(message)
 	self := n.id // until it has another name
 	end := func(response []byte, err error) {
@@ -102,29 +99,28 @@ func (n *simNode) carry(to *simNode, message encoding.BinaryAppender, patience t
 		}
 		came = true
 		theirs := to.process
-		to.post(arrival(request, func(response any, err error) {
+		arrive(request, func(response peerResponse, err error) {
 			if to.process != theirs {
 				return
 			}
 			to.noteTold(n, message)
 			var answer []byte
+			var shown any = err
 			if err == nil {
-				answer = to.answer(self, response)
-			} else {
-				response = err
+				answer, shown = to.answer(self, response), response
 			}
-			n.network.Send(to.number, n.number, response, func() {
+			n.network.Send(to.number, n.number, shown, func() {
 				timeout.Cancel()
 				end(answer, err)
 			})
-		}))
+		})
 	})
 }
 
 // answer turns an answer into bytes, as it leaves.
-func (n *simNode) answer(to NodeID, response any) []byte {
+func (n *simNode) answer(to NodeID, response peerResponse) []byte {
 	n.checkAnswer(to, response)
-	return encoded(response.(encoding.BinaryAppender))
+	return encoded(response)
 }
 
 // stream sends entries over the stream of their term.
@@ -135,9 +131,9 @@ func (n *simNode) stream(id NodeID, m *AppendEntries) {
 		n.reset(id)
 		p = &simPeer{term: m.Term, to: n.find(id)}
 		p.stream = n.network.NewStream(n.number, p.to.number, func() {
-			if n.life == life && n.peers[id] == p {
+			if n.isIn(life) && n.peers[id] == p {
 				delete(n.peers, id)
-				n.postIn(life, appendLost{id, m.Term, errSimTimeout})
+				n.replica.appendLost(id, m.Term, errSimTimeout)
 			}
 		})
 		n.peers[id] = p
@@ -149,7 +145,7 @@ func (n *simNode) stream(id NodeID, m *AppendEntries) {
 			return
 		}
 		theirs := to.life
-		to.post(arrived{decoded[AppendEntries](b), func(response any, err error) {
+		to.replica.receive(decoded[AppendEntries](b), func(response peerResponse, err error) {
 			to.noteTold(n, m)
 			switch {
 			case to.life != theirs:
@@ -159,10 +155,12 @@ func (n *simNode) stream(id NodeID, m *AppendEntries) {
 			default:
 				answer := to.answer(n.id, response)
 				p.stream.Answer(response, func() {
-					n.postIn(life, appendAnswered(id, m.Term, decoded[AppendResponse](answer)))
+					if n.isIn(life) {
+						n.replica.appendAnswered(id, m.Term, decoded[AppendResponse](answer))
+					}
 				})
 			}
-		}})
+		})
 	})
 }
 
@@ -179,10 +177,14 @@ func (n *simNode) reportGone(counted string) {
 		return
 	}
 	n.world.Count(counted)
-	gone := leaderGone{n.driver.core.currentTerm}
+	term := n.driver.core.currentTerm
 	for _, other := range n.nodes {
 		if life := other.life; other != n && n.random.IntN(8) > 0 {
-			n.world.After(n.takes(20*time.Millisecond), func() { other.postIn(life, gone) })
+			n.world.After(n.takes(20*time.Millisecond), func() {
+				if other.isIn(life) {
+					other.replica.leaderEnded(term)
+				}
+			})
 		}
 	}
 }
@@ -297,7 +299,7 @@ func (n *simNode) propose(op *sim.Operation, ended func()) {
 // call after patience.
 func (n *simNode) serving(request *ForwardRequest, patience time.Duration, respond responder) responder {
 	answer := func(result Result, err error) { respond(forwardResponse(result, err), nil) }
-	return func(response any, err error) {
+	return func(response peerResponse, err error) {
 		if err != nil {
 			respond(nil, err)
 			return
@@ -417,7 +419,7 @@ func newSimOperator(s *simulation) {
 			return
 		}
 		if n := s.nodes[random.IntN(len(s.nodes))]; n.driver != nil {
-			n.post(snapshotWanted{func(index Index, err error) { n.count(err, "snapshots on demand", "snapshots on demand that failed") }})
+			n.takeSnapshot(func(index Index, err error) { n.count(err, "snapshots on demand", "snapshots on demand that failed") })
 		}
 		s.world.After(time.Duration(random.ExpFloat64()*float64(2*time.Second)), act)
 	}

@@ -69,7 +69,7 @@ func tellInTheDark(t *testing.T, s darkStory) {
 }
 
 // tells delivers requests from a to b in order, as long as b runs.
-func (r *rig) tells(requests ...any) {
+func (r *rig) tells(requests ...peerRequest) {
 	for _, request := range requests {
 		if r.up("b") {
 			r.ask("a", "b", request)

@@ -550,7 +550,7 @@ func TestSnapshotThatContradictsACommittedEntryStopsTheNode(t *testing.T) {
 			continue
 		}
 		require.ErrorContains(t, c.out.failure, "conflicts with the committed", last)
-		require.Equal(t, c.out.failure, c.out.replies[0].response, "it acknowledges nothing")
+		require.Equal(t, c.out.failure, c.out.replies[0].err, "it acknowledges nothing")
 		require.Equal(t, c.out.failure, late.out.failure, last)
 	}
 }

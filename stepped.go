@@ -43,7 +43,7 @@ func (n *steppedNode) Turn() (time.Duration, error) { return n.replica.turn() }
 func (n *steppedNode) Status() Status               { return n.replica.status(n.now()) }
 
 func (n *steppedNode) Receive(request any, respond func(any, error)) {
-	n.replica.receive(request.(peerRequest), respond)
+	n.replica.receive(request.(peerRequest), func(response peerResponse, err error) { respond(response, err) })
 }
 
 func (n *steppedNode) Propose(command []byte, done func(Result, error)) {
@@ -70,7 +70,8 @@ func (n *steppedNode) send(r request) {
 	if isAppend {
 		n.appends[r.to] = entries
 	}
-	n.host.Call(string(r.to), r.message, r.timeout, func(response any, err error) {
+	n.host.Call(string(r.to), r.message, r.timeout, func(answer any, err error) {
+		response, _ := answer.(peerResponse)
 		switch {
 		case !isAppend:
 			n.replica.answered(r, response, err)

@@ -308,7 +308,7 @@ func callTCP[Response rpc.Message](ctx context.Context, t *TCPTransport, call rp
 // read costs a round of heartbeats, a question to the leader, or both, so every wake-up counts.
 // start returns false and sends nothing for other requests, or if no connection has room.
 // Otherwise it calls done exactly once.
-func (t *TCPTransport) start(peer NodeID, request any, timeout time.Duration, done responder) bool {
+func (t *TCPTransport) start(peer NodeID, request peerRequest, timeout time.Duration, done responder) bool {
 	var call rpc.Call
 	switch r := request.(type) {
 	case *Heartbeat:
@@ -319,7 +319,7 @@ func (t *TCPTransport) start(peer NodeID, request any, timeout time.Duration, do
 	default:
 		return false
 	}
-	response := call.Response
+	response := call.Response.(peerResponse)
 	return t.connections.Start(call, timeout, func(err error) {
 		if err != nil {
 			done(nil, err)
@@ -487,7 +487,7 @@ func (r *tcpRequest) Begin() {
 }
 
 // respond is a responder.
-func (r *tcpRequest) respond(response any, err error) {
+func (r *tcpRequest) respond(response peerResponse, err error) {
 	size := 0
 	if forward, _ := response.(*ForwardResponse); forward != nil {
 		size = len(forward.Payload) + len(forward.Message)

@@ -113,7 +113,7 @@ func featuresOf(t Transport) (f transportFeatures) {
 }
 
 // callPeer makes the call that matches the type of a request.
-func callPeer(ctx context.Context, t Transport, peer NodeID, request any) (any, error) {
+func callPeer(ctx context.Context, t Transport, peer NodeID, request peerRequest) (peerResponse, error) {
 	switch r := request.(type) {
 	case *VoteRequest:
 		return responseOrError(t.CallVote(ctx, peer, r))
@@ -133,7 +133,7 @@ func callPeer(ctx context.Context, t Transport, peer NodeID, request any) (any, 
 }
 
 // callHandler calls the method that matches the type of a request.
-func callHandler(ctx context.Context, h Handler, request any) (any, error) {
+func callHandler(ctx context.Context, h Handler, request peerRequest) (peerResponse, error) {
 	switch r := request.(type) {
 	case *VoteRequest:
 		return responseOrError(h.HandleVote(ctx, r))
@@ -153,7 +153,10 @@ func callHandler(ctx context.Context, h Handler, request any) (any, error) {
 }
 
 // responseOrError returns a response or an error, even if a transport or a handler has returned neither.
-func responseOrError[R any](response *R, err error) (any, error) {
+func responseOrError[R interface {
+	*M
+	peerResponse
+}, M any](response R, err error) (peerResponse, error) {
 	switch {
 	case err != nil:
 		return nil, err
@@ -183,7 +186,7 @@ func (n *Node) HandleAppend(ctx context.Context, request *AppendEntries) (*Appen
 
 // BeginAppend queues a leader's entries and returns. It is for the transport.
 func (n *Node) BeginAppend(request *AppendEntries, respond func(*AppendResponse, error)) {
-	n.begin(request, func(response any, err error) {
+	n.begin(request, func(response peerResponse, err error) {
 		r, _ := response.(*AppendResponse)
 		respond(r, err)
 	})
@@ -205,14 +208,14 @@ func (n *Node) begin(request peerRequest, respond responder) {
 }
 
 // await posts a request to the loop and waits for the answer.
-func await[R any](ctx context.Context, n *Node, request peerRequest) (R, error) {
+func await[R peerResponse](ctx context.Context, n *Node, request peerRequest) (R, error) {
 	type answer struct {
-		response any
+		response peerResponse
 		err      error
 	}
 	var none R
 	answers := make(chan answer, 1)
-	n.begin(request, func(response any, err error) { answers <- answer{response, err} })
+	n.begin(request, func(response peerResponse, err error) { answers <- answer{response, err} })
 	select {
 	case a := <-answers:
 		r, _ := a.response.(R)
