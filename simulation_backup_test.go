@@ -23,13 +23,13 @@ func (m simMachines) Backup(i int) {
 		return
 	}
 	n.checkCopy()
-	r, applied, restores := n.replica, n.driver.applied, n.restores
+	r, applied, restores := n.replica, n.driver.applied(), n.restores
 	job := newBackupJob(nil)
 	check := func() {
 		var stream bytes.Buffer
 		switch _, err := r.copyBackup(context.Background(), &stream, job); {
-		case errors.Is(err, ErrStopped) && r.state == stateStopped,
-			errors.Is(err, ErrNotLeader) && r.state == stateBetweenDisks,
+		case errors.Is(err, ErrStopped) && r.hasStopped(),
+			errors.Is(err, ErrNotLeader) && r.probe().isBetweenDisks(),
 			errors.Is(err, errSimMachine),
 			errors.Is(err, errStateReplaced) && n.restores > restores:
 			n.world.Count("backups that were interrupted")

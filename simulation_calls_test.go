@@ -1,7 +1,6 @@
 package raft
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -43,7 +42,7 @@ func (n *simNode) block(timeout time.Duration, step func(expired bool) bool, los
 		case step(expired && runs):
 		case runs:
 			return false
-		case r.state == stateStopped:
+		case r.hasStopped():
 			n.judge.Accuse("every call ends", "%s has stopped, and a caller still waits", r.id())
 		default:
 			lost()
@@ -58,7 +57,7 @@ func (n *simNode) hasCallers() bool {
 	if n.driver == nil {
 		return false
 	}
-	return n.driver.reads.count > 0 || len(n.driver.reads.cancelled) > 0 || n.replica.inbox.queued() > 0 || n.replica.inbox.pending != 0
+	return n.driver.hasReads() || n.replica.inbox.queued() > 0 || n.replica.probe().pendingBytes() != 0
 }
 
 // proposeAndWait does what [Node.propose] does.
@@ -93,7 +92,11 @@ func (n *simNode) proposeAndWait(data []byte, timeout time.Duration, done func(R
 				n.world.Count("commands given up in the queue")
 			}
 		}
-		done(w.result, cmp.Or(err, w.err))
+		if err != nil {
+			done(Result{}, err)
+		} else {
+			done(w.takeOutcome())
+		}
 		return true
 	}, func() {})
 }
@@ -194,7 +197,7 @@ func (n *simNode) readTogether(level ReadLevel, timeout time.Duration, done func
 		done(0, err)
 		return
 	}
-	if g.members > 1 {
+	if n.replica.probe().readers(g) > 1 {
 		n.world.Count("reads that shared a group")
 	}
 	asleep := simSleep{simNode: n, turn: n.turns, at: n.clock.Now()}
@@ -265,7 +268,7 @@ func (n *simNode) checkStatus(s Status, r *replica, returned Index) error {
 		what  string
 	}{
 		{s.ID == r.id(), "it names the node"},
-		{serves || r.state != stateServing, "a node that serves says so"},
+		{serves || !r.probe().isServing(), "a node that serves says so"},
 		{s.AppliedIndex >= returned, "it covers the results that were returned"},
 		{s.CommitIndex <= s.LastIndex && s.DurableIndex <= s.LastIndex, "its indexes are in the log"},
 		{n.replica != r || n.members.divided || s.CommitIndex <= n.committed(), "only committed entries count as committed"},

@@ -49,7 +49,7 @@ func (c *simClient) act() {
 	if c.over {
 		return
 	}
-	if c.replica != nil && c.replica.state == stateStopped {
+	if c.replica != nil && c.replica.hasStopped() {
 		c.callStopped(c.replica)
 		c.replica = nil
 	}

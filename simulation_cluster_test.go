@@ -41,7 +41,7 @@ type simulation struct {
 	history    simHistory
 
 	calls      []*simCall
-	stepsSeen  map[*task]int  // the serial of each one's action
+	stepsSeen  map[taskStep]bool
 	stepCounts map[string]int // how often each step was taken
 
 	lies func(*simNode) bool // a disk says that it has written, and has not
@@ -134,7 +134,7 @@ func drawSettings(random *rand.Rand) simSettings {
 	if isPlain && random.IntN(5) == 0 {
 		settings.removeDeadAfter = time.Duration(1+random.IntN(4)) * simElectionTimeout
 	}
-	if steps := simSteps(); isPlain && settings.nodes >= 3 && random.IntN(8) == 0 {
+	if steps := allSteps(); isPlain && settings.nodes >= 3 && random.IntN(8) == 0 {
 		return settings.drillAt(steps[random.IntN(len(steps))], random)
 	}
 	return settings
@@ -160,7 +160,7 @@ func newSimCluster(w *sim.World, name string, settings simSettings) *simulation 
 	s := &simulation{
 		name: name, world: w, judge: sim.NewJudge(), oracle: sim.NewOracle(), peers: map[NodeID]string{}, places: map[string]*simNode{}, directory: map[NodeID]string{},
 		members:   simMembers{added: map[NodeID]Index{}, named: map[NodeID][]uint64{}, orders: map[NodeID]simOrder{}, permitted: map[NodeID]time.Duration{}, permitting: map[NodeID]int{}},
-		stepsSeen: map[*task]int{}, stepCounts: map[string]int{},
+		stepsSeen: map[taskStep]bool{}, stepCounts: map[string]int{},
 		random: w.Random(name + "machines"), settings: settings,
 	}
 	s.network = w.NewNetwork(s.settings.nodes+simSpares, sim.Quality{Delay: 50 * time.Microsecond, Jitter: time.Millisecond})
@@ -333,7 +333,7 @@ func (s *simulation) becomeEqual(fresh string, someAreAway bool, stop func() boo
 	const bytesPerEntry = 200 // at most, with the configurations of many members
 	began, patience := s.world.Now(), 20*simElectionTimeout
 	patience += time.Duration(s.committed()) * bytesPerEntry * time.Second / time.Duration(s.settings.snapshotRate)
-	if leader := s.leader(); leader != nil && leader.driver.compaction.lastError != "" {
+	if leader := s.leader(); leader != nil && leader.driver.hasSnapshotFailed() {
 		patience += retrySnapshot
 	}
 	if slices.ContainsFunc(s.nodes, (*simNode).isDamaged) {
@@ -395,7 +395,7 @@ func not(is func(*simNode) bool) func(*simNode) bool {
 // leader returns the one of the latest term.
 func (s *simulation) leader() (leader *simNode) {
 	for _, n := range s.nodes {
-		if n.driver != nil && !n.frozen && n.driver.core.role == Leader && (leader == nil || n.driver.core.currentTerm > leader.driver.core.currentTerm) {
+		if n.driver != nil && !n.frozen && n.driver.role() == Leader && (leader == nil || n.driver.term() > leader.driver.term()) {
 			leader = n
 		}
 	}
@@ -413,7 +413,7 @@ func (s *simulation) String() string {
 			continue
 		}
 		st := n.driver.status(n.clock.Now())
-		text += fmt.Sprintf("; %s: %v in term %d, last %d, commit %d, applied %d (%s); it knows %d: %v", n.id, st.Role, st.Term, st.LastIndex, st.CommitIndex, st.AppliedIndex, st.Reason+n.replica.hindrance, n.driver.core.configuration.index, n.driver.core.configuration)
+		text += fmt.Sprintf("; %s: %v in term %d, last %d, commit %d, applied %d (%s); it knows %d: %v", n.id, st.Role, st.Term, st.LastIndex, st.CommitIndex, st.AppliedIndex, st.Reason+n.replica.probe().hindrance(), n.driver.configuration().index, n.driver.configuration())
 	}
 	return text
 }
@@ -454,7 +454,7 @@ func (m simMachines) Misdirect(i int, is bool) {
 		switch {
 		case !is:
 			cluster.places[own.address] = own
-		case other.driver != nil && other.driver.core.commitIndex > 1 && !other.driver.core.standsAlone():
+		case other.driver != nil && other.driver.commit() > 1 && !other.driver.standsAlone():
 			cluster.places[own.address] = other
 			m.world.Count("addresses that led to another cluster")
 		}
@@ -493,15 +493,6 @@ func (n *simNode) rename() {
 	n.address = addressOfSim(n.id)
 	n.places[n.address], n.directory[n.id] = n, n.address
 	n.world.Count("members with a name of their own")
-}
-
-// outdated returns how many configurations the node keeps that nothing needs any more.
-func (n *simNode) outdated() (count int) {
-	c := n.driver.core
-	for i, one := range c.earlier {
-		count += int(boolToUint(i > 0 && one.index <= n.driver.applied))
-	}
-	return count + int(boolToUint(len(c.earlier) > 0 && c.configuration.index <= n.driver.applied))
 }
 
 // Where the nodes of a simulation listen, and where others look for them.
@@ -586,7 +577,7 @@ func (s *simulation) correctAddresses() {
 		return
 	}
 	var changes []MemberChange
-	for _, m := range leader.driver.core.configuration.members {
+	for _, m := range leader.driver.configuration().members {
 		if address := s.directory[m.ID]; m.Address != address {
 			m.Address = address
 			changes = append(changes, MemberChange{Kind: ChangeUpdate, Member: m})
@@ -594,6 +585,6 @@ func (s *simulation) correctAddresses() {
 	}
 	if len(changes) > 0 {
 		s.world.Count("addresses that operators corrected")
-		simOperator{simulation: s, leader: leader}.ask(leader.driver.core.configuration.index, changes, func(Index, error) {})
+		simOperator{simulation: s, leader: leader}.ask(leader.driver.configuration().index, changes, func(Index, error) {})
 	}
 }

@@ -78,7 +78,7 @@ func (n *simNode) diverge() {
 
 func (m *simMachine) sum() uint64 {
 	n, h := m.node, fnv.New64a()
-	if at := n.replica.applier.reached; m.wrong {
+	if at := n.replica.probe().reached(); m.wrong {
 		n.finding()
 		n.divergence.wrong[at] = append(n.divergence.wrong[at], n.id)
 	}
@@ -122,13 +122,11 @@ func (n *simNode) refusedOverDivergence() {
 func (s *simulation) watchDeadEnds() {
 	s.world.After(simHeartbeat, s.watchDeadEnds)
 	leader := s.leader()
-	if !s.over || s.divergence.isStaged || leader == nil || !leader.driver.core.owesState() {
+	if !s.over || s.divergence.isStaged || leader == nil || !leader.driver.owesState() {
 		return
 	}
-	c := leader.driver.core
 	canGive := func(n *simNode) bool {
-		return n.driver != nil && c.peer(n.id) != nil && c.maySucceed(n.id) && !n.driver.core.withholdsState() && !c.peer(n.id).otherDisk &&
-			!c.lacksCompacted(c.peer(n.id))
+		return n.driver != nil && leader.driver.mayHandOverTo(n.id) && !n.driver.withholdsState()
 	}
 	if slices.ContainsFunc(s.whole(), canGive) {
 		return
@@ -143,11 +141,11 @@ func (s *simulation) watchDeadEnds() {
 // followFinding brings the judge's copy of a node's knowledge up to date. A process must know what the
 // one before it had on its disk, and a new disk must know about a state machine that outlived the old.
 func (n *simNode) followFinding() *simFinding {
-	f, c := n.finding(), n.driver.core
+	f, c := n.finding(), n.driver
 	if f.life != n.life {
-		isKept := f.machine == n.machine && n.replica.survived > 0 || f.disk == c.settings.incarnation && (f.isDurable || f.stopped)
+		isKept := f.machine == n.machine && n.replica.probe().survived() > 0 || f.disk == c.settings().incarnation && (f.isDurable || f.stopped)
 		switch {
-		case !isKept || f.fingerprint != c.settings.fingerprint:
+		case !isKept || f.fingerprint != c.settings().fingerprint:
 			f.differs, f.agreedAt = false, 0
 		case f.stopped:
 			n.judge.Accuse("a node that stopped over divergence stays stopped", "%s runs again", n.id)
@@ -156,18 +154,19 @@ func (n *simNode) followFinding() *simFinding {
 		}
 		f.life, f.change, f.machine, f.stopped = n.life, 0, n.machine, false
 	}
-	f.disk, f.fingerprint = c.settings.incarnation, c.settings.fingerprint
+	lastChange, durableChange := c.changes()
+	f.disk, f.fingerprint = c.settings().incarnation, c.settings().fingerprint
 	switch {
 	case c.isDiverged() && !f.differs:
-		f.differs, f.change = true, c.lastChange
+		f.differs, f.change = true, lastChange
 	case !c.withholdsState() && f.differs:
-		f.differs, f.change, f.agreedAt = false, c.lastChange, n.driver.comparison.result.Index
+		f.differs, f.change, f.agreedAt = false, lastChange, n.driver.comparison().Index
 		if wrong := n.divergence.wrong[f.agreedAt]; n.machine.wrong && slices.Equal(wrong, []NodeID{n.id}) {
 			n.judge.Accuse("a wrong state does not clear itself", "%s does at entry %d", n.id, f.agreedAt)
 		}
 		n.world.Count("states that agreed again")
 	}
-	f.isDurable = f.change <= c.durableChange
+	f.isDurable = f.change <= durableChange
 	return f
 }
 
@@ -215,8 +214,9 @@ func (m simViewing) RestoreFrom(_ context.Context, r io.Reader) error {
 // majority has, before each of them was found out, makes others differ. An earlier name must go once all agree.
 func (n *simNode) judgeComparison(before Comparison) {
 	n.followFinding()
-	c, p, v := n.driver.core, &n.driver.comparison, &n.divergence
-	r, wrong, members := p.result, v.wrong[p.result.Index], p.members
+	c, v := n.driver, &n.divergence
+	r, members := c.comparison(), c.comparedAmong()
+	wrong := v.wrong[r.Index]
 	if c.owesState() {
 		n.world.Count("turns in which a snapshot was withheld")
 	}
@@ -226,14 +226,14 @@ func (n *simNode) judgeComparison(before Comparison) {
 	isWrong := func(id NodeID) bool { return slices.Contains(wrong, id) }
 	isWrongMajority := func(one configuration) bool {
 		agreeing := slices.DeleteFunc(slices.Clone(r.Compared), func(id NodeID) bool { return !isWrong(id) || !one.isVoter(id) })
-		return 2*len(agreeing) > one.voters() && slices.ContainsFunc(agreeing, func(id NodeID) bool { return p.sums[id].differedAt == 0 })
+		return 2*len(agreeing) > one.voters() && slices.ContainsFunc(agreeing, func(id NodeID) bool { return !c.hasDiffered(id) })
 	}
 	hasWitness := slices.ContainsFunc(r.Compared, func(id NodeID) bool {
-		return members.isVoter(id) && p.sums[id].differedAt == 0 && !slices.Contains(before.Differing, id) && (id != n.id || !c.isDiverged())
+		return members.isVoter(id) && !c.hasDiffered(id) && !slices.Contains(before.Differing, id) && (id != n.id || !c.isDiverged())
 	})
 	allAgree := len(wrong) == 0 && hasWitness && r.Index != before.Index && len(r.Compared) == len(members.members)
 	for _, id := range r.Differing {
-		switch isFound := c.findings[id] == r.Index; {
+		switch isFound := c.foundAt(id) == r.Index; {
 		case !isFound && v.named[id] && !allAgree: // judged when it was named
 		case isFound && isWrong(id):
 			n.world.Count("diverged members named")
@@ -262,11 +262,11 @@ func (s *simulation) awaitNaming(stop func() bool) error {
 	isAccepted := func(n *simNode) bool { return n.finding().accepted }
 	isOwed := func() bool {
 		leader := s.leader()
-		return leader == nil || slices.ContainsFunc(s.whole(), isWrong) && s.isAgreed(leader.driver.core.configuration, isSound)
+		return leader == nil || slices.ContainsFunc(s.whole(), isWrong) && s.isAgreed(leader.driver.configuration(), isSound)
 	}
 	namesAll := func(n *simNode) bool {
 		return n.driver != nil && !slices.ContainsFunc(s.whole(), func(other *simNode) bool {
-			return isWrong(other) && !slices.Contains(n.driver.comparisonResult().Differing, other.id)
+			return isWrong(other) && !slices.Contains(n.driver.differing(), other.id)
 		})
 	}
 	if whole := s.whole(); len(whole) > 2 && s.twin == nil && s.random.IntN(4) == 0 { // few faults last long enough
@@ -296,7 +296,7 @@ func (s *simulation) leaveToWrong(stop func() bool) error {
 	if stop() || !s.isSettled() {
 		return nil
 	}
-	members := leader.driver.core.configuration
+	members := leader.driver.configuration()
 	voters := slices.DeleteFunc(s.whole(), func(n *simNode) bool { return !members.isVoter(n.id) || n.driver == nil })
 	at := slices.IndexFunc(voters, func(n *simNode) bool { return n.machine.wrong })
 	if at < 0 || len(voters) < 3 || len(voters) != members.voters() || len(voters)%2 == 0 || !slices.Contains(voters, leader) {

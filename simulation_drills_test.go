@@ -1,7 +1,6 @@
 package raft
 
 import (
-	"fmt"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -30,7 +29,7 @@ func (s simSettings) drillAt(step string, random *rand.Rand) simSettings {
 func TestSimulationDisturbsEachStep(t *testing.T) {
 	t.Parallel()
 	missing := map[string]bool{}
-	for _, step := range simSteps() {
+	for _, step := range allSteps() {
 		missing[simCrashAt+step], missing[simChangeAt+step] = true, true
 	}
 	for seed := uint64(1); len(missing) > 0; seed++ {
@@ -58,28 +57,28 @@ func (s *simulation) drill(random *rand.Rand) {
 	m, _ := o.pick(Voter, Learner)
 	n, machines := s.nodes[o.leader.numberOf(m.ID)], simMachines{s}
 	isMember := func(n *simNode) bool { return o.configuration().seat(n.id).ID != "" }
-	switch procedure, _, _ := strings.Cut(s.settings.drill, " "); {
+	switch name, _, _ := strings.Cut(s.settings.drill, " "); {
 	case slices.ContainsFunc(s.nodes, func(n *simNode) bool { return isMember(n) && n.lost && n.ticket == nil }):
 		if !s.settings.alike {
 			o.ensure()
 		}
 	case slices.ContainsFunc(s.nodes, func(n *simNode) bool { return isMember(n) && n.isUnsound() }):
-	case procedure == "adding" && s.world.Now() < 3*time.Second: // a node that never runs
+	case name == "adding" && s.world.Now() < 3*time.Second: // a node that never runs
 		absent := Member{ID: n.id + "0", Address: "nowhere:1", Role: Voter}
 		count := o.counting("voters added")
-		o.leader.carryOut(&adding{member: absent}, 0, func(_ Result, err error) { count(0, err) })
-	case procedure == "adding" && random.IntN(2) == 0:
+		o.leader.carryOut(procedureFor(ForwardAddVoter, callAbout(absent)), 0, func(_ Result, err error) { count(0, err) })
+	case name == "adding" && random.IntN(2) == 0:
 		o.update(Voter, Learner, "voters demoted")
-	case procedure == "adding" || procedure == "forwarding" || len(o.configuration().incoming) < 3:
+	case name == "adding" || name == "forwarding" || len(o.configuration().incoming) < 3:
 		o.add(ForwardAddVoter, "voters added")
-	case s.settings.drill == fmt.Sprint("ensuring ", ensuringMovesBack):
+	case s.settings.drill == stepMovesMemberBack:
 		o.mistakeAddress(n)
-	case procedure == "ensuring" && random.IntN(3) == 0:
+	case name == "ensuring" && random.IntN(3) == 0:
 		o.ensure()
-	case procedure == "ensuring" || s.settings.alike:
+	case name == "ensuring" || s.settings.alike:
 		machines.Wipe(n.number, 1)
 		n.start()
-	case procedure == "resigning": // the leader meets its damage when it reads for the newcomer
+	case name == "resigning": // the leader meets its damage when it reads for the newcomer
 		machines.Rot(o.leader.number, random.Uint64())
 		o.add(ForwardAddLearner, "learners added")
 	default:
@@ -92,14 +91,14 @@ func (o simOperator) mistakeAddress(n *simNode) {
 	if n == o.leader || n.driver == nil || o.changing() || !o.mayLose(n, true) || !o.isFounded() {
 		return
 	}
-	p := &repeating{member: Member{ID: n.id, Address: n.nextAddress()}}
+	p := newRepeating(Member{ID: n.id, Address: n.nextAddress()}, 0)
 	call := o.leader.carryOut(p, simPatience, func(Result, error) {})
 	var watch func()
 	watch = func() {
 		if call.ended || call.isLost() {
 			return
 		}
-		if stepOf(p) != fmt.Sprint("ensuring ", ensuringUpdates) {
+		if stepOf(p) != stepUpdatesMember {
 			o.world.After(time.Millisecond, watch)
 		} else if (simMachines{o.simulation}).Wipe(n.number, 1); n.replica == nil {
 			n.move()
@@ -112,9 +111,9 @@ func (o simOperator) mistakeAddress(n *simNode) {
 // hinderReturn removes a node that has just set its disk aside, or makes its new disk slow.
 func (n *simNode) hinderReturn() {
 	switch o := (simOperator{n.simulation, n.leader(), n.random}); {
-	case n.settings.drill == fmt.Sprint("returning ", returningSyncs):
+	case n.settings.drill == stepSyncsReturn:
 		n.slowDisk = 0.4
-	case n.settings.drill == fmt.Sprint("returning ", returningWaits) && o.leader != nil:
+	case n.settings.drill == stepWaitsToBeAdded && o.leader != nil:
 		n.joins = true // at its next start
 		o.change("members taken out during their repair", func() { n.world.After(simHeartbeat, func() { o.restart(n) }) }, remove(n.id))
 	}

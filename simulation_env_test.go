@@ -119,7 +119,7 @@ func (n *simNode) runInProcess(j job) {
 		n.world.Count("slow answers of Admit or of a check of the files")
 	}
 	n.laterInProcess(n.takes(most), func() {
-		moves := j.kind == jobBetweenDisks && n.replica.replacement.procedure.(*replacing).state == replacingMoves
+		moves := j.kind == jobBetweenDisks && stepOf(n.replica.probe().replacement()) == stepMovesFiles
 		fails := moves && n.beforeSettingAside()
 		if j.do(); fails {
 			n.crash(vfs.CrashScatter, n.random.Uint64())
@@ -166,7 +166,7 @@ func (n *simNode) runJobs() {
 func (n *simNode) runJob(j *job) {
 	defer n.work()()
 	n.jobs = slices.DeleteFunc(n.jobs, func(other *job) bool { return other == j })
-	wasReceiving := n.replica.receiving.receiver.file != nil
+	wasReceiving := n.replica.probe().isReceiving()
 	result := j.do()
 	switch e := result.(type) {
 	case entriesRead:
@@ -191,11 +191,11 @@ func (n *simNode) cutShort() {
 
 // countingSnapshots returns write, which also counts its result if the view is for a snapshot.
 func (n *simNode) countingSnapshots(write func() driverEvent) func() driverEvent {
-	d := n.driver
-	if d.comparison.viewing || d.compaction.copying != nil {
+	at, isSnapshot := n.driver.capturedSnapshot()
+	if !isSnapshot {
 		return write
 	}
-	isJoint := d.core.configurationAt(d.compaction.captured.index).isJoint()
+	isJoint := n.driver.configurationAt(at).isJoint()
 	return func() driverEvent {
 		written := write().(snapshotWritten)
 		n.count(written.err, "snapshots taken", "snapshots that could not be taken")

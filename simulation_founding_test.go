@@ -17,13 +17,13 @@ func (s *simulation) loseFounders(stop func() bool) {
 		spare.employed = true
 		spare.start()
 		s.members.permit(spare.id, s.world.Now(), nil)
-		leader.carryOut(&adding{member: Member{ID: spare.id, Address: spare.address, Role: Voter}}, 0, func(Result, error) {})
+		leader.carryOut(procedureFor(ForwardAddVoter, callAbout(Member{ID: spare.id, Address: spare.address})), 0, func(Result, error) {})
 		s.world.RunUntil(s.world.Now()+simElectionTimeout, stop)
 	}
 	if leader != s.leader() || s.toldAddresses { // then Peers list the survivors too
 		return
 	}
-	members := leader.driver.core.configuration
+	members := leader.driver.configuration()
 	isSurvivor := func(n *simNode) bool {
 		return !slices.Contains(founders, n) && members.isVoter(n.id) && n.driver != nil
 	}

@@ -160,7 +160,7 @@ func (m *simMachine) execute(c Command) ApplyResult {
 
 // applyOne is Apply. The oracle needs the index of the command, which only the applier has.
 func (m *simMachine) applyOne(data []byte) ([]byte, error) {
-	gathered := m.node.replica.applier.commands
+	gathered := m.node.replica.probe().gathered()
 	at := slices.IndexFunc(gathered, func(c Command) bool { return &c.Data[0] == &data[0] })
 	m.node.world.Count("commands applied singly")
 	result := m.execute(gathered[at])

@@ -145,16 +145,15 @@ func (s *simulation) beginHistory(n *simNode) {
 
 // goOnWith has everybody know that what the survivor lacks is lost.
 func (s *simulation) goOnWith(n *simNode) {
-	log := &n.driver.core.log
-	n.compacted = log.compacted.Index // a restored node cannot do without its snapshot, even before its first turn
+	log := n.driver
+	n.compacted = log.compacted().Index // a restored node cannot do without its snapshot, even before its first turn
 	kept := s.judge.Lose(uint64(log.last()), func(i uint64) uint64 {
-		term, _ := log.term(Index(i))
-		return uint64(term)
+		return uint64(log.termAt(Index(i)))
 	})
 	for len(s.commits) > 0 && s.committed() > Index(kept) {
 		s.commits = s.commits[:len(s.commits)-1]
 	}
-	index := n.driver.core.configuration.index
+	index := n.driver.configuration().index
 	s.members.recovered = append(s.members.recovered, index)
 	s.members.settled, s.members.added = index, map[NodeID]Index{}
 	clear(s.members.orders)

@@ -47,7 +47,7 @@ func (s *simulation) judgeOrders(one configuration) {
 func (s *simulation) mayVote(member *simNode) bool {
 	leader := s.leader()
 	return leader != nil && !slices.ContainsFunc(s.nodes, func(n *simNode) bool {
-		return n != member && (n.lost || n.keptAway) && leader.driver.core.configuration.seat(n.id).holdsVote()
+		return n != member && (n.lost || n.keptAway) && leader.driver.configuration().seat(n.id).holdsVote()
 	})
 }
 
@@ -58,18 +58,18 @@ func (s *simulation) unreached() *simNode {
 		return s.nodes[0]
 	}
 	for _, n := range s.nodes {
-		seat := leader.driver.core.configuration.seat(n.id)
+		seat := leader.driver.configuration().seat(n.id)
 		if seat.ID == "" || n.keptAway || n.driver == nil || n.isDamaged() {
 			continue
 		}
-		disk := n.driver.core.settings.incarnation
+		disk := n.driver.settings().incarnation
 		switch {
-		case seat.disk == awaitedDisk && !n.driver.core.standsAlone(), seat.isVacant && seat.intent.disk == disk && seat.Address == n.address:
+		case seat.disk == awaitedDisk && !n.driver.standsAlone(), seat.isVacant && seat.intent.disk == disk && seat.Address == n.address:
 			return n
-		case seat.intent.stage == stageExcused && n.driver.core.isDiverged(): // it cannot say that it keeps its disk
+		case seat.intent.stage == stageExcused && n.driver.isDiverged(): // it cannot say that it keeps its disk
 		case seat.disk == disk && seat.intent.isPending() && s.mayVote(n):
 			return n
-		case s.settings.alike && seat.disk != disk && n.driver.core.isNew(): // it heals by itself
+		case s.settings.alike && seat.disk != disk && n.driver.isNew(): // it heals by itself
 			return n
 		}
 	}

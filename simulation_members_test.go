@@ -2,6 +2,7 @@ package raft
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/raft/raft/internal/sim"
@@ -48,7 +49,7 @@ type simMembership struct {
 	since    time.Duration // when its process started, by its clock
 	told     Term          // from which on its process knows that another disk counts; 0: it does not
 
-	seen   *core // the core, and its change of the configuration, of which this is known
+	seen   *driverProbe // the driver, and its change of the configuration, of which this is known
 	change uint64
 	noted  Index // the commit index at which it was looked at last
 	known  []sim.Configuration
@@ -56,15 +57,15 @@ type simMembership struct {
 
 // noteMembers looks at the configurations that the node knows.
 func (n *simNode) noteMembers() {
-	c := n.driver.core
-	if n.seen != c || n.change != c.reconfigured || n.noted != c.commitIndex {
-		n.noted = c.commitIndex
+	c := n.driver
+	if n.seen != c || n.change != c.reconfigured() || n.noted != c.commit() {
+		n.noted = c.commit()
 		n.settled(c)
 	}
-	if n.seen == c && n.change == c.reconfigured {
+	if n.seen == c && n.change == c.reconfigured() {
 		return
 	}
-	n.seen, n.change, n.known = c, c.reconfigured, nil
+	n.seen, n.change, n.known = c, c.reconfigured(), nil
 	before := configuration{}
 	for _, one := range n.configurations() {
 		n.known = append(n.known, sim.Configuration{
@@ -81,16 +82,16 @@ func (n *simNode) noteMembers() {
 		}
 		before, n.members.largest = one, max(n.members.largest, wire.EntrySize(len(one.data)))
 	}
-	if c.configuration.isJoint() && !n.over && n.random.IntN(10) == 0 {
+	if c.configuration().isJoint() && !n.over && n.random.IntN(10) == 0 {
 		n.failSoon()
 	}
 }
 
 // settled takes note of what is committed. Who was taken out counts again, once it is
 // taken in.
-func (n *simNode) settled(c *core) {
+func (n *simNode) settled(c *driverProbe) {
 	for _, one := range n.configurations() {
-		if one.index > c.commitIndex {
+		if one.index > c.commit() {
 			break
 		}
 		if one.index >= n.members.settled {
@@ -105,7 +106,7 @@ func (n *simNode) settled(c *core) {
 			}
 		}
 	}
-	if joint := c.configuration; joint.isJoint() && n.driver.applied >= joint.index && !n.over && n.random.IntN(4) == 0 {
+	if joint := c.configuration(); joint.isJoint() && n.driver.applied() >= joint.index && !n.over && n.random.IntN(4) == 0 {
 		n.takeSnapshot(func(Index, error) {})
 	}
 }
@@ -114,7 +115,7 @@ func (n *simNode) settled(c *core) {
 // the disk before was lost, so nobody took it out.
 func (s *simulation) findAgain(id NodeID, disk uint64) {
 	for _, n := range s.nodes {
-		if n.id == id && n.lost && n.driver != nil && n.driver.core.settings.incarnation == disk {
+		if n.id == id && n.lost && n.driver != nil && n.driver.settings().incarnation == disk {
 			n.lost = false
 			s.judge.SetAside(n.number, false)
 		}
@@ -124,7 +125,7 @@ func (s *simulation) findAgain(id NodeID, disk uint64) {
 // configurations returns those that the process knows, or the disk of one that is down.
 func (n *simNode) configurations() []configuration {
 	if n.driver != nil {
-		return append(slices.Clip(n.driver.core.earlier), n.driver.core.configuration)
+		return n.driver.configurations()
 	}
 	var all []configuration
 	for _, entry := range n.durable.Configurations {
@@ -266,7 +267,7 @@ func (n *simNode) noteTold(from *simNode, request peerRequest) {
 		n.world.After(simHeartbeat, func() { met[n] = met[n] || n.life == life }) // it is on its disk by then
 	}
 	if n.driver != nil && n.told == 0 && h.Disk%2 == 1 && h.Disk != n.durable.Incarnation {
-		n.told = n.driver.core.currentTerm + Term(boolToUint(n.driver.core.votedFor != "")) // no vote is taken back
+		n.told = n.driver.term() + Term(boolToUint(n.driver.votedFor() != "")) // no vote is taken back
 	}
 }
 
@@ -275,15 +276,15 @@ func (n *simNode) noteTold(from *simNode, request peerRequest) {
 // heartbeats since it started, or ever, and it finds enough others that have no entry of the first
 // cluster.
 func (n *simNode) foundsAgain() bool {
-	c := n.driver.core
-	if first, _ := c.log.term(2); c.role != Leader || first != c.currentTerm || n.committed() < 2 {
+	c := n.driver
+	if first := c.termAt(2); c.role() != Leader || first != c.term() || n.committed() < 2 {
 		return false
 	}
 	voters, lost := 0, 0
 	for _, other := range n.nodes[:n.settings.nodes] {
 		switch {
-		case other.durable.Term != c.currentTerm || other.durable.VotedFor != n.id || other.durable.Joined || other != n && other.last > 1:
-		case other.emptied && (other.told > 0 && other.told <= c.currentTerm || other.clock.Now() < other.since+3*simHeartbeat):
+		case other.durable.Term != c.term() || other.durable.VotedFor != n.id || other.durable.Joined || other != n && other.last > 1:
+		case other.emptied && (other.told > 0 && other.told <= c.term() || other.clock.Now() < other.since+3*simHeartbeat):
 			return false
 		default:
 			voters++
@@ -350,9 +351,9 @@ func (n *simNode) lose() {
 // leave ends a process that knows that it is no member. It comes back if it is one
 // again, or once it is: somebody sees that it is away.
 func (n *simNode) leave() {
-	c := n.driver.core
-	if c.counts(c.configurationAt(c.commitIndex)) && c.counts(n.members.committed) { // a leader may have told it
-		n.judge.Accuse("who stays goes on", "%s ends as one that was taken out, and knows configuration %d: %v", n.id, c.configuration.index, c.configuration)
+	c := n.driver
+	if c.counts(c.configurationAt(c.commit())) && c.counts(n.members.committed) { // a leader may have told it
+		n.judge.Accuse("who stays goes on", "%s ends as one that was taken out, and knows configuration %d: %v", n.id, c.configuration().index, c.configuration())
 	}
 	n.world.Count("removed nodes that ended")
 	n.retired = !n.mayBelong(n)
@@ -377,11 +378,11 @@ func (n *simNode) comeBack() {
 // minority draws members that the others can do without, whatever comes into force. All
 // machines run: what a crash has left of a change is known.
 func (s *simulation) minority() (away []*simNode) {
-	hasQueued := func(n *simNode) bool { return n.driver != nil && len(n.driver.reconfiguration.early) > 0 } // for a caller that has left
+	hasQueued := func(n *simNode) bool { return n.driver != nil && n.driver.hasQueuedChanges() } // for a caller that has left
 	if s.world.Now() < s.members.unknownUntil || slices.ContainsFunc(s.nodes, hasQueued) {
 		return nil
 	}
-	if s.changing() || slices.ContainsFunc(s.calls, func(c *simCall) bool { return c.what != "*raft.forwarding" && !c.ended && !c.isLost() }) {
+	if s.changing() || slices.ContainsFunc(s.calls, func(c *simCall) bool { return !strings.HasSuffix(c.what, ".forwarding") && !c.ended && !c.isLost() }) {
 		return nil
 	}
 	for _, n := range s.nodes {
@@ -403,9 +404,9 @@ func (s *simulation) canElect(is func(*simNode) bool) bool {
 		if n.driver == nil || !is(n) {
 			return false
 		}
-		c := n.driver.core
-		return c.mayLead() && s.isAgreed(c.configuration, func(other *simNode) bool {
-			return other.driver != nil && is(other) && !other.driver.core.log.moreUpToDate(c.log.last(), c.log.lastTerm())
+		c := n.driver
+		return c.mayLead() && s.isAgreed(c.configuration(), func(other *simNode) bool {
+			return other.driver != nil && is(other) && !other.driver.isAheadOf(*c)
 		})
 	})
 }
@@ -416,8 +417,8 @@ func (s *simulation) whole() (whole []*simNode) {
 	if leader == nil {
 		return nil
 	}
-	for _, m := range leader.driver.core.configuration.members {
-		if n := s.nodes[leader.numberOf(m.ID)]; !n.lost && !n.keptAway && leader.driver.core.configuration.disk(m.ID) != awaitedDisk {
+	for _, m := range leader.driver.configuration().members {
+		if n := s.nodes[leader.numberOf(m.ID)]; !n.lost && !n.keptAway && leader.driver.configuration().disk(m.ID) != awaitedDisk {
 			whole = append(whole, n)
 		}
 	}
@@ -430,6 +431,6 @@ func (s *simulation) isSettled() bool {
 	if leader == nil {
 		return false
 	}
-	c := leader.driver.core
-	return !c.configuration.isJoint() && c.configuration.index <= c.commitIndex
+	c := leader.driver
+	return !c.configuration().isJoint() && c.configuration().index <= c.commit()
 }

@@ -46,7 +46,7 @@ type simNode struct {
 	process   int
 	life      int // counts the starts on a disk
 	replica   *replica
-	driver    *driver
+	driver    *driverProbe
 	storage   *diskStorage
 	machine   *simMachine
 	saving    *SaveBatch
@@ -95,10 +95,10 @@ func (n *simNode) crash(mode vfs.CrashMode, seed uint64) {
 	if mode == vfs.CrashKill {
 		n.reportGone("leaders that were seen to end")
 	}
-	if n.driver != nil && n.driver.core.incoming != nil {
+	if n.driver != nil && n.driver.isReceiving() {
 		n.world.Count("transfers interrupted")
 	}
-	if n.driver != nil && n.driver.core.configuration.isJoint() {
+	if n.driver != nil && n.driver.configuration().isJoint() {
 		n.world.Count("crashes in a joint phase")
 	}
 	n.keepState(mode != vfs.CrashKill)
@@ -211,11 +211,11 @@ func (n *simNode) serve() {
 
 // turnOnDisk makes a turn, and shows the judges its result.
 func (n *simNode) turnOnDisk() (time.Duration, error) {
-	compared := n.driver.comparison.result
+	compared := n.driver.comparison()
 	alarm, err := n.replica.turn()
 	n.judgeComparison(compared)
 	if n.turns++; n.turns%50 == 0 { // it looks at the whole log
-		n.driver.core.checkInvariants()
+		n.driver.checkInvariants()
 	}
 	n.driver.checkWaiting()
 	if err == nil && n.foundsAgain() {
@@ -273,14 +273,14 @@ func (n *simNode) ballot() sim.Ballot {
 
 // observe shows the judge what has become of the node.
 func (n *simNode) observe() {
-	c := n.driver.core
-	n.compacted = c.log.compacted.Index
+	c := n.driver
+	n.compacted = c.compacted().Index
 	n.noteMembers()
 	n.judge.Observe(sim.Observation{
-		Node: n.number, Life: n.life, Term: uint64(c.currentTerm), Vote: markOf(c.votedFor), Leads: c.role == Leader,
-		OnDisk: n.ballot(), Survived: uint64(n.replica.survived),
-		Commit: uint64(c.commitIndex), Applied: uint64(n.driver.applied), First: uint64(c.log.firstKept()), Last: uint64(c.log.last()),
-		Forgotten: uint64(c.log.compacted.Term),
+		Node: n.number, Life: n.life, Term: uint64(c.term()), Vote: markOf(c.votedFor()), Leads: c.role() == Leader,
+		OnDisk: n.ballot(), Survived: uint64(n.replica.probe().survived()),
+		Commit: uint64(c.commit()), Applied: uint64(n.driver.applied()), First: uint64(c.compacted().Index + 1), Last: uint64(c.last()),
+		Forgotten: uint64(c.compacted().Term),
 		Held:      n.holds(), Entry: n.entry,
 		Members: n.known,
 	})
@@ -290,25 +290,16 @@ func (n *simNode) observe() {
 // holds lists what the node keeps in memory. What it takes at once may be more than
 // there is room for.
 func (n *simNode) holds() []sim.Held {
-	log := &n.driver.core.log
 	batch := simBatch / wire.EntrySize(len("1.1 get k0")) * proposalSize(len("1.1 get k0"))
-	cached, most := 0, n.settings.cacheBytes
-	if len(log.runs) > 0 && log.runs[0].last() <= log.durable { // else it cannot be read back
-		cached = log.cachedBytes
-		if log.runs[0].last() > n.driver.applied {
-			most = unappliedCaches*most + unappliedCaches - 1 // which is rounded
-		}
-	}
+	cached, most := n.driver.cachedBytes()
 	held := append(n.held[:0], []sim.Held{
-		{What: "commands in the queue", Bytes: n.replica.inbox.pending, Most: n.settings.pending},
-		{What: "commands that are not applied", Bytes: n.driver.unfinishedBytes, Most: n.settings.unapplied + min(max(batch, n.settings.largestProposal()), n.settings.pending)},
+		{What: "commands in the queue", Bytes: n.replica.probe().pendingBytes(), Most: n.settings.pending},
+		{What: "commands that are not applied", Bytes: n.driver.unfinishedBytes(), Most: n.settings.unapplied + min(max(batch, n.settings.largestProposal()), n.settings.pending)},
 		{What: "entries that are on its disk", Bytes: cached, Most: most},
-		{What: "configurations that are over", Bytes: n.outdated(), Most: 100},
-		{What: "replies in sessions", Bytes: int(n.replica.sessions.ReplyBytes()), Most: n.settings.sessionBytes},
+		{What: "configurations that are over", Bytes: n.driver.outdatedConfigurations(), Most: 100},
+		{What: "replies in sessions", Bytes: int(n.replica.probe().sessions().ReplyBytes()), Most: n.settings.sessionBytes},
+		{What: "entries under way", Bytes: n.driver.mostInflightBytes(), Most: simWindow + max(n.settings.batchBytes, n.settings.largestProposal(), n.members.largest)},
 	}...)
-	for _, p := range n.driver.core.peers {
-		held = append(held, sim.Held{What: "entries under way", Bytes: p.bytes, Most: simWindow + max(n.settings.batchBytes, n.settings.largestProposal(), n.members.largest)})
-	}
 	n.held = held
 	return held
 }
@@ -330,15 +321,15 @@ type simEntry struct {
 
 // entry returns the term and a digest of an entry, from memory or disk.
 func (n *simNode) entry(index uint64) (term, digest uint64) {
-	i, log := Index(index), &n.driver.core.log
-	t, _ := log.term(i)
+	i, log := Index(index), n.driver
+	t := log.termAt(i)
 	if n.looked.id == (EntryID{i, t}) && n.looked.life == n.life { // in each turn at the last one
 		return uint64(t), n.looked.digest
 	}
 	defer func() { n.looked = simEntry{EntryID{i, t}, n.life, digest} }()
 	var e Entries
 	if i >= log.cachedFrom() {
-		e = log.from(i, 1)
+		e = log.cached(i)
 	} else {
 		if first := n.chunk.First(); first == 0 || i < first || i > lastIndex(n.chunk) || n.chunkTerm(i) != t {
 			var err error

@@ -55,7 +55,7 @@ func (m simMachines) Operate(f sim.Fault) {
 	}
 }
 
-func (o simOperator) configuration() configuration { return o.leader.driver.core.configuration }
+func (o simOperator) configuration() configuration { return o.leader.driver.configuration() }
 
 func remove(id NodeID) MemberChange {
 	return MemberChange{Kind: ChangeRemove, Member: Member{ID: id}}
@@ -145,9 +145,9 @@ func (o simOperator) change(name string, then func(), changes ...MemberChange) {
 			return
 		}
 		o.world.Count(name)
-		c := o.leader.replica.driver.core
-		if at := c.configurationAt(index); index > c.commitIndex || at.index == index && at.isJoint() {
-			o.judge.Accuse("changes are committed", "%s says so of entry %d, its commit index is %d, and there is %v", o.leader.id, index, c.commitIndex, at)
+		c := o.leader.replica.probe().driver()
+		if at := c.configurationAt(index); index > c.commit() || at.index == index && at.isJoint() {
+			o.judge.Accuse("changes are committed", "%s says so of entry %d, its commit index is %d, and there is %v", o.leader.id, index, c.commit(), at)
 		}
 		if then != nil {
 			then()
@@ -209,7 +209,7 @@ func (o simOperator) call(n *simNode, p procedure, changes []MemberChange, done 
 
 // wasDemoted reports whether a member that was a voter is a learner by a caller's word.
 func (o simOperator) wasDemoted(n *simNode, id NodeID, before configuration) bool {
-	return before.seat(id).Role == Voter && n.driver != nil && n.driver.core.configuration.seat(id).added == before.seat(id).added
+	return before.seat(id).Role == Voter && n.driver != nil && n.driver.configuration().seat(id).added == before.seat(id).added
 }
 
 // someone returns the node that an operator goes to: the leader, or any member if those forward.
@@ -274,11 +274,11 @@ func (o simOperator) add(kind ForwardKind, name string) {
 		}
 		m := o.as(id, Voter)
 		if n := o.someone(o.settings.forwards); kind == ForwardAddLearner || !o.nodes[n.numberOf(id)].isDamaged() {
-			call := &calling{kind: kind, call: callAbout(m)}
+			var deadline time.Duration
 			if o.random.IntN(4) == 0 {
-				call.deadline = n.clock.Now() + n.takes(simPatience)
+				deadline = n.clock.Now() + n.takes(simPatience)
 			}
-			o.call(n, call, []MemberChange{{Kind: ChangeAdd, Member: m}}, o.counting(name))
+			o.call(n, newCalling(kind, callAbout(m), deadline), []MemberChange{{Kind: ChangeAdd, Member: m}}, o.counting(name))
 		}
 	}
 }
@@ -318,13 +318,13 @@ func (o simOperator) ensureMember(m Member) {
 		m.Address = o.moveNewDisk(m.ID)
 	}
 	n := o.someone(true)
-	o.call(n, &repeating{member: m}, changes, o.counting("members ensured"))
+	o.call(n, newRepeating(m, 0), changes, o.counting("members ensured"))
 }
 
 // moveNewDisk moves a machine that waits to be added, and returns its address.
 func (o simOperator) moveNewDisk(id NodeID) string {
 	n := o.nodes[o.leader.numberOf(id)]
-	if n.driver == nil || !n.driver.core.isNew() || !o.isFounded() {
+	if n.driver == nil || !n.driver.isNew() || !o.isFounded() {
 		return n.address
 	}
 	n.kill()
@@ -457,6 +457,6 @@ func (o simOperator) transfer() {
 	if to == "" && o.random.IntN(2) == 0 {
 		o.leader.replica.handOver(count)
 	} else {
-		o.someone(o.settings.forwards).carryOut(&calling{kind: ForwardTransfer, call: callAbout(Member{ID: to})}, o.leader.takes(simPatience), func(_ Result, err error) { count(0, err) })
+		o.someone(o.settings.forwards).carryOut(newCalling(ForwardTransfer, callAbout(Member{ID: to}), 0), o.leader.takes(simPatience), func(_ Result, err error) { count(0, err) })
 	}
 }

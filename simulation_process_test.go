@@ -28,7 +28,7 @@ func (n *simNode) start() {
 		r.serve()
 		return
 	}
-	if r.fail(err); r.state == stateBetweenDisks {
+	if r.fail(err); r.probe().isBetweenDisks() {
 		n.world.Count("damage found at a start")
 	}
 	n.fail(err)
@@ -96,38 +96,35 @@ func (e simEnv) openDisk(ctx context.Context) error {
 		n.storage = nil
 		return joinClose(err, storage.abandon())
 	}
-	n.book, n.unsure, n.ticket = book, false, r.ticket
+	n.book, n.unsure, n.ticket = book, false, r.probe().ticket()
 	return nil
 }
 
 func (e simEnv) beginDisk() {
 	n, r := e.n, e.n.replica
-	n.driver, n.isExcused = r.driver, false
-	n.driver.verify = n.settings.verifies // in most lives the judge looks at it, without a copy for each step
+	driver := r.probe().driver()
+	n.driver, n.isExcused = &driver, false
+	n.driver.checkEachStep(n.settings.verifies) // in most lives the judge looks at it, without a copy for each step
 	n.chunk, n.peers = Entries{}, map[NodeID]*simPeer{}
-	r.applier.now = n.applierTime
-	r.applier.report = func(event driverEvent) {
-		n.noteSessions(event)
-		r.post(event)
-	}
+	r.probe().watchApplier(n.applierTime, n.noteSessions)
 	n.countStart()
 	n.world.Note(sim.Line{Kind: "start", Node: n.number, Peer: -1})
 	n.world.Count("starts")
 	_ = n.scrub() // whatever a crash has left is no damage
 	n.show()
-	if r.survived > 0 || n.driver.kept > 0 {
+	if r.probe().survived() > 0 || n.driver.kept() > 0 {
 		n.later(0, func() { simMachines{n.simulation}.Backup(n.number) }) // while the state is ahead of the log
 	}
 }
 
 // countStart counts what is special about the start on a disk.
 func (n *simNode) countStart() {
-	if list := n.storage.snapshots.files.List(); len(list) > 0 && (list[0].Err != nil || Index(list[0].Index) > n.driver.core.snapshot.Index) {
+	if list := n.storage.snapshots.files.List(); len(list) > 0 && (list[0].Err != nil || Index(list[0].Index) > n.driver.snapshot()) {
 		n.world.Count("snapshots fallen back from")
 	}
-	if n.replica.survived > 0 {
+	if n.replica.probe().survived() > 0 {
 		n.world.Count("state machines that outlived their log")
-	} else if n.driver.kept > 0 {
+	} else if n.driver.kept() > 0 {
 		n.world.Count("durable states ahead of a new log")
 	}
 }
@@ -147,8 +144,8 @@ func (n *simNode) releaseDisk() {
 		n.runTask()
 	}
 	n.runJobs()
-	if n.replica.state == stateBetweenDisks {
-		n.replica.refuseBetweenDisks() // the calls that are left in the inbox
+	if n.replica.probe().isBetweenDisks() {
+		n.replica.probe().refuseCalls() // the calls that are left in the inbox
 		n.runJobs()
 	}
 	n.isInterrupted = !n.replica.release()
@@ -187,7 +184,7 @@ func (n *simNode) exit() {
 // rotted, and a removal. Any other means that the node has found a broken promise.
 func (n *simNode) fail(cause error) {
 	n.world.Note(sim.Line{Kind: "stop", Node: n.number, Peer: -1, Text: cause.Error()})
-	if n.replica.state == stateBetweenDisks {
+	if n.replica.probe().isBetweenDisks() {
 		n.leaveDamagedDisk(cause)
 		return
 	}

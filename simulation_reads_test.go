@@ -70,7 +70,7 @@ func (n *simNode) committedBefore(shown time.Duration) Index {
 
 // readRegister has a client read a register, and calls back when that has ended.
 func (n *simNode) readRegister(client int, command string, options ReadOptions, timeout time.Duration, ended func()) {
-	r := simRead{simNode: n, options: options, core: n.driver.core, round: n.driver.core.round, sees: n.mustSee(options)}
+	r := simRead{simNode: n, options: options, core: n.driver, round: n.driver.round(), sees: n.mustSee(options)}
 	op := n.oracle.BeginRead(client, n.number, n.world.Now(), command, r.isWeak())
 	n.read(options, timeout, func(index Index, err error) {
 		op.Return, op.Outcome = n.world.Now(), sim.Refused
@@ -105,9 +105,9 @@ func (n *simNode) mustSee(o ReadOptions) Index {
 type simRead struct {
 	*simNode
 	options ReadOptions
-	core    *core  // which outlasts a node that stops in the turn that ends the read
-	round   uint64 // of the node's heartbeats, when it began
-	sees    Index  // all up to there
+	core    *driverProbe // which outlasts a node that stops in the turn that ends the read
+	round   uint64       // of the node's heartbeats, when it began
+	sees    Index        // all up to there
 }
 
 // reliesOnClocks reports whether the read may see less where clocks are worse than leases
@@ -141,15 +141,15 @@ func (r simRead) count() {
 	if o.MinIndex > 0 {
 		r.world.Count("reads of what was written")
 	}
-	switch m, _ := c.configuration.member(r.id); {
+	switch m, _ := c.configuration().member(r.id); {
 	case o.Level == ReadLocal:
 	case o.MaxStaleness > 0:
 		r.world.Count("reads of bounded staleness")
 	case m.Role == Learner:
 		r.world.Count("reads on learners")
-	case c.role != Leader:
+	case c.role() != Leader:
 		r.world.Count("reads on followers")
-	case o.Level == ReadLinearizable && r.settings.leases && c.round == r.round && len(c.configuration.incoming) > 1:
+	case o.Level == ReadLinearizable && r.settings.leases && c.round() == r.round && len(c.configuration().incoming) > 1:
 		r.world.Count("reads by a lease")
 	default:
 		r.world.Count("reads on leaders")

@@ -126,7 +126,7 @@ func (n *simNode) keepScrubbing() {
 			return
 		}
 		isClean := simEnv{n}.checkFiles(context.Background(), 0) == nil
-		if isClean && f != nil && !n.hasFlip() && n.driver.damage == nil && n.disk.SyncDir(path.Dir(f.name)) == nil { // no power cut brings the file back
+		if isClean && f != nil && !n.hasFlip() && n.driver.damage() == nil && n.disk.SyncDir(path.Dir(f.name)) == nil { // no power cut brings the file back
 			n.damage = nil
 			n.world.Count("rot that compaction removed")
 		}
@@ -139,7 +139,7 @@ func (n *simNode) leaveDamagedDisk(cause error) {
 	if !n.isDamaged() {
 		n.judge.Accuse("no node has to stop", "%v", cause)
 	}
-	if n.isExcused = n.driver != nil && cause == n.driver.damage; n.isExcused {
+	if n.isExcused = n.driver != nil && cause == n.driver.damage(); n.isExcused {
 		n.judgeRelease("falls silent")
 		n.world.Count("nodes that left their disk with consent")
 	}
@@ -184,10 +184,10 @@ func (n *simNode) isSilenced() bool { return n.damage != nil && n.driver == nil 
 // one of these can lead and has a good copy.
 func (s *simulation) mayBeRepaired(damaged *simNode) bool {
 	works := func(n *simNode) bool {
-		return n != damaged && !n.lost && n.driver != nil && (damaged.driver == nil || !n.driver.core.isDiverged())
+		return n != damaged && !n.lost && n.driver != nil && (damaged.driver == nil || !n.driver.isDiverged())
 	}
 	isGood := func(n *simNode) bool {
-		return works(n) && n.driver.core.mayLead() && n.last >= s.committed() && !n.driver.core.withholdsState() && (!n.isDamaged() || !isDamage(n.scrub()))
+		return works(n) && n.driver.mayLead() && n.last >= s.committed() && !n.driver.withholdsState() && (!n.isDamaged() || !isDamage(n.scrub()))
 	}
 	isEnough := func(one configuration) bool {
 		votes, working := 0, 0
@@ -226,7 +226,7 @@ func (n *simNode) needsRepair() bool {
 	isMember := n.leader() == nil && n.mayBelong(n) || slices.Contains(n.whole(), n)
 	switch {
 	case n.ticket != nil && !n.isDamaged():
-		return n.leader() == nil || n.leader().driver.core.configuration.seat(n.id).ID != "" && n.mayVote(n)
+		return n.leader() == nil || n.leader().driver.configuration().seat(n.id).ID != "" && n.mayVote(n)
 	case !n.isDamaged() || !isMember:
 		return false
 	default:

@@ -24,7 +24,7 @@ func (n *simNode) noteSessions(event driverEvent) {
 	default:
 		return
 	}
-	table := n.replica.sessions.Encode()
+	table := n.replica.probe().sessions().Encode()
 	if n.settings.durable {
 		table = withoutReplies(table)
 	}
@@ -135,7 +135,7 @@ func (x *simCommand) try(n *simNode) {
 			x.goOn(Result{}, &OutcomeUnknownError{Cause: errSimTimeout})
 		}
 	})
-	last := n.driver.core.log.last()
+	last := n.driver.last()
 	n.enqueue(EntrySessionCommand, data, func(result Result, err error) {
 		x.check(result, err)
 		if err == nil && result.Index <= last {

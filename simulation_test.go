@@ -227,7 +227,9 @@ func endOfLife(t *testing.T, seed uint64) string {
 	end := fmt.Sprint(s.world.Digest(), s.world.Events(), s.oracle.Acknowledged(), s.world.Now())
 	for _, n := range s.nodes {
 		if n.driver != nil {
-			end += fmt.Sprintf(" %x", n.driver.hash())
+			status, err := json.Marshal(n.driver.status(n.clock.Now()))
+			assert.NoError(t, err)
+			end += string(status)
 		}
 	}
 	return end
@@ -553,10 +555,10 @@ func (n *simNode) show() {
 	}
 	state := sim.State{Frozen: n.frozen, Role: "down", Vote: -1, Leader: -1}
 	if n.driver != nil {
-		c := n.driver.core
+		c := n.driver
 		state = sim.State{
-			Up: true, Frozen: n.frozen, Role: c.role.String(), Term: uint64(c.currentTerm), Vote: n.numberOf(c.votedFor), Leader: n.numberOf(c.leader),
-			Last: uint64(c.log.last()), Durable: uint64(n.last), Commit: uint64(c.commitIndex), Applied: uint64(n.driver.applied),
+			Up: true, Frozen: n.frozen, Role: c.role().String(), Term: uint64(c.term()), Vote: n.numberOf(c.votedFor()), Leader: n.numberOf(c.leader()),
+			Last: uint64(c.last()), Durable: uint64(n.last), Commit: uint64(c.commit()), Applied: uint64(n.driver.applied()),
 		}
 	}
 	n.trace.Show(n.number, state)

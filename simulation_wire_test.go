@@ -173,11 +173,11 @@ func (n *simNode) reset(id NodeID) {
 
 // reportGone has most transports report soon that the process of this node has ended, if it leads.
 func (n *simNode) reportGone(counted string) {
-	if n.driver == nil || n.driver.core.role != Leader {
+	if n.driver == nil || n.driver.role() != Leader {
 		return
 	}
 	n.world.Count(counted)
-	term := n.driver.core.currentTerm
+	term := n.driver.term()
 	for _, other := range n.nodes {
 		if life := other.life; other != n && n.random.IntN(8) > 0 {
 			n.world.After(n.takes(20*time.Millisecond), func() {

@@ -94,3 +94,6 @@ func (r *snapshotReceiver) close() error {
 	r.file = nil
 	return diskError(err)
 }
+
+// isReceiving reports whether a transfer has begun and not ended.
+func (r *snapshotReceiver) isReceiving() bool { return r.file != nil }
