@@ -335,36 +335,78 @@ func TestStoppedLeaderHandsOverFirst(t *testing.T) {
 }
 
 // TestThreeProcesses kills the leader and starts it again, as a user with three
-// terminals may.
+// terminals may. Then it stops all three and restarts them with their data.
 func TestThreeProcesses(t *testing.T) {
 	killsProcesses(t)
 	t.Parallel()
-	c := startProcesses(t)
+	const (
+		failoverLimit = 3 * time.Second
+		requestLimit  = 5 * time.Second
+		processLimit  = 15 * time.Second // to start, catch up or stop
+	)
+	var c *processes
 	curl := client(t)
-	require.Equal(t, 200, do(t, curl, c.members[0].http, "PUT", "/kv/k", "before").code)
-	require.Equal(t, "before", do(t, curl, c.members[1].http, "GET", "/kv/k", "").body)
+	within := func(limit time.Duration, what string, step func()) {
+		t.Helper()
+		began := time.Now()
+		step()
+		require.Less(t, time.Since(began), limit, what)
+	}
+	put := func(m member, key, value string) {
+		t.Helper()
+		require.Equal(t, 200, do(t, curl, m.http, "PUT", "/kv/"+key, value).code)
+	}
+	expect := func(key, value string, members ...member) {
+		t.Helper()
+		for _, m := range members {
+			within(requestLimit, "a read", func() {
+				require.Equal(t, value, do(t, curl, m.http, "GET", "/kv/"+key, "").body, "node %s", m.id)
+			})
+		}
+	}
+	stopAll := func() {
+		t.Helper()
+		for _, m := range c.members {
+			within(processLimit, "a stop", func() { require.NoError(t, c.running[m.id].interrupt()) })
+			require.Contains(t, c.running[m.id].output.String(), "the same command goes on with it")
+		}
+	}
+
+	within(processLimit, "the first write", func() {
+		c = startProcesses(t)
+		put(c.members[0], "k", "before")
+	})
+	expect("k", "before", c.members[1:]...)
 
 	leader, followers := (&testCluster{members: c.members}).leader(t)
 	c.kill(leader)
-	killed := time.Now()
 	hasty := client(t, func(c *http.Client) { c.Timeout = time.Second })
-	await(t, "a write after the leader was killed", func() bool {
-		// Until its successor is known, the others send us to the dead one.
-		r, err := try(hasty, followers[0].http, "PUT", "/kv/k", "after")
-		return err == nil && r.code == 200
+	within(failoverLimit, "the failover", func() {
+		await(t, "a write after the leader was killed", func() bool {
+			// Until its successor is known, the others send us to the dead one.
+			r, err := try(hasty, followers[0].http, "PUT", "/kv/k", "after")
+			return err == nil && r.code == 200
+		})
 	})
-	require.Less(t, time.Since(killed), 3*time.Second)
-	for _, m := range followers {
-		require.Equal(t, "after", do(t, curl, m.http, "GET", "/kv/k", "").body)
-	}
+	expect("k", "after", followers...)
+	within(requestLimit, "a snapshot", func() {
+		require.Equal(t, 200, do(t, curl, followers[0].http, "POST", "/snapshot", "").code)
+	})
 
-	c.start(t, leader)
-	c.awaitEqual(t)
-	require.Equal(t, "after", do(t, curl, leader.http, "GET", "/kv/k", "").body)
-	for _, m := range c.members {
-		require.NoError(t, c.running[m.id].interrupt())
-		require.Contains(t, c.running[m.id].output.String(), "the same command goes on with it")
-	}
+	within(processLimit, "catching up", func() {
+		c.start(t, leader)
+		c.awaitEqual(t)
+	})
+	expect("k", "after", leader)
+
+	stopAll()
+	within(processLimit, "the first write after the restart", func() {
+		c.start(t, c.members...)
+		put(c.members[1], "other", "restarted")
+	})
+	expect("k", "after", c.members...)
+	expect("other", "restarted", c.members...)
+	stopAll()
 }
 
 // processes are three nodes, each in a process and a data directory of its own.
