@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"os"
+	"os/exec"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -16,19 +17,41 @@ import (
 	"github.com/raft/raft"
 )
 
-func TestTour(t *testing.T) {
-	t.Parallel()
-	var out bytes.Buffer
-	start := time.Now()
-	require.NoError(t, run(t.Context(), freeAddresses(t), plan{once: true}, &out), "%s", &out)
-	require.Less(t, time.Since(start), 20*time.Second)
-	for _, line := range []string{
-		"ask for pre-votes", "grant vote", "become leader", "committed", "Now the leader",
-		"snapshot taken", "comes back", "install snapshot", "All three nodes have applied the same", "All nodes have stopped",
-	} {
-		require.Contains(t, out.String(), line)
+// isProcess is the environment variable that makes the test binary run main.
+const isProcess = "THREE_NODE_CLUSTER_IS_A_PROCESS"
+
+func TestMain(m *testing.M) {
+	if os.Getenv(isProcess) != "" {
+		main()
+		return
 	}
-	_, loss, _ := strings.Cut(out.String(), "Now the leader")
+	m.Run()
+}
+
+// TestTour runs the program with -once. It is not parallel, because a starting process
+// briefly holds the sockets that other tests have closed.
+func TestTour(t *testing.T) {
+	self, err := os.Executable()
+	require.NoError(t, err)
+	_, port, err := net.SplitHostPort(freeAddresses(t)["node1"])
+	require.NoError(t, err)
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	defer cancel()
+	program := exec.CommandContext(ctx, self, "-once", "-base-port", port)
+	dir := t.TempDir() // a killed program leaves its data behind
+	program.Env = append(os.Environ(), isProcess+"=1", "TMPDIR="+dir, "TMP="+dir)
+	output, err := program.CombinedOutput()
+	out := string(output)
+	require.NoError(t, err, out)
+	for _, line := range []string{
+		"ask for pre-votes", "grant vote", "become leader", `node[123] leads\.`, `committed .*"index"`,
+		"Now the leader, node[123], stops", "node[123] leads now, in a later term",
+		"snapshot taken", "node[123] comes back", "install snapshot",
+		"All three nodes have applied the same [0-9]+ commands", "All nodes have stopped",
+	} {
+		require.Regexp(t, line, out)
+	}
+	_, loss, _ := strings.Cut(out, "Now the leader")
 	loss, _, _ = strings.Cut(loss, "leads now")
 	require.Regexp(t, "its address refuses|no leader was heard from for a whole election wait", loss, "the story names these two ways")
 	require.NotContains(t, loss, "hand over leadership")
