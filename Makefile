@@ -1,32 +1,58 @@
-# verify writes nothing; fix repairs what a machine can. See CONTRIBUTING.md.
+# Each check is one target. verify runs those that a change must pass, and .ci/run runs all.
+# Outputs go to bin. See CONTRIBUTING.md.
 
-GO         ?= go
-FUZZTIME   ?= 1m
-BENCH      ?= .
-HISTORIES  ?= 300
-LIVES      ?= 3000
-ROUNDS     ?= 5
-MUTANTS    ?= .
+# The package of TestSimulation.
+SIM_PACKAGE     = .
+# The packages whose coverage it measures, separated by commas.
+SIM_COVERPKG    = .
+# The package of TestExploration.
+EXPLORE_PACKAGE = .
+# The directory that holds lincheck, simcover and mutants.
+TOOLS           = internal
+
+GO           ?= go
+FUZZTIME     ?= 1m
+BENCH        ?= .
+HISTORIES    ?= 300
+RUNS         ?= 3000
+FIRST_SEED   ?= 1
+STATES       ?= 1000000
+KILLROUNDS   ?= 10
+REPLACEMENTS ?= 5
+ROUNDS       ?= 5
+MUTANTS      ?= .
+# Seconds after which a fuzz target counts as hung. Empty means no limit.
+FUZZLIMIT    ?=
+
+SHELL       = bash
 STATICCHECK = $(GO) run honnef.co/go/tools/cmd/staticcheck@v0.8.2
+
+# The commits of versions 0.1.0 and 0.2.0.
+RELEASES = 192f7d211d652fd95622a6da45c9977b7ccb2bfe 9588e156ea3e03c0347adb2582197452f1c1a790
 
 # Selects the full sweeps, and the tests that kill real processes.
 FULL = RAFT_TEST_FULL=1
 
 # The modules below the main one, each a directory with a go.mod.
-NESTED = $(patsubst %/go.mod,%,$(sort $(shell find internal -name go.mod)))
+NESTED = $(patsubst ./%/go.mod,%,$(sort $(shell find . -mindepth 2 -name go.mod ! -path './bin/*' ! -path './.*')))
 
-.PHONY: all verify fix build test race fuzz lincheck simcover bench bench-peers mutants
+# $(call in_each,DIRECTORIES,COMMAND) stops at the first failure.
+in_each = for dir in $(1); do echo "in $$dir"; (cd "$$dir" && $(2)) || exit; done
+
+# $(call one_test,TEST,PACKAGE,FLAGS) also fails if the test is missing or skipped.
+one_test = mkdir -p bin && set -o pipefail && \
+	$(FULL) $(GO) test -count=1 -timeout 20m -v -run '^$(1)$$' $(2) $(3) 2>&1 | tee bin/$@.log && \
+	grep -q '^--- PASS: $(1) ' bin/$@.log
+
+.PHONY: all verify fix build format tidy vet vet-platforms staticcheck doc test test-full race nested nested-race \
+	simcover simulation lincheck explore fuzz kill replace releases bench bench-peers mutants
+
+# Tests with deadlines fail on a machine that other checks keep busy.
+.NOTPARALLEL:
 
 all: verify
 
-verify:
-	@unformatted="$$(gofmt -l .)"; if [ -n "$$unformatted" ]; then echo "not formatted:"; echo "$$unformatted"; exit 1; fi
-	$(GO) mod tidy -diff
-	$(GO) vet ./...
-	$(STATICCHECK) ./...
-	$(GO) doc -all . > /dev/null
-	$(FULL) $(GO) test -race ./...
-	@set -e; for module in $(NESTED); do echo "in $$module"; (cd "$$module" && $(GO) mod tidy -diff && $(GO) vet ./... && $(STATICCHECK) ./... && $(FULL) $(GO) test -race ./...); done
+verify: format tidy vet staticcheck doc race nested-race
 
 fix:
 	gofmt -w .
@@ -35,33 +61,85 @@ fix:
 build:
 	$(GO) build ./...
 
+format:
+	@files=$$(gofmt -l .) || exit; [ -z "$$files" ] || { echo "not formatted:"; echo "$$files"; exit 1; }
+
+tidy:
+	$(call in_each,. $(NESTED),$(GO) mod tidy -diff && $(GO) mod verify)
+
+vet:
+	$(call in_each,. $(NESTED),$(GO) vet ./...)
+
+vet-platforms:
+	GOOS=darwin $(GO) vet ./...
+	GOOS=windows $(GO) vet ./...
+	GOARCH=386 $(GO) vet ./...
+	GOARCH=arm $(GO) vet ./...
+
+staticcheck:
+	$(call in_each,. $(NESTED),$(STATICCHECK) ./...)
+
+doc:
+	@text=$$($(GO) doc -all .) || exit; [ $$(wc -l <<<"$$text") -gt 100 ] || { echo "go doc prints 100 lines or fewer"; exit 1; }
+
 test:
 	$(GO) test ./...
 
+# race does not replace this, because some sweeps stay small under the race detector.
+test-full:
+	$(FULL) $(GO) test -timeout 10m ./...
+
 race:
-	$(FULL) $(GO) test -race ./...
+	$(FULL) bash .ci/retry-race $(GO) test -race -timeout 20m ./...
 
-# Go fuzzes one target of one package at a time.
-fuzz:
-	@set -e; for package in $$($(GO) list ./...); do \
-		for target in $$($(GO) test -list '^Fuzz' "$$package" | grep '^Fuzz' || true); do \
-			echo "$$package $$target, $(FUZZTIME)"; \
-			$(FULL) $(GO) test -run '^$$' -fuzz "^$$target\$$" -fuzztime $(FUZZTIME) -fuzzminimizetime 100x "$$package"; \
-		done; \
-	done
+nested:
+	$(call in_each,$(NESTED),$(FULL) $(GO) test -count=1 -timeout 5m ./...)
 
-# The histories stay, with a page for each register that is not linearizable.
+nested-race:
+	$(call in_each,$(NESTED),$(FULL) $(GO) test -race ./...)
+
+# Checks that the simulation executes the code that decides. The profile stays, for go tool cover.
+simcover:
+	$(call one_test,TestSimulation,$(SIM_PACKAGE),-sim.seeds=$(RUNS) -coverpkg=$(SIM_COVERPKG) -coverprofile=bin/simulation.out)
+	$(GO) run ./$(TOOLS)/simcover bin/simulation.out
+
+# Faster than simcover, because it takes no profile.
+simulation:
+	$(call one_test,TestSimulation,$(SIM_PACKAGE),-sim.first=$(FIRST_SEED) -sim.seeds=$(RUNS))
+
+# Checks the histories of simulated runs and of real processes. They stay, with a page for
+# each register that is not linearizable.
 lincheck:
 	rm -rf bin/histories
 	mkdir -p bin/histories
-	$(GO) test -count=1 -run '^TestSimulation$$' . -sim.seeds=$(HISTORIES) -sim.histories=bin/histories
-	cd internal/lincheck && $(GO) run . -html ../../bin/histories ../../bin/histories
+	$(FULL) $(GO) test -count=1 -timeout 10m -run '^TestSimulation$$' $(SIM_PACKAGE) -sim.seeds=$(HISTORIES) -sim.histories="$(CURDIR)/bin/histories"
+	$(call one_test,TestProcessesHealUnderLoad,./examples/kv_store,-healing 10s -history "$(CURDIR)/bin/histories/processes.jsonl")
+	cd $(TOOLS)/lincheck && $(GO) run . -html "$(CURDIR)/bin/histories" "$(CURDIR)/bin/histories"
 
-# Whether the simulation executes the code that decides. The profile stays, for go tool cover.
-simcover:
-	mkdir -p bin
-	$(GO) test -count=1 -timeout 20m -run '^TestSimulation$$' . -sim.seeds=$(LIVES) -coverprofile=bin/simulation.out
-	$(GO) run ./internal/simcover bin/simulation.out
+explore:
+	$(call one_test,TestExploration,$(EXPLORE_PACKAGE),-explore.states=$(STATES))
+
+# Go fuzzes one target of one package at a time. The targets come from the source, because
+# go test -list builds the tests of every package.
+fuzz:
+	@set -eo pipefail; count=0; \
+	files=$$($(GO) list -f '{{range .TestGoFiles}}{{$$.Dir}}/{{println .}}{{end}}{{range .XTestGoFiles}}{{$$.Dir}}/{{println .}}{{end}}' ./...); \
+	IFS=$$'\n'; for file in $$files; do \
+		for target in $$(sed -nE 's/^func (Fuzz[[:alnum:]_]*)\(.*/\1/p' "$$file"); do \
+			echo "$$target, $(FUZZTIME)"; count=$$((count + 1)); \
+			$(FULL) $(if $(FUZZLIMIT),timeout -k 5 $(FUZZLIMIT)) $(GO) test -run '^$$' -fuzz "^$$target\$$" -fuzztime $(FUZZTIME) -fuzzminimizetime 100x "$${file%/*}"; \
+		done; \
+	done; \
+	[ $$count -gt 0 ] || { echo "there is no fuzz target"; exit 1; }
+
+kill:
+	$(call one_test,TestKilledProcessesLoseNothing,./examples/kv_store,-rounds $(KILLROUNDS))
+
+replace:
+	$(call one_test,TestProcessesAreReplacedUnderLoad,./examples/kv_store,-replacements $(REPLACEMENTS))
+
+releases:
+	for commit in $(RELEASES); do bash .ci/release $$commit || exit; done
 
 bench:
 	$(GO) test -run '^$$' -bench '$(BENCH)' -benchmem ./...
@@ -73,4 +151,4 @@ bench-peers:
 
 # Whether the tests notice mistakes: one after another is made in a copy.
 mutants:
-	$(GO) run ./internal/mutants -run '$(MUTANTS)'
+	$(GO) run ./$(TOOLS)/mutants -run '$(MUTANTS)'
