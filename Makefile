@@ -1,14 +1,9 @@
 # Each check is one target. verify runs those that a change must pass, and .ci/run runs all.
 # Outputs go to bin. See CONTRIBUTING.md.
 
-# The package of TestSimulation.
-SIM_PACKAGE     = .
-# The packages whose coverage it measures, separated by commas.
-SIM_COVERPKG    = .
-# The package of TestExploration.
-EXPLORE_PACKAGE = .
-# The directory that holds lincheck, simcover and mutants.
-TOOLS           = internal
+SIMULATION = ./internal/test/simulation
+# The packages that decide. The simulation must execute most of each of their files.
+DECIDING   = ./internal/core,./internal/procedure,./internal/replica
 
 GO           ?= go
 FUZZTIME     ?= 1m
@@ -100,24 +95,24 @@ nested-race:
 
 # Checks that the simulation executes the code that decides. The profile stays, for go tool cover.
 simcover:
-	$(call one_test,TestSimulation,$(SIM_PACKAGE),-sim.seeds=$(RUNS) -coverpkg=$(SIM_COVERPKG) -coverprofile=bin/simulation.out)
-	$(GO) run ./$(TOOLS)/simcover bin/simulation.out
+	$(call one_test,TestSimulation,$(SIMULATION),-sim.seeds=$(RUNS) -coverpkg=$(DECIDING) -coverprofile=bin/simulation.out)
+	$(GO) run ./internal/test/simcover bin/simulation.out
 
 # Faster than simcover, because it takes no profile.
 simulation:
-	$(call one_test,TestSimulation,$(SIM_PACKAGE),-sim.first=$(FIRST_SEED) -sim.seeds=$(RUNS))
+	$(call one_test,TestSimulation,$(SIMULATION),-sim.first=$(FIRST_SEED) -sim.seeds=$(RUNS))
 
 # Checks the histories of simulated runs and of real processes. They stay, with a page for
 # each register that is not linearizable.
 lincheck:
 	rm -rf bin/histories
 	mkdir -p bin/histories
-	$(FULL) $(GO) test -count=1 -timeout 10m -run '^TestSimulation$$' $(SIM_PACKAGE) -sim.seeds=$(HISTORIES) -sim.histories="$(CURDIR)/bin/histories"
+	$(FULL) $(GO) test -count=1 -timeout 10m -run '^TestSimulation$$' $(SIMULATION) -sim.seeds=$(HISTORIES) -sim.histories="$(CURDIR)/bin/histories"
 	$(call one_test,TestProcessesHealUnderLoad,./examples/kv_store,-healing 10s -history "$(CURDIR)/bin/histories/processes.jsonl")
-	cd $(TOOLS)/lincheck && $(GO) run . -html "$(CURDIR)/bin/histories" "$(CURDIR)/bin/histories"
+	cd internal/test/lincheck && $(GO) run . -html "$(CURDIR)/bin/histories" "$(CURDIR)/bin/histories"
 
 explore:
-	$(call one_test,TestExploration,$(EXPLORE_PACKAGE),-explore.states=$(STATES))
+	$(call one_test,TestExploration,./internal/core,-explore.states=$(STATES))
 
 # Go fuzzes one target of one package at a time. The targets come from the source, because
 # go test -list builds the tests of every package.
@@ -151,4 +146,4 @@ bench-peers:
 
 # Whether the tests notice mistakes: one after another is made in a copy.
 mutants:
-	$(GO) run ./$(TOOLS)/mutants -run '$(MUTANTS)'
+	$(GO) run ./internal/test/mutants -run '$(MUTANTS)'

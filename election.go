@@ -3,9 +3,32 @@ package raft
 import (
 	"context"
 	"time"
+
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/replica"
 )
 
 // Who leads, as users see it. The rules of elections are in core_election.go.
+
+// Role is the role of a node in its cluster (thesis §3.3).
+type Role = proto.Role
+
+// The roles. A PreCandidate asks whether it could win an election before it starts a new term
+// (§9.6).
+const (
+	Follower     Role = proto.Follower
+	PreCandidate Role = proto.PreCandidate
+	Candidate    Role = proto.Candidate
+	Leader       Role = proto.Leader
+)
+
+// Leadership says which node leads, as far as one node knows.
+type Leadership struct {
+	Term    Term
+	Leader  NodeID // empty if not known
+	Address string // of the leader; empty if not known
+	IsSelf  bool   // this node leads
+}
 
 // WatchLeader returns a new channel that holds the current leadership and then receives every
 // change. A slow reader gets only the latest value and never delays the node. The channel is closed
@@ -29,9 +52,9 @@ func (n *Node) WaitForLeader(ctx context.Context) (Leadership, error) {
 		}
 	}
 	if ctx.Err() != nil {
-		return Leadership{}, contextError(ctx)
+		return Leadership{}, replica.ContextError(ctx)
 	}
-	return Leadership{}, stoppedBy(n.config.ID, n.Err())
+	return Leadership{}, proto.StoppedError(n.config.ID, n.Err())
 }
 
 // publish tells the watchers who leads, in place of what they have not read yet.
@@ -59,9 +82,9 @@ func (n *Node) publish(l Leadership) {
 // transfer continues.
 func (n *Node) TransferLeadership(ctx context.Context, to NodeID) error {
 	if ctx.Err() != nil {
-		return contextError(ctx)
+		return replica.ContextError(ctx)
 	}
-	_, err := n.callLeader(ctx, ForwardTransfer, callAbout(Member{ID: to}))
+	_, err := n.callLeader(ctx, ForwardTransfer, proto.NewMemberCall(Member{ID: to}))
 	return err
 }
 
@@ -74,12 +97,12 @@ func (n *Node) handOver(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 2*n.config.ElectionTimeout+time.Second)
 	defer cancel()
 	outcomes := newOutcomes()
-	n.replica.handOver(outcomes.send)
+	n.replica.HandOver(outcomes.send)
 	_, _ = outcomes.await(ctx, func() {}) // if it fails, the others elect a leader
 }
 
-// watchLeader implements [env], if the transport is over TCP.
-func (l *loop) watchLeader(term Term, leader NodeID, disk uint64) {
+// WatchLeader implements [replica.Env], if the transport is over TCP.
+func (l *loop) WatchLeader(term Term, leader NodeID, disk uint64) {
 	l.endWatch()
 	tcp := l.node.features.tcp
 	if tcp == nil || term == 0 {
@@ -89,7 +112,106 @@ func (l *loop) watchLeader(term Term, leader NodeID, disk uint64) {
 	l.endWatch = cancel
 	l.workers.Go(func() {
 		for tcp.connections.AwaitEnd(ctx, string(leader), disk) { // after a false alarm the leader answers again
-			l.node.replica.leaderEnded(term)
+			l.node.replica.LeaderEnded(term)
 		}
 	})
 }
+
+// VoteRequest asks for a vote (thesis §3.4). With PreVote it asks whether a vote would be granted
+// (§9.6). The candidate is Header.From.
+//
+// Its fields are:
+//
+//	Header
+//	Term         Term
+//	LastLogIndex Index
+//	LastLogTerm  Term
+//	PreVote      bool
+//	Transfer     bool
+//	Added        Index
+//	Address      string
+//	Cluster      string
+//	Early        bool
+//	Members      *[]Contact
+type VoteRequest = proto.VoteRequest
+
+// VoteResponse answers a VoteRequest.
+//
+// Its fields are:
+//
+//	Term          Term
+//	VoteGranted   bool
+//	PreVote       bool
+//	Refusal       VoteRefusal
+//	Leader        NodeID
+//	Incarnation   uint64
+//	Address       string
+//	LeaderAddress string
+type VoteResponse = proto.VoteResponse
+
+// VoteRefusal says why a vote was refused. The numbers are part of the protocol.
+type VoteRefusal = proto.VoteRefusal
+
+// The reasons of a refusal.
+const (
+	RefusalNone       VoteRefusal = proto.RefusalNone       // granted, or no reason given
+	RefusalStaleTerm  VoteRefusal = proto.RefusalStaleTerm  // the responder is in a later term
+	RefusalHasLeader  VoteRefusal = proto.RefusalHasLeader  // the responder hears from a leader (§4.2.3)
+	RefusalVoted      VoteRefusal = proto.RefusalVoted      // the responder voted for another candidate in this term
+	RefusalLongerLog  VoteRefusal = proto.RefusalLongerLog  // the responder's log is more up-to-date (§3.6.1)
+	RefusalRestarted  VoteRefusal = proto.RefusalRestarted  // the responder restarted less than an election timeout ago
+	RefusalInstalling VoteRefusal = proto.RefusalInstalling // a snapshot is taking the place of the responder's log
+)
+
+// Heartbeat proves contact with the leader, Header.From. Commit never exceeds what the receiver has
+// acknowledged in this term.
+//
+// Its fields are:
+//
+//	Header
+//	Term          Term
+//	Commit        Index
+//	Round         uint64
+//	LeaderAddress string
+//	Contacts      []Contact
+//	Configuration Index
+//	Match         Index
+//	NoLease       bool
+//	LeaderCommit  Index
+//	OtherCluster  bool
+//	DiffersAt     Index
+//	Members       []Contact
+//	Cluster       string
+type Heartbeat = proto.Heartbeat
+
+// HeartbeatResponse answers a Heartbeat.
+//
+// Its fields are:
+//
+//	Term        Term
+//	Round       uint64
+//	Incarnation uint64
+//	Quiet       uint64
+//	Address     string
+//	LastKind    EntryKind
+//	Handicap    uint8
+//	DiffersAt   Index
+type HeartbeatResponse = proto.HeartbeatResponse
+
+// TimeoutNow asks the receiver to campaign at once (thesis §3.10).
+//
+// Its fields are:
+//
+//	Header
+//	Term  Term
+//	Named bool
+type TimeoutNow = proto.TimeoutNow
+
+// TimeoutNowResponse answers a TimeoutNow.
+//
+// Its fields are:
+//
+//	Term        Term
+//	Started     bool
+//	Incarnation uint64
+type TimeoutNowResponse = proto.TimeoutNowResponse

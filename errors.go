@@ -1,6 +1,242 @@
 package raft
 
-import "errors"
+import (
+	"errors"
 
-// ErrAlreadyRun is returned by Run when it was called before.
-var ErrAlreadyRun = errors.New("raft: Run was called before")
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// Errors of a proposal that is certainly not in the log. All of them match [ErrNotAccepted], so a
+// caller that only needs to know whether a retry is safe checks for that one.
+var (
+	// ErrNotAccepted is matched by every error which means that the command is not in the log and
+	// never will be. Proposing it again cannot apply it twice.
+	ErrNotAccepted = proto.ErrNotAccepted
+
+	// ErrNotLeader is matched by [*NotLeaderError], which is returned by a node that is not the
+	// leader.
+	ErrNotLeader = proto.ErrNotLeader
+
+	// ErrOverloaded is returned by ProposeAsync when the queue of proposals already holds
+	// MaxPendingBytes, where Propose waits instead. ReadIndex and Resolve return it when too many
+	// of their callers are waiting. A leader also returns it while too many forwarded calls of one
+	// member are under way.
+	ErrOverloaded = proto.ErrOverloaded
+
+	// ErrTooLarge is returned for a command of more than MaxCommandBytes.
+	ErrTooLarge = proto.ErrTooLarge
+
+	// ErrStopped is returned by every call on a node that has stopped, and for proposals that it
+	// had not accepted when it stopped. Proposals forwarded to a leader that stops get it too.
+	ErrStopped = proto.ErrStopped
+
+	// ErrUnreachable is returned by a transport when a request was certainly not delivered to the
+	// peer, because there was no connection or the queue was full.
+	ErrUnreachable = proto.ErrUnreachable
+)
+
+// ErrOutcomeUnknown is matched by [*OutcomeUnknownError]. The command may have been accepted, and
+// this node does not know whether it will be applied. Proposing it again may apply it twice.
+var ErrOutcomeUnknown = proto.ErrOutcomeUnknown
+
+// Errors of a [Session].
+var (
+	// ErrSessionExpired is returned for a command that was not executed because its session is
+	// closed or has expired. This may concern only the last attempt: earlier ones without an
+	// outcome may have executed the command, and a new session knows nothing about them.
+	ErrSessionExpired = proto.ErrSessionExpired
+
+	// ErrReplyDropped is returned for a command that was executed, once, but whose reply is not
+	// kept any more. Either there were too many replies, or the state machine is a
+	// [DurableStateMachine] that executed the command before this node was last started. The Result
+	// has the Index and Term of the command, and no response.
+	//
+	// If Index and Term are 0, the client had said earlier that it does not wait for this command.
+	// Then the command is not executed by this call, and it is not known whether it was executed
+	// before.
+	ErrReplyDropped = proto.ErrReplyDropped
+)
+
+// Errors of starting a node.
+var (
+	// ErrConfig is matched by the error that NewNode returns for an invalid Config. Its text names
+	// every problem.
+	ErrConfig = proto.ErrConfig
+
+	// ErrAlreadyRun is returned by Run when it was called before.
+	ErrAlreadyRun = errors.New("raft: Run was called before")
+
+	// ErrDataDirInUse is returned by Run when another node, in this process or another, has the
+	// data directory open.
+	ErrDataDirInUse = proto.ErrDataDirInUse
+
+	// ErrNoData is returned by Run when the storage is empty although Config.RequireExisting is
+	// set.
+	ErrNoData = proto.ErrNoData
+
+	// ErrCorrupt is matched by [*CorruptError]. The storage does not hold what was written to it.
+	// No file was changed.
+	ErrCorrupt = proto.ErrCorrupt
+)
+
+// ErrDiverged is returned by Run and Start, with Config.StopOnDivergence, when the state of this node
+// differs from that of a majority, or its storage says that it did.
+var ErrDiverged = proto.ErrDiverged
+
+// CorruptError is returned by Run when a file in the data directory is missing or does not hold
+// what was written to it. Something that this node has promised to keep may be lost, so the node
+// does not start, and leaves all files as they are. If the cluster still has a majority, remove the
+// member, then add it with Config.Join and an empty directory. The damaged data must not be used to
+// vote. With Config.Repair the node takes these steps by itself.
+//
+// Its fields are:
+//
+//	File   string // the file, or the directory if more than one file is concerned
+//	Offset int64  // of the damage in the file
+//	Reason string
+type CorruptError = proto.CorruptError
+
+// Errors of changing the membership, and of handing over leadership.
+var (
+	// ErrChangeInProgress is returned while another change is under way: its entry is not
+	// committed, its joint phase has not ended, or leadership is being handed over. Try again soon.
+	// It is also returned for the promotion of a member that is about to repair its storage.
+	ErrChangeInProgress = proto.ErrChangeInProgress
+
+	// ErrUnknownMember is returned for an id that no member has.
+	ErrUnknownMember = proto.ErrUnknownMember
+
+	// ErrMemberExists is returned when the id of a new member is already taken. Only AddVoter
+	// accepts an existing member with the same address, and AddLearner an existing learner.
+	ErrMemberExists = proto.ErrMemberExists
+
+	// ErrInvalidChange is returned for changes that no leader makes: two changes of one member, an
+	// invalid role, id or address, or too few working voters left. The last can be forced, see
+	// [MemberChange].
+	ErrInvalidChange = proto.ErrInvalidChange
+
+	// ErrCannotFollow is returned for a new member that does not answer, and by AddVoter for one
+	// that falls ever further behind.
+	ErrCannotFollow = proto.ErrCannotFollow
+
+	// ErrTransferFailed is returned by TransferLeadership when the other voter did not take over:
+	// this node still leads, or a third one does.
+	ErrTransferFailed = proto.ErrTransferFailed
+
+	// ErrRemoved is returned by Run once this node has learned that it is not a member any more,
+	// and on later starts without [Config.Join].
+	ErrRemoved = proto.ErrRemoved
+)
+
+// ConfigurationMismatchError is returned by [Node.ChangeMembers] when the members have changed
+// since the configuration that the caller named.
+//
+// Its fields are:
+//
+//	Have Index // of the configuration in force
+type ConfigurationMismatchError = proto.ConfigurationMismatchError
+
+// ErrCompacted is matched by the error of [Storage.Entries] for entries that were compacted, and by
+// that of [Node.Resolve] if the entries that would show the outcome were.
+var ErrCompacted = proto.ErrCompacted
+
+// Errors between nodes. A Handler returns them, and transports carry them to the caller as codes,
+// so that errors.Is works on the other side.
+var (
+	// ErrUnsupported is returned for a kind of request that this node does not serve, and by Run if
+	// the log has an entry of a later version of this package.
+	ErrUnsupported = proto.ErrUnsupported
+
+	// ErrWrongCluster is returned for a request with the fingerprint of another cluster. The two
+	// nodes were founded with different names or members, or the cluster of one of them was
+	// recovered, see [RecoverCluster].
+	ErrWrongCluster = proto.ErrWrongCluster
+
+	// ErrWrongNode is returned for a request that is addressed to another node, or does not name
+	// its sender.
+	ErrWrongNode = proto.ErrWrongNode
+
+	// ErrOtherDisk is returned for a request to another disk than that of the receiver. Run returns
+	// it when a member learns that its cluster knows it with another disk. What the member promised
+	// with that disk is lost, so it does not count. Either give it that storage back, or remove the
+	// member, then add it with Config.Join and an empty storage.
+	ErrOtherDisk = proto.ErrOtherDisk
+
+	// ErrInvalidMessage is returned for bytes or fields that no correct peer sends.
+	ErrInvalidMessage = proto.ErrInvalidMessage
+)
+
+// NotLeaderError is returned by a node that is not the leader. It matches [ErrNotLeader] and
+// [ErrNotAccepted].
+//
+// Its fields are:
+//
+//	Leader  NodeID // the leader that this node knows; empty if none
+//	Address string // where that leader listens; empty if not known
+type NotLeaderError = proto.NotLeaderError
+
+// OutcomeUnknownError is returned for a command, or a change of the members, that may have been
+// accepted. The context of the caller ended, leadership was lost or the node stopped before the
+// outcome was known. If Index is set, the leader has accepted the command there. The error matches
+// [ErrOutcomeUnknown] and never [ErrNotAccepted].
+//
+// Its fields are:
+//
+//	Index Index // the place of the command in the log; 0 if not known
+//	Term  Term  // the term in which it was proposed; 0 if not known
+//	Cause error // why the wait ended
+type OutcomeUnknownError = proto.OutcomeUnknownError
+
+// ApplyError is returned by Propose when the command was committed and the state machine refused
+// it. The error is part of the command's result, and the same on every node.
+//
+// Its fields are:
+//
+//	Index Index
+//	Err   error // what Apply returned
+type ApplyError = proto.ApplyError
+
+// ErrorCode represents an error on the wire. The numbers are part of the protocol and never change.
+type ErrorCode = proto.ErrorCode
+
+// The codes. CodeInternal stands for every error that has no code.
+const (
+	CodeOK             ErrorCode = proto.CodeOK
+	CodeInternal       ErrorCode = proto.CodeInternal
+	CodeNotAccepted    ErrorCode = proto.CodeNotAccepted
+	CodeNotLeader      ErrorCode = proto.CodeNotLeader
+	CodeOverloaded     ErrorCode = proto.CodeOverloaded
+	CodeTooLarge       ErrorCode = proto.CodeTooLarge
+	CodeStopped        ErrorCode = proto.CodeStopped
+	CodeUnreachable    ErrorCode = proto.CodeUnreachable
+	CodeOutcomeUnknown ErrorCode = proto.CodeOutcomeUnknown
+	CodeApply          ErrorCode = proto.CodeApply
+	CodeUnsupported    ErrorCode = proto.CodeUnsupported
+	CodeWrongCluster   ErrorCode = proto.CodeWrongCluster
+	CodeWrongNode      ErrorCode = proto.CodeWrongNode
+	CodeOtherDisk      ErrorCode = proto.CodeOtherDisk
+	CodeInvalidMessage ErrorCode = proto.CodeInvalidMessage
+	CodeSessionExpired ErrorCode = proto.CodeSessionExpired
+	CodeReplyDropped   ErrorCode = proto.CodeReplyDropped
+
+	CodeChangeInProgress      ErrorCode = proto.CodeChangeInProgress
+	CodeUnknownMember         ErrorCode = proto.CodeUnknownMember
+	CodeMemberExists          ErrorCode = proto.CodeMemberExists
+	CodeInvalidChange         ErrorCode = proto.CodeInvalidChange
+	CodeCannotFollow          ErrorCode = proto.CodeCannotFollow
+	CodeTransferFailed        ErrorCode = proto.CodeTransferFailed
+	CodeConfigurationMismatch ErrorCode = proto.CodeConfigurationMismatch
+)
+
+// CodeOf returns the code of err: CodeOK for nil, and CodeInternal for an error without a code.
+// Transports use it, and return [RemoteError] on the other side.
+func CodeOf(err error) ErrorCode { return proto.CodeOf(err) }
+
+// RemoteError is an error that a peer returned. It matches the sentinel of its code.
+//
+// Its fields are:
+//
+//	Peer    NodeID
+//	Code    ErrorCode
+//	Message string // text of the peer's error
+type RemoteError = proto.RemoteError

@@ -6,6 +6,9 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"github.com/raft/raft/internal/procedure"
+	proto "github.com/raft/raft/internal/proto"
 )
 
 // Calls that one member makes for a caller on another.
@@ -18,18 +21,23 @@ func (n *Node) HandleForward(ctx context.Context, request *ForwardRequest) (*For
 	if err != nil {
 		return nil, err
 	}
-	switch p := servingProcedure(request, response); {
+	switch p := procedure.ForRequest(request, response); {
 	case p != nil:
-		return forwardResponse(n.carryOut(ctx, p)), nil
+		return respond(n.runProcedure(ctx, p)), nil
 	case response.Code != CodeOK || request.Kind == ForwardReadIndex || request.Kind == ForwardChecksum:
 		return response, nil
 	case request.Kind == ForwardStatus && len(request.Payload) > 0:
-		return forwardResponse(Result{}, fmt.Errorf("%w: a call of kind %d has a payload", ErrInvalidMessage, request.Kind)), nil
+		return respond(Result{}, fmt.Errorf("%w: a call of kind %d has a payload", ErrInvalidMessage, request.Kind)), nil
 	case request.Kind == ForwardStatus:
-		return forwardResponse(n.statusForPeer()), nil
+		return respond(n.statusForPeer()), nil
 	default:
-		return forwardResponse(n.proposeFor(ctx, request)), nil
+		return respond(n.proposeFor(ctx, request)), nil
 	}
+}
+
+// respond returns the response that carries an outcome to the member that has forwarded the call.
+func respond(result Result, err error) *ForwardResponse {
+	return proto.NewForwardResponse(proto.Result(result), err)
 }
 
 // forwardKinds maps the kind of an entry to that of the request which forwards its proposal. The
@@ -51,11 +59,11 @@ func (n *Node) proposeFor(ctx context.Context, request *ForwardRequest) (Result,
 		kind = EntryOpenSession
 		data, err = n.sessionOpening()
 	case ForwardSessionCommand:
-		var c sessionCommand
-		kind, err = EntrySessionCommand, c.unmarshal(data)
-		err = cmp.Or(err, n.checkCommand(c.command))
+		var c proto.SessionCommand
+		kind, err = EntrySessionCommand, c.Unmarshal(data)
+		err = cmp.Or(err, n.checkCommand(c.Command))
 	case ForwardCloseSession:
-		kind, err = EntryCloseSession, new(sessionClosing).unmarshal(data)
+		kind, err = EntryCloseSession, new(proto.SessionClosing).Unmarshal(data)
 	}
 	if err != nil {
 		return Result{}, err
@@ -66,7 +74,7 @@ func (n *Node) proposeFor(ctx context.Context, request *ForwardRequest) (Result,
 // forward proposes at the leader, once, and waits until the entry is also applied on this node.
 func (n *Node) forward(ctx context.Context, leader NodeID, kind ForwardKind, data []byte) (Result, error) {
 	// The payload is cloned because the request may be under way for longer than ctx lasts.
-	return n.carryOut(ctx, newForwarding(leader, kind, bytes.Clone(data)))
+	return n.runProcedure(ctx, procedure.NewForward(leader, kind, bytes.Clone(data)))
 }
 
 // maxForwards bounds the asynchronous commands on their way to the leader. It is the most that a leader
@@ -79,23 +87,23 @@ func (n *Node) forwardAsync(leader NodeID, command []byte, done func(Result, err
 		n.forwards.Add(-1)
 		return ErrOverloaded
 	}
-	n.replica.begin(context.Background(), newForwarding(leader, ForwardPropose, command), func(result Result, err error) {
+	n.replica.Begin(context.Background(), procedure.NewForward(leader, ForwardPropose, command), func(result proto.Result, err error) {
 		n.forwards.Add(-1)
-		n.callbacks.add(func() { done(result, err) })
+		n.callbacks.add(func() { done(Result(result), err) })
 	})
 	return nil
 }
 
-// call implements [env].
-func (l *loop) call(ctx context.Context, a askPeer, done func(*ForwardResponse, error)) {
-	transport, peer := l.node.transport, a.request.To
+// Call implements [replica.Env].
+func (l *loop) Call(ctx context.Context, a procedure.AskPeer, done func(*ForwardResponse, error)) {
+	transport, peer := l.node.transport, a.Request.To
 	l.calls.Go(func() {
-		if a.address != "" { // no worker tells the transport between two disks
-			transport.UpdatePeers(map[NodeID]string{peer: a.address})
+		if a.Address != "" { // no worker tells the transport between two disks
+			transport.UpdatePeers(map[NodeID]string{peer: a.Address})
 		}
-		asking, cancel := withoutCause(ctx, a.timeout)
+		asking, cancel := withoutCause(ctx, a.Timeout)
 		defer cancel()
-		answer, err := callPeer(asking, transport, peer, a.request)
+		answer, err := callPeer(asking, transport, peer, a.Request)
 		if deadline, ok := ctx.Deadline(); ok && err != nil && !time.Now().Before(deadline) {
 			<-ctx.Done() // the call had the same deadline, and its timer may fire first
 		}

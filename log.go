@@ -1,10 +1,92 @@
 package raft
 
+import (
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/recovery"
+)
+
 // The entries of the log, as users see them. The rules of the log are in core_log.go.
+
+// EntryKind says what a log entry is for. The numbers are part of the protocol and of the disk format.
+type EntryKind = proto.EntryKind
+
+// The kinds of entries.
+const (
+	EntryNoop          EntryKind = proto.EntryNoop          // appended by each new leader (thesis §6.4), and where members compare their states
+	EntryCommand       EntryKind = proto.EntryCommand       // for the state machine
+	EntryConfiguration EntryKind = proto.EntryConfiguration // the members (ch. 4)
+
+	EntryOpenSession    EntryKind = proto.EntryOpenSession    // of a client (§6.3)
+	EntrySessionCommand EntryKind = proto.EntrySessionCommand // for the state machine, once
+	EntryCloseSession   EntryKind = proto.EntryCloseSession
+
+	// EntryWideConfiguration is an EntryConfiguration with an ID that has a colon or brackets, which
+	// version 0.1.0 refuses.
+	EntryWideConfiguration EntryKind = proto.EntryWideConfiguration
+)
+
+// LogEntry is one entry of the log.
+//
+// Its fields are:
+//
+//	Term  Term
+//	Index Index
+//	Kind  EntryKind
+//	Data  []byte
+//
+// Its methods are:
+//
+//	// Summary returns the content of an entry as a line for people: the members of a configuration, the session,
+//	// or the first 48 bytes of a command, quoted. Its words may change between releases.
+//	Summary() string
+type LogEntry = proto.LogEntry
+
+// EntryID identifies an entry: no two entries of a cluster have the same index and term.
+//
+// Its fields are:
+//
+//	Index Index
+//	Term  Term
+type EntryID = proto.EntryID
+
+// Entries is an immutable sequence of consecutive entries in encoded form. Entries of one term form a
+// group:
+//
+//	[term, first index, [[kind, data], [kind, data], ...]]
+//
+// The goroutine that proposes an entry encodes it, once. The log, the frames and the followers' logs share
+// its bytes. The zero value holds no entries.
+//
+// Its methods are:
+//
+//	// Len returns the number of entries.
+//	Len() int
+//
+//	// First returns the index of the first entry, 0 if there is none.
+//	First() Index
+//
+//	// Size returns how many bytes the entries take in memory. On the wire and on disk they take a few more
+//	// for headers.
+//	Size() int
+//
+//	// All yields the entries in order. Their Data aliases the encoded form and must not be changed.
+//	All() iter.Seq[LogEntry]
+//
+//	// AppendBinary appends the encoded form. Equal entries have equal bytes, however they were batched.
+//	AppendBinary(dst []byte) ([]byte, error)
+type Entries = proto.Entries
+
+// MakeEntries encodes entries. It panics unless their indexes are consecutive, their terms do not fall
+// and their kinds are below 128.
+func MakeEntries(entries ...LogEntry) Entries { return proto.MakeEntries(entries...) }
+
+// ParseEntries reads what AppendBinary wrote, for entries that start at index first. The result aliases
+// raw, which must not change afterwards. Every length is checked. The error matches [ErrInvalidMessage].
+func ParseEntries(first Index, raw []byte) (Entries, error) { return proto.ParseEntries(first, raw) }
 
 // InspectLog calls visit for each entry from the index first on that a data directory still has, until
 // visit returns false. The last entries may be uncommitted. In a damaged directory it visits the entries
 // before the damage, and then returns the error. In all else it is like [InspectSurvivor].
 func InspectLog(dataDir string, first Index, visit func(LogEntry) bool) error {
-	return inspectLog(dataDir, first, visit)
+	return recovery.ReadLog(dataDir, first, visit)
 }

@@ -10,10 +10,12 @@ import (
 
 	"go.uber.org/zap"
 
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/vfs"
 )
 
-// loop is the [env] of a Node: the event loop, which turns the replica, and the goroutines that do
+// loop is the [replica.Env] of a Node: the event loop, which turns the replica, and the goroutines that do
 // its work. It decides nothing.
 type loop struct {
 	node  *Node
@@ -30,10 +32,10 @@ type loop struct {
 	cancel     context.CancelFunc
 	workers    sync.WaitGroup
 	senders    map[NodeID]*sender
-	saves      chan *SaveBatch  // one at a time
-	applies    chan *applyTask  // one at a time
-	books      chan addressBook // the newest one, until the transport has it
-	newBook    chan struct{}    // the requests of this turn wait until it is closed; nil: they need not
+	saves      chan *SaveBatch         // one at a time
+	applies    chan *replica.ApplyTask // one at a time
+	books      chan addressBook        // the newest one, until the transport has it
+	newBook    chan struct{}           // the requests of this turn wait until it is closed; nil: they need not
 	endWatch   context.CancelFunc
 }
 
@@ -41,20 +43,20 @@ func newLoop(n *Node) *loop {
 	return &loop{node: n, epoch: time.Now(), woken: make(chan struct{}, 1)}
 }
 
-// beginDisk starts the goroutines that run as long as the replica serves one disk.
-func (l *loop) beginDisk() {
+// BeginDisk starts the goroutines that run as long as the replica serves one disk.
+func (l *loop) BeginDisk() {
 	l.ctx, l.cancel = context.WithCancel(context.Background())
 	l.hasWorkers, l.senders, l.endWatch = true, map[NodeID]*sender{}, func() {}
-	l.saves, l.applies, l.books = make(chan *SaveBatch, 1), make(chan *applyTask, 1), make(chan addressBook, 1)
+	l.saves, l.applies, l.books = make(chan *SaveBatch, 1), make(chan *replica.ApplyTask, 1), make(chan addressBook, 1)
 	l.workers.Go(l.saveBatches)
 	l.workers.Go(l.applyTasks)
 	l.workers.Go(l.passOnBooks)
 	l.workers.Go(l.scrub)
 	l.workers.Go(l.watchLog)
-	l.node.noteServing(l.node.replica.view().commit)
+	l.node.noteServing(l.node.replica.View().Commit)
 }
 
-// releaseDisk ends all goroutines that use the disk, and waits for them. It returns what [replica.release] does.
+// releaseDisk ends all goroutines that use the disk, and waits for them. It returns what [replica.Replica.Release] does.
 func (l *loop) releaseDisk() (isIntact bool) {
 	if !l.hasWorkers {
 		return true
@@ -65,40 +67,40 @@ func (l *loop) releaseDisk() (isIntact bool) {
 	close(l.books)
 	l.workers.Wait()
 	l.hasWorkers, l.senders = false, nil
-	return l.node.replica.release()
+	return l.node.replica.Release()
 }
 
-func (l *loop) closeDisk() bool {
+func (l *loop) CloseDisk() bool {
 	isIntact := l.releaseDisk()
 	_ = l.node.closeStorage() // it is known to be damaged
 	return isIntact
 }
 
-func (l *loop) openDisk(ctx context.Context) error {
+func (l *loop) OpenDisk(ctx context.Context) error {
 	err := l.node.start(ctx)
 	l.closingViews.Wait() // those of the last disk, before another view is captured
 	return err
 }
 
-func (l *loop) dataDir() (vfs.FS, string) { return vfs.OS(), l.node.config.DataDir }
-func (l *loop) listen() error             { return l.node.listen(Local{}) }
+func (l *loop) DataDir() (vfs.FS, string) { return vfs.OS(), l.node.config.DataDir }
+func (l *loop) Listen() error             { return l.node.listen(Local{}) }
 
 // serve turns the replica until it has stopped, and returns why.
 func (l *loop) serve(ctx context.Context) error {
 	r := l.node.replica
-	defer context.AfterFunc(ctx, l.wake)()
-	timer, timerAt := time.AfterFunc(time.Hour, l.wake), noAlarm
+	defer context.AfterFunc(ctx, l.Wake)()
+	timer, timerAt := time.AfterFunc(time.Hour, l.Wake), replica.NoAlarm
 	defer timer.Stop()
 	for {
 		<-l.woken
 		runtime.Gosched() // callers that were just answered may leave more for this batch
 		if ctx.Err() != nil || l.node.toStop.Load() {
-			r.stop(nil) // whatever else happened at the same moment
+			r.Stop(nil) // whatever else happened at the same moment
 			return nil
 		}
 		l.newBook = nil
-		alarm, err := r.turn()
-		if r.hasStopped() {
+		alarm, err := r.Turn()
+		if r.HasStopped() {
 			return err
 		}
 		if alarm != timerAt {
@@ -109,23 +111,23 @@ func (l *loop) serve(ctx context.Context) error {
 }
 
 func (l *loop) setTimer(timer *time.Timer, at time.Duration) {
-	if wait := at - l.now(); wait > 0 {
+	if wait := at - l.Now(); wait > 0 {
 		timer.Reset(wait)
 		return
 	}
-	l.wake() // a timer that is due at once can crash the race detector, see CONTRIBUTING.md
+	l.Wake() // a timer that is due at once can crash the race detector, see CONTRIBUTING.md
 }
 
-func (l *loop) now() time.Duration { return time.Since(l.epoch) }
+func (l *loop) Now() time.Duration { return time.Since(l.epoch) }
 
-func (l *loop) wake() {
+func (l *loop) Wake() {
 	select {
 	case l.woken <- struct{}{}:
 	default:
 	}
 }
 
-func (l *loop) random() uint64 { return drawNumber() }
+func (l *loop) Random() uint64 { return drawNumber() }
 
 // drawNumber returns a random odd number.
 func drawNumber() uint64 {
@@ -134,36 +136,36 @@ func drawNumber() uint64 {
 	return binary.BigEndian.Uint64(b[:]) | 1
 }
 
-func (l *loop) save(batch *SaveBatch) { l.saves <- batch }
+func (l *loop) Save(batch *SaveBatch) { l.saves <- batch }
 
 // saveBatches is the disk writer.
 func (l *loop) saveBatches() {
 	for batch := range l.saves {
-		l.node.replica.saved(l.node.storage.Save(*batch))
+		l.node.replica.Saved(l.node.storage.Save(*batch))
 	}
 }
 
-func (l *loop) apply(task *applyTask) { l.applies <- task }
+func (l *loop) Apply(task *replica.ApplyTask) { l.applies <- task }
 
 // applyTasks is the applier's goroutine.
 func (l *loop) applyTasks() {
 	for task := range l.applies {
-		l.node.replica.apply(task)
+		l.node.replica.Apply(task)
 	}
 }
 
-// run gives a job its own goroutine.
-func (l *loop) run(j job) {
+// Run gives a job its own goroutine.
+func (l *loop) Run(j replica.Job) {
 	group := &l.workers
-	switch j.kind {
-	case jobCloseView:
+	switch j.Kind {
+	case replica.JobCloseView:
 		group = &l.closingViews
-	case jobAdmit, jobCheckFiles:
+	case replica.JobAdmit, replica.JobCheckFiles:
 		group = &l.calls
-	case jobBetweenDisks:
+	case replica.JobBetweenDisks:
 		group = &l.betweenDisks
 	}
-	group.Go(func() { l.node.replica.post(j.do()) })
+	group.Go(func() { l.node.replica.Post(j.Do()) })
 }
 
 // addressBook says where other nodes listen.
@@ -172,9 +174,9 @@ type addressBook struct {
 	seen  chan struct{} // closed once the transport has it
 }
 
-// updatePeers has the transport told where other nodes listen. Only the requests of the same turn
+// UpdatePeers has the transport told where other nodes listen. Only the requests of the same turn
 // wait for that.
-func (l *loop) updatePeers(peers map[NodeID]string) {
+func (l *loop) UpdatePeers(peers map[NodeID]string) {
 	book := addressBook{peers, make(chan struct{})}
 	select {
 	case outdated := <-l.books:
@@ -197,25 +199,25 @@ func (l *loop) passOnBooks() {
 	}
 }
 
-func (l *loop) note(n note, shortage error) {
-	fields := []zap.Field{zap.String("because", n.fact), zap.Uint64("term", uint64(n.term))}
-	if n.peer != "" {
-		fields = append([]zap.Field{zap.String("peer", string(n.peer))}, fields...)
+func (l *loop) Log(n replica.LogLine, shortage error) {
+	fields := []zap.Field{zap.String("because", n.Fact), zap.Uint64("term", uint64(n.Term))}
+	if n.Peer != "" {
+		fields = append([]zap.Field{zap.String("peer", string(n.Peer))}, fields...)
 	}
 	if shortage != nil {
 		fields = append(fields, zap.NamedError("disk", shortage))
 	}
 	level := zap.InfoLevel
-	if n.isWarning {
+	if n.IsWarning {
 		level = zap.WarnLevel
 	}
-	l.node.log.Log(level, n.action, fields...)
+	l.node.log.Log(level, n.Action, fields...)
 }
 
-func (l *loop) warn(action string, err error) { l.node.log.Warn(action, zap.Error(err)) }
+func (l *loop) Warn(action string, err error) { l.node.log.Warn(action, zap.Error(err)) }
 
-func (l *loop) showLeadership(leadership Leadership) { l.node.publish(leadership) }
+func (l *loop) ShowLeadership(leadership replica.Leadership) { l.node.publish(Leadership(leadership)) }
 
-func (l *loop) callBack(done callback, err error) {
-	l.node.callbacks.add(func() { done(Result{}, err) })
+func (l *loop) CallBack(done replica.Caller, err error) {
+	l.node.callbacks.add(func() { done.Complete(proto.Result{}, err) })
 }

@@ -4,13 +4,13 @@ import (
 	"os"
 	"testing"
 
-	"github.com/raft/raft/internal/invariants"
-	"github.com/raft/raft/internal/testenv"
+	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 // Every driver of every test checks its invariants after every step.
 func TestMain(m *testing.M) {
-	invariants.Checked = true
+	core.CheckInvariants = true
 	testenv.Begin()
 	os.Exit(m.Run())
 }

@@ -6,6 +6,60 @@ import (
 	"errors"
 	"slices"
 	"time"
+
+	"github.com/raft/raft/internal/procedure"
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// Member is a node that takes part in a cluster.
+//
+// Its fields are:
+//
+//	ID      NodeID
+//	Address string
+//	Role    MemberRole
+//
+//	// Priority is how much the member is preferred as leader. Leadership moves to the voter of the
+//	// highest priority among those that can serve. The default is 0.
+//	Priority uint8
+//
+//	// Metadata belongs to the application. All members return it in Status. It has at most 4 KiB.
+//	Metadata []byte
+type Member = proto.Member
+
+// MemberRole says how a member counts. The numbers are part of the protocol and of the disk format.
+type MemberRole = proto.MemberRole
+
+// The roles of members. A Learner receives everything, but counts for no majority (thesis §4.2.1).
+// A member is Leaving during a joint phase that removes it. It was a voter, and still counts as one
+// of the outgoing configuration (§4.3).
+const (
+	Voter   MemberRole = proto.Voter
+	Learner MemberRole = proto.Learner
+	Leaving MemberRole = proto.Leaving
+)
+
+// MemberChange is one of the changes that [Node.ChangeMembers] makes together.
+//
+// Its fields are:
+//
+//	Kind   ChangeKind
+//	Member Member
+//
+//	// Force makes a leader accept changes that it would refuse because too few of the voters that
+//	// it can reach would remain: no majority, or none after one more failure. It is enough to set
+//	// it in one of the changes that are made together.
+//	Force bool
+type MemberChange = proto.MemberChange
+
+// ChangeKind says what a [MemberChange] does.
+type ChangeKind = proto.ChangeKind
+
+// The kinds of changes.
+const (
+	ChangeAdd    ChangeKind = proto.ChangeAdd    // adds a new member
+	ChangeUpdate ChangeKind = proto.ChangeUpdate // replaces a member by the given one: promotes it, demotes it, or changes its address
+	ChangeRemove ChangeKind = proto.ChangeRemove // removes a member; only the ID of Member counts
 )
 
 // AddVoter adds a member that takes part in elections and commits. Call it on the leader. A node
@@ -30,7 +84,7 @@ import (
 // [Node.EnsureMember]. If the address differs, the error is [ErrMemberExists].
 // [Node.ChangeMembers] lists further errors.
 func (n *Node) AddVoter(ctx context.Context, member Member) error {
-	_, err := n.callLeader(ctx, ForwardAddVoter, callAbout(member))
+	_, err := n.callLeader(ctx, ForwardAddVoter, proto.NewMemberCall(member))
 	return err
 }
 
@@ -54,7 +108,7 @@ func (n *Node) AddVoter(ctx context.Context, member Member) error {
 // one of them, the error is an [*OutcomeUnknownError] with that cause.
 func (n *Node) EnsureMember(ctx context.Context, member Member) error {
 	member.Metadata = bytes.Clone(member.Metadata)
-	_, err := n.carryOut(ctx, newRepeating(member, n.deadlineOf(ctx)))
+	_, err := n.runProcedure(ctx, procedure.NewEnsureMember(member, n.deadlineOf(ctx)))
 	return err
 }
 
@@ -69,7 +123,7 @@ func (n *Node) EnsureMember(ctx context.Context, member Member) error {
 // If a learner with this ID and address exists, AddLearner changes nothing, and returns nil or
 // [ErrOtherDisk] as AddVoter does. [Node.ChangeMembers] lists further errors.
 func (n *Node) AddLearner(ctx context.Context, member Member) error {
-	_, err := n.callLeader(ctx, ForwardAddLearner, callAbout(member))
+	_, err := n.callLeader(ctx, ForwardAddLearner, proto.NewMemberCall(member))
 	return err
 }
 
@@ -78,7 +132,7 @@ func (n *Node) AddLearner(ctx context.Context, member Member) error {
 // learns of its removal. If no member has the id, the error is [ErrUnknownMember].
 // [Node.ChangeMembers] lists further errors.
 func (n *Node) RemoveMember(ctx context.Context, id NodeID) error {
-	_, err := n.carryOut(ctx, newRemoving(id, n.deadlineOf(ctx)))
+	_, err := n.runProcedure(ctx, procedure.NewRemoveMember(id, n.deadlineOf(ctx)))
 	if id == n.config.ID && n.config.ForwardAll && errors.Is(err, ErrOutcomeUnknown) && errors.Is(n.Err(), ErrRemoved) {
 		return nil // this node stopped before the answer arrived
 	}
@@ -114,16 +168,16 @@ func (n *Node) RemoveMember(ctx context.Context, id NodeID) error {
 // The error is an [*OutcomeUnknownError] if ctx ends or leadership is lost while the change is
 // under way. Status then shows what became of it.
 func (n *Node) ChangeMembers(ctx context.Context, expected Index, changes ...MemberChange) (Index, error) {
-	return n.callLeader(ctx, ForwardChangeMembers, memberCall{expected: expected, changes: changes})
+	return n.callLeader(ctx, ForwardChangeMembers, proto.MemberCall{Expected: expected, Changes: changes})
 }
 
 // callLeader makes a call about members on this node or, with ForwardAll, on the leader.
-func (n *Node) callLeader(ctx context.Context, kind ForwardKind, c memberCall) (Index, error) {
-	c.changes = slices.Clone(c.changes)
-	for i := range c.changes {
-		c.changes[i].Member.Metadata = bytes.Clone(c.changes[i].Member.Metadata)
+func (n *Node) callLeader(ctx context.Context, kind ForwardKind, c proto.MemberCall) (Index, error) {
+	c.Changes = slices.Clone(c.Changes)
+	for i := range c.Changes {
+		c.Changes[i].Member.Metadata = bytes.Clone(c.Changes[i].Member.Metadata)
 	}
-	result, err := n.carryOut(ctx, newCalling(kind, c, n.deadlineOf(ctx)))
+	result, err := n.runProcedure(ctx, procedure.NewLeaderCall(kind, c, n.deadlineOf(ctx)))
 	return result.Index, err
 }
 

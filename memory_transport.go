@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/raft/raft/internal/faultnet"
+	proto "github.com/raft/raft/internal/proto"
 )
 
 // memoryTransport connects one run of a node to a [MemoryNetwork]. The fields below running are
@@ -126,7 +127,7 @@ func unreachableError(peer NodeID) error {
 }
 
 // answer returns the message that carries a handler's results back.
-func answer(peer NodeID, response peerResponse, err error) any {
+func answer(peer NodeID, response proto.PeerResponse, err error) any {
 	if err == nil {
 		return response
 	}
@@ -150,7 +151,7 @@ type callResult struct {
 }
 
 // memoryRoundTrip makes one call.
-func memoryRoundTrip[Response any](ctx context.Context, t *memoryTransport, peer NodeID, request peerRequest) (*Response, error) {
+func memoryRoundTrip[Response any](ctx context.Context, t *memoryTransport, peer NodeID, request proto.PeerRequest) (*Response, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
@@ -235,7 +236,7 @@ func (c *memoryCall) arrive(p *parcel) {
 			server.calls[c] = struct{}{}
 		}
 		server.running.Add(1)
-		go c.serve(server, p.Message.(peerRequest), p.copied)
+		go c.serve(server, p.Message.(proto.PeerRequest), p.copied)
 	}
 }
 
@@ -243,7 +244,7 @@ func (c *memoryCall) arrive(p *parcel) {
 func (c *memoryCall) lose(*parcel, bool) {}
 
 // serve runs the handler and sends its answer back.
-func (c *memoryCall) serve(server *memoryTransport, request peerRequest, copied bool) {
+func (c *memoryCall) serve(server *memoryTransport, request proto.PeerRequest, copied bool) {
 	defer server.running.Done()
 	response, err := callHandler(server.ctx, server.handler, request)
 	if copied {

@@ -1,7 +1,6 @@
 package raft
 
 import (
-	"maps"
 	"time"
 
 	"github.com/raft/raft/internal/meter"
@@ -79,26 +78,23 @@ func histogram(h *meter.Histogram, first, last int, unit float64) Histogram {
 // Metrics returns a copy of the node's counters. It waits neither for the event loop nor for a disk,
 // and works before Run and after it.
 func (n *Node) Metrics() Metrics {
-	m := &n.replica.meters
+	m := &n.replica.Meters
 	short := func(h *meter.Histogram) Histogram { return histogram(h, 4, 23, 1e6) } // 16 µs to 8 s
 	long := func(h *meter.Histogram) Histogram { return histogram(h, 10, 30, 1e6) } // 1 ms to 18 min
-	m.mu.Lock()
-	peerErrors := maps.Clone(m.peerErrors)
-	m.mu.Unlock()
 	return Metrics{
-		ProposalsCommitted: m.committed.Load(), ProposalsNotLeader: m.notLeader.Load(),
-		ProposalsRefused: m.refused.Load(), ProposalsUnknown: m.unknown.Load(),
-		ProposalsPending: n.replica.inbox.queued() + int(m.stages.Pending.Load()),
-		Proposal:         short(&m.stages.Total), StageQueue: short(&m.stages.Queue), StageDisk: short(&m.stages.Disk),
-		StageNetwork: short(&m.stages.Network), StageApply: short(&m.stages.Apply),
-		Apply: short(&m.apply), ApplyEntries: histogram(&m.applyEntries, 0, 16, 1),
-		Sync: short(&m.sync), WrittenBytes: m.written.Load(),
-		Segments: int(m.segments.Load()), OldestEntryAge: time.Duration(m.oldest.Load()),
-		LeaderChanges: m.leaders.Load(), ElectionsWon: m.won.Load(), ElectionsLost: m.lost.Load(), Election: long(&m.election),
-		ReadsLinearizable: m.reads[ReadLinearizable].Load(), ReadsConfirmed: m.reads[ReadConfirmed].Load(),
-		ReadsLocal: m.reads[ReadLocal].Load(), ReadsByLease: m.leased.Load(), Read: short(&m.read),
-		SnapshotWrite: long(&m.snapshot), SnapshotRestore: long(&m.restore),
-		SnapshotBytesSent: m.sent.Load(), SnapshotBytesReceived: m.received.Load(),
-		PeerErrors: peerErrors,
+		ProposalsCommitted: m.Committed.Load(), ProposalsNotLeader: m.NotLeader.Load(),
+		ProposalsRefused: m.Refused.Load(), ProposalsUnknown: m.Unknown.Load(),
+		ProposalsPending: n.replica.Inbox.Queued() + int(m.Stages.Pending.Load()),
+		Proposal:         short(&m.Stages.Total), StageQueue: short(&m.Stages.Queue), StageDisk: short(&m.Stages.Disk),
+		StageNetwork: short(&m.Stages.Network), StageApply: short(&m.Stages.Apply),
+		Apply: short(&m.Apply), ApplyEntries: histogram(&m.ApplyEntries, 0, 16, 1),
+		Sync: short(&m.Sync), WrittenBytes: m.Written.Load(),
+		Segments: int(m.Segments.Load()), OldestEntryAge: time.Duration(m.Oldest.Load()),
+		LeaderChanges: m.Leaders.Load(), ElectionsWon: m.Won.Load(), ElectionsLost: m.Lost.Load(), Election: long(&m.Election),
+		ReadsLinearizable: m.Reads[ReadLinearizable].Load(), ReadsConfirmed: m.Reads[ReadConfirmed].Load(),
+		ReadsLocal: m.Reads[ReadLocal].Load(), ReadsByLease: m.Leased.Load(), Read: short(&m.Read),
+		SnapshotWrite: long(&m.Snapshot), SnapshotRestore: long(&m.Restore),
+		SnapshotBytesSent: m.Sent.Load(), SnapshotBytesReceived: m.Received.Load(),
+		PeerErrors: m.ErrorsByPeer(),
 	}
 }

@@ -14,8 +14,12 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 
-	"github.com/raft/raft/internal/logqueue"
+	"github.com/raft/raft/internal/logging"
+	"github.com/raft/raft/internal/procedure"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/scrub"
+	"github.com/raft/raft/internal/store"
 	"github.com/raft/raft/internal/vfs"
 )
 
@@ -25,21 +29,21 @@ import (
 type Node struct {
 	// Immutable.
 	config    Config
-	replica   *replica
+	replica   *replica.Replica
 	loop      *loop
 	transport Transport
 	features  transportFeatures
-	log       *zap.Logger     // never blocks
-	lines     *logqueue.Queue // from log to the user's logger
+	log       *zap.Logger    // never blocks
+	lines     *logging.Queue // from log to the user's logger
 	scrubber  *scrub.Scrubber
 	started   chan struct{} // closed once the loop runs
 	done      chan struct{} // closed at the end of Run
 
 	// Set by Run before anything else uses them.
 	storage Storage
-	dataDir *diskStorage // storage, unless that is Config.Storage
-	known   Index        // the last entry that the storage has as committed
-	doubted string       // the last doubt about Address that was logged; then owned by the goroutine that calls UpdatePeers
+	dataDir *store.DiskStorage // storage, unless that is Config.Storage
+	known   Index              // the last entry that the storage has as committed
+	doubted string             // the last doubt about Address that was logged; then owned by the goroutine that calls UpdatePeers
 
 	// pool holds waiters between calls of Propose. Each node has its own, because a channel made in
 	// a testing/synctest bubble must not leave it.
@@ -91,28 +95,28 @@ func NewNode(config Config, sm StateMachine, transport Transport) (*Node, error)
 	if err := checkMachine(sm); err != nil {
 		return nil, fmt.Errorf("%w of node %q: %w", ErrConfig, config.ID, err)
 	}
-	logger, lines := logqueue.New(config.Logger)
+	logger, lines := logging.NewQueue(config.Logger)
 	n := &Node{
 		config: config, transport: transport, features: featuresOf(transport),
 		lines:    lines,
 		scrubber: scrub.New(config.ScrubInterval, config.ScrubRate),
 		started:  make(chan struct{}), done: make(chan struct{}),
-		pool: sync.Pool{New: func() any { return newWaiter() }},
+		pool: sync.Pool{New: func() any { return replica.NewWaiter() }},
 	}
 	n.loop = newLoop(n)
 	machine := funcsOf(sm)
 	settings := config.replicaSettings(machine, n.features.streamer != nil)
-	settings.epoch = n.loop.epoch
-	settings.procedures.checkAddress = func(address string, all []string) error { return checkAddress(transport, address, all) }
-	n.replica = newReplica(settings, machine, n.loop)
+	settings.Epoch = n.loop.epoch
+	settings.Procedures.CheckAddress = func(address string, all []string) error { return checkAddress(transport, address, all) }
+	n.replica = replica.New(settings, machine, n.loop)
 	n.showStarting("the node is not running: Run has not been called")
-	withEvents := zap.WrapCore(func(core zapcore.Core) zapcore.Core { return zapcore.NewTee(core, eventCore{readers: &n.events}) })
+	withEvents := zap.WrapCore(func(zapCore zapcore.Core) zapcore.Core { return zapcore.NewTee(zapCore, eventCore{readers: &n.events}) })
 	n.log = logger.WithOptions(withEvents).Named("raft").With(zap.String("node", string(config.ID)))
 	return n, nil
 }
 
 func (n *Node) showStarting(reason string) {
-	n.replica.showInactive(Status{ID: n.config.ID}, CauseStarting, reason)
+	n.replica.ShowInactive(proto.Status{ID: n.config.ID}, CauseStarting, reason)
 }
 
 // Run starts the node and serves until ctx ends, [Node.Stop] is called, or the node meets an error
@@ -141,7 +145,7 @@ func (n *Node) claimRun() error {
 		return ErrAlreadyRun
 	case n.stopping:
 		n.ran = true
-		return stoppedBy(n.config.ID, nil)
+		return proto.StoppedError(n.config.ID, nil)
 	}
 	n.ran = true
 	n.showStarting("the node is starting: it reads what its storage holds")
@@ -177,7 +181,7 @@ func (n *Node) awaitStart(ctx context.Context) error {
 	case <-n.started:
 	case <-n.done:
 	case <-ctx.Done():
-		return fmt.Errorf("raft: node %s has not started: %w", n.config.ID, contextError(ctx))
+		return fmt.Errorf("raft: node %s has not started: %w", n.config.ID, replica.ContextError(ctx))
 	}
 	_, err := n.Read(ctx, ReadOptions{Level: ReadLocal, MinIndex: n.known})
 	for errors.Is(err, ErrNotLeader) { // it is between two disks
@@ -208,10 +212,10 @@ func (n *Node) Stop(ctx context.Context) error {
 	}
 	if first {
 		n.toStop.Store(true)
-		n.loop.wake()
+		n.loop.Wake()
 	}
 	if first && !ran {
-		n.replica.stop(nil)
+		n.replica.Stop(nil)
 		go func() { n.finish(n.transport.Close()) }()
 	}
 	select {
@@ -235,7 +239,7 @@ func (n *Node) Done() <-chan struct{} { return n.done }
 func (n *Node) Err() error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return cmp.Or(n.err, n.replica.stopCause())
+	return cmp.Or(n.err, n.replica.StopCause())
 }
 
 // outcomes carries the one outcome of a request to the replica.
@@ -257,29 +261,29 @@ func (c outcomes) await(ctx context.Context, cancel func()) (Index, error) {
 		return o.index, o.err
 	case <-ctx.Done():
 		cancel()
-		return 0, contextError(ctx)
+		return 0, replica.ContextError(ctx)
 	}
 }
 
-// carryOut has the replica run a procedure, and waits for its result. If ctx ends, the procedure decides how
+// runProcedure has the replica run a procedure, and waits for its result. If ctx ends, the procedure decides how
 // the call ends.
-func (n *Node) carryOut(ctx context.Context, p procedure) (Result, error) {
+func (n *Node) runProcedure(ctx context.Context, p procedure.Procedure) (Result, error) {
 	if ctx.Err() != nil {
-		return Result{}, leftQueue(ctx)
+		return Result{}, replica.CancelledInQueue(ctx)
 	}
 	type ending struct {
 		result Result
 		err    error
 	}
 	ends := make(chan ending, 1)
-	t := n.replica.begin(ctx, p, func(result Result, err error) { ends <- ending{result, err} })
+	t := n.replica.Begin(ctx, p, func(result proto.Result, err error) { ends <- ending{Result(result), err} })
 	select {
 	case end := <-ends:
 		return end.result, end.err
 	case <-ctx.Done():
 	}
-	if !n.replica.interrupt(t) {
-		return Result{}, leftQueue(ctx)
+	if !n.replica.Interrupt(t) {
+		return Result{}, replica.CancelledInQueue(ctx)
 	}
 	end := <-ends
 	return end.result, end.err
@@ -291,18 +295,18 @@ func (n *Node) run(ctx context.Context) error {
 	err := n.start(ctx)
 	switch {
 	case err == nil:
-		r.serve()
+		r.Serve()
 	case errors.Is(err, ctx.Err()): // ctx ended while the node was reading its storage
 		err = nil
-		r.stop(nil)
+		r.Stop(nil)
 	default:
-		r.fail(err)
+		r.Fail(err)
 	}
-	if !r.hasStopped() {
+	if !r.HasStopped() {
 		err = l.serve(ctx)
 	}
 	l.betweenDisks.Wait()
-	r.unlockDirectory()
+	r.UnlockDirectory()
 	l.releaseDisk()
 	l.closingViews.Wait()
 	err = joinClose(err, n.closeStorage())
@@ -342,7 +346,7 @@ func (n *Node) finish(err error) {
 	n.mu.Lock()
 	n.err = err
 	n.mu.Unlock()
-	n.publish(Leadership{Term: n.replica.lastStatus().Term})
+	n.publish(Leadership{Term: n.replica.LastStatus().Term})
 	n.watchers.close()
 	n.loop.calls.Wait() // the transport is closed, which has ended them
 	n.loop.closingViews.Wait()
@@ -366,7 +370,7 @@ func (n *Node) pause(ctx context.Context, d time.Duration) bool {
 	case <-time.After(d):
 		return true
 	case <-ctx.Done():
-	case <-n.replica.inbox.ended:
+	case <-n.replica.Inbox.Ended:
 	}
 	return false
 }

@@ -87,9 +87,21 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/raft/raft/internal/logging"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/session"
-	"github.com/raft/raft/internal/slogcore"
 )
+
+// NodeID names a member of a cluster: 1 to 128 letters, digits or characters of ._-:[], not starting
+// with a dot. An address may be an ID.
+type NodeID = proto.NodeID
+
+// Term is a logical time with at most one leader (thesis §3.3).
+type Term = proto.Term
+
+// Index is a position in the log. The first entry stands at index 1.
+type Index = proto.Index
 
 // Config holds the settings of a node. Zero fields mean defaults. NewNode copies the Config, checks
 // it and reports every problem at once.
@@ -344,13 +356,20 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
+// JoinRequest is what [Config.Admit] decides about.
+type JoinRequest struct {
+	Member  Member  // the node as it is to be added
+	Current *Member // the member with its ID, also while its disk is being replaced; nil if there is none
+	NewDisk bool    // the node has another disk than that member
+}
+
 // NewSlogLogger returns a logger for [Config.Logger] that writes to logger, or to slog.Default() if
 // that is nil. Levels, fields and callers arrive as slog has them, and namespaces as groups.
 func NewSlogLogger(logger *slog.Logger) *zap.Logger {
 	if logger == nil {
 		logger = slog.Default()
 	}
-	return zap.New(slogcore.New(logger.Handler()), zap.AddCaller())
+	return zap.New(logging.NewSlogCore(logger.Handler()), zap.AddCaller())
 }
 
 // asksToJoin reports whether the node asks to be added as a voter whenever it is none.
@@ -361,7 +380,7 @@ func (c Config) lease() time.Duration {
 	if !c.LeaseReads {
 		return 0
 	}
-	return time.Duration(float64(c.ElectionTimeout) * (1 - c.MaxClockDrift))
+	return replica.LeaseFor(c.ElectionTimeout, c.MaxClockDrift)
 }
 
 func defaultTo[T comparable](field *T, value T) {
@@ -379,31 +398,31 @@ func (c Config) validate() error {
 			problems = append(problems, fmt.Errorf(format, args...))
 		}
 	}
-	check(isValidID(c.ID), "ID %q: want %s", c.ID, validID)
+	check(proto.IsValidID(c.ID), "ID %q: want %s", c.ID, proto.ValidIDText)
 	check(c.Address != "", "Address is empty: want the address at which peers reach this node")
-	check(len(c.Address) <= maxAddressBytes, "Address has %d bytes: want at most %d", len(c.Address), maxAddressBytes)
+	check(len(c.Address) <= proto.MaxAddressBytes, "Address has %d bytes: want at most %d", len(c.Address), proto.MaxAddressBytes)
 	check(c.Storage == nil || c.DataDir == "", "Storage is set, and DataDir is %q: want only one of them", c.DataDir)
 	check(c.Storage == nil || !c.Repair, "Storage is set, and so is Repair: only a DataDir can be set aside")
-	check(len(c.Peers) <= maxContacts, "Peers has %d members: want at most %d", len(c.Peers), maxContacts)
+	check(len(c.Peers) <= proto.MaxContacts, "Peers has %d members: want at most %d", len(c.Peers), proto.MaxContacts)
 	check(len(c.Peers) > 0 || c.Join, "Peers is empty: want the first members, this node included, or Join")
 	if address, ok := c.Peers[c.ID]; len(c.Peers) > 0 {
 		check(ok || c.Join, "Peers has no entry for this node, %q", c.ID)
 		check(!ok || address == c.Address, "Peers has this node at %q, Address is %q: want them equal", address, c.Address)
 	}
 	seen := map[string]NodeID{}
-	for _, id := range sortedKeys(c.Peers) {
+	for _, id := range proto.SortedKeys(c.Peers) {
 		address := c.Peers[id]
-		check(isValidID(id), "Peers: id %q: want %s", id, validID)
+		check(proto.IsValidID(id), "Peers: id %q: want %s", id, proto.ValidIDText)
 		check(address != "", "Peers: %q has no address", id)
-		check(len(address) <= maxAddressBytes, "Peers: the address of %q has %d bytes: want at most %d", id, len(address), maxAddressBytes)
+		check(len(address) <= proto.MaxAddressBytes, "Peers: the address of %q has %d bytes: want at most %d", id, len(address), proto.MaxAddressBytes)
 		if other, ok := seen[address]; ok && address != "" {
 			check(false, "Peers: %q and %q have the same address %q", other, id, address)
 		}
 		seen[address] = id
 	}
-	check(len(c.Metadata) <= maxMetadataBytes, "Metadata has %d bytes: want at most %d", len(c.Metadata), maxMetadataBytes)
-	check(len(c.Cluster) <= maxNameBytes, "Cluster has %d bytes: want at most %d", len(c.Cluster), maxNameBytes)
-	check(len(c.ApplicationVersion) <= maxNameBytes, "ApplicationVersion has %d bytes: want at most %d", len(c.ApplicationVersion), maxNameBytes)
+	check(len(c.Metadata) <= proto.MaxMetadataBytes, "Metadata has %d bytes: want at most %d", len(c.Metadata), proto.MaxMetadataBytes)
+	check(len(c.Cluster) <= proto.MaxNameBytes, "Cluster has %d bytes: want at most %d", len(c.Cluster), proto.MaxNameBytes)
+	check(len(c.ApplicationVersion) <= proto.MaxNameBytes, "ApplicationVersion has %d bytes: want at most %d", len(c.ApplicationVersion), proto.MaxNameBytes)
 	check(c.HeartbeatInterval > 0, "HeartbeatInterval is %v: want more than 0", c.HeartbeatInterval)
 	check(c.ElectionTimeout >= 3*c.HeartbeatInterval, "ElectionTimeout is %v: want at least 3 heartbeats, %v", c.ElectionTimeout, 3*c.HeartbeatInterval)
 	check(c.DiskStallLimit >= c.ElectionTimeout, "DiskStallLimit is %v: want at least the ElectionTimeout, %v", c.DiskStallLimit, c.ElectionTimeout)
@@ -416,8 +435,8 @@ func (c Config) validate() error {
 	checkBytes("MaxCommandBytes", c.MaxCommandBytes, 1, 32<<20)
 	checkBytes("MaxBatchBytes", c.MaxBatchBytes, 1, 16<<20)
 	checkBytes("MaxInflightBytes", c.MaxInflightBytes, 1, math.MaxInt)
-	checkBytes("MaxInflightMessages", c.MaxInflightMessages, 1, maxWindow)
-	checkBytes("MaxPendingBytes", c.MaxPendingBytes, proposalSize(c.MaxCommandBytes), math.MaxInt)
+	checkBytes("MaxInflightMessages", c.MaxInflightMessages, 1, proto.MaxWindow)
+	checkBytes("MaxPendingBytes", c.MaxPendingBytes, replica.ProposalSize(c.MaxCommandBytes), math.MaxInt)
 	checkBytes("MaxUnappliedBytes", c.MaxUnappliedBytes, 1, math.MaxInt)
 	checkBytes("LogCacheBytes", c.LogCacheBytes, 1, math.MaxInt)
 	checkBytes("SnapshotEntries", c.SnapshotEntries, 1, math.MaxInt)

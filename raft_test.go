@@ -15,7 +15,7 @@ import (
 
 // The first test runs a whole cluster in one process, as your own may: copy it, and put your
 // state machine in the place of notes. The network is in memory and the time is virtual, so no
-// test waits for an election. The stories of the library itself are in internal/acceptance.
+// test waits for an election. The stories of the library itself are in internal/test/acceptance.
 
 // notes is a state machine: all commands, each a line. Its responses number them.
 type notes struct {

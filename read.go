@@ -2,7 +2,36 @@ package raft
 
 import (
 	"context"
+	"time"
+
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/replica"
 )
+
+// ReadLevel says what a read may miss and what it relies on.
+type ReadLevel = proto.ReadLevel
+
+// The levels of reads. docs/reads.md has a table of what each guarantees and costs.
+const (
+	ReadLinearizable ReadLevel = proto.ReadLinearizable // sees everything committed when it began; relies on the leader's clock if that has Config.LeaseReads
+	ReadConfirmed    ReadLevel = proto.ReadConfirmed    // the same, without relying on any clock
+	ReadLocal        ReadLevel = proto.ReadLocal        // sees what this member has applied, without a message
+)
+
+// ReadOptions are the options of [Node.Read]. With the zero value it does the same as
+// [Node.ReadIndex].
+type ReadOptions struct {
+	Level ReadLevel
+
+	// MinIndex makes the read wait until this member has applied this entry. With the Index of a
+	// Result, a client reads its own writes at any level.
+	MinIndex Index
+
+	// MaxStaleness lets the read miss what was committed less than this long before it began. If
+	// this member has confirmed a read within that time, it asks no other member. Only the clock of
+	// this member counts. ReadLocal ignores MaxStaleness.
+	MaxStaleness time.Duration
+}
 
 // ReadIndex returns once this node has applied everything that was committed when the call began. A
 // read of the local state machine after it is linearizable. ReadIndex works on any member, and
@@ -25,16 +54,16 @@ func (n *Node) ReadIndex(ctx context.Context) (Index, error) {
 // clock.
 func (n *Node) Read(ctx context.Context, options ReadOptions) (Index, error) {
 	if ctx.Err() != nil {
-		return 0, contextError(ctx)
+		return 0, replica.ContextError(ctx)
 	}
-	if index, ok := n.replica.readByLease(options); ok {
+	if index, ok := n.replica.ReadByLease(proto.ReadOptions(options)); ok {
 		return index, nil
 	}
-	if sharesGroup(options) {
+	if replica.SharesGroup(proto.ReadOptions(options)) {
 		return n.readTogether(ctx, options.Level)
 	}
 	outcomes := newOutcomes()
-	cancel := n.replica.readAlone(options, outcomes.send)
+	cancel := n.replica.ReadAlone(proto.ReadOptions(options), outcomes.send)
 	return outcomes.await(ctx, cancel)
 }
 
@@ -42,32 +71,32 @@ func (n *Node) Read(ctx context.Context, options ReadOptions) (Index, error) {
 // which many callers share, would be a large part of their cost. So the callers wait for the group
 // alone, and look at ctx only once it is woken because the read is slow.
 func (n *Node) readTogether(ctx context.Context, level ReadLevel) (Index, error) {
-	g, soon, err := n.replica.inbox.joinRead(level)
+	g, soon, err := n.replica.Inbox.JoinRead(level)
 	if err != nil {
 		return 0, err
 	}
 	if soon {
-		<-g.woken
+		<-g.Woken
 	} else {
 		select {
-		case <-g.woken:
+		case <-g.Woken:
 		case <-ctx.Done():
 			return n.cancelGroupRead(ctx, g)
 		}
 	}
-	if g.ended == nil {
-		return g.index, g.err
+	if g.Ended == nil {
+		return g.Index, g.Err
 	}
 	select {
-	case <-g.ended:
-		return g.index, g.err
+	case <-g.Ended:
+		return g.Index, g.Err
 	case <-ctx.Done():
 		return n.cancelGroupRead(ctx, g)
 	}
 }
 
 // cancelGroupRead ends a read of a group because its ctx has ended.
-func (n *Node) cancelGroupRead(ctx context.Context, g *readGroup) (Index, error) {
-	n.replica.inbox.leaveGroup(g)
-	return 0, contextError(ctx)
+func (n *Node) cancelGroupRead(ctx context.Context, g *replica.ReadGroup) (Index, error) {
+	n.replica.Inbox.LeaveGroup(g)
+	return 0, replica.ContextError(ctx)
 }

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	proto "github.com/raft/raft/internal/proto"
 )
 
 // ReadyOptions adjust [Status.Readiness]. The zero value suits a readiness probe.
@@ -55,24 +57,25 @@ func (r Readiness) Err() error {
 //	voter     it votes, if it is meant to
 //	leader    it is in contact with a leader
 func (s Status) Readiness(options ReadyOptions) Readiness {
-	c := s.condition()
+	status := proto.Status(s)
+	c := status.Condition()
 	behind := s.Reason
-	if maxLag := cmp.Or(options.MaxLag, defaultMaxLag); c.lag > maxLag {
-		behind = fmt.Sprintf("%d committed entries are not applied, want at most %d", c.lag, maxLag)
+	if maxLag := cmp.Or(options.MaxLag, proto.DefaultMaxLag); c.Lag > maxLag {
+		behind = fmt.Sprintf("%d committed entries are not applied, want at most %d", c.Lag, maxLag)
 	}
 	r := Readiness{
-		newCheck("node", s.has(CauseStarting) || s.has(CauseStopped) || s.has(CauseRepairing), s.Reason),
-		newCheck("disk", c.diskStalled, s.Reason),
-		newCheck("snapshot", c.restoring, "a snapshot is replacing the state"),
-		newCheck("applied", c.isBehind(options.MaxLag), behind),
-		newCheck("state", c.diverged, "it differs from the majority's"),
+		newCheck("node", status.Has(CauseStarting) || status.Has(CauseStopped) || status.Has(CauseRepairing), s.Reason),
+		newCheck("disk", c.DiskStalled, s.Reason),
+		newCheck("snapshot", c.Restoring, "a snapshot is replacing the state"),
+		newCheck("applied", c.IsBehind(options.MaxLag), behind),
+		newCheck("state", c.Diverged, "it differs from the majority's"),
 	}
 	if options.WithoutLeader {
 		return r
 	}
 	return append(r,
-		newCheck("member", s.has(CauseNotMember), s.Reason),
-		newCheck("voter", s.has(CauseNotVoting), s.Reason),
+		newCheck("member", status.Has(CauseNotMember), s.Reason),
+		newCheck("voter", status.Has(CauseNotVoting), s.Reason),
 		newCheck("leader", s.Leader == "" && s.Role != Leader, s.Reason),
 	)
 }
@@ -81,5 +84,5 @@ func newCheck(name string, fails bool, failure string) Check {
 	if !fails {
 		return Check{Name: name}
 	}
-	return Check{Name: name, Failure: orUnknown(failure)}
+	return Check{Name: name, Failure: proto.OrUnknown(failure)}
 }

@@ -1,7 +1,50 @@
 package raft
 
+import (
+	"io"
+
+	"github.com/raft/raft/internal/recovery"
+)
+
 // Recovery from the permanent loss of a majority: a survivor, which must not be running, becomes
 // the only member of its own cluster.
+
+// Survivor describes the data directory of a node that is not running.
+//
+// Its fields are:
+//
+//	ID          NodeID
+//	Fingerprint [16]byte // of its cluster
+//	Term        Term     // the latest that it has seen
+//
+//	// LastIndex is the end of the log. Later entries of the other members are lost with them. Of
+//	// two survivors, the one with the later LastTerm has more, and with equal terms the one with
+//	// the higher LastIndex.
+//	LastIndex Index
+//	LastTerm  Term
+//
+//	// CommitIndex is the last entry known to be committed. Later ones may also be committed and
+//	// acknowledged, which a survivor cannot tell.
+//	CommitIndex Index
+//
+//	FirstIndex         Index    // where the log starts
+//	SnapshotIndex      Index    // the last entry that the newest snapshot covers; 0 if there is none
+//	ConfigurationIndex Index    // the last configuration in the log
+//	Members            []Member // the members in that configuration
+type Survivor = recovery.Survivor
+
+// InspectSurvivor reads and checks the data directory of a node that is not running. It changes
+// nothing, so the directory may be on a read-only medium. Compare all survivors before you recover
+// one. Errors are those of [RecoverCluster].
+func InspectSurvivor(dataDir string) (Survivor, error) {
+	return recovery.InspectDataDir(dataDir)
+}
+
+// VerifyDataDir is [InspectSurvivor], and also checks what a node can start without: it reads every entry
+// and every snapshot. For damage the error wraps a [*CorruptError] for each damaged file.
+func VerifyDataDir(dataDir string) (Survivor, error) {
+	return recovery.VerifyDir(dataDir)
+}
 
 // RecoverCluster makes a node the only member of its cluster, permanently. Use it when a majority
 // of the voters is lost for good, so that nothing can be committed any more. The node must not be
@@ -44,5 +87,16 @@ package raft
 // not got its log back after a repair.
 // After any of these errors no file was changed. If every survivor is damaged, see [SalvageBackup].
 func RecoverCluster(dataDir string, member Member) (Survivor, error) {
-	return recoverDataDir(dataDir, member, drawNumber)
+	return recovery.RecoverDataDir(dataDir, member, drawNumber)
+}
+
+// SalvageBackup writes a backup with the newest undamaged snapshot in the directory of a node that is not
+// running. It does not read the log, so it works when the log of the last survivor is damaged or lost.
+// It returns the last entry that the backup covers. All later commands are missing, acknowledged ones
+// too, so prefer [RecoverCluster] on an undamaged survivor.
+//
+// It changes no data. The error matches [ErrNoData] if there is no snapshot, [ErrCorrupt] if all are
+// damaged, and [ErrDataDirInUse] if a node is running on the directory.
+func SalvageBackup(dataDir string, w io.Writer) (last EntryID, err error) {
+	return recovery.Salvage(dataDir, w)
 }

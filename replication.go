@@ -5,6 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/replica"
 )
 
 // How commands enter the log. The rules of replication are in core_replication.go.
@@ -43,26 +46,26 @@ func (n *Node) proposeOrForward(ctx context.Context, kind EntryKind, data []byte
 // propose is proposeOrForward without forwarding.
 func (n *Node) propose(ctx context.Context, kind EntryKind, data []byte) (Result, error) {
 	if ctx.Err() != nil {
-		return Result{}, leftQueue(ctx)
+		return Result{}, replica.CancelledInQueue(ctx)
 	}
-	if common := n.replica.lastCommonKind(); kind > common {
+	if common := n.replica.LastCommonKind(); kind > common {
 		return Result{}, fmt.Errorf("%w: %w: an entry of kind %d, and some member understands them up to kind %d: update all members first", ErrNotAccepted, ErrUnsupported, kind, common)
 	}
-	w := n.pool.Get().(*waiter)
-	if err := n.replica.inbox.enqueueWait(ctx, kind, data, w); err != nil {
-		n.replica.meters.refused.Add(1)
+	w := n.pool.Get().(*replica.Waiter)
+	if err := n.replica.Inbox.EnqueueWait(ctx, kind, data, w); err != nil {
+		n.replica.Meters.Refused.Add(1)
 		return Result{}, err
 	}
 	select {
-	case <-w.ready:
+	case <-w.Ready:
 	case <-ctx.Done():
-		if err := n.replica.inbox.abandon(ctx, w); err != nil {
+		if err := n.replica.Inbox.Abandon(ctx, w); err != nil {
 			return Result{}, err
 		}
 	}
-	result, err := w.takeOutcome()
+	result, err := w.TakeOutcome()
 	n.pool.Put(w)
-	return result, err
+	return Result(result), err
 }
 
 // ProposeAsync replicates a copy of command and does not wait for the outcome. The node calls done
@@ -84,24 +87,29 @@ func (n *Node) ProposeAsync(command []byte, done func(Result, error)) {
 	}
 	n.callbacks.slowDown()
 	err := n.checkCommand(command)
-	switch leader := n.replica.header().To; {
+	switch leader := n.replica.Header().To; {
 	case err != nil:
 	case n.config.ForwardAll && leader != "" && leader != n.config.ID:
 		err = n.forwardAsync(leader, bytes.Clone(command), done)
 	default:
-		err = n.replica.inbox.enqueue(EntryCommand, command, callback(done))
+		err = n.replica.Inbox.Enqueue(EntryCommand, command, callback(done))
 	}
 	if err == ErrOverloaded {
-		n.replica.meters.refused.Add(1)
+		n.replica.Meters.Refused.Add(1)
 	}
 	if err != nil {
 		n.callbacks.add(func() { done(Result{}, err) })
 	}
 }
 
+// callback is the function of a ProposeAsync. It fits into an interface without an allocation.
+type callback func(Result, error)
+
+func (f callback) Complete(result proto.Result, err error) { f(Result(result), err) }
+
 func (n *Node) checkCommand(command []byte) error {
 	if len(command) > n.config.MaxCommandBytes {
-		n.replica.meters.refused.Add(1)
+		n.replica.Meters.Refused.Add(1)
 		return fmt.Errorf("%w: %d bytes, MaxCommandBytes is %d", ErrTooLarge, len(command), n.config.MaxCommandBytes)
 	}
 	return nil
@@ -122,10 +130,36 @@ func (n *Node) Resolve(ctx context.Context, index Index, term Term) (committed b
 		return false, fmt.Errorf("raft: cannot resolve entry %d of term %d: want an index and a term above 0; the place of this command in the log is not known", index, term)
 	}
 	if ctx.Err() != nil {
-		return false, contextError(ctx)
+		return false, replica.ContextError(ctx)
 	}
 	outcomes := newOutcomes()
-	cancel := n.replica.resolve(EntryID{index, term}, outcomes.send)
+	cancel := n.replica.Resolve(EntryID{Index: index, Term: term}, outcomes.send)
 	at, err := outcomes.await(ctx, cancel)
 	return at > 0, err
 }
+
+// AppendEntries replicates log entries (thesis §3.5). The leader is Header.From.
+//
+// Its fields are:
+//
+//	Header
+//	Term          Term
+//	PrevLogIndex  Index
+//	PrevLogTerm   Term
+//	Entries       Entries
+//	LeaderCommit  Index
+//	LeaderAddress string
+type AppendEntries = proto.AppendEntries
+
+// AppendResponse answers an AppendEntries.
+//
+// Its fields are:
+//
+//	Term          Term
+//	Success       bool
+//	Match         Index
+//	PrevLogIndex  Index
+//	ConflictIndex Index
+//	ConflictTerm  Term
+//	Incarnation   uint64
+type AppendResponse = proto.AppendResponse

@@ -7,6 +7,8 @@ import (
 
 	"go.uber.org/zap"
 
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/store"
 	"github.com/raft/raft/internal/vfs"
 )
 
@@ -14,12 +16,12 @@ import (
 func (l *loop) scrub() {
 	logged := ""
 	l.node.scrubber.Run(l.ctx, func(pace vfs.Pace) error {
-		err := l.node.replica.scrub(pace)
-		if isFinding := isDamage(err) || isOfOlderSnapshot(err); isFinding && wordsOf(err) != logged {
-			logged = wordsOf(err)
+		err := l.node.replica.Scrub(pace)
+		if isFinding := store.IsDamage(err) || store.IsOfOlderSnapshot(err); isFinding && proto.ErrorText(err) != logged {
+			logged = proto.ErrorText(err)
 			l.node.log.Error("found damage", zap.String("because", logged))
 		}
-		l.node.replica.reportFinding(err)
+		l.node.replica.ReportFinding(err)
 		return err
 	})
 }
@@ -29,15 +31,15 @@ func (l *loop) scrub() {
 func (l *loop) watchLog() {
 	n := l.node
 	for n.dataDir != nil && n.pause(l.ctx, 4*n.config.ElectionTimeout) {
-		if err := n.dataDir.checkName(); err != nil {
-			n.replica.saved(err)
+		if err := n.dataDir.CheckName(); err != nil {
+			n.replica.Saved(err)
 			return
 		}
 	}
 }
 
-// checkFiles implements [env].
-func (l *loop) checkFiles(ctx context.Context, maxAge time.Duration) error {
+// CheckFiles implements [replica.Env].
+func (l *loop) CheckFiles(ctx context.Context, maxAge time.Duration) error {
 	pass, err := l.node.scrubber.Fresh(ctx, maxAge)
 	return cmp.Or(err, pass.Err)
 }

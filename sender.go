@@ -4,6 +4,9 @@ import (
 	"context"
 	"sync/atomic"
 	"time"
+
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/replica"
 )
 
 // sender sends the messages of a leader or a candidate to one peer. Heartbeats and votes get a
@@ -55,21 +58,21 @@ func (l *loop) forgetSenders(peers map[NodeID]string) {
 	}
 }
 
-func (l *loop) closeStream(peer NodeID) { l.sender(peer).reset() }
+func (l *loop) CloseStream(peer NodeID) { l.sender(peer).reset() }
 
-func (l *loop) closeStreams() {
+func (l *loop) CloseStreams() {
 	for _, s := range l.senders {
 		s.reset()
 	}
 }
 
-func (l *loop) send(r request) {
-	s := l.sender(r.to)
-	switch m := r.message.(type) {
+func (l *loop) Send(r replica.Request) {
+	s := l.sender(r.To)
+	switch m := r.Message.(type) {
 	case *Heartbeat:
 		s.heartbeat(r)
 	case *AppendEntries:
-		s.append(m, r.timeout)
+		s.append(m, r.Timeout)
 	default:
 		s.ask(r)
 	}
@@ -93,10 +96,10 @@ func (s *sender) background(timeout time.Duration, f func(ctx context.Context)) 
 	return cancel
 }
 
-func (s *sender) replica() *replica { return s.loop.node.replica }
+func (s *sender) replica() *replica.Replica { return s.loop.node.replica }
 
 // start makes the transport's call for a request without waiting, and passes the answer to done.
-func (s *sender) start(message peerRequest, timeout time.Duration, done responder) {
+func (s *sender) start(message proto.PeerRequest, timeout time.Duration, done proto.Responder) {
 	if tcp := s.loop.node.features.bareTCP; tcp != nil && tcp.start(s.peer, message, timeout, done) {
 		return
 	}
@@ -104,18 +107,18 @@ func (s *sender) start(message peerRequest, timeout time.Duration, done responde
 }
 
 // ask sends a request, and posts the answer.
-func (s *sender) ask(r request) {
-	s.start(r.message, r.timeout, func(response peerResponse, err error) { s.replica().answered(r, response, err) })
+func (s *sender) ask(r replica.Request) {
+	s.start(r.Message, r.Timeout, func(response proto.PeerResponse, err error) { s.replica().Answered(r, response, err) })
 }
 
-func (s *sender) heartbeat(r request) {
+func (s *sender) heartbeat(r replica.Request) {
 	if s.heartbeats.Load() >= maxHeartbeats {
 		return
 	}
 	s.heartbeats.Add(1)
-	s.start(r.message, r.timeout, func(response peerResponse, err error) {
+	s.start(r.Message, r.Timeout, func(response proto.PeerResponse, err error) {
 		s.heartbeats.Add(-1)
-		s.replica().answered(r, response, err)
+		s.replica().Answered(r, response, err)
 	})
 }
 
@@ -130,7 +133,7 @@ func (s *sender) append(m *AppendEntries, timeout time.Duration) {
 		s.stream = s.open(streamer, m.Term)
 	}
 	if !s.stream.Send(m) { // a broken stream reports that itself
-		s.replica().appendUnsent(s.peer, m)
+		s.replica().AppendUnsent(s.peer, m)
 	}
 }
 
@@ -139,14 +142,14 @@ func (s *sender) open(streamer AppendStreamer, term Term) *peerStream {
 	stream.AppendStream = streamer.OpenAppendStream(s.peer,
 		func(response *AppendResponse) {
 			if response == nil {
-				s.replica().appendLost(s.peer, term, errNoResponse)
+				s.replica().AppendLost(s.peer, term, errNoResponse)
 				return
 			}
-			s.replica().appendAnswered(s.peer, term, response)
+			s.replica().AppendAnswered(s.peer, term, response)
 		},
 		func(err error) {
 			stream.broken.Store(true)
-			s.replica().appendLost(s.peer, term, err)
+			s.replica().AppendLost(s.peer, term, err)
 		})
 	return stream
 }
@@ -161,9 +164,9 @@ func (s *sender) appendByCall(m *AppendEntries, timeout time.Duration) {
 		switch {
 		case call.givenUp.Load():
 		case err != nil:
-			s.replica().appendLost(s.peer, m.Term, err)
+			s.replica().AppendLost(s.peer, m.Term, err)
 		default:
-			s.replica().appendAnswered(s.peer, m.Term, response.(*AppendResponse))
+			s.replica().AppendAnswered(s.peer, m.Term, response.(*AppendResponse))
 		}
 	})
 }

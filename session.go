@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/session"
 )
 
@@ -46,18 +48,26 @@ func (n *Node) OpenSession(ctx context.Context) (*Session, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Session{node: n, id: sessionID(EntryID{result.Index, result.Term}), client: session.NewClient()}, nil
+	return &Session{node: n, id: proto.SessionID(EntryID{Index: result.Index, Term: result.Term}), client: session.NewClient()}, nil
 }
 
 // sessionOpening returns the data of an entry that opens a session, with this node's settings.
 func (n *Node) sessionOpening() ([]byte, error) {
-	opening := sessionOpening{uint64(n.config.MaxSessions), uint64(n.config.SessionReplyBytes)}
-	return opening.marshal()
+	opening := proto.SessionOpening{MaxSessions: uint64(n.config.MaxSessions), MaxReplyBytes: uint64(n.config.SessionReplyBytes)}
+	return opening.Marshal()
 }
 
 // ID returns the name of the session: the index of the entry that opened it, plus a multiple of 2^48 that
 // rises at random with each [RecoverCluster] and [RestoreBackup]. It is never used again in the cluster.
 func (s *Session) ID() Index { return s.id }
+
+// SessionPlace is the place of a command in a session. It is for clients in other processes, which
+// number their own commands and may propose one again, as the same command, on any member.
+type SessionPlace struct {
+	Session      Index  // as [Session.ID] returned it
+	Sequence     uint64 // number of the command, unique in its session; the first is 1
+	FirstAwaited uint64 // the lowest number whose reply the client still waits for, at most Sequence
+}
 
 // Propose is like [Node.Propose], but the command is executed at most once. Propose retries until
 // ctx ends if leadership is lost or the outcome is unknown. The result is that of the one
@@ -96,13 +106,14 @@ func (s *Session) Propose(ctx context.Context, command []byte) (Result, error) {
 // [ErrNotAccepted]. Errors are about this call. An earlier call with the same place may have had
 // another outcome.
 func (n *Node) ProposeInSession(ctx context.Context, at SessionPlace, command []byte) (Result, error) {
-	if err := at.valid(); err != nil {
+	place := proto.SessionPlace(at)
+	if err := place.Valid(); err != nil {
 		return Result{}, fmt.Errorf("%w: %w", ErrNotAccepted, err)
 	}
 	if err := n.checkCommand(command); err != nil {
 		return Result{}, err
 	}
-	data, err := (&sessionCommand{at, command}).marshal()
+	data, err := (&proto.SessionCommand{SessionPlace: place, Command: command}).Marshal()
 	if err != nil {
 		return Result{}, err
 	}
@@ -116,7 +127,7 @@ func (s *Session) Close(ctx context.Context) error { return s.node.CloseSession(
 // closed, because its client crashed, stays until its place is needed for another one. CloseSession
 // retries until ctx ends. If the session does not exist, it does nothing.
 func (n *Node) CloseSession(ctx context.Context, id Index) error {
-	data, err := (&sessionClosing{id}).marshal()
+	data, err := (&proto.SessionClosing{Session: id}).Marshal()
 	if err != nil {
 		return err
 	}
@@ -129,15 +140,15 @@ func (n *Node) CloseSession(ctx context.Context, id Index) error {
 // proposeUntilKnown proposes an entry until its outcome is known. The entry must do no harm if it
 // is in the log twice.
 func (n *Node) proposeUntilKnown(ctx context.Context, kind EntryKind, data []byte) (Result, error) {
-	var tries attempts
+	var tries replica.Retries
 	for {
-		tried := n.replica.header().To
+		tried := n.replica.Header().To
 		result, err := n.proposeOrForward(ctx, kind, data)
-		if !tries.mayRetry(ctx, err) {
-			return result, tries.outcome(ctx, err)
+		if !tries.MayRetry(ctx, err) {
+			return result, tries.Outcome(ctx, err)
 		}
 		if !n.awaitLeader(ctx, tried) {
-			return Result{}, tries.outcome(ctx, fmt.Errorf("%w, and then: %w", err, n.stoppedWaiting(ctx)))
+			return Result{}, tries.Outcome(ctx, fmt.Errorf("%w, and then: %w", err, n.stoppedWaiting(ctx)))
 		}
 	}
 }
@@ -147,12 +158,12 @@ func (s *Session) begin(ctx context.Context) (SessionPlace, error) {
 	for {
 		sequence, firstAwaited, full := s.client.Begin()
 		if full == nil {
-			return SessionPlace{s.id, sequence, firstAwaited}, nil
+			return SessionPlace{Session: s.id, Sequence: sequence, FirstAwaited: firstAwaited}, nil
 		}
 		select {
 		case <-full:
 		case <-ctx.Done():
-			return SessionPlace{}, leftQueue(ctx)
+			return SessionPlace{}, replica.CancelledInQueue(ctx)
 		}
 	}
 }
@@ -179,7 +190,7 @@ func (n *Node) awaitLeader(ctx context.Context, tried NodeID) bool {
 			}
 		case <-paused:
 			return true
-		case <-n.replica.inbox.ended: // Run may return much later, for example if the disk hangs
+		case <-n.replica.Inbox.Ended: // Run may return much later, for example if the disk hangs
 			return false
 		}
 	}
@@ -188,7 +199,7 @@ func (n *Node) awaitLeader(ctx context.Context, tried NodeID) bool {
 // stoppedWaiting returns the reason why a wait for a leader has ended.
 func (n *Node) stoppedWaiting(ctx context.Context) error {
 	if ctx.Err() != nil {
-		return contextError(ctx)
+		return replica.ContextError(ctx)
 	}
-	return stoppedBy(n.config.ID, n.Err())
+	return proto.StoppedError(n.config.ID, n.Err())
 }

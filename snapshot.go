@@ -1,6 +1,12 @@
 package raft
 
-import "context"
+import (
+	"context"
+
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/replica"
+	"github.com/raft/raft/internal/store"
+)
 
 // TakeSnapshot takes a snapshot of the state at the time of the call or later. It returns the last
 // index that the snapshot covers, once the snapshot is durable and the log compacted. If the newest
@@ -11,9 +17,54 @@ import "context"
 // snapshot is still taken. If the node has stopped, the error matches [ErrStopped].
 func (n *Node) TakeSnapshot(ctx context.Context) (Index, error) {
 	if ctx.Err() != nil {
-		return 0, contextError(ctx)
+		return 0, replica.ContextError(ctx)
 	}
 	outcomes := newOutcomes()
-	n.replica.takeSnapshot(outcomes.send)
+	n.replica.TakeSnapshot(outcomes.send)
 	return outcomes.await(ctx, func() {})
 }
+
+// SnapshotStore keeps a node's snapshots: the newest two, each in a file of checksummed chunks, and
+// one that is being received. It serves one node at a time, which checks each file before use. Only
+// the node uses the contents. A [Storage] only says where they are.
+type SnapshotStore = store.SnapshotStore
+
+// NewSnapshotStore returns a store in a directory, which must not be used for anything else. The
+// node creates it if needed.
+func NewSnapshotStore(dir string) *SnapshotStore { return store.NewSnapshotStore(dir) }
+
+// NewMemorySnapshotStore returns a store in memory, for tests.
+func NewMemorySnapshotStore() *SnapshotStore { return store.NewMemorySnapshotStore() }
+
+// SnapshotMetadata describes what a snapshot covers.
+//
+// Its fields are:
+//
+//	EntryID                          // the last entry that it covers
+//	Configuration ConfigurationEntry // in force at that entry (§5.1)
+//	Sessions      []byte             // client sessions at that entry (§6.3), see [sessionTable]; empty if there never were any
+type SnapshotMetadata = proto.SnapshotMetadata
+
+// InstallSnapshot carries one chunk of a snapshot (thesis §5.1).
+//
+// Its fields are:
+//
+//	Header
+//	Term      Term
+//	LastIndex Index
+//	LastTerm  Term
+//	Transfer  uint64
+//	Size      uint64
+//	Offset    uint64
+//	Data      []byte
+type InstallSnapshot = proto.InstallSnapshot
+
+// SnapshotResponse answers an InstallSnapshot.
+//
+// Its fields are:
+//
+//	Term        Term
+//	Next        uint64
+//	Match       Index
+//	Incarnation uint64
+type SnapshotResponse = proto.SnapshotResponse

@@ -7,6 +7,11 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/raft/raft/internal/procedure"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/recovery"
+	"github.com/raft/raft/internal/replica"
+	"github.com/raft/raft/internal/store"
 	"github.com/raft/raft/internal/vfs"
 	"github.com/raft/raft/internal/wal"
 )
@@ -16,38 +21,40 @@ import (
 
 // replicaSettings returns the settings for a replica. Without streams, one message with entries is
 // under way to a follower at a time.
-func (c *Config) replicaSettings(machine machineFuncs, hasStreams bool) replicaSettings {
-	s := replicaSettings{
-		core: coreSettings{
-			id: c.ID, address: c.Address, cluster: c.Cluster,
-			join: c.Join, asksToJoin: c.asksToJoin(), repairs: c.Repair,
-			heartbeatInterval: c.HeartbeatInterval, electionTimeout: c.ElectionTimeout,
-			lease: c.lease(), diskStallLimit: c.DiskStallLimit,
-			maxBatchBytes: c.MaxBatchBytes, maxInflightBytes: c.MaxInflightBytes, maxInflightMessages: 1,
-			snapshotRate: c.SnapshotRate, chunkBytes: 256 << 10,
+func (c *Config) replicaSettings(machine replica.MachineFuncs, hasStreams bool) replica.Settings {
+	s := replica.Settings{
+		Core: replica.CoreSettings{
+			ID: c.ID, Address: c.Address, Cluster: c.Cluster,
+			Join: c.Join, AsksToJoin: c.asksToJoin(), Repairs: c.Repair,
+			HeartbeatInterval: c.HeartbeatInterval, ElectionTimeout: c.ElectionTimeout,
+			Lease: c.lease(), DiskStallLimit: c.DiskStallLimit,
+			MaxBatchBytes: c.MaxBatchBytes, MaxInflightBytes: c.MaxInflightBytes, MaxInflightMessages: 1,
+			SnapshotRate: c.SnapshotRate, ChunkBytes: 256 << 10,
 		},
-		driver: driverSettings{
-			maxApplyBytes: 4 * c.MaxBatchBytes, maxUnappliedBytes: c.MaxUnappliedBytes, logCacheBytes: c.LogCacheBytes,
-			snapshotEntries: c.SnapshotEntries, snapshotBytes: c.SnapshotBytes, trailingEntries: c.TrailingEntries,
-			peers: c.Peers, asksToVote: c.asksToJoin(),
-			compareInterval: c.CompareInterval, version: c.ApplicationVersion, stopOnDivergence: c.StopOnDivergence,
-			statesAddress: namesOnePlace(c.Address), removeDeadAfter: c.RemoveDeadAfter,
+		Driver: replica.DriverSettings{
+			MaxApplyBytes: 4 * c.MaxBatchBytes, MaxUnappliedBytes: c.MaxUnappliedBytes, LogCacheBytes: c.LogCacheBytes,
+			SnapshotEntries: c.SnapshotEntries, SnapshotBytes: c.SnapshotBytes, TrailingEntries: c.TrailingEntries,
+			Peers: c.Peers, AsksToVote: c.asksToJoin(),
+			CompareInterval: c.CompareInterval, Version: c.ApplicationVersion, StopOnDivergence: c.StopOnDivergence,
+			StatesAddress: namesOnePlace(c.Address), RemoveDeadAfter: c.RemoveDeadAfter,
 		},
-		procedures: procedureSettings{
-			self:    Member{ID: c.ID, Address: c.Address, Priority: c.Priority, Metadata: c.Metadata},
-			cluster: c.Cluster, peers: c.Peers, join: c.Join, forwardsAll: c.ForwardAll, hasAdmit: c.Admit != nil,
-			heartbeatInterval: c.HeartbeatInterval, electionTimeout: c.ElectionTimeout,
-			checkAddress: func(string, []string) error { return nil },
+		Procedures: procedure.Settings{
+			Self:    Member{ID: c.ID, Address: c.Address, Priority: c.Priority, Metadata: c.Metadata},
+			Cluster: c.Cluster, Peers: c.Peers, Join: c.Join, ForwardsAll: c.ForwardAll, HasAdmit: c.Admit != nil,
+			HeartbeatInterval: c.HeartbeatInterval, ElectionTimeout: c.ElectionTimeout,
+			CheckAddress: func(string, []string) error { return nil },
 		},
-		admit:    c.Admit,
-		founders: c.Peers, requireExisting: c.RequireExisting,
-		maxPendingBytes: c.MaxPendingBytes, maxBatchBytes: c.MaxBatchBytes,
+		Founders: c.Peers, RequireExisting: c.RequireExisting,
+		MaxPendingBytes: c.MaxPendingBytes, MaxBatchBytes: c.MaxBatchBytes,
+	}
+	if admit := c.Admit; admit != nil {
+		s.Admit = func(ctx context.Context, request proto.JoinRequest) error { return admit(ctx, JoinRequest(request)) }
 	}
 	if hasStreams {
-		s.core.maxInflightMessages = c.MaxInflightMessages
+		s.Core.MaxInflightMessages = c.MaxInflightMessages
 	}
 	if c.CompareInterval > 0 {
-		s.driver.checksums = machine.checksums
+		s.Driver.Checksums = machine.ChecksumSource()
 	}
 	return s
 }
@@ -63,26 +70,26 @@ func (n *Node) start(ctx context.Context) error {
 		n.abandonStorage()
 		return err
 	}
-	addresses, err := n.replica.start(ctx, storage, returning)
+	addresses, err := n.replica.Start(ctx, storage, returning)
 	if err != nil {
 		n.abandonStorage()
 		return err
 	}
-	v := n.replica.view()
-	n.checkAddress(v.configuration)
-	n.comparePeers(v.configuration)
+	v := n.replica.View()
+	n.checkAddress(v.Configuration)
+	n.comparePeers(v.Configuration)
 	n.transport.UpdatePeers(addresses)
-	if tcp := n.features.tcp; tcp != nil && v.beganAlone { // see [core.foundsAgain]
+	if tcp := n.features.tcp; tcp != nil && v.BeganAlone { // see [core.Core.foundsAgain]
 		tcp.connections.OpenToAnyCluster()
 	}
-	if err := n.listen(Local{Fingerprint: v.header.Fingerprint, Incarnation: v.header.Incarnation}); err != nil {
+	if err := n.listen(Local{Fingerprint: v.Header.Fingerprint, Incarnation: v.Header.Incarnation}); err != nil {
 		return err
 	}
 	if tcp := n.features.tcp; tcp != nil {
-		tcp.connections.SetIncarnation(v.header.Incarnation) // after a repair it serves another disk
+		tcp.connections.SetIncarnation(v.Header.Incarnation) // after a repair it serves another disk
 	}
 	n.checkListening(addresses)
-	n.log.Info("started", zap.Uint64("term", uint64(v.term)), zap.Uint64("last_index", uint64(v.last)), zap.Int("members", len(v.configuration.members)))
+	n.log.Info("started", zap.Uint64("term", uint64(v.Term)), zap.Uint64("last_index", uint64(v.Last)), zap.Int("members", len(v.Configuration.Members)))
 	return nil
 }
 
@@ -90,11 +97,11 @@ func (n *Node) start(ctx context.Context) error {
 // storage to start the replica with.
 func (n *Node) separateCopy(ctx context.Context) (Storage, error) {
 	c := &n.config
-	storage, done, err := separateCopy(ctx, n.storage, startedAs{id: c.ID, address: c.Address, cluster: c.Cluster, peers: c.Peers})
+	storage, done, err := recovery.SeparateCopy(ctx, n.storage, recovery.StartSettings{ID: c.ID, Address: c.Address, Cluster: c.Cluster, Peers: c.Peers})
 	switch done {
-	case returnedToCluster:
+	case recovery.ReturnedToCluster:
 		n.log.Info("return to cluster", zap.String("because", "it has its former name or address, and has done nothing as a copy"))
-	case leftCluster:
+	case recovery.LeftCluster:
 		n.log.Warn("leave cluster as a copy", zap.String("because", fmt.Sprintf("it has another Cluster name, %q, and another address, %s: a member changes one of them at a time", c.Cluster, c.Address)))
 	}
 	return storage, err
@@ -115,14 +122,14 @@ func (n *Node) listen(local Local) error {
 
 // openStorage opens the data directory, unless the user has set Config.Storage. It returns the ticket of a
 // repair that has not ended, or nil.
-func (n *Node) openStorage() (returning *ticket, err error) {
+func (n *Node) openStorage() (returning *proto.Ticket, err error) {
 	if n.storage = n.config.Storage; n.storage != nil {
 		return nil, nil
 	}
-	if returning, err = resumeRepair(vfs.OS(), n.config.DataDir, n.config.ID); err != nil {
+	if returning, err = replica.ResumeRepair(vfs.OS(), n.config.DataDir, n.config.ID); err != nil {
 		return nil, err
 	}
-	n.dataDir, err = openDiskStorage(vfs.OS(), n.config.DataDir, wal.Options{
+	n.dataDir, err = store.OpenDiskStorage(vfs.OS(), n.config.DataDir, wal.Options{
 		SegmentBytes: int64(n.config.SegmentBytes), MustExist: n.config.RequireExisting && returning == nil, Prewrite: true,
 	})
 	if err == nil {
@@ -134,7 +141,7 @@ func (n *Node) openStorage() (returning *ticket, err error) {
 // abandonStorage closes a data directory that this node cannot start with, and leaves it as it is.
 func (n *Node) abandonStorage() {
 	if n.dataDir != nil {
-		_ = n.dataDir.abandon() // the caller has a more important error
+		_ = n.dataDir.Abandon() // the caller has a more important error
 		n.storage, n.dataDir = nil, nil
 	}
 }
@@ -142,8 +149,8 @@ func (n *Node) abandonStorage() {
 // closeStorage closes the data directory. A storage in Config.Storage is the user's to close.
 func (n *Node) closeStorage() error {
 	var err error
-	if n.storage != nil && n.storage.Snapshots() != nil {
-		err = n.storage.Snapshots().close()
+	if n.storage != nil && store.SnapshotsOf(n.storage) != nil {
+		err = store.SnapshotsOf(n.storage).Close()
 	}
 	if n.dataDir != nil {
 		err = joinClose(n.dataDir.Close(), err)
@@ -154,8 +161,8 @@ func (n *Node) closeStorage() error {
 
 // checkAddress logs it if the configuration in the log has another address for this node than
 // Config.
-func (n *Node) checkAddress(c configuration) {
-	if m, ok := c.member(n.config.ID); ok && m.Address != n.config.Address {
+func (n *Node) checkAddress(c proto.Configuration) {
+	if m, ok := c.Member(n.config.ID); ok && m.Address != n.config.Address {
 		n.log.Info("listen at another address", zap.String("address", n.config.Address),
 			zap.String("because", "the log has this node at "+m.Address+": the others are told"))
 	}
@@ -165,7 +172,7 @@ func (n *Node) checkAddress(c configuration) {
 // listens.
 func (n *Node) checkListening(members map[NodeID]string) {
 	var others []string
-	for _, id := range sortedKeys(members) {
+	for _, id := range proto.SortedKeys(members) {
 		if id != n.config.ID {
 			others = append(others, members[id])
 		}
@@ -178,13 +185,13 @@ func (n *Node) checkListening(members map[NodeID]string) {
 
 // comparePeers logs it if Config.Peers differs from the present members. Only the first start uses
 // Peers.
-func (n *Node) comparePeers(c configuration) {
+func (n *Node) comparePeers(c proto.Configuration) {
 	var members []NodeID
-	for _, m := range c.members {
+	for _, m := range c.Members {
 		members = append(members, m.ID)
 	}
 	slices.Sort(members)
-	if peers := sortedKeys(n.config.Peers); len(peers) > 0 && len(members) > 0 && !n.config.Join && !slices.Equal(peers, members) {
-		n.log.Info("pass over Peers", zap.String("because", fmt.Sprintf("it has %v, and the members are %v by entry %d", peers, members, c.index)))
+	if peers := proto.SortedKeys(n.config.Peers); len(peers) > 0 && len(members) > 0 && !n.config.Join && !slices.Equal(peers, members) {
+		n.log.Info("pass over Peers", zap.String("because", fmt.Sprintf("it has %v, and the members are %v by entry %d", peers, members, c.Index)))
 	}
 }

@@ -4,6 +4,9 @@ import (
 	"context"
 	"errors"
 	"io"
+
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/replica"
 )
 
 // StateMachine is the state that the cluster replicates. Only commands change it. All three methods
@@ -30,6 +33,19 @@ type StateMachine interface {
 	// called when the node starts, or later. The state machine may keep snapshot. An error stops
 	// the node.
 	Restore(snapshot []byte) error
+}
+
+// Command is a committed command with its place in the log.
+type Command struct {
+	Index Index
+	Term  Term
+	Data  []byte // valid only during the call; must not be changed
+}
+
+// ApplyResult is the result of a command.
+type ApplyResult struct {
+	Response []byte
+	Err      error // reaches the proposer as [*ApplyError]
 }
 
 // BatchStateMachine is an optional extension of [StateMachine], found by type assertion. The node
@@ -95,29 +111,43 @@ func batchOf(sm StateMachine) func([]Command, []ApplyResult) error {
 	}
 }
 
-// funcsOf finds the extensions of a state machine.
-func funcsOf(sm StateMachine) machineFuncs {
-	m := machineFuncs{apply: sm.Apply, applyBatch: batchOf(sm)}
-	m.capture = func() (SnapshotView, error) {
-		state, err := sm.Snapshot()
-		return stateView(state), err
+// batchApplier passes the batches of a replica to a state machine, in slices that it reuses.
+type batchApplier struct {
+	apply    func([]Command, []ApplyResult) error
+	commands []Command
+	results  []ApplyResult
+}
+
+func (b *batchApplier) applyBatch(commands []replica.Command, results []replica.ApplyResult) error {
+	b.commands, b.results = b.commands[:0], b.results[:0]
+	for _, command := range commands {
+		b.commands, b.results = append(b.commands, Command(command)), append(b.results, ApplyResult{})
 	}
-	m.restore = func(_ context.Context, r io.Reader, size int64) error {
-		state := make([]byte, size)
-		if _, err := io.ReadFull(r, state); err != nil {
-			return err
-		}
-		return sm.Restore(state)
+	err := b.apply(b.commands, b.results)
+	for i, result := range b.results {
+		results[i] = replica.ApplyResult(result)
+	}
+	clear(b.commands) // they must not keep entries and responses in memory
+	clear(b.results)
+	return err
+}
+
+// funcsOf finds the extensions of a state machine.
+func funcsOf(sm StateMachine) replica.MachineFuncs {
+	m := replica.NewMachineFuncs(sm.Apply, sm.Snapshot, sm.Restore)
+	if apply := batchOf(sm); apply != nil {
+		m.ApplyBatch = (&batchApplier{apply: apply}).applyBatch
 	}
 	if streaming, ok := sm.(StreamingStateMachine); ok {
-		m.capture, m.checksums = streaming.CaptureSnapshot, unknownChecksum
-		m.restore = func(ctx context.Context, r io.Reader, _ int64) error { return streaming.RestoreFrom(ctx, r) }
+		m.HasViews = true
+		m.Capture = func() (proto.SnapshotView, error) { return streaming.CaptureSnapshot() }
+		m.Restore = func(ctx context.Context, r io.Reader, _ int64) error { return streaming.RestoreFrom(ctx, r) }
 	}
 	if summing, ok := sm.(ChecksumStateMachine); ok {
-		m.checksum, m.checksums = summing.Checksum, machineChecksum
+		m.Checksum = summing.Checksum
 	}
 	if durable, ok := sm.(DurableStateMachine); ok {
-		m.appliedIndex, m.sync = durable.AppliedIndex, durable.Sync
+		m.AppliedIndex, m.Sync = durable.AppliedIndex, durable.Sync
 	}
 	return m
 }
@@ -141,6 +171,17 @@ type StreamingStateMachine interface {
 	RestoreFrom(ctx context.Context, r io.Reader) error
 }
 
+// SnapshotView is the state of a state machine at one moment.
+type SnapshotView interface {
+	// WriteTo writes the state. It is called at most once, on a separate goroutine, while commands
+	// are applied. It should return soon after ctx has ended, which it does when the node stops or
+	// restores a newer snapshot, and must return the error of a failed write.
+	WriteTo(ctx context.Context, w io.Writer) error
+
+	// Close releases the view. It is always called, once.
+	Close() error
+}
+
 // ChecksumStateMachine is an optional extension of [StateMachine], found by type assertion. Members
 // then compare their states every Config.CompareInterval, and Status.Comparison names one that differs.
 type ChecksumStateMachine interface {
@@ -148,6 +189,15 @@ type ChecksumStateMachine interface {
 	// between two commands, and the next one waits for it, so keep the sum up to date as commands
 	// are applied. After an error this node misses one comparison.
 	Checksum() (uint64, error)
+}
+
+// ChecksumView is an optional extension of [SnapshotView], found by type assertion, for a state
+// whose checksum takes long. It has the effect of [ChecksumStateMachine], which is preferred if both
+// exist. A leader that has seen no view yet captures one to find out.
+type ChecksumView interface {
+	// Checksum is called in place of WriteTo, under the same rules, while commands are applied. No
+	// snapshot is taken meanwhile.
+	Checksum(ctx context.Context) (uint64, error)
 }
 
 // DurableStateMachine is an optional extension of [StateMachine] for one that keeps its state on a
@@ -168,4 +218,11 @@ type DurableStateMachine interface {
 	// Sync makes durable what was applied, and returns the index up to which everything is durable.
 	// The log is compacted up to that index.
 	Sync() (Index, error)
+}
+
+// Result is the result of a command.
+type Result struct {
+	Index    Index  // its place in the log
+	Term     Term   // of its entry
+	Response []byte // what the state machine returned
 }

@@ -6,7 +6,166 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"time"
+
+	proto "github.com/raft/raft/internal/proto"
 )
+
+// Status is what a node knows about itself and its cluster at one moment. It is a copy.
+type Status struct {
+	ID            NodeID   `json:"id"`
+	Role          Role     `json:"role"`
+	Term          Term     `json:"term"`
+	Leader        NodeID   `json:"leader"` // empty if not known
+	LeaderAddress string   `json:"leader_address"`
+	CommitIndex   Index    `json:"commit_index"`
+	AppliedIndex  Index    `json:"applied_index"` // never below the Index of a Result that this node has returned
+	LastIndex     Index    `json:"last_index"`
+	FirstIndex    Index    `json:"first_index"`    // the first entry kept; 0 if there is none
+	SnapshotIndex Index    `json:"snapshot_index"` // the last index that a snapshot covers; 0 if there is none
+	SnapshotBytes uint64   `json:"snapshot_bytes"` // the size of that snapshot
+	DurableIndex  Index    `json:"durable_index"`  // up to here the log is on this node's disk
+	Members       []Member `json:"members"`
+
+	// LeaderCommitIndex is the highest index that this node knows to be committed. Unlike CommitIndex
+	// it may lie beyond the end of this node's log. It is 0 until the node has learned it from a leader.
+	LeaderCommitIndex Index `json:"leader_commit_index,omitempty"`
+
+	// Fingerprint and Founding identify the cluster, in hexadecimal. Each is empty until the node
+	// knows it. Two nodes belong to different clusters if both know one of these, and it differs.
+	Fingerprint string `json:"fingerprint,omitempty"`
+	Founding    string `json:"founding,omitempty"`
+
+	// OtherCluster lists the nodes of Config.Peers that belong to another cluster. A leader lists such members too.
+	OtherCluster []NodeID `json:"other_cluster,omitempty"`
+
+	// LeaderSince is since when this node has known Leader in this term, without a break.
+	LeaderSince time.Time `json:"leader_since,omitzero"`
+
+	// ConfigurationIndex is the entry that contains Members. While CommitIndex is less, they may
+	// still be rolled back.
+	ConfigurationIndex Index `json:"configuration_index"`
+
+	// Joint says that the cluster is in a joint phase: a change of more than one voter has not
+	// ended, and majorities of both the old and the new voters must agree. A member that becomes a
+	// learner by the change may still count as a voter.
+	Joint bool `json:"joint,omitempty"`
+
+	Peers []PeerStatus `json:"peers,omitempty"` // on a leader: the other members, and for a while removed ones
+
+	// Receiving is the snapshot that a leader is sending to this node, or nil.
+	Receiving *SnapshotTransfer `json:"receiving,omitempty"`
+
+	// Backup is the progress of [Node.Backup], of the last call if there are several, or nil. Its Peer is empty.
+	Backup *SnapshotTransfer `json:"backup,omitempty"`
+
+	// Scrub is the last pass over the files at rest, or nil if none has ended since the start.
+	Scrub *ScrubStatus `json:"scrub,omitempty"`
+
+	// Repairs counts how often the node has set damaged data aside since its start, see Config.Repair.
+	Repairs uint64 `json:"repairs,omitempty"`
+
+	// LastRepair is when it last did so.
+	LastRepair time.Time `json:"last_repair,omitzero"`
+
+	// Comparison is the result of the last comparison of the members' states, or nil.
+	Comparison *Comparison `json:"comparison,omitempty"`
+
+	// Refused counts the requests of peers that this node has refused since its start: from another
+	// cluster, for another node, for another disk, or malformed.
+	Refused uint64 `json:"refused"`
+
+	// Reason says in words why there is no leader, why entries are not committed or applied, or why
+	// this node takes no part. It is empty if nothing is wrong.
+	Reason string `json:"reason,omitempty"`
+
+	// Causes says the same as Reason in codes, each at most once.
+	Causes []Cause `json:"causes,omitempty"`
+}
+
+// Cause is a code for a part of Status.Reason. Codes keep their meaning, and later releases may add some.
+type Cause = proto.Cause
+
+// The causes. Under load CauseUncommitted and CauseUnapplied are normal while the indexes move.
+const (
+	CauseStarting       Cause = proto.CauseStarting       // the node does not serve yet
+	CauseStopped        Cause = proto.CauseStopped        // see Node.Err
+	CauseRepairing      Cause = proto.CauseRepairing      // it is between a damaged disk and a new one
+	CauseNoLeader       Cause = proto.CauseNoLeader       // it knows none
+	CauseVoteUnanswered Cause = proto.CauseVoteUnanswered // a voter has not answered its campaign
+	CauseVoteRefused    Cause = proto.CauseVoteRefused    // a voter has refused it
+	CauseMajorityLost   Cause = proto.CauseMajorityLost   // too many voters have lost their disks, see RecoverCluster
+	CauseNotMember      Cause = proto.CauseNotMember      // it waits to be added, or was removed
+	CauseNotAdmitted    Cause = proto.CauseNotAdmitted    // its last request to join or to be repaired has failed
+	CauseDiskStalled    Cause = proto.CauseDiskStalled    // a write has taken an election timeout, or waits for a file descriptor
+	CauseUncommitted    Cause = proto.CauseUncommitted    // entries of this leader wait for a majority
+	CauseUnapplied      Cause = proto.CauseUnapplied      // committed entries wait for the state machine
+	CauseRestoring      Cause = proto.CauseRestoring      // a snapshot replaces its log or its state
+	CauseSnapshotFailed Cause = proto.CauseSnapshotFailed // one could not be taken, stored or opened
+	CausePeerRefused    Cause = proto.CausePeerRefused    // a member is of another cluster, or has another disk
+	CauseStatesDiffer   Cause = proto.CauseStatesDiffer   // see Status.Comparison
+	CauseApplyStalled   Cause = proto.CauseApplyStalled   // committed entries wait, and none was applied for 40 election timeouts
+	CauseCatchingUp     Cause = proto.CauseCatchingUp     // it has not applied all that was committed when it started
+	CauseNotVoting      Cause = proto.CauseNotVoting      // it is meant to vote, and does not yet
+	CauseOtherCluster   Cause = proto.CauseOtherCluster   // see Status.OtherCluster
+)
+
+// ScrubStatus is the result of reading and checking the log and the snapshots of a node.
+//
+// Its fields are:
+//
+//	Ended time.Time
+//	Bytes uint64 // that were read
+//	Found string // the first damage, or why a file could not be checked; empty if all is well
+type ScrubStatus = proto.ScrubStatus
+
+// Comparison is what a node has found when members last compared the checksums of their states, see
+// [ChecksumStateMachine].
+//
+// Its fields are:
+//
+//	Index    Index    // the last entry that the states reflect
+//	Checksum uint64   // of this node's state
+//	Compared []NodeID // members of this node's ApplicationVersion whose checksum it knows, itself included
+//
+//	// Differing are the members whose state is not that of a majority of the voters. A member stays
+//	// among them until it agrees with a majority, changes its ApplicationVersion or is removed. A node
+//	// keeps the finding about itself across restarts. After a restart only Index and Differing are set,
+//	// until the next comparison.
+//	Differing []NodeID
+//
+//	// Split says that the states of other members differ and no majority agrees, so that none can be named.
+//	Split bool
+type Comparison = proto.Comparison
+
+// PeerStatus is what a leader knows about another member.
+//
+// Its fields are:
+//
+//	ID            NodeID
+//	Match         Index // up to here its log is known to equal the leader's, durably
+//	Next          Index // the next entry to send to it
+//	Replicating   bool  // false while the leader looks for the point where the logs agree
+//	Inflight      int   // AppendEntries under way
+//	InflightBytes int
+//	LastContact   time.Duration // time since its last answer
+//	RoundTrip     time.Duration // of heartbeats, as a moving average
+//	Trouble       string        // what is wrong with it, in words; empty if nothing is known
+//
+//	// Snapshot is the snapshot that is being sent to it, or nil.
+//	Snapshot *SnapshotTransfer
+type PeerStatus = proto.PeerStatus
+
+// SnapshotTransfer is the progress of a snapshot from a leader to a follower.
+//
+// Its fields are:
+//
+//	Peer           NodeID // the other end
+//	Index          Index  // the last entry that it covers
+//	Done           uint64 // bytes
+//	Total          uint64 // bytes; 0 if not known yet
+//	BytesPerSecond int64
+type SnapshotTransfer = proto.SnapshotTransfer
 
 // Status returns what the node knows at this moment. It waits for the event loop, which never
 // blocks.
@@ -14,21 +173,21 @@ func (n *Node) Status() Status {
 	n.mu.Lock()
 	serving := n.serving
 	n.mu.Unlock()
-	var s Status
-	if answer := make(chan Status, 1); serving && n.replica.inbox.ask(answer) {
+	var s proto.Status
+	if answer := make(chan proto.Status, 1); serving && n.replica.Inbox.Ask(answer) {
 		s = <-answer
 	} else {
-		s = n.replica.lastStatus()
+		s = n.replica.LastStatus()
 	}
-	s = s.clone()
-	n.replica.completeStatus(&s)
+	s = s.Clone()
+	n.replica.CompleteStatus(&s)
 	if pass, _ := n.scrubber.Last(); !pass.Ended.IsZero() {
 		s.Scrub = &ScrubStatus{Ended: pass.Ended, Bytes: pass.Bytes}
 		if pass.Err != nil {
-			s.Scrub.Found = wordsOf(pass.Err)
+			s.Scrub.Found = proto.ErrorText(pass.Err)
 		}
 	}
-	return s
+	return Status(s)
 }
 
 // MemberStatus is the status of one member, or why it is not known.
@@ -87,15 +246,15 @@ func (n *Node) ClusterStatus(ctx context.Context) []MemberStatus {
 }
 
 func (n *Node) statusOf(ctx context.Context, id NodeID) (s Status, err error) {
-	header := n.replica.header()
+	header := n.replica.Header()
 	if header.To, header.Disk = id, 0; header.From == "" {
-		return s, stoppedBy(n.config.ID, errRepairing)
+		return s, proto.StoppedError(n.config.ID, proto.ErrRepairing)
 	}
 	answer, err := callPeer(ctx, n.transport, id, &ForwardRequest{Header: header, Kind: ForwardStatus})
 	if err != nil {
 		return s, err
 	}
-	result, err := forwardedOutcome(answer.(*ForwardResponse), id)
+	result, err := proto.ForwardedOutcome(answer.(*ForwardResponse), id)
 	if err != nil {
 		return s, err
 	}

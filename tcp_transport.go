@@ -13,6 +13,7 @@ import (
 
 	"go.uber.org/zap"
 
+	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/rpc"
 	"github.com/raft/raft/internal/sockets"
 	"github.com/raft/raft/internal/wire"
@@ -265,10 +266,10 @@ func (t *TCPTransport) CallTimeoutNow(ctx context.Context, peer NodeID, request 
 
 // CallAppend implements [Transport].
 func (t *TCPTransport) CallAppend(ctx context.Context, peer NodeID, request *AppendEntries) (*AppendResponse, error) {
-	if size := encodedSize(request.Entries); size > maxStreamed {
+	if size := proto.EncodedSize(request.Entries); size > maxStreamed {
 		return nil, fmt.Errorf("%w: entries of %d bytes for %s do not fit into a frame, which takes %d", ErrTooLarge, size, peer, maxStreamed)
 	}
-	call := rpc.Call{Peer: string(peer), Kind: kindAppend, Bulk: true, Size: request.Entries.Size(), Request: summedAppend{request}}
+	call := rpc.Call{Peer: string(peer), Kind: kindAppend, Bulk: true, Size: request.Entries.Size(), Request: proto.SummedAppend{AppendEntries: request}}
 	return callTCP(ctx, t, call, new(AppendResponse))
 }
 
@@ -308,7 +309,7 @@ func callTCP[Response rpc.Message](ctx context.Context, t *TCPTransport, call rp
 // read costs a round of heartbeats, a question to the leader, or both, so every wake-up counts.
 // start returns false and sends nothing for other requests, or if no connection has room.
 // Otherwise it calls done exactly once.
-func (t *TCPTransport) start(peer NodeID, request peerRequest, timeout time.Duration, done responder) bool {
+func (t *TCPTransport) start(peer NodeID, request proto.PeerRequest, timeout time.Duration, done proto.Responder) bool {
 	var call rpc.Call
 	switch r := request.(type) {
 	case *Heartbeat:
@@ -319,7 +320,7 @@ func (t *TCPTransport) start(peer NodeID, request peerRequest, timeout time.Dura
 	default:
 		return false
 	}
-	response := call.Response.(peerResponse)
+	response := call.Response.(proto.PeerResponse)
 	return t.connections.Start(call, timeout, func(err error) {
 		if err != nil {
 			done(nil, err)
@@ -339,7 +340,7 @@ func (t *TCPTransport) OpenAppendStream(peer NodeID, onResponse func(*AppendResp
 type tcpStream struct{ stream *rpc.Stream }
 
 func (s tcpStream) Send(request *AppendEntries) bool {
-	return encodedSize(request.Entries) <= maxStreamed && s.stream.Send(summedAppend{request}, new(AppendResponse), request.Entries.Size())
+	return proto.EncodedSize(request.Entries) <= maxStreamed && s.stream.Send(proto.SummedAppend{AppendEntries: request}, new(AppendResponse), request.Entries.Size())
 }
 
 func (s tcpStream) Close() { s.stream.Close() }
@@ -349,10 +350,10 @@ func (s tcpStream) Close() { s.stream.Close() }
 var tcpErrors = rpc.Errors{
 	NotSent: func(peer, address string, cause error) error { return unreachable(NodeID(peer), address, cause) },
 	Lost: func(what string, cause error) error {
-		return &lostError{"raft: " + what + ": " + wordsOf(cause), cause}
+		return &lostError{"raft: " + what + ": " + proto.ErrorText(cause), cause}
 	},
 	Refused: func(peer string, code uint64, text string) error {
-		return &RemoteError{Peer: NodeID(peer), Code: codeOnWire(code), Message: text}
+		return &RemoteError{Peer: NodeID(peer), Code: proto.CodeOnWire(code), Message: text}
 	},
 	Code: func(err error) uint64 { return uint64(CodeOf(err)) },
 
@@ -368,9 +369,9 @@ var tcpErrors = rpc.Errors{
 // unreachable returns the error of a request that was not sent. Its text differs if the peer
 // was reached and refused the handshake.
 func unreachable(peer NodeID, address string, cause error) error {
-	text := fmt.Sprintf("%v: %s at %s: %s", ErrUnreachable, peer, address, wordsOf(cause))
-	if refusal, ok := refusalIn(cause); ok {
-		text = fmt.Sprintf("raft: %s at %s refuses the connection: %s", peer, address, remoteText(refusal))
+	text := fmt.Sprintf("%v: %s at %s: %s", ErrUnreachable, peer, address, proto.ErrorText(cause))
+	if refusal, ok := proto.AsRemoteError(cause); ok {
+		text = fmt.Sprintf("raft: %s at %s refuses the connection: %s", peer, address, proto.RemoteText(refusal))
 	}
 	return &notHandedOver{lostError{text, cause}}
 }
@@ -384,7 +385,7 @@ type lostError struct {
 
 func (e *lostError) Error() string { return e.text }
 
-func (e *lostError) Unwrap() error { return unclassified(e.cause) }
+func (e *lostError) Unwrap() error { return proto.Unclassified(e.cause) }
 
 // notHandedOver is a lostError of requests that were not sent. It also matches ErrUnreachable.
 type notHandedOver struct{ lostError }
@@ -442,7 +443,7 @@ type tcpRequest struct {
 	rpc.Reply
 	handler *tcpHandler
 	class   rpc.Class
-	message peerRequest
+	message proto.PeerRequest
 }
 
 // newTCPRequest returns a request with an empty message, in one allocation.
@@ -451,17 +452,17 @@ func newTCPRequest[Message any](h *tcpHandler, class rpc.Class) *tcpRequest {
 		tcpRequest
 		body Message
 	})
-	r.handler, r.class, r.message = h, class, any(&r.body).(peerRequest)
+	r.handler, r.class, r.message = h, class, any(&r.body).(proto.PeerRequest)
 	return &r.tcpRequest
 }
 
 func (r *tcpRequest) Read(f *rpc.Frame) (from string, err error) {
 	if r.class == rpc.Ordered {
-		err = unmarshalAppendFrame(r.message.(*AppendEntries), f.Message, f)
+		err = proto.UnmarshalAppendFrame(r.message.(*AppendEntries), f.Message, f)
 	} else {
 		err = r.message.(rpc.Message).UnmarshalBinary(f.Message)
 	}
-	return string(headerOf(r.message).From), err
+	return string(proto.HeaderOf(r.message).From), err
 }
 
 // Class lets reads pass forwarded commands. They are few, since the reads of a follower share
@@ -487,7 +488,7 @@ func (r *tcpRequest) Begin() {
 }
 
 // respond is a responder.
-func (r *tcpRequest) respond(response peerResponse, err error) {
+func (r *tcpRequest) respond(response proto.PeerResponse, err error) {
 	size := 0
 	if forward, _ := response.(*ForwardResponse); forward != nil {
 		size = len(forward.Payload) + len(forward.Message)

@@ -28,8 +28,10 @@ import (
 	"go.uber.org/zap/zapcore"
 	"go.uber.org/zap/zaptest/observer"
 
+	"github.com/raft/raft/internal/procedure"
+	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/rpc"
-	"github.com/raft/raft/internal/testenv"
+	"github.com/raft/raft/internal/test/testenv"
 	"github.com/raft/raft/internal/wire"
 )
 
@@ -68,8 +70,8 @@ type tcpNode struct {
 }
 
 func startTCP(t *testing.T, u transportUnderTest) *tcpNode {
-	core, logs := observer.New(zapcore.WarnLevel)
-	u.Local.Logger = zap.New(core)
+	zapCore, logs := observer.New(zapcore.WarnLevel)
+	u.Local.Logger = zap.New(zapCore)
 	n := &tcpNode{newTransportNode(u), u.Transport.(*TCPTransport), logs}
 	require.NoError(t, n.Serve(n.local, n.handler))
 	t.Cleanup(func() { assert.NoError(t, n.Close()) })
@@ -154,12 +156,12 @@ func TestTCPTooLargeAppendIsRefused(t *testing.T) {
 
 	// What Send takes at the most fits into a frame.
 	largest := huge
-	largest.Entries = MakeEntries(LogEntry{Term: 3, Index: 1, Kind: EntryCommand, Data: huge.Entries.runs[0].body[:maxStreamed-20]})
-	largest.LeaderAddress = strings.Repeat("l", maxAddressBytes)
-	largest.From, largest.To = NodeID(strings.Repeat("f", maxIDBytes)), NodeID(strings.Repeat("t", maxIDBytes))
+	largest.Entries = MakeEntries(LogEntry{Term: 3, Index: 1, Kind: EntryCommand, Data: proto.RunsOf(huge.Entries)[0].Body[:maxStreamed-20]})
+	largest.LeaderAddress = strings.Repeat("l", proto.MaxAddressBytes)
+	largest.From, largest.To = NodeID(strings.Repeat("f", proto.MaxIDBytes)), NodeID(strings.Repeat("t", proto.MaxIDBytes))
 	body, err := largest.AppendBinary(wire.BeginFrame(make([]byte, 0, wire.MaxFrame), kindStreamedAppend, 1<<63))
 	require.NoError(t, err)
-	assert.LessOrEqual(t, encodedSize(largest.Entries), maxStreamed)
+	assert.LessOrEqual(t, proto.EncodedSize(largest.Entries), maxStreamed)
 	assert.NoError(t, wire.EndFrame(body, 0, wire.Part{}))
 }
 
@@ -194,25 +196,29 @@ func TestTCPServeErrors(t *testing.T) {
 // The class of an error decides whether a retry is safe. What is wrong with one request says
 // nothing about those that share its connection: the peer may be working on them.
 func TestTCPErrorsHaveTheirClass(t *testing.T) {
-	for _, sentinel := range []error{ErrTooLarge, ErrOutcomeUnknown, &ApplyError{1, errors.New("no")}} {
+	for _, sentinel := range []error{ErrTooLarge, ErrOutcomeUnknown, &ApplyError{Index: 1, Err: errors.New("no")}} {
 		cause := fmt.Errorf("%w: a third request", sentinel)
 		err := tcpErrors.Lost("connection to b at b:1 broke", cause)
-		assert.EqualError(t, err, "raft: connection to b at b:1 broke: "+wordsOf(cause))
+		assert.EqualError(t, err, "raft: connection to b at b:1 broke: "+proto.ErrorText(cause))
 		assert.NotErrorIs(t, err, sentinel)
 		assert.NotErrorIs(t, err, ErrNotAccepted)
 
 		err = tcpErrors.NotSent("b", "b:1", cause)
-		assert.EqualError(t, err, "raft: peer unreachable: b at b:1: "+wordsOf(cause))
+		assert.EqualError(t, err, "raft: peer unreachable: b at b:1: "+proto.ErrorText(cause))
 		assert.ErrorIs(t, err, ErrUnreachable)
 		assert.ErrorIs(t, err, ErrNotAccepted)
 		assert.NotErrorIs(t, err, sentinel)
 	}
-	for _, c := range codes {
-		assert.EqualValues(t, c.code, tcpErrors.Code(c.sentinel))
-		err := tcpErrors.Refused("b", uint64(c.code), "raft: on purpose")
-		assert.Equal(t, &RemoteError{Peer: "b", Code: c.code, Message: "raft: on purpose"}, err)
-		assert.ErrorIs(t, err, c.sentinel)
-		huge := tcpErrors.Refused("b", 1<<16+uint64(c.code), "no") // is not cut to its low bits
+	for code := CodeNotAccepted; code <= CodeTransferFailed; code++ {
+		sentinel := (&RemoteError{Code: code}).Unwrap()
+		if sentinel == nil {
+			continue // a gap in the numbers, or the code of a struct
+		}
+		assert.EqualValues(t, code, tcpErrors.Code(sentinel))
+		err := tcpErrors.Refused("b", uint64(code), "raft: on purpose")
+		assert.Equal(t, &RemoteError{Peer: "b", Code: code, Message: "raft: on purpose"}, err)
+		assert.ErrorIs(t, err, sentinel)
+		huge := tcpErrors.Refused("b", 1<<16+uint64(code), "no") // is not cut to its low bits
 		assert.Equal(t, CodeInternal, CodeOf(huge))
 	}
 }
@@ -244,7 +250,7 @@ func TestW3TCPRequestsThatBreakTheConnection(t *testing.T) {
 		kindForward: &ForwardRequest{Header: header}, kindStreamedAppend: &AppendEntries{Header: header},
 	} {
 		nils := append(wire.AppendArrayLen(nil, 12), strings.Repeat("\xc0", 12)...)
-		for _, message := range [][]byte{encode(t, request), nils} {
+		for _, message := range [][]byte{testenv.Encode(t, request), nils} {
 			before := b.tcp.Stats().MalformedFrames
 			conn := dialRaw(t, b)
 			_, err := conn.Write(rawFrame(t, kind, 1, message))
@@ -316,7 +322,7 @@ func (n *tcpNode) askForward(t *testing.T, to *tcpNode, kind ForwardKind) error 
 	ctx := testenv.Context(t)
 	_, err := n.CallForward(ctx, to.id, &ForwardRequest{Header: n.headerTo(to.transportNode), Kind: kind})
 	if err != nil {
-		err = commandError(err, ctx.Err())
+		err = procedure.CommandError(err, ctx.Err())
 	}
 	return err
 }
@@ -412,10 +418,10 @@ type dialFunc = func(context.Context, string) (net.Conn, error)
 // where listen puts these, and dial as dialer says.
 func startWired(t *testing.T, name string, peers map[NodeID]string, listen func(NodeID) net.Listener, dialer func(NodeID) dialFunc) map[NodeID]*wiredNode {
 	nodes := map[NodeID]*wiredNode{}
-	for _, id := range sortedKeys(peers) {
-		core, logs := observer.New(zapcore.WarnLevel)
+	for _, id := range proto.SortedKeys(peers) {
+		zapCore, logs := observer.New(zapcore.WarnLevel)
 		config := NewConfig(id, peers[id], peers)
-		config.Cluster, config.Storage, config.Logger = name, NewMemoryStorage(), zap.New(core)
+		config.Cluster, config.Storage, config.Logger = name, NewMemoryStorage(), zap.New(zapCore)
 		tcp := NewTCPTransport(peers, wiredTimeout, WithListener(listen(id)), WithDialer(dialer(id)))
 		state := new(countingMachine)
 		node, err := NewNode(config, state, tcp)
@@ -623,7 +629,7 @@ func TestN2TCPHalfOpenConnectionsOfAFollower(t *testing.T) {
 			for id := range nodes {
 				eventually(t, has(id, index), fmt.Sprintf("%s to have what was proposed", id))
 			}
-			follower := slices.DeleteFunc(sortedKeys(wiredPeers), func(id NodeID) bool { return id == leader.Status().ID })[round]
+			follower := slices.DeleteFunc(proto.SortedKeys(wiredPeers), func(id NodeID) bool { return id == leader.Status().ID })[round]
 			mu.Lock()
 			require.NotEmpty(t, conns[wiredPeers[follower]])
 			for _, conn := range conns[wiredPeers[follower]] {
@@ -670,7 +676,7 @@ func TestTCPFollowersAskTheirLeader(t *testing.T) {
 		})
 		leader := wiredLeader(t, nodes)
 		var followers []*wiredNode
-		for _, id := range sortedKeys(nodes) {
+		for _, id := range proto.SortedKeys(nodes) {
 			if nodes[id] != leader {
 				followers = append(followers, nodes[id])
 			}

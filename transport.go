@@ -6,6 +6,8 @@ import (
 	"fmt"
 
 	"go.uber.org/zap"
+
+	proto "github.com/raft/raft/internal/proto"
 )
 
 // Transport carries requests to peers, and requests from peers to the [Handler], which is the Node.
@@ -98,6 +100,67 @@ type AppendStream interface {
 	Close()
 }
 
+// Header opens every request. The Node checks it, so safety never depends on a transport's handshake.
+//
+// Its fields are:
+//
+//	Fingerprint [16]byte // of the cluster: first bytes of SHA-256 over its name and its first configuration; random once it was recovered
+//	Group       uint64   // 0: reserved for many groups on one transport
+//	From, To    NodeID
+//	Incarnation uint64 // a random number made with the sender's storage: another number is another disk; 0: not told
+//
+//	// Disk is the incarnation that the sender's configuration names for the receiver, or a mark if it
+//	// names none. Only that disk handles the request. Nodes of version 0.1.0 send 0.
+//	Disk uint64
+//	// Founding is the number that the cluster drew when it was founded; 0: not known.
+//	Founding uint64
+type Header = proto.Header
+
+// ForwardRequest is a call that a node forwards to its leader. A request is never sent twice. Calls that
+// are safe to repeat are repeated in a new request.
+//
+// Its fields are:
+//
+//	Header
+//	Kind       ForwardKind
+//	Payload    []byte
+//	SenderTerm Term
+type ForwardRequest = proto.ForwardRequest
+
+// ForwardResponse answers a ForwardRequest.
+//
+// Its fields are:
+//
+//	Code    ErrorCode
+//	Index   Index
+//	Term    Term
+//	Leader  NodeID
+//	Address string
+//	Message string
+//	Payload []byte
+type ForwardResponse = proto.ForwardResponse
+
+// ForwardKind says what a ForwardRequest asks the leader to do. The numbers are part of the protocol.
+type ForwardKind = proto.ForwardKind
+
+// The calls that a node forwards to its leader.
+const (
+	ForwardPropose        ForwardKind = proto.ForwardPropose
+	ForwardReadIndex      ForwardKind = proto.ForwardReadIndex
+	ForwardChangeMembers  ForwardKind = proto.ForwardChangeMembers
+	ForwardTransfer       ForwardKind = proto.ForwardTransfer
+	ForwardOpenSession    ForwardKind = proto.ForwardOpenSession
+	ForwardSessionCommand ForwardKind = proto.ForwardSessionCommand
+	ForwardCloseSession   ForwardKind = proto.ForwardCloseSession
+	ForwardAddVoter       ForwardKind = proto.ForwardAddVoter
+	ForwardAddLearner     ForwardKind = proto.ForwardAddLearner
+	ForwardEnsureMember   ForwardKind = proto.ForwardEnsureMember
+	ForwardJoin           ForwardKind = proto.ForwardJoin
+	ForwardRepair         ForwardKind = proto.ForwardRepair
+	ForwardChecksum       ForwardKind = proto.ForwardChecksum // to any member
+	ForwardStatus         ForwardKind = proto.ForwardStatus   // to any member
+)
+
 // transportFeatures is what a transport offers beyond [Transport]. A field is nil if it lacks that.
 type transportFeatures struct {
 	streamer AppendStreamer
@@ -113,7 +176,7 @@ func featuresOf(t Transport) (f transportFeatures) {
 }
 
 // callPeer makes the call that matches the type of a request.
-func callPeer(ctx context.Context, t Transport, peer NodeID, request peerRequest) (peerResponse, error) {
+func callPeer(ctx context.Context, t Transport, peer NodeID, request proto.PeerRequest) (proto.PeerResponse, error) {
 	switch r := request.(type) {
 	case *VoteRequest:
 		return responseOrError(t.CallVote(ctx, peer, r))
@@ -133,7 +196,7 @@ func callPeer(ctx context.Context, t Transport, peer NodeID, request peerRequest
 }
 
 // callHandler calls the method that matches the type of a request.
-func callHandler(ctx context.Context, h Handler, request peerRequest) (peerResponse, error) {
+func callHandler(ctx context.Context, h Handler, request proto.PeerRequest) (proto.PeerResponse, error) {
 	switch r := request.(type) {
 	case *VoteRequest:
 		return responseOrError(h.HandleVote(ctx, r))
@@ -155,8 +218,8 @@ func callHandler(ctx context.Context, h Handler, request peerRequest) (peerRespo
 // responseOrError returns a response or an error, even if a transport or a handler has returned neither.
 func responseOrError[R interface {
 	*M
-	peerResponse
-}, M any](response R, err error) (peerResponse, error) {
+	proto.PeerResponse
+}, M any](response R, err error) (proto.PeerResponse, error) {
 	switch {
 	case err != nil:
 		return nil, err
@@ -186,7 +249,7 @@ func (n *Node) HandleAppend(ctx context.Context, request *AppendEntries) (*Appen
 
 // BeginAppend queues a leader's entries and returns. It is for the transport.
 func (n *Node) BeginAppend(request *AppendEntries, respond func(*AppendResponse, error)) {
-	n.begin(request, func(response peerResponse, err error) {
+	n.begin(request, func(response proto.PeerResponse, err error) {
 		r, _ := response.(*AppendResponse)
 		respond(r, err)
 	})
@@ -203,19 +266,19 @@ func (n *Node) HandleTimeoutNow(ctx context.Context, request *TimeoutNow) (*Time
 }
 
 // begin posts a request to the loop, which answers it later through respond.
-func (n *Node) begin(request peerRequest, respond responder) {
-	n.replica.receive(request, respond)
+func (n *Node) begin(request proto.PeerRequest, respond proto.Responder) {
+	n.replica.Receive(request, respond)
 }
 
 // await posts a request to the loop and waits for the answer.
-func await[R peerResponse](ctx context.Context, n *Node, request peerRequest) (R, error) {
+func await[R proto.PeerResponse](ctx context.Context, n *Node, request proto.PeerRequest) (R, error) {
 	type answer struct {
-		response peerResponse
+		response proto.PeerResponse
 		err      error
 	}
 	var none R
 	answers := make(chan answer, 1)
-	n.begin(request, func(response peerResponse, err error) { answers <- answer{response, err} })
+	n.begin(request, func(response proto.PeerResponse, err error) { answers <- answer{response, err} })
 	select {
 	case a := <-answers:
 		r, _ := a.response.(R)

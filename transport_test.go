@@ -19,7 +19,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/zap"
 
-	"github.com/raft/raft/internal/testenv"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 // transportUnderTest is a transport that does not serve yet, with what it is to
@@ -196,7 +197,7 @@ func (h *fakeHandler) HandleHeartbeat(ctx context.Context, r *Heartbeat) (*Heart
 }
 
 func (h *fakeHandler) HandleAppend(ctx context.Context, r *AppendEntries) (*AppendResponse, error) {
-	return &AppendResponse{Term: r.Term, Success: true, Match: lastIndex(r.Entries)}, nil
+	return &AppendResponse{Term: r.Term, Success: true, Match: proto.LastIndex(r.Entries)}, nil
 }
 
 func (h *fakeHandler) HandleSnapshot(ctx context.Context, r *InstallSnapshot) (*SnapshotResponse, error) {

@@ -19,7 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
-	"github.com/raft/raft/internal/testenv"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 type megabyte struct{}

@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"sync"
 
-	"github.com/raft/raft/internal/look"
+	"github.com/raft/raft/internal/pagestyle"
 )
 
 var (
@@ -27,7 +27,7 @@ var (
 )
 
 var livePage = sync.OnceValues(func() (page, policy string) {
-	return look.Page(pageHTML, pageCSS, pageHistoryJS+pageMembersJS+pageButtonsJS+pageBackupJS+pageJS)
+	return pagestyle.Page(pageHTML, pageCSS, pageHistoryJS+pageMembersJS+pageButtonsJS+pageBackupJS+pageJS)
 })
 
 // servePage serves the live page. It is the same for every node, and asks for all that it shows.

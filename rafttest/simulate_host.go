@@ -7,14 +7,13 @@ import (
 	"time"
 
 	"github.com/raft/raft"
+	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/sim"
 	"github.com/raft/raft/internal/stepped"
 	"github.com/raft/raft/internal/vfs"
 )
 
-type steppedNode = stepped.Node[raft.Status, raft.Result, raft.MemberChange]
-
-var startStepped = stepped.Start.(func(raft.Config, raft.StateMachine, stepped.Host) (steppedNode, error))
+var convert = stepped.Convert.(func(raft.Config, raft.StateMachine) stepped.Settings)
 
 // host is a simulated computer.
 type host struct {
@@ -52,7 +51,7 @@ func (h *host) start() {
 	p := &process{host: h, replica: r}
 	h.process = p
 	h.disk.Inject(nil)
-	p.node, err = startStepped(config, r.forNode(), p)
+	p.node, err = stepped.Start(convert(config, r.forNode()), p)
 	must(r.name+" does not start: ", err)
 	p.alarm = h.world.After(0, p.Wake)
 }
@@ -72,7 +71,7 @@ func (h *host) crash(mode vfs.CrashMode, seed uint64) {
 // process is one run of a node, and its [stepped.Host].
 type process struct {
 	*host
-	node    steppedNode
+	node    *stepped.Node
 	replica *replica
 	alarm   *sim.Event
 	awake   bool // a turn is scheduled
@@ -138,12 +137,12 @@ func (p *process) save(write func()) {
 	}
 }
 
-func (p *process) Call(peer string, request any, timeout time.Duration, done func(any, error)) {
-	to := slices.IndexFunc(p.hosts, func(h *host) bool { return string(idOf(h.number)) == peer })
+func (p *process) Call(peer raft.NodeID, request proto.PeerRequest, timeout time.Duration, done func(proto.PeerResponse, error)) {
+	to := slices.IndexFunc(p.hosts, func(h *host) bool { return idOf(h.number) == peer })
 	end := orTimeout(p.world, timeout, errTimeout, done)
 	p.network.Send(p.number, to, request, func() {
 		if other := p.hosts[to].process; other != nil {
-			other.node.Receive(request, func(response any, err error) {
+			other.node.Receive(request, func(response proto.PeerResponse, err error) {
 				p.network.Send(to, p.number, response, func() { end(response, err) })
 			})
 		}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/raft/raft"
+	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/sim"
 )
 
@@ -98,11 +99,11 @@ func (l *life) heal() {
 		h.inWrite = nil
 		h.disk.Inject(nil)
 	}
-	l.awaitAll(func(_, _ raft.Status) bool { return true })
+	l.awaitAll(func(_, _ proto.Status) bool { return true })
 	l.pass(clientTimeout)
 	l.idle = true
 	l.pass(clientTimeout)
-	l.awaitAll(func(leader, s raft.Status) bool { return s.AppliedIndex == leader.LastIndex })
+	l.awaitAll(func(leader, s proto.Status) bool { return s.AppliedIndex == leader.LastIndex })
 	sums := newLedger()
 	for _, h := range l.hosts {
 		if sum, err := h.process.replica.Checksum(); err == nil {
@@ -113,14 +114,14 @@ func (l *life) heal() {
 }
 
 // awaitAll waits until there is a leader, all members run, and a condition holds for each.
-func (l *life) awaitAll(holds func(leader, member raft.Status) bool) {
+func (l *life) awaitAll(holds func(leader, member proto.Status) bool) {
 	for end := l.world.Now() + waitLimit; ; l.pass(lookInterval) {
 		leader, status := l.leader()
 		all, states := leader != nil && l.replacing == nil, ""
 		for _, h := range l.hosts {
 			if h.start(); h.process != nil {
 				s := h.process.node.Status()
-				all, states = all && holds(status, s), states+"\n"+describe(s)
+				all, states = all && holds(status, s), states+"\n"+describe(raft.Status(s))
 			}
 		}
 		if all {
@@ -133,7 +134,7 @@ func (l *life) awaitAll(holds func(leader, member raft.Status) bool) {
 }
 
 // leader returns the leader of the highest term, or nil.
-func (l *life) leader() (leader *host, status raft.Status) {
+func (l *life) leader() (leader *host, status proto.Status) {
 	for _, h := range l.hosts {
 		if h.process == nil {
 			continue
@@ -162,9 +163,9 @@ func (l *life) propose(client int, h *host) {
 	at, command := len(l.history.Operations), l.command()
 	l.history.Operations = append(l.history.Operations, Operation{Client: client, Command: command, Call: l.world.Now()})
 	unknown := &raft.OutcomeUnknownError{Cause: errTimeout}
-	h.process.node.Propose(command, orTimeout(l.world, clientTimeout, unknown, func(result raft.Result, err error) {
+	h.process.node.Propose(command, orTimeout(l.world, clientTimeout, unknown, func(result proto.Result, err error) {
 		op := &l.history.Operations[at]
-		op.Return, op.Result, op.Err = l.world.Now(), result, err
+		op.Return, op.Result, op.Err = l.world.Now(), raft.Result(result), err
 		if result.Index == 0 {
 			h = l.anyHost()
 		}
@@ -221,12 +222,12 @@ func (l *life) operate() {
 		change.Kind, change.Member.Role = raft.ChangeAdd, raft.Learner
 	case h.lost:
 		change.Kind = raft.ChangeRemove
-	case !isVoter(s, change.Member.ID):
+	case !isVoter(raft.Status(s), change.Member.ID):
 		change.Kind = raft.ChangeUpdate
 	default:
 		l.replacing = nil
 		l.world.Count("members replaced")
 		return
 	}
-	leader.process.node.ChangeMembers(uint64(s.ConfigurationIndex), change)
+	leader.process.node.ChangeMembers(s.ConfigurationIndex, change)
 }

@@ -13,7 +13,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/raft/raft"
-	"github.com/raft/raft/internal/testenv"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 // Endpoint is a transport that does not serve yet, with the argument for its Serve. Local.Logger may be nil.

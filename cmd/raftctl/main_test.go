@@ -18,7 +18,7 @@ import (
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/admin"
-	"github.com/raft/raft/internal/testenv"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 type constant struct{}

@@ -12,9 +12,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-var history = flag.String("history", "", "write what the clients of TestProcessesHealUnderLoad saw to this `file`, for internal/lincheck")
+var history = flag.String("history", "", "write what the clients of TestProcessesHealUnderLoad saw to this `file`, for internal/test/lincheck")
 
-// operation is a line of a history. internal/lincheck says what the fields mean.
+// operation is a line of a history. internal/test/lincheck says what the fields mean.
 type operation struct {
 	Client   int    `json:"client"`
 	Call     int64  `json:"call"`

@@ -15,9 +15,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raft/raft/internal/testenv"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 // authority signs the certificates of a cluster.

@@ -20,7 +20,7 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 
 	"github.com/raft/raft/internal/sockets"
-	"github.com/raft/raft/internal/testenv"
+	"github.com/raft/raft/internal/test/testenv"
 	"github.com/raft/raft/internal/wire"
 )
 

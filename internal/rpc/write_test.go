@@ -22,7 +22,7 @@ import (
 
 	"github.com/raft/raft/internal/crc32c"
 	"github.com/raft/raft/internal/sockets"
-	"github.com/raft/raft/internal/testenv"
+	"github.com/raft/raft/internal/test/testenv"
 	"github.com/raft/raft/internal/wire"
 )
 

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/raft/raft/internal/look"
+	"github.com/raft/raft/internal/pagestyle"
 )
 
 // Trace records a life so that one can look at it: what the nodes were at each
@@ -191,7 +191,7 @@ const dataMark = "{{life}}"
 func (t *Trace) WritePage(w io.Writer, title string, remarks []string, verdict error) error {
 	data, err := json.Marshal(t.life(title, remarks, verdict)) // in which no < is left, so that nothing in it ends the script
 	if err == nil {
-		page, _ := look.Page(traceHTML, traceCSS, traceJS)
+		page, _ := pagestyle.Page(traceHTML, traceCSS, traceJS)
 		_, err = io.WriteString(w, strings.Replace(page, dataMark, string(data), 1))
 	}
 	return err

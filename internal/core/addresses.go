@@ -1,0 +1,270 @@
+package core
+
+import (
+	"cmp"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// Where other nodes listen. An address is a hint, because a request that arrives at another node or
+// another disk is refused there. So a node tries the addresses that it knows in turn, until it gets
+// an answer.
+
+// addresses is what a driver knows about where other nodes listen.
+type addresses struct {
+	configured map[proto.NodeID]string // Config.Peers of this start
+	said       map[proto.NodeID]string // what each node last said about itself
+	heard      map[proto.NodeID]string // the same, until the log gets a newer address
+	logged     map[proto.NodeID]string // by the configuration in force
+	failures   map[proto.NodeID]int    // calls in a row without an answer
+	turns      map[proto.NodeID]int    // which of the known addresses to try, see pick
+	current    map[proto.NodeID]string // what the transport uses
+	newLeader  proto.Member            // a leader that the log does not know yet; no ID: none
+	tried      attempt                 // the last one to reach a leader that may have moved
+	changed    bool                    // current must be rebuilt
+	moved      bool                    // a member may have been found elsewhere than the log says
+	ownIsDue   bool                    // this node is to enter its own address, should it lead as the only voter
+	builtFor   uint64                  // the value of Core.reconfigured that current was built for
+}
+
+// attempt identifies a call to the leader of a term at one of its addresses.
+type attempt struct {
+	term    proto.Term
+	turn    int
+	address string
+}
+
+// triesOfAnAddress is how many heartbeats in a row may fail before the next address is tried. A
+// change of the address closes the connection, and a slow peer loses the entries that are under way
+// on it.
+const triesOfAnAddress = 3
+
+func newAddresses(configured map[proto.NodeID]string, statesOwn bool) addresses {
+	return addresses{
+		configured: configured, said: map[proto.NodeID]string{}, heard: map[proto.NodeID]string{}, logged: map[proto.NodeID]string{}, failures: map[proto.NodeID]int{},
+		turns: map[proto.NodeID]int{}, current: map[proto.NodeID]string{}, changed: true, ownIsDue: statesOwn,
+	}
+}
+
+// hear records where a member says that it listens. If the member does not answer at the address in
+// the log, this one is tried next. The log's comes first, because a member may know itself by an
+// address such as 0.0.0.0, which is useless to others.
+func (a *addresses) hear(id proto.NodeID, address string) {
+	if address == "" || a.said[id] == address {
+		return
+	}
+	a.said[id], a.heard[id], a.changed = address, address, true
+	a.moved = true // an answer that states no address may have come first
+	if a.failures[id] > 0 && address != a.logged[id] {
+		a.turns[id] = 1
+	}
+}
+
+// answered records the end of a call. After every tries failures in a row, the next address is
+// tried.
+func (a *addresses) answered(id proto.NodeID, err error, tries int) {
+	if err == nil {
+		if a.failures[id] > 0 {
+			delete(a.failures, id)
+			a.moved = true
+		}
+		return
+	}
+	if a.failures[id]++; a.failures[id]%tries == 0 {
+		a.turns[id]++
+		a.changed = true
+	}
+}
+
+// pick returns the address to try for a member.
+func (a *addresses) pick(id proto.NodeID, logged string) string {
+	var known []string
+	for _, address := range []string{logged, a.heard[id], a.configured[id]} {
+		if address != "" && !slices.Contains(known, address) {
+			known = append(known, address)
+		}
+	}
+	if len(known) == 0 {
+		return ""
+	}
+	return known[a.turns[id]%len(known)]
+}
+
+// meetLeader records the leader that a voter follows. This node has not heard from that leader, so
+// one of them has moved. If the log does not know the leader yet, this node also sends it a
+// request, so that the leader learns where this node listens.
+func (d *Driver) meetLeader(r *proto.VoteResponse) {
+	a, c := &d.addresses, d.core
+	if r.Leader == "" || r.LeaderAddress == "" || c.leader != "" {
+		return
+	}
+	if _, known := c.configuration.Member(r.Leader); known {
+		a.hear(r.Leader, r.LeaderAddress)
+		return
+	}
+	a.newLeader = proto.Member{ID: r.Leader, Address: r.LeaderAddress}
+	a.changed = true
+	d.greet(r.Leader, 0)
+}
+
+// noteCaller records a leader that calls an empty node by its lost disk. The node asks that leader
+// to add it, because Config.Peers may name no other member.
+func (d *Driver) noteCaller(beat *proto.Heartbeat) {
+	a, c := &d.addresses, d.core
+	if len(a.configured) > 0 && c.configuration.Index == 0 && (c.isNew() || beat.Fingerprint == c.settings.Fingerprint) {
+		a.newLeader, a.changed = proto.Member{ID: beat.From, Address: beat.LeaderAddress}, true
+		a.hear(beat.From, beat.LeaderAddress) // in case it is in Peers with another address
+	}
+}
+
+// JoinAsked: a request to be taken in has ended. err is not nil if the peer has not answered it, or
+// is of another cluster.
+type JoinAsked struct {
+	Peer proto.NodeID
+	Err  error
+}
+
+// handleJoinAsked lets a node without a log try another address. Others learn that from their votes.
+func (d *Driver) handleJoinAsked(e JoinAsked) {
+	if d.core.configuration.Index == 0 {
+		d.addresses.answered(e.Peer, e.Err, 1)
+	}
+}
+
+// findLeader tests the address of a leader that may have moved, because forwarded calls and reads
+// need it. A failure selects the next address, which the next heartbeat tests.
+func (d *Driver) findLeader(beat *proto.Heartbeat) {
+	a, id := &d.addresses, beat.From
+	said, next := a.said[id], attempt{beat.Term, a.turns[id], a.current[id]}
+	if said == "" || said == a.logged[id] && said == next.address || next == a.tried {
+		return
+	}
+	a.tried = next
+	d.greet(id, beat.Incarnation)
+}
+
+// greet sends a pre-vote request that no member grants, because it describes an empty log.
+func (d *Driver) greet(id proto.NodeID, disk uint64) {
+	c := d.core
+	question := &proto.VoteRequest{Header: c.header(id, disk), Term: c.currentTerm + 1, PreVote: true, Address: c.settings.Address}
+	d.work.Requests = append(d.work.Requests, Request{To: id, Message: question, Term: c.currentTerm, role: c.role})
+}
+
+// UpdateAddresses returns the addresses that the transport is to use, or nil if it has them
+// already. They are those of members, of nodes that were removed not long ago, and of nodes that
+// are to be added.
+func (d *Driver) UpdateAddresses() map[proto.NodeID]string {
+	a, c := &d.addresses, d.core
+	if !a.changed && a.builtFor == c.reconfigured {
+		return nil
+	}
+	a.changed, a.builtFor = false, c.reconfigured
+	book := map[proto.NodeID]string{}
+	for _, id := range d.survey.asking {
+		if address := a.configured[id]; address != "" {
+			book[id] = address
+		}
+	}
+	for _, p := range c.peers {
+		if address := a.current[p.id]; address != "" {
+			book[p.id] = address
+		}
+	}
+	if _, known := c.configuration.Member(a.newLeader.ID); known {
+		a.newLeader = proto.Member{}
+	}
+	if a.newLeader.ID != "" {
+		book[a.newLeader.ID] = a.newLeader.Address
+	}
+	if c.configuration.Index == 0 || c.settings.Join { // it may ask them to be taken in
+		for id := range a.configured {
+			book[id] = a.pick(id, cmp.Or(d.settings.TicketAddresses[id], a.configured[id]))
+		}
+	}
+	for _, m := range c.configuration.Members {
+		if before := a.logged[m.ID]; before != "" && before != m.Address {
+			delete(a.heard, m.ID) // the log has a newer address
+			delete(a.said, m.ID)  // but perhaps the member has not moved yet
+			a.turns[m.ID], a.tried = 0, attempt{}
+		}
+		a.logged[m.ID] = m.Address
+	}
+	for _, one := range append(slices.Clip(c.earlier), c.configuration) {
+		for _, m := range one.Members {
+			book[m.ID] = a.pick(m.ID, m.Address)
+		}
+	}
+	for _, m := range c.configuration.Vacancies {
+		if c.configuration.Intents[m.ID].Generation > 0 {
+			book[m.ID] = m.Address
+		}
+	}
+	for _, q := range d.reconfiguration.inquiries {
+		for _, change := range q.Changes {
+			if change.Kind == proto.ChangeAdd {
+				book[change.Member.ID] = change.Member.Address
+			}
+		}
+	}
+	if maps.Equal(a.current, book) {
+		return nil
+	}
+	a.current = book
+	d.forgetStrangers()
+	return book
+}
+
+// followMoves makes a leader enter the new addresses of members that have moved into the log, if no
+// other change is under way. They are only needed to find the members after the next start. All
+// moves are one change, because two members may have exchanged their addresses. A leader leaves its own to
+// the next one, which knows whether it works, unless there can be no next one.
+func (d *Driver) followMoves(now time.Duration) {
+	a, c := &d.addresses, d.core
+	statesOwn := a.ownIsDue && c.role == proto.Leader && len(c.configuration.Incoming) == 1 && c.soleVoter()
+	if c.role != proto.Leader || !a.moved && !statesOwn {
+		return
+	}
+	var moves []proto.MemberChange
+	for _, id := range proto.SortedKeys(a.heard) {
+		m, member := c.configuration.Member(id)
+		if found := a.current[id]; member && found == a.heard[id] && found != m.Address && a.failures[id] == 0 {
+			m.Address = found
+			moves = append(moves, proto.MemberChange{Kind: proto.ChangeUpdate, Member: m})
+		}
+	}
+	own, _ := c.configuration.Member(c.settings.ID)
+	isTaken := slices.ContainsFunc(moves, func(move proto.MemberChange) bool { return move.Member.Address == own.Address })
+	if isTaken || statesOwn && own.Address != c.settings.Address {
+		own.Address = c.settings.Address
+		moves = append(moves, proto.MemberChange{Kind: proto.ChangeUpdate, Member: own})
+	}
+	if len(moves) > 0 {
+		next, err := c.plannedChange(0, moves, nil)
+		if err == nil {
+			d.step(now, configurationProposed{next})
+		}
+		if !errors.Is(err, proto.ErrInvalidChange) { // otherwise another member has such an address
+			return
+		}
+	}
+	a.moved, a.ownIsDue = false, a.ownIsDue && !statesOwn
+}
+
+// forgetStrangers forgets what is known about nodes that are not members and are not to be added.
+func (d *Driver) forgetStrangers() {
+	a := &d.addresses
+	isStranger := func(id proto.NodeID) bool { return a.current[id] == "" }
+	for _, known := range []map[proto.NodeID]string{a.said, a.heard, a.logged} {
+		maps.DeleteFunc(known, func(id proto.NodeID, _ string) bool { return isStranger(id) })
+	}
+	maps.DeleteFunc(a.failures, func(id proto.NodeID, _ int) bool { return isStranger(id) })
+	maps.DeleteFunc(a.turns, func(id proto.NodeID, _ int) bool { return isStranger(id) })
+	if d.core.configuration.Index > 0 {
+		maps.DeleteFunc(d.rejected, func(id proto.NodeID, _ string) bool { return isStranger(id) })
+		maps.DeleteFunc(d.loggedAt, func(id proto.NodeID, _ time.Duration) bool { return isStranger(id) })
+	}
+}

@@ -1,0 +1,356 @@
+package core
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// Which messages a node accepts. A request names the disk and the founding that it is meant for,
+// and a response names the disk that sent it. The sender of a request need not be a member, because
+// terms and logs decide what the request achieves (thesis §4.1).
+
+// receiveRequest passes on a request that is meant for this node and its disk.
+func (d *Driver) receiveRequest(now time.Duration, event Event) {
+	e := event.(RequestReceived)
+	if question, ok := e.Request.(*proto.VoteRequest); ok && question.Disk == proto.WhichDisk {
+		d.handleQuestion(now, question, e.Respond)
+		return
+	}
+	call, isCall := e.Request.(*proto.ForwardRequest)
+	if id := d.core.settings.ID; isCall && call.Kind == proto.ForwardStatus && d.core.settings.Fingerprint == [16]byte{} {
+		err := fmt.Errorf("%w: %s has no data, and waits to be added", proto.ErrOtherDisk, id)
+		d.work.Replies = append(d.work.Replies, reply{respond: e.Respond, err: err})
+		return
+	}
+	if !d.acceptsRequest(now, e) {
+		return
+	}
+	if isCall {
+		d.handleForward(now, call, e.Respond)
+		return
+	}
+	d.step(now, event)
+}
+
+// acceptsRequest reports whether a request is meant for this node and its disk. It refuses any other.
+func (d *Driver) acceptsRequest(now time.Duration, e RequestReceived) bool {
+	c, h, invalid := d.core, proto.HeaderOf(e.Request), proto.CheckRequest(e.Request)
+	if call, ok := e.Request.(*proto.ForwardRequest); ok && call.Kind == proto.ForwardJoin && h.Fingerprint == [16]byte{} {
+		h.Fingerprint = c.settings.Fingerprint // it belongs to no cluster yet
+	}
+	beat, isBeat := e.Request.(*proto.Heartbeat)
+	if isBeat && h.Disk == 0 {
+		h.Disk = expectedDisk(beat, c.settings.ID)
+	}
+	if invalid == nil {
+		c.joinCluster(h, e.Request)
+		c.abandonFounding(h, membersIn(e.Request))
+	}
+	err := c.checkHeader(h)
+	if err == nil {
+		err = cmp.Or(invalid, c.checkName(e.Request))
+	} else if errors.Is(err, proto.ErrOtherDisk) && c.standsAlone() && h.Disk != proto.AwaitedDisk && !carriesLog(e.Request) {
+		err = c.abandonDisk(err)
+	} else if errors.Is(err, proto.ErrOtherDisk) && isBeat && c.isReplaced(beat) {
+		err = c.fail(err)
+	} else if isBeat && invalid == nil && c.foundsAgain(beat) {
+		err = c.abandonDisk(fmt.Errorf("%w: the cluster of %s knows node %s with another disk, so this node would found a second one: start it with Join and an empty storage, and replace the member", proto.ErrOtherDisk, h.From, c.settings.ID))
+	}
+	if err != nil {
+		if errors.Is(err, proto.ErrOtherDisk) && (h.Founding > 0 || h.Disk != proto.AnyFounder) {
+			d.missedUntil = now + 10*c.settings.ElectionTimeout
+			c.meet(h.From, append(slices.Clip(membersIn(e.Request)), proto.Contact{ID: c.settings.ID, Incarnation: h.Disk}))
+		}
+		if isBeat && invalid == nil && errors.Is(err, proto.ErrOtherDisk) {
+			d.noteCaller(beat)
+			if h.Disk == d.settings.StateFromDisk { // the finding is about the state, and not about the disk
+				c.hearDivergenceReport(h.From, beat.DiffersAt)
+			}
+		}
+		d.refuse(now, h.From, e.Respond, err)
+		return false
+	}
+	d.accept(h.From)
+	if address := addressIn(e.Request); address != d.addresses.said[h.From] {
+		if _, member := c.configuration.Member(h.From); member && c.checkAnswer(h.From, h.Incarnation) == nil {
+			d.addresses.hear(h.From, address)
+		}
+	}
+	if r := &d.reconfiguration; isBeat && beat.Term >= c.currentTerm {
+		r.ledSince = min(cmp.Or(r.ledSince, beat.Configuration), beat.Configuration)
+	}
+	if isBeat && beat.Term == c.currentTerm {
+		d.reconfiguration.announced = beat.Configuration
+		d.findLeader(beat)
+	}
+	return true
+}
+
+// refuse answers a request with an error.
+func (d *Driver) refuse(now time.Duration, from proto.NodeID, respond proto.Responder, err error) {
+	d.work.Replies = append(d.work.Replies, reply{respond: respond, err: err})
+	d.refused++
+	d.reject(now, from, err)
+}
+
+// addressIn returns where the sender of a request listens, or "" if the request does not say.
+func addressIn(request proto.PeerRequest) string {
+	switch r := request.(type) {
+	case *proto.VoteRequest:
+		return r.Address
+	case *proto.Heartbeat:
+		return r.LeaderAddress
+	default:
+		return ""
+	}
+}
+
+// carriesLog reports whether a request has entries or a snapshot. A leader sends those to removed members too,
+// and only its heartbeats tell whether the receiver is one.
+func carriesLog(request proto.PeerRequest) bool {
+	switch request.(type) {
+	case *proto.AppendEntries, *proto.InstallSnapshot:
+		return true
+	default:
+		return false
+	}
+}
+
+// membersIn returns the members that a request lists, if any.
+func membersIn(request proto.PeerRequest) []proto.Contact {
+	switch r := request.(type) {
+	case *proto.VoteRequest:
+		return proto.ListedMembers(r)
+	case *proto.Heartbeat:
+		return r.Members
+	default:
+		return nil
+	}
+}
+
+// expectedDisk returns the disk that a heartbeat names for a member in Contacts, or 0 if it names none.
+// Leaders of version 0.1.0 name disks nowhere else.
+func expectedDisk(r *proto.Heartbeat, id proto.NodeID) uint64 {
+	disk, _ := proto.FindDisk(r.Contacts, id)
+	return disk
+}
+
+// joinCluster gives a node that waits to be added the fingerprint of its cluster. It comes from the
+// first leader or candidate that addresses this node's disk. The leader that adds the node may fail
+// before it sends anything, and the node's vote may be needed.
+func (c *Core) joinCluster(h proto.Header, request proto.PeerRequest) {
+	if c.settings.Fingerprint != ([16]byte{}) || h.To != c.settings.ID || h.From == c.settings.ID || !proto.IsValidID(h.From) || !c.isFor(h.Disk) {
+		return
+	}
+	if c.learned.WasAskedByOthersOnly(h.Fingerprint) && h.Disk != 0 {
+		return // a copy of that cluster names the same disk
+	}
+	switch request.(type) {
+	case *proto.VoteRequest, *proto.Heartbeat, *proto.AppendEntries:
+		c.settings.Fingerprint = h.Fingerprint
+		c.noteChange()
+		c.info("join cluster", h.From, "it is of the cluster of fingerprint %x", h.Fingerprint)
+	}
+}
+
+// isFor reports whether disk, as a request names it, stands for the disk of this node.
+func (c *Core) isFor(disk uint64) bool {
+	return disk == c.settings.Incarnation || disk == 0 || disk == proto.AnyFounder && !c.joined
+}
+
+// checkHeader returns an error if a request is not for this node. A node that waits to be added has
+// no fingerprint yet. So if a request names another disk, the error is about the disk and not about
+// the cluster.
+func (c *Core) checkHeader(h proto.Header) error {
+	founding := cmp.Or(c.ConfigurationAt(c.commitIndex).Founding, c.settings.Founding) // an uncommitted one may still be replaced
+	otherDisk, waits := !c.isFor(h.Disk), c.settings.Fingerprint == [16]byte{}
+	switch {
+	case h.Fingerprint != c.settings.Fingerprint && waits && !otherDisk:
+		return fmt.Errorf("%w: %s has no data, and belongs to no cluster yet", proto.ErrWrongCluster, c.settings.ID)
+	case h.Fingerprint != c.settings.Fingerprint && !waits || h.Group != 0:
+		return fmt.Errorf("%w: %s has fingerprint %x, %s has %x: they were founded with other names, Peers or addresses, or one of them was recovered", proto.ErrWrongCluster, h.From, h.Fingerprint, c.settings.ID, c.settings.Fingerprint)
+	case h.To != c.settings.ID || h.From == c.settings.ID || !proto.IsValidID(h.From):
+		return fmt.Errorf("%w: from %q to %q arrived at %q: look at the addresses in Peers", proto.ErrWrongNode, h.From, h.To, c.settings.ID)
+	case !IsSameFounding(h.Founding, founding) && !(otherDisk && c.standsAlone()):
+		return fmt.Errorf("%w: %s belongs to founding %016x, %s to founding %016x: two clusters have the same name, Peers and addresses, and one calls at an address of the other", proto.ErrWrongCluster, h.From, h.Founding, c.settings.ID, founding)
+	case otherDisk && c.settings.AsksToJoin && c.joined && !c.Counts(c.configuration):
+		return fmt.Errorf("%w: node %s has a new disk, and asks the cluster of %s to take it in", proto.ErrOtherDisk, c.settings.ID, h.From)
+	case otherDisk && h.Disk == proto.AnyFounder && h.Founding == 0:
+		return fmt.Errorf("%w: %s counts on node %s to found a cluster, and this storage waits to be added: start all founders alike, with the same Peers, or start %s with an empty storage and only itself in Peers", proto.ErrOtherDisk, h.From, c.settings.ID, h.From)
+	case otherDisk && h.Disk == proto.AnyFounder:
+		return fmt.Errorf("%w: the cluster of %s has not heard from node %s since it was founded, and this storage waits to be added: remove the member, then add it", proto.ErrOtherDisk, h.From, c.settings.ID)
+	case otherDisk:
+		return fmt.Errorf("%w: the cluster of %s knows node %s with disk %016x, and its storage is %016x: give it that storage back, or remove the member, then add it with Join", proto.ErrOtherDisk, h.From, c.settings.ID, h.Disk, c.settings.Incarnation)
+	default:
+		return nil
+	}
+}
+
+// foundsAgain reports whether this node has just founded a cluster of one, and a leader with the same name and another
+// fingerprint knows it with another disk. After a recovery, a restore or a new name, Config no longer
+// leads to the fingerprint of the cluster.
+func (c *Core) foundsAgain(r *proto.Heartbeat) bool {
+	disk, isListed := proto.FindDisk(r.Members, c.settings.ID)
+	isMeant := r.To == c.settings.ID && r.Group == 0 && r.Cluster == c.settings.Cluster && r.Fingerprint != c.settings.Fingerprint
+	return isMeant && isListed && disk == r.Disk && !c.isFor(disk) && c.standsAlone() && c.beganAlone
+}
+
+// IsSameFounding compares the numbers of two foundings. Zero means unknown, and matches any number.
+func IsSameFounding(a, b uint64) bool { return a == b || a == 0 || b == 0 }
+
+// standsAlone reports whether this node was about to found a cluster, or has founded one as its
+// only member and has led it alone since. If another node then knows it with another disk, that
+// disk is lost and the cluster exists already. This node must neither vote nor lead.
+func (c *Core) standsAlone() bool {
+	isFirst := c.soleVoter() && (c.learned.IsAlone || c.configuration.Index <= FoundingIndex+1) // version 0.2.0 has no record
+	if c.commitIndex > FoundingIndex && !isFirst {
+		return false // others rely, or relied, on what it has committed
+	}
+	return !c.joined && !c.namesOtherDisk()
+}
+
+// isReplaced reports whether a heartbeat for another disk proves that this node's disk has been
+// replaced. It does if the last configuration on this node names its own disk, and a later one
+// names the other. A node that waits to be added keeps waiting. So does a node that the leader
+// takes for a removed member, because the change that added it may have been lost.
+func (c *Core) isReplaced(r *proto.Heartbeat) bool {
+	wasNamed := c.configuration.Origins[c.settings.ID].Disk == c.settings.Incarnation
+	isLater := r.Configuration > c.configuration.Index && r.Term >= c.currentTerm
+	isOtherNamed := expectedDisk(r, c.settings.ID) > 0
+	return wasNamed && isLater && isOtherNamed && r.Founding == c.configuration.Founding && r.Founding > 0
+}
+
+// receiveResult passes on the answers to this node's requests. A response counts only if it comes
+// from the disk that the configuration names.
+func (d *Driver) receiveResult(now time.Duration, event Event) {
+	e := event.(ResponseReceived)
+	vote, isVote := e.Request.(*proto.VoteRequest)
+	_, isBeat := e.Request.(*proto.Heartbeat)
+	call, isCall := e.Request.(*proto.ForwardRequest)
+	switch {
+	case isCall && call.Kind == proto.ForwardChecksum:
+		d.handleChecksumAnswer(now, e)
+	case isCall && call == d.backlog.question:
+		d.handleCommitAnswer(e)
+	case isCall && call.Kind == proto.ForwardStatus:
+		d.handleSurveyAnswer(e)
+	case isCall:
+		d.handleForwardAnswer(call, e)
+	case isVote && vote.Disk == proto.WhichDisk:
+		d.handleDisk(now, vote.LastLogIndex, e)
+	case e.Response != nil:
+		d.receiveResponse(now, event)
+	case isVote:
+		d.addresses.answered(e.From, e.Err, 1)
+		d.step(now, event)
+	case isBeat:
+		d.addresses.answered(e.From, e.Err, triesOfAnAddress)
+		d.noteRefusal(now, e.From, e.Err)
+		d.step(now, event)
+	default:
+		d.step(now, event)
+	}
+}
+
+// receiveResponse passes on a member's response if it comes from the disk that the configuration
+// names. When a founding member first responds to a leader, the leader enters its disk into the
+// configuration before the response counts.
+func (d *Driver) receiveResponse(now time.Duration, event Event) {
+	e := event.(ResponseReceived)
+	c, from := d.core, e.From
+	p := c.peer(from)
+	term, incarnation, address := proto.ResponderOf(e.Response)
+	if _, member := c.configuration.Member(from); !member {
+		if p != nil && term <= proto.MaxTerm { // a removed member that must still learn of its removal
+			d.step(now, event)
+		}
+		return
+	}
+	err := c.checkAnswer(from, incarnation)
+	if term > proto.MaxTerm { // the core would adopt it
+		err = fmt.Errorf("%w: answer of term %d", proto.ErrInvalidMessage, term)
+	}
+	if err != nil && p.isNewAt(now, c.settings.ElectionTimeout) {
+		return
+	}
+	if p != nil {
+		p.otherDisk = err != nil
+	}
+	d.addresses.answered(from, err, triesOfAnAddress)
+	if err != nil {
+		d.reject(now, from, err)
+		return
+	}
+	d.accept(from)
+	d.addresses.hear(from, address)
+	vote, isVote := e.Response.(*proto.VoteResponse)
+	if isVote {
+		d.meetLeader(vote)
+	}
+	// A response to a vote request does not name the disk, because it may come from a node of another
+	// cluster. That node cannot refuse the first candidate, which has no founding number yet.
+	if p != nil && p.disk == proto.AnyFounder && !isVote && incarnation > 0 && e.Term == c.currentTerm && term == c.currentTerm {
+		d.step(now, founderHeard{from, incarnation})
+		if p.disk == proto.AnyFounder {
+			return // it does not count until the configuration names its disk
+		}
+	}
+	d.step(now, event)
+}
+
+// noteRefusal records that a member refuses a leader's requests because it has another disk. The
+// member may stop after that, and not say so again.
+func (d *Driver) noteRefusal(now time.Duration, from proto.NodeID, err error) {
+	p := d.core.peer(from)
+	if s := &d.survey; p != nil && !p.removed && isOtherCluster(err) && !slices.Contains(s.refusing, from) {
+		s.refusing = append(slices.Clip(s.refusing), from)
+	}
+	if p != nil && errors.Is(err, proto.ErrOtherDisk) && !p.isNewAt(now, d.core.settings.ElectionTimeout) {
+		p.otherDisk = true
+		d.reject(now, from, err)
+	}
+}
+
+// LogInterval is the least time between two log lines about the same refused peer. A peer may be
+// refused and accepted by turns, for example if another process uses its name too.
+const LogInterval = time.Minute
+
+// reject records why a peer is refused. It logs each reason once, until the peer is accepted again.
+func (d *Driver) reject(now time.Duration, from proto.NodeID, err error) {
+	reason := proto.ErrorText(err)
+	if !d.concerns(from) || d.rejected[from] == reason {
+		return
+	}
+	if d.core.configuration.Index == 0 { // any number of clusters may call a node that waits to be added
+		clear(d.rejected)
+		if len(d.loggedAt) == MaxQueuedChanges {
+			clear(d.loggedAt)
+		}
+	}
+	d.rejected[from] = reason
+	if last, ok := d.loggedAt[from]; ok && now < last+LogInterval {
+		return
+	}
+	d.loggedAt[from] = now
+	d.core.warn("turn peer away", from, "%s", reason)
+}
+
+// concerns reports whether it matters that a peer is refused. It does for another member, for the
+// leader, and for any caller of a node that waits to be added.
+func (d *Driver) concerns(id proto.NodeID) bool {
+	_, member := d.core.configuration.Member(id)
+	waits := d.core.configuration.Index == 0 && proto.IsValidID(id)
+	return id != d.core.settings.ID && (member || waits || id != "" && id == d.core.leader)
+}
+
+// accept forgets why a peer was refused.
+func (d *Driver) accept(from proto.NodeID) {
+	if len(d.rejected) > 0 {
+		delete(d.rejected, from)
+	}
+}

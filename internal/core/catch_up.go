@@ -1,0 +1,81 @@
+package core
+
+import (
+	"fmt"
+	"time"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// catchUp follows a learner that is meant to vote, or was excused for a repair, in rounds. A round ends
+// when the learner has answered a heartbeat and has everything that the log held when the round began. A
+// round of less than an election timeout shows that it would not hold up the cluster as a voter (thesis
+// §4.2.1).
+type catchUp struct {
+	id         proto.NodeID
+	generation proto.Index
+
+	target    proto.Index
+	since     time.Duration // when the round began
+	heartbeat uint64        // the last round of heartbeats before that
+	rounds    int
+	isReady   bool
+
+	got       uint64        // how much it had when that last grew
+	gotAt     time.Duration // when that was
+	askedAt   time.Duration // when a caller last began to wait for it
+	notBefore time.Duration // it is not looked at before
+	failure   error         // why its fallback applies; nil: it does not
+}
+
+// maxRounds is how many rounds a learner may take to catch up.
+const maxRounds = 10
+
+func (u *catchUp) beginRound(now time.Duration, c *Core) {
+	u.target, u.since, u.heartbeat, u.isReady = c.log.last(), now, c.round, false
+}
+
+// restart begins anew, after a pause.
+func (u *catchUp) restart(now time.Duration, c *Core, pause time.Duration) {
+	u.beginRound(now, c)
+	u.rounds, u.gotAt, u.notBefore = 0, now, now+pause
+}
+
+// follow sets u.isReady. The error says why the learner cannot catch up.
+func (d *Driver) follow(now time.Duration, u *catchUp) error {
+	c, timeout := d.core, d.core.settings.ElectionTimeout
+	p := c.peer(u.id)
+	u.noteProgress(now, c, p)
+	isBehind := p.match < u.target || p.answered <= u.heartbeat
+	switch took := now - u.since; {
+	case p.otherDisk:
+		return d.otherDiskError(p)
+	case isBehind && now >= max(p.contact, u.since, u.askedAt)+10*timeout:
+		return fmt.Errorf("%w: %s has not answered for %v: %s", proto.ErrCannotFollow, u.id, now-p.contact, proto.OrUnknown(d.lastErrorOf(p)))
+	case isBehind && now >= u.gotAt+100*timeout:
+		return fmt.Errorf("%w: %s answers, but has received nothing for %v: %s", proto.ErrCannotFollow, u.id, now-u.gotAt, proto.OrUnknown(d.lastErrorOf(p)))
+	case isBehind:
+	case took < timeout:
+		u.isReady = true
+	case u.isReady: // its promotion had to wait
+		u.restart(now, c, 0)
+	case u.rounds+1 == maxRounds:
+		return fmt.Errorf("%w: %s needed %v for the last of %d rounds, in which it got what was new in the one before: an election timeout is %v", proto.ErrCannotFollow, u.id, took, maxRounds, timeout)
+	default:
+		u.rounds++
+		u.beginRound(now, c)
+	}
+	return nil
+}
+
+// noteProgress records when a learner gets further. The time in which there is no snapshot to send does
+// not count against it.
+func (u *catchUp) noteProgress(now time.Duration, c *Core, p *progress) {
+	got := uint64(p.match)
+	if p.transfer != nil {
+		got += p.transfer.next
+	}
+	if got != u.got || p.transfer == nil && c.lacksCompacted(p) {
+		u.got, u.gotAt = got, now
+	}
+}

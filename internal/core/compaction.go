@@ -1,0 +1,369 @@
+package core
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// When a node takes a snapshot, and how much of the log it keeps (thesis §5.1, §5.1.2): the
+// driver's part. The applier asks the state machine for its state between two tasks, and the
+// snapshot writer writes the file.
+
+// compaction is what a driver knows about its own snapshots. For a DurableStateMachine it takes
+// none until a caller or a follower needs one, or there are sessions. The log is then compacted up
+// to what the state machine has made durable.
+type compaction struct {
+	capturing bool          // the applier is asked for the state, or to make it durable
+	writing   bool          // a snapshot is being written
+	wanted    bool          // a follower needs one
+	retryAt   time.Duration // no attempt before, because the last one failed
+	lastError string        // why the last attempt failed
+
+	unrestored string        // why the snapshot that the state machine needs could not be opened
+	reopenAt   time.Duration // when to try that again; 0: nothing waits
+
+	sessions  bool        // the last captured state has sessions, see [applier.capture]
+	restoring proto.Index // the snapshot that the state machine is restoring; 0: none
+	fresh     bool        // nothing was restored or applied since the start
+	size      uint64      // of the newest snapshot
+	last      mark        // what the newest snapshot covers, or what the state machine has made durable
+	captured  mark        // what the last captured state covers; more is applied while it is written
+	bytes     uint64      // of entries applied since the start
+	marks     []mark      // recorded on the way, oldest first
+	waiters   []snapshotWaiter
+	backups   []proto.BackupTarget // that wait for a view of the state
+	copying   proto.BackupTarget   // that has the view, or is about to get it; nil: none
+}
+
+// mark says how many bytes had been applied when the applied index was index.
+type mark struct {
+	index proto.Index
+	bytes uint64
+}
+
+// snapshotWaiter is a caller that waits for a snapshot of everything up to index.
+type snapshotWaiter struct {
+	index proto.Index
+	Done
+}
+
+// CaptureTask asks the applier to capture the state, or only to make it durable.
+type CaptureTask struct {
+	Metadata    proto.SnapshotMetadata
+	SyncOnly    bool
+	Backup      proto.BackupTarget // gets the state in place of a snapshot; nil: none
+	ForChecksum bool               // only its checksum is wanted
+}
+
+type (
+	// SnapshotRequested: a caller wants a snapshot of everything that is applied.
+	SnapshotRequested struct{ Done }
+	// BackupRequested: a caller wants a copy of everything that is applied.
+	BackupRequested struct{ Target proto.BackupTarget }
+	// StateCaptured: the applier has captured the state, or could not.
+	StateCaptured struct {
+		Job proto.SnapshotJob
+		Err error
+	}
+	// StateSynced: the state machine has made its state durable up to an index.
+	StateSynced struct {
+		Index proto.Index
+		Err   error
+	}
+	// EntriesCompacted: the applier needs entries that are compacted.
+	EntriesCompacted struct {
+		Waiting []WaitingRun // the callers of its task that are not answered
+	}
+	// RestoreFailed: the snapshot that the applier is to restore was replaced, or could not be opened.
+	RestoreFailed struct {
+		Err error // why it could not be opened; nil: it was replaced
+	}
+)
+
+func (e BackupRequested) Waiter() Done { return e.Target.End }
+
+// SnapshotRetryDelay is the pause after a snapshot failed. A caller that wants one does not wait for it.
+const SnapshotRetryDelay = time.Minute
+
+// reopenAfter is the pause after a snapshot could not be opened to be restored.
+const reopenAfter = 100 * time.Millisecond
+
+// needsRestore reports whether the state machine lacks entries that the log does not have. After
+// the start it also restores a newer snapshot, which saves it from applying the entries that this
+// covers.
+func (d *Driver) needsRestore() bool {
+	c := d.core
+	return d.applied < c.log.compacted.Index || d.compaction.fresh && d.applied < c.snapshot.Index
+}
+
+// needsCapture reports whether it is time for a snapshot.
+func (d *Driver) needsCapture(now time.Duration) bool {
+	p := &d.compaction
+	switch {
+	case p.capturing || p.writing || d.applied == 0 || d.isAhead():
+		return false
+	case !d.core.knowsConfigurationAt(d.applied): // soon more is applied, up to where it is known
+		return false
+	case len(p.waiters)+len(p.backups) > 0:
+		return true
+	case now < p.retryAt || d.applied <= d.core.snapshot.Index:
+		return false
+	case p.wanted:
+		return true
+	default:
+		return d.logIsLong()
+	}
+}
+
+// isAhead reports whether the state machine has more than the log or the sessions, after a repair.
+func (d *Driver) isAhead() bool { return d.applied < d.kept || d.applied > d.core.commitIndex }
+
+// logIsLong reports whether a snapshot is due, after SnapshotEntries or SnapshotBytes. The log must
+// also have as many bytes as the last snapshot, so that a large state is not written again for few
+// changes (§5.1.2). That does not matter if no snapshot is written.
+func (d *Driver) logIsLong() bool {
+	p := &d.compaction
+	if d.settings.SnapshotEntries == 0 {
+		return false
+	}
+	entries, bytes := d.applied-p.last.index, p.bytes-p.last.bytes
+	long := entries >= proto.Index(d.settings.SnapshotEntries) || bytes >= uint64(d.settings.SnapshotBytes)
+	return d.applied > p.last.index && long && (bytes >= p.size || d.core.settings.DurableMachine && !p.sessions)
+}
+
+func (d *Driver) scheduleCapture() {
+	c, p := d.core, &d.compaction
+	term, _ := c.log.term(d.applied)
+	configuration := c.ConfigurationAt(d.applied)
+	task := &CaptureTask{Metadata: proto.SnapshotMetadata{
+		EntryID:       proto.EntryID{Index: d.applied, Term: term},
+		Configuration: proto.ConfigurationEntry{Index: configuration.Index, Data: configuration.Data},
+	}}
+	if len(p.backups) > 0 {
+		task.Backup, p.copying, p.backups = p.backups[0], p.backups[0], p.backups[1:]
+	}
+	task.SyncOnly = d.core.settings.DurableMachine && !p.wanted && len(p.waiters) == 0 && task.Backup == nil
+	p.capturing, d.applying, p.captured = true, true, mark{d.applied, p.bytes}
+	d.work.Apply = &ApplyTask{Capture: task}
+}
+
+// handleCaptured has a captured state written as a snapshot.
+func (d *Driver) handleCaptured(now time.Duration, e StateCaptured) {
+	d.applying, d.compaction.capturing = false, false
+	d.comparison.learnSource(e.Job.View)
+	if !e.Job.ForChecksum {
+		d.compaction.sessions = len(e.Job.Metadata.Sessions) > 0
+	} else if e.Err != nil {
+		d.handleChecksumComputed(now, ChecksumComputed{Index: e.Job.Metadata.Index, Err: e.Err})
+		return
+	}
+	if e.Err != nil && d.compaction.copying != nil {
+		d.endBackup(e.Err)
+		return
+	}
+	if e.Err != nil {
+		d.snapshotFailed(now, e.Err)
+		return
+	}
+	d.compaction.writing = true
+	d.work.Snapshot = &e.Job
+}
+
+// handleSynced compacts the log of a DurableStateMachine.
+func (d *Driver) handleSynced(now time.Duration, e StateSynced) {
+	d.applying, d.compaction.capturing = false, false
+	if e.Err != nil {
+		d.snapshotFailed(now, e.Err)
+		return
+	}
+	p := &d.compaction
+	d.compact(now, p.markAt(min(e.Index, d.applied)), p.size)
+	p.last = p.captured // even if less is durable, it is not asked again at once
+}
+
+// handleSnapshotWritten records a new snapshot, and compacts the log.
+func (d *Driver) handleSnapshotWritten(now time.Duration, e SnapshotWritten) {
+	p := &d.compaction
+	p.writing = false
+	if d.comparison.viewing {
+		d.handleChecksumComputed(now, ChecksumComputed{e.ID.Index, e.Sum, e.Err})
+		return
+	}
+	if p.copying != nil {
+		d.endBackup(e.Err)
+		return
+	}
+	if e.Superseded { // a leader has sent a newer one meanwhile
+		d.core.snapshotTaken(e.Newest)
+		d.endSnapshotWaitsUpTo(e.Newest.Index)
+		return
+	}
+	if e.Err != nil {
+		d.snapshotFailed(now, e.Err)
+		return
+	}
+	p.wanted = false
+	d.core.noteSessionsIn(p.sessions)
+	d.core.snapshotTaken(e.ID)
+	d.compact(now, p.captured, e.Size)
+	d.endSnapshotWaitsUpTo(e.ID.Index)
+	d.core.info("snapshot taken", "", "it covers entry %d, in %d bytes; the log starts at %d", e.ID.Index, e.Size, d.core.log.firstKept())
+}
+
+// snapshotFailed records why there is no new snapshot. The node continues with a longer log.
+func (d *Driver) snapshotFailed(now time.Duration, err error) {
+	p := &d.compaction
+	p.lastError, p.retryAt = proto.ErrorText(err), now+SnapshotRetryDelay
+	d.endSnapshotWaits(fmt.Errorf("raft: node %s could not take a snapshot: %w", d.core.settings.ID, err))
+	d.core.info("no snapshot taken", "", "%s", p.lastError)
+}
+
+// endSnapshotWaitsUpTo ends the waits for snapshots that cover entries up to index.
+func (d *Driver) endSnapshotWaitsUpTo(index proto.Index) {
+	p := &d.compaction
+	p.waiters = slices.DeleteFunc(p.waiters, func(w snapshotWaiter) bool {
+		ends := w.index <= index
+		if ends {
+			d.endWait(w.Done, index, nil)
+		}
+		return ends
+	})
+}
+
+// endBackup ends the part of the node in a backup. The caller may still have a lot to write.
+func (d *Driver) endBackup(err error) {
+	d.endWait(d.compaction.copying.End, 0, err)
+	d.compaction.copying = nil
+}
+
+// endBackups ends all of them, because the node stops.
+func (d *Driver) endBackups(err error) {
+	if d.compaction.copying != nil {
+		d.endBackup(err)
+	}
+	for _, job := range d.compaction.backups {
+		d.endWait(job.End, 0, err)
+	}
+	d.compaction.backups = nil
+}
+
+func (d *Driver) endSnapshotWaits(err error) {
+	for _, w := range d.compaction.waiters {
+		d.endWait(w.Done, 0, err)
+	}
+	d.compaction.waiters = nil
+}
+
+// handleSnapshotRequested takes no snapshot if the newest one covers everything that may be applied.
+func (d *Driver) handleSnapshotRequested(e SnapshotRequested) {
+	wanted := max(d.applied, d.handedOut)
+	if newest := d.core.snapshot.Index; wanted > 0 && wanted <= newest {
+		d.endWait(e.Done, newest, nil)
+		return
+	}
+	d.compaction.waiters = append(d.compaction.waiters, snapshotWaiter{wanted, e.Done})
+}
+
+// compact removes entries up to a mark from the log, because what is durable covers them. It keeps
+// the trailing ones, and those that followers in contact need. Both are bounded in bytes.
+func (d *Driver) compact(now time.Duration, at mark, size uint64) {
+	p, covered := &d.compaction, at.index
+	p.last, p.size, p.lastError = at, size, ""
+	upTo := covered - min(covered, proto.Index(d.settings.TrailingEntries))
+	upTo = max(upTo, p.within(at, uint64(d.settings.SnapshotBytes)))
+	keep := p.within(at, 4*max(uint64(d.settings.SnapshotBytes), size))
+	if d.core.withholdsState() && len(p.waiters) == 0 { // entries are all that it can give to a voter that lags
+		upTo = min(upTo, keep)
+	}
+	if accepted := d.core.learned.AcceptedAt; accepted <= covered {
+		upTo, keep = max(upTo, accepted), max(keep, accepted)
+	}
+	d.core.forget(now, min(upTo, covered), keep)
+	first := d.core.log.firstKept()
+	p.marks = slices.DeleteFunc(p.marks, func(m mark) bool { return m.index < first })
+}
+
+// advanceMark counts the bytes of entries that were applied.
+func (d *Driver) advanceMark(bytes int) {
+	p := &d.compaction
+	p.bytes += uint64(bytes)
+	if d.settings.SnapshotEntries == 0 {
+		return
+	}
+	if n := len(p.marks); n == 0 || p.bytes-p.marks[n-1].bytes >= uint64(d.settings.SnapshotBytes)/32 {
+		p.marks = append(p.marks, mark{d.applied, p.bytes})
+	}
+}
+
+// markAt returns about how many bytes had been applied at an index.
+func (p *compaction) markAt(index proto.Index) mark {
+	at := mark{index, p.bytes}
+	for _, m := range slices.Backward(p.marks) {
+		if m.index < index {
+			break
+		}
+		at.bytes = m.bytes
+	}
+	return at
+}
+
+// within returns an index such that the entries after it, up to a mark, have about the given number
+// of bytes at most. It returns 0 if the whole log has no more than that.
+func (p *compaction) within(at mark, bytes uint64) proto.Index {
+	for _, m := range slices.Backward(p.marks) {
+		if m.index <= at.index && at.bytes-m.bytes > bytes {
+			return m.index
+		}
+	}
+	return 0
+}
+
+// handleRestored records that the state machine has restored a snapshot.
+func (d *Driver) handleRestored(e SnapshotRestored) {
+	d.applied, d.applying = e.ID.Index, false
+	p := &d.compaction
+	p.last, p.size, p.restoring, p.unrestored = mark{e.ID.Index, p.bytes}, e.Size, 0, ""
+	p.marks = nil
+	d.doubtRestored(e.ID.Index)
+	d.endReplacedWaits(e.ID.Index) // the log may still have them
+}
+
+// handleEntriesCompacted ends a task whose entries are gone. If a snapshot has replaced them, the callers that
+// wait for them do not learn their outcome.
+func (d *Driver) handleEntriesCompacted(e EntriesCompacted) {
+	d.applying = false
+	cause := ErrReplacedBySnapshot
+	if d.core.log.compacted.Index <= d.applied {
+		cause = d.core.fail(fmt.Errorf("raft: node %s: entries from %d on of the log cannot be read to apply them: %w, and no snapshot has taken their place", d.core.settings.ID, d.applied+1, proto.ErrCompacted))
+	}
+	d.Abandon(e.Waiting, cause)
+}
+
+// handleRestoreFailed records why a snapshot could not be opened, and logs each reason once. The next
+// task is a newer snapshot, the log, or the same snapshot if it still exists.
+func (d *Driver) handleRestoreFailed(now time.Duration, err error) {
+	p := &d.compaction
+	d.applying = false
+	if err == nil {
+		p.restoring, p.unrestored = 0, ""
+		return
+	}
+	p.fresh, p.reopenAt = true, now+reopenAfter
+	if reason := proto.ErrorText(err); reason != p.unrestored {
+		p.unrestored = reason
+		d.core.info("cannot restore snapshot", "", "%s", reason)
+	}
+}
+
+// endReplacedWaits ends the waits for entries up to an index, because a snapshot has replaced them.
+func (d *Driver) endReplacedWaits(index proto.Index) {
+	for _, w := range ClaimWaiting(&d.waiting, index) {
+		d.work.Failed = append(d.work.Failed, FailedRun{w, ErrReplacedBySnapshot})
+	}
+}
+
+var ErrReplacedBySnapshot = errors.New("a snapshot replaced the entry before it was applied here")

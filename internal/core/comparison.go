@@ -1,0 +1,359 @@
+package core
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/quorum"
+)
+
+// Members compare their states. From time to time the leader appends a mark. Each member applies the
+// log up to exactly there, computes a checksum, and exchanges it with all others. Each judges for itself.
+
+// DescribeComparison says in words what is wrong, if anything.
+func DescribeComparison(r proto.Comparison) string {
+	switch {
+	case r.Split:
+		return fmt.Sprintf("the states of %v differ at entry %d, and no majority agrees: the state machine may not be deterministic", r.Compared, r.Index)
+	case len(r.Differing) > 0:
+		return fmt.Sprintf("the state of %v differs from the majority's at entry %d", r.Differing, r.Index)
+	default:
+		return ""
+	}
+}
+
+// comparisonMark is the data of an EntryNoop at which states are compared. Earlier releases ignore it.
+const comparisonMark = "compare"
+
+// ChecksumSource says where the checksums of a state machine come from.
+type ChecksumSource uint8
+
+const (
+	NoChecksums     ChecksumSource = iota
+	MachineChecksum                // it is a ChecksumStateMachine
+	viewChecksum                   // its views are ChecksumViews
+	UnknownChecksum                // it has views, and none was seen yet
+)
+
+// comparison is what a driver knows about checksums.
+type comparison struct {
+	source    ChecksumSource
+	since     time.Duration                        // when the last comparison began or ended on this node
+	passed    proto.Index                          // the last mark that the state machine has reached
+	viewing   bool                                 // the view that is captured or open is for a checksum
+	sums      map[proto.NodeID]proto.StateChecksum // the latest of each member, and of this node
+	waitUntil time.Duration                        // for the checksums of others; 0 once that is over
+	result    proto.Comparison
+	agreedAt  proto.Index // the last mark at which this node had the majority's checksum
+
+	// A mark is judged among the members that it had. Later ones would weigh old checksums against
+	// fewer voters, or count the state that they got from one of them twice.
+	computedFor proto.Configuration // of the checksum that is being computed; zero if that is of no mark
+	members     proto.Configuration // of this node's last checksum
+
+	// With StopOnDivergence, a diverged node stops once this time has come and this change is durable.
+	stopAt     time.Duration
+	recordedBy uint64
+}
+
+// findings has the last entry at which each member of Comparison.Differing was found to differ. It
+// never changes.
+type findings map[proto.NodeID]proto.Index
+
+// ChecksumComputed: the state machine has returned its checksum at an entry, or an error.
+type ChecksumComputed struct {
+	Index proto.Index
+	Sum   uint64
+	Err   error
+}
+
+// isComparisonDue reports whether this node leads and is to begin a comparison.
+func (d *Driver) isComparisonDue(now time.Duration) bool {
+	c, p, interval := d.core, &d.comparison, d.settings.CompareInterval
+	if c.recompare {
+		interval = min(interval, 10*c.settings.ElectionTimeout)
+	}
+	return c.role == proto.Leader && now-p.since >= interval && len(c.configuration.Members) > 1 &&
+		c.handover == nil && !p.viewing && (c.marked <= d.applied || c.marked > c.log.last())
+}
+
+// advanceComparison does what is due by time.
+func (d *Driver) advanceComparison(now time.Duration) {
+	c, p := d.core, &d.comparison
+	if p.source == NoChecksums {
+		return
+	}
+	if p.source != UnknownChecksum && d.isComparisonDue(now) {
+		d.step(now, commandsProposed{1, proto.AppendEntry(nil, proto.EntryNoop, []byte(comparisonMark))})
+		c.marked, p.since, c.recompare = c.log.last(), now, false
+	}
+	if p.waitUntil > 0 && now >= p.waitUntil {
+		p.waitUntil = 0
+		d.judge(now)
+	}
+}
+
+// followDiverged tells the core which members are known to differ. It forgets those that were removed
+// or replaced since.
+func (d *Driver) followDiverged() {
+	c, r := d.core, &d.comparison.result
+	isGone := func(id proto.NodeID) bool {
+		from, isMember := c.configuration.Origins[id]
+		return id != c.settings.ID && (!isMember || from.Added > r.Index)
+	}
+	if slices.ContainsFunc(r.Differing, isGone) {
+		r.Differing = slices.DeleteFunc(slices.Clone(r.Differing), isGone)
+	}
+	c.diverged = d.comparisonResult().Differing
+}
+
+// comparisonResult returns the last result, with this node among the differing exactly if its record
+// says so. It may have restarted since, or lack the checksums of others.
+func (d *Driver) comparisonResult() proto.Comparison {
+	c, r := d.core, d.comparison.result
+	switch isListed := slices.Contains(r.Differing, c.settings.ID); {
+	case c.IsDiverged() && !isListed:
+		r.Index, r.Split = cmp.Or(r.Index, c.Divergence().At), false
+		r.Differing = slices.Sorted(slices.Values(append(slices.Clip(r.Differing), c.settings.ID)))
+	case !c.IsDiverged() && isListed:
+		r.Differing = slices.DeleteFunc(slices.Clone(r.Differing), func(id proto.NodeID) bool { return id == c.settings.ID })
+	}
+	return r
+}
+
+// wantsSource reports whether it is time to learn whether views have checksums. A leader needs that
+// to begin a comparison, and a doubted node to know whether one can clear it.
+func (d *Driver) wantsSource(now time.Duration) bool {
+	c, p := d.core, &d.comparison
+	return p.source == UnknownChecksum && (d.isComparisonDue(now) || c.withholdsState() && now-p.since >= 10*c.settings.ElectionTimeout)
+}
+
+// scheduleChecksum asks the applier for a checksum if the state is at a mark, and reports whether it
+// did. It also asks once to learn whether views have checksums. There is only one view at a
+// time, and commands must not wait for it, so a member that is writing a snapshot misses the mark.
+func (d *Driver) scheduleChecksum(now time.Duration) bool {
+	p := &d.comparison
+	if p.source == NoChecksums || d.isAhead() {
+		return false
+	}
+	var members proto.Configuration
+	if d.applied == d.core.marked && d.applied > p.passed {
+		if p.passed = d.applied; !d.core.wasMemberAt(d.applied) {
+			return false
+		}
+		members = d.core.ConfigurationAt(d.applied)
+	} else if !d.wantsSource(now) {
+		return false
+	}
+	if p.source != MachineChecksum && d.compaction.writing {
+		return false
+	}
+	p.computedFor = members
+	p.since, p.viewing = now, p.source != MachineChecksum
+	task := &CaptureTask{Metadata: proto.SnapshotMetadata{EntryID: proto.EntryID{Index: d.applied}}, ForChecksum: true}
+	d.applying, d.work.Apply = true, &ApplyTask{Capture: task}
+	return true
+}
+
+// wasMemberAt reports whether this node is known to have been a member at an entry, with its present disk.
+func (c *Core) wasMemberAt(index proto.Index) bool {
+	return c.knowsConfigurationAt(index) && c.Counts(c.ConfigurationAt(index))
+}
+
+// learnSource records what the first view shows.
+func (p *comparison) learnSource(view proto.SnapshotView) {
+	if p.source != UnknownChecksum || view == nil {
+		return
+	}
+	p.source = NoChecksums
+	if _, ok := view.(proto.ChecksumView); ok {
+		p.source = viewChecksum
+	}
+}
+
+// handleChecksumComputed sends this node's checksum to all other members. They answer with theirs, so each
+// pair has two chances.
+func (d *Driver) handleChecksumComputed(now time.Duration, e ChecksumComputed) {
+	c, p := d.core, &d.comparison
+	p.viewing = false
+	switch {
+	case errors.Is(e.Err, proto.ErrNoChecksum):
+		return
+	case e.Err != nil:
+		c.warn("compute no checksum", "", "at entry %d: %s", e.Index, proto.ErrorText(e.Err))
+		return
+	case p.computedFor.Index == 0: // it only showed that there are checksums
+		p.since = 0
+		return
+	}
+	own := proto.StateChecksum{Index: e.Index, Sum: e.Sum, Version: d.settings.Version, DifferedAt: c.Divergence().At, IsDoubted: c.Divergence().IsDoubted}
+	p.since, p.members = now, p.computedFor
+	p.waitUntil = now + min(10*c.settings.ElectionTimeout, d.settings.CompareInterval/2) // over before the next mark begins a new wait
+	for _, m := range c.configuration.Members {
+		if m.ID != c.settings.ID {
+			d.sendSum(m.ID, own)
+		}
+	}
+	d.recordSum(now, c.settings.ID, own)
+}
+
+// sendSum sends this node's checksum to a member, with what this node has found about that member.
+func (d *Driver) sendSum(to proto.NodeID, own proto.StateChecksum) {
+	c := d.core
+	own.ReceiverDiffersAt = c.differsAt(to)
+	call := &proto.ForwardRequest{Header: c.header(to, c.configuration.Disk(to)), Kind: proto.ForwardChecksum, Payload: own.Marshal()}
+	d.work.Requests = append(d.work.Requests, Request{To: to, Message: call, Term: c.currentTerm, role: c.role, Timeout: 2 * c.settings.ElectionTimeout})
+}
+
+// handleChecksum records the checksum of a member, and answers with the latest of this node.
+func (d *Driver) handleChecksum(now time.Duration, r *proto.ForwardRequest, respond proto.Responder) {
+	var theirs proto.StateChecksum
+	err := theirs.Unmarshal(r.Payload)
+	if err == nil && d.core.checkAnswer(r.From, r.Incarnation) == nil {
+		d.recordSum(now, r.From, theirs)
+		if _, isMember := d.core.configuration.Member(r.From); isMember {
+			d.hearDiffering(now, r.From, theirs.ReceiverDiffersAt)
+		}
+	}
+	own := d.comparison.sums[d.core.settings.ID]
+	d.work.Replies = append(d.work.Replies, reply{respond: respond, response: proto.NewForwardResponse(proto.Result{Response: own.Marshal()}, err)})
+}
+
+// handleChecksumAnswer records the checksum in an answer, if there is one.
+func (d *Driver) handleChecksumAnswer(now time.Duration, e ResponseReceived) {
+	var theirs proto.StateChecksum
+	if r, ok := e.Response.(*proto.ForwardResponse); ok && theirs.Unmarshal(r.Payload) == nil {
+		d.recordSum(now, e.From, theirs)
+	}
+}
+
+// recordSum keeps the latest checksum of each member, and none of other nodes.
+func (d *Driver) recordSum(now time.Duration, id proto.NodeID, s proto.StateChecksum) {
+	p := &d.comparison
+	if s.Index <= p.sums[id].Index {
+		return
+	}
+	if p.sums == nil {
+		p.sums = map[proto.NodeID]proto.StateChecksum{}
+	}
+	p.sums[id] = s
+	maps.DeleteFunc(p.sums, func(id proto.NodeID, _ proto.StateChecksum) bool {
+		_, member := d.core.configuration.Member(id)
+		return !member
+	})
+	if s.Index == p.sums[d.core.settings.ID].Index {
+		d.judge(now)
+	}
+}
+
+// judge publishes a result once a member is found to differ, all have answered, or the wait is over.
+func (d *Driver) judge(now time.Duration) {
+	c, p, self := d.core, &d.comparison, d.core.settings.ID
+	before := d.comparisonResult()
+	o := compareSums(p.members, p.sums, p.sums[self], before.Differing)
+	isNew := func(id proto.NodeID) bool { return !slices.Contains(before.Differing, id) }
+	if o.Index == 0 || !slices.ContainsFunc(o.outvoted, isNew) && !o.isComplete && p.waitUntil > 0 {
+		return
+	}
+	if finding := DescribeComparison(o.Comparison); finding != "" && finding != DescribeComparison(p.result) {
+		for _, id := range o.Differing {
+			c.warn("state differs", id, "%s", finding)
+		}
+		if o.Split {
+			c.warn("state differs", "", "%s", finding)
+		}
+	}
+	found := findings{}
+	for _, id := range o.Differing {
+		if found[id] = c.findings[id]; slices.Contains(o.outvoted, id) {
+			found[id] = o.Index
+		}
+	}
+	p.result, p.waitUntil, c.findings = o.Comparison, 0, found
+	if slices.Contains(o.outvoted, self) {
+		d.noteDiffering(now, o.Index)
+	} else if slices.Contains(o.confirmed, self) {
+		p.agreedAt = o.Index
+		d.noteAgreeing(o.Index)
+	}
+	d.followDiverged()
+}
+
+// sumsOutcome is what the checksums of one mark show.
+type sumsOutcome struct {
+	proto.Comparison
+	outvoted   []proto.NodeID // differ from the majority at this mark; the rest of Differing did so earlier
+	confirmed  []proto.NodeID // agree with a majority of all voters
+	isComplete bool
+}
+
+// compareSums compares the checksums of the index and version of own. A majority is one of the voters
+// that may run this version: those that have not answered count against it, and one of several is
+// none. A member that was named before needs a majority of all voters to be cleared, or else it could
+// clear itself during an upgrade.
+func compareSums(c proto.Configuration, sums map[proto.NodeID]proto.StateChecksum, own proto.StateChecksum, named []proto.NodeID) sumsOutcome {
+	r, isComplete := sumsOutcome{Comparison: proto.Comparison{Index: own.Index, Checksum: own.Sum}}, true
+	voters, votes, sound, unnamed := c.Voters(), map[uint64]int{}, map[uint64]int{}, map[uint64]bool{}
+	for _, m := range c.Members {
+		switch s, weight := sums[m.ID], int(proto.BoolToUint(c.IsVoter(m.ID))); {
+		case s.Index != own.Index:
+			isComplete = false
+		case s.Version != own.Version:
+			voters -= weight
+		default:
+			r.Compared = append(r.Compared, m.ID)
+			votes[s.Sum] += weight
+			if s.DifferedAt > 0 && !s.IsDoubted {
+				named = append(slices.Clip(named), m.ID)
+			} else if s.DifferedAt == 0 && weight > 0 && !slices.Contains(named, m.ID) {
+				sound[s.Sum]++
+			}
+		}
+	}
+	right, isDecided := majoritySum(votes, sound, max(quorum.Majority(voters), min(2, c.Voters())))
+	for _, m := range c.Members {
+		sum, isCompared := sums[m.ID].Sum, slices.Contains(r.Compared, m.ID)
+		isUpgraded := sums[m.ID].Index == own.Index && !isCompared
+		differs := slices.Contains(named, m.ID) && !isUpgraded
+		switch {
+		case !isCompared || !isDecided:
+		case sum != right:
+			differs, r.outvoted = true, append(r.outvoted, m.ID)
+		case votes[right] >= quorum.Majority(c.Voters()):
+			differs, r.confirmed = false, append(r.confirmed, m.ID)
+		}
+		if differs {
+			r.Differing = append(r.Differing, m.ID)
+		} else if isCompared {
+			unnamed[sum] = true
+		}
+	}
+	r.Split, r.isComplete = len(unnamed) > 1, isComplete
+	return r
+}
+
+// majoritySum returns the checksum of a majority, if there is one. sound counts the votes of members
+// that have not differed. The other votes count only if they join all of these. Otherwise a wrong
+// state would outvote the last right one as soon as sound voters are missing.
+func majoritySum(votes, sound map[uint64]int, majority int) (sum uint64, ok bool) {
+	for sum, count := range sound { // at most one has a majority
+		if count >= majority || len(sound) == 1 && votes[sum] >= majority {
+			return sum, true
+		}
+	}
+	return 0, false
+}
+
+// comparisonStatus returns a copy, or nil if there has been no comparison.
+func comparisonStatus(r proto.Comparison) *proto.Comparison {
+	if r.Index == 0 {
+		return nil
+	}
+	r.Compared, r.Differing = slices.Clone(r.Compared), append([]proto.NodeID(nil), r.Differing...)
+	return &r
+}

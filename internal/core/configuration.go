@@ -1,0 +1,240 @@
+package core
+
+import (
+	"bytes"
+	"fmt"
+	"maps"
+	"slices"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// Counts reports whether a configuration names this node's disk. For a founding member it may name
+// none yet. The disk then counts unless it began by waiting to be added, because such a disk may
+// have replaced that of a founding member, whose promises are lost.
+func (c *Core) Counts(configuration proto.Configuration) bool {
+	own, member := configuration.Origins[c.settings.ID]
+	return member && (own.Disk == c.settings.Incarnation || own.Disk == 0 && own.Added == 0 && !c.joined)
+}
+
+// isVoterOf reports whether this node, with its disk, is a voter of a configuration.
+func (c *Core) isVoterOf(configuration proto.Configuration) bool {
+	return c.Counts(configuration) && configuration.IsVoter(c.settings.ID)
+}
+
+// soleVoter reports whether this node alone is a majority.
+func (c *Core) soleVoter() bool {
+	return c.isVoterOf(c.configuration) && c.configuration.Voters() == 1
+}
+
+// quorumValue returns the largest value that a majority has reached. own is the value of this node, if
+// it counts, and of returns those of other members.
+func (c *Core) quorumValue(own uint64, of func(*progress) uint64) uint64 {
+	if !c.Counts(c.configuration) {
+		own = 0
+	}
+	return c.configuration.QuorumValue(func(id proto.NodeID) uint64 {
+		if id == c.settings.ID {
+			return own
+		}
+		return of(c.peer(id))
+	})
+}
+
+// checkAnswer returns an error if a member's answer does not count, because it comes from another
+// disk than the one that the configuration names. Other implementations may send 0, which names no
+// disk and counts.
+func (c *Core) checkAnswer(from proto.NodeID, disk uint64) error {
+	named := c.configuration.Disk(from)
+	if disk == 0 || disk == named || named == proto.AnyFounder || c.settings.Incarnation == 0 {
+		return nil
+	}
+	return fmt.Errorf("%w: %s answers with disk %016x, and the configuration of entry %d names %016x: what it promised before is lost; remove the member, then add it with Join", proto.ErrOtherDisk, from, disk, c.configuration.Index, named)
+}
+
+// The configurations of a log (thesis §4.1). Each is in force as soon as its entry is appended,
+// committed or not. If the entry is replaced, the configuration before it is in force again.
+
+// adopt puts a configuration into force whose entry was appended.
+func (c *Core) adopt(next proto.Configuration) {
+	if c.configuration.Index > 0 {
+		c.earlier = append(slices.Clip(c.earlier), c.configuration)
+	}
+	c.putInForce(next)
+	c.noteChange()
+}
+
+// putInForce makes next the configuration in force.
+func (c *Core) putInForce(next proto.Configuration) {
+	_, member := next.Member(c.settings.ID)
+	c.configuration = withNames(next, c.oldNames())
+	c.belonged = c.belonged || member
+	if c.removed && c.Counts(next) { // it was added again
+		c.removed, c.ending = false, nil
+	}
+	c.reconfigured++
+}
+
+// adoptFrom puts the configurations into force that are among appended entries, and notes marks.
+func (c *Core) adoptFrom(entries proto.Entries) error {
+	for entry := range entries.All() {
+		if err := proto.CheckKind(entry); err != nil {
+			return c.fail(err)
+		}
+		if entry.Kind == proto.EntryNoop && string(entry.Data) == comparisonMark {
+			c.marked = entry.Index
+		}
+		if !proto.IsConfiguration(entry.Kind) {
+			continue
+		}
+		next, err := proto.DecodeConfiguration(entry.Index, slices.Clone(entry.Data))
+		if err != nil {
+			return c.fail(fmt.Errorf("raft: node %s: %w", c.settings.ID, err))
+		}
+		c.adopt(next)
+	}
+	return nil
+}
+
+// rollBack returns to the configuration before first, because the entries from there on are
+// replaced.
+func (c *Core) rollBack(first proto.Index) {
+	for c.configuration.Index >= first && len(c.earlier) > 0 {
+		last := len(c.earlier) - 1
+		before := c.earlier[last]
+		c.earlier = c.earlier[:last]
+		c.putInForce(before)
+		c.noteChange()
+	}
+}
+
+// ConfigurationAt returns the configuration that is in force at an entry. A snapshot of that entry
+// contains it (§5.1).
+func (c *Core) ConfigurationAt(index proto.Index) proto.Configuration {
+	at := c.configuration
+	for i := len(c.earlier) - 1; i >= 0 && at.Index > index; i-- {
+		at = c.earlier[i]
+	}
+	return at
+}
+
+// knowsConfigurationAt reports whether the configuration that is in force at an entry is still
+// known.
+func (c *Core) knowsConfigurationAt(index proto.Index) bool {
+	return c.ConfigurationAt(index).Index <= index
+}
+
+// forgetConfigurations forgets old configurations. settled is an entry that is committed, and on
+// disk after the next write. The configuration in force there is kept, and so is the one before it,
+// because the members that were removed between them may not know it yet.
+func (c *Core) forgetConfigurations(settled proto.Index) {
+	n := 0
+	for n < len(c.earlier) && c.earlier[n].Index <= settled {
+		n++
+	}
+	if n == len(c.earlier) && c.configuration.Index <= settled {
+		n++
+	}
+	c.earlier = slices.Clone(c.earlier[max(0, n-2):])
+}
+
+// configurationEntries returns the configurations that are still known.
+func (c *Core) configurationEntries() []proto.ConfigurationEntry {
+	var entries []proto.ConfigurationEntry
+	for _, configuration := range append(slices.Clip(c.earlier), c.configuration) {
+		if configuration.Index > 0 {
+			entries = append(entries, proto.ConfigurationEntry{Index: configuration.Index, Data: configuration.Data})
+		}
+	}
+	return entries
+}
+
+// loadConfigurations restores the configurations that the storage keeps beside the log. It ignores
+// those whose entries are not in the log, and forgets those that are not needed.
+func (c *Core) loadConfigurations(state proto.HardState) error {
+	for _, entry := range state.Configurations {
+		if entry.Index > c.log.last() {
+			break
+		}
+		next, err := proto.DecodeConfiguration(entry.Index, entry.Data)
+		if err != nil {
+			return err
+		}
+		if c.configuration.Index > 0 {
+			c.earlier = append(c.earlier, c.configuration)
+		}
+		c.putInForce(next)
+	}
+	contacts := state.Contacts
+	if c.oldNames()[c.settings.ID].Added > 0 { // they leave this node out
+		contacts = append(slices.Clip(contacts), proto.Contact{ID: c.settings.ID, Incarnation: c.settings.Incarnation})
+	}
+	c.fillNames(contacts)
+	c.removed = state.Removed && !c.Counts(c.configuration)
+	c.forgetConfigurations(c.commitIndex)
+	if _, member := c.configuration.Member(c.settings.ID); c.settings.Join && !member {
+		c.belonged = false // it was removed, and waits until it is added again
+	}
+	if c.configuration.Index == 0 && !c.settings.Join {
+		return fmt.Errorf("raft: storage of node %q holds no configuration, and has met a cluster that is to add it: start it with Join, or with an empty storage to found another cluster", c.settings.ID)
+	}
+	return nil
+}
+
+// Version 0.1.0 leaves the disks of founders, and of members that it adds, out of the log. It keeps them
+// beside the log, and its leaders list them in heartbeats. The configurations in memory have these names,
+// until a leader of a later release writes them into the log.
+
+// oldNames returns the latest addition of each id in the configurations that are or may again be in
+// force, unless the cluster has a founding number.
+func (c *Core) oldNames() map[proto.NodeID]proto.Origin {
+	names, committed := map[proto.NodeID]proto.Origin{}, c.ConfigurationAt(c.commitIndex).Index
+	for _, one := range append(slices.Clip(c.earlier), c.configuration) {
+		if one.Index >= committed && c.configuration.Founding == 0 {
+			maps.Copy(names, one.Origins)
+		}
+	}
+	return names
+}
+
+// fillNames gives disks to the latest additions of their ids, where these have none. It reports whether
+// oldNames has changed.
+func (c *Core) fillNames(contacts []proto.Contact) bool {
+	before, known := c.oldNames(), map[proto.NodeID]proto.Origin{}
+	for _, contact := range contacts {
+		known[contact.ID] = proto.Origin{Added: before[contact.ID].Added, Disk: contact.Incarnation}
+	}
+	c.earlier = slices.Clone(c.earlier)
+	for i, one := range c.earlier {
+		c.earlier[i] = withNames(one, known)
+	}
+	c.configuration = withNames(c.configuration, known)
+	return !maps.Equal(before, c.oldNames())
+}
+
+// withNames returns c with the known disks of the members whose disks it does not name. A disk
+// belongs to one addition of its id.
+func withNames(c proto.Configuration, known map[proto.NodeID]proto.Origin) proto.Configuration {
+	c.Origins = maps.Clone(c.Origins)
+	for id, from := range c.Origins {
+		if name := known[id]; c.Founding == 0 && from.Disk == 0 && name.Added == from.Added && name.Disk != proto.AwaitedDisk {
+			c.Origins[id] = name
+		}
+	}
+	return c
+}
+
+// savedContacts returns HardState.Contacts. They include a member whose removal may be rolled back to an
+// entry that does not name its disk.
+func (c *Core) savedContacts() []proto.Contact {
+	all := proto.Configuration{Origins: c.oldNames()}
+	if !slices.ContainsFunc(c.earlier, func(one proto.Configuration) bool { return !bytes.Equal(one.Encode(), one.Data) }) {
+		clear(all.Origins)
+	}
+	maps.Copy(all.Origins, c.configuration.Origins)
+	for _, id := range proto.SortedKeys(all.Origins) {
+		all.Members = append(all.Members, proto.Member{ID: id})
+	}
+	contacts := all.Contacts(c.settings.ID)
+	return contacts[:min(len(contacts), proto.MaxContacts)]
+}

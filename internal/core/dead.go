@@ -1,0 +1,89 @@
+package core
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// Members that have been silent for Config.RemoveDeadAfter leave. A voter leaves only together with the
+// promotion of another, so the number of voters never falls.
+
+// isDead reports whether a member has not answered this leader for that long. Time in which this process
+// stood still does not count.
+func (d *Driver) isDead(now time.Duration, p *progress) bool {
+	limit := max(d.settings.RemoveDeadAfter, d.core.settings.ElectionTimeout)
+	return !p.removed && p.disk != proto.AwaitedDisk && now-max(p.contact, d.core.awakeSince) >= limit
+}
+
+// deadMembers returns the members that are to leave. The machine that replaces one may have got its address, and
+// must become a learner before the swap.
+func (d *Driver) deadMembers(now time.Duration) (dead []proto.NodeID) {
+	for _, p := range d.core.peers {
+		if d.settings.RemoveDeadAfter > 0 && d.isDead(now, p) {
+			dead = append(dead, p.id)
+		}
+	}
+	return dead
+}
+
+// displacedMembers returns the members whose address a later one has got. The next leader does not know yet that they are dead.
+func displacedMembers(c proto.Configuration) (ids []proto.NodeID) {
+	for _, m := range c.Members {
+		if slices.ContainsFunc(c.Members, func(other proto.Member) bool {
+			return other.ID != m.ID && other.Address == m.Address && c.Origins[other.ID].Added >= c.Origins[m.ID].Added
+		}) {
+			ids = append(ids, m.ID)
+		}
+	}
+	return ids
+}
+
+func (d *Driver) removeDeadLearner(now time.Duration) {
+	c := d.core
+	if d.settings.RemoveDeadAfter == 0 {
+		return
+	}
+	i := slices.IndexFunc(c.peers, func(p *progress) bool { return d.isDead(now, p) && !c.configuration.Slot(p.id).HoldsVote() })
+	if i >= 0 {
+		_ = d.tryRemoval(now, ChangeRequested{}, c.peers[i])
+	}
+}
+
+// promoteOrSwap promotes a learner that has caught up, in place of a dead voter: the one that has been silent for
+// longest, if that leaves a working majority. While a voter is silent and not dead yet, it waits: a dead voter
+// that stays behind a promotion would make the majority larger, and might never be swapped. A member that returns
+// to its own vote replaces nobody.
+func (d *Driver) promoteOrSwap(now time.Duration, u *catchUp, s proto.Slot, promotion ChangeRequested) (err error) {
+	c := d.core
+	silent := slices.DeleteFunc(slices.Clone(c.peers), func(p *progress) bool {
+		return p.answered > u.heartbeat || p.removed || !c.configuration.Slot(p.id).HoldsVote()
+	})
+	if len(silent) == 0 || s.HoldsVote() {
+		return d.tryChange(now, promotion, nil)
+	}
+	slices.SortStableFunc(silent, func(a, b *progress) int { return cmp.Compare(a.contact, b.contact) })
+	for _, p := range silent {
+		if !d.isDead(now, p) {
+			return nil
+		}
+		if err = d.tryRemoval(now, promotion, p); err == nil {
+			break
+		}
+	}
+	return err
+}
+
+// tryRemoval makes a change together with the removal of a dead member.
+func (d *Driver) tryRemoval(now time.Duration, e ChangeRequested, dead *progress) error {
+	c := d.core
+	before := c.configuration.Index
+	e.Changes = append(slices.Clip(e.Changes), proto.MemberChange{Kind: proto.ChangeRemove, Member: proto.Member{ID: dead.id}})
+	err := d.tryChange(now, e, nil)
+	if c.configuration.Index != before {
+		c.warn("remove dead member", dead.id, "it has not answered for %v", (now - dead.contact).Round(time.Millisecond))
+	}
+	return err
+}

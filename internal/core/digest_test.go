@@ -1,0 +1,752 @@
+package core
+
+import (
+	"encoding/binary"
+	"fmt"
+	"hash/fnv"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/test/testenv"
+)
+
+// Copies and digests of a driver's state. The simulation and the exploration go back to what was,
+// and find out whether they have been somewhere before.
+
+// clone returns an independent copy, but for the callers that wait, who are
+// shared.
+func (d *Driver) clone() *Driver {
+	e := *d
+	e.core = d.core.clone()
+	e.appendReplies = slices.Clone(d.appendReplies)
+	e.replies = slices.Clone(d.replies)
+	e.work.Replies = slices.Clone(d.work.Replies)
+	e.requests = slices.Clone(d.requests)
+	e.waiting = slices.Clone(d.waiting)
+	e.unfinished = slices.Clone(d.unfinished)
+	e.rejected, e.loggedAt = maps.Clone(d.rejected), maps.Clone(d.loggedAt)
+	e.comparison.sums = maps.Clone(d.comparison.sums)
+	e.addresses = d.addresses.clone()
+	e.reconfiguration, e.reads = d.reconfiguration.clone(), d.reads.clone()
+	e.reconciler.catchUps, e.reconciler.searches, e.reconciler.waits = slices.Clone(d.reconciler.catchUps), slices.Clone(d.reconciler.searches), slices.Clone(d.reconciler.waits)
+	e.resolutions = slices.Clone(d.resolutions)
+	e.compaction.marks, e.compaction.waiters = slices.Clone(d.compaction.marks), slices.Clone(d.compaction.waiters)
+	return &e
+}
+
+// hash returns a digest of the state that later steps depend on.
+func (d *Driver) hash() uint64 {
+	h := fnv.New64a()
+	fmt.Fprintln(h, d.core.hash(), d.applied, d.applying, max(d.applied, d.handedOut), d.unfinished, d.unfinishedBytes, len(d.replies), len(d.appendReplies), d.rejected)
+	p := d.compaction
+	fmt.Fprintln(h, p.capturing, p.writing, p.wanted, p.retryAt, p.reopenAt, p.fresh, p.sessions, p.size, p.last, p.bytes, p.marks, len(p.waiters))
+	fmt.Fprintln(h, d.reconfiguration.words()...)
+	fmt.Fprintln(h, d.reconciler.catchUps, d.reconciler.searches, len(d.reconciler.waits))
+	fmt.Fprintln(h, d.reads.words()...)
+	b := d.backlog
+	fmt.Fprintln(h, b.first, b.target, b.targetAt, b.currentUntil, b.applied, b.movedAt, b.question != nil, b.askAt, d.asksForRepair, d.owesConsentUntil, d.damage, d.survey, d.holdsCalls)
+	fmt.Fprintln(h, d.comparison.stopAt, d.comparison.recordedBy)
+	for _, r := range d.resolutions {
+		fmt.Fprintln(h, r.EntryID, r.since, r.askAt)
+	}
+	for _, r := range d.requests {
+		fmt.Fprintln(h, r.To, r.Term, r.role, r.promise, withoutPointers(r.Message))
+	}
+	for _, r := range slices.Concat(d.replies, d.appendReplies) {
+		fmt.Fprintln(h, r.term, r.promise, r.response, r.err)
+	}
+	for _, w := range d.waiting {
+		fmt.Fprintln(h, w.First, w.Term, len(w.Proposals))
+	}
+	return h.Sum64()
+}
+
+// clone returns an independent copy.
+func (c *Core) clone() *Core {
+	d := *c
+	d.earlier = slices.Clone(c.earlier)
+	d.failover.held = slices.Clone(c.failover.held)
+	d.log = c.log.clone()
+	d.incoming = c.incoming.clone()
+	if c.handover != nil {
+		h := *c.handover
+		d.handover = &h
+	}
+	d.ballots = make(map[proto.NodeID]ballot, len(c.ballots))
+	for id, b := range c.ballots {
+		d.ballots[id] = b
+	}
+	d.peers = make([]*progress, len(c.peers))
+	for i, p := range c.peers {
+		d.peers[i] = p.clone()
+	}
+	d.out.requests, d.out.replies = slices.Clone(c.out.requests), slices.Clone(c.out.replies)
+	d.out.Reads, d.out.SnapshotReads = slices.Clone(c.out.Reads), slices.Clone(c.out.SnapshotReads)
+	d.out.Chunks, d.out.Closes = slices.Clone(c.out.Chunks), slices.Clone(c.out.Closes)
+	d.out.Resets, d.out.LogLines = slices.Clone(c.out.Resets), slices.Clone(c.out.LogLines)
+	return &d
+}
+
+// hash returns a digest of the state that later steps depend on. Two cores of
+// equal hash act alike.
+func (c *Core) hash() uint64 {
+	var b []byte
+	number := func(values ...uint64) {
+		for _, v := range values {
+			b = binary.AppendUvarint(b, v)
+		}
+	}
+	text := func(s string) { number(uint64(len(s))); b = append(b, s...) }
+	flag := func(v bool) { number(proto.BoolToUint(v)) }
+	chance, _ := c.chance.MarshalBinary()
+	text(string(chance))
+	text(string(c.settings.ID))
+	number(uint64(c.currentTerm), c.lastChange, c.durableChange, c.writingChange, uint64(c.writingSince))
+	text(string(c.votedFor))
+	number(c.votedDisk)
+	text(string(c.learned.Marshal()))
+	flag(c.isWriting)
+	for _, entry := range c.configurationEntries() {
+		number(uint64(entry.Index))
+		text(string(entry.Data))
+	}
+	number(uint64(c.log.durable), uint64(c.log.submitted), uint64(c.log.writing), uint64(c.commitIndex), uint64(c.announced))
+	number(uint64(c.log.compacted.Index), uint64(c.log.compacted.Term), uint64(c.log.submittedCompaction), uint64(c.log.end), uint64(c.log.cachedFrom()))
+	number(uint64(c.snapshot.Index), uint64(c.snapshot.Term), c.installing, c.founded, c.endingAfter)
+	for _, start := range c.log.terms {
+		number(uint64(start.First), uint64(start.Term))
+	}
+	for entry := range (proto.EntriesOfRuns(c.log.runs)).All() {
+		number(uint64(entry.Kind))
+		text(string(entry.Data))
+	}
+	number(uint64(c.role), uint64(c.leaderContact), uint64(c.quietUntil))
+	text(string(c.leader))
+	text(c.leaderAddress)
+	number(c.leaderDisk)
+	flag(c.heardLeader)
+	number(uint64(c.leaderCommit.index), proto.BoolToUint(c.leaderCommit.isSettled), proto.BoolToUint(c.leaderCommit.isUntold), uint64(c.handicap), uint64(c.namedIn), uint64(c.yieldAt), uint64(len(c.diverged)), uint64(c.deferredIn), uint64(c.resignAt), uint64(c.divergenceReport.at), proto.BoolToUint(c.recompare), proto.BoolToUint(c.leaderSeesOtherCluster))
+	for _, id := range c.diverged {
+		text(string(id))
+		number(uint64(c.findings[id]))
+	}
+	f := c.failover
+	number(uint64(f.term), uint64(f.tried), proto.BoolToUint(f.watches), proto.BoolToUint(f.isGone), uint64(f.turn), uint64(len(f.held)), uint64(f.heldUntil))
+	number(uint64(c.electionDeadline), c.candidacy, uint64(c.heartbeatDue), c.round, c.readRound, uint64(c.hedgeAt))
+	for _, id := range proto.SortedKeys(c.ballots) {
+		text(string(id))
+		flag(c.ballots[id].granted)
+	}
+	for _, p := range c.peers {
+		text(string(p.id))
+		number(p.numbers()...)
+	}
+	if h := c.handover; h != nil {
+		text(string(h.to))
+		number(uint64(h.deadline), proto.BoolToUint(h.sent), proto.BoolToUint(h.isNamed))
+	}
+	number(uint64(c.departure), uint64(c.preferAt), proto.BoolToUint(c.belonged), proto.BoolToUint(c.joined), proto.BoolToUint(c.removed), uint64(c.awakeSince), c.settings.Incarnation)
+	number(proto.BoolToUint(c.lease.held), uint64(c.lease.since), c.lease.round, uint64(c.lease.sent), proto.BoolToUint(c.lease.under == c.reconfigured), proto.BoolToUint(c.lease.void))
+	h := fnv.New64a()
+	h.Write(b)
+	return h.Sum64()
+}
+
+func (l *raftLog) clone() raftLog {
+	l.runs, l.terms = slices.Clip(l.runs), slices.Clip(l.terms)
+	return *l
+}
+
+func (p *progress) clone() *progress {
+	q := *p
+	q.inflight = slices.Clone(p.inflight)
+	q.transfer = p.transfer.clone()
+	return &q
+}
+
+// numbers lists the state for a digest.
+func (p *progress) numbers() []uint64 {
+	n := []uint64{
+		uint64(p.match), uint64(p.next), uint64(p.bytes), uint64(p.sentCommit), uint64(p.lastAck),
+		uint64(p.contact), uint64(p.retryAt), uint64(len(p.inflight)),
+	}
+	for _, f := range p.inflight {
+		n = append(n, uint64(f.prev), uint64(f.last), uint64(f.bytes), uint64(f.sent))
+	}
+	if t := p.transfer; t != nil {
+		n = append(n, uint64(t.id.Index), uint64(t.id.Term), t.size, t.next, proto.BoolToUint(t.busy), uint64(t.pace.at), uint64(t.pace.credit), uint64(t.sent), uint64(t.timeout))
+	}
+	return append(n,
+		uint64(p.pace.at), uint64(p.pace.credit), p.pace.grown, proto.BoolToUint(p.paced), uint64(p.slow), uint64(p.handicap), proto.BoolToUint(p.mayHaveRestarted),
+		proto.BoolToUint(p.probing), proto.BoolToUint(p.otherDisk), proto.BoolToUint(p.reading), proto.BoolToUint(p.granted), p.disk, uint64(p.lastKind),
+		uint64(p.since), proto.BoolToUint(p.removed), uint64(p.removedAt), p.removalRound, proto.BoolToUint(p.knowsRemoval), p.asked, p.answered, p.timed, uint64(p.timedAt), uint64(p.took), uint64(p.quiet))
+}
+
+func (t *transfer) clone() *transfer {
+	if t == nil {
+		return nil
+	}
+	u := *t
+	return &u
+}
+
+// clone returns an independent copy, but for those who wait.
+func (r reconfiguration) clone() reconfiguration {
+	r.queued, r.inquiries, r.observations = slices.Clone(r.queued), slices.Clone(r.inquiries), slices.Clone(r.observations)
+	for i, q := range r.inquiries {
+		p := *q
+		p.disks = maps.Clone(q.disks)
+		r.inquiries[i] = &p
+	}
+	if r.change != nil {
+		w := *r.change
+		r.change = &w
+	}
+	return r
+}
+
+// words lists the state for a digest.
+func (r reconfiguration) words() []any {
+	words := []any{len(r.queued), r.asked}
+	for _, e := range r.queued {
+		words = append(words, e.Expected, e.Changes)
+	}
+	for _, q := range r.inquiries {
+		words = append(words, q.Expected, q.Changes, q.number, q.since, q.disks, q.askAt, q.began)
+	}
+	for _, o := range r.observations {
+		words = append(words, o.ID, o.Goal, o.since, o.round, o.last)
+	}
+	if w := r.change; w != nil {
+		words = append(words, w.index, w.term)
+	}
+	words = append(words, r.handover != nil && r.handover.leaves)
+	if w := r.postponed; w != nil {
+		words = append(words, w.To, w.until)
+	}
+	if w := r.handover; w != nil {
+		words = append(words, w.to, w.until)
+	}
+	return words
+}
+
+// clone returns an independent copy, but for those who wait.
+func (r reads) clone() reads {
+	r.batches, r.applies = slices.Clone(r.batches), slices.Clone(r.applies)
+	for i := range r.batches {
+		r.batches[i].waiting = slices.Clone(r.batches[i].waiting)
+	}
+	return r
+}
+
+// words lists the state for a digest.
+func (r reads) words() []any {
+	words := []any{r.term, r.leader, r.count, r.unnotified, r.notifyAt, r.fresh, r.call != nil}
+	for _, b := range r.batches {
+		words = append(words, b.round, b.index, b.since, b.level, len(b.waiting))
+	}
+	for _, a := range r.applies {
+		words = append(words, a.index, r.delivery)
+	}
+	return words
+}
+
+func (a addresses) clone() addresses {
+	a.said, a.heard, a.logged = maps.Clone(a.said), maps.Clone(a.heard), maps.Clone(a.logged)
+	a.failures, a.turns = maps.Clone(a.failures), maps.Clone(a.turns)
+	return a
+}
+
+// step is what one advance was given.
+type step struct {
+	now     time.Duration
+	wait    time.Duration // the end of the election wait, which timeOut moves
+	events  []Event
+	batches []*CommandBatch
+}
+
+// describe says what an advance led to, for comparison.
+func describe(w Work) string {
+	text := fmt.Sprintln(w.Resets, w.LogLines, w.Failure, w.SnapshotReads, w.Closes, len(w.Chunks), len(w.Outcomes))
+	if w.Save != nil {
+		text += fmt.Sprintln(w.Save.HardState, w.Save.Commit, termsOf(w.Save.Entries), w.Save.Compacted)
+	}
+	if w.Apply != nil {
+		text += fmt.Sprintln("apply", w.Apply.First, w.Apply.Last, w.Apply.Entries.Len(), w.Apply.Restore, w.Apply.Capture)
+	}
+	if w.Snapshot != nil {
+		text += fmt.Sprintf("write %+v\n", w.Snapshot.Metadata)
+	}
+	for _, r := range w.Reads {
+		text += fmt.Sprintf("read %+v\n", r)
+	}
+	for _, r := range w.Requests {
+		text += fmt.Sprintf("to %s %T %+v\n", r.To, r.Message, withoutPointers(r.Message))
+	}
+	for _, r := range w.Replies {
+		text += fmt.Sprintf("reply %T %+v %v\n", r.response, r.response, r.err)
+	}
+	for _, f := range w.Failed {
+		text += fmt.Sprintln("failed", f.First, f.Term, len(f.Proposals), f.Err)
+	}
+	return text
+}
+
+// A clone is a world of its own: whatever happens to it never shows in the
+// original, and what happens to both alike leads to the same.
+func TestCloneIsIndependentAndActsAlike(t *testing.T) {
+	t.Parallel()
+	seeds := uint64(40)
+	if testenv.Brief() {
+		seeds = 8
+	}
+	for seed := range seeds {
+		w := newWalk(t, seed, "a b c")
+		clones := map[proto.NodeID]*Driver{}
+		lives := map[proto.NodeID]int{}
+		hashes := map[proto.NodeID]uint64{}
+		record := func(n *rigNode, s step, out Work) {
+			if clones[n.id] == nil || lives[n.id] != n.life {
+				return
+			}
+			require.Equal(t, hashes[n.id], clones[n.id].hash(), "seed %d: stepping the original changed the clone", seed)
+			clones[n.id].core.electionDeadline = s.wait
+			before := n.driver.hash()
+			require.Equal(t, describe(out), describe(clones[n.id].Advance(s.now, s.events, s.batches)), "seed %d", seed)
+			require.Equal(t, before, n.driver.hash(), "seed %d: stepping the clone changed the original", seed)
+			require.Equal(t, before, clones[n.id].hash(), "seed %d: equal steps, equal hashes", seed)
+			hashes[n.id] = before
+		}
+		w.watch = record
+		for i := range 600 {
+			if i%50 == 0 {
+				clear(clones)
+				for _, id := range w.ids {
+					if w.up(id) {
+						clones[id] = w.node(id).driver.clone()
+						hashes[id], lives[id] = clones[id].hash(), w.node(id).life
+						require.Equal(t, w.node(id).driver.hash(), hashes[id])
+					}
+				}
+			}
+			w.act()
+		}
+	}
+}
+
+// Equal tests run equally: two walks of one seed end in the same states.
+func TestEqualWalksHaveEqualHashes(t *testing.T) {
+	for seed := range uint64(6) {
+		one, two := newWalk(t, seed, "a b c"), newWalk(t, seed, "a b c")
+		for i := range 500 {
+			one.act()
+			two.act()
+			for _, id := range one.ids {
+				require.Equal(t, one.up(id), two.up(id))
+				if one.up(id) {
+					require.Equal(t, one.node(id).driver.hash(), two.node(id).driver.hash(), "seed %d, action %d", seed, i)
+				}
+			}
+		}
+	}
+}
+
+// partsOfTheState change one part each of a driver that leads.
+var partsOfTheState = map[string]func(d *Driver, c *Core){
+	"currentTerm":      func(_ *Driver, c *Core) { c.currentTerm++ },
+	"votedDisk":        func(_ *Driver, c *Core) { c.votedDisk++ },
+	"votedFor":         func(_ *Driver, c *Core) { c.votedFor = "a" },
+	"remembered":       func(_ *Driver, c *Core) { c.lastChange++ },
+	"durable":          func(_ *Driver, c *Core) { c.durableChange++ },
+	"writing":          func(_ *Driver, c *Core) { c.writingChange++ },
+	"writingSince":     func(_ *Driver, c *Core) { c.writingSince++ },
+	"isWriting":        func(_ *Driver, c *Core) { c.isWriting = !c.isWriting },
+	"log":              func(_ *Driver, c *Core) { c.log.truncate(4) },
+	"log.durable":      func(_ *Driver, c *Core) { c.log.durable++ },
+	"log.handed":       func(_ *Driver, c *Core) { c.log.submitted-- },
+	"log.writing":      func(_ *Driver, c *Core) { c.log.writing-- },
+	"commitIndex":      func(_ *Driver, c *Core) { c.commitIndex++ },
+	"role":             func(_ *Driver, c *Core) { c.role = proto.Candidate },
+	"leader":           func(_ *Driver, c *Core) { c.leader = "" },
+	"leaderAddress":    func(_ *Driver, c *Core) { c.leaderAddress = "elsewhere" },
+	"leaderDisk":       func(_ *Driver, c *Core) { c.leaderDisk++ },
+	"belonged":         func(_ *Driver, c *Core) { c.belonged = !c.belonged },
+	"joined":           func(_ *Driver, c *Core) { c.joined = !c.joined },
+	"incarnation":      func(_ *Driver, c *Core) { c.settings.Incarnation++ },
+	"removed":          func(_ *Driver, c *Core) { c.removed = !c.removed },
+	"endingAfter":      func(_ *Driver, c *Core) { c.endingAfter++ },
+	"founded":          func(_ *Driver, c *Core) { c.founded++ },
+	"leaderContact":    func(_ *Driver, c *Core) { c.leaderContact++ },
+	"heardLeader":      func(_ *Driver, c *Core) { c.heardLeader = !c.heardLeader },
+	"quietUntil":       func(_ *Driver, c *Core) { c.quietUntil++ },
+	"electionDeadline": func(_ *Driver, c *Core) { c.electionDeadline++ },
+	"candidacy":        func(_ *Driver, c *Core) { c.candidacy++ },
+	"ballots":          func(_ *Driver, c *Core) { c.ballots["a"] = ballot{granted: true} },
+	"heartbeatDue":     func(_ *Driver, c *Core) { c.heartbeatDue++ },
+	"round":            func(_ *Driver, c *Core) { c.round++ },
+	"readRound":        func(_ *Driver, c *Core) { c.readRound++ },
+	"hedgeAt":          func(_ *Driver, c *Core) { c.hedgeAt++ },
+	"asked":            func(_ *Driver, c *Core) { c.peers[0].asked++ },
+	"timed":            func(_ *Driver, c *Core) { c.peers[0].timed++ },
+	"timedAt":          func(_ *Driver, c *Core) { c.peers[0].timedAt++ },
+	"answered":         func(_ *Driver, c *Core) { c.peers[0].answered++ },
+	"took":             func(_ *Driver, c *Core) { c.peers[0].took++ },
+	"quiet":            func(_ *Driver, c *Core) { c.peers[0].quiet++ },
+	"lease":            func(_ *Driver, c *Core) { c.lease.held = !c.lease.held },
+	"lease's start":    func(_ *Driver, c *Core) { c.lease.since++ },
+	"lease's round":    func(_ *Driver, c *Core) { c.lease.round++ },
+	"lease's sending":  func(_ *Driver, c *Core) { c.lease.sent++ },
+	"lease's members":  func(_ *Driver, c *Core) { c.lease.under++ },
+	"lease's end":      func(_ *Driver, c *Core) { c.lease.void = true },
+	"reads":            func(d *Driver, _ *Core) { d.reads.batches = []readBatch{{round: 1}} },
+	"untold":           func(d *Driver, _ *Core) { d.reads.unnotified = true },
+	"tellAt":           func(d *Driver, _ *Core) { d.reads.notifyAt++ },
+	"question":         func(d *Driver, _ *Core) { d.reads.call = new(proto.ForwardRequest) },
+	"confirmed reads":  func(d *Driver, _ *Core) { d.reads.applies = []appliedWait{{index: 1}} },
+	"freshness":        func(d *Driver, _ *Core) { d.reads.fresh[proto.ReadConfirmed].at++ },
+	"chance":           func(_ *Driver, c *Core) { c.drawElectionWait() },
+	"match":            func(_ *Driver, c *Core) { c.peers[0].match++ },
+	"next":             func(_ *Driver, c *Core) { c.peers[0].next++ },
+	"probing":          func(_ *Driver, c *Core) { c.peers[0].probing = !c.peers[0].probing },
+	"inflight":         func(_ *Driver, c *Core) { c.peers[0].inflight = nil },
+	"bytes":            func(_ *Driver, c *Core) { c.peers[0].bytes++ },
+	"sentCommit":       func(_ *Driver, c *Core) { c.peers[0].sentCommit++ },
+	"contact":          func(_ *Driver, c *Core) { c.peers[0].contact++ },
+	"retryAt":          func(_ *Driver, c *Core) { c.peers[0].retryAt++ },
+	"log.told":         func(_ *Driver, c *Core) { c.log.submittedCompaction++ },
+	"snapshot":         func(_ *Driver, c *Core) { c.snapshot.Index++ },
+	"snapshot's term":  func(_ *Driver, c *Core) { c.snapshot.Term++ },
+	"installing":       func(_ *Driver, c *Core) { c.installing++ },
+	"transfer":         func(_ *Driver, c *Core) { c.peers[0].transfer = new(transfer) },
+	"log.compacted":    func(_ *Driver, c *Core) { c.log.compacted.Term++ },
+	"log.terms":        func(_ *Driver, c *Core) { c.log.terms[0].Term++ },
+	"log.end":          func(_ *Driver, c *Core) { c.log.end++ },
+	"log.runs":         func(_ *Driver, c *Core) { c.log.runs = c.log.runs[1:] },
+	"reading":          func(_ *Driver, c *Core) { c.peers[0].reading = true },
+	"otherDisk":        func(_ *Driver, c *Core) { c.peers[0].otherDisk = true },
+	"applied":          func(d *Driver, _ *Core) { d.applied++ },
+	"unsettled":        func(d *Driver, _ *Core) { d.unfinished[0].last++ },
+	"unsettledBytes":   func(d *Driver, _ *Core) { d.unfinishedBytes++ },
+	"applying":         func(d *Driver, _ *Core) { d.applying = !d.applying },
+	"waiting":          func(d *Driver, _ *Core) { d.waiting[0].First++ },
+	"rejected":         func(d *Driver, _ *Core) { d.rejected["a"] = "why" },
+	"requests": func(d *Driver, _ *Core) {
+		d.requests = []Request{{To: "a", Message: &proto.VoteRequest{Term: 3}, Term: 3}}
+	},
+	"a request's role": func(d *Driver, _ *Core) {
+		d.requests = []Request{{To: "a", Message: &proto.VoteRequest{Term: 3}, Term: 3, role: proto.Candidate}}
+	},
+	"a request's message": func(d *Driver, _ *Core) {
+		d.requests = []Request{{To: "a", Message: &proto.VoteRequest{Term: 4}, Term: 3}}
+	},
+	"capturing":          func(d *Driver, _ *Core) { d.compaction.capturing = true },
+	"writing a snapshot": func(d *Driver, _ *Core) { d.compaction.writing = true },
+	"wanted":             func(d *Driver, _ *Core) { d.compaction.wanted = true },
+	"snapshot retried":   func(d *Driver, _ *Core) { d.compaction.retryAt++ },
+	"snapshot reopened":  func(d *Driver, _ *Core) { d.compaction.reopenAt++ },
+	"fresh":              func(d *Driver, _ *Core) { d.compaction.fresh = !d.compaction.fresh },
+	"sessions":           func(d *Driver, _ *Core) { d.compaction.sessions = true },
+	"snapshot's size":    func(d *Driver, _ *Core) { d.compaction.size++ },
+	"last snapshot":      func(d *Driver, _ *Core) { d.compaction.last.index++ },
+	"bytes applied":      func(d *Driver, _ *Core) { d.compaction.bytes++ },
+	"marks":              func(d *Driver, _ *Core) { d.compaction.marks = []mark{{1, 1}} },
+	"resolutions":        func(d *Driver, _ *Core) { d.resolutions = []*Resolution{{EntryID: proto.EntryID{Index: 1, Term: 1}}} },
+	"snapshot's waiters": func(d *Driver, _ *Core) { d.compaction.waiters = []snapshotWaiter{{index: 1}} },
+	"replies":            func(d *Driver, _ *Core) { d.replies = []reply{{response: &proto.HeartbeatResponse{Round: 1}}} },
+	"other replies":      func(d *Driver, _ *Core) { d.replies = []reply{{response: &proto.HeartbeatResponse{Round: 2}}} },
+	"appendReplies":      func(d *Driver, _ *Core) { d.appendReplies = []reply{{response: &proto.AppendResponse{Match: 1}}} },
+}
+
+// Each part of the state that later steps depend on shows in the hash.
+func TestHashShowsEveryPartOfTheState(t *testing.T) {
+	base := func() *Driver {
+		r := leading(t, at{log: "1 1 2", term: 2, commit: 1})
+		r.propose("b", "x")
+		return r.node("b").driver
+	}
+	require.Equal(t, base().hash(), base().hash())
+	for name, change := range partsOfTheState {
+		d := base()
+		change(d, d.core)
+		require.NotEqual(t, base().hash(), d.hash(), name)
+	}
+	sending := func(t transfer) uint64 {
+		d := base()
+		d.core.peers[0].transfer = &t
+		return d.hash()
+	}
+	for name, other := range map[string]transfer{
+		"index": {id: proto.EntryID{Index: 1, Term: 0}}, "term": {id: proto.EntryID{Index: 0, Term: 1}}, "size": {size: 1}, "next": {next: 1}, "busy": {busy: true},
+		"pace's time": {pace: rateLimit{at: 1}}, "pace's credit": {pace: rateLimit{credit: 1}},
+		"sent": {sent: 1}, "patience": {timeout: 1},
+	} {
+		require.NotEqual(t, sending(transfer{}), sending(other), "a transfer's %s", name)
+	}
+	paced := func(p rateLimit) uint64 {
+		d := base()
+		d.core.peers[0].pace = p
+		return d.hash()
+	}
+	for name, other := range map[string]rateLimit{"at": {at: 1}, "credit": {credit: 1}, "grown": {grown: 1}} {
+		require.NotEqual(t, paced(rateLimit{}), paced(other), "a pace's %s", name)
+	}
+}
+
+// walk is a rig that is shaken at random.
+type walk struct {
+	*rig
+	random    *rand.Rand
+	proposals []*outcome
+	texts     []string
+	decisions []walkDecision // of those who want other members or another leader
+}
+
+// walkDecision is to come from a process, as long as that lives.
+type walkDecision struct {
+	*decision
+	node *rigNode
+	life int
+}
+
+func newWalk(t *testing.T, seed uint64, names string) *walk {
+	r := newRig(t, names)
+	if seed%4 > 1 {
+		r.addJoiners("x y")
+	}
+	return startWalk(r, seed)
+}
+
+func startWalk(r *rig, seed uint64) *walk {
+	r.seed = seed
+	r.cache = []int{32 << 20, 1, 400}[seed%3] // bytes
+	r.every, r.sync, r.trail = []int{0, 2, 6}[seed/3%3], []int64{0, 60}[seed/2%2], 1+int(seed%3)
+	r.tune = func(s *Settings) {
+		s.MaxInflightMessages, s.MaxBatchBytes, s.MaxInflightBytes, s.ChunkBytes = 4, 40, 100, 120
+	}
+	for _, id := range r.ids {
+		r.start(id)
+	}
+	return &walk{rig: r, random: chance(seed)}
+}
+
+func (w *walk) someone() proto.NodeID { return w.ids[w.random.IntN(len(w.ids))] }
+
+// act does one thing at random. Most of it is delivering and writing, so that
+// the cluster gets somewhere; the rest is what goes wrong.
+func (w *walk) act() {
+	id := w.someone()
+	switch p := w.random.IntN(1000); {
+	case p < 480:
+		w.deliverOne()
+	case p < 500:
+		w.disturbOne()
+	case p < 720:
+		w.finishWrite(id)
+	case p < 780:
+		w.apply(id)
+	case p < 800:
+		w.read(id)
+	case p < 840:
+		w.workOnSnapshots(id)
+	case p < 940:
+		w.elapse()
+	case p < 967:
+		if w.up(id) {
+			w.proposeOne(id)
+		}
+	case p < 970:
+		if leader := w.leader(); leader != "" && w.ids[len(w.ids)-1] == "y" {
+			w.reconfigure(leader)
+		}
+	case p < 975:
+		if w.up(id) && w.core(id).role != proto.Leader {
+			w.timeOut(id)
+		}
+	case p < 978:
+		w.disconnect(id, w.someone())
+	case p < 981:
+		w.isolate(id)
+	case p < 986:
+		w.heal()
+	case p < 989:
+		w.crash(id)
+	case p < 991:
+		w.crashAfterWrite(id)
+	case p < 993:
+		w.wantSnapshot(id, func(proto.Index, error) {})
+	default:
+		if !w.up(id) {
+			w.restart(id)
+		}
+	}
+}
+
+// deliverOne delivers one message, more often than not the oldest.
+func (w *walk) deliverOne() {
+	if len(w.table) == 0 {
+		return
+	}
+	i := 0
+	if w.random.IntN(4) == 0 {
+		i = w.random.IntN(len(w.table))
+	}
+	p := w.table[i]
+	w.table = slices.Delete(w.table, i, i+1)
+	w.deliver(p)
+}
+
+// disturbOne drops a message or repeats it.
+func (w *walk) disturbOne() {
+	if len(w.table) == 0 {
+		return
+	}
+	i := w.random.IntN(len(w.table))
+	p := w.table[i]
+	if p.lost || len(w.table) > 200 || w.random.IntN(2) == 0 {
+		w.table = slices.Delete(w.table, i, i+1)
+		if !p.lost && w.random.IntN(2) == 0 {
+			w.lose(p)
+		}
+		return
+	}
+	again := *p
+	w.table = slices.Insert(w.table, w.random.IntN(len(w.table)+1), &again)
+}
+
+// elapse moves time on; who has something due may be late.
+func (w *walk) elapse() {
+	w.now += time.Duration(w.random.Int64N(int64(beat / 3)))
+	for _, id := range w.ids {
+		if w.up(id) && w.core(id).deadline() <= w.now && w.random.IntN(4) > 0 {
+			w.do(id)
+		}
+		w.expire(id)
+	}
+}
+
+func (w *walk) proposeOne(id proto.NodeID) {
+	if leader := w.leader(); leader != "" && w.random.IntN(4) > 0 {
+		id = leader
+	}
+	text := fmt.Sprintf("command %d", len(w.proposals))
+	w.texts = append(w.texts, text)
+	w.proposals = append(w.proposals, w.propose(id, text)...)
+}
+
+// reconfigure wants up to three changes of the members at once, or another leader.
+func (w *walk) reconfigure(leader proto.NodeID) {
+	n := w.nodes[leader]
+	if w.random.IntN(4) == 0 {
+		w.decisions = append(w.decisions, walkDecision{w.transfer(leader, w.someone()), n, n.life})
+		return
+	}
+	var changes []proto.MemberChange
+	for range 1 + w.random.IntN(3) {
+		id := w.someone()
+		_, member := w.core(leader).configuration.Member(id)
+		kinds := []proto.MemberChange{w.adds(id), w.addsLearner(id)}
+		if member {
+			kinds = []proto.MemberChange{w.promotes(id), w.demotes(id), removes(id)}
+		}
+		changes = append(changes, kinds[w.random.IntN(len(kinds))])
+	}
+	w.decisions = append(w.decisions, walkDecision{w.change(leader, 0, changes...), n, n.life})
+}
+
+// finish heals everything and requires that the cluster recovers, and that
+// every proposer was told the truth.
+func (w *walk) finish() {
+	w.heal()
+	for _, id := range w.ids {
+		if !w.up(id) {
+			w.restart(id)
+		}
+	}
+	w.requireHealthy()
+	for _, d := range w.decisions {
+		require.True(w.t, d.ended || d.life != d.node.life || !w.up(d.node.id), "somebody still waits for %s", d.node.id)
+	}
+	for i, o := range w.proposals {
+		n := 0
+		for _, command := range w.commands {
+			if command == w.texts[i] {
+				n++
+			}
+		}
+		require.LessOrEqual(w.t, n, 1, "%s was applied twice", w.texts[i])
+		if !o.ended {
+			continue // proposed to a process that crashed
+		}
+		switch {
+		case o.err == nil:
+			require.Equal(w.t, 1, n, "%s was acknowledged and is gone", w.texts[i])
+			require.Equal(w.t, "did "+w.texts[i], string(o.result.Response))
+			if term, kept := w.core(w.leader()).log.term(o.result.Index); kept {
+				require.Equal(w.t, o.result.Term, term)
+			}
+		default:
+			_, unknown := o.err.(*proto.OutcomeUnknownError)
+			if !unknown {
+				require.ErrorIs(w.t, o.err, proto.ErrNotAccepted)
+				require.Zero(w.t, n, "%s was refused and applied", w.texts[i])
+			}
+		}
+	}
+}
+
+func TestRandomWalks(t *testing.T) {
+	t.Parallel()
+	seeds := 200
+	if testenv.Brief() {
+		seeds = 20
+	}
+	var came atomic.Int64
+	t.Cleanup(func() { require.Positive(t, came.Load(), "no snapshot was ever sent and received") })
+	for i := range 4 {
+		t.Run(fmt.Sprint(i), func(t *testing.T) {
+			t.Parallel()
+			for seed := i; seed < seeds; seed += 4 {
+				came.Add(int64(randomWalk(t, uint64(seed))))
+			}
+		})
+	}
+}
+
+// randomWalk returns how many snapshots arrived at a node.
+func randomWalk(t *testing.T, seed uint64) int {
+	defer func() {
+		if p := recover(); p != nil {
+			panic(fmt.Sprintf("seed %d: %v", seed, p))
+		}
+		if t.Failed() {
+			t.Logf("seed %d", seed)
+		}
+	}()
+	names := "a b c"
+	if seed%2 == 1 {
+		names = "a b c d e"
+	}
+	w := newWalk(t, seed, names)
+	for range 2000 {
+		w.act()
+	}
+	w.finish()
+	return w.came
+}
+
+// withoutPointers returns what prints alike for equal messages.
+func withoutPointers(message any) any {
+	if r, ok := message.(*proto.VoteRequest); ok && r.Members != nil {
+		plain := *r
+		plain.Members = nil
+		return []any{plain, proto.ListedMembers(r)}
+	}
+	return message
+}

@@ -1,0 +1,58 @@
+package core
+
+import (
+	"time"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// Each switch here asserts its last type, so a message without a rule panics with the name of its type.
+
+// handleRequest dispatches a request to its rule.
+func (c *Core) handleRequest(now time.Duration, e RequestReceived) {
+	switch r := e.Request.(type) {
+	case *proto.VoteRequest:
+		c.handleVoteRequest(now, r, e.Respond)
+	case *proto.Heartbeat:
+		c.handleHeartbeat(now, r, e.Respond)
+	case *proto.AppendEntries:
+		c.handleAppendEntries(now, r, e.Respond)
+	case *proto.InstallSnapshot:
+		c.handleInstallSnapshot(now, proto.SnapshotChunk{Request: r, Respond: e.Respond})
+	default:
+		c.handleTimeoutNow(now, r.(*proto.TimeoutNow), e.Respond)
+	}
+}
+
+// handleAnswer dispatches an answer by what was asked.
+func (c *Core) handleAnswer(now time.Duration, e ResponseReceived) {
+	switch r := e.Request.(type) {
+	case nil, *proto.AppendEntries:
+		c.handleAppendResponse(now, e)
+	case *proto.VoteRequest:
+		c.handleVoteResponse(now, r, e)
+	case *proto.Heartbeat:
+		c.handleHeartbeatResponse(now, e)
+	case *proto.TimeoutNow:
+		c.handleTimeoutNowResponse(now, e)
+	default:
+		c.handleSnapshotResponse(now, r.(*proto.InstallSnapshot), e)
+	}
+}
+
+// outdated returns the answer that replaces one of an earlier term: it grants and acknowledges
+// nothing.
+func (c *Core) outdated(response proto.PeerResponse) proto.PeerResponse {
+	switch r := response.(type) {
+	case *proto.VoteResponse:
+		return &proto.VoteResponse{Term: c.currentTerm, PreVote: r.PreVote, Refusal: proto.RefusalStaleTerm, Incarnation: c.settings.Incarnation}
+	case *proto.HeartbeatResponse:
+		return &proto.HeartbeatResponse{Term: c.currentTerm, Round: r.Round, Incarnation: c.settings.Incarnation}
+	case *proto.TimeoutNowResponse:
+		return &proto.TimeoutNowResponse{Term: c.currentTerm, Incarnation: c.settings.Incarnation}
+	case *proto.SnapshotResponse:
+		return &proto.SnapshotResponse{Term: c.currentTerm, Incarnation: c.settings.Incarnation}
+	default:
+		return &proto.AppendResponse{Term: c.currentTerm, PrevLogIndex: r.(*proto.AppendResponse).PrevLogIndex, Incarnation: c.settings.Incarnation}
+	}
+}

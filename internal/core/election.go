@@ -1,0 +1,346 @@
+package core
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"time"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// drawElectionWait returns a random wait from [ElectionTimeout, 2*ElectionTimeout). Each wait is
+// drawn anew, so that nodes that campaigned together do not keep doing so (§3.4).
+//
+// With up to three voters, short waits are likelier than long ones. At most two voters remain when
+// the leader fails. The first of them campaigns about a tenth sooner that way, and they collide so
+// rarely that even the slowest elections are faster. More voters would collide too often.
+func (c *Core) drawElectionWait() time.Duration {
+	timeout := c.settings.ElectionTimeout
+	share := rand.New(&c.chance).Float64()
+	if c.configuration.Voters() <= 3 {
+		share *= math.Sqrt(share)
+	}
+	return timeout + time.Duration(share*float64(timeout))
+}
+
+// handleProcessPaused extends the election wait if it ended while this process was paused, because
+// heartbeats from that time may still be unread. It does so only once, since a machine may be slow
+// for long.
+func (c *Core) handleProcessPaused(now time.Duration, e ProcessPaused) {
+	if c.role == proto.Leader && e.Late >= c.settings.ElectionTimeout/2 {
+		c.awakeSince = now
+	}
+	if c.role == proto.Leader || c.soleVoter() || now < c.electionDeadline || c.electionDeadline == c.secondWait {
+		return
+	}
+	c.electionDeadline = now + c.drawElectionWait()
+	c.secondWait = c.electionDeadline
+	c.warn("wait for a leader again", "", "this process stood still for %v or more", e.Late)
+}
+
+// campaign starts a pre-election, or an election at once if this node alone is a majority. A node
+// that does not campaign has lost its leader all the same.
+func (c *Core) campaign(now time.Duration) {
+	hadLeader := c.leader != ""
+	c.leader, c.leaderAddress = "", ""
+	if !c.mayLead() {
+		if c.removed && c.ending == nil && !c.settings.Join {
+			_ = c.fail(c.removedError())
+			return
+		}
+		c.electionDeadline = now + c.drawElectionWait()
+		if c.Counts(c.configuration) { // this node may have moved, and the request tells the others its address
+			c.askForVotes(proto.VoteRequest{Term: c.currentTerm + 1, PreVote: true}, promise{})
+		}
+		return
+	}
+	if c.diskHangs(now, c.settings.ElectionTimeout) {
+		c.electionDeadline = now + c.drawElectionWait()
+		c.info("do not campaign", "", "the election wait is over, but the disk has not answered for %v", now-c.writingSince)
+		return
+	}
+	if c.isInstalling() {
+		c.electionDeadline = now + c.drawElectionWait()
+		c.info("do not campaign", "", "the election wait is over, but a snapshot is taking the place of the log")
+		return
+	}
+	if c.soleVoter() {
+		c.startElection(now)
+		return
+	}
+	if hadLeader && c.handicap > noHandicap {
+		// The waits of all other voters end within that time, even if they have heard one more heartbeat.
+		c.electionDeadline = now + c.settings.ElectionTimeout + c.settings.HeartbeatInterval
+		c.info("let others campaign first", "", "the election wait is over, but this node could not serve at once")
+		return
+	}
+	switch c.role {
+	case proto.Follower:
+		c.info("ask for pre-votes", "", "no leader was heard from for a whole election wait")
+	case proto.Candidate:
+		c.info("ask for pre-votes", "", "the election of term %d was not won", c.currentTerm)
+	}
+	c.becomePreCandidate(now)
+	c.askForVotes(proto.VoteRequest{Term: c.currentTerm + 1, PreVote: true}, promise{})
+}
+
+// isAboutToLead reports whether this node is the only voter, and only waits for the end of its quiet
+// time or for its own vote. The driver holds calls until then, because no other node could take them.
+func (c *Core) isAboutToLead(now time.Duration) bool {
+	return c.leader == "" && c.soleVoter() && c.ending == nil && !c.diskHangs(now, c.settings.ElectionTimeout)
+}
+
+// mayLead reports whether this node is a voter, or was one until a change that is not known to be
+// committed. In the second case its log may be the longest, so that no other node can win (§4.2.2).
+// It then does not count its own vote, and leads only until the change ends.
+func (c *Core) mayLead() bool {
+	return c.isVoterOf(c.configuration) || c.isVoterOf(c.ConfigurationAt(c.commitIndex))
+}
+
+// startElection campaigns in the next term. The requests are sent once the new term, the node's own
+// vote and its whole log are durable.
+func (c *Core) startElection(now time.Duration) {
+	c.becomeCandidate(now)
+	c.info("start election", "", "a majority would grant its vote")
+	c.askForVotes(proto.VoteRequest{Term: c.currentTerm}, promise{c.candidacy, c.log.last()})
+}
+
+func (c *Core) askForVotes(request proto.VoteRequest, p promise) {
+	request.LastLogIndex, request.LastLogTerm = c.log.last(), c.log.lastTerm()
+	request.Added, request.Address = c.configuration.Origins[c.settings.ID].Added, c.settings.Address
+	request.Cluster = c.claimedName()
+	if request.PreVote {
+		members := c.memberDisks()
+		request.Members = &members
+	}
+	for _, m := range c.configuration.Members {
+		if m.ID == c.settings.ID || !c.configuration.IsVoter(m.ID) {
+			continue
+		}
+		r := request
+		r.Header = c.header(m.ID, c.configuration.Disk(m.ID))
+		c.send(m.ID, &r, p)
+	}
+}
+
+// handleVoteRequest answers a RequestVote or a pre-vote (§3.4, §3.6.1, §9.6).
+func (c *Core) handleVoteRequest(now time.Duration, r *proto.VoteRequest, respond proto.Responder) {
+	c.postponeStop(now)
+	if !c.holdBack(now, r, respond) {
+		c.decideVote(now, r, respond)
+	}
+}
+
+// decideVote grants or refuses a vote or a pre-vote.
+func (c *Core) decideVote(now time.Duration, r *proto.VoteRequest, respond proto.Responder) {
+	if refusal := c.earlyRefusal(now, r); refusal != proto.RefusalNone {
+		c.refuseVote(r, respond, refusal)
+		return
+	}
+	if !r.PreVote && r.Term > c.currentTerm {
+		c.info("become follower", r.From, "it campaigns in term %d", r.Term)
+		c.becomeFollower(now, r.Term, "")
+	}
+	if r.Term == c.currentTerm && c.votedFor != "" && (c.votedFor != r.From || c.votedDisk != r.Incarnation) {
+		c.refuseVote(r, respond, proto.RefusalVoted)
+		return
+	}
+	if c.log.moreUpToDate(r.LastLogIndex, r.LastLogTerm) {
+		c.refuseVote(r, respond, proto.RefusalLongerLog)
+		return
+	}
+	if r.Early && !c.giveWay(now, r) {
+		c.refuseVote(r, respond, proto.RefusalVoted)
+		return
+	}
+	response := &proto.VoteResponse{VoteGranted: true, PreVote: r.PreVote}
+	if !r.PreVote {
+		if c.votedFor == "" {
+			c.votedFor, c.votedDisk = r.From, r.Incarnation
+			c.noteChange()
+		}
+		c.becomeFollower(now, c.currentTerm, c.leader)
+		c.electionDeadline = now + c.drawElectionWait()
+		c.info("grant vote", r.From, "its log is at least as up-to-date")
+	}
+	c.answerVote(respond, response)
+}
+
+// earlyRefusal returns why a vote request is refused before it changes anything: its term is over,
+// a snapshot is replacing this node's log, or this node must be quiet.
+//
+// A quiet node neither grants a vote nor takes over the candidate's term (§4.2.3), unless the leader
+// itself asked for the election. A node is quiet while it leads, and for an election timeout after
+// it has heard from a leader. After a restart it may have forgotten that contact, so it is quiet for
+// just as long. Leases rely on this. So the quiet lasts whatever has happened since the contact,
+// even if a later term was seen. Only the end of a leader without leases shortens it, see [failover].
+func (c *Core) earlyRefusal(now time.Duration, r *proto.VoteRequest) proto.VoteRefusal {
+	sticky := c.role == proto.Leader || c.heardLeader && now < c.leaderContact+c.settings.ElectionTimeout
+	switch {
+	case r.Term < c.currentTerm:
+		return proto.RefusalStaleTerm
+	case c.isInstalling():
+		return proto.RefusalInstalling
+	case r.Transfer || c.failover.isGone:
+		return proto.RefusalNone
+	case sticky:
+		return proto.RefusalHasLeader
+	case now < c.quietUntil:
+		return proto.RefusalRestarted
+	default:
+		return proto.RefusalNone
+	}
+}
+
+func (c *Core) refuseVote(r *proto.VoteRequest, respond proto.Responder, refusal proto.VoteRefusal) {
+	if !r.PreVote {
+		c.info("refuse vote", r.From, "%s", aboutThisNode.Replace(refusalReason(refusal, c.leader)))
+	}
+	c.answerVote(respond, &proto.VoteResponse{PreVote: r.PreVote, Refusal: refusal, Leader: c.leader, LeaderAddress: c.leaderAddress})
+}
+
+func (c *Core) answerVote(respond proto.Responder, response *proto.VoteResponse) {
+	response.Term, response.Incarnation, response.Address = c.currentTerm, c.settings.Incarnation, c.settings.Address
+	c.reply(respond, response, c.promised(0))
+}
+
+// handleVoteResponse counts the answer of each voter once. Answers to requests of another election
+// or pre-election do not count.
+func (c *Core) handleVoteResponse(now time.Duration, asked *proto.VoteRequest, e ResponseReceived) {
+	response, _ := e.Response.(*proto.VoteResponse)
+	if response != nil && response.Term > c.currentTerm {
+		if _, member := c.configuration.Member(e.From); !member {
+			return // a late answer of a removed member
+		}
+		asking := c.role == proto.PreCandidate && asked.PreVote
+		c.info("become follower", e.From, "it is in term %d", response.Term)
+		c.becomeFollower(now, response.Term, "")
+		if asking {
+			c.electionDeadline = now // ask again at once, in the new term
+		}
+		return
+	}
+	if !c.isOfThisElection(asked) || c.ballots[e.From].granted {
+		return
+	}
+	if response == nil {
+		c.ballots[e.From] = lostBallot(e.Err)
+		c.checkDeadlock()
+		return
+	}
+	if response.VoteGranted && !asked.PreVote && (response.PreVote || response.Term != c.currentTerm) {
+		return // the vote was granted in another election
+	}
+	c.ballots[e.From] = ballot{granted: response.VoteGranted, disk: response.Incarnation, reason: refusalReason(response.Refusal, response.Leader)}
+	c.countVotes(now)
+}
+
+// isOfThisElection reports whether a request belongs to the current election or pre-election.
+// A late answer to an earlier pre-election in the same term counts too, because pre-votes promise
+// nothing.
+func (c *Core) isOfThisElection(asked *proto.VoteRequest) bool {
+	if asked.PreVote {
+		return c.role == proto.PreCandidate && asked.Term == c.currentTerm+1
+	}
+	return c.role == proto.Candidate && asked.Term == c.currentTerm
+}
+
+// lostBallot returns the ballot of a voter that did not answer, or that rejected the request
+// without looking at it.
+func lostBallot(err error) ballot {
+	if refusal, ok := proto.AsRemoteError(err); ok {
+		return ballot{reason: proto.RemoteText(refusal), isOther: errors.Is(refusal, proto.ErrOtherDisk)}
+	}
+	return ballot{lost: true, reason: proto.ErrorText(err)}
+}
+
+// DiskClaimed: a node with this id and disk has asked to join, and no leader is known.
+type DiskClaimed struct {
+	ID   proto.NodeID
+	Disk uint64
+}
+
+// handleDiskClaimed records a member that has returned with another disk. Vote requests do not find
+// that out if its address has changed too.
+func (c *Core) handleDiskClaimed(e DiskClaimed) {
+	if proto.DisksDiffer(c.configuration.Disk(e.ID), e.Disk) && !slices.Contains(c.claimed, e.ID) {
+		c.claimed = append(c.claimed, e.ID)
+	}
+}
+
+// checkDeadlock warns once if so many voters have lost their disks that the others can never elect a leader.
+func (c *Core) checkDeadlock() {
+	var lost []proto.NodeID
+	for _, id := range proto.SortedKeys(c.ballots) {
+		b := c.ballots[id]
+		isElsewhere := b.disk == 0 && slices.Contains(c.claimed, id) // and the named disk has not answered
+		if (b.isOther || isElsewhere) && c.configuration.Disk(id) != proto.AnyFounder {
+			lost = append(lost, id)
+		}
+	}
+	if c.deadlock != "" || hasMajorityWithout(c.configuration, lost, 0) {
+		return
+	}
+	c.deadlock = fmt.Sprintf("no majority is left, because these voters came back with other disks: %v. Give them their disks back, or recover the cluster with RecoverCluster. If they work without %s, it was removed", lost, c.settings.ID)
+	c.warn("cannot elect a leader", "", "%s", c.deadlock)
+}
+
+// countVotes takes the next step once a majority has granted its votes.
+func (c *Core) countVotes(now time.Duration) {
+	if c.configuration.QuorumValue(func(id proto.NodeID) uint64 { return proto.BoolToUint(c.hasVoteOf(id)) }) == 0 {
+		return
+	}
+	if c.role == proto.PreCandidate {
+		if !c.defersElection(now) {
+			c.startElection(now)
+		}
+		return
+	}
+	granted := 0
+	for _, m := range c.configuration.Members {
+		granted += int(proto.BoolToUint(c.configuration.IsVoter(m.ID) && c.hasVoteOf(m.ID)))
+	}
+	c.info("become leader", "", "%d of %d voters granted their vote", granted, c.configuration.Voters())
+	c.becomeLeader(now)
+}
+
+// hasVoteOf reports whether a voter has granted its vote or pre-vote. The node's own vote counts
+// once it is durable, if this node counts at all.
+func (c *Core) hasVoteOf(id proto.NodeID) bool {
+	if id == c.settings.ID {
+		return c.Counts(c.configuration) && (c.role == proto.PreCandidate || c.candidacy <= c.durableChange)
+	}
+	return c.ballots[id].granted
+}
+
+// aboutThisNode turns a reason that was written about a peer into one about this node.
+var aboutThisNode = strings.NewReplacer("its ", "this node's ", "it ", "this node ")
+
+// refusalReason describes a refusal in words. "It" is the peer that refused.
+func refusalReason(r proto.VoteRefusal, leader proto.NodeID) string {
+	switch r {
+	case proto.RefusalNone:
+		return "no reason given"
+	case proto.RefusalStaleTerm:
+		return "it is in a later term"
+	case proto.RefusalHasLeader:
+		if leader == "" {
+			return "it heard from a leader not long ago"
+		}
+		return fmt.Sprintf("it hears from a leader, %s", leader)
+	case proto.RefusalVoted:
+		return "it voted for another candidate"
+	case proto.RefusalLongerLog:
+		return "its log is more up-to-date"
+	case proto.RefusalRestarted:
+		return "it restarted less than an election timeout ago"
+	case proto.RefusalInstalling:
+		return "a snapshot is taking the place of its log"
+	default:
+		return fmt.Sprintf("reason %d", r)
+	}
+}

@@ -1,0 +1,779 @@
+package core
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/quorum"
+	"github.com/raft/raft/internal/store"
+	"github.com/raft/raft/internal/test/testenv"
+)
+
+// One node in the exploration: what it is, and what each thing that may happen
+// to it makes of it. The driver and the core are the real ones. Nothing here
+// depends on the other nodes, so each step of a node in some state is made once,
+// however many worlds hold a node in that state.
+
+// The times of the exploration. Every step is made at noon, and afterwards each
+// time in the core is set to what says nothing: deadlines to never, contacts to
+// noon or to long ago. Then time makes nothing happen unless the explorer lets it.
+const (
+	noon  = time.Hour
+	never = 1000 * time.Hour
+)
+
+// exploredIDs are the names of the three nodes. A node's number is its place here.
+var exploredIDs = [3]proto.NodeID{"a", "b", "c"}
+
+func numberOf(id proto.NodeID) int { return int(id[0] - 'a') }
+
+// member is a node in some state. It is never changed, and there is one value
+// for each state only.
+type member struct {
+	driver  *Driver
+	storage *exploredDisk    // what is durable
+	saving  *proto.SaveBatch // the write under way
+	removed bool             // it has stopped, being no member any more
+	sums    sums
+	choices []choice // what may happen to it, but for letters
+
+	log, disk []entrySum // of the process and of the storage
+	reactions map[choice]*reaction
+}
+
+func (m *member) core() *Core { return m.driver.core }
+func (m *member) self() int   { return numberOf(m.core().settings.ID) }
+func (m *member) who() int    { return int(m.storage.hardState.Incarnation) - 1 } // three more with each disk
+// isSecond reports whether a disk has taken the place of a lost one.
+func isSecond(disk uint64) bool { return disk > 3 && disk <= 6 }
+
+func (m *member) durableTerm() proto.Term { return m.storage.hardState.Term }
+func (m *member) leads(term proto.Term) bool {
+	return m.core().role == proto.Leader && m.core().currentTerm == term
+}
+
+// entrySum is an entry of a log, from index 1 on.
+type entrySum struct {
+	term       proto.Term
+	what       uint64 // a digest of its kind and data
+	configures bool
+}
+
+func whatOf(kind proto.EntryKind, data []byte) uint64 {
+	return digest(append([]byte{byte(kind)}, data...))
+}
+
+// letter is a message. There is one value for each content only.
+type letter struct {
+	number   int32
+	from, to int
+	request  proto.PeerRequest // to which answer is the answer, if there is one
+	answer   proto.PeerResponse
+	tells    bool // which disk a node has, which leaders may not know yet, or any more
+	sums     sums
+}
+
+// happening is a kind of thing that may happen to a node.
+type happening uint8
+
+const (
+	delivered    happening = iota // a letter arrives
+	wroteDisk                     // the write under way ends
+	crashed                       // the process ends, and the next one starts; a write under way is lost
+	crashedLate                   // the same, but the write under way has become durable
+	timedOut                      // the election wait ends
+	beatDue                       // a leader's next round of heartbeats is due
+	lostQuorum                    // a leader has not heard from a majority for an election timeout
+	lostLetters                   // a leader takes what a follower has not answered for lost
+	commanded                     // a leader is given a command
+	reconfigured                  // a leader is to change the members
+	departed                      // a leader that is no voter any more has had its time
+	wiped                         // the process ends, and the next one starts with an empty disk
+
+	happenings // how many there are
+)
+
+// choice is one thing that may happen to a node.
+type choice struct {
+	happening
+	number int32 // of the letter, the follower or the command
+}
+
+func (c choice) crashes() bool { return c.happening == crashed || c.happening == crashedLate }
+
+// reaction is what a node makes of a choice.
+type reaction struct {
+	member *member
+	sent   []*letter
+	broken *breach
+}
+
+// process is a node while it makes a step.
+type process struct {
+	driver  *Driver
+	storage *exploredDisk
+	saving  *proto.SaveBatch
+	work    Work
+	applied proto.Index // by the state machine
+	removed bool
+	disk    uint64 // with which it began
+	again   bool   // the driver must look again: what is wrong with it has changed it
+	sent    []*letter
+	broken  *breach
+}
+
+// react returns what a member makes of a choice.
+func (x *explorer) react(m *member, c choice) *reaction {
+	r, ok := m.reactions[c]
+	if !ok {
+		r = x.step(m, c)
+		m.reactions[c] = r
+	}
+	return r
+}
+
+// step lets the core and the driver make a step. A panic of theirs is a breach:
+// they check their own invariants.
+func (x *explorer) step(m *member, c choice) (r *reaction) {
+	defer func() {
+		if p := recover(); p != nil {
+			r = &reaction{member: m, broken: &breach{coreInvariant, fmt.Sprint(p)}}
+		}
+	}()
+	if m.removed || c.happening == delivered && x.letters[c.number].isForAnother(m) {
+		return &reaction{member: x.members[m.sums[0]]}
+	}
+	p := &process{driver: m.driver.clone(), storage: m.storage, saving: m.saving, applied: m.driver.applied, disk: m.storage.hardState.Incarnation}
+	events, batches := x.prepare(p, c)
+	x.advance(p, events, batches)
+	if c.happening == timedOut && !x.preVotes && p.driver.core.role == proto.PreCandidate {
+		x.advance(p, grantedPreVotes(p.driver.core), nil)
+	}
+	after := x.intern(p)
+	if x.checks(nothingBack) && c.happening != wiped {
+		p.broken = cmp.Or(p.broken, nothingGoesBack(m, after, c.crashes()))
+	}
+	return &reaction{after, p.sent, p.broken}
+}
+
+// prepare makes a choice come true. It returns what the driver is to be told: of
+// a timeout nothing, since that is due from now on.
+func (x *explorer) prepare(p *process, c choice) (events []Event, batches []*CommandBatch) {
+	raftCore := p.driver.core
+	switch c.happening {
+	case delivered:
+		return []Event{x.eventOf(x.letters[c.number])}, nil
+	case wroteDisk:
+		p.save()
+		return []Event{SaveDone{}}, nil
+	case crashedLate:
+		p.save()
+		x.reboot(p)
+	case crashed:
+		x.reboot(p)
+	case wiped:
+		p.storage = x.blank(numberOf(raftCore.settings.ID), raftCore.settings.Incarnation+3)
+		x.reboot(p)
+	case timedOut:
+		raftCore.electionDeadline = noon
+	case beatDue:
+		raftCore.heartbeatDue = noon
+	case lostQuorum:
+		for _, peer := range raftCore.peers {
+			peer.contact = 0
+		}
+	case lostLetters:
+		peer := raftCore.peer(exploredIDs[c.number])
+		peer.lastAck, peer.inflight[0].sent = 0, 0
+	case commanded:
+		b := &CommandBatch{Body: proto.AppendEntry(nil, proto.EntryCommand, []byte{'0' + byte(c.number)})}
+		b.Proposals = []Proposal{{End: len(b.Body), Caller: callerFunc(func(proto.Result, error) {})}}
+		return nil, []*CommandBatch{b}
+	case reconfigured:
+		changes := x.changes
+		if c.number > 0 {
+			changes = x.second
+		}
+		if next, err := raftCore.plannedChange(0, changes, nil); err == nil {
+			return []Event{configurationProposed{x.withDisks(next, changes)}}, nil
+		}
+	case departed:
+		raftCore.departure = noon
+	}
+	return nil, nil
+}
+
+// withDisks names the disks of those whom a change adds, as the leader finds out first: those
+// that came back with another one.
+func (x *explorer) withDisks(next proto.Configuration, changes []proto.MemberChange) proto.Configuration {
+	next.Origins = maps.Clone(next.Origins)
+	for _, change := range changes {
+		if x.wipes > 0 && change.Kind == proto.ChangeAdd {
+			next.Origins[change.Member.ID] = proto.Origin{Disk: uint64(numberOf(change.Member.ID)) + 4}
+		}
+	}
+	return next
+}
+
+// grantedPreVotes are the answers of all others, who would vote for this node.
+func grantedPreVotes(c *Core) []Event {
+	var events []Event
+	for _, m := range c.configuration.Members {
+		if m.ID != c.settings.ID && c.configuration.IsVoter(m.ID) {
+			response := &proto.VoteResponse{Term: c.currentTerm, VoteGranted: true, PreVote: true}
+			events = append(events, voteAnswered(m.ID, c.currentTerm+1, true, response, nil))
+		}
+	}
+	return events
+}
+
+// save makes the write under way durable.
+func (p *process) save() {
+	p.storage, p.saving = p.storage.after(*p.saving), nil
+}
+
+// exploredDisk is what a storage holds. It never changes, so states share it.
+type exploredDisk struct {
+	*store.MemoryStorage
+	hardState proto.HardState
+	commit    proto.Index
+	runs      []proto.EntryRun
+}
+
+// after returns the disk that a write leads to.
+func (d *exploredDisk) after(batch proto.SaveBatch) *exploredDisk {
+	s := new(store.MemoryStorage)
+	before := proto.SaveBatch{HardState: &d.hardState, Entries: proto.EntriesOfRuns(d.runs), Commit: d.commit}
+	if err := errors.Join(s.Save(before), s.Save(batch)); err != nil {
+		panic(err)
+	}
+	state := loaded(s)
+	return &exploredDisk{s, state.HardState, state.Commit, proto.RunsOf(kept(s))}
+}
+
+// reboot starts a process on what is durable. Nodes tell no incarnation where members
+// change: whom they have met is nothing that this is about.
+func (x *explorer) reboot(p *process) {
+	state, err := p.storage.Load()
+	if err != nil {
+		panic(err)
+	}
+	settings := Settings{
+		ID: state.HardState.ID, Address: "address " + string(state.HardState.ID), Fingerprint: state.HardState.Fingerprint, Incarnation: state.HardState.Incarnation,
+		HeartbeatInterval: beat, ElectionTimeout: wait, DiskStallLimit: 5 * wait,
+		MaxBatchBytes: 1, MaxInflightBytes: 1 << 20, MaxInflightMessages: x.window, Join: true,
+	}
+	if len(x.changes) > 0 && x.wipes == 0 {
+		settings.Incarnation = 0
+	}
+	raftCore, err := New(settings, state, 1, noon)
+	if err != nil {
+		panic(err)
+	}
+	p.driver = NewDriver(raftCore, DriverSettings{MaxApplyBytes: 1 << 20, MaxUnappliedBytes: 1 << 20, LogCacheBytes: 1 << 20})
+	p.driver.verify = true
+	p.saving, p.applied = nil, p.driver.applied
+}
+
+// advance lets the driver take events and carries out what comes of them, as
+// far as that is not left to the network and the disk: the state machine and
+// reads of the log take no time.
+func (x *explorer) advance(p *process, events []Event, batches []*CommandBatch) {
+	for first := true; first || len(events) > 0 || p.again; first = false {
+		p.again = false
+		p.work = p.driver.Advance(noon, events, batches)
+		if p.work.Save != nil {
+			p.saving = p.work.Save
+		}
+		x.post(p)
+		if x.fault != nil {
+			x.fault(x, p)
+		}
+		events, batches = p.followUp(), nil
+		stopTime(p.driver.core)
+		forgetHandicaps(p.driver)
+		switch {
+		case p.work.Failure == nil:
+		case errors.Is(p.work.Failure, proto.ErrRemoved):
+			p.removed, p.saving, events = true, nil, nil
+			p.broken = cmp.Or(p.broken, onlyWhoIsOutStops(p))
+		case errors.Is(p.work.Failure, proto.ErrOtherDisk) && (isSecond(p.disk) || !x.checks(nobodyHasToStop)):
+			p.removed, p.saving, events = true, nil, nil
+		default:
+			p.broken = cmp.Or(p.broken, &breach{nobodyHasToStop, p.work.Failure.Error()})
+		}
+	}
+}
+
+// followUp applies and reads what the driver asked for, and returns what it is
+// to be told of that.
+func (p *process) followUp() []Event {
+	var events []Event
+	if task := p.work.Apply; task != nil {
+		p.broken = cmp.Or(p.broken, appliedInOrder(p, task))
+		p.applied = task.Last
+		events = append(events, EntriesApplied{Index: task.Last, Done: true})
+	}
+	for _, r := range p.work.Reads {
+		entries, err := p.storage.Entries(r.First, r.Last, r.MaxBytes)
+		events = append(events, EntriesRead{r, entries, err})
+	}
+	return events
+}
+
+// stopTime forgets when things happened, and puts off what is due.
+func stopTime(c *Core) {
+	c.electionDeadline, c.heartbeatDue, c.preferAt = never, never, never
+	if c.departure > 0 {
+		c.departure = never
+	}
+	c.leaderContact, c.heardLeader, c.quietUntil, c.failover = 0, false, 0, failover{}
+	c.writingSince, c.round, c.lease = noon, 0, lease{}
+	c.chance = *rand.NewPCG(1, c.settings.Incarnation) // a founding has a number of its leader's
+	for _, p := range c.peers {
+		p.contact, p.lastAck, p.retryAt, p.slow, p.removedAt = noon, noon, 0, 0, noon
+		p.answered, p.quiet, p.granted = 0, 0, false // nobody hands over right after an election here
+		for i := range p.inflight {
+			p.inflight[i].sent = noon
+		}
+	}
+}
+
+// forgetHandicaps leaves every node fit to lead. A handicap prolongs a wait or picks a successor, and
+// here waits have no length.
+func forgetHandicaps(d *Driver) {
+	c := d.core
+	d.backlog, c.leaderCommit = backlog{first: FoundingIndex, currentUntil: never, movedAt: noon}, leaderCommit{}
+	for _, p := range c.peers {
+		p.handicap, p.mayHaveRestarted, p.lastError = noHandicap, false, ""
+	}
+}
+
+// post takes over what the node sends.
+func (x *explorer) post(p *process) {
+	self := numberOf(p.driver.core.settings.ID)
+	for _, r := range p.work.Requests {
+		if v, ok := r.Message.(*proto.VoteRequest); !ok || !v.PreVote || x.preVotes {
+			x.send(p, x.internLetter(letter{from: self, to: numberOf(r.To), request: r.Message}))
+		}
+	}
+	x.postReplies(p, p.work.Replies)
+}
+
+func (x *explorer) postReplies(p *process, replies []reply) {
+	for _, r := range replies {
+		if l := x.replied(r); l != nil {
+			x.send(p, l)
+		}
+	}
+}
+
+func (x *explorer) send(p *process, l *letter) {
+	if x.checks(promises) {
+		p.broken = cmp.Or(p.broken, onlyDurablePromises(p, l))
+	}
+	if !slices.Contains(p.sent, l) {
+		p.sent = append(p.sent, l)
+	}
+}
+
+// eventOf is the event of a letter that arrives. What the receiver replies
+// comes out of [explorer.replied].
+func (x *explorer) eventOf(l *letter) Event {
+	if l.answer != nil {
+		return endOfCall(exploredIDs[l.from], l.request, l.answer, nil)
+	}
+	return RequestReceived{l.request, func(response proto.PeerResponse, err error) {
+		if err == nil {
+			x.reply = x.internLetter(letter{from: l.to, to: l.from, request: l.request, answer: response})
+		}
+	}}
+}
+
+// replied returns the letter that a reply is, nil for an error.
+func (x *explorer) replied(r reply) *letter {
+	x.reply = nil
+	r.send()
+	return x.reply
+}
+
+// pointless reports whether a letter can make no difference any more, whatever
+// happens: an answer that shows no term that is new to the receiver's disk, and
+// that grants or acknowledges nothing which the receiver still waits for. What
+// it asked in a term it asked as that term's candidate or leader, with the term
+// on its disk; it never becomes that again.
+func (l *letter) pointless(m *member) bool {
+	if l.isForAnother(m) {
+		return true
+	}
+	if l.answer == nil || termIn(l.answer) > m.durableTerm() || l.tells && termIn(l.request) >= m.durableTerm() {
+		return false
+	}
+	switch r := l.request.(type) {
+	case *proto.VoteRequest:
+		switch granted := l.answer.(*proto.VoteResponse).VoteGranted; {
+		case !granted:
+			return true
+		case r.PreVote:
+			return r.Term <= m.durableTerm()
+		default:
+			return m.core().role != proto.Candidate || m.core().currentTerm != r.Term
+		}
+	case *proto.AppendEntries:
+		return !m.leads(r.Term)
+	default:
+		return true
+	}
+}
+
+// isForAnother reports whether a letter answers a process that had another disk: no connection
+// of that is left.
+func (l *letter) isForAnother(m *member) bool {
+	h := headerIn(l.request)
+	return l.answer != nil && h.Incarnation > 0 && h.Incarnation != m.storage.hardState.Incarnation
+}
+
+func headerIn(request proto.PeerRequest) proto.Header {
+	switch m := request.(type) {
+	case *proto.VoteRequest:
+		return m.Header
+	case *proto.Heartbeat:
+		return m.Header
+	case *proto.AppendEntries:
+		return m.Header
+	case *proto.TimeoutNow:
+		return m.Header
+	default:
+		panic(fmt.Sprintf("no header in %T", m))
+	}
+}
+
+func termIn(message any) proto.Term {
+	switch m := message.(type) {
+	case *proto.VoteRequest:
+		return m.Term
+	case *proto.VoteResponse:
+		return m.Term
+	case *proto.Heartbeat:
+		return m.Term
+	case *proto.HeartbeatResponse:
+		return m.Term
+	case *proto.AppendEntries:
+		return m.Term
+	case *proto.AppendResponse:
+		return m.Term
+	case *proto.TimeoutNow:
+		return m.Term
+	case *proto.TimeoutNowResponse:
+		return m.Term
+	default:
+		panic(fmt.Sprintf("no term in %T", m))
+	}
+}
+
+// choicesOf lists what may happen to a node in this state, but for letters.
+func (x *explorer) choicesOf(m *member) []choice {
+	c := m.core()
+	var list []choice
+	add := func(h happening, number int32) { list = append(list, choice{h, number}) }
+	if m.removed {
+		return nil
+	}
+	if m.saving != nil {
+		add(wroteDisk, 0)
+		add(crashedLate, 0)
+	}
+	add(crashed, 0)
+	if x.wipes > 0 && m.who() < 3 {
+		add(wiped, 0)
+	}
+	if c.role != proto.Leader {
+		if c.currentTerm < x.terms {
+			add(timedOut, 0)
+		}
+		return list
+	}
+	add(beatDue, 0)
+	add(lostQuorum, 0)
+	for _, p := range c.peers {
+		if len(p.inflight) > 0 {
+			add(lostLetters, int32(numberOf(p.id)))
+		}
+	}
+	for n := range x.commands {
+		add(commanded, int32(n)+1)
+	}
+	for n, changes := range [][]proto.MemberChange{x.changes, x.second} {
+		if len(changes) > 0 {
+			add(reconfigured, int32(n))
+		}
+	}
+	if c.departure > 0 {
+		add(departed, 0)
+	}
+	return list
+}
+
+// intern returns the one member of the state that a step has led to.
+func (x *explorer) intern(p *process) *member {
+	m := &member{driver: p.driver, storage: p.storage, saving: p.saving, removed: p.removed}
+	m.sums = x.sumsOf(m)
+	if known, ok := x.members[m.sums[0]]; ok {
+		if x.twins != nil {
+			x.twins[known] = m
+		}
+		return known
+	}
+	m.log, m.disk = m.logSums(), entrySums(m.storage.runs)
+	m.choices = x.choicesOf(m)
+	m.reactions = map[choice]*reaction{}
+	x.members[m.sums[0]] = m
+	return m
+}
+
+// logSums returns the entries of the process, those in memory and those that it
+// would read.
+func (m *member) logSums() []entrySum {
+	from := m.core().log.cachedFrom()
+	return append(entrySums(m.storage.runs)[:from-1:from-1], entrySums(m.core().log.runs)...)
+}
+
+func entrySums(runs []proto.EntryRun) []entrySum {
+	var list []entrySum
+	for e := range (proto.EntriesOfRuns(runs)).All() {
+		list = append(list, entrySum{e.Term, whatOf(e.Kind, e.Data), e.Kind == proto.EntryConfiguration})
+	}
+	return list
+}
+
+func (x *explorer) internLetter(l letter) *letter {
+	l.sums = sumsOfLetter(&l)
+	if known, ok := x.lettersBySum[l.sums[0]]; ok {
+		return known
+	}
+	l.number, l.tells = int32(len(x.letters)), x.wipes > 0
+	x.letters = append(x.letters, &l)
+	x.lettersBySum[l.sums[0]] = &l
+	return &l
+}
+
+// founded returns a node that was started for the first time.
+func (x *explorer) founded(self int) *member {
+	p := &process{storage: x.blank(self, uint64(self)+1)}
+	x.reboot(p)
+	x.advance(p, nil, nil)
+	return x.intern(p)
+}
+
+// blank returns the storage of a node that was started for the first time. One that is no
+// founding member has the fingerprint of the cluster already, nor is one that comes back where
+// members change. Where no disk is lost and none changes, the first entry names all disks.
+func (x *explorer) blank(self int, disk uint64) *exploredDisk {
+	peers := map[proto.NodeID]string{}
+	for _, id := range exploredIDs {
+		if !strings.Contains(x.joining, string(id)) {
+			peers[id] = "address " + string(id)
+		}
+	}
+	batch := Bootstrap(exploredIDs[self], "", peers, disk)
+	if x.wipes+len(x.changes) == 0 {
+		nameFounders(&batch, func(id proto.NodeID) uint64 { return uint64(numberOf(id)) + 1 })
+	}
+	if peers[exploredIDs[self]] == "" || isSecond(disk) && len(x.changes) > 0 {
+		batch = proto.SaveBatch{HardState: &proto.HardState{ID: exploredIDs[self], Incarnation: disk, Fingerprint: batch.HardState.Fingerprint, Joined: true}}
+	}
+	return new(exploredDisk).after(batch)
+}
+
+// The explorer is tested too. First with nodes that are wrong on purpose: what is
+// wrong is done to their state from outside, after each step.
+
+// forgetsVotes is a node that forgets its vote once it has left.
+func forgetsVotes(_ *explorer, p *process) {
+	c := p.driver.core
+	if p.saving != nil || c.votedFor == "" || c.votedFor == c.settings.ID {
+		return
+	}
+	c.votedFor = ""
+	state := p.storage.hardState
+	state.VotedFor = ""
+	p.storage = p.storage.after(proto.SaveBatch{HardState: &state})
+}
+
+// countsOldTerms is a leader that commits whatever is on a majority (§3.6.2).
+func countsOldTerms(_ *explorer, p *process) {
+	c := p.driver.core
+	if c.role != proto.Leader {
+		return
+	}
+	matches := []uint64{uint64(c.log.durable)}
+	for _, peer := range c.peers {
+		matches = append(matches, uint64(peer.match))
+	}
+	if index := proto.Index(quorum.Reached(matches)); index > c.commitIndex {
+		c.commitIndex, p.again = index, true
+	}
+}
+
+// answersAtOnce is a node that grants and acknowledges before its disk has what
+// it speaks of.
+func answersAtOnce(x *explorer, p *process) {
+	d := p.driver
+	x.postReplies(p, d.replies)
+	x.postReplies(p, d.appendReplies)
+	d.replies, d.appendReplies = nil, nil
+}
+
+// countsNewVotersOnly is a leader that ends a joint phase without the voters before
+// (§4.3).
+func countsNewVotersOnly(_ *explorer, p *process) {
+	if c := p.driver.core; c.role == proto.Leader && c.configuration.IsJoint() {
+		c.configuration.Outgoing = nil
+		if quorum.Reached([]uint64{uint64(c.peer("b").match), uint64(c.peer("c").match)}) >= uint64(c.configuration.Index) && c.commitIndex < c.configuration.Index {
+			c.commitIndex, p.again = c.configuration.Index, true
+		}
+	}
+}
+
+// forgetsDisks is a node that counts a member with any disk.
+func forgetsDisks(_ *explorer, p *process) {
+	c := p.driver.core
+	if c.commitIndex < 2 {
+		return // they are named first
+	}
+	c.configuration.Origins = maps.Clone(c.configuration.Origins)
+	for id := range c.configuration.Origins {
+		if id != c.settings.ID {
+			c.configuration.Origins[id] = proto.Origin{}
+		}
+	}
+	for _, peer := range c.peers {
+		peer.disk = 0
+	}
+}
+
+// waitsForCommit is a node that takes members into force when they are committed.
+func waitsForCommit(_ *explorer, p *process) {
+	if c := p.driver.core; c.role == proto.Follower && c.configuration.Index > c.commitIndex && len(c.earlier) > 0 {
+		c.configuration, c.earlier = c.earlier[len(c.earlier)-1], c.earlier[:len(c.earlier)-1]
+	}
+}
+
+// Whatever is wrong with the nodes, the explorer finds it soon, and tells how it
+// comes to that. Properties that would tell at once are left out where what
+// matters is whether the explorer finds what follows.
+func TestExplorationFindsFaults(t *testing.T) {
+	t.Parallel()
+	for _, f := range []struct {
+		name  string
+		fault fault
+		scope scope
+		skip  []string
+		want  string
+	}{
+		{"a double vote", forgetsVotes, scopes[1], []string{nothingBack}, electionSafety},
+		{"a commit of an old term by counting", countsOldTerms, scopes[5], nil, leaderComplete},
+		{"an answer before the sync", answersAtOnce, scopes[1], nil, promises},
+		{"a vote before the sync, and a crash", answersAtOnce, scopes[1], []string{promises, committedOnDisks, nothingBack}, electionSafety},
+		{"an acknowledgement before the sync", answersAtOnce, scopes[2], []string{promises}, committedOnDisks},
+		{"an acknowledgement before the sync, and a crash", answersAtOnce, scopes[2], []string{promises, committedOnDisks}, nobodyHasToStop},
+		{"a joint phase without the voters before", countsNewVotersOnly, scopes[10], nil, leaderComplete},
+		{"members that count with any disk", forgetsDisks, scopes[11], []string{nobodyHasToStop}, leaderComplete},
+		{"members that wait for a commit", waitsForCommit, scopes[6], nil, membersFollowLog},
+	} {
+		t.Run(f.name, func(t *testing.T) {
+			x := newExplorer(f.scope)
+			x.fault, x.skip = f.fault, f.skip
+			x.explore(50_000, t.Logf)
+			require.NotNil(t, x.found, "%s is not found", f.name)
+			t.Logf("after %d steps: %s", x.found.depth, x.tale(x.found))
+			require.Equal(t, f.want, x.found.property, "%s", x.found.why)
+		})
+	}
+}
+
+// What the hash of a node leaves out makes no difference: two nodes of equal hash
+// come into nodes of equal hash by whatever happens to them, and send the same.
+func TestExploredNodesOfEqualHashActAlike(t *testing.T) {
+	t.Parallel()
+	for _, s := range scopes[:testenv.Size(3, len(scopes))] {
+		x := newExplorer(s)
+		x.twins = map[*member]*member{}
+		x.explore(20_000, func(string, ...any) {})
+		compared := 0
+		for m, twin := range x.twins {
+			for c, r := range m.reactions {
+				again := x.step(twin, c)
+				require.True(t, r.member == again.member, "%s: %s\nor\n%s", x.describe(int8(m.self()), c), r.member, again.member)
+				require.ElementsMatch(t, r.sent, again.sent, "%s", x.describe(int8(m.self()), c))
+				compared++
+			}
+		}
+		require.Greater(t, compared, 1000)
+	}
+}
+
+// To take worlds that differ in the names of nodes for one loses none: without
+// that the same worlds are found at the same depths, several times each.
+func TestExploredWorldsOfOtherNamesAreTheSame(t *testing.T) {
+	t.Parallel()
+	for _, s := range scopes[:3] {
+		renamed, plain := newExplorer(s), newExplorer(s)
+		plain.plain = true
+		known := map[uint64]bool{}
+		var want, got []int
+		renamed.explore(1000, func(string, ...any) { want = append(want, len(renamed.next)) })
+		plain.explore(12_000, func(string, ...any) {
+			known[plain.first.sums.least()] = true
+			before := len(known)
+			for _, w := range plain.next {
+				known[w.sums.least()] = true
+			}
+			got = append(got, len(known)-before)
+		})
+		complete := min(len(want), len(got)) - 1
+		require.Equal(t, want[:complete], got[:complete])
+		require.Greater(t, complete, 3)
+		require.Greater(t, 2*len(plain.seen), 3*len(known))
+	}
+}
+
+// A letter that is taken out as pointless does nothing to its receiver, neither
+// then nor after anything else that happens to it.
+func TestExplorationTakesOutPointlessLetters(t *testing.T) {
+	t.Parallel()
+	for _, s := range scopes {
+		x := newExplorer(s)
+		x.dropped = map[arriving]bool{}
+		x.explore(5000, func(string, ...any) {})
+		var all []arriving
+		for a := range x.dropped {
+			all = append(all, a)
+		}
+		require.NotEmpty(t, all)
+		for len(all) > 0 {
+			a := all[len(all)-1]
+			all = all[:len(all)-1]
+			require.True(t, a.letter.pointless(a.member), "%s\n%s", a.letter, a.member)
+			r := x.step(a.member, choice{delivered, a.letter.number})
+			require.True(t, r.member == a.member && r.broken == nil, "%s\n%s\n%s", a.letter, a.member, r.member)
+			require.Empty(t, r.sent)
+			for _, r := range a.member.reactions {
+				if next := (arriving{r.member, a.letter}); !x.dropped[next] {
+					x.dropped[next] = true
+					all = append(all, next)
+				}
+			}
+		}
+	}
+}

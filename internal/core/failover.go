@@ -1,0 +1,135 @@
+package core
+
+import (
+	"time"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// failover is a follower's state for replacing a leader before the election timeout, once the
+// transport has seen that leader's process end. docs/Divergence.md explains why this is safe.
+type failover struct {
+	term    proto.Term    // of the last heartbeat
+	watches bool          // the leader of that term uses no lease
+	isGone  bool          // it was reported gone, and there has been no leader since
+	tried   proto.Term    // the last term in which this node asked early
+	turn    time.Duration // when to ask for pre-votes; 0: not before the election wait is over
+
+	held      []RequestReceived // early requests for pre-votes that came before this node's own evidence
+	heldUntil time.Duration
+}
+
+// LeaderEnded: the disk that leads in a term has answered at its address in that term. Then it
+// closed its connections, and a new one was refused.
+type LeaderEnded struct{ Term proto.Term }
+
+// turnsPerTimeout is how many turns of survivors fit into an election timeout.
+const turnsPerTimeout = 50
+
+// noteHeartbeat records whether the leader relies on this node's quiet.
+func (f *failover) noteHeartbeat(r *proto.Heartbeat) {
+	f.term, f.watches = r.Term, r.NoLease && (f.watches || r.Term > f.term)
+}
+
+// end withdraws the evidence, because there is a leader.
+func (f *failover) end() { f.isGone, f.turn = false, 0 }
+
+// watchedTerm returns the term whose leader is to be watched for the event LeaderEnded, or 0.
+func (c *Core) watchedTerm() proto.Term {
+	if f := &c.failover; f.watches && !f.isGone && f.term == c.currentTerm && c.leader != "" {
+		return f.term
+	}
+	return 0
+}
+
+// handleLeaderEnded ends this node's quiet. The survivors ask for pre-votes in turns,
+// so that they do not split the vote. A handicap puts a survivor behind all that have a lesser one.
+func (c *Core) handleLeaderEnded(now time.Duration, e LeaderEnded) {
+	if e.Term != c.watchedTerm() {
+		return
+	}
+	f := &c.failover
+	f.isGone, f.turn = true, now
+	f.turn += time.Duration(int(c.handicap)*c.configuration.Voters()) * c.settings.ElectionTimeout / turnsPerTimeout
+	for _, m := range c.configuration.Members {
+		if m.ID != c.leader && c.configuration.IsVoter(m.ID) && c.precedes(m.ID, c.settings.ID) {
+			f.turn += c.settings.ElectionTimeout / turnsPerTimeout
+		}
+	}
+	c.info("give up on leader", c.leader, "it closed its connections, and its address refuses new ones")
+}
+
+// precedes reports whether one member's turn comes before another's: by priority, then by ID.
+func (c *Core) precedes(one, other proto.NodeID) bool {
+	a, b := c.priorityOf(one), c.priorityOf(other)
+	return a > b || a == b && one < other
+}
+
+// holdBack delays the answer to an early request for up to a heartbeat interval, and reports whether
+// it does. The sender asks only once, and this node's own evidence may be a moment away.
+func (c *Core) holdBack(now time.Duration, r *proto.VoteRequest, respond proto.Responder) bool {
+	f := &c.failover
+	if !r.Early || c.watchedTerm() == 0 || len(f.held) >= c.configuration.Voters() {
+		return false
+	}
+	if len(f.held) == 0 {
+		f.heldUntil = now + c.settings.HeartbeatInterval
+	}
+	f.held = append(f.held, RequestReceived{r, respond})
+	return true
+}
+
+// giveWay drops this node's early attempt for that of a survivor whose log is at least as
+// up-to-date. If their requests have crossed and their logs are equal, the one with the earlier turn
+// goes on. giveWay returns false if that is this node.
+func (c *Core) giveWay(now time.Duration, r *proto.VoteRequest) bool {
+	if c.role == proto.PreCandidate {
+		if r.LastLogIndex == c.log.last() && r.LastLogTerm == c.log.lastTerm() && c.precedes(c.settings.ID, r.From) {
+			return false
+		}
+		c.becomeFollower(now, c.currentTerm, "")
+	}
+	c.failover.turn = 0
+	return true
+}
+
+// advanceFailover answers the requests that need not be held any more, and takes this node's turn,
+// once in a term. The election wait runs on, so an early attempt that fails delays nothing.
+func (c *Core) advanceFailover(now time.Duration) {
+	f := &c.failover
+	if len(f.held) > 0 && (c.watchedTerm() == 0 || now >= f.heldUntil) {
+		for _, e := range f.held {
+			c.decideVote(now, e.Request.(*proto.VoteRequest), e.Respond)
+		}
+		f.held = nil
+	}
+	if f.turn == 0 || now < f.turn {
+		return
+	}
+	f.turn = 0
+	if c.role != proto.Follower || f.term != c.currentTerm || f.tried == f.term || !c.isVoterOf(c.configuration) || !c.isFitToLead(now) {
+		return
+	}
+	f.tried = f.term
+	c.info("ask for pre-votes", c.leader, "it is gone")
+	deadline := c.electionDeadline
+	c.becomePreCandidate(now)
+	c.electionDeadline = deadline
+	c.askForVotes(proto.VoteRequest{Term: c.currentTerm + 1, PreVote: true, Early: true}, promise{})
+}
+
+// before returns deadline, or the earlier time at which advanceFailover has something to do.
+func (f *failover) before(deadline time.Duration) time.Duration {
+	if len(f.held) > 0 {
+		deadline = min(deadline, f.heldUntil)
+	}
+	if f.turn > 0 {
+		deadline = min(deadline, f.turn)
+	}
+	return deadline
+}
+
+// isFitToLead reports whether this node may campaign before its election wait is over.
+func (c *Core) isFitToLead(now time.Duration) bool {
+	return c.mayLead() && !c.isInstalling() && !c.diskHangs(now, c.settings.ElectionTimeout)
+}

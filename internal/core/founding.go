@@ -1,0 +1,136 @@
+package core
+
+import (
+	"crypto/sha256"
+	"maps"
+	"time"
+
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/wire"
+)
+
+// Every founding member starts with this entry. The one after it has the number of the founding.
+const (
+	FoundingIndex proto.Index = 1
+	FoundingTerm  proto.Term  = 1
+)
+
+// Bootstrap returns the state with which every founding member starts: entry 1 of term 1,
+// committed, with all members sorted by ID. Its bytes are the same on all of them. The fingerprint
+// of the cluster is a hash of the cluster's name and these bytes, so nodes that were founded with
+// other peers belong to another cluster.
+func Bootstrap(self proto.NodeID, cluster string, founders map[proto.NodeID]string, incarnation uint64) proto.SaveBatch {
+	var first proto.Configuration
+	for _, id := range proto.SortedKeys(founders) {
+		first.Members = append(first.Members, proto.Member{ID: id, Address: founders[id], Role: proto.Voter})
+	}
+	data := first.Encode()
+	sum := sha256.Sum256(append(wire.AppendString(nil, cluster), data...))
+	state := &proto.HardState{
+		ID: self, Term: 1, Incarnation: incarnation, Fingerprint: [16]byte(sum[:16]),
+		Configurations: []proto.ConfigurationEntry{{Index: 1, Data: data}},
+	}
+	return proto.SaveBatch{
+		HardState: state,
+		Commit:    1,
+		Entries:   proto.MakeEntries(proto.LogEntry{Term: 1, Index: 1, Kind: first.Kind(), Data: data}),
+	}
+}
+
+// FoundingRequested: a node that waits to be added is to found a cluster, since the other founders wait
+// like it.
+type FoundingRequested struct {
+	First   proto.SaveBatch // what bootstrap has returned
+	Invited []proto.Contact // the disks of the founders at a moment when none of them knew a cluster
+}
+
+// isNew reports whether this node waits to be added and has never been called by a cluster.
+func (c *Core) isNew() bool {
+	return c.settings.Fingerprint == [16]byte{} && c.configuration.Index == 0 && c.currentTerm == 0
+}
+
+// found makes a new node a founding member. Like any founder it first waits for a living leader.
+func (c *Core) found(now time.Duration, e FoundingRequested) {
+	first := e.First
+	if !c.isNew() {
+		return
+	}
+	c.learned.Invited = e.Invited
+	c.settings.Fingerprint, c.joined = first.HardState.Fingerprint, false
+	c.becomeFollower(now, FoundingTerm, "")
+	if c.log.replaceFrom(first.Entries) != nil || c.adoptFrom(first.Entries) != nil {
+		panic("raft: the first entry does not fit into an empty log")
+	}
+	c.commitTo(FoundingIndex)
+	c.noteBeginning()
+	c.beginQuietPeriod(now)
+	c.info("found cluster", "", "no member of Peers knows one: %s", c.configuration)
+}
+
+// noteBeginning records that this node is about to found a cluster of one, if it is.
+func (c *Core) noteBeginning() {
+	if c.soleVoter() && c.log.last() == FoundingIndex && proto.HistoryOf(c.currentTerm) == 0 {
+		c.beganAlone, c.learned.IsAlone = true, true // it is written with the first vote
+	}
+}
+
+// namesOtherDisk reports whether the configuration names a disk other than this node's.
+func (c *Core) namesOtherDisk() bool {
+	for id, from := range c.configuration.Origins {
+		if from.Disk > 0 && from.Disk != proto.AwaitedDisk && (id != c.settings.ID || from.Disk != c.settings.Incarnation) {
+			return true
+		}
+	}
+	return false
+}
+
+// founderHeard: a founding member has answered this leader, and the configuration does not name its
+// disk.
+type founderHeard struct {
+	id   proto.NodeID
+	disk uint64
+}
+
+// handleFounderHeard names the disk of a founding member. From then on this disk counts, and no
+// other. Such an entry changes no ID, so it does not wait for the end of other changes. A majority
+// may depend on it.
+func (c *Core) handleFounderHeard(now time.Duration, e founderHeard) {
+	if c.hasAskedSuccessor() {
+		return // the founder answers again, to whoever leads then
+	}
+	next := c.configuration
+	next.Origins = maps.Clone(next.Origins)
+	next.Origins[e.id] = proto.Origin{Disk: e.disk}
+	size := len(next.Encode())
+	for _, entry := range c.configurationEntries() {
+		size += len(entry.Data)
+	}
+	if size <= proto.MaxConfigurations*proto.MaxConfigurationBytes { // else it waits until commits have made room
+		c.enter(now, next)
+	}
+}
+
+// namedByVoters returns the configuration with which a leader begins. As long as the log does not
+// name the disks of all founding members, it adds the leader's own disk and those of its voters.
+// The first leader of the cluster also draws the number of the founding. A learner that version 0.1.0
+// has added, and whose disk this node does not know, awaits one.
+func (c *Core) namedByVoters() proto.Configuration {
+	next := c.configuration
+	next.Origins = maps.Clone(next.Origins)
+	for id, from := range next.Origins {
+		if from.Disk == 0 && from.Added > 0 && !next.IsVoter(id) {
+			next.Origins[id] = proto.Origin{Added: from.Added, Disk: proto.AwaitedDisk}
+		}
+		disk := c.ballots[id].disk
+		if id == c.settings.ID {
+			disk = c.settings.Incarnation
+		}
+		if from.Disk == 0 && from.Added == 0 && disk > 0 && (id == c.settings.ID || c.ballots[id].granted) {
+			next.Origins[id] = proto.Origin{Disk: disk}
+			if id == c.settings.ID && c.log.last() == FoundingIndex {
+				next.Founding = c.chance.Uint64() | 1
+			}
+		}
+	}
+	return next
+}

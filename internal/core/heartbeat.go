@@ -1,0 +1,199 @@
+package core
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// sendHeartbeats starts a round of heartbeats to all peers. A heartbeat proves contact. It says
+// nothing about the log beyond what the follower has acknowledged.
+func (c *Core) sendHeartbeats(now time.Duration) {
+	c.beginRound(now)
+	c.heartbeatDue = now + c.settings.HeartbeatInterval
+	for _, p := range c.peers {
+		c.sendHeartbeat(now, p)
+	}
+}
+
+// beginRound starts a new round, to which all heartbeats belong that are sent from then on.
+func (c *Core) beginRound(now time.Duration) {
+	c.round++
+	c.renewWith(c.round, now)
+}
+
+// sendHeartbeat sends a heartbeat of the current round.
+func (c *Core) sendHeartbeat(now time.Duration, p *progress) {
+	if p.disk == proto.AwaitedDisk { // a [search] asks it instead
+		return
+	}
+	var members []proto.Contact
+	var cluster string
+	if p.removed || p.otherDisk || p.lastError != "" {
+		members, cluster = c.memberDisks(), c.settings.Cluster
+	}
+	commit := min(c.commitIndex, p.match)
+	if p.removed && p.removalRound == 0 && commit >= c.configuration.Index && c.log.matches(commit, c.currentTerm) { // else it cannot tell yet that this is committed
+		p.removalRound = c.round
+	}
+	p.ask(now, c.round)
+	c.send(p.id, &proto.Heartbeat{
+		Header: c.header(p.id, p.disk), Term: c.currentTerm, Commit: commit, Match: p.match,
+		Round: c.round, LeaderAddress: c.settings.Address, Contacts: p.contacts, Configuration: c.configuration.Index,
+		LeaderCommit: c.statedCommit(), OtherCluster: c.leaderSeesOtherCluster, DiffersAt: c.differsAt(p.id),
+
+		NoLease: c.settings.Lease == 0, Members: members, Cluster: cluster,
+	}, promise{})
+}
+
+// handleHeartbeat answers a heartbeat. Its commit index counts only if the log ends in an entry of
+// the leader's term. That entry came from the leader, so the whole log matches the leader's (§3.5,
+// Log Matching). Any other log may have entries that the leader does not have.
+func (c *Core) handleHeartbeat(now time.Duration, r *proto.Heartbeat, respond proto.Responder) {
+	response := &proto.HeartbeatResponse{Round: r.Round, Incarnation: c.settings.Incarnation, Address: c.settings.Address, LastKind: proto.LastKind}
+	if !r.NoLease {
+		response.Quiet = uint64(c.settings.ElectionTimeout)
+	}
+	if c.followLeader(now, r.Term, &r.Header, r.LeaderAddress) {
+		c.failover.noteHeartbeat(r)
+		c.leaderCommit.hear(r.LeaderCommit)
+		c.leaderSeesOtherCluster = r.OtherCluster
+		c.hearDivergenceReport(r.From, r.DiffersAt)
+		response.DiffersAt = c.differsAt(r.From)
+		if r.Match > c.log.last() {
+			c.replyError(respond, c.stopOlderCopy(r))
+			return
+		}
+		c.hearNames(r)
+		if c.log.lastTerm() == c.currentTerm {
+			c.commitTo(r.Commit)
+			c.checkRemoved(r.Configuration)
+		}
+	}
+	response.Term = c.currentTerm
+	c.reply(respond, response, c.promised(0))
+}
+
+// hearNames records the disks that a leader of version 0.1.0 counts: those that it lists, and its own.
+// They belong to its configuration, in which an id may have been added again.
+func (c *Core) hearNames(r *proto.Heartbeat) {
+	isOld := r.Disk == 0 && r.Configuration == c.configuration.Index
+	if isOld && c.fillNames(append(slices.Clip(r.Contacts), proto.Contact{ID: r.From, Incarnation: r.Incarnation})) {
+		c.noteChange()
+	}
+}
+
+// stopOlderCopy stops a node whose log ends before an entry that its disk has acknowledged to the
+// leader. The storage is an older copy of that disk.
+func (c *Core) stopOlderCopy(r *proto.Heartbeat) error {
+	advice := "remove the member, then add it with Join and an empty storage"
+	if c.settings.Repairs {
+		advice = "it asks to be repaired"
+	} else if c.settings.AsksToJoin {
+		advice = "start it with an empty storage, and it asks to be taken in"
+	}
+	return c.abandonDisk(fmt.Errorf("%w: node %s has acknowledged entry %d to %s, and its log ends at %d: %w; %s", proto.ErrOtherDisk, c.settings.ID, r.Match, r.From, c.log.last(), proto.ErrOlderCopy, advice))
+}
+
+// abandonDisk stops a node whose disk does not count, after giving the disk a new incarnation. So no
+// node ever counts the disk again, even if the next process on it is not told.
+func (c *Core) abandonDisk(err error) error {
+	if c.ending == nil {
+		c.settings.Incarnation, c.joined = c.chance.Uint64()|1, true
+		c.endRemoved(err)
+	}
+	return c.ending
+}
+
+// followLeader handles what all messages of a leader have in common. It reports whether to follow
+// the sender: a leader of an earlier term is ignored (§3.3).
+func (c *Core) followLeader(now time.Duration, term proto.Term, h *proto.Header, address string) bool {
+	from := h.From
+	if term < c.currentTerm {
+		return false
+	}
+	if term == c.currentTerm && (c.role == proto.Leader || c.leader != "" && c.leader != from) {
+		c.info("ignore leader", from, "it claims to lead term %d, which %s leads", term, c.leader)
+		return false
+	}
+	if c.leader != from || term > c.currentTerm || c.role != proto.Follower {
+		c.info("follow leader", from, "it leads term %d", term)
+		c.becomeFollower(now, term, from)
+	}
+	c.leaderAddress, c.leaderDisk, c.deadlock, c.claimed = address, h.Incarnation, "", nil
+	c.leaderContact, c.heardLeader = now, true
+	c.failover.end()
+	c.electionDeadline = now + c.drawElectionWait()
+	return true
+}
+
+// handleHeartbeatResponse counts an answer to this leader as contact. An answer from a later term
+// does not count, and ends the leadership (§3.3).
+func (c *Core) handleHeartbeatResponse(now time.Duration, e ResponseReceived) {
+	response, _ := e.Response.(*proto.HeartbeatResponse)
+	if response == nil {
+		if p := c.peer(e.From); p != nil && e.Term == c.currentTerm {
+			p.lastError, p.mayHaveRestarted = proto.ErrorText(e.Err), true
+		}
+		return
+	}
+	if c.stepsDownFor(now, e.From, response.Term) || c.role != proto.Leader || e.Term != c.currentTerm || response.Term != c.currentTerm {
+		return
+	}
+	if p := c.peer(e.From); p != nil {
+		p.contact, p.lastError = now, ""
+		if response.Round >= p.answered {
+			c.hearHandicap(p, handicap(response.Handicap))
+		}
+		p.answer(now, min(response.Round, c.round), c.settings.HeartbeatInterval)
+		p.quiet = time.Duration(min(response.Quiet, math.MaxInt64))
+		p.lastKind = response.LastKind
+		if !p.removed {
+			c.hearDivergenceReport(p.id, response.DiffersAt)
+		}
+		if c.readRound == 0 || response.Round > c.readRound { // reads may start thousands of rounds in a second
+			p.retryAt = now // it is reachable, so try again what was lost
+		}
+		p.knowsRemoval = p.removalRound > 0 && response.Round >= p.removalRound
+		c.renewLease()
+	}
+}
+
+// stepsDownFor makes this node a follower if a response has a later term, and reports whether it
+// did. The term of a removed member changes nothing, unless that may still have to lead: it only
+// needs to learn of its removal.
+func (c *Core) stepsDownFor(now time.Duration, from proto.NodeID, term proto.Term) bool {
+	if _, member := c.configuration.Member(from); term <= c.currentTerm || !member && !c.maySucceed(from) {
+		return false
+	}
+	c.info("become follower", from, "it answers from term %d", term)
+	c.becomeFollower(now, term, "")
+	return true
+}
+
+// checkQuorum makes a leader step down if it had no contact with a majority for an election timeout
+// (§6.2). The others may have elected a new leader, and clients must learn that their commands may
+// never be committed.
+func (c *Core) checkQuorum(now time.Duration) {
+	since := time.Duration(c.quorumValue(uint64(now), func(p *progress) uint64 { return uint64(p.contact) }))
+	if now >= since+c.settings.ElectionTimeout {
+		c.info("step down", "", "no majority was in contact for %v", now-since)
+		c.becomeFollower(now, c.currentTerm, "")
+	}
+}
+
+// checkDisk makes a leader step down if its own disk does not answer. Its followers could still
+// commit entries, but the leader would contribute nothing.
+func (c *Core) checkDisk(now time.Duration) {
+	if c.diskHangs(now, c.settings.DiskStallLimit) {
+		c.info("step down", "", "the disk has not answered for %v", now-c.writingSince)
+		c.becomeFollower(now, c.currentTerm, "")
+	}
+}
+
+func (c *Core) diskHangs(now, limit time.Duration) bool {
+	return c.isWriting && now >= c.writingSince+limit
+}

@@ -1,0 +1,210 @@
+package core
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// Before a leader adds a node, it asks which disk the node has, so that the configuration that adds
+// a member names its disk. The question is a pre-vote request for the disk WhichDisk.
+
+// inquiry is a change that waits until the members that it adds have named their disks.
+type inquiry struct {
+	ChangeRequested
+	purpose   InquiryPurpose
+	number    proto.Index             // of the question
+	began     time.Duration           // when the first question was sent
+	since     time.Duration           // when the present one was first sent
+	disks     map[proto.NodeID]uint64 // 0: no answer yet
+	askAt     time.Duration           // when the question is repeated
+	lastError string                  // why the last question had no answer
+	isRefused bool                    // that was a refusal, so the node runs
+}
+
+type InquiryPurpose uint8
+
+const (
+	forChange      InquiryPurpose = iota // the change is made
+	ForDisk                              // the caller gets the disk
+	ForFirstAnswer                       // the caller gets the disk, or 0 if the first question fails
+)
+
+// DiskRequested: a caller wants to know which disk answers for an id at an address.
+type DiskRequested struct {
+	Member  proto.Member
+	Purpose InquiryPurpose
+	Done
+}
+
+// newcomers returns the ids of the members that a change adds, with no disks yet.
+func (e ChangeRequested) newcomers() map[proto.NodeID]uint64 {
+	disks := map[proto.NodeID]uint64{}
+	for _, change := range e.Changes {
+		if change.Kind == proto.ChangeAdd {
+			disks[change.Member.ID] = 0
+		}
+	}
+	return disks
+}
+
+// handleDiskRequested asks a node what it would be asked before it is added.
+func (d *Driver) handleDiskRequested(now time.Duration, e DiskRequested) {
+	if d.core.role != proto.Leader {
+		d.endWait(e.Done, 0, d.notLeader())
+		return
+	}
+	d.inquire(now, ChangeRequested{Changes: []proto.MemberChange{{Kind: proto.ChangeAdd, Member: e.Member}}, Done: e.Done}, e.Purpose)
+}
+
+// inquire starts to ask the members that a change adds for their disks.
+func (d *Driver) inquire(now time.Duration, e ChangeRequested, purpose InquiryPurpose) {
+	r := &d.reconfiguration
+	if len(r.inquiries) == MaxQueuedChanges {
+		d.endWait(e.Done, 0, fmt.Errorf("%w: %d others wait for newcomers", proto.ErrChangeInProgress, MaxQueuedChanges))
+		return
+	}
+	q := &inquiry{ChangeRequested: e, purpose: purpose, began: now}
+	r.inquiries = append(r.inquiries, q)
+	d.addresses.changed = true
+	d.askAll(now, q)
+}
+
+// askAll sends a new question to all newcomers.
+func (d *Driver) askAll(now time.Duration, q *inquiry) {
+	d.reconfiguration.asked++
+	q.number, q.since, q.disks = d.reconfiguration.asked, now, q.newcomers()
+	d.ask(now, q)
+}
+
+// missing returns the newcomers that have not answered.
+func (q *inquiry) missing() []proto.NodeID {
+	return slices.DeleteFunc(proto.SortedKeys(q.disks), func(id proto.NodeID) bool { return q.disks[id] > 0 })
+}
+
+// ask sends the present question to the newcomers that have not answered.
+func (d *Driver) ask(now time.Duration, q *inquiry) {
+	q.askAt = now + d.core.settings.HeartbeatInterval
+	for _, id := range q.missing() {
+		d.askForDisk(id, q.number)
+	}
+}
+
+func (d *Driver) askForDisk(id proto.NodeID, number proto.Index) {
+	c, members := d.core, d.core.memberDisks()
+	question := &proto.VoteRequest{
+		Header: c.header(id, proto.WhichDisk), Term: c.currentTerm + 1, PreVote: true, LastLogIndex: number,
+		Address: c.settings.Address, Cluster: c.settings.Cluster, Members: &members,
+	}
+	d.work.Requests = append(d.work.Requests, Request{To: id, Message: question, Term: c.currentTerm, role: c.role})
+}
+
+// handleQuestion answers a leader that is about to add this node. Only here the names of the
+// clusters are compared, because a node that waits to be added has no fingerprint.
+func (d *Driver) handleQuestion(now time.Duration, r *proto.VoteRequest, respond proto.Responder) {
+	c, h := d.core, r.Header
+	joins := c.settings.Fingerprint == [16]byte{}
+	if joins {
+		h.Fingerprint = [16]byte{}
+	}
+	h.Disk = c.settings.Incarnation
+	err := c.checkHeader(h)
+	if own, asks := c.settings.Cluster, r.Cluster; err == nil && joins && proto.NamesDiffer(own, asks) {
+		err = fmt.Errorf("%w: %s is configured for cluster %q, and %s belongs to cluster %q", proto.ErrWrongCluster, c.settings.ID, own, h.From, asks)
+	}
+	if err == nil {
+		if joins && c.learned.AskedBy != r.Fingerprint {
+			c.learned.NoteAsker(r.Fingerprint)
+			c.noteChange()
+		}
+		c.meet(h.From, proto.ListedMembers(r))
+		c.abandonFounding(r.Header, proto.ListedMembers(r))
+	}
+	if err == nil && c.standsAlone() { // it may give its disk up at any time
+		err = fmt.Errorf("%w: %s was started to found a cluster: start it with Join and an empty storage", proto.ErrOtherDisk, c.settings.ID)
+	}
+	if err != nil {
+		d.refuse(now, h.From, respond, err)
+		return
+	}
+	c.answerVote(respond, &proto.VoteResponse{PreVote: true})
+}
+
+// diskInAnswer returns the disk that a node has named, or why it cannot be added.
+func (d *Driver) diskInAnswer(e ResponseReceived) (uint64, error) {
+	switch response, _ := e.Response.(*proto.VoteResponse); {
+	case errors.Is(e.Err, proto.ErrWrongCluster):
+		return 0, fmt.Errorf("%w: %w: %w", proto.ErrInvalidChange, proto.ErrCannotFollow, e.Err)
+	case response == nil:
+		return 0, e.Err
+	case response.Address == "" && d.core.currentTerm >= proto.TermsPerHistory:
+		return 0, fmt.Errorf("%w: %s runs version 0.1.0, which does not know how sessions are named after a recovery: upgrade %s first", proto.ErrInvalidChange, e.From, e.From)
+	default:
+		return response.Incarnation, nil
+	}
+}
+
+// handleDisk records a newcomer's answer to a question, and makes the change once all newcomers
+// have answered. Answers to earlier questions do not count, because the newcomer may have lost that
+// disk since.
+func (d *Driver) handleDisk(now time.Duration, question proto.Index, e ResponseReceived) {
+	i := slices.IndexFunc(d.reconfiguration.inquiries, func(q *inquiry) bool { return q.number == question })
+	if i < 0 {
+		d.handleSearchAnswer(question, e)
+		return
+	}
+	q := d.reconfiguration.inquiries[i]
+	switch disk, err := d.diskInAnswer(e); {
+	case errors.Is(err, proto.ErrInvalidChange):
+		d.endInquiry(q)
+		d.endWait(q.Done, 0, err)
+	case q.purpose == ForFirstAnswer, q.purpose == ForDisk && err == nil:
+		d.endInquiry(q)
+		d.endWait(q.Done, proto.Index(disk), nil)
+	case err != nil:
+		_, q.isRefused = proto.AsRemoteError(err)
+		q.lastError = proto.ErrorText(err)
+	default:
+		q.disks[e.From] = disk
+		switch {
+		case len(q.missing()) > 0:
+		case now >= q.since+d.core.settings.ElectionTimeout:
+			d.askAll(now, q) // the first to answer may have lost their disks since
+		default:
+			d.endInquiry(q)
+			d.change(now, q.ChangeRequested, q.disks)
+		}
+	}
+}
+
+// endInquiry forgets an inquiry, and with it the addresses of its newcomers.
+func (d *Driver) endInquiry(q *inquiry) {
+	r := &d.reconfiguration
+	d.addresses.changed = true
+	r.inquiries = slices.DeleteFunc(slices.Clone(r.inquiries), func(other *inquiry) bool { return other == q })
+}
+
+// advanceInquiries repeats unanswered questions. After 10 election timeouts it fails the change. A learner
+// that may await its disk is added after one.
+func (d *Driver) advanceInquiries(now time.Duration) {
+	timeout := d.core.settings.ElectionTimeout
+	for _, q := range d.reconfiguration.inquiries {
+		switch {
+		case q.MayAwaitDisk && !q.isRefused && now >= q.began+timeout:
+			d.endInquiry(q)
+			d.change(now, q.ChangeRequested, map[proto.NodeID]uint64{q.missing()[0]: proto.AwaitedDisk})
+		case now >= q.began+10*timeout:
+			d.endInquiry(q)
+			d.endWait(q.Done, 0, silentNewcomer(q.missing()[0], 10*timeout, q.lastError))
+		case now >= q.askAt:
+			d.ask(now, q)
+		}
+	}
+}
+
+func silentNewcomer(id proto.NodeID, waited time.Duration, lastError string) error {
+	return fmt.Errorf("%w: %s has not answered for %v, so its disk is not known: %s; start it with Join, then add it", proto.ErrCannotFollow, id, waited, proto.OrUnknown(lastError))
+}

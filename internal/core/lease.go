@@ -1,0 +1,71 @@
+package core
+
+import (
+	"time"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// lease is a leader's right to answer reads without a round (§6.4.1). While a majority is quiet, no
+// other node can be elected. Voters are quiet from when they receive a heartbeat. That is after it
+// was sent, however late their answers arrive, so the lease counts from the sending of the round.
+type lease struct {
+	held  bool
+	since time.Duration // when the last round was sent that a majority has answered
+	round uint64        // the round that renews the lease; 0 if the next one does
+	sent  time.Duration // when that round was sent
+	under uint64        // the value of reconfigured then; in another configuration other voters count
+	void  bool          // until the end of the term, because a successor was asked to campaign, and quiet voters may elect it
+}
+
+// renewWith lets the round that begins renew the lease, unless an earlier one is still to do so.
+func (c *Core) renewWith(round uint64, now time.Duration) {
+	l := &c.lease
+	if l.under != c.reconfigured {
+		*l = lease{under: c.reconfigured, void: l.void}
+	}
+	if l.round == 0 {
+		l.round, l.sent = round, now
+	}
+}
+
+// renewLease renews the lease once a majority has answered. Voters that are quiet for less than
+// this leader's election timeout do not count.
+func (c *Core) renewLease() {
+	l := &c.lease
+	if l.round == 0 || l.under != c.reconfigured {
+		return
+	}
+	answered := c.quorumValue(c.round, func(p *progress) uint64 { // the leader itself votes for no other node
+		if p.quiet >= c.settings.ElectionTimeout {
+			return p.answered
+		}
+		return 0
+	})
+	if answered >= l.round {
+		l.held, l.since, l.round = true, l.sent, 0
+	}
+}
+
+// holdsLease reports whether a leader may answer reads by its clock.
+func (c *Core) holdsLease(now time.Duration) bool { return now < c.leaseEnd() }
+
+// leaseEnd returns when the lease ends, or 0 if there is none. The lease is shorter than the quiet
+// of the voters, by as much as clocks may differ. A leader that is not a voter has none: it leads
+// only until the change that removed it ends.
+func (c *Core) leaseEnd() time.Duration {
+	l := c.lease
+	if c.role != proto.Leader || !c.isVoterOf(c.configuration) || !l.held || l.void || l.under != c.reconfigured || !c.committedInTerm() {
+		return 0
+	}
+	return l.since + c.settings.Lease
+}
+
+// leaseEnd returns until when readers may rely on the lease and read what is applied, or 0 if they
+// may not.
+func (d *Driver) leaseEnd() time.Duration {
+	if d.core.settings.Lease == 0 || d.applied < d.core.commitIndex {
+		return 0
+	}
+	return d.core.leaseEnd()
+}

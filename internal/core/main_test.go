@@ -1,0 +1,15 @@
+package core
+
+import (
+	"os"
+	"testing"
+
+	"github.com/raft/raft/internal/test/testenv"
+)
+
+// Every driver of every test checks its invariants after every step.
+func TestMain(m *testing.M) {
+	CheckInvariants = true
+	testenv.Begin()
+	os.Exit(m.Run())
+}

@@ -1,0 +1,801 @@
+package core
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// Changes of the members and of the leader, step by step: what went wrong in other
+// implementations, and must not here. See internal/test/scenarios.md; more of these stories
+// are told in testdata/scripts.
+
+// part leaves only the links within groups of nodes, which are given by their letters.
+func (r *rig) part(groups ...string) {
+	r.heal()
+	for i, group := range groups {
+		for _, other := range groups[i+1:] {
+			for _, a := range strings.Fields(group) {
+				for _, b := range strings.Fields(other) {
+					r.disconnect(proto.NodeID(a), proto.NodeID(b))
+				}
+			}
+		}
+	}
+}
+
+// settleUntil lets things happen that take no time, until something holds.
+func (r *rig) settleUntil(holds func() bool) {
+	r.t.Helper()
+	for !holds() {
+		require.True(r.t, r.settleOne(), "%s", r)
+	}
+}
+
+// quiet has everybody wait for a leader for long enough to vote.
+func (r *rig) quiet() {
+	r.now += wait
+	for _, id := range r.ids {
+		if r.up(id) {
+			r.core(id).electionDeadline = max(r.core(id).electionDeadline, r.now+wait)
+		}
+	}
+}
+
+// withJoiners returns a cluster of founding members, the first of which leads, and of
+// nodes that wait to be taken in.
+func withJoiners(t *testing.T, members, joiners string) *rig {
+	r := newRig(t, members)
+	r.addJoiners(joiners)
+	for _, id := range r.ids {
+		r.start(id)
+	}
+	r.elect(r.ids[0])
+	return r
+}
+
+func (r *rig) membersOf(id proto.NodeID) string { return membersLine(r.core(id).configuration) }
+
+// M1: two leaders change one and the same configuration, one voter each. If the second
+// does not wait for an entry of its own term, each has a majority without the other.
+func TestM1NoChangeBeforeAnOwnEntryIsCommitted(t *testing.T) {
+	for _, c := range []struct {
+		name          string
+		first, second func(*rig) []proto.MemberChange
+		apart         string // whom the first leader wins with, in the end
+	}{
+		{"add and remove", func(r *rig) []proto.MemberChange { return []proto.MemberChange{r.adds("e")} }, func(*rig) []proto.MemberChange { return []proto.MemberChange{removes("a")} }, "a d e"},
+		{"two adds", func(r *rig) []proto.MemberChange { return []proto.MemberChange{r.adds("e")} }, func(r *rig) []proto.MemberChange { return []proto.MemberChange{r.adds("f")} }, "a d e"},
+		{"two removes", func(*rig) []proto.MemberChange { return []proto.MemberChange{removes("b")} }, func(*rig) []proto.MemberChange { return []proto.MemberChange{removes("a")} }, "a d"},
+		{"joint", func(r *rig) []proto.MemberChange { return []proto.MemberChange{r.adds("e")} }, func(r *rig) []proto.MemberChange { return []proto.MemberChange{removes("a"), r.adds("f")} }, "a d e"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			r := withJoiners(t, "a b c d", "e f")
+			r.part("a e", "b c d f")
+			first := r.change("a", 0, c.first(r)...)
+			r.settle()
+			require.Equal(t, proto.Index(3), r.core("a").configuration.Index)
+			require.False(t, first.ended)
+			r.pass(wait) // it steps down
+
+			// b leads, and reaches nobody but c, so nothing of its term is committed.
+			r.quiet()
+			r.timeOut("b")
+			r.settleUntil(func() bool { return r.core("b").role == proto.Leader })
+			r.part("a d e", "b c f")
+			second := r.change("b", 0, c.second(r)...)
+			require.Equal(t, proto.Index(1), r.core("b").configuration.Index, "it has no entry of its own term")
+			r.settle()
+			require.Equal(t, proto.Index(1), r.core("b").configuration.Index)
+			require.Less(t, r.core("b").commitIndex, proto.Index(3))
+			require.False(t, second.ended, "it waits")
+
+			// The first leader is elected by others. The rig checks that it lacks nothing
+			// that is committed.
+			r.part(c.apart, "b c f")
+			r.elect("a")
+			r.heal()
+			r.pass(2 * wait)
+			require.ErrorIs(t, second.err, proto.ErrNotLeader)
+			r.requireHealthy()
+		})
+	}
+}
+
+// M1: the change that waits is made as soon as it may be.
+func TestM1ChangeWaitsForAnOwnEntry(t *testing.T) {
+	r := withJoiners(t, "a b c", "d")
+	r.quiet()
+	r.timeOut("b")
+	r.settleUntil(func() bool { return r.core("b").role == proto.Leader })
+	add := r.change("b", 1, r.adds("d"))
+	require.False(t, add.ended)
+	r.settle()
+	require.Equal(t, decision{true, 4, nil}, *add)
+	require.Equal(t, "a b c d", r.membersOf("d"))
+	r.requireHealthy()
+}
+
+// M1: what the leader before has changed is committed with the first entry of the next
+// one, which no operator should have to know of.
+func TestM1ChangeWaitsForTheOneOfTheLeaderBefore(t *testing.T) {
+	r := withJoiners(t, "a b c", "d")
+	r.change("a", 0, r.addsLearner("d"))
+	r.settleUntil(func() bool { return r.core("b").configuration.Index == 3 && r.core("c").configuration.Index == 3 })
+	r.isolate("a")
+	r.quiet()
+	r.timeOut("b")
+	r.settleUntil(func() bool { return r.core("b").role == proto.Leader })
+	require.Less(t, r.core("b").commitIndex, proto.Index(3))
+	remove := r.change("b", 3, removes("d"))
+	require.False(t, remove.ended)
+	r.settle()
+	require.Equal(t, decision{true, 5, nil}, *remove)
+}
+
+// M3: an uncommitted configuration goes with its entry, from memory, from the disk,
+// and for the next process.
+func TestM3ConfigurationGoesWithItsEntry(t *testing.T) {
+	for _, joint := range []bool{false, true} {
+		r := withJoiners(t, "a b c d e", "f g")
+		r.part("a b", "c d e f g")
+		changes := []proto.MemberChange{r.adds("f")}
+		if joint {
+			changes = append(changes, r.adds("g"), removes("b"))
+		}
+		r.change("a", 0, changes...)
+		r.settle()
+		require.Equal(t, proto.Index(3), r.core("b").configuration.Index, "it is in force from its entry on")
+		require.Equal(t, joint, r.core("b").configuration.IsJoint())
+		require.Len(t, r.hardState("b").Configurations, 2)
+		r.restart("b")
+		require.Equal(t, proto.Index(3), r.core("b").configuration.Index)
+
+		r.quiet()
+		r.timeOut("c")
+		r.settle()
+		require.Equal(t, proto.Leader, r.core("c").role)
+		r.part("a", "b c d e f g")
+		r.pass(beat)
+		require.True(t, r.told("b", "replace entries"))
+		require.Equal(t, "a b c d e", r.membersOf("b"))
+		require.Equal(t, proto.Index(1), r.core("b").configuration.Index)
+		require.Len(t, r.hardState("b").Configurations, 1)
+		r.restart("b")
+		require.Equal(t, "a b c d e", r.membersOf("b"))
+
+		second := r.change("c", 1, r.adds("g"))
+		r.settle()
+		require.True(t, second.ended)
+		require.NoError(t, second.err)
+		require.Equal(t, "a b c d e g", r.membersOf("b"))
+		r.heal()
+		r.requireHealthy()
+		require.Equal(t, "a b c d e g", r.membersOf("a"))
+	}
+}
+
+// M4: a newcomer is made a voter at once and cannot be reached, so the leader steps
+// down. It has not called the newcomer then, whose vote is needed for any other leader.
+func TestM4NewcomerVotesForACandidate(t *testing.T) {
+	r := newRig(t, "a")
+	r.addJoiners("b")
+	r.start("a")
+	r.settle()
+	o := r.change("a", 0, r.adds("b"))
+	r.pass(2 * wait)
+	require.ErrorIs(t, o.err, proto.ErrOutcomeUnknown)
+	require.Empty(t, r.leader())
+	r.table = nil // what a has sent is lost
+	r.start("b")
+	r.requireHealthy()
+	require.Equal(t, "a b", r.membersOf("b"))
+}
+
+// M5: a leader takes itself out, and nobody else has heard of it when its process ends.
+// Its log is the longest, so only it can win: not being a voter any more in its own
+// eyes, it still campaigns (thesis §4.2.2), and finishes what it has begun.
+func TestM5RemovedLeaderIsStillNeeded(t *testing.T) {
+	r := newCluster(t, "a b")
+	r.elect("a")
+	r.part("a", "b")
+	r.change("a", 0, removes("a"))
+	r.settle()
+	require.Equal(t, "b", r.membersOf("a"))
+	require.Equal(t, proto.Index(2), r.core("a").commitIndex, "it does not count")
+	r.restart("a")
+	r.heal()
+	r.passUntil(10*wait, "a leads to the end of the change", func() bool { return !r.up("a") })
+	require.ErrorIs(t, r.node("a").failure, proto.ErrRemoved)
+	r.requireHealthy()
+	require.Equal(t, "b", r.membersOf("b"))
+	require.Equal(t, proto.NodeID("b"), r.leader())
+}
+
+// M5: a leader that takes itself out needs a majority of the others, without itself.
+func TestM5RemovedLeaderDoesNotCount(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	r.isolate("c")
+	r.change("a", 0, removes("a"))
+	r.settle()
+	require.Equal(t, proto.Index(3), r.core("a").peer("b").match)
+	require.Equal(t, proto.Index(2), r.core("a").commitIndex)
+	r.heal()
+	r.passUntil(10*wait, "the change ends", func() bool { return !r.up("a") })
+	r.requireHealthy()
+}
+
+// M5: who knows that it was taken out does not campaign.
+func TestM5RemovedMemberDoesNotCampaign(t *testing.T) {
+	r := newCluster(t, "a b c d")
+	r.elect("a")
+	r.change("a", 0, removes("d"))
+	r.settle()
+	require.Equal(t, proto.Index(3), r.core("d").commitIndex)
+	r.quiet()
+	r.timeOut("d")
+	require.Equal(t, proto.Follower, r.core("d").role)
+	require.Empty(t, mail[*proto.VoteRequest](r, "d", "a"))
+}
+
+// M2, M5: an answer of who has left changes no term.
+func TestM2AnswerOfARemovedMemberDeposesNobody(t *testing.T) {
+	r := newCluster(t, "a b c d")
+	r.elect("a")
+	r.isolate("d")
+	r.change("a", 0, removes("d"))
+	r.settle()
+	term := r.core("a").currentTerm
+	require.NotNil(t, r.core("a").peer("d"), "it is to learn that it has left")
+	late := proto.Term(9)
+	r.do("a", heartbeatAnswered("d", term, &proto.HeartbeatResponse{Term: late, Incarnation: r.node("d").incarnation}, nil))
+	r.do("a", appendAnswered("d", term, &proto.AppendResponse{Term: late, Incarnation: r.node("d").incarnation}))
+	r.do("a", voteAnswered("d", term, false, &proto.VoteResponse{Term: late, Incarnation: r.node("d").incarnation}, nil))
+	require.Equal(t, proto.Leader, r.core("a").role)
+	require.Equal(t, term, r.core("a").currentTerm)
+	r.do("a", heartbeatAnswered("c", term, &proto.HeartbeatResponse{Term: late, Incarnation: r.node("c").incarnation}, nil))
+	require.Equal(t, late, r.core("a").currentTerm, "a member's does")
+}
+
+// M2: a voter in a later term takes no entries from this leader, and so could not succeed it.
+func TestM2VoterDeposesUntilItsRemovalIsCommitted(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	r.hold("a", "c")
+	r.change("a", 0, removes("b"))
+	r.settle()
+	term := r.core("a").currentTerm
+	r.do("a", heartbeatAnswered("b", term, &proto.HeartbeatResponse{Term: proto.MaxTerm + 1, Incarnation: r.node("b").incarnation}, nil))
+	require.Equal(t, term, r.core("a").currentTerm, "no member can be in that term")
+	r.do("a", heartbeatAnswered("b", term, &proto.HeartbeatResponse{Term: term + 1, Incarnation: r.node("b").incarnation}, nil))
+	require.Equal(t, term+1, r.core("a").currentTerm)
+}
+
+// M2: who has left and has not the whole log yet, of a leader since, does not know yet
+// what it is told, and is told so again.
+func TestM2RemovedMemberReadsUpToTheLeader(t *testing.T) {
+	r := newRig(t, "a b c d")
+	r.tune = func(s *Settings) { s.MaxBatchBytes, s.MaxInflightMessages = 1, 1 }
+	for _, id := range r.ids {
+		r.start(id)
+	}
+	r.elect("a")
+	r.isolate("d")
+	r.change("a", 0, removes("d"))
+	r.settle()
+	r.propose("a", "x", "y")
+	r.settle()
+	r.propose("a", "z")
+	r.settle()
+	r.elect("b")
+	removal := r.core("b").configuration.Index
+	r.heal()
+	r.now = r.core("b").heartbeatDue
+	r.do("b")
+	r.settleUntil(func() bool { p := r.core("b").peer("d"); return p != nil && p.match == removal })
+	r.now = r.core("b").heartbeatDue
+	r.do("b")
+	r.pass(2 * wait)
+	require.ErrorIs(t, r.node("d").failure, proto.ErrRemoved)
+}
+
+// M2: who was taken out and starts again with Join waits, though its leader may go on
+// telling it that it is out; and is a member as before once it is added.
+func TestM2RemovedMemberMayJoinAgain(t *testing.T) {
+	r := newRig(t, "a b")
+	r.addJoiners("d")
+	for _, id := range []proto.NodeID{"a", "b", "d"} {
+		r.start(id)
+	}
+	r.elect("a")
+	for _, role := range []proto.MemberRole{proto.Learner, proto.Voter} {
+		r.change("a", 0, proto.MemberChange{Kind: proto.ChangeAdd, Member: r.memberCalled("d", role)})
+		r.settle()
+		r.change("a", 0, removes("d"))
+		r.settle()
+		r.pass(wait)
+		require.ErrorIs(t, r.node("d").failure, proto.ErrRemoved)
+		r.restart("d")
+		r.askHeartbeat("a", "d", proto.Heartbeat{Term: r.core("a").currentTerm, Configuration: r.core("a").configuration.Index, Commit: r.core("a").commitIndex})
+		require.NoError(t, r.node("d").failure)
+	}
+	r.change("a", 0, r.adds("d"))
+	r.settle()
+	r.pass(wait)
+	require.Equal(t, r.core("a").log.last(), r.core("a").peer("d").match)
+}
+
+// M2: a member is taken out and added again at once, while it runs. It answers the leader's question
+// for its disk, and only then learns that it was taken out, and stops. Started again it is a voter.
+func TestM2MemberIsAddedAgainAtOnce(t *testing.T) {
+	r := newCluster(t, "a b")
+	r.elect("a")
+	o := r.change("a", 0, removes("b"))
+	r.settle()
+	require.True(t, o.ended && o.err == nil, "%v", o)
+	require.True(t, r.up("b"))
+	r.hold("b", "a") // its answer is on its way while the leader's next heartbeat is
+	r.do("a", ChangeRequested{Changes: []proto.MemberChange{r.adds("b")}, Done: new(decision).end(t)})
+	r.settle()
+	r.pass(beat)
+	require.ErrorIs(t, r.node("b").failure, proto.ErrRemoved)
+	r.release("b", "a")
+	r.settle()
+	require.Equal(t, r.node("b").incarnation, r.named("a")["b"], "%s", r)
+	r.restart("a") // nobody leads: it needs a vote
+	r.restart("b")
+	r.requireHealthy()
+}
+
+// M2: a removed node that is started again ends, but not while a candidate counts on its disk.
+func TestM2RemovedNodeWaitsForACall(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	r.change("a", 0, removes("b"))
+	r.pass(2 * beat)
+	require.ErrorIs(t, r.node("b").failure, proto.ErrRemoved)
+	r.isolate("b")
+	r.pass(10 * wait)
+	r.restart("b")
+	for range 3 {
+		r.pass(2 * wait)
+		require.True(t, r.up("b"))
+		r.askVote("c", "b", proto.VoteRequest{Term: 3, PreVote: true})
+	}
+	r.pass(3 * wait)
+	require.ErrorIs(t, r.node("b").failure, proto.ErrRemoved)
+}
+
+// M2: a member that was removed once, and added again, is started without Join before anything of
+// that has reached it. The leader has just died, so its vote is needed.
+func TestM2VoterThatWasAddedAgainVotes(t *testing.T) {
+	for seed := range uint64(10) {
+		r := newRig(t, "a b c d")
+		r.seed = seed
+		for _, id := range r.ids {
+			r.start(id)
+		}
+		r.elect("a")
+		r.change("a", 0, removes("d"))
+		r.pass(11 * wait)
+		require.ErrorIs(t, r.node("d").failure, proto.ErrRemoved)
+		r.node("d").joins = true
+		r.restart("d")
+		r.pass(wait)
+		r.isolate("d")
+		o := r.change("a", 0, r.adds("d"))
+		r.pass(beat)
+		require.True(t, o.ended && o.err == nil, "%v", o)
+		r.crash("a")
+		r.crash("d")
+		r.heal()
+		r.pass(2 * wait)
+		r.node("d").joins = false
+		r.restart("d")
+		r.pass(20 * wait)
+		require.NotEmpty(t, r.leader(), "three of four voters work")
+	}
+}
+
+// M2: a learner that is added again by a leader of version 0.1.0, while a cluster is upgraded: the entry
+// that adds it names no disk. It is started without Join, as members may be, while the leader is away.
+func TestM2LearnerThatAnOldLeaderAddedAgain(t *testing.T) {
+	r := newRig(t, "a b c")
+	r.founding = true
+	r.start("c")
+	next := proto.Configuration{Origins: map[proto.NodeID]proto.Origin{"c": {Added: 3}}, Members: []proto.Member{r.memberCalled("a", proto.Voter), r.memberCalled("b", proto.Voter)}}
+	enter := func(index proto.Index, before proto.Term) {
+		entry := proto.LogEntry{Term: 2, Index: index, Kind: proto.EntryConfiguration, Data: next.Encode()}
+		response := r.askAppend("a", "c", proto.AppendEntries{Term: 2, PrevLogIndex: index - 1, PrevLogTerm: before, Entries: proto.MakeEntries(entry)})
+		require.True(t, response.Success, "%v", response)
+		r.ask("a", "c", &proto.Heartbeat{Term: 2, Configuration: index, Commit: index, Match: index})
+		r.settle()
+	}
+	enter(2, 1)
+	require.ErrorIs(t, r.node("c").failure, proto.ErrRemoved)
+
+	r.node("c").joins = true
+	r.restart("c")
+	next.Members = append(next.Members, r.memberCalled("c", proto.Learner))
+	enter(3, 2)
+	require.True(t, r.up("c"))
+	r.node("c").joins = false
+	r.restart("c")
+	require.True(t, r.core("c").Counts(r.core("c").configuration))
+	r.pass(3 * wait)
+	require.NoError(t, r.node("c").failure)
+}
+
+// M2: who is taken out before its leader has met it is told so, too.
+func TestM2RemovedBeforeItWasMet(t *testing.T) {
+	r := newRig(t, "a b c")
+	r.addJoiners("d")
+	for _, id := range []proto.NodeID{"a", "b", "c", "d"} {
+		r.start(id)
+	}
+	r.elect("a")
+	r.isolate("d")
+	r.change("a", 0, proto.MemberChange{Kind: proto.ChangeAdd, Member: r.memberCalled("d", proto.Learner)})
+	r.settle()
+	require.Zero(t, r.core("a").peer("d").match)
+	r.change("a", 0, removes("d"))
+	r.settle()
+	r.heal()
+	r.pass(2 * wait)
+	require.ErrorIs(t, r.node("d").failure, proto.ErrRemoved)
+}
+
+// M13: a member cannot be given the role that only a joint phase gives.
+func TestM13NobodyIsMadeToLeave(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	leaves := func(id proto.NodeID) proto.MemberChange {
+		return proto.MemberChange{Kind: proto.ChangeUpdate, Member: r.memberCalled(id, proto.Leaving)}
+	}
+	require.ErrorIs(t, r.change("a", 0, leaves("b")).err, proto.ErrInvalidChange)
+	require.ErrorIs(t, r.change("a", 0, leaves("b"), leaves("c")).err, proto.ErrInvalidChange)
+}
+
+// The hard state holds the last configurations, and a disk takes only so much of it. However
+// many changes there are they fit, also where one member reads them all at once; a change that
+// would make the members too large is refused.
+func TestConfigurationsFitIntoTheHardState(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	r.isolate("c")
+	update := r.promotes("b")
+	update.Member.Metadata = make([]byte, proto.MaxMetadataBytes)
+	for i := range 400 {
+		update.Member.Metadata[0] = byte(i)
+		require.NoError(t, r.change("a", 0, update).err)
+		r.settle()
+	}
+	r.heal()
+	r.pass(2 * wait)
+	r.requireEqual()
+	fits := func() {
+		for _, id := range r.ids[:3] {
+			state := r.hardState(id)
+			bytes, err := proto.AppendHardState(&state, nil)
+			require.NoError(t, err)
+			require.Less(t, len(bytes), 1<<20)
+		}
+	}
+	fits()
+
+	var err error
+	for i := 0; err == nil; i++ {
+		require.Less(t, i, 100)
+		id := proto.NodeID(fmt.Sprint("x", i))
+		r.addJoiners(string(id))
+		addition := r.addsLearner(id)
+		addition.Member.Metadata = make([]byte, proto.MaxMetadataBytes)
+		err = r.change("a", 0, addition).err
+		r.settle()
+	}
+	require.ErrorIs(t, err, proto.ErrInvalidChange)
+	fits()
+	o := r.change("a", 0, r.adds(r.ids[len(r.ids)-1]), removes("x1"), removes("x2"))
+	r.settle()
+	require.NoError(t, o.err, "what takes less is possible")
+}
+
+// M11: a newcomer that answers heartbeats, and whose disk does not, holds up nobody for
+// ever who waits for it; nor do many who wait no more.
+func TestM11NewcomerWhoseDiskHangs(t *testing.T) {
+	r := withJoiners(t, "a b c", "d")
+	r.change("a", 0, r.addsLearner("d"))
+	r.pass(3 * beat)
+	r.block("d", "a") // until it has the intent
+	r.state("a", "d", proto.Intent{Role: proto.Voter})
+	r.pass(2 * wait)
+	r.stall("d")
+	r.propose("a", "x")
+	r.heal()
+	first, last := r.awaitVoter("a", "d"), new(decision)
+	for range maxIntentWaits {
+		last = r.awaitVoter("a", "d")
+	}
+	require.ErrorIs(t, last.err, proto.ErrChangeInProgress)
+	r.pass(97 * wait)
+	require.False(t, first.ended)
+	require.Less(t, r.now-r.core("a").peer("d").contact, wait, "it answers")
+	r.pass(9 * wait)
+	require.ErrorIs(t, first.err, proto.ErrCannotFollow)
+}
+
+// A leader that stops does not send to itself those who wait.
+func TestStoppedLeaderEndsWaits(t *testing.T) {
+	r := leading(t, at{log: "1", term: 1, commit: 1}) // nothing of its term is committed
+	change := r.change("b", 0, removes("c"))
+	require.False(t, change.ended)
+	d := r.node("b").driver
+	d.endMembershipWaits(proto.ErrStopped)
+	for _, o := range d.work.Outcomes {
+		o.Done(o.Index, o.Err)
+	}
+	require.Equal(t, decision{true, 0, proto.ErrStopped}, *change)
+}
+
+// W4: no bytes make one voter two.
+func TestW4NoMemberIsThereTwice(t *testing.T) {
+	a, b := proto.Member{ID: "a", Address: "x", Role: proto.Voter}, proto.Member{ID: "b", Address: "y", Role: proto.Voter}
+	for _, c := range []proto.Configuration{
+		{Members: []proto.Member{a, b, b}},
+		{Members: []proto.Member{a, b}, Outgoing: []proto.NodeID{"a", "a"}},
+		{Members: []proto.Member{{Address: "x", Role: proto.Voter}, a}},
+	} {
+		_, err := proto.DecodeConfiguration(1, c.Encode())
+		require.ErrorIs(t, err, proto.ErrInvalidMessage)
+	}
+}
+
+// M2: a member that was taken in again reads of its removal of long ago, and goes on:
+// its leader has a later configuration in force. Nor does a newcomer stop that reads of
+// the time before it was taken in.
+func TestM2OldRemovalIsNoRemoval(t *testing.T) {
+	for _, belongs := range []bool{true, false} {
+		r := newRig(t, "a b c")
+		r.addJoiners("d")
+		id := proto.NodeID("d")
+		if belongs {
+			id = "c"
+		}
+		r.start(id)
+		two := proto.Configuration{Members: []proto.Member{r.memberCalled("a", proto.Voter), r.memberCalled("b", proto.Voter)}}
+		entries := append(r.logEntries("1 2"), proto.LogEntry{Term: 2, Index: 3, Kind: proto.EntryConfiguration, Data: two.Encode()})
+		r.askAppend("a", id, proto.AppendEntries{Term: 2, Entries: proto.MakeEntries(entries...), LeaderCommit: 3})
+		r.askHeartbeat("a", id, proto.Heartbeat{Term: 2, Commit: 3, Configuration: 9})
+		require.True(t, r.up(id))
+		r.askHeartbeat("a", id, proto.Heartbeat{Term: 2, Commit: 3, Configuration: 3})
+		require.Equal(t, !belongs, r.up(id), "%v", r.node(id).failure)
+	}
+}
+
+// inJoint returns a rig in which c is to lead from the voters a, b and c to c, d and e.
+// All others are puppets. Nobody has acknowledged the joint configuration, entry 3.
+func inJoint(t *testing.T) *rig {
+	r := newRig(t, "a b c")
+	r.addJoiners("d e")
+	r.startAt("c", at{log: "1", term: 1, commit: 1})
+	r.crown("c")
+	r.finishWrite("c")
+	r.acknowledge("c", "a", 2)
+	require.Equal(t, proto.Index(2), r.core("c").commitIndex)
+	r.change("c", 0, r.adds("d"), r.adds("e"), removes("a"), removes("b"))
+	r.finishWrite("c")
+	require.Equal(t, "c d e, and before a b c", r.membersOf("c"))
+	return r
+}
+
+// eachSubset calls f with every set of those nodes.
+func eachSubset(ids []proto.NodeID, f func([]proto.NodeID)) {
+	for bits := range 1 << len(ids) {
+		var set []proto.NodeID
+		for i, id := range ids {
+			if bits>>i&1 == 1 {
+				set = append(set, id)
+			}
+		}
+		f(set)
+	}
+}
+
+// winsInJoint reports whether a node in a joint phase is elected with the votes of set.
+func winsInJoint(t *testing.T, others, set []proto.NodeID) bool {
+	r := inJoint(t)
+	r.restart("c")
+	r.quiet()
+	r.timeOut("c")
+	for _, id := range others {
+		if r.core("c").role == proto.PreCandidate {
+			r.grantFrom("c", id)
+			r.finishWrite("c")
+		}
+	}
+	require.Equal(t, proto.Candidate, r.core("c").role)
+	for _, id := range set {
+		if r.core("c").role == proto.Candidate {
+			r.grantFrom("c", id)
+			r.finishWrite("c")
+		}
+	}
+	return r.core("c").role == proto.Leader
+}
+
+// M6: with c, each half of a, b, c and of c, d, e needs one more.
+func TestM6BothHalvesMustAgree(t *testing.T) {
+	agree := func(set []proto.NodeID) bool {
+		has := func(id proto.NodeID) bool { return slices.Contains(set, id) }
+		return (has("a") || has("b")) && (has("d") || has("e"))
+	}
+	others := []proto.NodeID{"a", "b", "d", "e"}
+	eachSubset(others, func(set []proto.NodeID) {
+		t.Run(fmt.Sprint(set), func(t *testing.T) {
+			t.Run("commits", func(t *testing.T) {
+				r := inJoint(t)
+				require.True(t, r.node("c").driver.status(r.now).Joint)
+				for _, id := range set {
+					r.acknowledge("c", id, 3)
+					r.finishWrite("c")
+				}
+				require.Equal(t, agree(set), r.core("c").commitIndex >= 3)
+				require.Equal(t, agree(set), !r.core("c").configuration.IsJoint(), "it ends once both have it")
+			})
+			t.Run("elects", func(t *testing.T) {
+				r := inJoint(t)
+				r.restart("c")
+				r.quiet()
+				r.timeOut("c")
+				for _, id := range set {
+					r.grantFrom("c", id)
+					r.finishWrite("c")
+				}
+				require.Equal(t, agree(set), r.core("c").role != proto.PreCandidate, "pre-votes")
+				r.quiet()
+				r.timeOut("c")
+				for _, id := range others {
+					r.grantFrom("c", id)
+					r.finishWrite("c")
+				}
+				if r.core("c").role == proto.Leader {
+					return // with answers to the pre-vote it was one before
+				}
+				require.Equal(t, proto.Candidate, r.core("c").role)
+			})
+			t.Run("votes", func(t *testing.T) { require.Equal(t, agree(set), winsInJoint(t, others, set)) })
+			t.Run("keeps the leader", func(t *testing.T) {
+				r := inJoint(t)
+				r.now += wait
+				for _, id := range set {
+					r.core("c").peer(id).contact = r.now
+				}
+				r.do("c")
+				require.Equal(t, agree(set), r.core("c").role == proto.Leader)
+			})
+		})
+	})
+}
+
+// M14: of two changes at the same time one is refused. When one ends the next may
+// begin in the same instant, and both learn their outcomes.
+func TestM14OneChangeAtATime(t *testing.T) {
+	r := withJoiners(t, "a b c", "d e")
+	first, second := new(decision), new(decision)
+	r.do("a", ChangeRequested{Changes: []proto.MemberChange{r.adds("d")}, Done: first.end(t)}, ChangeRequested{Changes: []proto.MemberChange{r.adds("e")}, Done: second.end(t)})
+	r.tellDisks("a")
+	require.ErrorIs(t, second.err, proto.ErrChangeInProgress)
+	require.False(t, first.ended)
+
+	// The answer that commits the first change comes in one batch with another wish.
+	r.hold("b", "a")
+	r.isolate("c")
+	r.settle()
+	require.False(t, first.ended)
+	acknowledged := appendAnswered("b", 2, &proto.AppendResponse{Term: 2, Success: true, Match: 3, Incarnation: r.node("b").incarnation})
+	joiner := appendAnswered("d", 2, &proto.AppendResponse{Term: 2, Success: true, Match: 3, Incarnation: r.node("d").incarnation})
+	third := new(decision)
+	r.do("a", acknowledged, joiner, ChangeRequested{Expected: 3, Changes: []proto.MemberChange{r.adds("e")}, Done: third.end(t)})
+	require.Equal(t, decision{true, 3, nil}, *first)
+	r.heal()
+	r.pass(beat)
+	require.Equal(t, decision{true, 4, nil}, *third)
+	require.Equal(t, "a b c d e", r.membersOf("c"))
+
+	// The index is that of the configuration that the change is based on.
+	var mismatch *proto.ConfigurationMismatchError
+	require.ErrorAs(t, r.change("a", 3, removes("e")).err, &mismatch)
+	require.Equal(t, proto.Index(4), mismatch.Have)
+	r.requireHealthy()
+}
+
+// M14: the leader changes in the middle of a change, wherever that is. What comes of it
+// is one of the configurations that were wished for, and no joint one.
+func TestM14LeaderChangesInAChange(t *testing.T) {
+	const before, one, two, both = "a b c, learners d e", "b c d e", "a b c d", "b c d"
+	seen := map[string]int{}
+	for steps := range 80 {
+		r := withJoiners(t, "a b c", "d e")
+		r.change("a", 0, r.addsLearner("d"), r.addsLearner("e"))
+		r.settle()
+		first := r.change("a", 0, r.promotes("d"), r.promotes("e"), removes("a"))
+		for range steps {
+			r.settleOne()
+		}
+		r.isolate("a")
+		r.pass(wait)
+		leader := proto.NodeID("")
+		for try := 0; leader == ""; try++ {
+			require.Less(t, try, 10)
+			r.quiet()
+			id := []proto.NodeID{"b", "c"}[(steps+try)%2]
+			r.timeOut(id)
+			for r.core(id).role != proto.Leader && r.settleOne() {
+			}
+			if r.core(id).role == proto.Leader {
+				leader = id
+			}
+		}
+		promoted := r.promotes("d")
+		promoted.Force = true // beside a, which does not answer
+		second := r.change(leader, 0, promoted, removes("e"))
+		r.pass(2 * wait)
+		r.heal()
+		r.pass(4 * wait)
+		r.requireHealthy()
+		members := r.membersOf(r.leader())
+		seen[members]++
+		require.True(t, second.ended)
+		require.Contains(t, []string{one, two, both}, members)
+		require.Equal(t, members != one, second.err == nil, "%v", second.err)
+		if first.ended && first.err == nil {
+			require.NotEqual(t, two, members)
+		}
+	}
+	require.Positive(t, seen[one])
+	require.Positive(t, seen[two])
+	require.Positive(t, seen[both])
+	require.Zero(t, seen[before])
+}
+
+// M16: learners stay what they are when voters change.
+func TestM16LearnersStayWhenVotersChange(t *testing.T) {
+	r := withJoiners(t, "a", "b c d")
+	for _, id := range []proto.NodeID{"b", "c", "d"} {
+		o := r.change("a", 0, r.addsLearner(id))
+		r.settle()
+		require.NoError(t, o.err)
+	}
+	o := r.change("a", 0, r.promotes("b"), r.promotes("c"))
+	require.Equal(t, "a b c, and before a, learners d", r.membersOf("a"))
+	r.settle()
+	require.True(t, o.ended)
+	require.Equal(t, "a b c, learners d", r.membersOf("d"))
+	r.propose("a", "x")
+	r.settle()
+	require.Equal(t, []string{"x"}, r.node("d").machine.commands)
+	r.requireHealthy()
+}
+
+// The next leader has not yet found the member dead whose address a newcomer has got.
+func TestSharedAddressHoldsUpNoLaterChange(t *testing.T) {
+	a, b := proto.Member{ID: "a", Address: "1", Role: proto.Voter}, proto.Member{ID: "b", Address: "2", Role: proto.Voter}
+	before := proto.Configuration{Members: []proto.Member{a, b}, Incoming: []proto.NodeID{"a", "b"}, Origins: map[proto.NodeID]proto.Origin{"a": {}, "b": {}}}
+	addition := []proto.MemberChange{{Kind: proto.ChangeAdd, Member: proto.Member{ID: "c", Address: "2", Role: proto.Learner}}}
+	_, err := ApplyChanges(before, addition, nil)
+	require.ErrorIs(t, err, proto.ErrInvalidChange)
+	shared, err := ApplyChanges(before, addition, nil, "b")
+	require.NoError(t, err)
+
+	shared, a.Priority = withGenerations(shared, before, 5), 1
+	_, err = ApplyChanges(shared, []proto.MemberChange{{Kind: proto.ChangeUpdate, Member: a}}, nil)
+	require.NoError(t, err)
+	_, err = ApplyChanges(shared, []proto.MemberChange{{Kind: proto.ChangeAdd, Member: proto.Member{ID: "d", Address: "2", Role: proto.Learner}}}, nil)
+	require.ErrorIs(t, err, proto.ErrInvalidChange)
+}

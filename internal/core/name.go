@@ -1,0 +1,118 @@
+package core
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"slices"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// A copy of a directory has the fingerprint and the disk of a member. Only the way it is started tells
+// the two apart. A member changes the name of its cluster or its own address, and a copy changes both.
+// The copy then gets another fingerprint, which all copies under that name share.
+
+func (s *Settings) NameAndAddress() proto.NameAndAddress {
+	return proto.NameAndAddress{Cluster: s.Cluster, Address: s.Address}
+}
+
+func (c *Core) NameAndAddress() proto.NameAndAddress { return c.settings.NameAndAddress() }
+
+// Identify returns the fingerprint with which a node that starts must continue, and what it has to
+// record with it.
+func (c *Core) Identify(peers map[proto.NodeID]string) ([16]byte, proto.Learned) {
+	fingerprint, next := c.settings.Fingerprint, c.learned
+	if fingerprint == [16]byte{} || next.LastUse == c.NameAndAddress() {
+		return fingerprint, next
+	}
+	if p := next.FormerCluster; p.Fingerprint != [16]byte{} && p.Term == c.currentTerm && p.Last == c.log.last() {
+		fingerprint, next.LastUse = p.Fingerprint, p.NameAndAddress
+	}
+	next.FormerCluster = proto.FormerCluster{}
+	if !c.isCopy(fingerprint, next.LastUse, peers) {
+		return fingerprint, next
+	}
+	next.FormerCluster, next.LastUse = proto.FormerCluster{NameAndAddress: next.LastUse, Fingerprint: fingerprint, Term: c.currentTerm, Last: c.log.last()}, c.NameAndAddress()
+	sum := sha256.Sum256(append(fingerprint[:], c.settings.Cluster...))
+	return [16]byte(sum[:16]), next
+}
+
+// isCopy reports whether a disk is started as a copy. If its last name is unknown, it is one if it may
+// be, and finds a majority away from the addresses in the log. Fewer copies elect no leader, and the
+// original refuses them by their name.
+func (c *Core) isCopy(fingerprint [16]byte, last proto.NameAndAddress, peers map[proto.NodeID]string) bool {
+	if last.IsKnown() {
+		return c.NameAndAddress().IsCopyOf(last)
+	}
+	isElsewhere := func(id proto.NodeID) uint64 {
+		m, _ := c.configuration.Member(id)
+		return proto.BoolToUint(id == c.settings.ID || peers[id] != "" && peers[id] != m.Address)
+	}
+	namesOthers := slices.ContainsFunc(c.configuration.Members, func(m proto.Member) bool { return m.ID != c.settings.ID && isElsewhere(m.ID) == 1 })
+	return namesOthers && c.mayBeCopy(fingerprint) && c.configuration.QuorumValue(isElsewhere) == 1
+}
+
+// mayBeCopy reports whether a disk whose last name is unknown has moved, and has a name that the
+// fingerprint does not confirm. The fingerprint can confirm it while a configuration still shows the founders.
+func (c *Core) mayBeCopy(fingerprint [16]byte) bool {
+	own, isMember := c.configuration.Member(c.settings.ID)
+	if c.settings.Cluster == "" || !isMember || own.Address == c.settings.Address {
+		return false
+	}
+	return !slices.ContainsFunc(append(slices.Clip(c.earlier), c.configuration), func(one proto.Configuration) bool {
+		founders := map[proto.NodeID]string{}
+		for _, m := range one.Members {
+			if one.Origins[m.ID].Added == 0 {
+				founders[m.ID] = m.Address
+			}
+		}
+		return Bootstrap(c.settings.ID, c.settings.Cluster, founders, 0).HardState.Fingerprint == fingerprint
+	})
+}
+
+// recordName records how a node was started. A node that may be a copy waits until it has a leader.
+// The first record of a new disk, or of a cluster without a name, is written with the next term.
+func (c *Core) recordName() {
+	isKnown := c.learned.LastUse.IsKnown()
+	if c.learned.LastUse == c.NameAndAddress() || !isKnown && c.leader == "" && c.mayBeCopy(c.settings.Fingerprint) {
+		return
+	}
+	c.learned.LastUse = c.NameAndAddress()
+	if isKnown || c.settings.Cluster != "" && c.currentTerm > FoundingTerm {
+		c.noteChange()
+	}
+}
+
+// nextTerm returns the term to campaign in. The first candidate of a copy begins a history, because another
+// member may have been copied later, with entries of the original's next terms.
+func (c *Core) nextTerm() proto.Term {
+	if p, now := c.learned.FormerCluster, proto.HistoryOf(c.currentTerm); p != (proto.FormerCluster{}) && now == proto.HistoryOf(p.Term) && now < proto.LastHistory {
+		return proto.NextHistory(c.currentTerm, c.chance.Uint64())
+	}
+	return c.currentTerm + 1
+}
+
+// markedIfCopy returns the configuration with which a leader begins. The first leader of a copy writes that
+// down for all later members, because the addresses in the log still lead to nodes of the original.
+func (c *Core) markedIfCopy(first proto.Configuration) proto.Configuration {
+	if p := c.learned.FormerCluster; p != (proto.FormerCluster{}) && c.configuration.Index <= p.Last {
+		first.CopiedAt = c.log.last()
+	}
+	return first
+}
+
+// claimedName returns the name that a candidate states. It is empty unless the node may be a copy.
+func (c *Core) claimedName() string {
+	if c.learned.LastUse.IsKnown() || !c.mayBeCopy(c.settings.Fingerprint) {
+		return ""
+	}
+	return c.settings.Cluster
+}
+
+// checkName returns an error for a candidate that may be a copy, and has another name than this node.
+func (c *Core) checkName(request proto.PeerRequest) error {
+	if r, ok := request.(*proto.VoteRequest); ok && r.Cluster != "" && r.Cluster != c.settings.Cluster {
+		return fmt.Errorf("%w: %s has moved and is configured for cluster %q, and %s belongs to cluster %q: it is taken for a copy", proto.ErrWrongCluster, r.From, r.Cluster, c.settings.ID, c.settings.Cluster)
+	}
+	return nil
+}

@@ -1,0 +1,111 @@
+package core
+
+import (
+	"fmt"
+	"time"
+
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/quorum"
+)
+
+// A leader watches a member for a short while, for a caller that has to decide something about it.
+
+// ObservationRequested: a caller waits for the leader to find something out about a member.
+type ObservationRequested struct {
+	ID   proto.NodeID
+	Goal ObservationGoal
+	Done
+}
+
+type ObservationGoal uint8
+
+const (
+	DiskKnown     ObservationGoal = iota // the leader knows whether the member counts, and that it still leads
+	DiskSilent                           // the disk that counts has been silent for two election timeouts
+	QuorumWithout                        // a majority without it follows this leader, and has the log
+)
+
+type observation struct {
+	ObservationRequested
+	since time.Duration
+	round uint64      // the last round of heartbeats before it began
+	last  proto.Index // of the log when it began
+}
+
+func (d *Driver) handleObservationRequested(now time.Duration, e ObservationRequested) {
+	switch r := &d.reconfiguration; {
+	case d.core.role != proto.Leader:
+		d.endWait(e.Done, 0, d.notLeader())
+	case len(r.observations) == MaxQueuedChanges:
+		d.endWait(e.Done, 0, fmt.Errorf("%w: %d others wait for members", proto.ErrChangeInProgress, MaxQueuedChanges))
+	default:
+		r.observations = append(r.observations, observation{ObservationRequested: e, since: now, round: d.core.round, last: d.core.log.last()})
+		if e.ID == d.core.settings.ID {
+			d.core.sendHeartbeats(now)
+		}
+	}
+}
+
+// finishObservation ends the wait once the result is known, and reports whether it did.
+func (d *Driver) finishObservation(now time.Duration, o observation) bool {
+	isKnown, err := d.observe(now, o)
+	if isKnown {
+		d.endWait(o.Done, 0, err)
+	}
+	return isKnown
+}
+
+func (d *Driver) observe(now time.Duration, o observation) (isKnown bool, err error) {
+	c, timeout := d.core, d.core.settings.ElectionTimeout
+	stillLeads := c.confirmedRound() > o.round // otherwise another leader may have changed what the caller has seen
+	switch p := c.peer(o.ID); {
+	case c.configuration.Vacancy(o.ID).ID != "":
+		return true, fmt.Errorf("%w: the disk of %s is being replaced", proto.ErrChangeInProgress, o.ID)
+	case o.Goal == DiskKnown && o.ID == c.settings.ID:
+		return stillLeads, nil
+	case p == nil || p.removed:
+		return true, RemovedError(o.ID)
+	case o.Goal == DiskKnown && p.otherDisk:
+		return true, d.otherDiskError(p)
+	case o.Goal == DiskKnown:
+		isSilent := now >= o.since+timeout && !p.isNewAt(now-timeout, timeout) // the refusals of a new one do not count
+		return stillLeads && (p.contact > o.since || isSilent || p.disk == proto.AwaitedDisk), nil
+	case o.Goal == DiskSilent && p.contact > o.since:
+		return true, fmt.Errorf("%w: the disk that the cluster knows of %s still answers", proto.ErrMemberExists, o.ID)
+	case o.Goal == DiskSilent:
+		return now >= o.since+2*timeout, nil
+	case c.isDispensable(now, o):
+		return true, nil
+	case now >= o.since+2*timeout:
+		return true, fmt.Errorf("%w: without %s no majority works and has the log up to entry %d", proto.ErrInvalidChange, o.ID, o.last)
+	default:
+		return false, nil
+	}
+}
+
+// isDispensable reports whether a majority without a member has the log, and has answered heartbeats that
+// left after the observation began. If the member votes, those that are learners only for a repair count against
+// that majority. Vacancies do not, because one may never be filled. A member without a vote takes nothing more away.
+// While the member still votes, no voter that differs may stand in for it: that one may stop at any moment.
+func (c *Core) isDispensable(now time.Duration, o observation) bool {
+	works := c.configuration.IsVoter(o.ID) && now < c.peer(o.ID).contact+c.settings.ElectionTimeout
+	last := max(o.last, c.configuration.Index) // a crash must not bring back voters that need the member
+	votes, staying := 0, 0
+	for _, m := range c.configuration.Members {
+		votes += int(proto.BoolToUint(m.Role == proto.Voter || c.configuration.IsVoter(o.ID) && c.configuration.Slot(m.ID).HoldsVote()))
+		switch p := c.peer(m.ID); {
+		case m.Role != proto.Voter || m.ID == o.ID, works && p != nil && c.knownHandicap(p) == handicapDiverged:
+		case p == nil && c.log.durable >= last, p != nil && p.answered > o.round && p.match >= last:
+			staying++
+		}
+	}
+	return !c.configuration.IsJoint() && staying >= quorum.Majority(votes)
+}
+
+func RemovedError(id proto.NodeID) error {
+	return fmt.Errorf("%w: %q was taken out meanwhile", proto.ErrUnknownMember, id)
+}
+
+func (d *Driver) otherDiskError(p *progress) error {
+	return fmt.Errorf("%w: %s does not count: %s", proto.ErrOtherDisk, p.id, proto.OrUnknown(d.lastErrorOf(p)))
+}

@@ -1,0 +1,466 @@
+package core
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// Core is the Raft algorithm as a plain value. A step takes an event and the time, and records
+// effects. It has no goroutine, lock, clock, disk, socket, logger or global random source, so equal
+// states and equal events always lead to equal results. Times are durations since an arbitrary
+// start.
+//
+// The rules of the Raft paper are methods in this file, core_election.go, core_replication.go,
+// core_log.go and core_configuration.go.
+type Core struct {
+	settings Settings
+	chance   rand.PCG // the only source of randomness
+
+	// Durable state, and how much of it is on disk. Methods that change it call noteChange.
+	currentTerm   proto.Term
+	votedFor      proto.NodeID
+	votedDisk     uint64 // the incarnation of the disk of votedFor
+	joined        bool   // this disk does not belong to a founding member
+	removed       bool   // the node has learned that this disk belongs to no member
+	learned       proto.Learned
+	lastChange    uint64 // counts the changes of these fields and of the configurations
+	durableChange uint64 // the last change on disk
+	writingChange uint64 // the last change in the write under way
+	writingSince  time.Duration
+	isWriting     bool
+	configuration proto.Configuration   // in force
+	earlier       []proto.Configuration // earlier ones that are still needed, oldest first
+	belonged      bool                  // this node was a member in a configuration that was in force
+	reconfigured  uint64                // counts the changes of the configuration in force
+
+	log         raftLog
+	commitIndex proto.Index
+	marked      proto.Index   // the last entry that was appended as a mark for a comparison; it may have been replaced
+	ending      error         // why this node stops once its removal is on disk; nil if it does not
+	endingAfter uint64        // the change that records the removal
+	founded     uint64        // the change that records that the founding is committed
+	snapshot    proto.EntryID // the last entry that the newest snapshot on disk covers; zero if there is none
+	installing  uint64        // the change by which a snapshot replaces the log
+	incoming    *transfer     // the snapshot that a leader is sending
+	partial     proto.Index   // the last entry of an incomplete snapshot, perhaps from before a restart; 0 if there is none
+
+	role          proto.Role
+	leader        proto.NodeID // in currentTerm; empty if unknown
+	leaderAddress string
+	leaderDisk    uint64
+	leaderContact time.Duration // when the leader was last heard from
+	heardLeader   bool          // since the start, so leaderContact is valid
+	quietUntil    time.Duration // no votes before, because a promise from before a restart may still hold
+	failover      failover
+	leaderCommit  leaderCommit
+
+	leaderSeesOtherCluster bool // see [survey]
+	beganAlone             bool // since this start, as the only founder
+
+	handicap handicap   // of this node; the driver sets it
+	namedIn  proto.Term // the last term in which it campaigned because a caller named it
+
+	diverged         []proto.NodeID   // members whose state is known to differ; the driver sets it
+	findings         findings         // the driver sets it
+	divergenceReport divergenceReport // the latest, in a heartbeat or in an answer to one
+	deferredIn       proto.Term       // the last term in which this node, diverged, let others campaign first
+
+	electionDeadline time.Duration // when to campaign, unless this node leads
+	secondWait       time.Duration // the deadline that was set because this process was paused
+	candidacy        uint64        // the change that records a candidate's own vote
+	ballots          map[proto.NodeID]ballot
+	deadlock         string         // why no election can be won, until a leader is known; empty if one can
+	claimed          []proto.NodeID // members for which another disk has asked to join, until a leader is known
+
+	leadership // zero unless this node leads
+
+	out effects
+}
+
+// leadership is the state that only a leader has, from its election until it steps down.
+type leadership struct {
+	peers        []*progress   // the other members, and recently removed ones, sorted by ID
+	heartbeatDue time.Duration // when the next round to all peers starts
+	round        uint64        // counts rounds of heartbeats
+	readRound    uint64        // the last round that was started for reads
+	hedgeAt      time.Duration // when to ask the remaining voters; 0 if there is no need
+	lease        lease         // the right to answer reads by the clock
+	announced    proto.Index   // commitIndex before this batch of steps, see replicate
+	handover     *handover     // nil if none is under way
+	handoverEnd  string        // why the last handover failed
+	departure    time.Duration // when a leader that is not a voter steps down, unless it is handing over; 0 if it stays
+	preferAt     time.Duration // no handover to a voter of higher priority before
+	yieldAt      time.Duration // no handover because of this node's handicap before
+	resignAt     time.Duration // no handover because this node has diverged before
+	awakeSince   time.Duration // when this process last stood still for long
+	recompare    bool          // a diverged member may have been healed by a restart, so states are compared early
+}
+
+// Settings are the parts of Config that the core needs, and the identity of the node.
+type Settings struct {
+	ID                  proto.NodeID
+	Address             string
+	Cluster             string
+	Fingerprint         [16]byte
+	Founding            uint64 // of the cluster that a repaired node returns to; otherwise 0
+	Incarnation         uint64
+	HeartbeatInterval   time.Duration
+	ElectionTimeout     time.Duration
+	Lease               time.Duration // how long a leader answers reads by its clock; 0 if never
+	DiskStallLimit      time.Duration
+	MaxBatchBytes       int
+	MaxInflightBytes    int
+	MaxInflightMessages int
+	Join                bool // the node may start without a configuration and wait until it is added
+	AsksToJoin          bool // with a new disk it asks to be added
+	Repairs             bool // it replaces a damaged disk by itself
+	DurableMachine      bool // its state machine keeps its own state
+	SnapshotRate        int  // bytes per second to one follower
+	ChunkBytes          int  // the size of a chunk of a snapshot
+}
+
+// ballot is the answer of a peer in the current election or pre-election.
+type ballot struct {
+	granted bool
+	disk    uint64 // the incarnation that answered
+	lost    bool   // no answer arrived
+	isOther bool   // the voter came back with another disk
+	reason  string // why the vote was refused, or why no answer arrived
+}
+
+// New returns a follower with the state that a storage has kept. For an election timeout it
+// neither campaigns nor grants votes, because it may have promised a leader to be quiet.
+//
+// A new disk has promised nothing, but may have replaced a lost one. It waits three heartbeat
+// intervals before it grants votes, so that a living leader can tell it so.
+func New(settings Settings, state proto.StorageState, seed uint64, now time.Duration) (*Core, error) {
+	c := &Core{
+		settings:    settings,
+		chance:      *rand.NewPCG(seed, settings.Incarnation),
+		currentTerm: state.HardState.Term,
+		votedFor:    state.HardState.VotedFor,
+		votedDisk:   state.HardState.VotedDisk,
+		joined:      state.HardState.Joined,
+		log:         newLog(state),
+		ballots:     map[proto.NodeID]ballot{},
+	}
+	if err := cmp.Or(proto.CheckStorageState(state), c.learned.Unmarshal(state.HardState.Learned)); err != nil {
+		return nil, fmt.Errorf("raft: storage of node %q does not fit together: %w", settings.ID, err)
+	}
+	c.commitIndex = state.Commit
+	if err := c.loadConfigurations(state.HardState); err != nil {
+		return nil, err
+	}
+	c.beginQuietPeriod(now)
+	c.noteBeginning()
+	if c.soleVoter() && c.hasLedAlone() {
+		c.electionDeadline = now
+	}
+	c.postponeStop(now)
+	return c, nil
+}
+
+// beginQuietPeriod begins the time after a start in which the node neither campaigns nor grants votes.
+func (c *Core) beginQuietPeriod(now time.Duration) {
+	c.electionDeadline, c.quietUntil = now+c.drawElectionWait(), now+c.settings.ElectionTimeout
+	if c.currentTerm <= FoundingTerm {
+		c.quietUntil = now + 3*c.settings.HeartbeatInterval
+	}
+}
+
+// hasLedAlone reports whether a sole voter may campaign as soon as it starts. It was a candidate in
+// its last term, so no leader relies on its quiet. The configuration that makes it the sole voter
+// is committed, so nothing has been committed without it since.
+func (c *Core) hasLedAlone() bool {
+	return c.votedFor == c.settings.ID && c.configuration.Index <= c.commitIndex
+}
+
+// step handles one event. The time must not be earlier than in the step before.
+func (c *Core) step(now time.Duration, event Event) {
+	switch e := event.(type) {
+	case tick:
+		c.tick(now)
+	case ProcessPaused:
+		c.handleProcessPaused(now, e)
+	case LeaderEnded:
+		c.handleLeaderEnded(now, e)
+	case RequestReceived:
+		c.handleRequest(now, e)
+	case ResponseReceived:
+		c.handleAnswer(now, e)
+	case AppendLost:
+		c.handleAppendLost(now, e)
+	case commandsProposed:
+		c.handleProposal(e)
+	case SaveDone:
+		c.handleSaveDone(now)
+	case AppendUnsent:
+		c.handleAppendUnsent(now, e)
+	case EntriesRead:
+		c.handleEntriesRead(now, e)
+	case ChunkRead:
+		c.handleChunkRead(now, e)
+	case ChunkStored:
+		c.handleChunkStored(now, e)
+	case FoundingRequested:
+		c.found(now, e)
+	case ClusterMet:
+		c.meet(e.Peer, e.Members)
+	case DiskClaimed:
+		c.handleDiskClaimed(e)
+	case founderHeard:
+		c.handleFounderHeard(now, e)
+	case configurationProposed:
+		c.enter(now, e.next)
+	case handoverRequested:
+		c.startHandover(now, e)
+	case roundRequested:
+		c.startRound(now)
+	default:
+		panic(fmt.Sprintf("raft: core has no rule for event %T", event))
+	}
+}
+
+// finish ends a batch of steps. It sends each follower what has become due, merged over the whole
+// batch, and returns the effects of all steps.
+func (c *Core) finish(now time.Duration) effects {
+	if c.role == proto.Leader {
+		c.advanceHandover(now)
+		for _, p := range c.peers {
+			c.replicate(now, p)
+		}
+		c.announced = c.commitIndex
+	}
+	c.endObsoleteTransfer()
+	out := c.out
+	c.out = effects{}
+	return out
+}
+
+// tick does what is due by time alone.
+func (c *Core) tick(now time.Duration) {
+	c.advanceFailover(now)
+	if c.role == proto.Leader {
+		c.checkQuorum(now)
+		c.checkDisk(now)
+	}
+	if c.role == proto.Leader && c.departure > 0 && now >= c.departure && c.handover == nil {
+		c.becomeFollower(now, c.currentTerm, "")
+	}
+	if c.role == proto.Leader {
+		if c.configuration.IsJoint() {
+			c.configurationCommitted(now)
+		}
+		c.forgetRemoved(now)
+		c.preferBetter(now)
+		c.checkStreams(now)
+		if now >= c.heartbeatDue {
+			c.sendHeartbeats(now)
+		}
+		if c.hedgeAt > 0 && now >= c.hedgeAt {
+			c.hedge(now)
+		}
+		return
+	}
+	if now >= c.electionDeadline {
+		c.campaign(now)
+	}
+}
+
+// deadline returns when the next tick is due.
+func (c *Core) deadline() time.Duration {
+	if c.role != proto.Leader {
+		return c.failover.before(c.electionDeadline)
+	}
+	next := c.heartbeatDue // often enough for the checks in tick, too
+	if c.handover != nil {
+		next = min(next, c.handover.deadline)
+	}
+	if c.hedgeAt > 0 {
+		next = min(next, c.hedgeAt)
+	}
+	for _, p := range c.peers {
+		if t := p.transfer; t != nil && !t.busy && !p.otherDisk || p.paced {
+			next = min(next, max(c.due(p), p.retryAt))
+		}
+	}
+	return next
+}
+
+// Only the following four methods assign role.
+
+// becomeFollower makes the node a follower of leader, which may be unknown, in the current term or
+// a later one. Only a leader that steps down draws a new election wait. Other nodes keep their
+// deadline, so that a stale candidate cannot keep them from campaigning by sending requests.
+func (c *Core) becomeFollower(now time.Duration, term proto.Term, leader proto.NodeID) {
+	if term < c.currentTerm {
+		panic(fmt.Sprintf("raft: %s would go back from term %d to %d", c.settings.ID, c.currentTerm, term))
+	}
+	wasLeader := c.role == proto.Leader
+	if term > c.currentTerm {
+		c.currentTerm, c.votedFor, c.votedDisk = term, "", 0
+		c.noteChange()
+		c.leader = ""
+	}
+	if c.leader != leader {
+		c.leader, c.leaderAddress = leader, ""
+	}
+	if c.departure > 0 {
+		c.depart()
+	}
+	c.role = proto.Follower
+	c.leadership = leadership{}
+	clear(c.ballots)
+	if wasLeader {
+		c.electionDeadline = now + c.drawElectionWait()
+	}
+}
+
+// becomePreCandidate starts a pre-election (§9.6). Nothing durable changes.
+func (c *Core) becomePreCandidate(now time.Duration) {
+	c.role = proto.PreCandidate
+	c.leader, c.leaderAddress = "", ""
+	clear(c.ballots)
+	c.electionDeadline = now + c.drawElectionWait()
+}
+
+// becomeCandidate starts an election in the next term (§3.4). The node's own vote counts once it is
+// durable, like any other vote.
+func (c *Core) becomeCandidate(now time.Duration) {
+	c.role = proto.Candidate
+	c.leader, c.leaderAddress = "", ""
+	c.currentTerm = c.nextTerm()
+	c.votedFor, c.votedDisk = c.settings.ID, c.settings.Incarnation
+	c.candidacy = c.noteChange()
+	clear(c.ballots)
+	c.electionDeadline = now + c.drawElectionWait()
+}
+
+// becomeLeader takes over after the node has won an election. It appends an entry of the new term
+// at once, a configuration or a no-op, so that entries of earlier leaders can be committed (§3.6.2,
+// §6.4). A first round of heartbeats announces the new leader.
+func (c *Core) becomeLeader(now time.Duration) {
+	if c.role != proto.Candidate {
+		panic(fmt.Sprintf("raft: %s becomes leader as %s", c.settings.ID, c.role))
+	}
+	c.role, c.deadlock, c.claimed = proto.Leader, "", nil
+	c.leader, c.leaderAddress = c.settings.ID, c.settings.Address
+	c.leadership = leadership{announced: c.commitIndex, preferAt: now + 10*c.settings.ElectionTimeout, yieldAt: now + c.settings.ElectionTimeout}
+	c.failover.end()
+	c.followMembers(now)
+	if first := c.markedIfCopy(c.namedByVoters()); !bytes.Equal(first.Encode(), c.configuration.Data) {
+		c.enter(now, first)
+	} else {
+		c.log.appendRun(proto.EntryRun{Term: c.currentTerm, First: c.log.last() + 1, Count: 1, Body: proto.AppendEntry(nil, proto.EntryNoop, nil)})
+	}
+	for _, p := range c.peers {
+		p.granted = c.ballots[p.id].granted
+	}
+	clear(c.ballots)
+	c.sendHeartbeats(now)
+}
+
+// noteChange counts a change of the hard state and returns its number. Whatever depends on the change
+// waits until that number is durable.
+func (c *Core) noteChange() uint64 {
+	c.lastChange++
+	return c.lastChange
+}
+
+// nextWrite returns what is not durable yet. It returns false if there is nothing to write, or if a
+// write is under way: changes then gather for the next one. The event written must follow.
+func (c *Core) nextWrite(now time.Duration) (proto.SaveBatch, bool) {
+	if c.isWriting || c.writingChange == c.lastChange && c.log.isSubmitted() {
+		return proto.SaveBatch{}, false
+	}
+	var batch proto.SaveBatch
+	batch.Compacted, batch.Entries = c.log.nextWrite()
+	batch.Commit = min(c.commitIndex, c.log.submitted) // the storage never has a commit index beyond its log
+	if c.writingChange != c.lastChange {
+		c.forgetConfigurations(batch.Commit)
+		batch.HardState = &proto.HardState{
+			ID: c.settings.ID, Term: c.currentTerm, VotedFor: c.votedFor, VotedDisk: c.votedDisk,
+			Incarnation: c.settings.Incarnation, Fingerprint: c.settings.Fingerprint,
+			Contacts:       c.savedContacts(),
+			Joined:         c.joined,
+			Removed:        c.removed,
+			Learned:        c.learned.Marshal(),
+			Configurations: slices.DeleteFunc(c.configurationEntries(), func(e proto.ConfigurationEntry) bool { return e.Index > c.log.submitted }),
+		}
+	}
+	c.isWriting, c.writingSince, c.writingChange = true, now, c.lastChange
+	if c.configuration.Index > c.log.submitted {
+		c.noteChange() // the next write includes it, together with its entry
+	}
+	return batch, true
+}
+
+// handleSaveDone handles the end of the write under way. From then on, a candidate's own vote and a
+// leader's own entries count.
+func (c *Core) handleSaveDone(now time.Duration) {
+	c.isWriting = false
+	c.durableChange = c.writingChange
+	c.log.written()
+	if c.ending != nil && c.endingAfter <= c.durableChange {
+		_ = c.fail(c.ending)
+	}
+	switch c.role {
+	case proto.Candidate:
+		c.countVotes(now)
+	case proto.Leader:
+		c.advanceCommit(now)
+	}
+}
+
+// isDurable reports whether a promise is durable.
+func (c *Core) isDurable(p promise) bool {
+	return p.change <= c.durableChange && p.index <= c.log.durable
+}
+
+// promised returns the promise of the current hard state, and of the log up to index.
+func (c *Core) promised(index proto.Index) promise { return promise{c.lastChange, index} }
+
+func (c *Core) header(to proto.NodeID, disk uint64) proto.Header {
+	return proto.Header{
+		Fingerprint: c.settings.Fingerprint, From: c.settings.ID, To: to, Incarnation: c.settings.Incarnation,
+		Disk: disk, Founding: c.configuration.Founding,
+	}
+}
+
+func (c *Core) reply(respond proto.Responder, response proto.PeerResponse, p promise) {
+	c.out.replies = append(c.out.replies, reply{respond: respond, response: response, term: c.currentTerm, promise: p})
+}
+
+// replyError refuses a request. An error promises nothing.
+func (c *Core) replyError(respond proto.Responder, err error) {
+	c.out.replies = append(c.out.replies, reply{respond: respond, err: err, term: c.currentTerm})
+}
+
+func (c *Core) send(to proto.NodeID, message proto.PeerRequest, p promise) {
+	c.out.requests = append(c.out.requests, Request{To: to, Message: message, Term: c.currentTerm, role: c.role, promise: p})
+}
+
+// info records a log line about a rare event: the action, and the fact about a peer that led to it.
+func (c *Core) info(action string, peer proto.NodeID, format string, args ...any) {
+	c.out.LogLines = append(c.out.LogLines, LogLine{Action: action, Peer: peer, Fact: fmt.Sprintf(format, args...), Term: c.currentTerm})
+}
+
+// warn is note for events that an operator should look at.
+func (c *Core) warn(action string, peer proto.NodeID, format string, args ...any) {
+	c.info(action, peer, format, args...)
+	c.out.LogLines[len(c.out.LogLines)-1].IsWarning = true
+}
+
+// fail stops the node because it cannot continue without breaking a promise. It returns err.
+func (c *Core) fail(err error) error {
+	if c.out.Failure == nil {
+		c.out.Failure = err
+	}
+	return err
+}

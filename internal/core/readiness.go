@@ -1,0 +1,220 @@
+package core
+
+import (
+	"errors"
+	"time"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// The facts that readiness.go judges, as the driver gathers them.
+
+// stallTimeouts is for how many election timeouts the applied index of a ready node may stand still.
+const stallTimeouts = 40
+
+// backlog follows the applied index on its way to the leader's commit index.
+type backlog struct {
+	first proto.Index // the leader's commit index when this node first learned it; 0 until then
+
+	target       proto.Index   // a commit index that the state machine works towards; 0: none
+	targetAt     time.Duration // when the leader had it
+	currentUntil time.Duration // an election timeout after the leader had the last target that is applied
+
+	applied proto.Index   // at the last look
+	movedAt time.Duration // when that last grew, or had nothing to wait for
+
+	question *proto.ForwardRequest // for the commit index of a leader of an earlier release; nil: none is under way
+	askAt    time.Duration         // no further one before
+}
+
+// leaderCommit is what a follower knows about the commit index of its leaders.
+type leaderCommit struct {
+	index     proto.Index // the highest that any has stated since the start
+	isSettled bool        // one of them had committed an entry of its term by then
+	isUntold  bool        // the last heartbeat stated none, so its sender runs an earlier release
+}
+
+func (l *leaderCommit) raise(index proto.Index) { l.index = max(l.index, index) }
+
+// settle records an index that covers all that was committed before this node started.
+func (l *leaderCommit) settle(index proto.Index) { l.index, l.isSettled = max(l.index, index), true }
+
+// hear records Heartbeat.LeaderCommit.
+func (l *leaderCommit) hear(stated proto.Index) {
+	l.isUntold = stated == 0
+	if stated > FoundingIndex {
+		l.settle(stated)
+	}
+}
+
+// statedCommit returns Heartbeat.LeaderCommit. A new leader's commit index may lie far behind the
+// writes that were acknowledged, until it commits an entry of its term (§6.4).
+func (c *Core) statedCommit() proto.Index {
+	if !c.committedInTerm() {
+		return FoundingIndex
+	}
+	return c.commitIndex
+}
+
+// highestCommit returns the highest index that this node knows to be committed.
+func (c *Core) highestCommit() proto.Index { return max(c.commitIndex, c.leaderCommit.index) }
+
+// reachableCommit returns how far this node can expect to apply. Without a leader no entries arrive.
+func (c *Core) reachableCommit() proto.Index {
+	if c.leader == "" {
+		return c.commitIndex
+	}
+	return c.highestCommit()
+}
+
+// advanceReadiness updates the facts, and tells the core what they mean for leading.
+func (d *Driver) advanceReadiness(now time.Duration) {
+	d.followBacklog(now)
+	d.advanceDivergence(now)
+	d.followDiverged()
+	d.core.handicap = d.handicap(now)
+}
+
+func (d *Driver) followBacklog(now time.Duration) {
+	c, b := d.core, &d.backlog
+	commit := c.reachableCommit()
+	if d.applied != b.applied || d.applied >= commit || d.isRestoring() {
+		b.applied, b.movedAt = d.applied, now
+	}
+	if b.first == 0 && (c.leaderCommit.isSettled || c.role == proto.Leader && c.committedInTerm()) {
+		b.first = c.highestCommit()
+	}
+	if c.leader == "" {
+		return
+	}
+	statedAt := c.leaderContact
+	if c.role == proto.Leader {
+		statedAt = now
+	}
+	switch timeout := c.settings.ElectionTimeout; {
+	case d.applied >= commit:
+		b.target, b.currentUntil = 0, statedAt+timeout
+	case b.target == 0:
+		b.target, b.targetAt = commit, statedAt
+	case d.applied >= b.target:
+		b.target, b.targetAt, b.currentUntil = commit, statedAt, b.targetAt+timeout
+	}
+}
+
+// isRestoring reports whether a snapshot is arriving, or is replacing the log or the state.
+func (d *Driver) isRestoring() bool {
+	return d.core.incoming != nil || d.core.isInstalling() || d.compaction.restoring > 0
+}
+
+// isCatchingUp reports whether the state machine may lack entries that were committed when this node started.
+func (d *Driver) isCatchingUp(applied proto.Index) bool {
+	c := d.core
+	if d.backlog.first == 0 {
+		return c.leader != "" || applied < c.commitIndex
+	}
+	return applied < min(d.backlog.first, c.reachableCommit())
+}
+
+// isStalled reports whether committed entries have waited for long, and none was applied.
+func (d *Driver) isStalled(now time.Duration) bool {
+	return d.applied < d.core.reachableCommit() && now >= d.backlog.movedAt+stallTimeouts*d.core.settings.ElectionTimeout
+}
+
+// isSlow reports whether the state machine may lack entries that were committed an election timeout ago.
+func (d *Driver) isSlow(now time.Duration) bool {
+	return d.applied < d.core.reachableCommit() && now >= d.backlog.currentUntil
+}
+
+// handicap rates this node as a leader. Under heavy load a healthy node lags by many entries for a
+// moment, so that counts in full only if the node is slow too.
+func (d *Driver) handicap(now time.Duration) handicap {
+	c := d.core
+	own := proto.Condition{
+		DiskStalled: c.diskHangs(now, c.settings.ElectionTimeout),
+		Restoring:   d.isRestoring(),
+		Lag:         proto.LagBetween(d.applied, c.highestCommit()),
+		CatchingUp:  d.isCatchingUp(d.applied) && d.applied < c.highestCommit(),
+		Stalled:     d.isStalled(now),
+		Diverged:    c.IsDiverged(),
+	}
+	if c.role == proto.Leader {
+		own.DiskStalled, own.Restoring = false, d.compaction.restoring > 0 // checkDisk has its own limit
+	}
+	switch isSlow, isBehind := d.isSlow(now), own.IsBehind(0); {
+	case own.Diverged:
+		return handicapDiverged
+	case own.DiskStalled, own.Restoring, c.owesState(), now < d.owesConsentUntil, d.asksForRepair, isSlow && (isBehind || d.wasElectedBehind()):
+		return handicapUnready
+	case isSlow, isBehind, c.withholdsState(), d.damage != nil:
+		return handicapSlow
+	default:
+		return noHandicap
+	}
+}
+
+// wasElectedBehind reports whether this node leads without having been named, and still applies the
+// entries of earlier leaders. Until that ends it answers no caller.
+func (d *Driver) wasElectedBehind() bool {
+	c := d.core
+	term, _ := c.log.term(d.applied + 1)
+	return c.role == proto.Leader && c.namedIn != c.currentTerm && term < c.currentTerm
+}
+
+// askForCommit asks a leader of an earlier release for its commit index, as a read does. Its
+// heartbeats state no more than this node has acknowledged.
+func (d *Driver) askForCommit(now time.Duration) {
+	c, b := d.core, &d.backlog
+	if !c.leaderCommit.isUntold || c.role != proto.Follower || c.leader == "" || b.question != nil || now < b.askAt {
+		return
+	}
+	b.question, b.askAt = c.readRequest(proto.ReadLinearizable), now+c.settings.ElectionTimeout
+	d.work.Requests = append(d.work.Requests, Request{To: c.leader, Message: b.question, Term: c.currentTerm, role: c.role})
+}
+
+// handleCommitAnswer records the leader's commit index. After a loss or a refusal the question is
+// repeated. If the transport cannot forward at all, this node's own index has to do.
+func (d *Driver) handleCommitAnswer(e ResponseReceived) {
+	c := d.core
+	d.backlog.question = nil
+	var timeout interface{ Timeout() bool }
+	switch r, ok := e.Response.(*proto.ForwardResponse); {
+	case ok && r.Code == proto.CodeOK:
+		c.leaderCommit.settle(r.Index)
+	case !ok && !proto.IsRetryable(e.Err) && !errors.As(e.Err, &timeout):
+		c.leaderCommit.settle(c.commitIndex)
+	}
+}
+
+// awaitsPromotion reports whether this node is meant to vote, and no committed configuration has made
+// its present disk a voter. Where the log states no intent, the node's own settings decide.
+func (d *Driver) awaitsPromotion() bool {
+	c, asks := d.core, d.settings.AsksToVote || d.settings.ReturnsAs == proto.Voter
+	committed, own := c.ConfigurationAt(c.commitIndex), c.configuration.Origins[c.settings.ID]
+	isUnnamed := own.Disk == 0 && own.Added > 0 && c.configuration.Index >= d.reconfiguration.announced // by a leader of version 0.1.0
+	switch s := committed.Slot(c.settings.ID); {
+	case !c.Counts(c.configuration) && !isUnnamed, !s.IsMember(), s.Added != own.Added:
+		return asks
+	case committed.IsVoter(s.ID):
+		return false
+	case s.Intent.Role != 0:
+		return s.Intent.Role == proto.Voter
+	default:
+		return asks && s.Added > 0 // a founder that does not vote was demoted
+	}
+}
+
+// explainReadiness adds what this file finds to a status.
+func (d *Driver) explainReadiness(now time.Duration, s *proto.Status) {
+	if d.backlog.first > 0 {
+		s.LeaderCommitIndex = d.core.highestCommit()
+	}
+	if d.isCatchingUp(s.AppliedIndex) {
+		s.Addf(proto.CauseCatchingUp, "it is catching up after its start")
+	}
+	if d.isStalled(now) {
+		s.Addf(proto.CauseApplyStalled, "entry %d is committed, and nothing has been applied for %v", d.applied+1, (now - d.backlog.movedAt).Round(time.Second))
+	}
+	if d.awaitsPromotion() {
+		s.Addf(proto.CauseNotVoting, "it is meant to vote, and is not a voter yet")
+	}
+}

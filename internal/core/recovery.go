@@ -1,0 +1,65 @@
+package core
+
+import (
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// RecoverAs appends a configuration to the log and commits everything up to it. The entry has a new
+// term, in which no other node can lead, because this node votes for itself. The recorded disks of
+// other members are dropped, since none of them may return under its old identity.
+func (c *Core) RecoverAs(alone proto.Configuration, fingerprint [16]byte, random uint64) error {
+	c.settings.Fingerprint = fingerprint
+	alone.Origins = map[proto.NodeID]proto.Origin{c.settings.ID: {Disk: c.settings.Incarnation}}
+	alone.Founding = c.configuration.Founding // new members learn it from the log, and the fingerprint keeps others away
+	next, err := proto.DecodeConfiguration(c.log.last()+1, alone.Encode())
+	if err != nil {
+		return err
+	}
+	c.currentTerm = proto.NextHistory(c.currentTerm, random)
+	c.votedFor, c.votedDisk = c.settings.ID, c.settings.Incarnation
+	c.log.appendRun(proto.EntryRun{Term: c.currentTerm, First: next.Index, Count: 1, Body: proto.AppendEntry(nil, next.Kind(), next.Data)})
+	c.learned.IsAlone = false
+	c.learned.KeepsSessions = c.learned.KeepsSessions && !c.LacksSessions() // those that it lacks end
+	if c.withholdsState() {
+		c.learned.AcceptedAt = next.Index
+	}
+	c.learned.Divergence.At, c.learned.Divergence.IsDoubted = 0, false // its state is the cluster's from here on
+	c.adopt(next)
+	c.commitIndex = next.Index
+	return nil
+}
+
+// LastApplicable returns the last entry that a durable state machine can have applied. The entry of a recovery
+// is no command, and must not hide that the entry at its index was lost.
+func (c *Core) LastApplicable() proto.Index {
+	last := c.log.last()
+	if before, ok := c.log.term(last - 1); ok && last > c.snapshot.Index && proto.HistoryOf(before) < proto.HistoryOf(c.log.lastTerm()) {
+		return last - 1
+	}
+	return last
+}
+
+// LacksSessions reports whether the snapshot with the sessions of a durable state machine is missing.
+func (c *Core) LacksSessions() bool {
+	return c.learned.KeepsSessions && c.snapshot.Index < c.log.compacted.Index
+}
+
+// SaveAll saves what the storage lacks, for a core that no driver steps.
+func (c *Core) SaveAll(save func(proto.SaveBatch) error) error {
+	for {
+		batch, more := c.nextWrite(0)
+		if !more {
+			return nil
+		}
+		if err := save(batch); err != nil {
+			return err
+		}
+		c.step(0, SaveDone{})
+	}
+}
+
+// LastTerm returns the term of the last entry.
+func (c *Core) LastTerm() proto.Term { return c.log.lastTerm() }
+
+// LastSnapshot returns the last entry that the newest snapshot covers, or the zero value.
+func (c *Core) LastSnapshot() proto.EntryID { return c.snapshot }

@@ -1,0 +1,21 @@
+package core_test
+
+import (
+	"context"
+
+	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/replica"
+	"github.com/raft/raft/internal/session"
+	"github.com/raft/raft/internal/store"
+)
+
+// The rig starts drivers and applies entries with the code of package replica, which imports core.
+// Only an external test file may import it.
+func init() {
+	core.RigStartDriver = func(ctx context.Context, c *core.Core, snapshots *store.Snapshots, settings core.DriverSettings) (*core.Driver, error) {
+		return replica.StartDriver(ctx, c, snapshots, replica.MachineFuncs{}, settings)
+	}
+	core.RigRunTask = func(m core.RigMachine, sessions *session.Table, storage store.Storage, task *core.ApplyTask) ([]core.Event, error) {
+		return replica.ApplyAlone(replica.NewMachineFuncs(m.Apply, m.Snapshot, m.Restore), sessions, storage, task)
+	}
+}

@@ -1,0 +1,718 @@
+package core
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/session"
+	"github.com/raft/raft/internal/store"
+	"github.com/raft/raft/internal/vfs"
+)
+
+// The times of every rig.
+const (
+	beat = 100 * time.Millisecond // HeartbeatInterval
+	wait = 500 * time.Millisecond // ElectionTimeout
+)
+
+// rig is a cluster of drivers without goroutines, sleeps or sockets. Messages
+// lie on a table until somebody delivers, drops or repeats them; writes lie
+// with a disk until it finishes them; time moves when the test moves it. Equal
+// tests run equally.
+//
+// A member that was never started is a puppet: what is sent to it stays on the
+// table for the test to read, and the test speaks for it with ask and tell.
+//
+// After whatever happens to a node the rig checks that node against all that
+// was seen of the cluster so far: see inspect.
+type rig struct {
+	t     *testing.T
+	seed  uint64
+	now   time.Duration
+	ids   []proto.NodeID
+	nodes map[proto.NodeID]*rigNode
+	table []*packet // in the order of sending
+	gone  map[link]bool
+	held  map[link]bool
+	late  func() time.Duration                 // how long a message takes; nil: no time
+	tune  func(*Settings)                      // changes the settings of nodes started from now on
+	watch func(*rigNode, step, Work)           // sees every advance, if set
+	sent  func(*packet)                        // sees every message that leaves, if set
+	ended func(proto.NodeID, string, *outcome) // sees the outcome of every command, if set
+	queue int                                  // MaxUnappliedBytes
+	cache int                                  // LogCacheBytes of nodes started from now on
+	every int                                  // SnapshotEntries, likewise; 0: none is taken unless somebody wants one
+	trail int                                  // TrailingEntries, likewise
+	sync  int64                                // how many bytes of a snapshot are received between two syncs, likewise; 0: all
+	files uint64                               // counts the snapshots that were written
+
+	configuration proto.ConfigurationEntry // in snapshots that are made by hand; zero: the first one
+
+	founding bool // the log does not name the founding members, as with a new cluster
+
+	chunks map[proto.EntryID]proto.ReadResult // snapshots that were sent by hand
+	came   int                                // counts the snapshots that arrived
+
+	fingerprint [16]byte
+
+	configurations []proto.ConfigurationEntry // that were committed, in order
+
+	leaders   map[proto.Term]proto.NodeID                  // G1
+	entries   map[place]content                            // G2: what stands at an index and term, and after which term
+	committed []commitment                                 // G3, G4: by index from 1 on
+	commands  []string                                     // G5: what state machines were given
+	votes     map[proto.Term]map[proto.NodeID]proto.NodeID // granted votes that left, by voter
+}
+
+type link struct{ from, to proto.NodeID }
+
+type place struct {
+	index proto.Index
+	term  proto.Term
+}
+
+// content is an entry without its place.
+type content struct {
+	before proto.Term // of the entry before
+	kind   proto.EntryKind
+	data   string
+}
+
+type commitment struct {
+	term proto.Term // of the entry
+	in   proto.Term // of the leader that committed it
+}
+
+// packet is a message under way: a request, or the answer to one.
+type packet struct {
+	link
+	due     time.Duration
+	life    int // of the process that waits for the answer
+	request proto.PeerRequest
+	answer  proto.PeerResponse // nil: this is the request itself
+	err     error
+	lost    bool // the sender of the request learns that it got no answer
+}
+
+// rigNode is one member: its process, while driver is set, and what outlives it.
+type rigNode struct {
+	rig         *rig
+	id          proto.NodeID
+	joins       bool // it is no founding member
+	incarnation uint64
+	firstDisk   uint64 // its first incarnation
+	life        int    // counts the processes
+	started     bool
+	storage     store.Storage
+	disk        *vfs.Memory // below the storage, if that is in files
+	driver      *Driver
+
+	saving   *proto.SaveBatch // the write under way
+	stalled  bool             // writes do not end by themselves
+	task     *ApplyTask
+	slow     bool // the state machine does not get on by itself
+	machine  rigMachine
+	sessions *session.Table
+
+	reads   []LogRead // under way
+	unread  bool      // reads do not end by themselves
+	readErr error     // what reads end with, those of the applier too
+
+	snapshots snapshotWork
+
+	frozen bool // the process stands still: nothing reaches it, and its time goes unnoticed
+
+	failure error
+	notes   []LogLine
+	was     *seen      // at the last inspection
+	used    proto.Term // the highest term in a message that left (G6)
+}
+
+// The rig starts drivers and runs the applier with the code of package replica. That imports this
+// package, so an external test sets these functions.
+var (
+	RigStartDriver func(context.Context, *Core, *store.Snapshots, DriverSettings) (*Driver, error)
+	RigRunTask     func(RigMachine, *session.Table, store.Storage, *ApplyTask) ([]Event, error)
+)
+
+// RigMachine is a state machine without extensions.
+type RigMachine interface {
+	Apply([]byte) ([]byte, error)
+	Snapshot() ([]byte, error)
+	Restore([]byte) error
+}
+
+// rigMachine records the commands that it is given.
+type rigMachine struct {
+	commands []string
+	restored int // so many of them came with a snapshot
+	restores int // snapshots
+}
+
+func (m *rigMachine) Snapshot() ([]byte, error) { return rigState(m.commands), nil }
+func (m *rigMachine) Restore(state []byte) error {
+	m.commands = nil
+	for line := range strings.Lines(string(state)) {
+		m.commands = append(m.commands, strings.TrimSuffix(line, "\n"))
+	}
+	m.restored = len(m.commands)
+	m.restores++
+	return nil
+}
+
+func (m *rigMachine) Apply(command []byte) ([]byte, error) {
+	m.commands = append(m.commands, string(command))
+	return append([]byte("did "), command...), nil
+}
+
+// newRig returns a cluster of the members named, in one letter each, none of
+// them started.
+func newRig(t *testing.T, names string) *rig {
+	r := &rig{
+		t: t, seed: 1, nodes: map[proto.NodeID]*rigNode{}, gone: map[link]bool{}, held: map[link]bool{},
+		leaders: map[proto.Term]proto.NodeID{}, entries: map[place]content{}, votes: map[proto.Term]map[proto.NodeID]proto.NodeID{},
+		queue: 64 << 20, cache: 32 << 20, trail: 1, chunks: map[proto.EntryID]proto.ReadResult{},
+	}
+	for i, name := range strings.Fields(names) {
+		id := proto.NodeID(name)
+		r.ids = append(r.ids, id)
+		r.nodes[id] = &rigNode{rig: r, id: id, incarnation: 0xa0 + uint64(i), firstDisk: 0xa0 + uint64(i), storage: r.newStorage()}
+	}
+	r.fingerprint = r.first(r.ids[0]).HardState.Fingerprint
+	return r
+}
+
+// newCluster returns a cluster of which every member was started for the first
+// time.
+func newCluster(t *testing.T, names string) *rig {
+	r := newRig(t, names)
+	for _, id := range r.ids {
+		r.start(id)
+	}
+	return r
+}
+
+// newFounding is newCluster where the log does not name the founding members yet.
+func newFounding(t *testing.T, names string) *rig {
+	r := newRig(t, names)
+	r.founding = true
+	for _, id := range r.ids {
+		r.start(id)
+	}
+	return r
+}
+
+func (r *rig) node(id proto.NodeID) *rigNode { return r.nodes[id] }
+func (r *rig) core(id proto.NodeID) *Core    { return r.nodes[id].driver.core }
+
+func rigAddress(id proto.NodeID) string { return string(id) + ".example:1" }
+
+// founders returns Config.Peers of the founding members.
+func (r *rig) founders() map[proto.NodeID]string {
+	peers := map[proto.NodeID]string{}
+	for _, id := range r.ids {
+		if !r.nodes[id].joins {
+			peers[id] = rigAddress(id)
+		}
+	}
+	return peers
+}
+
+func (r *rig) first(id proto.NodeID) proto.SaveBatch {
+	if n := r.nodes[id]; n.joins {
+		return proto.SaveBatch{HardState: &proto.HardState{ID: id, Incarnation: n.incarnation, Joined: true}}
+	}
+	batch := Bootstrap(id, "", r.founders(), r.nodes[id].incarnation)
+	if !r.founding {
+		nameFounders(&batch, func(id proto.NodeID) uint64 { return r.nodes[id].firstDisk })
+	}
+	return batch
+}
+
+// start starts a node for the first time.
+func (r *rig) start(id proto.NodeID) {
+	r.nodes[id].open()
+	require.NoError(r.t, r.nodes[id].storage.Save(r.first(id)))
+	if r.nodes[id].disk != nil {
+		r.crash(id) // so that boot can open the disk
+	}
+	r.nodes[id].boot(!r.nodes[id].joins && r.nodes[id].incarnation != r.nodes[id].firstDisk)
+}
+
+// at is a state to start in. The log is given by the terms of its entries, the
+// first of which is the first configuration's; entries of equal index and term
+// are equal.
+type at struct {
+	log       string
+	term      proto.Term // 0: of the last entry
+	vote      proto.NodeID
+	commit    proto.Index
+	compacted proto.Index // up to here the log is forgotten
+	snapshot  proto.Index // what the snapshot covers; 0: what is forgotten
+	cold      bool        // nothing of the log is in memory
+	restarted bool
+}
+
+// startAt starts a member in an exact state.
+func (r *rig) startAt(id proto.NodeID, s at) {
+	batch := r.first(id)
+	batch.Entries = r.log(s.log)
+	batch.Commit = s.commit
+	batch.HardState.Term = max(s.term, proto.RunsOf(batch.Entries)[len(proto.RunsOf(batch.Entries))-1].Term)
+	batch.HardState.VotedFor = s.vote
+	n := r.nodes[id]
+	n.open()
+	require.NoError(r.t, n.storage.Save(batch))
+	r.noteCommitted(proto.EntriesUpTo(batch.Entries, max(s.snapshot, s.compacted)))
+	if covered := max(s.snapshot, s.compacted); covered > 0 {
+		n.keepSnapshot(proto.EntriesUpTo(batch.Entries, covered))
+	}
+	if s.compacted > 0 {
+		term := proto.TermStarts(loaded(n.storage).Terms).Term(s.compacted)
+		require.NoError(r.t, n.storage.Save(proto.SaveBatch{Compacted: proto.EntryID{Index: s.compacted, Term: term}}))
+	}
+	if n.disk != nil {
+		r.crash(id) // so that boot can open the disk
+	}
+	n.boot(s.restarted)
+	if !s.cold {
+		n.warm()
+	}
+}
+
+// warm puts the whole log into memory, as if it had come from a leader.
+func (n *rigNode) warm() {
+	log := &n.driver.core.log
+	log.runs = slices.Clip(proto.RunsOf(kept(n.storage)))
+	for _, r := range log.runs {
+		log.cachedBytes += runWeight(r)
+	}
+	n.was.log = log.clone()
+}
+
+// log returns a log of those terms, from index 1 on.
+func (r *rig) log(terms string) proto.Entries { return proto.MakeEntries(r.logEntries(terms)...) }
+
+func (r *rig) logEntries(terms string) []proto.LogEntry {
+	var entries []proto.LogEntry
+	for _, word := range strings.Fields(terms) {
+		var term proto.Term
+		_, err := fmt.Sscan(word, &term)
+		require.NoError(r.t, err)
+		entries = append(entries, proto.LogEntry{Term: term, Index: proto.Index(len(entries)) + 1, Kind: proto.EntryCommand})
+	}
+	for i := range entries {
+		entries[i].Data = fmt.Appendf(nil, "%d@%d", entries[i].Index, entries[i].Term)
+	}
+	if len(entries) > 0 {
+		for entry := range r.first(r.ids[0]).Entries.All() {
+			entries[0] = entry
+		}
+	}
+	return entries
+}
+
+// tail returns the entries from index first on of a log of those terms.
+func (r *rig) tail(terms string, first proto.Index) proto.Entries {
+	return proto.MakeEntries(r.logEntries(terms)[first-1:]...)
+}
+
+// entry returns one entry.
+func entry(index proto.Index, term proto.Term) proto.Entries {
+	return proto.MakeEntries(proto.LogEntry{Term: term, Index: index, Kind: proto.EntryCommand, Data: fmt.Appendf(nil, "%d@%d", index, term)})
+}
+
+// boot makes a process of what the storage holds.
+func (n *rigNode) boot(restarted bool) {
+	n.open()
+	state, err := n.storage.Load()
+	require.NoError(n.rig.t, err)
+	settings := Settings{
+		ID: n.id, Address: rigAddress(n.id),
+		Fingerprint: state.HardState.Fingerprint, Incarnation: state.HardState.Incarnation,
+		HeartbeatInterval: beat, ElectionTimeout: wait, DiskStallLimit: 5 * wait,
+		MaxBatchBytes: 1 << 20, MaxInflightBytes: 16 << 20, MaxInflightMessages: 64,
+		SnapshotRate: math.MaxInt, ChunkBytes: 256 << 10, Join: n.joins,
+	}
+	if n.rig.tune != nil {
+		n.rig.tune(&settings)
+	}
+	n.life++
+	c, err := New(settings, state, n.rig.seed*1000+uint64(n.life), n.rig.now)
+	require.NoError(n.rig.t, err)
+	if !restarted { // its start is long ago
+		if c.quietUntil = 0; c.soleVoter() {
+			c.electionDeadline = n.rig.now
+		}
+	}
+	require.GreaterOrEqual(n.rig.t, c.currentTerm, n.used, "G6: %s comes back in a term before one that it has used", n.id)
+	store.SnapshotsOf(n).Options.SyncBytes = n.rig.sync
+	n.driver, err = RigStartDriver(n.rig.t.Context(), c, store.SnapshotsOf(n), DriverSettings{
+		MaxApplyBytes: 4 << 20, MaxUnappliedBytes: n.rig.queue, LogCacheBytes: n.rig.cache,
+		SnapshotEntries: n.rig.every, SnapshotBytes: 1 << 20, TrailingEntries: n.rig.trail,
+	})
+	require.NoError(n.rig.t, err)
+	n.started = true
+	n.machine, n.task, n.saving, n.reads, n.failure, n.was = rigMachine{}, nil, nil, nil, nil, nil
+	n.sessions = session.New()
+	n.snapshots = snapshotWork{receiver: store.SnapshotReceiver{Store: store.SnapshotsOf(n)}, slow: n.snapshots.slow}
+	n.advance(nil, nil)
+}
+
+// up reports whether a process of the node runs.
+func (r *rig) up(id proto.NodeID) bool { return r.nodes[id].driver != nil }
+
+// crash ends the process. A write under way is lost.
+func (r *rig) crash(id proto.NodeID) {
+	n := r.nodes[id]
+	if n.disk != nil {
+		n.disk = n.disk.CrashClone(vfs.CrashKill, 0)
+	}
+	r.forget(id)
+}
+
+// forget drops all that a process knew.
+func (r *rig) forget(id proto.NodeID) {
+	n := r.nodes[id]
+	n.driver, n.saving, n.task, n.reads, n.frozen = nil, nil, nil, nil, false
+	n.snapshots = snapshotWork{slow: n.snapshots.slow}
+}
+
+// crashAfterWrite ends the process between the end of the write under way and
+// the news of it.
+func (r *rig) crashAfterWrite(id proto.NodeID) {
+	n := r.nodes[id]
+	if n.saving != nil {
+		require.NoError(r.t, n.storage.Save(*n.saving))
+	}
+	r.crash(id)
+}
+
+func (r *rig) restart(id proto.NodeID) {
+	if r.up(id) {
+		r.crash(id)
+	}
+	n := r.nodes[id]
+	n.stalled, n.slow, n.unread, n.snapshots.slow = false, false, false, false
+	n.boot(true)
+}
+
+// wipe ends the process and gives the node a new, empty disk.
+func (r *rig) wipe(id proto.NodeID) {
+	r.crash(id)
+	n := r.nodes[id]
+	n.storage, n.incarnation, n.used = r.newStorage(), n.incarnation+0x100, 0
+}
+
+// do lets events happen to a node and carries out what comes of them, as far
+// as that is not left to the network, the disk and the state machine.
+func (r *rig) do(id proto.NodeID, events ...Event) { r.nodes[id].advance(events, nil) }
+
+func (n *rigNode) advance(events []Event, batches []*CommandBatch) {
+	if n.driver == nil {
+		return
+	}
+	deadline := n.driver.core.electionDeadline
+	w := n.driver.Advance(n.rig.now, events, batches)
+	store.SnapshotsOf(n).Join(n.driver.core.settings.Fingerprint) // of a cluster that has taken it in just now, perhaps
+	if n.rig.watch != nil {
+		n.rig.watch(n, step{n.rig.now, deadline, events, batches}, w)
+	}
+	n.notes = append(n.notes, w.LogLines...)
+	if w.Save != nil {
+		require.Nil(n.rig.t, n.saving, "a write is handed out while one is under way")
+		n.saving = w.Save
+	}
+	if w.Failure != nil {
+		n.failure = w.Failure
+		SendReplies(w.Replies)
+		FailAll(w.Failed, endAtOnce)
+		n.rig.crash(n.id)
+		return
+	}
+	for _, request := range w.Requests {
+		n.checkRequest(request)
+		n.call(request)
+		n.rig.put(&packet{link: link{n.id, request.To}, life: n.life, request: request.Message})
+	}
+	n.takeSnapshotWork(w)
+	n.reads = append(n.reads, w.Reads...)
+	SendReplies(w.Replies)
+	if w.Apply != nil {
+		require.Nil(n.rig.t, n.task, "a task is handed out while one is under way")
+		n.task = w.Apply
+	}
+	FailAll(w.Failed, endAtOnce)
+	n.inspect()
+}
+
+// callerFunc is a caller that waits for a command.
+type callerFunc func(proto.Result, error)
+
+func (f callerFunc) Complete(result proto.Result, err error) { f(result, err) }
+
+func endAtOnce(c Caller, err error) { c.Complete(proto.Result{}, err) }
+
+// The disk, the state machine, and time.
+
+// finishWrite ends the write under way and tells the node.
+func (r *rig) finishWrite(id proto.NodeID) {
+	n := r.nodes[id]
+	if n.saving == nil {
+		return
+	}
+	batch := *n.saving
+	n.saving = nil
+	err := n.storage.Save(batch)
+	if n.lostPower() {
+		return
+	}
+	require.NoError(r.t, err)
+	n.advance([]Event{SaveDone{}}, nil)
+}
+
+// stall keeps a disk from finishing writes, until resume.
+func (r *rig) stall(id proto.NodeID) { r.nodes[id].stalled = true }
+
+func (r *rig) resume(id proto.NodeID) {
+	r.nodes[id].stalled = false
+	r.settle()
+}
+
+// apply lets the state machine do what it was given.
+func (r *rig) apply(id proto.NodeID) {
+	n := r.nodes[id]
+	if n.task == nil {
+		return
+	}
+	task := n.task
+	n.task = nil
+	events, err := RigRunTask(&n.machine, n.sessions, n, task)
+	if n.lostPower() {
+		return
+	}
+	if err != nil {
+		events = append(events, NodeFailed{err})
+	}
+	n.checkApplied()
+	n.advance(events, nil)
+}
+
+// read ends the first read under way.
+func (r *rig) read(id proto.NodeID) {
+	n := r.nodes[id]
+	if len(n.reads) == 0 {
+		return
+	}
+	first := n.reads[0]
+	n.reads = n.reads[1:]
+	entries, err := n.Entries(first.First, first.Last, first.MaxBytes)
+	n.advance([]Event{EntriesRead{first, entries, err}}, nil)
+}
+
+// A node of the rig is the Storage that its applier reads from.
+
+func (n *rigNode) Snapshots() *store.SnapshotStore   { return n.storage.Snapshots() }
+func (n *rigNode) Load() (proto.StorageState, error) { return n.storage.Load() }
+func (n *rigNode) Save(batch proto.SaveBatch) error  { return n.storage.Save(batch) }
+func (n *rigNode) Entries(first, last proto.Index, maxBytes int) (proto.Entries, error) {
+	if n.readErr != nil {
+		return proto.Entries{}, n.readErr
+	}
+	return n.storage.Entries(first, last, maxBytes)
+}
+
+// settle lets everything happen that takes no time, until nothing is left.
+func (r *rig) settle() {
+	for range 100_000 {
+		if !r.settleOne() {
+			return
+		}
+	}
+	require.Fail(r.t, "the cluster does not come to rest")
+}
+
+func (r *rig) settleOne() bool {
+	if r.workOne() {
+		return true
+	}
+	for i, p := range r.table {
+		if r.deliverable(p) {
+			r.table = slices.Delete(r.table, i, i+1)
+			r.deliver(p)
+			return true
+		}
+	}
+	return false
+}
+
+// workOne lets one node's disk or state machine get on, and reports whether
+// there was anything to do.
+func (r *rig) workOne() bool {
+	for _, id := range r.ids {
+		n := r.nodes[id]
+		switch {
+		case n.driver == nil || n.frozen:
+		case n.saving != nil && !n.stalled:
+			r.finishWrite(id)
+			return true
+		case n.task != nil && !n.slow:
+			r.apply(id)
+			return true
+		case len(n.reads) > 0 && !n.unread:
+			r.read(id)
+			return true
+		case !n.snapshots.slow && r.workOnSnapshots(id), r.expire(id):
+			return true
+		}
+	}
+	return false
+}
+
+// awake reports whether a process of the node runs and time reaches it.
+func (r *rig) awake(id proto.NodeID) bool { return r.up(id) && !r.nodes[id].frozen }
+
+// pass lets time pass, and whatever happens in it.
+func (r *rig) pass(d time.Duration) {
+	end := r.now + d
+	r.settle()
+	for {
+		next := end
+		for _, id := range r.ids {
+			if r.awake(id) {
+				next = min(next, r.core(id).deadline(), r.nodes[id].patience())
+			}
+		}
+		for _, p := range r.table {
+			if p.due > r.now {
+				next = min(next, p.due)
+			}
+		}
+		r.now = max(r.now, next)
+		for _, id := range r.ids {
+			if r.awake(id) && r.core(id).deadline() <= r.now {
+				r.do(id)
+			}
+		}
+		r.settle()
+		if r.now >= end {
+			return
+		}
+	}
+}
+
+// passUntil lets time pass until something holds, at most for a while.
+func (r *rig) passUntil(limit time.Duration, what string, holds func() bool) {
+	for end := r.now + limit; !holds(); {
+		require.Less(r.t, r.now, end, "within %v: %s\n%s", limit, what, r)
+		r.pass(beat / 4)
+	}
+}
+
+// timeOut ends a node's election wait.
+func (r *rig) timeOut(id proto.NodeID) {
+	c := r.core(id)
+	letsOthersCampaign := c.role == proto.Follower && c.leader != "" && c.handicap > noHandicap && c.isFitToLead(r.now)
+	c.electionDeadline = r.now
+	if r.do(id); letsOthersCampaign && r.up(id) && c.role == proto.Follower {
+		c.electionDeadline = r.now
+		r.do(id)
+	}
+}
+
+// elect lets a node campaign once everybody has waited for a leader in vain,
+// and requires that it wins.
+func (r *rig) elect(id proto.NodeID) {
+	r.now += wait
+	for _, other := range r.ids {
+		if r.up(other) {
+			c := r.core(other)
+			c.electionDeadline = max(c.electionDeadline, r.now+wait)
+		}
+	}
+	r.timeOut(id)
+	r.settle()
+	require.Equal(r.t, proto.Leader, r.core(id).role, "%s", r)
+}
+
+// crown makes a node lead with the votes of puppets.
+func (r *rig) crown(id proto.NodeID) {
+	r.timeOut(id)
+	c := r.core(id)
+	if c.role == proto.PreCandidate {
+		r.grant(id)
+	}
+	r.finishWrite(id)
+	if c.role == proto.Candidate {
+		r.grant(id)
+	}
+	require.Equal(r.t, proto.Leader, c.role)
+	for _, other := range r.ids {
+		mail[*proto.VoteRequest](r, id, other)
+	}
+}
+
+// grant answers the present (pre-)election of a node for all other members, as
+// far as that takes it.
+func (r *rig) grant(id proto.NodeID) {
+	role := r.core(id).role
+	for _, other := range r.ids {
+		if other != id && r.core(id).role == role {
+			r.grantFrom(id, other)
+		}
+	}
+}
+
+// grantFrom answers the present (pre-)election of a node for one other member.
+func (r *rig) grantFrom(id, other proto.NodeID) {
+	c := r.core(id)
+	pre := c.role == proto.PreCandidate
+	term := c.currentTerm
+	if pre {
+		term++
+	}
+	r.do(id, voteAnswered(other, term, pre, &proto.VoteResponse{Term: c.currentTerm, VoteGranted: true, PreVote: pre, Incarnation: r.nodes[other].incarnation}, nil))
+}
+
+// leader returns the one node that leads in the latest term, if there is one.
+func (r *rig) leader() proto.NodeID {
+	var best proto.NodeID
+	for _, id := range r.ids {
+		if r.up(id) && r.core(id).role == proto.Leader && (best == "" || r.core(id).currentTerm > r.core(best).currentTerm) {
+			best = id
+		}
+	}
+	return best
+}
+
+// The rig itself.
+
+func TestRigElectsReplicatesAndRecovers(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	o := r.propose("a", "x", "y")
+	r.settle()
+	require.NoError(t, o[1].err)
+	require.Equal(t, "did y", string(o[1].result.Response))
+	r.restart("b")
+	r.pass(10 * beat)
+	require.Equal(t, proto.NodeID("a"), r.leader())
+	r.requireEqual()
+	require.Equal(t, []string{"x", "y"}, r.node("b").machine.commands)
+	r.requireHealthy()
+}
+
+// mourn reports to a node that the process of its leader has ended, whether that is so or not.
+func (r *rig) mourn(id proto.NodeID) { r.do(id, LeaderEnded{r.core(id).currentTerm}) }
+
+// chance returns a seeded source of randomness.
+func chance(seed uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, 0x7261)) }

@@ -1,0 +1,58 @@
+package core
+
+import (
+	"time"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// coreView is what other layers may know of a core. Nothing that it refers to ever changes.
+type coreView struct {
+	Role       proto.Role
+	Term       proto.Term
+	Leader     proto.NodeID // empty if unknown
+	LeaderDisk uint64
+
+	Header        proto.Header // of a request to the leader
+	Configuration proto.Configuration
+
+	First, Last     proto.Index // of the log; first is last+1 if it is empty
+	Durable, Commit proto.Index
+	Terms           proto.TermStarts
+	Snapshot        proto.Index // the last entry that the newest snapshot covers
+	Saving          bool        // a write is under way
+	BeganAlone      bool
+	KeepsSessions   bool // see [proto.Learned]
+}
+
+func (c *Core) View() coreView {
+	return coreView{
+		Role: c.role, Term: c.currentTerm, Leader: c.leader, LeaderDisk: c.leaderDisk,
+		Header: c.header(c.leader, c.leaderDisk), Configuration: c.configuration,
+		First: c.log.firstKept(), Last: c.log.last(), Durable: c.log.durable, Commit: c.commitIndex,
+		Terms: c.log.terms, Snapshot: c.snapshot.Index, Saving: c.isWriting, BeganAlone: c.beganAlone,
+		KeepsSessions: c.learned.KeepsSessions,
+	}
+}
+
+// View is what other layers may know of a driver and its core.
+type View struct {
+	coreView
+	LeaderAddress string
+	WatchedTerm   proto.Term      // whose leader's process is worth watching; 0: none
+	CommonKind    proto.EntryKind // the last kind of entries that all members understand
+	LeaseEnd      time.Duration   // 0: there is no lease
+
+	Applied         proto.Index
+	Applying        bool // the applier has a task
+	WritingSnapshot bool
+	Damage          error // nil unless the disk is to be repaired
+}
+
+func (d *Driver) View() View {
+	return View{
+		coreView: d.core.View(), LeaderAddress: d.leaderAddress(),
+		WatchedTerm: d.core.watchedTerm(), CommonKind: d.core.commonKind(), LeaseEnd: d.leaseEnd(),
+		Applied: d.applied, Applying: d.applying, WritingSnapshot: d.compaction.writing, Damage: d.damage,
+	}
+}

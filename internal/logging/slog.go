@@ -1,0 +1,102 @@
+package logging
+
+import (
+	"context"
+	"log/slog"
+	"maps"
+	"slices"
+
+	"go.uber.org/zap/zapcore"
+)
+
+// slogCore is a zapcore.Core over a handler.
+type slogCore struct{ handler slog.Handler }
+
+// NewSlogCore returns a core that gives every line to the handler.
+func NewSlogCore(handler slog.Handler) zapcore.Core { return slogCore{handler} }
+
+// levelOf returns the level of slog: zap's are the numbers from -1 for debug on, and slog's are the
+// same times four.
+func levelOf(level zapcore.Level) slog.Level { return slog.Level(4 * level) }
+
+func (c slogCore) Enabled(level zapcore.Level) bool {
+	return c.handler.Enabled(context.Background(), levelOf(level))
+}
+
+func (c slogCore) With(fields []zapcore.Field) zapcore.Core {
+	for len(fields) > 0 {
+		attrs, rest := attrsOf(fields)
+		if len(attrs) > 0 {
+			c.handler = c.handler.WithAttrs(attrs)
+		}
+		if len(rest) > 0 { // a namespace, which holds what follows
+			c.handler, rest = c.handler.WithGroup(rest[0].Key), rest[1:]
+		}
+		fields = rest
+	}
+	return c
+}
+
+func (c slogCore) Check(entry zapcore.Entry, checked *zapcore.CheckedEntry) *zapcore.CheckedEntry {
+	if c.Enabled(entry.Level) {
+		return checked.AddCore(entry, c)
+	}
+	return checked
+}
+
+func (c slogCore) Write(entry zapcore.Entry, fields []zapcore.Field) error {
+	pc := entry.Caller.PC
+	if pc != 0 {
+		pc++ // slog wants a return address, and the PC of a runtime.Frame is one less
+	}
+	record := slog.NewRecord(entry.Time, levelOf(entry.Level), entry.Message, pc)
+	if entry.LoggerName != "" {
+		record.AddAttrs(slog.String("logger", entry.LoggerName))
+	}
+	record.AddAttrs(nested(fields)...)
+	if entry.Stack != "" {
+		record.AddAttrs(slog.String("stacktrace", entry.Stack))
+	}
+	return c.handler.Handle(context.Background(), record)
+}
+
+func (c slogCore) Sync() error { return nil }
+
+// nested returns attributes for fields. Those behind a namespace are a group.
+func nested(fields []zapcore.Field) []slog.Attr {
+	attrs, rest := attrsOf(fields)
+	if len(rest) > 0 {
+		attrs = append(attrs, slog.Attr{Key: rest[0].Key, Value: slog.GroupValue(nested(rest[1:])...)})
+	}
+	return attrs
+}
+
+// attrsOf returns attributes for the fields before a namespace, and the rest.
+func attrsOf(fields []zapcore.Field) (attrs []slog.Attr, rest []zapcore.Field) {
+	for i, f := range fields {
+		switch f.Type {
+		case zapcore.NamespaceType:
+			return attrs, fields[i:]
+		case zapcore.ErrorType: // as it is: a handler may look into it
+			attrs = append(attrs, slog.Any(f.Key, f.Interface))
+		default:
+			encoder := zapcore.NewMapObjectEncoder()
+			f.AddTo(encoder)
+			attrs = append(attrs, group(encoder.Fields)...)
+		}
+	}
+	return attrs, nil
+}
+
+// group returns attributes for what an encoder has gathered, sorted by key.
+func group(fields map[string]any) []slog.Attr {
+	var attrs []slog.Attr
+	for _, key := range slices.Sorted(maps.Keys(fields)) {
+		value := slog.AnyValue(fields[key])
+		if object, ok := fields[key].(map[string]any); ok {
+			value = slog.GroupValue(group(object)...)
+		}
+		attrs = append(attrs, slog.Attr{Key: key, Value: value})
+	}
+	return attrs
+}

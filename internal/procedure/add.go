@@ -1,0 +1,129 @@
+package procedure
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// addMember is AddVoter or AddLearner on the leader. AddVoter states that a learner is meant to vote, with a
+// fallback that undoes the call, and waits for the reconciler.
+type addMember struct {
+	member proto.Member // with the role that it is to have
+	state  addingStep
+
+	statedAfter proto.Index // the configuration before this call's change
+	hasStated   bool        // the intent in the log may be that of this call
+	withdrawal  error       // why the caller has stopped waiting
+}
+
+type addingStep uint8
+
+const (
+	addingLooks     addingStep = iota
+	addingAdds                 // a newcomer
+	addingRestates             // the intent of a learner
+	addingChecks               // whether an existing member counts
+	addingAwaits               // the promotion
+	addingWithdraws            // the intent
+)
+
+func (p *addMember) Step(m *StepContext) Action {
+	err := m.Result.Err
+	switch p.state {
+	case addingLooks:
+		return p.look(m)
+	case addingAdds, addingRestates:
+		return p.afterChange(m)
+	case addingAwaits:
+		return p.afterWait(m)
+	case addingWithdraws:
+		if m.Result.IsDue {
+			err = &proto.OutcomeUnknownError{Cause: fmt.Errorf("%w; %s is still a learner", p.withdrawal, p.member.ID)}
+		}
+		if errors.Is(err, proto.ErrNotAccepted) { // leadership was lost
+			err = &proto.OutcomeUnknownError{Cause: fmt.Errorf("%w; %s may still become a voter: %v", p.withdrawal, p.member.ID, err)}
+		}
+	}
+	return fail(err)
+}
+
+func (p *addMember) look(m *StepContext) Action {
+	id := p.member.ID
+	s, _ := m.settledSeat(id) // otherwise the addition waits, or is refused
+	p.statedAfter = m.Configuration.Index
+	switch {
+	case !s.IsMember():
+		p.state = addingAdds
+		e := core.ChangeRequested{Changes: []proto.MemberChange{{Kind: proto.ChangeAdd, Member: proto.MergeMember(p.member, proto.Member{Role: proto.Learner})}}, MayAwaitDisk: p.member.Role == proto.Learner}
+		if p.member.Role == proto.Voter {
+			e.Intents = map[proto.NodeID]proto.Intent{id: {Role: proto.Voter, Fallback: proto.FallbackRemove}}
+		}
+		return m.change(e)
+	case s.Address != p.member.Address, p.member.Role == proto.Learner && s.HoldsVote():
+		return fail(fmt.Errorf("%w: %s, at %s", proto.ErrMemberExists, id, s.Address))
+	case s.Role == p.member.Role && s.Intent.Fallback == proto.FallbackRemove:
+		return p.restate(m, s.Member, s.Intent.WithoutRemoval())
+	case s.Role == p.member.Role:
+		p.state = addingChecks
+		return observe(id, core.DiskKnown)
+	}
+	updated, next := proto.MergeMember(proto.MergeMember(s.Member, p.member), proto.Member{Role: proto.Learner}), s.Intent
+	if p.hasStated = s.Intent.Role != proto.Voter; p.hasStated {
+		next = s.Intent.WithRole(proto.Voter, proto.FallbackStay)
+	} else if proto.EqualMembers(updated, s.Member) {
+		return p.await()
+	}
+	return p.restate(m, updated, next)
+}
+
+func (p *addMember) restate(m *StepContext, member proto.Member, next proto.Intent) Action {
+	e := core.UpdateChange(member, next)
+	p.state, e.Expected = addingRestates, m.Configuration.Index
+	return m.change(e)
+}
+
+func (p *addMember) afterChange(m *StepContext) Action {
+	err := m.Result.Err
+	p.hasStated = p.member.Role == proto.Voter && (p.hasStated || p.state == addingAdds)
+	switch {
+	case m.Result.IsAbandoned && p.hasStated:
+		return p.withdraw(m)
+	case isMismatch(err), errors.Is(err, proto.ErrMemberExists) && m.Configuration.Slot(p.member.ID).IsMember():
+		p.hasStated = false
+		return p.look(m)
+	case p.member.Role == proto.Voter && errors.Is(err, proto.ErrOutcomeUnknown):
+		return fail(afterChange(err))
+	case err != nil || p.member.Role == proto.Learner:
+		return fail(err)
+	default:
+		return p.await()
+	}
+}
+
+func (p *addMember) await() Action {
+	p.state = addingAwaits
+	return awaitIntent(core.IntentAwaited{ID: p.member.ID, Role: proto.Voter})
+}
+
+// afterWait never returns ErrNotAccepted, because the intent is in the log.
+func (p *addMember) afterWait(m *StepContext) Action {
+	switch err := m.Result.Err; {
+	case !errors.Is(err, proto.ErrNotAccepted) && !errors.Is(err, proto.ErrChangeInProgress): // the reconciler has decided
+		return fail(err)
+	case m.Ended != nil && p.hasStated:
+		return p.withdraw(m)
+	case m.Ended != nil:
+		return fail(afterChange(m.Ended))
+	default:
+		return fail(afterChange(err))
+	}
+}
+
+func (p *addMember) withdraw(m *StepContext) Action {
+	p.state, p.withdrawal = addingWithdraws, m.Ended
+	m.IsLasting, m.Alarm = true, m.Now+10*m.ElectionTimeout
+	return awaitIntent(core.IntentAwaited{ID: p.member.ID, Role: proto.Voter, Withdrawal: m.Ended, StatedAfter: p.statedAfter})
+}

@@ -1,0 +1,182 @@
+package procedure
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// admitMember answers a node that asks to be taken in. A follower passes the request to the leader, unless it
+// comes from another follower. The leader asks Admit about anything that the log does not grant already.
+type admitMember struct {
+	request *proto.ForwardRequest
+	state   admittingStep
+
+	joiner  proto.JoinCall
+	relay   proto.NodeID
+	consent consent
+	rest    Procedure
+}
+
+type admittingStep uint8
+
+const (
+	admittingBegins admittingStep = iota
+	admittingRelays
+	admittingConsults // Config.Admit
+	admittingEnsures
+)
+
+func (p *admitMember) Step(m *StepContext) Action {
+	next := p.next(m)
+	if end, isOver := next.(Finish); isOver && end.Result.Response == nil {
+		if errors.Is(end.Err, proto.ErrUnknownMember) && p.state != admittingRelays {
+			end.Err = p.removal(m)
+		}
+		return Finish{proto.Result{Response: proto.JoinResponse{Members: m.Configuration.MemberDisks()}.Marshal()}, end.Err}
+	}
+	return next
+}
+
+// removal returns the error for a node that was removed, whatever was changed before. The node stops for
+// it, so the removal must be committed.
+func (p *admitMember) removal(m *StepContext) error {
+	if s, err := m.settledSeat(p.joiner.Member.ID); err != nil || s.ID != "" {
+		return cmp.Or(err, proto.ErrChangeInProgress)
+	}
+	return core.RemovedError(p.joiner.Member.ID)
+}
+
+func (p *admitMember) next(m *StepContext) Action {
+	switch p.state {
+	case admittingBegins:
+		return p.begin(m)
+	case admittingRelays:
+		_, err := m.answer(p.relay)
+		return fail(err)
+	case admittingConsults:
+		if m.Result.Err != nil {
+			return fail(m.Result.Err)
+		}
+		return p.ensure(m)
+	default:
+		return p.goOn(m)
+	}
+}
+
+func (p *admitMember) begin(m *StepContext) Action {
+	var err error
+	if p.joiner, err = proto.DecodeJoinCall(p.request.Payload); err != nil {
+		return fail(err)
+	}
+	id := p.joiner.Member.ID
+	switch isNew := p.request.Fingerprint == [16]byte{}; {
+	case isNew && !p.joiner.Declines && slices.Contains(m.Invited, proto.Contact{ID: id, Incarnation: p.joiner.Disk}), m.KnowsNone:
+		return Finish{proto.Result{Response: p.foundingAnswer(m).Marshal()}, &proto.NotLeaderError{}}
+	case proto.NamesDiffer(p.joiner.Cluster, m.Cluster), (p.joiner.MayBeCopy || m.Configuration.CopiedAt > 0) && p.joiner.Cluster != m.Cluster:
+		return fail(fmt.Errorf("%w: %s is configured for cluster %q, and %s belongs to cluster %q", proto.ErrWrongCluster, id, p.joiner.Cluster, m.Self.ID, m.Cluster))
+	case m.Role == proto.Leader:
+		return p.decide(m)
+	case m.Leader != "" && p.request.From == id:
+		p.state, p.relay = admittingRelays, m.Leader
+		header := m.headerTo(m.Leader)
+		header.Disk = 0
+		return AskPeer{Request: &proto.ForwardRequest{Header: header, Kind: proto.ForwardJoin, Payload: p.request.Payload}, Timeout: 10 * m.ElectionTimeout}
+	default:
+		m.tell(core.DiskClaimed{ID: id, Disk: p.joiner.Disk})
+		return fail(&proto.NotLeaderError{})
+	}
+}
+
+func (p *admitMember) foundingAnswer(m *StepContext) proto.JoinResponse {
+	a := proto.JoinResponse{Fingerprint: m.Header.Fingerprint, Disk: m.Header.Incarnation, Invited: m.Invited}
+	if first := newFounders(m.Self.ID, m.Cluster, m.Peers).first.HardState; a.Fingerprint == [16]byte{} && first != nil {
+		a.Fingerprint = first.Fingerprint
+	}
+	return a
+}
+
+func (p *admitMember) decide(m *StepContext) Action {
+	j := &p.joiner
+	s, err := m.settledSeat(j.Member.ID)
+	if err == nil && j.IsReturning {
+		err = checkTicket(m, s, j)
+	}
+	mayBeRemoved := m.Configuration.LastRemoval > j.Generation
+	if err == nil && s.ID == "" && j.Generation > 0 && mayBeRemoved {
+		err = core.RemovedError(j.Member.ID)
+	}
+	if err != nil {
+		return fail(err)
+	}
+	if j.IsReturning { // the log knows better than the ticket what the member is, unless version 0.2.0 has dropped an intent
+		role := min(j.Member.Role, s.Intended().Role)
+		if mayBeRemoved && s.Added > j.Generation {
+			role = s.Intended().Role
+		}
+		j.Member = proto.MergeMember(s.Intended(), proto.Member{Address: j.Member.Address, Role: role})
+	}
+	if s.Intent.Role == proto.Learner { // a demotion holds
+		j.Member.Role = proto.Learner
+	}
+	p.consent = consent{s.Generation, j.Disk}
+	isAt, isNewDisk := s.Address == j.Member.Address, s.IsVacant || proto.DisksDiffer(s.Disk, j.Disk)
+	isGranted := isAt && j.Member.Role >= s.Intended().Role
+	switch {
+	case isGranted && (s.IsMember() && s.Disk == j.Disk || s.IsVacant && s.Intent.Disk == j.Disk):
+		p.state = admittingEnsures
+		p.rest = &OneAction{Begin: func(*StepContext) Action { return awaitIntent(core.IntentAwaited{ID: s.ID, Role: s.Intended().Role}) }}
+		return p.goOn(m)
+	case isGranted && j.IsReturning && s.Intent.Stage == proto.StageMayRepair:
+		return p.ensure(m)
+	case isAt && s.Disk == proto.AnyFounder && !m.HasAdmit: // no disk of that founder has ever counted, and any could by founding
+		return p.ensure(m)
+	}
+	ask := proto.JoinRequest{Member: j.Member, NewDisk: isNewDisk}
+	if s.ID != "" {
+		ask.Current = &s.Member
+		if isNewDisk {
+			s.Member = s.Intended()
+		}
+	}
+	p.state = admittingConsults
+	return AskAdmit{ask}
+}
+
+// checkTicket returns an error unless the seat is still the one that a ticket was granted for.
+func checkTicket(m *StepContext, s proto.Slot, j *proto.JoinCall) error {
+	switch {
+	case m.Configuration.Index < j.Generation || !m.HasCommittedInTerm:
+		return fmt.Errorf("%w: the leader may not know yet what became of %s", proto.ErrChangeInProgress, j.Member.ID)
+	case s.ID == "":
+		return fmt.Errorf("%w: %s was removed during its repair", proto.ErrUnknownMember, j.Member.ID)
+	case s.Added > j.Generation && s.Disk != j.Disk && s.Intent.Disk != j.Disk && s.Disk != proto.AwaitedDisk:
+		return fmt.Errorf("%w: another node has become %s since its repair began", proto.ErrOtherDisk, s.ID)
+	default:
+		return nil
+	}
+}
+
+func (p *admitMember) ensure(m *StepContext) Action {
+	wanted := p.joiner.Member
+	if p.joiner.IsReturning { // its other fields are whatever the log says by then
+		wanted = proto.Member{ID: wanted.ID, Address: wanted.Address, Role: wanted.Role}
+	}
+	p.state, p.rest = admittingEnsures, &ensureMember{member: wanted, consent: &p.consent}
+	m.Result = ActionResult{}
+	return p.goOn(m)
+}
+
+// goOn takes the steps that put the consent into the log even if the node's call has timed out, so that a slow
+// Admit is not asked for ever.
+func (p *admitMember) goOn(m *StepContext) Action {
+	next := p.rest.Step(m)
+	if e, ok := p.rest.(*ensureMember); ok {
+		m.IsLasting = e.state != ensuringAwaits
+	}
+	return next
+}

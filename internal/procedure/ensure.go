@@ -1,0 +1,250 @@
+package procedure
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// ensureMember is EnsureMember on the leader. It finds out what differs, states that in at most one entry for the
+// member's fields and one for its disk, and waits for the reconciler.
+type ensureMember struct {
+	member proto.Member
+	state  ensuringStep
+
+	// overruledAfter is the entry after which a removal or a demotion by another call prevails; 0: none does.
+	overruledAfter proto.Index
+	consent        *consent // nil unless the node has asked for this itself
+
+	was        proto.Slot  // at the first look
+	known      *proto.Slot // the same, or as this call has changed it; nil before that look
+	isAt       bool        // no known disk answers elsewhere than at the wanted address
+	hasUpdated bool        // a field other than the address
+	hasChanged bool
+	newDisk    uint64
+}
+
+// consent is Admit's agreement to a node with a disk. It holds for one generation of the seat.
+type consent struct {
+	generation proto.Index
+	disk       uint64
+}
+
+type ensuringStep uint8
+
+const (
+	ensuringLooks        ensuringStep = iota
+	ensuringAdds                      // a newcomer, or the new disk of a vacancy
+	ensuringWatchesMoved              // whether the known disk still answers at the old address
+	ensuringAsksMoved                 // which disk is at the new address
+	ensuringUpdates                   // the fields and the intent
+	ensuringChecks                    // whether the member counts
+	ensuringMovesBack                 // because another node is at the new address
+	ensuringWatchesLost               // whether the known disk still answers
+	ensuringAsksNew                   // which disk is to replace it
+	ensuringVacates                   // the seat, for that disk
+	ensuringAwaits                    // the role
+)
+
+func (p *ensureMember) Step(m *StepContext) Action {
+	next := p.next(m)
+	if end, isOver := next.(Finish); isOver && p.hasChanged {
+		return fail(afterChange(end.Err))
+	}
+	return next
+}
+
+func (p *ensureMember) next(m *StepContext) Action {
+	id, err := p.member.ID, m.Result.Err
+	switch state := p.state; {
+	case state == ensuringLooks, state == ensuringAdds && (isMismatch(err) || errors.Is(err, proto.ErrMemberExists)):
+		return p.look(m)
+	case state == ensuringUpdates && isMismatch(err), state == ensuringWatchesMoved && errors.Is(err, proto.ErrMemberExists):
+		return p.update(m)
+	case state == ensuringVacates && isMismatch(err):
+		return p.vacate(m)
+	case (state == ensuringChecks || state == ensuringAwaits && p.newDisk == 0) && errors.Is(err, proto.ErrOtherDisk):
+		return p.afterOtherDisk(m)
+	case err != nil:
+		return fail(err)
+	}
+	if isOwn := p.state == ensuringUpdates || p.state == ensuringAdds; isOwn && m.Configuration.Index == m.Result.Index {
+		*p.known = m.Configuration.Slot(id)
+	}
+	switch p.state {
+	case ensuringWatchesMoved:
+		p.isAt = true
+		return p.askForDisk(ensuringAsksMoved, core.ForFirstAnswer)
+	case ensuringWatchesLost:
+		return p.askForDisk(ensuringAsksNew, core.ForDisk)
+	case ensuringAsksMoved, ensuringAsksNew:
+		return p.afterDisk(m)
+	case ensuringUpdates:
+		p.hasChanged = true
+		return p.check(m)
+	case ensuringMovesBack:
+		p.hasChanged = p.hasUpdated
+		return fail(fmt.Errorf("%w: %s still answers at %s, and another node at %s", proto.ErrOtherDisk, id, p.was.Address, p.member.Address))
+	case ensuringAdds:
+		p.was, p.isAt, p.hasChanged = m.Configuration.Slot(id), true, true
+		return p.await(m)
+	case ensuringVacates:
+		p.hasChanged = true
+		return p.await(m)
+	case ensuringChecks:
+		if p.member.Role == proto.Voter || p.member.Role == 0 && !p.hasChanged {
+			return p.await(m)
+		}
+	}
+	return Finish{}
+}
+
+// seat returns the seat, unless another call has changed it. Only the caller may try again then, because it may
+// have ended through another attempt, and so be earlier than that call.
+func (p *ensureMember) seat(m *StepContext) (proto.Slot, error) {
+	id := p.member.ID
+	s, err := m.settledSeat(id)
+	isLater := p.overruledAfter > 0 && s.Generation > p.overruledAfter
+	switch {
+	case err != nil:
+	case s.ID == "" && (isLater || p.was.ID != ""):
+		err = core.RemovedError(id)
+	case isLater && p.member.Role == proto.Voter && s.Intent.Role == proto.Learner:
+		err = core.DemotedError(id)
+	case p.known == nil && p.consent != nil && s.Generation != p.consent.generation:
+		err = fmt.Errorf("%w: %s was changed since it was admitted", proto.ErrChangeInProgress, id)
+	case p.known != nil && (s.Generation != p.known.Generation || !proto.EqualMembers(s.Member, p.known.Member)):
+		err = fmt.Errorf("%w: %s was changed meanwhile", proto.ErrChangeInProgress, id)
+	}
+	return s, err
+}
+
+func (p *ensureMember) look(m *StepContext) Action {
+	s, err := p.seat(m)
+	if err != nil {
+		return fail(err)
+	}
+	p.was, p.known = s, &s
+	wanted := proto.MergeMember(proto.MergeMember(proto.Member{ID: p.member.ID, Role: proto.Voter}, s.Intended()), p.member)
+	if err := cmp.Or(core.CheckMember(wanted), core.CheckRole(wanted)); err != nil { // before a vacancy or an intent keeps it
+		return fail(err)
+	}
+	p.isAt = s.ID == m.Self.ID || wanted.Address == s.Address
+	switch {
+	case !s.IsMember():
+		e := core.Addition(m.Configuration, wanted, m.Self.ID, m.Self.Address)
+		p.state, e.Expected = ensuringAdds, m.Configuration.Index
+		return m.change(e)
+	case p.consent != nil && proto.DisksDiffer(s.Disk, p.consent.disk):
+		return p.watch(ensuringWatchesLost)
+	case !p.isAt && s.Disk != proto.AwaitedDisk:
+		return p.watch(ensuringWatchesMoved)
+	default:
+		return p.update(m)
+	}
+}
+
+func (p *ensureMember) watch(state ensuringStep) Action {
+	p.state = state
+	return observe(p.member.ID, core.DiskSilent)
+}
+
+func (p *ensureMember) askForDisk(state ensuringStep, purpose core.InquiryPurpose) Action {
+	p.state = state
+	member := proto.MergeMember(p.was.Member, p.member)
+	return AskDriver{Event: func(done core.Done) core.Event {
+		return core.DiskRequested{Member: member, Purpose: purpose, Done: done}
+	}}
+}
+
+// afterDisk replaces the disk only if a node has answered with another. No update comes first, because the
+// log may have another lost member at that address.
+func (p *ensureMember) afterDisk(m *StepContext) Action {
+	switch disk := uint64(m.Result.Index); {
+	case p.consent != nil && disk != p.consent.disk && disk > 0:
+		return fail(fmt.Errorf("%w: another node than the one that was admitted answers for %s", proto.ErrOtherDisk, p.member.ID))
+	case p.state == ensuringAsksMoved && (disk == 0 || !proto.DisksDiffer(p.was.Disk, disk)):
+		return p.update(m)
+	case disk == p.was.Disk:
+		return fail(fmt.Errorf("%w: %s answers with its known disk again", proto.ErrChangeInProgress, p.member.ID))
+	default:
+		p.newDisk = disk
+		return p.vacate(m)
+	}
+}
+
+func (p *ensureMember) update(m *StepContext) Action {
+	s, err := p.seat(m)
+	if err != nil {
+		return fail(err)
+	}
+	updated, next := proto.MergeMember(s.Member, p.member), s.Intent
+	if updated.Role == proto.Voter {
+		updated.Role = s.Role // a learner has to catch up first
+	}
+	if role := p.member.Role; role != 0 && (role != s.Intended().Role || s.Intent.Fallback != proto.FallbackRetry) {
+		next = s.Intent.WithRole(role, proto.FallbackRetry)
+	}
+	if next == s.Intent && proto.EqualMembers(updated, s.Member) {
+		return p.check(m)
+	}
+	if p.member.Address != "" { // so the call would have added the member, if another had not
+		next = next.WithoutRemoval()
+	}
+	p.hasUpdated = next != s.Intent || !proto.EqualMembers(proto.MergeMember(updated, proto.Member{Address: s.Address}), s.Member)
+	return p.restate(m, ensuringUpdates, updated, next)
+}
+
+func (p *ensureMember) restate(m *StepContext, state ensuringStep, member proto.Member, next proto.Intent) Action {
+	e := core.ChangeRequested{Changes: []proto.MemberChange{{Kind: proto.ChangeUpdate, Member: member}}}
+	if next != (proto.Intent{}) {
+		e = core.UpdateChange(member, next)
+	}
+	p.state, e.Expected = state, m.Configuration.Index
+	return m.change(e)
+}
+
+func (p *ensureMember) check(m *StepContext) Action {
+	if p.member.ID == m.Self.ID {
+		return Finish{}
+	}
+	p.state = ensuringChecks
+	return observe(p.member.ID, core.DiskKnown)
+}
+
+func (p *ensureMember) afterOtherDisk(m *StepContext) Action {
+	if p.isAt {
+		return p.watch(ensuringWatchesLost)
+	}
+	s, err := p.seat(m)
+	if err != nil {
+		return fail(err)
+	}
+	return p.restate(m, ensuringMovesBack, proto.MergeMember(s.Member, proto.Member{Address: p.was.Address}), s.Intent)
+}
+
+// vacate removes the member, and records which disk may take its place.
+func (p *ensureMember) vacate(m *StepContext) Action {
+	s, err := p.seat(m)
+	if err != nil {
+		return fail(err)
+	}
+	vacancy, next := proto.MergeMember(s.Intended(), p.member), proto.Intent{Disk: p.newDisk, Added: s.Added, LacksVote: !s.HoldsVote()}
+	if vacancy.Role == proto.Learner && (s.Intended().Role == proto.Voter || s.Intent.Role == proto.Learner) {
+		next.Role = proto.Learner
+	}
+	p.state = ensuringVacates
+	return m.change(core.ChangeRequested{
+		Expected: m.Configuration.Index, Changes: []proto.MemberChange{{Kind: proto.ChangeVacate, Member: vacancy}},
+		Intents: map[proto.NodeID]proto.Intent{s.ID: next},
+	})
+}
+
+func (p *ensureMember) await(m *StepContext) Action {
+	p.state = ensuringAwaits
+	role := cmp.Or(p.member.Role, m.Configuration.Slot(p.member.ID).Intended().Role, proto.Voter)
+	return awaitIntent(core.IntentAwaited{ID: p.member.ID, Role: role})
+}

@@ -1,0 +1,36 @@
+package procedure
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// A cluster is founded once there was a moment at which nobody knew one.
+func TestFoundersSayItTwice(t *testing.T) {
+	peers := map[proto.NodeID]string{"a": "1", "b": "2", "c": "3"}
+	own := core.Bootstrap("a", "", peers, 0).HardState.Fingerprint
+	for script, agree := range map[string]bool{
+		"b1 c1":                false, // b may have voted since
+		"b1 c1 b1":             false,
+		"b1 c1 b1 c1":          true,
+		"b1 c1 b2 c1":          false, // b has lost a disk that may have voted
+		"b1 c1 b2 c1 b2":       true,
+		"b1 c1 b- c1 b1":       false, // b did not answer, or knows a cluster
+		"b1 c1 b- c1 b1 c1 b1": true,
+	} {
+		f := newFounders("a", "", peers)
+		for _, word := range strings.Fields(script) {
+			said := proto.JoinResponse{}
+			if word[1] != '-' {
+				said = proto.JoinResponse{Fingerprint: own, Disk: uint64(word[1])}
+			}
+			require.NoError(t, f.hear(proto.Contact{ID: "a", Incarnation: 9}, proto.NodeID(word[:1]), proto.DecodeJoinResponse(said.Marshal())))
+		}
+		require.Equal(t, agree, f.agree(), script)
+	}
+}

@@ -1,0 +1,221 @@
+package procedure
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// Calls about members: where they are made, and when they are repeated.
+
+// ForMemberCall returns the procedure for a call on this node.
+func ForMemberCall(kind proto.ForwardKind, c proto.MemberCall) Procedure {
+	switch kind {
+	case proto.ForwardTransfer:
+		return &transferLeadership{to: c.Changes[0].Member.ID}
+	case proto.ForwardAddVoter:
+		return &addMember{member: proto.MergeMember(c.Changes[0].Member, proto.Member{Role: proto.Voter})}
+	case proto.ForwardAddLearner:
+		return &addMember{member: proto.MergeMember(c.Changes[0].Member, proto.Member{Role: proto.Learner})}
+	case proto.ForwardEnsureMember:
+		return &ensureMember{member: c.Changes[0].Member, overruledAfter: c.Expected}
+	}
+	return &OneAction{Begin: func(m *StepContext) Action {
+		if i := slices.IndexFunc(c.Changes, func(change proto.MemberChange) bool { return change.Kind >= proto.ChangeVacate }); i >= 0 {
+			return fail(fmt.Errorf("%w: unknown kind of change %d", proto.ErrInvalidChange, c.Changes[i].Kind))
+		}
+		return m.change(core.ChangeRequested{Expected: c.Expected, Changes: c.Changes})
+	}}
+}
+
+// transferLeadership is TransferLeadership on the leader.
+type transferLeadership struct {
+	to       proto.NodeID
+	hasBegun bool
+}
+
+func (p *transferLeadership) Step(m *StepContext) Action {
+	switch {
+	case !p.hasBegun:
+		p.hasBegun = true
+		return transferTo(p.to)
+	case m.Result.Err != nil && m.Ended != nil:
+		return fail(m.Ended) // the transfer goes on
+	default:
+		return fail(m.Result.Err)
+	}
+}
+
+// memberCallOnLeader makes a call about members on this node or, if it may be forwarded, on the leader.
+type memberCallOnLeader struct {
+	kind       proto.ForwardKind
+	call       proto.MemberCall
+	deadline   time.Duration // of the caller; 0: it has none
+	mayForward bool          // without Config.ForwardAll too
+	chosen     Procedure
+}
+
+// NewLeaderCall returns the procedure of a call about members. A deadline of 0 means none.
+func NewLeaderCall(kind proto.ForwardKind, c proto.MemberCall, deadline time.Duration) Procedure {
+	return &memberCallOnLeader{kind: kind, call: c, deadline: deadline}
+}
+
+func (p *memberCallOnLeader) Step(m *StepContext) Action {
+	if p.chosen != nil {
+		return p.chosen.Step(m)
+	}
+	p.chosen = ForMemberCall(p.kind, p.call)
+	if (p.mayForward || m.ForwardsAll) && m.Role != proto.Leader && m.Leader != "" {
+		if p.deadline > 0 {
+			p.call.Timeout = max(1, p.deadline-m.Now)
+		}
+		p.chosen = &forwardCall{leader: m.Leader, kind: p.kind, payload: p.call.Marshal()}
+	}
+	return p.chosen.Step(m)
+}
+
+// forwardedMemberCall makes a call about members for another member.
+type forwardedMemberCall struct {
+	request *proto.ForwardRequest
+	chosen  Procedure
+}
+
+func (p *forwardedMemberCall) Step(m *StepContext) Action {
+	if p.chosen != nil {
+		return p.chosen.Step(m)
+	}
+	c, err := proto.DecodeMemberCall(p.request)
+	caller := m.Configuration.Slot(p.request.From)
+	switch {
+	case err != nil:
+		return fail(err)
+	case !caller.IsMember() || p.request.Incarnation > 0 && proto.DisksDiffer(caller.Disk, p.request.Incarnation):
+		return fail(fmt.Errorf("%w: %s, which asks for a change", proto.ErrUnknownMember, p.request.From))
+	case c.Basis > 0 && m.Configuration.Index > c.Basis:
+		return fail(fmt.Errorf("%w: entry %d has changed the members since the call was sent", proto.ErrChangeInProgress, m.Configuration.Index))
+	case c.Timeout > 0:
+		m.Deadline = m.Now + min(c.Timeout, maxCallTime)
+	}
+	p.chosen = ForMemberCall(p.request.Kind, c)
+	return p.chosen.Step(m)
+}
+
+// confirmRead waits until this node has all that was committed before it began.
+type confirmRead struct{ isReading bool }
+
+func (p *confirmRead) Step(m *StepContext) Action {
+	switch {
+	case p.isReading && m.Result.Err == nil:
+		return Finish{}
+	case m.Ended != nil:
+		return fail(m.Refusal())
+	case p.isReading:
+		p.isReading = false
+		return m.pause(m.HeartbeatInterval)
+	default:
+		p.isReading = true
+		return awaitRead(&core.ReadWait{Options: proto.ReadOptions{Level: proto.ReadConfirmed}})
+	}
+}
+
+// ensureOnAnyMember is EnsureMember on any member. It calls each leader in turn, until one decides.
+type ensureOnAnyMember struct {
+	member   proto.Member
+	deadline time.Duration
+
+	confirmation confirmRead
+	confirmed    proto.Index // the committed configuration before the first attempt; 0 until that is known
+	wasSeated    bool
+	attempt      Procedure // nil between two
+	hasChanged   bool      // an attempt may have changed something
+	lastError    error
+}
+
+// NewEnsureMember returns the procedure of EnsureMember. A deadline of 0 means none.
+func NewEnsureMember(member proto.Member, deadline time.Duration) Procedure {
+	return &ensureOnAnyMember{member: member, deadline: deadline}
+}
+
+func (p *ensureOnAnyMember) Step(m *StepContext) Action {
+	if p.confirmed == 0 {
+		if next := p.confirmation.Step(m); !isSuccess(next) {
+			return next
+		}
+		p.confirmed, p.wasSeated = max(m.Committed.Index, core.FoundingIndex), m.Committed.Slot(p.member.ID).ID != ""
+	}
+	if p.attempt == nil {
+		if m.Ended != nil {
+			return p.giveUp(m)
+		}
+		call := proto.NewMemberCall(p.member)
+		if call.Basis = m.Commit; p.wasSeated || p.hasChanged {
+			call.Expected = p.confirmed
+		}
+		p.attempt = &memberCallOnLeader{kind: proto.ForwardEnsureMember, call: call, deadline: p.deadline, mayForward: true}
+	}
+	next := p.attempt.Step(m)
+	end, isOver := next.(Finish)
+	if !isOver {
+		return next
+	}
+	p.attempt, p.lastError, p.hasChanged = nil, end.Err, p.hasChanged || errors.Is(end.Err, proto.ErrOutcomeUnknown)
+	switch {
+	case proto.IsRetryable(end.Err):
+		return m.pause(m.HeartbeatInterval)
+	case p.hasChanged:
+		return fail(afterChange(end.Err))
+	default:
+		return next
+	}
+}
+
+func (p *ensureOnAnyMember) giveUp(m *StepContext) Action {
+	switch {
+	case !p.hasChanged:
+		return fail(m.Refusal())
+	case errors.Is(p.lastError, m.Ended):
+		return fail(afterChange(p.lastError))
+	default:
+		return fail(afterChange(fmt.Errorf("%w; before that: %v", m.Ended, p.lastError)))
+	}
+}
+
+func isSuccess(a Action) bool {
+	end, isOver := a.(Finish)
+	return isOver && end.Err == nil
+}
+
+// removeMember is RemoveMember. A leader that is removed may stop before its answer leaves, so a member that has
+// forwarded the call looks at the log then.
+type removeMember struct {
+	call         memberCallOnLeader
+	unknown      error // the outcome of the call, while the log is being confirmed
+	confirmation confirmRead
+}
+
+// NewRemoveMember returns the procedure of RemoveMember. A deadline of 0 means none.
+func NewRemoveMember(id proto.NodeID, deadline time.Duration) Procedure {
+	change := proto.MemberChange{Kind: proto.ChangeRemove, Member: proto.Member{ID: id}}
+	return &removeMember{call: memberCallOnLeader{kind: proto.ForwardChangeMembers, call: proto.MemberCall{Changes: []proto.MemberChange{change}}, deadline: deadline}}
+}
+
+func (p *removeMember) Step(m *StepContext) Action {
+	id := p.call.call.Changes[0].Member.ID
+	if p.unknown == nil {
+		next := p.call.Step(m)
+		end, _ := next.(Finish)
+		if f, _ := p.call.chosen.(*forwardCall); f == nil || f.leader != id || !errors.Is(end.Err, proto.ErrOutcomeUnknown) {
+			return next
+		}
+		p.unknown, m.Deadline = end.Err, m.Now+10*m.ElectionTimeout
+	}
+	next := p.confirmation.Step(m)
+	if _, isOver := next.(Finish); isOver && !(isSuccess(next) && m.IsSettled && m.Configuration.Slot(id).ID == "") {
+		return fail(p.unknown)
+	}
+	return next
+}

@@ -1,0 +1,254 @@
+package procedure
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// Procedure is a task of several steps, such as adding a voter or repairing a disk. It is a plain value,
+// like the core: each step gets the outcome of the last action and returns the next one. A replica carries
+// the actions out, in a Node and in the simulation alike.
+type Procedure interface {
+	Step(m *StepContext) Action
+}
+
+// Settings are the parts of Config that procedures need.
+type Settings struct {
+	Self              proto.Member // with the Priority and Metadata of Config, and no role
+	Cluster           string
+	Peers             map[proto.NodeID]string
+	Join              bool
+	ForwardsAll       bool
+	HasAdmit          bool
+	HeartbeatInterval time.Duration
+	ElectionTimeout   time.Duration
+
+	// CheckAddress reports why the transport cannot dial one of the members' addresses.
+	CheckAddress func(address string, all []string) error
+}
+
+// StepContext is what a procedure knows in one step, and what it has to say besides its next action.
+type StepContext struct {
+	*Settings
+	Now    time.Duration
+	Result ActionResult
+
+	// Ended is why the caller has stopped waiting, or the node has stopped; nil: neither. From then on
+	// every action fails, unless it is lasting.
+	Ended error
+
+	// Zero between two disks.
+	core.View
+	core.MembershipView
+
+	Callers []LeaderContact // between two disks: the last call from each cluster since the step before
+
+	stepResults
+}
+
+type stepResults struct {
+	Alarm         time.Duration // when to step again, even if the action is still under way; 0: never
+	Deadline      time.Duration // if not 0, when the caller stops waiting
+	IsLasting     bool          // the action goes on if the caller stops waiting
+	Events        []core.Event  // for the driver
+	LogLines      []core.LogLine
+	BlockedReason *string // why the node is not taken in or repaired, for Status; nil: as before
+}
+
+// ActionResult is how an action has ended.
+type ActionResult struct {
+	Index    proto.Index
+	Response *proto.ForwardResponse
+	Err      error
+
+	IsDue       bool // the alarm has come first
+	IsAbandoned bool // the action had begun when StepContext.Ended was set, and may still take effect
+}
+
+// Action is what a procedure asks for. Any action but KeepWaiting replaces the one under way.
+type Action interface{ isAction() }
+
+type (
+	// KeepWaiting goes on waiting for the action under way.
+	KeepWaiting struct{}
+	// Pause waits for the alarm.
+	Pause struct{}
+	// Finish ends the procedure.
+	Finish struct {
+		Result proto.Result
+		Err    error
+	}
+	// AskDriver passes an event to the driver, and waits for its result.
+	AskDriver struct {
+		Event     func(core.Done) core.Event
+		Cancel    core.Event // the event that tells the driver that nobody waits any more; may be nil
+		IsAChange bool       // so its outcome is unknown if it is abandoned
+	}
+	// AskPeer makes a call at another node. The timeout applies unless the caller has a deadline.
+	AskPeer struct {
+		Request *proto.ForwardRequest
+		Timeout time.Duration
+		Address string // where to call between two disks
+	}
+	// AskAdmit calls Config.Admit.
+	AskAdmit struct{ Request proto.JoinRequest }
+	// CheckFiles gets the result of a pass over the files at full speed, which has ended within MaxAge.
+	CheckFiles struct{ MaxAge time.Duration }
+)
+
+func (KeepWaiting) isAction() {}
+func (Pause) isAction()       {}
+func (Finish) isAction()      {}
+func (AskDriver) isAction()   {}
+func (AskPeer) isAction()     {}
+func (AskAdmit) isAction()    {}
+func (CheckFiles) isAction()  {}
+
+func fail(err error) Action { return Finish{Err: err} }
+
+func (m *StepContext) pause(d time.Duration) Action {
+	m.Alarm = m.Now + d
+	return Pause{}
+}
+
+func (m *StepContext) tell(event core.Event) { m.Events = append(m.Events, event) }
+
+func (m *StepContext) explain(hindrance string) { m.BlockedReason = &hindrance }
+
+func (m *StepContext) warn(action string, peer proto.NodeID, fact string) {
+	m.LogLines = append(m.LogLines, core.LogLine{Action: action, Peer: peer, Fact: fact, Term: m.Term, IsWarning: true})
+}
+
+// Refusal returns the error of a call that has ended before it changed anything.
+func (m *StepContext) Refusal() error {
+	if errors.Is(m.Ended, proto.ErrStopped) {
+		return m.Ended
+	}
+	return proto.NotAcceptedError(m.Ended)
+}
+
+// answer returns the outcome of AskPeer.
+func (m *StepContext) answer(peer proto.NodeID) (proto.Result, error) {
+	if m.Result.Err != nil {
+		return proto.Result{}, m.Result.Err
+	}
+	return proto.ForwardedOutcome(m.Result.Response, peer)
+}
+
+// headerTo returns the header of a request to any node. It names the disk only of the leader.
+func (m *StepContext) headerTo(peer proto.NodeID) proto.Header {
+	h := m.Header
+	if h.To != peer {
+		h.To, h.Disk = peer, 0
+	}
+	return h
+}
+
+// settledSeat returns a seat if this node leads and its configuration is committed. Otherwise the members
+// might be rolled back, and a call that finds nothing to do would promise too much.
+func (m *StepContext) settledSeat(id proto.NodeID) (proto.Slot, error) {
+	switch {
+	case m.Role != proto.Leader:
+		return proto.Slot{}, &proto.NotLeaderError{Leader: m.Leader, Address: m.LeaderAddress}
+	case !m.IsSettled:
+		return proto.Slot{}, fmt.Errorf("%w: the configuration of entry %d is joint or not committed yet", proto.ErrChangeInProgress, m.Configuration.Index)
+	default:
+		return m.Configuration.Slot(id), nil
+	}
+}
+
+// change asks the driver for a change of the members.
+func (m *StepContext) change(e core.ChangeRequested) Action {
+	if err := m.checkAddresses(e.Changes); err != nil {
+		return fail(err)
+	}
+	return AskDriver{Event: func(done core.Done) core.Event { e.Done = done; return e }, Cancel: core.ChangeCancelled{Changes: e.Changes}, IsAChange: true}
+}
+
+// checkAddresses returns an error if some member could not be dialed after the changes.
+func (m *StepContext) checkAddresses(changes []proto.MemberChange) error {
+	after := map[proto.NodeID]string{}
+	for _, member := range m.Configuration.Members {
+		after[member.ID] = member.Address
+	}
+	for _, change := range changes {
+		if after[change.Member.ID] = change.Member.Address; change.Kind == proto.ChangeRemove {
+			delete(after, change.Member.ID)
+		}
+	}
+	var all []string
+	for _, id := range proto.SortedKeys(after) {
+		all = append(all, after[id])
+	}
+	for _, change := range changes {
+		if err := m.CheckAddress(change.Member.Address, all); err != nil && change.Kind != proto.ChangeRemove {
+			return fmt.Errorf("%w: %s: %w", proto.ErrInvalidChange, change.Member.ID, err)
+		}
+	}
+	return nil
+}
+
+func observe(id proto.NodeID, goal core.ObservationGoal) Action {
+	return AskDriver{Event: func(done core.Done) core.Event {
+		return core.ObservationRequested{ID: id, Goal: goal, Done: done}
+	}}
+}
+
+func awaitIntent(e core.IntentAwaited) Action {
+	return AskDriver{Event: func(done core.Done) core.Event { e.Done = done; return &e }, Cancel: core.IntentWaitCancelled{Wait: &e}}
+}
+
+func awaitRead(w *core.ReadWait) Action {
+	return AskDriver{Event: func(done core.Done) core.Event { w.Done = done; return w }, Cancel: core.ReadCancelled{Wait: w}}
+}
+
+func transferTo(id proto.NodeID) Action {
+	return AskDriver{Event: func(done core.Done) core.Event { return core.TransferRequested{To: id, Done: done} }}
+}
+
+// isMismatch reports whether a change was refused because the configuration has changed since it was looked at.
+func isMismatch(err error) bool { return errors.As(err, new(*proto.ConfigurationMismatchError)) }
+
+// afterChange returns the error of a call that has changed something before it failed. It names no entry,
+// because none decides the whole call.
+func afterChange(err error) error {
+	switch unknown, isOwn := err.(*proto.OutcomeUnknownError); {
+	case isOwn:
+		return &proto.OutcomeUnknownError{Cause: unknown.Cause}
+	case err == nil || errors.Is(err, proto.ErrOutcomeUnknown):
+		return err
+	default:
+		return &proto.OutcomeUnknownError{Cause: err}
+	}
+}
+
+// sequence takes procedures in turn, until one fails.
+type sequence struct{ rest []Procedure }
+
+func (p *sequence) Step(m *StepContext) Action {
+	for ; len(p.rest) > 0; p.rest, m.Result = p.rest[1:], (ActionResult{}) {
+		next := p.rest[0].Step(m)
+		if end, isOver := next.(Finish); !isOver || end.Err != nil {
+			return next
+		}
+	}
+	return Finish{}
+}
+
+// OneAction is the procedure that takes a single action, and ends with its outcome.
+type OneAction struct {
+	Begin    func(*StepContext) Action
+	hasBegun bool
+}
+
+func (p *OneAction) Step(m *StepContext) Action {
+	if p.hasBegun {
+		return Finish{proto.Result{Index: m.Result.Index}, m.Result.Err}
+	}
+	p.hasBegun = true
+	return p.Begin(m)
+}

@@ -1,0 +1,373 @@
+package procedure
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// How a node gives a damaged disk up. docs/repair.md has the steps, and why they are safe.
+
+// The actions on the data directory.
+type (
+	// CheckMovable finds out whether the files could be set aside.
+	CheckMovable struct{}
+	// CloseDisk waits for the work on the damaged disk, and closes it.
+	CloseDisk struct{}
+	// ExamineDisk locks the directory, fills in found, and has the transport serve.
+	ExamineDisk struct{ Found *DamagedDisk }
+	// QuarantineFiles moves the files away.
+	QuarantineFiles struct {
+		Ticket *proto.Ticket
+		Reason string
+	}
+	// OpenDisk starts the replica on the new disk.
+	OpenDisk struct{}
+	// DiscardTicket ends a repair.
+	DiscardTicket struct{}
+	// WriteRecord replaces the file beside the log.
+	WriteRecord struct{ proto.ClusterRecord }
+)
+
+func (CheckMovable) isAction()    {}
+func (CloseDisk) isAction()       {}
+func (ExamineDisk) isAction()     {}
+func (QuarantineFiles) isAction() {}
+func (OpenDisk) isAction()        {}
+func (DiscardTicket) isAction()   {}
+func (WriteRecord) isAction()     {}
+
+// RequestRepair makes a node that works leave its disk, once a pass has found damage and the leader can do without
+// it. Until then the node works on, since most of what it has is good.
+type RequestRepair struct {
+	state    offeringStep
+	leader   proto.NodeID // that it has asked
+	attempts int
+}
+
+type offeringStep uint8
+
+const (
+	offeringPauses offeringStep = iota
+	offeringChecks              // whether its files can be moved
+	offeringHandsOver
+	offeringAsks
+)
+
+func (p *RequestRepair) Step(m *StepContext) Action {
+	err := m.Result.Err
+	if p.state == offeringAsks {
+		_, err = m.ticket(p.leader)
+		m.tell(core.RepairAsked{IsUnderWay: err == nil && m.Damage != nil})
+	}
+	switch {
+	case m.Ended != nil || m.Damage == nil: // compaction has removed the file meanwhile
+		m.explain("")
+		return Finish{}
+	case err != nil:
+		return p.pause(m, err)
+	case p.state == offeringPauses:
+		p.state = offeringChecks
+		return CheckMovable{}
+	case p.state == offeringAsks:
+		m.tell(core.NodeFailed{Err: m.Damage})
+		return Finish{}
+	case m.Role == proto.Leader && p.state == offeringChecks:
+		return p.handOver(m)
+	case m.Leader == "" || m.Role == proto.Leader:
+		return p.pause(m, errors.New("no leader is known"))
+	default:
+		p.state, p.leader = offeringAsks, m.Leader
+		m.tell(core.RepairAsked{IsUnderWay: true})
+		return AskPeer{Request: &proto.ForwardRequest{Header: m.Header, Kind: proto.ForwardRepair}, Timeout: 10 * m.ElectionTimeout}
+	}
+}
+
+// handOver leaves the choice to the driver, which prefers voters without damage. Even the only other voter
+// takes over if there is a third member, whose repair may need a leader with a good copy.
+func (p *RequestRepair) handOver(m *StepContext) Action {
+	if len(core.Without(m.Configuration.Incoming, m.Self.ID)) == 0 || len(m.Configuration.Members) < 3 {
+		return p.pause(m, errors.New("the other voters are no majority"))
+	}
+	p.state = offeringHandsOver
+	return transferTo("")
+}
+
+func (p *RequestRepair) pause(m *StepContext, err error) Action {
+	p.state = offeringPauses
+	m.explain("its repair has to wait: " + proto.ErrorText(err))
+	if errors.Is(err, proto.ErrOverloaded) { // the leader's check of its files is good for ten election timeouts
+		return m.pause(m.ElectionTimeout)
+	}
+	p.attempts++
+	return m.pause(m.ElectionTimeout << min(p.attempts/2, 7))
+}
+
+// ticket returns the ticket in a leader's answer.
+func (m *StepContext) ticket(leader proto.NodeID) (*proto.Ticket, error) {
+	result, err := m.answer(leader)
+	if err != nil {
+		return nil, err
+	}
+	return proto.DecodeTicket(result.Response, m.Self.ID)
+}
+
+// ResignDamaged hands leadership over because a read for a follower has met damage. The node then works on until
+// it is repaired. If it fell silent at once, the others might be no majority, because that follower may be
+// returning from a repair itself.
+type ResignDamaged struct {
+	Read     core.Event // the event that ends the use of the disk, if no voter takes over
+	attempts int
+	state    resigningStep
+}
+
+type resigningStep uint8
+
+const (
+	resigningBegins resigningStep = iota
+	resigningPauses
+	resigningHandsOver
+	resigningReads // its files, so that a pass reports the damage
+)
+
+func (p *ResignDamaged) Step(m *StepContext) Action {
+	switch err := m.Result.Err; {
+	case m.Ended != nil || p.state == resigningReads:
+		return Finish{}
+	case p.state == resigningPauses:
+		p.state = resigningHandsOver
+		return transferTo("")
+	case p.state == resigningHandsOver && (err == nil || errors.Is(err, proto.ErrNotLeader)):
+		p.state = resigningReads
+		return CheckFiles{m.ElectionTimeout / 2}
+	case p.attempts == 10:
+		m.tell(p.Read)
+		return Finish{}
+	default:
+		p.state, p.attempts = resigningPauses, p.attempts+1
+		return m.pause(m.ElectionTimeout)
+	}
+}
+
+// DamagedDisk is what a node knows about a disk that it cannot use.
+type DamagedDisk struct {
+	Disk    uint64 // by which leaders call it; 0: not known
+	Cluster proto.ClusterID
+	Applied proto.Index   // how far the state machine is, which goes on
+	Ticket  *proto.Ticket // of an earlier repair that has not ended; nil: there is none
+}
+
+// LeaderContact is a request of a leader to a node that is between two disks.
+type LeaderContact struct {
+	proto.Header
+	Address string
+	Commit  proto.Index // see Heartbeat.LeaderCommit
+}
+
+// ReplaceDisk takes a node from a damaged disk to a new one. It moves the files only once a leader has agreed.
+// Its error stops the node.
+type ReplaceDisk struct {
+	Damage error
+	state  replacingStep
+
+	found    DamagedDisk
+	leader   proto.NodeID
+	giveUpAt time.Duration
+	refusal  error // the last reason why there is no ticket
+}
+
+type replacingStep uint8
+
+const (
+	replacingBegins replacingStep = iota
+	replacingCloses
+	replacingExamines
+	replacingListens // for a leader
+	replacingAsks
+	replacingMoves
+	replacingOpens
+)
+
+func (p *ReplaceDisk) Step(m *StepContext) Action {
+	switch err := m.Result.Err; {
+	case m.Ended != nil:
+		return fail(m.Ended)
+	case p.state == replacingAsks:
+		return p.afterAsking(m)
+	case p.state == replacingOpens:
+		return fail(err)
+	case p.state == replacingCloses && err != nil: // the state machine was interrupted in the middle of a change
+		return fail(p.Damage)
+	case err != nil:
+		return p.giveUp(err)
+	}
+	switch p.state {
+	case replacingBegins:
+		p.state = replacingCloses
+		return CloseDisk{}
+	case replacingCloses:
+		p.state = replacingExamines
+		return ExamineDisk{&p.found}
+	case replacingExamines:
+		p.giveUpAt = m.Now + 20*m.ElectionTimeout
+		p.refusal = errors.New("no leader has called, so this may be the last copy of something")
+	case replacingMoves:
+		m.warn("set damaged data aside", "", "the leader has a good copy, and takes this node back")
+		p.state = replacingOpens
+		return OpenDisk{}
+	}
+	return p.listen(m)
+}
+
+// listen asks the leader that calls, if that is for this node's disk. It gives up after 20 election timeouts,
+// without counting the time in which a leader checks its files.
+func (p *ReplaceDisk) listen(m *StepContext) Action {
+	p.state = replacingListens
+	if m.Now >= p.giveUpAt {
+		return p.giveUp(p.refusal)
+	}
+	i := slices.IndexFunc(m.Callers, func(c LeaderContact) bool { return p.found.check(c) == nil })
+	if i < 0 {
+		for _, c := range m.Callers {
+			p.refusal = p.found.check(c)
+		}
+		return m.pause(m.HeartbeatInterval)
+	}
+	c := m.Callers[i]
+	p.state, p.leader = replacingAsks, c.From
+	header := proto.Header{Fingerprint: c.Fingerprint, From: c.To, To: c.From, Disk: c.Incarnation, Founding: c.Founding, Incarnation: p.found.Disk}
+	return AskPeer{Request: &proto.ForwardRequest{Header: header, Kind: proto.ForwardRepair}, Timeout: 10 * m.ElectionTimeout, Address: c.Address}
+}
+
+// check returns an error unless a call is for this node, from a cluster whose log leads to the node's state.
+// The right disk proves less than the right cluster, because a copy of the cluster names the same disks.
+func (r DamagedDisk) check(c LeaderContact) error {
+	isNamed, knowsCluster := c.Disk != 0 && c.Disk != proto.AnyFounder, r.Cluster != proto.ClusterID{}
+	switch isProven := isNamed && r.Disk > 0; {
+	case isProven && c.Disk != r.Disk:
+		return fmt.Errorf("the cluster of %s knows this node with another disk", c.From)
+	case knowsCluster && (r.Cluster.Fingerprint != c.Fingerprint || !core.IsSameFounding(r.Cluster.Founding, c.Founding)):
+		return fmt.Errorf("%s belongs to another cluster than this node and its state machine", c.From)
+	case r.Applied == 0:
+		return nil
+	case !isProven && r.Cluster != proto.ClusterID{Fingerprint: c.Fingerprint, Founding: c.Founding}:
+		return errors.New("nothing tells which cluster its state machine belongs to: empty that and the directory, and start the node with Join")
+	case c.Commit > 0 && c.Commit < r.Applied:
+		return fmt.Errorf("its state machine has applied entry %d, and %s has committed %d", r.Applied, c.From, c.Commit)
+	default:
+		return nil
+	}
+}
+
+func (p *ReplaceDisk) afterAsking(m *StepContext) Action {
+	granted, err := m.ticket(p.leader)
+	if err != nil {
+		if p.state, p.refusal = replacingListens, err; errors.Is(err, proto.ErrOverloaded) {
+			p.giveUpAt = m.Now + 20*m.ElectionTimeout
+		}
+		return m.pause(m.ElectionTimeout)
+	}
+	if earlier := p.found.Ticket; earlier != nil && granted.Intents[m.Self.ID] == (proto.Intent{}) {
+		was, _ := earlier.Member(m.Self.ID) // a leader of version 0.2.0 takes a voter that returns for a learner
+		granted = proto.NewTicket(granted.Fingerprint, granted.Configuration, was)
+	}
+	p.state = replacingMoves
+	return QuarantineFiles{granted, proto.ErrorText(p.Damage)}
+}
+
+func (p *ReplaceDisk) giveUp(err error) Action {
+	return fail(fmt.Errorf("%w; it cannot be repaired: %s", p.Damage, proto.ErrorText(err)))
+}
+
+// rejoin has the new disk taken in, as the member that the node was.
+type rejoin struct {
+	state   returningStep
+	joining *joinCluster
+	added   proto.Index // a configuration that names the new disk
+}
+
+type returningStep uint8
+
+const (
+	returningAsks  returningStep = iota
+	returningWaits               // to be added like any node with Join, because it was removed
+	returningSyncs               // that configuration
+	returningDiscards
+)
+
+func newRejoin(s *Settings, t *proto.Ticket) *rejoin {
+	own := t.Slot(s.Self.ID)
+	return &rejoin{joining: &joinCluster{
+		request:  proto.JoinCall{Member: proto.MergeMember(own.Member, proto.Member{Address: s.Self.Address}), Cluster: s.Cluster, IsReturning: true, Generation: own.Generation},
+		founding: t.Founding,
+		founders: founders{others: proto.SortedKeys(t.PeersOf(s.Self.ID, s.Peers))},
+	}}
+}
+
+func (p *rejoin) Step(m *StepContext) Action {
+	if m.Ended != nil {
+		return fail(m.Ended)
+	}
+	if p.state == returningAsks {
+		next := p.joining.Step(m)
+		if end, isOver := next.(Finish); !isOver {
+			return next
+		} else if end.Err != nil {
+			return p.afterRemoval(m, end.Err)
+		}
+		p.state = returningWaits
+	}
+	if p.state == returningWaits && m.Counts && m.IsSettled && m.IsCurrent {
+		p.state, p.added = returningSyncs, m.Configuration.Index
+	}
+	switch {
+	case p.state == returningDiscards && m.Result.Err != nil:
+		m.warn("could not remove the ticket of a repair", "", proto.ErrorText(m.Result.Err))
+		return Finish{}
+	case p.state == returningDiscards:
+		m.LogLines = append(m.LogLines, core.LogLine{Action: "storage repaired", Fact: "the node is a member with its new disk", Term: m.Term})
+		return Finish{}
+	case p.state == returningSyncs && m.Durable >= p.added:
+		p.state = returningDiscards
+		return DiscardTicket{}
+	default:
+		return m.pause(m.HeartbeatInterval)
+	}
+}
+
+// afterRemoval goes on as any removed node would. The ticket stays, so that the node founds no cluster, and
+// its state machine follows no other.
+func (p *rejoin) afterRemoval(m *StepContext, err error) Action {
+	j := p.joining
+	switch {
+	case !m.Join:
+		m.tell(core.NodeFailed{Err: fmt.Errorf("%w: %s; to have it added again, start it with Join", proto.ErrRemoved, proto.ErrorText(err))})
+		return fail(err)
+	case len(m.Peers) > 0:
+		j.request = newJoinCluster(m.Settings).request
+	default:
+		p.state = returningWaits
+	}
+	return m.pause(m.ElectionTimeout)
+}
+
+// SaveRecord writes a [proto.ClusterRecord] down.
+type SaveRecord struct {
+	proto.ClusterRecord
+	hasBegun bool
+}
+
+func (p *SaveRecord) Step(m *StepContext) Action {
+	if !p.hasBegun {
+		p.hasBegun = true
+		return WriteRecord{p.ClusterRecord}
+	}
+	if m.Result.Err != nil && m.Ended == nil {
+		m.warn("could not record the cluster of the directory", "", proto.ErrorText(m.Result.Err))
+	}
+	return Finish{}
+}

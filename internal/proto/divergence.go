@@ -1,0 +1,62 @@
+package raft
+
+// Divergence is what a node has learned about its own state from comparisons. It is part of [Learned].
+type Divergence struct {
+	At      Index  // the last entry at which the state differed from the majority's; 0 once it agrees
+	Version string // the ApplicationVersion that goes with at
+
+	// IsDoubted says that the state may or may not differ. The version has changed since at, or the
+	// state comes from a suspect snapshot, or it has outlived the disk that had this record.
+	IsDoubted bool
+
+	AgreedAt Index // where the state agreed again; earlier snapshots are suspect
+	VoidUpTo Index // findings of others up to here are outdated, as after a change of the version
+}
+
+func (v *Divergence) fields(c *codec) {
+	number(c, &v.At)
+	c.text(&v.Version, MaxNameBytes)
+	c.flag(&v.IsDoubted)
+	number(c, &v.AgreedAt)
+	number(c, &v.VoidUpTo)
+}
+
+// StateChecksum is the checksum of a member's state at a mark.
+type StateChecksum struct {
+	Index   Index
+	Sum     uint64
+	Version string
+
+	// The member's own record when it computed the checksum, see [Divergence]. Others may have forgotten it.
+	DifferedAt Index
+	IsDoubted  bool
+
+	ReceiverDiffersAt Index // like Heartbeat.DiffersAt, for a follower whose leader has missed the finding
+}
+
+func (s *StateChecksum) fields(c *codec) {
+	number(c, &s.Index)
+	number(c, &s.Sum)
+	c.text(&s.Version, MaxNameBytes)
+	c.later()
+	number(c, &s.DifferedAt)
+	c.flag(&s.IsDoubted)
+	number(c, &s.ReceiverDiffersAt)
+}
+
+func (s StateChecksum) Marshal() []byte {
+	c := appending(nil, "checksum of a state")
+	s.fields(&c)
+	data, err := c.appended()
+	if err != nil {
+		panic(err) // the version was checked with the Config
+	}
+	return data
+}
+
+// Unmarshal reads what marshal wrote, and ignores further fields.
+func (s *StateChecksum) Unmarshal(data []byte) error {
+	c := reading(data, "checksum of a state")
+	s.fields(&c)
+	return c.done()
+}

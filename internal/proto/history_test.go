@@ -1,0 +1,44 @@
+package raft
+
+import (
+	"math/rand/v2"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestSessionNameEndsWithItsIndex(t *testing.T) {
+	for _, history := range []Term{0, 1, 2, LastHistory} {
+		for _, elections := range []Term{0, 1, 1 << 31} {
+			require.Equal(t, 77+Index(history)<<48, SessionID(EntryID{77, history<<32 + elections}))
+		}
+	}
+}
+
+// docs/recovery.md states these numbers.
+func TestHistoriesInARow(t *testing.T) {
+	inARow := func(draw func(left Term) uint64) (n int) {
+		for last := (EntryID{1 << 40, 5}); HistoryOf(last.Term) < LastHistory; n++ {
+			first := EntryID{last.Index + 1, NextHistory(last.Term, draw(LastHistory-HistoryOf(last.Term)))}
+			require.True(t, first.Term > last.Term && SessionID(first) > SessionID(last), "%v follows %v", first, last)
+			require.LessOrEqual(t, HistoryOf(first.Term), Term(LastHistory))
+			last = first
+		}
+		return n
+	}
+	require.GreaterOrEqual(t, inARow(func(left Term) uint64 { return uint64(max(1, left/8)-1) << 32 }), 75)
+	random := rand.New(rand.NewPCG(1, 2))
+	sum := 0
+	for range 100 {
+		sum += inARow(func(Term) uint64 { return random.Uint64() })
+	}
+	require.InDelta(t, 140, sum/100, 5)
+}
+
+func TestFirstRecoveryDrawsFrom8191Histories(t *testing.T) {
+	histories := map[Term]bool{}
+	for random := range uint64(1 << 14) {
+		histories[HistoryOf(NextHistory(Term(7), random<<32|1))] = true
+	}
+	require.Len(t, histories, 8191)
+}

@@ -1,0 +1,147 @@
+package raft
+
+import (
+	"cmp"
+	"math"
+	"slices"
+
+	"github.com/raft/raft/internal/wire"
+)
+
+// Intent is what a configuration says about the future of a member or a vacancy. It never changes what
+// counts: only Member.Role and the named disk do. So releases up to 0.2.0 may skip it.
+type Intent struct {
+	Role     MemberRole // Voter: it is promoted once it has caught up; Learner: it was demoted; 0: it stays what it is
+	Stage    Stage
+	Fallback Fallback
+
+	// Generation is the entry that last changed the intent or the role. In a change it is 0, and the
+	// leader fills it in.
+	Generation Index
+
+	// Only of a vacancy.
+	Disk  uint64 // the new disk that may fill it without further consent
+	Added Index  // the entry that had added the member
+
+	// LacksVote says that a member had no vote when it began to replace its disk, whatever it is meant to be.
+	LacksVote bool
+}
+
+// Stage is how far a member is with the replacement of its disk. The numbers are part of the format.
+type Stage uint8
+
+const (
+	stageNone      Stage = 0
+	StageMayRepair Stage = 1 // it may give its disk up for a repair at any moment, and return with another
+	StageReturning Stage = 2 // it had a vote with an earlier disk
+)
+
+// Fallback is what becomes of a learner that cannot be promoted. The numbers are part of the format.
+type Fallback uint8
+
+const (
+	FallbackRetry  Fallback = 0 // it is promoted whenever that becomes possible
+	FallbackStay   Fallback = 1 // it stays a learner
+	FallbackRemove Fallback = 2 // it is removed
+)
+
+// WithRole returns the intent that a caller states by asking for a role.
+func (i Intent) WithRole(role MemberRole, ifStuck Fallback) Intent {
+	next := Intent{Role: role, Stage: i.Stage, Fallback: ifStuck}
+	if role == Learner && i.Stage == StageReturning {
+		next.Stage = stageNone
+	}
+	next.LacksVote = next.Stage == StageMayRepair && (i.LacksVote || role == Learner)
+	return next
+}
+
+// WithoutRemoval returns the intent without the removal that would undo an addition, because somebody else relies on the member.
+func (i Intent) WithoutRemoval() Intent {
+	i.Fallback = min(i.Fallback, FallbackStay)
+	return i
+}
+
+// IsPending reports whether a leader has something to do for a member with this intent.
+func (i Intent) IsPending() bool { return i.Role == Voter || i.Stage == StageMayRepair }
+
+// encode appends [role, stage, fallback, generation, disk, added], followed by LacksVote if that is set.
+func (i Intent) encode(dst []byte) []byte {
+	dst = wire.AppendArrayLen(dst, 6+int(BoolToUint(i.LacksVote)))
+	for _, n := range [...]uint64{uint64(i.Role), uint64(i.Stage), uint64(i.Fallback), uint64(i.Generation), i.Disk, uint64(i.Added)} {
+		dst = wire.AppendUint(dst, n)
+	}
+	if i.LacksVote {
+		dst = wire.AppendBool(dst, true)
+	}
+	return dst
+}
+
+// decodeIntent reads what encode wrote. It ignores further fields.
+func decodeIntent(r *wire.Reader) Intent {
+	fields := r.ArrayLen()
+	small := func() uint8 { return uint8(min(r.Uint(), math.MaxUint8)) }
+	i := Intent{Role: MemberRole(small()), Stage: Stage(small()), Fallback: Fallback(small()), Generation: Index(r.Uint()), Disk: r.Uint(), Added: Index(r.Uint())}
+	if fields > 6 {
+		i.LacksVote, fields = r.Bool(), fields-1
+	}
+	if r.Skip(fields - 6); fields < 6 || i.Role > Learner {
+		r.Fail("not an intent")
+	}
+	return i
+}
+
+// Slot is all that a configuration says about an id: as a member, as a vacancy, or as neither.
+type Slot struct {
+	Member // no ID: it is neither
+	Intent Intent
+
+	IsVacant bool
+	Disk     uint64 // see [Configuration.Disk]
+	Added    Index  // the entry that added it; 0 for a founder
+
+	// Generation rises whenever the id is added or removed, or gets another disk, role or intent. What was
+	// decided about the id holds for one generation. All ids that have no seat share theirs.
+	Generation Index
+}
+
+func (c Configuration) Slot(id NodeID) Slot {
+	s := Slot{Intent: c.Intents[id], Disk: c.Disk(id), Added: c.Origins[id].Added}
+	if s.Member, _ = c.Member(id); s.ID == "" {
+		s.Member, s.Added = c.Vacancy(id), s.Intent.Added
+		s.IsVacant = s.ID != ""
+	}
+	if s.Generation = max(s.Added, s.Intent.Generation); s.ID == "" {
+		s.Generation = c.LastRemoval
+	}
+	return s
+}
+
+func (s Slot) IsMember() bool { return s.ID != "" && !s.IsVacant }
+
+// Intended returns the member with the role that it is meant to have.
+func (s Slot) Intended() Member {
+	s.Role = cmp.Or(s.Intent.Role, s.Role)
+	return s.Member
+}
+
+// HoldsVote reports whether the member is a voter, or is a learner only because its disk is being replaced.
+func (s Slot) HoldsVote() bool {
+	return !s.Intent.LacksVote && (s.Role == Voter || s.Intent.Role == Voter && s.Intent.Stage != stageNone)
+}
+
+// MemberDisks lists the members with their disks, for a node that may lack the log.
+func (c Configuration) MemberDisks() []Contact {
+	roster := make([]Contact, len(c.Members))
+	for i, m := range c.Members {
+		roster[i] = Contact{m.ID, c.Disk(m.ID)}
+	}
+	return roster
+}
+
+// FindDisk returns the disk that a list names for an id.
+func FindDisk(contacts []Contact, id NodeID) (disk uint64, isListed bool) {
+	if i := slices.IndexFunc(contacts, func(c Contact) bool { return c.ID == id }); i >= 0 {
+		return contacts[i].Incarnation, true
+	}
+	return 0, false
+}

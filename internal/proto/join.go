@@ -1,0 +1,104 @@
+package raft
+
+import (
+	"fmt"
+
+	"github.com/raft/raft/internal/wire"
+)
+
+// The request of a node to be taken in, and the answer to it.
+
+// JoinCall is the payload of a ForwardJoin.
+type JoinCall struct {
+	Member  Member // a Learner only if it returns from a repair
+	Disk    uint64
+	Cluster string // the node's Config.Cluster
+
+	IsReturning bool  // it has a ticket
+	Generation  Index // of that ticket; without one, a configuration since which it has had a seat, or 0
+
+	MayBeCopy bool // so its cluster must have exactly that name
+	Declines  bool // an invitation to found, because its Config no longer leads to that cluster
+}
+
+// Marshal encodes it as a [MemberCall], whose further fields are [cluster, IsReturning, generation, mayBeCopy, declines].
+func (r JoinCall) Marshal() []byte {
+	change := MemberChange{Member: r.Member}
+	if r.Member.Role == Learner {
+		change.Kind = ChangeUpdate
+	}
+	b := MemberCall{Expected: Index(r.Disk), Changes: []MemberChange{change}}.appendFields(wire.AppendArrayLen(nil, 8))
+	b = wire.AppendUint(wire.AppendBool(wire.AppendString(b, r.Cluster), r.IsReturning), uint64(r.Generation))
+	return wire.AppendBool(wire.AppendBool(b, r.MayBeCopy), r.Declines)
+}
+
+// DecodeJoinCall reads what marshal wrote, and ignores further fields.
+func DecodeJoinCall(data []byte) (request JoinCall, err error) {
+	var c MemberCall
+	r := wire.NewReader(data)
+	left := c.readFields(&r)
+	if left > 0 {
+		request.Cluster, left = r.String(len(data)), left-1
+	}
+	if left > 1 {
+		request.IsReturning, request.Generation, left = r.Bool(), Index(r.Uint()), left-2
+	}
+	if left > 0 {
+		request.MayBeCopy, left = r.Bool(), left-1
+	}
+	if left > 0 {
+		request.Declines, left = r.Bool(), left-1
+	}
+	if r.Skip(left); len(c.Changes) == 0 {
+		r.Fail("it names no member")
+	}
+	if r.Err() != nil {
+		return JoinCall{}, fmt.Errorf("%w: request to join: %w", ErrInvalidMessage, r.Err())
+	}
+	request.Member, request.Disk = c.Changes[0].Member, uint64(c.Expected)
+	if c.Changes[0].Kind != ChangeUpdate || request.Member.Role != Learner {
+		request.Member.Role = Voter
+	}
+	return request, nil
+}
+
+// JoinResponse is the payload of the answer to a join request. A node that knows no cluster, or invites
+// the sender as a founder, states its disk. Any other lists the members.
+type JoinResponse struct {
+	Fingerprint [16]byte // of the cluster that it has founded, or would found
+	Disk        uint64
+	Invited     []Contact
+	Members     []Contact
+}
+
+func (a *JoinResponse) fields(c *codec) {
+	c.fingerprint(&a.Fingerprint)
+	number(c, &a.Disk)
+	c.contacts(&a.Invited)
+	c.later()
+	c.contacts(&a.Members)
+}
+
+func (a JoinResponse) Marshal() []byte {
+	c := appending(nil, "joinAnswer")
+	a.fields(&c)
+	data, _ := c.appended() // its ids are those of a configuration
+	return data
+}
+
+// DecodeJoinResponse reads what marshal wrote. It returns the zero value for other data, because releases
+// up to 0.2.0 send none if they know a cluster.
+func DecodeJoinResponse(data []byte) (a JoinResponse) {
+	c := reading(data, "joinAnswer")
+	if a.fields(&c); c.done() != nil {
+		return JoinResponse{}
+	}
+	return a
+}
+
+// JoinRequest mirrors the type of that name in package raft, which documents it.
+type JoinRequest struct {
+	Member  Member
+	Current *Member
+	NewDisk bool
+}

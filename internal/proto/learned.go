@@ -1,0 +1,89 @@
+package raft
+
+import (
+	"slices"
+)
+
+// Learned is what a node has found out by itself and must not forget in a restart. It is kept in
+// HardState.Learned. Its slices never change.
+type Learned struct {
+	Met     []Contact // members of a cluster that this disk knew of before it belonged to one
+	Invited []Contact // the disks with which the other founders may still begin
+
+	LastUse       NameAndAddress
+	FormerCluster FormerCluster
+	Divergence    Divergence
+
+	// AcceptedAt is an entry at which a state that differed became the cluster's. The log up to there
+	// leads to another state, so no newcomer may get it.
+	AcceptedAt Index
+
+	AskedBy     [16]byte   // the cluster that last asked for this disk while it belonged to none
+	askedBefore [][16]byte // other clusters that have, the latest first
+	IsAlone     bool       // it has founded a cluster of one, whose log has never named another disk
+
+	// KeepsSessions says that a snapshot of a durable state machine has had sessions. Without this, its log
+	// may start after all snapshots, because there was no session.
+	KeepsSessions bool
+}
+
+func (l *Learned) fields(c *codec) {
+	c.later()
+	c.contacts(&l.Met)
+	c.contacts(&l.Invited)
+	l.LastUse.fields(c)
+	l.FormerCluster.fields(c)
+	l.Divergence.fields(c)
+	number(c, &l.AcceptedAt)
+	c.fingerprint(&l.AskedBy)
+	c.flag(&l.IsAlone)
+	c.flag(&l.KeepsSessions)
+	if c.reading || l.askedBefore != nil {
+		c.fingerprints(&l.askedBefore)
+	}
+}
+
+// maxAskedBefore bounds Learned.askedBefore.
+const maxAskedBefore = 15
+
+// NoteAsker records that a cluster has asked for this disk. One that asked earlier may be adding it by now.
+func (l *Learned) NoteAsker(cluster [16]byte) {
+	if l.AskedBy != [16]byte{} {
+		others := slices.DeleteFunc(append([][16]byte{l.AskedBy}, l.askedBefore...), func(other [16]byte) bool { return other == cluster })
+		l.askedBefore = others[:min(len(others), maxAskedBefore)]
+	}
+	l.AskedBy = cluster
+}
+
+// WasAskedByOthersOnly reports whether clusters have asked for this disk, and this one has not.
+func (l *Learned) WasAskedByOthersOnly(cluster [16]byte) bool {
+	return l.AskedBy != [16]byte{} && l.AskedBy != cluster && !slices.Contains(l.askedBefore, cluster)
+}
+
+// Marshal returns nil if nothing was learned.
+func (l Learned) Marshal() []byte {
+	if data := l.encode(); string(data) != string(Learned{}.encode()) {
+		return data
+	}
+	return nil
+}
+
+func (l Learned) encode() []byte {
+	c := appending(nil, "learned")
+	l.fields(&c)
+	data, err := c.appended()
+	if err != nil {
+		panic(err) // all of it was checked when it was learned
+	}
+	return data
+}
+
+// Unmarshal reads what marshal wrote, and ignores further fields.
+func (l *Learned) Unmarshal(data []byte) error {
+	if len(data) == 0 {
+		return nil
+	}
+	c := reading(data, "learned")
+	l.fields(&c)
+	return c.done()
+}

@@ -1,0 +1,629 @@
+package raft
+
+import (
+	"encoding"
+	"fmt"
+	"math"
+)
+
+// Header opens every request.
+// Package raft documents its fields.
+type Header struct {
+	Fingerprint [16]byte
+	Group       uint64
+	From, To    NodeID
+	Incarnation uint64
+	Disk        uint64
+	Founding    uint64
+}
+
+// Values of Header.Disk that name no disk. Incarnations are odd, and so is the mark of version 0.1.0
+// for a disk that does not count.
+const (
+	AnyFounder  uint64 = math.MaxUint64 - 1 // the log does not name this founding member yet
+	WhichDisk   uint64 = math.MaxUint64 - 3 // a leader asks a node which disk it has, before it adds it
+	AwaitedDisk uint64 = math.MaxUint64 - 5 // in the log: the learner was added before it ran, and no disk counts
+)
+
+// NamesDiffer compares the names of two clusters. An empty name matches any.
+func NamesDiffer(a, b string) bool { return a != "" && b != "" && a != b }
+
+// DisksDiffer reports whether a configuration names a disk for a member, and the node has another.
+func DisksDiffer(named, disk uint64) bool {
+	return named > 0 && named != AnyFounder && named != AwaitedDisk && named != disk
+}
+
+// VoteRequest asks for a vote (thesis §3.4). With PreVote it asks whether a vote would be granted
+// (§9.6). The candidate is Header.From.
+type VoteRequest struct {
+	Header
+	Term         Term // the candidate's term; in a pre-vote the one that it would campaign in
+	LastLogIndex Index
+	LastLogTerm  Term
+	PreVote      bool
+	Transfer     bool // the leader asked for this election: stickiness does not refuse it (§3.10)
+
+	// Added is the entry that added the candidate, as far as it knows, or 0 for a founding member.
+	// Only nodes of version 0.1.0 use it.
+	Added Index
+
+	Address string // where the sender listens
+	Cluster string // its Config.Cluster, if it asks which disk the receiver has, or may be a copy of a member
+
+	Early bool // a pre-vote before the election timeout: the sender has seen the leader's process end
+
+	// Members lists the sender's members with their disks, in a pre-vote, for a receiver that has lost its log.
+	// It is nil if there are none, and a pointer so that requests stay comparable.
+	Members *[]Contact
+}
+
+func ListedMembers(m *VoteRequest) []Contact {
+	if m.Members == nil {
+		return nil
+	}
+	return *m.Members
+}
+
+func (m *VoteRequest) fields(c *codec) {
+	c.header(&m.Header)
+	number(c, &m.Term)
+	number(c, &m.LastLogIndex)
+	number(c, &m.LastLogTerm)
+	c.flag(&m.PreVote)
+	c.flag(&m.Transfer)
+	number(c, &m.Added)
+	c.later()
+	c.address(&m.Address)
+	c.address(&m.Cluster)
+	c.receiver(&m.Header)
+	c.flag(&m.Early)
+	members := ListedMembers(m)
+	if c.contacts(&members); c.reading && len(members) > 0 {
+		read := members // only this one escapes
+		m.Members = &read
+	} else if c.reading {
+		m.Members = nil
+	}
+}
+
+// AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
+func (m VoteRequest) AppendBinary(dst []byte) ([]byte, error) {
+	c := appending(dst, "VoteRequest")
+	m.fields(&c)
+	return c.appended()
+}
+
+// UnmarshalBinary reads what AppendBinary wrote. The message aliases data.
+func (m *VoteRequest) UnmarshalBinary(data []byte) error {
+	*m = VoteRequest{}
+	c := reading(data, "VoteRequest")
+	m.fields(&c)
+	return c.done()
+}
+
+// VoteResponse answers a VoteRequest.
+type VoteResponse struct {
+	Term        Term // the responder's currentTerm
+	VoteGranted bool
+	PreVote     bool        // echo: this answers a pre-vote
+	Refusal     VoteRefusal // why VoteGranted is false
+	Leader      NodeID      // the leader that the responder follows
+	Incarnation uint64      // the responder's
+	Address     string      // where the responder listens
+
+	LeaderAddress string // where that leader listens
+}
+
+func (m *VoteResponse) fields(c *codec) {
+	number(c, &m.Term)
+	c.flag(&m.VoteGranted)
+	c.flag(&m.PreVote)
+	number(c, &m.Refusal)
+	c.node(&m.Leader)
+	number(c, &m.Incarnation)
+	c.later()
+	c.address(&m.Address)
+	c.address(&m.LeaderAddress)
+}
+
+// AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
+func (m VoteResponse) AppendBinary(dst []byte) ([]byte, error) {
+	c := appending(dst, "VoteResponse")
+	m.fields(&c)
+	return c.appended()
+}
+
+// UnmarshalBinary reads what AppendBinary wrote. The message aliases data.
+func (m *VoteResponse) UnmarshalBinary(data []byte) error {
+	*m = VoteResponse{}
+	c := reading(data, "VoteResponse")
+	m.fields(&c)
+	return c.done()
+}
+
+// VoteRefusal says why a vote was refused. The numbers are part of the protocol.
+type VoteRefusal uint8
+
+// The reasons of a refusal.
+const (
+	RefusalNone       VoteRefusal = 0 // granted, or no reason given
+	RefusalStaleTerm  VoteRefusal = 1 // the responder is in a later term
+	RefusalHasLeader  VoteRefusal = 2 // the responder hears from a leader (§4.2.3)
+	RefusalVoted      VoteRefusal = 3 // the responder voted for another candidate in this term
+	RefusalLongerLog  VoteRefusal = 4 // the responder's log is more up-to-date (§3.6.1)
+	RefusalRestarted  VoteRefusal = 5 // the responder restarted less than an election timeout ago
+	RefusalInstalling VoteRefusal = 6 // a snapshot is taking the place of the responder's log
+)
+
+// Heartbeat proves contact with the leader, Header.From. Commit never exceeds what the receiver has
+// acknowledged in this term.
+type Heartbeat struct {
+	Header
+	Term          Term
+	Commit        Index
+	Round         uint64 // counts the leader's rounds of heartbeats
+	LeaderAddress string
+	// Contacts holds the receiver and Header.Disk, for receivers of version 0.1.0.
+	Contacts []Contact
+	// Configuration is the index of the leader's configuration.
+	Configuration Index
+	// Match is the last entry that the leader has counted as acknowledged by this disk.
+	Match Index
+	// NoLease says that the leader uses no lease in this term, so the receiver promises it no quiet time.
+	NoLease bool
+	// LeaderCommit is the leader's commit index, by which the receiver judges its lag. It is 1 until the
+	// leader has committed an entry of its term. Releases up to 0.2.0 send 0.
+	LeaderCommit Index
+	// OtherCluster says that the leader has found another cluster, so the receiver checks its Peers too.
+	OtherCluster bool
+	// DiffersAt is the last entry at which the receiver was found to differ, if the leader's [Comparison]
+	// names it, and otherwise 0.
+	DiffersAt Index
+	// Members lists the leader's members with their disks, if the receiver was removed, has another disk, or has
+	// not answered the last heartbeat. Cluster is the leader's Config.Cluster then.
+	Members []Contact
+	Cluster string
+}
+
+func (m *Heartbeat) fields(c *codec) {
+	c.header(&m.Header)
+	number(c, &m.Term)
+	number(c, &m.Commit)
+	number(c, &m.Round)
+	c.address(&m.LeaderAddress)
+	c.contacts(&m.Contacts)
+	number(c, &m.Configuration)
+	c.later()
+	number(c, &m.Match)
+	c.receiver(&m.Header)
+	c.flag(&m.NoLease)
+	number(c, &m.LeaderCommit)
+	c.flag(&m.OtherCluster)
+	number(c, &m.DiffersAt)
+	c.contacts(&m.Members)
+	c.address(&m.Cluster)
+}
+
+// AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
+func (m Heartbeat) AppendBinary(dst []byte) ([]byte, error) {
+	c := appending(dst, "Heartbeat")
+	m.fields(&c)
+	return c.appended()
+}
+
+// UnmarshalBinary reads what AppendBinary wrote. The message aliases data.
+func (m *Heartbeat) UnmarshalBinary(data []byte) error {
+	*m = Heartbeat{}
+	c := reading(data, "Heartbeat")
+	m.fields(&c)
+	return c.done()
+}
+
+// HeartbeatResponse answers a Heartbeat.
+type HeartbeatResponse struct {
+	Term        Term
+	Round       uint64 // echo
+	Incarnation uint64
+	Quiet       uint64 // nanoseconds for which the responder refuses votes after a heartbeat, at least
+	Address     string // where the responder listens
+
+	// LastKind is the last kind of entries that the responder understands. Version 0.1.0 sends 0 and
+	// understands those up to [EntryCloseSession].
+	LastKind EntryKind
+
+	// Handicap is 0 if the responder could serve as leader at once, and the higher the worse it would.
+	Handicap uint8
+
+	// DiffersAt is Heartbeat.DiffersAt in the other direction: what the responder has found about the leader.
+	DiffersAt Index
+}
+
+func (m *HeartbeatResponse) fields(c *codec) {
+	number(c, &m.Term)
+	number(c, &m.Round)
+	number(c, &m.Incarnation)
+	number(c, &m.Quiet)
+	c.later()
+	c.address(&m.Address)
+	number(c, &m.LastKind)
+	number(c, &m.Handicap)
+	number(c, &m.DiffersAt)
+}
+
+// AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
+func (m HeartbeatResponse) AppendBinary(dst []byte) ([]byte, error) {
+	c := appending(dst, "HeartbeatResponse")
+	m.fields(&c)
+	return c.appended()
+}
+
+// UnmarshalBinary reads what AppendBinary wrote. The message aliases data.
+func (m *HeartbeatResponse) UnmarshalBinary(data []byte) error {
+	*m = HeartbeatResponse{}
+	c := reading(data, "HeartbeatResponse")
+	m.fields(&c)
+	return c.done()
+}
+
+// AppendEntries replicates log entries (thesis §3.5). The leader is Header.From.
+type AppendEntries struct {
+	Header
+	Term          Term
+	PrevLogIndex  Index
+	PrevLogTerm   Term
+	Entries       Entries // consecutive, starting at PrevLogIndex+1; may be empty
+	LeaderCommit  Index
+	LeaderAddress string
+}
+
+func (m *AppendEntries) fields(c *codec) {
+	c.header(&m.Header)
+	number(c, &m.Term)
+	number(c, &m.PrevLogIndex)
+	number(c, &m.PrevLogTerm)
+	c.entries(m.PrevLogIndex, &m.Entries)
+	number(c, &m.LeaderCommit)
+	c.address(&m.LeaderAddress)
+	c.receiver(&m.Header)
+}
+
+// AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
+func (m AppendEntries) AppendBinary(dst []byte) ([]byte, error) {
+	c := appending(dst, "AppendEntries")
+	m.fields(&c)
+	return c.appended()
+}
+
+// UnmarshalBinary reads what AppendBinary wrote. The message aliases data.
+func (m *AppendEntries) UnmarshalBinary(data []byte) error {
+	*m = AppendEntries{}
+	c := reading(data, "AppendEntries")
+	m.fields(&c)
+	return c.done()
+}
+
+// AppendResponse answers an AppendEntries.
+type AppendResponse struct {
+	Term    Term
+	Success bool
+	// Match, with Success, is the last index that this request verified and that is durable at the
+	// responder.
+	Match Index
+	// Without Success, PrevLogIndex repeats that of the request. ConflictIndex is the last index at
+	// which the two logs may agree, and ConflictTerm is the term of the responder's entry there.
+	PrevLogIndex  Index
+	ConflictIndex Index
+	ConflictTerm  Term
+	Incarnation   uint64
+}
+
+func (m *AppendResponse) fields(c *codec) {
+	number(c, &m.Term)
+	c.flag(&m.Success)
+	number(c, &m.Match)
+	number(c, &m.PrevLogIndex)
+	number(c, &m.ConflictIndex)
+	number(c, &m.ConflictTerm)
+	number(c, &m.Incarnation)
+}
+
+// AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
+func (m AppendResponse) AppendBinary(dst []byte) ([]byte, error) {
+	c := appending(dst, "AppendResponse")
+	m.fields(&c)
+	return c.appended()
+}
+
+// UnmarshalBinary reads what AppendBinary wrote. The message aliases data.
+func (m *AppendResponse) UnmarshalBinary(data []byte) error {
+	c := reading(data, "AppendResponse")
+	m.fields(&c)
+	return c.done()
+}
+
+// InstallSnapshot carries one chunk of a snapshot (thesis §5.1).
+type InstallSnapshot struct {
+	Header
+	Term      Term
+	LastIndex Index // the last entry that the snapshot replaces
+	LastTerm  Term
+	Transfer  uint64 // names the transfer that the chunk belongs to
+	Size      uint64 // bytes in all
+	Offset    uint64 // of Data
+	Data      []byte
+}
+
+func (m *InstallSnapshot) fields(c *codec) {
+	c.header(&m.Header)
+	number(c, &m.Term)
+	number(c, &m.LastIndex)
+	number(c, &m.LastTerm)
+	number(c, &m.Transfer)
+	number(c, &m.Size)
+	number(c, &m.Offset)
+	c.bytes(&m.Data)
+	c.receiver(&m.Header)
+}
+
+// AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
+func (m InstallSnapshot) AppendBinary(dst []byte) ([]byte, error) {
+	c := appending(dst, "InstallSnapshot")
+	m.fields(&c)
+	return c.appended()
+}
+
+// UnmarshalBinary reads what AppendBinary wrote. The message aliases data.
+func (m *InstallSnapshot) UnmarshalBinary(data []byte) error {
+	*m = InstallSnapshot{}
+	c := reading(data, "InstallSnapshot")
+	m.fields(&c)
+	return c.done()
+}
+
+// SnapshotResponse answers an InstallSnapshot.
+type SnapshotResponse struct {
+	Term        Term
+	Next        uint64 // the offset that the responder wants next
+	Match       Index  // once installed: the last index of the responder's log that is settled
+	Incarnation uint64
+}
+
+func (m *SnapshotResponse) fields(c *codec) {
+	number(c, &m.Term)
+	number(c, &m.Next)
+	number(c, &m.Match)
+	number(c, &m.Incarnation)
+}
+
+// AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
+func (m SnapshotResponse) AppendBinary(dst []byte) ([]byte, error) {
+	c := appending(dst, "SnapshotResponse")
+	m.fields(&c)
+	return c.appended()
+}
+
+// UnmarshalBinary reads what AppendBinary wrote. The message aliases data.
+func (m *SnapshotResponse) UnmarshalBinary(data []byte) error {
+	c := reading(data, "SnapshotResponse")
+	m.fields(&c)
+	return c.done()
+}
+
+// TimeoutNow asks the receiver to campaign at once (thesis §3.10).
+type TimeoutNow struct {
+	Header
+	Term  Term
+	Named bool // a caller has named the receiver, so it keeps leadership although it has entries to apply
+}
+
+func (m *TimeoutNow) fields(c *codec) {
+	c.header(&m.Header)
+	number(c, &m.Term)
+	c.receiver(&m.Header)
+	c.flag(&m.Named)
+}
+
+// AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
+func (m TimeoutNow) AppendBinary(dst []byte) ([]byte, error) {
+	c := appending(dst, "TimeoutNow")
+	m.fields(&c)
+	return c.appended()
+}
+
+// UnmarshalBinary reads what AppendBinary wrote. The message aliases data.
+func (m *TimeoutNow) UnmarshalBinary(data []byte) error {
+	*m = TimeoutNow{}
+	c := reading(data, "TimeoutNow")
+	m.fields(&c)
+	return c.done()
+}
+
+// TimeoutNowResponse answers a TimeoutNow.
+type TimeoutNowResponse struct {
+	Term        Term
+	Started     bool // the responder campaigns
+	Incarnation uint64
+}
+
+func (m *TimeoutNowResponse) fields(c *codec) {
+	number(c, &m.Term)
+	c.flag(&m.Started)
+	number(c, &m.Incarnation)
+}
+
+// AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
+func (m TimeoutNowResponse) AppendBinary(dst []byte) ([]byte, error) {
+	c := appending(dst, "TimeoutNowResponse")
+	m.fields(&c)
+	return c.appended()
+}
+
+// UnmarshalBinary reads what AppendBinary wrote. The message aliases data.
+func (m *TimeoutNowResponse) UnmarshalBinary(data []byte) error {
+	c := reading(data, "TimeoutNowResponse")
+	m.fields(&c)
+	return c.done()
+}
+
+// ForwardKind says what a ForwardRequest asks the leader to do. The numbers are part of the protocol.
+type ForwardKind uint8
+
+// The calls that a node forwards to its leader.
+const (
+	ForwardPropose        ForwardKind = 1
+	ForwardReadIndex      ForwardKind = 2
+	ForwardChangeMembers  ForwardKind = 3
+	ForwardTransfer       ForwardKind = 4
+	ForwardOpenSession    ForwardKind = 5
+	ForwardSessionCommand ForwardKind = 6
+	ForwardCloseSession   ForwardKind = 7
+	ForwardAddVoter       ForwardKind = 8
+	ForwardAddLearner     ForwardKind = 9
+	ForwardEnsureMember   ForwardKind = 10
+	ForwardJoin           ForwardKind = 11
+	ForwardRepair         ForwardKind = 12
+	ForwardChecksum       ForwardKind = 13 // to any member
+	ForwardStatus         ForwardKind = 14 // to any member
+)
+
+// ForwardRequest is a call that a node forwards to its leader. A request is never sent twice. Calls that
+// are safe to repeat are repeated in a new request.
+type ForwardRequest struct {
+	Header
+	Kind    ForwardKind
+	Payload []byte
+
+	SenderTerm Term // with ForwardReadIndex: the sender's term after all its reads had begun; 0: not told
+}
+
+func (m *ForwardRequest) fields(c *codec) {
+	c.header(&m.Header)
+	number(c, &m.Kind)
+	c.bytes(&m.Payload)
+	c.receiver(&m.Header)
+	number(c, &m.SenderTerm)
+}
+
+// AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
+func (m ForwardRequest) AppendBinary(dst []byte) ([]byte, error) {
+	c := appending(dst, "ForwardRequest")
+	m.fields(&c)
+	return c.appended()
+}
+
+// UnmarshalBinary reads what AppendBinary wrote. The message aliases data.
+func (m *ForwardRequest) UnmarshalBinary(data []byte) error {
+	*m = ForwardRequest{}
+	c := reading(data, "ForwardRequest")
+	m.fields(&c)
+	return c.done()
+}
+
+// ForwardResponse answers a ForwardRequest.
+type ForwardResponse struct {
+	Code    ErrorCode // CodeOK, or the class of the error
+	Index   Index
+	Term    Term
+	Leader  NodeID // the leader that the responder knows
+	Address string // and where it listens
+	Message string // the error in words
+	Payload []byte
+}
+
+func (m *ForwardResponse) fields(c *codec) {
+	number(c, &m.Code)
+	number(c, &m.Index)
+	number(c, &m.Term)
+	c.node(&m.Leader)
+	c.address(&m.Address)
+	c.text(&m.Message, math.MaxInt)
+	c.bytes(&m.Payload)
+}
+
+// AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
+func (m ForwardResponse) AppendBinary(dst []byte) ([]byte, error) {
+	c := appending(dst, "ForwardResponse")
+	m.fields(&c)
+	return c.appended()
+}
+
+// UnmarshalBinary reads what AppendBinary wrote. The message aliases data.
+func (m *ForwardResponse) UnmarshalBinary(data []byte) error {
+	c := reading(data, "ForwardResponse")
+	m.fields(&c)
+	return c.done()
+}
+
+// PeerRequest is what every request has in common. A node checks it first.
+type PeerRequest interface {
+	encoding.BinaryAppender
+	header() Header
+	valid() error
+}
+
+// HeaderOf returns the header of a request.
+func HeaderOf(r PeerRequest) Header { return r.header() }
+
+// CheckRequest returns an error for a request that no correct peer sends.
+func CheckRequest(r PeerRequest) error { return r.valid() }
+
+// ResponderOf returns what a response says about its sender. address may be empty. A
+// ForwardResponse says nothing.
+func ResponderOf(r PeerResponse) (term Term, incarnation uint64, address string) { return r.origin() }
+
+func (h *Header) header() Header { return *h }
+func (h *Header) valid() error   { return nil }
+
+// PeerResponse is the response to a PeerRequest.
+type PeerResponse interface {
+	encoding.BinaryAppender
+	origin() (term Term, incarnation uint64, address string) // address may be empty
+}
+
+func (r *ForwardResponse) origin() (Term, uint64, string)    { return 0, 0, "" }
+func (r *VoteResponse) origin() (Term, uint64, string)       { return r.Term, r.Incarnation, r.Address }
+func (r *HeartbeatResponse) origin() (Term, uint64, string)  { return r.Term, r.Incarnation, r.Address }
+func (r *AppendResponse) origin() (Term, uint64, string)     { return r.Term, r.Incarnation, "" }
+func (r *SnapshotResponse) origin() (Term, uint64, string)   { return r.Term, r.Incarnation, "" }
+func (r *TimeoutNowResponse) origin() (Term, uint64, string) { return r.Term, r.Incarnation, "" }
+
+// valid checks how the fields fit together, which no decoder can. A valid request cannot break an
+// invariant of the core.
+func (r *VoteRequest) valid() error {
+	if !r.Term.isPossible() || r.LastLogTerm > r.Term {
+		return fmt.Errorf("%w: vote request of term %d with a log that ends in term %d", ErrInvalidMessage, r.Term, r.LastLogTerm)
+	}
+	return nil
+}
+
+func (r *Heartbeat) valid() error {
+	if !r.Term.isPossible() {
+		return fmt.Errorf("%w: heartbeat of term %d", ErrInvalidMessage, r.Term)
+	}
+	return nil
+}
+
+func (r *AppendEntries) valid() error {
+	first, firstTerm, lastTerm := r.PrevLogIndex+1, r.PrevLogTerm, r.PrevLogTerm
+	if n := len(r.Entries.runs); n > 0 {
+		first, firstTerm, lastTerm = r.Entries.First(), r.Entries.runs[0].Term, r.Entries.runs[n-1].Term
+	}
+	switch {
+	case !r.Term.isPossible() || lastTerm > r.Term || firstTerm < r.PrevLogTerm:
+		return fmt.Errorf("%w: entries of terms %d to %d after term %d, from a leader of term %d", ErrInvalidMessage, firstTerm, lastTerm, r.PrevLogTerm, r.Term)
+	case first != r.PrevLogIndex+1 || (r.PrevLogIndex == 0) != (r.PrevLogTerm == 0):
+		return fmt.Errorf("%w: entries from %d on after entry %d of term %d", ErrInvalidMessage, first, r.PrevLogIndex, r.PrevLogTerm)
+	default:
+		return nil
+	}
+}
+
+func (r *InstallSnapshot) valid() error {
+	if !r.Term.isPossible() || r.LastTerm == 0 || r.LastTerm > r.Term || r.LastIndex == 0 || r.Offset >= r.Size || uint64(len(r.Data)) > r.Size-r.Offset {
+		return fmt.Errorf("%w: %d bytes at %d of %d of the snapshot of entry %d of term %d, from a leader of term %d", ErrInvalidMessage, len(r.Data), r.Offset, r.Size, r.LastIndex, r.LastTerm, r.Term)
+	}
+	return nil
+}
+
+// Responder sends the answer to a peer's request. The core only passes it on.
+type Responder func(response PeerResponse, err error)

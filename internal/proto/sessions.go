@@ -1,0 +1,95 @@
+package raft
+
+import (
+	"fmt"
+
+	"github.com/raft/raft/internal/session"
+)
+
+// SessionPlace mirrors the type of that name in package raft, which documents it.
+type SessionPlace struct {
+	Session      Index
+	Sequence     uint64
+	FirstAwaited uint64
+}
+
+// Valid returns an error for a place that no correct client uses. Members remember what was
+// executed from FirstAwaited on, so Sequence must be less than session.Window above it.
+func (p SessionPlace) Valid() error {
+	switch {
+	case p.Session == 0 || p.Sequence == 0 || p.FirstAwaited == 0:
+		return fmt.Errorf("command %d of session %d with FirstAwaited %d: none of these numbers may be 0", p.Sequence, p.Session, p.FirstAwaited)
+	case p.Sequence < p.FirstAwaited || p.Sequence-p.FirstAwaited >= session.Window:
+		return fmt.Errorf("command %d of session %d with FirstAwaited %d: want a command number from FirstAwaited on and less than %d above it", p.Sequence, p.Session, p.FirstAwaited, session.Window)
+	default:
+		return nil
+	}
+}
+
+// The data of the entries of sessions.
+type (
+	// SessionOpening is the data of an EntryOpenSession. [SessionID] names the session.
+	SessionOpening struct {
+		MaxSessions   uint64
+		MaxReplyBytes uint64
+	}
+	// SessionCommand is the data of an EntrySessionCommand.
+	SessionCommand struct {
+		SessionPlace
+		Command []byte
+	}
+	// SessionClosing is the data of an EntryCloseSession.
+	SessionClosing struct{ Session Index }
+)
+
+func (o *SessionOpening) Marshal() ([]byte, error) {
+	c := appending(nil, "sessionOpening")
+	o.fields(&c)
+	return c.appended()
+}
+
+func (o *SessionOpening) Unmarshal(data []byte) error {
+	c := reading(data, "sessionOpening")
+	o.fields(&c)
+	return c.done()
+}
+
+func (o *SessionOpening) fields(c *codec) {
+	number(c, &o.MaxSessions)
+	number(c, &o.MaxReplyBytes)
+}
+
+func (s *SessionClosing) Marshal() ([]byte, error) {
+	c := appending(nil, "sessionClosing")
+	number(&c, &s.Session)
+	return c.appended()
+}
+
+func (s *SessionClosing) Unmarshal(data []byte) error {
+	c := reading(data, "sessionClosing")
+	number(&c, &s.Session)
+	return c.done()
+}
+
+func (s *SessionCommand) Marshal() ([]byte, error) {
+	c := appending(nil, "sessionCommand")
+	s.fields(&c)
+	return c.appended()
+}
+
+// Unmarshal also checks the numbers. The command aliases data.
+func (s *SessionCommand) Unmarshal(data []byte) error {
+	c := reading(data, "sessionCommand")
+	s.fields(&c)
+	if err := s.Valid(); err != nil {
+		c.fail(err)
+	}
+	return c.done()
+}
+
+func (s *SessionCommand) fields(c *codec) {
+	number(c, &s.Session)
+	number(c, &s.Sequence)
+	number(c, &s.FirstAwaited)
+	c.bytes(&s.Command)
+}

@@ -1,0 +1,104 @@
+package raft
+
+import (
+	"context"
+	"io"
+)
+
+// SnapshotMetadata describes what a snapshot covers.
+// Package raft documents its fields.
+type SnapshotMetadata struct {
+	EntryID
+	Configuration ConfigurationEntry
+	Sessions      []byte
+}
+
+// BackupTarget receives a state in place of a snapshot file.
+type BackupTarget interface {
+	Begin(SnapshotMetadata) // before the first Write
+	Write(state []byte) (int, error)
+	Abort(error)      // makes a Write that waits return
+	End(Index, error) // the state is written, or cannot be
+}
+
+// SnapshotJob is a state to be written.
+type SnapshotJob struct {
+	Metadata    SnapshotMetadata
+	View        SnapshotView // nil if there is none
+	Backup      BackupTarget // gets the state in place of a file; nil: none
+	ForChecksum bool         // nothing is written
+}
+
+// AppendSnapshotMetadata appends the metadata, except for what the header of the file says.
+func AppendSnapshotMetadata(m *SnapshotMetadata, dst []byte) ([]byte, error) {
+	c := appending(dst, "SnapshotMetadata")
+	m.fields(&c)
+	return c.appended()
+}
+
+// UnmarshalSnapshotMetadata reads what marshal wrote. It copies what it keeps.
+func UnmarshalSnapshotMetadata(m *SnapshotMetadata, data []byte) error {
+	c := reading(append([]byte(nil), data...), "SnapshotMetadata")
+	m.fields(&c)
+	return c.done()
+}
+
+func (m *SnapshotMetadata) fields(c *codec) {
+	number(c, &m.Configuration.Index)
+	c.bytes(&m.Configuration.Data)
+	if c.reading && c.left == 0 || !c.reading && len(m.Sessions) == 0 { // files without sessions end here
+		return
+	}
+	c.bytes(&m.Sessions)
+}
+
+type (
+	// SnapshotRead asks for a chunk of a snapshot for a follower.
+	SnapshotRead struct {
+		Peer   NodeID
+		Term   Term // in which this node leads
+		ID     EntryID
+		Offset uint64
+		Bytes  int // at most
+	}
+	// ReadResult: the result of a SnapshotRead.
+	ReadResult struct {
+		SnapshotRead
+		Number, Size uint64 // of the snapshot
+		Data         []byte
+		Err          error // instead of data
+		Unopened     bool  // err says that the file cannot be opened at the moment
+	}
+	// WriteResult: a snapshot is on disk, or could not be written.
+	WriteResult struct {
+		ID         EntryID
+		Size       uint64
+		Err        error
+		Superseded bool    // it was not written because there is a newer one
+		Newest     EntryID // that one
+		Sum        uint64  // of a view that was for a checksum
+	}
+	// SnapshotChunk is a chunk that a leader has sent.
+	SnapshotChunk struct {
+		Request *InstallSnapshot
+		Respond Responder
+	}
+	// StoreResult: a chunk was stored, or could not be.
+	StoreResult struct {
+		Chunk    SnapshotChunk
+		Next     uint64            // the offset that is needed next
+		Complete *SnapshotMetadata // set once the whole snapshot is durable
+		Err      error
+	}
+)
+
+// SnapshotView mirrors the type of that name in package raft, which documents it.
+type SnapshotView interface {
+	WriteTo(ctx context.Context, w io.Writer) error
+	Close() error
+}
+
+// ChecksumView mirrors the type of that name in package raft, which documents it.
+type ChecksumView interface {
+	Checksum(ctx context.Context) (uint64, error)
+}

@@ -1,0 +1,103 @@
+package raft
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+)
+
+// Ticket is a leader's consent to a repair. It says where the node returns, as which member, and in
+// which generation that was decided.
+type Ticket struct {
+	Fingerprint [16]byte
+	Configuration
+}
+
+// NewTicket returns a ticket that lists a member as given.
+func NewTicket(fingerprint [16]byte, c Configuration, m Member) *Ticket {
+	c.Members = append(slices.DeleteFunc(slices.Clone(c.Members), func(other Member) bool { return other.ID == m.ID }), m)
+	slices.SortFunc(c.Members, ByID)
+	c.Vacancies = nil
+	c.Data = c.Encode()
+	return &Ticket{fingerprint, c}
+}
+
+// Marshal returns the fingerprint, followed by the data of the configuration.
+func (t Ticket) Marshal() []byte { return append(t.Fingerprint[:], t.Data...) }
+
+// DecodeTicket reads the ticket of a member.
+func DecodeTicket(data []byte, id NodeID) (*Ticket, error) {
+	t := new(Ticket)
+	var err error
+	if t.Configuration, err = DecodeConfiguration(0, data[copy(t.Fingerprint[:], data):]); err != nil {
+		return nil, err
+	}
+	if _, known := t.Member(id); !known {
+		return nil, fmt.Errorf("%w: a repair among %s does not concern %s", ErrUnknownMember, t.Configuration, id)
+	}
+	return t, nil
+}
+
+// PeersOf returns where a returning member may find the others: as it is configured, or else as the ticket
+// says. The member itself is left out, so that it founds no cluster.
+func (t *Ticket) PeersOf(id NodeID, configured map[NodeID]string) map[NodeID]string {
+	peers := map[NodeID]string{}
+	for _, m := range t.Members {
+		peers[m.ID] = m.Address
+	}
+	maps.Copy(peers, configured)
+	delete(peers, id)
+	return peers
+}
+
+// ClusterID tells a cluster from all others. The zero value means that it is not known.
+type ClusterID struct {
+	Fingerprint [16]byte
+	Founding    uint64
+}
+
+// ClusterRecord is what a repair must know even if the log is unreadable. It is in a file beside the log.
+type ClusterRecord struct {
+	Cluster    ClusterID
+	Divergence Divergence
+	LastUse    NameAndAddress
+}
+
+func (k *ClusterRecord) fields(c *codec) {
+	c.fingerprint(&k.Cluster.Fingerprint)
+	number(c, &k.Cluster.Founding)
+	k.Divergence.fields(c)
+	c.later()
+	k.LastUse.fields(c)
+}
+
+func (k ClusterRecord) Marshal() ([]byte, error) {
+	c := appending(nil, "keepsake")
+	k.fields(&c)
+	return c.appended()
+}
+
+func (k *ClusterRecord) Unmarshal(data []byte) error {
+	c := reading(data, "keepsake")
+	k.fields(&c)
+	return c.done()
+}
+
+// Cluster returns the zero value if there is no ticket.
+func (t *Ticket) Cluster() ClusterID {
+	if t == nil {
+		return ClusterID{}
+	}
+	return ClusterID{t.Fingerprint, t.Founding}
+}
+
+// ClusterOf returns the cluster of the oldest configuration that names a founding.
+func ClusterOf(h HardState) ClusterID {
+	id := ClusterID{Fingerprint: h.Fingerprint}
+	for _, entry := range h.Configurations {
+		c, _ := DecodeConfiguration(entry.Index, entry.Data)
+		id.Founding = cmp.Or(id.Founding, c.Founding)
+	}
+	return id
+}

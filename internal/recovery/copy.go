@@ -1,0 +1,73 @@
+package recovery
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/store"
+)
+
+// StartSettings is the part of a Config by which a member is told from a copy of its directory.
+type StartSettings struct {
+	ID               proto.NodeID
+	Address, Cluster string
+	Peers            map[proto.NodeID]string
+}
+
+// separation is what separateCopy has done.
+type separation uint8
+
+const (
+	keptCluster       separation = iota
+	LeftCluster                  // as a copy
+	ReturnedToCluster            // after it had left as a copy
+)
+
+// SeparateCopy gives a storage another fingerprint if it is started as a copy, or gives it the former
+// one back. See [core.Core.Identify]. As in a recovery, the change takes effect with one Save. It returns
+// the storage to start the replica with.
+func SeparateCopy(ctx context.Context, storage store.Storage, as StartSettings) (store.Storage, separation, error) {
+	state, err := storage.Load()
+	if err != nil {
+		return nil, keptCluster, fmt.Errorf("raft: node %s cannot load its storage: %w", as.ID, err)
+	}
+	unchanged := storage
+	if _, isDisk := storage.(*store.DiskStorage); !isDisk { // the replica must recognize a data directory
+		unchanged = loadedStorage{storage, state}
+	}
+	hard, snapshots := state.HardState, store.SnapshotsOf(storage)
+	c, err := core.New(core.Settings{
+		ID: as.ID, Address: as.Address, Cluster: as.Cluster, Join: true,
+		Fingerprint: hard.Fingerprint, Incarnation: hard.Incarnation, ElectionTimeout: 1,
+	}, state, 0, 0)
+	if isUsable := err == nil && hard.ID == as.ID && snapshots != nil; !isUsable {
+		return unchanged, keptCluster, nil // it is empty, or the replica says why it cannot start
+	}
+	fingerprint, next := c.Identify(as.Peers)
+	if fingerprint == hard.Fingerprint {
+		return unchanged, keptCluster, nil
+	}
+	err = snapshots.CopyNewest(ctx, hard.Fingerprint, fingerprint, state.Compacted.Index)
+	if err == nil {
+		hard.Fingerprint, hard.Learned = fingerprint, next.Marshal()
+		err = storage.Save(proto.SaveBatch{HardState: &hard})
+	}
+	switch {
+	case err != nil:
+		return nil, keptCluster, fmt.Errorf("raft: node %s cannot change its storage to cluster %q: %w", as.ID, as.Cluster, err)
+	case next.FormerCluster == (proto.FormerCluster{}):
+		return storage, ReturnedToCluster, nil
+	default:
+		return storage, LeftCluster, nil
+	}
+}
+
+// loadedStorage spares the start a second Load, which may take long in a user's storage.
+type loadedStorage struct {
+	store.Storage
+	state proto.StorageState
+}
+
+func (s loadedStorage) Load() (proto.StorageState, error) { return s.state, nil }

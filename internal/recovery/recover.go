@@ -1,0 +1,136 @@
+package recovery
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"path/filepath"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/quarantine"
+	"github.com/raft/raft/internal/store"
+	"github.com/raft/raft/internal/vfs"
+	"github.com/raft/raft/internal/wal"
+)
+
+// RecoverDir first checks the directory without changing it, and opens it for writing only if
+// it can be recovered. All random numbers come from draw.
+func RecoverDir(fs vfs.FS, dir string, member proto.Member, draw func() uint64) (Survivor, error) {
+	survivor, err := InspectDir(fs, dir)
+	if err != nil {
+		return Survivor{}, err
+	}
+	if _, err := survivor.alone(member); err != nil {
+		return Survivor{}, err
+	}
+	if err := survivor.checkRepair(fs, dir); err != nil {
+		return Survivor{}, err
+	}
+	storage, err := store.OpenDiskStorage(fs, dir, wal.Options{SegmentBytes: 64 << 10, Inline: true, MustExist: true, Random: draw})
+	if err != nil {
+		return Survivor{}, err
+	}
+	if survivor, err = recoverStorage(storage, member, draw); err != nil {
+		return Survivor{}, errors.Join(err, storage.Abandon())
+	}
+	return survivor, storage.Close()
+}
+
+// checkRepair returns an error if the survivor has given up more for a repair than it has got back. A
+// durable state machine would be ahead of its log, and skip the commands of the new history.
+func (s Survivor) checkRepair(fs vfs.FS, dir string) error {
+	data, isBehind, err := quarantine.Ticket(fs, dir)
+	if data != nil {
+		var t *proto.Ticket
+		if t, err = proto.DecodeTicket(data, s.ID); err == nil {
+			isBehind = s.LastIndex < t.Slot(s.ID).Generation
+		}
+	}
+	if isBehind {
+		return fmt.Errorf("%w: %s is in the middle of a repair, and lacks entries that it had before: recover another survivor, or salvage a backup from %s", proto.ErrInvalidChange, s.ID, filepath.Join(dir, quarantine.Name))
+	}
+	return store.DiskError(err)
+}
+
+// recoverStorage makes the change. It takes effect with the last Save: what is written before that
+// has no effect on its own.
+func recoverStorage(storage *store.DiskStorage, member proto.Member, draw func() uint64) (Survivor, error) {
+	c, err := survivingCore(storage)
+	if err != nil {
+		return Survivor{}, err
+	}
+	if err := c.SaveAll(storage.Save); err != nil {
+		return Survivor{}, err
+	}
+	survivor := survivorOf(c)
+	next, err := survivor.alone(member)
+	if err != nil {
+		return Survivor{}, err
+	}
+	fingerprint := drawFingerprint(draw)
+	if snapshot := c.LastSnapshot(); snapshot != (proto.EntryID{}) {
+		if err := store.SnapshotsOf(storage).CopyFor(fingerprint, snapshot); err != nil {
+			return Survivor{}, err
+		}
+	}
+	if err := c.RecoverAs(next, fingerprint, draw()); err != nil {
+		return Survivor{}, err
+	}
+	if err := c.SaveAll(storage.Save); err != nil {
+		return Survivor{}, err
+	}
+	return survivor, store.SnapshotsOf(storage).Open(fingerprint) // this puts the copy in place of the snapshot
+}
+
+func drawFingerprint(draw func() uint64) (f [16]byte) {
+	binary.BigEndian.PutUint64(f[:], draw())
+	binary.BigEndian.PutUint64(f[8:], draw())
+	return f
+}
+
+// alone returns the configuration in which the survivor is the only member.
+func (s Survivor) alone(member proto.Member) (proto.Configuration, error) {
+	known, belongs := proto.Configuration{Members: s.Members}.Member(s.ID)
+	others := 0
+	for _, m := range s.Members {
+		if m.ID != s.ID && m.Role != proto.Learner {
+			others++
+		}
+	}
+	switch {
+	case member.ID != s.ID:
+		return proto.Configuration{}, fmt.Errorf("%w: this is the directory of node %q, not of %q", proto.ErrInvalidChange, s.ID, member.ID)
+	case member.Role != proto.Voter && member.Role != 0:
+		return proto.Configuration{}, fmt.Errorf("%w: the role of %s is %s: want a voter, because it must lead", proto.ErrInvalidChange, s.ID, member.Role)
+	case !belongs:
+		return proto.Configuration{}, fmt.Errorf("%w: %s is not a member of the cluster: the members in entry %d are %s", proto.ErrInvalidChange, s.ID, s.ConfigurationIndex, proto.Configuration{Members: s.Members})
+	case known.Role == proto.Voter && others == 0 && !s.hasAbandonedDisk && !s.diverged && !s.lacksSessions:
+		return proto.Configuration{}, fmt.Errorf("%w: %s is the only voter already, and needs no recovery", proto.ErrInvalidChange, s.ID)
+	case proto.HistoryOf(s.Term) >= proto.LastHistory:
+		return proto.Configuration{}, fmt.Errorf("%w: %s is in term %d: no cluster can be recovered after term %d", proto.ErrInvalidChange, s.ID, s.Term, proto.Term(proto.LastHistory*proto.TermsPerHistory-1))
+	}
+	alone := proto.Member{
+		ID: s.ID, Role: proto.Voter, Address: cmp.Or(member.Address, known.Address),
+		Priority: cmp.Or(member.Priority, known.Priority), Metadata: bytes.Clone(member.Metadata),
+	}
+	if len(alone.Metadata) == 0 {
+		alone.Metadata = known.Metadata
+	}
+	next := proto.Configuration{Members: []proto.Member{alone}, Incoming: []proto.NodeID{alone.ID}}
+	return next, core.CheckMembers(next)
+}
+
+// RecoverDataDir is RecoverDir for a directory of the operating system.
+func RecoverDataDir(dataDir string, member proto.Member, draw func() uint64) (survivor Survivor, err error) {
+	dir, err := existingDir(dataDir)
+	if err == nil {
+		survivor, err = RecoverDir(vfs.OS(), dir, member, draw)
+	}
+	if err != nil {
+		return Survivor{}, fmt.Errorf("raft: cannot recover a cluster from %s: %w", dataDir, err)
+	}
+	return survivor, nil
+}

@@ -1,0 +1,53 @@
+package recovery
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// A learner that has survived, and a voter in a joint phase of which it is half of, can be
+// recovered; one that leads without the others needs no recovery.
+func TestWhoCanBeRecovered(t *testing.T) {
+	for name, test := range map[string]struct {
+		members []proto.Member
+		can     bool
+	}{
+		"learner":               {[]proto.Member{{ID: "a", Role: proto.Voter}, {ID: "b", Role: proto.Learner, Address: "b"}}, true},
+		"leaving":               {[]proto.Member{{ID: "a", Role: proto.Voter}, {ID: "b", Role: proto.Leaving, Address: "b"}}, true},
+		"others leave":          {[]proto.Member{{ID: "a", Role: proto.Leaving}, {ID: "b", Role: proto.Voter, Address: "b"}}, true},
+		"only voter":            {[]proto.Member{{ID: "b", Role: proto.Voter, Address: "b"}}, false},
+		"only voter of members": {[]proto.Member{{ID: "a", Role: proto.Learner}, {ID: "b", Role: proto.Voter, Address: "b"}}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			next, err := Survivor{ID: "b", Members: test.members}.alone(proto.Member{ID: "b"})
+			if !test.can {
+				require.ErrorIs(t, err, proto.ErrInvalidChange)
+				return
+			}
+			require.NoError(t, err)
+			require.Equal(t, []proto.Member{{ID: "b", Role: proto.Voter, Address: "b"}}, next.Members)
+		})
+	}
+}
+
+func TestWhoCannotBeRecovered(t *testing.T) {
+	t.Run("once too often", func(t *testing.T) {
+		last := Survivor{ID: "b", Term: 0xffff_0000_0000 - 1, Members: []proto.Member{{ID: "a", Role: proto.Voter}, {ID: "b", Role: proto.Voter, Address: "b"}}}
+		_, err := last.alone(proto.Member{ID: "b"})
+		require.NoError(t, err)
+		last.Term++
+		_, err = last.alone(proto.Member{ID: "b"})
+		require.ErrorIs(t, err, proto.ErrInvalidChange)
+		require.ErrorContains(t, err, "no cluster can be recovered after term 281470681743359")
+	})
+
+	t.Run("no member", func(t *testing.T) {
+		stranger := Survivor{ID: "b", Members: []proto.Member{{ID: "a", Role: proto.Voter}, {ID: "c", Role: proto.Voter}}}
+		_, err := stranger.alone(proto.Member{ID: "b"})
+		require.ErrorIs(t, err, proto.ErrInvalidChange)
+		require.ErrorContains(t, err, "b is not a member")
+	})
+}

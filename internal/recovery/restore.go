@@ -1,0 +1,128 @@
+package recovery
+
+import (
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/raft/raft/internal/backup"
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/snapshot"
+	"github.com/raft/raft/internal/store"
+	"github.com/raft/raft/internal/vfs"
+	"github.com/raft/raft/internal/wal"
+)
+
+// OpenBackup returns the state in a backup or in a snapshot, and what belongs to it.
+func OpenBackup(r io.Reader) (state io.Reader, m proto.BackupMetadata, err error) {
+	r, start, err := backup.Unpack(r)
+	if err != nil {
+		return nil, m, err
+	}
+	if snapshot.Begins(start) {
+		return openSnapshotStream(r, "the snapshot")
+	}
+	source, err := backup.NewReader(r)
+	if err != nil {
+		return nil, m, err
+	}
+	if err := m.Unmarshal(source.Metadata); err != nil {
+		return nil, m, fmt.Errorf("%w: its metadata cannot be read: %w", backup.ErrDamaged, err)
+	}
+	return source, m, nil
+}
+
+// openSnapshotStream is OpenBackup for the file of a snapshot.
+func openSnapshotStream(r io.Reader, name string) (io.Reader, proto.BackupMetadata, error) {
+	source, err := snapshot.NewStream(r, name)
+	if err != nil {
+		return nil, proto.BackupMetadata{}, err
+	}
+	m := proto.SnapshotMetadata{EntryID: proto.EntryID{Index: proto.Index(source.ID.Index), Term: proto.Term(source.ID.Term)}}
+	if proto.UnmarshalSnapshotMetadata(&m, source.Metadata) != nil || m.Term == 0 || m.Term > proto.MaxTerm {
+		return nil, proto.BackupMetadata{}, vfs.Corruptf(name, 0, "its metadata cannot be read")
+	}
+	return source, proto.BackupMetadata{EntryID: m.EntryID, Sessions: m.Sessions}, nil
+}
+
+// backupError converts an error of internal packages to the error that users know.
+func backupError(action string, err error) error {
+	if err == nil {
+		return nil
+	}
+	err = fmt.Errorf("raft: cannot %s: %w", action, err)
+	switch {
+	case errors.Is(err, backup.ErrDamaged), errors.As(err, new(*vfs.CorruptError)), errors.Is(err, vfs.ErrRottenVersion):
+		return proto.WithSentinel(err, proto.ErrCorrupt)
+	case errors.Is(err, backup.ErrNewer), errors.As(err, new(vfs.NewerError)), errors.Is(err, backup.ErrPacked), errors.Is(err, backup.ErrLogFile):
+		return proto.WithSentinel(err, proto.ErrUnsupported)
+	case errors.Is(err, vfs.ErrLocked):
+		return proto.WithSentinel(err, proto.ErrDataDirInUse)
+	default:
+		return err
+	}
+}
+
+// RestoreDir takes all random numbers from draw.
+func RestoreDir(fs vfs.FS, r io.Reader, dir string, member proto.Member, draw func() uint64) error {
+	return fillDir(fs, dir, func(fs vfs.FS) error {
+		source, m, err := OpenBackup(r)
+		if err != nil {
+			return err
+		}
+		return writeRestored(fs, source, m, dir, member, draw)
+	})
+}
+
+// writeRestored writes a data directory with the state of a backup.
+func writeRestored(fs vfs.FS, source io.Reader, m proto.BackupMetadata, dir string, member proto.Member, draw func() uint64) error {
+	member.Role = proto.Voter
+	disk := draw() | 1
+	alone := proto.Configuration{
+		Members: []proto.Member{member}, Incoming: []proto.NodeID{member.ID},
+		Origins: map[proto.NodeID]proto.Origin{member.ID: {Disk: disk}}, Founding: draw() | 1,
+	}
+	if err := core.CheckMembers(alone); err != nil {
+		return err
+	}
+	settled := proto.ConfigurationEntry{Index: m.Index, Data: alone.Encode()}
+	state := &proto.HardState{
+		ID: member.ID, Term: proto.NextHistory(m.Term, draw()), VotedFor: member.ID, VotedDisk: disk,
+		Incarnation: disk, Fingerprint: drawFingerprint(draw), Configurations: []proto.ConfigurationEntry{settled},
+	}
+	if proto.HistoryOf(state.Term) > proto.LastHistory {
+		return fmt.Errorf("%w: a log in term %d cannot begin anew once more", proto.ErrInvalidChange, m.Term)
+	}
+	storage, err := store.OpenDiskStorage(fs, dir, wal.Options{SegmentBytes: 64 << 10, Inline: true, Random: draw})
+	if err != nil {
+		return err
+	}
+	store.SnapshotsOf(storage).Options.WriteBehind = true // no log waits for this disk
+	err = store.SnapshotsOf(storage).CopyFrom(source, state.Fingerprint, proto.SnapshotMetadata{EntryID: m.EntryID, Configuration: settled, Sessions: m.Sessions})
+	if err == nil {
+		err = storage.Save(proto.SaveBatch{HardState: state, Compacted: m.EntryID, Commit: m.Index})
+	}
+	return errors.Join(err, storage.Close())
+}
+
+// RestoreDataDir is RestoreDir for a directory of the operating system.
+func RestoreDataDir(r io.Reader, dataDir string, member proto.Member, draw func() uint64) error {
+	dir, err := vfs.Resolve(dataDir)
+	if err == nil {
+		err = RestoreDir(vfs.OS(), r, dir, member, draw)
+	}
+	return backupError("restore a backup to "+dataDir, err)
+}
+
+// CheckBackup reads and checks a whole backup.
+func CheckBackup(r io.Reader) (last proto.EntryID, stateBytes int64, err error) {
+	source, m, err := OpenBackup(r)
+	if err == nil {
+		stateBytes, err = io.Copy(io.Discard, source)
+	}
+	if err != nil {
+		return proto.EntryID{}, 0, backupError("read a backup", err)
+	}
+	return m.EntryID, stateBytes, nil
+}

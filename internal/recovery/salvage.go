@@ -1,0 +1,124 @@
+package recovery
+
+import (
+	"cmp"
+	"errors"
+	"io"
+	iofs "io/fs"
+	"math"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/raft/raft/internal/backup"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/snapshot"
+	"github.com/raft/raft/internal/store"
+	"github.com/raft/raft/internal/vfs"
+	"github.com/raft/raft/internal/wal"
+)
+
+// readLocked calls read with a directory that no node uses, without opening its log.
+func readLocked(dataDir string, read func(fs vfs.FS, dir string) error) error {
+	dir, err := existingDir(dataDir)
+	if err != nil {
+		return err
+	}
+	fs := vfs.OSForReading()
+	if _, err := os.Stat(filepath.Join(dir, vfs.LockName)); errors.Is(err, iofs.ErrNotExist) {
+		return read(fs, dir) // no node runs here, and Lock would leave a file
+	}
+	lock, err := fs.Lock(dir)
+	if err != nil {
+		return store.DiskError(err)
+	}
+	defer lock.Close() // nothing was written
+	return read(fs, dir)
+}
+
+// snapshotPaths returns the files of the snapshots in a data directory, the newest first.
+func snapshotPaths(fs vfs.FS, dir string) ([]string, error) {
+	dir += "/snapshots"
+	names, err := snapshot.Names(fs, dir)
+	for i, name := range names {
+		names[i] = dir + "/" + name
+	}
+	return names, err
+}
+
+func newestGoodSnapshot(fs vfs.FS, dir string) (string, error) {
+	names, err := snapshotPaths(fs, dir)
+	if len(names) == 0 {
+		return "", cmp.Or[error](err, proto.WithSentinel(errors.New("it has no snapshot"), proto.ErrNoData))
+	}
+	var damage error
+	for _, name := range names {
+		_, err := copySnapshot(fs, name, io.Discard)
+		if !store.IsDamage(store.DiskError(err)) && !errors.Is(err, vfs.ErrIO) {
+			return name, err
+		}
+		damage = errors.Join(damage, err)
+	}
+	return "", damage
+}
+
+// copySnapshot checks the file of a snapshot, and writes it as a backup.
+func copySnapshot(fs vfs.FS, name string, w io.Writer) (proto.EntryID, error) {
+	file, err := fs.Open(name)
+	if err != nil {
+		return proto.EntryID{}, err
+	}
+	defer file.Close() // it was only read
+	state, m, err := openSnapshotStream(io.NewSectionReader(file, 0, math.MaxInt64), name)
+	if err != nil {
+		return proto.EntryID{}, err
+	}
+	b, err := backup.NewWriter(w, m.Marshal())
+	if err != nil {
+		return proto.EntryID{}, err
+	}
+	if _, err := io.Copy(b, state); err != nil {
+		return proto.EntryID{}, err
+	}
+	return m.EntryID, b.Close()
+}
+
+// allDamage checks each file on its own, because opening a directory ends at the first damage. It
+// joins one error for each damaged file. known is the error of that attempt.
+func allDamage(fs vfs.FS, dir string, known error) error {
+	names, err := snapshotPaths(fs, dir)
+	found := append(wal.Damage(fs, dir), err)
+	for _, name := range names {
+		_, err := copySnapshot(fs, name, io.Discard)
+		found = append(found, err)
+	}
+	var all []error
+	named := map[string]bool{}
+	for _, err := range slices.Insert(found, 0, known) {
+		var corrupt *proto.CorruptError
+		switch isCorrupt := errors.As(store.DiskError(err), &corrupt); {
+		case isCorrupt && !named[corrupt.File]:
+			named[corrupt.File] = true
+			all = append(all, corrupt)
+		case !isCorrupt:
+			all = append(all, err)
+		}
+	}
+	return errors.Join(all...)
+}
+
+// Salvage writes a backup with the newest undamaged snapshot of a directory. It does not read the log.
+func Salvage(dataDir string, w io.Writer) (last proto.EntryID, err error) {
+	err = readLocked(dataDir, func(fs vfs.FS, dir string) error {
+		name, err := newestGoodSnapshot(fs, dir)
+		if err != nil {
+			return err
+		}
+		last, err = copySnapshot(fs, name, w)
+		return err
+	})
+	if err != nil {
+		return proto.EntryID{}, backupError("salvage a backup from "+dataDir, err)
+	}
+	return last, nil
+}

@@ -1,0 +1,392 @@
+package replica
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"runtime/debug"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/session"
+	"github.com/raft/raft/internal/snapshot"
+	"github.com/raft/raft/internal/store"
+)
+
+// applier passes committed commands to the state machine, and answers their proposers. In a Node it runs
+// on a separate goroutine.
+type applier struct {
+	machine   MachineFuncs
+	sessions  *session.Table
+	now       func() time.Duration
+	report    func(event core.Event) // posts an event to the replica
+	stopped   atomic.Bool            // the node is stopping, so leave the rest of the task
+	ctx       context.Context        // ends at the same time, for a restore
+	cancel    context.CancelFunc
+	storage   store.Storage // for entries that are not in memory
+	readBytes int           // how many bytes are read at once
+
+	kept    proto.Index // see [core.Driver]: commands up to here change only the sessions
+	reached proto.Index // the last entry that the state machine and the sessions reflect, unless halfway is set
+	halfway bool        // a change of the state has begun and not ended
+
+	mu      sync.Mutex        // guards waiting, which a node that stops claims too
+	waiting []core.WaitingRun // callers of the present task that are not answered yet, in order
+
+	answered  atomic.Uint64     // the last entry whose proposer was answered; the loop learns it later
+	answering bool              // callbacks of proposers are running, not the state machine
+	claimed   []core.WaitingRun // callers that are still to be answered
+
+	size     int // of the next chunk, in commands
+	commands []Command
+	results  []ApplyResult
+	steps    []sessionStep // of the session entries in the chunk
+}
+
+func newApplier(machine MachineFuncs, sessions *session.Table, storage store.Storage, readBytes int, now func() time.Duration, report func(core.Event)) *applier {
+	a := &applier{machine: machine, sessions: sessions, storage: storage, readBytes: readBytes, now: now, report: report}
+	a.ctx, a.cancel = context.WithCancel(context.Background())
+	return a
+}
+
+// stop makes the applier leave the rest of its task. Any goroutine may call it.
+func (a *applier) stop() {
+	a.stopped.Store(true)
+	a.cancel()
+}
+
+const (
+	// maxApplyCommands bounds a chunk, which is what ApplyBatch gets at once.
+	maxApplyCommands = 4096
+
+	// SlowChunk is how long a chunk may take for the next one to be larger.
+	SlowChunk = 5 * time.Millisecond
+)
+
+// accept takes over the callers of a task, before the task is run.
+func (a *applier) accept(task *core.ApplyTask) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.waiting = task.Waiting
+}
+
+// claim removes the waits for entries up to an index, and returns them. The caller must end them.
+func (a *applier) claim(index proto.Index) []core.WaitingRun {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return core.ClaimWaiting(&a.waiting, index)
+}
+
+// claimAll is claim for a task that is not finished.
+func (a *applier) claimAll() []core.WaitingRun { return a.claim(math.MaxUint64) }
+
+// run carries out a task.
+func (a *applier) run(task *core.ApplyTask) error {
+	switch {
+	case task.Restore != proto.EntryID{}:
+		return a.restore(task.Restore)
+	case task.Capture != nil:
+		return a.capture(task.Capture)
+	default:
+		return a.applyAll(task)
+	}
+}
+
+// applyAll applies entries. It reads those that are not in memory piece by piece, and stops if a
+// snapshot has replaced them meanwhile.
+func (a *applier) applyAll(task *core.ApplyTask) error {
+	a.commands, a.steps = a.commands[:0], a.steps[:0]
+	a.size = 1
+	if a.machine.ApplyBatch != nil {
+		a.size = maxApplyCommands
+	}
+	for next := task.First; next <= task.Last; {
+		entries, err := a.entries(task, next)
+		if errors.Is(err, proto.ErrCompacted) {
+			a.report(core.EntriesCompacted{Waiting: a.claimAll()})
+			return nil
+		}
+		if err != nil {
+			return fmt.Errorf("entries %d to %d of the log cannot be read to apply them: %w", next, task.Last, err)
+		}
+		a.halfway = true
+		if err := a.feed(entries); err != nil || a.stopped.Load() {
+			return err
+		}
+		a.reached, a.halfway = proto.LastIndex(entries), false
+		next = proto.LastIndex(entries) + 1
+		a.report(core.EntriesApplied{Index: next - 1, Bytes: entries.Size(), Done: next > task.Last})
+	}
+	return nil
+}
+
+// entries returns entries of a task, from first on.
+func (a *applier) entries(task *core.ApplyTask, first proto.Index) (proto.Entries, error) {
+	if task.Entries.First() > 0 {
+		return task.Entries, nil
+	}
+	entries, err := a.storage.Entries(first, task.Last, a.readBytes)
+	if err == nil {
+		err = task.Terms.Check(entries, first, task.Last)
+	}
+	return entries, err
+}
+
+// feed applies entries in chunks, and answers their proposers after each. A BatchStateMachine gets
+// as many commands as there are. For any other one the chunks grow from one command to two, four
+// and so on while they are fast. So many answers are given together, and none waits for long.
+func (a *applier) feed(entries proto.Entries) error {
+	start := a.now()
+	reported := start
+	for entry := range entries.All() {
+		if err := proto.CheckKind(entry); err != nil {
+			return err
+		}
+		command, ok := a.commandIn(entry)
+		if !ok {
+			continue
+		}
+		a.commands = append(a.commands, Command{entry.Index, entry.Term, command})
+		if len(a.commands) < a.size {
+			continue
+		}
+		if err := a.apply(); err != nil || a.stopped.Load() {
+			return err
+		}
+		now := a.now()
+		if now-reported >= SlowChunk { // otherwise the end of the task comes soon enough
+			a.report(core.EntriesApplied{Index: entry.Index})
+			reported = now
+		}
+		if took := now - start; took < SlowChunk {
+			a.size = min(2*a.size, maxApplyCommands)
+		} else if a.machine.ApplyBatch == nil {
+			a.size = max(1, a.size/2)
+		}
+		start = now
+	}
+	return a.apply()
+}
+
+// commandIn returns the command of an entry, if it has one to execute.
+func (a *applier) commandIn(entry proto.LogEntry) (command []byte, ok bool) {
+	if entry.Index <= a.kept {
+		replaySession(a.sessions, entry)
+		return nil, false
+	}
+	switch entry.Kind {
+	case proto.EntryCommand:
+		return entry.Data, true
+	case proto.EntryOpenSession, proto.EntrySessionCommand, proto.EntryCloseSession:
+		step, command := sessionStepOf(a.sessions, entry)
+		a.steps = append(a.steps, step)
+		return command, step.Executes
+	default:
+		return nil, false
+	}
+}
+
+// apply applies the gathered commands, and answers their proposers.
+func (a *applier) apply() error {
+	n := len(a.commands)
+	if n == 0 && len(a.steps) == 0 {
+		return nil
+	}
+	a.results = slices.Grow(a.results[:0], n)[:n]
+	if err := a.execute(); err != nil || a.stopped.Load() {
+		return err
+	}
+	a.finishSessions()
+	a.answering = true
+	a.answer()
+	a.answering = false
+	clear(a.results) // frees what was answered, and the next commands must find their results empty
+	clear(a.commands)
+	clear(a.steps)
+	a.commands, a.steps = a.commands[:0], a.steps[:0]
+	return nil
+}
+
+// finishSessions records the results of session commands in their sessions.
+func (a *applier) finishSessions() {
+	next := 0
+	for i := range a.steps {
+		step, reply := &a.steps[i], (*session.Reply)(nil)
+		if step.Executes {
+			for a.commands[next].Index < step.Index {
+				next++
+			}
+			reply = replyOf(a.results[next])
+		}
+		a.sessions.Finish(&step.Step, reply)
+	}
+}
+
+// execute passes the gathered commands to the state machine. A panic becomes an error, which stops
+// the node.
+func (a *applier) execute() (err error) {
+	if len(a.commands) == 0 {
+		return nil
+	}
+	at := a.commands[0].Index
+	defer func() {
+		if p := recover(); p != nil {
+			err = fmt.Errorf("state machine panicked at entry %d: %v\n%s", at, p, debug.Stack())
+		}
+	}()
+	if a.machine.ApplyBatch != nil {
+		if err := a.machine.ApplyBatch(a.commands, a.results); err != nil {
+			return fmt.Errorf("state machine could not apply entries %d to %d: %w", at, a.lastGathered(), err)
+		}
+		return nil
+	}
+	for i, command := range a.commands {
+		if a.stopped.Load() {
+			break
+		}
+		at = command.Index
+		a.results[i].Response, a.results[i].Err = a.machine.Apply(command.Data)
+	}
+	return nil
+}
+
+// answer ends the waits for the gathered commands.
+func (a *applier) answer() {
+	last := a.lastGathered()
+	a.answered.Store(uint64(last)) // first, so that the status covers every answer
+	a.claimed = a.claim(last)
+	a.endClaimed()
+}
+
+// endClaimed ends the claimed waits. Each proposal is removed before its callback runs. If the
+// callback exits the goroutine, a new one continues with the next.
+func (a *applier) endClaimed() {
+	commands, results, steps := a.commands, a.results, a.steps
+	for ; len(a.claimed) > 0; a.claimed = a.claimed[1:] {
+		for w := &a.claimed[0]; len(w.Proposals) > 0; {
+			index, p := w.First, w.Proposals[0]
+			w.Proposals[0] = core.Proposal{} // the array may live on, and must not keep what the callback holds
+			w.First, w.Proposals = w.First+1, w.Proposals[1:]
+			for len(steps) > 0 && steps[0].Index < index {
+				steps = steps[1:]
+			}
+			if len(steps) > 0 && steps[0].EntryID == (proto.EntryID{Index: index, Term: w.Term}) {
+				p.Caller.Complete(steps[0].outcome())
+				continue
+			}
+			for len(commands) > 0 && commands[0].Index < index {
+				commands, results = commands[1:], results[1:]
+			}
+			if len(commands) == 0 || commands[0].Index != index || commands[0].Term != w.Term {
+				panic(fmt.Sprintf("raft: a caller waits for entry %d of term %d, which was not applied", index, w.Term))
+			}
+			var err error
+			if results[0].Err != nil {
+				err = &proto.ApplyError{Index: index, Err: results[0].Err}
+			}
+			p.Caller.Complete(proto.Result{Index: index, Term: w.Term, Response: results[0].Response}, err)
+		}
+	}
+	a.claimed = nil
+}
+
+// lastGathered returns the index of the last gathered entry.
+func (a *applier) lastGathered() (last proto.Index) {
+	if n := len(a.commands); n > 0 {
+		last = a.commands[n-1].Index
+	}
+	if n := len(a.steps); n > 0 {
+		last = max(last, a.steps[n-1].Index)
+	}
+	return last
+}
+
+// restore has the state machine restore a snapshot.
+func (a *applier) restore(id proto.EntryID) (err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			err = fmt.Errorf("state machine panicked while it restored the snapshot of entry %d: %v\n%s", id.Index, p, debug.Stack())
+		}
+	}()
+	reader, err := store.SnapshotsOf(a.storage).OpenSnapshot(id)
+	if store.IsOpenFailure(err) {
+		a.report(core.RestoreFailed{Err: err})
+		return nil
+	}
+	if store.IsSuperseded(err) { // a newer one has replaced it
+		a.report(core.RestoreFailed{})
+		return nil
+	}
+	if err == nil {
+		a.halfway = true
+		err = errors.Join(a.restoreSessions(reader), a.restoreFrom(reader), reader.Close())
+	}
+	if err != nil {
+		if a.stopped.Load() {
+			return nil
+		}
+		return fmt.Errorf("state machine could not restore the snapshot of entry %d: %w", id.Index, store.DiskError(err))
+	}
+	a.reached, a.halfway = id.Index, false
+	a.report(core.SnapshotRestored{ID: id, Size: uint64(reader.Info().Size)})
+	return nil
+}
+
+// restoreSessions replaces the sessions with those of a snapshot.
+func (a *applier) restoreSessions(reader *snapshot.Reader) error {
+	var m proto.SnapshotMetadata
+	if err := proto.UnmarshalSnapshotMetadata(&m, reader.Metadata()); err != nil {
+		return err
+	}
+	table, err := session.Decode(m.Sessions)
+	if err == nil {
+		*a.sessions = *table
+	}
+	return err
+}
+
+func (a *applier) restoreFrom(reader *snapshot.Reader) error {
+	if proto.Index(reader.Info().Index) <= a.kept {
+		return nil // the state must not go back
+	}
+	err := a.machine.Restore(a.ctx, reader, reader.DataSize())
+	return cmp.Or(reader.Err(), err) // the state machine may have taken a failed read for the end
+}
+
+// capture has the state machine capture its state, return its checksum, or only make it durable. That is not
+// enough once there has been a session, because only snapshots hold the sessions, and the log is
+// not compacted without them.
+func (a *applier) capture(task *core.CaptureTask) (err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			err = fmt.Errorf("state machine panicked while it was asked for a snapshot of entry %d: %v\n%s", task.Metadata.Index, p, debug.Stack())
+		}
+	}()
+	if !task.ForChecksum {
+		task.Metadata.Sessions = a.sessions.Encode()
+	} else if a.machine.Checksum != nil {
+		sum, err := a.machine.Checksum()
+		a.report(core.ChecksumComputed{Index: task.Metadata.Index, Sum: sum, Err: err})
+		return nil
+	}
+	if task.SyncOnly && len(task.Metadata.Sessions) == 0 {
+		index, err := a.machine.Sync()
+		a.report(core.StateSynced{Index: index, Err: err})
+		return nil
+	}
+	view, err := a.machine.Capture()
+	switch {
+	case err != nil:
+		view = nil
+	case view == nil:
+		err = errors.New("the state machine returned neither a view of its state nor an error")
+	}
+	a.report(core.StateCaptured{Job: proto.SnapshotJob{Metadata: task.Metadata, View: view, Backup: task.Backup, ForChecksum: task.ForChecksum}, Err: err})
+	return nil
+}

@@ -1,0 +1,103 @@
+package replica
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"sync/atomic"
+	"time"
+
+	"github.com/raft/raft/internal/backup"
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// maxSpoolBytes bounds the memory of a backup.
+const maxSpoolBytes = 16 << 20
+
+// BackupJob is the [proto.BackupTarget] of a caller of Backup.
+type BackupJob struct {
+	begun chan proto.SnapshotMetadata // receives what belongs to the state, before that
+	state *backup.Spool
+}
+
+// NewBackupJob returns a job that keeps what exceeds maxSpoolBytes in a file.
+func NewBackupJob(createFile func() (backup.File, error)) *BackupJob {
+	return &BackupJob{begun: make(chan proto.SnapshotMetadata, 1), state: backup.NewSpool(maxSpoolBytes, createFile)}
+}
+
+// Close frees what the job holds. It may be called again.
+func (j *BackupJob) Close() error { return j.state.Close() }
+
+func (j *BackupJob) Begin(m proto.SnapshotMetadata) { j.begun <- m }
+
+func (j *BackupJob) Write(state []byte) (int, error) { return j.state.Write(state) }
+
+func (j *BackupJob) Abort(err error) { j.state.End(err) }
+
+// End tells the reader of the state that nothing follows. Only io.EOF itself says that the state is
+// complete, so an error is wrapped: the state machine may fail with io.EOF too.
+func (j *BackupJob) End(_ proto.Index, err error) {
+	if err == nil {
+		j.state.End(io.EOF)
+		return
+	}
+	j.state.End(fmt.Errorf("the state is incomplete: %w", err))
+}
+
+// BeginBackup has the state written to a target, unless the replica has stopped. Any goroutine may call it.
+func (r *Replica) BeginBackup(target proto.BackupTarget) error {
+	return r.request(core.BackupRequested{Target: target})
+}
+
+// CopyBackup writes a backup as its state arrives. It blocks, and any goroutine may call it.
+func (r *Replica) CopyBackup(ctx context.Context, w io.Writer, job *BackupJob) (proto.Index, error) {
+	piece := make([]byte, 256<<10)
+	size, err := job.state.Read(piece) // waits for the state
+	if err != nil && err != io.EOF {
+		return 0, err
+	}
+	m := <-job.begun
+	b, failed := backup.NewWriter(w, proto.BackupMetadata{EntryID: m.EntryID, Sessions: m.Sessions}.Marshal())
+	if failed != nil {
+		return 0, failed
+	}
+	progress := &backupProgress{SnapshotTransfer: proto.SnapshotTransfer{Index: m.Index}, began: r.env.Now()}
+	r.backup.Store(progress)
+	defer r.backup.CompareAndSwap(progress, nil)
+	for ; err == nil; size, err = job.state.Read(piece) {
+		if _, failed := b.Write(piece[:size]); failed != nil {
+			return 0, failed
+		}
+		progress.done.Add(uint64(size))
+		if stopped := r.Inbox.ClosedBecause(); stopped != nil {
+			return 0, stopped
+		}
+		if ctx.Err() != nil {
+			return 0, ContextError(ctx)
+		}
+	}
+	if err != io.EOF {
+		return 0, err
+	}
+	return m.Index, b.Close()
+}
+
+// backupProgress is how far a backup is.
+type backupProgress struct {
+	proto.SnapshotTransfer
+	began time.Duration
+	done  atomic.Uint64
+}
+
+// backupStatus returns Status.Backup. Any goroutine may call it.
+func (r *Replica) backupStatus() *proto.SnapshotTransfer {
+	p := r.backup.Load()
+	if p == nil {
+		return nil
+	}
+	s := p.SnapshotTransfer
+	s.Done = p.done.Load()
+	s.BytesPerSecond = int64(float64(s.Done) / max(r.env.Now()-p.began, time.Millisecond).Seconds())
+	return &s
+}

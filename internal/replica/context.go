@@ -1,0 +1,26 @@
+package replica
+
+import (
+	"context"
+	"fmt"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// ContextError returns the error of ctx, with its cause if that is another. The cause may be the
+// outcome of another command, which must not pass for the outcome of this one.
+func ContextError(ctx context.Context) error {
+	err, cause := ctx.Err(), context.Cause(ctx)
+	switch {
+	case cause == err:
+		return err
+	case proto.Unclassified(cause) == nil:
+		return fmt.Errorf("%w (%v)", err, cause)
+	default:
+		return fmt.Errorf("%w (%w)", err, cause)
+	}
+}
+
+// CancelledInQueue returns the error of a caller whose ctx ended before its command was in the log. The
+// command is not in the queue either.
+func CancelledInQueue(ctx context.Context) error { return proto.NotAcceptedError(ContextError(ctx)) }

@@ -1,0 +1,136 @@
+package replica
+
+import (
+	"context"
+	"time"
+
+	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/procedure"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/vfs"
+)
+
+// These types of package core cross the border of a replica as they are.
+type (
+	CoreSettings   = core.Settings
+	DriverSettings = core.DriverSettings
+	Request        = core.Request
+	ApplyTask      = core.ApplyTask
+	LogLine        = core.LogLine
+	Caller         = core.Caller
+)
+
+// Env is all that a [Replica] knows of the world. A Node implements it with goroutines, and a
+// simulation with a seeded scheduler. No method blocks, and none turns the replica. Results come back
+// as events, through [Replica.Post].
+type Env interface {
+	scheduler
+	RepairEnv
+	Random() uint64 // odd, so that it can name a disk
+
+	// UpdatePeers replaces the addresses of other nodes, before the requests that follow.
+	UpdatePeers(addresses map[proto.NodeID]string)
+	// Send sends a request, and posts answered. For entries it may post AppendLost or AppendUnsent.
+	Send(core.Request)
+	// Call makes a call for a procedure, until ctx ends, and passes the outcome to done. It also works between
+	// two disks.
+	Call(ctx context.Context, a procedure.AskPeer, done func(*proto.ForwardResponse, error))
+	// CloseStream gives up the entries that are on their way to a peer, and CloseStreams those to all.
+	CloseStream(peer proto.NodeID)
+	CloseStreams()
+	// WatchLeader posts LeaderEnded if it finds that the process of a leader has ended. It replaces the
+	// watch before. A term of 0 only ends that.
+	WatchLeader(term proto.Term, leader proto.NodeID, disk uint64)
+
+	// BeginDisk prepares for the work on a disk. It is called before the first turn that serves it.
+	BeginDisk()
+	// Save makes a batch durable, and then calls [Replica.Saved]. One is under way at a time.
+	Save(*proto.SaveBatch)
+	// Apply calls [Replica.Apply]. One task is under way at a time.
+	Apply(*core.ApplyTask)
+	// Run does a job, and posts its result. Any goroutine may call it.
+	Run(Job)
+
+	// Log logs a line. shortage is why the disk does not answer, if that is known.
+	Log(n core.LogLine, shortage error)
+	// Warn logs a failure that the replica can live with. Any goroutine may call it.
+	Warn(action string, err error)
+	ShowLeadership(Leadership)
+	// CallBack passes an error to a callback, which must not hold up the turn. Any goroutine may call it.
+	CallBack(done Caller, err error)
+}
+
+// scheduler is the part of an [Env] that any goroutine may use.
+type scheduler interface {
+	Now() time.Duration // on a monotonic clock
+	Wake()              // has the replica turn soon
+}
+
+// RepairEnv is the part of an [Env] that a repair needs. Its methods may block, so only jobs call them.
+type RepairEnv interface {
+	DataDir() (vfs.FS, string)
+	// CheckFiles returns what a pass of [Replica.Scrub] at full speed has found within MaxAge.
+	CheckFiles(ctx context.Context, maxAge time.Duration) error
+	// CloseDisk waits for all work on the disk, and closes its storage. It returns what [Replica.Release] does.
+	CloseDisk() (isIntact bool)
+	// Listen has requests of peers delivered, unless they are already.
+	Listen() error
+	// OpenDisk opens the storage, and calls [Replica.Start].
+	OpenDisk(context.Context) error
+}
+
+// Job is work that may block, other than saving and applying. Jobs run in any order, or at once.
+type Job struct {
+	Kind JobKind
+	Do   func() core.Event // may return nil
+}
+
+type JobKind uint8
+
+const (
+	JobRead      JobKind = iota // reads entries, or a chunk of a snapshot, for a follower
+	JobWriteView                // writes a snapshot or a backup, or computes a checksum
+	JobReceive                  // stores a chunk of a snapshot, or removes a partial one
+	jobCloseFile                // may free the space of a snapshot
+	JobCloseView                // also comes between two disks, and after the stop
+	jobAnswer                   // calls proposers in place of an applier whose goroutine has exited
+	jobDirectory                // changes the data directory beside the log
+
+	// These do not belong to a disk.
+	JobAdmit        // calls Config.Admit
+	JobCheckFiles   // waits for a pass over the files
+	JobBetweenDisks // closes a damaged disk, moves its files, or opens the next one
+)
+
+// Leadership mirrors the type of that name in package raft, which documents it.
+type Leadership struct {
+	Term    proto.Term
+	Leader  proto.NodeID
+	Address string
+	IsSelf  bool
+}
+
+// The results of an env's work. Any goroutine may report them.
+
+// Answered reports the response to a request that is not an AppendEntries, or why there is none.
+func (r *Replica) Answered(sent core.Request, response proto.PeerResponse, err error) {
+	r.Post(core.ResponseReceived{From: sent.To, Term: sent.Term, Request: sent.Message, Response: response, Err: err})
+}
+
+// AppendAnswered reports the response to an AppendEntries of a term.
+func (r *Replica) AppendAnswered(peer proto.NodeID, term proto.Term, response *proto.AppendResponse) {
+	r.Post(core.ResponseReceived{From: peer, Term: term, Response: response})
+}
+
+// AppendLost reports that some AppendEntries of a term, or their responses, were lost.
+func (r *Replica) AppendLost(peer proto.NodeID, term proto.Term, err error) {
+	r.Post(core.AppendLost{To: peer, Term: term, Err: err})
+}
+
+// AppendUnsent reports that the stream to a peer had no room for a request.
+func (r *Replica) AppendUnsent(peer proto.NodeID, m *proto.AppendEntries) {
+	r.Post(core.AppendUnsent{To: peer, Term: m.Term, Prev: m.PrevLogIndex})
+}
+
+// LeaderEnded reports that the process of a term's leader has ended.
+func (r *Replica) LeaderEnded(term proto.Term) { r.Post(core.LeaderEnded{Term: term}) }

@@ -1,0 +1,426 @@
+package replica
+
+import (
+	"context"
+	"runtime"
+	"testing"
+	"testing/synctest"
+	"time"
+	"unsafe"
+	"weak"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/wire"
+)
+
+var ignoreOutcome = Callback(func(proto.Result, error) {})
+
+// Small commands fill the queue by what they cost, not by their own bytes.
+func TestQueueCountsWhatACommandCosts(t *testing.T) {
+	const bound = 1 << 20
+	q := newInbox(bound, 1<<16, new(manualEnv))
+	n := 0
+	for n < bound && q.Enqueue(proto.EntryCommand, nil, ignoreOutcome) == nil {
+		n++
+	}
+	require.LessOrEqual(t, n, bound/core.ProposalBytes)
+	require.Greater(t, n, bound/core.ProposalBytes*9/10)
+}
+
+// A batch of large commands is full when no other one fits: what it has allocated is not more.
+func TestBatchesOfLargeCommandsAreFull(t *testing.T) {
+	const size = 64 << 10
+	q := newInbox(64<<20, 256<<10, new(manualEnv)) // a batch has room for three, with what each has around it
+	for range 40 {
+		require.NoError(t, q.Enqueue(proto.EntryCommand, make([]byte, size), ignoreOutcome))
+	}
+	batches := q.dequeue(nil, 1<<30, true).batches
+	for _, b := range batches[2 : len(batches)-1] { // the first ones are smaller, and the last has what is left
+		require.GreaterOrEqual(t, len(b.Body), 3*size)
+		require.Less(t, cap(b.Body), len(b.Body)+size/2)
+	}
+}
+
+// A large command has a batch of its own, in its turn, and has no say in how much room the
+// small ones after it get.
+func TestLargeCommandsHaveBatchesOfTheirOwn(t *testing.T) {
+	q := newInbox(64<<20, 256<<10, new(manualEnv))
+	sizes := []int{1, LargeCommand, 2, 3, LargeCommand + 1, LargeCommand + 2, 4}
+	for _, size := range sizes {
+		require.NoError(t, q.Enqueue(proto.EntryCommand, make([]byte, size), ignoreOutcome))
+	}
+	require.True(t, q.scheduler.(*manualEnv).woken.Load())
+	var taken []int
+	for _, b := range q.dequeue(nil, 1<<30, true).batches {
+		require.Equal(t, len(b.Body) > LargeCommand, b.large)
+		require.True(t, !b.large || len(b.Proposals) == 1)
+		require.LessOrEqual(t, cap(b.Body), len(b.Body)+slack)
+		for rest := b.Body; len(rest) > 0; {
+			var data []byte
+			_, data, rest = wire.ReadEntry(rest)
+			taken = append(taken, len(data))
+		}
+	}
+	require.Equal(t, sizes, taken)
+	require.Zero(t, q.pending)
+
+	require.NoError(t, q.Enqueue(proto.EntryCommand, nil, ignoreOutcome))
+	require.Less(t, cap(q.batches[0].Body), 256)
+}
+
+// Small commands beside large ones have the room that such many have needed before, and take no
+// more memory than they count where each waits behind another large one.
+func TestSmallCommandsBesideLargeOnes(t *testing.T) {
+	q := newInbox(64<<20, 256<<10, new(manualEnv))
+	enqueue := func(size int) {
+		require.NoError(t, q.Enqueue(proto.EntryCommand, make([]byte, size), ignoreOutcome))
+	}
+	for range 2 {
+		for range 256 {
+			enqueue(128)
+		}
+		q.dequeue(nil, 1<<30, true)
+	}
+	enqueue(LargeCommand)
+	q.dequeue(nil, 1<<30, true)
+	for range 256 {
+		enqueue(128)
+	}
+	require.Len(t, q.dequeue(nil, 1<<30, true).batches, 1, "the large one has said nothing about them")
+
+	for range 100 {
+		enqueue(LargeCommand)
+		enqueue(16)
+	}
+	allocated := 0
+	for _, b := range q.batches {
+		allocated += cap(b.Body) + cap(b.Proposals)*int(unsafe.Sizeof(core.Proposal{}))
+	}
+	require.Less(t, allocated, q.pending*11/10)
+}
+
+// What was taken is not kept by the queue of what is left.
+func TestQueueForgetsWhatWasTaken(t *testing.T) {
+	q := newInbox(64<<20, 256<<10, new(manualEnv))
+	for range 3 {
+		require.NoError(t, q.Enqueue(proto.EntryCommand, make([]byte, LargeCommand), ignoreOutcome))
+	}
+	taken := weak.Make(q.dequeue(nil, 1, true).batches[0])
+	require.Len(t, q.batches, 2)
+	require.Zero(t, testing.AllocsPerRun(10, func() { q.dequeue(nil, 0, true) }), "nothing was taken")
+	runtime.GC()
+	require.Nil(t, taken.Value())
+	runtime.KeepAlive(q)
+}
+
+// A large command is encoded between getting room and taking its place: its caller may
+// leave after that, and the queue may be closed before.
+func TestLargeCommandThatIsNotTaken(t *testing.T) {
+	q := newInbox(64<<20, 256<<10, new(manualEnv))
+	w := NewWaiter()
+	require.NoError(t, q.Enqueue(proto.EntryCommand, make([]byte, LargeCommand), w))
+	require.True(t, q.cancel(w))
+	require.Zero(t, q.pending, "its room is free at once")
+	for _, b := range q.dequeue(nil, 1<<30, true).batches {
+		require.Empty(t, b.Proposals)
+		require.Empty(t, b.Body)
+	}
+
+	require.NoError(t, q.reserveRoom(ProposalSize(LargeCommand)))
+	require.Empty(t, q.close(proto.ErrStopped).batches)
+	require.Equal(t, proto.ErrStopped, q.EnqueueReserved(proto.EntryCommand, make([]byte, LargeCommand), w))
+	require.Empty(t, q.batches)
+}
+
+// The loop takes about as much as there is room for, and is told of the rest.
+func TestQueueIsTakenAsFarAsThereIsRoom(t *testing.T) {
+	q := newInbox(1<<20, 1000, new(manualEnv))
+	for range 50 {
+		require.NoError(t, q.Enqueue(proto.EntryCommand, make([]byte, 400), ignoreOutcome))
+	}
+	pending := q.pending
+	require.Empty(t, q.dequeue(nil, 0, true).batches)
+	first := q.dequeue(nil, 1500, true)
+	require.True(t, first.more)
+	size, last := 0, first.batches[len(first.batches)-1].Size()
+	for _, b := range first.batches {
+		size += b.Size()
+		require.LessOrEqual(t, len(b.Body), 1000)
+	}
+	require.GreaterOrEqual(t, size, 1500)
+	require.Less(t, size-last, 1500)
+	require.Equal(t, pending-size, q.pending)
+	rest := q.dequeue(nil, 1<<30, true)
+	require.False(t, rest.more)
+	require.Zero(t, q.pending)
+}
+
+// Many callers that leave at the same moment hold nobody up: each costs about as
+// much as the one before.
+func TestManyCallersLeaveAFullQueueAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := newInbox(1000, 1000, new(manualEnv))
+		require.NoError(t, q.Enqueue(proto.EntryCommand, make([]byte, 900), ignoreOutcome))
+		const callers = 20_000
+		ctx, cancel := context.WithCancel(t.Context())
+		left := make(chan error, callers)
+		for range callers {
+			go func() {
+				left <- q.EnqueueWait(ctx, proto.EntryCommand, make([]byte, 900), ignoreOutcome)
+			}()
+		}
+		synctest.Wait()
+		require.Len(t, q.waiting, callers)
+		cancel()
+		synctest.Wait()
+		require.Len(t, left, callers)
+		for range callers {
+			require.ErrorIs(t, <-left, proto.ErrNotAccepted)
+		}
+		require.Empty(t, q.waiting)
+		require.Zero(t, q.cancelledWaits)
+		require.Equal(t, ProposalSize(900), q.pending)
+
+		// Who comes after them gets the room, once there is some.
+		last := make(chan error, 1)
+		go func() {
+			last <- q.EnqueueWait(t.Context(), proto.EntryCommand, make([]byte, 900), ignoreOutcome)
+		}()
+		time.Sleep(time.Second)
+		require.Empty(t, last)
+		require.Len(t, q.dequeue(nil, 1<<30, true).batches, 1)
+		synctest.Wait()
+		require.NoError(t, <-last)
+	})
+}
+
+// Callers that leave while others stay are passed over.
+func TestCallersBehindOneThatLeftGetTheirTurn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := newInbox(1000, 1000, new(manualEnv))
+		require.NoError(t, q.Enqueue(proto.EntryCommand, make([]byte, 900), ignoreOutcome))
+		served := make(chan int, 5)
+		var leave []context.CancelFunc
+		for i := range 5 {
+			ctx, cancel := context.WithCancel(t.Context())
+			leave = append(leave, cancel)
+			go func() {
+				if q.EnqueueWait(ctx, proto.EntryCommand, make([]byte, 900), ignoreOutcome) == nil {
+					served <- i
+				}
+			}()
+			synctest.Wait()
+		}
+		leave[0]()
+		leave[2]()
+		synctest.Wait()
+		for _, want := range []int{1, 3, 4} {
+			q.dequeue(nil, 1<<30, true)
+			synctest.Wait()
+			require.Equal(t, want, <-served)
+		}
+		for _, cancel := range leave {
+			cancel()
+		}
+	})
+}
+
+// Room goes to those who wait for it in turn: nobody who comes later overtakes them, and who
+// leaves lets those behind go on who need less.
+func TestRoomGoesInTurn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := newInbox(1000, 1000, new(manualEnv))
+		enqueue := func(ctx context.Context, size int) chan error {
+			ended := make(chan error, 1)
+			go func() {
+				ended <- q.EnqueueWait(ctx, proto.EntryCommand, make([]byte, size), ignoreOutcome)
+			}()
+			synctest.Wait()
+			return ended
+		}
+		require.NoError(t, <-enqueue(t.Context(), 400))
+		ctx, leave := context.WithCancel(t.Context())
+		first := enqueue(ctx, 800)
+		second := enqueue(t.Context(), 100)
+		require.Empty(t, second, "there is room, but somebody waits before it")
+		require.ErrorIs(t, q.Enqueue(proto.EntryCommand, make([]byte, 100), ignoreOutcome), proto.ErrOverloaded)
+		leave()
+		require.ErrorIs(t, <-first, proto.ErrNotAccepted)
+		synctest.Wait()
+		require.Len(t, second, 1)
+		require.NoError(t, <-second)
+		require.Equal(t, ProposalSize(400)+ProposalSize(100), q.pending)
+	})
+}
+
+// The room of a command whose caller has left is free again when the batch is taken that holds
+// it still.
+func TestWithdrawnCommandsGiveBackTheirRoom(t *testing.T) {
+	q := newInbox(1<<20, 1<<20, new(manualEnv))
+	q.lastBytes = 1000 // one batch has room for all
+	w := NewWaiter()
+	for range 5 {
+		require.NoError(t, q.Enqueue(proto.EntryCommand, make([]byte, 100), w))
+	}
+	require.Len(t, q.batches, 1)
+	require.True(t, q.cancel(w))
+	require.Positive(t, q.batches[0].cancelled, "it is too little to be taken out at once")
+	q.dequeue(nil, 1<<30, true)
+	require.Zero(t, q.pending)
+}
+
+// A2: room that is granted to a caller who leaves at that moment is not lost.
+func TestA2RoomOfACallerWhoLeavesIsFreeAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := newInbox(1000, 1000, new(manualEnv))
+		q.pending = 1000
+		ctx, cancel := context.WithCancel(t.Context())
+		left := make(chan error, 1)
+		go func() {
+			left <- q.EnqueueWait(ctx, proto.EntryCommand, make([]byte, 100), ignoreOutcome)
+		}()
+		synctest.Wait()
+		q.mu.Lock()
+		cancel() // the caller leaves, and has not said so yet when the queue is taken
+		q.pending = 0
+		q.grantRoom()
+		require.Equal(t, ProposalSize(100), q.pending)
+		q.mu.Unlock()
+		synctest.Wait()
+		require.ErrorIs(t, <-left, proto.ErrNotAccepted)
+		require.Zero(t, q.pending)
+	})
+}
+
+// A2: who waits for room is told when the queue is closed.
+func TestA2WaitForRoomEndsWithTheQueue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := newInbox(1000, 1000, new(manualEnv))
+		require.NoError(t, q.Enqueue(proto.EntryCommand, make([]byte, 900), ignoreOutcome))
+		ended := make(chan error, 3)
+		for range cap(ended) {
+			go func() {
+				ended <- q.EnqueueWait(t.Context(), proto.EntryCommand, make([]byte, 900), ignoreOutcome)
+			}()
+		}
+		synctest.Wait()
+		require.Empty(t, ended)
+		require.Len(t, q.close(proto.ErrStopped).batches, 1)
+		synctest.Wait()
+		require.Len(t, ended, cap(ended))
+		for range cap(ended) {
+			require.ErrorIs(t, <-ended, proto.ErrStopped)
+		}
+	})
+}
+
+// Reads gather as long as the loop has no use for more, but for those that need nobody
+// else. Whoever leaves meanwhile leaves nothing behind.
+func TestR3ReadsGatherBeforeTheLoop(t *testing.T) {
+	q := newInbox(1<<20, 1000, new(manualEnv))
+	read := func(o proto.ReadOptions) *core.ReadWait {
+		w := &core.ReadWait{Options: o}
+		require.NoError(t, q.enqueueRead(w))
+		return w
+	}
+	first := read(proto.ReadOptions{})
+	in := q.dequeue(nil, 0, false)
+	require.Empty(t, in.events)
+	require.True(t, in.reading)
+	local, stale, second := read(proto.ReadOptions{Level: proto.ReadLocal}), read(proto.ReadOptions{MaxStaleness: 1}), read(proto.ReadOptions{Level: proto.ReadConfirmed})
+	require.True(t, q.cancelRead(first))
+	in = q.dequeue(nil, 0, false)
+	require.Equal(t, []core.Event{local, stale}, in.events)
+	require.False(t, q.cancelRead(local), "the loop has it")
+	in = q.dequeue(nil, 0, true)
+	require.Equal(t, []core.Event{second}, in.events)
+	require.False(t, in.reading)
+
+	var all []*core.ReadWait
+	for range core.MaxReads {
+		all = append(all, read(proto.ReadOptions{}))
+	}
+	require.ErrorIs(t, q.enqueueRead(new(core.ReadWait)), proto.ErrOverloaded)
+	for _, w := range all {
+		require.True(t, q.cancelRead(w))
+	}
+	require.Empty(t, q.reads)
+	left := read(proto.ReadOptions{})
+	stopped := q.close(proto.ErrStopped)
+	require.Equal(t, []core.Event{left}, stopped.events)
+	require.ErrorIs(t, q.enqueueRead(new(core.ReadWait)), proto.ErrStopped)
+}
+
+// Readers who want the same are one read for the loop, which stands for all of them. They
+// need not look at their ctx only where the loop will tell them that it takes a while.
+func TestR3ReadersOfAGroup(t *testing.T) {
+	q := newInbox(1<<20, 1000, new(manualEnv))
+	join := func(level proto.ReadLevel, patient bool) *ReadGroup {
+		g, soon, err := q.JoinRead(level)
+		require.NoError(t, err)
+		require.Equal(t, patient, soon)
+		return g
+	}
+	first := join(proto.ReadLinearizable, false) // the loop has not said anything yet
+	require.Same(t, first, join(proto.ReadLinearizable, false))
+	confirmed := join(proto.ReadConfirmed, false)
+	require.NotSame(t, first, confirmed)
+	require.True(t, q.cancelGroupRead(first))
+	require.True(t, q.cancelGroupRead(confirmed))
+	in := q.dequeue(nil, 0, true)
+	require.Equal(t, []core.Event{&first.ReadWait}, in.events, "nobody waits for the other")
+	require.Equal(t, 0, first.Others)
+	require.Equal(t, proto.ReadLinearizable, first.Options.Level)
+
+	second := join(proto.ReadLinearizable, true)
+	require.NotSame(t, first, second)
+	for range 2 {
+		require.Same(t, second, join(proto.ReadLinearizable, true))
+	}
+	require.False(t, q.cancelGroupRead(first), "the loop has it")
+	q.notifyReaders()
+	<-second.Woken
+	require.NotNil(t, second.Ended)
+	require.Same(t, second, join(proto.ReadLinearizable, false))
+	require.False(t, join(proto.ReadConfirmed, false) == confirmed)
+	in = q.dequeue(nil, 0, true)
+	require.Len(t, in.events, 2)
+	require.Equal(t, 3, second.Others)
+	second.Notify() // once more
+	second.Done(7, proto.ErrStopped)
+	<-second.Ended
+	require.Equal(t, proto.Index(7), second.Index)
+	require.Equal(t, proto.ErrStopped, second.Err)
+
+	third := join(proto.ReadLinearizable, true)
+	third.Done(9, nil)
+	<-third.Woken
+	require.Nil(t, third.Ended, "they have ended, and were not told before")
+	require.Equal(t, proto.Index(9), third.Index)
+
+	for range core.MaxReads - 1 {
+		join(proto.ReadLinearizable, true)
+	}
+	_, _, err := q.JoinRead(proto.ReadLinearizable)
+	require.ErrorIs(t, err, proto.ErrOverloaded)
+	require.True(t, q.cancelGroupRead(third))
+	join(proto.ReadLinearizable, true)
+	require.Len(t, q.close(proto.ErrStopped).events, 1)
+	_, _, err = q.JoinRead(proto.ReadLinearizable)
+	require.ErrorIs(t, err, proto.ErrStopped)
+}
+
+func TestGroupOfReadersAllocatesLittle(t *testing.T) {
+	q := newInbox(1<<20, 1<<20, new(manualEnv))
+	var events []core.Event
+	require.LessOrEqual(t, testing.AllocsPerRun(100, func() {
+		for range 256 {
+			_, _, err := q.JoinRead(proto.ReadLinearizable)
+			require.NoError(t, err)
+		}
+		events = q.dequeue(events, 0, true).events
+	}), 4.0, "a group of readers, however many, on the way to the loop")
+}

@@ -1,0 +1,37 @@
+package replica
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// LS2: what readers see of a lease ends by their own clock, whatever the loop does.
+func TestLS2LeaseViewEndsByTheClock(t *testing.T) {
+	e := new(manualEnv)
+	v := leaseView{clock: e}
+	requireRead := func(answered bool, o proto.ReadOptions) {
+		t.Helper()
+		index, ok := v.read(o)
+		require.Equal(t, answered, ok)
+		if ok {
+			require.Equal(t, proto.Index(7), index)
+		}
+	}
+	requireRead(false, proto.ReadOptions{})
+	v.show(100*time.Millisecond, 7)
+	requireRead(true, proto.ReadOptions{MinIndex: 7})
+	requireRead(false, proto.ReadOptions{MinIndex: 8})
+	requireRead(false, proto.ReadOptions{Level: proto.ReadConfirmed})
+	e.clock = 100*time.Millisecond - 1
+	requireRead(true, proto.ReadOptions{})
+	e.clock++
+	requireRead(false, proto.ReadOptions{})
+	v.show(200*time.Millisecond, 7)
+	requireRead(true, proto.ReadOptions{})
+	v.show(0, 7)
+	requireRead(false, proto.ReadOptions{})
+}

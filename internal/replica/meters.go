@@ -1,0 +1,165 @@
+package replica
+
+import (
+	"maps"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/meter"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/store"
+)
+
+// meters are the counters behind Metrics.
+type meters struct {
+	Stages                                                       meter.Stages
+	Apply, ApplyEntries, Sync, Election, Read, Snapshot, Restore meter.Histogram
+
+	Committed, NotLeader, Refused, Unknown atomic.Uint64
+	Leaders, Won, Lost                     atomic.Uint64
+	Written, Sent, Received                atomic.Uint64
+	Segments, Oldest                       atomic.Int64
+	Reads                                  [proto.ReadLocal + 1]atomic.Uint64
+	Leased                                 meter.Counter
+
+	mu         sync.Mutex // guards peerErrors
+	peerErrors map[proto.NodeID]uint64
+}
+
+// turnMeter fills the meters from what goes into the driver and what comes out. It
+// uses the time of each turn, and does nothing for single commands.
+type turnMeter struct {
+	*meters
+	saving, applying, writing meter.Span
+
+	ages      meter.Ages
+	sampledAt time.Duration
+
+	campaign    proto.Term    // in which this node is a candidate; 0: in none
+	ledTerm     proto.Term    // the last one whose leader was known
+	hasLeader   bool          // at present
+	leaderSince time.Duration // when hasLeader or ledTerm last changed
+}
+
+// observe counts one turn.
+func (o *turnMeter) observe(now time.Duration, in *dequeued, w *core.Work, v *core.View, files store.LogFiles) {
+	o.observeEvents(v, in.events)
+	o.observeLeader(now, v)
+	for _, b := range in.batches {
+		if first := uint64(b.Appended.Index); first > 0 {
+			o.Stages.Append(now, b.arrived, first+uint64(len(b.Proposals))-1, len(b.Proposals))
+		}
+	}
+	o.Stages.Advance(now, uint64(v.Durable), uint64(v.Commit), uint64(v.Applied))
+	o.observeWork(now, v, w)
+	if o.sampledAt == 0 || now >= o.sampledAt+time.Second {
+		o.sampledAt = now
+		o.Oldest.Store(int64(o.ages.Oldest(now, uint64(v.First), uint64(v.Last))))
+		o.Segments.Store(int64(files.Segments()))
+	}
+}
+
+func (o *turnMeter) observeEvents(v *core.View, events []core.Event) {
+	for _, event := range events {
+		switch e := event.(type) {
+		case *core.ReadWait:
+			o.Reads[min(e.Options.Level, proto.ReadLocal)].Add(uint64(max(1, 1+e.Others)))
+		case core.ResponseReceived:
+			if e.Err != nil {
+				o.countError(v, e.From)
+			} else if chunk, ok := e.Request.(*proto.InstallSnapshot); ok {
+				o.Sent.Add(uint64(len(chunk.Data)))
+			}
+		case core.AppendLost:
+			o.countError(v, e.To)
+		case core.ChunkStored:
+			o.Received.Add(uint64(len(e.Chunk.Request.Data)))
+		}
+	}
+}
+
+// countError counts a failed request, and forgets nodes that are no members.
+func (o *turnMeter) countError(v *core.View, peer proto.NodeID) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.peerErrors == nil {
+		o.peerErrors = map[proto.NodeID]uint64{}
+	}
+	o.peerErrors[peer]++
+	maps.DeleteFunc(o.peerErrors, func(id proto.NodeID, _ uint64) bool {
+		_, member := v.Configuration.Member(id)
+		return !member
+	})
+}
+
+func (o *turnMeter) observeLeader(now time.Duration, v *core.View) {
+	switch {
+	case o.campaign == v.Term && v.Role == proto.Leader:
+		o.Won.Add(1)
+	case o.campaign > 0 && (o.campaign < v.Term || v.Role != proto.Candidate):
+		o.Lost.Add(1)
+	}
+	if o.campaign = 0; v.Role == proto.Candidate {
+		o.campaign = v.Term
+	}
+	hasLeader := v.Leader != ""
+	isNew := hasLeader && o.ledTerm != v.Term
+	if hasLeader == o.hasLeader && !isNew {
+		return
+	}
+	if !o.hasLeader {
+		o.Election.Time(now-o.leaderSince, 1)
+	}
+	if isNew {
+		o.ledTerm = v.Term
+		o.Leaders.Add(1)
+	}
+	o.hasLeader, o.leaderSince = hasLeader, now
+	o.Stages.Reset()
+}
+
+func (o *turnMeter) observeWork(now time.Duration, v *core.View, w *core.Work) {
+	if w.Save != nil {
+		o.saving.Begin(now, &o.Sync)
+		o.Written.Add(uint64(w.Save.Entries.Size()))
+	} else if !v.Saving {
+		o.saving.End(now)
+	}
+	if job := w.Snapshot; job != nil && job.Backup == nil && !job.ForChecksum {
+		o.writing.Begin(now, &o.Snapshot)
+	} else if !v.WritingSnapshot {
+		o.writing.End(now)
+	}
+	switch task := w.Apply; {
+	case task == nil && v.Applying:
+	case task == nil || task.Capture != nil:
+		o.applying.End(now)
+	case task.Restore != proto.EntryID{}:
+		o.applying.Begin(now, &o.Restore)
+	default:
+		o.applying.Begin(now, &o.Apply)
+		o.ApplyEntries.Add(uint64(task.Last-task.First+1), 1)
+		for _, run := range task.Waiting {
+			o.Committed.Add(uint64(len(run.Proposals)))
+		}
+	}
+	for _, run := range w.Failed {
+		if run.First > 0 {
+			o.Unknown.Add(uint64(len(run.Proposals)))
+		} else {
+			o.NotLeader.Add(uint64(len(run.Proposals)))
+		}
+	}
+	if w.Readers > 0 {
+		o.Read.Time(now-w.ReadersSince, w.Readers)
+	}
+}
+
+// ErrorsByPeer returns a copy of the counts of failed requests.
+func (m *meters) ErrorsByPeer() map[proto.NodeID]uint64 {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return maps.Clone(m.peerErrors)
+}

@@ -1,0 +1,88 @@
+package replica
+
+import (
+	"iter"
+	"time"
+
+	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/procedure"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/session"
+	"github.com/raft/raft/internal/store"
+)
+
+// Probe lets the simulation check a replica's state from outside this package, and take the steps
+// of goroutines one at a time. Only the replica's owner may use it. The library itself does not.
+type Probe struct{ r *Replica }
+
+// Probe returns the probe of a replica.
+func (r *Replica) Probe() Probe { return Probe{r} }
+
+func (p Probe) Driver() core.Probe       { return core.NewProbe(p.r.driver) }
+func (p Probe) IsServing() bool          { return p.r.state == stateServing }
+func (p Probe) IsBetweenDisks() bool     { return p.r.state == stateBetweenDisks }
+func (p Probe) IsReceiving() bool        { return p.r.receiving.receiver.IsReceiving() }
+func (p Probe) Ticket() *proto.Ticket    { return p.r.ticket }
+func (p Probe) BlockedReason() string    { return p.r.blockedReason }
+func (p Probe) Sessions() *session.Table { return p.r.sessions }
+
+// Survived returns what the state machine had applied when the last disk was released.
+func (p Probe) Survived() proto.Index { return p.r.survived }
+
+// Reached returns the last entry that the state machine reflects.
+func (p Probe) Reached() proto.Index { return p.r.applier.reached }
+
+// Gathered returns the commands that are being applied.
+func (p Probe) Gathered() []Command { return p.r.applier.commands }
+
+// PendingBytes returns what the queue of proposals counts against its bound.
+func (p Probe) PendingBytes() int { return p.r.Inbox.pending }
+
+// Readers returns how many readers have joined a group that gathers.
+func (p Probe) Readers(g *ReadGroup) int { return g.members }
+
+// WatchApplier gives the applier of the present disk its own clock, and shows its events to see first.
+func (p Probe) WatchApplier(now func() time.Duration, see func(core.Event)) {
+	p.r.applier.now = now
+	p.r.applier.report = func(event core.Event) {
+		see(event)
+		p.r.Post(event)
+	}
+}
+
+// TakeEvents removes the events that wait for the next turn, and returns them.
+func (p Probe) TakeEvents() []core.Event { return p.r.Inbox.dequeue(nil, 0, false).events }
+
+// RefuseCalls is the part of a turn between two disks that steps no procedure.
+func (p Probe) RefuseCalls() { p.r.refuseBetweenDisks() }
+
+// Replacement returns the procedure that runs between two disks.
+func (p Probe) Replacement() procedure.Procedure { return p.r.replacement.procedure }
+
+// TaskStep is a procedure at one of its actions. It is equal until the procedure takes its next one.
+type TaskStep struct {
+	Procedure procedure.Procedure
+	task      *task
+	serial    int
+}
+
+// Steps yields the procedures that are under way.
+func (p Probe) Steps() iter.Seq[TaskStep] {
+	return func(yield func(TaskStep) bool) {
+		for _, t := range p.r.tasks.running {
+			if !t.isOver && !yield(TaskStep{t.procedure, t, t.serial}) {
+				return
+			}
+		}
+	}
+}
+
+// ApplyAlone carries out one task with an applier that belongs to no replica. It returns the events
+// for the driver.
+func ApplyAlone(machine MachineFuncs, sessions *session.Table, storage store.Storage, task *core.ApplyTask) (events []core.Event, err error) {
+	now := func() time.Duration { return 0 }
+	a := newApplier(machine, sessions, storage, 100, now, func(event core.Event) { events = append(events, event) })
+	a.accept(task)
+	err = a.run(task)
+	return events, err
+}

@@ -1,0 +1,336 @@
+package replica
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/procedure"
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// A replica steps its procedures in its turns, and carries out their actions.
+
+// task is a procedure that a replica runs for a caller, or for itself.
+type task struct {
+	// Immutable.
+	procedure procedure.Procedure
+	ctx       context.Context // the caller's; its values reach the transport and Config.Admit
+	done      func(proto.Result, error)
+
+	isClaimed atomic.Bool // by its first step, or by a caller that leaves before that
+
+	// Owned by the turns.
+	serial    int    // of the action under way; results of earlier ones are dropped
+	abandon   func() // ends that action; nil: none is under way
+	isAChange bool   // that action may change something
+	isLasting bool
+	alarm     time.Duration // 0: none
+	deadline  time.Duration // 0: none
+	isOver    bool
+}
+
+// taskEvent is news for a task: it is to begin, its context has ended, or an action has an outcome.
+type taskEvent struct {
+	task   *task
+	serial int // of that action; 0 for the others
+	procedure.ActionResult
+}
+
+// tasks are the procedures of a replica.
+type tasks struct {
+	running []*task
+	over    int           // how many of them have ended
+	alarm   time.Duration // none of them is due before
+	events  []core.Event  // that they have for the driver
+
+	hasUpdates atomic.Bool
+	mu         sync.Mutex // guards what follows
+	updates    []taskEvent
+	closed     error // why the replica has stopped
+}
+
+// Begin has a procedure run, and calls done with its result. done must not block. If the replica has
+// stopped, done is called at once. Any goroutine may call begin.
+func (r *Replica) Begin(ctx context.Context, p procedure.Procedure, done func(proto.Result, error)) *task {
+	t := &task{procedure: p, ctx: ctx, done: done}
+	if err := r.postToTask(taskEvent{task: t}); err != nil {
+		done(proto.Result{}, err)
+	}
+	return t
+}
+
+// beginOwn begins a procedure that belongs to the present disk.
+func (r *Replica) beginOwn(p procedure.Procedure) *task {
+	return r.Begin(r.jobs, p, func(proto.Result, error) {})
+}
+
+// Interrupt tells a task that its context has ended. It reports whether done is still called: not if the
+// task has not begun, because the replica may never turn. Any goroutine may call it.
+func (r *Replica) Interrupt(t *task) bool {
+	if r.tasks.closedBecause() == nil && t.isClaimed.CompareAndSwap(false, true) {
+		return false
+	}
+	_ = r.postToTask(taskEvent{task: t, serial: -1}) // a replica that stops ends its tasks anyway
+	return true
+}
+
+func (r *Replica) postToTask(e taskEvent) error {
+	q := &r.tasks
+	q.mu.Lock()
+	err := q.closed
+	if err == nil {
+		q.updates = append(q.updates, e)
+		q.hasUpdates.Store(true)
+	}
+	isFirst := len(q.updates) == 1
+	q.mu.Unlock()
+	if isFirst {
+		r.env.Wake()
+	}
+	return err
+}
+
+func (q *tasks) closedBecause() error {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.closed
+}
+
+// takeUpdates returns the news. If closed is not nil, no more are accepted.
+func (q *tasks) takeUpdates(closed error) []taskEvent {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	news := q.updates
+	q.updates, q.closed = nil, closed
+	q.hasUpdates.Store(false)
+	return news
+}
+
+// stepTasks steps the tasks that have news, or are due.
+func (r *Replica) stepTasks(now time.Duration) {
+	q := &r.tasks
+	if q.hasUpdates.Load() {
+		r.deliver(now, q.takeUpdates(nil))
+	}
+	if now < q.alarm {
+		return
+	}
+	q.alarm = NoAlarm
+	for _, t := range slices.Clone(q.running) {
+		if r.stepIfEnded(now, t); !t.isOver && t.alarm > 0 && now >= t.alarm {
+			r.stepTask(now, t, procedure.ActionResult{IsDue: true})
+		}
+		q.schedule(now, t)
+	}
+}
+
+func (r *Replica) deliver(now time.Duration, news []taskEvent) {
+	for _, e := range news {
+		switch t := e.task; {
+		case t.isOver:
+		case e.serial < 0:
+			r.stepIfEnded(now, t)
+		case e.serial == 0 && t.isClaimed.CompareAndSwap(false, true):
+			r.tasks.running = append(r.tasks.running, t)
+			r.stepTask(now, t, procedure.ActionResult{})
+		case e.serial > 0 && e.serial == t.serial:
+			t.abandon()
+			t.abandon = nil
+			r.stepTask(now, t, e.ActionResult)
+		}
+	}
+}
+
+func (q *tasks) schedule(now time.Duration, t *task) {
+	if !t.isOver && t.alarm > 0 {
+		q.alarm = min(q.alarm, t.alarm)
+	}
+	if !t.isOver && t.deadline > now {
+		q.alarm = min(q.alarm, t.deadline)
+	}
+}
+
+// endOf returns StepContext.Ended for a task.
+func (r *Replica) endOf(now time.Duration, t *task) error {
+	switch {
+	case r.state == stateStopped:
+		return proto.StoppedError(r.ID(), r.StopCause())
+	case t.serial > 0 && t.ctx.Err() != nil: // the caller has looked before the first action
+		return ContextError(t.ctx)
+	case t.deadline > 0 && now >= t.deadline:
+		return context.DeadlineExceeded
+	default:
+		return nil
+	}
+}
+
+// stepIfEnded abandons the action or the pause of a task whose caller has stopped waiting.
+func (r *Replica) stepIfEnded(now time.Duration, t *task) {
+	m := procedure.StepContext{Ended: r.endOf(now, t)}
+	if !t.isOver && r.mustEnd(t, &m) {
+		r.stepTask(now, t, r.failAction(t, &m))
+	}
+}
+
+func (r *Replica) mustEnd(t *task, m *procedure.StepContext) bool {
+	return m.Ended != nil && (!t.isLasting || r.state == stateStopped)
+}
+
+// failAction abandons the action under way, if there is one, and returns its outcome.
+func (r *Replica) failAction(t *task, m *procedure.StepContext) procedure.ActionResult {
+	mayTakeEffect := t.abandon != nil && t.isAChange
+	if r.abandonAction(t); mayTakeEffect {
+		return procedure.ActionResult{Err: &proto.OutcomeUnknownError{Cause: m.Ended}, IsAbandoned: true}
+	}
+	return procedure.ActionResult{Err: m.Refusal()}
+}
+
+// stepTask steps a procedure until it has ended, or waits for something.
+func (r *Replica) stepTask(now time.Duration, t *task, last procedure.ActionResult) {
+	for {
+		m := r.stepContext(now, t, last)
+		next := t.procedure.Step(m)
+		r.takeResults(t, m)
+		if _, waits := next.(procedure.KeepWaiting); !waits {
+			r.abandonAction(t)
+		}
+		if end, isOver := next.(procedure.Finish); isOver {
+			r.endTask(t, end)
+			return
+		}
+		if !r.mustEnd(t, m) {
+			r.executeAction(t, next)
+			r.tasks.schedule(now, t)
+			return
+		}
+		last = r.failAction(t, m)
+	}
+}
+
+func (r *Replica) stepContext(now time.Duration, t *task, last procedure.ActionResult) *procedure.StepContext {
+	m := &procedure.StepContext{Settings: &r.settings.Procedures, Now: now, Result: last, Ended: r.endOf(now, t)}
+	switch {
+	case r.state == stateServing:
+		m.View, m.MembershipView = r.driver.View(), r.driver.MembershipView(now)
+	case t == r.replacement && last.IsDue:
+		m.Callers, r.callers = r.callers, nil
+	}
+	return m
+}
+
+func (r *Replica) takeResults(t *task, m *procedure.StepContext) {
+	t.alarm, t.isLasting = m.Alarm, m.IsLasting
+	if m.Deadline > 0 {
+		t.deadline = m.Deadline
+	}
+	for _, event := range m.Events {
+		r.tellDriver(event)
+	}
+	for _, note := range m.LogLines {
+		r.env.Log(note, nil)
+	}
+	if m.BlockedReason != nil && r.state == stateServing {
+		r.blockedReason = *m.BlockedReason
+	}
+}
+
+// tellDriver leaves an event for the driver's next step, where it comes before those of the inbox.
+func (r *Replica) tellDriver(event core.Event) {
+	if r.state == stateServing {
+		r.tasks.events = append(r.tasks.events, event)
+		return
+	}
+	r.refuseEvent(event, proto.StoppedError(r.ID(), proto.ErrRepairing))
+}
+
+func (r *Replica) abandonAction(t *task) {
+	if t.serial++; t.abandon != nil {
+		t.abandon()
+		t.abandon = nil
+	}
+}
+
+func (r *Replica) endTask(t *task, end procedure.Finish) {
+	q := &r.tasks
+	t.isOver = true
+	if q.over++; 2*q.over > len(q.running) {
+		q.running, q.over = slices.DeleteFunc(q.running, func(t *task) bool { return t.isOver }), 0
+	}
+	t.done(end.Result, end.Err)
+}
+
+// executeAction begins an action. Its outcome comes as news.
+func (r *Replica) executeAction(t *task, next procedure.Action) {
+	if next == (procedure.KeepWaiting{}) || next == (procedure.Pause{}) {
+		return
+	}
+	serial := t.serial
+	report := func(o procedure.ActionResult) { _ = r.postToTask(taskEvent{t, serial, o}) }
+	if a, ok := next.(procedure.AskDriver); ok {
+		isAnswered := false
+		r.tellDriver(a.Event(func(index proto.Index, err error) {
+			isAnswered = true
+			report(procedure.ActionResult{Index: index, Err: err})
+		}))
+		t.isAChange, t.abandon = a.IsAChange, func() {
+			if a.Cancel != nil && !isAnswered {
+				r.tellDriver(a.Cancel)
+			}
+		}
+		return
+	}
+	ctx, cancel := context.WithCancel(t.ctx)
+	t.isAChange, t.abandon = false, cancel
+	switch a := next.(type) {
+	case procedure.AskPeer:
+		t.isAChange = true
+		r.env.Call(ctx, a, func(response *proto.ForwardResponse, err error) {
+			report(procedure.ActionResult{Response: response, Err: err})
+		})
+	case procedure.AskAdmit:
+		r.env.Run(Job{JobAdmit, func() core.Event { report(procedure.ActionResult{Err: r.admit(ctx, a.Request)}); return nil }})
+	case procedure.CheckFiles:
+		r.env.Run(Job{JobCheckFiles, func() core.Event {
+			report(procedure.ActionResult{Err: r.checkOwnCopy(ctx, a.MaxAge)})
+			return nil
+		}})
+	default:
+		do := r.directoryWork(ctx, next)
+		r.env.Run(Job{r.directoryJobKind(), func() core.Event { report(procedure.ActionResult{Err: do()}); return nil }})
+	}
+}
+
+// admit asks the application whether a node may join or come back.
+func (r *Replica) admit(ctx context.Context, ask proto.JoinRequest) error {
+	if r.settings.Admit == nil {
+		return fmt.Errorf("%w: node %s takes in nobody who asks: set Config.Admit on all members, or add %s with AddVoter", proto.ErrNotAccepted, r.ID(), ask.Member.ID)
+	}
+	if err := r.settings.Admit(ctx, ask); err != nil {
+		return fmt.Errorf("%w: %s may not join: %v", proto.ErrNotAccepted, ask.Member.ID, err)
+	}
+	return nil
+}
+
+// refuseTaskEvents ends the waits of tasks whose events no driver will handle.
+func (r *Replica) refuseTaskEvents(cause error) {
+	events := r.tasks.events
+	r.tasks.events = nil
+	r.refuse(dequeued{events: events}, cause)
+}
+
+// interruptTasks steps the tasks whose contexts have ended. A replica that has stopped ends all of them.
+func (r *Replica) interruptTasks(now time.Duration) {
+	var closed error
+	if r.state == stateStopped {
+		closed = proto.StoppedError(r.ID(), r.StopCause())
+	}
+	r.deliver(now, r.tasks.takeUpdates(closed))
+	for _, t := range slices.Clone(r.tasks.running) {
+		r.stepIfEnded(now, t)
+	}
+}

@@ -1,0 +1,377 @@
+package replica
+
+import (
+	"bytes"
+	"context"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/raft/raft/internal/buffer"
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/wire"
+)
+
+// proposalQueue holds commands until the loop appends them to the log, and callers that wait for
+// room.
+type proposalQueue struct {
+	batches        []*batch // in order
+	pending        int      // bytes of batches, and of reserved room
+	waiting        []*RoomWaiter
+	cancelledWaits int           // how many of those waiting are cancelled
+	granted        []*RoomWaiter // to be woken once mu is unlocked
+	lastBytes      int           // of the last proposals dequeued, without large ones, as a guess for the next
+	lastCount      int           // how many these were
+}
+
+// batch is a run of proposals that gathers in the inbox.
+type batch struct {
+	core.CommandBatch
+	cancelled int           // bytes of cancelled proposals
+	large     bool          // it holds one large command, and no others are added
+	arrived   time.Duration // when the first proposal did
+
+	dequeued bool // the loop has it; guarded by the inbox's mu
+	// first and term show appended to callers that cancel.
+	first, term atomic.Uint64
+}
+
+// publish shows callers where the log has the batch, if it does.
+func (b *batch) publish() {
+	b.term.Store(uint64(b.Appended.Term))
+	b.first.Store(uint64(b.Appended.Index)) // stored last, so that term is set wherever first is
+}
+
+// Callback is a caller of ProposeAsync.
+type Callback func(proto.Result, error)
+
+func (f Callback) Complete(result proto.Result, err error) { f(result, err) }
+
+// Waiter is a blocked caller of Propose. result and err are written before ready receives its
+// token.
+type Waiter struct {
+	Ready  chan struct{}
+	result proto.Result
+	err    error
+
+	batch    *batch
+	position int
+}
+
+// NewWaiter returns a waiter, which may be used for one proposal after another.
+func NewWaiter() *Waiter { return &Waiter{Ready: make(chan struct{}, 1)} }
+
+// TakeOutcome returns the outcome, and makes the waiter ready for the next proposal.
+func (w *Waiter) TakeOutcome() (proto.Result, error) {
+	result, err := w.result, w.err
+	w.result, w.err, w.batch = proto.Result{}, nil, nil
+	return result, err
+}
+
+func (w *Waiter) Complete(result proto.Result, err error) {
+	w.result, w.err = result, err
+	w.Ready <- struct{}{}
+}
+
+// RoomWaiter is a caller that waits for room in the queue of proposals.
+type RoomWaiter struct {
+	bytes     int
+	granted   bool
+	cancelled bool
+	Ready     chan struct{}
+}
+
+// Queued returns how many proposals wait for the loop, or for room.
+func (q *inbox) Queued() int {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	n := len(q.waiting) - q.cancelledWaits
+	for _, b := range q.batches {
+		n += len(b.Proposals)
+	}
+	return n
+}
+
+// LargeCommand is the size from which a command gets a separate batch, which its caller encodes
+// without the lock. Smaller commands are faster together.
+const LargeCommand = 128 << 10
+
+// Enqueue leaves a command for the loop if there is room.
+func (q *inbox) Enqueue(kind proto.EntryKind, command []byte, c core.Caller) error {
+	if len(command) >= LargeCommand {
+		if err := q.reserveRoom(ProposalSize(len(command))); err != nil {
+			return err
+		}
+		return q.EnqueueReserved(kind, command, c)
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if err := q.reserve(ProposalSize(len(command))); err != nil {
+		return err
+	}
+	q.add(kind, command, c)
+	return nil
+}
+
+// reserveRoom reserves room for a command that is not encoded yet.
+func (q *inbox) reserveRoom(size int) error {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.reserve(size)
+}
+
+// reserve reserves room in the queue, unless it is full or others wait for room. Called with mu
+// held.
+func (q *inbox) reserve(size int) error {
+	switch {
+	case q.closed != nil:
+		return q.closed
+	case len(q.waiting) > 0 || q.pending+size > q.maxPendingBytes:
+		return proto.ErrOverloaded
+	}
+	q.pending += size
+	return nil
+}
+
+// EnqueueReserved leaves a command for the loop whose room is reserved.
+func (q *inbox) EnqueueReserved(kind proto.EntryKind, command []byte, c core.Caller) error {
+	var alone *batch
+	if len(command) >= LargeCommand {
+		alone = &batch{arrived: q.scheduler.Now(), large: true}
+		alone.Body = buffer.Uncleared(wire.EntrySize(len(command)))
+		alone.add(kind, command, c)
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.closed != nil {
+		return q.closed
+	}
+	if alone == nil {
+		q.add(kind, command, c)
+	} else if q.batches = append(q.batches, alone); len(q.batches) == 1 {
+		q.scheduler.Wake()
+	}
+	return nil
+}
+
+// ProposalSize returns what a command of commandBytes counts in the queue.
+func ProposalSize(commandBytes int) int { return wire.EntrySize(commandBytes) + core.ProposalBytes }
+
+// EnqueueWait is like enqueue, but waits in line for room.
+func (q *inbox) EnqueueWait(ctx context.Context, kind proto.EntryKind, command []byte, c core.Caller) error {
+	if err := q.Enqueue(kind, command, c); err != proto.ErrOverloaded {
+		return err
+	}
+	if err := q.awaitRoom(ctx, ProposalSize(len(command))); err != nil {
+		return err
+	}
+	return q.EnqueueReserved(kind, command, c)
+}
+
+// awaitRoom waits until size bytes are reserved for the caller.
+func (q *inbox) awaitRoom(ctx context.Context, size int) error {
+	w := q.BeginWaitForRoom(size)
+	select {
+	case <-w.Ready:
+		return nil
+	case <-ctx.Done():
+		q.EndWaitForRoom(w)
+		return CancelledInQueue(ctx)
+	}
+}
+
+// BeginWaitForRoom begins a wait for size bytes of room. They are reserved when ready is closed.
+func (q *inbox) BeginWaitForRoom(size int) *RoomWaiter {
+	w := &RoomWaiter{bytes: size, Ready: make(chan struct{})}
+	q.mu.Lock()
+	defer q.unlock()
+	q.waiting = append(q.waiting, w)
+	q.grantRoom()
+	return w
+}
+
+// EndWaitForRoom ends a wait for room, and gives back the room if it was granted meanwhile.
+func (q *inbox) EndWaitForRoom(w *RoomWaiter) {
+	q.mu.Lock()
+	defer q.unlock()
+	if w.granted {
+		q.pending -= w.bytes
+	} else {
+		q.forget(w)
+	}
+	q.grantRoom()
+}
+
+// forget cancels a wait for room. Cancelled waits are removed together, because many may be
+// cancelled at the same moment and the loop needs the lock. Called with mu held.
+func (q *inbox) forget(w *RoomWaiter) {
+	w.cancelled = true
+	q.cancelledWaits++
+	if 2*q.cancelledWaits > len(q.waiting) {
+		q.waiting = slices.DeleteFunc(q.waiting, func(w *RoomWaiter) bool { return w.cancelled })
+		q.cancelledWaits = 0
+	}
+}
+
+// grantRoom reserves room for waiting callers, in order. Called with mu held.
+func (q *inbox) grantRoom() {
+	for len(q.waiting) > 0 {
+		w := q.waiting[0]
+		if w.cancelled {
+			q.waiting = q.waiting[1:]
+			q.cancelledWaits--
+			continue
+		}
+		if q.closed == nil && q.pending > 0 && q.pending+w.bytes > q.maxPendingBytes {
+			return
+		}
+		q.waiting = q.waiting[1:]
+		q.pending += w.bytes
+		w.granted = true
+		q.granted = append(q.granted, w)
+	}
+}
+
+// add encodes a command into the last batch. Called with mu held.
+func (q *inbox) add(kind proto.EntryKind, command []byte, c core.Caller) {
+	b := q.batchFor(wire.EntrySize(len(command)))
+	b.add(kind, command, c)
+	if len(q.batches) == 1 && len(b.Proposals) == 1 {
+		q.scheduler.Wake()
+	}
+}
+
+// add encodes a command into the batch.
+func (b *batch) add(kind proto.EntryKind, command []byte, c core.Caller) {
+	if w, ok := c.(*Waiter); ok {
+		w.batch, w.position = b, len(b.Proposals)
+	}
+	b.Body = proto.AppendEntry(b.Body, kind, command)
+	b.Proposals = append(b.Proposals, core.Proposal{End: len(b.Body), Caller: c})
+}
+
+// What a batch may allocate for commands that do not come: places for their proposals, and unused
+// bytes of its body once it is dequeued.
+const (
+	maxPlaces = 4096
+	slack     = 4 << 10
+)
+
+// batchFor returns the batch for an entry of a size. A full body is not grown, because that would
+// copy it again and again. The next batch is twice as large instead, with room for a whole number
+// of such entries. After a large command a batch starts small, because another large command may
+// close it soon. Called with mu held.
+func (q *inbox) batchFor(size int) *batch {
+	room, places := q.lastBytes+q.lastBytes/4, q.lastCount+q.lastCount/4
+	if n := len(q.batches); n > 0 {
+		last := q.batches[n-1]
+		switch {
+		case last.large:
+			room, places = min(room, slack), min(places, slack/size)
+		case len(last.Body)+size <= cap(last.Body):
+			return last
+		default:
+			room, places = 2*cap(last.Body), 2*len(last.Proposals)
+		}
+	}
+	b := &batch{arrived: q.scheduler.Now()}
+	b.Body = buffer.Uncleared(max(size, min(room, q.maxBatchBytes)/size*size))
+	b.Proposals = make([]core.Proposal, 0, min(places, maxPlaces))
+	q.batches = append(q.batches, b)
+	return b
+}
+
+// cancel cancels a command in the queue. It reports false if the loop has the command.
+func (q *inbox) cancel(w *Waiter) bool {
+	q.mu.Lock()
+	defer q.unlock()
+	b := w.batch
+	if b.dequeued {
+		return false
+	}
+	start := 0
+	if w.position > 0 {
+		start = b.Proposals[w.position-1].End
+	}
+	b.Proposals[w.position].Caller = nil
+	b.cancelled += b.Proposals[w.position].End - start
+	if 2*b.cancelled > len(b.Body) {
+		before := b.Size()
+		b.compact()
+		q.pending -= before - b.Size()
+		q.grantRoom()
+	}
+	return true
+}
+
+// dequeueBatches returns batches until they fill the room. Called with mu held.
+func (q *inbox) dequeueBatches(room int) []*batch {
+	n, small, count := 0, 0, 0
+	for n < len(q.batches) && room > 0 {
+		b := q.batches[n]
+		room -= b.Size()
+		q.pending -= b.Size()
+		if !b.large {
+			small += len(b.Body)
+			count += len(b.Proposals)
+		}
+		b.dequeued = true
+		b.compact()
+		n++
+	}
+	if n == 0 {
+		return nil
+	}
+	if count > 0 {
+		q.lastBytes, q.lastCount = min(small, q.maxBatchBytes), min(count, maxPlaces)
+	}
+	batches := q.batches[:n:n]
+	q.batches = append([]*batch(nil), q.batches[n:]...) // a new array, so that the dequeued batches can be freed
+	return batches
+}
+
+// compact removes the entries of cancelled callers and the unused room, because the log may keep
+// the body for long.
+func (b *batch) compact() {
+	if b.cancelled == 0 {
+		if cap(b.Body) > 2*len(b.Body)+slack {
+			b.Body = bytes.Clone(b.Body)
+		}
+		return
+	}
+	var body []byte
+	var kept []core.Proposal
+	start := 0
+	for _, p := range b.Proposals {
+		if p.Caller != nil {
+			body = append(body, b.Body[start:p.End]...)
+			start, p.End = p.End, len(body)
+			if w, ok := p.Caller.(*Waiter); ok {
+				w.position = len(kept)
+			}
+			kept = append(kept, p)
+			continue
+		}
+		start = p.End
+	}
+	b.Body, b.Proposals, b.cancelled = body, kept, 0
+}
+
+// Abandon stops waiting for a result because ctx has ended. If the result has already arrived, it returns nil.
+func (q *inbox) Abandon(ctx context.Context, w *Waiter) error {
+	if q.cancel(w) {
+		return CancelledInQueue(ctx)
+	}
+	select {
+	case <-w.Ready:
+		return nil
+	default:
+	}
+	unknown := &proto.OutcomeUnknownError{Cause: ContextError(ctx)}
+	if first := w.batch.first.Load(); first > 0 {
+		unknown.Index = proto.Index(first) + proto.Index(w.position)
+		unknown.Term = proto.Term(w.batch.term.Load())
+	}
+	return unknown
+}

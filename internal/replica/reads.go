@@ -1,0 +1,195 @@
+package replica
+
+import (
+	"slices"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// ReadGroup is a group of readers of one level that wait for the same event. The loop handles it as
+// one read.
+type ReadGroup struct {
+	core.ReadWait
+	Woken chan struct{} // closed when the read has ended or is slow
+	Ended chan struct{} // set before woken is closed: nil if the read has ended, otherwise closed when it ends
+	Index proto.Index   // set before the read ends, like err
+	Err   error
+	// notified reports that the readers look at their ctx, so none needs to be woken for that. It
+	// is owned by the loop once it has the group, before that guarded by the inbox's mu.
+	notified bool
+	members  int // readers that wait, until the loop has the group; guarded by the inbox's mu
+}
+
+// readGroups holds one group per level.
+type readGroups [proto.ReadLocal]*ReadGroup
+
+// SharesGroup reports whether a read has no options that a group could not honour.
+func SharesGroup(o proto.ReadOptions) bool {
+	return o.Level < proto.ReadLocal && o.MinIndex == 0 && o.MaxStaleness <= 0
+}
+
+func newReadGroup(level proto.ReadLevel) *ReadGroup {
+	g := &ReadGroup{Woken: make(chan struct{})}
+	g.Options.Level, g.Done, g.Notify = level, g.end, g.wake
+	return g
+}
+
+func (g *ReadGroup) end(index proto.Index, err error) {
+	g.Index, g.Err = index, err
+	if g.Ended != nil {
+		close(g.Ended)
+		return
+	}
+	close(g.Woken)
+}
+
+// wake notifies the readers that the read is slow, so that they look at their ctx.
+func (g *ReadGroup) wake() {
+	if g.markNotified() {
+		close(g.Woken)
+	}
+}
+
+// markNotified records that the readers are notified. It returns false if they already were.
+func (g *ReadGroup) markNotified() bool {
+	if g.notified {
+		return false
+	}
+	g.notified = true
+	g.Ended = make(chan struct{})
+	return true
+}
+
+// readQueue holds reads that gather for the next round or question.
+type readQueue struct {
+	reads     []*core.ReadWait
+	cancelled int        // how many of them are cancelled
+	groups    readGroups // those among them that more readers may join
+	soon      bool       // the loop will end these reads soon, or notify their readers that they are slow
+}
+
+// enqueueRead leaves a read for the loop, together with those that the next round or question will
+// confirm. If the read may need neither, it goes with the events.
+func (q *inbox) enqueueRead(w *core.ReadWait) error {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	switch {
+	case q.closed != nil:
+		return q.closed
+	case w.Options.Level == proto.ReadLocal || w.Options.MaxStaleness > 0:
+		w.Dequeued = true
+		if q.events = append(q.events, w); len(q.events) == 1 {
+			q.scheduler.Wake()
+		}
+		return nil
+	case len(q.reads) >= core.MaxReads:
+		return core.ErrTooManyReads
+	default:
+		q.gatherRead(w)
+		return nil
+	}
+}
+
+// gatherRead adds a read to those that gather. Called with mu held.
+func (q *inbox) gatherRead(w *core.ReadWait) {
+	if q.reads = append(q.reads, w); len(q.reads) == 1 {
+		q.scheduler.Wake()
+	}
+}
+
+// JoinRead adds a read without MinIndex to the group of its level that gathers. If soon is set, the
+// readers are notified when the group is slow, and need not watch anything else before.
+func (q *inbox) JoinRead(level proto.ReadLevel) (g *ReadGroup, soon bool, err error) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.closed != nil {
+		return nil, false, q.closed
+	}
+	g = q.groups[level]
+	if g == nil {
+		g = newReadGroup(level)
+		g.notified = !q.soon
+		q.groups[level] = g
+		q.gatherRead(&g.ReadWait)
+	}
+	if g.members >= core.MaxReads {
+		return nil, false, core.ErrTooManyReads
+	}
+	g.members++
+	return g, !g.notified, nil
+}
+
+// LeaveGroup ends the wait of one reader of a group, wherever the group is.
+func (q *inbox) LeaveGroup(g *ReadGroup) {
+	if !q.cancelGroupRead(g) {
+		q.post(core.ReadCancelled{Wait: &g.ReadWait})
+	}
+}
+
+// cancelGroupRead removes a reader from a group. It reports false if the loop has the group.
+func (q *inbox) cancelGroupRead(g *ReadGroup) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if g.Dequeued {
+		return false
+	}
+	g.members--
+	return true
+}
+
+// notifyReaders notifies the groups that gather, and those that start before the loop next takes
+// reads.
+func (q *inbox) notifyReaders() {
+	q.mu.Lock()
+	q.soon = false
+	var unnotified []*ReadGroup
+	for _, g := range q.groups {
+		if g != nil && g.markNotified() {
+			unnotified = append(unnotified, g)
+		}
+	}
+	q.mu.Unlock()
+	for _, g := range unnotified { // without the lock, because a group may have many readers
+		close(g.Woken)
+	}
+}
+
+// leaveRead ends the wait for a read, wherever the read is.
+func (q *inbox) leaveRead(w *core.ReadWait) {
+	if !q.cancelRead(w) {
+		q.post(core.ReadCancelled{Wait: w})
+	}
+}
+
+// cancelRead cancels a read in the queue. It reports false if the loop has the read.
+func (q *inbox) cancelRead(w *core.ReadWait) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if w.Dequeued {
+		return false
+	}
+	w.Cancelled = true
+	if q.cancelled++; 2*q.cancelled > len(q.reads) { // many may be cancelled at the same moment
+		q.reads = slices.DeleteFunc(q.reads, func(w *core.ReadWait) bool { return w.Cancelled })
+		q.cancelled = 0
+	}
+	return true
+}
+
+// dequeueReads adds the reads that have gathered to events. Called with mu held.
+func (q *inbox) dequeueReads(events []core.Event) []core.Event {
+	for _, g := range q.groups {
+		if g != nil {
+			g.Cancelled, g.Others = g.members == 0, g.members-1
+		}
+	}
+	for _, w := range q.reads {
+		if w.Dequeued = true; !w.Cancelled {
+			events = append(events, w)
+		}
+	}
+	clear(q.reads)
+	q.reads, q.cancelled, q.groups, q.soon = q.reads[:0], 0, readGroups{}, true
+	return events
+}

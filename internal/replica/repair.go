@@ -1,0 +1,247 @@
+package replica
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/procedure"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/quarantine"
+	"github.com/raft/raft/internal/store"
+	"github.com/raft/raft/internal/vfs"
+	"github.com/raft/raft/internal/wal"
+)
+
+// What a replica does to its data directory for the procedures of a repair. Only jobs call what may block.
+
+// beginMaintenance begins the procedures of a disk that is served.
+func (r *Replica) beginMaintenance() {
+	if p := procedure.ForStartup(&r.settings.Procedures, r.ticket, r.isDescribed); p != nil {
+		r.Begin(r.jobs, p, func(_ proto.Result, err error) { r.isDescribed = r.isDescribed || err == nil })
+	}
+	if r.hasStaleTicket {
+		r.beginOwn(&procedure.OneAction{Begin: func(*procedure.StepContext) procedure.Action { return procedure.DiscardTicket{} }})
+	}
+	if !r.settings.Core.Repairs {
+		return
+	}
+	if files := r.snapshots.Files.List(); len(files) > 0 && files[0].Err != nil { // the start passed over it
+		r.beginOwn(&procedure.OneAction{Begin: func(m *procedure.StepContext) procedure.Action {
+			return procedure.CheckFiles{MaxAge: m.ElectionTimeout}
+		}})
+	}
+}
+
+// renewClusterRecord has the keepsake written once the cluster is known for good, and whenever it changes.
+func (r *Replica) renewClusterRecord(v *core.View) {
+	c, last := r.core, r.recording
+	if v.Commit <= core.FoundingIndex || last != nil && (!last.isOver || last.procedure.(*procedure.SaveRecord).Divergence == c.Divergence()) {
+		return
+	}
+	r.recording = r.beginOwn(&procedure.SaveRecord{ClusterRecord: proto.ClusterRecord{Cluster: proto.ClusterID{Fingerprint: v.Header.Fingerprint, Founding: c.ConfigurationAt(v.Commit).Founding}, Divergence: c.Divergence(), LastUse: c.NameAndAddress()}})
+}
+
+// offerDisk begins to give the disk up, unless that is under way.
+func (r *Replica) offerDisk() {
+	if r.offer == nil || r.offer.isOver {
+		r.offer = r.beginOwn(new(procedure.RequestRepair))
+	}
+}
+
+// Scrub reads the log, if it is in a data directory, and the snapshots. Any goroutine may call
+// it while the replica has a disk.
+func (r *Replica) Scrub(pace vfs.Pace) error {
+	if err := r.files.Scrub(pace); err != nil {
+		return store.DiskError(err)
+	}
+	return r.snapshots.Scrub(pace)
+}
+
+// ReportFinding takes the result of a pass over the files of the present disk. Any goroutine may call it.
+func (r *Replica) ReportFinding(err error) {
+	switch {
+	case !r.settings.Core.Repairs:
+	case store.IsDamage(err):
+		r.Post(core.ScrubDone{Damage: err})
+	case err == nil || store.IsOfOlderSnapshot(err):
+		r.Post(core.ScrubDone{})
+	}
+}
+
+// checkOwnCopy returns an error unless the files that the node needs are good.
+func (r *Replica) checkOwnCopy(ctx context.Context, maxAge time.Duration) error {
+	if err := r.env.CheckFiles(ctx, maxAge); !store.IsOfOlderSnapshot(err) {
+		return err
+	}
+	return nil
+}
+
+// unlessDamaged returns the result of a read for a follower. If the read has met damage that is to be
+// repaired, it returns nil, and the node first tries to hand over.
+func (r *Replica) unlessDamaged(read core.Event, err error) core.Event {
+	if !r.settings.Core.Repairs || !store.IsDamage(err) {
+		return read
+	}
+	r.beginOwn(&procedure.ResignDamaged{Read: read})
+	return nil
+}
+
+// beginReplacement begins the way from a damaged disk to a new one.
+func (r *Replica) beginReplacement(damage error) {
+	r.replacement = r.Begin(context.Background(), &procedure.ReplaceDisk{Damage: damage}, func(_ proto.Result, err error) {
+		switch r.replacement = nil; {
+		case r.state == stateStopped:
+		case err != nil:
+			r.Stop(err)
+		default:
+			r.Serve()
+		}
+	})
+}
+
+// noteLeaderContact keeps a leader's call for the replacement. Calls from a copy of the cluster must not hide the others.
+func (r *Replica) noteLeaderContact(c procedure.LeaderContact) {
+	others := slices.DeleteFunc(r.callers, func(was procedure.LeaderContact) bool {
+		return was.Fingerprint == c.Fingerprint && was.Founding == c.Founding
+	})
+	r.callers = append(others[max(0, len(others)-core.MaxQueuedChanges):], c)
+}
+
+func (r *Replica) directoryJobKind() JobKind {
+	if r.state == stateServing {
+		return jobDirectory
+	}
+	return JobBetweenDisks
+}
+
+var errStateInterrupted = errors.New("the state machine was interrupted")
+
+// directoryWork returns the work of an action on the data directory.
+func (r *Replica) directoryWork(ctx context.Context, a procedure.Action) func() error {
+	fs, dir := r.env.DataDir()
+	return func() error {
+		switch a := a.(type) {
+		case procedure.CheckMovable:
+			return quarantine.Check(fs, dir)
+		case procedure.CloseDisk:
+			if !r.env.CloseDisk() {
+				return errStateInterrupted
+			}
+			return nil
+		case procedure.ExamineDisk:
+			return r.examineDisk(fs, dir, a.Found)
+		case procedure.QuarantineFiles:
+			return r.setAside(fs, dir, a)
+		case procedure.OpenDisk:
+			return r.env.OpenDisk(ctx)
+		case procedure.DiscardTicket:
+			return quarantine.Finish(fs, dir)
+		default:
+			return saveClusterRecord(a.(procedure.WriteRecord).ClusterRecord, fs, dir)
+		}
+	}
+}
+
+func saveClusterRecord(k proto.ClusterRecord, fs vfs.FS, dir string) error {
+	data, err := k.Marshal()
+	if err != nil {
+		return err
+	}
+	return quarantine.Record(fs, dir, data)
+}
+
+// loadClusterRecord returns the keepsake, or the zero value if it is unreadable. If that says that the state differs,
+// and the replica knows nothing else, the next disk inherits it.
+func (r *Replica) loadClusterRecord() (kept proto.ClusterRecord) {
+	if data, err := quarantine.Recorded(r.env.DataDir()); err != nil || kept.Unmarshal(data) != nil {
+		return proto.ClusterRecord{}
+	}
+	if r.divergence == nil && kept.Divergence.At > 0 {
+		r.divergence = &kept.Divergence
+	}
+	return kept
+}
+
+// ResumeRepair completes a move of files that was interrupted. It returns the ticket if the node is
+// returning with a new disk, and otherwise nil.
+func ResumeRepair(fs vfs.FS, dir string, id proto.NodeID) (t *proto.Ticket, err error) {
+	data, err := quarantine.Resume(fs, dir)
+	if data != nil {
+		t, err = proto.DecodeTicket(data, id)
+	}
+	return t, store.DiskError(err)
+}
+
+// examineDisk finds out what can be known about a damaged disk, and leaves its directory locked.
+func (r *Replica) examineDisk(fs vfs.FS, dir string, found *procedure.DamagedDisk) error {
+	earlier, unreadable := ResumeRepair(fs, dir, r.ID())
+	if unreadable != nil && !store.IsDamage(unreadable) {
+		return unreadable
+	}
+	if err := fs.MkdirAll(dir); err != nil { // the damage may be that it was deleted
+		return err
+	}
+	lock, err := fs.Lock(dir)
+	if err != nil {
+		return store.DiskError(err)
+	}
+	r.directoryLock = lock
+	var was proto.HardState
+	if proto.UnmarshalHardState(&was, wal.Salvage(fs, dir)) == nil && was.ID != r.ID() {
+		return fmt.Errorf("this is the storage of node %s", was.ID)
+	}
+	*found = procedure.DamagedDisk{Disk: cmp.Or(r.lastDisk, was.Incarnation), Applied: r.survived, Ticket: earlier}
+	if earlier != nil || unreadable != nil {
+		found.Disk = 0 // the leader may still call the disk before
+	}
+	if found.Applied == 0 && r.machine.isDurable() {
+		if found.Applied, err = r.machine.AppliedIndex(); err != nil {
+			return err
+		}
+	}
+	kept := r.loadClusterRecord()
+	var known proto.Learned
+	if known.Unmarshal(was.Learned) == nil && known.FormerCluster.Fingerprint == kept.Cluster.Fingerprint {
+		kept.Cluster = proto.ClusterID{} // it has left that cluster as a copy, and has not served since
+	}
+	found.Cluster = cmp.Or(earlier.Cluster(), r.lastCluster, kept.Cluster, proto.ClusterOf(was))
+	return r.env.Listen()
+}
+
+func (r *Replica) setAside(fs vfs.FS, dir string, a procedure.QuarantineFiles) error {
+	kept := proto.ClusterRecord{Cluster: a.Ticket.Cluster(), Divergence: *cmp.Or(r.divergence, new(proto.Divergence)), LastUse: r.settings.Core.NameAndAddress()}
+	err := saveClusterRecord(kept, fs, dir) // until the first write to the new disk, nothing else says all this
+	if err == nil {
+		err = quarantine.Move(fs, dir, a.Ticket.Marshal(), a.Reason)
+	}
+	if r.UnlockDirectory(); err == nil {
+		r.repairedAt.Store(int64(r.env.Now()))
+		r.repairs.Add(1)
+	}
+	return err
+}
+
+// UnlockDirectory releases the lock of examineDisk, if it is held. No job between two disks may be under way.
+func (r *Replica) UnlockDirectory() {
+	if r.directoryLock != nil {
+		_ = r.directoryLock.Close() // the next start reports it if the directory stays locked
+		r.directoryLock = nil
+	}
+}
+
+// repairState is what a replica knows about repairs.
+type repairState struct {
+	replacement   *task                     // nil unless it is between two disks
+	callers       []procedure.LeaderContact // see [procedure.StepContext]
+	stopApplier   func()                    // of the last disk
+	directoryLock io.Closer                 // owned by the jobs between two disks
+	lastDisk      uint64                    // the incarnation by which leaders call this node; 0: not known
+	lastCluster   proto.ClusterID
+	isDescribed   bool // see [procedure.ForStartup]
+}

@@ -1,0 +1,186 @@
+package replica
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/procedure"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/session"
+	"github.com/raft/raft/internal/store"
+)
+
+// Replica is one member of one cluster, without goroutines and without a clock. It is the only code
+// that carries out the driver's work, in a [Node] and in the simulations. Its owner calls these
+// methods, one at a time:
+//
+//	start    reads a storage
+//	serve    begins to take part in the cluster
+//	turn     whenever the env is woken or the alarm is due
+//	stop     unless a turn has failed
+//	release  once the env has finished all work
+//
+// If a turn fails over damage that is to be repaired, the replica is between disks. Its turns then
+// refuse everything and step the repair, until it serves the new disk. They never touch diskState, so jobs
+// may call release and start meanwhile.
+type Replica struct {
+	// Immutable.
+	settings Settings
+	machine  MachineFuncs
+	env      Env
+	Inbox    *inbox
+
+	state replicaState
+	tasks tasks
+
+	// What outlives a damaged disk.
+	sessions *session.Table // owned by the applier while there is one
+	survived proto.Index    // what the state machine had applied when the last disk was released
+	repairState
+
+	divergence *proto.Divergence // the last disk's record about the state machine; nil if none could be read
+
+	diskState
+
+	// What other goroutines may read.
+	Meters     meters
+	lease      leaseView
+	identity   atomic.Pointer[proto.Header]   // of a request to the leader
+	commonKind atomic.Uint32                  // the last kind of entries that may be proposed
+	repairs    atomic.Uint64                  // how often data were set aside
+	repairedAt atomic.Int64                   // when that last happened
+	backup     atomic.Pointer[backupProgress] // the last one that was begun, until it ends
+
+	mu    sync.Mutex   // guards what follows
+	last  proto.Status // while the replica does not serve
+	cause error        // of the stop; set before any call returns ErrStopped
+}
+
+// Settings are the parts of Config that a replica needs.
+type Settings struct {
+	Core       core.Settings // without the fingerprint and the incarnation, which the storage has
+	Driver     core.DriverSettings
+	Procedures procedure.Settings
+	Admit      func(context.Context, proto.JoinRequest) error
+
+	Founders        map[proto.NodeID]string // with whom an empty storage founds a cluster, unless Core.join is set
+	RequireExisting bool
+	MaxPendingBytes int
+	MaxBatchBytes   int       // of the commands that gather in the inbox
+	Epoch           time.Time // when the clock of the env was 0, for Status
+}
+
+type replicaState uint8
+
+const (
+	stateStarting replicaState = iota
+	stateServing
+	stateBetweenDisks
+	stateStopped
+)
+
+// diskState is the part of a replica that start makes anew for each disk.
+type diskState struct {
+	storage   store.Storage
+	files     store.LogFiles
+	snapshots *store.Snapshots // those of the storage, which may be busy when it is asked again
+	core      *core.Core
+	driver    *core.Driver
+	applier   *applier
+	receiving receiving
+
+	ticket         *proto.Ticket // nil unless this disk replaces a damaged one
+	recording      *task         // the last one that writes a keepsake; nil: none
+	hasStaleTicket bool          // of the cluster that the directory has left
+	offer          *task         // the last one to give this disk up
+	blockedReason  string        // why the node is not taken in or repaired
+
+	jobs       context.Context // ends when the replica leaves the disk
+	cancelJobs context.CancelFunc
+	outdate    context.CancelCauseFunc // ends the last view that is being written
+
+	events    []core.Event  // for the inbox to reuse
+	alarm     time.Duration // when the next turn is due at the latest
+	turnMeter turnMeter
+
+	// What others were last told.
+	leadership  Leadership
+	watched     proto.Term
+	fingerprint [16]byte // the snapshot store
+}
+
+func New(settings Settings, machine MachineFuncs, env Env) *Replica {
+	r := &Replica{
+		settings: settings, machine: machine, env: env,
+		Inbox: newInbox(settings.MaxPendingBytes, settings.MaxBatchBytes, env),
+		last:  proto.Status{ID: settings.Core.ID},
+	}
+	r.lease.clock, r.tasks.alarm = env, NoAlarm
+	r.commonKind.Store(uint32(proto.LastKind))
+	r.identity.Store(new(proto.Header))
+	return r
+}
+
+func (r *Replica) ID() proto.NodeID { return r.settings.Core.ID }
+
+// View returns what the driver of the last start knows.
+func (r *Replica) View() core.View { return r.driver.View() }
+
+// Post leaves an event for the next turn. If the replica has stopped, it refuses the event. It
+// ignores nil. Any goroutine may call it.
+func (r *Replica) Post(event core.Event) {
+	if event != nil && !r.Inbox.post(event) {
+		r.refuseEvent(event, proto.StoppedError(r.ID(), nil))
+	}
+}
+
+// Status returns what the driver knows. Its AppliedIndex includes entries whose callers the applier
+// has answered since.
+func (r *Replica) Status(now time.Duration) proto.Status {
+	s := r.driver.Status(now, proto.Index(r.applier.answered.Load()), r.files.Shortage())
+	if s.Leader != "" {
+		s.LeaderSince = r.settings.Epoch.Add(r.turnMeter.leaderSince)
+	}
+	s.AddReason(proto.CauseNotAdmitted, r.blockedReason)
+	return s
+}
+
+// LastStatus returns the status of a replica that does not serve. Any goroutine may call it.
+func (r *Replica) LastStatus() proto.Status {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.last
+}
+
+// ShowInactive sets what LastStatus returns.
+func (r *Replica) ShowInactive(last proto.Status, cause proto.Cause, reason string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.last = last.Inactive(cause, reason)
+}
+
+// StopCause returns why the replica has stopped, or nil. Any goroutine may call it.
+func (r *Replica) StopCause() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.cause
+}
+
+// CompleteStatus adds what outlives a disk to a status. Any goroutine may call it.
+func (r *Replica) CompleteStatus(s *proto.Status) {
+	if s.Backup, s.Repairs = r.backupStatus(), r.repairs.Load(); s.Repairs > 0 {
+		s.LastRepair = r.settings.Epoch.Add(time.Duration(r.repairedAt.Load()))
+	}
+}
+
+// Header returns the header of a request to the leader. It is zero without a disk. Any goroutine may call it.
+func (r *Replica) Header() proto.Header { return *r.identity.Load() }
+
+// LastCommonKind returns the last kind of entries that may be proposed. Any goroutine may call it.
+func (r *Replica) LastCommonKind() proto.EntryKind { return proto.EntryKind(r.commonKind.Load()) }
+
+// HasStopped reports whether the replica has stopped. Only its owner may call it.
+func (r *Replica) HasStopped() bool { return r.state == stateStopped }

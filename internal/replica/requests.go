@@ -1,0 +1,57 @@
+package replica
+
+import (
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// Requests of callers and peers. Any goroutine may make them. Each ends with one call of its done or
+// respond, also if the replica has stopped, unless it is cancelled. Proposals go to the [inbox], and
+// calls about members are procedures, see [Replica.Begin].
+
+// Receive passes the request of a peer to the driver.
+func (r *Replica) Receive(request proto.PeerRequest, respond proto.Responder) {
+	r.Post(core.RequestReceived{Request: request, Respond: respond})
+}
+
+// TakeSnapshot has a snapshot taken, and passes its last index to done.
+func (r *Replica) TakeSnapshot(done func(proto.Index, error)) {
+	r.await(core.SnapshotRequested{Done: done}, done)
+}
+
+// HandOver transfers leadership before the replica stops, if another voter can take over.
+func (r *Replica) HandOver(done func(proto.Index, error)) {
+	r.await(core.LeaveRequested{Done: done}, done)
+}
+
+// Resolve finds out whether an entry is committed. done gets 0 if it never will be.
+func (r *Replica) Resolve(id proto.EntryID, done func(proto.Index, error)) (cancel func()) {
+	wait := &core.Resolution{EntryID: id, Done: done}
+	r.await(core.ResolveRequested{Resolution: wait}, done)
+	return func() { r.Post(core.ResolveCancelled{Resolution: wait}) }
+}
+
+// ReadAlone begins a read whose options keep it from sharing a group.
+func (r *Replica) ReadAlone(options proto.ReadOptions, done func(proto.Index, error)) (cancel func()) {
+	wait := &core.ReadWait{Options: options, Done: done}
+	if err := r.Inbox.enqueueRead(wait); err != nil {
+		done(0, err)
+		return func() {}
+	}
+	return func() { r.Inbox.leaveRead(wait) }
+}
+
+// await posts an event that ends with done. If the replica has stopped, done gets the reason at once.
+func (r *Replica) await(event core.Event, done func(proto.Index, error)) {
+	if err := r.request(event); err != nil {
+		done(0, err)
+	}
+}
+
+// request posts an event, or returns why the replica has stopped.
+func (r *Replica) request(event core.Event) error {
+	if r.Inbox.post(event) {
+		return nil
+	}
+	return r.Inbox.ClosedBecause()
+}

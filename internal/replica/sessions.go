@@ -1,0 +1,157 @@
+package replica
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/session"
+	"github.com/raft/raft/internal/store"
+)
+
+// Sessions in the log and in snapshots (thesis §6.3): their entries, and how these change the
+// [session.Table] that the applier keeps.
+
+// sessionStep is an entry of a session while it passes through the table of sessions.
+type sessionStep struct {
+	proto.EntryID
+	session.Step
+	invalid error // why the entry cannot be read
+}
+
+// sessionStepOf passes an entry to a table, and returns the command in it.
+func sessionStepOf(t *session.Table, entry proto.LogEntry) (step sessionStep, command []byte) {
+	id := proto.EntryID{Index: entry.Index, Term: entry.Term}
+	at := session.Entry{Index: uint64(entry.Index), Term: uint64(entry.Term)}
+	step.EntryID = id
+	switch entry.Kind {
+	case proto.EntryOpenSession:
+		var o proto.SessionOpening
+		if step.invalid = o.Unmarshal(entry.Data); step.invalid == nil {
+			step.Step = t.Open(at, uint64(proto.SessionID(id)), o.MaxSessions, o.MaxReplyBytes)
+		}
+	case proto.EntrySessionCommand:
+		var c proto.SessionCommand
+		if step.invalid = c.Unmarshal(entry.Data); step.invalid == nil {
+			step.Step = t.Execute(at, session.Command{Session: uint64(c.Session), Sequence: c.Sequence, FirstAwaited: c.FirstAwaited})
+			command = c.Command
+		}
+	case proto.EntryCloseSession:
+		var c proto.SessionClosing
+		if step.invalid = c.Unmarshal(entry.Data); step.invalid == nil {
+			step.Step = t.Close(at, uint64(c.Session))
+		}
+	}
+	return step, command
+}
+
+// outcome returns the result for the proposer of the entry. For a command it is that of its one
+// execution.
+func (s *sessionStep) outcome() (proto.Result, error) {
+	at, reply := s.Reply()
+	result := proto.Result{Index: proto.Index(at.Index), Term: proto.Term(at.Term)}
+	switch {
+	case s.invalid != nil:
+		return proto.Result{}, s.invalid
+	case s.Status == session.Expired:
+		return proto.Result{}, proto.ErrSessionExpired
+	case s.Status == session.Forgotten:
+		return proto.Result{}, proto.ErrReplyDropped
+	case s.Status == session.Dropped:
+		return result, proto.ErrReplyDropped
+	case reply == nil:
+		return result, nil
+	case reply.Refused:
+		return result, &proto.ApplyError{Index: result.Index, Err: errors.New(reply.Refusal)}
+	default:
+		result.Response = bytes.Clone(reply.Response) // each proposer may change its copy
+		return result, nil
+	}
+}
+
+func replyOf(r ApplyResult) *session.Reply {
+	if r.Err != nil {
+		return &session.Reply{Refusal: r.Err.Error(), Refused: true}
+	}
+	return &session.Reply{Response: r.Response}
+}
+
+// recoverSessions returns the table of sessions as of the last entry that a [DurableStateMachine]
+// has applied. It takes the table of a snapshot and brings it up to date from the log, without the
+// replies, which cannot be produced again. If all snapshots with sessions are ahead of the state
+// machine, it must restore the newest one.
+func recoverSessions(storage store.Storage, d *core.Driver) (*session.Table, error) {
+	v, snapshots := d.View(), store.SnapshotsOf(storage)
+	id := v.Header.From
+	table, at, err := sessionsAt(snapshots, v.Applied, v.First-1, v.KeepsSessions)
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("raft: node %s cannot find out which sessions its clients have: %w", id, err)
+	case table == nil && v.Snapshot <= v.Applied:
+		missing := &proto.CorruptError{File: snapshots.Dir, Reason: "no snapshot that is whole says which sessions clients have"}
+		return nil, fmt.Errorf("raft: node %s cannot start at entry %d: %w", id, v.Applied, missing)
+	case table == nil:
+		d.RestoreFirst()
+		return session.New(), nil
+	}
+	const readBytes = 4 << 20
+	for at < v.Applied {
+		entries, err := storage.Entries(at+1, v.Applied, readBytes)
+		if err == nil {
+			err = v.Terms.Check(entries, at+1, v.Applied)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("raft: node %s: entries %d to %d of the log cannot be read for the sessions in them: %w", id, at+1, v.Applied, err)
+		}
+		for entry := range entries.All() {
+			replaySession(table, entry)
+		}
+		at = proto.LastIndex(entries)
+	}
+	return table, nil
+}
+
+// replaySession records an entry that the state machine has applied earlier. Its reply is not known.
+func replaySession(table *session.Table, entry proto.LogEntry) {
+	step, _ := sessionStepOf(table, entry)
+	table.Finish(&step.Step, nil)
+}
+
+// sessionsAt returns the table as of applied, or as of an earlier entry after which the log
+// continues, and the index of that entry. It reads only the metadata of snapshots, so their data
+// may be damaged. It returns nil if all snapshots with sessions are ahead of applied. If no
+// snapshot is as new as the start of the log, there was no session before that, see
+// [applier.capture]. With mustExist that snapshot is missing instead, and the result is nil too.
+func sessionsAt(s *store.Snapshots, applied, compacted proto.Index, mustExist bool) (*session.Table, proto.Index, error) {
+	var damage error
+	ahead := false
+	for _, info := range s.Files.List() {
+		if proto.Index(info.Index) < compacted {
+			break
+		}
+		m, err := s.Metadata(info.ID)
+		switch {
+		case errors.Is(err, proto.ErrCorrupt):
+			damage = err
+		case err != nil:
+			return nil, 0, err
+		case len(m.Sessions) == 0:
+			return session.New(), min(m.Index, applied), nil
+		case m.Index <= applied:
+			table, err := session.Decode(m.Sessions)
+			return table, m.Index, err
+		default:
+			ahead = true
+		}
+	}
+	switch {
+	case compacted == 0 || damage == nil && !ahead && !mustExist:
+		return session.New(), compacted, nil
+	case ahead:
+		return nil, 0, nil
+	default:
+		return nil, 0, damage
+	}
+}

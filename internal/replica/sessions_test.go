@@ -1,0 +1,482 @@
+package replica
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"github.com/vmihailenco/msgpack/v5"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/session"
+	"github.com/raft/raft/internal/store"
+	"github.com/raft/raft/internal/vfs"
+)
+
+// The table of sessions, on its own and in the applier.
+
+// journal is a state machine that notes what it was given. It refuses what begins with no.
+type journal struct{ commands []string }
+
+func (j *journal) Apply(command []byte) ([]byte, error) {
+	j.commands = append(j.commands, string(command))
+	if strings.HasPrefix(string(command), "no") {
+		return nil, fmt.Errorf("refused as number %d", len(j.commands))
+	}
+	return fmt.Appendf(nil, "number %d", len(j.commands)), nil
+}
+
+func (j *journal) Snapshot() ([]byte, error) { return []byte(strings.Join(j.commands, "\n")), nil }
+
+func (j *journal) Restore(state []byte) error {
+	j.commands = nil
+	if len(state) > 0 {
+		j.commands = strings.Split(string(state), "\n")
+	}
+	return nil
+}
+
+func (j *journal) Funcs() MachineFuncs { return NewMachineFuncs(j.Apply, j.Snapshot, j.Restore) }
+
+// journals is a journal that takes its commands in batches.
+type journals struct{ journal }
+
+func (j *journals) Funcs() MachineFuncs {
+	m := j.journal.Funcs()
+	m.ApplyBatch = func(commands []Command, results []ApplyResult) error {
+		for i, c := range commands {
+			results[i].Response, results[i].Err = j.Apply(c.Data)
+		}
+		return nil
+	}
+	return m
+}
+
+// sessionLog is a log in the making.
+type sessionLog struct{ entries []proto.LogEntry }
+
+func (l *sessionLog) add(kind proto.EntryKind, data []byte) proto.Index {
+	index := proto.Index(len(l.entries) + 1)
+	l.entries = append(l.entries, proto.LogEntry{Term: 1 + proto.Term(index)/50, Index: index, Kind: kind, Data: data})
+	return index
+}
+
+func bytesOf(t *testing.T, m interface{ Marshal() ([]byte, error) }) []byte {
+	data, err := m.Marshal()
+	require.NoError(t, err)
+	return data
+}
+
+func (l *sessionLog) open(t *testing.T, sessions, bytes uint64) proto.Index {
+	return l.add(proto.EntryOpenSession, bytesOf(t, &proto.SessionOpening{MaxSessions: sessions, MaxReplyBytes: bytes}))
+}
+
+func (l *sessionLog) command(t *testing.T, session proto.Index, sequence, acked uint64, command string) proto.Index {
+	return l.add(proto.EntrySessionCommand, bytesOf(t, &proto.SessionCommand{SessionPlace: proto.SessionPlace{Session: session, Sequence: sequence, FirstAwaited: acked}, Command: []byte(command)}))
+}
+
+func (l *sessionLog) close(t *testing.T, session proto.Index) proto.Index {
+	return l.add(proto.EntryCloseSession, bytesOf(t, &proto.SessionClosing{Session: session}))
+}
+
+// sessionMachine is a journal, with or without batches.
+type sessionMachine interface {
+	Funcs() MachineFuncs
+	Snapshot() ([]byte, error)
+}
+
+// player is an applier with what it has said.
+type player struct {
+	*applier
+	answers map[proto.Index]string
+	next    proto.Index
+}
+
+func newPlayer(machine sessionMachine) *player {
+	return &player{
+		applier: newApplier(machine.Funcs(), session.New(), nil, 0, new(manualEnv).Now, func(core.Event) {}),
+		answers: map[proto.Index]string{}, next: 1,
+	}
+}
+
+// play applies so many more entries of a log, in one task.
+func (r *player) play(t *testing.T, l *sessionLog, n int) {
+	first := r.next
+	r.next = min(first+proto.Index(n), proto.Index(len(l.entries)+1))
+	task := &core.ApplyTask{First: first, Last: r.next - 1, Entries: proto.MakeEntries(l.entries[first-1 : r.next-1]...)}
+	for _, e := range l.entries[first-1 : r.next-1] {
+		if e.Kind == proto.EntryNoop {
+			continue
+		}
+		task.Waiting = append(task.Waiting, core.WaitingRun{First: e.Index, Term: e.Term, Proposals: []core.Proposal{{Caller: Callback(func(result proto.Result, err error) {
+			r.answers[e.Index] = fmt.Sprintf("%d@%d %q %v", result.Index, result.Term, result.Response, err)
+			for i := range result.Response {
+				result.Response[i] = 'x' // it is the proposer's
+			}
+		})}}})
+	}
+	r.accept(task)
+	require.NoError(t, r.run(task))
+}
+
+func playAll(t *testing.T, l *sessionLog) (*player, *journals) {
+	j := new(journals)
+	r := newPlayer(j)
+	r.play(t, l, len(l.entries))
+	return r, j
+}
+
+// sessionsContent is what a table of sessions says in a snapshot.
+type sessionsContent struct {
+	Latest, MaxBytes uint64
+	Sessions         []struct {
+		ID       proto.Index
+		Acked    uint64
+		Executed []struct {
+			Sequence, Index, Term, Kind uint64
+			Reply                       []byte
+		}
+	}
+}
+
+// executions are the commands of a session that a table remembers, and how many of them have a
+// reply.
+type executions struct{ known, replied int }
+
+func executedIn(t *testing.T, table *session.Table) map[proto.Index]executions {
+	all := map[proto.Index]executions{}
+	if data := table.Encode(); len(data) > 0 {
+		var content sessionsContent
+		require.NoError(t, msgpack.Unmarshal(data, &content))
+		for _, s := range content.Sessions {
+			e := executions{known: len(s.Executed)}
+			for _, x := range s.Executed {
+				e.replied += int(proto.BoolToUint(x.Kind > 0))
+			}
+			all[s.ID] = e
+		}
+	}
+	return all
+}
+
+// A command that is in the log again is not executed, and answered as the first one was,
+// whether that was long before or in the same batch; also if it was refused.
+func TestCS1CommandInTheLogTwice(t *testing.T) {
+	l := new(sessionLog)
+	s := l.open(t, 10, 1<<20)
+	one := l.command(t, s, 1, 1, "one")
+	again := l.command(t, s, 1, 1, "one")
+	no := l.command(t, s, 2, 1, "no")
+	l.add(proto.EntryCommand, []byte("plain"))
+	noAgain := l.command(t, s, 2, 1, "no")
+	other := l.open(t, 10, 1<<20)
+	two := l.command(t, other, 1, 1, "one")
+	r, j := playAll(t, l)
+	require.Equal(t, []string{"one", "no", "plain", "one"}, j.commands)
+	require.Equal(t, `2@1 "number 1" <nil>`, r.answers[one])
+	require.Equal(t, r.answers[one], r.answers[again])
+	require.Equal(t, `4@1 "" raft: command at index 4 was applied and refused by the state machine: refused as number 2`, r.answers[no])
+	require.Equal(t, r.answers[no], r.answers[noAgain])
+	require.Equal(t, `8@1 "number 4" <nil>`, r.answers[two], "another session")
+
+	late := l.command(t, s, 3, 3, "three")
+	lost := l.command(t, s, 2, 1, "no") // an old copy, the reply to which was acknowledged
+	r.play(t, l, 2)
+	require.Equal(t, `9@1 "number 5" <nil>`, r.answers[late])
+	require.Contains(t, r.answers[lost], proto.ErrReplyDropped.Error())
+	require.Len(t, j.commands, 5)
+	require.EqualValues(t, 2*(session.ReplyOverhead+len("number 5")), r.sessions.ReplyBytes(), "what is acknowledged takes no room")
+}
+
+// A session whose client counts as far as one can takes no room once it is closed.
+func TestCS3LastNumbersOfASession(t *testing.T) {
+	l := new(sessionLog)
+	s := l.open(t, 10, 1<<20)
+	last := l.command(t, s, math.MaxUint64, math.MaxUint64-255, "last")
+	again := l.command(t, s, math.MaxUint64, math.MaxUint64, "last")
+	r, j := playAll(t, l)
+	require.Equal(t, r.answers[last], r.answers[again])
+	require.Equal(t, []string{"last"}, j.commands)
+	l.close(t, s)
+	r.play(t, l, 1)
+	require.Zero(t, r.sessions.ReplyBytes())
+}
+
+// What members remember depends on the log alone: not on how the entries come, nor on
+// restarts from a snapshot in between, nor on a clock, since there is none.
+func TestCS3TheTableIsAFunctionOfTheLog(t *testing.T) {
+	for seed := range uint64(30) {
+		random := rand.New(rand.NewPCG(seed, 1))
+		l := randomSessions(t, random, 600)
+		r, j := playAll(t, l)
+		require.NotEmpty(t, r.sessions.Encode())
+		for range 4 {
+			var plain sessionMachine = new(journal)
+			if random.IntN(2) == 0 {
+				plain = new(journals)
+			}
+			other := newPlayer(plain)
+			for int(other.next) <= len(l.entries) {
+				other.play(t, l, 1+random.IntN(1+random.IntN(80)))
+				if random.IntN(5) == 0 {
+					other.restart(t)
+				}
+			}
+			state, _ := plain.Snapshot()
+			require.Equal(t, strings.Join(j.commands, "\n"), string(state), "seed %d", seed)
+			require.Equal(t, r.answers, other.answers, "seed %d", seed)
+			require.Equal(t, r.sessions.Encode(), other.sessions.Encode(), "seed %d", seed)
+		}
+	}
+}
+
+// restart has the replica go on with what a snapshot tells of its sessions.
+func (r *player) restart(t *testing.T) {
+	data := r.sessions.Encode()
+	table, err := session.Decode(data)
+	require.NoError(t, err)
+	require.Equal(t, data, table.Encode())
+	require.Equal(t, r.sessions.ReplyBytes(), table.ReplyBytes())
+	*r.sessions = *table
+}
+
+// randomSessions is a log in which clients do all that they may, and some that they may not.
+func randomSessions(t *testing.T, random *rand.Rand, n int) *sessionLog {
+	l := new(sessionLog)
+	ids := []proto.Index{l.open(t, 3, 1000)}
+	acked := map[proto.Index]uint64{}
+	for len(l.entries) < n {
+		id := ids[max(0, len(ids)-1-random.IntN(5))]
+		switch random.IntN(12) {
+		case 0:
+			ids = append(ids, l.open(t, uint64(1+random.IntN(4)), uint64(random.IntN(2000))))
+		case 1:
+			l.close(t, id)
+		case 2:
+			l.add(proto.EntryCommand, fmt.Appendf(nil, "plain %d", len(l.entries)))
+		case 3:
+			l.add(proto.EntryNoop, nil)
+		case 4:
+			l.add(proto.EntryKind(4+random.IntN(3)), []byte{byte(random.Uint32()), byte(random.Uint32())})
+		default:
+			a := max(1, acked[id])
+			if random.IntN(4) == 0 {
+				a += random.Uint64N(4)
+				acked[id] = a
+			}
+			sequence := a + random.Uint64N(6)
+			command := fmt.Sprintf("%s%d of %d %s", []string{"", "no "}[random.IntN(2)], sequence, id, strings.Repeat("x", random.IntN(100)))
+			l.command(t, id, sequence, a-min(a-1, random.Uint64N(2)), command)
+		}
+	}
+	return l
+}
+
+// When one session more is opened than there may be, the one goes that was not used for
+// the longest time; what is proposed in it is not executed, then or later.
+func TestCS4LeastRecentlyUsedSessionExpires(t *testing.T) {
+	l := new(sessionLog)
+	first, second := l.open(t, 2, 1<<20), l.open(t, 2, 1<<20)
+	l.command(t, first, 1, 1, "one")
+	third := l.open(t, 2, 1<<20)
+	expired := l.command(t, second, 1, 1, "late")
+	kept := l.command(t, first, 2, 1, "two")
+	fine := l.command(t, third, 1, 1, "three")
+	closed := l.close(t, first)
+	after := l.command(t, first, 3, 3, "after")
+	never := l.command(t, 999, 1, 1, "never opened")
+	r, j := playAll(t, l)
+	require.Equal(t, []string{"one", "two", "three"}, j.commands)
+	for _, index := range []proto.Index{expired, after, never} {
+		require.Contains(t, r.answers[index], proto.ErrSessionExpired.Error())
+	}
+	for _, index := range []proto.Index{kept, fine, closed} {
+		require.NotContains(t, r.answers[index], "raft:")
+	}
+	require.Len(t, executedIn(t, r.sessions), 1)
+	require.Equal(t, uint64(session.ReplyOverhead+len("number 3")), r.sessions.ReplyBytes())
+
+	l.open(t, 0, 0)
+	l.command(t, third, 1, 1, "three")
+	r.play(t, l, 2)
+	require.Len(t, executedIn(t, r.sessions), 1, "there is room for one at least")
+	require.Len(t, j.commands, 3)
+	require.Zero(t, r.sessions.ReplyBytes())
+}
+
+// Replies are dropped, the oldest first, and what was executed is remembered nevertheless.
+func TestSessionRepliesAreBounded(t *testing.T) {
+	const each = session.ReplyOverhead + len("number 1")
+	l := new(sessionLog)
+	s := l.open(t, 10, uint64(3*each))
+	for i := range uint64(5) {
+		l.command(t, s, 1+i, 1, fmt.Sprint(i))
+	}
+	r, j := playAll(t, l)
+	require.Equal(t, uint64(3*each), r.sessions.ReplyBytes())
+	var again []proto.Index
+	for i := range uint64(5) {
+		again = append(again, l.command(t, s, 1+i, 1, fmt.Sprint(i)))
+	}
+	r.play(t, l, 5)
+	require.Len(t, j.commands, 5)
+	for i, index := range again {
+		if first := proto.Index(2 + i); i < 2 {
+			require.Equal(t, fmt.Sprintf("%d@1 %q %v", first, "", proto.ErrReplyDropped), r.answers[index])
+		} else {
+			require.Equal(t, r.answers[first], r.answers[index])
+		}
+	}
+	for i := range uint64(1000) {
+		l.command(t, s, 6+i, 6+i, "more")
+	}
+	r.play(t, l, 1000)
+	require.Equal(t, map[proto.Index]executions{s: {1, 1}}, executedIn(t, r.sessions))
+}
+
+// A client that waits for more than the window, or that nobody can follow, is refused.
+func TestSessionWindow(t *testing.T) {
+	l := new(sessionLog)
+	s := l.open(t, 10, 1<<20)
+	l.command(t, s, 1, 1, "first")
+	last := l.command(t, s, session.Window, 1, "last")
+	beyond := l.command(t, s, session.Window+1, 1, "beyond")
+	far := l.command(t, s, 1<<63, 1<<63-5, "far")
+	before := l.command(t, s, 1, 2, "before")
+	none := l.command(t, s, 0, 0, "none")
+	r, j := playAll(t, l)
+	require.Equal(t, []string{"first", "last", "far"}, j.commands)
+	require.NotContains(t, r.answers[last], "raft:")
+	require.NotContains(t, r.answers[far], "raft:")
+	for _, index := range []proto.Index{beyond, before, none} {
+		require.Contains(t, r.answers[index], proto.ErrInvalidMessage.Error())
+	}
+}
+
+// The bytes are part of the log and of snapshots, so they stay.
+func TestV1BytesOfSessions(t *testing.T) {
+	l := new(sessionLog)
+	s := l.open(t, 4096, 1000)
+	l.command(t, s, 1, 1, "one")
+	l.command(t, s, 2, 1, "no")
+	r, _ := playAll(t, l)
+	for want, data := range map[string][]byte{
+		"\x92\xcd\x10\x00\xcd\x03\xe8": l.entries[0].Data,
+		"\x94\x01\x02\x01\xc4\x02no":   l.entries[2].Data,
+		"\x91\x07":                     bytesOf(t, &proto.SessionClosing{Session: 7}),
+		"\x93\x01\xcd\x03\xe8\x91\x93\x01\x01\x92" +
+			"\x95\x01\x02\x01\x01\xc4\x08number 1\x95\x02\x03\x01\x02\xc4\x13refused as number 2": r.sessions.Encode(),
+	} {
+		require.Equal(t, []byte(want), data)
+	}
+}
+
+// unreadable is a storage whose entries cannot be read.
+type unreadable struct{ store.Storage }
+
+func (unreadable) Entries(proto.Index, proto.Index, int) (proto.Entries, error) {
+	return proto.Entries{}, vfs.ErrIO
+}
+
+// The table with which a state machine goes on that keeps its own state: what it has
+// executed is known, also where the replies are not.
+func TestSessionsOfAStateMachineThatIsAhead(t *testing.T) {
+	l := new(sessionLog)
+	l.entries = append(l.entries, proto.LogEntry{Term: 1, Index: 1, Kind: proto.EntryNoop, Data: nil})
+	s := l.open(t, 10, 1<<20)
+	for i := range uint64(8) {
+		l.command(t, s, 1+i, 1, fmt.Sprint(i)) // entries 3 to 10
+	}
+	storage := store.NewMemoryStorage()
+	require.NoError(t, storage.Save(proto.SaveBatch{HardState: &proto.HardState{ID: "a", Term: 1, Incarnation: 1}, Entries: proto.MakeEntries(l.entries...), Commit: 10}))
+	require.NoError(t, store.SnapshotsOf(storage).Open([16]byte{}))
+	var read store.Storage = storage
+	recovered := func(applied, snapshot proto.Index) (*session.Table, *core.Driver, error) {
+		state, err := storage.Load()
+		require.NoError(t, err)
+		c, err := core.New(core.Settings{ID: "a", Join: true, DurableMachine: true, ElectionTimeout: 1}, state, 0, 0)
+		require.NoError(t, err)
+		if snapshot > 0 {
+			require.NoError(t, c.Install(0, proto.SnapshotMetadata{EntryID: proto.EntryID{Index: snapshot, Term: 1}}))
+		}
+		d := core.NewDriver(c, core.DriverSettings{})
+		d.Resume(core.RecoveredState{Applied: applied})
+		table, err := recoverSessions(read, d)
+		return table, d, err
+	}
+	take := func(index proto.Index) {
+		r := newPlayer(new(journal))
+		r.play(t, l, int(index))
+		written := store.SnapshotsOf(storage).Write(t.Context(), proto.SnapshotJob{Metadata: proto.SnapshotMetadata{EntryID: proto.EntryID{Index: index, Term: 1}, Sessions: r.sessions.Encode()}, View: store.StateView(nil), Backup: nil, ForChecksum: false})
+		require.NoError(t, written.Err)
+	}
+
+	table, _, err := recovered(6, 0)
+	require.NoError(t, err)
+	require.Equal(t, map[proto.Index]executions{s: {4, 0}}, executedIn(t, table), "from the log alone")
+
+	take(5)
+	require.NoError(t, storage.Save(proto.SaveBatch{Compacted: proto.EntryID{Index: 4, Term: 1}}))
+	table, _, err = recovered(9, 5)
+	require.NoError(t, err)
+	require.Equal(t, map[proto.Index]executions{s: {7, 3}}, executedIn(t, table), "from a snapshot, and the log")
+
+	take(8)
+	table, _, err = recovered(6, 8)
+	require.NoError(t, err)
+	require.Equal(t, map[proto.Index]executions{s: {4, 3}}, executedIn(t, table), "from the older snapshot, and the log")
+
+	require.NoError(t, storage.Save(proto.SaveBatch{Compacted: proto.EntryID{Index: 6, Term: 1}}))
+	table, d, err := recovered(7, 8)
+	require.NoError(t, err)
+	require.Empty(t, table.Encode())
+	_, reached := d.Progress()
+	require.Zero(t, reached, "it restores a snapshot, because those that it needs are gone")
+
+	_, _, err = recovered(7, 0)
+	require.ErrorIs(t, err, proto.ErrCorrupt, "so is the one to restore")
+
+	read = unreadable{storage}
+	_, _, err = recovered(9, 8)
+	require.Error(t, err)
+	require.False(t, errors.Is(err, proto.ErrCorrupt))
+}
+
+// FuzzSessionEntries takes entries of sessions from any bytes: what can be read is written the
+// same, and no table breaks at it.
+func FuzzSessionEntries(f *testing.F) {
+	for _, m := range []interface{ Marshal() ([]byte, error) }{
+		&proto.SessionOpening{MaxSessions: 3, MaxReplyBytes: 1000}, &proto.SessionCommand{SessionPlace: proto.SessionPlace{Session: 1, Sequence: 2, FirstAwaited: 1}, Command: []byte("command")}, &proto.SessionClosing{Session: 1},
+	} {
+		data, err := m.Marshal()
+		require.NoError(f, err)
+		f.Add(data)
+	}
+	f.Fuzz(func(t *testing.T, data []byte) {
+		for _, m := range []interface {
+			Marshal() ([]byte, error)
+			Unmarshal(data []byte) error
+		}{new(proto.SessionOpening), new(proto.SessionCommand), new(proto.SessionClosing)} {
+			if err := m.Unmarshal(data); err != nil {
+				require.ErrorIs(t, err, proto.ErrInvalidMessage)
+				continue
+			}
+			once := bytesOf(t, m)
+			require.NoError(t, m.Unmarshal(once))
+			require.Equal(t, once, bytesOf(t, m))
+		}
+		table, index := session.New(), proto.Index(0)
+		for _, kind := range []proto.EntryKind{proto.EntryOpenSession, proto.EntrySessionCommand, proto.EntrySessionCommand, proto.EntryCloseSession} {
+			index++
+			step, _ := sessionStepOf(table, proto.LogEntry{Term: 1, Index: index, Kind: kind, Data: data})
+			table.Finish(&step.Step, &session.Reply{Response: data})
+		}
+		_, err := session.Decode(table.Encode())
+		require.NoError(t, err)
+	})
+}

@@ -1,0 +1,123 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/snapshot"
+	"github.com/raft/raft/internal/store"
+)
+
+// executeSnapshotWork hands out the work on snapshots.
+func (r *Replica) executeSnapshotWork(w core.Work) {
+	if w.Snapshot != nil {
+		r.writeView(*w.Snapshot)
+	}
+	if w.Apply != nil && w.Apply.Restore != (proto.EntryID{}) {
+		r.outdate(snapshot.ErrNotNewer) // the restore may need the place of the view
+	}
+	for _, peer := range w.Closes {
+		if raw := r.snapshots.Detach(peer); raw != nil {
+			r.closeSent(raw)
+		}
+	}
+	for _, read := range w.SnapshotReads {
+		r.env.Run(Job{JobRead, func() core.Event {
+			chunk := r.snapshots.Read(r.jobs, read)
+			return r.unlessDamaged(core.ChunkRead(chunk), chunk.Err)
+		}})
+	}
+	q := &r.receiving
+	q.discardPartialUpTo = max(q.discardPartialUpTo, w.DiscardPartialUpTo)
+	for _, chunk := range w.Chunks {
+		if len(q.chunks) == maxChunks {
+			chunk.Respond(nil, fmt.Errorf("raft: node %s has %d chunks of snapshots to store already", r.ID(), maxChunks))
+			continue
+		}
+		q.chunks = append(q.chunks, chunk)
+	}
+	r.receiveNext()
+}
+
+// writeView has a view written. If the view exits the goroutine, that counts as a failure.
+func (r *Replica) writeView(captured proto.SnapshotJob) {
+	ctx, outdate := context.WithCancelCause(r.jobs)
+	r.outdate = outdate
+	r.env.Run(Job{JobWriteView, func() (written core.Event) {
+		defer func() {
+			if outdate(nil); written == nil {
+				r.Post(core.SnapshotWritten{ID: captured.Metadata.EntryID, Err: errViewExited})
+			}
+		}()
+		return core.SnapshotWritten(r.snapshots.Write(ctx, captured))
+	}})
+}
+
+var errViewExited = errors.New("the view of the state machine ended the goroutine that it was called from")
+
+// closeView closes a view that is not going to be written, if there is one.
+func (r *Replica) closeView(captured *proto.SnapshotJob) {
+	if captured == nil {
+		return
+	}
+	r.env.Run(Job{JobCloseView, func() core.Event {
+		if err := store.CloseView(*captured); err != nil {
+			r.env.Warn("could not close a view of the state machine", err)
+		}
+		return nil
+	}})
+}
+
+// closeSent closes a snapshot that was being sent. If newer ones have replaced it, this frees its
+// space, which may take long.
+func (r *Replica) closeSent(raw *snapshot.Raw) {
+	r.env.Run(Job{jobCloseFile, func() core.Event {
+		_ = raw.Close() // it was only read
+		return nil
+	}})
+}
+
+// receiving is the work that waits for a SnapshotReceiver, which does one job at a time.
+type receiving struct {
+	receiver           store.SnapshotReceiver
+	busy               bool
+	chunks             []proto.SnapshotChunk
+	discardPartialUpTo proto.Index // see [core.ImmediateEffects]; 0: nothing to remove
+}
+
+// maxChunks bounds the chunks that wait to be stored. A leader sends one at a time.
+const maxChunks = 8
+
+// receiveNext gives the receiver its next job, if it is free.
+func (r *Replica) receiveNext() {
+	switch q := &r.receiving; {
+	case q.busy:
+	case q.discardPartialUpTo > 0:
+		upTo := q.discardPartialUpTo
+		q.busy, q.discardPartialUpTo = true, 0
+		r.env.Run(Job{JobReceive, func() core.Event {
+			if err := q.receiver.DiscardUpTo(upTo); err != nil {
+				r.env.Warn("could not remove what has arrived of a snapshot", err)
+			}
+			return core.PartialRemoved{}
+		}})
+	case len(q.chunks) > 0:
+		chunk := q.chunks[0]
+		q.busy, q.chunks = true, slices.Delete(q.chunks, 0, 1)
+		r.env.Run(Job{JobReceive, func() core.Event { return core.ChunkStored(q.receiver.StoreChunk(chunk)) }})
+	}
+}
+
+// noteEnd looks for the end of the receiver's job among events.
+func (q *receiving) noteEnd(events []core.Event) {
+	for i := 0; q.busy && i < len(events); i++ {
+		switch events[i].(type) {
+		case core.ChunkStored, core.PartialRemoved:
+			q.busy = false
+		}
+	}
+}

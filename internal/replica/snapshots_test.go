@@ -1,0 +1,78 @@
+package replica
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/store"
+)
+
+// Closing a snapshot that was being sent may free its space, which takes long. So a job does it, and no turn.
+func TestTurnClosesNoSnapshot(t *testing.T) {
+	for name, endTransfer := range map[string]func(*Replica){
+		"the leadership ends": func(r *Replica) {
+			r.leadership = Leadership{IsSelf: true}
+			r.publish(new(core.View))
+		},
+		"the transfer ends": func(r *Replica) {
+			r.executeSnapshotWork(core.Work{ImmediateEffects: core.ImmediateEffects{Closes: []proto.NodeID{"b"}}})
+		},
+	} {
+		r, e := newManualReplica(t)
+		id := proto.EntryID{Index: 1, Term: 1}
+		require.NoError(t, r.snapshots.Write(t.Context(), proto.SnapshotJob{Metadata: proto.SnapshotMetadata{EntryID: id}, View: store.StateView("state")}).Err)
+		require.NoError(t, r.snapshots.Read(t.Context(), proto.SnapshotRead{Peer: "b", ID: id, Bytes: 1}).Err)
+		endTransfer(r)
+		require.Zero(t, r.snapshots.OpenFiles(), name)
+		require.Len(t, e.jobs, 1, name)
+		require.Equal(t, jobCloseFile, e.jobs[0].Kind, name)
+	}
+}
+
+// The receiver has one job at a time, whatever the env does. Chunks keep their order.
+func TestReceiverHasOneJobAtATime(t *testing.T) {
+	r, e := newManualReplica(t)
+	var chunks []proto.SnapshotChunk
+	for offset := range uint64(2) {
+		request := &proto.InstallSnapshot{Header: proto.Header{From: "b"}, LastIndex: 5, LastTerm: 1, Size: 9, Offset: offset}
+		chunks = append(chunks, proto.SnapshotChunk{Request: request, Respond: ignoreAnswer})
+	}
+	r.executeSnapshotWork(core.Work{ImmediateEffects: core.ImmediateEffects{Chunks: chunks, DiscardPartialUpTo: 5}})
+	for _, want := range []*proto.InstallSnapshot{nil, chunks[0].Request, chunks[1].Request} {
+		mustTurn(t, r)
+		require.Len(t, e.jobs, 1)
+		result := e.runJob()
+		stored, _ := result.(core.ChunkStored)
+		require.True(t, want == stored.Chunk.Request)
+		r.Post(result)
+	}
+	mustTurn(t, r)
+	require.Empty(t, e.jobs)
+}
+
+// More chunks than can wait are refused. Those that wait when the node stops are answered, and so is
+// the one that is being stored.
+func TestChunksThatWaitAreBounded(t *testing.T) {
+	r, e := newManualReplica(t)
+	answered := make([]error, maxChunks+2)
+	w := core.Work{}
+	for i := range answered {
+		w.Chunks = append(w.Chunks, proto.SnapshotChunk{Request: &proto.InstallSnapshot{}, Respond: func(_ proto.PeerResponse, err error) { answered[i] = err }})
+	}
+	r.executeSnapshotWork(w)
+	for i, err := range answered {
+		require.Equal(t, i >= maxChunks, err != nil, "chunk %d", i)
+	}
+	require.ErrorContains(t, answered[maxChunks], fmt.Sprintf("has %d chunks of snapshots to store already", maxChunks))
+	require.True(t, r.Inbox.post(core.ChunkStored{Chunk: proto.SnapshotChunk{Request: &proto.InstallSnapshot{}, Respond: func(_ proto.PeerResponse, err error) { answered[maxChunks] = err }}}))
+	r.Stop(errors.New("the disk is gone"))
+	r.Post(e.runJob())
+	for i, err := range answered[:maxChunks+1] {
+		require.ErrorIs(t, err, proto.ErrStopped, "chunk %d", i)
+	}
+}

@@ -1,0 +1,228 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/session"
+	"github.com/raft/raft/internal/store"
+)
+
+// Start reads a storage, and may block for long. It loads the state or saves a first one, makes the
+// driver, and finds out where the state machine continues. With a ticket the storage replaces a
+// damaged one. start returns the addresses of the other nodes.
+func (r *Replica) Start(ctx context.Context, storage store.Storage, returning *proto.Ticket) (map[proto.NodeID]string, error) {
+	state, err := r.loadState(storage, returning)
+	if err != nil {
+		return nil, err
+	}
+	isStale := returning != nil && state.HardState.Fingerprint != [16]byte{} && state.HardState.Fingerprint != returning.Fingerprint
+	if isStale { // the directory was recovered, or is a copy
+		returning = nil
+	}
+	settings := r.settings.after(returning)
+	if returning != nil && r.keepsState() {
+		settings.Driver.StateFromDisk = returning.Disk(r.ID())
+	}
+	settings.Core.Fingerprint, settings.Core.Incarnation = state.HardState.Fingerprint, state.HardState.Incarnation
+	settings.Core.DurableMachine = r.machine.isDurable()
+	c, err := core.New(settings.Core, state, r.env.Random(), 0)
+	if err != nil {
+		return nil, err
+	}
+	if disk := c.AbandonedDisk(); disk > 0 {
+		r.lastDisk = disk
+		return nil, fmt.Errorf("%w: node %s has given its disk up: %w", proto.ErrOtherDisk, r.ID(), proto.ErrOlderCopy)
+	}
+	if err := r.resumeDivergence(c); err != nil {
+		return nil, err
+	}
+	snapshots := store.SnapshotsOf(storage)
+	d, err := StartDriver(ctx, c, snapshots, r.machine, settings.Driver)
+	if err != nil {
+		return nil, err
+	}
+	if err := r.resumeState(storage, d); err != nil {
+		return nil, err
+	}
+	r.diskState = diskState{
+		storage: storage, files: store.FilesOf(storage), snapshots: snapshots, core: c, driver: d,
+		applier:        newApplier(r.machine, r.sessions, storage, settings.Driver.MaxApplyBytes, r.env.Now, r.Post),
+		receiving:      receiving{receiver: store.SnapshotReceiver{Store: snapshots}},
+		outdate:        func(error) {},
+		fingerprint:    settings.Core.Fingerprint,
+		ticket:         returning,
+		hasStaleTicket: isStale,
+	}
+	r.applier.kept, r.applier.reached = d.Progress()
+	return d.UpdateAddresses(), nil
+}
+
+// Serve makes a replica take part in its cluster, with the disk of the last start. Its first election
+// timeout begins here.
+func (r *Replica) Serve() {
+	if r.state == stateBetweenDisks {
+		r.refuse(r.Inbox.dequeue(nil, 0, false), proto.ErrRepairing) // no event of the last disk may reach this one
+	}
+	now := r.env.Now()
+	r.driver.StartClock(now)
+	r.jobs, r.cancelJobs = context.WithCancel(context.Background())
+	r.alarm, r.turnMeter = now, turnMeter{meters: &r.Meters, leaderSince: now}
+	v := r.driver.View()
+	r.identify(&v)
+	r.state, r.lastDisk = stateServing, v.Header.Incarnation
+	r.env.BeginDisk()
+	r.beginMaintenance()
+	r.env.Wake()
+}
+
+// after returns the settings for the disk that follows a repair, or s if there is no ticket.
+func (s Settings) after(returning *proto.Ticket) Settings {
+	if returning != nil {
+		s.Core.Join, s.Core.AsksToJoin, s.Core.Founding = true, true, returning.Founding
+		s.Driver.ReturnsAs = returning.Slot(s.Core.ID).Role
+		s.Driver.Peers, s.Driver.TicketAddresses = returning.PeersOf(s.Core.ID, s.Driver.Peers), returning.PeersOf(s.Core.ID, nil)
+	}
+	return s
+}
+
+// loadState returns the state in the storage. An empty storage first gets the state of a founding
+// member, or of a node that waits to be added. That is durable before this node sends any message.
+func (r *Replica) loadState(storage store.Storage, returning *proto.Ticket) (proto.StorageState, error) {
+	state, err := storage.Load()
+	switch id := state.HardState.ID; {
+	case err != nil:
+		return state, fmt.Errorf("raft: node %s cannot load its storage: %w", r.ID(), err)
+	case state.HardState.Incarnation == 0:
+		return r.saveFirstState(storage, returning)
+	case id != r.ID():
+		return state, fmt.Errorf("raft: node %s was given the storage of node %s: each node needs its own", r.ID(), id)
+	case !r.settings.Core.Join && returning == nil && proto.IsUnused(&state.HardState):
+		return r.saveFirstState(storage, nil)
+	default:
+		return state, nil
+	}
+}
+
+func (r *Replica) saveFirstState(storage store.Storage, returning *proto.Ticket) (state proto.StorageState, err error) {
+	if r.settings.RequireExisting && returning == nil {
+		return state, fmt.Errorf("%w: node %s has RequireExisting set: find its storage, or unset it if this node has never run", proto.ErrNoData, r.ID())
+	}
+	if snapshots := store.SnapshotsOf(storage); snapshots != nil {
+		if err := snapshots.Orphaned(); err != nil {
+			return state, fmt.Errorf("raft: node %s cannot begin with an empty log: %w", r.ID(), err)
+		}
+	}
+	disk := r.env.Random()
+	batch := proto.SaveBatch{HardState: &proto.HardState{ID: r.ID(), Incarnation: disk, Joined: true}}
+	switch {
+	case returning != nil:
+		if last := r.loadClusterRecord().LastUse; r.settings.Core.NameAndAddress().IsCopyOf(last) {
+			return state, fmt.Errorf("%w: the directory of node %s was in the middle of a repair at %s, in cluster %q, and is taken for a copy: empty it and the state, and start the node with Join", proto.ErrWrongCluster, r.ID(), last.Address, last.Cluster)
+		}
+		batch.HardState.Fingerprint = returning.Fingerprint // the state machine fits no other cluster
+		known := r.inherited()
+		known.LastUse = r.settings.Core.NameAndAddress() // so that a copy does not return in its place
+		batch.HardState.Learned = known.Marshal()
+	case !r.settings.Core.Join:
+		batch = core.Bootstrap(r.ID(), r.settings.Core.Cluster, r.settings.Founders, disk)
+	}
+	if err := storage.Save(batch); err != nil {
+		return state, fmt.Errorf("raft: node %s cannot save its first state: %w", r.ID(), err)
+	}
+	return proto.StorageState{HardState: *batch.HardState, Commit: batch.Commit, Last: proto.LastIndex(batch.Entries), Terms: proto.TermStartsOf(batch.Entries)}, nil
+}
+
+// resumeState finds the sessions that belong to the state machine, unless both have outlived a damaged disk.
+func (r *Replica) resumeState(storage store.Storage, d *core.Driver) (err error) {
+	switch {
+	case r.survived > 0:
+		d.ResumeAt(r.survived)
+	case r.machine.isDurable():
+		r.sessions, err = recoverSessions(storage, d)
+	default:
+		r.sessions = session.New()
+	}
+	return err
+}
+
+// StartDriver returns the driver of a node that starts. The state machine begins with the newest
+// snapshot, or with what it has kept itself.
+func StartDriver(ctx context.Context, c *core.Core, snapshots *store.Snapshots, machine MachineFuncs, settings core.DriverSettings) (*core.Driver, error) {
+	own := c.View().Header
+	id := own.From
+	if snapshots == nil {
+		return nil, fmt.Errorf("%w of node %q: its Storage returns no SnapshotStore", proto.ErrConfig, id)
+	}
+	if err := snapshots.Open(own.Fingerprint); err != nil {
+		return nil, fmt.Errorf("raft: node %s cannot open its snapshots: %w", id, err)
+	}
+	var found core.RecoveredState
+	var err error
+	if machine.isDurable() {
+		if found.Applied, err = machine.AppliedIndex(); err != nil {
+			return nil, fmt.Errorf("raft: the state machine of node %s does not say what it has applied: %w", id, err)
+		}
+	}
+	if found.SnapshotBytes, err = beginAtSnapshot(ctx, c, snapshots, found.Applied, machine.isDurable()); err != nil {
+		return nil, err
+	}
+	if last := c.LastApplicable(); found.Applied > last {
+		if settings.ReturnsAs == 0 {
+			return nil, aheadOfLog(id, snapshots, found.Applied, last)
+		}
+		found.Applied, found.Kept = 0, found.Applied
+	}
+	if err := snapshots.Clean(); err != nil {
+		return nil, fmt.Errorf("raft: node %s cannot clean up among its snapshots: %w", id, err)
+	}
+	found.Partial = snapshots.Interrupted()
+	for _, file := range snapshots.Files.List() {
+		if file.Err != nil {
+			found.Damaged = append(found.Damaged, core.DamagedSnapshot{Index: proto.Index(file.Index), Err: file.Err})
+		}
+	}
+	d := core.NewDriver(c, settings)
+	d.Resume(found)
+	return d, nil
+}
+
+// aheadOfLog returns the error for a state machine that has applied more than the log holds.
+func aheadOfLog(id proto.NodeID, snapshots *store.Snapshots, applied, last proto.Index) error {
+	for _, file := range snapshots.Files.List() {
+		if file.Err != nil && proto.Index(file.Index) >= applied { // it was restored, and had not replaced the log yet
+			return fmt.Errorf("raft: node %s needs a snapshot, because its state machine has applied entry %d and its log ends at %d: %w", id, applied, last, store.DiskError(file.Err))
+		}
+	}
+	err := fmt.Errorf("raft: the state machine of node %s has applied entry %d, and its log ends at %d: one of them is another node's, or has lost something", id, applied, last)
+	if last > core.FoundingIndex { // its last write may be damaged, which looks like a torn one
+		return proto.WithSentinel(err, proto.ErrOlderCopy)
+	}
+	return err
+}
+
+// beginAtSnapshot passes the newest undamaged snapshot to the core, and returns its size. Without a
+// snapshot the node cannot start if entries are compacted that the state machine has not made
+// durable.
+func beginAtSnapshot(ctx context.Context, c *core.Core, snapshots *store.Snapshots, applied proto.Index, isDurable bool) (uint64, error) {
+	v := c.View()
+	id, first := v.Header.From, v.First
+	newest, size, err := snapshots.Newest(ctx, first-1)
+	var damage *proto.CorruptError
+	switch covered := applied >= first-1; {
+	case err != nil && !(covered && errors.As(err, &damage)):
+		return 0, fmt.Errorf("raft: node %s cannot use its snapshots, and its log starts at entry %d: %w", id, first, err)
+	case newest != nil:
+		return size, c.Install(0, *newest)
+	case covered:
+		return size, nil
+	case isDurable && !v.KeepsSessions:
+		return 0, fmt.Errorf("raft: the state machine of node %s has lost data: it has applied entry %d, and the entries up to %d are in no log and no snapshot here, since it had made them durable. The data directory is intact. Give the state machine its data back, or replace this member by a new one with an empty directory", id, applied, first-1)
+	default:
+		missing := &proto.CorruptError{File: snapshots.Dir, Reason: "a snapshot is missing"}
+		return 0, fmt.Errorf("raft: node %s has no snapshot of entry %d, and its log starts behind that: its state machine would never see what came before: %w", id, first-1, missing)
+	}
+}

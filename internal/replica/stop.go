@@ -1,0 +1,167 @@
+package replica
+
+import (
+	"math"
+
+	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/procedure"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/store"
+)
+
+// Fail ends the use of the disk because of an error. The replica stops, unless the error is damage
+// that it is to repair. A new disk that it cannot start with is not repaired again.
+func (r *Replica) Fail(cause error) {
+	if r.settings.Core.Repairs && store.IsDamage(cause) && r.state != stateBetweenDisks {
+		r.leaveDisk(cause)
+		return
+	}
+	r.Stop(cause)
+}
+
+// Stop ends all waits, and makes all further calls fail. cause is nil if nothing went wrong.
+func (r *Replica) Stop(cause error) {
+	wasServing := r.state == stateServing
+	if wasServing {
+		r.applier.stop()
+	} else if r.stopApplier != nil {
+		r.stopApplier()
+	}
+	reason := "the node has stopped"
+	if cause != nil {
+		reason += ": " + cause.Error()
+	}
+	r.ShowInactive(r.finalStatus(cause), proto.CauseStopped, reason)
+	r.mu.Lock()
+	r.cause = cause
+	r.mu.Unlock()
+	r.state = stateStopped
+	left := r.Inbox.close(proto.StoppedError(r.ID(), cause))
+	if wasServing {
+		r.endWork(cause) // first, because these requests came before those in the inbox
+	}
+	r.refuse(left, cause)
+	r.interruptTasks(r.env.Now())
+}
+
+// leaveDisk is stop for a replica that goes on with another disk. The applier completes its task,
+// because the state machine goes on too.
+func (r *Replica) leaveDisk(damage error) {
+	wasServing := r.state == stateServing
+	last := r.finalStatus(proto.ErrRepairing)
+	r.env.Log(core.LogLine{Action: "repair storage", Fact: proto.ErrorText(damage), Term: last.Term, IsWarning: true}, nil)
+	r.identity.Store(new(proto.Header))
+	r.ShowInactive(last, proto.CauseRepairing, "it asks a leader to take it back with a new disk: "+proto.ErrorText(damage))
+	r.env.ShowLeadership(Leadership{Term: last.Term})
+	r.state = stateBetweenDisks
+	if wasServing {
+		r.stopApplier = r.applier.stop
+		if v, s := r.driver.View(), r.driver.MembershipView(r.env.Now()); v.Commit > core.FoundingIndex {
+			r.lastCluster = proto.ClusterID{Fingerprint: v.Header.Fingerprint, Founding: s.Committed.Founding}
+		}
+		r.endWork(proto.ErrRepairing)
+		r.interruptTasks(r.env.Now())
+	}
+	r.beginReplacement(damage)
+}
+
+// finalStatus ends the lease and the applier's answers, and returns a status that covers all of them.
+func (r *Replica) finalStatus(cause error) proto.Status {
+	if r.state != stateServing {
+		return r.LastStatus()
+	}
+	r.lease.show(0, r.driver.View().Applied)
+	r.driver.Abandon(r.applier.claimAll(), cause)
+	return r.Status(r.env.Now())
+}
+
+// endWork ends the waits that the driver knows, and tells the work under way to end soon.
+func (r *Replica) endWork(cause error) {
+	w := r.driver.Stop(cause)
+	core.SendReplies(w.Replies)
+	for _, chunk := range r.receiving.chunks {
+		chunk.Respond(nil, proto.StoppedError(r.ID(), cause))
+	}
+	r.receiving.chunks = nil
+	r.Meters.Stages.Reset()
+	core.FailAll(w.Failed, r.refuseCaller)
+	r.endWaits(w)
+	r.refuseTaskEvents(cause)
+	r.cancelJobs()
+	r.env.CloseStreams()
+	r.files.Hurry()
+}
+
+// Release lets go of a disk that was served, and may block. It reports whether the state machine can
+// go on with another disk, which it cannot if it was interrupted in the middle of a change.
+func (r *Replica) Release() (isIntact bool) {
+	if err := r.receiving.receiver.Close(); err != nil {
+		r.env.Warn("could not keep what has arrived of a snapshot", err)
+	}
+	r.survived, isIntact = r.applier.reached, !r.applier.halfway
+	r.keepDivergence(r.core)
+	r.diskState = diskState{} // users may keep a stopped Node, which must not keep the log's entries
+	return isIntact
+}
+
+// refuseBetweenDisks is the turn of a replica without a disk. It neither votes nor acknowledges, and
+// learns from the calls of leaders whom to ask for its repair.
+func (r *Replica) refuseBetweenDisks() {
+	in := r.Inbox.dequeue(nil, math.MaxInt, true)
+	for _, event := range in.events {
+		e, _ := event.(core.RequestReceived)
+		if c := leaderContactIn(e.Request); c != nil && c.To == r.ID() {
+			r.noteLeaderContact(*c)
+		}
+	}
+	r.refuse(in, proto.ErrRepairing)
+}
+
+// leaderContactIn returns the call of a leader in a request, or nil.
+func leaderContactIn(request proto.PeerRequest) *procedure.LeaderContact {
+	switch m := request.(type) {
+	case *proto.Heartbeat:
+		return &procedure.LeaderContact{Header: m.Header, Address: m.LeaderAddress, Commit: m.LeaderCommit}
+	case *proto.VoteRequest:
+		if m.Disk == proto.WhichDisk { // this node has a vacancy
+			return &procedure.LeaderContact{Header: m.Header, Address: m.Address}
+		}
+	}
+	return nil
+}
+
+// refuse ends calls from the inbox that no driver will handle.
+func (r *Replica) refuse(in dequeued, cause error) {
+	err := proto.StoppedError(r.ID(), cause)
+	for _, answer := range in.asked {
+		answer <- r.LastStatus()
+	}
+	for _, event := range in.events {
+		r.refuseEvent(event, err)
+	}
+	for _, b := range in.batches {
+		for _, p := range b.Proposals {
+			r.refuseCaller(p.Caller, err)
+		}
+	}
+}
+
+// refuseEvent ends the wait behind an event that no driver will handle, and frees what it holds.
+func (r *Replica) refuseEvent(event core.Event, err error) {
+	switch e := event.(type) {
+	case core.RequestReceived:
+		e.Respond(nil, err)
+	case core.ChunkStored:
+		e.Chunk.Respond(nil, err)
+	case core.AwaitedEvent:
+		e.Waiter()(0, err)
+	case core.EntriesCompacted:
+		for _, w := range e.Waiting {
+			core.FailAll([]core.FailedRun{{WaitingRun: w, Err: core.ErrReplacedBySnapshot}}, r.refuseCaller)
+		}
+	case core.StateCaptured:
+		if e.Err == nil {
+			r.closeView(&e.Job)
+		}
+	}
+}

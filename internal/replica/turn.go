@@ -1,0 +1,237 @@
+package replica
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// NoAlarm is the alarm of a replica that turns only when it is woken.
+const NoAlarm = time.Duration(math.MaxInt64)
+
+// Turn takes everything that waits in the inbox, steps the driver with it, and hands out the
+// resulting work. It steps the procedures before and after that. It returns when the next turn is due at
+// the latest. After an error the replica has stopped, or is between disks.
+func (r *Replica) Turn() (alarm time.Duration, err error) {
+	if r.state != stateServing {
+		r.refuseBetweenDisks()
+		r.stepTasks(r.env.Now())
+		return r.tasks.alarm, r.StopCause()
+	}
+	d := r.driver
+	in := r.Inbox.dequeue(r.events, d.ProposalRoom(), d.WantsReads())
+	now := r.env.Now() // after dequeue, so that no event is later than the time at which it is handled
+	if r.stepTasks(now); len(r.tasks.events) > 0 {
+		in.events, r.tasks.events = slices.Insert(in.events, 0, r.tasks.events...), nil
+	}
+	if late := now - r.alarm; late > r.settings.Core.HeartbeatInterval/2 {
+		in.events = slices.Insert(in.events, 0, core.Event(core.ProcessPaused{Late: late}))
+	}
+	r.receiving.noteEnd(in.events)
+	w := in.advance(d, now)
+	v := d.View()
+	r.lease.show(v.LeaseEnd, v.Applied) // before anything of this step leaves
+	r.turnMeter.observe(now, &in, &w, &v, r.files)
+	clear(in.events)
+	r.events = in.events
+	for _, answer := range in.asked {
+		answer <- r.Status(now)
+	}
+	if err := r.execute(w, &v); err != nil {
+		r.Fail(err)
+		return r.tasks.alarm, err
+	}
+	d.Reuse(w)
+	r.stepTasks(now)
+	if r.setAlarm(now); r.alarm <= now || in.hasMoreFor(d) || len(r.tasks.events) > 0 {
+		r.env.Wake()
+	}
+	return min(r.alarm, r.tasks.alarm), nil
+}
+
+// setAlarm moves the alarm to the driver's deadline, unless it is earlier and still to come. The
+// deadline moves whenever this node hears from a leader, and a timer should not be reset as often.
+func (r *Replica) setAlarm(now time.Duration) {
+	if deadline := r.driver.Deadline(); now >= r.alarm || deadline < r.alarm {
+		r.alarm = deadline
+	}
+}
+
+// execute hands work to the env. If the work says that the node has failed, it returns why, and
+// leaves the waits in it to the driver's stop.
+func (r *Replica) execute(w core.Work, v *core.View) error {
+	for _, note := range w.LogLines {
+		r.env.Log(note, r.files.Shortage()) // the core sees only that a write does not end
+	}
+	if w.Failure != nil {
+		core.SendReplies(w.Replies)
+		r.closeView(w.Snapshot)
+		r.driver.Reclaim(w)
+		return w.Failure
+	}
+	r.identify(v)
+	if w.Peers != nil {
+		r.env.UpdatePeers(w.Peers)
+	}
+	for _, id := range w.Resets {
+		r.env.CloseStream(id)
+	}
+	for _, request := range w.Requests {
+		r.send(request)
+	}
+	if w.Save != nil {
+		r.env.Save(w.Save)
+	}
+	for _, read := range w.Reads {
+		r.readEntries(read)
+	}
+	r.executeSnapshotWork(w)
+	r.endWaits(w)
+	core.SendReplies(w.Replies)
+	if w.Apply != nil {
+		r.applier.accept(w.Apply)
+		r.env.Apply(w.Apply)
+	}
+	core.FailAll(w.Failed, r.refuseCaller)
+	r.publish(v)
+	if r.settings.Core.Repairs {
+		r.renewClusterRecord(v)
+	}
+	if v.Damage != nil {
+		r.offerDisk()
+	}
+	if v.WatchedTerm != r.watched {
+		r.watched = v.WatchedTerm
+		r.env.WatchLeader(v.WatchedTerm, v.Leader, v.LeaderDisk)
+	}
+	return nil
+}
+
+// identify tells other goroutines which cluster the node belongs to, who leads, and which kinds of
+// entries all members understand.
+func (r *Replica) identify(v *core.View) {
+	if v.Header.Fingerprint != r.fingerprint {
+		r.fingerprint = v.Header.Fingerprint
+		r.snapshots.Join(r.fingerprint)
+	}
+	if common := uint32(v.CommonKind); common != r.commonKind.Load() {
+		r.commonKind.Store(common)
+	}
+	if v.Header != *r.identity.Load() {
+		changed := v.Header
+		r.identity.Store(&changed)
+	}
+}
+
+// send gives a request its timeout, if it has none, and sends it.
+func (r *Replica) send(request core.Request) {
+	timeout := r.settings.Core.ElectionTimeout
+	if _, isHeartbeat := request.Message.(*proto.Heartbeat); isHeartbeat {
+		timeout /= 2
+	}
+	request.Timeout = cmp.Or(request.Timeout, timeout)
+	r.env.Send(request)
+}
+
+// Saved takes the result of [Env.Save]. A failed write stops the node and is never retried. Any
+// goroutine may call it.
+func (r *Replica) Saved(err error) {
+	if err != nil {
+		r.Post(core.NodeFailed{Err: saveError(r.ID(), err)})
+		return
+	}
+	r.Post(core.SaveDone{})
+}
+
+func saveError(id proto.NodeID, err error) error {
+	return fmt.Errorf("raft: node %s cannot write to its storage: %w", id, err)
+}
+
+// readEntries reads entries for a follower. Neither the turn nor other followers wait for it.
+func (r *Replica) readEntries(read core.LogRead) {
+	r.env.Run(Job{JobRead, func() core.Event {
+		entries, err := r.storage.Entries(read.First, read.Last, read.MaxBytes)
+		return r.unlessDamaged(core.EntriesRead{LogRead: read, Entries: entries, Err: err}, err)
+	}})
+}
+
+// Apply carries out a task of [Env.Apply]. If the state machine or a callback exits the goroutine, as
+// a failing assertion of a test does, the node stops, because nothing would apply the entries that
+// follow.
+func (r *Replica) Apply(task *core.ApplyTask) {
+	returned := false
+	defer func() {
+		if returned {
+			return
+		}
+		callee := "the state machine"
+		if r.applier.answering {
+			callee = "a callback of ProposeAsync"
+			r.answerRest()
+		}
+		r.Post(core.NodeFailed{Err: fmt.Errorf("raft: node %s: %s ended the goroutine that it was called from", r.ID(), callee)})
+	}()
+	err := r.applier.run(task)
+	if returned = true; err != nil {
+		r.Post(core.NodeFailed{Err: fmt.Errorf("raft: node %s: %w", r.ID(), err)})
+	}
+}
+
+// answerRest ends the remaining waits after a callback has exited its goroutine. Their entries are
+// applied.
+func (r *Replica) answerRest() {
+	r.env.Run(Job{jobAnswer, func() core.Event {
+		defer func() {
+			if len(r.applier.claimed) > 0 {
+				r.answerRest()
+			}
+		}()
+		r.applier.endClaimed()
+		return nil
+	}})
+}
+
+// endWaits ends all waits but those for proposals, and notifies readers whose reads are slow.
+func (r *Replica) endWaits(w core.Work) {
+	for _, notify := range w.SlowReadNotifiers { // first, because the last work of a failed node also ends these reads
+		notify()
+	}
+	for _, o := range w.Outcomes {
+		o.Done(o.Index, o.Err)
+	}
+	if w.SlowReads {
+		r.Inbox.notifyReaders()
+	}
+}
+
+// refuseCaller ends the wait for a proposal with an error. A turn must not run a user's callback.
+func (r *Replica) refuseCaller(c core.Caller, err error) {
+	if w, ok := c.(*Waiter); ok {
+		w.Complete(proto.Result{}, err)
+		return
+	}
+	r.env.CallBack(c, err)
+}
+
+// publish tells the env who leads. At the end of this node's own leadership it also closes the
+// streams and snapshots that were being sent.
+func (r *Replica) publish(v *core.View) {
+	was, is := r.leadership, Leadership{Term: v.Term, Leader: v.Leader, Address: v.LeaderAddress, IsSelf: v.Role == proto.Leader}
+	if is == was {
+		return
+	}
+	r.leadership = is
+	r.env.ShowLeadership(is)
+	if was.IsSelf && (!is.IsSelf || is.Term != was.Term) {
+		r.env.CloseStreams()
+		sent := r.snapshots.DetachAll()
+		for _, peer := range proto.SortedKeys(sent) {
+			r.closeSent(sent[peer])
+		}
+	}
+}

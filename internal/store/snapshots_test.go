@@ -1,0 +1,88 @@
+package store
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/vfs"
+)
+
+// A read of an earlier leadership neither closes nor replaces the file that is being
+// sent, and nothing stays open behind the end.
+func TestReadsOfTwoLeaderships(t *testing.T) {
+	files := SnapshotsOf(NewMemoryStorage())
+	writeSnapshot(t, files, 10)
+	writeSnapshot(t, files, 20)
+	older, newer := proto.SnapshotRead{Peer: "b", ID: proto.EntryID{Index: 10, Term: 1}, Bytes: 100}, proto.SnapshotRead{Peer: "b", ID: proto.EntryID{Index: 20, Term: 1}, Bytes: 100}
+	late, err := files.claim(t.Context(), older)
+	require.NoError(t, err)
+	require.NoError(t, files.Read(t.Context(), newer).Err)
+	open := files.sending["b"]
+	require.NotNil(t, open)
+	files.keep("b", late, true)
+	require.Same(t, open, files.sending["b"])
+	_, err = late.ReadAt(make([]byte, 1), 0)
+	require.Error(t, err, "it is closed")
+
+	writeSnapshot(t, files, 30) // the oldest one is gone, and what is sent is not
+	require.ErrorContains(t, files.Read(t.Context(), older).Err, "snapshot at entry 10")
+	newer.Offset = 100
+	chunk := files.Read(t.Context(), newer)
+	require.NoError(t, chunk.Err)
+	for newer.Offset < chunk.Size {
+		chunk = files.Read(t.Context(), newer)
+		require.NoError(t, chunk.Err)
+		newer.Offset += uint64(len(chunk.Data))
+	}
+	require.Empty(t, files.sending)
+	require.NoError(t, files.Close())
+}
+
+// writeSnapshot writes a snapshot of several hundred bytes, up to an entry of term 1.
+func writeSnapshot(t *testing.T, files *Snapshots, last proto.Index) {
+	if files.Files == nil {
+		require.NoError(t, files.Open([16]byte{1}))
+	}
+	job := proto.SnapshotJob{Metadata: proto.SnapshotMetadata{EntryID: proto.EntryID{Index: last, Term: 1}}, View: make(StateView, 500)}
+	require.NoError(t, files.Write(t.Context(), job).Err)
+}
+
+// closeHook is a disk that calls a function before it closes a file.
+type closeHook struct {
+	vfs.FS
+	closing func()
+}
+
+type hookedFile struct {
+	vfs.File
+	disk *closeHook
+}
+
+func (d *closeHook) Open(name string) (vfs.File, error) {
+	file, err := d.FS.Open(name)
+	return hookedFile{file, d}, err
+}
+
+func (f hookedFile) Close() error {
+	f.disk.closing()
+	return f.File.Close()
+}
+
+// Closing a large file may take long, and the event loop takes the lock.
+func TestFilesAreClosedWithoutTheLock(t *testing.T) {
+	files, closed := SnapshotsOf(NewMemoryStorage()), 0
+	files.Fs = &closeHook{files.Fs, func() {
+		require.True(t, files.mu.TryLock())
+		files.mu.Unlock()
+		closed++
+	}}
+	writeSnapshot(t, files, 10)
+	read := proto.SnapshotRead{Peer: "b", ID: proto.EntryID{Index: 10, Term: 1}, Bytes: 100}
+	require.NoError(t, files.Read(t.Context(), read).Err)
+	before := closed
+	read.Bytes = 1 << 20
+	require.NoError(t, files.Read(t.Context(), read).Err)
+	require.Equal(t, before+1, closed)
+}

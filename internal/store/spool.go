@@ -1,0 +1,32 @@
+package store
+
+import (
+	"fmt"
+
+	"github.com/raft/raft/internal/backup"
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// CreateSpoolFile makes the file for a backup with a slow destination. There is one at a time,
+// because it shares a disk with the log.
+func (s *Snapshots) CreateSpoolFile() (backup.File, error) {
+	if !s.spooling.CompareAndSwap(false, true) {
+		return nil, fmt.Errorf("%w: %w: try again when that has ended", proto.ErrOverloaded, backup.ErrBusy)
+	}
+	file, err := s.Files.Scratch()
+	if err != nil {
+		s.spooling.Store(false)
+		return nil, err
+	}
+	return spoolFile{file, s}, nil
+}
+
+type spoolFile struct {
+	backup.File
+	store *Snapshots
+}
+
+func (f spoolFile) Close() error {
+	defer f.store.spooling.Store(false)
+	return f.File.Close()
+}

@@ -1,0 +1,40 @@
+package store
+
+import (
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/vfs"
+)
+
+// Storage mirrors the type of that name in package raft, which documents it.
+type Storage interface {
+	Load() (proto.StorageState, error)
+	Save(batch proto.SaveBatch) error
+	Entries(first, last proto.Index, maxBytes int) (proto.Entries, error)
+	Snapshots() *SnapshotStore
+}
+
+// LogFiles is what the log in a data directory offers beyond [Storage].
+type LogFiles interface {
+	Shortage() error // the system's error while a write waits for a file descriptor
+	Hurry()          // ends that wait
+	Segments() int
+	Scrub(vfs.Pace) error
+}
+
+// FilesOf returns the files of a storage's log. Only a data directory has any.
+func FilesOf(storage Storage) LogFiles {
+	if disk, ok := storage.(*DiskStorage); ok {
+		return disk.log
+	}
+	return noFiles{}
+}
+
+type noFiles struct{}
+
+func (noFiles) Shortage() error { return nil }
+
+func (noFiles) Hurry() {}
+
+func (noFiles) Segments() int { return 0 }
+
+func (noFiles) Scrub(vfs.Pace) error { return nil }

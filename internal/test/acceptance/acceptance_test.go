@@ -1,0 +1,61 @@
+// Package raft_test tests the whole library as users see it: nodes and clusters, through
+// the public interface alone. The directory has nothing but tests.
+//
+// Most tests run a cluster of cluster_test.go, in the virtual time of a bubble, with state
+// machines and disks of machines_test.go. Ids in their names, such as A1 and P5, are explained
+// in internal/test/scenarios.md of the module.
+package raft_test
+
+import (
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"os"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/test/testenv"
+)
+
+var rewrite = flag.Bool("rewrite", false, "write the files under testdata anew")
+
+// Every driver of every test checks its invariants after every step.
+func TestMain(m *testing.M) {
+	core.CheckInvariants = true
+	testenv.Begin()
+	os.Exit(m.Run())
+}
+
+// withoutVerification lets a test's drivers run at full speed until it ends. Tests that run
+// long, and compare the results of all nodes themselves, call it.
+func withoutVerification(t testing.TB) {
+	t.Setenv("WITHOUT_VERIFICATION", "1") // parallel tests may not: it is for all drivers of the process
+	core.CheckInvariants = false
+	t.Cleanup(func() { core.CheckInvariants = true })
+}
+
+// freeAddresses returns addresses of this machine that nothing listens on. A node may come back
+// to its own: their ports lie below those that outgoing connections are given.
+func freeAddresses(t testing.TB, ids ...raft.NodeID) map[raft.NodeID]string {
+	for range 1000 {
+		addresses, first := map[raft.NodeID]string{}, 20_000+rand.IntN(10_000)
+		for i, id := range ids {
+			address := fmt.Sprintf("127.0.0.1:%d", first+i)
+			listener, err := net.Listen("tcp", address)
+			if err != nil {
+				break
+			}
+			listener.Close()
+			addresses[id] = address
+		}
+		if len(addresses) == len(ids) {
+			return addresses
+		}
+	}
+	require.FailNow(t, "no free ports")
+	return nil
+}

@@ -1,0 +1,452 @@
+package raft_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+	"weak"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
+)
+
+// Callbacks of ProposeAsync: each is called once, delays nobody, and is not kept.
+
+// goroutine returns the number of the present goroutine.
+func goroutine() string {
+	stack := make([]byte, 64)
+	return strings.Fields(string(stack[:runtime.Stack(stack, false)]))[1]
+}
+
+// situations are what becomes of a node before and after many proposals.
+var situations = map[string]struct {
+	success bool // of the first
+	before  func(c *cluster, leader raft.NodeID) raft.NodeID
+	after   func(c *cluster, leader raft.NodeID)
+}{
+	"all is well":     {success: true},
+	"not the leader":  {before: func(c *cluster, leader raft.NodeID) raft.NodeID { return c.others(leader)[0] }},
+	"leadership lost": {before: func(c *cluster, leader raft.NodeID) raft.NodeID { c.network.Isolate(leader); return leader }},
+	"stop":            {after: func(c *cluster, leader raft.NodeID) { c.stop(leader) }},
+	"kill":            {after: func(c *cluster, leader raft.NodeID) { c.kill(leader) }},
+	"storage fails":   {before: func(c *cluster, leader raft.NodeID) raft.NodeID { c.disk(leader).failNext(1); return leader }},
+	"stopped before": {before: func(c *cluster, leader raft.NodeID) raft.NodeID {
+		go c.node(leader).Stop(context.Background())
+		time.Sleep(time.Second)
+		return leader
+	}},
+	"quorum and disks": {before: func(c *cluster, leader raft.NodeID) raft.NodeID { c.disk(leader).stall(); return leader }, after: func(c *cluster, leader raft.NodeID) { c.disk(leader).lose() }},
+}
+
+func TestProposeAsyncCallsBackExactlyOnce(t *testing.T) {
+	t.Parallel()
+	for name, s := range situations {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := startCluster(t, 3, clusterOptions{
+					configure: func(config *raft.Config) { config.MaxCommandBytes = 100 },
+					ended:     func(*testing.T, raft.NodeID, error) {},
+				})
+				leader := c.leader()
+				id := leader
+				if s.before != nil {
+					id = s.before(c, leader)
+				}
+				node := c.node(id)
+				const commands = 300
+				var mu sync.Mutex
+				calls := make([]int, 2*commands+1)
+				var successes []raft.Index
+				proposer := goroutine()
+				done := func(i int, then func()) func(raft.Result, error) {
+					return func(result raft.Result, err error) {
+						mu.Lock()
+						defer mu.Unlock()
+						calls[i]++
+						if goroutine() == proposer {
+							t.Error("called from inside ProposeAsync")
+						}
+						if err == nil {
+							successes = append(successes, result.Index)
+						} else if errors.Is(err, raft.ErrNotAccepted) == errors.Is(err, raft.ErrOutcomeUnknown) {
+							t.Errorf("of both classes, or none: %v", err)
+						}
+						if then != nil {
+							then()
+						}
+					}
+				}
+				for i := range commands {
+					node.ProposeAsync(fmt.Append(nil, i), done(i, func() {
+						node.ProposeAsync(fmt.Append(nil, commands+i), done(commands+i, nil))
+					}))
+				}
+				node.ProposeAsync(make([]byte, 101), done(2*commands, nil))
+				if s.after != nil {
+					s.after(c, leader)
+				}
+				time.Sleep(soon)
+				mu.Lock()
+				defer mu.Unlock()
+				for i, n := range calls {
+					require.Equal(t, 1, n, "calls for proposal %d", i)
+				}
+				require.True(t, slices.IsSorted(successes), "successes in the order of the log")
+				if s.success {
+					require.Len(t, successes, 2*commands)
+				}
+			})
+		})
+	}
+}
+
+// Whoever proposes on regardless, hundreds of thousands of times, is slowed down to the pace
+// of its own callbacks, some of which are slow against the rule: no more than about 16,384 of
+// them wait, and the end waits for no more.
+func TestA11CallbacksOfTheRefusedAreBounded(t *testing.T) {
+	t.Parallel()
+	proposals := testenv.Size[int64](60_000, 300_000)
+	for _, stopped := range []bool{false, true} {
+		bubble(t, func(t *testing.T) {
+			c := newCluster(t, 3, clusterOptions{configure: func(config *raft.Config) {
+				config.MaxCommandBytes, config.MaxPendingBytes = 100, 10_000
+			}})
+			c.start("a") // no leader, ever
+			node := c.node("a")
+			if stopped {
+				require.NoError(t, node.Stop(t.Context()))
+			}
+			var called atomic.Int64
+			var ended sync.WaitGroup
+			most, began := int64(0), time.Now()
+			for i := range proposals {
+				ended.Add(1)
+				node.ProposeAsync(nil, func(_ raft.Result, err error) {
+					defer ended.Done()
+					requireRefused(t, err)
+					if called.Add(1)%10_000 == 0 {
+						time.Sleep(time.Second)
+					}
+				})
+				most = max(most, i-called.Load())
+			}
+			require.LessOrEqual(t, most, int64(20_000))
+			require.True(t, stopped || most > 10_000, most)
+			require.LessOrEqual(t, time.Since(began), time.Duration(proposals/10_000+1)*time.Second, "as slow as the callbacks, no slower")
+			began = time.Now()
+			require.NoError(t, node.Stop(t.Context()))
+			require.Less(t, time.Since(began), 5*time.Second)
+			ended.Wait()
+			require.Equal(t, proposals, called.Load())
+			synctest.Wait()
+			began = time.Now()
+			node.ProposeAsync(nil, nil)
+			require.Zero(t, time.Since(began), "nothing waits any more")
+		})
+	}
+}
+
+// Callbacks may propose again, all of them and at once: that slows down neither them nor
+// the end of the node.
+func TestCallbacksThatProposeAreNotSlowedDown(t *testing.T) {
+	t.Parallel()
+	const outstanding = 40_000 // more than may wait without slowing down others
+	bubble(t, func(t *testing.T) {
+		c := startCluster(t, 3, clusterOptions{})
+		leader := c.leader()
+		node := c.node(leader)
+		for _, id := range c.others(leader) {
+			c.disk(id).stall()
+		}
+		var calls atomic.Int64
+		again := func(_ raft.Result, err error) {
+			requireRefused(t, err)
+			if calls.Add(1)%3 > 0 {
+				node.ProposeAsync([]byte("once more"), func(_ raft.Result, err error) {
+					requireRefused(t, err)
+					calls.Add(1)
+					node.ProposeAsync([]byte("and once more"), nil)
+				})
+			}
+		}
+		unknown := func(_ raft.Result, err error) {
+			requireUnknown(t, err)
+			node.ProposeAsync([]byte("again"), again)
+		}
+		for range outstanding {
+			node.ProposeAsync([]byte("x"), unknown)
+		}
+		synctest.Wait() // all are in the log
+		require.Zero(t, calls.Load())
+		began := time.Now()
+		require.NoError(t, node.Stop(t.Context()))
+		require.Less(t, time.Since(began), 5*time.Second)
+		synctest.Wait()
+		require.Greater(t, calls.Load(), int64(outstanding))
+		for _, id := range c.others(leader) {
+			c.disk(id).resume()
+		}
+	})
+}
+
+// Nor are those that the state machine's goroutine makes: nothing would be applied meanwhile.
+func TestCallbacksOfSuccessesAreNotSlowedDown(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startCluster(t, 3, clusterOptions{})
+		node := c.node(c.leader())
+		release, ended := make(chan bool), make(chan bool)
+		defer close(release)
+		tooLarge := make([]byte, 1<<20+1)
+		for range 16_400 {
+			node.ProposeAsync(tooLarge, func(raft.Result, error) { <-release })
+		}
+		left := 500
+		var next func(raft.Result, error)
+		next = func(_ raft.Result, err error) {
+			require.NoError(t, err)
+			if left--; left == 0 {
+				close(ended)
+				return
+			}
+			node.ProposeAsync([]byte("next"), next)
+		}
+		began := time.Now()
+		node.ProposeAsync([]byte("first"), next)
+		receive(t, ended, "the last one")
+		require.LessOrEqual(t, time.Since(began), 500*time.Millisecond)
+	})
+}
+
+// Whoever has an answer finds it in the status, before the loop has heard of it.
+func TestAnswersAreInTheStatus(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startCluster(t, 1, clusterOptions{})
+		node, answered := c.node(c.leader()), make(chan raft.Index, 10)
+		for range cap(answered) {
+			node.ProposeAsync([]byte("x"), func(result raft.Result, err error) {
+				require.NoError(t, err)
+				status := node.Status()
+				require.GreaterOrEqual(t, status.AppliedIndex, result.Index)
+				require.NotContains(t, status.Reason, "to apply")
+				answered <- result.Index
+			})
+			synctest.Wait()
+		}
+		require.Len(t, answered, cap(answered))
+	})
+}
+
+// A callback that proposes again and again keeps no node from stopping.
+func TestEndlessCallbackDoesNotKeepANodeFromStopping(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startCluster(t, 3, clusterOptions{})
+		node := c.node(c.others(c.leader())[0])
+		var calls, afterwards atomic.Int32
+		var again func(raft.Result, error)
+		again = func(_ raft.Result, err error) {
+			requireRefused(t, err)
+			calls.Add(1)
+			time.Sleep(time.Millisecond)
+			select {
+			case <-node.Done():
+				afterwards.Add(1)
+			default:
+			}
+			if afterwards.Load() < 10 {
+				node.ProposeAsync([]byte("again"), again)
+			}
+		}
+		node.ProposeAsync([]byte("again"), again)
+		time.Sleep(time.Second)
+		require.Greater(t, calls.Load(), int32(100))
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		require.NoError(t, node.Stop(ctx))
+		time.Sleep(time.Second) // the last of them ends
+	})
+}
+
+// A callback that ends its goroutine, as a failing assertion does, takes no other
+// outcome along.
+func TestCallbacksThatEndTheirGoroutine(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startCluster(t, 3, clusterOptions{})
+		node := c.node(c.others(c.leader())[0])
+		var called atomic.Int32
+		for range 100 {
+			node.ProposeAsync([]byte("on a follower"), func(_ raft.Result, err error) {
+				requireRefused(t, err)
+				called.Add(1)
+				runtime.Goexit()
+			})
+		}
+		time.Sleep(time.Second)
+		require.Equal(t, int32(100), called.Load())
+		_, err := node.Propose(t.Context(), []byte("later"))
+		requireRefused(t, err)
+		for range 100 {
+			node.ProposeAsync([]byte("just before the end"), func(raft.Result, error) {
+				called.Add(1)
+				runtime.Goexit()
+			})
+		}
+		require.NoError(t, node.Stop(t.Context()))
+		require.Equal(t, int32(200), called.Load())
+	})
+}
+
+// So does a callback with a success, which is made by the same goroutine. The cause names it.
+func TestA3GoexitInACallbackStopsTheNode(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startCluster(t, 1, clusterOptions{ended: func(*testing.T, raft.NodeID, error) {}})
+		c.node(c.leader()).ProposeAsync([]byte("x"), func(raft.Result, error) { runtime.Goexit() })
+		c.awaitEnd("a")
+		require.ErrorContains(t, c.node("a").Err(), "a callback of ProposeAsync ended the goroutine")
+	})
+}
+
+// Who waits behind such callbacks has answers all the same, if it was applied together with them.
+func TestA3GoexitInACallbackLeavesNobodyBehind(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startCluster(t, 1, clusterOptions{
+			machine: func(raft.NodeID) raft.StateMachine { return &batcher{recorder: new(recorder)} },
+			ended:   func(*testing.T, raft.NodeID, error) {},
+		})
+		node := c.node(c.leader())
+		c.disk("a").stall()
+		node.ProposeAsync([]byte("is being written, and the others wait for it"), nil)
+		synctest.Wait()
+		ends := func(raft.Result, error) { runtime.Goexit() }
+		node.ProposeAsync([]byte("1"), ends)
+		node.ProposeAsync([]byte("2"), ends)
+		synctest.Wait()
+		pending := c.proposeLater(context.Background(), "a", "3")
+		synctest.Wait()
+		var answers []error
+		for range 20 {
+			node.ProposeAsync([]byte("4"), func(_ raft.Result, err error) { answers = append(answers, err) })
+		}
+		node.ProposeAsync([]byte("5"), ends)
+		synctest.Wait()
+		c.disk("a").resume()
+		c.awaitEnd("a")
+		require.ErrorContains(t, node.Err(), "a callback of ProposeAsync ended the goroutine")
+		require.NoError(t, receive(t, pending, "the outcome").err)
+		require.Equal(t, make([]error, 20), answers)
+	})
+}
+
+// held makes what a response, or a callback, holds, and counts what something still refers to.
+type held struct {
+	mu  sync.Mutex
+	all []weak.Pointer[byte]
+}
+
+func (h *held) make() []byte {
+	b := make([]byte, 8<<10)
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.all = append(h.all, weak.Make(&b[0]))
+	return b
+}
+
+func (h *held) made() int {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return len(h.all)
+}
+
+// count returns how many survive several collections. One is not enough: the collector scans the frame
+// of a preempted goroutine conservatively, so a stale word on the stack of any test can keep one alive.
+func (h *held) count() int {
+	alive := slices.Clone(h.all)
+	for i := 0; i < 10 && len(alive) > 0; i++ {
+		runtime.GC()
+		alive = slices.DeleteFunc(alive, func(p weak.Pointer[byte]) bool { return p.Value() == nil })
+	}
+	return len(alive)
+}
+
+// responder is a state machine whose responses are large.
+type responder struct {
+	*recorder
+	held *held
+}
+
+func (r responder) Apply([]byte) ([]byte, error) { return r.held.make(), nil }
+
+// batchResponder is one that applies many at once.
+type batchResponder struct{ responder }
+
+func (r batchResponder) ApplyBatch(_ []raft.Command, results []raft.ApplyResult) {
+	for i := range results {
+		results[i].Response = r.held.make()
+	}
+}
+
+func TestResponsesAreNotKept(t *testing.T) {
+	t.Parallel()
+	for _, batches := range []bool{false, true} {
+		t.Run(fmt.Sprintf("in batches %v", batches), func(t *testing.T) {
+			t.Parallel()
+			bubble(t, func(t *testing.T) {
+				var h held
+				c := startCluster(t, 3, clusterOptions{machine: func(raft.NodeID) raft.StateMachine {
+					r := responder{newRecorder(), &h}
+					if batches {
+						return batchResponder{r}
+					}
+					return r
+				}})
+				leader := c.node(c.leader())
+				for range 200 {
+					leader.ProposeAsync([]byte("x"), func(_ raft.Result, err error) { require.NoError(t, err) })
+				}
+				for range 20 {
+					_, err := leader.Propose(t.Context(), []byte("y"))
+					require.NoError(t, err)
+				}
+				c.eventually(electionTimeout, "all members to have applied all", func() bool { return h.made() == 3*220 })
+				synctest.Wait() // they have answered, too
+				require.Zero(t, h.count())
+			})
+		})
+	}
+}
+
+func TestCallbacksAreNotKept(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		var h held
+		c := startCluster(t, 3, clusterOptions{})
+		var called atomic.Int64
+		leader := c.node(c.leader())
+		for range 400 {
+			b := h.make()
+			leader.ProposeAsync([]byte("x"), func(_ raft.Result, err error) {
+				require.NoError(t, err)
+				require.Zero(t, b[0])
+				called.Add(1)
+			})
+		}
+		c.eventually(electionTimeout, "all to be called", func() bool { return called.Load() == 400 })
+		synctest.Wait() // the last one has returned
+		require.Zero(t, h.count())
+	})
+}

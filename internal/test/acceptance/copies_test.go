@@ -1,0 +1,350 @@
+package raft_test
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
+)
+
+// Copies of directories under another Cluster name, and clusters that are renamed.
+
+// site is the nodes a, b and c over TCP, on a network that other sites share.
+type site struct {
+	t       *testing.T
+	network *testenv.PipeNetwork
+	host    string
+	name    string
+	dirs    map[raft.NodeID]string
+	nodes   map[raft.NodeID]*raft.Node
+
+	storages  map[raft.NodeID]raft.Storage // instead of dirs
+	places    map[raft.NodeID]raft.NodeID  // whose address a node has, if not its own
+	configure func(*raft.Config)
+}
+
+var siteIDs = []raft.NodeID{"a", "b", "c"}
+
+func newSite(t *testing.T, network *testenv.PipeNetwork, host, name string) *site {
+	s := &site{
+		t: t, network: network, host: host, name: name, configure: func(*raft.Config) {},
+		dirs: map[raft.NodeID]string{}, nodes: map[raft.NodeID]*raft.Node{}, storages: map[raft.NodeID]raft.Storage{},
+	}
+	for _, id := range siteIDs {
+		s.dirs[id] = filepath.Join(t.TempDir(), "data")
+	}
+	return s
+}
+
+// unnamed is a storage that keeps no name, like one of version 0.2.0.
+type unnamed struct{ raft.Storage }
+
+func (u unnamed) Save(batch raft.SaveBatch) error {
+	if batch.HardState != nil {
+		state := *batch.HardState
+		state.Learned, batch.HardState = nil, &state
+	}
+	return u.Storage.Save(batch)
+}
+
+// foundSite returns a running site with commands. If it is old, its storages have recorded no name.
+func foundSite(t *testing.T, name string, isOld bool) *site {
+	s := newSite(t, testenv.NewPipeNetwork(), "production", name)
+	if isOld {
+		for _, id := range siteIDs {
+			s.storages[id] = unnamed{raft.NewMemoryStorage()}
+		}
+	}
+	s.start(siteIDs...)
+	s.write()
+	for id, storage := range s.storages { // the next start is an upgrade
+		s.storages[id] = storage.(unnamed).Storage
+	}
+	return s
+}
+
+func (s *site) address(id raft.NodeID) string {
+	return string(cmp.Or(s.places[id], id)) + "." + s.host + ":1"
+}
+
+func (s *site) start(ids ...raft.NodeID) {
+	for _, id := range ids {
+		config := raft.NewConfig(id, s.address(id), map[raft.NodeID]string{"a": s.address("a"), "b": s.address("b"), "c": s.address("c")})
+		if config.Cluster, config.Storage = s.name, s.storages[id]; config.Storage == nil {
+			config.DataDir = s.dirs[id]
+		}
+		config.TrailingEntries = 1
+		s.configure(&config)
+		transport := raft.NewTCPTransport(config.Peers, electionTimeout, raft.WithListener(s.network.Listen(config.Address)), raft.WithDialer(s.network.Dialer(config.Address)))
+		node, err := raft.NewNode(config, newRecorder(), transport)
+		require.NoError(s.t, err)
+		go node.Run(s.t.Context())
+		s.t.Cleanup(func() { _ = node.Stop(s.t.Context()); <-node.Done() })
+		s.nodes[id] = node
+	}
+}
+
+func (s *site) stop(ids ...raft.NodeID) {
+	for _, id := range ids {
+		require.NoError(s.t, s.nodes[id].Stop(s.t.Context()))
+		require.NoError(s.t, s.nodes[id].Err())
+		delete(s.nodes, id)
+	}
+}
+
+// write requires that all running nodes apply a new command, and returns the leader.
+func (s *site) write() *raft.Node {
+	s.t.Helper()
+	time.Sleep(soon)
+	var nodes []*raft.Node
+	for _, node := range s.nodes {
+		nodes = append(nodes, node)
+	}
+	leader := awaitLeader(s.t, nodes...)
+	result, err := leader.Propose(within(s.t), []byte(s.host))
+	require.NoError(s.t, err)
+	time.Sleep(soon)
+	for id, node := range s.nodes {
+		status := node.Status()
+		require.GreaterOrEqual(s.t, status.AppliedIndex, result.Index, "%s: %s", id, status.Reason)
+		require.Equal(s.t, leader.Status().Fingerprint, status.Fingerprint)
+	}
+	return leader
+}
+
+// roll restarts one node after the other, and writes in between.
+func (s *site) roll() {
+	s.t.Helper()
+	for _, id := range siteIDs {
+		s.stop(id)
+		s.write()
+		s.start(id)
+		s.write()
+	}
+}
+
+// copyAs returns a site with copies of the storages. Storages in memory must have compacted nothing.
+func (s *site) copyAs(name string) *site {
+	copied := newSite(s.t, s.network, "staging", name)
+	s.stop(siteIDs...)
+	for _, id := range siteIDs {
+		if s.storages[id] == nil {
+			require.NoError(s.t, os.CopyFS(copied.dirs[id], os.DirFS(s.dirs[id])))
+			continue
+		}
+		state, err := s.storages[id].Load()
+		require.NoError(s.t, err)
+		entries, err := s.storages[id].Entries(1, state.Last, 1<<20)
+		require.NoError(s.t, err)
+		copied.storages[id] = raft.NewMemoryStorage()
+		require.NoError(s.t, copied.storages[id].Save(raft.SaveBatch{HardState: &state.HardState, Entries: entries, Commit: state.Commit}))
+	}
+	s.start(siteIDs...)
+	s.write()
+	return copied
+}
+
+func (s *site) requireAtHome() {
+	s.t.Helper()
+	for _, m := range s.write().Status().Members {
+		require.Equal(s.t, s.address(m.ID), m.Address)
+	}
+}
+
+func TestCopiesFormTheirOwnCluster(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		original, copied string
+		isOld            bool
+	}{
+		"another name":             {"production", "staging", false},
+		"name added":               {"", "staging", false},
+		"name dropped":             {"production", "", false},
+		"another name after 0.2.0": {"production", "staging", true},
+		"name added after 0.2.0":   {"", "staging", true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				production := foundSite(t, c.original, c.isOld)
+				if !c.isOld {
+					for _, node := range production.nodes {
+						_, err := node.TakeSnapshot(t.Context())
+						require.NoError(t, err)
+					}
+				}
+				staging := production.copyAs(c.copied)
+				staging.start(siteIDs...)
+				production.roll()
+				production.requireAtHome()
+				require.NotEqual(t, production.write().Status().Fingerprint, staging.write().Status().Fingerprint)
+
+				staging.name = c.original // even under the name of the original
+				staging.roll()
+				require.NotEqual(t, production.write().Status().Fingerprint, staging.write().Status().Fingerprint)
+			})
+		})
+	}
+}
+
+func TestCopyGetsASnapshotFromAnotherCopy(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		staging := foundSite(t, "production", false).copyAs("staging")
+		staging.start("a", "b")
+		for range 3 {
+			_, err := staging.write().TakeSnapshot(t.Context())
+			require.NoError(t, err)
+		}
+		staging.start("c")
+		staging.write()
+		require.Positive(t, staging.nodes["c"].Status().SnapshotIndex)
+	})
+}
+
+func TestCopyTakesNoSeatOfAMemberThatIsDown(t *testing.T) {
+	t.Parallel()
+	for name, isOld := range map[string]bool{"recorded name": false, "after 0.2.0": true} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				production := foundSite(t, "production", isOld)
+				staging := production.copyAs("staging")
+				production.stop("a")
+				staging.configure = func(c *raft.Config) { c.Peers = map[raft.NodeID]string{"a": c.Address} }
+				staging.start("a")
+				time.Sleep(soon)
+				before := staging.nodes["a"].Status()
+				production.requireAtHome()
+				production.stop("b")
+				time.Sleep(4 * soon)
+				require.Empty(t, production.nodes["c"].Status().Leader)
+				production.start("a", "b")
+				production.requireAtHome()
+				after := staging.nodes["a"].Status()
+				require.Equal(t, before.LastIndex, after.LastIndex)
+				require.Empty(t, after.Leader)
+				require.Contains(t, after.Reason, "another cluster")
+			})
+		})
+	}
+}
+
+func TestClusterIsRenamedInPlace(t *testing.T) {
+	t.Parallel()
+	for name, isOld := range map[string]bool{"recorded name": false, "after 0.2.0": true} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				s := foundSite(t, "first", isOld)
+				fingerprint := s.write().Status().Fingerprint
+				for _, s.name = range []string{"second", "", "third"} {
+					s.roll()
+				}
+				s.stop(siteIDs...)
+				s.name = "fourth"
+				s.start(siteIDs...)
+				s.write()
+				s.stop(siteIDs...)
+				s.host = "elsewhere"
+				s.start(siteIDs...)
+				require.Equal(t, fingerprint, s.write().Status().Fingerprint)
+			})
+		})
+	}
+}
+
+func TestMembersMoveDuringTheUpgradeOfARenamedCluster(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		s := foundSite(t, "first", true)
+		for id, storage := range s.storages {
+			s.storages[id] = unnamed{storage}
+		}
+		s.name = "second"
+		s.roll()
+		fingerprint := s.write().Status().Fingerprint
+		moved := map[raft.NodeID]string{}
+		s.configure = func(c *raft.Config) {
+			moved[c.ID] = string(c.ID) + ".elsewhere:1"
+			for id, address := range moved {
+				c.Peers[id] = address
+			}
+			c.Address, c.Storage = moved[c.ID], c.Storage.(unnamed).Storage
+		}
+		s.roll()
+		require.Equal(t, fingerprint, s.write().Status().Fingerprint)
+	})
+}
+
+func TestMemberThatWasTakenForACopyReturns(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		s := foundSite(t, "first", false)
+		_, err := s.nodes["a"].TakeSnapshot(t.Context())
+		require.NoError(t, err)
+		s.stop("a")
+		s.configure = func(c *raft.Config) { c.Address, c.Peers["a"] = "a.elsewhere:1", "a.elsewhere:1" }
+		s.name = "second"
+		s.start("a")
+		time.Sleep(soon)
+		require.Empty(t, s.nodes["a"].Status().Leader)
+		for _, s.name = range []string{"first", "second"} {
+			s.stop("a")
+			s.start("a")
+			s.write()
+		}
+	})
+}
+
+// The volume of c is copied after an election and a write in production. The other two copies have a leader by
+// then, which must not have given another command the same index and term.
+func TestLaterCopyDoesNotPassForAMember(t *testing.T) {
+	t.Parallel()
+	for _, compacts := range []bool{false, true} {
+		t.Run(fmt.Sprint("compacts ", compacts), func(t *testing.T) { laterCopyDoesNotPass(t, compacts) })
+	}
+}
+
+func laterCopyDoesNotPass(t *testing.T, compacts bool) {
+	bubble(t, func(t *testing.T) {
+		options := directories(t)
+		options.configure = func(config *raft.Config) { config.TrailingEntries = 1 }
+		production, root := startFilled(t, 3, options), t.TempDir()
+		copyOf := func(ids ...raft.NodeID) {
+			time.Sleep(soon)
+			for _, id := range ids {
+				require.NoError(t, os.CopyFS(filepath.Join(root, string(id)), os.DirFS(production.config(id).DataDir)))
+			}
+		}
+		copyOf("a", "b")
+		production.lead("b")
+		lost := production.propose("b", "production")
+		if production.proposeMany("b", 100, 30); compacts {
+			production.equal()
+			production.takeSnapshot("c")
+		}
+		copyOf("c")
+
+		staging := newCluster(t, 3, clusterOptions{ended: func(*testing.T, raft.NodeID, error) {}, each: func(id raft.NodeID, config *raft.Config) {
+			config.Storage, config.DataDir = nil, filepath.Join(root, string(id))
+			config.Cluster, config.Address = "staging", "staging "+string(id)
+			config.Peers = map[raft.NodeID]string{"a": "staging a", "b": "staging b", "c": "staging c"}
+		}})
+		staging.start("a")
+		staging.start("b")
+		leader := staging.leader()
+		staging.propose(leader, "staging")
+		committed, err := staging.node(leader).Resolve(within(t), lost.Index, lost.Term)
+		require.NoError(t, err)
+		require.False(t, committed)
+		staging.start("c")
+		time.Sleep(soon)
+		require.ErrorContains(t, staging.node("c").Err(), "conflicts with the committed")
+		staging.propose(leader, "later")
+	})
+}

@@ -1,0 +1,321 @@
+package raft_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
+)
+
+// Where two features meet.
+
+func repairingAtSite(config *raft.Config) {
+	config.Repair, config.Admit, config.ForwardProposals = true, anybody, true
+}
+
+// Staging runs on copies of a and b, so its leader goes on calling c at the address of production.
+func TestCopyRepairsNoMemberOfTheOriginal(t *testing.T) {
+	t.Parallel()
+	for i := range testenv.Size(4, 16) { // which leader calls last is a matter of chance
+		name := []string{"production", ""}[i%2]
+		t.Run(fmt.Sprint(i, " named ", name), func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				production := newSite(t, testenv.NewPipeNetwork(), "production", name)
+				production.configure = repairingAtSite
+				production.start(siteIDs...)
+				production.write()
+				staging := production.copyAs("staging")
+				staging.configure = func(config *raft.Config) { repairingAtSite(config); delete(config.Peers, "c") }
+				staging.start("a", "b")
+				staging.write()
+
+				production.stop("c")
+				names, _ := filepath.Glob(production.dirs["c"] + "/*.wal")
+				content, err := os.ReadFile(names[0])
+				require.NoError(t, err)
+				flipAt(t, names[0], bytes.LastIndex(content, []byte("production")))
+				time.Sleep(soon + time.Duration(i)*130*time.Millisecond)
+				production.start("c")
+				time.Sleep(time.Minute)
+
+				own := awaitLeader(t, production.nodes["a"], production.nodes["b"])
+				s := production.nodes["c"].Status()
+				require.Equal(t, own.Status().Fingerprint, s.Fingerprint)
+				require.Equal(t, "abc", voters(s))
+			})
+		})
+	}
+}
+
+// The survivor was in the middle of a repair: its state machine is ahead of its new log.
+func TestSurvivorThatLacksItsLogAfterARepairIsRefused(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		options := repairing(t, func(config *raft.Config) { config.MaxBatchBytes, config.MaxCommandBytes = 8<<10, 4<<10 })
+		options.machine = archives(nil).machine
+		c := startCluster(t, 3, options)
+		c.lead("a")
+		for i := range 200 {
+			c.propose("a", fmt.Sprint("command ", i, " ", strings.Repeat("x", 2000)))
+		}
+		c.equal()
+		c.network.Bandwidth("a", "c", 50_000)
+		c.rot("c", logFiles, "command 199")
+		c.eventually(time.Minute, "a part of the log", func() bool { s := c.status("c"); return s.Repairs == 1 && s.LastIndex > 20 && s.LastIndex < 100 })
+		c.kill("a")
+		c.kill("b")
+		c.stop("c")
+		_, err := raft.RecoverCluster(c.config("c").DataDir, raft.Member{ID: "c"})
+		require.ErrorIs(t, err, raft.ErrInvalidChange)
+		require.ErrorContains(t, err, "middle of a repair")
+	})
+}
+
+func TestAdmitThatOutlastsTheCallAdmits(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startAlike(t, 3, func(context.Context, raft.JoinRequest) error { time.Sleep(11 * electionTimeout); return nil })
+		c.join("d")
+		c.eventually(3*time.Minute, "d to vote", func() bool { return voters(c.status("a")) == "abcd" })
+	})
+}
+
+func TestClearedMetadataKeepsTheVoteOfARepairingMember(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startFilled(t, 3, repairing(t))
+		require.NoError(t, c.node("a").EnsureMember(within(t), raft.Member{ID: "c", Metadata: []byte("draining")}))
+		had := c.equal()
+		c.rot("c", logFiles, "command 7")
+		c.eventually(time.Minute, "the consent", func() bool { return c.roles("a") == "a:voter b:voter c:learner " })
+		time.Sleep(10 * time.Millisecond)
+		s := c.status("a")
+		m := s.Members[2]
+		m.Metadata = nil
+		_, err := c.node("a").ChangeMembers(within(t), s.ConfigurationIndex, raft.MemberChange{Kind: raft.ChangeUpdate, Member: m})
+		require.NoError(t, err)
+		c.repaired(had, "c")
+		c.healed("abc")
+		c.keepsRoles(threeVoters)
+	})
+}
+
+// b dies during its repair, d later. A spare could take the place of d.
+func TestDeadExcusedMemberHoldsUpNoSwap(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startFilled(t, 4, repairing(t, func(config *raft.Config) { config.RemoveDeadAfter = 10 * time.Second }))
+		c.rot("b", logFiles, "command 7")
+		c.eventually(time.Minute, "the consent", func() bool { return strings.Contains(c.roles("a"), "b:learner") })
+		c.kill("b")
+		time.Sleep(time.Second)
+		c.kill("d")
+		time.Sleep(time.Minute)
+		for _, id := range []raft.NodeID{"e", "f"} {
+			c.join(id)
+			require.NoError(t, c.node("a").EnsureMember(within(t), newMember(id)))
+		}
+		c.eventually(5*time.Minute, "both swaps", func() bool { return c.roles("a") == "a:voter c:voter e:voter f:voter " })
+	})
+}
+
+// A member is removed while it is down, added as a learner while still down, and starts with its disk.
+func TestAwaitedLearnerComesWithItsOldDisk(t *testing.T) {
+	t.Parallel()
+	for _, joins := range []bool{false, true} {
+		t.Run(fmt.Sprint(joins), func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := startFilled(t, 3, clusterOptions{ended: mayLoseDisks})
+				c.stop("c")
+				require.NoError(t, c.node("a").RemoveMember(within(t), "c"))
+				require.NoError(t, c.node("a").AddLearner(within(t), newMember("c")))
+				time.Sleep(time.Minute)
+				c.members["c"].joins = joins
+				c.start("c")
+				time.Sleep(time.Minute)
+				require.NoError(t, c.node("c").Err())
+				require.NoError(t, c.node("a").AddVoter(within(t), newMember("c")))
+				c.propose("a", "x")
+				c.equal()
+			})
+		})
+	}
+}
+
+// RemoveMember is acknowledged while a node that has joined by itself is still behind.
+func TestRemovalOfAJoinerThatIsBehindHolds(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		d := new(doorman)
+		c := startWithLog(t, d)
+		c.network.Bandwidth("a", "d", 100_000)
+		c.options.ended = func(t *testing.T, id raft.NodeID, err error) {
+			require.Equal(t, id == "d", errors.Is(err, raft.ErrRemoved), err)
+		}
+		c.join("d")
+		c.eventually(soon, "d", func() bool { return strings.Contains(c.roles("a"), "d:learner") })
+		time.Sleep(time.Second)
+		require.NoError(t, c.node("a").RemoveMember(within(t), "d"))
+		time.Sleep(2 * time.Minute)
+		require.Equal(t, "a:voter b:voter c:voter ", c.roles("a"), "Admit was asked %d times", len(d.requests()))
+	})
+}
+
+// The leader knows that c differs, and c is about to stop for that. So c is no part of the majority without b.
+func TestRepairDoesNotCountOnADivergedVoter(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		gate := make(chan struct{})
+		options := repairing(t, comparing, stoppingOnDivergence, func(config *raft.Config) {
+			config.Admit = func(ctx context.Context, _ raft.JoinRequest) error {
+				select {
+				case <-gate:
+					return nil
+				case <-ctx.Done():
+					return ctx.Err()
+				}
+			}
+		})
+		options.machine, options.ended = newSumming, mayDiverge
+		c := startFilled(t, 3, options)
+		_, err := c.members["c"].machine.Apply([]byte(flaw))
+		require.NoError(t, err)
+		time.Sleep(compareEvery - 9*time.Second)
+		c.rot("b", logFiles, "command 7")
+		c.eventually(2*compareEvery, "the leader to know", func() bool { r := c.status("a").Comparison; return r != nil && len(r.Differing) > 0 })
+		close(gate)
+		time.Sleep(5 * time.Minute)
+		_, err = c.node("a").Propose(within(t), []byte("x"))
+		require.NoError(t, err)
+	})
+}
+
+// A member that StopOnDivergence has stopped, and whose log has one damaged entry at the next start.
+func TestMemberStoppedForDivergenceServesNothingAfterARepair(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		options := repairing(t, comparing, stoppingOnDivergence)
+		all := map[raft.NodeID]summingArchive{}
+		options.ended = mayDiverge
+		options.machine = func(id raft.NodeID) raft.StateMachine {
+			if _, ok := all[id]; !ok {
+				all[id] = summingArchive{archive: new(archive), isSpoiled: new(atomic.Bool)}
+			}
+			return all[id]
+		}
+		c := startFilled(t, 3, options)
+		c.spoil("c")
+		c.awaitEnd("c")
+		c.buried(c.members["c"])
+		c.rot("c", logFiles, "command 7")
+		c.start("c")
+		c.eventually(time.Minute, "the end", func() bool {
+			_, err := c.node("c").Read(within(t), raft.ReadOptions{})
+			require.Error(t, err)
+			return c.node("c").Err() != nil
+		})
+		require.ErrorIs(t, c.node("c").Err(), raft.ErrDiverged)
+
+		c.buried(c.members["c"])
+		dropNewDisk(t, c.config("c").DataDir)
+		require.ErrorIs(t, c.build("c").node.Start(t.Context()), raft.ErrDiverged)
+		c.members["c"].node = nil
+	})
+}
+
+// A voter is removed during its repair, and is added again as a learner.
+func TestTicketGivesNoVoteAfterARemoval(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startFilled(t, 3, repairing(t))
+		c.rot("c", logFiles, "command 7")
+		c.eventually(time.Minute, "a new disk", func() bool { return c.status("c").Repairs == 1 })
+		c.kill("c")
+		require.NoError(t, c.node("a").RemoveMember(within(t), "c"))
+		require.NoError(t, c.node("a").AddLearner(within(t), newMember("c")))
+		c.start("c")
+		time.Sleep(time.Minute)
+		require.Equal(t, "a:voter b:voter c:learner ", c.roles("a"))
+	})
+}
+
+// Calls with short contexts on all nodes, during repairs and restarts. All must end, and the cluster must heal.
+func TestCallsEndDuringRepairsAndRestarts(t *testing.T) {
+	t.Parallel()
+	for seed := range uint64(testenv.Size(2, 12)) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				options := repairing(t, often, forwardingAll, forwarding, func(config *raft.Config) { config.ScrubInterval = time.Second })
+				options.ended = func(*testing.T, raft.NodeID, error) {}
+				if seed%2 == 1 {
+					options.machine = archives(nil).machine
+				}
+				c := startFilled(t, 5, options)
+				r := rand.New(rand.NewPCG(seed, 1))
+				var calls sync.WaitGroup
+				for step := range 250 {
+					id, other := c.ids[r.IntN(5)], c.ids[r.IntN(5)]
+					node, kind := c.node(id), r.IntN(8)
+					ctx, cancel := context.WithTimeout(context.Background(), time.Duration(r.IntN(3000))*time.Millisecond)
+					calls.Go(func() {
+						defer cancel()
+						switch kind {
+						case 0:
+							_ = node.AddVoter(ctx, newMember(other))
+						case 1:
+							_ = node.EnsureMember(ctx, raft.Member{ID: other, Address: addressOf(other), Priority: uint8(step%3 + 1)})
+						case 2:
+							_, _ = node.TakeSnapshot(ctx)
+						case 3:
+							_, _ = node.Backup(ctx, new(bytes.Buffer))
+						case 4:
+							_ = node.TransferLeadership(ctx, other)
+						case 5:
+							_ = node.AddLearner(ctx, newMember("z"))
+						default:
+							_, _ = node.Propose(ctx, []byte(fmt.Sprint("chaos ", step)))
+						}
+					})
+					time.Sleep(time.Duration(r.IntN(300)) * time.Millisecond)
+					switch n := r.IntN(40); {
+					case n == 0:
+						c.stop(id)
+						c.start(id)
+					case n == 1:
+						c.kill(id)
+						c.start(id)
+					case n < 5 && (id == "a" || id == "b"):
+						if names, _ := filepath.Glob(c.config(id).DataDir + "/*.wal"); len(names) > 0 && c.status(id).LastIndex > 0 && c.status(id).Leader != "" {
+							flipAt(t, names[len(names)-1], 30)
+						}
+					}
+				}
+				calls.Wait()
+				time.Sleep(time.Minute)
+				for _, id := range c.ids {
+					if err := c.node(id).Err(); err != nil {
+						c.stop(id)
+						c.start(id)
+					}
+				}
+				c.healed("abcde")
+				time.Sleep(soon)
+				c.propose(c.leader(), "last")
+				c.equal()
+			})
+		})
+	}
+}

@@ -1,0 +1,365 @@
+package raft_test
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"flag"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
+)
+
+var flipsFor = flag.Duration("flips", 0, "how long TestD30FlippedBytesLoseNothing goes on after its first three rounds")
+
+// TestD30FlippedBytesLoseNothing flips random bytes in the files of node c, and in some rounds of b
+// too, while clients write and read: three nodes over TCP, with their data on the disk. The full form is
+//
+//	go test -run FlippedBytes -v ./internal/test/acceptance -flips 10m -timeout 15m
+//
+// Each round waits for the fate of its flips. Nodes compact only when the test asks for it, so a flip
+// that is overlooked stays, and fails the test.
+func TestD30FlippedBytesLoseNothing(t *testing.T) {
+	t.Parallel()
+	c := startFlipping(t)
+	c.round(flipRound{leads: true})
+	c.round(flipRound{stopped: true})
+	c.round(flipRound{two: true})
+	for end := time.Now().Add(*flipsFor); time.Now().Before(end); {
+		oneIn := func(n int) bool { return rand.IntN(n) == 0 }
+		c.round(flipRound{leads: oneIn(3), stopped: oneIn(2), two: oneIn(5), anywhere: oneIn(3), compacts: oneIn(5), restarts: oneIn(5)})
+	}
+	c.endClients()
+	c.await("equal states with all that was acknowledged", func() bool {
+		want := c.member("a").machine.state()
+		for client := range c.acknowledged {
+			if want.Last[client] < c.acknowledged[client].Load() {
+				return false
+			}
+		}
+		return c.member("b").machine.state() == want && c.member("c").machine.state() == want
+	})
+	t.Logf("%d commands acknowledged, %d reads checked", c.writes.Load(), c.reads.Load())
+	for _, what := range slices.Sorted(maps.Keys(c.counts)) {
+		t.Logf("%5d %s", c.counts[what], what)
+	}
+}
+
+// flipRound says what happens in a round.
+type flipRound struct {
+	leads    bool // c is asked to lead first
+	stopped  bool // c does not run while its byte is flipped
+	anywhere bool // if it is stopped, the byte may be one that it does not need
+	two      bool // b gets a flip too
+	compacts bool // a snapshot races with scrubbing
+	restarts bool // c is stopped at some moment of its repair
+}
+
+const (
+	flipClients = 4
+	flipTimeout = 50 * time.Millisecond // of elections
+)
+
+// flipping is a cluster with clients.
+type flipping struct {
+	t       *testing.T
+	dir     string
+	ids     []raft.NodeID
+	peers   map[raft.NodeID]string
+	members sync.Map // the last flipMember of each id
+	counts  map[string]int
+
+	acknowledged  [flipClients]atomic.Uint64
+	writes, reads atomic.Int64
+	endClients    func()
+}
+
+type flipMember struct {
+	*raft.Node
+	machine *sequences
+}
+
+func startFlipping(t *testing.T) *flipping {
+	c := &flipping{t: t, dir: t.TempDir(), ids: []raft.NodeID{"a", "b", "c"}, peers: freeAddresses(t, "a", "b", "c"), counts: map[string]int{}}
+	for _, id := range c.ids {
+		c.start(id)
+		t.Cleanup(func() { c.stop(id) })
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	var clients sync.WaitGroup
+	for client := range flipClients {
+		clients.Go(func() { c.use(ctx, client) })
+	}
+	c.endClients = func() { cancel(); clients.Wait() }
+	t.Cleanup(c.endClients)
+	c.awaitHealth()
+	return c
+}
+
+func (c *flipping) path(id raft.NodeID, name string) string {
+	return filepath.Join(c.dir, string(id), name)
+}
+
+func (c *flipping) files(id raft.NodeID, pattern string) []string {
+	names, err := filepath.Glob(c.path(id, pattern))
+	require.NoError(c.t, err)
+	return names
+}
+
+func (c *flipping) member(id raft.NodeID) flipMember {
+	m, _ := c.members.Load(id)
+	return m.(flipMember)
+}
+
+func (c *flipping) start(id raft.NodeID) {
+	config := raft.NewConfig(id, c.peers[id], c.peers)
+	config.DataDir, config.SegmentBytes, config.TrailingEntries = c.path(id, ""), 64<<10, 200
+	config.HeartbeatInterval, config.ElectionTimeout, config.DiskStallLimit = flipTimeout/5, flipTimeout, time.Minute
+	config.Repair, config.ScrubInterval, config.ScrubRate = true, flipTimeout/2, 64<<20
+	config.Admit = func(context.Context, raft.JoinRequest) error { return nil }
+	config.CompareInterval, config.StopOnDivergence = 2*flipTimeout, true
+	config.ForwardProposals, config.LeaseReads = true, true
+	machine := new(sequences)
+	node, err := raft.NewNode(config, machine, raft.NewTCPTransport(c.peers, time.Second))
+	require.NoError(c.t, err)
+	go node.Run(context.Background()) // stop asks how it ended
+	c.members.Store(id, flipMember{node, machine})
+}
+
+// stop stops a node. Only damage may have ended it before.
+func (c *flipping) stop(id raft.NodeID) {
+	require.NoError(c.t, c.member(id).Stop(context.Background()))
+	if err := c.member(id).Err(); err != nil {
+		require.ErrorContains(c.t, err, "damaged")
+		c.t.Logf("%s has ended: %v", id, err)
+		c.counts["nodes ended, and were started again"]++
+	}
+}
+
+// await polls until ok. It starts nodes again that have ended, because on a busy machine a leader
+// may not agree in time.
+func (c *flipping) await(what string, ok func() bool) {
+	c.t.Helper()
+	for end := time.Now().Add(time.Minute); !ok(); time.Sleep(flipTimeout / 10) {
+		isLate := time.Now().After(end)
+		for _, id := range c.ids {
+			if isLate {
+				s := c.member(id).Status()
+				c.t.Logf("%+v, %+v", s, s.Scrub)
+			} else if c.member(id).Err() != nil {
+				c.stop(id)
+				c.start(id)
+			}
+		}
+		require.False(c.t, isLate, "waited in vain for %s", what)
+	}
+}
+
+// awaitHealth waits until all nodes are voters, apply new commands, and have found their files good.
+func (c *flipping) awaitHealth() {
+	since, next := time.Now(), c.acknowledged[0].Load()+3
+	c.await("a healthy cluster", func() bool {
+		return !slices.ContainsFunc(c.ids, func(id raft.NodeID) bool {
+			s := c.member(id).Status()
+			isGood := s.Scrub != nil && s.Scrub.Ended.After(since) && (s.Scrub.Found == "" || strings.Contains(s.Scrub.Found, olderSnapshot))
+			voters := slices.DeleteFunc(slices.Clone(s.Members), func(m raft.Member) bool { return m.Role != raft.Voter })
+			return !isGood || len(voters) < 3 || s.Leader == "" || c.member(id).machine.state().Last[0] < next || len(c.files(id, "repair*")) > 0
+		})
+	})
+}
+
+// use is a client. It repeats each command until that is acknowledged, and reads it on any node.
+func (c *flipping) use(ctx context.Context, client int) {
+	for last := &c.acknowledged[client]; sleep(ctx, 5*time.Millisecond) == nil; {
+		attempt, cancel := context.WithTimeout(ctx, 10*flipTimeout)
+		command := binary.BigEndian.AppendUint64([]byte{byte(client)}, last.Load()+1)
+		_, err := c.member(c.ids[rand.IntN(3)]).Propose(attempt, append(command, strings.Repeat("x", rand.IntN(200))...))
+		if assert.NotErrorAs(c.t, err, new(*raft.ApplyError)); err == nil {
+			last.Add(1)
+			c.writes.Add(1)
+		}
+		reader := c.member(c.ids[rand.IntN(3)])
+		if _, err := reader.ReadIndex(attempt); err == nil {
+			assert.GreaterOrEqual(c.t, reader.machine.state().Last[client], last.Load(), "a stale read")
+			c.reads.Add(1)
+		}
+		cancel()
+	}
+}
+
+func (c *flipping) round(r flipRound) {
+	for _, id := range c.ids {
+		_, err := c.member(id).TakeSnapshot(c.t.Context())
+		require.NoError(c.t, err)
+		if r.leads {
+			_ = c.member(id).TransferLeadership(c.t.Context(), "c") // only the leader can
+		}
+	}
+	if r.stopped {
+		c.stop("c")
+	}
+	flips := []flipped{c.flip("c", r.stopped, r.stopped && r.anywhere)}
+	if r.two {
+		flips = append(flips, c.flip("b", false, false))
+		c.counts["rounds with flips on two nodes"]++
+	}
+	if r.stopped {
+		c.start("c")
+	} else if r.compacts {
+		_, _ = c.member("c").TakeSnapshot(c.t.Context()) // the repair may be first
+	}
+	if r.restarts && !r.two { // two nodes that cannot start are a lost majority
+		time.Sleep(rand.N(8 * flipTimeout))
+		c.stop("c")
+		c.start("c")
+		c.counts["restarts soon after a flip"]++
+	}
+	for _, f := range flips {
+		c.await(fmt.Sprintf("the repair of %+v", f), func() bool { return !f.matters() || c.isGone(f) || c.reason(f.id) != "" })
+	}
+	c.awaitHealth()
+	for _, f := range flips {
+		c.counts[fmt.Sprintf("flips in %s, stopped %v: %s", f.place, f.stopped, c.fate(f))]++
+		require.NoError(c.t, os.RemoveAll(c.path(f.id, "damaged")))
+	}
+	for _, id := range c.ids {
+		require.Empty(c.t, c.reason(id), "%s was repaired without a flip", id)
+	}
+}
+
+// The places of flips.
+const (
+	durableLog     = "the durable log"
+	newestSnapshot = "the newest snapshot"
+	olderSnapshot  = "an older snapshot"
+	unusedSpace    = "unused space"
+)
+
+// flipped is a byte that was changed.
+type flipped struct {
+	id          raft.NodeID
+	name, place string
+	offset      int
+	stopped     bool
+}
+
+func (f flipped) matters() bool { return f.place == durableLog || f.place == newestSnapshot }
+
+// flip changes a random byte of a random file.
+func (c *flipping) flip(id raft.NodeID, stopped, anywhere bool) flipped {
+	for {
+		names := append(c.files(id, logFiles), c.files(id, snapshotFiles)...)
+		f := flipped{id: id, name: names[rand.IntN(len(names))], stopped: stopped}
+		file, err := os.OpenFile(f.name, os.O_RDWR, 0)
+		if errors.Is(err, os.ErrNotExist) {
+			continue
+		}
+		require.NoError(c.t, err)
+		content, err := io.ReadAll(file)
+		require.NoError(c.t, err)
+		switch f.offset = rand.IntN(len(content)); {
+		case f.name == names[len(names)-1]:
+			f.place = newestSnapshot
+		case filepath.Ext(f.name) == ".snap":
+			f.place = olderSnapshot
+		case f.offset < testenv.DurableBytes(content):
+			f.place = durableLog
+		default:
+			f.place = unusedSpace
+		}
+		isChosen := anywhere || f.matters() && !c.isGone(f)
+		if isChosen {
+			_, err = file.WriteAt([]byte{content[f.offset] ^ byte(1+rand.IntN(255))}, int64(f.offset))
+		}
+		if require.NoError(c.t, errors.Join(err, file.Close())); isChosen {
+			return f
+		}
+	}
+}
+
+// isGone reports whether the file of a flip was removed, or is a snapshot that has a successor.
+func (c *flipping) isGone(f flipped) bool {
+	if f.place == durableLog {
+		return !slices.Contains(c.files(f.id, logFiles), f.name)
+	}
+	names := c.files(f.id, snapshotFiles)
+	return len(names) == 0 || names[len(names)-1] != f.name
+}
+
+// reason returns why a node has set its data aside in this round, if it has.
+func (c *flipping) reason(id raft.NodeID) string {
+	reason, _ := os.ReadFile(c.path(id, "damaged/REASON"))
+	return string(reason)
+}
+
+// fate says what has become of a flip, once the cluster is healthy.
+func (c *flipping) fate(f flipped) string {
+	switch reason := c.reason(f.id); {
+	case reason != "":
+		require.NotEqual(c.t, unusedSpace, f.place, "%+v: %s", f, reason)
+		require.Contains(c.t, reason, filepath.Base(f.name), "%+v", f)
+		return "found and repaired"
+	case f.matters():
+		require.True(c.t, c.isGone(f), "%+v", f)
+		return "compaction was first"
+	default:
+		return "no repair needed"
+	}
+}
+
+// sequences is a state machine that refuses a command if the one before of its client is missing.
+type sequences struct {
+	mu      sync.Mutex
+	present sequencesState
+}
+
+type sequencesState struct {
+	Last [flipClients]uint64
+	Sum  uint32 // of all commands in their order, so one that a node applies twice shows
+}
+
+func (s *sequences) state() sequencesState {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.present
+}
+
+func (s *sequences) Apply(command []byte) ([]byte, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	last, number := &s.present.Last[command[0]], binary.BigEndian.Uint64(command[1:])
+	if number > *last+1 {
+		return nil, fmt.Errorf("command %d follows %d", number, *last)
+	}
+	*last, s.present.Sum = max(*last, number), crc32.Update(s.present.Sum, crc32.IEEETable, command)
+	return nil, nil
+}
+
+func (s *sequences) Checksum() (uint64, error) { return uint64(s.state().Sum), nil }
+
+func (s *sequences) Snapshot() ([]byte, error) {
+	return binary.Append(nil, binary.BigEndian, s.state())
+}
+
+func (s *sequences) Restore(snapshot []byte) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	_, err := binary.Decode(snapshot, binary.BigEndian, &s.present)
+	return err
+}

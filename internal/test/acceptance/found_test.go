@@ -1,0 +1,394 @@
+package raft_test
+
+import (
+	"cmp"
+	"context"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
+)
+
+// All members have the same Config, and none of them is told to found the cluster.
+
+// alike gives all nodes Join and the same Peers.
+func alike(n int, admit func(context.Context, raft.JoinRequest) error) clusterOptions {
+	peers := map[raft.NodeID]string{}
+	for i := range n {
+		id := raft.NodeID('a' + rune(i))
+		peers[id] = addressOf(id)
+	}
+	return clusterOptions{ended: mayLoseDisks, configure: func(c *raft.Config) {
+		c.Join, c.Peers, c.Admit = true, peers, admit
+	}}
+}
+
+func anybody(context.Context, raft.JoinRequest) error { return nil }
+
+func TestNodesFoundAClusterTogether(t *testing.T) {
+	t.Parallel()
+	for n, all := range map[int]string{1: "a", 3: "abc", 5: "abcde"} {
+		bubble(t, func(t *testing.T) {
+			c := newCluster(t, n, alike(n, nil))
+			for _, id := range c.ids[:n-1] {
+				c.start(id)
+			}
+			time.Sleep(5 * time.Minute)
+			for _, id := range c.ids[:n-1] {
+				require.Empty(t, c.status(id).Members, "the last one may know a cluster")
+			}
+			c.start(c.ids[n-1])
+			c.healed(all)
+			leader := c.leader()
+			c.propose(leader, "x")
+			c.settled("x")
+			c.kill(leader)
+			c.start(leader)
+			c.healed(all)
+			c.settled("x")
+		})
+	}
+}
+
+// foundWithoutC has a and b found a cluster of three. c answers them, and its own calls are lost.
+func foundWithoutC(t *testing.T, admit func(context.Context, raft.JoinRequest) error) *cluster {
+	c := newCluster(t, 3, alike(3, admit))
+	c.network.Intercept(func(from, _ raft.NodeID, message any) raft.Verdict {
+		_, asks := message.(*raft.ForwardRequest)
+		return raft.Verdict{Drop: asks && from == "c"}
+	})
+	for _, id := range c.ids {
+		c.start(id)
+	}
+	c.leaderOf("a", "b")
+	return c
+}
+
+// c begins once the others have a leader. If c has lost its disk since they founded the cluster, the
+// leader takes it in without Admit, because it is expected. If b has, c is needed for a majority.
+func TestLateFounderIsTakenIn(t *testing.T) {
+	t.Parallel()
+	for lost, admit := range map[raft.NodeID]func(context.Context, raft.JoinRequest) error{"b": anybody, "c": nil} {
+		bubble(t, func(t *testing.T) {
+			c := foundWithoutC(t, admit)
+			require.Empty(t, c.status("c").Members)
+			require.Contains(t, c.status("c").Reason, "Peers")
+			c.wipe(lost)
+			c.network.Intercept(nil)
+			c.healed("abc")
+		})
+	}
+}
+
+// The late founder has lost its disk, so it is a learner first. It needs no Admit under the next leader either.
+func TestLateFounderOutlastsItsLeader(t *testing.T) {
+	t.Parallel()
+	acrossLeaders(t, func(t *testing.T, succeed func(*cluster) raft.NodeID) {
+		c := foundWithoutC(t, nil)
+		c.kill("c")
+		c.restart("a", "b")
+		c.lead("a")
+		c.propose("a", "x")
+		c.withoutEntries("c")
+		c.members["c"].disk = newDisk()
+		c.start("c")
+		c.awaitRoles("a:voter b:voter c:learner")
+		succeed(c)
+		c.network.Intercept(nil)
+		c.healed("abc")
+		c.settled("x")
+	})
+}
+
+// An invitation outlasts the processes of both founders. Without it the two would never be a majority.
+func TestLateFounderMakesAMajority(t *testing.T) {
+	t.Parallel()
+	for _, restarted := range [][]raft.NodeID{{"a"}, {"a", "c"}} {
+		bubble(t, func(t *testing.T) {
+			c := foundWithoutC(t, nil)
+			c.propose(c.leading(), "x")
+			c.kill("b")
+			c.restart(restarted...)
+			c.network.Intercept(nil)
+			c.leading()
+			c.settled("x")
+		})
+	}
+}
+
+// All nodes in Peers return empty, and hear from the two other members. These stop, as for a recovery.
+func TestFoundersThatMetTheirClusterFoundNoOther(t *testing.T) {
+	t.Parallel()
+	for _, restarted := range [][]raft.NodeID{nil, {"a", "b", "c"}} {
+		bubble(t, func(t *testing.T) {
+			c := startAlike(t, 3, anybody)
+			c.join("d")
+			c.join("e")
+			c.healed("abcde")
+			time.Sleep(time.Second)
+			founders := c.ids[:3]
+			c.network.Isolate(founders...)
+			for _, id := range founders {
+				c.wipe(id)
+			}
+			c.network.Heal()
+			time.Sleep(soon)
+			c.kill("d")
+			c.kill("e")
+			c.restart(restarted...)
+			time.Sleep(time.Minute)
+			for _, id := range founders {
+				require.Empty(t, c.status(id).Members)
+			}
+		})
+	}
+}
+
+func TestNodeThatOnlyWaitedFoundsACluster(t *testing.T) {
+	t.Parallel()
+	for _, n := range []int{1, 3} {
+		bubble(t, func(t *testing.T) {
+			c := newCluster(t, n, clusterOptions{})
+			for _, joins := range []bool{true, false} {
+				c.stopAll()
+				for _, m := range c.members {
+					m.joins = joins
+				}
+				for _, id := range c.ids {
+					c.start(id)
+				}
+				time.Sleep(soon)
+			}
+			c.propose(c.leader(), "x")
+			c.settled("x")
+		})
+	}
+}
+
+// No change of the members helps, because that needs a leader. The advice names Peers, and works.
+func TestFounderAmongWaitingNodesSaysWhatToDo(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := newCluster(t, 3, founding(3))
+		c.members["b"].joins, c.members["c"].joins = true, true
+		for _, id := range c.ids {
+			c.start(id)
+		}
+		time.Sleep(time.Minute)
+		require.Empty(t, c.status("a").Leader)
+		require.Contains(t, c.status("a").Reason, "Peers")
+		c.members["b"].joins, c.members["c"].joins = false, false
+		c.restart("b", "c")
+		c.propose(c.leader(), "x")
+		c.settled("x")
+	})
+}
+
+// Members that have lost their disks found no second cluster while one that has not is away.
+func TestWipedFoundersWaitForTheOthers(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := newCluster(t, 3, alike(3, anybody))
+		for _, id := range c.ids {
+			c.start(id)
+		}
+		c.healed("abc")
+		c.propose(c.leader(), "x")
+		c.settled("x")
+		c.kill("a")
+		c.wipe("b")
+		c.wipe("c")
+		time.Sleep(5 * time.Minute)
+		require.Empty(t, c.status("b").Members)
+		c.start("a")
+		time.Sleep(5 * time.Minute)
+		require.Empty(t, c.status("b").Members)
+		require.Greater(t, c.status("a").LastIndex, raft.Index(2), "it keeps what it has")
+	})
+}
+
+// All members lose their disks, and the first is back before the others end. It was called by its old cluster,
+// which is gone.
+func TestAllFoundersBeginAnew(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := newCluster(t, 3, alike(3, anybody))
+		for _, id := range c.ids {
+			c.start(id)
+		}
+		c.healed("abc")
+		c.lead("a")
+		c.wipe("c")
+		time.Sleep(400 * time.Millisecond)
+		c.kill("a")
+		c.wipe("b")
+		c.wipe("a")
+		c.healed("abc")
+	})
+}
+
+// The only founder of a cluster that has grown comes back without its disk.
+func TestWipedFounderIsCalledByItsCluster(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := newCluster(t, 1, alike(1, anybody))
+		c.start("a")
+		c.healed("a")
+		for _, id := range []raft.NodeID{"b", "c"} {
+			c.options.configure = func(config *raft.Config) { config.Peers = map[raft.NodeID]string{"a": addressOf("a")} }
+			c.join(id)
+			require.NoError(t, c.node("a").EnsureMember(t.Context(), newMember(id)))
+		}
+		c.options.configure = alike(1, anybody).configure
+		c.network.Intercept(func(from, _ raft.NodeID, message any) raft.Verdict {
+			_, asks := message.(*raft.ForwardRequest)
+			return raft.Verdict{Drop: asks && from == "a"} // the calls of the leader are all that it hears
+		})
+		c.wipe("a")
+		time.Sleep(time.Minute)
+		require.Empty(t, c.status("a").Members)
+		require.NoError(t, c.node("b").EnsureMember(t.Context(), newMember("a")))
+		c.healed("abc")
+	})
+}
+
+// The address of a node may be its id.
+func TestAddressesAreIDs(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		m := newMovingCluster(t)
+		m.configure = func(c *raft.Config) { c.Storage, c.Join = raft.NewMemoryStorage(), true }
+		peers := map[raft.NodeID]string{"db1:7000": "db1:7000", "[fd00::1]:7000": "[fd00::1]:7000"}
+		leader := awaitLeader(t, m.start("db1:7000", peers), m.start("[fd00::1]:7000", peers))
+		_, err := leader.Propose(t.Context(), []byte("x"))
+		require.NoError(t, err)
+	})
+}
+
+// Nodes of two clusters whose Peers differ found neither together.
+func TestFoundersWithOtherPeersWait(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := newCluster(t, 3, alike(3, nil))
+		c.options.each = func(id raft.NodeID, config *raft.Config) {
+			if id == "c" {
+				config.Cluster = "another"
+			}
+		}
+		for _, id := range c.ids {
+			c.start(id)
+		}
+		time.Sleep(5 * time.Minute)
+		for _, id := range c.ids {
+			require.Empty(t, c.status(id).Members)
+		}
+		require.Contains(t, c.status("c").Reason, "its Cluster differ")
+	})
+}
+
+var foundings = flag.Uint64("foundings", 0, "clusters that are founded while disks are lost; 0: 6, or 30 in the full run")
+
+// Founders start when they like, links are slow, and less than half of the disks are lost. What was
+// acknowledged is never lost, and there is never a second cluster.
+func TestFoundingSurvivesLostDisks(t *testing.T) {
+	t.Parallel()
+	for seed := range cmp.Or(*foundings, testenv.Size[uint64](6, 30)) {
+		bubble(t, func(t *testing.T) { foundByChance(t, seed) })
+	}
+}
+
+func foundByChance(t *testing.T, seed uint64) {
+	chance := rand.New(rand.NewPCG(seed, 0))
+	upTo := func(most time.Duration) time.Duration { return time.Duration(chance.Int64N(int64(most))) }
+	n := 3 + 2*chance.IntN(2)
+	c := newCluster(t, n, alike(n, anybody))
+	for _, from := range c.ids {
+		for _, to := range c.others(from) {
+			c.network.Delay(from, to, 0, upTo(400*time.Millisecond))
+		}
+	}
+	chance.Shuffle(n, func(i, j int) { c.ids[i], c.ids[j] = c.ids[j], c.ids[i] })
+	for _, id := range c.ids {
+		c.start(id)
+		time.Sleep(upTo(time.Second))
+	}
+	var acknowledged []string
+	for lost := 0; lost < n/2; {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		command := fmt.Sprint(len(acknowledged), " of ", seed)
+		if _, err := c.node(c.ids[chance.IntN(n)]).Propose(ctx, []byte(command)); err == nil {
+			acknowledged = append(acknowledged, command)
+		}
+		cancel()
+		if time.Sleep(upTo(100 * time.Millisecond)); chance.IntN(20) == 0 {
+			c.wipe(c.ids[chance.IntN(n)])
+			lost++
+		}
+	}
+	time.Sleep(2 * time.Minute)
+	leaders := map[raft.NodeID]bool{}
+	for _, id := range c.ids {
+		if s := c.status(id); s.Leader != "" {
+			leaders[s.Leader] = true
+		}
+	}
+	if len(leaders) != 1 {
+		for _, id := range c.ids {
+			s := c.status(id)
+			t.Logf("%s: %s term %d last %d commit %d members %v at %d: %s", id, s.Role, s.Term, s.LastIndex, s.CommitIndex, s.Members, s.ConfigurationIndex, s.Reason)
+		}
+	}
+	require.LessOrEqual(t, len(leaders), 1, "seed %d", seed)
+	require.True(t, len(leaders) == 1 || len(acknowledged) == 0, "seed %d: nobody leads", seed)
+	for leader := range leaders {
+		seen := c.applied(leader)
+		for _, command := range acknowledged {
+			require.True(t, slices.Contains(seen, command), "seed %d: %s is lost", seed, command)
+		}
+	}
+}
+
+// startAlike starts a cluster of a, b and c, of which the first n are in the Peers of all. a leads.
+func startAlike(t *testing.T, n int, admit func(context.Context, raft.JoinRequest) error) *cluster {
+	c := newCluster(t, n, alike(n, admit))
+	for _, id := range c.ids {
+		c.start(id)
+	}
+	for _, id := range []raft.NodeID{"a", "b", "c"}[n:] {
+		c.join(id)
+	}
+	c.healed("abc")
+	c.lead("a")
+	time.Sleep(5 * time.Second)
+	return c
+}
+
+// c is down before it begins, and the Config with which it returns no longer leads to the cluster that has invited it.
+func TestLateFounderWithAnotherConfigJoins(t *testing.T) {
+	t.Parallel()
+	for name, change := range map[string]func(*raft.Config){
+		"a name":     func(config *raft.Config) { config.Cluster = "named" },
+		"more Peers": func(config *raft.Config) { config.Peers["d"] = addressOf("d") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := foundWithoutC(t, anybody)
+				c.propose(c.leading(), "x")
+				c.kill("c")
+				c.network.Intercept(nil)
+				c.options.each = func(_ raft.NodeID, config *raft.Config) { change(config) }
+				c.restart("a", "b")
+				c.start("c")
+				c.healed("abc")
+				c.settled("x")
+			})
+		})
+	}
+}

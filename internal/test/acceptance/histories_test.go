@@ -1,0 +1,222 @@
+package raft_test
+
+import (
+	"bytes"
+	"context"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
+)
+
+// Histories that continue the same log: restores of one backup, and recoveries of several survivors.
+
+func (c *cluster) backupAt(id raft.NodeID) []byte {
+	var backup bytes.Buffer
+	_, err := c.node(id).Backup(c.t.Context(), &backup)
+	require.NoError(c.t, err)
+	return backup.Bytes()
+}
+
+// visit is a session with one command.
+type visit struct {
+	place  raft.SessionPlace
+	result raft.Result
+}
+
+func (c *cluster) visit(id raft.NodeID) visit {
+	place := raft.SessionPlace{Session: c.session(id).ID(), Sequence: 1, FirstAwaited: 1}
+	result, err := c.node(id).ProposeInSession(within(c.t), place, []byte("visit"))
+	require.NoError(c.t, err)
+	return visit{place, result}
+}
+
+func (c *cluster) requireKept(id raft.NodeID, v visit) {
+	c.t.Helper()
+	again, err := c.node(id).ProposeInSession(within(c.t), v.place, []byte("visit"))
+	require.NoError(c.t, err)
+	require.Equal(c.t, v.result, again)
+}
+
+func (c *cluster) requireLost(id raft.NodeID, v visit) {
+	c.t.Helper()
+	committed, err := c.node(id).Resolve(within(c.t), v.result.Index, v.result.Term)
+	require.NoError(c.t, err)
+	require.False(c.t, committed)
+	if c.status(id).Term>>32 != v.result.Term>>32 { // one of 8191 draws the same number
+		_, err = c.node(id).ProposeInSession(within(c.t), v.place, []byte("visit"))
+		require.ErrorIs(c.t, err, raft.ErrSessionExpired)
+	}
+}
+
+func TestRestoresOfOneBackupShareNothingNew(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startCluster(t, 1, clusterOptions{})
+		kept := c.visit("a")
+		backup := c.backupAt("a")
+		before := c.visit("a")
+		sessions, terms := map[raft.Index]bool{}, map[raft.Term]bool{}
+		for range testenv.Size(10, 100) {
+			r := restored(t, bytes.NewReader(backup), "a")
+			v := r.visit("a")
+			require.False(t, terms[v.result.Term])
+			sessions[v.place.Session], terms[v.result.Term] = true, true
+			r.requireKept("a", kept)
+			r.requireLost("a", before)
+			r.stop("a")
+			before = v
+		}
+		require.Greater(t, len(sessions), len(terms)*3/4)
+	})
+}
+
+func TestRestoresInARowRise(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startCluster(t, 1, clusterOptions{})
+		visits := []visit{c.visit("a")}
+		for i := range testenv.Size(5, 50) {
+			backup := c.backupAt("a")
+			c.stop("a")
+			c = restored(t, bytes.NewReader(backup), "a")
+			v := c.visit("a")
+			require.Greater(t, v.place.Session, visits[i].place.Session)
+			require.Greater(t, v.result.Term, visits[i].result.Term)
+			visits = append(visits, v)
+		}
+		for _, v := range visits {
+			c.requireKept("a", v)
+		}
+	})
+}
+
+func TestRecoveriesAndARestoreShareNothingNew(t *testing.T) {
+	t.Parallel()
+	options := directories(t)
+	bubble(t, func(t *testing.T) {
+		c := startCluster(t, 3, options)
+		kept := c.visit(c.leader())
+		c.equal()
+		backup := c.backupAt("a")
+		for _, id := range c.ids {
+			c.kill(id)
+		}
+		var lost []visit
+		check := func(c *cluster, id raft.NodeID) {
+			own := c.visit(id)
+			for _, v := range lost {
+				c.requireLost(id, v)
+			}
+			c.requireKept(id, kept)
+			c.stop(id)
+			lost = append(lost, own)
+		}
+		for _, id := range c.ids {
+			_, err := raft.RecoverCluster(c.config(id).DataDir, raft.Member{ID: id})
+			require.NoError(t, err)
+			c.start(id)
+			check(c, c.leaderOf(id))
+		}
+		check(restored(t, bytes.NewReader(backup), "a"), "a")
+	})
+}
+
+// The log of an idle cluster never reaches the index of the entry.
+func TestEntryOfAnotherHistoryIsResolvedAnywhere(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		original := startCluster(t, 3, clusterOptions{})
+		backup := original.backupAt(original.leader())
+		one, other := restored(t, bytes.NewReader(backup), "a"), restored(t, bytes.NewReader(backup), "a")
+		one.join("b")
+		require.NoError(t, one.node("a").AddVoter(within(t), newMember("b")))
+		for _, pair := range [][2]*cluster{{one, other}, {other, one}, {original, one}} {
+			asked, last := pair[0], pair[1].propose("a", "elsewhere")
+			for _, id := range asked.ids {
+				committed, err := asked.node(id).Resolve(within(t), last.Index+100, last.Term)
+				require.NoError(t, err)
+				require.False(t, committed)
+			}
+		}
+	})
+}
+
+func TestLaterTermOfTheOwnHistoryIsAwaited(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		original := startCluster(t, 1, clusterOptions{})
+		c := restored(t, bytes.NewReader(original.backupAt("a")), "a")
+		for _, id := range []raft.NodeID{"b", "c"} {
+			c.join(id)
+			require.NoError(t, c.node("a").AddVoter(within(t), newMember(id)))
+		}
+		_, err := c.node("c").Read(within(t), raft.ReadOptions{Level: raft.ReadConfirmed})
+		require.NoError(t, err)
+		c.network.Partition([]raft.NodeID{"c"}, []raft.NodeID{"a", "b"})
+		require.NoError(t, c.node("a").TransferLeadership(within(t), "b"))
+		last := c.propose("b", "in a later term")
+		ctx, cancel := context.WithTimeout(t.Context(), soon)
+		defer cancel()
+		_, err = c.node("c").Resolve(ctx, last.Index, last.Term)
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		c.network.Heal()
+		committed, err := c.node("c").Resolve(within(t), last.Index, last.Term)
+		require.NoError(t, err)
+		require.True(t, committed)
+	})
+}
+
+// c misses two handovers, from a to b and back. Then a confirms its read, in a term that c does not know.
+func TestEntryOfALaterTermOfTheSameLeaderIsAwaited(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := restored(t, bytes.NewReader(startCluster(t, 1, clusterOptions{}).backupAt("a")), "a")
+		c.grow("b", "c")
+		time.Sleep(soon + heartbeat/2)
+		c.network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict {
+			_, isAnswer := message.(*raft.ForwardResponse)
+			return raft.Verdict{Drop: to == "c" && !isAnswer}
+		})
+		for _, from := range []raft.NodeID{"a", "b"} {
+			require.NoError(t, c.node(from).TransferLeadership(within(t), map[raft.NodeID]raft.NodeID{"a": "b", "b": "a"}[from]))
+			c.leaderOf("a", "b")
+		}
+		acknowledged := c.propose("a", "pay")
+		c.delayAll(time.Millisecond)
+		time.AfterFunc(3*heartbeat, func() { c.network.Intercept(nil) })
+		node := c.node("c")
+		for _, after := range []time.Duration{heartbeat / 10, heartbeat + heartbeat/2} { // each call gives c a turn
+			time.AfterFunc(after, func() { node.Status() })
+		}
+		committed, err := node.Resolve(within(t), acknowledged.Index, acknowledged.Term)
+		require.NoError(t, err)
+		require.True(t, committed)
+	})
+}
+
+// grow adds voters to a cluster that a leads.
+func (c *cluster) grow(ids ...raft.NodeID) {
+	for _, id := range ids {
+		c.join(id)
+		require.NoError(c.t, c.node("a").AddVoter(within(c.t), newMember(id)))
+	}
+}
+
+// The entry of the recovery gets the index of a command that the log has lost and the state machine has applied.
+func TestRecoveryHidesNoStateMachineThatIsAhead(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		options := directories(t)
+		options.machine = archives(nil).machine
+		c := startFilled(t, 3, options)
+		c.rotLastWrite("c")
+		_, err := raft.RecoverCluster(c.config("c").DataDir, raft.Member{ID: "c"})
+		require.NoError(t, err)
+		require.ErrorContains(t, c.build("c").node.Start(t.Context()), "has applied entry")
+		c.members["c"].node = nil
+	})
+}

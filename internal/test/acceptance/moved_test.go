@@ -1,0 +1,223 @@
+package raft_test
+
+import (
+	"maps"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
+)
+
+// homes is where the members are at first.
+var homes = map[raft.NodeID]string{"a": "a:1", "b": "b:1", "c": "c:1"}
+
+// movingCluster is three nodes over TCP whose addresses may change between their lives.
+type movingCluster struct {
+	t        *testing.T
+	network  *testenv.PipeNetwork
+	storages map[raft.NodeID]raft.Storage
+
+	configure func(*raft.Config)
+}
+
+func newMovingCluster(t *testing.T) *movingCluster {
+	return &movingCluster{t, testenv.NewPipeNetwork(), map[raft.NodeID]raft.Storage{"a": raft.NewMemoryStorage(), "b": raft.NewMemoryStorage(), "c": raft.NewMemoryStorage()}, func(*raft.Config) {}}
+}
+
+// start starts a node that listens at an address, and is configured with where the others are.
+func (m *movingCluster) start(id raft.NodeID, peers map[raft.NodeID]string) *raft.Node {
+	config := raft.NewConfig(id, peers[id], peers)
+	config.Storage = m.storages[id]
+	m.configure(&config)
+	transport := raft.NewTCPTransport(peers, electionTimeout, raft.WithListener(m.network.Listen(peers[id])), raft.WithDialer(m.network.Dialer(string(id))))
+	node, err := raft.NewNode(config, new(counting), transport)
+	require.NoError(m.t, err)
+	go node.Run(m.t.Context())
+	m.t.Cleanup(func() { _ = node.Stop(m.t.Context()); <-node.Done() })
+	return node
+}
+
+// awaitLeader waits for a leader that all nodes know.
+func awaitLeader(t *testing.T, nodes ...*raft.Node) *raft.Node {
+	t.Helper()
+	for range 100 {
+		time.Sleep(100 * time.Millisecond)
+		for _, n := range nodes {
+			if n.Status().Role == raft.Leader {
+				return n
+			}
+		}
+	}
+	require.FailNow(t, "nobody leads", "%s", nodes[0].Status().Reason)
+	return nil
+}
+
+// All members are started again somewhere else, as after a move to another network. The log
+// has their old addresses, and is brought up to date: after the next start nobody need say
+// where the others are.
+func TestAllMembersMove(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newMovingCluster(t)
+		moved := map[raft.NodeID]string{"a": "a:2", "b": "b:2", "c": "c:2"}
+		for _, peers := range []map[raft.NodeID]string{homes, moved, nil} {
+			var nodes []*raft.Node
+			for _, id := range slices.Sorted(maps.Keys(homes)) {
+				if peers == nil {
+					nodes = append(nodes, m.start(id, map[raft.NodeID]string{id: moved[id]}))
+				} else {
+					nodes = append(nodes, m.start(id, peers))
+				}
+			}
+			leader := awaitLeader(t, nodes...)
+			_, err := leader.Propose(t.Context(), []byte("x"))
+			require.NoError(t, err)
+			time.Sleep(time.Second)
+			for _, n := range nodes {
+				require.NoError(t, n.Stop(t.Context()))
+			}
+		}
+	})
+}
+
+// The last two of three move one after the other, without anybody who could change the log:
+// each says where it is.
+func TestMemberOfTheLastMajorityMoves(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newMovingCluster(t)
+		a, b, c := m.start("a", homes), m.start("b", homes), m.start("c", homes)
+		if leader := awaitLeader(t, a, b, c); leader != a {
+			require.NoError(t, leader.TransferLeadership(t.Context(), "a"))
+		}
+		require.NoError(t, c.Stop(t.Context()))
+		require.NoError(t, b.Stop(t.Context()))
+		time.Sleep(time.Second) // until a knows that it is alone
+		b = m.start("b", map[raft.NodeID]string{"b": "b:2"})
+		_, err := awaitLeader(t, a, b).Propose(t.Context(), []byte("x"))
+		require.NoError(t, err)
+	})
+}
+
+// Two of three members come back with each other's address. The log follows, though either change
+// alone would give two members one address, so the two find each other without the third.
+func TestMembersSwapAddresses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newMovingCluster(t)
+		at := func(id raft.NodeID, address string) map[raft.NodeID]string {
+			return map[raft.NodeID]string{id: address}
+		}
+		a, b, c := m.start("a", homes), m.start("b", homes), m.start("c", homes)
+		if leader := awaitLeader(t, a, b, c); leader != c {
+			require.NoError(t, leader.TransferLeadership(t.Context(), "c"))
+		}
+		require.NoError(t, a.Stop(t.Context()))
+		require.NoError(t, b.Stop(t.Context()))
+		time.Sleep(time.Second)
+		a, b = m.start("a", at("a", "b:1")), m.start("b", at("b", "a:1"))
+		_, err := awaitLeader(t, a, b, c).Propose(t.Context(), []byte("x"))
+		require.NoError(t, err)
+		time.Sleep(time.Minute)
+		for _, n := range []*raft.Node{a, b, c} {
+			require.NoError(t, n.Stop(t.Context()))
+		}
+		a, b = m.start("a", at("a", "b:1")), m.start("b", at("b", "a:1"))
+		awaitLeader(t, a, b)
+	})
+}
+
+// startOpen starts three members that admit every node and forward all calls. The first one leads.
+func (m *movingCluster) startOpen(name string) (a, b, c *raft.Node) {
+	m.configure = func(c *raft.Config) { c.Cluster, c.ForwardAll, c.Admit = name, true, anybody }
+	a, b, c = m.start("a", homes), m.start("b", homes), m.start("c", homes)
+	require.NoError(m.t, awaitLeader(m.t, a, b, c).TransferLeadership(m.t.Context(), "a"))
+	time.Sleep(2 * time.Second)
+	return a, b, c
+}
+
+// startEmpty starts a node with an empty disk that asks peers to add it.
+func (m *movingCluster) startEmpty(id raft.NodeID, address string, peers map[raft.NodeID]string) *raft.Node {
+	m.configure = func(c *raft.Config) {
+		c.Storage, c.Join, c.ForwardAll, c.Peers = raft.NewMemoryStorage(), true, true, peers
+	}
+	return m.start(id, map[raft.NodeID]string{id: address})
+}
+
+// startMovedLeader starts a sole voter that listens at a:2, while its log says a:1.
+func (m *movingCluster) startMovedLeader() (a *raft.Node, peers map[raft.NodeID]string) {
+	m.configure = func(c *raft.Config) { c.Admit = anybody }
+	a = awaitLeader(m.t, m.start("a", map[raft.NodeID]string{"a": "a:1"}))
+	require.NoError(m.t, a.Stop(m.t.Context()))
+	peers = map[raft.NodeID]string{"a": "a:2"}
+	return m.start("a", peers), peers
+}
+
+// A follower finds its leader before the first call needs it, though the log has the old address.
+func TestFollowerReachesALeaderThatMoved(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		m := newMovingCluster(t)
+		_, peers := m.startMovedLeader()
+		b := m.startEmpty("b", "b:1", peers)
+		time.Sleep(10 * time.Second)
+		_, err := b.Propose(within(t), []byte("x"))
+		require.NoError(t, err)
+		_, err = b.ReadIndex(within(t))
+		require.NoError(t, err)
+	})
+}
+
+// Two members return with each other's address. One of them has lost its disk, or both have.
+func TestWipedMembersSwapAddresses(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		for _, both := range []bool{true, false} {
+			m := newMovingCluster(t)
+			a, _, c := m.startOpen("")
+			peers := map[raft.NodeID]string{"a": "a:1"}
+			d, _ := m.startEmpty("d", "d:1", peers), m.startEmpty("e", "e:1", peers)
+			time.Sleep(20 * time.Second)
+			require.NoError(t, a.EnsureMember(t.Context(), raft.Member{ID: "d", Metadata: []byte("rack 7")}))
+			require.NoError(t, c.Stop(t.Context()))
+			require.NoError(t, d.Stop(t.Context()))
+			d = m.startEmpty("d", "c:1", peers)
+			if !both {
+				m.configure = func(*raft.Config) {}
+			}
+			c = m.start("c", map[raft.NodeID]string{"c": "d:1"})
+			time.Sleep(time.Minute)
+			require.Equal(t, "abcde", voters(c.Status()), c.Status().Reason)
+			require.Equal(t, "abcde", voters(d.Status()), d.Status().Reason)
+			require.Equal(t, []byte("rack 7"), a.Status().Members[3].Metadata)
+		}
+	})
+}
+
+// A node gets the address that the log still has for the leader.
+func TestNodeJoinsWhereTheLeaderWas(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		m := newMovingCluster(t)
+		a, peers := m.startMovedLeader()
+		m.startEmpty("b", "a:1", peers)
+		time.Sleep(10 * time.Second)
+		require.Equal(t, "ab", voters(a.Status()))
+	})
+}
+
+// No other leader will record the address of a sole voter.
+func TestSoleVoterRecordsItsNewAddress(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		m := newMovingCluster(t)
+		for _, address := range []string{"a:1", "a:2", "a:3"} {
+			a := m.start("a", map[raft.NodeID]string{"a": address})
+			time.Sleep(soon)
+			require.Equal(t, address, a.Status().Members[0].Address)
+			require.NoError(t, a.Stop(t.Context()))
+		}
+	})
+}

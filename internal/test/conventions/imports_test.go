@@ -1,0 +1,73 @@
+package conventions_test
+
+import (
+	"path"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+)
+
+// mayImport says which packages of this module each package may import. Names are relative to internal,
+// and "raft" is the root. docs/design.md has the picture. Tests may import anything.
+var mayImport = map[string]string{
+	"raft":      "replica procedure recovery store proto stepped backup faultnet logging meter rpc scrub session sockets vfs wal wire",
+	"stepped":   "replica procedure core store proto vfs wal",
+	"replica":   "procedure core store proto backup buffer meter quarantine session snapshot vfs wal wire",
+	"recovery":  "core store proto backup quarantine snapshot vfs wal",
+	"procedure": "core proto",
+	"core":      "proto crc32c quorum wire",
+	"store":     "proto backup snapshot vfs wal wire",
+	"proto":     "crc32c quorum session wire",
+
+	// These know bytes and integers, and nothing of Raft.
+	"backup":     "crc32c vfs",
+	"quarantine": "crc32c vfs wal",
+	"rpc":        "crc32c sockets wire",
+	"scrub":      "vfs",
+	"session":    "wire",
+	"sim":        "pagestyle",
+	"snapshot":   "crc32c vfs",
+	"wal":        "buffer crc32c vfs",
+	"wire":       "buffer crc32c",
+
+	// These are built on the public package.
+	"admin":        "raft health pagestyle",
+	"cmd/raftctl":  "raft backup health",
+	"health":       "raft quorum",
+	"rafttest":     "raft stepped proto sim vfs test/testenv",
+	"test/mutants": "test/testenv",
+}
+
+func shortName(dir string) string {
+	if dir == "." || dir == "" {
+		return "raft"
+	}
+	return strings.TrimPrefix(dir, "internal/")
+}
+
+// Imports point one way, and the table allows none that is not needed. Examples import what users can.
+func TestImportsFollowTheTable(t *testing.T) {
+	found := map[string][]string{}
+	walk(t, ".", false, func(name string) {
+		if !strings.HasSuffix(name, ".go") || strings.HasSuffix(name, "_test.go") {
+			return
+		}
+		from := shortName(path.Dir(name))
+		for _, imported := range parseFile(t, name).imports() {
+			dir, isOurs := strings.CutPrefix(imported, modulePath)
+			switch to := shortName(strings.TrimPrefix(dir, "/")); {
+			case !isOurs:
+			case strings.HasPrefix(from, "examples/"):
+				assert.NotContains(t, dir, "/internal/", name)
+			default:
+				assert.True(t, slices.Contains(strings.Fields(mayImport[from]), to), "%s may not import %s", name, to)
+				found[from] = append(found[from], to)
+			}
+		}
+	})
+	for from, allowed := range mayImport {
+		assert.Subset(t, found[from], strings.Fields(allowed), "%s needs fewer imports", from)
+	}
+}

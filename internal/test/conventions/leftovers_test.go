@@ -1,0 +1,34 @@
+package conventions_test
+
+import (
+	"bytes"
+	"io/fs"
+	"regexp"
+	"testing"
+	"unicode/utf8"
+
+	"github.com/stretchr/testify/require"
+)
+
+// No file holds notes to oneself, nor anything of the machine that it was
+// written on.
+func TestNothingIsLeftBehind(t *testing.T) {
+	leftovers := []*regexp.Regexp{
+		regexp.MustCompile(`\b(TO` + `DO|FIX` + `ME|X` + `XX|HA` + `CK)\b`),
+		regexp.MustCompile(`(^|[\s"'` + "`" + `(=:])/(home|root|Users|work|workspace|mnt)/\w`),
+		regexp.MustCompile(`https?://[^\s)]*(proxy|mirror|registry)`),
+		regexp.MustCompile(`(?m)^(<{7} |>{7} |={7}$)`), // of a merge
+	}
+	walk(t, ".", true, func(name string) {
+		data, err := fs.ReadFile(project, name)
+		require.NoError(t, err)
+		if !utf8.Valid(data) || bytes.ContainsRune(data, 0) {
+			return
+		}
+		for _, leftover := range leftovers {
+			if at := leftover.FindIndex(data); at != nil {
+				t.Errorf("%s:%d: %q", name, 1+bytes.Count(data[:at[0]], []byte("\n")), data[at[0]:at[1]])
+			}
+		}
+	})
+}

@@ -1,0 +1,187 @@
+package main
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"path"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// directory holds the mutants, below the root of the module: a file for each chapter of
+// internal/test/scenarios.md. An entry is
+//
+//	name: what goes wrong.
+//	SCENARIO: the test that notices it, or "survives, since" and why nobody can notice it
+//	file.go: the function
+//	- a line of it
+//	+ the line that takes its place
+//
+// There may be several lines of either kind, or none with a plus. How they are indented, and what
+// is around them, makes no difference.
+const directory = "internal/test/mutants/testdata"
+
+// mutant is a small mistake in one file of the library, and what is known about it.
+type mutant struct {
+	name     string
+	breaks   string // what goes wrong
+	scenario string // an id of internal/test/scenarios.md, or a section of the thesis
+	test     string // one that notices it; empty: nobody does
+	survives string // why nobody notices it; empty: somebody is to
+
+	file          string // that is changed
+	function      string // in it, a method with its type; empty: outside of all functions
+	before, after []string
+}
+
+// readMutants reads all mutants of a module: first those that survive, since all
+// tests are run for them, which takes longest, then the others by scenario.
+func readMutants(root string) ([]mutant, error) {
+	names, err := filepath.Glob(filepath.Join(root, directory, "*.txt"))
+	if err != nil {
+		return nil, err
+	}
+	var all []mutant
+	for _, name := range names {
+		text, err := os.ReadFile(name)
+		if err != nil {
+			return nil, err
+		}
+		for entry := range strings.SplitSeq(strings.TrimSpace(string(text)), "\n\n") {
+			m, err := parseMutant(entry)
+			if err != nil {
+				return nil, fmt.Errorf("%s: %w in\n%s", name, err, entry)
+			}
+			all = append(all, m)
+		}
+	}
+	slices.SortStableFunc(all, func(a, b mutant) int {
+		return cmp.Or(-cmp.Compare(a.survives, b.survives), cmp.Compare(a.scenario, b.scenario))
+	})
+	return all, nil
+}
+
+const survives = "survives, since "
+
+// parseMutant reads an entry.
+func parseMutant(entry string) (m mutant, err error) {
+	lines := strings.Split(entry, "\n")
+	if len(lines) < 4 {
+		return m, errors.New("there are fewer than four lines")
+	}
+	var known, place [2]string
+	for i, pair := range []*[2]string{{}, &known, &place} {
+		key, value, ok := strings.Cut(lines[i], ": ")
+		if i == 2 && !ok {
+			key, ok = strings.CutSuffix(lines[i], ":")
+		}
+		if !ok || key == "" || value == "" && i < 2 {
+			return m, fmt.Errorf("line %q is not a name, a colon and a text", lines[i])
+		}
+		*pair = [2]string{key, value}
+		if i == 0 {
+			m.name, m.breaks = key, value
+		}
+	}
+	m.scenario, m.file, m.function = known[0], place[0], place[1]
+	if why, is := strings.CutPrefix(known[1], survives); is {
+		m.survives = why
+	} else {
+		m.test = known[1]
+	}
+	for _, line := range lines[3:] {
+		switch sign, text, _ := strings.Cut(line, " "); sign {
+		case "-":
+			m.before = append(m.before, strings.TrimSpace(text))
+		case "+":
+			m.after = append(m.after, strings.TrimSpace(text))
+		default:
+			return m, fmt.Errorf("line %q begins with neither - nor +", line)
+		}
+	}
+	if len(m.before) == 0 {
+		return m, errors.New("no line is changed")
+	}
+	return m, nil
+}
+
+// apply returns the content of the file with the mistake.
+func (m mutant) apply(content string) (string, error) {
+	start, end, err := m.bounds(content)
+	if err != nil {
+		return "", err
+	}
+	lines := strings.Split(content[start:end], "\n")
+	found := -1
+	for i := range len(lines) - len(m.before) + 1 {
+		if !slices.EqualFunc(lines[i:i+len(m.before)], m.before, func(line, want string) bool { return strings.TrimSpace(line) == want }) {
+			continue
+		}
+		if found >= 0 {
+			return "", fmt.Errorf("%s: %s has the lines more than once", m.name, m.place())
+		}
+		found = i
+	}
+	if found < 0 {
+		return "", fmt.Errorf("%s: %s does not have the lines", m.name, m.place())
+	}
+	lines = slices.Replace(lines, found, found+len(m.before), m.after...)
+	return content[:start] + strings.Join(lines, "\n") + content[end:], nil
+}
+
+func (m mutant) place() string { return strings.TrimSpace(m.function + " in " + m.file) }
+
+// bounds returns where the function is.
+func (m mutant) bounds(content string) (start, end int, err error) {
+	if m.function == "" {
+		return 0, len(content), nil
+	}
+	head := regexp.QuoteMeta(m.function)
+	if receiver, method, is := strings.Cut(m.function, "."); is {
+		head = fmt.Sprintf(`\((?:\w+ )?\*?%s(?:\[.*?\])?\) %s`, regexp.QuoteMeta(receiver), regexp.QuoteMeta(method))
+	}
+	at := regexp.MustCompile(`(?m)^func ` + head + `[\[(]`).FindStringIndex(content)
+	if at == nil {
+		return 0, 0, fmt.Errorf("%s: there is no function %s", m.name, m.place())
+	}
+	end = len(content)
+	if next := strings.Index(content[at[1]:], "\nfunc "); next >= 0 {
+		end = at[1] + next
+	}
+	return at[0], end, nil
+}
+
+// packageOf returns the package of the test. It looks beside the changed file first.
+func (m mutant) packageOf(root string) (string, error) {
+	test, script, _ := strings.Cut(m.test, "/")
+	if test == "TestScript" {
+		_, err := os.Stat(filepath.Join(root, "internal/core/testdata/scripts", script+".txt"))
+		return "./internal/core", err
+	}
+	for _, dir := range []string{path.Dir(m.file), ".", "internal/*", "internal/test/*"} {
+		names, err := filepath.Glob(filepath.Join(root, dir, "*_test.go"))
+		if err != nil {
+			return "", err
+		}
+		for _, name := range names {
+			if content, err := os.ReadFile(name); err == nil && strings.Contains(string(content), "\nfunc "+test+"(") {
+				dir, err := filepath.Rel(root, filepath.Dir(name))
+				return "./" + filepath.ToSlash(dir), err
+			}
+		}
+	}
+	return "", fmt.Errorf("%s: there is no test %s", m.name, m.test)
+}
+
+// pattern is what names the test and nothing else to go test.
+func (m mutant) pattern() string {
+	parts := strings.Split(m.test, "/")
+	for i, part := range parts {
+		parts[i] = "^" + regexp.QuoteMeta(part) + "$"
+	}
+	return strings.Join(parts, "/")
+}

@@ -1,0 +1,45 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// blocks returns the lines of a file of which so many statements were executed, and so many were not.
+func blocks(name string, executed, missed int) string {
+	return fmt.Sprintf("%s:1.1,2.2 %d 7\n%[1]s:3.1,4.2 %[3]d 0\n", root+name, executed, missed)
+}
+
+var enough = "mode: count\n" + blocks("internal/core/log.go", 85, 15) + blocks("internal/replica/replica.go", 9, 1) + blocks("internal/replica/turn.go", 1, 0) + blocks("internal/procedure/procedure.go", 2, 0)
+
+func TestOnlySelectedFilesCount(t *testing.T) {
+	var out strings.Builder
+	require.NoError(t, check(&out, enough+blocks("replication.go", 0, 9)+blocks("admin/page.go", 0, 9)+blocks("internal/core/event.go", 0, 0)))
+	require.Equal(t, 4, strings.Count(out.String(), "\n"))
+	require.Regexp(t, `internal/core/log.go +85.0 %, 85 of 100 statements`, out.String())
+}
+
+func TestEveryFileBelowTheBoundIsListed(t *testing.T) {
+	err := check(io.Discard, enough+blocks("internal/core/read.go", 8499, 1501)+blocks("internal/procedure/join.go", 0, 3))
+	require.Error(t, err)
+	require.Regexp(t, `internal/core/read.go +84.9 %`, err.Error())
+	require.Regexp(t, `internal/procedure/join.go +0.0 %`, err.Error())
+	require.NotContains(t, err.Error(), "internal/core/log.go")
+}
+
+func TestEveryPatternMustMatch(t *testing.T) {
+	for i, name := range []string{"internal/core/", "internal/procedure/", "internal/replica/"} {
+		err := check(io.Discard, strings.ReplaceAll(enough, name, "internal/renamed/"))
+		require.ErrorContains(t, err, "matches no file")
+		require.ErrorContains(t, err, patterns[i])
+	}
+}
+
+func TestWhatIsNoProfileIsRefused(t *testing.T) {
+	require.ErrorContains(t, check(io.Discard, ""), "want its mode")
+	require.ErrorContains(t, check(io.Discard, enough+root+"internal/core/log.go:5.1,6"), "line 10")
+}

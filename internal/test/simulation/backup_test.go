@@ -1,0 +1,88 @@
+package simulation
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"path"
+	"strings"
+
+	"github.com/raft/raft/internal/backup"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/replica"
+	"github.com/raft/raft/internal/sim"
+	"github.com/raft/raft/internal/store"
+)
+
+// Backups in a simulation.
+
+// Backup has a node do what [Node.Backup] does.
+func (m simMachines) Backup(i int) {
+	n := m.node(i)
+	if n.driver == nil {
+		return
+	}
+	n.checkCopy()
+	r, applied, restores := n.replica, n.driver.Applied(), n.restores
+	job := replica.NewBackupJob(nil)
+	check := func() {
+		var stream bytes.Buffer
+		switch _, err := r.CopyBackup(context.Background(), &stream, job); {
+		case errors.Is(err, proto.ErrStopped) && r.HasStopped(),
+			errors.Is(err, proto.ErrNotLeader) && r.Probe().IsBetweenDisks(),
+			errors.Is(err, errSimMachine),
+			errors.Is(err, store.ErrStateReplaced) && n.restores > restores:
+			n.world.Count("backups that were interrupted")
+			return
+		}
+		if err := n.checkBackup(bytes.NewReader(stream.Bytes()), applied); err != nil {
+			n.judge.Accuse("backups are consistent", "that of %s: %v", n.id, err)
+			return
+		}
+		n.world.Count("backups checked")
+		m.planRestores(stream.Bytes())
+	}
+	if err := r.BeginBackup(simBackup{job, check}); err != nil {
+		n.judge.Accuse("backups are consistent", "%s runs, and refuses one: %v", n.id, err)
+	}
+}
+
+// simBackup is a backup that is read once all of it is written.
+type simBackup struct {
+	*replica.BackupJob
+	read func()
+}
+
+func (b simBackup) End(index proto.Index, err error) {
+	b.BackupJob.End(index, err)
+	b.read()
+}
+
+// checkBackup requires that a backup has the state and the sessions of exactly its index.
+func (n *simNode) checkBackup(stream io.Reader, atLeast proto.Index) error {
+	r, err := backup.NewReader(stream)
+	if err != nil {
+		return err
+	}
+	var m proto.BackupMetadata
+	var state simState
+	data, err := io.ReadAll(r)
+	if err = errors.Join(err, m.Unmarshal(r.Metadata), json.Unmarshal(data, &state)); err != nil {
+		return err
+	}
+	if _, misses := n.oracle.Misses(state.Applied, uint64(m.Index)); misses || m.Index < max(atLeast, state.Index) {
+		return fmt.Errorf("it is of entry %d, its last command is at %d, and %d was applied before", m.Index, state.Index, atLeast)
+	}
+	if n.settings.durable {
+		m.Sessions = withoutReplies(m.Sessions)
+	}
+	return errors.Join(n.oracle.Restored(n.number, state.Applied, sim.StoreOf(state.Values)), n.oracle.Sessions(n.number, uint64(m.Index), m.Sessions))
+}
+
+// isSnapshot reports whether a file is a snapshot that was not set aside.
+func isSnapshot(name string) bool {
+	return strings.HasPrefix(name, "data/snapshots/") && path.Ext(name) == ".snap"
+}

@@ -1,0 +1,366 @@
+package simulation
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/replica"
+	"github.com/raft/raft/internal/sim"
+)
+
+// The calls of a Node that block, in a simulation. They take the same steps, and poll the channels
+// on which a goroutine would wait.
+
+// endedContext is the context of a caller whose time is over.
+var endedContext = func() context.Context {
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	return ctx
+}()
+
+// isReady receives from a channel if that does not block.
+func isReady(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
+
+// block calls step after every event, until it reports that the call has ended. If the process ends
+// first, block calls lost. A replica that stops in order must end all calls.
+func (n *simNode) block(timeout time.Duration, step func(expired bool) bool, lost func()) {
+	r, life, expired := n.replica, n.life, false
+	timer := n.world.After(timeout, func() { expired = true })
+	n.world.Poll(func() bool {
+		runs := n.replica == r && n.life == life
+		switch {
+		case step(expired && runs):
+		case runs:
+			return false
+		case r.HasStopped():
+			n.judge.Accuse("every call ends", "%s has stopped, and a caller still waits", r.ID())
+		default:
+			lost()
+		}
+		timer.Cancel()
+		return true
+	})
+}
+
+// hasCallers reports whether the node holds anything for a read or for a command in its queue.
+func (n *simNode) hasCallers() bool {
+	if n.driver == nil {
+		return false
+	}
+	return n.driver.HasReads() || n.replica.Inbox.Queued() > 0 || n.replica.Probe().PendingBytes() != 0
+}
+
+// proposeAndWait does what [Node.propose] does.
+func (n *simNode) proposeAndWait(data []byte, timeout time.Duration, done func(proto.Result, error)) {
+	q, w := n.replica.Inbox, replica.NewWaiter()
+	var room *replica.RoomWaiter
+	err := q.Enqueue(proto.EntryCommand, data, w)
+	if err == proto.ErrOverloaded {
+		room, err = q.BeginWaitForRoom(replica.ProposalSize(len(data))), nil
+	}
+	n.block(timeout, func(expired bool) bool {
+		if room != nil {
+			switch granted := isReady(room.Ready); {
+			case expired || granted && n.random.IntN(16) == 0: // the context may end at that very moment
+				q.EndWaitForRoom(room)
+				err = replica.CancelledInQueue(endedContext)
+				n.world.Count("waits for room given up")
+			case granted:
+				room, err = nil, q.EnqueueReserved(proto.EntryCommand, data, w)
+				n.world.Count("waits for room")
+			default:
+				return false
+			}
+		}
+		switch {
+		case err != nil:
+		case isReady(w.Ready):
+		case !expired:
+			return false
+		default:
+			if err = q.Abandon(endedContext, w); errors.Is(err, proto.ErrNotAccepted) {
+				n.world.Count("commands given up in the queue")
+			}
+		}
+		if err != nil {
+			done(proto.Result{}, err)
+		} else {
+			done(w.TakeOutcome())
+		}
+		return true
+	}, func() {})
+}
+
+// What a client may append to a command. The state machine removes it.
+const (
+	simAsError = "!" // the state machine returns its response as an error
+	simPadding = " " // up to LargeCommand bytes
+)
+
+// largestProposal returns what a large command counts against the bounds, or 0 if there are none.
+func (s simSettings) largestProposal() int {
+	if s.largest == 0 {
+		return 0
+	}
+	return replica.ProposalSize(s.largest)
+}
+
+// submit proposes a command as a caller of Propose does. It does not follow the leader.
+func (c *simClient) submit(n *simNode, op *sim.Operation, timeout time.Duration, ended func()) {
+	r, data := n.replica, op.Command
+	asError := c.random.IntN(10) == 0
+	if asError {
+		data += simAsError
+	}
+	if c.settings.largest > 0 && c.random.IntN(30) == 0 {
+		data += strings.Repeat(simPadding, c.settings.largest-len(data))
+	}
+	n.proposeAndWait([]byte(data), timeout, func(result proto.Result, err error) {
+		var refusal *proto.ApplyError
+		switch isRefusal := errors.As(err, &refusal); {
+		case isRefusal && asError && refusal.Index == result.Index:
+			result.Response, err = []byte(refusal.Err.Error()), nil
+			c.world.Count("errors of state machines returned")
+		case isRefusal || asError && err == nil:
+			c.judge.Accuse("exact outcomes", "%q, whose response is an error: %v, ends with %+v and %v", op.Command, asError, result, err)
+		}
+		n.conclude(op, result, err)
+		if err == nil && len(data) >= replica.LargeCommand {
+			c.world.Count("large commands done")
+		}
+		if err == nil && n.replica == r && c.random.IntN(20) == 0 {
+			n.askStatus(result.Index, func() {})
+		}
+		ended()
+	})
+}
+
+// read does what [Node.Read] does. The error of its context is errSimTimeout.
+func (n *simNode) read(options proto.ReadOptions, timeout time.Duration, done func(proto.Index, error)) {
+	switch index, ok := n.replica.ReadByLease(options); {
+	case ok:
+		n.world.Count("reads without a turn")
+		done(index, nil)
+	case replica.SharesGroup(options):
+		n.readTogether(options.Level, timeout, done)
+	default:
+		n.readAlone(options, timeout, done)
+	}
+}
+
+// simOutcome is how a wait has ended.
+type simOutcome struct {
+	index proto.Index
+	err   error
+}
+
+// readAlone does what [Node.Read] does for a read that shares no group.
+func (n *simNode) readAlone(options proto.ReadOptions, timeout time.Duration, done func(proto.Index, error)) {
+	var end *simOutcome
+	cancel := n.replica.ReadAlone(options, func(index proto.Index, err error) {
+		if end != nil {
+			n.judge.Accuse("every call ends once", "a read on %s ends with %v, and again with %v", n.id, end.err, err)
+		}
+		end = &simOutcome{index, err}
+	})
+	if end != nil {
+		done(end.index, end.err)
+		return
+	}
+	n.block(timeout, func(expired bool) bool {
+		switch {
+		case end != nil:
+			done(end.index, end.err)
+		case expired:
+			cancel()
+			done(0, errSimTimeout)
+		}
+		return end != nil || expired
+	}, func() { done(0, errSimTimeout) })
+}
+
+// readTogether does what [Node.readTogether] does.
+func (n *simNode) readTogether(level proto.ReadLevel, timeout time.Duration, done func(proto.Index, error)) {
+	q := n.replica.Inbox
+	g, soon, err := q.JoinRead(level)
+	if err != nil {
+		done(0, err)
+		return
+	}
+	if n.replica.Probe().Readers(g) > 1 {
+		n.world.Count("reads that shared a group")
+	}
+	asleep := simSleep{simNode: n, turn: n.turns, at: n.clock.Now()}
+	n.block(timeout, func(expired bool) bool {
+		switch woken := isReady(g.Woken); {
+		case woken && (g.Ended == nil || isReady(g.Ended)):
+			done(g.Index, g.Err)
+			return true
+		case soon && !woken:
+			asleep.check()
+			return false
+		case expired:
+			q.LeaveGroup(g)
+			done(0, errSimTimeout)
+		}
+		return expired
+	}, func() { done(0, errSimTimeout) })
+}
+
+// simSleep is the time in which a reader waits for its group alone, and cannot see its context end.
+// It is measured in turns that are ReadDelay apart, because a process may stand still.
+type simSleep struct {
+	*simNode
+	turn  int
+	at    time.Duration
+	spans int
+}
+
+// check allows for two waits of ReadDelay, in the inbox and in the driver, and for a turn before each.
+func (s *simSleep) check() {
+	if s.turns == s.turn {
+		return
+	}
+	s.turn = s.turns
+	if now := s.clock.Now(); now > s.at+core.ReadDelay {
+		s.at = now
+		s.spans++
+	}
+	if s.spans > 4 {
+		s.judge.Accuse("slow readers are woken", "a reader on %s still cannot see its context", s.id)
+	}
+}
+
+// askStatus does what [Node.Status] does. The node has returned a result with the index returned.
+func (n *simNode) askStatus(returned proto.Index, ended func()) {
+	r, answer := n.replica, make(chan proto.Status, 1)
+	if !r.Inbox.Ask(answer) {
+		answer <- r.LastStatus()
+	}
+	n.block(simPatience, func(bool) bool {
+		if len(answer) == 0 {
+			return false
+		}
+		if err := n.checkStatus(<-answer, r, returned); err != nil {
+			n.judge.Accuse("the status is true", "%s: %v", r.ID(), err)
+		}
+		n.world.Count("statuses checked")
+		ended()
+		return true
+	}, func() {})
+}
+
+// checkStatus compares a status with what its documentation says, and with what the judge has seen.
+func (n *simNode) checkStatus(s proto.Status, r *replica.Replica, returned proto.Index) error {
+	serves := !slices.Contains(s.Causes, proto.CauseStopped) && !slices.Contains(s.Causes, proto.CauseRepairing)
+	for _, rule := range []struct {
+		holds bool
+		what  string
+	}{
+		{s.ID == r.ID(), "it names the node"},
+		{serves || !r.Probe().IsServing(), "a node that serves says so"},
+		{s.AppliedIndex >= returned, "it covers the results that were returned"},
+		{s.CommitIndex <= s.LastIndex && s.DurableIndex <= s.LastIndex, "its indexes are in the log"},
+		{n.replica != r || n.members.divided || s.CommitIndex <= n.committed(), "only committed entries count as committed"},
+		{(s.Role == proto.Leader) == (s.Leader == s.ID), "a leader names itself"},
+		{(s.Leader == "") == s.LeaderSince.IsZero(), "it says since when a leader is known"},
+		{!serves || (s.Leader == "") == slices.Contains(s.Causes, proto.CauseNoLeader), "it says when there is no leader"},
+		{s.Reason == "" || len(s.Causes) > 0, "a reason has a cause"},
+	} {
+		if !rule.holds {
+			return fmt.Errorf("want that %s, after a result at %d: %+v", rule.what, returned, s)
+		}
+	}
+	return nil
+}
+
+// resolve does what [Node.Resolve] does. The error of its context is errSimTimeout.
+func (n *simNode) resolve(id proto.EntryID, timeout time.Duration, done func(committed bool, err error)) {
+	var end *simOutcome
+	r, cancelled := n.replica, false
+	cancel := r.Resolve(id, func(index proto.Index, err error) {
+		if end != nil || cancelled && err == nil {
+			n.judge.Accuse("every call ends once", "%s resolves entry %d for a caller that has gone", r.ID(), id.Index)
+		}
+		end = &simOutcome{index, err}
+	})
+	n.block(timeout, func(expired bool) bool {
+		switch {
+		case end != nil:
+			done(end.index > 0, end.err)
+		case expired:
+			cancelled = true
+			cancel()
+			done(false, errSimTimeout)
+		}
+		return end != nil || expired
+	}, func() {})
+}
+
+// resolveKnown asks a node about a command that was done. It must find that entry committed, and no
+// entry of another term at the same index.
+func (c *simClient) resolveKnown(n *simNode, op *sim.Operation) {
+	id := proto.EntryID{Index: proto.Index(op.Index), Term: max(1, proto.Term(op.Term)+proto.Term(c.random.IntN(3))-1)}
+	answered := c.waiting(1)
+	n.resolve(id, c.timeout(), func(committed bool, err error) {
+		switch {
+		case op.Outcome != sim.Done: // a recovery has lost it
+		case err == errSimTimeout:
+			c.world.Count("resolutions given up")
+		case errors.Is(err, proto.ErrCompacted):
+			c.world.Count("resolutions that came too late")
+		case errors.Is(err, proto.ErrStopped) || errors.Is(err, proto.ErrNotLeader):
+		case err != nil || committed != (id.Term == proto.Term(op.Term)):
+			c.judge.Accuse("exact outcomes", "%q is entry %d of term %d, and %s resolves term %d as %v, %v", op.Command, op.Index, op.Term, n.id, id.Term, committed, err)
+		default:
+			c.world.Count("resolutions checked")
+		}
+		answered()
+	})
+}
+
+// callStopped makes each kind of call on a replica that has stopped, as a program does that still has
+// its Node. All must fail at once and give the reason.
+func (c *simClient) callStopped(r *replica.Replica) {
+	reason := ""
+	if cause := r.StopCause(); cause != nil {
+		reason = cause.Error()
+	}
+	_, _, groupErr := r.Inbox.JoinRead(proto.ReadConfirmed)
+	var readErr error
+	r.ReadAlone(proto.ReadOptions{Level: proto.ReadLocal}, func(_ proto.Index, err error) { readErr = err })()
+	errs := []error{
+		groupErr,
+		readErr,
+		r.Inbox.Enqueue(proto.EntryCommand, []byte("late"), replica.NewWaiter()),
+		r.Inbox.ClosedBecause(),
+	}
+	for _, err := range errs {
+		if !errors.Is(err, proto.ErrStopped) || !strings.Contains(err.Error(), reason) {
+			c.judge.Accuse("documented errors", "%s has stopped with %q, and its calls end with %v", r.ID(), reason, errs)
+		}
+	}
+	var refusal error
+	r.TakeSnapshot(func(_ proto.Index, err error) { refusal = err })
+	_, leased := r.ReadByLease(proto.ReadOptions{})
+	if leased || !errors.Is(refusal, proto.ErrStopped) {
+		c.judge.Accuse("documented errors", "%s has stopped; it reads by its lease: %v, and answers an event with %v", r.ID(), leased, refusal)
+	}
+	if s := r.LastStatus(); r.Inbox.Ask(make(chan proto.Status, 1)) || s.Role != proto.Follower || !slices.Contains(s.Causes, proto.CauseStopped) || !strings.Contains(s.Reason, reason) {
+		c.judge.Accuse("the status is true", "%s has stopped with %q, and says %+v", r.ID(), reason, s)
+	}
+	c.world.Count("calls on stopped nodes")
+}

@@ -1,0 +1,64 @@
+package simulation
+
+import (
+	"context"
+	"maps"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/recovery"
+	"github.com/raft/raft/internal/store"
+	"github.com/raft/raft/internal/vfs"
+	"github.com/raft/raft/internal/wal"
+)
+
+// checkCopy starts a copy of a node's disk, as whoever sets up a test cluster does. It must take no seat in
+// the original, and the same directory with only one thing changed must stay a member.
+func (n *simNode) checkCopy() {
+	own := n.durable.Fingerprint
+	if n.isDamaged() || n.rotten || own == [16]byte{} || !n.driver.Counts(n.driver.Configuration()) || n.durable.Term <= core.FoundingTerm {
+		return
+	}
+	storage, err := store.OpenDiskStorage(n.disk.CrashClone(vfs.CrashKill, 0), "data", wal.Options{Inline: true, Random: n.salts.Uint64})
+	if err != nil {
+		n.judge.Accuse("a copy leaves", "that of %s does not open: %v", n.id, err)
+		return
+	}
+	defer storage.Close()
+	start := func(cluster, address string, peers map[proto.NodeID]string) *core.Probe {
+		as := recovery.StartSettings{ID: n.id, Cluster: cluster, Address: address, Peers: peers}
+		_, _, _ = recovery.SeparateCopy(context.Background(), storage, as) // an error leaves the fingerprint as it was
+		state, _ := storage.Load()
+		settings := n.driver.Settings()
+		settings.Cluster, settings.Address, settings.Fingerprint = cluster, address, state.HardState.Fingerprint
+		c, err := core.New(settings, state, 0, 0)
+		if err != nil {
+			return nil
+		}
+		probe := core.NewProbe(core.NewDriver(c, core.DriverSettings{}))
+		return &probe
+	}
+	was := start("", n.address, nil)
+	if was == nil || was.Learned().LastUse != (proto.NameAndAddress{Address: n.address}) || was.Configuration().Slot(n.id).Address != n.address {
+		return
+	}
+	peers := maps.Clone(n.directory)
+	if n.random.IntN(2) == 0 { // version 0.2.0 has recorded no name
+		state, _ := storage.Load()
+		state.HardState.Learned = nil
+		_ = storage.Save(proto.SaveBatch{HardState: &state.HardState})
+		for _, id := range proto.SortedKeys(peers)[:n.random.IntN(len(peers)+1)] {
+			peers[id] = "copy." + peers[id]
+		}
+	} else if start("renamed", n.address, peers).Settings().Fingerprint != own || start("", "moved:1", peers).Settings().Fingerprint != own {
+		n.judge.Accuse("a member stays", "%s leaves its cluster for another name or another address", n.id)
+	}
+	copied := start("copy", "copy:1", peers)
+	if copied.Settings().Fingerprint == own && n.driver.AcceptsNameOf(*copied) {
+		n.judge.Accuse("a copy leaves", "the cluster of %s would vote for its copy", n.id)
+	}
+	if start("", n.address, n.directory).Settings().Fingerprint != own {
+		n.judge.Accuse("a member stays", "%s cannot return, though it has done nothing as a copy", n.id)
+	}
+	n.world.Count("copies checked")
+}

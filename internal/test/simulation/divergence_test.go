@@ -1,0 +1,347 @@
+package simulation
+
+import (
+	"context"
+	"fmt"
+	"hash/fnv"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/replica"
+	"github.com/raft/raft/internal/sim"
+	"github.com/raft/raft/internal/store"
+)
+
+// States that diverge in a simulation, and the comparisons that find them.
+
+const simCompareInterval = simElectionTimeout
+
+// simDivergence is what the judge of comparisons knows.
+type simDivergence struct {
+	hasBegun bool
+	isStaged bool                           // see [simulation.leaveToWrong]
+	wrong    map[proto.Index][]proto.NodeID // who has computed the checksum of a wrong state at a mark
+	named    map[proto.NodeID]bool          // who was ever found to differ
+	nodes    map[*simNode]*simFinding
+}
+
+// simFinding is what a machine has learned about its state, whatever its disk says, and what its
+// operator has done about that.
+type simFinding struct {
+	differs  bool
+	agreedAt proto.Index
+
+	// Whose knowledge it is.
+	life        int
+	change      uint64 // records it in that life
+	isDurable   bool
+	disk        uint64
+	fingerprint [16]byte
+	machine     *simMachine
+
+	stopped   bool // by StopOnDivergence, and the operator has changed nothing since
+	tolerated bool // it runs without StopOnDivergence
+	accepted  bool // it runs under another version, without comparisons
+}
+
+func (n *simNode) finding() *simFinding {
+	v := &n.divergence
+	if v.nodes == nil {
+		v.wrong, v.named, v.nodes = map[proto.Index][]proto.NodeID{}, map[proto.NodeID]bool{}, map[*simNode]*simFinding{}
+	}
+	if v.nodes[n] == nil {
+		v.nodes[n] = new(simFinding)
+	}
+	return v.nodes[n]
+}
+
+// Diverge makes the state of a machine wrong, in a part that clients do not see. Like the rest of
+// the state, that part is in snapshots, and is lost if the state is rebuilt from the log.
+func (m simMachines) Diverge(i int) {
+	n := m.node(i)
+	if leader := m.leader(); leader != nil && m.random.IntN(2) == 0 {
+		n = leader
+	}
+	if !m.over {
+		n.diverge()
+	}
+}
+
+// diverge works once in a life.
+func (n *simNode) diverge() {
+	if n.settings.checksums == core.NoChecksums || n.divergence.hasBegun || n.driver == nil {
+		return
+	}
+	n.divergence.hasBegun, n.machine.wrong = true, true
+	n.world.Count("states that diverged")
+	n.watchDeadEnds()
+}
+
+func (m *simMachine) sum() uint64 {
+	n, h := m.node, fnv.New64a()
+	if at := n.replica.Probe().Reached(); m.wrong {
+		n.finding()
+		n.divergence.wrong[at] = append(n.divergence.wrong[at], n.id)
+	}
+	fmt.Fprint(h, m.n, m.store.Values(), m.wrong)
+	return h.Sum64()
+}
+
+func (n *simNode) stopsOnDivergence() bool { return n.seed%3 == 0 && !n.finding().tolerated }
+
+func (n *simNode) checksums() core.ChecksumSource {
+	if n.finding().accepted {
+		return core.NoChecksums
+	}
+	return n.settings.checksums
+}
+
+func (n *simNode) version() string {
+	if n.finding().accepted {
+		return "accepted"
+	}
+	return ""
+}
+
+// stoppedOverDivergence has a supervisor start the process again, which must refuse.
+func (n *simNode) stoppedOverDivergence() {
+	n.finding().stopped = true
+	n.world.Count("nodes that stopped over divergence")
+	n.world.After(simHeartbeat, n.start)
+}
+
+// refusedOverDivergence has an operator start the process without StopOnDivergence.
+func (n *simNode) refusedOverDivergence() {
+	f := n.finding()
+	f.stopped, f.tolerated = false, true
+	n.world.Count("starts refused over divergence")
+	n.world.After(simHeartbeat, n.start)
+}
+
+// watchDeadEnds has an operator accept the leader's state once the faults are over, if a member needs
+// a snapshot and no voter that works may give one.
+func (s *simulation) watchDeadEnds() {
+	s.world.After(simHeartbeat, s.watchDeadEnds)
+	leader := s.leader()
+	if !s.over || s.divergence.isStaged || leader == nil || !leader.driver.OwesState() {
+		return
+	}
+	canGive := func(n *simNode) bool {
+		return n.driver != nil && leader.driver.MayHandOverTo(n.id) && !n.driver.WithholdsState()
+	}
+	if slices.ContainsFunc(s.whole(), canGive) {
+		return
+	}
+	f := leader.finding()
+	leader.kill()
+	*f = simFinding{tolerated: true, accepted: true}
+	s.world.Count("wrong states that an operator accepted")
+	leader.start()
+}
+
+// followFinding brings the judge's copy of a node's knowledge up to date. A process must know what the
+// one before it had on its disk, and a new disk must know about a state machine that outlived the old.
+func (n *simNode) followFinding() *simFinding {
+	f, c := n.finding(), n.driver
+	if f.life != n.life {
+		isKept := f.machine == n.machine && n.replica.Probe().Survived() > 0 || f.disk == c.Settings().Incarnation && (f.isDurable || f.stopped)
+		switch {
+		case !isKept || f.fingerprint != c.Settings().Fingerprint:
+			f.differs, f.agreedAt = false, 0
+		case f.stopped:
+			n.judge.Accuse("a node that stopped over divergence stays stopped", "%s runs again", n.id)
+		case f.differs && !c.WithholdsState():
+			n.judge.Accuse("a node remembers that its state differs", "%s has forgotten it", n.id)
+		}
+		f.life, f.change, f.machine, f.stopped = n.life, 0, n.machine, false
+	}
+	lastChange, durableChange := c.Changes()
+	f.disk, f.fingerprint = c.Settings().Incarnation, c.Settings().Fingerprint
+	switch {
+	case c.IsDiverged() && !f.differs:
+		f.differs, f.change = true, lastChange
+	case !c.WithholdsState() && f.differs:
+		f.differs, f.change, f.agreedAt = false, lastChange, n.driver.Comparison().Index
+		if wrong := n.divergence.wrong[f.agreedAt]; n.machine.wrong && slices.Equal(wrong, []proto.NodeID{n.id}) {
+			n.judge.Accuse("a wrong state does not clear itself", "%s does at entry %d", n.id, f.agreedAt)
+		}
+		n.world.Count("states that agreed again")
+	}
+	f.isDurable = f.change <= durableChange
+	return f
+}
+
+// judgeChunk requires that a chunk has no state that its sender knows to differ, or to have differed.
+func (n *simNode) judgeChunk(chunk *proto.InstallSnapshot) {
+	if f := n.followFinding(); f.differs || chunk.LastIndex < f.agreedAt {
+		n.judge.Accuse("a member that is known to differ gives its state to nobody", "%s sends its snapshot of entry %d to %s", n.id, chunk.LastIndex, chunk.To)
+	}
+}
+
+// Funcs returns the machine with its extensions. Its checksum comes from the machine, or from its views.
+func (m *simMachine) Funcs() replica.MachineFuncs {
+	f := replica.NewMachineFuncs(nil, m.Snapshot, m.Restore)
+	f.AppliedIndex, f.Sync = m.AppliedIndex, m.Sync
+	if m.node.settings.checksums != core.UnknownChecksum {
+		f.Checksum = func() (uint64, error) { return m.sum(), nil }
+		return f
+	}
+	f.Capture = func() (proto.SnapshotView, error) {
+		state, err := m.Snapshot()
+		return simView{state, m.sum()}, err
+	}
+	f.Restore = func(_ context.Context, r io.Reader, _ int64) error {
+		state, err := io.ReadAll(r)
+		if err != nil {
+			return err
+		}
+		return m.Restore(state)
+	}
+	return f
+}
+
+// simView is a view that has a checksum.
+type simView struct {
+	store.StateView
+	sum uint64
+}
+
+func (v simView) Checksum(context.Context) (uint64, error) { return v.sum, nil }
+
+// judgeComparison requires of a new result that it names no sound member. Only a wrong state that a
+// majority has, before each of them was found out, makes others differ. An earlier name must go once all agree.
+func (n *simNode) judgeComparison(before proto.Comparison) {
+	n.followFinding()
+	c, v := n.driver, &n.divergence
+	r, members := c.Comparison(), c.ComparedAmong()
+	wrong := v.wrong[r.Index]
+	if c.OwesState() {
+		n.world.Count("turns in which a snapshot was withheld")
+	}
+	if r.Index == before.Index && r.Split == before.Split && slices.Equal(r.Differing, before.Differing) {
+		return
+	}
+	isWrong := func(id proto.NodeID) bool { return slices.Contains(wrong, id) }
+	isWrongMajority := func(one proto.Configuration) bool {
+		agreeing := slices.DeleteFunc(slices.Clone(r.Compared), func(id proto.NodeID) bool { return !isWrong(id) || !one.IsVoter(id) })
+		return 2*len(agreeing) > one.Voters() && slices.ContainsFunc(agreeing, func(id proto.NodeID) bool { return !c.HasDiffered(id) })
+	}
+	hasWitness := slices.ContainsFunc(r.Compared, func(id proto.NodeID) bool {
+		return members.IsVoter(id) && !c.HasDiffered(id) && !slices.Contains(before.Differing, id) && (id != n.id || !c.IsDiverged())
+	})
+	allAgree := len(wrong) == 0 && hasWitness && r.Index != before.Index && len(r.Compared) == len(members.Members)
+	for _, id := range r.Differing {
+		switch isFound := c.FoundAt(id) == r.Index; {
+		case !isFound && v.named[id] && !allAgree: // judged when it was named
+		case isFound && isWrong(id):
+			n.world.Count("diverged members named")
+		case isFound && (isWrongMajority(members) || r.Index == before.Index && slices.Contains(before.Differing, id)):
+			n.world.Count("comparisons without a sound majority")
+		default:
+			n.judge.Accuse("no sound member is named", "%s finds that %s, and %q have diverged", n.id, core.DescribeComparison(r), wrong)
+		}
+		v.named[id] = true
+	}
+	switch {
+	case core.DescribeComparison(r) == "":
+		n.world.Count("comparisons that agreed")
+	case r.Split && !slices.ContainsFunc(r.Compared, isWrong):
+		n.judge.Accuse("no sound member is named", "%s finds that %s, and %q have diverged", n.id, core.DescribeComparison(r), wrong)
+	}
+}
+
+// awaitNaming requires that all members name those with a wrong state, and that none of these leads,
+// if a sound majority works.
+func (s *simulation) awaitNaming(stop func() bool) error {
+	isWrong := func(n *simNode) bool { return n.machine != nil && n.machine.wrong }
+	isSound := func(n *simNode) bool {
+		return !isWrong(n) && !n.lost && !n.keptAway && !s.divergence.named[n.id]
+	}
+	isAccepted := func(n *simNode) bool { return n.finding().accepted }
+	isOwed := func() bool {
+		leader := s.leader()
+		return leader == nil || slices.ContainsFunc(s.whole(), isWrong) && s.isAgreed(leader.driver.Configuration(), isSound)
+	}
+	namesAll := func(n *simNode) bool {
+		return n.driver != nil && !slices.ContainsFunc(s.whole(), func(other *simNode) bool {
+			return isWrong(other) && !slices.Contains(n.driver.Differing(), other.id)
+		})
+	}
+	if whole := s.whole(); len(whole) > 2 && s.twin == nil && s.random.IntN(4) == 0 { // few faults last long enough
+		whole[s.random.IntN(len(whole))].diverge()
+	}
+	if !s.divergence.hasBegun || !isOwed() || slices.ContainsFunc(s.nodes, isAccepted) {
+		return nil
+	}
+	for began := s.world.Now(); !stop() && (s.leader() == nil || isWrong(s.leader()) || slices.ContainsFunc(s.whole(), not(namesAll))); {
+		if !isOwed() {
+			return nil // a restart, a snapshot or a change that was under way has ended it
+		}
+		if s.world.Now() > began+20*simElectionTimeout {
+			return fmt.Errorf("liveness: a member with a wrong state leads, or not all members name it: %s", s)
+		}
+		s.correctAddresses()
+		s.world.RunUntil(s.world.Now()+simHeartbeat, stop)
+	}
+	s.world.Count("diverged members that all had to name")
+	return s.leaveToWrong(stop)
+}
+
+// leaveToWrong makes a voter with a wrong state the only one that can be elected, while the other voters
+// that run need entries that it may have compacted. Afterwards all return.
+func (s *simulation) leaveToWrong(stop func() bool) error {
+	leader, wait := s.leader(), func(d time.Duration) { s.world.RunUntil(s.world.Now()+d, stop) }
+	if stop() || !s.isSettled() {
+		return nil
+	}
+	members := leader.driver.Configuration()
+	voters := slices.DeleteFunc(s.whole(), func(n *simNode) bool { return !members.IsVoter(n.id) || n.driver == nil })
+	at := slices.IndexFunc(voters, func(n *simNode) bool { return n.machine.wrong })
+	if at < 0 || len(voters) < 3 || len(voters) != members.Voters() || len(voters)%2 == 0 || !slices.Contains(voters, leader) {
+		return nil
+	}
+	wrong := voters[at]
+	others := slices.DeleteFunc(voters, func(n *simNode) bool { return n == wrong || n == leader })
+	behind, ahead := others[len(others)/2:], append(slices.Clip(others[:len(others)/2]), leader)
+	s.divergence.isStaged = true
+	for _, n := range behind {
+		n.kill()
+	}
+	var done string
+	for i := 0; i < 12 && leader.replica != nil; i++ {
+		command := fmt.Sprintf("fresh-ahead%d put ahead %d", i, i)
+		op := s.oracle.Begin(-1, leader.number, s.world.Now(), command)
+		leader.propose(op, func() {
+			if op.Outcome == sim.Done {
+				done = command
+			}
+		})
+		wait(simHeartbeat / 10)
+	}
+	wrong.takeSnapshot(func(proto.Index, error) {})
+	wait(simHeartbeat)
+	if s.random.IntN(2) == 0 {
+		wrong.kill()
+		wrong.start()
+	}
+	for _, n := range ahead {
+		n.kill()
+	}
+	for _, n := range behind {
+		n.start()
+	}
+	wait(8 * simElectionTimeout)
+	for _, n := range ahead {
+		n.start()
+	}
+	wait(4 * simElectionTimeout)
+	s.divergence.isStaged = false
+	s.world.Count("clusters that were left to a wrong state")
+	if done == "" {
+		return nil
+	}
+	return s.becomeEqual(done, slices.ContainsFunc(s.nodes, func(n *simNode) bool { return n.keptAway }), stop)
+}

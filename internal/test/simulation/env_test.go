@@ -1,0 +1,226 @@
+package simulation
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/procedure"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/replica"
+	"github.com/raft/raft/internal/sim"
+	"github.com/raft/raft/internal/vfs"
+)
+
+// simEnv is the [replica.Env] of a replica on a simulated machine. All work takes a while, and is lost if
+// the process ends first.
+type simEnv struct{ n *simNode }
+
+func (e simEnv) Now() time.Duration { return e.n.clock.Now() }
+func (e simEnv) Wake()              { e.n.wake() }
+func (e simEnv) Random() uint64     { return e.n.salts.Uint64() | 1 }
+
+func (e simEnv) UpdatePeers(addresses map[proto.NodeID]string) { e.n.book = addresses }
+func (e simEnv) CloseStream(peer proto.NodeID)                 { e.n.reset(peer) }
+
+func (e simEnv) CloseStreams() {
+	for _, peer := range proto.SortedKeys(e.n.peers) {
+		e.n.reset(peer)
+	}
+}
+
+func (e simEnv) Send(r core.Request) {
+	e.n.checkRequest(r)
+	if !e.n.hasNoRoomFor(r) {
+		e.n.send(r)
+	}
+}
+
+// WatchLeader does nothing, because [simNode.reportGone] also tells nodes that do not watch.
+func (e simEnv) WatchLeader(proto.Term, proto.NodeID, uint64) {}
+
+func (e simEnv) Save(batch *proto.SaveBatch) {
+	n := e.n
+	n.saving = batch
+	n.later(n.takes(2*time.Millisecond)+time.Duration(n.slowDisk*float64(n.takes(2*time.Second))), func() {
+		switch happen := n.inWrite; {
+		case happen != nil:
+			n.inWrite = nil
+			happen()
+		case n.hung:
+			n.world.Count("writes that hung")
+			n.waiting = n.written
+		default:
+			n.written()
+		}
+	})
+}
+
+func (e simEnv) Apply(task *core.ApplyTask) {
+	n := e.n
+	if n.task = task; task.Restore != (proto.EntryID{}) {
+		n.restores++
+	}
+	n.later(n.takes(time.Millisecond)+time.Duration(n.slowApply*float64(n.takes(3*time.Second))), n.runTask)
+}
+
+func (e simEnv) Run(j replica.Job) {
+	n, most := e.n, 2*time.Millisecond
+	switch j.Kind {
+	case replica.JobAdmit, replica.JobCheckFiles, replica.JobBetweenDisks:
+		n.runInProcess(j)
+		return
+	case replica.JobRead:
+		most = 5 * time.Millisecond
+	case replica.JobWriteView:
+		most, j.Do = 20*time.Millisecond, n.countingSnapshots(j.Do)
+	}
+	n.jobs = append(n.jobs, &j)
+	n.later(n.takes(most), func() { n.runJob(&j) })
+}
+
+func (e simEnv) Log(note core.LogLine, _ error) {
+	n := e.n
+	switch n.world.Count(note.Action); note.Action {
+	case "storage repaired", "could not remove the ticket of a repair":
+		n.ticket = nil
+	case "found cluster":
+		n.judgeFounding()
+	}
+	n.world.Note(sim.Line{Kind: note.Action, Node: n.number, Peer: n.numberOf(note.Peer), Text: n.name + note.Fact})
+}
+
+func (e simEnv) Warn(action string, _ error)             { e.n.world.Count(action) }
+func (e simEnv) ShowLeadership(replica.Leadership)       {}
+func (e simEnv) CallBack(done replica.Caller, err error) { done.Complete(proto.Result{}, err) }
+
+// later calls do after a while, unless the process has ended by then.
+func (n *simNode) later(after time.Duration, do func()) {
+	life := n.life
+	n.world.After(after, func() {
+		if n.life == life && n.driver != nil {
+			do()
+		}
+	})
+}
+
+// laterInProcess is later for what outlasts a disk.
+func (n *simNode) laterInProcess(after time.Duration, do func()) {
+	process := n.process
+	n.world.After(after, func() {
+		if n.process == process && n.replica != nil {
+			do()
+		}
+	})
+}
+
+// runInProcess runs a job that belongs to no disk. Admit and the check of all files may be slow.
+func (n *simNode) runInProcess(j replica.Job) {
+	most := 5 * time.Millisecond
+	if j.Kind != replica.JobBetweenDisks && !n.over && n.random.IntN(4) == 0 {
+		most = 6 * simElectionTimeout
+		n.world.Count("slow answers of Admit or of a check of the files")
+	}
+	n.laterInProcess(n.takes(most), func() {
+		moves := j.Kind == replica.JobBetweenDisks && procedure.StepOf(n.replica.Probe().Replacement()) == procedure.StepMovesFiles
+		fails := moves && n.beforeSettingAside()
+		if j.Do(); fails {
+			n.crash(vfs.CrashScatter, n.random.Uint64())
+			n.start()
+		}
+	})
+}
+
+func (e simEnv) Call(_ context.Context, a procedure.AskPeer, done func(*proto.ForwardResponse, error)) {
+	n, process, peer := e.n, e.n.process, a.Request.To
+	if a.Address != "" {
+		n.book = map[proto.NodeID]string{peer: a.Address}
+	}
+	a.Timeout = min(a.Timeout, 60*simElectionTimeout) // a connection that loses a message breaks in the end
+	to := n.find(peer)
+	arrive := func(b []byte, respond proto.Responder) {
+		request := decoded[proto.ForwardRequest](b)
+		to.replica.Receive(request, to.serving(request, a.Timeout, respond))
+	}
+	n.carry(to, a.Request, a.Timeout, arrive, func(b []byte, err error) {
+		switch {
+		case n.process != process || n.replica == nil:
+		case err != nil:
+			done(nil, err)
+		default:
+			done(decoded[proto.ForwardResponse](b), nil)
+		}
+	})
+}
+
+func (n *simNode) runTask() {
+	defer n.work()()
+	task := n.task
+	n.task = nil
+	n.replica.Apply(task)
+}
+
+func (n *simNode) runJobs() {
+	for len(n.jobs) > 0 {
+		n.runJob(n.jobs[0])
+	}
+}
+
+func (n *simNode) runJob(j *replica.Job) {
+	defer n.work()()
+	n.jobs = slices.DeleteFunc(n.jobs, func(other *replica.Job) bool { return other == j })
+	wasReceiving := n.replica.Probe().IsReceiving()
+	result := j.Do()
+	switch e := result.(type) {
+	case core.EntriesRead:
+		n.world.Count("reads for followers")
+	case core.ChunkStored:
+		n.noteStored(e, wasReceiving)
+	}
+	n.replica.Post(result)
+}
+
+// cutShort lets one job that writes get as far as it happens to, because the process ends.
+func (n *simNode) cutShort() {
+	for _, j := range n.jobs {
+		if (j.Kind == replica.JobWriteView || j.Kind == replica.JobReceive) && n.random.IntN(2) == 0 {
+			n.disk.FailAfter(n.disk.Operations() + 1 + n.random.IntN(12))
+			j.Do() // nobody hears of it
+			n.world.Count("snapshots cut short")
+			return
+		}
+	}
+}
+
+// countingSnapshots returns write, which also counts its result if the view is for a snapshot.
+func (n *simNode) countingSnapshots(write func() core.Event) func() core.Event {
+	at, isSnapshot := n.driver.CapturedSnapshot()
+	if !isSnapshot {
+		return write
+	}
+	isJoint := n.driver.ConfigurationAt(at).IsJoint()
+	return func() core.Event {
+		written := write().(core.SnapshotWritten)
+		n.count(written.Err, "snapshots taken", "snapshots that could not be taken")
+		if written.Err == nil && isJoint {
+			n.world.Count("snapshots in a joint phase")
+		}
+		return written
+	}
+}
+
+// noteStored counts a chunk, and now and then ends the process in the middle of a transfer.
+func (n *simNode) noteStored(stored core.ChunkStored, wasReceiving bool) {
+	n.count(stored.Err, "chunks stored", "chunks that could not be stored")
+	fresh := uint64(0) // what a file that is new would have
+	if request := stored.Chunk.Request; request.Offset == 0 {
+		fresh = uint64(len(request.Data))
+	}
+	if !wasReceiving && stored.Err == nil && stored.Complete == nil && stored.Next > fresh {
+		n.world.Count("transfers resumed")
+	}
+	if stored.Complete == nil && !n.over && n.random.IntN(20) == 0 {
+		n.failSoon()
+	}
+}

@@ -1,0 +1,161 @@
+package raft
+
+import (
+	"context"
+	"errors"
+	"net"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
+)
+
+func TestAddressesThatNameNoHost(t *testing.T) {
+	tcp := NewTCPTransport(nil, 0)
+	defer tcp.Close()
+	dialer := NewTCPTransport(nil, 0, WithDialer(func(context.Context, string) (net.Conn, error) { return nil, errors.New("no route") }))
+	defer dialer.Close()
+	for _, test := range []struct {
+		address, other string
+		ok             bool
+	}{
+		{":7000", ":7001", true},
+		{":7000", "127.0.0.1:7001", true},
+		{"0.0.0.0:7000", "localhost:7001", true},
+		{"[::]:7000", "[::1]:7001", true},
+		{"db1:7000", "db2:7000", true},
+		{":7000", "db2:7000", false},
+		{"0.0.0.0:7000", "192.0.2.1:7000", false},
+		{"[::]:7000", "[2001:db8::1]:7000", false},
+		{"[::ffff:0.0.0.0]:7000", "db2:7000", false},
+		{"db1:7000", ":7000", false},
+	} {
+		peers := map[NodeID]string{"a": test.address, "b": test.other}
+		for _, transport := range []*TCPTransport{tcp, dialer} {
+			_, err := NewNode(Config{ID: "a", Address: test.address, Peers: peers}, noMachine{}, transport)
+			if test.ok || transport == dialer {
+				require.NoError(t, err, test)
+			} else {
+				require.ErrorIs(t, err, ErrConfig, test)
+				require.ErrorContains(t, err, "names no host")
+			}
+		}
+	}
+}
+
+func TestAddressesThatNobodyCanDial(t *testing.T) {
+	t.Parallel()
+	tcp := NewTCPTransport(nil, 0)
+	defer tcp.Close()
+	n, _, _ := startAt(t, "db1:7000", map[NodeID]string{"a": "db1:7000"})
+	eventually(t, func() bool { return n.Status().Role == Leader }, "a leader")
+	for _, address := range []string{
+		"db2", "db2:", "http://db2:7000", "http://db2", "db2:7000/", "db2:7000 ", "db2:70000", "db2:-1", "db2:0", "2001:db8::1", "[2001:db8::1]",
+		" h:7000", "a b:7000", "//h:7000", "user@h:7000", "h/x:7000", "b=h:7000", "h1,h2:7000", "*:7000", "a..b:7000", "10.0.0.256:7000", "10.0.0.1.2:7000", "[2001:db8:::1]:7000",
+	} {
+		_, err := NewNode(Config{ID: "a", Address: "db1:7000", Peers: map[NodeID]string{"a": "db1:7000", "b": address}}, noMachine{}, tcp)
+		require.ErrorIs(t, err, ErrConfig, address)
+		require.ErrorContains(t, err, "nobody can dial", address)
+		require.ErrorIs(t, n.AddVoter(t.Context(), Member{ID: "b", Address: address}), ErrInvalidChange, address)
+	}
+	for _, address := range []string{"db2:7000", "db2:https", "[2001:db8::1]:7000", "[fe80::1%eth0]:7000", "db_2:7000", "db-2.example.:7000", "127.1:7000", "1.2.3.4.example:7000", "123456789012:7000", "bücher:7000"} {
+		_, err := NewNode(Config{ID: "a", Address: "db1:7000", Peers: map[NodeID]string{"a": "db1:7000", "b": address}}, noMachine{}, tcp)
+		require.NoError(t, err, address)
+	}
+}
+
+// startAt runs a node that listens on loopback, whatever its address says, and that reaches nobody.
+func startAt(t *testing.T, address string, peers map[NodeID]string) (n *Node, listening string, logs *observer.ObservedLogs) {
+	listener := listen(t)
+	nobody := func(o *tcpOptions) {
+		o.Dial = func(context.Context, string) (net.Conn, error) { return nil, errors.New("no route") }
+	}
+	tcp := NewTCPTransport(peers, 0, WithListener(listener), nobody)
+	zapCore, logs := observer.New(zap.WarnLevel)
+	n, err := NewNode(Config{ID: "a", Address: address, Peers: peers, Join: peers == nil, Storage: NewMemoryStorage(), Logger: zap.New(zapCore)}, noMachine{}, tcp)
+	require.NoError(t, err)
+	go n.Run(context.Background())
+	t.Cleanup(func() { n.Stop(context.Background()) })
+	return n, listener.Addr().String(), logs
+}
+
+// The host name of a machine often leads to its loopback address, by /etc/hosts.
+func TestNodeThatListensWhereNotEveryPeerLooks(t *testing.T) {
+	for name, test := range map[string]struct {
+		address, other string
+		because        string
+	}{
+		"a host name that is loopback":  {"db1:7000", "db2:7000", `its address "db1:7000" leads to this machine alone, and another member is at "db2:7000"`},
+		"no host":                       {":7000", ":7001", `its address ":7000" names no host`},
+		"all members share the machine": {"db1:7000", "localhost:7001", ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n, listening, logs := startAt(t, test.address, map[NodeID]string{"a": test.address, "b": test.other})
+			eventually(t, func() bool { return n.Status().Term > 0 }, "the start")
+			require.NoError(t, n.Stop(t.Context()))
+			lines := logs.FilterMessage("listen where not every peer looks").All()
+			if test.because == "" {
+				require.Empty(t, lines)
+				return
+			}
+			require.Len(t, lines, 1)
+			require.Equal(t, listening, lines[0].ContextMap()["address"])
+			require.Contains(t, lines[0].ContextMap()["because"], test.because)
+		})
+	}
+}
+
+// Who waits to be added knows no other member, and nobody reaches it who could tell.
+func TestNewcomerThatListensWhereNobodyLooks(t *testing.T) {
+	n, listening, logs := startAt(t, "db1:7000", nil)
+	eventually(t, func() bool { return strings.Contains(n.Status().Reason, "it waits until a leader adds it") }, "the start")
+	require.NoError(t, n.Stop(t.Context()))
+	lines := logs.FilterMessage("listen where not every peer looks").All()
+	require.Len(t, lines, 1)
+	require.Equal(t, listening, lines[0].ContextMap()["address"])
+}
+
+func TestNodeIsAloneOnItsMachineOnceOthersCome(t *testing.T) {
+	t.Parallel()
+	n, listening, logs := startAt(t, "localhost:7000", map[NodeID]string{"a": "localhost:7000"})
+	eventually(t, func() bool { return n.Status().Role == Leader }, "a leader")
+	require.Empty(t, logs.All())
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	go n.AddVoter(ctx, Member{ID: "b", Address: "db2:7000"})
+	doubts := func() *observer.ObservedLogs { return logs.FilterMessage("listen where not every peer looks") }
+	eventually(t, func() bool { return doubts().Len() > 0 }, "a warning")
+	require.Equal(t, listening, doubts().All()[0].ContextMap()["address"])
+}
+
+// A leader dials its followers, so such a cluster works until another member needs to call the founder.
+func TestFounderThatNobodyCanDialWarnsOnceOthersCome(t *testing.T) {
+	t.Parallel()
+	for _, address := range []string{"127.0.0.1:0", ":0", "*:7000"} {
+		n, listening, logs := startAt(t, address, map[NodeID]string{"a": address})
+		eventually(t, func() bool { return n.Status().Role == Leader }, "a leader")
+		logs.TakeAll()
+		go n.AddVoter(t.Context(), Member{ID: "b", Address: "127.0.0.1:7001"})
+		doubts := func() *observer.ObservedLogs { return logs.FilterMessage("listen where not every peer looks") }
+		eventually(t, func() bool { return doubts().Len() > 0 }, "a warning")
+		require.Equal(t, listening, doubts().All()[0].ContextMap()["address"])
+		require.Contains(t, doubts().All()[0].ContextMap()["because"], "other members cannot dial")
+	}
+}
+
+func TestMemberWithoutAHostBesideOthers(t *testing.T) {
+	t.Parallel()
+	n, _, _ := startAt(t, "db1:7000", map[NodeID]string{"a": "db1:7000"})
+	eventually(t, func() bool { return n.Status().Role == Leader }, "a leader")
+	require.ErrorIs(t, n.AddVoter(t.Context(), Member{ID: "b", Address: ":7000"}), ErrInvalidChange)
+
+	n, _, _ = startAt(t, "localhost:7000", map[NodeID]string{"a": "localhost:7000"})
+	eventually(t, func() bool { return n.Status().Role == Leader }, "a leader")
+	_, err := n.ChangeMembers(t.Context(), 0,
+		MemberChange{Kind: ChangeAdd, Member: Member{ID: "b", Address: ":7001", Role: Voter}},
+		MemberChange{Kind: ChangeAdd, Member: Member{ID: "c", Address: "db3:7000", Role: Voter}})
+	require.ErrorIs(t, err, ErrInvalidChange)
+	require.ErrorContains(t, err, "names no host", "both come at once")
+}

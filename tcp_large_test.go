@@ -1,0 +1,119 @@
+package raft
+
+import (
+	"bytes"
+	"math/rand/v2"
+	"path/filepath"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/store"
+	"github.com/raft/raft/internal/test/testenv"
+	"github.com/raft/raft/internal/vfs"
+	"github.com/raft/raft/internal/wal"
+)
+
+// summedStorage counts the runs with many bytes that were saved with and without a checksum.
+type summedStorage struct {
+	*store.DiskStorage
+	summed, others atomic.Int64
+}
+
+func (s *summedStorage) Save(batch SaveBatch) error {
+	for _, r := range proto.RunsOf(batch.Entries) {
+		switch {
+		case r.Known:
+			s.summed.Add(1)
+		case r.WithChecksum().Known:
+			s.others.Add(1)
+		}
+	}
+	return s.DiskStorage.Save(batch)
+}
+
+// Large commands are committed over TCP, and what all members have on their disks can be
+// read again. No member computes a checksum when it writes them.
+func TestLargeCommandsOverTCPAreOnAllDisks(t *testing.T) {
+	t.Parallel()
+	root := filepath.ToSlash(t.TempDir())
+	open := func(id NodeID) *store.DiskStorage {
+		s, err := store.OpenDiskStorage(vfs.OS(), root+"/"+string(id), wal.Options{SegmentBytes: 1 << 20})
+		require.NoError(t, err)
+		return s
+	}
+	storages := map[NodeID]*summedStorage{}
+	peers, newTransport := loopbackPeers(t)
+	testClusterWith(t, peers, newTransport, 40_000, func(id NodeID) Storage {
+		storages[id] = &summedStorage{DiskStorage: open(id)}
+		return storages[id]
+	})
+	logs := map[NodeID][]LogEntry{}
+	var whole []LogEntry
+	for id, s := range storages {
+		assert.LessOrEqual(t, s.others.Load(), int64(1), "%s: but for what came with another term's", id)
+		require.NoError(t, s.Close())
+		opened := open(id)
+		state, err := opened.Load()
+		require.NoError(t, err)
+		entries, err := opened.Entries(1, min(22, state.Last), 64<<20)
+		require.NoError(t, err)
+		logs[id] = slices.Collect(entries.All())
+		require.NoError(t, opened.Close())
+		if len(logs[id]) == 22 {
+			assert.GreaterOrEqual(t, s.summed.Load(), int64(19), id)
+			whole = logs[id]
+		}
+	}
+	require.NotNil(t, whole, "no disk has all entries")
+	shorter := 0
+	for id, log := range logs {
+		require.Equal(t, whole[:len(log)], log, id)
+		if len(log) < len(whole) {
+			shorter++
+		}
+	}
+	require.LessOrEqual(t, shorter, 1, "the leader may have been stopped before its own disk had what the others had committed")
+}
+
+// Entries come as they were sent, in order: over sockets, where large bodies are written from
+// where they are but with race detection, small ones are copied, and under TLS, where all are.
+func TestTCPBodiesWrittenFromWhereTheyAre(t *testing.T) {
+	t.Parallel()
+	for name, options := range map[string][]TCPOption{"plain": nil, "TLS": {WithTLS(testCertificate(t))}} {
+		t.Run(name, func(t *testing.T) {
+			a, b := startTCPPair(t, 5*time.Second, options...)
+			received := make(chan *AppendEntries, 100)
+			b.handler.begin = func(m *AppendEntries, respond func(*AppendResponse, error)) {
+				received <- m
+				respond(&AppendResponse{Success: true}, nil)
+			}
+			stream, _ := openTestStream(a.transportNode, b.id)
+			defer stream.Close()
+			random := rand.NewChaCha8([32]byte{1})
+			runAt := func(index Index, most uint64) proto.EntryRun {
+				data := make([]byte, random.Uint64()%most)
+				_, _ = random.Read(data) // never fails
+				return proto.RunsOf(MakeEntries(LogEntry{Term: 3, Index: index, Kind: EntryCommand, Data: data}))[0].WithChecksum()
+			}
+			var sent []*AppendEntries
+			for i := range Index(30) {
+				m := &AppendEntries{Header: a.headerTo(b.transportNode), Term: 3, PrevLogIndex: 2 * i, PrevLogTerm: 3, Entries: proto.EntriesOfRuns([]proto.EntryRun{runAt(2*i+1, 200_000), runAt(2*i+2, 100)})}
+				sent = append(sent, m)
+				require.True(t, stream.Send(m))
+			}
+			for _, m := range sent {
+				got := testenv.Await(t, received, "an append")
+				require.Equal(t, m.PrevLogIndex, got.PrevLogIndex)
+				want, _ := m.Entries.AppendBinary(nil)
+				have, _ := got.Entries.AppendBinary(nil)
+				require.True(t, bytes.Equal(want, have))
+			}
+		})
+	}
+}
