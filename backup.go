@@ -44,8 +44,8 @@ func (n *Node) Backup(ctx context.Context, w io.Writer) (Index, error) {
 }
 
 // RestoreBackup makes dataDir the directory of a new cluster from what [Node.Backup] has written. member is its only
-// member, and begins with the state of the backup. It has nothing of the old members: its ID may be any, and the cluster has
-// a new fingerprint. Start the node with this directory, the same ID, and Peers that name just itself. It leads at once.
+// member, and starts with the state of the backup. The old members are forgotten, so member may have any ID, and the cluster
+// has a new fingerprint. Start the node with this directory, the same ID, and Peers that name just itself. It leads at once.
 // Then add others, from empty directories and with Config.Join. The sessions in the backup continue. Others get
 // [ErrSessionExpired], also those of another restore of the same backup.
 //
@@ -60,7 +60,7 @@ func (n *Node) Backup(ctx context.Context, w io.Writer) (Index, error) {
 // [ErrUnsupported] if a later version of this library wrote it or it is packed in another way, [fs.ErrExist] if
 // dataDir has files, and [ErrDataDirInUse] during another restore.
 func RestoreBackup(r io.Reader, dataDir string, member Member) error {
-	return recovery.RestoreDataDir(r, dataDir, member, drawNumber)
+	return recovery.RestoreDataDir(r, dataDir, member, randomOdd)
 }
 
 // InspectBackup reads and checks a whole backup. It returns the last entry that the backup covers, and the

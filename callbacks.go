@@ -74,17 +74,17 @@ func (c *callbacks) run() {
 	}
 }
 
-// maxCalls is how many callbacks may be pending before proposers are slowed down.
-const maxCalls = 1 << 14
+// maxPendingCallbacks is how many callbacks may be pending before proposers are slowed down.
+const maxPendingCallbacks = 1 << 14
 
-// slowDown blocks a proposer while more than maxCalls callbacks are pending, for at most 10 ms. A
+// slowDown blocks a proposer while more than maxPendingCallbacks callbacks are pending, for at most 10 ms. A
 // callback may be waiting for the proposer, although it must not.
 func (c *callbacks) slowDown() {
-	if c.pending.Load() <= maxCalls || calledByLibrary() {
+	if c.pending.Load() <= maxPendingCallbacks || calledByLibrary() {
 		return
 	}
 	c.mu.Lock()
-	if c.pending.Load() <= maxCalls {
+	if c.pending.Load() <= maxPendingCallbacks {
 		c.mu.Unlock()
 		return
 	}
@@ -104,7 +104,7 @@ func (c *callbacks) slowDown() {
 // begun records that a pending call has begun. It wakes the blocked proposers once the calls have
 // caught up.
 func (c *callbacks) begun() {
-	if c.pending.Add(-1) != maxCalls {
+	if c.pending.Add(-1) != maxPendingCallbacks {
 		return
 	}
 	c.mu.Lock()

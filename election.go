@@ -8,7 +8,8 @@ import (
 	"github.com/raft/raft/internal/replica"
 )
 
-// Who leads, as users see it. The rules of elections are in core_election.go.
+// Leadership as users see it, and the messages of elections. The rules, which say when a vote is refused,
+// are in internal/core/election.go.
 
 // Role is the role of a node in its cluster (thesis §3.3).
 type Role = proto.Role

@@ -22,7 +22,7 @@ type Event struct {
 	Term    Term              `json:"term,omitempty"`
 	Fields  map[string]string `json:"fields,omitempty"` // the other fields of the line
 
-	// Missed is how many earlier events the reader has lost and was not told of yet.
+	// Missed is how many earlier events the reader has lost since the last one that it got.
 	Missed uint64 `json:"missed,omitempty"`
 }
 

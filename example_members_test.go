@@ -89,6 +89,7 @@ func ExampleConfig_admit() {
 
 // mustStart runs a node with a counter, over TCP.
 func mustStart(ctx context.Context, config raft.Config) *raft.Node {
+	config.ElectionTimeout, config.DiskStallLimit = 100*time.Millisecond, time.Minute // a sole voter leads after one timeout
 	node, err := raft.NewNode(config, new(counter), raft.NewTCPTransport(config.Peers, 500*time.Millisecond))
 	if err != nil {
 		log.Fatal(err)

@@ -45,7 +45,7 @@ func (c *counter) Restore(snapshot []byte) (err error) {
 // batchCounter is a counter that takes the commands that are ready together.
 type batchCounter struct{ counter }
 
-// ApplyBatch stands for Apply.
+// ApplyBatch is called in place of Apply.
 func (c *batchCounter) ApplyBatch(commands []raft.Command, results []raft.ApplyResult) {
 	// Here a database would begin a transaction,
 	for i, command := range commands {
@@ -99,8 +99,7 @@ func (d *diary) RestoreFrom(ctx context.Context, r io.Reader) error {
 func (d *diary) Snapshot() ([]byte, error) { return nil, errors.ErrUnsupported }
 func (d *diary) Restore([]byte) error      { return errors.ErrUnsupported }
 
-// database stands for one whose transactions survive a crash, each as a whole or not
-// at all.
+// database imitates one whose transactions are durable and atomic.
 type database struct {
 	sum     int
 	applied raft.Index
@@ -370,7 +369,7 @@ func ExampleMemoryNetwork() {
 	// the old leader is a follower
 }
 
-// awaitLeader waits until a node knows a leader other than the one that was.
+// awaitLeader waits until a node knows a leader other than was.
 func awaitLeader(node *raft.Node, was raft.NodeID) raft.NodeID {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -401,7 +400,7 @@ func startSolo(sm raft.StateMachine) *raft.Node {
 func restartSolo(storage raft.Storage, sm raft.StateMachine) *raft.Node {
 	config := raft.NewConfig("solo", "solo", map[raft.NodeID]string{"solo": "solo"})
 	config.Storage = storage
-	config.HeartbeatInterval, config.ElectionTimeout = 20*time.Millisecond, 100*time.Millisecond // it needs no other's vote
+	config.ElectionTimeout, config.DiskStallLimit = 20*time.Millisecond, time.Minute // a sole voter leads after one timeout
 	node, err := raft.NewNode(config, sm, raft.NewMemoryNetwork().Transport("solo"))
 	if err != nil {
 		log.Fatal(err)
@@ -438,7 +437,7 @@ func ExampleNode_ProposeAsync() {
 	// 1 + ... + 100 = 5050
 }
 
-// A node tells who leads, from its own point of view, and every change of that.
+// A node reports the leader that it knows, and every change.
 func ExampleNode_WatchLeader() {
 	config := raft.NewConfig("solo", "10.0.0.1:5001", map[raft.NodeID]string{"solo": "10.0.0.1:5001"})
 	config.Storage = raft.NewMemoryStorage()
@@ -587,7 +586,7 @@ func ExampleNode_ProposeInSession() {
 	// command 2: 42 <nil>
 }
 
-// Resolve tells what has become of a command whose outcome was left open.
+// Resolve finds out whether a command with an unknown outcome was committed.
 func ExampleNode_Resolve() {
 	node := startSolo(new(counter))
 	ctx := context.Background()
@@ -684,7 +683,7 @@ func ExampleBatchStateMachine() {
 // has it restore the newest one, and applies only what follows.
 func ExampleStreamingStateMachine() {
 	ctx := context.Background()
-	storage := raft.NewMemoryStorage() // stands for the data directory
+	storage := raft.NewMemoryStorage() // in place of the data directory
 	node := restartSolo(storage, new(diary))
 	for _, command := range []string{"Alice arrives", "Bob arrives"} {
 		node.Propose(ctx, []byte(command))
@@ -736,14 +735,14 @@ func ExampleDurableStateMachine() {
 	// the sum is 42, <nil>
 }
 
-// journal stands for a storage of the user's. It passes everything on.
+// journal imitates your own storage. It passes every call on.
 type journal struct{ raft.Storage }
 
 func openJournal(disk *raft.MemoryStorage) (raft.Storage, error) { return journal{disk}, nil }
 
 // A test of a storage is a call of CheckStorage.
 func ExampleCheckStorage() {
-	disk := raft.NewMemoryStorage() // stands for a file, or a database
+	disk := raft.NewMemoryStorage() // in place of a file or a database
 	// Each call opens what the previous one left.
 	err := raft.CheckStorage(func() (raft.Storage, error) { return openJournal(disk) })
 	fmt.Println(err)

@@ -50,7 +50,7 @@ func (l *loop) BeginDisk() {
 	l.saves, l.applies, l.books = make(chan *SaveBatch, 1), make(chan *replica.ApplyTask, 1), make(chan addressBook, 1)
 	l.workers.Go(l.saveBatches)
 	l.workers.Go(l.applyTasks)
-	l.workers.Go(l.passOnBooks)
+	l.workers.Go(l.updateAddresses)
 	l.workers.Go(l.scrub)
 	l.workers.Go(l.watchLog)
 	l.node.noteServing(l.node.replica.View().Commit)
@@ -94,7 +94,7 @@ func (l *loop) serve(ctx context.Context) error {
 	for {
 		<-l.woken
 		runtime.Gosched() // callers that were just answered may leave more for this batch
-		if ctx.Err() != nil || l.node.toStop.Load() {
+		if ctx.Err() != nil || l.node.mustStop.Load() {
 			r.Stop(nil) // whatever else happened at the same moment
 			return nil
 		}
@@ -127,10 +127,10 @@ func (l *loop) Wake() {
 	}
 }
 
-func (l *loop) Random() uint64 { return drawNumber() }
+func (l *loop) Random() uint64 { return randomOdd() }
 
-// drawNumber returns a random odd number.
-func drawNumber() uint64 {
+// randomOdd returns a random odd number.
+func randomOdd() uint64 {
 	var b [8]byte
 	rand.Read(b[:]) // never fails
 	return binary.BigEndian.Uint64(b[:]) | 1
@@ -174,7 +174,7 @@ type addressBook struct {
 	seen  chan struct{} // closed once the transport has it
 }
 
-// UpdatePeers has the transport told where other nodes listen. Only the requests of the same turn
+// UpdatePeers passes the addresses of other nodes to the transport, in the background. Only the requests of the same turn
 // wait for that.
 func (l *loop) UpdatePeers(peers map[NodeID]string) {
 	book := addressBook{peers, make(chan struct{})}
@@ -188,8 +188,8 @@ func (l *loop) UpdatePeers(peers map[NodeID]string) {
 	l.forgetSenders(peers)
 }
 
-// passOnBooks is the goroutine that tells the transport, because a user's transport may take long.
-func (l *loop) passOnBooks() {
+// updateAddresses is the goroutine that calls UpdatePeers, because a user's transport may take long.
+func (l *loop) updateAddresses() {
 	for book := range l.books {
 		if l.ctx.Err() == nil {
 			l.node.transport.UpdatePeers(book.peers)

@@ -32,12 +32,6 @@ func (l *loop) shutDown(cause error) {
 	l.closingViews.Wait()
 }
 
-type noMachine struct{}
-
-func (noMachine) Apply([]byte) ([]byte, error) { return nil, nil }
-func (noMachine) Snapshot() ([]byte, error)    { return nil, nil }
-func (noMachine) Restore([]byte) error         { return nil }
-
 // A callback may ask for the status, in the step in which the node fails too.
 func TestStatusInACallbackOfAFailingStepIsAnswered(t *testing.T) {
 	l := newStoppedLoop(t, unwrapped)
@@ -87,7 +81,7 @@ func TestTransportThatReturnsNothingIsAnError(t *testing.T) {
 	l.shutDown(nil)
 }
 
-// slowTransport has calls that end with their ctx, and says when.
+// slowTransport has calls that end with their ctx, and reports each end.
 type slowTransport struct {
 	Transport
 	ended chan *AppendEntries
@@ -100,7 +94,7 @@ func (s slowTransport) CallAppend(ctx context.Context, _ NodeID, m *AppendEntrie
 }
 
 // The end of a call that was given up must not disturb the one in its place.
-func TestGivenUpCallIsNotHeardOfAgain(t *testing.T) {
+func TestAbandonedCallPostsNoEvent(t *testing.T) {
 	ended := make(chan *AppendEntries, 2)
 	l := newStoppedLoop(t, func(t Transport) Transport { return slowTransport{t, ended} })
 	s := l.sender("b")

@@ -57,12 +57,12 @@ type Verdict struct {
 	Delay     time.Duration // deliver it this much later than the link alone would
 }
 
-// parcel is a message on its way.
-type parcel struct {
+// envelope is a message on its way.
+type envelope struct {
 	faultnet.Parcel
 	copied bool // a duplicate; its response is discarded
 	answer bool // the response of a call
-	owner  parcelOwner
+	owner  envelopeOwner
 
 	// The following fields are for append streams, see lane.
 	finished bool // arrived or lost
@@ -70,26 +70,26 @@ type parcel struct {
 	answered bool // a response was sent, so no second one is
 }
 
-// parcelOwner is notified of what happens to its parcels. Its methods are called with the network's
+// envelopeOwner is notified of what happens to its envelopes. Its methods are called with the network's
 // lock held.
-type parcelOwner interface {
-	arrive(p *parcel)
+type envelopeOwner interface {
+	arrive(p *envelope)
 	// lose reports that p was lost. cut says that it met a cut, which breaks a stream.
-	lose(p *parcel, cut bool)
+	lose(p *envelope, cut bool)
 }
 
-func (p *parcel) Arrive()       { p.owner.arrive(p) }
-func (p *parcel) Lose(cut bool) { p.owner.lose(p, cut) }
+func (p *envelope) Arrive()       { p.owner.arrive(p) }
+func (p *envelope) Lose(cut bool) { p.owner.lose(p, cut) }
 
 // depart sends p.
-func (n *MemoryNetwork) depart(p *parcel, verdict Verdict) {
+func (n *MemoryNetwork) depart(p *envelope, verdict Verdict) {
 	p.Owner = p
 	n.links.Depart(&p.Parcel, faultnet.Verdict(verdict))
 }
 
-// withdraw removes the parcels of an owner that have not left yet.
-func (n *MemoryNetwork) withdraw(l *faultnet.Link, owner parcelOwner) {
-	n.links.Withdraw(l, func(p faultnet.Owner) bool { return p.(*parcel).owner == owner })
+// withdraw removes the envelopes of an owner that have not left yet.
+func (n *MemoryNetwork) withdraw(l *faultnet.Link, owner envelopeOwner) {
+	n.links.Withdraw(l, func(p faultnet.Owner) bool { return p.(*envelope).owner == owner })
 }
 
 // duplicates decides whether a request is sent twice. A ForwardRequest never is: no transport sends
@@ -99,17 +99,17 @@ func duplicates(l *faultnet.Link, verdict Verdict, request any) bool {
 	return !isForwarded && l.Duplicates(faultnet.Verdict(verdict))
 }
 
-// parcelOverhead is what a bulk message counts in addition to its payload, so that empty messages
+// envelopeOverhead is what a bulk message counts in addition to its payload, so that empty messages
 // are not free.
-const parcelOverhead = 64
+const envelopeOverhead = 64
 
 // bulkSize returns the size of a bulk message, and 0 for a control message.
 func bulkSize(message any) int {
 	switch m := message.(type) {
 	case *AppendEntries:
-		return parcelOverhead + m.Entries.Size()
+		return envelopeOverhead + m.Entries.Size()
 	case *InstallSnapshot:
-		return parcelOverhead + len(m.Data)
+		return envelopeOverhead + len(m.Data)
 	}
 	return 0
 }

@@ -134,15 +134,15 @@ func answer(peer NodeID, response proto.PeerResponse, err error) any {
 	return &RemoteError{Peer: peer, Code: CodeOf(err), Message: err.Error()}
 }
 
-// memoryCall is a call from its start until its response is delivered. It owns both parcels.
+// memoryCall is a call from its start until its response is delivered. It owns both envelopes.
 type memoryCall struct {
 	transport *memoryTransport // the caller's
 	peer      NodeID
 	out, back *faultnet.Link
 	result    chan callResult // holds the first result, see finish
 
-	handed  bool // delivered to a handler, at least once
-	refused bool // the caller got ErrUnreachable, so no copy may be delivered later
+	delivered bool // delivered to a handler, at least once
+	refused   bool // the caller got ErrUnreachable, so no copy may be delivered later
 }
 
 type callResult struct {
@@ -169,7 +169,7 @@ func memoryRoundTrip[Response any](ctx context.Context, t *memoryTransport, peer
 		back:      n.links.Link(string(peer), string(t.id)),
 		result:    make(chan callResult, 1),
 	}
-	p := parcel{Parcel: faultnet.Parcel{Link: c.out, Message: request, Size: bulkSize(request)}, owner: c}
+	p := envelope{Parcel: faultnet.Parcel{Link: c.out, Message: request, Size: bulkSize(request)}, owner: c}
 	second := p
 	second.copied = true
 	twice := duplicates(c.out, verdict, request)
@@ -211,7 +211,7 @@ func (c *memoryCall) finish(message any, err error) {
 	}
 }
 
-func (c *memoryCall) arrive(p *parcel) {
+func (c *memoryCall) arrive(p *envelope) {
 	if p.answer {
 		if err, failed := p.Message.(*RemoteError); failed {
 			c.finish(nil, err)
@@ -225,13 +225,13 @@ func (c *memoryCall) arrive(p *parcel) {
 	switch {
 	case server == nil && n.links.IsCut(c.back):
 		// The caller cannot be notified.
-	case server == nil && c.handed:
+	case server == nil && c.delivered:
 		c.finish(nil, resetError(c.peer))
 	case server == nil:
 		c.refused = true
 		c.finish(nil, unreachableError(c.peer))
 	case !c.refused:
-		c.handed = true
+		c.delivered = true
 		if !p.copied {
 			server.calls[c] = struct{}{}
 		}
@@ -241,7 +241,7 @@ func (c *memoryCall) arrive(p *parcel) {
 }
 
 // lose does nothing: the caller notices only that no response arrives.
-func (c *memoryCall) lose(*parcel, bool) {}
+func (c *memoryCall) lose(*envelope, bool) {}
 
 // serve runs the handler and sends its answer back.
 func (c *memoryCall) serve(server *memoryTransport, request proto.PeerRequest, copied bool) {
@@ -257,7 +257,7 @@ func (c *memoryCall) serve(server *memoryTransport, request proto.PeerRequest, c
 	defer n.links.Unlock()
 	delete(server.calls, c)
 	if !server.closed {
-		n.depart(&parcel{Parcel: faultnet.Parcel{Link: c.back, Message: message}, answer: true, owner: c}, verdict)
+		n.depart(&envelope{Parcel: faultnet.Parcel{Link: c.back, Message: message}, answer: true, owner: c}, verdict)
 	}
 }
 
@@ -283,7 +283,7 @@ type memoryStream struct {
 	notified  bool  // onClosed was called, or is running
 }
 
-// The two directions of a stream own its parcels.
+// The two directions of a stream own its envelopes.
 type (
 	requestLane struct {
 		*memoryStream
@@ -295,28 +295,28 @@ type (
 	}
 )
 
-// lane keeps the parcels of one direction in order. A parcel that has arrived waits for those
+// lane keeps the envelopes of one direction in order. An envelope that has arrived waits for those
 // before it, as bytes of a connection do.
 type lane struct {
-	parcels []*parcel
-	running bool // a goroutine is delivering
+	envelopes []*envelope
+	running   bool // a goroutine is delivering
 }
 
-// ready removes lost parcels from the front, and returns the first parcel if it has arrived, or
+// ready removes lost envelopes from the front, and returns the first envelope if it has arrived, or
 // nil.
-func (l *lane) ready() *parcel {
-	for len(l.parcels) > 0 && l.parcels[0].finished && !l.parcels[0].arrived {
+func (l *lane) ready() *envelope {
+	for len(l.envelopes) > 0 && l.envelopes[0].finished && !l.envelopes[0].arrived {
 		l.pop()
 	}
-	if len(l.parcels) == 0 || !l.parcels[0].arrived {
+	if len(l.envelopes) == 0 || !l.envelopes[0].arrived {
 		return nil
 	}
-	return l.parcels[0]
+	return l.envelopes[0]
 }
 
 func (l *lane) pop() {
-	l.parcels[0] = nil
-	l.parcels = l.parcels[1:]
+	l.envelopes[0] = nil
+	l.envelopes = l.envelopes[1:]
 }
 
 func (t *memoryTransport) OpenAppendStream(peer NodeID, onResponse func(*AppendResponse), onClosed func(error)) AppendStream {
@@ -388,9 +388,9 @@ func (s *memoryStream) fits(size int) bool {
 }
 
 func (s *memoryStream) send(request *AppendEntries, size int, copied bool, verdict Verdict) {
-	p := &parcel{Parcel: faultnet.Parcel{Link: s.out, Message: request, Size: size}, copied: copied, owner: &s.requests}
+	p := &envelope{Parcel: faultnet.Parcel{Link: s.out, Message: request, Size: size}, copied: copied, owner: &s.requests}
 	s.bytes += size
-	s.requests.parcels = append(s.requests.parcels, p)
+	s.requests.envelopes = append(s.requests.envelopes, p)
 	s.transport.network.depart(p, verdict)
 }
 
@@ -428,12 +428,12 @@ func (s *memoryStream) cutError(l *faultnet.Link) error {
 	return fmt.Errorf("raft: append stream to %s: %s is cut", s.peer, l)
 }
 
-func (r *requestLane) arrive(p *parcel) {
+func (r *requestLane) arrive(p *envelope) {
 	p.finished, p.arrived = true, true
 	r.start()
 }
 
-func (r *requestLane) lose(p *parcel, cut bool) {
+func (r *requestLane) lose(p *envelope, cut bool) {
 	p.finished = true
 	r.bytes -= p.Size
 	if cut {
@@ -478,7 +478,7 @@ func (r *requestLane) deliver() {
 }
 
 // respond sends the answer to the request p back.
-func (s *memoryStream) respond(p *parcel, response *AppendResponse, err error) {
+func (s *memoryStream) respond(p *envelope, response *AppendResponse, err error) {
 	if p.copied {
 		return
 	}
@@ -491,17 +491,17 @@ func (s *memoryStream) respond(p *parcel, response *AppendResponse, err error) {
 		return
 	}
 	p.answered = true
-	back := &parcel{Parcel: faultnet.Parcel{Link: s.back, Message: message}, owner: &s.responses}
-	s.responses.parcels = append(s.responses.parcels, back)
+	back := &envelope{Parcel: faultnet.Parcel{Link: s.back, Message: message}, owner: &s.responses}
+	s.responses.envelopes = append(s.responses.envelopes, back)
 	n.depart(back, verdict)
 }
 
-func (r *responseLane) arrive(p *parcel) {
+func (r *responseLane) arrive(p *envelope) {
 	p.finished, p.arrived = true, true
 	r.start()
 }
 
-func (r *responseLane) lose(p *parcel, cut bool) {
+func (r *responseLane) lose(p *envelope, cut bool) {
 	p.finished = true
 	if cut {
 		r.fail(r.cutError(p.Link))
@@ -541,7 +541,7 @@ func (r *responseLane) deliver() {
 		r.pop()
 		if err, failed := p.Message.(*RemoteError); failed {
 			// A stream can report a peer's error only by ending.
-			r.parcels = nil
+			r.envelopes = nil
 			r.fail(err)
 			continue
 		}

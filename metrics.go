@@ -32,10 +32,10 @@ type Metrics struct {
 	Segments       int           `json:"segments"`            // files of the log at present; 0 with Config.Storage
 	OldestEntryAge time.Duration `json:"oldest_entry_age_ns"` // roughly, and at most since the start
 
-	LeaderChanges uint64    `json:"leader_changes"` // terms whose leader this node came to know
+	LeaderChanges uint64    `json:"leader_changes"` // terms in which this node has known a leader
 	ElectionsWon  uint64    `json:"elections_won"`
 	ElectionsLost uint64    `json:"elections_lost"` // without pre-elections
-	Election      Histogram `json:"election"`       // of each time in which this node knew no leader
+	Election      Histogram `json:"election"`       // of each period without a known leader
 
 	// Reads by the level that they asked for. Those under a lease count as ReadsByLease instead, if they waited for nothing.
 	ReadsLinearizable uint64    `json:"reads_linearizable"`

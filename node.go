@@ -34,22 +34,22 @@ type Node struct {
 	transport Transport
 	features  transportFeatures
 	log       *zap.Logger    // never blocks
-	lines     *logging.Queue // from log to the user's logger
+	logQueue  *logging.Queue // from log to the user's logger
 	scrubber  *scrub.Scrubber
 	started   chan struct{} // closed once the loop runs
 	done      chan struct{} // closed at the end of Run
 
 	// Set by Run before anything else uses them.
-	storage Storage
-	dataDir *store.DiskStorage // storage, unless that is Config.Storage
-	known   Index              // the last entry that the storage has as committed
-	doubted string             // the last doubt about Address that was logged; then owned by the goroutine that calls UpdatePeers
+	storage          Storage
+	dataDir          *store.DiskStorage // storage, unless that is Config.Storage
+	committedAtStart Index              // the last entry that the storage has as committed
+	listenWarning    string             // the last warning about Address; then owned by the goroutine that calls UpdatePeers
 
 	// pool holds waiters between calls of Propose. Each node has its own, because a channel made in
 	// a testing/synctest bubble must not leave it.
 	pool sync.Pool
 
-	toStop atomic.Bool // tells the loop to end
+	mustStop atomic.Bool // tells the loop to end
 
 	listening bool // the transport serves; owned by Run, and by the jobs between two disks
 
@@ -98,7 +98,7 @@ func NewNode(config Config, sm StateMachine, transport Transport) (*Node, error)
 	logger, lines := logging.NewQueue(config.Logger)
 	n := &Node{
 		config: config, transport: transport, features: featuresOf(transport),
-		lines:    lines,
+		logQueue: lines,
 		scrubber: scrub.New(config.ScrubInterval, config.ScrubRate),
 		started:  make(chan struct{}), done: make(chan struct{}),
 		pool: sync.Pool{New: func() any { return replica.NewWaiter() }},
@@ -183,10 +183,10 @@ func (n *Node) awaitStart(ctx context.Context) error {
 	case <-ctx.Done():
 		return fmt.Errorf("raft: node %s has not started: %w", n.config.ID, replica.ContextError(ctx))
 	}
-	_, err := n.Read(ctx, ReadOptions{Level: ReadLocal, MinIndex: n.known})
+	_, err := n.Read(ctx, ReadOptions{Level: ReadLocal, MinIndex: n.committedAtStart})
 	for errors.Is(err, ErrNotLeader) { // it is between two disks
 		n.pause(ctx, n.config.HeartbeatInterval)
-		_, err = n.Read(ctx, ReadOptions{Level: ReadLocal, MinIndex: n.known})
+		_, err = n.Read(ctx, ReadOptions{Level: ReadLocal, MinIndex: n.committedAtStart})
 	}
 	if !errors.Is(err, ErrStopped) {
 		return err
@@ -211,7 +211,7 @@ func (n *Node) Stop(ctx context.Context) error {
 		n.handOver(ctx)
 	}
 	if first {
-		n.toStop.Store(true)
+		n.mustStop.Store(true)
 		n.loop.Wake()
 	}
 	if first && !ran {
@@ -328,7 +328,7 @@ func (n *Node) noteServing(known Index) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if !n.serving {
-		n.serving, n.known = true, known
+		n.serving, n.committedAtStart = true, known
 		close(n.started)
 	}
 }
@@ -360,7 +360,7 @@ func (n *Node) finish(err error) {
 		n.log.Info("stopped")
 	}
 	n.events.close()
-	n.lines.Flush()
+	n.logQueue.Flush()
 	close(n.done)
 }
 

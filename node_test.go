@@ -3,11 +3,6 @@ package raft
 import (
 	"context"
 	"encoding/json"
-	"os"
-	"reflect"
-	"regexp"
-	"strconv"
-	"strings"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -22,9 +17,6 @@ import (
 	"github.com/raft/raft/internal/vfs"
 	"github.com/raft/raft/internal/wal"
 )
-
-// What whole nodes keep of reads and show to readers, seen from inside. What reads promise to
-// their callers is tested in internal/test/acceptance.
 
 func TestShortageOfDescriptorsIsNoHungDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -60,33 +52,6 @@ func TestShortageOfDescriptorsIsNoHungDisk(t *testing.T) {
 	})
 }
 
-// docs/Configuration.md states the defaults that a node gets.
-func TestDefaultsAreDocumented(t *testing.T) {
-	page, err := os.ReadFile("docs/configuration.md")
-	require.NoError(t, err)
-	documented := map[string]string{}
-	for _, row := range regexp.MustCompile("(?m)^\\| `(\\w+)` \\| ([^|]*) \\|").FindAllStringSubmatch(string(page), -1) {
-		if _, ok := documented[row[1]]; !ok { // further down are other tables
-			documented[row[1]] = row[2]
-		}
-	}
-	config := Config{}.withDefaults()
-	units := map[string]float64{
-		"": 1, "KiB": 1 << 10, "MiB": 1 << 20, "ms": float64(time.Millisecond), "election timeouts": float64(config.ElectionTimeout),
-	}
-	for i, fields := 0, reflect.ValueOf(config); i < fields.NumField(); i++ {
-		field, value := fields.Type().Field(i), fields.Field(i)
-		if !value.CanInt() && !value.CanFloat() {
-			continue
-		}
-		number, unit, _ := strings.Cut(documented[field.Name], " ")
-		require.Contains(t, units, unit, field.Name)
-		n, err := strconv.ParseFloat(strings.ReplaceAll(number, ",", ""), 64)
-		require.NoError(t, err, field.Name)
-		require.Equal(t, value.Convert(reflect.TypeFor[float64]()).Float(), n*units[unit], field.Name)
-	}
-}
-
 func TestStatusReadsItsOwnJSON(t *testing.T) {
 	for role := Follower; role <= Leader; role++ {
 		status := Status{
@@ -103,12 +68,6 @@ func TestStatusReadsItsOwnJSON(t *testing.T) {
 	}
 	require.Error(t, new(Role).UnmarshalText([]byte("king")))
 	require.Error(t, new(MemberRole).UnmarshalText([]byte("king")))
-}
-
-// Windows allows no colon in a file name.
-func TestDefaultDataDirOfAnAddress(t *testing.T) {
-	require.Equal(t, "db1@7000.raft", Config{ID: "db1:7000"}.withDefaults().DataDir)
-	require.Equal(t, "db1_7000.raft", Config{ID: "db1_7000"}.withDefaults().DataDir, "no two ids share one")
 }
 
 // A node can be stopped while its log waits for a descriptor, however long that lasts.
@@ -142,15 +101,4 @@ func TestNodeStopsWithoutAFreeDescriptor(t *testing.T) {
 		<-n.Done()
 		require.ErrorIs(t, storage.Close(), syscall.EMFILE)
 	})
-}
-
-// E15: a leader is asked for votes all the time when heartbeats are as rare as
-// elections. Such a configuration is refused.
-func TestE15HeartbeatsAsRareAsElectionsAreRefused(t *testing.T) {
-	config := NewConfig("a", "a", map[NodeID]string{"a": "a"})
-	config.Storage = NewMemoryStorage()
-	config.HeartbeatInterval, config.ElectionTimeout = time.Second, time.Second
-	_, err := NewNode(config, noMachine{}, NewMemoryNetwork().Transport("a"))
-	require.ErrorIs(t, err, ErrConfig)
-	require.ErrorContains(t, err, "ElectionTimeout")
 }

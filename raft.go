@@ -22,10 +22,19 @@
 //		return node, nil
 //	}
 //
-// On the leader, node.Propose(ctx, command) returns the response of the state machine. Other nodes
-// return a [*NotLeaderError] that names the leader, or forward the command if
-// Config.ForwardProposals is set. A node that has just started has no leader yet, even in a cluster
-// of one. [Node.WaitForLeader] waits for one, and with ForwardProposals so does a [Session].
+// A first program needs ten names:
+//
+//  1. [StateMachine] is your state, and how a command changes it.
+//  2. [NewConfig] names this node and the first members.
+//  3. [NewTCPTransport] connects them.
+//  4. [NewNode] makes a node from these three.
+//  5. [Node.Run] serves until the node stops.
+//  6. [Node.WaitForLeader] waits for the first election, which even a cluster of one needs.
+//  7. [Node.Propose] replicates a command, and returns the response of the state machine.
+//  8. [NotLeaderError] names the leader if another node leads. With Config.ForwardProposals the
+//     command is forwarded instead.
+//  9. [Node.ReadIndex] comes before a read of your state that must not be stale.
+//  10. [Node.Stop] hands leadership over and stops the node.
 //
 // # Guarantees
 //
@@ -46,12 +55,9 @@
 // has synced. Never start a node with less. Safety does not depend on clocks, except for reads with
 // Config.LeaseReads. Progress needs a majority that answers well within Config.ElectionTimeout.
 //
-// # Where to look
+// # Beyond the first program
 //
-// Every program uses [NewConfig], [StateMachine], [NewNode], [Node], [NewTCPTransport], [Result] and
-// the errors [NotLeaderError], [ApplyError], [OutcomeUnknownError] and [ErrNotAccepted].
-//
-// Others are for special needs:
+// These are for special needs:
 //
 //   - large or stored states: [StreamingStateMachine], [DurableStateMachine], [BatchStateMachine]
 //   - retries that execute once: [Node.OpenSession], [Session], [Node.ProposeInSession]
@@ -75,22 +81,15 @@
 package raft
 
 import (
-	"bytes"
 	"context"
-	"errors"
-	"fmt"
 	"log/slog"
 	"maps"
-	"math"
-	"strings"
 	"time"
 
 	"go.uber.org/zap"
 
 	"github.com/raft/raft/internal/logging"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/replica"
-	"github.com/raft/raft/internal/session"
 )
 
 // NodeID names a member of a cluster: 1 to 128 letters, digits or characters of ._-:[], not starting
@@ -121,7 +120,7 @@ type Config struct {
 	Peers map[NodeID]string
 
 	// Join makes the node join an existing cluster. It starts empty and waits until a leader adds
-	// it. With Peers, which are some members of the cluster, it asks them to be taken in as a voter,
+	// it. With Peers, which are some members of the cluster, it asks them to admit it as a voter,
 	// unless it was demoted: see Admit. So it also returns by itself if it has lost its disk.
 	//
 	// If Peers include the node itself, it founds a cluster with them once all of them run and none
@@ -133,8 +132,8 @@ type Config struct {
 	Join bool
 
 	// Admit decides on the leader whether a node that asks may join, or come back with another
-	// disk. An error says why not, and the node goes on asking. If Admit is nil nobody is taken in who
-	// asks, except a founder that the cluster has never heard from. The leader adds the node as
+	// disk. An error says why not, and the node goes on asking. If Admit is nil, only a founder that the
+	// cluster has never heard from is admitted. The leader adds the node as
 	// [Node.EnsureMember] does. Once the consent is in the log, later leaders do not ask again. Set Admit
 	// on every member, because each may lead. It may be called from several goroutines at once.
 	Admit func(ctx context.Context, request JoinRequest) error
@@ -319,43 +318,6 @@ func NewConfig(id NodeID, address string, peers map[NodeID]string) Config {
 	return Config{ID: id, Address: address, Peers: maps.Clone(peers)}
 }
 
-// withDefaults returns a copy in which zero fields have their defaults.
-func (c Config) withDefaults() Config {
-	c.Peers, c.Metadata = maps.Clone(c.Peers), bytes.Clone(c.Metadata)
-	if c.ElectionTimeout > 0 {
-		defaultTo(&c.HeartbeatInterval, min(100*time.Millisecond, max(1, c.ElectionTimeout/5)))
-	}
-	defaultTo(&c.HeartbeatInterval, 100*time.Millisecond)
-	defaultTo(&c.ElectionTimeout, max(500*time.Millisecond, 3*c.HeartbeatInterval))
-	defaultTo(&c.DiskStallLimit, 5*c.ElectionTimeout)
-	defaultTo(&c.ScrubInterval, 120*c.ElectionTimeout)
-	defaultTo(&c.ScrubRate, 4<<20)
-	defaultTo(&c.CompareInterval, 120*c.ElectionTimeout)
-	defaultTo(&c.MaxClockDrift, 0.1)
-	defaultTo(&c.MaxCommandBytes, 1<<20)
-	defaultTo(&c.MaxBatchBytes, 256<<10)
-	defaultTo(&c.MaxInflightBytes, 16<<20)
-	defaultTo(&c.MaxInflightMessages, 64)
-	defaultTo(&c.MaxPendingBytes, 64<<20)
-	defaultTo(&c.MaxUnappliedBytes, 64<<20)
-	defaultTo(&c.SegmentBytes, 32<<20)
-	if c.Storage == nil {
-		defaultTo(&c.DataDir, strings.ReplaceAll(string(c.ID), ":", "@")+".raft") // Windows allows no colon
-	}
-	defaultTo(&c.LogCacheBytes, 8<<20)
-	defaultTo(&c.SnapshotEntries, 100_000)
-	defaultTo(&c.SnapshotBytes, 32<<20)
-	defaultTo(&c.TrailingEntries, 10_000)
-	defaultTo(&c.SnapshotRate, 32<<20)
-	defaultTo(&c.MaxSessions, 4096)
-	defaultTo(&c.SessionReplyBytes, 16<<20)
-	if c.Logger == nil {
-		c.Logger = zap.NewNop()
-	}
-	c.ForwardProposals = c.ForwardProposals || c.ForwardAll
-	return c
-}
-
 // JoinRequest is what [Config.Admit] decides about.
 type JoinRequest struct {
 	Member  Member  // the node as it is to be added
@@ -370,84 +332,4 @@ func NewSlogLogger(logger *slog.Logger) *zap.Logger {
 		logger = slog.Default()
 	}
 	return zap.New(logging.NewSlogCore(logger.Handler()), zap.AddCaller())
-}
-
-// asksToJoin reports whether the node asks to be added as a voter whenever it is none.
-func (c *Config) asksToJoin() bool { return c.Join && len(c.Peers) > 0 }
-
-// lease returns how long after sending a heartbeat a leader may answer reads by its clock.
-func (c Config) lease() time.Duration {
-	if !c.LeaseReads {
-		return 0
-	}
-	return replica.LeaseFor(c.ElectionTimeout, c.MaxClockDrift)
-}
-
-func defaultTo[T comparable](field *T, value T) {
-	var zero T
-	if *field == zero {
-		*field = value
-	}
-}
-
-// validate reports every problem of a Config whose defaults are filled in.
-func (c Config) validate() error {
-	var problems []error
-	check := func(ok bool, format string, args ...any) {
-		if !ok {
-			problems = append(problems, fmt.Errorf(format, args...))
-		}
-	}
-	check(proto.IsValidID(c.ID), "ID %q: want %s", c.ID, proto.ValidIDText)
-	check(c.Address != "", "Address is empty: want the address at which peers reach this node")
-	check(len(c.Address) <= proto.MaxAddressBytes, "Address has %d bytes: want at most %d", len(c.Address), proto.MaxAddressBytes)
-	check(c.Storage == nil || c.DataDir == "", "Storage is set, and DataDir is %q: want only one of them", c.DataDir)
-	check(c.Storage == nil || !c.Repair, "Storage is set, and so is Repair: only a DataDir can be set aside")
-	check(len(c.Peers) <= proto.MaxContacts, "Peers has %d members: want at most %d", len(c.Peers), proto.MaxContacts)
-	check(len(c.Peers) > 0 || c.Join, "Peers is empty: want the first members, this node included, or Join")
-	if address, ok := c.Peers[c.ID]; len(c.Peers) > 0 {
-		check(ok || c.Join, "Peers has no entry for this node, %q", c.ID)
-		check(!ok || address == c.Address, "Peers has this node at %q, Address is %q: want them equal", address, c.Address)
-	}
-	seen := map[string]NodeID{}
-	for _, id := range proto.SortedKeys(c.Peers) {
-		address := c.Peers[id]
-		check(proto.IsValidID(id), "Peers: id %q: want %s", id, proto.ValidIDText)
-		check(address != "", "Peers: %q has no address", id)
-		check(len(address) <= proto.MaxAddressBytes, "Peers: the address of %q has %d bytes: want at most %d", id, len(address), proto.MaxAddressBytes)
-		if other, ok := seen[address]; ok && address != "" {
-			check(false, "Peers: %q and %q have the same address %q", other, id, address)
-		}
-		seen[address] = id
-	}
-	check(len(c.Metadata) <= proto.MaxMetadataBytes, "Metadata has %d bytes: want at most %d", len(c.Metadata), proto.MaxMetadataBytes)
-	check(len(c.Cluster) <= proto.MaxNameBytes, "Cluster has %d bytes: want at most %d", len(c.Cluster), proto.MaxNameBytes)
-	check(len(c.ApplicationVersion) <= proto.MaxNameBytes, "ApplicationVersion has %d bytes: want at most %d", len(c.ApplicationVersion), proto.MaxNameBytes)
-	check(c.HeartbeatInterval > 0, "HeartbeatInterval is %v: want more than 0", c.HeartbeatInterval)
-	check(c.ElectionTimeout >= 3*c.HeartbeatInterval, "ElectionTimeout is %v: want at least 3 heartbeats, %v", c.ElectionTimeout, 3*c.HeartbeatInterval)
-	check(c.DiskStallLimit >= c.ElectionTimeout, "DiskStallLimit is %v: want at least the ElectionTimeout, %v", c.DiskStallLimit, c.ElectionTimeout)
-	check(c.RemoveDeadAfter >= 0, "RemoveDeadAfter is %v: want 0 for never, or more", c.RemoveDeadAfter)
-	check(c.MaxClockDrift > 0 && c.MaxClockDrift < 1, "MaxClockDrift is %v: want more than 0 and less than 1", c.MaxClockDrift)
-	checkBytes := func(name string, value, least, most int) {
-		check(value >= least && value <= most, "%s is %d: want %d to %d", name, value, least, most)
-	}
-	checkBytes("SegmentBytes", c.SegmentBytes, 64<<10, 1<<30)
-	checkBytes("MaxCommandBytes", c.MaxCommandBytes, 1, 32<<20)
-	checkBytes("MaxBatchBytes", c.MaxBatchBytes, 1, 16<<20)
-	checkBytes("MaxInflightBytes", c.MaxInflightBytes, 1, math.MaxInt)
-	checkBytes("MaxInflightMessages", c.MaxInflightMessages, 1, proto.MaxWindow)
-	checkBytes("MaxPendingBytes", c.MaxPendingBytes, replica.ProposalSize(c.MaxCommandBytes), math.MaxInt)
-	checkBytes("MaxUnappliedBytes", c.MaxUnappliedBytes, 1, math.MaxInt)
-	checkBytes("LogCacheBytes", c.LogCacheBytes, 1, math.MaxInt)
-	checkBytes("SnapshotEntries", c.SnapshotEntries, 1, math.MaxInt)
-	checkBytes("SnapshotBytes", c.SnapshotBytes, 1, math.MaxInt)
-	checkBytes("TrailingEntries", c.TrailingEntries, 1, math.MaxInt)
-	checkBytes("SnapshotRate", c.SnapshotRate, 1, math.MaxInt)
-	checkBytes("ScrubRate", c.ScrubRate, 1, math.MaxInt)
-	checkBytes("MaxSessions", c.MaxSessions, 1, session.MaxSessions)
-	checkBytes("SessionReplyBytes", c.SessionReplyBytes, 1, session.MaxReplyBytes)
-	if len(problems) == 0 {
-		return nil
-	}
-	return fmt.Errorf("%w of node %q: %w", ErrConfig, c.ID, errors.Join(problems...))
 }

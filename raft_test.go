@@ -15,11 +15,11 @@ import (
 
 // The first test runs a whole cluster in one process, as your own may: copy it, and put your
 // state machine in the place of notes. The network is in memory and the time is virtual, so no
-// test waits for an election. The stories of the library itself are in internal/test/acceptance.
+// test waits for an election. The tests of the library itself are in internal/test/acceptance.
 
 // notes is a state machine: all commands, each a line. Its responses number them.
 type notes struct {
-	mu    sync.Mutex // the test looks while the node applies commands
+	mu    sync.Mutex // the test reads while the node applies commands
 	lines []byte
 }
 
@@ -60,7 +60,7 @@ func TestThreeNodesElectReplicateAndLoseTheirLeader(t *testing.T) {
 
 		c.Restart(first)
 		c.WaitEqual()
-		require.Equal(t, second, c.Leader(), "its return costs nobody the leadership")
+		require.Equal(t, second, c.Leader(), "its return causes no election")
 		require.Equal(t, "3", string(c.Propose([]byte("three")).Response))
 		c.WaitEqual()
 		for i := range 3 {
@@ -71,6 +71,7 @@ func TestThreeNodesElectReplicateAndLoseTheirLeader(t *testing.T) {
 }
 
 func TestTransports(t *testing.T) {
+	t.Parallel()
 	for name, newPair := range raft.TransportPairs {
 		t.Run(name, func(t *testing.T) {
 			rafttest.TestTransport(t, func(t *testing.T) (rafttest.Endpoint, rafttest.Endpoint) {

@@ -3,7 +3,6 @@ package raft
 import (
 	"context"
 	"errors"
-	"flag"
 	"runtime"
 	"strings"
 	"sync"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 // readers are three nodes on a network in memory.
@@ -23,30 +23,25 @@ type readers struct {
 	t       *testing.T
 	network *MemoryNetwork
 	nodes   map[NodeID]*Node
-	sending func(from NodeID, m *AppendEntries)
+	sending atomic.Pointer[func(from NodeID, m *AppendEntries)] // called before entries leave
 }
 
 const readersTimeout = 500 * time.Millisecond // for elections, by default
 
 // startReaders starts nodes that end with the test.
-func startReaders(t *testing.T, configure func(*readers, *Config)) *readers {
-	c := &readers{t, NewMemoryNetwork(), map[NodeID]*Node{}, func(NodeID, *AppendEntries) {}}
+func startReaders(t *testing.T, configure func(*Config)) *readers {
+	c := &readers{t: t, network: NewMemoryNetwork(), nodes: map[NodeID]*Node{}}
 	peers := map[NodeID]string{"a": "a", "b": "b", "c": "c"}
 	for id := range peers {
 		config := NewConfig(id, peers[id], peers)
 		config.Storage = NewMemoryStorage()
-		configure(c, &config)
-		node, err := NewNode(config, noMachine{}, watchedTransport{c.network.Transport(id), func(m *AppendEntries) { c.sending(id, m) }})
-		require.NoError(t, err)
-		c.nodes[id] = node
-	}
-	for _, n := range c.nodes {
-		ended := make(chan error, 1)
-		go func() { ended <- n.Run(context.Background()) }()
-		t.Cleanup(func() {
-			require.NoError(t, n.Stop(context.Background()))
-			require.NoError(t, <-ended)
-		})
+		configure(&config)
+		transport := watchedTransport{c.network.Transport(id), func(m *AppendEntries) {
+			if sending := c.sending.Load(); sending != nil {
+				(*sending)(id, m)
+			}
+		}}
+		c.nodes[id] = runNode(t, config, noMachine{}, transport)
 	}
 	return c
 }
@@ -69,12 +64,11 @@ func (c *readers) leader() (leader *Node, followers []*Node) {
 			return leader, followers
 		}
 	}
-	require.FailNow(c.t, "nobody leads all")
+	require.FailNow(c.t, "no node leads all others")
 	return nil, nil
 }
 
-// waitingReads returns how many reads wait on a node that runs: so many fewer than there is
-// room for are taken.
+// waitingReads returns how many reads wait on a running node. It adds reads until the node refuses them.
 func waitingReads(n *Node) int {
 	refused, last := 0, make(chan struct{})
 	var cancels []func()
@@ -96,10 +90,10 @@ func waitingReads(n *Node) int {
 }
 
 // R7: a node forgets readers that share a round once all of them have left.
-func TestR7ReadersWhoLeaveAreForgotten(t *testing.T) {
+func TestR7CancelledReadsAreForgotten(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := startReaders(t, func(*readers, *Config) {})
+		c := startReaders(t, func(*Config) {})
 		leader, followers := c.leader()
 		for _, n := range []*Node{leader, followers[0]} {
 			c.network.Intercept(func(_, _ NodeID, message any) Verdict {
@@ -120,7 +114,7 @@ func TestR7ReadersWhoLeaveAreForgotten(t *testing.T) {
 				synctest.Wait()
 			}
 			require.Equal(t, 1, waitingReads(n), "the first one: the others gather")
-			time.Sleep(5 * time.Millisecond) // after which those who wait are told
+			time.Sleep(5 * time.Millisecond) // after which the waiting readers are notified
 			cancel()
 			synctest.Wait()
 			require.Len(t, ends, cap(ends))
@@ -133,13 +127,10 @@ func TestR7ReadersWhoLeaveAreForgotten(t *testing.T) {
 	})
 }
 
-var manyReads = flag.Int("reads", 20_000, "how many reads TestR7NothingIsLeftOfReads makes; half of them while nobody can confirm them")
-
-// R7: nothing is left of reads, neither of those that were answered nor of those that nobody
-// could confirm, whose callers have left or were told.
+// R7: reads leave nothing behind, whether they were answered, cancelled or refused.
 func TestR7NothingIsLeftOfReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := startReaders(t, func(*readers, *Config) {})
+		c := startReaders(t, func(*Config) {})
 		for range 16 {
 			leader, _ := c.leader()
 			_, err := leader.Propose(t.Context(), []byte(strings.Repeat("state ", 20_000))) // beside which the entries of new leaders are small
@@ -186,13 +177,14 @@ func TestR7NothingIsLeftOfReads(t *testing.T) {
 		}
 		c.leader()
 		before := heap()
-		for i := range *manyReads / (2 * batch) {
+		turns := testenv.Size(2, 10)
+		for i := range turns {
 			turn(i)
 		}
 		c.leader()
 		synctest.Wait()
 		after := heap()
-		t.Logf("the heap has %d KiB before and %d KiB after %d reads", before>>10, after>>10, *manyReads)
+		t.Logf("the heap has %d KiB before and %d KiB after %d reads", before>>10, after>>10, 2*batch*turns)
 		require.LessOrEqual(t, after, before+before/10)
 		for id, n := range c.nodes {
 			require.Zero(t, waitingReads(n), "%s", id)
@@ -202,7 +194,7 @@ func TestR7NothingIsLeftOfReads(t *testing.T) {
 
 // T3: a lease ends with the configuration under which it was given. Readers see that before any other
 // member has the entry.
-func TestT3LeaseEndsBeforeAnybodyIsTold(t *testing.T) {
+func TestT3LeaseEndsBeforeTheEntryIsSent(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		showsLease := func(n *Node) bool {
@@ -210,16 +202,15 @@ func TestT3LeaseEndsBeforeAnybodyIsTold(t *testing.T) {
 			return shown
 		}
 		var shown []bool // at the leader, when such an entry leaves
-		c := startReaders(t, func(c *readers, config *Config) {
-			config.LeaseReads = true
-			c.sending = func(id NodeID, m *AppendEntries) {
-				for entry := range m.Entries.All() {
-					if entry.Kind == EntryConfiguration {
-						shown = append(shown, showsLease(c.nodes[id]))
-					}
+		c := startReaders(t, func(config *Config) { config.LeaseReads = true })
+		sending := func(id NodeID, m *AppendEntries) {
+			for entry := range m.Entries.All() {
+				if entry.Kind == EntryConfiguration {
+					shown = append(shown, showsLease(c.nodes[id]))
 				}
 			}
-		})
+		}
+		c.sending.Store(&sending)
 		leader, _ := c.leader()
 		time.Sleep(200 * time.Millisecond) // a round of heartbeats after its first commit
 		require.True(t, showsLease(leader))
@@ -257,7 +248,7 @@ func (w watchedStream) Send(m *AppendEntries) bool {
 // A read under a lease costs no memory.
 func TestLeasedReadsAllocateNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		leader, _ := startReaders(t, func(_ *readers, config *Config) { config.LeaseReads = true }).leader()
+		leader, _ := startReaders(t, func(config *Config) { config.LeaseReads = true }).leader()
 		time.Sleep(200 * time.Millisecond) // a round of heartbeats after its first commit
 		synctest.Wait()
 		require.Zero(t, testing.AllocsPerRun(100, func() {

@@ -87,7 +87,7 @@ func VerifyDataDir(dataDir string) (Survivor, error) {
 // not got its log back after a repair.
 // After any of these errors no file was changed. If every survivor is damaged, see [SalvageBackup].
 func RecoverCluster(dataDir string, member Member) (Survivor, error) {
-	return recovery.RecoverDataDir(dataDir, member, drawNumber)
+	return recovery.RecoverDataDir(dataDir, member, randomOdd)
 }
 
 // SalvageBackup writes a backup with the newest undamaged snapshot in the directory of a node that is not

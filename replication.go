@@ -10,7 +10,8 @@ import (
 	"github.com/raft/raft/internal/replica"
 )
 
-// How commands enter the log. The rules of replication are in core_replication.go.
+// How commands enter the log, and the messages that replicate them. The rules are in
+// internal/core/replication.go, and sender.go has the goroutines that send.
 
 // Propose replicates a command. It returns once the command is committed and applied on this node,
 // with the response of the state machine. While the queue of proposals is full, Propose waits for

@@ -29,6 +29,7 @@ type Session struct {
 	node   *Node
 	id     Index
 	client *session.Client
+	_      [0]func() // a Session is not comparable
 }
 
 // OpenSession opens a session for a client, by an entry of the log. Call it on the leader. With

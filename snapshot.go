@@ -42,7 +42,7 @@ func NewMemorySnapshotStore() *SnapshotStore { return store.NewMemorySnapshotSto
 //
 //	EntryID                          // the last entry that it covers
 //	Configuration ConfigurationEntry // in force at that entry (§5.1)
-//	Sessions      []byte             // client sessions at that entry (§6.3), see [sessionTable]; empty if there never were any
+//	Sessions      []byte             // client sessions at that entry (§6.3); empty if there never were any
 type SnapshotMetadata = proto.SnapshotMetadata
 
 // InstallSnapshot carries one chunk of a snapshot (thesis §5.1).

@@ -7,7 +7,6 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/recovery"
 	"github.com/raft/raft/internal/replica"
@@ -16,48 +15,7 @@ import (
 	"github.com/raft/raft/internal/wal"
 )
 
-// What a Node adds to the start of its replica: the settings, the data directory, and warnings about
-// addresses.
-
-// replicaSettings returns the settings for a replica. Without streams, one message with entries is
-// under way to a follower at a time.
-func (c *Config) replicaSettings(machine replica.MachineFuncs, hasStreams bool) replica.Settings {
-	s := replica.Settings{
-		Core: replica.CoreSettings{
-			ID: c.ID, Address: c.Address, Cluster: c.Cluster,
-			Join: c.Join, AsksToJoin: c.asksToJoin(), Repairs: c.Repair,
-			HeartbeatInterval: c.HeartbeatInterval, ElectionTimeout: c.ElectionTimeout,
-			Lease: c.lease(), DiskStallLimit: c.DiskStallLimit,
-			MaxBatchBytes: c.MaxBatchBytes, MaxInflightBytes: c.MaxInflightBytes, MaxInflightMessages: 1,
-			SnapshotRate: c.SnapshotRate, ChunkBytes: 256 << 10,
-		},
-		Driver: replica.DriverSettings{
-			MaxApplyBytes: 4 * c.MaxBatchBytes, MaxUnappliedBytes: c.MaxUnappliedBytes, LogCacheBytes: c.LogCacheBytes,
-			SnapshotEntries: c.SnapshotEntries, SnapshotBytes: c.SnapshotBytes, TrailingEntries: c.TrailingEntries,
-			Peers: c.Peers, AsksToVote: c.asksToJoin(),
-			CompareInterval: c.CompareInterval, Version: c.ApplicationVersion, StopOnDivergence: c.StopOnDivergence,
-			StatesAddress: namesOnePlace(c.Address), RemoveDeadAfter: c.RemoveDeadAfter,
-		},
-		Procedures: procedure.Settings{
-			Self:    Member{ID: c.ID, Address: c.Address, Priority: c.Priority, Metadata: c.Metadata},
-			Cluster: c.Cluster, Peers: c.Peers, Join: c.Join, ForwardsAll: c.ForwardAll, HasAdmit: c.Admit != nil,
-			HeartbeatInterval: c.HeartbeatInterval, ElectionTimeout: c.ElectionTimeout,
-			CheckAddress: func(string, []string) error { return nil },
-		},
-		Founders: c.Peers, RequireExisting: c.RequireExisting,
-		MaxPendingBytes: c.MaxPendingBytes, MaxBatchBytes: c.MaxBatchBytes,
-	}
-	if admit := c.Admit; admit != nil {
-		s.Admit = func(ctx context.Context, request proto.JoinRequest) error { return admit(ctx, JoinRequest(request)) }
-	}
-	if hasStreams {
-		s.Core.MaxInflightMessages = c.MaxInflightMessages
-	}
-	if c.CompareInterval > 0 {
-		s.Driver.Checksums = machine.ChecksumSource()
-	}
-	return s
-}
+// What a Node adds to the start of its replica: the data directory, and warnings about addresses.
 
 // start opens the storage, starts the replica on it, and has the transport serve.
 func (n *Node) start(ctx context.Context) error {
@@ -79,7 +37,7 @@ func (n *Node) start(ctx context.Context) error {
 	n.checkAddress(v.Configuration)
 	n.comparePeers(v.Configuration)
 	n.transport.UpdatePeers(addresses)
-	if tcp := n.features.tcp; tcp != nil && v.BeganAlone { // see [core.Core.foundsAgain]
+	if tcp := n.features.tcp; tcp != nil && v.BeganAlone { // it may still join a cluster that has a founder with its id
 		tcp.connections.OpenToAnyCluster()
 	}
 	if err := n.listen(Local{Fingerprint: v.Header.Fingerprint, Incarnation: v.Header.Incarnation}); err != nil {
@@ -177,8 +135,8 @@ func (n *Node) checkListening(members map[NodeID]string) {
 			others = append(others, members[id])
 		}
 	}
-	if listening, because := doubtsAbout(n.transport, n.config.Address, others); because != "" && because != n.doubted {
-		n.doubted = because
+	if listening, because := listenWarning(n.transport, n.config.Address, others); because != "" && because != n.listenWarning {
+		n.listenWarning = because
 		n.log.Warn("listen where not every peer looks", zap.String("address", listening), zap.String("because", because))
 	}
 }

@@ -22,7 +22,7 @@ type Storage interface {
 	Save(batch SaveBatch) error
 
 	// Entries returns entries from first up to last, in order. It returns at least one, and at most
-	// as many as fit into maxBytes, counted like [Entries.Size]. The error matches [ErrCompacted]
+	// as many as fit into maxBytes, counted like Entries.Size. The error matches [ErrCompacted]
 	// if first was compacted. An empty range, or one that exceeds what was saved, is also an error.
 	Entries(first, last Index, maxBytes int) (Entries, error)
 

@@ -6,6 +6,7 @@ import (
 	"net"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"go.uber.org/zap"
@@ -45,7 +46,7 @@ func TestAddressesThatNameNoHost(t *testing.T) {
 	}
 }
 
-func TestAddressesThatNobodyCanDial(t *testing.T) {
+func TestAddressesThatCannotBeDialed(t *testing.T) {
 	t.Parallel()
 	tcp := NewTCPTransport(nil, 0)
 	defer tcp.Close()
@@ -66,23 +67,22 @@ func TestAddressesThatNobodyCanDial(t *testing.T) {
 	}
 }
 
-// startAt runs a node that listens on loopback, whatever its address says, and that reaches nobody.
+// startAt runs a node that listens on loopback, whatever its address says, and that reaches no peer.
 func startAt(t *testing.T, address string, peers map[NodeID]string) (n *Node, listening string, logs *observer.ObservedLogs) {
 	listener := listen(t)
-	nobody := func(o *tcpOptions) {
+	noRoute := func(o *tcpOptions) {
 		o.Dial = func(context.Context, string) (net.Conn, error) { return nil, errors.New("no route") }
 	}
-	tcp := NewTCPTransport(peers, 0, WithListener(listener), nobody)
+	tcp := NewTCPTransport(peers, 0, WithListener(listener), noRoute)
 	zapCore, logs := observer.New(zap.WarnLevel)
-	n, err := NewNode(Config{ID: "a", Address: address, Peers: peers, Join: peers == nil, Storage: NewMemoryStorage(), Logger: zap.New(zapCore)}, noMachine{}, tcp)
-	require.NoError(t, err)
-	go n.Run(context.Background())
-	t.Cleanup(func() { n.Stop(context.Background()) })
+	config := Config{ID: "a", Address: address, Peers: peers, Join: peers == nil, Storage: NewMemoryStorage(), Logger: zap.New(zapCore)}
+	config.ElectionTimeout, config.DiskStallLimit = 100*time.Millisecond, time.Minute // a sole voter leads after one timeout
+	n = runNode(t, config, noMachine{}, tcp)
 	return n, listener.Addr().String(), logs
 }
 
 // The host name of a machine often leads to its loopback address, by /etc/hosts.
-func TestNodeThatListensWhereNotEveryPeerLooks(t *testing.T) {
+func TestWarningAboutTheListenAddress(t *testing.T) {
 	for name, test := range map[string]struct {
 		address, other string
 		because        string
@@ -107,8 +107,8 @@ func TestNodeThatListensWhereNotEveryPeerLooks(t *testing.T) {
 	}
 }
 
-// Who waits to be added knows no other member, and nobody reaches it who could tell.
-func TestNewcomerThatListensWhereNobodyLooks(t *testing.T) {
+// A node that waits to be added knows no other member, so it must warn by its own address.
+func TestNewcomerWarnsAboutItsListenAddress(t *testing.T) {
 	n, listening, logs := startAt(t, "db1:7000", nil)
 	eventually(t, func() bool { return strings.Contains(n.Status().Reason, "it waits until a leader adds it") }, "the start")
 	require.NoError(t, n.Stop(t.Context()))
@@ -117,7 +117,7 @@ func TestNewcomerThatListensWhereNobodyLooks(t *testing.T) {
 	require.Equal(t, listening, lines[0].ContextMap()["address"])
 }
 
-func TestNodeIsAloneOnItsMachineOnceOthersCome(t *testing.T) {
+func TestLoopbackFounderWarnsOnceOthersJoin(t *testing.T) {
 	t.Parallel()
 	n, listening, logs := startAt(t, "localhost:7000", map[NodeID]string{"a": "localhost:7000"})
 	eventually(t, func() bool { return n.Status().Role == Leader }, "a leader")
@@ -125,23 +125,23 @@ func TestNodeIsAloneOnItsMachineOnceOthersCome(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	go n.AddVoter(ctx, Member{ID: "b", Address: "db2:7000"})
-	doubts := func() *observer.ObservedLogs { return logs.FilterMessage("listen where not every peer looks") }
-	eventually(t, func() bool { return doubts().Len() > 0 }, "a warning")
-	require.Equal(t, listening, doubts().All()[0].ContextMap()["address"])
+	warnings := func() *observer.ObservedLogs { return logs.FilterMessage("listen where not every peer looks") }
+	eventually(t, func() bool { return warnings().Len() > 0 }, "a warning")
+	require.Equal(t, listening, warnings().All()[0].ContextMap()["address"])
 }
 
 // A leader dials its followers, so such a cluster works until another member needs to call the founder.
-func TestFounderThatNobodyCanDialWarnsOnceOthersCome(t *testing.T) {
+func TestUndialableFounderWarnsOnceOthersJoin(t *testing.T) {
 	t.Parallel()
 	for _, address := range []string{"127.0.0.1:0", ":0", "*:7000"} {
 		n, listening, logs := startAt(t, address, map[NodeID]string{"a": address})
 		eventually(t, func() bool { return n.Status().Role == Leader }, "a leader")
 		logs.TakeAll()
 		go n.AddVoter(t.Context(), Member{ID: "b", Address: "127.0.0.1:7001"})
-		doubts := func() *observer.ObservedLogs { return logs.FilterMessage("listen where not every peer looks") }
-		eventually(t, func() bool { return doubts().Len() > 0 }, "a warning")
-		require.Equal(t, listening, doubts().All()[0].ContextMap()["address"])
-		require.Contains(t, doubts().All()[0].ContextMap()["because"], "other members cannot dial")
+		warnings := func() *observer.ObservedLogs { return logs.FilterMessage("listen where not every peer looks") }
+		eventually(t, func() bool { return warnings().Len() > 0 }, "a warning")
+		require.Equal(t, listening, warnings().All()[0].ContextMap()["address"])
+		require.Contains(t, warnings().All()[0].ContextMap()["because"], "other members cannot dial")
 	}
 }
 

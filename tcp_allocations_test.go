@@ -1,7 +1,6 @@
 package raft
 
 import (
-	"context"
 	"net"
 	"slices"
 	"testing"
@@ -14,20 +13,20 @@ import (
 	"github.com/raft/raft/internal/wire"
 )
 
-// Nor does what a whole follower allocates, from the frame in its socket to the
-// acknowledgement in the leader's: connection, loop, driver, log on the disk and answer.
-// Nothing is committed, and so nothing applied.
-func TestFollowersProcessAllocatesForBatchesOnly(t *testing.T) {
+// A follower allocates for each batch, not for each entry. That counts all from the frame in its socket to
+// the acknowledgement: connection, loop, driver and log. Nothing is committed, so nothing is applied.
+func TestFollowerAllocatesPerBatch(t *testing.T) {
 	core.CheckInvariants = false // which allocates; no other test runs beside this one
 	defer func() { core.CheckInvariants = true }()
+	large := testenv.Size(2000, 20_000)
 	allocations := func(t *testing.T, count int) float64 {
-		leader := leadByHand(t)
+		leader := newScriptedLeader(t)
 		const runs, young = 50, 50
 		frames := make([][]byte, young+runs+1) // one more is made
 		for i := range frames {
 			entries := count
 			if i < young { // the first files of a log are small, and it often needs another one
-				entries = 20_000
+				entries = large
 			}
 			frames[i] = leader.frame(t, entries)
 		}
@@ -57,23 +56,23 @@ func TestFollowersProcessAllocatesForBatchesOnly(t *testing.T) {
 	}
 	trials := make([]float64, 3) // the median counts, because the runtime allocates now and then
 	for i := range trials {
-		t.Run("large frames", func(t *testing.T) { trials[i] = allocations(t, 20_000) })
+		t.Run("large frames", func(t *testing.T) { trials[i] = allocations(t, large) })
 	}
 	slices.Sort(trials)
 	few, many := allocations(t, 2), trials[len(trials)/2]
-	t.Logf("%v allocations for 2 entries, %v for 20,000", few, many)
+	t.Logf("%v allocations for 2 entries, %v for %d", few, many, large)
 	require.InDelta(t, few, many, 1, "a larger frame may come in more pieces")
 	require.LessOrEqual(t, max(few, many), 8.0)
 }
 
-// leaderByHand sends entries to a real node over TCP.
-type leaderByHand struct {
+// scriptedLeader sends entries to a real node over TCP.
+type scriptedLeader struct {
 	conn        net.Conn
 	fingerprint [16]byte
 	last        Index
 }
 
-// observedTransport tells which node it serves.
+// observedTransport reports which node it serves.
 type observedTransport struct {
 	*TCPTransport
 	served chan Local
@@ -84,8 +83,8 @@ func (t observedTransport) Serve(local Local, handler Handler) error {
 	return t.TCPTransport.Serve(local, handler)
 }
 
-// leadByHand starts a node with a log on the disk, and connects to it as its leader.
-func leadByHand(t *testing.T) *leaderByHand {
+// newScriptedLeader starts a node with a log on the disk, and connects to it as its leader.
+func newScriptedLeader(t *testing.T) *scriptedLeader {
 	addresses := map[NodeID]string{"a": "127.0.0.1:1", "b": "127.0.0.1:2"}
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
@@ -93,19 +92,12 @@ func leadByHand(t *testing.T) *leaderByHand {
 	transport := observedTransport{NewTCPTransport(addresses, silence, WithListener(listener)), make(chan Local, 1)}
 	config := NewConfig("b", addresses["b"], addresses)
 	config.DataDir, config.ElectionTimeout, config.HeartbeatInterval = t.TempDir(), silence, silence/10
-	node, err := NewNode(config, noMachine{}, transport)
-	require.NoError(t, err)
-	ran := make(chan error, 1)
-	go func() { ran <- node.Run(context.Background()) }()
-	t.Cleanup(func() {
-		require.NoError(t, node.Stop(context.Background()))
-		require.NoError(t, <-ran)
-	})
+	runNode(t, config, noMachine{}, transport)
 	conn, err := net.Dial("tcp", listener.Addr().String())
 	require.NoError(t, err)
 	t.Cleanup(func() { conn.Close() })
 	require.NoError(t, conn.SetDeadline(time.Now().Add(silence)))
-	l := &leaderByHand{conn: conn, fingerprint: (<-transport.served).Fingerprint}
+	l := &scriptedLeader{conn: conn, fingerprint: (<-transport.served).Fingerprint}
 	hello := wire.Hello{
 		MinVersion: wire.MinVersion, MaxVersion: wire.MaxVersion, Fingerprint: l.fingerprint,
 		From: "a", To: "b", Incarnation: 5, Purpose: wire.PurposeBulk, Timeout: uint64(silence.Microseconds()),
@@ -119,7 +111,7 @@ func leadByHand(t *testing.T) *leaderByHand {
 }
 
 // frame is an append of the next entries.
-func (l *leaderByHand) frame(t *testing.T, count int) []byte {
+func (l *scriptedLeader) frame(t *testing.T, count int) []byte {
 	entries := make([]LogEntry, count)
 	for i := range entries {
 		entries[i] = LogEntry{Term: 1, Index: l.last + 1 + Index(i), Kind: EntryCommand, Data: []byte("command")}

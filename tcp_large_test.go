@@ -81,9 +81,9 @@ func TestLargeCommandsOverTCPAreOnAllDisks(t *testing.T) {
 	require.LessOrEqual(t, shorter, 1, "the leader may have been stopped before its own disk had what the others had committed")
 }
 
-// Entries come as they were sent, in order: over sockets, where large bodies are written from
-// where they are but with race detection, small ones are copied, and under TLS, where all are.
-func TestTCPBodiesWrittenFromWhereTheyAre(t *testing.T) {
+// Entries arrive unchanged and in order. Small bodies are copied. Large ones are written in place, except
+// under TLS or the race detector.
+func TestTCPBodiesArriveUnchanged(t *testing.T) {
 	t.Parallel()
 	for name, options := range map[string][]TCPOption{"plain": nil, "TLS": {WithTLS(testCertificate(t))}} {
 		t.Run(name, func(t *testing.T) {

@@ -5,10 +5,6 @@ import (
 	"crypto/tls"
 	"fmt"
 	"net"
-	"net/netip"
-	"regexp"
-	"slices"
-	"strings"
 	"time"
 
 	"go.uber.org/zap"
@@ -46,12 +42,12 @@ import (
 // OpenAppendStream, not through CallAppend. Behind any other kind of wrapper a node
 // notices the end of its leader only by the election timeout.
 //
-// Nothing is encrypted and nobody is authenticated without [WithTLS].
+// Without [WithTLS], connections are neither encrypted nor authenticated.
 type TCPTransport struct {
 	connections *rpc.Transport
 	names       *sockets.Resolver
 	timeout     time.Duration
-	dialsItself bool // the user dials, and knows what addresses look like
+	hasDialer   bool // the user dials, and knows what addresses look like
 }
 
 const (
@@ -69,7 +65,7 @@ type TCPOption func(*tcpOptions)
 
 type tcpOptions struct {
 	rpc.Options
-	dialsItself bool
+	hasDialer bool
 }
 
 // WithTLS encrypts all connections, those that are accepted and those that are
@@ -138,7 +134,7 @@ func WithListener(listener net.Listener) TCPOption {
 // does the TLS. An error that wraps the system's "connection refused" counts as
 // evidence that the peer's process has ended.
 func WithDialer(dial func(ctx context.Context, address string) (net.Conn, error)) TCPOption {
-	return func(o *tcpOptions) { o.Dial, o.dialsItself = dial, true }
+	return func(o *tcpOptions) { o.Dial, o.hasDialer = dial, true }
 }
 
 // WithReceiveBudget bounds the bytes of requests that have been received and not
@@ -166,13 +162,15 @@ func WithMaxConnections(connections int) TCPOption {
 // NewTCPTransport returns a transport that knows the addresses of peers, each
 // "host:port"; UpdatePeers replaces them later. It does nothing before Serve.
 //
-// timeout bounds connecting with handshake, the time in which a peer accepts 64 KiB
-// of what is written to it, or all if that is less, and the silence on a
-// connection (see [TCPTransport]). It also bounds the wait for the
-// response to a vote request, a heartbeat and a TimeoutNow, and for those calls
-// that may have to wait for a disk or for a majority only where their ctx has no
-// deadline. Appends on a stream are answered when they are durable, without a
-// bound. 0 means one second. A quarter to a whole election timeout is right.
+// timeout should be a quarter to a whole election timeout. 0 means one second. It bounds:
+//
+//   - connecting, with the handshake;
+//   - the time that a peer takes to accept 64 KiB, or a whole message if that is smaller;
+//   - silence on a connection, see [TCPTransport];
+//   - the wait for the response to a vote request, a heartbeat or a TimeoutNow;
+//   - calls that may wait for a disk or a majority, if their ctx has no deadline.
+//
+// Appends on a stream are answered when they are durable, without a bound.
 func NewTCPTransport(peers map[NodeID]string, timeout time.Duration, options ...TCPOption) *TCPTransport {
 	if timeout <= 0 {
 		timeout = defaultTCPTimeout
@@ -189,7 +187,7 @@ func NewTCPTransport(peers map[NodeID]string, timeout time.Duration, options ...
 	for _, option := range options {
 		option(&o)
 	}
-	return &TCPTransport{rpc.New(addressesByName(peers), o.Options), names, timeout, o.dialsItself}
+	return &TCPTransport{rpc.New(addressesByName(peers), o.Options), names, timeout, o.hasDialer}
 }
 
 // addressesByName converts addresses for package rpc.
@@ -373,7 +371,7 @@ func unreachable(peer NodeID, address string, cause error) error {
 	if refusal, ok := proto.AsRemoteError(cause); ok {
 		text = fmt.Sprintf("raft: %s at %s refuses the connection: %s", peer, address, proto.RemoteText(refusal))
 	}
-	return &notHandedOver{lostError{text, cause}}
+	return &notSentError{lostError{text, cause}}
 }
 
 // lostError ends requests whose connection broke. The cause may concern another request, so
@@ -387,10 +385,10 @@ func (e *lostError) Error() string { return e.text }
 
 func (e *lostError) Unwrap() error { return proto.Unclassified(e.cause) }
 
-// notHandedOver is a lostError of requests that were not sent. It also matches ErrUnreachable.
-type notHandedOver struct{ lostError }
+// notSentError is a lostError of requests that were not sent. It also matches ErrUnreachable.
+type notSentError struct{ lostError }
 
-func (e *notHandedOver) Is(target error) bool {
+func (e *notSentError) Is(target error) bool {
 	return target == ErrUnreachable || target == ErrNotAccepted
 }
 
@@ -487,7 +485,6 @@ func (r *tcpRequest) Begin() {
 	}
 }
 
-// respond is a responder.
 func (r *tcpRequest) respond(response proto.PeerResponse, err error) {
 	size := 0
 	if forward, _ := response.(*ForwardResponse); forward != nil {
@@ -495,122 +492,4 @@ func (r *tcpRequest) respond(response proto.PeerResponse, err error) {
 	}
 	message, _ := response.(rpc.Message)
 	r.Respond(message, size, err)
-}
-
-// Addresses that cannot work over TCP. Only TCP knows what its addresses look like, unless the
-// user's function dials them.
-
-// tcp is promoted to the types that embed a TCPTransport.
-func (t *TCPTransport) tcp() *TCPTransport { return t }
-
-// tcpIn returns the TCPTransport that a transport is or embeds, or nil.
-func tcpIn(transport Transport) *TCPTransport {
-	if t, ok := transport.(interface{ tcp() *TCPTransport }); ok {
-		return t.tcp()
-	}
-	return nil
-}
-
-// dialsAddresses is tcpIn, but returns nil if the user's function dials.
-func dialsAddresses(transport Transport) *TCPTransport {
-	if t := tcpIn(transport); t != nil && !t.dialsItself {
-		return t
-	}
-	return nil
-}
-
-// mayTranslate reports whether a wrapper seems to have its own form of addresses, because none of them
-// can be dialed as it is.
-func mayTranslate(transport Transport, address string, others []string) bool {
-	_, isBare := transport.(*TCPTransport)
-	return !isBare && !isDialable(address) && !slices.ContainsFunc(others, isDialable)
-}
-
-// checkAddress reports why a transport cannot dial a member's address, or why the members at the
-// other addresses cannot.
-func checkAddress(transport Transport, address string, others []string) error {
-	if dialsAddresses(transport) == nil || mayTranslate(transport, address, others) {
-		return nil
-	}
-	_, _, isHostPort := splitAddress(address)
-	isAlone := !slices.ContainsFunc(others, func(other string) bool { return other != address })
-	if !isHostPort || !isAlone && !isDialable(address) { // a sole member is never dialed, and may listen on port 0
-		return fmt.Errorf("nobody can dial address %q: want host:port", address)
-	}
-	for _, other := range others {
-		for _, pair := range [][2]string{{address, other}, {other, address}} {
-			if isEveryHost(pair[0]) && !isThisHost(pair[1]) {
-				return fmt.Errorf("the member at %q cannot dial address %q, which names no host: want the host that others reach", pair[1], pair[0])
-			}
-		}
-	}
-	return nil
-}
-
-// splitAddress splits "host:port". The port may be the name of a service.
-func splitAddress(address string) (host string, port int, ok bool) {
-	host, service, malformed := net.SplitHostPort(address)
-	port, unknown := net.LookupPort("tcp", service)
-	return host, port, malformed == nil && service != "" && unknown == nil
-}
-
-// Resolvers accept more than DNS does, such as "db_1", "127.1" and letters beyond ASCII.
-var (
-	hostName    = regexp.MustCompile(`^([-\w\pL\pM\pN]+\.?)*$`)
-	fourNumbers = regexp.MustCompile(`^((0|[1-9]\d*)(\.|$)){4,}$`) // meant as an IPv4 address
-)
-
-// isDialable reports whether an address has a fixed port, and a host that can exist. It looks up no host.
-func isDialable(address string) bool {
-	host, port, ok := splitAddress(address)
-	_, notIP := netip.ParseAddr(host)
-	return ok && port != 0 && (notIP == nil || hostName.MatchString(host) && !fourNumbers.MatchString(host))
-}
-
-// isEveryHost reports whether an address names no host. A node can listen there, but dialing it
-// reaches the local machine.
-func isEveryHost(address string) bool {
-	host, _, err := net.SplitHostPort(address)
-	ip, _ := netip.ParseAddr(host)
-	return err == nil && (host == "" || ip.Unmap().IsUnspecified())
-}
-
-// namesOnePlace reports whether an address leaves neither the host nor the port open.
-func namesOnePlace(address string) bool {
-	return !isEveryHost(address) && !strings.HasSuffix(address, ":0")
-}
-
-// isThisHost reports whether dialing an address reaches the local machine.
-func isThisHost(address string) bool {
-	host, _, _ := net.SplitHostPort(address)
-	ip, _ := netip.ParseAddr(host)
-	return isEveryHost(address) || host == "localhost" || ip.Unmap().IsLoopback()
-}
-
-// doubtsAbout returns where a serving node listens, and why members may not reach it, if so.
-// Others are the addresses of the other members.
-func doubtsAbout(transport Transport, address string, others []string) (listening, because string) {
-	t := dialsAddresses(transport)
-	if t == nil || t.Addr() == nil || mayTranslate(transport, address, others) { // a wrapper may serve in another way
-		return "", ""
-	}
-	listening = t.Addr().String()
-	if len(others) > 0 && !isDialable(address) {
-		return listening, fmt.Sprintf("other members cannot dial its address %q: restart it with a host and a fixed port that they reach", address)
-	}
-	if isEveryHost(address) {
-		return listening, fmt.Sprintf("its address %q names no host: members on other machines cannot reach it", address)
-	}
-	if !isThisHost(listening) || isEveryHost(listening) {
-		return "", ""
-	}
-	if len(others) == 0 && !isThisHost(address) {
-		return listening, fmt.Sprintf("its address %q leads to this machine alone: members on other machines cannot reach it", address)
-	}
-	for _, other := range others {
-		if !isThisHost(other) {
-			return listening, fmt.Sprintf("its address %q leads to this machine alone, and another member is at %q", address, other)
-		}
-	}
-	return "", ""
 }

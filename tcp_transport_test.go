@@ -14,12 +14,9 @@ import (
 	"math/big"
 	"net"
 	"os"
-	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -83,17 +80,9 @@ func startTCPPair(t *testing.T, timeout time.Duration, options ...TCPOption) (a,
 	return startTCP(t, first), startTCP(t, second)
 }
 
-func (n *tcpNode) beat(t *testing.T, to *tcpNode) error {
+func (n *tcpNode) heartbeat(t *testing.T, to *tcpNode) error {
 	_, err := n.CallHeartbeat(testenv.Context(t), to.id, &Heartbeat{Header: n.headerTo(to.transportNode)})
 	return err
-}
-
-// eventually is for conditions that a goroutine brings about.
-func eventually(t *testing.T, condition func() bool, what string) {
-	t.Helper()
-	for deadline := time.Now().Add(10 * time.Second); !condition(); time.Sleep(time.Millisecond) {
-		require.True(t, time.Now().Before(deadline), "timed out waiting for "+what)
-	}
 }
 
 func rawFrame(t *testing.T, kind, id uint64, message []byte) []byte {
@@ -154,7 +143,7 @@ func TestTCPTooLargeAppendIsRefused(t *testing.T) {
 	assert.NoError(t, testenv.Await(t, called, "the end of the snapshot"))
 	assert.Empty(t, events.closed)
 
-	// What Send takes at the most fits into a frame.
+	// The largest request that Send accepts fits into a frame.
 	largest := huge
 	largest.Entries = MakeEntries(LogEntry{Term: 3, Index: 1, Kind: EntryCommand, Data: proto.RunsOf(huge.Entries)[0].Body[:maxStreamed-20]})
 	largest.LeaderAddress = strings.Repeat("l", proto.MaxAddressBytes)
@@ -171,7 +160,7 @@ func TestTCPWithDialer(t *testing.T) {
 		addresses.Store(address, true)
 		return new(net.Dialer).DialContext(ctx, "tcp", address)
 	}))
-	require.NoError(t, a.beat(t, b))
+	require.NoError(t, a.heartbeat(t, b))
 	_, dialed := addresses.Load(b.local.Address)
 	assert.True(t, dialed)
 }
@@ -238,7 +227,7 @@ func dialRaw(t *testing.T, n *tcpNode) net.Conn {
 }
 
 // Once it is connected a peer speaks for itself only, and in messages that can be read. Anything
-// else breaks the connection and reaches nobody, whatever the kind.
+// else breaks the connection and reaches no handler, whatever the kind.
 func TestW3TCPRequestsThatBreakTheConnection(t *testing.T) {
 	_, b := startTCPPair(t, 2*time.Second)
 	b.handler.begin = func(*AppendEntries, func(*AppendResponse, error)) { t.Error("an append has arrived") }
@@ -278,14 +267,14 @@ func TestV1TCPKindsThatAreServed(t *testing.T) {
 	assert.Equal(t, map[bool][]uint64{false: {1, 2, 5, 6}, true: {1, 2, 3, 4, 5, 6, 7}}, served)
 }
 
-// A peer that refuses is not said to be unreachable, and the reason is told
+// A peer that refuses is not said to be unreachable, and the error gives the reason
 // once, in one sentence.
-func TestTCPWordsOfARefusal(t *testing.T) {
+func TestTCPTextOfARefusal(t *testing.T) {
 	first, second := newTCPPair(t, 5*time.Second)
 	second.Local.Fingerprint = [16]byte{9}
 	a, b := startTCP(t, first), startTCP(t, second)
 	want := fmt.Sprintf("raft: b at %s refuses the connection: request from another cluster: peer a has fingerprint ", b.local.Address)
-	err := a.beat(t, b)
+	err := a.heartbeat(t, b)
 	assert.True(t, strings.HasPrefix(err.Error(), want), "%v", err)
 	assert.ErrorIs(t, err, ErrUnreachable)
 	stream, events := openTestStream(a.transportNode, b.id)
@@ -296,10 +285,10 @@ func TestTCPWordsOfARefusal(t *testing.T) {
 	first, second = newTCPPair(t, 5*time.Second)
 	a, b = startTCP(t, first), startTCP(t, second)
 	b.handler.heartbeat = func(context.Context, *Heartbeat) (*HeartbeatResponse, error) { return nil, ErrOtherDisk }
-	assert.EqualError(t, a.beat(t, b), "raft: peer b answered: peer came back with another disk")
+	assert.EqualError(t, a.heartbeat(t, b), "raft: peer b answered: peer came back with another disk")
 }
 
-// Who asked for TLS does not get plain text.
+// A request for TLS never results in plain text.
 func TestTCPWithTLSWithoutConfig(t *testing.T) {
 	listener := listen(t)
 	a := newTransportNode(transportUnderTest{
@@ -339,7 +328,7 @@ func TestA1TCPAnswerThatIsTooLarge(t *testing.T) {
 	err := a.askForward(t, b, ForwardPropose)
 	require.ErrorIs(t, err, ErrOutcomeUnknown)
 	require.NotErrorIs(t, err, ErrNotAccepted)
-	require.NoError(t, a.beat(t, b), "the connection goes on")
+	require.NoError(t, a.heartbeat(t, b), "the connection goes on")
 }
 
 // A1: more large answers are ready at once than the queue holds. Those that do not fit are
@@ -369,7 +358,7 @@ func TestA1TCPAnswersThatFindNoRoom(t *testing.T) {
 	}
 }
 
-// Reads are answered while as many forwarded commands wait as may.
+// Reads are answered while forwarded commands are at their limit.
 func TestTCPForwardedCommandsLeaveRoomForReads(t *testing.T) {
 	t.Parallel()
 	a, b := startTCPPair(t, 20*time.Second)
@@ -396,350 +385,6 @@ func TestTCPForwardedCommandsLeaveRoomForReads(t *testing.T) {
 	require.NoError(t, a.askForward(t, b, ForwardReadIndex))
 	release()
 	writers.Wait()
-}
-
-// What nodes do over a TCPTransport whose connections misbehave: in virtual
-// time over pipes, and over sockets where these matter.
-
-// wiredNode is a node on a TCPTransport.
-type wiredNode struct {
-	*Node
-	tcp   *TCPTransport
-	logs  *observer.ObservedLogs
-	state *countingMachine
-}
-
-// wiredTimeout is the default election timeout, which these nodes have.
-const wiredTimeout = 500 * time.Millisecond
-
-type dialFunc = func(context.Context, string) (net.Conn, error)
-
-// startWired starts the nodes a, b and c, which listen at a:1, b:1 and c:1 or
-// where listen puts these, and dial as dialer says.
-func startWired(t *testing.T, name string, peers map[NodeID]string, listen func(NodeID) net.Listener, dialer func(NodeID) dialFunc) map[NodeID]*wiredNode {
-	nodes := map[NodeID]*wiredNode{}
-	for _, id := range proto.SortedKeys(peers) {
-		zapCore, logs := observer.New(zapcore.WarnLevel)
-		config := NewConfig(id, peers[id], peers)
-		config.Cluster, config.Storage, config.Logger = name, NewMemoryStorage(), zap.New(zapCore)
-		tcp := NewTCPTransport(peers, wiredTimeout, WithListener(listen(id)), WithDialer(dialer(id)))
-		state := new(countingMachine)
-		node, err := NewNode(config, state, tcp)
-		require.NoError(t, err)
-		nodes[id] = &wiredNode{node, tcp, logs, state}
-		ended := make(chan error, 1)
-		go func() { ended <- node.Run(context.Background()) }()
-		t.Cleanup(func() {
-			assert.NoError(t, node.Stop(context.Background()))
-			assert.NoError(t, <-ended)
-		})
-	}
-	return nodes
-}
-
-var wiredPeers = map[NodeID]string{"a": "a:1", "b": "b:1", "c": "c:1"}
-
-// wiredLeader waits for a leader.
-func wiredLeader(t *testing.T, nodes map[NodeID]*wiredNode) *wiredNode {
-	var leader *wiredNode
-	eventually(t, func() bool {
-		for _, n := range nodes {
-			if n.Status().Role == Leader {
-				leader = n
-			}
-		}
-		return leader != nil
-	}, "a leader")
-	return leader
-}
-
-// vanishing dials for a node, unless its SYNs or those to a peer vanish: then
-// the attempt ends with its ctx only.
-func vanishing(vanishes *atomic.Bool, dial dialFunc, does func(address string) bool) dialFunc {
-	return func(ctx context.Context, address string) (net.Conn, error) {
-		if vanishes.Load() && does(address) {
-			<-ctx.Done()
-			return nil, ctx.Err()
-		}
-		return dial(ctx, address)
-	}
-}
-
-// While attempts to connect to a peer hang the others are served at once, and
-// the peer is back soon after its network is.
-func TestN4TCPHangingDialsDelayNobody(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		network := testenv.NewPipeNetwork()
-		var vanishes atomic.Bool
-		vanishes.Store(true)
-		nodes := startWired(t, "", wiredPeers, func(id NodeID) net.Listener { return network.Listen(wiredPeers[id]) }, func(id NodeID) dialFunc {
-			return vanishing(&vanishes, network.Dialer(string(id)), func(address string) bool { return id == "c" || address == wiredPeers["c"] })
-		})
-		leader := wiredLeader(t, nodes)
-		term := leader.Status().Term
-		var took []time.Duration
-		for range 600 { // about five minutes
-			began := time.Now()
-			_, err := leader.Propose(testenv.Context(t), []byte("x"))
-			require.NoError(t, err)
-			took = append(took, time.Since(began))
-			for _, id := range []NodeID{"a", "b", "c"} {
-				began = time.Now()
-				nodes[id].Status()
-				took = append(took, time.Since(began))
-			}
-			time.Sleep(487 * time.Millisecond)
-		}
-		slices.Sort(took)
-		assert.Less(t, took[len(took)*99/100], 10*time.Millisecond)
-		assert.Equal(t, term, leader.Status().Term)
-		assert.Greater(t, leader.tcp.Stats().DialsFailed, uint64(100), "it has tried all the time")
-		assert.Less(t, nodes["c"].Status().LastIndex, leader.Status().LastIndex)
-
-		vanishes.Store(false)
-		began := time.Now()
-		eventually(t, func() bool { return nodes["c"].Status().AppliedIndex == leader.Status().AppliedIndex }, "c to be back")
-		assert.LessOrEqual(t, time.Since(began), time.Second+250*time.Millisecond)
-		assert.Equal(t, term, leader.Status().Term)
-	})
-}
-
-// Two clusters whose nodes have the same names each have one node at the other's
-// address. They refuse each other, and both go on.
-func TestW3TCPClustersAtEachOthersAddresses(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		network := testenv.NewPipeNetwork()
-		other := map[string]string{"one": "two", "two": "one"}
-		// The c of each cluster sits where the other one looks for its own.
-		start := func(name string) map[NodeID]*wiredNode {
-			place := func(id NodeID, cluster string) string { return cluster + "/" + wiredPeers[id] }
-			return startWired(t, name, wiredPeers, func(id NodeID) net.Listener { return network.Listen(place(id, name)) }, func(id NodeID) dialFunc {
-				dial := network.Dialer(place(id, name))
-				return func(ctx context.Context, address string) (net.Conn, error) {
-					cluster := name
-					if id == "c" || address == wiredPeers["c"] {
-						cluster = other[name]
-					}
-					return dial(ctx, cluster+"/"+address)
-				}
-			})
-		}
-		clusters := map[string]map[NodeID]*wiredNode{"one": start("one"), "two": start("two")}
-		terms := map[string]Term{}
-		for name, nodes := range clusters {
-			terms[name] = wiredLeader(t, nodes).Status().Term
-		}
-		for range 200 {
-			for name, nodes := range clusters {
-				leader := wiredLeader(t, nodes)
-				_, err := leader.Propose(testenv.Context(t), []byte("x"))
-				require.NoError(t, err, "cluster %s", name)
-				require.Equal(t, terms[name], leader.Status().Term, "cluster %s", name)
-			}
-			time.Sleep(time.Second)
-		}
-		for name, nodes := range clusters {
-			for id, n := range nodes {
-				stats := n.tcp.Stats()
-				assert.Greater(t, stats.HandshakesRefused, uint64(100), "%s of %s", id, name)
-				if id == "c" {
-					assert.Zero(t, stats.Accepted+stats.Dialed, "%s of %s", id, name)
-					assert.Contains(t, n.Status().Reason, "pre-vote refused by a: request from another cluster: ")
-				}
-				checkReports(t, n.logs)
-			}
-			leader := wiredLeader(t, nodes)
-			for _, p := range leader.Status().Peers {
-				if p.ID == "c" {
-					assert.Contains(t, p.Trouble, "c at c:1 refuses the connection: request from another cluster: ")
-				}
-			}
-			assert.EqualValues(t, 200, leader.state.applied.Load(), "nothing came from the other cluster")
-		}
-	})
-}
-
-// checkReports requires warnings about peers, at most one a minute about each.
-func checkReports(t *testing.T, logs *observer.ObservedLogs) {
-	last := map[any]time.Time{}
-	for _, line := range logs.All() {
-		peer := line.ContextMap()["peer"]
-		if at, ok := last[peer]; ok {
-			assert.GreaterOrEqual(t, line.Time.Sub(at), time.Minute, "%v: %s", peer, line.Message)
-		}
-		last[peer] = line.Time
-	}
-	assert.NotEmpty(t, last)
-}
-
-// deafConn is a connection whose network may begin to lose all that either side sends.
-type deafConn struct {
-	net.Conn
-	loses atomic.Bool
-}
-
-func (c *deafConn) Write(b []byte) (int, error) {
-	if c.loses.Load() {
-		return len(b), nil
-	}
-	return c.Conn.Write(b)
-}
-
-func (c *deafConn) Read(b []byte) (int, error) {
-	n, err := c.Conn.Read(b)
-	for err == nil && c.loses.Load() {
-		n, err = c.Conn.Read(b)
-	}
-	return n, err
-}
-
-// A follower whose connections are dead without a sign gets entries again soon,
-// on new ones.
-func TestN2TCPHalfOpenConnectionsOfAFollower(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		network := testenv.NewPipeNetwork()
-		var mu sync.Mutex
-		conns := map[string][]*deafConn{} // by the address that was dialed
-		nodes := startWired(t, "", wiredPeers, func(id NodeID) net.Listener { return network.Listen(wiredPeers[id]) }, func(id NodeID) dialFunc {
-			dial := network.Dialer(string(id))
-			return func(ctx context.Context, address string) (net.Conn, error) {
-				conn, err := dial(ctx, address)
-				if err != nil {
-					return nil, err
-				}
-				deaf := &deafConn{Conn: conn}
-				mu.Lock()
-				defer mu.Unlock()
-				conns[address] = append(conns[address], deaf)
-				return deaf, nil
-			}
-		})
-		leader := wiredLeader(t, nodes)
-		propose := func() Index {
-			result, err := leader.Propose(testenv.Context(t), []byte("x"))
-			require.NoError(t, err)
-			return result.Index
-		}
-		has := func(id NodeID, index Index) func() bool {
-			return func() bool { return nodes[id].Status().AppliedIndex >= index }
-		}
-		for round := range 2 {
-			index := propose()
-			for id := range nodes {
-				eventually(t, has(id, index), fmt.Sprintf("%s to have what was proposed", id))
-			}
-			follower := slices.DeleteFunc(proto.SortedKeys(wiredPeers), func(id NodeID) bool { return id == leader.Status().ID })[round]
-			mu.Lock()
-			require.NotEmpty(t, conns[wiredPeers[follower]])
-			for _, conn := range conns[wiredPeers[follower]] {
-				conn.loses.Store(true)
-			}
-			mu.Unlock()
-			began := time.Now()
-			index = propose()
-			eventually(t, has(follower, index), "replication to go on")
-			t.Logf("replication to %s went on after %v", follower, time.Since(began))
-			assert.Less(t, time.Since(began), 3*wiredTimeout)
-		}
-	})
-}
-
-// lastConns has the last connection that each node made to each address.
-type lastConns struct{ conns sync.Map }
-
-func (l *lastConns) recording(from NodeID, dial dialFunc) dialFunc {
-	return func(ctx context.Context, address string) (net.Conn, error) {
-		conn, err := dial(ctx, address)
-		if err == nil {
-			l.conns.Store(string(from)+" "+address, conn)
-		}
-		return conn, err
-	}
-}
-
-func (l *lastConns) close(from NodeID, address string) {
-	if conn, ok := l.conns.Load(string(from) + " " + address); ok {
-		conn.(net.Conn).Close()
-	}
-}
-
-// Followers read what was written, by questions for which no goroutine waits. Those that a
-// broken connection or the end of the leader leaves open end with an error that says that
-// nothing was read, and the next ones go on with a new connection, or leader.
-func TestTCPFollowersAskTheirLeader(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		network := testenv.NewPipeNetwork()
-		var last lastConns
-		nodes := startWired(t, "", wiredPeers, func(id NodeID) net.Listener { return network.Listen(wiredPeers[id]) }, func(id NodeID) dialFunc {
-			return last.recording(id, network.Dialer(string(id)))
-		})
-		leader := wiredLeader(t, nodes)
-		var followers []*wiredNode
-		for _, id := range proto.SortedKeys(nodes) {
-			if nodes[id] != leader {
-				followers = append(followers, nodes[id])
-			}
-		}
-		write := func() Index {
-			result, err := leader.Propose(testenv.Context(t), []byte("x"))
-			require.NoError(t, err)
-			return result.Index
-		}
-		for range 50 {
-			index := write()
-			for _, f := range followers {
-				seen, err := f.ReadIndex(testenv.Context(t))
-				require.NoError(t, err)
-				require.GreaterOrEqual(t, seen, index)
-			}
-		}
-
-		index, follower := write(), followers[0]
-		failed := 0
-		for range 50 {
-			broken := make(chan bool)
-			go func() {
-				defer close(broken)
-				last.close(follower.config.ID, wiredPeers[leader.config.ID])
-			}()
-			if seen, err := follower.ReadIndex(testenv.Context(t)); err == nil {
-				require.GreaterOrEqual(t, seen, index)
-			} else {
-				require.ErrorIs(t, err, ErrNotAccepted)
-				failed++
-			}
-			<-broken
-			eventually(t, func() bool {
-				_, err := follower.ReadIndex(testenv.Context(t))
-				return err == nil
-			}, "reads to go on")
-		}
-		t.Logf("%d reads have failed", failed)
-
-		// The whole handover may fall between two reads. Then none is open, and none fails.
-		ended := make(chan error, 1)
-		go func() {
-			var err error
-			for hasEnded := false; err == nil && !hasEnded; {
-				select {
-				case <-leader.Done():
-					hasEnded = true
-				default:
-				}
-				_, err = follower.ReadIndex(context.Background())
-			}
-			ended <- err
-		}()
-		require.NoError(t, leader.Stop(testenv.Context(t)))
-		if err := testenv.Await(t, ended, "the read that is open when the leader ends"); err != nil {
-			require.ErrorIs(t, err, ErrNotAccepted)
-		}
-		eventually(t, func() bool {
-			_, err := follower.ReadIndex(context.Background())
-			return err == nil
-		}, "reads to go on with a new leader")
-	})
 }
 
 // BenchmarkTCPAppendStream keeps 16 appends of 100 entries of 128 bytes in flight.

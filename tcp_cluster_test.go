@@ -1,0 +1,361 @@
+package raft
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	"go.uber.org/zap"
+	"go.uber.org/zap/zapcore"
+	"go.uber.org/zap/zaptest/observer"
+
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/test/testenv"
+)
+
+// Whole nodes on a TCPTransport whose connections misbehave, over pipes in virtual time.
+
+// pipeNode is a node on a TCPTransport.
+type pipeNode struct {
+	*Node
+	tcp   *TCPTransport
+	logs  *observer.ObservedLogs
+	state *countingMachine
+}
+
+// pipeTimeout is the default election timeout, which these nodes have.
+const pipeTimeout = 500 * time.Millisecond
+
+type dialFunc = func(context.Context, string) (net.Conn, error)
+
+// startOverPipes starts the nodes a, b and c, which listen at a:1, b:1 and c:1 or
+// where listen puts these, and dial as dialer says.
+func startOverPipes(t *testing.T, name string, peers map[NodeID]string, listen func(NodeID) net.Listener, dialer func(NodeID) dialFunc) map[NodeID]*pipeNode {
+	nodes := map[NodeID]*pipeNode{}
+	for _, id := range proto.SortedKeys(peers) {
+		zapCore, logs := observer.New(zapcore.WarnLevel)
+		config := NewConfig(id, peers[id], peers)
+		config.Cluster, config.Storage, config.Logger = name, NewMemoryStorage(), zap.New(zapCore)
+		tcp := NewTCPTransport(peers, pipeTimeout, WithListener(listen(id)), WithDialer(dialer(id)))
+		state := new(countingMachine)
+		nodes[id] = &pipeNode{runNode(t, config, state, tcp), tcp, logs, state}
+	}
+	return nodes
+}
+
+var pipePeers = map[NodeID]string{"a": "a:1", "b": "b:1", "c": "c:1"}
+
+// awaitPipeLeader waits for a leader.
+func awaitPipeLeader(t *testing.T, nodes map[NodeID]*pipeNode) *pipeNode {
+	var leader *pipeNode
+	eventually(t, func() bool {
+		for _, n := range nodes {
+			if n.Status().Role == Leader {
+				leader = n
+			}
+		}
+		return leader != nil
+	}, "a leader")
+	return leader
+}
+
+// vanishing returns a dialer whose SYNs to some addresses are lost while vanishes is set. Such an
+// attempt ends only with its ctx.
+func vanishing(vanishes *atomic.Bool, dial dialFunc, does func(address string) bool) dialFunc {
+	return func(ctx context.Context, address string) (net.Conn, error) {
+		if vanishes.Load() && does(address) {
+			<-ctx.Done()
+			return nil, ctx.Err()
+		}
+		return dial(ctx, address)
+	}
+}
+
+// While attempts to connect to a peer hang the others are served at once, and
+// the peer is back soon after its network is.
+func TestN4TCPHangingDialsDelayNoOtherPeer(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		network := testenv.NewPipeNetwork()
+		var vanishes atomic.Bool
+		vanishes.Store(true)
+		nodes := startOverPipes(t, "", pipePeers, func(id NodeID) net.Listener { return network.Listen(pipePeers[id]) }, func(id NodeID) dialFunc {
+			return vanishing(&vanishes, network.Dialer(string(id)), func(address string) bool { return id == "c" || address == pipePeers["c"] })
+		})
+		leader := awaitPipeLeader(t, nodes)
+		term := leader.Status().Term
+		var took []time.Duration
+		rounds := testenv.Size(60, 600) // in full about five minutes
+		for range rounds {
+			began := time.Now()
+			_, err := leader.Propose(testenv.Context(t), []byte("x"))
+			require.NoError(t, err)
+			took = append(took, time.Since(began))
+			for _, id := range []NodeID{"a", "b", "c"} {
+				began = time.Now()
+				nodes[id].Status()
+				took = append(took, time.Since(began))
+			}
+			time.Sleep(487 * time.Millisecond)
+		}
+		slices.Sort(took)
+		assert.Less(t, took[len(took)*99/100], 10*time.Millisecond)
+		assert.Equal(t, term, leader.Status().Term)
+		assert.Greater(t, leader.tcp.Stats().DialsFailed, uint64(rounds/6), "it has tried all the time")
+		assert.Less(t, nodes["c"].Status().LastIndex, leader.Status().LastIndex)
+
+		vanishes.Store(false)
+		began := time.Now()
+		eventually(t, func() bool { return nodes["c"].Status().AppliedIndex == leader.Status().AppliedIndex }, "c to be back")
+		assert.LessOrEqual(t, time.Since(began), time.Second+250*time.Millisecond)
+		assert.Equal(t, term, leader.Status().Term)
+	})
+}
+
+// Two clusters whose nodes have the same names each have one node at the other's
+// address. They refuse each other, and both go on.
+func TestW3TCPClustersAtEachOthersAddresses(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		network := testenv.NewPipeNetwork()
+		other := map[string]string{"one": "two", "two": "one"}
+		// The c of each cluster sits where the other one looks for its own.
+		start := func(name string) map[NodeID]*pipeNode {
+			place := func(id NodeID, cluster string) string { return cluster + "/" + pipePeers[id] }
+			return startOverPipes(t, name, pipePeers, func(id NodeID) net.Listener { return network.Listen(place(id, name)) }, func(id NodeID) dialFunc {
+				dial := network.Dialer(place(id, name))
+				return func(ctx context.Context, address string) (net.Conn, error) {
+					cluster := name
+					if id == "c" || address == pipePeers["c"] {
+						cluster = other[name]
+					}
+					return dial(ctx, cluster+"/"+address)
+				}
+			})
+		}
+		clusters := map[string]map[NodeID]*pipeNode{"one": start("one"), "two": start("two")}
+		terms := map[string]Term{}
+		for name, nodes := range clusters {
+			terms[name] = awaitPipeLeader(t, nodes).Status().Term
+		}
+		rounds := testenv.Size(10, 200)
+		for range rounds {
+			for name, nodes := range clusters {
+				leader := awaitPipeLeader(t, nodes)
+				_, err := leader.Propose(testenv.Context(t), []byte("x"))
+				require.NoError(t, err, "cluster %s", name)
+				require.Equal(t, terms[name], leader.Status().Term, "cluster %s", name)
+			}
+			time.Sleep(time.Second)
+		}
+		for name, nodes := range clusters {
+			for id, n := range nodes {
+				stats := n.tcp.Stats()
+				assert.Greater(t, stats.HandshakesRefused, uint64(rounds/2), "%s of %s", id, name)
+				if id == "c" {
+					assert.Zero(t, stats.Accepted+stats.Dialed, "%s of %s", id, name)
+					assert.Contains(t, n.Status().Reason, "pre-vote refused by a: request from another cluster: ")
+				}
+				checkReports(t, n.logs)
+			}
+			leader := awaitPipeLeader(t, nodes)
+			for _, p := range leader.Status().Peers {
+				if p.ID == "c" {
+					assert.Contains(t, p.Trouble, "c at c:1 refuses the connection: request from another cluster: ")
+				}
+			}
+			assert.EqualValues(t, rounds, leader.state.applied.Load(), "nothing came from the other cluster")
+		}
+	})
+}
+
+// checkReports requires warnings about peers, at most one a minute about each.
+func checkReports(t *testing.T, logs *observer.ObservedLogs) {
+	last := map[any]time.Time{}
+	for _, line := range logs.All() {
+		peer := line.ContextMap()["peer"]
+		if at, ok := last[peer]; ok {
+			assert.GreaterOrEqual(t, line.Time.Sub(at), time.Minute, "%v: %s", peer, line.Message)
+		}
+		last[peer] = line.Time
+	}
+	assert.NotEmpty(t, last)
+}
+
+// lossyConn is a connection whose network may begin to lose all that either side sends.
+type lossyConn struct {
+	net.Conn
+	loses atomic.Bool
+}
+
+func (c *lossyConn) Write(b []byte) (int, error) {
+	if c.loses.Load() {
+		return len(b), nil
+	}
+	return c.Conn.Write(b)
+}
+
+func (c *lossyConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	for err == nil && c.loses.Load() {
+		n, err = c.Conn.Read(b)
+	}
+	return n, err
+}
+
+// A follower whose connections are dead without a sign gets entries again soon,
+// on new ones.
+func TestN2TCPHalfOpenConnectionsOfAFollower(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		network := testenv.NewPipeNetwork()
+		var mu sync.Mutex
+		conns := map[string][]*lossyConn{} // by the address that was dialed
+		nodes := startOverPipes(t, "", pipePeers, func(id NodeID) net.Listener { return network.Listen(pipePeers[id]) }, func(id NodeID) dialFunc {
+			dial := network.Dialer(string(id))
+			return func(ctx context.Context, address string) (net.Conn, error) {
+				conn, err := dial(ctx, address)
+				if err != nil {
+					return nil, err
+				}
+				deaf := &lossyConn{Conn: conn}
+				mu.Lock()
+				defer mu.Unlock()
+				conns[address] = append(conns[address], deaf)
+				return deaf, nil
+			}
+		})
+		leader := awaitPipeLeader(t, nodes)
+		propose := func() Index {
+			result, err := leader.Propose(testenv.Context(t), []byte("x"))
+			require.NoError(t, err)
+			return result.Index
+		}
+		has := func(id NodeID, index Index) func() bool {
+			return func() bool { return nodes[id].Status().AppliedIndex >= index }
+		}
+		for round := range 2 {
+			index := propose()
+			for id := range nodes {
+				eventually(t, has(id, index), fmt.Sprintf("%s to have what was proposed", id))
+			}
+			follower := slices.DeleteFunc(proto.SortedKeys(pipePeers), func(id NodeID) bool { return id == leader.Status().ID })[round]
+			mu.Lock()
+			require.NotEmpty(t, conns[pipePeers[follower]])
+			for _, conn := range conns[pipePeers[follower]] {
+				conn.loses.Store(true)
+			}
+			mu.Unlock()
+			began := time.Now()
+			index = propose()
+			eventually(t, has(follower, index), "replication to go on")
+			t.Logf("replication to %s went on after %v", follower, time.Since(began))
+			assert.Less(t, time.Since(began), 3*pipeTimeout)
+		}
+	})
+}
+
+// lastConns has the last connection that each node made to each address.
+type lastConns struct{ conns sync.Map }
+
+func (l *lastConns) recording(from NodeID, dial dialFunc) dialFunc {
+	return func(ctx context.Context, address string) (net.Conn, error) {
+		conn, err := dial(ctx, address)
+		if err == nil {
+			l.conns.Store(string(from)+" "+address, conn)
+		}
+		return conn, err
+	}
+}
+
+func (l *lastConns) close(from NodeID, address string) {
+	if conn, ok := l.conns.Load(string(from) + " " + address); ok {
+		conn.(net.Conn).Close()
+	}
+}
+
+// Followers ask their leader for a read index without a waiting goroutine. If the connection breaks or
+// the leader stops, open reads fail as not accepted, and later ones use a new connection or leader.
+func TestTCPFollowersAskTheirLeader(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		network := testenv.NewPipeNetwork()
+		var last lastConns
+		nodes := startOverPipes(t, "", pipePeers, func(id NodeID) net.Listener { return network.Listen(pipePeers[id]) }, func(id NodeID) dialFunc {
+			return last.recording(id, network.Dialer(string(id)))
+		})
+		leader := awaitPipeLeader(t, nodes)
+		var followers []*pipeNode
+		for _, id := range proto.SortedKeys(nodes) {
+			if nodes[id] != leader {
+				followers = append(followers, nodes[id])
+			}
+		}
+		write := func() Index {
+			result, err := leader.Propose(testenv.Context(t), []byte("x"))
+			require.NoError(t, err)
+			return result.Index
+		}
+		for range 50 {
+			index := write()
+			for _, f := range followers {
+				seen, err := f.ReadIndex(testenv.Context(t))
+				require.NoError(t, err)
+				require.GreaterOrEqual(t, seen, index)
+			}
+		}
+
+		index, follower := write(), followers[0]
+		failed := 0
+		for range 50 {
+			broken := make(chan bool)
+			go func() {
+				defer close(broken)
+				last.close(follower.config.ID, pipePeers[leader.config.ID])
+			}()
+			if seen, err := follower.ReadIndex(testenv.Context(t)); err == nil {
+				require.GreaterOrEqual(t, seen, index)
+			} else {
+				require.ErrorIs(t, err, ErrNotAccepted)
+				failed++
+			}
+			<-broken
+			eventually(t, func() bool {
+				_, err := follower.ReadIndex(testenv.Context(t))
+				return err == nil
+			}, "reads to go on")
+		}
+		t.Logf("%d reads have failed", failed)
+
+		// The whole handover may fall between two reads. Then none is open, and none fails.
+		ended := make(chan error, 1)
+		go func() {
+			var err error
+			for hasEnded := false; err == nil && !hasEnded; {
+				select {
+				case <-leader.Done():
+					hasEnded = true
+				default:
+				}
+				_, err = follower.ReadIndex(context.Background())
+			}
+			ended <- err
+		}()
+		require.NoError(t, leader.Stop(testenv.Context(t)))
+		if err := testenv.Await(t, ended, "the read that is open when the leader ends"); err != nil {
+			require.ErrorIs(t, err, ErrNotAccepted)
+		}
+		eventually(t, func() bool {
+			_, err := follower.ReadIndex(context.Background())
+			return err == nil
+		}, "reads to go on with a new leader")
+	})
+}
