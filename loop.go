@@ -115,7 +115,7 @@ func (l *loop) setTimer(timer *time.Timer, at time.Duration) {
 		timer.Reset(wait)
 		return
 	}
-	l.Wake() // a timer that is due at once can crash the race detector, see CONTRIBUTING.md
+	l.Wake() // a timer that is due at once can crash the race detector, see docs/test-tools.md
 }
 
 func (l *loop) Now() time.Duration { return time.Since(l.epoch) }
