@@ -305,7 +305,7 @@ func TestCloneIsIndependentAndActsAlike(t *testing.T) {
 	t.Parallel()
 	seeds := uint64(40)
 	if testenv.Brief() {
-		seeds = 8
+		seeds = testenv.Size[uint64](3, 8)
 	}
 	for seed := range seeds {
 		w := newWalk(t, seed, "a b c")
@@ -325,7 +325,7 @@ func TestCloneIsIndependentAndActsAlike(t *testing.T) {
 			hashes[n.id] = before
 		}
 		w.watch = record
-		for i := range 600 {
+		for i := range testenv.Size(300, 600) {
 			if i%50 == 0 {
 				clear(clones)
 				for _, id := range w.ids {
@@ -343,9 +343,9 @@ func TestCloneIsIndependentAndActsAlike(t *testing.T) {
 
 // Equal tests run equally: two walks of one seed end in the same states.
 func TestEqualWalksHaveEqualHashes(t *testing.T) {
-	for seed := range uint64(6) {
+	for seed := range testenv.Size[uint64](3, 6) {
 		one, two := newWalk(t, seed, "a b c"), newWalk(t, seed, "a b c")
-		for i := range 500 {
+		for i := range testenv.Size(150, 500) {
 			one.act()
 			two.act()
 			for _, id := range one.ids {
@@ -705,7 +705,7 @@ func TestRandomWalks(t *testing.T) {
 	t.Parallel()
 	seeds := 200
 	if testenv.Brief() {
-		seeds = 20
+		seeds = testenv.Size(8, 20)
 	}
 	var came atomic.Int64
 	t.Cleanup(func() { require.Positive(t, came.Load(), "no snapshot was ever sent and received") })

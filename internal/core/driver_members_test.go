@@ -9,6 +9,7 @@ import (
 
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 // T4: leadership is handed over to nobody who cannot lead, and who is asked late does
@@ -379,7 +380,7 @@ func TestW1RecordsOfRemovedMembersGo(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
 	r.addJoiners("d")
-	for range 50 {
+	for range testenv.Size(10, 50) {
 		r.node("d").incarnation += 2
 		for _, change := range []proto.MemberChange{r.addsLearner("d"), removes("d")} {
 			o := r.change("a", 0, change)

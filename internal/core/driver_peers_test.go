@@ -10,6 +10,7 @@ import (
 
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 // Who counts, by the log: founding, foundings that come to nothing, disks that are replaced.
@@ -638,7 +639,7 @@ func TestLateAnswerDoesNotTurnANewcomerAway(t *testing.T) {
 // Many founding members are heard for the first time at once. Each of them makes a configuration, and
 // the hard state holds all that are not committed: it stays small enough for a log.
 func TestManyFoundersAreNamedInTurns(t *testing.T) {
-	const founders = 35
+	founders := testenv.Size(9, 35) // only the full size would exceed the bound
 	names := ""
 	for i := range founders {
 		names += fmt.Sprintf("n%02d ", i)
@@ -696,7 +697,7 @@ func TestWaitingNodeForgetsStrangers(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.addJoiners("d")
 	r.start("d")
-	for i := range 5000 {
+	for i := range testenv.Size(1500, 5000) {
 		h := &proto.Heartbeat{Header: proto.Header{From: proto.NodeID(fmt.Sprintf("stranger-%d", i)), To: "d", Disk: 7, Incarnation: 9}, Term: 2, Configuration: 1}
 		r.do("d", RequestReceived{h, func(proto.PeerResponse, error) {}})
 	}

@@ -1,6 +1,7 @@
 package core
 
 import (
+	"errors"
 	"math"
 	"testing"
 	"time"
@@ -211,10 +212,10 @@ func TestR7WaitingReadsAreBounded(t *testing.T) {
 	for i := range MaxReads + 10 {
 		events = append(events, &ReadWait{Done: func(_ proto.Index, err error) {
 			if i < MaxReads {
-				require.ErrorIs(t, err, proto.ErrNotLeader)
+				r.must(errors.Is(err, proto.ErrNotLeader), "read %d ends with %v", i, err)
 				lost++
 			} else {
-				require.ErrorIs(t, err, proto.ErrOverloaded)
+				r.must(errors.Is(err, proto.ErrOverloaded), "read %d ends with %v", i, err)
 				overloaded++
 			}
 		}})

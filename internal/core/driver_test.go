@@ -160,7 +160,7 @@ func (r *rig) cutPower(id proto.NodeID, random *rand.Rand) {
 func TestD16WholeClusterPowerCut(t *testing.T) {
 	instants := 1000
 	if testenv.Brief() {
-		instants = 60
+		instants = testenv.Size(10, 60)
 	}
 	for _, names := range []string{"a b c", "a b c d e"} {
 		t.Run(fmt.Sprint(len(names)/2+1), func(t *testing.T) {
@@ -212,7 +212,7 @@ func newWalkInFiles(t *testing.T, seed uint64, names string) *walk {
 func TestE1VoteReplyWaitsForTheDisk(t *testing.T) {
 	for operation := 1; operation <= 3; operation++ { // of those that save the vote: none is done, the write, also the sync
 		for _, mode := range []vfs.CrashMode{vfs.CrashLose, vfs.CrashTear, vfs.CrashScatter, vfs.CrashKeep, vfs.CrashKill} {
-			for seed := range uint64(20) {
+			for seed := range testenv.Size[uint64](2, 20) {
 				r := newRig(t, "a b c")
 				r.inFiles()
 				r.start("b")
@@ -254,7 +254,7 @@ func (r *rig) askAndSettle(from, to proto.NodeID, request proto.PeerRequest) *gi
 // C4: what a sole voter acknowledged is there after a power cut, and what was only
 // written may be or not.
 func TestC4AcknowledgedMeansOnDisk(t *testing.T) {
-	for seed := range uint64(50) {
+	for seed := range testenv.Size[uint64](10, 50) {
 		r := newRig(t, "a")
 		r.inFiles()
 		r.start("a")
@@ -663,7 +663,7 @@ func TestM6ReadsAskBothHalves(t *testing.T) {
 // Whichever survivor notices first and has the longest log, one election is enough.
 func TestE16SurvivorsNeedOneElection(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(200) {
+	for seed := range testenv.Size[uint64](16, 200) {
 		r := newCluster(t, []string{"a b c", "a b c d e"}[seed%2])
 		w := &walk{rig: r, random: chance(seed)}
 		r.elect("a")

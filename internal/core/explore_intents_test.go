@@ -156,12 +156,16 @@ func TestExplorationOfIntents(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
+			sequences := 0
 			var explore func(sequence []intentStep)
 			explore = func(sequence []intentStep) {
 				if len(sequence) < length {
 					for _, step := range steps {
 						explore(append(slices.Clip(sequence), step))
 					}
+					return
+				}
+				if sequences++; !testenv.Full() && sequences%11 != 2 { // each step comes first and second
 					return
 				}
 				s := &intentStory{rig: newCluster(t, "a b c")}

@@ -692,6 +692,9 @@ func TestExplorationFindsFaults(t *testing.T) {
 		{"members that wait for a commit", waitsForCommit, scopes[6], nil, membersFollowLog},
 	} {
 		t.Run(f.name, func(t *testing.T) {
+			if !testenv.Full() && (f.want == leaderComplete || f.want == electionSafety || f.want == nobodyHasToStop) {
+				t.Skip("needs a deep search, so only the full run has it")
+			}
 			x := newExplorer(f.scope)
 			x.fault, x.skip = f.fault, f.skip
 			x.explore(50_000, t.Logf)
@@ -706,10 +709,10 @@ func TestExplorationFindsFaults(t *testing.T) {
 // come into nodes of equal hash by whatever happens to them, and send the same.
 func TestExploredNodesOfEqualHashActAlike(t *testing.T) {
 	t.Parallel()
-	for _, s := range scopes[:testenv.Size(3, len(scopes))] {
+	for _, s := range scopes[:testenv.Size(2, len(scopes))] {
 		x := newExplorer(s)
 		x.twins = map[*member]*member{}
-		x.explore(20_000, func(string, ...any) {})
+		x.explore(testenv.Size(1000, 20_000), func(string, ...any) {})
 		compared := 0
 		for m, twin := range x.twins {
 			for c, r := range m.reactions {
@@ -727,13 +730,13 @@ func TestExploredNodesOfEqualHashActAlike(t *testing.T) {
 // that the same worlds are found at the same depths, several times each.
 func TestExploredWorldsOfOtherNamesAreTheSame(t *testing.T) {
 	t.Parallel()
-	for _, s := range scopes[:3] {
+	for _, s := range scopes[:testenv.Size(1, 3)] {
 		renamed, plain := newExplorer(s), newExplorer(s)
 		plain.plain = true
 		known := map[uint64]bool{}
 		var want, got []int
-		renamed.explore(1000, func(string, ...any) { want = append(want, len(renamed.next)) })
-		plain.explore(12_000, func(string, ...any) {
+		renamed.explore(testenv.Size(400, 1000), func(string, ...any) { want = append(want, len(renamed.next)) })
+		plain.explore(testenv.Size(2000, 12_000), func(string, ...any) {
 			known[plain.first.sums.least()] = true
 			before := len(known)
 			for _, w := range plain.next {
@@ -752,10 +755,10 @@ func TestExploredWorldsOfOtherNamesAreTheSame(t *testing.T) {
 // then nor after anything else that happens to it.
 func TestExplorationTakesOutPointlessLetters(t *testing.T) {
 	t.Parallel()
-	for _, s := range scopes {
+	for _, s := range scopes[:testenv.Size(3, len(scopes))] {
 		x := newExplorer(s)
 		x.dropped = map[arriving]bool{}
-		x.explore(5000, func(string, ...any) {})
+		x.explore(testenv.Size(400, 5000), func(string, ...any) {})
 		var all []arriving
 		for a := range x.dropped {
 			all = append(all, a)

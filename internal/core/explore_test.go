@@ -14,13 +14,16 @@ import (
 	"github.com/raft/raft/internal/test/testenv"
 )
 
-var exploreStates = flag.Int("explore.states", 0, "how many distinct states TestExploration visits in each of its scopes; 0: 25,000, or 10,000 where all is slow")
+var exploreStates = flag.Int("explore.states", 0,
+	"how many distinct states TestExploration visits in each scope; 0: 1,000, or 25,000 in the full run, or 10,000 with the race detector")
 
 func statesToExplore() int {
 	switch {
 	case *exploreStates > 0:
 		return *exploreStates
-	case testenv.Brief():
+	case !testenv.Full():
+		return 1000
+	case testenv.Race:
 		return 10_000
 	default:
 		return 25_000

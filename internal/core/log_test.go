@@ -134,7 +134,7 @@ func newTwins(random *rand.Rand) (*twinLog, raftLog) {
 
 func TestLogEqualsItsTwin(t *testing.T) {
 	t.Parallel()
-	for seed := range testenv.Size[uint64](10, 40) {
+	for seed := range testenv.Size[uint64](1, 40) {
 		random := chance(seed)
 		w, l := newTwins(random)
 		requireLog(t, w, &l)

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 // Changes of the members and of the leader, step by step: what went wrong in other
@@ -375,7 +376,7 @@ func TestM2RemovedNodeWaitsForACall(t *testing.T) {
 // M2: a member that was removed once, and added again, is started without Join before anything of
 // that has reached it. The leader has just died, so its vote is needed.
 func TestM2VoterThatWasAddedAgainVotes(t *testing.T) {
-	for seed := range uint64(10) {
+	for seed := range testenv.Size[uint64](2, 10) {
 		r := newRig(t, "a b c d")
 		r.seed = seed
 		for _, id := range r.ids {
@@ -471,7 +472,7 @@ func TestConfigurationsFitIntoTheHardState(t *testing.T) {
 	r.isolate("c")
 	update := r.promotes("b")
 	update.Member.Metadata = make([]byte, proto.MaxMetadataBytes)
-	for i := range 400 {
+	for i := range testenv.Size(40, 400) {
 		update.Member.Metadata[0] = byte(i)
 		require.NoError(t, r.change("a", 0, update).err)
 		r.settle()
@@ -518,11 +519,17 @@ func TestM11NewcomerWhoseDiskHangs(t *testing.T) {
 	r.stall("d")
 	r.propose("a", "x")
 	r.heal()
-	first, last := r.awaitVoter("a", "d"), new(decision)
-	for range maxIntentWaits {
-		last = r.awaitVoter("a", "d")
+	first := r.awaitVoter("a", "d")
+	var others, cancellations []Event
+	for range maxIntentWaits - 1 {
+		w := &IntentAwaited{ID: "d", Role: proto.Voter, Done: new(decision).end(t)}
+		others, cancellations = append(others, w), append(cancellations, IntentWaitCancelled{w})
 	}
-	require.ErrorIs(t, last.err, proto.ErrChangeInProgress)
+	r.do("a", others...)
+	require.ErrorIs(t, r.awaitVoter("a", "d").err, proto.ErrChangeInProgress)
+	if !testenv.Full() { // each step looks at every waiting caller
+		r.do("a", cancellations...)
+	}
 	r.pass(97 * wait)
 	require.False(t, first.ended)
 	require.Less(t, r.now-r.core("a").peer("d").contact, wait, "it answers")
@@ -720,7 +727,7 @@ func TestM14OneChangeAtATime(t *testing.T) {
 func TestM14LeaderChangesInAChange(t *testing.T) {
 	const before, one, two, both = "a b c, learners d e", "b c d e", "a b c d", "b c d"
 	seen := map[string]int{}
-	for steps := range 80 {
+	for steps := 0; steps < 80; steps += testenv.Size(7, 1) {
 		r := withJoiners(t, "a b c", "d e")
 		r.change("a", 0, r.addsLearner("d"), r.addsLearner("e"))
 		r.settle()

@@ -709,8 +709,8 @@ func TestPaperElectionWaitsAreSpreadOut(t *testing.T) {
 		var count [parts]int
 		for range draws {
 			w := r.core("b").drawElectionWait()
-			require.GreaterOrEqual(t, w, wait)
-			require.Less(t, w, 2*wait)
+			r.must(w >= wait && w < 2*wait, "wait of %v", w)
+
 			count[int((w-wait)*parts/wait)]++
 		}
 		for i, n := range count {

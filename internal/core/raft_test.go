@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/test/testenv"
 	"github.com/raft/raft/internal/wire"
 )
 
@@ -403,7 +404,7 @@ func (r *rig) lateBy(most time.Duration) {
 // P1a: of three nodes two cannot see each other, and elections never end.
 func TestP1ThreeNodesWithOneLinkCutSettle(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(12) {
+	for seed := range testenv.Size[uint64](1, 12) {
 		r := newCluster(t, "a b c")
 		r.seed = seed
 		r.elect("a")
@@ -417,7 +418,7 @@ func TestP1ThreeNodesWithOneLinkCutSettle(t *testing.T) {
 // P1b: of five nodes two see only one other each.
 func TestP1FiveNodesInAChainSettle(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(6) {
+	for seed := range testenv.Size[uint64](1, 6) {
 		r := newCluster(t, "a b c d e")
 		r.seed = seed
 		r.elect("c")
@@ -619,7 +620,7 @@ func TestF1FrozenLeaderCostsAtMostOneElection(t *testing.T) {
 		timeouts float64
 		rounds   int
 		changes  float64 // at most, per freeze
-	}{{0.5, 100, 0}, {2, 100, 1.5}, {50, 5, 1.5}} {
+	}{{0.5, testenv.Size(10, 100), 0}, {2, testenv.Size(10, 100), 1.5}, {50, testenv.Size(1, 5), 1.5}} {
 		r := newCluster(t, "a b c")
 		r.seed = uint64(c.rounds)
 		r.elect("a")
@@ -660,7 +661,7 @@ func TestF1FrozenLeaderCostsAtMostOneElection(t *testing.T) {
 // campaign at the same moment. Terms grow by little, and there soon is a leader.
 func TestF6CommonStallIsSoonOver(t *testing.T) {
 	t.Parallel()
-	const rounds = 50
+	rounds := testenv.Size(8, 50)
 	r := newCluster(t, "a b c d e")
 	r.elect("a")
 	r.lateBy(beat / 10)

@@ -591,7 +591,8 @@ func TestLogOfNothingButWhatIsCompacted(t *testing.T) {
 
 // F5: what leaves the cache is free, whatever the sizes.
 func TestF5EvictedEntriesAreFree(t *testing.T) {
-	const bound, total = 1 << 20, 64 << 20
+	const bound = 1 << 20
+	total := testenv.Size(12<<20, 64<<20)
 	for _, size := range []int{100, 10_000, 3 << 20} {
 		var l raftLog
 		given := proto.Entries{}
@@ -680,7 +681,7 @@ func TestFollowerAllocatesForBatchesOnly(t *testing.T) {
 		d, incarnation := r.node("b").driver, r.nodes["a"].incarnation
 		d.verify = false
 		last := d.core.log.last()
-		const runs = 200
+		runs := testenv.Size(50, 200)
 		var messages [][]byte
 		for i := range runs + 1 { // one more is made
 			first := last + 1 + proto.Index(i*count)

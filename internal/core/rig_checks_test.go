@@ -29,7 +29,7 @@ func (r *rig) ask(from, to proto.NodeID, request proto.PeerRequest) *given {
 	a := new(given)
 	n := r.nodes[to]
 	n.advance([]Event{RequestReceived{request, func(response proto.PeerResponse, err error) {
-		require.False(r.t, a.done, "a second answer")
+		r.must(!a.done, "a second answer")
 		if err == nil {
 			n.checkAnswer(from, response)
 		}
@@ -358,7 +358,8 @@ func (n *rigNode) checkRequest(request Request) {
 // and that the one before them is.
 func (n *rigNode) checkEntries(m *proto.AppendEntries) {
 	r, log := n.rig, &n.driver.core.log
-	require.NoError(r.t, proto.CheckRequest(m))
+	invalid := proto.CheckRequest(m)
+	r.must(invalid == nil, "%s sends invalid entries: %v", n.id, invalid)
 	r.must(log.matches(m.PrevLogIndex, m.PrevLogTerm), "L8: %s sends entries behind %d@%d, which is not in its log", n.id, m.PrevLogIndex, m.PrevLogTerm)
 	before := m.PrevLogTerm
 	for entry := range m.Entries.All() {

@@ -429,7 +429,7 @@ func (n *rigNode) advance(events []Event, batches []*CommandBatch) {
 	}
 	n.notes = append(n.notes, w.LogLines...)
 	if w.Save != nil {
-		require.Nil(n.rig.t, n.saving, "a write is handed out while one is under way")
+		n.rig.must(n.saving == nil, "a write is handed out while one is under way")
 		n.saving = w.Save
 	}
 	if w.Failure != nil {
@@ -448,7 +448,7 @@ func (n *rigNode) advance(events []Event, batches []*CommandBatch) {
 	n.reads = append(n.reads, w.Reads...)
 	SendReplies(w.Replies)
 	if w.Apply != nil {
-		require.Nil(n.rig.t, n.task, "a task is handed out while one is under way")
+		n.rig.must(n.task == nil, "a task is handed out while one is under way")
 		n.task = w.Apply
 	}
 	FailAll(w.Failed, endAtOnce)
@@ -476,7 +476,7 @@ func (r *rig) finishWrite(id proto.NodeID) {
 	if n.lostPower() {
 		return
 	}
-	require.NoError(r.t, err)
+	r.must(err == nil, "the write of %s fails: %v", id, err)
 	n.advance([]Event{SaveDone{}}, nil)
 }
 

@@ -1,6 +1,7 @@
 package core
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -200,7 +201,7 @@ func (r *rig) noteConfiguration(entry proto.ConfigurationEntry) {
 	if !known {
 		r.configurations = slices.Insert(r.configurations, i, entry)
 	}
-	require.Equal(r.t, r.configurations[i].Data, entry.Data, "M3: the configuration of entry %d", entry.Index)
+	r.must(bytes.Equal(r.configurations[i].Data, entry.Data), "M3: the configuration of entry %d differs between nodes", entry.Index)
 }
 
 // Snapshots in the rig: the work on their files lies with a node until it gets on

@@ -272,7 +272,7 @@ func rotten(t *testing.T, compacted proto.Index) (r *rig, b *rigNode, newest str
 func eachBit(size int, visit func(offset int64, bit byte)) {
 	for offset := range size {
 		for bit := range 8 {
-			if !testenv.Brief() || (offset*8+bit)%37 == 0 {
+			if !testenv.Brief() || (offset*8+bit)%testenv.Size(151, 37) == 0 {
 				visit(int64(offset), 1<<bit)
 			}
 		}
