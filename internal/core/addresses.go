@@ -18,16 +18,16 @@ import (
 type addresses struct {
 	configured map[proto.NodeID]string // Config.Peers of this start
 	said       map[proto.NodeID]string // what each node last said about itself
-	heard      map[proto.NodeID]string // the same, until the log gets a newer address
-	logged     map[proto.NodeID]string // by the configuration in force
+	heard      map[proto.NodeID]string // the same, until the log has a newer address
+	logged     map[proto.NodeID]string // the addresses in the current configuration
 	failures   map[proto.NodeID]int    // calls in a row without an answer
 	turns      map[proto.NodeID]int    // which of the known addresses to try, see pick
 	current    map[proto.NodeID]string // what the transport uses
 	newLeader  proto.Member            // a leader that the log does not know yet; no ID: none
-	tried      attempt                 // the last one to reach a leader that may have moved
+	tried      attempt                 // the last attempt to reach a leader that may have moved
 	changed    bool                    // current must be rebuilt
-	moved      bool                    // a member may have been found elsewhere than the log says
-	ownIsDue   bool                    // this node is to enter its own address, should it lead as the only voter
+	moved      bool                    // a member may have answered at another address than the one in the log
+	ownIsDue   bool                    // this node proposes its own address if it leads as the only voter
 	builtFor   uint64                  // the value of Core.reconfigured that current was built for
 }
 
@@ -111,8 +111,8 @@ func (d *Driver) meetLeader(r *proto.VoteResponse) {
 	d.greet(r.Leader, 0)
 }
 
-// noteCaller records a leader that calls an empty node by its lost disk. The node asks that leader
-// to add it, because Config.Peers may name no other member.
+// noteCaller records a leader that addresses an empty node by its lost disk. The node asks that leader to add it,
+// because Config.Peers may name no other member.
 func (d *Driver) noteCaller(beat *proto.Heartbeat) {
 	a, c := &d.addresses, d.core
 	if len(a.configured) > 0 && c.configuration.Index == 0 && (c.isNew() || beat.Fingerprint == c.settings.Fingerprint) {
@@ -121,14 +121,14 @@ func (d *Driver) noteCaller(beat *proto.Heartbeat) {
 	}
 }
 
-// JoinAsked: a request to be taken in has ended. err is not nil if the peer has not answered it, or
-// is of another cluster.
+// JoinAsked reports the end of a join request. Err is set if the peer did not answer or belongs to another
+// cluster.
 type JoinAsked struct {
 	Peer proto.NodeID
 	Err  error
 }
 
-// handleJoinAsked lets a node without a log try another address. Others learn that from their votes.
+// handleJoinAsked lets a node without a log try another address. Other nodes learn that from their vote requests.
 func (d *Driver) handleJoinAsked(e JoinAsked) {
 	if d.core.configuration.Index == 0 {
 		d.addresses.answered(e.Peer, e.Err, 1)
@@ -147,7 +147,8 @@ func (d *Driver) findLeader(beat *proto.Heartbeat) {
 	d.greet(id, beat.Incarnation)
 }
 
-// greet sends a pre-vote request that no member grants, because it describes an empty log.
+// greet tests the address of a leader with a pre-vote request. No member grants it, because it describes an empty
+// log.
 func (d *Driver) greet(id proto.NodeID, disk uint64) {
 	c := d.core
 	question := &proto.VoteRequest{Header: c.header(id, disk), Term: c.currentTerm + 1, PreVote: true, Address: c.settings.Address}
@@ -180,7 +181,7 @@ func (d *Driver) UpdateAddresses() map[proto.NodeID]string {
 	if a.newLeader.ID != "" {
 		book[a.newLeader.ID] = a.newLeader.Address
 	}
-	if c.configuration.Index == 0 || c.settings.Join { // it may ask them to be taken in
+	if c.configuration.Index == 0 || c.settings.Join { // it may send them a join request
 		for id := range a.configured {
 			book[id] = a.pick(id, cmp.Or(d.settings.TicketAddresses[id], a.configured[id]))
 		}
@@ -218,10 +219,10 @@ func (d *Driver) UpdateAddresses() map[proto.NodeID]string {
 	return book
 }
 
-// followMoves makes a leader enter the new addresses of members that have moved into the log, if no
-// other change is under way. They are only needed to find the members after the next start. All
-// moves are one change, because two members may have exchanged their addresses. A leader leaves its own to
-// the next one, which knows whether it works, unless there can be no next one.
+// followMoves makes a leader append the new addresses of members that have moved, if no other change is under way.
+// They are only needed to find the members after the next start. All moves are one change, because two members may
+// have exchanged their addresses. A leader leaves its own address to the next leader, which knows whether it
+// works, unless there can be no next leader.
 func (d *Driver) followMoves(now time.Duration) {
 	a, c := &d.addresses, d.core
 	statesOwn := a.ownIsDue && c.role == proto.Leader && len(c.configuration.Incoming) == 1 && c.soleVoter()

@@ -7,10 +7,9 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// catchUp follows a learner that is meant to vote, or was excused for a repair, in rounds. A round ends
-// when the learner has answered a heartbeat and has everything that the log held when the round began. A
-// round of less than an election timeout shows that it would not hold up the cluster as a voter (thesis
-// §4.2.1).
+// catchUp tracks, in rounds, a learner that is meant to vote or has consent for a repair. A round ends when the
+// learner has answered a heartbeat and has all entries that the log held when the round began. A round shorter
+// than an election timeout shows that the learner would not delay the cluster as a voter (thesis §4.2.1).
 type catchUp struct {
 	id         proto.NodeID
 	generation proto.Index
@@ -21,11 +20,11 @@ type catchUp struct {
 	rounds    int
 	isReady   bool
 
-	got       uint64        // how much it had when that last grew
-	gotAt     time.Duration // when that was
+	got       uint64        // its match index plus the snapshot bytes that it has received
+	gotAt     time.Duration // when that last grew
 	askedAt   time.Duration // when a caller last began to wait for it
-	notBefore time.Duration // it is not looked at before
-	failure   error         // why its fallback applies; nil: it does not
+	notBefore time.Duration // it is not checked before this time
+	failure   error         // why its fallback applies; nil if it does not
 }
 
 // maxRounds is how many rounds a learner may take to catch up.
@@ -41,7 +40,7 @@ func (u *catchUp) restart(now time.Duration, c *Core, pause time.Duration) {
 	u.rounds, u.gotAt, u.notBefore = 0, now, now+pause
 }
 
-// follow sets u.isReady. The error says why the learner cannot catch up.
+// checkCatchUp sets u.isReady. The error says why the learner cannot catch up.
 func (d *Driver) follow(now time.Duration, u *catchUp) error {
 	c, timeout := d.core, d.core.settings.ElectionTimeout
 	p := c.peer(u.id)

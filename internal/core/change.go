@@ -17,8 +17,8 @@ import (
 // reconfiguration holds the changes that callers wait for.
 type reconfiguration struct {
 	queued       []ChangeRequested  // they wait until the leader has committed an entry of its term
-	inquiries    []*inquiry         // changes that wait until newcomers have named their disks
-	asked        proto.Index        // counts the questions to newcomers
+	inquiries    []*inquiry         // changes that wait until new members have reported their disks
+	asked        proto.Index        // counts the disk queries
 	announced    proto.Index        // the leader's configuration, according to its last heartbeat
 	ledSince     proto.Index        // the lowest of those since the start; the first may be lost with its leader
 	change       *changeWaiter      // nil: no caller waits
@@ -28,22 +28,22 @@ type reconfiguration struct {
 }
 
 type (
-	// ChangeRequested: a caller wants to change the members.
+	// ChangeRequested asks a leader to change the members.
 	ChangeRequested struct {
 		Expected proto.Index
 		Changes  []proto.MemberChange
 		Done
 
-		Intents      map[proto.NodeID]proto.Intent // in place of those that follow from the changes
-		MayAwaitDisk bool                          // a newcomer that is silent is added without a disk
+		Intents      map[proto.NodeID]proto.Intent // replace the intents that follow from the changes
+		MayAwaitDisk bool                          // a new member that does not answer is added without a disk
 	}
-	// ChangeCancelled: the caller has stopped waiting for the ChangeRequested with this very slice.
+	// ChangeCancelled reports that the caller of the ChangeRequested with this very slice has stopped waiting.
 	ChangeCancelled struct{ Changes []proto.MemberChange }
 )
 
-// changeWaiter is a caller that waits for a change that the leader has entered.
+// changeWaiter is a caller that waits for a change that the leader has appended.
 type changeWaiter struct {
-	index proto.Index // of its first entry, which decides it: any leader ends a joint phase
+	index proto.Index // of its first entry, which decides the outcome because any leader ends a joint phase
 	term  proto.Term
 	Done
 }
@@ -52,11 +52,10 @@ func (d *Driver) notLeader() error {
 	return &proto.NotLeaderError{Leader: d.core.leader, Address: d.leaderAddress()}
 }
 
-// handleChangeRequested changes the members, if that is possible.
 func (d *Driver) handleChangeRequested(now time.Duration, e ChangeRequested) { d.change(now, e, nil) }
 
-// change enters the configuration that the wanted changes lead to. disks has the disk of each
-// member that they add, or is nil if the disks are not known yet.
+// change appends the configuration that the requested changes lead to. disks has the disk of each member that they
+// add, or is nil if the disks are not known yet.
 func (d *Driver) change(now time.Duration, e ChangeRequested, disks map[proto.NodeID]uint64) {
 	c, r := d.core, &d.reconfiguration
 	if d.holdsCalls && len(r.queued) < MaxQueuedChanges {
@@ -85,7 +84,7 @@ func (d *Driver) change(now time.Duration, e ChangeRequested, disks map[proto.No
 	}
 }
 
-// checkedChange returns the configuration that a change leads to, if the leader may enter it now.
+// checkedChange returns the configuration that a change leads to, if the leader may append it now.
 func (d *Driver) checkedChange(now time.Duration, e ChangeRequested) (proto.Configuration, error) {
 	c := d.core
 	next, err := c.plannedChange(e.Expected, e.Changes, e.Intents, d.deadMembers(now)...)
@@ -104,7 +103,7 @@ func (d *Driver) checkedChange(now time.Duration, e ChangeRequested) (proto.Conf
 	return next, err
 }
 
-// enter has the leader enter a configuration that names these disks.
+// proposeConfiguration makes the leader append a configuration that names these disks.
 func (d *Driver) enter(now time.Duration, next proto.Configuration, disks map[proto.NodeID]uint64) {
 	next.Origins = maps.Clone(next.Origins)
 	for id, disk := range disks {

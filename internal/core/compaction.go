@@ -26,17 +26,17 @@ type compaction struct {
 	unrestored string        // why the snapshot that the state machine needs could not be opened
 	reopenAt   time.Duration // when to try that again; 0: nothing waits
 
-	sessions  bool        // the last captured state has sessions, see [applier.capture]
+	sessions  bool        // the last captured state has sessions
 	restoring proto.Index // the snapshot that the state machine is restoring; 0: none
 	fresh     bool        // nothing was restored or applied since the start
 	size      uint64      // of the newest snapshot
 	last      mark        // what the newest snapshot covers, or what the state machine has made durable
 	captured  mark        // what the last captured state covers; more is applied while it is written
 	bytes     uint64      // of entries applied since the start
-	marks     []mark      // recorded on the way, oldest first
+	marks     []mark      // samples of the applied bytes, oldest first
 	waiters   []snapshotWaiter
-	backups   []proto.BackupTarget // that wait for a view of the state
-	copying   proto.BackupTarget   // that has the view, or is about to get it; nil: none
+	backups   []proto.BackupTarget // backups that wait for a view of the state
+	copying   proto.BackupTarget   // the backup that has the view or is about to get it; nil if none
 }
 
 // mark says how many bytes had been applied when the applied index was index.
@@ -60,25 +60,25 @@ type CaptureTask struct {
 }
 
 type (
-	// SnapshotRequested: a caller wants a snapshot of everything that is applied.
+	// SnapshotRequested asks for a snapshot of everything that is applied.
 	SnapshotRequested struct{ Done }
-	// BackupRequested: a caller wants a copy of everything that is applied.
+	// BackupRequested asks for a copy of everything that is applied.
 	BackupRequested struct{ Target proto.BackupTarget }
-	// StateCaptured: the applier has captured the state, or could not.
+	// StateCaptured reports that the applier has captured the state, or has failed to.
 	StateCaptured struct {
 		Job proto.SnapshotJob
 		Err error
 	}
-	// StateSynced: the state machine has made its state durable up to an index.
+	// StateSynced reports that the state machine has made its state durable up to an index.
 	StateSynced struct {
 		Index proto.Index
 		Err   error
 	}
-	// EntriesCompacted: the applier needs entries that are compacted.
+	// EntriesCompacted reports that the applier needs entries that are compacted.
 	EntriesCompacted struct {
 		Waiting []WaitingRun // the callers of its task that are not answered
 	}
-	// RestoreFailed: the snapshot that the applier is to restore was replaced, or could not be opened.
+	// RestoreFailed reports that the snapshot to restore was replaced or could not be opened.
 	RestoreFailed struct {
 		Err error // why it could not be opened; nil: it was replaced
 	}
@@ -106,7 +106,7 @@ func (d *Driver) needsCapture(now time.Duration) bool {
 	switch {
 	case p.capturing || p.writing || d.applied == 0 || d.isAhead():
 		return false
-	case !d.core.knowsConfigurationAt(d.applied): // soon more is applied, up to where it is known
+	case !d.core.knowsConfigurationAt(d.applied): // wait until more is applied
 		return false
 	case len(p.waiters)+len(p.backups) > 0:
 		return true
@@ -151,7 +151,7 @@ func (d *Driver) scheduleCapture() {
 	d.work.Apply = &ApplyTask{Capture: task}
 }
 
-// handleCaptured has a captured state written as a snapshot.
+// handleCaptured hands a captured state to the snapshot writer.
 func (d *Driver) handleCaptured(now time.Duration, e StateCaptured) {
 	d.applying, d.compaction.capturing = false, false
 	d.comparison.learnSource(e.Job.View)
@@ -240,7 +240,7 @@ func (d *Driver) endBackup(err error) {
 	d.compaction.copying = nil
 }
 
-// endBackups ends all of them, because the node stops.
+// endBackups ends all backups of a node that stops.
 func (d *Driver) endBackups(err error) {
 	if d.compaction.copying != nil {
 		d.endBackup(err)
@@ -276,7 +276,7 @@ func (d *Driver) compact(now time.Duration, at mark, size uint64) {
 	upTo := covered - min(covered, proto.Index(d.settings.TrailingEntries))
 	upTo = max(upTo, p.within(at, uint64(d.settings.SnapshotBytes)))
 	keep := p.within(at, 4*max(uint64(d.settings.SnapshotBytes), size))
-	if d.core.withholdsState() && len(p.waiters) == 0 { // entries are all that it can give to a voter that lags
+	if d.core.withholdsState() && len(p.waiters) == 0 { // it can give a lagging voter only entries
 		upTo = min(upTo, keep)
 	}
 	if accepted := d.core.learned.AcceptedAt; accepted <= covered {
@@ -366,4 +366,6 @@ func (d *Driver) endReplacedWaits(index proto.Index) {
 	}
 }
 
+// ErrReplacedBySnapshot is the cause of an unknown outcome if a snapshot replaces the entry that a caller waits
+// for.
 var ErrReplacedBySnapshot = errors.New("a snapshot replaced the entry before it was applied here")

@@ -12,8 +12,9 @@ import (
 	"github.com/raft/raft/internal/quorum"
 )
 
-// Members compare their states. From time to time the leader appends a mark. Each member applies the
-// log up to exactly there, computes a checksum, and exchanges it with all others. Each judges for itself.
+// Members compare their states. From time to time the leader appends a mark. Each member applies the log up to
+// exactly that entry, computes a checksum, and exchanges it with all others. Each member evaluates the checksums
+// itself.
 
 // DescribeComparison says in words what is wrong, if anything.
 func DescribeComparison(r proto.Comparison) string {
@@ -51,8 +52,8 @@ type comparison struct {
 	result    proto.Comparison
 	agreedAt  proto.Index // the last mark at which this node had the majority's checksum
 
-	// A mark is judged among the members that it had. Later ones would weigh old checksums against
-	// fewer voters, or count the state that they got from one of them twice.
+	// A mark is evaluated among the members at that entry. A later configuration would weigh old checksums against
+	// fewer voters, or count twice a state that a new member got from an old one.
 	computedFor proto.Configuration // of the checksum that is being computed; zero if that is of no mark
 	members     proto.Configuration // of this node's last checksum
 
@@ -65,7 +66,7 @@ type comparison struct {
 // never changes.
 type findings map[proto.NodeID]proto.Index
 
-// ChecksumComputed: the state machine has returned its checksum at an entry, or an error.
+// ChecksumComputed reports the checksum of the state machine at an entry, or an error.
 type ChecksumComputed struct {
 	Index proto.Index
 	Sum   uint64
@@ -98,8 +99,8 @@ func (d *Driver) advanceComparison(now time.Duration) {
 	}
 }
 
-// followDiverged tells the core which members are known to differ. It forgets those that were removed
-// or replaced since.
+// followDiverged passes the members that are known to differ to the core. It drops those that were removed or
+// replaced since.
 func (d *Driver) followDiverged() {
 	c, r := d.core, &d.comparison.result
 	isGone := func(id proto.NodeID) bool {
@@ -126,8 +127,8 @@ func (d *Driver) comparisonResult() proto.Comparison {
 	return r
 }
 
-// wantsSource reports whether it is time to learn whether views have checksums. A leader needs that
-// to begin a comparison, and a doubted node to know whether one can clear it.
+// wantsSource reports whether it is time to learn whether views have checksums. A leader needs that to begin a
+// comparison. A node that withholds its state needs it to know whether a comparison can clear it.
 func (d *Driver) wantsSource(now time.Duration) bool {
 	c, p := d.core, &d.comparison
 	return p.source == UnknownChecksum && (d.isComparisonDue(now) || c.withholdsState() && now-p.since >= 10*c.settings.ElectionTimeout)
@@ -292,9 +293,9 @@ type sumsOutcome struct {
 	isComplete bool
 }
 
-// compareSums compares the checksums of the index and version of own. A majority is one of the voters
-// that may run this version: those that have not answered count against it, and one of several is
-// none. A member that was named before needs a majority of all voters to be cleared, or else it could
+// compareSums compares the checksums that have the index and version of own. A majority is counted among the
+// voters that may run this version. Voters that have not answered count against it, and a single voter of several
+// is no majority. A member that differed before needs a majority of all voters to be cleared, or else it could
 // clear itself during an upgrade.
 func compareSums(c proto.Configuration, sums map[proto.NodeID]proto.StateChecksum, own proto.StateChecksum, named []proto.NodeID) sumsOutcome {
 	r, isComplete := sumsOutcome{Comparison: proto.Comparison{Index: own.Index, Checksum: own.Sum}}, true

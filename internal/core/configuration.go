@@ -27,8 +27,8 @@ func (c *Core) soleVoter() bool {
 	return c.isVoterOf(c.configuration) && c.configuration.Voters() == 1
 }
 
-// quorumValue returns the largest value that a majority has reached. own is the value of this node, if
-// it counts, and of returns those of other members.
+// quorumValue returns the largest value that a majority has reached. own is the value of this node, if it counts,
+// and the function of returns the values of other members.
 func (c *Core) quorumValue(own uint64, of func(*progress) uint64) uint64 {
 	if !c.Counts(c.configuration) {
 		own = 0
@@ -52,8 +52,8 @@ func (c *Core) checkAnswer(from proto.NodeID, disk uint64) error {
 	return fmt.Errorf("%w: %s answers with disk %016x, and the configuration of entry %d names %016x: what it promised before is lost; remove the member, then add it with Join", proto.ErrOtherDisk, from, disk, c.configuration.Index, named)
 }
 
-// The configurations of a log (thesis §4.1). Each is in force as soon as its entry is appended,
-// committed or not. If the entry is replaced, the configuration before it is in force again.
+// A configuration is in force as soon as its entry is appended, committed or not (thesis §4.1). If the entry is
+// replaced, the previous configuration is in force again.
 
 // adopt puts a configuration into force whose entry was appended.
 func (c *Core) adopt(next proto.Configuration) {
@@ -124,9 +124,9 @@ func (c *Core) knowsConfigurationAt(index proto.Index) bool {
 	return c.ConfigurationAt(index).Index <= index
 }
 
-// forgetConfigurations forgets old configurations. settled is an entry that is committed, and on
-// disk after the next write. The configuration in force there is kept, and so is the one before it,
-// because the members that were removed between them may not know it yet.
+// forgetConfigurations drops old configurations. committed is an entry that is committed, and on disk after the
+// next write. The configuration in force there is kept. So is the one before it, because the members that were
+// removed between the two may not know that yet.
 func (c *Core) forgetConfigurations(settled proto.Index) {
 	n := 0
 	for n < len(c.earlier) && c.earlier[n].Index <= settled {
@@ -166,7 +166,7 @@ func (c *Core) loadConfigurations(state proto.HardState) error {
 		c.putInForce(next)
 	}
 	contacts := state.Contacts
-	if c.oldNames()[c.settings.ID].Added > 0 { // they leave this node out
+	if c.oldNames()[c.settings.ID].Added > 0 { // the contacts omit this node
 		contacts = append(slices.Clip(contacts), proto.Contact{ID: c.settings.ID, Incarnation: c.settings.Incarnation})
 	}
 	c.fillNames(contacts)
@@ -181,12 +181,8 @@ func (c *Core) loadConfigurations(state proto.HardState) error {
 	return nil
 }
 
-// Version 0.1.0 leaves the disks of founders, and of members that it adds, out of the log. It keeps them
-// beside the log, and its leaders list them in heartbeats. The configurations in memory have these names,
-// until a leader of a later release writes them into the log.
-
-// oldNames returns the latest addition of each id in the configurations that are or may again be in
-// force, unless the cluster has a founding number.
+// legacyOrigins returns the latest addition of each id in the configurations that are or may again be in force.
+// The result is empty if the cluster has a founding number.
 func (c *Core) oldNames() map[proto.NodeID]proto.Origin {
 	names, committed := map[proto.NodeID]proto.Origin{}, c.ConfigurationAt(c.commitIndex).Index
 	for _, one := range append(slices.Clip(c.earlier), c.configuration) {
@@ -224,8 +220,8 @@ func withNames(c proto.Configuration, known map[proto.NodeID]proto.Origin) proto
 	return c
 }
 
-// savedContacts returns HardState.Contacts. They include a member whose removal may be rolled back to an
-// entry that does not name its disk.
+// savedContacts returns HardState.Contacts. They include a member whose removal may be rolled back to an entry
+// that does not name its disk.
 func (c *Core) savedContacts() []proto.Contact {
 	all := proto.Configuration{Origins: c.oldNames()}
 	if !slices.ContainsFunc(c.earlier, func(one proto.Configuration) bool { return !bytes.Equal(one.Encode(), one.Data) }) {

@@ -8,17 +8,17 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// Members that have been silent for Config.RemoveDeadAfter leave. A voter leaves only together with the
-// promotion of another, so the number of voters never falls.
+// A leader removes members that have been silent for Config.RemoveDeadAfter. It removes a voter only together with
+// the promotion of another, so the number of voters never falls.
 
-// isDead reports whether a member has not answered this leader for that long. Time in which this process
-// stood still does not count.
+// isDead reports whether a member has not answered this leader for RemoveDeadAfter. Time in which this process was
+// paused does not count.
 func (d *Driver) isDead(now time.Duration, p *progress) bool {
 	limit := max(d.settings.RemoveDeadAfter, d.core.settings.ElectionTimeout)
 	return !p.removed && p.disk != proto.AwaitedDisk && now-max(p.contact, d.core.awakeSince) >= limit
 }
 
-// deadMembers returns the members that are to leave. The machine that replaces one may have got its address, and
+// deadMembers returns the members that are to be removed. A replacement may have the address of one of them, and
 // must become a learner before the swap.
 func (d *Driver) deadMembers(now time.Duration) (dead []proto.NodeID) {
 	for _, p := range d.core.peers {
@@ -29,7 +29,8 @@ func (d *Driver) deadMembers(now time.Duration) (dead []proto.NodeID) {
 	return dead
 }
 
-// displacedMembers returns the members whose address a later one has got. The next leader does not know yet that they are dead.
+// displacedMembers returns the members whose address was given to a later member. A new leader does not know yet
+// that they are dead.
 func displacedMembers(c proto.Configuration) (ids []proto.NodeID) {
 	for _, m := range c.Members {
 		if slices.ContainsFunc(c.Members, func(other proto.Member) bool {
@@ -52,10 +53,10 @@ func (d *Driver) removeDeadLearner(now time.Duration) {
 	}
 }
 
-// promoteOrSwap promotes a learner that has caught up, in place of a dead voter: the one that has been silent for
-// longest, if that leaves a working majority. While a voter is silent and not dead yet, it waits: a dead voter
-// that stays behind a promotion would make the majority larger, and might never be swapped. A member that returns
-// to its own vote replaces nobody.
+// promoteOrSwap promotes a learner that has caught up, and removes a dead voter in the same change. It picks the
+// voter that has been silent longest, if that leaves a working majority. It waits while a voter is silent but not
+// yet dead, because a dead voter that remains after a promotion enlarges the majority and might never be swapped.
+// A member that gets its own vote back replaces no voter.
 func (d *Driver) promoteOrSwap(now time.Duration, u *catchUp, s proto.Slot, promotion ChangeRequested) (err error) {
 	c := d.core
 	silent := slices.DeleteFunc(slices.Clone(c.peers), func(p *progress) bool {

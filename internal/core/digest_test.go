@@ -17,11 +17,9 @@ import (
 	"github.com/raft/raft/internal/test/testenv"
 )
 
-// Copies and digests of a driver's state. The simulation and the exploration go back to what was,
-// and find out whether they have been somewhere before.
+// Copies and hashes of a driver's state. The exploration uses copies to return to an earlier state.
 
-// clone returns an independent copy, but for the callers that wait, who are
-// shared.
+// clone returns an independent copy. The waiting callers are shared.
 func (d *Driver) clone() *Driver {
 	e := *d
 	e.core = d.core.clone()
@@ -35,7 +33,8 @@ func (d *Driver) clone() *Driver {
 	e.comparison.sums = maps.Clone(d.comparison.sums)
 	e.addresses = d.addresses.clone()
 	e.reconfiguration, e.reads = d.reconfiguration.clone(), d.reads.clone()
-	e.reconciler.catchUps, e.reconciler.searches, e.reconciler.waits = slices.Clone(d.reconciler.catchUps), slices.Clone(d.reconciler.searches), slices.Clone(d.reconciler.waits)
+	e.reconciler.catchUps, e.reconciler.searches = slices.Clone(d.reconciler.catchUps), slices.Clone(d.reconciler.searches)
+	e.reconciler.waits = slices.Clone(d.reconciler.waits)
 	e.resolutions = slices.Clone(d.resolutions)
 	e.compaction.marks, e.compaction.waiters = slices.Clone(d.compaction.marks), slices.Clone(d.compaction.waiters)
 	return &e
@@ -51,7 +50,8 @@ func (d *Driver) hash() uint64 {
 	fmt.Fprintln(h, d.reconciler.catchUps, d.reconciler.searches, len(d.reconciler.waits))
 	fmt.Fprintln(h, d.reads.words()...)
 	b := d.backlog
-	fmt.Fprintln(h, b.first, b.target, b.targetAt, b.currentUntil, b.applied, b.movedAt, b.question != nil, b.askAt, d.asksForRepair, d.owesConsentUntil, d.damage, d.survey, d.holdsCalls)
+	fmt.Fprintln(h, b.first, b.target, b.targetAt, b.currentUntil, b.applied, b.movedAt, b.question != nil, b.askAt)
+	fmt.Fprintln(h, d.asksForRepair, d.owesConsentUntil, d.damage, d.survey, d.holdsCalls)
 	fmt.Fprintln(h, d.comparison.stopAt, d.comparison.recordedBy)
 	for _, r := range d.resolutions {
 		fmt.Fprintln(h, r.EntryID, r.since, r.askAt)
@@ -132,7 +132,9 @@ func (c *Core) hash() uint64 {
 	text(c.leaderAddress)
 	number(c.leaderDisk)
 	flag(c.heardLeader)
-	number(uint64(c.leaderCommit.index), proto.BoolToUint(c.leaderCommit.isSettled), proto.BoolToUint(c.leaderCommit.isUntold), uint64(c.handicap), uint64(c.namedIn), uint64(c.yieldAt), uint64(len(c.diverged)), uint64(c.deferredIn), uint64(c.resignAt), uint64(c.divergenceReport.at), proto.BoolToUint(c.recompare), proto.BoolToUint(c.leaderSeesOtherCluster))
+	number(uint64(c.leaderCommit.index), proto.BoolToUint(c.leaderCommit.isSettled), proto.BoolToUint(c.leaderCommit.isUntold),
+		uint64(c.handicap), uint64(c.namedIn), uint64(c.yieldAt), uint64(len(c.diverged)), uint64(c.deferredIn), uint64(c.resignAt),
+		uint64(c.divergenceReport.at), proto.BoolToUint(c.recompare), proto.BoolToUint(c.leaderSeesOtherCluster))
 	for _, id := range c.diverged {
 		text(string(id))
 		number(uint64(c.findings[id]))
@@ -197,7 +199,7 @@ func (t *transfer) clone() *transfer {
 	return &u
 }
 
-// clone returns an independent copy, but for those who wait.
+// clone returns an independent copy. The waiting callers are shared.
 func (r reconfiguration) clone() reconfiguration {
 	r.queued, r.inquiries, r.observations = slices.Clone(r.queued), slices.Clone(r.inquiries), slices.Clone(r.observations)
 	for i, q := range r.inquiries {
@@ -237,7 +239,7 @@ func (r reconfiguration) words() []any {
 	return words
 }
 
-// clone returns an independent copy, but for those who wait.
+// clone returns an independent copy. The waiting callers are shared.
 func (r reads) clone() reads {
 	r.batches, r.applies = slices.Clone(r.batches), slices.Clone(r.applies)
 	for i := range r.batches {
@@ -264,7 +266,7 @@ func (a addresses) clone() addresses {
 	return a
 }
 
-// step is what one advance was given.
+// step holds the arguments of one call of Advance.
 type step struct {
 	now     time.Duration
 	wait    time.Duration // the end of the election wait, which timeOut moves
@@ -272,7 +274,7 @@ type step struct {
 	batches []*CommandBatch
 }
 
-// describe says what an advance led to, for comparison.
+// describe formats the work of a step, for comparison.
 func describe(w Work) string {
 	text := fmt.Sprintln(w.Resets, w.LogLines, w.Failure, w.SnapshotReads, w.Closes, len(w.Chunks), len(w.Outcomes))
 	if w.Save != nil {
@@ -299,8 +301,7 @@ func describe(w Work) string {
 	return text
 }
 
-// A clone is a world of its own: whatever happens to it never shows in the
-// original, and what happens to both alike leads to the same.
+// Stepping a clone never changes the original, and equal events lead both to equal states.
 func TestCloneIsIndependentAndActsAlike(t *testing.T) {
 	t.Parallel()
 	seeds := uint64(40)
@@ -341,7 +342,7 @@ func TestCloneIsIndependentAndActsAlike(t *testing.T) {
 	}
 }
 
-// Equal tests run equally: two walks of one seed end in the same states.
+// The rig is deterministic: two walks of one seed end in the same states.
 func TestEqualWalksHaveEqualHashes(t *testing.T) {
 	for seed := range testenv.Size[uint64](3, 6) {
 		one, two := newWalk(t, seed, "a b c"), newWalk(t, seed, "a b c")
@@ -360,83 +361,83 @@ func TestEqualWalksHaveEqualHashes(t *testing.T) {
 
 // partsOfTheState change one part each of a driver that leads.
 var partsOfTheState = map[string]func(d *Driver, c *Core){
-	"currentTerm":      func(_ *Driver, c *Core) { c.currentTerm++ },
-	"votedDisk":        func(_ *Driver, c *Core) { c.votedDisk++ },
-	"votedFor":         func(_ *Driver, c *Core) { c.votedFor = "a" },
-	"remembered":       func(_ *Driver, c *Core) { c.lastChange++ },
-	"durable":          func(_ *Driver, c *Core) { c.durableChange++ },
-	"writing":          func(_ *Driver, c *Core) { c.writingChange++ },
-	"writingSince":     func(_ *Driver, c *Core) { c.writingSince++ },
-	"isWriting":        func(_ *Driver, c *Core) { c.isWriting = !c.isWriting },
-	"log":              func(_ *Driver, c *Core) { c.log.truncate(4) },
-	"log.durable":      func(_ *Driver, c *Core) { c.log.durable++ },
-	"log.handed":       func(_ *Driver, c *Core) { c.log.submitted-- },
-	"log.writing":      func(_ *Driver, c *Core) { c.log.writing-- },
-	"commitIndex":      func(_ *Driver, c *Core) { c.commitIndex++ },
-	"role":             func(_ *Driver, c *Core) { c.role = proto.Candidate },
-	"leader":           func(_ *Driver, c *Core) { c.leader = "" },
-	"leaderAddress":    func(_ *Driver, c *Core) { c.leaderAddress = "elsewhere" },
-	"leaderDisk":       func(_ *Driver, c *Core) { c.leaderDisk++ },
-	"belonged":         func(_ *Driver, c *Core) { c.belonged = !c.belonged },
-	"joined":           func(_ *Driver, c *Core) { c.joined = !c.joined },
-	"incarnation":      func(_ *Driver, c *Core) { c.settings.Incarnation++ },
-	"removed":          func(_ *Driver, c *Core) { c.removed = !c.removed },
-	"endingAfter":      func(_ *Driver, c *Core) { c.endingAfter++ },
-	"founded":          func(_ *Driver, c *Core) { c.founded++ },
-	"leaderContact":    func(_ *Driver, c *Core) { c.leaderContact++ },
-	"heardLeader":      func(_ *Driver, c *Core) { c.heardLeader = !c.heardLeader },
-	"quietUntil":       func(_ *Driver, c *Core) { c.quietUntil++ },
-	"electionDeadline": func(_ *Driver, c *Core) { c.electionDeadline++ },
-	"candidacy":        func(_ *Driver, c *Core) { c.candidacy++ },
-	"ballots":          func(_ *Driver, c *Core) { c.ballots["a"] = ballot{granted: true} },
-	"heartbeatDue":     func(_ *Driver, c *Core) { c.heartbeatDue++ },
-	"round":            func(_ *Driver, c *Core) { c.round++ },
-	"readRound":        func(_ *Driver, c *Core) { c.readRound++ },
-	"hedgeAt":          func(_ *Driver, c *Core) { c.hedgeAt++ },
-	"asked":            func(_ *Driver, c *Core) { c.peers[0].asked++ },
-	"timed":            func(_ *Driver, c *Core) { c.peers[0].timed++ },
-	"timedAt":          func(_ *Driver, c *Core) { c.peers[0].timedAt++ },
-	"answered":         func(_ *Driver, c *Core) { c.peers[0].answered++ },
-	"took":             func(_ *Driver, c *Core) { c.peers[0].took++ },
-	"quiet":            func(_ *Driver, c *Core) { c.peers[0].quiet++ },
-	"lease":            func(_ *Driver, c *Core) { c.lease.held = !c.lease.held },
-	"lease's start":    func(_ *Driver, c *Core) { c.lease.since++ },
-	"lease's round":    func(_ *Driver, c *Core) { c.lease.round++ },
-	"lease's sending":  func(_ *Driver, c *Core) { c.lease.sent++ },
-	"lease's members":  func(_ *Driver, c *Core) { c.lease.under++ },
-	"lease's end":      func(_ *Driver, c *Core) { c.lease.void = true },
-	"reads":            func(d *Driver, _ *Core) { d.reads.batches = []readBatch{{round: 1}} },
-	"untold":           func(d *Driver, _ *Core) { d.reads.unnotified = true },
-	"tellAt":           func(d *Driver, _ *Core) { d.reads.notifyAt++ },
-	"question":         func(d *Driver, _ *Core) { d.reads.call = new(proto.ForwardRequest) },
-	"confirmed reads":  func(d *Driver, _ *Core) { d.reads.applies = []appliedWait{{index: 1}} },
-	"freshness":        func(d *Driver, _ *Core) { d.reads.fresh[proto.ReadConfirmed].at++ },
-	"chance":           func(_ *Driver, c *Core) { c.drawElectionWait() },
-	"match":            func(_ *Driver, c *Core) { c.peers[0].match++ },
-	"next":             func(_ *Driver, c *Core) { c.peers[0].next++ },
-	"probing":          func(_ *Driver, c *Core) { c.peers[0].probing = !c.peers[0].probing },
-	"inflight":         func(_ *Driver, c *Core) { c.peers[0].inflight = nil },
-	"bytes":            func(_ *Driver, c *Core) { c.peers[0].bytes++ },
-	"sentCommit":       func(_ *Driver, c *Core) { c.peers[0].sentCommit++ },
-	"contact":          func(_ *Driver, c *Core) { c.peers[0].contact++ },
-	"retryAt":          func(_ *Driver, c *Core) { c.peers[0].retryAt++ },
-	"log.told":         func(_ *Driver, c *Core) { c.log.submittedCompaction++ },
-	"snapshot":         func(_ *Driver, c *Core) { c.snapshot.Index++ },
-	"snapshot's term":  func(_ *Driver, c *Core) { c.snapshot.Term++ },
-	"installing":       func(_ *Driver, c *Core) { c.installing++ },
-	"transfer":         func(_ *Driver, c *Core) { c.peers[0].transfer = new(transfer) },
-	"log.compacted":    func(_ *Driver, c *Core) { c.log.compacted.Term++ },
-	"log.terms":        func(_ *Driver, c *Core) { c.log.terms[0].Term++ },
-	"log.end":          func(_ *Driver, c *Core) { c.log.end++ },
-	"log.runs":         func(_ *Driver, c *Core) { c.log.runs = c.log.runs[1:] },
-	"reading":          func(_ *Driver, c *Core) { c.peers[0].reading = true },
-	"otherDisk":        func(_ *Driver, c *Core) { c.peers[0].otherDisk = true },
-	"applied":          func(d *Driver, _ *Core) { d.applied++ },
-	"unsettled":        func(d *Driver, _ *Core) { d.unfinished[0].last++ },
-	"unsettledBytes":   func(d *Driver, _ *Core) { d.unfinishedBytes++ },
-	"applying":         func(d *Driver, _ *Core) { d.applying = !d.applying },
-	"waiting":          func(d *Driver, _ *Core) { d.waiting[0].First++ },
-	"rejected":         func(d *Driver, _ *Core) { d.rejected["a"] = "why" },
+	"currentTerm":             func(_ *Driver, c *Core) { c.currentTerm++ },
+	"votedDisk":               func(_ *Driver, c *Core) { c.votedDisk++ },
+	"votedFor":                func(_ *Driver, c *Core) { c.votedFor = "a" },
+	"lastChange":              func(_ *Driver, c *Core) { c.lastChange++ },
+	"durable":                 func(_ *Driver, c *Core) { c.durableChange++ },
+	"writing":                 func(_ *Driver, c *Core) { c.writingChange++ },
+	"writingSince":            func(_ *Driver, c *Core) { c.writingSince++ },
+	"isWriting":               func(_ *Driver, c *Core) { c.isWriting = !c.isWriting },
+	"log":                     func(_ *Driver, c *Core) { c.log.truncate(4) },
+	"log.durable":             func(_ *Driver, c *Core) { c.log.durable++ },
+	"log.submitted":           func(_ *Driver, c *Core) { c.log.submitted-- },
+	"log.writing":             func(_ *Driver, c *Core) { c.log.writing-- },
+	"commitIndex":             func(_ *Driver, c *Core) { c.commitIndex++ },
+	"role":                    func(_ *Driver, c *Core) { c.role = proto.Candidate },
+	"leader":                  func(_ *Driver, c *Core) { c.leader = "" },
+	"leaderAddress":           func(_ *Driver, c *Core) { c.leaderAddress = "elsewhere" },
+	"leaderDisk":              func(_ *Driver, c *Core) { c.leaderDisk++ },
+	"belonged":                func(_ *Driver, c *Core) { c.belonged = !c.belonged },
+	"joined":                  func(_ *Driver, c *Core) { c.joined = !c.joined },
+	"incarnation":             func(_ *Driver, c *Core) { c.settings.Incarnation++ },
+	"removed":                 func(_ *Driver, c *Core) { c.removed = !c.removed },
+	"endingAfter":             func(_ *Driver, c *Core) { c.endingAfter++ },
+	"founded":                 func(_ *Driver, c *Core) { c.founded++ },
+	"leaderContact":           func(_ *Driver, c *Core) { c.leaderContact++ },
+	"heardLeader":             func(_ *Driver, c *Core) { c.heardLeader = !c.heardLeader },
+	"quietUntil":              func(_ *Driver, c *Core) { c.quietUntil++ },
+	"electionDeadline":        func(_ *Driver, c *Core) { c.electionDeadline++ },
+	"candidacy":               func(_ *Driver, c *Core) { c.candidacy++ },
+	"ballots":                 func(_ *Driver, c *Core) { c.ballots["a"] = ballot{granted: true} },
+	"heartbeatDue":            func(_ *Driver, c *Core) { c.heartbeatDue++ },
+	"round":                   func(_ *Driver, c *Core) { c.round++ },
+	"readRound":               func(_ *Driver, c *Core) { c.readRound++ },
+	"hedgeAt":                 func(_ *Driver, c *Core) { c.hedgeAt++ },
+	"asked":                   func(_ *Driver, c *Core) { c.peers[0].asked++ },
+	"timed":                   func(_ *Driver, c *Core) { c.peers[0].timed++ },
+	"timedAt":                 func(_ *Driver, c *Core) { c.peers[0].timedAt++ },
+	"answered":                func(_ *Driver, c *Core) { c.peers[0].answered++ },
+	"took":                    func(_ *Driver, c *Core) { c.peers[0].took++ },
+	"quiet":                   func(_ *Driver, c *Core) { c.peers[0].quiet++ },
+	"lease":                   func(_ *Driver, c *Core) { c.lease.held = !c.lease.held },
+	"lease's start":           func(_ *Driver, c *Core) { c.lease.since++ },
+	"lease's round":           func(_ *Driver, c *Core) { c.lease.round++ },
+	"lease's sending":         func(_ *Driver, c *Core) { c.lease.sent++ },
+	"lease's members":         func(_ *Driver, c *Core) { c.lease.under++ },
+	"lease's end":             func(_ *Driver, c *Core) { c.lease.void = true },
+	"reads":                   func(d *Driver, _ *Core) { d.reads.batches = []readBatch{{round: 1}} },
+	"unnotified":              func(d *Driver, _ *Core) { d.reads.unnotified = true },
+	"notifyAt":                func(d *Driver, _ *Core) { d.reads.notifyAt++ },
+	"question":                func(d *Driver, _ *Core) { d.reads.call = new(proto.ForwardRequest) },
+	"confirmed reads":         func(d *Driver, _ *Core) { d.reads.applies = []appliedWait{{index: 1}} },
+	"freshness":               func(d *Driver, _ *Core) { d.reads.fresh[proto.ReadConfirmed].at++ },
+	"random":                  func(_ *Driver, c *Core) { c.drawElectionWait() },
+	"match":                   func(_ *Driver, c *Core) { c.peers[0].match++ },
+	"next":                    func(_ *Driver, c *Core) { c.peers[0].next++ },
+	"probing":                 func(_ *Driver, c *Core) { c.peers[0].probing = !c.peers[0].probing },
+	"inflight":                func(_ *Driver, c *Core) { c.peers[0].inflight = nil },
+	"bytes":                   func(_ *Driver, c *Core) { c.peers[0].bytes++ },
+	"sentCommit":              func(_ *Driver, c *Core) { c.peers[0].sentCommit++ },
+	"contact":                 func(_ *Driver, c *Core) { c.peers[0].contact++ },
+	"retryAt":                 func(_ *Driver, c *Core) { c.peers[0].retryAt++ },
+	"log.submittedCompaction": func(_ *Driver, c *Core) { c.log.submittedCompaction++ },
+	"snapshot":                func(_ *Driver, c *Core) { c.snapshot.Index++ },
+	"snapshot's term":         func(_ *Driver, c *Core) { c.snapshot.Term++ },
+	"installing":              func(_ *Driver, c *Core) { c.installing++ },
+	"transfer":                func(_ *Driver, c *Core) { c.peers[0].transfer = new(transfer) },
+	"log.compacted":           func(_ *Driver, c *Core) { c.log.compacted.Term++ },
+	"log.terms":               func(_ *Driver, c *Core) { c.log.terms[0].Term++ },
+	"log.end":                 func(_ *Driver, c *Core) { c.log.end++ },
+	"log.runs":                func(_ *Driver, c *Core) { c.log.runs = c.log.runs[1:] },
+	"reading":                 func(_ *Driver, c *Core) { c.peers[0].reading = true },
+	"otherDisk":               func(_ *Driver, c *Core) { c.peers[0].otherDisk = true },
+	"applied":                 func(d *Driver, _ *Core) { d.applied++ },
+	"unfinished":              func(d *Driver, _ *Core) { d.unfinished[0].last++ },
+	"unfinishedBytes":         func(d *Driver, _ *Core) { d.unfinishedBytes++ },
+	"applying":                func(d *Driver, _ *Core) { d.applying = !d.applying },
+	"waiting":                 func(d *Driver, _ *Core) { d.waiting[0].First++ },
+	"rejected":                func(d *Driver, _ *Core) { d.rejected["a"] = "why" },
 	"requests": func(d *Driver, _ *Core) {
 		d.requests = []Request{{To: "a", Message: &proto.VoteRequest{Term: 3}, Term: 3}}
 	},
@@ -485,7 +486,7 @@ func TestHashShowsEveryPartOfTheState(t *testing.T) {
 	for name, other := range map[string]transfer{
 		"index": {id: proto.EntryID{Index: 1, Term: 0}}, "term": {id: proto.EntryID{Index: 0, Term: 1}}, "size": {size: 1}, "next": {next: 1}, "busy": {busy: true},
 		"pace's time": {pace: rateLimit{at: 1}}, "pace's credit": {pace: rateLimit{credit: 1}},
-		"sent": {sent: 1}, "patience": {timeout: 1},
+		"sent": {sent: 1}, "timeout": {timeout: 1},
 	} {
 		require.NotEqual(t, sending(transfer{}), sending(other), "a transfer's %s", name)
 	}
@@ -499,16 +500,16 @@ func TestHashShowsEveryPartOfTheState(t *testing.T) {
 	}
 }
 
-// walk is a rig that is shaken at random.
+// walk is a rig in which random events and faults happen.
 type walk struct {
 	*rig
 	random    *rand.Rand
 	proposals []*outcome
 	texts     []string
-	decisions []walkDecision // of those who want other members or another leader
+	decisions []walkDecision // of membership changes and leadership transfers
 }
 
-// walkDecision is to come from a process, as long as that lives.
+// walkDecision is a result that a process owes its caller, unless it crashes.
 type walkDecision struct {
 	*decision
 	node *rigNode
@@ -538,8 +539,8 @@ func startWalk(r *rig, seed uint64) *walk {
 
 func (w *walk) someone() proto.NodeID { return w.ids[w.random.IntN(len(w.ids))] }
 
-// act does one thing at random. Most of it is delivering and writing, so that
-// the cluster gets somewhere; the rest is what goes wrong.
+// act takes one random action. Most actions deliver a message or finish a write, so that the cluster makes
+// progress. The rest are faults.
 func (w *walk) act() {
 	id := w.someone()
 	switch p := w.random.IntN(1000); {
@@ -620,7 +621,7 @@ func (w *walk) disturbOne() {
 	w.table = slices.Insert(w.table, w.random.IntN(len(w.table)+1), &again)
 }
 
-// elapse moves time on; who has something due may be late.
+// elapse advances the clock. A node whose deadline has passed may be stepped late.
 func (w *walk) elapse() {
 	w.now += time.Duration(w.random.Int64N(int64(beat / 3)))
 	for _, id := range w.ids {
@@ -640,7 +641,7 @@ func (w *walk) proposeOne(id proto.NodeID) {
 	w.proposals = append(w.proposals, w.propose(id, text)...)
 }
 
-// reconfigure wants up to three changes of the members at once, or another leader.
+// reconfigure requests up to three changes of the members at once, or a leadership transfer.
 func (w *walk) reconfigure(leader proto.NodeID) {
 	n := w.nodes[leader]
 	if w.random.IntN(4) == 0 {
@@ -660,8 +661,7 @@ func (w *walk) reconfigure(leader proto.NodeID) {
 	w.decisions = append(w.decisions, walkDecision{w.change(leader, 0, changes...), n, n.life})
 }
 
-// finish heals everything and requires that the cluster recovers, and that
-// every proposer was told the truth.
+// finish heals everything, and requires that the cluster recovers and that every reported outcome is true.
 func (w *walk) finish() {
 	w.heal()
 	for _, id := range w.ids {
@@ -671,7 +671,7 @@ func (w *walk) finish() {
 	}
 	w.requireHealthy()
 	for _, d := range w.decisions {
-		require.True(w.t, d.ended || d.life != d.node.life || !w.up(d.node.id), "somebody still waits for %s", d.node.id)
+		require.True(w.t, d.ended || d.life != d.node.life || !w.up(d.node.id), "a caller still waits for %s", d.node.id)
 	}
 	for i, o := range w.proposals {
 		n := 0
@@ -741,7 +741,7 @@ func randomWalk(t *testing.T, seed uint64) int {
 	return w.came
 }
 
-// withoutPointers returns what prints alike for equal messages.
+// withoutPointers returns a value that prints the same for equal messages.
 func withoutPointers(message any) any {
 	if r, ok := message.(*proto.VoteRequest); ok && r.Members != nil {
 		plain := *r

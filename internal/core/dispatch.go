@@ -24,7 +24,7 @@ func (c *Core) handleRequest(now time.Duration, e RequestReceived) {
 	}
 }
 
-// handleAnswer dispatches an answer by what was asked.
+// handleAnswer dispatches a response by the type of its request.
 func (c *Core) handleAnswer(now time.Duration, e ResponseReceived) {
 	switch r := e.Request.(type) {
 	case nil, *proto.AppendEntries:
@@ -40,8 +40,7 @@ func (c *Core) handleAnswer(now time.Duration, e ResponseReceived) {
 	}
 }
 
-// outdated returns the answer that replaces one of an earlier term: it grants and acknowledges
-// nothing.
+// outdated returns the response that replaces one of an earlier term. It grants and acknowledges nothing.
 func (c *Core) outdated(response proto.PeerResponse) proto.PeerResponse {
 	switch r := response.(type) {
 	case *proto.VoteResponse:

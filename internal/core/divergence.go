@@ -9,10 +9,11 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// What a node does once a comparison has found that its own state differs. It records that on its
-// disk, sends no snapshot, and leads only until a sound voter can. Its log is as good as any other,
-// so it still votes and sends entries.
+// What a node does once a comparison has found that its own state differs. It records that on its disk, sends no
+// snapshot, and leads only until a healthy voter can. Its log is as good as any other, so it still votes and sends
+// entries.
 
+// Divergence returns the durable record of how this node's state has differed.
 func (c *Core) Divergence() proto.Divergence { return c.learned.Divergence }
 
 // IsDiverged reports whether this node's state is known to differ from the majority's.
@@ -129,8 +130,8 @@ func (d *Driver) doubtRestored(snapshot proto.Index) {
 	}
 }
 
-// advanceDivergence acts on the record: it stops the node, ends a doubt that no comparison can
-// settle, or replaces a suspect snapshot.
+// advanceDivergence acts on the record. It stops the node, accepts a state that no comparison can verify, or
+// replaces a suspect snapshot.
 func (d *Driver) advanceDivergence(now time.Duration) {
 	c, p := d.core, &d.comparison
 	d.hearDiffering(now, c.divergenceReport.by, c.divergenceReport.at)

@@ -1,20 +1,34 @@
-// Package core is the Raft algorithm, as a function of state, time and events. It has no goroutine,
-// lock, clock or file.
+// Package core is the Raft algorithm, as a function of state, time and events. It has no goroutine, lock, clock or
+// file.
+//
+// Two common questions:
+//
+//   - Why is a vote refused? decideVote in election.go lists all reasons.
+//   - What must be durable before a message leaves? See the type promise in event.go. release in driver.go
+//     enforces it.
 //
 // A [Core] holds the rules of the thesis. It takes one event at a time, and says what to save and send.
 //
-//   - raft.go: the state and the roles. event.go, dispatch.go: what goes in and what comes out.
-//   - election.go: votes, and why one is refused. heartbeat.go, failover.go, transfer.go, successor.go:
-//     keeping, losing and passing on leadership.
-//   - log.go, replication.go, progress.go, snapshot.go: entries, the commit rule, and followers that lag.
-//   - configuration.go, membership.go, founding.go: the members, and which of them count.
+//   - raft.go: the state and the roles. event.go, dispatch.go: what goes in and what comes out. invariants.go:
+//     what always holds.
+//   - election.go: votes. heartbeat.go, failover.go, leadership_transfer.go, successor.go: keeping, losing and
+//     passing on leadership.
+//   - log.go, replication.go, progress.go, rate_limit.go, snapshot.go: entries, the commit rule, and followers
+//     that lag.
+//   - read_index.go, lease.go: how a leader confirms reads.
+//   - configuration.go, next_configuration.go, membership.go, removal.go: the members, and which of them count.
+//     legacy_disks.go: members of version 0.1.0.
+//   - founding.go, seen_clusters.go, copy_detection.go, recovery.go: how a cluster gets and keeps its identity.
 //
-// A [Driver] wraps a Core, and turns its effects into [Work] for a replica. It holds each message back
-// until what the message promises is durable: see release in driver.go.
+// A [Driver] (driver.go, start.go) wraps a Core, and turns its effects into [Work] for a replica.
 //
-//   - admission.go, addresses.go: which peers are heard, and where they are dialed.
-//   - read.go, lease.go, resolve.go: callers that wait for the log.
-//   - change.go, reconciler.go: changes of the members, and the intents that outlast a leader.
+//   - admission.go, addresses.go, other_clusters.go: which messages are accepted, where peers are dialed, and
+//     which of them belong to another cluster.
+//   - read.go, resolve.go: callers that wait for the log.
+//   - change_requests.go, disk_query.go, member_observation.go: callers that change the members.
+//   - reconciler.go, catch_up.go, disk_search.go, dead_members.go, intent_wait.go: intents, which outlast a
+//     leader.
 //   - compaction.go, comparison.go, divergence.go: snapshots and checksums of the state.
-//   - status.go, readiness.go, view.go: what other layers may see. probe.go: what the simulation may see.
+//   - status.go, readiness.go, view.go, membership_view.go: what other layers may see. probe.go: what the
+//     simulation may see.
 package core

@@ -19,24 +19,24 @@ type Driver struct {
 	verify   bool // check invariants after every step
 	settings DriverSettings
 
-	// Held back until what they promise is durable, each list in order.
+	// Messages that wait until their promise is durable, each list in order. See [Driver.release].
 	appendReplies []reply
 	replies       []reply
 	requests      []Request
 
 	waiting   []WaitingRun // callers whose proposals are in this leader's log, by index
 	applied   proto.Index  // after a repair it is ahead of the log for a while
-	kept      proto.Index  // a DurableStateMachine has this from before a repair, and the sessions have to catch up with it
+	kept      proto.Index  // a DurableStateMachine has applied up to here before a repair, and the sessions must catch up
 	applying  bool         // the applier has a task
-	handedOut proto.Index  // the last entry that it was given; callers may get their results before applied says so
+	handedOut proto.Index  // the last entry given to the applier; callers may get their results before applied says so
 
-	holdsCalls bool // until this node leads, see [Core.isAboutToLead]
+	holdsCalls bool // calls wait until this node leads, see [Core.isAboutToLead]
 
-	// A leader may excuse this node at any moment, or has done so. The node reports a handicap meanwhile, so
-	// that no leader takes the excuse back.
+	// A leader may consent to a repair of this node at any moment, or has done so. The node reports a penalty
+	// meanwhile, so that no leader withdraws the consent.
 	asksForRepair bool
 
-	owesConsentUntil time.Duration // so long it is unready as a leader, and lets a sound voter take over
+	owesConsentUntil time.Duration // until then it is unready as a leader, and lets a healthy voter take over
 	damage           error         // what the last pass over the files has found, if it is to be repaired
 
 	unfinished      []batchSize // this leader's batches that are not yet both applied and on its own disk, in order
@@ -59,6 +59,7 @@ type Driver struct {
 	resolutions     []*Resolution // callers of Node.Resolve
 }
 
+// DriverSettings are the parts of Config that the driver needs.
 type DriverSettings struct {
 	MaxApplyBytes     int
 	MaxUnappliedBytes int
@@ -134,7 +135,7 @@ type WaitingRun struct {
 
 func (w WaitingRun) last() proto.Index { return w.First + proto.Index(len(w.Proposals)) - 1 }
 
-// Work is what one call of advance asks the goroutines to do.
+// Work is what one call of Advance asks the goroutines to do.
 type Work struct {
 	ImmediateEffects
 	Peers             map[proto.NodeID]string // the addresses of other nodes; nil: unchanged
@@ -156,6 +157,7 @@ type Work struct {
 // embeds it.
 type Done func(proto.Index, error)
 
+// Waiter returns d. It makes each event that embeds a Done an [AwaitedEvent].
 func (d Done) Waiter() Done { return d }
 
 // waitOutcome is the result of a wait that has ended.
@@ -173,7 +175,7 @@ func (d *Driver) endWait(done Done, index proto.Index, err error) {
 // FailedRun holds callers whose waits end with an error.
 type FailedRun struct {
 	WaitingRun
-	Err error // returned as it is, or as the cause of an unknown outcome if first is set
+	Err error // returned as it is, or as the cause of an unknown outcome if First is set
 }
 
 // SendReplies passes replies to their peers.
@@ -198,33 +200,35 @@ func FailAll(runs []FailedRun, end func(Caller, error)) {
 
 // The events of the driver, in addition to those of the core.
 type (
-	// EntriesApplied: the state machine has applied entries of the current task, up to index.
+	// EntriesApplied reports that the state machine has applied the entries of the current task up to Index.
 	EntriesApplied struct {
 		Index proto.Index
 		Bytes int  // of applied entries that no earlier event has counted
 		Done  bool // the whole task is applied
 	}
-	// SnapshotRestored: the state machine has restored a snapshot.
+	// SnapshotRestored reports that the state machine has restored a snapshot.
 	SnapshotRestored struct {
 		ID   proto.EntryID
 		Size uint64
 	}
-	// PartialRemoved: the store has dealt with ImmediateEffects.DiscardPartialUpTo.
+	// PartialRemoved reports that the store has carried out ImmediateEffects.DiscardPartialUpTo.
 	PartialRemoved struct{}
-	// ScrubDone: a pass over the files has ended.
+	// ScrubDone reports the end of a pass over the files.
 	ScrubDone struct{ Damage error }
 	// RepairAsked sets Driver.asksForRepair.
 	RepairAsked struct{ IsUnderWay bool }
-	// ConsentWithheld: a member has asked for a repair, and this leader withholds its state.
+	// ConsentWithheld reports that a member has asked for a repair while this leader withholds its state.
 	ConsentWithheld struct{}
-	// NodeFailed: a goroutine met an error that stops the node.
+	// NodeFailed reports an error of a goroutine that stops the node.
 	NodeFailed struct{ Err error }
 )
 
+// NewDriver returns a driver for a core.
 func NewDriver(c *Core, settings DriverSettings) *Driver {
 	return &Driver{
 		core: c, settings: settings, verify: CheckInvariants, rejected: map[proto.NodeID]string{}, loggedAt: map[proto.NodeID]time.Duration{},
-		compaction: compaction{fresh: true}, addresses: newAddresses(settings.Peers, settings.StatesAddress), comparison: comparison{source: settings.Checksums},
+		compaction: compaction{fresh: true}, addresses: newAddresses(settings.Peers, settings.StatesAddress),
+		comparison: comparison{source: settings.Checksums},
 		holdsCalls: c.isAboutToLead(0),
 	}
 }
@@ -277,12 +281,11 @@ func (d *Driver) Deadline() time.Duration {
 	return next
 }
 
-// Reuse takes back the work that advance returned, once it is carried out. The next work reuses its
-// slice of replies.
+// Reuse takes back the work that Advance returned, once it is carried out. The next work reuses its slice of
+// replies.
 func (d *Driver) Reuse(w Work) { d.work.Replies = clearedReplies(w.Replies) }
 
-// Reclaim takes back the work of a step that has failed, once its replies are sent. stop ends the
-// waits in it.
+// Reclaim takes back the work of a step that has failed, once its replies are sent. Stop ends the waits in it.
 func (d *Driver) Reclaim(w Work) {
 	d.work = w
 	d.work.Replies = nil
@@ -515,11 +518,14 @@ func (d *Driver) boundHeldReplies(replies *[]reply, most int) {
 	}
 }
 
-// release hands out the messages that may leave; see [effects] for the rule. It drops requests of
-// an earlier term, and of a role that has ended: a candidate's request may describe entries that a
-// leader has replaced since. A reply of an earlier term becomes one that states the new term,
-// because the peer waits for an answer. Replies to AppendEntries keep their order. Everything else
-// may overtake messages that still wait.
+// release moves the held messages whose [promise] is durable into the work, which sends them. Every message of the
+// core leaves through here.
+//
+//   - A request is dropped if the term or this node's role has changed since it was made. For example, a
+//     candidate's request may describe entries that a leader has replaced since.
+//   - A reply of an earlier term is replaced by one that only states the new term, because the peer waits for an
+//     answer.
+//   - Replies to AppendEntries keep their order. Any other message may overtake those that still wait.
 func (d *Driver) release() {
 	c := d.core
 	d.requests = slices.DeleteFunc(d.requests, func(r Request) bool {
@@ -573,10 +579,9 @@ func (d *Driver) schedule(now time.Duration) {
 	}
 }
 
-// scheduleApply gives the applier the next committed entries. These are either entries in memory,
-// up to MaxApplyBytes, or all entries before those in memory, which the applier reads piece by
-// piece. The callers that wait for the entries move to the task, because the outcome of a committed
-// entry is settled.
+// scheduleApply gives the applier the next committed entries. These are either entries in memory, up to
+// MaxApplyBytes, or all entries before those in memory, which the applier reads piece by piece. The callers that
+// wait for the entries move to the task, because the outcome of a committed entry is final.
 func (d *Driver) scheduleApply() {
 	c := d.core
 	until := c.commitIndex

@@ -12,8 +12,7 @@ import (
 	"github.com/raft/raft/internal/test/testenv"
 )
 
-// T4: leadership is handed over to nobody who cannot lead, and who is asked late does
-// not campaign.
+// T4: leadership is not handed over to a member that cannot lead, and a late TimeoutNow starts no election.
 func TestT4BadSuccessors(t *testing.T) {
 	r := withJoiners(t, "a b c", "d")
 	r.change("a", 0, r.addsLearner("d"))
@@ -27,15 +26,15 @@ func TestT4BadSuccessors(t *testing.T) {
 		require.Nil(t, r.core("a").handover)
 		done := r.propose("a", "x")[0]
 		r.settle()
-		require.True(t, done.ended && done.err == nil, "nobody waits for it")
+		require.True(t, done.ended && done.err == nil, "proposals are not held up")
 	}
 	require.Equal(t, proto.Term(2), r.core("a").currentTerm)
 
-	// Asked in vain, and demoted since: it must not campaign.
+	// The handover fails and b is demoted. It must not campaign when the request arrives.
 	r.hold("a", "b")
 	failed := r.transfer("a", "b")
 	require.ErrorIs(t, r.change("a", 0, r.demotes("b")).err, proto.ErrChangeInProgress)
-	require.ErrorIs(t, r.transfer("a", "b").err, proto.ErrTransferFailed, "it is being done")
+	require.ErrorIs(t, r.transfer("a", "b").err, proto.ErrTransferFailed, "a transfer is under way")
 	asked := r.remove(func(p *packet) bool { _, ok := p.request.(*proto.TimeoutNow); return ok })
 	require.Len(t, asked, 1)
 	r.release("a", "b")
@@ -50,7 +49,7 @@ func TestT4BadSuccessors(t *testing.T) {
 	r.settle()
 	require.Equal(t, proto.Leader, r.core("a").role)
 
-	// A term later: it is another leader's wish.
+	// A term later, the request is from a former leader.
 	r.change("a", 0, r.promotes("b"))
 	r.pass(beat)
 	r.restart("a")
@@ -65,8 +64,7 @@ func TestT4BadSuccessors(t *testing.T) {
 	r.requireHealthy()
 }
 
-// T4: the flag of a transfer lifts the quiet that a voter owes to its leader, and not
-// its vote (thesis §3.10, §4.2.3).
+// T4: the transfer flag lifts a voter's quiet period, but not its vote (thesis §3.10, §4.2.3).
 func TestT4TransferLeavesVotesAsTheyAre(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.startAt("b", at{log: "1 1", term: 2})
@@ -80,7 +78,7 @@ func TestT4TransferLeavesVotesAsTheyAre(t *testing.T) {
 	request.Term, request.LastLogIndex = 4, 1
 	require.Equal(t, proto.RefusalLongerLog, r.askVote("a", "b", request).Refusal)
 
-	// Nor does who is asked to campaign forget whom it has voted for.
+	// A node that is asked to campaign does not forget its vote either.
 	r.askHeartbeat("c", "b", proto.Heartbeat{Term: 4})
 	late := r.ask("c", "b", &proto.TimeoutNow{Term: 3})
 	require.False(t, answerOf[*proto.TimeoutNowResponse](r, late).Started, "it is about a term that is over")
@@ -163,7 +161,7 @@ func TestT4JointPhaseEndsAfterAFailedHandover(t *testing.T) {
 	require.Equal(t, "a b c, learners d e", r.membersOf("a"))
 }
 
-// C6: learners may acknowledge, answer and vote as they like.
+// C6: the acknowledgements, heartbeat responses and votes of learners do not count.
 func TestC6LearnersAreNotCounted(t *testing.T) {
 	learning := func(t *testing.T) *rig {
 		r := newRig(t, "a b c")
@@ -206,7 +204,7 @@ func TestC6LearnersAreNotCounted(t *testing.T) {
 	r.restart("a")
 	r.quiet()
 	r.timeOut("a")
-	require.Empty(t, mail[*proto.VoteRequest](r, "a", "d"), "nobody asks them")
+	require.Empty(t, mail[*proto.VoteRequest](r, "a", "d"), "learners are not asked")
 	grant := func(ids ...proto.NodeID) {
 		for _, id := range ids {
 			r.grantFrom("a", id)
@@ -229,12 +227,12 @@ func TestC6LearnersAreNotCounted(t *testing.T) {
 	r.finishWrite("a")
 	require.Equal(t, "a b d, and before a b c, learners e", r.membersOf("a"))
 	acknowledge(r, 5, "e", "d")
-	require.Equal(t, proto.Index(4), r.core("a").commitIndex, "of those before there is a alone")
+	require.Equal(t, proto.Index(4), r.core("a").commitIndex, "only a has it among the old voters")
 	acknowledge(r, 5, "c")
 	require.Equal(t, proto.Index(5), r.core("a").commitIndex)
 }
 
-// C6: a alone is the majority before, and not the one after.
+// C6: a alone is a majority of the old voters, but not of the new ones.
 func TestC6OldMajorityOfAJointPhaseIsNotEnough(t *testing.T) {
 	r := newRig(t, "a")
 	r.addJoiners("b c")
@@ -251,7 +249,7 @@ func TestC6OldMajorityOfAJointPhaseIsNotEnough(t *testing.T) {
 	require.Equal(t, "a b c", r.membersOf("c"))
 }
 
-// A learner that campaigned would have a majority at once, were it to count itself.
+// A learner that campaigned and counted itself would have a majority at once.
 func TestC6LearnerDoesNotCampaign(t *testing.T) {
 	r := withJoiners(t, "a", "b")
 	r.change("a", 0, r.addsLearner("b"))
@@ -262,8 +260,8 @@ func TestC6LearnerDoesNotCampaign(t *testing.T) {
 	require.Equal(t, proto.Term(2), r.core("b").currentTerm)
 }
 
-// W1: a voter comes back with an empty disk, as a founding member or as one that waits
-// to be taken in. It counts again once it was taken out and in, everywhere.
+// W1: a voter returns with an empty disk, as a founding member or with Join. All members count it again once it
+// has been removed and added.
 func TestW1WipedVoterCountsOnceItIsTakenInAnew(t *testing.T) {
 	for _, joins := range []bool{false, true} {
 		r := newFounding(t, "a b c d")
@@ -293,7 +291,7 @@ func TestW1WipedVoterCountsOnceItIsTakenInAnew(t *testing.T) {
 			require.ErrorIs(t, r.node("d").failure, proto.ErrOtherDisk)
 		}
 		require.ErrorIs(t, r.transfer(leader, "d").err, proto.ErrTransferFailed)
-		require.Nil(t, r.core(leader).handover, "nobody waits for who does not count")
+		require.Nil(t, r.core(leader).handover, "no handover to a member that does not count")
 
 		removed := r.change(leader, 0, removes("d"))
 		r.pass(2 * wait)
@@ -318,8 +316,8 @@ func TestW1WipedVoterCountsOnceItIsTakenInAnew(t *testing.T) {
 	}
 }
 
-// W1: a member was taken out and in with another disk while b was away, and b learns of
-// both by a snapshot. What b has on record of it is of before.
+// W1: a member was removed and added with another disk while b was away. b learns of both from a snapshot, so its
+// own record of that member is outdated.
 func TestW1MemberTakenInAnewIsKnownByASnapshot(t *testing.T) {
 	r := newCluster(t, "a b c d e")
 	r.elect("a")
@@ -352,8 +350,8 @@ func TestW1MemberTakenInAnewIsKnownByASnapshot(t *testing.T) {
 	r.requireHealthy()
 }
 
-// W1: a member that is started without its disk, to be added again, while its leader still tells
-// it that it was taken out, does not take that for its own removal.
+// W1: a member starts without its disk, to be added again, while the leader still announces its removal. It does
+// not take that for the removal of its new disk.
 func TestW1ReplacedMemberWaitsToBeAdded(t *testing.T) {
 	r := newCluster(t, "a b c d")
 	r.elect("a")
@@ -402,8 +400,7 @@ func TestW1RecordsOfRemovedMembersGo(t *testing.T) {
 	}
 }
 
-// W3: who waits to be taken in belongs to the first cluster whose leader calls it by its
-// name, and to no other, after a restart neither.
+// W3: a node that waits to be added belongs to the first cluster whose leader addresses it, also after a restart.
 func TestW3JoinerBelongsToOneCluster(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.addJoiners("d")
@@ -435,7 +432,7 @@ func TestW3JoinerBelongsToOneCluster(t *testing.T) {
 
 	r.stall("d")
 	first := r.ask("a", "d", &proto.VoteRequest{Term: 2, PreVote: true})
-	require.False(t, first.done, "its fingerprint is to be durable first")
+	require.False(t, first.done, "its fingerprint must be durable first")
 	r.resume("d")
 	require.True(t, first.done)
 	require.Equal(t, r.fingerprint, r.hardState("d").Fingerprint)
@@ -448,9 +445,8 @@ func TestW3JoinerBelongsToOneCluster(t *testing.T) {
 	}
 }
 
-// W6: a commit index or a configuration beyond the log says nothing about what the log
-// holds: nobody takes itself for removed, and nothing is committed, before the entries
-// are there.
+// W6: a commit index or a configuration beyond the log says nothing about what the log holds. The node neither
+// considers itself removed nor commits anything before the entries arrive.
 func TestW6CommitAndConfigurationBeyondTheLog(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.addJoiners("d")
@@ -483,9 +479,8 @@ func TestW6CommitAndConfigurationBeyondTheLog(t *testing.T) {
 	require.Equal(t, "a b c", r.membersOf("c"))
 }
 
-// S1: a log with a configuration that is nobody else's gives way to a snapshot with
-// another one. Wherever the power goes, the configuration in force is that of the log
-// that is there.
+// S1: a snapshot with another configuration replaces a log with an uncommitted one. Wherever the power fails, the
+// configuration in force is that of the log on disk.
 func TestS1MembersAreInstalledWithTheSnapshot(t *testing.T) {
 	const terms = "1 1 1 2 2 2 2 2"
 	members := func(ids ...proto.NodeID) []byte {
@@ -526,7 +521,7 @@ func TestS1MembersAreInstalledWithTheSnapshot(t *testing.T) {
 	})
 }
 
-// S17: what makes a node a voter is a snapshot that is not durable yet.
+// S17: the snapshot that makes a node a voter is not durable yet.
 func TestS17NewVoterDoesNotCampaignWhileInstalling(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.addJoiners("d")
@@ -552,7 +547,7 @@ func TestS17NewVoterDoesNotCampaignWhileInstalling(t *testing.T) {
 	require.Equal(t, proto.PreCandidate, r.core("d").role)
 }
 
-// A snapshot says who was a member at its last entry, and not who is one now.
+// A snapshot has the members as of its last entry, not the current ones.
 func TestSnapshotHasTheMembersOfItsEntry(t *testing.T) {
 	r := withJoiners(t, "a b c", "d")
 	r.part("a", "b c d")
@@ -565,8 +560,8 @@ func TestSnapshotHasTheMembersOfItsEntry(t *testing.T) {
 	require.Equal(t, proto.Index(1), metadata.Configuration.Index)
 }
 
-// A leader hands over to nobody whom it has not heard: right after an election all others
-// look as if they were in contact.
+// A leader hands over only to a voter that has answered it. Right after an election all peers seem to be in
+// contact.
 func TestHandoverToWhomTheLeaderHasHeard(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
@@ -584,8 +579,8 @@ func TestHandoverToWhomTheLeaderHasHeard(t *testing.T) {
 	require.Equal(t, proto.NodeID("c"), c.bestSuccessor(r.now))
 }
 
-// M11: the sole voter restarts, and its learner has lost its disk meanwhile. The leader has not heard
-// from it yet and must not make a voter of it: nobody could lead any more.
+// M11: the sole voter restarts, and its learner has lost its disk meanwhile. The leader has no answer from it yet
+// and must not promote it, or no node could lead again.
 func TestM11PromotionOfALearnerThatLostItsDisk(t *testing.T) {
 	r := withJoiners(t, "a", "b")
 	r.change("a", 0, r.addsLearner("b"))
@@ -603,11 +598,7 @@ func TestM11PromotionOfALearnerThatLostItsDisk(t *testing.T) {
 	require.True(t, done.ended && done.err == nil, "%v", done)
 }
 
-// Ids that come back with another disk, while messages of the process before are under
-// way, and while others have not read of it yet.
-
-// takenInAnew returns a rig in which b leads, and has taken c out and in again, which
-// has another disk now.
+// readdedWithNewDisk returns a rig in which the leader b has removed c and added it with another disk.
 func takenInAnew(t *testing.T) (r *rig, before uint64) {
 	r = leading(t, at{log: "1", term: 1, commit: 1})
 	r.finishWrite("b")
@@ -638,7 +629,7 @@ func TestW1LateAnswerOfTheDiskBefore(t *testing.T) {
 	require.Equal(t, proto.Index(4), r.core("b").commitIndex)
 }
 
-// A newcomer knows the disks of the others from the log: it counts nobody who has lost its disk before.
+// A new member learns the disks of the others from the log, so it does not count a member that has lost its disk.
 func TestW1NewcomerKnowsWhoWasMet(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.addJoiners("d")
@@ -655,8 +646,7 @@ func TestW1NewcomerKnowsWhoWasMet(t *testing.T) {
 	require.ErrorIs(t, r.core("d").checkAnswer("c", r.nodes["c"].incarnation+1), proto.ErrOtherDisk)
 }
 
-// A node that waits to be added votes, too: those who have added it may need that to
-// elect a leader.
+// A node that waits to be added votes too, because the members that added it may need its vote to elect a leader.
 func TestJoinerAnswersACandidate(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.addJoiners("d")
@@ -666,8 +656,8 @@ func TestJoinerAnswersACandidate(t *testing.T) {
 	require.Equal(t, r.fingerprint, r.hardState("d").Fingerprint)
 }
 
-// A founder of a cluster of one was taken out, and is taken in anew with an empty disk.
-// While it reads of the time when it was the only voter it must not lead by itself.
+// The founder of a cluster of one is removed, and added again with an empty disk. It must not lead alone while it
+// replays the time when it was the only voter.
 func TestW1NewcomerIsNotWhoItsNameWasBefore(t *testing.T) {
 	r := newRig(t, "a")
 	r.addJoiners("b c")
@@ -712,10 +702,10 @@ func TestNewcomerThatListensEverywhere(t *testing.T) {
 	r.pass(2 * time.Second)
 	require.True(t, o.ended && o.err == nil)
 	m, _ := r.core("a").configuration.Member("d")
-	require.Equal(t, "d.example:1", m.Address, "where all others would look for themselves")
+	require.Equal(t, "d.example:1", m.Address, "all other nodes would dial themselves")
 }
 
-// excuse asks a leader whether a member may give its disk up.
+// awaitDispensable asks a leader whether a member may give its disk up.
 func (r *rig) excuse(leader, id proto.NodeID) *decision {
 	o := new(decision)
 	r.do(leader, ObservationRequested{id, QuorumWithout, o.end(r.t)})

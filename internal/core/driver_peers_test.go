@@ -13,7 +13,7 @@ import (
 	"github.com/raft/raft/internal/test/testenv"
 )
 
-// Who counts, by the log: founding, foundings that come to nothing, disks that are replaced.
+// Which disks count according to the log: foundings, abandoned foundings, and replaced disks.
 
 // named returns the disks that a node's configuration in force names.
 func (r *rig) named(id proto.NodeID) map[proto.NodeID]uint64 {
@@ -24,8 +24,8 @@ func (r *rig) named(id proto.NodeID) map[proto.NodeID]uint64 {
 	return disks
 }
 
-// The first leader names itself and its voters, and then those who answer it. One that is not
-// heard from counts for nothing, and is named whenever it comes.
+// The first leader names its own disk and those of its voters, and then those of the members that answer. A member
+// that has not answered does not count, and is named whenever it starts.
 func TestFoundersAreNamedAsTheyAreHeard(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.founding = true
@@ -52,7 +52,7 @@ func TestFoundersAreNamedAsTheyAreHeard(t *testing.T) {
 		require.Equal(t, number, r.core(id).configuration.Founding)
 	}
 	r.elect("c")
-	require.Equal(t, number, r.core("c").configuration.Founding, "only the first leader of all draws one")
+	require.Equal(t, number, r.core("c").configuration.Founding, "only the first leader draws a number")
 	r.requireHealthy()
 }
 
@@ -74,8 +74,8 @@ func TestW3RefusedVoteNamesNoFounder(t *testing.T) {
 	r.requireHealthy()
 }
 
-// W1: a founder that nobody has heard of may have promised something all the same. So a node
-// that waits to be added does not take its place, whoever asks.
+// W1: a founder that never answered may still have promised something. So a node that waits to be added never
+// takes its place.
 func TestW1JoinerIsNoFounder(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.founding = true
@@ -92,11 +92,11 @@ func TestW1JoinerIsNoFounder(t *testing.T) {
 	}
 	require.Zero(t, r.core("c").currentTerm)
 	require.Contains(t, r.reason("c"), "a is turned away")
-	require.True(t, r.up("c"), "it waits on")
-	require.Equal(t, [16]byte{}, r.hardState("c").Fingerprint, "it belongs to nobody yet")
+	require.True(t, r.up("c"), "it keeps waiting")
+	require.Equal(t, [16]byte{}, r.hardState("c").Fingerprint, "it belongs to no cluster yet")
 }
 
-// founded is entry 2 of a founding with a number, which names all disks.
+// foundingEntry returns entry 2 of a founding with a number. It names all disks.
 func founded(r *rig, number uint64) proto.LogEntry {
 	c := r.core("b").ConfigurationAt(1)
 	c.Origins = map[proto.NodeID]proto.Origin{"a": {Disk: 0xa0}, "b": {Disk: 0xa1}, "c": {Disk: 0xa2}}
@@ -104,9 +104,9 @@ func founded(r *rig, number uint64) proto.LogEntry {
 	return proto.LogEntry{Term: 2, Index: 2, Kind: proto.EntryConfiguration, Data: c.Encode()}
 }
 
-// W3: two foundings from the same Peers may both have a leader in term 2. A node that follows
-// the other one than before takes none of its own entries for common, though their terms are
-// equal; once its founding is committed it follows no other, after a crash neither.
+// W3: two foundings from the same Peers may both have a leader in term 2. A node that switches to the other
+// founding treats none of its entries as common, although their terms are equal. Once its founding is committed it
+// follows no other, even after a crash.
 func TestW3FoundingsDoNotMix(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.founding = true
@@ -135,8 +135,8 @@ func TestW3FoundingsDoNotMix(t *testing.T) {
 	}
 }
 
-// W3: nothing is applied, and so nobody is answered, before the disk knows that the founding is
-// committed: after a crash the node would follow another one.
+// W3: nothing is applied, and so no caller is answered, before the disk records that the founding is committed.
+// Otherwise the node could follow another founding after a crash.
 func TestW3FoundingIsCommittedBeforeAnythingIsApplied(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.founding = true
@@ -153,8 +153,8 @@ func TestW3FoundingIsCommittedBeforeAnythingIsApplied(t *testing.T) {
 	require.Equal(t, []string{"x"}, r.node("b").machine.commands)
 }
 
-// W1: a member whose place another disk has stops, if that is certain. It is if a later
-// configuration says so than the one that names it; of an earlier one it may have been told late.
+// W1: a member stops once it is certain that another disk has replaced it. That takes a later configuration than
+// the one that names its disk, because a message about an earlier one may be late.
 func TestW1ReplacedDiskStops(t *testing.T) {
 	r := newFounding(t, "a b c")
 	r.elect("a")
@@ -189,8 +189,8 @@ func TestW1LeaderCountsByItsDisk(t *testing.T) {
 	require.Equal(t, proto.Index(3), r.core("b").commitIndex)
 }
 
-// W1: a founder that lost its disk is told so before it can lead, also where it was the only one:
-// others have joined since.
+// W1: a founder that lost its disk learns that before it can lead, even if it was the only founder and the others
+// joined later.
 func TestW1SoleFounderComesBackEmpty(t *testing.T) {
 	r := newRig(t, "a")
 	r.founding = true
@@ -213,8 +213,8 @@ func TestW1SoleFounderComesBackEmpty(t *testing.T) {
 	require.Empty(t, r.node("a").machine.commands)
 }
 
-// W1: a founder that lost its disk stops at any request for the old one: a candidate may be the
-// only one left that knows of the cluster, and whom it asks next may know nothing.
+// W1: a founder that lost its disk stops at any request for the old one. A candidate may be the only node left
+// that knows of the cluster, and the next node that it asks may know nothing.
 func TestW1LostFounderIsToldByACandidate(t *testing.T) {
 	r := newFounding(t, "a b c")
 	r.isolate("c")
@@ -226,12 +226,12 @@ func TestW1LostFounderIsToldByACandidate(t *testing.T) {
 	require.ErrorIs(t, r.ask("a", "b", preVote).err, proto.ErrOtherDisk)
 	require.ErrorIs(t, r.node("b").failure, proto.ErrOtherDisk)
 
-	// Its supervisor starts it again, and nobody else tells it.
+	// Its supervisor restarts it, and no peer contacts it again.
 	r.restart("b")
 	r.pass(4 * wait)
 	require.ErrorIs(t, r.node("b").failure, proto.ErrOtherDisk)
 
-	// Started to be added, it knows what it was told, and has no vote for a founder.
+	// Started with Join, it remembers that its disk is lost, and does not vote for a founder.
 	r.node("b").joins = true
 	r.restart("b")
 	r.pass(4 * wait)
@@ -263,8 +263,8 @@ func TestW1FounderIsNotAdded(t *testing.T) {
 	require.Equal(t, r.node("c").incarnation, answerOf[*proto.VoteResponse](r, r.ask("a", "c", question)).Incarnation)
 }
 
-// W3: a voter whose log names nobody else, since the others were removed or have never been
-// heard from, has committed what others count on. A heartbeat of another cluster does not stop it.
+// W3: a voter's log may name no other disk, because the others were removed or never answered. It has still
+// committed entries that others rely on, so a heartbeat of another cluster does not stop it.
 func TestW3HeartbeatOfAnotherClusterStopsNoVoter(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.founding = true
@@ -280,8 +280,8 @@ func TestW3HeartbeatOfAnotherClusterStopsNoVoter(t *testing.T) {
 	require.True(t, r.up("b"))
 }
 
-// W1: a member is removed and added again at once, with another disk. That it refuses heartbeats
-// for the old one, late, is nothing that it does now.
+// W1: a member is removed and added again at once, with another disk. A late refusal of a heartbeat for the old
+// disk does not count against the new one.
 func TestW1LateRefusalOfTheDiskBefore(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
@@ -294,11 +294,11 @@ func TestW1LateRefusalOfTheDiskBefore(t *testing.T) {
 	require.False(t, r.core("a").peer("c").otherDisk)
 	r.now += 2 * wait
 	r.do("a", refusal)
-	require.False(t, r.core("a").role == proto.Leader && !r.core("a").peer("c").otherDisk, "it says so still")
+	require.False(t, r.core("a").role == proto.Leader && !r.core("a").peer("c").otherDisk, "a later refusal counts")
 }
 
-// A member that comes back with an older copy of its disk is found out by what its leader has
-// counted, and its disk never counts again.
+// A member that returns with an older copy of its disk is detected by the match index of its leader. That disk
+// never counts again.
 func TestW6OlderCopyStops(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
@@ -308,15 +308,15 @@ func TestW6OlderCopyStops(t *testing.T) {
 	r.stall("b")
 	refusal := r.ask("a", "b", &proto.Heartbeat{Term: 2, Match: 4, Configuration: 1})
 	require.ErrorIs(t, refusal.err, proto.ErrOtherDisk)
-	require.True(t, r.up("b"), "its disk is to have another number first")
+	require.True(t, r.up("b"), "its disk must get a new incarnation first")
 	r.finishWrite("b")
 	require.ErrorIs(t, r.node("b").failure, proto.ErrOtherDisk)
 	require.ErrorContains(t, r.node("b").failure, "older copy")
 	require.NotEqual(t, before, r.hardState("b").Incarnation)
 }
 
-// A sole voter need not wait after a restart, unless somebody else has led since: a former
-// leader may count on its quiet.
+// A sole voter need not wait after a restart, unless another node has led since. That leader may rely on its quiet
+// period.
 func TestSoleVoterAfterARestart(t *testing.T) {
 	r := newFounding(t, "a")
 	r.pass(beat)
@@ -337,7 +337,7 @@ func TestSoleVoterAfterARestart(t *testing.T) {
 	require.Equal(t, proto.Leader, r.core("b").role)
 }
 
-// A leader that takes itself out has no lease from then on, though those answer who gave it one.
+// A leader that removes itself has no lease from then on, although the voters that granted it still answer.
 func TestLeaderThatIsNoVoterHasNoLease(t *testing.T) {
 	r := leasingAlive(t)
 	r.hold("a", "b")
@@ -350,8 +350,8 @@ func TestLeaderThatIsNoVoterHasNoLease(t *testing.T) {
 	require.Zero(t, c.leaseEnd())
 }
 
-// A snapshot under way to a member ends when that is removed: its file is closed, and the leader
-// is not woken for it any more.
+// A snapshot transfer ends when its receiver is removed. The file is closed, and the leader has no deadline for
+// it.
 func TestSnapshotEndsWithItsReceiver(t *testing.T) {
 	r := newRig(t, "a b c d")
 	r.tune = func(s *Settings) { s.ChunkBytes = 20 }
@@ -397,8 +397,8 @@ func TestChangeThatLeavesNoMajority(t *testing.T) {
 	require.Equal(t, "a b", r.membersOf("a"), "the cluster waits for b")
 }
 
-// Members that die under names which nobody uses again do not pile up: each that is added
-// instead needs room for one more failure, which a dead one takes.
+// Dead members whose ids are never reused do not pile up. Each added voter must leave room for one more failure,
+// and a dead member uses that room.
 func TestDeadMembersDoNotPileUp(t *testing.T) {
 	r := withJoiners(t, "a b c", "d e")
 	r.isolate("c")
@@ -433,7 +433,8 @@ func TestUnknownKindStopsTheNode(t *testing.T) {
 	require.Equal(t, proto.Index(1), loaded(r.node("b").storage).Last)
 }
 
-// A leader knows which kinds of entries all members understand. Who has not said is of version 0.1.0.
+// A leader knows which kinds of entries all members understand. A member that has not reported any runs version
+// 0.1.0.
 func TestMembersSayWhichKindsTheyUnderstand(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
@@ -446,7 +447,7 @@ func TestMembersSayWhichKindsTheyUnderstand(t *testing.T) {
 	require.Equal(t, proto.EntryCloseSession, r.core("a").commonKind())
 }
 
-// An id with a colon comes in once all members understand it. Then it may be the first of many.
+// An id with a colon is added only once all members understand it. Further ones need no check.
 func TestAddressesAsIDs(t *testing.T) {
 	r := withJoiners(t, "a b c", "db1:7000 db2:7000")
 	add := func(id proto.NodeID) *decision { return r.change("a", 0, r.adds(id)) }
@@ -466,8 +467,8 @@ func TestAddressesAsIDs(t *testing.T) {
 	require.NoError(t, add("db2:7000").err)
 }
 
-// What version 0.1.0 has kept beside the log names the members until the log does, which the
-// next leader sees to. A member that it had met with two disks has none that counts.
+// The disks that version 0.1.0 kept beside the log count until the next leader writes them into the log. A member
+// that was seen with two disks has none that counts.
 func TestRecordsOfTheFirstVersion(t *testing.T) {
 	const twoDisks = 1<<64 - 1
 	r := newRig(t, "a b c d")
@@ -492,11 +493,11 @@ func TestRecordsOfTheFirstVersion(t *testing.T) {
 	require.ErrorIs(t, r.core("b").checkAnswer("c", 0xcc), proto.ErrOtherDisk)
 
 	beat := &proto.Heartbeat{Term: 3, Contacts: []proto.Contact{{ID: "b", Incarnation: 0xbb}}}
-	require.ErrorIs(t, r.ask("a", "b", beat).err, proto.ErrOtherDisk, "a leader of that version says whom it has met")
+	require.ErrorIs(t, r.ask("a", "b", beat).err, proto.ErrOtherDisk, "a leader of that version lists the disks that it has seen")
 }
 
-// Who is not found where the log says is tried where it says that it is; else all that is known is
-// tried in turns.
+// A member that does not answer at its address in the log is tried at the address that it advertises. Otherwise
+// all known addresses are tried in turn.
 func TestAddressesAreTriedInTurns(t *testing.T) {
 	a := newAddresses(map[proto.NodeID]string{"b": "configured"}, false)
 	require.Equal(t, "logged", a.pick("b", "logged"))
@@ -534,7 +535,7 @@ func TestAddressesAreTriedInTurns(t *testing.T) {
 		require.Equal(t, address, m.Address, "the log says where each was found")
 	}
 
-	// Somebody says where b will be, while it still says where it is.
+	// A caller sets the future address of b, while b still advertises the present one.
 	there := r.promotes("b")
 	there.Member.Address = "soon:1"
 	o := r.change("a", 0, there)
@@ -545,9 +546,9 @@ func TestAddressesAreTriedInTurns(t *testing.T) {
 	require.Equal(t, "soon:1", book.current["b"])
 }
 
-// A member that was away for so long that it does not know who leads has moved meanwhile. A voter
-// that refuses it says where the leader is, and the leader hears from the member where that is.
-// One that does not campaign, as a learner, asks all the same.
+// A member has moved, and was away so long that it does not know the leader. A voter's refusal gives it the
+// leader's address, and its request gives the leader its own. A learner does not campaign, but sends that request
+// too.
 func TestMovedMemberAsksTheLeader(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.timeOut("c")
@@ -569,7 +570,8 @@ func TestMovedMemberAsksTheLeader(t *testing.T) {
 	require.Equal(t, "g.example:1", r.node("a").driver.addresses.said["g"])
 }
 
-// Where an unknown leader was is forgotten once the log knows it: it may be removed, and come back.
+// The address of an unknown leader is dropped once the log names that leader, because it may be removed and return
+// elsewhere.
 func TestAddressOfALeaderThatBecameKnown(t *testing.T) {
 	r := withJoiners(t, "a b c", "g")
 	r.node("c").driver.addresses.newLeader = proto.Member{ID: "g", Address: "before:1"}
@@ -579,7 +581,7 @@ func TestAddressOfALeaderThatBecameKnown(t *testing.T) {
 	require.Zero(t, r.node("c").driver.addresses.newLeader)
 }
 
-// Nor is one passed over that is on the disk, since a later release has written it there.
+// An entry of an unknown kind that a later release has written to the disk is not skipped either.
 func TestUnknownKindOnTheDiskStopsTheNode(t *testing.T) {
 	r := newRig(t, "a b c")
 	batch := r.first("b")
@@ -592,8 +594,8 @@ func TestUnknownKindOnTheDiskStopsTheNode(t *testing.T) {
 	require.ErrorIs(t, r.node("b").failure, proto.ErrUnsupported, "it has applied %q", r.node("b").machine.commands)
 }
 
-// A newcomer loses its disk between two attempts to add it. What it has answered to the first one
-// arrives during the second one, and is about a disk that is gone.
+// A new member loses its disk between two attempts to add it. Its answer to the first attempt arrives during the
+// second, and names a disk that is gone.
 func TestW1LateAnswerOfANewcomer(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
@@ -618,8 +620,8 @@ func TestW1LateAnswerOfANewcomer(t *testing.T) {
 	require.Equal(t, r.node("d").incarnation, r.named("a")["d"])
 }
 
-// A member is removed, and added again with another disk. A late answer of the disk before is
-// nothing that the new one says.
+// A member is removed, and added again with another disk. A late answer of the old disk does not count against the
+// new one.
 func TestLateAnswerDoesNotTurnANewcomerAway(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
@@ -632,14 +634,14 @@ func TestLateAnswerDoesNotTurnANewcomerAway(t *testing.T) {
 	o := new(decision)
 	r.do("a", ObservationRequested{"c", DiskKnown, o.end(t)})
 	r.do("a", late)
-	require.NoError(t, o.err, "AddVoter fails, and takes the newcomer out again")
+	require.NoError(t, o.err, "AddVoter would fail and remove the new member")
 	require.False(t, r.core("a").peer("c").otherDisk)
 }
 
-// Many founding members are heard for the first time at once. Each of them makes a configuration, and
-// the hard state holds all that are not committed: it stays small enough for a log.
+// Many founding members answer for the first time at once. Each answer creates a configuration, and the hard state
+// holds all uncommitted ones. It must still fit into a log.
 func TestManyFoundersAreNamedInTurns(t *testing.T) {
-	founders := testenv.Size(9, 35) // only the full size would exceed the bound
+	const founders = 35
 	names := ""
 	for i := range founders {
 		names += fmt.Sprintf("n%02d ", i)
@@ -692,7 +694,7 @@ func TestDeadMemberIsReplacedInOneStep(t *testing.T) {
 	require.Equal(t, "a b d", r.membersOf("a"))
 }
 
-// A node waits to be added, and nodes of other clusters call at its address: what it keeps of them has a bound.
+// Nodes of other clusters call a node that waits to be added. What it records about them is bounded.
 func TestWaitingNodeForgetsStrangers(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.addJoiners("d")
@@ -704,7 +706,7 @@ func TestWaitingNodeForgetsStrangers(t *testing.T) {
 	require.Less(t, len(r.node("d").driver.loggedAt), 1000)
 }
 
-// W3: nor does a snapshot of another founding make entries of this one committed.
+// W3: a snapshot of another founding does not commit entries of this one.
 func TestW3SnapshotOfAnotherFoundingCommitsNothing(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.founding = true
@@ -716,7 +718,7 @@ func TestW3SnapshotOfAnotherFoundingCommitsNothing(t *testing.T) {
 	require.Equal(t, proto.Index(1), r.core("b").commitIndex)
 }
 
-// W1: where a disk listens that does not count is nothing that anybody is told.
+// W1: the address of a disk that does not count is not recorded.
 func TestW1AddressOfAReplacedDisk(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
@@ -749,8 +751,8 @@ func TestM3ChangeWaitsForTheLeadersOwnDisk(t *testing.T) {
 	require.Equal(t, decision{true, 4, nil}, *second)
 }
 
-// W1: a vote is for an id and a disk. A member and the node that has taken its place may campaign in
-// one term, before the one has heard of its removal, and so may two processes of a founder.
+// W1: a vote is for an id and a disk. A member that does not know of its removal and its replacement may campaign
+// in the same term. So may two processes of a founder.
 func TestW1VoteIsForOneDisk(t *testing.T) {
 	r := newFounding(t, "a b c")
 	r.pass(beat)
@@ -767,8 +769,8 @@ func TestW1VoteIsForOneDisk(t *testing.T) {
 	}
 }
 
-// W1: three nodes are added to one at once. Two of them answer the leader, and lose their disks while
-// it waits for the third. They are asked again: else the joint phase would never end.
+// W1: three nodes are added to one at once. Two of them answer the leader, and lose their disks while it waits for
+// the third. They must be asked again, or the joint phase would never end.
 func TestW1NewcomersThatLostTheirDisks(t *testing.T) {
 	r := newCluster(t, "a")
 	r.elect("a")
@@ -783,7 +785,7 @@ func TestW1NewcomersThatLostTheirDisks(t *testing.T) {
 		r.wipe(id)
 		r.start(id)
 	}
-	r.pass(5 * beat) // both are asked again, if anybody asks
+	r.pass(5 * beat) // time for the leader to ask both again
 	r.start("f")
 	r.pass(20 * wait)
 	require.True(t, o.ended && o.err == nil, "%v", o)

@@ -27,8 +27,7 @@ func (r *rig) answerRound(leader, follower proto.NodeID, round uint64) {
 	r.do(leader, heartbeatAnswered(follower, term, &proto.HeartbeatResponse{Term: term, Round: round, Incarnation: r.nodes[follower].incarnation}, nil))
 }
 
-// requireIdle requires that nobody waits for a read, and that nothing is kept of those
-// who did.
+// requireIdle requires that no read waits, and that nothing is left of earlier reads.
 func (r *rig) requireIdle(id proto.NodeID) {
 	reads := r.node(id).driver.reads
 	require.Zero(r.t, reads.count)
@@ -50,7 +49,7 @@ func settledLeader(t *testing.T) *rig {
 	return r
 }
 
-// R1: what is committed is known to a new leader once an entry of its own is.
+// R1: a new leader knows what is committed once it has committed an entry of its own term.
 func TestR1NewLeaderWaitsForItsFirstCommit(t *testing.T) {
 	r := leading(t, at{log: "1 1 2", term: 2, commit: 1})
 	r.settle()
@@ -109,7 +108,7 @@ func TestR3OlderRoundsConfirmNothing(t *testing.T) {
 	require.NoError(t, o.err)
 }
 
-// R3: many reads share a round, and those that come while one is under way the next.
+// R3: many reads share a round. Reads that arrive while one is under way share the next.
 func TestR3ReadsShareRounds(t *testing.T) {
 	r := settledLeader(t)
 	var first, second []*decision
@@ -133,7 +132,7 @@ func TestR3ReadsShareRounds(t *testing.T) {
 	r.requireIdle("b")
 }
 
-// R3: a round that was lost is made good by the next heartbeats.
+// R3: the next heartbeats replace a lost round.
 func TestR3LostRound(t *testing.T) {
 	r := settledLeader(t)
 	one := r.readIndex("b")
@@ -148,7 +147,7 @@ func TestR3LostRound(t *testing.T) {
 	r.requireIdle("b")
 }
 
-// R3: whoever is the only voter asks nobody.
+// R3: the only voter needs no round.
 func TestR3OnlyVoterAnswersAtOnce(t *testing.T) {
 	r := withJoiners(t, "a", "b")
 	r.change("a", 0, r.addsLearner("b"))
@@ -161,8 +160,7 @@ func TestR3OnlyVoterAnswersAtOnce(t *testing.T) {
 	require.Equal(t, round, r.core("a").round)
 }
 
-// jointLeader returns a rig in which a leads in a joint phase from a, b and c to a, d and e,
-// of whom d and e are cut off.
+// jointLeader returns a rig in which a leads in a joint phase from a, b and c to a, d and e. d and e are cut off.
 func jointLeader(t *testing.T) *rig {
 	r := withJoiners(t, "a b c", "d e")
 	r.part("a b c", "d e")
@@ -172,7 +170,7 @@ func jointLeader(t *testing.T) *rig {
 	return r
 }
 
-// M6: in a joint phase both halves must say that nobody else leads.
+// M6: in a joint phase both halves must confirm the leader.
 func TestM6ReadsNeedBothHalves(t *testing.T) {
 	r := jointLeader(t)
 	o := r.readIndex("a")
@@ -185,7 +183,7 @@ func TestM6ReadsNeedBothHalves(t *testing.T) {
 	require.NoError(t, o.err)
 }
 
-// R6: a read that is confirmed waits until the state machine has come so far.
+// R6: a confirmed read waits until the state machine has applied its index.
 func TestR6ReadsWaitForTheStateMachine(t *testing.T) {
 	r := settledLeader(t)
 	r.node("b").slow = true
@@ -203,8 +201,7 @@ func TestR6ReadsWaitForTheStateMachine(t *testing.T) {
 	r.requireIdle("b")
 }
 
-// R7: reads that wait are bounded, and end with leadership; those whose callers have
-// left are forgotten.
+// R7: waiting reads are bounded, and end with the leadership. Cancelled reads are dropped.
 func TestR7WaitingReadsAreBounded(t *testing.T) {
 	r := settledLeader(t)
 	var events []Event
@@ -234,7 +231,7 @@ func TestR7WaitingReadsAreBounded(t *testing.T) {
 	r.requireIdle("b")
 }
 
-// leasing returns what settledLeader does, with leases.
+// leaseLeader is like committedLeader, with leases.
 func leasing(t *testing.T) *rig {
 	r := newRig(t, "a b c")
 	r.tune = withLease
@@ -248,10 +245,10 @@ func leasing(t *testing.T) *rig {
 	return r
 }
 
-// withLease has a leader answer by its clock, which may differ by a tenth.
+// withLease turns on leases, for clocks that differ by up to a tenth.
 func withLease(s *Settings) { s.Lease = s.ElectionTimeout * 9 / 10 }
 
-// quietRound answers a round for a puppet that keeps its quiet.
+// quietRound answers a round for a stub that promises a quiet period.
 func (r *rig) quietRound(leader, follower proto.NodeID, round uint64, quiet time.Duration) {
 	term := r.core(leader).currentTerm
 	r.do(leader, heartbeatAnswered(follower, term, &proto.HeartbeatResponse{Term: term, Round: round, Incarnation: r.nodes[follower].incarnation, Quiet: uint64(quiet)}, nil))
@@ -266,7 +263,7 @@ func (r *rig) requireLease(id proto.NodeID, held bool, why string) {
 	require.Equal(r.t, held, o.ended, why)
 	if held {
 		require.NoError(r.t, o.err)
-		require.Equal(r.t, round, r.core(id).round, "nobody is asked")
+		require.Equal(r.t, round, r.core(id).round, "no round is started")
 	}
 }
 
@@ -280,10 +277,10 @@ func TestLS1LeaseCountsFromTheSending(t *testing.T) {
 	r.now = sent + wait*9/10 - 1
 	r.requireLease("b", true, "it still holds")
 	r.now++
-	r.requireLease("b", false, "the followers' quiet may be over for a clock that is fast")
+	r.requireLease("b", false, "on a fast clock the followers' quiet period may be over")
 }
 
-// LS1: the same when another round has been sent since, as a read sends one at any time.
+// LS1: the same holds if another round has been sent since, which a read may do at any time.
 func TestLS1LeaseCountsFromTheRoundThatIsAnswered(t *testing.T) {
 	r := leasing(t)
 	first, sent := r.core("b").round, r.now
@@ -294,7 +291,7 @@ func TestLS1LeaseCountsFromTheRoundThatIsAnswered(t *testing.T) {
 	require.Equal(t, sent+r.core("b").settings.Lease, r.node("b").driver.leaseEnd())
 }
 
-// leasingAlive returns three nodes that run, of which a leads and has a lease.
+// leaseCluster returns three running nodes, of which a leads and has a lease.
 func leasingAlive(t *testing.T) *rig {
 	r := newRig(t, "a b c")
 	r.tune = withLease
@@ -307,7 +304,7 @@ func leasingAlive(t *testing.T) *rig {
 	return r
 }
 
-// LS2: a leader that stood still finds a read before it has heard any time pass.
+// LS2: a leader that was paused gets a read before any tick.
 func TestLS2FrozenLeaderDoesNotAnswer(t *testing.T) {
 	r := leasingAlive(t)
 	r.node("a").frozen = true
@@ -320,8 +317,7 @@ func TestLS2FrozenLeaderDoesNotAnswer(t *testing.T) {
 	r.requireHealthy()
 }
 
-// LS2: the same, and the clock of the leadership has not run out: a read is not answered
-// by the lease, whatever else the leader believes.
+// LS2: the lease ends before the leader steps down. From then on a read needs a round.
 func TestLS2LeaseEndsBeforeTheLeadership(t *testing.T) {
 	r := leasing(t)
 	round := r.core("b").round
@@ -336,7 +332,7 @@ func TestLS2LeaseEndsBeforeTheLeadership(t *testing.T) {
 	r.requireLease("b", true, "and the lease is renewed")
 }
 
-// LS5: whoever keeps quiet for a shorter time than the leader relies on does not count.
+// LS5: a voter whose quiet period is shorter than the leader assumes does not count.
 func TestLS5ShorterQuietDoesNotCount(t *testing.T) {
 	r := leasing(t)
 	round := r.core("b").round
@@ -346,9 +342,8 @@ func TestLS5ShorterQuietDoesNotCount(t *testing.T) {
 	r.requireLease("b", true, "c is a majority with the leader")
 }
 
-// LS5: however the others' clocks run, within the bound, none of them votes while a
-// leader that cannot be heard any more has its lease. A follower's clock is that of the
-// whole rig here, and the leader's is the slower one.
+// LS5: as long as the clocks are within the bound, no follower votes while an isolated leader has its lease. The
+// follower has the rig's clock here, and the leader's is slower.
 func TestLS5NobodyVotesDuringALease(t *testing.T) {
 	r := leasing(t)
 	r.startAt("a", at{log: "1 1 2", term: 3, commit: 1})
@@ -358,15 +353,15 @@ func TestLS5NobodyVotesDuringALease(t *testing.T) {
 		r.now = heard + wait - 1 // 0.9 of that for the leader
 		require.False(t, r.askVote("c", "a", proto.VoteRequest{Term: 4, LastLogIndex: 9, LastLogTerm: 3, PreVote: preVote}).VoteGranted)
 	}
-	// The answer to a pre-vote of before comes late, and shows a later term.
+	// A late answer to an earlier pre-vote shows a later term.
 	r.do("a", voteAnswered("c", 4, true, &proto.VoteResponse{Term: 6, PreVote: true, Incarnation: r.node("c").incarnation}, nil))
 	require.Equal(t, proto.Term(6), r.core("a").currentTerm)
-	require.False(t, r.askVote("c", "a", proto.VoteRequest{Term: 7, LastLogIndex: 9, LastLogTerm: 3}).VoteGranted, "it has promised its quiet")
+	require.False(t, r.askVote("c", "a", proto.VoteRequest{Term: 7, LastLogIndex: 9, LastLogTerm: 3}).VoteGranted, "it has promised a quiet period")
 	r.now++
 	require.True(t, r.askVote("c", "a", proto.VoteRequest{Term: 7, LastLogIndex: 9, LastLogTerm: 3}).VoteGranted)
 }
 
-// R1 with a lease: it is no right before an entry of the own term is committed.
+// R1: a lease does not apply before the leader has committed an entry of its own term.
 func TestR1NoLeaseBeforeTheFirstCommit(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.tune = withLease
@@ -380,8 +375,7 @@ func TestR1NoLeaseBeforeTheFirstCommit(t *testing.T) {
 	r.requireLease("b", true, "the round has been answered")
 }
 
-// T3: from the moment when a successor is asked to campaign there is no lease, and none
-// comes back when it does not.
+// T3: the lease ends once a successor is asked to campaign, and does not return if the successor declines.
 func TestT3NoLeaseOnceASuccessorIsAsked(t *testing.T) {
 	r := leasing(t)
 	r.quietRound("b", "a", r.core("b").round, wait)
@@ -396,8 +390,7 @@ func TestT3NoLeaseOnceASuccessorIsAsked(t *testing.T) {
 	r.requireLease("b", false, "the request may still be on its way")
 }
 
-// T3: the successor wins and commits while the lease would still hold, and the leader
-// before has heard nothing of it.
+// T3: the successor wins and commits while the lease would still hold, and the old leader does not know.
 func TestT3SuccessorCommitsDuringTheLease(t *testing.T) {
 	r := leasingAlive(t)
 	r.hold("b", "a")
@@ -419,8 +412,7 @@ func TestT3SuccessorCommitsDuringTheLease(t *testing.T) {
 	r.requireHealthy()
 }
 
-// M6: a lease of one half of a joint configuration is none, and what was answered under
-// another configuration does not count.
+// M6: a lease needs both halves of a joint configuration, and answers under another configuration do not count.
 func TestM6LeaseNeedsBothHalves(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.tune = withLease
@@ -443,7 +435,7 @@ func TestM6LeaseNeedsBothHalves(t *testing.T) {
 	require.False(t, r.core("a").configuration.IsJoint())
 }
 
-// M6: the same where nobody new is asked, so that no round begins.
+// M6: the same holds if no member is added, so that no round begins.
 func TestM6LeaseEndsWithTheConfiguration(t *testing.T) {
 	r := leasingAlive(t)
 	r.part("a", "b c")
@@ -461,7 +453,7 @@ func (r *rig) readAs(id proto.NodeID, options proto.ReadOptions) *decision {
 	return o
 }
 
-// A local read asks nobody, and with an index waits until that is applied.
+// A local read sends no message. With MinIndex it waits until that entry is applied.
 func TestLocalReads(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
@@ -487,8 +479,8 @@ func TestLocalReads(t *testing.T) {
 	r.requireIdle("c")
 }
 
-// With a bound on its staleness a read is good as long as the last one that was
-// confirmed is not older, and waits until what that had to see is applied.
+// A read with MaxStaleness needs no round while the last confirmed read is recent enough. It waits until the index
+// of that read is applied.
 func TestReadsOfBoundedStaleness(t *testing.T) {
 	r := settledLeader(t)
 	bounded := proto.ReadOptions{MaxStaleness: beat}
@@ -498,17 +490,17 @@ func TestReadsOfBoundedStaleness(t *testing.T) {
 	r.answerRound("b", "a", r.core("b").round)
 	require.True(t, o.ended)
 	r.now += beat * 3 / 4
-	require.True(t, r.readAs("b", bounded).ended, "it is as good as the first, of a beat ago")
+	require.True(t, r.readAs("b", bounded).ended, "the first read is recent enough")
 	round := r.core("b").round
 	require.False(t, r.readAs("b", proto.ReadOptions{}).ended)
 	require.Equal(t, round+1, r.core("b").round)
 	r.now++
-	require.False(t, r.readAs("b", bounded).ended, "the first came longer ago, if not its answer")
+	require.False(t, r.readAs("b", bounded).ended, "the first read is too old, although its answer is not")
 	r.answerRound("b", "a", r.core("b").round)
 	require.True(t, r.readAs("b", proto.ReadOptions{Level: proto.ReadConfirmed, MaxStaleness: time.Hour}).ended)
 }
 
-// A follower's state is as good as when it asked, not as when it heard from the leader since.
+// The staleness of a follower counts from when it asked, not from its last contact with the leader.
 func TestFollowersReadsOfBoundedStaleness(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
@@ -524,25 +516,25 @@ func TestFollowersReadsOfBoundedStaleness(t *testing.T) {
 	require.True(t, first.ended)
 	require.True(t, r.readAs("b", bounded).ended)
 	r.now++
-	require.False(t, r.readAs("b", bounded).ended, "it was asked longer ago, if not answered")
+	require.False(t, r.readAs("b", bounded).ended, "the question is too old, although its answer is not")
 }
 
-// LS5: what a read by a lease has made sure of rests on a clock, so a read that must not rely on
-// any is not answered by that, however much it may miss.
+// LS5: a read by lease relies on a clock. So it does not serve a later ReadConfirmed, whatever that read's
+// MaxStaleness.
 func TestLS5BoundedReadsThatAreConfirmedUseNoLease(t *testing.T) {
 	r := leasing(t)
 	r.quietRound("b", "a", r.core("b").round, wait)
 	r.requireLease("b", true, "a has answered")
 	require.True(t, r.readAs("b", proto.ReadOptions{MaxStaleness: beat}).ended)
 	o := r.readAs("b", proto.ReadOptions{Level: proto.ReadConfirmed, MaxStaleness: beat})
-	require.False(t, o.ended, "only a clock says that nobody else leads")
+	require.False(t, o.ended, "only a clock rules out another leader")
 	r.quietRound("b", "c", r.core("b").round, wait)
 	require.True(t, o.ended)
 	require.NoError(t, o.err)
-	require.True(t, r.readAs("b", proto.ReadOptions{Level: proto.ReadConfirmed, MaxStaleness: beat}).ended, "a round says it now")
+	require.True(t, r.readAs("b", proto.ReadOptions{Level: proto.ReadConfirmed, MaxStaleness: beat}).ended, "a round has confirmed it")
 }
 
-// Who wants no clock relied on gets a round, whatever the lease says.
+// ReadConfirmed gets a round even while the lease holds.
 func TestConfirmedReadsNeedNoLease(t *testing.T) {
 	r := leasing(t)
 	r.quietRound("b", "a", r.core("b").round, wait)
@@ -553,8 +545,8 @@ func TestConfirmedReadsNeedNoLease(t *testing.T) {
 	require.True(t, o.ended)
 }
 
-// R6: a follower asks the leader what to wait for, and waits until it has applied that;
-// so it does after a restart, before which it had applied more.
+// R6: a follower asks the leader for the read index, and waits until it has applied that. It also waits after a
+// restart, although it had applied more before.
 func TestR6FollowerReadsWhatItHasApplied(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
@@ -609,8 +601,7 @@ func TestR3FollowersReadsShareQuestions(t *testing.T) {
 	r.requireIdle("b")
 }
 
-// R3: questions of several members share a round, and who asks last sees what was committed
-// since the first asked.
+// R3: questions of several members share a round. The last one sees what was committed since the first.
 func TestR3LaterQuestionSeesWhatWasCommittedSince(t *testing.T) {
 	r := settledLeader(t)
 	r.readIndex("b") // its round is under way
@@ -638,12 +629,12 @@ func TestLS5QuestionsAboutConfirmedReadsUseNoLease(t *testing.T) {
 	}
 	require.True(t, ask(proto.ReadLinearizable).done)
 	confirmed := ask(proto.ReadConfirmed)
-	require.False(t, confirmed.done, "by no clock")
+	require.False(t, confirmed.done, "the lease must not answer it")
 	r.answerRound("b", "c", r.core("b").round)
 	require.True(t, confirmed.done)
 }
 
-// LS5: a question is for the strictest of those who share it, whoever of them comes last.
+// LS5: a question has the strictest level of the reads that share it, in whatever order they arrive.
 func TestLS5QuestionsAreForTheStrictest(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
@@ -661,8 +652,7 @@ func TestLS5QuestionsAreForTheStrictest(t *testing.T) {
 	require.Equal(t, proto.ReadConfirmed, readOptionsIn(asked[0]).Level)
 }
 
-// LS5: what a leader may have answered by its clock says nothing to reads that must not rely on
-// one, however stale they may be.
+// LS5: an answer that may rely on the leader's lease does not serve ReadConfirmed, whatever its MaxStaleness.
 func TestLS5AnswersByTheClockAreNoRounds(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
@@ -676,12 +666,12 @@ func TestLS5AnswersByTheClockAreNoRounds(t *testing.T) {
 	require.False(t, r.readAs("b", proto.ReadOptions{Level: proto.ReadConfirmed, MaxStaleness: time.Hour}).ended)
 }
 
-// R3: those who leave take nothing with them that an answer says about others.
+// R3: after a read is cancelled, the answer to its question does not confirm a later read.
 func TestR3ReadersThatLeave(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
 	r.settle()
-	first := &ReadWait{Done: func(proto.Index, error) { require.Fail(t, "it has left") }}
+	first := &ReadWait{Done: func(proto.Index, error) { require.Fail(t, "it was cancelled") }}
 	r.do("b", first)
 	second := r.readIndex("b")
 	r.do("b", ReadCancelled{first})
@@ -695,8 +685,7 @@ func TestR3ReadersThatLeave(t *testing.T) {
 	r.requireIdle("b")
 }
 
-// R7: what is counted is who waits: those of a group that have left do not, and the group
-// goes with the last of them.
+// R7: cancelled readers of a group are not counted, and the group is dropped with the last of them.
 func TestR7WhoLeavesAGroupIsNotCounted(t *testing.T) {
 	for _, id := range []proto.NodeID{"a", "b"} {
 		r := newCluster(t, "a b c")
@@ -727,8 +716,7 @@ func TestR7WhoLeavesAGroupIsNotCounted(t *testing.T) {
 	}
 }
 
-// R2: a read of a follower of a leader that others have replaced is not confirmed, and
-// ends at once when the follower hears of another leader.
+// R2: the follower of a deposed leader gets no read confirmed. Its read ends as soon as it follows another leader.
 func TestR2FollowerOfAPartitionedLeader(t *testing.T) {
 	r := newCluster(t, "a b c d e")
 	r.elect("a")
@@ -761,8 +749,7 @@ func TestR2FollowerOfAPartitionedLeader(t *testing.T) {
 	r.requireIdle("b")
 }
 
-// A leader that is asked by a follower answers what it would answer itself, and who does
-// not lead says who does.
+// A leader answers a follower's read as it would its own. Any other node names the leader.
 func TestForwardedReads(t *testing.T) {
 	r := settledLeader(t)
 	answer := r.ask("a", "b", &proto.ForwardRequest{Kind: proto.ForwardReadIndex})
@@ -780,8 +767,8 @@ func TestForwardedReads(t *testing.T) {
 	require.Equal(t, "a.example:1", response.Address)
 }
 
-// R6: readers see no lease while something is committed and not applied: it is the loop
-// that waits for the state machine.
+// R6: readers see no lease while a committed entry is unapplied, because only the loop waits for the state
+// machine.
 func TestR6LeaseViewWaitsForTheStateMachine(t *testing.T) {
 	r := leasing(t)
 	r.quietRound("b", "a", r.core("b").round, wait)
@@ -812,5 +799,5 @@ func TestReadsThatShareARoundAllocateLittle(t *testing.T) {
 			require.Equal(t, reads, ended)
 		})
 	}
-	require.InDelta(t, round(1), round(256), 3, "those who share a round")
+	require.InDelta(t, round(1), round(256), 3, "reads that share a round")
 }

@@ -59,7 +59,7 @@ func TestResolveTellsWhatTheLogTells(t *testing.T) {
 	}
 }
 
-// Those who wait are bounded, and nothing is left of them when the node stops.
+// Waiting callers of Resolve are bounded, and all of them end when the node stops.
 func TestResolutionsAreBounded(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.startAt("a", at{log: "1 1 2", term: 2, commit: 2})
@@ -87,7 +87,7 @@ func TestResolutionsAreBounded(t *testing.T) {
 	require.Empty(t, d.resolutions)
 }
 
-// What was open is settled by the step that commits something.
+// The step that commits an entry decides the open outcomes.
 func TestResolveWaitsForTheCommit(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.startAt("a", at{log: "1 1 2", term: 2, commit: 2})
@@ -108,7 +108,7 @@ func TestResolveWaitsForTheCommit(t *testing.T) {
 	require.Equal(t, map[proto.Index]proto.Index{3: 3, 4: 0, 8: 0}, outcomes)
 }
 
-// Clusters whose nodes keep what they promise in files, on disks that lose power.
+// Clusters whose nodes keep their state in files, on disks that lose power.
 
 // inFiles gives every node that was not started yet a disk of its own.
 func (r *rig) inFiles() {
@@ -138,13 +138,13 @@ func (n *rigNode) lostPower() bool {
 	return lost
 }
 
-// cutPower ends a node and loses what its disk has not synced, or some of it. What
-// the disk is at gets as far as it happens to.
+// cutPower ends a node and loses some or all of what its disk has not synced. The operation under way stops at a
+// random point.
 func (r *rig) cutPower(id proto.NodeID, random *rand.Rand) {
 	n := r.nodes[id]
 	if n.driver != nil && n.saving != nil && random.IntN(4) > 0 {
 		n.disk.FailAfter(n.disk.Operations() + 1 + random.IntN(3))
-		_ = n.storage.Save(*n.saving) // which nobody hears of
+		_ = n.storage.Save(*n.saving) // the node never learns the result
 	} else if n.driver != nil && random.IntN(4) > 0 {
 		n.disk.FailAfter(n.disk.Operations() + 1 + random.IntN(8))
 		n.beginSnapshotWork()
@@ -154,9 +154,8 @@ func (r *rig) cutPower(id proto.NodeID, random *rand.Rand) {
 	r.forget(id)
 }
 
-// Whatever was acknowledged is there after the power of all nodes is cut at the
-// same instant: a cluster that leads, replicates, loses messages and nodes goes
-// dark again and again.
+// Acknowledged commands survive a power cut of all nodes at the same instant. The cluster elects, replicates and
+// loses messages and nodes between repeated cuts.
 func TestD16WholeClusterPowerCut(t *testing.T) {
 	instants := 1000
 	if testenv.Brief() {
@@ -190,7 +189,7 @@ func darkWalk(t *testing.T, seed uint64, names string, cuts int) {
 		for _, id := range w.ids {
 			w.restart(id)
 		}
-		w.pass(2 * wait) // or so, until somebody leads
+		w.pass(2 * wait) // usually enough to elect a leader
 	}
 	w.finish()
 	for _, o := range w.proposals {
@@ -207,10 +206,10 @@ func newWalkInFiles(t *testing.T, seed uint64, names string) *walk {
 	return startWalk(r, seed)
 }
 
-// A vote counts once it is on disk: a voter that loses power before has voted for
-// nobody, and one that loses it afterwards for ever for that candidate.
+// A vote counts once it is on disk. A voter that loses power earlier has not voted, and one that loses it later
+// keeps its vote.
 func TestE1VoteReplyWaitsForTheDisk(t *testing.T) {
-	for operation := 1; operation <= 3; operation++ { // of those that save the vote: none is done, the write, also the sync
+	for operation := 1; operation <= 3; operation++ { // the power fails before the write, before the sync, or after it
 		for _, mode := range []vfs.CrashMode{vfs.CrashLose, vfs.CrashTear, vfs.CrashScatter, vfs.CrashKeep, vfs.CrashKill} {
 			for seed := range testenv.Size[uint64](2, 20) {
 				r := newRig(t, "a b c")
@@ -244,15 +243,14 @@ func TestE1VoteReplyWaitsForTheDisk(t *testing.T) {
 	}
 }
 
-// askAndSettle asks a node, and lets everything happen that takes no time.
+// askAndDrain sends a request to a node, and runs everything that takes no time.
 func (r *rig) askAndSettle(from, to proto.NodeID, request proto.PeerRequest) *given {
 	answer := r.ask(from, to, request)
 	r.settle()
 	return answer
 }
 
-// C4: what a sole voter acknowledged is there after a power cut, and what was only
-// written may be or not.
+// C4: what a sole voter has acknowledged survives a power cut. What was only written may be lost.
 func TestC4AcknowledgedMeansOnDisk(t *testing.T) {
 	for seed := range testenv.Size[uint64](10, 50) {
 		r := newRig(t, "a")
@@ -274,7 +272,7 @@ func TestC4AcknowledgedMeansOnDisk(t *testing.T) {
 	}
 }
 
-// The defects of the program that this library descends from, as tests.
+// The defects of the program that this library descends from. Each comment describes the defect.
 
 // 1: a candidate of an earlier term gets the vote, whatever its log.
 func TestSeedDefect01VoteForAnEarlierTermOrAShorterLog(t *testing.T) {
@@ -309,7 +307,7 @@ func TestSeedDefect02VotesOutliveTheirElection(t *testing.T) {
 	require.Equal(t, proto.Candidate, r.core("b").role, "a's vote was for another term")
 	r.grantFrom("b", "d")
 	require.Equal(t, proto.Leader, r.core("b").role)
-	require.Equal(t, proto.NodeID("b"), r.core("b").votedFor, "a won one neither")
+	require.Equal(t, proto.NodeID("b"), r.core("b").votedFor, "nor does a won election")
 }
 
 // 3: a heartbeat of any term succeeds, and sets the term back.
@@ -411,8 +409,8 @@ func TestSeedDefect09SingleNodeLeads(t *testing.T) {
 	require.NotEmpty(t, lonely.reason("a"))
 }
 
-// 10: two candidates wait for each other. Here nobody waits for an answer; that
-// the event loop does not either is for the tests of the node.
+// 10: two candidates wait for each other. A driver never waits for an answer. The tests of the node check that for
+// the event loop.
 func TestSeedDefect10TwoCandidatesAnswerEachOther(t *testing.T) {
 	for seed := range uint64(20) {
 		r := newRig(t, "a b c")
@@ -426,9 +424,8 @@ func TestSeedDefect10TwoCandidatesAnswerEachOther(t *testing.T) {
 	}
 }
 
-// 11: an unknown peer ends a task in a panic. Here an answer, a request or a
-// loss from one says nothing and breaks nothing; sockets that cannot be bound
-// and lengths that lie are for the tests of the transports and of the codec.
+// 11: an unknown peer makes a task panic. Here its responses, requests and losses change nothing. The tests of the
+// transports and the codec cover sockets that cannot be bound, and false lengths.
 func TestSeedDefect11UnknownPeersAreHarmless(t *testing.T) {
 	for _, role := range []proto.Role{proto.Follower, proto.PreCandidate, proto.Candidate, proto.Leader} {
 		r := inRole(t, role)
@@ -448,9 +445,9 @@ func TestSeedDefect11UnknownPeersAreHarmless(t *testing.T) {
 	}
 }
 
-// Whom a leader asks to confirm reads: as few as are enough, those who answer soonest.
+// A leader confirms reads with as few voters as suffice, and picks the fastest.
 
-// beats takes the heartbeats that a leader has sent and returns whom they are for.
+// heartbeatReceivers takes the heartbeats that a leader has sent, and returns their receivers.
 func (r *rig) beats(leader proto.NodeID) string {
 	var names []string
 	for _, id := range r.ids {
@@ -461,8 +458,7 @@ func (r *rig) beats(leader proto.NodeID) string {
 	return strings.Join(names, " ")
 }
 
-// requireConfirmedBy requires that a read ends when all of some have answered its round, not
-// before.
+// requireConfirmedBy requires that a read ends when all given voters have answered its round, and not earlier.
 func (r *rig) requireConfirmedBy(o *decision, leader proto.NodeID, voters []string) {
 	r.t.Helper()
 	for _, id := range voters {
@@ -473,7 +469,7 @@ func (r *rig) requireConfirmedBy(o *decision, leader proto.NodeID, voters []stri
 	require.NoError(r.t, o.err)
 }
 
-// pacedLeader is settledLeader whose a has answered in 1 ms, and c in 2 ms.
+// timedLeader is like committedLeader, after a has answered in 1 ms and c in 2 ms.
 func pacedLeader(t *testing.T) *rig {
 	r := settledLeader(t)
 	for _, id := range []proto.NodeID{"a", "c"} {
@@ -493,12 +489,12 @@ func TestReadsAskWhoAnswersSoonest(t *testing.T) {
 	r.take("b", "c")
 
 	o = r.readIndex("b")
-	require.Equal(t, "c", r.beats("b"), "a takes 2.1 ms now, an eighth of what was late")
+	require.Equal(t, "c", r.beats("b"), "the late answer has raised a's average to 2.1 ms")
 	r.answerRound("b", "c", r.core("b").round)
 	require.True(t, o.ended)
 }
 
-// Who is asked first may just have died: the others confirm the round then, and the next.
+// The voter that is asked first may have just died. The others then confirm this round and the next.
 func TestReadsAskTheOthersAfterAWhile(t *testing.T) {
 	r := pacedLeader(t)
 	o := r.readIndex("b")
@@ -524,7 +520,7 @@ func TestReadsAskTheOthersAfterAWhile(t *testing.T) {
 	require.Zero(t, r.core("b").hedgeAt)
 }
 
-// Who is far is given the time that it takes, before others are asked for nothing.
+// A distant voter gets the time that it needs before the others are asked.
 func TestReadsGiveFarVotersTheirTime(t *testing.T) {
 	r := settledLeader(t)
 	for _, id := range []proto.NodeID{"a", "c"} {
@@ -536,7 +532,7 @@ func TestReadsGiveFarVotersTheirTime(t *testing.T) {
 	require.Equal(t, r.now+20*time.Millisecond, r.core("b").hedgeAt)
 }
 
-// Answers that come one after another were under way together: each took as long as the first.
+// Overlapping heartbeats are timed separately, so each takes as long as the first.
 func TestHeartbeatsUnderWayTogetherAreTimedApart(t *testing.T) {
 	p := newProgress("a", 1, 0)
 	const took, every, rounds = 60 * time.Millisecond, 5 * time.Millisecond, 200
@@ -550,7 +546,7 @@ func TestHeartbeatsUnderWayTogetherAreTimedApart(t *testing.T) {
 	}
 }
 
-// A member that comes back is no slower than it was for long.
+// A member that returns after a long silence is not considered slow.
 func TestSilenceIsNotTakenForSlowness(t *testing.T) {
 	r := pacedLeader(t)
 	for range 600 {
@@ -579,7 +575,7 @@ func TestReadsOutliveEitherFollower(t *testing.T) {
 	}
 }
 
-// With more than three voters all others are asked then: one more is no majority.
+// With more than three voters all remaining ones are asked, because one more is no majority.
 func TestReadsAskAllOthersAfterAWhile(t *testing.T) {
 	r := newCluster(t, "a b c d e")
 	r.elect("a")
@@ -596,8 +592,8 @@ func TestReadsAskAllOthersAfterAWhile(t *testing.T) {
 	r.requireConfirmedBy(o, "a", others)
 }
 
-// Answers to rounds for reads, of which there may be thousands in a second, do not have lost
-// entries sent again; those to the others do, whatever was read before.
+// Answers to rounds for reads do not trigger a resend of lost entries, because there may be thousands in a second.
+// Answers to regular heartbeats do.
 func TestReadsTryNothingAgain(t *testing.T) {
 	r := pacedLeader(t)
 	r.readIndex("b")

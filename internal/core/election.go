@@ -42,8 +42,8 @@ func (c *Core) handleProcessPaused(now time.Duration, e ProcessPaused) {
 	c.warn("wait for a leader again", "", "this process stood still for %v or more", e.Late)
 }
 
-// campaign starts a pre-election, or an election at once if this node alone is a majority. A node
-// that does not campaign has lost its leader all the same.
+// campaign starts a pre-election, or an election at once if this node alone is a majority. The node forgets its
+// leader even if it does not campaign.
 func (c *Core) campaign(now time.Duration) {
 	hadLeader := c.leader != ""
 	c.leader, c.leaderAddress = "", ""
@@ -73,7 +73,7 @@ func (c *Core) campaign(now time.Duration) {
 		return
 	}
 	if hadLeader && c.handicap > noHandicap {
-		// The waits of all other voters end within that time, even if they have heard one more heartbeat.
+		// The waits of all other voters end within this time, even if they have received one more heartbeat.
 		c.electionDeadline = now + c.settings.ElectionTimeout + c.settings.HeartbeatInterval
 		c.info("let others campaign first", "", "the election wait is over, but this node could not serve at once")
 		return
@@ -88,8 +88,8 @@ func (c *Core) campaign(now time.Duration) {
 	c.askForVotes(proto.VoteRequest{Term: c.currentTerm + 1, PreVote: true}, promise{})
 }
 
-// isAboutToLead reports whether this node is the only voter, and only waits for the end of its quiet
-// time or for its own vote. The driver holds calls until then, because no other node could take them.
+// isAboutToLead reports whether this node is the only voter, and only waits for the end of its quiet period or for
+// its own vote. The driver holds calls until then, because no other node could take them.
 func (c *Core) isAboutToLead(now time.Duration) bool {
 	return c.leader == "" && c.soleVoter() && c.ending == nil && !c.diskHangs(now, c.settings.ElectionTimeout)
 }
@@ -135,7 +135,20 @@ func (c *Core) handleVoteRequest(now time.Duration, r *proto.VoteRequest, respon
 	}
 }
 
-// decideVote grants or refuses a vote or a pre-vote.
+// decideVote grants or refuses a vote or a pre-vote. It refuses for the first of these reasons that applies:
+//
+//   - RefusalStaleTerm: the candidate's term is earlier than this node's (§3.3).
+//   - RefusalInstalling: a snapshot is replacing this node's log.
+//   - RefusalHasLeader: this node leads, or has heard from a leader within an election timeout (§4.2.3).
+//   - RefusalRestarted: this node has just started, and may have heard from a leader right before.
+//   - RefusalVoted: this node has voted for another candidate, or another disk, in this term (§3.4).
+//   - RefusalLongerLog: this node's log is more up-to-date than the candidate's (§3.6.1).
+//   - RefusalVoted also if both nodes campaign early and this one has the earlier turn, see [Core.giveWay].
+//
+// [Core.earlyRefusal] checks the first four, which leave this node's term unchanged. A request for another
+// cluster, node or disk does not get here: [Driver.acceptsRequest] answers it with an error.
+//
+// The response leaves once the term and the vote are durable. A pre-vote changes neither.
 func (c *Core) decideVote(now time.Duration, r *proto.VoteRequest, respond proto.Responder) {
 	if refusal := c.earlyRefusal(now, r); refusal != proto.RefusalNone {
 		c.refuseVote(r, respond, refusal)
@@ -170,14 +183,15 @@ func (c *Core) decideVote(now time.Duration, r *proto.VoteRequest, respond proto
 	c.answerVote(respond, response)
 }
 
-// earlyRefusal returns why a vote request is refused before it changes anything: its term is over,
-// a snapshot is replacing this node's log, or this node must be quiet.
+// earlyRefusal returns the reason to refuse a vote without adopting the candidate's term, or RefusalNone.
 //
-// A quiet node neither grants a vote nor takes over the candidate's term (§4.2.3), unless the leader
-// itself asked for the election. A node is quiet while it leads, and for an election timeout after
-// it has heard from a leader. After a restart it may have forgotten that contact, so it is quiet for
-// just as long. Leases rely on this. So the quiet lasts whatever has happened since the contact,
-// even if a later term was seen. Only the end of a leader without leases shortens it, see [failover].
+// A node is quiet while it leads, and for an election timeout after it has heard from a leader. A quiet node
+// neither grants a vote nor adopts the candidate's term (§4.2.3). After a restart it may have forgotten that
+// contact, so it is quiet for just as long. Leases rely on this, so the quiet period lasts even if the node sees a
+// later term.
+//
+// There are two exceptions: the leader itself asked for the election (§3.10), or the process of a leader without
+// leases has ended, see [failover].
 func (c *Core) earlyRefusal(now time.Duration, r *proto.VoteRequest) proto.VoteRefusal {
 	sticky := c.role == proto.Leader || c.heardLeader && now < c.leaderContact+c.settings.ElectionTimeout
 	switch {
@@ -203,6 +217,7 @@ func (c *Core) refuseVote(r *proto.VoteRequest, respond proto.Responder, refusal
 	c.answerVote(respond, &proto.VoteResponse{PreVote: r.PreVote, Refusal: refusal, Leader: c.leader, LeaderAddress: c.leaderAddress})
 }
 
+// answerVote queues a response, which leaves once the current term and vote are durable.
 func (c *Core) answerVote(respond proto.Responder, response *proto.VoteResponse) {
 	response.Term, response.Incarnation, response.Address = c.currentTerm, c.settings.Incarnation, c.settings.Address
 	c.reply(respond, response, c.promised(0))
@@ -258,7 +273,7 @@ func lostBallot(err error) ballot {
 	return ballot{lost: true, reason: proto.ErrorText(err)}
 }
 
-// DiskClaimed: a node with this id and disk has asked to join, and no leader is known.
+// DiskClaimed reports that a node with this id and disk has asked to join while no leader is known.
 type DiskClaimed struct {
 	ID   proto.NodeID
 	Disk uint64

@@ -6,15 +6,12 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// effects are the results of a batch of steps, in order. This type and [Driver.release] state and
-// enforce the one rule of durability: a request or a reply is sent only once its promise is on
-// disk. A leader's AppendEntries, chunks of its snapshots and requests for pre-votes promise
-// nothing, so they may be sent at once.
+// effects are the results of a batch of steps, in order. Each request and reply waits for its [promise].
 type effects struct {
 	ImmediateEffects
 	requests     []Request
 	replies      []reply
-	wantSnapshot bool // a follower needs a newer snapshot than there is
+	wantSnapshot bool // a follower needs a newer snapshot than this node has
 }
 
 // ImmediateEffects are effects that do not wait for the disk.
@@ -29,12 +26,19 @@ type ImmediateEffects struct {
 	Failure            error          // why the node must stop; nil if it need not
 }
 
-// promise is what must be durable before a message is sent: the hard state up to a change, and the
-// log up to an index. A response promises its term, too, so that a node never restarts in an
-// earlier term than it has used.
+// promise is what must be durable before a message leaves (thesis §3.8). Otherwise a crash could make the node
+// forget what it has told a peer. [Driver.release] holds each message until then.
+//
+//   - Every response waits for the hard state, which includes the term and the vote. So a node never votes twice
+//     in a term, and never restarts in an earlier term than it has used.
+//   - A successful AppendResponse and a SnapshotResponse also wait for the log up to the index that they
+//     acknowledge.
+//   - A vote request waits for the new term, the candidate's own vote and its whole log.
+//   - Pre-vote requests, errors and the requests of a leader wait for nothing. A leader sends entries while it
+//     writes them, but counts its own copy only once that is durable, see [Core.advanceCommit].
 type promise struct {
-	change uint64
-	index  proto.Index
+	change uint64      // the hard state up to this change, see [Core.noteChange]
+	index  proto.Index // the log up to this entry
 }
 
 // Request is a message to a peer.
@@ -93,45 +97,45 @@ type AwaitedEvent interface {
 type (
 	tick          struct{}                     // time has passed
 	ProcessPaused struct{ Late time.Duration } // this process was paused, so messages may be unread
-	// RequestReceived: a peer has sent a request. respond answers it.
+	// RequestReceived carries a request of a peer. Respond answers it.
 	RequestReceived struct {
 		Request proto.PeerRequest
 		Respond proto.Responder
 	}
-	// ResponseReceived: a peer has answered a request of this node, or no answer arrived.
+	// ResponseReceived carries a peer's response to a request of this node, or the reason why none arrived.
 	ResponseReceived struct {
 		From     proto.NodeID
 		Term     proto.Term         // of the request
 		Request  proto.PeerRequest  // nil for an AppendEntries
-		Response proto.PeerResponse // nil if err is set
+		Response proto.PeerResponse // nil if Err is set
 		Err      error
 	}
-	// AppendLost: some AppendEntries of that term, or their answers, were lost.
+	// AppendLost reports that some AppendEntries of that term, or their responses, were lost.
 	AppendLost struct {
 		To   proto.NodeID
 		Term proto.Term
 		Err  error
 	}
-	// AppendUnsent: the stream to the peer had no room for an AppendEntries.
+	// AppendUnsent reports that the stream to the peer had no room for an AppendEntries.
 	AppendUnsent struct {
 		To   proto.NodeID
 		Term proto.Term
 		Prev proto.Index // its PrevLogIndex
 	}
-	// commandsProposed: commands for a leader to append, encoded as entries without index and term.
+	// commandsProposed carries commands for a leader to append, encoded as entries without index and term.
 	commandsProposed struct {
 		count int
 		body  []byte
 	}
-	// SaveDone: the write under way is durable.
+	// SaveDone reports that the pending SaveBatch is durable.
 	SaveDone struct{}
-	// ChunkRead: the store has read a chunk of a snapshot for a follower.
+	// ChunkRead reports that the store has read a chunk of a snapshot for a follower.
 	ChunkRead proto.ReadResult
-	// ChunkStored: the store has dealt with a chunk from a leader.
+	// ChunkStored reports the result of storing a chunk from a leader.
 	ChunkStored proto.StoreResult
-	// SnapshotWritten: the store has dealt with a captured state.
+	// SnapshotWritten reports the result of writing a captured state.
 	SnapshotWritten proto.WriteResult
-	// EntriesRead: the result of a read.
+	// EntriesRead reports the result of a LogRead.
 	EntriesRead struct {
 		LogRead
 		Entries proto.Entries

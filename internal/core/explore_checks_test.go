@@ -8,11 +8,10 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// The properties that the exploration checks, one function for each. Those of a
-// node's step are checked when the step is made, those of the cluster whenever a
-// node has come into another state, on that node: what the others did was
-// checked when they did it. The driver and the core check their own invariants
-// in each step besides: Leader Append-Only is there (thesis §3.5).
+// The properties that the exploration checks, one function for each. Properties of a step are checked when the
+// step is made. Properties of the cluster are checked on a node whenever its state has changed, because the other
+// nodes were checked after their own steps. The driver and the core also check their own invariants in each step,
+// including Leader Append-Only (thesis §3.5).
 
 // The names of the properties, for tests of the explorer that leave some out.
 const (
@@ -24,7 +23,7 @@ const (
 	promises         = "nothing is promised before it is durable"
 	nothingBack      = "term, vote and commit index do not go back"
 	membersFollowLog = "the configurations are those of the log"
-	whoStops         = "only who is no member any more stops"
+	whoStops         = "only a removed member stops"
 	coreInvariant    = "the core's own invariants"
 	nobodyHasToStop  = "no node has to stop"
 )
@@ -138,9 +137,8 @@ func (m *member) mayBeAlone() bool {
 	return slices.ContainsFunc(append(slices.Clip(c.earlier), c.configuration), func(one proto.Configuration) bool { return len(one.Incoming) == 1 })
 }
 
-// configurationsFollowTheLog is the rule of §4.1: a configuration is in force from its
-// entry on, committed or not, and as long as that is there. The last one that is committed
-// is known with all behind it.
+// configurationsFollowTheLog is the rule of §4.1: a configuration is in force from its entry on, committed or not,
+// as long as that entry exists. A node knows the last committed one and all later ones.
 func configurationsFollowTheLog(w *world, node int) *breach {
 	m := w.members[node]
 	known := m.core().configurationEntries()
@@ -162,8 +160,8 @@ func configurationsFollowTheLog(w *world, node int) *breach {
 	return nil
 }
 
-// onlyWhoIsOutStops holds of a node that takes itself for removed: a configuration
-// without it is committed (§4.2.2).
+// onlyRemovedMembersStop checks a node that considers itself removed: a configuration without it must be committed
+// (§4.2.2).
 func onlyWhoIsOutStops(p *process) *breach {
 	c := p.driver.core
 	if _, member := c.configuration.Member(c.settings.ID); member || c.configuration.Index > c.commitIndex {
@@ -172,8 +170,7 @@ func onlyWhoIsOutStops(p *process) *breach {
 	return nil
 }
 
-// onlyDurablePromises is the rule of [effects] (§3.8), checked against the disk
-// when a letter leaves.
+// onlyDurablePromises is the rule of [promise] (§3.8), checked against the disk when a message leaves.
 func onlyDurablePromises(p *process, l *letter) *breach {
 	disk, self := p.storage.hardState, exploredIDs[l.from]
 	has := func(index proto.Index, term proto.Term) bool {
@@ -212,8 +209,8 @@ func onlyDurablePromises(p *process, l *letter) *breach {
 	return nil
 }
 
-// nothingGoesBack holds between a node before and after a step (§3.3, §3.4): of
-// its disk always, of its memory as long as the process lives.
+// nothingGoesBack compares a node before and after a step (§3.3, §3.4). It always checks the disk, and checks the
+// memory unless the process has restarted.
 func nothingGoesBack(before, after *member, restarted bool) *breach {
 	was, is := before.storage.hardState, after.storage.hardState
 	disk := is.Term > was.Term || is.Term == was.Term && (was.VotedFor == "" || is.VotedFor == was.VotedFor)
@@ -228,8 +225,7 @@ func nothingGoesBack(before, after *member, restarted bool) *breach {
 	return nil
 }
 
-// appliedInOrder holds of what a state machine is given: the entries of the log
-// that come next, and committed ones only.
+// appliedInOrder checks that a state machine gets the next entries of the log, and only committed ones.
 func appliedInOrder(p *process, task *ApplyTask) *breach {
 	c := p.driver.core
 	if task.First != p.applied+1 || task.Last < task.First || task.Last > c.commitIndex {
@@ -243,11 +239,9 @@ func appliedInOrder(p *process, task *ApplyTask) *breach {
 	return nil
 }
 
-// The hashes of the exploration. They leave out what makes no difference to what
-// can still happen: times and the random source, which the explorer overrules,
-// the numbers of changes and of rounds, who waits for a command, and words for
-// operators. Of a change of the hard state only this counts: is it durable, will
-// it be with the write under way, or later.
+// The hashes of the exploration. They omit what cannot affect later steps: times and the random source, which the
+// explorer overrides, the numbers of changes and rounds, waiting callers, and texts for operators. For a change of
+// the hard state they only record whether it is durable, part of the write under way, or later.
 //
 // The algorithm treats all names alike, so a world is also hashed as it would be
 // with its nodes renamed, in each of the six ways, and the least of these hashes
@@ -327,8 +321,7 @@ func sumsOfLetter(l *letter) sums {
 	return s
 }
 
-// diskWord says which of its disks a node has: the first ones are as good as the names of the
-// nodes.
+// diskWord says which of its disks a node has. The first disks add nothing to the names of the nodes.
 func diskWord(disk uint64) uint64 {
 	switch {
 	case disk == 0:
@@ -355,7 +348,7 @@ func requestWords(request proto.PeerRequest) []uint64 {
 	}
 }
 
-// answerWords has of the request only what goes with the answer to the core.
+// answerWords includes only the parts of the request that reach the core with the answer.
 func answerWords(request proto.PeerRequest, answer proto.PeerResponse) []uint64 {
 	switch r := answer.(type) {
 	case *proto.VoteResponse:
@@ -379,8 +372,7 @@ func entryWords(runs []proto.EntryRun) []uint64 {
 	return words
 }
 
-// sumsOf returns the hashes of a node. The names of the others come in no order
-// of their own, so what belongs to each of them is a part.
+// sumsOf returns the hashes of a node. Its peers have no fixed order, so the state for each is a separate part.
 func (x *explorer) sumsOf(m *member) sums {
 	var s sums
 	self := numberWord(m.self())
@@ -388,7 +380,7 @@ func (x *explorer) sumsOf(m *member) sums {
 	s.add(append([]uint64{self, 2}, m.diskWords()...)...)
 	c := m.core()
 	for id, b := range c.ballots {
-		if b.granted { // others are words for operators
+		if b.granted { // refusals only matter for the status
 			s.add(self, 3, nameWord(id), diskWord(b.disk))
 		}
 	}

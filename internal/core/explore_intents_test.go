@@ -13,7 +13,7 @@ import (
 // The reconciler waits for rounds of heartbeats, which the [explorer] leaves out together with time. So the
 // rules of intents are explored in a rig, by all short sequences of decisions about the member c.
 
-// intentStory is a cluster that a or b leads, and what its callers have been told.
+// intentScenario is a cluster that a or b leads, and the results that its callers have got.
 type intentStory struct {
 	*rig
 	told []string // the steps so far
@@ -32,11 +32,11 @@ type intentStep struct {
 func intentSteps() []intentStep {
 	steps := []intentStep{
 		{"another leader", (*intentStory).succeed},
-		{"an excuse runs out", func(s *intentStory) { s.pass((excuseTimeouts + 1) * wait) }},
+		{"the consent to a repair expires", func(s *intentStory) { s.pass((excuseTimeouts + 1) * wait) }},
 	}
 	for _, call := range []intentStep{
 		{"promote", (*intentStory).promote}, {"demote", (*intentStory).demote},
-		{"remove", (*intentStory).remove}, {"excuse", (*intentStory).excuse},
+		{"remove", (*intentStory).remove}, {"repair", (*intentStory).excuse},
 	} {
 		steps = append(steps,
 			intentStep{call.name, func(s *intentStory) { call.take(s); s.settle() }},
@@ -69,7 +69,7 @@ func (s *intentStory) interrupt() {
 	s.succeed()
 }
 
-// noting returns the end of a wait, which records the entry of an acknowledged change.
+// recordIndex returns a Done that records the entry of an acknowledged change.
 func noting(entry *proto.Index) Done {
 	return func(index proto.Index, err error) {
 		if err == nil {
@@ -100,7 +100,7 @@ func (s *intentStory) remove() {
 	s.want(ChangeRequested{Changes: []proto.MemberChange{removes("c")}}, &s.removed)
 }
 
-// excuse has c ask for consent to a repair. It goes on answering, and may give its disk up at any moment.
+// requestRepair makes c ask for consent to a repair. It keeps answering, and may give its disk up at any moment.
 func (s *intentStory) excuse() {
 	if c := s.seat(); c.IsMember() {
 		s.do("c", RepairAsked{IsUnderWay: true})
@@ -116,7 +116,7 @@ func (s *intentStory) judge() {
 		follows := func(decision proto.Index) bool { return decision > 0 && entry.Index >= decision }
 		require.False(s.t, follows(s.removed) && c.Slot("c").ID != "", "%q: entry %d undoes a removal", s.told, entry.Index)
 		require.False(s.t, follows(s.demoted) && c.IsVoter("c"), "%q: entry %d undoes a demotion", s.told, entry.Index)
-		require.False(s.t, follows(s.excused) && c.IsVoter("c"), "%q: entry %d counts an excused disk", s.told, entry.Index)
+		require.False(s.t, follows(s.excused) && c.IsVoter("c"), "%q: entry %d counts a disk that may be repaired", s.told, entry.Index)
 	}
 }
 

@@ -19,14 +19,13 @@ import (
 	"github.com/raft/raft/internal/test/testenv"
 )
 
-// One node in the exploration: what it is, and what each thing that may happen
-// to it makes of it. The driver and the core are the real ones. Nothing here
-// depends on the other nodes, so each step of a node in some state is made once,
-// however many worlds hold a node in that state.
+// One node in the exploration: its state, and the effect of each action on it. The driver and the core are the
+// real ones. Nothing here depends on the other nodes, so each step from a given state is made once, however many
+// worlds contain that state.
 
-// The times of the exploration. Every step is made at noon, and afterwards each
-// time in the core is set to what says nothing: deadlines to never, contacts to
-// noon or to long ago. Then time makes nothing happen unless the explorer lets it.
+// The times of the exploration. Every step is made at stepTime. Afterwards each time in the core is reset:
+// deadlines to never, contacts to stepTime or to long ago. So time triggers nothing unless the explorer chooses
+// that.
 const (
 	noon  = time.Hour
 	never = 1000 * time.Hour
@@ -43,9 +42,9 @@ type member struct {
 	driver  *Driver
 	storage *exploredDisk    // what is durable
 	saving  *proto.SaveBatch // the write under way
-	removed bool             // it has stopped, being no member any more
+	removed bool             // it has stopped because it was removed
 	sums    sums
-	choices []choice // what may happen to it, but for letters
+	choices []choice // its possible actions, except the arrival of messages
 
 	log, disk []entrySum // of the process and of the storage
 	reactions map[choice]*reaction
@@ -73,17 +72,17 @@ func whatOf(kind proto.EntryKind, data []byte) uint64 {
 	return digest(append([]byte{byte(kind)}, data...))
 }
 
-// letter is a message. There is one value for each content only.
+// envelope is a message with its sender and receiver. Equal ones are interned.
 type letter struct {
 	number   int32
 	from, to int
-	request  proto.PeerRequest // to which answer is the answer, if there is one
+	request  proto.PeerRequest // the request that answer responds to, if answer is set
 	answer   proto.PeerResponse
-	tells    bool // which disk a node has, which leaders may not know yet, or any more
+	tells    bool // it shows which disk a node has, which a leader may not know
 	sums     sums
 }
 
-// happening is a kind of thing that may happen to a node.
+// happening is a kind of action on a node.
 type happening uint8
 
 const (
@@ -94,16 +93,16 @@ const (
 	timedOut                      // the election wait ends
 	beatDue                       // a leader's next round of heartbeats is due
 	lostQuorum                    // a leader has not heard from a majority for an election timeout
-	lostLetters                   // a leader takes what a follower has not answered for lost
+	lostLetters                   // a leader considers the unanswered messages to a follower lost
 	commanded                     // a leader is given a command
 	reconfigured                  // a leader is to change the members
-	departed                      // a leader that is no voter any more has had its time
+	departed                      // a leader that is not a voter steps down
 	wiped                         // the process ends, and the next one starts with an empty disk
 
-	happenings // how many there are
+	happenings // the number of kinds
 )
 
-// choice is one thing that may happen to a node.
+// choice is one action on a node.
 type choice struct {
 	happening
 	number int32 // of the letter, the follower or the command
@@ -111,7 +110,7 @@ type choice struct {
 
 func (c choice) crashes() bool { return c.happening == crashed || c.happening == crashedLate }
 
-// reaction is what a node makes of a choice.
+// reaction is the result of a choice.
 type reaction struct {
 	member *member
 	sent   []*letter
@@ -127,12 +126,12 @@ type process struct {
 	applied proto.Index // by the state machine
 	removed bool
 	disk    uint64 // with which it began
-	again   bool   // the driver must look again: what is wrong with it has changed it
+	again   bool   // the driver must step again, because a fault has changed its state
 	sent    []*letter
 	broken  *breach
 }
 
-// react returns what a member makes of a choice.
+// react returns the result of a choice, from the cache if possible.
 func (x *explorer) react(m *member, c choice) *reaction {
 	r, ok := m.reactions[c]
 	if !ok {
@@ -142,8 +141,7 @@ func (x *explorer) react(m *member, c choice) *reaction {
 	return r
 }
 
-// step lets the core and the driver make a step. A panic of theirs is a breach:
-// they check their own invariants.
+// step makes one step of the core and the driver. A panic is a violation, because they check their own invariants.
 func (x *explorer) step(m *member, c choice) (r *reaction) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -166,8 +164,8 @@ func (x *explorer) step(m *member, c choice) (r *reaction) {
 	return &reaction{after, p.sent, p.broken}
 }
 
-// prepare makes a choice come true. It returns what the driver is to be told: of
-// a timeout nothing, since that is due from now on.
+// prepare carries out a choice, and returns the input for the driver. A timeout needs no event, because its
+// deadline is set to now.
 func (x *explorer) prepare(p *process, c choice) (events []Event, batches []*CommandBatch) {
 	raftCore := p.driver.core
 	switch c.happening {
@@ -213,8 +211,8 @@ func (x *explorer) prepare(p *process, c choice) (events []Event, batches []*Com
 	return nil, nil
 }
 
-// withDisks names the disks of those whom a change adds, as the leader finds out first: those
-// that came back with another one.
+// withDisks names the disks of the members that a change adds, as the leader would query them. These members have
+// returned with their second disk.
 func (x *explorer) withDisks(next proto.Configuration, changes []proto.MemberChange) proto.Configuration {
 	next.Origins = maps.Clone(next.Origins)
 	for _, change := range changes {
@@ -225,7 +223,7 @@ func (x *explorer) withDisks(next proto.Configuration, changes []proto.MemberCha
 	return next
 }
 
-// grantedPreVotes are the answers of all others, who would vote for this node.
+// grantedPreVotes returns a granted pre-vote from each other voter.
 func grantedPreVotes(c *Core) []Event {
 	var events []Event
 	for _, m := range c.configuration.Members {
@@ -261,8 +259,8 @@ func (d *exploredDisk) after(batch proto.SaveBatch) *exploredDisk {
 	return &exploredDisk{s, state.HardState, state.Commit, proto.RunsOf(kept(s))}
 }
 
-// reboot starts a process on what is durable. Nodes tell no incarnation where members
-// change: whom they have met is nothing that this is about.
+// reboot starts a process on the durable state. In scopes that only change the members, nodes report no
+// incarnation, because disks do not matter there.
 func (x *explorer) reboot(p *process) {
 	state, err := p.storage.Load()
 	if err != nil {
@@ -285,9 +283,8 @@ func (x *explorer) reboot(p *process) {
 	p.saving, p.applied = nil, p.driver.applied
 }
 
-// advance lets the driver take events and carries out what comes of them, as
-// far as that is not left to the network and the disk: the state machine and
-// reads of the log take no time.
+// advance passes events to the driver and carries out its work, except what is left to the network and the disk.
+// The state machine and reads of the log take no time.
 func (x *explorer) advance(p *process, events []Event, batches []*CommandBatch) {
 	for first := true; first || len(events) > 0 || p.again; first = false {
 		p.again = false
@@ -315,8 +312,7 @@ func (x *explorer) advance(p *process, events []Event, batches []*CommandBatch) 
 	}
 }
 
-// followUp applies and reads what the driver asked for, and returns what it is
-// to be told of that.
+// followUp applies and reads what the driver asked for, and returns the resulting events.
 func (p *process) followUp() []Event {
 	var events []Event
 	if task := p.work.Apply; task != nil {
@@ -339,10 +335,10 @@ func stopTime(c *Core) {
 	}
 	c.leaderContact, c.heardLeader, c.quietUntil, c.failover = 0, false, 0, failover{}
 	c.writingSince, c.round, c.lease = noon, 0, lease{}
-	c.chance = *rand.NewPCG(1, c.settings.Incarnation) // a founding has a number of its leader's
+	c.chance = *rand.NewPCG(1, c.settings.Incarnation) // the number of a founding depends on its leader
 	for _, p := range c.peers {
 		p.contact, p.lastAck, p.retryAt, p.slow, p.removedAt = noon, noon, 0, 0, noon
-		p.answered, p.quiet, p.granted = 0, 0, false // nobody hands over right after an election here
+		p.answered, p.quiet, p.granted = 0, 0, false // no handover right after an election
 		for i := range p.inflight {
 			p.inflight[i].sent = noon
 		}
@@ -359,7 +355,7 @@ func forgetHandicaps(d *Driver) {
 	}
 }
 
-// post takes over what the node sends.
+// post sends the requests and replies of a step.
 func (x *explorer) post(p *process) {
 	self := numberOf(p.driver.core.settings.ID)
 	for _, r := range p.work.Requests {
@@ -407,11 +403,10 @@ func (x *explorer) replied(r reply) *letter {
 	return x.reply
 }
 
-// pointless reports whether a letter can make no difference any more, whatever
-// happens: an answer that shows no term that is new to the receiver's disk, and
-// that grants or acknowledges nothing which the receiver still waits for. What
-// it asked in a term it asked as that term's candidate or leader, with the term
-// on its disk; it never becomes that again.
+// pointless reports whether a message can never matter again. That holds for a response that shows no term that is
+// new to the receiver's disk, and grants or acknowledges nothing that the receiver still waits for. The receiver
+// sent the request as candidate or leader of a term that was on its disk, and never has that role in that term
+// again.
 func (l *letter) pointless(m *member) bool {
 	if l.isForAnother(m) {
 		return true
@@ -436,8 +431,8 @@ func (l *letter) pointless(m *member) bool {
 	}
 }
 
-// isForAnother reports whether a letter answers a process that had another disk: no connection
-// of that is left.
+// isForAnother reports whether a message answers a process that had another disk. No connection of that process is
+// left.
 func (l *letter) isForAnother(m *member) bool {
 	h := headerIn(l.request)
 	return l.answer != nil && h.Incarnation > 0 && h.Incarnation != m.storage.hardState.Incarnation
@@ -481,7 +476,7 @@ func termIn(message any) proto.Term {
 	}
 }
 
-// choicesOf lists what may happen to a node in this state, but for letters.
+// choicesOf lists the possible actions on a node in this state, except the arrival of messages.
 func (x *explorer) choicesOf(m *member) []choice {
 	c := m.core()
 	var list []choice
@@ -575,9 +570,9 @@ func (x *explorer) founded(self int) *member {
 	return x.intern(p)
 }
 
-// blank returns the storage of a node that was started for the first time. One that is no
-// founding member has the fingerprint of the cluster already, nor is one that comes back where
-// members change. Where no disk is lost and none changes, the first entry names all disks.
+// blank returns the storage of a node at its first start. A node that is not a founding member already has the
+// fingerprint of the cluster. So has a wiped node in a scope that changes the members. If no disk is lost and no
+// member changes, the first entry names all disks.
 func (x *explorer) blank(self int, disk uint64) *exploredDisk {
 	peers := map[proto.NodeID]string{}
 	for _, id := range exploredIDs {
@@ -595,8 +590,7 @@ func (x *explorer) blank(self int, disk uint64) *exploredDisk {
 	return new(exploredDisk).after(batch)
 }
 
-// The explorer is tested too. First with nodes that are wrong on purpose: what is
-// wrong is done to their state from outside, after each step.
+// Tests of the explorer itself. The first uses faulty nodes, whose state is changed from outside after each step.
 
 // forgetsVotes is a node that forgets its vote once it has left.
 func forgetsVotes(_ *explorer, p *process) {
@@ -625,8 +619,7 @@ func countsOldTerms(_ *explorer, p *process) {
 	}
 }
 
-// answersAtOnce is a node that grants and acknowledges before its disk has what
-// it speaks of.
+// answersAtOnce is a node that grants and acknowledges before its disk has the data.
 func answersAtOnce(x *explorer, p *process) {
 	d := p.driver
 	x.postReplies(p, d.replies)
@@ -634,8 +627,7 @@ func answersAtOnce(x *explorer, p *process) {
 	d.replies, d.appendReplies = nil, nil
 }
 
-// countsNewVotersOnly is a leader that ends a joint phase without the voters before
-// (§4.3).
+// countsNewVotersOnly is a leader that ends a joint phase without the old voters (§4.3).
 func countsNewVotersOnly(_ *explorer, p *process) {
 	if c := p.driver.core; c.role == proto.Leader && c.configuration.IsJoint() {
 		c.configuration.Outgoing = nil
@@ -662,16 +654,15 @@ func forgetsDisks(_ *explorer, p *process) {
 	}
 }
 
-// waitsForCommit is a node that takes members into force when they are committed.
+// waitsForCommit is a node that puts a configuration into force only once it is committed.
 func waitsForCommit(_ *explorer, p *process) {
 	if c := p.driver.core; c.role == proto.Follower && c.configuration.Index > c.commitIndex && len(c.earlier) > 0 {
 		c.configuration, c.earlier = c.earlier[len(c.earlier)-1], c.earlier[:len(c.earlier)-1]
 	}
 }
 
-// Whatever is wrong with the nodes, the explorer finds it soon, and tells how it
-// comes to that. Properties that would tell at once are left out where what
-// matters is whether the explorer finds what follows.
+// The explorer finds each fault quickly, and shows the steps that lead to it. Some cases skip the properties that
+// would fail at once, to test that the explorer finds the consequences.
 func TestExplorationFindsFaults(t *testing.T) {
 	t.Parallel()
 	for _, f := range []struct {
@@ -705,14 +696,14 @@ func TestExplorationFindsFaults(t *testing.T) {
 	}
 }
 
-// What the hash of a node leaves out makes no difference: two nodes of equal hash
-// come into nodes of equal hash by whatever happens to them, and send the same.
+// What the hash of a node omits does not matter. Under every action, two nodes of equal hash reach equal hashes
+// and send the same messages.
 func TestExploredNodesOfEqualHashActAlike(t *testing.T) {
 	t.Parallel()
 	for _, s := range scopes[:testenv.Size(2, len(scopes))] {
 		x := newExplorer(s)
 		x.twins = map[*member]*member{}
-		x.explore(testenv.Size(1000, 20_000), func(string, ...any) {})
+		x.explore(testenv.Size(5000, 20_000), func(string, ...any) {})
 		compared := 0
 		for m, twin := range x.twins {
 			for c, r := range m.reactions {
@@ -726,8 +717,8 @@ func TestExploredNodesOfEqualHashActAlike(t *testing.T) {
 	}
 }
 
-// To take worlds that differ in the names of nodes for one loses none: without
-// that the same worlds are found at the same depths, several times each.
+// Merging worlds that differ only in the names of nodes loses none. Without merging, the same worlds are found at
+// the same depths, several times each.
 func TestExploredWorldsOfOtherNamesAreTheSame(t *testing.T) {
 	t.Parallel()
 	for _, s := range scopes[:testenv.Size(1, 3)] {
@@ -751,8 +742,7 @@ func TestExploredWorldsOfOtherNamesAreTheSame(t *testing.T) {
 	}
 }
 
-// A letter that is taken out as pointless does nothing to its receiver, neither
-// then nor after anything else that happens to it.
+// A message that is dropped as obsolete has no effect on its receiver, neither at once nor after any other action.
 func TestExplorationTakesOutPointlessLetters(t *testing.T) {
 	t.Parallel()
 	for _, s := range scopes[:testenv.Size(3, len(scopes))] {

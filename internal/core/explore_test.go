@@ -30,20 +30,16 @@ func statesToExplore() int {
 	}
 }
 
-// explorer visits, breadth first, every world that three nodes can come into
-// from a first one, within the bounds of its scope. The nodes are real drivers
-// around real cores, with what is durable of them. A world is three nodes, the
-// letters that were sent, and what is to be remembered of the past. Since a node
-// is a function of its state and of what happens to it, each of its steps is made
-// once, and found again by its hash in every other world.
+// explorer visits, breadth first, every world that three nodes can reach from a first one, within the bounds of
+// its scope. The nodes are real drivers around real cores, with their durable state. A world is three nodes, the
+// messages that were sent, and the history that the properties need. A node is a function of its state and an
+// action, so each of its steps is made once, and found by its hash in every other world.
 //
-// The network. A letter that was sent may arrive now, later, several times or
-// never, in any order: it stays in the world. That is delay, reordering and
-// duplication without bounds, and loss, which is a letter that never arrives.
-// That a leader takes entries for lost is a choice of its own, at any moment.
-// Answers may even reach the next process of the node that asked, since what
-// protects it are terms and not connections. What is taken out are answers that
-// make no difference any more, see [letter.pointless].
+// The network. A message stays in the world once it is sent. It may arrive now, later, several times or never, in
+// any order. That covers unbounded delay, reordering, duplication and loss. A leader may consider entries lost at
+// any moment, as a separate choice. Responses may even reach the next process of the node that asked, because
+// terms protect it, not connections. Only responses that cannot matter any more are dropped, see
+// [envelope.isObsolete].
 //
 // Crashes. A process ends at any moment, and the next one starts at once with
 // what is durable: the write under way is lost, or has become durable as a whole.
@@ -51,18 +47,16 @@ func statesToExplore() int {
 //
 // Disks. A write ends at any moment after it was handed out, or never.
 //
-// Time. There is none: each wait ends at any moment, however short or long that
-// is for the others. Clocks allow less than that, and safety must not rest on
-// them. In return some waits are always over:
+// Time. There is none: each wait may end at any moment. Real clocks allow less than that, and safety must not rely
+// on them. In return some waits are always over:
 //
-//   - A voter that hears from a leader, or has restarted, turns a request for its
-//     vote down for a while. That leaves it as it is, and the candidate too: unless
-//     its term is over, which every other answer of this voter would show as well.
-//     So it is a request that got lost. A voter that leads refuses as ever.
-//   - A leader whose messages were lost pauses before it sends again. That is a
-//     leader that takes them for lost later.
-//   - A disk that hangs keeps a node from campaigning, which is a wait that goes
-//     on, or from leading, which the loss of its majority does as well.
+//   - A voter that hears from a leader, or has restarted, refuses votes for a while. That changes neither the
+//     voter nor the candidate, unless the candidate's term is over, which any other response would show too. So
+//     it equals a lost request. A leader still refuses votes.
+//   - A leader whose messages were lost pauses before it sends again. That equals a leader that detects the loss
+//     later.
+//   - A hanging disk keeps a node from campaigning, which equals a longer wait, or from leading, which equals
+//     the loss of its majority.
 //
 // Pre-votes. They promise nothing and leave nothing behind, so a node may get
 // them at any moment. In most scopes a node whose wait is over has them at once,
@@ -71,13 +65,12 @@ func statesToExplore() int {
 // The state machines apply and the logs are read at once, and a message has one
 // entry at most. Safety is explored, not progress.
 //
-// Lost disks. In some scopes a node loses its disk, and the next process starts at once with an
-// empty one, once the log names the one before and all nodes have heard of the cluster: what
-// may come of it earlier nobody can prevent. There, nodes tell their disks as always.
+// Lost disks. In some scopes a node loses its disk, and the next process starts at once with an empty one. That
+// happens only after the log names the old disk and all nodes know of the cluster, because no algorithm can be
+// safe earlier. In these scopes nodes report their disks as usual.
 //
-// Members. In some scopes a leader may be told, once, to change them. Nodes that are
-// none yet know the fingerprint of the cluster already, and nobody tells its
-// incarnation. A node that takes itself for removed does nothing any more.
+// Members. In some scopes a leader may be asked, once, to change them. Future members already know the fingerprint
+// of the cluster, and no node reports its incarnation. A node that considers itself removed takes no more steps.
 type explorer struct {
 	scope
 
@@ -98,11 +91,11 @@ type explorer struct {
 	first    world
 	frontier []world // of the depth before
 	next     []world // of the present depth
-	full     bool    // this is enough
+	full     bool    // the limit on states is reached
 	found    *finding
 }
 
-// fault is what is wrong with the nodes, done after each step.
+// fault changes the state of a node after each step.
 type fault func(*explorer, *process)
 
 // scope says where an exploration starts and what bounds it.
@@ -116,9 +109,9 @@ type scope struct {
 	window   int        // entries under way to a follower
 
 	wipes   int                  // disks that are lost, of all nodes
-	joining string               // who is no founding member, and waits to be taken in
-	changes []proto.MemberChange // that a leader may be told to make, once, together
-	second  []proto.MemberChange // that it may be told to make after these
+	joining string               // the nodes that are not founding members and wait to be added
+	changes []proto.MemberChange // that a leader may be asked to make, once, together
+	second  []proto.MemberChange // that it may be asked to make after these
 }
 
 // world is a state of the cluster.
@@ -130,7 +123,7 @@ type world struct {
 	number  int32 // in the order of visiting
 }
 
-// past is what is to be remembered of how a world came about.
+// past is the part of a world's history that the properties need.
 type past struct {
 	commanded int        // how many commands were given
 	lost      []entrySum // what was on a disk that is lost
@@ -142,8 +135,7 @@ type past struct {
 	sums      sums
 }
 
-// committedEntry is an entry that some node knew to be committed, and the term in
-// which the first one that did was.
+// committedEntry is an entry that some node knew to be committed, and the term of the first such node.
 type committedEntry struct {
 	entrySum
 	in proto.Term
@@ -180,8 +172,8 @@ func newExplorer(s scope) *explorer {
 
 func (x *explorer) checks(property string) bool { return !slices.Contains(x.skip, property) }
 
-// explore visits worlds until it has seen so many, or all, or has found a
-// breach. It tells about each depth.
+// explore visits worlds until it has seen the given number, has seen all, or has found a violation. It logs each
+// depth.
 func (x *explorer) explore(states int, tell func(format string, args ...any)) {
 	start := time.Now()
 	x.first = x.start()
@@ -320,13 +312,13 @@ func (x *explorer) unknown(w *world, sent []*letter) []*letter {
 	return fresh
 }
 
-// arriving is a letter and the state of who it is for.
+// arriving is a message and the state of its receiver.
 type arriving struct {
 	member *member
 	letter *letter
 }
 
-// drop reports whether a letter is to be taken out.
+// drop reports whether a message is to be dropped.
 func (x *explorer) drop(l *letter, m *member) bool {
 	drop := l.pointless(m)
 	if drop && x.dropped != nil {
@@ -335,8 +327,7 @@ func (x *explorer) drop(l *letter, m *member) bool {
 	return drop
 }
 
-// mail adds the letters that a node has sent, and takes out those to it that have
-// become pointless.
+// mail adds the messages that a node has sent, and drops those to it that have become obsolete.
 func (x *explorer) mail(w *world, node int, before *member, sent []*letter) {
 	b, a := before.core(), w.members[node].core()
 	stands := b.role == a.role && b.currentTerm == a.currentTerm && before.durableTerm() == w.members[node].durableTerm()
@@ -369,8 +360,7 @@ func (w *world) lose(m *member) {
 	w.past = &p
 }
 
-// record remembers what a step was, and whom it made a leader or to know of a
-// committed entry.
+// record adds a step to the history, with any new leader or committed entry.
 func (w *world) record(node int, c choice) {
 	raftCore := w.members[node].core()
 	leads := raftCore.role == proto.Leader && w.past.leader(raftCore.currentTerm) == nobody
@@ -437,8 +427,8 @@ func (x *explorer) start() world {
 	return w
 }
 
-// perform does one line of a script: "write a", say, or "append a b", which
-// delivers such a letter, or "lose vote", which takes all of a kind away.
+// perform runs one line of a script, such as "write a", "append a b", which delivers such a message, or "lose
+// vote", which drops all messages of a kind.
 func (x *explorer) perform(w world, words []string) world {
 	if words[0] == "lose" {
 		return x.lose(w, words[1])
@@ -486,8 +476,8 @@ func (x *explorer) lose(w world, kind string) world {
 // scriptWords are what scripts call the things that happen to one node.
 var scriptWords = []string{wroteDisk: "write", crashed: "crash", timedOut: "timeout", beatDue: "beat", commanded: "command", reconfigured: "change", departed: "depart", wiped: "wipe"}
 
-// coverage counts the steps that nodes made, by what happened to them, and those
-// of them that replaced entries, and returns the highest commit index.
+// coverage returns the number of steps by kind of action, the highest commit index, and the number of steps that
+// replaced entries.
 func (x *explorer) coverage() (steps [happenings]int, commit proto.Index, replaced int) {
 	for _, m := range x.members {
 		commit = max(commit, m.core().commitIndex)
@@ -515,7 +505,7 @@ func (l *letter) kind() string {
 	return kinds[proto.BoolToUint(l.answer != nil)]
 }
 
-// tale tells the way from the first world to a breach, step by step.
+// tale describes the steps from the first world to a violation.
 func (x *explorer) tale(f *finding) string {
 	steps := []trail{f.trail}
 	for l := f.trail; x.trails[l.from].from >= 0; {
@@ -554,7 +544,7 @@ func (x *explorer) describe(node int8, c choice) string {
 	case delivered:
 		return x.letters[c.number].String()
 	case lostLetters:
-		return fmt.Sprintf("%s takes for lost what %s has not answered", id, exploredIDs[c.number])
+		return fmt.Sprintf("%s considers its unanswered messages to %s lost", id, exploredIDs[c.number])
 	case commanded:
 		return fmt.Sprintf("%s is given command %d", id, c.number)
 	default:
@@ -565,7 +555,7 @@ func (x *explorer) describe(node int8, c choice) string {
 func (h happening) String() string { return happeningWords[h] }
 
 var happeningWords = []string{
-	delivered: "is sent a letter", lostLetters: "takes letters for lost", commanded: "is given a command",
+	delivered: "receives a message", lostLetters: "considers messages lost", commanded: "is given a command",
 	wroteDisk: "ends its write", crashed: "crashes and restarts", crashedLate: "ends its write, crashes and restarts",
 	timedOut: "has waited for a leader in vain", beatDue: "sends heartbeats", lostQuorum: "has lost its majority",
 	reconfigured: "is to change the members", departed: "steps down, being no voter any more",
@@ -639,7 +629,7 @@ var scopes = []scope{
 
 	// In these the members change. The last three begin in the middle of that.
 	{name: "a third voter", script: twoVoters, commands: 1, terms: 4, crashes: 1, window: 2, joining: "c", changes: adds("c")},
-	{name: "the leader is taken out", script: leaderLeaves, commands: 1, terms: 4, crashes: 1, window: 2, changes: []proto.MemberChange{removes("a")}},
+	{name: "the leader is removed", script: leaderLeaves, commands: 1, terms: 4, crashes: 1, window: 2, changes: []proto.MemberChange{removes("a")}},
 	{name: "a follower is replaced", script: jointPhase, commands: 1, terms: 4, crashes: 1, window: 1, joining: "c", changes: append(adds("c"), removes("b"))},
 	{name: "the leader is replaced", script: jointEnds, commands: 1, terms: 4, crashes: 1, window: 1, joining: "c", changes: append(adds("c"), removes("a"))},
 	{name: "one voter gives way to two", script: oneVoter, commands: 1, terms: 4, crashes: 1, window: 1, joining: "bc", changes: append(append(adds("b"), adds("c")...), removes("a"))},
@@ -649,7 +639,7 @@ var scopes = []scope{
 	{name: "a member is replaced", script: replaced, commands: 1, terms: 4, crashes: 1, window: 2, wipes: 1, changes: []proto.MemberChange{removes("b")}, second: adds("b")},
 }
 
-// adds is the change that takes in a voter.
+// adds returns the change that adds a voter.
 func adds(id proto.NodeID) []proto.MemberChange {
 	return []proto.MemberChange{{Kind: proto.ChangeAdd, Member: proto.Member{ID: id, Address: "address " + string(id), Role: proto.Voter}}}
 }
@@ -664,14 +654,13 @@ const (
 		append a b; write b; append a c; write c; appended b a; appended c a; lose heartbeat`
 	// twoHaveIt has a command committed that c lacks, which campaigns.
 	twoHaveIt = allNamed + `; command a; write a; append a b; write b; appended b a; timeout c; write c; lose heartbeat`
-	// replaced has b taken out, and added again with a new disk, before the old one has heard of
-	// either.
+	// replaced removes b and adds it with a new disk, before the old disk has learned of either.
 	replaced = allNamed + `; change a; write a; append a c; write c; appended c a; wipe b;
 		write a; change a; write a; append a c; write c; append a b; write b; appended b a`
 	// twoVoters makes a the leader of a and b, with its first entry committed.
 	twoVoters = `timeout a; write a; vote a b; write b; voted b a; write a; lose vote;
 		append a b; write b; appended b a; lose heartbeat`
-	// leaderLeaves has the leader of a, b and c take itself out, which b has on its disk.
+	// leaderLeaves makes the leader of a, b and c remove itself. b has that entry on its disk.
 	leaderLeaves = newLeader + `; append a b; write b; appended b a; change a; write a; append a b; write b;
 		append a c; write c; appended c a; lose heartbeat`
 	// jointPhase has them enter a joint phase with c, which has all that was before it.
@@ -693,13 +682,12 @@ const (
 	// the third node has nothing yet.
 	twoCommands = newLeader + `; append a b; write b; appended b a;
 		command a; write a; append a b; write b; command a; write a; lose heartbeat`
-	// longOldLog leaves a with a command of term 2 that nobody else has, while b leads
-	// term 3 and has its first entry on a majority of disks, without knowing it (§3.6.1).
+	// longOldLog leaves a with a command of term 2 that no other node has. b leads term 3 and has its first entry on a
+	// majority of disks, without knowing it (§3.6.1).
 	longOldLog = newLeader + `; command a; write a; lose append; timeout b; write b; vote b c; write c; voted c b; write b;
 		crash a; vote b a; write a; append b c; write c; lose vote; lose heartbeat`
-	// threeTerms leads into the story of figure 3.7 of the thesis (§3.6.2): a has
-	// led term 2 and b term 3, each with an entry that nobody else has, and a leads
-	// again, in term 4. It has brought the entry of term 2 to a majority.
+	// threeTerms leads into figure 3.7 of the thesis (§3.6.2). a has led term 2 and b term 3, each with an entry that
+	// no other node has. a leads again in term 4, and has replicated the entry of term 2 to a majority.
 	threeTerms = `timeout a; write a; vote a b; write b; vote a c; write c; voted c a; write a;
 		timeout b; write b; vote b c; write c; voted c b; write b;
 		crash a; vote b a; write a; lose vote; lose append;
@@ -708,7 +696,7 @@ const (
 		lose vote; lose heartbeat`
 )
 
-// No interleaving of whatever may happen breaks a property.
+// No interleaving of actions violates a property.
 func TestExploration(t *testing.T) {
 	t.Parallel()
 	for _, s := range scopes {

@@ -7,26 +7,26 @@ import (
 )
 
 // failover is a follower's state for replacing a leader before the election timeout, once the
-// transport has seen that leader's process end. docs/Divergence.md explains why this is safe.
+// transport has seen that leader's process end. docs/divergence.md explains why this is safe.
 type failover struct {
 	term    proto.Term    // of the last heartbeat
 	watches bool          // the leader of that term uses no lease
 	isGone  bool          // it was reported gone, and there has been no leader since
 	tried   proto.Term    // the last term in which this node asked early
-	turn    time.Duration // when to ask for pre-votes; 0: not before the election wait is over
+	turn    time.Duration // when to ask for pre-votes; 0 if not before the election wait ends
 
 	held      []RequestReceived // early requests for pre-votes that came before this node's own evidence
 	heldUntil time.Duration
 }
 
-// LeaderEnded: the disk that leads in a term has answered at its address in that term. Then it
-// closed its connections, and a new one was refused.
+// LeaderEnded reports that the process of a term's leader has ended. Its disk answered at its address in that
+// term. Then it closed its connections, and a new one was refused.
 type LeaderEnded struct{ Term proto.Term }
 
 // turnsPerTimeout is how many turns of survivors fit into an election timeout.
 const turnsPerTimeout = 50
 
-// noteHeartbeat records whether the leader relies on this node's quiet.
+// noteHeartbeat records whether the leader relies on this node's quiet period.
 func (f *failover) noteHeartbeat(r *proto.Heartbeat) {
 	f.term, f.watches = r.Term, r.NoLease && (f.watches || r.Term > f.term)
 }
@@ -42,8 +42,8 @@ func (c *Core) watchedTerm() proto.Term {
 	return 0
 }
 
-// handleLeaderEnded ends this node's quiet. The survivors ask for pre-votes in turns,
-// so that they do not split the vote. A handicap puts a survivor behind all that have a lesser one.
+// handleLeaderEnded ends this node's quiet period. The survivors ask for pre-votes in turns, so that they do not
+// split the vote. A survivor with a higher penalty gets a later turn.
 func (c *Core) handleLeaderEnded(now time.Duration, e LeaderEnded) {
 	if e.Term != c.watchedTerm() {
 		return
@@ -79,9 +79,9 @@ func (c *Core) holdBack(now time.Duration, r *proto.VoteRequest, respond proto.R
 	return true
 }
 
-// giveWay drops this node's early attempt for that of a survivor whose log is at least as
-// up-to-date. If their requests have crossed and their logs are equal, the one with the earlier turn
-// goes on. giveWay returns false if that is this node.
+// giveWay drops this node's early attempt in favour of a survivor whose log is at least as up-to-date. If their
+// requests have crossed and their logs are equal, the one with the earlier turn continues. It returns false if
+// that is this node.
 func (c *Core) giveWay(now time.Duration, r *proto.VoteRequest) bool {
 	if c.role == proto.PreCandidate {
 		if r.LastLogIndex == c.log.last() && r.LastLogTerm == c.log.lastTerm() && c.precedes(c.settings.ID, r.From) {

@@ -37,10 +37,9 @@ func Bootstrap(self proto.NodeID, cluster string, founders map[proto.NodeID]stri
 	}
 }
 
-// FoundingRequested: a node that waits to be added is to found a cluster, since the other founders wait
-// like it.
+// FoundingRequested makes a node that waits to be added found a cluster, because the other founders wait too.
 type FoundingRequested struct {
-	First   proto.SaveBatch // what bootstrap has returned
+	First   proto.SaveBatch // the result of Bootstrap
 	Invited []proto.Contact // the disks of the founders at a moment when none of them knew a cluster
 }
 
@@ -49,7 +48,7 @@ func (c *Core) isNew() bool {
 	return c.settings.Fingerprint == [16]byte{} && c.configuration.Index == 0 && c.currentTerm == 0
 }
 
-// found makes a new node a founding member. Like any founder it first waits for a living leader.
+// handleFoundingRequested makes a new node a founding member. Like any founder it first waits for a live leader.
 func (c *Core) found(now time.Duration, e FoundingRequested) {
 	first := e.First
 	if !c.isNew() {
@@ -84,8 +83,8 @@ func (c *Core) namesOtherDisk() bool {
 	return false
 }
 
-// founderHeard: a founding member has answered this leader, and the configuration does not name its
-// disk.
+// founderHeard reports that a founding member has answered this leader, and that the configuration does not name
+// its disk.
 type founderHeard struct {
 	id   proto.NodeID
 	disk uint64
@@ -96,7 +95,7 @@ type founderHeard struct {
 // may depend on it.
 func (c *Core) handleFounderHeard(now time.Duration, e founderHeard) {
 	if c.hasAskedSuccessor() {
-		return // the founder answers again, to whoever leads then
+		return // the founder answers the next leader too
 	}
 	next := c.configuration
 	next.Origins = maps.Clone(next.Origins)

@@ -27,7 +27,7 @@ func (c *Core) beginRound(now time.Duration) {
 
 // sendHeartbeat sends a heartbeat of the current round.
 func (c *Core) sendHeartbeat(now time.Duration, p *progress) {
-	if p.disk == proto.AwaitedDisk { // a [search] asks it instead
+	if p.disk == proto.AwaitedDisk { // a [diskSearch] asks it instead
 		return
 	}
 	var members []proto.Contact
@@ -36,7 +36,7 @@ func (c *Core) sendHeartbeat(now time.Duration, p *progress) {
 		members, cluster = c.memberDisks(), c.settings.Cluster
 	}
 	commit := min(c.commitIndex, p.match)
-	if p.removed && p.removalRound == 0 && commit >= c.configuration.Index && c.log.matches(commit, c.currentTerm) { // else it cannot tell yet that this is committed
+	if p.removed && p.removalRound == 0 && commit >= c.configuration.Index && c.log.matches(commit, c.currentTerm) { // otherwise it cannot tell yet that its removal is committed
 		p.removalRound = c.round
 	}
 	p.ask(now, c.round)
@@ -98,8 +98,8 @@ func (c *Core) stopOlderCopy(r *proto.Heartbeat) error {
 	return c.abandonDisk(fmt.Errorf("%w: node %s has acknowledged entry %d to %s, and its log ends at %d: %w; %s", proto.ErrOtherDisk, c.settings.ID, r.Match, r.From, c.log.last(), proto.ErrOlderCopy, advice))
 }
 
-// abandonDisk stops a node whose disk does not count, after giving the disk a new incarnation. So no
-// node ever counts the disk again, even if the next process on it is not told.
+// abandonDisk stops a node whose disk does not count, after giving the disk a new incarnation. So no node ever
+// counts the disk again, even if no peer contacts the next process on it.
 func (c *Core) abandonDisk(err error) error {
 	if c.ending == nil {
 		c.settings.Incarnation, c.joined = c.chance.Uint64()|1, true
@@ -162,9 +162,9 @@ func (c *Core) handleHeartbeatResponse(now time.Duration, e ResponseReceived) {
 	}
 }
 
-// stepsDownFor makes this node a follower if a response has a later term, and reports whether it
-// did. The term of a removed member changes nothing, unless that may still have to lead: it only
-// needs to learn of its removal.
+// stepsDownFor makes this node a follower if a response has a later term, and reports whether it did. It ignores
+// the term of a removed member, which only needs to learn of its removal. The exception is a voter whose removal
+// is not committed yet: it may have to lead, and takes no entries from a leader of an earlier term.
 func (c *Core) stepsDownFor(now time.Duration, from proto.NodeID, term proto.Term) bool {
 	if _, member := c.configuration.Member(from); term <= c.currentTerm || !member && !c.maySucceed(from) {
 		return false

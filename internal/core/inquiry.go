@@ -9,8 +9,8 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// Before a leader adds a node, it asks which disk the node has, so that the configuration that adds
-// a member names its disk. The question is a pre-vote request for the disk WhichDisk.
+// Before a leader adds a node, it asks which disk the node has, so that the configuration that adds a member names
+// its disk. The query is a pre-vote request for the disk WhichDisk.
 
 // inquiry is a change that waits until the members that it adds have named their disks.
 type inquiry struct {
@@ -25,6 +25,7 @@ type inquiry struct {
 	isRefused bool                    // that was a refusal, so the node runs
 }
 
+// InquiryPurpose says what happens with the answer to a disk query.
 type InquiryPurpose uint8
 
 const (
@@ -33,7 +34,7 @@ const (
 	ForFirstAnswer                       // the caller gets the disk, or 0 if the first question fails
 )
 
-// DiskRequested: a caller wants to know which disk answers for an id at an address.
+// DiskRequested asks which disk answers for an id at an address.
 type DiskRequested struct {
 	Member  proto.Member
 	Purpose InquiryPurpose
@@ -51,7 +52,7 @@ func (e ChangeRequested) newcomers() map[proto.NodeID]uint64 {
 	return disks
 }
 
-// handleDiskRequested asks a node what it would be asked before it is added.
+// handleDiskRequested asks a node for its disk without adding it.
 func (d *Driver) handleDiskRequested(now time.Duration, e DiskRequested) {
 	if d.core.role != proto.Leader {
 		d.endWait(e.Done, 0, d.notLeader())

@@ -12,18 +12,18 @@ import (
 // Callers that wait until the reconciler has reached an intent.
 
 type (
-	// IntentAwaited: a caller waits until a member has a role and a disk.
+	// IntentAwaited waits until a member has a role and a disk.
 	IntentAwaited struct {
 		ID   proto.NodeID
 		Role proto.MemberRole
 		Done
 
-		// If withdrawal is set, the caller gives up the intent with a fallback that it has stated after
-		// the entry statedAfter. It waits for that fallback, and gets withdrawal.
+		// If Withdrawal is set, the caller gives up an intent with a fallback that it has stated after the entry
+		// StatedAfter. It waits for that fallback, and gets Withdrawal.
 		Withdrawal  error
 		StatedAfter proto.Index
 	}
-	// IntentWaitCancelled: the caller has stopped waiting.
+	// IntentWaitCancelled reports that the caller has stopped waiting.
 	IntentWaitCancelled struct{ Wait *IntentAwaited }
 )
 
@@ -103,7 +103,7 @@ func (d *Driver) judgeIntent(now time.Duration, w intentWait) (isOver bool, err 
 	}
 }
 
-// endIntentWaits tells the callers that wait for a member why it gets no further. The intent stays.
+// endIntentWaits ends the waits for a member with the reason why it makes no progress. The intent stays.
 func (d *Driver) endIntentWaits(id proto.NodeID, err error) {
 	r := &d.reconciler
 	r.waits = slices.DeleteFunc(r.waits, func(w intentWait) bool {
@@ -114,6 +114,7 @@ func (d *Driver) endIntentWaits(id proto.NodeID, err error) {
 	})
 }
 
+// DemotedError reports that another call has made a member a learner.
 func DemotedError(id proto.NodeID) error {
 	return fmt.Errorf("%w: another call has made %s a learner meanwhile", proto.ErrInvalidChange, id)
 }

@@ -13,13 +13,13 @@ import (
 // cachedFrom on are in memory, and the storage has the others. Index 0, with term 0, precedes the first
 // entry.
 //
-//	compacted   1st kept ........ cachedFrom ..... durable ......... handed ......... last
-//	  forgotten | in the storage  | and in memory  | being written | not handed over
+//	compacted   1st kept ........ cachedFrom ..... durable ......... submitted ...... last
+//	  forgotten | in the storage  | and in memory  | being written | not submitted
 type raftLog struct {
 	compacted           proto.EntryID    // the entry before the first one that is kept
-	submittedCompaction proto.Index      // the storage was told that entries up to here are compacted
+	submittedCompaction proto.Index      // the compaction up to here was submitted to the storage
 	terms               proto.TermStarts // of all entries that are kept; elements below len are never overwritten
-	end                 proto.Index      // the last one
+	end                 proto.Index      // the index of the last entry
 	durable             proto.Index      // the last index up to which this log is on disk
 	submitted           proto.Index      // the last index handed to the storage, including the write under way
 	writing             proto.Index      // becomes durable when the write under way ends; a truncation lowers it
@@ -193,7 +193,7 @@ func (l *raftLog) isSubmitted() bool {
 	return l.submitted == l.end && l.submittedCompaction == l.compacted.Index
 }
 
-// nextWrite returns what the next write is to contain and marks it as handed: how far the log is compacted, and
+// nextWrite returns what the next write is to contain and marks it as submitted: how far the log is compacted, and
 // entries. If a snapshot replaces the log, that is a write without entries.
 func (l *raftLog) nextWrite() (compacted proto.EntryID, e proto.Entries) {
 	if l.submittedCompaction < l.compacted.Index {
@@ -222,7 +222,7 @@ const unappliedCaches = 4
 // runWeight is what the run counts towards the bound on memory.
 func runWeight(r proto.EntryRun) int { return len(r.Body) + runBytes }
 
-// evict removes the oldest entries from memory until the others weigh at most MaxBytes. Unapplied entries may
+// evict removes the oldest entries from memory until the others weigh at most maxBytes. Unapplied entries may
 // weigh a few times as much, because they are needed again soon. Entries that are not durable stay, because
 // they cannot be read back.
 func (l *raftLog) evict(maxBytes int, applied proto.Index) {

@@ -14,9 +14,8 @@ import (
 	"github.com/raft/raft/internal/wire"
 )
 
-// twinLog is a raftLog as simple as can be: a slice of all entries, those that
-// are compacted too, and of each whether it was handed over, is being written,
-// and is durable.
+// modelLog is the simplest possible raftLog: a slice of all entries, including compacted ones, with flags for
+// submitted, being written and durable.
 type twinLog struct {
 	compacted proto.Index
 	entries   []proto.LogEntry
@@ -68,7 +67,7 @@ func upTo(marks []bool) proto.Index {
 	return proto.Index(n)
 }
 
-// agreement tries every index.
+// lastPossibleMatch tries every index.
 func (w *twinLog) agreement(index proto.Index, term proto.Term) proto.Index {
 	best := min(index, w.compacted)
 	for i := w.compacted + 1; i <= min(index, w.last()); i++ {
@@ -117,8 +116,7 @@ func requireLog(t *testing.T, w *twinLog, l *raftLog) {
 	require.Equal(t, upTo(w.durable), l.durable)
 }
 
-// newTwins returns a log as it comes back from a storage, compacted or not, and
-// its twin.
+// newLogAndModel returns a log as it is loaded from a storage, compacted or not, and its model.
 func newTwins(random *rand.Rand) (*twinLog, raftLog) {
 	w := &twinLog{}
 	if random.IntN(3) > 0 {
@@ -216,7 +214,7 @@ func entriesOf(entries proto.Entries) []proto.LogEntry {
 	return list
 }
 
-// requireLookups compares what the log answers with what the twin says.
+// requireLookups compares the log's answers with the model's.
 func requireLookups(t *testing.T, random *rand.Rand, w *twinLog, l *raftLog) {
 	t.Helper()
 	for index := proto.Index(0); index <= w.last()+2; index++ {
@@ -328,8 +326,8 @@ func TestLogWriteOfAReplacedEntryDoesNotCount(t *testing.T) {
 	require.Equal(t, 1, handed.Len())
 }
 
-// A write of what a snapshot has taken the place of makes nothing durable: not the snapshot,
-// and none of the entries that stand at the same indexes from then on.
+// A write of entries that a snapshot has replaced makes nothing durable: neither the snapshot nor later entries at
+// the same indexes.
 func TestOldWriteMakesNoSnapshotDurable(t *testing.T) {
 	var l raftLog
 	l.appendRun(proto.EntryRun{Term: 1, First: 1, Count: 10, Body: bytes.Repeat(proto.AppendEntry(nil, proto.EntryCommand, []byte("x")), 10)})

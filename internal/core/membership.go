@@ -16,8 +16,8 @@ import (
 // Membership changes (thesis §4.1 to §4.3), the core's part.
 
 // ApplyChanges returns the configuration that changes lead to. It is a joint one if more than one voter
-// changes, because otherwise two majorities might have no voter in common (§4.3). stated has intents
-// in place of those that follow from the changes. The addresses of the dead members are free for others.
+// changes, because otherwise two majorities might have no voter in common (§4.3). The intents in stated
+// replace those that follow from the changes. The addresses of the dead members are free for others.
 func ApplyChanges(c proto.Configuration, changes []proto.MemberChange, stated map[proto.NodeID]proto.Intent, dead ...proto.NodeID) (proto.Configuration, error) {
 	if len(changes) == 0 {
 		return proto.Configuration{}, fmt.Errorf("%w: no changes are given", proto.ErrInvalidChange)
@@ -64,8 +64,8 @@ func ApplyChanges(c proto.Configuration, changes []proto.MemberChange, stated ma
 	return next, nil
 }
 
-// intentAfterAddition returns the intent with which an id is added. One that fills a vacancy is no newcomer: it keeps
-// any claim to a vote unless it is demoted, and the end of no call removes it.
+// intentAfterAddition returns the intent with which an id is added. A member that fills a vacancy is not new. It
+// keeps any claim to a vote unless it is demoted, and a call that fails does not remove it.
 func intentAfterAddition(s proto.Slot, role proto.MemberRole, stated proto.Intent) proto.Intent {
 	switch {
 	case !s.IsVacant || role == proto.Voter:
@@ -79,8 +79,8 @@ func intentAfterAddition(s proto.Slot, role proto.MemberRole, stated proto.Inten
 	}
 }
 
-// updateIntent sets the intent that follows from a caller's change of this seat. A learner on its way to a
-// vote goes on if the change sets another field. Otherwise the change can only mean that it stays a learner.
+// updateIntent sets the intent that follows from a caller's change of this slot. A learner that awaits promotion
+// keeps that intent if the change sets another field. Otherwise the change can only mean that it stays a learner.
 func updateIntent(s proto.Slot, change proto.MemberChange, intents map[proto.NodeID]proto.Intent) error {
 	switch m := change.Member; {
 	case change.Kind != proto.ChangeUpdate || s.Role == proto.Voter && m.Role == proto.Voter:
@@ -213,7 +213,7 @@ func CheckRole(m proto.Member) error {
 	return nil
 }
 
-// CheckMembers returns an error if a leader must not enter the configuration. No two members have the same
+// CheckMembers returns an error if a leader must not append the configuration. No two members have the same
 // address, unless one of them is leaving or displaced.
 func CheckMembers(c proto.Configuration, displaced ...proto.NodeID) error {
 	seen := map[string]proto.NodeID{}
@@ -239,17 +239,19 @@ func CheckMembers(c proto.Configuration, displaced ...proto.NodeID) error {
 	}
 }
 
-// configurationProposed: the leader is to enter a configuration that plannedChange has returned.
+// configurationProposed makes the leader append a configuration that plannedChange has returned.
 type configurationProposed struct{ next proto.Configuration }
 
-// errTooEarly means that a change has to wait. First, the leader must have committed an entry of
-// its own term, because a change of an earlier leader might still come into force (§4.1, and its
-// erratum). The configuration in force must be committed, and on the leader's own disk. The voters
-// must have had the time to answer.
+// errTooEarly means that a change has to wait for one of these:
+//
+//   - The leader commits an entry of its own term. Until then a change of an earlier leader might still come
+//     into force (§4.1, and its erratum).
+//   - The configuration in force is committed, and on the leader's own disk.
+//   - The voters have had time to answer.
 var errTooEarly = errors.New("the change has to wait")
 
-// plannedChange returns the configuration that changes lead to from the one in force, if the leader
-// may enter it now. Only one change is made at a time.
+// plannedChange returns the configuration that changes lead to from the one in force, if the leader may append it
+// now. Only one change is made at a time.
 func (c *Core) plannedChange(expected proto.Index, changes []proto.MemberChange, intents map[proto.NodeID]proto.Intent, dead ...proto.NodeID) (proto.Configuration, error) {
 	switch {
 	case !c.committedInTerm():
@@ -289,7 +291,9 @@ func (c *Core) checkWorking(now time.Duration, next proto.Configuration) error {
 		return !c.configuration.IsVoter(id) && !c.configuration.Slot(id).HoldsVote()
 	}
 	longDead := c.silent(now, 10*timeout, after)
-	switch stops, isTight := !hasMajorityWithout(next, dead, 0), slices.ContainsFunc(after.Incoming, isNew) && len(longDead) > 0 && !hasMajorityWithout(after, longDead, 1); {
+	stops := !hasMajorityWithout(next, dead, 0)
+	isTight := slices.ContainsFunc(after.Incoming, isNew) && len(longDead) > 0 && !hasMajorityWithout(after, longDead, 1)
+	switch {
 	case !stops && !isTight:
 		return nil
 	case mayAnswer:
@@ -310,8 +314,8 @@ func (c *Core) silent(now, timeout time.Duration, next proto.Configuration) []pr
 	})
 }
 
-// hasMajorityWithout reports whether a majority, in a joint phase of each half, works without the dead voters
-// and more others.
+// hasMajorityWithout reports whether a majority works without the dead voters and a number of further ones. A
+// joint phase needs a majority of each half.
 func hasMajorityWithout(c proto.Configuration, dead []proto.NodeID, more int) bool {
 	enough := func(voters []proto.NodeID) bool {
 		working := slices.DeleteFunc(slices.Clone(voters), func(id proto.NodeID) bool { return slices.Contains(dead, id) })
@@ -335,8 +339,8 @@ func haveSameMembers(c proto.Configuration, other proto.Configuration) bool {
 	return slices.EqualFunc(c.Members, other.Members, proto.EqualMembers)
 }
 
-// commonKind returns the last kind of entries that all members understand. A leader appends no
-// later kind. Until a member says more, it is taken to run version 0.1.0.
+// commonKind returns the last kind of entries that all members understand. A leader appends no later kind. A
+// member that has not reported its kinds is assumed to run version 0.1.0.
 func (c *Core) commonKind() proto.EntryKind {
 	common := proto.LastKind
 	for _, p := range c.peers {
@@ -399,7 +403,7 @@ func withGenerations(c proto.Configuration, before proto.Configuration, index pr
 	return c
 }
 
-// enter appends the entry of a configuration, which puts it into force.
+// appendConfiguration appends the entry of a configuration, which puts it into force.
 func (c *Core) enter(now time.Duration, next proto.Configuration) {
 	data := withGenerations(next, c.configuration, c.log.last()+1).Encode()
 	next, err := proto.DecodeConfiguration(c.log.last()+1, data)
@@ -501,8 +505,8 @@ func (c *Core) checkRemoved(inForce proto.Index) {
 	}
 }
 
-// endRemoved stops a node whose disk belongs to no member, once that is recorded on the disk. The
-// next process on the disk may not hear of it from others.
+// endRemoved stops a node whose disk belongs to no member, once that is recorded on the disk. The next process on
+// the disk may not learn it from its peers.
 func (c *Core) endRemoved(err error) {
 	if c.ending == nil {
 		c.removed, c.ending, c.endingAfter = true, err, c.noteChange()

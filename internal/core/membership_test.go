@@ -12,9 +12,8 @@ import (
 	"github.com/raft/raft/internal/test/testenv"
 )
 
-// Changes of the members and of the leader, step by step: what went wrong in other
-// implementations, and must not here. See internal/test/scenarios.md; more of these stories
-// are told in testdata/scripts.
+// Changes of the members and of the leader, step by step: failures of other implementations that must not happen
+// here. See internal/test/scenarios.md. More scenarios are in testdata/scripts.
 
 // part leaves only the links within groups of nodes, which are given by their letters.
 func (r *rig) part(groups ...string) {
@@ -30,7 +29,7 @@ func (r *rig) part(groups ...string) {
 	}
 }
 
-// settleUntil lets things happen that take no time, until something holds.
+// drainUntil runs what takes no time, until a condition holds.
 func (r *rig) settleUntil(holds func() bool) {
 	r.t.Helper()
 	for !holds() {
@@ -38,7 +37,7 @@ func (r *rig) settleUntil(holds func() bool) {
 	}
 }
 
-// quiet has everybody wait for a leader for long enough to vote.
+// skipQuietPeriod advances the clock until all nodes may vote, without letting any of them campaign.
 func (r *rig) quiet() {
 	r.now += wait
 	for _, id := range r.ids {
@@ -68,7 +67,7 @@ func TestM1NoChangeBeforeAnOwnEntryIsCommitted(t *testing.T) {
 	for _, c := range []struct {
 		name          string
 		first, second func(*rig) []proto.MemberChange
-		apart         string // whom the first leader wins with, in the end
+		apart         string // the nodes that elect the first leader in the end
 	}{
 		{"add and remove", func(r *rig) []proto.MemberChange { return []proto.MemberChange{r.adds("e")} }, func(*rig) []proto.MemberChange { return []proto.MemberChange{removes("a")} }, "a d e"},
 		{"two adds", func(r *rig) []proto.MemberChange { return []proto.MemberChange{r.adds("e")} }, func(r *rig) []proto.MemberChange { return []proto.MemberChange{r.adds("f")} }, "a d e"},
@@ -84,7 +83,7 @@ func TestM1NoChangeBeforeAnOwnEntryIsCommitted(t *testing.T) {
 			require.False(t, first.ended)
 			r.pass(wait) // it steps down
 
-			// b leads, and reaches nobody but c, so nothing of its term is committed.
+			// b leads and reaches only c, so nothing of its term is committed.
 			r.quiet()
 			r.timeOut("b")
 			r.settleUntil(func() bool { return r.core("b").role == proto.Leader })
@@ -122,8 +121,7 @@ func TestM1ChangeWaitsForAnOwnEntry(t *testing.T) {
 	r.requireHealthy()
 }
 
-// M1: what the leader before has changed is committed with the first entry of the next
-// one, which no operator should have to know of.
+// M1: the first entry of a new leader commits the change of the previous one. A caller need not know that.
 func TestM1ChangeWaitsForTheOneOfTheLeaderBefore(t *testing.T) {
 	r := withJoiners(t, "a b c", "d")
 	r.change("a", 0, r.addsLearner("d"))
@@ -139,8 +137,7 @@ func TestM1ChangeWaitsForTheOneOfTheLeaderBefore(t *testing.T) {
 	require.Equal(t, decision{true, 5, nil}, *remove)
 }
 
-// M3: an uncommitted configuration goes with its entry, from memory, from the disk,
-// and for the next process.
+// M3: an uncommitted configuration is dropped with its entry, from memory and from the disk.
 func TestM3ConfigurationGoesWithItsEntry(t *testing.T) {
 	for _, joint := range []bool{false, true} {
 		r := withJoiners(t, "a b c d e", "f g")
@@ -181,8 +178,8 @@ func TestM3ConfigurationGoesWithItsEntry(t *testing.T) {
 	}
 }
 
-// M4: a newcomer is made a voter at once and cannot be reached, so the leader steps
-// down. It has not called the newcomer then, whose vote is needed for any other leader.
+// M4: a new member is made a voter at once and cannot be reached, so the leader steps down. No leader has
+// contacted the new member then, and any leader needs its vote.
 func TestM4NewcomerVotesForACandidate(t *testing.T) {
 	r := newRig(t, "a")
 	r.addJoiners("b")
@@ -198,9 +195,8 @@ func TestM4NewcomerVotesForACandidate(t *testing.T) {
 	require.Equal(t, "a b", r.membersOf("b"))
 }
 
-// M5: a leader takes itself out, and nobody else has heard of it when its process ends.
-// Its log is the longest, so only it can win: not being a voter any more in its own
-// eyes, it still campaigns (thesis §4.2.2), and finishes what it has begun.
+// M5: a leader removes itself and restarts before any other node has the entry. Its log is the longest, so only it
+// can win. It campaigns although its own log says that it is not a voter (thesis §4.2.2), and finishes the change.
 func TestM5RemovedLeaderIsStillNeeded(t *testing.T) {
 	r := newCluster(t, "a b")
 	r.elect("a")
@@ -218,7 +214,7 @@ func TestM5RemovedLeaderIsStillNeeded(t *testing.T) {
 	require.Equal(t, proto.NodeID("b"), r.leader())
 }
 
-// M5: a leader that takes itself out needs a majority of the others, without itself.
+// M5: a leader that removes itself needs a majority of the others.
 func TestM5RemovedLeaderDoesNotCount(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
@@ -232,7 +228,7 @@ func TestM5RemovedLeaderDoesNotCount(t *testing.T) {
 	r.requireHealthy()
 }
 
-// M5: who knows that it was taken out does not campaign.
+// M5: a member that knows of its removal does not campaign.
 func TestM5RemovedMemberDoesNotCampaign(t *testing.T) {
 	r := newCluster(t, "a b c d")
 	r.elect("a")
@@ -245,7 +241,7 @@ func TestM5RemovedMemberDoesNotCampaign(t *testing.T) {
 	require.Empty(t, mail[*proto.VoteRequest](r, "d", "a"))
 }
 
-// M2, M5: an answer of who has left changes no term.
+// M2, M5: the response of a removed member changes no term.
 func TestM2AnswerOfARemovedMemberDeposesNobody(t *testing.T) {
 	r := newCluster(t, "a b c d")
 	r.elect("a")
@@ -253,7 +249,7 @@ func TestM2AnswerOfARemovedMemberDeposesNobody(t *testing.T) {
 	r.change("a", 0, removes("d"))
 	r.settle()
 	term := r.core("a").currentTerm
-	require.NotNil(t, r.core("a").peer("d"), "it is to learn that it has left")
+	require.NotNil(t, r.core("a").peer("d"), "it must still learn of its removal")
 	late := proto.Term(9)
 	r.do("a", heartbeatAnswered("d", term, &proto.HeartbeatResponse{Term: late, Incarnation: r.node("d").incarnation}, nil))
 	r.do("a", appendAnswered("d", term, &proto.AppendResponse{Term: late, Incarnation: r.node("d").incarnation}))
@@ -278,8 +274,8 @@ func TestM2VoterDeposesUntilItsRemovalIsCommitted(t *testing.T) {
 	require.Equal(t, term+1, r.core("a").currentTerm)
 }
 
-// M2: who has left and has not the whole log yet, of a leader since, does not know yet
-// what it is told, and is told so again.
+// M2: a removed member that lacks the entries of a later leader cannot confirm its removal yet, so the leader
+// announces it again.
 func TestM2RemovedMemberReadsUpToTheLeader(t *testing.T) {
 	r := newRig(t, "a b c d")
 	r.tune = func(s *Settings) { s.MaxBatchBytes, s.MaxInflightMessages = 1, 1 }
@@ -306,8 +302,8 @@ func TestM2RemovedMemberReadsUpToTheLeader(t *testing.T) {
 	require.ErrorIs(t, r.node("d").failure, proto.ErrRemoved)
 }
 
-// M2: who was taken out and starts again with Join waits, though its leader may go on
-// telling it that it is out; and is a member as before once it is added.
+// M2: a removed node that restarts with Join waits, although its leader may still announce the removal. It is a
+// normal member once it is added.
 func TestM2RemovedMemberMayJoinAgain(t *testing.T) {
 	r := newRig(t, "a b")
 	r.addJoiners("d")
@@ -349,7 +345,7 @@ func TestM2MemberIsAddedAgainAtOnce(t *testing.T) {
 	r.release("b", "a")
 	r.settle()
 	require.Equal(t, r.node("b").incarnation, r.named("a")["b"], "%s", r)
-	r.restart("a") // nobody leads: it needs a vote
+	r.restart("a") // it needs b's vote to lead again
 	r.restart("b")
 	r.requireHealthy()
 }
@@ -433,7 +429,7 @@ func TestM2LearnerThatAnOldLeaderAddedAgain(t *testing.T) {
 	require.NoError(t, r.node("c").failure)
 }
 
-// M2: who is taken out before its leader has met it is told so, too.
+// M2: a member that is removed before it has ever answered learns of its removal too.
 func TestM2RemovedBeforeItWasMet(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.addJoiners("d")
@@ -463,9 +459,8 @@ func TestM13NobodyIsMadeToLeave(t *testing.T) {
 	require.ErrorIs(t, r.change("a", 0, leaves("b"), leaves("c")).err, proto.ErrInvalidChange)
 }
 
-// The hard state holds the last configurations, and a disk takes only so much of it. However
-// many changes there are they fit, also where one member reads them all at once; a change that
-// would make the members too large is refused.
+// The hard state holds the last configurations, and its size is limited. They fit after any number of changes,
+// even if a member receives them all at once. A change that would make a configuration too large is refused.
 func TestConfigurationsFitIntoTheHardState(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
@@ -504,11 +499,11 @@ func TestConfigurationsFitIntoTheHardState(t *testing.T) {
 	fits()
 	o := r.change("a", 0, r.adds(r.ids[len(r.ids)-1]), removes("x1"), removes("x2"))
 	r.settle()
-	require.NoError(t, o.err, "what takes less is possible")
+	require.NoError(t, o.err, "a change that shrinks it is possible")
 }
 
-// M11: a newcomer that answers heartbeats, and whose disk does not, holds up nobody for
-// ever who waits for it; nor do many who wait no more.
+// M11: the wait for a new member that answers heartbeats, but whose disk hangs, ends. The number of waiting
+// callers is bounded.
 func TestM11NewcomerWhoseDiskHangs(t *testing.T) {
 	r := withJoiners(t, "a b c", "d")
 	r.change("a", 0, r.addsLearner("d"))
@@ -537,7 +532,7 @@ func TestM11NewcomerWhoseDiskHangs(t *testing.T) {
 	require.ErrorIs(t, first.err, proto.ErrCannotFollow)
 }
 
-// A leader that stops does not send to itself those who wait.
+// A leader that stops ends its waits with ErrStopped, and does not redirect the callers to itself.
 func TestStoppedLeaderEndsWaits(t *testing.T) {
 	r := leading(t, at{log: "1", term: 1, commit: 1}) // nothing of its term is committed
 	change := r.change("b", 0, removes("c"))
@@ -550,7 +545,7 @@ func TestStoppedLeaderEndsWaits(t *testing.T) {
 	require.Equal(t, decision{true, 0, proto.ErrStopped}, *change)
 }
 
-// W4: no bytes make one voter two.
+// W4: no encoded configuration can list a member twice.
 func TestW4NoMemberIsThereTwice(t *testing.T) {
 	a, b := proto.Member{ID: "a", Address: "x", Role: proto.Voter}, proto.Member{ID: "b", Address: "y", Role: proto.Voter}
 	for _, c := range []proto.Configuration{
@@ -563,9 +558,8 @@ func TestW4NoMemberIsThereTwice(t *testing.T) {
 	}
 }
 
-// M2: a member that was taken in again reads of its removal of long ago, and goes on:
-// its leader has a later configuration in force. Nor does a newcomer stop that reads of
-// the time before it was taken in.
+// M2: a member that was added again replays its old removal and keeps running, because its leader has a later
+// configuration in force. Nor does a new member stop when it replays the time before its addition.
 func TestM2OldRemovalIsNoRemoval(t *testing.T) {
 	for _, belongs := range []bool{true, false} {
 		r := newRig(t, "a b c")
@@ -585,8 +579,8 @@ func TestM2OldRemovalIsNoRemoval(t *testing.T) {
 	}
 }
 
-// inJoint returns a rig in which c is to lead from the voters a, b and c to c, d and e.
-// All others are puppets. Nobody has acknowledged the joint configuration, entry 3.
+// inJoint returns a rig in which c leads a change from the voters a, b and c to c, d and e. All others are stubs.
+// None has acknowledged the joint configuration, entry 3.
 func inJoint(t *testing.T) *rig {
 	r := newRig(t, "a b c")
 	r.addJoiners("d e")
@@ -700,7 +694,7 @@ func TestM14OneChangeAtATime(t *testing.T) {
 	require.ErrorIs(t, second.err, proto.ErrChangeInProgress)
 	require.False(t, first.ended)
 
-	// The answer that commits the first change comes in one batch with another wish.
+	// The answer that commits the first change arrives in one batch with another request.
 	r.hold("b", "a")
 	r.isolate("c")
 	r.settle()
@@ -722,8 +716,8 @@ func TestM14OneChangeAtATime(t *testing.T) {
 	r.requireHealthy()
 }
 
-// M14: the leader changes in the middle of a change, wherever that is. What comes of it
-// is one of the configurations that were wished for, and no joint one.
+// M14: the leader changes at any point of a change. The result is one of the requested configurations, and not a
+// joint one.
 func TestM14LeaderChangesInAChange(t *testing.T) {
 	const before, one, two, both = "a b c, learners d e", "b c d e", "a b c d", "b c d"
 	seen := map[string]int{}

@@ -12,6 +12,7 @@ import (
 // the two apart. A member changes the name of its cluster or its own address, and a copy changes both.
 // The copy then gets another fingerprint, which all copies under that name share.
 
+// NameAndAddress returns the cluster name and the address with which the node was started.
 func (s *Settings) NameAndAddress() proto.NameAndAddress {
 	return proto.NameAndAddress{Cluster: s.Cluster, Address: s.Address}
 }
@@ -32,14 +33,15 @@ func (c *Core) Identify(peers map[proto.NodeID]string) ([16]byte, proto.Learned)
 	if !c.isCopy(fingerprint, next.LastUse, peers) {
 		return fingerprint, next
 	}
-	next.FormerCluster, next.LastUse = proto.FormerCluster{NameAndAddress: next.LastUse, Fingerprint: fingerprint, Term: c.currentTerm, Last: c.log.last()}, c.NameAndAddress()
+	next.FormerCluster = proto.FormerCluster{NameAndAddress: next.LastUse, Fingerprint: fingerprint, Term: c.currentTerm, Last: c.log.last()}
+	next.LastUse = c.NameAndAddress()
 	sum := sha256.Sum256(append(fingerprint[:], c.settings.Cluster...))
 	return [16]byte(sum[:16]), next
 }
 
-// isCopy reports whether a disk is started as a copy. If its last name is unknown, it is one if it may
-// be, and finds a majority away from the addresses in the log. Fewer copies elect no leader, and the
-// original refuses them by their name.
+// isCopy reports whether a disk is started as a copy. If its last name is unknown, it is a copy if mayBeCopy holds
+// and Peers has a majority at other addresses than the log. Fewer copies elect no leader, and the original refuses
+// them by their name.
 func (c *Core) isCopy(fingerprint [16]byte, last proto.NameAndAddress, peers map[proto.NodeID]string) bool {
 	if last.IsKnown() {
 		return c.NameAndAddress().IsCopyOf(last)

@@ -10,13 +10,14 @@ import (
 
 // A leader watches a member for a short while, for a caller that has to decide something about it.
 
-// ObservationRequested: a caller waits for the leader to find something out about a member.
+// ObservationRequested waits until the leader has found something out about a member.
 type ObservationRequested struct {
 	ID   proto.NodeID
 	Goal ObservationGoal
 	Done
 }
 
+// ObservationGoal is what the leader is to find out.
 type ObservationGoal uint8
 
 const (
@@ -83,10 +84,12 @@ func (d *Driver) observe(now time.Duration, o observation) (isKnown bool, err er
 	}
 }
 
-// isDispensable reports whether a majority without a member has the log, and has answered heartbeats that
-// left after the observation began. If the member votes, those that are learners only for a repair count against
-// that majority. Vacancies do not, because one may never be filled. A member without a vote takes nothing more away.
-// While the member still votes, no voter that differs may stand in for it: that one may stop at any moment.
+// isDispensable reports whether a majority without a member has the log, and has answered heartbeats that left
+// after the observation began.
+//
+// If the member votes, members that are learners only for a repair count against that majority. Vacancies do not,
+// because one may never be filled. A member without a vote takes nothing more away. While the member still votes,
+// a diverged voter cannot replace it, because that voter may stop at any moment.
 func (c *Core) isDispensable(now time.Duration, o observation) bool {
 	works := c.configuration.IsVoter(o.ID) && now < c.peer(o.ID).contact+c.settings.ElectionTimeout
 	last := max(o.last, c.configuration.Index) // a crash must not bring back voters that need the member
@@ -102,6 +105,7 @@ func (c *Core) isDispensable(now time.Duration, o observation) bool {
 	return !c.configuration.IsJoint() && staying >= quorum.Majority(votes)
 }
 
+// RemovedError reports that another call has removed a member.
 func RemovedError(id proto.NodeID) error {
 	return fmt.Errorf("%w: %q was taken out meanwhile", proto.ErrUnknownMember, id)
 }

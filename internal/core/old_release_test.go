@@ -83,7 +83,7 @@ func TestV1RemovalThatIsRolledBackKeepsTheDisk(t *testing.T) {
 	require.Equal(t, map[proto.NodeID]uint64{"a": 0xa0, "b": 0, "d": 0xa2}, r.named("b"))
 }
 
-// Its log is the longest, so nobody else may be able to lead.
+// Its log is the longest, so no other node may be able to lead.
 func TestV1MemberMayLeadUntilItsRemovalIsCommitted(t *testing.T) {
 	r := withUnnamedMember(t, "d", proto.Voter)
 	r.appendRemoval("d", "d")

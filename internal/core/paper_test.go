@@ -12,8 +12,8 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// One test per rule of figure 3.1 of Ongaro's thesis, in its order, and of the
-// sections that complete it. "Puppets" are members that the test speaks for.
+// One test per rule of figure 3.1 of Ongaro's thesis, in its order, and of the sections that complete it. A stub
+// is a member that the test answers for.
 
 // follower returns a rig in which b is a follower with two puppets, a and c.
 func follower(t *testing.T, s at) *rig {
@@ -247,7 +247,7 @@ func TestPaperCommittedEntriesAreAppliedInOrder(t *testing.T) {
 }
 
 // Figure 3.1, all servers: a request of a later term takes a server into that
-// term, as a follower (§3.3). For a leader's quiet see the stickiness tests.
+// term, as a follower (§3.3). For the exception, see the tests of §4.2.3.
 func TestPaperRequestOfALaterTermMakesAFollower(t *testing.T) {
 	for _, role := range []proto.Role{proto.Follower, proto.PreCandidate, proto.Candidate} {
 		for name, request := range map[string]proto.PeerRequest{
@@ -300,7 +300,7 @@ func TestPaperAnswerFromALaterTermMakesAFollower(t *testing.T) {
 	}
 }
 
-// inRole returns a rig in which b has come to a role.
+// inRole returns a rig in which b has a given role.
 func inRole(t *testing.T, role proto.Role) *rig {
 	r := follower(t, at{log: "1 1", term: 2})
 	switch role {
@@ -444,8 +444,7 @@ func TestPaperCandidateTriesAgain(t *testing.T) {
 	require.Equal(t, proto.Term(4), r.core("b").currentTerm)
 }
 
-// Figure 3.1, leaders: heartbeats at once and then all the time, so that nobody
-// else campaigns (§3.4).
+// Figure 3.1, leaders: heartbeats at once and then periodically, so that no other node campaigns (§3.4).
 func TestPaperLeaderSendsHeartbeats(t *testing.T) {
 	r := follower(t, at{log: "1 1", term: 2})
 	r.crown("b")
@@ -551,8 +550,7 @@ func TestPaperLeaderStartsWithANoop(t *testing.T) {
 	require.Equal(t, "1 1 3", r.terms("b"))
 }
 
-// §3.5, Leader Append-Only: a leader removes nothing from its log, whoever
-// claims to lead its term.
+// §3.5, Leader Append-Only: a leader removes nothing from its log, even if another node claims to lead its term.
 func TestPaperLeaderOnlyAppends(t *testing.T) {
 	r := leading(t, at{log: "1 1 2", term: 2})
 	response := r.askAppend("a", "b", proto.AppendEntries{Term: 3, PrevLogIndex: 1, PrevLogTerm: 1, Entries: entry(2, 3)})
@@ -561,8 +559,7 @@ func TestPaperLeaderOnlyAppends(t *testing.T) {
 	require.Equal(t, proto.Leader, r.core("b").role)
 }
 
-// §3.6.3, State Machine Safety: a committed entry is not replaced; a node that
-// is asked to stops.
+// §3.6.3, State Machine Safety: a committed entry is not replaced. A node that is asked to replace one stops.
 func TestPaperCommittedEntryIsNotReplaced(t *testing.T) {
 	r := follower(t, at{log: "1 1 2", term: 2, commit: 3})
 	answer := r.ask("a", "b", &proto.AppendEntries{Term: 3, PrevLogIndex: 1, PrevLogTerm: 1, Entries: entry(2, 3)})
@@ -618,8 +615,8 @@ func TestPaperPreVoteIsNoVote(t *testing.T) {
 	require.Equal(t, proto.Candidate, r.core("b").role)
 }
 
-// §4.2.3: who has heard from a leader within the shortest election timeout
-// neither grants a vote nor takes over a candidate's term.
+// §4.2.3: a node that has heard from a leader within the shortest election timeout neither grants a vote nor
+// adopts a candidate's term.
 func TestPaperFollowerOfALiveLeaderIgnoresCandidates(t *testing.T) {
 	for _, pre := range []bool{false, true} {
 		t.Run(fmt.Sprintf("pre-vote %v", pre), func(t *testing.T) {
@@ -649,8 +646,8 @@ func TestPaperLeaderIgnoresCandidates(t *testing.T) {
 	}
 }
 
-// §3.10 with §4.2.3: an election that the leader itself has asked for is not
-// held up by the quiet; the vote stays one per term.
+// §3.10 with §4.2.3: the quiet period does not delay an election that the leader has asked for. There is still one
+// vote per term.
 func TestPaperTransferOverridesTheQuietButNotTheVote(t *testing.T) {
 	r := follower(t, at{log: "1 1", term: 2})
 	r.askHeartbeat("a", "b", proto.Heartbeat{Term: 2})
@@ -678,8 +675,8 @@ func TestPaperLeaderWithoutAMajorityStepsDown(t *testing.T) {
 	require.Empty(t, r.take("b", "a"), "and stops its heartbeats")
 }
 
-// §3.4: waits are drawn at random from [T, 2T), spread over all of it: evenly where more
-// than two others may campaign, with more short ones where no more than two are left.
+// §3.4: waits are drawn at random from all of [T, 2T). They are uniform with more than three voters, and short
+// ones are likelier otherwise.
 func TestPaperElectionWaitsAreSpreadOut(t *testing.T) {
 	const draws, parts = 4000, 5
 	even := func(x float64) float64 { return x } // the share of waits below (1+x)T
@@ -701,7 +698,7 @@ func TestPaperElectionWaitsAreSpreadOut(t *testing.T) {
 		{joint("a b c", ""), short},
 		{joint("a b c", "a b"), short},
 		{joint("a b c d", ""), even},
-		{joint("a b d", "a b c"), even}, // who are four
+		{joint("a b d", "a b c"), even}, // four voters in all
 		{joint("a b c d e", ""), even},
 	} {
 		r := newCluster(t, "a b c")

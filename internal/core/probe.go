@@ -7,8 +7,8 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// Probe lets the simulation check a driver's state from outside this package. It changes nothing that
-// decides, and what it returns must not be changed. The library itself uses [View].
+// Probe lets the simulation check a driver's state from outside this package. It does not affect the driver's
+// decisions, and its results must not be modified. The library itself uses [View].
 type Probe struct{ d *Driver }
 
 // NewProbe returns the probe of a driver. Probes of one driver are equal.
@@ -95,7 +95,7 @@ func (p Probe) MayHandOverTo(id proto.NodeID) bool {
 	return peer != nil && c.maySucceed(id) && !peer.otherDisk && !c.lacksCompacted(peer)
 }
 
-// AcceptsNameOf reports whether the name of a candidate's cluster lets it have this node's vote.
+// AcceptsNameOf reports whether the name of a candidate's cluster allows this node to vote for it.
 func (p Probe) AcceptsNameOf(candidate Probe) bool {
 	return p.d.core.checkName(&proto.VoteRequest{Cluster: candidate.d.core.claimedName()}) == nil
 }

@@ -41,7 +41,7 @@ type window struct {
 	sentCommit proto.Index      // the commit index that the follower knows once it has received what was sent
 	lastAck    time.Duration    // when it last acknowledged an AppendEntries
 	retryAt    time.Duration    // nothing is sent before, because the last attempt failed
-	slow       int              // how slow its link is taken to be, see ackTimeout
+	slow       int              // how slow its link is assumed to be, see ackTimeout
 	stuck      string           // what it did not acknowledge in time; empty once it acknowledges something
 }
 

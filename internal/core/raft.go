@@ -16,8 +16,7 @@ import (
 // states and equal events always lead to equal results. Times are durations since an arbitrary
 // start.
 //
-// The rules of the Raft paper are methods in this file, core_election.go, core_replication.go,
-// core_log.go and core_configuration.go.
+// The rules of the Raft paper are methods in this file, election.go, replication.go, log.go and configuration.go.
 type Core struct {
 	settings Settings
 	chance   rand.PCG // the only source of randomness
@@ -60,7 +59,7 @@ type Core struct {
 	failover      failover
 	leaderCommit  leaderCommit
 
-	leaderSeesOtherCluster bool // see [survey]
+	leaderSeesOtherCluster bool // see [clusterSurvey]
 	beganAlone             bool // since this start, as the only founder
 
 	handicap handicap   // of this node; the driver sets it
@@ -95,10 +94,10 @@ type leadership struct {
 	handover     *handover     // nil if none is under way
 	handoverEnd  string        // why the last handover failed
 	departure    time.Duration // when a leader that is not a voter steps down, unless it is handing over; 0 if it stays
-	preferAt     time.Duration // no handover to a voter of higher priority before
-	yieldAt      time.Duration // no handover because of this node's handicap before
-	resignAt     time.Duration // no handover because this node has diverged before
-	awakeSince   time.Duration // when this process last stood still for long
+	preferAt     time.Duration // no handover to a voter of higher priority before this time
+	yieldAt      time.Duration // no handover because of this node's penalty before this time
+	resignAt     time.Duration // no handover because of this node's divergence before this time
+	awakeSince   time.Duration // when the last long pause of this process ended
 	recompare    bool          // a diverged member may have been healed by a restart, so states are compared early
 }
 
@@ -175,7 +174,7 @@ func (c *Core) beginQuietPeriod(now time.Duration) {
 }
 
 // hasLedAlone reports whether a sole voter may campaign as soon as it starts. It was a candidate in
-// its last term, so no leader relies on its quiet. The configuration that makes it the sole voter
+// its last term, so no leader relies on its quiet period. The configuration that makes it the sole voter
 // is committed, so nothing has been committed without it since.
 func (c *Core) hasLedAlone() bool {
 	return c.votedFor == c.settings.ID && c.configuration.Index <= c.commitIndex
@@ -374,7 +373,7 @@ func (c *Core) noteChange() uint64 {
 }
 
 // nextWrite returns what is not durable yet. It returns false if there is nothing to write, or if a
-// write is under way: changes then gather for the next one. The event written must follow.
+// write is under way: changes then gather for the next one. The event SaveDone must follow.
 func (c *Core) nextWrite(now time.Duration) (proto.SaveBatch, bool) {
 	if c.isWriting || c.writingChange == c.lastChange && c.log.isSubmitted() {
 		return proto.SaveBatch{}, false
@@ -451,7 +450,7 @@ func (c *Core) info(action string, peer proto.NodeID, format string, args ...any
 	c.out.LogLines = append(c.out.LogLines, LogLine{Action: action, Peer: peer, Fact: fmt.Sprintf(format, args...), Term: c.currentTerm})
 }
 
-// warn is note for events that an operator should look at.
+// warn is like info, for events that an operator should look at.
 func (c *Core) warn(action string, peer proto.NodeID, format string, args ...any) {
 	c.info(action, peer, format, args...)
 	c.out.LogLines[len(c.out.LogLines)-1].IsWarning = true

@@ -45,7 +45,7 @@ func TestUnfitVoterOutwaitsOneThatHeardTheLeaderLater(t *testing.T) {
 	require.GreaterOrEqual(t, b.electionDeadline, longestOfOthers)
 }
 
-// Who comes back with another disk does not count, in any way, and shows.
+// A member that returns with another disk does not count in any way, and the status says so.
 func TestW1MemberWithAnotherDiskDoesNotCount(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.startAt("b", at{log: "1", term: 1})
@@ -76,7 +76,7 @@ func TestW1MemberWithAnotherDiskDoesNotCount(t *testing.T) {
 	require.Empty(t, r.node("b").driver.status(r.now).Peers[1].Trouble)
 }
 
-// Who does not campaign does not say that it will.
+// The status of a node that does not campaign does not claim that it will.
 func TestStatusSaysWhoTakesNoPart(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
@@ -94,7 +94,7 @@ func TestStatusSaysWhoTakesNoPart(t *testing.T) {
 	require.Contains(t, r.reason("b"), "it is not a member according to entry 4, its last configuration")
 }
 
-// Status says in words what is in the way.
+// Status explains what prevents progress.
 func TestStatusSaysWhy(t *testing.T) {
 	r := newRig(t, "a b c d e")
 	r.startAt("a", at{log: "1", term: 1, commit: 1})
@@ -115,8 +115,7 @@ func TestStatusSaysWhy(t *testing.T) {
 		require.Contains(t, r.reason("a"), "pre-vote refused by b: "+words)
 	}
 
-	// A peer that refuses has answered, whether it refuses the connection or the
-	// request. The words are those of one sentence.
+	// A peer that refuses has answered, whether it refuses the connection or the request. The reason reads the same.
 	refusal := &proto.RemoteError{Peer: "b", Code: proto.CodeWrongCluster, Message: "raft: request from another cluster: look at the names"}
 	for _, err := range []error{refusal, notSent("b", "b:1", refusal)} {
 		r.do("a", voteAnswered("b", 2, true, nil, err))
@@ -357,8 +356,8 @@ func TestPreVoteOfAnEarlierTermDoesNotCount(t *testing.T) {
 	require.Equal(t, proto.Candidate, r.core("b").role)
 }
 
-// A peer of another make may tell no incarnation: what it says counts, and does
-// not stand against what it tells later.
+// Another implementation may report no incarnation. Its answers count, and do not conflict with an incarnation
+// that it reports later.
 func TestPeerThatTellsNoIncarnationCounts(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.startAt("a", at{log: "1", term: 1, commit: 1})
@@ -370,9 +369,8 @@ func TestPeerThatTellsNoIncarnationCounts(t *testing.T) {
 	require.Equal(t, proto.Leader, r.core("a").role)
 }
 
-// What went wrong in other implementations, and must not here: see
-// internal/test/scenarios.md. Most of these stories are told in testdata/scripts. Here is
-// what takes many seeds, or what no script can say.
+// Failures of other implementations that must not happen here: see internal/test/scenarios.md. Most scenarios are
+// in testdata/scripts. These need many seeds, or something that scripts cannot express.
 
 // E13: the election wait starts anew without a vote being granted, so that a
 // stale candidate keeps good ones from campaigning.
@@ -495,7 +493,7 @@ func TestL6LongConflictTakesFewRounds(t *testing.T) {
 	}
 }
 
-// L12: whatever is not this node's in a header is refused.
+// L12: a request whose header does not match this node is refused.
 func TestL12WrongHeadersAreRefused(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.startAt("c", at{log: "1 1", term: 2})
@@ -526,7 +524,7 @@ func TestL12WrongHeadersAreRefused(t *testing.T) {
 	require.Equal(t, proto.Term(2), r.core("c").currentTerm)
 }
 
-// C6: strangers that answer are counted.
+// C6: responses of non-members do not count.
 func TestC6StrangersAreNotCounted(t *testing.T) {
 	r := leading(t, at{log: "1 1", term: 2})
 	r.finishWrite("b")
@@ -541,7 +539,7 @@ func TestC6StrangersAreNotCounted(t *testing.T) {
 	require.Equal(t, proto.Follower, r.core("b").role, "its voters do not answer")
 }
 
-// W6: a leader that has lost what was committed is not followed into it.
+// W6: a follower stops if its leader has lost committed entries.
 func TestW6LeaderThatLostCommittedEntriesStopsTheFollower(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.startAt("b", at{log: "1 1 2", term: 2, commit: 3})
@@ -562,8 +560,7 @@ func TestW6LeaderThatLostCommittedEntriesStopsTheFollower(t *testing.T) {
 	require.Equal(t, "1 1 2", r.saved("b"))
 }
 
-// W6: an acknowledgement of what the leader itself does not have is no bug of this
-// node, and does not make it one.
+// W6: a leader ignores the acknowledgement of an entry that it does not have.
 func TestW6AcknowledgementBeyondTheLogIsIgnored(t *testing.T) {
 	r := leading(t, at{log: "1 1", term: 2})
 	r.finishWrite("b")
@@ -575,7 +572,7 @@ func TestW6AcknowledgementBeyondTheLogIsIgnored(t *testing.T) {
 	require.Equal(t, proto.Index(3), r.core("b").commitIndex)
 }
 
-// A node whose storage does not fit together does not start.
+// A node whose storage is inconsistent does not start.
 func TestW6StorageThatLostEntriesIsRefused(t *testing.T) {
 	settings := Settings{ID: "a", ElectionTimeout: wait}
 	for _, state := range []proto.StorageState{
@@ -611,9 +608,8 @@ func TestN10OldEntriesAfterNewOnes(t *testing.T) {
 	require.Len(t, r.commands, 6)
 }
 
-// F1: the leader stands still, again and again, for less or more than an election
-// timeout, while clients write. It costs the leadership at most once each time, and
-// nothing that was acknowledged.
+// F1: the leader is paused repeatedly, for less or more than an election timeout, while clients write. Each pause
+// costs at most one election, and no acknowledged command.
 func TestF1FrozenLeaderCostsAtMostOneElection(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -657,8 +653,8 @@ func TestF1FrozenLeaderCostsAtMostOneElection(t *testing.T) {
 	}
 }
 
-// F6: all nodes stand still at once and go on at once, so that all of them may
-// campaign at the same moment. Terms grow by little, and there soon is a leader.
+// F6: all nodes are paused and resumed together, so that all may campaign at the same moment. Terms grow little,
+// and a leader is elected soon.
 func TestF6CommonStallIsSoonOver(t *testing.T) {
 	t.Parallel()
 	rounds := testenv.Size(8, 50)
@@ -690,8 +686,7 @@ func TestF6CommonStallIsSoonOver(t *testing.T) {
 	r.requireHealthy()
 }
 
-// W4: with a term next to the last number there is, terms would begin anew. Requests and answers
-// with one change nothing.
+// W4: a term near the largest number would wrap around. Requests and responses with such a term change nothing.
 func TestW4TermsThatNoElectionComesToAreRefused(t *testing.T) {
 	t.Parallel()
 	for _, term := range []proto.Term{proto.MaxTerm + 1, math.MaxUint64 - 1, math.MaxUint64} {

@@ -21,7 +21,7 @@ type ReadWait struct {
 	Options   proto.ReadOptions
 	Notify    func() // called if the read is slow; may be nil
 	remote    bool   // from another member, which itself waits until it has applied the index
-	Forwarded bool   // a leader has said that MinIndex is committed
+	Forwarded bool   // a leader has reported that MinIndex is committed
 	Others    int    // how many more readers it stands for; only the loop uses it once it has the read
 
 	// Guarded by the inbox's mu.
@@ -29,7 +29,7 @@ type ReadWait struct {
 	Cancelled bool // before the loop had it
 }
 
-// ReadCancelled: a caller has stopped waiting for a read.
+// ReadCancelled reports that a caller has stopped waiting for a read.
 type ReadCancelled struct{ Wait *ReadWait }
 
 // readBatch holds reads that the same round or question confirms.
@@ -94,6 +94,7 @@ const MaxReads = 1 << 16
 // heartbeats takes far less.
 const ReadDelay = 5 * time.Millisecond
 
+// ErrTooManyReads refuses a read beyond MaxReads.
 var ErrTooManyReads = fmt.Errorf("%w: %d reads wait", proto.ErrOverloaded, MaxReads)
 
 // handleRead starts a read.
@@ -193,7 +194,7 @@ func (d *Driver) notifySlowReaders(now time.Duration) {
 	}
 }
 
-// notify has a reader notified that its read is slow, if it wants that.
+// notify queues the notification that a read is slow, if the reader wants one.
 func (d *Driver) notify(w *ReadWait) {
 	if w.Notify != nil {
 		d.work.SlowReadNotifiers = append(d.work.SlowReadNotifiers, w.Notify)
@@ -243,7 +244,7 @@ func (d *Driver) askLeader(now time.Duration) {
 }
 
 // handleForward answers another member's read. For a command it only says whether this node leads,
-// so that [Node.HandleForward] can propose it here.
+// so that Node.HandleForward can propose it here.
 func (d *Driver) handleForward(now time.Duration, r *proto.ForwardRequest, respond proto.Responder) {
 	answer := func(response *proto.ForwardResponse) {
 		d.work.Replies = append(d.work.Replies, reply{respond: respond, response: response})
@@ -363,7 +364,7 @@ func (d *Driver) finishAppliedReads() {
 // delivery follows the entries that leaders have promised to readers, on their way to this node.
 type delivery struct {
 	promised proto.Index   // the last one
-	commit   proto.Index   // this node's commit index at the last look
+	commit   proto.Index   // this node's commit index at the last check
 	received uint64        // the most bytes of a snapshot that it has had since; a transfer may begin again for ever
 	movedAt  time.Duration // when one of these two last grew, or nothing was promised
 }

@@ -7,7 +7,7 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// The facts that readiness.go judges, as the driver gathers them.
+// The facts that decide whether a node is ready, as the driver gathers them.
 
 // stallTimeouts is for how many election timeouts the applied index of a ready node may stand still.
 const stallTimeouts = 40
@@ -20,7 +20,7 @@ type backlog struct {
 	targetAt     time.Duration // when the leader had it
 	currentUntil time.Duration // an election timeout after the leader had the last target that is applied
 
-	applied proto.Index   // at the last look
+	applied proto.Index   // at the last check
 	movedAt time.Duration // when that last grew, or had nothing to wait for
 
 	question *proto.ForwardRequest // for the commit index of a leader of an earlier release; nil: none is under way
@@ -67,7 +67,7 @@ func (c *Core) reachableCommit() proto.Index {
 	return c.highestCommit()
 }
 
-// advanceReadiness updates the facts, and tells the core what they mean for leading.
+// advanceReadiness updates the facts, and sets this node's penalty.
 func (d *Driver) advanceReadiness(now time.Duration) {
 	d.followBacklog(now)
 	d.advanceDivergence(now)
@@ -203,7 +203,7 @@ func (d *Driver) awaitsPromotion() bool {
 	}
 }
 
-// explainReadiness adds what this file finds to a status.
+// explainReadiness adds the reasons why the node is not ready to a status.
 func (d *Driver) explainReadiness(now time.Duration, s *proto.Status) {
 	if d.backlog.first > 0 {
 		s.LeaderCommitIndex = d.core.highestCommit()

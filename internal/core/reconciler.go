@@ -8,9 +8,9 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// The reconciler makes the changes that the intents in the configuration call for, one at a time. It needs
-// nothing but the log and what a leader sees of its peers, so each leader goes on where the last one ended.
-// docs/identity.md has the rules.
+// The reconciler makes the changes that the intents in the configuration call for, one at a time. It needs only
+// the log and what a leader sees of its peers, so each leader continues where the last one ended. docs/identity.md
+// has the rules.
 
 // reconciler is empty unless this node leads.
 type reconciler struct {
@@ -20,8 +20,8 @@ type reconciler struct {
 	waits    []intentWait
 }
 
-// excuseTimeouts is for how many election timeouts a leader leaves an excused member alone. A node of
-// version 0.2.0 does not report that it is about to give its disk up.
+// excuseTimeouts is for how many election timeouts a leader does not promote a member after consenting to its
+// repair. A node of version 0.2.0 does not report that it is about to give its disk up.
 const excuseTimeouts = 10
 
 func (d *Driver) reconcile(now time.Duration) {
@@ -98,7 +98,8 @@ func (d *Driver) advanceCatchUp(now time.Duration, u *catchUp) {
 	}
 }
 
-// complete promotes a learner that has caught up, or ends its excuse. The error is a refusal that will last.
+// finishCatchUp promotes a learner that has caught up, or ends the consent to its repair. An error is a permanent
+// refusal.
 func (d *Driver) complete(now time.Duration, u *catchUp, s proto.Slot) error {
 	isExcused := s.Intent.Stage == proto.StageMayRepair
 	if isExcused && d.core.peer(s.ID).handicap >= handicapUnready { // it may hold a ticket, see [Driver.asksForRepair]
@@ -147,7 +148,7 @@ func (d *Driver) tryChange(now time.Duration, e ChangeRequested, disks map[proto
 	return err
 }
 
-// ConsentToRepair returns the change that excuses a member for a repair. It takes the member's vote away.
+// ConsentToRepair returns the change that allows a member to repair its storage. It takes the member's vote away.
 func ConsentToRepair(s proto.Slot) ChangeRequested {
 	next := proto.Intent{Role: s.Intent.Role, Stage: proto.StageMayRepair, Added: s.Intent.Added, LacksVote: !s.HoldsVote()}
 	change := proto.MemberChange{Kind: proto.ChangeIntent, Member: s.Member}

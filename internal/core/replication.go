@@ -330,7 +330,7 @@ func (c *Core) handleAppendLost(now time.Duration, e AppendLost) {
 	p.retryAt = now + c.settings.HeartbeatInterval
 }
 
-// handleAppendUnsent takes back the messages from e.prev on, because the stream to the follower had
+// handleAppendUnsent takes back the messages from e.Prev on, because the stream to the follower had
 // no room for them. Earlier messages are in the stream and stay in the window.
 func (c *Core) handleAppendUnsent(now time.Duration, e AppendUnsent) {
 	p := c.peer(e.To)
@@ -351,9 +351,9 @@ func (c *Core) handleAppendUnsent(now time.Duration, e AppendUnsent) {
 // it acknowledged the entries before them. After that they are sent again. It allows two election
 // timeouts, and the time that a slow link needs for the bytes.
 //
-// If a reachable follower exceeds it, the leader takes its link to be half as fast. It makes
-// batches a quarter as large and chunks of snapshots half as large, up to maxSlow times. A stream
-// may also be stuck instead of slow, so small messages never wait for much longer.
+// If a reachable follower exceeds it, the leader assumes that its link is half as fast. It makes batches a quarter
+// as large and chunks of snapshots half as large, up to maxSlow times. A stream may also be stuck instead of slow,
+// so small messages never wait for much longer.
 func (c *Core) ackTimeout(p *progress, bytes int) time.Duration {
 	const slowLink = 512 << 10 // bytes per second
 	return 2*c.settings.ElectionTimeout + time.Duration(bytes)*time.Second/slowLink<<p.slow
@@ -364,8 +364,8 @@ const maxSlow = 6
 // batchBytes returns the largest size of the entries in one message to a follower.
 func (c *Core) batchBytes(p *progress) int { return c.settings.MaxBatchBytes >> (2 * p.slow) }
 
-// noteFastAck takes a follower's link to be faster again if it acknowledges in less than an eighth
-// of its timeout.
+// noteFastAck assumes that a follower's link is faster again if it acknowledges in less than an eighth of its
+// timeout.
 func (c *Core) noteFastAck(now time.Duration, p *progress, match proto.Index) {
 	if p.slow == 0 || len(p.inflight) == 0 || p.inflight[0].last > match {
 		return

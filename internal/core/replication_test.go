@@ -15,11 +15,9 @@ import (
 	"github.com/raft/raft/internal/test/testenv"
 )
 
-// How a leader deals with followers that messages are lost to, that are slow, or
-// whose stream is full.
+// How a leader treats followers that lose messages, are slow, or have a full stream.
 
-// One lost message does not have the whole log sent again: the follower is asked
-// where it was asked before.
+// One lost message does not cause the whole log to be resent. The follower is probed at the same index again.
 func TestOneLostMessageDoesNotSendTheLogAgain(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
@@ -48,8 +46,7 @@ func TestOneLostMessageDoesNotSendTheLogAgain(t *testing.T) {
 	require.LessOrEqual(t, sent, 3)
 }
 
-// A follower that the usual patience is not enough for gets more, and smaller
-// batches, until it shows that it needs less.
+// A follower that exceeds the usual timeout gets a longer one and smaller batches, until it acknowledges faster.
 func TestSlowFollowerGetsMorePatience(t *testing.T) {
 	r := leading(t, at{log: "1 1", term: 2})
 	r.settle()
@@ -95,8 +92,7 @@ func TestSlowFollowerGetsMorePatience(t *testing.T) {
 	require.Empty(t, r.trouble("b", "a"))
 }
 
-// What a full stream had no room for is sent once there is some. What it holds
-// already is not thrown away.
+// Entries that a full stream had no room for are sent once it has room. Those already in the stream are kept.
 func TestFullStreamHoldsBackOnly(t *testing.T) {
 	r := leading(t, at{log: "1 1", term: 2})
 	r.settle()
@@ -105,7 +101,7 @@ func TestFullStreamHoldsBackOnly(t *testing.T) {
 	p := c.peer("a")
 	r.acknowledge("b", "a", c.log.last())
 	r.do("b")
-	r.acknowledge("b", "a", c.log.last()) // what told it the commit index
+	r.acknowledge("b", "a", c.log.last()) // the message that announced the commit index
 	for i := range 4 {
 		r.propose("b", fmt.Sprint(i))
 	}
@@ -130,7 +126,7 @@ func TestFullStreamHoldsBackOnly(t *testing.T) {
 	require.Len(t, p.inflight, 3)
 }
 
-// A peer that calls for another disk now and then is in the log once a minute.
+// A peer that repeatedly addresses another disk is logged once a minute.
 func TestTurningAwayIsLoggedOnceAMinute(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.startAt("b", at{log: "1", term: 2})
@@ -151,14 +147,14 @@ func TestTurningAwayIsLoggedOnceAMinute(t *testing.T) {
 	require.Equal(t, uint64(1200), r.node("b").driver.status(r.now).Refused)
 }
 
-// A disk that hangs does not have answers gather without bound.
+// Replies do not pile up without bound while the disk hangs.
 func TestParkedRepliesAreBounded(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.startAt("b", at{log: "1", term: 2})
 	r.stall("b")
 	r.ask("c", "b", &proto.Heartbeat{Term: 3}) // the write of term 3 hangs
 	d := r.node("b").driver
-	d.verify = false // it takes long, so often
+	d.verify = false // the checks would dominate the run time
 	for range proto.MaxWindow {
 		r.ask("c", "b", &proto.AppendEntries{Term: 3, PrevLogIndex: 1, PrevLogTerm: 1})
 	}
@@ -171,7 +167,7 @@ func TestParkedRepliesAreBounded(t *testing.T) {
 	require.Len(t, d.appendReplies, proto.MaxWindow)
 }
 
-// trouble is what a leader's status says about a peer.
+// peerTrouble returns what a leader's status says about a peer.
 func (r *rig) trouble(leader, peer proto.NodeID) string {
 	for _, p := range r.node(leader).driver.status(r.now).Peers {
 		if p.ID == peer {
@@ -181,7 +177,7 @@ func (r *rig) trouble(leader, peer proto.NodeID) string {
 	return "it is no peer"
 }
 
-// What gathers while a disk hangs goes to it in pieces that it can take.
+// Entries that accumulate while a disk hangs are written in bounded pieces.
 func TestWritesAreBounded(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.queue = 1 << 30
@@ -207,8 +203,8 @@ func TestWritesAreBounded(t *testing.T) {
 	require.Equal(t, last, loaded(r.node("a").storage).Last)
 }
 
-// A candidate's own vote may be durable before all of the log that it speaks of,
-// if that does not fit into one write. It waits for the rest.
+// A candidate's own vote may be durable before its whole log, if that does not fit into one write. Its requests
+// wait for the rest.
 func TestCandidacyWaitsForTheWholeLog(t *testing.T) {
 	r := follower(t, at{log: "1 1", term: 2})
 	r.stall("b")
@@ -246,7 +242,7 @@ func TestLeadersSlowDiskHoldsBackProposals(t *testing.T) {
 	require.Positive(t, r.node("a").driver.ProposalRoom())
 }
 
-// What a leader has lost counts no more once it leads again: nobody would ever apply it.
+// Proposals that a leader has lost do not count once it leads again, because they will never be applied.
 func TestLostProposalsTakeNoRoomOfTheNextLeadership(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.queue = 10_000
@@ -269,8 +265,7 @@ func TestLostProposalsTakeNoRoomOfTheNextLeadership(t *testing.T) {
 	require.Equal(t, r.queue, r.node("a").driver.ProposalRoom())
 }
 
-// Entries that are not in memory any more: who reads them, and what happens
-// meanwhile.
+// Entries that are not in memory: how they are read, and what happens meanwhile.
 
 // forgetful returns a rig in which a leads b and c, and nothing durable stays in
 // memory.
@@ -310,7 +305,7 @@ func TestSlowFollowerIsCaughtUpFromTheStorage(t *testing.T) {
 	r.node("a").unread = true
 	requireSuccess(t, r.proposeMany("a", 40, "while c is away"))
 	r.pass(10 * beat)
-	require.Empty(t, r.node("a").reads, "nothing is read for who cannot be reached")
+	require.Empty(t, r.node("a").reads, "nothing is read for an unreachable follower")
 	r.heal()
 	r.pass(5 * beat)
 	require.Len(t, r.node("a").reads, 1, "one read for a follower at a time")
@@ -422,7 +417,7 @@ func TestWhatWasReadIsSent(t *testing.T) {
 	require.Equal(t, sent[0].Entries.Size()+sent[1].Entries.Size(), r.core("b").peer("a").bytes)
 }
 
-// A read that ends when things have changed is of no use, and does no harm.
+// The result of an outdated read is ignored.
 func TestStaleReadIsIgnored(t *testing.T) {
 	t.Run("another place", func(t *testing.T) {
 		r, _ := reader(t)
@@ -470,8 +465,7 @@ func TestStaleReadIsIgnored(t *testing.T) {
 	})
 }
 
-// What is being read may be replaced, by the leader of a later term: then the
-// storage may have other entries, or none, where the read looks.
+// The leader of a later term may replace entries while they are read. The read then finds other entries, or none.
 func TestLogIsTruncatedWhileAReadIsOut(t *testing.T) {
 	for _, late := range []bool{false, true} {
 		r, _ := reader(t)
@@ -492,8 +486,7 @@ func TestLogIsTruncatedWhileAReadIsOut(t *testing.T) {
 
 var errReadInRig = errors.New("input/output error")
 
-// L8, an error: the node stops, with what it could not do, and nothing
-// malformed leaves.
+// L8: a failed read stops the node with the reason, and no malformed message leaves.
 func TestL8FailedReadStopsTheLeader(t *testing.T) {
 	other := entry(2, 1)
 	for words, result := range map[string]EntriesRead{
@@ -519,7 +512,7 @@ func TestL8FailedReadStopsTheLeader(t *testing.T) {
 	require.ErrorIs(t, r.node("b").failure, errReadInRig)
 }
 
-// r6 returns more of the log of reader than was asked for.
+// tooManyEntries returns more of the log of withPendingRead than was asked for.
 func r6(t *testing.T) proto.Entries {
 	r := newRig(t, "a b c")
 	return proto.EntriesOfRuns(append(proto.RunsOf(r.tail("1 1 1 2 2", 2)), proto.RunsOf(entry(6, 3))...))
@@ -558,8 +551,7 @@ func TestFailedReadOfTheApplierStopsTheNode(t *testing.T) {
 	}
 }
 
-// A log may be compacted while a read is out. That stops nobody, nor is the
-// storage asked over and over.
+// A log may be compacted while a read is pending. The node keeps running, and pauses before it reads again.
 func TestReadOfWhatIsCompactedIsTriedAgainLater(t *testing.T) {
 	r, _ := reader(t)
 	r.node("b").readErr = fmt.Errorf("%w: gone", proto.ErrCompacted)
@@ -589,7 +581,7 @@ func TestLogOfNothingButWhatIsCompacted(t *testing.T) {
 	require.Equal(t, proto.Index(4), r.node("b").driver.status(r.now).FirstIndex)
 }
 
-// F5: what leaves the cache is free, whatever the sizes.
+// F5: the memory of evicted entries is freed, whatever their sizes.
 func TestF5EvictedEntriesAreFree(t *testing.T) {
 	const bound = 1 << 20
 	total := testenv.Size(12<<20, 64<<20)
@@ -612,8 +604,7 @@ func TestF5EvictedEntriesAreFree(t *testing.T) {
 	}
 }
 
-// F5: what is not applied yet is not read back but for a state machine that is far
-// behind.
+// F5: unapplied entries stay in memory unless the state machine is far behind.
 func TestF5UnappliedEntriesStayForAWhile(t *testing.T) {
 	const bound, size = 1 << 10, 100
 	var l raftLog
@@ -636,7 +627,7 @@ func TestF5UnappliedEntriesStayForAWhile(t *testing.T) {
 	require.LessOrEqual(t, l.cachedBytes, bound)
 }
 
-// What does not fit together is refused, whatever a storage says.
+// An inconsistent storage state is refused.
 func TestStorageStateIsChecked(t *testing.T) {
 	good := proto.StorageState{HardState: proto.HardState{Term: 3}, Commit: 5, Compacted: proto.EntryID{Index: 4, Term: 2}, Last: 7, Terms: []proto.TermStart{{First: 5, Term: 2}, {First: 6, Term: 3}}}
 	require.NoError(t, proto.CheckStorageState(good))

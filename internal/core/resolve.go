@@ -9,7 +9,7 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// [Node.Resolve] finds out later whether an entry with an unknown outcome is committed.
+// Node.Resolve finds out later whether an entry with an unknown outcome is committed.
 
 // Resolution is a caller of Node.Resolve that waits for the outcome of an entry.
 type Resolution struct {
@@ -23,16 +23,16 @@ type Resolution struct {
 }
 
 type (
-	// ResolveRequested: a caller wants to know the outcome of an entry.
+	// ResolveRequested asks for the outcome of an entry.
 	ResolveRequested struct{ *Resolution }
-	// ResolveCancelled: the caller has stopped waiting.
+	// ResolveCancelled reports that the caller has stopped waiting.
 	ResolveCancelled struct{ *Resolution }
 )
 
 // maxResolutions bounds the callers of Node.Resolve that wait.
 const maxResolutions = 1 << 12
 
-// verdict reports whether an entry is committed, and whether that is settled. The term of the
+// verdict reports whether an entry is committed, and whether that is decided. The term of the
 // committed entry at its index decides. If that term is not known, the entries around it may
 // decide, because terms never decrease along a log. The entry can never be committed if an earlier
 // index has a committed entry of a later term, or a later index one of an earlier term.
@@ -75,7 +75,7 @@ func (d *Driver) isOfAnotherHistory(now time.Duration, r *Resolution) bool {
 	return false
 }
 
-// finishResolutions ends the waits for entries whose outcome is settled.
+// finishResolutions ends the waits for entries whose outcome is decided.
 func (d *Driver) finishResolutions(now time.Duration) {
 	d.resolutions = slices.DeleteFunc(d.resolutions, func(r *Resolution) bool {
 		committed, settled, err := d.core.verdict(r.EntryID)

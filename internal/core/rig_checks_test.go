@@ -13,9 +13,9 @@ import (
 	"github.com/raft/raft/internal/store"
 )
 
-// Requests by hand, and proposals.
+// Requests that a test sends, proposals, and the checks of the rig.
 
-// given is what becomes of a request.
+// given is the response to a request, once it has arrived.
 type given struct {
 	done     bool
 	response proto.PeerResponse
@@ -127,7 +127,7 @@ func (r *rig) propose(id proto.NodeID, commands ...string) []*outcome {
 	return outcomes
 }
 
-// Looking.
+// Inspection.
 
 // terms returns the terms of a node's log, as startAt takes them.
 func (r *rig) terms(id proto.NodeID) string {
@@ -191,7 +191,7 @@ func (r *rig) hardState(id proto.NodeID) proto.HardState {
 
 func (r *rig) reason(id proto.NodeID) string { return r.nodes[id].driver.status(r.now).Reason }
 
-// told reports whether a node gave account of an action.
+// logged reports whether a node has logged an action.
 func (r *rig) told(id proto.NodeID, action string) bool {
 	return slices.ContainsFunc(r.nodes[id].notes, func(n LogLine) bool { return n.Action == action })
 }
@@ -211,8 +211,8 @@ func (r *rig) String() string {
 	return b.String()
 }
 
-// The checks G1 to G8 of internal/test/scenarios.md, made after each advance of a
-// node, on that node: what the others did was checked when they did it.
+// The checks G1 to G8 of internal/test/scenarios.md. They run on a node after each of its steps, because the other
+// nodes were checked after their own.
 
 // seen is what the last inspection of a node has found.
 type seen struct {
@@ -235,11 +235,10 @@ func (n *rigNode) inspect() {
 	n.was = &seen{c.commitIndex, c.reconfigured, c.log.clone()}
 }
 
-// must is for what is checked after each step: require takes its time also where all is
-// well.
+// must is for the checks after each step, because require is slow even when it passes.
 func (r *rig) must(ok bool, format string, args ...any) {
 	if !ok {
-		require.Failf(r.t, "what never happens has happened", format, args...)
+		require.Failf(r.t, "an invariant is broken", format, args...)
 	}
 }
 

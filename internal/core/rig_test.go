@@ -24,16 +24,14 @@ const (
 	wait = 500 * time.Millisecond // ElectionTimeout
 )
 
-// rig is a cluster of drivers without goroutines, sleeps or sockets. Messages
-// lie on a table until somebody delivers, drops or repeats them; writes lie
-// with a disk until it finishes them; time moves when the test moves it. Equal
-// tests run equally.
+// rig is a cluster of drivers without goroutines, sleeps or sockets. A message stays in flight until the test
+// delivers, drops or repeats it. A write stays pending until the test finishes it. Time moves only when the test
+// moves it. So the rig is deterministic.
 //
-// A member that was never started is a puppet: what is sent to it stays on the
-// table for the test to read, and the test speaks for it with ask and tell.
+// A member that was never started is a stub. Messages to it stay in flight for the test to read, and the test
+// speaks for it, for example with ask and acknowledge.
 //
-// After whatever happens to a node the rig checks that node against all that
-// was seen of the cluster so far: see inspect.
+// After each step of a node, the rig checks it against the history of the cluster: see inspect.
 type rig struct {
 	t     *testing.T
 	seed  uint64
@@ -50,7 +48,7 @@ type rig struct {
 	ended func(proto.NodeID, string, *outcome) // sees the outcome of every command, if set
 	queue int                                  // MaxUnappliedBytes
 	cache int                                  // LogCacheBytes of nodes started from now on
-	every int                                  // SnapshotEntries, likewise; 0: none is taken unless somebody wants one
+	every int                                  // SnapshotEntries, likewise; 0: only on request
 	trail int                                  // TrailingEntries, likewise
 	sync  int64                                // how many bytes of a snapshot are received between two syncs, likewise; 0: all
 	files uint64                               // counts the snapshots that were written
@@ -67,7 +65,7 @@ type rig struct {
 	configurations []proto.ConfigurationEntry // that were committed, in order
 
 	leaders   map[proto.Term]proto.NodeID                  // G1
-	entries   map[place]content                            // G2: what stands at an index and term, and after which term
+	entries   map[place]content                            // G2: the entry at each index and term, and the term before it
 	committed []commitment                                 // G3, G4: by index from 1 on
 	commands  []string                                     // G5: what state machines were given
 	votes     map[proto.Term]map[proto.NodeID]proto.NodeID // granted votes that left, by voter
@@ -119,7 +117,7 @@ type rigNode struct {
 	saving   *proto.SaveBatch // the write under way
 	stalled  bool             // writes do not end by themselves
 	task     *ApplyTask
-	slow     bool // the state machine does not get on by itself
+	slow     bool // tasks of the state machine do not end by themselves
 	machine  rigMachine
 	sessions *session.Table
 
@@ -129,7 +127,7 @@ type rigNode struct {
 
 	snapshots snapshotWork
 
-	frozen bool // the process stands still: nothing reaches it, and its time goes unnoticed
+	frozen bool // the process is paused: it gets no events and no ticks
 
 	failure error
 	notes   []LogLine
@@ -380,15 +378,14 @@ func (r *rig) crash(id proto.NodeID) {
 	r.forget(id)
 }
 
-// forget drops all that a process knew.
+// forget drops the state of a process.
 func (r *rig) forget(id proto.NodeID) {
 	n := r.nodes[id]
 	n.driver, n.saving, n.task, n.reads, n.frozen = nil, nil, nil, nil, false
 	n.snapshots = snapshotWork{slow: n.snapshots.slow}
 }
 
-// crashAfterWrite ends the process between the end of the write under way and
-// the news of it.
+// crashAfterWrite ends the process after the write under way is durable, and before the driver learns that.
 func (r *rig) crashAfterWrite(id proto.NodeID) {
 	n := r.nodes[id]
 	if n.saving != nil {
@@ -413,8 +410,8 @@ func (r *rig) wipe(id proto.NodeID) {
 	n.storage, n.incarnation, n.used = r.newStorage(), n.incarnation+0x100, 0
 }
 
-// do lets events happen to a node and carries out what comes of them, as far
-// as that is not left to the network, the disk and the state machine.
+// do passes events to a node and carries out its work, except what is left to the network, the disk and the state
+// machine.
 func (r *rig) do(id proto.NodeID, events ...Event) { r.nodes[id].advance(events, nil) }
 
 func (n *rigNode) advance(events []Event, batches []*CommandBatch) {
@@ -423,7 +420,7 @@ func (n *rigNode) advance(events []Event, batches []*CommandBatch) {
 	}
 	deadline := n.driver.core.electionDeadline
 	w := n.driver.Advance(n.rig.now, events, batches)
-	store.SnapshotsOf(n).Join(n.driver.core.settings.Fingerprint) // of a cluster that has taken it in just now, perhaps
+	store.SnapshotsOf(n).Join(n.driver.core.settings.Fingerprint) // it may have just been added to a cluster
 	if n.rig.watch != nil {
 		n.rig.watch(n, step{n.rig.now, deadline, events, batches}, w)
 	}
@@ -531,7 +528,7 @@ func (n *rigNode) Entries(first, last proto.Index, maxBytes int) (proto.Entries,
 	return n.storage.Entries(first, last, maxBytes)
 }
 
-// settle lets everything happen that takes no time, until nothing is left.
+// drain runs everything that takes no time, until nothing is left.
 func (r *rig) settle() {
 	for range 100_000 {
 		if !r.settleOne() {
@@ -555,8 +552,7 @@ func (r *rig) settleOne() bool {
 	return false
 }
 
-// workOne lets one node's disk or state machine get on, and reports whether
-// there was anything to do.
+// workOne does one piece of work of a node's disk or state machine, and reports whether there was any.
 func (r *rig) workOne() bool {
 	for _, id := range r.ids {
 		n := r.nodes[id]
@@ -581,7 +577,7 @@ func (r *rig) workOne() bool {
 // awake reports whether a process of the node runs and time reaches it.
 func (r *rig) awake(id proto.NodeID) bool { return r.up(id) && !r.nodes[id].frozen }
 
-// pass lets time pass, and whatever happens in it.
+// pass advances the clock, and runs everything that happens meanwhile.
 func (r *rig) pass(d time.Duration) {
 	end := r.now + d
 	r.settle()
@@ -610,7 +606,7 @@ func (r *rig) pass(d time.Duration) {
 	}
 }
 
-// passUntil lets time pass until something holds, at most for a while.
+// passUntil advances the clock until a condition holds, for at most limit.
 func (r *rig) passUntil(limit time.Duration, what string, holds func() bool) {
 	for end := r.now + limit; !holds(); {
 		require.Less(r.t, r.now, end, "within %v: %s\n%s", limit, what, r)
@@ -629,8 +625,7 @@ func (r *rig) timeOut(id proto.NodeID) {
 	}
 }
 
-// elect lets a node campaign once everybody has waited for a leader in vain,
-// and requires that it wins.
+// elect makes a node campaign after the quiet period of all others, and requires that it wins.
 func (r *rig) elect(id proto.NodeID) {
 	r.now += wait
 	for _, other := range r.ids {
@@ -711,8 +706,8 @@ func TestRigElectsReplicatesAndRecovers(t *testing.T) {
 	r.requireHealthy()
 }
 
-// mourn reports to a node that the process of its leader has ended, whether that is so or not.
+// reportLeaderEnded reports to a node that the process of its leader has ended, whether that is true or not.
 func (r *rig) mourn(id proto.NodeID) { r.do(id, LeaderEnded{r.core(id).currentTerm}) }
 
-// chance returns a seeded source of randomness.
+// newRandom returns a seeded source of randomness.
 func chance(seed uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, 0x7261)) }

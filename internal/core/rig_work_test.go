@@ -21,8 +21,7 @@ import (
 
 // Changes of the members and of the leader in the rig.
 
-// addJoiners adds nodes that are no founding members: they start empty, and wait to
-// be taken in.
+// addJoiners adds nodes that are not founding members. They start empty, and wait to be added.
 func (r *rig) addJoiners(names string) {
 	for _, name := range strings.Fields(names) {
 		id := proto.NodeID(name)
@@ -47,7 +46,7 @@ func nameFounders(batch *proto.SaveBatch, diskOf func(proto.NodeID) uint64) {
 	batch.Entries = proto.MakeEntries(proto.LogEntry{Term: FoundingTerm, Index: FoundingIndex, Kind: proto.EntryConfiguration, Data: data})
 }
 
-// decision is what somebody learns who wants other members, or another leader.
+// decision is the result of a membership change, a leadership transfer or a read.
 type decision struct {
 	ended bool
 	index proto.Index
@@ -70,7 +69,7 @@ func (r *rig) change(id proto.NodeID, expected proto.Index, changes ...proto.Mem
 	return o
 }
 
-// tellDisks answers for those whom a leader is about to add, and asks for their disks.
+// answerDiskQueries answers a leader's disk queries for the nodes that it is about to add.
 func (r *rig) tellDisks(leader proto.NodeID) {
 	if !r.up(leader) {
 		return
@@ -143,9 +142,8 @@ func membersLine(c proto.Configuration) string {
 	return line
 }
 
-// checkConfigurations compares what a node takes for its configurations with its log,
-// read from its beginning (§4.1): each is in force from its entry on, committed or not,
-// and goes with it. Those before the last ones that are committed are forgotten.
+// checkConfigurations compares a node's configurations with its log (§4.1). Each is in force from its entry on,
+// committed or not, and is dropped with that entry. Those before the last committed ones may be forgotten.
 func (n *rigNode) checkConfigurations() {
 	r, c := n.rig, n.driver.core
 	if was := n.was; was != nil && was.reconfigured == c.reconfigured && was.log.compacted == c.log.compacted && c.log.matches(was.log.last(), was.log.lastTerm()) {
@@ -204,12 +202,12 @@ func (r *rig) noteConfiguration(entry proto.ConfigurationEntry) {
 	r.must(bytes.Equal(r.configurations[i].Data, entry.Data), "M3: the configuration of entry %d differs between nodes", entry.Index)
 }
 
-// Snapshots in the rig: the work on their files lies with a node until it gets on
-// with that, and a chunk that is not answered is given up in time.
+// Snapshots in the rig. Work on their files stays pending until the test runs it, and an unanswered chunk times
+// out.
 
 // snapshotWork is what a process has to do for snapshots.
 type snapshotWork struct {
-	slow     bool                  // it does not get on by itself
+	slow     bool                  // it does not end by itself
 	writing  *proto.SnapshotJob    // a snapshot that is taken
 	reads    []proto.SnapshotRead  // chunks to be read
 	chunks   []proto.SnapshotChunk // chunks to be stored
@@ -327,7 +325,7 @@ func (r *rig) askSnapshot(from, to proto.NodeID, request *proto.InstallSnapshot)
 	return answerOf[*proto.SnapshotResponse](r, answer)
 }
 
-// wantSnapshot wants a snapshot of a node.
+// wantSnapshot requests a snapshot of a node.
 func (r *rig) wantSnapshot(id proto.NodeID, done func(proto.Index, error)) {
 	r.do(id, SnapshotRequested{done})
 }
@@ -401,14 +399,14 @@ func (r *rig) workOnSnapshots(id proto.NodeID) bool {
 	return true
 }
 
-// tellUnlessDark tells a node what its disk has done, if the power has not gone.
+// deliverUnlessPowerLost passes the result of disk work to a node, unless it has lost power.
 func (n *rigNode) tellUnlessDark(event Event) {
 	if !n.lostPower() {
 		n.advance([]Event{event}, nil)
 	}
 }
 
-// beginSnapshotWork does the next piece of work, and nobody hears of it.
+// beginSnapshotWork does the next piece of work without reporting the result to the node.
 func (n *rigNode) beginSnapshotWork() {
 	switch s := &n.snapshots; {
 	case s.writing != nil:
@@ -418,16 +416,15 @@ func (n *rigNode) beginSnapshotWork() {
 	}
 }
 
-// call takes note of a chunk that leaves, to be given up when it is not answered in
-// time. Else a message that vanishes would be waited for without end.
+// trackChunk records a chunk that leaves, so that it can time out. Otherwise the leader would wait for a lost one
+// forever.
 func (n *rigNode) call(r Request) {
 	if m, ok := r.Message.(*proto.InstallSnapshot); ok {
 		n.snapshots.calls = append(n.snapshots.calls, snapshotCall{r.To, m, n.rig.now + r.Timeout})
 	}
 }
 
-// called reports whether the answer to a request is still waited for, and ends the
-// wait for a chunk's.
+// endCall reports whether the node still waits for the answer to a request, and ends the wait for a chunk.
 func (n *rigNode) called(request proto.PeerRequest) bool {
 	m, ok := request.(*proto.InstallSnapshot)
 	if !ok {
@@ -442,7 +439,7 @@ func (n *rigNode) called(request proto.PeerRequest) bool {
 	return false
 }
 
-// patience is until when the first of the chunks is waited for.
+// chunkDeadline returns when the first unanswered chunk times out.
 func (n *rigNode) patience() time.Duration {
 	until := time.Duration(math.MaxInt64)
 	for _, call := range n.snapshots.calls {
@@ -501,8 +498,7 @@ func (r *rig) put(p *packet) {
 	r.table = append(r.table, p)
 }
 
-// lose drops a message. Whoever waits for an answer learns that none comes, as
-// from a call that times out, or a stream that breaks.
+// lose drops a message. The node that waits for the answer gets an error, as from a timeout or a broken stream.
 func (r *rig) lose(p *packet) {
 	asker := p.from
 	if p.answer != nil || p.err != nil {
@@ -644,7 +640,7 @@ func termOf(request proto.PeerRequest) proto.Term {
 		return m.Term
 	case *proto.TimeoutNow:
 		return m.Term
-	default: // nobody looks at it
+	default: // the core ignores the term
 		return 0
 	}
 }
@@ -703,7 +699,7 @@ func (r *rig) deliverLoss(p *packet) {
 	}
 }
 
-// asked reports whether id is who sent the request.
+// isFrom reports whether id sent the request.
 func (p *packet) asked(id proto.NodeID) bool {
 	switch m := p.request.(type) {
 	case *proto.VoteRequest:
@@ -731,7 +727,7 @@ func (r *rig) deliverable(p *packet) bool {
 	return p.due <= r.now && !r.held[p.link] && r.nodes[receiver].started && !r.nodes[receiver].frozen
 }
 
-// state has a leader enter the intent of a member. A voter that is excused becomes a learner.
+// setIntent makes a leader append the intent of a member, which becomes a learner.
 func (r *rig) state(leader, id proto.NodeID, next proto.Intent) *decision {
 	o, e := new(decision), UpdateChange(r.memberCalled(id, proto.Learner), next)
 	e.Done = o.end(r.t)

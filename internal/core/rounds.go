@@ -13,7 +13,7 @@ import (
 // only what was committed when it arrived. The driver then waits until that is applied, see
 // awaitApplied.
 
-// roundRequested: reads wait for a round of heartbeats, which the leader is to start at once.
+// roundRequested makes the leader start a round of heartbeats at once, because reads wait for it.
 type roundRequested struct{}
 
 // hedgeAfter is the shortest time after which a round for reads asks the remaining voters.

@@ -12,7 +12,7 @@ import (
 	"github.com/raft/raft/internal/vfs"
 )
 
-// The handlers: the cluster at the start.
+// The commands of scripts. First, those that set up the cluster.
 
 func (s *script) makeNodes() {
 	names := s.names(nil)
@@ -35,7 +35,7 @@ func (s *script) makeNodes() {
 	}
 }
 
-// names reads names for nodes, up to another word of nodes, but for those taken.
+// names reads the names of nodes, up to the next keyword. It refuses names that are taken.
 func (s *script) names(taken []string) []string {
 	var names []string
 	for len(s.words) > 0 && !slices.Contains([]string{"joining", "founding", "in"}, s.words[0]) {
@@ -313,7 +313,7 @@ func (s *script) power() {
 			s.mistake("no write of %s is under way", id)
 		}
 		n.disk.FailAfter(n.disk.Operations() + operations)
-		_ = n.storage.Save(*n.saving) // which nobody hears of
+		_ = n.storage.Save(*n.saving) // the node never learns the result
 	}
 	n.disk = n.disk.CrashClone(mode, s.rig.seed)
 	s.rig.forget(id)
@@ -419,7 +419,7 @@ func (s *script) transferLeadership() {
 	}})
 }
 
-// Looking.
+// Inspection.
 
 func (s *script) members() {
 	s.eachOrAll(func(id proto.NodeID) {

@@ -18,32 +18,31 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-var rewriteScripts = flag.Bool("update", false, "write what the scripts expect anew")
+var rewrite = flag.Bool("rewrite", false, "write the files under testdata anew")
 
-// The scripts in testdata/scripts are stories of the core and the driver, told
-// step by step: a command at the start of a line, and indented below it all that
-// it led to. Lines that start with # tell what the story is about. The nodes are
-// those of the rig, whose checks go on all the time.
+// The scripts in testdata/scripts are scenarios of the core and the driver, step by step. A command starts a line,
+// and its output is indented below it. Lines that start with # explain the scenario. The nodes are those of the
+// rig, whose checks run all the time.
 //
-// Disks, state machines, reads and the work on snapshots get on by themselves after
-// each command, unless they are told to stall. Messages do not: they lie on the table until a
-// command delivers, drops or repeats them, or settle or pass delivers them all.
+// Disks, state machines, reads and snapshot work proceed by themselves after each command, unless they are
+// stalled. Messages stay in flight until a command delivers, drops or repeats them, or drain or pass delivers them
+// all.
 //
 // What is printed, in the order in which it happens:
 //
-//	a: FACT -> ACTION            the narration of the core
+//	a: FACT -> ACTION            a log line of the core
 //	a, of b: FACT -> ACTION      the same, where "it" in the fact is b
 //	a commits 3                  its commit index is 3 now
 //	a writes term 2, vote a      a write is handed to its disk
 //	a -> b: RequestVote(...)     a message leaves
-//	a answers x: ...             whoever proposed x at a learns its outcome
-//	a answers that ...           whoever wanted something else of a learns it
+//	a answers x: ...             the outcome of the command x, proposed at a
+//	a answers that ...           the result of another call at a
 //	a restores 10@2              its state machine becomes what its snapshot says
 //	a stops: ...                 its process ends, with the reason
 //
 // Heartbeats and their answers are hidden until they are asked for with show.
 
-// script is a story that is being told.
+// script is a running script.
 type script struct {
 	t      *testing.T
 	rig    *rig
@@ -61,39 +60,41 @@ type scriptCommand struct {
 	run         func(*script)
 }
 
-// scriptCommands are all of the language. A LINK is written a -> b, and * stands
-// for any node. Which of several messages is meant says #2 behind the link and
-// the KIND, which is the word before the parenthesis; without it all that are
-// there are. Times are written as 2 timeouts, 1 heartbeat or 150ms.
+// scriptCommands are all commands of the language. A LINK is written a -> b, and * stands for any node. A KIND is
+// the word before a message's parenthesis. #2 selects the second matching message; without it all are selected.
+// Times are written as 2 timeouts, 1 heartbeat or 150ms.
 var scriptCommands = []scriptCommand{
 	// The cluster at the start.
-	{"nodes", "nodes NAME... [joining NAME...] [founding] [in files]: members of a new cluster, and nodes that are none yet; none of them runs; founding: the log does not name the members' disks yet; in files: on disks that can lose power", (*script).makeNodes},
-	{"limits", "limits [batch BYTES] [window MESSAGES] [cache BYTES] [chunk BYTES] [sync BYTES] [snapshots ENTRIES] [trailing ENTRIES]: of nodes that start from now on", (*script).setLimits},
-	{"seed", "seed NUMBER: of the chance in nodes that start from now on", (*script).setSeed},
-	{"start", "start NODE...: for the first time, with nothing but the first configuration; or without, waiting to be taken in", (*script).start},
+	{"nodes", "nodes NAME... [joining NAME...] [founding] [in files]: members of a new cluster, and future members; none runs yet; " +
+		"founding: the log does not name the members' disks yet; in files: on disks that can lose power", (*script).makeNodes},
+	{"limits", "limits [batch BYTES] [window MESSAGES] [cache BYTES] [chunk BYTES] [sync BYTES] [snapshots ENTRIES] " +
+		"[trailing ENTRIES]: of nodes that start from now on", (*script).setLimits},
+	{"seed", "seed NUMBER: of the random source of nodes that start from now on", (*script).setSeed},
+	{"start", "start NODE...: for the first time, with only the first configuration, or empty if it is joining", (*script).start},
 	{"lead", "lead NODE: all members start for the first time, and this one is elected, of which nothing is printed", (*script).lead},
-	{"given", "given NODE: log RUNS[, term N][, vote NODE][, commit N][, compacted N][, snapshot N][, cold][, restarted]: it runs, in this state; its snapshot is of what is compacted if nothing else is said", (*script).startGiven},
+	{"given", "given NODE: log RUNS[, term N][, vote NODE][, commit N][, compacted N][, snapshot N][, cold][, restarted]: " +
+		"it runs in this state; by default its snapshot covers what is compacted", (*script).startGiven},
 
 	// Time, and elections.
 	{"pass", "pass TIME: with all that happens in it, but for what is held, stalled or frozen", (*script).pass},
-	{"skip", "skip TIME: at once; nobody's election wait ends", (*script).skip},
+	{"skip", "skip TIME: at once; no election wait ends", (*script).skip},
 	{"tick", "tick NODE: it does what is due by now", (*script).tick},
 	{"timeout", "timeout NODE: its election wait is over", (*script).timeOut},
-	{"mourn", "mourn NODE...: its transport reports that the process of its leader has ended", (*script).mourn},
+	{"leader-ended", "leader-ended NODE...: its transport reports that the process of its leader has ended", (*script).mourn},
 	{"elect", "elect NODE: it campaigns after a quiet timeout, all messages are delivered, and it wins", (*script).elect},
-	{"crown", "crown NODE: it campaigns, and members that do not run grant it all", (*script).crown},
+	{"appoint", "appoint NODE: it campaigns, and wins with the votes of members that do not run", (*script).crown},
 
 	// The network.
 	{"deliver", "deliver LINK [KIND] [#N]", (*script).deliver},
-	{"drop", "drop LINK [KIND] [#N]: whoever waits for the answer learns at once that none comes", (*script).drop},
-	{"repeat", "repeat LINK [KIND] [#N]: a copy of it lies on the table too", (*script).repeat},
+	{"drop", "drop LINK [KIND] [#N]: the node that waits for the answer gets an error at once", (*script).drop},
+	{"repeat", "repeat LINK [KIND] [#N]: a copy of it is in flight too", (*script).repeat},
 	{"send", "send LINK: MESSAGE: a request by hand, which arrives at once", (*script).send},
 	{"misdeliver", "misdeliver NODE LINK: MESSAGE: the same, and it arrives at that node", (*script).misdeliver},
 	{"reply", "reply LINK: MESSAGE: an answer by hand, for a member that does not run; it arrives at once", (*script).reply},
-	{"settle", "settle: all messages are delivered, and those that come of them", (*script).settle},
-	{"hold", "hold LINK: settle and pass leave messages there on the table", (*script).hold},
-	{"release", "release LINK: they do not any more", (*script).release},
-	{"block", "block LINK: messages are lost from now on, those on the table too", (*script).block},
+	{"drain", "drain: all messages are delivered, and those that they cause", (*script).settle},
+	{"hold", "hold LINK: drain and pass leave its messages in flight", (*script).hold},
+	{"release", "release LINK: ends a hold", (*script).release},
+	{"block", "block LINK: messages are lost from now on, including those in flight", (*script).block},
 	{"isolate", "isolate NODE: block all its links, in both directions", (*script).isolate},
 	{"heal", "heal: no link is blocked or held", (*script).heal},
 
@@ -102,30 +103,32 @@ var scriptCommands = []scriptCommand{
 	{"finish", "finish NODE: its disk ends the write under way", (*script).finish},
 	{"resume", "resume NODE...: its disk is as before", (*script).resume},
 	{"fail", "fail NODE write|sync: this step of the write under way returns an input/output error; what was not synced is dropped", (*script).fail},
-	{"delay", "delay reads|commands|snapshots NODE: its reads of entries, its state machine, or its work on the files of snapshots, do not get on", (*script).delay},
-	{"hurry", "hurry reads|commands|snapshots NODE: they do again", (*script).hurry},
-	{"freeze", "freeze NODE...: its process stands still, and knows nothing of it", (*script).freeze},
+	{"delay", "delay reads|commands|snapshots NODE: its reads of entries, its state machine or its snapshot work stop", (*script).delay},
+	{"undelay", "undelay reads|commands|snapshots NODE: ends a delay", (*script).hurry},
+	{"freeze", "freeze NODE...: its process is paused without noticing", (*script).freeze},
 	{"thaw", "thaw NODE...: it goes on", (*script).thaw},
-	{"crash", "crash NODE [after the write]: its process ends, before the write under way or between its end and the news of it", (*script).crash},
-	{"power", "power NODE [before the write|before the sync|after the sync] [lose|keep|tear|scatter]: it loses power; what becomes of bytes that are not synced", (*script).power},
+	{"crash", "crash NODE [after the write]: its process ends, before the write under way or right after it", (*script).crash},
+	{"power", "power NODE [before the write|before the sync|after the sync] [lose|keep|tear|scatter]: " +
+		"it loses power; what becomes of bytes that are not synced", (*script).power},
 	{"restart", "restart NODE...", (*script).restart},
 	{"wipe", "wipe NODE: it starts on a new disk, under its old name", (*script).wipe},
 
 	// Callers.
 	{"propose", "propose NODE COMMAND...: in one batch; x*100 is a command of 100 bytes", (*script).propose},
-	{"take", "take NODE...: somebody wants a snapshot of it", (*script).take},
-	{"change", "change NODE [based on N]: add|learn|promote|demote|remove NODE, ...: somebody wants it to have the members changed; learn adds a learner", (*script).changeMembers},
-	{"transfer", "transfer NODE [to NODE]: somebody wants it to hand leadership over", (*script).transferLeadership},
+	{"snapshot", "snapshot NODE...: a caller requests a snapshot", (*script).take},
+	{"change", "change NODE [based on N]: add|learn|promote|demote|remove NODE, ...: " +
+		"a caller changes the members; learn adds a learner", (*script).changeMembers},
+	{"transfer", "transfer NODE [to NODE]: a caller requests a leadership transfer", (*script).transferLeadership},
 
-	// Looking.
+	// Inspection.
 	{"show", "show KIND...: notes, commits, writes, messages, heartbeats, answers or times are printed", (*script).show},
 	{"hide", "hide KIND...: they are not", (*script).hide},
 	{"state", "state [NODE...]", (*script).state},
 	{"disk", "disk NODE...: what its storage holds", (*script).disk},
 	{"members", "members [NODE...]: the configuration in force, and those before it that are kept", (*script).members},
 	{"peers", "peers NODE: what a leader knows of the others", (*script).peers},
-	{"table", "table: the messages that are under way", (*script).table},
-	{"applied", "applied [NODE...]: the commands that its state machine was given since its start, and what it has of a snapshot in parentheses", (*script).applied},
+	{"inflight", "inflight: the messages that are in flight", (*script).table},
+	{"applied", "applied [NODE...]: the commands applied since its start, and those from a snapshot in parentheses", (*script).applied},
 	{"why", "why NODE: the reason that its status gives", (*script).why},
 	{"healthy", "healthy: left alone, the cluster has one leader, a fresh command succeeds, and all members are equal", (*script).healthy},
 }
@@ -140,11 +143,11 @@ func TestScript(t *testing.T) {
 			text, err := os.ReadFile(file)
 			require.NoError(t, err)
 			told, problems := runScript(t, filepath.ToSlash(file), string(text))
-			if *rewriteScripts {
+			if *rewrite {
 				require.NoError(t, os.WriteFile(file, []byte(told), 0o644))
 			}
 			for _, p := range problems {
-				if p.mistake || !*rewriteScripts {
+				if p.mistake || !*rewrite {
 					t.Error(p.text)
 				}
 			}
@@ -152,8 +155,7 @@ func TestScript(t *testing.T) {
 	}
 }
 
-// What cannot be obeyed is reported with file and line, what went wrong, and how the
-// command is used.
+// An invalid command is reported with file and line, the reason, and its usage.
 func TestScriptReportsMistakes(t *testing.T) {
 	const given = "nodes a b c\ngiven b: log 1..2@1, term 2\n"
 	for text, wrong := range map[string]string{
@@ -197,8 +199,7 @@ func TestScriptReportsMistakes(t *testing.T) {
 	}
 }
 
-// Other output than before is shown line by line, and what the script says
-// besides is kept.
+// Changed output is shown line by line, and the rest of the script is kept.
 func TestScriptShowsHowOutputDiffers(t *testing.T) {
 	const text = `# A story.
 
@@ -246,8 +247,7 @@ type problem struct {
 	mistake bool // not only other output than before
 }
 
-// runScript tells a story anew, and returns it with its output as it is now. It
-// ends at a mistake.
+// runScript runs a script, and returns it with its current output. It stops at the first invalid command.
 func runScript(t *testing.T, file, text string) (told string, problems []problem) {
 	s := &script{t: t, hidden: map[string]bool{"heartbeats": true, "times": true}, commit: map[proto.NodeID]proto.Index{}, life: map[proto.NodeID]int{}}
 	blocks := scriptBlocks(text)
@@ -310,12 +310,12 @@ func scriptBlocks(text string) []scriptBlock {
 	return blocks
 }
 
-// mistake is what a handler panics with if its command cannot be obeyed.
+// mistake is the panic value of a handler whose command is invalid.
 type mistake string
 
 func (s *script) mistake(format string, args ...any) { panic(mistake(fmt.Sprintf(format, args...))) }
 
-// obey carries out a command, and what the disks and state machines make of it.
+// execute runs a command, and then the work of the disks and state machines.
 func (s *script) obey(where, line string) (out []string, wrong string) {
 	fields := strings.Fields(line)
 	at := slices.IndexFunc(scriptCommands, func(c scriptCommand) bool { return c.name == fields[0] })
@@ -474,7 +474,7 @@ func (s *script) messages() []*packet {
 	return taken
 }
 
-// message reads what stands behind the colon.
+// message reads the text after the colon.
 func (s *script) message() any {
 	m, err := parseMessage(s.rig, s.rest)
 	if err != nil {
@@ -494,7 +494,7 @@ func (s *script) print(format string, args ...any) {
 	s.out = append(s.out, line)
 }
 
-// narrate prints what came of an advance of a node, but for what leaves it.
+// printStep prints the results of a node's step, except its messages.
 func (s *script) narrate(n *rigNode, happened step, w Work) {
 	for _, event := range happened.events {
 		if e, ok := event.(SnapshotRestored); ok && !s.hidden["notes"] {
@@ -524,7 +524,7 @@ func (s *script) narrate(n *rigNode, happened step, w Work) {
 	}
 }
 
-// post prints a message that leaves a node.
+// printMessage prints a message that leaves a node.
 func (s *script) post(p *packet) {
 	kind := "messages"
 	if strings.HasPrefix(packetKind(p), "Heartbeat") {
@@ -540,7 +540,7 @@ func (s *script) post(p *packet) {
 	s.print("%s%s", packetLine(p), lost)
 }
 
-// tell prints the outcome of a command.
+// printOutcome prints the outcome of a command.
 func (s *script) tell(id proto.NodeID, command string, o *outcome) {
 	unknown, refused := errors.Is(o.err, proto.ErrOutcomeUnknown), errors.Is(o.err, proto.ErrNotAccepted)
 	require.Equal(s.t, o.err != nil, unknown != refused, "an error is of one class: %v", o.err)

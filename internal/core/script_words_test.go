@@ -568,7 +568,7 @@ func fillAnswer(answer any, request proto.PeerRequest, incarnation uint64) {
 	}
 }
 
-// lossMode reads what becomes of bytes that are not synced when the power goes.
+// lossMode reads what happens to unsynced bytes when the power fails.
 func (s *script) lossMode() vfs.CrashMode {
 	for _, mode := range []vfs.CrashMode{vfs.CrashKeep, vfs.CrashTear, vfs.CrashScatter, vfs.CrashLose} {
 		if s.optional(mode.String()) {

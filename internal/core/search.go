@@ -11,7 +11,7 @@ import (
 type search struct {
 	id         proto.NodeID
 	generation proto.Index
-	number     proto.Index   // of the question, see [inquiry]
+	number     proto.Index   // of the query, see [diskQuery]
 	since      time.Duration // when this leader began to ask
 	askAt      time.Duration
 	disk       uint64 // the last answer; 0: there is none
@@ -52,7 +52,8 @@ func (d *Driver) handleSearchAnswer(question proto.Index, e ResponseReceived) {
 	}
 }
 
-// advanceSearch enters the disk that was found, or asks again. A vacancy takes only the disk that was admitted.
+// advanceSearch appends the disk that was found to the log, or asks again. A vacancy takes only the disk that was
+// admitted.
 func (d *Driver) advanceSearch(now time.Duration, q *search) {
 	c := d.core
 	s, found := c.configuration.Slot(q.id), map[proto.NodeID]uint64{q.id: q.disk}

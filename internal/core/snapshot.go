@@ -10,7 +10,7 @@ import (
 
 // Snapshots (thesis ch. 5), the core's part. A leader sends its newest snapshot to a follower that
 // needs compacted entries, one chunk after another. The follower gathers the chunks in a file, and
-// the complete snapshot replaces its log. Files are read and written elsewhere, see effects.
+// the complete snapshot replaces its log. Files are read and written elsewhere, see [ImmediateEffects].
 
 // transfer is the progress of a snapshot, as seen by either end. The leader reads or sends at most
 // one chunk at a time, which is all the flow control there is.
@@ -143,7 +143,7 @@ func (c *Core) handleSnapshotResponse(now time.Duration, asked *proto.InstallSna
 	if response == nil {
 		p.lastError = proto.ErrorText(e.Err)
 		p.retryAt = now + c.settings.HeartbeatInterval
-		if errors.Is(e.Err, proto.ErrInvalidMessage) { // the file may have rotted: reopening it checks it again
+		if errors.Is(e.Err, proto.ErrInvalidMessage) { // the file may be corrupt, and reopening it checks it again
 			c.out.Closes = append(c.out.Closes, p.id)
 		}
 		if now >= t.sent+t.timeout && now < p.contact+c.settings.ElectionTimeout {
@@ -350,8 +350,8 @@ func (c *Core) snapshotTaken(id proto.EntryID) {
 	}
 }
 
-// forget compacts the log up to an entry, or up to an earlier one if followers in contact need the
-// entries after that. But for followers it keeps only entries after keep.
+// compactLog compacts the log up to the entry upTo. It stops earlier if followers in contact need the entries, but
+// not before keep.
 func (c *Core) forget(now time.Duration, upTo, keep proto.Index) {
 	for _, p := range c.peers {
 		needs := p.match
@@ -367,8 +367,9 @@ func (c *Core) forget(now time.Duration, upTo, keep proto.Index) {
 	}
 }
 
-// noteSessionsIn is told whether a stored snapshot has sessions: one that this node has written, received, or
-// found at its start. So the record is saved no later than any compaction that rests on such a snapshot.
+// noteSessionsIn records whether a stored snapshot has sessions. It is called for each snapshot that this node
+// writes, receives or finds at its start. So the record is saved no later than any compaction that relies on such
+// a snapshot.
 func (c *Core) noteSessionsIn(hasSessions bool) {
 	if hasSessions && c.settings.DurableMachine && !c.learned.KeepsSessions {
 		c.learned.KeepsSessions = true

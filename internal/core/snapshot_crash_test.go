@@ -17,18 +17,17 @@ import (
 	"github.com/raft/raft/internal/vfs"
 )
 
-// The power goes at every operation of the disk in the life of a snapshot, and bits
-// of it rot.
+// The power fails at every disk operation of a snapshot's life cycle, and bits of the snapshot are corrupted.
 
-// darkStory is a story of node b, whose disk loses power somewhere in it.
+// powerCutScenario is a scenario of node b, whose disk loses power at some point.
 type darkStory struct {
 	given func(*rig) // the state in which it begins
 	goes  func(*rig) // what it does; it may end early
-	after func(*rig) // what must hold after the next start, and come true afterwards
+	after func(*rig) // checks the state after the next start, and that the node recovers
 }
 
-// tellInTheDark tells a story as often as its disk has operations, and loses the
-// power at another one each time, and what is not synced in every way.
+// cutPowerAtEachOperation runs a scenario once for each operation of its disk and each way to lose unsynced data,
+// and cuts the power at that operation.
 func tellInTheDark(t *testing.T, s darkStory) {
 	begin := func(t *testing.T) (*rig, *rigNode) {
 		r := newRig(t, "a b c")
@@ -70,7 +69,7 @@ func tellInTheDark(t *testing.T, s darkStory) {
 	}
 }
 
-// tells delivers requests from a to b in order, as long as b runs.
+// sendToB delivers requests from a to b in order, as long as b runs.
 func (r *rig) tells(requests ...proto.PeerRequest) {
 	for _, request := range requests {
 		if r.up("b") {
@@ -88,9 +87,8 @@ func (r *rig) requireApplied(id proto.NodeID, terms string) {
 	require.Equal(r.t, want, string(rigState(r.node(id).machine.commands)), "the state up to entry %d", applied)
 }
 
-// S1: a log of 1@1..5@1, of which 4 and 5 are nobody else's, gives way to a snapshot of
-// 8@2, which comes in parts. Wherever the power goes, the log is as it was, or starts
-// behind the snapshot.
+// S1: a snapshot of 8@2 arrives in parts and replaces a log of 1@1..5@1, whose entries 4 and 5 no other node has.
+// Wherever the power fails, the log is unchanged or starts after the snapshot.
 func TestS1InstallIsAtomic(t *testing.T) {
 	const old, terms = "1 1 1 1 1", "1 1 1 2 2 2 2 2"
 	send := func(r *rig) {
@@ -162,7 +160,7 @@ func TestSnapshotThatIsNotNeededAnyMore(t *testing.T) {
 	}
 }
 
-// S1: the power goes again while the start makes up for what a crash left undone.
+// S1: the power fails again while the start completes what a crash interrupted.
 func TestS1InstallIsAtomicAtTheStartToo(t *testing.T) {
 	const terms = "1 1 1 2 2 2 2 2"
 	tellInTheDark(t, darkStory{
@@ -171,7 +169,7 @@ func TestS1InstallIsAtomicAtTheStartToo(t *testing.T) {
 			r.stall("b")
 			r.ask("a", "b", r.snapshotOf(2, r.log(terms)))
 			r.settle()
-			require.NotNil(r.t, r.node("b").saving, "the log gives way")
+			require.NotNil(r.t, r.node("b").saving, "the snapshot is replacing the log")
 			r.crash("b")
 			r.boot("b")
 		},
@@ -188,9 +186,8 @@ func TestS1InstallIsAtomicAtTheStartToo(t *testing.T) {
 	})
 }
 
-// S11: the power goes while a snapshot is taken, and the log compacted. The next start
-// finds the newest whole one, removes what is left of others, and leaves alone what is
-// not its own.
+// S11: the power fails while a snapshot is taken and the log is compacted. The next start finds the newest
+// complete snapshot, removes the remains of others, and leaves foreign files alone.
 func TestS11TakingIsAtomic(t *testing.T) {
 	t.Parallel()
 	terms := strings.TrimSpace(strings.Repeat("1 ", 20))
@@ -244,8 +241,8 @@ func (r *rig) boot(id proto.NodeID) {
 	r.settle()
 }
 
-// rotten returns a node that does not run, with snapshots of entries 10 and 20, and a
-// log that starts behind an entry; and the name of the newest one, which is to rot.
+// withTwoSnapshots returns a stopped node with snapshots of entries 10 and 20 and a log that is compacted up to an
+// entry. It also returns the file name of the newest snapshot.
 func rotten(t *testing.T, compacted proto.Index) (r *rig, b *rigNode, newest string) {
 	terms := strings.TrimSpace(strings.Repeat("1 ", 22))
 	r = newRig(t, "a b c")
@@ -267,8 +264,7 @@ func rotten(t *testing.T, compacted proto.Index) (r *rig, b *rigNode, newest str
 	return r, b, newest
 }
 
-// eachBit calls visit with one bit after the other of a file: all of them, or some if
-// there is little time.
+// eachBit calls visit with each bit of a file, or with a fixed sample in a brief run.
 func eachBit(size int, visit func(offset int64, bit byte)) {
 	for offset := range size {
 		for bit := range 8 {
@@ -279,8 +275,8 @@ func eachBit(size int, visit func(offset int64, bit byte)) {
 	}
 }
 
-// S12: the newest snapshot is damaged, by a bit. If the log goes on behind the older
-// one, the node starts from there, says so, and has the same state.
+// S12: one bit of the newest snapshot is damaged. If the log continues the older snapshot, the node starts from
+// that one, logs it, and reaches the same state.
 func TestS12OlderSnapshotAndLogCoverTheGap(t *testing.T) {
 	t.Parallel()
 	const version = 8 // the offset of the format's version, behind which everything may be different
@@ -289,7 +285,7 @@ func TestS12OlderSnapshotAndLogCoverTheGap(t *testing.T) {
 	eachBit(len(whole.Files()[newest]), func(offset int64, bit byte) {
 		b.disk = whole.CrashClone(vfs.CrashKill, 0)
 		require.NoError(t, b.disk.Corrupt(newest, offset, bit))
-		if offset >= version && offset < version+4 && (offset < version+3 || bit > 1) { // version 0 there never was
+		if offset >= version && offset < version+4 && (offset < version+3 || bit > 1) { // version 0 never existed
 			_, err := startOn(r, b.disk)
 			require.Error(t, err)
 			return
@@ -334,8 +330,7 @@ func TestS12DamageThatNothingCoversIsRefused(t *testing.T) {
 	})
 }
 
-// S12: an older snapshot does if the log goes on right behind it, and one entry that is
-// missing in between is a gap.
+// S12: an older snapshot suffices if the log continues right after it. One missing entry is a gap.
 func TestS12OneEntryIsAGap(t *testing.T) {
 	for compacted, covered := range map[proto.Index]bool{10: true, 11: false} {
 		r, b, newest := rotten(t, compacted)
@@ -360,7 +355,7 @@ func startOn(r *rig, disk *vfs.Memory) (*Driver, error) {
 	return RigStartDriver(r.t.Context(), c, store.SnapshotsOf(s), DriverSettings{})
 }
 
-// S11: what looks like the newest snapshot and is empty, or cut, is one that is damaged.
+// S11: a newest snapshot that is empty or truncated counts as damaged.
 func TestS11CutSnapshotIsPassedOver(t *testing.T) {
 	r, b, newest := rotten(t, 9)
 	whole := b.disk
@@ -396,8 +391,7 @@ func TestSnapshotIsRestoredOnceItCanBeOpened(t *testing.T) {
 	require.NotContains(t, b.driver.Status(r.now, 0, nil).Reason, "too many")
 }
 
-// A log whose beginning is gone, and no snapshot at all: the state machine would begin
-// in the middle.
+// A compacted log without any snapshot is refused, because the state machine would begin in the middle.
 func TestNoSnapshotOfWhatIsCompacted(t *testing.T) {
 	r, b, _ := rotten(t, 9)
 	disk := b.disk.CrashClone(vfs.CrashKill, 0)
@@ -412,7 +406,7 @@ func TestNoSnapshotOfWhatIsCompacted(t *testing.T) {
 	require.Equal(t, before, disk.Files())
 }
 
-// D17: the snapshot of a leader rots. It finds out before the first byte of it leaves.
+// D17: the snapshot of a leader is corrupt. The leader detects that before it sends the first byte.
 func TestD17DamagedSnapshotIsNotSent(t *testing.T) {
 	t.Parallel()
 	terms := strings.TrimSpace(strings.Repeat("1 ", 20))
@@ -460,8 +454,8 @@ func TestD17DamagedPartIsNotStored(t *testing.T) {
 	r.requireApplied("b", terms)
 }
 
-// A disk that fails while a snapshot is taken or received costs that snapshot, and
-// nothing else: neither the node nor what it has.
+// A disk that fails while a snapshot is taken or received costs only that snapshot. The node keeps running and
+// keeps its data.
 func TestDiskThatFailsForASnapshotStopsNothing(t *testing.T) {
 	terms := strings.TrimSpace(strings.Repeat("1 ", 20))
 	faults := map[string]error{"full": vfs.ErrNoSpace, "broken": vfs.ErrIO}

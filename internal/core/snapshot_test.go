@@ -16,8 +16,8 @@ import (
 
 // The rules about snapshots and compaction, one by one.
 
-// sender returns a cluster in which b leads, with a snapshot of entry 10 and a log from
-// 11 on, and sends that to a, which speaks through the test.
+// sendingSnapshot returns a rig in which b leads, with a snapshot of entry 10 and a log from 11 on, and sends that
+// snapshot to the stub a.
 func sending(t *testing.T) *rig {
 	r := newRig(t, "a b c")
 	r.tune = func(c *Settings) { c.ChunkBytes = 100 }
@@ -43,7 +43,7 @@ func (r *rig) answerChunk(m *proto.InstallSnapshot, response proto.SnapshotRespo
 	r.settle()
 }
 
-// Whatever a follower answers, a leader goes on with something that makes sense.
+// Whatever a follower answers, the leader continues with a valid offset.
 func TestAnswersToChunks(t *testing.T) {
 	for name, test := range map[string]struct {
 		response proto.SnapshotResponse
@@ -54,7 +54,7 @@ func TestAnswersToChunks(t *testing.T) {
 		"from the start":       {proto.SnapshotResponse{}, 0},
 		"behind the end":       {proto.SnapshotResponse{Next: math.MaxUint64}, 0},
 		"all, but not applied": {proto.SnapshotResponse{Next: math.MaxInt64}, 0},
-		"the log of nobody":    {proto.SnapshotResponse{Next: 100, Match: 1000}, 100},
+		"beyond the log":       {proto.SnapshotResponse{Next: 100, Match: 1000}, 100},
 		"less than is kept":    {proto.SnapshotResponse{Next: 100, Match: 9}, 100},
 	} {
 		r := sending(t)
@@ -98,7 +98,7 @@ func TestStaleAnswersToChunks(t *testing.T) {
 	require.Equal(t, proto.Term(9), r.core("b").currentTerm)
 }
 
-// Chunks that cannot be are refused before anybody looks at them.
+// Invalid chunks are refused before they are stored.
 func TestChunksThatCannotBe(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.startAt("b", at{log: "1 1", term: 2})
@@ -123,8 +123,8 @@ func TestChunksThatCannotBe(t *testing.T) {
 		require.Nil(t, r.core("b").incoming)
 	}
 	for name, change := range map[string]func(*proto.InstallSnapshot){
-		"too small for a file":  func(m *proto.InstallSnapshot) { m.Size, m.Data = 10, nil },
-		"too large for anybody": func(m *proto.InstallSnapshot) { m.Size, m.Data = math.MaxUint64, nil },
+		"too small for a file": func(m *proto.InstallSnapshot) { m.Size, m.Data = 10, nil },
+		"too large for a disk": func(m *proto.InstallSnapshot) { m.Size, m.Data = math.MaxUint64, nil },
 	} {
 		m := *good
 		change(&m)
@@ -170,8 +170,7 @@ func TestSnapshotThatIsGoneIsReplaced(t *testing.T) {
 	require.Equal(t, proto.Index(13), r.chunk().LastIndex)
 }
 
-// A file that is not sent any more is closed: else its space would not come back as
-// long as this node leads.
+// A file that is not sent any more is closed. Otherwise its space would not be freed while this node leads.
 func TestFileThatIsNotSentAnyMoreIsClosed(t *testing.T) {
 	for name, end := range map[string]func(r *rig, first *proto.InstallSnapshot){
 		"it has another one": func(r *rig, first *proto.InstallSnapshot) { r.answerChunk(first, proto.SnapshotResponse{Match: 12}) },
@@ -206,8 +205,8 @@ func TestFileThatIsNotSentAnyMoreIsClosed(t *testing.T) {
 	}
 }
 
-// D17: a file that rots while it is sent is looked at again once its receiver has found
-// that out. Else the same bytes would be sent for ever.
+// D17: a file that is corrupted while it is sent is checked again once the receiver reports that. Otherwise the
+// same bytes would be sent forever.
 func TestD17SnapshotRotsWhileItIsSent(t *testing.T) {
 	r := sending(t)
 	first := r.chunk()
@@ -229,8 +228,8 @@ func TestD17SnapshotRotsWhileItIsSent(t *testing.T) {
 	require.ErrorIs(t, r.node("b").failure, proto.ErrCorrupt)
 }
 
-// refuseToOpen has a disk open no file with a suffix, as while a process has too many open;
-// nil: it opens all again.
+// refuseToOpen makes a disk fail to open files with a suffix, as if the process had too many open. A nil err ends
+// that.
 func refuseToOpen(disk vfs.FS, suffix string, err error) {
 	disk.(*vfs.Memory).Inject(func(op vfs.Op) error {
 		if op.Kind == vfs.OpOpen && strings.HasSuffix(op.Name, suffix) {
@@ -261,8 +260,8 @@ func TestSnapshotIsSentOnceItCanBeOpened(t *testing.T) {
 	require.Empty(t, r.core("b").peer("a").transfer.lastError)
 }
 
-// A chunk of what there is already is answered with the newest snapshot that can be
-// used: a newer one that is damaged, and could not be removed, says nothing.
+// A chunk of a snapshot that the node already has is answered with the newest usable snapshot. A newer one that is
+// damaged, and could not be removed, is ignored.
 func TestDamagedSnapshotDoesNotAnswerForAnother(t *testing.T) {
 	r := newRig(t, "a b c")
 	terms := strings.TrimSpace(strings.Repeat("1 ", 20))
@@ -279,8 +278,8 @@ func TestDamagedSnapshotDoesNotAnswerForAnother(t *testing.T) {
 	require.Equal(t, proto.EntryID{Index: 10, Term: 1}, stored.Complete.EntryID)
 }
 
-// overtaken returns a node that led, with a proposal that its state machine has not done
-// and two more behind it, all committed, when a snapshot took the place of its log.
+// withReplacedLog returns a former leader whose log a snapshot has replaced. Its state machine holds one unapplied
+// proposal and two more follow, all committed.
 func overtaken(t *testing.T, cache int) (r *rig, first, others []*outcome) {
 	r = newRig(t, "a b c")
 	r.cache = cache
@@ -309,8 +308,8 @@ func overtaken(t *testing.T, cache int) (r *rig, first, others []*outcome) {
 	return r, first, others
 }
 
-// Who waits for an entry whose place a snapshot has taken is told that the outcome is
-// unknown. What the state machine has in hands it may still do.
+// A caller whose entry a snapshot has replaced gets an unknown outcome. The state machine may still finish the
+// task that it has.
 func TestWaitsForWhatASnapshotHasReplaced(t *testing.T) {
 	for name, cache := range map[string]int{"entries in memory": 1 << 20, "entries on disk": 1} {
 		t.Run(name, func(t *testing.T) {
@@ -356,8 +355,8 @@ func TestRestoreOfASnapshotThatIsGone(t *testing.T) {
 	require.Zero(t, r.node("b").machine.restores)
 }
 
-// Who waits for entries that a snapshot covers, and the log still has, learns nothing of
-// them from a state machine that restores it.
+// Callers that wait for entries that a snapshot covers get no result from a state machine that restores it, even
+// if the log still has the entries.
 func TestWaitsForWhatIsRestored(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.node("b").slow = true
@@ -377,8 +376,8 @@ func TestWaitsForWhatIsRestored(t *testing.T) {
 	require.NoError(t, outcomes[2])
 }
 
-// Entries that come by the log while the last part of a snapshot is being stored are
-// applied, and not passed over: somebody may wait for what they lead to.
+// Entries that arrive while the last part of a snapshot is stored are applied and not skipped, because a caller
+// may wait for their results.
 func TestLogIsFasterThanTheSnapshot(t *testing.T) {
 	const terms = "1 1 1 1 1 1 1 1 1 1"
 	r := newRig(t, "a b c")
@@ -496,7 +495,7 @@ func TestEntriesAppliedBesideASnapshotCount(t *testing.T) {
 	require.Less(t, r.node("b").snapshots.writing.Metadata.Index, proto.Index(15))
 	r.node("b").snapshots.slow = false
 	r.settle()
-	require.Equal(t, r.node("b").driver.applied, r.core("b").snapshot.Index, "the second one, and nobody proposes any more")
+	require.Equal(t, r.node("b").driver.applied, r.core("b").snapshot.Index, "the second snapshot needs no further proposal")
 }
 
 // Entries 1 to 4 have the terms 1, 2, 3 and 3, and are committed. The first two are compacted.

@@ -7,8 +7,6 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// How a node stands to its cluster, and what it has learned about clusters before it belonged to one.
-
 // MembershipView is what procedures need to know beyond the [View].
 type MembershipView struct {
 	Counts    bool // this node is a member with its present disk
@@ -21,16 +19,17 @@ type MembershipView struct {
 	MayBeCopy          bool // see [Core.claimedName]
 	HasCommittedInTerm bool
 	Committed          proto.Configuration
-	LedSince           proto.Index  // the earliest configuration in which a leader has led it since its start; 0: none has
+	LedSince           proto.Index  // the earliest configuration in which it has had a leader since its start; 0 if none
 	NewLeader          proto.NodeID // a leader that the log does not name; empty if none is known
 
 	// This node knows no cluster. It waits to be added, or for the first candidate since the founding.
 	KnowsNone bool
-	Survivors []proto.NodeID  // members of a cluster that it has met, and that are not among its Peers
+	Survivors []proto.NodeID  // members of a cluster that it has seen, and that are not among its Peers
 	WasKnown  bool            // that cluster knows this node with another disk
 	Invited   []proto.Contact // the founders that may still begin with these disks
 }
 
+// MembershipView returns this node's relation to its cluster.
 func (d *Driver) MembershipView(now time.Duration) MembershipView {
 	c := d.core
 	s := MembershipView{Counts: c.Counts(c.configuration), IsSettled: c.isSettled(), NewLeader: d.addresses.newLeader.ID}
@@ -62,14 +61,14 @@ func expectsFounder(c proto.Configuration, founder proto.Contact) bool {
 	return s.IsMember() && s.Added == 0 && !proto.DisksDiffer(s.Disk, founder.Incarnation)
 }
 
-// ClusterMet: a node that knows a cluster has answered this node's request to join.
+// ClusterMet reports that a node that knows a cluster has answered this node's join request.
 type ClusterMet struct {
 	Peer    proto.NodeID
 	Members []proto.Contact // empty if it runs a release up to 0.2.0
 }
 
-// meet makes a new node remember a member of a cluster, and those that it lists. As long as one of them
-// may have its disk, the node founds no other cluster.
+// recordCluster makes a new node remember a member of a cluster, and the members that it lists. As long as one of
+// them may still have its disk, the node founds no other cluster.
 func (c *Core) meet(peer proto.NodeID, members []proto.Contact) {
 	if !c.isNew() || !proto.IsValidID(peer) {
 		return
@@ -83,7 +82,7 @@ func (c *Core) meet(peer proto.NodeID, members []proto.Contact) {
 	}
 }
 
-// forgetLearned drops what the log has made needless.
+// forgetLearned drops the learned facts that the log has superseded.
 func (d *Driver) forgetLearned() {
 	c, l := d.core, &d.core.learned
 	if l.Met != nil && c.configuration.Index > 0 {
@@ -100,8 +99,8 @@ func (d *Driver) forgetLearned() {
 	}
 }
 
-// memberDisks lists the members for a request. It has those whose removal is not committed too, because a founder
-// that is missing from it gives its seat up for good.
+// memberDisks lists the members for a request. It includes those whose removal is not committed, because a founder
+// that is missing from the list gives up its slot for good.
 func (c *Core) memberDisks() []proto.Contact {
 	roster := c.configuration.MemberDisks()
 	for _, m := range c.ConfigurationAt(c.commitIndex).MemberDisks() {

@@ -6,7 +6,7 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// What a driver is told between its creation and its first step.
+// What a driver is given between its creation and its first step.
 
 // RecoveredState is what a node that starts has found beside its log.
 type RecoveredState struct {
@@ -15,10 +15,11 @@ type RecoveredState struct {
 	Damaged       []DamagedSnapshot
 
 	// The last entry that a DurableStateMachine has applied. If the log of a new disk does not reach
-	// it, it is in kept instead, see [Driver].
+	// it, it is in Kept instead, see [Driver].
 	Applied, Kept proto.Index
 }
 
+// DamagedSnapshot is a snapshot that failed its check at the start.
 type DamagedSnapshot struct {
 	Index proto.Index
 	Err   error
@@ -40,7 +41,7 @@ func (d *Driver) Resume(found RecoveredState) {
 	}
 }
 
-// ResumeAt makes the driver of a new disk go on with a state machine and sessions that are at an entry.
+// ResumeAt makes the driver of a new disk continue with a state machine and sessions that are at an entry.
 func (d *Driver) ResumeAt(applied proto.Index) {
 	d.applied, d.compaction.last = applied, mark{index: applied}
 }

@@ -11,7 +11,7 @@ import (
 // Which member should lead: one that can serve, and among those one of the highest priority. These
 // are preferences. They delay a candidacy or choose a successor, and never decide a vote.
 
-// handicap says how badly a member would serve as leader. The numbers are part of the protocol.
+// penalty says how badly a member would serve as leader. The numbers are those of HeartbeatResponse.Handicap.
 type handicap uint8
 
 const (

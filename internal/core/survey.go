@@ -14,7 +14,7 @@ import (
 // or a recovery they need not be members, so no other message would show that there are two clusters.
 // A leader also asks the members that refuse it, on behalf of its followers.
 
-// surveyTimeouts is how many election timeouts lie between two surveys.
+// surveyTimeouts is how many election timeouts pass between two surveys.
 const surveyTimeouts = 10
 
 // survey is what a driver knows about the clusters of its Config.Peers.
@@ -63,9 +63,9 @@ func (d *Driver) advanceSurvey(now time.Duration) {
 	}
 }
 
-// isInDoubt reports whether a node may belong to another cluster. A follower leaves the members to its
-// leader, if that makes surveys, until it has found one. So a healthy cluster asks nothing, also during
-// an election.
+// isInDoubt reports whether a node may belong to another cluster. A follower leaves the members to its leader
+// until that leader has found another cluster, unless the leader runs a release without surveys. So a healthy
+// cluster sends no questions, even during an election.
 func (d *Driver) isInDoubt(now time.Duration, id proto.NodeID) bool {
 	c, timeout := d.core, d.core.settings.ElectionTimeout
 	_, isMember := c.configuration.Member(id)

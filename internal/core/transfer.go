@@ -17,7 +17,7 @@ type handover struct {
 	sent     bool          // the successor was asked to campaign
 }
 
-// handoverRequested: the leader is to hand over to another voter.
+// handoverRequested makes the leader hand over to another voter.
 type handoverRequested struct {
 	to      proto.NodeID
 	isNamed bool // a caller has named it; otherwise it is the best successor
@@ -125,13 +125,13 @@ func (c *Core) handleTimeoutNowResponse(now time.Duration, e ResponseReceived) {
 
 // Callers that want another leader (thesis §3.10). The core hands over, see [handover].
 
-// TransferRequested: a caller wants another leader.
+// TransferRequested asks for another leader.
 type TransferRequested struct {
 	To proto.NodeID // empty: the best successor
 	Done
 }
 
-// LeaveRequested: this node is about to stop, so any successor is better than none.
+// LeaveRequested reports that this node is about to stop, so any successor is better than none.
 type LeaveRequested struct{ Done }
 
 // handoverWaiter is a caller that waits for another leader.

@@ -16,7 +16,7 @@ type coreView struct {
 	Header        proto.Header // of a request to the leader
 	Configuration proto.Configuration
 
-	First, Last     proto.Index // of the log; first is last+1 if it is empty
+	First, Last     proto.Index // of the log; First is Last+1 if it is empty
 	Durable, Commit proto.Index
 	Terms           proto.TermStarts
 	Snapshot        proto.Index // the last entry that the newest snapshot covers
@@ -25,6 +25,7 @@ type coreView struct {
 	KeepsSessions   bool // see [proto.Learned]
 }
 
+// View returns what other layers may know of the core.
 func (c *Core) View() coreView {
 	return coreView{
 		Role: c.role, Term: c.currentTerm, Leader: c.leader, LeaderDisk: c.leaderDisk,
@@ -49,6 +50,7 @@ type View struct {
 	Damage          error // nil unless the disk is to be repaired
 }
 
+// View returns what other layers may know of the driver.
 func (d *Driver) View() View {
 	return View{
 		coreView: d.core.View(), LeaderAddress: d.leaderAddress(),
