@@ -133,13 +133,6 @@ func membersIn(request proto.PeerRequest) []proto.Contact {
 	}
 }
 
-// expectedDisk returns the disk that a heartbeat names for a member in Contacts, or 0 if it names none.
-// Leaders of version 0.1.0 name disks nowhere else.
-func expectedDisk(r *proto.Heartbeat, id proto.NodeID) uint64 {
-	disk, _ := proto.FindDisk(r.Contacts, id)
-	return disk
-}
-
 // joinCluster gives a node that waits to be added the fingerprint of its cluster. It comes from the
 // first leader or candidate that addresses this node's disk. The leader that adds the node may fail
 // before it sends anything, and the node's vote may be needed.

@@ -1,9 +1,7 @@
 package core
 
 import (
-	"bytes"
 	"fmt"
-	"maps"
 	"slices"
 
 	proto "github.com/raft/raft/internal/proto"
@@ -181,56 +179,17 @@ func (c *Core) loadConfigurations(state proto.HardState) error {
 	return nil
 }
 
-// legacyOrigins returns the latest addition of each id in the configurations that are or may again be in force.
-// The result is empty if the cluster has a founding number.
-func (c *Core) oldNames() map[proto.NodeID]proto.Origin {
-	names, committed := map[proto.NodeID]proto.Origin{}, c.ConfigurationAt(c.commitIndex).Index
-	for _, one := range append(slices.Clip(c.earlier), c.configuration) {
-		if one.Index >= committed && c.configuration.Founding == 0 {
-			maps.Copy(names, one.Origins)
+// memberDisks lists the members for a request. It includes those whose removal is not committed, because a founder
+// that is missing from the list gives up its slot for good.
+func (c *Core) memberDisks() []proto.Contact {
+	roster := c.configuration.MemberDisks()
+	for _, m := range c.ConfigurationAt(c.commitIndex).MemberDisks() {
+		if _, isListed := proto.FindDisk(roster, m.ID); !isListed {
+			roster = append(roster, m)
 		}
 	}
-	return names
-}
-
-// fillNames gives disks to the latest additions of their ids, where these have none. It reports whether
-// oldNames has changed.
-func (c *Core) fillNames(contacts []proto.Contact) bool {
-	before, known := c.oldNames(), map[proto.NodeID]proto.Origin{}
-	for _, contact := range contacts {
-		known[contact.ID] = proto.Origin{Added: before[contact.ID].Added, Disk: contact.Incarnation}
+	if len(roster) > proto.MaxContacts {
+		return nil
 	}
-	c.earlier = slices.Clone(c.earlier)
-	for i, one := range c.earlier {
-		c.earlier[i] = withNames(one, known)
-	}
-	c.configuration = withNames(c.configuration, known)
-	return !maps.Equal(before, c.oldNames())
-}
-
-// withNames returns c with the known disks of the members whose disks it does not name. A disk
-// belongs to one addition of its id.
-func withNames(c proto.Configuration, known map[proto.NodeID]proto.Origin) proto.Configuration {
-	c.Origins = maps.Clone(c.Origins)
-	for id, from := range c.Origins {
-		if name := known[id]; c.Founding == 0 && from.Disk == 0 && name.Added == from.Added && name.Disk != proto.AwaitedDisk {
-			c.Origins[id] = name
-		}
-	}
-	return c
-}
-
-// savedContacts returns HardState.Contacts. They include a member whose removal may be rolled back to an entry
-// that does not name its disk.
-func (c *Core) savedContacts() []proto.Contact {
-	all := proto.Configuration{Origins: c.oldNames()}
-	if !slices.ContainsFunc(c.earlier, func(one proto.Configuration) bool { return !bytes.Equal(one.Encode(), one.Data) }) {
-		clear(all.Origins)
-	}
-	maps.Copy(all.Origins, c.configuration.Origins)
-	for _, id := range proto.SortedKeys(all.Origins) {
-		all.Members = append(all.Members, proto.Member{ID: id})
-	}
-	contacts := all.Contacts(c.settings.ID)
-	return contacts[:min(len(contacts), proto.MaxContacts)]
+	return roster
 }

@@ -133,3 +133,15 @@ func (c *Core) namedByVoters() proto.Configuration {
 	}
 	return next
 }
+
+// abandonFounding makes a founder wait to be added, because its cluster exists and has removed it. That is
+// safe as long as it has no entries: from then on its disk counts only where a configuration names it.
+func (c *Core) abandonFounding(h proto.Header, members []proto.Contact) {
+	disk, isListed := proto.FindDisk(members, c.settings.ID)
+	isOut := len(members) > 0 && (!isListed || disk == proto.AwaitedDisk)
+	if isOut && h.Fingerprint == c.settings.Fingerprint && c.standsAlone() && c.log.last() == FoundingIndex && c.role != proto.Candidate {
+		c.joined = true
+		c.noteChange()
+		c.info("wait to be added", h.From, "the cluster that this node was to found exists, and has other members")
+	}
+}

@@ -3,7 +3,6 @@ package core
 import (
 	"fmt"
 	"math"
-	"slices"
 	"time"
 
 	proto "github.com/raft/raft/internal/proto"
@@ -75,15 +74,6 @@ func (c *Core) handleHeartbeat(now time.Duration, r *proto.Heartbeat, respond pr
 	}
 	response.Term = c.currentTerm
 	c.reply(respond, response, c.promised(0))
-}
-
-// hearNames records the disks that a leader of version 0.1.0 counts: those that it lists, and its own.
-// They belong to its configuration, in which an id may have been added again.
-func (c *Core) hearNames(r *proto.Heartbeat) {
-	isOld := r.Disk == 0 && r.Configuration == c.configuration.Index
-	if isOld && c.fillNames(append(slices.Clip(r.Contacts), proto.Contact{ID: r.From, Incarnation: r.Incarnation})) {
-		c.noteChange()
-	}
 }
 
 // stopOlderCopy stops a node whose log ends before an entry that its disk has acknowledged to the

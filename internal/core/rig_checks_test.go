@@ -1,215 +1,15 @@
 package core
 
 import (
+	"bytes"
+	"cmp"
 	"fmt"
-	"math"
 	"slices"
-	"strings"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/store"
 )
-
-// Requests that a test sends, proposals, and the checks of the rig.
-
-// given is the response to a request, once it has arrived.
-type given struct {
-	done     bool
-	response proto.PeerResponse
-	err      error
-}
-
-// ask delivers a request as one from another member, and returns the answer,
-// which comes once the disk allows it.
-func (r *rig) ask(from, to proto.NodeID, request proto.PeerRequest) *given {
-	r.fillHeader(from, to, request)
-	a := new(given)
-	n := r.nodes[to]
-	n.advance([]Event{RequestReceived{request, func(response proto.PeerResponse, err error) {
-		r.must(!a.done, "a second answer")
-		if err == nil {
-			n.checkAnswer(from, response)
-		}
-		*a = given{true, response, err}
-	}}}, nil)
-	if !n.stalled {
-		r.finishWrite(to)
-	}
-	return a
-}
-
-func (r *rig) fillHeader(from, to proto.NodeID, request proto.PeerRequest) {
-	h := proto.Header{Fingerprint: r.fingerprint, From: from, To: to}
-	if n, ok := r.nodes[from]; ok {
-		h.Incarnation = n.incarnation
-	}
-	given := proto.HeaderOf(request)
-	h.Disk, h.Founding = given.Disk, given.Founding
-	switch m := request.(type) {
-	case *proto.VoteRequest:
-		m.Header = h
-	case *proto.Heartbeat:
-		m.Header, m.LeaderCommit = h, max(m.LeaderCommit, m.Commit, FoundingIndex)
-	case *proto.AppendEntries:
-		m.Header = h
-	case *proto.InstallSnapshot:
-		m.Header = h
-	case *proto.TimeoutNow:
-		m.Header = h
-	case *proto.ForwardRequest:
-		m.Header = h
-	}
-}
-
-func (r *rig) askVote(from, to proto.NodeID, request proto.VoteRequest) *proto.VoteResponse {
-	return answerOf[*proto.VoteResponse](r, r.ask(from, to, &request))
-}
-
-func (r *rig) askHeartbeat(from, to proto.NodeID, request proto.Heartbeat) *proto.HeartbeatResponse {
-	return answerOf[*proto.HeartbeatResponse](r, r.ask(from, to, &request))
-}
-
-func (r *rig) askAppend(from, to proto.NodeID, request proto.AppendEntries) *proto.AppendResponse {
-	return answerOf[*proto.AppendResponse](r, r.ask(from, to, &request))
-}
-
-func answerOf[R any](r *rig, a *given) R {
-	require.True(r.t, a.done, "no answer")
-	require.NoError(r.t, a.err)
-	response, ok := a.response.(R)
-	require.True(r.t, ok, "answer is a %T", a.response)
-	return response
-}
-
-// acknowledge answers a leader's AppendEntries for a puppet: its log matches up
-// to an index.
-func (r *rig) acknowledge(leader, follower proto.NodeID, match proto.Index) {
-	term := r.core(leader).currentTerm
-	r.do(leader, appendAnswered(follower, term, &proto.AppendResponse{Term: term, Success: true, Match: match, Incarnation: r.nodes[follower].incarnation}))
-}
-
-// reject answers a leader's AppendEntries for a puppet: entry prev is not in
-// its log, which may agree up to an index.
-func (r *rig) reject(leader, follower proto.NodeID, prev, index proto.Index, term proto.Term) {
-	current := r.core(leader).currentTerm
-	r.do(leader, appendAnswered(follower, current, &proto.AppendResponse{
-		Term: current, PrevLogIndex: prev, ConflictIndex: index, ConflictTerm: term, Incarnation: r.nodes[follower].incarnation,
-	}))
-}
-
-// outcome is what a proposer learns.
-type outcome struct {
-	ended  bool
-	result proto.Result
-	err    error
-}
-
-// propose proposes commands at a node, in one batch.
-func (r *rig) propose(id proto.NodeID, commands ...string) []*outcome {
-	b := new(CommandBatch)
-	var outcomes []*outcome
-	for _, command := range commands {
-		o := new(outcome)
-		outcomes = append(outcomes, o)
-		b.Body = proto.AppendEntry(b.Body, proto.EntryCommand, []byte(command))
-		b.Proposals = append(b.Proposals, Proposal{End: len(b.Body), Caller: callerFunc(func(result proto.Result, err error) {
-			require.False(r.t, o.ended, "a second outcome")
-			*o = outcome{true, result, err}
-			if r.ended != nil {
-				r.ended(id, command, o)
-			}
-		})})
-	}
-	r.nodes[id].advance(nil, []*CommandBatch{b})
-	return outcomes
-}
-
-// Inspection.
-
-// terms returns the terms of a node's log, as startAt takes them.
-func (r *rig) terms(id proto.NodeID) string {
-	log := &r.core(id).log
-	var words []string
-	for i := log.firstKept(); i <= log.last(); i++ {
-		words = append(words, fmt.Sprint(log.terms.Term(i)))
-	}
-	return strings.Join(words, " ")
-}
-
-// stored returns the entries of a node's log from one on, from memory and
-// storage.
-func (r *rig) stored(id proto.NodeID, first proto.Index) proto.Entries {
-	n, log := r.nodes[id], &r.core(id).log
-	from := log.cachedFrom()
-	if first >= from {
-		return log.from(first, math.MaxInt)
-	}
-	entries, err := n.storage.Entries(first, from-1, math.MaxInt)
-	require.NoError(r.t, err)
-	return proto.EntriesOfRuns(append(slices.Clip(proto.RunsOf(entries)), log.runs...))
-}
-
-func termsOf(entries proto.Entries) string {
-	var words []string
-	for entry := range entries.All() {
-		words = append(words, fmt.Sprint(entry.Term))
-	}
-	return strings.Join(words, " ")
-}
-
-// saved returns the terms of the log that a node's storage holds.
-func (r *rig) saved(id proto.NodeID) string { return termsOf(kept(r.nodes[id].storage)) }
-
-func loaded(s store.Storage) proto.StorageState {
-	state, err := s.Load()
-	if err != nil {
-		panic(err)
-	}
-	return state
-}
-
-// kept returns all entries that a storage keeps.
-func kept(s store.Storage) proto.Entries {
-	state := loaded(s)
-	var all proto.Entries
-	for next := state.Compacted.Index + 1; next <= state.Last; next = proto.LastIndex(all) + 1 {
-		entries, err := s.Entries(next, state.Last, math.MaxInt)
-		if err != nil {
-			panic(err)
-		}
-		all = proto.EntriesOfRuns(append(proto.RunsOf(all), proto.RunsOf(entries)...))
-	}
-	return all
-}
-
-func (r *rig) hardState(id proto.NodeID) proto.HardState {
-	return loaded(r.nodes[id].storage).HardState
-}
-
-func (r *rig) reason(id proto.NodeID) string { return r.nodes[id].driver.status(r.now).Reason }
-
-// logged reports whether a node has logged an action.
-func (r *rig) told(id proto.NodeID, action string) bool {
-	return slices.ContainsFunc(r.nodes[id].notes, func(n LogLine) bool { return n.Action == action })
-}
-
-func (r *rig) String() string {
-	var b strings.Builder
-	fmt.Fprintf(&b, "at %v:", r.now)
-	for _, id := range r.ids {
-		if !r.up(id) {
-			fmt.Fprintf(&b, "\n  %s: down (%v)", id, r.nodes[id].failure)
-			continue
-		}
-		c := r.core(id)
-		fmt.Fprintf(&b, "\n  %s: %s in term %d of %q, log up to %d@%d, durable %d, commit %d, %d peers: %s",
-			id, c.role, c.currentTerm, c.leader, c.log.last(), c.log.lastTerm(), c.log.durable, c.commitIndex, len(c.peers), r.reason(id))
-	}
-	return b.String()
-}
 
 // The checks G1 to G8 of internal/test/scenarios.md. They run on a node after each of its steps, because the other
 // nodes were checked after their own.
@@ -453,5 +253,62 @@ func (r *rig) requireEqual() {
 	}
 }
 
-// status returns the status of the node.
-func (d *Driver) status(now time.Duration) proto.Status { return d.Status(now, 0, nil) }
+// checkConfigurations compares a node's configurations with its log (§4.1). Each is in force from its entry on,
+// committed or not, and is dropped with that entry. Those before the last committed ones may be forgotten.
+func (n *rigNode) checkConfigurations() {
+	r, c := n.rig, n.driver.core
+	if was := n.was; was != nil && was.reconfigured == c.reconfigured && was.log.compacted == c.log.compacted && c.log.matches(was.log.last(), was.log.lastTerm()) {
+		for entry := range r.stored(n.id, was.log.last()+1).All() { // those before are as they were
+			r.must(!proto.IsConfiguration(entry.Kind), "M3: %s does not know the configuration of entry %d", n.id, entry.Index)
+		}
+		if c.commitIndex > was.commitIndex {
+			r.noteConfigurations(c)
+		}
+		return
+	}
+	var want []proto.ConfigurationEntry
+	for entry := range r.stored(n.id, c.log.firstKept()).All() {
+		if proto.IsConfiguration(entry.Kind) {
+			want = append(want, proto.ConfigurationEntry{Index: entry.Index, Data: entry.Data})
+		}
+	}
+	have := c.configurationEntries()
+	if len(have) > 0 { // those before are forgotten, if they are committed
+		first := have[0].Index
+		require.True(r.t, first <= c.commitIndex || len(want) == 0 || first <= want[0].Index, "M3: the first configuration of %s", n.id)
+		want = slices.DeleteFunc(want, func(e proto.ConfigurationEntry) bool { return e.Index < first })
+		have = slices.DeleteFunc(have, func(e proto.ConfigurationEntry) bool { return e.Index <= c.log.compacted.Index })
+	}
+	require.True(r.t, slices.EqualFunc(want, have, func(a, b proto.ConfigurationEntry) bool {
+		return a.Index == b.Index && string(a.Data) == string(b.Data)
+	}),
+		"M3: the configurations of %s are those of entries %v, and its log has %v\n%s", n.id, indexes(have), indexes(want), r)
+	r.noteConfigurations(c)
+}
+
+// noteConfigurations notes those that a node knows to be committed.
+func (r *rig) noteConfigurations(c *Core) {
+	for _, entry := range c.configurationEntries() {
+		if entry.Index <= c.commitIndex {
+			r.noteConfiguration(entry)
+		}
+	}
+}
+
+func indexes(entries []proto.ConfigurationEntry) []proto.Index {
+	var list []proto.Index
+	for _, entry := range entries {
+		list = append(list, entry.Index)
+	}
+	return list
+}
+
+// noteConfiguration requires that all nodes know the same committed configurations.
+func (r *rig) noteConfiguration(entry proto.ConfigurationEntry) {
+	at := func(e proto.ConfigurationEntry, index proto.Index) int { return cmp.Compare(e.Index, index) }
+	i, known := slices.BinarySearchFunc(r.configurations, entry.Index, at)
+	if !known {
+		r.configurations = slices.Insert(r.configurations, i, entry)
+	}
+	r.must(bytes.Equal(r.configurations[i].Data, entry.Data), "M3: the configuration of entry %d differs between nodes", entry.Index)
+}

@@ -16,6 +16,7 @@ import (
 	"github.com/raft/raft/internal/session"
 	"github.com/raft/raft/internal/store"
 	"github.com/raft/raft/internal/vfs"
+	"github.com/raft/raft/internal/wal"
 )
 
 // The times of every rig.
@@ -157,6 +158,7 @@ type rigMachine struct {
 }
 
 func (m *rigMachine) Snapshot() ([]byte, error) { return rigState(m.commands), nil }
+
 func (m *rigMachine) Restore(state []byte) error {
 	m.commands = nil
 	for line := range strings.Lines(string(state)) {
@@ -210,7 +212,8 @@ func newFounding(t *testing.T, names string) *rig {
 }
 
 func (r *rig) node(id proto.NodeID) *rigNode { return r.nodes[id] }
-func (r *rig) core(id proto.NodeID) *Core    { return r.nodes[id].driver.core }
+
+func (r *rig) core(id proto.NodeID) *Core { return r.nodes[id].driver.core }
 
 func rigAddress(id proto.NodeID) string { return string(id) + ".example:1" }
 
@@ -518,9 +521,12 @@ func (r *rig) read(id proto.NodeID) {
 
 // A node of the rig is the Storage that its applier reads from.
 
-func (n *rigNode) Snapshots() *store.SnapshotStore   { return n.storage.Snapshots() }
+func (n *rigNode) Snapshots() *store.SnapshotStore { return n.storage.Snapshots() }
+
 func (n *rigNode) Load() (proto.StorageState, error) { return n.storage.Load() }
-func (n *rigNode) Save(batch proto.SaveBatch) error  { return n.storage.Save(batch) }
+
+func (n *rigNode) Save(batch proto.SaveBatch) error { return n.storage.Save(batch) }
+
 func (n *rigNode) Entries(first, last proto.Index, maxBytes int) (proto.Entries, error) {
 	if n.readErr != nil {
 		return proto.Entries{}, n.readErr
@@ -711,3 +717,10 @@ func (r *rig) mourn(id proto.NodeID) { r.do(id, LeaderEnded{r.core(id).currentTe
 
 // newRandom returns a seeded source of randomness.
 func chance(seed uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, 0x7261)) }
+
+// openRigStorage opens a storage whose files are the same whenever the same was
+// done to them.
+func openRigStorage(disk vfs.FS) (*store.DiskStorage, error) {
+	salt := uint64(0)
+	return store.OpenDiskStorage(disk, "a.raft", wal.Options{SegmentBytes: 64 << 10, Inline: true, Random: func() uint64 { salt++; return salt }})
+}

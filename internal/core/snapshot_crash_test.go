@@ -496,3 +496,45 @@ func TestDiskThatFailsForASnapshotStopsNothing(t *testing.T) {
 		}
 	}
 }
+
+// S1: a snapshot with another configuration replaces a log with an uncommitted one. Wherever the power fails, the
+// configuration in force is that of the log on disk.
+func TestS1MembersAreInstalledWithTheSnapshot(t *testing.T) {
+	const terms = "1 1 1 2 2 2 2 2"
+	members := func(ids ...proto.NodeID) []byte {
+		var c proto.Configuration
+		for _, id := range ids {
+			c.Members = append(c.Members, proto.Member{ID: id, Address: string(id) + ".example:1", Role: proto.Voter})
+		}
+		return c.Encode()
+	}
+	uncommitted, installed := members("a", "b", "x"), members("a", "b", "c", "d")
+	send := func(r *rig) {
+		r.configuration = proto.ConfigurationEntry{Index: 7, Data: installed}
+		for _, part := range parts(r.snapshotOf(2, r.log(terms)), 70) {
+			r.tells(part)
+		}
+	}
+	tellInTheDark(t, darkStory{
+		given: func(r *rig) {
+			r.startAt("b", at{log: "1 1 1 1", term: 1, commit: 3})
+			r.tells(&proto.AppendEntries{Term: 1, PrevLogIndex: 4, PrevLogTerm: 1, Entries: proto.MakeEntries(proto.LogEntry{Term: 1, Index: 5, Kind: proto.EntryConfiguration, Data: uncommitted})})
+			require.Equal(r.t, "a b x", r.membersOf("b"))
+		},
+		goes: send,
+		after: func(r *rig) {
+			if r.core("b").log.compacted.Index == 0 {
+				require.Equal(r.t, "a b x", r.membersOf("b"))
+				require.Equal(r.t, proto.Index(5), r.core("b").configuration.Index)
+			} else {
+				require.Equal(r.t, "a b c d", r.membersOf("b"))
+				require.Equal(r.t, proto.Index(7), r.core("b").configuration.Index)
+				require.Len(r.t, r.core("b").configurationEntries(), 1)
+			}
+			send(r)
+			require.Equal(r.t, "a b c d", r.membersOf("b"))
+			r.restart("b")
+			require.Equal(r.t, "a b c d", r.membersOf("b"))
+		},
+	})
+}

@@ -521,3 +521,66 @@ func TestSnapshotThatContradictsACommittedEntryStopsTheNode(t *testing.T) {
 		require.Equal(t, c.out.Failure, late.out.Failure, last)
 	}
 }
+
+// S17: the snapshot that makes a node a voter is not durable yet.
+func TestS17NewVoterDoesNotCampaignWhileInstalling(t *testing.T) {
+	r := newRig(t, "a b c")
+	r.addJoiners("d")
+	r.start("d")
+	members := proto.Configuration{Members: []proto.Member{r.memberCalled("a", proto.Voter), r.memberCalled("d", proto.Voter)}, Origins: map[proto.NodeID]proto.Origin{"d": {Added: 7, Disk: r.node("d").incarnation}}}
+	r.configuration = proto.ConfigurationEntry{Index: 7, Data: members.Encode()}
+	r.askHeartbeat("a", "d", proto.Heartbeat{Term: 2, Configuration: 7})
+	r.stall("d")
+	r.ask("a", "d", r.snapshotOf(2, r.log("1 1 1 2 2 2 2 2")))
+	r.settleUntil(func() bool { return r.core("d").isInstalling() })
+	require.Equal(t, "a d", r.membersOf("d"))
+	r.now += 2 * wait
+	r.timeOut("d")
+	require.Equal(t, proto.Follower, r.core("d").role)
+	vote := r.ask("a", "d", &proto.VoteRequest{Term: 3, LastLogIndex: 9, LastLogTerm: 2, Transfer: true})
+	campaigns := r.ask("a", "d", &proto.TimeoutNow{Term: 2})
+	require.Equal(t, proto.Term(2), r.core("d").currentTerm)
+	r.resume("d")
+	require.Equal(t, proto.RefusalInstalling, answerOf[*proto.VoteResponse](r, vote).Refusal)
+	require.False(t, answerOf[*proto.TimeoutNowResponse](r, campaigns).Started)
+	r.now += 2 * wait
+	r.timeOut("d")
+	require.Equal(t, proto.PreCandidate, r.core("d").role)
+}
+
+// A snapshot has the members as of its last entry, not the current ones.
+func TestSnapshotHasTheMembersOfItsEntry(t *testing.T) {
+	r := withJoiners(t, "a b c", "d")
+	r.part("a", "b c d")
+	r.change("a", 0, r.adds("d"))
+	r.settle()
+	require.Equal(t, "a b c d", r.membersOf("a"))
+	require.Equal(t, proto.Index(2), r.takeSnapshot("a"))
+	metadata, err := store.SnapshotsOf(r.node("a")).Metadata(store.FileID(proto.EntryID{Index: 2, Term: 2}))
+	require.NoError(t, err)
+	require.Equal(t, proto.Index(1), metadata.Configuration.Index)
+}
+
+// A snapshot transfer ends when its receiver is removed. The file is closed, and the leader has no deadline for
+// it.
+func TestSnapshotEndsWithItsReceiver(t *testing.T) {
+	r := newRig(t, "a b c d")
+	r.tune = func(s *Settings) { s.ChunkBytes = 20 }
+	for _, id := range r.ids {
+		r.start(id)
+	}
+	r.elect("a")
+	r.isolate("d")
+	r.propose("a", "1", "2", "3", "4", "5")
+	r.pass(2 * wait)
+	r.takeSnapshot("a")
+	r.heal()
+	r.now += beat
+	r.do("a")
+	r.settleUntil(func() bool { return store.SnapshotsOf(r.node("a")).OpenFiles() > 0 })
+	r.change("a", 0, removes("d"))
+	r.settle()
+	require.Nil(t, r.core("a").peer("d").transfer)
+	require.Zero(t, store.SnapshotsOf(r.node("a")).OpenFiles())
+	require.Greater(t, r.core("a").deadline(), r.now)
+}

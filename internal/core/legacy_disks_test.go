@@ -117,3 +117,32 @@ func TestV1UnnamedVoterDoesNotCount(t *testing.T) {
 	r.grantFrom("b", "a")
 	require.Equal(t, proto.Candidate, r.core("b").role)
 }
+
+// The disks that version 0.1.0 kept beside the log count until the next leader writes them into the log. A member
+// that was seen with two disks has none that counts.
+func TestRecordsOfTheFirstVersion(t *testing.T) {
+	const twoDisks = 1<<64 - 1
+	r := newRig(t, "a b c d")
+	r.founding = true
+	batch := r.first("b")
+	batch.Entries = r.log("1 2 2")
+	batch.HardState.Term = 2
+	batch.HardState.Contacts = []proto.Contact{{ID: "a", Incarnation: 0xa0}, {ID: "c", Incarnation: 0xa2}, {ID: "d", Incarnation: twoDisks}}
+	require.NoError(t, r.node("b").storage.Save(batch))
+	r.node("b").boot(false)
+	c := r.core("b")
+	require.NoError(t, c.checkAnswer("c", 0xa2))
+	require.ErrorIs(t, c.checkAnswer("c", 0xcc), proto.ErrOtherDisk)
+	require.ErrorIs(t, c.checkAnswer("d", 0xa3), proto.ErrOtherDisk)
+
+	r.crown("b")
+	r.finishWrite("b")
+	require.Equal(t, map[proto.NodeID]uint64{"a": 0xa0, "b": 0xa1, "c": 0xa2, "d": twoDisks}, r.named("b"))
+	require.Equal(t, proto.Index(4), c.configuration.Index)
+	require.Zero(t, c.configuration.Founding, "it was founded without a number")
+	r.restart("b")
+	require.ErrorIs(t, r.core("b").checkAnswer("c", 0xcc), proto.ErrOtherDisk)
+
+	beat := &proto.Heartbeat{Term: 3, Contacts: []proto.Contact{{ID: "b", Incarnation: 0xbb}}}
+	require.ErrorIs(t, r.ask("a", "b", beat).err, proto.ErrOtherDisk, "a leader of that version lists the disks that it has seen")
+}

@@ -1,0 +1,118 @@
+package core
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// A node may know itself by an address that is of no use to others. The one with which it was
+// added stays in the log.
+func TestNewcomerThatListensEverywhere(t *testing.T) {
+	r := withJoiners(t, "a b c", "d")
+	r.tune = func(s *Settings) { s.Address = "0.0.0.0:1" }
+	r.restart("d")
+	o := r.change("a", 0, r.adds("d"))
+	r.pass(2 * time.Second)
+	require.True(t, o.ended && o.err == nil)
+	m, _ := r.core("a").configuration.Member("d")
+	require.Equal(t, "d.example:1", m.Address, "all other nodes would dial themselves")
+}
+
+// A member that does not answer at its address in the log is tried at the address that it advertises. Otherwise
+// all known addresses are tried in turn.
+func TestAddressesAreTriedInTurns(t *testing.T) {
+	a := newAddresses(map[proto.NodeID]string{"b": "configured"}, false)
+	require.Equal(t, "logged", a.pick("b", "logged"))
+	fail := func(times int) {
+		for range times {
+			a.answered("b", errUnreachableInRig, triesOfAnAddress)
+		}
+	}
+	fail(triesOfAnAddress - 1)
+	require.Equal(t, "logged", a.pick("b", "logged"))
+	a.answered("b", nil, triesOfAnAddress)
+	fail(triesOfAnAddress)
+	require.Equal(t, "configured", a.pick("b", "logged"))
+	a.hear("b", "heard")
+	require.Equal(t, "heard", a.pick("b", "logged"))
+	fail(triesOfAnAddress)
+	require.Equal(t, "configured", a.pick("b", "logged"))
+	fail(triesOfAnAddress)
+	require.Equal(t, "logged", a.pick("b", "logged"))
+
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	r.pass(2 * beat)
+	book := &r.node("a").driver.addresses
+	r.core("c").settings.Address = "0.0.0.0:1"
+	r.pass(2 * beat)
+	r.core("b").settings.Address = "moved:1"
+	book.answered("b", errUnreachableInRig, 1)
+	book.hear("b", "moved:1")
+	r.pass(beat)
+	require.Equal(t, "moved:1", book.current["b"])
+	r.pass(wait)
+	for id, address := range map[proto.NodeID]string{"b": "moved:1", "c": "c.example:1"} {
+		m, _ := r.core("c").configuration.Member(id)
+		require.Equal(t, address, m.Address, "the log says where each was found")
+	}
+
+	// A caller sets the future address of b, while b still advertises the present one.
+	there := r.promotes("b")
+	there.Member.Address = "soon:1"
+	o := r.change("a", 0, there)
+	r.pass(wait)
+	require.True(t, o.ended && o.err == nil)
+	m, _ := r.core("c").configuration.Member("b")
+	require.Equal(t, "soon:1", m.Address)
+	require.Equal(t, "soon:1", book.current["b"])
+}
+
+// A member has moved, and was away so long that it does not know the leader. A voter's refusal gives it the
+// leader's address, and its request gives the leader its own. A learner does not campaign, but sends that request
+// too.
+func TestMovedMemberAsksTheLeader(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.timeOut("c")
+	refusal := &proto.VoteResponse{Term: 1, PreVote: true, Refusal: proto.RefusalHasLeader, Leader: "g", LeaderAddress: "g.example:1", Incarnation: 0xa0}
+	r.take("c", "g")
+	r.do("c", voteAnswered("a", 2, true, refusal, nil))
+	questions := mail[*proto.VoteRequest](r, "c", "g")
+	require.Len(t, questions, 1)
+	require.True(t, questions[0].PreVote)
+	require.Equal(t, "c.example:1", questions[0].Address)
+	require.Equal(t, "g.example:1", r.node("c").driver.addresses.current["g"])
+
+	r = withJoiners(t, "a b c", "g")
+	r.change("a", 0, r.addsLearner("g"))
+	r.pass(beat)
+	delete(r.node("a").driver.addresses.said, "g")
+	r.hold("a", "g")
+	r.pass(2 * wait)
+	require.Equal(t, "g.example:1", r.node("a").driver.addresses.said["g"])
+}
+
+// The address of an unknown leader is dropped once the log names that leader, because it may be removed and return
+// elsewhere.
+func TestAddressOfALeaderThatBecameKnown(t *testing.T) {
+	r := withJoiners(t, "a b c", "g")
+	r.node("c").driver.addresses.newLeader = proto.Member{ID: "g", Address: "before:1"}
+	r.change("a", 0, r.addsLearner("g"))
+	r.pass(2 * beat)
+	require.Equal(t, "g.example:1", r.node("c").driver.addresses.current["g"])
+	require.Zero(t, r.node("c").driver.addresses.newLeader)
+}
+
+// W1: the address of a disk that does not count is not recorded.
+func TestW1AddressOfAReplacedDisk(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	r.pass(beat)
+	r.node("c").incarnation = 0xcc
+	r.ask("c", "a", &proto.VoteRequest{Header: proto.Header{Disk: 0xa0}, Term: 3, PreVote: true, Address: "elsewhere:1"})
+	require.Equal(t, "c.example:1", r.node("a").driver.addresses.said["c"])
+}

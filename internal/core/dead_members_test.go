@@ -1,0 +1,89 @@
+package core
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// A change after which too few voters work is refused, with the reason, unless it is forced.
+func TestChangeThatLeavesNoMajority(t *testing.T) {
+	r := newCluster(t, "a b c d e")
+	r.elect("a")
+	r.isolate("d")
+	r.isolate("e")
+	r.pass(2 * wait)
+	o := r.change("a", 0, removes("b"), removes("c"))
+	require.ErrorIs(t, o.err, proto.ErrInvalidChange)
+	require.ErrorContains(t, o.err, "d has not answered for 1s")
+	require.NoError(t, r.change("a", 0, removes("d"), removes("e")).err)
+	r.settle()
+	require.Equal(t, "a b c", r.membersOf("a"))
+
+	r.isolate("b")
+	r.pass(2 * wait)
+	require.ErrorIs(t, r.change("a", 0, removes("c")).err, proto.ErrInvalidChange)
+	forced := removes("c")
+	forced.Force = true
+	r.change("a", 0, forced)
+	require.Equal(t, "a b", r.membersOf("a"), "the cluster waits for b")
+}
+
+// Dead members whose ids are never reused do not pile up. Each added voter must leave room for one more failure,
+// and a dead member uses that room.
+func TestDeadMembersDoNotPileUp(t *testing.T) {
+	r := withJoiners(t, "a b c", "d e")
+	r.isolate("c")
+	o := r.change("a", 0, r.adds("d"))
+	r.pass(beat)
+	require.True(t, o.ended && o.err == nil, "c may be back soon: %v", o)
+	r.pass(11 * wait)
+	o = r.change("a", 0, r.adds("e"))
+	require.NoError(t, o.err, "of five, four work")
+	r.pass(beat)
+	r.isolate("e")
+	r.pass(11 * wait)
+	r.addJoiners("f")
+	r.start("f")
+	o = r.change("a", 0, r.adds("f"))
+	require.ErrorIs(t, o.err, proto.ErrInvalidChange)
+	require.ErrorContains(t, o.err, "remove dead members first")
+	require.NoError(t, r.change("a", 0, removes("c")).err)
+	r.settle()
+	require.NoError(t, r.change("a", 0, removes("e")).err)
+	r.settle()
+	require.NoError(t, r.change("a", 0, r.adds("f")).err)
+}
+
+// A dead member makes way for another one in one change.
+func TestDeadMemberIsReplacedInOneStep(t *testing.T) {
+	r := withJoiners(t, "a b c", "d")
+	r.isolate("c")
+	r.pass(11 * wait)
+	o := r.change("a", 0, r.addsLearner("d"))
+	r.pass(beat)
+	require.True(t, o.ended && o.err == nil, "%v", o.err)
+	o = r.change("a", 0, removes("c"), r.promotes("d"))
+	r.pass(beat)
+	require.NoError(t, o.err)
+	require.Equal(t, "a b d", r.membersOf("a"))
+}
+
+// The next leader has not yet found the member dead whose address a newcomer has got.
+func TestSharedAddressHoldsUpNoLaterChange(t *testing.T) {
+	a, b := proto.Member{ID: "a", Address: "1", Role: proto.Voter}, proto.Member{ID: "b", Address: "2", Role: proto.Voter}
+	before := proto.Configuration{Members: []proto.Member{a, b}, Incoming: []proto.NodeID{"a", "b"}, Origins: map[proto.NodeID]proto.Origin{"a": {}, "b": {}}}
+	addition := []proto.MemberChange{{Kind: proto.ChangeAdd, Member: proto.Member{ID: "c", Address: "2", Role: proto.Learner}}}
+	_, err := ApplyChanges(before, addition, nil)
+	require.ErrorIs(t, err, proto.ErrInvalidChange)
+	shared, err := ApplyChanges(before, addition, nil, "b")
+	require.NoError(t, err)
+
+	shared, a.Priority = withGenerations(shared, before, 5), 1
+	_, err = ApplyChanges(shared, []proto.MemberChange{{Kind: proto.ChangeUpdate, Member: a}}, nil)
+	require.NoError(t, err)
+	_, err = ApplyChanges(shared, []proto.MemberChange{{Kind: proto.ChangeAdd, Member: proto.Member{ID: "d", Address: "2", Role: proto.Learner}}}, nil)
+	require.ErrorIs(t, err, proto.ErrInvalidChange)
+}

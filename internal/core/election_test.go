@@ -1,0 +1,97 @@
+package core
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// A node that waits to be added votes too, because the members that added it may need its vote to elect a leader.
+func TestJoinerAnswersACandidate(t *testing.T) {
+	r := newRig(t, "a b c")
+	r.addJoiners("d")
+	r.start("d")
+	vote := r.askVote("a", "d", proto.VoteRequest{Term: 5, LastLogIndex: 9, LastLogTerm: 4})
+	require.True(t, vote.VoteGranted)
+	require.Equal(t, r.fingerprint, r.hardState("d").Fingerprint)
+}
+
+// A sole voter need not wait after a restart, unless another node has led since. That leader may rely on its quiet
+// period.
+func TestSoleVoterAfterARestart(t *testing.T) {
+	r := newFounding(t, "a")
+	r.pass(beat)
+	require.Equal(t, proto.Leader, r.core("a").role)
+	r.restart("a")
+	r.settle()
+	require.Equal(t, proto.Leader, r.core("a").role, "it was alone before")
+
+	r = newCluster(t, "a b")
+	r.elect("a")
+	r.change("a", 0, removes("a"))
+	r.settleUntil(func() bool { return r.core("b").soleVoter() && r.core("b").log.durable == 3 })
+	r.isolate("b")
+	r.restart("b")
+	r.settle()
+	require.Equal(t, proto.Follower, r.core("b").role, "it has voted for a")
+	r.pass(2 * wait)
+	require.Equal(t, proto.Leader, r.core("b").role)
+}
+
+// After a restart a node stays quiet for one election timeout: it may have
+// promised a leader that it would.
+func TestRestartedNodeStaysQuiet(t *testing.T) {
+	for _, pre := range []bool{false, true} {
+		r := newRig(t, "a b c")
+		r.startAt("b", at{log: "1 1", term: 2, restarted: true})
+		request := proto.VoteRequest{Term: 3, LastLogIndex: 2, LastLogTerm: 1, PreVote: pre}
+		r.now = wait - 1
+		require.Equal(t, proto.RefusalRestarted, r.askVote("a", "b", request).Refusal)
+		require.Equal(t, proto.Term(2), r.core("b").currentTerm)
+		r.now++
+		require.True(t, r.askVote("a", "b", request).VoteGranted)
+		require.GreaterOrEqual(t, r.core("b").electionDeadline, wait, "nor does it campaign before")
+	}
+}
+
+// A leader may fail between the heartbeats to two followers, so their waits begin that far apart.
+func TestUnfitVoterOutwaitsOneThatHeardTheLeaderLater(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	b := r.core("b")
+	shortest := b.leaderContact + wait
+	longestOfOthers := b.leaderContact + b.settings.HeartbeatInterval + 2*wait
+	b.handicap = handicapSlow
+	b.campaign(shortest)
+	require.Equal(t, proto.Follower, b.role)
+	require.GreaterOrEqual(t, b.electionDeadline, longestOfOthers)
+}
+
+// A pre-vote for an earlier term may have come from a voter whose log has grown
+// since.
+func TestPreVoteOfAnEarlierTermDoesNotCount(t *testing.T) {
+	r := inRole(t, proto.PreCandidate)
+	late := voteAnswered("a", 3, true, &proto.VoteResponse{Term: 2, VoteGranted: true, PreVote: true, Incarnation: r.node("a").incarnation}, nil)
+	r.askHeartbeat("c", "b", proto.Heartbeat{Term: 3})
+	r.now += wait
+	r.timeOut("b")
+	r.do("b", late)
+	require.Equal(t, proto.PreCandidate, r.core("b").role)
+	r.grantFrom("b", "a")
+	require.Equal(t, proto.Candidate, r.core("b").role)
+}
+
+// Another implementation may report no incarnation. Its answers count, and do not conflict with an incarnation
+// that it reports later.
+func TestPeerThatTellsNoIncarnationCounts(t *testing.T) {
+	r := newRig(t, "a b c")
+	r.startAt("a", at{log: "1", term: 1, commit: 1})
+	r.timeOut("a")
+	r.do("a", voteAnswered("b", 2, true, &proto.VoteResponse{Term: 1, VoteGranted: true, PreVote: true}, nil))
+	require.Equal(t, proto.Candidate, r.core("a").role)
+	r.do("a", voteAnswered("b", 2, false, &proto.VoteResponse{Term: 2, VoteGranted: true, Incarnation: r.node("b").incarnation}, nil))
+	r.settle()
+	require.Equal(t, proto.Leader, r.core("a").role)
+}

@@ -1,0 +1,90 @@
+package core
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/test/testenv"
+)
+
+// Whichever survivor notices first and has the longest log, one election is enough.
+func TestE16SurvivorsNeedOneElection(t *testing.T) {
+	t.Parallel()
+	for seed := range testenv.Size[uint64](16, 200) {
+		r := newCluster(t, []string{"a b c", "a b c d e"}[seed%2])
+		w := &walk{rig: r, random: chance(seed)}
+		r.elect("a")
+		for range 3 {
+			r.block("a", w.someone())
+			r.propose("a", "x")
+			r.settle()
+		}
+		term := r.core("a").currentTerm
+		r.crash("a")
+		for _, i := range w.random.Perm(len(r.ids) - 1) {
+			r.mourn(r.ids[i+1])
+			r.pass(time.Duration(w.random.IntN(3)) * wait / turnsPerTimeout)
+		}
+		r.pass(4 * wait / turnsPerTimeout)
+		require.NotEmpty(t, r.leader(), "seed %d", seed)
+		require.Equal(t, term+1, r.core(r.leader()).currentTerm, "seed %d", seed)
+	}
+}
+
+// Between distant members the turns are shorter than a round trip, so the requests cross.
+func TestE16CrossingRequestsElectTheFirstInTurn(t *testing.T) {
+	r := newCluster(t, "a b c d e")
+	r.elect("a")
+	r.crash("a")
+	for turn, id := range r.ids[1:] {
+		r.mourn(id)
+		require.Equal(t, turn == 0, r.core(id).role == proto.PreCandidate, "%s waits for its turn", id)
+	}
+	r.now += beat / 2
+	for _, id := range r.ids[2:] {
+		r.do(id)
+	}
+	slices.Reverse(r.table)
+	r.settle()
+	require.Equal(t, proto.NodeID("b"), r.leader())
+}
+
+func TestE17QuietThatWasPromisedIsKept(t *testing.T) {
+	for name, mislead := range map[string]func(*rig, proto.NodeID){
+		"the leader uses leases, or is of version 0.1.0": func(r *rig, _ proto.NodeID) {
+			r.core("a").settings.Lease = wait / 2
+			r.pass(beat)
+			r.mourn("b")
+			r.mourn("c")
+		},
+		"the report is about an earlier leader": func(r *rig, id proto.NodeID) { r.do(id, LeaderEnded{r.core(id).currentTerm - 1}) },
+		"the leader was heard from since": func(r *rig, id proto.NodeID) {
+			r.mourn(id)
+			r.pass(2 * beat)
+		},
+	} {
+		r := newCluster(t, "a b c")
+		r.elect("a")
+		mislead(r, "b")
+		mislead(r, "c")
+		r.pass(wait)
+		require.Equal(t, proto.NodeID("a"), r.leader(), name)
+	}
+}
+
+func TestHeldRequestsAreBoundedAndAnsweredAtTheEnd(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	answers := 0
+	request := &proto.VoteRequest{Header: r.core("b").header("c", 0), Term: r.core("b").currentTerm + 1, PreVote: true, Early: true}
+	for range 10 {
+		r.do("c", RequestReceived{request, func(proto.PeerResponse, error) { answers++ }})
+	}
+	require.Equal(t, 7, answers)
+	SendReplies(r.node("c").driver.Stop(nil).Replies)
+	require.Equal(t, 10, answers)
+}

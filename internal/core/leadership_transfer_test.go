@@ -1,0 +1,178 @@
+package core
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// T4: leadership is not handed over to a member that cannot lead, and a late TimeoutNow starts no election.
+func TestT4BadSuccessors(t *testing.T) {
+	r := withJoiners(t, "a b c", "d")
+	r.change("a", 0, r.addsLearner("d"))
+	r.settle()
+	r.change("a", 0, removes("c"))
+	r.settle()
+	for id, want := range map[proto.NodeID]error{"a": nil, "d": proto.ErrTransferFailed, "c": proto.ErrUnknownMember, "x": proto.ErrUnknownMember} {
+		o := r.transfer("a", id)
+		require.True(t, o.ended, "%s", id)
+		require.ErrorIs(t, o.err, want, "%s", id)
+		require.Nil(t, r.core("a").handover)
+		done := r.propose("a", "x")[0]
+		r.settle()
+		require.True(t, done.ended && done.err == nil, "proposals are not held up")
+	}
+	require.Equal(t, proto.Term(2), r.core("a").currentTerm)
+
+	// The handover fails and b is demoted. It must not campaign when the request arrives.
+	r.hold("a", "b")
+	failed := r.transfer("a", "b")
+	require.ErrorIs(t, r.change("a", 0, r.demotes("b")).err, proto.ErrChangeInProgress)
+	require.ErrorIs(t, r.transfer("a", "b").err, proto.ErrTransferFailed, "a transfer is under way")
+	asked := r.remove(func(p *packet) bool { _, ok := p.request.(*proto.TimeoutNow); return ok })
+	require.Len(t, asked, 1)
+	r.release("a", "b")
+	r.pass(wait)
+	require.ErrorIs(t, failed.err, proto.ErrTransferFailed)
+	demoted := r.change("a", 0, r.demotes("b"))
+	r.pass(beat)
+	require.NoError(t, demoted.err)
+	again := *asked[0]
+	r.deliver(asked[0])
+	require.Equal(t, proto.Follower, r.core("b").role)
+	r.settle()
+	require.Equal(t, proto.Leader, r.core("a").role)
+
+	// A term later, the request is from a former leader.
+	r.change("a", 0, r.promotes("b"))
+	r.pass(beat)
+	r.restart("a")
+	r.pass(10 * wait)
+	leader := r.leader()
+	term := r.core(leader).currentTerm
+	require.Greater(t, term, proto.Term(2))
+	r.deliver(&again)
+	r.settle()
+	require.Equal(t, leader, r.leader())
+	require.Equal(t, term, r.core("b").currentTerm)
+	r.requireHealthy()
+}
+
+// T4: the transfer flag lifts a voter's quiet period, but not its vote (thesis §3.10, §4.2.3).
+func TestT4TransferLeavesVotesAsTheyAre(t *testing.T) {
+	r := newRig(t, "a b c")
+	r.startAt("b", at{log: "1 1", term: 2})
+	r.askHeartbeat("a", "b", proto.Heartbeat{Term: 2})
+	request := proto.VoteRequest{Term: 3, LastLogIndex: 2, LastLogTerm: 1}
+	require.Equal(t, proto.RefusalHasLeader, r.askVote("c", "b", request).Refusal)
+	request.Transfer = true
+	require.True(t, r.askVote("c", "b", request).VoteGranted)
+	require.Equal(t, proto.RefusalVoted, r.askVote("a", "b", request).Refusal)
+	require.Equal(t, proto.NodeID("c"), r.core("b").votedFor)
+	request.Term, request.LastLogIndex = 4, 1
+	require.Equal(t, proto.RefusalLongerLog, r.askVote("a", "b", request).Refusal)
+
+	// A node that is asked to campaign does not forget its vote either.
+	r.askHeartbeat("c", "b", proto.Heartbeat{Term: 4})
+	late := r.ask("c", "b", &proto.TimeoutNow{Term: 3})
+	require.False(t, answerOf[*proto.TimeoutNowResponse](r, late).Started, "it is about a term that is over")
+	r.ask("c", "b", &proto.TimeoutNow{Term: 4})
+	require.Equal(t, proto.Term(5), r.core("b").currentTerm, "it votes for itself in a new term")
+}
+
+// T4: of two transfers the second may begin in the instant in which the first fails.
+func TestT4TransferAfterOneThatFailed(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	r.hold("a", "b")
+	first, second := r.transfer("a", "b"), new(decision)
+	r.do("a", timeoutNowAnswered("b", 2, nil, errUnreachableInRig), TransferRequested{"c", second.end(t)})
+	require.ErrorIs(t, first.err, proto.ErrTransferFailed)
+	r.settle()
+	require.Equal(t, proto.Leader, r.core("c").role)
+	require.True(t, second.ended)
+	require.NoError(t, second.err)
+}
+
+// T4: voters would refuse a successor that lacks an entry which its leader has appended after asking it.
+func TestT4SuccessorHasTheLastEntry(t *testing.T) {
+	takesOver := func(t *testing.T, r *rig, meanwhile func()) {
+		transfer := r.transfer("a", "b")
+		r.hold("a", "b")
+		meanwhile()
+		r.pass(r.core("a").settings.HeartbeatInterval)
+		r.release("a", "b")
+		r.settle()
+		require.Equal(t, proto.NodeID("b"), r.leader())
+		require.True(t, transfer.ended)
+		require.NoError(t, transfer.err)
+	}
+	t.Run("a founder answers late", func(t *testing.T) {
+		r := newFounding(t, "a b c")
+		r.isolate("c")
+		r.elect("a")
+		takesOver(t, r, func() { clear(r.gone) })
+		require.Equal(t, r.node("c").incarnation, r.core("b").configuration.Disk("c"))
+	})
+	t.Run("a joint phase ends", func(t *testing.T) {
+		r := newCluster(t, "a b c d e")
+		r.elect("a")
+		others := []proto.NodeID{"c", "d", "e"}
+		for _, id := range others {
+			r.hold(id, "a")
+		}
+		r.change("a", 0, r.demotes("d"), r.demotes("e"))
+		r.settle()
+		require.True(t, r.core("a").configuration.IsJoint())
+		takesOver(t, r, func() {
+			for _, id := range others {
+				r.release(id, "a")
+			}
+		})
+		require.Equal(t, "a b c, learners d e", r.membersOf("b"))
+	})
+}
+
+func TestT4JointPhaseEndsAfterAFailedHandover(t *testing.T) {
+	r := newCluster(t, "a b c d e")
+	r.elect("a")
+	others := []proto.NodeID{"c", "d", "e"}
+	for _, id := range others {
+		r.hold(id, "a")
+	}
+	r.change("a", 0, r.demotes("d"), r.demotes("e"))
+	r.settle()
+	transfer := r.transfer("a", "b")
+	r.hold("a", "b")
+	for _, id := range others {
+		r.release(id, "a")
+	}
+	r.settle()
+	a := r.core("a")
+	require.True(t, a.hasAskedSuccessor() && a.configuration.IsJoint() && a.commitIndex == a.log.last())
+	r.pass(a.settings.ElectionTimeout + a.settings.HeartbeatInterval)
+	require.ErrorIs(t, transfer.err, proto.ErrTransferFailed)
+	require.Equal(t, "a b c, learners d e", r.membersOf("a"))
+}
+
+// A leader hands over only to a voter that has answered it. Right after an election all peers seem to be in
+// contact.
+func TestHandoverToWhomTheLeaderHasHeard(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	c := r.core("a")
+	for _, p := range c.peers {
+		require.Positive(t, p.match)
+		p.match = 0 // as before their first answer
+	}
+	voters := slices.DeleteFunc(slices.Clone(c.peers), func(p *progress) bool { return !p.granted })
+	require.Len(t, voters, 1, "one vote has made it the leader")
+	require.Equal(t, voters[0].id, c.bestSuccessor(r.now))
+	voters[0].granted = false
+	require.Empty(t, c.bestSuccessor(r.now))
+	c.peer("c").match = 1
+	require.Equal(t, proto.NodeID("c"), c.bestSuccessor(r.now))
+}

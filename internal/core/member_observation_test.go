@@ -1,0 +1,80 @@
+package core
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// awaitDispensable asks a leader whether a member may give its disk up.
+func (r *rig) excuse(leader, id proto.NodeID) *decision {
+	o := new(decision)
+	r.do(leader, ObservationRequested{id, QuorumWithout, o.end(r.t)})
+	return o
+}
+
+// A member votes for the next leader, and then gives its disk up with the consent of the last one.
+func TestChangeDoesNotCountOnAVote(t *testing.T) {
+	r := newCluster(t, "a b c d e")
+	r.elect("a")
+	r.pass(beat)
+	for _, id := range []proto.NodeID{"a", "d", "e"} {
+		r.hold("b", id)
+	}
+	r.transfer("a", "b")
+	r.settle()
+	require.Equal(t, proto.NodeID("b"), r.core("c").votedFor)
+	r.crash("c")
+	consent := r.excuse("a", "c")
+	r.pass(2 * beat)
+	require.True(t, consent.ended && consent.err == nil, "%v", consent)
+	r.heal()
+	r.pass(beat)
+	o := r.change("b", 0, removes("a"), removes("d"), removes("e"))
+	r.pass(2 * wait)
+	require.ErrorIs(t, o.err, proto.ErrInvalidChange)
+	require.Equal(t, "a b c d e", r.membersOf("b"))
+}
+
+// A crash can undo the change that makes a member dispensable, until a majority has written it.
+func TestRepairWaitsForTheChangeThatAllowsIt(t *testing.T) {
+	r := withJoiners(t, "a b", "c")
+	r.change("a", 0, r.addsLearner("c"))
+	r.pass(beat)
+	r.crash("b")
+	consent := r.excuse("a", "b")
+	r.stall("a")
+	r.hold("a", "c")
+	r.change("a", 0, r.promotes("c"))
+	require.Equal(t, "a b c", r.membersOf("a"))
+	r.pass(beat)
+	for _, p := range r.remove(func(p *packet) bool { _, ok := p.request.(*proto.Heartbeat); return ok }) {
+		r.deliver(p)
+	}
+	r.settle()
+	require.False(t, consent.ended, "on every disk, a and b are the only voters")
+	r.resume("a")
+	r.release("a", "c")
+	r.pass(beat)
+	require.True(t, consent.ended && consent.err == nil, "%v", consent)
+}
+
+// The same write lets a waiting change begin and completes the majority of the voters before it.
+func TestRepairYieldsToAWaitingChange(t *testing.T) {
+	r := newRig(t, "a b c d e")
+	r.startAt("a", at{log: "1", term: 1, commit: 1})
+	r.crown("a")
+	r.change("a", 0, r.demotes("e"))
+	consent := r.excuse("a", "d")
+	for _, id := range []proto.NodeID{"b", "c", "e"} {
+		r.core("a").peer(id).answered = r.core("a").round + 1
+	}
+	r.acknowledge("a", "c", 1)
+	r.acknowledge("a", "b", 2)
+	r.acknowledge("a", "e", 2)
+	r.finishWrite("a")
+	require.Equal(t, "a b c d, learners e", r.membersOf("a"))
+	require.False(t, consent.ended, "without d, two of four voters have the log")
+}

@@ -1,0 +1,252 @@
+package core
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// A leader confirms reads with as few voters as suffice, and picks the fastest.
+
+// heartbeatReceivers takes the heartbeats that a leader has sent, and returns their receivers.
+func (r *rig) beats(leader proto.NodeID) string {
+	var names []string
+	for _, id := range r.ids {
+		if len(mail[*proto.Heartbeat](r, leader, id)) > 0 {
+			names = append(names, string(id))
+		}
+	}
+	return strings.Join(names, " ")
+}
+
+// requireConfirmedBy requires that a read ends when all given voters have answered its round, and not earlier.
+func (r *rig) requireConfirmedBy(o *decision, leader proto.NodeID, voters []string) {
+	r.t.Helper()
+	for _, id := range voters {
+		require.False(r.t, o.ended)
+		r.answerRound(leader, proto.NodeID(id), r.core(leader).round)
+	}
+	require.True(r.t, o.ended)
+	require.NoError(r.t, o.err)
+}
+
+// timedLeader is like committedLeader, after a has answered in 1 ms and c in 2 ms.
+func pacedLeader(t *testing.T) *rig {
+	r := settledLeader(t)
+	for _, id := range []proto.NodeID{"a", "c"} {
+		r.now += time.Millisecond
+		r.answerRound("b", id, r.core("b").round)
+	}
+	return r
+}
+
+func TestReadsAskWhoAnswersSoonest(t *testing.T) {
+	r := pacedLeader(t)
+	o := r.readIndex("b")
+	require.Equal(t, "a", r.beats("b"))
+	r.now += 10 * time.Millisecond
+	r.answerRound("b", "a", r.core("b").round)
+	require.True(t, o.ended)
+	r.take("b", "c")
+
+	o = r.readIndex("b")
+	require.Equal(t, "c", r.beats("b"), "the late answer has raised a's average to 2.1 ms")
+	r.answerRound("b", "c", r.core("b").round)
+	require.True(t, o.ended)
+}
+
+// The voter that is asked first may have just died. The others then confirm this round and the next.
+func TestReadsAskTheOthersAfterAWhile(t *testing.T) {
+	r := pacedLeader(t)
+	o := r.readIndex("b")
+	require.Equal(t, "a", r.beats("b"))
+	require.Equal(t, r.now+hedgeAfter, r.node("b").driver.Deadline())
+	r.now += hedgeAfter - 1
+	r.do("b")
+	require.Empty(t, r.beats("b"))
+	r.now++
+	r.do("b")
+	require.Equal(t, "c", r.beats("b"))
+	r.answerRound("b", "c", r.core("b").round)
+	require.True(t, o.ended)
+	require.NoError(t, o.err)
+
+	o = r.readIndex("b")
+	require.Equal(t, "c", r.beats("b"), "a has not answered for longer than c takes")
+	r.answerRound("b", "c", r.core("b").round)
+	require.True(t, o.ended)
+	r.now += 2 * hedgeAfter
+	r.do("b")
+	require.Empty(t, r.beats("b"), "the round is confirmed")
+	require.Zero(t, r.core("b").hedgeAt)
+}
+
+// A distant voter gets the time that it needs before the others are asked.
+func TestReadsGiveFarVotersTheirTime(t *testing.T) {
+	r := settledLeader(t)
+	for _, id := range []proto.NodeID{"a", "c"} {
+		r.now += 10 * time.Millisecond
+		r.answerRound("b", id, r.core("b").round)
+	}
+	r.readIndex("b")
+	require.Equal(t, "a", r.beats("b"))
+	require.Equal(t, r.now+20*time.Millisecond, r.core("b").hedgeAt)
+}
+
+// Overlapping heartbeats are timed separately, so each takes as long as the first.
+func TestHeartbeatsUnderWayTogetherAreTimedApart(t *testing.T) {
+	p := newProgress("a", 1, 0)
+	const took, every, rounds = 60 * time.Millisecond, 5 * time.Millisecond, 200
+	for i := range time.Duration(rounds) {
+		p.ask(i*every, uint64(i)+1)
+		if late := i - took/every; late >= 0 {
+			p.answer(i*every, uint64(late)+1, time.Second)
+			require.Equal(t, took, p.took)
+			require.GreaterOrEqual(t, p.latency(i*every), took)
+		}
+	}
+}
+
+// A member that returns after a long silence is not considered slow.
+func TestSilenceIsNotTakenForSlowness(t *testing.T) {
+	r := pacedLeader(t)
+	for range 600 {
+		r.now += beat
+		r.answerRound("b", "c", r.core("b").round)
+		r.do("b")
+	}
+	r.answerRound("b", "a", r.core("b").round)
+	require.LessOrEqual(t, r.core("b").peer("a").took, beat)
+}
+
+// A cluster of real members loses either follower amid reads.
+func TestReadsOutliveEitherFollower(t *testing.T) {
+	for _, dead := range []proto.NodeID{"b", "c"} {
+		r := newCluster(t, "a b c")
+		r.elect("a")
+		r.settle()
+		r.crash(dead)
+		for range 3 {
+			o := r.readIndex("a")
+			r.settle()
+			r.pass(hedgeAfter)
+			require.True(t, o.ended, "without %s", dead)
+			require.NoError(t, o.err)
+		}
+	}
+}
+
+// With more than three voters all remaining ones are asked, because one more is no majority.
+func TestReadsAskAllOthersAfterAWhile(t *testing.T) {
+	r := newCluster(t, "a b c d e")
+	r.elect("a")
+	r.settle()
+	for _, p := range r.core("a").peers {
+		p.took = time.Millisecond
+	}
+	o := r.readIndex("a")
+	require.Len(t, strings.Fields(r.beats("a")), 2)
+	r.now += hedgeAfter
+	r.do("a")
+	others := strings.Fields(r.beats("a"))
+	require.Len(t, others, 2)
+	r.requireConfirmedBy(o, "a", others)
+}
+
+// Answers to rounds for reads do not trigger a resend of lost entries, because there may be thousands in a second.
+// Answers to regular heartbeats do.
+func TestReadsTryNothingAgain(t *testing.T) {
+	r := pacedLeader(t)
+	r.readIndex("b")
+	later := r.now + time.Hour
+	p := r.core("b").peer("a")
+	p.retryAt = later
+	r.answerRound("b", "a", r.core("b").round)
+	require.Equal(t, later, p.retryAt)
+	r.now += beat
+	r.do("b")
+	r.answerRound("b", "a", r.core("b").round)
+	require.Equal(t, r.now, p.retryAt)
+}
+
+// Rounds for reads do not replace those that keep followers from campaigning.
+func TestReadsDelayNoHeartbeats(t *testing.T) {
+	r := pacedLeader(t)
+	start, heard := r.now, 0
+	for r.now < start+10*beat {
+		r.now += time.Millisecond
+		r.readIndex("b")
+		if strings.Contains(r.beats("b"), "c") {
+			heard++
+		}
+		r.answerRound("b", "a", r.core("b").round)
+	}
+	require.Equal(t, 10, heard, "c is asked for no read, and hears the leader as often as ever")
+}
+
+// Learners confirm nothing, so they are not asked; and of five voters two others are enough.
+func TestReadsAskNoMoreThanAMajority(t *testing.T) {
+	r := withJoiners(t, "a b c d e", "f")
+	r.change("a", 0, r.addsLearner("f"))
+	r.settle()
+	for _, p := range r.core("a").peers {
+		p.took = time.Millisecond
+	}
+	r.core("a").peer("f").took = 0
+	o := r.readIndex("a")
+	asked := strings.Fields(r.beats("a"))
+	require.Len(t, asked, 2)
+	require.NotContains(t, asked, "f")
+	r.requireConfirmedBy(o, "a", asked)
+}
+
+// M6: in a joint phase a majority of either half is asked.
+func TestM6ReadsAskBothHalves(t *testing.T) {
+	for quickest, asked := range map[string]string{"d b e c": "b d", "d e b c": "b d e", "b c e d": "b c e"} {
+		r := jointLeader(t)
+		r.heal()
+		r.core("a").sendHeartbeats(r.now)
+		r.do("a")
+		for i, id := range strings.Fields(quickest) {
+			p := r.core("a").peer(proto.NodeID(id))
+			p.answered, p.timed, p.took = p.asked, p.asked, time.Duration(i)*time.Millisecond
+		}
+		r.beats("a")
+		r.readIndex("a")
+		require.Equal(t, asked, r.beats("a"), "%s", quickest)
+	}
+}
+
+func TestR3QuestionOfAVoterIsHalfOfARound(t *testing.T) {
+	needsRound := func(r *rig, change func(*proto.ForwardRequest)) bool {
+		question := &proto.ForwardRequest{Kind: proto.ForwardReadIndex, SenderTerm: r.core("b").currentTerm}
+		r.fillHeader("a", "b", question)
+		change(question)
+		var answer proto.PeerResponse
+		r.do("b", RequestReceived{question, func(response proto.PeerResponse, _ error) { answer = response }})
+		if answer != nil {
+			require.Equal(t, &proto.ForwardResponse{Index: 4}, answer)
+		}
+		return answer == nil
+	}
+	asItIs := func(*proto.ForwardRequest) {}
+	r := settledLeader(t)
+	own := r.readIndex("b")
+	require.False(t, needsRound(r, asItIs))
+	require.False(t, own.ended, "it may have begun after the question was sent")
+	require.True(t, needsRound(r, func(q *proto.ForwardRequest) { q.SenderTerm++ }), "it may have voted for another leader")
+	require.True(t, needsRound(r, func(q *proto.ForwardRequest) { q.Incarnation += 2 }), "another disk")
+	require.True(t, needsRound(r, func(q *proto.ForwardRequest) { q.From = "x" }), "no voter")
+	require.True(t, needsRound(leading(t, at{log: "1 1 2", term: 2, commit: 1}), asItIs), "nothing is committed in this term")
+
+	r = newCluster(t, "a b c")
+	r.elect("a")
+	round, read := r.core("a").round, r.readIndex("b")
+	r.settle()
+	require.True(t, read.ended && read.err == nil)
+	require.Equal(t, round, r.core("a").round)
+}

@@ -1,0 +1,70 @@
+package core
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// forgetRemoved forgets removed members once they know of their removal, or after ten election
+// timeouts. For a voter those count from the commit.
+func (c *Core) forgetRemoved(now time.Duration) {
+	for _, p := range c.peers {
+		if p.removed && c.maySucceed(p.id) {
+			p.removedAt = now
+		}
+	}
+	c.peers = slices.DeleteFunc(c.peers, func(p *progress) bool {
+		return p.removed && (p.knowsRemoval || p.disk == proto.AwaitedDisk || now >= p.removedAt+10*c.settings.ElectionTimeout)
+	})
+}
+
+// depart handles the end of the leadership of a node that is not a voter. The node stops if it is
+// not a member either.
+func (c *Core) depart() {
+	c.departure = 0
+	if _, member := c.configuration.Member(c.settings.ID); member {
+		return
+	}
+	c.endRemoved(fmt.Errorf("%w: node %s led its own removal, entry %d", proto.ErrRemoved, c.settings.ID, c.configuration.Index))
+}
+
+// checkRemoved stops a node that is not a member, once its leader has confirmed that no later
+// configuration is in force. Otherwise a member that was added again might stop when it reads of
+// its earlier removal.
+func (c *Core) checkRemoved(inForce proto.Index) {
+	if _, member := c.configuration.Member(c.settings.ID); member || !c.belonged {
+		return
+	}
+	if c.configuration.Index == inForce && inForce <= c.commitIndex {
+		c.endRemoved(fmt.Errorf("%w: node %s is not in the configuration of entry %d", proto.ErrRemoved, c.settings.ID, inForce))
+	}
+}
+
+// endRemoved stops a node whose disk belongs to no member, once that is recorded on the disk. The next process on
+// the disk may not learn it from its peers.
+func (c *Core) endRemoved(err error) {
+	if c.ending == nil {
+		c.removed, c.ending, c.endingAfter = true, err, c.noteChange()
+	}
+}
+
+// postponeStop makes a removed node wait for three more election timeouts before it stops. It may
+// have been added again at the last moment. Leaders and candidates that count on its disk send
+// requests more often than that.
+func (c *Core) postponeStop(now time.Duration) {
+	if c.removed {
+		c.electionDeadline = now + 3*c.settings.ElectionTimeout
+	}
+}
+
+// removedError returns the error with which a node stops if its disk belongs to no member and no
+// leader or candidate has sent it a request.
+func (c *Core) removedError() error {
+	if _, member := c.configuration.Member(c.settings.ID); member {
+		return fmt.Errorf("%w: node %s gave this storage up, because the cluster knows it with another storage or a longer log; remove the member, then add it with Join and an empty storage, or call RecoverCluster if nobody else has its data", proto.ErrOtherDisk, c.settings.ID)
+	}
+	return fmt.Errorf("%w: node %s is not in the configuration of entry %d; to have it added again, start it with Join", proto.ErrRemoved, c.settings.ID, c.configuration.Index)
+}

@@ -1,0 +1,45 @@
+package core
+
+import (
+	"slices"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// ClusterMet reports that a node that knows a cluster has answered this node's join request.
+type ClusterMet struct {
+	Peer    proto.NodeID
+	Members []proto.Contact // empty if it runs a release up to 0.2.0
+}
+
+// recordCluster makes a new node remember a member of a cluster, and the members that it lists. As long as one of
+// them may still have its disk, the node founds no other cluster.
+func (c *Core) meet(peer proto.NodeID, members []proto.Contact) {
+	if !c.isNew() || !proto.IsValidID(peer) {
+		return
+	}
+	for _, m := range append(slices.Clip(members), proto.Contact{ID: peer}) {
+		isNoFounder := m.ID != c.settings.ID || proto.DisksDiffer(m.Incarnation, c.settings.Incarnation)
+		if _, isKnown := proto.FindDisk(c.learned.Met, m.ID); !isKnown && isNoFounder && proto.IsValidID(m.ID) && len(c.learned.Met) < proto.MaxContacts {
+			c.learned.Met = append(slices.Clip(c.learned.Met), m)
+			c.noteChange()
+		}
+	}
+}
+
+// forgetLearned drops the learned facts that the log has superseded.
+func (d *Driver) forgetLearned() {
+	c, l := d.core, &d.core.learned
+	if l.Met != nil && c.configuration.Index > 0 {
+		l.Met = nil
+		c.noteChange()
+	}
+	if l.IsAlone && c.namesOtherDisk() {
+		l.IsAlone = false
+		c.noteChange()
+	}
+	if l.Invited != nil && c.isSettled() && !slices.ContainsFunc(l.Invited, func(founder proto.Contact) bool { return c.configuration.Disk(founder.ID) == proto.AnyFounder }) {
+		l.Invited = nil
+		c.noteChange()
+	}
+}
