@@ -16,19 +16,19 @@ import (
 
 // addresses is what a driver knows about where other nodes listen.
 type addresses struct {
-	configured map[proto.NodeID]string // Config.Peers of this start
-	said       map[proto.NodeID]string // what each node last said about itself
-	heard      map[proto.NodeID]string // the same, until the log has a newer address
-	logged     map[proto.NodeID]string // the addresses in the current configuration
-	failures   map[proto.NodeID]int    // calls in a row without an answer
-	turns      map[proto.NodeID]int    // which of the known addresses to try, see pick
-	current    map[proto.NodeID]string // what the transport uses
-	newLeader  proto.Member            // a leader that the log does not know yet; no ID: none
-	tried      attempt                 // the last attempt to reach a leader that may have moved
-	changed    bool                    // current must be rebuilt
-	moved      bool                    // a member may have answered at another address than the one in the log
-	ownIsDue   bool                    // this node proposes its own address if it leads as the only voter
-	builtFor   uint64                  // the value of Core.reconfigured that current was built for
+	configured     map[proto.NodeID]string // Config.Peers of this start
+	lastAdvertised map[proto.NodeID]string // what each node last said about itself
+	advertised     map[proto.NodeID]string // the same, until the log has a newer address
+	logged         map[proto.NodeID]string // the addresses in the current configuration
+	failures       map[proto.NodeID]int    // calls in a row without an answer
+	turns          map[proto.NodeID]int    // which of the known addresses to try, see pick
+	current        map[proto.NodeID]string // what the transport uses
+	newLeader      proto.Member            // a leader that the log does not know yet; no ID: none
+	tried          attempt                 // the last attempt to reach a leader that may have moved
+	changed        bool                    // current must be rebuilt
+	moved          bool                    // a member may have answered at another address than the one in the log
+	proposeOwn     bool                    // this node proposes its own address if it leads as the only voter
+	builtFor       uint64                  // the value of Core.reconfigured that current was built for
 }
 
 // attempt identifies a call to the leader of a term at one of its addresses.
@@ -38,35 +38,35 @@ type attempt struct {
 	address string
 }
 
-// triesOfAnAddress is how many heartbeats in a row may fail before the next address is tried. A
+// triesPerAddress is how many heartbeats in a row may fail before the next address is tried. A
 // change of the address closes the connection, and a slow peer loses the entries that are under way
 // on it.
-const triesOfAnAddress = 3
+const triesPerAddress = 3
 
 func newAddresses(configured map[proto.NodeID]string, statesOwn bool) addresses {
 	return addresses{
-		configured: configured, said: map[proto.NodeID]string{}, heard: map[proto.NodeID]string{}, logged: map[proto.NodeID]string{}, failures: map[proto.NodeID]int{},
-		turns: map[proto.NodeID]int{}, current: map[proto.NodeID]string{}, changed: true, ownIsDue: statesOwn,
+		configured: configured, lastAdvertised: map[proto.NodeID]string{}, advertised: map[proto.NodeID]string{}, logged: map[proto.NodeID]string{}, failures: map[proto.NodeID]int{},
+		turns: map[proto.NodeID]int{}, current: map[proto.NodeID]string{}, changed: true, proposeOwn: statesOwn,
 	}
 }
 
-// hear records where a member says that it listens. If the member does not answer at the address in
+// recordAdvertised records where a member says that it listens. If the member does not answer at the address in
 // the log, this one is tried next. The log's comes first, because a member may know itself by an
 // address such as 0.0.0.0, which is useless to others.
-func (a *addresses) hear(id proto.NodeID, address string) {
-	if address == "" || a.said[id] == address {
+func (a *addresses) recordAdvertised(id proto.NodeID, address string) {
+	if address == "" || a.lastAdvertised[id] == address {
 		return
 	}
-	a.said[id], a.heard[id], a.changed = address, address, true
+	a.lastAdvertised[id], a.advertised[id], a.changed = address, address, true
 	a.moved = true // an answer that states no address may have come first
 	if a.failures[id] > 0 && address != a.logged[id] {
 		a.turns[id] = 1
 	}
 }
 
-// answered records the end of a call. After every tries failures in a row, the next address is
+// recordResult records the end of a call. After every tries failures in a row, the next address is
 // tried.
-func (a *addresses) answered(id proto.NodeID, err error, tries int) {
+func (a *addresses) recordResult(id proto.NodeID, err error, tries int) {
 	if err == nil {
 		if a.failures[id] > 0 {
 			delete(a.failures, id)
@@ -83,7 +83,7 @@ func (a *addresses) answered(id proto.NodeID, err error, tries int) {
 // pick returns the address to try for a member.
 func (a *addresses) pick(id proto.NodeID, logged string) string {
 	var known []string
-	for _, address := range []string{logged, a.heard[id], a.configured[id]} {
+	for _, address := range []string{logged, a.advertised[id], a.configured[id]} {
 		if address != "" && !slices.Contains(known, address) {
 			known = append(known, address)
 		}
@@ -94,30 +94,30 @@ func (a *addresses) pick(id proto.NodeID, logged string) string {
 	return known[a.turns[id]%len(known)]
 }
 
-// meetLeader records the leader that a voter follows. This node has not heard from that leader, so
+// recordReportedLeader records the leader that a voter follows. This node has not heard from that leader, so
 // one of them has moved. If the log does not know the leader yet, this node also sends it a
 // request, so that the leader learns where this node listens.
-func (d *Driver) meetLeader(r *proto.VoteResponse) {
+func (d *Driver) recordReportedLeader(r *proto.VoteResponse) {
 	a, c := &d.addresses, d.core
 	if r.Leader == "" || r.LeaderAddress == "" || c.leader != "" {
 		return
 	}
 	if _, known := c.configuration.Member(r.Leader); known {
-		a.hear(r.Leader, r.LeaderAddress)
+		a.recordAdvertised(r.Leader, r.LeaderAddress)
 		return
 	}
 	a.newLeader = proto.Member{ID: r.Leader, Address: r.LeaderAddress}
 	a.changed = true
-	d.greet(r.Leader, 0)
+	d.pingLeader(r.Leader, 0)
 }
 
-// noteCaller records a leader that addresses an empty node by its lost disk. The node asks that leader to add it,
+// recordCallingLeader records a leader that addresses an empty node by its lost disk. The node asks that leader to add it,
 // because Config.Peers may name no other member.
-func (d *Driver) noteCaller(beat *proto.Heartbeat) {
+func (d *Driver) recordCallingLeader(beat *proto.Heartbeat) {
 	a, c := &d.addresses, d.core
 	if len(a.configured) > 0 && c.configuration.Index == 0 && (c.isNew() || beat.Fingerprint == c.settings.Fingerprint) {
 		a.newLeader, a.changed = proto.Member{ID: beat.From, Address: beat.LeaderAddress}, true
-		a.hear(beat.From, beat.LeaderAddress) // in case it is in Peers with another address
+		a.recordAdvertised(beat.From, beat.LeaderAddress) // in case it is in Peers with another address
 	}
 }
 
@@ -131,7 +131,7 @@ type JoinAsked struct {
 // handleJoinAsked lets a node without a log try another address. Other nodes learn that from their vote requests.
 func (d *Driver) handleJoinAsked(e JoinAsked) {
 	if d.core.configuration.Index == 0 {
-		d.addresses.answered(e.Peer, e.Err, 1)
+		d.addresses.recordResult(e.Peer, e.Err, 1)
 	}
 }
 
@@ -139,17 +139,17 @@ func (d *Driver) handleJoinAsked(e JoinAsked) {
 // need it. A failure selects the next address, which the next heartbeat tests.
 func (d *Driver) findLeader(beat *proto.Heartbeat) {
 	a, id := &d.addresses, beat.From
-	said, next := a.said[id], attempt{beat.Term, a.turns[id], a.current[id]}
-	if said == "" || said == a.logged[id] && said == next.address || next == a.tried {
+	advertised, next := a.lastAdvertised[id], attempt{beat.Term, a.turns[id], a.current[id]}
+	if advertised == "" || advertised == a.logged[id] && advertised == next.address || next == a.tried {
 		return
 	}
 	a.tried = next
-	d.greet(id, beat.Incarnation)
+	d.pingLeader(id, beat.Incarnation)
 }
 
-// greet tests the address of a leader with a pre-vote request. No member grants it, because it describes an empty
+// pingLeader tests the address of a leader with a pre-vote request. No member grants it, because it describes an empty
 // log.
-func (d *Driver) greet(id proto.NodeID, disk uint64) {
+func (d *Driver) pingLeader(id proto.NodeID, disk uint64) {
 	c := d.core
 	question := &proto.VoteRequest{Header: c.header(id, disk), Term: c.currentTerm + 1, PreVote: true, Address: c.settings.Address}
 	d.work.Requests = append(d.work.Requests, Request{To: id, Message: question, Term: c.currentTerm, role: c.role})
@@ -188,8 +188,8 @@ func (d *Driver) UpdateAddresses() map[proto.NodeID]string {
 	}
 	for _, m := range c.configuration.Members {
 		if before := a.logged[m.ID]; before != "" && before != m.Address {
-			delete(a.heard, m.ID) // the log has a newer address
-			delete(a.said, m.ID)  // but perhaps the member has not moved yet
+			delete(a.advertised, m.ID)     // the log has a newer address
+			delete(a.lastAdvertised, m.ID) // but perhaps the member has not moved yet
 			a.turns[m.ID], a.tried = 0, attempt{}
 		}
 		a.logged[m.ID] = m.Address
@@ -204,7 +204,7 @@ func (d *Driver) UpdateAddresses() map[proto.NodeID]string {
 			book[m.ID] = m.Address
 		}
 	}
-	for _, q := range d.reconfiguration.inquiries {
+	for _, q := range d.reconfiguration.diskQueries {
 		for _, change := range q.Changes {
 			if change.Kind == proto.ChangeAdd {
 				book[change.Member.ID] = change.Member.Address
@@ -215,24 +215,24 @@ func (d *Driver) UpdateAddresses() map[proto.NodeID]string {
 		return nil
 	}
 	a.current = book
-	d.forgetStrangers()
+	d.forgetNonMembers()
 	return book
 }
 
-// followMoves makes a leader append the new addresses of members that have moved, if no other change is under way.
+// proposeMovedAddresses makes a leader append the new addresses of members that have moved, if no other change is under way.
 // They are only needed to find the members after the next start. All moves are one change, because two members may
 // have exchanged their addresses. A leader leaves its own address to the next leader, which knows whether it
 // works, unless there can be no next leader.
-func (d *Driver) followMoves(now time.Duration) {
+func (d *Driver) proposeMovedAddresses(now time.Duration) {
 	a, c := &d.addresses, d.core
-	statesOwn := a.ownIsDue && c.role == proto.Leader && len(c.configuration.Incoming) == 1 && c.soleVoter()
+	statesOwn := a.proposeOwn && c.role == proto.Leader && len(c.configuration.Incoming) == 1 && c.soleVoter()
 	if c.role != proto.Leader || !a.moved && !statesOwn {
 		return
 	}
 	var moves []proto.MemberChange
-	for _, id := range proto.SortedKeys(a.heard) {
+	for _, id := range proto.SortedKeys(a.advertised) {
 		m, member := c.configuration.Member(id)
-		if found := a.current[id]; member && found == a.heard[id] && found != m.Address && a.failures[id] == 0 {
+		if found := a.current[id]; member && found == a.advertised[id] && found != m.Address && a.failures[id] == 0 {
 			m.Address = found
 			moves = append(moves, proto.MemberChange{Kind: proto.ChangeUpdate, Member: m})
 		}
@@ -252,20 +252,20 @@ func (d *Driver) followMoves(now time.Duration) {
 			return
 		}
 	}
-	a.moved, a.ownIsDue = false, a.ownIsDue && !statesOwn
+	a.moved, a.proposeOwn = false, a.proposeOwn && !statesOwn
 }
 
-// forgetStrangers forgets what is known about nodes that are not members and are not to be added.
-func (d *Driver) forgetStrangers() {
+// forgetNonMembers forgets what is known about nodes that are not members and are not to be added.
+func (d *Driver) forgetNonMembers() {
 	a := &d.addresses
-	isStranger := func(id proto.NodeID) bool { return a.current[id] == "" }
-	for _, known := range []map[proto.NodeID]string{a.said, a.heard, a.logged} {
-		maps.DeleteFunc(known, func(id proto.NodeID, _ string) bool { return isStranger(id) })
+	isUnused := func(id proto.NodeID) bool { return a.current[id] == "" }
+	for _, known := range []map[proto.NodeID]string{a.lastAdvertised, a.advertised, a.logged} {
+		maps.DeleteFunc(known, func(id proto.NodeID, _ string) bool { return isUnused(id) })
 	}
-	maps.DeleteFunc(a.failures, func(id proto.NodeID, _ int) bool { return isStranger(id) })
-	maps.DeleteFunc(a.turns, func(id proto.NodeID, _ int) bool { return isStranger(id) })
+	maps.DeleteFunc(a.failures, func(id proto.NodeID, _ int) bool { return isUnused(id) })
+	maps.DeleteFunc(a.turns, func(id proto.NodeID, _ int) bool { return isUnused(id) })
 	if d.core.configuration.Index > 0 {
-		maps.DeleteFunc(d.rejected, func(id proto.NodeID, _ string) bool { return isStranger(id) })
-		maps.DeleteFunc(d.loggedAt, func(id proto.NodeID, _ time.Duration) bool { return isStranger(id) })
+		maps.DeleteFunc(d.rejected, func(id proto.NodeID, _ string) bool { return isUnused(id) })
+		maps.DeleteFunc(d.loggedAt, func(id proto.NodeID, _ time.Duration) bool { return isUnused(id) })
 	}
 }

@@ -29,33 +29,33 @@ func TestAddressesAreTriedInTurns(t *testing.T) {
 	require.Equal(t, "logged", a.pick("b", "logged"))
 	fail := func(times int) {
 		for range times {
-			a.answered("b", errUnreachableInRig, triesOfAnAddress)
+			a.recordResult("b", errUnreachableInRig, triesPerAddress)
 		}
 	}
-	fail(triesOfAnAddress - 1)
+	fail(triesPerAddress - 1)
 	require.Equal(t, "logged", a.pick("b", "logged"))
-	a.answered("b", nil, triesOfAnAddress)
-	fail(triesOfAnAddress)
+	a.recordResult("b", nil, triesPerAddress)
+	fail(triesPerAddress)
 	require.Equal(t, "configured", a.pick("b", "logged"))
-	a.hear("b", "heard")
+	a.recordAdvertised("b", "heard")
 	require.Equal(t, "heard", a.pick("b", "logged"))
-	fail(triesOfAnAddress)
+	fail(triesPerAddress)
 	require.Equal(t, "configured", a.pick("b", "logged"))
-	fail(triesOfAnAddress)
+	fail(triesPerAddress)
 	require.Equal(t, "logged", a.pick("b", "logged"))
 
 	r := newCluster(t, "a b c")
 	r.elect("a")
-	r.pass(2 * beat)
+	r.pass(2 * heartbeatInterval)
 	book := &r.node("a").driver.addresses
 	r.core("c").settings.Address = "0.0.0.0:1"
-	r.pass(2 * beat)
+	r.pass(2 * heartbeatInterval)
 	r.core("b").settings.Address = "moved:1"
-	book.answered("b", errUnreachableInRig, 1)
-	book.hear("b", "moved:1")
-	r.pass(beat)
+	book.recordResult("b", errUnreachableInRig, 1)
+	book.recordAdvertised("b", "moved:1")
+	r.pass(heartbeatInterval)
 	require.Equal(t, "moved:1", book.current["b"])
-	r.pass(wait)
+	r.pass(electionTimeout)
 	for id, address := range map[proto.NodeID]string{"b": "moved:1", "c": "c.example:1"} {
 		m, _ := r.core("c").configuration.Member(id)
 		require.Equal(t, address, m.Address, "the log says where each was found")
@@ -65,7 +65,7 @@ func TestAddressesAreTriedInTurns(t *testing.T) {
 	there := r.promotes("b")
 	there.Member.Address = "soon:1"
 	o := r.change("a", 0, there)
-	r.pass(wait)
+	r.pass(electionTimeout)
 	require.True(t, o.ended && o.err == nil)
 	m, _ := r.core("c").configuration.Member("b")
 	require.Equal(t, "soon:1", m.Address)
@@ -81,7 +81,7 @@ func TestMovedMemberAsksTheLeader(t *testing.T) {
 	refusal := &proto.VoteResponse{Term: 1, PreVote: true, Refusal: proto.RefusalHasLeader, Leader: "g", LeaderAddress: "g.example:1", Incarnation: 0xa0}
 	r.take("c", "g")
 	r.do("c", voteAnswered("a", 2, true, refusal, nil))
-	questions := mail[*proto.VoteRequest](r, "c", "g")
+	questions := takeSent[*proto.VoteRequest](r, "c", "g")
 	require.Len(t, questions, 1)
 	require.True(t, questions[0].PreVote)
 	require.Equal(t, "c.example:1", questions[0].Address)
@@ -89,11 +89,11 @@ func TestMovedMemberAsksTheLeader(t *testing.T) {
 
 	r = withJoiners(t, "a b c", "g")
 	r.change("a", 0, r.addsLearner("g"))
-	r.pass(beat)
-	delete(r.node("a").driver.addresses.said, "g")
+	r.pass(heartbeatInterval)
+	delete(r.node("a").driver.addresses.lastAdvertised, "g")
 	r.hold("a", "g")
-	r.pass(2 * wait)
-	require.Equal(t, "g.example:1", r.node("a").driver.addresses.said["g"])
+	r.pass(2 * electionTimeout)
+	require.Equal(t, "g.example:1", r.node("a").driver.addresses.lastAdvertised["g"])
 }
 
 // The address of an unknown leader is dropped once the log names that leader, because it may be removed and return
@@ -102,7 +102,7 @@ func TestAddressOfALeaderThatBecameKnown(t *testing.T) {
 	r := withJoiners(t, "a b c", "g")
 	r.node("c").driver.addresses.newLeader = proto.Member{ID: "g", Address: "before:1"}
 	r.change("a", 0, r.addsLearner("g"))
-	r.pass(2 * beat)
+	r.pass(2 * heartbeatInterval)
 	require.Equal(t, "g.example:1", r.node("c").driver.addresses.current["g"])
 	require.Zero(t, r.node("c").driver.addresses.newLeader)
 }
@@ -111,8 +111,8 @@ func TestAddressOfALeaderThatBecameKnown(t *testing.T) {
 func TestW1AddressOfAReplacedDisk(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
-	r.pass(beat)
+	r.pass(heartbeatInterval)
 	r.node("c").incarnation = 0xcc
 	r.ask("c", "a", &proto.VoteRequest{Header: proto.Header{Disk: 0xa0}, Term: 3, PreVote: true, Address: "elsewhere:1"})
-	require.Equal(t, "c.example:1", r.node("a").driver.addresses.said["c"])
+	require.Equal(t, "c.example:1", r.node("a").driver.addresses.lastAdvertised["c"])
 }

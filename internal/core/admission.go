@@ -18,7 +18,7 @@ import (
 func (d *Driver) receiveRequest(now time.Duration, event Event) {
 	e := event.(RequestReceived)
 	if question, ok := e.Request.(*proto.VoteRequest); ok && question.Disk == proto.WhichDisk {
-		d.handleQuestion(now, question, e.Respond)
+		d.handleDiskQuery(now, question, e.Respond)
 		return
 	}
 	call, isCall := e.Request.(*proto.ForwardRequest)
@@ -45,7 +45,7 @@ func (d *Driver) acceptsRequest(now time.Duration, e RequestReceived) bool {
 	}
 	beat, isBeat := e.Request.(*proto.Heartbeat)
 	if isBeat && h.Disk == 0 {
-		h.Disk = expectedDisk(beat, c.settings.ID)
+		h.Disk = legacyDiskIn(beat, c.settings.ID)
 	}
 	if invalid == nil {
 		c.joinCluster(h, e.Request)
@@ -54,7 +54,7 @@ func (d *Driver) acceptsRequest(now time.Duration, e RequestReceived) bool {
 	err := c.checkHeader(h)
 	if err == nil {
 		err = cmp.Or(invalid, c.checkName(e.Request))
-	} else if errors.Is(err, proto.ErrOtherDisk) && c.standsAlone() && h.Disk != proto.AwaitedDisk && !carriesLog(e.Request) {
+	} else if errors.Is(err, proto.ErrOtherDisk) && c.isLoneFounder() && h.Disk != proto.AwaitedDisk && !carriesLog(e.Request) {
 		err = c.abandonDisk(err)
 	} else if errors.Is(err, proto.ErrOtherDisk) && isBeat && c.isReplaced(beat) {
 		err = c.fail(err)
@@ -64,21 +64,21 @@ func (d *Driver) acceptsRequest(now time.Duration, e RequestReceived) bool {
 	if err != nil {
 		if errors.Is(err, proto.ErrOtherDisk) && (h.Founding > 0 || h.Disk != proto.AnyFounder) {
 			d.missedUntil = now + 10*c.settings.ElectionTimeout
-			c.meet(h.From, append(slices.Clip(membersIn(e.Request)), proto.Contact{ID: c.settings.ID, Incarnation: h.Disk}))
+			c.recordCluster(h.From, append(slices.Clip(membersIn(e.Request)), proto.Contact{ID: c.settings.ID, Incarnation: h.Disk}))
 		}
 		if isBeat && invalid == nil && errors.Is(err, proto.ErrOtherDisk) {
-			d.noteCaller(beat)
+			d.recordCallingLeader(beat)
 			if h.Disk == d.settings.StateFromDisk { // the finding is about the state, and not about the disk
-				c.hearDivergenceReport(h.From, beat.DiffersAt)
+				c.recordDivergenceReport(h.From, beat.DiffersAt)
 			}
 		}
 		d.refuse(now, h.From, e.Respond, err)
 		return false
 	}
 	d.accept(h.From)
-	if address := addressIn(e.Request); address != d.addresses.said[h.From] {
+	if address := addressIn(e.Request); address != d.addresses.lastAdvertised[h.From] {
 		if _, member := c.configuration.Member(h.From); member && c.checkAnswer(h.From, h.Incarnation) == nil {
-			d.addresses.hear(h.From, address)
+			d.addresses.recordAdvertised(h.From, address)
 		}
 	}
 	if r := &d.reconfiguration; isBeat && beat.Term >= c.currentTerm {
@@ -169,7 +169,7 @@ func (c *Core) checkHeader(h proto.Header) error {
 		return fmt.Errorf("%w: %s has fingerprint %x, %s has %x: they were founded with other names, Peers or addresses, or one of them was recovered", proto.ErrWrongCluster, h.From, h.Fingerprint, c.settings.ID, c.settings.Fingerprint)
 	case h.To != c.settings.ID || h.From == c.settings.ID || !proto.IsValidID(h.From):
 		return fmt.Errorf("%w: from %q to %q arrived at %q: look at the addresses in Peers", proto.ErrWrongNode, h.From, h.To, c.settings.ID)
-	case !IsSameFounding(h.Founding, founding) && !(otherDisk && c.standsAlone()):
+	case !IsSameFounding(h.Founding, founding) && !(otherDisk && c.isLoneFounder()):
 		return fmt.Errorf("%w: %s belongs to founding %016x, %s to founding %016x: two clusters have the same name, Peers and addresses, and one calls at an address of the other", proto.ErrWrongCluster, h.From, h.Founding, c.settings.ID, founding)
 	case otherDisk && c.settings.AsksToJoin && c.joined && !c.Counts(c.configuration):
 		return fmt.Errorf("%w: node %s has a new disk, and asks the cluster of %s to take it in", proto.ErrOtherDisk, c.settings.ID, h.From)
@@ -190,16 +190,16 @@ func (c *Core) checkHeader(h proto.Header) error {
 func (c *Core) foundsAgain(r *proto.Heartbeat) bool {
 	disk, isListed := proto.FindDisk(r.Members, c.settings.ID)
 	isMeant := r.To == c.settings.ID && r.Group == 0 && r.Cluster == c.settings.Cluster && r.Fingerprint != c.settings.Fingerprint
-	return isMeant && isListed && disk == r.Disk && !c.isFor(disk) && c.standsAlone() && c.beganAlone
+	return isMeant && isListed && disk == r.Disk && !c.isFor(disk) && c.isLoneFounder() && c.beganAlone
 }
 
 // IsSameFounding compares the numbers of two foundings. Zero means unknown, and matches any number.
 func IsSameFounding(a, b uint64) bool { return a == b || a == 0 || b == 0 }
 
-// standsAlone reports whether this node was about to found a cluster, or has founded one as its
+// isLoneFounder reports whether this node was about to found a cluster, or has founded one as its
 // only member and has led it alone since. If another node then knows it with another disk, that
 // disk is lost and the cluster exists already. This node must neither vote nor lead.
-func (c *Core) standsAlone() bool {
+func (c *Core) isLoneFounder() bool {
 	isFirst := c.soleVoter() && (c.learned.IsAlone || c.configuration.Index <= FoundingIndex+1) // version 0.2.0 has no record
 	if c.commitIndex > FoundingIndex && !isFirst {
 		return false // others rely, or relied, on what it has committed
@@ -214,7 +214,7 @@ func (c *Core) standsAlone() bool {
 func (c *Core) isReplaced(r *proto.Heartbeat) bool {
 	wasNamed := c.configuration.Origins[c.settings.ID].Disk == c.settings.Incarnation
 	isLater := r.Configuration > c.configuration.Index && r.Term >= c.currentTerm
-	isOtherNamed := expectedDisk(r, c.settings.ID) > 0
+	isOtherNamed := legacyDiskIn(r, c.settings.ID) > 0
 	return wasNamed && isLater && isOtherNamed && r.Founding == c.configuration.Founding && r.Founding > 0
 }
 
@@ -235,14 +235,14 @@ func (d *Driver) receiveResult(now time.Duration, event Event) {
 	case isCall:
 		d.handleForwardAnswer(call, e)
 	case isVote && vote.Disk == proto.WhichDisk:
-		d.handleDisk(now, vote.LastLogIndex, e)
+		d.handleDiskAnswer(now, vote.LastLogIndex, e)
 	case e.Response != nil:
 		d.receiveResponse(now, event)
 	case isVote:
-		d.addresses.answered(e.From, e.Err, 1)
+		d.addresses.recordResult(e.From, e.Err, 1)
 		d.step(now, event)
 	case isBeat:
-		d.addresses.answered(e.From, e.Err, triesOfAnAddress)
+		d.addresses.recordResult(e.From, e.Err, triesPerAddress)
 		d.noteRefusal(now, e.From, e.Err)
 		d.step(now, event)
 	default:
@@ -274,21 +274,21 @@ func (d *Driver) receiveResponse(now time.Duration, event Event) {
 	if p != nil {
 		p.otherDisk = err != nil
 	}
-	d.addresses.answered(from, err, triesOfAnAddress)
+	d.addresses.recordResult(from, err, triesPerAddress)
 	if err != nil {
 		d.reject(now, from, err)
 		return
 	}
 	d.accept(from)
-	d.addresses.hear(from, address)
+	d.addresses.recordAdvertised(from, address)
 	vote, isVote := e.Response.(*proto.VoteResponse)
 	if isVote {
-		d.meetLeader(vote)
+		d.recordReportedLeader(vote)
 	}
 	// A response to a vote request does not name the disk, because it may come from a node of another
 	// cluster. That node cannot refuse the first candidate, which has no founding number yet.
 	if p != nil && p.disk == proto.AnyFounder && !isVote && incarnation > 0 && e.Term == c.currentTerm && term == c.currentTerm {
-		d.step(now, founderHeard{from, incarnation})
+		d.step(now, founderResponded{from, incarnation})
 		if p.disk == proto.AnyFounder {
 			return // it does not count until the configuration names its disk
 		}
@@ -316,7 +316,7 @@ const LogInterval = time.Minute
 // reject records why a peer is refused. It logs each reason once, until the peer is accepted again.
 func (d *Driver) reject(now time.Duration, from proto.NodeID, err error) {
 	reason := proto.ErrorText(err)
-	if !d.concerns(from) || d.rejected[from] == reason {
+	if !d.isRelevantPeer(from) || d.rejected[from] == reason {
 		return
 	}
 	if d.core.configuration.Index == 0 { // any number of clusters may call a node that waits to be added
@@ -333,9 +333,9 @@ func (d *Driver) reject(now time.Duration, from proto.NodeID, err error) {
 	d.core.warn("turn peer away", from, "%s", reason)
 }
 
-// concerns reports whether it matters that a peer is refused. It does for another member, for the
+// isRelevantPeer reports whether it matters that a peer is refused. It does for another member, for the
 // leader, and for any caller of a node that waits to be added.
-func (d *Driver) concerns(id proto.NodeID) bool {
+func (d *Driver) isRelevantPeer(id proto.NodeID) bool {
 	_, member := d.core.configuration.Member(id)
 	waits := d.core.configuration.Index == 0 && proto.IsValidID(id)
 	return id != d.core.settings.ID && (member || waits || id != "" && id == d.core.leader)

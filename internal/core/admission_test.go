@@ -32,7 +32,7 @@ func TestW3JoinerBelongsToOneCluster(t *testing.T) {
 		default:
 			require.Fail(t, "no such request")
 		}
-		r.settle()
+		r.drain()
 		require.True(t, answered)
 		require.ErrorIs(t, refusal, want)
 	}
@@ -57,7 +57,7 @@ func TestW3JoinerBelongsToOneCluster(t *testing.T) {
 }
 
 // Nodes of other clusters call a node that waits to be added. What it records about them is bounded.
-func TestWaitingNodeForgetsStrangers(t *testing.T) {
+func TestWaitingNodeBoundsItsRecordOfCallers(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.addJoiners("d")
 	r.start("d")
@@ -71,7 +71,7 @@ func TestWaitingNodeForgetsStrangers(t *testing.T) {
 // L12: a request whose header does not match this node is refused.
 func TestL12WrongHeadersAreRefused(t *testing.T) {
 	r := newRig(t, "a b c")
-	r.startAt("c", at{log: "1 1", term: 2})
+	r.startAt("c", nodeState{log: "1 1", term: 2})
 	heartbeat := &proto.Heartbeat{Term: 9, Commit: 99}
 	r.fillHeader("a", "b", heartbeat)
 	var refusal error
@@ -100,27 +100,27 @@ func TestL12WrongHeadersAreRefused(t *testing.T) {
 }
 
 // C6: responses of non-members do not count.
-func TestC6StrangersAreNotCounted(t *testing.T) {
-	r := leading(t, at{log: "1 1", term: 2})
+func TestC6NonMembersAreNotCounted(t *testing.T) {
+	r := leading(t, nodeState{log: "1 1", term: 2})
 	r.finishWrite("b")
-	for _, stranger := range []proto.NodeID{"x", "y", "z"} {
-		r.do("b", appendAnswered(stranger, 3, &proto.AppendResponse{Term: 3, Success: true, Match: 3, Incarnation: 7}))
-		r.do("b", heartbeatAnswered(stranger, 3, &proto.HeartbeatResponse{Term: 3, Incarnation: 7}, nil))
-		r.do("b", voteAnswered(stranger, 3, false, &proto.VoteResponse{Term: 3, VoteGranted: true, Incarnation: 7}, nil))
+	for _, nonMember := range []proto.NodeID{"x", "y", "z"} {
+		r.do("b", appendAnswered(nonMember, 3, &proto.AppendResponse{Term: 3, Success: true, Match: 3, Incarnation: 7}))
+		r.do("b", heartbeatAnswered(nonMember, 3, &proto.HeartbeatResponse{Term: 3, Incarnation: 7}, nil))
+		r.do("b", voteAnswered(nonMember, 3, false, &proto.VoteResponse{Term: 3, VoteGranted: true, Incarnation: 7}, nil))
 	}
 	require.Zero(t, r.core("b").commitIndex)
-	r.now += wait
+	r.now += electionTimeout
 	r.do("b", heartbeatAnswered("x", 3, &proto.HeartbeatResponse{Term: 3, Incarnation: 7}, nil))
 	require.Equal(t, proto.Follower, r.core("b").role, "its voters do not answer")
 }
 
 // W4: a term near the largest number would wrap around. Requests and responses with such a term change nothing.
-func TestW4TermsThatNoElectionComesToAreRefused(t *testing.T) {
+func TestW4TermsBeyondTheLimitAreRefused(t *testing.T) {
 	t.Parallel()
 	for _, term := range []proto.Term{proto.MaxTerm + 1, math.MaxUint64 - 1, math.MaxUint64} {
 		r := newCluster(t, "a b c")
 		r.elect("a")
-		r.settle()
+		r.drain()
 		was := r.core("a").currentTerm
 		last := r.core("c").log.last()
 		requests := []proto.PeerRequest{
@@ -148,7 +148,7 @@ func TestW4TermsThatNoElectionComesToAreRefused(t *testing.T) {
 			require.Equal(t, proto.Leader, r.core("a").role, "%T", event)
 			require.True(t, r.core("a").peer("b").otherDisk, "%T: what is under way to it ends", event)
 		}
-		r.pass(3 * wait)
+		r.pass(3 * electionTimeout)
 		for _, id := range r.ids {
 			require.Equal(t, was, r.core(id).currentTerm)
 		}
@@ -158,11 +158,11 @@ func TestW4TermsThatNoElectionComesToAreRefused(t *testing.T) {
 }
 
 // A peer that repeatedly addresses another disk is logged once a minute.
-func TestTurningAwayIsLoggedOnceAMinute(t *testing.T) {
+func TestRefusedPeerIsLoggedOnceAMinute(t *testing.T) {
 	r := newRig(t, "a b c")
-	r.startAt("b", at{log: "1", term: 2})
+	r.startAt("b", nodeState{log: "1", term: 2})
 	lines := func() (n int) {
-		for _, note := range r.node("b").notes {
+		for _, note := range r.node("b").logLines {
 			if note.Action == "turn peer away" {
 				n++
 			}
@@ -170,7 +170,7 @@ func TestTurningAwayIsLoggedOnceAMinute(t *testing.T) {
 		return n
 	}
 	for range 1200 { // two minutes of heartbeats by c, and of pre-votes by a process that knows another b
-		r.now += beat
+		r.now += heartbeatInterval
 		r.askHeartbeat("c", "b", proto.Heartbeat{Term: 2})
 		r.ask("c", "b", &proto.VoteRequest{Header: proto.Header{Disk: 7}, Term: 3, LastLogIndex: 1, LastLogTerm: 1, PreVote: true})
 	}

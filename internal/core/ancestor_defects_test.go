@@ -12,7 +12,7 @@ import (
 
 // 1: a candidate of an earlier term gets the vote, whatever its log.
 func TestSeedDefect01VoteForAnEarlierTermOrAShorterLog(t *testing.T) {
-	r := follower(t, at{log: "1 1 3", term: 5, vote: "c"})
+	r := follower(t, nodeState{log: "1 1 3", term: 5, vote: "c"})
 	require.False(t, r.askVote("a", "b", proto.VoteRequest{Term: 4, LastLogIndex: 9, LastLogTerm: 4}).VoteGranted)
 	require.Equal(t, proto.NodeID("c"), r.core("b").votedFor)
 	require.False(t, r.askVote("a", "b", proto.VoteRequest{Term: 6, LastLogIndex: 9, LastLogTerm: 2}).VoteGranted, "a longer log of an earlier term")
@@ -24,7 +24,7 @@ func TestSeedDefect01VoteForAnEarlierTermOrAShorterLog(t *testing.T) {
 // elections.
 func TestSeedDefect02VotesOutliveTheirElection(t *testing.T) {
 	r := newRig(t, "a b c d e")
-	r.startAt("b", at{log: "1", term: 1})
+	r.startAt("b", nodeState{log: "1", term: 1})
 	r.timeOut("b")
 	r.grant("b")
 	r.finishWrite("b")
@@ -32,7 +32,7 @@ func TestSeedDefect02VotesOutliveTheirElection(t *testing.T) {
 	require.Equal(t, proto.Candidate, r.core("b").role, "two of five")
 	r.askHeartbeat("c", "b", proto.Heartbeat{Term: 2})
 	require.Equal(t, proto.NodeID("b"), r.core("b").votedFor, "a lost election does not give the vote back")
-	r.now += 2 * wait
+	r.now += 2 * electionTimeout
 	require.Equal(t, proto.RefusalVoted, r.askVote("d", "b", proto.VoteRequest{Term: 2, LastLogIndex: 1, LastLogTerm: 1}).Refusal)
 	r.timeOut("b")
 	r.grantFrom("b", "c")
@@ -48,7 +48,7 @@ func TestSeedDefect02VotesOutliveTheirElection(t *testing.T) {
 
 // 3: a heartbeat of any term succeeds, and sets the term back.
 func TestSeedDefect03HeartbeatOfLowerTerm(t *testing.T) {
-	r := follower(t, at{log: "1 1", term: 5})
+	r := follower(t, nodeState{log: "1 1", term: 5})
 	response := r.askHeartbeat("a", "b", proto.Heartbeat{Term: 4, Commit: 2})
 	require.Equal(t, proto.Term(5), response.Term, "which ends a's leadership")
 	require.Equal(t, proto.Term(5), r.core("b").currentTerm)
@@ -59,16 +59,16 @@ func TestSeedDefect03HeartbeatOfLowerTerm(t *testing.T) {
 // 4: heartbeats carry what was known at the election, and uncommitted entries
 // as committed.
 func TestSeedDefect04HeartbeatsCarryWhatIsCommittedNow(t *testing.T) {
-	r := follower(t, at{log: "1 1", term: 2, commit: 1})
-	r.crown("b")
+	r := follower(t, nodeState{log: "1 1", term: 2, commit: 1})
+	r.appoint("b")
 	r.finishWrite("b")
-	require.Zero(t, mail[*proto.Heartbeat](r, "b", "a")[0].Commit)
+	require.Zero(t, takeSent[*proto.Heartbeat](r, "b", "a")[0].Commit)
 	r.acknowledge("b", "a", 3)
 	require.Equal(t, proto.Index(3), r.core("b").commitIndex)
-	r.now += beat
+	r.now += heartbeatInterval
 	r.do("b")
-	require.Equal(t, proto.Index(3), mail[*proto.Heartbeat](r, "b", "a")[0].Commit)
-	for _, m := range mail[*proto.Heartbeat](r, "b", "c") {
+	require.Equal(t, proto.Index(3), takeSent[*proto.Heartbeat](r, "b", "a")[0].Commit)
+	for _, m := range takeSent[*proto.Heartbeat](r, "b", "c") {
 		require.Zero(t, m.Commit, "c has acknowledged nothing")
 	}
 }
@@ -81,12 +81,12 @@ func TestSeedDefect05DeposedLeaderFallsSilent(t *testing.T) {
 		"vote":      &proto.VoteRequest{Term: 9, LastLogIndex: 9, LastLogTerm: 8, Transfer: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := leading(t, at{log: "1 1", term: 2})
+			r := leading(t, nodeState{log: "1 1", term: 2})
 			r.ask("a", "b", request)
 			require.Equal(t, proto.Follower, r.core("b").role)
 			r.take("b", "a")
 			r.take("b", "c")
-			r.pass(wait - 1)
+			r.pass(electionTimeout - 1)
 			require.Empty(t, r.take("b", "a"))
 			require.Empty(t, r.take("b", "c"))
 		})
@@ -99,7 +99,7 @@ func TestSeedDefect06OneOfTwoFollowersIsEnough(t *testing.T) {
 	r.elect("a")
 	r.crash("b")
 	o := r.propose("a", "x")[0]
-	r.settle()
+	r.drain()
 	require.NoError(t, o.err)
 	require.True(t, o.ended)
 }
@@ -110,18 +110,18 @@ func TestSeedDefect07ManyCommandsOneAfterAnother(t *testing.T) {
 	r.elect("a")
 	for _, command := range []string{"set", "get", "get again"} {
 		o := r.propose("a", command)[0]
-		r.settle()
+		r.drain()
 		require.NoError(t, o.err)
 		require.Equal(t, "did "+command, string(o.result.Response))
 	}
-	r.pass(beat)
+	r.pass(heartbeatInterval)
 	r.requireEqual()
 }
 
 // 8: several entries in one message end in one slot, the rest stays, and the
 // commit index moves one by one.
 func TestSeedDefect08ManyEntriesInOneMessage(t *testing.T) {
-	r := follower(t, at{log: "1 1 2 2 2 2 2 2", term: 3})
+	r := follower(t, nodeState{log: "1 1 2 2 2 2 2 2", term: 3})
 	response := r.askAppend("a", "b", proto.AppendEntries{Term: 3, PrevLogIndex: 2, PrevLogTerm: 1, Entries: r.tail("1 1 3 3 3", 3), LeaderCommit: 5})
 	require.Equal(t, proto.Index(5), response.Match)
 	require.Equal(t, "1 1 3 3 3", r.terms("b"))
@@ -131,16 +131,16 @@ func TestSeedDefect08ManyEntriesInOneMessage(t *testing.T) {
 // 9: a single node never wins, and a lost election ends the node.
 func TestSeedDefect09SingleNodeLeads(t *testing.T) {
 	r := newCluster(t, "a")
-	r.settle()
+	r.drain()
 	require.Equal(t, proto.Leader, r.core("a").role)
 	o := r.propose("a", "x")[0]
-	r.settle()
+	r.drain()
 	require.NoError(t, o.err)
 
 	lonely := newCluster(t, "a b c")
 	lonely.isolate("a")
 	lonely.crash("b")
-	lonely.pass(20 * wait)
+	lonely.pass(20 * electionTimeout)
 	require.True(t, lonely.up("a"), "it goes on trying")
 	require.NotEmpty(t, lonely.reason("a"))
 }
@@ -156,7 +156,7 @@ func TestSeedDefect10TwoCandidatesAnswerEachOther(t *testing.T) {
 		}
 		r.timeOut("a")
 		r.timeOut("b")
-		r.passUntil(10*wait, "one of them leads", func() bool { return r.leader() != "" })
+		r.passUntil(10*electionTimeout, "one of them leads", func() bool { return r.leader() != "" })
 	}
 }
 

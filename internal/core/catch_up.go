@@ -20,11 +20,11 @@ type catchUp struct {
 	rounds    int
 	isReady   bool
 
-	got       uint64        // its match index plus the snapshot bytes that it has received
-	gotAt     time.Duration // when that last grew
-	askedAt   time.Duration // when a caller last began to wait for it
-	notBefore time.Duration // it is not checked before this time
-	failure   error         // why its fallback applies; nil if it does not
+	received   uint64        // its match index plus the snapshot bytes that it has received
+	receivedAt time.Duration // when that last grew
+	askedAt    time.Duration // when a caller last began to wait for it
+	notBefore  time.Duration // it is not checked before this time
+	failure    error         // why its fallback applies; nil if it does not
 }
 
 // maxRounds is how many rounds a learner may take to catch up.
@@ -37,11 +37,11 @@ func (u *catchUp) beginRound(now time.Duration, c *Core) {
 // restart begins anew, after a pause.
 func (u *catchUp) restart(now time.Duration, c *Core, pause time.Duration) {
 	u.beginRound(now, c)
-	u.rounds, u.gotAt, u.notBefore = 0, now, now+pause
+	u.rounds, u.receivedAt, u.notBefore = 0, now, now+pause
 }
 
 // checkCatchUp sets u.isReady. The error says why the learner cannot catch up.
-func (d *Driver) follow(now time.Duration, u *catchUp) error {
+func (d *Driver) checkCatchUp(now time.Duration, u *catchUp) error {
 	c, timeout := d.core, d.core.settings.ElectionTimeout
 	p := c.peer(u.id)
 	u.noteProgress(now, c, p)
@@ -51,8 +51,8 @@ func (d *Driver) follow(now time.Duration, u *catchUp) error {
 		return d.otherDiskError(p)
 	case isBehind && now >= max(p.contact, u.since, u.askedAt)+10*timeout:
 		return fmt.Errorf("%w: %s has not answered for %v: %s", proto.ErrCannotFollow, u.id, now-p.contact, proto.OrUnknown(d.lastErrorOf(p)))
-	case isBehind && now >= u.gotAt+100*timeout:
-		return fmt.Errorf("%w: %s answers, but has received nothing for %v: %s", proto.ErrCannotFollow, u.id, now-u.gotAt, proto.OrUnknown(d.lastErrorOf(p)))
+	case isBehind && now >= u.receivedAt+100*timeout:
+		return fmt.Errorf("%w: %s answers, but has received nothing for %v: %s", proto.ErrCannotFollow, u.id, now-u.receivedAt, proto.OrUnknown(d.lastErrorOf(p)))
 	case isBehind:
 	case took < timeout:
 		u.isReady = true
@@ -70,11 +70,11 @@ func (d *Driver) follow(now time.Duration, u *catchUp) error {
 // noteProgress records when a learner gets further. The time in which there is no snapshot to send does
 // not count against it.
 func (u *catchUp) noteProgress(now time.Duration, c *Core, p *progress) {
-	got := uint64(p.match)
+	received := uint64(p.match)
 	if p.transfer != nil {
-		got += p.transfer.next
+		received += p.transfer.next
 	}
-	if got != u.got || p.transfer == nil && c.lacksCompacted(p) {
-		u.got, u.gotAt = got, now
+	if received != u.received || p.transfer == nil && c.lacksCompacted(p) {
+		u.received, u.receivedAt = received, now
 	}
 }

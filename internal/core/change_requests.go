@@ -17,7 +17,7 @@ import (
 // reconfiguration holds the changes that callers wait for.
 type reconfiguration struct {
 	queued       []ChangeRequested  // they wait until the leader has committed an entry of its term
-	inquiries    []*inquiry         // changes that wait until new members have reported their disks
+	diskQueries  []*diskQuery       // changes that wait until new members have reported their disks
 	asked        proto.Index        // counts the disk queries
 	announced    proto.Index        // the leader's configuration, according to its last heartbeat
 	ledSince     proto.Index        // the lowest of those since the start; the first may be lost with its leader
@@ -76,9 +76,9 @@ func (d *Driver) change(now time.Duration, e ChangeRequested, disks map[proto.No
 	case err != nil:
 		d.endWait(e.Done, 0, err)
 	case disks == nil && len(e.newcomers()) > 0 && c.settings.Incarnation > 0:
-		d.inquire(now, e, forChange)
+		d.startDiskQuery(now, e, forChange)
 	default:
-		d.enter(now, next, disks)
+		d.proposeConfiguration(now, next, disks)
 		r.change = &changeWaiter{c.configuration.Index, c.currentTerm, e.Done}
 		d.finishChange()
 	}
@@ -95,7 +95,7 @@ func (d *Driver) checkedChange(now time.Duration, e ChangeRequested) (proto.Conf
 		err = errTooEarly
 	}
 	if err == nil && !slices.ContainsFunc(e.Changes, func(change proto.MemberChange) bool { return change.Force }) {
-		err = cmp.Or(c.checkWorking(now, next), c.checkSupplied(now, next))
+		err = cmp.Or(c.checkWorking(now, next), c.checkSnapshotsAvailable(now, next))
 	}
 	if err == nil {
 		err = c.checkUnderstood(now, next)
@@ -104,7 +104,7 @@ func (d *Driver) checkedChange(now time.Duration, e ChangeRequested) (proto.Conf
 }
 
 // proposeConfiguration makes the leader append a configuration that names these disks.
-func (d *Driver) enter(now time.Duration, next proto.Configuration, disks map[proto.NodeID]uint64) {
+func (d *Driver) proposeConfiguration(now time.Duration, next proto.Configuration, disks map[proto.NodeID]uint64) {
 	next.Origins = maps.Clone(next.Origins)
 	for id, disk := range disks {
 		next.Origins[id] = proto.Origin{Disk: disk}
@@ -125,9 +125,9 @@ func (d *Driver) handleChangeCancelled(e ChangeCancelled) {
 	}
 	r := &d.reconfiguration
 	r.queued = slices.DeleteFunc(r.queued, drop)
-	for _, q := range r.inquiries {
+	for _, q := range r.diskQueries {
 		if drop(q.ChangeRequested) {
-			d.endInquiry(q)
+			d.endDiskQuery(q)
 		}
 	}
 }
@@ -140,10 +140,10 @@ const MaxQueuedChanges = 64
 // wait.
 func (d *Driver) advanceMembership(now time.Duration) {
 	r := &d.reconfiguration
-	d.advanceInquiries(now)
+	d.advanceDiskQueries(now)
 	d.finishChange()
 	d.finishHandover(now)
-	d.followMoves(now)
+	d.proposeMovedAddresses(now)
 	d.finishIntentWaits(now) // before a further change hides that an intent was reached
 	if len(r.queued) > 0 && !d.holdsCalls && (d.core.role != proto.Leader || d.core.committedInTerm()) {
 		early := r.queued
@@ -163,7 +163,7 @@ func (d *Driver) finishChange() {
 	if w == nil || c.role != proto.Leader {
 		return
 	}
-	if c.isSettled() {
+	if c.isConfigurationFinal() {
 		d.reconfiguration.change = nil
 		d.endWait(w.Done, c.configuration.Index, nil) // no other change is under way: it may be the end of the joint phase
 	}
@@ -180,7 +180,7 @@ func (d *Driver) endLeadership(err error) {
 	for _, e := range r.queued {
 		d.endWait(e.Done, 0, err)
 	}
-	for _, q := range r.inquiries {
+	for _, q := range r.diskQueries {
 		d.endWait(q.Done, 0, err)
 	}
 	for _, o := range r.observations {
@@ -189,7 +189,7 @@ func (d *Driver) endLeadership(err error) {
 	for _, w := range d.reconciler.waits {
 		d.endWait(w.Done, 0, err)
 	}
-	r.queued, r.inquiries, r.observations, d.reconciler = nil, nil, nil, reconciler{}
+	r.queued, r.diskQueries, r.observations, d.reconciler = nil, nil, nil, reconciler{}
 	d.endPostponed(err)
 }
 

@@ -49,7 +49,7 @@ func (d *Driver) hash() uint64 {
 	fmt.Fprintln(h, d.reads.words()...)
 	b := d.backlog
 	fmt.Fprintln(h, b.first, b.target, b.targetAt, b.currentUntil, b.applied, b.movedAt, b.question != nil, b.askAt)
-	fmt.Fprintln(h, d.asksForRepair, d.owesConsentUntil, d.damage, d.survey, d.holdsCalls)
+	fmt.Fprintln(h, d.asksForRepair, d.consentWithheldUntil, d.damage, d.survey, d.holdsCalls)
 	fmt.Fprintln(h, d.comparison.stopAt, d.comparison.recordedBy)
 	for _, r := range d.resolutions {
 		fmt.Fprintln(h, r.EntryID, r.since, r.askAt)
@@ -103,7 +103,7 @@ func (c *Core) hash() uint64 {
 	}
 	text := func(s string) { number(uint64(len(s))); b = append(b, s...) }
 	flag := func(v bool) { number(proto.BoolToUint(v)) }
-	chance, _ := c.chance.MarshalBinary()
+	chance, _ := c.random.MarshalBinary()
 	text(string(chance))
 	text(string(c.settings.ID))
 	number(uint64(c.currentTerm), c.lastChange, c.durableChange, c.writingChange, uint64(c.writingSince))
@@ -129,9 +129,9 @@ func (c *Core) hash() uint64 {
 	text(string(c.leader))
 	text(c.leaderAddress)
 	number(c.leaderDisk)
-	flag(c.heardLeader)
-	number(uint64(c.leaderCommit.index), proto.BoolToUint(c.leaderCommit.isSettled), proto.BoolToUint(c.leaderCommit.isUntold),
-		uint64(c.handicap), uint64(c.namedIn), uint64(c.yieldAt), uint64(len(c.diverged)), uint64(c.deferredIn), uint64(c.resignAt),
+	flag(c.hasLeaderContact)
+	number(uint64(c.leaderCommit.index), proto.BoolToUint(c.leaderCommit.isConfirmed), proto.BoolToUint(c.leaderCommit.isOmitted),
+		uint64(c.penalty), uint64(c.namedIn), uint64(c.yieldAt), uint64(len(c.diverged)), uint64(c.deferredIn), uint64(c.resignAt),
 		uint64(c.divergenceReport.at), proto.BoolToUint(c.recompare), proto.BoolToUint(c.leaderSeesOtherCluster))
 	for _, id := range c.diverged {
 		text(string(id))
@@ -184,12 +184,12 @@ func (p *progress) numbers() []uint64 {
 		n = append(n, uint64(t.id.Index), uint64(t.id.Term), t.size, t.next, proto.BoolToUint(t.busy), uint64(t.pace.at), uint64(t.pace.credit), uint64(t.sent), uint64(t.timeout))
 	}
 	return append(n,
-		uint64(p.pace.at), uint64(p.pace.credit), p.pace.grown, proto.BoolToUint(p.paced), uint64(p.slow), uint64(p.handicap), proto.BoolToUint(p.mayHaveRestarted),
+		uint64(p.pace.at), uint64(p.pace.credit), p.pace.grown, proto.BoolToUint(p.paced), uint64(p.slow), uint64(p.penalty), proto.BoolToUint(p.mayHaveRestarted),
 		proto.BoolToUint(p.probing), proto.BoolToUint(p.otherDisk), proto.BoolToUint(p.reading), proto.BoolToUint(p.granted), p.disk, uint64(p.lastKind),
 		uint64(p.since), proto.BoolToUint(p.removed), uint64(p.removedAt), p.removalRound, proto.BoolToUint(p.knowsRemoval), p.asked, p.answered, p.timed, uint64(p.timedAt), uint64(p.took), uint64(p.quiet))
 }
 
-func (t *transfer) clone() *transfer {
+func (t *snapshotTransfer) clone() *snapshotTransfer {
 	if t == nil {
 		return nil
 	}
@@ -199,11 +199,11 @@ func (t *transfer) clone() *transfer {
 
 // clone returns an independent copy. The waiting callers are shared.
 func (r reconfiguration) clone() reconfiguration {
-	r.queued, r.inquiries, r.observations = slices.Clone(r.queued), slices.Clone(r.inquiries), slices.Clone(r.observations)
-	for i, q := range r.inquiries {
+	r.queued, r.diskQueries, r.observations = slices.Clone(r.queued), slices.Clone(r.diskQueries), slices.Clone(r.observations)
+	for i, q := range r.diskQueries {
 		p := *q
 		p.disks = maps.Clone(q.disks)
-		r.inquiries[i] = &p
+		r.diskQueries[i] = &p
 	}
 	if r.change != nil {
 		w := *r.change
@@ -218,7 +218,7 @@ func (r reconfiguration) words() []any {
 	for _, e := range r.queued {
 		words = append(words, e.Expected, e.Changes)
 	}
-	for _, q := range r.inquiries {
+	for _, q := range r.diskQueries {
 		words = append(words, q.Expected, q.Changes, q.number, q.since, q.disks, q.askAt, q.began)
 	}
 	for _, o := range r.observations {
@@ -259,7 +259,7 @@ func (r reads) words() []any {
 }
 
 func (a addresses) clone() addresses {
-	a.said, a.heard, a.logged = maps.Clone(a.said), maps.Clone(a.heard), maps.Clone(a.logged)
+	a.lastAdvertised, a.advertised, a.logged = maps.Clone(a.lastAdvertised), maps.Clone(a.advertised), maps.Clone(a.logged)
 	a.failures, a.turns = maps.Clone(a.failures), maps.Clone(a.turns)
 	return a
 }
@@ -309,10 +309,10 @@ func TestCloneIsIndependentAndActsAlike(t *testing.T) {
 	for seed := range seeds {
 		w := newWalk(t, seed, "a b c")
 		clones := map[proto.NodeID]*Driver{}
-		lives := map[proto.NodeID]int{}
+		runs := map[proto.NodeID]int{}
 		hashes := map[proto.NodeID]uint64{}
 		record := func(n *rigNode, s step, out Work) {
-			if clones[n.id] == nil || lives[n.id] != n.life {
+			if clones[n.id] == nil || runs[n.id] != n.run {
 				return
 			}
 			require.Equal(t, hashes[n.id], clones[n.id].hash(), "seed %d: stepping the original changed the clone", seed)
@@ -330,7 +330,7 @@ func TestCloneIsIndependentAndActsAlike(t *testing.T) {
 				for _, id := range w.ids {
 					if w.up(id) {
 						clones[id] = w.node(id).driver.clone()
-						hashes[id], lives[id] = clones[id].hash(), w.node(id).life
+						hashes[id], runs[id] = clones[id].hash(), w.node(id).run
 						require.Equal(t, w.node(id).driver.hash(), hashes[id])
 					}
 				}
@@ -383,7 +383,7 @@ var partsOfTheState = map[string]func(d *Driver, c *Core){
 	"endingAfter":             func(_ *Driver, c *Core) { c.endingAfter++ },
 	"founded":                 func(_ *Driver, c *Core) { c.founded++ },
 	"leaderContact":           func(_ *Driver, c *Core) { c.leaderContact++ },
-	"heardLeader":             func(_ *Driver, c *Core) { c.heardLeader = !c.heardLeader },
+	"heardLeader":             func(_ *Driver, c *Core) { c.hasLeaderContact = !c.hasLeaderContact },
 	"quietUntil":              func(_ *Driver, c *Core) { c.quietUntil++ },
 	"electionDeadline":        func(_ *Driver, c *Core) { c.electionDeadline++ },
 	"candidacy":               func(_ *Driver, c *Core) { c.candidacy++ },
@@ -423,7 +423,7 @@ var partsOfTheState = map[string]func(d *Driver, c *Core){
 	"snapshot":                func(_ *Driver, c *Core) { c.snapshot.Index++ },
 	"snapshot's term":         func(_ *Driver, c *Core) { c.snapshot.Term++ },
 	"installing":              func(_ *Driver, c *Core) { c.installing++ },
-	"transfer":                func(_ *Driver, c *Core) { c.peers[0].transfer = new(transfer) },
+	"transfer":                func(_ *Driver, c *Core) { c.peers[0].transfer = new(snapshotTransfer) },
 	"log.compacted":           func(_ *Driver, c *Core) { c.log.compacted.Term++ },
 	"log.terms":               func(_ *Driver, c *Core) { c.log.terms[0].Term++ },
 	"log.end":                 func(_ *Driver, c *Core) { c.log.end++ },
@@ -455,7 +455,7 @@ var partsOfTheState = map[string]func(d *Driver, c *Core){
 	"snapshot's size":    func(d *Driver, _ *Core) { d.compaction.size++ },
 	"last snapshot":      func(d *Driver, _ *Core) { d.compaction.last.index++ },
 	"bytes applied":      func(d *Driver, _ *Core) { d.compaction.bytes++ },
-	"marks":              func(d *Driver, _ *Core) { d.compaction.marks = []mark{{1, 1}} },
+	"marks":              func(d *Driver, _ *Core) { d.compaction.marks = []appliedMark{{1, 1}} },
 	"resolutions":        func(d *Driver, _ *Core) { d.resolutions = []*Resolution{{EntryID: proto.EntryID{Index: 1, Term: 1}}} },
 	"snapshot's waiters": func(d *Driver, _ *Core) { d.compaction.waiters = []snapshotWaiter{{index: 1}} },
 	"replies":            func(d *Driver, _ *Core) { d.replies = []reply{{response: &proto.HeartbeatResponse{Round: 1}}} },
@@ -466,7 +466,7 @@ var partsOfTheState = map[string]func(d *Driver, c *Core){
 // Each part of the state that later steps depend on shows in the hash.
 func TestHashShowsEveryPartOfTheState(t *testing.T) {
 	base := func() *Driver {
-		r := leading(t, at{log: "1 1 2", term: 2, commit: 1})
+		r := leading(t, nodeState{log: "1 1 2", term: 2, commit: 1})
 		r.propose("b", "x")
 		return r.node("b").driver
 	}
@@ -476,17 +476,17 @@ func TestHashShowsEveryPartOfTheState(t *testing.T) {
 		change(d, d.core)
 		require.NotEqual(t, base().hash(), d.hash(), name)
 	}
-	sending := func(t transfer) uint64 {
+	sending := func(t snapshotTransfer) uint64 {
 		d := base()
 		d.core.peers[0].transfer = &t
 		return d.hash()
 	}
-	for name, other := range map[string]transfer{
+	for name, other := range map[string]snapshotTransfer{
 		"index": {id: proto.EntryID{Index: 1, Term: 0}}, "term": {id: proto.EntryID{Index: 0, Term: 1}}, "size": {size: 1}, "next": {next: 1}, "busy": {busy: true},
 		"pace's time": {pace: rateLimit{at: 1}}, "pace's credit": {pace: rateLimit{credit: 1}},
 		"sent": {sent: 1}, "timeout": {timeout: 1},
 	} {
-		require.NotEqual(t, sending(transfer{}), sending(other), "a transfer's %s", name)
+		require.NotEqual(t, sending(snapshotTransfer{}), sending(other), "a transfer's %s", name)
 	}
 	paced := func(p rateLimit) uint64 {
 		d := base()

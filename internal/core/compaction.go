@@ -23,24 +23,24 @@ type compaction struct {
 	retryAt   time.Duration // no attempt before, because the last one failed
 	lastError string        // why the last attempt failed
 
-	unrestored string        // why the snapshot that the state machine needs could not be opened
-	reopenAt   time.Duration // when to try that again; 0: nothing waits
+	restoreError string        // why the snapshot that the state machine needs could not be opened
+	reopenAt     time.Duration // when to try that again; 0: nothing waits
 
-	sessions  bool        // the last captured state has sessions
-	restoring proto.Index // the snapshot that the state machine is restoring; 0: none
-	fresh     bool        // nothing was restored or applied since the start
-	size      uint64      // of the newest snapshot
-	last      mark        // what the newest snapshot covers, or what the state machine has made durable
-	captured  mark        // what the last captured state covers; more is applied while it is written
-	bytes     uint64      // of entries applied since the start
-	marks     []mark      // samples of the applied bytes, oldest first
+	sessions  bool          // the last captured state has sessions
+	restoring proto.Index   // the snapshot that the state machine is restoring; 0: none
+	fresh     bool          // nothing was restored or applied since the start
+	size      uint64        // of the newest snapshot
+	last      appliedMark   // what the newest snapshot covers, or what the state machine has made durable
+	captured  appliedMark   // what the last captured state covers; more is applied while it is written
+	bytes     uint64        // of entries applied since the start
+	marks     []appliedMark // samples of the applied bytes, oldest first
 	waiters   []snapshotWaiter
 	backups   []proto.BackupTarget // backups that wait for a view of the state
 	copying   proto.BackupTarget   // the backup that has the view or is about to get it; nil if none
 }
 
-// mark says how many bytes had been applied when the applied index was index.
-type mark struct {
+// appliedMark says how many bytes had been applied when the applied index was index.
+type appliedMark struct {
 	index proto.Index
 	bytes uint64
 }
@@ -147,7 +147,7 @@ func (d *Driver) scheduleCapture() {
 		task.Backup, p.copying, p.backups = p.backups[0], p.backups[0], p.backups[1:]
 	}
 	task.SyncOnly = d.core.settings.DurableMachine && !p.wanted && len(p.waiters) == 0 && task.Backup == nil
-	p.capturing, d.applying, p.captured = true, true, mark{d.applied, p.bytes}
+	p.capturing, d.applying, p.captured = true, true, appliedMark{d.applied, p.bytes}
 	d.work.Apply = &ApplyTask{Capture: task}
 }
 
@@ -270,21 +270,21 @@ func (d *Driver) handleSnapshotRequested(e SnapshotRequested) {
 
 // compact removes entries up to a mark from the log, because what is durable covers them. It keeps
 // the trailing ones, and those that followers in contact need. Both are bounded in bytes.
-func (d *Driver) compact(now time.Duration, at mark, size uint64) {
+func (d *Driver) compact(now time.Duration, at appliedMark, size uint64) {
 	p, covered := &d.compaction, at.index
 	p.last, p.size, p.lastError = at, size, ""
 	upTo := covered - min(covered, proto.Index(d.settings.TrailingEntries))
-	upTo = max(upTo, p.within(at, uint64(d.settings.SnapshotBytes)))
-	keep := p.within(at, 4*max(uint64(d.settings.SnapshotBytes), size))
+	upTo = max(upTo, p.indexWithinBytes(at, uint64(d.settings.SnapshotBytes)))
+	keep := p.indexWithinBytes(at, 4*max(uint64(d.settings.SnapshotBytes), size))
 	if d.core.withholdsState() && len(p.waiters) == 0 { // it can give a lagging voter only entries
 		upTo = min(upTo, keep)
 	}
 	if accepted := d.core.learned.AcceptedAt; accepted <= covered {
 		upTo, keep = max(upTo, accepted), max(keep, accepted)
 	}
-	d.core.forget(now, min(upTo, covered), keep)
+	d.core.compactLog(now, min(upTo, covered), keep)
 	first := d.core.log.firstKept()
-	p.marks = slices.DeleteFunc(p.marks, func(m mark) bool { return m.index < first })
+	p.marks = slices.DeleteFunc(p.marks, func(m appliedMark) bool { return m.index < first })
 }
 
 // advanceMark counts the bytes of entries that were applied.
@@ -295,13 +295,13 @@ func (d *Driver) advanceMark(bytes int) {
 		return
 	}
 	if n := len(p.marks); n == 0 || p.bytes-p.marks[n-1].bytes >= uint64(d.settings.SnapshotBytes)/32 {
-		p.marks = append(p.marks, mark{d.applied, p.bytes})
+		p.marks = append(p.marks, appliedMark{d.applied, p.bytes})
 	}
 }
 
 // markAt returns about how many bytes had been applied at an index.
-func (p *compaction) markAt(index proto.Index) mark {
-	at := mark{index, p.bytes}
+func (p *compaction) markAt(index proto.Index) appliedMark {
+	at := appliedMark{index, p.bytes}
 	for _, m := range slices.Backward(p.marks) {
 		if m.index < index {
 			break
@@ -311,9 +311,9 @@ func (p *compaction) markAt(index proto.Index) mark {
 	return at
 }
 
-// within returns an index such that the entries after it, up to a mark, have about the given number
+// indexWithinBytes returns an index such that the entries after it, up to a mark, have about the given number
 // of bytes at most. It returns 0 if the whole log has no more than that.
-func (p *compaction) within(at mark, bytes uint64) proto.Index {
+func (p *compaction) indexWithinBytes(at appliedMark, bytes uint64) proto.Index {
 	for _, m := range slices.Backward(p.marks) {
 		if m.index <= at.index && at.bytes-m.bytes > bytes {
 			return m.index
@@ -326,9 +326,9 @@ func (p *compaction) within(at mark, bytes uint64) proto.Index {
 func (d *Driver) handleRestored(e SnapshotRestored) {
 	d.applied, d.applying = e.ID.Index, false
 	p := &d.compaction
-	p.last, p.size, p.restoring, p.unrestored = mark{e.ID.Index, p.bytes}, e.Size, 0, ""
+	p.last, p.size, p.restoring, p.restoreError = appliedMark{e.ID.Index, p.bytes}, e.Size, 0, ""
 	p.marks = nil
-	d.doubtRestored(e.ID.Index)
+	d.withholdIfSuspect(e.ID.Index)
 	d.endReplacedWaits(e.ID.Index) // the log may still have them
 }
 
@@ -349,12 +349,12 @@ func (d *Driver) handleRestoreFailed(now time.Duration, err error) {
 	p := &d.compaction
 	d.applying = false
 	if err == nil {
-		p.restoring, p.unrestored = 0, ""
+		p.restoring, p.restoreError = 0, ""
 		return
 	}
 	p.fresh, p.reopenAt = true, now+reopenAfter
-	if reason := proto.ErrorText(err); reason != p.unrestored {
-		p.unrestored = reason
+	if reason := proto.ErrorText(err); reason != p.restoreError {
+		p.restoreError = reason
 		d.core.info("cannot restore snapshot", "", "%s", reason)
 	}
 }

@@ -95,13 +95,13 @@ func (d *Driver) advanceComparison(now time.Duration) {
 	}
 	if p.waitUntil > 0 && now >= p.waitUntil {
 		p.waitUntil = 0
-		d.judge(now)
+		d.evaluateChecksums(now)
 	}
 }
 
-// followDiverged passes the members that are known to differ to the core. It drops those that were removed or
+// updateDiverged passes the members that are known to differ to the core. It drops those that were removed or
 // replaced since.
-func (d *Driver) followDiverged() {
+func (d *Driver) updateDiverged() {
 	c, r := d.core, &d.comparison.result
 	isGone := func(id proto.NodeID) bool {
 		from, isMember := c.configuration.Origins[id]
@@ -218,7 +218,7 @@ func (d *Driver) handleChecksum(now time.Duration, r *proto.ForwardRequest, resp
 	if err == nil && d.core.checkAnswer(r.From, r.Incarnation) == nil {
 		d.recordSum(now, r.From, theirs)
 		if _, isMember := d.core.configuration.Member(r.From); isMember {
-			d.hearDiffering(now, r.From, theirs.ReceiverDiffersAt)
+			d.applyDivergenceReport(now, r.From, theirs.ReceiverDiffersAt)
 		}
 	}
 	own := d.comparison.sums[d.core.settings.ID]
@@ -248,12 +248,12 @@ func (d *Driver) recordSum(now time.Duration, id proto.NodeID, s proto.StateChec
 		return !member
 	})
 	if s.Index == p.sums[d.core.settings.ID].Index {
-		d.judge(now)
+		d.evaluateChecksums(now)
 	}
 }
 
-// judge publishes a result once a member is found to differ, all have answered, or the wait is over.
-func (d *Driver) judge(now time.Duration) {
+// evaluateChecksums publishes a result once a member is found to differ, all have answered, or the wait is over.
+func (d *Driver) evaluateChecksums(now time.Duration) {
 	c, p, self := d.core, &d.comparison, d.core.settings.ID
 	before := d.comparisonResult()
 	o := compareSums(p.members, p.sums, p.sums[self], before.Differing)
@@ -282,7 +282,7 @@ func (d *Driver) judge(now time.Duration) {
 		p.agreedAt = o.Index
 		d.noteAgreeing(o.Index)
 	}
-	d.followDiverged()
+	d.updateDiverged()
 }
 
 // sumsOutcome is what the checksums of one mark show.

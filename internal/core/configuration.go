@@ -65,7 +65,7 @@ func (c *Core) adopt(next proto.Configuration) {
 // putInForce makes next the configuration in force.
 func (c *Core) putInForce(next proto.Configuration) {
 	_, member := next.Member(c.settings.ID)
-	c.configuration = withNames(next, c.oldNames())
+	c.configuration = withLegacyDisks(next, c.legacyOrigins())
 	c.belonged = c.belonged || member
 	if c.removed && c.Counts(next) { // it was added again
 		c.removed, c.ending = false, nil
@@ -125,12 +125,12 @@ func (c *Core) knowsConfigurationAt(index proto.Index) bool {
 // forgetConfigurations drops old configurations. committed is an entry that is committed, and on disk after the
 // next write. The configuration in force there is kept. So is the one before it, because the members that were
 // removed between the two may not know that yet.
-func (c *Core) forgetConfigurations(settled proto.Index) {
+func (c *Core) forgetConfigurations(decided proto.Index) {
 	n := 0
-	for n < len(c.earlier) && c.earlier[n].Index <= settled {
+	for n < len(c.earlier) && c.earlier[n].Index <= decided {
 		n++
 	}
-	if n == len(c.earlier) && c.configuration.Index <= settled {
+	if n == len(c.earlier) && c.configuration.Index <= decided {
 		n++
 	}
 	c.earlier = slices.Clone(c.earlier[max(0, n-2):])
@@ -164,10 +164,10 @@ func (c *Core) loadConfigurations(state proto.HardState) error {
 		c.putInForce(next)
 	}
 	contacts := state.Contacts
-	if c.oldNames()[c.settings.ID].Added > 0 { // the contacts omit this node
+	if c.legacyOrigins()[c.settings.ID].Added > 0 { // the contacts omit this node
 		contacts = append(slices.Clip(contacts), proto.Contact{ID: c.settings.ID, Incarnation: c.settings.Incarnation})
 	}
-	c.fillNames(contacts)
+	c.fillLegacyDisks(contacts)
 	c.removed = state.Removed && !c.Counts(c.configuration)
 	c.forgetConfigurations(c.commitIndex)
 	if _, member := c.configuration.Member(c.settings.ID); c.settings.Join && !member {

@@ -89,7 +89,7 @@ func (c *Core) recordName() {
 // member may have been copied later, with entries of the original's next terms.
 func (c *Core) nextTerm() proto.Term {
 	if p, now := c.learned.FormerCluster, proto.HistoryOf(c.currentTerm); p != (proto.FormerCluster{}) && now == proto.HistoryOf(p.Term) && now < proto.LastHistory {
-		return proto.NextHistory(c.currentTerm, c.chance.Uint64())
+		return proto.NextHistory(c.currentTerm, c.random.Uint64())
 	}
 	return c.currentTerm + 1
 }

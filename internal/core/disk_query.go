@@ -12,8 +12,8 @@ import (
 // Before a leader adds a node, it asks which disk the node has, so that the configuration that adds a member names
 // its disk. The query is a pre-vote request for the disk WhichDisk.
 
-// inquiry is a change that waits until the members that it adds have named their disks.
-type inquiry struct {
+// diskQuery is a change that waits until the members that it adds have named their disks.
+type diskQuery struct {
 	ChangeRequested
 	purpose   InquiryPurpose
 	number    proto.Index             // of the question
@@ -58,36 +58,36 @@ func (d *Driver) handleDiskRequested(now time.Duration, e DiskRequested) {
 		d.endWait(e.Done, 0, d.notLeader())
 		return
 	}
-	d.inquire(now, ChangeRequested{Changes: []proto.MemberChange{{Kind: proto.ChangeAdd, Member: e.Member}}, Done: e.Done}, e.Purpose)
+	d.startDiskQuery(now, ChangeRequested{Changes: []proto.MemberChange{{Kind: proto.ChangeAdd, Member: e.Member}}, Done: e.Done}, e.Purpose)
 }
 
-// inquire starts to ask the members that a change adds for their disks.
-func (d *Driver) inquire(now time.Duration, e ChangeRequested, purpose InquiryPurpose) {
+// startDiskQuery starts to ask the members that a change adds for their disks.
+func (d *Driver) startDiskQuery(now time.Duration, e ChangeRequested, purpose InquiryPurpose) {
 	r := &d.reconfiguration
-	if len(r.inquiries) == MaxQueuedChanges {
+	if len(r.diskQueries) == MaxQueuedChanges {
 		d.endWait(e.Done, 0, fmt.Errorf("%w: %d others wait for newcomers", proto.ErrChangeInProgress, MaxQueuedChanges))
 		return
 	}
-	q := &inquiry{ChangeRequested: e, purpose: purpose, began: now}
-	r.inquiries = append(r.inquiries, q)
+	q := &diskQuery{ChangeRequested: e, purpose: purpose, began: now}
+	r.diskQueries = append(r.diskQueries, q)
 	d.addresses.changed = true
-	d.askAll(now, q)
+	d.restartDiskQuery(now, q)
 }
 
-// askAll sends a new question to all newcomers.
-func (d *Driver) askAll(now time.Duration, q *inquiry) {
+// restartDiskQuery sends a new question to all newcomers.
+func (d *Driver) restartDiskQuery(now time.Duration, q *diskQuery) {
 	d.reconfiguration.asked++
 	q.number, q.since, q.disks = d.reconfiguration.asked, now, q.newcomers()
-	d.ask(now, q)
+	d.sendDiskQuery(now, q)
 }
 
 // missing returns the newcomers that have not answered.
-func (q *inquiry) missing() []proto.NodeID {
+func (q *diskQuery) missing() []proto.NodeID {
 	return slices.DeleteFunc(proto.SortedKeys(q.disks), func(id proto.NodeID) bool { return q.disks[id] > 0 })
 }
 
-// ask sends the present question to the newcomers that have not answered.
-func (d *Driver) ask(now time.Duration, q *inquiry) {
+// sendDiskQuery sends the present question to the newcomers that have not answered.
+func (d *Driver) sendDiskQuery(now time.Duration, q *diskQuery) {
 	q.askAt = now + d.core.settings.HeartbeatInterval
 	for _, id := range q.missing() {
 		d.askForDisk(id, q.number)
@@ -103,9 +103,9 @@ func (d *Driver) askForDisk(id proto.NodeID, number proto.Index) {
 	d.work.Requests = append(d.work.Requests, Request{To: id, Message: question, Term: c.currentTerm, role: c.role})
 }
 
-// handleQuestion answers a leader that is about to add this node. Only here the names of the
+// handleDiskQuery answers a leader that is about to add this node. Only here the names of the
 // clusters are compared, because a node that waits to be added has no fingerprint.
-func (d *Driver) handleQuestion(now time.Duration, r *proto.VoteRequest, respond proto.Responder) {
+func (d *Driver) handleDiskQuery(now time.Duration, r *proto.VoteRequest, respond proto.Responder) {
 	c, h := d.core, r.Header
 	joins := c.settings.Fingerprint == [16]byte{}
 	if joins {
@@ -121,10 +121,10 @@ func (d *Driver) handleQuestion(now time.Duration, r *proto.VoteRequest, respond
 			c.learned.NoteAsker(r.Fingerprint)
 			c.noteChange()
 		}
-		c.meet(h.From, proto.ListedMembers(r))
+		c.recordCluster(h.From, proto.ListedMembers(r))
 		c.abandonFounding(r.Header, proto.ListedMembers(r))
 	}
-	if err == nil && c.standsAlone() { // it may give its disk up at any time
+	if err == nil && c.isLoneFounder() { // it may give its disk up at any time
 		err = fmt.Errorf("%w: %s was started to found a cluster: start it with Join and an empty storage", proto.ErrOtherDisk, c.settings.ID)
 	}
 	if err != nil {
@@ -148,22 +148,22 @@ func (d *Driver) diskInAnswer(e ResponseReceived) (uint64, error) {
 	}
 }
 
-// handleDisk records a newcomer's answer to a question, and makes the change once all newcomers
+// handleDiskAnswer records a newcomer's answer to a question, and makes the change once all newcomers
 // have answered. Answers to earlier questions do not count, because the newcomer may have lost that
 // disk since.
-func (d *Driver) handleDisk(now time.Duration, question proto.Index, e ResponseReceived) {
-	i := slices.IndexFunc(d.reconfiguration.inquiries, func(q *inquiry) bool { return q.number == question })
+func (d *Driver) handleDiskAnswer(now time.Duration, question proto.Index, e ResponseReceived) {
+	i := slices.IndexFunc(d.reconfiguration.diskQueries, func(q *diskQuery) bool { return q.number == question })
 	if i < 0 {
 		d.handleSearchAnswer(question, e)
 		return
 	}
-	q := d.reconfiguration.inquiries[i]
+	q := d.reconfiguration.diskQueries[i]
 	switch disk, err := d.diskInAnswer(e); {
 	case errors.Is(err, proto.ErrInvalidChange):
-		d.endInquiry(q)
+		d.endDiskQuery(q)
 		d.endWait(q.Done, 0, err)
 	case q.purpose == ForFirstAnswer, q.purpose == ForDisk && err == nil:
-		d.endInquiry(q)
+		d.endDiskQuery(q)
 		d.endWait(q.Done, proto.Index(disk), nil)
 	case err != nil:
 		_, q.isRefused = proto.AsRemoteError(err)
@@ -173,35 +173,35 @@ func (d *Driver) handleDisk(now time.Duration, question proto.Index, e ResponseR
 		switch {
 		case len(q.missing()) > 0:
 		case now >= q.since+d.core.settings.ElectionTimeout:
-			d.askAll(now, q) // the first to answer may have lost their disks since
+			d.restartDiskQuery(now, q) // the first to answer may have lost their disks since
 		default:
-			d.endInquiry(q)
+			d.endDiskQuery(q)
 			d.change(now, q.ChangeRequested, q.disks)
 		}
 	}
 }
 
-// endInquiry forgets an inquiry, and with it the addresses of its newcomers.
-func (d *Driver) endInquiry(q *inquiry) {
+// endDiskQuery forgets a query, and with it the addresses of its newcomers.
+func (d *Driver) endDiskQuery(q *diskQuery) {
 	r := &d.reconfiguration
 	d.addresses.changed = true
-	r.inquiries = slices.DeleteFunc(slices.Clone(r.inquiries), func(other *inquiry) bool { return other == q })
+	r.diskQueries = slices.DeleteFunc(slices.Clone(r.diskQueries), func(other *diskQuery) bool { return other == q })
 }
 
-// advanceInquiries repeats unanswered questions. After 10 election timeouts it fails the change. A learner
+// advanceDiskQueries repeats unanswered questions. After 10 election timeouts it fails the change. A learner
 // that may await its disk is added after one.
-func (d *Driver) advanceInquiries(now time.Duration) {
+func (d *Driver) advanceDiskQueries(now time.Duration) {
 	timeout := d.core.settings.ElectionTimeout
-	for _, q := range d.reconfiguration.inquiries {
+	for _, q := range d.reconfiguration.diskQueries {
 		switch {
 		case q.MayAwaitDisk && !q.isRefused && now >= q.began+timeout:
-			d.endInquiry(q)
+			d.endDiskQuery(q)
 			d.change(now, q.ChangeRequested, map[proto.NodeID]uint64{q.missing()[0]: proto.AwaitedDisk})
 		case now >= q.began+10*timeout:
-			d.endInquiry(q)
+			d.endDiskQuery(q)
 			d.endWait(q.Done, 0, silentNewcomer(q.missing()[0], 10*timeout, q.lastError))
 		case now >= q.askAt:
-			d.ask(now, q)
+			d.sendDiskQuery(now, q)
 		}
 	}
 }

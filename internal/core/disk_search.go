@@ -7,8 +7,8 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// search asks for the disk of a member that awaits its first one, or of a vacancy, until the log names it.
-type search struct {
+// diskSearch asks for the disk of a member that awaits its first one, or of a vacancy, until the log names it.
+type diskSearch struct {
 	id         proto.NodeID
 	generation proto.Index
 	number     proto.Index   // of the query, see [diskQuery]
@@ -18,34 +18,34 @@ type search struct {
 	lastError  string
 }
 
-// searchFor returns the search for a seat: one that is under way, or a new one.
-func (d *Driver) searchFor(now time.Duration, s proto.Slot, known []search) search {
+// searchFor returns the search for a slot: one that is under way, or a new one.
+func (d *Driver) searchFor(now time.Duration, s proto.Slot, known []diskSearch) diskSearch {
 	for _, q := range known {
 		if q.id == s.ID && q.generation == s.Generation {
 			return q
 		}
 	}
 	d.reconfiguration.asked++
-	return search{id: s.ID, generation: s.Generation, number: d.reconfiguration.asked, since: now, askAt: now}
+	return diskSearch{id: s.ID, generation: s.Generation, number: d.reconfiguration.asked, since: now, askAt: now}
 }
 
 // searchOf returns the search for an id, or the zero value.
-func (d *Driver) searchOf(id proto.NodeID) search {
+func (d *Driver) searchOf(id proto.NodeID) diskSearch {
 	for _, q := range d.reconciler.searches {
 		if q.id == id {
 			return q
 		}
 	}
-	return search{}
+	return diskSearch{}
 }
 
 func (d *Driver) handleSearchAnswer(question proto.Index, e ResponseReceived) {
-	i := slices.IndexFunc(d.reconciler.searches, func(q search) bool { return q.number == question })
+	i := slices.IndexFunc(d.reconciler.searches, func(q diskSearch) bool { return q.number == question })
 	if i < 0 {
 		return
 	}
 	q := &d.reconciler.searches[i]
-	d.addresses.answered(q.id, e.Err, triesOfAnAddress)
+	d.addresses.recordResult(q.id, e.Err, triesPerAddress)
 	var err error
 	if q.disk, err = d.diskInAnswer(e); err != nil {
 		q.lastError = proto.ErrorText(err)
@@ -54,7 +54,7 @@ func (d *Driver) handleSearchAnswer(question proto.Index, e ResponseReceived) {
 
 // advanceSearch appends the disk that was found to the log, or asks again. A vacancy takes only the disk that was
 // admitted.
-func (d *Driver) advanceSearch(now time.Duration, q *search) {
+func (d *Driver) advanceSearch(now time.Duration, q *diskSearch) {
 	c := d.core
 	s, found := c.configuration.Slot(q.id), map[proto.NodeID]uint64{q.id: q.disk}
 	switch {

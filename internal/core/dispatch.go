@@ -40,8 +40,8 @@ func (c *Core) handleAnswer(now time.Duration, e ResponseReceived) {
 	}
 }
 
-// outdated returns the response that replaces one of an earlier term. It grants and acknowledges nothing.
-func (c *Core) outdated(response proto.PeerResponse) proto.PeerResponse {
+// staleResponse returns the response that replaces one of an earlier term. It grants and acknowledges nothing.
+func (c *Core) staleResponse(response proto.PeerResponse) proto.PeerResponse {
 	switch r := response.(type) {
 	case *proto.VoteResponse:
 		return &proto.VoteResponse{Term: c.currentTerm, PreVote: r.PreVote, Refusal: proto.RefusalStaleTerm, Incarnation: c.settings.Incarnation}

@@ -89,14 +89,14 @@ type divergenceReport struct {
 	at proto.Index
 }
 
-func (c *Core) hearDivergenceReport(by proto.NodeID, at proto.Index) {
+func (c *Core) recordDivergenceReport(by proto.NodeID, at proto.Index) {
 	if at > c.divergenceReport.at {
 		c.divergenceReport = divergenceReport{by, at}
 	}
 }
 
-// hearDiffering records what another member has found, unless this node knows something newer or was added since.
-func (d *Driver) hearDiffering(now time.Duration, from proto.NodeID, at proto.Index) {
+// applyDivergenceReport records what another member has found, unless this node knows something newer or was added since.
+func (d *Driver) applyDivergenceReport(now time.Duration, from proto.NodeID, at proto.Index) {
 	c, v := d.core, &d.core.learned.Divergence
 	if at <= max(v.At, v.AgreedAt, v.VoidUpTo) || at < c.configuration.Origins[c.settings.ID].Added {
 		return
@@ -122,8 +122,8 @@ func (d *Driver) noteAgreeing(at proto.Index) {
 	d.comparison.recordedBy = 0
 }
 
-// doubtRestored withholds the state again if it comes from a snapshot that may be wrong.
-func (d *Driver) doubtRestored(snapshot proto.Index) {
+// withholdIfSuspect withholds the state again if it comes from a snapshot that may be wrong.
+func (d *Driver) withholdIfSuspect(snapshot proto.Index) {
 	if c, v := d.core, d.core.learned.Divergence; c.isSuspect(snapshot) && !c.withholdsState() {
 		v.IsDoubted = true
 		c.recordDivergence(v)
@@ -134,7 +134,7 @@ func (d *Driver) doubtRestored(snapshot proto.Index) {
 // replaces a suspect snapshot.
 func (d *Driver) advanceDivergence(now time.Duration) {
 	c, p := d.core, &d.comparison
-	d.hearDiffering(now, c.divergenceReport.by, c.divergenceReport.at)
+	d.applyDivergenceReport(now, c.divergenceReport.by, c.divergenceReport.at)
 	switch v := c.learned.Divergence; {
 	case c.IsDiverged():
 		if d.settings.StopOnDivergence && now >= p.stopAt && p.recordedBy <= c.durableChange {
@@ -157,15 +157,15 @@ func (c *Core) maySendSnapshot() bool {
 	return !c.withholdsState() && !c.isSuspect(c.snapshot.Index)
 }
 
-// owesState reports whether a follower waits for a snapshot that this leader withholds.
-func (c *Core) owesState() bool {
+// withholdsNeededSnapshot reports whether a follower waits for a snapshot that this leader withholds.
+func (c *Core) withholdsNeededSnapshot() bool {
 	return c.withholdsState() && slices.ContainsFunc(c.peers, func(p *progress) bool {
 		return c.lacksCompacted(p) && !p.removed && !p.otherDisk && p.disk != proto.AwaitedDisk
 	})
 }
 
-// checkSupplied refuses a change whose majority would wait for a snapshot that this leader withholds.
-func (c *Core) checkSupplied(now time.Duration, next proto.Configuration) error {
+// checkSnapshotsAvailable refuses a change whose majority would wait for a snapshot that this leader withholds.
+func (c *Core) checkSnapshotsAvailable(now time.Duration, next proto.Configuration) error {
 	if !c.withholdsState() || c.log.compacted.Index == 0 {
 		return nil
 	}
@@ -173,7 +173,7 @@ func (c *Core) checkSupplied(now time.Duration, next proto.Configuration) error 
 		p := c.peer(id)
 		return id == c.settings.ID || p != nil && !p.removed && !c.lacksCompacted(p)
 	})
-	if len(lacking) == 0 || hasMajorityWithout(next, append(c.silent(now, c.settings.ElectionTimeout, next), lacking...), 0) {
+	if len(lacking) == 0 || hasMajorityWithout(next, append(c.silentVoters(now, c.settings.ElectionTimeout, next), lacking...), 0) {
 		return nil
 	}
 	return fmt.Errorf("%w: no working majority would be left, because %s needs a snapshot, and the state of the leader %s differs or is in doubt; transfer leadership first",
@@ -191,8 +191,8 @@ func (c *Core) resignDiverged(now time.Duration) {
 		if !c.maySucceed(p.id) || p.otherDisk || p.answered == 0 || c.lacksCompacted(p) {
 			continue
 		}
-		rating := c.handicapOf(now, p)
-		canTakeOver := rating == noHandicap && p.match > 0 || rating < handicapSilent && p.match >= c.commitIndex
+		rating := c.penaltyOf(now, p)
+		canTakeOver := rating == noPenalty && p.match > 0 || rating < penaltySilent && p.match >= c.commitIndex
 		if canTakeOver && (best == nil || c.compareSuccessors(now, p, best) < 0) {
 			best = p
 		}

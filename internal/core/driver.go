@@ -36,8 +36,8 @@ type Driver struct {
 	// meanwhile, so that no leader withdraws the consent.
 	asksForRepair bool
 
-	owesConsentUntil time.Duration // until then it is unready as a leader, and lets a healthy voter take over
-	damage           error         // what the last pass over the files has found, if it is to be repaired
+	consentWithheldUntil time.Duration // until then it is unready as a leader, and lets a healthy voter take over
+	damage               error         // what the last pass over the files has found, if it is to be repaired
 
 	unfinished      []batchSize // this leader's batches that are not yet both applied and on its own disk, in order
 	unfinishedBytes int         // their sizes added up
@@ -49,7 +49,7 @@ type Driver struct {
 	work        Work
 
 	backlog         backlog
-	survey          survey
+	survey          clusterSurvey
 	compaction      compaction
 	comparison      comparison
 	addresses       addresses
@@ -394,7 +394,7 @@ func (d *Driver) handle(now time.Duration, event Event) {
 	case RepairAsked:
 		d.asksForRepair = e.IsUnderWay
 	case ConsentWithheld:
-		d.owesConsentUntil = now + 2*d.core.settings.ElectionTimeout
+		d.consentWithheldUntil = now + 2*d.core.settings.ElectionTimeout
 	case TransferRequested:
 		d.handleTransferRequested(now, e)
 	case LeaveRequested:
@@ -489,7 +489,7 @@ func (d *Driver) collect(e effects) {
 	d.requests = append(d.requests, e.requests...)
 	for _, r := range e.replies {
 		if beat, ok := r.response.(*proto.HeartbeatResponse); ok {
-			beat.Handicap = uint8(d.core.handicap) // only here does it reflect the heartbeat itself
+			beat.Handicap = uint8(d.core.penalty) // only here does it reflect the heartbeat itself
 		}
 		if _, ok := r.response.(*proto.AppendResponse); ok {
 			d.appendReplies = append(d.appendReplies, r)
@@ -550,7 +550,7 @@ func (d *Driver) release() {
 func (d *Driver) releaseReply(r reply) bool {
 	c := d.core
 	if r.term != c.currentTerm && r.err == nil {
-		r.response, r.promise = c.outdated(r.response), c.promised(0)
+		r.response, r.promise = c.staleResponse(r.response), c.promised(0)
 	}
 	if !c.isDurable(r.promise) {
 		return false

@@ -13,9 +13,9 @@ import (
 // The late end of a write says nothing about what has replaced its entries.
 func TestLateWriteDoesNotAcknowledgeWhatReplacedIt(t *testing.T) {
 	r := newRig(t, "a b c")
-	r.startAt("b", at{log: "1", term: 2})
+	r.startAt("b", nodeState{log: "1", term: 2})
 	r.stall("b")
-	send := func(from proto.NodeID, term proto.Term, entries proto.Entries) *given {
+	send := func(from proto.NodeID, term proto.Term, entries proto.Entries) *pendingResponse {
 		return r.ask(from, "b", &proto.AppendEntries{Term: term, PrevLogIndex: 1, PrevLogTerm: 1, Entries: entries})
 	}
 	send("a", 2, r.tail("1 2 2", 2))
@@ -36,33 +36,33 @@ func TestLateWriteDoesNotAcknowledgeWhatReplacedIt(t *testing.T) {
 
 // A vote request that waits for the disk does not outlive its candidacy.
 func TestVoteRequestDoesNotOutliveItsCandidacy(t *testing.T) {
-	r := follower(t, at{log: "1 1", term: 2})
+	r := follower(t, nodeState{log: "1 1", term: 2})
 	r.stall("b")
 	r.ask("a", "b", &proto.AppendEntries{Term: 2, PrevLogIndex: 2, PrevLogTerm: 1, Entries: entry(3, 2)})
-	r.now += wait / 2
+	r.now += electionTimeout / 2
 	r.timeOut("b")
 	r.grant("b")
 	require.Equal(t, proto.Candidate, r.core("b").role)
 	r.take("b", "c")
 	r.ask("c", "b", &proto.AppendEntries{Term: 3, PrevLogIndex: 2, PrevLogTerm: 1, Entries: entry(3, 3)})
 	r.resume("b")
-	require.Empty(t, mail[*proto.VoteRequest](r, "b", "c"))
+	require.Empty(t, takeSent[*proto.VoteRequest](r, "b", "c"))
 	require.Equal(t, "1 1 3", r.saved("b"))
 }
 
 // Proposals wait in their queue while too much is not applied.
 func TestUnappliedEntriesHoldBackProposals(t *testing.T) {
 	r := newRig(t, "a")
-	r.queue = 200
+	r.maxUnappliedBytes = 200
 	r.start("a")
-	r.settle()
+	r.drain()
 	r.node("a").slow = true
 	require.Positive(t, r.node("a").driver.ProposalRoom())
 	r.propose("a", strings.Repeat("x", 300))
-	r.settle()
+	r.drain()
 	require.LessOrEqual(t, r.node("a").driver.ProposalRoom(), 0)
 	r.node("a").slow = false
-	r.settle()
+	r.drain()
 	require.Positive(t, r.node("a").driver.ProposalRoom())
 	r.propose("a")
 	require.Equal(t, proto.Index(3), r.core("a").log.last(), "an empty batch is nothing")
@@ -77,7 +77,7 @@ func TestFailureStopsTheNode(t *testing.T) {
 
 // Answers to entries come in the order of the entries; heartbeats pass them.
 func TestAppendAnswersKeepTheirOrder(t *testing.T) {
-	r := follower(t, at{log: "1 1", term: 2})
+	r := follower(t, nodeState{log: "1 1", term: 2})
 	r.stall("b")
 	first := r.ask("a", "b", &proto.AppendEntries{Term: 2, PrevLogIndex: 2, PrevLogTerm: 1, Entries: entry(3, 2)})
 	second := r.ask("a", "b", &proto.AppendEntries{Term: 2, PrevLogIndex: 9, PrevLogTerm: 2})
@@ -90,9 +90,9 @@ func TestAppendAnswersKeepTheirOrder(t *testing.T) {
 }
 
 // Replies do not pile up without bound while the disk hangs.
-func TestParkedRepliesAreBounded(t *testing.T) {
+func TestHeldRepliesAreBounded(t *testing.T) {
 	r := newRig(t, "a b c")
-	r.startAt("b", at{log: "1", term: 2})
+	r.startAt("b", nodeState{log: "1", term: 2})
 	r.stall("b")
 	r.ask("c", "b", &proto.Heartbeat{Term: 3}) // the write of term 3 hangs
 	d := r.node("b").driver
@@ -112,7 +112,7 @@ func TestParkedRepliesAreBounded(t *testing.T) {
 // Entries that accumulate while a disk hangs are written in bounded pieces.
 func TestWritesAreBounded(t *testing.T) {
 	r := newCluster(t, "a b c")
-	r.queue = 1 << 30
+	r.maxUnappliedBytes = 1 << 30
 	r.restart("a")
 	r.elect("a")
 	r.stall("a")
@@ -138,7 +138,7 @@ func TestWritesAreBounded(t *testing.T) {
 // A candidate's own vote may be durable before its whole log, if that does not fit into one write. Its requests
 // wait for the rest.
 func TestCandidacyWaitsForTheWholeLog(t *testing.T) {
-	r := follower(t, at{log: "1 1", term: 2})
+	r := follower(t, nodeState{log: "1 1", term: 2})
 	r.stall("b")
 	r.timeOut("b")
 	r.node("b").driver.verify = false // which would copy it all for each step
@@ -151,23 +151,23 @@ func TestCandidacyWaitsForTheWholeLog(t *testing.T) {
 	for r.core("b").durableChange < r.core("b").candidacy {
 		r.finishWrite("b")
 	}
-	require.Empty(t, mail[*proto.VoteRequest](r, "b", "c"))
+	require.Empty(t, takeSent[*proto.VoteRequest](r, "b", "c"))
 	for r.node("b").saving != nil {
 		r.finishWrite("b")
 	}
-	require.Len(t, mail[*proto.VoteRequest](r, "b", "c"), 1)
+	require.Len(t, takeSent[*proto.VoteRequest](r, "b", "c"), 1)
 }
 
 // A leader whose own disk is slow holds its callers back, though its followers
 // commit and everything is applied.
 func TestLeadersSlowDiskHoldsBackProposals(t *testing.T) {
 	r := newCluster(t, "a b c")
-	r.queue = 1000
+	r.maxUnappliedBytes = 1000
 	r.restart("a")
 	r.elect("a")
 	r.stall("a")
 	r.propose("a", strings.Repeat("x", 2000))
-	r.settle()
+	r.drain()
 	require.Contains(t, r.node("a").machine.commands, strings.Repeat("x", 2000))
 	require.LessOrEqual(t, r.node("a").driver.ProposalRoom(), 0)
 	r.resume("a")
@@ -177,22 +177,22 @@ func TestLeadersSlowDiskHoldsBackProposals(t *testing.T) {
 // Proposals that a leader has lost do not count once it leads again, because they will never be applied.
 func TestLostProposalsTakeNoRoomOfTheNextLeadership(t *testing.T) {
 	r := newCluster(t, "a b c")
-	r.queue = 10_000
+	r.maxUnappliedBytes = 10_000
 	r.restart("a")
 	r.elect("a")
-	r.settle()
-	require.Equal(t, r.queue, r.node("a").driver.ProposalRoom())
+	r.drain()
+	require.Equal(t, r.maxUnappliedBytes, r.node("a").driver.ProposalRoom())
 	r.isolate("a")
 	for range 10 {
 		r.propose("a", strings.Repeat("x", 100))
 	}
 	r.do("a")
-	require.Less(t, r.node("a").driver.ProposalRoom(), r.queue-1000)
+	require.Less(t, r.node("a").driver.ProposalRoom(), r.maxUnappliedBytes-1000)
 	r.elect("b")
 	r.heal()
 	r.passUntil(time.Minute, "what only a has to be gone", func() bool { return r.core("a").log.last() == r.core("b").log.last() })
 	require.Equal(t, proto.Follower, r.core("a").role)
 	r.elect("a")
 	require.Less(t, r.core("a").log.last(), proto.Index(10), "their places are not taken again")
-	require.Equal(t, r.queue, r.node("a").driver.ProposalRoom())
+	require.Equal(t, r.maxUnappliedBytes, r.node("a").driver.ProposalRoom())
 }

@@ -20,7 +20,7 @@ import (
 // rarely that even the slowest elections are faster. More voters would collide too often.
 func (c *Core) drawElectionWait() time.Duration {
 	timeout := c.settings.ElectionTimeout
-	share := rand.New(&c.chance).Float64()
+	share := rand.New(&c.random).Float64()
 	if c.configuration.Voters() <= 3 {
 		share *= math.Sqrt(share)
 	}
@@ -72,7 +72,7 @@ func (c *Core) campaign(now time.Duration) {
 		c.startElection(now)
 		return
 	}
-	if hadLeader && c.handicap > noHandicap {
+	if hadLeader && c.penalty > noPenalty {
 		// The waits of all other voters end within this time, even if they have received one more heartbeat.
 		c.electionDeadline = now + c.settings.ElectionTimeout + c.settings.HeartbeatInterval
 		c.info("let others campaign first", "", "the election wait is over, but this node could not serve at once")
@@ -130,7 +130,7 @@ func (c *Core) askForVotes(request proto.VoteRequest, p promise) {
 // handleVoteRequest answers a RequestVote or a pre-vote (§3.4, §3.6.1, §9.6).
 func (c *Core) handleVoteRequest(now time.Duration, r *proto.VoteRequest, respond proto.Responder) {
 	c.postponeStop(now)
-	if !c.holdBack(now, r, respond) {
+	if !c.delayEarlyVote(now, r, respond) {
 		c.decideVote(now, r, respond)
 	}
 }
@@ -143,7 +143,7 @@ func (c *Core) handleVoteRequest(now time.Duration, r *proto.VoteRequest, respon
 //   - RefusalRestarted: this node has just started, and may have heard from a leader right before.
 //   - RefusalVoted: this node has voted for another candidate, or another disk, in this term (§3.4).
 //   - RefusalLongerLog: this node's log is more up-to-date than the candidate's (§3.6.1).
-//   - RefusalVoted also if both nodes campaign early and this one has the earlier turn, see [Core.giveWay].
+//   - RefusalVoted also if both nodes campaign early and this one has the earlier turn, see [Core.yieldToEarlyCandidate].
 //
 // [Core.earlyRefusal] checks the first four, which leave this node's term unchanged. A request for another
 // cluster, node or disk does not get here: [Driver.acceptsRequest] answers it with an error.
@@ -166,7 +166,7 @@ func (c *Core) decideVote(now time.Duration, r *proto.VoteRequest, respond proto
 		c.refuseVote(r, respond, proto.RefusalLongerLog)
 		return
 	}
-	if r.Early && !c.giveWay(now, r) {
+	if r.Early && !c.yieldToEarlyCandidate(now, r) {
 		c.refuseVote(r, respond, proto.RefusalVoted)
 		return
 	}
@@ -193,7 +193,7 @@ func (c *Core) decideVote(now time.Duration, r *proto.VoteRequest, respond proto
 // There are two exceptions: the leader itself asked for the election (§3.10), or the process of a leader without
 // leases has ended, see [failover].
 func (c *Core) earlyRefusal(now time.Duration, r *proto.VoteRequest) proto.VoteRefusal {
-	sticky := c.role == proto.Leader || c.heardLeader && now < c.leaderContact+c.settings.ElectionTimeout
+	sticky := c.role == proto.Leader || c.hasLeaderContact && now < c.leaderContact+c.settings.ElectionTimeout
 	switch {
 	case r.Term < c.currentTerm:
 		return proto.RefusalStaleTerm

@@ -22,21 +22,21 @@ func TestJoinerAnswersACandidate(t *testing.T) {
 // period.
 func TestSoleVoterAfterARestart(t *testing.T) {
 	r := newFounding(t, "a")
-	r.pass(beat)
+	r.pass(heartbeatInterval)
 	require.Equal(t, proto.Leader, r.core("a").role)
 	r.restart("a")
-	r.settle()
+	r.drain()
 	require.Equal(t, proto.Leader, r.core("a").role, "it was alone before")
 
 	r = newCluster(t, "a b")
 	r.elect("a")
 	r.change("a", 0, removes("a"))
-	r.settleUntil(func() bool { return r.core("b").soleVoter() && r.core("b").log.durable == 3 })
+	r.drainUntil(func() bool { return r.core("b").soleVoter() && r.core("b").log.durable == 3 })
 	r.isolate("b")
 	r.restart("b")
-	r.settle()
+	r.drain()
 	require.Equal(t, proto.Follower, r.core("b").role, "it has voted for a")
-	r.pass(2 * wait)
+	r.pass(2 * electionTimeout)
 	require.Equal(t, proto.Leader, r.core("b").role)
 }
 
@@ -45,25 +45,25 @@ func TestSoleVoterAfterARestart(t *testing.T) {
 func TestRestartedNodeStaysQuiet(t *testing.T) {
 	for _, pre := range []bool{false, true} {
 		r := newRig(t, "a b c")
-		r.startAt("b", at{log: "1 1", term: 2, restarted: true})
+		r.startAt("b", nodeState{log: "1 1", term: 2, restarted: true})
 		request := proto.VoteRequest{Term: 3, LastLogIndex: 2, LastLogTerm: 1, PreVote: pre}
-		r.now = wait - 1
+		r.now = electionTimeout - 1
 		require.Equal(t, proto.RefusalRestarted, r.askVote("a", "b", request).Refusal)
 		require.Equal(t, proto.Term(2), r.core("b").currentTerm)
 		r.now++
 		require.True(t, r.askVote("a", "b", request).VoteGranted)
-		require.GreaterOrEqual(t, r.core("b").electionDeadline, wait, "nor does it campaign before")
+		require.GreaterOrEqual(t, r.core("b").electionDeadline, electionTimeout, "nor does it campaign before")
 	}
 }
 
 // A leader may fail between the heartbeats to two followers, so their waits begin that far apart.
-func TestUnfitVoterOutwaitsOneThatHeardTheLeaderLater(t *testing.T) {
+func TestVoterWithPenaltyCampaignsLast(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
 	b := r.core("b")
-	shortest := b.leaderContact + wait
-	longestOfOthers := b.leaderContact + b.settings.HeartbeatInterval + 2*wait
-	b.handicap = handicapSlow
+	shortest := b.leaderContact + electionTimeout
+	longestOfOthers := b.leaderContact + b.settings.HeartbeatInterval + 2*electionTimeout
+	b.penalty = penaltySlow
 	b.campaign(shortest)
 	require.Equal(t, proto.Follower, b.role)
 	require.GreaterOrEqual(t, b.electionDeadline, longestOfOthers)
@@ -75,7 +75,7 @@ func TestPreVoteOfAnEarlierTermDoesNotCount(t *testing.T) {
 	r := inRole(t, proto.PreCandidate)
 	late := voteAnswered("a", 3, true, &proto.VoteResponse{Term: 2, VoteGranted: true, PreVote: true, Incarnation: r.node("a").incarnation}, nil)
 	r.askHeartbeat("c", "b", proto.Heartbeat{Term: 3})
-	r.now += wait
+	r.now += electionTimeout
 	r.timeOut("b")
 	r.do("b", late)
 	require.Equal(t, proto.PreCandidate, r.core("b").role)
@@ -85,13 +85,13 @@ func TestPreVoteOfAnEarlierTermDoesNotCount(t *testing.T) {
 
 // Another implementation may report no incarnation. Its answers count, and do not conflict with an incarnation
 // that it reports later.
-func TestPeerThatTellsNoIncarnationCounts(t *testing.T) {
+func TestPeerWithoutIncarnationCounts(t *testing.T) {
 	r := newRig(t, "a b c")
-	r.startAt("a", at{log: "1", term: 1, commit: 1})
+	r.startAt("a", nodeState{log: "1", term: 1, commit: 1})
 	r.timeOut("a")
 	r.do("a", voteAnswered("b", 2, true, &proto.VoteResponse{Term: 1, VoteGranted: true, PreVote: true}, nil))
 	require.Equal(t, proto.Candidate, r.core("a").role)
 	r.do("a", voteAnswered("b", 2, false, &proto.VoteResponse{Term: 2, VoteGranted: true, Incarnation: r.node("b").incarnation}, nil))
-	r.settle()
+	r.drain()
 	require.Equal(t, proto.Leader, r.core("a").role)
 }

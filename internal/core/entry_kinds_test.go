@@ -25,7 +25,7 @@ func TestUnknownKindStopsTheNode(t *testing.T) {
 func TestMembersSayWhichKindsTheyUnderstand(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
-	r.pass(beat)
+	r.pass(heartbeatInterval)
 	for _, p := range r.core("a").peers {
 		require.Equal(t, proto.LastKind, p.lastKind)
 	}
@@ -38,15 +38,15 @@ func TestMembersSayWhichKindsTheyUnderstand(t *testing.T) {
 func TestAddressesAsIDs(t *testing.T) {
 	r := withJoiners(t, "a b c", "db1:7000 db2:7000")
 	add := func(id proto.NodeID) *decision { return r.change("a", 0, r.adds(id)) }
-	r.pass(beat)
+	r.pass(heartbeatInterval)
 	p := r.core("a").peers[1]
 	p.lastKind = 0 // version 0.1.0
 	o := add("db1:7000")
 	require.ErrorIs(t, o.err, proto.ErrUnsupported)
 	require.ErrorContains(t, o.err, string(p.id))
-	r.pass(2 * beat)
+	r.pass(2 * heartbeatInterval)
 	require.NoError(t, add("db1:7000").err)
-	r.settle()
+	r.drain()
 	for entry := range r.stored("b", 1).All() {
 		require.Equal(t, entry.Kind == proto.EntryWideConfiguration, strings.Contains(string(entry.Data), "db1:7000"))
 	}
@@ -57,12 +57,12 @@ func TestAddressesAsIDs(t *testing.T) {
 // An entry of an unknown kind that a later release has written to the disk is not skipped either.
 func TestUnknownKindOnTheDiskStopsTheNode(t *testing.T) {
 	r := newRig(t, "a b c")
-	batch := r.first("b")
+	batch := r.firstBatch("b")
 	entries := append(slices.Collect(batch.Entries.All()), proto.LogEntry{Term: 2, Index: 2, Kind: proto.EntryCommand, Data: []byte("x")}, proto.LogEntry{Term: 2, Index: 3, Kind: proto.LastKind + 1, Data: []byte("y")}, proto.LogEntry{Term: 2, Index: 4, Kind: proto.EntryCommand, Data: []byte("z")})
 	batch.Entries = proto.MakeEntries(entries...)
 	batch.HardState.Term, batch.Commit = 2, 4
 	require.NoError(t, r.node("b").storage.Save(batch))
 	r.node("b").boot(false)
-	r.settle()
+	r.drain()
 	require.ErrorIs(t, r.node("b").failure, proto.ErrUnsupported, "it has applied %q", r.node("b").machine.commands)
 }

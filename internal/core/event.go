@@ -162,7 +162,7 @@ func (DiskClaimed) isEvent()           {}
 func (DiskRequested) isEvent()         {}
 func (EntriesRead) isEvent()           {}
 func (NodeFailed) isEvent()            {}
-func (founderHeard) isEvent()          {}
+func (founderResponded) isEvent()      {}
 func (FoundingRequested) isEvent()     {}
 func (handoverRequested) isEvent()     {}
 func (*IntentAwaited) isEvent()        {}

@@ -22,25 +22,25 @@ const (
 	promises         = "nothing is promised before it is durable"
 	nothingBack      = "term, vote and commit index do not go back"
 	membersFollowLog = "the configurations are those of the log"
-	whoStops         = "only a removed member stops"
+	onlyRemovedStop  = "only a removed member stops"
 	coreInvariant    = "the core's own invariants"
-	nobodyHasToStop  = "no node has to stop"
+	noNodeFails      = "no node has to stop"
 )
 
-// breach is a property that does not hold, and why.
-type breach struct {
+// violation is a property that does not hold, and why.
+type violation struct {
 	property string
 	why      string
 }
 
-func breachOf(property, format string, args ...any) *breach {
-	return &breach{property, fmt.Sprintf(format, args...)}
+func violationOf(property, format string, args ...any) *violation {
+	return &violation{property, fmt.Sprintf(format, args...)}
 }
 
 // clusterProperties are checked in this order.
 var clusterProperties = []struct {
 	name  string
-	check func(w *world, node int) *breach
+	check func(w *world, node int) *violation
 }{
 	{electionSafety, oneLeaderInATerm},
 	{logMatching, logsMatch},
@@ -51,20 +51,20 @@ var clusterProperties = []struct {
 }
 
 // oneLeaderInATerm is Election Safety (§3.4).
-func oneLeaderInATerm(w *world, node int) *breach {
+func oneLeaderInATerm(w *world, node int) *violation {
 	c := w.members[node].core()
 	if c.role != proto.Leader {
 		return nil
 	}
-	if other := w.past.leader(c.currentTerm); other != nobody && other != w.members[node].who() {
-		return breachOf(electionSafety, "%s leads term %d, which %s has led, maybe with another disk", exploredIDs[node], c.currentTerm, exploredIDs[other%3])
+	if other := w.past.leader(c.currentTerm); other != noLeader && other != w.members[node].diskNumber() {
+		return violationOf(electionSafety, "%s leads term %d, which %s has led, maybe with another disk", exploredIDs[node], c.currentTerm, exploredIDs[other%3])
 	}
 	return nil
 }
 
 // logsMatch is Log Matching (§3.5): if two logs have entries of the same index
 // and term, they are the same up to there.
-func logsMatch(w *world, node int) *breach {
+func logsMatch(w *world, node int) *violation {
 	log := w.members[node].log
 	for other, m := range w.members {
 		i := min(len(log), len(m.log)) - 1
@@ -72,7 +72,7 @@ func logsMatch(w *world, node int) *breach {
 			i--
 		}
 		if i >= 0 && !slices.Equal(log[:i+1], m.log[:i+1]) {
-			return breachOf(logMatching, "the logs of %s and %s agree in the term of entry %d and differ up to there", exploredIDs[node], exploredIDs[other], i+1)
+			return violationOf(logMatching, "the logs of %s and %s agree in the term of entry %d and differ up to there", exploredIDs[node], exploredIDs[other], i+1)
 		}
 	}
 	return nil
@@ -80,7 +80,7 @@ func logsMatch(w *world, node int) *breach {
 
 // leaderHasAllCommitted is Leader Completeness (§3.6): a leader has what was
 // committed in earlier terms.
-func leaderHasAllCommitted(w *world, node int) *breach {
+func leaderHasAllCommitted(w *world, node int) *violation {
 	m := w.members[node]
 	c := m.core()
 	if c.role != proto.Leader {
@@ -88,7 +88,7 @@ func leaderHasAllCommitted(w *world, node int) *breach {
 	}
 	for i, e := range w.past.committed {
 		if e.in < c.currentTerm && (i >= len(m.log) || m.log[i] != e.entrySum) {
-			return breachOf(leaderComplete, "%s leads term %d without entry %d@%d, which was committed in term %d", exploredIDs[node], c.currentTerm, i+1, e.term, e.in)
+			return violationOf(leaderComplete, "%s leads term %d without entry %d@%d, which was committed in term %d", exploredIDs[node], c.currentTerm, i+1, e.term, e.in)
 		}
 	}
 	return nil
@@ -96,11 +96,11 @@ func leaderHasAllCommitted(w *world, node int) *breach {
 
 // committedStays is State Machine Safety (§3.6.3): what is committed on one node
 // is never another entry on another one, nor later on any.
-func committedStays(w *world, node int) *breach {
+func committedStays(w *world, node int) *violation {
 	m := w.members[node]
 	for i, e := range w.past.committed[:min(len(w.past.committed), int(m.core().commitIndex))] {
 		if m.log[i] != e.entrySum {
-			return breachOf(stateMachines, "%s commits entry %d@%d, where %d@%d was committed in term %d", exploredIDs[node], i+1, m.log[i].term, i+1, e.term, e.in)
+			return violationOf(stateMachines, "%s commits entry %d@%d, where %d@%d was committed in term %d", exploredIDs[node], i+1, m.log[i].term, i+1, e.term, e.in)
 		}
 	}
 	return nil
@@ -108,7 +108,7 @@ func committedStays(w *world, node int) *breach {
 
 // committedIsDurable is what the other properties rest on (§3.6.2, §3.8): what is
 // committed is, from then on, on the disks of a majority.
-func committedIsDurable(w *world, node int) *breach {
+func committedIsDurable(w *world, node int) *violation {
 	committed := w.members[node].log[:w.members[node].core().commitIndex]
 	for i := range max(len(committed), len(w.past.committed)) {
 		var e entrySum
@@ -123,22 +123,22 @@ func committedIsDurable(w *world, node int) *breach {
 				disks++
 			}
 		}
-		if disks < 2 && !slices.ContainsFunc(w.members[:], (*member).mayBeAlone) {
-			return breachOf(committedOnDisks, "entry %d@%d is committed and on %d disks", i+1, e.term, disks)
+		if disks < 2 && !slices.ContainsFunc(w.members[:], (*exploredNode).mayBeAlone) {
+			return violationOf(committedOnDisks, "entry %d@%d is committed and on %d disks", i+1, e.term, disks)
 		}
 	}
 	return nil
 }
 
 // mayBeAlone reports whether one voter was a majority at some time.
-func (m *member) mayBeAlone() bool {
+func (m *exploredNode) mayBeAlone() bool {
 	c := m.core()
 	return slices.ContainsFunc(append(slices.Clip(c.earlier), c.configuration), func(one proto.Configuration) bool { return len(one.Incoming) == 1 })
 }
 
 // configurationsFollowTheLog is the rule of §4.1: a configuration is in force from its entry on, committed or not,
 // as long as that entry exists. A node knows the last committed one and all later ones.
-func configurationsFollowTheLog(w *world, node int) *breach {
+func configurationsFollowTheLog(w *world, node int) *violation {
 	m := w.members[node]
 	known := m.core().configurationEntries()
 	for i, e := range slices.Backward(m.log) {
@@ -146,31 +146,31 @@ func configurationsFollowTheLog(w *world, node int) *breach {
 			continue
 		}
 		last := len(known) - 1
-		if last < 0 || known[last].Index != proto.Index(i)+1 || whatOf(proto.EntryConfiguration, known[last].Data) != e.what {
-			return breachOf(membersFollowLog, "%s does not know the configuration of entry %d", exploredIDs[node], i+1)
+		if last < 0 || known[last].Index != proto.Index(i)+1 || entryDigest(proto.EntryConfiguration, known[last].Data) != e.digest {
+			return violationOf(membersFollowLog, "%s does not know the configuration of entry %d", exploredIDs[node], i+1)
 		}
 		if known = known[:last]; len(known) == 0 && proto.Index(i) < m.core().commitIndex {
 			return nil
 		}
 	}
 	if len(known) > 0 {
-		return breachOf(membersFollowLog, "%s takes a configuration for that of entry %d", exploredIDs[node], known[0].Index)
+		return violationOf(membersFollowLog, "%s takes a configuration for that of entry %d", exploredIDs[node], known[0].Index)
 	}
 	return nil
 }
 
 // onlyRemovedMembersStop checks a node that considers itself removed: a configuration without it must be committed
 // (§4.2.2).
-func onlyWhoIsOutStops(p *process) *breach {
+func onlyRemovedMembersStop(p *process) *violation {
 	c := p.driver.core
 	if _, member := c.configuration.Member(c.settings.ID); member || c.configuration.Index > c.commitIndex {
-		return breachOf(whoStops, "%s stops, with the configuration of entry %d in force, %s, and commit index %d", c.settings.ID, c.configuration.Index, c.configuration, c.commitIndex)
+		return violationOf(onlyRemovedStop, "%s stops, with the configuration of entry %d in force, %s, and commit index %d", c.settings.ID, c.configuration.Index, c.configuration, c.commitIndex)
 	}
 	return nil
 }
 
 // onlyDurablePromises is the rule of [promise] (§3.8), checked against the disk when a message leaves.
-func onlyDurablePromises(p *process, l *letter) *breach {
+func onlyDurablePromises(p *process, l *envelope) *violation {
 	disk, self := p.storage.hardState, exploredIDs[l.from]
 	has := func(index proto.Index, term proto.Term) bool {
 		log := entrySums(p.storage.runs)
@@ -187,52 +187,52 @@ func onlyDurablePromises(p *process, l *letter) *breach {
 			return nil
 		}
 		if disk.VotedFor != self || !has(m.LastLogIndex, m.LastLogTerm) {
-			return breachOf(promises, "%s campaigns with a vote or a log that is not on its disk", self)
+			return violationOf(promises, "%s campaigns with a vote or a log that is not on its disk", self)
 		}
 	case *proto.VoteResponse:
 		if m.VoteGranted && !m.PreVote && (disk.Term != m.Term || disk.VotedFor != exploredIDs[l.to]) {
-			return breachOf(promises, "%s grants %s a vote in term %d that its disk does not know", self, exploredIDs[l.to], m.Term)
+			return violationOf(promises, "%s grants %s a vote in term %d that its disk does not know", self, exploredIDs[l.to], m.Term)
 		}
 	case *proto.Heartbeat, *proto.AppendEntries, *proto.TimeoutNow:
 		if disk.VotedFor != self || disk.Term != term {
-			return breachOf(promises, "%s leads term %d without its own vote on disk", self, term)
+			return violationOf(promises, "%s leads term %d without its own vote on disk", self, term)
 		}
 	case *proto.AppendResponse:
 		if have, _ := p.driver.core.log.term(m.Match); m.Success && !has(m.Match, have) {
-			return breachOf(promises, "%s acknowledges entry %d@%d, which is not on its disk", self, m.Match, have)
+			return violationOf(promises, "%s acknowledges entry %d@%d, which is not on its disk", self, m.Match, have)
 		}
 	}
 	if term > disk.Term {
-		return breachOf(promises, "%s speaks in term %d, which its disk does not know", self, term)
+		return violationOf(promises, "%s speaks in term %d, which its disk does not know", self, term)
 	}
 	return nil
 }
 
 // nothingGoesBack compares a node before and after a step (§3.3, §3.4). It always checks the disk, and checks the
 // memory unless the process has restarted.
-func nothingGoesBack(before, after *member, restarted bool) *breach {
+func nothingGoesBack(before, after *exploredNode, restarted bool) *violation {
 	was, is := before.storage.hardState, after.storage.hardState
 	disk := is.Term > was.Term || is.Term == was.Term && (was.VotedFor == "" || is.VotedFor == was.VotedFor)
 	if !disk || after.storage.commit < before.storage.commit {
-		return breachOf(nothingBack, "the disk of %s", is.ID)
+		return violationOf(nothingBack, "the disk of %s", is.ID)
 	}
 	b, a := before.core(), after.core()
 	memory := a.currentTerm > b.currentTerm || a.currentTerm == b.currentTerm && (b.votedFor == "" || a.votedFor == b.votedFor)
 	if !restarted && (!memory || a.commitIndex < b.commitIndex) {
-		return breachOf(nothingBack, "the memory of %s", is.ID)
+		return violationOf(nothingBack, "the memory of %s", is.ID)
 	}
 	return nil
 }
 
 // appliedInOrder checks that a state machine gets the next entries of the log, and only committed ones.
-func appliedInOrder(p *process, task *ApplyTask) *breach {
+func appliedInOrder(p *process, task *ApplyTask) *violation {
 	c := p.driver.core
 	if task.First != p.applied+1 || task.Last < task.First || task.Last > c.commitIndex {
-		return breachOf(stateMachines, "%s applies entries %d to %d after %d, committed up to %d", c.settings.ID, task.First, task.Last, p.applied, c.commitIndex)
+		return violationOf(stateMachines, "%s applies entries %d to %d after %d, committed up to %d", c.settings.ID, task.First, task.Last, p.applied, c.commitIndex)
 	}
 	for e := range task.Entries.All() {
 		if !c.log.matches(e.Index, e.Term) {
-			return breachOf(stateMachines, "%s applies entry %d@%d, which is not in its log", c.settings.ID, e.Index, e.Term)
+			return violationOf(stateMachines, "%s applies entry %d@%d, which is not in its log", c.settings.ID, e.Index, e.Term)
 		}
 	}
 	return nil

@@ -75,7 +75,7 @@ func digest(data []byte) uint64 {
 	return mix(h.Sum64()) &^ nameBit
 }
 
-func sumsOfLetter(l *letter) sums {
+func sumsOfMessage(l *envelope) sums {
 	h := headerIn(l.request)
 	words := []uint64{numberWord(l.from), numberWord(l.to), uint64(termIn(l.request)), diskWord(h.Incarnation), diskWord(h.Disk), h.Founding}
 	if l.answer == nil {
@@ -140,7 +140,7 @@ func entryWords(runs []proto.EntryRun) []uint64 {
 }
 
 // sumsOf returns the hashes of a node. Its peers have no fixed order, so the state for each is a separate part.
-func (x *explorer) sumsOf(m *member) sums {
+func (x *explorer) sumsOf(m *exploredNode) sums {
 	var s sums
 	self := numberWord(m.self())
 	s.add(append([]uint64{self, 1}, m.processWords()...)...)
@@ -155,7 +155,7 @@ func (x *explorer) sumsOf(m *member) sums {
 		s.add(append([]uint64{self, 4, nameWord(p.id)}, p.words()...)...)
 	}
 	for _, r := range m.driver.requests {
-		l := x.internLetter(letter{from: m.self(), to: numberOf(r.To), request: r.Message})
+		l := x.internMessage(envelope{from: m.self(), to: numberOf(r.To), request: r.Message})
 		s.addAround(l.sums, self, 5, m.whenDurable(r.promise.change), uint64(r.promise.index), uint64(r.role), uint64(r.Term))
 	}
 	for _, r := range m.driver.replies {
@@ -167,7 +167,7 @@ func (x *explorer) sumsOf(m *member) sums {
 	return s
 }
 
-func (x *explorer) addReply(s *sums, m *member, r reply, kind, place int) {
+func (x *explorer) addReply(s *sums, m *exploredNode, r reply, kind, place int) {
 	if l := x.replied(r); l != nil {
 		s.addAround(l.sums, numberWord(m.self()), uint64(kind), uint64(place), m.whenDurable(r.promise.change), uint64(r.promise.index), uint64(r.term))
 	}
@@ -175,11 +175,11 @@ func (x *explorer) addReply(s *sums, m *member, r reply, kind, place int) {
 
 // whenDurable says of a change of the hard state when it is durable: now, with
 // the write under way, or later.
-func (m *member) whenDurable(change uint64) uint64 {
+func (m *exploredNode) whenDurable(change uint64) uint64 {
 	return proto.BoolToUint(change > m.core().durableChange) + proto.BoolToUint(change > m.core().writingChange)
 }
 
-func (m *member) processWords() []uint64 {
+func (m *exploredNode) processWords() []uint64 {
 	c := m.core()
 	words := []uint64{
 		diskWord(m.storage.hardState.Incarnation), m.whenDurable(c.founded),
@@ -203,7 +203,7 @@ func (m *member) processWords() []uint64 {
 	return append(words, entryWords(c.log.runs)...)
 }
 
-func (m *member) diskWords() []uint64 {
+func (m *exploredNode) diskWords() []uint64 {
 	s := m.storage
 	words := []uint64{uint64(s.hardState.Term), nameWord(s.hardState.VotedFor), proto.BoolToUint(s.hardState.Joined), proto.BoolToUint(s.hardState.Removed), proto.BoolToUint(isSecond(s.hardState.VotedDisk)), uint64(s.commit)}
 	words = append(words, entryWords(s.runs)...)

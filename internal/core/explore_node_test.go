@@ -22,8 +22,8 @@ import (
 // deadlines to never, contacts to stepTime or to long ago. So time triggers nothing unless the explorer chooses
 // that.
 const (
-	noon  = time.Hour
-	never = 1000 * time.Hour
+	stepTime = time.Hour
+	never    = 1000 * time.Hour
 )
 
 // exploredIDs are the names of the three nodes. A node's number is its place here.
@@ -31,9 +31,9 @@ var exploredIDs = [3]proto.NodeID{"a", "b", "c"}
 
 func numberOf(id proto.NodeID) int { return int(id[0] - 'a') }
 
-// member is a node in some state. It is never changed, and there is one value
+// exploredNode is a node in some state. It is never changed, and there is one value
 // for each state only.
-type member struct {
+type exploredNode struct {
 	driver  *Driver
 	storage *exploredDisk    // what is durable
 	saving  *proto.SaveBatch // the write under way
@@ -45,75 +45,75 @@ type member struct {
 	reactions map[choice]*reaction
 }
 
-func (m *member) core() *Core { return m.driver.core }
+func (m *exploredNode) core() *Core { return m.driver.core }
 
-func (m *member) self() int { return numberOf(m.core().settings.ID) }
+func (m *exploredNode) self() int { return numberOf(m.core().settings.ID) }
 
-func (m *member) who() int { return int(m.storage.hardState.Incarnation) - 1 } // three more with each disk
+func (m *exploredNode) diskNumber() int { return int(m.storage.hardState.Incarnation) - 1 } // three more with each disk
 
 // isSecond reports whether a disk has taken the place of a lost one.
 func isSecond(disk uint64) bool { return disk > 3 && disk <= 6 }
 
-func (m *member) durableTerm() proto.Term { return m.storage.hardState.Term }
+func (m *exploredNode) durableTerm() proto.Term { return m.storage.hardState.Term }
 
-func (m *member) leads(term proto.Term) bool {
+func (m *exploredNode) leads(term proto.Term) bool {
 	return m.core().role == proto.Leader && m.core().currentTerm == term
 }
 
 // entrySum is an entry of a log, from index 1 on.
 type entrySum struct {
 	term       proto.Term
-	what       uint64 // a digest of its kind and data
+	digest     uint64 // a digest of its kind and data
 	configures bool
 }
 
-func whatOf(kind proto.EntryKind, data []byte) uint64 {
+func entryDigest(kind proto.EntryKind, data []byte) uint64 {
 	return digest(append([]byte{byte(kind)}, data...))
 }
 
 // envelope is a message with its sender and receiver. Equal ones are interned.
-type letter struct {
-	number   int32
-	from, to int
-	request  proto.PeerRequest // the request that answer responds to, if answer is set
-	answer   proto.PeerResponse
-	tells    bool // it shows which disk a node has, which a leader may not know
-	sums     sums
+type envelope struct {
+	number    int32
+	from, to  int
+	request   proto.PeerRequest // the request that answer responds to, if answer is set
+	answer    proto.PeerResponse
+	showsDisk bool // it shows which disk a node has, which a leader may not know
+	sums      sums
 }
 
-// happening is a kind of action on a node.
-type happening uint8
+// actionKind is a kind of action on a node.
+type actionKind uint8
 
 const (
-	delivered    happening = iota // a letter arrives
-	wroteDisk                     // the write under way ends
-	crashed                       // the process ends, and the next one starts; a write under way is lost
-	crashedLate                   // the same, but the write under way has become durable
-	timedOut                      // the election wait ends
-	beatDue                       // a leader's next round of heartbeats is due
-	lostQuorum                    // a leader has not heard from a majority for an election timeout
-	lostLetters                   // a leader considers the unanswered messages to a follower lost
-	commanded                     // a leader is given a command
-	reconfigured                  // a leader is to change the members
-	departed                      // a leader that is not a voter steps down
-	wiped                         // the process ends, and the next one starts with an empty disk
+	delivered    actionKind = iota // a message arrives
+	wroteDisk                      // the write under way ends
+	crashed                        // the process ends, and the next one starts; a write under way is lost
+	crashedLate                    // the same, but the write under way has become durable
+	timedOut                       // the election wait ends
+	beatDue                        // a leader's next round of heartbeats is due
+	lostQuorum                     // a leader has not heard from a majority for an election timeout
+	lostMessages                   // a leader considers the unanswered messages to a follower lost
+	commanded                      // a leader is given a command
+	reconfigured                   // a leader is to change the members
+	departed                       // a leader that is not a voter steps down
+	wiped                          // the process ends, and the next one starts with an empty disk
 
-	happenings // the number of kinds
+	actionKinds // the number of kinds
 )
 
 // choice is one action on a node.
 type choice struct {
-	happening
-	number int32 // of the letter, the follower or the command
+	actionKind
+	number int32 // of the message, the follower or the command
 }
 
-func (c choice) crashes() bool { return c.happening == crashed || c.happening == crashedLate }
+func (c choice) crashes() bool { return c.actionKind == crashed || c.actionKind == crashedLate }
 
 // reaction is the result of a choice.
 type reaction struct {
-	member *member
-	sent   []*letter
-	broken *breach
+	member *exploredNode
+	sent   []*envelope
+	broken *violation
 }
 
 // process is a node while it makes a step.
@@ -126,12 +126,12 @@ type process struct {
 	removed bool
 	disk    uint64 // with which it began
 	again   bool   // the driver must step again, because a fault has changed its state
-	sent    []*letter
-	broken  *breach
+	sent    []*envelope
+	broken  *violation
 }
 
 // react returns the result of a choice, from the cache if possible.
-func (x *explorer) react(m *member, c choice) *reaction {
+func (x *explorer) react(m *exploredNode, c choice) *reaction {
 	r, ok := m.reactions[c]
 	if !ok {
 		r = x.step(m, c)
@@ -141,23 +141,23 @@ func (x *explorer) react(m *member, c choice) *reaction {
 }
 
 // step makes one step of the core and the driver. A panic is a violation, because they check their own invariants.
-func (x *explorer) step(m *member, c choice) (r *reaction) {
+func (x *explorer) step(m *exploredNode, c choice) (r *reaction) {
 	defer func() {
 		if p := recover(); p != nil {
-			r = &reaction{member: m, broken: &breach{coreInvariant, fmt.Sprint(p)}}
+			r = &reaction{member: m, broken: &violation{coreInvariant, fmt.Sprint(p)}}
 		}
 	}()
-	if m.removed || c.happening == delivered && x.letters[c.number].isForAnother(m) {
+	if m.removed || c.actionKind == delivered && x.messages[c.number].isForAnother(m) {
 		return &reaction{member: x.members[m.sums[0]]}
 	}
 	p := &process{driver: m.driver.clone(), storage: m.storage, saving: m.saving, applied: m.driver.applied, disk: m.storage.hardState.Incarnation}
 	events, batches := x.prepare(p, c)
 	x.advance(p, events, batches)
-	if c.happening == timedOut && !x.preVotes && p.driver.core.role == proto.PreCandidate {
+	if c.actionKind == timedOut && !x.preVotes && p.driver.core.role == proto.PreCandidate {
 		x.advance(p, grantedPreVotes(p.driver.core), nil)
 	}
 	after := x.intern(p)
-	if x.checks(nothingBack) && c.happening != wiped {
+	if x.checks(nothingBack) && c.actionKind != wiped {
 		p.broken = cmp.Or(p.broken, nothingGoesBack(m, after, c.crashes()))
 	}
 	return &reaction{after, p.sent, p.broken}
@@ -167,9 +167,9 @@ func (x *explorer) step(m *member, c choice) (r *reaction) {
 // deadline is set to now.
 func (x *explorer) prepare(p *process, c choice) (events []Event, batches []*CommandBatch) {
 	raftCore := p.driver.core
-	switch c.happening {
+	switch c.actionKind {
 	case delivered:
-		return []Event{x.eventOf(x.letters[c.number])}, nil
+		return []Event{x.eventOf(x.messages[c.number])}, nil
 	case wroteDisk:
 		p.save()
 		return []Event{SaveDone{}}, nil
@@ -182,14 +182,14 @@ func (x *explorer) prepare(p *process, c choice) (events []Event, batches []*Com
 		p.storage = x.blank(numberOf(raftCore.settings.ID), raftCore.settings.Incarnation+3)
 		x.reboot(p)
 	case timedOut:
-		raftCore.electionDeadline = noon
+		raftCore.electionDeadline = stepTime
 	case beatDue:
-		raftCore.heartbeatDue = noon
+		raftCore.heartbeatDue = stepTime
 	case lostQuorum:
 		for _, peer := range raftCore.peers {
 			peer.contact = 0
 		}
-	case lostLetters:
+	case lostMessages:
 		peer := raftCore.peer(exploredIDs[c.number])
 		peer.lastAck, peer.inflight[0].sent = 0, 0
 	case commanded:
@@ -205,7 +205,7 @@ func (x *explorer) prepare(p *process, c choice) (events []Event, batches []*Com
 			return []Event{configurationProposed{x.withDisks(next, changes)}}, nil
 		}
 	case departed:
-		raftCore.departure = noon
+		raftCore.departure = stepTime
 	}
 	return nil, nil
 }
@@ -255,7 +255,7 @@ func (d *exploredDisk) after(batch proto.SaveBatch) *exploredDisk {
 		panic(err)
 	}
 	state := loaded(s)
-	return &exploredDisk{s, state.HardState, state.Commit, proto.RunsOf(kept(s))}
+	return &exploredDisk{s, state.HardState, state.Commit, proto.RunsOf(storedEntries(s))}
 }
 
 // reboot starts a process on the durable state. In scopes that only change the members, nodes report no
@@ -267,13 +267,13 @@ func (x *explorer) reboot(p *process) {
 	}
 	settings := Settings{
 		ID: state.HardState.ID, Address: "address " + string(state.HardState.ID), Fingerprint: state.HardState.Fingerprint, Incarnation: state.HardState.Incarnation,
-		HeartbeatInterval: beat, ElectionTimeout: wait, DiskStallLimit: 5 * wait,
+		HeartbeatInterval: heartbeatInterval, ElectionTimeout: electionTimeout, DiskStallLimit: 5 * electionTimeout,
 		MaxBatchBytes: 1, MaxInflightBytes: 1 << 20, MaxInflightMessages: x.window, Join: true,
 	}
 	if len(x.changes) > 0 && x.wipes == 0 {
 		settings.Incarnation = 0
 	}
-	raftCore, err := New(settings, state, 1, noon)
+	raftCore, err := New(settings, state, 1, stepTime)
 	if err != nil {
 		panic(err)
 	}
@@ -287,7 +287,7 @@ func (x *explorer) reboot(p *process) {
 func (x *explorer) advance(p *process, events []Event, batches []*CommandBatch) {
 	for first := true; first || len(events) > 0 || p.again; first = false {
 		p.again = false
-		p.work = p.driver.Advance(noon, events, batches)
+		p.work = p.driver.Advance(stepTime, events, batches)
 		if p.work.Save != nil {
 			p.saving = p.work.Save
 		}
@@ -297,16 +297,16 @@ func (x *explorer) advance(p *process, events []Event, batches []*CommandBatch) 
 		}
 		events, batches = p.followUp(), nil
 		stopTime(p.driver.core)
-		forgetHandicaps(p.driver)
+		clearPenalties(p.driver)
 		switch {
 		case p.work.Failure == nil:
 		case errors.Is(p.work.Failure, proto.ErrRemoved):
 			p.removed, p.saving, events = true, nil, nil
-			p.broken = cmp.Or(p.broken, onlyWhoIsOutStops(p))
-		case errors.Is(p.work.Failure, proto.ErrOtherDisk) && (isSecond(p.disk) || !x.checks(nobodyHasToStop)):
+			p.broken = cmp.Or(p.broken, onlyRemovedMembersStop(p))
+		case errors.Is(p.work.Failure, proto.ErrOtherDisk) && (isSecond(p.disk) || !x.checks(noNodeFails)):
 			p.removed, p.saving, events = true, nil, nil
 		default:
-			p.broken = cmp.Or(p.broken, &breach{nobodyHasToStop, p.work.Failure.Error()})
+			p.broken = cmp.Or(p.broken, &violation{noNodeFails, p.work.Failure.Error()})
 		}
 	}
 }
@@ -332,25 +332,25 @@ func stopTime(c *Core) {
 	if c.departure > 0 {
 		c.departure = never
 	}
-	c.leaderContact, c.heardLeader, c.quietUntil, c.failover = 0, false, 0, failover{}
-	c.writingSince, c.round, c.lease = noon, 0, lease{}
-	c.chance = *rand.NewPCG(1, c.settings.Incarnation) // the number of a founding depends on its leader
+	c.leaderContact, c.hasLeaderContact, c.quietUntil, c.failover = 0, false, 0, failover{}
+	c.writingSince, c.round, c.lease = stepTime, 0, lease{}
+	c.random = *rand.NewPCG(1, c.settings.Incarnation) // the number of a founding depends on its leader
 	for _, p := range c.peers {
-		p.contact, p.lastAck, p.retryAt, p.slow, p.removedAt = noon, noon, 0, 0, noon
+		p.contact, p.lastAck, p.retryAt, p.slow, p.removedAt = stepTime, stepTime, 0, 0, stepTime
 		p.answered, p.quiet, p.granted = 0, 0, false // no handover right after an election
 		for i := range p.inflight {
-			p.inflight[i].sent = noon
+			p.inflight[i].sent = stepTime
 		}
 	}
 }
 
-// forgetHandicaps leaves every node fit to lead. A handicap prolongs a wait or picks a successor, and
+// clearPenalties leaves every node fit to lead. A penalty prolongs a wait or picks a successor, and
 // here waits have no length.
-func forgetHandicaps(d *Driver) {
+func clearPenalties(d *Driver) {
 	c := d.core
-	d.backlog, c.leaderCommit = backlog{first: FoundingIndex, currentUntil: never, movedAt: noon}, leaderCommit{}
+	d.backlog, c.leaderCommit = backlog{first: FoundingIndex, currentUntil: never, movedAt: stepTime}, leaderCommit{}
 	for _, p := range c.peers {
-		p.handicap, p.mayHaveRestarted, p.lastError = noHandicap, false, ""
+		p.penalty, p.mayHaveRestarted, p.lastError = noPenalty, false, ""
 	}
 }
 
@@ -359,7 +359,7 @@ func (x *explorer) post(p *process) {
 	self := numberOf(p.driver.core.settings.ID)
 	for _, r := range p.work.Requests {
 		if v, ok := r.Message.(*proto.VoteRequest); !ok || !v.PreVote || x.preVotes {
-			x.send(p, x.internLetter(letter{from: self, to: numberOf(r.To), request: r.Message}))
+			x.send(p, x.internMessage(envelope{from: self, to: numberOf(r.To), request: r.Message}))
 		}
 	}
 	x.postReplies(p, p.work.Replies)
@@ -373,7 +373,7 @@ func (x *explorer) postReplies(p *process, replies []reply) {
 	}
 }
 
-func (x *explorer) send(p *process, l *letter) {
+func (x *explorer) send(p *process, l *envelope) {
 	if x.checks(promises) {
 		p.broken = cmp.Or(p.broken, onlyDurablePromises(p, l))
 	}
@@ -382,35 +382,35 @@ func (x *explorer) send(p *process, l *letter) {
 	}
 }
 
-// eventOf is the event of a letter that arrives. What the receiver replies
+// eventOf is the event of a message that arrives. What the receiver replies
 // comes out of [explorer.replied].
-func (x *explorer) eventOf(l *letter) Event {
+func (x *explorer) eventOf(l *envelope) Event {
 	if l.answer != nil {
 		return endOfCall(exploredIDs[l.from], l.request, l.answer, nil)
 	}
 	return RequestReceived{l.request, func(response proto.PeerResponse, err error) {
 		if err == nil {
-			x.reply = x.internLetter(letter{from: l.to, to: l.from, request: l.request, answer: response})
+			x.reply = x.internMessage(envelope{from: l.to, to: l.from, request: l.request, answer: response})
 		}
 	}}
 }
 
-// replied returns the letter that a reply is, nil for an error.
-func (x *explorer) replied(r reply) *letter {
+// replied returns the message that a reply is, nil for an error.
+func (x *explorer) replied(r reply) *envelope {
 	x.reply = nil
 	r.send()
 	return x.reply
 }
 
-// pointless reports whether a message can never matter again. That holds for a response that shows no term that is
+// isObsolete reports whether a message can never matter again. That holds for a response that shows no term that is
 // new to the receiver's disk, and grants or acknowledges nothing that the receiver still waits for. The receiver
 // sent the request as candidate or leader of a term that was on its disk, and never has that role in that term
 // again.
-func (l *letter) pointless(m *member) bool {
+func (l *envelope) isObsolete(m *exploredNode) bool {
 	if l.isForAnother(m) {
 		return true
 	}
-	if l.answer == nil || termIn(l.answer) > m.durableTerm() || l.tells && termIn(l.request) >= m.durableTerm() {
+	if l.answer == nil || termIn(l.answer) > m.durableTerm() || l.showsDisk && termIn(l.request) >= m.durableTerm() {
 		return false
 	}
 	switch r := l.request.(type) {
@@ -432,7 +432,7 @@ func (l *letter) pointless(m *member) bool {
 
 // isForAnother reports whether a message answers a process that had another disk. No connection of that process is
 // left.
-func (l *letter) isForAnother(m *member) bool {
+func (l *envelope) isForAnother(m *exploredNode) bool {
 	h := headerIn(l.request)
 	return l.answer != nil && h.Incarnation > 0 && h.Incarnation != m.storage.hardState.Incarnation
 }
@@ -476,10 +476,10 @@ func termIn(message any) proto.Term {
 }
 
 // choicesOf lists the possible actions on a node in this state, except the arrival of messages.
-func (x *explorer) choicesOf(m *member) []choice {
+func (x *explorer) choicesOf(m *exploredNode) []choice {
 	c := m.core()
 	var list []choice
-	add := func(h happening, number int32) { list = append(list, choice{h, number}) }
+	add := func(h actionKind, number int32) { list = append(list, choice{h, number}) }
 	if m.removed {
 		return nil
 	}
@@ -488,7 +488,7 @@ func (x *explorer) choicesOf(m *member) []choice {
 		add(crashedLate, 0)
 	}
 	add(crashed, 0)
-	if x.wipes > 0 && m.who() < 3 {
+	if x.wipes > 0 && m.diskNumber() < 3 {
 		add(wiped, 0)
 	}
 	if c.role != proto.Leader {
@@ -501,7 +501,7 @@ func (x *explorer) choicesOf(m *member) []choice {
 	add(lostQuorum, 0)
 	for _, p := range c.peers {
 		if len(p.inflight) > 0 {
-			add(lostLetters, int32(numberOf(p.id)))
+			add(lostMessages, int32(numberOf(p.id)))
 		}
 	}
 	for n := range x.commands {
@@ -519,8 +519,8 @@ func (x *explorer) choicesOf(m *member) []choice {
 }
 
 // intern returns the one member of the state that a step has led to.
-func (x *explorer) intern(p *process) *member {
-	m := &member{driver: p.driver, storage: p.storage, saving: p.saving, removed: p.removed}
+func (x *explorer) intern(p *process) *exploredNode {
+	m := &exploredNode{driver: p.driver, storage: p.storage, saving: p.saving, removed: p.removed}
 	m.sums = x.sumsOf(m)
 	if known, ok := x.members[m.sums[0]]; ok {
 		if x.twins != nil {
@@ -537,7 +537,7 @@ func (x *explorer) intern(p *process) *member {
 
 // logSums returns the entries of the process, those in memory and those that it
 // would read.
-func (m *member) logSums() []entrySum {
+func (m *exploredNode) logSums() []entrySum {
 	from := m.core().log.cachedFrom()
 	return append(entrySums(m.storage.runs)[:from-1:from-1], entrySums(m.core().log.runs)...)
 }
@@ -545,24 +545,24 @@ func (m *member) logSums() []entrySum {
 func entrySums(runs []proto.EntryRun) []entrySum {
 	var list []entrySum
 	for e := range (proto.EntriesOfRuns(runs)).All() {
-		list = append(list, entrySum{e.Term, whatOf(e.Kind, e.Data), e.Kind == proto.EntryConfiguration})
+		list = append(list, entrySum{e.Term, entryDigest(e.Kind, e.Data), e.Kind == proto.EntryConfiguration})
 	}
 	return list
 }
 
-func (x *explorer) internLetter(l letter) *letter {
-	l.sums = sumsOfLetter(&l)
-	if known, ok := x.lettersBySum[l.sums[0]]; ok {
+func (x *explorer) internMessage(l envelope) *envelope {
+	l.sums = sumsOfMessage(&l)
+	if known, ok := x.messagesBySum[l.sums[0]]; ok {
 		return known
 	}
-	l.number, l.tells = int32(len(x.letters)), x.wipes > 0
-	x.letters = append(x.letters, &l)
-	x.lettersBySum[l.sums[0]] = &l
+	l.number, l.showsDisk = int32(len(x.messages)), x.wipes > 0
+	x.messages = append(x.messages, &l)
+	x.messagesBySum[l.sums[0]] = &l
 	return &l
 }
 
 // founded returns a node that was started for the first time.
-func (x *explorer) founded(self int) *member {
+func (x *explorer) founded(self int) *exploredNode {
 	p := &process{storage: x.blank(self, uint64(self)+1)}
 	x.reboot(p)
 	x.advance(p, nil, nil)

@@ -98,20 +98,20 @@ func TestExplorationFindsFaults(t *testing.T) {
 		{"an answer before the sync", answersAtOnce, scopes[1], nil, promises},
 		{"a vote before the sync, and a crash", answersAtOnce, scopes[1], []string{promises, committedOnDisks, nothingBack}, electionSafety},
 		{"an acknowledgement before the sync", answersAtOnce, scopes[2], []string{promises}, committedOnDisks},
-		{"an acknowledgement before the sync, and a crash", answersAtOnce, scopes[2], []string{promises, committedOnDisks}, nobodyHasToStop},
+		{"an acknowledgement before the sync, and a crash", answersAtOnce, scopes[2], []string{promises, committedOnDisks}, noNodeFails},
 		{"a joint phase without the voters before", countsNewVotersOnly, scopes[10], nil, leaderComplete},
-		{"members that count with any disk", forgetsDisks, scopes[11], []string{nobodyHasToStop}, leaderComplete},
+		{"members that count with any disk", forgetsDisks, scopes[11], []string{noNodeFails}, leaderComplete},
 		{"members that wait for a commit", waitsForCommit, scopes[6], nil, membersFollowLog},
 	} {
 		t.Run(f.name, func(t *testing.T) {
-			if !testenv.Full() && (f.want == leaderComplete || f.want == electionSafety || f.want == nobodyHasToStop) {
+			if !testenv.Full() && (f.want == leaderComplete || f.want == electionSafety || f.want == noNodeFails) {
 				t.Skip("needs a deep search, so only the full run has it")
 			}
 			x := newExplorer(f.scope)
 			x.fault, x.skip = f.fault, f.skip
 			x.explore(50_000, t.Logf)
 			require.NotNil(t, x.found, "%s is not found", f.name)
-			t.Logf("after %d steps: %s", x.found.depth, x.tale(x.found))
+			t.Logf("after %d steps: %s", x.found.depth, x.counterexample(x.found))
 			require.Equal(t, f.want, x.found.property, "%s", x.found.why)
 		})
 	}
@@ -123,7 +123,7 @@ func TestExploredNodesOfEqualHashActAlike(t *testing.T) {
 	t.Parallel()
 	for _, s := range scopes[:testenv.Size(2, len(scopes))] {
 		x := newExplorer(s)
-		x.twins = map[*member]*member{}
+		x.twins = map[*exploredNode]*exploredNode{}
 		x.explore(testenv.Size(5000, 20_000), func(string, ...any) {})
 		compared := 0
 		for m, twin := range x.twins {
@@ -164,7 +164,7 @@ func TestExploredWorldsOfOtherNamesAreTheSame(t *testing.T) {
 }
 
 // A message that is dropped as obsolete has no effect on its receiver, neither at once nor after any other action.
-func TestExplorationTakesOutPointlessLetters(t *testing.T) {
+func TestExplorationDropsOnlyObsoleteMessages(t *testing.T) {
 	t.Parallel()
 	for _, s := range scopes[:testenv.Size(3, len(scopes))] {
 		x := newExplorer(s)
@@ -178,7 +178,7 @@ func TestExplorationTakesOutPointlessLetters(t *testing.T) {
 		for len(all) > 0 {
 			a := all[len(all)-1]
 			all = all[:len(all)-1]
-			require.True(t, a.letter.pointless(a.member), "%s\n%s", a.letter, a.member)
+			require.True(t, a.letter.isObsolete(a.member), "%s\n%s", a.letter, a.member)
 			r := x.step(a.member, choice{delivered, a.letter.number})
 			require.True(t, r.member == a.member && r.broken == nil, "%s\n%s\n%s", a.letter, a.member, r.member)
 			require.Empty(t, r.sent)

@@ -76,15 +76,15 @@ type explorer struct {
 
 	// For tests of the explorer.
 	fault   fault
-	skip    []string            // properties that are not checked
-	plain   bool                // worlds of other names are other worlds
-	twins   map[*member]*member // another node of equal hash, if set
-	dropped map[arriving]bool   // letters that were taken out, if set
+	skip    []string                        // properties that are not checked
+	plain   bool                            // worlds of other names are other worlds
+	twins   map[*exploredNode]*exploredNode // another node of equal hash, if set
+	dropped map[arriving]bool               // messages that were removed, if set
 
-	members      map[uint64]*member
-	letters      []*letter // by number
-	lettersBySum map[uint64]*letter
-	reply        *letter // see replied
+	members       map[uint64]*exploredNode
+	messages      []*envelope // by number
+	messagesBySum map[uint64]*envelope
+	reply         *envelope // see replied
 
 	seen     map[uint64]struct{} // hashes of all worlds that were visited
 	trails   []trail             // to them, in order
@@ -116,11 +116,11 @@ type scope struct {
 
 // world is a state of the cluster.
 type world struct {
-	members [3]*member
-	letters []int32 // sorted; worlds share them
-	past    *past
-	sums    sums  // of all of it
-	number  int32 // in the order of visiting
+	members  [3]*exploredNode
+	messages []int32 // sorted; worlds share them
+	past     *past
+	sums     sums  // of all of it
+	number   int32 // in the order of visiting
 }
 
 // past is the part of a world's history that the properties need.
@@ -141,13 +141,13 @@ type committedEntry struct {
 	in proto.Term
 }
 
-const nobody = -1
+const noLeader = -1
 
 func (p *past) leader(term proto.Term) int {
 	if int(term) < len(p.leaders) {
 		return p.leaders[term]
 	}
-	return nobody
+	return noLeader
 }
 
 // trail says how a world was first reached.
@@ -157,16 +157,16 @@ type trail struct {
 	choice
 }
 
-// finding is a breach, and the way to it.
+// finding is a violation, and the way to it.
 type finding struct {
-	*breach
+	*violation
 	depth int
 	trail trail // from the last good world
 }
 
 func newExplorer(s scope) *explorer {
 	return &explorer{
-		scope: s, members: map[uint64]*member{}, lettersBySum: map[uint64]*letter{}, seen: map[uint64]struct{}{},
+		scope: s, members: map[uint64]*exploredNode{}, messagesBySum: map[uint64]*envelope{}, seen: map[uint64]struct{}{},
 	}
 }
 
@@ -174,7 +174,7 @@ func (x *explorer) checks(property string) bool { return !slices.Contains(x.skip
 
 // explore visits worlds until it has seen the given number, has seen all, or has found a violation. It logs each
 // depth.
-func (x *explorer) explore(states int, tell func(format string, args ...any)) {
+func (x *explorer) explore(states int, logf func(format string, args ...any)) {
 	start := time.Now()
 	x.first = x.start()
 	x.visit(x.first, trail{from: -1})
@@ -193,8 +193,8 @@ func (x *explorer) explore(states int, tell func(format string, args ...any)) {
 		if x.full {
 			note = ", not all of them"
 		}
-		tell("depth %2d: %8d new states%s, %9d in all, %d states of a node, %d letters, %.1fs",
-			depth, len(x.next), note, len(x.seen), len(x.members), len(x.letters), time.Since(start).Seconds())
+		logf("depth %2d: %8d new states%s, %9d in all, %d states of a node, %d messages, %.1fs",
+			depth, len(x.next), note, len(x.seen), len(x.members), len(x.messages), time.Since(start).Seconds())
 	}
 }
 
@@ -207,14 +207,14 @@ func (x *explorer) expand(w *world) {
 			}
 		}
 	}
-	for _, number := range w.letters {
-		x.follow(w, x.letters[number].to, choice{delivered, number})
+	for _, number := range w.messages {
+		x.follow(w, x.messages[number].to, choice{delivered, number})
 	}
 }
 
 // allowed reports whether a choice of a node is within the bounds.
 func (x *explorer) allowed(w *world, node int, c choice) bool {
-	switch c.happening {
+	switch c.actionKind {
 	case wiped:
 		return w.past.wiped < x.wipes && w.isNamed(node)
 	case crashed, crashedLate:
@@ -231,11 +231,11 @@ func (x *explorer) allowed(w *world, node int, c choice) bool {
 // isNamed reports whether the log names a node's disk, committed, and all nodes have heard of
 // the cluster.
 func (w *world) isNamed(node int) bool {
-	named := func(m *member) bool {
+	named := func(m *exploredNode) bool {
 		c := m.core()
 		return c.ConfigurationAt(c.commitIndex).Origins[exploredIDs[node]].Disk == w.members[node].storage.hardState.Incarnation
 	}
-	hasHeard := func(m *member) bool { return len(m.disk) > 1 }
+	hasHeard := func(m *exploredNode) bool { return len(m.disk) > 1 }
 	return slices.ContainsFunc(w.members[:], named) && hasHeard(w.members[0]) && hasHeard(w.members[1]) && hasHeard(w.members[2])
 }
 
@@ -247,7 +247,7 @@ func (x *explorer) follow(w *world, node int, c choice) {
 	to := trail{w.number, int8(node), c}
 	next, b := x.after(w, node, c)
 	if b != nil {
-		x.found = &finding{breach: b, trail: to}
+		x.found = &finding{violation: b, trail: to}
 		return
 	}
 	if next.past != nil {
@@ -271,7 +271,7 @@ func (x *explorer) visit(w world, from trail) {
 
 // after returns the world after a step of one node, the zero world if it is the
 // same as before.
-func (x *explorer) after(w *world, node int, c choice) (world, *breach) {
+func (x *explorer) after(w *world, node int, c choice) (world, *violation) {
 	before := w.members[node]
 	r := x.react(before, c)
 	if r.broken != nil {
@@ -284,7 +284,7 @@ func (x *explorer) after(w *world, node int, c choice) (world, *breach) {
 	next := *w
 	next.members[node] = r.member
 	next.sums.replace(&before.sums, &r.member.sums)
-	if c.happening == wiped {
+	if c.actionKind == wiped {
 		next.lose(before)
 	}
 	for _, p := range clusterProperties {
@@ -296,15 +296,15 @@ func (x *explorer) after(w *world, node int, c choice) (world, *breach) {
 		}
 	}
 	next.record(node, c)
-	x.mail(&next, node, before, sent)
+	x.updateMessages(&next, node, before, sent)
 	return next, nil
 }
 
-// unknown returns those of the letters that the world does not have.
-func (x *explorer) unknown(w *world, sent []*letter) []*letter {
-	var fresh []*letter
+// unknown returns those of the messages that the world does not have.
+func (x *explorer) unknown(w *world, sent []*envelope) []*envelope {
+	var fresh []*envelope
 	for _, l := range sent {
-		_, known := slices.BinarySearch(w.letters, l.number)
+		_, known := slices.BinarySearch(w.messages, l.number)
 		if !known && !x.drop(l, w.members[l.to]) {
 			fresh = append(fresh, l)
 		}
@@ -314,29 +314,29 @@ func (x *explorer) unknown(w *world, sent []*letter) []*letter {
 
 // arriving is a message and the state of its receiver.
 type arriving struct {
-	member *member
-	letter *letter
+	member *exploredNode
+	letter *envelope
 }
 
 // drop reports whether a message is to be dropped.
-func (x *explorer) drop(l *letter, m *member) bool {
-	drop := l.pointless(m)
+func (x *explorer) drop(l *envelope, m *exploredNode) bool {
+	drop := l.isObsolete(m)
 	if drop && x.dropped != nil {
 		x.dropped[arriving{m, l}] = true
 	}
 	return drop
 }
 
-// mail adds the messages that a node has sent, and drops those to it that have become obsolete.
-func (x *explorer) mail(w *world, node int, before *member, sent []*letter) {
+// updateMessages adds the messages that a node has sent, and drops those to it that have become obsolete.
+func (x *explorer) updateMessages(w *world, node int, before *exploredNode, sent []*envelope) {
 	b, a := before.core(), w.members[node].core()
 	stands := b.role == a.role && b.currentTerm == a.currentTerm && before.durableTerm() == w.members[node].durableTerm()
 	if stands && len(sent) == 0 {
 		return
 	}
-	letters := make([]int32, 0, len(w.letters)+len(sent))
-	for _, number := range w.letters {
-		if l := x.letters[number]; !stands && l.to == node && x.drop(l, w.members[node]) {
+	letters := make([]int32, 0, len(w.messages)+len(sent))
+	for _, number := range w.messages {
+		if l := x.messages[number]; !stands && l.to == node && x.drop(l, w.members[node]) {
 			w.sums.replace(&l.sums, &sums{})
 		} else {
 			letters = append(letters, number)
@@ -347,11 +347,11 @@ func (x *explorer) mail(w *world, node int, before *member, sent []*letter) {
 		letters = append(letters, l.number)
 	}
 	slices.Sort(letters)
-	w.letters = letters
+	w.messages = letters
 }
 
 // lose remembers what was on a disk that is lost.
-func (w *world) lose(m *member) {
+func (w *world) lose(m *exploredNode) {
 	p := *w.past
 	p.wiped++
 	p.lost = m.disk
@@ -363,20 +363,20 @@ func (w *world) lose(m *member) {
 // record adds a step to the history, with any new leader or committed entry.
 func (w *world) record(node int, c choice) {
 	raftCore := w.members[node].core()
-	leads := raftCore.role == proto.Leader && w.past.leader(raftCore.currentTerm) == nobody
-	if !c.crashes() && !leads && c.happening != commanded && c.happening != reconfigured && int(raftCore.commitIndex) <= len(w.past.committed) {
+	leads := raftCore.role == proto.Leader && w.past.leader(raftCore.currentTerm) == noLeader
+	if !c.crashes() && !leads && c.actionKind != commanded && c.actionKind != reconfigured && int(raftCore.commitIndex) <= len(w.past.committed) {
 		return
 	}
 	p := *w.past
 	p.crashes += int(proto.BoolToUint(c.crashes()))
-	p.commanded += int(proto.BoolToUint(c.happening == commanded))
-	p.changed += int(proto.BoolToUint(c.happening == reconfigured))
+	p.commanded += int(proto.BoolToUint(c.actionKind == commanded))
+	p.changed += int(proto.BoolToUint(c.actionKind == reconfigured))
 	if leads {
 		p.leaders = slices.Clone(p.leaders)
 		for len(p.leaders) <= int(raftCore.currentTerm) {
-			p.leaders = append(p.leaders, nobody)
+			p.leaders = append(p.leaders, noLeader)
 		}
-		p.leaders[raftCore.currentTerm] = w.members[node].who()
+		p.leaders[raftCore.currentTerm] = w.members[node].diskNumber()
 	}
 	p.committed = slices.Clip(p.committed)
 	for i := len(p.committed); i < int(raftCore.commitIndex); i++ {
@@ -390,15 +390,15 @@ func (w *world) record(node int, c choice) {
 func (p *past) sum() sums {
 	words := []uint64{uint64(p.commanded), uint64(p.changed), uint64(p.crashes), uint64(len(p.leaders)), uint64(len(p.committed)), uint64(p.wiped)}
 	for term, leader := range p.leaders {
-		if leader != nobody {
+		if leader != noLeader {
 			words = append(words, uint64(term), numberWord(leader%3), uint64(leader/3))
 		}
 	}
 	for _, e := range p.lost {
-		words = append(words, uint64(e.term), e.what)
+		words = append(words, uint64(e.term), e.digest)
 	}
 	for _, e := range p.committed {
-		words = append(words, uint64(e.term), e.what, uint64(e.in))
+		words = append(words, uint64(e.term), e.digest, uint64(e.in))
 	}
 	var s sums
 	s.add(words...)
@@ -437,13 +437,13 @@ func (x *explorer) perform(w world, words []string) world {
 	var choices []choice
 	if i := slices.Index(scriptWords, words[0]); i >= 0 {
 		number := int32(w.past.commanded) + 1
-		if happening(i) == reconfigured {
+		if actionKind(i) == reconfigured {
 			number = int32(w.past.changed)
 		}
-		choices = append(choices, choice{happening(i), number})
+		choices = append(choices, choice{actionKind(i), number})
 	}
-	for _, number := range slices.Backward(w.letters) { // the latest first
-		if l := x.letters[number]; l.kind() == words[0] && l.to == node && string(exploredIDs[l.from]) == words[1] {
+	for _, number := range slices.Backward(w.messages) { // the latest first
+		if l := x.messages[number]; l.kind() == words[0] && l.to == node && string(exploredIDs[l.from]) == words[1] {
 			choices = append(choices, choice{delivered, number})
 		}
 	}
@@ -459,17 +459,17 @@ func (x *explorer) perform(w world, words []string) world {
 	panic(fmt.Sprintf("%v does nothing in\n%s", words, x.show(&w)))
 }
 
-// lose takes all letters of a kind out of a world.
+// lose takes all messages of a kind out of a world.
 func (x *explorer) lose(w world, kind string) world {
 	var left []int32
-	for _, number := range w.letters {
-		if l := x.letters[number]; l.kind() == kind {
+	for _, number := range w.messages {
+		if l := x.messages[number]; l.kind() == kind {
 			w.sums.replace(&l.sums, &sums{})
 		} else {
 			left = append(left, number)
 		}
 	}
-	w.letters = left
+	w.messages = left
 	return w
 }
 
@@ -478,11 +478,11 @@ var scriptWords = []string{wroteDisk: "write", crashed: "crash", timedOut: "time
 
 // coverage returns the number of steps by kind of action, the highest commit index, and the number of steps that
 // replaced entries.
-func (x *explorer) coverage() (steps [happenings]int, commit proto.Index, replaced int) {
+func (x *explorer) coverage() (steps [actionKinds]int, commit proto.Index, replaced int) {
 	for _, m := range x.members {
 		commit = max(commit, m.core().commitIndex)
 		for c, r := range m.reactions {
-			steps[c.happening]++
+			steps[c.actionKind]++
 			if n := min(len(m.log), len(r.member.log)); !c.crashes() && !slices.Equal(m.log[:n], r.member.log[:n]) {
 				replaced++
 			}
@@ -491,8 +491,8 @@ func (x *explorer) coverage() (steps [happenings]int, commit proto.Index, replac
 	return steps, commit, replaced
 }
 
-// kind is what scripts call such a letter.
-func (l *letter) kind() string {
+// kind is what scripts call such a message.
+func (l *envelope) kind() string {
 	kinds := [2]string{"append", "appended"}
 	switch l.request.(type) {
 	case *proto.VoteRequest:
@@ -505,8 +505,8 @@ func (l *letter) kind() string {
 	return kinds[proto.BoolToUint(l.answer != nil)]
 }
 
-// tale describes the steps from the first world to a violation.
-func (x *explorer) tale(f *finding) string {
+// counterexample describes the steps from the first world to a violation.
+func (x *explorer) counterexample(f *finding) string {
 	steps := []trail{f.trail}
 	for l := f.trail; x.trails[l.from].from >= 0; {
 		l = x.trails[l.from]
@@ -532,37 +532,37 @@ func (x *explorer) show(w *world) string {
 	for _, m := range w.members {
 		fmt.Fprintf(&b, "      %s\n", m)
 	}
-	for _, number := range w.letters {
-		fmt.Fprintf(&b, "      under way: %s\n", x.letters[number])
+	for _, number := range w.messages {
+		fmt.Fprintf(&b, "      under way: %s\n", x.messages[number])
 	}
 	return b.String()
 }
 
 func (x *explorer) describe(node int8, c choice) string {
 	id := exploredIDs[node]
-	switch c.happening {
+	switch c.actionKind {
 	case delivered:
-		return x.letters[c.number].String()
-	case lostLetters:
+		return x.messages[c.number].String()
+	case lostMessages:
 		return fmt.Sprintf("%s considers its unanswered messages to %s lost", id, exploredIDs[c.number])
 	case commanded:
 		return fmt.Sprintf("%s is given command %d", id, c.number)
 	default:
-		return fmt.Sprint(id, " ", c.happening)
+		return fmt.Sprint(id, " ", c.actionKind)
 	}
 }
 
-func (h happening) String() string { return happeningWords[h] }
+func (h actionKind) String() string { return actionNames[h] }
 
-var happeningWords = []string{
-	delivered: "receives a message", lostLetters: "considers messages lost", commanded: "is given a command",
+var actionNames = []string{
+	delivered: "receives a message", lostMessages: "considers messages lost", commanded: "is given a command",
 	wroteDisk: "ends its write", crashed: "crashes and restarts", crashedLate: "ends its write, crashes and restarts",
 	timedOut: "has waited for a leader in vain", beatDue: "sends heartbeats", lostQuorum: "has lost its majority",
 	reconfigured: "is to change the members", departed: "steps down, being no voter any more",
 	wiped: "loses its disk, and starts again",
 }
 
-func (l *letter) String() string {
+func (l *envelope) String() string {
 	var message any = l.request
 	if l.answer != nil {
 		message = l.answer
@@ -592,7 +592,7 @@ func (l *letter) String() string {
 	return fmt.Sprintf("%s to %s, in term %d: %s", exploredIDs[l.from], exploredIDs[l.to], termIn(message), what)
 }
 
-func (m *member) String() string {
+func (m *exploredNode) String() string {
 	c := m.core()
 	text := fmt.Sprintf("%s is a %s in term %d, vote for %q, log %s, commit index %d; on disk term %d, vote for %q, log %s",
 		c.settings.ID, c.role, c.currentTerm, c.votedFor, termsIn(m.log), c.commitIndex,
@@ -705,14 +705,14 @@ func TestExploration(t *testing.T) {
 			x := newExplorer(s)
 			x.explore(statesToExplore(), t.Logf)
 			if x.found != nil {
-				require.Fail(t, "a property is broken", "after %d steps: %s", x.found.depth, x.tale(x.found))
+				require.Fail(t, "a property is broken", "after %d steps: %s", x.found.depth, x.counterexample(x.found))
 			}
 			steps, commit, replaced := x.coverage()
 			t.Logf("highest commit index %d; of the distinct steps of a node %d replaced entries", commit, replaced)
 			for h, n := range steps {
-				t.Logf("%7d steps: a node %s", n, happening(h))
-				elective := happening(h) == commanded || happening(h) == departed || happening(h) == wiped && s.wipes == 0 || happening(h) == reconfigured && len(s.changes) == 0
-				require.True(t, n > 0 || s.script == "" || elective, "no node ever %s", happening(h))
+				t.Logf("%7d steps: a node %s", n, actionKind(h))
+				elective := actionKind(h) == commanded || actionKind(h) == departed || actionKind(h) == wiped && s.wipes == 0 || actionKind(h) == reconfigured && len(s.changes) == 0
+				require.True(t, n > 0 || s.script == "" || elective, "no node ever %s", actionKind(h))
 			}
 		})
 	}

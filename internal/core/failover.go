@@ -50,7 +50,7 @@ func (c *Core) handleLeaderEnded(now time.Duration, e LeaderEnded) {
 	}
 	f := &c.failover
 	f.isGone, f.turn = true, now
-	f.turn += time.Duration(int(c.handicap)*c.configuration.Voters()) * c.settings.ElectionTimeout / turnsPerTimeout
+	f.turn += time.Duration(int(c.penalty)*c.configuration.Voters()) * c.settings.ElectionTimeout / turnsPerTimeout
 	for _, m := range c.configuration.Members {
 		if m.ID != c.leader && c.configuration.IsVoter(m.ID) && c.precedes(m.ID, c.settings.ID) {
 			f.turn += c.settings.ElectionTimeout / turnsPerTimeout
@@ -65,9 +65,9 @@ func (c *Core) precedes(one, other proto.NodeID) bool {
 	return a > b || a == b && one < other
 }
 
-// holdBack delays the answer to an early request for up to a heartbeat interval, and reports whether
+// delayEarlyVote delays the answer to an early request for up to a heartbeat interval, and reports whether
 // it does. The sender asks only once, and this node's own evidence may be a moment away.
-func (c *Core) holdBack(now time.Duration, r *proto.VoteRequest, respond proto.Responder) bool {
+func (c *Core) delayEarlyVote(now time.Duration, r *proto.VoteRequest, respond proto.Responder) bool {
 	f := &c.failover
 	if !r.Early || c.watchedTerm() == 0 || len(f.held) >= c.configuration.Voters() {
 		return false
@@ -79,10 +79,10 @@ func (c *Core) holdBack(now time.Duration, r *proto.VoteRequest, respond proto.R
 	return true
 }
 
-// giveWay drops this node's early attempt in favour of a survivor whose log is at least as up-to-date. If their
+// yieldToEarlyCandidate drops this node's early attempt in favour of a survivor whose log is at least as up-to-date. If their
 // requests have crossed and their logs are equal, the one with the earlier turn continues. It returns false if
 // that is this node.
-func (c *Core) giveWay(now time.Duration, r *proto.VoteRequest) bool {
+func (c *Core) yieldToEarlyCandidate(now time.Duration, r *proto.VoteRequest) bool {
 	if c.role == proto.PreCandidate {
 		if r.LastLogIndex == c.log.last() && r.LastLogTerm == c.log.lastTerm() && c.precedes(c.settings.ID, r.From) {
 			return false

@@ -16,20 +16,20 @@ func TestE16SurvivorsNeedOneElection(t *testing.T) {
 	t.Parallel()
 	for seed := range testenv.Size[uint64](16, 200) {
 		r := newCluster(t, []string{"a b c", "a b c d e"}[seed%2])
-		w := &walk{rig: r, random: chance(seed)}
+		w := &walk{rig: r, random: newRandom(seed)}
 		r.elect("a")
 		for range 3 {
-			r.block("a", w.someone())
+			r.block("a", w.randomNode())
 			r.propose("a", "x")
-			r.settle()
+			r.drain()
 		}
 		term := r.core("a").currentTerm
 		r.crash("a")
 		for _, i := range w.random.Perm(len(r.ids) - 1) {
-			r.mourn(r.ids[i+1])
-			r.pass(time.Duration(w.random.IntN(3)) * wait / turnsPerTimeout)
+			r.reportLeaderEnded(r.ids[i+1])
+			r.pass(time.Duration(w.random.IntN(3)) * electionTimeout / turnsPerTimeout)
 		}
-		r.pass(4 * wait / turnsPerTimeout)
+		r.pass(4 * electionTimeout / turnsPerTimeout)
 		require.NotEmpty(t, r.leader(), "seed %d", seed)
 		require.Equal(t, term+1, r.core(r.leader()).currentTerm, "seed %d", seed)
 	}
@@ -41,37 +41,37 @@ func TestE16CrossingRequestsElectTheFirstInTurn(t *testing.T) {
 	r.elect("a")
 	r.crash("a")
 	for turn, id := range r.ids[1:] {
-		r.mourn(id)
+		r.reportLeaderEnded(id)
 		require.Equal(t, turn == 0, r.core(id).role == proto.PreCandidate, "%s waits for its turn", id)
 	}
-	r.now += beat / 2
+	r.now += heartbeatInterval / 2
 	for _, id := range r.ids[2:] {
 		r.do(id)
 	}
-	slices.Reverse(r.table)
-	r.settle()
+	slices.Reverse(r.inFlight)
+	r.drain()
 	require.Equal(t, proto.NodeID("b"), r.leader())
 }
 
-func TestE17QuietThatWasPromisedIsKept(t *testing.T) {
+func TestE17PromisedQuietPeriodIsKept(t *testing.T) {
 	for name, mislead := range map[string]func(*rig, proto.NodeID){
 		"the leader uses leases, or is of version 0.1.0": func(r *rig, _ proto.NodeID) {
-			r.core("a").settings.Lease = wait / 2
-			r.pass(beat)
-			r.mourn("b")
-			r.mourn("c")
+			r.core("a").settings.Lease = electionTimeout / 2
+			r.pass(heartbeatInterval)
+			r.reportLeaderEnded("b")
+			r.reportLeaderEnded("c")
 		},
 		"the report is about an earlier leader": func(r *rig, id proto.NodeID) { r.do(id, LeaderEnded{r.core(id).currentTerm - 1}) },
 		"the leader was heard from since": func(r *rig, id proto.NodeID) {
-			r.mourn(id)
-			r.pass(2 * beat)
+			r.reportLeaderEnded(id)
+			r.pass(2 * heartbeatInterval)
 		},
 	} {
 		r := newCluster(t, "a b c")
 		r.elect("a")
 		mislead(r, "b")
 		mislead(r, "c")
-		r.pass(wait)
+		r.pass(electionTimeout)
 		require.Equal(t, proto.NodeID("a"), r.leader(), name)
 	}
 }

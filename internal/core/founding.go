@@ -49,7 +49,7 @@ func (c *Core) isNew() bool {
 }
 
 // handleFoundingRequested makes a new node a founding member. Like any founder it first waits for a live leader.
-func (c *Core) found(now time.Duration, e FoundingRequested) {
+func (c *Core) handleFoundingRequested(now time.Duration, e FoundingRequested) {
 	first := e.First
 	if !c.isNew() {
 		return
@@ -83,17 +83,17 @@ func (c *Core) namesOtherDisk() bool {
 	return false
 }
 
-// founderHeard reports that a founding member has answered this leader, and that the configuration does not name
+// founderResponded reports that a founding member has answered this leader, and that the configuration does not name
 // its disk.
-type founderHeard struct {
+type founderResponded struct {
 	id   proto.NodeID
 	disk uint64
 }
 
-// handleFounderHeard names the disk of a founding member. From then on this disk counts, and no
+// handleFounderResponded names the disk of a founding member. From then on this disk counts, and no
 // other. Such an entry changes no ID, so it does not wait for the end of other changes. A majority
 // may depend on it.
-func (c *Core) handleFounderHeard(now time.Duration, e founderHeard) {
+func (c *Core) handleFounderResponded(now time.Duration, e founderResponded) {
 	if c.hasAskedSuccessor() {
 		return // the founder answers the next leader too
 	}
@@ -104,8 +104,8 @@ func (c *Core) handleFounderHeard(now time.Duration, e founderHeard) {
 	for _, entry := range c.configurationEntries() {
 		size += len(entry.Data)
 	}
-	if size <= proto.MaxConfigurations*proto.MaxConfigurationBytes { // else it waits until commits have made room
-		c.enter(now, next)
+	if size <= proto.MaxConfigurations*proto.MaxConfigurationBytes { // otherwise it waits until commits have made room
+		c.appendConfiguration(now, next)
 	}
 }
 
@@ -127,7 +127,7 @@ func (c *Core) namedByVoters() proto.Configuration {
 		if from.Disk == 0 && from.Added == 0 && disk > 0 && (id == c.settings.ID || c.ballots[id].granted) {
 			next.Origins[id] = proto.Origin{Disk: disk}
 			if id == c.settings.ID && c.log.last() == FoundingIndex {
-				next.Founding = c.chance.Uint64() | 1
+				next.Founding = c.random.Uint64() | 1
 			}
 		}
 	}
@@ -139,7 +139,7 @@ func (c *Core) namedByVoters() proto.Configuration {
 func (c *Core) abandonFounding(h proto.Header, members []proto.Contact) {
 	disk, isListed := proto.FindDisk(members, c.settings.ID)
 	isOut := len(members) > 0 && (!isListed || disk == proto.AwaitedDisk)
-	if isOut && h.Fingerprint == c.settings.Fingerprint && c.standsAlone() && c.log.last() == FoundingIndex && c.role != proto.Candidate {
+	if isOut && h.Fingerprint == c.settings.Fingerprint && c.isLoneFounder() && c.log.last() == FoundingIndex && c.role != proto.Candidate {
 		c.joined = true
 		c.noteChange()
 		c.info("wait to be added", h.From, "the cluster that this node was to found exists, and has other members")

@@ -11,8 +11,8 @@ import (
 
 // Which disks count according to the log: foundings, abandoned foundings, and replaced disks.
 
-// named returns the disks that a node's configuration in force names.
-func (r *rig) named(id proto.NodeID) map[proto.NodeID]uint64 {
+// namedDisks returns the disks that a node's configuration in force names.
+func (r *rig) namedDisks(id proto.NodeID) map[proto.NodeID]uint64 {
 	disks := map[proto.NodeID]uint64{}
 	for other, from := range r.core(id).configuration.Origins {
 		disks[other] = from.Disk
@@ -22,29 +22,29 @@ func (r *rig) named(id proto.NodeID) map[proto.NodeID]uint64 {
 
 // The first leader names its own disk and those of its voters, and then those of the members that answer. A member
 // that has not answered does not count, and is named whenever it starts.
-func TestFoundersAreNamedAsTheyAreHeard(t *testing.T) {
+func TestFoundersAreNamedAsTheyAnswer(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.founding = true
 	r.start("a")
 	r.start("b")
 	r.elect("a")
-	r.pass(beat)
+	r.pass(heartbeatInterval)
 	want := map[proto.NodeID]uint64{"a": 0xa0, "b": 0xa1, "c": 0}
-	require.Equal(t, want, r.named("a"))
-	require.Equal(t, want, r.named("b"))
+	require.Equal(t, want, r.namedDisks("a"))
+	require.Equal(t, want, r.namedDisks("b"))
 	require.Equal(t, []proto.Contact{{ID: "a", Incarnation: 0xa0}}, r.hardState("b").Contacts, "for version 0.1.0")
 	require.Contains(t, r.node("a").driver.status(r.now).Peers[1].Trouble, "not been heard from")
 	number := r.core("a").configuration.Founding
 	require.NotZero(t, number)
 
 	o := r.propose("a", "x")[0]
-	r.pass(beat)
+	r.pass(heartbeatInterval)
 	require.True(t, o.ended && o.err == nil)
 	r.start("c") // years later
-	r.pass(2 * beat)
+	r.pass(2 * heartbeatInterval)
 	want["c"] = 0xa2
 	for _, id := range r.ids {
-		require.Equal(t, want, r.named(id))
+		require.Equal(t, want, r.namedDisks(id))
 		require.Equal(t, number, r.core(id).configuration.Founding)
 	}
 	r.elect("c")
@@ -62,11 +62,11 @@ func TestW3RefusedVoteNamesNoFounder(t *testing.T) {
 	r.elect("a")
 	term := r.core("a").currentTerm
 	r.do("a", voteAnswered("c", term, false, &proto.VoteResponse{Term: term, Refusal: proto.RefusalLongerLog, Incarnation: 0xcc}, nil))
-	r.settle()
-	require.Zero(t, r.named("a")["c"])
+	r.drain()
+	require.Zero(t, r.namedDisks("a")["c"])
 	r.start("c")
-	r.pass(2 * beat)
-	require.Equal(t, uint64(0xa2), r.named("a")["c"])
+	r.pass(2 * heartbeatInterval)
+	require.Equal(t, uint64(0xa2), r.namedDisks("a")["c"])
 	r.requireHealthy()
 }
 
@@ -93,7 +93,7 @@ func TestW1JoinerIsNoFounder(t *testing.T) {
 }
 
 // foundingEntry returns entry 2 of a founding with a number. It names all disks.
-func founded(r *rig, number uint64) proto.LogEntry {
+func foundingEntry(r *rig, number uint64) proto.LogEntry {
 	c := r.core("b").ConfigurationAt(1)
 	c.Origins = map[proto.NodeID]proto.Origin{"a": {Disk: 0xa0}, "b": {Disk: 0xa1}, "c": {Disk: 0xa2}}
 	c.Founding = number
@@ -107,22 +107,22 @@ func TestW3FoundingsDoNotMix(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.founding = true
 	r.start("b")
-	send := func(from proto.NodeID, number uint64, m proto.AppendEntries) *given {
+	send := func(from proto.NodeID, number uint64, m proto.AppendEntries) *pendingResponse {
 		m.Header = proto.Header{Disk: 0xa1, Founding: number}
 		return r.ask(from, "b", &m)
 	}
-	own := proto.MakeEntries(founded(r, 7), proto.LogEntry{Term: 2, Index: 3, Kind: proto.EntryCommand, Data: []byte("of 7")})
-	other := proto.MakeEntries(founded(r, 9), proto.LogEntry{Term: 2, Index: 3, Kind: proto.EntryCommand, Data: []byte("of 9")}, proto.LogEntry{Term: 3, Index: 4, Kind: proto.EntryNoop, Data: nil})
+	own := proto.MakeEntries(foundingEntry(r, 7), proto.LogEntry{Term: 2, Index: 3, Kind: proto.EntryCommand, Data: []byte("of 7")})
+	other := proto.MakeEntries(foundingEntry(r, 9), proto.LogEntry{Term: 2, Index: 3, Kind: proto.EntryCommand, Data: []byte("of 9")}, proto.LogEntry{Term: 3, Index: 4, Kind: proto.EntryNoop, Data: nil})
 	require.Equal(t, proto.Index(3), answerOf[*proto.AppendResponse](r, send("a", 7, proto.AppendEntries{Term: 2, PrevLogIndex: 1, PrevLogTerm: 1, Entries: own})).Match)
 
 	refusal := answerOf[*proto.AppendResponse](r, send("c", 9, proto.AppendEntries{Term: 3, PrevLogIndex: 3, PrevLogTerm: 2, LeaderCommit: 3}))
 	require.False(t, refusal.Success)
 	require.Equal(t, proto.Index(1), refusal.ConflictIndex, "the first entry is common, and no other")
 	require.Equal(t, proto.Index(1), r.core("b").commitIndex)
-	r.entries = map[place]content{} // two clusters: what stands at an index and term differs
+	r.entries = map[entryPosition]content{} // two clusters: what stands at an index and term differs
 	require.Equal(t, proto.Index(4), answerOf[*proto.AppendResponse](r, send("c", 9, proto.AppendEntries{Term: 3, PrevLogIndex: 1, PrevLogTerm: 1, Entries: other, LeaderCommit: 4})).Match)
 	require.Equal(t, uint64(9), r.core("b").configuration.Founding)
-	r.settle()
+	r.drain()
 	require.Equal(t, []string{"of 9"}, r.node("b").machine.commands)
 	for range 2 {
 		require.ErrorIs(t, send("a", 7, proto.AppendEntries{Term: 8, PrevLogIndex: 1, PrevLogTerm: 1, Entries: own}).err, proto.ErrWrongCluster)
@@ -139,12 +139,12 @@ func TestW3FoundingIsCommittedBeforeAnythingIsApplied(t *testing.T) {
 	r.start("b")
 	r.stall("b")
 	r.ask("a", "b", &proto.AppendEntries{Header: proto.Header{Founding: 7}, Term: 2, PrevLogIndex: 1, PrevLogTerm: 1, LeaderCommit: 3,
-		Entries: proto.MakeEntries(founded(r, 7), proto.LogEntry{Term: 2, Index: 3, Kind: proto.EntryCommand, Data: []byte("x")})})
-	r.settle()
+		Entries: proto.MakeEntries(foundingEntry(r, 7), proto.LogEntry{Term: 2, Index: 3, Kind: proto.EntryCommand, Data: []byte("x")})})
+	r.drain()
 	require.Equal(t, proto.Index(3), r.core("b").commitIndex)
 	require.Empty(t, r.node("b").machine.commands)
 	r.resume("b")
-	r.settle()
+	r.drain()
 	require.Equal(t, proto.Index(3), loaded(r.node("b").storage).Commit)
 	require.Equal(t, []string{"x"}, r.node("b").machine.commands)
 }
@@ -158,28 +158,28 @@ func TestW1SoleFounderComesBackEmpty(t *testing.T) {
 	for _, id := range r.ids {
 		r.start(id)
 	}
-	r.pass(beat)
+	r.pass(heartbeatInterval)
 	for _, id := range []proto.NodeID{"b", "c"} {
 		o := r.change("a", 0, r.adds(id))
-		r.pass(2 * beat)
+		r.pass(2 * heartbeatInterval)
 		require.True(t, o.ended && o.err == nil, "%v", o)
 	}
 	r.transfer("a", "b")
-	r.pass(beat)
+	r.pass(heartbeatInterval)
 	r.wipe("a")
 	r.start("a")
-	r.pass(2 * beat)
+	r.pass(2 * heartbeatInterval)
 	require.ErrorIs(t, r.node("a").failure, proto.ErrOtherDisk)
 	require.Empty(t, r.node("a").machine.commands)
 }
 
 // W1: a founder that lost its disk stops at any request for the old one. A candidate may be the only node left
 // that knows of the cluster, and the next node that it asks may know nothing.
-func TestW1LostFounderIsToldByACandidate(t *testing.T) {
+func TestW1VoteRequestStopsAWipedFounder(t *testing.T) {
 	r := newFounding(t, "a b c")
 	r.isolate("c")
 	r.elect("a")
-	r.pass(beat)
+	r.pass(heartbeatInterval)
 	r.wipe("b")
 	r.start("b")
 	preVote := &proto.VoteRequest{Header: proto.Header{Disk: 0xa1}, Term: 3, LastLogIndex: 9, LastLogTerm: 2, PreVote: true}
@@ -188,16 +188,16 @@ func TestW1LostFounderIsToldByACandidate(t *testing.T) {
 
 	// Its supervisor restarts it, and no peer contacts it again.
 	r.restart("b")
-	r.pass(4 * wait)
+	r.pass(4 * electionTimeout)
 	require.ErrorIs(t, r.node("b").failure, proto.ErrOtherDisk)
 
 	// Started with Join, it remembers that its disk is lost, and does not vote for a founder.
 	r.node("b").joins = true
 	r.restart("b")
-	r.pass(4 * wait)
+	r.pass(4 * electionTimeout)
 	require.Equal(t, proto.Follower, r.core("b").role)
-	stranger := &proto.VoteRequest{Header: proto.Header{Disk: proto.AnyFounder}, Term: 9, LastLogIndex: 1, LastLogTerm: 1}
-	require.ErrorIs(t, r.ask("c", "b", stranger).err, proto.ErrOtherDisk)
+	nonMember := &proto.VoteRequest{Header: proto.Header{Disk: proto.AnyFounder}, Term: 9, LastLogIndex: 1, LastLogTerm: 1}
+	require.ErrorIs(t, r.ask("c", "b", nonMember).err, proto.ErrOtherDisk)
 	require.True(t, r.up("b"))
 }
 
@@ -206,9 +206,9 @@ func TestW1LostFounderIsToldByACandidate(t *testing.T) {
 func TestW1FounderIsNotAdded(t *testing.T) {
 	r := newFounding(t, "a b c")
 	r.elect("a")
-	r.pass(beat)
+	r.pass(heartbeatInterval)
 	r.change("a", 0, removes("c"))
-	r.pass(11 * wait)
+	r.pass(11 * electionTimeout)
 	r.wipe("c")
 	r.start("c")
 	question := &proto.VoteRequest{Header: proto.Header{Disk: proto.WhichDisk}, Term: 9, PreVote: true}
@@ -231,9 +231,9 @@ func TestW3HeartbeatOfAnotherClusterStopsNoVoter(t *testing.T) {
 	r.start("a")
 	r.start("b")
 	r.elect("b")
-	r.pass(beat)
+	r.pass(heartbeatInterval)
 	r.change("b", 0, proto.MemberChange{Kind: proto.ChangeRemove, Member: proto.Member{ID: "a"}, Force: true})
-	r.pass(beat)
+	r.pass(heartbeatInterval)
 	require.Equal(t, "b c", r.membersOf("b"))
 	stray := &proto.Heartbeat{Header: proto.Header{Disk: 0xbb, Founding: 9}, Term: 7, Configuration: 99}
 	require.ErrorIs(t, r.ask("c", "b", stray).err, proto.ErrWrongCluster)
@@ -255,15 +255,15 @@ func TestManyFoundersAreNamedInTurns(t *testing.T) {
 		r.start(id)
 	}
 	r.elect("n00")
-	r.pass(2 * beat)
+	r.pass(2 * heartbeatInterval)
 	var changes []proto.MemberChange
 	for _, id := range r.ids {
-		m := r.memberCalled(id, proto.Voter)
+		m := r.member(id, proto.Voter)
 		m.Metadata = make([]byte, 4<<10)
 		changes = append(changes, proto.MemberChange{Kind: proto.ChangeUpdate, Member: m})
 	}
 	o := r.change("n00", 0, changes...)
-	r.pass(2 * wait)
+	r.pass(2 * electionTimeout)
 	require.True(t, o.ended && o.err == nil, "%v", o.err)
 	most := 0
 	r.watch = func(n *rigNode, _ step, w Work) {
@@ -278,7 +278,7 @@ func TestManyFoundersAreNamedInTurns(t *testing.T) {
 	for _, id := range r.ids[up:] {
 		r.start(id)
 	}
-	r.pass(2 * wait)
+	r.pass(2 * electionTimeout)
 	require.Less(t, most, 1<<20, "a log takes a hard state of 1 MiB")
 }
 
@@ -287,7 +287,7 @@ func TestW3SnapshotOfAnotherFoundingCommitsNothing(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.founding = true
 	r.start("b")
-	own := proto.MakeEntries(founded(r, 7), proto.LogEntry{Term: 2, Index: 3, Kind: proto.EntryCommand, Data: []byte("of 7")})
+	own := proto.MakeEntries(foundingEntry(r, 7), proto.LogEntry{Term: 2, Index: 3, Kind: proto.EntryCommand, Data: []byte("of 7")})
 	r.ask("a", "b", &proto.AppendEntries{Header: proto.Header{Founding: 7}, Term: 2, PrevLogIndex: 1, PrevLogTerm: 1, Entries: own})
 	r.ask("c", "b", &proto.InstallSnapshot{Header: proto.Header{Founding: 9}, Term: 3, LastIndex: 3, LastTerm: 2, Size: 1000})
 	require.Equal(t, proto.Term(3), r.core("b").currentTerm)

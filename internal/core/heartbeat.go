@@ -58,15 +58,15 @@ func (c *Core) handleHeartbeat(now time.Duration, r *proto.Heartbeat, respond pr
 	}
 	if c.followLeader(now, r.Term, &r.Header, r.LeaderAddress) {
 		c.failover.noteHeartbeat(r)
-		c.leaderCommit.hear(r.LeaderCommit)
+		c.leaderCommit.record(r.LeaderCommit)
 		c.leaderSeesOtherCluster = r.OtherCluster
-		c.hearDivergenceReport(r.From, r.DiffersAt)
+		c.recordDivergenceReport(r.From, r.DiffersAt)
 		response.DiffersAt = c.differsAt(r.From)
 		if r.Match > c.log.last() {
 			c.replyError(respond, c.stopOlderCopy(r))
 			return
 		}
-		c.hearNames(r)
+		c.recordLegacyDisks(r)
 		if c.log.lastTerm() == c.currentTerm {
 			c.commitTo(r.Commit)
 			c.checkRemoved(r.Configuration)
@@ -92,7 +92,7 @@ func (c *Core) stopOlderCopy(r *proto.Heartbeat) error {
 // counts the disk again, even if no peer contacts the next process on it.
 func (c *Core) abandonDisk(err error) error {
 	if c.ending == nil {
-		c.settings.Incarnation, c.joined = c.chance.Uint64()|1, true
+		c.settings.Incarnation, c.joined = c.random.Uint64()|1, true
 		c.endRemoved(err)
 	}
 	return c.ending
@@ -114,7 +114,7 @@ func (c *Core) followLeader(now time.Duration, term proto.Term, h *proto.Header,
 		c.becomeFollower(now, term, from)
 	}
 	c.leaderAddress, c.leaderDisk, c.deadlock, c.claimed = address, h.Incarnation, "", nil
-	c.leaderContact, c.heardLeader = now, true
+	c.leaderContact, c.hasLeaderContact = now, true
 	c.failover.end()
 	c.electionDeadline = now + c.drawElectionWait()
 	return true
@@ -136,13 +136,13 @@ func (c *Core) handleHeartbeatResponse(now time.Duration, e ResponseReceived) {
 	if p := c.peer(e.From); p != nil {
 		p.contact, p.lastError = now, ""
 		if response.Round >= p.answered {
-			c.hearHandicap(p, handicap(response.Handicap))
+			c.recordPenalty(p, penalty(response.Handicap))
 		}
 		p.answer(now, min(response.Round, c.round), c.settings.HeartbeatInterval)
 		p.quiet = time.Duration(min(response.Quiet, math.MaxInt64))
 		p.lastKind = response.LastKind
 		if !p.removed {
-			c.hearDivergenceReport(p.id, response.DiffersAt)
+			c.recordDivergenceReport(p.id, response.DiffersAt)
 		}
 		if c.readRound == 0 || response.Round > c.readRound { // reads may start thousands of rounds in a second
 			p.retryAt = now // it is reachable, so try again what was lost

@@ -58,12 +58,12 @@ func (d *Driver) handleIntentWaitCancelled(e IntentWaitCancelled) {
 	r.waits = slices.DeleteFunc(r.waits, func(w intentWait) bool { return w.IntentAwaited == e.Wait })
 }
 
-// withdraws reports whether the caller gives up the intent of a seat.
+// withdraws reports whether the caller gives up the intent of a slot.
 func (w intentWait) withdraws(s proto.Slot) bool {
 	return w.Withdrawal != nil && w.ID == s.ID && s.Intent.Fallback != proto.FallbackRetry && s.Intent.Generation > w.StatedAfter
 }
 
-// withdrawalOf returns why a caller gives up the intent of a seat, or nil.
+// withdrawalOf returns why a caller gives up the intent of a slot, or nil.
 func (d *Driver) withdrawalOf(s proto.Slot) error {
 	for _, w := range d.reconciler.waits {
 		if w.withdraws(s) {
@@ -75,9 +75,9 @@ func (d *Driver) withdrawalOf(s proto.Slot) error {
 
 // finishIntentWaits ends the waits that the committed configuration decides.
 func (d *Driver) finishIntentWaits(now time.Duration) {
-	if r := &d.reconciler; len(r.waits) > 0 && d.core.isSettled() {
+	if r := &d.reconciler; len(r.waits) > 0 && d.core.isConfigurationFinal() {
 		r.waits = slices.DeleteFunc(r.waits, func(w intentWait) bool {
-			isOver, err := d.judgeIntent(now, w)
+			isOver, err := d.intentOutcome(now, w)
 			if isOver {
 				d.endWait(w.Done, d.core.configuration.Index, err)
 			}
@@ -86,7 +86,7 @@ func (d *Driver) finishIntentWaits(now time.Duration) {
 	}
 }
 
-func (d *Driver) judgeIntent(now time.Duration, w intentWait) (isOver bool, err error) {
+func (d *Driver) intentOutcome(now time.Duration, w intentWait) (isOver bool, err error) {
 	switch s := d.core.configuration.Slot(w.ID); {
 	case s.IsMember() && (s.Role == proto.Voter || w.Role == proto.Learner):
 		return true, nil

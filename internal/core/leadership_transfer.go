@@ -83,7 +83,7 @@ func (c *Core) endHandover(reason string) {
 // durable, as always.
 func (c *Core) handleTimeoutNow(now time.Duration, r *proto.TimeoutNow, respond proto.Responder) {
 	starts := r.Term == c.currentTerm && c.role == proto.Follower && r.From == c.leader && c.isFitToLead(now)
-	if c.leaderCommit.isUntold && c.handicap >= handicapUnready {
+	if c.leaderCommit.isOmitted && c.penalty >= penaltyUnready {
 		starts = false // a leader of an earlier release has chosen without knowing that
 	}
 	if c.IsDiverged() {
@@ -190,7 +190,7 @@ func (d *Driver) resumeTransfer(now time.Duration) {
 	case !c.isWorse(to):
 		d.beginTransfer(now, handoverRequested{to: to, isNamed: w.To != ""}, w.Done)
 		r.handover.wanted, r.postponed = w, nil
-	case now >= w.until || c.knownHandicap(c.peer(to)) == handicapDiverged:
+	case now >= w.until || c.knownPenalty(c.peer(to)) == penaltyDiverged:
 		d.endPostponed(fmt.Errorf("%w: %s is not ready to serve, and its status says why", proto.ErrTransferFailed, to))
 	}
 }
@@ -241,7 +241,7 @@ func (d *Driver) finishHandover(now time.Duration) {
 	case c.leader == w.to:
 	case c.role == proto.Leader && c.handover == nil:
 		next := c.peer(c.bestSuccessor(now))
-		if w.leaves && now < w.until && next != nil && next.id != w.to && c.handicapOf(now, next) < handicapSilent {
+		if w.leaves && now < w.until && next != nil && next.id != w.to && c.penaltyOf(now, next) < penaltySilent {
 			w.to = next.id
 			d.step(now, handoverRequested{to: w.to})
 			return

@@ -13,16 +13,16 @@ import (
 func TestT4BadSuccessors(t *testing.T) {
 	r := withJoiners(t, "a b c", "d")
 	r.change("a", 0, r.addsLearner("d"))
-	r.settle()
+	r.drain()
 	r.change("a", 0, removes("c"))
-	r.settle()
+	r.drain()
 	for id, want := range map[proto.NodeID]error{"a": nil, "d": proto.ErrTransferFailed, "c": proto.ErrUnknownMember, "x": proto.ErrUnknownMember} {
 		o := r.transfer("a", id)
 		require.True(t, o.ended, "%s", id)
 		require.ErrorIs(t, o.err, want, "%s", id)
 		require.Nil(t, r.core("a").handover)
 		done := r.propose("a", "x")[0]
-		r.settle()
+		r.drain()
 		require.True(t, done.ended && done.err == nil, "proposals are not held up")
 	}
 	require.Equal(t, proto.Term(2), r.core("a").currentTerm)
@@ -35,27 +35,27 @@ func TestT4BadSuccessors(t *testing.T) {
 	asked := r.remove(func(p *packet) bool { _, ok := p.request.(*proto.TimeoutNow); return ok })
 	require.Len(t, asked, 1)
 	r.release("a", "b")
-	r.pass(wait)
+	r.pass(electionTimeout)
 	require.ErrorIs(t, failed.err, proto.ErrTransferFailed)
 	demoted := r.change("a", 0, r.demotes("b"))
-	r.pass(beat)
+	r.pass(heartbeatInterval)
 	require.NoError(t, demoted.err)
 	again := *asked[0]
 	r.deliver(asked[0])
 	require.Equal(t, proto.Follower, r.core("b").role)
-	r.settle()
+	r.drain()
 	require.Equal(t, proto.Leader, r.core("a").role)
 
 	// A term later, the request is from a former leader.
 	r.change("a", 0, r.promotes("b"))
-	r.pass(beat)
+	r.pass(heartbeatInterval)
 	r.restart("a")
-	r.pass(10 * wait)
+	r.pass(10 * electionTimeout)
 	leader := r.leader()
 	term := r.core(leader).currentTerm
 	require.Greater(t, term, proto.Term(2))
 	r.deliver(&again)
-	r.settle()
+	r.drain()
 	require.Equal(t, leader, r.leader())
 	require.Equal(t, term, r.core("b").currentTerm)
 	r.requireHealthy()
@@ -64,7 +64,7 @@ func TestT4BadSuccessors(t *testing.T) {
 // T4: the transfer flag lifts a voter's quiet period, but not its vote (thesis §3.10, §4.2.3).
 func TestT4TransferLeavesVotesAsTheyAre(t *testing.T) {
 	r := newRig(t, "a b c")
-	r.startAt("b", at{log: "1 1", term: 2})
+	r.startAt("b", nodeState{log: "1 1", term: 2})
 	r.askHeartbeat("a", "b", proto.Heartbeat{Term: 2})
 	request := proto.VoteRequest{Term: 3, LastLogIndex: 2, LastLogTerm: 1}
 	require.Equal(t, proto.RefusalHasLeader, r.askVote("c", "b", request).Refusal)
@@ -91,7 +91,7 @@ func TestT4TransferAfterOneThatFailed(t *testing.T) {
 	first, second := r.transfer("a", "b"), new(decision)
 	r.do("a", timeoutNowAnswered("b", 2, nil, errUnreachableInRig), TransferRequested{"c", second.end(t)})
 	require.ErrorIs(t, first.err, proto.ErrTransferFailed)
-	r.settle()
+	r.drain()
 	require.Equal(t, proto.Leader, r.core("c").role)
 	require.True(t, second.ended)
 	require.NoError(t, second.err)
@@ -105,7 +105,7 @@ func TestT4SuccessorHasTheLastEntry(t *testing.T) {
 		meanwhile()
 		r.pass(r.core("a").settings.HeartbeatInterval)
 		r.release("a", "b")
-		r.settle()
+		r.drain()
 		require.Equal(t, proto.NodeID("b"), r.leader())
 		require.True(t, transfer.ended)
 		require.NoError(t, transfer.err)
@@ -114,7 +114,7 @@ func TestT4SuccessorHasTheLastEntry(t *testing.T) {
 		r := newFounding(t, "a b c")
 		r.isolate("c")
 		r.elect("a")
-		takesOver(t, r, func() { clear(r.gone) })
+		takesOver(t, r, func() { clear(r.blocked) })
 		require.Equal(t, r.node("c").incarnation, r.core("b").configuration.Disk("c"))
 	})
 	t.Run("a joint phase ends", func(t *testing.T) {
@@ -125,7 +125,7 @@ func TestT4SuccessorHasTheLastEntry(t *testing.T) {
 			r.hold(id, "a")
 		}
 		r.change("a", 0, r.demotes("d"), r.demotes("e"))
-		r.settle()
+		r.drain()
 		require.True(t, r.core("a").configuration.IsJoint())
 		takesOver(t, r, func() {
 			for _, id := range others {
@@ -144,13 +144,13 @@ func TestT4JointPhaseEndsAfterAFailedHandover(t *testing.T) {
 		r.hold(id, "a")
 	}
 	r.change("a", 0, r.demotes("d"), r.demotes("e"))
-	r.settle()
+	r.drain()
 	transfer := r.transfer("a", "b")
 	r.hold("a", "b")
 	for _, id := range others {
 		r.release(id, "a")
 	}
-	r.settle()
+	r.drain()
 	a := r.core("a")
 	require.True(t, a.hasAskedSuccessor() && a.configuration.IsJoint() && a.commitIndex == a.log.last())
 	r.pass(a.settings.ElectionTimeout + a.settings.HeartbeatInterval)
@@ -160,7 +160,7 @@ func TestT4JointPhaseEndsAfterAFailedHandover(t *testing.T) {
 
 // A leader hands over only to a voter that has answered it. Right after an election all peers seem to be in
 // contact.
-func TestHandoverToWhomTheLeaderHasHeard(t *testing.T) {
+func TestSuccessorMustHaveAnswered(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
 	c := r.core("a")

@@ -13,8 +13,8 @@ func TestC6LearnersAreNotCounted(t *testing.T) {
 	learning := func(t *testing.T) *rig {
 		r := newRig(t, "a b c")
 		r.addJoiners("d e")
-		r.startAt("a", at{log: "1", term: 1, commit: 1})
-		r.crown("a")
+		r.startAt("a", nodeState{log: "1", term: 1, commit: 1})
+		r.appoint("a")
 		r.finishWrite("a")
 		for i, id := range []proto.NodeID{"d", "e"} {
 			r.acknowledge("a", "b", proto.Index(i)+2)
@@ -42,16 +42,16 @@ func TestC6LearnersAreNotCounted(t *testing.T) {
 	require.Equal(t, proto.Index(5), r.core("a").commitIndex)
 
 	r = learning(t)
-	r.now += wait
+	r.now += electionTimeout
 	r.core("a").peer("d").contact, r.core("a").peer("e").contact = r.now, r.now
 	r.do("a")
 	require.Equal(t, proto.Follower, r.core("a").role, "contact")
 
 	r = learning(t)
 	r.restart("a")
-	r.quiet()
+	r.skipQuietPeriod()
 	r.timeOut("a")
-	require.Empty(t, mail[*proto.VoteRequest](r, "a", "d"), "learners are not asked")
+	require.Empty(t, takeSent[*proto.VoteRequest](r, "a", "d"), "learners are not asked")
 	grant := func(ids ...proto.NodeID) {
 		for _, id := range ids {
 			r.grantFrom("a", id)
@@ -84,14 +84,14 @@ func TestC6OldMajorityOfAJointPhaseIsNotEnough(t *testing.T) {
 	r := newRig(t, "a")
 	r.addJoiners("b c")
 	r.start("a")
-	r.settle()
+	r.drain()
 	o := r.change("a", 0, r.adds("b"), r.adds("c"))
-	r.settle()
+	r.drain()
 	require.Equal(t, "a b c, and before a", r.membersOf("a"))
 	require.Equal(t, proto.Index(2), r.core("a").commitIndex)
 	require.False(t, o.ended)
 	r.start("c")
-	r.pass(2 * beat)
+	r.pass(2 * heartbeatInterval)
 	require.Equal(t, decision{true, 4, nil}, *o)
 	require.Equal(t, "a b c", r.membersOf("c"))
 }
@@ -100,9 +100,9 @@ func TestC6OldMajorityOfAJointPhaseIsNotEnough(t *testing.T) {
 func TestC6LearnerDoesNotCampaign(t *testing.T) {
 	r := withJoiners(t, "a", "b")
 	r.change("a", 0, r.addsLearner("b"))
-	r.settle()
+	r.drain()
 	r.crash("a")
-	r.pass(10 * wait)
+	r.pass(10 * electionTimeout)
 	require.Equal(t, proto.Follower, r.core("b").role)
 	require.Equal(t, proto.Term(2), r.core("b").currentTerm)
 }

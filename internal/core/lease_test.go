@@ -11,7 +11,7 @@ import (
 
 // A leader that removes itself has no lease from then on, although the voters that granted it still answer.
 func TestLeaderThatIsNoVoterHasNoLease(t *testing.T) {
-	r := leasingAlive(t)
+	r := leaseCluster(t)
 	r.hold("a", "b")
 	r.hold("a", "c")
 	r.change("a", 0, removes("a"))
@@ -23,14 +23,14 @@ func TestLeaderThatIsNoVoterHasNoLease(t *testing.T) {
 }
 
 // leaseLeader is like committedLeader, with leases.
-func leasing(t *testing.T) *rig {
+func leaseLeader(t *testing.T) *rig {
 	r := newRig(t, "a b c")
 	r.tune = withLease
-	r.startAt("b", at{log: "1 1 2", term: 2, commit: 1})
-	r.crown("b")
-	r.settle()
+	r.startAt("b", nodeState{log: "1 1 2", term: 2, commit: 1})
+	r.appoint("b")
+	r.drain()
 	r.acknowledge("b", "a", 4)
-	r.settle()
+	r.drain()
 	r.take("b", "a")
 	r.take("b", "c")
 	return r
@@ -60,12 +60,12 @@ func (r *rig) requireLease(id proto.NodeID, held bool, why string) {
 
 // LS1: the lease counts from when the round was sent, however late the answer is.
 func TestLS1LeaseCountsFromTheSending(t *testing.T) {
-	r := leasing(t)
+	r := leaseLeader(t)
 	sent, round := r.now, r.core("b").round
-	r.now += wait * 8 / 10
-	r.quietRound("b", "a", round, wait)
+	r.now += electionTimeout * 8 / 10
+	r.quietRound("b", "a", round, electionTimeout)
 	r.requireLease("b", true, "the answer has come in time")
-	r.now = sent + wait*9/10 - 1
+	r.now = sent + electionTimeout*9/10 - 1
 	r.requireLease("b", true, "it still holds")
 	r.now++
 	r.requireLease("b", false, "on a fast clock the followers' quiet period may be over")
@@ -73,35 +73,35 @@ func TestLS1LeaseCountsFromTheSending(t *testing.T) {
 
 // LS1: the same holds if another round has been sent since, which a read may do at any time.
 func TestLS1LeaseCountsFromTheRoundThatIsAnswered(t *testing.T) {
-	r := leasing(t)
+	r := leaseLeader(t)
 	first, sent := r.core("b").round, r.now
-	r.now += beat
+	r.now += heartbeatInterval
 	r.do("b")
 	require.Greater(t, r.core("b").round, first)
-	r.quietRound("b", "a", first, wait)
+	r.quietRound("b", "a", first, electionTimeout)
 	require.Equal(t, sent+r.core("b").settings.Lease, r.node("b").driver.leaseEnd())
 }
 
 // leaseCluster returns three running nodes, of which a leads and has a lease.
-func leasingAlive(t *testing.T) *rig {
+func leaseCluster(t *testing.T) *rig {
 	r := newRig(t, "a b c")
 	r.tune = withLease
 	for _, id := range r.ids {
 		r.start(id)
 	}
 	r.elect("a")
-	r.pass(2 * beat)
+	r.pass(2 * heartbeatInterval)
 	r.requireLease("a", true, "all have answered")
 	return r
 }
 
 // LS2: a leader that was paused gets a read before any tick.
 func TestLS2FrozenLeaderDoesNotAnswer(t *testing.T) {
-	r := leasingAlive(t)
+	r := leaseCluster(t)
 	r.node("a").frozen = true
-	r.passUntil(10*wait, "another leader", func() bool { return r.leader() != "a" })
+	r.passUntil(10*electionTimeout, "another leader", func() bool { return r.leader() != "a" })
 	require.NoError(t, r.propose(r.leader(), "x=2")[0].err)
-	r.settle()
+	r.drain()
 	r.node("a").frozen = false
 	o := r.readIndex("a")
 	require.ErrorIs(t, o.err, proto.ErrNotLeader, "its own clock says that no majority was in contact")
@@ -110,14 +110,14 @@ func TestLS2FrozenLeaderDoesNotAnswer(t *testing.T) {
 
 // LS2: the lease ends before the leader steps down. From then on a read needs a round.
 func TestLS2LeaseEndsBeforeTheLeadership(t *testing.T) {
-	r := leasing(t)
+	r := leaseLeader(t)
 	round := r.core("b").round
-	r.quietRound("b", "a", round, wait)
-	r.now += wait * 9 / 10
+	r.quietRound("b", "a", round, electionTimeout)
+	r.now += electionTimeout * 9 / 10
 	o := r.readIndex("b")
 	require.Equal(t, proto.Leader, r.core("b").role)
 	require.False(t, o.ended)
-	r.quietRound("b", "a", r.core("b").round, wait)
+	r.quietRound("b", "a", r.core("b").round, electionTimeout)
 	require.True(t, o.ended, "it goes on as without a lease")
 	require.NoError(t, o.err)
 	r.requireLease("b", true, "and the lease is renewed")
@@ -125,23 +125,23 @@ func TestLS2LeaseEndsBeforeTheLeadership(t *testing.T) {
 
 // LS5: a voter whose quiet period is shorter than the leader assumes does not count.
 func TestLS5ShorterQuietDoesNotCount(t *testing.T) {
-	r := leasing(t)
+	r := leaseLeader(t)
 	round := r.core("b").round
-	r.quietRound("b", "a", round, wait-1)
+	r.quietRound("b", "a", round, electionTimeout-1)
 	r.requireLease("b", false, "a is quiet for less than the leader thinks")
-	r.quietRound("b", "c", round, wait)
+	r.quietRound("b", "c", round, electionTimeout)
 	r.requireLease("b", true, "c is a majority with the leader")
 }
 
 // LS5: as long as the clocks are within the bound, no follower votes while an isolated leader has its lease. The
 // follower has the rig's clock here, and the leader's is slower.
-func TestLS5NobodyVotesDuringALease(t *testing.T) {
-	r := leasing(t)
-	r.startAt("a", at{log: "1 1 2", term: 3, commit: 1})
+func TestLS5NoVoteDuringALease(t *testing.T) {
+	r := leaseLeader(t)
+	r.startAt("a", nodeState{log: "1 1 2", term: 3, commit: 1})
 	heard := r.now
 	r.askHeartbeat("b", "a", proto.Heartbeat{Term: 3, Round: 1})
 	for _, preVote := range []bool{true, false} {
-		r.now = heard + wait - 1 // 0.9 of that for the leader
+		r.now = heard + electionTimeout - 1 // 0.9 of that for the leader
 		require.False(t, r.askVote("c", "a", proto.VoteRequest{Term: 4, LastLogIndex: 9, LastLogTerm: 3, PreVote: preVote}).VoteGranted)
 	}
 	// A late answer to an earlier pre-vote shows a later term.
@@ -156,47 +156,47 @@ func TestLS5NobodyVotesDuringALease(t *testing.T) {
 func TestR1NoLeaseBeforeTheFirstCommit(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.tune = withLease
-	r.startAt("b", at{log: "1 1 2", term: 2, commit: 1})
-	r.crown("b")
-	r.settle()
-	r.quietRound("b", "a", r.core("b").round, wait)
+	r.startAt("b", nodeState{log: "1 1 2", term: 2, commit: 1})
+	r.appoint("b")
+	r.drain()
+	r.quietRound("b", "a", r.core("b").round, electionTimeout)
 	r.requireLease("b", false, "entry 3 may have been acknowledged")
 	r.acknowledge("b", "a", 4)
-	r.settle()
+	r.drain()
 	r.requireLease("b", true, "the round has been answered")
 }
 
 // T3: the lease ends once a successor is asked to campaign, and does not return if the successor declines.
 func TestT3NoLeaseOnceASuccessorIsAsked(t *testing.T) {
-	r := leasing(t)
-	r.quietRound("b", "a", r.core("b").round, wait)
+	r := leaseLeader(t)
+	r.quietRound("b", "a", r.core("b").round, electionTimeout)
 	r.transfer("b", "c")
 	r.requireLease("b", true, "c lacks an entry, and is not asked yet")
 	r.acknowledge("b", "c", 4)
-	require.Len(t, mail[*proto.TimeoutNow](r, "b", "c"), 1)
+	require.Len(t, takeSent[*proto.TimeoutNow](r, "b", "c"), 1)
 	r.requireLease("b", false, "c may win at once")
 	r.do("b", timeoutNowAnswered("c", 3, &proto.TimeoutNowResponse{Term: 3, Incarnation: r.node("c").incarnation}, nil))
 	require.Equal(t, proto.Leader, r.core("b").role)
-	r.quietRound("b", "a", r.core("b").round, wait)
+	r.quietRound("b", "a", r.core("b").round, electionTimeout)
 	r.requireLease("b", false, "the request may still be on its way")
 }
 
 // T3: the successor wins and commits while the lease would still hold, and the old leader does not know.
 func TestT3SuccessorCommitsDuringTheLease(t *testing.T) {
-	r := leasingAlive(t)
+	r := leaseCluster(t)
 	r.hold("b", "a")
 	r.transfer("a", "b")
-	r.settle()
+	r.drain()
 	require.Equal(t, proto.Leader, r.core("b").role)
 	r.isolate("a")
 	written := r.propose("b", "x=2")[0]
-	r.settle()
+	r.drain()
 	require.True(t, written.ended)
 	require.NoError(t, written.err)
 	require.Equal(t, proto.Leader, r.core("a").role)
 	leased, confirmed := r.readIndex("a"), r.readAs("a", proto.ReadOptions{Level: proto.ReadConfirmed})
 	require.False(t, leased.ended || confirmed.ended)
-	r.pass(2 * wait)
+	r.pass(2 * electionTimeout)
 	require.ErrorIs(t, leased.err, proto.ErrNotLeader)
 	require.ErrorIs(t, confirmed.err, proto.ErrNotLeader)
 	r.heal()
@@ -212,24 +212,24 @@ func TestM6LeaseNeedsBothHalves(t *testing.T) {
 		r.start(id)
 	}
 	r.elect("a")
-	r.pass(2 * beat)
+	r.pass(2 * heartbeatInterval)
 	r.requireLease("a", true, "b and c have answered")
-	r.part("a b c", "d e")
+	r.partition("a b c", "d e")
 	r.change("a", 0, r.adds("d"), r.adds("e"), removes("b"), removes("c"))
-	r.settle()
+	r.drain()
 	require.True(t, r.core("a").configuration.IsJoint())
 	r.requireLease("a", false, "others count now")
-	r.pass(2 * beat)
+	r.pass(2 * heartbeatInterval)
 	r.requireLease("a", false, "one half has answered")
 	r.heal()
-	r.pass(4 * beat)
+	r.pass(4 * heartbeatInterval)
 	require.False(t, r.core("a").configuration.IsJoint())
 }
 
 // M6: the same holds if no member is added, so that no round begins.
 func TestM6LeaseEndsWithTheConfiguration(t *testing.T) {
-	r := leasingAlive(t)
-	r.part("a", "b c")
+	r := leaseCluster(t)
+	r.partition("a", "b c")
 	round := r.core("a").round
 	r.change("a", 0, removes("b"), removes("c"))
 	require.True(t, r.core("a").configuration.IsJoint())
@@ -240,22 +240,22 @@ func TestM6LeaseEndsWithTheConfiguration(t *testing.T) {
 // LS5: a read by lease relies on a clock. So it does not serve a later ReadConfirmed, whatever that read's
 // MaxStaleness.
 func TestLS5BoundedReadsThatAreConfirmedUseNoLease(t *testing.T) {
-	r := leasing(t)
-	r.quietRound("b", "a", r.core("b").round, wait)
+	r := leaseLeader(t)
+	r.quietRound("b", "a", r.core("b").round, electionTimeout)
 	r.requireLease("b", true, "a has answered")
-	require.True(t, r.readAs("b", proto.ReadOptions{MaxStaleness: beat}).ended)
-	o := r.readAs("b", proto.ReadOptions{Level: proto.ReadConfirmed, MaxStaleness: beat})
+	require.True(t, r.readAs("b", proto.ReadOptions{MaxStaleness: heartbeatInterval}).ended)
+	o := r.readAs("b", proto.ReadOptions{Level: proto.ReadConfirmed, MaxStaleness: heartbeatInterval})
 	require.False(t, o.ended, "only a clock rules out another leader")
-	r.quietRound("b", "c", r.core("b").round, wait)
+	r.quietRound("b", "c", r.core("b").round, electionTimeout)
 	require.True(t, o.ended)
 	require.NoError(t, o.err)
-	require.True(t, r.readAs("b", proto.ReadOptions{Level: proto.ReadConfirmed, MaxStaleness: beat}).ended, "a round has confirmed it")
+	require.True(t, r.readAs("b", proto.ReadOptions{Level: proto.ReadConfirmed, MaxStaleness: heartbeatInterval}).ended, "a round has confirmed it")
 }
 
 // ReadConfirmed gets a round even while the lease holds.
 func TestConfirmedReadsNeedNoLease(t *testing.T) {
-	r := leasing(t)
-	r.quietRound("b", "a", r.core("b").round, wait)
+	r := leaseLeader(t)
+	r.quietRound("b", "a", r.core("b").round, electionTimeout)
 	r.requireLease("b", true, "it is held")
 	o := r.readAs("b", proto.ReadOptions{Level: proto.ReadConfirmed})
 	require.False(t, o.ended)
@@ -265,10 +265,10 @@ func TestConfirmedReadsNeedNoLease(t *testing.T) {
 
 // LS5: a question about a read that must not rely on clocks is answered by a round.
 func TestLS5QuestionsAboutConfirmedReadsUseNoLease(t *testing.T) {
-	r := leasing(t)
-	r.quietRound("b", "a", r.core("b").round, wait)
+	r := leaseLeader(t)
+	r.quietRound("b", "a", r.core("b").round, electionTimeout)
 	r.requireLease("b", true, "a has answered")
-	ask := func(level proto.ReadLevel) *given {
+	ask := func(level proto.ReadLevel) *pendingResponse {
 		return r.ask("a", "b", &proto.ForwardRequest{Kind: proto.ForwardReadIndex, Payload: []byte{byte(level)}})
 	}
 	require.True(t, ask(proto.ReadLinearizable).done)
@@ -282,16 +282,16 @@ func TestLS5QuestionsAboutConfirmedReadsUseNoLease(t *testing.T) {
 func TestLS5QuestionsAreForTheStrictest(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
-	r.settle()
+	r.drain()
 	r.readIndex("b")
-	asked := mail[*proto.ForwardRequest](r, "b", "a")
+	asked := takeSent[*proto.ForwardRequest](r, "b", "a")
 	require.Len(t, asked, 1)
 	require.Equal(t, proto.ReadLinearizable, readOptionsIn(asked[0]).Level)
 	r.readIndex("b")
 	r.readAs("b", proto.ReadOptions{Level: proto.ReadConfirmed})
 	r.readIndex("b")
 	r.do("b", forwardAnswered("a", asked[0], &proto.ForwardResponse{Index: 2}, nil))
-	asked = mail[*proto.ForwardRequest](r, "b", "a")
+	asked = takeSent[*proto.ForwardRequest](r, "b", "a")
 	require.Len(t, asked, 1)
 	require.Equal(t, proto.ReadConfirmed, readOptionsIn(asked[0]).Level)
 }
@@ -300,9 +300,9 @@ func TestLS5QuestionsAreForTheStrictest(t *testing.T) {
 func TestLS5AnswersByTheClockAreNoRounds(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
-	r.settle()
+	r.drain()
 	first := r.readIndex("b")
-	asked := mail[*proto.ForwardRequest](r, "b", "a")
+	asked := takeSent[*proto.ForwardRequest](r, "b", "a")
 	require.Len(t, asked, 1)
 	r.do("b", forwardAnswered("a", asked[0], &proto.ForwardResponse{Index: 2}, nil))
 	require.True(t, first.ended)
@@ -313,8 +313,8 @@ func TestLS5AnswersByTheClockAreNoRounds(t *testing.T) {
 // R6: readers see no lease while a committed entry is unapplied, because only the loop waits for the state
 // machine.
 func TestR6LeaseViewWaitsForTheStateMachine(t *testing.T) {
-	r := leasing(t)
-	r.quietRound("b", "a", r.core("b").round, wait)
+	r := leaseLeader(t)
+	r.quietRound("b", "a", r.core("b").round, electionTimeout)
 	d := r.node("b").driver
 	require.Greater(t, d.leaseEnd(), r.now)
 	d.applied--

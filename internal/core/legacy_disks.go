@@ -8,9 +8,13 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
+// Version 0.1.0 leaves the disks of founders, and of members that it adds, out of the log. It keeps them
+// beside the log, and its leaders list them in heartbeats. The configurations in memory name these disks,
+// until a leader of a later release writes them into the log.
+
 // legacyOrigins returns the latest addition of each id in the configurations that are or may again be in force.
 // The result is empty if the cluster has a founding number.
-func (c *Core) oldNames() map[proto.NodeID]proto.Origin {
+func (c *Core) legacyOrigins() map[proto.NodeID]proto.Origin {
 	names, committed := map[proto.NodeID]proto.Origin{}, c.ConfigurationAt(c.commitIndex).Index
 	for _, one := range append(slices.Clip(c.earlier), c.configuration) {
 		if one.Index >= committed && c.configuration.Founding == 0 {
@@ -20,24 +24,24 @@ func (c *Core) oldNames() map[proto.NodeID]proto.Origin {
 	return names
 }
 
-// fillNames gives disks to the latest additions of their ids, where these have none. It reports whether
-// oldNames has changed.
-func (c *Core) fillNames(contacts []proto.Contact) bool {
-	before, known := c.oldNames(), map[proto.NodeID]proto.Origin{}
+// fillLegacyDisks gives disks to the latest additions of their ids, where these have none. It reports whether
+// legacyOrigins has changed.
+func (c *Core) fillLegacyDisks(contacts []proto.Contact) bool {
+	before, known := c.legacyOrigins(), map[proto.NodeID]proto.Origin{}
 	for _, contact := range contacts {
 		known[contact.ID] = proto.Origin{Added: before[contact.ID].Added, Disk: contact.Incarnation}
 	}
 	c.earlier = slices.Clone(c.earlier)
 	for i, one := range c.earlier {
-		c.earlier[i] = withNames(one, known)
+		c.earlier[i] = withLegacyDisks(one, known)
 	}
-	c.configuration = withNames(c.configuration, known)
-	return !maps.Equal(before, c.oldNames())
+	c.configuration = withLegacyDisks(c.configuration, known)
+	return !maps.Equal(before, c.legacyOrigins())
 }
 
-// withNames returns c with the known disks of the members whose disks it does not name. A disk
+// withLegacyDisks returns c with the known disks of the members whose disks it does not name. A disk
 // belongs to one addition of its id.
-func withNames(c proto.Configuration, known map[proto.NodeID]proto.Origin) proto.Configuration {
+func withLegacyDisks(c proto.Configuration, known map[proto.NodeID]proto.Origin) proto.Configuration {
 	c.Origins = maps.Clone(c.Origins)
 	for id, from := range c.Origins {
 		if name := known[id]; c.Founding == 0 && from.Disk == 0 && name.Added == from.Added && name.Disk != proto.AwaitedDisk {
@@ -50,7 +54,7 @@ func withNames(c proto.Configuration, known map[proto.NodeID]proto.Origin) proto
 // savedContacts returns HardState.Contacts. They include a member whose removal may be rolled back to an entry
 // that does not name its disk.
 func (c *Core) savedContacts() []proto.Contact {
-	all := proto.Configuration{Origins: c.oldNames()}
+	all := proto.Configuration{Origins: c.legacyOrigins()}
 	if !slices.ContainsFunc(c.earlier, func(one proto.Configuration) bool { return !bytes.Equal(one.Encode(), one.Data) }) {
 		clear(all.Origins)
 	}
@@ -62,18 +66,18 @@ func (c *Core) savedContacts() []proto.Contact {
 	return contacts[:min(len(contacts), proto.MaxContacts)]
 }
 
-// hearNames records the disks that a leader of version 0.1.0 counts: those that it lists, and its own.
+// recordLegacyDisks records the disks that a leader of version 0.1.0 counts: those that it lists, and its own.
 // They belong to its configuration, in which an id may have been added again.
-func (c *Core) hearNames(r *proto.Heartbeat) {
+func (c *Core) recordLegacyDisks(r *proto.Heartbeat) {
 	isOld := r.Disk == 0 && r.Configuration == c.configuration.Index
-	if isOld && c.fillNames(append(slices.Clip(r.Contacts), proto.Contact{ID: r.From, Incarnation: r.Incarnation})) {
+	if isOld && c.fillLegacyDisks(append(slices.Clip(r.Contacts), proto.Contact{ID: r.From, Incarnation: r.Incarnation})) {
 		c.noteChange()
 	}
 }
 
-// expectedDisk returns the disk that a heartbeat names for a member in Contacts, or 0 if it names none.
+// legacyDiskIn returns the disk that a heartbeat names for a member in Contacts, or 0 if it names none.
 // Leaders of version 0.1.0 name disks nowhere else.
-func expectedDisk(r *proto.Heartbeat, id proto.NodeID) uint64 {
+func legacyDiskIn(r *proto.Heartbeat, id proto.NodeID) uint64 {
 	disk, _ := proto.FindDisk(r.Contacts, id)
 	return disk
 }

@@ -12,17 +12,17 @@ import (
 // Version 0.1.0 adds a member without naming its disk, and keeps the disks beside the log.
 
 // withUnnamedMember starts the node id with a log whose entry 2 has added d in that way. The other
-// members are puppets.
+// members are stubs.
 func withUnnamedMember(t *testing.T, id proto.NodeID, role proto.MemberRole, contacts ...proto.Contact) *rig {
 	r := newRig(t, "a b")
 	r.founding = true
 	r.addJoiners("d")
 	added := proto.Configuration{
-		Members: []proto.Member{r.memberCalled("a", proto.Voter), r.memberCalled("b", proto.Voter), r.memberCalled("d", role)},
+		Members: []proto.Member{r.member("a", proto.Voter), r.member("b", proto.Voter), r.member("d", role)},
 		Origins: map[proto.NodeID]proto.Origin{"d": {Added: 2}},
 	}
 	r.configuration = proto.ConfigurationEntry{Index: 2, Data: added.Encode()}
-	batch := r.first("a")
+	batch := r.firstBatch("a")
 	batch.Entries = proto.MakeEntries(r.logEntries("1")[0], proto.LogEntry{Term: 2, Index: 2, Kind: proto.EntryConfiguration, Data: r.configuration.Data})
 	state := batch.HardState
 	state.ID, state.Incarnation, state.Joined = id, r.node(id).incarnation, r.node(id).joins
@@ -38,21 +38,21 @@ func TestV1SnapshotKeepsTheDisksThatNoEntryNames(t *testing.T) {
 		r := withUnnamedMember(t, id, proto.Voter, proto.Contact{ID: "a", Incarnation: 0xa0}, proto.Contact{ID: "d", Incarnation: 0xa2})
 		r.askSnapshot("a", id, r.snapshotOf(2, r.log("1 2 2 2")))
 		require.Equal(t, proto.Index(4), r.core(id).log.compacted.Index)
-		require.Equal(t, want, r.named(id))
+		require.Equal(t, want, r.namedDisks(id))
 		r.restart(id)
-		require.Equal(t, want, r.named(id))
+		require.Equal(t, want, r.namedDisks(id))
 	}
 }
 
 func TestV1HeartbeatsNameTheDisksThatNoEntryNames(t *testing.T) {
 	r := withUnnamedMember(t, "b", proto.Voter)
-	hear := func(configuration proto.Index, disk uint64) uint64 {
-		r.askAndSettle("a", "b", &proto.Heartbeat{Term: 2, Configuration: configuration, Contacts: []proto.Contact{{ID: "d", Incarnation: disk}}})
-		return r.named("b")["d"]
+	recordedDisk := func(configuration proto.Index, disk uint64) uint64 {
+		r.askAndDrain("a", "b", &proto.Heartbeat{Term: 2, Configuration: configuration, Contacts: []proto.Contact{{ID: "d", Incarnation: disk}}})
+		return r.namedDisks("b")["d"]
 	}
-	require.Zero(t, hear(3, 0xdd), "a later configuration may have added d again")
-	require.Equal(t, uint64(0xa2), hear(2, 0xa2))
-	require.Equal(t, uint64(0xa2), hear(2, 0xdd), "a name never changes")
+	require.Zero(t, recordedDisk(3, 0xdd), "a later configuration may have added d again")
+	require.Equal(t, uint64(0xa2), recordedDisk(2, 0xa2))
+	require.Equal(t, uint64(0xa2), recordedDisk(2, 0xdd), "a name never changes")
 	r.restart("b")
 	require.NoError(t, r.core("b").checkAnswer("d", 0xa2))
 	require.ErrorIs(t, r.core("b").checkAnswer("d", 0xdd), proto.ErrOtherDisk)
@@ -60,9 +60,9 @@ func TestV1HeartbeatsNameTheDisksThatNoEntryNames(t *testing.T) {
 
 func TestV1HeartbeatNamesTheDiskOfItsSender(t *testing.T) {
 	r := withUnnamedMember(t, "b", proto.Voter)
-	r.askAndSettle("d", "b", &proto.Heartbeat{Term: 3, Configuration: 2}) // before any entry of that term
+	r.askAndDrain("d", "b", &proto.Heartbeat{Term: 3, Configuration: 2}) // before any entry of that term
 	r.restart("b")
-	require.Equal(t, uint64(0xa2), r.named("b")["d"])
+	require.Equal(t, uint64(0xa2), r.namedDisks("b")["d"])
 }
 
 func TestV1NameBelongsToOneAddition(t *testing.T) {
@@ -79,8 +79,8 @@ func TestV1RemovalThatIsRolledBackKeepsTheDisk(t *testing.T) {
 	r.appendRemoval("b", "d")
 	r.restart("b")
 	r.restart("b")
-	r.askAndSettle("a", "b", &proto.AppendEntries{Term: 3, PrevLogIndex: 2, PrevLogTerm: 2, Entries: entry(3, 3)})
-	require.Equal(t, map[proto.NodeID]uint64{"a": 0xa0, "b": 0, "d": 0xa2}, r.named("b"))
+	r.askAndDrain("a", "b", &proto.AppendEntries{Term: 3, PrevLogIndex: 2, PrevLogTerm: 2, Entries: entry(3, 3)})
+	require.Equal(t, map[proto.NodeID]uint64{"a": 0xa0, "b": 0, "d": 0xa2}, r.namedDisks("b"))
 }
 
 // Its log is the longest, so no other node may be able to lead.
@@ -95,7 +95,7 @@ func TestV1MemberMayLeadUntilItsRemovalIsCommitted(t *testing.T) {
 func (r *rig) appendRemoval(id, removed proto.NodeID) {
 	next := proto.Configuration{Members: slices.DeleteFunc(slices.Clone(r.core(id).configuration.Members), func(m proto.Member) bool { return m.ID == removed })}
 	removal := proto.MakeEntries(proto.LogEntry{Term: 2, Index: 3, Kind: proto.EntryConfiguration, Data: next.Encode()})
-	r.askAndSettle("a", id, &proto.AppendEntries{Term: 2, PrevLogIndex: 2, PrevLogTerm: 2, LeaderCommit: 2, Entries: removal})
+	r.askAndDrain("a", id, &proto.AppendEntries{Term: 2, PrevLogIndex: 2, PrevLogTerm: 2, LeaderCommit: 2, Entries: removal})
 	require.Equal(r.t, proto.Index(3), r.core(id).configuration.Index)
 }
 
@@ -103,8 +103,8 @@ func (r *rig) appendRemoval(id, removed proto.NodeID) {
 func TestV1UnnamedLearnerAwaitsADisk(t *testing.T) {
 	for role, want := range map[proto.MemberRole]uint64{proto.Learner: proto.AwaitedDisk, proto.Voter: 0} {
 		r := withUnnamedMember(t, "b", role)
-		r.crown("b")
-		require.Equal(t, want, r.named("b")["d"])
+		r.appoint("b")
+		require.Equal(t, want, r.namedDisks("b")["d"])
 	}
 }
 
@@ -124,7 +124,7 @@ func TestRecordsOfTheFirstVersion(t *testing.T) {
 	const twoDisks = 1<<64 - 1
 	r := newRig(t, "a b c d")
 	r.founding = true
-	batch := r.first("b")
+	batch := r.firstBatch("b")
 	batch.Entries = r.log("1 2 2")
 	batch.HardState.Term = 2
 	batch.HardState.Contacts = []proto.Contact{{ID: "a", Incarnation: 0xa0}, {ID: "c", Incarnation: 0xa2}, {ID: "d", Incarnation: twoDisks}}
@@ -135,9 +135,9 @@ func TestRecordsOfTheFirstVersion(t *testing.T) {
 	require.ErrorIs(t, c.checkAnswer("c", 0xcc), proto.ErrOtherDisk)
 	require.ErrorIs(t, c.checkAnswer("d", 0xa3), proto.ErrOtherDisk)
 
-	r.crown("b")
+	r.appoint("b")
 	r.finishWrite("b")
-	require.Equal(t, map[proto.NodeID]uint64{"a": 0xa0, "b": 0xa1, "c": 0xa2, "d": twoDisks}, r.named("b"))
+	require.Equal(t, map[proto.NodeID]uint64{"a": 0xa0, "b": 0xa1, "c": 0xa2, "d": twoDisks}, r.namedDisks("b"))
 	require.Equal(t, proto.Index(4), c.configuration.Index)
 	require.Zero(t, c.configuration.Founding, "it was founded without a number")
 	r.restart("b")

@@ -16,9 +16,9 @@ import (
 
 // Entries that are not in memory: how they are read, and what happens meanwhile.
 
-// forgetful returns a rig in which a leads b and c, and nothing durable stays in
+// withoutCache returns a rig in which a leads b and c, and nothing durable stays in
 // memory.
-func forgetful(t *testing.T) *rig {
+func withoutCache(t *testing.T) *rig {
 	r := newRig(t, "a b c")
 	r.cache = 1
 	r.tune = func(s *Settings) { s.MaxBatchBytes = 100 }
@@ -33,7 +33,7 @@ func (r *rig) proposeMany(id proto.NodeID, n int, what string) []*outcome {
 	var outcomes []*outcome
 	for i := range n {
 		outcomes = append(outcomes, r.propose(id, fmt.Sprintf("%s %d", what, i))...)
-		r.settle()
+		r.drain()
 	}
 	return outcomes
 }
@@ -49,29 +49,29 @@ func requireSuccess(t *testing.T, outcomes []*outcome) {
 // A follower that lags is caught up from the storage, and while that takes its
 // time the leader goes on, with commands and with heartbeats.
 func TestSlowFollowerIsCaughtUpFromTheStorage(t *testing.T) {
-	r := forgetful(t)
+	r := withoutCache(t)
 	r.isolate("c")
-	r.node("a").unread = true
+	r.node("a").readsStalled = true
 	requireSuccess(t, r.proposeMany("a", 40, "while c is away"))
-	r.pass(10 * beat)
+	r.pass(10 * heartbeatInterval)
 	require.Empty(t, r.node("a").reads, "nothing is read for an unreachable follower")
 	r.heal()
-	r.pass(5 * beat)
+	r.pass(5 * heartbeatInterval)
 	require.Len(t, r.node("a").reads, 1, "one read for a follower at a time")
 	behind := r.core("c").log.last()
 	require.Less(t, behind, proto.Index(10))
 	for i := range 10 {
 		requireSuccess(t, r.proposeMany("a", 1, fmt.Sprint("meanwhile ", i)))
-		r.pass(wait)
+		r.pass(electionTimeout)
 		require.Equal(t, proto.NodeID("a"), r.leader())
-		require.Less(t, r.now-r.core("c").leaderContact, 2*beat, "heartbeats flow")
+		require.Less(t, r.now-r.core("c").leaderContact, 2*heartbeatInterval, "heartbeats flow")
 		require.Len(t, r.node("a").reads, 1)
 	}
 	require.Equal(t, behind, r.core("c").log.last())
 	reads := 0
 	r.watch = func(_ *rigNode, _ step, w Work) { reads += len(w.Reads) }
-	r.node("a").unread = false
-	r.pass(beat)
+	r.node("a").readsStalled = false
+	r.pass(heartbeatInterval)
 	require.Greater(t, reads, 5, "it takes several reads")
 	r.requireEqual()
 }
@@ -79,7 +79,7 @@ func TestSlowFollowerIsCaughtUpFromTheStorage(t *testing.T) {
 // A node that comes back with more than fits into memory applies all of it, in
 // order: the rig compares.
 func TestRestartedNodeAppliesWhatIsNotInMemory(t *testing.T) {
-	r := forgetful(t)
+	r := withoutCache(t)
 	requireSuccess(t, r.proposeMany("a", 40, "x"))
 	for _, id := range r.ids {
 		r.crash(id)
@@ -89,8 +89,8 @@ func TestRestartedNodeAppliesWhatIsNotInMemory(t *testing.T) {
 	}
 	require.Equal(t, proto.Index(1), r.node("b").task.First)
 	require.Equal(t, r.core("b").commitIndex, r.node("b").task.Last, "one task for all that is to be read")
-	r.passUntil(5*wait, "a leader", func() bool { return r.leader() != "" })
-	r.pass(wait)
+	r.passUntil(5*electionTimeout, "a leader", func() bool { return r.leader() != "" })
+	r.pass(electionTimeout)
 	require.Len(t, r.node("b").machine.commands, 40)
 	r.requireEqual()
 }
@@ -117,7 +117,7 @@ func TestLogCacheIsBounded(t *testing.T) {
 
 // What is not on disk cannot be read back: it stays in memory.
 func TestOnlyDurableEntriesLeaveTheMemory(t *testing.T) {
-	r := forgetful(t)
+	r := withoutCache(t)
 	durable := r.core("a").log.last()
 	require.Equal(t, durable+1, r.core("a").log.cachedFrom())
 	r.stall("a")
@@ -129,33 +129,33 @@ func TestOnlyDurableEntriesLeaveTheMemory(t *testing.T) {
 	r.requireEqual()
 }
 
-// reader returns a rig in which the leader b has a read out for the puppet a,
+// withPendingRead returns a rig in which the leader b has a read out for the stub a,
 // whose log agrees with b's in the first entry. None of b's log is in memory,
 // but for its no-op, entry 6 of term 3.
-func reader(t *testing.T) (*rig, LogRead) {
-	r := follower(t, at{log: "1 1 1 2 2", term: 2, cold: true})
-	r.node("b").unread = true
-	r.crown("b")
+func withPendingRead(t *testing.T) (*rig, LogRead) {
+	r := follower(t, nodeState{log: "1 1 1 2 2", term: 2, cold: true})
+	r.node("b").readsStalled = true
+	r.appoint("b")
 	r.finishWrite("b")
 	r.take("b", "a")
 	r.take("b", "c")
 	r.reject("b", "a", 5, 1, 1)
-	probe := mail[*proto.AppendEntries](r, "b", "a")
+	probe := takeSent[*proto.AppendEntries](r, "b", "a")
 	require.Len(t, probe, 1)
 	require.Zero(t, probe[0].Entries.Len(), "nothing is read for a probe")
 	require.Equal(t, proto.Index(1), probe[0].PrevLogIndex)
 	r.acknowledge("b", "a", 1)
-	require.Empty(t, mail[*proto.AppendEntries](r, "b", "a"))
+	require.Empty(t, takeSent[*proto.AppendEntries](r, "b", "a"))
 	require.Equal(t, []LogRead{{"a", 3, 2, 5, 1 << 20}}, r.node("b").reads)
 	return r, r.node("b").reads[0]
 }
 
 func TestWhatWasReadIsSent(t *testing.T) {
-	r, _ := reader(t)
+	r, _ := withPendingRead(t)
 	r.propose("b", "x")
-	require.Empty(t, mail[*proto.AppendEntries](r, "b", "a"), "entries keep their order")
+	require.Empty(t, takeSent[*proto.AppendEntries](r, "b", "a"), "entries keep their order")
 	r.read("b")
-	sent := mail[*proto.AppendEntries](r, "b", "a")
+	sent := takeSent[*proto.AppendEntries](r, "b", "a")
 	require.Len(t, sent, 2)
 	require.Equal(t, proto.Index(1), sent[0].PrevLogIndex)
 	require.Equal(t, proto.Term(1), sent[0].PrevLogTerm)
@@ -169,28 +169,28 @@ func TestWhatWasReadIsSent(t *testing.T) {
 // The result of an outdated read is ignored.
 func TestStaleReadIsIgnored(t *testing.T) {
 	t.Run("another place", func(t *testing.T) {
-		r, _ := reader(t)
+		r, _ := withPendingRead(t)
 		r.do("b", AppendLost{"a", 3, nil})
 		r.read("b")
-		require.Empty(t, mail[*proto.AppendEntries](r, "b", "a"), "it is probed anew, after a pause")
-		r.now += beat
+		require.Empty(t, takeSent[*proto.AppendEntries](r, "b", "a"), "it is probed anew, after a pause")
+		r.now += heartbeatInterval
 		r.do("b")
-		require.Len(t, mail[*proto.AppendEntries](r, "b", "a"), 1)
+		require.Len(t, takeSent[*proto.AppendEntries](r, "b", "a"), 1)
 		r.acknowledge("b", "a", 3)
 		require.Len(t, r.node("b").reads, 1)
 		require.Equal(t, proto.Index(4), r.node("b").reads[0].First)
 		r.acknowledge("b", "a", 4) // from an answer that was under way
 		r.read("b")
-		require.Empty(t, mail[*proto.AppendEntries](r, "b", "a"))
+		require.Empty(t, takeSent[*proto.AppendEntries](r, "b", "a"))
 		require.Equal(t, proto.Index(5), r.node("b").reads[0].First, "and read again from where it stands")
 		r.read("b")
-		require.Equal(t, "2", termsOf(mail[*proto.AppendEntries](r, "b", "a")[0].Entries))
+		require.Equal(t, "2", termsOf(takeSent[*proto.AppendEntries](r, "b", "a")[0].Entries))
 	})
 	t.Run("another term", func(t *testing.T) {
-		r, old := reader(t)
+		r, old := withPendingRead(t)
 		require.True(t, r.askHeartbeat("c", "b", proto.Heartbeat{Term: 4}).Term == 4)
-		r.now += 2 * wait
-		r.crown("b")
+		r.now += 2 * electionTimeout
+		r.appoint("b")
 		require.Equal(t, proto.Term(5), r.core("b").currentTerm)
 		r.take("b", "a")
 		r.reject("b", "a", 6, 1, 1)
@@ -201,23 +201,23 @@ func TestStaleReadIsIgnored(t *testing.T) {
 		require.NoError(t, err)
 		for _, event := range []EntriesRead{{old, entries, nil}, {old, proto.Entries{}, errors.New("of another log")}} {
 			r.do("b", event)
-			require.Empty(t, mail[*proto.AppendEntries](r, "b", "a"))
+			require.Empty(t, takeSent[*proto.AppendEntries](r, "b", "a"))
 			require.True(t, r.core("b").peer("a").reading)
 			require.True(t, r.up("b"))
 		}
 	})
 	t.Run("another disk", func(t *testing.T) {
-		r, _ := reader(t)
+		r, _ := withPendingRead(t)
 		r.do("b", heartbeatAnswered("a", 3, &proto.HeartbeatResponse{Term: 3, Incarnation: 0xbad}, nil))
 		r.read("b")
-		require.Empty(t, mail[*proto.AppendEntries](r, "b", "a"))
+		require.Empty(t, takeSent[*proto.AppendEntries](r, "b", "a"))
 	})
 }
 
 // The leader of a later term may replace entries while they are read. The read then finds other entries, or none.
 func TestLogIsTruncatedWhileAReadIsOut(t *testing.T) {
 	for _, late := range []bool{false, true} {
-		r, _ := reader(t)
+		r, _ := withPendingRead(t)
 		if late {
 			r.askAppend("c", "b", proto.AppendEntries{Term: 4, PrevLogIndex: 1, PrevLogTerm: 1, Entries: entry(2, 4)})
 			require.Equal(t, "1 4", r.saved("b"))
@@ -227,7 +227,7 @@ func TestLogIsTruncatedWhileAReadIsOut(t *testing.T) {
 		}
 		r.read("b")
 		require.True(t, r.up("b"))
-		require.Empty(t, mail[*proto.AppendEntries](r, "b", "a"))
+		require.Empty(t, takeSent[*proto.AppendEntries](r, "b", "a"))
 		r.resume("b")
 		require.Equal(t, "1 4", r.terms("b"))
 	}
@@ -245,24 +245,24 @@ func TestL8FailedReadStopsTheLeader(t *testing.T) {
 		"of term 2":             {Entries: entry(2, 2)},
 		"entries 3 to 3 of ter": {Entries: proto.EntriesOfRuns(append(proto.RunsOf(other), proto.RunsOf(entry(3, 2))...))},
 		"entries 4 to 4 of ter": {Entries: proto.EntriesOfRuns(append(proto.RunsOf(other), proto.RunsOf(entry(4, 2))...))},
-		"entries 6 to 6":        {Entries: r6(t)},
+		"entries 6 to 6":        {Entries: tooManyEntries(t)},
 	} {
-		r, out := reader(t)
+		r, out := withPendingRead(t)
 		result.LogRead = out
 		r.do("b", result)
 		require.False(t, r.up("b"), words)
 		require.ErrorContains(t, r.node("b").failure, "node b cannot read entries 2 to 5 of its log: ")
 		require.ErrorContains(t, r.node("b").failure, words)
-		require.Empty(t, mail[*proto.AppendEntries](r, "b", "a"))
+		require.Empty(t, takeSent[*proto.AppendEntries](r, "b", "a"))
 	}
-	r, _ := reader(t)
+	r, _ := withPendingRead(t)
 	r.node("b").readErr = errReadInRig
 	r.read("b")
 	require.ErrorIs(t, r.node("b").failure, errReadInRig)
 }
 
 // tooManyEntries returns more of the log of withPendingRead than was asked for.
-func r6(t *testing.T) proto.Entries {
+func tooManyEntries(t *testing.T) proto.Entries {
 	r := newRig(t, "a b c")
 	return proto.EntriesOfRuns(append(proto.RunsOf(r.tail("1 1 1 2 2", 2)), proto.RunsOf(entry(6, 3))...))
 }
@@ -291,7 +291,7 @@ func TestFailedReadOfTheApplierStopsTheNode(t *testing.T) {
 		},
 	} {
 		r := newRig(t, "a b c")
-		r.startAt("b", at{log: "1 2 2", term: 2, commit: 2, cold: true})
+		r.startAt("b", nodeState{log: "1 2 2", term: 2, commit: 2, cold: true})
 		change(r.node("b"))
 		r.apply("b")
 		require.False(t, r.up("b"))
@@ -302,30 +302,30 @@ func TestFailedReadOfTheApplierStopsTheNode(t *testing.T) {
 
 // A log may be compacted while a read is pending. The node keeps running, and pauses before it reads again.
 func TestReadOfWhatIsCompactedIsTriedAgainLater(t *testing.T) {
-	r, _ := reader(t)
+	r, _ := withPendingRead(t)
 	r.node("b").readErr = fmt.Errorf("%w: gone", proto.ErrCompacted)
 	r.read("b")
 	require.True(t, r.up("b"))
 	require.Empty(t, r.node("b").reads)
 	require.Contains(t, r.node("b").driver.status(r.now).Peers[0].Trouble, "compacted: gone")
-	r.now += beat
+	r.now += heartbeatInterval
 	r.do("b")
 	require.Len(t, r.node("b").reads, 1)
 	r.node("b").readErr = nil
 	r.read("b")
-	require.Len(t, mail[*proto.AppendEntries](r, "b", "a"), 1+1, "what was read, and the no-op")
+	require.Len(t, takeSent[*proto.AppendEntries](r, "b", "a"), 1+1, "what was read, and the no-op")
 }
 
 // A storage whose log was compacted, and whose log ends there.
-func TestLogOfNothingButWhatIsCompacted(t *testing.T) {
+func TestFullyCompactedLog(t *testing.T) {
 	r := newRig(t, "a b c")
-	r.startAt("b", at{log: "1 1 2", term: 2, commit: 3, compacted: 3})
+	r.startAt("b", nodeState{log: "1 1 2", term: 2, commit: 3, compacted: 3})
 	status := r.node("b").driver.status(r.now)
 	require.Zero(t, status.FirstIndex)
 	require.Equal(t, proto.Index(3), status.LastIndex)
 	require.True(t, r.askVote("a", "b", proto.VoteRequest{Term: 3, LastLogIndex: 3, LastLogTerm: 2}).VoteGranted)
 	require.True(t, r.askAppend("a", "b", proto.AppendEntries{Term: 3, PrevLogIndex: 3, PrevLogTerm: 2, Entries: entry(4, 3), LeaderCommit: 4}).Success)
-	r.settle()
+	r.drain()
 	require.Equal(t, []string{"2@1", "3@2", "4@3"}, r.node("b").machine.commands)
 	require.Equal(t, proto.Index(4), r.node("b").driver.status(r.now).FirstIndex)
 }
@@ -378,11 +378,11 @@ func TestF5UnappliedEntriesStayForAWhile(t *testing.T) {
 
 // Entries that are applied before they are durable here come from memory.
 func TestEntriesAreAppliedBeforeTheyAreDurable(t *testing.T) {
-	r := forgetful(t)
+	r := withoutCache(t)
 	r.stall("a")
 	r.node("a").readErr = errReadInRig
 	o := r.propose("a", strings.Repeat("x", 200))
-	r.settle()
+	r.drain()
 	requireSuccess(t, o)
 	require.Less(t, r.core("a").log.durable, r.core("a").log.last())
 }

@@ -16,42 +16,42 @@ import (
 
 // modelLog is the simplest possible raftLog: a slice of all entries, including compacted ones, with flags for
 // submitted, being written and durable.
-type twinLog struct {
+type modelLog struct {
 	compacted proto.Index
 	entries   []proto.LogEntry
-	handed    []bool
+	submitted []bool
 	writing   []bool // what the write under way holds and the log still does
 	durable   []bool
 }
 
-func (w *twinLog) last() proto.Index { return proto.Index(len(w.entries)) }
+func (w *modelLog) last() proto.Index { return proto.Index(len(w.entries)) }
 
-func (w *twinLog) term(index proto.Index) proto.Term {
+func (w *modelLog) term(index proto.Index) proto.Term {
 	if index == 0 {
 		return 0
 	}
 	return w.entries[index-1].Term
 }
 
-func (w *twinLog) append(entries ...proto.LogEntry) {
+func (w *modelLog) append(entries ...proto.LogEntry) {
 	for _, e := range entries {
 		w.entries = append(w.entries, e)
-		w.handed, w.writing, w.durable = append(w.handed, false), append(w.writing, false), append(w.durable, false)
+		w.submitted, w.writing, w.durable = append(w.submitted, false), append(w.writing, false), append(w.durable, false)
 	}
 }
 
-func (w *twinLog) truncate(index proto.Index) {
+func (w *modelLog) truncate(index proto.Index) {
 	n := index - 1
-	w.entries, w.handed, w.writing, w.durable = w.entries[:n:n], w.handed[:n:n], w.writing[:n:n], w.durable[:n:n]
+	w.entries, w.submitted, w.writing, w.durable = w.entries[:n:n], w.submitted[:n:n], w.writing[:n:n], w.durable[:n:n]
 }
 
-func (w *twinLog) hand() {
-	for i := range w.handed {
-		w.handed[i], w.writing[i] = true, true
+func (w *modelLog) submit() {
+	for i := range w.submitted {
+		w.submitted[i], w.writing[i] = true, true
 	}
 }
 
-func (w *twinLog) written() {
+func (w *modelLog) written() {
 	for i, was := range w.writing {
 		w.durable[i] = w.durable[i] || was
 		w.writing[i] = false
@@ -68,7 +68,7 @@ func upTo(marks []bool) proto.Index {
 }
 
 // lastPossibleMatch tries every index.
-func (w *twinLog) agreement(index proto.Index, term proto.Term) proto.Index {
+func (w *modelLog) lastPossibleMatch(index proto.Index, term proto.Term) proto.Index {
 	best := min(index, w.compacted)
 	for i := w.compacted + 1; i <= min(index, w.last()); i++ {
 		if w.term(i) <= term {
@@ -78,7 +78,7 @@ func (w *twinLog) agreement(index proto.Index, term proto.Term) proto.Index {
 	return best
 }
 
-func (w *twinLog) fresh(random *rand.Rand, first proto.Index, n int) []proto.LogEntry {
+func (w *modelLog) fresh(random *rand.Rand, first proto.Index, n int) []proto.LogEntry {
 	entries := make([]proto.LogEntry, n)
 	term := max(w.term(first-1), 1)
 	for i := range entries {
@@ -91,7 +91,7 @@ func (w *twinLog) fresh(random *rand.Rand, first proto.Index, n int) []proto.Log
 }
 
 // state is what a storage says of the entries as they are.
-func (w *twinLog) state() proto.StorageState {
+func (w *modelLog) state() proto.StorageState {
 	state := proto.StorageState{Compacted: proto.EntryID{Index: w.compacted, Term: w.term(w.compacted)}, Last: w.last()}
 	for i := w.compacted + 1; i <= w.last(); i++ {
 		if i == w.compacted+1 || w.term(i) != w.term(i-1) {
@@ -101,7 +101,7 @@ func (w *twinLog) state() proto.StorageState {
 	return state
 }
 
-func requireLog(t *testing.T, w *twinLog, l *raftLog) {
+func requireLog(t *testing.T, w *modelLog, l *raftLog) {
 	t.Helper()
 	l.checkInvariants(func(ok bool, format string, args ...any) { require.True(t, ok, format, args) })
 	bytes := 0
@@ -112,16 +112,16 @@ func requireLog(t *testing.T, w *twinLog, l *raftLog) {
 	require.Equal(t, append([]proto.LogEntry(nil), w.entries[l.cachedFrom()-1:]...), entriesOf(proto.EntriesOfRuns(l.runs)))
 	require.Equal(t, bytes, l.cachedBytes)
 	require.Equal(t, w.term(w.last()), l.lastTerm())
-	require.Equal(t, upTo(w.handed), l.submitted)
+	require.Equal(t, upTo(w.submitted), l.submitted)
 	require.Equal(t, upTo(w.durable), l.durable)
 }
 
 // newLogAndModel returns a log as it is loaded from a storage, compacted or not, and its model.
-func newTwins(random *rand.Rand) (*twinLog, raftLog) {
-	w := &twinLog{}
+func newLogAndModel(random *rand.Rand) (*modelLog, raftLog) {
+	w := &modelLog{}
 	if random.IntN(3) > 0 {
 		w.append(w.fresh(random, 1, random.IntN(12))...)
-		w.hand()
+		w.submit()
 		w.written()
 		w.compacted = proto.Index(random.IntN(int(w.last()) + 1))
 	}
@@ -130,11 +130,11 @@ func newTwins(random *rand.Rand) (*twinLog, raftLog) {
 	return w, newLog(state)
 }
 
-func TestLogEqualsItsTwin(t *testing.T) {
+func TestLogEqualsItsModel(t *testing.T) {
 	t.Parallel()
 	for seed := range testenv.Size[uint64](1, 40) {
-		random := chance(seed)
-		w, l := newTwins(random)
+		random := newRandom(seed)
+		w, l := newLogAndModel(random)
 		requireLog(t, w, &l)
 		writing := false
 		for range 200 {
@@ -162,7 +162,7 @@ func TestLogEqualsItsTwin(t *testing.T) {
 			case 4:
 				if !writing && l.submitted < l.last() {
 					want := w.entries[l.submitted:]
-					w.hand()
+					w.submit()
 					_, handed := l.nextWrite()
 					require.Equal(t, want, entriesOf(handed))
 					writing = true
@@ -215,7 +215,7 @@ func entriesOf(entries proto.Entries) []proto.LogEntry {
 }
 
 // requireLookups compares the log's answers with the model's.
-func requireLookups(t *testing.T, random *rand.Rand, w *twinLog, l *raftLog) {
+func requireLookups(t *testing.T, random *rand.Rand, w *modelLog, l *raftLog) {
 	t.Helper()
 	for index := proto.Index(0); index <= w.last()+2; index++ {
 		term, ok := l.term(index)
@@ -227,7 +227,7 @@ func requireLookups(t *testing.T, random *rand.Rand, w *twinLog, l *raftLog) {
 		require.False(t, l.matches(index, 77))
 		for term := range proto.Term(8) {
 			got, have := l.lastPossibleMatch(index, term)
-			require.Equal(t, w.agreement(index, term), got, "agreement of %d@%d", index, term)
+			require.Equal(t, w.lastPossibleMatch(index, term), got, "agreement of %d@%d", index, term)
 			if got >= w.compacted {
 				require.Equal(t, w.term(got), have)
 			}
@@ -249,7 +249,7 @@ func requireLookups(t *testing.T, random *rand.Rand, w *twinLog, l *raftLog) {
 // requireFrom requires that from returns consecutive entries of the log from
 // index on, one at least, no more bytes than allowed but for that one, and as
 // many as fit if they are of one run.
-func requireFrom(t *testing.T, w *twinLog, l *raftLog, index proto.Index, maxBytes int) {
+func requireFrom(t *testing.T, w *modelLog, l *raftLog, index proto.Index, maxBytes int) {
 	t.Helper()
 	part := l.from(index, maxBytes)
 	list := entriesOf(part)

@@ -17,20 +17,20 @@ func TestW6CommitAndConfigurationBeyondTheLog(t *testing.T) {
 	r.askHeartbeat("a", "d", proto.Heartbeat{Term: 2, Commit: 99, Configuration: 99})
 	require.Zero(t, r.core("d").commitIndex, "it has no log")
 	require.Zero(t, r.core("d").configuration.Index)
-	r.pass(5 * wait)
+	r.pass(5 * electionTimeout)
 	require.Equal(t, proto.Follower, r.core("d").role, "and waits")
 
 	r = newCluster(t, "a b c")
 	r.elect("a")
 	r.hold("a", "c")
 	out := r.change("a", 0, removes("c"))
-	r.settle()
+	r.drain()
 	require.NoError(t, out.err)
 	r.askHeartbeat("a", "c", proto.Heartbeat{Term: 2, Commit: 99, Configuration: 3})
 	require.True(t, r.up("c"), "it has not read of its removal")
 	require.Equal(t, proto.Index(2), r.core("c").commitIndex)
 	r.release("a", "c")
-	r.pass(beat)
+	r.pass(heartbeatInterval)
 	require.ErrorIs(t, r.node("c").failure, proto.ErrRemoved)
 
 	r = newCluster(t, "a b c") // a wiped node, and a leader that knows more
@@ -48,7 +48,7 @@ func TestW6OlderCopyStops(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
 	r.propose("a", "x")
-	r.pass(beat)
+	r.pass(heartbeatInterval)
 	before := r.hardState("b").Incarnation
 	r.stall("b")
 	refusal := r.ask("a", "b", &proto.Heartbeat{Term: 2, Match: 4, Configuration: 1})
@@ -63,7 +63,7 @@ func TestW6OlderCopyStops(t *testing.T) {
 // W6: a follower stops if its leader has lost committed entries.
 func TestW6LeaderThatLostCommittedEntriesStopsTheFollower(t *testing.T) {
 	r := newRig(t, "a b c")
-	r.startAt("b", at{log: "1 1 2", term: 2, commit: 3})
+	r.startAt("b", nodeState{log: "1 1 2", term: 2, commit: 3})
 	// In one batch with what raises the term: the answer must not be lost in it.
 	append := &proto.AppendEntries{Term: 3, PrevLogIndex: 1, PrevLogTerm: 1, Entries: entry(2, 3)}
 	r.fillHeader("a", "b", append)
@@ -83,10 +83,10 @@ func TestW6LeaderThatLostCommittedEntriesStopsTheFollower(t *testing.T) {
 
 // W6: a leader ignores the acknowledgement of an entry that it does not have.
 func TestW6AcknowledgementBeyondTheLogIsIgnored(t *testing.T) {
-	r := leading(t, at{log: "1 1", term: 2})
+	r := leading(t, nodeState{log: "1 1", term: 2})
 	r.finishWrite("b")
 	r.acknowledge("b", "a", 4)
-	require.True(t, r.told("b", "ignore acknowledgement"))
+	require.True(t, r.logged("b", "ignore acknowledgement"))
 	require.Zero(t, r.core("b").peer("a").match)
 	require.Zero(t, r.core("b").commitIndex)
 	r.acknowledge("b", "a", 3)
@@ -95,7 +95,7 @@ func TestW6AcknowledgementBeyondTheLogIsIgnored(t *testing.T) {
 
 // A node whose storage is inconsistent does not start.
 func TestW6StorageThatLostEntriesIsRefused(t *testing.T) {
-	settings := Settings{ID: "a", ElectionTimeout: wait}
+	settings := Settings{ID: "a", ElectionTimeout: electionTimeout}
 	for _, state := range []proto.StorageState{
 		{HardState: proto.HardState{Term: 2}, Commit: 3, Last: 2, Terms: []proto.TermStart{{First: 1, Term: 1}}},
 		{HardState: proto.HardState{Term: 1}, Commit: 1, Last: 2, Terms: []proto.TermStart{{First: 1, Term: 1}, {First: 2, Term: 2}}},

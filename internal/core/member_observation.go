@@ -97,7 +97,7 @@ func (c *Core) isDispensable(now time.Duration, o observation) bool {
 	for _, m := range c.configuration.Members {
 		votes += int(proto.BoolToUint(m.Role == proto.Voter || c.configuration.IsVoter(o.ID) && c.configuration.Slot(m.ID).HoldsVote()))
 		switch p := c.peer(m.ID); {
-		case m.Role != proto.Voter || m.ID == o.ID, works && p != nil && c.knownHandicap(p) == handicapDiverged:
+		case m.Role != proto.Voter || m.ID == o.ID, works && p != nil && c.knownPenalty(p) == penaltyDiverged:
 		case p == nil && c.log.durable >= last, p != nil && p.answered > o.round && p.match >= last:
 			staying++
 		}

@@ -9,7 +9,7 @@ import (
 )
 
 // awaitDispensable asks a leader whether a member may give its disk up.
-func (r *rig) excuse(leader, id proto.NodeID) *decision {
+func (r *rig) awaitDispensable(leader, id proto.NodeID) *decision {
 	o := new(decision)
 	r.do(leader, ObservationRequested{id, QuorumWithout, o.end(r.t)})
 	return o
@@ -19,21 +19,21 @@ func (r *rig) excuse(leader, id proto.NodeID) *decision {
 func TestChangeDoesNotCountOnAVote(t *testing.T) {
 	r := newCluster(t, "a b c d e")
 	r.elect("a")
-	r.pass(beat)
+	r.pass(heartbeatInterval)
 	for _, id := range []proto.NodeID{"a", "d", "e"} {
 		r.hold("b", id)
 	}
 	r.transfer("a", "b")
-	r.settle()
+	r.drain()
 	require.Equal(t, proto.NodeID("b"), r.core("c").votedFor)
 	r.crash("c")
-	consent := r.excuse("a", "c")
-	r.pass(2 * beat)
+	consent := r.awaitDispensable("a", "c")
+	r.pass(2 * heartbeatInterval)
 	require.True(t, consent.ended && consent.err == nil, "%v", consent)
 	r.heal()
-	r.pass(beat)
+	r.pass(heartbeatInterval)
 	o := r.change("b", 0, removes("a"), removes("d"), removes("e"))
-	r.pass(2 * wait)
+	r.pass(2 * electionTimeout)
 	require.ErrorIs(t, o.err, proto.ErrInvalidChange)
 	require.Equal(t, "a b c d e", r.membersOf("b"))
 }
@@ -42,32 +42,32 @@ func TestChangeDoesNotCountOnAVote(t *testing.T) {
 func TestRepairWaitsForTheChangeThatAllowsIt(t *testing.T) {
 	r := withJoiners(t, "a b", "c")
 	r.change("a", 0, r.addsLearner("c"))
-	r.pass(beat)
+	r.pass(heartbeatInterval)
 	r.crash("b")
-	consent := r.excuse("a", "b")
+	consent := r.awaitDispensable("a", "b")
 	r.stall("a")
 	r.hold("a", "c")
 	r.change("a", 0, r.promotes("c"))
 	require.Equal(t, "a b c", r.membersOf("a"))
-	r.pass(beat)
+	r.pass(heartbeatInterval)
 	for _, p := range r.remove(func(p *packet) bool { _, ok := p.request.(*proto.Heartbeat); return ok }) {
 		r.deliver(p)
 	}
-	r.settle()
+	r.drain()
 	require.False(t, consent.ended, "on every disk, a and b are the only voters")
 	r.resume("a")
 	r.release("a", "c")
-	r.pass(beat)
+	r.pass(heartbeatInterval)
 	require.True(t, consent.ended && consent.err == nil, "%v", consent)
 }
 
 // The same write lets a waiting change begin and completes the majority of the voters before it.
 func TestRepairYieldsToAWaitingChange(t *testing.T) {
 	r := newRig(t, "a b c d e")
-	r.startAt("a", at{log: "1", term: 1, commit: 1})
-	r.crown("a")
+	r.startAt("a", nodeState{log: "1", term: 1, commit: 1})
+	r.appoint("a")
 	r.change("a", 0, r.demotes("e"))
-	consent := r.excuse("a", "d")
+	consent := r.awaitDispensable("a", "d")
 	for _, id := range []proto.NodeID{"b", "c", "e"} {
 		r.core("a").peer(id).answered = r.core("a").round + 1
 	}

@@ -53,7 +53,7 @@ func (c *Core) plannedChange(expected proto.Index, changes []proto.MemberChange,
 // the change waits for them.
 func (c *Core) checkWorking(now time.Duration, next proto.Configuration) error {
 	timeout := c.settings.ElectionTimeout
-	dead := c.silent(now, timeout, next)
+	dead := c.silentVoters(now, timeout, next)
 	mayAnswer := slices.ContainsFunc(dead, func(id proto.NodeID) bool {
 		p := c.peer(id)
 		return !p.otherDisk && now < p.contact+timeout
@@ -62,7 +62,7 @@ func (c *Core) checkWorking(now time.Duration, next proto.Configuration) error {
 	isNew := func(id proto.NodeID) bool {
 		return !c.configuration.IsVoter(id) && !c.configuration.Slot(id).HoldsVote()
 	}
-	longDead := c.silent(now, 10*timeout, after)
+	longDead := c.silentVoters(now, 10*timeout, after)
 	stops := !hasMajorityWithout(next, dead, 0)
 	isTight := slices.ContainsFunc(after.Incoming, isNew) && len(longDead) > 0 && !hasMajorityWithout(after, longDead, 1)
 	switch {
@@ -71,18 +71,18 @@ func (c *Core) checkWorking(now time.Duration, next proto.Configuration) error {
 	case mayAnswer:
 		return errTooEarly
 	case stops:
-		return fmt.Errorf("%w: no working majority would be left, because %s; set Force to do it anyway", proto.ErrInvalidChange, c.silence(now, dead))
+		return fmt.Errorf("%w: no working majority would be left, because %s; set Force to do it anyway", proto.ErrInvalidChange, c.describeSilence(now, dead))
 	default:
-		return fmt.Errorf("%w: after it, one more failure would stop the cluster, because %s; remove dead members first, or set Force", proto.ErrInvalidChange, c.silence(now, longDead))
+		return fmt.Errorf("%w: after it, one more failure would stop the cluster, because %s; remove dead members first, or set Force", proto.ErrInvalidChange, c.describeSilence(now, longDead))
 	}
 }
 
-// silent returns the voters of a configuration that have not answered this leader within timeout,
+// silentVoters returns the voters of a configuration that have not answered this leader within timeout,
 // or not since it leads, or that do not count.
-func (c *Core) silent(now, timeout time.Duration, next proto.Configuration) []proto.NodeID {
+func (c *Core) silentVoters(now, timeout time.Duration, next proto.Configuration) []proto.NodeID {
 	return slices.DeleteFunc(slices.Concat(next.Incoming, next.Outgoing), func(id proto.NodeID) bool {
 		p := c.peer(id)
-		return id == c.settings.ID || p == nil || p.removed || !p.otherDisk && p.isHeard() && now < p.contact+timeout
+		return id == c.settings.ID || p == nil || p.removed || !p.otherDisk && p.hasResponded() && now < p.contact+timeout
 	})
 }
 
@@ -96,8 +96,8 @@ func hasMajorityWithout(c proto.Configuration, dead []proto.NodeID, more int) bo
 	return enough(c.Incoming) && enough(c.Outgoing)
 }
 
-// silence describes why the first of the dead voters does not count.
-func (c *Core) silence(now time.Duration, dead []proto.NodeID) string {
+// describeSilence describes why the first of the dead voters does not count.
+func (c *Core) describeSilence(now time.Duration, dead []proto.NodeID) string {
 	p := c.peer(dead[0])
 	if p.otherDisk {
 		return fmt.Sprintf("%s came back with another disk", p.id)
@@ -147,12 +147,12 @@ func (c *Core) committedInTerm() bool {
 	return ok && term == c.currentTerm
 }
 
-// isSettled reports whether the configuration in force is committed, and is not joint.
-func (c *Core) isSettled() bool {
+// isConfigurationFinal reports whether the configuration in force is committed, and is not joint.
+func (c *Core) isConfigurationFinal() bool {
 	return c.configuration.Index <= c.commitIndex && !c.configuration.IsJoint()
 }
 
-// withGenerations returns c with the index of its entry wherever that is the generation of a seat.
+// withGenerations returns c with the index of its entry wherever that is the generation of a slot.
 func withGenerations(c proto.Configuration, before proto.Configuration, index proto.Index) proto.Configuration {
 	origins, intents := map[proto.NodeID]proto.Origin{}, map[proto.NodeID]proto.Intent{}
 	for _, m := range c.Members {
@@ -176,7 +176,7 @@ func withGenerations(c proto.Configuration, before proto.Configuration, index pr
 }
 
 // appendConfiguration appends the entry of a configuration, which puts it into force.
-func (c *Core) enter(now time.Duration, next proto.Configuration) {
+func (c *Core) appendConfiguration(now time.Duration, next proto.Configuration) {
 	data := withGenerations(next, c.configuration, c.log.last()+1).Encode()
 	next, err := proto.DecodeConfiguration(c.log.last()+1, data)
 	if err != nil {
@@ -185,13 +185,13 @@ func (c *Core) enter(now time.Duration, next proto.Configuration) {
 	c.log.appendRun(proto.EntryRun{Term: c.currentTerm, First: next.Index, Count: 1, Body: proto.AppendEntry(nil, next.Kind(), data)})
 	c.info("enter configuration", "", "entry %d: %s", next.Index, next)
 	c.adopt(next)
-	c.followMembers(now)
+	c.updatePeers(now)
 	c.advanceCommit(now) // a majority may be smaller in it
 }
 
-// followMembers keeps the progress of all other members. Removed members keep theirs for a while,
+// updatePeers keeps the progress of all other members. Removed members keep theirs for a while,
 // so that heartbeats tell them of their removal.
-func (c *Core) followMembers(now time.Duration) {
+func (c *Core) updatePeers(now time.Duration) {
 	before := c.configuration // so that a new leader also tells members that the last change removed
 	if len(c.earlier) > 0 {
 		before = c.earlier[len(c.earlier)-1]
@@ -233,7 +233,7 @@ func (c *Core) configurationCommitted(now time.Duration) {
 	case c.role != proto.Leader || c.configuration.Index > c.commitIndex || !c.committedInTerm():
 	case c.configuration.IsJoint() && c.hasAskedSuccessor(): // the successor ends it, or a tick after the handover has failed
 	case c.configuration.IsJoint():
-		c.enter(now, afterJoint(c.configuration))
+		c.appendConfiguration(now, afterJoint(c.configuration))
 	case !c.isVoterOf(c.configuration) && c.departure == 0:
 		c.departure = now + c.settings.HeartbeatInterval // until then it tells all members
 		if to := c.bestSuccessor(now); to != "" && c.handover == nil {

@@ -26,31 +26,31 @@ func TestM1NoChangeBeforeAnOwnEntryIsCommitted(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			r := withJoiners(t, "a b c d", "e f")
-			r.part("a e", "b c d f")
+			r.partition("a e", "b c d f")
 			first := r.change("a", 0, c.first(r)...)
-			r.settle()
+			r.drain()
 			require.Equal(t, proto.Index(3), r.core("a").configuration.Index)
 			require.False(t, first.ended)
-			r.pass(wait) // it steps down
+			r.pass(electionTimeout) // it steps down
 
 			// b leads and reaches only c, so nothing of its term is committed.
-			r.quiet()
+			r.skipQuietPeriod()
 			r.timeOut("b")
-			r.settleUntil(func() bool { return r.core("b").role == proto.Leader })
-			r.part("a d e", "b c f")
+			r.drainUntil(func() bool { return r.core("b").role == proto.Leader })
+			r.partition("a d e", "b c f")
 			second := r.change("b", 0, c.second(r)...)
 			require.Equal(t, proto.Index(1), r.core("b").configuration.Index, "it has no entry of its own term")
-			r.settle()
+			r.drain()
 			require.Equal(t, proto.Index(1), r.core("b").configuration.Index)
 			require.Less(t, r.core("b").commitIndex, proto.Index(3))
 			require.False(t, second.ended, "it waits")
 
 			// The first leader is elected by others. The rig checks that it lacks nothing
 			// that is committed.
-			r.part(c.apart, "b c f")
+			r.partition(c.apart, "b c f")
 			r.elect("a")
 			r.heal()
-			r.pass(2 * wait)
+			r.pass(2 * electionTimeout)
 			require.ErrorIs(t, second.err, proto.ErrNotLeader)
 			r.requireHealthy()
 		})
@@ -60,12 +60,12 @@ func TestM1NoChangeBeforeAnOwnEntryIsCommitted(t *testing.T) {
 // M1: the change that waits is made as soon as it may be.
 func TestM1ChangeWaitsForAnOwnEntry(t *testing.T) {
 	r := withJoiners(t, "a b c", "d")
-	r.quiet()
+	r.skipQuietPeriod()
 	r.timeOut("b")
-	r.settleUntil(func() bool { return r.core("b").role == proto.Leader })
+	r.drainUntil(func() bool { return r.core("b").role == proto.Leader })
 	add := r.change("b", 1, r.adds("d"))
 	require.False(t, add.ended)
-	r.settle()
+	r.drain()
 	require.Equal(t, decision{true, 4, nil}, *add)
 	require.Equal(t, "a b c d", r.membersOf("d"))
 	r.requireHealthy()
@@ -75,15 +75,15 @@ func TestM1ChangeWaitsForAnOwnEntry(t *testing.T) {
 func TestM1ChangeWaitsForTheOneOfTheLeaderBefore(t *testing.T) {
 	r := withJoiners(t, "a b c", "d")
 	r.change("a", 0, r.addsLearner("d"))
-	r.settleUntil(func() bool { return r.core("b").configuration.Index == 3 && r.core("c").configuration.Index == 3 })
+	r.drainUntil(func() bool { return r.core("b").configuration.Index == 3 && r.core("c").configuration.Index == 3 })
 	r.isolate("a")
-	r.quiet()
+	r.skipQuietPeriod()
 	r.timeOut("b")
-	r.settleUntil(func() bool { return r.core("b").role == proto.Leader })
+	r.drainUntil(func() bool { return r.core("b").role == proto.Leader })
 	require.Less(t, r.core("b").commitIndex, proto.Index(3))
 	remove := r.change("b", 3, removes("d"))
 	require.False(t, remove.ended)
-	r.settle()
+	r.drain()
 	require.Equal(t, decision{true, 5, nil}, *remove)
 }
 
@@ -91,26 +91,26 @@ func TestM1ChangeWaitsForTheOneOfTheLeaderBefore(t *testing.T) {
 func TestM3ConfigurationGoesWithItsEntry(t *testing.T) {
 	for _, joint := range []bool{false, true} {
 		r := withJoiners(t, "a b c d e", "f g")
-		r.part("a b", "c d e f g")
+		r.partition("a b", "c d e f g")
 		changes := []proto.MemberChange{r.adds("f")}
 		if joint {
 			changes = append(changes, r.adds("g"), removes("b"))
 		}
 		r.change("a", 0, changes...)
-		r.settle()
+		r.drain()
 		require.Equal(t, proto.Index(3), r.core("b").configuration.Index, "it is in force from its entry on")
 		require.Equal(t, joint, r.core("b").configuration.IsJoint())
 		require.Len(t, r.hardState("b").Configurations, 2)
 		r.restart("b")
 		require.Equal(t, proto.Index(3), r.core("b").configuration.Index)
 
-		r.quiet()
+		r.skipQuietPeriod()
 		r.timeOut("c")
-		r.settle()
+		r.drain()
 		require.Equal(t, proto.Leader, r.core("c").role)
-		r.part("a", "b c d e f g")
-		r.pass(beat)
-		require.True(t, r.told("b", "replace entries"))
+		r.partition("a", "b c d e f g")
+		r.pass(heartbeatInterval)
+		require.True(t, r.logged("b", "replace entries"))
 		require.Equal(t, "a b c d e", r.membersOf("b"))
 		require.Equal(t, proto.Index(1), r.core("b").configuration.Index)
 		require.Len(t, r.hardState("b").Configurations, 1)
@@ -118,7 +118,7 @@ func TestM3ConfigurationGoesWithItsEntry(t *testing.T) {
 		require.Equal(t, "a b c d e", r.membersOf("b"))
 
 		second := r.change("c", 1, r.adds("g"))
-		r.settle()
+		r.drain()
 		require.True(t, second.ended)
 		require.NoError(t, second.err)
 		require.Equal(t, "a b c d e g", r.membersOf("b"))
@@ -134,23 +134,23 @@ func TestM4NewcomerVotesForACandidate(t *testing.T) {
 	r := newRig(t, "a")
 	r.addJoiners("b")
 	r.start("a")
-	r.settle()
+	r.drain()
 	o := r.change("a", 0, r.adds("b"))
-	r.pass(2 * wait)
+	r.pass(2 * electionTimeout)
 	require.ErrorIs(t, o.err, proto.ErrOutcomeUnknown)
 	require.Empty(t, r.leader())
-	r.table = nil // what a has sent is lost
+	r.inFlight = nil // what a has sent is lost
 	r.start("b")
 	r.requireHealthy()
 	require.Equal(t, "a b", r.membersOf("b"))
 }
 
 // M13: a member cannot be given the role that only a joint phase gives.
-func TestM13NobodyIsMadeToLeave(t *testing.T) {
+func TestM13RoleLeavingCannotBeRequested(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
 	leaves := func(id proto.NodeID) proto.MemberChange {
-		return proto.MemberChange{Kind: proto.ChangeUpdate, Member: r.memberCalled(id, proto.Leaving)}
+		return proto.MemberChange{Kind: proto.ChangeUpdate, Member: r.member(id, proto.Leaving)}
 	}
 	require.ErrorIs(t, r.change("a", 0, leaves("b")).err, proto.ErrInvalidChange)
 	require.ErrorIs(t, r.change("a", 0, leaves("b"), leaves("c")).err, proto.ErrInvalidChange)
@@ -167,10 +167,10 @@ func TestConfigurationsFitIntoTheHardState(t *testing.T) {
 	for i := range testenv.Size(40, 400) {
 		update.Member.Metadata[0] = byte(i)
 		require.NoError(t, r.change("a", 0, update).err)
-		r.settle()
+		r.drain()
 	}
 	r.heal()
-	r.pass(2 * wait)
+	r.pass(2 * electionTimeout)
 	r.requireEqual()
 	fits := func() {
 		for _, id := range r.ids[:3] {
@@ -190,12 +190,12 @@ func TestConfigurationsFitIntoTheHardState(t *testing.T) {
 		addition := r.addsLearner(id)
 		addition.Member.Metadata = make([]byte, proto.MaxMetadataBytes)
 		err = r.change("a", 0, addition).err
-		r.settle()
+		r.drain()
 	}
 	require.ErrorIs(t, err, proto.ErrInvalidChange)
 	fits()
 	o := r.change("a", 0, r.adds(r.ids[len(r.ids)-1]), removes("x1"), removes("x2"))
-	r.settle()
+	r.drain()
 	require.NoError(t, o.err, "a change that shrinks it is possible")
 }
 
@@ -204,10 +204,10 @@ func TestConfigurationsFitIntoTheHardState(t *testing.T) {
 func TestM11NewcomerWhoseDiskHangs(t *testing.T) {
 	r := withJoiners(t, "a b c", "d")
 	r.change("a", 0, r.addsLearner("d"))
-	r.pass(3 * beat)
+	r.pass(3 * heartbeatInterval)
 	r.block("d", "a") // until it has the intent
-	r.state("a", "d", proto.Intent{Role: proto.Voter})
-	r.pass(2 * wait)
+	r.setIntent("a", "d", proto.Intent{Role: proto.Voter})
+	r.pass(2 * electionTimeout)
 	r.stall("d")
 	r.propose("a", "x")
 	r.heal()
@@ -222,16 +222,16 @@ func TestM11NewcomerWhoseDiskHangs(t *testing.T) {
 	if !testenv.Full() { // each step looks at every waiting caller
 		r.do("a", cancellations...)
 	}
-	r.pass(97 * wait)
+	r.pass(97 * electionTimeout)
 	require.False(t, first.ended)
-	require.Less(t, r.now-r.core("a").peer("d").contact, wait, "it answers")
-	r.pass(9 * wait)
+	require.Less(t, r.now-r.core("a").peer("d").contact, electionTimeout, "it answers")
+	r.pass(9 * electionTimeout)
 	require.ErrorIs(t, first.err, proto.ErrCannotFollow)
 }
 
 // A leader that stops ends its waits with ErrStopped, and does not redirect the callers to itself.
 func TestStoppedLeaderEndsWaits(t *testing.T) {
-	r := leading(t, at{log: "1", term: 1, commit: 1}) // nothing of its term is committed
+	r := leading(t, nodeState{log: "1", term: 1, commit: 1}) // nothing of its term is committed
 	change := r.change("b", 0, removes("c"))
 	require.False(t, change.ended)
 	d := r.node("b").driver
@@ -260,8 +260,8 @@ func TestW4NoMemberIsThereTwice(t *testing.T) {
 func inJoint(t *testing.T) *rig {
 	r := newRig(t, "a b c")
 	r.addJoiners("d e")
-	r.startAt("c", at{log: "1", term: 1, commit: 1})
-	r.crown("c")
+	r.startAt("c", nodeState{log: "1", term: 1, commit: 1})
+	r.appoint("c")
 	r.finishWrite("c")
 	r.acknowledge("c", "a", 2)
 	require.Equal(t, proto.Index(2), r.core("c").commitIndex)
@@ -288,7 +288,7 @@ func eachSubset(ids []proto.NodeID, f func([]proto.NodeID)) {
 func winsInJoint(t *testing.T, others, set []proto.NodeID) bool {
 	r := inJoint(t)
 	r.restart("c")
-	r.quiet()
+	r.skipQuietPeriod()
 	r.timeOut("c")
 	for _, id := range others {
 		if r.core("c").role == proto.PreCandidate {
@@ -328,14 +328,14 @@ func TestM6BothHalvesMustAgree(t *testing.T) {
 			t.Run("elects", func(t *testing.T) {
 				r := inJoint(t)
 				r.restart("c")
-				r.quiet()
+				r.skipQuietPeriod()
 				r.timeOut("c")
 				for _, id := range set {
 					r.grantFrom("c", id)
 					r.finishWrite("c")
 				}
 				require.Equal(t, agree(set), r.core("c").role != proto.PreCandidate, "pre-votes")
-				r.quiet()
+				r.skipQuietPeriod()
 				r.timeOut("c")
 				for _, id := range others {
 					r.grantFrom("c", id)
@@ -349,7 +349,7 @@ func TestM6BothHalvesMustAgree(t *testing.T) {
 			t.Run("votes", func(t *testing.T) { require.Equal(t, agree(set), winsInJoint(t, others, set)) })
 			t.Run("keeps the leader", func(t *testing.T) {
 				r := inJoint(t)
-				r.now += wait
+				r.now += electionTimeout
 				for _, id := range set {
 					r.core("c").peer(id).contact = r.now
 				}
@@ -366,14 +366,14 @@ func TestM14OneChangeAtATime(t *testing.T) {
 	r := withJoiners(t, "a b c", "d e")
 	first, second := new(decision), new(decision)
 	r.do("a", ChangeRequested{Changes: []proto.MemberChange{r.adds("d")}, Done: first.end(t)}, ChangeRequested{Changes: []proto.MemberChange{r.adds("e")}, Done: second.end(t)})
-	r.tellDisks("a")
+	r.answerDiskQueries("a")
 	require.ErrorIs(t, second.err, proto.ErrChangeInProgress)
 	require.False(t, first.ended)
 
 	// The answer that commits the first change arrives in one batch with another request.
 	r.hold("b", "a")
 	r.isolate("c")
-	r.settle()
+	r.drain()
 	require.False(t, first.ended)
 	acknowledged := appendAnswered("b", 2, &proto.AppendResponse{Term: 2, Success: true, Match: 3, Incarnation: r.node("b").incarnation})
 	joiner := appendAnswered("d", 2, &proto.AppendResponse{Term: 2, Success: true, Match: 3, Incarnation: r.node("d").incarnation})
@@ -381,7 +381,7 @@ func TestM14OneChangeAtATime(t *testing.T) {
 	r.do("a", acknowledged, joiner, ChangeRequested{Expected: 3, Changes: []proto.MemberChange{r.adds("e")}, Done: third.end(t)})
 	require.Equal(t, decision{true, 3, nil}, *first)
 	r.heal()
-	r.pass(beat)
+	r.pass(heartbeatInterval)
 	require.Equal(t, decision{true, 4, nil}, *third)
 	require.Equal(t, "a b c d e", r.membersOf("c"))
 
@@ -400,20 +400,20 @@ func TestM14LeaderChangesInAChange(t *testing.T) {
 	for steps := 0; steps < 80; steps += testenv.Size(7, 1) {
 		r := withJoiners(t, "a b c", "d e")
 		r.change("a", 0, r.addsLearner("d"), r.addsLearner("e"))
-		r.settle()
+		r.drain()
 		first := r.change("a", 0, r.promotes("d"), r.promotes("e"), removes("a"))
 		for range steps {
-			r.settleOne()
+			r.runOne()
 		}
 		r.isolate("a")
-		r.pass(wait)
+		r.pass(electionTimeout)
 		leader := proto.NodeID("")
 		for try := 0; leader == ""; try++ {
 			require.Less(t, try, 10)
-			r.quiet()
+			r.skipQuietPeriod()
 			id := []proto.NodeID{"b", "c"}[(steps+try)%2]
 			r.timeOut(id)
-			for r.core(id).role != proto.Leader && r.settleOne() {
+			for r.core(id).role != proto.Leader && r.runOne() {
 			}
 			if r.core(id).role == proto.Leader {
 				leader = id
@@ -422,9 +422,9 @@ func TestM14LeaderChangesInAChange(t *testing.T) {
 		promoted := r.promotes("d")
 		promoted.Force = true // beside a, which does not answer
 		second := r.change(leader, 0, promoted, removes("e"))
-		r.pass(2 * wait)
+		r.pass(2 * electionTimeout)
 		r.heal()
-		r.pass(4 * wait)
+		r.pass(4 * electionTimeout)
 		r.requireHealthy()
 		members := r.membersOf(r.leader())
 		seen[members]++
@@ -446,16 +446,16 @@ func TestM16LearnersStayWhenVotersChange(t *testing.T) {
 	r := withJoiners(t, "a", "b c d")
 	for _, id := range []proto.NodeID{"b", "c", "d"} {
 		o := r.change("a", 0, r.addsLearner(id))
-		r.settle()
+		r.drain()
 		require.NoError(t, o.err)
 	}
 	o := r.change("a", 0, r.promotes("b"), r.promotes("c"))
 	require.Equal(t, "a b c, and before a, learners d", r.membersOf("a"))
-	r.settle()
+	r.drain()
 	require.True(t, o.ended)
 	require.Equal(t, "a b c, learners d", r.membersOf("d"))
 	r.propose("a", "x")
-	r.settle()
+	r.drain()
 	require.Equal(t, []string{"x"}, r.node("d").machine.commands)
 	r.requireHealthy()
 }
@@ -465,7 +465,7 @@ func TestM16LearnersStayWhenVotersChange(t *testing.T) {
 func TestM3ChangeWaitsForTheLeadersOwnDisk(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
-	r.pass(beat)
+	r.pass(heartbeatInterval)
 	r.stall("a")
 	update := func(metadata string) *decision {
 		m := r.promotes("b")
@@ -473,12 +473,12 @@ func TestM3ChangeWaitsForTheLeadersOwnDisk(t *testing.T) {
 		return r.change("a", 0, m)
 	}
 	first := update("1")
-	r.settle()
+	r.drain()
 	require.Equal(t, decision{true, 3, nil}, *first, "the others have it")
 	second := update("2")
-	r.settle()
+	r.drain()
 	require.Equal(t, proto.Index(3), r.core("a").configuration.Index)
 	r.resume("a")
-	r.settle()
+	r.drain()
 	require.Equal(t, decision{true, 4, nil}, *second)
 }

@@ -31,10 +31,10 @@ type MembershipView struct {
 // MembershipView returns this node's relation to its cluster.
 func (d *Driver) MembershipView(now time.Duration) MembershipView {
 	c := d.core
-	s := MembershipView{Counts: c.Counts(c.configuration), IsSettled: c.isSettled(), NewLeader: d.addresses.newLeader.ID}
+	s := MembershipView{Counts: c.Counts(c.configuration), IsSettled: c.isConfigurationFinal(), NewLeader: d.addresses.newLeader.ID}
 	s.HasCommittedInTerm, s.Committed = c.committedInTerm(), c.ConfigurationAt(c.commitIndex)
 	s.WithholdsState, s.MayBeCopy = c.withholdsState(), c.claimedName() != ""
-	s.Follows = c.heardLeader && now < c.leaderContact+c.settings.ElectionTimeout
+	s.Follows = c.hasLeaderContact && now < c.leaderContact+c.settings.ElectionTimeout
 	s.IsCurrent = c.role == proto.Leader || s.Follows && d.reconfiguration.announced == c.configuration.Index
 	s.LedSince = d.reconfiguration.ledSince
 	s.IsLeaving = s.Follows && c.belonged && !s.Counts
@@ -45,7 +45,7 @@ func (d *Driver) MembershipView(now time.Duration) MembershipView {
 			s.Survivors = append(s.Survivors, met.ID)
 		}
 	}
-	s.KnowsNone = c.isNew() && now >= d.missedUntil && len(s.Survivors) == 0 || c.standsAlone() && c.currentTerm == FoundingTerm
+	s.KnowsNone = c.isNew() && now >= d.missedUntil && len(s.Survivors) == 0 || c.isLoneFounder() && c.currentTerm == FoundingTerm
 	for _, founder := range c.learned.Invited {
 		if expectsFounder(c.configuration, founder) {
 			s.Invited = append(s.Invited, founder)

@@ -17,8 +17,8 @@ import (
 // surveyTimeouts is how many election timeouts pass between two surveys.
 const surveyTimeouts = 10
 
-// survey is what a driver knows about the clusters of its Config.Peers.
-type survey struct {
+// clusterSurvey is what a driver knows about the clusters of its Config.Peers.
+type clusterSurvey struct {
 	dueAt    time.Duration  // 0: not set yet
 	ledAt    time.Duration  // when this node last knew a leader
 	asking   []proto.NodeID // whose answers are outstanding
@@ -50,12 +50,12 @@ func (d *Driver) advanceSurvey(now time.Duration) {
 		return
 	}
 	s.dueAt, s.asking = now+surveyTimeouts*timeout, nil
-	doubted := slices.Concat(proto.SortedKeys(d.settings.Peers), s.refusing)
-	slices.Sort(doubted)
-	doubted = slices.DeleteFunc(slices.Compact(doubted), func(id proto.NodeID) bool { return !d.isInDoubt(now, id) })
+	candidates := slices.Concat(proto.SortedKeys(d.settings.Peers), s.refusing)
+	slices.Sort(candidates)
+	candidates = slices.DeleteFunc(slices.Compact(candidates), func(id proto.NodeID) bool { return !d.mayBeOtherCluster(now, id) })
 	s.refusing = nil
-	s.foreign = slices.DeleteFunc(slices.Clone(s.foreign), func(id proto.NodeID) bool { return !slices.Contains(doubted, id) })
-	for _, id := range doubted {
+	s.foreign = slices.DeleteFunc(slices.Clone(s.foreign), func(id proto.NodeID) bool { return !slices.Contains(candidates, id) })
+	for _, id := range candidates {
 		call := &proto.ForwardRequest{Header: c.header(id, 0), Kind: proto.ForwardStatus}
 		call.Founding = c.ConfigurationAt(c.commitIndex).Founding // an uncommitted one may still be replaced
 		s.asking, d.addresses.changed = append(s.asking, id), true
@@ -63,10 +63,10 @@ func (d *Driver) advanceSurvey(now time.Duration) {
 	}
 }
 
-// isInDoubt reports whether a node may belong to another cluster. A follower leaves the members to its leader
+// mayBeOtherCluster reports whether a node may belong to another cluster. A follower leaves the members to its leader
 // until that leader has found another cluster, unless the leader runs a release without surveys. So a healthy
 // cluster sends no questions, even during an election.
-func (d *Driver) isInDoubt(now time.Duration, id proto.NodeID) bool {
+func (d *Driver) mayBeOtherCluster(now time.Duration, id proto.NodeID) bool {
 	c, timeout := d.core, d.core.settings.ElectionTimeout
 	_, isMember := c.configuration.Member(id)
 	switch p := c.peer(id); {
@@ -75,9 +75,9 @@ func (d *Driver) isInDoubt(now time.Duration, id proto.NodeID) bool {
 	case !isMember:
 		return true
 	case p != nil:
-		return now >= p.contact+timeout || !p.isHeard() && slices.Contains(d.survey.foreign, id)
+		return now >= p.contact+timeout || !p.hasResponded() && slices.Contains(d.survey.foreign, id)
 	default:
-		return now >= d.survey.ledAt+4*timeout || c.leaderSeesOtherCluster || c.leaderCommit.isUntold
+		return now >= d.survey.ledAt+4*timeout || c.leaderSeesOtherCluster || c.leaderCommit.isOmitted
 	}
 }
 
@@ -101,7 +101,7 @@ func isOtherCluster(err error) bool {
 }
 
 // finding says in words what is wrong, if anything.
-func (s *survey) finding() string {
+func (s *clusterSurvey) finding() string {
 	if len(s.foreign) == 0 {
 		return ""
 	}

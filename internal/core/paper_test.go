@@ -15,18 +15,18 @@ import (
 // One test per rule of figure 3.1 of Ongaro's thesis, in its order, and of the sections that complete it. A stub
 // is a member that the test answers for.
 
-// follower returns a rig in which b is a follower with two puppets, a and c.
-func follower(t *testing.T, s at) *rig {
+// follower returns a rig in which b is a follower with two stubs, a and c.
+func follower(t *testing.T, s nodeState) *rig {
 	r := newRig(t, "a b c")
 	r.startAt("b", s)
 	return r
 }
 
-// leading returns a rig in which b leads two puppets, a and c, in the term
+// leading returns a rig in which b leads two stubs, a and c, in the term
 // after the one given, and has sent them nothing yet.
-func leading(t *testing.T, s at) *rig {
+func leading(t *testing.T, s nodeState) *rig {
 	r := follower(t, s)
-	r.crown("b")
+	r.appoint("b")
 	r.take("b", "a")
 	r.take("b", "c")
 	return r
@@ -40,7 +40,7 @@ func TestPaperCurrentTermIsDurableBeforeAnAnswer(t *testing.T) {
 		"append":    &proto.AppendEntries{Term: 7, PrevLogIndex: 9, PrevLogTerm: 3},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := follower(t, at{log: "1 1", term: 5})
+			r := follower(t, nodeState{log: "1 1", term: 5})
 			r.stall("b")
 			answer := r.ask("a", "b", request)
 			require.Equal(t, proto.Term(7), r.core("b").currentTerm)
@@ -55,7 +55,7 @@ func TestPaperCurrentTermIsDurableBeforeAnAnswer(t *testing.T) {
 
 // Figure 3.1, persistent state: votedFor is on disk before the vote leaves.
 func TestPaperVoteIsDurableBeforeItLeaves(t *testing.T) {
-	r := follower(t, at{log: "1 1", term: 5})
+	r := follower(t, nodeState{log: "1 1", term: 5})
 	r.stall("b")
 	answer := r.ask("a", "b", &proto.VoteRequest{Term: 5, LastLogIndex: 2, LastLogTerm: 1})
 	require.Equal(t, proto.NodeID("a"), r.core("b").votedFor)
@@ -68,7 +68,7 @@ func TestPaperVoteIsDurableBeforeItLeaves(t *testing.T) {
 // Figure 3.1, persistent state: entries are on disk before they are
 // acknowledged.
 func TestPaperEntriesAreDurableBeforeTheyAreAcknowledged(t *testing.T) {
-	r := follower(t, at{log: "1 1", term: 2})
+	r := follower(t, nodeState{log: "1 1", term: 2})
 	r.stall("b")
 	answer := r.ask("a", "b", &proto.AppendEntries{Term: 2, PrevLogIndex: 2, PrevLogTerm: 1, Entries: entry(3, 2)})
 	require.Equal(t, "1 1 2", r.terms("b"))
@@ -80,9 +80,9 @@ func TestPaperEntriesAreDurableBeforeTheyAreAcknowledged(t *testing.T) {
 
 // Figure 3.1, persistent state: term, vote and log survive a restart.
 func TestPaperStateSurvivesARestart(t *testing.T) {
-	r := follower(t, at{log: "1 1", term: 2})
+	r := follower(t, nodeState{log: "1 1", term: 2})
 	r.askAppend("a", "b", proto.AppendEntries{Term: 2, PrevLogIndex: 2, PrevLogTerm: 1, Entries: entry(3, 2)})
-	r.now += 2 * wait
+	r.now += 2 * electionTimeout
 	require.True(t, r.askVote("c", "b", proto.VoteRequest{Term: 6, LastLogIndex: 3, LastLogTerm: 2}).VoteGranted)
 	r.restart("b")
 	require.Equal(t, proto.Term(6), r.core("b").currentTerm)
@@ -93,18 +93,18 @@ func TestPaperStateSurvivesARestart(t *testing.T) {
 // Figure 3.1, volatile state on leaders, set anew after each election:
 // nextIndex starts behind the last entry, matchIndex at 0.
 func TestPaperProgressStartsAnewWithEachElection(t *testing.T) {
-	r := leading(t, at{log: "1 1 2", term: 2})
+	r := leading(t, nodeState{log: "1 1 2", term: 2})
 	for _, p := range r.core("b").peers {
 		require.Equal(t, proto.Index(4), p.next)
 		require.Zero(t, p.match)
 	}
 	r.acknowledge("b", "a", 4)
 	require.Equal(t, proto.Index(4), r.core("b").peer("a").match)
-	r.settle()
+	r.drain()
 	r.askHeartbeat("a", "b", proto.Heartbeat{Term: 4})
 	require.Empty(t, r.core("b").peers, "only a leader keeps progress")
-	r.now += 2 * wait
-	r.crown("b")
+	r.now += 2 * electionTimeout
+	r.appoint("b")
 	require.Zero(t, r.core("b").peer("a").match)
 	require.Equal(t, proto.Index(5), r.core("b").peer("a").next)
 }
@@ -112,7 +112,7 @@ func TestPaperProgressStartsAnewWithEachElection(t *testing.T) {
 // Figure 3.1, AppendEntries, receiver rule 1: a leader of an earlier term is
 // refused (§3.3), and learns the term.
 func TestPaperAppendOfAnEarlierTermIsRefused(t *testing.T) {
-	r := follower(t, at{log: "1 1", term: 5})
+	r := follower(t, nodeState{log: "1 1", term: 5})
 	response := r.askAppend("a", "b", proto.AppendEntries{Term: 4, PrevLogIndex: 2, PrevLogTerm: 1, Entries: entry(3, 4), LeaderCommit: 3})
 	require.False(t, response.Success)
 	require.Equal(t, proto.Term(5), response.Term)
@@ -124,7 +124,7 @@ func TestPaperAppendOfAnEarlierTermIsRefused(t *testing.T) {
 // Figure 3.1, AppendEntries, receiver rule 2: what does not follow an entry of
 // the own log is refused (§3.5).
 func TestPaperAppendThatDoesNotFollowIsRefused(t *testing.T) {
-	for name, prev := range map[string]place{
+	for name, prev := range map[string]entryPosition{
 		"beyond the end":  {4, 2},
 		"of a later term": {3, 2},
 		"of an earlier":   {3, 1},
@@ -134,7 +134,7 @@ func TestPaperAppendThatDoesNotFollowIsRefused(t *testing.T) {
 			if prev.term == 1 {
 				log = "1 1 2"
 			}
-			r := follower(t, at{log: log, term: 3})
+			r := follower(t, nodeState{log: log, term: 3})
 			response := r.askAppend("a", "b", proto.AppendEntries{Term: 3, PrevLogIndex: prev.index, PrevLogTerm: prev.term, Entries: entry(prev.index+1, 3), LeaderCommit: 9})
 			require.False(t, response.Success)
 			require.Equal(t, prev.index, response.PrevLogIndex)
@@ -148,7 +148,7 @@ func TestPaperAppendThatDoesNotFollowIsRefused(t *testing.T) {
 // Figure 3.1, AppendEntries, receiver rule 3: at a conflict, the entry and all
 // that follow it are removed (§3.5).
 func TestPaperConflictRemovesAllThatFollows(t *testing.T) {
-	r := follower(t, at{log: "1 1 2 2 2", term: 3})
+	r := follower(t, nodeState{log: "1 1 2 2 2", term: 3})
 	response := r.askAppend("a", "b", proto.AppendEntries{Term: 3, PrevLogIndex: 2, PrevLogTerm: 1, Entries: entry(3, 3)})
 	require.True(t, response.Success)
 	require.Equal(t, proto.Index(3), response.Match)
@@ -159,7 +159,7 @@ func TestPaperConflictRemovesAllThatFollows(t *testing.T) {
 // Figure 3.1, AppendEntries, receiver rules 3 and 4: nothing is removed where
 // nothing conflicts; what is there already is not appended again.
 func TestPaperOnlyNewEntriesAreAppended(t *testing.T) {
-	r := follower(t, at{log: "1 1 2 2 2", term: 3})
+	r := follower(t, nodeState{log: "1 1 2 2 2", term: 3})
 	response := r.askAppend("a", "b", proto.AppendEntries{Term: 3, PrevLogIndex: 1, PrevLogTerm: 1, Entries: r.tail("1 1 2", 2)})
 	require.Equal(t, proto.Index(3), response.Match)
 	require.Equal(t, "1 1 2 2 2", r.terms("b"))
@@ -171,7 +171,7 @@ func TestPaperOnlyNewEntriesAreAppended(t *testing.T) {
 // Figure 3.1, AppendEntries, receiver rule 5: the leader's commit index holds
 // as far as the last new entry (§3.5).
 func TestPaperCommitIndexIsTheLeadersUpToTheLastNewEntry(t *testing.T) {
-	r := follower(t, at{log: "1 1", term: 2})
+	r := follower(t, nodeState{log: "1 1", term: 2})
 	r.askAppend("a", "b", proto.AppendEntries{Term: 2, PrevLogIndex: 2, PrevLogTerm: 1, Entries: r.tail("1 1 2 2", 3), LeaderCommit: 3})
 	require.Equal(t, proto.Index(3), r.core("b").commitIndex)
 	r.askAppend("a", "b", proto.AppendEntries{Term: 2, PrevLogIndex: 4, PrevLogTerm: 2, Entries: r.tail("1 1 2 2 2", 5), LeaderCommit: 99})
@@ -181,7 +181,7 @@ func TestPaperCommitIndexIsTheLeadersUpToTheLastNewEntry(t *testing.T) {
 // Figure 3.1, RequestVote, receiver rule 1: a candidate of an earlier term is
 // refused (§3.3).
 func TestPaperVoteOfAnEarlierTermIsRefused(t *testing.T) {
-	r := follower(t, at{log: "1 1", term: 5})
+	r := follower(t, nodeState{log: "1 1", term: 5})
 	response := r.askVote("a", "b", proto.VoteRequest{Term: 4, LastLogIndex: 9, LastLogTerm: 4})
 	require.False(t, response.VoteGranted)
 	require.Equal(t, proto.RefusalStaleTerm, response.Refusal)
@@ -192,7 +192,7 @@ func TestPaperVoteOfAnEarlierTermIsRefused(t *testing.T) {
 // Figure 3.1, RequestVote, receiver rule 2: one vote per term, the first come
 // (§3.4); the same candidate may ask again.
 func TestPaperOneVotePerTerm(t *testing.T) {
-	r := follower(t, at{log: "1 1", term: 5})
+	r := follower(t, nodeState{log: "1 1", term: 5})
 	request := proto.VoteRequest{Term: 5, LastLogIndex: 2, LastLogTerm: 1}
 	require.True(t, r.askVote("a", "b", request).VoteGranted)
 	response := r.askVote("c", "b", request)
@@ -221,7 +221,7 @@ func TestPaperVoteNeedsAnUpToDateLog(t *testing.T) {
 	} {
 		for _, pre := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s against %d@%d, pre-vote %v", c.own, c.index, c.term, pre), func(t *testing.T) {
-				r := follower(t, at{log: c.own, term: 4})
+				r := follower(t, nodeState{log: c.own, term: 4})
 				response := r.askVote("a", "b", proto.VoteRequest{Term: 5, LastLogIndex: c.index, LastLogTerm: c.term, PreVote: pre})
 				require.Equal(t, c.grant, response.VoteGranted)
 				require.Equal(t, pre, response.PreVote)
@@ -236,13 +236,13 @@ func TestPaperVoteNeedsAnUpToDateLog(t *testing.T) {
 // Figure 3.1, all servers: what is committed is applied, in the order of the
 // log, each entry once.
 func TestPaperCommittedEntriesAreAppliedInOrder(t *testing.T) {
-	r := follower(t, at{log: "1 1", term: 2})
+	r := follower(t, nodeState{log: "1 1", term: 2})
 	r.askAppend("a", "b", proto.AppendEntries{Term: 2, PrevLogIndex: 2, PrevLogTerm: 1, Entries: r.tail("1 1 2 2 2", 3), LeaderCommit: 4})
-	r.settle()
+	r.drain()
 	require.Equal(t, []string{"2@1", "3@2", "4@2"}, r.node("b").machine.commands)
 	require.Equal(t, proto.Index(4), r.node("b").driver.applied)
 	r.askAppend("a", "b", proto.AppendEntries{Term: 2, PrevLogIndex: 5, PrevLogTerm: 2, LeaderCommit: 5})
-	r.settle()
+	r.drain()
 	require.Equal(t, []string{"2@1", "3@2", "4@2", "5@2"}, r.node("b").machine.commands)
 }
 
@@ -288,7 +288,7 @@ func TestPaperAnswerFromALaterTermMakesAFollower(t *testing.T) {
 				r := inRole(t, role)
 				r.do("b", answer(r))
 				require.Equal(t, proto.Term(9), r.core("b").currentTerm)
-				require.True(t, r.told("b", "become follower"))
+				require.True(t, r.logged("b", "become follower"))
 				if role == proto.PreCandidate && name == "pre-vote" {
 					// Its turn is not over: in the new term it asks again at once.
 					require.Equal(t, proto.PreCandidate, r.core("b").role)
@@ -302,7 +302,7 @@ func TestPaperAnswerFromALaterTermMakesAFollower(t *testing.T) {
 
 // inRole returns a rig in which b has a given role.
 func inRole(t *testing.T, role proto.Role) *rig {
-	r := follower(t, at{log: "1 1", term: 2})
+	r := follower(t, nodeState{log: "1 1", term: 2})
 	switch role {
 	case proto.PreCandidate:
 		r.timeOut("b")
@@ -310,7 +310,7 @@ func inRole(t *testing.T, role proto.Role) *rig {
 		r.timeOut("b")
 		r.grant("b")
 	case proto.Leader:
-		r.crown("b")
+		r.appoint("b")
 	}
 	require.Equal(t, role, r.core("b").role)
 	return r
@@ -319,7 +319,7 @@ func inRole(t *testing.T, role proto.Role) *rig {
 // Figure 3.1, followers: an election wait without a sign of a leader ends in a
 // candidacy; here, in asking whether it could be won (§9.6).
 func TestPaperFollowerCampaignsWhenItsWaitIsOver(t *testing.T) {
-	r := follower(t, at{log: "1 1", term: 2})
+	r := follower(t, nodeState{log: "1 1", term: 2})
 	deadline := r.core("b").electionDeadline
 	r.now = deadline - 1
 	r.do("b")
@@ -349,12 +349,12 @@ func TestPaperWhatRestartsTheElectionWait(t *testing.T) {
 		{"pre-vote refused", &proto.VoteRequest{Term: 3, LastLogIndex: 1, LastLogTerm: 1, PreVote: true}, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			r := follower(t, at{log: "1 1", term: 2})
+			r := follower(t, nodeState{log: "1 1", term: 2})
 			before := r.core("b").electionDeadline
-			r.now = before - beat
+			r.now = before - heartbeatInterval
 			r.ask("a", "b", c.request)
 			if c.restarts {
-				require.GreaterOrEqual(t, r.core("b").electionDeadline, r.now+wait)
+				require.GreaterOrEqual(t, r.core("b").electionDeadline, r.now+electionTimeout)
 			} else {
 				require.Equal(t, before, r.core("b").electionDeadline)
 			}
@@ -365,21 +365,21 @@ func TestPaperWhatRestartsTheElectionWait(t *testing.T) {
 // Figure 3.1, candidates: a candidacy increments currentTerm, votes for itself,
 // restarts the wait and asks all others (§3.4).
 func TestPaperCandidateAsksForVotes(t *testing.T) {
-	r := follower(t, at{log: "1 1 2", term: 3})
+	r := follower(t, nodeState{log: "1 1 2", term: 3})
 	r.timeOut("b")
 	r.take("b", "a")
 	r.take("b", "c")
-	r.now += beat
+	r.now += heartbeatInterval
 	r.grant("b")
 	c := r.core("b")
 	require.Equal(t, proto.Candidate, c.role)
 	require.Equal(t, proto.Term(4), c.currentTerm)
 	require.Equal(t, proto.NodeID("b"), c.votedFor)
-	require.GreaterOrEqual(t, c.electionDeadline, r.now+wait)
+	require.GreaterOrEqual(t, c.electionDeadline, r.now+electionTimeout)
 	require.Empty(t, r.take("b", "a"), "its own vote is not on disk yet")
 	r.finishWrite("b")
 	for _, other := range []proto.NodeID{"a", "c"} {
-		requests := mail[*proto.VoteRequest](r, "b", other)
+		requests := takeSent[*proto.VoteRequest](r, "b", other)
 		require.Len(t, requests, 1)
 		require.Equal(t, proto.VoteRequest{
 			Header: proto.Header{Fingerprint: r.fingerprint, From: "b", To: other, Incarnation: r.node("b").incarnation, Disk: r.node(other).incarnation},
@@ -392,7 +392,7 @@ func TestPaperCandidateAsksForVotes(t *testing.T) {
 // one included once it is durable.
 func TestPaperMajorityOfVotesMakesALeader(t *testing.T) {
 	r := newRig(t, "a b c d e")
-	r.startAt("b", at{log: "1 1", term: 2})
+	r.startAt("b", nodeState{log: "1 1", term: 2})
 	r.timeOut("b")
 	r.grant("b")
 	r.finishWrite("b")
@@ -404,7 +404,7 @@ func TestPaperMajorityOfVotesMakesALeader(t *testing.T) {
 
 // Figure 3.1, candidates: an own vote that is not durable does not count.
 func TestPaperOwnVoteCountsOnceItIsDurable(t *testing.T) {
-	r := follower(t, at{log: "1 1", term: 2})
+	r := follower(t, nodeState{log: "1 1", term: 2})
 	r.timeOut("b")
 	r.grant("b")
 	r.grantFrom("b", "a")
@@ -446,18 +446,18 @@ func TestPaperCandidateTriesAgain(t *testing.T) {
 
 // Figure 3.1, leaders: heartbeats at once and then periodically, so that no other node campaigns (§3.4).
 func TestPaperLeaderSendsHeartbeats(t *testing.T) {
-	r := follower(t, at{log: "1 1", term: 2})
-	r.crown("b")
+	r := follower(t, nodeState{log: "1 1", term: 2})
+	r.appoint("b")
 	for round := range uint64(4) {
 		for _, other := range []proto.NodeID{"a", "c"} {
-			beats := mail[*proto.Heartbeat](r, "b", other)
+			beats := takeSent[*proto.Heartbeat](r, "b", other)
 			require.Len(t, beats, 1, "round %d", round)
 			require.Equal(t, round+1, beats[0].Round)
 			require.Equal(t, proto.Term(3), beats[0].Term)
 		}
-		r.now += beat - 1
+		r.now += heartbeatInterval - 1
 		r.do("b")
-		require.Empty(t, mail[*proto.Heartbeat](r, "b", "a"), "before it is time")
+		require.Empty(t, takeSent[*proto.Heartbeat](r, "b", "a"), "before it is time")
 		r.now++
 		r.do("b")
 	}
@@ -466,7 +466,7 @@ func TestPaperLeaderSendsHeartbeats(t *testing.T) {
 // Figure 3.1, leaders: a command goes into the log, and is answered once it is
 // applied (§3.5).
 func TestPaperLeaderAnswersACommandOnceItIsApplied(t *testing.T) {
-	r := leading(t, at{log: "1 1", term: 2, commit: 1})
+	r := leading(t, nodeState{log: "1 1", term: 2, commit: 1})
 	r.node("b").slow = true
 	o := r.propose("b", "x")[0]
 	require.Equal(t, "1 1 3 3", r.terms("b"))
@@ -484,9 +484,9 @@ func TestPaperLeaderAnswersACommandOnceItIsApplied(t *testing.T) {
 // Figure 3.1, leaders: a follower whose nextIndex is not beyond the last entry
 // is sent what starts there (§3.5).
 func TestPaperLeaderSendsFromNextIndexOn(t *testing.T) {
-	r := follower(t, at{log: "1 1 2", term: 2})
-	r.crown("b")
-	m := mail[*proto.AppendEntries](r, "b", "a")
+	r := follower(t, nodeState{log: "1 1 2", term: 2})
+	r.appoint("b")
+	m := takeSent[*proto.AppendEntries](r, "b", "a")
 	require.Len(t, m, 1)
 	require.Equal(t, proto.Index(3), m[0].PrevLogIndex)
 	require.Equal(t, proto.Term(2), m[0].PrevLogTerm)
@@ -495,7 +495,7 @@ func TestPaperLeaderSendsFromNextIndexOn(t *testing.T) {
 	r.acknowledge("b", "a", 4)
 	r.propose("b", "x")
 	r.propose("b", "y")
-	m = mail[*proto.AppendEntries](r, "b", "a")
+	m = takeSent[*proto.AppendEntries](r, "b", "a")
 	require.Len(t, m, 2, "and does not wait for the first to be answered")
 	require.Equal(t, proto.Index(5), m[0].Entries.First())
 	require.Equal(t, proto.Index(6), m[1].Entries.First())
@@ -505,7 +505,7 @@ func TestPaperLeaderSendsFromNextIndexOn(t *testing.T) {
 
 // Figure 3.1, leaders: success raises nextIndex and matchIndex (§3.5).
 func TestPaperSuccessRaisesProgress(t *testing.T) {
-	r := leading(t, at{log: "1 1", term: 2})
+	r := leading(t, nodeState{log: "1 1", term: 2})
 	r.acknowledge("b", "a", 3)
 	require.Equal(t, proto.Index(3), r.core("b").peer("a").match)
 	require.Equal(t, proto.Index(4), r.core("b").peer("a").next)
@@ -516,9 +516,9 @@ func TestPaperSuccessRaisesProgress(t *testing.T) {
 // Figure 3.1, leaders: a refusal for inconsistency lowers nextIndex, and the
 // leader tries again (§3.5).
 func TestPaperRefusalLowersNextIndex(t *testing.T) {
-	r := leading(t, at{log: "1 1 2 2", term: 2})
+	r := leading(t, nodeState{log: "1 1 2 2", term: 2})
 	r.reject("b", "a", 4, 2, 1)
-	m := mail[*proto.AppendEntries](r, "b", "a")
+	m := takeSent[*proto.AppendEntries](r, "b", "a")
 	require.Len(t, m, 1)
 	require.Equal(t, proto.Index(2), m[0].PrevLogIndex)
 	require.Equal(t, proto.Term(1), m[0].PrevLogTerm)
@@ -530,7 +530,7 @@ func TestPaperRefusalLowersNextIndex(t *testing.T) {
 // Figure 3.1, leaders, and §3.6.2: an entry of the own term is committed once a
 // majority has it, and all before it with it.
 func TestPaperOwnTermCommitsByCounting(t *testing.T) {
-	r := leading(t, at{log: "1 1 2", term: 2})
+	r := leading(t, nodeState{log: "1 1 2", term: 2})
 	r.finishWrite("b")
 	r.acknowledge("b", "a", 3)
 	require.Zero(t, r.core("b").commitIndex, "entry 3 of term 2 is on a majority, but of an earlier term")
@@ -541,7 +541,7 @@ func TestPaperOwnTermCommitsByCounting(t *testing.T) {
 // §3.6.2 and §6.4: a new leader appends a no-op at once, so that what earlier
 // leaders left gets committed without waiting for a command.
 func TestPaperLeaderStartsWithANoop(t *testing.T) {
-	r := leading(t, at{log: "1 1", term: 2})
+	r := leading(t, nodeState{log: "1 1", term: 2})
 	var kinds []proto.EntryKind
 	for e := range r.stored("b", 1).All() {
 		kinds = append(kinds, e.Kind)
@@ -552,7 +552,7 @@ func TestPaperLeaderStartsWithANoop(t *testing.T) {
 
 // §3.5, Leader Append-Only: a leader removes nothing from its log, even if another node claims to lead its term.
 func TestPaperLeaderOnlyAppends(t *testing.T) {
-	r := leading(t, at{log: "1 1 2", term: 2})
+	r := leading(t, nodeState{log: "1 1 2", term: 2})
 	response := r.askAppend("a", "b", proto.AppendEntries{Term: 3, PrevLogIndex: 1, PrevLogTerm: 1, Entries: entry(2, 3)})
 	require.False(t, response.Success)
 	require.Equal(t, "1 1 2 3", r.terms("b"))
@@ -561,7 +561,7 @@ func TestPaperLeaderOnlyAppends(t *testing.T) {
 
 // §3.6.3, State Machine Safety: a committed entry is not replaced. A node that is asked to replace one stops.
 func TestPaperCommittedEntryIsNotReplaced(t *testing.T) {
-	r := follower(t, at{log: "1 1 2", term: 2, commit: 3})
+	r := follower(t, nodeState{log: "1 1 2", term: 2, commit: 3})
 	answer := r.ask("a", "b", &proto.AppendEntries{Term: 3, PrevLogIndex: 1, PrevLogTerm: 1, Entries: entry(2, 3)})
 	require.Error(t, answer.err)
 	require.False(t, r.up("b"))
@@ -571,10 +571,10 @@ func TestPaperCommittedEntryIsNotReplaced(t *testing.T) {
 
 // §9.6: a pre-vote changes neither the term nor the vote, on either side.
 func TestPaperPreVoteChangesNothing(t *testing.T) {
-	r := follower(t, at{log: "1 1", term: 2, vote: "c"})
+	r := follower(t, nodeState{log: "1 1", term: 2, vote: "c"})
 	r.timeOut("b")
 	for _, other := range []proto.NodeID{"a", "c"} {
-		requests := mail[*proto.VoteRequest](r, "b", other)
+		requests := takeSent[*proto.VoteRequest](r, "b", other)
 		require.Len(t, requests, 1)
 		require.True(t, requests[0].PreVote)
 		require.Equal(t, proto.Term(3), requests[0].Term, "the term that it would campaign in")
@@ -582,7 +582,7 @@ func TestPaperPreVoteChangesNothing(t *testing.T) {
 	require.Equal(t, proto.Term(2), r.core("b").currentTerm)
 	require.Equal(t, proto.NodeID("c"), r.core("b").votedFor)
 
-	r = follower(t, at{log: "1 1", term: 2, vote: "c"})
+	r = follower(t, nodeState{log: "1 1", term: 2, vote: "c"})
 	response := r.askVote("a", "b", proto.VoteRequest{Term: 9, LastLogIndex: 2, LastLogTerm: 1, PreVote: true})
 	require.True(t, response.VoteGranted)
 	require.Equal(t, proto.Term(2), response.Term)
@@ -594,11 +594,11 @@ func TestPaperPreVoteChangesNothing(t *testing.T) {
 // §9.6: without pre-votes of a majority there is no election, however long.
 func TestPaperNoElectionWithoutPreVotesOfAMajority(t *testing.T) {
 	r := newRig(t, "a b c d e")
-	r.startAt("b", at{log: "1 1", term: 2})
+	r.startAt("b", nodeState{log: "1 1", term: 2})
 	r.timeOut("b")
 	r.grantFrom("b", "a")
 	require.Equal(t, proto.PreCandidate, r.core("b").role)
-	r.pass(20 * wait)
+	r.pass(20 * electionTimeout)
 	require.Equal(t, proto.Term(2), r.core("b").currentTerm)
 	r.grantFrom("b", "a")
 	r.grantFrom("b", "c")
@@ -620,10 +620,10 @@ func TestPaperPreVoteIsNoVote(t *testing.T) {
 func TestPaperFollowerOfALiveLeaderIgnoresCandidates(t *testing.T) {
 	for _, pre := range []bool{false, true} {
 		t.Run(fmt.Sprintf("pre-vote %v", pre), func(t *testing.T) {
-			r := follower(t, at{log: "1 1", term: 2})
+			r := follower(t, nodeState{log: "1 1", term: 2})
 			r.askHeartbeat("a", "b", proto.Heartbeat{Term: 2})
 			request := proto.VoteRequest{Term: 9, LastLogIndex: 9, LastLogTerm: 2, PreVote: pre}
-			r.now += wait - 1
+			r.now += electionTimeout - 1
 			response := r.askVote("c", "b", request)
 			require.False(t, response.VoteGranted)
 			require.Equal(t, proto.RefusalHasLeader, response.Refusal)
@@ -638,7 +638,7 @@ func TestPaperFollowerOfALiveLeaderIgnoresCandidates(t *testing.T) {
 // §4.2.3 with §6.2: a leader in contact with a majority ignores candidates too.
 func TestPaperLeaderIgnoresCandidates(t *testing.T) {
 	for _, pre := range []bool{false, true} {
-		r := leading(t, at{log: "1 1", term: 2})
+		r := leading(t, nodeState{log: "1 1", term: 2})
 		response := r.askVote("c", "b", proto.VoteRequest{Term: 9, LastLogIndex: 9, LastLogTerm: 2, PreVote: pre})
 		require.Equal(t, proto.RefusalHasLeader, response.Refusal)
 		require.Equal(t, proto.Leader, r.core("b").role)
@@ -649,7 +649,7 @@ func TestPaperLeaderIgnoresCandidates(t *testing.T) {
 // §3.10 with §4.2.3: the quiet period does not delay an election that the leader has asked for. There is still one
 // vote per term.
 func TestPaperTransferOverridesTheQuietButNotTheVote(t *testing.T) {
-	r := follower(t, at{log: "1 1", term: 2})
+	r := follower(t, nodeState{log: "1 1", term: 2})
 	r.askHeartbeat("a", "b", proto.Heartbeat{Term: 2})
 	request := proto.VoteRequest{Term: 3, LastLogIndex: 2, LastLogTerm: 1, Transfer: true}
 	require.True(t, r.askVote("c", "b", request).VoteGranted)
@@ -661,8 +661,8 @@ func TestPaperTransferOverridesTheQuietButNotTheVote(t *testing.T) {
 // §6.2: a leader that has not been in contact with a majority for an election
 // timeout steps down.
 func TestPaperLeaderWithoutAMajorityStepsDown(t *testing.T) {
-	r := leading(t, at{log: "1 1", term: 2})
-	r.now += wait - 1
+	r := leading(t, nodeState{log: "1 1", term: 2})
+	r.now += electionTimeout - 1
 	r.do("b")
 	require.Equal(t, proto.Leader, r.core("b").role)
 	r.now++
@@ -671,7 +671,7 @@ func TestPaperLeaderWithoutAMajorityStepsDown(t *testing.T) {
 	require.Empty(t, r.core("b").leader)
 	require.Equal(t, proto.Term(3), r.core("b").currentTerm)
 	r.take("b", "a")
-	r.pass(wait - 1)
+	r.pass(electionTimeout - 1)
 	require.Empty(t, r.take("b", "a"), "and stops its heartbeats")
 }
 
@@ -706,9 +706,9 @@ func TestPaperElectionWaitsAreSpreadOut(t *testing.T) {
 		var count [parts]int
 		for range draws {
 			w := r.core("b").drawElectionWait()
-			r.must(w >= wait && w < 2*wait, "wait of %v", w)
+			r.must(w >= electionTimeout && w < 2*electionTimeout, "wait of %v", w)
 
-			count[int((w-wait)*parts/wait)]++
+			count[int((w-electionTimeout)*parts/electionTimeout)]++
 		}
 		for i, n := range count {
 			expected := draws * (c.below(float64(i+1)/parts) - c.below(float64(i)/parts))
@@ -719,10 +719,10 @@ func TestPaperElectionWaitsAreSpreadOut(t *testing.T) {
 
 // §3.4: each wait is drawn anew, and nodes draw differently.
 func TestPaperElectionWaitIsDrawnAnewEachTime(t *testing.T) {
-	r := follower(t, at{log: "1 1", term: 2})
+	r := follower(t, nodeState{log: "1 1", term: 2})
 	seen := map[time.Duration]bool{}
 	for range 50 {
-		r.now += beat
+		r.now += heartbeatInterval
 		r.askHeartbeat("a", "b", proto.Heartbeat{Term: 2})
 		seen[r.core("b").electionDeadline-r.now] = true
 	}

@@ -33,7 +33,7 @@ func (n *rigNode) open() {
 	n.storage = s
 }
 
-// lostPower ends a node whose disk came to the operation at which the power goes,
+// lostPower ends a node whose disk came to the operation at which the power fails,
 // and reports whether it did.
 func (n *rigNode) lostPower() bool {
 	lost := n.disk != nil && n.disk.Crashed()
@@ -71,7 +71,7 @@ func TestD16WholeClusterPowerCut(t *testing.T) {
 			t.Parallel()
 			const cuts = 10
 			for seed := range uint64(instants / cuts) {
-				darkWalk(t, seed, names, cuts)
+				powerCutWalk(t, seed, names, cuts)
 				if t.Failed() {
 					t.Fatalf("seed %d", seed)
 				}
@@ -80,7 +80,7 @@ func TestD16WholeClusterPowerCut(t *testing.T) {
 	}
 }
 
-func darkWalk(t *testing.T, seed uint64, names string, cuts int) {
+func powerCutWalk(t *testing.T, seed uint64, names string, cuts int) {
 	w := newWalkInFiles(t, seed, names)
 	acknowledged := 0
 	for range cuts {
@@ -90,11 +90,11 @@ func darkWalk(t *testing.T, seed uint64, names string, cuts int) {
 		for _, id := range w.ids {
 			w.cutPower(id, w.random)
 		}
-		w.table = nil
+		w.inFlight = nil
 		for _, id := range w.ids {
 			w.restart(id)
 		}
-		w.pass(2 * wait) // usually enough to elect a leader
+		w.pass(2 * electionTimeout) // usually enough to elect a leader
 	}
 	w.finish()
 	for _, o := range w.proposals {
@@ -121,9 +121,9 @@ func TestE1VoteReplyWaitsForTheDisk(t *testing.T) {
 				r.inFiles()
 				r.start("b")
 				b := r.node("b")
-				r.now += 2 * wait
+				r.now += 2 * electionTimeout
 				r.stall("b")
-				ask := func(candidate proto.NodeID) *given {
+				ask := func(candidate proto.NodeID) *pendingResponse {
 					return r.ask(candidate, "b", &proto.VoteRequest{Term: 6, LastLogIndex: 9, LastLogTerm: 5})
 				}
 				a := ask("a")
@@ -134,9 +134,9 @@ func TestE1VoteReplyWaitsForTheDisk(t *testing.T) {
 				b.disk = b.disk.CrashClone(mode, seed)
 				r.forget("b")
 				b.boot(true)
-				r.now += 2 * wait // it is quiet at first
+				r.now += 2 * electionTimeout // it is quiet at first
 				b.stalled = false
-				c := answerOf[*proto.VoteResponse](r, r.askAndSettle("c", "b", &proto.VoteRequest{Term: 6, LastLogIndex: 9, LastLogTerm: 5}))
+				c := answerOf[*proto.VoteResponse](r, r.askAndDrain("c", "b", &proto.VoteRequest{Term: 6, LastLogIndex: 9, LastLogTerm: 5}))
 				voted := r.hardState("b")
 				require.Equal(t, proto.Term(6), voted.Term)
 				require.Equal(t, c.VoteGranted, voted.VotedFor == "c")
@@ -154,18 +154,18 @@ func TestC4AcknowledgedMeansOnDisk(t *testing.T) {
 		r := newRig(t, "a")
 		r.inFiles()
 		r.start("a")
-		r.settle()
-		r.pass(beat)
+		r.drain()
+		r.pass(heartbeatInterval)
 		acknowledged := r.propose("a", "acknowledged")[0]
-		r.settle()
+		r.drain()
 		require.True(t, acknowledged.ended)
 		r.stall("a")
 		pending := r.propose("a", "pending")[0]
-		r.settle()
+		r.drain()
 		require.False(t, pending.ended)
-		r.cutPower("a", chance(seed))
+		r.cutPower("a", newRandom(seed))
 		r.restart("a")
-		r.pass(beat)
+		r.pass(heartbeatInterval)
 		require.Contains(t, r.node("a").machine.commands, "acknowledged")
 	}
 }

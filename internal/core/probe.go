@@ -72,7 +72,7 @@ func (p Probe) Reconfigured() uint64              { return p.d.core.reconfigured
 func (p Probe) Counts(c proto.Configuration) bool { return p.d.core.Counts(c) }
 func (p Probe) MayLead() bool                     { return p.d.core.mayLead() }
 func (p Probe) IsNew() bool                       { return p.d.core.isNew() }
-func (p Probe) StandsAlone() bool                 { return p.d.core.standsAlone() }
+func (p Probe) StandsAlone() bool                 { return p.d.core.isLoneFounder() }
 
 // Configurations returns those that are still known, the oldest first.
 func (p Probe) Configurations() []proto.Configuration {
@@ -104,7 +104,7 @@ func (p Probe) AcceptsNameOf(candidate Probe) bool {
 
 func (p Probe) IsDiverged() bool                   { return p.d.core.IsDiverged() }
 func (p Probe) WithholdsState() bool               { return p.d.core.withholdsState() }
-func (p Probe) OwesState() bool                    { return p.d.core.owesState() }
+func (p Probe) OwesState() bool                    { return p.d.core.withholdsNeededSnapshot() }
 func (p Probe) Comparison() proto.Comparison       { return p.d.comparison.result }
 func (p Probe) Differing() []proto.NodeID          { return p.d.comparisonResult().Differing }
 func (p Probe) ComparedAmong() proto.Configuration { return p.d.comparison.members }

@@ -27,10 +27,10 @@ type progress struct {
 	heartbeatTimes
 	removal
 
-	transfer *transfer // of a snapshot that it needs
-	reading  bool      // entries are being read for it, and no others are sent until then
-	pace     rateLimit // limits the entries that are read for it
-	paced    bool      // only pace delays the next read
+	transfer *snapshotTransfer // of a snapshot that it needs
+	reading  bool              // entries are being read for it, and no others are sent until then
+	pace     rateLimit         // limits the entries that are read for it
+	paced    bool              // only pace delays the next read
 }
 
 // window is what was sent to a follower and is not answered, and when more may be sent.
@@ -54,8 +54,8 @@ type heartbeatTimes struct {
 	took     time.Duration // how long its answers take, as a moving average
 	quiet    time.Duration // how long it says it refuses votes after a heartbeat
 
-	handicap         handicap // as it last reported
-	mayHaveRestarted bool     // a message to it has failed since
+	penalty          penalty // as it last reported
+	mayHaveRestarted bool    // a message to it has failed since
 }
 
 // removal is what a leader knows about a member that was removed, and perhaps added again.
@@ -79,9 +79,9 @@ func newProgress(id proto.NodeID, next proto.Index, now time.Duration) *progress
 	return &progress{id: id, next: next, window: window{probing: true, retryAt: now}, contact: now}
 }
 
-// isHeard reports whether a member has answered this leader. A vote is not enough, because the
+// hasResponded reports whether a member has answered this leader. A vote is not enough, because the
 // previous leader may have let the voter give its disk up since.
-func (p *progress) isHeard() bool { return p.answered > 0 || p.match > 0 }
+func (p *progress) hasResponded() bool { return p.answered > 0 || p.match > 0 }
 
 // isNewAt reports whether a member was added again less than two election timeouts ago. Late
 // answers may then still come from the disk that it had before.

@@ -19,7 +19,7 @@ import (
 // The rules of the Raft paper are methods in this file, election.go, replication.go, log.go and configuration.go.
 type Core struct {
 	settings Settings
-	chance   rand.PCG // the only source of randomness
+	random   rand.PCG // the only source of randomness
 
 	// Durable state, and how much of it is on disk. Methods that change it call noteChange.
 	currentTerm   proto.Term
@@ -40,30 +40,30 @@ type Core struct {
 
 	log         raftLog
 	commitIndex proto.Index
-	marked      proto.Index   // the last entry that was appended as a mark for a comparison; it may have been replaced
-	ending      error         // why this node stops once its removal is on disk; nil if it does not
-	endingAfter uint64        // the change that records the removal
-	founded     uint64        // the change that records that the founding is committed
-	snapshot    proto.EntryID // the last entry that the newest snapshot on disk covers; zero if there is none
-	installing  uint64        // the change by which a snapshot replaces the log
-	incoming    *transfer     // the snapshot that a leader is sending
-	partial     proto.Index   // the last entry of an incomplete snapshot, perhaps from before a restart; 0 if there is none
+	marked      proto.Index       // the last entry that was appended as a mark for a comparison; it may have been replaced
+	ending      error             // why this node stops once its removal is on disk; nil if it does not
+	endingAfter uint64            // the change that records the removal
+	founded     uint64            // the change that records that the founding is committed
+	snapshot    proto.EntryID     // the last entry that the newest snapshot on disk covers; zero if there is none
+	installing  uint64            // the change by which a snapshot replaces the log
+	incoming    *snapshotTransfer // the snapshot that a leader is sending
+	partial     proto.Index       // the last entry of an incomplete snapshot, perhaps from before a restart; 0 if there is none
 
-	role          proto.Role
-	leader        proto.NodeID // in currentTerm; empty if unknown
-	leaderAddress string
-	leaderDisk    uint64
-	leaderContact time.Duration // when the leader was last heard from
-	heardLeader   bool          // since the start, so leaderContact is valid
-	quietUntil    time.Duration // no votes before, because a promise from before a restart may still hold
-	failover      failover
-	leaderCommit  leaderCommit
+	role             proto.Role
+	leader           proto.NodeID // in currentTerm; empty if unknown
+	leaderAddress    string
+	leaderDisk       uint64
+	leaderContact    time.Duration // when the leader was last heard from
+	hasLeaderContact bool          // since the start, so leaderContact is valid
+	quietUntil       time.Duration // no votes before, because a promise from before a restart may still hold
+	failover         failover
+	leaderCommit     leaderCommit
 
 	leaderSeesOtherCluster bool // see [clusterSurvey]
 	beganAlone             bool // since this start, as the only founder
 
-	handicap handicap   // of this node; the driver sets it
-	namedIn  proto.Term // the last term in which it campaigned because a caller named it
+	penalty penalty    // of this node; the driver sets it
+	namedIn proto.Term // the last term in which it campaigned because a caller named it
 
 	diverged         []proto.NodeID   // members whose state is known to differ; the driver sets it
 	findings         findings         // the driver sets it
@@ -141,7 +141,7 @@ type ballot struct {
 func New(settings Settings, state proto.StorageState, seed uint64, now time.Duration) (*Core, error) {
 	c := &Core{
 		settings:    settings,
-		chance:      *rand.NewPCG(seed, settings.Incarnation),
+		random:      *rand.NewPCG(seed, settings.Incarnation),
 		currentTerm: state.HardState.Term,
 		votedFor:    state.HardState.VotedFor,
 		votedDisk:   state.HardState.VotedDisk,
@@ -208,15 +208,15 @@ func (c *Core) step(now time.Duration, event Event) {
 	case ChunkStored:
 		c.handleChunkStored(now, e)
 	case FoundingRequested:
-		c.found(now, e)
+		c.handleFoundingRequested(now, e)
 	case ClusterMet:
-		c.meet(e.Peer, e.Members)
+		c.recordCluster(e.Peer, e.Members)
 	case DiskClaimed:
 		c.handleDiskClaimed(e)
-	case founderHeard:
-		c.handleFounderHeard(now, e)
+	case founderResponded:
+		c.handleFounderResponded(now, e)
 	case configurationProposed:
-		c.enter(now, e.next)
+		c.appendConfiguration(now, e.next)
 	case handoverRequested:
 		c.startHandover(now, e)
 	case roundRequested:
@@ -352,9 +352,9 @@ func (c *Core) becomeLeader(now time.Duration) {
 	c.leader, c.leaderAddress = c.settings.ID, c.settings.Address
 	c.leadership = leadership{announced: c.commitIndex, preferAt: now + 10*c.settings.ElectionTimeout, yieldAt: now + c.settings.ElectionTimeout}
 	c.failover.end()
-	c.followMembers(now)
+	c.updatePeers(now)
 	if first := c.markedIfCopy(c.namedByVoters()); !bytes.Equal(first.Encode(), c.configuration.Data) {
-		c.enter(now, first)
+		c.appendConfiguration(now, first)
 	} else {
 		c.log.appendRun(proto.EntryRun{Term: c.currentTerm, First: c.log.last() + 1, Count: 1, Body: proto.AppendEntry(nil, proto.EntryNoop, nil)})
 	}

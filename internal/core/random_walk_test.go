@@ -27,7 +27,7 @@ type walk struct {
 type walkDecision struct {
 	*decision
 	node *rigNode
-	life int
+	run  int
 }
 
 func newWalk(t *testing.T, seed uint64, names string) *walk {
@@ -41,22 +41,22 @@ func newWalk(t *testing.T, seed uint64, names string) *walk {
 func startWalk(r *rig, seed uint64) *walk {
 	r.seed = seed
 	r.cache = []int{32 << 20, 1, 400}[seed%3] // bytes
-	r.every, r.sync, r.trail = []int{0, 2, 6}[seed/3%3], []int64{0, 60}[seed/2%2], 1+int(seed%3)
+	r.snapshotEntries, r.syncBytes, r.trailingEntries = []int{0, 2, 6}[seed/3%3], []int64{0, 60}[seed/2%2], 1+int(seed%3)
 	r.tune = func(s *Settings) {
 		s.MaxInflightMessages, s.MaxBatchBytes, s.MaxInflightBytes, s.ChunkBytes = 4, 40, 100, 120
 	}
 	for _, id := range r.ids {
 		r.start(id)
 	}
-	return &walk{rig: r, random: chance(seed)}
+	return &walk{rig: r, random: newRandom(seed)}
 }
 
-func (w *walk) someone() proto.NodeID { return w.ids[w.random.IntN(len(w.ids))] }
+func (w *walk) randomNode() proto.NodeID { return w.ids[w.random.IntN(len(w.ids))] }
 
 // act takes one random action. Most actions deliver a message or finish a write, so that the cluster makes
 // progress. The rest are faults.
 func (w *walk) act() {
-	id := w.someone()
+	id := w.randomNode()
 	switch p := w.random.IntN(1000); {
 	case p < 480:
 		w.deliverOne()
@@ -85,7 +85,7 @@ func (w *walk) act() {
 			w.timeOut(id)
 		}
 	case p < 978:
-		w.disconnect(id, w.someone())
+		w.disconnect(id, w.randomNode())
 	case p < 981:
 		w.isolate(id)
 	case p < 986:
@@ -105,39 +105,39 @@ func (w *walk) act() {
 
 // deliverOne delivers one message, more often than not the oldest.
 func (w *walk) deliverOne() {
-	if len(w.table) == 0 {
+	if len(w.inFlight) == 0 {
 		return
 	}
 	i := 0
 	if w.random.IntN(4) == 0 {
-		i = w.random.IntN(len(w.table))
+		i = w.random.IntN(len(w.inFlight))
 	}
-	p := w.table[i]
-	w.table = slices.Delete(w.table, i, i+1)
+	p := w.inFlight[i]
+	w.inFlight = slices.Delete(w.inFlight, i, i+1)
 	w.deliver(p)
 }
 
 // disturbOne drops a message or repeats it.
 func (w *walk) disturbOne() {
-	if len(w.table) == 0 {
+	if len(w.inFlight) == 0 {
 		return
 	}
-	i := w.random.IntN(len(w.table))
-	p := w.table[i]
-	if p.lost || len(w.table) > 200 || w.random.IntN(2) == 0 {
-		w.table = slices.Delete(w.table, i, i+1)
+	i := w.random.IntN(len(w.inFlight))
+	p := w.inFlight[i]
+	if p.lost || len(w.inFlight) > 200 || w.random.IntN(2) == 0 {
+		w.inFlight = slices.Delete(w.inFlight, i, i+1)
 		if !p.lost && w.random.IntN(2) == 0 {
 			w.lose(p)
 		}
 		return
 	}
 	again := *p
-	w.table = slices.Insert(w.table, w.random.IntN(len(w.table)+1), &again)
+	w.inFlight = slices.Insert(w.inFlight, w.random.IntN(len(w.inFlight)+1), &again)
 }
 
 // elapse advances the clock. A node whose deadline has passed may be stepped late.
 func (w *walk) elapse() {
-	w.now += time.Duration(w.random.Int64N(int64(beat / 3)))
+	w.now += time.Duration(w.random.Int64N(int64(heartbeatInterval / 3)))
 	for _, id := range w.ids {
 		if w.up(id) && w.core(id).deadline() <= w.now && w.random.IntN(4) > 0 {
 			w.do(id)
@@ -159,12 +159,12 @@ func (w *walk) proposeOne(id proto.NodeID) {
 func (w *walk) reconfigure(leader proto.NodeID) {
 	n := w.nodes[leader]
 	if w.random.IntN(4) == 0 {
-		w.decisions = append(w.decisions, walkDecision{w.transfer(leader, w.someone()), n, n.life})
+		w.decisions = append(w.decisions, walkDecision{w.transfer(leader, w.randomNode()), n, n.run})
 		return
 	}
 	var changes []proto.MemberChange
 	for range 1 + w.random.IntN(3) {
-		id := w.someone()
+		id := w.randomNode()
 		_, member := w.core(leader).configuration.Member(id)
 		kinds := []proto.MemberChange{w.adds(id), w.addsLearner(id)}
 		if member {
@@ -172,7 +172,7 @@ func (w *walk) reconfigure(leader proto.NodeID) {
 		}
 		changes = append(changes, kinds[w.random.IntN(len(kinds))])
 	}
-	w.decisions = append(w.decisions, walkDecision{w.change(leader, 0, changes...), n, n.life})
+	w.decisions = append(w.decisions, walkDecision{w.change(leader, 0, changes...), n, n.run})
 }
 
 // finish heals everything, and requires that the cluster recovers and that every reported outcome is true.
@@ -185,7 +185,7 @@ func (w *walk) finish() {
 	}
 	w.requireHealthy()
 	for _, d := range w.decisions {
-		require.True(w.t, d.ended || d.life != d.node.life || !w.up(d.node.id), "a caller still waits for %s", d.node.id)
+		require.True(w.t, d.ended || d.run != d.node.run || !w.up(d.node.id), "a caller still waits for %s", d.node.id)
 	}
 	for i, o := range w.proposals {
 		n := 0
@@ -221,13 +221,13 @@ func TestRandomWalks(t *testing.T) {
 	if testenv.Brief() {
 		seeds = testenv.Size(8, 20)
 	}
-	var came atomic.Int64
-	t.Cleanup(func() { require.Positive(t, came.Load(), "no snapshot was ever sent and received") })
+	var received atomic.Int64
+	t.Cleanup(func() { require.Positive(t, received.Load(), "no snapshot was ever sent and received") })
 	for i := range 4 {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
 			t.Parallel()
 			for seed := i; seed < seeds; seed += 4 {
-				came.Add(int64(randomWalk(t, uint64(seed))))
+				received.Add(int64(randomWalk(t, uint64(seed))))
 			}
 		})
 	}
@@ -252,5 +252,5 @@ func randomWalk(t *testing.T, seed uint64) int {
 		w.act()
 	}
 	w.finish()
-	return w.came
+	return w.snapshotsReceived
 }

@@ -214,7 +214,7 @@ func (d *Driver) advanceRounds(now time.Duration) {
 			return
 		}
 		b := r.dequeue()
-		b.level = proto.ReadConfirmed // a round is good for every level
+		b.level = proto.ReadConfirmed // a round is good forevery level
 		d.confirm(b, cmp.Or(b.index, index))
 	}
 	if len(r.batches) == 1 && r.batches[0].round > c.round {
@@ -365,11 +365,11 @@ func (d *Driver) finishAppliedReads() {
 type delivery struct {
 	promised proto.Index   // the last one
 	commit   proto.Index   // this node's commit index at the last check
-	received uint64        // the most bytes of a snapshot that it has had since; a transfer may begin again for ever
+	received uint64        // the most bytes of a snapshot that it has had since; a transfer may begin again forever
 	movedAt  time.Duration // when one of these two last grew, or nothing was promised
 }
 
-func (v *delivery) follow(now time.Duration, c *Core) {
+func (v *delivery) update(now time.Duration, c *Core) {
 	if c.commitIndex > v.commit || c.commitIndex >= v.promised {
 		v.commit, v.received, v.movedAt = c.commitIndex, 0, now
 	}
@@ -383,7 +383,7 @@ func (v *delivery) follow(now time.Duration, c *Core) {
 func (d *Driver) endStrandedReads(now time.Duration) {
 	c, r := d.core, &d.reads
 	var err error
-	switch r.delivery.follow(now, c); {
+	switch r.delivery.update(now, c); {
 	case c.commitIndex >= r.delivery.promised:
 		return
 	case c.leader == "" && now >= c.leaderContact+10*c.settings.ElectionTimeout:

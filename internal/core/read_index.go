@@ -27,7 +27,7 @@ func (c *Core) startRound(now time.Duration) {
 	c.beginRound(now)
 	timeout := hedgeAfter
 	for c.askedRound() < c.round {
-		p := c.fastestPeers(now)
+		p := c.fastestUnaskedVoter(now)
 		if p == nil {
 			break
 		}
@@ -43,7 +43,7 @@ func (c *Core) hedge(now time.Duration) {
 	if c.confirmedRound() >= c.readRound {
 		return
 	}
-	for p := c.fastestPeers(now); p != nil; p = c.fastestPeers(now) {
+	for p := c.fastestUnaskedVoter(now); p != nil; p = c.fastestUnaskedVoter(now) {
 		c.sendHeartbeat(now, p)
 	}
 }
@@ -54,9 +54,9 @@ func (c *Core) askedRound() uint64 {
 	return c.quorumValue(c.round, func(p *progress) uint64 { return p.asked })
 }
 
-// fastestPeers returns the voter with the lowest latency among those that the current round has not
+// fastestUnaskedVoter returns the voter with the lowest latency among those that the current round has not
 // asked, or nil if it has asked all.
-func (c *Core) fastestPeers(now time.Duration) (quickest *progress) {
+func (c *Core) fastestUnaskedVoter(now time.Duration) (quickest *progress) {
 	for _, p := range c.peers {
 		if p.asked < c.round && c.configuration.IsVoter(p.id) && (quickest == nil || p.latency(now) < quickest.latency(now)) {
 			quickest = p

@@ -13,10 +13,10 @@ import (
 // A leader confirms reads with as few voters as suffice, and picks the fastest.
 
 // heartbeatReceivers takes the heartbeats that a leader has sent, and returns their receivers.
-func (r *rig) beats(leader proto.NodeID) string {
+func (r *rig) heartbeatReceivers(leader proto.NodeID) string {
 	var names []string
 	for _, id := range r.ids {
-		if len(mail[*proto.Heartbeat](r, leader, id)) > 0 {
+		if len(takeSent[*proto.Heartbeat](r, leader, id)) > 0 {
 			names = append(names, string(id))
 		}
 	}
@@ -35,8 +35,8 @@ func (r *rig) requireConfirmedBy(o *decision, leader proto.NodeID, voters []stri
 }
 
 // timedLeader is like committedLeader, after a has answered in 1 ms and c in 2 ms.
-func pacedLeader(t *testing.T) *rig {
-	r := settledLeader(t)
+func timedLeader(t *testing.T) *rig {
+	r := committedLeader(t)
 	for _, id := range []proto.NodeID{"a", "c"} {
 		r.now += time.Millisecond
 		r.answerRound("b", id, r.core("b").round)
@@ -44,56 +44,56 @@ func pacedLeader(t *testing.T) *rig {
 	return r
 }
 
-func TestReadsAskWhoAnswersSoonest(t *testing.T) {
-	r := pacedLeader(t)
+func TestReadsAskTheFastestVoter(t *testing.T) {
+	r := timedLeader(t)
 	o := r.readIndex("b")
-	require.Equal(t, "a", r.beats("b"))
+	require.Equal(t, "a", r.heartbeatReceivers("b"))
 	r.now += 10 * time.Millisecond
 	r.answerRound("b", "a", r.core("b").round)
 	require.True(t, o.ended)
 	r.take("b", "c")
 
 	o = r.readIndex("b")
-	require.Equal(t, "c", r.beats("b"), "the late answer has raised a's average to 2.1 ms")
+	require.Equal(t, "c", r.heartbeatReceivers("b"), "the late answer has raised a's average to 2.1 ms")
 	r.answerRound("b", "c", r.core("b").round)
 	require.True(t, o.ended)
 }
 
 // The voter that is asked first may have just died. The others then confirm this round and the next.
 func TestReadsAskTheOthersAfterAWhile(t *testing.T) {
-	r := pacedLeader(t)
+	r := timedLeader(t)
 	o := r.readIndex("b")
-	require.Equal(t, "a", r.beats("b"))
+	require.Equal(t, "a", r.heartbeatReceivers("b"))
 	require.Equal(t, r.now+hedgeAfter, r.node("b").driver.Deadline())
 	r.now += hedgeAfter - 1
 	r.do("b")
-	require.Empty(t, r.beats("b"))
+	require.Empty(t, r.heartbeatReceivers("b"))
 	r.now++
 	r.do("b")
-	require.Equal(t, "c", r.beats("b"))
+	require.Equal(t, "c", r.heartbeatReceivers("b"))
 	r.answerRound("b", "c", r.core("b").round)
 	require.True(t, o.ended)
 	require.NoError(t, o.err)
 
 	o = r.readIndex("b")
-	require.Equal(t, "c", r.beats("b"), "a has not answered for longer than c takes")
+	require.Equal(t, "c", r.heartbeatReceivers("b"), "a has not answered for longer than c takes")
 	r.answerRound("b", "c", r.core("b").round)
 	require.True(t, o.ended)
 	r.now += 2 * hedgeAfter
 	r.do("b")
-	require.Empty(t, r.beats("b"), "the round is confirmed")
+	require.Empty(t, r.heartbeatReceivers("b"), "the round is confirmed")
 	require.Zero(t, r.core("b").hedgeAt)
 }
 
 // A distant voter gets the time that it needs before the others are asked.
 func TestReadsGiveFarVotersTheirTime(t *testing.T) {
-	r := settledLeader(t)
+	r := committedLeader(t)
 	for _, id := range []proto.NodeID{"a", "c"} {
 		r.now += 10 * time.Millisecond
 		r.answerRound("b", id, r.core("b").round)
 	}
 	r.readIndex("b")
-	require.Equal(t, "a", r.beats("b"))
+	require.Equal(t, "a", r.heartbeatReceivers("b"))
 	require.Equal(t, r.now+20*time.Millisecond, r.core("b").hedgeAt)
 }
 
@@ -113,14 +113,14 @@ func TestHeartbeatsUnderWayTogetherAreTimedApart(t *testing.T) {
 
 // A member that returns after a long silence is not considered slow.
 func TestSilenceIsNotTakenForSlowness(t *testing.T) {
-	r := pacedLeader(t)
+	r := timedLeader(t)
 	for range 600 {
-		r.now += beat
+		r.now += heartbeatInterval
 		r.answerRound("b", "c", r.core("b").round)
 		r.do("b")
 	}
 	r.answerRound("b", "a", r.core("b").round)
-	require.LessOrEqual(t, r.core("b").peer("a").took, beat)
+	require.LessOrEqual(t, r.core("b").peer("a").took, heartbeatInterval)
 }
 
 // A cluster of real members loses either follower amid reads.
@@ -128,11 +128,11 @@ func TestReadsOutliveEitherFollower(t *testing.T) {
 	for _, dead := range []proto.NodeID{"b", "c"} {
 		r := newCluster(t, "a b c")
 		r.elect("a")
-		r.settle()
+		r.drain()
 		r.crash(dead)
 		for range 3 {
 			o := r.readIndex("a")
-			r.settle()
+			r.drain()
 			r.pass(hedgeAfter)
 			require.True(t, o.ended, "without %s", dead)
 			require.NoError(t, o.err)
@@ -144,30 +144,30 @@ func TestReadsOutliveEitherFollower(t *testing.T) {
 func TestReadsAskAllOthersAfterAWhile(t *testing.T) {
 	r := newCluster(t, "a b c d e")
 	r.elect("a")
-	r.settle()
+	r.drain()
 	for _, p := range r.core("a").peers {
 		p.took = time.Millisecond
 	}
 	o := r.readIndex("a")
-	require.Len(t, strings.Fields(r.beats("a")), 2)
+	require.Len(t, strings.Fields(r.heartbeatReceivers("a")), 2)
 	r.now += hedgeAfter
 	r.do("a")
-	others := strings.Fields(r.beats("a"))
+	others := strings.Fields(r.heartbeatReceivers("a"))
 	require.Len(t, others, 2)
 	r.requireConfirmedBy(o, "a", others)
 }
 
 // Answers to rounds for reads do not trigger a resend of lost entries, because there may be thousands in a second.
 // Answers to regular heartbeats do.
-func TestReadsTryNothingAgain(t *testing.T) {
-	r := pacedLeader(t)
+func TestReadRoundsResendNoEntries(t *testing.T) {
+	r := timedLeader(t)
 	r.readIndex("b")
 	later := r.now + time.Hour
 	p := r.core("b").peer("a")
 	p.retryAt = later
 	r.answerRound("b", "a", r.core("b").round)
 	require.Equal(t, later, p.retryAt)
-	r.now += beat
+	r.now += heartbeatInterval
 	r.do("b")
 	r.answerRound("b", "a", r.core("b").round)
 	require.Equal(t, r.now, p.retryAt)
@@ -175,12 +175,12 @@ func TestReadsTryNothingAgain(t *testing.T) {
 
 // Rounds for reads do not replace those that keep followers from campaigning.
 func TestReadsDelayNoHeartbeats(t *testing.T) {
-	r := pacedLeader(t)
+	r := timedLeader(t)
 	start, heard := r.now, 0
-	for r.now < start+10*beat {
+	for r.now < start+10*heartbeatInterval {
 		r.now += time.Millisecond
 		r.readIndex("b")
-		if strings.Contains(r.beats("b"), "c") {
+		if strings.Contains(r.heartbeatReceivers("b"), "c") {
 			heard++
 		}
 		r.answerRound("b", "a", r.core("b").round)
@@ -192,13 +192,13 @@ func TestReadsDelayNoHeartbeats(t *testing.T) {
 func TestReadsAskNoMoreThanAMajority(t *testing.T) {
 	r := withJoiners(t, "a b c d e", "f")
 	r.change("a", 0, r.addsLearner("f"))
-	r.settle()
+	r.drain()
 	for _, p := range r.core("a").peers {
 		p.took = time.Millisecond
 	}
 	r.core("a").peer("f").took = 0
 	o := r.readIndex("a")
-	asked := strings.Fields(r.beats("a"))
+	asked := strings.Fields(r.heartbeatReceivers("a"))
 	require.Len(t, asked, 2)
 	require.NotContains(t, asked, "f")
 	r.requireConfirmedBy(o, "a", asked)
@@ -215,9 +215,9 @@ func TestM6ReadsAskBothHalves(t *testing.T) {
 			p := r.core("a").peer(proto.NodeID(id))
 			p.answered, p.timed, p.took = p.asked, p.asked, time.Duration(i)*time.Millisecond
 		}
-		r.beats("a")
+		r.heartbeatReceivers("a")
 		r.readIndex("a")
-		require.Equal(t, asked, r.beats("a"), "%s", quickest)
+		require.Equal(t, asked, r.heartbeatReceivers("a"), "%s", quickest)
 	}
 }
 
@@ -234,19 +234,19 @@ func TestR3QuestionOfAVoterIsHalfOfARound(t *testing.T) {
 		return answer == nil
 	}
 	asItIs := func(*proto.ForwardRequest) {}
-	r := settledLeader(t)
+	r := committedLeader(t)
 	own := r.readIndex("b")
 	require.False(t, needsRound(r, asItIs))
 	require.False(t, own.ended, "it may have begun after the question was sent")
 	require.True(t, needsRound(r, func(q *proto.ForwardRequest) { q.SenderTerm++ }), "it may have voted for another leader")
 	require.True(t, needsRound(r, func(q *proto.ForwardRequest) { q.Incarnation += 2 }), "another disk")
 	require.True(t, needsRound(r, func(q *proto.ForwardRequest) { q.From = "x" }), "no voter")
-	require.True(t, needsRound(leading(t, at{log: "1 1 2", term: 2, commit: 1}), asItIs), "nothing is committed in this term")
+	require.True(t, needsRound(leading(t, nodeState{log: "1 1 2", term: 2, commit: 1}), asItIs), "nothing is committed in this term")
 
 	r = newCluster(t, "a b c")
 	r.elect("a")
 	round, read := r.core("a").round, r.readIndex("b")
-	r.settle()
+	r.drain()
 	require.True(t, read.ended && read.err == nil)
 	require.Equal(t, round, r.core("a").round)
 }

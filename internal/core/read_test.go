@@ -21,7 +21,7 @@ func (r *rig) readIndex(id proto.NodeID) *decision {
 	return o
 }
 
-// answerRound answers a leader's round of heartbeats for a puppet.
+// answerRound answers a leader's round of heartbeats for a stub.
 func (r *rig) answerRound(leader, follower proto.NodeID, round uint64) {
 	term := r.core(leader).currentTerm
 	r.do(leader, heartbeatAnswered(follower, term, &proto.HeartbeatResponse{Term: term, Round: round, Incarnation: r.nodes[follower].incarnation}, nil))
@@ -36,13 +36,13 @@ func (r *rig) requireIdle(id proto.NodeID) {
 	require.Empty(r.t, reads.cancelled)
 }
 
-// settledLeader returns a rig in which b leads two puppets, a and c, and has committed an
+// committedLeader returns a rig in which b leads two stubs, a and c, and has committed an
 // entry of its own.
-func settledLeader(t *testing.T) *rig {
-	r := leading(t, at{log: "1 1 2", term: 2, commit: 1})
-	r.settle()
+func committedLeader(t *testing.T) *rig {
+	r := leading(t, nodeState{log: "1 1 2", term: 2, commit: 1})
+	r.drain()
 	r.acknowledge("b", "a", 4)
-	r.settle()
+	r.drain()
 	require.Equal(t, proto.Index(4), r.core("b").commitIndex)
 	r.take("b", "a")
 	r.take("b", "c")
@@ -51,14 +51,14 @@ func settledLeader(t *testing.T) *rig {
 
 // R1: a new leader knows what is committed once it has committed an entry of its own term.
 func TestR1NewLeaderWaitsForItsFirstCommit(t *testing.T) {
-	r := leading(t, at{log: "1 1 2", term: 2, commit: 1})
-	r.settle()
+	r := leading(t, nodeState{log: "1 1 2", term: 2, commit: 1})
+	r.drain()
 	o := r.readIndex("b")
 	r.answerRound("b", "a", r.core("b").round)
 	r.answerRound("b", "c", r.core("b").round)
 	require.False(t, o.ended, "entry 3 may have been acknowledged")
 	r.acknowledge("b", "a", 4)
-	r.settle()
+	r.drain()
 	require.True(t, o.ended)
 	require.NoError(t, o.err)
 	require.Equal(t, proto.Index(4), o.index)
@@ -70,21 +70,21 @@ func TestR2PartitionedLeaderDoesNotAnswer(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
 	r.isolate("a")
-	r.quiet()
+	r.skipQuietPeriod()
 	for _, p := range r.core("a").peers {
-		p.contact = r.now // else it would step down by its clock alone
+		p.contact = r.now // otherwise it would step down by its clock alone
 	}
 	r.timeOut("b")
-	r.settle()
+	r.drain()
 	require.Equal(t, proto.Leader, r.core("b").role)
 	written := r.propose("b", "x=2")[0]
-	r.settle()
+	r.drain()
 	require.NoError(t, written.err)
 	require.Equal(t, proto.Leader, r.core("a").role)
 	o := r.readIndex("a")
-	r.pass(wait / 2)
+	r.pass(electionTimeout / 2)
 	require.False(t, o.ended)
-	r.pass(wait)
+	r.pass(electionTimeout)
 	require.True(t, o.ended)
 	require.ErrorIs(t, o.err, proto.ErrNotLeader)
 	r.heal()
@@ -94,8 +94,8 @@ func TestR2PartitionedLeaderDoesNotAnswer(t *testing.T) {
 
 // R3: rounds that began before a read say nothing about what was committed before it.
 func TestR3OlderRoundsConfirmNothing(t *testing.T) {
-	r := settledLeader(t)
-	r.now += beat
+	r := committedLeader(t)
+	r.now += heartbeatInterval
 	r.do("b")
 	before := r.core("b").round
 	o := r.readIndex("b")
@@ -110,19 +110,19 @@ func TestR3OlderRoundsConfirmNothing(t *testing.T) {
 
 // R3: many reads share a round. Reads that arrive while one is under way share the next.
 func TestR3ReadsShareRounds(t *testing.T) {
-	r := settledLeader(t)
+	r := committedLeader(t)
 	var first, second []*decision
 	for range 3 {
 		first = append(first, r.readIndex("b"))
 	}
-	require.Len(t, mail[*proto.Heartbeat](r, "b", "a"), 1)
+	require.Len(t, takeSent[*proto.Heartbeat](r, "b", "a"), 1)
 	one := r.core("b").round
 	r.answerRound("b", "a", one)
 	require.True(t, first[0].ended)
 	require.False(t, first[1].ended, "it came after the round had begun")
-	require.Len(t, mail[*proto.Heartbeat](r, "b", "a"), 1, "the others share the next")
+	require.Len(t, takeSent[*proto.Heartbeat](r, "b", "a"), 1, "the others share the next")
 	second = append(second, r.readIndex("b"))
-	require.Empty(t, mail[*proto.Heartbeat](r, "b", "a"))
+	require.Empty(t, takeSent[*proto.Heartbeat](r, "b", "a"))
 	r.answerRound("b", "c", one+1)
 	require.True(t, first[1].ended && first[2].ended)
 	require.False(t, second[0].ended)
@@ -134,14 +134,14 @@ func TestR3ReadsShareRounds(t *testing.T) {
 
 // R3: the next heartbeats replace a lost round.
 func TestR3LostRound(t *testing.T) {
-	r := settledLeader(t)
+	r := committedLeader(t)
 	one := r.readIndex("b")
 	two := r.readIndex("b")
 	r.take("b", "a")
 	r.take("b", "c")
-	r.now += beat
+	r.now += heartbeatInterval
 	r.do("b")
-	round := mail[*proto.Heartbeat](r, "b", "a")[0].Round
+	round := takeSent[*proto.Heartbeat](r, "b", "a")[0].Round
 	r.answerRound("b", "a", round)
 	require.True(t, one.ended && two.ended)
 	r.requireIdle("b")
@@ -151,7 +151,7 @@ func TestR3LostRound(t *testing.T) {
 func TestR3OnlyVoterAnswersAtOnce(t *testing.T) {
 	r := withJoiners(t, "a", "b")
 	r.change("a", 0, r.addsLearner("b"))
-	r.settle()
+	r.drain()
 	r.isolate("b")
 	round := r.core("a").round
 	o := r.readIndex("a")
@@ -163,9 +163,9 @@ func TestR3OnlyVoterAnswersAtOnce(t *testing.T) {
 // jointLeader returns a rig in which a leads in a joint phase from a, b and c to a, d and e. d and e are cut off.
 func jointLeader(t *testing.T) *rig {
 	r := withJoiners(t, "a b c", "d e")
-	r.part("a b c", "d e")
+	r.partition("a b c", "d e")
 	r.change("a", 0, r.adds("d"), r.adds("e"), removes("b"), removes("c"))
-	r.settle()
+	r.drain()
 	require.True(t, r.core("a").configuration.IsJoint())
 	return r
 }
@@ -174,21 +174,21 @@ func jointLeader(t *testing.T) *rig {
 func TestM6ReadsNeedBothHalves(t *testing.T) {
 	r := jointLeader(t)
 	o := r.readIndex("a")
-	r.settle()
+	r.drain()
 	require.Equal(t, r.core("a").round, r.core("a").peer("b").answered)
 	require.False(t, o.ended)
 	r.heal()
-	r.pass(2 * beat)
+	r.pass(2 * heartbeatInterval)
 	require.True(t, o.ended)
 	require.NoError(t, o.err)
 }
 
 // R6: a confirmed read waits until the state machine has applied its index.
 func TestR6ReadsWaitForTheStateMachine(t *testing.T) {
-	r := settledLeader(t)
+	r := committedLeader(t)
 	r.node("b").slow = true
 	r.propose("b", "x", "y")
-	r.settle()
+	r.drain()
 	r.acknowledge("b", "a", 6)
 	require.Equal(t, proto.Index(4), r.node("b").driver.applied)
 	o := r.readIndex("b")
@@ -203,7 +203,7 @@ func TestR6ReadsWaitForTheStateMachine(t *testing.T) {
 
 // R7: waiting reads are bounded, and end with the leadership. Cancelled reads are dropped.
 func TestR7WaitingReadsAreBounded(t *testing.T) {
-	r := settledLeader(t)
+	r := committedLeader(t)
 	var events []Event
 	overloaded, lost := 0, 0
 	for i := range MaxReads + 10 {
@@ -224,7 +224,7 @@ func TestR7WaitingReadsAreBounded(t *testing.T) {
 		r.do("b", ReadCancelled{events[i].(*ReadWait)})
 	}
 	require.Equal(t, MaxReads-100, r.node("b").driver.reads.count)
-	r.now += wait
+	r.now += electionTimeout
 	r.do("b")
 	require.Equal(t, proto.Follower, r.core("b").role)
 	require.Equal(t, MaxReads-100, lost)
@@ -244,7 +244,7 @@ func TestLocalReads(t *testing.T) {
 	r.elect("a")
 	r.isolate("c")
 	written := r.propose("a", "x")[0]
-	r.settle()
+	r.drain()
 	index := written.result.Index
 	require.NotZero(t, index)
 	o := r.readAs("c", proto.ReadOptions{Level: proto.ReadLocal})
@@ -256,7 +256,7 @@ func TestLocalReads(t *testing.T) {
 	o = r.readAs("c", proto.ReadOptions{Level: proto.ReadLocal, MinIndex: index})
 	require.False(t, o.ended)
 	r.heal()
-	r.pass(2 * beat)
+	r.pass(2 * heartbeatInterval)
 	require.True(t, o.ended)
 	require.NoError(t, o.err)
 	require.GreaterOrEqual(t, o.index, index)
@@ -267,14 +267,14 @@ func TestLocalReads(t *testing.T) {
 // A read with MaxStaleness needs no round while the last confirmed read is recent enough. It waits until the index
 // of that read is applied.
 func TestReadsOfBoundedStaleness(t *testing.T) {
-	r := settledLeader(t)
-	bounded := proto.ReadOptions{MaxStaleness: beat}
+	r := committedLeader(t)
+	bounded := proto.ReadOptions{MaxStaleness: heartbeatInterval}
 	o := r.readAs("b", bounded)
 	require.False(t, o.ended, "nothing is known yet")
-	r.now += beat / 4
+	r.now += heartbeatInterval / 4
 	r.answerRound("b", "a", r.core("b").round)
 	require.True(t, o.ended)
-	r.now += beat * 3 / 4
+	r.now += heartbeatInterval * 3 / 4
 	require.True(t, r.readAs("b", bounded).ended, "the first read is recent enough")
 	round := r.core("b").round
 	require.False(t, r.readAs("b", proto.ReadOptions{}).ended)
@@ -289,14 +289,14 @@ func TestReadsOfBoundedStaleness(t *testing.T) {
 func TestFollowersReadsOfBoundedStaleness(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
-	r.settle()
-	bounded := proto.ReadOptions{MaxStaleness: beat}
+	r.drain()
+	bounded := proto.ReadOptions{MaxStaleness: heartbeatInterval}
 	first := r.readAs("b", bounded)
-	asked := mail[*proto.ForwardRequest](r, "b", "a")
+	asked := takeSent[*proto.ForwardRequest](r, "b", "a")
 	require.Len(t, asked, 1)
-	r.now += beat / 2
+	r.now += heartbeatInterval / 2
 	r.askHeartbeat("a", "b", proto.Heartbeat{Term: r.core("a").currentTerm, Round: r.core("a").round})
-	r.now += beat / 2
+	r.now += heartbeatInterval / 2
 	r.do("b", forwardAnswered("a", asked[0], &proto.ForwardResponse{Index: 2}, nil))
 	require.True(t, first.ended)
 	require.True(t, r.readAs("b", bounded).ended)
@@ -309,27 +309,27 @@ func TestFollowersReadsOfBoundedStaleness(t *testing.T) {
 func TestR6FollowerReadsWhatItHasApplied(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
-	r.settle()
+	r.drain()
 	r.node("b").slow = true
 	r.propose("a", "x")
-	r.settle()
+	r.drain()
 	o := r.readIndex("b")
-	r.settle()
+	r.drain()
 	require.False(t, o.ended, "it is confirmed, and x is not applied here")
 	r.node("b").slow = false
-	r.settle()
+	r.drain()
 	require.True(t, o.ended)
 	require.NoError(t, o.err)
 	require.Contains(t, r.node("b").machine.commands, "x")
 
 	r.restart("b")
 	r.node("b").slow = true
-	r.pass(beat)
+	r.pass(heartbeatInterval)
 	o = r.readIndex("b")
-	r.settle()
+	r.drain()
 	require.False(t, o.ended)
 	r.node("b").slow = false
-	r.settle()
+	r.drain()
 	require.True(t, o.ended)
 	require.NoError(t, o.err)
 	require.Contains(t, r.node("b").machine.commands, "x")
@@ -342,19 +342,19 @@ func TestR6FollowerReadsWhatItHasApplied(t *testing.T) {
 func TestR3FollowersReadsShareQuestions(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
-	r.settle()
+	r.drain()
 	one := r.readIndex("b")
 	two, three := r.readIndex("b"), r.readIndex("b")
-	asked := mail[*proto.ForwardRequest](r, "b", "a")
+	asked := takeSent[*proto.ForwardRequest](r, "b", "a")
 	require.Len(t, asked, 1, "the others wait for the next")
 	r.propose("a", "x")
-	r.settle()
+	r.drain()
 	r.do("b", forwardAnswered("a", asked[0], &proto.ForwardResponse{Index: 2}, nil))
 	require.True(t, one.ended)
 	require.False(t, two.ended || three.ended)
 	r.do("b", forwardAnswered("a", asked[0], &proto.ForwardResponse{Index: 2}, nil)) // once more
 	require.False(t, two.ended || three.ended)
-	r.settle()
+	r.drain()
 	require.True(t, two.ended && three.ended)
 	require.Equal(t, proto.Index(3), two.index)
 	r.requireIdle("b")
@@ -362,13 +362,13 @@ func TestR3FollowersReadsShareQuestions(t *testing.T) {
 
 // R3: questions of several members share a round. The last one sees what was committed since the first.
 func TestR3LaterQuestionSeesWhatWasCommittedSince(t *testing.T) {
-	r := settledLeader(t)
+	r := committedLeader(t)
 	r.readIndex("b") // its round is under way
 	first := r.ask("a", "b", &proto.ForwardRequest{Kind: proto.ForwardReadIndex})
 	r.propose("b", "x")
-	r.settle()
+	r.drain()
 	r.acknowledge("b", "a", 5)
-	r.settle()
+	r.drain()
 	require.Equal(t, proto.Index(5), r.core("b").commitIndex)
 	second := r.ask("c", "b", &proto.ForwardRequest{Kind: proto.ForwardReadIndex})
 	r.answerRound("b", "a", r.core("b").round) // and the next begins
@@ -379,30 +379,30 @@ func TestR3LaterQuestionSeesWhatWasCommittedSince(t *testing.T) {
 }
 
 // R3: after a read is cancelled, the answer to its question does not confirm a later read.
-func TestR3ReadersThatLeave(t *testing.T) {
+func TestR3CancelledReadConfirmsNoOther(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
-	r.settle()
+	r.drain()
 	first := &ReadWait{Done: func(proto.Index, error) { require.Fail(t, "it was cancelled") }}
 	r.do("b", first)
 	second := r.readIndex("b")
 	r.do("b", ReadCancelled{first})
-	asked := mail[*proto.ForwardRequest](r, "b", "a")
+	asked := takeSent[*proto.ForwardRequest](r, "b", "a")
 	require.Len(t, asked, 1)
 	r.do("b", forwardAnswered("a", asked[0], &proto.ForwardResponse{Index: 2}, nil))
 	require.False(t, second.ended, "the question left before it came")
-	r.settle()
+	r.drain()
 	require.True(t, second.ended)
 	require.NoError(t, second.err)
 	r.requireIdle("b")
 }
 
 // R7: cancelled readers of a group are not counted, and the group is dropped with the last of them.
-func TestR7WhoLeavesAGroupIsNotCounted(t *testing.T) {
+func TestR7CancelledReadersAreNotCounted(t *testing.T) {
 	for _, id := range []proto.NodeID{"a", "b"} {
 		r := newCluster(t, "a b c")
 		r.elect("a")
-		r.settle()
+		r.drain()
 		ends := 0
 		group := &ReadWait{Others: 4, Done: func(proto.Index, error) { ends++ }}
 		r.do(id, group)
@@ -415,14 +415,14 @@ func TestR7WhoLeavesAGroupIsNotCounted(t *testing.T) {
 		r.do(id, ReadCancelled{group})
 		require.Zero(t, waiting.count)
 		require.Empty(t, waiting.batches[0].waiting)
-		r.settle()
+		r.drain()
 		require.Zero(t, ends)
 		r.requireIdle(id)
 
 		group = &ReadWait{Others: 4, Done: func(proto.Index, error) { ends++ }}
 		r.do(id, group)
 		r.do(id, ReadCancelled{group})
-		r.settle()
+		r.drain()
 		require.Equal(t, 1, ends)
 		r.requireIdle(id)
 	}
@@ -432,26 +432,26 @@ func TestR7WhoLeavesAGroupIsNotCounted(t *testing.T) {
 func TestR2FollowerOfAPartitionedLeader(t *testing.T) {
 	r := newCluster(t, "a b c d e")
 	r.elect("a")
-	r.part("a b", "c d e")
-	r.quiet()
+	r.partition("a b", "c d e")
+	r.skipQuietPeriod()
 	for _, p := range r.core("a").peers {
-		p.contact = r.now // else it would step down by its clock alone
+		p.contact = r.now // otherwise it would step down by its clock alone
 	}
 	r.timeOut("c")
-	r.settle()
+	r.drain()
 	require.Equal(t, proto.Leader, r.core("c").role)
 	r.propose("c", "x=2")
-	r.settle()
+	r.drain()
 	o := r.readIndex("b")
-	r.settle()
+	r.drain()
 	require.False(t, o.ended)
 	r.heal()
-	r.part("a", "b c d e")
-	r.passUntil(10*wait, "b follows c", func() bool { return r.core("b").leader == "c" })
+	r.partition("a", "b c d e")
+	r.passUntil(10*electionTimeout, "b follows c", func() bool { return r.core("b").leader == "c" })
 	require.True(t, o.ended)
 	require.ErrorIs(t, o.err, proto.ErrNotLeader)
 	o = r.readIndex("b")
-	r.settle()
+	r.drain()
 	require.True(t, o.ended)
 	require.NoError(t, o.err)
 	require.Contains(t, r.node("b").machine.commands, "x=2")
@@ -463,7 +463,7 @@ func TestR2FollowerOfAPartitionedLeader(t *testing.T) {
 
 // A leader answers a follower's read as it would its own. Any other node names the leader.
 func TestForwardedReads(t *testing.T) {
-	r := settledLeader(t)
+	r := committedLeader(t)
 	answer := r.ask("a", "b", &proto.ForwardRequest{Kind: proto.ForwardReadIndex})
 	require.False(t, answer.done)
 	r.answerRound("b", "c", r.core("b").round)
@@ -471,7 +471,7 @@ func TestForwardedReads(t *testing.T) {
 	unknown := r.ask("a", "b", &proto.ForwardRequest{Kind: 77})
 	require.ErrorIs(t, unknown.err, proto.ErrUnsupported)
 
-	f := follower(t, at{log: "1 1", term: 2})
+	f := follower(t, nodeState{log: "1 1", term: 2})
 	f.askHeartbeat("a", "b", proto.Heartbeat{Term: 2, LeaderAddress: "a.example:1"})
 	response := answerOf[*proto.ForwardResponse](f, f.ask("c", "b", &proto.ForwardRequest{Kind: proto.ForwardReadIndex}))
 	require.Equal(t, proto.CodeNotLeader, response.Code)
@@ -481,7 +481,7 @@ func TestForwardedReads(t *testing.T) {
 
 func TestReadsThatShareARoundAllocateLittle(t *testing.T) {
 	round := func(reads int) float64 {
-		r := settledLeader(t)
+		r := committedLeader(t)
 		d := r.node("b").driver
 		d.verify = false
 		term, incarnation := r.core("b").currentTerm, r.nodes["a"].incarnation

@@ -29,21 +29,21 @@ type backlog struct {
 
 // leaderCommit is what a follower knows about the commit index of its leaders.
 type leaderCommit struct {
-	index     proto.Index // the highest that any has stated since the start
-	isSettled bool        // one of them had committed an entry of its term by then
-	isUntold  bool        // the last heartbeat stated none, so its sender runs an earlier release
+	index       proto.Index // the highest that any has stated since the start
+	isConfirmed bool        // one of them had committed an entry of its term by then
+	isOmitted   bool        // the last heartbeat stated none, so its sender runs an earlier release
 }
 
 func (l *leaderCommit) raise(index proto.Index) { l.index = max(l.index, index) }
 
-// settle records an index that covers all that was committed before this node started.
-func (l *leaderCommit) settle(index proto.Index) { l.index, l.isSettled = max(l.index, index), true }
+// confirm records an index that covers all that was committed before this node started.
+func (l *leaderCommit) confirm(index proto.Index) { l.index, l.isConfirmed = max(l.index, index), true }
 
-// hear records Heartbeat.LeaderCommit.
-func (l *leaderCommit) hear(stated proto.Index) {
-	l.isUntold = stated == 0
+// record records Heartbeat.LeaderCommit.
+func (l *leaderCommit) record(stated proto.Index) {
+	l.isOmitted = stated == 0
 	if stated > FoundingIndex {
-		l.settle(stated)
+		l.confirm(stated)
 	}
 }
 
@@ -69,19 +69,19 @@ func (c *Core) reachableCommit() proto.Index {
 
 // advanceReadiness updates the facts, and sets this node's penalty.
 func (d *Driver) advanceReadiness(now time.Duration) {
-	d.followBacklog(now)
+	d.updateBacklog(now)
 	d.advanceDivergence(now)
-	d.followDiverged()
-	d.core.handicap = d.handicap(now)
+	d.updateDiverged()
+	d.core.penalty = d.ownPenalty(now)
 }
 
-func (d *Driver) followBacklog(now time.Duration) {
+func (d *Driver) updateBacklog(now time.Duration) {
 	c, b := d.core, &d.backlog
 	commit := c.reachableCommit()
 	if d.applied != b.applied || d.applied >= commit || d.isRestoring() {
 		b.applied, b.movedAt = d.applied, now
 	}
-	if b.first == 0 && (c.leaderCommit.isSettled || c.role == proto.Leader && c.committedInTerm()) {
+	if b.first == 0 && (c.leaderCommit.isConfirmed || c.role == proto.Leader && c.committedInTerm()) {
 		b.first = c.highestCommit()
 	}
 	if c.leader == "" {
@@ -125,9 +125,9 @@ func (d *Driver) isSlow(now time.Duration) bool {
 	return d.applied < d.core.reachableCommit() && now >= d.backlog.currentUntil
 }
 
-// handicap rates this node as a leader. Under heavy load a healthy node lags by many entries for a
+// ownPenalty rates this node as a leader. Under heavy load a healthy node lags by many entries for a
 // moment, so that counts in full only if the node is slow too.
-func (d *Driver) handicap(now time.Duration) handicap {
+func (d *Driver) ownPenalty(now time.Duration) penalty {
 	c := d.core
 	own := proto.Condition{
 		DiskStalled: c.diskHangs(now, c.settings.ElectionTimeout),
@@ -142,13 +142,13 @@ func (d *Driver) handicap(now time.Duration) handicap {
 	}
 	switch isSlow, isBehind := d.isSlow(now), own.IsBehind(0); {
 	case own.Diverged:
-		return handicapDiverged
-	case own.DiskStalled, own.Restoring, c.owesState(), now < d.owesConsentUntil, d.asksForRepair, isSlow && (isBehind || d.wasElectedBehind()):
-		return handicapUnready
+		return penaltyDiverged
+	case own.DiskStalled, own.Restoring, c.withholdsNeededSnapshot(), now < d.consentWithheldUntil, d.asksForRepair, isSlow && (isBehind || d.wasElectedBehind()):
+		return penaltyUnready
 	case isSlow, isBehind, c.withholdsState(), d.damage != nil:
-		return handicapSlow
+		return penaltySlow
 	default:
-		return noHandicap
+		return noPenalty
 	}
 }
 
@@ -164,7 +164,7 @@ func (d *Driver) wasElectedBehind() bool {
 // heartbeats state no more than this node has acknowledged.
 func (d *Driver) askForCommit(now time.Duration) {
 	c, b := d.core, &d.backlog
-	if !c.leaderCommit.isUntold || c.role != proto.Follower || c.leader == "" || b.question != nil || now < b.askAt {
+	if !c.leaderCommit.isOmitted || c.role != proto.Follower || c.leader == "" || b.question != nil || now < b.askAt {
 		return
 	}
 	b.question, b.askAt = c.readRequest(proto.ReadLinearizable), now+c.settings.ElectionTimeout
@@ -179,9 +179,9 @@ func (d *Driver) handleCommitAnswer(e ResponseReceived) {
 	var timeout interface{ Timeout() bool }
 	switch r, ok := e.Response.(*proto.ForwardResponse); {
 	case ok && r.Code == proto.CodeOK:
-		c.leaderCommit.settle(r.Index)
+		c.leaderCommit.confirm(r.Index)
 	case !ok && !proto.IsRetryable(e.Err) && !errors.As(e.Err, &timeout):
-		c.leaderCommit.settle(c.commitIndex)
+		c.leaderCommit.confirm(c.commitIndex)
 	}
 }
 

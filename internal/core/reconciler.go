@@ -16,21 +16,21 @@ import (
 type reconciler struct {
 	builtFor proto.Index // the configuration that catchUps and searches belong to
 	catchUps []catchUp
-	searches []search
+	searches []diskSearch
 	waits    []intentWait
 }
 
-// excuseTimeouts is for how many election timeouts a leader does not promote a member after consenting to its
+// repairConsentTimeouts is for how many election timeouts a leader does not promote a member after consenting to its
 // repair. A node of version 0.2.0 does not report that it is about to give its disk up.
-const excuseTimeouts = 10
+const repairConsentTimeouts = 10
 
 func (d *Driver) reconcile(now time.Duration) {
 	c, r := d.core, &d.reconciler
-	if c.role != proto.Leader || !c.isSettled() || !c.committedInTerm() {
+	if c.role != proto.Leader || !c.isConfigurationFinal() || !c.committedInTerm() {
 		return
 	}
 	if r.builtFor != c.configuration.Index {
-		d.followIntents(now)
+		d.loadIntents(now)
 	}
 	for i := range r.searches {
 		d.advanceSearch(now, &r.searches[i])
@@ -41,8 +41,8 @@ func (d *Driver) reconcile(now time.Duration) {
 	d.removeDeadLearner(now)
 }
 
-// followIntents lists what a new configuration leaves to do. What is known about a member holds for one generation.
-func (d *Driver) followIntents(now time.Duration) {
+// loadIntents lists what a new configuration leaves to do. What is known about a member holds for one generation.
+func (d *Driver) loadIntents(now time.Duration) {
 	c, was := d.core, d.reconciler
 	r := reconciler{builtFor: c.configuration.Index, waits: was.waits}
 	for _, m := range slices.Concat(c.configuration.Members, c.configuration.Vacancies) {
@@ -67,7 +67,7 @@ func (c *Core) catchUpFor(now time.Duration, s proto.Slot, known []catchUp) catc
 	}
 	u := catchUp{id: s.ID, generation: s.Generation}
 	if u.restart(now, c, 0); s.Intent.Stage == proto.StageMayRepair {
-		u.notBefore += excuseTimeouts * c.settings.ElectionTimeout
+		u.notBefore += repairConsentTimeouts * c.settings.ElectionTimeout
 	} else {
 		c.sendHeartbeats(now) // so that its first round need not wait for the next ones
 	}
@@ -82,9 +82,9 @@ func (d *Driver) advanceCatchUp(now time.Duration, u *catchUp) {
 		u.failure = d.withdrawalOf(s)
 	}
 	if u.failure == nil && now >= u.notBefore {
-		err := d.follow(now, u)
+		err := d.checkCatchUp(now, u)
 		if err == nil && u.isReady {
-			err = d.complete(now, u, s)
+			err = d.finishCatchUp(now, u, s)
 		}
 		if err != nil && s.Intent.Fallback == proto.FallbackRetry {
 			d.endIntentWaits(u.id, err)
@@ -94,15 +94,15 @@ func (d *Driver) advanceCatchUp(now time.Duration, u *catchUp) {
 		u.failure = err
 	}
 	if u.failure != nil {
-		d.giveUp(now, s, u.failure)
+		d.applyFallback(now, s, u.failure)
 	}
 }
 
 // finishCatchUp promotes a learner that has caught up, or ends the consent to its repair. An error is a permanent
 // refusal.
-func (d *Driver) complete(now time.Duration, u *catchUp, s proto.Slot) error {
-	isExcused := s.Intent.Stage == proto.StageMayRepair
-	if isExcused && d.core.peer(s.ID).handicap >= handicapUnready { // it may hold a ticket, see [Driver.asksForRepair]
+func (d *Driver) finishCatchUp(now time.Duration, u *catchUp, s proto.Slot) error {
+	mayRepair := s.Intent.Stage == proto.StageMayRepair
+	if mayRepair && d.core.peer(s.ID).penalty >= penaltyUnready { // it may hold a ticket, see [Driver.asksForRepair]
 		return nil
 	}
 	e := UpdateChange(s.Intended(), proto.Intent{})
@@ -115,8 +115,8 @@ func (d *Driver) complete(now time.Duration, u *catchUp, s proto.Slot) error {
 	return d.tryChange(now, e, nil)
 }
 
-// giveUp applies the fallback of a learner.
-func (d *Driver) giveUp(now time.Duration, s proto.Slot, failure error) {
+// applyFallback applies the fallback of a learner.
+func (d *Driver) applyFallback(now time.Duration, s proto.Slot, failure error) {
 	isWithdrawn := d.withdrawalOf(s) != nil // the end of one caller's context is no error for the others
 	for i := range d.reconciler.waits {
 		if w := &d.reconciler.waits[i]; w.ID == s.ID && (!isWithdrawn || w.Withdrawal != nil) {
@@ -141,7 +141,7 @@ func (d *Driver) tryChange(now time.Duration, e ChangeRequested, disks map[proto
 	next, err := d.checkedChange(now, e)
 	switch {
 	case err == nil:
-		d.enter(now, next, disks)
+		d.proposeConfiguration(now, next, disks)
 	case errors.Is(err, errTooEarly), errors.Is(err, proto.ErrChangeInProgress):
 		return nil
 	}

@@ -14,14 +14,14 @@ import (
 func TestM5RemovedLeaderIsStillNeeded(t *testing.T) {
 	r := newCluster(t, "a b")
 	r.elect("a")
-	r.part("a", "b")
+	r.partition("a", "b")
 	r.change("a", 0, removes("a"))
-	r.settle()
+	r.drain()
 	require.Equal(t, "b", r.membersOf("a"))
 	require.Equal(t, proto.Index(2), r.core("a").commitIndex, "it does not count")
 	r.restart("a")
 	r.heal()
-	r.passUntil(10*wait, "a leads to the end of the change", func() bool { return !r.up("a") })
+	r.passUntil(10*electionTimeout, "a leads to the end of the change", func() bool { return !r.up("a") })
 	require.ErrorIs(t, r.node("a").failure, proto.ErrRemoved)
 	r.requireHealthy()
 	require.Equal(t, "b", r.membersOf("b"))
@@ -34,11 +34,11 @@ func TestM5RemovedLeaderDoesNotCount(t *testing.T) {
 	r.elect("a")
 	r.isolate("c")
 	r.change("a", 0, removes("a"))
-	r.settle()
+	r.drain()
 	require.Equal(t, proto.Index(3), r.core("a").peer("b").match)
 	require.Equal(t, proto.Index(2), r.core("a").commitIndex)
 	r.heal()
-	r.passUntil(10*wait, "the change ends", func() bool { return !r.up("a") })
+	r.passUntil(10*electionTimeout, "the change ends", func() bool { return !r.up("a") })
 	r.requireHealthy()
 }
 
@@ -47,21 +47,21 @@ func TestM5RemovedMemberDoesNotCampaign(t *testing.T) {
 	r := newCluster(t, "a b c d")
 	r.elect("a")
 	r.change("a", 0, removes("d"))
-	r.settle()
+	r.drain()
 	require.Equal(t, proto.Index(3), r.core("d").commitIndex)
-	r.quiet()
+	r.skipQuietPeriod()
 	r.timeOut("d")
 	require.Equal(t, proto.Follower, r.core("d").role)
-	require.Empty(t, mail[*proto.VoteRequest](r, "d", "a"))
+	require.Empty(t, takeSent[*proto.VoteRequest](r, "d", "a"))
 }
 
 // M2, M5: the response of a removed member changes no term.
-func TestM2AnswerOfARemovedMemberDeposesNobody(t *testing.T) {
+func TestM2AnswerOfARemovedMemberChangesNoTerm(t *testing.T) {
 	r := newCluster(t, "a b c d")
 	r.elect("a")
 	r.isolate("d")
 	r.change("a", 0, removes("d"))
-	r.settle()
+	r.drain()
 	term := r.core("a").currentTerm
 	require.NotNil(t, r.core("a").peer("d"), "it must still learn of its removal")
 	late := proto.Term(9)
@@ -80,7 +80,7 @@ func TestM2VoterDeposesUntilItsRemovalIsCommitted(t *testing.T) {
 	r.elect("a")
 	r.hold("a", "c")
 	r.change("a", 0, removes("b"))
-	r.settle()
+	r.drain()
 	term := r.core("a").currentTerm
 	r.do("a", heartbeatAnswered("b", term, &proto.HeartbeatResponse{Term: proto.MaxTerm + 1, Incarnation: r.node("b").incarnation}, nil))
 	require.Equal(t, term, r.core("a").currentTerm, "no member can be in that term")
@@ -99,20 +99,20 @@ func TestM2RemovedMemberReadsUpToTheLeader(t *testing.T) {
 	r.elect("a")
 	r.isolate("d")
 	r.change("a", 0, removes("d"))
-	r.settle()
+	r.drain()
 	r.propose("a", "x", "y")
-	r.settle()
+	r.drain()
 	r.propose("a", "z")
-	r.settle()
+	r.drain()
 	r.elect("b")
 	removal := r.core("b").configuration.Index
 	r.heal()
 	r.now = r.core("b").heartbeatDue
 	r.do("b")
-	r.settleUntil(func() bool { p := r.core("b").peer("d"); return p != nil && p.match == removal })
+	r.drainUntil(func() bool { p := r.core("b").peer("d"); return p != nil && p.match == removal })
 	r.now = r.core("b").heartbeatDue
 	r.do("b")
-	r.pass(2 * wait)
+	r.pass(2 * electionTimeout)
 	require.ErrorIs(t, r.node("d").failure, proto.ErrRemoved)
 }
 
@@ -126,39 +126,39 @@ func TestM2RemovedMemberMayJoinAgain(t *testing.T) {
 	}
 	r.elect("a")
 	for _, role := range []proto.MemberRole{proto.Learner, proto.Voter} {
-		r.change("a", 0, proto.MemberChange{Kind: proto.ChangeAdd, Member: r.memberCalled("d", role)})
-		r.settle()
+		r.change("a", 0, proto.MemberChange{Kind: proto.ChangeAdd, Member: r.member("d", role)})
+		r.drain()
 		r.change("a", 0, removes("d"))
-		r.settle()
-		r.pass(wait)
+		r.drain()
+		r.pass(electionTimeout)
 		require.ErrorIs(t, r.node("d").failure, proto.ErrRemoved)
 		r.restart("d")
 		r.askHeartbeat("a", "d", proto.Heartbeat{Term: r.core("a").currentTerm, Configuration: r.core("a").configuration.Index, Commit: r.core("a").commitIndex})
 		require.NoError(t, r.node("d").failure)
 	}
 	r.change("a", 0, r.adds("d"))
-	r.settle()
-	r.pass(wait)
+	r.drain()
+	r.pass(electionTimeout)
 	require.Equal(t, r.core("a").log.last(), r.core("a").peer("d").match)
 }
 
-// M2: a member is taken out and added again at once, while it runs. It answers the leader's question
-// for its disk, and only then learns that it was taken out, and stops. Started again it is a voter.
+// M2: a member is removed and added again at once, while it runs. It answers the leader's question
+// for its disk, and only then learns that it was removed, and stops. Started again it is a voter.
 func TestM2MemberIsAddedAgainAtOnce(t *testing.T) {
 	r := newCluster(t, "a b")
 	r.elect("a")
 	o := r.change("a", 0, removes("b"))
-	r.settle()
+	r.drain()
 	require.True(t, o.ended && o.err == nil, "%v", o)
 	require.True(t, r.up("b"))
 	r.hold("b", "a") // its answer is on its way while the leader's next heartbeat is
 	r.do("a", ChangeRequested{Changes: []proto.MemberChange{r.adds("b")}, Done: new(decision).end(t)})
-	r.settle()
-	r.pass(beat)
+	r.drain()
+	r.pass(heartbeatInterval)
 	require.ErrorIs(t, r.node("b").failure, proto.ErrRemoved)
 	r.release("b", "a")
-	r.settle()
-	require.Equal(t, r.node("b").incarnation, r.named("a")["b"], "%s", r)
+	r.drain()
+	require.Equal(t, r.node("b").incarnation, r.namedDisks("a")["b"], "%s", r)
 	r.restart("a") // it needs b's vote to lead again
 	r.restart("b")
 	r.requireHealthy()
@@ -169,17 +169,17 @@ func TestM2RemovedNodeWaitsForACall(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
 	r.change("a", 0, removes("b"))
-	r.pass(2 * beat)
+	r.pass(2 * heartbeatInterval)
 	require.ErrorIs(t, r.node("b").failure, proto.ErrRemoved)
 	r.isolate("b")
-	r.pass(10 * wait)
+	r.pass(10 * electionTimeout)
 	r.restart("b")
 	for range 3 {
-		r.pass(2 * wait)
+		r.pass(2 * electionTimeout)
 		require.True(t, r.up("b"))
 		r.askVote("c", "b", proto.VoteRequest{Term: 3, PreVote: true})
 	}
-	r.pass(3 * wait)
+	r.pass(3 * electionTimeout)
 	require.ErrorIs(t, r.node("b").failure, proto.ErrRemoved)
 }
 
@@ -194,22 +194,22 @@ func TestM2VoterThatWasAddedAgainVotes(t *testing.T) {
 		}
 		r.elect("a")
 		r.change("a", 0, removes("d"))
-		r.pass(11 * wait)
+		r.pass(11 * electionTimeout)
 		require.ErrorIs(t, r.node("d").failure, proto.ErrRemoved)
 		r.node("d").joins = true
 		r.restart("d")
-		r.pass(wait)
+		r.pass(electionTimeout)
 		r.isolate("d")
 		o := r.change("a", 0, r.adds("d"))
-		r.pass(beat)
+		r.pass(heartbeatInterval)
 		require.True(t, o.ended && o.err == nil, "%v", o)
 		r.crash("a")
 		r.crash("d")
 		r.heal()
-		r.pass(2 * wait)
+		r.pass(2 * electionTimeout)
 		r.node("d").joins = false
 		r.restart("d")
-		r.pass(20 * wait)
+		r.pass(20 * electionTimeout)
 		require.NotEmpty(t, r.leader(), "three of four voters work")
 	}
 }
@@ -220,31 +220,31 @@ func TestM2LearnerThatAnOldLeaderAddedAgain(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.founding = true
 	r.start("c")
-	next := proto.Configuration{Origins: map[proto.NodeID]proto.Origin{"c": {Added: 3}}, Members: []proto.Member{r.memberCalled("a", proto.Voter), r.memberCalled("b", proto.Voter)}}
+	next := proto.Configuration{Origins: map[proto.NodeID]proto.Origin{"c": {Added: 3}}, Members: []proto.Member{r.member("a", proto.Voter), r.member("b", proto.Voter)}}
 	enter := func(index proto.Index, before proto.Term) {
 		entry := proto.LogEntry{Term: 2, Index: index, Kind: proto.EntryConfiguration, Data: next.Encode()}
 		response := r.askAppend("a", "c", proto.AppendEntries{Term: 2, PrevLogIndex: index - 1, PrevLogTerm: before, Entries: proto.MakeEntries(entry)})
 		require.True(t, response.Success, "%v", response)
 		r.ask("a", "c", &proto.Heartbeat{Term: 2, Configuration: index, Commit: index, Match: index})
-		r.settle()
+		r.drain()
 	}
 	enter(2, 1)
 	require.ErrorIs(t, r.node("c").failure, proto.ErrRemoved)
 
 	r.node("c").joins = true
 	r.restart("c")
-	next.Members = append(next.Members, r.memberCalled("c", proto.Learner))
+	next.Members = append(next.Members, r.member("c", proto.Learner))
 	enter(3, 2)
 	require.True(t, r.up("c"))
 	r.node("c").joins = false
 	r.restart("c")
 	require.True(t, r.core("c").Counts(r.core("c").configuration))
-	r.pass(3 * wait)
+	r.pass(3 * electionTimeout)
 	require.NoError(t, r.node("c").failure)
 }
 
 // M2: a member that is removed before it has ever answered learns of its removal too.
-func TestM2RemovedBeforeItWasMet(t *testing.T) {
+func TestM2RemovedBeforeItAnswered(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.addJoiners("d")
 	for _, id := range []proto.NodeID{"a", "b", "c", "d"} {
@@ -252,13 +252,13 @@ func TestM2RemovedBeforeItWasMet(t *testing.T) {
 	}
 	r.elect("a")
 	r.isolate("d")
-	r.change("a", 0, proto.MemberChange{Kind: proto.ChangeAdd, Member: r.memberCalled("d", proto.Learner)})
-	r.settle()
+	r.change("a", 0, proto.MemberChange{Kind: proto.ChangeAdd, Member: r.member("d", proto.Learner)})
+	r.drain()
 	require.Zero(t, r.core("a").peer("d").match)
 	r.change("a", 0, removes("d"))
-	r.settle()
+	r.drain()
 	r.heal()
-	r.pass(2 * wait)
+	r.pass(2 * electionTimeout)
 	require.ErrorIs(t, r.node("d").failure, proto.ErrRemoved)
 }
 
@@ -273,7 +273,7 @@ func TestM2OldRemovalIsNoRemoval(t *testing.T) {
 			id = "c"
 		}
 		r.start(id)
-		two := proto.Configuration{Members: []proto.Member{r.memberCalled("a", proto.Voter), r.memberCalled("b", proto.Voter)}}
+		two := proto.Configuration{Members: []proto.Member{r.member("a", proto.Voter), r.member("b", proto.Voter)}}
 		entries := append(r.logEntries("1 2"), proto.LogEntry{Term: 2, Index: 3, Kind: proto.EntryConfiguration, Data: two.Encode()})
 		r.askAppend("a", id, proto.AppendEntries{Term: 2, Entries: proto.MakeEntries(entries...), LeaderCommit: 3})
 		r.askHeartbeat("a", id, proto.Heartbeat{Term: 2, Commit: 3, Configuration: 9})

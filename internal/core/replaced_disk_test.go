@@ -11,26 +11,26 @@ import (
 
 // W1: a voter returns with an empty disk, as a founding member or with Join. All members count it again once it
 // has been removed and added.
-func TestW1WipedVoterCountsOnceItIsTakenInAnew(t *testing.T) {
+func TestW1WipedVoterCountsOnceItIsAddedAgain(t *testing.T) {
 	for _, joins := range []bool{false, true} {
 		r := newFounding(t, "a b c d")
 		r.elect("a")
-		r.pass(beat) // the log names them all now
+		r.pass(heartbeatInterval) // the log names them all now
 		known := r.core("a").commitIndex
 		r.wipe("d")
 		r.node("d").joins = joins
 		r.start("d")
 		r.isolate("c")
 		r.propose("a", "x")
-		r.pass(wait / 2)
+		r.pass(electionTimeout / 2)
 		require.Equal(t, joins, r.up("d"))
 		require.Equal(t, known, r.core("a").commitIndex, "two of four have it")
 		r.timeOut("b")
 		r.grantFrom("b", "d")
-		r.settle()
+		r.drain()
 		require.NotEqual(t, proto.Leader, r.core("b").role)
 		r.heal()
-		r.pass(10 * wait)
+		r.pass(10 * electionTimeout)
 		leader := r.leader()
 		require.NotEmpty(t, leader)
 		if joins {
@@ -43,7 +43,7 @@ func TestW1WipedVoterCountsOnceItIsTakenInAnew(t *testing.T) {
 		require.Nil(t, r.core(leader).handover, "no handover to a member that does not count")
 
 		removed := r.change(leader, 0, removes("d"))
-		r.pass(2 * wait)
+		r.pass(2 * electionTimeout)
 		require.NoError(t, removed.err)
 		require.Empty(t, r.reason(leader), "it is no member any more")
 		if r.node("d").joins = true; !joins {
@@ -51,7 +51,7 @@ func TestW1WipedVoterCountsOnceItIsTakenInAnew(t *testing.T) {
 			r.start("d")
 		}
 		added := r.change(leader, 0, r.adds("d"))
-		r.pass(2 * wait)
+		r.pass(2 * electionTimeout)
 		require.True(t, added.ended)
 		require.NoError(t, added.err)
 		r.requireHealthy()
@@ -67,33 +67,33 @@ func TestW1WipedVoterCountsOnceItIsTakenInAnew(t *testing.T) {
 
 // W1: a member was removed and added with another disk while b was away. b learns of both from a snapshot, so its
 // own record of that member is outdated.
-func TestW1MemberTakenInAnewIsKnownByASnapshot(t *testing.T) {
+func TestW1ReplacedMemberIsLearnedFromASnapshot(t *testing.T) {
 	r := newCluster(t, "a b c d e")
 	r.elect("a")
-	r.pass(beat)
+	r.pass(heartbeatInterval)
 	r.isolate("b")
 	r.change("a", 0, removes("e"))
-	r.pass(2 * beat)
+	r.pass(2 * heartbeatInterval)
 	r.wipe("e")
 	r.node("e").joins = true
 	r.start("e")
 	r.change("a", 0, r.adds("e"))
-	r.pass(2 * wait)
+	r.pass(2 * electionTimeout)
 	for range 3 {
 		r.propose("a", "x")
-		r.settle()
+		r.drain()
 	}
 	r.takeSnapshot("a")
 	require.Greater(t, r.core("a").log.compacted.Index, proto.Index(4))
 	r.heal()
-	r.pass(2 * beat)
-	require.Equal(t, 1, r.came)
+	r.pass(2 * heartbeatInterval)
+	require.Equal(t, 1, r.snapshotsReceived)
 	require.Equal(t, "a b c d e", r.membersOf("b"))
 
-	r.part("b d e", "a c")
+	r.partition("b d e", "a c")
 	r.elect("b")
 	o := r.propose("b", "y")[0]
-	r.settle()
+	r.drain()
 	require.True(t, o.ended && o.err == nil, "d and e have it: %v", o)
 	r.heal()
 	r.requireHealthy()
@@ -104,19 +104,19 @@ func TestW1MemberTakenInAnewIsKnownByASnapshot(t *testing.T) {
 func TestW1ReplacedMemberWaitsToBeAdded(t *testing.T) {
 	r := newCluster(t, "a b c d")
 	r.elect("a")
-	r.pass(beat)
+	r.pass(heartbeatInterval)
 	r.wipe("d")
 	r.transfer("a", "b")
-	r.pass(2 * beat)
+	r.pass(2 * heartbeatInterval)
 	removal := r.change("b", 0, removes("d"))
-	r.pass(beat)
+	r.pass(heartbeatInterval)
 	require.Equal(t, decision{true, removal.index, nil}, *removal)
 	r.node("d").joins = true
 	r.start("d")
-	r.pass(2 * wait)
+	r.pass(2 * electionTimeout)
 	require.True(t, r.up("d"), "%v", r.node("d").failure)
 	addition := r.change("b", 0, r.adds("d"))
-	r.pass(20 * wait)
+	r.pass(20 * electionTimeout)
 	require.Equal(t, decision{true, addition.index, nil}, *addition)
 	require.Equal(t, r.core("b").commitIndex, r.core("d").commitIndex)
 }
@@ -131,11 +131,11 @@ func TestW1RecordsOfRemovedMembersGo(t *testing.T) {
 		r.node("d").incarnation += 2
 		for _, change := range []proto.MemberChange{r.addsLearner("d"), removes("d")} {
 			o := r.change("a", 0, change)
-			r.pass(beat)
+			r.pass(heartbeatInterval)
 			require.True(t, o.ended && o.err == nil, "%v", o)
 		}
 	}
-	r.pass(20 * wait)
+	r.pass(20 * electionTimeout)
 	for _, id := range []proto.NodeID{"a", "b", "c"} {
 		state := r.hardState(id)
 		require.Len(t, state.Contacts, 2)
@@ -143,7 +143,7 @@ func TestW1RecordsOfRemovedMembersGo(t *testing.T) {
 		require.LessOrEqual(t, len(r.core(id).earlier), 2)
 		d := r.node(id).driver
 		require.LessOrEqual(t, len(d.addresses.current), 4)
-		for _, n := range []int{len(d.addresses.heard), len(d.addresses.failures), len(d.rejected), len(d.loggedAt)} {
+		for _, n := range []int{len(d.addresses.advertised), len(d.addresses.failures), len(d.rejected), len(d.loggedAt)} {
 			require.LessOrEqual(t, n, 2)
 		}
 	}
@@ -154,23 +154,23 @@ func TestW1RecordsOfRemovedMembersGo(t *testing.T) {
 func TestM11PromotionOfALearnerThatLostItsDisk(t *testing.T) {
 	r := withJoiners(t, "a", "b")
 	r.change("a", 0, r.addsLearner("b"))
-	r.settle()
+	r.drain()
 	r.wipe("b")
 	r.restart("a")
 	r.elect("a")
 	o := r.change("a", 0, r.promotes("b"))
 	require.False(t, o.ended, "it waits for an answer")
 	r.start("b")
-	r.pass(4 * wait)
+	r.pass(4 * electionTimeout)
 	require.ErrorIs(t, o.err, proto.ErrInvalidChange)
 	done := r.propose("a", "x")[0]
-	r.settle()
+	r.drain()
 	require.True(t, done.ended && done.err == nil, "%v", done)
 }
 
 // readdedWithNewDisk returns a rig in which the leader b has removed c and added it with another disk.
-func takenInAnew(t *testing.T) (r *rig, before uint64) {
-	r = leading(t, at{log: "1", term: 1, commit: 1})
+func readdedWithNewDisk(t *testing.T) (r *rig, before uint64) {
+	r = leading(t, nodeState{log: "1", term: 1, commit: 1})
 	r.finishWrite("b")
 	r.acknowledge("b", "a", 2)
 	r.change("b", 0, removes("c"))
@@ -186,8 +186,8 @@ func takenInAnew(t *testing.T) (r *rig, before uint64) {
 
 // W1: an acknowledgement of the disk that is gone does not count for the one that has
 // taken its place.
-func TestW1LateAnswerOfTheDiskBefore(t *testing.T) {
-	r, before := takenInAnew(t)
+func TestW1LateAnswerOfTheOldDisk(t *testing.T) {
+	r, before := readdedWithNewDisk(t)
 	term, round := r.core("b").currentTerm, r.core("b").round
 	r.do("b",
 		appendAnswered("c", term, &proto.AppendResponse{Term: term, Success: true, Match: 4, Incarnation: before}),
@@ -200,7 +200,7 @@ func TestW1LateAnswerOfTheDiskBefore(t *testing.T) {
 }
 
 // A new member learns the disks of the others from the log, so it does not count a member that has lost its disk.
-func TestW1NewcomerKnowsWhoWasMet(t *testing.T) {
+func TestW1NewcomerLearnsDisksFromTheLog(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.addJoiners("d")
 	for _, id := range []proto.NodeID{"a", "b", "c", "d"} {
@@ -209,7 +209,7 @@ func TestW1NewcomerKnowsWhoWasMet(t *testing.T) {
 	r.elect("a")
 	r.crash("c")
 	r.change("a", 0, r.adds("d"))
-	r.settle()
+	r.drain()
 	for _, id := range []proto.NodeID{"a", "b", "c"} {
 		require.Equal(t, r.nodes[id].incarnation, r.core("d").configuration.Origins[id].Disk, "%s", id)
 	}
@@ -218,17 +218,17 @@ func TestW1NewcomerKnowsWhoWasMet(t *testing.T) {
 
 // The founder of a cluster of one is removed, and added again with an empty disk. It must not lead alone while it
 // replays the time when it was the only voter.
-func TestW1NewcomerIsNotWhoItsNameWasBefore(t *testing.T) {
+func TestW1ReaddedFounderDoesNotLeadAlone(t *testing.T) {
 	r := newRig(t, "a")
 	r.addJoiners("b c")
 	r.tune = func(s *Settings) { s.MaxBatchBytes, s.MaxInflightMessages = 1, 1 }
 	for _, id := range r.ids {
 		r.start(id)
 	}
-	r.pass(beat)
+	r.pass(heartbeatInterval)
 	require.Equal(t, proto.Leader, r.core("a").role)
 	done := func(o *decision) {
-		r.pass(2 * beat)
+		r.pass(2 * heartbeatInterval)
 		require.True(t, o.ended)
 		require.NoError(t, o.err)
 	}
@@ -240,15 +240,15 @@ func TestW1NewcomerIsNotWhoItsNameWasBefore(t *testing.T) {
 	r.node("a").joins = true
 	r.start("a")
 	r.change("b", 0, r.addsLearner("a"))
-	r.settleUntil(func() bool { return r.core("a").configuration.Index > 0 })
+	r.drainUntil(func() bool { return r.core("a").configuration.Index > 0 })
 	r.isolate("a")
-	r.pass(4 * wait)
+	r.pass(4 * electionTimeout)
 	require.NotEqual(t, proto.Leader, r.core("a").role)
 	r.restart("a")
-	r.pass(beat)
+	r.pass(heartbeatInterval)
 	require.NotEqual(t, proto.Leader, r.core("a").role)
 	r.heal()
-	r.pass(4 * wait)
+	r.pass(4 * electionTimeout)
 	r.requireHealthy()
 }
 
@@ -257,12 +257,12 @@ func TestW1NewcomerIsNotWhoItsNameWasBefore(t *testing.T) {
 func TestW1ReplacedDiskStops(t *testing.T) {
 	r := newFounding(t, "a b c")
 	r.elect("a")
-	r.pass(beat)
+	r.pass(heartbeatInterval)
 	r.change("a", 0, removes("c"))
-	r.pass(beat)
+	r.pass(heartbeatInterval)
 	r.restart("b")
 	term, present := r.core("b").currentTerm, r.core("b").configuration
-	beats := func(term proto.Term, configuration proto.Index, founding uint64) *given {
+	beats := func(term proto.Term, configuration proto.Index, founding uint64) *pendingResponse {
 		return r.ask("a", "b", &proto.Heartbeat{
 			Header: proto.Header{Disk: 0xbb, Founding: founding}, Contacts: []proto.Contact{{ID: "b", Incarnation: 0xbb}}, Term: term, Configuration: configuration,
 		})
@@ -270,8 +270,8 @@ func TestW1ReplacedDiskStops(t *testing.T) {
 	require.ErrorIs(t, beats(term, present.Index, present.Founding).err, proto.ErrOtherDisk)
 	require.ErrorIs(t, beats(term-1, present.Index+1, present.Founding).err, proto.ErrOtherDisk, "that leader does not know that it was deposed")
 	require.ErrorIs(t, beats(term, present.Index+1, 0).err, proto.ErrOtherDisk, "another cluster that version 0.1.0 has founded")
-	farewell := &proto.Heartbeat{Header: proto.Header{Disk: 0xbb, Founding: present.Founding}, Term: term, Configuration: present.Index + 1}
-	require.ErrorIs(t, r.ask("a", "b", farewell).err, proto.ErrOtherDisk, "the other disk has left, and this one was to be added")
+	late := &proto.Heartbeat{Header: proto.Header{Disk: 0xbb, Founding: present.Founding}, Term: term, Configuration: present.Index + 1}
+	require.ErrorIs(t, r.ask("a", "b", late).err, proto.ErrOtherDisk, "the other disk has left, and this one was to be added")
 	require.True(t, r.up("b"))
 	require.ErrorIs(t, beats(term, present.Index+1, present.Founding).err, proto.ErrOtherDisk)
 	require.ErrorIs(t, r.node("b").failure, proto.ErrOtherDisk)
@@ -279,7 +279,7 @@ func TestW1ReplacedDiskStops(t *testing.T) {
 
 // W1: a leader is no exception: it counts itself only if the log names its disk.
 func TestW1LeaderCountsByItsDisk(t *testing.T) {
-	r := leading(t, at{log: "1 1", term: 2})
+	r := leading(t, nodeState{log: "1 1", term: 2})
 	r.finishWrite("b")
 	r.core("b").configuration.Origins["b"] = proto.Origin{Disk: 0xbb}
 	r.acknowledge("b", "a", 3)
@@ -290,17 +290,17 @@ func TestW1LeaderCountsByItsDisk(t *testing.T) {
 
 // W1: a member is removed and added again at once, with another disk. A late refusal of a heartbeat for the old
 // disk does not count against the new one.
-func TestW1LateRefusalOfTheDiskBefore(t *testing.T) {
+func TestW1LateRefusalOfTheOldDisk(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
 	refusal := heartbeatAnswered("c", 2, nil, &proto.RemoteError{Peer: "c", Code: proto.CodeOtherDisk})
 	r.change("a", 0, removes("c"))
-	r.settle()
+	r.drain()
 	r.node("c").incarnation += 2
 	r.change("a", 0, r.adds("c"))
 	r.do("a", refusal)
 	require.False(t, r.core("a").peer("c").otherDisk)
-	r.now += 2 * wait
+	r.now += 2 * electionTimeout
 	r.do("a", refusal)
 	require.False(t, r.core("a").role == proto.Leader && !r.core("a").peer("c").otherDisk, "a later refusal counts")
 }
@@ -313,10 +313,10 @@ func TestW1LateAnswerOfANewcomer(t *testing.T) {
 	r.addJoiners("d")
 	r.start("d")
 	r.do("a", ChangeRequested{Changes: []proto.MemberChange{r.adds("d")}, Done: new(decision).end(t)})
-	first := r.node("a").driver.reconfiguration.inquiries[0].number
+	first := r.node("a").driver.reconfiguration.diskQueries[0].number
 	r.isolate("d")
-	r.pass(11 * wait)
-	require.Empty(t, r.node("a").driver.reconfiguration.inquiries)
+	r.pass(11 * electionTimeout)
+	require.Empty(t, r.node("a").driver.reconfiguration.diskQueries)
 	before := r.node("d").incarnation
 	r.wipe("d")
 	r.start("d")
@@ -325,10 +325,10 @@ func TestW1LateAnswerOfANewcomer(t *testing.T) {
 	o := new(decision)
 	r.do("a", ChangeRequested{Changes: []proto.MemberChange{r.adds("d")}, Done: o.end(t)})
 	r.do("a", diskAnswered("d", first, &proto.VoteResponse{PreVote: true, Incarnation: before}))
-	r.tellDisks("a")
-	r.pass(2 * beat)
+	r.answerDiskQueries("a")
+	r.pass(2 * heartbeatInterval)
 	require.True(t, o.ended && o.err == nil, "%v", o)
-	require.Equal(t, r.node("d").incarnation, r.named("a")["d"])
+	require.Equal(t, r.node("d").incarnation, r.namedDisks("a")["d"])
 }
 
 // A member is removed, and added again with another disk. A late answer of the old disk does not count against the
@@ -336,10 +336,10 @@ func TestW1LateAnswerOfANewcomer(t *testing.T) {
 func TestLateAnswerDoesNotTurnANewcomerAway(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
-	r.pass(beat)
-	late := heartbeatAnswered("c", 2, &proto.HeartbeatResponse{Term: 2, Round: 1, Incarnation: 0xa2, Quiet: uint64(wait)}, nil)
+	r.pass(heartbeatInterval)
+	late := heartbeatAnswered("c", 2, &proto.HeartbeatResponse{Term: 2, Round: 1, Incarnation: 0xa2, Quiet: uint64(electionTimeout)}, nil)
 	r.change("a", 0, removes("c"))
-	r.settle()
+	r.drain()
 	r.node("c").incarnation += 2
 	r.change("a", 0, r.addsLearner("c"))
 	o := new(decision)
@@ -353,7 +353,7 @@ func TestLateAnswerDoesNotTurnANewcomerAway(t *testing.T) {
 // in the same term. So may two processes of a founder.
 func TestW1VoteIsForOneDisk(t *testing.T) {
 	r := newFounding(t, "a b c")
-	r.pass(beat)
+	r.pass(heartbeatInterval)
 	first := r.node("b").incarnation
 	for range 2 {
 		asks := func(disk uint64) bool {
@@ -377,15 +377,15 @@ func TestW1NewcomersThatLostTheirDisks(t *testing.T) {
 	r.start("e")
 	o := new(decision)
 	r.do("a", ChangeRequested{Changes: []proto.MemberChange{r.adds("d"), r.adds("e"), r.adds("f")}, Done: o.end(t)})
-	r.pass(2 * beat)
+	r.pass(2 * heartbeatInterval)
 	require.False(t, o.ended, "%v", o)
 	for _, id := range []proto.NodeID{"d", "e"} {
 		r.wipe(id)
 		r.start(id)
 	}
-	r.pass(5 * beat) // time for the leader to ask both again
+	r.pass(5 * heartbeatInterval) // time for the leader to ask both again
 	r.start("f")
-	r.pass(20 * wait)
+	r.pass(20 * electionTimeout)
 	require.True(t, o.ended && o.err == nil, "%v", o)
 	r.requireHealthy()
 }
@@ -393,7 +393,7 @@ func TestW1NewcomersThatLostTheirDisks(t *testing.T) {
 // A member that returns with another disk does not count in any way, and the status says so.
 func TestW1MemberWithAnotherDiskDoesNotCount(t *testing.T) {
 	r := newRig(t, "a b c")
-	r.startAt("b", at{log: "1", term: 1})
+	r.startAt("b", nodeState{log: "1", term: 1})
 	r.node("c").incarnation++
 	r.timeOut("b")
 	r.grantFrom("b", "c")
@@ -409,14 +409,14 @@ func TestW1MemberWithAnotherDiskDoesNotCount(t *testing.T) {
 	r.finishWrite("b")
 	r.acknowledge("b", "c", 2)
 	require.Zero(t, r.core("b").commitIndex)
-	mail[*proto.AppendEntries](r, "b", "c")
+	takeSent[*proto.AppendEntries](r, "b", "c")
 	r.propose("b", "x")
-	require.Empty(t, mail[*proto.AppendEntries](r, "b", "c"), "it is sent nothing more")
+	require.Empty(t, takeSent[*proto.AppendEntries](r, "b", "c"), "it is sent nothing more")
 	require.Contains(t, r.node("b").driver.status(r.now).Peers[1].Trouble, "another disk")
 
 	r.node("c").incarnation-- // the old disk is back
 	r.acknowledge("b", "c", 2)
 	require.Equal(t, proto.Index(2), r.core("b").commitIndex)
-	require.NotEmpty(t, mail[*proto.AppendEntries](r, "b", "c"), "and it is sent what it lacks")
+	require.NotEmpty(t, takeSent[*proto.AppendEntries](r, "b", "c"), "and it is sent what it lacks")
 	require.Empty(t, r.node("b").driver.status(r.now).Peers[1].Trouble)
 }

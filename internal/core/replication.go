@@ -180,8 +180,8 @@ func (c *Core) handleAppendEntries(now time.Duration, r *proto.AppendEntries, re
 		}
 	}
 	c.commitTo(min(r.LeaderCommit, last))
-	if !c.leaderCommit.isSettled && c.log.matches(r.LeaderCommit, r.Term) {
-		c.leaderCommit.settle(r.LeaderCommit)
+	if !c.leaderCommit.isConfirmed && c.log.matches(r.LeaderCommit, r.Term) {
+		c.leaderCommit.confirm(r.LeaderCommit)
 	}
 	c.reply(respond, &proto.AppendResponse{Term: c.currentTerm, Success: true, Match: last, Incarnation: c.settings.Incarnation}, c.promised(last))
 }

@@ -22,13 +22,13 @@ func TestOneLostMessageDoesNotSendTheLogAgain(t *testing.T) {
 	r.elect("a")
 	for range 200 {
 		r.propose("a", strings.Repeat("x", 100))
-		r.settle()
+		r.drain()
 	}
 	last := r.core("c").log.last()
 	require.Equal(t, last, r.core("a").log.last())
 	r.crash("a")
 	r.elect("b")
-	r.pass(2 * beat)
+	r.pass(2 * heartbeatInterval)
 	require.Equal(t, last+1, r.core("b").peer("a").next, "what a has is not known, but it was not refused either")
 
 	sent := 0
@@ -40,21 +40,21 @@ func TestOneLostMessageDoesNotSendTheLogAgain(t *testing.T) {
 			}
 		}
 	}
-	r.pass(10 * beat)
+	r.pass(10 * heartbeatInterval)
 	require.Equal(t, r.core("b").log.last(), r.core("a").log.last())
 	require.LessOrEqual(t, sent, 3)
 }
 
 // A follower that exceeds the usual timeout gets a longer one and smaller batches, until it acknowledges faster.
-func TestSlowFollowerGetsMorePatience(t *testing.T) {
-	r := leading(t, at{log: "1 1", term: 2})
-	r.settle()
+func TestSlowFollowerGetsALongerTimeout(t *testing.T) {
+	r := leading(t, nodeState{log: "1 1", term: 2})
+	r.drain()
 	r.core("b").settings.MaxBatchBytes = 1000
 	c := r.core("b")
 	p := c.peer("a")
 	stuck := func() time.Duration { // until a new stream is asked for
 		began := r.now
-		for streams := 0; streams == 0; r.now += beat {
+		for streams := 0; streams == 0; r.now += heartbeatInterval {
 			r.watch = func(_ *rigNode, _ step, w Work) {
 				for _, id := range w.Resets {
 					if id == "a" {
@@ -71,12 +71,12 @@ func TestSlowFollowerGetsMorePatience(t *testing.T) {
 		return r.now - began
 	}
 	first := stuck()
-	require.InDelta(t, 2*wait, first, float64(2*beat))
-	require.Contains(t, r.trouble("b", "a"), "were not acknowledged for")
+	require.InDelta(t, 2*electionTimeout, first, float64(2*heartbeatInterval))
+	require.Contains(t, r.peerTrouble("b", "a"), "were not acknowledged for")
 	require.Equal(t, 250, c.batchBytes(p))
-	require.Equal(t, 2*wait+2*time.Second, c.ackTimeout(p, 512<<10), "half as fast a link")
+	require.Equal(t, 2*electionTimeout+2*time.Second, c.ackTimeout(p, 512<<10), "half as fast a link")
 	second := stuck()
-	require.InDelta(t, 2*wait, second, float64(2*beat), "what is small does not wait for longer")
+	require.InDelta(t, 2*electionTimeout, second, float64(2*heartbeatInterval), "what is small does not wait for longer")
 	require.Equal(t, 1000/16, c.batchBytes(p))
 	p.slow = 4
 
@@ -88,13 +88,13 @@ func TestSlowFollowerGetsMorePatience(t *testing.T) {
 		r.acknowledge("b", "a", c.log.last())
 	}
 	require.Zero(t, p.slow)
-	require.Empty(t, r.trouble("b", "a"))
+	require.Empty(t, r.peerTrouble("b", "a"))
 }
 
 // Entries that a full stream had no room for are sent once it has room. Those already in the stream are kept.
 func TestFullStreamHoldsBackOnly(t *testing.T) {
-	r := leading(t, at{log: "1 1", term: 2})
-	r.settle()
+	r := leading(t, nodeState{log: "1 1", term: 2})
+	r.drain()
 	r.core("b").settings.MaxBatchBytes = 1
 	c := r.core("b")
 	p := c.peer("a")
@@ -107,7 +107,7 @@ func TestFullStreamHoldsBackOnly(t *testing.T) {
 	r.do("b")
 	last := c.log.last()
 	require.Len(t, p.inflight, 4)
-	mail[*proto.AppendEntries](r, "b", "a")
+	takeSent[*proto.AppendEntries](r, "b", "a")
 
 	r.do("b", AppendUnsent{"a", c.currentTerm - 1, last - 2})
 	require.Len(t, p.inflight, 4, "that was another leadership's")
@@ -116,9 +116,9 @@ func TestFullStreamHoldsBackOnly(t *testing.T) {
 	require.Equal(t, p.inflight[0].bytes+p.inflight[1].bytes, p.bytes, "what was not sent takes no room of the window")
 	require.Equal(t, last-1, p.next)
 	require.False(t, p.probing)
-	require.Empty(t, mail[*proto.AppendEntries](r, "b", "a"), "there is no room yet")
+	require.Empty(t, takeSent[*proto.AppendEntries](r, "b", "a"), "there is no room yet")
 	r.acknowledge("b", "a", last-3)
-	sent := mail[*proto.AppendEntries](r, "b", "a")
+	sent := takeSent[*proto.AppendEntries](r, "b", "a")
 	require.Len(t, sent, 2, "now there is")
 	require.Equal(t, last-2, sent[0].PrevLogIndex)
 	require.Equal(t, last-1, sent[1].PrevLogIndex)
@@ -126,7 +126,7 @@ func TestFullStreamHoldsBackOnly(t *testing.T) {
 }
 
 // peerTrouble returns what a leader's status says about a peer.
-func (r *rig) trouble(leader, peer proto.NodeID) string {
+func (r *rig) peerTrouble(leader, peer proto.NodeID) string {
 	for _, p := range r.node(leader).driver.status(r.now).Peers {
 		if p.ID == peer {
 			return p.Trouble
@@ -139,7 +139,7 @@ func (r *rig) trouble(leader, peer proto.NodeID) string {
 // there are, from the message until its acknowledgement may leave.
 func TestFollowerAllocatesForBatchesOnly(t *testing.T) {
 	allocations := func(count int) float64 {
-		r := follower(t, at{log: "1 1 2", term: 2, commit: 1})
+		r := follower(t, nodeState{log: "1 1 2", term: 2, commit: 1})
 		d, incarnation := r.node("b").driver, r.nodes["a"].incarnation
 		d.verify = false
 		last := d.core.log.last()
@@ -193,18 +193,18 @@ func TestWindowIsBounded(t *testing.T) {
 	for _, c := range []struct{ messages, bytes, want int }{{3, 1 << 20, 3}, {100, 100, 3}, {100, 1, 1}} {
 		r := newRig(t, "a b c")
 		r.tune = func(s *Settings) { s.MaxInflightMessages, s.MaxInflightBytes = c.messages, c.bytes }
-		r.startAt("b", at{log: "1 1", term: 2})
-		r.crown("b")
+		r.startAt("b", nodeState{log: "1 1", term: 2})
+		r.appoint("b")
 		r.acknowledge("b", "a", 3)
 		r.take("b", "a")
 		command := strings.Repeat("x", 50-wire.EntrySize(0)-1)
 		for range 10 {
 			r.propose("b", command)
 		}
-		sent := mail[*proto.AppendEntries](r, "b", "a")
+		sent := takeSent[*proto.AppendEntries](r, "b", "a")
 		require.Len(t, sent, c.want)
 		r.acknowledge("b", "a", 4)
-		more := mail[*proto.AppendEntries](r, "b", "a")
+		more := takeSent[*proto.AppendEntries](r, "b", "a")
 		require.NotEmpty(t, more, "an answer makes room")
 		require.Equal(t, proto.LastIndex(sent[len(sent)-1].Entries)+1, more[0].Entries.First())
 		require.LessOrEqual(t, len(r.core("b").peer("a").inflight), c.want)
@@ -214,36 +214,36 @@ func TestWindowIsBounded(t *testing.T) {
 // A lost message is sent again after a pause, or as soon as the peer answers a
 // heartbeat.
 func TestLostEntriesAreSentAgainAfterAPause(t *testing.T) {
-	r := leading(t, at{log: "1 1", term: 2})
+	r := leading(t, nodeState{log: "1 1", term: 2})
 	r.do("b", AppendLost{"a", 2, nil})
 	require.NotEmpty(t, r.core("b").peer("a").inflight, "a loss of an earlier term says nothing")
 	r.do("b", AppendLost{"a", 3, errUnreachableInRig})
-	require.Empty(t, mail[*proto.AppendEntries](r, "b", "a"))
-	r.now += beat
+	require.Empty(t, takeSent[*proto.AppendEntries](r, "b", "a"))
+	r.now += heartbeatInterval
 	r.do("b")
-	require.Len(t, mail[*proto.AppendEntries](r, "b", "a"), 1)
+	require.Len(t, takeSent[*proto.AppendEntries](r, "b", "a"), 1)
 	r.do("b", AppendLost{"a", 3, errUnreachableInRig})
-	require.Empty(t, mail[*proto.AppendEntries](r, "b", "a"))
+	require.Empty(t, takeSent[*proto.AppendEntries](r, "b", "a"))
 	r.do("b", heartbeatAnswered("a", 3, &proto.HeartbeatResponse{Term: 3, Incarnation: r.node("a").incarnation}, nil))
-	require.Len(t, mail[*proto.AppendEntries](r, "b", "a"), 1)
+	require.Len(t, takeSent[*proto.AppendEntries](r, "b", "a"), 1)
 }
 
 // Entries that are not answered for long are sent again, on a new stream.
 func TestUnansweredEntriesAreSentAgain(t *testing.T) {
-	r := leading(t, at{log: "1 1", term: 2})
+	r := leading(t, nodeState{log: "1 1", term: 2})
 	var resets []proto.NodeID
 	r.watch = func(_ *rigNode, _ step, w Work) { resets = append(resets, w.Resets...) }
 	end := r.now + r.core("b").ackTimeout(r.core("b").peer("a"), wire.EntrySize(0)) // for the no-op
-	for ; r.now < end; r.now += beat {
+	for ; r.now < end; r.now += heartbeatInterval {
 		for _, id := range []proto.NodeID{"a", "c"} {
 			r.do("b", heartbeatAnswered(id, 3, &proto.HeartbeatResponse{Term: 3, Incarnation: r.node(id).incarnation}, nil))
 		}
-		require.Empty(t, mail[*proto.AppendEntries](r, "b", "a"), "at %v", r.now)
+		require.Empty(t, takeSent[*proto.AppendEntries](r, "b", "a"), "at %v", r.now)
 	}
 	require.Empty(t, resets)
 	r.do("b")
 	require.Equal(t, []proto.NodeID{"a", "c"}, resets)
-	again := mail[*proto.AppendEntries](r, "b", "a")
+	again := takeSent[*proto.AppendEntries](r, "b", "a")
 	require.Len(t, again, 1)
 	require.Equal(t, proto.Index(2), again[0].PrevLogIndex, "it is asked again where it was asked before")
 }
@@ -255,12 +255,12 @@ func TestCommitIsAnnouncedAtOnce(t *testing.T) {
 	r.elect("a")
 	now := r.now
 	r.propose("a", "x")
-	r.settle()
+	r.drain()
 	require.Equal(t, now, r.now)
 	for _, id := range r.ids {
 		require.Equal(t, proto.Index(3), r.core(id).commitIndex)
 	}
-	require.Empty(t, r.table, "and then there is silence")
+	require.Empty(t, r.inFlight, "and then there is silence")
 }
 
 // A follower that restarts in an idle cluster learns what is committed.
@@ -268,20 +268,20 @@ func TestRestartedFollowerLearnsTheCommitIndex(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
 	r.propose("a", "x")
-	r.settle()
+	r.drain()
 	r.restart("b")
 	require.Less(t, r.core("b").commitIndex, proto.Index(3), "it is not saved on its own")
-	r.pass(beat)
+	r.pass(heartbeatInterval)
 	require.Equal(t, proto.Index(3), r.core("b").commitIndex)
 }
 
 // An answer to what was asked in another term says nothing about this one.
 func TestAnswersOfAnotherTermDoNotCount(t *testing.T) {
-	r := leading(t, at{log: "1 1", term: 2})
+	r := leading(t, nodeState{log: "1 1", term: 2})
 	r.finishWrite("b")
 	p := r.core("b").peer("a")
 	before := *p
-	r.now += beat / 2
+	r.now += heartbeatInterval / 2
 	for _, term := range []proto.Term{1, 2} {
 		success := &proto.AppendResponse{Term: term, Success: true, Match: 3, Incarnation: r.node("a").incarnation}
 		refusal := &proto.AppendResponse{Term: term, PrevLogIndex: 2, Incarnation: r.node("a").incarnation}
@@ -302,7 +302,7 @@ func TestAnswersOfAnotherTermDoNotCount(t *testing.T) {
 
 func (r *rig) rejections(id proto.NodeID) int {
 	n := 0
-	for _, note := range r.nodes[id].notes {
+	for _, note := range r.nodes[id].logLines {
 		if note.Action == "reject entries" {
 			n++
 		}
@@ -310,7 +310,7 @@ func (r *rig) rejections(id proto.NodeID) int {
 	return n
 }
 
-func distinct(logs ...string) int {
+func countTerms(logs ...string) int {
 	terms := map[string]bool{}
 	for _, log := range logs {
 		for _, term := range strings.Fields(log) {
@@ -336,12 +336,12 @@ func TestL6LongConflictTakesFewRounds(t *testing.T) {
 		{tail("2", "4", "6", "8"), tail("2", "3", "5", "7", "7")},
 	} {
 		r := newRig(t, "a b c")
-		r.startAt("a", at{log: logs[0], term: 8, commit: 1})
-		r.startAt("b", at{log: logs[1], term: 8, commit: 1})
-		r.crown("a")
-		r.settle()
+		r.startAt("a", nodeState{log: logs[0], term: 8, commit: 1})
+		r.startAt("b", nodeState{log: logs[1], term: 8, commit: 1})
+		r.appoint("a")
+		r.drain()
 		require.Equal(t, logs[0]+" 9", r.terms("b"))
-		require.LessOrEqual(t, r.rejections("b"), distinct(logs[0], logs[1])+2)
+		require.LessOrEqual(t, r.rejections("b"), countTerms(logs[0], logs[1])+2)
 	}
 }
 
@@ -356,13 +356,13 @@ func TestN10OldEntriesAfterNewOnes(t *testing.T) {
 	old := r.remove(func(p *packet) bool { return p.link == link{"a", "b"} })
 	r.release("a", "b")
 	r.do("a", AppendLost{"b", r.core("a").currentTerm, errors.New("connection reset")})
-	r.pass(2 * beat)
+	r.pass(2 * heartbeatInterval)
 	r.propose("a", "new")
-	r.settle()
+	r.drain()
 	r.requireEqual()
 	for i := len(old) - 1; i >= 0; i-- {
 		r.deliver(old[i])
-		r.settle()
+		r.drain()
 	}
 	r.requireEqual()
 	require.Len(t, r.commands, 6)

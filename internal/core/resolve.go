@@ -32,11 +32,11 @@ type (
 // maxResolutions bounds the callers of Node.Resolve that wait.
 const maxResolutions = 1 << 12
 
-// verdict reports whether an entry is committed, and whether that is decided. The term of the
+// entryOutcome reports whether an entry is committed, and whether that is decided. The term of the
 // committed entry at its index decides. If that term is not known, the entries around it may
 // decide, because terms never decrease along a log. The entry can never be committed if an earlier
 // index has a committed entry of a later term, or a later index one of an earlier term.
-func (c *Core) verdict(id proto.EntryID) (committed, settled bool, err error) {
+func (c *Core) entryOutcome(id proto.EntryID) (committed, decided bool, err error) {
 	if id.Index > c.commitIndex {
 		last, _ := c.log.term(c.commitIndex)
 		return false, last > id.Term, nil
@@ -78,9 +78,9 @@ func (d *Driver) isOfAnotherHistory(now time.Duration, r *Resolution) bool {
 // finishResolutions ends the waits for entries whose outcome is decided.
 func (d *Driver) finishResolutions(now time.Duration) {
 	d.resolutions = slices.DeleteFunc(d.resolutions, func(r *Resolution) bool {
-		committed, settled, err := d.core.verdict(r.EntryID)
+		committed, decided, err := d.core.entryOutcome(r.EntryID)
 		switch {
-		case !settled && !d.isOfAnotherHistory(now, r):
+		case !decided && !d.isOfAnotherHistory(now, r):
 			return false
 		case committed:
 			d.endWait(r.Done, r.Index, nil)

@@ -11,9 +11,9 @@ import (
 
 // The rules of Resolve, one by one: a log of which entries 1 to 3 are compacted, 4 to 6 are
 // committed and 7 is not.
-func TestResolveTellsWhatTheLogTells(t *testing.T) {
+func TestResolveFollowsTheLog(t *testing.T) {
 	r := newRig(t, "a b c")
-	r.startAt("a", at{log: "1 1 2 2 4 4 4", term: 4, commit: 6, compacted: 3})
+	r.startAt("a", nodeState{log: "1 1 2 2 4 4 4", term: 4, commit: 6, compacted: 3})
 	const committed, never, forgotten, open = "committed", "never", "forgotten", "open"
 	for id, want := range map[proto.EntryID]string{
 		{Index: 4, Term: 2}: committed, {Index: 5, Term: 4}: committed, {Index: 6, Term: 4}: committed,
@@ -54,7 +54,7 @@ func TestResolveTellsWhatTheLogTells(t *testing.T) {
 // Waiting callers of Resolve are bounded, and all of them end when the node stops.
 func TestResolutionsAreBounded(t *testing.T) {
 	r := newRig(t, "a b c")
-	r.startAt("a", at{log: "1 1 2", term: 2, commit: 2})
+	r.startAt("a", nodeState{log: "1 1 2", term: 2, commit: 2})
 	var events []Event
 	overloaded, stopped := 0, 0
 	for range maxResolutions + 10 {
@@ -82,7 +82,7 @@ func TestResolutionsAreBounded(t *testing.T) {
 // The step that commits an entry decides the open outcomes.
 func TestResolveWaitsForTheCommit(t *testing.T) {
 	r := newRig(t, "a b c")
-	r.startAt("a", at{log: "1 1 2", term: 2, commit: 2})
+	r.startAt("a", nodeState{log: "1 1 2", term: 2, commit: 2})
 	outcomes := map[proto.Index]proto.Index{}
 	wait := func(index proto.Index) {
 		r.do("a", ResolveRequested{&Resolution{EntryID: proto.EntryID{Index: index, Term: 2}, Done: func(at proto.Index, err error) {
@@ -96,6 +96,6 @@ func TestResolveWaitsForTheCommit(t *testing.T) {
 	require.Empty(t, outcomes)
 	request := &proto.AppendEntries{Term: 3, PrevLogIndex: 3, PrevLogTerm: 2, Entries: entry(4, 3), LeaderCommit: 4}
 	r.askAppend("b", "a", *request)
-	r.settle()
+	r.drain()
 	require.Equal(t, map[proto.Index]proto.Index{3: 3, 4: 0, 8: 0}, outcomes)
 }

@@ -14,8 +14,8 @@ import (
 // The checks G1 to G8 of internal/test/scenarios.md. They run on a node after each of its steps, because the other
 // nodes were checked after their own.
 
-// seen is what the last inspection of a node has found.
-type seen struct {
+// inspection is what the last inspection of a node has found.
+type inspection struct {
 	commitIndex  proto.Index
 	reconfigured uint64
 	log          raftLog
@@ -29,10 +29,10 @@ func (n *rigNode) inspect() {
 	n.checkLog()
 	n.checkCommitted()
 	n.checkConfigurations()
-	if n.was != nil {
-		r.must(c.commitIndex >= n.was.commitIndex, "G6: commit index of %s", n.id)
+	if n.lastInspection != nil {
+		r.must(c.commitIndex >= n.lastInspection.commitIndex, "G6: commit index of %s", n.id)
 	}
-	n.was = &seen{c.commitIndex, c.reconfigured, c.log.clone()}
+	n.lastInspection = &inspection{c.commitIndex, c.reconfigured, c.log.clone()}
 }
 
 // must is for the checks after each step, because require is slow even when it passes.
@@ -64,10 +64,10 @@ func (n *rigNode) checkLeader() {
 func (n *rigNode) checkLog() {
 	r, log := n.rig, &n.driver.core.log
 	known := log.compacted.Index
-	if n.was != nil {
-		known = max(known, min(n.was.log.last(), log.last()))
+	if n.lastInspection != nil {
+		known = max(known, min(n.lastInspection.log.last(), log.last()))
 		for known > log.compacted.Index {
-			before, _ := n.was.log.term(known)
+			before, _ := n.lastInspection.log.term(known)
 			if log.matches(known, before) {
 				break
 			}
@@ -79,7 +79,7 @@ func (n *rigNode) checkLog() {
 	}
 	before, _ := log.term(known)
 	for entry := range r.stored(n.id, known+1).All() {
-		p := place{entry.Index, entry.Term}
+		p := entryPosition{entry.Index, entry.Term}
 		what := content{before, entry.Kind, string(entry.Data)}
 		if seen, ok := r.entries[p]; ok {
 			r.must(seen == what, "G2: %s has %v at %d@%d, where there was %v", n.id, what, p.index, p.term, seen)
@@ -93,8 +93,8 @@ func (n *rigNode) checkLog() {
 func (n *rigNode) checkCommitted() {
 	r, c := n.rig, n.driver.core
 	from := max(1, c.log.compacted.Index)
-	if n.was != nil {
-		from = max(from, n.was.commitIndex+1)
+	if n.lastInspection != nil {
+		from = max(from, n.lastInspection.commitIndex+1)
 	}
 	for i := from; i <= c.commitIndex; i++ {
 		term, _ := c.log.term(i)
@@ -163,7 +163,7 @@ func (n *rigNode) checkEntries(m *proto.AppendEntries) {
 	before := m.PrevLogTerm
 	for entry := range m.Entries.All() {
 		r.must(log.matches(entry.Index, entry.Term), "L8: %s sends entry %d@%d, which is not in its log", n.id, entry.Index, entry.Term)
-		if seen, ok := r.entries[place{entry.Index, entry.Term}]; ok {
+		if seen, ok := r.entries[entryPosition{entry.Index, entry.Term}]; ok {
 			what := content{before, entry.Kind, string(entry.Data)}
 			r.must(seen == what, "G2: %s sends %v at %d@%d, where there was %v", n.id, what, entry.Index, entry.Term, seen)
 		}
@@ -226,11 +226,11 @@ func (r *rig) requireHealthy() {
 			return false
 		}
 		o := r.propose(id, fmt.Sprintf("fresh at %v", r.now))[0]
-		r.pass(beat)
+		r.pass(heartbeatInterval)
 		return o.ended && o.err == nil
 	}
-	r.passUntil(10*wait, "a leader serves", func() bool { return serves(r.leader()) })
-	r.pass(2 * wait)
+	r.passUntil(10*electionTimeout, "a leader serves", func() bool { return serves(r.leader()) })
+	r.pass(2 * electionTimeout)
 	r.requireEqual()
 }
 
@@ -257,7 +257,7 @@ func (r *rig) requireEqual() {
 // committed or not, and is dropped with that entry. Those before the last committed ones may be forgotten.
 func (n *rigNode) checkConfigurations() {
 	r, c := n.rig, n.driver.core
-	if was := n.was; was != nil && was.reconfigured == c.reconfigured && was.log.compacted == c.log.compacted && c.log.matches(was.log.last(), was.log.lastTerm()) {
+	if was := n.lastInspection; was != nil && was.reconfigured == c.reconfigured && was.log.compacted == c.log.compacted && c.log.matches(was.log.last(), was.log.lastTerm()) {
 		for entry := range r.stored(n.id, was.log.last()+1).All() { // those before are as they were
 			r.must(!proto.IsConfiguration(entry.Kind), "M3: %s does not know the configuration of entry %d", n.id, entry.Index)
 		}

@@ -13,8 +13,8 @@ import (
 // Changes of the members and of the leader, step by step: failures of other implementations that must not happen
 // here. See internal/test/scenarios.md. More scenarios are in testdata/scripts.
 
-// part leaves only the links within groups of nodes, which are given by their letters.
-func (r *rig) part(groups ...string) {
+// partition leaves only the links within groups of nodes, which are given by their letters.
+func (r *rig) partition(groups ...string) {
 	r.heal()
 	for i, group := range groups {
 		for _, other := range groups[i+1:] {
@@ -28,25 +28,25 @@ func (r *rig) part(groups ...string) {
 }
 
 // drainUntil runs what takes no time, until a condition holds.
-func (r *rig) settleUntil(holds func() bool) {
+func (r *rig) drainUntil(holds func() bool) {
 	r.t.Helper()
 	for !holds() {
-		require.True(r.t, r.settleOne(), "%s", r)
+		require.True(r.t, r.runOne(), "%s", r)
 	}
 }
 
 // skipQuietPeriod advances the clock until all nodes may vote, without letting any of them campaign.
-func (r *rig) quiet() {
-	r.now += wait
+func (r *rig) skipQuietPeriod() {
+	r.now += electionTimeout
 	for _, id := range r.ids {
 		if r.up(id) {
-			r.core(id).electionDeadline = max(r.core(id).electionDeadline, r.now+wait)
+			r.core(id).electionDeadline = max(r.core(id).electionDeadline, r.now+electionTimeout)
 		}
 	}
 }
 
 // withJoiners returns a cluster of founding members, the first of which leads, and of
-// nodes that wait to be taken in.
+// nodes that wait to be added.
 func withJoiners(t *testing.T, members, joiners string) *rig {
 	r := newRig(t, members)
 	r.addJoiners(joiners)
@@ -105,20 +105,20 @@ func (o *decision) end(t require.TestingT) func(proto.Index, error) {
 func (r *rig) change(id proto.NodeID, expected proto.Index, changes ...proto.MemberChange) *decision {
 	o := new(decision)
 	r.do(id, ChangeRequested{Expected: expected, Changes: changes, Done: o.end(r.t)})
-	r.tellDisks(id)
+	r.answerDiskQueries(id)
 	return o
 }
 
 // answerDiskQueries answers a leader's disk queries for the nodes that it is about to add.
-func (r *rig) tellDisks(leader proto.NodeID) {
+func (r *rig) answerDiskQueries(leader proto.NodeID) {
 	if !r.up(leader) {
 		return
 	}
-	r.table = slices.DeleteFunc(r.table, func(p *packet) bool {
+	r.inFlight = slices.DeleteFunc(r.inFlight, func(p *packet) bool {
 		m, is := p.request.(*proto.VoteRequest)
 		return is && m.Disk == proto.WhichDisk
 	})
-	for _, q := range slices.Clone(r.node(leader).driver.reconfiguration.inquiries) {
+	for _, q := range slices.Clone(r.node(leader).driver.reconfiguration.diskQueries) {
 		for _, id := range q.missing() {
 			r.do(leader, diskAnswered(id, q.number, &proto.VoteResponse{PreVote: true, Incarnation: r.nodes[id].incarnation}))
 		}
@@ -132,24 +132,24 @@ func (r *rig) transfer(id, to proto.NodeID) *decision {
 	return o
 }
 
-func (r *rig) memberCalled(id proto.NodeID, role proto.MemberRole) proto.Member {
+func (r *rig) member(id proto.NodeID, role proto.MemberRole) proto.Member {
 	return proto.Member{ID: id, Address: string(id) + ".example:1", Role: role}
 }
 
 func (r *rig) adds(id proto.NodeID) proto.MemberChange {
-	return proto.MemberChange{Kind: proto.ChangeAdd, Member: r.memberCalled(id, proto.Voter)}
+	return proto.MemberChange{Kind: proto.ChangeAdd, Member: r.member(id, proto.Voter)}
 }
 
 func (r *rig) addsLearner(id proto.NodeID) proto.MemberChange {
-	return proto.MemberChange{Kind: proto.ChangeAdd, Member: r.memberCalled(id, proto.Learner)}
+	return proto.MemberChange{Kind: proto.ChangeAdd, Member: r.member(id, proto.Learner)}
 }
 
 func (r *rig) promotes(id proto.NodeID) proto.MemberChange {
-	return proto.MemberChange{Kind: proto.ChangeUpdate, Member: r.memberCalled(id, proto.Voter)}
+	return proto.MemberChange{Kind: proto.ChangeUpdate, Member: r.member(id, proto.Voter)}
 }
 
 func (r *rig) demotes(id proto.NodeID) proto.MemberChange {
-	return proto.MemberChange{Kind: proto.ChangeUpdate, Member: r.memberCalled(id, proto.Learner)}
+	return proto.MemberChange{Kind: proto.ChangeUpdate, Member: r.member(id, proto.Learner)}
 }
 
 func removes(id proto.NodeID) proto.MemberChange {
@@ -183,8 +183,8 @@ func membersLine(c proto.Configuration) string {
 }
 
 // setIntent makes a leader append the intent of a member, which becomes a learner.
-func (r *rig) state(leader, id proto.NodeID, next proto.Intent) *decision {
-	o, e := new(decision), UpdateChange(r.memberCalled(id, proto.Learner), next)
+func (r *rig) setIntent(leader, id proto.NodeID, next proto.Intent) *decision {
+	o, e := new(decision), UpdateChange(r.member(id, proto.Learner), next)
 	e.Done = o.end(r.t)
 	r.do(leader, e)
 	return o

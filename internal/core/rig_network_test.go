@@ -14,14 +14,14 @@ func (r *rig) put(p *packet) {
 		r.sent(p)
 	}
 	p.due = r.now
-	if r.late != nil {
-		p.due += r.late()
+	if r.delay != nil {
+		p.due += r.delay()
 	}
-	if r.gone[p.link] {
+	if r.blocked[p.link] {
 		r.lose(p)
 		return
 	}
-	r.table = append(r.table, p)
+	r.inFlight = append(r.inFlight, p)
 }
 
 // lose drops a message. The node that waits for the answer gets an error, as from a timeout or a broken stream.
@@ -31,7 +31,7 @@ func (r *rig) lose(p *packet) {
 		asker = p.to
 	}
 	if !p.lost && r.nodes[asker].started {
-		r.table = append(r.table, &packet{link: p.link, due: r.now, life: p.life, request: p.request, lost: true})
+		r.inFlight = append(r.inFlight, &packet{link: p.link, due: r.now, run: p.run, request: p.request, lost: true})
 	}
 }
 
@@ -40,7 +40,7 @@ func (r *rig) disconnect(a, b proto.NodeID) { r.block(a, b); r.block(b, a) }
 
 // block drops all messages in one direction.
 func (r *rig) block(from, to proto.NodeID) {
-	r.gone[link{from, to}] = true
+	r.blocked[link{from, to}] = true
 	for _, p := range r.remove(func(p *packet) bool { return p.link == link{from, to} && !p.lost }) {
 		r.lose(p)
 	}
@@ -57,19 +57,19 @@ func (r *rig) isolate(id proto.NodeID) {
 
 // heal ends disconnections and holds.
 func (r *rig) heal() {
-	clear(r.gone)
+	clear(r.blocked)
 	clear(r.held)
 }
 
-// hold keeps messages in one direction on the table until release.
+// hold keeps messages in one direction in flight until release.
 func (r *rig) hold(from, to proto.NodeID) { r.held[link{from, to}] = true }
 
 func (r *rig) release(from, to proto.NodeID) { delete(r.held, link{from, to}) }
 
-// remove takes messages off the table.
+// remove takes messages out of the network.
 func (r *rig) remove(which func(*packet) bool) []*packet {
 	var removed []*packet
-	r.table = slices.DeleteFunc(r.table, func(p *packet) bool {
+	r.inFlight = slices.DeleteFunc(r.inFlight, func(p *packet) bool {
 		if which(p) {
 			removed = append(removed, p)
 			return true
@@ -79,7 +79,7 @@ func (r *rig) remove(which func(*packet) bool) []*packet {
 	return removed
 }
 
-// take takes the messages from one node to another off the table: requests as
+// take takes the messages from one node to another out of the network: requests as
 // they are, and answers.
 func (r *rig) take(from, to proto.NodeID) []any {
 	var messages []any
@@ -93,8 +93,8 @@ func (r *rig) take(from, to proto.NodeID) []any {
 	return messages
 }
 
-// mail takes the messages of one kind from one node to another off the table.
-func mail[M any](r *rig, from, to proto.NodeID) []M {
+// takeSent takes the messages of one kind from one node to another out of the network.
+func takeSent[M any](r *rig, from, to proto.NodeID) []M {
 	var messages []M
 	for _, p := range r.remove(func(p *packet) bool {
 		_, isRequest := p.request.(M)
@@ -128,13 +128,13 @@ func (r *rig) deliverRequest(p *packet) {
 		r.lose(p)
 		return
 	}
-	life := n.life
+	life := n.run
 	respond := func(response proto.PeerResponse, err error) {
-		if n.life == life {
+		if n.run == life {
 			if err == nil {
 				n.checkAnswer(p.from, response)
 			}
-			r.put(&packet{link: link{p.to, p.from}, life: p.life, request: p.request, answer: response, err: err})
+			r.put(&packet{link: link{p.to, p.from}, run: p.run, request: p.request, answer: response, err: err})
 		}
 	}
 	n.advance([]Event{RequestReceived{p.request, respond}}, nil)
@@ -142,7 +142,7 @@ func (r *rig) deliverRequest(p *packet) {
 
 func (r *rig) deliverAnswer(p *packet) {
 	n := r.nodes[p.to]
-	if n.driver == nil || n.life != p.life || !n.called(p.request) {
+	if n.driver == nil || n.run != p.run || !n.endCall(p.request) {
 		return
 	}
 	n.advance([]Event{endOfCall(p.from, p.request, p.answer, p.err)}, nil)
@@ -217,17 +217,17 @@ var errUnreachableInRig = errors.New("no route")
 
 func (r *rig) deliverLoss(p *packet) {
 	asker, other := p.from, p.to
-	if !p.asked(asker) {
+	if !p.isFrom(asker) {
 		asker, other = p.to, p.from
 	}
 	n := r.nodes[asker]
-	if n.driver != nil && n.life == p.life && n.called(p.request) {
+	if n.driver != nil && n.run == p.run && n.endCall(p.request) {
 		n.advance([]Event{endOfCall(other, p.request, nil, errUnreachableInRig)}, nil)
 	}
 }
 
 // isFrom reports whether id sent the request.
-func (p *packet) asked(id proto.NodeID) bool {
+func (p *packet) isFrom(id proto.NodeID) bool {
 	switch m := p.request.(type) {
 	case *proto.VoteRequest:
 		return m.From == id
@@ -248,7 +248,7 @@ func (p *packet) asked(id proto.NodeID) bool {
 // deliverable reports whether a message can be delivered now.
 func (r *rig) deliverable(p *packet) bool {
 	receiver := p.to
-	if p.lost && !p.asked(p.to) {
+	if p.lost && !p.isFrom(p.to) {
 		receiver = p.from
 	}
 	return p.due <= r.now && !r.held[p.link] && r.nodes[receiver].started && !r.nodes[receiver].frozen

@@ -14,16 +14,16 @@ import (
 )
 
 // askAndDrain sends a request to a node, and runs everything that takes no time.
-func (r *rig) askAndSettle(from, to proto.NodeID, request proto.PeerRequest) *given {
+func (r *rig) askAndDrain(from, to proto.NodeID, request proto.PeerRequest) *pendingResponse {
 	answer := r.ask(from, to, request)
-	r.settle()
+	r.drain()
 	return answer
 }
 
 // Requests that a test sends, proposals, and the checks of the rig.
 
-// given is the response to a request, once it has arrived.
-type given struct {
+// pendingResponse is the response to a request, once it has arrived.
+type pendingResponse struct {
 	done     bool
 	response proto.PeerResponse
 	err      error
@@ -31,16 +31,16 @@ type given struct {
 
 // ask delivers a request as one from another member, and returns the answer,
 // which comes once the disk allows it.
-func (r *rig) ask(from, to proto.NodeID, request proto.PeerRequest) *given {
+func (r *rig) ask(from, to proto.NodeID, request proto.PeerRequest) *pendingResponse {
 	r.fillHeader(from, to, request)
-	a := new(given)
+	a := new(pendingResponse)
 	n := r.nodes[to]
 	n.advance([]Event{RequestReceived{request, func(response proto.PeerResponse, err error) {
 		r.must(!a.done, "a second answer")
 		if err == nil {
 			n.checkAnswer(from, response)
 		}
-		*a = given{true, response, err}
+		*a = pendingResponse{true, response, err}
 	}}}, nil)
 	if !n.stalled {
 		r.finishWrite(to)
@@ -83,7 +83,7 @@ func (r *rig) askAppend(from, to proto.NodeID, request proto.AppendEntries) *pro
 	return answerOf[*proto.AppendResponse](r, r.ask(from, to, &request))
 }
 
-func answerOf[R any](r *rig, a *given) R {
+func answerOf[R any](r *rig, a *pendingResponse) R {
 	require.True(r.t, a.done, "no answer")
 	require.NoError(r.t, a.err)
 	response, ok := a.response.(R)
@@ -91,14 +91,14 @@ func answerOf[R any](r *rig, a *given) R {
 	return response
 }
 
-// acknowledge answers a leader's AppendEntries for a puppet: its log matches up
+// acknowledge answers a leader's AppendEntries for a stub: its log matches up
 // to an index.
 func (r *rig) acknowledge(leader, follower proto.NodeID, match proto.Index) {
 	term := r.core(leader).currentTerm
 	r.do(leader, appendAnswered(follower, term, &proto.AppendResponse{Term: term, Success: true, Match: match, Incarnation: r.nodes[follower].incarnation}))
 }
 
-// reject answers a leader's AppendEntries for a puppet: entry prev is not in
+// reject answers a leader's AppendEntries for a stub: entry prev is not in
 // its log, which may agree up to an index.
 func (r *rig) reject(leader, follower proto.NodeID, prev, index proto.Index, term proto.Term) {
 	current := r.core(leader).currentTerm
@@ -168,7 +168,7 @@ func termsOf(entries proto.Entries) string {
 }
 
 // saved returns the terms of the log that a node's storage holds.
-func (r *rig) saved(id proto.NodeID) string { return termsOf(kept(r.nodes[id].storage)) }
+func (r *rig) saved(id proto.NodeID) string { return termsOf(storedEntries(r.nodes[id].storage)) }
 
 func loaded(s store.Storage) proto.StorageState {
 	state, err := s.Load()
@@ -178,8 +178,8 @@ func loaded(s store.Storage) proto.StorageState {
 	return state
 }
 
-// kept returns all entries that a storage keeps.
-func kept(s store.Storage) proto.Entries {
+// storedEntries returns all entries that a storage keeps.
+func storedEntries(s store.Storage) proto.Entries {
 	state := loaded(s)
 	var all proto.Entries
 	for next := state.Compacted.Index + 1; next <= state.Last; next = proto.LastIndex(all) + 1 {
@@ -199,8 +199,8 @@ func (r *rig) hardState(id proto.NodeID) proto.HardState {
 func (r *rig) reason(id proto.NodeID) string { return r.nodes[id].driver.status(r.now).Reason }
 
 // logged reports whether a node has logged an action.
-func (r *rig) told(id proto.NodeID, action string) bool {
-	return slices.ContainsFunc(r.nodes[id].notes, func(n LogLine) bool { return n.Action == action })
+func (r *rig) logged(id proto.NodeID, action string) bool {
+	return slices.ContainsFunc(r.nodes[id].logLines, func(n LogLine) bool { return n.Action == action })
 }
 
 func (r *rig) String() string {

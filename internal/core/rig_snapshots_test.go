@@ -44,7 +44,7 @@ func (r *rig) newStorage() store.Storage {
 // same bytes whenever the same was done.
 func (r *rig) fileOptions() snapshot.Options {
 	return snapshot.Options{
-		ChunkBytes: 50, SyncBytes: r.sync,
+		ChunkBytes: 50, SyncBytes: r.syncBytes,
 		Random: func() uint64 { r.files++; return r.files },
 	}
 }
@@ -86,7 +86,7 @@ func (r *rig) writeSnapshot(files *store.Snapshots, entries proto.Entries) {
 	require.NoError(r.t, files.Open(r.fingerprint))
 	members := r.configuration
 	if members.Index == 0 {
-		members = r.first(r.ids[0]).HardState.Configurations[0]
+		members = r.firstBatch(r.ids[0]).HardState.Configurations[0]
 	}
 	written := files.Write(r.t.Context(), proto.SnapshotJob{
 		Metadata: proto.SnapshotMetadata{EntryID: id, Configuration: members},
@@ -118,8 +118,8 @@ func (r *rig) snapshotOf(term proto.Term, entries proto.Entries) *proto.InstallS
 	return &proto.InstallSnapshot{Term: term, LastIndex: last.Index, LastTerm: last.Term, Transfer: chunk.Number, Size: chunk.Size, Data: chunk.Data}
 }
 
-// parts cuts a message that carries a whole snapshot.
-func parts(m *proto.InstallSnapshot, bytes int) []*proto.InstallSnapshot {
+// splitSnapshot cuts a message that carries a whole snapshot.
+func splitSnapshot(m *proto.InstallSnapshot, bytes int) []*proto.InstallSnapshot {
 	var all []*proto.InstallSnapshot
 	for at := 0; at < len(m.Data); at += bytes {
 		part := *m
@@ -132,7 +132,7 @@ func parts(m *proto.InstallSnapshot, bytes int) []*proto.InstallSnapshot {
 func (r *rig) askSnapshot(from, to proto.NodeID, request *proto.InstallSnapshot) *proto.SnapshotResponse {
 	again := *request
 	answer := r.ask(from, to, &again)
-	r.settle()
+	r.drain()
 	return answerOf[*proto.SnapshotResponse](r, answer)
 }
 
@@ -191,19 +191,19 @@ func (r *rig) workOnSnapshots(id proto.NodeID) bool {
 	case s.writing != nil:
 		job := *s.writing
 		s.writing = nil
-		n.tellUnlessDark(SnapshotWritten(files.Write(context.Background(), job)))
+		n.deliverUnlessPowerLost(SnapshotWritten(files.Write(context.Background(), job)))
 	case len(s.reads) > 0:
 		first := s.reads[0]
 		s.reads = s.reads[1:]
-		n.tellUnlessDark(ChunkRead(files.Read(context.Background(), first)))
+		n.deliverUnlessPowerLost(ChunkRead(files.Read(context.Background(), first)))
 	case len(s.chunks) > 0:
 		first := s.chunks[0]
 		s.chunks = s.chunks[1:]
 		stored := s.receiver.StoreChunk(first)
 		if stored.Complete != nil {
-			r.came++
+			r.snapshotsReceived++
 		}
-		n.tellUnlessDark(ChunkStored(stored))
+		n.deliverUnlessPowerLost(ChunkStored(stored))
 	default:
 		return false
 	}
@@ -211,7 +211,7 @@ func (r *rig) workOnSnapshots(id proto.NodeID) bool {
 }
 
 // deliverUnlessPowerLost passes the result of disk work to a node, unless it has lost power.
-func (n *rigNode) tellUnlessDark(event Event) {
+func (n *rigNode) deliverUnlessPowerLost(event Event) {
 	if !n.lostPower() {
 		n.advance([]Event{event}, nil)
 	}
@@ -229,14 +229,14 @@ func (n *rigNode) beginSnapshotWork() {
 
 // trackChunk records a chunk that leaves, so that it can time out. Otherwise the leader would wait for a lost one
 // forever.
-func (n *rigNode) call(r Request) {
+func (n *rigNode) trackChunk(r Request) {
 	if m, ok := r.Message.(*proto.InstallSnapshot); ok {
 		n.snapshots.calls = append(n.snapshots.calls, snapshotCall{r.To, m, n.rig.now + r.Timeout})
 	}
 }
 
 // endCall reports whether the node still waits for the answer to a request, and ends the wait for a chunk.
-func (n *rigNode) called(request proto.PeerRequest) bool {
+func (n *rigNode) endCall(request proto.PeerRequest) bool {
 	m, ok := request.(*proto.InstallSnapshot)
 	if !ok {
 		return true
@@ -251,7 +251,7 @@ func (n *rigNode) called(request proto.PeerRequest) bool {
 }
 
 // chunkDeadline returns when the first unanswered chunk times out.
-func (n *rigNode) patience() time.Duration {
+func (n *rigNode) chunkDeadline() time.Duration {
 	until := time.Duration(math.MaxInt64)
 	for _, call := range n.snapshots.calls {
 		until = min(until, call.until)
@@ -264,7 +264,7 @@ func (r *rig) expire(id proto.NodeID) bool {
 	n := r.nodes[id]
 	for _, call := range n.snapshots.calls {
 		if call.until <= r.now {
-			n.called(call.request)
+			n.endCall(call.request)
 			n.advance([]Event{endOfCall(call.to, call.request, nil, context.DeadlineExceeded)}, nil)
 			return true
 		}
@@ -281,8 +281,8 @@ func (n *rigNode) checkSnapshot(m *proto.InstallSnapshot) {
 	require.Equal(r.t, r.committed[m.LastIndex-1].term, m.LastTerm, "G3: %s sends a snapshot of entry %d", n.id, m.LastIndex)
 }
 
-// held returns the IDs of the whole snapshots that a node has, the newest first.
-func (n *rigNode) held() []proto.EntryID {
+// storedSnapshots returns the IDs of the whole snapshots that a node has, the newest first.
+func (n *rigNode) storedSnapshots() []proto.EntryID {
 	var ids []proto.EntryID
 	for _, info := range store.SnapshotsOf(n).Files.List() {
 		if info.Err == nil {

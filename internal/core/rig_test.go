@@ -21,8 +21,8 @@ import (
 
 // The times of every rig.
 const (
-	beat = 100 * time.Millisecond // HeartbeatInterval
-	wait = 500 * time.Millisecond // ElectionTimeout
+	heartbeatInterval = 100 * time.Millisecond // HeartbeatInterval
+	electionTimeout   = 500 * time.Millisecond // ElectionTimeout
 )
 
 // rig is a cluster of drivers without goroutines, sleeps or sockets. A message stays in flight until the test
@@ -34,39 +34,39 @@ const (
 //
 // After each step of a node, the rig checks it against the history of the cluster: see inspect.
 type rig struct {
-	t     *testing.T
-	seed  uint64
-	now   time.Duration
-	ids   []proto.NodeID
-	nodes map[proto.NodeID]*rigNode
-	table []*packet // in the order of sending
-	gone  map[link]bool
-	held  map[link]bool
-	late  func() time.Duration                 // how long a message takes; nil: no time
-	tune  func(*Settings)                      // changes the settings of nodes started from now on
-	watch func(*rigNode, step, Work)           // sees every advance, if set
-	sent  func(*packet)                        // sees every message that leaves, if set
-	ended func(proto.NodeID, string, *outcome) // sees the outcome of every command, if set
-	queue int                                  // MaxUnappliedBytes
-	cache int                                  // LogCacheBytes of nodes started from now on
-	every int                                  // SnapshotEntries, likewise; 0: only on request
-	trail int                                  // TrailingEntries, likewise
-	sync  int64                                // how many bytes of a snapshot are received between two syncs, likewise; 0: all
-	files uint64                               // counts the snapshots that were written
+	t                 *testing.T
+	seed              uint64
+	now               time.Duration
+	ids               []proto.NodeID
+	nodes             map[proto.NodeID]*rigNode
+	inFlight          []*packet // in the order of sending
+	blocked           map[link]bool
+	held              map[link]bool
+	delay             func() time.Duration                 // how long a message takes; nil: no time
+	tune              func(*Settings)                      // changes the settings of nodes started from now on
+	watch             func(*rigNode, step, Work)           // sees every advance, if set
+	sent              func(*packet)                        // sees every message that leaves, if set
+	ended             func(proto.NodeID, string, *outcome) // sees the outcome of every command, if set
+	maxUnappliedBytes int                                  // MaxUnappliedBytes
+	cache             int                                  // LogCacheBytes of nodes started from now on
+	snapshotEntries   int                                  // SnapshotEntries, likewise; 0: only on request
+	trailingEntries   int                                  // TrailingEntries, likewise
+	syncBytes         int64                                // how many bytes of a snapshot are received between two syncs, likewise; 0: all
+	files             uint64                               // counts the snapshots that were written
 
 	configuration proto.ConfigurationEntry // in snapshots that are made by hand; zero: the first one
 
 	founding bool // the log does not name the founding members, as with a new cluster
 
-	chunks map[proto.EntryID]proto.ReadResult // snapshots that were sent by hand
-	came   int                                // counts the snapshots that arrived
+	chunks            map[proto.EntryID]proto.ReadResult // snapshots that were sent by hand
+	snapshotsReceived int                                // counts the snapshots that arrived
 
 	fingerprint [16]byte
 
 	configurations []proto.ConfigurationEntry // that were committed, in order
 
 	leaders   map[proto.Term]proto.NodeID                  // G1
-	entries   map[place]content                            // G2: the entry at each index and term, and the term before it
+	entries   map[entryPosition]content                    // G2: the entry at each index and term, and the term before it
 	committed []commitment                                 // G3, G4: by index from 1 on
 	commands  []string                                     // G5: what state machines were given
 	votes     map[proto.Term]map[proto.NodeID]proto.NodeID // granted votes that left, by voter
@@ -74,7 +74,7 @@ type rig struct {
 
 type link struct{ from, to proto.NodeID }
 
-type place struct {
+type entryPosition struct {
 	index proto.Index
 	term  proto.Term
 }
@@ -95,7 +95,7 @@ type commitment struct {
 type packet struct {
 	link
 	due     time.Duration
-	life    int // of the process that waits for the answer
+	run     int // of the process that waits for the answer
 	request proto.PeerRequest
 	answer  proto.PeerResponse // nil: this is the request itself
 	err     error
@@ -109,7 +109,7 @@ type rigNode struct {
 	joins       bool // it is no founding member
 	incarnation uint64
 	firstDisk   uint64 // its first incarnation
-	life        int    // counts the processes
+	run         int    // counts the processes
 	started     bool
 	storage     store.Storage
 	disk        *vfs.Memory // below the storage, if that is in files
@@ -122,18 +122,18 @@ type rigNode struct {
 	machine  rigMachine
 	sessions *session.Table
 
-	reads   []LogRead // under way
-	unread  bool      // reads do not end by themselves
-	readErr error     // what reads end with, those of the applier too
+	reads        []LogRead // under way
+	readsStalled bool      // reads do not end by themselves
+	readErr      error     // what reads end with, those of the applier too
 
 	snapshots snapshotWork
 
 	frozen bool // the process is paused: it gets no events and no ticks
 
-	failure error
-	notes   []LogLine
-	was     *seen      // at the last inspection
-	used    proto.Term // the highest term in a message that left (G6)
+	failure        error
+	logLines       []LogLine
+	lastInspection *inspection // at the last inspection
+	used           proto.Term  // the highest term in a message that left (G6)
 }
 
 // The rig starts drivers and runs the applier with the code of package replica. That imports this
@@ -178,16 +178,16 @@ func (m *rigMachine) Apply(command []byte) ([]byte, error) {
 // them started.
 func newRig(t *testing.T, names string) *rig {
 	r := &rig{
-		t: t, seed: 1, nodes: map[proto.NodeID]*rigNode{}, gone: map[link]bool{}, held: map[link]bool{},
-		leaders: map[proto.Term]proto.NodeID{}, entries: map[place]content{}, votes: map[proto.Term]map[proto.NodeID]proto.NodeID{},
-		queue: 64 << 20, cache: 32 << 20, trail: 1, chunks: map[proto.EntryID]proto.ReadResult{},
+		t: t, seed: 1, nodes: map[proto.NodeID]*rigNode{}, blocked: map[link]bool{}, held: map[link]bool{},
+		leaders: map[proto.Term]proto.NodeID{}, entries: map[entryPosition]content{}, votes: map[proto.Term]map[proto.NodeID]proto.NodeID{},
+		maxUnappliedBytes: 64 << 20, cache: 32 << 20, trailingEntries: 1, chunks: map[proto.EntryID]proto.ReadResult{},
 	}
 	for i, name := range strings.Fields(names) {
 		id := proto.NodeID(name)
 		r.ids = append(r.ids, id)
 		r.nodes[id] = &rigNode{rig: r, id: id, incarnation: 0xa0 + uint64(i), firstDisk: 0xa0 + uint64(i), storage: r.newStorage()}
 	}
-	r.fingerprint = r.first(r.ids[0]).HardState.Fingerprint
+	r.fingerprint = r.firstBatch(r.ids[0]).HardState.Fingerprint
 	return r
 }
 
@@ -228,7 +228,7 @@ func (r *rig) founders() map[proto.NodeID]string {
 	return peers
 }
 
-func (r *rig) first(id proto.NodeID) proto.SaveBatch {
+func (r *rig) firstBatch(id proto.NodeID) proto.SaveBatch {
 	if n := r.nodes[id]; n.joins {
 		return proto.SaveBatch{HardState: &proto.HardState{ID: id, Incarnation: n.incarnation, Joined: true}}
 	}
@@ -242,17 +242,17 @@ func (r *rig) first(id proto.NodeID) proto.SaveBatch {
 // start starts a node for the first time.
 func (r *rig) start(id proto.NodeID) {
 	r.nodes[id].open()
-	require.NoError(r.t, r.nodes[id].storage.Save(r.first(id)))
+	require.NoError(r.t, r.nodes[id].storage.Save(r.firstBatch(id)))
 	if r.nodes[id].disk != nil {
 		r.crash(id) // so that boot can open the disk
 	}
 	r.nodes[id].boot(!r.nodes[id].joins && r.nodes[id].incarnation != r.nodes[id].firstDisk)
 }
 
-// at is a state to start in. The log is given by the terms of its entries, the
+// nodeState is a state to start in. The log is given by the terms of its entries, the
 // first of which is the first configuration's; entries of equal index and term
 // are equal.
-type at struct {
+type nodeState struct {
 	log       string
 	term      proto.Term // 0: of the last entry
 	vote      proto.NodeID
@@ -264,8 +264,8 @@ type at struct {
 }
 
 // startAt starts a member in an exact state.
-func (r *rig) startAt(id proto.NodeID, s at) {
-	batch := r.first(id)
+func (r *rig) startAt(id proto.NodeID, s nodeState) {
+	batch := r.firstBatch(id)
 	batch.Entries = r.log(s.log)
 	batch.Commit = s.commit
 	batch.HardState.Term = max(s.term, proto.RunsOf(batch.Entries)[len(proto.RunsOf(batch.Entries))-1].Term)
@@ -293,11 +293,11 @@ func (r *rig) startAt(id proto.NodeID, s at) {
 // warm puts the whole log into memory, as if it had come from a leader.
 func (n *rigNode) warm() {
 	log := &n.driver.core.log
-	log.runs = slices.Clip(proto.RunsOf(kept(n.storage)))
+	log.runs = slices.Clip(proto.RunsOf(storedEntries(n.storage)))
 	for _, r := range log.runs {
 		log.cachedBytes += runWeight(r)
 	}
-	n.was.log = log.clone()
+	n.lastInspection.log = log.clone()
 }
 
 // log returns a log of those terms, from index 1 on.
@@ -315,7 +315,7 @@ func (r *rig) logEntries(terms string) []proto.LogEntry {
 		entries[i].Data = fmt.Appendf(nil, "%d@%d", entries[i].Index, entries[i].Term)
 	}
 	if len(entries) > 0 {
-		for entry := range r.first(r.ids[0]).Entries.All() {
+		for entry := range r.firstBatch(r.ids[0]).Entries.All() {
 			entries[0] = entry
 		}
 	}
@@ -340,15 +340,15 @@ func (n *rigNode) boot(restarted bool) {
 	settings := Settings{
 		ID: n.id, Address: rigAddress(n.id),
 		Fingerprint: state.HardState.Fingerprint, Incarnation: state.HardState.Incarnation,
-		HeartbeatInterval: beat, ElectionTimeout: wait, DiskStallLimit: 5 * wait,
+		HeartbeatInterval: heartbeatInterval, ElectionTimeout: electionTimeout, DiskStallLimit: 5 * electionTimeout,
 		MaxBatchBytes: 1 << 20, MaxInflightBytes: 16 << 20, MaxInflightMessages: 64,
 		SnapshotRate: math.MaxInt, ChunkBytes: 256 << 10, Join: n.joins,
 	}
 	if n.rig.tune != nil {
 		n.rig.tune(&settings)
 	}
-	n.life++
-	c, err := New(settings, state, n.rig.seed*1000+uint64(n.life), n.rig.now)
+	n.run++
+	c, err := New(settings, state, n.rig.seed*1000+uint64(n.run), n.rig.now)
 	require.NoError(n.rig.t, err)
 	if !restarted { // its start is long ago
 		if c.quietUntil = 0; c.soleVoter() {
@@ -356,14 +356,14 @@ func (n *rigNode) boot(restarted bool) {
 		}
 	}
 	require.GreaterOrEqual(n.rig.t, c.currentTerm, n.used, "G6: %s comes back in a term before one that it has used", n.id)
-	store.SnapshotsOf(n).Options.SyncBytes = n.rig.sync
+	store.SnapshotsOf(n).Options.SyncBytes = n.rig.syncBytes
 	n.driver, err = RigStartDriver(n.rig.t.Context(), c, store.SnapshotsOf(n), DriverSettings{
-		MaxApplyBytes: 4 << 20, MaxUnappliedBytes: n.rig.queue, LogCacheBytes: n.rig.cache,
-		SnapshotEntries: n.rig.every, SnapshotBytes: 1 << 20, TrailingEntries: n.rig.trail,
+		MaxApplyBytes: 4 << 20, MaxUnappliedBytes: n.rig.maxUnappliedBytes, LogCacheBytes: n.rig.cache,
+		SnapshotEntries: n.rig.snapshotEntries, SnapshotBytes: 1 << 20, TrailingEntries: n.rig.trailingEntries,
 	})
 	require.NoError(n.rig.t, err)
 	n.started = true
-	n.machine, n.task, n.saving, n.reads, n.failure, n.was = rigMachine{}, nil, nil, nil, nil, nil
+	n.machine, n.task, n.saving, n.reads, n.failure, n.lastInspection = rigMachine{}, nil, nil, nil, nil, nil
 	n.sessions = session.New()
 	n.snapshots = snapshotWork{receiver: store.SnapshotReceiver{Store: store.SnapshotsOf(n)}, slow: n.snapshots.slow}
 	n.advance(nil, nil)
@@ -402,7 +402,7 @@ func (r *rig) restart(id proto.NodeID) {
 		r.crash(id)
 	}
 	n := r.nodes[id]
-	n.stalled, n.slow, n.unread, n.snapshots.slow = false, false, false, false
+	n.stalled, n.slow, n.readsStalled, n.snapshots.slow = false, false, false, false
 	n.boot(true)
 }
 
@@ -427,7 +427,7 @@ func (n *rigNode) advance(events []Event, batches []*CommandBatch) {
 	if n.rig.watch != nil {
 		n.rig.watch(n, step{n.rig.now, deadline, events, batches}, w)
 	}
-	n.notes = append(n.notes, w.LogLines...)
+	n.logLines = append(n.logLines, w.LogLines...)
 	if w.Save != nil {
 		n.rig.must(n.saving == nil, "a write is handed out while one is under way")
 		n.saving = w.Save
@@ -441,8 +441,8 @@ func (n *rigNode) advance(events []Event, batches []*CommandBatch) {
 	}
 	for _, request := range w.Requests {
 		n.checkRequest(request)
-		n.call(request)
-		n.rig.put(&packet{link: link{n.id, request.To}, life: n.life, request: request.Message})
+		n.trackChunk(request)
+		n.rig.put(&packet{link: link{n.id, request.To}, run: n.run, request: request.Message})
 	}
 	n.takeSnapshotWork(w)
 	n.reads = append(n.reads, w.Reads...)
@@ -485,7 +485,7 @@ func (r *rig) stall(id proto.NodeID) { r.nodes[id].stalled = true }
 
 func (r *rig) resume(id proto.NodeID) {
 	r.nodes[id].stalled = false
-	r.settle()
+	r.drain()
 }
 
 // apply lets the state machine do what it was given.
@@ -535,22 +535,22 @@ func (n *rigNode) Entries(first, last proto.Index, maxBytes int) (proto.Entries,
 }
 
 // drain runs everything that takes no time, until nothing is left.
-func (r *rig) settle() {
+func (r *rig) drain() {
 	for range 100_000 {
-		if !r.settleOne() {
+		if !r.runOne() {
 			return
 		}
 	}
 	require.Fail(r.t, "the cluster does not come to rest")
 }
 
-func (r *rig) settleOne() bool {
+func (r *rig) runOne() bool {
 	if r.workOne() {
 		return true
 	}
-	for i, p := range r.table {
+	for i, p := range r.inFlight {
 		if r.deliverable(p) {
-			r.table = slices.Delete(r.table, i, i+1)
+			r.inFlight = slices.Delete(r.inFlight, i, i+1)
 			r.deliver(p)
 			return true
 		}
@@ -570,7 +570,7 @@ func (r *rig) workOne() bool {
 		case n.task != nil && !n.slow:
 			r.apply(id)
 			return true
-		case len(n.reads) > 0 && !n.unread:
+		case len(n.reads) > 0 && !n.readsStalled:
 			r.read(id)
 			return true
 		case !n.snapshots.slow && r.workOnSnapshots(id), r.expire(id):
@@ -586,15 +586,15 @@ func (r *rig) awake(id proto.NodeID) bool { return r.up(id) && !r.nodes[id].froz
 // pass advances the clock, and runs everything that happens meanwhile.
 func (r *rig) pass(d time.Duration) {
 	end := r.now + d
-	r.settle()
+	r.drain()
 	for {
 		next := end
 		for _, id := range r.ids {
 			if r.awake(id) {
-				next = min(next, r.core(id).deadline(), r.nodes[id].patience())
+				next = min(next, r.core(id).deadline(), r.nodes[id].chunkDeadline())
 			}
 		}
-		for _, p := range r.table {
+		for _, p := range r.inFlight {
 			if p.due > r.now {
 				next = min(next, p.due)
 			}
@@ -605,7 +605,7 @@ func (r *rig) pass(d time.Duration) {
 				r.do(id)
 			}
 		}
-		r.settle()
+		r.drain()
 		if r.now >= end {
 			return
 		}
@@ -616,14 +616,14 @@ func (r *rig) pass(d time.Duration) {
 func (r *rig) passUntil(limit time.Duration, what string, holds func() bool) {
 	for end := r.now + limit; !holds(); {
 		require.Less(r.t, r.now, end, "within %v: %s\n%s", limit, what, r)
-		r.pass(beat / 4)
+		r.pass(heartbeatInterval / 4)
 	}
 }
 
 // timeOut ends a node's election wait.
 func (r *rig) timeOut(id proto.NodeID) {
 	c := r.core(id)
-	letsOthersCampaign := c.role == proto.Follower && c.leader != "" && c.handicap > noHandicap && c.isFitToLead(r.now)
+	letsOthersCampaign := c.role == proto.Follower && c.leader != "" && c.penalty > noPenalty && c.isFitToLead(r.now)
 	c.electionDeadline = r.now
 	if r.do(id); letsOthersCampaign && r.up(id) && c.role == proto.Follower {
 		c.electionDeadline = r.now
@@ -633,20 +633,20 @@ func (r *rig) timeOut(id proto.NodeID) {
 
 // elect makes a node campaign after the quiet period of all others, and requires that it wins.
 func (r *rig) elect(id proto.NodeID) {
-	r.now += wait
+	r.now += electionTimeout
 	for _, other := range r.ids {
 		if r.up(other) {
 			c := r.core(other)
-			c.electionDeadline = max(c.electionDeadline, r.now+wait)
+			c.electionDeadline = max(c.electionDeadline, r.now+electionTimeout)
 		}
 	}
 	r.timeOut(id)
-	r.settle()
+	r.drain()
 	require.Equal(r.t, proto.Leader, r.core(id).role, "%s", r)
 }
 
-// crown makes a node lead with the votes of puppets.
-func (r *rig) crown(id proto.NodeID) {
+// appoint makes a node lead with the votes of stubs.
+func (r *rig) appoint(id proto.NodeID) {
 	r.timeOut(id)
 	c := r.core(id)
 	if c.role == proto.PreCandidate {
@@ -658,7 +658,7 @@ func (r *rig) crown(id proto.NodeID) {
 	}
 	require.Equal(r.t, proto.Leader, c.role)
 	for _, other := range r.ids {
-		mail[*proto.VoteRequest](r, id, other)
+		takeSent[*proto.VoteRequest](r, id, other)
 	}
 }
 
@@ -701,11 +701,11 @@ func TestRigElectsReplicatesAndRecovers(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
 	o := r.propose("a", "x", "y")
-	r.settle()
+	r.drain()
 	require.NoError(t, o[1].err)
 	require.Equal(t, "did y", string(o[1].result.Response))
 	r.restart("b")
-	r.pass(10 * beat)
+	r.pass(10 * heartbeatInterval)
 	require.Equal(t, proto.NodeID("a"), r.leader())
 	r.requireEqual()
 	require.Equal(t, []string{"x", "y"}, r.node("b").machine.commands)
@@ -713,10 +713,10 @@ func TestRigElectsReplicatesAndRecovers(t *testing.T) {
 }
 
 // reportLeaderEnded reports to a node that the process of its leader has ended, whether that is true or not.
-func (r *rig) mourn(id proto.NodeID) { r.do(id, LeaderEnded{r.core(id).currentTerm}) }
+func (r *rig) reportLeaderEnded(id proto.NodeID) { r.do(id, LeaderEnded{r.core(id).currentTerm}) }
 
 // newRandom returns a seeded source of randomness.
-func chance(seed uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, 0x7261)) }
+func newRandom(seed uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, 0x7261)) }
 
 // openRigStorage opens a storage whose files are the same whenever the same was
 // done to them.

@@ -27,9 +27,9 @@ func (s *script) makeNodes() {
 	files := s.optional("in", "files")
 	s.rig = newRig(s.t, strings.Join(names, " "))
 	s.rig.addJoiners(strings.Join(joiners, " "))
-	s.rig.watch, s.rig.sent, s.rig.ended = s.narrate, s.post, s.tell
+	s.rig.watch, s.rig.sent, s.rig.ended = s.printStep, s.printMessage, s.printOutcome
 	s.rig.founding = founding
-	clear(s.life)
+	clear(s.run)
 	if files {
 		s.rig.inFiles()
 	}
@@ -62,11 +62,11 @@ func (s *script) setLimits() {
 		case "chunk":
 			chunk = n
 		case "sync":
-			s.rig.sync = int64(n)
+			s.rig.syncBytes = int64(n)
 		case "snapshots":
-			s.rig.every = n
+			s.rig.snapshotEntries = n
 		case "trailing":
-			s.rig.trail = n
+			s.rig.trailingEntries = n
 		default:
 			s.mistake("there is no limit %q", what)
 		}
@@ -123,7 +123,7 @@ func (s *script) skip() {
 	for _, id := range s.rig.ids {
 		if s.rig.up(id) && s.rig.core(id).role != proto.Leader {
 			c := s.rig.core(id)
-			c.electionDeadline = max(c.electionDeadline, s.rig.now+wait)
+			c.electionDeadline = max(c.electionDeadline, s.rig.now+electionTimeout)
 		}
 	}
 }
@@ -132,11 +132,11 @@ func (s *script) tick() { s.rig.do(s.running()) }
 
 func (s *script) timeOut() { s.rig.timeOut(s.running()) }
 
-func (s *script) mourn() { s.each(s.rig.mourn) }
+func (s *script) leaderEnded() { s.each(s.rig.reportLeaderEnded) }
 
 func (s *script) elect() { s.rig.elect(s.running()) }
 
-func (s *script) crown() { s.rig.crown(s.running()) }
+func (s *script) appoint() { s.rig.appoint(s.running()) }
 
 // The network.
 
@@ -164,7 +164,7 @@ func (s *script) drop() {
 func (s *script) repeat() {
 	for _, p := range s.messages() {
 		again := *p
-		s.rig.table = append(s.rig.table, p, &again)
+		s.rig.inFlight = append(s.rig.inFlight, p, &again)
 	}
 }
 
@@ -188,7 +188,7 @@ func (s *script) arrive(l link, to proto.NodeID) {
 		s.mistake("%s does not run", to)
 	}
 	s.rig.fillHeader(l.from, l.to, message.(proto.PeerRequest))
-	s.rig.deliver(&packet{link: link{l.from, to}, life: s.rig.nodes[l.from].life, request: message.(proto.PeerRequest)})
+	s.rig.deliver(&packet{link: link{l.from, to}, run: s.rig.nodes[l.from].run, request: message.(proto.PeerRequest)})
 }
 
 func (s *script) reply() {
@@ -201,18 +201,18 @@ func (s *script) reply() {
 	if s.rig.nodes[l.from].started || !s.rig.awake(l.to) {
 		s.mistake("%s answers itself, or %s does not run", l.from, l.to)
 	}
-	for i, p := range s.rig.table {
+	for i, p := range s.rig.inFlight {
 		if p.link == (link{l.to, l.from}) && answerKind(p.request) == kind && !p.lost {
-			s.rig.table = slices.Delete(s.rig.table, i, i+1)
+			s.rig.inFlight = slices.Delete(s.rig.inFlight, i, i+1)
 			fillAnswer(answer, p.request, s.rig.nodes[l.from].incarnation)
-			s.rig.deliver(&packet{link: l, life: p.life, request: p.request, answer: answer.(proto.PeerResponse)})
+			s.rig.deliver(&packet{link: l, run: p.run, request: p.request, answer: answer.(proto.PeerResponse)})
 			return
 		}
 	}
 	s.mistake("%s has asked %s nothing of the kind", l.to, l.from)
 }
 
-func (s *script) settle() { s.rig.settle() }
+func (s *script) drain() { s.rig.drain() }
 
 func (s *script) eachLink(visit func(from, to proto.NodeID)) {
 	l := s.link(true)
@@ -264,13 +264,13 @@ func (s *script) fail() {
 	s.rig.do(id, NodeFailed{err})
 }
 
-func (s *script) delay() { s.setPace(true) }
-func (s *script) hurry() { s.setPace(false) }
+func (s *script) delay()   { s.setPace(true) }
+func (s *script) undelay() { s.setPace(false) }
 
 func (s *script) setPace(slow bool) {
 	switch what := s.word("reads, commands or snapshots"); what {
 	case "reads":
-		s.rig.nodes[s.node()].unread = slow
+		s.rig.nodes[s.node()].readsStalled = slow
 	case "commands":
 		s.rig.nodes[s.node()].slow = slow
 	case "snapshots":
@@ -351,7 +351,7 @@ func (s *script) propose() {
 	s.rig.propose(id, commands...)
 }
 
-func (s *script) take() {
+func (s *script) snapshot() {
 	s.each(func(id proto.NodeID) {
 		s.rig.wantSnapshot(id, func(index proto.Index, err error) {
 			switch {
@@ -381,7 +381,7 @@ func (s *script) changeMembers() {
 			s.print("%s answers that the members are those of entry %d", id, index)
 		}
 	}})
-	s.rig.tellDisks(id)
+	s.rig.answerDiskQueries(id)
 }
 
 // readChanges reads the changes behind the colon.
@@ -479,15 +479,15 @@ func (s *script) peers() {
 	}
 }
 
-func (s *script) table() {
-	for _, line := range s.tableLines() {
+func (s *script) inFlight() {
+	for _, line := range s.inFlightLines() {
 		s.print("%s", line)
 	}
 }
 
-func (s *script) tableLines() []string {
+func (s *script) inFlightLines() []string {
 	var lines []string
-	for _, p := range s.rig.table {
+	for _, p := range s.rig.inFlight {
 		lines = append(lines, packetLine(p))
 	}
 	return lines

@@ -245,7 +245,7 @@ func diskLine(n *rigNode) string {
 	if !n.started {
 		return line
 	}
-	for i, id := range n.held() {
+	for i, id := range n.storedSnapshots() {
 		line += fmt.Sprintf("%s%d@%d", []string{", snapshots ", " "}[min(i, 1)], id.Index, id.Term)
 	}
 	return line
@@ -331,8 +331,8 @@ func (f parsedFields) number(key string) (uint64, error) {
 }
 
 // entry returns a field that is an index and a term.
-func (f parsedFields) entry(key string) (place, error) {
-	var p place
+func (f parsedFields) entry(key string) (entryPosition, error) {
+	var p entryPosition
 	if f[key] == "" {
 		return p, nil
 	}
@@ -350,8 +350,8 @@ func (f parsedFields) has(key string) bool {
 var oneRun = regexp.MustCompile(`^(\d+)(?:\.\.(\d+))?@(\d+)$`)
 
 // parseRuns reads what runsLine wrote.
-func parseRuns(text string) ([]place, error) {
-	var places []place
+func parseRuns(text string) ([]entryPosition, error) {
+	var places []entryPosition
 	for _, word := range strings.Fields(text) {
 		m := oneRun.FindStringSubmatch(word)
 		if m == nil {
@@ -367,7 +367,7 @@ func parseRuns(text string) ([]place, error) {
 			if n := len(places); n > 0 && (places[n-1].index != proto.Index(i)-1 || places[n-1].term > proto.Term(term)) {
 				return nil, fmt.Errorf("%d@%d does not follow %d@%d", i, term, places[n-1].index, places[n-1].term)
 			}
-			places = append(places, place{proto.Index(i), proto.Term(term)})
+			places = append(places, entryPosition{proto.Index(i), proto.Term(term)})
 		}
 	}
 	return places, nil
@@ -375,7 +375,7 @@ func parseRuns(text string) ([]place, error) {
 
 // entriesAt returns entries of those indexes and terms: those that a node has,
 // or commands that say where they stand.
-func (r *rig) entriesAt(places []place) proto.Entries {
+func (r *rig) entriesAt(places []entryPosition) proto.Entries {
 	var entries []proto.LogEntry
 	for _, p := range places {
 		entries = append(entries, r.entryAt(p))
@@ -383,7 +383,7 @@ func (r *rig) entriesAt(places []place) proto.Entries {
 	return proto.MakeEntries(entries...)
 }
 
-func (r *rig) entryAt(p place) proto.LogEntry {
+func (r *rig) entryAt(p entryPosition) proto.LogEntry {
 	for _, id := range r.ids {
 		if !r.up(id) || !r.core(id).log.matches(p.index, p.term) || p.index < r.core(id).log.firstKept() {
 			continue
@@ -392,7 +392,7 @@ func (r *rig) entryAt(p place) proto.LogEntry {
 			return entry
 		}
 	}
-	if p == (place{1, 1}) {
+	if p == (entryPosition{1, 1}) {
 		return r.logEntries("1")[0]
 	}
 	for entry := range entry(p.index, p.term).All() {
@@ -402,32 +402,32 @@ func (r *rig) entryAt(p place) proto.LogEntry {
 }
 
 // parseState reads the state of given.
-func parseState(text string) (at, error) {
+func parseState(text string) (nodeState, error) {
 	f, err := parseFields(text, "log", "term", "vote", "commit", "compacted", "snapshot", "cold", "restarted")
 	if err != nil {
-		return at{}, err
+		return nodeState{}, err
 	}
 	places, err := parseRuns(f["log"])
 	if err != nil {
-		return at{}, err
+		return nodeState{}, err
 	}
-	s := at{vote: proto.NodeID(f["vote"]), cold: f.has("cold"), restarted: f.has("restarted")}
+	s := nodeState{vote: proto.NodeID(f["vote"]), cold: f.has("cold"), restarted: f.has("restarted")}
 	var words []string
 	for _, p := range places {
 		words = append(words, fmt.Sprint(p.term))
 	}
-	if len(places) == 0 || places[0] != (place{1, 1}) {
-		return at{}, fmt.Errorf("a log starts with the first configuration, 1@1")
+	if len(places) == 0 || places[0] != (entryPosition{1, 1}) {
+		return nodeState{}, fmt.Errorf("a log starts with the first configuration, 1@1")
 	}
 	s.log = strings.Join(words, " ")
 	numbers := map[string]*uint64{"term": (*uint64)(&s.term), "commit": (*uint64)(&s.commit), "compacted": (*uint64)(&s.compacted), "snapshot": (*uint64)(&s.snapshot)}
 	for _, key := range proto.SortedKeys(numbers) {
 		if *numbers[key], err = f.number(key); err != nil {
-			return at{}, err
+			return nodeState{}, err
 		}
 	}
 	if max(s.compacted, s.snapshot) > s.commit || s.commit > proto.Index(len(places)) || f.has("snapshot") && s.snapshot < s.compacted {
-		return at{}, fmt.Errorf("a log is compacted as far as it is committed, at most, and has a snapshot of that")
+		return nodeState{}, fmt.Errorf("a log is compacted as far as it is committed, at most, and has a snapshot of that")
 	}
 	return s, nil
 }
@@ -489,7 +489,7 @@ func (f parsedFields) index(key string, err *error) proto.Index {
 	return proto.Index(n)
 }
 
-func (f parsedFields) place(key string, err *error) place {
+func (f parsedFields) place(key string, err *error) entryPosition {
 	p, e := f.entry(key)
 	if *err == nil {
 		*err = e
@@ -538,7 +538,7 @@ func parseInstallSnapshot(r *rig, body string) (any, error) {
 		return nil, err
 	}
 	places, err := parseRuns(f["of"])
-	if err != nil || len(places) == 0 || places[0] != (place{1, 1}) {
+	if err != nil || len(places) == 0 || places[0] != (entryPosition{1, 1}) {
 		return nil, fmt.Errorf("%q is no log, as 1..9@1 10@2 is", f["of"])
 	}
 	m := r.snapshotOf(f.term(&err), r.entriesAt(places))

@@ -50,7 +50,7 @@ type script struct {
 	rest   string                       // the command behind its first colon
 	hidden map[string]bool              // kinds of lines that are not printed
 	commit map[proto.NodeID]proto.Index // as printed last
-	life   map[proto.NodeID]int         // for which that holds
+	run    map[proto.NodeID]int         // for which that holds
 	out    []string
 }
 
@@ -80,9 +80,9 @@ var scriptCommands = []scriptCommand{
 	{"skip", "skip TIME: at once; no election wait ends", (*script).skip},
 	{"tick", "tick NODE: it does what is due by now", (*script).tick},
 	{"timeout", "timeout NODE: its election wait is over", (*script).timeOut},
-	{"leader-ended", "leader-ended NODE...: its transport reports that the process of its leader has ended", (*script).mourn},
+	{"leader-ended", "leader-ended NODE...: its transport reports that the process of its leader has ended", (*script).leaderEnded},
 	{"elect", "elect NODE: it campaigns after a quiet timeout, all messages are delivered, and it wins", (*script).elect},
-	{"appoint", "appoint NODE: it campaigns, and wins with the votes of members that do not run", (*script).crown},
+	{"appoint", "appoint NODE: it campaigns, and wins with the votes of members that do not run", (*script).appoint},
 
 	// The network.
 	{"deliver", "deliver LINK [KIND] [#N]", (*script).deliver},
@@ -91,7 +91,7 @@ var scriptCommands = []scriptCommand{
 	{"send", "send LINK: MESSAGE: a request by hand, which arrives at once", (*script).send},
 	{"misdeliver", "misdeliver NODE LINK: MESSAGE: the same, and it arrives at that node", (*script).misdeliver},
 	{"reply", "reply LINK: MESSAGE: an answer by hand, for a member that does not run; it arrives at once", (*script).reply},
-	{"drain", "drain: all messages are delivered, and those that they cause", (*script).settle},
+	{"drain", "drain: all messages are delivered, and those that they cause", (*script).drain},
 	{"hold", "hold LINK: drain and pass leave its messages in flight", (*script).hold},
 	{"release", "release LINK: ends a hold", (*script).release},
 	{"block", "block LINK: messages are lost from now on, including those in flight", (*script).block},
@@ -104,7 +104,7 @@ var scriptCommands = []scriptCommand{
 	{"resume", "resume NODE...: its disk is as before", (*script).resume},
 	{"fail", "fail NODE write|sync: this step of the write under way returns an input/output error; what was not synced is dropped", (*script).fail},
 	{"delay", "delay reads|commands|snapshots NODE: its reads of entries, its state machine or its snapshot work stop", (*script).delay},
-	{"undelay", "undelay reads|commands|snapshots NODE: ends a delay", (*script).hurry},
+	{"undelay", "undelay reads|commands|snapshots NODE: ends a delay", (*script).undelay},
 	{"freeze", "freeze NODE...: its process is paused without noticing", (*script).freeze},
 	{"thaw", "thaw NODE...: it goes on", (*script).thaw},
 	{"crash", "crash NODE [after the write]: its process ends, before the write under way or right after it", (*script).crash},
@@ -115,7 +115,7 @@ var scriptCommands = []scriptCommand{
 
 	// Callers.
 	{"propose", "propose NODE COMMAND...: in one batch; x*100 is a command of 100 bytes", (*script).propose},
-	{"snapshot", "snapshot NODE...: a caller requests a snapshot", (*script).take},
+	{"snapshot", "snapshot NODE...: a caller requests a snapshot", (*script).snapshot},
 	{"change", "change NODE [based on N]: add|learn|promote|demote|remove NODE, ...: " +
 		"a caller changes the members; learn adds a learner", (*script).changeMembers},
 	{"transfer", "transfer NODE [to NODE]: a caller requests a leadership transfer", (*script).transferLeadership},
@@ -127,7 +127,7 @@ var scriptCommands = []scriptCommand{
 	{"disk", "disk NODE...: what its storage holds", (*script).disk},
 	{"members", "members [NODE...]: the configuration in force, and those before it that are kept", (*script).members},
 	{"peers", "peers NODE: what a leader knows of the others", (*script).peers},
-	{"inflight", "inflight: the messages that are in flight", (*script).table},
+	{"inflight", "inflight: the messages that are in flight", (*script).inFlight},
 	{"applied", "applied [NODE...]: the commands applied since its start, and those from a snapshot in parentheses", (*script).applied},
 	{"why", "why NODE: the reason that its status gives", (*script).why},
 	{"healthy", "healthy: left alone, the cluster has one leader, a fresh command succeeds, and all members are equal", (*script).healthy},
@@ -142,9 +142,9 @@ func TestScript(t *testing.T) {
 		t.Run(strings.TrimSuffix(filepath.Base(file), ".txt"), func(t *testing.T) {
 			text, err := os.ReadFile(file)
 			require.NoError(t, err)
-			told, problems := runScript(t, filepath.ToSlash(file), string(text))
+			output, problems := runScript(t, filepath.ToSlash(file), string(text))
 			if *rewrite {
-				require.NoError(t, os.WriteFile(file, []byte(told), 0o644))
+				require.NoError(t, os.WriteFile(file, []byte(output), 0o644))
 			}
 			for _, p := range problems {
 				if p.mistake || !*rewrite {
@@ -212,15 +212,15 @@ send a -> b: Heartbeat(term 3, commit 0)
   b, of a: it leads term 3 -> follow leader
   b writes term 4
 `
-	told, problems := runScript(t, "story.txt", text)
+	output, problems := runScript(t, "story.txt", text)
 	require.Len(t, problems, 2)
 	require.Equal(t, "story.txt:4: given b: log 1..2@1, term 2: the output differs (- before, + now):\n  - there was a line", problems[0].text)
 	require.Equal(t, "story.txt:8: send a -> b: Heartbeat(term 3, commit 0): the output differs (- before, + now):\n"+
 		"    b, of a: it leads term 3 -> follow leader\n  - b writes term 4\n  + b writes term 3", problems[1].text)
-	require.Equal(t, strings.NewReplacer("  there was a line\n", "", "term 4", "term 3").Replace(text), told)
-	again, problems := runScript(t, "story.txt", told)
+	require.Equal(t, strings.NewReplacer("  there was a line\n", "", "term 4", "term 3").Replace(text), output)
+	again, problems := runScript(t, "story.txt", output)
 	require.Empty(t, problems)
-	require.Equal(t, told, again)
+	require.Equal(t, output, again)
 }
 
 // Messages are read in the form in which they are written.
@@ -248,27 +248,27 @@ type problem struct {
 }
 
 // runScript runs a script, and returns it with its current output. It stops at the first invalid command.
-func runScript(t *testing.T, file, text string) (told string, problems []problem) {
-	s := &script{t: t, hidden: map[string]bool{"heartbeats": true, "times": true}, commit: map[proto.NodeID]proto.Index{}, life: map[proto.NodeID]int{}}
+func runScript(t *testing.T, file, text string) (output string, problems []problem) {
+	s := &script{t: t, hidden: map[string]bool{"heartbeats": true, "times": true}, commit: map[proto.NodeID]proto.Index{}, run: map[proto.NodeID]int{}}
 	blocks := scriptBlocks(text)
 	for i, b := range blocks {
 		where := fmt.Sprintf("%s:%d", file, b.line)
 		if b.command != "" {
-			out, mistake := s.obey(where, b.command)
+			out, mistake := s.execute(where, b.command)
 			if mistake != "" {
 				for _, rest := range blocks[i:] {
-					told += rest.String()
+					output += rest.String()
 				}
-				return told, append(problems, problem{fmt.Sprintf("%s: %s: %s", where, b.command, mistake), true})
+				return output, append(problems, problem{fmt.Sprintf("%s: %s: %s", where, b.command, mistake), true})
 			}
 			if diff := lineDiff(b.output, out); diff != "" {
 				problems = append(problems, problem{fmt.Sprintf("%s: %s: the output differs (- before, + now):\n%s", where, b.command, diff), false})
 			}
 			blocks[i].output = out
 		}
-		told += blocks[i].String()
+		output += blocks[i].String()
 	}
-	return told, problems
+	return output, problems
 }
 
 // scriptBlock is a command with its output, or a line of something else.
@@ -316,7 +316,7 @@ type mistake string
 func (s *script) mistake(format string, args ...any) { panic(mistake(fmt.Sprintf(format, args...))) }
 
 // execute runs a command, and then the work of the disks and state machines.
-func (s *script) obey(where, line string) (out []string, wrong string) {
+func (s *script) execute(where, line string) (out []string, wrong string) {
 	fields := strings.Fields(line)
 	at := slices.IndexFunc(scriptCommands, func(c scriptCommand) bool { return c.name == fields[0] })
 	if at < 0 {
@@ -423,7 +423,7 @@ func (s *script) time() time.Duration {
 	if err != nil || n < 0 {
 		s.mistake("%q is not a time", word)
 	}
-	unit := map[string]time.Duration{"timeout": wait, "timeouts": wait, "heartbeat": beat, "heartbeats": beat}[s.word("timeouts or heartbeats")]
+	unit := map[string]time.Duration{"timeout": electionTimeout, "timeouts": electionTimeout, "heartbeat": heartbeatInterval, "heartbeats": heartbeatInterval}[s.word("timeouts or heartbeats")]
 	if unit == 0 {
 		s.mistake("times are in timeouts or heartbeats")
 	}
@@ -447,7 +447,7 @@ func (s *script) link(wild bool) link {
 	return link{from, end()}
 }
 
-// messages reads LINK [KIND] [#N] and takes what it means off the table.
+// messages reads LINK [KIND] [#N] and takes what it means out of the network.
 func (s *script) messages() []*packet {
 	l := s.link(true)
 	kind, nth := "", 0
@@ -469,7 +469,7 @@ func (s *script) messages() []*packet {
 		return nth == 0 || nth == seen
 	})
 	if len(taken) == 0 {
-		s.mistake("no such message is under way:\n%s", strings.Join(indented(s.tableLines()), "\n"))
+		s.mistake("no such message is under way:\n%s", strings.Join(indented(s.inFlightLines()), "\n"))
 	}
 	return taken
 }
@@ -495,7 +495,7 @@ func (s *script) print(format string, args ...any) {
 }
 
 // printStep prints the results of a node's step, except its messages.
-func (s *script) narrate(n *rigNode, happened step, w Work) {
+func (s *script) printStep(n *rigNode, happened step, w Work) {
 	for _, event := range happened.events {
 		if e, ok := event.(SnapshotRestored); ok && !s.hidden["notes"] {
 			s.print("%s restores %d@%d", n.id, e.ID.Index, e.ID.Term)
@@ -512,10 +512,10 @@ func (s *script) narrate(n *rigNode, happened step, w Work) {
 		s.print("%s%s: %s -> %s", n.id, about, note.Fact, note.Action)
 	}
 	commit := n.driver.core.commitIndex
-	if s.life[n.id] == n.life && s.commit[n.id] != commit && !s.hidden["commits"] {
+	if s.run[n.id] == n.run && s.commit[n.id] != commit && !s.hidden["commits"] {
 		s.print("%s commits %d", n.id, commit)
 	}
-	s.life[n.id], s.commit[n.id] = n.life, commit
+	s.run[n.id], s.commit[n.id] = n.run, commit
 	if w.Save != nil && w.Failure == nil && !s.hidden["writes"] {
 		s.print("%s writes %s", n.id, batchLine(w.Save, loaded(n.storage)))
 	}
@@ -525,7 +525,7 @@ func (s *script) narrate(n *rigNode, happened step, w Work) {
 }
 
 // printMessage prints a message that leaves a node.
-func (s *script) post(p *packet) {
+func (s *script) printMessage(p *packet) {
 	kind := "messages"
 	if strings.HasPrefix(packetKind(p), "Heartbeat") {
 		kind = "heartbeats"
@@ -534,14 +534,14 @@ func (s *script) post(p *packet) {
 		return
 	}
 	lost := ""
-	if s.rig.gone[p.link] {
+	if s.rig.blocked[p.link] {
 		lost = " is lost"
 	}
 	s.print("%s%s", packetLine(p), lost)
 }
 
 // printOutcome prints the outcome of a command.
-func (s *script) tell(id proto.NodeID, command string, o *outcome) {
+func (s *script) printOutcome(id proto.NodeID, command string, o *outcome) {
 	unknown, refused := errors.Is(o.err, proto.ErrOutcomeUnknown), errors.Is(o.err, proto.ErrNotAccepted)
 	require.Equal(s.t, o.err != nil, unknown != refused, "an error is of one class: %v", o.err)
 	if s.hidden["answers"] {

@@ -14,7 +14,7 @@ type ClusterMet struct {
 
 // recordCluster makes a new node remember a member of a cluster, and the members that it lists. As long as one of
 // them may still have its disk, the node founds no other cluster.
-func (c *Core) meet(peer proto.NodeID, members []proto.Contact) {
+func (c *Core) recordCluster(peer proto.NodeID, members []proto.Contact) {
 	if !c.isNew() || !proto.IsValidID(peer) {
 		return
 	}
@@ -38,7 +38,7 @@ func (d *Driver) forgetLearned() {
 		l.IsAlone = false
 		c.noteChange()
 	}
-	if l.Invited != nil && c.isSettled() && !slices.ContainsFunc(l.Invited, func(founder proto.Contact) bool { return c.configuration.Disk(founder.ID) == proto.AnyFounder }) {
+	if l.Invited != nil && c.isConfigurationFinal() && !slices.ContainsFunc(l.Invited, func(founder proto.Contact) bool { return c.configuration.Disk(founder.ID) == proto.AnyFounder }) {
 		l.Invited = nil
 		c.noteChange()
 	}

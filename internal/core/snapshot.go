@@ -12,9 +12,9 @@ import (
 // needs compacted entries, one chunk after another. The follower gathers the chunks in a file, and
 // the complete snapshot replaces its log. Files are read and written elsewhere, see [ImmediateEffects].
 
-// transfer is the progress of a snapshot, as seen by either end. The leader reads or sends at most
+// snapshotTransfer is the progress of a snapshot, as seen by either end. The leader reads or sends at most
 // one chunk at a time, which is all the flow control there is.
-type transfer struct {
+type snapshotTransfer struct {
 	peer    proto.NodeID // the other end
 	id      proto.EntryID
 	size    uint64 // 0 if not known yet
@@ -53,7 +53,7 @@ func (c *Core) sendSnapshot(now time.Duration, p *progress) {
 			c.out.wantSnapshot = true // a state machine that keeps its own state has no snapshot until one is wanted
 			return
 		}
-		t = &transfer{peer: p.id, id: c.snapshot, since: now, notedAt: now}
+		t = &snapshotTransfer{peer: p.id, id: c.snapshot, since: now, notedAt: now}
 		p.transfer = t
 		c.info("send snapshot", p.id, "it needs entry %d, and the log starts at %d: it gets the snapshot of entry %d", p.next, c.log.firstKept(), t.id.Index)
 	}
@@ -74,7 +74,7 @@ func (c *Core) endTransfer(p *progress) {
 
 // transferTo returns the follower and the transfer that an event is about, or nil if the transfer
 // has ended.
-func (c *Core) transferTo(peer proto.NodeID, term proto.Term, id proto.EntryID) (*progress, *transfer) {
+func (c *Core) transferTo(peer proto.NodeID, term proto.Term, id proto.EntryID) (*progress, *snapshotTransfer) {
 	p := c.peer(peer)
 	if p == nil || term != c.currentTerm || p.transfer == nil || p.transfer.id != id {
 		return nil, nil
@@ -178,7 +178,7 @@ func (c *Core) handleSnapshotResponse(now time.Duration, asked *proto.InstallSna
 const progressInterval = 10 * time.Second
 
 // noteProgress logs how far a transfer is, at most once in progressInterval.
-func (c *Core) noteProgress(now time.Duration, action string, t *transfer) {
+func (c *Core) noteProgress(now time.Duration, action string, t *snapshotTransfer) {
 	if now < t.notedAt+progressInterval {
 		return
 	}
@@ -187,11 +187,11 @@ func (c *Core) noteProgress(now time.Duration, action string, t *transfer) {
 }
 
 // rate returns the speed of a transfer in bytes per second.
-func (t *transfer) rate(now time.Duration) int64 {
+func (t *snapshotTransfer) rate(now time.Duration) int64 {
 	return int64(float64(t.moved) / max(now-t.since, time.Millisecond).Seconds())
 }
 
-func (t *transfer) status(now time.Duration) *proto.SnapshotTransfer {
+func (t *snapshotTransfer) status(now time.Duration) *proto.SnapshotTransfer {
 	if t == nil {
 		return nil
 	}
@@ -219,7 +219,7 @@ func (c *Core) handleInstallSnapshot(now time.Duration, e proto.SnapshotChunk) {
 		return
 	}
 	if c.transferOf(r) == nil {
-		c.incoming = &transfer{peer: r.From, id: proto.EntryID{Index: r.LastIndex, Term: r.LastTerm}, size: r.Size, since: now, notedAt: now}
+		c.incoming = &snapshotTransfer{peer: r.From, id: proto.EntryID{Index: r.LastIndex, Term: r.LastTerm}, size: r.Size, since: now, notedAt: now}
 		c.info("receive snapshot", r.From, "it covers entry %d, in %d bytes, and the log ends at %d", r.LastIndex, r.Size, c.log.last())
 	}
 	c.partial = r.LastIndex
@@ -229,7 +229,7 @@ func (c *Core) handleInstallSnapshot(now time.Duration, e proto.SnapshotChunk) {
 // checkSnapshot stops the node if its committed entries rule out the last entry of a snapshot, which is
 // committed too (§3.6.3, State Machine Safety).
 func (c *Core) checkSnapshot(last proto.EntryID) error {
-	if committed, settled, compacted := c.verdict(last); committed || !settled || compacted != nil {
+	if committed, decided, compacted := c.entryOutcome(last); committed || !decided || compacted != nil {
 		return nil
 	}
 	return c.fail(fmt.Errorf("raft: node %s: a snapshot of entry %d of term %d conflicts with the committed entries (commit index %d): a member lost data, or members of two clusters were mixed", c.settings.ID, last.Index, last.Term, c.commitIndex))
@@ -248,7 +248,7 @@ func (c *Core) endObsoleteTransfer() {
 }
 
 // transferOf returns the transfer that a chunk belongs to, or nil if that has ended.
-func (c *Core) transferOf(r *proto.InstallSnapshot) *transfer {
+func (c *Core) transferOf(r *proto.InstallSnapshot) *snapshotTransfer {
 	if t := c.incoming; t != nil && t.peer == r.From && t.id == (proto.EntryID{Index: r.LastIndex, Term: r.LastTerm}) {
 		return t
 	}
@@ -352,7 +352,7 @@ func (c *Core) snapshotTaken(id proto.EntryID) {
 
 // compactLog compacts the log up to the entry upTo. It stops earlier if followers in contact need the entries, but
 // not before keep.
-func (c *Core) forget(now time.Duration, upTo, keep proto.Index) {
+func (c *Core) compactLog(now time.Duration, upTo, keep proto.Index) {
 	for _, p := range c.peers {
 		needs := p.match
 		if p.transfer != nil {

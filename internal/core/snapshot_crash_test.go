@@ -20,26 +20,26 @@ import (
 // The power fails at every disk operation of a snapshot's life cycle, and bits of the snapshot are corrupted.
 
 // powerCutScenario is a scenario of node b, whose disk loses power at some point.
-type darkStory struct {
-	given func(*rig) // the state in which it begins
-	goes  func(*rig) // what it does; it may end early
-	after func(*rig) // checks the state after the next start, and that the node recovers
+type powerCutScenario struct {
+	setUp func(*rig) // the state in which it begins
+	run   func(*rig) // what it does; it may end early
+	check func(*rig) // checks the state after the next start, and that the node recovers
 }
 
 // cutPowerAtEachOperation runs a scenario once for each operation of its disk and each way to lose unsynced data,
 // and cuts the power at that operation.
-func tellInTheDark(t *testing.T, s darkStory) {
+func cutPowerAtEachOperation(t *testing.T, s powerCutScenario) {
 	begin := func(t *testing.T) (*rig, *rigNode) {
 		r := newRig(t, "a b c")
 		r.inFiles()
-		r.sync = 60
-		s.given(r)
-		r.settle()
+		r.syncBytes = 60
+		s.setUp(r)
+		r.drain()
 		return r, r.node("b")
 	}
 	r, b := begin(t)
 	before := b.disk.Operations()
-	s.goes(r)
+	s.run(r)
 	operations := b.disk.Operations() - before
 	require.Greater(t, operations, 5)
 	seeds := uint64(6)
@@ -52,11 +52,11 @@ func tellInTheDark(t *testing.T, s darkStory) {
 				for seed := range seeds {
 					r, b := begin(t)
 					b.disk.FailAfter(b.disk.Operations() + at)
-					s.goes(r)
+					s.run(r)
 					b.disk = b.disk.CrashClone(mode, seed)
 					r.restart("b")
-					r.settle()
-					s.after(r)
+					r.drain()
+					s.check(r)
 					if t.Failed() {
 						t.Fatalf("operation %d of %d, seed %d", at, operations, seed)
 					}
@@ -70,11 +70,11 @@ func tellInTheDark(t *testing.T, s darkStory) {
 }
 
 // sendToB delivers requests from a to b in order, as long as b runs.
-func (r *rig) tells(requests ...proto.PeerRequest) {
+func (r *rig) sendToB(requests ...proto.PeerRequest) {
 	for _, request := range requests {
 		if r.up("b") {
 			r.ask("a", "b", request)
-			r.settle()
+			r.drain()
 		}
 	}
 }
@@ -92,22 +92,22 @@ func (r *rig) requireApplied(id proto.NodeID, terms string) {
 func TestS1InstallIsAtomic(t *testing.T) {
 	const old, terms = "1 1 1 1 1", "1 1 1 2 2 2 2 2"
 	send := func(r *rig) {
-		for _, part := range parts(r.snapshotOf(2, r.log(terms)), 70) {
-			r.tells(part)
+		for _, part := range splitSnapshot(r.snapshotOf(2, r.log(terms)), 70) {
+			r.sendToB(part)
 		}
 	}
-	tellInTheDark(t, darkStory{
-		given: func(r *rig) { r.startAt("b", at{log: old, term: 2, commit: 3}) },
-		goes:  send,
-		after: func(r *rig) {
+	cutPowerAtEachOperation(t, powerCutScenario{
+		setUp: func(r *rig) { r.startAt("b", nodeState{log: old, term: 2, commit: 3}) },
+		run:   send,
+		check: func(r *rig) {
 			b, log := r.node("b"), &r.core("b").log
-			if len(b.held()) == 0 {
+			if len(b.storedSnapshots()) == 0 {
 				require.Equal(r.t, proto.EntryID{}, log.compacted)
 				require.Equal(r.t, old, r.terms("b"))
 				require.Equal(r.t, old, r.saved("b"))
 				r.requireApplied("b", old)
 			} else {
-				require.Equal(r.t, []proto.EntryID{{Index: 8, Term: 2}}, b.held())
+				require.Equal(r.t, []proto.EntryID{{Index: 8, Term: 2}}, b.storedSnapshots())
 				require.Equal(r.t, proto.EntryID{Index: 8, Term: 2}, log.compacted)
 				require.Equal(r.t, proto.Index(8), log.last())
 				require.Equal(r.t, proto.Index(8), log.durable)
@@ -118,7 +118,7 @@ func TestS1InstallIsAtomic(t *testing.T) {
 
 			// The leader begins anew, and goes on with the log.
 			send(r)
-			r.tells(&proto.AppendEntries{Term: 2, PrevLogIndex: 8, PrevLogTerm: 2, Entries: entry(9, 2), LeaderCommit: 9})
+			r.sendToB(&proto.AppendEntries{Term: 2, PrevLogIndex: 8, PrevLogTerm: 2, Entries: entry(9, 2), LeaderCommit: 9})
 			require.Equal(r.t, proto.Index(9), loaded(b.storage).Last)
 			require.Equal(r.t, proto.EntryID{Index: 8, Term: 2}, loaded(b.storage).Compacted)
 			r.requireApplied("b", terms+" 2")
@@ -133,24 +133,24 @@ func TestSnapshotThatIsNotNeededAnyMore(t *testing.T) {
 	for _, restarts := range []bool{false, true} {
 		r := newRig(t, "a b c")
 		r.inFiles()
-		r.startAt("b", at{log: "1 1", term: 2, commit: 2})
+		r.startAt("b", nodeState{log: "1 1", term: 2, commit: 2})
 		left := func() bool {
 			return slices.ContainsFunc(proto.SortedKeys(r.node("b").disk.Files()), func(name string) bool { return strings.HasSuffix(name, ".part") })
 		}
-		chunks := parts(r.snapshotOf(2, r.log(terms)), 70)
-		r.tells(chunks[0], chunks[1])
+		chunks := splitSnapshot(r.snapshotOf(2, r.log(terms)), 70)
+		r.sendToB(chunks[0], chunks[1])
 		require.True(t, left())
 		if restarts {
 			r.crash("b")
 			r.boot("b")
 		}
-		tell := func(first, last, commit proto.Index) {
-			r.tells(&proto.AppendEntries{Term: 2, PrevLogIndex: first - 1, PrevLogTerm: proto.TermStartsOf(r.log(terms)).Term(first - 1), Entries: proto.EntriesUpTo(r.tail(terms, first), last), LeaderCommit: commit})
+		sendEntries := func(first, last, commit proto.Index) {
+			r.sendToB(&proto.AppendEntries{Term: 2, PrevLogIndex: first - 1, PrevLogTerm: proto.TermStartsOf(r.log(terms)).Term(first - 1), Entries: proto.EntriesUpTo(r.tail(terms, first), last), LeaderCommit: commit})
 		}
-		tell(3, 8, 7)
+		sendEntries(3, 8, 7)
 		require.True(t, left(), "it may still be of use")
 		late := proto.SnapshotChunk{Request: chunks[2]}
-		tell(9, 8, 8)
+		sendEntries(9, 8, 8)
 		require.False(t, left())
 		require.Nil(t, r.core("b").incoming)
 		stored := r.node("b").snapshots.receiver.StoreChunk(late)
@@ -163,23 +163,23 @@ func TestSnapshotThatIsNotNeededAnyMore(t *testing.T) {
 // S1: the power fails again while the start completes what a crash interrupted.
 func TestS1InstallIsAtomicAtTheStartToo(t *testing.T) {
 	const terms = "1 1 1 2 2 2 2 2"
-	tellInTheDark(t, darkStory{
-		given: func(r *rig) {
-			r.startAt("b", at{log: "1 1 1 1 1", term: 2, commit: 3})
+	cutPowerAtEachOperation(t, powerCutScenario{
+		setUp: func(r *rig) {
+			r.startAt("b", nodeState{log: "1 1 1 1 1", term: 2, commit: 3})
 			r.stall("b")
 			r.ask("a", "b", r.snapshotOf(2, r.log(terms)))
-			r.settle()
+			r.drain()
 			require.NotNil(r.t, r.node("b").saving, "the snapshot is replacing the log")
 			r.crash("b")
 			r.boot("b")
 		},
-		goes: func(r *rig) {
+		run: func(r *rig) {
 			r.resume("b")
-			r.tells(&proto.AppendEntries{Term: 2, PrevLogIndex: 8, PrevLogTerm: 2, Entries: entry(9, 2), LeaderCommit: 9})
-			r.tells(&proto.AppendEntries{Term: 2, PrevLogIndex: 9, PrevLogTerm: 2, Entries: entry(10, 2), LeaderCommit: 10})
+			r.sendToB(&proto.AppendEntries{Term: 2, PrevLogIndex: 8, PrevLogTerm: 2, Entries: entry(9, 2), LeaderCommit: 9})
+			r.sendToB(&proto.AppendEntries{Term: 2, PrevLogIndex: 9, PrevLogTerm: 2, Entries: entry(10, 2), LeaderCommit: 10})
 		},
-		after: func(r *rig) {
-			require.Equal(r.t, []proto.EntryID{{Index: 8, Term: 2}}, r.node("b").held())
+		check: func(r *rig) {
+			require.Equal(r.t, []proto.EntryID{{Index: 8, Term: 2}}, r.node("b").storedSnapshots())
 			require.Equal(r.t, proto.EntryID{Index: 8, Term: 2}, r.core("b").log.compacted)
 			r.requireApplied("b", terms+" 2 2")
 		},
@@ -193,10 +193,10 @@ func TestS11TakingIsAtomic(t *testing.T) {
 	terms := strings.TrimSpace(strings.Repeat("1 ", 20))
 	foreign := map[string]string{"notes.txt": "mine", "empty": "", "0000000000000014-0000000000000001.snap.crc": ""}
 	const dir = "a.raft/snapshots/"
-	tellInTheDark(t, darkStory{
-		given: func(r *rig) {
-			r.trail = 4
-			r.startAt("b", at{log: terms, term: 2, commit: 20, compacted: 5, snapshot: 10})
+	cutPowerAtEachOperation(t, powerCutScenario{
+		setUp: func(r *rig) {
+			r.trailingEntries = 4
+			r.startAt("b", nodeState{log: terms, term: 2, commit: 20, compacted: 5, snapshot: 10})
 			r.crash("b")
 			b := r.node("b")
 			for name, content := range foreign {
@@ -206,14 +206,14 @@ func TestS11TakingIsAtomic(t *testing.T) {
 			require.NoError(r.t, b.disk.Put(dir+"backup.tmp", nil))
 			r.boot("b")
 		},
-		goes: func(r *rig) {
+		run: func(r *rig) {
 			r.wantSnapshot("b", func(proto.Index, error) {})
-			r.settle()
-			r.tells(&proto.AppendEntries{Term: 2, PrevLogIndex: 20, PrevLogTerm: 1, Entries: entry(21, 2), LeaderCommit: 21})
+			r.drain()
+			r.sendToB(&proto.AppendEntries{Term: 2, PrevLogIndex: 20, PrevLogTerm: 1, Entries: entry(21, 2), LeaderCommit: 21})
 		},
-		after: func(r *rig) {
+		check: func(r *rig) {
 			b, log := r.node("b"), &r.core("b").log
-			newest := b.held()[0]
+			newest := b.storedSnapshots()[0]
 			require.Contains(r.t, []proto.EntryID{{Index: 10, Term: 1}, {Index: 20, Term: 1}}, newest)
 			require.Equal(r.t, newest, r.core("b").snapshot)
 			require.Contains(r.t, []proto.EntryID{{Index: 5, Term: 1}, {Index: 16, Term: 1}}, log.compacted)
@@ -227,9 +227,9 @@ func TestS11TakingIsAtomic(t *testing.T) {
 			for name := range files {
 				require.False(r.t, strings.HasSuffix(name, ".tmp"), name)
 			}
-			r.tells(&proto.AppendEntries{Term: 2, PrevLogIndex: 20, PrevLogTerm: 1, Entries: entry(21, 2), LeaderCommit: 21})
+			r.sendToB(&proto.AppendEntries{Term: 2, PrevLogIndex: 20, PrevLogTerm: 1, Entries: entry(21, 2), LeaderCommit: 21})
 			require.Equal(r.t, proto.Index(21), r.takeSnapshot("b"), "the next one is taken as usual")
-			r.settle()
+			r.drain()
 			require.Equal(r.t, proto.EntryID{Index: 17, Term: 1}, loaded(b.storage).Compacted)
 		},
 	})
@@ -238,22 +238,22 @@ func TestS11TakingIsAtomic(t *testing.T) {
 // boot starts the process of a node that was started before.
 func (r *rig) boot(id proto.NodeID) {
 	r.nodes[id].boot(true)
-	r.settle()
+	r.drain()
 }
 
 // withTwoSnapshots returns a stopped node with snapshots of entries 10 and 20 and a log that is compacted up to an
 // entry. It also returns the file name of the newest snapshot.
-func rotten(t *testing.T, compacted proto.Index) (r *rig, b *rigNode, newest string) {
+func withTwoSnapshots(t *testing.T, compacted proto.Index) (r *rig, b *rigNode, newest string) {
 	terms := strings.TrimSpace(strings.Repeat("1 ", 22))
 	r = newRig(t, "a b c")
 	r.inFiles()
-	r.trail = int(20 - compacted)
-	r.startAt("b", at{log: terms, term: 2, commit: 20, snapshot: 10})
-	r.settle()
+	r.trailingEntries = int(20 - compacted)
+	r.startAt("b", nodeState{log: terms, term: 2, commit: 20, snapshot: 10})
+	r.drain()
 	require.Equal(t, proto.Index(20), r.takeSnapshot("b"))
-	r.settle()
+	r.drain()
 	b = r.node("b")
-	require.Equal(t, []proto.EntryID{{Index: 20, Term: 1}, {Index: 10, Term: 1}}, b.held())
+	require.Equal(t, []proto.EntryID{{Index: 20, Term: 1}, {Index: 10, Term: 1}}, b.storedSnapshots())
 	require.Equal(t, compacted, loaded(b.storage).Compacted.Index)
 	r.crash("b")
 	for name := range b.disk.Files() {
@@ -280,7 +280,7 @@ func eachBit(size int, visit func(offset int64, bit byte)) {
 func TestS12OlderSnapshotAndLogCoverTheGap(t *testing.T) {
 	t.Parallel()
 	const version = 8 // the offset of the format's version, behind which everything may be different
-	r, b, newest := rotten(t, 9)
+	r, b, newest := withTwoSnapshots(t, 9)
 	whole := b.disk
 	eachBit(len(whole.Files()[newest]), func(offset int64, bit byte) {
 		b.disk = whole.CrashClone(vfs.CrashKill, 0)
@@ -292,24 +292,24 @@ func TestS12OlderSnapshotAndLogCoverTheGap(t *testing.T) {
 		}
 		r.boot("b")
 		require.Equal(t, proto.EntryID{Index: 10, Term: 1}, r.core("b").snapshot)
-		require.True(t, r.told("b", "pass over snapshot"))
+		require.True(t, r.logged("b", "pass over snapshot"))
 		r.requireApplied("b", strings.TrimSpace(strings.Repeat("1 ", 22)))
 		require.Equal(t, proto.Index(20), r.core("b").commitIndex)
-		require.Equal(t, []proto.EntryID{{Index: 10, Term: 1}}, b.held())
+		require.Equal(t, []proto.EntryID{{Index: 10, Term: 1}}, b.storedSnapshots())
 		require.Equal(t, proto.Index(20), r.takeSnapshot("b"), "one takes the place of the damaged one")
-		require.Equal(t, []proto.EntryID{{Index: 20, Term: 1}, {Index: 10, Term: 1}}, b.held())
+		require.Equal(t, []proto.EntryID{{Index: 20, Term: 1}, {Index: 10, Term: 1}}, b.storedSnapshots())
 		r.crash("b")
 		r.boot("b")
 		require.Equal(t, proto.EntryID{Index: 20, Term: 1}, r.core("b").snapshot)
 		r.crash("b")
-		b.notes = nil
+		b.logLines = nil
 	})
 }
 
 // S12: if nothing covers the gap the node does not start, says why, and leaves all
 // files as they are.
 func TestS12DamageThatNothingCoversIsRefused(t *testing.T) {
-	r, b, newest := rotten(t, 15)
+	r, b, newest := withTwoSnapshots(t, 15)
 	whole := b.disk
 	eachBit(len(whole.Files()[newest]), func(offset int64, bit byte) {
 		disk := whole.CrashClone(vfs.CrashKill, 0)
@@ -333,7 +333,7 @@ func TestS12DamageThatNothingCoversIsRefused(t *testing.T) {
 // S12: an older snapshot suffices if the log continues right after it. One missing entry is a gap.
 func TestS12OneEntryIsAGap(t *testing.T) {
 	for compacted, covered := range map[proto.Index]bool{10: true, 11: false} {
-		r, b, newest := rotten(t, compacted)
+		r, b, newest := withTwoSnapshots(t, compacted)
 		require.NoError(t, b.disk.Corrupt(newest, 100, 1))
 		_, err := startOn(r, b.disk)
 		var corrupt *proto.CorruptError
@@ -348,7 +348,7 @@ func startOn(r *rig, disk *vfs.Memory) (*Driver, error) {
 		return nil, err
 	}
 	defer func() { require.NoError(r.t, s.Abandon()) }()
-	c, err := New(Settings{ID: "b", Fingerprint: r.fingerprint, HeartbeatInterval: beat, ElectionTimeout: wait}, loaded(s), 1, 0)
+	c, err := New(Settings{ID: "b", Fingerprint: r.fingerprint, HeartbeatInterval: heartbeatInterval, ElectionTimeout: electionTimeout}, loaded(s), 1, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -357,7 +357,7 @@ func startOn(r *rig, disk *vfs.Memory) (*Driver, error) {
 
 // S11: a newest snapshot that is empty or truncated counts as damaged.
 func TestS11CutSnapshotIsPassedOver(t *testing.T) {
-	r, b, newest := rotten(t, 9)
+	r, b, newest := withTwoSnapshots(t, 9)
 	whole := b.disk
 	size := int64(len(whole.Files()[newest]))
 	for _, cut := range []int64{0, 1, 63, 64, size / 2, size - 1} {
@@ -372,7 +372,7 @@ func TestS11CutSnapshotIsPassedOver(t *testing.T) {
 
 // A state machine gets its snapshot later if that cannot be opened for the moment.
 func TestSnapshotIsRestoredOnceItCanBeOpened(t *testing.T) {
-	r, b, _ := rotten(t, 20)
+	r, b, _ := withTwoSnapshots(t, 20)
 	b.boot(true)
 	refuseToOpen(b.disk, ".snap", syscall.EMFILE)
 	r.apply("b")
@@ -380,12 +380,12 @@ func TestSnapshotIsRestoredOnceItCanBeOpened(t *testing.T) {
 	require.Contains(t, b.driver.Status(r.now, 0, nil).Reason, syscall.EMFILE.Error())
 	require.Zero(t, b.machine.restores)
 	refuseToOpen(b.disk, ".snap", nil)
-	r.settle()
+	r.drain()
 	require.Zero(t, b.machine.restores, "the driver pauses between attempts")
 	require.Equal(t, r.now+reopenAfter, b.driver.Deadline())
 	r.now += reopenAfter
 	r.do("b")
-	r.settle()
+	r.drain()
 	require.Equal(t, 1, b.machine.restores)
 	r.requireApplied("b", strings.TrimSpace(strings.Repeat("1 ", 22)))
 	require.NotContains(t, b.driver.Status(r.now, 0, nil).Reason, "too many")
@@ -393,7 +393,7 @@ func TestSnapshotIsRestoredOnceItCanBeOpened(t *testing.T) {
 
 // A compacted log without any snapshot is refused, because the state machine would begin in the middle.
 func TestNoSnapshotOfWhatIsCompacted(t *testing.T) {
-	r, b, _ := rotten(t, 9)
+	r, b, _ := withTwoSnapshots(t, 9)
 	disk := b.disk.CrashClone(vfs.CrashKill, 0)
 	for name := range disk.Files() {
 		if strings.HasSuffix(name, ".snap") {
@@ -413,20 +413,20 @@ func TestD17DamagedSnapshotIsNotSent(t *testing.T) {
 	eachBit(200, func(offset int64, bit byte) {
 		r := newRig(t, "a b c")
 		r.node("b").disk = vfs.NewMemory()
-		r.startAt("b", at{log: terms, term: 1, commit: 20, compacted: 20})
-		r.settle()
-		r.crown("b")
+		r.startAt("b", nodeState{log: terms, term: 1, commit: 20, compacted: 20})
+		r.drain()
+		r.appoint("b")
 		for name := range r.node("b").disk.Files() {
 			if strings.HasSuffix(name, ".snap") {
 				require.NoError(t, r.node("b").disk.Corrupt(name, offset, bit))
 			}
 		}
-		r.table = nil
+		r.inFlight = nil
 		r.reject("b", "a", 20, 1, 1)
-		r.settle()
+		r.drain()
 		require.False(t, r.up("b"), "offset %d, bit %d", offset, bit)
 		require.ErrorContains(t, r.node("b").failure, "raft: node b cannot read its snapshot of entry 20: ")
-		require.Empty(t, mail[*proto.InstallSnapshot](r, "b", "a"))
+		require.Empty(t, takeSent[*proto.InstallSnapshot](r, "b", "a"))
 	})
 }
 
@@ -435,22 +435,22 @@ func TestD17DamagedSnapshotIsNotSent(t *testing.T) {
 func TestD17DamagedPartIsNotStored(t *testing.T) {
 	const terms = "1 1 1 2 2 2 2 2"
 	r := newRig(t, "a b c")
-	r.startAt("b", at{log: "1 1 1 1 1", term: 2, commit: 3})
+	r.startAt("b", nodeState{log: "1 1 1 1 1", term: 2, commit: 3})
 	whole := r.snapshotOf(2, r.log(terms))
 	eachBit(len(whole.Data), func(offset int64, bit byte) {
 		wrong := *whole
 		wrong.Data = slices.Clone(whole.Data)
 		wrong.Data[offset] ^= bit
 		answer := r.ask("a", "b", &wrong)
-		r.settle()
+		r.drain()
 		require.True(t, answer.done)
 		require.ErrorContains(t, answer.err, "raft: node b cannot store a snapshot: ", "offset %d, bit %d", offset, bit)
 		require.True(t, r.up("b"))
-		require.Empty(t, r.node("b").held())
+		require.Empty(t, r.node("b").storedSnapshots())
 		require.Equal(t, "1 1 1 1 1", r.terms("b"))
 	})
 	require.Equal(t, proto.Index(8), r.askSnapshot("a", "b", whole).Match)
-	require.Equal(t, []proto.EntryID{{Index: 8, Term: 2}}, r.node("b").held())
+	require.Equal(t, []proto.EntryID{{Index: 8, Term: 2}}, r.node("b").storedSnapshots())
 	r.requireApplied("b", terms)
 }
 
@@ -464,31 +464,31 @@ func TestDiskThatFailsForASnapshotStopsNothing(t *testing.T) {
 			t.Run(fmt.Sprintf("%s %v", name, kind), func(t *testing.T) {
 				r := newRig(t, "a b c")
 				r.inFiles()
-				r.startAt("b", at{log: terms, term: 2, commit: 20})
-				r.settle()
+				r.startAt("b", nodeState{log: terms, term: 2, commit: 20})
+				r.drain()
 				b := r.node("b")
 				b.disk.Inject(vfs.Nth(kind, 1, fault))
 				var problem error
 				r.wantSnapshot("b", func(_ proto.Index, err error) { problem = err })
-				r.settle()
+				r.drain()
 				require.ErrorIs(t, problem, fault)
 				require.ErrorContains(t, problem, "raft: node b could not take a snapshot: ")
 				require.Contains(t, r.reason("b"), "no snapshot could be taken: ")
-				require.Empty(t, b.held())
+				require.Empty(t, b.storedSnapshots())
 				require.Equal(t, proto.Index(20), r.takeSnapshot("b"), "the next attempt")
 				require.NotContains(t, r.reason("b"), "no snapshot could be taken")
 
-				r.settle()
+				r.drain()
 				longer := strings.TrimSpace(strings.Repeat("1 ", 30))
 				snapshot := r.snapshotOf(2, r.log(longer))
 				b.disk.Inject(vfs.Nth(kind, 1, fault))
 				answer := r.ask("a", "b", snapshot)
-				r.settle()
+				r.drain()
 				require.True(t, answer.done)
 				require.ErrorContains(t, answer.err, "raft: node b cannot store a snapshot: ")
 				require.ErrorIs(t, answer.err, fault)
 				require.Contains(t, r.reason("b"), "the snapshot that a sends cannot be stored: ")
-				require.True(t, r.told("b", "cannot store snapshot"))
+				require.True(t, r.logged("b", "cannot store snapshot"))
 				b.disk.Inject(nil)
 				require.Equal(t, proto.Index(30), r.askSnapshot("a", "b", snapshot).Match)
 				r.requireApplied("b", longer)
@@ -511,18 +511,18 @@ func TestS1MembersAreInstalledWithTheSnapshot(t *testing.T) {
 	uncommitted, installed := members("a", "b", "x"), members("a", "b", "c", "d")
 	send := func(r *rig) {
 		r.configuration = proto.ConfigurationEntry{Index: 7, Data: installed}
-		for _, part := range parts(r.snapshotOf(2, r.log(terms)), 70) {
-			r.tells(part)
+		for _, part := range splitSnapshot(r.snapshotOf(2, r.log(terms)), 70) {
+			r.sendToB(part)
 		}
 	}
-	tellInTheDark(t, darkStory{
-		given: func(r *rig) {
-			r.startAt("b", at{log: "1 1 1 1", term: 1, commit: 3})
-			r.tells(&proto.AppendEntries{Term: 1, PrevLogIndex: 4, PrevLogTerm: 1, Entries: proto.MakeEntries(proto.LogEntry{Term: 1, Index: 5, Kind: proto.EntryConfiguration, Data: uncommitted})})
+	cutPowerAtEachOperation(t, powerCutScenario{
+		setUp: func(r *rig) {
+			r.startAt("b", nodeState{log: "1 1 1 1", term: 1, commit: 3})
+			r.sendToB(&proto.AppendEntries{Term: 1, PrevLogIndex: 4, PrevLogTerm: 1, Entries: proto.MakeEntries(proto.LogEntry{Term: 1, Index: 5, Kind: proto.EntryConfiguration, Data: uncommitted})})
 			require.Equal(r.t, "a b x", r.membersOf("b"))
 		},
-		goes: send,
-		after: func(r *rig) {
+		run: send,
+		check: func(r *rig) {
 			if r.core("b").log.compacted.Index == 0 {
 				require.Equal(r.t, "a b x", r.membersOf("b"))
 				require.Equal(r.t, proto.Index(5), r.core("b").configuration.Index)

@@ -18,21 +18,21 @@ import (
 
 // sendingSnapshot returns a rig in which b leads, with a snapshot of entry 10 and a log from 11 on, and sends that
 // snapshot to the stub a.
-func sending(t *testing.T) *rig {
+func sendingSnapshot(t *testing.T) *rig {
 	r := newRig(t, "a b c")
 	r.tune = func(c *Settings) { c.ChunkBytes = 100 }
-	r.startAt("b", at{log: "1 1 1 1 1 1 1 1 1 1 1 1", term: 1, commit: 12, compacted: 10})
-	r.settle()
-	r.crown("b")
+	r.startAt("b", nodeState{log: "1 1 1 1 1 1 1 1 1 1 1 1", term: 1, commit: 12, compacted: 10})
+	r.drain()
+	r.appoint("b")
 	r.reject("b", "a", 12, 3, 1)
-	r.settle()
+	r.drain()
 	return r
 }
 
 // chunk returns the chunk that is under way to a.
 func (r *rig) chunk() *proto.InstallSnapshot {
-	r.settle()
-	chunks := mail[*proto.InstallSnapshot](r, "b", "a")
+	r.drain()
+	chunks := takeSent[*proto.InstallSnapshot](r, "b", "a")
 	require.Len(r.t, chunks, 1, "one chunk at a time")
 	return chunks[0]
 }
@@ -40,7 +40,7 @@ func (r *rig) chunk() *proto.InstallSnapshot {
 func (r *rig) answerChunk(m *proto.InstallSnapshot, response proto.SnapshotResponse) {
 	response.Term, response.Incarnation = m.Term, r.node("a").incarnation
 	r.do("b", snapshotAnswered("a", m.Term, proto.EntryID{Index: m.LastIndex, Term: m.LastTerm}, &response, nil))
-	r.settle()
+	r.drain()
 }
 
 // Whatever a follower answers, the leader continues with a valid offset.
@@ -57,7 +57,7 @@ func TestAnswersToChunks(t *testing.T) {
 		"beyond the log":       {proto.SnapshotResponse{Next: 100, Match: 1000}, 100},
 		"less than is kept":    {proto.SnapshotResponse{Next: 100, Match: 9}, 100},
 	} {
-		r := sending(t)
+		r := sendingSnapshot(t)
 		first := r.chunk()
 		require.Zero(t, first.Offset)
 		if name == "all, but not applied" {
@@ -70,24 +70,24 @@ func TestAnswersToChunks(t *testing.T) {
 	for name, response := range map[string]proto.SnapshotResponse{
 		"the snapshot": {Match: 10, Next: 300}, "what the log starts with": {Match: 10}, "more": {Match: 12, Next: 1},
 	} {
-		r := sending(t)
+		r := sendingSnapshot(t)
 		r.answerChunk(r.chunk(), response)
-		require.Empty(t, mail[*proto.InstallSnapshot](r, "b", "a"), name)
+		require.Empty(t, takeSent[*proto.InstallSnapshot](r, "b", "a"), name)
 		require.Nil(t, r.core("b").peer("a").transfer, name)
-		entries := mail[*proto.AppendEntries](r, "b", "a")
+		entries := takeSent[*proto.AppendEntries](r, "b", "a")
 		require.Equal(t, response.Match, entries[len(entries)-1].PrevLogIndex, name)
 	}
 }
 
 // An answer that belongs to another leadership, or to another snapshot, says nothing.
 func TestStaleAnswersToChunks(t *testing.T) {
-	r := sending(t)
+	r := sendingSnapshot(t)
 	first := r.chunk()
 	stale := &proto.SnapshotResponse{Term: first.Term, Match: 12, Incarnation: r.node("a").incarnation}
 	r.do("b", snapshotAnswered("a", first.Term-1, proto.EntryID{Index: first.LastIndex, Term: first.LastTerm}, stale, nil))
 	r.do("b", snapshotAnswered("a", first.Term, proto.EntryID{Index: first.LastIndex - 1, Term: first.LastTerm}, stale, nil))
 	r.do("b", snapshotAnswered("c", first.Term, proto.EntryID{Index: first.LastIndex, Term: first.LastTerm}, stale, nil))
-	r.settle()
+	r.drain()
 	require.Zero(t, r.core("b").peer("a").match)
 	require.True(t, r.core("b").peer("a").transfer.busy, "its answer is still waited for")
 	r.answerChunk(first, proto.SnapshotResponse{Next: 100})
@@ -99,9 +99,9 @@ func TestStaleAnswersToChunks(t *testing.T) {
 }
 
 // Invalid chunks are refused before they are stored.
-func TestChunksThatCannotBe(t *testing.T) {
+func TestInvalidChunksAreRefused(t *testing.T) {
 	r := newRig(t, "a b c")
-	r.startAt("b", at{log: "1 1", term: 2})
+	r.startAt("b", nodeState{log: "1 1", term: 2})
 	good := r.snapshotOf(2, r.log("1 1 1 2"))
 	for name, change := range map[string]func(*proto.InstallSnapshot){
 		"no term":                     func(m *proto.InstallSnapshot) { m.Term = 0 },
@@ -116,10 +116,10 @@ func TestChunksThatCannotBe(t *testing.T) {
 		m := *good
 		change(&m)
 		answer := r.ask("a", "b", &m)
-		r.settle()
+		r.drain()
 		require.True(t, answer.done, name)
 		require.ErrorIs(t, answer.err, proto.ErrInvalidMessage, name)
-		require.Empty(t, r.node("b").held())
+		require.Empty(t, r.node("b").storedSnapshots())
 		require.Nil(t, r.core("b").incoming)
 	}
 	for name, change := range map[string]func(*proto.InstallSnapshot){
@@ -129,7 +129,7 @@ func TestChunksThatCannotBe(t *testing.T) {
 		m := *good
 		change(&m)
 		answer := r.ask("a", "b", &m)
-		r.settle()
+		r.drain()
 		require.True(t, answer.done, name)
 		require.Error(t, answer.err, name)
 		require.True(t, r.up("b"), name)
@@ -139,28 +139,28 @@ func TestChunksThatCannotBe(t *testing.T) {
 
 // L8: a snapshot that cannot be read stops the leader, and nothing leaves.
 func TestL8NothingLeavesThatCouldNotBeRead(t *testing.T) {
-	r := sending(t)
-	mail[*proto.InstallSnapshot](r, "b", "a")
+	r := sendingSnapshot(t)
+	takeSent[*proto.InstallSnapshot](r, "b", "a")
 	p := r.core("b").peer("a")
 	r.do("b", snapshotAnswered("a", r.core("b").currentTerm, p.transfer.id, nil, errReadInRig))
 	r.node("b").snapshots.slow = true
-	r.now += beat
+	r.now += heartbeatInterval
 	r.do("b")
 	require.Len(t, r.node("b").snapshots.reads, 1)
 	r.do("b", ChunkRead{SnapshotRead: r.node("b").snapshots.reads[0], Err: errReadInRig})
 	require.False(t, r.up("b"))
 	require.ErrorIs(t, r.node("b").failure, errReadInRig)
 	require.ErrorContains(t, r.node("b").failure, "raft: node b cannot read its snapshot of entry 10: ")
-	require.Empty(t, mail[*proto.InstallSnapshot](r, "b", "a"))
+	require.Empty(t, takeSent[*proto.InstallSnapshot](r, "b", "a"))
 }
 
 // The snapshot that a chunk is read from may have been replaced by then: it begins anew
 // with the newer one.
 func TestSnapshotThatIsGoneIsReplaced(t *testing.T) {
-	r := sending(t)
-	mail[*proto.InstallSnapshot](r, "b", "a")
+	r := sendingSnapshot(t)
+	takeSent[*proto.InstallSnapshot](r, "b", "a")
 	r.acknowledge("b", "c", 13)
-	r.settle()
+	r.drain()
 	require.Equal(t, proto.Index(13), r.takeSnapshot("b"))
 	p := r.core("b").peer("a")
 	r.do("b", snapshotAnswered("a", r.core("b").currentTerm, p.transfer.id, &proto.SnapshotResponse{Term: r.core("b").currentTerm, Next: 100, Incarnation: r.node("a").incarnation}, nil))
@@ -178,11 +178,11 @@ func TestFileThatIsNotSentAnyMoreIsClosed(t *testing.T) {
 			r.answerChunk(first, proto.SnapshotResponse{Next: 100})
 			r.do("b", snapshotAnswered("a", first.Term, proto.EntryID{Index: 10, Term: 1}, nil, errReadInRig))
 			r.acknowledge("b", "c", 13)
-			r.now += wait
+			r.now += electionTimeout
 			r.acknowledge("b", "c", 13)
-			r.settle()
+			r.drain()
 			require.Equal(r.t, proto.Index(13), r.takeSnapshot("b"))
-			r.now += beat
+			r.now += heartbeatInterval
 			r.do("b")
 		},
 		"the read was late": func(r *rig, first *proto.InstallSnapshot) {
@@ -191,11 +191,11 @@ func TestFileThatIsNotSentAnyMoreIsClosed(t *testing.T) {
 			r.acknowledge("b", "a", 12)
 			require.Len(r.t, r.node("b").snapshots.reads, 1)
 			r.node("b").snapshots.slow = false
-			r.settle()
+			r.drain()
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := sending(t)
+			r := sendingSnapshot(t)
 			first := r.chunk()
 			require.Equal(t, 1, store.SnapshotsOf(r.node("b")).OpenFiles())
 			end(r, first)
@@ -207,23 +207,23 @@ func TestFileThatIsNotSentAnyMoreIsClosed(t *testing.T) {
 
 // D17: a file that is corrupted while it is sent is checked again once the receiver reports that. Otherwise the
 // same bytes would be sent forever.
-func TestD17SnapshotRotsWhileItIsSent(t *testing.T) {
-	r := sending(t)
+func TestD17SnapshotIsCorruptedWhileItIsSent(t *testing.T) {
+	r := sendingSnapshot(t)
 	first := r.chunk()
 	disk := store.SnapshotsOf(r.node("b")).Fs.(*vfs.Memory)
 	for name := range disk.Files() {
 		require.NoError(t, disk.Corrupt(name, 150, 1))
 	}
 	r.answerChunk(first, proto.SnapshotResponse{Next: 100})
-	rotten := r.chunk()
+	corrupt := r.chunk()
 	receiver := store.SnapshotReceiver{Store: store.SnapshotsOf(store.NewMemoryStorage())}
 	require.NoError(t, receiver.Store.Open(r.fingerprint))
 	require.NoError(t, receiver.StoreChunk(proto.SnapshotChunk{Request: first}).Err)
-	stored := receiver.StoreChunk(proto.SnapshotChunk{Request: rotten})
+	stored := receiver.StoreChunk(proto.SnapshotChunk{Request: corrupt})
 	require.ErrorIs(t, stored.Err, proto.ErrInvalidMessage)
 	require.Equal(t, proto.CodeInvalidMessage, proto.CodeOf(stored.Err), "the leader learns that")
 	r.do("b", snapshotAnswered("a", first.Term, proto.EntryID{Index: 10, Term: 1}, nil, &proto.RemoteError{Peer: "a", Code: proto.CodeOf(stored.Err)}))
-	r.pass(2 * beat)
+	r.pass(2 * heartbeatInterval)
 	require.False(t, r.up("b"))
 	require.ErrorIs(t, r.node("b").failure, proto.ErrCorrupt)
 }
@@ -241,20 +241,20 @@ func refuseToOpen(disk vfs.FS, suffix string, err error) {
 
 // A leader that cannot open its snapshot for the moment says so, and tries again.
 func TestSnapshotIsSentOnceItCanBeOpened(t *testing.T) {
-	r := sending(t)
+	r := sendingSnapshot(t)
 	first := r.chunk()
 	r.do("b", snapshotAnswered("a", first.Term, proto.EntryID{Index: 10, Term: 1}, nil, errReadInRig))
 	closeSent(store.SnapshotsOf(r.node("b")), "a")
 	disk := store.SnapshotsOf(r.node("b")).Fs
 	refuseToOpen(disk, ".snap", syscall.EMFILE)
-	r.now += beat
+	r.now += heartbeatInterval
 	r.do("b")
-	r.settle()
+	r.drain()
 	require.True(t, r.up("b"))
-	require.Empty(t, mail[*proto.InstallSnapshot](r, "b", "a"))
+	require.Empty(t, takeSent[*proto.InstallSnapshot](r, "b", "a"))
 	require.Contains(t, r.core("b").peer("a").lastError, syscall.EMFILE.Error())
 	refuseToOpen(disk, ".snap", nil)
-	r.now += beat
+	r.now += heartbeatInterval
 	r.do("b")
 	require.Equal(t, first, r.chunk())
 	require.Empty(t, r.core("b").peer("a").transfer.lastError)
@@ -280,7 +280,7 @@ func TestDamagedSnapshotDoesNotAnswerForAnother(t *testing.T) {
 
 // withReplacedLog returns a former leader whose log a snapshot has replaced. Its state machine holds one unapplied
 // proposal and two more follow, all committed.
-func overtaken(t *testing.T, cache int) (r *rig, first, others []*outcome) {
+func withReplacedLog(t *testing.T, cache int) (r *rig, first, others []*outcome) {
 	r = newRig(t, "a b c")
 	r.cache = cache
 	for _, id := range r.ids {
@@ -289,21 +289,21 @@ func overtaken(t *testing.T, cache int) (r *rig, first, others []*outcome) {
 	r.elect("b")
 	r.node("b").slow = true
 	first = r.propose("b", "x")
-	r.settle()
+	r.drain()
 	require.NotNil(t, r.node("b").task)
 	others = r.propose("b", "y", "z")
-	r.settle()
+	r.drain()
 	require.Equal(t, proto.Index(5), r.core("b").commitIndex)
 	r.isolate("b")
 	r.elect("a")
 	r.propose("a", "later", "latest")
-	r.settle()
-	r.pass(2 * wait) // nothing is kept for b any more
+	r.drain()
+	r.pass(2 * electionTimeout) // nothing is kept for b any more
 	index := r.takeSnapshot("a")
-	r.settle()
+	r.drain()
 	require.Greater(t, r.core("a").log.firstKept(), proto.Index(6))
 	r.heal()
-	r.pass(4 * beat)
+	r.pass(4 * heartbeatInterval)
 	require.Equal(t, index, r.core("b").snapshot.Index)
 	return r, first, others
 }
@@ -313,7 +313,7 @@ func overtaken(t *testing.T, cache int) (r *rig, first, others []*outcome) {
 func TestWaitsForWhatASnapshotHasReplaced(t *testing.T) {
 	for name, cache := range map[string]int{"entries in memory": 1 << 20, "entries on disk": 1} {
 		t.Run(name, func(t *testing.T) {
-			r, first, others := overtaken(t, cache)
+			r, first, others := withReplacedLog(t, cache)
 			for _, o := range others {
 				require.True(t, o.ended)
 				unknown, ok := o.err.(*proto.OutcomeUnknownError)
@@ -322,7 +322,7 @@ func TestWaitsForWhatASnapshotHasReplaced(t *testing.T) {
 			}
 			require.False(t, first[0].ended)
 			r.node("b").slow = false
-			r.pass(beat)
+			r.pass(heartbeatInterval)
 			require.True(t, first[0].ended)
 			if cache == 1 {
 				require.ErrorIs(t, first[0].err, ErrReplacedBySnapshot)
@@ -341,15 +341,15 @@ func TestRestoreOfASnapshotThatIsGone(t *testing.T) {
 	terms := strings.TrimSpace(strings.Repeat("1 ", 30))
 	r := newRig(t, "a b c")
 	r.node("b").slow = true
-	r.startAt("b", at{log: terms, term: 1, commit: 30, snapshot: 10})
-	r.settle()
+	r.startAt("b", nodeState{log: terms, term: 1, commit: 30, snapshot: 10})
+	r.drain()
 	require.Equal(t, proto.EntryID{Index: 10, Term: 1}, r.node("b").task.Restore)
 	for _, index := range []proto.Index{20, 25} {
 		written := store.SnapshotsOf(r.node("b")).Write(t.Context(), proto.SnapshotJob{Metadata: proto.SnapshotMetadata{EntryID: proto.EntryID{Index: index, Term: 1}}, View: store.StateView(nil)})
 		require.NoError(t, written.Err)
 	}
 	r.node("b").slow = false
-	r.settle()
+	r.drain()
 	require.True(t, r.up("b"))
 	r.requireApplied("b", terms)
 	require.Zero(t, r.node("b").machine.restores)
@@ -360,14 +360,14 @@ func TestRestoreOfASnapshotThatIsGone(t *testing.T) {
 func TestWaitsForWhatIsRestored(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.node("b").slow = true
-	r.startAt("b", at{log: strings.TrimSpace(strings.Repeat("1 ", 30)), term: 1, commit: 30, snapshot: 20})
-	r.settle()
+	r.startAt("b", nodeState{log: strings.TrimSpace(strings.Repeat("1 ", 30)), term: 1, commit: 30, snapshot: 20})
+	r.drain()
 	require.Equal(t, proto.EntryID{Index: 20, Term: 1}, r.node("b").task.Restore)
 	var outcomes []error
 	wait := Proposal{Caller: callerFunc(func(_ proto.Result, err error) { outcomes = append(outcomes, err) })}
 	r.node("b").driver.waiting = []WaitingRun{{19, 1, []Proposal{wait, wait, wait}}}
 	r.node("b").slow = false
-	r.settle()
+	r.drain()
 	require.Len(t, outcomes, 3)
 	for _, err := range outcomes[:2] {
 		require.ErrorIs(t, err, ErrReplacedBySnapshot)
@@ -381,14 +381,14 @@ func TestWaitsForWhatIsRestored(t *testing.T) {
 func TestLogIsFasterThanTheSnapshot(t *testing.T) {
 	const terms = "1 1 1 1 1 1 1 1 1 1"
 	r := newRig(t, "a b c")
-	r.startAt("b", at{log: "1 1", term: 2, commit: 2})
-	r.settle()
+	r.startAt("b", nodeState{log: "1 1", term: 2, commit: 2})
+	r.drain()
 	require.Equal(t, proto.Index(2), r.node("b").driver.applied)
 	r.node("b").snapshots.slow = true
 	part := r.ask("a", "b", r.snapshotOf(2, r.log(terms)))
 	r.ask("a", "b", &proto.AppendEntries{Term: 2, PrevLogIndex: 2, PrevLogTerm: 1, Entries: proto.EntriesFrom(r.log(terms), 3, math.MaxInt), LeaderCommit: 2})
 	r.node("b").snapshots.slow = false
-	r.settle()
+	r.drain()
 	require.True(t, part.done)
 	require.Equal(t, proto.EntryID{Index: 10, Term: 1}, r.core("b").snapshot)
 	r.requireApplied("b", terms)
@@ -402,25 +402,25 @@ func TestSnapshotWaitsForTheDisk(t *testing.T) {
 	r.elect("a")
 	r.stall("a")
 	r.propose("a", "x", "y")
-	r.settle()
+	r.drain()
 	require.Greater(t, r.node("a").driver.applied, r.core("a").log.durable)
 	taken := proto.Index(0)
 	r.wantSnapshot("a", func(index proto.Index, err error) {
 		require.NoError(t, err)
 		taken = index
 	})
-	r.settle()
+	r.drain()
 	require.Zero(t, taken)
-	require.Empty(t, r.node("a").held())
+	require.Empty(t, r.node("a").storedSnapshots())
 	r.resume("a")
 	require.Equal(t, proto.Index(4), taken)
-	require.Equal(t, []proto.EntryID{{Index: 4, Term: 2}}, r.node("a").held())
+	require.Equal(t, []proto.EntryID{{Index: 4, Term: 2}}, r.node("a").storedSnapshots())
 }
 
 // The members as of its last entry come with a snapshot, and go on into the next one.
 func TestMembersComeWithASnapshot(t *testing.T) {
 	r := newRig(t, "a b c")
-	r.startAt("b", at{log: "1 1 1 1 1", term: 2, commit: 3})
+	r.startAt("b", nodeState{log: "1 1 1 1 1", term: 2, commit: 3})
 	entries := r.log("1 1 1 2 2 2 2 2")
 	members := slices.Clone(r.core("b").configuration.Members)
 	members[2].Address = "elsewhere:1"
@@ -436,11 +436,11 @@ func TestMembersComeWithASnapshot(t *testing.T) {
 
 	require.Equal(t, proto.Index(8), r.askSnapshot("a", "b", m).Match)
 	r.restart("b")
-	r.settle()
+	r.drain()
 	require.Equal(t, moved.Index, r.core("b").configuration.Index)
 	require.Equal(t, members, r.core("b").configuration.Members)
 	r.ask("a", "b", &proto.AppendEntries{Term: 2, PrevLogIndex: 8, PrevLogTerm: 2, Entries: entry(9, 2), LeaderCommit: 9})
-	r.settle()
+	r.drain()
 	require.Equal(t, proto.Index(9), r.takeSnapshot("b"))
 	metadata, err := store.SnapshotsOf(r.node("b")).Metadata(store.FileID(proto.EntryID{Index: 9, Term: 2}))
 	require.NoError(t, err)
@@ -451,13 +451,13 @@ func TestMembersComeWithASnapshot(t *testing.T) {
 func TestWhatIsKeptForFollowers(t *testing.T) {
 	compacted := func(change func(*rig, *progress)) proto.Index {
 		r := newRig(t, "a b c")
-		r.startAt("b", at{log: strings.TrimSpace(strings.Repeat("1 ", 30)), term: 1, commit: 20})
-		r.settle()
-		r.crown("b")
-		r.settle()
+		r.startAt("b", nodeState{log: strings.TrimSpace(strings.Repeat("1 ", 30)), term: 1, commit: 20})
+		r.drain()
+		r.appoint("b")
+		r.drain()
 		r.acknowledge("b", "a", 8)
 		r.acknowledge("b", "c", 31)
-		r.settle()
+		r.drain()
 		require.Equal(t, proto.Index(31), r.node("b").driver.applied)
 		change(r, r.core("b").peer("a"))
 		require.Equal(t, proto.Index(31), r.takeSnapshot("b"))
@@ -465,17 +465,17 @@ func TestWhatIsKeptForFollowers(t *testing.T) {
 	}
 	require.Equal(t, proto.Index(8), compacted(func(*rig, *progress) {}), "a is there, and has that much")
 	require.Equal(t, proto.Index(30), compacted(func(r *rig, _ *progress) {
-		r.now += wait
+		r.now += electionTimeout
 		r.acknowledge("b", "c", 31)
 	}), "a has not been heard of for a timeout")
 	require.Equal(t, proto.Index(30), compacted(func(_ *rig, p *progress) { p.otherDisk = true }))
 	require.Equal(t, proto.Index(25), compacted(func(r *rig, p *progress) {
-		p.transfer = &transfer{id: proto.EntryID{Index: 25, Term: 1}}
-		r.core("b").forget(r.now, 30, 0)
+		p.transfer = &snapshotTransfer{id: proto.EntryID{Index: 25, Term: 1}}
+		r.core("b").compactLog(r.now, 30, 0)
 	}), "it will need what is behind its snapshot")
 	require.Equal(t, proto.Index(20), compacted(func(r *rig, _ *progress) {
 		r.node("b").driver.settings.SnapshotBytes = 1
-		r.node("b").driver.compaction.marks = []mark{{20, 0}, {31, 10_000}}
+		r.node("b").driver.compaction.marks = []appliedMark{{20, 0}, {31, 10_000}}
 		r.node("b").driver.compaction.bytes = 10_000
 	}), "there is a bound in bytes")
 }
@@ -483,18 +483,18 @@ func TestWhatIsKeptForFollowers(t *testing.T) {
 // What is applied while a snapshot is written counts towards the next one.
 func TestEntriesAppliedBesideASnapshotCount(t *testing.T) {
 	r := newRig(t, "b")
-	r.every = 10
+	r.snapshotEntries = 10
 	r.start("b")
 	r.elect("b")
 	r.node("b").snapshots.slow = true
 	for range 100 {
 		r.propose("b", strings.Repeat("x", 100))
-		r.settle()
+		r.drain()
 	}
 	require.NotNil(t, r.node("b").snapshots.writing)
 	require.Less(t, r.node("b").snapshots.writing.Metadata.Index, proto.Index(15))
 	r.node("b").snapshots.slow = false
-	r.settle()
+	r.drain()
 	require.Equal(t, r.node("b").driver.applied, r.core("b").snapshot.Index, "the second snapshot needs no further proposal")
 }
 
@@ -504,7 +504,7 @@ func TestSnapshotThatContradictsACommittedEntryStopsTheNode(t *testing.T) {
 		{Index: 1, Term: 1}: false, {Index: 1, Term: 3}: true, {Index: 2, Term: 2}: false, {Index: 2, Term: 1}: true, {Index: 3, Term: 3}: false, {Index: 3, Term: 4}: true,
 		{Index: 4, Term: 2}: true, {Index: 9, Term: 2}: true, {Index: 9, Term: 3}: false, {Index: 5, Term: 4}: false,
 	} {
-		r := follower(t, at{log: "1 2 3 3 3", term: 4, commit: 4})
+		r := follower(t, nodeState{log: "1 2 3 3 3", term: 4, commit: 4})
 		c := r.core("b")
 		c.log.compact(proto.EntryID{Index: 2, Term: 2})
 		late := c.clone() // it has committed the entries while the chunks were stored
@@ -527,14 +527,14 @@ func TestS17NewVoterDoesNotCampaignWhileInstalling(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.addJoiners("d")
 	r.start("d")
-	members := proto.Configuration{Members: []proto.Member{r.memberCalled("a", proto.Voter), r.memberCalled("d", proto.Voter)}, Origins: map[proto.NodeID]proto.Origin{"d": {Added: 7, Disk: r.node("d").incarnation}}}
+	members := proto.Configuration{Members: []proto.Member{r.member("a", proto.Voter), r.member("d", proto.Voter)}, Origins: map[proto.NodeID]proto.Origin{"d": {Added: 7, Disk: r.node("d").incarnation}}}
 	r.configuration = proto.ConfigurationEntry{Index: 7, Data: members.Encode()}
 	r.askHeartbeat("a", "d", proto.Heartbeat{Term: 2, Configuration: 7})
 	r.stall("d")
 	r.ask("a", "d", r.snapshotOf(2, r.log("1 1 1 2 2 2 2 2")))
-	r.settleUntil(func() bool { return r.core("d").isInstalling() })
+	r.drainUntil(func() bool { return r.core("d").isInstalling() })
 	require.Equal(t, "a d", r.membersOf("d"))
-	r.now += 2 * wait
+	r.now += 2 * electionTimeout
 	r.timeOut("d")
 	require.Equal(t, proto.Follower, r.core("d").role)
 	vote := r.ask("a", "d", &proto.VoteRequest{Term: 3, LastLogIndex: 9, LastLogTerm: 2, Transfer: true})
@@ -543,7 +543,7 @@ func TestS17NewVoterDoesNotCampaignWhileInstalling(t *testing.T) {
 	r.resume("d")
 	require.Equal(t, proto.RefusalInstalling, answerOf[*proto.VoteResponse](r, vote).Refusal)
 	require.False(t, answerOf[*proto.TimeoutNowResponse](r, campaigns).Started)
-	r.now += 2 * wait
+	r.now += 2 * electionTimeout
 	r.timeOut("d")
 	require.Equal(t, proto.PreCandidate, r.core("d").role)
 }
@@ -551,9 +551,9 @@ func TestS17NewVoterDoesNotCampaignWhileInstalling(t *testing.T) {
 // A snapshot has the members as of its last entry, not the current ones.
 func TestSnapshotHasTheMembersOfItsEntry(t *testing.T) {
 	r := withJoiners(t, "a b c", "d")
-	r.part("a", "b c d")
+	r.partition("a", "b c d")
 	r.change("a", 0, r.adds("d"))
-	r.settle()
+	r.drain()
 	require.Equal(t, "a b c d", r.membersOf("a"))
 	require.Equal(t, proto.Index(2), r.takeSnapshot("a"))
 	metadata, err := store.SnapshotsOf(r.node("a")).Metadata(store.FileID(proto.EntryID{Index: 2, Term: 2}))
@@ -572,14 +572,14 @@ func TestSnapshotEndsWithItsReceiver(t *testing.T) {
 	r.elect("a")
 	r.isolate("d")
 	r.propose("a", "1", "2", "3", "4", "5")
-	r.pass(2 * wait)
+	r.pass(2 * electionTimeout)
 	r.takeSnapshot("a")
 	r.heal()
-	r.now += beat
+	r.now += heartbeatInterval
 	r.do("a")
-	r.settleUntil(func() bool { return store.SnapshotsOf(r.node("a")).OpenFiles() > 0 })
+	r.drainUntil(func() bool { return store.SnapshotsOf(r.node("a")).OpenFiles() > 0 })
 	r.change("a", 0, removes("d"))
-	r.settle()
+	r.drain()
 	require.Nil(t, r.core("a").peer("d").transfer)
 	require.Zero(t, store.SnapshotsOf(r.node("a")).OpenFiles())
 	require.Greater(t, r.core("a").deadline(), r.now)

@@ -21,12 +21,12 @@ func TestE13StaleCandidateDoesNotHoldUpTheOthers(t *testing.T) {
 	for seed := range uint64(10) {
 		r := newRig(t, "a b c")
 		r.seed = seed
-		r.startAt("b", at{log: "1 1 1 1", term: 2})
-		r.startAt("c", at{log: "1", term: 2})
-		end := r.now + 3*wait
+		r.startAt("b", nodeState{log: "1 1 1 1", term: 2})
+		r.startAt("c", nodeState{log: "1", term: 2})
+		end := r.now + 3*electionTimeout
 		for r.core("b").role != proto.Leader {
 			require.Less(t, r.now, end, "seed %d\n%s", seed, r)
-			r.pass(wait / 2)
+			r.pass(electionTimeout / 2)
 			if r.core("b").role != proto.Leader {
 				term := r.core("c").currentTerm + 1
 				r.ask("c", "b", &proto.VoteRequest{Term: term, LastLogIndex: 1, LastLogTerm: 1, PreVote: true})
@@ -36,20 +36,20 @@ func TestE13StaleCandidateDoesNotHoldUpTheOthers(t *testing.T) {
 	}
 }
 
-// lateBy makes messages take a random time.
-func (r *rig) lateBy(most time.Duration) {
-	random := chance(r.seed)
-	r.late = func() time.Duration { return time.Duration(random.Int64N(int64(most))) }
+// delayUpTo makes messages take a random time.
+func (r *rig) delayUpTo(most time.Duration) {
+	random := newRandom(r.seed)
+	r.delay = func() time.Duration { return time.Duration(random.Int64N(int64(most))) }
 }
 
 // P1a: of three nodes two cannot see each other, and elections never end.
-func TestP1ThreeNodesWithOneLinkCutSettle(t *testing.T) {
+func TestP1ThreeNodesWithOneLinkCutStabilize(t *testing.T) {
 	t.Parallel()
 	for seed := range testenv.Size[uint64](1, 12) {
 		r := newCluster(t, "a b c")
 		r.seed = seed
 		r.elect("a")
-		r.lateBy(beat / 2)
+		r.delayUpTo(heartbeatInterval / 2)
 		term := r.core("a").currentTerm
 		r.disconnect("a", "b")
 		r.requireStable(term, 2)
@@ -57,13 +57,13 @@ func TestP1ThreeNodesWithOneLinkCutSettle(t *testing.T) {
 }
 
 // P1b: of five nodes two see only one other each.
-func TestP1FiveNodesInAChainSettle(t *testing.T) {
+func TestP1FiveNodesInAChainStabilize(t *testing.T) {
 	t.Parallel()
 	for seed := range testenv.Size[uint64](1, 6) {
 		r := newCluster(t, "a b c d e")
 		r.seed = seed
 		r.elect("c")
-		r.lateBy(beat / 2)
+		r.delayUpTo(heartbeatInterval / 2)
 		term := r.core("c").currentTerm
 		for _, cut := range []string{"da", "dc", "de", "ea", "eb"} {
 			r.disconnect(proto.NodeID(cut[:1]), proto.NodeID(cut[1:]))
@@ -78,12 +78,12 @@ func TestP1FiveNodesInAChainSettle(t *testing.T) {
 // requireStable requires one leader within bound, and the same one for 50
 // election timeouts, whose writes succeed.
 func (r *rig) requireStable(term proto.Term, grows proto.Term) {
-	r.pass(10 * wait)
+	r.pass(10 * electionTimeout)
 	leader := r.leader()
 	require.NotEmpty(r.t, leader)
 	for range 50 {
 		o := r.propose(leader, "x")[0]
-		r.pass(wait)
+		r.pass(electionTimeout)
 		require.NoError(r.t, o.err)
 		require.True(r.t, o.ended)
 		require.Equal(r.t, leader, r.leader(), "seed %d", r.seed)
@@ -103,7 +103,7 @@ func TestF1FrozenLeaderCostsAtMostOneElection(t *testing.T) {
 		r := newCluster(t, "a b c")
 		r.seed = uint64(c.rounds)
 		r.elect("a")
-		r.lateBy(beat / 10)
+		r.delayUpTo(heartbeatInterval / 10)
 		acknowledged := map[string]*outcome{}
 		write := func(id proto.NodeID, command string) {
 			o := r.propose(id, command)[0]
@@ -113,15 +113,15 @@ func TestF1FrozenLeaderCostsAtMostOneElection(t *testing.T) {
 		for round := range c.rounds {
 			old := r.leader()
 			write(old, fmt.Sprint("before ", round))
-			r.pass(beat / 20) // some of it is on its way
+			r.pass(heartbeatInterval / 20) // some of it is on its way
 			r.nodes[old].frozen = true
-			r.pass(time.Duration(c.timeouts * float64(wait)))
+			r.pass(time.Duration(c.timeouts * float64(electionTimeout)))
 			if leader := r.leader(); !r.nodes[leader].frozen {
 				write(leader, fmt.Sprint("meanwhile ", round))
 			}
 			r.nodes[old].frozen = false
 			write(old, fmt.Sprint("after ", round)) // the first thing that it is asked
-			r.passUntil(10*wait, "one leader", func() bool {
+			r.passUntil(10*electionTimeout, "one leader", func() bool {
 				return r.leader() != "" && r.core(r.leader()).commitIndex == r.core(r.leader()).log.last()
 			})
 		}
@@ -143,7 +143,7 @@ func TestF6CommonStallIsSoonOver(t *testing.T) {
 	rounds := testenv.Size(8, 50)
 	r := newCluster(t, "a b c d e")
 	r.elect("a")
-	r.lateBy(beat / 10)
+	r.delayUpTo(heartbeatInterval / 10)
 	inTime := 0
 	var growth []proto.Term
 	for range rounds {
@@ -151,16 +151,16 @@ func TestF6CommonStallIsSoonOver(t *testing.T) {
 			r.nodes[id].frozen = true
 		}
 		before := r.core("a").currentTerm
-		r.pass(3 * wait)
+		r.pass(3 * electionTimeout)
 		for _, id := range r.ids {
 			r.nodes[id].frozen = false
 		}
-		r.pass(5 * wait)
+		r.pass(5 * electionTimeout)
 		if leader := r.leader(); leader != "" && r.core(leader).leader == leader {
 			inTime++
 		}
-		r.passUntil(20*wait, "a leader", func() bool { return r.leader() != "" })
-		r.pass(beat)
+		r.passUntil(20*electionTimeout, "a leader", func() bool { return r.leader() != "" })
+		r.pass(heartbeatInterval)
 		growth = append(growth, r.core(r.leader()).currentTerm-before)
 	}
 	slices.Sort(growth)

@@ -37,13 +37,13 @@ func (d *Driver) Resume(found RecoveredState) {
 	if d.core.settings.DurableMachine {
 		c.commitTo(found.Applied) // a state machine is given only committed entries
 		d.applied = found.Applied
-		d.compaction.fresh, d.compaction.last = false, mark{index: min(found.Applied, max(c.log.compacted.Index, c.snapshot.Index))}
+		d.compaction.fresh, d.compaction.last = false, appliedMark{index: min(found.Applied, max(c.log.compacted.Index, c.snapshot.Index))}
 	}
 }
 
 // ResumeAt makes the driver of a new disk continue with a state machine and sessions that are at an entry.
 func (d *Driver) ResumeAt(applied proto.Index) {
-	d.applied, d.compaction.last = applied, mark{index: applied}
+	d.applied, d.compaction.last = applied, appliedMark{index: applied}
 }
 
 // RestoreFirst makes a DurableStateMachine begin with the newest snapshot, like any other.

@@ -117,7 +117,7 @@ func (d *Driver) explain(now time.Duration, s *proto.Status, shortage error) {
 	if index := d.compaction.restoring; index > 0 {
 		s.Addf(proto.CauseRestoring, "the state machine is restoring the snapshot of entry %d", index)
 	}
-	if reason := d.compaction.unrestored; reason != "" {
+	if reason := d.compaction.restoreError; reason != "" {
 		s.Addf(proto.CauseSnapshotFailed, "the state machine waits for its snapshot: %s", reason)
 	}
 	if reason := d.compaction.lastError; reason != "" {
@@ -127,7 +127,7 @@ func (d *Driver) explain(now time.Duration, s *proto.Status, shortage error) {
 		s.Addf(proto.CauseSnapshotFailed, "the snapshot that %s sends cannot be stored: %s", t.peer, t.lastError)
 	}
 	for _, id := range proto.SortedKeys(d.rejected) {
-		if d.concerns(id) {
+		if d.isRelevantPeer(id) {
 			s.Addf(proto.CausePeerRefused, "%s is turned away: %s", id, d.rejected[id])
 		}
 	}

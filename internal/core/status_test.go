@@ -11,19 +11,19 @@ import (
 )
 
 // The status of a node that does not campaign does not claim that it will.
-func TestStatusSaysWhoTakesNoPart(t *testing.T) {
+func TestStatusOfANodeThatDoesNotCampaign(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
 	r.addJoiners("d")
 	r.start("d")
 	require.Equal(t, "no leader is known, and this node does not campaign; it waits until a leader adds it", r.reason("d"))
 	r.change("a", 0, r.addsLearner("d"))
-	r.settle()
+	r.drain()
 	require.Empty(t, r.reason("d"))
 	r.restart("d")
 	require.Contains(t, r.reason("d"), "no leader is known, and this node does not campaign")
 	r.change("a", 0, removes("b"))
-	r.settle()
+	r.drain()
 	r.restart("b")
 	require.Contains(t, r.reason("b"), "it is not a member according to entry 4, its last configuration")
 }
@@ -31,8 +31,8 @@ func TestStatusSaysWhoTakesNoPart(t *testing.T) {
 // Status explains what prevents progress.
 func TestStatusSaysWhy(t *testing.T) {
 	r := newRig(t, "a b c d e")
-	r.startAt("a", at{log: "1", term: 1, commit: 1})
-	r.settle()
+	r.startAt("a", nodeState{log: "1", term: 1, commit: 1})
+	r.drain()
 	require.Contains(t, r.reason("a"), "no leader is known; this node campaigns in ")
 	r.timeOut("a")
 	incarnation := func(id proto.NodeID) uint64 { return r.node(id).incarnation }
@@ -58,8 +58,8 @@ func TestStatusSaysWhy(t *testing.T) {
 	r.do("a", voteAnswered("b", 2, true, nil, notSent("b", "b:1", errors.New("no route"))))
 	require.Contains(t, r.reason("a"), "pre-vote not answered by b: peer unreachable: b at b:1: no route;")
 
-	r = leading(t, at{log: "1 1", term: 2, commit: 2})
-	r.settle()
+	r = leading(t, nodeState{log: "1 1", term: 2, commit: 2})
+	r.drain()
 	refusal.Peer = "a"
 	for message, trouble := range map[Event]string{
 		AppendLost{"a", 3, refusal}:                                  "peer a answered: request from another cluster: look at the names",
@@ -74,12 +74,12 @@ func TestStatusSaysWhy(t *testing.T) {
 	require.Contains(t, r.reason("b"), "entries 3 to 3 wait for 2 of 3 voters")
 	require.Contains(t, r.reason("b"), "a has them up to 0 and last answered 0s ago (no route)")
 	r.acknowledge("b", "a", 3)
-	r.settle()
+	r.drain()
 	require.Empty(t, r.reason("b"))
 	require.Empty(t, r.node("b").driver.status(r.now).Peers[0].Trouble)
 	r.node("b").slow = true
 	r.propose("b", "x")
-	r.settle()
+	r.drain()
 	r.acknowledge("b", "a", 4)
 	require.Equal(t, "the state machine has 1 committed entries still to apply", r.reason("b"))
 }

@@ -12,23 +12,23 @@ import (
 // are preferences. They delay a candidacy or choose a successor, and never decide a vote.
 
 // penalty says how badly a member would serve as leader. The numbers are those of HeartbeatResponse.Handicap.
-type handicap uint8
+type penalty uint8
 
 const (
-	noHandicap       handicap = 0
-	handicapSlow     handicap = 1 // its first callers would wait
-	handicapUnready  handicap = 2 // it cannot serve
-	handicapSilent   handicap = 3 // it does not answer its leader
-	handicapDiverged handicap = 4 // it would give wrong answers
+	noPenalty       penalty = 0
+	penaltySlow     penalty = 1 // its first callers would wait
+	penaltyUnready  penalty = 2 // it cannot serve
+	penaltySilent   penalty = 3 // it does not answer its leader
+	penaltyDiverged penalty = 4 // it would give wrong answers
 )
 
-// hearHandicap records what a follower reports.
-func (c *Core) hearHandicap(p *progress, reported handicap) {
-	isNamed, saysSo := slices.Contains(c.diverged, p.id), reported == handicapDiverged
+// recordPenalty records what a follower reports.
+func (c *Core) recordPenalty(p *progress, reported penalty) {
+	isNamed, saysSo := slices.Contains(c.diverged, p.id), reported == penaltyDiverged
 	if p.mayHaveRestarted && (isNamed || saysSo) || saysSo && !isNamed && p.answered == 0 { // the latter after an election
 		c.recompare = true
 	}
-	p.handicap, p.mayHaveRestarted = reported, false
+	p.penalty, p.mayHaveRestarted = reported, false
 }
 
 // differsAt returns the last entry at which a member was found to differ, or 0 if it is not known to
@@ -40,34 +40,34 @@ func (c *Core) differsAt(id proto.NodeID) proto.Index {
 	return 0
 }
 
-// knownHandicap returns what a follower has reported, unless a comparison has found worse.
-func (c *Core) knownHandicap(p *progress) handicap {
+// knownPenalty returns what a follower has reported, unless a comparison has found worse.
+func (c *Core) knownPenalty(p *progress) penalty {
 	if slices.Contains(c.diverged, p.id) {
-		return handicapDiverged
+		return penaltyDiverged
 	}
-	return p.handicap
+	return p.penalty
 }
 
 // isWorse reports whether a follower is known to be unable to serve, and is worse than this leader.
 func (c *Core) isWorse(id proto.NodeID) bool {
 	p := c.peer(id)
-	return p != nil && c.knownHandicap(p) > max(c.handicap, handicapSlow)
+	return p != nil && c.knownPenalty(p) > max(c.penalty, penaltySlow)
 }
 
-// handicapOf adds what a leader sees of a follower to what the follower has reported. Earlier releases
+// penaltyOf adds what a leader sees of a follower to what the follower has reported. Earlier releases
 // report nothing.
-func (c *Core) handicapOf(now time.Duration, p *progress) handicap {
-	seen, interval := noHandicap, c.settings.HeartbeatInterval
+func (c *Core) penaltyOf(now time.Duration, p *progress) penalty {
+	seen, interval := noPenalty, c.settings.HeartbeatInterval
 	isOverdue := len(p.inflight) > 0 && now >= p.inflight[0].sent+c.settings.ElectionTimeout/2
 	switch {
 	case p.lastError != "" || now >= p.contact+2*interval:
-		seen = handicapSilent
+		seen = penaltySilent
 	case c.lacksCompacted(p):
-		seen = handicapUnready
+		seen = penaltyUnready
 	case p.mayHaveRestarted, p.match < c.commitIndex && (isOverdue || p.probing || p.next < c.log.cachedFrom()):
-		seen = handicapSlow
+		seen = penaltySlow
 	}
-	return max(seen, c.knownHandicap(p))
+	return max(seen, c.knownPenalty(p))
 }
 
 // maySucceed is [Core.mayLead] for another member. A change may depend on a voter that leaves, because
@@ -97,11 +97,11 @@ func (c *Core) bestSuccessor(now time.Duration) proto.NodeID {
 	return best.id
 }
 
-// compareSuccessors is negative if p is the better successor: by the least handicap, then by keeping its
+// compareSuccessors is negative if p is the better successor: by the least penalty, then by keeping its
 // vote, then by the highest priority, then by the longest log.
 func (c *Core) compareSuccessors(now time.Duration, p, q *progress) int {
 	return cmp.Or(
-		cmp.Compare(c.handicapOf(now, p), c.handicapOf(now, q)),
+		cmp.Compare(c.penaltyOf(now, p), c.penaltyOf(now, q)),
 		cmp.Compare(proto.BoolToUint(c.keepsVote(q.id)), proto.BoolToUint(c.keepsVote(p.id))),
 		cmp.Compare(c.priorityOf(q.id), c.priorityOf(p.id)),
 		cmp.Compare(q.match, p.match),
@@ -114,7 +114,7 @@ func (c *Core) keepsVote(id proto.NodeID) bool { return slices.Contains(c.config
 // mayResign reports whether this leader may begin a handover of its own accord. It commits an entry first,
 // unless a follower waits for a snapshot that it withholds: the commit may depend on that follower.
 func (c *Core) mayResign() bool {
-	return c.handover == nil && c.departure == 0 && (c.committedInTerm() || c.owesState())
+	return c.handover == nil && c.departure == 0 && (c.committedInTerm() || c.withholdsNeededSnapshot())
 }
 
 func (c *Core) priorityOf(id proto.NodeID) uint8 {
@@ -122,19 +122,19 @@ func (c *Core) priorityOf(id proto.NodeID) uint8 {
 	return m.Priority
 }
 
-// preferBetter hands leadership over to an up-to-date voter without a handicap, if that has a higher
+// preferBetter hands leadership over to an up-to-date voter without a penalty, if that has a higher
 // priority or this leader is far behind with applying. It tries that at most once in ten election timeouts.
 func (c *Core) preferBetter(now time.Duration) {
 	if c.IsDiverged() {
 		c.resignDiverged(now)
 		return
 	}
-	yields := c.handicap == handicapUnready && now >= c.yieldAt
+	yields := c.penalty == penaltyUnready && now >= c.yieldAt
 	if !yields && (now < c.preferAt || !c.isOutranked()) || !c.mayResign() {
 		return
 	}
 	p := c.peer(c.bestSuccessor(now))
-	if p == nil || p.answered == 0 || p.match < c.commitIndex || c.handicapOf(now, p) > noHandicap {
+	if p == nil || p.answered == 0 || p.match < c.commitIndex || c.penaltyOf(now, p) > noPenalty {
 		return
 	}
 	if yields {
