@@ -45,7 +45,8 @@ const triesPerAddress = 3
 
 func newAddresses(configured map[proto.NodeID]string, statesOwn bool) addresses {
 	return addresses{
-		configured: configured, lastAdvertised: map[proto.NodeID]string{}, advertised: map[proto.NodeID]string{}, logged: map[proto.NodeID]string{}, failures: map[proto.NodeID]int{},
+		configured: configured, lastAdvertised: map[proto.NodeID]string{}, advertised: map[proto.NodeID]string{},
+		logged: map[proto.NodeID]string{}, failures: map[proto.NodeID]int{},
 		turns: map[proto.NodeID]int{}, current: map[proto.NodeID]string{}, changed: true, proposeOwn: statesOwn,
 	}
 }

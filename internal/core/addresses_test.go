@@ -78,7 +78,8 @@ func TestAddressesAreTriedInTurns(t *testing.T) {
 func TestMovedMemberAsksTheLeader(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.timeOut("c")
-	refusal := &proto.VoteResponse{Term: 1, PreVote: true, Refusal: proto.RefusalHasLeader, Leader: "g", LeaderAddress: "g.example:1", Incarnation: 0xa0}
+	refusal := &proto.VoteResponse{Term: 1, PreVote: true, Refusal: proto.RefusalHasLeader, Leader: "g", LeaderAddress: "g.example:1",
+		Incarnation: 0xa0}
 	r.take("c", "g")
 	r.do("c", voteAnswered("a", 2, true, refusal, nil))
 	questions := takeSent[*proto.VoteRequest](r, "c", "g")

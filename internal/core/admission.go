@@ -59,7 +59,8 @@ func (d *Driver) acceptsRequest(now time.Duration, e RequestReceived) bool {
 	} else if errors.Is(err, proto.ErrOtherDisk) && isBeat && c.isReplaced(beat) {
 		err = c.fail(err)
 	} else if isBeat && invalid == nil && c.foundsAgain(beat) {
-		err = c.abandonDisk(fmt.Errorf("%w: the cluster of %s knows node %s with another disk, so this node would found a second one: start it with Join and an empty storage, and replace the member", proto.ErrOtherDisk, h.From, c.settings.ID))
+		err = c.abandonDisk(fmt.Errorf("%w: the cluster of %s knows node %s with another disk, so this node would found a second one: start it with Join and an empty storage, and replace the member",
+			proto.ErrOtherDisk, h.From, c.settings.ID))
 	}
 	if err != nil {
 		if errors.Is(err, proto.ErrOtherDisk) && (h.Founding > 0 || h.Disk != proto.AnyFounder) {
@@ -166,19 +167,24 @@ func (c *Core) checkHeader(h proto.Header) error {
 	case h.Fingerprint != c.settings.Fingerprint && waits && !otherDisk:
 		return fmt.Errorf("%w: %s has no data, and belongs to no cluster yet", proto.ErrWrongCluster, c.settings.ID)
 	case h.Fingerprint != c.settings.Fingerprint && !waits || h.Group != 0:
-		return fmt.Errorf("%w: %s has fingerprint %x, %s has %x: they were founded with other names, Peers or addresses, or one of them was recovered", proto.ErrWrongCluster, h.From, h.Fingerprint, c.settings.ID, c.settings.Fingerprint)
+		return fmt.Errorf("%w: %s has fingerprint %x, %s has %x: they were founded with other names, Peers or addresses, or one of them was recovered",
+			proto.ErrWrongCluster, h.From, h.Fingerprint, c.settings.ID, c.settings.Fingerprint)
 	case h.To != c.settings.ID || h.From == c.settings.ID || !proto.IsValidID(h.From):
 		return fmt.Errorf("%w: from %q to %q arrived at %q: look at the addresses in Peers", proto.ErrWrongNode, h.From, h.To, c.settings.ID)
 	case !IsSameFounding(h.Founding, founding) && !(otherDisk && c.isLoneFounder()):
-		return fmt.Errorf("%w: %s belongs to founding %016x, %s to founding %016x: two clusters have the same name, Peers and addresses, and one calls at an address of the other", proto.ErrWrongCluster, h.From, h.Founding, c.settings.ID, founding)
+		return fmt.Errorf("%w: %s belongs to founding %016x, %s to founding %016x: two clusters have the same name, Peers and addresses, and one calls at an address of the other",
+			proto.ErrWrongCluster, h.From, h.Founding, c.settings.ID, founding)
 	case otherDisk && c.settings.AsksToJoin && c.joined && !c.Counts(c.configuration):
 		return fmt.Errorf("%w: node %s has a new disk, and asks the cluster of %s to take it in", proto.ErrOtherDisk, c.settings.ID, h.From)
 	case otherDisk && h.Disk == proto.AnyFounder && h.Founding == 0:
-		return fmt.Errorf("%w: %s counts on node %s to found a cluster, and this storage waits to be added: start all founders alike, with the same Peers, or start %s with an empty storage and only itself in Peers", proto.ErrOtherDisk, h.From, c.settings.ID, h.From)
+		return fmt.Errorf("%w: %s counts on node %s to found a cluster, and this storage waits to be added: start all founders alike, with the same Peers, or start %s with an empty storage and only itself in Peers",
+			proto.ErrOtherDisk, h.From, c.settings.ID, h.From)
 	case otherDisk && h.Disk == proto.AnyFounder:
-		return fmt.Errorf("%w: the cluster of %s has not heard from node %s since it was founded, and this storage waits to be added: remove the member, then add it", proto.ErrOtherDisk, h.From, c.settings.ID)
+		return fmt.Errorf("%w: the cluster of %s has not heard from node %s since it was founded, and this storage waits to be added: remove the member, then add it",
+			proto.ErrOtherDisk, h.From, c.settings.ID)
 	case otherDisk:
-		return fmt.Errorf("%w: the cluster of %s knows node %s with disk %016x, and its storage is %016x: give it that storage back, or remove the member, then add it with Join", proto.ErrOtherDisk, h.From, c.settings.ID, h.Disk, c.settings.Incarnation)
+		return fmt.Errorf("%w: the cluster of %s knows node %s with disk %016x, and its storage is %016x: give it that storage back, or remove the member, then add it with Join",
+			proto.ErrOtherDisk, h.From, c.settings.ID, h.Disk, c.settings.Incarnation)
 	default:
 		return nil
 	}

@@ -62,7 +62,8 @@ func TestWaitingNodeBoundsItsRecordOfCallers(t *testing.T) {
 	r.addJoiners("d")
 	r.start("d")
 	for i := range testenv.Size(1500, 5000) {
-		h := &proto.Heartbeat{Header: proto.Header{From: proto.NodeID(fmt.Sprintf("stranger-%d", i)), To: "d", Disk: 7, Incarnation: 9}, Term: 2, Configuration: 1}
+		h := &proto.Heartbeat{Header: proto.Header{From: proto.NodeID(fmt.Sprintf("stranger-%d", i)), To: "d", Disk: 7, Incarnation: 9},
+			Term: 2, Configuration: 1}
 		r.do("d", RequestReceived{h, func(proto.PeerResponse, error) {}})
 	}
 	require.Less(t, len(r.node("d").driver.loggedAt), 1000)

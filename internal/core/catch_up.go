@@ -52,14 +52,16 @@ func (d *Driver) checkCatchUp(now time.Duration, u *catchUp) error {
 	case isBehind && now >= max(p.contact, u.since, u.askedAt)+10*timeout:
 		return fmt.Errorf("%w: %s has not answered for %v: %s", proto.ErrCannotFollow, u.id, now-p.contact, proto.OrUnknown(d.lastErrorOf(p)))
 	case isBehind && now >= u.receivedAt+100*timeout:
-		return fmt.Errorf("%w: %s answers, but has received nothing for %v: %s", proto.ErrCannotFollow, u.id, now-u.receivedAt, proto.OrUnknown(d.lastErrorOf(p)))
+		return fmt.Errorf("%w: %s answers, but has received nothing for %v: %s",
+			proto.ErrCannotFollow, u.id, now-u.receivedAt, proto.OrUnknown(d.lastErrorOf(p)))
 	case isBehind:
 	case took < timeout:
 		u.isReady = true
 	case u.isReady: // its promotion had to wait
 		u.restart(now, c, 0)
 	case u.rounds+1 == maxRounds:
-		return fmt.Errorf("%w: %s needed %v for the last of %d rounds, in which it got what was new in the one before: an election timeout is %v", proto.ErrCannotFollow, u.id, took, maxRounds, timeout)
+		return fmt.Errorf("%w: %s needed %v for the last of %d rounds, in which it got what was new in the one before: an election timeout is %v",
+			proto.ErrCannotFollow, u.id, took, maxRounds, timeout)
 	default:
 		u.rounds++
 		u.beginRound(now, c)

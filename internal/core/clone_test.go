@@ -41,7 +41,8 @@ func (d *Driver) clone() *Driver {
 // hash returns a digest of the state that later steps depend on.
 func (d *Driver) hash() uint64 {
 	h := fnv.New64a()
-	fmt.Fprintln(h, d.core.hash(), d.applied, d.applying, max(d.applied, d.handedOut), d.unfinished, d.unfinishedBytes, len(d.replies), len(d.appendReplies), d.rejected)
+	fmt.Fprintln(h, d.core.hash(), d.applied, d.applying, max(d.applied, d.handedOut), d.unfinished, d.unfinishedBytes, len(d.replies),
+		len(d.appendReplies), d.rejected)
 	p := d.compaction
 	fmt.Fprintln(h, p.capturing, p.writing, p.wanted, p.retryAt, p.reopenAt, p.fresh, p.sessions, p.size, p.last, p.bytes, p.marks, len(p.waiters))
 	fmt.Fprintln(h, d.reconfiguration.words()...)
@@ -116,7 +117,8 @@ func (c *Core) hash() uint64 {
 		text(string(entry.Data))
 	}
 	number(uint64(c.log.durable), uint64(c.log.submitted), uint64(c.log.writing), uint64(c.commitIndex), uint64(c.announced))
-	number(uint64(c.log.compacted.Index), uint64(c.log.compacted.Term), uint64(c.log.submittedCompaction), uint64(c.log.end), uint64(c.log.cachedFrom()))
+	number(uint64(c.log.compacted.Index), uint64(c.log.compacted.Term), uint64(c.log.submittedCompaction), uint64(c.log.end),
+		uint64(c.log.cachedFrom()))
 	number(uint64(c.snapshot.Index), uint64(c.snapshot.Term), c.installing, c.founded, c.endingAfter)
 	for _, start := range c.log.terms {
 		number(uint64(start.First), uint64(start.Term))
@@ -138,7 +140,8 @@ func (c *Core) hash() uint64 {
 		number(uint64(c.findings[id]))
 	}
 	f := c.failover
-	number(uint64(f.term), uint64(f.tried), proto.BoolToUint(f.watches), proto.BoolToUint(f.isGone), uint64(f.turn), uint64(len(f.held)), uint64(f.heldUntil))
+	number(uint64(f.term), uint64(f.tried), proto.BoolToUint(f.watches), proto.BoolToUint(f.isGone), uint64(f.turn), uint64(len(f.held)),
+		uint64(f.heldUntil))
 	number(uint64(c.electionDeadline), c.candidacy, uint64(c.heartbeatDue), c.round, c.readRound, uint64(c.hedgeAt))
 	for _, id := range proto.SortedKeys(c.ballots) {
 		text(string(id))
@@ -152,8 +155,10 @@ func (c *Core) hash() uint64 {
 		text(string(h.to))
 		number(uint64(h.deadline), proto.BoolToUint(h.sent), proto.BoolToUint(h.isNamed))
 	}
-	number(uint64(c.departure), uint64(c.preferAt), proto.BoolToUint(c.belonged), proto.BoolToUint(c.joined), proto.BoolToUint(c.removed), uint64(c.awakeSince), c.settings.Incarnation)
-	number(proto.BoolToUint(c.lease.held), uint64(c.lease.since), c.lease.round, uint64(c.lease.sent), proto.BoolToUint(c.lease.under == c.reconfigured), proto.BoolToUint(c.lease.void))
+	number(uint64(c.departure), uint64(c.preferAt), proto.BoolToUint(c.belonged), proto.BoolToUint(c.joined), proto.BoolToUint(c.removed),
+		uint64(c.awakeSince), c.settings.Incarnation)
+	number(proto.BoolToUint(c.lease.held), uint64(c.lease.since), c.lease.round, uint64(c.lease.sent),
+		proto.BoolToUint(c.lease.under == c.reconfigured), proto.BoolToUint(c.lease.void))
 	h := fnv.New64a()
 	h.Write(b)
 	return h.Sum64()
@@ -181,12 +186,16 @@ func (p *progress) numbers() []uint64 {
 		n = append(n, uint64(f.prev), uint64(f.last), uint64(f.bytes), uint64(f.sent))
 	}
 	if t := p.transfer; t != nil {
-		n = append(n, uint64(t.id.Index), uint64(t.id.Term), t.size, t.next, proto.BoolToUint(t.busy), uint64(t.pace.at), uint64(t.pace.credit), uint64(t.sent), uint64(t.timeout))
+		n = append(n, uint64(t.id.Index), uint64(t.id.Term), t.size, t.next, proto.BoolToUint(t.busy), uint64(t.pace.at),
+			uint64(t.pace.credit), uint64(t.sent), uint64(t.timeout))
 	}
 	return append(n,
-		uint64(p.pace.at), uint64(p.pace.credit), p.pace.grown, proto.BoolToUint(p.paced), uint64(p.slow), uint64(p.penalty), proto.BoolToUint(p.mayHaveRestarted),
-		proto.BoolToUint(p.probing), proto.BoolToUint(p.otherDisk), proto.BoolToUint(p.reading), proto.BoolToUint(p.granted), p.disk, uint64(p.lastKind),
-		uint64(p.since), proto.BoolToUint(p.removed), uint64(p.removedAt), p.removalRound, proto.BoolToUint(p.knowsRemoval), p.asked, p.answered, p.timed, uint64(p.timedAt), uint64(p.took), uint64(p.quiet))
+		uint64(p.pace.at), uint64(p.pace.credit), p.pace.grown, proto.BoolToUint(p.paced), uint64(p.slow), uint64(p.penalty),
+		proto.BoolToUint(p.mayHaveRestarted),
+		proto.BoolToUint(p.probing), proto.BoolToUint(p.otherDisk), proto.BoolToUint(p.reading), proto.BoolToUint(p.granted), p.disk,
+		uint64(p.lastKind),
+		uint64(p.since), proto.BoolToUint(p.removed), uint64(p.removedAt), p.removalRound, proto.BoolToUint(p.knowsRemoval), p.asked,
+		p.answered, p.timed, uint64(p.timedAt), uint64(p.took), uint64(p.quiet))
 }
 
 func (t *snapshotTransfer) clone() *snapshotTransfer {
@@ -482,7 +491,8 @@ func TestHashShowsEveryPartOfTheState(t *testing.T) {
 		return d.hash()
 	}
 	for name, other := range map[string]snapshotTransfer{
-		"index": {id: proto.EntryID{Index: 1, Term: 0}}, "term": {id: proto.EntryID{Index: 0, Term: 1}}, "size": {size: 1}, "next": {next: 1}, "busy": {busy: true},
+		"index": {id: proto.EntryID{Index: 1, Term: 0}}, "term": {id: proto.EntryID{Index: 0, Term: 1}}, "size": {size: 1},
+		"next": {next: 1}, "busy": {busy: true},
 		"pace's time": {pace: rateLimit{at: 1}}, "pace's credit": {pace: rateLimit{credit: 1}},
 		"sent": {sent: 1}, "timeout": {timeout: 1},
 	} {

@@ -338,7 +338,8 @@ func (d *Driver) handleEntriesCompacted(e EntriesCompacted) {
 	d.applying = false
 	cause := ErrReplacedBySnapshot
 	if d.core.log.compacted.Index <= d.applied {
-		cause = d.core.fail(fmt.Errorf("raft: node %s: entries from %d on of the log cannot be read to apply them: %w, and no snapshot has taken their place", d.core.settings.ID, d.applied+1, proto.ErrCompacted))
+		cause = d.core.fail(fmt.Errorf("raft: node %s: entries from %d on of the log cannot be read to apply them: %w, and no snapshot has taken their place",
+			d.core.settings.ID, d.applied+1, proto.ErrCompacted))
 	}
 	d.Abandon(e.Waiting, cause)
 }

@@ -20,7 +20,8 @@ import (
 func DescribeComparison(r proto.Comparison) string {
 	switch {
 	case r.Split:
-		return fmt.Sprintf("the states of %v differ at entry %d, and no majority agrees: the state machine may not be deterministic", r.Compared, r.Index)
+		return fmt.Sprintf("the states of %v differ at entry %d, and no majority agrees: the state machine may not be deterministic",
+			r.Compared, r.Index)
 	case len(r.Differing) > 0:
 		return fmt.Sprintf("the state of %v differs from the majority's at entry %d", r.Differing, r.Index)
 	default:
@@ -192,7 +193,8 @@ func (d *Driver) handleChecksumComputed(now time.Duration, e ChecksumComputed) {
 		p.since = 0
 		return
 	}
-	own := proto.StateChecksum{Index: e.Index, Sum: e.Sum, Version: d.settings.Version, DifferedAt: c.Divergence().At, IsDoubted: c.Divergence().IsDoubted}
+	own := proto.StateChecksum{Index: e.Index, Sum: e.Sum, Version: d.settings.Version, DifferedAt: c.Divergence().At,
+		IsDoubted: c.Divergence().IsDoubted}
 	p.since, p.members = now, p.computedFor
 	p.waitUntil = now + min(10*c.settings.ElectionTimeout, d.settings.CompareInterval/2) // over before the next mark begins a new wait
 	for _, m := range c.configuration.Members {
@@ -208,7 +210,8 @@ func (d *Driver) sendSum(to proto.NodeID, own proto.StateChecksum) {
 	c := d.core
 	own.ReceiverDiffersAt = c.differsAt(to)
 	call := &proto.ForwardRequest{Header: c.header(to, c.configuration.Disk(to)), Kind: proto.ForwardChecksum, Payload: own.Marshal()}
-	d.work.Requests = append(d.work.Requests, Request{To: to, Message: call, Term: c.currentTerm, role: c.role, Timeout: 2 * c.settings.ElectionTimeout})
+	d.work.Requests = append(d.work.Requests,
+		Request{To: to, Message: call, Term: c.currentTerm, role: c.role, Timeout: 2 * c.settings.ElectionTimeout})
 }
 
 // handleChecksum records the checksum of a member, and answers with the latest of this node.

@@ -47,7 +47,8 @@ func (c *Core) checkAnswer(from proto.NodeID, disk uint64) error {
 	if disk == 0 || disk == named || named == proto.AnyFounder || c.settings.Incarnation == 0 {
 		return nil
 	}
-	return fmt.Errorf("%w: %s answers with disk %016x, and the configuration of entry %d names %016x: what it promised before is lost; remove the member, then add it with Join", proto.ErrOtherDisk, from, disk, c.configuration.Index, named)
+	return fmt.Errorf("%w: %s answers with disk %016x, and the configuration of entry %d names %016x: what it promised before is lost; remove the member, then add it with Join",
+		proto.ErrOtherDisk, from, disk, c.configuration.Index, named)
 }
 
 // A configuration is in force as soon as its entry is appended, committed or not (thesis §4.1). If the entry is
@@ -174,7 +175,8 @@ func (c *Core) loadConfigurations(state proto.HardState) error {
 		c.belonged = false // it was removed, and waits until it is added again
 	}
 	if c.configuration.Index == 0 && !c.settings.Join {
-		return fmt.Errorf("raft: storage of node %q holds no configuration, and has met a cluster that is to add it: start it with Join, or with an empty storage to found another cluster", c.settings.ID)
+		return fmt.Errorf("raft: storage of node %q holds no configuration, and has met a cluster that is to add it: start it with Join, or with an empty storage to found another cluster",
+			c.settings.ID)
 	}
 	return nil
 }

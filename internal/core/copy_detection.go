@@ -88,7 +88,8 @@ func (c *Core) recordName() {
 // nextTerm returns the term to campaign in. The first candidate of a copy begins a history, because another
 // member may have been copied later, with entries of the original's next terms.
 func (c *Core) nextTerm() proto.Term {
-	if p, now := c.learned.FormerCluster, proto.HistoryOf(c.currentTerm); p != (proto.FormerCluster{}) && now == proto.HistoryOf(p.Term) && now < proto.LastHistory {
+	if p, now := c.learned.FormerCluster, proto.HistoryOf(c.currentTerm); p != (proto.FormerCluster{}) && now == proto.HistoryOf(p.Term) &&
+		now < proto.LastHistory {
 		return proto.NextHistory(c.currentTerm, c.random.Uint64())
 	}
 	return c.currentTerm + 1
@@ -114,7 +115,8 @@ func (c *Core) claimedName() string {
 // checkName returns an error for a candidate that may be a copy, and has another name than this node.
 func (c *Core) checkName(request proto.PeerRequest) error {
 	if r, ok := request.(*proto.VoteRequest); ok && r.Cluster != "" && r.Cluster != c.settings.Cluster {
-		return fmt.Errorf("%w: %s has moved and is configured for cluster %q, and %s belongs to cluster %q: it is taken for a copy", proto.ErrWrongCluster, r.From, r.Cluster, c.settings.ID, c.settings.Cluster)
+		return fmt.Errorf("%w: %s has moved and is configured for cluster %q, and %s belongs to cluster %q: it is taken for a copy",
+			proto.ErrWrongCluster, r.From, r.Cluster, c.settings.ID, c.settings.Cluster)
 	}
 	return nil
 }

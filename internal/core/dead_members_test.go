@@ -74,7 +74,8 @@ func TestDeadMemberIsReplacedInOneStep(t *testing.T) {
 // The next leader has not yet found the member dead whose address a newcomer has got.
 func TestSharedAddressHoldsUpNoLaterChange(t *testing.T) {
 	a, b := proto.Member{ID: "a", Address: "1", Role: proto.Voter}, proto.Member{ID: "b", Address: "2", Role: proto.Voter}
-	before := proto.Configuration{Members: []proto.Member{a, b}, Incoming: []proto.NodeID{"a", "b"}, Origins: map[proto.NodeID]proto.Origin{"a": {}, "b": {}}}
+	before := proto.Configuration{Members: []proto.Member{a, b}, Incoming: []proto.NodeID{"a", "b"},
+		Origins: map[proto.NodeID]proto.Origin{"a": {}, "b": {}}}
 	addition := []proto.MemberChange{{Kind: proto.ChangeAdd, Member: proto.Member{ID: "c", Address: "2", Role: proto.Learner}}}
 	_, err := ApplyChanges(before, addition, nil)
 	require.ErrorIs(t, err, proto.ErrInvalidChange)

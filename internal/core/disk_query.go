@@ -142,7 +142,8 @@ func (d *Driver) diskInAnswer(e ResponseReceived) (uint64, error) {
 	case response == nil:
 		return 0, e.Err
 	case response.Address == "" && d.core.currentTerm >= proto.TermsPerHistory:
-		return 0, fmt.Errorf("%w: %s runs version 0.1.0, which does not know how sessions are named after a recovery: upgrade %s first", proto.ErrInvalidChange, e.From, e.From)
+		return 0, fmt.Errorf("%w: %s runs version 0.1.0, which does not know how sessions are named after a recovery: upgrade %s first",
+			proto.ErrInvalidChange, e.From, e.From)
 	default:
 		return response.Incarnation, nil
 	}
@@ -207,5 +208,6 @@ func (d *Driver) advanceDiskQueries(now time.Duration) {
 }
 
 func silentNewcomer(id proto.NodeID, waited time.Duration, lastError string) error {
-	return fmt.Errorf("%w: %s has not answered for %v, so its disk is not known: %s; start it with Join, then add it", proto.ErrCannotFollow, id, waited, proto.OrUnknown(lastError))
+	return fmt.Errorf("%w: %s has not answered for %v, so its disk is not known: %s; start it with Join, then add it",
+		proto.ErrCannotFollow, id, waited, proto.OrUnknown(lastError))
 }

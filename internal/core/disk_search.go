@@ -83,7 +83,8 @@ func Addition(c proto.Configuration, m proto.Member, leader proto.NodeID, leader
 		e.Intents = map[proto.NodeID]proto.Intent{m.ID: {Role: proto.Voter}}
 	}
 	if own, _ := c.Member(leader); own.Address == m.Address {
-		e.Changes = append(e.Changes, proto.MemberChange{Kind: proto.ChangeUpdate, Member: proto.MergeMember(own, proto.Member{Address: leaderAddress})})
+		e.Changes = append(e.Changes, proto.MemberChange{Kind: proto.ChangeUpdate,
+			Member: proto.MergeMember(own, proto.Member{Address: leaderAddress})})
 	}
 	return e
 }

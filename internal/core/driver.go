@@ -331,7 +331,8 @@ func (d *Driver) step(now time.Duration, event Event) {
 func (d *Driver) checkWaiting() {
 	for _, w := range d.waiting {
 		if !d.core.log.matches(w.First, w.Term) || !d.core.log.matches(w.last(), w.Term) {
-			panic(fmt.Sprintf("raft: invariant broken on %s: callers wait for entries %d to %d of term %d, which are not in its log", d.core.settings.ID, w.First, w.last(), w.Term))
+			panic(fmt.Sprintf("raft: invariant broken on %s: callers wait for entries %d to %d of term %d, which are not in its log",
+				d.core.settings.ID, w.First, w.last(), w.Term))
 		}
 	}
 }

@@ -120,7 +120,8 @@ func TestWritesAreBounded(t *testing.T) {
 	last := r.core("a").log.last() + 2*maxWriteRuns + 100
 	for r.core("a").log.last() < last { // a run each
 		index := r.core("a").log.last() + 1
-		r.core("a").log.appendRun(proto.EntryRun{Term: r.core("a").currentTerm, First: index, Count: 1, Body: proto.AppendEntry(nil, proto.EntryCommand, nil)})
+		r.core("a").log.appendRun(proto.EntryRun{Term: r.core("a").currentTerm, First: index, Count: 1,
+			Body: proto.AppendEntry(nil, proto.EntryCommand, nil)})
 	}
 	writes := 0
 	r.node("a").driver.verify = false // which would copy it all for each step
@@ -143,7 +144,8 @@ func TestCandidacyWaitsForTheWholeLog(t *testing.T) {
 	r.timeOut("b")
 	r.node("b").driver.verify = false // which would copy it all for each step
 	for range maxWriteRuns + 2 {      // a run each
-		r.core("b").log.appendRun(proto.EntryRun{Term: 1, First: r.core("b").log.last() + 1, Count: 1, Body: proto.AppendEntry(nil, proto.EntryCommand, nil)})
+		r.core("b").log.appendRun(proto.EntryRun{Term: 1, First: r.core("b").log.last() + 1, Count: 1,
+			Body: proto.AppendEntry(nil, proto.EntryCommand, nil)})
 	}
 	r.grant("b")
 	require.Equal(t, proto.Candidate, r.core("b").role)

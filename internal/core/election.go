@@ -143,7 +143,8 @@ func (c *Core) handleVoteRequest(now time.Duration, r *proto.VoteRequest, respon
 //   - RefusalRestarted: this node has just started, and may have heard from a leader right before.
 //   - RefusalVoted: this node has voted for another candidate, or another disk, in this term (§3.4).
 //   - RefusalLongerLog: this node's log is more up-to-date than the candidate's (§3.6.1).
-//   - RefusalVoted also if both nodes campaign early and this one has the earlier turn, see [Core.yieldToEarlyCandidate].
+//   - RefusalVoted also if both nodes campaign early and this one has the earlier turn,
+//     see [Core.yieldToEarlyCandidate].
 //
 // [Core.earlyRefusal] checks the first four, which leave this node's term unchanged. A request for another
 // cluster, node or disk does not get here: [Driver.acceptsRequest] answers it with an error.
@@ -300,7 +301,8 @@ func (c *Core) checkDeadlock() {
 	if c.deadlock != "" || hasMajorityWithout(c.configuration, lost, 0) {
 		return
 	}
-	c.deadlock = fmt.Sprintf("no majority is left, because these voters came back with other disks: %v. Give them their disks back, or recover the cluster with RecoverCluster. If they work without %s, it was removed", lost, c.settings.ID)
+	c.deadlock = fmt.Sprintf("no majority is left, because these voters came back with other disks: %v. Give them their disks back, or recover the cluster with RecoverCluster. If they work without %s, it was removed",
+		lost, c.settings.ID)
 	c.warn("cannot elect a leader", "", "%s", c.deadlock)
 }
 

@@ -13,7 +13,8 @@ import (
 // An entry of a kind that this version does not know stops a follower before it is on its disk.
 func TestUnknownKindStopsTheNode(t *testing.T) {
 	r := newCluster(t, "a b c")
-	entries := proto.MakeEntries(proto.LogEntry{Term: 2, Index: 2, Kind: proto.EntryCommand, Data: []byte("x")}, proto.LogEntry{Term: 2, Index: 3, Kind: proto.LastKind + 1, Data: []byte("y")})
+	entries := proto.MakeEntries(proto.LogEntry{Term: 2, Index: 2, Kind: proto.EntryCommand, Data: []byte("x")},
+		proto.LogEntry{Term: 2, Index: 3, Kind: proto.LastKind + 1, Data: []byte("y")})
 	answer := r.ask("a", "b", &proto.AppendEntries{Term: 2, PrevLogIndex: 1, PrevLogTerm: 1, Entries: entries})
 	require.ErrorIs(t, answer.err, proto.ErrUnsupported)
 	require.ErrorContains(t, r.node("b").failure, "entry 3 is of kind 8")
@@ -58,7 +59,9 @@ func TestAddressesAsIDs(t *testing.T) {
 func TestUnknownKindOnTheDiskStopsTheNode(t *testing.T) {
 	r := newRig(t, "a b c")
 	batch := r.firstBatch("b")
-	entries := append(slices.Collect(batch.Entries.All()), proto.LogEntry{Term: 2, Index: 2, Kind: proto.EntryCommand, Data: []byte("x")}, proto.LogEntry{Term: 2, Index: 3, Kind: proto.LastKind + 1, Data: []byte("y")}, proto.LogEntry{Term: 2, Index: 4, Kind: proto.EntryCommand, Data: []byte("z")})
+	entries := append(slices.Collect(batch.Entries.All()), proto.LogEntry{Term: 2, Index: 2, Kind: proto.EntryCommand, Data: []byte("x")},
+		proto.LogEntry{Term: 2, Index: 3, Kind: proto.LastKind + 1, Data: []byte("y")},
+		proto.LogEntry{Term: 2, Index: 4, Kind: proto.EntryCommand, Data: []byte("z")})
 	batch.Entries = proto.MakeEntries(entries...)
 	batch.HardState.Term, batch.Commit = 2, 4
 	require.NoError(t, r.node("b").storage.Save(batch))

@@ -29,7 +29,7 @@ type ImmediateEffects struct {
 // promise is what must be durable before a message leaves (thesis §3.8). Otherwise a crash could make the node
 // forget what it has told a peer. [Driver.release] holds each message until then.
 //
-//   - Every response waits for the hard state, which includes the term and the vote. So a node never votes twice
+//   - Every response of the core waits for the hard state, which includes the term and the vote. So a node never votes twice
 //     in a term, and never restarts in an earlier term than it has used.
 //   - A successful AppendResponse and a SnapshotResponse also wait for the log up to the index that they
 //     acknowledge.

@@ -57,7 +57,8 @@ func oneLeaderInATerm(w *world, node int) *violation {
 		return nil
 	}
 	if other := w.past.leader(c.currentTerm); other != noLeader && other != w.members[node].diskNumber() {
-		return violationOf(electionSafety, "%s leads term %d, which %s has led, maybe with another disk", exploredIDs[node], c.currentTerm, exploredIDs[other%3])
+		return violationOf(electionSafety, "%s leads term %d, which %s has led, maybe with another disk", exploredIDs[node], c.currentTerm,
+			exploredIDs[other%3])
 	}
 	return nil
 }
@@ -72,7 +73,8 @@ func logsMatch(w *world, node int) *violation {
 			i--
 		}
 		if i >= 0 && !slices.Equal(log[:i+1], m.log[:i+1]) {
-			return violationOf(logMatching, "the logs of %s and %s agree in the term of entry %d and differ up to there", exploredIDs[node], exploredIDs[other], i+1)
+			return violationOf(logMatching, "the logs of %s and %s agree in the term of entry %d and differ up to there", exploredIDs[node],
+				exploredIDs[other], i+1)
 		}
 	}
 	return nil
@@ -88,7 +90,8 @@ func leaderHasAllCommitted(w *world, node int) *violation {
 	}
 	for i, e := range w.past.committed {
 		if e.in < c.currentTerm && (i >= len(m.log) || m.log[i] != e.entrySum) {
-			return violationOf(leaderComplete, "%s leads term %d without entry %d@%d, which was committed in term %d", exploredIDs[node], c.currentTerm, i+1, e.term, e.in)
+			return violationOf(leaderComplete, "%s leads term %d without entry %d@%d, which was committed in term %d", exploredIDs[node],
+				c.currentTerm, i+1, e.term, e.in)
 		}
 	}
 	return nil
@@ -100,7 +103,8 @@ func committedStays(w *world, node int) *violation {
 	m := w.members[node]
 	for i, e := range w.past.committed[:min(len(w.past.committed), int(m.core().commitIndex))] {
 		if m.log[i] != e.entrySum {
-			return violationOf(stateMachines, "%s commits entry %d@%d, where %d@%d was committed in term %d", exploredIDs[node], i+1, m.log[i].term, i+1, e.term, e.in)
+			return violationOf(stateMachines, "%s commits entry %d@%d, where %d@%d was committed in term %d", exploredIDs[node], i+1,
+				m.log[i].term, i+1, e.term, e.in)
 		}
 	}
 	return nil
@@ -164,7 +168,8 @@ func configurationsFollowTheLog(w *world, node int) *violation {
 func onlyRemovedMembersStop(p *process) *violation {
 	c := p.driver.core
 	if _, member := c.configuration.Member(c.settings.ID); member || c.configuration.Index > c.commitIndex {
-		return violationOf(onlyRemovedStop, "%s stops, with the configuration of entry %d in force, %s, and commit index %d", c.settings.ID, c.configuration.Index, c.configuration, c.commitIndex)
+		return violationOf(onlyRemovedStop, "%s stops, with the configuration of entry %d in force, %s, and commit index %d", c.settings.ID,
+			c.configuration.Index, c.configuration, c.commitIndex)
 	}
 	return nil
 }
@@ -228,7 +233,8 @@ func nothingGoesBack(before, after *exploredNode, restarted bool) *violation {
 func appliedInOrder(p *process, task *ApplyTask) *violation {
 	c := p.driver.core
 	if task.First != p.applied+1 || task.Last < task.First || task.Last > c.commitIndex {
-		return violationOf(stateMachines, "%s applies entries %d to %d after %d, committed up to %d", c.settings.ID, task.First, task.Last, p.applied, c.commitIndex)
+		return violationOf(stateMachines, "%s applies entries %d to %d after %d, committed up to %d", c.settings.ID, task.First, task.Last,
+			p.applied, c.commitIndex)
 	}
 	for e := range task.Entries.All() {
 		if !c.log.matches(e.Index, e.Term) {

@@ -119,14 +119,16 @@ func requestWords(request proto.PeerRequest) []uint64 {
 func answerWords(request proto.PeerRequest, answer proto.PeerResponse) []uint64 {
 	switch r := answer.(type) {
 	case *proto.VoteResponse:
-		return []uint64{4, proto.BoolToUint(request.(*proto.VoteRequest).PreVote), uint64(r.Term), proto.BoolToUint(r.VoteGranted), proto.BoolToUint(r.PreVote), diskWord(r.Incarnation)}
+		return []uint64{4, proto.BoolToUint(request.(*proto.VoteRequest).PreVote), uint64(r.Term), proto.BoolToUint(r.VoteGranted),
+			proto.BoolToUint(r.PreVote), diskWord(r.Incarnation)}
 	case *proto.HeartbeatResponse:
 		return []uint64{5, uint64(r.Term), diskWord(r.Incarnation)}
 	case *proto.TimeoutNowResponse:
 		return []uint64{8, uint64(r.Term), proto.BoolToUint(r.Started), diskWord(r.Incarnation)}
 	default:
 		a := r.(*proto.AppendResponse)
-		return []uint64{6, uint64(a.Term), proto.BoolToUint(a.Success), uint64(a.Match), uint64(a.PrevLogIndex), uint64(a.ConflictIndex), uint64(a.ConflictTerm), diskWord(a.Incarnation)}
+		return []uint64{6, uint64(a.Term), proto.BoolToUint(a.Success), uint64(a.Match), uint64(a.PrevLogIndex), uint64(a.ConflictIndex),
+			uint64(a.ConflictTerm), diskWord(a.Incarnation)}
 	}
 }
 
@@ -186,7 +188,8 @@ func (m *exploredNode) processWords() []uint64 {
 		uint64(c.currentTerm), nameWord(c.votedFor), uint64(c.role), nameWord(c.leader), uint64(c.commitIndex),
 		m.whenDurable(c.lastChange), uint64(m.driver.applied),
 		uint64(c.log.end), uint64(c.log.durable), uint64(c.log.submitted),
-		proto.BoolToUint(m.removed), proto.BoolToUint(c.belonged), proto.BoolToUint(c.joined), proto.BoolToUint(c.removed), proto.BoolToUint(c.ending != nil), m.whenDurable(c.endingAfter), proto.BoolToUint(c.departure > 0),
+		proto.BoolToUint(m.removed), proto.BoolToUint(c.belonged), proto.BoolToUint(c.joined), proto.BoolToUint(c.removed),
+		proto.BoolToUint(c.ending != nil), m.whenDurable(c.endingAfter), proto.BoolToUint(c.departure > 0),
 	}
 	if c.votedFor != "" && c.votedFor != c.settings.ID {
 		words = append(words, proto.BoolToUint(isSecond(c.votedDisk)))
@@ -205,20 +208,24 @@ func (m *exploredNode) processWords() []uint64 {
 
 func (m *exploredNode) diskWords() []uint64 {
 	s := m.storage
-	words := []uint64{uint64(s.hardState.Term), nameWord(s.hardState.VotedFor), proto.BoolToUint(s.hardState.Joined), proto.BoolToUint(s.hardState.Removed), proto.BoolToUint(isSecond(s.hardState.VotedDisk)), uint64(s.commit)}
+	words := []uint64{uint64(s.hardState.Term), nameWord(s.hardState.VotedFor), proto.BoolToUint(s.hardState.Joined),
+		proto.BoolToUint(s.hardState.Removed), proto.BoolToUint(isSecond(s.hardState.VotedDisk)), uint64(s.commit)}
 	words = append(words, entryWords(s.runs)...)
 	if b := m.saving; b != nil {
 		words = append(words, uint64(b.Commit))
 		words = append(words, entryWords(proto.RunsOf(b.Entries))...)
 		if b.HardState != nil {
-			words = append(words, uint64(b.HardState.Term), nameWord(b.HardState.VotedFor), proto.BoolToUint(b.HardState.Joined), proto.BoolToUint(b.HardState.Removed), proto.BoolToUint(isSecond(b.HardState.VotedDisk)))
+			words = append(words, uint64(b.HardState.Term), nameWord(b.HardState.VotedFor), proto.BoolToUint(b.HardState.Joined),
+				proto.BoolToUint(b.HardState.Removed), proto.BoolToUint(isSecond(b.HardState.VotedDisk)))
 		}
 	}
 	return words
 }
 
 func (p *progress) words() []uint64 {
-	words := []uint64{uint64(p.match), uint64(p.next), uint64(p.sentCommit), proto.BoolToUint(p.probing), proto.BoolToUint(p.otherDisk), proto.BoolToUint(p.reading), proto.BoolToUint(p.removed), proto.BoolToUint(p.removalRound > 0), proto.BoolToUint(p.knowsRemoval), diskWord(p.disk)}
+	words := []uint64{uint64(p.match), uint64(p.next), uint64(p.sentCommit), proto.BoolToUint(p.probing), proto.BoolToUint(p.otherDisk),
+		proto.BoolToUint(p.reading), proto.BoolToUint(p.removed), proto.BoolToUint(p.removalRound > 0), proto.BoolToUint(p.knowsRemoval),
+		diskWord(p.disk)}
 	for _, f := range p.inflight {
 		words = append(words, uint64(f.prev), uint64(f.last), uint64(f.bytes))
 	}

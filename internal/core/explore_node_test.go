@@ -266,7 +266,8 @@ func (x *explorer) reboot(p *process) {
 		panic(err)
 	}
 	settings := Settings{
-		ID: state.HardState.ID, Address: "address " + string(state.HardState.ID), Fingerprint: state.HardState.Fingerprint, Incarnation: state.HardState.Incarnation,
+		ID: state.HardState.ID, Address: "address " + string(state.HardState.ID), Fingerprint: state.HardState.Fingerprint,
+		Incarnation:       state.HardState.Incarnation,
 		HeartbeatInterval: heartbeatInterval, ElectionTimeout: electionTimeout, DiskStallLimit: 5 * electionTimeout,
 		MaxBatchBytes: 1, MaxInflightBytes: 1 << 20, MaxInflightMessages: x.window, Join: true,
 	}
@@ -584,7 +585,8 @@ func (x *explorer) blank(self int, disk uint64) *exploredDisk {
 		nameFounders(&batch, func(id proto.NodeID) uint64 { return uint64(numberOf(id)) + 1 })
 	}
 	if peers[exploredIDs[self]] == "" || isSecond(disk) && len(x.changes) > 0 {
-		batch = proto.SaveBatch{HardState: &proto.HardState{ID: exploredIDs[self], Incarnation: disk, Fingerprint: batch.HardState.Fingerprint, Joined: true}}
+		batch = proto.SaveBatch{HardState: &proto.HardState{ID: exploredIDs[self], Incarnation: disk,
+			Fingerprint: batch.HardState.Fingerprint, Joined: true}}
 	}
 	return new(exploredDisk).after(batch)
 }

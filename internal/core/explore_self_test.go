@@ -52,7 +52,8 @@ func answersAtOnce(x *explorer, p *process) {
 func countsNewVotersOnly(_ *explorer, p *process) {
 	if c := p.driver.core; c.role == proto.Leader && c.configuration.IsJoint() {
 		c.configuration.Outgoing = nil
-		if quorum.Reached([]uint64{uint64(c.peer("b").match), uint64(c.peer("c").match)}) >= uint64(c.configuration.Index) && c.commitIndex < c.configuration.Index {
+		if quorum.Reached([]uint64{uint64(c.peer("b").match), uint64(c.peer("c").match)}) >= uint64(c.configuration.Index) &&
+			c.commitIndex < c.configuration.Index {
 			c.commitIndex, p.again = c.configuration.Index, true
 		}
 	}

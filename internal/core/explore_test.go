@@ -474,7 +474,8 @@ func (x *explorer) lose(w world, kind string) world {
 }
 
 // scriptWords are what scripts call the things that happen to one node.
-var scriptWords = []string{wroteDisk: "write", crashed: "crash", timedOut: "timeout", beatDue: "beat", commanded: "command", reconfigured: "change", departed: "depart", wiped: "wipe"}
+var scriptWords = []string{wroteDisk: "write", crashed: "crash", timedOut: "timeout", beatDue: "beat", commanded: "command",
+	reconfigured: "change", departed: "depart", wiped: "wipe"}
 
 // coverage returns the number of steps by kind of action, the highest commit index, and the number of steps that
 // replaced entries.
@@ -582,11 +583,13 @@ func (l *envelope) String() string {
 	case *proto.TimeoutNowResponse:
 		what = fmt.Sprintf("campaigns as asked: %v", m.Started)
 	case *proto.AppendEntries:
-		what = fmt.Sprintf("sends entries of terms [%s] behind %d@%d, commit index %d", termsOf(m.Entries), m.PrevLogIndex, m.PrevLogTerm, m.LeaderCommit)
+		what = fmt.Sprintf("sends entries of terms [%s] behind %d@%d, commit index %d", termsOf(m.Entries), m.PrevLogIndex, m.PrevLogTerm,
+			m.LeaderCommit)
 	case *proto.AppendResponse:
 		what = fmt.Sprintf("answers entries of term %d: matches up to %d", termIn(l.request), m.Match)
 		if !m.Success {
-			what = fmt.Sprintf("answers entries of term %d: lacks entry %d, may agree up to %d@%d", termIn(l.request), m.PrevLogIndex, m.ConflictIndex, m.ConflictTerm)
+			what = fmt.Sprintf("answers entries of term %d: lacks entry %d, may agree up to %d@%d", termIn(l.request), m.PrevLogIndex,
+				m.ConflictIndex, m.ConflictTerm)
 		}
 	}
 	return fmt.Sprintf("%s to %s, in term %d: %s", exploredIDs[l.from], exploredIDs[l.to], termIn(message), what)
@@ -630,13 +633,17 @@ var scopes = []scope{
 	// In these the members change. The last three begin in the middle of that.
 	{name: "a third voter", script: twoVoters, commands: 1, terms: 4, crashes: 1, window: 2, joining: "c", changes: adds("c")},
 	{name: "the leader is removed", script: leaderLeaves, commands: 1, terms: 4, crashes: 1, window: 2, changes: []proto.MemberChange{removes("a")}},
-	{name: "a follower is replaced", script: jointPhase, commands: 1, terms: 4, crashes: 1, window: 1, joining: "c", changes: append(adds("c"), removes("b"))},
-	{name: "the leader is replaced", script: jointEnds, commands: 1, terms: 4, crashes: 1, window: 1, joining: "c", changes: append(adds("c"), removes("a"))},
-	{name: "one voter gives way to two", script: oneVoter, commands: 1, terms: 4, crashes: 1, window: 1, joining: "bc", changes: append(append(adds("b"), adds("c")...), removes("a"))},
+	{name: "a follower is replaced", script: jointPhase, commands: 1, terms: 4, crashes: 1, window: 1, joining: "c",
+		changes: append(adds("c"), removes("b"))},
+	{name: "the leader is replaced", script: jointEnds, commands: 1, terms: 4, crashes: 1, window: 1, joining: "c",
+		changes: append(adds("c"), removes("a"))},
+	{name: "one voter gives way to two", script: oneVoter, commands: 1, terms: 4, crashes: 1, window: 1, joining: "bc",
+		changes: append(append(adds("b"), adds("c")...), removes("a"))},
 
 	// In these a disk is lost, at any moment or before they begin.
 	{name: "a founding member loses its disk", script: twoHaveIt, commands: 1, terms: 4, crashes: 1, window: 2, wipes: 1},
-	{name: "a member is replaced", script: replaced, commands: 1, terms: 4, crashes: 1, window: 2, wipes: 1, changes: []proto.MemberChange{removes("b")}, second: adds("b")},
+	{name: "a member is replaced", script: replaced, commands: 1, terms: 4, crashes: 1, window: 2, wipes: 1,
+		changes: []proto.MemberChange{removes("b")}, second: adds("b")},
 }
 
 // adds returns the change that adds a voter.
@@ -701,7 +708,8 @@ func TestExploration(t *testing.T) {
 	t.Parallel()
 	for _, s := range scopes {
 		t.Run(s.name, func(t *testing.T) {
-			t.Logf("%d commands, %d crashes, terms up to %d, %d entries under way to a follower, pre-votes %v", s.commands, s.crashes, s.terms, s.window, s.preVotes)
+			t.Logf("%d commands, %d crashes, terms up to %d, %d entries under way to a follower, pre-votes %v", s.commands, s.crashes,
+				s.terms, s.window, s.preVotes)
 			x := newExplorer(s)
 			x.explore(statesToExplore(), t.Logf)
 			if x.found != nil {
@@ -711,7 +719,8 @@ func TestExploration(t *testing.T) {
 			t.Logf("highest commit index %d; of the distinct steps of a node %d replaced entries", commit, replaced)
 			for h, n := range steps {
 				t.Logf("%7d steps: a node %s", n, actionKind(h))
-				elective := actionKind(h) == commanded || actionKind(h) == departed || actionKind(h) == wiped && s.wipes == 0 || actionKind(h) == reconfigured && len(s.changes) == 0
+				elective := actionKind(h) == commanded || actionKind(h) == departed || actionKind(h) == wiped && s.wipes == 0 ||
+					actionKind(h) == reconfigured && len(s.changes) == 0
 				require.True(t, n > 0 || s.script == "" || elective, "no node ever %s", actionKind(h))
 			}
 		})

@@ -112,15 +112,18 @@ func TestW3FoundingsDoNotMix(t *testing.T) {
 		return r.ask(from, "b", &m)
 	}
 	own := proto.MakeEntries(foundingEntry(r, 7), proto.LogEntry{Term: 2, Index: 3, Kind: proto.EntryCommand, Data: []byte("of 7")})
-	other := proto.MakeEntries(foundingEntry(r, 9), proto.LogEntry{Term: 2, Index: 3, Kind: proto.EntryCommand, Data: []byte("of 9")}, proto.LogEntry{Term: 3, Index: 4, Kind: proto.EntryNoop, Data: nil})
-	require.Equal(t, proto.Index(3), answerOf[*proto.AppendResponse](r, send("a", 7, proto.AppendEntries{Term: 2, PrevLogIndex: 1, PrevLogTerm: 1, Entries: own})).Match)
+	other := proto.MakeEntries(foundingEntry(r, 9), proto.LogEntry{Term: 2, Index: 3, Kind: proto.EntryCommand, Data: []byte("of 9")},
+		proto.LogEntry{Term: 3, Index: 4, Kind: proto.EntryNoop, Data: nil})
+	require.Equal(t, proto.Index(3), answerOf[*proto.AppendResponse](r,
+		send("a", 7, proto.AppendEntries{Term: 2, PrevLogIndex: 1, PrevLogTerm: 1, Entries: own})).Match)
 
 	refusal := answerOf[*proto.AppendResponse](r, send("c", 9, proto.AppendEntries{Term: 3, PrevLogIndex: 3, PrevLogTerm: 2, LeaderCommit: 3}))
 	require.False(t, refusal.Success)
 	require.Equal(t, proto.Index(1), refusal.ConflictIndex, "the first entry is common, and no other")
 	require.Equal(t, proto.Index(1), r.core("b").commitIndex)
 	r.entries = map[entryPosition]content{} // two clusters: what stands at an index and term differs
-	require.Equal(t, proto.Index(4), answerOf[*proto.AppendResponse](r, send("c", 9, proto.AppendEntries{Term: 3, PrevLogIndex: 1, PrevLogTerm: 1, Entries: other, LeaderCommit: 4})).Match)
+	require.Equal(t, proto.Index(4), answerOf[*proto.AppendResponse](r,
+		send("c", 9, proto.AppendEntries{Term: 3, PrevLogIndex: 1, PrevLogTerm: 1, Entries: other, LeaderCommit: 4})).Match)
 	require.Equal(t, uint64(9), r.core("b").configuration.Founding)
 	r.drain()
 	require.Equal(t, []string{"of 9"}, r.node("b").machine.commands)

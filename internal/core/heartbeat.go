@@ -35,7 +35,8 @@ func (c *Core) sendHeartbeat(now time.Duration, p *progress) {
 		members, cluster = c.memberDisks(), c.settings.Cluster
 	}
 	commit := min(c.commitIndex, p.match)
-	if p.removed && p.removalRound == 0 && commit >= c.configuration.Index && c.log.matches(commit, c.currentTerm) { // otherwise it cannot tell yet that its removal is committed
+	// A removed member can tell that its removal is committed only once it has an entry of this term.
+	if p.removed && p.removalRound == 0 && commit >= c.configuration.Index && c.log.matches(commit, c.currentTerm) {
 		p.removalRound = c.round
 	}
 	p.ask(now, c.round)
@@ -85,7 +86,8 @@ func (c *Core) stopOlderCopy(r *proto.Heartbeat) error {
 	} else if c.settings.AsksToJoin {
 		advice = "start it with an empty storage, and it asks to be taken in"
 	}
-	return c.abandonDisk(fmt.Errorf("%w: node %s has acknowledged entry %d to %s, and its log ends at %d: %w; %s", proto.ErrOtherDisk, c.settings.ID, r.Match, r.From, c.log.last(), proto.ErrOlderCopy, advice))
+	return c.abandonDisk(fmt.Errorf("%w: node %s has acknowledged entry %d to %s, and its log ends at %d: %w; %s",
+		proto.ErrOtherDisk, c.settings.ID, r.Match, r.From, c.log.last(), proto.ErrOlderCopy, advice))
 }
 
 // abandonDisk stops a node whose disk does not count, after giving the disk a new incarnation. So no node ever

@@ -21,7 +21,8 @@ func (c *Core) checkInvariants() {
 	must(c.commitIndex <= last, "commit index %d is beyond the last entry %d", c.commitIndex, last)
 	must(c.log.durable <= c.log.submitted && c.log.writing <= c.log.submitted && c.log.submitted <= last,
 		"durable %d, writing %d <= handed %d <= last %d", c.log.durable, c.log.writing, c.log.submitted, last)
-	must(c.durableChange <= c.writingChange && c.writingChange <= c.lastChange, "changes durable %d <= writing %d <= remembered %d", c.durableChange, c.writingChange, c.lastChange)
+	must(c.durableChange <= c.writingChange && c.writingChange <= c.lastChange, "changes durable %d <= writing %d <= remembered %d",
+		c.durableChange, c.writingChange, c.lastChange)
 	must(c.log.lastTerm() <= c.currentTerm, "last entry is of the later term %d", c.log.lastTerm())
 	must(!c.isInstalling() || c.role == proto.Follower, "%s while a snapshot takes the log's place", c.role)
 	must(c.commitIndex >= c.log.compacted.Index, "commit index %d is before the compacted entry %d", c.commitIndex, c.log.compacted.Index)
@@ -51,7 +52,8 @@ type stateSummary struct {
 
 func (c *Core) summary() stateSummary {
 	term, _ := c.log.term(c.commitIndex)
-	return stateSummary{c.currentTerm, c.votedFor, c.role, proto.EntryID{Index: c.commitIndex, Term: term}, proto.EntryID{Index: c.log.last(), Term: c.log.lastTerm()}, c.hasAskedSuccessor()}
+	return stateSummary{c.currentTerm, c.votedFor, c.role, proto.EntryID{Index: c.commitIndex, Term: term},
+		proto.EntryID{Index: c.log.last(), Term: c.log.lastTerm()}, c.hasAskedSuccessor()}
 }
 
 // checkStep panics if a step has changed the state in a way that is never correct.
@@ -70,6 +72,7 @@ func checkStep(before stateSummary, after *Core) {
 	if before.role == proto.Leader && after.role == proto.Leader { // §3.5, Leader Append-Only
 		must(after.currentTerm == before.term, "a leader changed its term from %d to %d", before.term, after.currentTerm)
 		must(after.log.matches(before.last.Index, before.last.Term), "a leader lost entry %d of its log", before.last.Index)
-		must(!before.hasAsked || after.configuration.Index <= before.last.Index, "a leader entered a configuration after it asked its successor to campaign")
+		must(!before.hasAsked || after.configuration.Index <= before.last.Index,
+			"a leader entered a configuration after it asked its successor to campaign")
 	}
 }

@@ -60,7 +60,8 @@ func (c *Core) advanceHandover(now time.Duration) {
 	case p == nil || !h.sent && !c.maySucceed(h.to):
 		c.endHandover(fmt.Sprintf("%s is not a voter any more", h.to))
 	case now >= h.deadline:
-		c.endHandover(fmt.Sprintf("%s did not take over within %v: it has the log up to %d of %d", h.to, c.settings.ElectionTimeout, p.match, c.log.last()))
+		c.endHandover(fmt.Sprintf("%s did not take over within %v: it has the log up to %d of %d", h.to, c.settings.ElectionTimeout,
+			p.match, c.log.last()))
 	case h.isNamed && p.mayHaveRestarted: // its next answer says whether it can serve
 	case !h.sent && p.match == c.log.last():
 		h.sent, c.lease.void = true, true

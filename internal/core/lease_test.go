@@ -42,7 +42,8 @@ func withLease(s *Settings) { s.Lease = s.ElectionTimeout * 9 / 10 }
 // quietRound answers a round for a stub that promises a quiet period.
 func (r *rig) quietRound(leader, follower proto.NodeID, round uint64, quiet time.Duration) {
 	term := r.core(leader).currentTerm
-	r.do(leader, heartbeatAnswered(follower, term, &proto.HeartbeatResponse{Term: term, Round: round, Incarnation: r.nodes[follower].incarnation, Quiet: uint64(quiet)}, nil))
+	r.do(leader, heartbeatAnswered(follower, term,
+		&proto.HeartbeatResponse{Term: term, Round: round, Incarnation: r.nodes[follower].incarnation, Quiet: uint64(quiet)}, nil))
 }
 
 // requireLease requires that a read is answered at once, or that it is not.

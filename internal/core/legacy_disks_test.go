@@ -23,7 +23,8 @@ func withUnnamedMember(t *testing.T, id proto.NodeID, role proto.MemberRole, con
 	}
 	r.configuration = proto.ConfigurationEntry{Index: 2, Data: added.Encode()}
 	batch := r.firstBatch("a")
-	batch.Entries = proto.MakeEntries(r.logEntries("1")[0], proto.LogEntry{Term: 2, Index: 2, Kind: proto.EntryConfiguration, Data: r.configuration.Data})
+	batch.Entries = proto.MakeEntries(r.logEntries("1")[0],
+		proto.LogEntry{Term: 2, Index: 2, Kind: proto.EntryConfiguration, Data: r.configuration.Data})
 	state := batch.HardState
 	state.ID, state.Incarnation, state.Joined = id, r.node(id).incarnation, r.node(id).joins
 	state.Term, state.Contacts, state.Configurations = 2, contacts, append(state.Configurations, r.configuration)
@@ -93,7 +94,8 @@ func TestV1MemberMayLeadUntilItsRemovalIsCommitted(t *testing.T) {
 
 // appendRemoval gives a node an uncommitted entry 3 that removes a member, and names no disks.
 func (r *rig) appendRemoval(id, removed proto.NodeID) {
-	next := proto.Configuration{Members: slices.DeleteFunc(slices.Clone(r.core(id).configuration.Members), func(m proto.Member) bool { return m.ID == removed })}
+	next := proto.Configuration{Members: slices.DeleteFunc(slices.Clone(r.core(id).configuration.Members),
+		func(m proto.Member) bool { return m.ID == removed })}
 	removal := proto.MakeEntries(proto.LogEntry{Term: 2, Index: 3, Kind: proto.EntryConfiguration, Data: next.Encode()})
 	r.askAndDrain("a", id, &proto.AppendEntries{Term: 2, PrevLogIndex: 2, PrevLogTerm: 2, LeaderCommit: 2, Entries: removal})
 	require.Equal(r.t, proto.Index(3), r.core(id).configuration.Index)

@@ -267,6 +267,8 @@ func (l *raftLog) checkInvariants(must func(ok bool, format string, args ...any)
 	if n := len(l.runs); n > 0 && l.runs[n-1].Known { // each was the last once
 		must(l.runs[n-1].Sum == crc32c.Checksum(l.runs[n-1].Body), "the checksum of the run at %d is wrong", l.runs[n-1].First)
 	}
-	must(next == l.end+1 && bytes == l.cachedBytes, "%d bytes of entries up to %d are in memory, counted as %d up to %d", bytes, next-1, l.cachedBytes, l.end)
-	must(l.cachedFrom() > l.compacted.Index && l.cachedFrom() <= max(l.durable, l.compacted.Index)+1, "entries are in memory from %d on, durable up to %d", l.cachedFrom(), l.durable)
+	must(next == l.end+1 && bytes == l.cachedBytes, "%d bytes of entries up to %d are in memory, counted as %d up to %d", bytes, next-1,
+		l.cachedBytes, l.end)
+	must(l.cachedFrom() > l.compacted.Index && l.cachedFrom() <= max(l.durable, l.compacted.Index)+1,
+		"entries are in memory from %d on, durable up to %d", l.cachedFrom(), l.durable)
 }

@@ -85,7 +85,8 @@ func (w *modelLog) fresh(random *rand.Rand, first proto.Index, n int) []proto.Lo
 		if random.IntN(3) == 0 {
 			term++
 		}
-		entries[i] = proto.LogEntry{Term: term, Index: first + proto.Index(i), Kind: proto.EntryCommand, Data: fmt.Appendf(nil, "%x", random.Uint64N(1<<random.IntN(64)))}
+		entries[i] = proto.LogEntry{Term: term, Index: first + proto.Index(i), Kind: proto.EntryCommand,
+			Data: fmt.Appendf(nil, "%x", random.Uint64N(1<<random.IntN(64)))}
 	}
 	return entries
 }

@@ -108,10 +108,12 @@ func TestW6StorageThatLostEntriesIsRefused(t *testing.T) {
 
 // An inconsistent storage state is refused.
 func TestStorageStateIsChecked(t *testing.T) {
-	good := proto.StorageState{HardState: proto.HardState{Term: 3}, Commit: 5, Compacted: proto.EntryID{Index: 4, Term: 2}, Last: 7, Terms: []proto.TermStart{{First: 5, Term: 2}, {First: 6, Term: 3}}}
+	good := proto.StorageState{HardState: proto.HardState{Term: 3}, Commit: 5, Compacted: proto.EntryID{Index: 4, Term: 2}, Last: 7,
+		Terms: []proto.TermStart{{First: 5, Term: 2}, {First: 6, Term: 3}}}
 	require.NoError(t, proto.CheckStorageState(good))
 	require.NoError(t, proto.CheckStorageState(proto.StorageState{}))
-	require.NoError(t, proto.CheckStorageState(proto.StorageState{HardState: proto.HardState{Term: 3}, Commit: 4, Compacted: proto.EntryID{Index: 4, Term: 2}, Last: 4}))
+	require.NoError(t, proto.CheckStorageState(proto.StorageState{HardState: proto.HardState{Term: 3}, Commit: 4,
+		Compacted: proto.EntryID{Index: 4, Term: 2}, Last: 4}))
 	for name, change := range map[string]func(s *proto.StorageState){
 		"commit index beyond the log":      func(s *proto.StorageState) { s.Commit = 8 },
 		"commit index before the log":      func(s *proto.StorageState) { s.Commit = 3 },

@@ -24,12 +24,14 @@ var errTooEarly = errors.New("the change has to wait")
 
 // plannedChange returns the configuration that changes lead to from the one in force, if the leader may append it
 // now. Only one change is made at a time.
-func (c *Core) plannedChange(expected proto.Index, changes []proto.MemberChange, intents map[proto.NodeID]proto.Intent, dead ...proto.NodeID) (proto.Configuration, error) {
+func (c *Core) plannedChange(expected proto.Index, changes []proto.MemberChange, intents map[proto.NodeID]proto.Intent,
+	dead ...proto.NodeID) (proto.Configuration, error) {
 	switch {
 	case !c.committedInTerm():
 		return proto.Configuration{}, errTooEarly
 	case c.configuration.IsJoint() || !haveSameMembers(c.configuration, c.ConfigurationAt(c.commitIndex)):
-		return proto.Configuration{}, fmt.Errorf("%w: the configuration of entry %d is joint or not committed yet", proto.ErrChangeInProgress, c.configuration.Index)
+		return proto.Configuration{}, fmt.Errorf("%w: the configuration of entry %d is joint or not committed yet",
+			proto.ErrChangeInProgress, c.configuration.Index)
 	case c.handover != nil:
 		return proto.Configuration{}, fmt.Errorf("%w: leadership is being handed over to %s", proto.ErrChangeInProgress, c.handover.to)
 	case c.departure > 0:
@@ -41,7 +43,8 @@ func (c *Core) plannedChange(expected proto.Index, changes []proto.MemberChange,
 	}
 	next, err := ApplyChanges(c.configuration, changes, intents, dead...)
 	if size := len(next.Encode()); err == nil && size > max(proto.MaxConfigurationBytes, len(c.configuration.Data)) {
-		err = fmt.Errorf("%w: the members and their metadata would take %d bytes: want at most %d", proto.ErrInvalidChange, size, proto.MaxConfigurationBytes)
+		err = fmt.Errorf("%w: the members and their metadata would take %d bytes: want at most %d",
+			proto.ErrInvalidChange, size, proto.MaxConfigurationBytes)
 	}
 	return next, err
 }
@@ -71,9 +74,11 @@ func (c *Core) checkWorking(now time.Duration, next proto.Configuration) error {
 	case mayAnswer:
 		return errTooEarly
 	case stops:
-		return fmt.Errorf("%w: no working majority would be left, because %s; set Force to do it anyway", proto.ErrInvalidChange, c.describeSilence(now, dead))
+		return fmt.Errorf("%w: no working majority would be left, because %s; set Force to do it anyway",
+			proto.ErrInvalidChange, c.describeSilence(now, dead))
 	default:
-		return fmt.Errorf("%w: after it, one more failure would stop the cluster, because %s; remove dead members first, or set Force", proto.ErrInvalidChange, c.describeSilence(now, longDead))
+		return fmt.Errorf("%w: after it, one more failure would stop the cluster, because %s; remove dead members first, or set Force",
+			proto.ErrInvalidChange, c.describeSilence(now, longDead))
 	}
 }
 
@@ -135,7 +140,8 @@ func (c *Core) checkUnderstood(now time.Duration, next proto.Configuration) erro
 		case p.answered == 0 && now < p.contact+c.settings.ElectionTimeout:
 			return errTooEarly
 		default:
-			return fmt.Errorf("%w: %w: member %s has not said that it understands ids with a colon: update it, or remove it first", proto.ErrInvalidChange, proto.ErrUnsupported, p.id)
+			return fmt.Errorf("%w: %w: member %s has not said that it understands ids with a colon: update it, or remove it first",
+				proto.ErrInvalidChange, proto.ErrUnsupported, p.id)
 		}
 	}
 	return nil

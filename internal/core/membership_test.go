@@ -19,10 +19,14 @@ func TestM1NoChangeBeforeAnOwnEntryIsCommitted(t *testing.T) {
 		first, second func(*rig) []proto.MemberChange
 		apart         string // the nodes that elect the first leader in the end
 	}{
-		{"add and remove", func(r *rig) []proto.MemberChange { return []proto.MemberChange{r.adds("e")} }, func(*rig) []proto.MemberChange { return []proto.MemberChange{removes("a")} }, "a d e"},
-		{"two adds", func(r *rig) []proto.MemberChange { return []proto.MemberChange{r.adds("e")} }, func(r *rig) []proto.MemberChange { return []proto.MemberChange{r.adds("f")} }, "a d e"},
-		{"two removes", func(*rig) []proto.MemberChange { return []proto.MemberChange{removes("b")} }, func(*rig) []proto.MemberChange { return []proto.MemberChange{removes("a")} }, "a d"},
-		{"joint", func(r *rig) []proto.MemberChange { return []proto.MemberChange{r.adds("e")} }, func(r *rig) []proto.MemberChange { return []proto.MemberChange{removes("a"), r.adds("f")} }, "a d e"},
+		{"add and remove", func(r *rig) []proto.MemberChange { return []proto.MemberChange{r.adds("e")} },
+			func(*rig) []proto.MemberChange { return []proto.MemberChange{removes("a")} }, "a d e"},
+		{"two adds", func(r *rig) []proto.MemberChange { return []proto.MemberChange{r.adds("e")} },
+			func(r *rig) []proto.MemberChange { return []proto.MemberChange{r.adds("f")} }, "a d e"},
+		{"two removes", func(*rig) []proto.MemberChange { return []proto.MemberChange{removes("b")} },
+			func(*rig) []proto.MemberChange { return []proto.MemberChange{removes("a")} }, "a d"},
+		{"joint", func(r *rig) []proto.MemberChange { return []proto.MemberChange{r.adds("e")} },
+			func(r *rig) []proto.MemberChange { return []proto.MemberChange{removes("a"), r.adds("f")} }, "a d e"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			r := withJoiners(t, "a b c d", "e f")
@@ -365,7 +369,8 @@ func TestM6BothHalvesMustAgree(t *testing.T) {
 func TestM14OneChangeAtATime(t *testing.T) {
 	r := withJoiners(t, "a b c", "d e")
 	first, second := new(decision), new(decision)
-	r.do("a", ChangeRequested{Changes: []proto.MemberChange{r.adds("d")}, Done: first.end(t)}, ChangeRequested{Changes: []proto.MemberChange{r.adds("e")}, Done: second.end(t)})
+	r.do("a", ChangeRequested{Changes: []proto.MemberChange{r.adds("d")}, Done: first.end(t)},
+		ChangeRequested{Changes: []proto.MemberChange{r.adds("e")}, Done: second.end(t)})
 	r.answerDiskQueries("a")
 	require.ErrorIs(t, second.err, proto.ErrChangeInProgress)
 	require.False(t, first.ended)

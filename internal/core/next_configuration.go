@@ -14,7 +14,8 @@ import (
 // ApplyChanges returns the configuration that changes lead to. It is a joint one if more than one voter
 // changes, because otherwise two majorities might have no voter in common (§4.3). The intents in stated
 // replace those that follow from the changes. The addresses of the dead members are free for others.
-func ApplyChanges(c proto.Configuration, changes []proto.MemberChange, stated map[proto.NodeID]proto.Intent, dead ...proto.NodeID) (proto.Configuration, error) {
+func ApplyChanges(c proto.Configuration, changes []proto.MemberChange, stated map[proto.NodeID]proto.Intent,
+	dead ...proto.NodeID) (proto.Configuration, error) {
 	if len(changes) == 0 {
 		return proto.Configuration{}, fmt.Errorf("%w: no changes are given", proto.ErrInvalidChange)
 	}
@@ -97,7 +98,8 @@ func updateIntent(s proto.Slot, change proto.MemberChange, intents map[proto.Nod
 func checkAmbiguousUpdates(c proto.Configuration, changes []proto.MemberChange) error {
 	for _, change := range changes {
 		s := c.Slot(change.Member.ID)
-		if change.Kind == proto.ChangeUpdate && change.Member.Role == proto.Learner && s.Role == proto.Learner && s.HoldsVote() && !proto.EqualMembers(change.Member, s.Member) {
+		if change.Kind == proto.ChangeUpdate && change.Member.Role == proto.Learner && s.Role == proto.Learner && s.HoldsVote() &&
+			!proto.EqualMembers(change.Member, s.Member) {
 			return fmt.Errorf("%w: %s is a learner until its disk is replaced: demote or update it with EnsureMember", proto.ErrChangeInProgress, s.ID)
 		}
 	}

@@ -135,7 +135,8 @@ func TestPaperAppendThatDoesNotFollowIsRefused(t *testing.T) {
 				log = "1 1 2"
 			}
 			r := follower(t, nodeState{log: log, term: 3})
-			response := r.askAppend("a", "b", proto.AppendEntries{Term: 3, PrevLogIndex: prev.index, PrevLogTerm: prev.term, Entries: entry(prev.index+1, 3), LeaderCommit: 9})
+			response := r.askAppend("a", "b",
+				proto.AppendEntries{Term: 3, PrevLogIndex: prev.index, PrevLogTerm: prev.term, Entries: entry(prev.index+1, 3), LeaderCommit: 9})
 			require.False(t, response.Success)
 			require.Equal(t, prev.index, response.PrevLogIndex)
 			require.Equal(t, log, r.terms("b"))
@@ -275,7 +276,8 @@ func TestPaperAnswerFromALaterTermMakesAFollower(t *testing.T) {
 				return voteAnswered("c", r.core("b").currentTerm, false, &proto.VoteResponse{Term: 9, Incarnation: r.node("c").incarnation}, nil)
 			},
 			"pre-vote": func(r *rig) Event {
-				return voteAnswered("c", r.core("b").currentTerm+1, true, &proto.VoteResponse{Term: 9, PreVote: true, Incarnation: r.node("c").incarnation}, nil)
+				return voteAnswered("c", r.core("b").currentTerm+1, true,
+					&proto.VoteResponse{Term: 9, PreVote: true, Incarnation: r.node("c").incarnation}, nil)
 			},
 			"heartbeat": func(r *rig) Event {
 				return heartbeatAnswered("c", r.core("b").currentTerm, &proto.HeartbeatResponse{Term: 9, Incarnation: r.node("c").incarnation}, nil)
@@ -382,8 +384,9 @@ func TestPaperCandidateAsksForVotes(t *testing.T) {
 		requests := takeSent[*proto.VoteRequest](r, "b", other)
 		require.Len(t, requests, 1)
 		require.Equal(t, proto.VoteRequest{
-			Header: proto.Header{Fingerprint: r.fingerprint, From: "b", To: other, Incarnation: r.node("b").incarnation, Disk: r.node(other).incarnation},
-			Term:   4, LastLogIndex: 3, LastLogTerm: 2, Address: "b.example:1",
+			Header: proto.Header{Fingerprint: r.fingerprint, From: "b", To: other, Incarnation: r.node("b").incarnation,
+				Disk: r.node(other).incarnation},
+			Term: 4, LastLogIndex: 3, LastLogTerm: 2, Address: "b.example:1",
 		}, *requests[0])
 	}
 }

@@ -240,7 +240,8 @@ func (d *Driver) askLeader(now time.Duration) {
 	}
 	b := &r.batches[0]
 	b.since, r.call = now, c.readRequest(b.level)
-	d.work.Requests = append(d.work.Requests, Request{To: c.leader, Message: r.call, Term: c.currentTerm, role: c.role, Timeout: 2 * c.settings.ElectionTimeout})
+	d.work.Requests = append(d.work.Requests,
+		Request{To: c.leader, Message: r.call, Term: c.currentTerm, role: c.role, Timeout: 2 * c.settings.ElectionTimeout})
 }
 
 // handleForward answers another member's read. For a command it only says whether this node leads,
@@ -272,7 +273,8 @@ func (d *Driver) handleForward(now time.Duration, r *proto.ForwardRequest, respo
 
 // readRequest asks a leader what reads of a level must see.
 func (c *Core) readRequest(level proto.ReadLevel) *proto.ForwardRequest {
-	return &proto.ForwardRequest{Header: c.header(c.leader, c.leaderDisk), Kind: proto.ForwardReadIndex, Payload: []byte{byte(level)}, SenderTerm: c.currentTerm}
+	return &proto.ForwardRequest{Header: c.header(c.leader, c.leaderDisk), Kind: proto.ForwardReadIndex, Payload: []byte{byte(level)},
+		SenderTerm: c.currentTerm}
 }
 
 // readOptionsIn returns the options that a request names. An unknown level counts as ReadConfirmed,

@@ -493,7 +493,8 @@ func TestReadsThatShareARoundAllocateLittle(t *testing.T) {
 		return testing.AllocsPerRun(100, func() {
 			ended = 0
 			d.Advance(r.now, events, nil)
-			w := d.Advance(r.now, []Event{heartbeatAnswered("a", term, &proto.HeartbeatResponse{Term: term, Round: d.core.round, Incarnation: incarnation}, nil)}, nil)
+			w := d.Advance(r.now, []Event{heartbeatAnswered("a", term,
+				&proto.HeartbeatResponse{Term: term, Round: d.core.round, Incarnation: incarnation}, nil)}, nil)
 			for _, o := range w.Outcomes {
 				o.Done(o.Index, o.Err)
 			}

@@ -143,7 +143,8 @@ func (d *Driver) ownPenalty(now time.Duration) penalty {
 	switch isSlow, isBehind := d.isSlow(now), own.IsBehind(0); {
 	case own.Diverged:
 		return penaltyDiverged
-	case own.DiskStalled, own.Restoring, c.withholdsNeededSnapshot(), now < d.consentWithheldUntil, d.asksForRepair, isSlow && (isBehind || d.wasElectedBehind()):
+	case own.DiskStalled, own.Restoring, c.withholdsNeededSnapshot(), now < d.consentWithheldUntil, d.asksForRepair,
+		isSlow && (isBehind || d.wasElectedBehind()):
 		return penaltyUnready
 	case isSlow, isBehind, c.withholdsState(), d.damage != nil:
 		return penaltySlow
@@ -212,7 +213,8 @@ func (d *Driver) explainReadiness(now time.Duration, s *proto.Status) {
 		s.Addf(proto.CauseCatchingUp, "it is catching up after its start")
 	}
 	if d.isStalled(now) {
-		s.Addf(proto.CauseApplyStalled, "entry %d is committed, and nothing has been applied for %v", d.applied+1, (now - d.backlog.movedAt).Round(time.Second))
+		s.Addf(proto.CauseApplyStalled, "entry %d is committed, and nothing has been applied for %v", d.applied+1,
+			(now - d.backlog.movedAt).Round(time.Second))
 	}
 	if d.awaitsPromotion() {
 		s.Addf(proto.CauseNotVoting, "it is meant to vote, and is not a voter yet")

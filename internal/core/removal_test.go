@@ -133,7 +133,8 @@ func TestM2RemovedMemberMayJoinAgain(t *testing.T) {
 		r.pass(electionTimeout)
 		require.ErrorIs(t, r.node("d").failure, proto.ErrRemoved)
 		r.restart("d")
-		r.askHeartbeat("a", "d", proto.Heartbeat{Term: r.core("a").currentTerm, Configuration: r.core("a").configuration.Index, Commit: r.core("a").commitIndex})
+		r.askHeartbeat("a", "d", proto.Heartbeat{Term: r.core("a").currentTerm, Configuration: r.core("a").configuration.Index,
+			Commit: r.core("a").commitIndex})
 		require.NoError(t, r.node("d").failure)
 	}
 	r.change("a", 0, r.adds("d"))
@@ -220,7 +221,8 @@ func TestM2LearnerThatAnOldLeaderAddedAgain(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.founding = true
 	r.start("c")
-	next := proto.Configuration{Origins: map[proto.NodeID]proto.Origin{"c": {Added: 3}}, Members: []proto.Member{r.member("a", proto.Voter), r.member("b", proto.Voter)}}
+	next := proto.Configuration{Origins: map[proto.NodeID]proto.Origin{"c": {Added: 3}},
+		Members: []proto.Member{r.member("a", proto.Voter), r.member("b", proto.Voter)}}
 	enter := func(index proto.Index, before proto.Term) {
 		entry := proto.LogEntry{Term: 2, Index: index, Kind: proto.EntryConfiguration, Data: next.Encode()}
 		response := r.askAppend("a", "c", proto.AppendEntries{Term: 2, PrevLogIndex: index - 1, PrevLogTerm: before, Entries: proto.MakeEntries(entry)})

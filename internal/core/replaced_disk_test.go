@@ -35,7 +35,8 @@ func TestW1WipedVoterCountsOnceItIsAddedAgain(t *testing.T) {
 		require.NotEmpty(t, leader)
 		if joins {
 			require.Contains(t, r.reason(leader), "d is turned away")
-			require.Contains(t, r.reason("d"), string(leader)+" is turned away: peer came back with another disk: the cluster of "+string(leader)+" knows node d with disk ")
+			require.Contains(t, r.reason("d"),
+				string(leader)+" is turned away: peer came back with another disk: the cluster of "+string(leader)+" knows node d with disk ")
 		} else {
 			require.ErrorIs(t, r.node("d").failure, proto.ErrOtherDisk)
 		}
@@ -264,7 +265,8 @@ func TestW1ReplacedDiskStops(t *testing.T) {
 	term, present := r.core("b").currentTerm, r.core("b").configuration
 	beats := func(term proto.Term, configuration proto.Index, founding uint64) *pendingResponse {
 		return r.ask("a", "b", &proto.Heartbeat{
-			Header: proto.Header{Disk: 0xbb, Founding: founding}, Contacts: []proto.Contact{{ID: "b", Incarnation: 0xbb}}, Term: term, Configuration: configuration,
+			Header: proto.Header{Disk: 0xbb, Founding: founding}, Contacts: []proto.Contact{{ID: "b", Incarnation: 0xbb}}, Term: term,
+			Configuration: configuration,
 		})
 	}
 	require.ErrorIs(t, beats(term, present.Index, present.Founding).err, proto.ErrOtherDisk)
@@ -358,7 +360,8 @@ func TestW1VoteIsForOneDisk(t *testing.T) {
 	for range 2 {
 		asks := func(disk uint64) bool {
 			r.node("b").incarnation = disk
-			return r.askVote("b", "c", proto.VoteRequest{Term: 2, LastLogIndex: 1, LastLogTerm: 1, Header: proto.Header{Disk: proto.AnyFounder}, Transfer: true}).VoteGranted
+			return r.askVote("b", "c", proto.VoteRequest{Term: 2, LastLogIndex: 1, LastLogTerm: 1,
+				Header: proto.Header{Disk: proto.AnyFounder}, Transfer: true}).VoteGranted
 		}
 		require.True(t, asks(first))
 		require.True(t, asks(first), "it asks again")

@@ -164,7 +164,8 @@ func (c *Core) handleAppendEntries(now time.Duration, r *proto.AppendEntries, re
 		}
 	} else if !c.log.matches(r.PrevLogIndex, r.PrevLogTerm) {
 		index, term := c.log.lastPossibleMatch(r.PrevLogIndex, r.PrevLogTerm)
-		c.info("reject entries", r.From, "this log has no entry %d of term %d before them: the logs may agree up to %d", r.PrevLogIndex, r.PrevLogTerm, index)
+		c.info("reject entries", r.From, "this log has no entry %d of term %d before them: the logs may agree up to %d", r.PrevLogIndex,
+			r.PrevLogTerm, index)
 		c.rejectAppend(r, respond, index, term)
 		return
 	}
@@ -245,7 +246,8 @@ func (c *Core) appendFresh(from proto.NodeID, fresh proto.Entries) error {
 }
 
 func (c *Core) refuseToReplace(from proto.NodeID, index proto.Index) error {
-	return c.fail(fmt.Errorf("raft: node %s: leader %s of term %d sent an entry %d that conflicts with the committed one (commit index %d): a member lost data, or members of two clusters were mixed", c.settings.ID, from, c.currentTerm, index, c.commitIndex))
+	return c.fail(fmt.Errorf("raft: node %s: leader %s of term %d sent an entry %d that conflicts with the committed one (commit index %d): a member lost data, or members of two clusters were mixed",
+		c.settings.ID, from, c.currentTerm, index, c.commitIndex))
 }
 
 // commitTo raises the commit index, which never falls. Once it covers the first entry of a

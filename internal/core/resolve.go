@@ -48,7 +48,8 @@ func (c *Core) entryOutcome(id proto.EntryID) (committed, decided bool, err erro
 	case c.log.compacted.Term < id.Term:
 		return false, true, nil
 	default:
-		return false, true, fmt.Errorf("raft: node %s: %w: entry %d of a log that starts at %d", c.settings.ID, proto.ErrCompacted, id.Index, c.log.firstKept())
+		return false, true, fmt.Errorf("raft: node %s: %w: entry %d of a log that starts at %d",
+			c.settings.ID, proto.ErrCompacted, id.Index, c.log.firstKept())
 	}
 }
 

@@ -53,7 +53,8 @@ func (n *rigNode) checkLeader() {
 	r.leaders[c.currentTerm] = n.id
 	for i := len(r.committed) - 1; i >= 0; i-- {
 		if e := r.committed[i]; e.in < c.currentTerm && proto.Index(i)+1 >= c.log.compacted.Index {
-			r.must(c.log.matches(proto.Index(i)+1, e.term), "G4: leader %s of term %d lacks entry %d@%d, committed in term %d\n%s", n.id, c.currentTerm, i+1, e.term, e.in, r)
+			r.must(c.log.matches(proto.Index(i)+1, e.term), "G4: leader %s of term %d lacks entry %d@%d, committed in term %d\n%s", n.id,
+				c.currentTerm, i+1, e.term, e.in, r)
 			return
 		}
 	}
@@ -139,7 +140,8 @@ func (n *rigNode) checkRequest(request Request) {
 		}
 		lead(m.Term)
 		log := newLog(saved)
-		r.must(log.matches(m.LastLogIndex, m.LastLogTerm), "G8: candidate %s speaks of entry %d@%d, which its disk does not have", n.id, m.LastLogIndex, m.LastLogTerm)
+		r.must(log.matches(m.LastLogIndex, m.LastLogTerm), "G8: candidate %s speaks of entry %d@%d, which its disk does not have", n.id,
+			m.LastLogIndex, m.LastLogTerm)
 	case *proto.Heartbeat:
 		lead(m.Term)
 	case *proto.TimeoutNow:
@@ -159,7 +161,8 @@ func (n *rigNode) checkEntries(m *proto.AppendEntries) {
 	r, log := n.rig, &n.driver.core.log
 	invalid := proto.CheckRequest(m)
 	r.must(invalid == nil, "%s sends invalid entries: %v", n.id, invalid)
-	r.must(log.matches(m.PrevLogIndex, m.PrevLogTerm), "L8: %s sends entries behind %d@%d, which is not in its log", n.id, m.PrevLogIndex, m.PrevLogTerm)
+	r.must(log.matches(m.PrevLogIndex, m.PrevLogTerm), "L8: %s sends entries behind %d@%d, which is not in its log", n.id, m.PrevLogIndex,
+		m.PrevLogTerm)
 	before := m.PrevLogTerm
 	for entry := range m.Entries.All() {
 		r.must(log.matches(entry.Index, entry.Term), "L8: %s sends entry %d@%d, which is not in its log", n.id, entry.Index, entry.Term)
@@ -191,13 +194,15 @@ func (n *rigNode) checkAnswer(to proto.NodeID, response proto.PeerResponse) {
 		if m.Success {
 			log := newLog(saved)
 			have, _ := n.driver.core.log.term(m.Match)
-			r.must(m.Match < log.compacted.Index || log.matches(m.Match, have), "G8: %s acknowledges entry %d@%d, which its disk does not have", n.id, m.Match, have)
+			r.must(m.Match < log.compacted.Index || log.matches(m.Match, have),
+				"G8: %s acknowledges entry %d@%d, which its disk does not have", n.id, m.Match, have)
 		}
 	case *proto.SnapshotResponse:
 		term = m.Term
 		log := newLog(saved)
 		have, _ := n.driver.core.log.term(m.Match)
-		r.must(m.Match <= log.compacted.Index || log.matches(m.Match, have), "G8: %s acknowledges a snapshot up to entry %d@%d, which its disk does not have", n.id, m.Match, have)
+		r.must(m.Match <= log.compacted.Index || log.matches(m.Match, have),
+			"G8: %s acknowledges a snapshot up to entry %d@%d, which its disk does not have", n.id, m.Match, have)
 	}
 	r.must(term <= saved.HardState.Term, "G8: %s answers from a term that its disk does not know", n.id)
 	n.used = max(n.used, term)
@@ -257,7 +262,8 @@ func (r *rig) requireEqual() {
 // committed or not, and is dropped with that entry. Those before the last committed ones may be forgotten.
 func (n *rigNode) checkConfigurations() {
 	r, c := n.rig, n.driver.core
-	if was := n.lastInspection; was != nil && was.reconfigured == c.reconfigured && was.log.compacted == c.log.compacted && c.log.matches(was.log.last(), was.log.lastTerm()) {
+	if was := n.lastInspection; was != nil && was.reconfigured == c.reconfigured && was.log.compacted == c.log.compacted &&
+		c.log.matches(was.log.last(), was.log.lastTerm()) {
 		for entry := range r.stored(n.id, was.log.last()+1).All() { // those before are as they were
 			r.must(!proto.IsConfiguration(entry.Kind), "M3: %s does not know the configuration of entry %d", n.id, entry.Index)
 		}

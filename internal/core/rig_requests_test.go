@@ -95,7 +95,8 @@ func answerOf[R any](r *rig, a *pendingResponse) R {
 // to an index.
 func (r *rig) acknowledge(leader, follower proto.NodeID, match proto.Index) {
 	term := r.core(leader).currentTerm
-	r.do(leader, appendAnswered(follower, term, &proto.AppendResponse{Term: term, Success: true, Match: match, Incarnation: r.nodes[follower].incarnation}))
+	r.do(leader, appendAnswered(follower, term,
+		&proto.AppendResponse{Term: term, Success: true, Match: match, Incarnation: r.nodes[follower].incarnation}))
 }
 
 // reject answers a leader's AppendEntries for a stub: entry prev is not in

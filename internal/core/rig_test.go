@@ -681,7 +681,8 @@ func (r *rig) grantFrom(id, other proto.NodeID) {
 	if pre {
 		term++
 	}
-	r.do(id, voteAnswered(other, term, pre, &proto.VoteResponse{Term: c.currentTerm, VoteGranted: true, PreVote: pre, Incarnation: r.nodes[other].incarnation}, nil))
+	r.do(id, voteAnswered(other, term, pre, &proto.VoteResponse{Term: c.currentTerm, VoteGranted: true, PreVote: pre,
+		Incarnation: r.nodes[other].incarnation}, nil))
 }
 
 // leader returns the one node that leads in the latest term, if there is one.

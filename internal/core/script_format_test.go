@@ -420,7 +420,8 @@ func parseState(text string) (nodeState, error) {
 		return nodeState{}, fmt.Errorf("a log starts with the first configuration, 1@1")
 	}
 	s.log = strings.Join(words, " ")
-	numbers := map[string]*uint64{"term": (*uint64)(&s.term), "commit": (*uint64)(&s.commit), "compacted": (*uint64)(&s.compacted), "snapshot": (*uint64)(&s.snapshot)}
+	numbers := map[string]*uint64{"term": (*uint64)(&s.term), "commit": (*uint64)(&s.commit), "compacted": (*uint64)(&s.compacted),
+		"snapshot": (*uint64)(&s.snapshot)}
 	for _, key := range proto.SortedKeys(numbers) {
 		if *numbers[key], err = f.number(key); err != nil {
 			return nodeState{}, err

@@ -423,7 +423,8 @@ func (s *script) time() time.Duration {
 	if err != nil || n < 0 {
 		s.mistake("%q is not a time", word)
 	}
-	unit := map[string]time.Duration{"timeout": electionTimeout, "timeouts": electionTimeout, "heartbeat": heartbeatInterval, "heartbeats": heartbeatInterval}[s.word("timeouts or heartbeats")]
+	unit := map[string]time.Duration{"timeout": electionTimeout, "timeouts": electionTimeout, "heartbeat": heartbeatInterval,
+		"heartbeats": heartbeatInterval}[s.word("timeouts or heartbeats")]
 	if unit == 0 {
 		s.mistake("times are in timeouts or heartbeats")
 	}

@@ -20,7 +20,8 @@ func (c *Core) recordCluster(peer proto.NodeID, members []proto.Contact) {
 	}
 	for _, m := range append(slices.Clip(members), proto.Contact{ID: peer}) {
 		isNoFounder := m.ID != c.settings.ID || proto.DisksDiffer(m.Incarnation, c.settings.Incarnation)
-		if _, isKnown := proto.FindDisk(c.learned.Met, m.ID); !isKnown && isNoFounder && proto.IsValidID(m.ID) && len(c.learned.Met) < proto.MaxContacts {
+		if _, isKnown := proto.FindDisk(c.learned.Met, m.ID); !isKnown && isNoFounder && proto.IsValidID(m.ID) &&
+			len(c.learned.Met) < proto.MaxContacts {
 			c.learned.Met = append(slices.Clip(c.learned.Met), m)
 			c.noteChange()
 		}
@@ -38,7 +39,8 @@ func (d *Driver) forgetLearned() {
 		l.IsAlone = false
 		c.noteChange()
 	}
-	if l.Invited != nil && c.isConfigurationFinal() && !slices.ContainsFunc(l.Invited, func(founder proto.Contact) bool { return c.configuration.Disk(founder.ID) == proto.AnyFounder }) {
+	if l.Invited != nil && c.isConfigurationFinal() &&
+		!slices.ContainsFunc(l.Invited, func(founder proto.Contact) bool { return c.configuration.Disk(founder.ID) == proto.AnyFounder }) {
 		l.Invited = nil
 		c.noteChange()
 	}

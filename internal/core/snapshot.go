@@ -55,13 +55,15 @@ func (c *Core) sendSnapshot(now time.Duration, p *progress) {
 		}
 		t = &snapshotTransfer{peer: p.id, id: c.snapshot, since: now, notedAt: now}
 		p.transfer = t
-		c.info("send snapshot", p.id, "it needs entry %d, and the log starts at %d: it gets the snapshot of entry %d", p.next, c.log.firstKept(), t.id.Index)
+		c.info("send snapshot", p.id, "it needs entry %d, and the log starts at %d: it gets the snapshot of entry %d", p.next,
+			c.log.firstKept(), t.id.Index)
 	}
 	if t.busy || now < max(c.due(p), p.retryAt) {
 		return
 	}
 	t.busy = true
-	c.out.SnapshotReads = append(c.out.SnapshotReads, proto.SnapshotRead{Peer: p.id, Term: c.currentTerm, ID: t.id, Offset: t.next, Bytes: max(1, c.settings.ChunkBytes>>p.slow)})
+	c.out.SnapshotReads = append(c.out.SnapshotReads,
+		proto.SnapshotRead{Peer: p.id, Term: c.currentTerm, ID: t.id, Offset: t.next, Bytes: max(1, c.settings.ChunkBytes>>p.slow)})
 }
 
 // endTransfer ends the transfer to a follower, if there is one.
@@ -232,7 +234,8 @@ func (c *Core) checkSnapshot(last proto.EntryID) error {
 	if committed, decided, compacted := c.entryOutcome(last); committed || !decided || compacted != nil {
 		return nil
 	}
-	return c.fail(fmt.Errorf("raft: node %s: a snapshot of entry %d of term %d conflicts with the committed entries (commit index %d): a member lost data, or members of two clusters were mixed", c.settings.ID, last.Index, last.Term, c.commitIndex))
+	return c.fail(fmt.Errorf("raft: node %s: a snapshot of entry %d of term %d conflicts with the committed entries (commit index %d): a member lost data, or members of two clusters were mixed",
+		c.settings.ID, last.Index, last.Term, c.commitIndex))
 }
 
 // endObsoleteTransfer gives up an incomplete snapshot once the log has all that it covers, because
@@ -320,13 +323,15 @@ func (c *Core) Install(now time.Duration, s proto.SnapshotMetadata) error {
 	}
 	if c.log.matches(s.Index, s.Term) {
 		if !IsSameFounding(configuration.Founding, c.configuration.Founding) { // the storage would keep the entries that follow
-			return c.fail(fmt.Errorf("%w: node %s has entries of an abandoned founding, which a snapshot of entry %d cannot replace: remove the member and its storage, then add it with Join", proto.ErrWrongCluster, c.settings.ID, s.Index))
+			return c.fail(fmt.Errorf("%w: node %s has entries of an abandoned founding, which a snapshot of entry %d cannot replace: remove the member and its storage, then add it with Join",
+				proto.ErrWrongCluster, c.settings.ID, s.Index))
 		}
 		c.commitTo(s.Index)
 		return nil
 	}
 	if c.role == proto.Leader {
-		return c.fail(fmt.Errorf("raft: node %s leads term %d without entry %d, which a snapshot covers: a member lost data", c.settings.ID, c.currentTerm, s.Index))
+		return c.fail(fmt.Errorf("raft: node %s leads term %d without entry %d, which a snapshot covers: a member lost data",
+			c.settings.ID, c.currentTerm, s.Index))
 	}
 	c.info("install snapshot", c.leader, "it covers entry %d, and the log ends at %d", s.Index, c.log.last())
 	c.becomeFollower(now, c.currentTerm, c.leader)

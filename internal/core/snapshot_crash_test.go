@@ -145,7 +145,8 @@ func TestSnapshotThatIsNotNeededAnyMore(t *testing.T) {
 			r.boot("b")
 		}
 		sendEntries := func(first, last, commit proto.Index) {
-			r.sendToB(&proto.AppendEntries{Term: 2, PrevLogIndex: first - 1, PrevLogTerm: proto.TermStartsOf(r.log(terms)).Term(first - 1), Entries: proto.EntriesUpTo(r.tail(terms, first), last), LeaderCommit: commit})
+			r.sendToB(&proto.AppendEntries{Term: 2, PrevLogIndex: first - 1, PrevLogTerm: proto.TermStartsOf(r.log(terms)).Term(first - 1),
+				Entries: proto.EntriesUpTo(r.tail(terms, first), last), LeaderCommit: commit})
 		}
 		sendEntries(3, 8, 7)
 		require.True(t, left(), "it may still be of use")
@@ -348,7 +349,8 @@ func startOn(r *rig, disk *vfs.Memory) (*Driver, error) {
 		return nil, err
 	}
 	defer func() { require.NoError(r.t, s.Abandon()) }()
-	c, err := New(Settings{ID: "b", Fingerprint: r.fingerprint, HeartbeatInterval: heartbeatInterval, ElectionTimeout: electionTimeout}, loaded(s), 1, 0)
+	c, err := New(Settings{ID: "b", Fingerprint: r.fingerprint, HeartbeatInterval: heartbeatInterval, ElectionTimeout: electionTimeout},
+		loaded(s), 1, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -518,7 +520,8 @@ func TestS1MembersAreInstalledWithTheSnapshot(t *testing.T) {
 	cutPowerAtEachOperation(t, powerCutScenario{
 		setUp: func(r *rig) {
 			r.startAt("b", nodeState{log: "1 1 1 1", term: 1, commit: 3})
-			r.sendToB(&proto.AppendEntries{Term: 1, PrevLogIndex: 4, PrevLogTerm: 1, Entries: proto.MakeEntries(proto.LogEntry{Term: 1, Index: 5, Kind: proto.EntryConfiguration, Data: uncommitted})})
+			r.sendToB(&proto.AppendEntries{Term: 1, PrevLogIndex: 4, PrevLogTerm: 1,
+				Entries: proto.MakeEntries(proto.LogEntry{Term: 1, Index: 5, Kind: proto.EntryConfiguration, Data: uncommitted})})
 			require.Equal(r.t, "a b x", r.membersOf("b"))
 		},
 		run: send,

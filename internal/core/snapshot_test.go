@@ -93,7 +93,8 @@ func TestStaleAnswersToChunks(t *testing.T) {
 	r.answerChunk(first, proto.SnapshotResponse{Next: 100})
 	require.EqualValues(t, 100, r.chunk().Offset)
 
-	r.do("b", snapshotAnswered("a", first.Term, proto.EntryID{Index: first.LastIndex, Term: first.LastTerm}, &proto.SnapshotResponse{Term: 9, Incarnation: r.node("a").incarnation}, nil))
+	r.do("b", snapshotAnswered("a", first.Term, proto.EntryID{Index: first.LastIndex, Term: first.LastTerm},
+		&proto.SnapshotResponse{Term: 9, Incarnation: r.node("a").incarnation}, nil))
 	require.Equal(t, proto.Follower, r.core("b").role, "a later term ends the leadership")
 	require.Equal(t, proto.Term(9), r.core("b").currentTerm)
 }
@@ -163,7 +164,8 @@ func TestSnapshotThatIsGoneIsReplaced(t *testing.T) {
 	r.drain()
 	require.Equal(t, proto.Index(13), r.takeSnapshot("b"))
 	p := r.core("b").peer("a")
-	r.do("b", snapshotAnswered("a", r.core("b").currentTerm, p.transfer.id, &proto.SnapshotResponse{Term: r.core("b").currentTerm, Next: 100, Incarnation: r.node("a").incarnation}, nil))
+	r.do("b", snapshotAnswered("a", r.core("b").currentTerm, p.transfer.id,
+		&proto.SnapshotResponse{Term: r.core("b").currentTerm, Next: 100, Incarnation: r.node("a").incarnation}, nil))
 	require.Equal(t, proto.Index(10), r.chunk().LastIndex, "it goes on: both are there")
 	r.do("b", ChunkRead{SnapshotRead: proto.SnapshotRead{Peer: "a", Term: r.core("b").currentTerm, ID: p.transfer.id}, Err: errReadInRig})
 	require.True(t, r.up("b"))
@@ -345,7 +347,8 @@ func TestRestoreOfASnapshotThatIsGone(t *testing.T) {
 	r.drain()
 	require.Equal(t, proto.EntryID{Index: 10, Term: 1}, r.node("b").task.Restore)
 	for _, index := range []proto.Index{20, 25} {
-		written := store.SnapshotsOf(r.node("b")).Write(t.Context(), proto.SnapshotJob{Metadata: proto.SnapshotMetadata{EntryID: proto.EntryID{Index: index, Term: 1}}, View: store.StateView(nil)})
+		written := store.SnapshotsOf(r.node("b")).Write(t.Context(),
+			proto.SnapshotJob{Metadata: proto.SnapshotMetadata{EntryID: proto.EntryID{Index: index, Term: 1}}, View: store.StateView(nil)})
 		require.NoError(t, written.Err)
 	}
 	r.node("b").slow = false
@@ -386,7 +389,8 @@ func TestLogIsFasterThanTheSnapshot(t *testing.T) {
 	require.Equal(t, proto.Index(2), r.node("b").driver.applied)
 	r.node("b").snapshots.slow = true
 	part := r.ask("a", "b", r.snapshotOf(2, r.log(terms)))
-	r.ask("a", "b", &proto.AppendEntries{Term: 2, PrevLogIndex: 2, PrevLogTerm: 1, Entries: proto.EntriesFrom(r.log(terms), 3, math.MaxInt), LeaderCommit: 2})
+	r.ask("a", "b", &proto.AppendEntries{Term: 2, PrevLogIndex: 2, PrevLogTerm: 1, Entries: proto.EntriesFrom(r.log(terms), 3, math.MaxInt),
+		LeaderCommit: 2})
 	r.node("b").snapshots.slow = false
 	r.drain()
 	require.True(t, part.done)
@@ -427,7 +431,8 @@ func TestMembersComeWithASnapshot(t *testing.T) {
 	moved := proto.ConfigurationEntry{Index: 7, Data: proto.Configuration{Members: members}.Encode()}
 	files := store.SnapshotsOf(store.NewMemoryStorage())
 	require.NoError(t, files.Open(r.fingerprint))
-	written := files.Write(t.Context(), proto.SnapshotJob{Metadata: proto.SnapshotMetadata{EntryID: proto.EntryID{Index: 8, Term: 2}, Configuration: moved}, View: store.StateView(stateAfter(entries)), Backup: nil, ForChecksum: false})
+	written := files.Write(t.Context(), proto.SnapshotJob{Metadata: proto.SnapshotMetadata{EntryID: proto.EntryID{Index: 8, Term: 2},
+		Configuration: moved}, View: store.StateView(stateAfter(entries)), Backup: nil, ForChecksum: false})
 	require.NoError(t, written.Err)
 	chunk := files.Read(t.Context(), proto.SnapshotRead{ID: proto.EntryID{Index: 8, Term: 2}, Bytes: math.MaxInt32})
 	require.NoError(t, chunk.Err)
@@ -501,7 +506,8 @@ func TestEntriesAppliedBesideASnapshotCount(t *testing.T) {
 // Entries 1 to 4 have the terms 1, 2, 3 and 3, and are committed. The first two are compacted.
 func TestSnapshotThatContradictsACommittedEntryStopsTheNode(t *testing.T) {
 	for last, contradicts := range map[proto.EntryID]bool{
-		{Index: 1, Term: 1}: false, {Index: 1, Term: 3}: true, {Index: 2, Term: 2}: false, {Index: 2, Term: 1}: true, {Index: 3, Term: 3}: false, {Index: 3, Term: 4}: true,
+		{Index: 1, Term: 1}: false, {Index: 1, Term: 3}: true, {Index: 2, Term: 2}: false, {Index: 2, Term: 1}: true,
+		{Index: 3, Term: 3}: false, {Index: 3, Term: 4}: true,
 		{Index: 4, Term: 2}: true, {Index: 9, Term: 2}: true, {Index: 9, Term: 3}: false, {Index: 5, Term: 4}: false,
 	} {
 		r := follower(t, nodeState{log: "1 2 3 3 3", term: 4, commit: 4})
@@ -527,7 +533,8 @@ func TestS17NewVoterDoesNotCampaignWhileInstalling(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.addJoiners("d")
 	r.start("d")
-	members := proto.Configuration{Members: []proto.Member{r.member("a", proto.Voter), r.member("d", proto.Voter)}, Origins: map[proto.NodeID]proto.Origin{"d": {Added: 7, Disk: r.node("d").incarnation}}}
+	members := proto.Configuration{Members: []proto.Member{r.member("a", proto.Voter), r.member("d", proto.Voter)},
+		Origins: map[proto.NodeID]proto.Origin{"d": {Added: 7, Disk: r.node("d").incarnation}}}
 	r.configuration = proto.ConfigurationEntry{Index: 7, Data: members.Encode()}
 	r.askHeartbeat("a", "d", proto.Heartbeat{Term: 2, Configuration: 7})
 	r.stall("d")

@@ -88,13 +88,15 @@ func (d *Driver) explain(now time.Duration, s *proto.Status, shortage error) {
 		s.Causes = append(s.Causes, proto.CauseNoLeader)
 		d.addBallots(s)
 	case c.leader == "" && c.mayLead():
-		s.Addf(proto.CauseNoLeader, "no leader is known; this node campaigns in %v unless one is heard from", max(0, c.electionDeadline-now).Round(time.Millisecond))
+		s.Addf(proto.CauseNoLeader, "no leader is known; this node campaigns in %v unless one is heard from",
+			max(0, c.electionDeadline-now).Round(time.Millisecond))
 	case c.leader == "":
 		s.Addf(proto.CauseNoLeader, "no leader is known, and this node does not campaign")
 	}
 	switch _, member := c.configuration.Member(c.settings.ID); {
 	case c.configuration.Index == 0 && d.settings.Peers[c.settings.ID] != "" && len(d.MembershipView(now).Survivors) > 0:
-		s.Addf(proto.CauseNotMember, "it waits until a leader adds it, and founds no cluster, because it has met one with %v; if that is gone for good, start it with an empty storage", d.MembershipView(now).Survivors)
+		s.Addf(proto.CauseNotMember, "it waits until a leader adds it, and founds no cluster, because it has met one with %v; if that is gone for good, start it with an empty storage",
+			d.MembershipView(now).Survivors)
 	case c.configuration.Index == 0 && d.settings.Peers[c.settings.ID] != "":
 		s.Addf(proto.CauseNotMember, "it waits until a leader adds it, or until all of Peers run and know no cluster")
 	case c.configuration.Index == 0:

@@ -36,8 +36,10 @@ func TestStatusSaysWhy(t *testing.T) {
 	require.Contains(t, r.reason("a"), "no leader is known; this node campaigns in ")
 	r.timeOut("a")
 	incarnation := func(id proto.NodeID) uint64 { return r.node(id).incarnation }
-	r.do("a", voteAnswered("b", 2, true, &proto.VoteResponse{Term: 1, PreVote: true, Refusal: proto.RefusalLongerLog, Incarnation: incarnation("b")}, nil))
-	r.do("a", voteAnswered("c", 2, true, &proto.VoteResponse{Term: 1, PreVote: true, Refusal: proto.RefusalHasLeader, Leader: "e", Incarnation: incarnation("c")}, nil))
+	r.do("a", voteAnswered("b", 2, true, &proto.VoteResponse{Term: 1, PreVote: true, Refusal: proto.RefusalLongerLog,
+		Incarnation: incarnation("b")}, nil))
+	r.do("a", voteAnswered("c", 2, true, &proto.VoteResponse{Term: 1, PreVote: true, Refusal: proto.RefusalHasLeader, Leader: "e",
+		Incarnation: incarnation("c")}, nil))
 	r.do("a", voteAnswered("d", 2, true, nil, errUnreachableInRig))
 	require.Equal(t, "pre-vote refused by b: its log is more up-to-date; pre-vote refused by c: it hears from a leader, e; "+
 		"pre-vote not answered by d: no route; pre-vote not answered by e yet", r.reason("a"))
@@ -62,9 +64,11 @@ func TestStatusSaysWhy(t *testing.T) {
 	r.drain()
 	refusal.Peer = "a"
 	for message, trouble := range map[Event]string{
-		AppendLost{"a", 3, refusal}:                                  "peer a answered: request from another cluster: look at the names",
-		AppendLost{"a", 3, notSent("a", "a:1", refusal)}:             "a at a:1 refuses the connection: request from another cluster: look at the names",
-		heartbeatAnswered("a", 3, nil, notSent("a", "a:1", refusal)): "a at a:1 refuses the connection: request from another cluster: look at the names",
+		AppendLost{"a", 3, refusal}: "peer a answered: request from another cluster: look at the names",
+		AppendLost{"a", 3, notSent("a", "a:1",
+			refusal)}: "a at a:1 refuses the connection: request from another cluster: look at the names",
+		heartbeatAnswered("a", 3, nil, notSent("a", "a:1",
+			refusal)): "a at a:1 refuses the connection: request from another cluster: look at the names",
 	} {
 		r.do("b", message)
 		require.Contains(t, r.reason("b"), "last answered 0s ago ("+trouble+")")
