@@ -8,38 +8,38 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// addMember is AddVoter or AddLearner on the leader. AddVoter states that a learner is meant to vote, with a
+// addMember is AddVoter or AddLearner on the leader. AddVoter records the intent that a learner is to vote, with a
 // fallback that undoes the call, and waits for the reconciler.
 type addMember struct {
 	member proto.Member // with the role that it is to have
-	state  addingStep
+	state  addState
 
-	statedAfter proto.Index // the configuration before this call's change
-	hasStated   bool        // the intent in the log may be that of this call
-	withdrawal  error       // why the caller has stopped waiting
+	proposedAfter proto.Index // the configuration before this call's change
+	ownsIntent    bool        // the intent in the log may be that of this call
+	withdrawal    error       // why the caller has stopped waiting
 }
 
-type addingStep uint8
+type addState uint8
 
 const (
-	addingLooks     addingStep = iota
-	addingAdds                 // a newcomer
-	addingRestates             // the intent of a learner
-	addingChecks               // whether an existing member counts
-	addingAwaits               // the promotion
-	addingWithdraws            // the intent
+	addStart          addState = iota
+	addProposing               // a new member
+	addUpdatingIntent          // of an existing learner
+	addCheckingDisk            // waits to learn whether an existing member counts
+	addAwaitingPromotion
+	addWithdrawing // the intent, because the caller has stopped waiting
 )
 
 func (p *addMember) Step(m *StepContext) Action {
 	err := m.Result.Err
 	switch p.state {
-	case addingLooks:
-		return p.look(m)
-	case addingAdds, addingRestates:
+	case addStart:
+		return p.plan(m)
+	case addProposing, addUpdatingIntent:
 		return p.afterChange(m)
-	case addingAwaits:
+	case addAwaitingPromotion:
 		return p.afterWait(m)
-	case addingWithdraws:
+	case addWithdrawing:
 		if m.Result.IsDue {
 			err = &proto.OutcomeUnknownError{Cause: fmt.Errorf("%w; %s is still a learner", p.withdrawal, p.member.ID)}
 		}
@@ -50,13 +50,13 @@ func (p *addMember) Step(m *StepContext) Action {
 	return fail(err)
 }
 
-func (p *addMember) look(m *StepContext) Action {
+func (p *addMember) plan(m *StepContext) Action {
 	id := p.member.ID
-	s, _ := m.settledSeat(id) // otherwise the addition waits, or is refused
-	p.statedAfter = m.Configuration.Index
+	s, _ := m.committedSlot(id) // otherwise the addition waits, or is refused
+	p.proposedAfter = m.Configuration.Index
 	switch {
 	case !s.IsMember():
-		p.state = addingAdds
+		p.state = addProposing
 		e := core.ChangeRequested{Changes: []proto.MemberChange{{Kind: proto.ChangeAdd, Member: proto.MergeMember(p.member, proto.Member{Role: proto.Learner})}}, MayAwaitDisk: p.member.Role == proto.Learner}
 		if p.member.Role == proto.Voter {
 			e.Intents = map[proto.NodeID]proto.Intent{id: {Role: proto.Voter, Fallback: proto.FallbackRemove}}
@@ -65,35 +65,35 @@ func (p *addMember) look(m *StepContext) Action {
 	case s.Address != p.member.Address, p.member.Role == proto.Learner && s.HoldsVote():
 		return fail(fmt.Errorf("%w: %s, at %s", proto.ErrMemberExists, id, s.Address))
 	case s.Role == p.member.Role && s.Intent.Fallback == proto.FallbackRemove:
-		return p.restate(m, s.Member, s.Intent.WithoutRemoval())
+		return p.proposeUpdate(m, s.Member, s.Intent.WithoutRemoval())
 	case s.Role == p.member.Role:
-		p.state = addingChecks
+		p.state = addCheckingDisk
 		return observe(id, core.DiskKnown)
 	}
 	updated, next := proto.MergeMember(proto.MergeMember(s.Member, p.member), proto.Member{Role: proto.Learner}), s.Intent
-	if p.hasStated = s.Intent.Role != proto.Voter; p.hasStated {
+	if p.ownsIntent = s.Intent.Role != proto.Voter; p.ownsIntent {
 		next = s.Intent.WithRole(proto.Voter, proto.FallbackStay)
 	} else if proto.EqualMembers(updated, s.Member) {
 		return p.await()
 	}
-	return p.restate(m, updated, next)
+	return p.proposeUpdate(m, updated, next)
 }
 
-func (p *addMember) restate(m *StepContext, member proto.Member, next proto.Intent) Action {
+func (p *addMember) proposeUpdate(m *StepContext, member proto.Member, next proto.Intent) Action {
 	e := core.UpdateChange(member, next)
-	p.state, e.Expected = addingRestates, m.Configuration.Index
+	p.state, e.Expected = addUpdatingIntent, m.Configuration.Index
 	return m.change(e)
 }
 
 func (p *addMember) afterChange(m *StepContext) Action {
 	err := m.Result.Err
-	p.hasStated = p.member.Role == proto.Voter && (p.hasStated || p.state == addingAdds)
+	p.ownsIntent = p.member.Role == proto.Voter && (p.ownsIntent || p.state == addProposing)
 	switch {
-	case m.Result.IsAbandoned && p.hasStated:
+	case m.Result.IsAbandoned && p.ownsIntent:
 		return p.withdraw(m)
 	case isMismatch(err), errors.Is(err, proto.ErrMemberExists) && m.Configuration.Slot(p.member.ID).IsMember():
-		p.hasStated = false
-		return p.look(m)
+		p.ownsIntent = false
+		return p.plan(m)
 	case p.member.Role == proto.Voter && errors.Is(err, proto.ErrOutcomeUnknown):
 		return fail(afterChange(err))
 	case err != nil || p.member.Role == proto.Learner:
@@ -104,7 +104,7 @@ func (p *addMember) afterChange(m *StepContext) Action {
 }
 
 func (p *addMember) await() Action {
-	p.state = addingAwaits
+	p.state = addAwaitingPromotion
 	return awaitIntent(core.IntentAwaited{ID: p.member.ID, Role: proto.Voter})
 }
 
@@ -113,7 +113,7 @@ func (p *addMember) afterWait(m *StepContext) Action {
 	switch err := m.Result.Err; {
 	case !errors.Is(err, proto.ErrNotAccepted) && !errors.Is(err, proto.ErrChangeInProgress): // the reconciler has decided
 		return fail(err)
-	case m.Ended != nil && p.hasStated:
+	case m.Ended != nil && p.ownsIntent:
 		return p.withdraw(m)
 	case m.Ended != nil:
 		return fail(afterChange(m.Ended))
@@ -123,7 +123,7 @@ func (p *addMember) afterWait(m *StepContext) Action {
 }
 
 func (p *addMember) withdraw(m *StepContext) Action {
-	p.state, p.withdrawal = addingWithdraws, m.Ended
+	p.state, p.withdrawal = addWithdrawing, m.Ended
 	m.IsLasting, m.Alarm = true, m.Now+10*m.ElectionTimeout
-	return awaitIntent(core.IntentAwaited{ID: p.member.ID, Role: proto.Voter, Withdrawal: m.Ended, StatedAfter: p.statedAfter})
+	return awaitIntent(core.IntentAwaited{ID: p.member.ID, Role: proto.Voter, Withdrawal: m.Ended, StatedAfter: p.proposedAfter})
 }

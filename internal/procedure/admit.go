@@ -10,42 +10,43 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// admitMember answers a node that asks to be taken in. A follower passes the request to the leader, unless it
-// comes from another follower. The leader asks Admit about anything that the log does not grant already.
+// admitMember answers a node that asks to join, see [joinCluster]. A follower relays the request to the leader,
+// unless it comes from another follower. The leader calls Config.Admit for anything that the log does not grant
+// already. It then runs [ensureMember], which adds the node, or replaces the disk of a wiped member.
 type admitMember struct {
 	request *proto.ForwardRequest
-	state   admittingStep
+	state   admitState
 
-	joiner  proto.JoinCall
-	relay   proto.NodeID
-	consent consent
-	rest    Procedure
+	joiner   proto.JoinCall
+	relay    proto.NodeID
+	consent  consent
+	delegate Procedure
 }
 
-type admittingStep uint8
+type admitState uint8
 
 const (
-	admittingBegins admittingStep = iota
-	admittingRelays
-	admittingConsults // Config.Admit
-	admittingEnsures
+	admitStart admitState = iota
+	admitRelaying
+	admitAskingApplication // calls Config.Admit
+	admitEnsuring
 )
 
 func (p *admitMember) Step(m *StepContext) Action {
 	next := p.next(m)
 	if end, isOver := next.(Finish); isOver && end.Result.Response == nil {
-		if errors.Is(end.Err, proto.ErrUnknownMember) && p.state != admittingRelays {
-			end.Err = p.removal(m)
+		if errors.Is(end.Err, proto.ErrUnknownMember) && p.state != admitRelaying {
+			end.Err = p.removalError(m)
 		}
 		return Finish{proto.Result{Response: proto.JoinResponse{Members: m.Configuration.MemberDisks()}.Marshal()}, end.Err}
 	}
 	return next
 }
 
-// removal returns the error for a node that was removed, whatever was changed before. The node stops for
-// it, so the removal must be committed.
-func (p *admitMember) removal(m *StepContext) error {
-	if s, err := m.settledSeat(p.joiner.Member.ID); err != nil || s.ID != "" {
+// removalError returns the error for a node that was removed, whatever was changed before. The node stops when it
+// gets that error, so the removal must be committed.
+func (p *admitMember) removalError(m *StepContext) error {
+	if s, err := m.committedSlot(p.joiner.Member.ID); err != nil || s.ID != "" {
 		return cmp.Or(err, proto.ErrChangeInProgress)
 	}
 	return core.RemovedError(p.joiner.Member.ID)
@@ -53,18 +54,18 @@ func (p *admitMember) removal(m *StepContext) error {
 
 func (p *admitMember) next(m *StepContext) Action {
 	switch p.state {
-	case admittingBegins:
+	case admitStart:
 		return p.begin(m)
-	case admittingRelays:
+	case admitRelaying:
 		_, err := m.answer(p.relay)
 		return fail(err)
-	case admittingConsults:
+	case admitAskingApplication:
 		if m.Result.Err != nil {
 			return fail(m.Result.Err)
 		}
 		return p.ensure(m)
 	default:
-		return p.goOn(m)
+		return p.stepDelegate(m)
 	}
 }
 
@@ -82,12 +83,12 @@ func (p *admitMember) begin(m *StepContext) Action {
 	case m.Role == proto.Leader:
 		return p.decide(m)
 	case m.Leader != "" && p.request.From == id:
-		p.state, p.relay = admittingRelays, m.Leader
+		p.state, p.relay = admitRelaying, m.Leader
 		header := m.headerTo(m.Leader)
 		header.Disk = 0
 		return AskPeer{Request: &proto.ForwardRequest{Header: header, Kind: proto.ForwardJoin, Payload: p.request.Payload}, Timeout: 10 * m.ElectionTimeout}
 	default:
-		m.tell(core.DiskClaimed{ID: id, Disk: p.joiner.Disk})
+		m.emit(core.DiskClaimed{ID: id, Disk: p.joiner.Disk})
 		return fail(&proto.NotLeaderError{})
 	}
 }
@@ -100,9 +101,11 @@ func (p *admitMember) foundingAnswer(m *StepContext) proto.JoinResponse {
 	return a
 }
 
+// decide runs on the leader. It chooses among waiting for a change that the log already grants, making the change,
+// and asking Config.Admit first.
 func (p *admitMember) decide(m *StepContext) Action {
 	j := &p.joiner
-	s, err := m.settledSeat(j.Member.ID)
+	s, err := m.committedSlot(j.Member.ID)
 	if err == nil && j.IsReturning {
 		err = checkTicket(m, s, j)
 	}
@@ -113,7 +116,7 @@ func (p *admitMember) decide(m *StepContext) Action {
 	if err != nil {
 		return fail(err)
 	}
-	if j.IsReturning { // the log knows better than the ticket what the member is, unless version 0.2.0 has dropped an intent
+	if j.IsReturning { // the log overrides the ticket, unless version 0.2.0 has dropped an intent
 		role := min(j.Member.Role, s.Intended().Role)
 		if mayBeRemoved && s.Added > j.Generation {
 			role = s.Intended().Role
@@ -124,16 +127,16 @@ func (p *admitMember) decide(m *StepContext) Action {
 		j.Member.Role = proto.Learner
 	}
 	p.consent = consent{s.Generation, j.Disk}
-	isAt, isNewDisk := s.Address == j.Member.Address, s.IsVacant || proto.DisksDiffer(s.Disk, j.Disk)
-	isGranted := isAt && j.Member.Role >= s.Intended().Role
+	isSameAddress, isNewDisk := s.Address == j.Member.Address, s.IsVacant || proto.DisksDiffer(s.Disk, j.Disk)
+	isGranted := isSameAddress && j.Member.Role >= s.Intended().Role
 	switch {
 	case isGranted && (s.IsMember() && s.Disk == j.Disk || s.IsVacant && s.Intent.Disk == j.Disk):
-		p.state = admittingEnsures
-		p.rest = &OneAction{Begin: func(*StepContext) Action { return awaitIntent(core.IntentAwaited{ID: s.ID, Role: s.Intended().Role}) }}
-		return p.goOn(m)
+		p.state = admitEnsuring
+		p.delegate = &OneAction{Begin: func(*StepContext) Action { return awaitIntent(core.IntentAwaited{ID: s.ID, Role: s.Intended().Role}) }}
+		return p.stepDelegate(m)
 	case isGranted && j.IsReturning && s.Intent.Stage == proto.StageMayRepair:
 		return p.ensure(m)
-	case isAt && s.Disk == proto.AnyFounder && !m.HasAdmit: // no disk of that founder has ever counted, and any could by founding
+	case isSameAddress && s.Disk == proto.AnyFounder && !m.HasAdmit: // no disk of that founder has ever counted, and any could by founding
 		return p.ensure(m)
 	}
 	ask := proto.JoinRequest{Member: j.Member, NewDisk: isNewDisk}
@@ -143,11 +146,11 @@ func (p *admitMember) decide(m *StepContext) Action {
 			s.Member = s.Intended()
 		}
 	}
-	p.state = admittingConsults
+	p.state = admitAskingApplication
 	return AskAdmit{ask}
 }
 
-// checkTicket returns an error unless the seat is still the one that a ticket was granted for.
+// checkTicket returns an error unless the slot is still the one that a ticket was granted for.
 func checkTicket(m *StepContext, s proto.Slot, j *proto.JoinCall) error {
 	switch {
 	case m.Configuration.Index < j.Generation || !m.HasCommittedInTerm:
@@ -166,17 +169,17 @@ func (p *admitMember) ensure(m *StepContext) Action {
 	if p.joiner.IsReturning { // its other fields are whatever the log says by then
 		wanted = proto.Member{ID: wanted.ID, Address: wanted.Address, Role: wanted.Role}
 	}
-	p.state, p.rest = admittingEnsures, &ensureMember{member: wanted, consent: &p.consent}
+	p.state, p.delegate = admitEnsuring, &ensureMember{member: wanted, consent: &p.consent}
 	m.Result = ActionResult{}
-	return p.goOn(m)
+	return p.stepDelegate(m)
 }
 
-// goOn takes the steps that put the consent into the log even if the node's call has timed out, so that a slow
-// Admit is not asked for ever.
-func (p *admitMember) goOn(m *StepContext) Action {
-	next := p.rest.Step(m)
-	if e, ok := p.rest.(*ensureMember); ok {
-		m.IsLasting = e.state != ensuringAwaits
+// stepDelegate steps the procedure that completes the admission. Until the consent is in the log, it continues
+// even if the node's call has timed out. Otherwise a slow Admit would be asked again and again.
+func (p *admitMember) stepDelegate(m *StepContext) Action {
+	next := p.delegate.Step(m)
+	if e, ok := p.delegate.(*ensureMember); ok {
+		m.IsLasting = e.state != ensureAwaitingRole
 	}
 	return next
 }

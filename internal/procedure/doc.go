@@ -4,6 +4,23 @@
 // A [Procedure] is a value with a named state. Each step gets the result of the last [Action], and
 // returns the next. Like package core, it has no goroutine, lock, clock or file.
 //
-// A member that has lost its data returns through join.go on its own node, and through admit.go and
-// ensure.go on the leader.
+//   - procedure.go: steps and actions. step_names.go: the names of the steps, for the simulation.
+//   - join.go, founding.go: a node joins or founds a cluster. admit.go: the leader's side of a join.
+//   - member_call.go: where calls about members run, and when they are retried. add.go, ensure.go: these
+//     calls on the leader. forward.go: any call at the leader.
+//   - repair.go, rejoin.go: a node replaces its damaged disk. grant_repair.go: the leader's side.
+//
+// # How a wiped member returns
+//
+// A member that starts with an empty directory draws a new incarnation, which the code calls its disk. The
+// configuration still names the old disk, so the member's votes and acknowledgements do not count.
+//
+//  1. With Config.Join and Config.Peers, the node asks its peers to admit it (join.go).
+//  2. The request reaches the leader, which calls Config.Admit (admit.go).
+//  3. The leader waits until the old disk is silent, and asks the node for its new disk. It then removes
+//     the member, and leaves a vacancy for that disk (ensure.go).
+//  4. The reconciler of package core fills the vacancy with a learner, and promotes a former voter once it
+//     has caught up. The vacancy is in the log, so a later leader can continue.
+//
+// A call of Node.EnsureMember takes the place of the first two steps.
 package procedure

@@ -9,44 +9,48 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// ensureMember is EnsureMember on the leader. It finds out what differs, states that in at most one entry for the
-// member's fields and one for its disk, and waits for the reconciler.
+// ensureMember is EnsureMember on the leader. It compares the wanted member with the configuration. It appends at
+// most one entry for the member's fields and one for its disk, and waits for the reconciler.
+//
+// For a member that was wiped, it waits until the old disk is silent, asks the node for its new disk, and turns
+// the member into a vacancy for that disk. The reconciler then adds the node as a learner, and promotes it once it
+// has caught up.
 type ensureMember struct {
 	member proto.Member
-	state  ensuringStep
+	state  ensureState
 
 	// overruledAfter is the entry after which a removal or a demotion by another call prevails; 0: none does.
 	overruledAfter proto.Index
 	consent        *consent // nil unless the node has asked for this itself
 
-	was        proto.Slot  // at the first look
-	known      *proto.Slot // the same, or as this call has changed it; nil before that look
-	isAt       bool        // no known disk answers elsewhere than at the wanted address
-	hasUpdated bool        // a field other than the address
-	hasChanged bool
-	newDisk    uint64
+	original    proto.Slot  // when the call began
+	known       *proto.Slot // the slot with the changes of this call; nil until the first step
+	isAtAddress bool        // no known disk answers elsewhere than at the wanted address
+	hasUpdated  bool        // a field other than the address
+	hasChanged  bool
+	newDisk     uint64
 }
 
-// consent is Admit's agreement to a node with a disk. It holds for one generation of the seat.
+// consent is Admit's agreement to a node with a disk. It holds for one generation of the slot.
 type consent struct {
 	generation proto.Index
 	disk       uint64
 }
 
-type ensuringStep uint8
+type ensureState uint8
 
 const (
-	ensuringLooks        ensuringStep = iota
-	ensuringAdds                      // a newcomer, or the new disk of a vacancy
-	ensuringWatchesMoved              // whether the known disk still answers at the old address
-	ensuringAsksMoved                 // which disk is at the new address
-	ensuringUpdates                   // the fields and the intent
-	ensuringChecks                    // whether the member counts
-	ensuringMovesBack                 // because another node is at the new address
-	ensuringWatchesLost               // whether the known disk still answers
-	ensuringAsksNew                   // which disk is to replace it
-	ensuringVacates                   // the seat, for that disk
-	ensuringAwaits                    // the role
+	ensureStart              ensureState = iota
+	ensureAdding                         // a new member, or the new disk of a vacancy
+	ensureWatchingOldAddress             // waits for the known disk to be silent at the old address
+	ensureAskingNewAddress               // which disk is at the new address
+	ensureUpdating                       // the fields and the intent
+	ensureCheckingDisk                   // whether the member counts
+	ensureRevertingAddress               // because another node is at the new address
+	ensureWatchingOldDisk                // waits for the known disk to be silent
+	ensureAskingNewDisk                  // which disk is to replace it
+	ensureVacating                       // the slot, for that disk
+	ensureAwaitingRole                   // until the reconciler has given the member its role
 )
 
 func (p *ensureMember) Step(m *StepContext) Action {
@@ -60,41 +64,41 @@ func (p *ensureMember) Step(m *StepContext) Action {
 func (p *ensureMember) next(m *StepContext) Action {
 	id, err := p.member.ID, m.Result.Err
 	switch state := p.state; {
-	case state == ensuringLooks, state == ensuringAdds && (isMismatch(err) || errors.Is(err, proto.ErrMemberExists)):
-		return p.look(m)
-	case state == ensuringUpdates && isMismatch(err), state == ensuringWatchesMoved && errors.Is(err, proto.ErrMemberExists):
+	case state == ensureStart, state == ensureAdding && (isMismatch(err) || errors.Is(err, proto.ErrMemberExists)):
+		return p.plan(m)
+	case state == ensureUpdating && isMismatch(err), state == ensureWatchingOldAddress && errors.Is(err, proto.ErrMemberExists):
 		return p.update(m)
-	case state == ensuringVacates && isMismatch(err):
+	case state == ensureVacating && isMismatch(err):
 		return p.vacate(m)
-	case (state == ensuringChecks || state == ensuringAwaits && p.newDisk == 0) && errors.Is(err, proto.ErrOtherDisk):
+	case (state == ensureCheckingDisk || state == ensureAwaitingRole && p.newDisk == 0) && errors.Is(err, proto.ErrOtherDisk):
 		return p.afterOtherDisk(m)
 	case err != nil:
 		return fail(err)
 	}
-	if isOwn := p.state == ensuringUpdates || p.state == ensuringAdds; isOwn && m.Configuration.Index == m.Result.Index {
+	if isOwn := p.state == ensureUpdating || p.state == ensureAdding; isOwn && m.Configuration.Index == m.Result.Index {
 		*p.known = m.Configuration.Slot(id)
 	}
 	switch p.state {
-	case ensuringWatchesMoved:
-		p.isAt = true
-		return p.askForDisk(ensuringAsksMoved, core.ForFirstAnswer)
-	case ensuringWatchesLost:
-		return p.askForDisk(ensuringAsksNew, core.ForDisk)
-	case ensuringAsksMoved, ensuringAsksNew:
+	case ensureWatchingOldAddress:
+		p.isAtAddress = true
+		return p.askForDisk(ensureAskingNewAddress, core.ForFirstAnswer)
+	case ensureWatchingOldDisk:
+		return p.askForDisk(ensureAskingNewDisk, core.ForDisk)
+	case ensureAskingNewAddress, ensureAskingNewDisk:
 		return p.afterDisk(m)
-	case ensuringUpdates:
+	case ensureUpdating:
 		p.hasChanged = true
 		return p.check(m)
-	case ensuringMovesBack:
+	case ensureRevertingAddress:
 		p.hasChanged = p.hasUpdated
-		return fail(fmt.Errorf("%w: %s still answers at %s, and another node at %s", proto.ErrOtherDisk, id, p.was.Address, p.member.Address))
-	case ensuringAdds:
-		p.was, p.isAt, p.hasChanged = m.Configuration.Slot(id), true, true
+		return fail(fmt.Errorf("%w: %s still answers at %s, and another node at %s", proto.ErrOtherDisk, id, p.original.Address, p.member.Address))
+	case ensureAdding:
+		p.original, p.isAtAddress, p.hasChanged = m.Configuration.Slot(id), true, true
 		return p.await(m)
-	case ensuringVacates:
+	case ensureVacating:
 		p.hasChanged = true
 		return p.await(m)
-	case ensuringChecks:
+	case ensureCheckingDisk:
 		if p.member.Role == proto.Voter || p.member.Role == 0 && !p.hasChanged {
 			return p.await(m)
 		}
@@ -102,15 +106,15 @@ func (p *ensureMember) next(m *StepContext) Action {
 	return Finish{}
 }
 
-// seat returns the seat, unless another call has changed it. Only the caller may try again then, because it may
-// have ended through another attempt, and so be earlier than that call.
-func (p *ensureMember) seat(m *StepContext) (proto.Slot, error) {
+// slot returns the member's slot, or an error if another call has changed it. Only the caller may retry then: its
+// call may have completed through another attempt, and so precede the other call.
+func (p *ensureMember) slot(m *StepContext) (proto.Slot, error) {
 	id := p.member.ID
-	s, err := m.settledSeat(id)
+	s, err := m.committedSlot(id)
 	isLater := p.overruledAfter > 0 && s.Generation > p.overruledAfter
 	switch {
 	case err != nil:
-	case s.ID == "" && (isLater || p.was.ID != ""):
+	case s.ID == "" && (isLater || p.original.ID != ""):
 		err = core.RemovedError(id)
 	case isLater && p.member.Role == proto.Voter && s.Intent.Role == proto.Learner:
 		err = core.DemotedError(id)
@@ -122,39 +126,39 @@ func (p *ensureMember) seat(m *StepContext) (proto.Slot, error) {
 	return s, err
 }
 
-func (p *ensureMember) look(m *StepContext) Action {
-	s, err := p.seat(m)
+func (p *ensureMember) plan(m *StepContext) Action {
+	s, err := p.slot(m)
 	if err != nil {
 		return fail(err)
 	}
-	p.was, p.known = s, &s
+	p.original, p.known = s, &s
 	wanted := proto.MergeMember(proto.MergeMember(proto.Member{ID: p.member.ID, Role: proto.Voter}, s.Intended()), p.member)
 	if err := cmp.Or(core.CheckMember(wanted), core.CheckRole(wanted)); err != nil { // before a vacancy or an intent keeps it
 		return fail(err)
 	}
-	p.isAt = s.ID == m.Self.ID || wanted.Address == s.Address
+	p.isAtAddress = s.ID == m.Self.ID || wanted.Address == s.Address
 	switch {
 	case !s.IsMember():
 		e := core.Addition(m.Configuration, wanted, m.Self.ID, m.Self.Address)
-		p.state, e.Expected = ensuringAdds, m.Configuration.Index
+		p.state, e.Expected = ensureAdding, m.Configuration.Index
 		return m.change(e)
 	case p.consent != nil && proto.DisksDiffer(s.Disk, p.consent.disk):
-		return p.watch(ensuringWatchesLost)
-	case !p.isAt && s.Disk != proto.AwaitedDisk:
-		return p.watch(ensuringWatchesMoved)
+		return p.watch(ensureWatchingOldDisk)
+	case !p.isAtAddress && s.Disk != proto.AwaitedDisk:
+		return p.watch(ensureWatchingOldAddress)
 	default:
 		return p.update(m)
 	}
 }
 
-func (p *ensureMember) watch(state ensuringStep) Action {
+func (p *ensureMember) watch(state ensureState) Action {
 	p.state = state
 	return observe(p.member.ID, core.DiskSilent)
 }
 
-func (p *ensureMember) askForDisk(state ensuringStep, purpose core.InquiryPurpose) Action {
+func (p *ensureMember) askForDisk(state ensureState, purpose core.InquiryPurpose) Action {
 	p.state = state
-	member := proto.MergeMember(p.was.Member, p.member)
+	member := proto.MergeMember(p.original.Member, p.member)
 	return AskDriver{Event: func(done core.Done) core.Event {
 		return core.DiskRequested{Member: member, Purpose: purpose, Done: done}
 	}}
@@ -166,9 +170,9 @@ func (p *ensureMember) afterDisk(m *StepContext) Action {
 	switch disk := uint64(m.Result.Index); {
 	case p.consent != nil && disk != p.consent.disk && disk > 0:
 		return fail(fmt.Errorf("%w: another node than the one that was admitted answers for %s", proto.ErrOtherDisk, p.member.ID))
-	case p.state == ensuringAsksMoved && (disk == 0 || !proto.DisksDiffer(p.was.Disk, disk)):
+	case p.state == ensureAskingNewAddress && (disk == 0 || !proto.DisksDiffer(p.original.Disk, disk)):
 		return p.update(m)
-	case disk == p.was.Disk:
+	case disk == p.original.Disk:
 		return fail(fmt.Errorf("%w: %s answers with its known disk again", proto.ErrChangeInProgress, p.member.ID))
 	default:
 		p.newDisk = disk
@@ -177,7 +181,7 @@ func (p *ensureMember) afterDisk(m *StepContext) Action {
 }
 
 func (p *ensureMember) update(m *StepContext) Action {
-	s, err := p.seat(m)
+	s, err := p.slot(m)
 	if err != nil {
 		return fail(err)
 	}
@@ -195,10 +199,10 @@ func (p *ensureMember) update(m *StepContext) Action {
 		next = next.WithoutRemoval()
 	}
 	p.hasUpdated = next != s.Intent || !proto.EqualMembers(proto.MergeMember(updated, proto.Member{Address: s.Address}), s.Member)
-	return p.restate(m, ensuringUpdates, updated, next)
+	return p.proposeUpdate(m, ensureUpdating, updated, next)
 }
 
-func (p *ensureMember) restate(m *StepContext, state ensuringStep, member proto.Member, next proto.Intent) Action {
+func (p *ensureMember) proposeUpdate(m *StepContext, state ensureState, member proto.Member, next proto.Intent) Action {
 	e := core.ChangeRequested{Changes: []proto.MemberChange{{Kind: proto.ChangeUpdate, Member: member}}}
 	if next != (proto.Intent{}) {
 		e = core.UpdateChange(member, next)
@@ -211,24 +215,24 @@ func (p *ensureMember) check(m *StepContext) Action {
 	if p.member.ID == m.Self.ID {
 		return Finish{}
 	}
-	p.state = ensuringChecks
+	p.state = ensureCheckingDisk
 	return observe(p.member.ID, core.DiskKnown)
 }
 
 func (p *ensureMember) afterOtherDisk(m *StepContext) Action {
-	if p.isAt {
-		return p.watch(ensuringWatchesLost)
+	if p.isAtAddress {
+		return p.watch(ensureWatchingOldDisk)
 	}
-	s, err := p.seat(m)
+	s, err := p.slot(m)
 	if err != nil {
 		return fail(err)
 	}
-	return p.restate(m, ensuringMovesBack, proto.MergeMember(s.Member, proto.Member{Address: p.was.Address}), s.Intent)
+	return p.proposeUpdate(m, ensureRevertingAddress, proto.MergeMember(s.Member, proto.Member{Address: p.original.Address}), s.Intent)
 }
 
 // vacate removes the member, and records which disk may take its place.
 func (p *ensureMember) vacate(m *StepContext) Action {
-	s, err := p.seat(m)
+	s, err := p.slot(m)
 	if err != nil {
 		return fail(err)
 	}
@@ -236,7 +240,7 @@ func (p *ensureMember) vacate(m *StepContext) Action {
 	if vacancy.Role == proto.Learner && (s.Intended().Role == proto.Voter || s.Intent.Role == proto.Learner) {
 		next.Role = proto.Learner
 	}
-	p.state = ensuringVacates
+	p.state = ensureVacating
 	return m.change(core.ChangeRequested{
 		Expected: m.Configuration.Index, Changes: []proto.MemberChange{{Kind: proto.ChangeVacate, Member: vacancy}},
 		Intents: map[proto.NodeID]proto.Intent{s.ID: next},
@@ -244,7 +248,7 @@ func (p *ensureMember) vacate(m *StepContext) Action {
 }
 
 func (p *ensureMember) await(m *StepContext) Action {
-	p.state = ensuringAwaits
+	p.state = ensureAwaitingRole
 	role := cmp.Or(p.member.Role, m.Configuration.Slot(p.member.ID).Intended().Role, proto.Voter)
 	return awaitIntent(core.IntentAwaited{ID: p.member.ID, Role: role})
 }

@@ -14,7 +14,7 @@ type forwardCall struct {
 	leader  proto.NodeID
 	kind    proto.ForwardKind
 	payload []byte // immutable
-	state   forwardingStep
+	state   forwardState
 
 	term     proto.Term    // of the leader
 	giveUpAt time.Duration // for a long call: an election timeout after contact was lost; 0 until then
@@ -27,12 +27,12 @@ func NewForward(leader proto.NodeID, kind proto.ForwardKind, payload []byte) Pro
 	return &forwardCall{leader: leader, kind: kind, payload: payload}
 }
 
-type forwardingStep uint8
+type forwardState uint8
 
 const (
-	forwardingBegins forwardingStep = iota
-	forwardingCalls
-	forwardingAwaits // the entry
+	forwardStart forwardState = iota
+	forwardCalling
+	forwardAwaitingApply // of the entry on this node
 )
 
 // maxCallTime bounds a call about members. A new voter may have a lot to catch up with.
@@ -40,11 +40,11 @@ const maxCallTime = 24 * time.Hour
 
 func (p *forwardCall) Step(m *StepContext) Action {
 	switch {
-	case p.state == forwardingBegins:
+	case p.state == forwardStart:
 		return p.call(m)
 	case m.Result.IsDue:
 		return p.watchLeader(m)
-	case p.state == forwardingCalls:
+	case p.state == forwardCalling:
 		return p.afterCall(m)
 	case m.Result.Err == nil || proto.IsMembershipCall(p.kind): // a change is committed, even if this node never applies it
 		return Finish{p.result, p.err}
@@ -64,7 +64,7 @@ func (p *forwardCall) call(m *StepContext) Action {
 	if m.Header.From == "" {
 		return fail(proto.StoppedError(m.Self.ID, proto.ErrRepairing))
 	}
-	p.state, p.term = forwardingCalls, m.Term
+	p.state, p.term = forwardCalling, m.Term
 	timeout := 10 * m.ElectionTimeout
 	if p.isLong() {
 		timeout, m.Alarm = maxCallTime, m.Now+m.HeartbeatInterval
@@ -82,7 +82,7 @@ func (p *forwardCall) watchLeader(m *StepContext) Action {
 	case p.giveUpAt == 0 || m.Now < p.giveUpAt:
 		m.Alarm = m.Now + m.HeartbeatInterval
 		return KeepWaiting{}
-	case p.state == forwardingAwaits:
+	case p.state == forwardAwaitingApply:
 		return Finish{p.result, p.err}
 	default:
 		return fail(&proto.OutcomeUnknownError{Cause: fmt.Errorf("the contact with leader %s was lost", p.leader)})
@@ -94,7 +94,7 @@ func (p *forwardCall) afterCall(m *StepContext) Action {
 	if r := m.Result.Response; r == nil || r.Code != proto.CodeOK && r.Code != proto.CodeApply && r.Code != proto.CodeReplyDropped {
 		return fail(CommandError(p.err, m.Ended))
 	}
-	if p.state = forwardingAwaits; p.isLong() {
+	if p.state = forwardAwaitingApply; p.isLong() {
 		m.Alarm = m.Now + m.HeartbeatInterval
 	}
 	return awaitRead(&core.ReadWait{Options: proto.ReadOptions{Level: proto.ReadLocal, MinIndex: p.result.Index}, Forwarded: true})

@@ -8,11 +8,12 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// founders are the nodes with which a node may found a cluster: those in its Config.Peers, if that
-// includes the node itself. They may do so once there was a moment at which none of them knew a
-// cluster. So all of them have to say it twice, with the same disk: it was true of each between its
-// two answers, and the first answers all came before the second ones. Otherwise one could have lost
-// its disk after it had voted, and another could have voted after it was asked.
+// founders are the nodes with which a node may found a cluster: those in its Config.Peers, if that includes the
+// node itself. They may do so once there was a moment at which none of them knew a cluster.
+//
+// To prove that, each of them must answer twice, with the same disk, that it knows no cluster. The answer then
+// held between the two, and all first answers came before all second ones. With a single answer, one founder could
+// have lost its disk after it had voted, and another could have voted after it was asked.
 //
 // A node that has founded the cluster invites the disks that it saw at that moment. They have
 // promised nothing since, so they may follow at any time, also when there is a leader.
@@ -20,7 +21,7 @@ type founders struct {
 	others    []proto.NodeID
 	first     proto.SaveBatch // the state to begin with; no HardState: the node cannot be a founder
 	disks     []proto.Contact // of the founders that know no cluster
-	agreed    int             // how many in a row have said so again
+	agreed    int             // consecutive answers that repeat an earlier one
 	isInvited bool
 	round     []proto.NodeID // the nodes that are still to be asked in this round
 }
@@ -44,23 +45,23 @@ func (f *founders) next(contacts []proto.NodeID) proto.NodeID {
 	return id
 }
 
-// hear records what a node has said to self. Its disk is 0 if it knows a cluster or did not answer. hear
-// returns an error if the two can found no cluster together.
-func (f *founders) hear(self proto.Contact, id proto.NodeID, said proto.JoinResponse) error {
-	heard := proto.Contact{ID: id, Incarnation: said.Disk}
+// record records a node's answer to self. The answer's disk is 0 if the node knows a cluster or did not answer.
+// record returns an error if the two cannot found a cluster together.
+func (f *founders) record(self proto.Contact, id proto.NodeID, response proto.JoinResponse) error {
+	contact := proto.Contact{ID: id, Incarnation: response.Disk}
 	switch h := f.first.HardState; {
-	case h == nil && said.Disk > 0:
+	case h == nil && response.Disk > 0:
 		return fmt.Errorf("%s knows no cluster either: wait for one, or have Peers include this node, too", id)
 	case h == nil || !slices.Contains(f.others, id):
-	case said.Disk == 0 || !f.wouldFound(said.Fingerprint):
+	case response.Disk == 0 || !f.wouldFound(response.Fingerprint):
 		f.disks, f.agreed = nil, 0
-		if said.Disk > 0 {
+		if response.Disk > 0 {
 			return fmt.Errorf("%s knows no cluster either, and cannot found one with this node: its Peers, its addresses or its Cluster differ", id)
 		}
-	case slices.Contains(said.Invited, self):
-		f.disks, f.isInvited = withContact(said.Invited, heard), true
-	case !slices.Contains(f.disks, heard):
-		f.disks, f.agreed = withContact(f.disks, heard), 0
+	case slices.Contains(response.Invited, self):
+		f.disks, f.isInvited = withContact(response.Invited, contact), true
+	case !slices.Contains(f.disks, contact):
+		f.disks, f.agreed = withContact(f.disks, contact), 0
 	default:
 		f.agreed++
 	}

@@ -10,8 +10,8 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// A cluster is founded once there was a moment at which nobody knew one.
-func TestFoundersSayItTwice(t *testing.T) {
+// A cluster is founded once there was a moment at which no founder knew one.
+func TestFoundersMustAnswerTwice(t *testing.T) {
 	peers := map[proto.NodeID]string{"a": "1", "b": "2", "c": "3"}
 	own := core.Bootstrap("a", "", peers, 0).HardState.Fingerprint
 	for script, agree := range map[string]bool{
@@ -25,11 +25,11 @@ func TestFoundersSayItTwice(t *testing.T) {
 	} {
 		f := newFounders("a", "", peers)
 		for _, word := range strings.Fields(script) {
-			said := proto.JoinResponse{}
+			response := proto.JoinResponse{}
 			if word[1] != '-' {
-				said = proto.JoinResponse{Fingerprint: own, Disk: uint64(word[1])}
+				response = proto.JoinResponse{Fingerprint: own, Disk: uint64(word[1])}
 			}
-			require.NoError(t, f.hear(proto.Contact{ID: "a", Incarnation: 9}, proto.NodeID(word[:1]), proto.DecodeJoinResponse(said.Marshal())))
+			require.NoError(t, f.record(proto.Contact{ID: "a", Incarnation: 9}, proto.NodeID(word[:1]), proto.DecodeJoinResponse(response.Marshal())))
 		}
 		require.Equal(t, agree, f.agree(), script)
 	}

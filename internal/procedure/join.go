@@ -11,11 +11,10 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// How a node becomes the member that its Config or its ticket describes.
-
-// ForStartup returns what a node has to do for that after its start, or nil. returning is its ticket, or nil.
-// It describes itself once in a process, so that a repair keeps what callers have set since.
-func ForStartup(s *Settings, returning *proto.Ticket, isDescribed bool) Procedure {
+// ForStartup returns the procedure by which a started node becomes the member that its Config or its ticket
+// describes, or nil if there is nothing to do. returning is the ticket, or nil. A process publishes its priority
+// and metadata only once, so that a repair keeps what callers have set since.
+func ForStartup(s *Settings, returning *proto.Ticket, hasPublishedMetadata bool) Procedure {
 	var steps []Procedure
 	if returning != nil {
 		steps = append(steps, newRejoin(s, returning))
@@ -23,7 +22,7 @@ func ForStartup(s *Settings, returning *proto.Ticket, isDescribed bool) Procedur
 	if s.Join && len(s.Peers) > 0 && returning == nil {
 		steps = append(steps, newJoinCluster(s))
 	}
-	if !isDescribed && (s.Self.Priority > 0 || len(s.Self.Metadata) > 0) {
+	if !hasPublishedMetadata && (s.Self.Priority > 0 || len(s.Self.Metadata) > 0) {
 		steps = append(steps, new(publishMetadata))
 	}
 	if len(steps) == 0 {
@@ -32,16 +31,17 @@ func ForStartup(s *Settings, returning *proto.Ticket, isDescribed bool) Procedur
 	return &sequence{steps}
 }
 
-// joinCluster asks other nodes in turn to take this node in, until it is the wanted member with its present
-// disk. Only the configuration of a living leader proves that, because the node's log may be old. If no
-// node knows a cluster, it founds one.
+// joinCluster runs on a node with Config.Join and Config.Peers, such as a new node or a wiped member. It asks the
+// other nodes in turn to admit it, see [admitMember]. It ends when the node is the wanted member with its present
+// disk. Only the configuration of a living leader proves that, because the node's log may be old. If no node knows
+// a cluster, it founds one, see [founders].
 type joinCluster struct {
 	request  proto.JoinCall
 	founding uint64 // of the cluster that it returns to
 	founders founders
 
 	turns     int
-	isGranted bool          // the last answer says that it is what it is meant to be
+	isGranted bool          // the last answer says that the node is the wanted member
 	asked     proto.NodeID  // whose answer it waits for; empty: it pauses
 	notBefore time.Duration // the earliest time to found a cluster without an invitation
 	warnAt    time.Duration
@@ -63,23 +63,23 @@ func (p *joinCluster) Step(m *StepContext) Action {
 	case m.Ended != nil:
 		return fail(m.Ended)
 	case p.asked != "":
-		return p.hear(m)
+		return p.handleResponse(m)
 	}
 	p.turns++
 	f, own := &p.founders, m.Configuration.Slot(m.Self.ID)
-	isIn := m.Counts && (own.Role == proto.Voter || p.isGranted || own.Intent.Role == proto.Learner || own.Intent.Role == 0 && p.request.Member.Role == proto.Learner)
+	isJoined := m.Counts && (own.Role == proto.Voter || p.isGranted || own.Intent.Role == proto.Learner || own.Intent.Role == 0 && p.request.Member.Role == proto.Learner)
 	contacts := p.contacts(m)
 	switch {
-	case isIn && m.IsSettled && m.IsCurrent:
-		m.explain("")
+	case isJoined && m.IsSettled && m.IsCurrent:
+		m.setBlockedReason("")
 		return Finish{}
 	case m.IsLeaving: // it stops with ErrRemoved, unless a later entry adds it again
-	case !isIn && (f.isInvited || m.KnowsNone && f.agree() && m.Now >= p.notBefore):
+	case !isJoined && (f.isInvited || m.KnowsNone && f.agree() && m.Now >= p.notBefore):
 		if !m.WasKnown || len(m.Survivors) == 0 { // otherwise the inviter has founded a second cluster
-			m.tell(core.FoundingRequested{First: f.first, Invited: f.disks})
+			m.emit(core.FoundingRequested{First: f.first, Invited: f.disks})
 		}
 		f.isInvited = false
-	case len(f.others)+len(contacts) > 0 && (!isIn || p.turns > 10): // after a start it learns from the leader what is committed
+	case len(f.others)+len(contacts) > 0 && (!isJoined || p.turns > 10): // after a start it learns from the leader what is committed
 		return p.ask(m, f.next(contacts))
 	}
 	return m.pause(m.ElectionTimeout)
@@ -93,50 +93,50 @@ func (p *joinCluster) contacts(m *StepContext) (ids []proto.NodeID) {
 	return core.Without(core.Without(append(ids, m.NewLeader), ""), m.Self.ID)
 }
 
-// ask asks a peer to take this node in. The leader goes on if the call times out.
+// ask asks a peer to admit this node. The leader continues even if the call times out.
 func (p *joinCluster) ask(m *StepContext, peer proto.NodeID) Action {
 	header := m.headerTo(peer)
 	header.Disk, header.Founding = 0, cmp.Or(header.Founding, p.founding)
 	p.asked, p.request.Disk, p.request.MayBeCopy = peer, header.Incarnation, m.MayBeCopy
-	if !p.request.IsReturning { // a removal since then holds against its requests
+	if !p.request.IsReturning { // the leader refuses the request if the node was removed since
 		p.request.Generation = m.LedSince
 	}
 	return AskPeer{Request: &proto.ForwardRequest{Header: header, Kind: proto.ForwardJoin, Payload: p.request.Marshal()}, Timeout: 10 * m.ElectionTimeout}
 }
 
-func (p *joinCluster) hear(m *StepContext) Action {
+func (p *joinCluster) handleResponse(m *StepContext) Action {
 	peer, f := p.asked, &p.founders
 	p.asked = ""
-	var said proto.JoinResponse
+	var response proto.JoinResponse
 	_, err := m.answer(peer)
 	if errors.Is(err, proto.ErrWrongCluster) {
-		m.tell(core.JoinAsked{Peer: peer, Err: err})
+		m.emit(core.JoinAsked{Peer: peer, Err: err})
 	} else {
-		m.tell(core.JoinAsked{Peer: peer, Err: m.Result.Err})
+		m.emit(core.JoinAsked{Peer: peer, Err: m.Result.Err})
 	}
 	if r := m.Result.Response; r != nil {
-		said = proto.DecodeJoinResponse(r.Payload)
-		if said.Disk > 0 {
+		response = proto.DecodeJoinResponse(r.Payload)
+		if response.Disk > 0 {
 			err = nil
 		} else if r.Code != proto.CodeWrongCluster {
-			m.tell(core.ClusterMet{Peer: peer, Members: said.Members})
+			m.emit(core.ClusterMet{Peer: peer, Members: response.Members})
 		}
-		if said.Disk == 0 && !slices.Contains(f.others, peer) { // the cluster lives on without the founders
+		if response.Disk == 0 && !slices.Contains(f.others, peer) { // the cluster lives on without the founders
 			p.notBefore = m.Now + 10*m.ElectionTimeout
 		}
 	}
 	if errors.Is(err, proto.ErrUnknownMember) {
-		if !p.request.IsReturning { // its log may be too short to tell it
-			m.tell(core.NodeFailed{Err: fmt.Errorf("%w: %s", proto.ErrRemoved, proto.ErrorText(err))})
+		if !p.request.IsReturning { // its log may lack the removal
+			m.emit(core.NodeFailed{Err: fmt.Errorf("%w: %s", proto.ErrRemoved, proto.ErrorText(err))})
 		}
 		return fail(err)
 	}
-	p.isGranted = err == nil && said.Disk == 0
-	m.explain("")
+	p.isGranted = err == nil && response.Disk == 0
+	m.setBlockedReason("")
 	self := proto.Contact{ID: m.Self.ID, Incarnation: m.Header.Incarnation}
-	p.request.Declines = p.request.Declines || slices.Contains(said.Invited, self) && !f.wouldFound(said.Fingerprint)
-	if err = cmp.Or(f.hear(self, peer, said), err); err != nil {
-		m.explain(fmt.Sprintf("it asked %s to join: %s", peer, proto.ErrorText(err)))
+	p.request.Declines = p.request.Declines || slices.Contains(response.Invited, self) && !f.wouldFound(response.Fingerprint)
+	if err = cmp.Or(f.record(self, peer, response), err); err != nil {
+		m.setBlockedReason(fmt.Sprintf("it asked %s to join: %s", peer, proto.ErrorText(err)))
 	}
 	if len(f.disks) > 0 {
 		return m.pause(m.HeartbeatInterval)

@@ -44,7 +44,7 @@ func (p *transferLeadership) Step(m *StepContext) Action {
 		p.hasBegun = true
 		return transferTo(p.to)
 	case m.Result.Err != nil && m.Ended != nil:
-		return fail(m.Ended) // the transfer goes on
+		return fail(m.Ended) // the transfer continues
 	default:
 		return fail(m.Result.Err)
 	}
@@ -104,7 +104,7 @@ func (p *forwardedMemberCall) Step(m *StepContext) Action {
 	return p.chosen.Step(m)
 }
 
-// confirmRead waits until this node has all that was committed before it began.
+// confirmRead waits until this node has applied all that was committed before the wait began.
 type confirmRead struct{ isReading bool }
 
 func (p *confirmRead) Step(m *StepContext) Action {
@@ -129,7 +129,7 @@ type ensureOnAnyMember struct {
 
 	confirmation confirmRead
 	confirmed    proto.Index // the committed configuration before the first attempt; 0 until that is known
-	wasSeated    bool
+	hadSlot      bool
 	attempt      Procedure // nil between two
 	hasChanged   bool      // an attempt may have changed something
 	lastError    error
@@ -145,14 +145,14 @@ func (p *ensureOnAnyMember) Step(m *StepContext) Action {
 		if next := p.confirmation.Step(m); !isSuccess(next) {
 			return next
 		}
-		p.confirmed, p.wasSeated = max(m.Committed.Index, core.FoundingIndex), m.Committed.Slot(p.member.ID).ID != ""
+		p.confirmed, p.hadSlot = max(m.Committed.Index, core.FoundingIndex), m.Committed.Slot(p.member.ID).ID != ""
 	}
 	if p.attempt == nil {
 		if m.Ended != nil {
 			return p.giveUp(m)
 		}
 		call := proto.NewMemberCall(p.member)
-		if call.Basis = m.Commit; p.wasSeated || p.hasChanged {
+		if call.Basis = m.Commit; p.hadSlot || p.hasChanged {
 			call.Expected = p.confirmed
 		}
 		p.attempt = &memberCallOnLeader{kind: proto.ForwardEnsureMember, call: call, deadline: p.deadline, mayForward: true}
@@ -190,7 +190,7 @@ func isSuccess(a Action) bool {
 }
 
 // removeMember is RemoveMember. A leader that is removed may stop before its answer leaves, so a member that has
-// forwarded the call looks at the log then.
+// forwarded the call then checks the log.
 type removeMember struct {
 	call         memberCallOnLeader
 	unknown      error // the outcome of the call, while the log is being confirmed

@@ -31,32 +31,33 @@ type Settings struct {
 	CheckAddress func(address string, all []string) error
 }
 
-// StepContext is what a procedure knows in one step, and what it has to say besides its next action.
+// StepContext holds the input of one step, and collects the step's output other than its next action.
 type StepContext struct {
 	*Settings
 	Now    time.Duration
 	Result ActionResult
 
 	// Ended is why the caller has stopped waiting, or the node has stopped; nil: neither. From then on
-	// every action fails, unless it is lasting.
+	// every action fails, unless IsLasting is set.
 	Ended error
 
 	// Zero between two disks.
 	core.View
 	core.MembershipView
 
-	Callers []LeaderContact // between two disks: the last call from each cluster since the step before
+	LeaderContacts []LeaderContact // between two disks: the last call from each cluster since the step before
 
-	stepResults
+	stepOutput
 }
 
-type stepResults struct {
+// stepOutput is what a step may set.
+type stepOutput struct {
 	Alarm         time.Duration // when to step again, even if the action is still under way; 0: never
 	Deadline      time.Duration // if not 0, when the caller stops waiting
-	IsLasting     bool          // the action goes on if the caller stops waiting
+	IsLasting     bool          // the action continues if the caller stops waiting
 	Events        []core.Event  // for the driver
 	LogLines      []core.LogLine
-	BlockedReason *string // why the node is not taken in or repaired, for Status; nil: as before
+	BlockedReason *string // why the node is not admitted or repaired, for Status; nil: unchanged
 }
 
 // ActionResult is how an action has ended.
@@ -73,7 +74,7 @@ type ActionResult struct {
 type Action interface{ isAction() }
 
 type (
-	// KeepWaiting goes on waiting for the action under way.
+	// KeepWaiting continues to wait for the action under way.
 	KeepWaiting struct{}
 	// Pause waits for the alarm.
 	Pause struct{}
@@ -85,7 +86,7 @@ type (
 	// AskDriver passes an event to the driver, and waits for its result.
 	AskDriver struct {
 		Event     func(core.Done) core.Event
-		Cancel    core.Event // the event that tells the driver that nobody waits any more; may be nil
+		Cancel    core.Event // for the driver, if the action is abandoned; may be nil
 		IsAChange bool       // so its outcome is unknown if it is abandoned
 	}
 	// AskPeer makes a call at another node. The timeout applies unless the caller has a deadline.
@@ -96,7 +97,7 @@ type (
 	}
 	// AskAdmit calls Config.Admit.
 	AskAdmit struct{ Request proto.JoinRequest }
-	// CheckFiles gets the result of a pass over the files at full speed, which has ended within MaxAge.
+	// CheckFiles gets the result of a scrub at full speed that has ended within MaxAge.
 	CheckFiles struct{ MaxAge time.Duration }
 )
 
@@ -115,9 +116,9 @@ func (m *StepContext) pause(d time.Duration) Action {
 	return Pause{}
 }
 
-func (m *StepContext) tell(event core.Event) { m.Events = append(m.Events, event) }
+func (m *StepContext) emit(event core.Event) { m.Events = append(m.Events, event) }
 
-func (m *StepContext) explain(hindrance string) { m.BlockedReason = &hindrance }
+func (m *StepContext) setBlockedReason(reason string) { m.BlockedReason = &reason }
 
 func (m *StepContext) warn(action string, peer proto.NodeID, fact string) {
 	m.LogLines = append(m.LogLines, core.LogLine{Action: action, Peer: peer, Fact: fact, Term: m.Term, IsWarning: true})
@@ -148,9 +149,9 @@ func (m *StepContext) headerTo(peer proto.NodeID) proto.Header {
 	return h
 }
 
-// settledSeat returns a seat if this node leads and its configuration is committed. Otherwise the members
+// committedSlot returns a slot if this node leads and its configuration is committed. Otherwise the members
 // might be rolled back, and a call that finds nothing to do would promise too much.
-func (m *StepContext) settledSeat(id proto.NodeID) (proto.Slot, error) {
+func (m *StepContext) committedSlot(id proto.NodeID) (proto.Slot, error) {
 	switch {
 	case m.Role != proto.Leader:
 		return proto.Slot{}, &proto.NotLeaderError{Leader: m.Leader, Address: m.LeaderAddress}
@@ -210,7 +211,7 @@ func transferTo(id proto.NodeID) Action {
 	return AskDriver{Event: func(done core.Done) core.Event { return core.TransferRequested{To: id, Done: done} }}
 }
 
-// isMismatch reports whether a change was refused because the configuration has changed since it was looked at.
+// isMismatch reports whether a change was refused because it expected an earlier configuration.
 func isMismatch(err error) bool { return errors.As(err, new(*proto.ConfigurationMismatchError)) }
 
 // afterChange returns the error of a call that has changed something before it failed. It names no entry,
@@ -226,7 +227,7 @@ func afterChange(err error) error {
 	}
 }
 
-// sequence takes procedures in turn, until one fails.
+// sequence runs procedures in order, until one fails.
 type sequence struct{ rest []Procedure }
 
 func (p *sequence) Step(m *StepContext) Action {

@@ -18,7 +18,7 @@ type (
 	CheckMovable struct{}
 	// CloseDisk waits for the work on the damaged disk, and closes it.
 	CloseDisk struct{}
-	// ExamineDisk locks the directory, fills in found, and has the transport serve.
+	// ExamineDisk locks the directory, fills in Found, and has the transport serve.
 	ExamineDisk struct{ Found *DamagedDisk }
 	// QuarantineFiles moves the files away.
 	QuarantineFiles struct {
@@ -41,48 +41,48 @@ func (OpenDisk) isAction()        {}
 func (DiscardTicket) isAction()   {}
 func (WriteRecord) isAction()     {}
 
-// RequestRepair makes a node that works leave its disk, once a pass has found damage and the leader can do without
-// it. Until then the node works on, since most of what it has is good.
+// RequestRepair makes a running node leave its disk, once a scrub has found damage and the leader can do without
+// the node. Until then the node keeps serving, because most of its data is good.
 type RequestRepair struct {
-	state    offeringStep
+	state    requestState
 	leader   proto.NodeID // that it has asked
 	attempts int
 }
 
-type offeringStep uint8
+type requestState uint8
 
 const (
-	offeringPauses offeringStep = iota
-	offeringChecks              // whether its files can be moved
-	offeringHandsOver
-	offeringAsks
+	requestPausing requestState = iota
+	requestCheckingMovable
+	requestTransferring
+	requestAskingLeader
 )
 
 func (p *RequestRepair) Step(m *StepContext) Action {
 	err := m.Result.Err
-	if p.state == offeringAsks {
+	if p.state == requestAskingLeader {
 		_, err = m.ticket(p.leader)
-		m.tell(core.RepairAsked{IsUnderWay: err == nil && m.Damage != nil})
+		m.emit(core.RepairAsked{IsUnderWay: err == nil && m.Damage != nil})
 	}
 	switch {
 	case m.Ended != nil || m.Damage == nil: // compaction has removed the file meanwhile
-		m.explain("")
+		m.setBlockedReason("")
 		return Finish{}
 	case err != nil:
 		return p.pause(m, err)
-	case p.state == offeringPauses:
-		p.state = offeringChecks
+	case p.state == requestPausing:
+		p.state = requestCheckingMovable
 		return CheckMovable{}
-	case p.state == offeringAsks:
-		m.tell(core.NodeFailed{Err: m.Damage})
+	case p.state == requestAskingLeader:
+		m.emit(core.NodeFailed{Err: m.Damage})
 		return Finish{}
-	case m.Role == proto.Leader && p.state == offeringChecks:
+	case m.Role == proto.Leader && p.state == requestCheckingMovable:
 		return p.handOver(m)
 	case m.Leader == "" || m.Role == proto.Leader:
 		return p.pause(m, errors.New("no leader is known"))
 	default:
-		p.state, p.leader = offeringAsks, m.Leader
-		m.tell(core.RepairAsked{IsUnderWay: true})
+		p.state, p.leader = requestAskingLeader, m.Leader
+		m.emit(core.RepairAsked{IsUnderWay: true})
 		return AskPeer{Request: &proto.ForwardRequest{Header: m.Header, Kind: proto.ForwardRepair}, Timeout: 10 * m.ElectionTimeout}
 	}
 }
@@ -93,14 +93,14 @@ func (p *RequestRepair) handOver(m *StepContext) Action {
 	if len(core.Without(m.Configuration.Incoming, m.Self.ID)) == 0 || len(m.Configuration.Members) < 3 {
 		return p.pause(m, errors.New("the other voters are no majority"))
 	}
-	p.state = offeringHandsOver
+	p.state = requestTransferring
 	return transferTo("")
 }
 
 func (p *RequestRepair) pause(m *StepContext, err error) Action {
-	p.state = offeringPauses
-	m.explain("its repair has to wait: " + proto.ErrorText(err))
-	if errors.Is(err, proto.ErrOverloaded) { // the leader's check of its files is good for ten election timeouts
+	p.state = requestPausing
+	m.setBlockedReason("its repair has to wait: " + proto.ErrorText(err))
+	if errors.Is(err, proto.ErrOverloaded) { // the leader's check of its files is valid for ten election timeouts
 		return m.pause(m.ElectionTimeout)
 	}
 	p.attempts++
@@ -116,39 +116,39 @@ func (m *StepContext) ticket(leader proto.NodeID) (*proto.Ticket, error) {
 	return proto.DecodeTicket(result.Response, m.Self.ID)
 }
 
-// ResignDamaged hands leadership over because a read for a follower has met damage. The node then works on until
-// it is repaired. If it fell silent at once, the others might be no majority, because that follower may be
+// ResignDamaged transfers leadership because a read for a follower has found damage. The node then keeps serving
+// until it is repaired. If it fell silent at once, the others might be no majority, because that follower may be
 // returning from a repair itself.
 type ResignDamaged struct {
 	Read     core.Event // the event that ends the use of the disk, if no voter takes over
 	attempts int
-	state    resigningStep
+	state    resignState
 }
 
-type resigningStep uint8
+type resignState uint8
 
 const (
-	resigningBegins resigningStep = iota
-	resigningPauses
-	resigningHandsOver
-	resigningReads // its files, so that a pass reports the damage
+	resignStart resignState = iota
+	resignPausing
+	resignTransferring
+	resignCheckingFiles // so that a scrub reports the damage
 )
 
 func (p *ResignDamaged) Step(m *StepContext) Action {
 	switch err := m.Result.Err; {
-	case m.Ended != nil || p.state == resigningReads:
+	case m.Ended != nil || p.state == resignCheckingFiles:
 		return Finish{}
-	case p.state == resigningPauses:
-		p.state = resigningHandsOver
+	case p.state == resignPausing:
+		p.state = resignTransferring
 		return transferTo("")
-	case p.state == resigningHandsOver && (err == nil || errors.Is(err, proto.ErrNotLeader)):
-		p.state = resigningReads
+	case p.state == resignTransferring && (err == nil || errors.Is(err, proto.ErrNotLeader)):
+		p.state = resignCheckingFiles
 		return CheckFiles{m.ElectionTimeout / 2}
 	case p.attempts == 10:
-		m.tell(p.Read)
+		m.emit(p.Read)
 		return Finish{}
 	default:
-		p.state, p.attempts = resigningPauses, p.attempts+1
+		p.state, p.attempts = resignPausing, p.attempts+1
 		return m.pause(m.ElectionTimeout)
 	}
 }
@@ -157,7 +157,7 @@ func (p *ResignDamaged) Step(m *StepContext) Action {
 type DamagedDisk struct {
 	Disk    uint64 // by which leaders call it; 0: not known
 	Cluster proto.ClusterID
-	Applied proto.Index   // how far the state machine is, which goes on
+	Applied proto.Index   // of the state machine, which outlives the disk
 	Ticket  *proto.Ticket // of an earlier repair that has not ended; nil: there is none
 }
 
@@ -172,7 +172,7 @@ type LeaderContact struct {
 // Its error stops the node.
 type ReplaceDisk struct {
 	Damage error
-	state  replacingStep
+	state  replaceState
 
 	found    DamagedDisk
 	leader   proto.NodeID
@@ -180,44 +180,44 @@ type ReplaceDisk struct {
 	refusal  error // the last reason why there is no ticket
 }
 
-type replacingStep uint8
+type replaceState uint8
 
 const (
-	replacingBegins replacingStep = iota
-	replacingCloses
-	replacingExamines
-	replacingListens // for a leader
-	replacingAsks
-	replacingMoves
-	replacingOpens
+	replaceStart replaceState = iota
+	replaceClosing
+	replaceExamining
+	replaceAwaitingLeader
+	replaceAskingLeader
+	replaceMovingFiles
+	replaceOpening
 )
 
 func (p *ReplaceDisk) Step(m *StepContext) Action {
 	switch err := m.Result.Err; {
 	case m.Ended != nil:
 		return fail(m.Ended)
-	case p.state == replacingAsks:
+	case p.state == replaceAskingLeader:
 		return p.afterAsking(m)
-	case p.state == replacingOpens:
+	case p.state == replaceOpening:
 		return fail(err)
-	case p.state == replacingCloses && err != nil: // the state machine was interrupted in the middle of a change
+	case p.state == replaceClosing && err != nil: // the state machine was interrupted in the middle of a change
 		return fail(p.Damage)
 	case err != nil:
 		return p.giveUp(err)
 	}
 	switch p.state {
-	case replacingBegins:
-		p.state = replacingCloses
+	case replaceStart:
+		p.state = replaceClosing
 		return CloseDisk{}
-	case replacingCloses:
-		p.state = replacingExamines
+	case replaceClosing:
+		p.state = replaceExamining
 		return ExamineDisk{&p.found}
-	case replacingExamines:
+	case replaceExamining:
 		p.giveUpAt = m.Now + 20*m.ElectionTimeout
 		p.refusal = errors.New("no leader has called, so this may be the last copy of something")
-	case replacingMoves:
+	case replaceMovingFiles:
 		m.warn("set damaged data aside", "", "the leader has a good copy, and takes this node back")
-		p.state = replacingOpens
+		p.state = replaceOpening
 		return OpenDisk{}
 	}
 	return p.listen(m)
@@ -226,19 +226,19 @@ func (p *ReplaceDisk) Step(m *StepContext) Action {
 // listen asks the leader that calls, if that is for this node's disk. It gives up after 20 election timeouts,
 // without counting the time in which a leader checks its files.
 func (p *ReplaceDisk) listen(m *StepContext) Action {
-	p.state = replacingListens
+	p.state = replaceAwaitingLeader
 	if m.Now >= p.giveUpAt {
 		return p.giveUp(p.refusal)
 	}
-	i := slices.IndexFunc(m.Callers, func(c LeaderContact) bool { return p.found.check(c) == nil })
+	i := slices.IndexFunc(m.LeaderContacts, func(c LeaderContact) bool { return p.found.check(c) == nil })
 	if i < 0 {
-		for _, c := range m.Callers {
+		for _, c := range m.LeaderContacts {
 			p.refusal = p.found.check(c)
 		}
 		return m.pause(m.HeartbeatInterval)
 	}
-	c := m.Callers[i]
-	p.state, p.leader = replacingAsks, c.From
+	c := m.LeaderContacts[i]
+	p.state, p.leader = replaceAskingLeader, c.From
 	header := proto.Header{Fingerprint: c.Fingerprint, From: c.To, To: c.From, Disk: c.Incarnation, Founding: c.Founding, Incarnation: p.found.Disk}
 	return AskPeer{Request: &proto.ForwardRequest{Header: header, Kind: proto.ForwardRepair}, Timeout: 10 * m.ElectionTimeout, Address: c.Address}
 }
@@ -266,7 +266,7 @@ func (r DamagedDisk) check(c LeaderContact) error {
 func (p *ReplaceDisk) afterAsking(m *StepContext) Action {
 	granted, err := m.ticket(p.leader)
 	if err != nil {
-		if p.state, p.refusal = replacingListens, err; errors.Is(err, proto.ErrOverloaded) {
+		if p.state, p.refusal = replaceAwaitingLeader, err; errors.Is(err, proto.ErrOverloaded) {
 			p.giveUpAt = m.Now + 20*m.ElectionTimeout
 		}
 		return m.pause(m.ElectionTimeout)
@@ -275,7 +275,7 @@ func (p *ReplaceDisk) afterAsking(m *StepContext) Action {
 		was, _ := earlier.Member(m.Self.ID) // a leader of version 0.2.0 takes a voter that returns for a learner
 		granted = proto.NewTicket(granted.Fingerprint, granted.Configuration, was)
 	}
-	p.state = replacingMoves
+	p.state = replaceMovingFiles
 	return QuarantineFiles{granted, proto.ErrorText(p.Damage)}
 }
 
@@ -283,20 +283,20 @@ func (p *ReplaceDisk) giveUp(err error) Action {
 	return fail(fmt.Errorf("%w; it cannot be repaired: %s", p.Damage, proto.ErrorText(err)))
 }
 
-// rejoin has the new disk taken in, as the member that the node was.
+// rejoin runs after a repair. It has the node admitted with its new disk, as the member that it was.
 type rejoin struct {
-	state   returningStep
+	state   rejoinState
 	joining *joinCluster
 	added   proto.Index // a configuration that names the new disk
 }
 
-type returningStep uint8
+type rejoinState uint8
 
 const (
-	returningAsks  returningStep = iota
-	returningWaits               // to be added like any node with Join, because it was removed
-	returningSyncs               // that configuration
-	returningDiscards
+	rejoinAsking           rejoinState = iota
+	rejoinAwaitingAddition             // like any node with Join, because it was removed
+	rejoinAwaitingDurable              // until the configuration that names the new disk is durable
+	rejoinDiscardingTicket
 )
 
 func newRejoin(s *Settings, t *proto.Ticket) *rejoin {
@@ -312,50 +312,50 @@ func (p *rejoin) Step(m *StepContext) Action {
 	if m.Ended != nil {
 		return fail(m.Ended)
 	}
-	if p.state == returningAsks {
+	if p.state == rejoinAsking {
 		next := p.joining.Step(m)
 		if end, isOver := next.(Finish); !isOver {
 			return next
 		} else if end.Err != nil {
 			return p.afterRemoval(m, end.Err)
 		}
-		p.state = returningWaits
+		p.state = rejoinAwaitingAddition
 	}
-	if p.state == returningWaits && m.Counts && m.IsSettled && m.IsCurrent {
-		p.state, p.added = returningSyncs, m.Configuration.Index
+	if p.state == rejoinAwaitingAddition && m.Counts && m.IsSettled && m.IsCurrent {
+		p.state, p.added = rejoinAwaitingDurable, m.Configuration.Index
 	}
 	switch {
-	case p.state == returningDiscards && m.Result.Err != nil:
+	case p.state == rejoinDiscardingTicket && m.Result.Err != nil:
 		m.warn("could not remove the ticket of a repair", "", proto.ErrorText(m.Result.Err))
 		return Finish{}
-	case p.state == returningDiscards:
+	case p.state == rejoinDiscardingTicket:
 		m.LogLines = append(m.LogLines, core.LogLine{Action: "storage repaired", Fact: "the node is a member with its new disk", Term: m.Term})
 		return Finish{}
-	case p.state == returningSyncs && m.Durable >= p.added:
-		p.state = returningDiscards
+	case p.state == rejoinAwaitingDurable && m.Durable >= p.added:
+		p.state = rejoinDiscardingTicket
 		return DiscardTicket{}
 	default:
 		return m.pause(m.HeartbeatInterval)
 	}
 }
 
-// afterRemoval goes on as any removed node would. The ticket stays, so that the node founds no cluster, and
+// afterRemoval continues as any removed node would. The ticket stays, so that the node founds no cluster, and
 // its state machine follows no other.
 func (p *rejoin) afterRemoval(m *StepContext, err error) Action {
 	j := p.joining
 	switch {
 	case !m.Join:
-		m.tell(core.NodeFailed{Err: fmt.Errorf("%w: %s; to have it added again, start it with Join", proto.ErrRemoved, proto.ErrorText(err))})
+		m.emit(core.NodeFailed{Err: fmt.Errorf("%w: %s; to have it added again, start it with Join", proto.ErrRemoved, proto.ErrorText(err))})
 		return fail(err)
 	case len(m.Peers) > 0:
 		j.request = newJoinCluster(m.Settings).request
 	default:
-		p.state = returningWaits
+		p.state = rejoinAwaitingAddition
 	}
 	return m.pause(m.ElectionTimeout)
 }
 
-// SaveRecord writes a [proto.ClusterRecord] down.
+// SaveRecord writes a [proto.ClusterRecord] to the data directory.
 type SaveRecord struct {
 	proto.ClusterRecord
 	hasBegun bool

@@ -7,15 +7,16 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// Names for the steps of procedures, so that the simulation can disturb each of them.
+// The names of the steps at which procedures wait, so that the simulation can inject a fault at each. A name is a
+// word for the procedure and the number of its state. The traces of the simulation depend on both.
 
 // The steps for which the simulation prepares a special situation.
 var (
-	StepUpdatesMember   = fmt.Sprint("ensuring ", ensuringUpdates)
-	StepMovesMemberBack = fmt.Sprint("ensuring ", ensuringMovesBack)
-	StepMovesFiles      = fmt.Sprint("replacing ", replacingMoves)
-	StepWaitsToBeAdded  = fmt.Sprint("returning ", returningWaits)
-	StepSyncsReturn     = fmt.Sprint("returning ", returningSyncs)
+	StepUpdatesMember   = fmt.Sprint("ensuring ", ensureUpdating)
+	StepMovesMemberBack = fmt.Sprint("ensuring ", ensureRevertingAddress)
+	StepMovesFiles      = fmt.Sprint("replacing ", replaceMovingFiles)
+	StepWaitsToBeAdded  = fmt.Sprint("returning ", rejoinAwaitingAddition)
+	StepSyncsReturn     = fmt.Sprint("returning ", rejoinAwaitingDurable)
 )
 
 // StepOf names the step at which a procedure waits.
@@ -46,8 +47,8 @@ func StepOf(p Procedure) string {
 	case *joinCluster:
 		return fmt.Sprint("joining ", proto.BoolToUint(p.asked != ""))
 	case *admitMember:
-		if _, ok := p.rest.(*ensureMember); ok {
-			return StepOf(p.rest)
+		if _, ok := p.delegate.(*ensureMember); ok {
+			return StepOf(p.delegate)
 		}
 		return fmt.Sprint("admitting ", p.state)
 	case *ensureOnAnyMember:
@@ -58,7 +59,7 @@ func StepOf(p Procedure) string {
 	return ""
 }
 
-// IsEnsureMember reports whether a procedure goes on from leader to leader until its caller leaves.
+// IsEnsureMember reports whether a procedure retries with each new leader until its caller cancels.
 func IsEnsureMember(p Procedure) bool {
 	_, ok := p.(*ensureOnAnyMember)
 	return ok
@@ -79,15 +80,15 @@ func AllSteps() (steps []string) {
 			}
 		}
 	}
-	add("adding", uint8(addingAdds), uint8(addingWithdraws))
-	add("ensuring", uint8(ensuringAdds), uint8(ensuringAwaits))
-	add("forwarding", uint8(forwardingCalls), uint8(forwardingAwaits))
-	add("admitting", uint8(admittingRelays), uint8(admittingEnsures))
+	add("adding", uint8(addProposing), uint8(addWithdrawing))
+	add("ensuring", uint8(ensureAdding), uint8(ensureAwaitingRole))
+	add("forwarding", uint8(forwardCalling), uint8(forwardAwaitingApply))
+	add("admitting", uint8(admitRelaying), uint8(admitEnsuring))
 	add("joining", 0, 1)
-	add("excusing", uint8(excusingConsults), uint8(excusingEnters))
-	add("offering", uint8(offeringPauses), uint8(offeringAsks))
-	add("resigning", uint8(resigningPauses), uint8(resigningReads))
-	add("replacing", uint8(replacingCloses), uint8(replacingOpens))
-	add("returning", uint8(returningAsks), uint8(returningDiscards))
+	add("excusing", uint8(grantAskingApplication), uint8(grantProposing))
+	add("offering", uint8(requestPausing), uint8(requestAskingLeader))
+	add("resigning", uint8(resignPausing), uint8(resignCheckingFiles))
+	add("replacing", uint8(replaceClosing), uint8(replaceOpening))
+	add("returning", uint8(rejoinAsking), uint8(rejoinDiscardingTicket))
 	return steps
 }

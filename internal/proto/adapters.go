@@ -4,7 +4,7 @@ import (
 	"github.com/vmihailenco/msgpack/v5"
 )
 
-// Adapters for the encoders that a user's transport may use. Every message has the same three.
+// Every message has the same three methods for the encoders that a user's transport may use.
 
 // MarshalBinary returns the encoded message, see AppendBinary.
 func (m VoteRequest) MarshalBinary() ([]byte, error) { return m.AppendBinary(nil) }
@@ -12,7 +12,7 @@ func (m VoteRequest) MarshalBinary() ([]byte, error) { return m.AppendBinary(nil
 // EncodeMsgpack writes the bytes of AppendBinary, one MessagePack value.
 func (m VoteRequest) EncodeMsgpack(e *msgpack.Encoder) error { return encodeMsgpack(e, m) }
 
-// DecodeMsgpack reads what EncodeMsgpack wrote, into memory of its own.
+// DecodeMsgpack reads what EncodeMsgpack wrote, and copies the bytes.
 func (m *VoteRequest) DecodeMsgpack(d *msgpack.Decoder) error { return decodeMsgpack(d, m) }
 
 // MarshalBinary returns the encoded message, see AppendBinary.
@@ -21,7 +21,7 @@ func (m VoteResponse) MarshalBinary() ([]byte, error) { return m.AppendBinary(ni
 // EncodeMsgpack writes the bytes of AppendBinary, one MessagePack value.
 func (m VoteResponse) EncodeMsgpack(e *msgpack.Encoder) error { return encodeMsgpack(e, m) }
 
-// DecodeMsgpack reads what EncodeMsgpack wrote, into memory of its own.
+// DecodeMsgpack reads what EncodeMsgpack wrote, and copies the bytes.
 func (m *VoteResponse) DecodeMsgpack(d *msgpack.Decoder) error { return decodeMsgpack(d, m) }
 
 // MarshalBinary returns the encoded message, see AppendBinary.
@@ -30,7 +30,7 @@ func (m Heartbeat) MarshalBinary() ([]byte, error) { return m.AppendBinary(nil) 
 // EncodeMsgpack writes the bytes of AppendBinary, one MessagePack value.
 func (m Heartbeat) EncodeMsgpack(e *msgpack.Encoder) error { return encodeMsgpack(e, m) }
 
-// DecodeMsgpack reads what EncodeMsgpack wrote, into memory of its own.
+// DecodeMsgpack reads what EncodeMsgpack wrote, and copies the bytes.
 func (m *Heartbeat) DecodeMsgpack(d *msgpack.Decoder) error { return decodeMsgpack(d, m) }
 
 // MarshalBinary returns the encoded message, see AppendBinary.
@@ -39,7 +39,7 @@ func (m HeartbeatResponse) MarshalBinary() ([]byte, error) { return m.AppendBina
 // EncodeMsgpack writes the bytes of AppendBinary, one MessagePack value.
 func (m HeartbeatResponse) EncodeMsgpack(e *msgpack.Encoder) error { return encodeMsgpack(e, m) }
 
-// DecodeMsgpack reads what EncodeMsgpack wrote, into memory of its own.
+// DecodeMsgpack reads what EncodeMsgpack wrote, and copies the bytes.
 func (m *HeartbeatResponse) DecodeMsgpack(d *msgpack.Decoder) error { return decodeMsgpack(d, m) }
 
 // MarshalBinary returns the encoded message, see AppendBinary.
@@ -48,7 +48,7 @@ func (m AppendEntries) MarshalBinary() ([]byte, error) { return m.AppendBinary(n
 // EncodeMsgpack writes the bytes of AppendBinary, one MessagePack value.
 func (m AppendEntries) EncodeMsgpack(e *msgpack.Encoder) error { return encodeMsgpack(e, m) }
 
-// DecodeMsgpack reads what EncodeMsgpack wrote, into memory of its own.
+// DecodeMsgpack reads what EncodeMsgpack wrote, and copies the bytes.
 func (m *AppendEntries) DecodeMsgpack(d *msgpack.Decoder) error { return decodeMsgpack(d, m) }
 
 // MarshalBinary returns the encoded message, see AppendBinary.
@@ -57,7 +57,7 @@ func (m AppendResponse) MarshalBinary() ([]byte, error) { return m.AppendBinary(
 // EncodeMsgpack writes the bytes of AppendBinary, one MessagePack value.
 func (m AppendResponse) EncodeMsgpack(e *msgpack.Encoder) error { return encodeMsgpack(e, m) }
 
-// DecodeMsgpack reads what EncodeMsgpack wrote, into memory of its own.
+// DecodeMsgpack reads what EncodeMsgpack wrote, and copies the bytes.
 func (m *AppendResponse) DecodeMsgpack(d *msgpack.Decoder) error { return decodeMsgpack(d, m) }
 
 // MarshalBinary returns the encoded message, see AppendBinary.
@@ -66,7 +66,7 @@ func (m InstallSnapshot) MarshalBinary() ([]byte, error) { return m.AppendBinary
 // EncodeMsgpack writes the bytes of AppendBinary, one MessagePack value.
 func (m InstallSnapshot) EncodeMsgpack(e *msgpack.Encoder) error { return encodeMsgpack(e, m) }
 
-// DecodeMsgpack reads what EncodeMsgpack wrote, into memory of its own.
+// DecodeMsgpack reads what EncodeMsgpack wrote, and copies the bytes.
 func (m *InstallSnapshot) DecodeMsgpack(d *msgpack.Decoder) error { return decodeMsgpack(d, m) }
 
 // MarshalBinary returns the encoded message, see AppendBinary.
@@ -75,7 +75,7 @@ func (m SnapshotResponse) MarshalBinary() ([]byte, error) { return m.AppendBinar
 // EncodeMsgpack writes the bytes of AppendBinary, one MessagePack value.
 func (m SnapshotResponse) EncodeMsgpack(e *msgpack.Encoder) error { return encodeMsgpack(e, m) }
 
-// DecodeMsgpack reads what EncodeMsgpack wrote, into memory of its own.
+// DecodeMsgpack reads what EncodeMsgpack wrote, and copies the bytes.
 func (m *SnapshotResponse) DecodeMsgpack(d *msgpack.Decoder) error { return decodeMsgpack(d, m) }
 
 // MarshalBinary returns the encoded message, see AppendBinary.
@@ -84,7 +84,7 @@ func (m TimeoutNow) MarshalBinary() ([]byte, error) { return m.AppendBinary(nil)
 // EncodeMsgpack writes the bytes of AppendBinary, one MessagePack value.
 func (m TimeoutNow) EncodeMsgpack(e *msgpack.Encoder) error { return encodeMsgpack(e, m) }
 
-// DecodeMsgpack reads what EncodeMsgpack wrote, into memory of its own.
+// DecodeMsgpack reads what EncodeMsgpack wrote, and copies the bytes.
 func (m *TimeoutNow) DecodeMsgpack(d *msgpack.Decoder) error { return decodeMsgpack(d, m) }
 
 // MarshalBinary returns the encoded message, see AppendBinary.
@@ -93,7 +93,7 @@ func (m TimeoutNowResponse) MarshalBinary() ([]byte, error) { return m.AppendBin
 // EncodeMsgpack writes the bytes of AppendBinary, one MessagePack value.
 func (m TimeoutNowResponse) EncodeMsgpack(e *msgpack.Encoder) error { return encodeMsgpack(e, m) }
 
-// DecodeMsgpack reads what EncodeMsgpack wrote, into memory of its own.
+// DecodeMsgpack reads what EncodeMsgpack wrote, and copies the bytes.
 func (m *TimeoutNowResponse) DecodeMsgpack(d *msgpack.Decoder) error { return decodeMsgpack(d, m) }
 
 // MarshalBinary returns the encoded message, see AppendBinary.
@@ -102,7 +102,7 @@ func (m ForwardRequest) MarshalBinary() ([]byte, error) { return m.AppendBinary(
 // EncodeMsgpack writes the bytes of AppendBinary, one MessagePack value.
 func (m ForwardRequest) EncodeMsgpack(e *msgpack.Encoder) error { return encodeMsgpack(e, m) }
 
-// DecodeMsgpack reads what EncodeMsgpack wrote, into memory of its own.
+// DecodeMsgpack reads what EncodeMsgpack wrote, and copies the bytes.
 func (m *ForwardRequest) DecodeMsgpack(d *msgpack.Decoder) error { return decodeMsgpack(d, m) }
 
 // MarshalBinary returns the encoded message, see AppendBinary.
@@ -111,5 +111,5 @@ func (m ForwardResponse) MarshalBinary() ([]byte, error) { return m.AppendBinary
 // EncodeMsgpack writes the bytes of AppendBinary, one MessagePack value.
 func (m ForwardResponse) EncodeMsgpack(e *msgpack.Encoder) error { return encodeMsgpack(e, m) }
 
-// DecodeMsgpack reads what EncodeMsgpack wrote, into memory of its own.
+// DecodeMsgpack reads what EncodeMsgpack wrote, and copies the bytes.
 func (m *ForwardResponse) DecodeMsgpack(d *msgpack.Decoder) error { return decodeMsgpack(d, m) }

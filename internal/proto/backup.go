@@ -4,7 +4,7 @@ import (
 	"github.com/raft/raft/internal/wire"
 )
 
-// BackupMetadata is what a backup has beside the state.
+// BackupMetadata is the part of a backup that precedes the state.
 type BackupMetadata struct {
 	EntryID
 	Sessions []byte
@@ -16,7 +16,7 @@ func (m BackupMetadata) Marshal() []byte {
 	return wire.AppendBytes(b, m.Sessions)
 }
 
-// Unmarshal reads what marshal wrote, and ignores further fields.
+// Unmarshal reads what Marshal wrote, and ignores further fields.
 func (m *BackupMetadata) Unmarshal(data []byte) error {
 	r := wire.NewReader(data)
 	fields := r.ArrayLen()

@@ -7,37 +7,34 @@ import (
 	"github.com/raft/raft/internal/wire"
 )
 
-// The bytes of many entries are read for their checksum once by the leader that appends
-// them, and once by each follower, which derives it from that of the frame that brought
-// them: the frames of append streams and the logs of all members share it.
+// Each member computes the checksum of a large run of entries once. The leader does so when it appends the run,
+// and a follower derives it from the checksum of the frame. Outgoing frames and the log reuse it.
 
-// summedBytes is how many bytes have a checksum that is kept: with fewer it costs as much
-// to derive one.
-const summedBytes = 32 << 10
+// minChecksumBytes is the size from which a run keeps its checksum. For a smaller run, deriving a checksum costs
+// as much as computing it.
+const minChecksumBytes = 32 << 10
 
-// apartBytes is how large bodies are on average that are written from where they are: to
-// copy smaller ones costs less than to list them.
-const apartBytes = 4 << 10
+// minUncopiedBytes is the average size from which bodies are written in place. Smaller ones are cheaper to copy.
+const minUncopiedBytes = 4 << 10
 
-// checksum is that of a run's body, if it is known.
+// checksum is the CRC-32C of a run's body, if it is known.
 type checksum struct {
 	Sum   uint32
 	Known bool
 }
 
-// WithChecksum returns the run with its checksum, if that is worth it.
+// WithChecksum returns the run with its checksum, unless the run is small.
 func (r EntryRun) WithChecksum() EntryRun {
-	if len(r.Body) >= summedBytes {
+	if len(r.Body) >= minChecksumBytes {
 		r.checksum = checksum{crc32c.Checksum(r.Body), true}
 	}
 	return r
 }
 
-// part returns the bodies as a part of a frame, with their checksum; none if nothing is
-// known of it.
+// part describes the bodies as a part of a frame. It returns the zero value if no run has a checksum.
 func (e Entries) part() (p wire.Part) {
 	known := slices.ContainsFunc(e.runs, func(r EntryRun) bool { return r.Known })
-	if !known || e.groupCount(0) != e.Len() { // heads of groups stand between the bodies
+	if !known || e.groupCount(0) != e.Len() { // group headers would lie between the bodies
 		return p
 	}
 	p.Size = e.Size()
@@ -57,12 +54,12 @@ type SummedAppend struct{ *AppendEntries }
 
 // AppendSummed implements SummedMessage of internal/rpc. It leaves out the bodies of large entries.
 func (m SummedAppend) AppendSummed(dst []byte, mayLeaveOut bool) ([]byte, wire.Part, error) {
-	c := appending(dst, "AppendEntries")
+	c := newEncoder(dst, "AppendEntries")
 	part := m.Entries.part()
-	part.Apart = mayLeaveOut && part.Size >= apartBytes*len(m.Entries.runs) && part.Size > 0
+	part.Apart = mayLeaveOut && part.Size >= minUncopiedBytes*len(m.Entries.runs) && part.Size > 0
 	c.leaveOut = part.Apart
 	m.fields(&c)
-	dst, err := c.appended()
+	dst, err := c.finishEncoding()
 	if part.At = c.entriesEnd; !part.Apart {
 		part.At -= part.Size
 	}
@@ -77,19 +74,20 @@ func (m SummedAppend) AppendLeftOut(pieces [][]byte) [][]byte {
 	return pieces
 }
 
-// summedFrame derives the checksum of a part of its message, which ends at an offset, from its own.
-type summedFrame interface {
+// SummedFrame is a received frame. It derives the checksum of a part of its message from the frame's checksum.
+type SummedFrame interface {
 	Checksum(part []byte, end int) (sum uint32, known bool)
 }
 
-// UnmarshalAppendFrame is UnmarshalBinary of the message that a frame has brought.
-func UnmarshalAppendFrame(m *AppendEntries, message []byte, f summedFrame) error {
-	c := reading(message, "AppendEntries")
+// UnmarshalAppendFrame is UnmarshalBinary for the message in a frame. Large entries get their checksum from the
+// frame.
+func UnmarshalAppendFrame(m *AppendEntries, message []byte, f SummedFrame) error {
+	c := newDecoder(message, "AppendEntries")
 	m.fields(&c)
-	if err := c.done(); err != nil {
+	if err := c.finishDecoding(); err != nil {
 		return err
 	}
-	if m.Entries.Size() >= summedBytes && len(m.Entries.runs) == 1 {
+	if m.Entries.Size() >= minChecksumBytes && len(m.Entries.runs) == 1 {
 		r := &m.Entries.runs[0]
 		r.Sum, r.Known = f.Checksum(r.Body, c.entriesEnd)
 	}

@@ -15,11 +15,11 @@ import (
 	"github.com/raft/raft/internal/wire"
 )
 
-// someKind is the kind of the frames in these tests.
-const someKind = 4
+// frameKind is an arbitrary kind of frame.
+const frameKind = 4
 
-// summedRun is a run of so many entries with some bytes each.
-func summedRun(r *rand.Rand, term Term, first Index, count, size int) EntryRun {
+// randomRun returns a run of count entries, each with size random bytes.
+func randomRun(r *rand.Rand, term Term, first Index, count, size int) EntryRun {
 	made := EntryRun{Term: term, First: first, Count: count}
 	for range count {
 		data := make([]byte, size)
@@ -31,12 +31,12 @@ func summedRun(r *rand.Rand, term Term, first Index, count, size int) EntryRun {
 	return made
 }
 
-// framed is the frame of a message behind other bytes, and the bodies that were left out of it.
-func framed(t *testing.T, m *AppendEntries, mayLeaveOut bool) (frame []byte, leftOut [][]byte) {
+// encodeFrame returns the frame of a message, which it writes at an offset, and the bodies that were not copied.
+func encodeFrame(t *testing.T, m *AppendEntries, mayLeaveOut bool) (frame []byte, leftOut [][]byte) {
 	t.Helper()
 	const start = 100
 	request := SummedAppend{m}
-	buffer, known, err := request.AppendSummed(wire.BeginFrame(make([]byte, start), someKind, 1<<40), mayLeaveOut)
+	buffer, known, err := request.AppendSummed(wire.BeginFrame(make([]byte, start), frameKind, 1<<40), mayLeaveOut)
 	require.NoError(t, err)
 	require.NoError(t, wire.EndFrame(buffer, start, known))
 	if known.Apart {
@@ -46,16 +46,16 @@ func framed(t *testing.T, m *AppendEntries, mayLeaveOut bool) (frame []byte, lef
 	return buffer[start:], leftOut
 }
 
-// broughtBy is what the peer makes of a message. Its frame is the same whether large bodies
-// were copied for it or are written from where they are.
-func broughtBy(t *testing.T, m *AppendEntries) *AppendEntries {
+// sendInFrame returns the message that the receiver decodes. It checks that the frame is the same whether large
+// bodies are copied or written in place.
+func sendInFrame(t *testing.T, m *AppendEntries) *AppendEntries {
 	t.Helper()
-	data, copied := framed(t, m, false)
+	data, copied := encodeFrame(t, m, false)
 	require.Empty(t, copied)
-	again, leftOut := framed(t, m, true)
+	again, leftOut := encodeFrame(t, m, true)
 	require.True(t, bytes.Equal(data, again), "the frame has other bytes")
 	part := m.Entries.part()
-	require.Equal(t, part.Size > 0 && part.Size >= apartBytes*len(m.Entries.runs), len(leftOut) > 0)
+	require.Equal(t, part.Size > 0 && part.Size >= minUncopiedBytes*len(m.Entries.runs), len(leftOut) > 0)
 	if len(leftOut) > 0 {
 		require.Same(t, &m.Entries.runs[0].Body[0], &leftOut[0][0], "it was copied")
 	}
@@ -70,9 +70,8 @@ func broughtBy(t *testing.T, m *AppendEntries) *AppendEntries {
 	return read
 }
 
-// However entries were batched, frames with them have the right checksum, and who receives
-// them knows that of the entries without reading them again: a log with another one could
-// not be opened any more.
+// Frames have the right checksum however their entries were batched, and the receiver derives the checksum of the
+// entries from it. A log with a wrong checksum could not be opened again.
 func TestChecksumsOfEntriesAreShared(t *testing.T) {
 	t.Parallel()
 	r := rand.New(rand.NewPCG(1, 2))
@@ -91,17 +90,17 @@ func TestChecksumsOfEntriesAreShared(t *testing.T) {
 			if round == 0 {
 				size = 300_000 // such a frame is not read in one piece
 			}
-			made := summedRun(r, term, next, 1+r.IntN(20), size)
+			made := randomRun(r, term, next, 1+r.IntN(20), size)
 			if r.IntN(3) > 0 {
 				made = made.WithChecksum()
 			}
 			m.Entries.runs, next = append(m.Entries.runs, made), made.Last()+1
 		}
-		read := broughtBy(t, m)
+		read := sendInFrame(t, m)
 		require.Equal(t, m.Entries.Len(), read.Entries.Len())
 		require.Equal(t, m.Entries.Size(), read.Entries.Size())
 		for _, got := range read.Entries.runs {
-			shared := len(read.Entries.runs) == 1 && len(got.Body) >= summedBytes
+			shared := len(read.Entries.runs) == 1 && len(got.Body) >= minChecksumBytes
 			require.Equal(t, shared, got.Known, "round %d: %d bytes", round, len(got.Body))
 			if got.Known {
 				require.Equal(t, crc32c.Checksum(got.Body), got.Sum, "round %d: %d bytes", round, len(got.Body))
@@ -113,7 +112,7 @@ func TestChecksumsOfEntriesAreShared(t *testing.T) {
 // Fields that a later release adds to messages and frames are no part of the entries.
 func TestChecksumsWithFieldsOfALaterRelease(t *testing.T) {
 	t.Parallel()
-	sent := &AppendEntries{Header: Header{From: "a", To: "b"}, Term: 1, PrevLogIndex: 7, Entries: Entries{[]EntryRun{summedRun(rand.New(rand.NewPCG(3, 4)), 1, 8, 3, 20_000)}}}
+	sent := &AppendEntries{Header: Header{From: "a", To: "b"}, Term: 1, PrevLogIndex: 7, Entries: Entries{[]EntryRun{randomRun(rand.New(rand.NewPCG(3, 4)), 1, 8, 3, 20_000)}}}
 	message, err := sent.AppendBinary(nil)
 	require.NoError(t, err)
 	require.Equal(t, byte(0x9d), message[0], "an array of thirteen")
@@ -121,7 +120,7 @@ func TestChecksumsWithFieldsOfALaterRelease(t *testing.T) {
 	message = wire.AppendString(message, "more in the message")
 
 	body := wire.AppendArrayLen(make([]byte, 0, 1<<20), 4)
-	body = append(wire.AppendUint(wire.AppendUint(body, someKind), 1), message...)
+	body = append(wire.AppendUint(wire.AppendUint(body, frameKind), 1), message...)
 	body = wire.AppendString(body, "more in the frame")
 	f := &rpc.Frame{Body: body, Sum: crc32c.Checksum(body)}
 	_, _, f.Message, err = wire.ParseBody(body)
@@ -134,9 +133,9 @@ func TestChecksumsWithFieldsOfALaterRelease(t *testing.T) {
 	assert.Equal(t, crc32c.Checksum(sent.Entries.runs[0].Body), got.Sum)
 }
 
-// A part of a run has another checksum than all of it.
+// The checksum of a run does not apply to its parts.
 func TestPartsOfRunsHaveNoChecksum(t *testing.T) {
-	whole := summedRun(rand.New(rand.NewPCG(5, 6)), 1, 1, 10, 10_000).WithChecksum()
+	whole := randomRun(rand.New(rand.NewPCG(5, 6)), 1, 1, 10, 10_000).WithChecksum()
 	require.True(t, whole.Known)
 	entries := Entries{[]EntryRun{whole}}
 	for from := Index(1); from <= 10; from++ {

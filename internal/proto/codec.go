@@ -13,8 +13,8 @@ import (
 )
 
 // Every message is one MessagePack array of its fields in the order of their
-// declaration; those of a Header come first, as fields of the same array. What
-// the fields method of a message lists is that array, in both directions.
+// declaration; those of a Header come first, as fields of the same array. The
+// fields method of a message lists that array, for both encoding and decoding.
 //
 //	unsigned integers   in their shortest form
 //	strings             str
@@ -22,7 +22,7 @@ import (
 //	Entries             bin, whose content is that of Entries.AppendBinary
 //
 // A later version may add fields at the end. A reader skips those that it does not know.
-// Fields behind a call of later are zero in a message that does not have them; a message
+// Fields after a call of optionalFields are zero in a message that lacks them. A message
 // that lacks any other field is refused.
 
 // codec passes over the fields of one message and either appends or reads
@@ -32,34 +32,34 @@ type codec struct {
 	count   int    // fields passed so far
 	err     error
 
-	// Appending: dst[start] stands for the header of the array, which appended writes.
+	// Encoding: dst[start] is a placeholder for the array's header, which finishEncoding writes.
 	dst   []byte
 	start int
 
-	// Reading: left is the number of elements not read yet.
+	// Decoding: left is the number of elements not read yet.
 	reading  bool
 	r        wire.Reader
 	left     int
 	optional bool // the fields from here on may be missing
 
-	entriesEnd int  // in dst; reading: how many bytes of the message follow them
-	leaveOut   bool // appending: the bodies of the entries, which are one group
+	entriesEnd int  // encoding: the offset in dst after the entries; decoding: how many bytes follow them
+	leaveOut   bool // encoding: omit the bodies of the entries, which must be one group
 }
 
-// appending returns a codec that appends a message to dst.
-func appending(dst []byte, message string) codec {
+// newEncoder returns a codec that appends a message to dst.
+func newEncoder(dst []byte, message string) codec {
 	return codec{message: message, start: len(dst), dst: wire.AppendArrayLen(dst, 0)}
 }
 
-// reading returns a codec that reads a message from data.
-func reading(data []byte, message string) codec {
+// newDecoder returns a codec that reads a message from data.
+func newDecoder(data []byte, message string) codec {
 	c := codec{message: message, reading: true, r: wire.NewReader(data)}
 	c.left = c.r.ArrayLen()
 	return c
 }
 
-// appended ends an encoding. After an error dst is as it was.
-func (c *codec) appended() ([]byte, error) {
+// finishEncoding returns the encoded message. After an error dst is unchanged.
+func (c *codec) finishEncoding() ([]byte, error) {
 	if c.err != nil {
 		return c.dst[:c.start], c.invalid()
 	}
@@ -69,9 +69,8 @@ func (c *codec) appended() ([]byte, error) {
 	return slices.Replace(c.dst, c.start, c.start+1, header...), nil
 }
 
-// done ends a decoding: it skips fields that a later version added, and
-// expects nothing behind them.
-func (c *codec) done() error {
+// finishDecoding skips fields that a later version added, and refuses any bytes after them.
+func (c *codec) finishDecoding() error {
 	c.r.Skip(c.left)
 	if c.fail(c.r.Err()); c.err == nil && len(c.r.Rest()) > 0 {
 		c.fail(errors.New("bytes behind the message"))
@@ -82,22 +81,22 @@ func (c *codec) done() error {
 	return nil
 }
 
-// fail notes err, unless it is nil or another was first.
+// fail records err, unless an earlier error is recorded.
 func (c *codec) fail(err error) {
 	if c.err == nil {
 		c.err = err
 	}
 }
 
-// invalid is the error that c ends with.
+// invalid wraps the recorded error in ErrInvalidMessage.
 func (c *codec) invalid() error {
 	return fmt.Errorf("%w: %s: field %d: %w", ErrInvalidMessage, c.message, c.count, c.err)
 }
 
-// later begins the fields that version 0.1.0 does not have.
-func (c *codec) later() { c.optional = true }
+// optionalFields begins the fields that version 0.1.0 does not have.
+func (c *codec) optionalFields() { c.optional = true }
 
-// next begins a field. It returns false if there is nothing to do any more.
+// next begins a field. It returns false after an error, or if the field is missing.
 func (c *codec) next() bool {
 	if c.fail(c.r.Err()); c.err != nil {
 		return false
@@ -125,9 +124,10 @@ func (c *codec) header(h *Header) {
 	number(c, &h.Incarnation)
 }
 
-// receiver is the end of a request: the fields of its header that version 0.1.0 lacks.
-func (c *codec) receiver(h *Header) {
-	c.later()
+// headerTail handles the fields of a header that version 0.1.0 lacks. They follow the request's fields of that
+// version.
+func (c *codec) headerTail(h *Header) {
+	c.optionalFields()
 	number(c, &h.Disk)
 	number(c, &h.Founding)
 }
@@ -147,7 +147,7 @@ func (c *codec) fingerprint(f *[16]byte) {
 	}
 }
 
-// fingerprints is one string of bytes.
+// fingerprints handles a list of fingerprints as one byte string.
 func (c *codec) fingerprints(all *[][16]byte) {
 	if !c.next() {
 		return
@@ -194,7 +194,7 @@ func (c *codec) flag(f *bool) {
 	*f = c.r.Bool()
 }
 
-// member is the id of a node, node one that may be missing.
+// member handles the ID of a node. Unlike node, it refuses an empty ID.
 func (c *codec) member(id *NodeID) {
 	c.node(id)
 	if *id == "" {
@@ -242,7 +242,7 @@ func (c *codec) bytes(b *[]byte) {
 	}
 }
 
-// entries are those that follow the entry at prev.
+// entries handles the entries that follow the entry at prev.
 func (c *codec) entries(prev Index, e *Entries) {
 	if !c.next() {
 		return
@@ -275,10 +275,10 @@ func (c *codec) entries(prev Index, e *Entries) {
 	c.entriesEnd = len(c.dst)
 }
 
-// MaxContacts bounds the members that a message speaks of.
+// MaxContacts bounds the members that a message lists.
 const MaxContacts = 1024
 
-// configurations is a list of entries, each an index and data.
+// configurations handles an array of [index, data] pairs.
 func (c *codec) configurations(entries *[]ConfigurationEntry) {
 	if !c.next() {
 		return
@@ -307,7 +307,7 @@ func (c *codec) configurations(entries *[]ConfigurationEntry) {
 	}
 }
 
-// contacts is an array of [id, incarnation] pairs.
+// contacts handles an array of [id, incarnation] pairs.
 func (c *codec) contacts(contacts *[]Contact) {
 	if !c.next() {
 		return

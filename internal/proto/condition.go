@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// Condition is the part of readiness that also decides which voter should lead, see [Driver.handicap].
+// Condition is the part of readiness that also decides which voter should lead.
 type Condition struct {
 	DiskStalled bool
 	Restoring   bool
@@ -16,7 +16,7 @@ type Condition struct {
 	Diverged    bool
 }
 
-// IsBehind reports whether the check "applied" fails. maxLag is that of [ReadyOptions].
+// IsBehind reports whether the check "applied" fails. maxLag is raft.ReadyOptions.MaxLag.
 func (c Condition) IsBehind(maxLag uint64) bool {
 	return c.Stalled || c.isUnknown || c.Lag > cmp.Or(maxLag, DefaultMaxLag) || maxLag == 0 && c.CatchingUp
 }
@@ -24,8 +24,10 @@ func (c Condition) IsBehind(maxLag uint64) bool {
 // LagBetween returns how many committed entries are not applied. After a repair the state may be ahead.
 func LagBetween(applied, commit Index) uint64 { return uint64(commit - min(applied, commit)) }
 
+// DefaultMaxLag is the lag, in entries, that IsBehind allows if maxLag is 0.
 const DefaultMaxLag = 10_000
 
+// Condition derives the node's condition from its status.
 func (s Status) Condition() Condition {
 	return Condition{
 		DiskStalled: s.Has(CauseDiskStalled),

@@ -75,10 +75,10 @@ const (
 // The kinds of changes that callers of ChangeMembers cannot use.
 const (
 	ChangeVacate ChangeKind = 128 // removes a member that has lost its disk, and leaves the given vacancy
-	ChangeIntent ChangeKind = 129 // leaves a member or a vacancy as it is, but for its intent or its first disk
+	ChangeIntent ChangeKind = 129 // changes only the intent or the first disk of a member or a vacancy
 )
 
-// MemberChange is one of the changes that [Node.ChangeMembers] makes together.
+// MemberChange is one of the changes that Node.ChangeMembers makes together.
 // Package raft documents its fields.
 type MemberChange struct {
 	Kind   ChangeKind
@@ -110,7 +110,7 @@ type Configuration struct {
 	Vacancies []Member
 
 	Intents     map[NodeID]Intent // of members and vacancies
-	LastRemoval Index             // the last entry by which an id lost its seat; 0: not known
+	LastRemoval Index             // the last entry that removed a slot; 0: not known
 	CopiedAt    Index             // the last entry that a copy of a cluster has from the original; 0: it is no copy
 }
 
@@ -165,8 +165,10 @@ func (c Configuration) DescribeQuorum() string {
 	return words
 }
 
+// ByID orders members by their IDs.
 func ByID(a, b Member) int { return cmp.Compare(a.ID, b.ID) }
 
+// Member returns the member with an ID. Vacancies are not members.
 func (c Configuration) Member(id NodeID) (Member, bool) {
 	i, ok := slices.BinarySearchFunc(c.Members, Member{ID: id}, ByID)
 	if !ok {
@@ -254,10 +256,10 @@ func (c Configuration) Encode() []byte {
 	return dst
 }
 
-func (m Member) encode(dst []byte, from Origin, meant Intent) []byte {
+func (m Member) encode(dst []byte, from Origin, intent Intent) []byte {
 	fields := 3
 	switch {
-	case meant != Intent{}:
+	case intent != Intent{}:
 		fields = 8
 	case from.Disk > 0:
 		fields = 7
@@ -285,7 +287,7 @@ func (m Member) encode(dst []byte, from Origin, meant Intent) []byte {
 		dst = wire.AppendUint(dst, from.Disk)
 	}
 	if fields > 7 {
-		dst = meant.encode(dst)
+		dst = intent.encode(dst)
 	}
 	return dst
 }
@@ -317,7 +319,7 @@ func (c *Configuration) decodeMember(r *wire.Reader) (Member, Origin) {
 	return m, from
 }
 
-// DecodeConfiguration reads what encode wrote. It ignores further fields.
+// DecodeConfiguration reads what Encode wrote. It ignores further fields.
 func DecodeConfiguration(index Index, data []byte) (Configuration, error) {
 	c := Configuration{Index: index, Data: data, Origins: map[NodeID]Origin{}, Intents: map[NodeID]Intent{}}
 	r := wire.NewReader(data)
@@ -360,7 +362,7 @@ func DecodeConfiguration(index Index, data []byte) (Configuration, error) {
 	return c, nil
 }
 
-// check returns an error if the configuration is one that no leader enters.
+// check returns an error for a configuration that no leader would append.
 func (c Configuration) check() error {
 	for _, m := range c.Members {
 		if !IsValidID(m.ID) || m.Role < Voter || m.Role > Leaving || m.Role == Leaving && !slices.Contains(c.Outgoing, m.ID) {
@@ -394,14 +396,13 @@ func areInOrder[E any](list []E, compare func(a, b E) int) bool {
 const MaxVacancies = 8
 
 // MaxConfigurationBytes bounds the size of a configuration. The hard state holds at most
-// MaxConfigurations of that size, see [Core.forgetConfigurations], because a log accepts a hard
-// state of at most 1 MiB.
+// MaxConfigurations of that size, because a log accepts a hard state of at most 1 MiB.
 const (
 	MaxConfigurationBytes = 160 << 10
 	MaxConfigurations     = 5
 )
 
-// MergeMember returns m with each field replaced that is set in other.
+// MergeMember returns m, overridden by the fields that are set in other.
 func MergeMember(m Member, other Member) Member {
 	m.Address = cmp.Or(other.Address, m.Address)
 	m.Role = cmp.Or(other.Role, m.Role)

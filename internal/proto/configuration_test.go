@@ -21,8 +21,8 @@ func TestV1GoldenConfigurations(t *testing.T) {
 		Vacancies: []Member{{ID: "d", Address: "d:1", Role: Voter}},
 		Intents:   map[NodeID]Intent{},
 	}
-	meant := plain
-	meant.LastRemoval, meant.Intents = 7, map[NodeID]Intent{
+	withIntents := plain
+	withIntents.LastRemoval, withIntents.Intents = 7, map[NodeID]Intent{
 		"b": {Role: Voter, Stage: StageMayRepair, Generation: 8},
 		"c": {Role: Voter, Fallback: FallbackStay, Generation: 10},
 		"d": {Generation: 9, Disk: 15, Added: 4},
@@ -31,7 +31,7 @@ func TestV1GoldenConfigurations(t *testing.T) {
 		// Version 0.2.0 writes these bytes.
 		"949397a161a3613a310100c400000b97a162a3623a310202c4047261636b050d97a163a3633a310200c40006cffffffffffffffffa904d9193a164a3643a3101": plain,
 		// Version 0.2.0 reads these as the configuration above.
-		"959397a161a3613a310100c400000b98a162a3623a310202c4047261636b050d9601010008000098a163a3633a310200c40006cffffffffffffffffa960100010a0000904d9198a164a3643a310100c400000096000000090f0407": meant,
+		"959397a161a3613a310100c400000b98a162a3623a310202c4047261636b050d9601010008000098a163a3633a310200c40006cffffffffffffffffa960100010a0000904d9198a164a3643a310100c400000096000000090f0407": withIntents,
 	} {
 		require.Equal(t, golden, hex.EncodeToString(want.Encode()))
 		want.Data = want.Encode()

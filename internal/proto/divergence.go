@@ -3,9 +3,9 @@ package raft
 // Divergence is what a node has learned about its own state from comparisons. It is part of [Learned].
 type Divergence struct {
 	At      Index  // the last entry at which the state differed from the majority's; 0 once it agrees
-	Version string // the ApplicationVersion that goes with at
+	Version string // the ApplicationVersion at that entry
 
-	// IsDoubted says that the state may or may not differ. The version has changed since at, or the
+	// IsDoubted says that the state may or may not differ. The version has changed since At, or the
 	// state comes from a suspect snapshot, or it has outlived the disk that had this record.
 	IsDoubted bool
 
@@ -38,25 +38,26 @@ func (s *StateChecksum) fields(c *codec) {
 	number(c, &s.Index)
 	number(c, &s.Sum)
 	c.text(&s.Version, MaxNameBytes)
-	c.later()
+	c.optionalFields()
 	number(c, &s.DifferedAt)
 	c.flag(&s.IsDoubted)
 	number(c, &s.ReceiverDiffersAt)
 }
 
+// Marshal returns the payload of a ForwardChecksum.
 func (s StateChecksum) Marshal() []byte {
-	c := appending(nil, "checksum of a state")
+	c := newEncoder(nil, "checksum of a state")
 	s.fields(&c)
-	data, err := c.appended()
+	data, err := c.finishEncoding()
 	if err != nil {
 		panic(err) // the version was checked with the Config
 	}
 	return data
 }
 
-// Unmarshal reads what marshal wrote, and ignores further fields.
+// Unmarshal reads what Marshal wrote, and ignores further fields.
 func (s *StateChecksum) Unmarshal(data []byte) error {
-	c := reading(data, "checksum of a state")
+	c := newDecoder(data, "checksum of a state")
 	s.fields(&c)
-	return c.done()
+	return c.finishDecoding()
 }

@@ -5,10 +5,12 @@
 // must gain no exported field or method, so helpers are functions. The two packages have the same name
 // so that %T prints these types as users write them, for example raft.Heartbeat.
 //
-//   - Log: entry.go, entries.go, history.go.
-//   - Messages: messages.go, encoded by codec.go, checksum.go and adapters.go. The payloads of forwarded calls
-//     are in forward.go, join.go and sessions.go.
-//   - Members: configuration.go, intent.go.
-//   - Records on disk: hard_state.go, learned.go, snapshot.go, backup.go, ticket.go.
-//   - Errors: errors.go, and their codes on the wire in error_codes.go.
+//   - Log: ids.go, entry.go, entries.go, term_starts.go, history.go.
+//   - Messages: messages.go, checked by peer_request.go, and encoded by codec.go, checksum.go and marshalers.go.
+//   - Forwarded calls: forward.go, and their payloads in member_call.go, join.go, sessions.go and divergence.go.
+//   - Members: member.go, configuration.go, intent.go, slot.go.
+//   - Records on disk: storage.go, hard_state.go, learned.go, directory_copy.go, snapshot.go, backup.go,
+//     ticket.go, cluster_record.go.
+//   - What callers pass and get: read_options.go, result.go, status.go, role.go, condition.go.
+//   - Errors: errors.go, error_causes.go, and their codes on the wire in error_codes.go.
 package raft

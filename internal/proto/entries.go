@@ -22,7 +22,7 @@ type Entries struct {
 	runs []EntryRun
 }
 
-// EntryRun is a sequence of consecutive entries of one term. body holds their [kind, data] pairs and never
+// EntryRun is a sequence of consecutive entries of one term. Body holds their [kind, data] pairs and never
 // changes.
 type EntryRun struct {
 	Term  Term
@@ -32,6 +32,7 @@ type EntryRun struct {
 	checksum
 }
 
+// Last returns the index of the run's last entry.
 func (r EntryRun) Last() Index { return r.First + Index(r.Count) - 1 }
 
 // AppendEntry appends the encoding of one entry, a pair of kind and data.
@@ -50,8 +51,8 @@ func (r EntryRun) Split(n int) (head, tail EntryRun) {
 	return head, EntryRun{Term: r.Term, First: r.First + Index(n), Count: r.Count - n, Body: rest}
 }
 
-// fitting returns how many entries of the run fit into MaxBytes, 1 at least.
-func (r EntryRun) fitting(maxBytes int) int {
+// countFitting returns how many entries of the run fit into maxBytes, and at least 1.
+func (r EntryRun) countFitting(maxBytes int) int {
 	n, rest := 0, r.Body
 	for n < r.Count {
 		_, _, rest = wire.ReadEntry(rest)
@@ -149,7 +150,7 @@ func EntriesOfRuns(runs []EntryRun) Entries { return Entries{runs} }
 // RunsOf returns the runs of entries. They must not be changed.
 func RunsOf(e Entries) []EntryRun { return e.runs }
 
-// TermAt returns the term of an entry that is among e.
+// TermAt returns the term of the entry at index, which e must hold.
 func TermAt(e Entries, index Index) Term { return e.runs[e.position(index)].Term }
 
 // Len returns the number of entries.
@@ -203,7 +204,7 @@ func (e Entries) position(index Index) int {
 	return sort.Search(len(e.runs), func(i int) bool { return e.runs[i].Last() >= index })
 }
 
-// EntriesFrom returns entries from index on. It returns whole runs if they fit into MaxBytes, and at least one
+// EntriesFrom returns entries from index on. It returns whole runs if they fit into maxBytes, and at least one
 // entry if there is one.
 func EntriesFrom(e Entries, index Index, maxBytes int) Entries {
 	if index > LastIndex(e) {
@@ -215,7 +216,7 @@ func EntriesFrom(e Entries, index Index, maxBytes int) Entries {
 		_, head = head.Split(skip)
 	}
 	if len(head.Body) > maxBytes && head.Count > 1 {
-		head, _ = head.Split(head.fitting(maxBytes))
+		head, _ = head.Split(head.countFitting(maxBytes))
 		return Entries{[]EntryRun{head}}
 	}
 	size, end := len(head.Body), i+1

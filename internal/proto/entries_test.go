@@ -61,9 +61,8 @@ func referenceEntries(t *testing.T, entries Entries) []byte {
 	return b.Bytes()
 }
 
-// requireUsable requires that every method works on entries that were parsed
-// to start at first, and that their encoding is what EncodedSize says and
-// parses to the same entries.
+// requireUsable exercises every method of entries that start at first. Their encoding must have the size that
+// EncodedSize returns, and parse to the same entries.
 func requireUsable(t *testing.T, e Entries, first Index) {
 	t.Helper()
 	all := slices.Collect(e.All())
@@ -93,7 +92,7 @@ func requireUsable(t *testing.T, e Entries, first Index) {
 			require.Equal(t, r.Count-n, tail.Count)
 			require.Equal(t, string(r.Body), string(head.Body)+string(tail.Body))
 			if n > 64 {
-				break // what follows is no different, and takes quadratic time
+				break // further splits are no different, and take quadratic time
 			}
 		}
 	}
@@ -191,7 +190,7 @@ func TestEntrySizeIsWhatAppendEntryAppends(t *testing.T) {
 	}
 }
 
-func TestMakeEntriesPanicsOnWhatIsNoLog(t *testing.T) {
+func TestMakeEntriesPanicsOnAnInvalidLog(t *testing.T) {
 	for name, entries := range map[string][]LogEntry{
 		"gap":          {{Term: 1, Index: 1}, {Term: 1, Index: 3}},
 		"same index":   {{Term: 1, Index: 1}, {Term: 1, Index: 1}},
@@ -202,8 +201,8 @@ func TestMakeEntriesPanicsOnWhatIsNoLog(t *testing.T) {
 	}
 }
 
-// group encodes one group with entries of one byte each.
-func group(term Term, first Index, count int) []byte {
+// encodeGroup encodes one group with entries of one byte each.
+func encodeGroup(term Term, first Index, count int) []byte {
 	b := wire.AppendArrayLen(nil, 3)
 	b = wire.AppendUint(b, uint64(term))
 	b = wire.AppendUint(b, uint64(first))
@@ -215,34 +214,34 @@ func group(term Term, first Index, count int) []byte {
 }
 
 func TestL10EntriesWithAGapAreRefused(t *testing.T) {
-	ok, err := ParseEntries(5, slices.Concat(group(1, 5, 2), group(2, 7, 1)))
+	ok, err := ParseEntries(5, slices.Concat(encodeGroup(1, 5, 2), encodeGroup(2, 7, 1)))
 	require.NoError(t, err)
 	requireUsable(t, ok, 5)
 	for name, raw := range map[string][]byte{
-		"before the first":   group(1, 6, 1),
-		"already there":      group(1, 4, 2),
-		"between two groups": slices.Concat(group(1, 5, 2), group(2, 8, 1)),
-		"overlap":            slices.Concat(group(1, 5, 2), group(2, 6, 1)),
+		"before the first":   encodeGroup(1, 6, 1),
+		"already there":      encodeGroup(1, 4, 2),
+		"between two groups": slices.Concat(encodeGroup(1, 5, 2), encodeGroup(2, 8, 1)),
+		"overlap":            slices.Concat(encodeGroup(1, 5, 2), encodeGroup(2, 6, 1)),
 	} {
 		_, err := ParseEntries(5, raw)
 		require.ErrorIs(t, err, ErrInvalidMessage, name)
 	}
 }
 
-func TestW4EntriesThatNoPeerSendsAreRefused(t *testing.T) {
+func TestW4MalformedEntriesAreRefused(t *testing.T) {
 	for name, c := range map[string]struct {
 		first Index
 		raw   []byte
 	}{
-		"empty group":             {5, group(1, 5, 0)},
-		"term 0":                  {5, group(0, 5, 1)},
-		"falling terms":           {5, slices.Concat(group(2, 5, 1), group(1, 6, 1))},
-		"two groups of one term":  {5, slices.Concat(group(2, 5, 1), group(2, 6, 1))},
-		"index 0":                 {0, group(1, 0, 1)},
-		"indexes that wrap":       {math.MaxUint64, group(1, math.MaxUint64, 1)},
-		"indexes that wrap later": {math.MaxUint64 - 1, group(1, math.MaxUint64-1, 3)},
+		"empty group":             {5, encodeGroup(1, 5, 0)},
+		"term 0":                  {5, encodeGroup(0, 5, 1)},
+		"falling terms":           {5, slices.Concat(encodeGroup(2, 5, 1), encodeGroup(1, 6, 1))},
+		"two groups of one term":  {5, slices.Concat(encodeGroup(2, 5, 1), encodeGroup(2, 6, 1))},
+		"index 0":                 {0, encodeGroup(1, 0, 1)},
+		"indexes that wrap":       {math.MaxUint64, encodeGroup(1, math.MaxUint64, 1)},
+		"indexes that wrap later": {math.MaxUint64 - 1, encodeGroup(1, math.MaxUint64-1, 3)},
 		"two fields":              {5, []byte{0x92, 1, 5}},
-		"four fields":             {5, append([]byte{0x94}, append(group(1, 5, 1)[1:], 0xc0)...)},
+		"four fields":             {5, append([]byte{0x94}, append(encodeGroup(1, 5, 1)[1:], 0xc0)...)},
 		"no array":                {5, []byte{0xc0}},
 		"three fields":            {5, []byte{0x93, 1, 5, 0x91, 0x93, 1, 0xc4, 0, 0xc0}},
 		"kind of two bytes":       {5, []byte{0x93, 1, 5, 0x91, 0x92, 0xcc, 1, 0xc4, 0}},
@@ -250,7 +249,7 @@ func TestW4EntriesThatNoPeerSendsAreRefused(t *testing.T) {
 		"pair of another size":    {5, []byte{0x93, 1, 5, 0x91, 0xdc, 0, 2, 1, 0xc4, 0}},
 		"data is a string":        {5, []byte{0x93, 1, 5, 0x91, 0x92, 1, 0xa0}},
 		"data is nil":             {5, []byte{0x93, 1, 5, 0x91, 0x92, 1, 0xc0}},
-		"bytes behind":            {5, append(group(1, 5, 1), 0)},
+		"bytes behind":            {5, append(encodeGroup(1, 5, 1), 0)},
 	} {
 		e, err := ParseEntries(c.first, c.raw)
 		require.ErrorIs(t, err, ErrInvalidMessage, name)
@@ -260,7 +259,7 @@ func TestW4EntriesThatNoPeerSendsAreRefused(t *testing.T) {
 }
 
 func TestW4EntriesTruncatedOrChanged(t *testing.T) {
-	raw := slices.Concat(group(1, 1000, 3), group(300, 1003, 2), group(1<<40, 1005, 17))
+	raw := slices.Concat(encodeGroup(1, 1000, 3), encodeGroup(300, 1003, 2), encodeGroup(1<<40, 1005, 17))
 	for end := 1; end < len(raw); end++ {
 		if e, err := ParseEntries(1000, raw[:end]); err == nil {
 			requireUsable(t, e, 1000) // it ends with a group
@@ -281,8 +280,8 @@ func TestW4EntriesTruncatedOrChanged(t *testing.T) {
 	}
 }
 
-// Longer forms of a group's numbers are read as well. An entry has one form: its
-// bytes are counted, and end in the logs of all members as they are.
+// The numbers of a group may have longer encodings. An entry may not, because its bytes are counted, and reach the
+// logs of all members unchanged.
 func TestEntriesInLongerForms(t *testing.T) {
 	group := []byte{0xdc, 0, 3, 0xcd, 0, 1, 0xcf, 0, 0, 0, 0, 0, 0, 0, 5, 0xdd, 0, 0, 0, 1}
 	e, err := ParseEntries(5, append(slices.Clone(group), 0x92, 2, 0xc4, 1, 'x'))
@@ -295,7 +294,7 @@ func TestEntriesInLongerForms(t *testing.T) {
 	}
 }
 
-func TestW4EntriesThatClaimMuchAllocateLittle(t *testing.T) {
+func TestW4ClaimedLengthsOfEntriesAllocateLittle(t *testing.T) {
 	for name, raw := range map[string][]byte{
 		"data":       {0x93, 1, 5, 0x91, 0x92, 1, 0xc6, 0x10, 0, 0, 0},
 		"entries":    {0x93, 1, 5, 0xdd, 0x10, 0, 0, 0},
@@ -314,13 +313,13 @@ func TestW4EntriesThatClaimMuchAllocateLittle(t *testing.T) {
 func manyTerms(n int) [][]byte {
 	var groups [][]byte
 	for i := range n {
-		groups = append(groups, group(Term(i+1), Index(5+i), 1))
+		groups = append(groups, encodeGroup(Term(i+1), Index(5+i), 1))
 	}
 	return groups
 }
 
-// A follower may miss a great many terms of a single no-op each. What is kept
-// for them stays in proportion to the bytes that came.
+// A follower may miss very many terms with a single no-op each. Their memory stays proportional to the bytes
+// received.
 func TestW4EntriesOfManyTerms(t *testing.T) {
 	raw := slices.Concat(manyTerms(100_000)...)
 	require.Less(t, leastAllocated(func() {
@@ -337,7 +336,7 @@ func TestW4EntriesOfManyTerms(t *testing.T) {
 
 func TestParseEntriesAllocatesForGroupsOnly(t *testing.T) {
 	for _, count := range []int{1, 10_000} {
-		raw := group(1, 5, count)
+		raw := encodeGroup(1, 5, count)
 		require.Equal(t, 1.0, testing.AllocsPerRun(10, func() {
 			if _, err := ParseEntries(5, raw); err != nil {
 				panic(err)
@@ -352,8 +351,8 @@ func FuzzParseEntries(f *testing.F) {
 		raw, _ := randomEntries(random, 5, n).AppendBinary(nil)
 		f.Add(uint64(5), raw)
 	}
-	f.Add(uint64(math.MaxUint64), group(1, math.MaxUint64, 1))
-	f.Add(uint64(0), group(1, 0, 1))
+	f.Add(uint64(math.MaxUint64), encodeGroup(1, math.MaxUint64, 1))
+	f.Add(uint64(0), encodeGroup(1, 0, 1))
 	f.Fuzz(func(t *testing.T, first uint64, raw []byte) {
 		e, err := ParseEntries(Index(first), raw)
 		if err != nil {

@@ -33,6 +33,7 @@ type LogEntry struct {
 	Data  []byte
 }
 
+// IsConfiguration reports whether entries of a kind hold a [Configuration].
 func IsConfiguration(k EntryKind) bool {
 	return k == EntryConfiguration || k == EntryWideConfiguration
 }

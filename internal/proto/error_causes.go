@@ -18,6 +18,7 @@ func StoppedError(id NodeID, cause error) error {
 	}
 }
 
+// NotAcceptedError returns the error of a command whose wait ended before it was appended.
 func NotAcceptedError(cause error) error {
 	return fmt.Errorf("%w: %w before the command was in the log", ErrNotAccepted, cause)
 }
@@ -37,15 +38,19 @@ func IsTemporary(err error) bool {
 	return ok && (errors.Is(err, ErrStopped) || errors.Is(err, ErrOverloaded))
 }
 
+// ErrNodeStopped is the cause of waits that end because the node stops without a failure.
 var ErrNodeStopped = errors.New("the node stopped")
 
 // OrStopped returns cause, or ErrNodeStopped if the node stopped without a failure.
 func OrStopped(cause error) error { return cmp.Or(cause, ErrNodeStopped) }
 
+// ErrNoChecksum says that a view does not implement [ChecksumView].
 var ErrNoChecksum = errors.New("the view of the state machine has no checksum")
 
+// ErrOlderCopy says that a storage lacks data that the node once had. It counts as damage.
 var ErrOlderCopy = errors.New("its storage is an older copy, or has lost something")
 
+// OrUnknown returns reason, or a placeholder if reason is empty.
 func OrUnknown(reason string) string {
 	if reason == "" {
 		return "the reason is unknown"

@@ -35,8 +35,7 @@ var (
 // ErrDiverged is documented in package raft.
 var ErrDiverged = errors.New("raft: state differs from the majority's")
 
-// CorruptError is returned by Run when a file in the data directory is missing or does not hold what was written to it.
-// Package raft documents its fields.
+// CorruptError reports a missing or damaged file. Package raft documents its fields.
 type CorruptError struct {
 	File   string
 	Offset int64
@@ -61,8 +60,8 @@ var (
 	ErrRemoved          = errors.New("raft: removed from the cluster")
 )
 
-// ConfigurationMismatchError is returned by [Node.ChangeMembers] when the members have changed since the configuration that the caller named.
-// Package raft documents its fields.
+// ConfigurationMismatchError says that the members have changed since the expected configuration. Package raft
+// documents its fields.
 type ConfigurationMismatchError struct {
 	Have Index
 }
@@ -155,7 +154,7 @@ func Unclassified(err error) error {
 	return err
 }
 
-// WithSentinel returns err, which then also matches a sentinel whose text would not fit.
+// WithSentinel returns an error that has the text of err, and also matches sentinel.
 func WithSentinel(err, sentinel error) error { return matchingError{err, sentinel} }
 
 type matchingError struct {

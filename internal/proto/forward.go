@@ -11,7 +11,7 @@ import (
 
 // The arguments and outcomes of forwarded calls on the wire.
 
-// IsKnownCall reports whether nodes make calls of a kind for each other.
+// IsKnownCall reports whether a kind is one of the calls that nodes forward to the leader.
 func IsKnownCall(kind ForwardKind) bool {
 	switch kind {
 	case ForwardPropose, ForwardReadIndex, ForwardOpenSession, ForwardSessionCommand, ForwardCloseSession, ForwardJoin, ForwardRepair:
@@ -126,7 +126,7 @@ func (c MemberCall) appendFields(b []byte) []byte {
 	return wire.AppendUint(b, uint64(c.Timeout))
 }
 
-// unmarshal reads what marshal wrote, and ignores further fields.
+// unmarshal reads what Marshal wrote, and ignores further fields.
 func (c *MemberCall) unmarshal(data []byte) error {
 	r := wire.NewReader(data)
 	left := c.readFields(&r)

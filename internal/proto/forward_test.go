@@ -7,8 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A call about members comes from another node, too.
-func TestCallsAboutMembersAreChecked(t *testing.T) {
+// The payload comes from another node, so decoding checks it.
+func TestMemberCallsAreChecked(t *testing.T) {
 	one := MemberChange{ChangeUpdate, Member{"a", "a:1", Learner, 7, []byte("x")}, true}
 	whole := MemberCall{Expected: 5, Changes: []MemberChange{one, {Kind: ChangeRemove, Member: Member{ID: "b"}}}}
 	var c MemberCall
@@ -21,28 +21,32 @@ func TestCallsAboutMembersAreChecked(t *testing.T) {
 	require.NoError(t, new(MemberCall).unmarshal(many.Marshal()))
 	many.Changes = append(many.Changes, one)
 	require.ErrorIs(t, new(MemberCall).unmarshal(many.Marshal()), ErrInvalidMessage)
+}
 
-	said := JoinResponse{[16]byte{1, 2}, 3, []Contact{{"a", 4}, {"b", 5}}, []Contact{{"c", 6}}}
-	require.Equal(t, said, DecodeJoinResponse(said.Marshal()))
-	for n := range len(said.Marshal()) {
-		require.Equal(t, JoinResponse{}, DecodeJoinResponse(said.Marshal()[:n]), "%d bytes", n)
+func TestJoinResponsesAreChecked(t *testing.T) {
+	response := JoinResponse{[16]byte{1, 2}, 3, []Contact{{"a", 4}, {"b", 5}}, []Contact{{"c", 6}}}
+	require.Equal(t, response, DecodeJoinResponse(response.Marshal()))
+	for n := range len(response.Marshal()) {
+		require.Equal(t, JoinResponse{}, DecodeJoinResponse(response.Marshal()[:n]), "%d bytes", n)
 	}
+}
 
-	asked := JoinCall{Member: one.Member, Disk: 9, Cluster: "prod", IsReturning: true, Generation: 7}
-	got, err := DecodeJoinCall(asked.Marshal())
+func TestJoinCallsAreChecked(t *testing.T) {
+	call := JoinCall{Member: Member{"a", "a:1", Learner, 7, []byte("x")}, Disk: 9, Cluster: "prod", IsReturning: true, Generation: 7}
+	got, err := DecodeJoinCall(call.Marshal())
 	require.NoError(t, err)
-	require.Equal(t, asked, got)
-	for n := range len(asked.Marshal()) {
-		_, err := DecodeJoinCall(asked.Marshal()[:n])
+	require.Equal(t, call, got)
+	for n := range len(call.Marshal()) {
+		_, err := DecodeJoinCall(call.Marshal()[:n])
 		require.ErrorIs(t, err, ErrInvalidMessage, "%d bytes", n)
 	}
 
-	asked.MayBeCopy = true
-	short := asked.Marshal()
-	short[0]-- // the length of the array, which now ends before declines
+	call.MayBeCopy = true
+	short := call.Marshal()
+	short[0]-- // the length of the array, which now ends before Declines
 	got, err = DecodeJoinCall(short[:len(short)-1])
 	require.NoError(t, err)
-	require.Equal(t, asked, got)
+	require.Equal(t, call, got)
 }
 
 func FuzzCallsAboutMembers(f *testing.F) {

@@ -8,9 +8,9 @@ import (
 	"github.com/raft/raft/internal/test/testenv"
 )
 
-// fuzz decodes arbitrary bytes as a message of the kind of m.
-func fuzz(f *testing.F, m anyMessage) {
-	for _, g := range golden() {
+// fuzzMessage decodes arbitrary bytes as a message of the kind of m.
+func fuzzMessage(f *testing.F, m anyMessage) {
+	for _, g := range goldenMessages() {
 		if nameOf(g) == nameOf(m) {
 			f.Add(testenv.Encode(f, g))
 		}
@@ -26,26 +26,26 @@ func fuzz(f *testing.F, m anyMessage) {
 	})
 }
 
-func FuzzVoteRequest(f *testing.F) { fuzz(f, &VoteRequest{}) }
+func FuzzVoteRequest(f *testing.F) { fuzzMessage(f, &VoteRequest{}) }
 
-func FuzzVoteResponse(f *testing.F) { fuzz(f, &VoteResponse{}) }
+func FuzzVoteResponse(f *testing.F) { fuzzMessage(f, &VoteResponse{}) }
 
-func FuzzHeartbeat(f *testing.F) { fuzz(f, &Heartbeat{}) }
+func FuzzHeartbeat(f *testing.F) { fuzzMessage(f, &Heartbeat{}) }
 
-func FuzzHeartbeatResponse(f *testing.F) { fuzz(f, &HeartbeatResponse{}) }
+func FuzzHeartbeatResponse(f *testing.F) { fuzzMessage(f, &HeartbeatResponse{}) }
 
-func FuzzAppendEntries(f *testing.F) { fuzz(f, &AppendEntries{}) }
+func FuzzAppendEntries(f *testing.F) { fuzzMessage(f, &AppendEntries{}) }
 
-func FuzzAppendResponse(f *testing.F) { fuzz(f, &AppendResponse{}) }
+func FuzzAppendResponse(f *testing.F) { fuzzMessage(f, &AppendResponse{}) }
 
-func FuzzInstallSnapshot(f *testing.F) { fuzz(f, &InstallSnapshot{}) }
+func FuzzInstallSnapshot(f *testing.F) { fuzzMessage(f, &InstallSnapshot{}) }
 
-func FuzzSnapshotResponse(f *testing.F) { fuzz(f, &SnapshotResponse{}) }
+func FuzzSnapshotResponse(f *testing.F) { fuzzMessage(f, &SnapshotResponse{}) }
 
-func FuzzTimeoutNow(f *testing.F) { fuzz(f, &TimeoutNow{}) }
+func FuzzTimeoutNow(f *testing.F) { fuzzMessage(f, &TimeoutNow{}) }
 
-func FuzzTimeoutNowResponse(f *testing.F) { fuzz(f, &TimeoutNowResponse{}) }
+func FuzzTimeoutNowResponse(f *testing.F) { fuzzMessage(f, &TimeoutNowResponse{}) }
 
-func FuzzForwardRequest(f *testing.F) { fuzz(f, &ForwardRequest{}) }
+func FuzzForwardRequest(f *testing.F) { fuzzMessage(f, &ForwardRequest{}) }
 
-func FuzzForwardResponse(f *testing.F) { fuzz(f, &ForwardResponse{}) }
+func FuzzForwardResponse(f *testing.F) { fuzzMessage(f, &ForwardResponse{}) }

@@ -15,16 +15,16 @@ func AppendHardState(h *HardState, dst []byte) ([]byte, error) {
 	if h.Term >= TermsPerHistory {
 		dst = append(dst, recoveredMark...)
 	}
-	c := appending(dst, "HardState")
+	c := newEncoder(dst, "HardState")
 	h.fields(&c)
-	return c.appended()
+	return c.finishEncoding()
 }
 
-// UnmarshalHardState reads what marshal wrote. It copies what it keeps.
+// UnmarshalHardState reads what AppendHardState wrote. It copies what it keeps.
 func UnmarshalHardState(h *HardState, data []byte) error {
-	c := reading(append([]byte(nil), bytes.TrimPrefix(data, []byte(recoveredMark))...), "HardState")
+	c := newDecoder(append([]byte(nil), bytes.TrimPrefix(data, []byte(recoveredMark))...), "HardState")
 	h.fields(&c)
-	return c.done()
+	return c.finishDecoding()
 }
 
 func (h *HardState) fields(c *codec) {
@@ -68,14 +68,14 @@ func (h *HardState) fields(c *codec) {
 	}
 }
 
-// IsUnused reports whether the node has waited to be added, and has never heard of a cluster. Its
+// IsUnused reports whether the node has waited to be added, and has never known a cluster. Its
 // storage is as good as empty.
 func IsUnused(h *HardState) bool {
 	var l Learned
 	return h.Joined && h.Term == 0 && h.Fingerprint == [16]byte{} && l.Unmarshal(h.Learned) == nil && len(l.Met) == 0
 }
 
-// HardState holds the promises of a node (thesis §3.8.
+// HardState holds the promises of a node (thesis §3.8).
 // Package raft documents its fields.
 type HardState struct {
 	ID             NodeID
@@ -105,6 +105,7 @@ type ConfigurationEntry struct {
 	Data  []byte
 }
 
+// CloneHardState copies the lists of h. The copy shares Learned and the data of the configurations.
 func CloneHardState(h HardState) HardState {
 	h.Contacts, h.Configurations = slices.Clone(h.Contacts), slices.Clone(h.Configurations)
 	return h

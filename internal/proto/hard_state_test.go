@@ -15,7 +15,7 @@ var goldenHardState = HardState{
 	Configurations: []ConfigurationEntry{{Index: 1, Data: []byte{0x91, 0x90}}},
 }
 
-// The bytes of a hard state are on disks: they must be readable for ever.
+// The bytes of a hard state are on users' disks, so every later version must read them.
 func TestHardStateGolden(t *testing.T) {
 	got, err := AppendHardState(&goldenHardState, nil)
 	require.NoError(t, err)
@@ -48,7 +48,7 @@ func TestHardStateGolden(t *testing.T) {
 	recovered.Term = TermsPerHistory
 	marked, err := AppendHardState(&recovered, nil)
 	require.NoError(t, err)
-	require.Equal(t, recoveredMark, string(marked[:1]), "version 0.1.0 must not go on with it")
+	require.Equal(t, recoveredMark, string(marked[:1]), "version 0.1.0 must refuse it")
 	require.NoError(t, UnmarshalHardState(&h, marked))
 	require.Equal(t, recovered, h)
 

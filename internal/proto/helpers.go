@@ -6,6 +6,7 @@ import (
 	"slices"
 )
 
+// BoolToUint returns 1 for true and 0 for false.
 func BoolToUint(v bool) uint64 {
 	if v {
 		return 1

@@ -21,6 +21,7 @@ const (
 	LastHistory = 1<<(64-historyShift) - 1
 )
 
+// HistoryOf returns the number of the history that a term belongs to.
 func HistoryOf(t Term) Term { return t / TermsPerHistory }
 
 // NextHistory returns the first term of a history that continues a log of term t. Its number is drawn

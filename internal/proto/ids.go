@@ -11,7 +11,7 @@ type NodeID string
 // Term is a logical time with at most one leader (thesis §3.3).
 type Term uint64
 
-// Index is a position in the log. The first entry stands at index 1.
+// Index is a position in the log. The first entry has index 1.
 type Index uint64
 
 // IsValidID reports whether id may name a node.
@@ -29,7 +29,7 @@ func IsValidID(id NodeID) bool {
 	return true
 }
 
-// ValidIDText describes what valid accepts.
+// ValidIDText describes what IsValidID accepts.
 const ValidIDText = "1 to 128 letters, digits or characters of ._-:[], not starting with a dot"
 
 // MaxTerm bounds the terms that a node accepts from others. No cluster holds so many elections, and a

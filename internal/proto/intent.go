@@ -30,6 +30,7 @@ type Intent struct {
 // Stage is how far a member is with the replacement of its disk. The numbers are part of the format.
 type Stage uint8
 
+// The stages.
 const (
 	stageNone      Stage = 0
 	StageMayRepair Stage = 1 // it may give its disk up for a repair at any moment, and return with another
@@ -39,6 +40,7 @@ const (
 // Fallback is what becomes of a learner that cannot be promoted. The numbers are part of the format.
 type Fallback uint8
 
+// The fallbacks.
 const (
 	FallbackRetry  Fallback = 0 // it is promoted whenever that becomes possible
 	FallbackStay   Fallback = 1 // it stays a learner
@@ -46,8 +48,8 @@ const (
 )
 
 // WithRole returns the intent that a caller states by asking for a role.
-func (i Intent) WithRole(role MemberRole, ifStuck Fallback) Intent {
-	next := Intent{Role: role, Stage: i.Stage, Fallback: ifStuck}
+func (i Intent) WithRole(role MemberRole, fallback Fallback) Intent {
+	next := Intent{Role: role, Stage: i.Stage, Fallback: fallback}
 	if role == Learner && i.Stage == StageReturning {
 		next.Stage = stageNone
 	}
@@ -55,7 +57,7 @@ func (i Intent) WithRole(role MemberRole, ifStuck Fallback) Intent {
 	return next
 }
 
-// WithoutRemoval returns the intent without the removal that would undo an addition, because somebody else relies on the member.
+// WithoutRemoval returns the intent without FallbackRemove. It is for a member that another caller relies on.
 func (i Intent) WithoutRemoval() Intent {
 	i.Fallback = min(i.Fallback, FallbackStay)
 	return i
@@ -100,10 +102,11 @@ type Slot struct {
 	Added    Index  // the entry that added it; 0 for a founder
 
 	// Generation rises whenever the id is added or removed, or gets another disk, role or intent. What was
-	// decided about the id holds for one generation. All ids that have no seat share theirs.
+	// decided about the id holds for one generation. All ids that are neither share one.
 	Generation Index
 }
 
+// Slot returns what the configuration says about an id.
 func (c Configuration) Slot(id NodeID) Slot {
 	s := Slot{Intent: c.Intents[id], Disk: c.Disk(id), Added: c.Origins[id].Added}
 	if s.Member, _ = c.Member(id); s.ID == "" {
@@ -116,6 +119,7 @@ func (c Configuration) Slot(id NodeID) Slot {
 	return s
 }
 
+// IsMember reports whether the slot holds a member, and not a vacancy or nothing.
 func (s Slot) IsMember() bool { return s.ID != "" && !s.IsVacant }
 
 // Intended returns the member with the role that it is meant to have.
@@ -131,11 +135,11 @@ func (s Slot) HoldsVote() bool {
 
 // MemberDisks lists the members with their disks, for a node that may lack the log.
 func (c Configuration) MemberDisks() []Contact {
-	roster := make([]Contact, len(c.Members))
+	disks := make([]Contact, len(c.Members))
 	for i, m := range c.Members {
-		roster[i] = Contact{m.ID, c.Disk(m.ID)}
+		disks[i] = Contact{m.ID, c.Disk(m.ID)}
 	}
-	return roster
+	return disks
 }
 
 // FindDisk returns the disk that a list names for an id.

@@ -6,7 +6,7 @@ import (
 	"github.com/raft/raft/internal/wire"
 )
 
-// The request of a node to be taken in, and the answer to it.
+// The payloads of a request to join, and of its response.
 
 // JoinCall is the payload of a ForwardJoin.
 type JoinCall struct {
@@ -15,13 +15,13 @@ type JoinCall struct {
 	Cluster string // the node's Config.Cluster
 
 	IsReturning bool  // it has a ticket
-	Generation  Index // of that ticket; without one, a configuration since which it has had a seat, or 0
+	Generation  Index // of that ticket; without one, a configuration since which it has had a slot, or 0
 
 	MayBeCopy bool // so its cluster must have exactly that name
 	Declines  bool // an invitation to found, because its Config no longer leads to that cluster
 }
 
-// Marshal encodes it as a [MemberCall], whose further fields are [cluster, IsReturning, generation, mayBeCopy, declines].
+// Marshal encodes it as a [MemberCall], whose further fields are [Cluster, IsReturning, Generation, MayBeCopy, Declines].
 func (r JoinCall) Marshal() []byte {
 	change := MemberChange{Member: r.Member}
 	if r.Member.Role == Learner {
@@ -32,7 +32,7 @@ func (r JoinCall) Marshal() []byte {
 	return wire.AppendBool(wire.AppendBool(b, r.MayBeCopy), r.Declines)
 }
 
-// DecodeJoinCall reads what marshal wrote, and ignores further fields.
+// DecodeJoinCall reads what Marshal wrote, and ignores further fields.
 func DecodeJoinCall(data []byte) (request JoinCall, err error) {
 	var c MemberCall
 	r := wire.NewReader(data)
@@ -75,22 +75,23 @@ func (a *JoinResponse) fields(c *codec) {
 	c.fingerprint(&a.Fingerprint)
 	number(c, &a.Disk)
 	c.contacts(&a.Invited)
-	c.later()
+	c.optionalFields()
 	c.contacts(&a.Members)
 }
 
+// Marshal returns the payload of the response.
 func (a JoinResponse) Marshal() []byte {
-	c := appending(nil, "joinAnswer")
+	c := newEncoder(nil, "joinAnswer")
 	a.fields(&c)
-	data, _ := c.appended() // its ids are those of a configuration
+	data, _ := c.finishEncoding() // its ids are those of a configuration
 	return data
 }
 
-// DecodeJoinResponse reads what marshal wrote. It returns the zero value for other data, because releases
+// DecodeJoinResponse reads what Marshal wrote. It returns the zero value for other data, because releases
 // up to 0.2.0 send none if they know a cluster.
 func DecodeJoinResponse(data []byte) (a JoinResponse) {
-	c := reading(data, "joinAnswer")
-	if a.fields(&c); c.done() != nil {
+	c := newDecoder(data, "joinAnswer")
+	if a.fields(&c); c.finishDecoding() != nil {
 		return JoinResponse{}
 	}
 	return a

@@ -28,7 +28,7 @@ type Learned struct {
 }
 
 func (l *Learned) fields(c *codec) {
-	c.later()
+	c.optionalFields()
 	c.contacts(&l.Met)
 	c.contacts(&l.Invited)
 	l.LastUse.fields(c)
@@ -69,21 +69,21 @@ func (l Learned) Marshal() []byte {
 }
 
 func (l Learned) encode() []byte {
-	c := appending(nil, "learned")
+	c := newEncoder(nil, "learned")
 	l.fields(&c)
-	data, err := c.appended()
+	data, err := c.finishEncoding()
 	if err != nil {
 		panic(err) // all of it was checked when it was learned
 	}
 	return data
 }
 
-// Unmarshal reads what marshal wrote, and ignores further fields.
+// Unmarshal reads what Marshal wrote, and ignores further fields.
 func (l *Learned) Unmarshal(data []byte) error {
 	if len(data) == 0 {
 		return nil
 	}
-	c := reading(data, "learned")
+	c := newDecoder(data, "learned")
 	l.fields(&c)
-	return c.done()
+	return c.finishDecoding()
 }

@@ -57,6 +57,7 @@ type VoteRequest struct {
 	Members *[]Contact
 }
 
+// ListedMembers returns the list that m.Members points to, or nil.
 func ListedMembers(m *VoteRequest) []Contact {
 	if m.Members == nil {
 		return nil
@@ -72,10 +73,10 @@ func (m *VoteRequest) fields(c *codec) {
 	c.flag(&m.PreVote)
 	c.flag(&m.Transfer)
 	number(c, &m.Added)
-	c.later()
+	c.optionalFields()
 	c.address(&m.Address)
 	c.address(&m.Cluster)
-	c.receiver(&m.Header)
+	c.headerTail(&m.Header)
 	c.flag(&m.Early)
 	members := ListedMembers(m)
 	if c.contacts(&members); c.reading && len(members) > 0 {
@@ -88,17 +89,17 @@ func (m *VoteRequest) fields(c *codec) {
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
 func (m VoteRequest) AppendBinary(dst []byte) ([]byte, error) {
-	c := appending(dst, "VoteRequest")
+	c := newEncoder(dst, "VoteRequest")
 	m.fields(&c)
-	return c.appended()
+	return c.finishEncoding()
 }
 
 // UnmarshalBinary reads what AppendBinary wrote. The message aliases data.
 func (m *VoteRequest) UnmarshalBinary(data []byte) error {
 	*m = VoteRequest{}
-	c := reading(data, "VoteRequest")
+	c := newDecoder(data, "VoteRequest")
 	m.fields(&c)
-	return c.done()
+	return c.finishDecoding()
 }
 
 // VoteResponse answers a VoteRequest.
@@ -121,24 +122,24 @@ func (m *VoteResponse) fields(c *codec) {
 	number(c, &m.Refusal)
 	c.node(&m.Leader)
 	number(c, &m.Incarnation)
-	c.later()
+	c.optionalFields()
 	c.address(&m.Address)
 	c.address(&m.LeaderAddress)
 }
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
 func (m VoteResponse) AppendBinary(dst []byte) ([]byte, error) {
-	c := appending(dst, "VoteResponse")
+	c := newEncoder(dst, "VoteResponse")
 	m.fields(&c)
-	return c.appended()
+	return c.finishEncoding()
 }
 
 // UnmarshalBinary reads what AppendBinary wrote. The message aliases data.
 func (m *VoteResponse) UnmarshalBinary(data []byte) error {
 	*m = VoteResponse{}
-	c := reading(data, "VoteResponse")
+	c := newDecoder(data, "VoteResponse")
 	m.fields(&c)
-	return c.done()
+	return c.finishDecoding()
 }
 
 // VoteRefusal says why a vote was refused. The numbers are part of the protocol.
@@ -193,9 +194,9 @@ func (m *Heartbeat) fields(c *codec) {
 	c.address(&m.LeaderAddress)
 	c.contacts(&m.Contacts)
 	number(c, &m.Configuration)
-	c.later()
+	c.optionalFields()
 	number(c, &m.Match)
-	c.receiver(&m.Header)
+	c.headerTail(&m.Header)
 	c.flag(&m.NoLease)
 	number(c, &m.LeaderCommit)
 	c.flag(&m.OtherCluster)
@@ -206,17 +207,17 @@ func (m *Heartbeat) fields(c *codec) {
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
 func (m Heartbeat) AppendBinary(dst []byte) ([]byte, error) {
-	c := appending(dst, "Heartbeat")
+	c := newEncoder(dst, "Heartbeat")
 	m.fields(&c)
-	return c.appended()
+	return c.finishEncoding()
 }
 
 // UnmarshalBinary reads what AppendBinary wrote. The message aliases data.
 func (m *Heartbeat) UnmarshalBinary(data []byte) error {
 	*m = Heartbeat{}
-	c := reading(data, "Heartbeat")
+	c := newDecoder(data, "Heartbeat")
 	m.fields(&c)
-	return c.done()
+	return c.finishDecoding()
 }
 
 // HeartbeatResponse answers a Heartbeat.
@@ -243,7 +244,7 @@ func (m *HeartbeatResponse) fields(c *codec) {
 	number(c, &m.Round)
 	number(c, &m.Incarnation)
 	number(c, &m.Quiet)
-	c.later()
+	c.optionalFields()
 	c.address(&m.Address)
 	number(c, &m.LastKind)
 	number(c, &m.Handicap)
@@ -252,17 +253,17 @@ func (m *HeartbeatResponse) fields(c *codec) {
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
 func (m HeartbeatResponse) AppendBinary(dst []byte) ([]byte, error) {
-	c := appending(dst, "HeartbeatResponse")
+	c := newEncoder(dst, "HeartbeatResponse")
 	m.fields(&c)
-	return c.appended()
+	return c.finishEncoding()
 }
 
 // UnmarshalBinary reads what AppendBinary wrote. The message aliases data.
 func (m *HeartbeatResponse) UnmarshalBinary(data []byte) error {
 	*m = HeartbeatResponse{}
-	c := reading(data, "HeartbeatResponse")
+	c := newDecoder(data, "HeartbeatResponse")
 	m.fields(&c)
-	return c.done()
+	return c.finishDecoding()
 }
 
 // AppendEntries replicates log entries (thesis §3.5). The leader is Header.From.
@@ -284,22 +285,22 @@ func (m *AppendEntries) fields(c *codec) {
 	c.entries(m.PrevLogIndex, &m.Entries)
 	number(c, &m.LeaderCommit)
 	c.address(&m.LeaderAddress)
-	c.receiver(&m.Header)
+	c.headerTail(&m.Header)
 }
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
 func (m AppendEntries) AppendBinary(dst []byte) ([]byte, error) {
-	c := appending(dst, "AppendEntries")
+	c := newEncoder(dst, "AppendEntries")
 	m.fields(&c)
-	return c.appended()
+	return c.finishEncoding()
 }
 
 // UnmarshalBinary reads what AppendBinary wrote. The message aliases data.
 func (m *AppendEntries) UnmarshalBinary(data []byte) error {
 	*m = AppendEntries{}
-	c := reading(data, "AppendEntries")
+	c := newDecoder(data, "AppendEntries")
 	m.fields(&c)
-	return c.done()
+	return c.finishDecoding()
 }
 
 // AppendResponse answers an AppendEntries.
@@ -329,16 +330,16 @@ func (m *AppendResponse) fields(c *codec) {
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
 func (m AppendResponse) AppendBinary(dst []byte) ([]byte, error) {
-	c := appending(dst, "AppendResponse")
+	c := newEncoder(dst, "AppendResponse")
 	m.fields(&c)
-	return c.appended()
+	return c.finishEncoding()
 }
 
 // UnmarshalBinary reads what AppendBinary wrote. The message aliases data.
 func (m *AppendResponse) UnmarshalBinary(data []byte) error {
-	c := reading(data, "AppendResponse")
+	c := newDecoder(data, "AppendResponse")
 	m.fields(&c)
-	return c.done()
+	return c.finishDecoding()
 }
 
 // InstallSnapshot carries one chunk of a snapshot (thesis §5.1).
@@ -362,22 +363,22 @@ func (m *InstallSnapshot) fields(c *codec) {
 	number(c, &m.Size)
 	number(c, &m.Offset)
 	c.bytes(&m.Data)
-	c.receiver(&m.Header)
+	c.headerTail(&m.Header)
 }
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
 func (m InstallSnapshot) AppendBinary(dst []byte) ([]byte, error) {
-	c := appending(dst, "InstallSnapshot")
+	c := newEncoder(dst, "InstallSnapshot")
 	m.fields(&c)
-	return c.appended()
+	return c.finishEncoding()
 }
 
 // UnmarshalBinary reads what AppendBinary wrote. The message aliases data.
 func (m *InstallSnapshot) UnmarshalBinary(data []byte) error {
 	*m = InstallSnapshot{}
-	c := reading(data, "InstallSnapshot")
+	c := newDecoder(data, "InstallSnapshot")
 	m.fields(&c)
-	return c.done()
+	return c.finishDecoding()
 }
 
 // SnapshotResponse answers an InstallSnapshot.
@@ -397,16 +398,16 @@ func (m *SnapshotResponse) fields(c *codec) {
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
 func (m SnapshotResponse) AppendBinary(dst []byte) ([]byte, error) {
-	c := appending(dst, "SnapshotResponse")
+	c := newEncoder(dst, "SnapshotResponse")
 	m.fields(&c)
-	return c.appended()
+	return c.finishEncoding()
 }
 
 // UnmarshalBinary reads what AppendBinary wrote. The message aliases data.
 func (m *SnapshotResponse) UnmarshalBinary(data []byte) error {
-	c := reading(data, "SnapshotResponse")
+	c := newDecoder(data, "SnapshotResponse")
 	m.fields(&c)
-	return c.done()
+	return c.finishDecoding()
 }
 
 // TimeoutNow asks the receiver to campaign at once (thesis §3.10).
@@ -419,23 +420,23 @@ type TimeoutNow struct {
 func (m *TimeoutNow) fields(c *codec) {
 	c.header(&m.Header)
 	number(c, &m.Term)
-	c.receiver(&m.Header)
+	c.headerTail(&m.Header)
 	c.flag(&m.Named)
 }
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
 func (m TimeoutNow) AppendBinary(dst []byte) ([]byte, error) {
-	c := appending(dst, "TimeoutNow")
+	c := newEncoder(dst, "TimeoutNow")
 	m.fields(&c)
-	return c.appended()
+	return c.finishEncoding()
 }
 
 // UnmarshalBinary reads what AppendBinary wrote. The message aliases data.
 func (m *TimeoutNow) UnmarshalBinary(data []byte) error {
 	*m = TimeoutNow{}
-	c := reading(data, "TimeoutNow")
+	c := newDecoder(data, "TimeoutNow")
 	m.fields(&c)
-	return c.done()
+	return c.finishDecoding()
 }
 
 // TimeoutNowResponse answers a TimeoutNow.
@@ -453,16 +454,16 @@ func (m *TimeoutNowResponse) fields(c *codec) {
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
 func (m TimeoutNowResponse) AppendBinary(dst []byte) ([]byte, error) {
-	c := appending(dst, "TimeoutNowResponse")
+	c := newEncoder(dst, "TimeoutNowResponse")
 	m.fields(&c)
-	return c.appended()
+	return c.finishEncoding()
 }
 
 // UnmarshalBinary reads what AppendBinary wrote. The message aliases data.
 func (m *TimeoutNowResponse) UnmarshalBinary(data []byte) error {
-	c := reading(data, "TimeoutNowResponse")
+	c := newDecoder(data, "TimeoutNowResponse")
 	m.fields(&c)
-	return c.done()
+	return c.finishDecoding()
 }
 
 // ForwardKind says what a ForwardRequest asks the leader to do. The numbers are part of the protocol.
@@ -493,30 +494,30 @@ type ForwardRequest struct {
 	Kind    ForwardKind
 	Payload []byte
 
-	SenderTerm Term // with ForwardReadIndex: the sender's term after all its reads had begun; 0: not told
+	SenderTerm Term // with ForwardReadIndex: the sender's term after all its reads had begun; 0: not sent
 }
 
 func (m *ForwardRequest) fields(c *codec) {
 	c.header(&m.Header)
 	number(c, &m.Kind)
 	c.bytes(&m.Payload)
-	c.receiver(&m.Header)
+	c.headerTail(&m.Header)
 	number(c, &m.SenderTerm)
 }
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
 func (m ForwardRequest) AppendBinary(dst []byte) ([]byte, error) {
-	c := appending(dst, "ForwardRequest")
+	c := newEncoder(dst, "ForwardRequest")
 	m.fields(&c)
-	return c.appended()
+	return c.finishEncoding()
 }
 
 // UnmarshalBinary reads what AppendBinary wrote. The message aliases data.
 func (m *ForwardRequest) UnmarshalBinary(data []byte) error {
 	*m = ForwardRequest{}
-	c := reading(data, "ForwardRequest")
+	c := newDecoder(data, "ForwardRequest")
 	m.fields(&c)
-	return c.done()
+	return c.finishDecoding()
 }
 
 // ForwardResponse answers a ForwardRequest.
@@ -542,16 +543,16 @@ func (m *ForwardResponse) fields(c *codec) {
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
 func (m ForwardResponse) AppendBinary(dst []byte) ([]byte, error) {
-	c := appending(dst, "ForwardResponse")
+	c := newEncoder(dst, "ForwardResponse")
 	m.fields(&c)
-	return c.appended()
+	return c.finishEncoding()
 }
 
 // UnmarshalBinary reads what AppendBinary wrote. The message aliases data.
 func (m *ForwardResponse) UnmarshalBinary(data []byte) error {
-	c := reading(data, "ForwardResponse")
+	c := newDecoder(data, "ForwardResponse")
 	m.fields(&c)
-	return c.done()
+	return c.finishDecoding()
 }
 
 // PeerRequest is what every request has in common. A node checks it first.
@@ -587,7 +588,7 @@ func (r *AppendResponse) origin() (Term, uint64, string)     { return r.Term, r.
 func (r *SnapshotResponse) origin() (Term, uint64, string)   { return r.Term, r.Incarnation, "" }
 func (r *TimeoutNowResponse) origin() (Term, uint64, string) { return r.Term, r.Incarnation, "" }
 
-// valid checks how the fields fit together, which no decoder can. A valid request cannot break an
+// valid checks that the fields are consistent, which the decoder does not. A valid request cannot break an
 // invariant of the core.
 func (r *VoteRequest) valid() error {
 	if !r.Term.isPossible() || r.LastLogTerm > r.Term {

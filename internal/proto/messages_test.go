@@ -23,7 +23,7 @@ import (
 	"github.com/raft/raft/internal/wire"
 )
 
-// anyMessage is what every message does, by pointer.
+// anyMessage is implemented by the pointer to every message.
 type anyMessage interface {
 	encoding.BinaryAppender
 	encoding.BinaryMarshaler
@@ -32,7 +32,7 @@ type anyMessage interface {
 	msgpack.CustomDecoder
 }
 
-// Values do what only reads them, so that a message nests as a value too.
+// The encoding methods have value receivers, so that a message can be nested as a value.
 var _ = []interface {
 	encoding.BinaryAppender
 	encoding.BinaryMarshaler
@@ -42,8 +42,8 @@ var _ = []interface {
 	InstallSnapshot{}, SnapshotResponse{}, TimeoutNow{}, TimeoutNowResponse{}, ForwardRequest{}, ForwardResponse{},
 }
 
-// messages returns a new one of each kind.
-func messages() []anyMessage {
+// emptyMessages returns an empty message of each kind.
+func emptyMessages() []anyMessage {
 	return []anyMessage{
 		&VoteRequest{}, &VoteResponse{}, &Heartbeat{}, &HeartbeatResponse{}, &AppendEntries{}, &AppendResponse{},
 		&InstallSnapshot{}, &SnapshotResponse{}, &TimeoutNow{}, &TimeoutNowResponse{}, &ForwardRequest{}, &ForwardResponse{},
@@ -57,7 +57,7 @@ func newLike(m anyMessage) anyMessage {
 
 func nameOf(m anyMessage) string { return reflect.TypeOf(m).Elem().Name() }
 
-// minimal sets what no message may lack, and leaves the rest at zero.
+// minimal sets the required fields, and leaves the rest at zero.
 func minimal(m anyMessage) anyMessage {
 	if h := reflect.ValueOf(m).Elem().FieldByName("Header"); h.IsValid() {
 		h.Set(reflect.ValueOf(Header{From: "a", To: "b"}))
@@ -65,9 +65,8 @@ func minimal(m anyMessage) anyMessage {
 	return m
 }
 
-// fill sets every field of m to random values, among them those around each
-// change of an encoding's length.
-func fill(random *rand.Rand, m anyMessage) anyMessage {
+// fillRandomly sets every field of m to random values, including those at which an encoding changes its length.
+func fillRandomly(random *rand.Rand, m anyMessage) anyMessage {
 	fillStruct(random, reflect.ValueOf(m).Elem())
 	if a, ok := m.(*AppendEntries); ok {
 		a.PrevLogIndex = min(a.PrevLogIndex, math.MaxUint64-100)
@@ -130,28 +129,28 @@ func randomID(random *rand.Rand) NodeID {
 	return NodeID(id)
 }
 
-// each runs f with a minimal message of each kind and with some random ones.
-func each(t *testing.T, f func(t *testing.T, m anyMessage)) {
-	for _, kind := range messages() {
+// forEachMessage runs f with a minimal message of each kind, and with some random ones.
+func forEachMessage(t *testing.T, f func(t *testing.T, m anyMessage)) {
+	for _, kind := range emptyMessages() {
 		t.Run(nameOf(kind), func(t *testing.T) {
 			f(t, minimal(newLike(kind)))
 			random := rand.New(rand.NewPCG(1, 2))
 			for range 20 {
-				f(t, fill(random, newLike(kind)))
+				f(t, fillRandomly(random, newLike(kind)))
 			}
 		})
 	}
 }
 
 func TestMessagesRoundTrip(t *testing.T) {
-	each(t, func(t *testing.T, m anyMessage) {
+	forEachMessage(t, func(t *testing.T, m anyMessage) {
 		data := testenv.Encode(t, m)
 
 		got := newLike(m)
 		require.NoError(t, got.UnmarshalBinary(data))
 		require.Equal(t, m, got)
 
-		used := fill(rand.New(rand.NewPCG(3, 4)), newLike(m))
+		used := fillRandomly(rand.New(rand.NewPCG(3, 4)), newLike(m))
 		require.NoError(t, used.UnmarshalBinary(data))
 		require.Equal(t, m, used, "decoding replaces every field")
 
@@ -181,14 +180,12 @@ func TestEmptyBytesAreNil(t *testing.T) {
 	}
 }
 
-// reference encodes v with the msgpack library, and finds the fields by
-// reflection: in the order of their declaration, those of an embedded header
-// in its place, but for the last ones, which are at the end.
-func reference(t *testing.T, m anyMessage) []byte {
+// referenceEncoding encodes m with the msgpack library. It finds the fields by reflection, see wireFields.
+func referenceEncoding(t *testing.T, m anyMessage) []byte {
 	t.Helper()
 	var b bytes.Buffer
 	e := msgpack.NewEncoder(&b)
-	fields := flatten(reflect.ValueOf(m).Elem())
+	fields := wireFields(reflect.ValueOf(m).Elem())
 	require.NoError(t, e.EncodeArrayLen(len(fields)))
 	for _, field := range fields {
 		if field.Kind() == reflect.Pointer {
@@ -233,11 +230,13 @@ var laterFields = map[string]int{
 // afterHeader are the fields that follow the whole header.
 var afterHeader = []string{"VoteRequest.Early", "VoteRequest.Members", "Heartbeat.Members", "Heartbeat.Cluster", "Heartbeat.NoLease", "Heartbeat.LeaderCommit", "Heartbeat.OtherCluster", "Heartbeat.DiffersAt", "TimeoutNow.Named", "ForwardRequest.SenderTerm"}
 
-func flatten(v reflect.Value) []reflect.Value {
+// wireFields returns the fields of a message in the order of its encoding. That is the order of declaration,
+// except that the header's last fields and those in afterHeader come at the end.
+func wireFields(v reflect.Value) []reflect.Value {
 	var fields, last []reflect.Value
 	for i := range v.NumField() {
 		if v.Type().Field(i).Anonymous {
-			header := flatten(v.Field(i))
+			header := wireFields(v.Field(i))
 			fields, last = header[:headerFields:headerFields], header[headerFields:]
 		} else if slices.Contains(afterHeader, v.Type().Name()+"."+v.Type().Field(i).Name) {
 			last = append(last, v.Field(i))
@@ -248,14 +247,14 @@ func flatten(v reflect.Value) []reflect.Value {
 	return append(fields, last...)
 }
 
-func TestMessagesAreWhatTheLibraryWrites(t *testing.T) {
-	each(t, func(t *testing.T, m anyMessage) {
-		require.Equal(t, reference(t, m), testenv.Encode(t, m))
+func TestMessagesMatchTheMsgpackLibrary(t *testing.T) {
+	forEachMessage(t, func(t *testing.T, m anyMessage) {
+		require.Equal(t, referenceEncoding(t, m), testenv.Encode(t, m))
 	})
 }
 
-// golden are messages whose bytes are under testdata: these must never change.
-func golden() []anyMessage {
+// goldenMessages returns the messages whose bytes are under testdata. They must never change.
+func goldenMessages() []anyMessage {
 	header := Header{
 		Fingerprint: [16]byte{0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15},
 		Group:       0, From: "node-1", To: "node-2", Incarnation: 0x0123456789abcdef, Disk: 301, Founding: 1<<63 + 1,
@@ -290,10 +289,10 @@ const goldenFile = "testdata/golden/messages.txt"
 
 func TestV1GoldenBytesOfMessages(t *testing.T) {
 	var lines []string
-	for _, m := range golden() {
+	for _, m := range goldenMessages() {
 		lines = append(lines, fmt.Sprintf("%s: %x", nameOf(m), testenv.Encode(t, m)))
 	}
-	for _, m := range messages() {
+	for _, m := range emptyMessages() {
 		lines = append(lines, fmt.Sprintf("%s, zero: %x", nameOf(m), testenv.Encode(t, minimal(m))))
 	}
 	if *rewrite {
@@ -305,7 +304,7 @@ func TestV1GoldenBytesOfMessages(t *testing.T) {
 	want := strings.Split(strings.TrimSuffix(string(text), "\n"), "\n")
 	require.Equal(t, want, lines, "the bytes of a message are part of the protocol")
 
-	for i, m := range golden() {
+	for i, m := range goldenMessages() {
 		requireDecodes(t, want[i], m)
 	}
 }
@@ -316,12 +315,12 @@ func requireDecodes(t *testing.T, line string, m anyMessage) {
 	_, digits, _ := strings.Cut(line, ": ")
 	data, err := hex.DecodeString(digits)
 	require.NoError(t, err)
-	got := fill(rand.New(rand.NewPCG(3, 4)), newLike(m))
+	got := fillRandomly(rand.New(rand.NewPCG(3, 4)), newLike(m))
 	require.NoError(t, got.UnmarshalBinary(data))
 	require.Equal(t, m, got)
 }
 
-// What a node of an earlier release sends lacks the later fields, which are zero then.
+// Messages of an earlier release lack the later fields, which decode as zero.
 func TestV1MessagesOfEarlierReleasesAreRead(t *testing.T) {
 	for version, missing := range map[string]map[string]int{
 		"0.1.0": laterFields,
@@ -330,8 +329,8 @@ func TestV1MessagesOfEarlierReleasesAreRead(t *testing.T) {
 		text, err := os.ReadFile("testdata/golden/messages-" + version + ".txt")
 		require.NoError(t, err)
 		lines := strings.Split(string(text), "\n")
-		for i, m := range golden() {
-			fields := flatten(reflect.ValueOf(m).Elem())
+		for i, m := range goldenMessages() {
+			fields := wireFields(reflect.ValueOf(m).Elem())
 			for _, field := range fields[len(fields)-missing[nameOf(m)]:] {
 				field.SetZero()
 			}
@@ -340,8 +339,8 @@ func TestV1MessagesOfEarlierReleasesAreRead(t *testing.T) {
 	}
 }
 
-// withMore returns the message data with count more fields, encoded in more.
-func withMore(t *testing.T, data []byte, count int, more []byte) []byte {
+// withExtraFields returns an encoded message with count more fields, which are encoded in more.
+func withExtraFields(t *testing.T, data []byte, count int, more []byte) []byte {
 	r := wire.NewReader(data)
 	n := r.ArrayLen()
 	require.NoError(t, r.Err())
@@ -354,8 +353,8 @@ func TestV1UnknownTrailingFieldIsSkipped(t *testing.T) {
 		7, -7, nil, true, 1.5, "text", []byte("bytes"), []any{1, []any{"nested", []any{}}}, map[string]any{"key": []any{2}},
 		msgpack.RawMessage{0xd4, 1, 2}, msgpack.RawMessage{0xc7, 2, 1, 3, 4},
 	))
-	each(t, func(t *testing.T, m anyMessage) {
-		data := withMore(t, testenv.Encode(t, m), 11, later.Bytes())
+	forEachMessage(t, func(t *testing.T, m anyMessage) {
+		data := withExtraFields(t, testenv.Encode(t, m), 11, later.Bytes())
 		got := newLike(m)
 		require.NoError(t, got.UnmarshalBinary(data))
 		require.Equal(t, m, got)
@@ -382,8 +381,7 @@ func TestV1UnknownNumbersAreKept(t *testing.T) {
 	}
 }
 
-// requireInvalid requires that data is no message of the kind of m, however
-// it is read.
+// requireInvalid requires that both ways of decoding refuse data as a message of the kind of m.
 func requireInvalid(t *testing.T, m anyMessage, data []byte, why ...any) {
 	t.Helper()
 	require.ErrorIs(t, newLike(m).UnmarshalBinary(data), ErrInvalidMessage, why...)
@@ -393,13 +391,13 @@ func requireInvalid(t *testing.T, m anyMessage, data []byte, why ...any) {
 }
 
 func TestW4TruncatedMessagesAreRefused(t *testing.T) {
-	each(t, func(t *testing.T, m anyMessage) {
+	forEachMessage(t, func(t *testing.T, m anyMessage) {
 		data := testenv.Encode(t, m)
 		for end := range data {
 			require.ErrorIs(t, newLike(m).UnmarshalBinary(data[:end]), ErrInvalidMessage, "%x", data[:end])
 		}
 	})
-	for _, m := range golden() {
+	for _, m := range goldenMessages() {
 		data := testenv.Encode(t, m)
 		for end := range data {
 			requireInvalid(t, m, data[:end])
@@ -407,15 +405,15 @@ func TestW4TruncatedMessagesAreRefused(t *testing.T) {
 	}
 }
 
-func TestW4AnEndOfTheStreamIsNoMessage(t *testing.T) {
-	for _, m := range messages() {
+func TestW4EmptyStreamReturnsEOF(t *testing.T) {
+	for _, m := range emptyMessages() {
 		require.Equal(t, io.EOF, m.DecodeMsgpack(msgpack.NewDecoder(bytes.NewReader(nil))))
 	}
 }
 
 func TestW4TooFewFieldsAreRefused(t *testing.T) {
-	for _, m := range golden() {
-		fields := flatten(reflect.ValueOf(m).Elem())
+	for _, m := range goldenMessages() {
+		fields := wireFields(reflect.ValueOf(m).Elem())
 		data := testenv.Encode(t, m)
 		r := wire.NewReader(data)
 		require.Equal(t, len(fields), r.ArrayLen())
@@ -429,8 +427,8 @@ func TestW4TooFewFieldsAreRefused(t *testing.T) {
 	}
 }
 
-func TestW4BytesBehindAMessageAreRefused(t *testing.T) {
-	each(t, func(t *testing.T, m anyMessage) {
+func TestW4TrailingBytesAreRefused(t *testing.T) {
+	forEachMessage(t, func(t *testing.T, m anyMessage) {
 		err := newLike(m).UnmarshalBinary(append(testenv.Encode(t, m), 0xc0))
 		require.ErrorIs(t, err, ErrInvalidMessage)
 		require.ErrorContains(t, err, nameOf(m))
@@ -445,8 +443,8 @@ func TestW4WrongTypesAreRefused(t *testing.T) {
 		"nil": {0xc0}, "bool": {0xc3}, "negative": {0xff}, "unsigned": {0x01}, "signed": {0xd0, 0x01}, "float": {0xca, 0, 0, 0, 0},
 		"string": {0xa1, 'x'}, "bytes": {0xc4, 0x01, 0x01}, "array": {0x90}, "map": {0x80}, "extension": {0xd4, 0, 0}, "unused": {0xc1},
 	}
-	for _, m := range golden() {
-		fields := flatten(reflect.ValueOf(m).Elem())
+	for _, m := range goldenMessages() {
+		fields := wireFields(reflect.ValueOf(m).Elem())
 		data := testenv.Encode(t, m)
 		for i, field := range fields {
 			own := "unsigned"
@@ -478,8 +476,7 @@ func TestW4WrongTypesAreRefused(t *testing.T) {
 	}
 }
 
-// TestW4ValuesOutOfRangeAreRefused by both ends: what one end would refuse,
-// the other does not send. The bytes come from the reference encoder.
+// The encoder refuses the same values as the decoder. The invalid bytes come from the reference encoder.
 func TestW4ValuesOutOfRangeAreRefused(t *testing.T) {
 	header := Header{From: "a", To: "b"}
 	badIDs := []NodeID{".a", "a b", "ä", "a/b", NodeID(strings.Repeat("a", MaxIDBytes+1))}
@@ -502,7 +499,7 @@ func TestW4ValuesOutOfRangeAreRefused(t *testing.T) {
 		&AppendEntries{Header: header, Entries: MakeEntries(LogEntry{Term: 0, Index: 1, Kind: EntryNoop})},
 	)
 	for _, m := range bad {
-		requireInvalid(t, m, reference(t, m), "%+v", m)
+		requireInvalid(t, m, referenceEncoding(t, m), "%+v", m)
 		dst, err := m.AppendBinary([]byte("before"))
 		require.ErrorIs(t, err, ErrInvalidMessage, "%+v", m)
 		require.Equal(t, "before", string(dst))
@@ -543,14 +540,14 @@ func TestL10AGapBeforeTheEntriesIsRefused(t *testing.T) {
 	m := &AppendEntries{Header: Header{From: "a", To: "b"}, Term: 2, PrevLogIndex: 4, PrevLogTerm: 1}
 	for _, first := range []Index{1, 4, 6} {
 		m.Entries = MakeEntries(LogEntry{Term: 2, Index: first, Kind: EntryNoop})
-		requireInvalid(t, m, reference(t, m))
+		requireInvalid(t, m, referenceEncoding(t, m))
 		_, err := m.AppendBinary(nil)
 		require.ErrorIs(t, err, ErrInvalidMessage)
 	}
 }
 
-// requireStable requires of a message that was decoded from arbitrary bytes
-// that it can be used, and that encoding and decoding it changes nothing.
+// requireStable requires that a message that was decoded from arbitrary bytes is usable, and survives a round
+// trip.
 func requireStable(t *testing.T, m anyMessage) {
 	t.Helper()
 	if a, ok := m.(*AppendEntries); ok {
@@ -566,7 +563,7 @@ func requireStable(t *testing.T, m anyMessage) {
 }
 
 func TestW4ChangedBytesNeverPanic(t *testing.T) {
-	for _, m := range golden() {
+	for _, m := range goldenMessages() {
 		data := testenv.Encode(t, m)
 		for i, original := range data {
 			for _, b := range []byte{original ^ 1, original ^ 2, original ^ 8, original ^ 0x40, original ^ 0x80, 0x00, 0x9f, 0xc0, 0xc1, 0xc6, 0xcf, 0xdb, 0xdd, 0xdf, 0xff} {
@@ -597,15 +594,14 @@ func leastAllocated(f func()) uint64 {
 	return least
 }
 
-// TestW4ClaimedLengthsAllocateLittle lets the header of the message, and of
-// each field in turn, claim what does not come.
+// The header of the message, and then each field in turn, claims a length that the data does not have.
 func TestW4ClaimedLengthsAllocateLittle(t *testing.T) {
 	claims := [][]byte{
 		{0xc6, 0x10, 0x00, 0x00, 0x00}, {0xc6, 0xff, 0xff, 0xff, 0xff}, {0xdb, 0x7f, 0xff, 0xff, 0xff}, {0xdd, 0xff, 0xff, 0xff, 0xff},
 		{0xdf, 0xff, 0xff, 0xff, 0xff}, {0xc9, 0xff, 0xff, 0xff, 0xff}, bytes.Repeat([]byte{0xdd, 0x00, 0xff, 0xff, 0xff}, 100), bytes.Repeat([]byte{0x91}, 4096),
 	}
 	const little = 96 << 10 // most of it is what the msgpack library's Decoder starts with
-	for _, m := range messages() {
+	for _, m := range emptyMessages() {
 		data := testenv.Encode(t, minimal(m))
 		r := wire.NewReader(data)
 		n := r.ArrayLen()
@@ -625,18 +621,18 @@ func TestW4ClaimedLengthsAllocateLittle(t *testing.T) {
 	}
 }
 
-// TestW4DeeplyNestedUnknownFields: nesting takes no stack.
+// Skipping nested values takes no stack.
 func TestW4DeeplyNestedUnknownFields(t *testing.T) {
 	deep := append(bytes.Repeat([]byte{0x91}, 8<<20), 0xc0)
-	data := withMore(t, testenv.Encode(t, &VoteResponse{}), 1, deep)
+	data := withExtraFields(t, testenv.Encode(t, &VoteResponse{}), 1, deep)
 	require.NoError(t, (&VoteResponse{}).UnmarshalBinary(data))
 
 	deep = deep[len(deep)-1<<14:]
-	for _, m := range messages() {
+	for _, m := range emptyMessages() {
 		data := testenv.Encode(t, minimal(m))
-		require.NoError(t, newLike(m).UnmarshalBinary(withMore(t, data, 1, deep)))
-		require.NoError(t, newLike(m).DecodeMsgpack(msgpack.NewDecoder(bytes.NewReader(withMore(t, data, 1, deep)))))
-		requireInvalid(t, m, withMore(t, data, 1, deep[:len(deep)-1]))
+		require.NoError(t, newLike(m).UnmarshalBinary(withExtraFields(t, data, 1, deep)))
+		require.NoError(t, newLike(m).DecodeMsgpack(msgpack.NewDecoder(bytes.NewReader(withExtraFields(t, data, 1, deep)))))
+		requireInvalid(t, m, withExtraFields(t, data, 1, deep[:len(deep)-1]))
 	}
 }
 
@@ -653,7 +649,7 @@ type zeros struct{}
 
 func (zeros) Read(p []byte) (int, error) { clear(p); return len(p), nil }
 
-// A user's own struct with messages in it, as values, pointers and elements.
+// envelope is a user's struct that holds messages as values, pointers and elements.
 type envelope struct {
 	Note    string
 	Vote    VoteRequest
@@ -666,11 +662,11 @@ type envelope struct {
 func TestMessagesNestInAUsersStruct(t *testing.T) {
 	random := rand.New(rand.NewPCG(5, 6))
 	sent := envelope{Note: "note", Answer: &VoteResponse{}, Appends: make([]AppendEntries, 3)}
-	fill(random, &sent.Vote)
-	fill(random, sent.Answer)
-	fill(random, &sent.Last)
+	fillRandomly(random, &sent.Vote)
+	fillRandomly(random, sent.Answer)
+	fillRandomly(random, &sent.Last)
 	for i := range sent.Appends {
-		fill(random, &sent.Appends[i])
+		fillRandomly(random, &sent.Appends[i])
 	}
 	data, err := msgpack.Marshal(sent)
 	require.NoError(t, err)
@@ -684,13 +680,13 @@ func TestMessagesNestInAUsersStruct(t *testing.T) {
 }
 
 func TestEncodeMsgpackWritesTheSameBytes(t *testing.T) {
-	each(t, func(t *testing.T, m anyMessage) {
+	forEachMessage(t, func(t *testing.T, m anyMessage) {
 		data := testenv.Encode(t, m)
 		var b bytes.Buffer
 		e := msgpack.NewEncoder(&b)
 		require.NoError(t, m.EncodeMsgpack(e))
 		require.Equal(t, data, b.Bytes())
-		require.NoError(t, e.Encode(m), "and again behind the first")
+		require.NoError(t, e.Encode(m), "a second message follows the first")
 		require.Equal(t, append(data, data...), b.Bytes())
 
 		d := msgpack.NewDecoder(&b)
@@ -703,7 +699,7 @@ func TestEncodeMsgpackWritesTheSameBytes(t *testing.T) {
 	})
 }
 
-func TestMsgpackPassesErrorsOfTheStreamOn(t *testing.T) {
+func TestMsgpackReturnsStreamErrors(t *testing.T) {
 	m := &TimeoutNow{Header: Header{From: "a", To: "b"}}
 	r, w := io.Pipe()
 	require.NoError(t, r.Close())
@@ -770,6 +766,5 @@ func TestDecodedMessagesAliasTheirBytes(t *testing.T) {
 // Programs may compare these requests, or use them as keys.
 var _ = map[VoteRequest]bool{}
 
-// rewrite makes tests that compare with files under testdata write these
-// instead.
+// rewrite makes tests write the files under testdata that they compare with.
 var rewrite = flag.Bool("rewrite", false, "write the files under testdata anew")

@@ -4,9 +4,10 @@ package raft
 // empty if that is not known: releases up to 0.2.0 record neither.
 type NameAndAddress struct{ Cluster, Address string }
 
+// IsKnown reports whether the last use was recorded.
 func (n NameAndAddress) IsKnown() bool { return n.Address != "" }
 
-// IsCopyOf reports whether both have changed since the last use.
+// IsCopyOf reports whether both the name and the address have changed since the last use, which marks a copy.
 func (n NameAndAddress) IsCopyOf(last NameAndAddress) bool {
 	return last.IsKnown() && last.Cluster != n.Cluster && last.Address != n.Address
 }

@@ -13,8 +13,8 @@ type SessionPlace struct {
 	FirstAwaited uint64
 }
 
-// Valid returns an error for a place that no correct client uses. Members remember what was
-// executed from FirstAwaited on, so Sequence must be less than session.Window above it.
+// Valid returns an error for numbers that no correct client uses. Members remember what was executed from
+// FirstAwaited on, so Sequence must be less than session.Window above it.
 func (p SessionPlace) Valid() error {
 	switch {
 	case p.Session == 0 || p.Sequence == 0 || p.FirstAwaited == 0:
@@ -43,15 +43,15 @@ type (
 )
 
 func (o *SessionOpening) Marshal() ([]byte, error) {
-	c := appending(nil, "sessionOpening")
+	c := newEncoder(nil, "sessionOpening")
 	o.fields(&c)
-	return c.appended()
+	return c.finishEncoding()
 }
 
 func (o *SessionOpening) Unmarshal(data []byte) error {
-	c := reading(data, "sessionOpening")
+	c := newDecoder(data, "sessionOpening")
 	o.fields(&c)
-	return c.done()
+	return c.finishDecoding()
 }
 
 func (o *SessionOpening) fields(c *codec) {
@@ -60,31 +60,31 @@ func (o *SessionOpening) fields(c *codec) {
 }
 
 func (s *SessionClosing) Marshal() ([]byte, error) {
-	c := appending(nil, "sessionClosing")
+	c := newEncoder(nil, "sessionClosing")
 	number(&c, &s.Session)
-	return c.appended()
+	return c.finishEncoding()
 }
 
 func (s *SessionClosing) Unmarshal(data []byte) error {
-	c := reading(data, "sessionClosing")
+	c := newDecoder(data, "sessionClosing")
 	number(&c, &s.Session)
-	return c.done()
+	return c.finishDecoding()
 }
 
 func (s *SessionCommand) Marshal() ([]byte, error) {
-	c := appending(nil, "sessionCommand")
+	c := newEncoder(nil, "sessionCommand")
 	s.fields(&c)
-	return c.appended()
+	return c.finishEncoding()
 }
 
 // Unmarshal also checks the numbers. The command aliases data.
 func (s *SessionCommand) Unmarshal(data []byte) error {
-	c := reading(data, "sessionCommand")
+	c := newDecoder(data, "sessionCommand")
 	s.fields(&c)
 	if err := s.Valid(); err != nil {
 		c.fail(err)
 	}
-	return c.done()
+	return c.finishDecoding()
 }
 
 func (s *SessionCommand) fields(c *codec) {

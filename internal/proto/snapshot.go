@@ -31,16 +31,16 @@ type SnapshotJob struct {
 
 // AppendSnapshotMetadata appends the metadata, except for what the header of the file says.
 func AppendSnapshotMetadata(m *SnapshotMetadata, dst []byte) ([]byte, error) {
-	c := appending(dst, "SnapshotMetadata")
+	c := newEncoder(dst, "SnapshotMetadata")
 	m.fields(&c)
-	return c.appended()
+	return c.finishEncoding()
 }
 
-// UnmarshalSnapshotMetadata reads what marshal wrote. It copies what it keeps.
+// UnmarshalSnapshotMetadata reads what AppendSnapshotMetadata wrote. It copies what it keeps.
 func UnmarshalSnapshotMetadata(m *SnapshotMetadata, data []byte) error {
-	c := reading(append([]byte(nil), data...), "SnapshotMetadata")
+	c := newDecoder(append([]byte(nil), data...), "SnapshotMetadata")
 	m.fields(&c)
-	return c.done()
+	return c.finishDecoding()
 }
 
 func (m *SnapshotMetadata) fields(c *codec) {
@@ -61,15 +61,15 @@ type (
 		Offset uint64
 		Bytes  int // at most
 	}
-	// ReadResult: the result of a SnapshotRead.
+	// ReadResult is the result of a SnapshotRead.
 	ReadResult struct {
 		SnapshotRead
 		Number, Size uint64 // of the snapshot
 		Data         []byte
-		Err          error // instead of data
-		Unopened     bool  // err says that the file cannot be opened at the moment
+		Err          error // instead of Data
+		Unopened     bool  // Err says that the file cannot be opened at the moment
 	}
-	// WriteResult: a snapshot is on disk, or could not be written.
+	// WriteResult reports that a snapshot is on disk, or could not be written.
 	WriteResult struct {
 		ID         EntryID
 		Size       uint64
@@ -83,7 +83,7 @@ type (
 		Request *InstallSnapshot
 		Respond Responder
 	}
-	// StoreResult: a chunk was stored, or could not be.
+	// StoreResult reports that a chunk was stored, or could not be.
 	StoreResult struct {
 		Chunk    SnapshotChunk
 		Next     uint64            // the offset that is needed next

@@ -6,8 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A snapshot without sessions has the bytes that it had before there were any, and such
-// bytes can be read.
+// Metadata without sessions has only two fields. Both forms can be read.
 func TestSnapshotMetadataWithSessions(t *testing.T) {
 	without := SnapshotMetadata{Configuration: ConfigurationEntry{7, []byte("members")}}
 	data, err := AppendSnapshotMetadata(&without, nil)
@@ -27,7 +26,7 @@ func TestSnapshotMetadataWithSessions(t *testing.T) {
 	}
 }
 
-// FuzzSnapshotMetadata takes what a snapshot says beside the state from any bytes.
+// FuzzSnapshotMetadata decodes arbitrary bytes as the metadata of a snapshot.
 func FuzzSnapshotMetadata(f *testing.F) {
 	for _, sessions := range [][]byte{nil, []byte("sessions")} {
 		m := SnapshotMetadata{Configuration: ConfigurationEntry{5, []byte("members")}, Sessions: sessions}

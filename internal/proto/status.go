@@ -76,8 +76,7 @@ type ScrubStatus struct {
 	Found string    `json:"found,omitempty"`
 }
 
-// Comparison is what a node has found when members last compared the checksums of their states, see [ChecksumStateMachine].
-// Package raft documents its fields.
+// Comparison is the result of the last comparison of the members' checksums. Package raft documents its fields.
 type Comparison struct {
 	Index     Index    `json:"index"`
 	Checksum  uint64   `json:"checksum,string"`
@@ -122,8 +121,10 @@ func (s *Status) AddReason(cause Cause, reason string) {
 	}
 }
 
+// Has reports whether cause is among s.Causes.
 func (s *Status) Has(cause Cause) bool { return slices.Contains(s.Causes, cause) }
 
+// Addf is AddReason with a format.
 func (s *Status) Addf(cause Cause, format string, args ...any) {
 	s.AddReason(cause, fmt.Sprintf(format, args...))
 }

@@ -51,7 +51,7 @@ func (t *Ticket) PeersOf(id NodeID, configured map[NodeID]string) map[NodeID]str
 	return peers
 }
 
-// ClusterID tells a cluster from all others. The zero value means that it is not known.
+// ClusterID distinguishes a cluster from all others. The zero value means that it is not known.
 type ClusterID struct {
 	Fingerprint [16]byte
 	Founding    uint64
@@ -68,20 +68,20 @@ func (k *ClusterRecord) fields(c *codec) {
 	c.fingerprint(&k.Cluster.Fingerprint)
 	number(c, &k.Cluster.Founding)
 	k.Divergence.fields(c)
-	c.later()
+	c.optionalFields()
 	k.LastUse.fields(c)
 }
 
 func (k ClusterRecord) Marshal() ([]byte, error) {
-	c := appending(nil, "keepsake")
+	c := newEncoder(nil, "keepsake")
 	k.fields(&c)
-	return c.appended()
+	return c.finishEncoding()
 }
 
 func (k *ClusterRecord) Unmarshal(data []byte) error {
-	c := reading(data, "keepsake")
+	c := newDecoder(data, "keepsake")
 	k.fields(&c)
-	return c.done()
+	return c.finishDecoding()
 }
 
 // Cluster returns the zero value if there is no ticket.

@@ -9,29 +9,29 @@ import (
 	"github.com/raft/raft/internal/store"
 )
 
-// StartSettings is the part of a Config by which a member is told from a copy of its directory.
+// StartSettings is the part of a Config that distinguishes a member from a copy of its directory.
 type StartSettings struct {
 	ID               proto.NodeID
 	Address, Cluster string
 	Peers            map[proto.NodeID]string
 }
 
-// separation is what separateCopy has done.
-type separation uint8
+// Separation says what SeparateCopy has done.
+type Separation uint8
 
 const (
-	keptCluster       separation = iota
-	LeftCluster                  // as a copy
-	ReturnedToCluster            // after it had left as a copy
+	KeptCluster       Separation = iota // nothing has changed
+	LeftCluster                         // as a copy
+	ReturnedToCluster                   // after it had left as a copy
 )
 
 // SeparateCopy gives a storage another fingerprint if it is started as a copy, or gives it the former
 // one back. See [core.Core.Identify]. As in a recovery, the change takes effect with one Save. It returns
 // the storage to start the replica with.
-func SeparateCopy(ctx context.Context, storage store.Storage, as StartSettings) (store.Storage, separation, error) {
+func SeparateCopy(ctx context.Context, storage store.Storage, as StartSettings) (store.Storage, Separation, error) {
 	state, err := storage.Load()
 	if err != nil {
-		return nil, keptCluster, fmt.Errorf("raft: node %s cannot load its storage: %w", as.ID, err)
+		return nil, KeptCluster, fmt.Errorf("raft: node %s cannot load its storage: %w", as.ID, err)
 	}
 	unchanged := storage
 	if _, isDisk := storage.(*store.DiskStorage); !isDisk { // the replica must recognize a data directory
@@ -43,11 +43,11 @@ func SeparateCopy(ctx context.Context, storage store.Storage, as StartSettings) 
 		Fingerprint: hard.Fingerprint, Incarnation: hard.Incarnation, ElectionTimeout: 1,
 	}, state, 0, 0)
 	if isUsable := err == nil && hard.ID == as.ID && snapshots != nil; !isUsable {
-		return unchanged, keptCluster, nil // it is empty, or the replica says why it cannot start
+		return unchanged, KeptCluster, nil // it is empty, or the replica says why it cannot start
 	}
 	fingerprint, next := c.Identify(as.Peers)
 	if fingerprint == hard.Fingerprint {
-		return unchanged, keptCluster, nil
+		return unchanged, KeptCluster, nil
 	}
 	err = snapshots.CopyNewest(ctx, hard.Fingerprint, fingerprint, state.Compacted.Index)
 	if err == nil {
@@ -56,7 +56,7 @@ func SeparateCopy(ctx context.Context, storage store.Storage, as StartSettings) 
 	}
 	switch {
 	case err != nil:
-		return nil, keptCluster, fmt.Errorf("raft: node %s cannot change its storage to cluster %q: %w", as.ID, as.Cluster, err)
+		return nil, KeptCluster, fmt.Errorf("raft: node %s cannot change its storage to cluster %q: %w", as.ID, as.Cluster, err)
 	case next.FormerCluster == (proto.FormerCluster{}):
 		return storage, ReturnedToCluster, nil
 	default:

@@ -46,10 +46,11 @@ func (s Survivor) String() string {
 		s.ID, s.Fingerprint, s.LastIndex, s.LastTerm, s.CommitIndex, snapshot, proto.Configuration{Members: s.Members})
 }
 
-// inspection reads more of a storage than a start does.
-type inspection func(*store.DiskStorage) error
+// Inspection is a further check of a storage, beyond what a start reads.
+type Inspection func(*store.DiskStorage) error
 
-func InspectDataDir(dataDir string, more ...inspection) (survivor Survivor, err error) {
+// InspectDataDir is InspectDir for a directory of the operating system.
+func InspectDataDir(dataDir string, more ...Inspection) (survivor Survivor, err error) {
 	dir, err := existingDir(dataDir)
 	if err == nil {
 		survivor, err = InspectDir(vfs.OSForReading(), dir, more...)
@@ -80,7 +81,7 @@ func existingDir(dataDir string) (string, error) {
 	return dir, err
 }
 
-func visitLog(first proto.Index, visit func(proto.LogEntry) bool) inspection {
+func visitLog(first proto.Index, visit func(proto.LogEntry) bool) Inspection {
 	return func(storage *store.DiskStorage) error {
 		state, err := storage.Load()
 		if err != nil {
@@ -117,7 +118,8 @@ func verifySnapshots(storage *store.DiskStorage) (damage error) {
 	return damage
 }
 
-func InspectDir(fs vfs.FS, dir string, more ...inspection) (survivor Survivor, err error) {
+// InspectDir describes a data directory and runs further inspections, without changing any file.
+func InspectDir(fs vfs.FS, dir string, more ...Inspection) (survivor Survivor, err error) {
 	storage, err := store.OpenDiskStorage(fs, dir, wal.Options{ReadOnly: true})
 	if err != nil {
 		return Survivor{}, err

@@ -24,7 +24,7 @@ import (
 
 const survivorDir = "a.raft"
 
-// survivorDisk describes what b has, one of three voters. Entry 1 is the first configuration.
+// survivorDisk describes the disk of b, one of three voters. Entry 1 is the first configuration.
 type survivorDisk struct {
 	log       []raft.Term
 	term      raft.Term
@@ -138,7 +138,7 @@ func requireRecovered(t *testing.T, disk *vfs.Memory, s survivorDisk, before raf
 	last := state.HardState.Configurations[len(state.HardState.Configurations)-1]
 	alone, err := proto.DecodeConfiguration(last.Index, last.Data)
 	require.NoError(t, err)
-	require.Equal(t, map[raft.NodeID]proto.Origin{"b": {Disk: state.HardState.Incarnation}}, alone.Origins, "the log names nobody else")
+	require.Equal(t, map[raft.NodeID]proto.Origin{"b": {Disk: state.HardState.Incarnation}}, alone.Origins, "the log names no other member")
 
 	runSurvivor(t, disk, func(t *testing.T, node *raft.Node, machine *transcript) {
 		status := node.Status()
@@ -153,8 +153,7 @@ func requireRecovered(t *testing.T, disk *vfs.Memory, s survivorDisk, before raf
 	require.False(t, hasLeftovers(disk))
 }
 
-// A survivor becomes the only member, with all that it had, the entries too that are not
-// known to be committed.
+// A survivor becomes the only member. It keeps all its entries, including those not known to be committed.
 func TestRecoverCluster(t *testing.T) {
 	for name, s := range survivors {
 		t.Run(name, func(t *testing.T) {
@@ -176,8 +175,8 @@ func TestRecoverCluster(t *testing.T) {
 	}
 }
 
-// The power goes at every operation of a recovery: the directory is as it was, and can be
-// recovered, or it is recovered.
+// The power fails at each operation of a recovery. Afterwards the directory is either recovered, or unchanged and
+// still recoverable.
 func TestCrashInRecovery(t *testing.T) {
 	t.Parallel()
 	seeds := uint64(5)
@@ -207,7 +206,7 @@ func TestCrashInRecovery(t *testing.T) {
 					files := disk.Files()
 					found, err := recovery.InspectDir(disk, survivorDir)
 					require.NoError(t, err, "%v at %d", mode, at)
-					require.Equal(t, files, disk.Files(), "%v at %d: what a recovery has left undone stays so", mode, at)
+					require.Equal(t, files, disk.Files(), "%v at %d: inspection does not complete a recovery", mode, at)
 					if found.Fingerprint == before.Fingerprint {
 						require.Equal(t, before, found, "%v at %d", mode, at)
 						_, err = recovery.RecoverDir(disk, survivorDir, member, oddNumber)
@@ -226,8 +225,8 @@ func TestCrashInRecovery(t *testing.T) {
 	}
 }
 
-// What a crash has left of a recovery that did not take place is gone after the next start.
-func TestLeftoverOfARecoveryGoes(t *testing.T) {
+// The next start removes the files of a recovery that crashed before it took effect.
+func TestStartRemovesLeftoversOfARecovery(t *testing.T) {
 	disk := survivors["log behind a snapshot"].write(t)
 	before, err := recovery.InspectDir(disk, survivorDir)
 	require.NoError(t, err)
@@ -241,18 +240,18 @@ func TestLeftoverOfARecoveryGoes(t *testing.T) {
 	})
 }
 
-// refusedMembers are what RecoverCluster does not take for b, whose address is known.
+// refusedMembers are the members that RecoverCluster refuses for the directory of b.
 var refusedMembers = map[string]raft.Member{
 	"no id":            {},
 	"another id":       {ID: "a"},
 	"a learner":        {ID: "b", Role: raft.Learner},
 	"no role":          {ID: "b", Role: 9},
 	"a long address":   {ID: "b", Address: strings.Repeat("x", proto.MaxAddressBytes+1)},
-	"a lot of it":      {ID: "b", Metadata: make([]byte, proto.MaxMetadataBytes+1)},
-	"another id, alas": {ID: "B"},
+	"large metadata":   {ID: "b", Metadata: make([]byte, proto.MaxMetadataBytes+1)},
+	"id in upper case": {ID: "B"},
 }
 
-// A recovery that would be a mistake is refused, and then no file is changed.
+// A refused recovery changes no file.
 func TestRecoveryIsRefused(t *testing.T) {
 	for name, member := range refusedMembers {
 		t.Run(name, func(t *testing.T) {
@@ -297,7 +296,7 @@ func TestRecoveryIsRefused(t *testing.T) {
 	})
 }
 
-// Damage is told, with the files as they are, whichever file it is in.
+// Damage in any file is reported, and no file is changed.
 func TestRecoveryRefusesDamage(t *testing.T) {
 	whole := survivors["log behind a snapshot"].write(t)
 	for _, name := range slices.Sorted(maps.Keys(whole.Files())) {
@@ -319,8 +318,8 @@ func TestRecoveryRefusesDamage(t *testing.T) {
 	}
 }
 
-// The only member of a cluster has given its disk up, since a stranger took it for a founder that had
-// lost it. It leads again once it is recovered, with all that it had.
+// The only member of a cluster has abandoned its disk, because a node of another cluster mistook it for a wiped
+// founder. After a recovery it leads again, with all its entries.
 func TestSoleMemberThatGaveItsDiskUpIsRecovered(t *testing.T) {
 	disk := vfs.NewMemory()
 	storage, err := store.OpenDiskStorage(disk, survivorDir, wal.Options{SegmentBytes: 64 << 10, Inline: true})

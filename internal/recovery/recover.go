@@ -23,7 +23,7 @@ func RecoverDir(fs vfs.FS, dir string, member proto.Member, draw func() uint64) 
 	if err != nil {
 		return Survivor{}, err
 	}
-	if _, err := survivor.alone(member); err != nil {
+	if _, err := survivor.soleMemberConfiguration(member); err != nil {
 		return Survivor{}, err
 	}
 	if err := survivor.checkRepair(fs, dir); err != nil {
@@ -39,8 +39,8 @@ func RecoverDir(fs vfs.FS, dir string, member proto.Member, draw func() uint64) 
 	return survivor, storage.Close()
 }
 
-// checkRepair returns an error if the survivor has given up more for a repair than it has got back. A
-// durable state machine would be ahead of its log, and skip the commands of the new history.
+// checkRepair returns an error if the survivor is in a repair, and has not caught up with the log that it gave up.
+// A durable state machine would be ahead of its log, and skip the commands of the new history.
 func (s Survivor) checkRepair(fs vfs.FS, dir string) error {
 	data, isBehind, err := quarantine.Ticket(fs, dir)
 	if data != nil {
@@ -66,7 +66,7 @@ func recoverStorage(storage *store.DiskStorage, member proto.Member, draw func()
 		return Survivor{}, err
 	}
 	survivor := survivorOf(c)
-	next, err := survivor.alone(member)
+	next, err := survivor.soleMemberConfiguration(member)
 	if err != nil {
 		return Survivor{}, err
 	}
@@ -91,8 +91,8 @@ func drawFingerprint(draw func() uint64) (f [16]byte) {
 	return f
 }
 
-// alone returns the configuration in which the survivor is the only member.
-func (s Survivor) alone(member proto.Member) (proto.Configuration, error) {
+// soleMemberConfiguration returns the configuration in which the survivor is the only member.
+func (s Survivor) soleMemberConfiguration(member proto.Member) (proto.Configuration, error) {
 	known, belongs := proto.Configuration{Members: s.Members}.Member(s.ID)
 	others := 0
 	for _, m := range s.Members {

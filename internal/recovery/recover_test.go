@@ -8,9 +8,9 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// A learner that has survived, and a voter in a joint phase of which it is half of, can be
-// recovered; one that leads without the others needs no recovery.
-func TestWhoCanBeRecovered(t *testing.T) {
+// A learner can be recovered, and so can a voter of either half of a joint configuration. A sole voter needs no
+// recovery.
+func TestRolesThatCanBeRecovered(t *testing.T) {
 	for name, test := range map[string]struct {
 		members []proto.Member
 		can     bool
@@ -22,7 +22,7 @@ func TestWhoCanBeRecovered(t *testing.T) {
 		"only voter of members": {[]proto.Member{{ID: "a", Role: proto.Learner}, {ID: "b", Role: proto.Voter, Address: "b"}}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			next, err := Survivor{ID: "b", Members: test.members}.alone(proto.Member{ID: "b"})
+			next, err := Survivor{ID: "b", Members: test.members}.soleMemberConfiguration(proto.Member{ID: "b"})
 			if !test.can {
 				require.ErrorIs(t, err, proto.ErrInvalidChange)
 				return
@@ -33,20 +33,20 @@ func TestWhoCanBeRecovered(t *testing.T) {
 	}
 }
 
-func TestWhoCannotBeRecovered(t *testing.T) {
-	t.Run("once too often", func(t *testing.T) {
+func TestSurvivorsThatCannotBeRecovered(t *testing.T) {
+	t.Run("no history is left", func(t *testing.T) {
 		last := Survivor{ID: "b", Term: 0xffff_0000_0000 - 1, Members: []proto.Member{{ID: "a", Role: proto.Voter}, {ID: "b", Role: proto.Voter, Address: "b"}}}
-		_, err := last.alone(proto.Member{ID: "b"})
+		_, err := last.soleMemberConfiguration(proto.Member{ID: "b"})
 		require.NoError(t, err)
 		last.Term++
-		_, err = last.alone(proto.Member{ID: "b"})
+		_, err = last.soleMemberConfiguration(proto.Member{ID: "b"})
 		require.ErrorIs(t, err, proto.ErrInvalidChange)
 		require.ErrorContains(t, err, "no cluster can be recovered after term 281470681743359")
 	})
 
 	t.Run("no member", func(t *testing.T) {
-		stranger := Survivor{ID: "b", Members: []proto.Member{{ID: "a", Role: proto.Voter}, {ID: "c", Role: proto.Voter}}}
-		_, err := stranger.alone(proto.Member{ID: "b"})
+		nonMember := Survivor{ID: "b", Members: []proto.Member{{ID: "a", Role: proto.Voter}, {ID: "c", Role: proto.Voter}}}
+		_, err := nonMember.soleMemberConfiguration(proto.Member{ID: "b"})
 		require.ErrorIs(t, err, proto.ErrInvalidChange)
 		require.ErrorContains(t, err, "b is not a member")
 	})

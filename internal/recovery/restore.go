@@ -64,7 +64,8 @@ func backupError(action string, err error) error {
 	}
 }
 
-// RestoreDir takes all random numbers from draw.
+// RestoreDir fills an empty directory from a backup, as the only member of a new cluster. All random numbers come
+// from draw.
 func RestoreDir(fs vfs.FS, r io.Reader, dir string, member proto.Member, draw func() uint64) error {
 	return fillDir(fs, dir, func(fs vfs.FS) error {
 		source, m, err := OpenBackup(r)
@@ -86,10 +87,10 @@ func writeRestored(fs vfs.FS, source io.Reader, m proto.BackupMetadata, dir stri
 	if err := core.CheckMembers(alone); err != nil {
 		return err
 	}
-	settled := proto.ConfigurationEntry{Index: m.Index, Data: alone.Encode()}
+	configuration := proto.ConfigurationEntry{Index: m.Index, Data: alone.Encode()}
 	state := &proto.HardState{
 		ID: member.ID, Term: proto.NextHistory(m.Term, draw()), VotedFor: member.ID, VotedDisk: disk,
-		Incarnation: disk, Fingerprint: drawFingerprint(draw), Configurations: []proto.ConfigurationEntry{settled},
+		Incarnation: disk, Fingerprint: drawFingerprint(draw), Configurations: []proto.ConfigurationEntry{configuration},
 	}
 	if proto.HistoryOf(state.Term) > proto.LastHistory {
 		return fmt.Errorf("%w: a log in term %d cannot begin anew once more", proto.ErrInvalidChange, m.Term)
@@ -99,7 +100,7 @@ func writeRestored(fs vfs.FS, source io.Reader, m proto.BackupMetadata, dir stri
 		return err
 	}
 	store.SnapshotsOf(storage).Options.WriteBehind = true // no log waits for this disk
-	err = store.SnapshotsOf(storage).CopyFrom(source, state.Fingerprint, proto.SnapshotMetadata{EntryID: m.EntryID, Configuration: settled, Sessions: m.Sessions})
+	err = store.SnapshotsOf(storage).CopyFrom(source, state.Fingerprint, proto.SnapshotMetadata{EntryID: m.EntryID, Configuration: configuration, Sessions: m.Sessions})
 	if err == nil {
 		err = storage.Save(proto.SaveBatch{HardState: state, Compacted: m.EntryID, Commit: m.Index})
 	}

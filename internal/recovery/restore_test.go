@@ -80,7 +80,7 @@ func TestCrashedRestoreIsRefusedAndRepeated(t *testing.T) {
 	}
 }
 
-func TestRestoreThatMeetsADiskErrorIsUndone(t *testing.T) {
+func TestRestoreIsUndoneAfterADiskError(t *testing.T) {
 	for name, target := range restoreTargets(t) {
 		before, missing := target.ListAll(restoredDir)
 		for operation := 1; ; operation++ {

@@ -24,7 +24,7 @@ import (
 
 const snapshotsDir = "snapshots"
 
-// systemNames are what systems put into an empty volume.
+// systemNames are the files that operating systems put into an empty volume.
 var systemNames = []string{"lost+found", ".snapshot", ".zfs", ".fseventsd", ".Spotlight-V100", ".Trashes", ".DS_Store", "System Volume Information", "$RECYCLE.BIN"}
 
 // fillDir calls write, which makes a log and snapshots in dir through the file system that it is given.
@@ -133,7 +133,7 @@ func (d stagingDir) fill(write func(vfs.FS) error) error {
 		err = d.removeData()
 	}
 	if err == nil {
-		err = write(inside{d.fs})
+		err = write(stagingFS{d.fs})
 	}
 	if err == nil {
 		err = d.unmark()
@@ -199,12 +199,12 @@ func (d stagingDir) unmark() error {
 	return d.fs.SyncDir(d.name)
 }
 
-// inside is the file system for the one writer, whom neither the lock nor the mark keeps out.
-type inside struct{ vfs.FS }
+// stagingFS is the file system of the restore's own writer. It hides the lock and the unfinished mark.
+type stagingFS struct{ vfs.FS }
 
-func (inside) Lock(string) (io.Closer, error) { return io.NopCloser(nil), nil }
+func (stagingFS) Lock(string) (io.Closer, error) { return io.NopCloser(nil), nil }
 
-func (fs inside) List(dir string) ([]string, error) {
+func (fs stagingFS) List(dir string) ([]string, error) {
 	names, err := fs.FS.List(dir)
 	return slices.DeleteFunc(names, func(name string) bool { return name == wal.UnfinishedName }), err
 }

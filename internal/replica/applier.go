@@ -32,9 +32,9 @@ type applier struct {
 	storage   store.Storage // for entries that are not in memory
 	readBytes int           // how many bytes are read at once
 
-	kept    proto.Index // see [core.Driver]: commands up to here change only the sessions
-	reached proto.Index // the last entry that the state machine and the sessions reflect, unless halfway is set
-	halfway bool        // a change of the state has begun and not ended
+	alreadyApplied proto.Index // the state machine has these entries already, so they change only the sessions
+	reached        proto.Index // the last entry that the state machine and the sessions reflect, unless midChange is set
+	midChange      bool        // a change of the state has begun and not ended
 
 	mu      sync.Mutex        // guards waiting, which a node that stops claims too
 	waiting []core.WaitingRun // callers of the present task that are not answered yet, in order
@@ -115,11 +115,11 @@ func (a *applier) applyAll(task *core.ApplyTask) error {
 		if err != nil {
 			return fmt.Errorf("entries %d to %d of the log cannot be read to apply them: %w", next, task.Last, err)
 		}
-		a.halfway = true
-		if err := a.feed(entries); err != nil || a.stopped.Load() {
+		a.midChange = true
+		if err := a.applyInChunks(entries); err != nil || a.stopped.Load() {
 			return err
 		}
-		a.reached, a.halfway = proto.LastIndex(entries), false
+		a.reached, a.midChange = proto.LastIndex(entries), false
 		next = proto.LastIndex(entries) + 1
 		a.report(core.EntriesApplied{Index: next - 1, Bytes: entries.Size(), Done: next > task.Last})
 	}
@@ -138,10 +138,10 @@ func (a *applier) entries(task *core.ApplyTask, first proto.Index) (proto.Entrie
 	return entries, err
 }
 
-// feed applies entries in chunks, and answers their proposers after each. A BatchStateMachine gets
-// as many commands as there are. For any other one the chunks grow from one command to two, four
-// and so on while they are fast. So many answers are given together, and none waits for long.
-func (a *applier) feed(entries proto.Entries) error {
+// applyInChunks applies entries in chunks, and answers their proposers after each. A BatchStateMachine gets
+// all commands at once. For any other state machine the chunks double from one command while they
+// are fast. That batches the answers without delaying any for long.
+func (a *applier) applyInChunks(entries proto.Entries) error {
 	start := a.now()
 	reported := start
 	for entry := range entries.All() {
@@ -156,7 +156,7 @@ func (a *applier) feed(entries proto.Entries) error {
 		if len(a.commands) < a.size {
 			continue
 		}
-		if err := a.apply(); err != nil || a.stopped.Load() {
+		if err := a.applyChunk(); err != nil || a.stopped.Load() {
 			return err
 		}
 		now := a.now()
@@ -171,12 +171,12 @@ func (a *applier) feed(entries proto.Entries) error {
 		}
 		start = now
 	}
-	return a.apply()
+	return a.applyChunk()
 }
 
 // commandIn returns the command of an entry, if it has one to execute.
 func (a *applier) commandIn(entry proto.LogEntry) (command []byte, ok bool) {
-	if entry.Index <= a.kept {
+	if entry.Index <= a.alreadyApplied {
 		replaySession(a.sessions, entry)
 		return nil, false
 	}
@@ -192,8 +192,8 @@ func (a *applier) commandIn(entry proto.LogEntry) (command []byte, ok bool) {
 	}
 }
 
-// apply applies the gathered commands, and answers their proposers.
-func (a *applier) apply() error {
+// applyChunk applies the gathered commands, and answers their proposers.
+func (a *applier) applyChunk() error {
 	n := len(a.commands)
 	if n == 0 && len(a.steps) == 0 {
 		return nil
@@ -324,7 +324,7 @@ func (a *applier) restore(id proto.EntryID) (err error) {
 		return nil
 	}
 	if err == nil {
-		a.halfway = true
+		a.midChange = true
 		err = errors.Join(a.restoreSessions(reader), a.restoreFrom(reader), reader.Close())
 	}
 	if err != nil {
@@ -333,7 +333,7 @@ func (a *applier) restore(id proto.EntryID) (err error) {
 		}
 		return fmt.Errorf("state machine could not restore the snapshot of entry %d: %w", id.Index, store.DiskError(err))
 	}
-	a.reached, a.halfway = id.Index, false
+	a.reached, a.midChange = id.Index, false
 	a.report(core.SnapshotRestored{ID: id, Size: uint64(reader.Info().Size)})
 	return nil
 }
@@ -352,7 +352,7 @@ func (a *applier) restoreSessions(reader *snapshot.Reader) error {
 }
 
 func (a *applier) restoreFrom(reader *snapshot.Reader) error {
-	if proto.Index(reader.Info().Index) <= a.kept {
+	if proto.Index(reader.Info().Index) <= a.alreadyApplied {
 		return nil // the state must not go back
 	}
 	err := a.machine.Restore(a.ctx, reader, reader.DataSize())

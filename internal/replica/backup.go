@@ -17,7 +17,7 @@ const maxSpoolBytes = 16 << 20
 
 // BackupJob is the [proto.BackupTarget] of a caller of Backup.
 type BackupJob struct {
-	begun chan proto.SnapshotMetadata // receives what belongs to the state, before that
+	begun chan proto.SnapshotMetadata // receives the metadata before the state
 	state *backup.Spool
 }
 
@@ -35,8 +35,8 @@ func (j *BackupJob) Write(state []byte) (int, error) { return j.state.Write(stat
 
 func (j *BackupJob) Abort(err error) { j.state.End(err) }
 
-// End tells the reader of the state that nothing follows. Only io.EOF itself says that the state is
-// complete, so an error is wrapped: the state machine may fail with io.EOF too.
+// End signals the end of the state to its reader. Only io.EOF itself means that the state is complete, so an error
+// is wrapped: the state machine may fail with io.EOF too.
 func (j *BackupJob) End(_ proto.Index, err error) {
 	if err == nil {
 		j.state.End(io.EOF)

@@ -7,8 +7,8 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// ContextError returns the error of ctx, with its cause if that is another. The cause may be the
-// outcome of another command, which must not pass for the outcome of this one.
+// ContextError returns the error of ctx, with its cause if that differs. The cause may be the outcome of another
+// command, which errors.Is must not mistake for the outcome of this one.
 func ContextError(ctx context.Context) error {
 	err, cause := ctx.Err(), context.Cause(ctx)
 	switch {

@@ -5,10 +5,10 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// inherited returns what the disk that follows a repair must know about the state machine. If that has
+// inheritedRecord returns what the disk that follows a repair must know about the state machine. If that has
 // kept its state, the finding about it still holds. If the damaged disk could not be read, there may
 // have been a finding.
-func (r *Replica) inherited() proto.Learned {
+func (r *Replica) inheritedRecord() proto.Learned {
 	switch last := r.divergence; {
 	case !r.keepsState():
 		return proto.Learned{}

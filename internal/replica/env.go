@@ -10,7 +10,7 @@ import (
 	"github.com/raft/raft/internal/vfs"
 )
 
-// These types of package core cross the border of a replica as they are.
+// These aliases let an Env use the types of package core without importing it.
 type (
 	CoreSettings   = core.Settings
 	DriverSettings = core.DriverSettings
@@ -30,7 +30,8 @@ type Env interface {
 
 	// UpdatePeers replaces the addresses of other nodes, before the requests that follow.
 	UpdatePeers(addresses map[proto.NodeID]string)
-	// Send sends a request, and posts answered. For entries it may post AppendLost or AppendUnsent.
+	// Send sends a request, and reports the result with [Replica.Answered]. For entries it uses
+	// [Replica.AppendAnswered], [Replica.AppendLost] or [Replica.AppendUnsent].
 	Send(core.Request)
 	// Call makes a call for a procedure, until ctx ends, and passes the outcome to done. It also works between
 	// two disks.
@@ -53,8 +54,9 @@ type Env interface {
 
 	// Log logs a line. shortage is why the disk does not answer, if that is known.
 	Log(n core.LogLine, shortage error)
-	// Warn logs a failure that the replica can live with. Any goroutine may call it.
+	// Warn logs a failure that does not stop the replica. Any goroutine may call it.
 	Warn(action string, err error)
+	// ShowLeadership reports a change of the leader or the term.
 	ShowLeadership(Leadership)
 	// CallBack passes an error to a callback, which must not hold up the turn. Any goroutine may call it.
 	CallBack(done Caller, err error)
@@ -69,11 +71,11 @@ type scheduler interface {
 // RepairEnv is the part of an [Env] that a repair needs. Its methods may block, so only jobs call them.
 type RepairEnv interface {
 	DataDir() (vfs.FS, string)
-	// CheckFiles returns what a pass of [Replica.Scrub] at full speed has found within MaxAge.
+	// CheckFiles returns the result of a [Replica.Scrub] at full speed that has ended within maxAge.
 	CheckFiles(ctx context.Context, maxAge time.Duration) error
 	// CloseDisk waits for all work on the disk, and closes its storage. It returns what [Replica.Release] does.
 	CloseDisk() (isIntact bool)
-	// Listen has requests of peers delivered, unless they are already.
+	// Listen starts to deliver the requests of peers, unless it already does.
 	Listen() error
 	// OpenDisk opens the storage, and calls [Replica.Start].
 	OpenDisk(context.Context) error
@@ -85,6 +87,7 @@ type Job struct {
 	Do   func() core.Event // may return nil
 }
 
+// JobKind says what a [Job] does, so that an env can choose where it runs and when to wait for it.
 type JobKind uint8
 
 const (
@@ -98,7 +101,7 @@ const (
 
 	// These do not belong to a disk.
 	JobAdmit        // calls Config.Admit
-	JobCheckFiles   // waits for a pass over the files
+	JobCheckFiles   // waits for a scrub
 	JobBetweenDisks // closes a damaged disk, moves its files, or opens the next one
 )
 

@@ -9,30 +9,30 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// inbox holds what other goroutines leave for the event loop. Its lock is held only to swap slices,
+// Inbox holds what other goroutines leave for the event loop. Its lock is held only to swap slices,
 // or to copy a bounded amount: one command below LargeCommand, for which a new body may be
 // allocated, or the rest of a body that is dequeued after callers have cancelled or while it is
 // less than half full.
-type inbox struct {
+type Inbox struct {
 	maxPendingBytes int
 	maxBatchBytes   int
 	scheduler       scheduler
 
-	mu     sync.Mutex // guards what follows
-	events []core.Event
-	asked  []chan<- proto.Status // callers of Node.Status
-	closed error                 // why the inbox accepts nothing; nil while it is open
-	Ended  chan struct{}         // closed when the inbox is
+	mu             sync.Mutex // guards what follows
+	events         []core.Event
+	statusRequests []chan<- proto.Status // callers of Node.Status
+	closed         error                 // why the inbox accepts nothing; nil while it is open
+	Ended          chan struct{}         // closed when the inbox is
 	readQueue
 	proposalQueue
 }
 
-func newInbox(maxPendingBytes, maxBatchBytes int, s scheduler) *inbox {
-	return &inbox{maxPendingBytes: maxPendingBytes, maxBatchBytes: maxBatchBytes, scheduler: s, Ended: make(chan struct{})}
+func newInbox(maxPendingBytes, maxBatchBytes int, s scheduler) *Inbox {
+	return &Inbox{maxPendingBytes: maxPendingBytes, maxBatchBytes: maxBatchBytes, scheduler: s, Ended: make(chan struct{})}
 }
 
 // post leaves an event for the loop. It reports false if the inbox is closed.
-func (q *inbox) post(event core.Event) bool {
+func (q *Inbox) post(event core.Event) bool {
 	q.mu.Lock()
 	open := q.closed == nil
 	if open {
@@ -47,26 +47,26 @@ func (q *inbox) post(event core.Event) bool {
 }
 
 // ClosedBecause returns why the inbox is closed, or nil.
-func (q *inbox) ClosedBecause() error {
+func (q *Inbox) ClosedBecause() error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.closed
 }
 
 // Ask requests the status from the loop. It reports false if the inbox is closed.
-func (q *inbox) Ask(answer chan<- proto.Status) bool {
+func (q *Inbox) Ask(answer chan<- proto.Status) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.closed != nil {
 		return false
 	}
-	q.asked = append(q.asked, answer)
+	q.statusRequests = append(q.statusRequests, answer)
 	q.scheduler.Wake()
 	return true
 }
 
 // unlock unlocks mu, and then wakes the callers that were granted room. They may be many.
-func (q *inbox) unlock() {
+func (q *Inbox) unlock() {
 	granted := q.granted
 	q.granted = nil
 	q.mu.Unlock()
@@ -77,14 +77,14 @@ func (q *inbox) unlock() {
 
 // dequeued is what the loop takes out of the inbox.
 type dequeued struct {
-	events  []core.Event
-	asked   []chan<- proto.Status
-	batches []*batch
-	more    bool // proposals are left
-	reading bool // reads are left
+	events         []core.Event
+	statusRequests []chan<- proto.Status
+	batches        []*batch
+	hasProposals   bool // proposals are left
+	hasReads       bool // reads are left
 }
 
-// advance passes it to the driver.
+// advance passes the events and the batches to the driver.
 func (in *dequeued) advance(d *core.Driver, now time.Duration) core.Work {
 	commands := make([]*core.CommandBatch, 0, 8) // on the stack, unless there are more
 	for _, b := range in.batches {
@@ -100,22 +100,22 @@ func (in *dequeued) advance(d *core.Driver, now time.Duration) core.Work {
 // hasMoreFor reports whether the driver has a use for what dequeue left in the inbox. The loop must
 // then continue at once, because nothing else wakes it.
 func (in *dequeued) hasMoreFor(d *core.Driver) bool {
-	return in.more && d.ProposalRoom() > 0 || in.reading && d.WantsReads()
+	return in.hasProposals && d.ProposalRoom() > 0 || in.hasReads && d.WantsReads()
 }
 
 // dequeue returns all events, about room bytes of proposals, and the gathered reads if reads is
 // set. The inbox reuses the given slice for new events.
-func (q *inbox) dequeue(events []core.Event, room int, reads bool) dequeued {
+func (q *Inbox) dequeue(events []core.Event, room int, reads bool) dequeued {
 	q.mu.Lock()
 	defer q.unlock()
-	out := dequeued{events: q.events, asked: q.asked}
-	q.events, q.asked = events[:0], nil
+	out := dequeued{events: q.events, statusRequests: q.statusRequests}
+	q.events, q.statusRequests = events[:0], nil
 	if reads {
 		out.events = q.dequeueReads(out.events)
 	}
-	out.reading = len(q.reads) > 0
+	out.hasReads = len(q.reads) > 0
 	out.batches = q.dequeueBatches(room)
-	out.more = len(q.batches) > 0
+	out.hasProposals = len(q.batches) > 0
 	if len(out.batches) > 0 {
 		q.grantRoom()
 	}
@@ -123,7 +123,7 @@ func (q *inbox) dequeue(events []core.Event, room int, reads bool) dequeued {
 }
 
 // close makes the inbox refuse everything with err, and returns what is left in it.
-func (q *inbox) close(err error) dequeued {
+func (q *Inbox) close(err error) dequeued {
 	q.mu.Lock()
 	defer q.unlock()
 	if q.closed != nil {
@@ -132,7 +132,7 @@ func (q *inbox) close(err error) dequeued {
 	q.closed = err
 	close(q.Ended)
 	q.grantRoom() // callers that wait for room find out that the inbox is closed
-	out := dequeued{events: q.dequeueReads(q.events), asked: q.asked, batches: q.dequeueBatches(math.MaxInt)}
-	q.events, q.asked = nil, nil
+	out := dequeued{events: q.dequeueReads(q.events), statusRequests: q.statusRequests, batches: q.dequeueBatches(math.MaxInt)}
+	q.events, q.statusRequests = nil, nil
 	return out
 }

@@ -18,7 +18,7 @@ import (
 
 var ignoreOutcome = Callback(func(proto.Result, error) {})
 
-// Small commands fill the queue by what they cost, not by their own bytes.
+// A small command counts against the queue's bound with its overhead, not only with its bytes.
 func TestQueueCountsWhatACommandCosts(t *testing.T) {
 	const bound = 1 << 20
 	q := newInbox(bound, 1<<16, new(manualEnv))
@@ -30,10 +30,10 @@ func TestQueueCountsWhatACommandCosts(t *testing.T) {
 	require.Greater(t, n, bound/core.ProposalBytes*9/10)
 }
 
-// A batch of large commands is full when no other one fits: what it has allocated is not more.
+// A batch of large commands allocates little more than the commands that fit into it.
 func TestBatchesOfLargeCommandsAreFull(t *testing.T) {
 	const size = 64 << 10
-	q := newInbox(64<<20, 256<<10, new(manualEnv)) // a batch has room for three, with what each has around it
+	q := newInbox(64<<20, 256<<10, new(manualEnv)) // a batch has room for three encoded commands
 	for range 40 {
 		require.NoError(t, q.Enqueue(proto.EntryCommand, make([]byte, size), ignoreOutcome))
 	}
@@ -44,9 +44,9 @@ func TestBatchesOfLargeCommandsAreFull(t *testing.T) {
 	}
 }
 
-// A large command has a batch of its own, in its turn, and has no say in how much room the
-// small ones after it get.
-func TestLargeCommandsHaveBatchesOfTheirOwn(t *testing.T) {
+// A large command gets a separate batch, in order. It does not affect the capacity of later batches of small
+// commands.
+func TestLargeCommandsGetSeparateBatches(t *testing.T) {
 	q := newInbox(64<<20, 256<<10, new(manualEnv))
 	sizes := []int{1, LargeCommand, 2, 3, LargeCommand + 1, LargeCommand + 2, 4}
 	for _, size := range sizes {
@@ -71,8 +71,8 @@ func TestLargeCommandsHaveBatchesOfTheirOwn(t *testing.T) {
 	require.Less(t, cap(q.batches[0].Body), 256)
 }
 
-// Small commands beside large ones have the room that such many have needed before, and take no
-// more memory than they count where each waits behind another large one.
+// Between large commands, small ones still get a batch sized by earlier small ones. If the two alternate, the
+// small ones allocate little more than they count.
 func TestSmallCommandsBesideLargeOnes(t *testing.T) {
 	q := newInbox(64<<20, 256<<10, new(manualEnv))
 	enqueue := func(size int) {
@@ -89,7 +89,7 @@ func TestSmallCommandsBesideLargeOnes(t *testing.T) {
 	for range 256 {
 		enqueue(128)
 	}
-	require.Len(t, q.dequeue(nil, 1<<30, true).batches, 1, "the large one has said nothing about them")
+	require.Len(t, q.dequeue(nil, 1<<30, true).batches, 1, "the large command does not affect their batch")
 
 	for range 100 {
 		enqueue(LargeCommand)
@@ -102,23 +102,23 @@ func TestSmallCommandsBesideLargeOnes(t *testing.T) {
 	require.Less(t, allocated, q.pending*11/10)
 }
 
-// What was taken is not kept by the queue of what is left.
-func TestQueueForgetsWhatWasTaken(t *testing.T) {
+// The queue keeps no reference to dequeued batches.
+func TestQueueFreesDequeuedBatches(t *testing.T) {
 	q := newInbox(64<<20, 256<<10, new(manualEnv))
 	for range 3 {
 		require.NoError(t, q.Enqueue(proto.EntryCommand, make([]byte, LargeCommand), ignoreOutcome))
 	}
 	taken := weak.Make(q.dequeue(nil, 1, true).batches[0])
 	require.Len(t, q.batches, 2)
-	require.Zero(t, testing.AllocsPerRun(10, func() { q.dequeue(nil, 0, true) }), "nothing was taken")
+	require.Zero(t, testing.AllocsPerRun(10, func() { q.dequeue(nil, 0, true) }), "nothing was dequeued")
 	runtime.GC()
 	require.Nil(t, taken.Value())
 	runtime.KeepAlive(q)
 }
 
-// A large command is encoded between getting room and taking its place: its caller may
-// leave after that, and the queue may be closed before.
-func TestLargeCommandThatIsNotTaken(t *testing.T) {
+// A large command is encoded after its room is reserved, and before it is queued. Its caller may cancel after
+// that, and the queue may be closed before.
+func TestLargeCommandIsCancelledOrRefused(t *testing.T) {
 	q := newInbox(64<<20, 256<<10, new(manualEnv))
 	w := NewWaiter()
 	require.NoError(t, q.Enqueue(proto.EntryCommand, make([]byte, LargeCommand), w))
@@ -135,8 +135,8 @@ func TestLargeCommandThatIsNotTaken(t *testing.T) {
 	require.Empty(t, q.batches)
 }
 
-// The loop takes about as much as there is room for, and is told of the rest.
-func TestQueueIsTakenAsFarAsThereIsRoom(t *testing.T) {
+// The loop dequeues about as much as it has room for, and learns that more is left.
+func TestDequeueStopsWhenTheRoomIsFull(t *testing.T) {
 	q := newInbox(1<<20, 1000, new(manualEnv))
 	for range 50 {
 		require.NoError(t, q.Enqueue(proto.EntryCommand, make([]byte, 400), ignoreOutcome))
@@ -144,7 +144,7 @@ func TestQueueIsTakenAsFarAsThereIsRoom(t *testing.T) {
 	pending := q.pending
 	require.Empty(t, q.dequeue(nil, 0, true).batches)
 	first := q.dequeue(nil, 1500, true)
-	require.True(t, first.more)
+	require.True(t, first.hasProposals)
 	size, last := 0, first.batches[len(first.batches)-1].Size()
 	for _, b := range first.batches {
 		size += b.Size()
@@ -154,13 +154,12 @@ func TestQueueIsTakenAsFarAsThereIsRoom(t *testing.T) {
 	require.Less(t, size-last, 1500)
 	require.Equal(t, pending-size, q.pending)
 	rest := q.dequeue(nil, 1<<30, true)
-	require.False(t, rest.more)
+	require.False(t, rest.hasProposals)
 	require.Zero(t, q.pending)
 }
 
-// Many callers that leave at the same moment hold nobody up: each costs about as
-// much as the one before.
-func TestManyCallersLeaveAFullQueueAtOnce(t *testing.T) {
+// Many callers may cancel at the same moment. Each cancellation takes about constant time.
+func TestManyWaitsForRoomAreCancelledAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := newInbox(1000, 1000, new(manualEnv))
 		require.NoError(t, q.Enqueue(proto.EntryCommand, make([]byte, 900), ignoreOutcome))
@@ -184,7 +183,7 @@ func TestManyCallersLeaveAFullQueueAtOnce(t *testing.T) {
 		require.Zero(t, q.cancelledWaits)
 		require.Equal(t, ProposalSize(900), q.pending)
 
-		// Who comes after them gets the room, once there is some.
+		// A later caller gets the room once there is some.
 		last := make(chan error, 1)
 		go func() {
 			last <- q.EnqueueWait(t.Context(), proto.EntryCommand, make([]byte, 900), ignoreOutcome)
@@ -197,8 +196,8 @@ func TestManyCallersLeaveAFullQueueAtOnce(t *testing.T) {
 	})
 }
 
-// Callers that leave while others stay are passed over.
-func TestCallersBehindOneThatLeftGetTheirTurn(t *testing.T) {
+// Cancelled waits are skipped.
+func TestCancelledWaitsForRoomAreSkipped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := newInbox(1000, 1000, new(manualEnv))
 		require.NoError(t, q.Enqueue(proto.EntryCommand, make([]byte, 900), ignoreOutcome))
@@ -228,9 +227,8 @@ func TestCallersBehindOneThatLeftGetTheirTurn(t *testing.T) {
 	})
 }
 
-// Room goes to those who wait for it in turn: nobody who comes later overtakes them, and who
-// leaves lets those behind go on who need less.
-func TestRoomGoesInTurn(t *testing.T) {
+// Callers get room in the order of their arrival. If one cancels, later callers that need less proceed.
+func TestRoomIsGrantedInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := newInbox(1000, 1000, new(manualEnv))
 		enqueue := func(ctx context.Context, size int) chan error {
@@ -245,7 +243,7 @@ func TestRoomGoesInTurn(t *testing.T) {
 		ctx, leave := context.WithCancel(t.Context())
 		first := enqueue(ctx, 800)
 		second := enqueue(t.Context(), 100)
-		require.Empty(t, second, "there is room, but somebody waits before it")
+		require.Empty(t, second, "there is room, but an earlier caller waits")
 		require.ErrorIs(t, q.Enqueue(proto.EntryCommand, make([]byte, 100), ignoreOutcome), proto.ErrOverloaded)
 		leave()
 		require.ErrorIs(t, <-first, proto.ErrNotAccepted)
@@ -256,9 +254,8 @@ func TestRoomGoesInTurn(t *testing.T) {
 	})
 }
 
-// The room of a command whose caller has left is free again when the batch is taken that holds
-// it still.
-func TestWithdrawnCommandsGiveBackTheirRoom(t *testing.T) {
+// The room of a cancelled command is freed when its batch is dequeued.
+func TestCancelledCommandsFreeTheirRoom(t *testing.T) {
 	q := newInbox(1<<20, 1<<20, new(manualEnv))
 	q.lastBytes = 1000 // one batch has room for all
 	w := NewWaiter()
@@ -267,13 +264,13 @@ func TestWithdrawnCommandsGiveBackTheirRoom(t *testing.T) {
 	}
 	require.Len(t, q.batches, 1)
 	require.True(t, q.cancel(w))
-	require.Positive(t, q.batches[0].cancelled, "it is too little to be taken out at once")
+	require.Positive(t, q.batches[0].cancelled, "too little is cancelled to compact the batch at once")
 	q.dequeue(nil, 1<<30, true)
 	require.Zero(t, q.pending)
 }
 
-// A2: room that is granted to a caller who leaves at that moment is not lost.
-func TestA2RoomOfACallerWhoLeavesIsFreeAgain(t *testing.T) {
+// A2: room that is granted to a caller at the moment when it cancels is not lost.
+func TestA2RoomOfACancelledCallerIsFreed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := newInbox(1000, 1000, new(manualEnv))
 		q.pending = 1000
@@ -284,7 +281,7 @@ func TestA2RoomOfACallerWhoLeavesIsFreeAgain(t *testing.T) {
 		}()
 		synctest.Wait()
 		q.mu.Lock()
-		cancel() // the caller leaves, and has not said so yet when the queue is taken
+		cancel() // the room is granted before the caller can end its wait
 		q.pending = 0
 		q.grantRoom()
 		require.Equal(t, ProposalSize(100), q.pending)
@@ -295,7 +292,7 @@ func TestA2RoomOfACallerWhoLeavesIsFreeAgain(t *testing.T) {
 	})
 }
 
-// A2: who waits for room is told when the queue is closed.
+// A2: closing the queue ends the waits for room.
 func TestA2WaitForRoomEndsWithTheQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := newInbox(1000, 1000, new(manualEnv))
@@ -317,8 +314,8 @@ func TestA2WaitForRoomEndsWithTheQueue(t *testing.T) {
 	})
 }
 
-// Reads gather as long as the loop has no use for more, but for those that need nobody
-// else. Whoever leaves meanwhile leaves nothing behind.
+// Reads gather while the loop wants no more, except those that need no peer. A cancelled read leaves nothing in
+// the queue.
 func TestR3ReadsGatherBeforeTheLoop(t *testing.T) {
 	q := newInbox(1<<20, 1000, new(manualEnv))
 	read := func(o proto.ReadOptions) *core.ReadWait {
@@ -329,7 +326,7 @@ func TestR3ReadsGatherBeforeTheLoop(t *testing.T) {
 	first := read(proto.ReadOptions{})
 	in := q.dequeue(nil, 0, false)
 	require.Empty(t, in.events)
-	require.True(t, in.reading)
+	require.True(t, in.hasReads)
 	local, stale, second := read(proto.ReadOptions{Level: proto.ReadLocal}), read(proto.ReadOptions{MaxStaleness: 1}), read(proto.ReadOptions{Level: proto.ReadConfirmed})
 	require.True(t, q.cancelRead(first))
 	in = q.dequeue(nil, 0, false)
@@ -337,7 +334,7 @@ func TestR3ReadsGatherBeforeTheLoop(t *testing.T) {
 	require.False(t, q.cancelRead(local), "the loop has it")
 	in = q.dequeue(nil, 0, true)
 	require.Equal(t, []core.Event{second}, in.events)
-	require.False(t, in.reading)
+	require.False(t, in.hasReads)
 
 	var all []*core.ReadWait
 	for range core.MaxReads {
@@ -354,24 +351,24 @@ func TestR3ReadsGatherBeforeTheLoop(t *testing.T) {
 	require.ErrorIs(t, q.enqueueRead(new(core.ReadWait)), proto.ErrStopped)
 }
 
-// Readers who want the same are one read for the loop, which stands for all of them. They
-// need not look at their ctx only where the loop will tell them that it takes a while.
+// Readers of one level form a group, which is one read for the loop. They can skip watching their ctx only if the
+// loop will notify them when the read is slow.
 func TestR3ReadersOfAGroup(t *testing.T) {
 	q := newInbox(1<<20, 1000, new(manualEnv))
-	join := func(level proto.ReadLevel, patient bool) *ReadGroup {
-		g, soon, err := q.JoinRead(level)
+	join := func(level proto.ReadLevel, wantNotice bool) *ReadGroup {
+		g, willNotify, err := q.JoinRead(level)
 		require.NoError(t, err)
-		require.Equal(t, patient, soon)
+		require.Equal(t, wantNotice, willNotify)
 		return g
 	}
-	first := join(proto.ReadLinearizable, false) // the loop has not said anything yet
+	first := join(proto.ReadLinearizable, false) // the loop has not dequeued reads yet
 	require.Same(t, first, join(proto.ReadLinearizable, false))
 	confirmed := join(proto.ReadConfirmed, false)
 	require.NotSame(t, first, confirmed)
 	require.True(t, q.cancelGroupRead(first))
 	require.True(t, q.cancelGroupRead(confirmed))
 	in := q.dequeue(nil, 0, true)
-	require.Equal(t, []core.Event{&first.ReadWait}, in.events, "nobody waits for the other")
+	require.Equal(t, []core.Event{&first.ReadWait}, in.events, "the other group has no readers left")
 	require.Equal(t, 0, first.Others)
 	require.Equal(t, proto.ReadLinearizable, first.Options.Level)
 
@@ -398,7 +395,7 @@ func TestR3ReadersOfAGroup(t *testing.T) {
 	third := join(proto.ReadLinearizable, true)
 	third.Done(9, nil)
 	<-third.Woken
-	require.Nil(t, third.Ended, "they have ended, and were not told before")
+	require.Nil(t, third.Ended, "the read ended before it was slow")
 	require.Equal(t, proto.Index(9), third.Index)
 
 	for range core.MaxReads - 1 {

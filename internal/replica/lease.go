@@ -7,7 +7,7 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// leaseView shows this node's lease to the goroutines of readers, so that they can read without the
+// leaseView publishes this node's lease to the goroutines of readers, so that they can read without the
 // loop. The loop updates it after every step, before any message or result of that step leaves.
 // That makes reading it as safe as asking the core:
 //
@@ -28,8 +28,8 @@ type leaseView struct {
 	applied atomic.Uint64
 }
 
-// show publishes the lease. Only the loop calls it. An end of 0 means that there is no lease.
-func (v *leaseView) show(end time.Duration, applied proto.Index) {
+// publish sets the lease. Only the loop calls it. An end of 0 means that there is no lease.
+func (v *leaseView) publish(end time.Duration, applied proto.Index) {
 	if v.applied.Load() != uint64(applied) { // avoid a store that would invalidate the readers' caches
 		v.applied.Store(uint64(applied))
 	}

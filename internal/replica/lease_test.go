@@ -9,7 +9,7 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// LS2: what readers see of a lease ends by their own clock, whatever the loop does.
+// LS2: readers check the end of a lease against the clock, even if the loop is stalled.
 func TestLS2LeaseViewEndsByTheClock(t *testing.T) {
 	e := new(manualEnv)
 	v := leaseView{clock: e}
@@ -22,7 +22,7 @@ func TestLS2LeaseViewEndsByTheClock(t *testing.T) {
 		}
 	}
 	requireRead(false, proto.ReadOptions{})
-	v.show(100*time.Millisecond, 7)
+	v.publish(100*time.Millisecond, 7)
 	requireRead(true, proto.ReadOptions{MinIndex: 7})
 	requireRead(false, proto.ReadOptions{MinIndex: 8})
 	requireRead(false, proto.ReadOptions{Level: proto.ReadConfirmed})
@@ -30,8 +30,8 @@ func TestLS2LeaseViewEndsByTheClock(t *testing.T) {
 	requireRead(true, proto.ReadOptions{})
 	e.clock++
 	requireRead(false, proto.ReadOptions{})
-	v.show(200*time.Millisecond, 7)
+	v.publish(200*time.Millisecond, 7)
 	requireRead(true, proto.ReadOptions{})
-	v.show(0, 7)
+	v.publish(0, 7)
 	requireRead(false, proto.ReadOptions{})
 }

@@ -25,7 +25,7 @@ type ApplyResult struct {
 // MachineFuncs is a state machine with its extensions. The function of an extension that it lacks is nil.
 type MachineFuncs struct {
 	Apply      func(command []byte) ([]byte, error)
-	ApplyBatch func([]Command, []ApplyResult) error // in place of apply
+	ApplyBatch func([]Command, []ApplyResult) error // in place of Apply
 	Capture    func() (proto.SnapshotView, error)
 	Restore    func(ctx context.Context, state io.Reader, size int64) error
 

@@ -12,26 +12,36 @@ import (
 	"github.com/raft/raft/internal/store"
 )
 
-// meters are the counters behind Metrics.
-type meters struct {
-	Stages                                                       meter.Stages
-	Apply, ApplyEntries, Sync, Election, Read, Snapshot, Restore meter.Histogram
+// Meters are the counters behind raft.Metrics, which documents what they mean. Any goroutine may read them.
+//
+// To add a metric, add a field here, and count it in the method of [turnMeter] that sees its cause. Then copy it
+// in Node.Metrics, in metrics.go of package raft. CONTRIBUTING.md has the steps that export it.
+type Meters struct {
+	Stages meter.Stages // how long commands take on a leader, by stage
 
-	Committed, NotLeader, Refused, Unknown atomic.Uint64
-	Leaders, Won, Lost                     atomic.Uint64
-	Written, Sent, Received                atomic.Uint64
-	Segments, Oldest                       atomic.Int64
-	Reads                                  [proto.ReadLocal + 1]atomic.Uint64
-	Leased                                 meter.Counter
+	// Durations, except for ApplyEntries.
+	Apply, ApplyEntries meter.Histogram // of each task of the applier, and its number of entries
+	Sync                meter.Histogram // of each write to the log
+	Election            meter.Histogram // of each time without a known leader
+	Read                meter.Histogram // of each wait for a majority or for the leader
+	Snapshot, Restore   meter.Histogram // of writing and of restoring a snapshot
+
+	Committed, NotLeader, Refused, Unknown atomic.Uint64                      // proposals by outcome; package raft counts Refused
+	Leaders, Won, Lost                     atomic.Uint64                      // changes of the leader, and this node's elections
+	Written                                atomic.Uint64                      // bytes of entries
+	Sent, Received                         atomic.Uint64                      // bytes of snapshots
+	Segments, Oldest                       atomic.Int64                       // files of the log, and the age of its first entry; sampled each second
+	Reads                                  [proto.ReadLocal + 1]atomic.Uint64 // by level
+	Leased                                 meter.Counter                      // reads that ReadByLease has answered
 
 	mu         sync.Mutex // guards peerErrors
 	peerErrors map[proto.NodeID]uint64
 }
 
-// turnMeter fills the meters from what goes into the driver and what comes out. It
-// uses the time of each turn, and does nothing for single commands.
+// turnMeter updates the Meters once per turn, from the driver's input and output. So the driver itself counts
+// nothing. turnMeter uses the time of the turn, and does no work per command.
 type turnMeter struct {
-	*meters
+	*Meters
 	saving, applying, writing meter.Span
 
 	ages      meter.Ages
@@ -43,7 +53,8 @@ type turnMeter struct {
 	leaderSince time.Duration // when hasLeader or ledTerm last changed
 }
 
-// observe counts one turn.
+// observe counts one turn. in is what the driver got, w is the work that it returned, and v is its state
+// afterwards.
 func (o *turnMeter) observe(now time.Duration, in *dequeued, w *core.Work, v *core.View, files store.LogFiles) {
 	o.observeEvents(v, in.events)
 	o.observeLeader(now, v)
@@ -61,6 +72,7 @@ func (o *turnMeter) observe(now time.Duration, in *dequeued, w *core.Work, v *co
 	}
 }
 
+// observeEvents counts the driver's input: reads, failed requests and chunks of snapshots.
 func (o *turnMeter) observeEvents(v *core.View, events []core.Event) {
 	for _, event := range events {
 		switch e := event.(type) {
@@ -94,6 +106,7 @@ func (o *turnMeter) countError(v *core.View, peer proto.NodeID) {
 	})
 }
 
+// observeLeader counts changes of the driver's state: elections and new leaders.
 func (o *turnMeter) observeLeader(now time.Duration, v *core.View) {
 	switch {
 	case o.campaign == v.Term && v.Role == proto.Leader:
@@ -120,6 +133,7 @@ func (o *turnMeter) observeLeader(now time.Duration, v *core.View) {
 	o.Stages.Reset()
 }
 
+// observeWork counts the driver's output: writes, snapshots, tasks of the applier, and the outcomes of proposals.
 func (o *turnMeter) observeWork(now time.Duration, v *core.View, w *core.Work) {
 	if w.Save != nil {
 		o.saving.Begin(now, &o.Sync)
@@ -158,7 +172,7 @@ func (o *turnMeter) observeWork(now time.Duration, v *core.View, w *core.Work) {
 }
 
 // ErrorsByPeer returns a copy of the counts of failed requests.
-func (m *meters) ErrorsByPeer() map[proto.NodeID]uint64 {
+func (m *Meters) ErrorsByPeer() map[proto.NodeID]uint64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return maps.Clone(m.peerErrors)

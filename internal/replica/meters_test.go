@@ -11,8 +11,8 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// meteredBatch returns a function that does all that metrics cost a leader for one batch of commands:
-// the time of its arrival, and the turns in which it is appended, written, committed and applied.
+// meteredBatch returns a function that does all the metering of one batch of commands on a leader. That is the
+// time of its arrival, and the turns in which it is appended, written, committed and applied.
 func meteredBatch(t testing.TB, commands int) func() {
 	r, _ := newManualReplica(t)
 	v, b := r.driver.View(), &batch{CommandBatch: core.CommandBatch{Proposals: make([]core.Proposal, commands)}}

@@ -41,7 +41,7 @@ func (p Probe) PendingBytes() int { return p.r.Inbox.pending }
 // Readers returns how many readers have joined a group that gathers.
 func (p Probe) Readers(g *ReadGroup) int { return g.members }
 
-// WatchApplier gives the applier of the present disk its own clock, and shows its events to see first.
+// WatchApplier gives the applier of the present disk a separate clock, and passes its events to see before they are posted.
 func (p Probe) WatchApplier(now func() time.Duration, see func(core.Event)) {
 	p.r.applier.now = now
 	p.r.applier.report = func(event core.Event) {
@@ -62,7 +62,7 @@ func (p Probe) Replacement() procedure.Procedure { return p.r.replacement.proced
 // TaskStep is a procedure at one of its actions. It is equal until the procedure takes its next one.
 type TaskStep struct {
 	Procedure procedure.Procedure
-	task      *task
+	task      *Task
 	serial    int
 }
 

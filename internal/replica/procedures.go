@@ -15,14 +15,14 @@ import (
 
 // A replica steps its procedures in its turns, and carries out their actions.
 
-// task is a procedure that a replica runs for a caller, or for itself.
-type task struct {
+// Task is a procedure that a replica runs for a caller, or for itself.
+type Task struct {
 	// Immutable.
 	procedure procedure.Procedure
 	ctx       context.Context // the caller's; its values reach the transport and Config.Admit
 	done      func(proto.Result, error)
 
-	isClaimed atomic.Bool // by its first step, or by a caller that leaves before that
+	isClaimed atomic.Bool // by its first step, or by a caller that cancels before that
 
 	// Owned by the turns.
 	serial    int    // of the action under way; results of earlier ones are dropped
@@ -34,16 +34,16 @@ type task struct {
 	isOver    bool
 }
 
-// taskEvent is news for a task: it is to begin, its context has ended, or an action has an outcome.
+// taskEvent says that a task is to begin, its context has ended, or an action has an outcome.
 type taskEvent struct {
-	task   *task
-	serial int // of that action; 0 for the others
+	task   *Task
+	serial int // of that action; 0: begin; -1: the context has ended
 	procedure.ActionResult
 }
 
 // tasks are the procedures of a replica.
 type tasks struct {
-	running []*task
+	running []*Task
 	over    int           // how many of them have ended
 	alarm   time.Duration // none of them is due before
 	events  []core.Event  // that they have for the driver
@@ -54,10 +54,10 @@ type tasks struct {
 	closed     error // why the replica has stopped
 }
 
-// Begin has a procedure run, and calls done with its result. done must not block. If the replica has
-// stopped, done is called at once. Any goroutine may call begin.
-func (r *Replica) Begin(ctx context.Context, p procedure.Procedure, done func(proto.Result, error)) *task {
-	t := &task{procedure: p, ctx: ctx, done: done}
+// Begin runs a procedure, and calls done with its result. done must not block. If the replica has
+// stopped, done is called at once. Any goroutine may call Begin.
+func (r *Replica) Begin(ctx context.Context, p procedure.Procedure, done func(proto.Result, error)) *Task {
+	t := &Task{procedure: p, ctx: ctx, done: done}
 	if err := r.postToTask(taskEvent{task: t}); err != nil {
 		done(proto.Result{}, err)
 	}
@@ -65,13 +65,13 @@ func (r *Replica) Begin(ctx context.Context, p procedure.Procedure, done func(pr
 }
 
 // beginOwn begins a procedure that belongs to the present disk.
-func (r *Replica) beginOwn(p procedure.Procedure) *task {
+func (r *Replica) beginOwn(p procedure.Procedure) *Task {
 	return r.Begin(r.jobs, p, func(proto.Result, error) {})
 }
 
-// Interrupt tells a task that its context has ended. It reports whether done is still called: not if the
-// task has not begun, because the replica may never turn. Any goroutine may call it.
-func (r *Replica) Interrupt(t *task) bool {
+// Interrupt notifies a task that its context has ended, and reports whether done will still be called. It is not
+// if the task has not begun, because the replica may never turn. Any goroutine may call it.
+func (r *Replica) Interrupt(t *Task) bool {
 	if r.tasks.closedBecause() == nil && t.isClaimed.CompareAndSwap(false, true) {
 		return false
 	}
@@ -101,21 +101,21 @@ func (q *tasks) closedBecause() error {
 	return q.closed
 }
 
-// takeUpdates returns the news. If closed is not nil, no more are accepted.
-func (q *tasks) takeUpdates(closed error) []taskEvent {
+// dequeueUpdates removes and returns the updates. If closed is not nil, no more are accepted.
+func (q *tasks) dequeueUpdates(closed error) []taskEvent {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	news := q.updates
+	updates := q.updates
 	q.updates, q.closed = nil, closed
 	q.hasUpdates.Store(false)
-	return news
+	return updates
 }
 
-// stepTasks steps the tasks that have news, or are due.
+// stepTasks steps the tasks that have updates, or are due.
 func (r *Replica) stepTasks(now time.Duration) {
 	q := &r.tasks
 	if q.hasUpdates.Load() {
-		r.deliver(now, q.takeUpdates(nil))
+		r.deliver(now, q.dequeueUpdates(nil))
 	}
 	if now < q.alarm {
 		return
@@ -129,8 +129,8 @@ func (r *Replica) stepTasks(now time.Duration) {
 	}
 }
 
-func (r *Replica) deliver(now time.Duration, news []taskEvent) {
-	for _, e := range news {
+func (r *Replica) deliver(now time.Duration, updates []taskEvent) {
+	for _, e := range updates {
 		switch t := e.task; {
 		case t.isOver:
 		case e.serial < 0:
@@ -146,7 +146,7 @@ func (r *Replica) deliver(now time.Duration, news []taskEvent) {
 	}
 }
 
-func (q *tasks) schedule(now time.Duration, t *task) {
+func (q *tasks) schedule(now time.Duration, t *Task) {
 	if !t.isOver && t.alarm > 0 {
 		q.alarm = min(q.alarm, t.alarm)
 	}
@@ -155,12 +155,12 @@ func (q *tasks) schedule(now time.Duration, t *task) {
 	}
 }
 
-// endOf returns StepContext.Ended for a task.
-func (r *Replica) endOf(now time.Duration, t *task) error {
+// endCause returns StepContext.Ended for a task.
+func (r *Replica) endCause(now time.Duration, t *Task) error {
 	switch {
 	case r.state == stateStopped:
 		return proto.StoppedError(r.ID(), r.StopCause())
-	case t.serial > 0 && t.ctx.Err() != nil: // the caller has looked before the first action
+	case t.serial > 0 && t.ctx.Err() != nil: // the caller has checked ctx before the first action
 		return ContextError(t.ctx)
 	case t.deadline > 0 && now >= t.deadline:
 		return context.DeadlineExceeded
@@ -170,19 +170,19 @@ func (r *Replica) endOf(now time.Duration, t *task) error {
 }
 
 // stepIfEnded abandons the action or the pause of a task whose caller has stopped waiting.
-func (r *Replica) stepIfEnded(now time.Duration, t *task) {
-	m := procedure.StepContext{Ended: r.endOf(now, t)}
+func (r *Replica) stepIfEnded(now time.Duration, t *Task) {
+	m := procedure.StepContext{Ended: r.endCause(now, t)}
 	if !t.isOver && r.mustEnd(t, &m) {
 		r.stepTask(now, t, r.failAction(t, &m))
 	}
 }
 
-func (r *Replica) mustEnd(t *task, m *procedure.StepContext) bool {
+func (r *Replica) mustEnd(t *Task, m *procedure.StepContext) bool {
 	return m.Ended != nil && (!t.isLasting || r.state == stateStopped)
 }
 
 // failAction abandons the action under way, if there is one, and returns its outcome.
-func (r *Replica) failAction(t *task, m *procedure.StepContext) procedure.ActionResult {
+func (r *Replica) failAction(t *Task, m *procedure.StepContext) procedure.ActionResult {
 	mayTakeEffect := t.abandon != nil && t.isAChange
 	if r.abandonAction(t); mayTakeEffect {
 		return procedure.ActionResult{Err: &proto.OutcomeUnknownError{Cause: m.Ended}, IsAbandoned: true}
@@ -191,11 +191,11 @@ func (r *Replica) failAction(t *task, m *procedure.StepContext) procedure.Action
 }
 
 // stepTask steps a procedure until it has ended, or waits for something.
-func (r *Replica) stepTask(now time.Duration, t *task, last procedure.ActionResult) {
+func (r *Replica) stepTask(now time.Duration, t *Task, last procedure.ActionResult) {
 	for {
 		m := r.stepContext(now, t, last)
 		next := t.procedure.Step(m)
-		r.takeResults(t, m)
+		r.applyStepOutput(t, m)
 		if _, waits := next.(procedure.KeepWaiting); !waits {
 			r.abandonAction(t)
 		}
@@ -212,24 +212,24 @@ func (r *Replica) stepTask(now time.Duration, t *task, last procedure.ActionResu
 	}
 }
 
-func (r *Replica) stepContext(now time.Duration, t *task, last procedure.ActionResult) *procedure.StepContext {
-	m := &procedure.StepContext{Settings: &r.settings.Procedures, Now: now, Result: last, Ended: r.endOf(now, t)}
+func (r *Replica) stepContext(now time.Duration, t *Task, last procedure.ActionResult) *procedure.StepContext {
+	m := &procedure.StepContext{Settings: &r.settings.Procedures, Now: now, Result: last, Ended: r.endCause(now, t)}
 	switch {
 	case r.state == stateServing:
 		m.View, m.MembershipView = r.driver.View(), r.driver.MembershipView(now)
 	case t == r.replacement && last.IsDue:
-		m.Callers, r.callers = r.callers, nil
+		m.LeaderContacts, r.leaderContacts = r.leaderContacts, nil
 	}
 	return m
 }
 
-func (r *Replica) takeResults(t *task, m *procedure.StepContext) {
+func (r *Replica) applyStepOutput(t *Task, m *procedure.StepContext) {
 	t.alarm, t.isLasting = m.Alarm, m.IsLasting
 	if m.Deadline > 0 {
 		t.deadline = m.Deadline
 	}
 	for _, event := range m.Events {
-		r.tellDriver(event)
+		r.postToDriver(event)
 	}
 	for _, note := range m.LogLines {
 		r.env.Log(note, nil)
@@ -239,8 +239,8 @@ func (r *Replica) takeResults(t *task, m *procedure.StepContext) {
 	}
 }
 
-// tellDriver leaves an event for the driver's next step, where it comes before those of the inbox.
-func (r *Replica) tellDriver(event core.Event) {
+// postToDriver leaves an event for the driver's next step, where it comes before those of the inbox.
+func (r *Replica) postToDriver(event core.Event) {
 	if r.state == stateServing {
 		r.tasks.events = append(r.tasks.events, event)
 		return
@@ -248,24 +248,24 @@ func (r *Replica) tellDriver(event core.Event) {
 	r.refuseEvent(event, proto.StoppedError(r.ID(), proto.ErrRepairing))
 }
 
-func (r *Replica) abandonAction(t *task) {
+func (r *Replica) abandonAction(t *Task) {
 	if t.serial++; t.abandon != nil {
 		t.abandon()
 		t.abandon = nil
 	}
 }
 
-func (r *Replica) endTask(t *task, end procedure.Finish) {
+func (r *Replica) endTask(t *Task, end procedure.Finish) {
 	q := &r.tasks
 	t.isOver = true
 	if q.over++; 2*q.over > len(q.running) {
-		q.running, q.over = slices.DeleteFunc(q.running, func(t *task) bool { return t.isOver }), 0
+		q.running, q.over = slices.DeleteFunc(q.running, func(t *Task) bool { return t.isOver }), 0
 	}
 	t.done(end.Result, end.Err)
 }
 
-// executeAction begins an action. Its outcome comes as news.
-func (r *Replica) executeAction(t *task, next procedure.Action) {
+// executeAction begins an action. Its outcome arrives as a taskEvent.
+func (r *Replica) executeAction(t *Task, next procedure.Action) {
 	if next == (procedure.KeepWaiting{}) || next == (procedure.Pause{}) {
 		return
 	}
@@ -273,13 +273,13 @@ func (r *Replica) executeAction(t *task, next procedure.Action) {
 	report := func(o procedure.ActionResult) { _ = r.postToTask(taskEvent{t, serial, o}) }
 	if a, ok := next.(procedure.AskDriver); ok {
 		isAnswered := false
-		r.tellDriver(a.Event(func(index proto.Index, err error) {
+		r.postToDriver(a.Event(func(index proto.Index, err error) {
 			isAnswered = true
 			report(procedure.ActionResult{Index: index, Err: err})
 		}))
 		t.isAChange, t.abandon = a.IsAChange, func() {
 			if a.Cancel != nil && !isAnswered {
-				r.tellDriver(a.Cancel)
+				r.postToDriver(a.Cancel)
 			}
 		}
 		return
@@ -329,7 +329,7 @@ func (r *Replica) interruptTasks(now time.Duration) {
 	if r.state == stateStopped {
 		closed = proto.StoppedError(r.ID(), r.StopCause())
 	}
-	r.deliver(now, r.tasks.takeUpdates(closed))
+	r.deliver(now, r.tasks.dequeueUpdates(closed))
 	for _, t := range slices.Clone(r.tasks.running) {
 		r.stepIfEnded(now, t)
 	}

@@ -33,11 +33,11 @@ type batch struct {
 	arrived   time.Duration // when the first proposal did
 
 	dequeued bool // the loop has it; guarded by the inbox's mu
-	// first and term show appended to callers that cancel.
+	// first and term publish Appended to callers that cancel.
 	first, term atomic.Uint64
 }
 
-// publish shows callers where the log has the batch, if it does.
+// publish makes the batch's position in the log visible to callers, if it was appended.
 func (b *batch) publish() {
 	b.term.Store(uint64(b.Appended.Term))
 	b.first.Store(uint64(b.Appended.Index)) // stored last, so that term is set wherever first is
@@ -48,7 +48,7 @@ type Callback func(proto.Result, error)
 
 func (f Callback) Complete(result proto.Result, err error) { f(result, err) }
 
-// Waiter is a blocked caller of Propose. result and err are written before ready receives its
+// Waiter is a blocked caller of Propose. result and err are written before Ready receives its
 // token.
 type Waiter struct {
 	Ready  chan struct{}
@@ -83,7 +83,7 @@ type RoomWaiter struct {
 }
 
 // Queued returns how many proposals wait for the loop, or for room.
-func (q *inbox) Queued() int {
+func (q *Inbox) Queued() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	n := len(q.waiting) - q.cancelledWaits
@@ -98,7 +98,7 @@ func (q *inbox) Queued() int {
 const LargeCommand = 128 << 10
 
 // Enqueue leaves a command for the loop if there is room.
-func (q *inbox) Enqueue(kind proto.EntryKind, command []byte, c core.Caller) error {
+func (q *Inbox) Enqueue(kind proto.EntryKind, command []byte, c core.Caller) error {
 	if len(command) >= LargeCommand {
 		if err := q.reserveRoom(ProposalSize(len(command))); err != nil {
 			return err
@@ -115,7 +115,7 @@ func (q *inbox) Enqueue(kind proto.EntryKind, command []byte, c core.Caller) err
 }
 
 // reserveRoom reserves room for a command that is not encoded yet.
-func (q *inbox) reserveRoom(size int) error {
+func (q *Inbox) reserveRoom(size int) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.reserve(size)
@@ -123,7 +123,7 @@ func (q *inbox) reserveRoom(size int) error {
 
 // reserve reserves room in the queue, unless it is full or others wait for room. Called with mu
 // held.
-func (q *inbox) reserve(size int) error {
+func (q *Inbox) reserve(size int) error {
 	switch {
 	case q.closed != nil:
 		return q.closed
@@ -135,7 +135,7 @@ func (q *inbox) reserve(size int) error {
 }
 
 // EnqueueReserved leaves a command for the loop whose room is reserved.
-func (q *inbox) EnqueueReserved(kind proto.EntryKind, command []byte, c core.Caller) error {
+func (q *Inbox) EnqueueReserved(kind proto.EntryKind, command []byte, c core.Caller) error {
 	var alone *batch
 	if len(command) >= LargeCommand {
 		alone = &batch{arrived: q.scheduler.Now(), large: true}
@@ -158,8 +158,8 @@ func (q *inbox) EnqueueReserved(kind proto.EntryKind, command []byte, c core.Cal
 // ProposalSize returns what a command of commandBytes counts in the queue.
 func ProposalSize(commandBytes int) int { return wire.EntrySize(commandBytes) + core.ProposalBytes }
 
-// EnqueueWait is like enqueue, but waits in line for room.
-func (q *inbox) EnqueueWait(ctx context.Context, kind proto.EntryKind, command []byte, c core.Caller) error {
+// EnqueueWait is like Enqueue, but waits in line for room.
+func (q *Inbox) EnqueueWait(ctx context.Context, kind proto.EntryKind, command []byte, c core.Caller) error {
 	if err := q.Enqueue(kind, command, c); err != proto.ErrOverloaded {
 		return err
 	}
@@ -170,7 +170,7 @@ func (q *inbox) EnqueueWait(ctx context.Context, kind proto.EntryKind, command [
 }
 
 // awaitRoom waits until size bytes are reserved for the caller.
-func (q *inbox) awaitRoom(ctx context.Context, size int) error {
+func (q *Inbox) awaitRoom(ctx context.Context, size int) error {
 	w := q.BeginWaitForRoom(size)
 	select {
 	case <-w.Ready:
@@ -181,8 +181,8 @@ func (q *inbox) awaitRoom(ctx context.Context, size int) error {
 	}
 }
 
-// BeginWaitForRoom begins a wait for size bytes of room. They are reserved when ready is closed.
-func (q *inbox) BeginWaitForRoom(size int) *RoomWaiter {
+// BeginWaitForRoom begins a wait for size bytes of room. They are reserved when Ready is closed.
+func (q *Inbox) BeginWaitForRoom(size int) *RoomWaiter {
 	w := &RoomWaiter{bytes: size, Ready: make(chan struct{})}
 	q.mu.Lock()
 	defer q.unlock()
@@ -192,20 +192,20 @@ func (q *inbox) BeginWaitForRoom(size int) *RoomWaiter {
 }
 
 // EndWaitForRoom ends a wait for room, and gives back the room if it was granted meanwhile.
-func (q *inbox) EndWaitForRoom(w *RoomWaiter) {
+func (q *Inbox) EndWaitForRoom(w *RoomWaiter) {
 	q.mu.Lock()
 	defer q.unlock()
 	if w.granted {
 		q.pending -= w.bytes
 	} else {
-		q.forget(w)
+		q.cancelWait(w)
 	}
 	q.grantRoom()
 }
 
-// forget cancels a wait for room. Cancelled waits are removed together, because many may be
+// cancelWait cancels a wait for room. Cancelled waits are removed together, because many may be
 // cancelled at the same moment and the loop needs the lock. Called with mu held.
-func (q *inbox) forget(w *RoomWaiter) {
+func (q *Inbox) cancelWait(w *RoomWaiter) {
 	w.cancelled = true
 	q.cancelledWaits++
 	if 2*q.cancelledWaits > len(q.waiting) {
@@ -215,7 +215,7 @@ func (q *inbox) forget(w *RoomWaiter) {
 }
 
 // grantRoom reserves room for waiting callers, in order. Called with mu held.
-func (q *inbox) grantRoom() {
+func (q *Inbox) grantRoom() {
 	for len(q.waiting) > 0 {
 		w := q.waiting[0]
 		if w.cancelled {
@@ -234,7 +234,7 @@ func (q *inbox) grantRoom() {
 }
 
 // add encodes a command into the last batch. Called with mu held.
-func (q *inbox) add(kind proto.EntryKind, command []byte, c core.Caller) {
+func (q *Inbox) add(kind proto.EntryKind, command []byte, c core.Caller) {
 	b := q.batchFor(wire.EntrySize(len(command)))
 	b.add(kind, command, c)
 	if len(q.batches) == 1 && len(b.Proposals) == 1 {
@@ -254,15 +254,15 @@ func (b *batch) add(kind proto.EntryKind, command []byte, c core.Caller) {
 // What a batch may allocate for commands that do not come: places for their proposals, and unused
 // bytes of its body once it is dequeued.
 const (
-	maxPlaces = 4096
-	slack     = 4 << 10
+	maxPreallocatedProposals = 4096
+	slack                    = 4 << 10
 )
 
 // batchFor returns the batch for an entry of a size. A full body is not grown, because that would
 // copy it again and again. The next batch is twice as large instead, with room for a whole number
 // of such entries. After a large command a batch starts small, because another large command may
 // close it soon. Called with mu held.
-func (q *inbox) batchFor(size int) *batch {
+func (q *Inbox) batchFor(size int) *batch {
 	room, places := q.lastBytes+q.lastBytes/4, q.lastCount+q.lastCount/4
 	if n := len(q.batches); n > 0 {
 		last := q.batches[n-1]
@@ -277,13 +277,13 @@ func (q *inbox) batchFor(size int) *batch {
 	}
 	b := &batch{arrived: q.scheduler.Now()}
 	b.Body = buffer.Uncleared(max(size, min(room, q.maxBatchBytes)/size*size))
-	b.Proposals = make([]core.Proposal, 0, min(places, maxPlaces))
+	b.Proposals = make([]core.Proposal, 0, min(places, maxPreallocatedProposals))
 	q.batches = append(q.batches, b)
 	return b
 }
 
 // cancel cancels a command in the queue. It reports false if the loop has the command.
-func (q *inbox) cancel(w *Waiter) bool {
+func (q *Inbox) cancel(w *Waiter) bool {
 	q.mu.Lock()
 	defer q.unlock()
 	b := w.batch
@@ -306,7 +306,7 @@ func (q *inbox) cancel(w *Waiter) bool {
 }
 
 // dequeueBatches returns batches until they fill the room. Called with mu held.
-func (q *inbox) dequeueBatches(room int) []*batch {
+func (q *Inbox) dequeueBatches(room int) []*batch {
 	n, small, count := 0, 0, 0
 	for n < len(q.batches) && room > 0 {
 		b := q.batches[n]
@@ -324,7 +324,7 @@ func (q *inbox) dequeueBatches(room int) []*batch {
 		return nil
 	}
 	if count > 0 {
-		q.lastBytes, q.lastCount = min(small, q.maxBatchBytes), min(count, maxPlaces)
+		q.lastBytes, q.lastCount = min(small, q.maxBatchBytes), min(count, maxPreallocatedProposals)
 	}
 	batches := q.batches[:n:n]
 	q.batches = append([]*batch(nil), q.batches[n:]...) // a new array, so that the dequeued batches can be freed
@@ -359,7 +359,7 @@ func (b *batch) compact() {
 }
 
 // Abandon stops waiting for a result because ctx has ended. If the result has already arrived, it returns nil.
-func (q *inbox) Abandon(ctx context.Context, w *Waiter) error {
+func (q *Inbox) Abandon(ctx context.Context, w *Waiter) error {
 	if q.cancel(w) {
 		return CancelledInQueue(ctx)
 	}

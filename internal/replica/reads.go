@@ -12,10 +12,10 @@ import (
 type ReadGroup struct {
 	core.ReadWait
 	Woken chan struct{} // closed when the read has ended or is slow
-	Ended chan struct{} // set before woken is closed: nil if the read has ended, otherwise closed when it ends
-	Index proto.Index   // set before the read ends, like err
+	Ended chan struct{} // set before Woken is closed: nil if the read has ended, otherwise closed when it ends
+	Index proto.Index   // set before the read ends, like Err
 	Err   error
-	// notified reports that the readers look at their ctx, so none needs to be woken for that. It
+	// notified reports that the readers watch their ctx, so none needs to be woken for that. It
 	// is owned by the loop once it has the group, before that guarded by the inbox's mu.
 	notified bool
 	members  int // readers that wait, until the loop has the group; guarded by the inbox's mu
@@ -44,7 +44,7 @@ func (g *ReadGroup) end(index proto.Index, err error) {
 	close(g.Woken)
 }
 
-// wake notifies the readers that the read is slow, so that they look at their ctx.
+// wake notifies the readers that the read is slow, so that they watch their ctx.
 func (g *ReadGroup) wake() {
 	if g.markNotified() {
 		close(g.Woken)
@@ -63,15 +63,15 @@ func (g *ReadGroup) markNotified() bool {
 
 // readQueue holds reads that gather for the next round or question.
 type readQueue struct {
-	reads     []*core.ReadWait
-	cancelled int        // how many of them are cancelled
-	groups    readGroups // those among them that more readers may join
-	soon      bool       // the loop will end these reads soon, or notify their readers that they are slow
+	reads      []*core.ReadWait
+	cancelled  int        // how many of them are cancelled
+	groups     readGroups // those among them that more readers may join
+	willNotify bool       // the loop will end these reads soon, or notify their readers that they are slow
 }
 
 // enqueueRead leaves a read for the loop, together with those that the next round or question will
 // confirm. If the read may need neither, it goes with the events.
-func (q *inbox) enqueueRead(w *core.ReadWait) error {
+func (q *Inbox) enqueueRead(w *core.ReadWait) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	switch {
@@ -92,15 +92,15 @@ func (q *inbox) enqueueRead(w *core.ReadWait) error {
 }
 
 // gatherRead adds a read to those that gather. Called with mu held.
-func (q *inbox) gatherRead(w *core.ReadWait) {
+func (q *Inbox) gatherRead(w *core.ReadWait) {
 	if q.reads = append(q.reads, w); len(q.reads) == 1 {
 		q.scheduler.Wake()
 	}
 }
 
-// JoinRead adds a read without MinIndex to the group of its level that gathers. If soon is set, the
+// JoinRead adds a read without MinIndex to the group of its level that gathers. If willNotify is set, the
 // readers are notified when the group is slow, and need not watch anything else before.
-func (q *inbox) JoinRead(level proto.ReadLevel) (g *ReadGroup, soon bool, err error) {
+func (q *Inbox) JoinRead(level proto.ReadLevel) (g *ReadGroup, willNotify bool, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.closed != nil {
@@ -109,7 +109,7 @@ func (q *inbox) JoinRead(level proto.ReadLevel) (g *ReadGroup, soon bool, err er
 	g = q.groups[level]
 	if g == nil {
 		g = newReadGroup(level)
-		g.notified = !q.soon
+		g.notified = !q.willNotify
 		q.groups[level] = g
 		q.gatherRead(&g.ReadWait)
 	}
@@ -121,14 +121,14 @@ func (q *inbox) JoinRead(level proto.ReadLevel) (g *ReadGroup, soon bool, err er
 }
 
 // LeaveGroup ends the wait of one reader of a group, wherever the group is.
-func (q *inbox) LeaveGroup(g *ReadGroup) {
+func (q *Inbox) LeaveGroup(g *ReadGroup) {
 	if !q.cancelGroupRead(g) {
 		q.post(core.ReadCancelled{Wait: &g.ReadWait})
 	}
 }
 
 // cancelGroupRead removes a reader from a group. It reports false if the loop has the group.
-func (q *inbox) cancelGroupRead(g *ReadGroup) bool {
+func (q *Inbox) cancelGroupRead(g *ReadGroup) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if g.Dequeued {
@@ -140,9 +140,9 @@ func (q *inbox) cancelGroupRead(g *ReadGroup) bool {
 
 // notifyReaders notifies the groups that gather, and those that start before the loop next takes
 // reads.
-func (q *inbox) notifyReaders() {
+func (q *Inbox) notifyReaders() {
 	q.mu.Lock()
-	q.soon = false
+	q.willNotify = false
 	var unnotified []*ReadGroup
 	for _, g := range q.groups {
 		if g != nil && g.markNotified() {
@@ -156,14 +156,14 @@ func (q *inbox) notifyReaders() {
 }
 
 // leaveRead ends the wait for a read, wherever the read is.
-func (q *inbox) leaveRead(w *core.ReadWait) {
+func (q *Inbox) leaveRead(w *core.ReadWait) {
 	if !q.cancelRead(w) {
 		q.post(core.ReadCancelled{Wait: w})
 	}
 }
 
 // cancelRead cancels a read in the queue. It reports false if the loop has the read.
-func (q *inbox) cancelRead(w *core.ReadWait) bool {
+func (q *Inbox) cancelRead(w *core.ReadWait) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if w.Dequeued {
@@ -178,7 +178,7 @@ func (q *inbox) cancelRead(w *core.ReadWait) bool {
 }
 
 // dequeueReads adds the reads that have gathered to events. Called with mu held.
-func (q *inbox) dequeueReads(events []core.Event) []core.Event {
+func (q *Inbox) dequeueReads(events []core.Event) []core.Event {
 	for _, g := range q.groups {
 		if g != nil {
 			g.Cancelled, g.Others = g.members == 0, g.members-1
@@ -190,6 +190,6 @@ func (q *inbox) dequeueReads(events []core.Event) []core.Event {
 		}
 	}
 	clear(q.reads)
-	q.reads, q.cancelled, q.groups, q.soon = q.reads[:0], 0, readGroups{}, true
+	q.reads, q.cancelled, q.groups, q.willNotify = q.reads[:0], 0, readGroups{}, true
 	return events
 }

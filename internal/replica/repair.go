@@ -22,8 +22,8 @@ import (
 
 // beginMaintenance begins the procedures of a disk that is served.
 func (r *Replica) beginMaintenance() {
-	if p := procedure.ForStartup(&r.settings.Procedures, r.ticket, r.isDescribed); p != nil {
-		r.Begin(r.jobs, p, func(_ proto.Result, err error) { r.isDescribed = r.isDescribed || err == nil })
+	if p := procedure.ForStartup(&r.settings.Procedures, r.ticket, r.hasPublishedMetadata); p != nil {
+		r.Begin(r.jobs, p, func(_ proto.Result, err error) { r.hasPublishedMetadata = r.hasPublishedMetadata || err == nil })
 	}
 	if r.hasStaleTicket {
 		r.beginOwn(&procedure.OneAction{Begin: func(*procedure.StepContext) procedure.Action { return procedure.DiscardTicket{} }})
@@ -31,14 +31,14 @@ func (r *Replica) beginMaintenance() {
 	if !r.settings.Core.Repairs {
 		return
 	}
-	if files := r.snapshots.Files.List(); len(files) > 0 && files[0].Err != nil { // the start passed over it
+	if files := r.snapshots.Files.List(); len(files) > 0 && files[0].Err != nil { // the start skipped it
 		r.beginOwn(&procedure.OneAction{Begin: func(m *procedure.StepContext) procedure.Action {
 			return procedure.CheckFiles{MaxAge: m.ElectionTimeout}
 		}})
 	}
 }
 
-// renewClusterRecord has the keepsake written once the cluster is known for good, and whenever it changes.
+// renewClusterRecord writes the cluster record once the founding is committed, and whenever it changes.
 func (r *Replica) renewClusterRecord(v *core.View) {
 	c, last := r.core, r.recording
 	if v.Commit <= core.FoundingIndex || last != nil && (!last.isOver || last.procedure.(*procedure.SaveRecord).Divergence == c.Divergence()) {
@@ -47,10 +47,10 @@ func (r *Replica) renewClusterRecord(v *core.View) {
 	r.recording = r.beginOwn(&procedure.SaveRecord{ClusterRecord: proto.ClusterRecord{Cluster: proto.ClusterID{Fingerprint: v.Header.Fingerprint, Founding: c.ConfigurationAt(v.Commit).Founding}, Divergence: c.Divergence(), LastUse: c.NameAndAddress()}})
 }
 
-// offerDisk begins to give the disk up, unless that is under way.
-func (r *Replica) offerDisk() {
-	if r.offer == nil || r.offer.isOver {
-		r.offer = r.beginOwn(new(procedure.RequestRepair))
+// requestRepair begins a [procedure.RequestRepair], unless one is under way.
+func (r *Replica) requestRepair() {
+	if r.repairRequest == nil || r.repairRequest.isOver {
+		r.repairRequest = r.beginOwn(new(procedure.RequestRepair))
 	}
 }
 
@@ -63,7 +63,7 @@ func (r *Replica) Scrub(pace vfs.Pace) error {
 	return r.snapshots.Scrub(pace)
 }
 
-// ReportFinding takes the result of a pass over the files of the present disk. Any goroutine may call it.
+// ReportFinding reports the result of a scrub of the present disk. Any goroutine may call it.
 func (r *Replica) ReportFinding(err error) {
 	switch {
 	case !r.settings.Core.Repairs:
@@ -82,7 +82,7 @@ func (r *Replica) checkOwnCopy(ctx context.Context, maxAge time.Duration) error 
 	return nil
 }
 
-// unlessDamaged returns the result of a read for a follower. If the read has met damage that is to be
+// unlessDamaged returns the result of a read for a follower. If the read has found damage that is to be
 // repaired, it returns nil, and the node first tries to hand over.
 func (r *Replica) unlessDamaged(read core.Event, err error) core.Event {
 	if !r.settings.Core.Repairs || !store.IsDamage(err) {
@@ -107,10 +107,10 @@ func (r *Replica) beginReplacement(damage error) {
 
 // noteLeaderContact keeps a leader's call for the replacement. Calls from a copy of the cluster must not hide the others.
 func (r *Replica) noteLeaderContact(c procedure.LeaderContact) {
-	others := slices.DeleteFunc(r.callers, func(was procedure.LeaderContact) bool {
+	others := slices.DeleteFunc(r.leaderContacts, func(was procedure.LeaderContact) bool {
 		return was.Fingerprint == c.Fingerprint && was.Founding == c.Founding
 	})
-	r.callers = append(others[max(0, len(others)-core.MaxQueuedChanges):], c)
+	r.leaderContacts = append(others[max(0, len(others)-core.MaxQueuedChanges):], c)
 }
 
 func (r *Replica) directoryJobKind() JobKind {
@@ -137,7 +137,7 @@ func (r *Replica) directoryWork(ctx context.Context, a procedure.Action) func() 
 		case procedure.ExamineDisk:
 			return r.examineDisk(fs, dir, a.Found)
 		case procedure.QuarantineFiles:
-			return r.setAside(fs, dir, a)
+			return r.quarantineFiles(fs, dir, a)
 		case procedure.OpenDisk:
 			return r.env.OpenDisk(ctx)
 		case procedure.DiscardTicket:
@@ -156,7 +156,7 @@ func saveClusterRecord(k proto.ClusterRecord, fs vfs.FS, dir string) error {
 	return quarantine.Record(fs, dir, data)
 }
 
-// loadClusterRecord returns the keepsake, or the zero value if it is unreadable. If that says that the state differs,
+// loadClusterRecord returns the cluster record, or the zero value if it is unreadable. If that says that the state differs,
 // and the replica knows nothing else, the next disk inherits it.
 func (r *Replica) loadClusterRecord() (kept proto.ClusterRecord) {
 	if data, err := quarantine.Recorded(r.env.DataDir()); err != nil || kept.Unmarshal(data) != nil {
@@ -214,7 +214,7 @@ func (r *Replica) examineDisk(fs vfs.FS, dir string, found *procedure.DamagedDis
 	return r.env.Listen()
 }
 
-func (r *Replica) setAside(fs vfs.FS, dir string, a procedure.QuarantineFiles) error {
+func (r *Replica) quarantineFiles(fs vfs.FS, dir string, a procedure.QuarantineFiles) error {
 	kept := proto.ClusterRecord{Cluster: a.Ticket.Cluster(), Divergence: *cmp.Or(r.divergence, new(proto.Divergence)), LastUse: r.settings.Core.NameAndAddress()}
 	err := saveClusterRecord(kept, fs, dir) // until the first write to the new disk, nothing else says all this
 	if err == nil {
@@ -237,11 +237,11 @@ func (r *Replica) UnlockDirectory() {
 
 // repairState is what a replica knows about repairs.
 type repairState struct {
-	replacement   *task                     // nil unless it is between two disks
-	callers       []procedure.LeaderContact // see [procedure.StepContext]
-	stopApplier   func()                    // of the last disk
-	directoryLock io.Closer                 // owned by the jobs between two disks
-	lastDisk      uint64                    // the incarnation by which leaders call this node; 0: not known
-	lastCluster   proto.ClusterID
-	isDescribed   bool // see [procedure.ForStartup]
+	replacement          *Task                     // nil unless it is between two disks
+	leaderContacts       []procedure.LeaderContact // see [procedure.StepContext]
+	stopApplier          func()                    // of the last disk
+	directoryLock        io.Closer                 // owned by the jobs between two disks
+	lastDisk             uint64                    // the incarnation by which leaders call this node; 0: not known
+	lastCluster          proto.ClusterID
+	hasPublishedMetadata bool // see [procedure.ForStartup]
 }

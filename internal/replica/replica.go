@@ -14,24 +14,24 @@ import (
 )
 
 // Replica is one member of one cluster, without goroutines and without a clock. It is the only code
-// that carries out the driver's work, in a [Node] and in the simulations. Its owner calls these
+// that carries out the driver's work, in a raft.Node and in the simulations. Its owner calls these
 // methods, one at a time:
 //
-//	start    reads a storage
-//	serve    begins to take part in the cluster
-//	turn     whenever the env is woken or the alarm is due
-//	stop     unless a turn has failed
-//	release  once the env has finished all work
+//	Start    reads a storage
+//	Serve    begins to take part in the cluster
+//	Turn     whenever the env is woken or the alarm is due
+//	Stop     unless a turn has failed
+//	Release  once the env has finished all work
 //
 // If a turn fails over damage that is to be repaired, the replica is between disks. Its turns then
 // refuse everything and step the repair, until it serves the new disk. They never touch diskState, so jobs
-// may call release and start meanwhile.
+// may call Release and Start meanwhile.
 type Replica struct {
 	// Immutable.
 	settings Settings
 	machine  MachineFuncs
 	env      Env
-	Inbox    *inbox
+	Inbox    *Inbox
 
 	state replicaState
 	tasks tasks
@@ -46,7 +46,7 @@ type Replica struct {
 	diskState
 
 	// What other goroutines may read.
-	Meters     meters
+	Meters     Meters
 	lease      leaseView
 	identity   atomic.Pointer[proto.Header]   // of a request to the leader
 	commonKind atomic.Uint32                  // the last kind of entries that may be proposed
@@ -66,7 +66,7 @@ type Settings struct {
 	Procedures procedure.Settings
 	Admit      func(context.Context, proto.JoinRequest) error
 
-	Founders        map[proto.NodeID]string // with whom an empty storage founds a cluster, unless Core.join is set
+	Founders        map[proto.NodeID]string // with whom an empty storage founds a cluster, unless Core.Join is set
 	RequireExisting bool
 	MaxPendingBytes int
 	MaxBatchBytes   int       // of the commands that gather in the inbox
@@ -82,7 +82,7 @@ const (
 	stateStopped
 )
 
-// diskState is the part of a replica that start makes anew for each disk.
+// diskState is the part of a replica that Start makes anew for each disk.
 type diskState struct {
 	storage   store.Storage
 	files     store.LogFiles
@@ -93,25 +93,26 @@ type diskState struct {
 	receiving receiving
 
 	ticket         *proto.Ticket // nil unless this disk replaces a damaged one
-	recording      *task         // the last one that writes a keepsake; nil: none
+	recording      *Task         // the last one that writes the cluster record; nil: none
 	hasStaleTicket bool          // of the cluster that the directory has left
-	offer          *task         // the last one to give this disk up
-	blockedReason  string        // why the node is not taken in or repaired
+	repairRequest  *Task         // the last RequestRepair; nil: none
+	blockedReason  string        // why the node is not admitted or repaired
 
 	jobs       context.Context // ends when the replica leaves the disk
 	cancelJobs context.CancelFunc
-	outdate    context.CancelCauseFunc // ends the last view that is being written
+	cancelView context.CancelCauseFunc // ends the last view that is being written
 
 	events    []core.Event  // for the inbox to reuse
 	alarm     time.Duration // when the next turn is due at the latest
 	turnMeter turnMeter
 
-	// What others were last told.
+	// The values that were last published.
 	leadership  Leadership
 	watched     proto.Term
-	fingerprint [16]byte // the snapshot store
+	fingerprint [16]byte // to the snapshot store
 }
 
+// New returns a replica without a disk. Start gives it one.
 func New(settings Settings, machine MachineFuncs, env Env) *Replica {
 	r := &Replica{
 		settings: settings, machine: machine, env: env,
@@ -124,6 +125,7 @@ func New(settings Settings, machine MachineFuncs, env Env) *Replica {
 	return r
 }
 
+// ID returns the ID of the node.
 func (r *Replica) ID() proto.NodeID { return r.settings.Core.ID }
 
 // View returns what the driver of the last start knows.

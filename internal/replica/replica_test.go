@@ -82,7 +82,7 @@ func newManualReplica(t testing.TB) (*Replica, *manualEnv) {
 	return r, e
 }
 
-// executeNow is runProcedure for work that a test has made.
+// executeNow hands out work that a test has made, as a turn would.
 func (r *Replica) executeNow(w core.Work) error {
 	v := r.driver.View()
 	return r.execute(w, &v)
@@ -103,8 +103,8 @@ func heartbeatOf(r *Replica) *proto.Heartbeat {
 
 func ignoreAnswer(proto.PeerResponse, error) {}
 
-// No leader can reach a node while it reads its storage, so that time is no silence of the leader.
-// The node keeps quiet after it too.
+// No leader can reach a node while it reads its storage, so that time does not count towards an election. The time
+// in which it refuses votes also begins afterwards.
 func TestWaitsBeginWhenTheReplicaServes(t *testing.T) {
 	r, e := startManualReplica(t)
 	e.clock = time.Hour
@@ -150,7 +150,7 @@ func TestLateTurnStartsNoElection(t *testing.T) {
 	}
 }
 
-// Without its disk a node promises nothing, and what was meant for that disk never reaches the next one.
+// Without its disk a node promises nothing. Events for the old disk never reach the next one.
 func TestReplicaBetweenDisksRefusesEverything(t *testing.T) {
 	r, _ := newManualReplica(t)
 	beat, granted := heartbeatOf(r), &proto.Ticket{Fingerprint: r.fingerprint, Configuration: r.View().Configuration}
@@ -166,7 +166,7 @@ func TestReplicaBetweenDisksRefusesEverything(t *testing.T) {
 	r.Post(core.RequestReceived{Request: beat, Respond: refuse})
 	require.NoError(t, r.Inbox.Enqueue(proto.EntryCommand, nil, Callback(func(_ proto.Result, err error) { refuse(nil, err) })))
 	require.Equal(t, NoAlarm, mustTurn(t, r))
-	require.Equal(t, beat.Header, r.callers[0].Header)
+	require.Equal(t, beat.Header, r.leaderContacts[0].Header)
 
 	r.Post(core.RequestReceived{Request: beat, Respond: refuse})
 	r.Post(core.NodeFailed{Err: errors.New("the last write to the damaged disk")})
@@ -193,7 +193,7 @@ func TestReleasedReplicaFreesItsDriver(t *testing.T) {
 }
 
 // The applier may find its entries compacted just before the node stops, or just after.
-func TestOutrunCallersAreAnsweredAtTheEnd(t *testing.T) {
+func TestStopAnswersProposersOfCompactedEntries(t *testing.T) {
 	r, _ := newManualReplica(t)
 	var outcomes []error
 	wait := core.Proposal{Caller: Callback(func(_ proto.Result, err error) { outcomes = append(outcomes, err) })}
@@ -234,8 +234,8 @@ func TestReadBecomesSlowAsTheNodeFails(t *testing.T) {
 	require.ErrorIs(t, g.Err, proto.ErrStopped)
 }
 
-// A node may fail in the very step that commits an entry: whoever waits for the
-// entry is told, though nobody applies it.
+// A node may fail in the step that commits an entry. The entry's proposer gets an outcome, although the entry is
+// not applied.
 func TestStepThatFailsEndsTheWaitsForWhatItCommitted(t *testing.T) {
 	r, _ := newManualReplica(t)
 	cause := errors.New("the disk is gone")
@@ -251,8 +251,8 @@ func TestStepThatFailsEndsTheWaitsForWhatItCommitted(t *testing.T) {
 	require.ErrorIs(t, outcomes[0], cause)
 }
 
-// Whoever asked for the status just before the end gets the last one.
-func TestStatusAskedForAtTheEndIsAnswered(t *testing.T) {
+// A request for the status just before the stop gets the last status.
+func TestStopAnswersRequestsForTheStatus(t *testing.T) {
 	r, _ := newManualReplica(t)
 	answer := make(chan proto.Status, 1)
 	require.True(t, r.Inbox.Ask(answer))
@@ -262,25 +262,24 @@ func TestStatusAskedForAtTheEndIsAnswered(t *testing.T) {
 	require.False(t, r.Inbox.Ask(answer))
 }
 
-// Who has the answer to a command finds it applied in the status, even before the loop has
-// heard of it from the applier, and in the last status of a node that stops.
+// Once a command is answered, the status shows it as applied. That holds before the applier's event reaches the
+// loop, and in the last status of a stopped node.
 func TestStatusIsNotOlderThanAnAnswer(t *testing.T) {
 	r, _ := newManualReplica(t)
 	var applied []proto.Index
-	look := core.Proposal{Caller: Callback(func(proto.Result, error) { applied = append(applied, r.Status(0).AppliedIndex) })}
-	run := core.WaitingRun{First: 1, Term: 1, Proposals: []core.Proposal{look, look}}
+	readStatus := core.Proposal{Caller: Callback(func(proto.Result, error) { applied = append(applied, r.Status(0).AppliedIndex) })}
+	run := core.WaitingRun{First: 1, Term: 1, Proposals: []core.Proposal{readStatus, readStatus}}
 	commands := proto.MakeEntries(proto.LogEntry{Term: 1, Index: 1, Kind: proto.EntryCommand}, proto.LogEntry{Term: 1, Index: 2, Kind: proto.EntryCommand})
 	task := &core.ApplyTask{First: 1, Last: 2, Entries: commands, Waiting: []core.WaitingRun{run}}
 	r.applier.accept(task)
 	require.NoError(t, r.applier.run(task))
-	require.Equal(t, []proto.Index{1, 2}, applied, "nor newer than what is applied")
+	require.Equal(t, []proto.Index{1, 2}, applied, "the status is not ahead of the state machine either")
 	r.Stop(nil)
 	require.Equal(t, proto.Index(2), r.LastStatus().AppliedIndex)
 }
 
-// Answers to a sender's AppendEntries keep their order to the end: what waits
-// for the disk came before what is still in the inbox.
-func TestAppendsAreAnsweredInOrderAtTheEnd(t *testing.T) {
+// A stopping node answers AppendEntries in order. Those that wait for the disk came before those in the inbox.
+func TestStopAnswersAppendsInOrder(t *testing.T) {
 	r, _ := newManualReplica(t)
 	var answered []int
 	respond := func(i int) proto.Responder {

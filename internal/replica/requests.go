@@ -6,7 +6,7 @@ import (
 )
 
 // Requests of callers and peers. Any goroutine may make them. Each ends with one call of its done or
-// respond, also if the replica has stopped, unless it is cancelled. Proposals go to the [inbox], and
+// respond, also if the replica has stopped, unless it is cancelled. Proposals go to the [Inbox], and
 // calls about members are procedures, see [Replica.Begin].
 
 // Receive passes the request of a peer to the driver.

@@ -18,9 +18,7 @@ import (
 	"github.com/raft/raft/internal/vfs"
 )
 
-// The table of sessions, on its own and in the applier.
-
-// journal is a state machine that notes what it was given. It refuses what begins with no.
+// journal is a state machine that records its commands. It refuses those that begin with "no".
 type journal struct{ commands []string }
 
 func (j *journal) Apply(command []byte) ([]byte, error) {
@@ -43,10 +41,10 @@ func (j *journal) Restore(state []byte) error {
 
 func (j *journal) Funcs() MachineFuncs { return NewMachineFuncs(j.Apply, j.Snapshot, j.Restore) }
 
-// journals is a journal that takes its commands in batches.
-type journals struct{ journal }
+// batchJournal is a journal that applies commands in batches.
+type batchJournal struct{ journal }
 
-func (j *journals) Funcs() MachineFuncs {
+func (j *batchJournal) Funcs() MachineFuncs {
 	m := j.journal.Funcs()
 	m.ApplyBatch = func(commands []Command, results []ApplyResult) error {
 		for i, c := range commands {
@@ -57,7 +55,7 @@ func (j *journals) Funcs() MachineFuncs {
 	return m
 }
 
-// sessionLog is a log in the making.
+// sessionLog builds a log for a test.
 type sessionLog struct{ entries []proto.LogEntry }
 
 func (l *sessionLog) add(kind proto.EntryKind, data []byte) proto.Index {
@@ -90,22 +88,22 @@ type sessionMachine interface {
 	Snapshot() ([]byte, error)
 }
 
-// player is an applier with what it has said.
-type player struct {
+// testApplier is an applier that records the answer to each entry.
+type testApplier struct {
 	*applier
 	answers map[proto.Index]string
 	next    proto.Index
 }
 
-func newPlayer(machine sessionMachine) *player {
-	return &player{
+func newTestApplier(machine sessionMachine) *testApplier {
+	return &testApplier{
 		applier: newApplier(machine.Funcs(), session.New(), nil, 0, new(manualEnv).Now, func(core.Event) {}),
 		answers: map[proto.Index]string{}, next: 1,
 	}
 }
 
-// play applies so many more entries of a log, in one task.
-func (r *player) play(t *testing.T, l *sessionLog, n int) {
+// applyNext applies the next n entries of a log, in one task.
+func (r *testApplier) applyNext(t *testing.T, l *sessionLog, n int) {
 	first := r.next
 	r.next = min(first+proto.Index(n), proto.Index(len(l.entries)+1))
 	task := &core.ApplyTask{First: first, Last: r.next - 1, Entries: proto.MakeEntries(l.entries[first-1 : r.next-1]...)}
@@ -116,7 +114,7 @@ func (r *player) play(t *testing.T, l *sessionLog, n int) {
 		task.Waiting = append(task.Waiting, core.WaitingRun{First: e.Index, Term: e.Term, Proposals: []core.Proposal{{Caller: Callback(func(result proto.Result, err error) {
 			r.answers[e.Index] = fmt.Sprintf("%d@%d %q %v", result.Index, result.Term, result.Response, err)
 			for i := range result.Response {
-				result.Response[i] = 'x' // it is the proposer's
+				result.Response[i] = 'x' // the proposer may change its response
 			}
 		})}}})
 	}
@@ -124,14 +122,14 @@ func (r *player) play(t *testing.T, l *sessionLog, n int) {
 	require.NoError(t, r.run(task))
 }
 
-func playAll(t *testing.T, l *sessionLog) (*player, *journals) {
-	j := new(journals)
-	r := newPlayer(j)
-	r.play(t, l, len(l.entries))
+func applyLog(t *testing.T, l *sessionLog) (*testApplier, *batchJournal) {
+	j := new(batchJournal)
+	r := newTestApplier(j)
+	r.applyNext(t, l, len(l.entries))
 	return r, j
 }
 
-// sessionsContent is what a table of sessions says in a snapshot.
+// sessionsContent is the encoding of a table of sessions in a snapshot.
 type sessionsContent struct {
 	Latest, MaxBytes uint64
 	Sessions         []struct {
@@ -164,8 +162,8 @@ func executedIn(t *testing.T, table *session.Table) map[proto.Index]executions {
 	return all
 }
 
-// A command that is in the log again is not executed, and answered as the first one was,
-// whether that was long before or in the same batch; also if it was refused.
+// A duplicate command is not executed, and gets the first one's answer, even a refusal. That holds within a batch
+// too.
 func TestCS1CommandInTheLogTwice(t *testing.T) {
 	l := new(sessionLog)
 	s := l.open(t, 10, 1<<20)
@@ -176,7 +174,7 @@ func TestCS1CommandInTheLogTwice(t *testing.T) {
 	noAgain := l.command(t, s, 2, 1, "no")
 	other := l.open(t, 10, 1<<20)
 	two := l.command(t, other, 1, 1, "one")
-	r, j := playAll(t, l)
+	r, j := applyLog(t, l)
 	require.Equal(t, []string{"one", "no", "plain", "one"}, j.commands)
 	require.Equal(t, `2@1 "number 1" <nil>`, r.answers[one])
 	require.Equal(t, r.answers[one], r.answers[again])
@@ -186,43 +184,42 @@ func TestCS1CommandInTheLogTwice(t *testing.T) {
 
 	late := l.command(t, s, 3, 3, "three")
 	lost := l.command(t, s, 2, 1, "no") // an old copy, the reply to which was acknowledged
-	r.play(t, l, 2)
+	r.applyNext(t, l, 2)
 	require.Equal(t, `9@1 "number 5" <nil>`, r.answers[late])
 	require.Contains(t, r.answers[lost], proto.ErrReplyDropped.Error())
 	require.Len(t, j.commands, 5)
 	require.EqualValues(t, 2*(session.ReplyOverhead+len("number 5")), r.sessions.ReplyBytes(), "what is acknowledged takes no room")
 }
 
-// A session whose client counts as far as one can takes no room once it is closed.
+// A session that reaches the largest sequence number frees its replies when it is closed.
 func TestCS3LastNumbersOfASession(t *testing.T) {
 	l := new(sessionLog)
 	s := l.open(t, 10, 1<<20)
 	last := l.command(t, s, math.MaxUint64, math.MaxUint64-255, "last")
 	again := l.command(t, s, math.MaxUint64, math.MaxUint64, "last")
-	r, j := playAll(t, l)
+	r, j := applyLog(t, l)
 	require.Equal(t, r.answers[last], r.answers[again])
 	require.Equal(t, []string{"last"}, j.commands)
 	l.close(t, s)
-	r.play(t, l, 1)
+	r.applyNext(t, l, 1)
 	require.Zero(t, r.sessions.ReplyBytes())
 }
 
-// What members remember depends on the log alone: not on how the entries come, nor on
-// restarts from a snapshot in between, nor on a clock, since there is none.
+// The table depends on the log alone, not on the batching of entries or on restarts from snapshots.
 func TestCS3TheTableIsAFunctionOfTheLog(t *testing.T) {
 	for seed := range uint64(30) {
 		random := rand.New(rand.NewPCG(seed, 1))
 		l := randomSessions(t, random, 600)
-		r, j := playAll(t, l)
+		r, j := applyLog(t, l)
 		require.NotEmpty(t, r.sessions.Encode())
 		for range 4 {
 			var plain sessionMachine = new(journal)
 			if random.IntN(2) == 0 {
-				plain = new(journals)
+				plain = new(batchJournal)
 			}
-			other := newPlayer(plain)
+			other := newTestApplier(plain)
 			for int(other.next) <= len(l.entries) {
-				other.play(t, l, 1+random.IntN(1+random.IntN(80)))
+				other.applyNext(t, l, 1+random.IntN(1+random.IntN(80)))
 				if random.IntN(5) == 0 {
 					other.restart(t)
 				}
@@ -235,8 +232,8 @@ func TestCS3TheTableIsAFunctionOfTheLog(t *testing.T) {
 	}
 }
 
-// restart has the replica go on with what a snapshot tells of its sessions.
-func (r *player) restart(t *testing.T) {
+// restart replaces the sessions with their decoded snapshot.
+func (r *testApplier) restart(t *testing.T) {
 	data := r.sessions.Encode()
 	table, err := session.Decode(data)
 	require.NoError(t, err)
@@ -245,7 +242,7 @@ func (r *player) restart(t *testing.T) {
 	*r.sessions = *table
 }
 
-// randomSessions is a log in which clients do all that they may, and some that they may not.
+// randomSessions returns a log with all kinds of valid entries of sessions, and some invalid ones.
 func randomSessions(t *testing.T, random *rand.Rand, n int) *sessionLog {
 	l := new(sessionLog)
 	ids := []proto.Index{l.open(t, 3, 1000)}
@@ -277,8 +274,8 @@ func randomSessions(t *testing.T, random *rand.Rand, n int) *sessionLog {
 	return l
 }
 
-// When one session more is opened than there may be, the one goes that was not used for
-// the longest time; what is proposed in it is not executed, then or later.
+// A session beyond the limit evicts the least recently used one. Commands of the evicted session are never
+// executed.
 func TestCS4LeastRecentlyUsedSessionExpires(t *testing.T) {
 	l := new(sessionLog)
 	first, second := l.open(t, 2, 1<<20), l.open(t, 2, 1<<20)
@@ -290,7 +287,7 @@ func TestCS4LeastRecentlyUsedSessionExpires(t *testing.T) {
 	closed := l.close(t, first)
 	after := l.command(t, first, 3, 3, "after")
 	never := l.command(t, 999, 1, 1, "never opened")
-	r, j := playAll(t, l)
+	r, j := applyLog(t, l)
 	require.Equal(t, []string{"one", "two", "three"}, j.commands)
 	for _, index := range []proto.Index{expired, after, never} {
 		require.Contains(t, r.answers[index], proto.ErrSessionExpired.Error())
@@ -303,13 +300,13 @@ func TestCS4LeastRecentlyUsedSessionExpires(t *testing.T) {
 
 	l.open(t, 0, 0)
 	l.command(t, third, 1, 1, "three")
-	r.play(t, l, 2)
+	r.applyNext(t, l, 2)
 	require.Len(t, executedIn(t, r.sessions), 1, "there is room for one at least")
 	require.Len(t, j.commands, 3)
 	require.Zero(t, r.sessions.ReplyBytes())
 }
 
-// Replies are dropped, the oldest first, and what was executed is remembered nevertheless.
+// The oldest replies are dropped first. The table still remembers that their commands were executed.
 func TestSessionRepliesAreBounded(t *testing.T) {
 	const each = session.ReplyOverhead + len("number 1")
 	l := new(sessionLog)
@@ -317,13 +314,13 @@ func TestSessionRepliesAreBounded(t *testing.T) {
 	for i := range uint64(5) {
 		l.command(t, s, 1+i, 1, fmt.Sprint(i))
 	}
-	r, j := playAll(t, l)
+	r, j := applyLog(t, l)
 	require.Equal(t, uint64(3*each), r.sessions.ReplyBytes())
 	var again []proto.Index
 	for i := range uint64(5) {
 		again = append(again, l.command(t, s, 1+i, 1, fmt.Sprint(i)))
 	}
-	r.play(t, l, 5)
+	r.applyNext(t, l, 5)
 	require.Len(t, j.commands, 5)
 	for i, index := range again {
 		if first := proto.Index(2 + i); i < 2 {
@@ -335,11 +332,11 @@ func TestSessionRepliesAreBounded(t *testing.T) {
 	for i := range uint64(1000) {
 		l.command(t, s, 6+i, 6+i, "more")
 	}
-	r.play(t, l, 1000)
+	r.applyNext(t, l, 1000)
 	require.Equal(t, map[proto.Index]executions{s: {1, 1}}, executedIn(t, r.sessions))
 }
 
-// A client that waits for more than the window, or that nobody can follow, is refused.
+// A command is refused if it is beyond the window, or if its numbers are invalid.
 func TestSessionWindow(t *testing.T) {
 	l := new(sessionLog)
 	s := l.open(t, 10, 1<<20)
@@ -349,7 +346,7 @@ func TestSessionWindow(t *testing.T) {
 	far := l.command(t, s, 1<<63, 1<<63-5, "far")
 	before := l.command(t, s, 1, 2, "before")
 	none := l.command(t, s, 0, 0, "none")
-	r, j := playAll(t, l)
+	r, j := applyLog(t, l)
 	require.Equal(t, []string{"first", "last", "far"}, j.commands)
 	require.NotContains(t, r.answers[last], "raft:")
 	require.NotContains(t, r.answers[far], "raft:")
@@ -358,13 +355,13 @@ func TestSessionWindow(t *testing.T) {
 	}
 }
 
-// The bytes are part of the log and of snapshots, so they stay.
+// The bytes are part of the log and of snapshots, so they must not change.
 func TestV1BytesOfSessions(t *testing.T) {
 	l := new(sessionLog)
 	s := l.open(t, 4096, 1000)
 	l.command(t, s, 1, 1, "one")
 	l.command(t, s, 2, 1, "no")
-	r, _ := playAll(t, l)
+	r, _ := applyLog(t, l)
 	for want, data := range map[string][]byte{
 		"\x92\xcd\x10\x00\xcd\x03\xe8": l.entries[0].Data,
 		"\x94\x01\x02\x01\xc4\x02no":   l.entries[2].Data,
@@ -383,8 +380,8 @@ func (unreadable) Entries(proto.Index, proto.Index, int) (proto.Entries, error) 
 	return proto.Entries{}, vfs.ErrIO
 }
 
-// The table with which a state machine goes on that keeps its own state: what it has
-// executed is known, also where the replies are not.
+// A durable state machine resumes with a table that knows all executed commands, even where their replies are
+// lost.
 func TestSessionsOfAStateMachineThatIsAhead(t *testing.T) {
 	l := new(sessionLog)
 	l.entries = append(l.entries, proto.LogEntry{Term: 1, Index: 1, Kind: proto.EntryNoop, Data: nil})
@@ -410,9 +407,9 @@ func TestSessionsOfAStateMachineThatIsAhead(t *testing.T) {
 		return table, d, err
 	}
 	take := func(index proto.Index) {
-		r := newPlayer(new(journal))
-		r.play(t, l, int(index))
-		written := store.SnapshotsOf(storage).Write(t.Context(), proto.SnapshotJob{Metadata: proto.SnapshotMetadata{EntryID: proto.EntryID{Index: index, Term: 1}, Sessions: r.sessions.Encode()}, View: store.StateView(nil), Backup: nil, ForChecksum: false})
+		r := newTestApplier(new(journal))
+		r.applyNext(t, l, int(index))
+		written := store.SnapshotsOf(storage).Write(t.Context(), proto.SnapshotJob{Metadata: proto.SnapshotMetadata{EntryID: proto.EntryID{Index: index, Term: 1}, Sessions: r.sessions.Encode()}, View: store.StateView(nil)})
 		require.NoError(t, written.Err)
 	}
 
@@ -439,7 +436,7 @@ func TestSessionsOfAStateMachineThatIsAhead(t *testing.T) {
 	require.Zero(t, reached, "it restores a snapshot, because those that it needs are gone")
 
 	_, _, err = recovered(7, 0)
-	require.ErrorIs(t, err, proto.ErrCorrupt, "so is the one to restore")
+	require.ErrorIs(t, err, proto.ErrCorrupt, "the snapshot to restore is missing too")
 
 	read = unreadable{storage}
 	_, _, err = recovered(9, 8)
@@ -447,8 +444,8 @@ func TestSessionsOfAStateMachineThatIsAhead(t *testing.T) {
 	require.False(t, errors.Is(err, proto.ErrCorrupt))
 }
 
-// FuzzSessionEntries takes entries of sessions from any bytes: what can be read is written the
-// same, and no table breaks at it.
+// FuzzSessionEntries decodes arbitrary bytes as entries of sessions. Valid ones survive a round trip, and none
+// breaks a table.
 func FuzzSessionEntries(f *testing.F) {
 	for _, m := range []interface{ Marshal() ([]byte, error) }{
 		&proto.SessionOpening{MaxSessions: 3, MaxReplyBytes: 1000}, &proto.SessionCommand{SessionPlace: proto.SessionPlace{Session: 1, Sequence: 2, FirstAwaited: 1}, Command: []byte("command")}, &proto.SessionClosing{Session: 1},

@@ -18,7 +18,7 @@ func (r *Replica) executeSnapshotWork(w core.Work) {
 		r.writeView(*w.Snapshot)
 	}
 	if w.Apply != nil && w.Apply.Restore != (proto.EntryID{}) {
-		r.outdate(snapshot.ErrNotNewer) // the restore may need the place of the view
+		r.cancelView(snapshot.ErrNotNewer) // the restore may need the place of the view
 	}
 	for _, peer := range w.Closes {
 		if raw := r.snapshots.Detach(peer); raw != nil {
@@ -45,11 +45,11 @@ func (r *Replica) executeSnapshotWork(w core.Work) {
 
 // writeView has a view written. If the view exits the goroutine, that counts as a failure.
 func (r *Replica) writeView(captured proto.SnapshotJob) {
-	ctx, outdate := context.WithCancelCause(r.jobs)
-	r.outdate = outdate
+	ctx, cancel := context.WithCancelCause(r.jobs)
+	r.cancelView = cancel
 	r.env.Run(Job{JobWriteView, func() (written core.Event) {
 		defer func() {
-			if outdate(nil); written == nil {
+			if cancel(nil); written == nil {
 				r.Post(core.SnapshotWritten{ID: captured.Metadata.EntryID, Err: errViewExited})
 			}
 		}()
@@ -112,7 +112,7 @@ func (r *Replica) receiveNext() {
 	}
 }
 
-// noteEnd looks for the end of the receiver's job among events.
+// noteEnd clears busy if one of the events ends the receiver's job.
 func (q *receiving) noteEnd(events []core.Event) {
 	for i := 0; q.busy && i < len(events); i++ {
 		switch events[i].(type) {

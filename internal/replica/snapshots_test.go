@@ -17,7 +17,7 @@ func TestTurnClosesNoSnapshot(t *testing.T) {
 	for name, endTransfer := range map[string]func(*Replica){
 		"the leadership ends": func(r *Replica) {
 			r.leadership = Leadership{IsSelf: true}
-			r.publish(new(core.View))
+			r.publishLeadership(new(core.View))
 		},
 		"the transfer ends": func(r *Replica) {
 			r.executeSnapshotWork(core.Work{ImmediateEffects: core.ImmediateEffects{Closes: []proto.NodeID{"b"}}})

@@ -13,7 +13,7 @@ import (
 
 // Start reads a storage, and may block for long. It loads the state or saves a first one, makes the
 // driver, and finds out where the state machine continues. With a ticket the storage replaces a
-// damaged one. start returns the addresses of the other nodes.
+// damaged one. Start returns the addresses of the other nodes.
 func (r *Replica) Start(ctx context.Context, storage store.Storage, returning *proto.Ticket) (map[proto.NodeID]string, error) {
 	state, err := r.loadState(storage, returning)
 	if err != nil {
@@ -23,7 +23,7 @@ func (r *Replica) Start(ctx context.Context, storage store.Storage, returning *p
 	if isStale { // the directory was recovered, or is a copy
 		returning = nil
 	}
-	settings := r.settings.after(returning)
+	settings := r.settings.withTicket(returning)
 	if returning != nil && r.keepsState() {
 		settings.Driver.StateFromDisk = returning.Disk(r.ID())
 	}
@@ -52,12 +52,12 @@ func (r *Replica) Start(ctx context.Context, storage store.Storage, returning *p
 		storage: storage, files: store.FilesOf(storage), snapshots: snapshots, core: c, driver: d,
 		applier:        newApplier(r.machine, r.sessions, storage, settings.Driver.MaxApplyBytes, r.env.Now, r.Post),
 		receiving:      receiving{receiver: store.SnapshotReceiver{Store: snapshots}},
-		outdate:        func(error) {},
+		cancelView:     func(error) {},
 		fingerprint:    settings.Core.Fingerprint,
 		ticket:         returning,
 		hasStaleTicket: isStale,
 	}
-	r.applier.kept, r.applier.reached = d.Progress()
+	r.applier.alreadyApplied, r.applier.reached = d.Progress()
 	return d.UpdateAddresses(), nil
 }
 
@@ -70,17 +70,17 @@ func (r *Replica) Serve() {
 	now := r.env.Now()
 	r.driver.StartClock(now)
 	r.jobs, r.cancelJobs = context.WithCancel(context.Background())
-	r.alarm, r.turnMeter = now, turnMeter{meters: &r.Meters, leaderSince: now}
+	r.alarm, r.turnMeter = now, turnMeter{Meters: &r.Meters, leaderSince: now}
 	v := r.driver.View()
-	r.identify(&v)
+	r.publishIdentity(&v)
 	r.state, r.lastDisk = stateServing, v.Header.Incarnation
 	r.env.BeginDisk()
 	r.beginMaintenance()
 	r.env.Wake()
 }
 
-// after returns the settings for the disk that follows a repair, or s if there is no ticket.
-func (s Settings) after(returning *proto.Ticket) Settings {
+// withTicket returns the settings for the disk that follows a repair, or s if there is no ticket.
+func (s Settings) withTicket(returning *proto.Ticket) Settings {
 	if returning != nil {
 		s.Core.Join, s.Core.AsksToJoin, s.Core.Founding = true, true, returning.Founding
 		s.Driver.ReturnsAs = returning.Slot(s.Core.ID).Role
@@ -89,8 +89,8 @@ func (s Settings) after(returning *proto.Ticket) Settings {
 	return s
 }
 
-// loadState returns the state in the storage. An empty storage first gets the state of a founding
-// member, or of a node that waits to be added. That is durable before this node sends any message.
+// loadState returns the state in the storage. An empty storage first gets the state of a founding member, or of a
+// node that waits to be added. That is durable before this node sends any message.
 func (r *Replica) loadState(storage store.Storage, returning *proto.Ticket) (proto.StorageState, error) {
 	state, err := storage.Load()
 	switch id := state.HardState.ID; {
@@ -107,12 +107,15 @@ func (r *Replica) loadState(storage store.Storage, returning *proto.Ticket) (pro
 	}
 }
 
+// saveFirstState initializes an empty storage, and draws the incarnation that identifies it. A wiped member gets a
+// new incarnation here, so its peers do not count it until a leader has added it again. Package procedure
+// describes how that happens.
 func (r *Replica) saveFirstState(storage store.Storage, returning *proto.Ticket) (state proto.StorageState, err error) {
 	if r.settings.RequireExisting && returning == nil {
 		return state, fmt.Errorf("%w: node %s has RequireExisting set: find its storage, or unset it if this node has never run", proto.ErrNoData, r.ID())
 	}
 	if snapshots := store.SnapshotsOf(storage); snapshots != nil {
-		if err := snapshots.Orphaned(); err != nil {
+		if err := snapshots.CheckNoOrphans(); err != nil {
 			return state, fmt.Errorf("raft: node %s cannot begin with an empty log: %w", r.ID(), err)
 		}
 	}
@@ -124,7 +127,7 @@ func (r *Replica) saveFirstState(storage store.Storage, returning *proto.Ticket)
 			return state, fmt.Errorf("%w: the directory of node %s was in the middle of a repair at %s, in cluster %q, and is taken for a copy: empty it and the state, and start the node with Join", proto.ErrWrongCluster, r.ID(), last.Address, last.Cluster)
 		}
 		batch.HardState.Fingerprint = returning.Fingerprint // the state machine fits no other cluster
-		known := r.inherited()
+		known := r.inheritedRecord()
 		known.LastUse = r.settings.Core.NameAndAddress() // so that a copy does not return in its place
 		batch.HardState.Learned = known.Marshal()
 	case !r.settings.Core.Join:

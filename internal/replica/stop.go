@@ -44,8 +44,8 @@ func (r *Replica) Stop(cause error) {
 	r.interruptTasks(r.env.Now())
 }
 
-// leaveDisk is stop for a replica that goes on with another disk. The applier completes its task,
-// because the state machine goes on too.
+// leaveDisk is Stop for a replica that continues with another disk. The applier completes its task,
+// because the state machine continues too.
 func (r *Replica) leaveDisk(damage error) {
 	wasServing := r.state == stateServing
 	last := r.finalStatus(proto.ErrRepairing)
@@ -70,12 +70,12 @@ func (r *Replica) finalStatus(cause error) proto.Status {
 	if r.state != stateServing {
 		return r.LastStatus()
 	}
-	r.lease.show(0, r.driver.View().Applied)
+	r.lease.publish(0, r.driver.View().Applied)
 	r.driver.Abandon(r.applier.claimAll(), cause)
 	return r.Status(r.env.Now())
 }
 
-// endWork ends the waits that the driver knows, and tells the work under way to end soon.
+// endWork ends the waits that the driver knows, and cancels the work under way.
 func (r *Replica) endWork(cause error) {
 	w := r.driver.Stop(cause)
 	core.SendReplies(w.Replies)
@@ -92,20 +92,20 @@ func (r *Replica) endWork(cause error) {
 	r.files.Hurry()
 }
 
-// Release lets go of a disk that was served, and may block. It reports whether the state machine can
-// go on with another disk, which it cannot if it was interrupted in the middle of a change.
+// Release drops a disk that was served, and may block. It reports whether the state machine can continue with
+// another disk, which it cannot if it was interrupted in the middle of a change.
 func (r *Replica) Release() (isIntact bool) {
 	if err := r.receiving.receiver.Close(); err != nil {
 		r.env.Warn("could not keep what has arrived of a snapshot", err)
 	}
-	r.survived, isIntact = r.applier.reached, !r.applier.halfway
+	r.survived, isIntact = r.applier.reached, !r.applier.midChange
 	r.keepDivergence(r.core)
 	r.diskState = diskState{} // users may keep a stopped Node, which must not keep the log's entries
 	return isIntact
 }
 
 // refuseBetweenDisks is the turn of a replica without a disk. It neither votes nor acknowledges, and
-// learns from the calls of leaders whom to ask for its repair.
+// learns from the calls of leaders which node to ask for its repair.
 func (r *Replica) refuseBetweenDisks() {
 	in := r.Inbox.dequeue(nil, math.MaxInt, true)
 	for _, event := range in.events {
@@ -133,7 +133,7 @@ func leaderContactIn(request proto.PeerRequest) *procedure.LeaderContact {
 // refuse ends calls from the inbox that no driver will handle.
 func (r *Replica) refuse(in dequeued, cause error) {
 	err := proto.StoppedError(r.ID(), cause)
-	for _, answer := range in.asked {
+	for _, answer := range in.statusRequests {
 		answer <- r.LastStatus()
 	}
 	for _, event := range in.events {

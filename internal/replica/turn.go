@@ -35,11 +35,11 @@ func (r *Replica) Turn() (alarm time.Duration, err error) {
 	r.receiving.noteEnd(in.events)
 	w := in.advance(d, now)
 	v := d.View()
-	r.lease.show(v.LeaseEnd, v.Applied) // before anything of this step leaves
+	r.lease.publish(v.LeaseEnd, v.Applied) // before anything of this step leaves
 	r.turnMeter.observe(now, &in, &w, &v, r.files)
 	clear(in.events)
 	r.events = in.events
-	for _, answer := range in.asked {
+	for _, answer := range in.statusRequests {
 		answer <- r.Status(now)
 	}
 	if err := r.execute(w, &v); err != nil {
@@ -74,7 +74,7 @@ func (r *Replica) execute(w core.Work, v *core.View) error {
 		r.driver.Reclaim(w)
 		return w.Failure
 	}
-	r.identify(v)
+	r.publishIdentity(v)
 	if w.Peers != nil {
 		r.env.UpdatePeers(w.Peers)
 	}
@@ -98,12 +98,12 @@ func (r *Replica) execute(w core.Work, v *core.View) error {
 		r.env.Apply(w.Apply)
 	}
 	core.FailAll(w.Failed, r.refuseCaller)
-	r.publish(v)
+	r.publishLeadership(v)
 	if r.settings.Core.Repairs {
 		r.renewClusterRecord(v)
 	}
 	if v.Damage != nil {
-		r.offerDisk()
+		r.requestRepair()
 	}
 	if v.WatchedTerm != r.watched {
 		r.watched = v.WatchedTerm
@@ -112,9 +112,9 @@ func (r *Replica) execute(w core.Work, v *core.View) error {
 	return nil
 }
 
-// identify tells other goroutines which cluster the node belongs to, who leads, and which kinds of
-// entries all members understand.
-func (r *Replica) identify(v *core.View) {
+// publishIdentity publishes to other goroutines which cluster the node belongs to, which node leads, and which
+// kinds of entries all members understand.
+func (r *Replica) publishIdentity(v *core.View) {
 	if v.Header.Fingerprint != r.fingerprint {
 		r.fingerprint = v.Header.Fingerprint
 		r.snapshots.Join(r.fingerprint)
@@ -138,7 +138,7 @@ func (r *Replica) send(request core.Request) {
 	r.env.Send(request)
 }
 
-// Saved takes the result of [Env.Save]. A failed write stops the node and is never retried. Any
+// Saved reports the result of [Env.Save]. A failed write stops the node and is never retried. Any
 // goroutine may call it.
 func (r *Replica) Saved(err error) {
 	if err != nil {
@@ -218,9 +218,9 @@ func (r *Replica) refuseCaller(c core.Caller, err error) {
 	r.env.CallBack(c, err)
 }
 
-// publish tells the env who leads. At the end of this node's own leadership it also closes the
+// publishLeadership reports a new leader to the env. At the end of this node's own leadership it also closes the
 // streams and snapshots that were being sent.
-func (r *Replica) publish(v *core.View) {
+func (r *Replica) publishLeadership(v *core.View) {
 	was, is := r.leadership, Leadership{Term: v.Term, Leader: v.Leader, Address: v.LeaderAddress, IsSelf: v.Role == proto.Leader}
 	if is == was {
 		return

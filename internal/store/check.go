@@ -15,10 +15,10 @@ import (
 
 // CheckStorage saves, reads, replaces and compacts entries, and lists what the storage does wrong.
 func CheckStorage(open func() (Storage, error)) error {
-	c := &storageCheck{open: open, did: "nothing"}
+	c := &storageCheck{open: open, lastStep: "nothing"}
 	for _, part := range []func(){
 		c.checkEmpty, c.checkSaving, c.checkReplacing, c.checkRefusing, c.checkSizes,
-		c.checkReadingMeanwhile, c.checkCompacting, c.checkReplacingTheLog, c.checkRefusingToCompact,
+		c.checkConcurrentReads, c.checkCompacting, c.checkReplacingTheLog, c.checkRefusingToCompact,
 	} {
 		if part(); c.ended {
 			break
@@ -30,9 +30,9 @@ func CheckStorage(open func() (Storage, error)) error {
 
 // storageCheck is a storage and its expected contents.
 type storageCheck struct {
-	open    func() (Storage, error)
-	storage Storage
-	did     string // the last step
+	open     func() (Storage, error)
+	storage  Storage
+	lastStep string // the last step
 
 	state   proto.StorageState // without Last and Terms
 	entries []proto.LogEntry   // all of them, from 1 on; compacted ones are not compared
@@ -42,25 +42,24 @@ type storageCheck struct {
 	ended    bool // the checks cannot continue
 }
 
-// problem records a problem.
-func (c *storageCheck) problem(format string, args ...any) { c.note(false, format, args...) }
+func (c *storageCheck) problem(format string, args ...any) { c.record(false, format, args...) }
 
-// giveUp records a problem after which the checks cannot continue.
-func (c *storageCheck) giveUp(format string, args ...any) { c.note(true, format, args...) }
+// fatal records a problem after which the checks cannot continue.
+func (c *storageCheck) fatal(format string, args ...any) { c.record(true, format, args...) }
 
-func (c *storageCheck) note(last bool, format string, args ...any) {
+func (c *storageCheck) record(last bool, format string, args ...any) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	const enough = 20 // further ones most likely follow from these
 	if len(c.problems) < enough {
-		c.problems = append(c.problems, fmt.Errorf("after %s: "+format, append([]any{c.did}, args...)...))
+		c.problems = append(c.problems, fmt.Errorf("after %s: "+format, append([]any{c.lastStep}, args...)...))
 	}
 	c.ended = c.ended || last || len(c.problems) == enough
 }
 
 func (c *storageCheck) last() proto.Index { return proto.Index(len(c.entries)) }
 
-// Steps.
+// The groups of checks.
 
 // checkEmpty checks a storage to which nothing was saved.
 func (c *storageCheck) checkEmpty() {
@@ -82,12 +81,12 @@ func (c *storageCheck) checkSaving() {
 	state.Term, state.VotedFor = 4, "b"
 	c.save("a term and a vote", proto.SaveBatch{HardState: &state})
 	state.Contacts, state.Joined = []proto.Contact{{ID: "b", Incarnation: 7}, {ID: "c", Incarnation: math.MaxUint64}}, true
-	c.save("contacts and entries", proto.SaveBatch{HardState: &state, Entries: c.make(2, 2, 0, 1, 300), Commit: 2})
-	c.save("entries of two terms", proto.SaveBatch{Entries: proto.MakeEntries(append(c.list(5, 3, 10), c.list(6, 4, 0)...)...)})
+	c.save("contacts and entries", proto.SaveBatch{HardState: &state, Entries: c.encoded(2, 2, 0, 1, 300), Commit: 2})
+	c.save("entries of two terms", proto.SaveBatch{Entries: proto.MakeEntries(append(c.logEntries(5, 3, 10), c.logEntries(6, 4, 0)...)...)})
 	c.save("a commit index", proto.SaveBatch{Commit: 4})
 	c.save("a commit index that is lower than before", proto.SaveBatch{Commit: 3})
 	c.save("a commit index beyond the last entry", proto.SaveBatch{Commit: 99})
-	c.save("entries after a commit index beyond the last entry", proto.SaveBatch{Entries: c.make(7, 4, 5, 5)})
+	c.save("entries after a commit index beyond the last entry", proto.SaveBatch{Entries: c.encoded(7, 4, 5, 5)})
 	c.save("nothing at all", proto.SaveBatch{})
 	state = proto.HardState{ID: "a", Term: 5, Incarnation: 9, Configurations: []proto.ConfigurationEntry{{Index: 3, Data: []byte{0}}}}
 	c.save("a hard state with less in it than before", proto.SaveBatch{HardState: &state})
@@ -98,19 +97,19 @@ func (c *storageCheck) checkReplacing() {
 	last := c.last()
 	state := c.state.HardState
 	state.Term = 9
-	c.save("five entries", proto.SaveBatch{HardState: &state, Entries: c.make(last+1, 5, 1, 2, 3, 4, 5)})
-	c.save("an entry in place of the last one", proto.SaveBatch{Entries: c.make(last+5, 6, 20)})
-	c.save("an entry in place of four", proto.SaveBatch{Entries: c.make(last+2, 7, 0)})
+	c.save("five entries", proto.SaveBatch{HardState: &state, Entries: c.encoded(last+1, 5, 1, 2, 3, 4, 5)})
+	c.save("an entry in place of the last one", proto.SaveBatch{Entries: c.encoded(last+5, 6, 20)})
+	c.save("an entry in place of four", proto.SaveBatch{Entries: c.encoded(last+2, 7, 0)})
 	state.VotedFor = "c"
-	c.save("all parts of a batch, with two entries in place of one", proto.SaveBatch{HardState: &state, Commit: last + 3, Entries: c.make(last+2, 8, 3, 3)})
-	c.save("an entry after replaced ones", proto.SaveBatch{Entries: c.make(last+4, 9, 70)})
+	c.save("all parts of a batch, with two entries in place of one", proto.SaveBatch{HardState: &state, Commit: last + 3, Entries: c.encoded(last+2, 8, 3, 3)})
+	c.save("an entry after replaced ones", proto.SaveBatch{Entries: c.encoded(last+4, 9, 70)})
 }
 
 // checkRefusing tries batches and ranges that do not fit the log.
 func (c *storageCheck) checkRefusing() {
 	last := c.last()
 	state := proto.HardState{ID: "a", Term: 99, Incarnation: 9}
-	c.refuse(fmt.Sprintf("entry %d after entry %d", last+2, last), proto.SaveBatch{HardState: &state, Commit: last, Entries: c.make(last+2, 9, 1)})
+	c.refuse(fmt.Sprintf("entry %d after entry %d", last+2, last), proto.SaveBatch{HardState: &state, Commit: last, Entries: c.encoded(last+2, 9, 1)})
 	if c.ended {
 		return
 	}
@@ -124,9 +123,9 @@ func (c *storageCheck) checkRefusing() {
 
 // checkSizes saves large entries and many of them, and reads various ranges with various bounds.
 func (c *storageCheck) checkSizes() {
-	c.save("an entry of more than 1 MiB", proto.SaveBatch{Entries: c.make(c.last()+1, 9, 1<<20+1)})
-	c.save("entries about as large as 64 KiB", proto.SaveBatch{Entries: c.make(c.last()+1, 9, 1<<16-1, 1<<16, 1<<16+1)})
-	c.save("2000 small entries", proto.SaveBatch{Entries: c.make(c.last()+1, 9, make([]int, 2000)...), Commit: c.last()})
+	c.save("an entry of more than 1 MiB", proto.SaveBatch{Entries: c.encoded(c.last()+1, 9, 1<<20+1)})
+	c.save("entries about as large as 64 KiB", proto.SaveBatch{Entries: c.encoded(c.last()+1, 9, 1<<16-1, 1<<16, 1<<16+1)})
+	c.save("2000 small entries", proto.SaveBatch{Entries: c.encoded(c.last()+1, 9, make([]int, 2000)...), Commit: c.last()})
 	for _, maxBytes := range []int{0, 1, 4, 100, 1 << 12, 1 << 20, math.MaxInt} {
 		for first := proto.Index(1); first <= 24; first++ {
 			for _, last := range []proto.Index{first, first + 1, first + 7, c.last() / first} {
@@ -139,19 +138,19 @@ func (c *storageCheck) checkSizes() {
 	}
 }
 
-// checkReadingMeanwhile reads while entries are saved and replaced.
-func (c *storageCheck) checkReadingMeanwhile() {
+// checkConcurrentReads reads while entries are saved and replaced.
+func (c *storageCheck) checkConcurrentReads() {
 	fixed := c.last()
 	c.step("Save while Entries runs", func() (err error) {
-		c.readMeanwhile(0, fixed, func() {
+		c.readDuring(0, fixed, func() {
 			for i := 0; i < 60 && err == nil; i++ {
 				first := c.last() + 1
 				if i%3 == 2 {
 					first -= 2 // above fixed
 				}
-				batch := proto.SaveBatch{Entries: c.make(first, 9, 100, 1000, 3000)}
+				batch := proto.SaveBatch{Entries: c.encoded(first, 9, 100, 1000, 3000)}
 				err = c.storage.Save(batch)
-				c.keep(batch)
+				c.expect(batch)
 			}
 		})
 		return err
@@ -166,39 +165,39 @@ func (c *storageCheck) checkCompacting() {
 	c.compact(5)
 	c.compact(5)
 	c.compact(2)
-	c.save("entries and a Compacted of before", proto.SaveBatch{HardState: &state, Compacted: proto.EntryID{Index: 3, Term: 99}, Entries: c.make(c.last()+1, 9, 8)})
-	c.save("an entry in place of the last one of a compacted log", proto.SaveBatch{Entries: c.make(c.last(), 9, 9)})
-	for forget := c.state.Compacted.Index + 400; forget < 2000 && !c.ended; forget += 400 {
-		c.saveMeanwhile(fmt.Sprintf("Compacted %d", forget), proto.SaveBatch{Compacted: c.id(forget)})
+	c.save("entries and a Compacted of before", proto.SaveBatch{HardState: &state, Compacted: proto.EntryID{Index: 3, Term: 99}, Entries: c.encoded(c.last()+1, 9, 8)})
+	c.save("an entry in place of the last one of a compacted log", proto.SaveBatch{Entries: c.encoded(c.last(), 9, 9)})
+	for upTo := c.state.Compacted.Index + 400; upTo < 2000 && !c.ended; upTo += 400 {
+		c.saveWhileReading(fmt.Sprintf("Compacted %d", upTo), proto.SaveBatch{Compacted: c.id(upTo)})
 	}
 	state.VotedFor = "c"
-	c.save("all parts of a batch, with entries after the last one", proto.SaveBatch{HardState: &state, Compacted: c.id(c.state.Commit - 1), Entries: c.make(c.last()+1, 9, 1, 2), Commit: c.state.Commit + 1})
+	c.save("all parts of a batch, with entries after the last one", proto.SaveBatch{HardState: &state, Compacted: c.id(c.state.Commit - 1), Entries: c.encoded(c.last()+1, 9, 1, 2), Commit: c.state.Commit + 1})
 	c.save("a Compacted beyond the commit index", proto.SaveBatch{Compacted: c.id(c.state.Commit + 2)})
-	c.save("a Compacted with entries in place of others", proto.SaveBatch{Compacted: c.id(c.state.Commit + 1), Entries: c.make(c.last()-1, 9, 3, 4, 5)})
-	c.save("a Compacted with entries in place of all the others", proto.SaveBatch{Compacted: c.id(c.state.Commit + 1), Entries: c.make(c.state.Commit+2, 9, 6, 7)})
+	c.save("a Compacted with entries in place of others", proto.SaveBatch{Compacted: c.id(c.state.Commit + 1), Entries: c.encoded(c.last()-1, 9, 3, 4, 5)})
+	c.save("a Compacted with entries in place of all the others", proto.SaveBatch{Compacted: c.id(c.state.Commit + 1), Entries: c.encoded(c.state.Commit+2, 9, 6, 7)})
 	c.compact(c.last())
 	c.save("a vote to a log of nothing but what is compacted", proto.SaveBatch{HardState: &proto.HardState{ID: "a", Term: 10, VotedFor: "a", Incarnation: 9}})
-	c.save("entries after the compacted ones", proto.SaveBatch{Entries: c.make(c.last()+1, 10, 1, 2, 3)})
-	c.save("entries after the last one, which is compacted", proto.SaveBatch{Compacted: c.id(c.last()), Entries: c.make(c.last()+1, 10, 4, 5, 6), Commit: c.last() + 2})
+	c.save("entries after the compacted ones", proto.SaveBatch{Entries: c.encoded(c.last()+1, 10, 1, 2, 3)})
+	c.save("entries after the last one, which is compacted", proto.SaveBatch{Compacted: c.id(c.last()), Entries: c.encoded(c.last()+1, 10, 4, 5, 6), Commit: c.last() + 2})
 }
 
 // checkReplacingTheLog replaces the log by snapshots.
 func (c *storageCheck) checkReplacingTheLog() {
 	state := proto.HardState{ID: "a", Term: 20, Incarnation: 9}
 	c.save("a Compacted after the last entry", proto.SaveBatch{HardState: &state, Compacted: proto.EntryID{Index: c.last() + 10, Term: 11}})
-	c.save("entries after a snapshot", proto.SaveBatch{Entries: c.make(c.last()+1, 11, 1, 2, 3, 4, 5)})
+	c.save("entries after a snapshot", proto.SaveBatch{Entries: c.encoded(c.last()+1, 11, 1, 2, 3, 4, 5)})
 	c.save("a Compacted of another term", proto.SaveBatch{Compacted: proto.EntryID{Index: c.last() - 2, Term: 12}, Commit: c.last()})
-	c.save("entries after a snapshot in place of others", proto.SaveBatch{Entries: c.make(c.last()+1, 12, 1, 2, 3, 4, 5)})
+	c.save("entries after a snapshot in place of others", proto.SaveBatch{Entries: c.encoded(c.last()+1, 12, 1, 2, 3, 4, 5)})
 	c.save("a Compacted of another term for the last entry", proto.SaveBatch{Compacted: proto.EntryID{Index: c.last(), Term: 13}})
-	c.save("many entries after a snapshot", proto.SaveBatch{Entries: c.make(c.last()+1, 13, make([]int, 200)...), Commit: c.last() + 100})
+	c.save("many entries after a snapshot", proto.SaveBatch{Entries: c.encoded(c.last()+1, 13, make([]int, 200)...), Commit: c.last() + 100})
 	state.VotedFor = "b"
-	c.save("all parts of a batch, with a Compacted of another term", proto.SaveBatch{HardState: &state, Compacted: proto.EntryID{Index: c.last() - 50, Term: 14}, Entries: c.make(c.last()-49, 14, 1, 2, 3), Commit: c.last() - 48})
+	c.save("all parts of a batch, with a Compacted of another term", proto.SaveBatch{HardState: &state, Compacted: proto.EntryID{Index: c.last() - 50, Term: 14}, Entries: c.encoded(c.last()-49, 14, 1, 2, 3), Commit: c.last() - 48})
 	state.VotedFor = "c"
-	c.save("all parts of a batch, with a Compacted after the last entry", proto.SaveBatch{HardState: &state, Compacted: proto.EntryID{Index: c.last() + 100, Term: 15}, Entries: c.make(c.last()+101, 15, 1, 2, 3), Commit: c.last() + 1000})
-	c.save("an entry after that", proto.SaveBatch{Entries: c.make(c.last()+1, 15, 9)})
-	c.save("a thousand entries", proto.SaveBatch{Entries: c.make(c.last()+1, 15, make([]int, 1000)...)})
-	c.saveMeanwhile("a Compacted after the last entry", proto.SaveBatch{Compacted: proto.EntryID{Index: c.last() + 1, Term: 16}})
-	c.save("entries of two terms after that", proto.SaveBatch{Entries: proto.MakeEntries(append(c.list(c.last()+1, 16, 1, 2, 3), c.list(c.last()+4, 17, 4)...)...), Commit: c.last() + 2})
+	c.save("all parts of a batch, with a Compacted after the last entry", proto.SaveBatch{HardState: &state, Compacted: proto.EntryID{Index: c.last() + 100, Term: 15}, Entries: c.encoded(c.last()+101, 15, 1, 2, 3), Commit: c.last() + 1000})
+	c.save("an entry after that", proto.SaveBatch{Entries: c.encoded(c.last()+1, 15, 9)})
+	c.save("a thousand entries", proto.SaveBatch{Entries: c.encoded(c.last()+1, 15, make([]int, 1000)...)})
+	c.saveWhileReading("a Compacted after the last entry", proto.SaveBatch{Compacted: proto.EntryID{Index: c.last() + 1, Term: 16}})
+	c.save("entries of two terms after that", proto.SaveBatch{Entries: proto.MakeEntries(append(c.logEntries(c.last()+1, 16, 1, 2, 3), c.logEntries(c.last()+4, 17, 4)...)...), Commit: c.last() + 2})
 }
 
 // checkRefusingToCompact tries batches whose Compacted does not fit the log or the entries.
@@ -206,15 +205,15 @@ func (c *storageCheck) checkRefusingToCompact() {
 	state := proto.HardState{ID: "a", Term: 99, Incarnation: 9}
 	last, commit := c.last(), c.state.Commit
 	c.refuse("a Compacted of another term for a committed entry", proto.SaveBatch{HardState: &state, Compacted: proto.EntryID{Index: commit, Term: 18}})
-	c.refuse("an entry that is compacted in the same batch", proto.SaveBatch{HardState: &state, Compacted: c.id(last - 1), Entries: c.make(last-1, 18, 1)})
-	c.refuse("a Compacted of another term with entries that go on after the last one", proto.SaveBatch{HardState: &state, Compacted: proto.EntryID{Index: last - 1, Term: 18}, Entries: c.make(last+1, 18, 1)})
-	c.refuse("a Compacted after the last entry with entries that do not go on there", proto.SaveBatch{HardState: &state, Compacted: proto.EntryID{Index: last + 5, Term: 18}, Entries: c.make(last+1, 18, 1)})
+	c.refuse("an entry that is compacted in the same batch", proto.SaveBatch{HardState: &state, Compacted: c.id(last - 1), Entries: c.encoded(last-1, 18, 1)})
+	c.refuse("a Compacted of another term with entries that go on after the last one", proto.SaveBatch{HardState: &state, Compacted: proto.EntryID{Index: last - 1, Term: 18}, Entries: c.encoded(last+1, 18, 1)})
+	c.refuse("a Compacted after the last entry with entries that do not go on there", proto.SaveBatch{HardState: &state, Compacted: proto.EntryID{Index: last + 5, Term: 18}, Entries: c.encoded(last+1, 18, 1)})
 }
 
-// Parts of steps.
+// The steps that the checks consist of.
 
-// list returns entries of the given sizes.
-func (c *storageCheck) list(first proto.Index, term proto.Term, sizes ...int) []proto.LogEntry {
+// logEntries returns entries of the given sizes.
+func (c *storageCheck) logEntries(first proto.Index, term proto.Term, sizes ...int) []proto.LogEntry {
 	var list []proto.LogEntry
 	for i, size := range sizes {
 		data := bytes.Repeat([]byte{byte(term), byte(first) + byte(i), 0xff, 0}, size/4+1)[:size]
@@ -227,21 +226,21 @@ func (c *storageCheck) list(first proto.Index, term proto.Term, sizes ...int) []
 	return list
 }
 
-func (c *storageCheck) make(first proto.Index, term proto.Term, sizes ...int) proto.Entries {
-	return proto.MakeEntries(c.list(first, term, sizes...)...)
+func (c *storageCheck) encoded(first proto.Index, term proto.Term, sizes ...int) proto.Entries {
+	return proto.MakeEntries(c.logEntries(first, term, sizes...)...)
 }
 
 // save saves a batch and checks the result.
 func (c *storageCheck) save(what string, batch proto.SaveBatch) {
 	c.step("Save of "+what, func() error {
 		err := c.storage.Save(batch)
-		c.keep(batch)
+		c.expect(batch)
 		return err
 	})
 }
 
-// keep applies a batch to the expected contents.
-func (c *storageCheck) keep(batch proto.SaveBatch) {
+// expect applies a batch to the expected contents.
+func (c *storageCheck) expect(batch proto.SaveBatch) {
 	if batch.HardState != nil {
 		c.state.HardState = proto.CloneHardState(*batch.HardState)
 	}
@@ -259,12 +258,12 @@ func (c *storageCheck) keep(batch proto.SaveBatch) {
 	c.state.Commit = max(c.state.Commit, min(batch.Commit, c.last()))
 }
 
-// saveMeanwhile saves a batch that compacts entries while they are read.
-func (c *storageCheck) saveMeanwhile(what string, batch proto.SaveBatch) {
+// saveWhileReading saves a batch that compacts entries while they are read.
+func (c *storageCheck) saveWhileReading(what string, batch proto.SaveBatch) {
 	c.step("Save of "+what+" while Entries runs", func() (err error) {
-		c.readMeanwhile(batch.Compacted.Index, c.last(), func() {
+		c.readDuring(batch.Compacted.Index, c.last(), func() {
 			err = c.storage.Save(batch)
-			c.keep(batch)
+			c.expect(batch)
 		})
 		return err
 	})
@@ -285,11 +284,11 @@ func (c *storageCheck) refuse(what string, batch proto.SaveBatch) {
 	if c.ended {
 		return
 	}
-	c.did = "Save of " + what
+	c.lastStep = "Save of " + what
 	if c.storage.Save(batch) == nil {
 		c.problem("want an error, got none")
 	}
-	c.did += " and a restart"
+	c.lastStep += " and a restart"
 	c.reopen()
 }
 
@@ -298,17 +297,17 @@ func (c *storageCheck) step(what string, do func() error) {
 	if c.ended {
 		return
 	}
-	c.did = what
+	c.lastStep = what
 	err := do()
 	if err != nil {
-		c.giveUp("want no error, got %w", err)
+		c.fatal("want no error, got %w", err)
 		return
 	}
 	c.checkContents()
 	if c.ended {
 		return
 	}
-	c.did = what + " and a restart"
+	c.lastStep = what + " and a restart"
 	c.reopen()
 }
 
@@ -317,12 +316,12 @@ func (c *storageCheck) reopen() {
 	c.close()
 	var err error
 	if c.storage, err = c.open(); err != nil {
-		c.giveUp("cannot open the storage: %w", err)
+		c.fatal("cannot open the storage: %w", err)
 		return
 	}
 	got, err := c.storage.Load()
 	if err != nil {
-		c.giveUp("Load: want no error, got %w", err)
+		c.fatal("Load: want no error, got %w", err)
 		return
 	}
 	c.compare(got)
@@ -423,9 +422,9 @@ func compareEntries(storage Storage, log []proto.LogEntry, first, last proto.Ind
 	return entries, nil
 }
 
-// readMeanwhile reads random ranges up to last, from several goroutines, while do runs. Entries up
-// to forgotten may be compacted or not.
-func (c *storageCheck) readMeanwhile(forgotten, last proto.Index, do func()) {
+// readDuring reads random ranges up to last, from several goroutines, while do runs. Entries up
+// to compacting may be compacted or not.
+func (c *storageCheck) readDuring(compacting, last proto.Index, do func()) {
 	const readers = 4
 	storage, log, compacted := c.storage, c.entries, c.state.Compacted.Index
 	stop := make(chan struct{})
@@ -443,7 +442,7 @@ func (c *storageCheck) readMeanwhile(forgotten, last proto.Index, do func()) {
 				first := compacted + 1 + proto.Index(random.Uint64N(uint64(last-compacted)))
 				end := first + proto.Index(random.Uint64N(uint64(last-first)+1))
 				_, err := compareEntries(storage, log, first, end, 1<<random.IntN(20))
-				if err != nil && (first > forgotten || !errors.Is(err, proto.ErrCompacted)) {
+				if err != nil && (first > compacting || !errors.Is(err, proto.ErrCompacted)) {
 					c.problem("%w", err)
 					return
 				}

@@ -26,7 +26,7 @@ type DiskStorage struct {
 // OpenDiskStorage opens a directory, creates it if needed, and locks it until Close.
 func OpenDiskStorage(fs vfs.FS, dir string, options wal.Options) (*DiskStorage, error) {
 	snapshots := &SnapshotStore{Snapshots{Fs: fs, Dir: dir + "/snapshots", Options: snapshot.Options{Random: options.Random, ReadOnly: options.ReadOnly}}}
-	orphaned := snapshots.snapshots.Orphaned()
+	orphaned := snapshots.snapshots.CheckNoOrphans()
 	options.MustExist = options.MustExist || orphaned != nil
 	log, _, err := wal.Open(fs, dir, options)
 	if errors.Is(err, wal.ErrNoLog) && orphaned != nil {
@@ -98,7 +98,7 @@ func (s *DiskStorage) Save(batch proto.SaveBatch) error {
 	return DiskError(err)
 }
 
-// Entries reads entries.
+// Entries implements [Storage].
 func (s *DiskStorage) Entries(first, last proto.Index, maxBytes int) (proto.Entries, error) {
 	if first == 0 {
 		return proto.Entries{}, fmt.Errorf("raft: entries %d to %d of a log, which starts at 1", first, last)

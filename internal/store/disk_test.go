@@ -18,8 +18,7 @@ import (
 	"github.com/raft/raft/internal/wal"
 )
 
-// openTestStorage opens a storage whose files are the same whenever the same was
-// done to them.
+// openTestStorage opens a storage in which equal calls lead to equal files.
 func openTestStorage(disk vfs.FS) (*DiskStorage, error) {
 	salt := uint64(0)
 	return OpenDiskStorage(disk, "a.raft", wal.Options{SegmentBytes: 64 << 10, Inline: true, Random: func() uint64 { salt++; return salt }})
@@ -32,7 +31,7 @@ func mustOpen(t *testing.T, disk vfs.FS) *DiskStorage {
 	return s
 }
 
-// commands returns entries of one term whose data tells where they stand.
+// commands returns entries of one term whose data names their index and term.
 func commands(term proto.Term, first proto.Index, count, size int) proto.Entries {
 	var entries []proto.LogEntry
 	for i := range count {
@@ -48,8 +47,7 @@ var someHardState = proto.HardState{
 	Configurations: []proto.ConfigurationEntry{{Index: 1, Data: []byte{0x91, 0x90}}},
 }
 
-// What is read starts and ends where it was asked to, also within a run, and
-// without what was replaced since.
+// Entries returns exactly the requested range, also within a run, and omits replaced entries.
 func TestDiskStorageCutsRuns(t *testing.T) {
 	s := mustOpen(t, vfs.NewMemory())
 	require.NoError(t, s.Save(proto.SaveBatch{HardState: &someHardState, Entries: commands(1, 1, 100, 0)}))
@@ -74,7 +72,7 @@ func TestDiskStorageCutsRuns(t *testing.T) {
 	require.NoError(t, s.Close())
 }
 
-// What looks right to the log but is no entry is damage, and no panic.
+// A record with a valid checksum and malformed entries is reported as damage, and causes no panic.
 func TestDiskStorageChecksEntries(t *testing.T) {
 	s := mustOpen(t, vfs.NewMemory())
 	require.NoError(t, s.log.Append(wal.Batch{Runs: []wal.Run{{Term: 1, First: 1, Count: 2, Body: []byte("no entry")}}}))
@@ -97,7 +95,7 @@ func TestDiskStorageChecksEntries(t *testing.T) {
 	require.ErrorContains(t, err, "hard state")
 }
 
-func TestE3TermAndVoteAreNeverTornApart(t *testing.T) {
+func TestE3TermAndVoteAreSavedAtomically(t *testing.T) {
 	t.Parallel()
 	states := []proto.HardState{{ID: "a", Term: 5, VotedFor: "b", Incarnation: 1}, {ID: "a", Term: 6, Incarnation: 1}, {ID: "a", Term: 6, VotedFor: "c", Incarnation: 1}}
 	work := func(disk vfs.FS) (saved int) {
@@ -139,7 +137,7 @@ func TestE3TermAndVoteAreNeverTornApart(t *testing.T) {
 }
 
 // Term, vote, commit index and log change together, whatever the log was.
-func TestS1SnapshotTakesThePlaceOfTheLogAtOnce(t *testing.T) {
+func TestS1SnapshotReplacesTheLogAtomically(t *testing.T) {
 	before := proto.HardState{ID: "a", Term: 1, Incarnation: 1}
 	after := proto.HardState{ID: "a", Term: 3, VotedFor: "b", Incarnation: 1}
 	first := proto.SaveBatch{HardState: &before, Entries: commands(1, 1, 5, 0), Commit: 3}
@@ -178,8 +176,7 @@ func TestS1SnapshotTakesThePlaceOfTheLogAtOnce(t *testing.T) {
 	}
 }
 
-// A vote after truncated entries, and one that stands only in a segment that is
-// gone, both survive.
+// A vote survives the truncation of earlier entries, and the removal of the segment that held it.
 func TestVotesSurviveTruncationAndCompaction(t *testing.T) {
 	disk := vfs.NewMemory()
 	s := mustOpen(t, disk)
@@ -219,7 +216,7 @@ func TestVotesSurviveTruncationAndCompaction(t *testing.T) {
 	require.Equal(t, proto.Index(199), state.Last)
 	_, err = s.Entries(198, 199, math.MaxInt)
 	require.ErrorIs(t, err, proto.ErrCompacted)
-	require.NoError(t, s.Save(proto.SaveBatch{Compacted: proto.EntryID{Index: 100, Term: 7}}), "that is forgotten already")
+	require.NoError(t, s.Save(proto.SaveBatch{Compacted: proto.EntryID{Index: 100, Term: 7}}), "these entries are compacted already")
 }
 
 func TestDiskStorageErrors(t *testing.T) {
@@ -229,10 +226,10 @@ func TestDiskStorageErrors(t *testing.T) {
 	require.ErrorIs(t, err, proto.ErrDataDirInUse)
 	require.NoError(t, s.Save(proto.SaveBatch{HardState: &someHardState, Entries: commands(1, 1, 3, 0), Commit: 2}))
 	for _, first := range []proto.Index{2, 5} {
-		require.Error(t, s.Save(proto.SaveBatch{Entries: commands(1, first, 1, 0)}), "behind a gap, or in place of what is committed")
+		require.Error(t, s.Save(proto.SaveBatch{Entries: commands(1, first, 1, 0)}), "entries must not leave a gap or replace committed ones")
 	}
-	require.Error(t, s.Save(proto.SaveBatch{Compacted: proto.EntryID{Index: 2, Term: 9}}), "in place of what is committed")
-	require.NoError(t, s.Save(proto.SaveBatch{Commit: 100}), "which counts as far as the log goes")
+	require.Error(t, s.Save(proto.SaveBatch{Compacted: proto.EntryID{Index: 2, Term: 9}}), "a snapshot must not conflict with committed entries")
+	require.NoError(t, s.Save(proto.SaveBatch{Commit: 100}), "the commit index is capped at the last entry")
 	require.NoError(t, s.Close())
 	require.Error(t, s.Save(proto.SaveBatch{Commit: 3}))
 
@@ -268,7 +265,7 @@ func TestD1AFailedSyncIsNeverTriedAgain(t *testing.T) {
 		require.Equal(t, operations, disk.Operations(), "nothing is written any more")
 		require.ErrorIs(t, s.Close(), vfs.ErrIO)
 
-		// The next process makes durable what it finds, and then a power cut comes.
+		// The next process makes durable what it finds, so that survives a power loss.
 		disk.Inject(nil)
 		s = mustOpen(t, disk)
 		state, err := s.Load()
@@ -283,15 +280,14 @@ func TestD1AFailedSyncIsNeverTriedAgain(t *testing.T) {
 	}
 }
 
-// TestD10DiskFull is about a real file system of 4 MiB, which
-// TestD10OnARealFileSystem makes; by itself it uses one in memory.
+// A full disk fails the write and loses nothing that was acknowledged. Package wal tests a real file system.
 func TestD10DiskFull(t *testing.T) {
 	disk := vfs.NewMemory()
 	disk.SetCapacity(4 << 20)
 	fillDisk(t, disk, "a.raft", func() { disk.SetCapacity(0) })
 }
 
-// fillDisk saves until the disk is full, makes room, and looks at what is there.
+// fillDisk saves until the disk is full, makes room, and checks the contents.
 func fillDisk(t *testing.T, disk vfs.FS, dir string, makeRoom func()) {
 	options := wal.Options{SegmentBytes: 256 << 10}
 	s, err := OpenDiskStorage(disk, dir, options)
@@ -323,7 +319,6 @@ func fillDisk(t *testing.T, disk vfs.FS, dir string, makeRoom func()) {
 	require.NoError(t, s.Close())
 }
 
-// A directory that belongs to somebody else's files is not touched, but for ours.
 func TestDiskStorageLeavesForeignFilesAlone(t *testing.T) {
 	dir := t.TempDir()
 	require.NoError(t, os.WriteFile(dir+"/notes.txt", []byte("mine"), 0o644))
@@ -348,10 +343,7 @@ func TestCheckDiskStorage(t *testing.T) {
 	}))
 }
 
-// What recovery makes of the directory of a survivor, and what a crash leaves of it.
-
-// What a member has on its disk can be read after a restart, whoever has computed the
-// checksums.
+// Entries can be read after a restart, whether their checksums came with them or the log computed them.
 func TestLargeCommandsSurviveARestart(t *testing.T) {
 	t.Parallel()
 	dir := filepath.ToSlash(t.TempDir())

@@ -36,7 +36,8 @@ func IsDamage(err error) bool {
 	return errors.Is(err, proto.ErrCorrupt) || errors.Is(err, vfs.ErrRottenVersion) || errors.Is(err, proto.ErrOlderCopy)
 }
 
-// IsOfOlderSnapshot reports whether a pass has found damage only in a file that the node does not need.
+// IsOfOlderSnapshot reports whether a scrub has found damage only in an older snapshot, which the node does not
+// need.
 func IsOfOlderSnapshot(err error) bool { return errors.As(err, new(*vfs.CorruptError)) }
 
 // IsSuperseded reports whether err says that a snapshot was replaced by newer ones.

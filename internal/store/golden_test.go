@@ -19,8 +19,8 @@ import (
 
 var writeGolden = flag.Bool("write-missing", false, "write the golden directories that are missing")
 
-// goldenData are data directories as a version of the format has them. They are
-// made once: a later version reads them back, and makes others of its own.
+// Data directories in version 1 of the format. They never change: a later version must read them, and adds its
+// own.
 const (
 	goldenClosed = "testdata/golden/data-1-closed" // of a node that was stopped
 	goldenKilled = "testdata/golden/data-1-killed" // of one that was not
@@ -63,7 +63,7 @@ func openGolden(t *testing.T, dir string) *DiskStorage {
 	return s
 }
 
-// The golden directories hold what was saved, and can be gone on with.
+// The golden directories hold what was saved, and accept further entries.
 func TestV1GoldenDirectories(t *testing.T) {
 	want := NewMemoryStorage()
 	saveGolden(t, want)
@@ -97,8 +97,7 @@ func TestV1GoldenDirectories(t *testing.T) {
 	}
 }
 
-// What is written today is, byte for byte, what the golden directories have.
-func TestV1GoldenDirectoriesAreWhatIsWritten(t *testing.T) {
+func TestV1WrittenFilesMatchTheGoldenDirectories(t *testing.T) {
 	dir := t.TempDir()
 	s := openGolden(t, dir)
 	saveGolden(t, s)
@@ -118,7 +117,7 @@ func compareGolden(t *testing.T, golden, dir string) {
 	require.Equal(t, contents(t, golden), written, golden)
 }
 
-// contents returns the files of a directory, but for its lock.
+// contents returns the files of a directory, except for its lock.
 func contents(t *testing.T, dir string) map[string]string {
 	files := map[string]string{}
 	entries, err := os.ReadDir(dir)

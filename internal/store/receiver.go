@@ -18,11 +18,11 @@ type SnapshotReceiver struct {
 
 // StoreChunk stores a chunk. If the chunk belongs to another snapshot than the previous one, that
 // snapshot is started, or resumed where it was interrupted. A complete snapshot is durable when
-// take returns.
+// StoreChunk returns.
 func (r *SnapshotReceiver) StoreChunk(e proto.SnapshotChunk) proto.StoreResult {
 	m := e.Request
 	stored := proto.StoreResult{Chunk: e}
-	if m.LastIndex <= r.obsoleteUpTo { // it was sent before the snapshot became needless
+	if m.LastIndex <= r.obsoleteUpTo { // it was sent before the snapshot became obsolete
 		stored.Next = m.Size
 		return stored
 	}

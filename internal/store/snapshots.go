@@ -64,10 +64,10 @@ func (s *Snapshots) Open(fingerprint [16]byte) (err error) {
 	return DiskError(err)
 }
 
-// Orphaned returns an error if there are snapshots. It is for a node whose log is empty or missing.
-// No snapshot is made before there is a log, so the log is lost: the node would serve the state of
-// the snapshot, or acknowledge entries that it does not have.
-func (s *Snapshots) Orphaned() error {
+// CheckNoOrphans returns an error if there are snapshots. It is for a node whose log is empty or missing. No
+// snapshot is made before there is a log, so the log is lost: the node would serve the state of the snapshot, or
+// acknowledge entries that it does not have.
+func (s *Snapshots) CheckNoOrphans() error {
 	if s.unresolved != nil {
 		return s.unresolved
 	}
@@ -149,11 +149,11 @@ func (s *Snapshots) Metadata(id snapshot.ID) (proto.SnapshotMetadata, error) {
 func (s *Snapshots) Write(ctx context.Context, job proto.SnapshotJob) (e proto.WriteResult) {
 	e.ID = job.Metadata.EntryID
 	if job.ForChecksum {
-		e.Sum, e.Err = checksumOfView(job, ctx)
+		e.Sum, e.Err = checksumOfView(ctx, job)
 		return e
 	}
 	if job.Backup != nil {
-		e.Err = copyToBackup(job, ctx)
+		e.Err = copyToBackup(ctx, job)
 		return e
 	}
 	w, err := s.create(job.Metadata)
@@ -161,7 +161,7 @@ func (s *Snapshots) Write(ctx context.Context, job proto.SnapshotJob) (e proto.W
 		e.Err = errors.Join(err, CloseView(job))
 	} else {
 		defer w.Abort() // has no effect after Commit
-		if e.Err = writeState(job, ctx, w); e.Err == nil {
+		if e.Err = writeState(ctx, job, w); e.Err == nil {
 			var info snapshot.Info
 			info, e.Err = w.Commit()
 			e.Size = uint64(info.Size)
@@ -171,7 +171,7 @@ func (s *Snapshots) Write(ctx context.Context, job proto.SnapshotJob) (e proto.W
 		e.Err = snapshot.ErrNotNewer
 	}
 	if errors.Is(e.Err, snapshot.ErrNotNewer) {
-		e.Superseded, e.Newest = true, s.newestWhole()
+		e.Superseded, e.Newest = true, s.newestIntact()
 	}
 	return e
 }
@@ -190,9 +190,8 @@ func (s *Snapshots) Interrupted() proto.Index {
 	return proto.Index(id.Index)
 }
 
-// newestWhole returns the last entry that the newest snapshot covers which is not known to be
-// damaged.
-func (s *Snapshots) newestWhole() (id proto.EntryID) {
+// newestIntact returns the last entry of the newest snapshot that is not known to be damaged.
+func (s *Snapshots) newestIntact() (id proto.EntryID) {
 	for _, info := range s.Files.List() {
 		if info.Err == nil {
 			return proto.EntryID{Index: proto.Index(info.Index), Term: proto.Term(info.Term)}
@@ -203,13 +202,14 @@ func (s *Snapshots) newestWhole() (id proto.EntryID) {
 
 // newestMetadata reads the metadata of that snapshot.
 func (s *Snapshots) newestMetadata() (*proto.SnapshotMetadata, error) {
-	m, err := s.Metadata(FileID(s.newestWhole()))
+	m, err := s.Metadata(FileID(s.newestIntact()))
 	if err != nil {
 		return nil, err
 	}
 	return &m, nil
 }
 
+// FileID returns the name that package snapshot uses for the snapshot of an entry.
 func FileID(id proto.EntryID) snapshot.ID {
 	return snapshot.ID{Index: uint64(id.Index), Term: uint64(id.Term)}
 }
@@ -224,7 +224,7 @@ func (s *Snapshots) Read(ctx context.Context, r proto.SnapshotRead) proto.ReadRe
 		return e
 	}
 	more := false
-	defer func() { s.keep(r.Peer, raw, more) }()
+	defer func() { s.release(r.Peer, raw, more) }()
 	info := raw.Info()
 	e.Number, e.Size = info.Identity, uint64(info.Size)
 	if r.Offset >= e.Size {
@@ -239,8 +239,8 @@ func (s *Snapshots) Read(ctx context.Context, r proto.SnapshotRead) proto.ReadRe
 	return e
 }
 
-// claim returns the file that is being sent to a peer. Until keep is called, no other read can use
-// the file: a read of an earlier leadership may still be running.
+// claim returns the file that is being sent to a peer. No other read can use the file until release is called,
+// because a read of an earlier leadership may still be running.
 func (s *Snapshots) claim(ctx context.Context, r proto.SnapshotRead) (*snapshot.Raw, error) {
 	raw := s.Detach(r.Peer)
 	id := FileID(r.ID)
@@ -282,8 +282,8 @@ func (s *Snapshots) OpenFiles() int {
 	return len(s.sending)
 }
 
-// keep keeps a file open if there is another chunk to send, and otherwise closes it.
-func (s *Snapshots) keep(peer proto.NodeID, raw *snapshot.Raw, more bool) {
+// release keeps a file open if there is another chunk to send, and otherwise closes it.
+func (s *Snapshots) release(peer proto.NodeID, raw *snapshot.Raw, more bool) {
 	s.mu.Lock()
 	kept := more && s.sending[peer] == nil
 	if kept {

@@ -10,7 +10,7 @@ import (
 )
 
 // A read of an earlier leadership neither closes nor replaces the file that is being
-// sent, and nothing stays open behind the end.
+// sent, and nothing stays open after the last chunk.
 func TestReadsOfTwoLeaderships(t *testing.T) {
 	files := SnapshotsOf(NewMemoryStorage())
 	writeSnapshot(t, files, 10)
@@ -21,12 +21,12 @@ func TestReadsOfTwoLeaderships(t *testing.T) {
 	require.NoError(t, files.Read(t.Context(), newer).Err)
 	open := files.sending["b"]
 	require.NotNil(t, open)
-	files.keep("b", late, true)
+	files.release("b", late, true)
 	require.Same(t, open, files.sending["b"])
 	_, err = late.ReadAt(make([]byte, 1), 0)
 	require.Error(t, err, "it is closed")
 
-	writeSnapshot(t, files, 30) // the oldest one is gone, and what is sent is not
+	writeSnapshot(t, files, 30) // removes the oldest snapshot, but not the one being sent
 	require.ErrorContains(t, files.Read(t.Context(), older).Err, "snapshot at entry 10")
 	newer.Offset = 100
 	chunk := files.Read(t.Context(), newer)

@@ -22,18 +22,18 @@ func (v StateView) WriteTo(_ context.Context, w io.Writer) error {
 
 func (v StateView) Close() error { return nil }
 
-// writeState makes the view write its state, and closes it. If the view panics, writeTo returns an
-// error and the node continues, because the state machine itself is unchanged.
-func writeState(j proto.SnapshotJob, ctx context.Context, w io.Writer) (err error) {
+// writeState makes the view write its state, and closes it. If the view panics, writeState returns an error and
+// the node continues, because the state machine itself is unchanged.
+func writeState(ctx context.Context, j proto.SnapshotJob, w io.Writer) (err error) {
 	defer func() { err = errors.Join(err, CloseView(j)) }()
-	defer viewPanicked(&err)
+	defer recoverViewPanic(&err)
 	return cmp.Or(j.View.WriteTo(ctx, w), ctx.Err()) // a view may give up without an error
 }
 
-// checksumOfView is writeTo for the checksum of the view.
-func checksumOfView(j proto.SnapshotJob, ctx context.Context) (sum uint64, err error) {
+// checksumOfView is writeState for the checksum of the view.
+func checksumOfView(ctx context.Context, j proto.SnapshotJob) (sum uint64, err error) {
 	defer func() { err = errors.Join(err, CloseView(j)) }()
-	defer viewPanicked(&err)
+	defer recoverViewPanic(&err)
 	if view, ok := j.View.(proto.ChecksumView); ok {
 		sum, err = view.Checksum(ctx)
 		return sum, cmp.Or(err, ctx.Err())
@@ -41,35 +41,37 @@ func checksumOfView(j proto.SnapshotJob, ctx context.Context) (sum uint64, err e
 	return 0, proto.ErrNoChecksum
 }
 
+// CloseView closes the view of a job. A panic becomes an error.
 func CloseView(j proto.SnapshotJob) (err error) {
-	defer viewPanicked(&err)
+	defer recoverViewPanic(&err)
 	return j.View.Close()
 }
 
-func viewPanicked(err *error) {
+func recoverViewPanic(err *error) {
 	if p := recover(); p != nil {
 		*err = fmt.Errorf("the view of the state machine panicked: %v\n%s", p, debug.Stack())
 	}
 }
 
-// copyToBackup is writeTo for a backup.
-func copyToBackup(j proto.SnapshotJob, ctx context.Context) error {
+// copyToBackup is writeState for a backup.
+func copyToBackup(ctx context.Context, j proto.SnapshotJob) error {
 	if ctx.Err() != nil { // AfterFunc would start a goroutine, which a simulation cannot repeat
-		return errors.Join(viewEnded(ctx), CloseView(j))
+		return errors.Join(viewCancelError(ctx), CloseView(j))
 	}
 	j.Backup.Begin(j.Metadata)
-	defer context.AfterFunc(ctx, func() { j.Backup.Abort(viewEnded(ctx)) })()
-	err := writeState(j, ctx, j.Backup)
+	defer context.AfterFunc(ctx, func() { j.Backup.Abort(viewCancelError(ctx)) })()
+	err := writeState(ctx, j, j.Backup)
 	if err != nil && ctx.Err() != nil {
-		return viewEnded(ctx) // whichever of the two is first
+		return viewCancelError(ctx) // whichever of the two is first
 	}
 	return err
 }
 
+// ErrStateReplaced ends a backup whose view was closed for the restore of a newer snapshot.
 var ErrStateReplaced = errors.New("a leader's snapshot has replaced the state meanwhile: try again")
 
-// viewEnded says why a view for a backup had to end.
-func viewEnded(ctx context.Context) error {
+// viewCancelError returns why the view of a backup was cancelled.
+func viewCancelError(ctx context.Context) error {
 	if errors.Is(context.Cause(ctx), snapshot.ErrNotNewer) {
 		return ErrStateReplaced
 	}
