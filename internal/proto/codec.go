@@ -369,3 +369,11 @@ func decodeMsgpack(d *msgpack.Decoder, m encoding.BinaryUnmarshaler) error {
 	}
 	return m.UnmarshalBinary(data)
 }
+
+// BoolToUint returns 1 for true and 0 for false.
+func BoolToUint(v bool) uint64 {
+	if v {
+		return 1
+	}
+	return 0
+}

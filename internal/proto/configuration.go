@@ -1,7 +1,6 @@
 package raft
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -13,87 +12,11 @@ import (
 	"github.com/raft/raft/internal/wire"
 )
 
-// MemberRole says how a member counts. The numbers are part of the protocol and of the disk format.
-type MemberRole uint8
-
-// The roles of members. A Learner receives everything, but counts for no majority (thesis §4.2.1).
-// A member is Leaving during a joint phase that removes it. It was a voter, and still counts as one
-// of the outgoing configuration (§4.3).
-const (
-	Voter   MemberRole = 1
-	Learner MemberRole = 2
-	Leaving MemberRole = 3
-)
-
-func (r MemberRole) String() string {
-	switch r {
-	case Voter:
-		return "voter"
-	case Learner:
-		return "learner"
-	case Leaving:
-		return "leaving"
-	default:
-		return fmt.Sprintf("member role(%d)", uint8(r))
-	}
-}
-
-// MarshalText returns the name of the role, so that it is readable in JSON.
-func (r MemberRole) MarshalText() ([]byte, error) { return []byte(r.String()), nil }
-
-// UnmarshalText sets the role by its name.
-func (r *MemberRole) UnmarshalText(text []byte) error {
-	for role := Voter; role <= Leaving; role++ {
-		if role.String() == string(text) {
-			*r = role
-			return nil
-		}
-	}
-	return fmt.Errorf("raft: %q is not the role of a member", text)
-}
-
-// Member is a node that takes part in a cluster.
-// Package raft documents its fields.
-type Member struct {
-	ID       NodeID     `json:"id"`
-	Address  string     `json:"address"`
-	Role     MemberRole `json:"role,omitzero"`
-	Priority uint8      `json:"priority,omitempty"`
-	Metadata []byte     `json:"metadata,omitempty"`
-}
-
-// ChangeKind says what a [MemberChange] does.
-type ChangeKind uint8
-
-// The kinds of changes.
-const (
-	ChangeAdd    ChangeKind = 1 // adds a new member
-	ChangeUpdate ChangeKind = 2 // replaces a member by the given one: promotes it, demotes it, or changes its address
-	ChangeRemove ChangeKind = 3 // removes a member; only the ID of Member counts
-)
-
-// The kinds of changes that callers of ChangeMembers cannot use.
-const (
-	ChangeVacate ChangeKind = 128 // removes a member that has lost its disk, and leaves the given vacancy
-	ChangeIntent ChangeKind = 129 // changes only the intent or the first disk of a member or a vacancy
-)
-
-// MemberChange is one of the changes that Node.ChangeMembers makes together.
-// Package raft documents its fields.
-type MemberChange struct {
-	Kind   ChangeKind
-	Member Member
-	Force  bool
-}
-
 // Origin is what a configuration records about a member besides the fields of Member.
 type Origin struct {
 	Added Index  // the entry that added it; 0 for a founding member
 	Disk  uint64 // the incarnation of its storage; 0 if no leader has heard from it yet
 }
-
-// MaxMetadataBytes bounds the metadata of a member.
-const MaxMetadataBytes = 4 << 10
 
 // Configuration is the members of the cluster, as an entry of the log lists them (thesis ch. 4).
 type Configuration struct {
@@ -164,9 +87,6 @@ func (c Configuration) DescribeQuorum() string {
 	}
 	return words
 }
-
-// ByID orders members by their IDs.
-func ByID(a, b Member) int { return cmp.Compare(a.ID, b.ID) }
 
 // Member returns the member with an ID. Vacancies are not members.
 func (c Configuration) Member(id NodeID) (Member, bool) {
@@ -402,22 +322,6 @@ const (
 	MaxConfigurations     = 5
 )
 
-// MergeMember returns m, overridden by the fields that are set in other.
-func MergeMember(m Member, other Member) Member {
-	m.Address = cmp.Or(other.Address, m.Address)
-	m.Role = cmp.Or(other.Role, m.Role)
-	m.Priority = cmp.Or(other.Priority, m.Priority)
-	if len(other.Metadata) > 0 {
-		m.Metadata = other.Metadata
-	}
-	return m
-}
-
-// EqualMembers reports whether two members are equal in all fields.
-func EqualMembers(m Member, other Member) bool {
-	return m.ID == other.ID && m.Address == other.Address && m.Role == other.Role && m.Priority == other.Priority && bytes.Equal(m.Metadata, other.Metadata)
-}
-
 // Vacancy returns the member that was removed for its lost disk, or the zero value.
 func (c Configuration) Vacancy(id NodeID) Member {
 	for _, m := range c.Vacancies {
@@ -426,4 +330,21 @@ func (c Configuration) Vacancy(id NodeID) Member {
 		}
 	}
 	return Member{}
+}
+
+// MemberDisks lists the members with their disks, for a node that may lack the log.
+func (c Configuration) MemberDisks() []Contact {
+	disks := make([]Contact, len(c.Members))
+	for i, m := range c.Members {
+		disks[i] = Contact{m.ID, c.Disk(m.ID)}
+	}
+	return disks
+}
+
+// FindDisk returns the disk that a list names for an id.
+func FindDisk(contacts []Contact, id NodeID) (disk uint64, isListed bool) {
+	if i := slices.IndexFunc(contacts, func(c Contact) bool { return c.ID == id }); i >= 0 {
+		return contacts[i].Incarnation, true
+	}
+	return 0, false
 }

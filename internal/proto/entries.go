@@ -1,7 +1,6 @@
 package raft
 
 import (
-	"errors"
 	"fmt"
 	"iter"
 	"math"
@@ -178,17 +177,6 @@ func LastIndex(e Entries) Index {
 	return e.runs[len(e.runs)-1].Last()
 }
 
-// TermStartsOf returns where each term starts.
-func TermStartsOf(e Entries) TermStarts {
-	var starts TermStarts
-	for i, r := range e.runs {
-		if i == 0 || r.Term != e.runs[i-1].Term {
-			starts = append(starts, TermStart{r.First, r.Term})
-		}
-	}
-	return starts
-}
-
 // EntriesUpTo returns the entries up to index.
 func EntriesUpTo(e Entries, index Index) Entries {
 	end := sort.Search(len(e.runs), func(i int) bool { return e.runs[i].Last() > index })
@@ -297,31 +285,4 @@ func (e Entries) groupCount(i int) int {
 		n += r.Count
 	}
 	return n
-}
-
-// TermStarts are the terms of a log, each with its first entry.
-type TermStarts []TermStart
-
-// Position returns the number of the term that holds index, or -1.
-func (s TermStarts) Position(index Index) int {
-	return sort.Search(len(s), func(i int) bool { return s[i].First > index }) - 1
-}
-
-// Term returns the term of the entry at index, which must not be before the first start.
-func (s TermStarts) Term(index Index) Term { return s[s.Position(index)].Term }
-
-// Check returns an error unless entries that were read from a storage have the expected indexes and terms:
-// at least one from first on, and none after last.
-func (s TermStarts) Check(entries Entries, first, last Index) error {
-	next := first
-	for _, r := range entries.runs {
-		if r.First != next || r.Count == 0 || r.Last() > last || s.Term(r.First) != r.Term || s.Term(r.Last()) != r.Term {
-			return fmt.Errorf("entries %d to %d of term %d were read where entries from %d on are of term %d", r.First, r.Last(), r.Term, next, s.Term(next))
-		}
-		next = r.Last() + 1
-	}
-	if next == first {
-		return errors.New("nothing was read")
-	}
-	return nil
 }

@@ -1,9 +1,7 @@
 package raft
 
 import (
-	"cmp"
 	"math"
-	"slices"
 
 	"github.com/raft/raft/internal/wire"
 )
@@ -90,62 +88,4 @@ func decodeIntent(r *wire.Reader) Intent {
 		r.Fail("not an intent")
 	}
 	return i
-}
-
-// Slot is all that a configuration says about an id: as a member, as a vacancy, or as neither.
-type Slot struct {
-	Member // no ID: it is neither
-	Intent Intent
-
-	IsVacant bool
-	Disk     uint64 // see [Configuration.Disk]
-	Added    Index  // the entry that added it; 0 for a founder
-
-	// Generation rises whenever the id is added or removed, or gets another disk, role or intent. What was
-	// decided about the id holds for one generation. All ids that are neither share one.
-	Generation Index
-}
-
-// Slot returns what the configuration says about an id.
-func (c Configuration) Slot(id NodeID) Slot {
-	s := Slot{Intent: c.Intents[id], Disk: c.Disk(id), Added: c.Origins[id].Added}
-	if s.Member, _ = c.Member(id); s.ID == "" {
-		s.Member, s.Added = c.Vacancy(id), s.Intent.Added
-		s.IsVacant = s.ID != ""
-	}
-	if s.Generation = max(s.Added, s.Intent.Generation); s.ID == "" {
-		s.Generation = c.LastRemoval
-	}
-	return s
-}
-
-// IsMember reports whether the slot holds a member, and not a vacancy or nothing.
-func (s Slot) IsMember() bool { return s.ID != "" && !s.IsVacant }
-
-// Intended returns the member with the role that it is meant to have.
-func (s Slot) Intended() Member {
-	s.Role = cmp.Or(s.Intent.Role, s.Role)
-	return s.Member
-}
-
-// HoldsVote reports whether the member is a voter, or is a learner only because its disk is being replaced.
-func (s Slot) HoldsVote() bool {
-	return !s.Intent.LacksVote && (s.Role == Voter || s.Intent.Role == Voter && s.Intent.Stage != stageNone)
-}
-
-// MemberDisks lists the members with their disks, for a node that may lack the log.
-func (c Configuration) MemberDisks() []Contact {
-	disks := make([]Contact, len(c.Members))
-	for i, m := range c.Members {
-		disks[i] = Contact{m.ID, c.Disk(m.ID)}
-	}
-	return disks
-}
-
-// FindDisk returns the disk that a list names for an id.
-func FindDisk(contacts []Contact, id NodeID) (disk uint64, isListed bool) {
-	if i := slices.IndexFunc(contacts, func(c Contact) bool { return c.ID == id }); i >= 0 {
-		return contacts[i].Incarnation, true
-	}
-	return 0, false
 }

@@ -34,13 +34,6 @@ func CheckStorageState(s StorageState) error {
 	return nil
 }
 
-// TermStart says that the entries from First on are of Term, up to the First of the next TermStart.
-// Package raft documents its fields.
-type TermStart struct {
-	First Index
-	Term  Term
-}
-
 // SaveBatch is what one Save makes durable.
 // Package raft documents its fields.
 type SaveBatch struct {

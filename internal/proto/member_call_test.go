@@ -23,32 +23,6 @@ func TestMemberCallsAreChecked(t *testing.T) {
 	require.ErrorIs(t, new(MemberCall).unmarshal(many.Marshal()), ErrInvalidMessage)
 }
 
-func TestJoinResponsesAreChecked(t *testing.T) {
-	response := JoinResponse{[16]byte{1, 2}, 3, []Contact{{"a", 4}, {"b", 5}}, []Contact{{"c", 6}}}
-	require.Equal(t, response, DecodeJoinResponse(response.Marshal()))
-	for n := range len(response.Marshal()) {
-		require.Equal(t, JoinResponse{}, DecodeJoinResponse(response.Marshal()[:n]), "%d bytes", n)
-	}
-}
-
-func TestJoinCallsAreChecked(t *testing.T) {
-	call := JoinCall{Member: Member{"a", "a:1", Learner, 7, []byte("x")}, Disk: 9, Cluster: "prod", IsReturning: true, Generation: 7}
-	got, err := DecodeJoinCall(call.Marshal())
-	require.NoError(t, err)
-	require.Equal(t, call, got)
-	for n := range len(call.Marshal()) {
-		_, err := DecodeJoinCall(call.Marshal()[:n])
-		require.ErrorIs(t, err, ErrInvalidMessage, "%d bytes", n)
-	}
-
-	call.MayBeCopy = true
-	short := call.Marshal()
-	short[0]-- // the length of the array, which now ends before Declines
-	got, err = DecodeJoinCall(short[:len(short)-1])
-	require.NoError(t, err)
-	require.Equal(t, call, got)
-}
-
 func FuzzCallsAboutMembers(f *testing.F) {
 	f.Add(NewMemberCall(Member{ID: "a", Address: "a:1"}).Marshal())
 	f.Add(JoinResponse{Disk: 3, Invited: []Contact{{"a", 4}}}.Marshal())

@@ -4,13 +4,6 @@ import (
 	"time"
 )
 
-// Result mirrors the type of that name in package raft, which documents it.
-type Result struct {
-	Index    Index
-	Term     Term
-	Response []byte
-}
-
 // ReadLevel says what a read may miss and what it relies on.
 type ReadLevel uint8
 

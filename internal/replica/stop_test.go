@@ -1,0 +1,142 @@
+package replica
+
+import (
+	"errors"
+	"runtime"
+	"testing"
+	"weak"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/store"
+)
+
+// Without its disk a node promises nothing. Events for the old disk never reach the next one.
+func TestReplicaBetweenDisksRefusesEverything(t *testing.T) {
+	r, _ := newManualReplica(t)
+	beat, granted := heartbeatOf(r), &proto.Ticket{Fingerprint: r.fingerprint, Configuration: r.View().Configuration}
+	r.Post(core.NodeFailed{Err: &proto.CorruptError{File: "log"}})
+	_, err := r.Turn()
+	require.ErrorIs(t, err, proto.ErrCorrupt)
+	require.Equal(t, []proto.Cause{proto.CauseRepairing}, r.LastStatus().Causes)
+	require.NoError(t, r.StopCause())
+	require.True(t, r.Release())
+
+	var refusals []error
+	refuse := func(_ proto.PeerResponse, err error) { refusals = append(refusals, err) }
+	r.Post(core.RequestReceived{Request: beat, Respond: refuse})
+	require.NoError(t, r.Inbox.Enqueue(proto.EntryCommand, nil, Callback(func(_ proto.Result, err error) { refuse(nil, err) })))
+	require.Equal(t, NoAlarm, mustTurn(t, r))
+	require.Equal(t, beat.Header, r.leaderContacts[0].Header)
+
+	r.Post(core.RequestReceived{Request: beat, Respond: refuse})
+	r.Post(core.NodeFailed{Err: errors.New("the last write to the damaged disk")})
+	_, err = r.Start(t.Context(), store.NewMemoryStorage(), granted)
+	require.NoError(t, err)
+	r.Serve()
+	mustTurn(t, r)
+	require.Len(t, refusals, 3)
+	for _, err := range refusals {
+		require.ErrorIs(t, err, proto.ErrNotLeader)
+	}
+}
+
+// A stopped node may be kept for its status. It must not keep the entries in its memory.
+func TestReleasedReplicaFreesItsDriver(t *testing.T) {
+	r, _ := newManualReplica(t)
+	mustTurn(t, r)
+	driver := weak.Make(r.driver)
+	r.Stop(nil)
+	r.Release()
+	runtime.GC()
+	require.Nil(t, driver.Value())
+	require.Equal(t, []proto.Cause{proto.CauseStopped}, r.LastStatus().Causes)
+}
+
+// The applier may find its entries compacted just before the node stops, or just after.
+func TestStopAnswersProposersOfCompactedEntries(t *testing.T) {
+	r, _ := newManualReplica(t)
+	var outcomes []error
+	wait := core.Proposal{Caller: Callback(func(_ proto.Result, err error) { outcomes = append(outcomes, err) })}
+	event := core.EntriesCompacted{Waiting: []core.WaitingRun{{First: 7, Term: 1, Proposals: []core.Proposal{wait}}}}
+	r.Post(event)
+	r.Stop(nil)
+	r.Post(event)
+	require.Len(t, outcomes, 2)
+	for _, err := range outcomes {
+		require.Equal(t, &proto.OutcomeUnknownError{Index: 7, Term: 1, Cause: core.ErrReplacedBySnapshot}, err)
+	}
+}
+
+// A node that cannot start with its new disk stops, or it would set one disk after the other aside.
+func TestDamageBetweenDisksStopsTheReplica(t *testing.T) {
+	r, _ := newManualReplica(t)
+	r.Fail(proto.ErrCorrupt)
+	require.NoError(t, r.Inbox.ClosedBecause())
+	r.Fail(proto.ErrCorrupt)
+	require.ErrorIs(t, r.Inbox.ClosedBecause(), proto.ErrStopped)
+	require.Equal(t, proto.ErrCorrupt, r.StopCause())
+}
+
+// The last work of a node can both end a read and call it slow.
+func TestReadBecomesSlowAsTheNodeFails(t *testing.T) {
+	r, e := newManualReplica(t)
+	r.Receive(heartbeatOf(r), ignoreAnswer)
+	mustTurn(t, r)
+	g := newReadGroup(proto.ReadLinearizable)
+	r.Post(&g.ReadWait)
+	mustTurn(t, r)
+	w := r.driver.Advance(e.clock+core.ReadDelay, []core.Event{core.NodeFailed{Err: proto.ErrCorrupt}}, nil)
+	require.Len(t, w.SlowReadNotifiers, 1)
+	require.ErrorIs(t, r.executeNow(w), proto.ErrCorrupt)
+	r.Stop(proto.ErrCorrupt)
+	<-g.Woken
+	<-g.Ended
+	require.ErrorIs(t, g.Err, proto.ErrStopped)
+}
+
+// A node may fail in the step that commits an entry. The entry's proposer gets an outcome, although the entry is
+// not applied.
+func TestStepThatFailsEndsTheWaitsForWhatItCommitted(t *testing.T) {
+	r, _ := newManualReplica(t)
+	cause := errors.New("the disk is gone")
+	var outcomes []error
+	run := core.WaitingRun{First: 7, Term: 1, Proposals: []core.Proposal{{Caller: Callback(func(_ proto.Result, err error) { outcomes = append(outcomes, err) })}}}
+	err := r.executeNow(core.Work{ImmediateEffects: core.ImmediateEffects{Failure: cause}, Apply: &core.ApplyTask{Waiting: []core.WaitingRun{run}}})
+	require.Equal(t, cause, err)
+	r.Stop(err)
+	require.Len(t, outcomes, 1)
+	var unknown *proto.OutcomeUnknownError
+	require.ErrorAs(t, outcomes[0], &unknown)
+	require.Equal(t, proto.Index(7), unknown.Index)
+	require.ErrorIs(t, outcomes[0], cause)
+}
+
+// A request for the status just before the stop gets the last status.
+func TestStopAnswersRequestsForTheStatus(t *testing.T) {
+	r, _ := newManualReplica(t)
+	answer := make(chan proto.Status, 1)
+	require.True(t, r.Inbox.Ask(answer))
+	r.Stop(nil)
+	require.Len(t, answer, 1)
+	require.Contains(t, (<-answer).Reason, "stopped")
+	require.False(t, r.Inbox.Ask(answer))
+}
+
+// A stopping node answers AppendEntries in order. Those that wait for the disk came before those in the inbox.
+func TestStopAnswersAppendsInOrder(t *testing.T) {
+	r, _ := newManualReplica(t)
+	var answered []int
+	respond := func(i int) proto.Responder {
+		return func(proto.PeerResponse, error) { answered = append(answered, i) }
+	}
+	noop := proto.MakeEntries(proto.LogEntry{Term: 2, Index: 2, Kind: proto.EntryNoop})
+	r.Receive(&proto.AppendEntries{Header: heartbeatOf(r).Header, Term: 2, PrevLogIndex: 1, PrevLogTerm: 1, Entries: noop}, respond(1))
+	mustTurn(t, r)
+	require.Empty(t, answered)
+	require.True(t, r.Inbox.post(core.RequestReceived{Request: &proto.AppendEntries{}, Respond: respond(2)}))
+	r.Stop(nil)
+	require.Equal(t, []int{1, 2}, answered)
+}
