@@ -57,7 +57,10 @@ func (p *addMember) plan(m *StepContext) Action {
 	switch {
 	case !s.IsMember():
 		p.state = addProposing
-		e := core.ChangeRequested{Changes: []proto.MemberChange{{Kind: proto.ChangeAdd, Member: proto.MergeMember(p.member, proto.Member{Role: proto.Learner})}}, MayAwaitDisk: p.member.Role == proto.Learner}
+		e := core.ChangeRequested{
+			Changes:      []proto.MemberChange{{Kind: proto.ChangeAdd, Member: proto.MergeMember(p.member, proto.Member{Role: proto.Learner})}},
+			MayAwaitDisk: p.member.Role == proto.Learner,
+		}
 		if p.member.Role == proto.Voter {
 			e.Intents = map[proto.NodeID]proto.Intent{id: {Role: proto.Voter, Fallback: proto.FallbackRemove}}
 		}

@@ -79,14 +79,16 @@ func (p *admitMember) begin(m *StepContext) Action {
 	case isNew && !p.joiner.Declines && slices.Contains(m.Invited, proto.Contact{ID: id, Incarnation: p.joiner.Disk}), m.KnowsNone:
 		return Finish{proto.Result{Response: p.foundingAnswer(m).Marshal()}, &proto.NotLeaderError{}}
 	case proto.NamesDiffer(p.joiner.Cluster, m.Cluster), (p.joiner.MayBeCopy || m.Configuration.CopiedAt > 0) && p.joiner.Cluster != m.Cluster:
-		return fail(fmt.Errorf("%w: %s is configured for cluster %q, and %s belongs to cluster %q", proto.ErrWrongCluster, id, p.joiner.Cluster, m.Self.ID, m.Cluster))
+		return fail(fmt.Errorf("%w: %s is configured for cluster %q, and %s belongs to cluster %q",
+			proto.ErrWrongCluster, id, p.joiner.Cluster, m.Self.ID, m.Cluster))
 	case m.Role == proto.Leader:
 		return p.decide(m)
 	case m.Leader != "" && p.request.From == id:
 		p.state, p.relay = admitRelaying, m.Leader
 		header := m.headerTo(m.Leader)
 		header.Disk = 0
-		return AskPeer{Request: &proto.ForwardRequest{Header: header, Kind: proto.ForwardJoin, Payload: p.request.Payload}, Timeout: 10 * m.ElectionTimeout}
+		return AskPeer{Request: &proto.ForwardRequest{Header: header, Kind: proto.ForwardJoin, Payload: p.request.Payload},
+			Timeout: 10 * m.ElectionTimeout}
 	default:
 		m.emit(core.DiskClaimed{ID: id, Disk: p.joiner.Disk})
 		return fail(&proto.NotLeaderError{})

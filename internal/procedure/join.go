@@ -67,7 +67,8 @@ func (p *joinCluster) Step(m *StepContext) Action {
 	}
 	p.turns++
 	f, own := &p.founders, m.Configuration.Slot(m.Self.ID)
-	isJoined := m.Counts && (own.Role == proto.Voter || p.isGranted || own.Intent.Role == proto.Learner || own.Intent.Role == 0 && p.request.Member.Role == proto.Learner)
+	isJoined := m.Counts && (own.Role == proto.Voter || p.isGranted || own.Intent.Role == proto.Learner ||
+		own.Intent.Role == 0 && p.request.Member.Role == proto.Learner)
 	contacts := p.contacts(m)
 	switch {
 	case isJoined && m.IsSettled && m.IsCurrent:

@@ -200,7 +200,8 @@ type removeMember struct {
 // NewRemoveMember returns the procedure of RemoveMember. A deadline of 0 means none.
 func NewRemoveMember(id proto.NodeID, deadline time.Duration) Procedure {
 	change := proto.MemberChange{Kind: proto.ChangeRemove, Member: proto.Member{ID: id}}
-	return &removeMember{call: memberCallOnLeader{kind: proto.ForwardChangeMembers, call: proto.MemberCall{Changes: []proto.MemberChange{change}}, deadline: deadline}}
+	return &removeMember{call: memberCallOnLeader{kind: proto.ForwardChangeMembers,
+		call: proto.MemberCall{Changes: []proto.MemberChange{change}}, deadline: deadline}}
 }
 
 func (p *removeMember) Step(m *StepContext) Action {

@@ -156,7 +156,8 @@ func (m *StepContext) committedSlot(id proto.NodeID) (proto.Slot, error) {
 	case m.Role != proto.Leader:
 		return proto.Slot{}, &proto.NotLeaderError{Leader: m.Leader, Address: m.LeaderAddress}
 	case !m.IsSettled:
-		return proto.Slot{}, fmt.Errorf("%w: the configuration of entry %d is joint or not committed yet", proto.ErrChangeInProgress, m.Configuration.Index)
+		return proto.Slot{}, fmt.Errorf("%w: the configuration of entry %d is joint or not committed yet",
+			proto.ErrChangeInProgress, m.Configuration.Index)
 	default:
 		return m.Configuration.Slot(id), nil
 	}

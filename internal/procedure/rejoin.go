@@ -26,7 +26,8 @@ const (
 func newRejoin(s *Settings, t *proto.Ticket) *rejoin {
 	own := t.Slot(s.Self.ID)
 	return &rejoin{joining: &joinCluster{
-		request:  proto.JoinCall{Member: proto.MergeMember(own.Member, proto.Member{Address: s.Self.Address}), Cluster: s.Cluster, IsReturning: true, Generation: own.Generation},
+		request: proto.JoinCall{Member: proto.MergeMember(own.Member, proto.Member{Address: s.Self.Address}),
+			Cluster: s.Cluster, IsReturning: true, Generation: own.Generation},
 		founding: t.Founding,
 		founders: founders{others: proto.SortedKeys(t.PeersOf(s.Self.ID, s.Peers))},
 	}}

@@ -112,7 +112,8 @@ func TestChecksumsOfEntriesAreShared(t *testing.T) {
 // Fields that a later release adds to messages and frames are no part of the entries.
 func TestChecksumsWithFieldsOfALaterRelease(t *testing.T) {
 	t.Parallel()
-	sent := &AppendEntries{Header: Header{From: "a", To: "b"}, Term: 1, PrevLogIndex: 7, Entries: Entries{[]EntryRun{randomRun(rand.New(rand.NewPCG(3, 4)), 1, 8, 3, 20_000)}}}
+	sent := &AppendEntries{Header: Header{From: "a", To: "b"}, Term: 1, PrevLogIndex: 7,
+		Entries: Entries{[]EntryRun{randomRun(rand.New(rand.NewPCG(3, 4)), 1, 8, 3, 20_000)}}}
 	message, err := sent.AppendBinary(nil)
 	require.NoError(t, err)
 	require.Equal(t, byte(0x9d), message[0], "an array of thirteen")

@@ -106,7 +106,8 @@ func parseEntries(first Index, raw []byte) (Entries, error) {
 		}
 		end := next + Index(group.Count)
 		if group.Count == 0 || group.First != next || next == 0 || end < next || group.Term <= term {
-			return Entries{}, fmt.Errorf("%d entries of term %d at index %d follow entry %d of term %d", group.Count, group.Term, group.First, next-1, term)
+			return Entries{}, fmt.Errorf("%d entries of term %d at index %d follow entry %d of term %d",
+				group.Count, group.Term, group.First, next-1, term)
 		}
 		if len(e.runs) == manyGroups {
 			e.runs = slices.Grow(e.runs, 1+groupsIn(r))

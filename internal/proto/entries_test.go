@@ -176,7 +176,8 @@ func TestEntriesHaveOneEncodingHoweverTheyWereBatched(t *testing.T) {
 }
 
 func TestSplitSharesTheBytes(t *testing.T) {
-	r := MakeEntries(LogEntry{Term: 1, Index: 1, Kind: EntryCommand, Data: []byte("a")}, LogEntry{Term: 1, Index: 2, Kind: EntryCommand, Data: []byte("b")}).runs[0]
+	r := MakeEntries(LogEntry{Term: 1, Index: 1, Kind: EntryCommand, Data: []byte("a")},
+		LogEntry{Term: 1, Index: 2, Kind: EntryCommand, Data: []byte("b")}).runs[0]
 	head, tail := r.Split(1)
 	require.Same(t, &r.Body[0], &head.Body[0])
 	require.Same(t, &r.Body[len(head.Body)], &tail.Body[0])
@@ -288,7 +289,8 @@ func TestEntriesInLongerForms(t *testing.T) {
 	require.NoError(t, err)
 	requireUsable(t, e, 5)
 	require.Equal(t, []LogEntry{{Term: 1, Index: 5, Kind: EntryCommand, Data: []byte("x")}}, slices.Collect(e.All()))
-	for _, entry := range [][]byte{{0x92, 2, 0xc6, 0, 0, 0, 1, 'x'}, {0x92, 2, 0xc5, 0, 1, 'x'}, {0x92, 0xcc, 2, 0xc4, 1, 'x'}, {0xdc, 0, 2, 2, 0xc4, 1, 'x'}} {
+	for _, entry := range [][]byte{{0x92, 2, 0xc6, 0, 0, 0, 1, 'x'}, {0x92, 2, 0xc5, 0, 1, 'x'},
+		{0x92, 0xcc, 2, 0xc4, 1, 'x'}, {0xdc, 0, 2, 2, 0xc4, 1, 'x'}} {
 		_, err := ParseEntries(5, append(slices.Clone(group), entry...))
 		require.ErrorIs(t, err, ErrInvalidMessage, "%x", entry)
 	}

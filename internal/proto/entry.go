@@ -42,7 +42,8 @@ func IsConfiguration(k EntryKind) bool {
 // would make equal logs lead to different states.
 func CheckKind(e LogEntry) error {
 	if e.Kind > LastKind {
-		return fmt.Errorf("%w: entry %d is of kind %d, and this node understands kinds up to %d: a later version of this library wrote it, so run that version here", ErrUnsupported, e.Index, e.Kind, LastKind)
+		return fmt.Errorf("%w: entry %d is of kind %d, and this node understands kinds up to %d: "+
+			"a later version of this library wrote it, so run that version here", ErrUnsupported, e.Index, e.Kind, LastKind)
 	}
 	return nil
 }

@@ -80,7 +80,8 @@ func (i Intent) encode(dst []byte) []byte {
 func decodeIntent(r *wire.Reader) Intent {
 	fields := r.ArrayLen()
 	small := func() uint8 { return uint8(min(r.Uint(), math.MaxUint8)) }
-	i := Intent{Role: MemberRole(small()), Stage: Stage(small()), Fallback: Fallback(small()), Generation: Index(r.Uint()), Disk: r.Uint(), Added: Index(r.Uint())}
+	i := Intent{Role: MemberRole(small()), Stage: Stage(small()), Fallback: Fallback(small()), Generation: Index(r.Uint()),
+		Disk: r.Uint(), Added: Index(r.Uint())}
 	if fields > 6 {
 		i.LacksVote, fields = r.Bool(), fields-1
 	}

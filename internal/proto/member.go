@@ -74,7 +74,8 @@ func MergeMember(m Member, other Member) Member {
 
 // EqualMembers reports whether two members are equal in all fields.
 func EqualMembers(m Member, other Member) bool {
-	return m.ID == other.ID && m.Address == other.Address && m.Role == other.Role && m.Priority == other.Priority && bytes.Equal(m.Metadata, other.Metadata)
+	return m.ID == other.ID && m.Address == other.Address && m.Role == other.Role && m.Priority == other.Priority &&
+		bytes.Equal(m.Metadata, other.Metadata)
 }
 
 // ChangeKind says what a [MemberChange] does.

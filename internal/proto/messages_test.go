@@ -228,7 +228,8 @@ var laterFields = map[string]int{
 }
 
 // afterHeader are the fields that follow the whole header.
-var afterHeader = []string{"VoteRequest.Early", "VoteRequest.Members", "Heartbeat.Members", "Heartbeat.Cluster", "Heartbeat.NoLease", "Heartbeat.LeaderCommit", "Heartbeat.OtherCluster", "Heartbeat.DiffersAt", "TimeoutNow.Named", "ForwardRequest.SenderTerm"}
+var afterHeader = []string{"VoteRequest.Early", "VoteRequest.Members", "Heartbeat.Members", "Heartbeat.Cluster",
+	"Heartbeat.NoLease", "Heartbeat.LeaderCommit", "Heartbeat.OtherCluster", "Heartbeat.DiffersAt", "TimeoutNow.Named", "ForwardRequest.SenderTerm"}
 
 // wireFields returns the fields of a message in the order of its encoding. That is the order of declaration,
 // except that the header's last fields and those in afterHeader come at the end.
@@ -266,11 +267,15 @@ func goldenMessages() []anyMessage {
 		LogEntry{Term: 5, Index: 1003, Kind: EntryCommand, Data: bytes.Repeat([]byte{0xab}, 300)},
 	)
 	return []anyMessage{
-		&VoteRequest{Header: header, Term: 5, LastLogIndex: 1000, LastLogTerm: 4, PreVote: true, Transfer: true, Address: "10.0.0.1:7000", Cluster: "production", Members: &[]Contact{{"node-1", 70}}},
+		&VoteRequest{Header: header, Term: 5, LastLogIndex: 1000, LastLogTerm: 4, PreVote: true, Transfer: true,
+			Address: "10.0.0.1:7000", Cluster: "production", Members: &[]Contact{{"node-1", 70}}},
 		&VoteResponse{Term: 5, VoteGranted: true, PreVote: true, Refusal: RefusalNone, Incarnation: 70000},
 		&VoteResponse{Term: 6, Refusal: RefusalHasLeader, Leader: "node-3", Incarnation: 70000, Address: "10.0.0.2:7000", LeaderAddress: "10.0.0.3:7000"},
-		&Heartbeat{Header: header, Term: 5, Commit: 999, Round: 128, LeaderAddress: "10.0.0.1:7000", Contacts: []Contact{{"node-2", 300}, {"node-3", 1 << 40}}, Match: 1000, LeaderCommit: 1002, OtherCluster: true, DiffersAt: 900, Members: []Contact{{"node-1", 70}}, Cluster: "production"},
-		&HeartbeatResponse{Term: 5, Round: 128, Incarnation: 1 << 63, Quiet: 500_000_000, Address: "10.0.0.2:7000", LastKind: EntryCloseSession, Handicap: 2, DiffersAt: 900},
+		&Heartbeat{Header: header, Term: 5, Commit: 999, Round: 128, LeaderAddress: "10.0.0.1:7000",
+			Contacts: []Contact{{"node-2", 300}, {"node-3", 1 << 40}}, Match: 1000, LeaderCommit: 1002,
+			OtherCluster: true, DiffersAt: 900, Members: []Contact{{"node-1", 70}}, Cluster: "production"},
+		&HeartbeatResponse{Term: 5, Round: 128, Incarnation: 1 << 63, Quiet: 500_000_000, Address: "10.0.0.2:7000",
+			LastKind: EntryCloseSession, Handicap: 2, DiffersAt: 900},
 		&AppendEntries{Header: header, Term: 5, PrevLogIndex: 999, PrevLogTerm: 3, Entries: entries, LeaderCommit: 998, LeaderAddress: "10.0.0.1:7000"},
 		&AppendEntries{Header: header, Term: 5, PrevLogIndex: 999, PrevLogTerm: 3, LeaderCommit: 999},
 		&AppendResponse{Term: 5, Success: true, Match: 1003, Incarnation: 255},
@@ -280,7 +285,8 @@ func goldenMessages() []anyMessage {
 		&TimeoutNow{Header: header, Term: 5, Named: true},
 		&TimeoutNowResponse{Term: 5, Started: true, Incarnation: 65536},
 		&ForwardRequest{Header: header, Kind: ForwardPropose, Payload: []byte("set x 1")},
-		&ForwardResponse{Code: CodeNotLeader, Term: 5, Leader: "node-3", Address: "10.0.0.3:7000", Message: "raft: not the leader: that is node-3 at 10.0.0.3:7000"},
+		&ForwardResponse{Code: CodeNotLeader, Term: 5, Leader: "node-3", Address: "10.0.0.3:7000",
+			Message: "raft: not the leader: that is node-3 at 10.0.0.3:7000"},
 		&ForwardResponse{Code: CodeOK, Index: 1004, Term: 5, Payload: []byte("ok")},
 	}
 }
@@ -566,7 +572,8 @@ func TestW4ChangedBytesNeverPanic(t *testing.T) {
 	for _, m := range goldenMessages() {
 		data := testenv.Encode(t, m)
 		for i, original := range data {
-			for _, b := range []byte{original ^ 1, original ^ 2, original ^ 8, original ^ 0x40, original ^ 0x80, 0x00, 0x9f, 0xc0, 0xc1, 0xc6, 0xcf, 0xdb, 0xdd, 0xdf, 0xff} {
+			for _, b := range []byte{original ^ 1, original ^ 2, original ^ 8, original ^ 0x40, original ^ 0x80,
+				0x00, 0x9f, 0xc0, 0xc1, 0xc6, 0xcf, 0xdb, 0xdd, 0xdf, 0xff} {
 				data[i] = b
 				got := newLike(m)
 				if err := got.UnmarshalBinary(data); err != nil {
@@ -598,7 +605,8 @@ func leastAllocated(f func()) uint64 {
 func TestW4ClaimedLengthsAllocateLittle(t *testing.T) {
 	claims := [][]byte{
 		{0xc6, 0x10, 0x00, 0x00, 0x00}, {0xc6, 0xff, 0xff, 0xff, 0xff}, {0xdb, 0x7f, 0xff, 0xff, 0xff}, {0xdd, 0xff, 0xff, 0xff, 0xff},
-		{0xdf, 0xff, 0xff, 0xff, 0xff}, {0xc9, 0xff, 0xff, 0xff, 0xff}, bytes.Repeat([]byte{0xdd, 0x00, 0xff, 0xff, 0xff}, 100), bytes.Repeat([]byte{0x91}, 4096),
+		{0xdf, 0xff, 0xff, 0xff, 0xff}, {0xc9, 0xff, 0xff, 0xff, 0xff},
+		bytes.Repeat([]byte{0xdd, 0x00, 0xff, 0xff, 0xff}, 100), bytes.Repeat([]byte{0x91}, 4096),
 	}
 	const little = 96 << 10 // most of it is what the msgpack library's Decoder starts with
 	for _, m := range emptyMessages() {

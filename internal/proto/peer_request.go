@@ -67,7 +67,8 @@ func (r *AppendEntries) valid() error {
 	}
 	switch {
 	case !r.Term.isPossible() || lastTerm > r.Term || firstTerm < r.PrevLogTerm:
-		return fmt.Errorf("%w: entries of terms %d to %d after term %d, from a leader of term %d", ErrInvalidMessage, firstTerm, lastTerm, r.PrevLogTerm, r.Term)
+		return fmt.Errorf("%w: entries of terms %d to %d after term %d, from a leader of term %d",
+			ErrInvalidMessage, firstTerm, lastTerm, r.PrevLogTerm, r.Term)
 	case first != r.PrevLogIndex+1 || (r.PrevLogIndex == 0) != (r.PrevLogTerm == 0):
 		return fmt.Errorf("%w: entries from %d on after entry %d of term %d", ErrInvalidMessage, first, r.PrevLogIndex, r.PrevLogTerm)
 	default:
@@ -77,7 +78,8 @@ func (r *AppendEntries) valid() error {
 
 func (r *InstallSnapshot) valid() error {
 	if !r.Term.isPossible() || r.LastTerm == 0 || r.LastTerm > r.Term || r.LastIndex == 0 || r.Offset >= r.Size || uint64(len(r.Data)) > r.Size-r.Offset {
-		return fmt.Errorf("%w: %d bytes at %d of %d of the snapshot of entry %d of term %d, from a leader of term %d", ErrInvalidMessage, len(r.Data), r.Offset, r.Size, r.LastIndex, r.LastTerm, r.Term)
+		return fmt.Errorf("%w: %d bytes at %d of %d of the snapshot of entry %d of term %d, from a leader of term %d",
+			ErrInvalidMessage, len(r.Data), r.Offset, r.Size, r.LastIndex, r.LastTerm, r.Term)
 	}
 	return nil
 }

@@ -20,7 +20,8 @@ func (p SessionPlace) Valid() error {
 	case p.Session == 0 || p.Sequence == 0 || p.FirstAwaited == 0:
 		return fmt.Errorf("command %d of session %d with FirstAwaited %d: none of these numbers may be 0", p.Sequence, p.Session, p.FirstAwaited)
 	case p.Sequence < p.FirstAwaited || p.Sequence-p.FirstAwaited >= session.Window:
-		return fmt.Errorf("command %d of session %d with FirstAwaited %d: want a command number from FirstAwaited on and less than %d above it", p.Sequence, p.Session, p.FirstAwaited, session.Window)
+		return fmt.Errorf("command %d of session %d with FirstAwaited %d: want a command number from FirstAwaited on and less than %d above it",
+			p.Sequence, p.Session, p.FirstAwaited, session.Window)
 	default:
 		return nil
 	}

@@ -19,7 +19,8 @@ func CheckStorageState(s StorageState) error {
 	next, term := s.Compacted.Index+1, s.Compacted.Term
 	for i, start := range s.Terms {
 		if i == 0 && start.First != next || start.First < next || start.First > s.Last || start.Term < term || i > 0 && start.Term == term {
-			return fmt.Errorf("term %d starts at entry %d, which does not fit a log from %d to %d after term %d", start.Term, start.First, s.Compacted.Index+1, s.Last, term)
+			return fmt.Errorf("term %d starts at entry %d, which does not fit a log from %d to %d after term %d",
+				start.Term, start.First, s.Compacted.Index+1, s.Last, term)
 		}
 		next, term = start.First+1, start.Term
 	}

@@ -41,7 +41,8 @@ func (s TermStarts) Check(entries Entries, first, last Index) error {
 	next := first
 	for _, r := range entries.runs {
 		if r.First != next || r.Count == 0 || r.Last() > last || s.Term(r.First) != r.Term || s.Term(r.Last()) != r.Term {
-			return fmt.Errorf("entries %d to %d of term %d were read where entries from %d on are of term %d", r.First, r.Last(), r.Term, next, s.Term(next))
+			return fmt.Errorf("entries %d to %d of term %d were read where entries from %d on are of term %d",
+				r.First, r.Last(), r.Term, next, s.Term(next))
 		}
 		next = r.Last() + 1
 	}

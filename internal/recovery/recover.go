@@ -50,7 +50,8 @@ func (s Survivor) checkRepair(fs vfs.FS, dir string) error {
 		}
 	}
 	if isBehind {
-		return fmt.Errorf("%w: %s is in the middle of a repair, and lacks entries that it had before: recover another survivor, or salvage a backup from %s", proto.ErrInvalidChange, s.ID, filepath.Join(dir, quarantine.Name))
+		return fmt.Errorf("%w: %s is in the middle of a repair, and lacks entries that it had before: recover another survivor, "+
+			"or salvage a backup from %s", proto.ErrInvalidChange, s.ID, filepath.Join(dir, quarantine.Name))
 	}
 	return store.DiskError(err)
 }
@@ -106,11 +107,13 @@ func (s Survivor) soleMemberConfiguration(member proto.Member) (proto.Configurat
 	case member.Role != proto.Voter && member.Role != 0:
 		return proto.Configuration{}, fmt.Errorf("%w: the role of %s is %s: want a voter, because it must lead", proto.ErrInvalidChange, s.ID, member.Role)
 	case !belongs:
-		return proto.Configuration{}, fmt.Errorf("%w: %s is not a member of the cluster: the members in entry %d are %s", proto.ErrInvalidChange, s.ID, s.ConfigurationIndex, proto.Configuration{Members: s.Members})
+		return proto.Configuration{}, fmt.Errorf("%w: %s is not a member of the cluster: the members in entry %d are %s",
+			proto.ErrInvalidChange, s.ID, s.ConfigurationIndex, proto.Configuration{Members: s.Members})
 	case known.Role == proto.Voter && others == 0 && !s.hasAbandonedDisk && !s.diverged && !s.lacksSessions:
 		return proto.Configuration{}, fmt.Errorf("%w: %s is the only voter already, and needs no recovery", proto.ErrInvalidChange, s.ID)
 	case proto.HistoryOf(s.Term) >= proto.LastHistory:
-		return proto.Configuration{}, fmt.Errorf("%w: %s is in term %d: no cluster can be recovered after term %d", proto.ErrInvalidChange, s.ID, s.Term, proto.Term(proto.LastHistory*proto.TermsPerHistory-1))
+		return proto.Configuration{}, fmt.Errorf("%w: %s is in term %d: no cluster can be recovered after term %d",
+			proto.ErrInvalidChange, s.ID, s.Term, proto.Term(proto.LastHistory*proto.TermsPerHistory-1))
 	}
 	alone := proto.Member{
 		ID: s.ID, Role: proto.Voter, Address: cmp.Or(member.Address, known.Address),

@@ -35,7 +35,8 @@ func TestRolesThatCanBeRecovered(t *testing.T) {
 
 func TestSurvivorsThatCannotBeRecovered(t *testing.T) {
 	t.Run("no history is left", func(t *testing.T) {
-		last := Survivor{ID: "b", Term: 0xffff_0000_0000 - 1, Members: []proto.Member{{ID: "a", Role: proto.Voter}, {ID: "b", Role: proto.Voter, Address: "b"}}}
+		last := Survivor{ID: "b", Term: 0xffff_0000_0000 - 1,
+			Members: []proto.Member{{ID: "a", Role: proto.Voter}, {ID: "b", Role: proto.Voter, Address: "b"}}}
 		_, err := last.soleMemberConfiguration(proto.Member{ID: "b"})
 		require.NoError(t, err)
 		last.Term++

@@ -328,7 +328,8 @@ func TestSoleMemberThatGaveItsDiskUpIsRecovered(t *testing.T) {
 	named, err := proto.DecodeConfiguration(1, batch.HardState.Configurations[0].Data)
 	require.NoError(t, err)
 	named.Origins["b"], named.Founding = proto.Origin{Disk: 5}, 7
-	entries := append(slices.Collect(batch.Entries.All()), raft.LogEntry{Term: 2, Index: 2, Kind: raft.EntryConfiguration, Data: named.Encode()}, raft.LogEntry{Term: 2, Index: 3, Kind: raft.EntryCommand, Data: []byte("x")})
+	entries := append(slices.Collect(batch.Entries.All()), raft.LogEntry{Term: 2, Index: 2, Kind: raft.EntryConfiguration, Data: named.Encode()},
+		raft.LogEntry{Term: 2, Index: 3, Kind: raft.EntryCommand, Data: []byte("x")})
 	batch.Entries, batch.Commit = raft.MakeEntries(entries...), 3
 	batch.HardState.Term, batch.HardState.Incarnation, batch.HardState.Joined = 2, 9, true
 	batch.HardState.Configurations = []raft.ConfigurationEntry{{Index: 2, Data: named.Encode()}}

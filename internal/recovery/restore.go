@@ -100,7 +100,8 @@ func writeRestored(fs vfs.FS, source io.Reader, m proto.BackupMetadata, dir stri
 		return err
 	}
 	store.SnapshotsOf(storage).Options.WriteBehind = true // no log waits for this disk
-	err = store.SnapshotsOf(storage).CopyFrom(source, state.Fingerprint, proto.SnapshotMetadata{EntryID: m.EntryID, Configuration: configuration, Sessions: m.Sessions})
+	err = store.SnapshotsOf(storage).CopyFrom(source, state.Fingerprint,
+		proto.SnapshotMetadata{EntryID: m.EntryID, Configuration: configuration, Sessions: m.Sessions})
 	if err == nil {
 		err = storage.Save(proto.SaveBatch{HardState: state, Compacted: m.EntryID, Commit: m.Index})
 	}

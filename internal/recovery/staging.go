@@ -25,7 +25,8 @@ import (
 const snapshotsDir = "snapshots"
 
 // systemNames are the files that operating systems put into an empty volume.
-var systemNames = []string{"lost+found", ".snapshot", ".zfs", ".fseventsd", ".Spotlight-V100", ".Trashes", ".DS_Store", "System Volume Information", "$RECYCLE.BIN"}
+var systemNames = []string{"lost+found", ".snapshot", ".zfs", ".fseventsd", ".Spotlight-V100", ".Trashes",
+	".DS_Store", "System Volume Information", "$RECYCLE.BIN"}
 
 // fillDir calls write, which makes a log and snapshots in dir through the file system that it is given.
 // After an error dir is as before: missing, empty or unfinished. The error matches fs.ErrExist if dir

@@ -49,7 +49,8 @@ type applier struct {
 	steps    []sessionStep // of the session entries in the chunk
 }
 
-func newApplier(machine MachineFuncs, sessions *session.Table, storage store.Storage, readBytes int, now func() time.Duration, report func(core.Event)) *applier {
+func newApplier(machine MachineFuncs, sessions *session.Table, storage store.Storage, readBytes int,
+	now func() time.Duration, report func(core.Event)) *applier {
 	a := &applier{machine: machine, sessions: sessions, storage: storage, readBytes: readBytes, now: now, report: report}
 	a.ctx, a.cancel = context.WithCancel(context.Background())
 	return a

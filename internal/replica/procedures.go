@@ -308,7 +308,8 @@ func (r *Replica) executeAction(t *Task, next procedure.Action) {
 // admit asks the application whether a node may join or come back.
 func (r *Replica) admit(ctx context.Context, ask proto.JoinRequest) error {
 	if r.settings.Admit == nil {
-		return fmt.Errorf("%w: node %s takes in nobody who asks: set Config.Admit on all members, or add %s with AddVoter", proto.ErrNotAccepted, r.ID(), ask.Member.ID)
+		return fmt.Errorf("%w: node %s takes in nobody who asks: set Config.Admit on all members, or add %s with AddVoter",
+			proto.ErrNotAccepted, r.ID(), ask.Member.ID)
 	}
 	if err := r.settings.Admit(ctx, ask); err != nil {
 		return fmt.Errorf("%w: %s may not join: %v", proto.ErrNotAccepted, ask.Member.ID, err)

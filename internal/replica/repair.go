@@ -44,7 +44,11 @@ func (r *Replica) renewClusterRecord(v *core.View) {
 	if v.Commit <= core.FoundingIndex || last != nil && (!last.isOver || last.procedure.(*procedure.SaveRecord).Divergence == c.Divergence()) {
 		return
 	}
-	r.recording = r.beginOwn(&procedure.SaveRecord{ClusterRecord: proto.ClusterRecord{Cluster: proto.ClusterID{Fingerprint: v.Header.Fingerprint, Founding: c.ConfigurationAt(v.Commit).Founding}, Divergence: c.Divergence(), LastUse: c.NameAndAddress()}})
+	r.recording = r.beginOwn(&procedure.SaveRecord{ClusterRecord: proto.ClusterRecord{
+		Cluster:    proto.ClusterID{Fingerprint: v.Header.Fingerprint, Founding: c.ConfigurationAt(v.Commit).Founding},
+		Divergence: c.Divergence(),
+		LastUse:    c.NameAndAddress(),
+	}})
 }
 
 // requestRepair begins a [procedure.RequestRepair], unless one is under way.
@@ -215,7 +219,8 @@ func (r *Replica) examineDisk(fs vfs.FS, dir string, found *procedure.DamagedDis
 }
 
 func (r *Replica) quarantineFiles(fs vfs.FS, dir string, a procedure.QuarantineFiles) error {
-	kept := proto.ClusterRecord{Cluster: a.Ticket.Cluster(), Divergence: *cmp.Or(r.divergence, new(proto.Divergence)), LastUse: r.settings.Core.NameAndAddress()}
+	kept := proto.ClusterRecord{Cluster: a.Ticket.Cluster(), Divergence: *cmp.Or(r.divergence, new(proto.Divergence)),
+		LastUse: r.settings.Core.NameAndAddress()}
 	err := saveClusterRecord(kept, fs, dir) // until the first write to the new disk, nothing else says all this
 	if err == nil {
 		err = quarantine.Move(fs, dir, a.Ticket.Marshal(), a.Reason)

@@ -75,7 +75,8 @@ func (l *sessionLog) open(t *testing.T, sessions, bytes uint64) proto.Index {
 }
 
 func (l *sessionLog) command(t *testing.T, session proto.Index, sequence, acked uint64, command string) proto.Index {
-	return l.add(proto.EntrySessionCommand, bytesOf(t, &proto.SessionCommand{SessionPlace: proto.SessionPlace{Session: session, Sequence: sequence, FirstAwaited: acked}, Command: []byte(command)}))
+	place := proto.SessionPlace{Session: session, Sequence: sequence, FirstAwaited: acked}
+	return l.add(proto.EntrySessionCommand, bytesOf(t, &proto.SessionCommand{SessionPlace: place, Command: []byte(command)}))
 }
 
 func (l *sessionLog) close(t *testing.T, session proto.Index) proto.Index {
@@ -111,12 +112,13 @@ func (r *testApplier) applyNext(t *testing.T, l *sessionLog, n int) {
 		if e.Kind == proto.EntryNoop {
 			continue
 		}
-		task.Waiting = append(task.Waiting, core.WaitingRun{First: e.Index, Term: e.Term, Proposals: []core.Proposal{{Caller: Callback(func(result proto.Result, err error) {
-			r.answers[e.Index] = fmt.Sprintf("%d@%d %q %v", result.Index, result.Term, result.Response, err)
-			for i := range result.Response {
-				result.Response[i] = 'x' // the proposer may change its response
-			}
-		})}}})
+		task.Waiting = append(task.Waiting, core.WaitingRun{First: e.Index, Term: e.Term,
+			Proposals: []core.Proposal{{Caller: Callback(func(result proto.Result, err error) {
+				r.answers[e.Index] = fmt.Sprintf("%d@%d %q %v", result.Index, result.Term, result.Response, err)
+				for i := range result.Response {
+					result.Response[i] = 'x' // the proposer may change its response
+				}
+			})}}})
 	}
 	r.accept(task)
 	require.NoError(t, r.run(task))
@@ -390,7 +392,8 @@ func TestSessionsOfAStateMachineThatIsAhead(t *testing.T) {
 		l.command(t, s, 1+i, 1, fmt.Sprint(i)) // entries 3 to 10
 	}
 	storage := store.NewMemoryStorage()
-	require.NoError(t, storage.Save(proto.SaveBatch{HardState: &proto.HardState{ID: "a", Term: 1, Incarnation: 1}, Entries: proto.MakeEntries(l.entries...), Commit: 10}))
+	require.NoError(t, storage.Save(proto.SaveBatch{HardState: &proto.HardState{ID: "a", Term: 1, Incarnation: 1},
+		Entries: proto.MakeEntries(l.entries...), Commit: 10}))
 	require.NoError(t, store.SnapshotsOf(storage).Open([16]byte{}))
 	var read store.Storage = storage
 	recovered := func(applied, snapshot proto.Index) (*session.Table, *core.Driver, error) {
@@ -409,7 +412,8 @@ func TestSessionsOfAStateMachineThatIsAhead(t *testing.T) {
 	take := func(index proto.Index) {
 		r := newTestApplier(new(journal))
 		r.applyNext(t, l, int(index))
-		written := store.SnapshotsOf(storage).Write(t.Context(), proto.SnapshotJob{Metadata: proto.SnapshotMetadata{EntryID: proto.EntryID{Index: index, Term: 1}, Sessions: r.sessions.Encode()}, View: store.StateView(nil)})
+		metadata := proto.SnapshotMetadata{EntryID: proto.EntryID{Index: index, Term: 1}, Sessions: r.sessions.Encode()}
+		written := store.SnapshotsOf(storage).Write(t.Context(), proto.SnapshotJob{Metadata: metadata, View: store.StateView(nil)})
 		require.NoError(t, written.Err)
 	}
 
@@ -448,7 +452,9 @@ func TestSessionsOfAStateMachineThatIsAhead(t *testing.T) {
 // breaks a table.
 func FuzzSessionEntries(f *testing.F) {
 	for _, m := range []interface{ Marshal() ([]byte, error) }{
-		&proto.SessionOpening{MaxSessions: 3, MaxReplyBytes: 1000}, &proto.SessionCommand{SessionPlace: proto.SessionPlace{Session: 1, Sequence: 2, FirstAwaited: 1}, Command: []byte("command")}, &proto.SessionClosing{Session: 1},
+		&proto.SessionOpening{MaxSessions: 3, MaxReplyBytes: 1000},
+		&proto.SessionCommand{SessionPlace: proto.SessionPlace{Session: 1, Sequence: 2, FirstAwaited: 1}, Command: []byte("command")},
+		&proto.SessionClosing{Session: 1},
 	} {
 		data, err := m.Marshal()
 		require.NoError(f, err)

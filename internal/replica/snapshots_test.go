@@ -25,7 +25,8 @@ func TestTurnClosesNoSnapshot(t *testing.T) {
 	} {
 		r, e := newManualReplica(t)
 		id := proto.EntryID{Index: 1, Term: 1}
-		require.NoError(t, r.snapshots.Write(t.Context(), proto.SnapshotJob{Metadata: proto.SnapshotMetadata{EntryID: id}, View: store.StateView("state")}).Err)
+		require.NoError(t, r.snapshots.Write(t.Context(),
+			proto.SnapshotJob{Metadata: proto.SnapshotMetadata{EntryID: id}, View: store.StateView("state")}).Err)
 		require.NoError(t, r.snapshots.Read(t.Context(), proto.SnapshotRead{Peer: "b", ID: id, Bytes: 1}).Err)
 		endTransfer(r)
 		require.Zero(t, r.snapshots.OpenFiles(), name)
@@ -62,14 +63,16 @@ func TestChunksThatWaitAreBounded(t *testing.T) {
 	answered := make([]error, maxChunks+2)
 	w := core.Work{}
 	for i := range answered {
-		w.Chunks = append(w.Chunks, proto.SnapshotChunk{Request: &proto.InstallSnapshot{}, Respond: func(_ proto.PeerResponse, err error) { answered[i] = err }})
+		w.Chunks = append(w.Chunks, proto.SnapshotChunk{Request: &proto.InstallSnapshot{},
+			Respond: func(_ proto.PeerResponse, err error) { answered[i] = err }})
 	}
 	r.executeSnapshotWork(w)
 	for i, err := range answered {
 		require.Equal(t, i >= maxChunks, err != nil, "chunk %d", i)
 	}
 	require.ErrorContains(t, answered[maxChunks], fmt.Sprintf("has %d chunks of snapshots to store already", maxChunks))
-	require.True(t, r.Inbox.post(core.ChunkStored{Chunk: proto.SnapshotChunk{Request: &proto.InstallSnapshot{}, Respond: func(_ proto.PeerResponse, err error) { answered[maxChunks] = err }}}))
+	require.True(t, r.Inbox.post(core.ChunkStored{Chunk: proto.SnapshotChunk{Request: &proto.InstallSnapshot{},
+		Respond: func(_ proto.PeerResponse, err error) { answered[maxChunks] = err }}}))
 	r.Stop(errors.New("the disk is gone"))
 	r.Post(e.runJob())
 	for i, err := range answered[:maxChunks+1] {

@@ -124,7 +124,8 @@ func (r *Replica) saveFirstState(storage store.Storage, returning *proto.Ticket)
 	switch {
 	case returning != nil:
 		if last := r.loadClusterRecord().LastUse; r.settings.Core.NameAndAddress().IsCopyOf(last) {
-			return state, fmt.Errorf("%w: the directory of node %s was in the middle of a repair at %s, in cluster %q, and is taken for a copy: empty it and the state, and start the node with Join", proto.ErrWrongCluster, r.ID(), last.Address, last.Cluster)
+			return state, fmt.Errorf("%w: the directory of node %s was in the middle of a repair at %s, in cluster %q, "+
+				"and is taken for a copy: empty it and the state, and start the node with Join", proto.ErrWrongCluster, r.ID(), last.Address, last.Cluster)
 		}
 		batch.HardState.Fingerprint = returning.Fingerprint // the state machine fits no other cluster
 		known := r.inheritedRecord()
@@ -136,7 +137,8 @@ func (r *Replica) saveFirstState(storage store.Storage, returning *proto.Ticket)
 	if err := storage.Save(batch); err != nil {
 		return state, fmt.Errorf("raft: node %s cannot save its first state: %w", r.ID(), err)
 	}
-	return proto.StorageState{HardState: *batch.HardState, Commit: batch.Commit, Last: proto.LastIndex(batch.Entries), Terms: proto.TermStartsOf(batch.Entries)}, nil
+	return proto.StorageState{HardState: *batch.HardState, Commit: batch.Commit, Last: proto.LastIndex(batch.Entries),
+		Terms: proto.TermStartsOf(batch.Entries)}, nil
 }
 
 // resumeState finds the sessions that belong to the state machine, unless both have outlived a damaged disk.
@@ -197,10 +199,12 @@ func StartDriver(ctx context.Context, c *core.Core, snapshots *store.Snapshots, 
 func aheadOfLog(id proto.NodeID, snapshots *store.Snapshots, applied, last proto.Index) error {
 	for _, file := range snapshots.Files.List() {
 		if file.Err != nil && proto.Index(file.Index) >= applied { // it was restored, and had not replaced the log yet
-			return fmt.Errorf("raft: node %s needs a snapshot, because its state machine has applied entry %d and its log ends at %d: %w", id, applied, last, store.DiskError(file.Err))
+			return fmt.Errorf("raft: node %s needs a snapshot, because its state machine has applied entry %d and its log ends at %d: %w",
+				id, applied, last, store.DiskError(file.Err))
 		}
 	}
-	err := fmt.Errorf("raft: the state machine of node %s has applied entry %d, and its log ends at %d: one of them is another node's, or has lost something", id, applied, last)
+	err := fmt.Errorf("raft: the state machine of node %s has applied entry %d, and its log ends at %d: "+
+		"one of them is another node's, or has lost something", id, applied, last)
 	if last > core.FoundingIndex { // its last write may be damaged, which looks like a torn one
 		return proto.WithSentinel(err, proto.ErrOlderCopy)
 	}
@@ -223,9 +227,13 @@ func beginAtSnapshot(ctx context.Context, c *core.Core, snapshots *store.Snapsho
 	case covered:
 		return size, nil
 	case isDurable && !v.KeepsSessions:
-		return 0, fmt.Errorf("raft: the state machine of node %s has lost data: it has applied entry %d, and the entries up to %d are in no log and no snapshot here, since it had made them durable. The data directory is intact. Give the state machine its data back, or replace this member by a new one with an empty directory", id, applied, first-1)
+		return 0, fmt.Errorf("raft: the state machine of node %s has lost data: it has applied entry %d, "+
+			"and the entries up to %d are in no log and no snapshot here, since it had made them durable. "+
+			"The data directory is intact. Give the state machine its data back, or replace this member by a new one with an empty directory",
+			id, applied, first-1)
 	default:
 		missing := &proto.CorruptError{File: snapshots.Dir, Reason: "a snapshot is missing"}
-		return 0, fmt.Errorf("raft: node %s has no snapshot of entry %d, and its log starts behind that: its state machine would never see what came before: %w", id, first-1, missing)
+		return 0, fmt.Errorf("raft: node %s has no snapshot of entry %d, and its log starts behind that: "+
+			"its state machine would never see what came before: %w", id, first-1, missing)
 	}
 }

@@ -103,7 +103,8 @@ func TestStepThatFailsEndsTheWaitsForWhatItCommitted(t *testing.T) {
 	r, _ := newManualReplica(t)
 	cause := errors.New("the disk is gone")
 	var outcomes []error
-	run := core.WaitingRun{First: 7, Term: 1, Proposals: []core.Proposal{{Caller: Callback(func(_ proto.Result, err error) { outcomes = append(outcomes, err) })}}}
+	record := Callback(func(_ proto.Result, err error) { outcomes = append(outcomes, err) })
+	run := core.WaitingRun{First: 7, Term: 1, Proposals: []core.Proposal{{Caller: record}}}
 	err := r.executeNow(core.Work{ImmediateEffects: core.ImmediateEffects{Failure: cause}, Apply: &core.ApplyTask{Waiting: []core.WaitingRun{run}}})
 	require.Equal(t, cause, err)
 	r.Stop(err)

@@ -69,7 +69,8 @@ func (c *storageCheck) checkEmpty() {
 
 // checkSaving saves each part of a batch, alone and with the others.
 func (c *storageCheck) checkSaving() {
-	configuration := proto.Configuration{Members: []proto.Member{{ID: "a", Address: "a.example:1", Role: proto.Voter}, {ID: "b", Address: "b.example:1", Role: proto.Voter}}}.Encode()
+	configuration := proto.Configuration{Members: []proto.Member{{ID: "a", Address: "a.example:1", Role: proto.Voter},
+		{ID: "b", Address: "b.example:1", Role: proto.Voter}}}.Encode()
 	state := proto.HardState{
 		ID: "a", Term: 1, Incarnation: math.MaxUint64, Fingerprint: [16]byte{1, 15: 16},
 		Configurations: []proto.ConfigurationEntry{{Index: 1, Data: configuration}},
@@ -101,7 +102,8 @@ func (c *storageCheck) checkReplacing() {
 	c.save("an entry in place of the last one", proto.SaveBatch{Entries: c.encoded(last+5, 6, 20)})
 	c.save("an entry in place of four", proto.SaveBatch{Entries: c.encoded(last+2, 7, 0)})
 	state.VotedFor = "c"
-	c.save("all parts of a batch, with two entries in place of one", proto.SaveBatch{HardState: &state, Commit: last + 3, Entries: c.encoded(last+2, 8, 3, 3)})
+	c.save("all parts of a batch, with two entries in place of one",
+		proto.SaveBatch{HardState: &state, Commit: last + 3, Entries: c.encoded(last+2, 8, 3, 3)})
 	c.save("an entry after replaced ones", proto.SaveBatch{Entries: c.encoded(last+4, 9, 70)})
 }
 
@@ -113,10 +115,12 @@ func (c *storageCheck) checkRefusing() {
 	if c.ended {
 		return
 	}
-	for _, r := range []struct{ first, last proto.Index }{{0, 0}, {0, 1}, {3, 2}, {last + 1, last + 1}, {1, last + 1}, {last, math.MaxUint64}, {last + 2, last + 1}} {
+	for _, r := range []struct{ first, last proto.Index }{{0, 0}, {0, 1}, {3, 2}, {last + 1, last + 1},
+		{1, last + 1}, {last, math.MaxUint64}, {last + 2, last + 1}} {
 		entries, err := c.storage.Entries(r.first, r.last, 1<<20)
 		if err == nil || errors.Is(err, proto.ErrCompacted) {
-			c.problem("Entries(%d, %d) of a log from 1 to %d: want an error other than ErrCompacted, got %d entries and the error %v", r.first, r.last, last, entries.Len(), err)
+			c.problem("Entries(%d, %d) of a log from 1 to %d: want an error other than ErrCompacted, got %d entries and the error %v",
+				r.first, r.last, last, entries.Len(), err)
 		}
 	}
 }
@@ -165,20 +169,25 @@ func (c *storageCheck) checkCompacting() {
 	c.compact(5)
 	c.compact(5)
 	c.compact(2)
-	c.save("entries and a Compacted of before", proto.SaveBatch{HardState: &state, Compacted: proto.EntryID{Index: 3, Term: 99}, Entries: c.encoded(c.last()+1, 9, 8)})
+	c.save("entries and a Compacted of before",
+		proto.SaveBatch{HardState: &state, Compacted: proto.EntryID{Index: 3, Term: 99}, Entries: c.encoded(c.last()+1, 9, 8)})
 	c.save("an entry in place of the last one of a compacted log", proto.SaveBatch{Entries: c.encoded(c.last(), 9, 9)})
 	for upTo := c.state.Compacted.Index + 400; upTo < 2000 && !c.ended; upTo += 400 {
 		c.saveWhileReading(fmt.Sprintf("Compacted %d", upTo), proto.SaveBatch{Compacted: c.id(upTo)})
 	}
 	state.VotedFor = "c"
-	c.save("all parts of a batch, with entries after the last one", proto.SaveBatch{HardState: &state, Compacted: c.id(c.state.Commit - 1), Entries: c.encoded(c.last()+1, 9, 1, 2), Commit: c.state.Commit + 1})
+	c.save("all parts of a batch, with entries after the last one",
+		proto.SaveBatch{HardState: &state, Compacted: c.id(c.state.Commit - 1), Entries: c.encoded(c.last()+1, 9, 1, 2), Commit: c.state.Commit + 1})
 	c.save("a Compacted beyond the commit index", proto.SaveBatch{Compacted: c.id(c.state.Commit + 2)})
 	c.save("a Compacted with entries in place of others", proto.SaveBatch{Compacted: c.id(c.state.Commit + 1), Entries: c.encoded(c.last()-1, 9, 3, 4, 5)})
-	c.save("a Compacted with entries in place of all the others", proto.SaveBatch{Compacted: c.id(c.state.Commit + 1), Entries: c.encoded(c.state.Commit+2, 9, 6, 7)})
+	c.save("a Compacted with entries in place of all the others",
+		proto.SaveBatch{Compacted: c.id(c.state.Commit + 1), Entries: c.encoded(c.state.Commit+2, 9, 6, 7)})
 	c.compact(c.last())
-	c.save("a vote to a log of nothing but what is compacted", proto.SaveBatch{HardState: &proto.HardState{ID: "a", Term: 10, VotedFor: "a", Incarnation: 9}})
+	c.save("a vote to a log of nothing but what is compacted",
+		proto.SaveBatch{HardState: &proto.HardState{ID: "a", Term: 10, VotedFor: "a", Incarnation: 9}})
 	c.save("entries after the compacted ones", proto.SaveBatch{Entries: c.encoded(c.last()+1, 10, 1, 2, 3)})
-	c.save("entries after the last one, which is compacted", proto.SaveBatch{Compacted: c.id(c.last()), Entries: c.encoded(c.last()+1, 10, 4, 5, 6), Commit: c.last() + 2})
+	c.save("entries after the last one, which is compacted",
+		proto.SaveBatch{Compacted: c.id(c.last()), Entries: c.encoded(c.last()+1, 10, 4, 5, 6), Commit: c.last() + 2})
 }
 
 // checkReplacingTheLog replaces the log by snapshots.
@@ -191,13 +200,16 @@ func (c *storageCheck) checkReplacingTheLog() {
 	c.save("a Compacted of another term for the last entry", proto.SaveBatch{Compacted: proto.EntryID{Index: c.last(), Term: 13}})
 	c.save("many entries after a snapshot", proto.SaveBatch{Entries: c.encoded(c.last()+1, 13, make([]int, 200)...), Commit: c.last() + 100})
 	state.VotedFor = "b"
-	c.save("all parts of a batch, with a Compacted of another term", proto.SaveBatch{HardState: &state, Compacted: proto.EntryID{Index: c.last() - 50, Term: 14}, Entries: c.encoded(c.last()-49, 14, 1, 2, 3), Commit: c.last() - 48})
+	c.save("all parts of a batch, with a Compacted of another term", proto.SaveBatch{HardState: &state,
+		Compacted: proto.EntryID{Index: c.last() - 50, Term: 14}, Entries: c.encoded(c.last()-49, 14, 1, 2, 3), Commit: c.last() - 48})
 	state.VotedFor = "c"
-	c.save("all parts of a batch, with a Compacted after the last entry", proto.SaveBatch{HardState: &state, Compacted: proto.EntryID{Index: c.last() + 100, Term: 15}, Entries: c.encoded(c.last()+101, 15, 1, 2, 3), Commit: c.last() + 1000})
+	c.save("all parts of a batch, with a Compacted after the last entry", proto.SaveBatch{HardState: &state,
+		Compacted: proto.EntryID{Index: c.last() + 100, Term: 15}, Entries: c.encoded(c.last()+101, 15, 1, 2, 3), Commit: c.last() + 1000})
 	c.save("an entry after that", proto.SaveBatch{Entries: c.encoded(c.last()+1, 15, 9)})
 	c.save("a thousand entries", proto.SaveBatch{Entries: c.encoded(c.last()+1, 15, make([]int, 1000)...)})
 	c.saveWhileReading("a Compacted after the last entry", proto.SaveBatch{Compacted: proto.EntryID{Index: c.last() + 1, Term: 16}})
-	c.save("entries of two terms after that", proto.SaveBatch{Entries: proto.MakeEntries(append(c.logEntries(c.last()+1, 16, 1, 2, 3), c.logEntries(c.last()+4, 17, 4)...)...), Commit: c.last() + 2})
+	c.save("entries of two terms after that", proto.SaveBatch{Entries: proto.MakeEntries(append(c.logEntries(c.last()+1, 16, 1, 2, 3),
+		c.logEntries(c.last()+4, 17, 4)...)...), Commit: c.last() + 2})
 }
 
 // checkRefusingToCompact tries batches whose Compacted does not fit the log or the entries.
@@ -205,9 +217,12 @@ func (c *storageCheck) checkRefusingToCompact() {
 	state := proto.HardState{ID: "a", Term: 99, Incarnation: 9}
 	last, commit := c.last(), c.state.Commit
 	c.refuse("a Compacted of another term for a committed entry", proto.SaveBatch{HardState: &state, Compacted: proto.EntryID{Index: commit, Term: 18}})
-	c.refuse("an entry that is compacted in the same batch", proto.SaveBatch{HardState: &state, Compacted: c.id(last - 1), Entries: c.encoded(last-1, 18, 1)})
-	c.refuse("a Compacted of another term with entries that go on after the last one", proto.SaveBatch{HardState: &state, Compacted: proto.EntryID{Index: last - 1, Term: 18}, Entries: c.encoded(last+1, 18, 1)})
-	c.refuse("a Compacted after the last entry with entries that do not go on there", proto.SaveBatch{HardState: &state, Compacted: proto.EntryID{Index: last + 5, Term: 18}, Entries: c.encoded(last+1, 18, 1)})
+	c.refuse("an entry that is compacted in the same batch",
+		proto.SaveBatch{HardState: &state, Compacted: c.id(last - 1), Entries: c.encoded(last-1, 18, 1)})
+	c.refuse("a Compacted of another term with entries that go on after the last one",
+		proto.SaveBatch{HardState: &state, Compacted: proto.EntryID{Index: last - 1, Term: 18}, Entries: c.encoded(last+1, 18, 1)})
+	c.refuse("a Compacted after the last entry with entries that do not go on there",
+		proto.SaveBatch{HardState: &state, Compacted: proto.EntryID{Index: last + 5, Term: 18}, Entries: c.encoded(last+1, 18, 1)})
 }
 
 // The steps that the checks consist of.
@@ -408,7 +423,8 @@ func compareEntries(storage Storage, log []proto.LogEntry, first, last proto.Ind
 			return proto.Entries{}, fmt.Errorf("%s: want nothing after entry %d, got entry %d", call, last, got.Index)
 		}
 		if want := log[at-1]; got.Index != at || got.Term != want.Term || got.Kind != want.Kind || !bytes.Equal(got.Data, want.Data) {
-			return proto.Entries{}, fmt.Errorf("%s: want entry %d of term %d and kind %d with %d bytes %.8x, got entry %d of term %d and kind %d with %d bytes %.8x",
+			return proto.Entries{}, fmt.Errorf("%s: want entry %d of term %d and kind %d with %d bytes %.8x, "+
+				"got entry %d of term %d and kind %d with %d bytes %.8x",
 				call, at, want.Term, want.Kind, len(want.Data), want.Data, got.Index, got.Term, got.Kind, len(got.Data), got.Data)
 		}
 		n++

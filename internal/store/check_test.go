@@ -136,11 +136,12 @@ var brokenStorages = map[string]brokenStorage{
 			s.Commit = 99
 		}
 	}),
-	"after Save of a commit index that is lower than before and a restart: Load: want Commit 4, got 3": alterSave(func(s *MemoryStorage, batch *proto.SaveBatch) {
-		if batch.Commit > 0 {
-			s.commit = 0
-		}
-	}),
+	"after Save of a commit index that is lower than before and a restart: Load: want Commit 4, got 3": alterSave(
+		func(s *MemoryStorage, batch *proto.SaveBatch) {
+			if batch.Commit > 0 {
+				s.commit = 0
+			}
+		}),
 	"after Save of a commit index and a restart: Load: want Commit 4, got 2": alterSave(func(_ *MemoryStorage, batch *proto.SaveBatch) {
 		if batch.Entries.Len() == 0 {
 			batch.Commit = 0
@@ -159,15 +160,17 @@ var brokenStorages = map[string]brokenStorage{
 		}
 		return s.Save(batch)
 	}},
-	"after Save of an entry in place of four: Entries(11, 11): want an error, since the last entry is 10, got none": {save: func(s *MemoryStorage, batch proto.SaveBatch) error {
-		first, last := batch.Entries.First(), proto.LastIndex(batch.Entries)
-		rest := proto.EntriesFrom(proto.EntriesOfRuns(s.runs), last+1, math.MaxInt)
-		err := s.Save(batch)
-		if first > 0 && rest.Len() > 1 {
-			s.runs = append(s.runs, proto.RunsOf(rest)...) // only what was overwritten is gone
-		}
-		return err
-	}},
+	"after Save of an entry in place of four: Entries(11, 11): want an error, since the last entry is 10, got none": {
+		save: func(s *MemoryStorage, batch proto.SaveBatch) error {
+			first, last := batch.Entries.First(), proto.LastIndex(batch.Entries)
+			rest := proto.EntriesFrom(proto.EntriesOfRuns(s.runs), last+1, math.MaxInt)
+			err := s.Save(batch)
+			if first > 0 && rest.Len() > 1 {
+				s.runs = append(s.runs, proto.RunsOf(rest)...) // only what was overwritten is gone
+			}
+			return err
+		},
+	},
 	"after Save of entry 14 after entry 12: want an error, got none": {save: func(s *MemoryStorage, batch proto.SaveBatch) error {
 		if batch.Entries.First() > s.last()+1 {
 			return nil
@@ -180,12 +183,14 @@ var brokenStorages = map[string]brokenStorage{
 		}
 		return s.Save(batch)
 	}},
-	"Entries(1, 1, 1048576): want one entry at least, got none": {entries: func(s *MemoryStorage, first, last proto.Index, maxBytes int) (proto.Entries, error) {
-		if last == 1 {
-			return proto.Entries{}, nil
-		}
-		return s.Entries(first, last, maxBytes)
-	}},
+	"Entries(1, 1, 1048576): want one entry at least, got none": {
+		entries: func(s *MemoryStorage, first, last proto.Index, maxBytes int) (proto.Entries, error) {
+			if last == 1 {
+				return proto.Entries{}, nil
+			}
+			return s.Entries(first, last, maxBytes)
+		},
+	},
 	"want one entry at least, got none": {entries: func(s *MemoryStorage, first, last proto.Index, maxBytes int) (proto.Entries, error) {
 		entries, err := s.Entries(first, last, maxBytes)
 		if entries.Size() > maxBytes {
@@ -205,23 +210,28 @@ var brokenStorages = map[string]brokenStorage{
 		}
 		return s.Entries(first, last, maxBytes)
 	}},
-	"Entries(1, 13) of a log from 1 to 12: want an error other than ErrCompacted, got": {entries: func(s *MemoryStorage, first, last proto.Index, maxBytes int) (proto.Entries, error) {
-		return s.Entries(first, min(max(first, last), max(first, loadedState(s).Last)), maxBytes)
-	}},
+	"Entries(1, 13) of a log from 1 to 12: want an error other than ErrCompacted, got": {
+		entries: func(s *MemoryStorage, first, last proto.Index, maxBytes int) (proto.Entries, error) {
+			return s.Entries(first, min(max(first, last), max(first, loadedState(s).Last)), maxBytes)
+		},
+	},
 	"after Save while Entries runs: ": {entries: func(s *MemoryStorage, first, last proto.Index, maxBytes int) (proto.Entries, error) {
 		if loadedState(s).Last > 2030 && first < 2000 && maxBytes < 1<<20 {
 			return proto.Entries{}, errWrong
 		}
 		return s.Entries(first, last, maxBytes)
 	}},
-	"after Save of Compacted 1: Entries(1, 1): want ErrCompacted, got <nil>": alterSave(func(_ *MemoryStorage, batch *proto.SaveBatch) { batch.Compacted = proto.EntryID{} }),
-	"after Save of Compacted 1: Entries(1, 1): want ErrCompacted, got wrong": {entries: func(s *MemoryStorage, first, last proto.Index, maxBytes int) (proto.Entries, error) {
-		entries, err := s.Entries(first, last, maxBytes)
-		if errors.Is(err, proto.ErrCompacted) {
-			err = errWrong
-		}
-		return entries, err
-	}},
+	"after Save of Compacted 1: Entries(1, 1): want ErrCompacted, got <nil>": alterSave(
+		func(_ *MemoryStorage, batch *proto.SaveBatch) { batch.Compacted = proto.EntryID{} }),
+	"after Save of Compacted 1: Entries(1, 1): want ErrCompacted, got wrong": {
+		entries: func(s *MemoryStorage, first, last proto.Index, maxBytes int) (proto.Entries, error) {
+			entries, err := s.Entries(first, last, maxBytes)
+			if errors.Is(err, proto.ErrCompacted) {
+				err = errWrong
+			}
+			return entries, err
+		},
+	},
 	"Load: want Compacted {1 1}, got {1 0}": alterLoad(func(s *proto.StorageState) { s.Compacted.Term = 0 }),
 	"after Save of Compacted 1: Entries(2,": alterSave(func(s *MemoryStorage, batch *proto.SaveBatch) {
 		if to := &batch.Compacted; to.Index > 0 {
@@ -262,11 +272,12 @@ var brokenStorages = map[string]brokenStorage{
 		}
 		return s.Entries(first, last, maxBytes)
 	}},
-	"after Save of all parts of a batch, with entries after the last one and a restart: Load: want HardState.VotedFor c, got ": alterSave(func(s *MemoryStorage, batch *proto.SaveBatch) {
-		if batch.Compacted.Index > s.compacted.Index {
-			batch.HardState = nil
-		}
-	}),
+	"after Save of all parts of a batch, with entries after the last one and a restart: Load: want HardState.VotedFor c, got ": alterSave(
+		func(s *MemoryStorage, batch *proto.SaveBatch) {
+			if batch.Compacted.Index > s.compacted.Index {
+				batch.HardState = nil
+			}
+		}),
 	"after Save of all parts of a batch, with entries after the last one: Entries(": alterSave(func(s *MemoryStorage, batch *proto.SaveBatch) {
 		if batch.Compacted.Index > s.compacted.Index {
 			batch.Entries = proto.Entries{}
@@ -275,18 +286,21 @@ var brokenStorages = map[string]brokenStorage{
 	"after Save of a Compacted beyond the commit index: want no error, got wrong": refuseSave(func(s *MemoryStorage, batch proto.SaveBatch) bool {
 		return batch.Compacted.Index > s.commit
 	}),
-	"after Save of a Compacted beyond the commit index and a restart: Load: want Commit 2144, got 2142": {save: func(s *MemoryStorage, batch proto.SaveBatch) error {
-		commit := max(s.commit, batch.Commit)
-		err := s.Save(batch)
-		s.commit = min(s.commit, commit)
-		return err
-	}},
+	"after Save of a Compacted beyond the commit index and a restart: Load: want Commit 2144, got 2142": {
+		save: func(s *MemoryStorage, batch proto.SaveBatch) error {
+			commit := max(s.commit, batch.Commit)
+			err := s.Save(batch)
+			s.commit = min(s.commit, commit)
+			return err
+		},
+	},
 	"after Save of a Compacted with entries in place of others: want no error, got wrong": refuseSave(func(s *MemoryStorage, batch proto.SaveBatch) bool {
 		return batch.Compacted.Index > s.compacted.Index && batch.Entries.First() > 0 && batch.Entries.First() <= s.last()
 	}),
-	"after Save of a Compacted with entries in place of all the others: want no error, got wrong": refuseSave(func(s *MemoryStorage, batch proto.SaveBatch) bool {
-		return batch.Compacted.Index > s.compacted.Index && batch.Entries.First() == batch.Compacted.Index+1
-	}),
+	"after Save of a Compacted with entries in place of all the others: want no error, got wrong": refuseSave(
+		func(s *MemoryStorage, batch proto.SaveBatch) bool {
+			return batch.Compacted.Index > s.compacted.Index && batch.Entries.First() == batch.Compacted.Index+1
+		}),
 	"after Save of Compacted 2148: want no error, got wrong": refuseSave(func(s *MemoryStorage, batch proto.SaveBatch) bool {
 		return batch.Compacted.Index > s.compacted.Index && batch.Compacted.Index == s.last()
 	}),
@@ -316,52 +330,63 @@ var brokenStorages = map[string]brokenStorage{
 		s.commit = max(s.commit, commit) // as far as the log went before
 		return err
 	}},
-	"after Save of a Compacted of another term for the last entry and a restart: Load: want Compacted {": alterSave(func(s *MemoryStorage, batch *proto.SaveBatch) {
-		if replacesLog(s, *batch) && batch.Compacted.Index == s.last() {
-			batch.Compacted.Term = s.term(s.last())
-		}
-	}),
-	"after Save of all parts of a batch, with a Compacted of another term: want no error, got wrong": refuseSave(func(s *MemoryStorage, batch proto.SaveBatch) bool {
-		return replacesLog(s, batch) && batch.Compacted.Index <= s.last() && batch.Entries.Len() > 0
-	}),
-	"after Save of all parts of a batch, with a Compacted after the last entry: want no error, got wrong": refuseSave(func(s *MemoryStorage, batch proto.SaveBatch) bool {
-		return batch.Compacted.Index > s.last() && batch.Entries.Len() > 0
-	}),
+	"after Save of a Compacted of another term for the last entry and a restart: Load: want Compacted {": alterSave(
+		func(s *MemoryStorage, batch *proto.SaveBatch) {
+			if replacesLog(s, *batch) && batch.Compacted.Index == s.last() {
+				batch.Compacted.Term = s.term(s.last())
+			}
+		}),
+	"after Save of all parts of a batch, with a Compacted of another term: want no error, got wrong": refuseSave(
+		func(s *MemoryStorage, batch proto.SaveBatch) bool {
+			return replacesLog(s, batch) && batch.Compacted.Index <= s.last() && batch.Entries.Len() > 0
+		}),
+	"after Save of all parts of a batch, with a Compacted after the last entry: want no error, got wrong": refuseSave(
+		func(s *MemoryStorage, batch proto.SaveBatch) bool {
+			return batch.Compacted.Index > s.last() && batch.Entries.Len() > 0
+		}),
 	"after Save of all parts of a batch, with a Compacted after the last entry: Entries(": alterSave(func(s *MemoryStorage, batch *proto.SaveBatch) {
 		if batch.Compacted.Index > s.last() {
 			batch.Entries = proto.Entries{}
 		}
 	}),
-	"after Save of a Compacted after the last entry while Entries runs: ": {entries: func(s *MemoryStorage, first, last proto.Index, maxBytes int) (proto.Entries, error) {
-		if loadedState(s).HardState.Term == 20 && maxBytes < 1<<20 {
-			return proto.Entries{}, errWrong
-		}
-		return s.Entries(first, last, maxBytes)
-	}},
-	"after Save of a Compacted of another term for a committed entry: want an error, got none": {save: func(s *MemoryStorage, batch proto.SaveBatch) error {
-		if replacesLog(s, batch) && batch.Compacted.Index <= s.commit {
-			return nil
-		}
-		return s.Save(batch)
-	}},
+	"after Save of a Compacted after the last entry while Entries runs: ": {
+		entries: func(s *MemoryStorage, first, last proto.Index, maxBytes int) (proto.Entries, error) {
+			if loadedState(s).HardState.Term == 20 && maxBytes < 1<<20 {
+				return proto.Entries{}, errWrong
+			}
+			return s.Entries(first, last, maxBytes)
+		},
+	},
+	"after Save of a Compacted of another term for a committed entry: want an error, got none": {
+		save: func(s *MemoryStorage, batch proto.SaveBatch) error {
+			if replacesLog(s, batch) && batch.Compacted.Index <= s.commit {
+				return nil
+			}
+			return s.Save(batch)
+		},
+	},
 	"after Save of an entry that is compacted in the same batch: want an error, got none": {save: func(s *MemoryStorage, batch proto.SaveBatch) error {
 		if first := batch.Entries.First(); first > 0 && first <= batch.Compacted.Index {
 			return nil
 		}
 		return s.Save(batch)
 	}},
-	"after Save of a Compacted of another term with entries that go on after the last one: want an error, got none": {save: func(s *MemoryStorage, batch proto.SaveBatch) error {
-		if batch.Entries.First() > batch.Compacted.Index+1 {
-			batch.Compacted = proto.EntryID{}
-		}
-		return s.Save(batch)
-	}},
-	"after Save of a Compacted after the last entry with entries that do not go on there and a restart: Load: want Compacted {": {save: func(s *MemoryStorage, batch proto.SaveBatch) error {
-		if batch.Compacted.Index > s.last() {
-			changeLog(s, func(l *memoryLog) { _ = l.compact(batch.Compacted) }) // though the batch may be refused
-		}
-		return s.Save(batch)
-	}},
+	"after Save of a Compacted of another term with entries that go on after the last one: want an error, got none": {
+		save: func(s *MemoryStorage, batch proto.SaveBatch) error {
+			if batch.Entries.First() > batch.Compacted.Index+1 {
+				batch.Compacted = proto.EntryID{}
+			}
+			return s.Save(batch)
+		},
+	},
+	"after Save of a Compacted after the last entry with entries that do not go on there and a restart: Load: want Compacted {": {
+		save: func(s *MemoryStorage, batch proto.SaveBatch) error {
+			if batch.Compacted.Index > s.last() {
+				changeLog(s, func(l *memoryLog) { _ = l.compact(batch.Compacted) }) // though the batch may be refused
+			}
+			return s.Save(batch)
+		},
+	},
 }
 
 func TestCheckStorageReportsEachDefect(t *testing.T) {
@@ -373,7 +398,8 @@ func TestCheckStorageReportsEachDefect(t *testing.T) {
 		assert.ErrorContains(t, err, words)
 	}
 	require.ErrorContains(t, CheckStorage(func() (Storage, error) { return nil, errWrong }), "cannot open the storage: wrong")
-	require.ErrorContains(t, CheckStorage(func() (Storage, error) { return NewMemoryStorage(), nil }), "after Save of a first batch and a restart: Load: want HardState.ID a, got ")
+	require.ErrorContains(t, CheckStorage(func() (Storage, error) { return NewMemoryStorage(), nil }),
+		"after Save of a first batch and a restart: Load: want HardState.ID a, got ")
 	s := brokenStorage{load: func(*MemoryStorage) (proto.StorageState, error) { return proto.StorageState{}, errWrong }}
 	require.ErrorContains(t, CheckStorage(func() (Storage, error) { return s, nil }), "Load: want no error, got wrong")
 }

@@ -111,7 +111,8 @@ func (s *DiskStorage) Entries(first, last proto.Index, maxBytes int) (proto.Entr
 	for _, r := range stored {
 		body, err := bodyOf(r)
 		if err != nil {
-			return proto.Entries{}, &proto.CorruptError{File: s.dir, Reason: fmt.Sprintf("entries %d to %d cannot be read: %v", r.First, r.First+uint64(r.Count)-1, err)}
+			return proto.Entries{}, &proto.CorruptError{File: s.dir,
+				Reason: fmt.Sprintf("entries %d to %d cannot be read: %v", r.First, r.First+uint64(r.Count)-1, err)}
 		}
 		runs = append(runs, proto.EntryRun{Term: proto.Term(r.Term), First: proto.Index(r.First), Count: r.Count, Body: body})
 	}

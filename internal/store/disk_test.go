@@ -36,7 +36,8 @@ func commands(term proto.Term, first proto.Index, count, size int) proto.Entries
 	var entries []proto.LogEntry
 	for i := range count {
 		data := fmt.Appendf(nil, "%d@%d", first+proto.Index(i), term)
-		entries = append(entries, proto.LogEntry{Term: term, Index: first + proto.Index(i), Kind: proto.EntryCommand, Data: append(data, make([]byte, max(0, size-len(data)))...)})
+		entries = append(entries, proto.LogEntry{Term: term, Index: first + proto.Index(i), Kind: proto.EntryCommand,
+			Data: append(data, make([]byte, max(0, size-len(data)))...)})
 	}
 	return proto.MakeEntries(entries...)
 }
@@ -97,7 +98,8 @@ func TestDiskStorageChecksEntries(t *testing.T) {
 
 func TestE3TermAndVoteAreSavedAtomically(t *testing.T) {
 	t.Parallel()
-	states := []proto.HardState{{ID: "a", Term: 5, VotedFor: "b", Incarnation: 1}, {ID: "a", Term: 6, Incarnation: 1}, {ID: "a", Term: 6, VotedFor: "c", Incarnation: 1}}
+	states := []proto.HardState{{ID: "a", Term: 5, VotedFor: "b", Incarnation: 1}, {ID: "a", Term: 6, Incarnation: 1},
+		{ID: "a", Term: 6, VotedFor: "c", Incarnation: 1}}
 	work := func(disk vfs.FS) (saved int) {
 		s, err := openTestStorage(disk)
 		if err != nil {
@@ -130,7 +132,8 @@ func TestE3TermAndVoteAreSavedAtomically(t *testing.T) {
 						at = i
 					}
 				}
-				require.GreaterOrEqual(t, at, saved-1, "%v after operation %d: term %d and vote for %q", mode, operation, state.HardState.Term, state.HardState.VotedFor)
+				require.GreaterOrEqual(t, at, saved-1, "%v after operation %d: term %d and vote for %q", mode,
+					operation, state.HardState.Term, state.HardState.VotedFor)
 			}
 		}
 	}

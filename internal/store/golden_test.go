@@ -58,7 +58,8 @@ func saveGolden(t *testing.T, s Storage) {
 // openGolden opens a directory in which equal calls lead to equal files.
 func openGolden(t *testing.T, dir string) *DiskStorage {
 	salt := uint64(0)
-	s, err := OpenDiskStorage(vfs.OS(), filepath.ToSlash(dir), wal.Options{SegmentBytes: 4 << 10, Inline: true, Random: func() uint64 { salt++; return salt }})
+	s, err := OpenDiskStorage(vfs.OS(), filepath.ToSlash(dir),
+		wal.Options{SegmentBytes: 4 << 10, Inline: true, Random: func() uint64 { salt++; return salt }})
 	require.NoError(t, err)
 	return s
 }

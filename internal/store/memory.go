@@ -86,7 +86,8 @@ func (l *memoryLog) compact(to proto.EntryID) error {
 	case has:
 		l.runs = slices.Clone(proto.RunsOf(proto.EntriesFrom(proto.EntriesOfRuns(l.runs), to.Index+1, math.MaxInt))) // so that the old runs can be freed
 	case to.Index <= l.commit:
-		return fmt.Errorf("%w: cannot compact the log up to entry %d of term %d: it is committed up to %d and has another entry there", proto.ErrInvalidMessage, to.Index, to.Term, l.commit)
+		return fmt.Errorf("%w: cannot compact the log up to entry %d of term %d: it is committed up to %d and has another entry there",
+			proto.ErrInvalidMessage, to.Index, to.Term, l.commit)
 	default:
 		l.runs = nil
 	}
@@ -102,7 +103,8 @@ func (l *memoryLog) append(entries proto.Entries) error {
 		return nil
 	}
 	if first <= l.commit || first > l.last()+1 {
-		return fmt.Errorf("%w: entries at %d do not continue a log that ends at %d and is committed up to %d", proto.ErrInvalidMessage, first, l.last(), l.commit)
+		return fmt.Errorf("%w: entries at %d do not continue a log that ends at %d and is committed up to %d",
+			proto.ErrInvalidMessage, first, l.last(), l.commit)
 	}
 	if first <= l.last() {
 		l.runs = proto.RunsOf(proto.EntriesUpTo(proto.EntriesOfRuns(l.runs), first-1)) // clipped, so the next append copies

@@ -75,7 +75,9 @@ func (s *Snapshots) CheckNoOrphans() error {
 	if err != nil || len(names) == 0 {
 		return DiskError(err)
 	}
-	return &proto.CorruptError{File: s.Dir + "/" + names[0], Reason: "the log of this snapshot is missing: bring it back. If it is lost, replace this member by a new one with an empty directory; to found a new cluster, move the directory snapshots away"}
+	return &proto.CorruptError{File: s.Dir + "/" + names[0],
+		Reason: "the log of this snapshot is missing: bring it back. If it is lost, " +
+			"replace this member by a new one with an empty directory; to found a new cluster, move the directory snapshots away"}
 }
 
 // Join sets the fingerprint of the cluster that the node has joined. Until then the store is empty

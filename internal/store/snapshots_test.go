@@ -15,7 +15,8 @@ func TestReadsOfTwoLeaderships(t *testing.T) {
 	files := SnapshotsOf(NewMemoryStorage())
 	writeSnapshot(t, files, 10)
 	writeSnapshot(t, files, 20)
-	older, newer := proto.SnapshotRead{Peer: "b", ID: proto.EntryID{Index: 10, Term: 1}, Bytes: 100}, proto.SnapshotRead{Peer: "b", ID: proto.EntryID{Index: 20, Term: 1}, Bytes: 100}
+	older := proto.SnapshotRead{Peer: "b", ID: proto.EntryID{Index: 10, Term: 1}, Bytes: 100}
+	newer := proto.SnapshotRead{Peer: "b", ID: proto.EntryID{Index: 20, Term: 1}, Bytes: 100}
 	late, err := files.claim(t.Context(), older)
 	require.NoError(t, err)
 	require.NoError(t, files.Read(t.Context(), newer).Err)
