@@ -3,6 +3,7 @@ package raft
 import (
 	"bufio"
 	"bytes"
+	"encoding/binary"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/raft/raft/internal/crc32c"
 	"github.com/raft/raft/internal/rpc"
+	"github.com/raft/raft/internal/test/testenv"
 	"github.com/raft/raft/internal/wire"
 )
 
@@ -22,11 +24,11 @@ const frameKind = 4
 func randomRun(r *rand.Rand, term Term, first Index, count, size int) EntryRun {
 	made := EntryRun{Term: term, First: first, Count: count}
 	for range count {
-		data := make([]byte, size)
-		for i := range data {
-			data[i] = byte(r.Uint32())
+		data := make([]byte, 0, size+8)
+		for len(data) < size {
+			data = binary.LittleEndian.AppendUint64(data, r.Uint64())
 		}
-		made.Body = AppendEntry(made.Body, EntryCommand, data)
+		made.Body = AppendEntry(made.Body, EntryCommand, data[:size])
 	}
 	return made
 }
@@ -75,7 +77,7 @@ func sendInFrame(t *testing.T, m *AppendEntries) *AppendEntries {
 func TestChecksumsOfEntriesAreShared(t *testing.T) {
 	t.Parallel()
 	r := rand.New(rand.NewPCG(1, 2))
-	for round := range 300 {
+	for round := range testenv.Size(30, 300) {
 		m := &AppendEntries{
 			Header: Header{From: NodeID(bytes.Repeat([]byte("a"), 1+r.IntN(60))), To: "b"}, Term: 9,
 			PrevLogIndex: Index(r.Uint64N(1 << (1 + r.IntN(60)))), PrevLogTerm: 1, LeaderCommit: Index(r.Uint64()),
@@ -88,7 +90,7 @@ func TestChecksumsOfEntriesAreShared(t *testing.T) {
 				term += Term(i)
 			}
 			if round == 0 {
-				size = 300_000 // such a frame is not read in one piece
+				size = testenv.Size(100_000, 300_000) // such a frame is not read in one piece
 			}
 			made := randomRun(r, term, next, 1+r.IntN(20), size)
 			if r.IntN(3) > 0 {

@@ -75,10 +75,12 @@ func requireUsable(t *testing.T, e Entries, first Index) {
 		require.Equal(t, all[len(all)-1].Index, LastIndex(e))
 	}
 	for i, entry := range all {
-		require.Equal(t, first+Index(i), entry.Index)
-		require.NotZero(t, entry.Term)
-		require.True(t, i == 0 || entry.Term >= all[i-1].Term)
-		require.Equal(t, len(entry.Data), cap(entry.Data))
+		if entry.Index != first+Index(i) || entry.Term == 0 || i > 0 && entry.Term < all[i-1].Term {
+			t.Fatalf("entry %d from index %d on has index %d and term %d", i, first, entry.Index, entry.Term)
+		}
+		if len(entry.Data) != cap(entry.Data) {
+			t.Fatalf("appending to the data of entry %d would overwrite the next entry", entry.Index)
+		}
 	}
 	for range e.All() {
 		break // a caller may stop early
@@ -86,11 +88,12 @@ func requireUsable(t *testing.T, e Entries, first Index) {
 	for _, r := range e.runs {
 		for n := range r.Count + 1 {
 			head, tail := r.Split(n)
-			require.Equal(t, r.First, head.First)
-			require.Equal(t, n, head.Count)
-			require.Equal(t, r.First+Index(n), tail.First)
-			require.Equal(t, r.Count-n, tail.Count)
-			require.Equal(t, string(r.Body), string(head.Body)+string(tail.Body))
+			if head.First != r.First || head.Count != n || tail.First != r.First+Index(n) || tail.Count != r.Count-n {
+				t.Fatalf("Split(%d) of %d entries at %d: got %d at %d and %d at %d", n, r.Count, r.First, head.Count, head.First, tail.Count, tail.First)
+			}
+			if rest, ok := bytes.CutPrefix(r.Body, head.Body); !ok || !bytes.Equal(rest, tail.Body) {
+				t.Fatalf("Split(%d) of %d entries at %d changes their bytes", n, r.Count, r.First)
+			}
 			if n > 64 {
 				break // further splits are no different, and take quadratic time
 			}
@@ -101,13 +104,23 @@ func requireUsable(t *testing.T, e Entries, first Index) {
 	require.Len(t, encoded, EncodedSize(e))
 	again, err := ParseEntries(first, encoded)
 	require.NoError(t, err)
-	require.Equal(t, all, slices.Collect(again.All()))
+	requireSameEntries(t, all, slices.Collect(again.All()))
+}
+
+// requireSameEntries is require.Equal without reflection, which would take most of the time of these tests.
+func requireSameEntries(t *testing.T, want, got []LogEntry) {
+	if !slices.EqualFunc(want, got, func(a, b LogEntry) bool {
+		return a.Term == b.Term && a.Index == b.Index && a.Kind == b.Kind && bytes.Equal(a.Data, b.Data)
+	}) {
+		t.Helper()
+		require.Equal(t, want, got)
+	}
 }
 
 func TestEntriesRoundTrip(t *testing.T) {
 	t.Parallel()
 	random := rand.New(rand.NewPCG(1, 2))
-	for i := range 200 {
+	for i := 0; i < 200; i += testenv.Size(13, 1) {
 		first := Index(1 + randomNumber(random)>>8)
 		log := randomLog(random, first, i)
 		e := MakeEntries(log...)
@@ -155,7 +168,7 @@ func TestEntriesAreOneGroupPerTerm(t *testing.T) {
 // Runs that were batched or split differently have the same bytes.
 func TestEntriesHaveOneEncodingHoweverTheyWereBatched(t *testing.T) {
 	random := rand.New(rand.NewPCG(3, 4))
-	for range 50 {
+	for range testenv.Size(10, 50) {
 		whole := randomEntries(random, 1, 100)
 		var pieces Entries
 		for _, r := range whole.runs {
@@ -323,11 +336,12 @@ func manyTerms(n int) [][]byte {
 // A follower may miss very many terms with a single no-op each. Their memory stays proportional to the bytes
 // received.
 func TestW4EntriesOfManyTerms(t *testing.T) {
-	raw := slices.Concat(manyTerms(100_000)...)
+	terms := testenv.Size(10_000, 100_000)
+	raw := slices.Concat(manyTerms(terms)...)
 	require.Less(t, leastAllocated(func() {
 		e, err := ParseEntries(5, raw)
 		require.NoError(t, err)
-		require.Equal(t, 100_000, e.Len())
+		require.Equal(t, terms, e.Len())
 	}), uint64(8*len(raw)), "the race detector doubles it")
 	e, err := ParseEntries(5, raw)
 	require.NoError(t, err)

@@ -20,8 +20,9 @@ func TestHistoriesInARow(t *testing.T) {
 	inARow := func(draw func(left Term) uint64) (n int) {
 		for last := (EntryID{1 << 40, 5}); HistoryOf(last.Term) < LastHistory; n++ {
 			first := EntryID{last.Index + 1, NextHistory(last.Term, draw(LastHistory-HistoryOf(last.Term)))}
-			require.True(t, first.Term > last.Term && SessionID(first) > SessionID(last), "%v follows %v", first, last)
-			require.LessOrEqual(t, HistoryOf(first.Term), Term(LastHistory))
+			if first.Term <= last.Term || SessionID(first) <= SessionID(last) || HistoryOf(first.Term) > LastHistory {
+				t.Fatalf("%v follows %v", first, last)
+			}
 			last = first
 		}
 		return n

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding"
 	"encoding/hex"
+	"errors"
 	"flag"
 	"fmt"
 	"io"
@@ -135,7 +136,7 @@ func forEachMessage(t *testing.T, f func(t *testing.T, m anyMessage)) {
 		t.Run(nameOf(kind), func(t *testing.T) {
 			f(t, minimal(newLike(kind)))
 			random := rand.New(rand.NewPCG(1, 2))
-			for range 20 {
+			for range testenv.Size(4, 20) {
 				f(t, fillRandomly(random, newLike(kind)))
 			}
 		})
@@ -400,7 +401,9 @@ func TestW4TruncatedMessagesAreRefused(t *testing.T) {
 	forEachMessage(t, func(t *testing.T, m anyMessage) {
 		data := testenv.Encode(t, m)
 		for end := range data {
-			require.ErrorIs(t, newLike(m).UnmarshalBinary(data[:end]), ErrInvalidMessage, "%x", data[:end])
+			if err := newLike(m).UnmarshalBinary(data[:end]); !errors.Is(err, ErrInvalidMessage) {
+				t.Fatalf("%x: want ErrInvalidMessage, got %v", data[:end], err)
+			}
 		}
 	})
 	for _, m := range goldenMessages() {
@@ -572,8 +575,11 @@ func TestW4ChangedBytesNeverPanic(t *testing.T) {
 	for _, m := range goldenMessages() {
 		data := testenv.Encode(t, m)
 		for i, original := range data {
-			for _, b := range []byte{original ^ 1, original ^ 2, original ^ 8, original ^ 0x40, original ^ 0x80,
+			for j, b := range []byte{original ^ 1, original ^ 2, original ^ 8, original ^ 0x40, original ^ 0x80,
 				0x00, 0x9f, 0xc0, 0xc1, 0xc6, 0xcf, 0xdb, 0xdd, 0xdf, 0xff} {
+				if (i+j)%testenv.Size(5, 1) != 0 {
+					continue
+				}
 				data[i] = b
 				got := newLike(m)
 				if err := got.UnmarshalBinary(data); err != nil {
@@ -621,7 +627,10 @@ func TestW4ClaimedLengthsAllocateLittle(t *testing.T) {
 				r.Skip(field - 1)
 				before = append([]byte{0x90 | byte(max(n, field))}, data[1:len(data)-len(r.Rest())]...)
 			}
-			for _, claim := range claims {
+			for i, claim := range claims {
+				if (field+i)%testenv.Size(4, 1) != 0 {
+					continue
+				}
 				hostile := append(append([]byte{}, before...), claim...)
 				require.Less(t, leastAllocated(func() { requireInvalid(t, m, hostile) }), uint64(little), "%T: %x", m, hostile[:min(100, len(hostile))])
 			}
@@ -631,7 +640,7 @@ func TestW4ClaimedLengthsAllocateLittle(t *testing.T) {
 
 // Skipping nested values takes no stack.
 func TestW4DeeplyNestedUnknownFields(t *testing.T) {
-	deep := append(bytes.Repeat([]byte{0x91}, 8<<20), 0xc0)
+	deep := append(bytes.Repeat([]byte{0x91}, testenv.Size(1<<18, 8<<20)), 0xc0)
 	data := withExtraFields(t, testenv.Encode(t, &VoteResponse{}), 1, deep)
 	require.NoError(t, (&VoteResponse{}).UnmarshalBinary(data))
 

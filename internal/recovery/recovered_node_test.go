@@ -195,8 +195,11 @@ func TestCrashInRecovery(t *testing.T) {
 		operations := whole.Operations()
 		require.Greater(t, operations, 5)
 		recovered := 0
-		for _, mode := range []vfs.CrashMode{vfs.CrashLose, vfs.CrashKeep, vfs.CrashKill, vfs.CrashTear, vfs.CrashScatter} {
+		for i, mode := range []vfs.CrashMode{vfs.CrashLose, vfs.CrashKeep, vfs.CrashKill, vfs.CrashTear, vfs.CrashScatter} {
 			for at := 1; at <= operations; at++ {
+				if (i+at)%testenv.Size(3, 1) != 0 {
+					continue
+				}
 				for seed := range seeds {
 					disk := old.CrashClone(vfs.CrashKill, 0)
 					disk.FailAfter(at)

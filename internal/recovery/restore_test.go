@@ -13,6 +13,7 @@ import (
 	"github.com/raft/raft/internal/backup"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store"
+	"github.com/raft/raft/internal/test/testenv"
 	"github.com/raft/raft/internal/vfs"
 	"github.com/raft/raft/internal/wal"
 )
@@ -59,6 +60,9 @@ func TestCrashedRestoreIsRefusedAndRepeated(t *testing.T) {
 			disk.FailAfter(operation)
 			ended = restoreOn(t, disk, "a") == nil
 			for seed := range uint64(10) {
+				if (int(seed)+operation)%testenv.Size(4, 1) != 0 {
+					continue
+				}
 				after := disk.CrashClone(vfs.CrashMode(seed%5), seed)
 				_, err := InspectDir(after, restoredDir)
 				switch {

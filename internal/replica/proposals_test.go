@@ -13,6 +13,7 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/test/testenv"
 	"github.com/raft/raft/internal/wire"
 )
 
@@ -163,7 +164,7 @@ func TestManyWaitsForRoomAreCancelledAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := newInbox(1000, 1000, new(manualEnv))
 		require.NoError(t, q.Enqueue(proto.EntryCommand, make([]byte, 900), ignoreOutcome))
-		const callers = 20_000
+		callers := testenv.Size(2000, 20_000)
 		ctx, cancel := context.WithCancel(t.Context())
 		left := make(chan error, callers)
 		for range callers {

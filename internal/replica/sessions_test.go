@@ -15,6 +15,7 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/session"
 	"github.com/raft/raft/internal/store"
+	"github.com/raft/raft/internal/test/testenv"
 	"github.com/raft/raft/internal/vfs"
 )
 
@@ -209,7 +210,7 @@ func TestCS3LastNumbersOfASession(t *testing.T) {
 
 // The table depends on the log alone, not on the batching of entries or on restarts from snapshots.
 func TestCS3TheTableIsAFunctionOfTheLog(t *testing.T) {
-	for seed := range uint64(30) {
+	for seed := range testenv.Size[uint64](5, 30) {
 		random := rand.New(rand.NewPCG(seed, 1))
 		l := randomSessions(t, random, 600)
 		r, j := applyLog(t, l)

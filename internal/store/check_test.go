@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 func TestMemoryStoragePassesTheCheck(t *testing.T) {
@@ -391,8 +392,11 @@ var brokenStorages = map[string]brokenStorage{
 
 func TestCheckStorageReportsEachDefect(t *testing.T) {
 	t.Parallel()
-	for words, storage := range brokenStorages {
-		s := storage
+	for i, words := range proto.SortedKeys(brokenStorages) {
+		if i%testenv.Size(8, 1) != 0 {
+			continue
+		}
+		s := brokenStorages[words]
 		s.MemoryStorage = NewMemoryStorage()
 		err := CheckStorage(func() (Storage, error) { return s, nil })
 		assert.ErrorContains(t, err, words)

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/test/testenv"
 	"github.com/raft/raft/internal/vfs"
 	"github.com/raft/raft/internal/wal"
 )
@@ -116,7 +117,7 @@ func TestE3TermAndVoteAreSavedAtomically(t *testing.T) {
 	require.Equal(t, len(states), work(whole))
 	for operation := 1; operation <= whole.Operations()+1; operation++ {
 		for _, mode := range []vfs.CrashMode{vfs.CrashLose, vfs.CrashKeep, vfs.CrashTear, vfs.CrashScatter, vfs.CrashKill} {
-			for seed := range uint64(20) {
+			for seed := range testenv.Size[uint64](3, 20) {
 				disk := vfs.NewMemory()
 				disk.FailAfter(operation)
 				saved := work(disk)
@@ -339,7 +340,9 @@ func TestCheckDiskStorage(t *testing.T) {
 	t.Parallel()
 	disk := vfs.NewMemory()
 	require.NoError(t, CheckStorage(func() (Storage, error) { return openTestStorage(disk) }))
-
+	if !testenv.Full() {
+		return // a real disk takes hundreds of syncs, during which the readers spin
+	}
 	dir := t.TempDir()
 	require.NoError(t, CheckStorage(func() (Storage, error) {
 		return OpenDiskStorage(vfs.OS(), dir, wal.Options{SegmentBytes: 64 << 10})
