@@ -7,7 +7,7 @@ import (
 	"github.com/raft/raft"
 )
 
-// checkApply compares the Apply of a machine that takes batches with those. No node calls it, so it
+// checkApply compares the Apply of a machine that takes batches with its batches. No node calls that Apply, so it
 // may be a placeholder, and it knows neither indexes nor terms.
 func checkApply(r *trial) {
 	single, ok := r.trace(func(s *subject, c raft.Command) (result raft.ApplyResult) {

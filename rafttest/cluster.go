@@ -73,7 +73,7 @@ func NewCluster(t testing.TB, members int, open func(dir string) (raft.StateMach
 	for i := range members {
 		c.Restart(i)
 	}
-	c.settle()
+	c.awaitApplied()
 	return c
 }
 
@@ -217,7 +217,7 @@ func (c *Cluster) WaitEqual() {
 	c.t.Helper()
 	c.await("a pause between proposals", func() bool {
 		c.t.Helper()
-		last, sums := c.settle(), newLedger()
+		last, sums := c.awaitApplied(), newLedger()
 		for _, m := range c.running() {
 			if sum, err := m.replica.Checksum(); err == nil {
 				sums.checksum(m.replica.name, last, sum)
@@ -233,8 +233,8 @@ func (c *Cluster) WaitEqual() {
 	})
 }
 
-// settle waits until all running members have applied the leader's log, and returns its last index.
-func (c *Cluster) settle() (last raft.Index) {
+// awaitApplied waits until all running members have applied the leader's log, and returns its last index.
+func (c *Cluster) awaitApplied() (last raft.Index) {
 	c.t.Helper()
 	c.await("all running members to apply the leader's log", func() bool {
 		c.t.Helper()
@@ -277,7 +277,8 @@ func (c *Cluster) await(what string, holds func() bool) {
 			for _, m := range c.running() {
 				states = append(states, describe(m.node.Status()))
 			}
-			c.t.Fatalf("rafttest: waited %v for %s, with %d of %d members running\n%s", waitLimit, what, len(states), len(c.members), strings.Join(states, "\n"))
+			c.t.Fatalf("rafttest: waited %v for %s, with %d of %d members running\n%s",
+				waitLimit, what, len(states), len(c.members), strings.Join(states, "\n"))
 		}
 	}
 }

@@ -1,9 +1,9 @@
 // Package rafttest tests what a program gives to package raft.
 //
-// [TestStateMachine] checks the duties of a state machine, without a cluster. [NewCluster] starts
-// real nodes for a test that crashes and partitions them. [Simulate] runs whole lives of a cluster
-// under random faults, and one seed replays each. [TestTransport] and [TestStorage] are the suites
-// that the library's own transports and storages pass.
+// [TestStateMachine] checks the requirements on a state machine, without a cluster. [NewCluster] starts real nodes
+// for a test that crashes and partitions them. [Simulate] runs a simulated cluster under random faults, and one
+// seed replays each run. [TestTransport] and [TestStorage] are the suites that the library's own transports and
+// storages pass.
 //
 // The first three take a function that opens the state machine in an existing directory, which is
 // empty at first. A machine that is an [io.Closer] is closed before its directory is opened again.

@@ -7,11 +7,11 @@ import (
 	"github.com/raft/raft"
 )
 
-// duty is something that the interfaces ask of a state machine.
-type duty struct {
-	name  string
-	check func(*trial)
-	story string // what the check does with a Case
+// requirement is something that the interfaces ask of a state machine.
+type requirement struct {
+	name        string
+	check       func(*trial)
+	description string // what the check does with a Case
 }
 
 const (
@@ -22,9 +22,9 @@ const (
 	snapshotAnywhere = "snapshot and restore at any point"
 )
 
-// Each check relies only on the duties before it, so the first that fails names the cause. Two
-// duties have a second check, which relies on crashes.
-var duties = []duty{
+// Each check relies only on the requirements before it, so the first that fails names the cause. Two requirements
+// have a second check, which relies on crashes.
+var requirements = []requirement{
 	{equalReplicas, checkReplicas,
 		"Two new machines got the same commands. They must be deterministic: no dependence on time, order or chance, and no shared variable."},
 	{noClock, checkClock,
@@ -63,7 +63,7 @@ func checkClock(r *trial) {
 	if inBubble() {
 		// Every field of a date changes but the year. Tickers make virtual time cost real time.
 		left := (32*24+1)*time.Hour + time.Minute + time.Microsecond + time.Nanosecond
-		for began := r.now(); left > 0 && r.within(began, 250*time.Millisecond); left -= step {
+		for began := r.now(); left > 0 && r.hasTime(began, 250*time.Millisecond); left -= step {
 			step = min(2*step, left)
 			time.Sleep(step)
 		}

@@ -34,7 +34,8 @@ func (l *ledger) reply(who string, c raft.Command, result raft.ApplyResult) {
 	if want, seen := l.replies[c.Index]; !seen {
 		l.replies[c.Index] = got
 	} else if got != want && l.first == nil {
-		l.first = &difference{c.Index, fmt.Sprintf("replies to %.200q at index %d differ: %s says %.400s, another said %.400s", c.Data, c.Index, who, got, want)}
+		text := fmt.Sprintf("replies to %.200q at index %d differ: %s says %.400s, another said %.400s", c.Data, c.Index, who, got, want)
+		l.first = &difference{c.Index, text}
 	}
 }
 

@@ -23,7 +23,7 @@ import (
 	"github.com/raft/raft"
 )
 
-// recorder is a test whose failure is wanted.
+// recorder is a test that is expected to fail.
 type recorder struct {
 	testing.TB
 	report string

@@ -11,17 +11,17 @@ import (
 
 // Simulation holds the settings of [Simulate]. Zero fields mean defaults.
 type Simulation struct {
-	// Lives is how many lives are simulated. Default 20.
+	// Lives is the number of runs. Default 20.
 	Lives int
 
-	// Seed is the seed of the first life. The others count up from it. Default 1.
+	// Seed is the seed of the first run. The others count up from it. Default 1.
 	Seed uint64
 
-	// Judge is called at the end of each life. An error fails the test.
+	// Judge is called at the end of each run. An error fails the test.
 	Judge func(History) error
 }
 
-// History is what happened in one life.
+// History is what happened in one run.
 type History struct {
 	Seed       uint64
 	Log        []Applied   // every command that was applied, in log order
@@ -38,7 +38,7 @@ type Applied struct {
 type Operation struct {
 	Client       int
 	Command      []byte
-	Call, Return time.Duration // since the beginning of the life
+	Call, Return time.Duration // since the beginning of the run
 
 	// Result and Err are those of [raft.Node.Propose]. If Err matches [raft.ErrOutcomeUnknown], the
 	// command may take effect after Return, or never.
@@ -46,15 +46,15 @@ type Operation struct {
 	Err    error
 }
 
-// Simulate runs a state machine through whole lives of a cluster of three or five. Clients propose
-// what command draws, while the network, processes, disks and clocks fail, and members are replaced.
-// Then the faults end. The test fails if replies or checksums ever differ, if the machine stops a node,
-// if the members do not catch up, or if the Judge objects.
+// Simulate tests a state machine in simulated runs of a cluster of three or five. Clients propose what command
+// draws, while the network, processes, disks and clocks fail, and members are replaced. Then the faults end. The
+// test fails if replies or checksums ever differ, if the machine stops a node, if the members do not catch up, or
+// if the Judge returns an error.
 //
-// A failure names the seed of its life. Everything runs on the calling goroutine, so with the same
-// release of this library that seed gives the same life again. That requires command to depend on its
-// argument alone. The machine's own chance is not replayed: its replies, the sizes of its snapshots
-// and the index that it has made durable must depend only on the calls that it got.
+// A failure names the seed of its run. Everything happens on the calling goroutine, so with the same release of
+// this library that seed gives the same run again. That requires command to depend on its argument alone. The
+// machine's own randomness is not replayed: its replies, the sizes of its snapshots and the index that it has made
+// durable must depend only on the calls that it got.
 func Simulate(t testing.TB, open func(dir string) (raft.StateMachine, error), command func(*rand.Rand) []byte, s Simulation) {
 	t.Helper()
 	if command == nil || s.Lives < 0 {
@@ -64,13 +64,13 @@ func Simulate(t testing.TB, open func(dir string) (raft.StateMachine, error), co
 	root := t.TempDir()
 	for i := range cmp.Or(s.Lives, 20) {
 		seed := cmp.Or(s.Seed, 1) + uint64(i)
-		l := newLife(seed, root, open, command)
-		err := l.run()
+		r := newRun(seed, root, open, command)
+		err := r.simulate()
 		if err == nil && s.Judge != nil {
-			err = guard(func() { must("the judge objects: ", s.Judge(l.history)) })
+			err = guard(func() { must("the Judge returns an error: ", s.Judge(r.history)) })
 		}
 		if err != nil {
-			t.Fatalf("rafttest: at %v: %v\nTo replay this life, set Seed: %d in the Simulation. Its planned faults:\n%v", l.world.Now(), err, seed, l.plan)
+			t.Fatalf("rafttest: at %v: %v\nTo replay this run, set Seed: %d in the Simulation. Its planned faults:\n%v", r.world.Now(), err, seed, r.plan)
 			return
 		}
 	}

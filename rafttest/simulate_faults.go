@@ -15,7 +15,7 @@ var faultKinds = []sim.FaultKind{
 // faults lets a plan reach the hosts.
 type faults struct {
 	sim.Machines // nil: faultKinds needs only the methods below
-	*life
+	*run
 }
 
 func (f faults) Kill(i int)                   { f.hosts[i].crash(vfs.CrashKill, 0) }

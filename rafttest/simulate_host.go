@@ -17,7 +17,7 @@ var convert = stepped.Convert.(func(raft.Config, raft.StateMachine) stepped.Sett
 
 // host is a simulated computer.
 type host struct {
-	*life
+	*run
 	number  int
 	clock   *sim.Clock
 	disk    *vfs.Memory // of the node
@@ -68,7 +68,7 @@ func (h *host) crash(mode vfs.CrashMode, seed uint64) {
 	}
 }
 
-// process is one run of a node, and its [stepped.Host].
+// process is a node from its start to its crash, and its [stepped.Host].
 type process struct {
 	*host
 	node    *stepped.Node
@@ -87,7 +87,7 @@ func (p *process) after(most time.Duration, do func()) {
 		switch {
 		case p.process != p:
 		case p.frozen:
-			p.after(lookInterval, do)
+			p.after(pollInterval, do)
 		default:
 			do()
 		}
@@ -109,7 +109,7 @@ func (p *process) turn() {
 		return
 	}
 	must(p.replica.name+" has stopped: ", err)
-	p.alarm.Reset(min(p.clock.Until(deadline), lookInterval)) // a fault may change the clock meanwhile
+	p.alarm.Reset(min(p.clock.Until(deadline), pollInterval)) // a fault may change the clock meanwhile
 }
 
 func (p *process) Later(kind stepped.Work, do func()) {
@@ -131,7 +131,7 @@ func (p *process) save(write func()) {
 		write()
 		fault()
 	case p.hung:
-		p.after(lookInterval, func() { p.save(write) })
+		p.after(pollInterval, func() { p.save(write) })
 	default:
 		write()
 	}

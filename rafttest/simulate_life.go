@@ -17,11 +17,11 @@ import (
 const (
 	faultyTime    = 8 * time.Second
 	clientTimeout = time.Second
-	lookInterval  = 100 * time.Millisecond // of the operator
+	pollInterval  = 100 * time.Millisecond // of the operator
 )
 
-// life is a cluster in a simulated world. Its methods end it with a panic of type failure.
-type life struct {
+// run is one simulated run of a cluster. Its methods end it with a panic of type failure.
+type run struct {
 	open    opener
 	command func() []byte
 	root    string
@@ -40,46 +40,46 @@ type life struct {
 	history History
 }
 
-func newLife(seed uint64, root string, open opener, command func(*rand.Rand) []byte) *life {
+func newRun(seed uint64, root string, open opener, command func(*rand.Rand) []byte) *run {
 	w := sim.NewWorld(seed)
 	commands := w.Random("commands")
-	l := &life{
+	r := &run{
 		open: open, command: func() []byte { return bytes.Clone(command(commands)) }, root: root,
 		world: w, random: w.Random("hosts"), ledger: newLedger(), history: History{Seed: seed},
 	}
-	members := []int{3, 3, 5}[l.random.IntN(3)]
-	l.network = w.NewNetwork(members, sim.Quality{Delay: 50 * time.Microsecond, Jitter: time.Millisecond})
-	l.plan = slices.DeleteFunc(sim.DrawPlan(w.Random("plan"), members, faultyTime), func(f sim.Fault) bool {
+	members := []int{3, 3, 5}[r.random.IntN(3)]
+	r.network = w.NewNetwork(members, sim.Quality{Delay: 50 * time.Microsecond, Jitter: time.Millisecond})
+	r.plan = slices.DeleteFunc(sim.DrawPlan(w.Random("plan"), members, faultyTime), func(f sim.Fault) bool {
 		return !slices.Contains(faultKinds, f.Kind)
 	})
 	// A long absence makes a running machine restore a snapshot, which drawn plans rarely do.
-	l.plan = append(l.plan, sim.Fault{Kind: sim.Isolate, Node: l.random.IntN(members), At: time.Second + l.upTo(faultyTime/2), For: 3 * time.Second})
-	slices.SortStableFunc(l.plan, func(a, b sim.Fault) int { return cmp.Compare(a.At, b.At) })
-	for i := range l.plan {
-		f := &l.plan[i]
+	r.plan = append(r.plan, sim.Fault{Kind: sim.Isolate, Node: r.random.IntN(members), At: time.Second + r.upTo(faultyTime/2), For: 3 * time.Second})
+	slices.SortStableFunc(r.plan, func(a, b sim.Fault) int { return cmp.Compare(a.At, b.At) })
+	for i := range r.plan {
+		f := &r.plan[i]
 		f.Number, f.For = i+1, min(f.For, faultyTime-f.At)
 	}
 	for i := range members {
-		l.hosts = append(l.hosts, &host{life: l, number: i, clock: w.NewClock(0, 1)})
+		r.hosts = append(r.hosts, &host{run: r, number: i, clock: w.NewClock(0, 1)})
 	}
-	return l
+	return r
 }
 
-func (l *life) run() error {
+func (r *run) simulate() error {
 	err := guard(func() {
-		for _, h := range l.hosts {
+		for _, h := range r.hosts {
 			h.newDisk()
 			h.start()
 		}
-		for client := range 2 + l.random.IntN(4) {
-			l.propose(client, l.anyHost())
+		for client := range 2 + r.random.IntN(4) {
+			r.propose(client, r.anyHost())
 		}
-		l.operate()
-		l.world.Inflict(l.plan, l.network, faults{life: l})
-		l.pass(faultyTime)
-		l.heal()
+		r.operate()
+		r.world.Inject(r.plan, r.network, faults{run: r})
+		r.pass(faultyTime)
+		r.heal()
 	})
-	for _, h := range l.hosts {
+	for _, h := range r.hosts {
 		if h.process != nil && !errors.Is(err, errPanic) {
 			err = cmp.Or(err, h.process.replica.close())
 		}
@@ -88,24 +88,24 @@ func (l *life) run() error {
 	return err
 }
 
-func (l *life) pass(d time.Duration) {
-	l.world.RunUntil(l.world.Now()+d, func() bool { return l.ledger.err() != nil })
-	must("", l.ledger.err())
+func (r *run) pass(d time.Duration) {
+	r.world.RunUntil(r.world.Now()+d, func() bool { return r.ledger.err() != nil })
+	must("", r.ledger.err())
 }
 
 // heal lets the clients work a little after the last fault, and waits until the members are equal.
-func (l *life) heal() {
-	for _, h := range l.hosts {
+func (r *run) heal() {
+	for _, h := range r.hosts {
 		h.inWrite = nil
 		h.disk.Inject(nil)
 	}
-	l.awaitAll(func(_, _ proto.Status) bool { return true })
-	l.pass(clientTimeout)
-	l.idle = true
-	l.pass(clientTimeout)
-	l.awaitAll(func(leader, s proto.Status) bool { return s.AppliedIndex == leader.LastIndex })
+	r.awaitAll(func(_, _ proto.Status) bool { return true })
+	r.pass(clientTimeout)
+	r.idle = true
+	r.pass(clientTimeout)
+	r.awaitAll(func(leader, s proto.Status) bool { return s.AppliedIndex == leader.LastIndex })
 	sums := newLedger()
-	for _, h := range l.hosts {
+	for _, h := range r.hosts {
 		if sum, err := h.process.replica.Checksum(); err == nil {
 			sums.checksum(h.process.replica.name, h.process.node.Status().AppliedIndex, sum)
 		}
@@ -114,11 +114,11 @@ func (l *life) heal() {
 }
 
 // awaitAll waits until there is a leader, all members run, and a condition holds for each.
-func (l *life) awaitAll(holds func(leader, member proto.Status) bool) {
-	for end := l.world.Now() + waitLimit; ; l.pass(lookInterval) {
-		leader, status := l.leader()
-		all, states := leader != nil && l.replacing == nil, ""
-		for _, h := range l.hosts {
+func (r *run) awaitAll(holds func(leader, member proto.Status) bool) {
+	for end := r.world.Now() + waitLimit; ; r.pass(pollInterval) {
+		leader, status := r.leader()
+		all, states := leader != nil && r.replacing == nil, ""
+		for _, h := range r.hosts {
 			if h.start(); h.process != nil {
 				s := h.process.node.Status()
 				all, states = all && holds(status, s), states+"\n"+describe(raft.Status(s))
@@ -127,15 +127,15 @@ func (l *life) awaitAll(holds func(leader, member proto.Status) bool) {
 		if all {
 			return
 		}
-		if l.world.Now() > end {
+		if r.world.Now() > end {
 			failf("the members have not caught up within %v without faults:%s", waitLimit, states)
 		}
 	}
 }
 
 // leader returns the leader of the highest term, or nil.
-func (l *life) leader() (leader *host, status proto.Status) {
-	for _, h := range l.hosts {
+func (r *run) leader() (leader *host, status proto.Status) {
+	for _, h := range r.hosts {
 		if h.process == nil {
 			continue
 		}
@@ -146,28 +146,28 @@ func (l *life) leader() (leader *host, status proto.Status) {
 	return leader, status
 }
 
-func (l *life) anyHost() *host { return l.hosts[l.random.IntN(len(l.hosts))] }
+func (r *run) anyHost() *host { return r.hosts[r.random.IntN(len(r.hosts))] }
 
-func (l *life) upTo(d time.Duration) time.Duration { return time.Duration(l.random.Int64N(int64(d))) }
+func (r *run) upTo(d time.Duration) time.Duration { return time.Duration(r.random.Int64N(int64(d))) }
 
 // propose is a client. It stays with a member as long as that applies its commands.
-func (l *life) propose(client int, h *host) {
-	next := func(h *host) { l.world.After(l.upTo(150*time.Millisecond), func() { l.propose(client, h) }) }
-	if l.idle {
+func (r *run) propose(client int, h *host) {
+	next := func(h *host) { r.world.After(r.upTo(150*time.Millisecond), func() { r.propose(client, h) }) }
+	if r.idle {
 		return
 	}
 	if h.process == nil {
-		next(l.anyHost())
+		next(r.anyHost())
 		return
 	}
-	at, command := len(l.history.Operations), l.command()
-	l.history.Operations = append(l.history.Operations, Operation{Client: client, Command: command, Call: l.world.Now()})
+	at, command := len(r.history.Operations), r.command()
+	r.history.Operations = append(r.history.Operations, Operation{Client: client, Command: command, Call: r.world.Now()})
 	unknown := &raft.OutcomeUnknownError{Cause: errTimeout}
-	h.process.node.Propose(command, orTimeout(l.world, clientTimeout, unknown, func(result proto.Result, err error) {
-		op := &l.history.Operations[at]
-		op.Return, op.Result, op.Err = l.world.Now(), raft.Result(result), err
+	h.process.node.Propose(command, orTimeout(r.world, clientTimeout, unknown, func(result proto.Result, err error) {
+		op := &r.history.Operations[at]
+		op.Return, op.Result, op.Err = r.world.Now(), raft.Result(result), err
 		if result.Index == 0 {
-			h = l.anyHost()
+			h = r.anyHost()
 		}
 		next(h)
 	}))
@@ -175,7 +175,8 @@ func (l *life) propose(client int, h *host) {
 
 var errTimeout = errors.New("no answer in time")
 
-// orTimeout returns a function whose first call goes to done. Without one in time, done gets late.
+// orTimeout returns a function that passes its first call on to done. If none comes in time, done gets the error
+// late.
 func orTimeout[T any](w *sim.World, timeout time.Duration, late error, done func(T, error)) func(T, error) {
 	var timer *sim.Event
 	end := func(value T, err error) {
@@ -190,33 +191,33 @@ func orTimeout[T any](w *sim.World, timeout time.Duration, late error, done func
 }
 
 // record compares the checksum after a batch, and adds commands to the history that are new.
-func (l *life) record(r *replica, commands []raft.Command, results []raft.ApplyResult) {
-	if sum, err := r.checksum(); err == nil {
-		l.ledger.checksum(r.name, commands[len(commands)-1].Index, sum)
+func (r *run) record(member *replica, commands []raft.Command, results []raft.ApplyResult) {
+	if sum, err := member.checksum(); err == nil {
+		r.ledger.checksum(member.name, commands[len(commands)-1].Index, sum)
 	}
 	for i, c := range commands {
-		if log := l.history.Log; len(log) == 0 || log[len(log)-1].Index < c.Index {
+		if log := r.history.Log; len(log) == 0 || log[len(log)-1].Index < c.Index {
 			c.Data = bytes.Clone(c.Data)
-			l.history.Log = append(log, Applied{c, results[i]})
+			r.history.Log = append(log, Applied{c, results[i]})
 		}
 	}
 }
 
-// operate is an operator, who asks for snapshots and replaces a member that has lost its disk.
-func (l *life) operate() {
-	l.world.After(lookInterval, l.operate)
-	if p := l.anyHost().process; p != nil && l.random.IntN(2) == 0 {
+// operate is the operator. It asks for snapshots, and replaces a member that has lost its disk.
+func (r *run) operate() {
+	r.world.After(pollInterval, r.operate)
+	if p := r.anyHost().process; p != nil && r.random.IntN(2) == 0 {
 		p.node.TakeSnapshot()
 	}
-	h := l.replacing
-	leader, s := l.leader()
-	if h == nil || leader == nil || s.ConfigurationIndex < l.configuration || s.ConfigurationIndex > s.CommitIndex {
+	h := r.replacing
+	leader, s := r.leader()
+	if h == nil || leader == nil || s.ConfigurationIndex < r.configuration || s.ConfigurationIndex > s.CommitIndex {
 		return
 	}
-	l.configuration = s.ConfigurationIndex
+	r.configuration = s.ConfigurationIndex
 	change := raft.MemberChange{Member: raft.Member{ID: idOf(h.number), Address: addressOf(h.number), Role: raft.Voter}, Force: true}
 	switch {
-	case len(s.Members) < len(l.hosts):
+	case len(s.Members) < len(r.hosts):
 		h.lost = false
 		h.start()
 		change.Kind, change.Member.Role = raft.ChangeAdd, raft.Learner
@@ -225,8 +226,8 @@ func (l *life) operate() {
 	case !isVoter(raft.Status(s), change.Member.ID):
 		change.Kind = raft.ChangeUpdate
 	default:
-		l.replacing = nil
-		l.world.Count("members replaced")
+		r.replacing = nil
+		r.world.Count("members replaced")
 		return
 	}
 	leader.process.node.ChangeMembers(s.ConfigurationIndex, change)

@@ -13,16 +13,16 @@ import (
 	"github.com/raft/raft"
 )
 
-var lives = flag.Uint64("lives", 4, "how many lives of each machine are simulated twice")
+var runs = flag.Uint64("runs", 4, "how many runs of each machine are simulated twice")
 
-func TestASeedGivesTheSameLife(t *testing.T) {
+func TestASeedGivesTheSameRun(t *testing.T) {
 	t.Parallel()
 	counts, seed := map[string]int{}, uint64(0)
 	for _, name := range []string{"plain", "on file", "viewed"} {
-		for range *lives {
+		for range *runs {
 			seed++
-			a, b := newLife(seed, t.TempDir(), rightMachines[name], draw), newLife(seed, t.TempDir(), rightMachines[name], draw)
-			require.NoError(t, errors.Join(a.run(), b.run()), "%s, seed %d", name, seed)
+			a, b := newRun(seed, t.TempDir(), rightMachines[name], draw), newRun(seed, t.TempDir(), rightMachines[name], draw)
+			require.NoError(t, errors.Join(a.simulate(), b.simulate()), "%s, seed %d", name, seed)
 			require.Equal(t, a.world.Events(), b.world.Events(), "%s, seed %d", name, seed)
 			require.Equal(t, a.history, b.history)
 			for what, n := range a.world.Counts() {
@@ -56,7 +56,7 @@ func TestTheJudgeSeesTheHistory(t *testing.T) {
 		return errors.New("not this one")
 	}
 	report := reportOf(t, func(t testing.TB) { Simulate(t, rightMachines["plain"], draw, Simulation{Judge: judge}) })
-	require.Contains(t, report, "not this one\nTo replay this life, set Seed: 3")
+	require.Contains(t, report, "not this one\nTo replay this run, set Seed: 3")
 	require.NotEmpty(t, h.Log)
 	for _, op := range h.Operations {
 		require.GreaterOrEqual(t, op.Return, op.Call)

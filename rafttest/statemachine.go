@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	rounds     = 24 // of all duties, each with other commands
+	rounds     = 24 // of all requirements, each with other commands
 	longRound  = rounds / 2
 	searchTime = 4 * time.Second // after which no further round begins
 	shrinkTime = 3 * time.Second
@@ -23,7 +23,7 @@ const (
 	replays    = 2000
 )
 
-// TestStateMachine checks the duties of a state machine, with commands that command draws:
+// TestStateMachine checks the requirements on a state machine, with commands that command draws:
 //
 //   - equal replicas
 //   - no dependence on time, order or chance
@@ -34,12 +34,12 @@ const (
 //   - restore replaces everything
 //   - the index of a durable machine survives crashes
 //
-// A failure names the duty, and prints the shortest failing sequence that was found as a test to
-// paste. The commands are the same in each run. A slow machine gets fewer of them, because no new
-// round begins after four seconds.
+// A failure names the requirement, and prints the shortest failing sequence that was found as a test to paste. The
+// commands are the same each time. A slow machine gets fewer of them, because no new round begins after four
+// seconds.
 //
-// The Apply of a machine that takes batches must agree with them, although no node calls it. It is
-// excused if it panics, if it does nothing, or if the difference comes from indexes or terms.
+// The Apply of a machine that takes batches must agree with them, although no node calls it. It is exempt if it
+// panics, if it does nothing, or if the difference comes from indexes or terms.
 //
 // To expose a clock, the test pauses twice for a second. In a testing/synctest bubble it pauses for
 // up to 32 days of virtual time instead, which also exposes dates and slow expiry.
@@ -66,8 +66,8 @@ func (c *checker) test(t testing.TB, command func(*rand.Rand) []byte) {
 	}
 }
 
-// Case is a sequence of commands on which one duty is checked. [TestStateMachine] prints it, and says
-// what happens between its three parts.
+// Case is a sequence of commands on which one requirement is checked. Duty is the name of that requirement.
+// [TestStateMachine] prints the case, and says what happens between its three parts.
 type Case struct {
 	Duty                   string
 	Before, Between, After []string
@@ -77,20 +77,20 @@ type Case struct {
 // the order of a map do not show every time.
 func Replay(t testing.TB, open func(dir string) (raft.StateMachine, error), c Case) {
 	t.Helper()
-	if c.duty().check == nil {
-		t.Fatalf("rafttest: unknown duty %q: want one that TestStateMachine names", c.Duty)
+	if c.requirement().check == nil {
+		t.Fatalf("rafttest: unknown requirement %q: want one that TestStateMachine names", c.Duty)
 	} else if err := newChecker(t, open).repeat(c, replays, replayTime); err != nil {
 		t.Fatalf("%s", c.explain(err))
 	}
 }
 
-func (c Case) duty() duty {
-	for _, d := range duties {
+func (c Case) requirement() requirement {
+	for _, d := range requirements {
 		if d.name == c.Duty {
 			return d
 		}
 	}
-	return duty{}
+	return requirement{}
 }
 
 func (c *Case) parts() []*[]string { return []*[]string{&c.Before, &c.Between, &c.After} }
@@ -106,7 +106,7 @@ func (c Case) slice(from, to int) Case {
 }
 
 func (c Case) explain(err error) string {
-	return fmt.Sprintf("rafttest: broken duty: %s\n%v\n%s", c.Duty, err, c.duty().story)
+	return fmt.Sprintf("rafttest: broken requirement: %s\n%v\n%s", c.Duty, err, c.requirement().description)
 }
 
 func (c Case) source() string {
@@ -161,9 +161,9 @@ func drawCase(round int, command func(*rand.Rand) []byte) (c Case) {
 }
 
 func (c *checker) search(command func(*rand.Rand) []byte) (Case, error) {
-	for round := 0; round < rounds && (round < 2 || c.within(c.began, searchTime)); round++ {
+	for round := 0; round < rounds && (round < 2 || c.hasTime(c.began, searchTime)); round++ {
 		drawn, want := drawCase(round, command), newLedger()
-		for _, d := range duties {
+		for _, d := range requirements {
 			if d.name == noClock && round != 0 && round != longRound {
 				continue
 			}
@@ -171,7 +171,7 @@ func (c *checker) search(command func(*rand.Rand) []byte) (Case, error) {
 			if err := c.try(drawn, want, d.check); err != nil {
 				return c.blame(drawn, err)
 			}
-			if round >= 2 && !c.within(c.began, searchTime) {
+			if round >= 2 && !c.hasTime(c.began, searchTime) {
 				break
 			}
 		}
@@ -179,17 +179,18 @@ func (c *checker) search(command func(*rand.Rand) []byte) (Case, error) {
 	return Case{}, nil
 }
 
-// within reports whether a time budget lasts.
-func (c *checker) within(began time.Time, budget time.Duration) bool {
+// hasTime reports whether a time budget is not used up.
+func (c *checker) hasTime(began time.Time, budget time.Duration) bool {
 	return c.now().Sub(began) < budget
 }
 
-// blame names the right duty. Chance, or a clock that happens to tick, can fail any check once.
+// blame finds the requirement that is really broken. Randomness, or a clock that happens to tick, can fail any
+// check once.
 func (c *checker) blame(failing Case, err error) (Case, error) {
 	plain, paused := failing, failing
 	plain.Duty, paused.Duty = equalReplicas, noClock
 	for _, suspect := range []Case{plain, failing, paused} {
-		if !c.within(c.began, reportTime-replayTime) {
+		if !c.hasTime(c.began, reportTime-replayTime) {
 			return failing, err
 		}
 		if found := c.confirm(suspect); found != nil {
@@ -224,13 +225,13 @@ func (c *checker) repeat(one Case, times int, budget time.Duration) (err error) 
 	for began := c.now(); err == nil && times > 0; times-- {
 		err = c.try(one, newLedger(), func(r *trial) {
 			r.fresh().finish()
-			for _, d := range duties {
+			for _, d := range requirements {
 				if d.name == one.Duty {
 					d.check(r)
 				}
 			}
 		})
-		if !c.within(began, budget) || one.Duty == noClock {
+		if !c.hasTime(began, budget) || one.Duty == noClock {
 			break
 		}
 	}
@@ -241,7 +242,7 @@ func (c *checker) repeat(one Case, times int, budget time.Duration) (err error) 
 func (c *checker) shrink(best Case, err error) (Case, error) {
 	began := c.now()
 	fails := func(shorter Case) bool {
-		if !c.within(began, shrinkTime) || !c.within(c.began, reportTime) {
+		if !c.hasTime(began, shrinkTime) || !c.hasTime(c.began, reportTime) {
 			return false
 		}
 		found := c.confirm(shorter)

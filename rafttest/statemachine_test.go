@@ -28,8 +28,8 @@ func TestRightMachinesPass(t *testing.T) {
 	}
 }
 
-// unhurried returns a checker whose budgets never end, so that a busy computer changes no result.
-func unhurried(t testing.TB, open opener) *checker {
+// untimedChecker returns a checker whose budgets never end, so that a busy computer changes no result.
+func untimedChecker(t testing.TB, open opener) *checker {
 	c := newChecker(t, open)
 	c.now = func() time.Time { return c.began }
 	return c
@@ -37,13 +37,13 @@ func unhurried(t testing.TB, open opener) *checker {
 
 func TestApplyMayLackIndexesOrDoNothing(t *testing.T) {
 	for _, open := range []opener{opens(onFile, "tells the index"), opens(journaled, "")} {
-		require.NoError(t, unhurried(t, open).try(drawCase(0, draw), newLedger(), checkBatches))
+		require.NoError(t, untimedChecker(t, open).try(drawCase(0, draw), newLedger(), checkBatches))
 	}
 }
 
 func TestAClockIsBlamedForTickingInAnotherCheck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		blamed, _ := unhurried(t, opens(plain, "clock")).blame(Case{Duty: snapshotAnywhere, After: []string{"a1"}}, io.EOF)
+		blamed, _ := untimedChecker(t, opens(plain, "clock")).blame(Case{Duty: snapshotAnywhere, After: []string{"a1"}}, io.EOF)
 		require.Equal(t, noClock, blamed.Duty)
 	})
 }
@@ -64,13 +64,13 @@ func TestATickerShortensThePause(t *testing.T) {
 	})
 }
 
-func TestReplayReportsItsDuty(t *testing.T) {
+func TestReplayReportsItsRequirement(t *testing.T) {
 	one := Case{Duty: snapshotAnywhere, Before: []string{"a1"}, After: []string{"a1"}}
 	require.Contains(t, reportOf(t, func(t testing.TB) { Replay(t, opens(plain, "forgets"), one) }), one.Duty)
 }
 
-// pasted returns the case in a report.
-func pasted(t *testing.T, report string) Case {
+// parseCase returns the case in a report.
+func parseCase(t *testing.T, report string) Case {
 	_, source, _ := strings.Cut(report, "as a test:\n")
 	_, err := parser.ParseFile(token.NewFileSet(), "", "package p\n"+source, 0)
 	require.NoError(t, err)
@@ -86,9 +86,9 @@ func pasted(t *testing.T, report string) Case {
 func TestWrongMachinesAreCaught(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
-		kind      func(*table) (raft.StateMachine, error)
-		bug, duty string
-		commands  int // at most
+		kind             func(*table) (raft.StateMachine, error)
+		bug, requirement string
+		commands         int // at most
 	}{
 		{plain, "directory", "equal replicas", 1},
 		{plain, "chance", "equal replicas", 1},
@@ -113,12 +113,12 @@ func TestWrongMachinesAreCaught(t *testing.T) {
 		{onFile, "loses effects", "the index of a durable", 2},
 	} {
 		inVirtualTime(t, c.bug, func(t *testing.T) {
-			report := reportOf(t, func(t testing.TB) { unhurried(t, opens(c.kind, c.bug)).test(t, draw) })
-			require.Contains(t, report, "broken duty: "+c.duty)
-			shortest := pasted(t, report)
+			report := reportOf(t, func(t testing.TB) { untimedChecker(t, opens(c.kind, c.bug)).test(t, draw) })
+			require.Contains(t, report, "broken requirement: "+c.requirement)
+			shortest := parseCase(t, report)
 			require.LessOrEqual(t, len(shortest.commands()), c.commands, report)
-			require.Error(t, unhurried(t, opens(c.kind, c.bug)).repeat(shortest, replays, replayTime))
-			require.NoError(t, unhurried(t, opens(c.kind, "")).repeat(shortest, 1, 0))
+			require.Error(t, untimedChecker(t, opens(c.kind, c.bug)).repeat(shortest, replays, replayTime))
+			require.NoError(t, untimedChecker(t, opens(c.kind, "")).repeat(shortest, 1, 0))
 		})
 	}
 }
@@ -157,7 +157,7 @@ func (v lockedView) Close() error {
 func TestCommandsMayWaitForAView(t *testing.T) {
 	test := func(t *testing.T) {
 		open := opens(func(m *table) (raft.StateMachine, error) { return lockedTable{&viewTable{table: m}}, nil }, "")
-		require.NoError(t, unhurried(t, open).try(drawCase(0, draw), newLedger(), checkFrozen))
+		require.NoError(t, untimedChecker(t, open).try(drawCase(0, draw), newLedger(), checkFrozen))
 	}
 	test(t)
 	synctest.Test(t, test)
@@ -169,7 +169,7 @@ func TestBadInputIsExplained(t *testing.T) {
 		"open is nil":           func(t testing.TB) { TestStateMachine(t, nil, draw) },
 		"command is nil":        func(t testing.TB) { TestStateMachine(t, right, nil) },
 		"every snapshot failed": func(t testing.TB) { TestStateMachine(t, opens(plain, "no snapshot"), draw) },
-		"unknown duty":          func(t testing.TB) { Replay(t, right, Case{}) },
+		"unknown requirement":   func(t testing.TB) { Replay(t, right, Case{}) },
 		"want 1 to 15":          func(t testing.TB) { NewCluster(t, 0, right) },
 		"no member 1":           func(t testing.TB) { NewCluster(t, 1, right).Cut(0, 1) },
 		"needs real time":       func(t testing.TB) { NewCluster(t, 1, right, WithSockets()) },

@@ -22,9 +22,9 @@ type Endpoint struct {
 	Local raft.Local
 }
 
-// TestTransport is the suite that the library's own transports pass, with a subtest for each duty.
-// newPair returns two new transports that know each other's addresses. The suite closes them. They
-// must carry a message of 6 MiB. Streams are tested if they implement [raft.AppendStreamer].
+// TestTransport is the suite that the library's own transports pass, with a subtest for each requirement. newPair
+// returns two new transports that know each other's addresses. The suite closes them. They must carry a message of
+// 6 MiB. Streams are tested if they implement [raft.AppendStreamer].
 func TestTransport(t *testing.T, newPair func(t *testing.T) (a, b Endpoint)) {
 	suite := []struct {
 		name    string
@@ -51,7 +51,7 @@ func TestTransport(t *testing.T, newPair func(t *testing.T) (a, b Endpoint)) {
 				noError(t, errors.Join(a.Close(), b.Close()), "Close")
 			})
 			if _, ok := first.Transport.(raft.AppendStreamer); s.streams && !ok {
-				return // it has none, and need not
+				return // streams are optional
 			}
 			_, err := a.CallVote(testenv.Context(t), b.id, &raft.VoteRequest{Header: a.headerTo(b)})
 			expect(t, err != nil, "a peer answered before its Serve")
@@ -81,8 +81,7 @@ func (n *transportNode) headerTo(to *transportNode) raft.Header {
 	return raft.Header{Fingerprint: n.local.Fingerprint, From: n.id, To: to.id, Incarnation: n.local.Incarnation}
 }
 
-// fakeHandler answers as its functions say; without one, with a response that
-// repeats the request's term.
+// fakeHandler answers with its functions. Where one is nil, the response repeats the request's term.
 type fakeHandler struct {
 	vote       func(context.Context, *raft.VoteRequest) (*raft.VoteResponse, error)
 	heartbeat  func(context.Context, *raft.Heartbeat) (*raft.HeartbeatResponse, error)
@@ -194,7 +193,9 @@ func testTransportCalls(t *testing.T, a, b *transportNode) {
 
 		for _, size := range []int{1, 100 << 10} {
 			forward := &raft.ForwardRequest{Header: header, Kind: raft.ForwardPropose, Payload: []byte(strings.Repeat("p", size))}
-			forwardResponse := &raft.ForwardResponse{Code: raft.CodeNotLeader, Index: 4, Term: 5, Leader: "l", Address: "l:1", Message: "no", Payload: []byte(strings.Repeat("r", size))}
+			forwardResponse := &raft.ForwardResponse{
+				Code: raft.CodeNotLeader, Index: 4, Term: 5, Leader: "l", Address: "l:1", Message: "no", Payload: []byte(strings.Repeat("r", size)),
+			}
 			to.handler.forward = checked(t, forward, forwardResponse)
 			gotForward, err := from.CallForward(ctx, to.id, forward)
 			noError(t, err)
@@ -236,7 +237,7 @@ func testTransportErrors(t *testing.T, a, b *transportNode) {
 		equal(t, raft.CodeOf(sentinel), remote.Code)
 		equal(t, b.id, remote.Peer)
 		errorIs(t, err, sentinel)
-		errorSays(t, err, "on purpose")
+		errorContains(t, err, "on purpose")
 	}
 	b.handler.heartbeat = func(context.Context, *raft.Heartbeat) (*raft.HeartbeatResponse, error) {
 		return nil, fmt.Errorf("something else")
@@ -333,12 +334,12 @@ func testTransportClose(t *testing.T, a, b *transportNode) {
 func testTransportUnknownPeer(t *testing.T, a, b *transportNode) {
 	_, err := a.CallHeartbeat(testenv.Context(t), "nobody", &raft.Heartbeat{Header: raft.Header{From: a.id, To: "nobody"}})
 	errorIs(t, err, raft.ErrUnreachable)
-	errorSays(t, err, "nobody")
+	errorContains(t, err, "nobody")
 	_, err = a.CallHeartbeat(testenv.Context(t), b.id, &raft.Heartbeat{Header: a.headerTo(b)})
 	noError(t, err)
 }
 
-// streamEvents collects what a stream's callbacks are told.
+// streamEvents collects the arguments of a stream's callbacks.
 type streamEvents struct {
 	responses chan *raft.AppendResponse
 	closed    chan error
@@ -453,7 +454,7 @@ func testStreamCloseInCallback(t *testing.T, a, b *transportNode) {
 	}
 	close(ready)
 	testenv.Await(t, closed, "Close")
-	// What is answered on a second stream was sent after the first one's.
+	// A response on a second stream comes after those of the first.
 	second, events := openTestStream(a, b.id)
 	second.Send(someAppend(a.headerTo(b), 1, "x"))
 	testenv.Await(t, events.responses, "a response")

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// These stand in for testify, so that users of this package do not depend on it.
+// These replace testify, so that users of this package do not depend on it.
 
 func noError(t *testing.T, err error, about ...string) {
 	t.Helper()
@@ -25,7 +25,7 @@ func errorIsNot(t *testing.T, err, target error, about ...string) {
 	expect(t, err != nil && !errors.Is(err, target), append(about, fmt.Sprintf("want an error that does not match %q, got %v", target, err))...)
 }
 
-func errorSays(t *testing.T, err error, text string) {
+func errorContains(t *testing.T, err error, text string) {
 	t.Helper()
 	expect(t, err != nil && strings.Contains(err.Error(), text), fmt.Sprintf("want an error that says %q, got %v", text, err))
 }

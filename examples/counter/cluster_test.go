@@ -15,7 +15,7 @@ func open(dir string) (raft.StateMachine, error) { return new(counter), nil }
 
 func command(r *rand.Rand) []byte { return []byte(strconv.Itoa(r.IntN(100))) }
 
-func TestDuties(t *testing.T) {
+func TestRequirements(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { rafttest.TestStateMachine(t, open, command) })
 }
 
@@ -40,7 +40,7 @@ func TestCrashAndPartition(t *testing.T) {
 	})
 }
 
-func TestLives(t *testing.T) {
+func TestSimulatedRuns(t *testing.T) {
 	rafttest.Simulate(t, open, command, rafttest.Simulation{Lives: 5, Judge: func(h rafttest.History) error {
 		sum := 0
 		for _, applied := range h.Log {

@@ -16,8 +16,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestProgram does what README.md says: three processes add numbers up, and go on with
-// the same sum when all of them are started again.
+// TestProgram does what README.md says. Three processes add up numbers, and continue with the same sum after all
+// of them restart.
 func TestProgram(t *testing.T) {
 	program, dir := build(t), t.TempDir()
 	members := make([]*process, 3)
@@ -48,7 +48,7 @@ func TestProgram(t *testing.T) {
 	require.Contains(t, string(output), "node4")
 }
 
-// build compiles main.go as it is, but for ports that are free here.
+// build compiles main.go unchanged, except for ports that are free here.
 func build(t *testing.T) string {
 	source, err := os.ReadFile("main.go")
 	require.NoError(t, err)
@@ -71,8 +71,8 @@ func build(t *testing.T) string {
 	return program
 }
 
-// freeAddresses returns three addresses that nobody uses. Their ports lie below the range
-// of outgoing connections, where tests of other packages take none.
+// freeAddresses returns three unused addresses. Their ports lie below the range of outgoing connections, so tests
+// of other packages do not take them.
 func freeAddresses(t *testing.T) []string {
 	for range 100 {
 		var free []string

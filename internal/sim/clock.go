@@ -2,23 +2,21 @@ package sim
 
 import "time"
 
-// Clock is what a node believes the time to be: it never goes back, but it may
-// run at another rate than the world, stand still, or leap forward. Such are the
-// monotonic clocks of machines that are paused and resumed.
+// Clock is the time of a node. Like the monotonic clock of a machine that is paused and resumed, it never goes
+// back, but it may drift, stand still or leap forward.
 type Clock struct {
-	Bound Bound // of what faults do to it
+	Bound Bound // on its faults
 
-	world *World
-	rate  float64
-	held  bool
-	at    time.Duration // of the world
-	local time.Duration // at that time
-	rests time.Duration // until then it does not leap again
+	world    *World
+	rate     float64
+	held     bool
+	at       time.Duration // of the world
+	local    time.Duration // at that time
+	nextLeap time.Duration // until then it does not leap again
 }
 
-// Bound is how bad a clock gets that others may rely on: faults make it run that much
-// faster or slower, have it leap that far, not before it has rested since the last time,
-// and never hold it. The zero value bounds nothing.
+// Bound limits the faults of a clock that others rely on. The clock drifts by at most Rate, leaps by at most Leap
+// and at most once in Rest, and never stands still. The zero value bounds nothing.
 type Bound struct {
 	Rate       float64
 	Leap, Rest time.Duration
@@ -37,23 +35,23 @@ func (c *Clock) Now() time.Duration {
 	return c.local + time.Duration(float64(c.world.now-c.at)*c.rate)
 }
 
-func (c *Clock) settle() { c.local, c.at = c.Now(), c.world.now }
+func (c *Clock) rebase() { c.local, c.at = c.Now(), c.world.now }
 
 // SetRate changes how fast the clock runs.
 func (c *Clock) SetRate(rate float64) {
-	c.settle()
+	c.rebase()
 	c.rate = rate
 }
 
-// Hold stops the clock, and lets it go on.
+// Hold stops or resumes the clock.
 func (c *Clock) Hold(held bool) {
-	c.settle()
+	c.rebase()
 	c.held = held
 }
 
 // Leap moves the clock forward.
 func (c *Clock) Leap(d time.Duration) {
-	c.settle()
+	c.rebase()
 	c.local += d
 }
 
@@ -72,9 +70,9 @@ func (c *Clock) leap(level float64) {
 	if c.Bound != (Bound{}) {
 		most = c.Bound.Leap
 	}
-	if c.world.now >= c.rests {
+	if c.world.now >= c.nextLeap {
 		c.Leap(time.Duration(level * float64(most)))
-		c.rests = c.world.now + c.Bound.Rest
+		c.nextLeap = c.world.now + c.Bound.Rest
 	}
 }
 
@@ -84,8 +82,7 @@ func (c *Clock) pause(held bool) {
 	}
 }
 
-// Until returns after how long, as the world counts, the clock will show a time,
-// if it goes on as it does.
+// Until returns the time of the world that passes until the clock shows local, at its current rate.
 func (c *Clock) Until(local time.Duration) time.Duration {
 	left := local - c.Now()
 	if left <= 0 {

@@ -11,57 +11,57 @@ import (
 // FaultKind says what goes wrong.
 type FaultKind int
 
-// The kinds of faults. A seed draws which of them its life has.
+// The kinds of faults. Each run has a random subset.
 const (
-	Isolate    FaultKind = iota // a node is cut off from all others
-	Split                       // the nodes fall apart into two groups
-	OneWay                      // a link is cut in one direction
-	Sever                       // a link is cut in both directions, while others see both ends
-	Flap                        // a link is cut and mended again and again
-	BadLink                     // a link loses, doubles and delays
-	BadNetwork                  // all links do
-	Clog                        // a link holds back what is sent, and lets it all go at once
-	Kill                        // a process ends, and comes back later
-	PowerCut                    // a machine loses power, and what its disk has not synced
-	Blackout                    // all machines lose power at the same instant
-	Pause                       // a process stands still, and its clock with it unless that has a bound
-	Freeze                      // a process stands still while its clock goes on
-	Drift                       // a clock runs fast or slow
-	Leap                        // a clock leaps forward
-	SlowDisk                    // writes take long
-	HungDisk                    // a write does not end
-	BadDisk                     // a sync fails
-	SlowApply                   // the state machine takes long
-	Wipe                        // a machine loses its disk, and comes back with an empty one
-	Ruin                        // all machines but one are lost, and that one is all that there is
-	Move                        // a machine moves to another address
-	MoveAll                     // all do, at the same instant
-	Misdirect                   // the address of a node leads to that of another cluster
-	Rot                         // a bit of the log or the newest snapshot flips
-	Diverge                     // a state machine comes to differ from the others
-	Backup                      // a backup is taken of a node, in whatever condition
+	Isolate      FaultKind = iota // a node is cut off from all others
+	Split                         // the nodes fall apart into two groups
+	OneWay                        // a link is cut in one direction
+	Sever                         // a link is cut in both directions, while others see both ends
+	Flap                          // a link is cut and mended again and again
+	BadLink                       // a link loses, doubles and delays
+	BadNetwork                    // all links do
+	Clog                          // a link holds back what is sent, and lets it all go at once
+	Kill                          // a process ends, and comes back later
+	PowerCut                      // a machine loses power, and what its disk has not synced
+	Blackout                      // all machines lose power at the same instant
+	Pause                         // a process stands still, and its clock with it unless that has a bound
+	Freeze                        // a process stands still while its clock goes on
+	Drift                         // a clock runs fast or slow
+	Leap                          // a clock leaps forward
+	SlowDisk                      // writes take long
+	HungDisk                      // a write does not end
+	BadDisk                       // a sync fails
+	SlowApply                     // the state machine takes long
+	Wipe                          // a machine loses its disk, and comes back with an empty one
+	LoseMajority                  // all machines but one are lost, and the survivor is recovered
+	Move                          // a machine moves to another address
+	MoveAll                       // all do, at the same instant
+	Misdirect                     // the address of a node leads to that of another cluster
+	Corrupt                       // a bit of the log or the newest snapshot flips
+	Diverge                       // a state machine comes to differ from the others
+	Backup                        // a backup is taken of a node, in whatever condition
 
-	// What goes wrong with the things that a node is given.
+	// Faults of what a node depends on.
 
 	BadMachine  // a method of the state machine fails
 	NoFiles     // a process cannot open more files
 	FullStreams // a transport has no room for entries
-	FalseStart  // a process is started with the wrong data or settings, and later with the right ones
+	BadStart    // a process is started with the wrong data or settings, and later with the right ones
 
-	// What an operator does, who goes to whoever leads then.
+	// Actions of an operator, at the current leader.
 
 	AddLearner   // a machine joins
-	AddVoter     // so it does, and is promoted once it has caught up
-	Ensure       // a machine is made a member, whatever it is before
+	AddVoter     // a machine joins, and is promoted once it has caught up
+	Ensure       // a machine is made a member, whatever it was before
 	Promote      // a learner becomes a voter
 	Demote       // a voter becomes a learner
-	Remove       // a member is taken out
-	RemoveLeader // the one that leads is
-	Joint        // several such changes are one
+	Remove       // a member is removed
+	RemoveLeader // the leader is removed
+	Joint        // several changes are made in one
 	ReplaceAll   // other machines take the place of all members
 	LeaveOne     // one voter is left, and restarts at the same moment
 	Race         // another operator wants something else at the same moment
-	Transfer     // another voter is to lead
+	Transfer     // leadership is handed over
 	FaultKinds   // how many there are
 )
 
@@ -75,17 +75,17 @@ var faultNames = [FaultKinds]string{
 
 func (k FaultKind) String() string { return faultNames[k] }
 
-// byOperator tells what operators do from what goes wrong.
+// byOperator reports whether the kind is an action of an operator.
 func (k FaultKind) byOperator() bool { return k >= AddLearner }
 
-// scope is whom faults of a kind hit. The page of a trace knows the numbers.
+// scope returns what faults of a kind hit. trace.js depends on the numbers.
 func (k FaultKind) scope() scope {
 	if k.byOperator() {
-		return everybody
+		return allNodes
 	}
 	switch k {
 	case Split, BadNetwork, Blackout, MoveAll:
-		return everybody
+		return allNodes
 	case OneWay, Sever, Flap, BadLink, Clog:
 		return oneLink
 	default:
@@ -96,9 +96,9 @@ func (k FaultKind) scope() scope {
 type scope int
 
 const (
-	everybody scope = iota
-	oneLink         // from Fault.Node to Fault.Peer; severed and flapping ones are both ways
-	oneNode         // Fault.Node
+	allNodes scope = iota
+	oneLink        // from Fault.Node to Fault.Peer; severed and flapping ones are both ways
+	oneNode        // Fault.Node
 )
 
 // Fault is something that goes wrong for a time.
@@ -106,11 +106,11 @@ type Fault struct {
 	Number  int // in the plan that was drawn, from 1 on
 	At, For time.Duration
 	Kind    FaultKind
-	Node    int // and Peer: whom it hits, where that matters
+	Node    int // with Peer, the nodes that it hits, depending on its scope
 	Peer    int
-	Leader  bool    // it hits whoever leads when it begins, in place of Node, if somebody does
+	Leader  bool    // it hits the current leader, if there is one, in place of Node
 	Level   float64 // how hard, from 0 to 1
-	Seed    uint64  // of the chances within
+	Seed    uint64  // for its random choices
 }
 
 func (f Fault) String() string {
@@ -122,12 +122,12 @@ func (f Fault) String() string {
 		s += fmt.Sprintf(" %d", f.Node)
 	}
 	if f.Leader {
-		s += " or whoever leads"
+		s += " or whoever leads" // part of the digest of a run
 	}
 	return fmt.Sprintf("%s for %v, level %.2f", s, f.For, f.Level)
 }
 
-// Plan is all that goes wrong in a life, and what its operators do.
+// Plan lists the faults of a run, and the actions of its operators.
 type Plan []Fault
 
 func (p Plan) String() string {
@@ -138,9 +138,8 @@ func (p Plan) String() string {
 	return b.String()
 }
 
-// usual is how long faults of a kind last, and how many there are in a minute, in
-// a life that has them at full strength.
-var usual = [FaultKinds]struct {
+// profiles holds the mean duration of each kind of fault, and its rate per minute at full strength.
+var profiles = [FaultKinds]struct {
 	lasts  time.Duration
 	perMin float64
 }{
@@ -149,16 +148,18 @@ var usual = [FaultKinds]struct {
 	Clog: {500 * time.Millisecond, 60}, Kill: {1500 * time.Millisecond, 50}, PowerCut: {1500 * time.Millisecond, 50},
 	Blackout: {500 * time.Millisecond, 15}, Pause: {time.Second, 40}, Freeze: {time.Second, 40},
 	Drift: {5 * time.Second, 30}, Leap: {0, 40}, SlowDisk: {2 * time.Second, 40},
-	HungDisk: {time.Second, 40}, BadDisk: {time.Second, 25}, SlowApply: {2 * time.Second, 40}, Wipe: {500 * time.Millisecond, 60}, Ruin: {1500 * time.Millisecond, 20}, Move: {500 * time.Millisecond, 20}, MoveAll: {500 * time.Millisecond, 10}, Misdirect: {time.Second, 120},
-	Rot: {0, 80}, Diverge: {0, 30}, Backup: {0, 60},
-	BadMachine: {time.Second, 30}, NoFiles: {1500 * time.Millisecond, 40}, FullStreams: {500 * time.Millisecond, 15}, FalseStart: {300 * time.Millisecond, 15},
+	HungDisk: {time.Second, 40}, BadDisk: {time.Second, 25}, SlowApply: {2 * time.Second, 40},
+	Wipe: {500 * time.Millisecond, 60}, LoseMajority: {1500 * time.Millisecond, 20},
+	Move: {500 * time.Millisecond, 20}, MoveAll: {500 * time.Millisecond, 10}, Misdirect: {time.Second, 120},
+	Corrupt: {0, 80}, Diverge: {0, 30}, Backup: {0, 60},
+	BadMachine: {time.Second, 30}, NoFiles: {1500 * time.Millisecond, 40},
+	FullStreams: {500 * time.Millisecond, 15}, BadStart: {300 * time.Millisecond, 15},
 	AddLearner: {0, 60}, AddVoter: {0, 120}, Ensure: {0, 120}, Promote: {0, 60}, Demote: {0, 30}, Remove: {0, 60}, RemoveLeader: {0, 40},
 	Joint: {0, 100}, ReplaceAll: {0, 40}, LeaveOne: {0, 50}, Race: {0, 40}, Transfer: {0, 80},
 }
 
-// DrawPlan draws what goes wrong among n nodes until a time. Each life has some
-// kinds of faults and not others, each at its own strength: what shows only
-// without a certain fault, or only with many of one kind, is found as well.
+// DrawPlan draws the faults of n nodes until a time. Each run has only some kinds, each at a random strength. This
+// also finds bugs that show only without a certain fault, or only with many of one kind.
 func DrawPlan(random *rand.Rand, n int, until time.Duration) Plan {
 	var plan Plan
 	often := 2 * random.Float64()
@@ -167,16 +168,16 @@ func DrawPlan(random *rand.Rand, n int, until time.Duration) Plan {
 			continue
 		}
 		strength := random.Float64()
-		rate := often * usual[kind].perMin * strength * strength * float64(until) / float64(time.Minute)
+		rate := often * profiles[kind].perMin * strength * strength * float64(until) / float64(time.Minute)
 		for range int(rate + random.Float64()) {
 			f := Fault{
 				Kind:  kind,
 				At:    time.Duration(random.Int64N(int64(until))),
-				For:   time.Duration(random.ExpFloat64() * float64(usual[kind].lasts)),
+				For:   time.Duration(random.ExpFloat64() * float64(profiles[kind].lasts)),
 				Level: random.Float64(),
 				Seed:  random.Uint64(),
 			}
-			f.hit(random.IntN(n), 1+random.IntN(max(1, n-1)), n)
+			f.aim(random.IntN(n), 1+random.IntN(max(1, n-1)), n)
 			f.Leader = random.IntN(3) == 0
 			plan = append(plan, f)
 		}
@@ -188,14 +189,13 @@ func DrawPlan(random *rand.Rand, n int, until time.Duration) Plan {
 	return plan
 }
 
-// hit aims the fault at a node, and at the one that is so many behind it.
-func (f *Fault) hit(node, behind, n int) { f.Node, f.Peer = node, (node+behind)%n }
+// aim aims the fault at a node, and at the peer at an offset from it.
+func (f *Fault) aim(node, behind, n int) { f.Node, f.Peer = node, (node+behind)%n }
 
-// Machines is what faults do to processes and disks, which the world knows
-// nothing about. Nodes have numbers.
+// Machines applies faults to processes and disks, which this package does not know. Nodes have numbers.
 type Machines interface {
 	Kill(node int)                  // the process ends
-	PowerCut(node int, seed uint64) // so it does, and unsynced bytes are lost
+	PowerCut(node int, seed uint64) // the process ends, and unsynced bytes are lost
 	Start(node int)                 // it comes back; nothing if it runs
 	Freeze(node int, frozen bool)   // it stands still
 	SlowDisk(node int, by float64)  // 0: as usual
@@ -204,42 +204,42 @@ type Machines interface {
 	SlowApply(node int, by float64) // 0: as usual
 	Clock(node int) *Clock          // of its machine
 	Leader() int                    // -1: none
-	Wipe(node int, seed uint64)     // it ends, and its disk is empty; not if that would be the loss of too many
-	Ruin(node int)                  // all but this one lose their disks, and it goes on alone
+	Wipe(node int, seed uint64)     // it ends and its disk is erased, unless that would lose too many
+	LoseMajority(node int)          // all other nodes lose their disks, and this one continues alone
 	Move(node int)                  // it ends, and is at another address from then on
 	MoveAll()                       // all do
-	Misdirect(node int, is bool)    // who looks for it finds that of another cluster, if there is one
-	Rot(node int, seed uint64)      // a bit of its files flips
+	Misdirect(node int, is bool)    // its address leads to a node of another cluster, if there is one
+	Corrupt(node int, seed uint64)  // a bit of its files flips
 	Diverge(node int)               // its state differs from then on
 	Backup(node int)                // it writes a backup
 	Operate(f Fault)                // an operator does something
 
-	// Hinder begins a fault of the things that a node is given, and returns what ends it, or nil.
-	Hinder(f Fault) (end func())
+	// FailDependency begins a fault of something that a node depends on. It returns the function that ends it, or nil.
+	FailDependency(f Fault) (end func())
 
-	// InWrite has something happen in the middle of the node's next write.
+	// InWrite calls happen in the middle of the node's next write.
 	InWrite(node int, happen func())
 }
 
-// Inflict has the faults of a plan happen.
-func (w *World) Inflict(plan Plan, net *Network, machines Machines) {
+// Inject schedules the faults of a plan.
+func (w *World) Inject(plan Plan, net *Network, machines Machines) {
 	n := len(net.links)
 	for _, f := range plan {
 		w.After(f.At, func() {
 			if f.Leader {
 				if leader := machines.Leader(); leader >= 0 {
-					f.hit(leader, f.Peer-f.Node+n, n)
-					if f.Kind.scope() == oneLink && f.Seed%2 == 0 { // what comes to it, and not what it sends
+					f.aim(leader, f.Peer-f.Node+n, n)
+					if f.Kind.scope() == oneLink && f.Seed%2 == 0 { // the incoming direction
 						f.Node, f.Peer = f.Peer, f.Node
 					}
 				}
 			}
 			w.Count(f.Kind.String())
-			w.Note(Line{Kind: "fault", Node: f.Node, Peer: f.Peer, Text: f.String()})
+			w.Log(Line{Kind: "fault", Node: f.Node, Peer: f.Peer, Text: f.String()})
 			net.trace.fault(f)
 			if end := begin(w, f, n, net, machines); end != nil {
 				w.After(f.For, func() {
-					w.Note(Line{Kind: "fault ends", Node: f.Node, Peer: f.Peer, Text: f.Kind.String()})
+					w.Log(Line{Kind: "fault ends", Node: f.Node, Peer: f.Peer, Text: f.Kind.String()})
 					end()
 				})
 			}
@@ -266,18 +266,18 @@ func begin(w *World, f Fault, n int, net *Network, machines Machines) (end func(
 	case Flap:
 		return flap(w, f, net, random)
 	case BadLink:
-		return net.Worsen(f.Node, f.Peer, worse(f.Level))
+		return net.Worsen(f.Node, f.Peer, badQuality(f.Level))
 	case BadNetwork:
-		return worsenAll(net, n, worse(f.Level/2))
+		return worsenAll(net, n, badQuality(f.Level/2))
 	case Clog:
 		net.Clog(f.Node, f.Peer, w.now+f.For)
 		return nil
 	case Blackout:
 		return blackout(w, f, n, machines)
-	case Ruin:
+	case LoseMajority:
 		machines.Kill(f.Node) // what the others do meanwhile will be lost
 		return func() {
-			machines.Ruin(f.Node)
+			machines.LoseMajority(f.Node)
 			startAll(w, f, n, machines)()
 		}
 	case MoveAll:
@@ -299,7 +299,7 @@ func beginAt(f Fault, machines Machines) (end func()) {
 		machines.Kill(f.Node)
 		return func() { machines.Start(f.Node) }
 	case PowerCut:
-		strike(f, machines, func() { machines.PowerCut(f.Node, f.Seed) })
+		cutPower(f, machines, func() { machines.PowerCut(f.Node, f.Seed) })
 		return func() { machines.Start(f.Node) }
 	case Pause:
 		machines.Clock(f.Node).pause(true)
@@ -338,8 +338,8 @@ func beginAt(f Fault, machines Machines) (end func()) {
 	case Misdirect:
 		machines.Misdirect(f.Node, true)
 		return func() { machines.Misdirect(f.Node, false) }
-	case Rot:
-		machines.Rot(f.Node, f.Seed)
+	case Corrupt:
+		machines.Corrupt(f.Node, f.Seed)
 		return nil
 	case Diverge:
 		machines.Diverge(f.Node)
@@ -347,16 +347,16 @@ func beginAt(f Fault, machines Machines) (end func()) {
 	case Backup:
 		machines.Backup(f.Node)
 		return nil
-	case BadMachine, NoFiles, FullStreams, FalseStart:
-		return machines.Hinder(f)
+	case BadMachine, NoFiles, FullStreams, BadStart:
+		return machines.FailDependency(f)
 	default:
-		panic(fmt.Sprintf("sim: no way to inflict %v", f.Kind))
+		panic(fmt.Sprintf("sim: cannot inject %v", f.Kind))
 	}
 }
 
-// strike has the power fail at once, or in the middle of a write if one comes before
-// the fault ends: elsewhere there is next to nothing to lose.
-func strike(f Fault, machines Machines, happen func()) {
+// cutPower cuts the power at once, or in the middle of a write if one comes before the fault ends. Between writes
+// there is almost nothing to lose.
+func cutPower(f Fault, machines Machines, happen func()) {
 	if f.Seed%3 == 0 {
 		happen()
 	} else {
@@ -374,15 +374,15 @@ func cutBetween(net *Network, n int, inside func(int) bool) (mend func()) {
 			}
 		}
 	}
-	return all(mends)
+	return combine(mends)
 }
 
 // sever cuts a link in both directions.
 func sever(net *Network, f Fault) (mend func()) {
-	return all([]func(){net.Cut(f.Node, f.Peer), net.Cut(f.Peer, f.Node)})
+	return combine([]func(){net.Cut(f.Node, f.Peer), net.Cut(f.Peer, f.Node)})
 }
 
-// flap cuts a link, and mends it, until the fault ends, or all do.
+// flap cuts and mends a link repeatedly, until the fault ends or the network is healed.
 func flap(w *World, f Fault, net *Network, random *rand.Rand) (end func()) {
 	over, heals := false, net.heals
 	var mend func()
@@ -407,8 +407,8 @@ func flap(w *World, f Fault, net *Network, random *rand.Rand) (end func()) {
 	}
 }
 
-// all makes one end of several.
-func all(ends []func()) (end func()) {
+// combine returns a function that calls all of ends.
+func combine(ends []func()) (end func()) {
 	return func() {
 		for _, end := range ends {
 			end()
@@ -416,8 +416,8 @@ func all(ends []func()) (end func()) {
 	}
 }
 
-// worse is how a bad link behaves.
-func worse(level float64) Quality {
+// badQuality returns the quality of a bad link.
+func badQuality(level float64) Quality {
 	return Quality{
 		Delay:     time.Duration(level * float64(50*time.Millisecond)),
 		Jitter:    time.Duration(level * float64(200*time.Millisecond)),
@@ -433,12 +433,12 @@ func worsenAll(net *Network, n int, q Quality) (end func()) {
 			ends = append(ends, net.Worsen(from, to, q))
 		}
 	}
-	return all(ends)
+	return combine(ends)
 }
 
 // blackout cuts the power of all machines, which come back one after the other.
 func blackout(w *World, f Fault, n int, machines Machines) (end func()) {
-	strike(f, machines, func() {
+	cutPower(f, machines, func() {
 		for i := range n {
 			machines.PowerCut(i, f.Seed+uint64(i))
 		}
@@ -446,7 +446,7 @@ func blackout(w *World, f Fault, n int, machines Machines) (end func()) {
 	return startAll(w, f, n, machines)
 }
 
-// startAll has all machines come back, one after the other.
+// startAll returns a function that starts all machines, at staggered times.
 func startAll(w *World, f Fault, n int, machines Machines) func() {
 	return func() {
 		for i := range n {

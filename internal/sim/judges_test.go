@@ -12,13 +12,13 @@ import (
 // logOf makes an observation of a follower whose entries have these terms.
 func logOf(node int, term uint64, terms ...uint64) Observation {
 	return Observation{
-		Node: node, Life: 1, Term: term, First: 1, Last: uint64(len(terms)),
+		Node: node, Epoch: 1, Term: term, First: 1, Last: uint64(len(terms)),
 		Entry: func(i uint64) (uint64, uint64) { return terms[i-1], 100*i + terms[i-1] },
 	}
 }
 
-// Each promise that is broken is found, and by its own name.
-func TestJudgeFindsEachBrokenPromise(t *testing.T) {
+// Each broken invariant is found, and reported by its name.
+func TestJudgeFindsEachBrokenInvariant(t *testing.T) {
 	with := func(o Observation, change func(*Observation)) Observation {
 		change(&o)
 		return o
@@ -28,7 +28,7 @@ func TestJudgeFindsEachBrokenPromise(t *testing.T) {
 	onDisk := func(term, vote uint64) func(*Observation) {
 		return func(o *Observation) { o.OnDisk = Ballot{term, vote} }
 	}
-	again := func(o Observation) Observation { return with(o, func(o *Observation) { o.Life++ }) }
+	again := func(o Observation) Observation { return with(o, func(o *Observation) { o.Epoch++ }) }
 	members := func(all ...Configuration) func(*Observation) { return func(o *Observation) { o.Members = all } }
 	three := Configuration{Index: 1, Voters: []int{0, 1, 2}}
 	joint := Configuration{Index: 2, Voters: []int{0, 1, 3, 4, 5}, Outgoing: three.Voters}
@@ -39,70 +39,73 @@ func TestJudgeFindsEachBrokenPromise(t *testing.T) {
 		"monotone term":               {logOf(0, 2, 1), logOf(0, 1, 1)},
 		"monotone term: ":             {with(logOf(0, 3, 1), onDisk(2, 0)), again(logOf(0, 1, 1))},
 		"one vote a term: ":           {with(logOf(0, 2, 1), onDisk(2, 1)), again(logOf(0, 2, 1))},
-		"one vote a term":             {with(logOf(0, 2, 1), func(o *Observation) { o.Vote = 1 }), with(logOf(0, 2, 1), func(o *Observation) { o.Vote = 2 })},
-		"monotone commit":             {with(logOf(0, 2, 1, 1), committed(2)), with(logOf(0, 2, 1, 1), committed(1))},
-		"order of indexes":            {with(logOf(0, 2, 1), committed(2))},
-		"election safety":             {with(logOf(0, 2, 1), leads), with(logOf(1, 2, 1), leads)},
-		"log matching":                {logOf(0, 3, 1, 2, 3), logOf(1, 3, 1, 1, 3)},
-		"committed entries":           {with(logOf(0, 2, 1, 1), committed(2)), with(logOf(1, 2, 1, 2), committed(2))},
-		"leader completeness":         {with(logOf(0, 2, 1, 2), committed(2)), with(logOf(1, 3, 1), leads)},
-		"bounded memory":              {with(logOf(0, 2, 1), func(o *Observation) { o.Held = []Held{{"much", 999, 1000}, {"little", 2, 1}} })},
+		"one vote a term": {
+			with(logOf(0, 2, 1), func(o *Observation) { o.Vote = 1 }),
+			with(logOf(0, 2, 1), func(o *Observation) { o.Vote = 2 }),
+		},
+		"monotone commit":     {with(logOf(0, 2, 1, 1), committed(2)), with(logOf(0, 2, 1, 1), committed(1))},
+		"order of indexes":    {with(logOf(0, 2, 1), committed(2))},
+		"election safety":     {with(logOf(0, 2, 1), leads), with(logOf(1, 2, 1), leads)},
+		"log matching":        {logOf(0, 3, 1, 2, 3), logOf(1, 3, 1, 1, 3)},
+		"committed entries":   {with(logOf(0, 2, 1, 1), committed(2)), with(logOf(1, 2, 1, 2), committed(2))},
+		"leader completeness": {with(logOf(0, 2, 1, 2), committed(2)), with(logOf(1, 3, 1), leads)},
+		"bounded memory":      {with(logOf(0, 2, 1), func(o *Observation) { o.Held = []Held{{"much", 999, 1000}, {"little", 2, 1}} })},
 	}
-	for promise, observations := range cases {
-		t.Run(promise, func(t *testing.T) {
+	for invariant, observations := range cases {
+		t.Run(invariant, func(t *testing.T) {
 			j := NewJudge()
 			for i, o := range observations {
-				require.NoError(t, j.Verdict(), "before observation %d", i)
+				require.NoError(t, j.Err(), "before observation %d", i)
 				j.Observe(o)
 			}
-			name, _, _ := strings.Cut(promise, ": ")
-			require.ErrorContains(t, j.Verdict(), name)
+			name, _, _ := strings.Cut(invariant, ": ")
+			require.ErrorContains(t, j.Err(), name)
 		})
 	}
 	j := NewJudge()
-	j.Promise(0, "a vote", 5, 5, 7, 7)
-	require.NoError(t, j.Verdict())
-	j.Promise(0, "a vote", 6, 5, 0, 0)
-	require.ErrorContains(t, j.Verdict(), "before it is durable")
+	j.CheckDurable(0, "a vote", 5, 5, 7, 7)
+	require.NoError(t, j.Err())
+	j.CheckDurable(0, "a vote", 6, 5, 0, 0)
+	require.ErrorContains(t, j.Err(), "before it is durable")
 }
 
-// A leader of a joint phase needs the votes of majorities of both halves, and the same
-// to commit. Neither who is no voter nor who was set aside is among them.
+// In a joint phase a leader needs majorities of both halves, to be elected and to commit. Non-voters and excluded
+// nodes do not count.
 func TestJudgeCountsBothHalves(t *testing.T) {
 	for _, test := range []struct {
 		vote, keep []int
-		aside      int
+		excluded   int
 		broken     string
 	}{
-		{vote: []int{0, 1, 3}, keep: []int{0, 1, 3}, aside: -1},
-		{vote: []int{0, 1, 2, 5}, aside: -1, broken: "voters elect"},
-		{vote: []int{0, 3, 4}, aside: -1, broken: "voters elect"},
-		{vote: []int{0, 1, 3}, aside: 3, broken: "voters elect"},
-		{vote: []int{0, 1, 3}, keep: []int{0, 1, 2}, aside: -1, broken: "voters commit"},
+		{vote: []int{0, 1, 3}, keep: []int{0, 1, 3}, excluded: -1},
+		{vote: []int{0, 1, 2, 5}, excluded: -1, broken: "voters elect"},
+		{vote: []int{0, 3, 4}, excluded: -1, broken: "voters elect"},
+		{vote: []int{0, 1, 3}, excluded: 3, broken: "voters elect"},
+		{vote: []int{0, 1, 3}, keep: []int{0, 1, 2}, excluded: -1, broken: "voters commit"},
 	} {
 		j := NewJudge()
-		j.SetAside(test.aside, true)
+		j.Exclude(test.excluded, true)
 		for _, node := range test.vote {
-			j.Written(node, Ballot{2, 1}, Mark{1, 1})
+			j.Written(node, Ballot{2, 1}, LogEnd{1, 1})
 		}
 		leader := logOf(0, 2, 1, 2)
 		leader.Leads, leader.Vote, leader.Commit = true, 1, 1
 		leader.Members = []Configuration{{Index: 1, Voters: []int{0, 3, 4}, Outgoing: []int{0, 1, 2}}}
 		j.Observe(leader)
 		for _, node := range test.keep {
-			j.Written(node, Ballot{2, 1}, Mark{2, 2})
+			j.Written(node, Ballot{2, 1}, LogEnd{2, 2})
 		}
 		leader.Commit = 2
 		j.Observe(leader)
 		if test.broken == "" {
-			require.NoError(t, j.Verdict())
+			require.NoError(t, j.Err())
 			continue
 		}
-		require.ErrorContains(t, j.Verdict(), test.broken)
+		require.ErrorContains(t, j.Err(), test.broken)
 	}
 }
 
-// A log that is overwritten where nothing was committed breaks no promise.
+// Overwriting uncommitted entries breaks no invariant.
 func TestJudgeAllowsWhatRaftDoes(t *testing.T) {
 	j := NewJudge()
 	leader := logOf(0, 2, 1, 1, 2)
@@ -118,9 +121,9 @@ func TestJudgeAllowsWhatRaftDoes(t *testing.T) {
 	old.Term, old.Vote, old.OnDisk = 4, 1, Ballot{3, 0} // a term that was not on its disk yet
 	j.Observe(old)
 	restarted := logOf(0, 3, 1, 1, 3)
-	restarted.Life, restarted.Vote = 2, 2
+	restarted.Epoch, restarted.Vote = 2, 2
 	j.Observe(restarted)
-	require.NoError(t, j.Verdict())
+	require.NoError(t, j.Err())
 	require.Equal(t, uint64(3), j.Committed())
 }
 
@@ -133,42 +136,42 @@ func applyAll(o *Oracle, commands ...string) error {
 	return nil
 }
 
-func end(o *Oracle, call, end time.Duration, command string, outcome Outcome, index uint64, response string) {
+func addOperation(o *Oracle, call, end time.Duration, command string, outcome Outcome, index uint64, response string) {
 	op := o.Begin(0, 0, call, command)
 	op.Return, op.Outcome, op.Index, op.Response = end, outcome, index, response
 }
 
-func TestOracleFindsEachLie(t *testing.T) {
-	type story func(o *Oracle) error
-	stories := map[string]story{
+func TestOracleFindsEachViolation(t *testing.T) {
+	type scenario func(o *Oracle) error
+	scenarios := map[string]scenario{
 		"durability": func(o *Oracle) error {
-			end(o, 1, 2, "1 put k v", Done, 1, "-")
+			addOperation(o, 1, 2, "1 put k v", Done, 1, "-")
 			return o.Check()
 		},
 		"was refused": func(o *Oracle) error {
-			end(o, 1, 2, "1 put k v", Refused, 0, "")
+			addOperation(o, 1, 2, "1 put k v", Refused, 0, "")
 			_ = applyAll(o, "1 put k v")
 			return o.Check()
 		},
 		"was answered with": func(o *Oracle) error {
-			end(o, 1, 2, "1 put k v", Done, 1, "-")
-			end(o, 3, 4, "2 get k", Done, 2, "-")
+			addOperation(o, 1, 2, "1 put k v", Done, 1, "-")
+			addOperation(o, 3, 4, "2 get k", Done, 2, "-")
 			_ = applyAll(o, "1 put k v", "2 get k")
 			return o.Check()
 		},
 		"acknowledged at": func(o *Oracle) error {
-			end(o, 1, 2, "1 put k v", Done, 2, "-")
+			addOperation(o, 1, 2, "1 put k v", Done, 2, "-")
 			_ = applyAll(o, "1 put k v")
 			return o.Check()
 		},
 		"real-time order": func(o *Oracle) error {
-			end(o, 1, 2, "1 put k v", Done, 2, "w")
-			end(o, 3, 4, "2 put k w", Done, 1, "-")
+			addOperation(o, 1, 2, "1 put k v", Done, 2, "w")
+			addOperation(o, 3, 4, "2 put k w", Done, 1, "-")
 			_ = applyAll(o, "2 put k w", "1 put k v")
 			return o.Check()
 		},
-		"and nobody did": func(o *Oracle) error {
-			end(o, 1, 2, "1 put k v", Unknown, 0, "")
+		"and was never applied": func(o *Oracle) error {
+			addOperation(o, 1, 2, "1 put k v", Unknown, 0, "")
 			o.Operations[0].Executed = true
 			return o.Check()
 		},
@@ -186,31 +189,31 @@ func TestOracleFindsEachLie(t *testing.T) {
 			return o.Apply(1, 0, Applied{1, "2 put k v"})
 		},
 	}
-	for what, tell := range stories {
-		t.Run(what, func(t *testing.T) { require.ErrorContains(t, tell(NewOracle()), what) })
+	for what, play := range scenarios {
+		t.Run(what, func(t *testing.T) { require.ErrorContains(t, play(NewOracle()), what) })
 	}
 }
 
-func TestOracleBelievesTheTruth(t *testing.T) {
+func TestOracleAcceptsACorrectHistory(t *testing.T) {
 	o := NewOracle()
-	end(o, 1, 5, "1 put k v", Done, 2, "w")
-	end(o, 2, 4, "2 put k w", Done, 1, "-")
-	end(o, 3, 0, "3 put k x", Unknown, 0, "")
-	end(o, 3, 0, "4 put k y", Pending, 0, "")
+	addOperation(o, 1, 5, "1 put k v", Done, 2, "w")
+	addOperation(o, 2, 4, "2 put k w", Done, 1, "-")
+	addOperation(o, 3, 0, "3 put k x", Unknown, 0, "")
+	addOperation(o, 3, 0, "4 put k y", Pending, 0, "")
 	require.NoError(t, applyAll(o, "2 put k w", "1 put k v", "3 put k x"))
 	o.Operations[2].Executed = true
 	require.NoError(t, o.Check())
 	require.Equal(t, 2, o.Acknowledged())
 
-	for index := uint64(1); index < 3; index++ { // each of its own
+	for index := uint64(1); index < 3; index++ { // each index has its own table
 		require.NoError(t, o.Sessions(0, index, []byte{byte(index)}))
 		require.NoError(t, o.Sessions(1, index, []byte{byte(index)}))
 	}
 }
 
-// Of a history of which the end was lost, nothing that was done there must be left, and what
-// was done before must. Entries have other terms from then on.
-func TestJudgesGoOnAfterALoss(t *testing.T) {
+// After a recovery, the operations in the lost end of the log must be gone, and the earlier ones must remain.
+// Later entries have other terms.
+func TestJudgeAndOracleContinueAfterALoss(t *testing.T) {
 	j := NewJudge()
 	leader := logOf(0, 2, 1, 1, 2, 2)
 	leader.Leads, leader.Commit = true, 4
@@ -220,13 +223,13 @@ func TestJudgesGoOnAfterALoss(t *testing.T) {
 	require.Equal(t, uint64(2), j.Committed())
 	survivor.Commit, survivor.Leads = 4, true
 	survivor.Members = []Configuration{{Index: 1, Voters: []int{0, 1, 2}}, {Index: 4, Voters: []int{1}, Begins: true}}
-	j.Written(1, Ballot{9, 0}, Mark{4, 9})
+	j.Written(1, Ballot{9, 0}, LogEnd{4, 9})
 	survivor.Vote = 7
-	j.Written(1, Ballot{9, 7}, Mark{4, 9})
+	j.Written(1, Ballot{9, 7}, LogEnd{4, 9})
 	j.Observe(survivor)
-	require.NoError(t, j.Verdict())
+	require.NoError(t, j.Err())
 	j.Observe(leader)
-	require.ErrorContains(t, j.Verdict(), "committed entries stay")
+	require.ErrorContains(t, j.Err(), "committed entries stay")
 
 	o := NewOracle()
 	for n, command := range []string{"1 put k v", "2 put k w"} {
@@ -237,12 +240,11 @@ func TestJudgesGoOnAfterALoss(t *testing.T) {
 	lost := o.Lose(2)
 	require.Len(t, lost, 1)
 	require.NoError(t, o.Check())
-	lost[0].Executed = true // as somebody says who confuses it with another entry
-	require.ErrorContains(t, o.Check(), "and nobody did")
+	lost[0].Executed = true // as if it were confused with another entry
+	require.ErrorContains(t, o.Check(), "and was never applied")
 }
 
-// A state that lacks a command up to an index is found out, and which that is. Reads are a
-// part of the history unless they may see less than there was.
+// Misses finds the command that a state lacks up to an index. Reads are part of the history unless they are weak.
 func TestOracleKnowsWhatReadsMiss(t *testing.T) {
 	o := NewOracle()
 	for n, index := range []uint64{2, 5} {
@@ -270,9 +272,9 @@ func TestOracleKnowsWhatReadsMiss(t *testing.T) {
 	require.Zero(t, o.Acknowledged())
 }
 
-// Whatever faults do to clocks that have a bound: over any lease, which is a tenth shorter
-// than an election timeout, no clock makes a whole one more than any other.
-func TestClocksKeepToTheirBound(t *testing.T) {
+// Under any faults within the bound, no clock measures a whole election timeout while another measures less than a
+// lease, which is a tenth shorter.
+func TestClocksStayWithinTheirBound(t *testing.T) {
 	const timeout = 500 * time.Millisecond
 	bound := Bound{Rate: 0.1 / 4, Leap: timeout / 50, Rest: 2 * timeout}
 	w := NewWorld(1)
@@ -333,7 +335,7 @@ func TestClockNeverGoesBack(t *testing.T) {
 	require.InDelta(t, time.Second, c.Until(c.Now()+2*time.Second), 10)
 }
 
-// Streams keep their order, and lose only ends.
+// A stream keeps its order, and loses only a suffix.
 func TestStreamKeepsItsOrder(t *testing.T) {
 	w := NewWorld(1)
 	net := w.NewNetwork(2, Quality{Delay: time.Millisecond, Jitter: 10 * time.Millisecond})
@@ -346,33 +348,33 @@ func TestStreamKeepsItsOrder(t *testing.T) {
 	require.Len(t, got, 100)
 	require.IsIncreasing(t, got)
 
-	told := 0
-	s = net.NewStream(0, 1, func() { told++ })
+	notified := 0
+	s = net.NewStream(0, 1, func() { notified++ })
 	net.Cut(0, 1)
 	s.Send(nil, func() { t.Error("it went through a cut link") })
 	net.Heal()
 	s.Send(nil, func() { t.Error("it went over a broken stream") })
 	w.RunUntil(2*time.Minute, func() bool { return false })
-	require.LessOrEqual(t, told, 1)
+	require.LessOrEqual(t, notified, 1)
 }
 
-// A link that flaps at the time when all faults end stays whole from then on.
+// A link that flaps when the network is healed is never cut again.
 func TestNetworkStaysHealed(t *testing.T) {
 	w := NewWorld(1)
 	net := w.NewNetwork(2, Quality{})
 	plan := Plan{{At: time.Second, For: time.Minute, Kind: Flap, Node: 0, Peer: 1}}
-	w.Inflict(plan, net, nil)
+	w.Inject(plan, net, nil)
 	cut := 0
-	look := func() bool {
+	poll := func() bool {
 		if net.IsCut(0, 1) || net.IsCut(1, 0) {
 			cut++
 		}
 		return false
 	}
-	w.RunUntil(10*time.Second, look)
+	w.RunUntil(10*time.Second, poll)
 	require.Positive(t, cut)
 	net.Heal()
 	cut = 0
-	w.RunUntil(2*time.Minute, look)
+	w.RunUntil(2*time.Minute, poll)
 	require.Zero(t, cut)
 }

@@ -5,8 +5,7 @@ import (
 	"time"
 )
 
-// Network carries bytes between nodes. Each direction of each pair is a link of
-// its own.
+// Network carries messages between nodes. Each direction of each pair is a separate link.
 type Network struct {
 	world  *World
 	random *rand.Rand
@@ -33,7 +32,7 @@ type link struct {
 	clogged time.Duration
 }
 
-// NewNetwork connects n nodes, each with each.
+// NewNetwork returns a full mesh of n nodes.
 func (w *World) NewNetwork(n int, base Quality) *Network {
 	net := &Network{world: w, random: w.Random("network"), Base: base}
 	for range n {
@@ -58,8 +57,8 @@ func (n *Network) Cut(from, to int) (mend func()) {
 // IsCut reports whether a link loses everything.
 func (n *Network) IsCut(from, to int) bool { return n.links[from][to].cuts > 0 }
 
-// Worsen adds what a fault does to a link, until it is taken back.
-func (n *Network) Worsen(from, to int, q Quality) (takeBack func()) {
+// Worsen adds q to the quality of a link, until undo is called.
+func (n *Network) Worsen(from, to int, q Quality) (undo func()) {
 	l := n.links[from][to]
 	l.bad = append(l.bad, q)
 	return func() {
@@ -72,14 +71,13 @@ func (n *Network) Worsen(from, to int, q Quality) (takeBack func()) {
 	}
 }
 
-// Clog holds up what is sent over a link until a time, when it all arrives.
+// Clog holds back the messages of a link until a time, when they all arrive.
 func (n *Network) Clog(from, to int, until time.Duration) {
 	l := n.links[from][to]
 	l.clogged = max(l.clogged, until)
 }
 
-// Heal ends all faults: the links are new ones, which what would have ended the
-// faults does not know.
+// Heal ends all faults. It replaces the links, so the functions that end those faults have no effect afterwards.
 func (n *Network) Heal() {
 	n.heals++
 	for from := range n.links {
@@ -143,8 +141,8 @@ func (n *Network) Send(from, to int, message any, deliver func()) {
 	}
 }
 
-// Stream carries messages from one node to another in order, as a connection
-// does. What the network loses breaks it, and takes along all that follows.
+// Stream carries messages from one node to another in order, as a connection does. A lost message breaks it, and
+// all later messages are lost too.
 type Stream struct {
 	network  *Network
 	from, to int
@@ -172,8 +170,8 @@ func (s *Stream) carry(direction, from, to int, message any, deliver func()) {
 	}
 	traced := n.trace.message(from, to, message)
 	q := n.quality(from, to)
-	if n.IsCut(from, to) || n.random.Float64() < q.Loss/4 { // a connection sends again what is lost; it breaks only rarely
-		traced.ends(wentAlong)
+	if n.IsCut(from, to) || n.random.Float64() < q.Loss/4 { // a connection retransmits, so it breaks only rarely
+		traced.ends(lostWithStream)
 		s.Break()
 		return
 	}
@@ -182,9 +180,9 @@ func (s *Stream) carry(direction, from, to int, message any, deliver func()) {
 	n.world.After(at-n.world.now, func() {
 		switch {
 		case s.broken && n.random.IntN(2) == 0: // else it was in the buffers of the other end already
-			traced.ends(wentAlong)
+			traced.ends(lostWithStream)
 		case n.IsCut(from, to):
-			traced.ends(wentAlong)
+			traced.ends(lostWithStream)
 			s.Break()
 		default:
 			traced.ends(arrived)
@@ -201,23 +199,22 @@ func (s *Stream) Break() {
 	s.broken = true
 	s.network.world.Count("streams broken")
 	switch s.network.random.IntN(5) {
-	case 0: // nobody tells it
+	case 0: // the sender never learns
 	case 1:
-		s.network.world.After(time.Duration(s.network.random.Int64N(int64(3*time.Second))), s.tell)
+		s.network.world.After(time.Duration(s.network.random.Int64N(int64(3*time.Second))), s.notify)
 	default:
-		s.network.world.After(time.Duration(s.network.random.Int64N(int64(50*time.Millisecond))), s.tell)
+		s.network.world.After(time.Duration(s.network.random.Int64N(int64(50*time.Millisecond))), s.notify)
 	}
 }
 
-func (s *Stream) tell() {
+func (s *Stream) notify() {
 	if s.onBroken != nil {
 		s.onBroken()
 		s.onBroken = nil
 	}
 }
 
-// Close ends the stream from its sender's side, who hears nothing of it any more.
-// What is under way may still arrive.
+// Close ends the stream on its sender's side, without a call of onBroken. Messages under way may still arrive.
 func (s *Stream) Close() {
 	s.broken = true
 	s.onBroken = nil

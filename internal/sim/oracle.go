@@ -30,7 +30,7 @@ func (s *Store) Values() map[string]string { return maps.Clone(s.values) }
 //	ID put KEY VALUE      the value before
 //	ID cas KEY OLD VALUE  the value before; it is set if that was OLD
 //
-// ID is of this command alone. A register that was never set has the value "-".
+// ID is unique. A register that was never set has the value "-".
 func (s *Store) Apply(command string) string {
 	words := strings.Fields(command)
 	if len(words) < 3 {
@@ -73,18 +73,18 @@ type Operation struct {
 	Response string        `json:"response,omitempty"`
 
 	Term     uint64 `json:"-"` // of its entry
-	Executed bool   `json:"-"` // so much is known of one whose outcome is not
-	Weak     bool   `json:"-"` // it reads, and may see less than there was
+	Executed bool   `json:"-"` // it is known to be executed, although its result is unknown
+	Weak     bool   `json:"-"` // a read that may be stale
 }
 
-// Oracle knows what the clients did, and what the cluster has made of it.
+// Oracle checks what the clients saw against what the cluster applied.
 type Oracle struct {
 	Operations []*Operation
 	Reads      []*Operation // without the log
 
-	applied  []Applied // in the order of the log, by whoever applied it first
+	applied  []Applied // in log order, as first applied by any node
 	at       map[string]int
-	sessions map[uint64]string // by index, what some node knew of clients there
+	sessions map[uint64]string // by index, the session table of the first node that got there
 }
 
 // Applied is a command in the order in which all state machines must apply them.
@@ -93,26 +93,24 @@ type Applied struct {
 	Command string
 }
 
-// NewOracle returns an oracle who has heard of nothing yet.
+// NewOracle returns an empty oracle.
 func NewOracle() *Oracle { return &Oracle{at: map[string]int{}, sessions: map[uint64]string{}} }
 
-// Begin notes that a client has called.
+// Begin records the call of a command.
 func (o *Oracle) Begin(client, node int, at time.Duration, command string) *Operation {
 	op := &Operation{Client: client, Node: node, Call: at, Command: command, Outcome: Pending}
 	o.Operations = append(o.Operations, op)
 	return op
 }
 
-// BeginRead notes that a client has asked to read, on a node and without the log. A read is
-// weak if it may see less than there was when it began.
+// BeginRead records the call of a read that bypasses the log. A weak read may be stale.
 func (o *Oracle) BeginRead(client, node int, at time.Duration, command string, weak bool) *Operation {
 	op := &Operation{Client: client, Node: node, Call: at, Command: command, Outcome: Pending, Weak: weak}
 	o.Reads = append(o.Reads, op)
 	return op
 }
 
-// Misses returns the command that is missing in the state after the first n commands, if
-// it is to hold all up to an index of the log; false: none.
+// Misses returns the first command up to index that the state after n commands lacks, if there is one.
 func (o *Oracle) Misses(n int, index uint64) (Applied, bool) {
 	if n < len(o.applied) && o.applied[n].Index <= index {
 		return o.applied[n], true
@@ -120,8 +118,8 @@ func (o *Oracle) Misses(n int, index uint64) (Applied, bool) {
 	return Applied{}, false
 }
 
-// Sessions notes what a node remembers of clients once it has applied an entry: all nodes
-// the same, as a function of the log (§6.3).
+// Sessions checks a node's session table after an entry. It is a function of the log, so all nodes have the same
+// (§6.3).
 func (o *Oracle) Sessions(node int, index uint64, table []byte) error {
 	before, ok := o.sessions[index]
 	if ok && before != string(table) {
@@ -131,14 +129,14 @@ func (o *Oracle) Sessions(node int, index uint64, table []byte) error {
 	return nil
 }
 
-// Apply notes that a node's state machine was given a command: its n-th, from 0
-// on. All must be given the same, in the same order (State Machine Safety, figure
-// 3.2), each once.
+// Apply records that a node's state machine got its n-th command, counting from 0. All must get the same commands
+// in the same order, each once (State Machine Safety, figure 3.2).
 func (o *Oracle) Apply(node, n int, a Applied) error {
 	switch {
 	case n < len(o.applied):
 		if o.applied[n] != a {
-			return fmt.Errorf("state machine safety: node %d applies %q at %d as its command %d, another node applied %q at %d", node, a.Command, a.Index, n, o.applied[n].Command, o.applied[n].Index)
+			return fmt.Errorf("state machine safety: node %d applies %q at %d as its command %d, another node applied %q at %d",
+				node, a.Command, a.Index, n, o.applied[n].Command, o.applied[n].Index)
 		}
 	case n > len(o.applied):
 		return fmt.Errorf("state machine safety: node %d applies its command %d, and only %d were ever applied", node, n, len(o.applied))
@@ -152,8 +150,7 @@ func (o *Oracle) Apply(node, n int, a Applied) error {
 	return nil
 }
 
-// Restored notes that a node's state machine was restored: it has the state after
-// the first n commands.
+// Restored checks that a restored state machine has the state after the first n commands.
 func (o *Oracle) Restored(node, n int, s *Store) error {
 	if n > len(o.applied) {
 		return fmt.Errorf("state machine safety: node %d restores a state of %d commands, and only %d were ever applied", node, n, len(o.applied))
@@ -168,9 +165,8 @@ func (o *Oracle) Restored(node, n int, s *Store) error {
 	return nil
 }
 
-// Lose takes note that the log has lost all behind an index, as a survivor without it is all
-// that there is. It returns the operations that were done and are lost. Of what was read before,
-// and of what was found out about commands of unknown outcome, nothing holds any more.
+// Lose records a recovery that lost all entries after last. It returns the acknowledged operations that were lost.
+// Earlier reads and resolved outcomes are void from then on.
 func (o *Oracle) Lose(last uint64) (lost []*Operation) {
 	o.applied = slices.DeleteFunc(o.applied, func(a Applied) bool { return a.Index > last })
 	o.at = map[string]int{}
@@ -193,10 +189,9 @@ func (o *Oracle) Lose(last uint64) (lost []*Operation) {
 	return lost
 }
 
-// Check compares what the clients were told with what was applied: each answer is
-// that of the replay, nothing that was refused appears, and what began after
-// something else had ended comes after it in the log. Together this is
-// linearizability, with operations of unknown outcome happening or not.
+// Check compares what the clients saw with what was applied. Each response must match a replay of the log, and no
+// refused command may appear. An operation that began after another had ended must come later in the log. Together
+// this is linearizability, where an operation of unknown outcome may or may not happen.
 func (o *Oracle) Check() error {
 	responses := o.replay()
 	asked := map[string]bool{}
@@ -214,7 +209,7 @@ func (o *Oracle) Check() error {
 		case op.Outcome == Refused && appears:
 			return fmt.Errorf("exact outcomes: %q was refused, and applied at %d", op.Command, o.applied[n].Index)
 		case op.Executed && !appears:
-			return fmt.Errorf("exact outcomes: %q was executed, as its client was told, and nobody did", op.Command)
+			return fmt.Errorf("exact outcomes: %q was executed, as its client was told, and was never applied", op.Command)
 		case op.Outcome == Done && !appears:
 			return fmt.Errorf("durability: %q was acknowledged at %d, and is gone", op.Command, op.Index)
 		case op.Outcome == Done && o.applied[n].Index != op.Index:
@@ -235,22 +230,23 @@ func (o *Oracle) replay() []string {
 	return responses
 }
 
-// checkRealTime: whoever called after another one had returned comes later. The
-// operations are in the order of their calls.
+// checkRealTime checks that an operation called after another had returned comes later in the log. Operations is
+// sorted by the time of the call.
 func (o *Oracle) checkRealTime() error {
 	returned := slices.DeleteFunc(slices.Clone(o.Operations), func(op *Operation) bool { return op.Outcome != Done })
 	slices.SortStableFunc(returned, func(a, b *Operation) int { return cmp.Compare(a.Return, b.Return) })
 	next, latest := 0, -1
-	var who *Operation
+	var previous *Operation
 	for _, op := range o.Operations {
 		for next < len(returned) && returned[next].Return < op.Call {
 			if n := o.at[returned[next].Command]; n > latest {
-				latest, who = n, returned[next]
+				latest, previous = n, returned[next]
 			}
 			next++
 		}
 		if n, appears := o.at[op.Command]; appears && n < latest {
-			return fmt.Errorf("real-time order: %q was called at %v and is applied at %d, before %q at %d, which had returned at %v", op.Command, op.Call, o.applied[n].Index, who.Command, o.applied[latest].Index, who.Return)
+			return fmt.Errorf("real-time order: %q was called at %v and is applied at %d, before %q at %d, which had returned at %v",
+				op.Command, op.Call, o.applied[n].Index, previous.Command, o.applied[latest].Index, previous.Return)
 		}
 	}
 	return nil
@@ -266,7 +262,7 @@ func (o *Oracle) Acknowledged() (n int) {
 	return n
 }
 
-// WriteHistory writes the operations, one in a line, as JSON, but for weak reads.
+// WriteHistory writes all operations but weak reads as JSON, one per line.
 func (o *Oracle) WriteHistory(w io.Writer) error {
 	encoder := json.NewEncoder(w)
 	for _, op := range slices.Concat(o.Operations, o.Reads) {

@@ -1,9 +1,7 @@
 package sim
 
-// Reduce takes away from a list what is not needed for it to fail, first much at
-// once and then one by one, and returns what is left. The list fails as it is;
-// fails is asked about shorter ones, so many times at most. If it was not too
-// few, each single element that is left is needed.
+// Reduce removes the elements that a failing list does not need in order to fail, first in large pieces and then
+// one by one. It calls fails at most tries times. If that is enough, each remaining element is needed.
 func Reduce[S ~[]E, E any](list S, tries int, fails func(S) bool) S {
 	for size := len(list); size > 0; {
 		before := len(list)
@@ -26,8 +24,8 @@ func Reduce[S ~[]E, E any](list S, tries int, fails func(S) bool) S {
 	return list
 }
 
-// Least returns a number above low that fails, as high does: the least one to
-// within step, if all above that one fail too.
+// Least returns the least number above low that fails, to within step. It assumes that high fails, and all numbers
+// above a failing one.
 func Least[N ~int | ~int64](low, high, step N, fails func(N) bool) N {
 	for high-low > step {
 		if middle := low + (high-low)/2; fails(middle) {

@@ -17,7 +17,7 @@ func numbers(n int) []int {
 	return list
 }
 
-// What is needed is left, in its order, wherever it stands.
+// The needed elements remain, in their order, wherever they are.
 func TestReduceLeavesWhatIsNeeded(t *testing.T) {
 	for _, needed := range [][]int{{}, {0}, {99}, {41, 42}, {0, 50, 99}, {3, 4, 5, 6, 7, 60}} {
 		got := Reduce(numbers(100), 1000, func(list []int) bool {
@@ -28,8 +28,8 @@ func TestReduceLeavesWhatIsNeeded(t *testing.T) {
 	require.Empty(t, Reduce([]int{}, 10, func([]int) bool { panic("there is nothing to take away") }))
 }
 
-// What fails only together with one of two others keeps one of them: without any
-// single one of what is left it does not fail.
+// If the failure needs either of two elements, one of them remains, and no single remaining element can be
+// removed.
 func TestReduceEndsWhereEachIsNeeded(t *testing.T) {
 	fails := func(list []int) bool {
 		return slices.Contains(list, 10) && (slices.Contains(list, 20) || slices.Contains(list, 30)) && len(list)%2 == 0
@@ -41,22 +41,21 @@ func TestReduceEndsWhereEachIsNeeded(t *testing.T) {
 	}
 }
 
-// The list that was given stays, and nobody is asked more often than allowed:
-// then what failed last is the answer.
-func TestReduceKeepsToItsTries(t *testing.T) {
+// Reduce does not change its argument. When the tries run out, it returns the last list that failed.
+func TestReduceStopsAfterItsTries(t *testing.T) {
 	list := numbers(100)
 	for tries := range 40 {
-		asked := 0
+		calls := 0
 		smallest := list
 		got := Reduce(list, tries, func(shorter []int) bool {
-			asked++
+			calls++
 			if !slices.Contains(shorter, 77) {
 				return false
 			}
 			smallest = shorter
 			return true
 		})
-		require.LessOrEqual(t, asked, tries)
+		require.LessOrEqual(t, calls, tries)
 		require.Equal(t, smallest, got)
 	}
 	require.Equal(t, numbers(100), list)

@@ -11,9 +11,8 @@ import (
 	"github.com/raft/raft/internal/pagestyle"
 )
 
-// Trace records a life so that one can look at it: what the nodes were at each
-// time, the way of each message, faults and the story. A nil trace records
-// nothing, and neither changes what happens.
+// Trace records a run for display: the states of the nodes, each message, the faults and the log. A nil trace
+// records nothing. Tracing does not change the run.
 type Trace struct {
 	world    *World
 	names    []string
@@ -29,15 +28,15 @@ type Trace struct {
 	healed   time.Duration
 }
 
-// Label says in words what a message is.
+// Label describes a message.
 type Label struct {
-	Kind    string // one of few: each has its colour
+	Kind    string // one of a few, each with its colour
 	Answer  bool
 	Refused bool
 	Text    string
 }
 
-// State is what a node is at a time. Nodes have numbers; -1 is nobody.
+// State is the state of a node at a time. Nodes have numbers, and -1 is none.
 type State struct {
 	Up, Frozen   bool
 	Role         string
@@ -61,15 +60,15 @@ type tracedMessage struct {
 	label    Label
 }
 
-// fate is what became of a message. The page knows the numbers.
+// fate is what became of a message. trace.js depends on the numbers.
 type fate int
 
 const (
-	underWay  fate = iota // as the life ended
-	arrived               // which does not mean that somebody was there
-	lost                  // by a bad link
-	cutOff                // by a link that is cut
-	wentAlong             // with the stream, which broke
+	underWay       fate = iota // when the run ended
+	arrived                    // even if no process ran there
+	lost                       // by a bad link
+	cutOff                     // by a link that is cut
+	lostWithStream             // with the stream, which broke
 )
 
 type tracedState struct {
@@ -93,22 +92,21 @@ type tracedLine struct {
 	Line
 }
 
-// Record has everything recorded from now on. Names are those of the nodes, and
-// describe tells what a message is that was given to the network.
+// Record starts a trace. names are those of the nodes, and describe labels each message given to the network.
 func (w *World) Record(net *Network, names []string, describe func(message any) Label) *Trace {
 	t := &Trace{world: w, names: names, describe: describe, latest: make([]State, len(names)), open: map[[2]int]*span{}, healed: -1}
 	net.trace = t
-	tell := w.Tell
-	w.Tell = func(at time.Duration, line Line) {
+	onLine := w.OnLine
+	w.OnLine = func(at time.Duration, line Line) {
 		t.lines = append(t.lines, tracedLine{at, line})
-		if tell != nil {
-			tell(at, line)
+		if onLine != nil {
+			onLine(at, line)
 		}
 	}
 	return t
 }
 
-// Show records what a node is now.
+// Show records the current state of a node.
 func (t *Trace) Show(node int, s State) {
 	if t != nil && t.latest[node] != s {
 		t.latest[node] = s
@@ -116,7 +114,7 @@ func (t *Trace) Show(node int, s State) {
 	}
 }
 
-// message records that a message sets out.
+// message records that a message is sent.
 func (t *Trace) message(from, to int, message any) *tracedMessage {
 	if t == nil {
 		return nil
@@ -183,13 +181,12 @@ var (
 )
 
 // dataMark is where the page has its data.
-const dataMark = "{{life}}"
+const dataMark = "{{run}}"
 
-// WritePage writes what was recorded as one page that needs nothing else. The
-// title says which life it is, the remarks say more about it, and verdict is the
-// promise that was broken; nil: none.
+// WritePage writes the trace as one self-contained page. title and remarks describe the run, and verdict is the
+// broken invariant, or nil.
 func (t *Trace) WritePage(w io.Writer, title string, remarks []string, verdict error) error {
-	data, err := json.Marshal(t.life(title, remarks, verdict)) // in which no < is left, so that nothing in it ends the script
+	data, err := json.Marshal(t.data(title, remarks, verdict)) // escapes <, so that the data cannot end the script element
 	if err == nil {
 		page, _ := pagestyle.Page(traceHTML, traceCSS, traceJS)
 		_, err = io.WriteString(w, strings.Replace(page, dataMark, string(data), 1))
@@ -197,12 +194,11 @@ func (t *Trace) WritePage(w io.Writer, title string, remarks []string, verdict e
 	return err
 }
 
-// tracedLife is a life as the page reads it. Times are microseconds, -1 for none,
-// and what is named word is a place in Words.
-type tracedLife struct {
+// pageData is a run as trace.js reads it. Times are microseconds, or -1 for none. A "word" is an index into Words.
+type pageData struct {
 	Title    string   `json:"title"`
 	Remarks  []string `json:"remarks"`
-	Verdict  string   `json:"verdict"` // empty: all promises were kept
+	Verdict  string   `json:"verdict"` // empty if all invariants held
 	Events   int      `json:"events"`
 	End      int64    `json:"end"`
 	Healed   int64    `json:"healed"`
@@ -217,10 +213,10 @@ type tracedLife struct {
 
 type row []int64
 
-func (t *Trace) life(title string, remarks []string, verdict error) tracedLife {
-	life := tracedLife{Title: title, Remarks: remarks, Events: t.world.Events(), End: micros(t.world.now), Healed: micros(t.healed), Nodes: t.names}
+func (t *Trace) data(title string, remarks []string, verdict error) pageData {
+	page := pageData{Title: title, Remarks: remarks, Events: t.world.Events(), End: micros(t.world.now), Healed: micros(t.healed), Nodes: t.names}
 	if verdict != nil {
-		life.Verdict = verdict.Error()
+		page.Verdict = verdict.Error()
 	}
 	words := map[string]int64{}
 	word := func(s string) int64 {
@@ -228,32 +224,40 @@ func (t *Trace) life(title string, remarks []string, verdict error) tracedLife {
 		if !ok {
 			n = int64(len(words))
 			words[s] = n
-			life.Words = append(life.Words, s)
+			page.Words = append(page.Words, s)
 		}
 		return n
 	}
 	for _, m := range t.messages {
 		flags := flag(m.label.Answer, 1) | flag(m.label.Refused, 2) | flag(m.doubled, 4)
-		life.Messages = append(life.Messages, row{int64(m.from), int64(m.to), micros(m.begin), micros(m.end), int64(m.fate), flags, word(m.label.Kind), word(m.label.Text)})
+		page.Messages = append(page.Messages, row{
+			int64(m.from), int64(m.to), micros(m.begin), micros(m.end), int64(m.fate), flags, word(m.label.Kind), word(m.label.Text),
+		})
 	}
 	for _, s := range t.states {
 		flags := flag(s.Up, 1) | flag(s.Frozen, 2)
-		life.States = append(life.States, row{micros(s.at), int64(s.node), flags, word(s.Role), int64(s.Term), int64(s.Vote), int64(s.Leader), int64(s.Last), int64(s.Durable), int64(s.Commit), int64(s.Applied)})
+		page.States = append(page.States, row{
+			micros(s.at), int64(s.node), flags, word(s.Role), int64(s.Term), int64(s.Vote), int64(s.Leader),
+			int64(s.Last), int64(s.Durable), int64(s.Commit), int64(s.Applied),
+		})
 	}
 	over := t.world.now
 	if t.healed >= 0 {
 		over = t.healed
 	}
 	for _, f := range t.faults {
-		life.Faults = append(life.Faults, row{int64(f.Number), word(f.Kind.String()), micros(f.at), micros(min(f.at+f.For, over)), int64(f.Kind.scope()), int64(f.Node), int64(f.Peer), int64(100 * f.Level)})
+		page.Faults = append(page.Faults, row{
+			int64(f.Number), word(f.Kind.String()), micros(f.at), micros(min(f.at+f.For, over)),
+			int64(f.Kind.scope()), int64(f.Node), int64(f.Peer), int64(100 * f.Level),
+		})
 	}
 	for _, c := range t.cuts {
-		life.Cuts = append(life.Cuts, row{int64(c.from), int64(c.to), micros(c.begin), micros(c.end)})
+		page.Cuts = append(page.Cuts, row{int64(c.from), int64(c.to), micros(c.begin), micros(c.end)})
 	}
 	for _, l := range t.lines {
-		life.Lines = append(life.Lines, row{micros(l.at), int64(l.Node), int64(l.Peer), word(l.Kind), word(l.Text)})
+		page.Lines = append(page.Lines, row{micros(l.at), int64(l.Node), int64(l.Peer), word(l.Kind), word(l.Text)})
 	}
-	return life
+	return page
 }
 
 func micros(d time.Duration) int64 {

@@ -1,24 +1,24 @@
-// ---- The life, made ready for questions about a time ----
+// ---- The run, indexed by time ----
 
-const life = JSON.parse(document.getElementById("life").textContent);
-const word = n => life.words[n];
-const rows = name => life[name] || [];
-const nodes = life.nodes, N = nodes.length;
-const everybody = 0, oneLink = 1; // scopes of faults
+const run = JSON.parse(document.getElementById("run").textContent);
+const word = n => run.words[n];
+const rows = name => run[name] || [];
+const nodes = run.nodes, N = nodes.length;
+const allNodes = 0, oneLink = 1; // scopes of faults
 const underWay = 0, arrived = 1;  // fates of messages
-const fates = ["under way as the life ended", "arrived", "lost on a bad link", "cut off", "lost with its stream, which broke"];
+const fates = ["under way as the run ended", "arrived", "lost on a bad link", "cut off", "lost with its stream, which broke"];
 
 const messages = rows("messages").map(([from, to, sent, ended, fate, flags, kind, text]) => {
   const answer = !!(flags & 1), refused = !!(flags & 2), doubled = !!(flags & 4), votes = /vote/.test(word(kind));
   const group = votes ? "vote" : word(kind), bad = fate > arrived || refused;
-  return { from, to, sent, ended: ended < 0 ? life.end : ended, fate, answer, doubled, kind: word(kind), text: word(text), group, bad, votes, important: votes || bad };
+  return { from, to, sent, ended: ended < 0 ? run.end : ended, fate, answer, doubled, kind: word(kind), text: word(text), group, bad, votes, important: votes || bad };
 });
-// reach[i] is when the last of the messages up to i ends: by it one finds the first that can still be seen.
+// reach[i] is the latest end of the messages up to i. It finds the first message that is still visible.
 const reach = new Float64Array(messages.length);
 messages.forEach((m, i) => reach[i] = Math.max(m.ended, i ? reach[i - 1] : 0));
 
-const nobody = { at: 0, up: false, frozen: false, role: "down", term: 0, vote: -1, leader: -1, last: 0, durable: 0, commit: 0, applied: 0 };
-const states = nodes.map(() => [nobody]);
+const initialState = { at: 0, up: false, frozen: false, role: "down", term: 0, vote: -1, leader: -1, last: 0, durable: 0, commit: 0, applied: 0 };
+const states = nodes.map(() => [initialState]);
 for (const [at, node, flags, role, term, vote, leader, last, durable, commit, applied] of rows("states")) {
   states[node].push({ at, up: !!(flags & 1), frozen: !!(flags & 2), role: word(role), term, vote, leader, last, durable, commit, applied });
 }
@@ -31,27 +31,27 @@ const families = {
   Operator: ["add learner", "add voter", "promote", "demote", "remove", "remove leader", "joint change", "replace all", "race", "transfer"],
 };
 const faultColor = f => "--fault" + (Object.keys(families).find(family => families[family].includes(f.kind)) || "Disk");
-const whom = f => f.scope === everybody ? "all" : f.scope === oneLink ? `${nodes[f.node]} ${["sever", "flap"].includes(f.kind) ? "↔" : "→"} ${nodes[f.peer]}` : nodes[f.node];
+const target = f => f.scope === allNodes ? "all" : f.scope === oneLink ? `${nodes[f.node]} ${["sever", "flap"].includes(f.kind) ? "↔" : "→"} ${nodes[f.peer]}` : nodes[f.node];
 
-// The beginnings and ends of faults are told from the list of faults, which knows more than the lines.
-const story = rows("lines").map(([at, node, peer, kind, fact]) => ({ at, node, peer, kind: word(kind), fact: word(fact) })).filter(l => l.kind !== "fault" && l.kind !== "fault ends");
+// The beginnings and ends of faults come from the list of faults, which has more detail than the lines.
+const log = rows("lines").map(([at, node, peer, kind, fact]) => ({ at, node, peer, kind: word(kind), fact: word(fact) })).filter(l => l.kind !== "fault" && l.kind !== "fault ends");
 for (const f of faults) {
-  const node = f.scope === everybody ? -1 : f.node;
-  const link = f.scope === oneLink ? `${whom(f)}, ` : "";
-  story.push({ at: f.begin, node, peer: -1, kind: f.kind, fact: `${link}fault ${f.number}, level ${f.level} %${f.end > f.begin ? `, until ${seconds(f.end, 3)}` : ""}`, fault: f });
-  if (f.end > f.begin && f.end < life.end) story.push({ at: f.end, node, peer: -1, kind: f.kind + " is over", fact: link + `fault ${f.number}`, fault: f });
+  const node = f.scope === allNodes ? -1 : f.node;
+  const link = f.scope === oneLink ? `${target(f)}, ` : "";
+  log.push({ at: f.begin, node, peer: -1, kind: f.kind, fact: `${link}fault ${f.number}, level ${f.level} %${f.end > f.begin ? `, until ${seconds(f.end, 3)}` : ""}`, fault: f });
+  if (f.end > f.begin && f.end < run.end) log.push({ at: f.end, node, peer: -1, kind: f.kind + " is over", fact: link + `fault ${f.number}`, fault: f });
 }
-story.sort((a, b) => a.at - b.at);
+log.sort((a, b) => a.at - b.at);
 
-const segments = states.map(list => stretches(list, s => [s.up, s.frozen, s.role, s.term, s.leader].join()));
+const segments = states.map(list => joinStates(list, s => [s.up, s.frozen, s.role, s.term, s.leader].join()));
 const commits = states.map(list => list.filter((s, i) => i && s.commit > list[i - 1].commit && s.up && list[i - 1].up));
 const splits = findSplits();
 
-// stretches joins states, one after the other, that look the same.
-function stretches(list, look) {
+// joinStates joins consecutive states that look the same.
+function joinStates(list, look) {
   const out = [];
   list.forEach((s, i) => {
-    const end = i + 1 < list.length ? list[i + 1].at : life.end;
+    const end = i + 1 < list.length ? list[i + 1].at : run.end;
     const last = out[out.length - 1];
     if (last && look(last.state) === look(s)) last.end = end;
     else if (end > s.at) out.push({ begin: s.at, end, state: s });
@@ -59,13 +59,14 @@ function stretches(list, look) {
   return out;
 }
 
-// findSplits returns when the nodes were in several parts without a way between them both ways, and which node was in which. Part 0 is the largest.
+// findSplits returns when the nodes were partitioned, and which node was in which part. A link counts only if it
+// works both ways. Part 0 is the largest.
 function findSplits() {
-  const cuts = rows("cuts").map(([from, to, begin, end]) => ({ from, to, begin, end: end < 0 ? life.end : end }));
+  const cuts = rows("cuts").map(([from, to, begin, end]) => ({ from, to, begin, end: end < 0 ? run.end : end }));
   const times = [...new Set(cuts.flatMap(c => [c.begin, c.end]))].sort((a, b) => a - b);
   const out = [];
   times.forEach((begin, i) => {
-    const end = i + 1 < times.length ? times[i + 1] : life.end;
+    const end = i + 1 < times.length ? times[i + 1] : run.end;
     const cut = new Set(cuts.filter(c => c.begin <= begin && c.end > begin).map(c => c.from * N + c.to));
     const part = new Array(N).fill(-1);
     let parts = 0;
@@ -93,8 +94,8 @@ function findSplits() {
 }
 
 const stateAt = (node, t) => states[node][Math.max(0, firstWhere(states[node].length, i => states[node][i].at > t) - 1)];
-const storyAt = t => firstWhere(story.length, i => story[i].at > t) - 1;
-// during returns a range of messages that has all that were on their way within a stretch of time.
+const logAt = t => firstWhere(log.length, i => log[i].at > t) - 1;
+// during returns a range of messages that includes all that were under way between two times.
 const during = (t0, t1) => [firstWhere(messages.length, i => reach[i] >= t0), firstWhere(messages.length, i => messages[i].sent > t1)];
 
 function seconds(t, digits) { return (t / 1e6).toFixed(digits) + " s"; }
@@ -111,26 +112,26 @@ const shown = { heartbeat: true, append: true, vote: true, answers: true, lost: 
 const laneHeight = () => (diagram.height - axis - globalHeight()) / N;
 const laneTop = node => axis + globalHeight() + laneHeight() * node;
 const laneY = node => laneTop(node) + laneHeight() * .42;
-const globalRows = place(faults.filter(f => f.scope === everybody), 2);
+const globalRows = place(faults.filter(f => f.scope === allNodes), 2);
 const globalHeight = () => globalRows.length * 16;
 
 // place gives spans rows so that none hides another, as long as there are rows.
 function place(spans, most) {
   const out = [];
   for (const s of spans) {
-    let row = out.findIndex(r => r[r.length - 1].end + life.end / 400 < s.begin);
+    let row = out.findIndex(r => r[r.length - 1].end + run.end / 400 < s.begin);
     if (row < 0 && out.length < most) row = out.push([]) - 1;
     out[row < 0 ? most - 1 : row].push(s);
   }
   return out;
 }
-const laneRows = nodes.map((_, n) => place(faults.filter(f => f.scope !== everybody && (f.node === n || f.scope === oneLink && f.peer === n)), 3));
+const laneRows = nodes.map((_, n) => place(faults.filter(f => f.scope !== allNodes && (f.node === n || f.scope === oneLink && f.peer === n)), 3));
 
 function setView(begin, end) {
-  const least = 40, most = life.end * 1.04;
+  const least = 40, most = run.end * 1.04;
   const length = Math.min(Math.max(end - begin, least), most);
   begin = (begin + end - length) / 2;
-  begin = Math.min(Math.max(begin, -.02 * life.end), life.end * 1.02 - length);
+  begin = Math.min(Math.max(begin, -.02 * run.end), run.end * 1.02 - length);
   view.begin = begin;
   view.end = begin + length;
   refresh();
@@ -138,10 +139,10 @@ function setView(begin, end) {
 
 function zoom(factor, t) { setView(t - (t - view.begin) * factor, t + (view.end - t) * factor); }
 function pan(part) { const by = part * (view.end - view.begin); setView(view.begin + by, view.end + by); }
-function wholeLife() { setView(-.02 * life.end, 1.02 * life.end); }
+function wholeRun() { setView(-.02 * run.end, 1.02 * run.end); }
 
 function setCursor(t, pin = pinned) {
-  cursor = Math.min(Math.max(t, 0), life.end);
+  cursor = Math.min(Math.max(t, 0), run.end);
   pinned = pin;
   refresh();
 }
@@ -188,7 +189,7 @@ function drawDiagram() {
   drawFaults();
   labelMessages();
   nameSplits();
-  drawStory();
+  drawLog();
   drawMoments();
   c.restore();
   drawNames();
@@ -197,7 +198,7 @@ function drawDiagram() {
 function drawGrid() {
   const { c, width, height } = diagram;
   c.fillStyle = color.raised;
-  if (x(life.end) < width) c.fillRect(x(life.end), 0, width, height);
+  if (x(run.end) < width) c.fillRect(x(run.end), 0, width, height);
   const about = (view.end - view.begin) / (width - gutter) * 110;
   const power = 10 ** Math.floor(Math.log10(about));
   const step = Math.max(1, power * [1, 2, 5, 10].find(f => f * power >= about));
@@ -205,7 +206,7 @@ function drawGrid() {
   c.font = "11px system-ui, sans-serif";
   c.textAlign = "center";
   c.textBaseline = "middle";
-  for (let t = Math.max(0, Math.ceil(view.begin / step) * step); t <= Math.min(view.end, life.end); t += step) {
+  for (let t = Math.max(0, Math.ceil(view.begin / step) * step); t <= Math.min(view.end, run.end); t += step) {
     c.fillStyle = color.line;
     c.fillRect(Math.round(x(t)), axis - 5, 1, height - axis + 5);
     c.fillStyle = color.soft;
@@ -226,7 +227,7 @@ function drawSplits() {
   }
 }
 
-// nameSplits writes over everything, once for neighbours that are in one part, from whom they are cut off.
+// nameSplits labels each partition with the nodes that it is cut off from, once for adjacent lanes of one part.
 function nameSplits() {
   for (const s of splits) s.part.forEach((part, n) => {
     if (part === 0 || s.part[n - 1] === part) return;
@@ -242,7 +243,7 @@ const messageColor = m => m.bad ? color.bad : m.kind === "pre-vote" ? color.prev
 let thinned = 1, chosen = 0;
 // drawMessages draws the messages of a range, and when there are too many all votes and each second, fourth ... of the others.
 function drawMessages(from, to) {
-  const counts = [0, 0], strides = [1, 1]; // of those that matter more than others, and of those others
+  const counts = [0, 0], strides = [1, 1]; // of important messages, and of the others
   for (let i = from; i < to; i++) if (seen(messages[i])) counts[messages[i].important ? 0 : 1]++;
   counts.forEach((n, k) => { while (n / strides[k] > 700) strides[k] *= 2; });
   drawn = [];
@@ -357,15 +358,15 @@ function drawFault(f, top) {
   c.fillRect(left, top, right - left, 14);
   c.globalAlpha = 1;
   c.fillRect(left, top, 2, 14);
-  const words = f.scope === oneLink ? `${f.kind} ${whom(f)}` : f.kind;
+  const words = f.scope === oneLink ? `${f.kind} ${target(f)}` : f.kind;
   text(words, left, right, top + 7.5, fill, "10.5px system-ui, sans-serif") || text(f.kind, left, right, top + 7.5, fill, "10.5px system-ui, sans-serif");
-  spots.push({ left: left - 2, right: right + 2, top, bottom: top + 14, show: () => [`${f.kind}: ${whom(f)}`, `fault ${f.number}, level ${f.level} %, ${seconds(f.begin, 3)} to ${seconds(f.end, 3)}`] });
+  spots.push({ left: left - 2, right: right + 2, top, bottom: top + 14, show: () => [`${f.kind}: ${target(f)}`, `fault ${f.number}, level ${f.level} %, ${seconds(f.begin, 3)} to ${seconds(f.end, 3)}`] });
 }
 
-// drawStory marks above the lifelines where there is something to tell; crashes are crosses on them.
-function drawStory() {
-  for (let i = Math.max(0, storyAt(view.begin)); i < story.length && story[i].at <= view.end; i++) {
-    const l = story[i];
+// drawLog marks the lines of the log above the lifelines. Crashes are crosses on them.
+function drawLog() {
+  for (let i = Math.max(0, logAt(view.begin)); i < log.length && log[i].at <= view.end; i++) {
+    const l = log[i];
     if (l.node < 0 || l.fault) continue;
     const px = x(l.at), y = laneY(l.node);
     const top = drawMark(l.kind, stateAt(l.node, l.at).term, px, y);
@@ -373,7 +374,7 @@ function drawStory() {
   }
 }
 
-// drawMoments draws the times that matter to all: the end of the faults, of the life, and the cursor.
+// drawMoments draws the end of the faults, the end of the run, and the cursor.
 function drawMoments() {
   const { c, width, height } = diagram;
   const moment = (t, stroke, words, up = 9) => {
@@ -393,8 +394,8 @@ function drawMoments() {
     c.textAlign = px > width - 150 ? "right" : "left";
     c.fillText(words, px + (px > width - 150 ? -5 : 5), height - up);
   };
-  if (life.healed >= 0) moment(life.healed, color.good, "all faults end", 24);
-  moment(life.end, life.verdict ? color.bad : color.soft, life.verdict ? "a promise is broken" : " ");
+  if (run.healed >= 0) moment(run.healed, color.good, "all faults end", 24);
+  moment(run.end, run.verdict ? color.bad : color.soft, run.verdict ? "an invariant is broken" : " ");
   moment(cursor, color.ink);
   const digits = Math.min(6, Math.max(3, Math.ceil(8.5 - Math.log10(view.end - view.begin))));
   const words = seconds(cursor, digits);
@@ -421,11 +422,11 @@ function drawNames() {
   for (let n = 0; n < N; n++) drawName(nodes[n], stateAt(n, cursor), laneY(n));
 }
 
-// ---- The strip at the top: the whole life, and where the window is ----
+// ---- The strip at the top: the whole run, and where the window is ----
 
 function drawOverview() {
   const { c, width, height } = overview;
-  const ox = t => gutter + t / life.end * (width - gutter - 12);
+  const ox = t => gutter + t / run.end * (width - gutter - 12);
   c.fillStyle = color.raised;
   c.fillRect(0, 0, width, height);
   const top = 10, lane = Math.min(13, (height - top - 22) / N);
@@ -447,7 +448,7 @@ function drawOverview() {
       c.fillRect(ox(begin), y + 2, Math.max(ox(end) - ox(begin), state.role === "follower" ? 0 : 1.5), h);
     }
   }
-  for (const l of story) {
+  for (const l of log) {
     if (l.kind !== "crash" && l.kind !== "stop") continue;
     c.fillStyle = color.bad;
     c.fillRect(ox(l.at) - 1, top + l.node * lane, 2.5, lane - 1);
@@ -499,7 +500,7 @@ function showPanel() {
   showNodes();
   showFaults();
   showFlying();
-  showStory();
+  showLog();
 }
 
 const name = n => n < 0 ? "" : nodes[n];
@@ -524,11 +525,11 @@ function showFaults() {
   const split = splits.find(s => s.begin <= cursor && cursor < s.end);
   if (split) {
     const parts = [...new Set(split.part)].sort().map(p => nodes.filter((_, n) => split.part[n] === p).join(" "));
-    items.push(make("li", [make("b", "no way between  "), parts.join("  |  ")], "", "color: var(--faultNetwork)"));
+    items.push(make("li", [make("b", "partitioned  "), parts.join("  |  ")], "", "color: var(--faultNetwork)"));
   }
   for (const f of faults) {
     if (f.begin > cursor || f.end <= cursor) continue;
-    items.push(make("li", [make("b", f.kind, "", `color: var(${faultColor(f)})`), ` ${whom(f)} until ${seconds(f.end, 3)}, level ${f.level} %, fault ${f.number}`]));
+    items.push(make("li", [make("b", f.kind, "", `color: var(${faultColor(f)})`), ` ${target(f)} until ${seconds(f.end, 3)}, level ${f.level} %, fault ${f.number}`]));
   }
   fill(byId("faults"), ...(items.length ? items : [make("li", "nothing at this time", "", "color: var(--soft)")]));
 }
@@ -548,10 +549,10 @@ function showFlying() {
 }
 
 let listed = null, current = -2;
-function showStory() {
-  const list = byId("story").querySelector("ul");
+function showLog() {
+  const list = byId("log").querySelector("ul");
   if (!listed) {
-    listed = story.map(l => {
+    listed = log.map(l => {
       const about = l.peer >= 0 && !l.fault ? " " + name(l.peer) : "";
       const action = l.fault ? make("b", l.kind, "", `color: var(${faultColor(l.fault)})`) : make("b", l.kind + about, "", l.kind === "crash" || l.kind === "stop" ? "color: var(--bad)" : "");
       const item = make("li", [make("time", (l.at / 1e6).toFixed(4)), make("b", name(l.node)), make("span", l.fault || !l.fact ? [action, make("span", l.fact ? "  " + l.fact : "", "fact")] : [make("span", l.fact + " → ", "fact"), action])]);
@@ -560,7 +561,7 @@ function showStory() {
     });
     fill(list, ...listed);
   }
-  const now = storyAt(cursor);
+  const now = logAt(cursor);
   if (now === current) return;
   current = now;
   listed.forEach((item, i) => item.className = i === now ? "now" : i < now ? "past" : "");
@@ -595,7 +596,7 @@ function under(px, py) {
   }
   if (!best) return null;
   const m = pointed = best, there = stateAt(m.to, m.ended);
-  const end = m.fate !== arrived ? fates[m.fate] : `${((m.ended - m.sent) / 1e3).toFixed(3)} ms under way${there.up ? there.frozen ? "; the other one stands still" : "" : "; nobody runs there"}`;
+  const end = m.fate !== arrived ? fates[m.fate] : `${((m.ended - m.sent) / 1e3).toFixed(3)} ms under way${there.up ? there.frozen ? "; the receiver is frozen" : "" : "; the receiver is down"}`;
   return [describe(m), `sent ${seconds(m.sent, 6)}, ${end}`];
 }
 
@@ -642,7 +643,7 @@ function listen() {
   }, { passive: false });
 
   const strip = overview.canvas;
-  const overviewTime = e => (e.offsetX - gutter) / (overview.width - gutter - 12) * life.end;
+  const overviewTime = e => (e.offsetX - gutter) / (overview.width - gutter - 12) * run.end;
   const jump = e => { const t = overviewTime(e), half = (view.end - view.begin) / 2; setView(t - half, t + half); setCursor(t); };
   let held = false;
   strip.addEventListener("pointerdown", e => { strip.setPointerCapture(e.pointerId); held = true; jump(e); });
@@ -652,7 +653,7 @@ function listen() {
 
   const keys = {
     ArrowLeft: () => pan(-.15), ArrowRight: () => pan(.15), ArrowUp: () => zoom(1 / 1.6, cursor), ArrowDown: () => zoom(1.6, cursor),
-    "+": () => zoom(1 / 1.6, cursor), "=": () => zoom(1 / 1.6, cursor), "-": () => zoom(1.6, cursor), "0": wholeLife, Home: wholeLife,
+    "+": () => zoom(1 / 1.6, cursor), "=": () => zoom(1 / 1.6, cursor), "-": () => zoom(1.6, cursor), "0": wholeRun, Home: wholeRun,
     n: () => step(1), p: () => step(-1), e: () => nextElection(), h: () => toggle("heartbeat"), t: switchTheme, Escape: () => setCursor(cursor, false),
   };
   window.addEventListener("keydown", e => {
@@ -665,15 +666,15 @@ function listen() {
 }
 
 function step(by) {
-  let i = storyAt(cursor);
-  if (by < 0) while (i >= 0 && story[i].at >= cursor) i--;
+  let i = logAt(cursor);
+  if (by < 0) while (i >= 0 && log[i].at >= cursor) i--;
   else i++;
-  if (story[i]) goTo(story[i].at);
+  if (log[i]) goTo(log[i].at);
 }
 
 // nextElection shows the next election from a while before it to a while after it.
 function nextElection() {
-  const all = story.filter(l => l.kind === "start election");
+  const all = log.filter(l => l.kind === "start election");
   const l = all.find(l => l.at > cursor) || all[0];
   if (!l) return;
   setView(l.at - 6e3, l.at + 14e3);
@@ -692,7 +693,7 @@ function rememberPlace() {
   clearTimeout(timer);
   timer = setTimeout(() => {
     const s = t => (t / 1e6).toFixed(6).replace(/\.?0+$/, "") + "s";
-    const whole = view.begin <= 0 && view.end >= life.end;
+    const whole = view.begin <= 0 && view.end >= run.end;
     remembered = whole && !pinned ? "" : `#t=${s(Math.max(0, view.begin))}-${s(view.end)}` + (pinned ? `&at=${s(cursor)}` : "");
     if (location.hash !== remembered && (remembered || location.hash)) location.replace(remembered || "#");
   }, 400);
@@ -706,22 +707,22 @@ function readPlace() {
   };
   const [begin, end] = (place.get("t") || "").split("-").map(time);
   const at = time(place.get("at"));
-  if (begin < end) setView(begin, end); else wholeLife();
+  if (begin < end) setView(begin, end); else wholeRun();
   if (at >= 0) setCursor(at, true);
   else if (begin < end) setCursor((begin + end) / 2, false);
-  else setCursor(life.verdict ? life.end : life.end / 2, false); // whoever opens the page asks how it came to that
+  else setCursor(run.verdict ? run.end : run.end / 2, false); // a reader of a failed run starts at the failure
 }
 
 function showFrame() {
-  document.title = life.title;
-  byId("title").textContent = life.title;
-  byId("remarks").textContent = byId("remarks").title = (life.remarks || []).join("   ");
-  byId("kept").hidden = !!life.verdict;
-  byId("broken").hidden = !life.verdict;
-  byId("broken").textContent = life.verdict.split("\n")[0];
-  byId("broken").title = life.verdict;
+  document.title = run.title;
+  byId("title").textContent = run.title;
+  byId("remarks").textContent = byId("remarks").title = (run.remarks || []).join("   ");
+  byId("kept").hidden = !!run.verdict;
+  byId("broken").hidden = !run.verdict;
+  byId("broken").textContent = run.verdict.split("\n")[0];
+  byId("broken").title = run.verdict;
   const count = (n, what) => `${n.toLocaleString("en")} ${what}${n === 1 ? "" : "s"}`;
-  byId("facts").textContent = [count(N, "node"), seconds(life.end, 2), count(life.events, "event"), count(messages.length, "message"), count(faults.length, "fault")].join(", ");
+  byId("facts").textContent = [count(N, "node"), seconds(run.end, 2), count(run.events, "event"), count(messages.length, "message"), count(faults.length, "fault")].join(", ");
   const boxes = [["heartbeat", "heartbeats", "heartbeat"], ["append", "entries", "append"], ["vote", "votes", "vote"], ["answers", "answers", ""], ["lost", "what is lost", "bad"]];
   fill(byId("filters"), ...boxes.map(([group, words, tone]) => {
     const box = make("input");
@@ -735,7 +736,7 @@ function showFrame() {
   fill(byId("legend"), ...lifelineLegend(),
     tile("background: var(--apart1)", "cut off"),
     sign("✕", "bad", "crash, lost message"),
-    key("wheel", "zoom"), key("drag", "pan"), key("click", "pin"), key("n", ""), key("p", "next, previous line"), key("e", "next election"), key("0", "whole life"), key("h", "heartbeats"), key("t", "dark"));
+    key("wheel", "zoom"), key("drag", "pan"), key("click", "pin"), key("n", ""), key("p", "next, previous line"), key("e", "next election"), key("0", "whole run"), key("h", "heartbeats"), key("t", "dark"));
 }
 
 const switchTheme = startTheme(refresh);

@@ -1,18 +1,14 @@
-// Package sim is a world in which a cluster lives and dies: virtual time, a
-// network, clocks, faults, and judges who watch it all. One number, the seed,
-// decides everything that happens; the same seed leads to the same life, bit for
-// bit. The package knows bytes and integers; who plugs nodes into it gives them
-// meaning.
+// Package sim is a deterministic world for a cluster: virtual time, a network, clocks, faults and checks. One seed
+// decides everything, so the same seed gives the same run, bit for bit. The package knows only bytes and integers,
+// and its users plug in the nodes.
 //
-// A life has two phases. In the first, faults of many kinds come and go, and
-// nothing bad may happen ([Judge], [Oracle]). In the second all faults are over,
-// and something good must happen, soon.
+// A run has two phases. In the first, faults come and go, and [Judge] and [Oracle] check safety. In the second,
+// all faults have ended, and the cluster must soon make progress.
 //
-// Whoever wants to see a life has it recorded, as a page for a browser ([Trace]);
-// what a life does not need in order to fail is taken away by [Reduce] and [Least].
+// A [Trace] records a run as a page for a browser. [Reduce] and [Least] shrink a failing run.
 //
-// Everything runs on one goroutine: events in the order of their times, those of
-// equal times in the order in which they were made.
+// Everything runs on one goroutine. Events happen in the order of their times, and at equal times in the order in
+// which they were scheduled.
 package sim
 
 import (
@@ -24,38 +20,38 @@ import (
 	"time"
 )
 
-// World is virtual time, and what is to happen in it.
+// World is virtual time, and a queue of events.
 type World struct {
-	seed   uint64
-	now    time.Duration
-	queue  eventQueue
-	made   uint64 // events so far
-	done   int    // events that have happened
-	digest uint64 // of everything that was told
+	seed      uint64
+	now       time.Duration
+	queue     eventQueue
+	scheduled uint64 // events so far
+	done      int    // events that have happened
+	digest    uint64 // of all lines so far
 
-	// Tell, if set, sees every line of the story as it is told.
-	Tell func(at time.Duration, line Line)
+	// OnLine, if set, is called with each line of the log.
+	OnLine func(at time.Duration, line Line)
 
 	counts map[string]int
 	polls  []func() bool
 }
 
-// Line is a line of the story.
+// Line is a line of a run's log.
 type Line struct {
 	Kind string // constant
-	Node int    // whom it is about; -1: nobody
-	Peer int    // the other one, if there is one; -1: nobody
+	Node int    // -1: none
+	Peer int    // the other node; -1: none
 	Text string
 }
 
-// NewWorld returns a world at time 0 in which nothing is to happen.
+// NewWorld returns a world at time 0, without events.
 func NewWorld(seed uint64) *World {
 	h := fnv.New64a()
 	return &World{seed: seed, digest: h.Sum64(), counts: map[string]int{}}
 }
 
-// Random returns a source of randomness of its own for a purpose, so that more
-// use of one does not change the others.
+// Random returns a separate source of random numbers for a purpose, so that more use of one does not change the
+// others.
 func (w *World) Random(purpose string) *rand.Rand {
 	h := fnv.New64a()
 	h.Write([]byte(purpose))
@@ -68,38 +64,38 @@ func (w *World) Now() time.Duration { return w.now }
 // Events returns how many events have happened.
 func (w *World) Events() int { return w.done }
 
-// Event is something that is to happen.
+// Event is a scheduled call.
 type Event struct {
 	world  *World
 	at     time.Duration
 	number uint64
-	place  int // in the queue; -1: it has happened, or never will
+	index  int // in the queue; -1: it has happened, or never will
 	happen func()
 }
 
 // Cancel keeps the event from happening, if it has not happened yet.
 func (e *Event) Cancel() {
-	if e.place >= 0 {
-		heap.Remove(&e.world.queue, e.place)
+	if e.index >= 0 {
+		heap.Remove(&e.world.queue, e.index)
 	}
 }
 
-// Reset has the event happen after another while, also if it has happened already.
+// Reset schedules the event again, d from now, even if it has already happened.
 func (e *Event) Reset(d time.Duration) {
 	w := e.world
-	w.made++
-	e.at, e.number = w.now+max(0, d), w.made
-	if e.place < 0 {
+	w.scheduled++
+	e.at, e.number = w.now+max(0, d), w.scheduled
+	if e.index < 0 {
 		heap.Push(&w.queue, e)
 	} else {
-		heap.Fix(&w.queue, e.place)
+		heap.Fix(&w.queue, e.index)
 	}
 }
 
-// After has something happen after a while.
+// After schedules a call of happen, d from now.
 func (w *World) After(d time.Duration, happen func()) *Event {
-	w.made++
-	e := &Event{world: w, at: w.now + max(0, d), number: w.made, happen: happen}
+	w.scheduled++
+	e := &Event{world: w, at: w.now + max(0, d), number: w.scheduled, happen: happen}
 	heap.Push(&w.queue, e)
 	return e
 }
@@ -120,8 +116,7 @@ func (w *World) poll() {
 	w.polls = w.polls[:kept]
 }
 
-// RunUntil lets everything happen up to a time, or until stop says so after an
-// event.
+// RunUntil runs the events up to a time, or until stop returns true after one.
 func (w *World) RunUntil(end time.Duration, stop func() bool) {
 	for len(w.queue) > 0 && w.queue[0].at <= end {
 		e := heap.Pop(&w.queue).(*Event)
@@ -136,15 +131,14 @@ func (w *World) RunUntil(end time.Duration, stop func() bool) {
 	w.now = max(w.now, end)
 }
 
-// Count counts that something of a kind happened: who trusts a world wants to
-// know what it went through.
+// Count counts an event of a kind, so that a test can check which cases it has reached.
 func (w *World) Count(kind string) { w.counts[kind]++ }
 
 // Counts returns how often things happened.
 func (w *World) Counts() map[string]int { return w.counts }
 
-// Note adds a line to the story. Its digest depends on every line and its time.
-func (w *World) Note(line Line) {
+// Log adds a line to the log. The digest depends on every line and its time.
+func (w *World) Log(line Line) {
 	var b [24]byte
 	binary.BigEndian.PutUint64(b[:], w.digest)
 	binary.BigEndian.PutUint64(b[8:], uint64(w.now))
@@ -155,12 +149,12 @@ func (w *World) Note(line Line) {
 	h.Write([]byte(line.Kind))
 	h.Write([]byte(line.Text))
 	w.digest = h.Sum64()
-	if w.Tell != nil {
-		w.Tell(w.now, line)
+	if w.OnLine != nil {
+		w.OnLine(w.now, line)
 	}
 }
 
-// Digest stands for the whole story so far: equal digests, equal stories.
+// Digest returns a hash of the log so far.
 func (w *World) Digest() string { return fmt.Sprintf("%016x", w.digest) }
 
 // eventQueue is a heap by time and number.
@@ -172,10 +166,10 @@ func (q eventQueue) Less(i, j int) bool {
 }
 func (q eventQueue) Swap(i, j int) {
 	q[i], q[j] = q[j], q[i]
-	q[i].place, q[j].place = i, j
+	q[i].index, q[j].index = i, j
 }
 func (q *eventQueue) Push(e any) {
-	e.(*Event).place = len(*q)
+	e.(*Event).index = len(*q)
 	*q = append(*q, e.(*Event))
 }
 func (q *eventQueue) Pop() any {
@@ -183,6 +177,6 @@ func (q *eventQueue) Pop() any {
 	e := old[len(old)-1]
 	old[len(old)-1] = nil
 	*q = old[:len(old)-1]
-	e.place = -1
+	e.index = -1
 	return e
 }

@@ -18,7 +18,7 @@ type operation struct {
 	Command  string        `json:"command"`
 	Outcome  string        `json:"outcome"`
 	Index    uint64        `json:"index"`
-	Response string        `json:"response"` // of one that is done: the value before; empty: a put did not tell it
+	Response string        `json:"response"` // of one that is done: the value before; empty if a put did not return it
 
 	command command
 }
@@ -38,8 +38,7 @@ const (
 //	ID cas KEY OLD VALUE  set it if its value is OLD
 type command struct{ id, verb, key, old, value string }
 
-// readHistory reads all operations, and believes no line that it does not
-// understand in full.
+// readHistory reads all operations. It rejects any line that it does not fully understand.
 func readHistory(r io.Reader) ([]operation, error) {
 	decoder := json.NewDecoder(r)
 	decoder.DisallowUnknownFields()
@@ -51,7 +50,7 @@ func readHistory(r io.Reader) ([]operation, error) {
 			break
 		}
 		if err == nil {
-			err = op.understand()
+			err = op.parse()
 		}
 		if err != nil {
 			return nil, fmt.Errorf("operation %d: %w", len(operations)+1, err)
@@ -64,8 +63,8 @@ func readHistory(r io.Reader) ([]operation, error) {
 	return operations, nil
 }
 
-// understand checks an operation, and takes its command apart.
-func (op *operation) understand() (err error) {
+// parse validates an operation, and parses its command.
+func (op *operation) parse() (err error) {
 	switch op.Outcome {
 	case done:
 		if op.Return < op.Call {
@@ -73,7 +72,7 @@ func (op *operation) understand() (err error) {
 		}
 	case refused, unknown, pending:
 	default:
-		return fmt.Errorf("%q is no outcome", op.Outcome)
+		return fmt.Errorf("%q is not an outcome", op.Outcome)
 	}
 	op.command, err = parseCommand(op.Command)
 	if err == nil && op.Outcome == done && op.Response == "" && op.command.verb != "put" {
@@ -92,6 +91,6 @@ func parseCommand(s string) (command, error) {
 	case len(words) == 5 && words[1] == "cas":
 		return command{id: words[0], verb: "cas", key: words[2], old: words[3], value: words[4]}, nil
 	default:
-		return command{}, fmt.Errorf("%q is no command", s)
+		return command{}, fmt.Errorf("%q is not a command", s)
 	}
 }

@@ -22,8 +22,8 @@ func check(c checker, args ...string) (string, error) {
 	return out.String(), err
 }
 
-// written writes a history.
-func written(t *testing.T, content string) string {
+// writeHistory writes a history to a file, and returns its name.
+func writeHistory(t *testing.T, content string) string {
 	name := filepath.Join(t.TempDir(), "history.jsonl")
 	require.NoError(t, os.WriteFile(name, []byte(content), 0o666))
 	return name
@@ -37,8 +37,7 @@ func TestUnknownOutcomesAreLegal(t *testing.T) {
 	require.Regexp(t, `^1 histories, 12 operations, 5 of them of unknown outcome and 1 refused: 2 registers in \S+\n$`, out)
 }
 
-// Each of these histories is wrong in one point of register k0, and would be right
-// if that were told differently.
+// Each of these histories is wrong in one detail of register k0, and is legal once that detail is corrected.
 func TestIllegalHistoriesAreFound(t *testing.T) {
 	for _, test := range []struct{ name, wrong, right string }{
 		{"lost_write", `"1.1 put k0 2","outcome":"done"`, `"1.1 put k0 2","outcome":"unknown"`},
@@ -55,20 +54,20 @@ func TestIllegalHistoriesAreFound(t *testing.T) {
 			history, err := os.ReadFile(name)
 			require.NoError(t, err)
 			require.Equal(t, 1, strings.Count(string(history), test.wrong))
-			_, err = check(checker{}, written(t, strings.Replace(string(history), test.wrong, test.right, 1)))
+			_, err = check(checker{}, writeHistory(t, strings.Replace(string(history), test.wrong, test.right, 1)))
 			require.NoError(t, err)
 		})
 	}
 }
 
 // A write may say nothing of the value before.
-func TestPutNeedNotTellTheValueBefore(t *testing.T) {
+func TestPutMayOmitThePreviousValue(t *testing.T) {
 	const history = `{"call":1,"return":2,"command":"1.1 put k 1","outcome":"done"}
 {"call":3,"return":4,"command":"1.2 put k 2","outcome":"done"}
 {"call":5,"return":6,"command":"1.3 get k","outcome":"done","response":"%s"}`
-	_, err := check(checker{}, written(t, fmt.Sprintf(history, "2")))
+	_, err := check(checker{}, writeHistory(t, fmt.Sprintf(history, "2")))
 	require.NoError(t, err)
-	_, err = check(checker{}, written(t, fmt.Sprintf(history, "1")))
+	_, err = check(checker{}, writeHistory(t, fmt.Sprintf(history, "1")))
 	require.ErrorContains(t, err, "1 are not linearizable")
 }
 
@@ -81,7 +80,7 @@ func TestDirectoryIsCheckedToItsEnd(t *testing.T) {
 }
 
 func TestNothingToCheckIsAnError(t *testing.T) {
-	for _, args := range [][]string{{}, {t.TempDir()}, {"testdata", t.TempDir()}, {"testdata/none.jsonl"}, {written(t, "")}} {
+	for _, args := range [][]string{{}, {t.TempDir()}, {"testdata", t.TempDir()}, {"testdata/none.jsonl"}, {writeHistory(t, "")}} {
 		_, err := check(checker{}, args...)
 		require.Error(t, err, "%q", args)
 	}
@@ -94,38 +93,38 @@ func TestMalformedLinesAreErrors(t *testing.T) {
 		{good, `words`, "invalid character 'w'"},
 		{`"call":3`, `"call":"3"`, "cannot unmarshal string"},
 		{`"node"`, `"place"`, `unknown field "place"`},
-		{`"done"`, `"fine"`, `"fine" is no outcome`},
-		{`"outcome":"done",`, ``, `"" is no outcome`},
+		{`"done"`, `"fine"`, `"fine" is not an outcome`},
+		{`"outcome":"done",`, ``, `"" is not an outcome`},
 		{`"return":4`, `"return":2`, "it returned at 2, and was called at 3"},
 		{`,"response":"-"`, ``, "it is done, and has no response"},
-		{`1.1 get k`, ``, `"" is no command`},
-		{`1.1 get k`, `1.1 get k v`, `"1.1 get k v" is no command`},
-		{`1.1 get k`, `1.1 put k`, `"1.1 put k" is no command`},
-		{`1.1 get k`, `1.1 cas k 1`, `"1.1 cas k 1" is no command`},
-		{`1.1 get k`, `1.1 del k`, `"1.1 del k" is no command`},
+		{`1.1 get k`, ``, `"" is not a command`},
+		{`1.1 get k`, `1.1 get k v`, `"1.1 get k v" is not a command`},
+		{`1.1 get k`, `1.1 put k`, `"1.1 put k" is not a command`},
+		{`1.1 get k`, `1.1 cas k 1`, `"1.1 cas k 1" is not a command`},
+		{`1.1 get k`, `1.1 del k`, `"1.1 del k" is not a command`},
 	} {
 		require.Contains(t, good, test.old)
-		name := written(t, good+"\n"+strings.Replace(good, test.old, test.new, 1)+"\n")
+		name := writeHistory(t, good+"\n"+strings.Replace(good, test.old, test.new, 1)+"\n")
 		_, err := check(checker{}, name)
 		require.ErrorContains(t, err, name+": operation 2: ")
 		require.ErrorContains(t, err, test.want)
 	}
 }
 
-// With 40 writes that may have happened, in any order, it takes for ever to find
-// out that none of them explains what was read.
+// With 40 writes that may have happened in any order, the search for an explanation of the read does not end in
+// time.
 func TestUndecidedIsNotPassed(t *testing.T) {
 	var history strings.Builder
 	for i := range 40 {
 		fmt.Fprintf(&history, `{"call":1,"command":"1.%d put k %d","outcome":"unknown"}`+"\n", i, i)
 	}
 	history.WriteString(`{"call":1,"return":2,"command":"2.1 get k","outcome":"done","response":"none of these"}`)
-	out, err := check(checker{timeout: time.Millisecond}, written(t, history.String()))
+	out, err := check(checker{timeout: time.Millisecond}, writeHistory(t, history.String()))
 	require.EqualError(t, err, "of 1 registers 0 are not linearizable, and 1 are undecided")
 	require.Contains(t, out, "register k is undecided after 1ms\n")
 }
 
-func TestPagesAreDrawnOfWhatIsWrong(t *testing.T) {
+func TestPagesAreDrawnForIllegalRegisters(t *testing.T) {
 	pages := filepath.Join(t.TempDir(), "new", "directory")
 	out, err := check(checker{html: pages}, "testdata/stale_read.jsonl", "testdata/unknown_outcomes.jsonl")
 	require.Error(t, err)
@@ -139,7 +138,7 @@ func TestPagesAreDrawnOfWhatIsWrong(t *testing.T) {
 	require.Len(t, entries, 1)
 }
 
-// No two calls of a row overlap, not even in a moment.
+// No two calls of a row overlap, even at their ends.
 func TestRowsHoldOneCallAtATime(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 1))
 	for range 100 {
@@ -156,9 +155,9 @@ func TestRowsHoldOneCallAtATime(t *testing.T) {
 	}
 }
 
-// The verdict is that of the definition, on histories small enough to try every
-// order, with what is unknown happening or not.
-func TestVerdictIsThatOfTheDefinition(t *testing.T) {
+// The verdict agrees with the definition, on histories small enough to try every order. An operation of unknown
+// outcome may happen or not.
+func TestVerdictAgreesWithTheDefinition(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	verdicts := map[bool]int{}
 	for range 20_000 {
@@ -173,7 +172,7 @@ func TestVerdictIsThatOfTheDefinition(t *testing.T) {
 	require.Greater(t, verdicts[false], 2000)
 }
 
-// randomHistory makes up what clients saw of a register, right or wrong.
+// randomHistory returns a history of one register, which may be illegal.
 func randomHistory(random *rand.Rand, length int) []operation {
 	history := make([]operation, length)
 	value := func() string { return fmt.Sprint(random.IntN(2)) }
@@ -184,16 +183,15 @@ func randomHistory(random *rand.Rand, length int) []operation {
 		op.Outcome = []string{done, done, done, refused, unknown, pending}[random.IntN(6)]
 		op.Response = []string{"-", "0", "1"}[random.IntN(3)]
 		op.Command = []string{"1 get k", "1 put k " + value(), "1 cas k " + value() + " " + value()}[random.IntN(3)]
-		if err := op.understand(); err != nil {
+		if err := op.parse(); err != nil {
 			panic(err)
 		}
 	}
 	return history
 }
 
-// linearizable reports whether the operations can happen one after the other, from
-// a value of the register on. The first may be any that was not called after
-// another one had returned; those that are not done may be left over.
+// linearizable reports whether the operations can happen one after the other, starting from a value. The first may
+// be any that was not called after another had returned. Those that are not done may be left out.
 func linearizable(left []operation, value string) bool {
 	over := true
 	for i, op := range left {

@@ -5,13 +5,11 @@
 //
 //	go run . [-timeout 30s] [-html DIR] DIR|FILE...
 //
-// It takes the word of nobody but the clients: when they called, what for, when
-// they had an answer, and which. It does not know in what order the cluster
-// applied their commands, and shares no code with those who wrote the history; so
-// it is a second opinion on the order that they found.
+// It uses only what the clients saw: each call and its response, with their times. It does not know the order in
+// which the cluster applied the commands, and shares no code with the programs that wrote the history. So it is an
+// independent check of the order that they found.
 //
-// It fails if a history is not linearizable, and also if it could not find out in
-// time, cannot be read, or if there is none.
+// It fails if a history is not linearizable, cannot be decided in time or cannot be read, or if there is none.
 package main
 
 import (
@@ -67,8 +65,8 @@ func (c *checker) run(args []string) error {
 	return nil
 }
 
-// find returns the files that are meant: those named, and the histories in the
-// directories named. To have checked nothing is not to have found nothing wrong.
+// find returns the named files, and the histories in the named directories. Finding none is an error, so that
+// checking nothing cannot pass.
 func find(args []string) ([]string, error) {
 	if len(args) == 0 {
 		return nil, errors.New("name histories, or directories of them")
@@ -100,8 +98,8 @@ func find(args []string) ([]string, error) {
 	return names, nil
 }
 
-// check checks the registers of one history, each for itself: a history is
-// linearizable if and only if each of its registers is.
+// check checks each register of a history separately. A history is linearizable if and only if each of its
+// registers is.
 func (c *checker) check(name string) error {
 	registers, err := c.read(name)
 	if err != nil {
@@ -148,9 +146,8 @@ func (c *checker) read(name string) ([]register, error) {
 	return registersOf(operations), nil
 }
 
-// draw writes a page, if there are to be pages, that shows how far an order of the
-// operations could be found. That search keeps much more than one that only
-// decides, so it is made for those that need it.
+// draw writes a page that shows how far an order of the operations could be found, if -html is set. That search
+// needs much more memory than a plain check, so it runs only for failures.
 func (c *checker) draw(name string, r register) error {
 	if c.html == "" {
 		return nil

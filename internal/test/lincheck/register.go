@@ -10,8 +10,7 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// register is what clients did with one register, as the checker of
-// linearizability wants it.
+// register holds the operations on one register, in porcupine's form.
 type register struct {
 	key   string
 	calls []porcupine.Operation
@@ -23,13 +22,12 @@ const never = math.MaxInt64
 // anything is the answer to a call that got none.
 const anything = ""
 
-// registersOf sorts the operations of a history by register. What was refused is
-// left out: nobody may see anything of it.
+// registersOf groups the operations of a history by register. Refused operations are left out, because they must
+// have no visible effect.
 //
-// Where the outcome is unknown, the answer may be anything, and the moment at
-// which it happened any one from the call on. That it has not happened at all needs
-// no choice of its own: it is the same as to happen after everything else, where
-// nobody sees it. If it only reads, it is left out too: nobody sees it anywhere.
+// An operation of unknown outcome may have any response, and may happen at any time after its call. Never
+// happening needs no special case, because it equals happening after everything else. A read of unknown outcome
+// has no effect, so it is left out too.
 func registersOf(operations []operation) []register {
 	calls := map[string][]porcupine.Operation{}
 	for _, op := range operations {

@@ -79,7 +79,8 @@ func TestEveryButton(t *testing.T) {
 				return picture(600) !== picture(30);
 			})($("#span"))`)
 			b.checkLayouts("buttons-" + role)
-			require.Empty(t, b.eval(`[...document.querySelectorAll("button")].map(e => e.textContent).filter(name => !pressed.has(name)).join()`), "buttons that were not pressed")
+			require.Empty(t, b.eval(`[...document.querySelectorAll("button")].map(e => e.textContent).filter(name => !pressed.has(name)).join()`),
+				"buttons that were not pressed")
 		})
 	}
 }

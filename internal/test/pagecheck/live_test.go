@@ -33,7 +33,8 @@ func (b *tab) awaitHeadline(state, finding string) {
 // awaitButtons waits until exactly these buttons of a part are on.
 func (b *tab) awaitButtons(part, names string) {
 	b.t.Helper()
-	b.await(`(part => part && [...part.querySelectorAll(".buttons button")].filter(e => %s).map(e => e.firstChild.data).join() === %q)($(%q))`, isOn, names, part)
+	b.await(`(part => part && [...part.querySelectorAll(".buttons button")].filter(e => %s).map(e => e.firstChild.data).join() === %q)($(%q))`,
+		isOn, names, part)
 }
 
 // awaitBackup waits for a download, checks that it can be restored, and removes it.

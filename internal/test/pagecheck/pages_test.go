@@ -128,14 +128,14 @@ func TestTracePageDraws(t *testing.T) {
 	world.After(time.Second, func() {
 		trace.Show(0, sim.State{Up: true, Role: "leader", Term: 3})
 		trace.Show(1, sim.State{Up: true, Frozen: true, Role: "follower", Term: 3})
-		world.Note(sim.Line{Kind: "become leader", Peer: -1, Text: markup})
+		world.Log(sim.Line{Kind: "become leader", Peer: -1, Text: markup})
 		network.Send(0, 1, "entries", func() {})
 	})
 	world.RunUntil(3*time.Second, func() bool { return false })
 	var page strings.Builder
-	require.NoError(t, trace.WritePage(&page, "a life", nil, nil))
+	require.NoError(t, trace.WritePage(&page, "a run", nil, nil))
 	b := open(t, serve(t, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, page.String()) }))
-	b.awaitText("#story", shownMarkup)
+	b.awaitText("#log", shownMarkup)
 	b.awaitLeaderBand()
 	b.click("#theme")
 	b.awaitLeaderBand()

@@ -17,10 +17,8 @@ import (
 	"github.com/raft/raft/internal/store"
 )
 
-// Backups in a simulation.
-
-// Backup has a node do what [Node.Backup] does.
-func (m simMachines) Backup(i int) {
+// Backup does what raft.Node.Backup does, and checks the result.
+func (m injector) Backup(i int) {
 	n := m.node(i)
 	if n.driver == nil {
 		return
@@ -33,42 +31,42 @@ func (m simMachines) Backup(i int) {
 		switch _, err := r.CopyBackup(context.Background(), &stream, job); {
 		case errors.Is(err, proto.ErrStopped) && r.HasStopped(),
 			errors.Is(err, proto.ErrNotLeader) && r.Probe().IsBetweenDisks(),
-			errors.Is(err, errSimMachine),
+			errors.Is(err, errMachine),
 			errors.Is(err, store.ErrStateReplaced) && n.restores > restores:
 			n.world.Count("backups that were interrupted")
 			return
 		}
 		if err := n.checkBackup(bytes.NewReader(stream.Bytes()), applied); err != nil {
-			n.judge.Accuse("backups are consistent", "that of %s: %v", n.id, err)
+			n.judge.Failf("backups are consistent", "that of %s: %v", n.id, err)
 			return
 		}
 		n.world.Count("backups checked")
 		m.planRestores(stream.Bytes())
 	}
-	if err := r.BeginBackup(simBackup{job, check}); err != nil {
-		n.judge.Accuse("backups are consistent", "%s runs, and refuses one: %v", n.id, err)
+	if err := r.BeginBackup(checkedBackup{job, check}); err != nil {
+		n.judge.Failf("backups are consistent", "%s runs, and refuses one: %v", n.id, err)
 	}
 }
 
-// simBackup is a backup that is read once all of it is written.
-type simBackup struct {
+// checkedBackup calls read once the whole backup is written.
+type checkedBackup struct {
 	*replica.BackupJob
 	read func()
 }
 
-func (b simBackup) End(index proto.Index, err error) {
+func (b checkedBackup) End(index proto.Index, err error) {
 	b.BackupJob.End(index, err)
 	b.read()
 }
 
 // checkBackup requires that a backup has the state and the sessions of exactly its index.
-func (n *simNode) checkBackup(stream io.Reader, atLeast proto.Index) error {
+func (n *node) checkBackup(stream io.Reader, atLeast proto.Index) error {
 	r, err := backup.NewReader(stream)
 	if err != nil {
 		return err
 	}
 	var m proto.BackupMetadata
-	var state simState
+	var state machineSnapshot
 	data, err := io.ReadAll(r)
 	if err = errors.Join(err, m.Unmarshal(r.Metadata), json.Unmarshal(data, &state)); err != nil {
 		return err
@@ -79,7 +77,10 @@ func (n *simNode) checkBackup(stream io.Reader, atLeast proto.Index) error {
 	if n.settings.durable {
 		m.Sessions = withoutReplies(m.Sessions)
 	}
-	return errors.Join(n.oracle.Restored(n.number, state.Applied, sim.StoreOf(state.Values)), n.oracle.Sessions(n.number, uint64(m.Index), m.Sessions))
+	return errors.Join(
+		n.oracle.Restored(n.number, state.Applied, sim.StoreOf(state.Values)),
+		n.oracle.Sessions(n.number, uint64(m.Index), m.Sessions),
+	)
 }
 
 // isSnapshot reports whether a file is a snapshot that was not set aside.

@@ -14,10 +14,10 @@ import (
 	"github.com/raft/raft/internal/sim"
 )
 
-// The calls of a Node that block, in a simulation. They take the same steps, and poll the channels
-// on which a goroutine would wait.
+// This file has the blocking calls of a raft.Node. They take the same steps, and poll the channels on which a
+// goroutine would wait.
 
-// endedContext is the context of a caller whose time is over.
+// endedContext is the context of a caller that has timed out.
 var endedContext = func() context.Context {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
@@ -36,17 +36,17 @@ func isReady(c <-chan struct{}) bool {
 
 // block calls step after every event, until it reports that the call has ended. If the process ends
 // first, block calls lost. A replica that stops in order must end all calls.
-func (n *simNode) block(timeout time.Duration, step func(expired bool) bool, lost func()) {
-	r, life, expired := n.replica, n.life, false
+func (n *node) block(timeout time.Duration, step func(expired bool) bool, lost func()) {
+	r, epoch, expired := n.replica, n.epoch, false
 	timer := n.world.After(timeout, func() { expired = true })
 	n.world.Poll(func() bool {
-		runs := n.replica == r && n.life == life
+		runs := n.replica == r && n.epoch == epoch
 		switch {
 		case step(expired && runs):
 		case runs:
 			return false
 		case r.HasStopped():
-			n.judge.Accuse("every call ends", "%s has stopped, and a caller still waits", r.ID())
+			n.judge.Failf("every call ends", "%s has stopped, and a caller still waits", r.ID())
 		default:
 			lost()
 		}
@@ -56,15 +56,15 @@ func (n *simNode) block(timeout time.Duration, step func(expired bool) bool, los
 }
 
 // hasCallers reports whether the node holds anything for a read or for a command in its queue.
-func (n *simNode) hasCallers() bool {
+func (n *node) hasCallers() bool {
 	if n.driver == nil {
 		return false
 	}
 	return n.driver.HasReads() || n.replica.Inbox.Queued() > 0 || n.replica.Probe().PendingBytes() != 0
 }
 
-// proposeAndWait does what [Node.propose] does.
-func (n *simNode) proposeAndWait(data []byte, timeout time.Duration, done func(proto.Result, error)) {
+// proposeAndWait does what raft.Node.Propose does on one node.
+func (n *node) proposeAndWait(data []byte, timeout time.Duration, done func(proto.Result, error)) {
 	q, w := n.replica.Inbox, replica.NewWaiter()
 	var room *replica.RoomWaiter
 	err := q.Enqueue(proto.EntryCommand, data, w)
@@ -106,12 +106,12 @@ func (n *simNode) proposeAndWait(data []byte, timeout time.Duration, done func(p
 
 // What a client may append to a command. The state machine removes it.
 const (
-	simAsError = "!" // the state machine returns its response as an error
-	simPadding = " " // up to LargeCommand bytes
+	errorSuffix = "!" // the state machine returns its response as an error
+	padding     = " " // up to LargeCommand bytes
 )
 
 // largestProposal returns what a large command counts against the bounds, or 0 if there are none.
-func (s simSettings) largestProposal() int {
+func (s runSettings) largestProposal() int {
 	if s.largest == 0 {
 		return 0
 	}
@@ -119,14 +119,14 @@ func (s simSettings) largestProposal() int {
 }
 
 // submit proposes a command as a caller of Propose does. It does not follow the leader.
-func (c *simClient) submit(n *simNode, op *sim.Operation, timeout time.Duration, ended func()) {
+func (c *client) submit(n *node, op *sim.Operation, timeout time.Duration, ended func()) {
 	r, data := n.replica, op.Command
 	asError := c.random.IntN(10) == 0
 	if asError {
-		data += simAsError
+		data += errorSuffix
 	}
 	if c.settings.largest > 0 && c.random.IntN(30) == 0 {
-		data += strings.Repeat(simPadding, c.settings.largest-len(data))
+		data += strings.Repeat(padding, c.settings.largest-len(data))
 	}
 	n.proposeAndWait([]byte(data), timeout, func(result proto.Result, err error) {
 		var refusal *proto.ApplyError
@@ -135,9 +135,9 @@ func (c *simClient) submit(n *simNode, op *sim.Operation, timeout time.Duration,
 			result.Response, err = []byte(refusal.Err.Error()), nil
 			c.world.Count("errors of state machines returned")
 		case isRefusal || asError && err == nil:
-			c.judge.Accuse("exact outcomes", "%q, whose response is an error: %v, ends with %+v and %v", op.Command, asError, result, err)
+			c.judge.Failf("exact outcomes", "%q, whose response is an error: %v, ends with %+v and %v", op.Command, asError, result, err)
 		}
-		n.conclude(op, result, err)
+		n.recordOutcome(op, result, err)
 		if err == nil && len(data) >= replica.LargeCommand {
 			c.world.Count("large commands done")
 		}
@@ -148,8 +148,8 @@ func (c *simClient) submit(n *simNode, op *sim.Operation, timeout time.Duration,
 	})
 }
 
-// read does what [Node.Read] does. The error of its context is errSimTimeout.
-func (n *simNode) read(options proto.ReadOptions, timeout time.Duration, done func(proto.Index, error)) {
+// read does what raft.Node.Read does. The error of its context is errTimeout.
+func (n *node) read(options proto.ReadOptions, timeout time.Duration, done func(proto.Index, error)) {
 	switch index, ok := n.replica.ReadByLease(options); {
 	case ok:
 		n.world.Count("reads without a turn")
@@ -161,20 +161,20 @@ func (n *simNode) read(options proto.ReadOptions, timeout time.Duration, done fu
 	}
 }
 
-// simOutcome is how a wait has ended.
-type simOutcome struct {
+// waitResult is the result of a wait for an index.
+type waitResult struct {
 	index proto.Index
 	err   error
 }
 
-// readAlone does what [Node.Read] does for a read that shares no group.
-func (n *simNode) readAlone(options proto.ReadOptions, timeout time.Duration, done func(proto.Index, error)) {
-	var end *simOutcome
+// readAlone is read for a read that shares no group.
+func (n *node) readAlone(options proto.ReadOptions, timeout time.Duration, done func(proto.Index, error)) {
+	var end *waitResult
 	cancel := n.replica.ReadAlone(options, func(index proto.Index, err error) {
 		if end != nil {
-			n.judge.Accuse("every call ends once", "a read on %s ends with %v, and again with %v", n.id, end.err, err)
+			n.judge.Failf("every call ends once", "a read on %s ends with %v, and again with %v", n.id, end.err, err)
 		}
-		end = &simOutcome{index, err}
+		end = &waitResult{index, err}
 	})
 	if end != nil {
 		done(end.index, end.err)
@@ -186,16 +186,16 @@ func (n *simNode) readAlone(options proto.ReadOptions, timeout time.Duration, do
 			done(end.index, end.err)
 		case expired:
 			cancel()
-			done(0, errSimTimeout)
+			done(0, errTimeout)
 		}
 		return end != nil || expired
-	}, func() { done(0, errSimTimeout) })
+	}, func() { done(0, errTimeout) })
 }
 
-// readTogether does what [Node.readTogether] does.
-func (n *simNode) readTogether(level proto.ReadLevel, timeout time.Duration, done func(proto.Index, error)) {
+// readTogether is read for a read that shares a group.
+func (n *node) readTogether(level proto.ReadLevel, timeout time.Duration, done func(proto.Index, error)) {
 	q := n.replica.Inbox
-	g, soon, err := q.JoinRead(level)
+	g, wakesSoon, err := q.JoinRead(level)
 	if err != nil {
 		done(0, err)
 		return
@@ -203,34 +203,34 @@ func (n *simNode) readTogether(level proto.ReadLevel, timeout time.Duration, don
 	if n.replica.Probe().Readers(g) > 1 {
 		n.world.Count("reads that shared a group")
 	}
-	asleep := simSleep{simNode: n, turn: n.turns, at: n.clock.Now()}
+	asleep := groupWait{node: n, turn: n.turns, at: n.clock.Now()}
 	n.block(timeout, func(expired bool) bool {
 		switch woken := isReady(g.Woken); {
 		case woken && (g.Ended == nil || isReady(g.Ended)):
 			done(g.Index, g.Err)
 			return true
-		case soon && !woken:
+		case wakesSoon && !woken:
 			asleep.check()
 			return false
 		case expired:
 			q.LeaveGroup(g)
-			done(0, errSimTimeout)
+			done(0, errTimeout)
 		}
 		return expired
-	}, func() { done(0, errSimTimeout) })
+	}, func() { done(0, errTimeout) })
 }
 
-// simSleep is the time in which a reader waits for its group alone, and cannot see its context end.
-// It is measured in turns that are ReadDelay apart, because a process may stand still.
-type simSleep struct {
-	*simNode
+// groupWait is the time in which a reader waits only for its group, and cannot see its context end. It is measured
+// in turns that are ReadDelay apart, because a process may be frozen.
+type groupWait struct {
+	*node
 	turn  int
 	at    time.Duration
 	spans int
 }
 
 // check allows for two waits of ReadDelay, in the inbox and in the driver, and for a turn before each.
-func (s *simSleep) check() {
+func (s *groupWait) check() {
 	if s.turns == s.turn {
 		return
 	}
@@ -240,22 +240,22 @@ func (s *simSleep) check() {
 		s.spans++
 	}
 	if s.spans > 4 {
-		s.judge.Accuse("slow readers are woken", "a reader on %s still cannot see its context", s.id)
+		s.judge.Failf("slow readers are woken", "a reader on %s still cannot see its context", s.id)
 	}
 }
 
-// askStatus does what [Node.Status] does. The node has returned a result with the index returned.
-func (n *simNode) askStatus(returned proto.Index, ended func()) {
+// askStatus does what raft.Node.Status does. The status must cover returned, the index of an earlier result.
+func (n *node) askStatus(returned proto.Index, ended func()) {
 	r, answer := n.replica, make(chan proto.Status, 1)
 	if !r.Inbox.Ask(answer) {
 		answer <- r.LastStatus()
 	}
-	n.block(simPatience, func(bool) bool {
+	n.block(clientTimeout, func(bool) bool {
 		if len(answer) == 0 {
 			return false
 		}
 		if err := n.checkStatus(<-answer, r, returned); err != nil {
-			n.judge.Accuse("the status is true", "%s: %v", r.ID(), err)
+			n.judge.Failf("the status is true", "%s: %v", r.ID(), err)
 		}
 		n.world.Count("statuses checked")
 		ended()
@@ -264,7 +264,7 @@ func (n *simNode) askStatus(returned proto.Index, ended func()) {
 }
 
 // checkStatus compares a status with what its documentation says, and with what the judge has seen.
-func (n *simNode) checkStatus(s proto.Status, r *replica.Replica, returned proto.Index) error {
+func (n *node) checkStatus(s proto.Status, r *replica.Replica, returned proto.Index) error {
 	serves := !slices.Contains(s.Causes, proto.CauseStopped) && !slices.Contains(s.Causes, proto.CauseRepairing)
 	for _, rule := range []struct {
 		holds bool
@@ -274,7 +274,7 @@ func (n *simNode) checkStatus(s proto.Status, r *replica.Replica, returned proto
 		{serves || !r.Probe().IsServing(), "a node that serves says so"},
 		{s.AppliedIndex >= returned, "it covers the results that were returned"},
 		{s.CommitIndex <= s.LastIndex && s.DurableIndex <= s.LastIndex, "its indexes are in the log"},
-		{n.replica != r || n.members.divided || s.CommitIndex <= n.committed(), "only committed entries count as committed"},
+		{n.replica != r || n.members.foundedTwice || s.CommitIndex <= n.committed(), "only committed entries count as committed"},
 		{(s.Role == proto.Leader) == (s.Leader == s.ID), "a leader names itself"},
 		{(s.Leader == "") == s.LeaderSince.IsZero(), "it says since when a leader is known"},
 		{!serves || (s.Leader == "") == slices.Contains(s.Causes, proto.CauseNoLeader), "it says when there is no leader"},
@@ -287,15 +287,15 @@ func (n *simNode) checkStatus(s proto.Status, r *replica.Replica, returned proto
 	return nil
 }
 
-// resolve does what [Node.Resolve] does. The error of its context is errSimTimeout.
-func (n *simNode) resolve(id proto.EntryID, timeout time.Duration, done func(committed bool, err error)) {
-	var end *simOutcome
+// resolve does what raft.Node.Resolve does. The error of its context is errTimeout.
+func (n *node) resolve(id proto.EntryID, timeout time.Duration, done func(committed bool, err error)) {
+	var end *waitResult
 	r, cancelled := n.replica, false
 	cancel := r.Resolve(id, func(index proto.Index, err error) {
 		if end != nil || cancelled && err == nil {
-			n.judge.Accuse("every call ends once", "%s resolves entry %d for a caller that has gone", r.ID(), id.Index)
+			n.judge.Failf("every call ends once", "%s resolves entry %d for a caller that has cancelled", r.ID(), id.Index)
 		}
-		end = &simOutcome{index, err}
+		end = &waitResult{index, err}
 	})
 	n.block(timeout, func(expired bool) bool {
 		switch {
@@ -304,7 +304,7 @@ func (n *simNode) resolve(id proto.EntryID, timeout time.Duration, done func(com
 		case expired:
 			cancelled = true
 			cancel()
-			done(false, errSimTimeout)
+			done(false, errTimeout)
 		}
 		return end != nil || expired
 	}, func() {})
@@ -312,19 +312,20 @@ func (n *simNode) resolve(id proto.EntryID, timeout time.Duration, done func(com
 
 // resolveKnown asks a node about a command that was done. It must find that entry committed, and no
 // entry of another term at the same index.
-func (c *simClient) resolveKnown(n *simNode, op *sim.Operation) {
+func (c *client) resolveKnown(n *node, op *sim.Operation) {
 	id := proto.EntryID{Index: proto.Index(op.Index), Term: max(1, proto.Term(op.Term)+proto.Term(c.random.IntN(3))-1)}
-	answered := c.waiting(1)
+	answered := c.awaitAnswers(1)
 	n.resolve(id, c.timeout(), func(committed bool, err error) {
 		switch {
 		case op.Outcome != sim.Done: // a recovery has lost it
-		case err == errSimTimeout:
+		case err == errTimeout:
 			c.world.Count("resolutions given up")
 		case errors.Is(err, proto.ErrCompacted):
 			c.world.Count("resolutions that came too late")
 		case errors.Is(err, proto.ErrStopped) || errors.Is(err, proto.ErrNotLeader):
 		case err != nil || committed != (id.Term == proto.Term(op.Term)):
-			c.judge.Accuse("exact outcomes", "%q is entry %d of term %d, and %s resolves term %d as %v, %v", op.Command, op.Index, op.Term, n.id, id.Term, committed, err)
+			c.judge.Failf("exact outcomes", "%q is entry %d of term %d, and %s resolves term %d as %v, %v",
+				op.Command, op.Index, op.Term, n.id, id.Term, committed, err)
 		default:
 			c.world.Count("resolutions checked")
 		}
@@ -332,9 +333,9 @@ func (c *simClient) resolveKnown(n *simNode, op *sim.Operation) {
 	})
 }
 
-// callStopped makes each kind of call on a replica that has stopped, as a program does that still has
-// its Node. All must fail at once and give the reason.
-func (c *simClient) callStopped(r *replica.Replica) {
+// callStopped makes each kind of call on a stopped replica, as a program may that still holds its Node. All must
+// fail at once and give the reason.
+func (c *client) callStopped(r *replica.Replica) {
 	reason := ""
 	if cause := r.StopCause(); cause != nil {
 		reason = cause.Error()
@@ -350,17 +351,18 @@ func (c *simClient) callStopped(r *replica.Replica) {
 	}
 	for _, err := range errs {
 		if !errors.Is(err, proto.ErrStopped) || !strings.Contains(err.Error(), reason) {
-			c.judge.Accuse("documented errors", "%s has stopped with %q, and its calls end with %v", r.ID(), reason, errs)
+			c.judge.Failf("documented errors", "%s has stopped with %q, and its calls end with %v", r.ID(), reason, errs)
 		}
 	}
 	var refusal error
 	r.TakeSnapshot(func(_ proto.Index, err error) { refusal = err })
 	_, leased := r.ReadByLease(proto.ReadOptions{})
 	if leased || !errors.Is(refusal, proto.ErrStopped) {
-		c.judge.Accuse("documented errors", "%s has stopped; it reads by its lease: %v, and answers an event with %v", r.ID(), leased, refusal)
+		c.judge.Failf("documented errors", "%s has stopped; it reads by its lease: %v, and answers an event with %v", r.ID(), leased, refusal)
 	}
-	if s := r.LastStatus(); r.Inbox.Ask(make(chan proto.Status, 1)) || s.Role != proto.Follower || !slices.Contains(s.Causes, proto.CauseStopped) || !strings.Contains(s.Reason, reason) {
-		c.judge.Accuse("the status is true", "%s has stopped with %q, and says %+v", r.ID(), reason, s)
+	if s := r.LastStatus(); r.Inbox.Ask(make(chan proto.Status, 1)) || s.Role != proto.Follower ||
+		!slices.Contains(s.Causes, proto.CauseStopped) || !strings.Contains(s.Reason, reason) {
+		c.judge.Failf("the status is true", "%s has stopped with %q, and says %+v", r.ID(), reason, s)
 	}
 	c.world.Count("calls on stopped nodes")
 }

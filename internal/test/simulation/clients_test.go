@@ -12,50 +12,47 @@ import (
 	"github.com/raft/raft/internal/sim"
 )
 
-// The clients of a simulation.
+// clientTimeout is how long clients wait for an answer.
+const clientTimeout = 2 * time.Second
 
-// simPatience is how long clients wait for what may never come.
-const simPatience = 2 * time.Second
-
-// simClient does one thing after another, and now and then many at once. What was not
-// done it often tries again, as a command of its own: if the outcome is unknown, that may
-// happen twice, unless it is in a session.
-type simClient struct {
+// client makes one call after another, and sometimes many at once. It often retries a failed command as a new one.
+// If the outcome was unknown, the operation may then happen twice, unless it is in a session.
+type client struct {
 	*simulation
 	number  int
 	random  *rand.Rand
-	node    *simNode         // that it went to last
+	node    *node            // that it went to last
 	replica *replica.Replica // that ran there
 	done    []*sim.Operation // its commands outside of sessions that were done
 	sent    int
-	again   string      // what is to be tried again, if anything
-	wrote   proto.Index // of the last command that was done
-	session *simSession // nil: it has none
-	active  int         // its commands under way in that
+	again   string         // the operation to retry, if any
+	wrote   proto.Index    // of the last command that was done
+	session *clientSession // nil: it has none
+	active  int            // its commands under way in the session
 }
 
-func newSimClient(s *simulation, number int) {
+func startClient(s *simulation, number int) {
 	if s.name != "" {
-		number += simTwinClients
+		number += firstTwinClient
 	}
-	c := &simClient{simulation: s, number: number, random: s.world.Random(fmt.Sprint("client ", number))}
+	c := &client{simulation: s, number: number, random: s.world.Random(fmt.Sprint("client ", number))}
 	c.later()
 }
 
-func (c *simClient) later() {
-	c.world.After(time.Duration(c.random.ExpFloat64()*float64(c.settings.thinks)), c.act)
+func (c *client) later() {
+	c.world.After(time.Duration(c.random.ExpFloat64()*float64(c.settings.thinkTime)), c.act)
 }
 
-// act does something, on some node.
-func (c *simClient) act() {
-	if c.over {
+// act makes a random call on some node.
+func (c *client) act() {
+	if c.faultsOver {
 		return
 	}
 	if c.replica != nil && c.replica.HasStopped() {
 		c.callStopped(c.replica)
 		c.replica = nil
 	}
-	n := c.someone()
+	n := c.pickNode()
 	if n == nil {
 		c.later()
 		return
@@ -71,13 +68,12 @@ func (c *simClient) act() {
 	case p == 30 && len(c.done) > 0:
 		c.resolveKnown(n, c.done[c.random.IntN(len(c.done))])
 	default:
-		n.askStatus(0, c.waiting(1))
+		n.askStatus(0, c.awaitAnswers(1))
 	}
 }
 
-// someone returns a node that is up; nil: it is down. Mostly that is the leader, or was it
-// when the client came there.
-func (c *simClient) someone() *simNode {
+// pickNode returns a node that is up, or nil. It prefers the leader, and the node that the client used last.
+func (c *client) pickNode() *node {
 	leader := c.leader()
 	switch c.random.IntN(6) {
 	case 0:
@@ -96,7 +92,7 @@ func (c *simClient) someone() *simNode {
 	return c.node
 }
 
-func (c *simClient) burst() int {
+func (c *client) burst() int {
 	if c.random.IntN(20) == 0 {
 		return 2 + c.random.IntN(30)
 	}
@@ -104,34 +100,34 @@ func (c *simClient) burst() int {
 }
 
 // timeout draws when the context of a call ends. Some end before the node has seen the call.
-func (c *simClient) timeout() time.Duration {
+func (c *client) timeout() time.Duration {
 	if c.random.IntN(8) == 0 {
 		return 20 * time.Microsecond << c.random.IntN(14)
 	}
-	return simPatience
+	return clientTimeout
 }
 
-// waiting returns what is to be called for each of several answers: after the last one, or
-// once patience is lost, the client goes on. Its calls may still end.
-func (c *simClient) waiting(answers int) (answered func()) {
-	gone := false
-	leave := func() {
-		if !gone {
-			gone = true
+// awaitAnswers returns a function to call for each answer. The client continues after the last answer, or after a
+// timeout. Its calls may still end later.
+func (c *client) awaitAnswers(answers int) (answered func()) {
+	continued := false
+	proceed := func() {
+		if !continued {
+			continued = true
 			c.later()
 		}
 	}
-	c.world.After(time.Duration(c.random.Int64N(int64(simPatience))), leave)
+	c.world.After(time.Duration(c.random.Int64N(int64(clientTimeout))), proceed)
 	return func() {
 		if answers--; answers == 0 {
-			leave()
+			proceed()
 		}
 	}
 }
 
 // write proposes commands, with callbacks or as callers that block.
-func (c *simClient) write(n *simNode, burst int) {
-	answered, blocks := c.waiting(burst), c.random.IntN(2) == 0
+func (c *client) write(n *node, burst int) {
+	answered, blocks := c.awaitAnswers(burst), c.random.IntN(2) == 0
 	for range burst {
 		op := c.oracle.Begin(c.number, n.number, c.world.Now(), c.command())
 		ended := func() {
@@ -151,19 +147,19 @@ func (c *simClient) write(n *simNode, burst int) {
 	}
 }
 
-func (c *simClient) command() string {
+func (c *client) command() string {
 	c.sent++
 	words := c.again
 	if c.again = ""; words == "" {
-		words = c.draw()
+		words = c.drawOperation()
 	} else {
 		c.world.Count("operations tried again")
 	}
 	return fmt.Sprintf("%d.%d %s", c.number, c.sent, words)
 }
 
-// draw draws what a command does.
-func (c *simClient) draw() string {
+// drawOperation draws what a command does.
+func (c *client) drawOperation() string {
 	key := fmt.Sprint("k", c.random.IntN(4))
 	switch c.random.IntN(4) {
 	case 0:
@@ -176,13 +172,13 @@ func (c *simClient) draw() string {
 }
 
 // read reads without the log.
-func (c *simClient) read(n *simNode, burst int) {
-	answered := c.waiting(burst)
+func (c *client) read(n *node, burst int) {
+	answered := c.awaitAnswers(burst)
 	for range burst {
 		c.sent++
 		options := proto.ReadOptions{Level: c.settings.levels[c.random.IntN(len(c.settings.levels))]}
 		if c.random.IntN(4) == 0 {
-			options.MaxStaleness = time.Duration(c.random.Int64N(int64(2 * simElectionTimeout)))
+			options.MaxStaleness = time.Duration(c.random.Int64N(int64(2 * electionTimeout)))
 		}
 		if c.random.IntN(3) == 0 {
 			options.MinIndex = c.wrote

@@ -15,87 +15,87 @@ import (
 	"github.com/raft/raft/internal/vfs"
 )
 
-// Replicas in a simulated world: all of a node but its goroutines, sockets and kernel. Their storage
-// is in files on a disk that crashes, and their messages travel as bytes.
+// The simulation runs replicas, which are all of a node but its goroutines, sockets and kernel. Their files are on
+// a disk that crashes, and their messages travel as bytes.
 
-// simulation is one life of a cluster in a world of its own.
+// simulation is one run of a cluster.
 type simulation struct {
-	seed      uint64
-	name      string
-	world     *sim.World
-	network   *sim.Network
-	judge     *sim.Judge
-	oracle    *sim.Oracle
-	plan      sim.Plan
-	nodes     []*simNode
-	peers     map[proto.NodeID]string // Config.Peers of the founding members
-	places    map[string]*simNode     // who listens at an address
-	directory map[proto.NodeID]string // where everybody is, as operators tell who starts
-	random    *rand.Rand              // of the cluster's own chances: delays of disks and the like
-	settings  simSettings
-	over      bool // the faults are
-	members   simMembers
-	commits   []simCommit
-	trace     *sim.Trace  // nil: nobody will look
-	twin      *simulation // another cluster of the same template; nil: there is none
+	seed       uint64
+	name       string
+	world      *sim.World
+	network    *sim.Network
+	judge      *sim.Judge
+	oracle     *sim.Oracle
+	plan       sim.Plan
+	nodes      []*node
+	peers      map[proto.NodeID]string // Config.Peers of the founding members
+	listeners  map[string]*node        // by the address at which they listen
+	directory  map[proto.NodeID]string // the current addresses, which operators give to a node that starts
+	random     *rand.Rand              // for delays of disks and the like
+	settings   runSettings
+	faultsOver bool // the phase with faults has ended
+	members    memberRecords
+	commits    []commitTime
+	trace      *sim.Trace  // nil unless the run is recorded
+	twin       *simulation // a second cluster with the same ids and addresses, or nil
 
-	toldAddresses bool // see [simulation.tellAddresses]
+	hasNewAddresses bool // see [simulation.restartWithAddresses]
 
-	divergence simDivergence
-	history    simHistory
+	divergence divergenceState
+	history    historyState
 
-	calls      []*simCall
+	calls      []*procedureCall
 	stepsSeen  map[replica.TaskStep]bool
 	stepCounts map[string]int // how often each step was taken
 
-	lies func(*simNode) bool // a disk says that it has written, and has not
+	lies func(*node) bool // reports whether a disk drops the write that it acknowledges
 }
 
-// simSettings are drawn for each seed.
-type simSettings struct {
+// runSettings are drawn for each seed.
+type runSettings struct {
 	nodes        int
 	cacheBytes   int
 	batchBytes   int
 	window       int
 	segmentBytes int64
-	pending      int  // bytes of proposals that a node takes at most
-	unapplied    int  // bytes of entries, likewise
-	snapshots    int  // entries after which one is taken; 0: never
+	pending      int  // the most bytes of proposals that a node queues
+	unapplied    int  // the most bytes of entries that are not applied
+	snapshots    int  // entries between two snapshots; 0: no snapshots
 	trailing     int  // entries that are kept behind one
-	uneven       bool // members have settings of their own for that
+	uneven       bool // members draw their own values for the two above
 	chunkBytes   int
 	snapshotRate int           // bytes per second
-	faulty       time.Duration // how long the first phase lasts
+	faultPhase   time.Duration // the length of the phase with faults
 	clients      int
-	thinks       time.Duration // a client, between two commands
+	thinkTime    time.Duration // of a client, between two commands
 
 	twins        bool              // there are two clusters
-	forwards     bool              // nodes send commands on to the leader
+	forwards     bool              // nodes forward commands to the leader
 	leases       bool              // leaders answer reads by their clocks
-	clockDrift   float64           // by which those may differ
-	beyond       bool              // they differ more
+	clockDrift   float64           // the drift that leases allow for
+	exceedsDrift bool              // clocks drift by more than that
 	levels       []proto.ReadLevel // of reads
 	maxSessions  int
-	turnover     bool // members come and go all the time, each under a name of its own
+	turnover     bool // members are replaced all the time, each with a new id
 	durable      bool // state machines keep their own state
-	sessionBytes int  // of replies that are kept in them
+	sessionBytes int  // the bound on the replies that sessions keep
 	checksums    core.ChecksumSource
 
-	largest  int  // bytes of the few large commands; 0: there are none
-	singly   bool // most state machines have no ApplyBatch
-	verifies bool // drivers check their invariants after every step
+	largest       int  // bytes of the few large commands; 0: there are none
+	appliesSingly bool // most state machines have no ApplyBatch
+	verifies      bool // drivers check their invariants after every step
 
 	repairs         bool   // Config.Repair
-	alike           bool   // all nodes have Join and the same Peers
-	onlyMembers     bool   // Admit refuses strangers
+	allJoin         bool   // all nodes have Join and the same Peers
+	onlyMembers     bool   // Admit refuses every node that is not a member
 	labels          bool   // some nodes have Config.Metadata
-	disturbs        bool   // see [simNode.disturbSteps]
-	drill           string // see [simulation.drill]
+	disturbs        bool   // see [node.disturbSteps]
+	targetStep      string // see [simulation.runScenario]
 	removeDeadAfter time.Duration
 }
 
-func drawSettings(random *rand.Rand) simSettings {
-	settings := simSettings{
+func drawSettings(random *rand.Rand) runSettings {
+	settings := runSettings{
 		nodes:        []int{1, 2, 3, 3, 3, 3, 3, 3, 5, 5, 5, 5}[random.IntN(12)],
 		cacheBytes:   []int{1, 2 << 10, 1 << 20}[random.IntN(3)],
 		batchBytes:   []int{300, 4 << 10, 1 << 20}[random.IntN(3)],
@@ -107,51 +107,50 @@ func drawSettings(random *rand.Rand) simSettings {
 		trailing:     []int{1, 5, 10}[random.IntN(3)],
 		chunkBytes:   []int{100, 300, 1 << 20}[random.IntN(3)],
 		snapshotRate: []int{8 << 10, 1 << 20}[random.IntN(2)],
-		faulty:       time.Duration(2000+random.IntN(4000)) * time.Millisecond,
+		faultPhase:   time.Duration(2000+random.IntN(4000)) * time.Millisecond,
 		clients:      1 + random.IntN(6),
-		thinks:       time.Duration(5+random.IntN(40)) * time.Millisecond,
+		thinkTime:    time.Duration(5+random.IntN(40)) * time.Millisecond,
 		forwards:     random.IntN(2) == 0,
 		leases:       random.IntN(2) == 0,
 		clockDrift:   []float64{0.1, 0.3, 0.6}[random.IntN(3)],
-		beyond:       random.IntN(4) == 0,
+		exceedsDrift: random.IntN(4) == 0,
 		levels:       []proto.ReadLevel{proto.ReadLinearizable, proto.ReadConfirmed, proto.ReadLocal},
 		maxSessions:  []int{1, 3, 6, 20}[random.IntN(4)],
 		sessionBytes: []int{1, 150, 500, 4 << 10}[random.IntN(4)],
 	}
 	if settings.turnover = random.IntN(40) == 0; settings.turnover {
-		settings.clients, settings.faulty = 1, 10*time.Second
+		settings.clients, settings.faultPhase = 1, 10*time.Second
 	}
 	settings.durable = random.IntN(4) == 0
 	settings.uneven = settings.snapshots > 0 && random.IntN(3) == 0
 	settings.twins = settings.nodes == 3 && random.IntN(8) == 0
 	settings.checksums = []core.ChecksumSource{core.NoChecksums, core.NoChecksums, core.MachineChecksum, core.UnknownChecksum}[random.IntN(4)]
-	settings.singly, settings.verifies = random.IntN(3) == 0, random.IntN(40) == 0
+	settings.appliesSingly, settings.verifies = random.IntN(3) == 0, random.IntN(40) == 0
 	if random.IntN(10) == 0 && min(settings.pending, settings.snapshotRate) > replica.LargeCommand { // that rate also paces followers that catch up
 		settings.largest = replica.LargeCommand
 	}
 	isPlain := !settings.twins && !settings.turnover
-	settings.repairs, settings.alike = isPlain && random.IntN(5) > 0, isPlain && random.IntN(4) == 0
+	settings.repairs, settings.allJoin = isPlain && random.IntN(5) > 0, isPlain && random.IntN(4) == 0
 	settings.onlyMembers, settings.labels, settings.disturbs = random.IntN(2) == 0, random.IntN(5) == 0, random.IntN(3) == 0
-	if settings.alike {
-		settings.faulty += 6 * simElectionTimeout // for the founding
+	if settings.allJoin {
+		settings.faultPhase += 6 * electionTimeout // for the founding
 	}
 	if isPlain && random.IntN(5) == 0 {
-		settings.removeDeadAfter = time.Duration(1+random.IntN(4)) * simElectionTimeout
+		settings.removeDeadAfter = time.Duration(1+random.IntN(4)) * electionTimeout
 	}
 	if steps := procedure.AllSteps(); isPlain && settings.nodes >= 3 && random.IntN(8) == 0 {
-		return settings.drillAt(steps[random.IntN(len(steps))], random)
+		return settings.targeting(steps[random.IntN(len(steps))], random)
 	}
 	return settings
 }
 
-// newSimulation returns the life of a seed, about to begin. A plan of nil is the
-// seed's own.
+// newSimulation returns the run of a seed, ready to begin. If plan is nil, it is drawn from the seed.
 func newSimulation(seed uint64, plan sim.Plan) *simulation {
 	w := sim.NewWorld(seed)
-	s := newSimCluster(w, "", drawSettings(w.Random("settings")))
+	s := newCluster(w, "", drawSettings(w.Random("settings")))
 	s.seed, s.plan = seed, plan
-	if plan == nil && s.settings.drill == "" {
-		s.plan = sim.DrawPlan(w.Random("plan"), len(s.nodes), s.settings.faulty)
+	if plan == nil && s.settings.targetStep == "" {
+		s.plan = sim.DrawPlan(w.Random("plan"), len(s.nodes), s.settings.faultPhase)
 	}
 	if s.settings.twins {
 		s.addTwin()
@@ -159,27 +158,32 @@ func newSimulation(seed uint64, plan sim.Plan) *simulation {
 	return s
 }
 
-// newSimCluster returns the machines of a cluster. Its name is for its chances.
-func newSimCluster(w *sim.World, name string, settings simSettings) *simulation {
+// newCluster returns the machines of a cluster. The name separates its random numbers from those of its twin.
+func newCluster(w *sim.World, name string, settings runSettings) *simulation {
 	s := &simulation{
-		name: name, world: w, judge: sim.NewJudge(), oracle: sim.NewOracle(), peers: map[proto.NodeID]string{}, places: map[string]*simNode{}, directory: map[proto.NodeID]string{},
-		members:   simMembers{added: map[proto.NodeID]proto.Index{}, named: map[proto.NodeID][]uint64{}, orders: map[proto.NodeID]simOrder{}, permitted: map[proto.NodeID]time.Duration{}, permitting: map[proto.NodeID]int{}},
+		name: name, world: w, judge: sim.NewJudge(), oracle: sim.NewOracle(),
+		peers: map[proto.NodeID]string{}, listeners: map[string]*node{}, directory: map[proto.NodeID]string{},
+		members: memberRecords{
+			added: map[proto.NodeID]proto.Index{}, named: map[proto.NodeID][]uint64{}, acked: map[proto.NodeID]ackedChange{},
+			permitted: map[proto.NodeID]time.Duration{}, permitting: map[proto.NodeID]int{},
+		},
 		stepsSeen: map[replica.TaskStep]bool{}, stepCounts: map[string]int{},
 		random: w.Random(name + "machines"), settings: settings,
 	}
-	s.network = w.NewNetwork(s.settings.nodes+simSpares, sim.Quality{Delay: 50 * time.Microsecond, Jitter: time.Millisecond})
-	for i := range s.settings.nodes + simSpares {
+	s.network = w.NewNetwork(s.settings.nodes+spareNodes, sim.Quality{Delay: 50 * time.Microsecond, Jitter: time.Millisecond})
+	for i := range s.settings.nodes + spareNodes {
 		id := proto.NodeID('a' + rune(i))
 		founds := i < s.settings.nodes
-		s.directory[id] = addressOfSim(id)
+		s.directory[id] = addressOf(id)
 		if founds {
 			s.peers[id] = s.directory[id]
 		}
-		n := &simNode{
-			simulation: s, number: i, id: id, disk: vfs.NewMemory(), simMembership: simMembership{employed: founds, joins: !founds || settings.alike},
-			simPlace: simPlace{address: addressOfSim(id)},
-			clock:    w.NewClock(time.Duration(s.random.Int64N(int64(time.Hour))), 1+(s.random.Float64()-0.5)/50),
-			salts:    w.Random(name + "salts of " + string(id)),
+		n := &node{
+			simulation: s, number: i, id: id, disk: vfs.NewMemory(),
+			memberState: memberState{inUse: founds, joins: !founds || settings.allJoin},
+			location:    location{address: addressOf(id)},
+			clock:       w.NewClock(time.Duration(s.random.Int64N(int64(time.Hour))), 1+(s.random.Float64()-0.5)/50),
+			salts:       w.Random(name + "salts of " + string(id)),
 		}
 		n.clock.Bound = s.settings.clockBound()
 		n.disk.KeepAfterFailedSync(s.random.IntN(2) == 0)
@@ -192,7 +196,7 @@ func newSimCluster(w *sim.World, name string, settings simSettings) *simulation 
 	return s
 }
 
-// run lives the life and returns the promise that was broken; nil: none.
+// run simulates both phases, and returns the first broken invariant, or nil.
 func (s *simulation) run() error {
 	clusters := []*simulation{s}
 	if s.twin != nil {
@@ -202,29 +206,29 @@ func (s *simulation) run() error {
 		c.begin()
 	}
 	stop := func() bool {
-		return slices.ContainsFunc(clusters, func(c *simulation) bool { return c.judge.Verdict() != nil || c.members.divided })
+		return slices.ContainsFunc(clusters, func(c *simulation) bool { return c.judge.Err() != nil || c.members.foundedTwice })
 	}
-	s.world.RunUntil(s.settings.faulty, stop)
+	s.world.RunUntil(s.settings.faultPhase, stop)
 	s.countCompactions()
 	for _, c := range clusters {
 		if !stop() {
-			if err := c.recoverAll(stop); err != nil {
+			if err := c.checkLiveness(stop); err != nil {
 				return err
 			}
 		}
 	}
 	for _, c := range clusters {
-		if err := cmp.Or(c.judge.Verdict(), c.oracle.Check()); err != nil {
+		if err := cmp.Or(c.judge.Err(), c.oracle.Check()); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// begin has the machines start, and everybody who has to do with them.
+// begin starts the machines, the clients, the operators and the faults.
 func (s *simulation) begin() {
 	founders := s.nodes[:s.settings.nodes]
-	late := s.random.IntN(len(founders)) // a member that begins when the others have gone on
+	late := s.random.IntN(len(founders)) // this member starts after the others have made progress
 	for i, n := range founders {
 		after := time.Duration(s.random.Int64N(int64(100 * time.Millisecond)))
 		if len(founders) > 1 && i == late && s.settings.snapshots > 0 {
@@ -233,34 +237,33 @@ func (s *simulation) begin() {
 		s.world.After(after, n.start)
 	}
 	for i := range s.settings.clients {
-		newSimClient(s, i)
+		startClient(s, i)
 	}
-	newSimOperator(s)
-	s.refuseSoon()
+	startSnapshotOperator(s)
+	s.scheduleProxyOutage()
 	if s.settings.turnover {
 		s.replaceMembers()
 	}
-	if s.settings.drill != "" {
-		s.drill(s.world.Random("drills"))
+	if s.settings.targetStep != "" {
+		s.runScenario(s.world.Random("drills"))
 	}
-	s.world.Inflict(s.plan, s.network, simMachines{s})
+	s.world.Inject(s.plan, s.network, injector{s})
 }
 
-// recoverAll ends all faults, but for those of a minority, and requires of the other
-// members that something good happens: a leader and a fresh command soon, and all of them equal
-// soon after, with no change under way.
-func (s *simulation) recoverAll(stop func() bool) error {
-	s.over = true
+// checkLiveness ends all faults, except those of a minority. The other members must soon have a leader and commit
+// a fresh command. Then they must converge, with no change under way.
+func (s *simulation) checkLiveness(stop func() bool) error {
+	s.faultsOver = true
 	s.network.Heal()
-	s.world.Note(sim.Line{Kind: "all faults end", Node: -1, Peer: -1})
+	s.world.Log(sim.Line{Kind: "all faults end", Node: -1, Peer: -1})
 	for _, n := range s.nodes {
 		n.heal()
 		n.retired = n.retired && !s.mayBelong(n)
 		n.start()
 	}
-	s.watchHopelessRot()
-	var away []*simNode
-	if s.random.IntN(2) == 0 && !slices.ContainsFunc(s.nodes, func(n *simNode) bool { return n.isDamaged() || n.ticket != nil }) {
+	s.undoHopelessDamage()
+	var away []*node
+	if s.random.IntN(2) == 0 && !slices.ContainsFunc(s.nodes, func(n *node) bool { return n.isDamaged() || n.ticket != nil }) {
 		away = s.minority()
 	}
 	for _, n := range away {
@@ -269,7 +272,7 @@ func (s *simulation) recoverAll(stop func() bool) error {
 	for _, n := range away {
 		s.keepAway(n)
 	}
-	fresh, err := s.goOn(stop)
+	fresh, err := s.awaitFreshCommand(stop)
 	if err == nil {
 		err = s.awaitRepairs(stop)
 	}
@@ -277,7 +280,7 @@ func (s *simulation) recoverAll(stop func() bool) error {
 		err = s.awaitIntents(stop)
 	}
 	if err == nil {
-		err = s.becomeEqual(fresh, len(away) > 0, stop)
+		err = s.awaitConvergence(fresh, len(away) > 0, stop)
 	}
 	if err == nil {
 		err = s.awaitNaming(stop)
@@ -294,14 +297,16 @@ func (s *simulation) recoverAll(stop func() bool) error {
 	return err
 }
 
-// goOn waits until a fresh command is done, and returns it. That takes 10 election timeouts at
-// most. If members that moved have not found each other by then, they get as long again after
-// an operator has told them where the others are.
-func (s *simulation) goOn(stop func() bool) (fresh string, err error) {
-	done := func() bool { return stop() || fresh != "" && slices.ContainsFunc(s.whole(), applied(fresh)) }
+// awaitFreshCommand waits up to 10 election timeouts for a fresh command to be done, and returns it. If members
+// that moved have not found each other by then, an operator gives them the new addresses, and they get as long
+// again.
+func (s *simulation) awaitFreshCommand(stop func() bool) (fresh string, err error) {
+	done := func() bool {
+		return stop() || fresh != "" && slices.ContainsFunc(s.healthyMembers(), hasApplied(fresh))
+	}
 	attempt := 0
-	try := func(patience time.Duration) {
-		for end := s.world.Now() + patience; s.world.Now() < end && !done(); attempt++ {
+	try := func(timeout time.Duration) {
+		for end := s.world.Now() + timeout; s.world.Now() < end && !done(); attempt++ {
 			if leader := s.leader(); leader != nil && fresh == "" {
 				command := fmt.Sprintf("fresh%d put fresh %d", attempt, attempt)
 				op := s.oracle.Begin(-1, leader.number, s.world.Now(), command)
@@ -311,60 +316,61 @@ func (s *simulation) goOn(stop func() bool) (fresh string, err error) {
 					}
 				})
 			}
-			s.world.RunUntil(s.world.Now()+simElectionTimeout/10, stop)
+			s.world.RunUntil(s.world.Now()+electionTimeout/10, stop)
 		}
 	}
-	if s.settings.alike && (s.committed() <= core.FoundingIndex || !s.isFounded()) {
-		try(time.Duration(s.settings.nodes+1) * 11 * simElectionTimeout) // a founder waits ten for each node that is silent
+	if s.settings.allJoin && (s.committed() <= core.FoundingIndex || !s.isFounded()) {
+		try(time.Duration(s.settings.nodes+1) * 11 * electionTimeout) // a founder waits ten timeouts for each silent node
 	}
 	tryAfterStart := func() {
-		if slices.ContainsFunc(s.nodes, (*simNode).isDamaged) {
-			try(simLastCopyTime)
+		if slices.ContainsFunc(s.nodes, (*node).isDamaged) {
+			try(lastCopyTime)
 		}
-		try(10 * simElectionTimeout)
+		try(10 * electionTimeout)
 	}
-	if tryAfterStart(); !done() && s.tellAddresses() {
-		tryAfterStart() // a start finds the damage that a node has worked with
+	if tryAfterStart(); !done() && s.restartWithAddresses() {
+		tryAfterStart() // a start may find damage that the running node had not met
 	}
 	if !done() {
-		return "", fmt.Errorf("liveness: no fresh command was done soon: %s", s)
+		return "", fmt.Errorf("liveness: no fresh command was done in time: %s", s)
 	}
 	return fresh, nil
 }
 
-// becomeEqual waits until all members that should are equal.
-func (s *simulation) becomeEqual(fresh string, someAreAway bool, stop func() bool) error {
+// awaitConvergence waits until all healthy members have applied the command fresh, and no change or call is under
+// way.
+func (s *simulation) awaitConvergence(fresh string, someAreAway bool, stop func() bool) error {
 	const bytesPerEntry = 200 // at most, with the configurations of many members
-	began, patience := s.world.Now(), 20*simElectionTimeout
-	patience += time.Duration(s.committed()) * bytesPerEntry * time.Second / time.Duration(s.settings.snapshotRate)
+	began, timeout := s.world.Now(), 20*electionTimeout
+	timeout += time.Duration(s.committed()) * bytesPerEntry * time.Second / time.Duration(s.settings.snapshotRate)
 	if leader := s.leader(); leader != nil && leader.driver.HasSnapshotFailed() {
-		patience += core.SnapshotRetryDelay
+		timeout += core.SnapshotRetryDelay
 	}
-	if slices.ContainsFunc(s.nodes, (*simNode).isDamaged) {
-		patience += simLastCopyTime
+	if slices.ContainsFunc(s.nodes, (*node).isDamaged) {
+		timeout += lastCopyTime
 	}
 	if someAreAway {
-		patience *= 3 // whom they follow may have bad links only
+		timeout *= 3 // their leader may have only bad links
 	}
 	equal := func() bool {
-		return stop() || s.isSettled() && !slices.ContainsFunc(s.whole(), not(applied(fresh))) && !slices.ContainsFunc(s.whole(), (*simNode).hasCallers)
+		return stop() || s.isStable() && !slices.ContainsFunc(s.healthyMembers(), not(hasApplied(fresh))) &&
+			!slices.ContainsFunc(s.healthyMembers(), (*node).hasCallers)
 	}
-	for told := false; s.world.Now() < began+patience && !equal(); {
-		if s.world.Now() > began+10*simElectionTimeout {
-			told = told || s.leader() == nil && s.tellAddresses()
+	for restarted := false; s.world.Now() < began+timeout && !equal(); {
+		if s.world.Now() > began+10*electionTimeout {
+			restarted = restarted || s.leader() == nil && s.restartWithAddresses()
 			s.correctAddresses()
 		}
-		s.world.RunUntil(s.world.Now()+simElectionTimeout/10, stop)
+		s.world.RunUntil(s.world.Now()+electionTimeout/10, stop)
 	}
 	if !equal() {
-		return fmt.Errorf("liveness: the members did not become equal soon: %s", s)
+		return fmt.Errorf("liveness: the members did not converge in time: %s", s)
 	}
 	return nil
 }
 
-// keepAway leaves a node dead, or able to disturb the others and unable to be of use to
-// them.
-func (s *simulation) keepAway(n *simNode) {
+// keepAway leaves a node dead, or able to disturb the others but not to help them.
+func (s *simulation) keepAway(n *node) {
 	away := s.random.IntN(4)
 	s.world.Count("nodes kept away")
 	if away == 0 {
@@ -377,27 +383,27 @@ func (s *simulation) keepAway(n *simNode) {
 		}
 		fault := sim.Fault{For: time.Hour, Kind: sim.OneWay, Node: n.number, Peer: other.number, Seed: s.random.Uint64()}
 		switch away {
-		case 1: // it is not heard
-		case 2: // it hears nothing
+		case 1: // it cannot send
+		case 2: // it cannot receive
 			fault.Node, fault.Peer = fault.Peer, fault.Node
 		case 3:
 			fault.Kind = sim.Flap
 		}
-		s.world.Inflict(sim.Plan{fault}, s.network, simMachines{s})
+		s.world.Inject(sim.Plan{fault}, s.network, injector{s})
 	}
 }
 
-// applied tells nodes on which a command was applied from others.
-func applied(command string) func(*simNode) bool {
-	return func(n *simNode) bool { return n.driver != nil && slices.Contains(n.machine.recent, command) }
+// hasApplied returns a predicate that reports whether a node has applied a command.
+func hasApplied(command string) func(*node) bool {
+	return func(n *node) bool { return n.driver != nil && slices.Contains(n.machine.recent, command) }
 }
 
-func not(is func(*simNode) bool) func(*simNode) bool {
-	return func(n *simNode) bool { return !is(n) }
+func not(is func(*node) bool) func(*node) bool {
+	return func(n *node) bool { return !is(n) }
 }
 
-// leader returns the one of the latest term.
-func (s *simulation) leader() (leader *simNode) {
+// leader returns the leader of the highest term that is not frozen, or nil.
+func (s *simulation) leader() (leader *node) {
 	for _, n := range s.nodes {
 		if n.driver != nil && !n.frozen && n.driver.Role() == proto.Leader && (leader == nil || n.driver.Term() > leader.driver.Term()) {
 			leader = n
@@ -409,7 +415,7 @@ func (s *simulation) leader() (leader *simNode) {
 func (s *simulation) String() string {
 	text := fmt.Sprintf("at %v", s.world.Now())
 	for _, n := range s.nodes {
-		if !n.employed {
+		if !n.inUse {
 			continue
 		}
 		if n.driver == nil {
@@ -417,49 +423,47 @@ func (s *simulation) String() string {
 			continue
 		}
 		st := n.driver.Status(n.clock.Now())
-		text += fmt.Sprintf("; %s: %v in term %d, last %d, commit %d, applied %d (%s); it knows %d: %v", n.id, st.Role, st.Term, st.LastIndex, st.CommitIndex, st.AppliedIndex, st.Reason+n.replica.Probe().BlockedReason(), n.driver.Configuration().Index, n.driver.Configuration())
+		text += fmt.Sprintf("; %s: %v in term %d, last %d, commit %d, applied %d (%s); it knows %d: %v",
+			n.id, st.Role, st.Term, st.LastIndex, st.CommitIndex, st.AppliedIndex,
+			st.Reason+n.replica.Probe().BlockedReason(), n.driver.Configuration().Index, n.driver.Configuration())
 	}
 	return text
 }
 
 const (
-	simHeartbeat       = 100 * time.Millisecond
-	simElectionTimeout = 500 * time.Millisecond
-	simBatch           = 1 << 10 // bytes of proposals that are taken at once
-	simWindow          = 2 << 10 // bytes that are under way to a follower
+	heartbeatInterval = 100 * time.Millisecond
+	electionTimeout   = 500 * time.Millisecond
+	dequeueBytes      = 1 << 10 // of proposals that a turn dequeues
+	inflightBytes     = 2 << 10 // under way to one follower
 )
 
-// Two clusters from one template: their members have the same ids, addresses and Peers, each
-// cluster in a network of its own. Now and then an address leads into the other network.
+// firstTwinClient is the number of the first client of the second cluster.
+const firstTwinClient = 100
 
-// simTwinClients is the number of the first client of the second cluster.
-const simTwinClients = 100
-
-// addTwin has another cluster live in the same world. Nothing happens to it but what comes
-// of the first one.
+// addTwin adds a second cluster with the same ids, addresses and Peers, in a separate network. Its only fault is
+// that an address sometimes leads into the other network.
 func (s *simulation) addTwin() {
 	settings := s.settings
 	settings.clients, settings.snapshots = 1, 0
-	s.twin = newSimCluster(s.world, "other cluster: ", settings)
+	s.twin = newCluster(s.world, "other cluster: ", settings)
 	s.twin.plan, s.twin.twin = sim.Plan{}, s
 }
 
-// Misdirect has whoever looks for a founding member find that of the other cluster. One
-// that does not know yet which cluster it belongs to would be taken in there, or stopped, and
-// nobody could tell. So would a founder that leads alone be stopped: it looks like one that has lost
-// its disk. And so would any newcomer be taken in, so no addresses are mixed up where members come
-// and go all the time.
-func (m simMachines) Misdirect(i int, is bool) {
-	if m.twin == nil || m.over || i >= m.settings.nodes || m.settings.turnover {
+// Misdirect makes the address of a founding member lead to its twin in the other cluster. It spares the cases that
+// no node can detect. A node that does not know its cluster yet would be admitted or stopped there. A founder that
+// leads alone would be stopped, because it looks as if it had lost its disk. Any newcomer would be admitted, so
+// runs with turnover have no such fault.
+func (m injector) Misdirect(i int, is bool) {
+	if m.twin == nil || m.faultsOver || i >= m.settings.nodes || m.settings.turnover {
 		return
 	}
 	for _, cluster := range []*simulation{m.simulation, m.twin} {
 		own, other := cluster.nodes[i], cluster.twin.nodes[i]
 		switch {
 		case !is:
-			cluster.places[own.address] = own
+			cluster.listeners[own.address] = own
 		case other.driver != nil && other.driver.Commit() > 1 && !other.driver.StandsAlone():
-			cluster.places[own.address] = other
+			cluster.listeners[own.address] = other
 			m.world.Count("addresses that led to another cluster")
 		}
 		for _, n := range cluster.nodes {
@@ -470,69 +474,64 @@ func (m simMachines) Misdirect(i int, is bool) {
 	}
 }
 
-// Hundreds of members that come and go in one life of a cluster, as where each start of a
-// machine has a name of its own. What the others keep of them must not pile up.
-
-// replaceMembers has one member after the other added and taken out again.
+// replaceMembers adds and removes hundreds of members, as in a deployment where each start has a new id. What the
+// others keep about them must not pile up.
 func (s *simulation) replaceMembers() {
 	random := s.world.Random("turnover")
 	kinds := []sim.FaultKind{sim.AddLearner, sim.AddLearner, sim.AddVoter, sim.Remove, sim.Remove, sim.Remove, sim.Joint}
 	var act func()
 	act = func() {
-		if s.over {
+		if s.faultsOver {
 			return
 		}
-		simMachines{s}.Operate(sim.Fault{Kind: kinds[random.IntN(len(kinds))], Seed: random.Uint64()})
+		injector{s}.Operate(sim.Fault{Kind: kinds[random.IntN(len(kinds))], Seed: random.Uint64()})
 		s.world.After(time.Duration(random.Int64N(int64(20*time.Millisecond))), act)
 	}
 	s.world.After(time.Second, act)
 }
 
-// rename sets up a machine anew, under a name that nobody had before.
-func (n *simNode) rename() {
-	n.empty()
-	delete(n.places, n.address)
+// rename gives a machine an empty disk and an id that was never used.
+func (n *node) rename() {
+	n.eraseDisk()
+	delete(n.listeners, n.address)
 	n.names++
 	n.id = proto.NodeID(fmt.Sprintf("%c%d", n.id[0], n.names))
-	n.address = addressOfSim(n.id)
-	n.places[n.address], n.directory[n.id] = n, n.address
-	n.world.Count("members with a name of their own")
+	n.address = addressOf(n.id)
+	n.listeners[n.address], n.directory[n.id] = n, n.address
+	n.world.Count("members with a new id")
 }
 
-// Where the nodes of a simulation listen, and where others look for them.
+func addressOf(id proto.NodeID) string { return string(id) + ".example:1" }
 
-func addressOfSim(id proto.NodeID) string { return string(id) + ".example:1" }
-
-// simPlace is where a node is, and what its transport knows of others.
-type simPlace struct {
-	address string
-	moves   int
-	names   int // that it had before
-	book    map[proto.NodeID]string
+// location is the address of a node, and the addresses that its transport knows.
+type location struct {
+	address     string
+	moves       int
+	names       int // how many ids it had before
+	addressBook map[proto.NodeID]string
 }
 
-// find returns whom a request to a member gets to: at an address may be another node, or
-// nobody.
-func (n *simNode) find(id proto.NodeID) *simNode {
-	if to := n.places[n.book[id]]; to != nil {
+// find returns the node that a request to a member reaches. That may be another node, or a placeholder without a
+// process.
+func (n *node) find(id proto.NodeID) *node {
+	if to := n.listeners[n.addressBook[id]]; to != nil {
 		return to
 	}
-	return &simNode{simulation: n.simulation, number: n.numberOf(id)}
+	return &node{simulation: n.simulation, number: n.numberOf(id)}
 }
 
-// Move has a machine stop, and come back at another address. Those that start from then on
-// are told so, and the others are not.
-func (m simMachines) Move(i int) {
-	if n := m.node(i); !m.over && n.employed && m.isFounded() {
+// Move stops a machine and gives it another address. Only nodes that start later are given that address.
+func (m injector) Move(i int) {
+	if n := m.node(i); !m.faultsOver && n.inUse && m.isFounded() {
 		n.kill()
 		n.move()
 		m.world.Count("members that moved")
 	}
 }
 
-// MoveAll has all machines do so at once.
-func (m simMachines) MoveAll() {
-	if m.over || !m.isFounded() {
+// MoveAll moves all machines at once.
+func (m injector) MoveAll() {
+	if m.faultsOver || !m.isFounded() {
 		return
 	}
 	for _, n := range m.nodes {
@@ -542,28 +541,28 @@ func (m simMachines) MoveAll() {
 	m.world.Count("clusters that moved")
 }
 
-// isFounded reports whether no founder has to find the others by its Peers any more.
+// isFounded reports whether no founder still depends on its Peers to find the others.
 func (s *simulation) isFounded() bool {
-	return !s.settings.alike || !slices.ContainsFunc(s.nodes[:s.settings.nodes], func(n *simNode) bool { return n.last == 0 && !n.emptied })
+	return !s.settings.allJoin || !slices.ContainsFunc(s.nodes[:s.settings.nodes], func(n *node) bool { return n.last == 0 && !n.emptied })
 }
 
-func (n *simNode) move() {
-	delete(n.places, n.address)
+func (n *node) move() {
+	delete(n.listeners, n.address)
 	n.address = n.nextAddress()
 	n.moves++
-	n.places[n.address], n.directory[n.id] = n, n.address
+	n.listeners[n.address], n.directory[n.id] = n, n.address
 }
 
-func (n *simNode) nextAddress() string { return fmt.Sprintf("%s.example:%d", n.id, 2+n.moves) }
+func (n *node) nextAddress() string { return fmt.Sprintf("%s.example:%d", n.id, 2+n.moves) }
 
-// tellAddresses has an operator start the members again with Peers that say where all are now,
-// if some have moved. It takes that if nobody is left whom both they and the others know.
-func (s *simulation) tellAddresses() bool {
-	if !slices.ContainsFunc(s.nodes, func(n *simNode) bool { return n.moves > 0 }) {
+// restartWithAddresses restarts the members with current Peers, if any has moved. An operator must do so when no
+// member is left that both sides can reach.
+func (s *simulation) restartWithAddresses() bool {
+	if !slices.ContainsFunc(s.nodes, func(n *node) bool { return n.moves > 0 }) {
 		return false
 	}
 	s.world.Count("clusters that were started again with new addresses")
-	s.toldAddresses = true
+	s.hasNewAddresses = true
 	for _, n := range s.nodes {
 		if n.replica != nil && !n.keptAway {
 			n.kill()
@@ -573,8 +572,8 @@ func (s *simulation) tellAddresses() bool {
 	return true
 }
 
-// correctAddresses has an operator tell the leader where members are, who may neither know it
-// nor be known to them.
+// correctAddresses has an operator give the leader the addresses of moved members, which may be unable to reach
+// it.
 func (s *simulation) correctAddresses() {
 	leader := s.leader()
 	if leader == nil || s.changing() {
@@ -589,6 +588,6 @@ func (s *simulation) correctAddresses() {
 	}
 	if len(changes) > 0 {
 		s.world.Count("addresses that operators corrected")
-		simOperator{simulation: s, leader: leader}.ask(leader.driver.Configuration().Index, changes, func(proto.Index, error) {})
+		operator{simulation: s, leader: leader}.ask(leader.driver.Configuration().Index, changes, func(proto.Index, error) {})
 	}
 }

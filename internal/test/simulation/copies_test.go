@@ -12,16 +12,16 @@ import (
 	"github.com/raft/raft/internal/wal"
 )
 
-// checkCopy starts a copy of a node's disk, as whoever sets up a test cluster does. It must take no seat in
-// the original, and the same directory with only one thing changed must stay a member.
-func (n *simNode) checkCopy() {
+// checkCopy starts a copy of a node's disk, as for a test cluster. The copy must take no slot in the original
+// cluster. With only its cluster name or only its address changed, it must stay a member.
+func (n *node) checkCopy() {
 	own := n.durable.Fingerprint
-	if n.isDamaged() || n.rotten || own == [16]byte{} || !n.driver.Counts(n.driver.Configuration()) || n.durable.Term <= core.FoundingTerm {
+	if n.isDamaged() || n.snapshotCorrupted || own == [16]byte{} || !n.driver.Counts(n.driver.Configuration()) || n.durable.Term <= core.FoundingTerm {
 		return
 	}
 	storage, err := store.OpenDiskStorage(n.disk.CrashClone(vfs.CrashKill, 0), "data", wal.Options{Inline: true, Random: n.salts.Uint64})
 	if err != nil {
-		n.judge.Accuse("a copy leaves", "that of %s does not open: %v", n.id, err)
+		n.judge.Failf("a copy leaves", "that of %s does not open: %v", n.id, err)
 		return
 	}
 	defer storage.Close()
@@ -51,14 +51,14 @@ func (n *simNode) checkCopy() {
 			peers[id] = "copy." + peers[id]
 		}
 	} else if start("renamed", n.address, peers).Settings().Fingerprint != own || start("", "moved:1", peers).Settings().Fingerprint != own {
-		n.judge.Accuse("a member stays", "%s leaves its cluster for another name or another address", n.id)
+		n.judge.Failf("a member stays", "%s leaves its cluster for another name or another address", n.id)
 	}
 	copied := start("copy", "copy:1", peers)
 	if copied.Settings().Fingerprint == own && n.driver.AcceptsNameOf(*copied) {
-		n.judge.Accuse("a copy leaves", "the cluster of %s would vote for its copy", n.id)
+		n.judge.Failf("a copy leaves", "the cluster of %s would vote for its copy", n.id)
 	}
 	if start("", n.address, n.directory).Settings().Fingerprint != own {
-		n.judge.Accuse("a member stays", "%s cannot return, though it has done nothing as a copy", n.id)
+		n.judge.Failf("a member stays", "%s cannot return, though it has done nothing as a copy", n.id)
 	}
 	n.world.Count("copies checked")
 }

@@ -15,63 +15,61 @@ import (
 	"github.com/raft/raft/internal/store"
 )
 
-// States that diverge in a simulation, and the comparisons that find them.
+const compareInterval = electionTimeout
 
-const simCompareInterval = simElectionTimeout
-
-// simDivergence is what the judge of comparisons knows.
-type simDivergence struct {
+// divergenceState is what the checks of comparisons know.
+type divergenceState struct {
 	hasBegun bool
-	isStaged bool                           // see [simulation.leaveToWrong]
-	wrong    map[proto.Index][]proto.NodeID // who has computed the checksum of a wrong state at a mark
-	named    map[proto.NodeID]bool          // who was ever found to differ
-	nodes    map[*simNode]*simFinding
+	isStaged bool                           // see [simulation.leaveToDiverged]
+	wrong    map[proto.Index][]proto.NodeID // by index, the nodes that computed the checksum of a wrong state
+	named    map[proto.NodeID]bool          // the nodes that were ever found to differ
+	nodes    map[*node]*divergenceFinding
 }
 
-// simFinding is what a machine has learned about its state, whatever its disk says, and what its
-// operator has done about that.
-type simFinding struct {
+// divergenceFinding is what a machine has learned about its state, whatever its disk says, and what its operator
+// has done about it.
+type divergenceFinding struct {
 	differs  bool
 	agreedAt proto.Index
 
-	// Whose knowledge it is.
-	life        int
-	change      uint64 // records it in that life
+	// The process, disk and state machine that have this knowledge.
+	epoch       int
+	change      uint64 // the change of the hard state that records it
 	isDurable   bool
 	disk        uint64
 	fingerprint [16]byte
-	machine     *simMachine
+	machine     *stateMachine
 
 	stopped   bool // by StopOnDivergence, and the operator has changed nothing since
 	tolerated bool // it runs without StopOnDivergence
 	accepted  bool // it runs under another version, without comparisons
 }
 
-func (n *simNode) finding() *simFinding {
+func (n *node) finding() *divergenceFinding {
 	v := &n.divergence
 	if v.nodes == nil {
-		v.wrong, v.named, v.nodes = map[proto.Index][]proto.NodeID{}, map[proto.NodeID]bool{}, map[*simNode]*simFinding{}
+		v.wrong, v.named, v.nodes = map[proto.Index][]proto.NodeID{}, map[proto.NodeID]bool{}, map[*node]*divergenceFinding{}
 	}
 	if v.nodes[n] == nil {
-		v.nodes[n] = new(simFinding)
+		v.nodes[n] = new(divergenceFinding)
 	}
 	return v.nodes[n]
 }
 
 // Diverge makes the state of a machine wrong, in a part that clients do not see. Like the rest of
 // the state, that part is in snapshots, and is lost if the state is rebuilt from the log.
-func (m simMachines) Diverge(i int) {
+func (m injector) Diverge(i int) {
 	n := m.node(i)
 	if leader := m.leader(); leader != nil && m.random.IntN(2) == 0 {
 		n = leader
 	}
-	if !m.over {
+	if !m.faultsOver {
 		n.diverge()
 	}
 }
 
-// diverge works once in a life.
-func (n *simNode) diverge() {
+// diverge works once in a run.
+func (n *node) diverge() {
 	if n.settings.checksums == core.NoChecksums || n.divergence.hasBegun || n.driver == nil {
 		return
 	}
@@ -80,7 +78,7 @@ func (n *simNode) diverge() {
 	n.watchDeadEnds()
 }
 
-func (m *simMachine) sum() uint64 {
+func (m *stateMachine) sum() uint64 {
 	n, h := m.node, fnv.New64a()
 	if at := n.replica.Probe().Reached(); m.wrong {
 		n.finding()
@@ -90,16 +88,16 @@ func (m *simMachine) sum() uint64 {
 	return h.Sum64()
 }
 
-func (n *simNode) stopsOnDivergence() bool { return n.seed%3 == 0 && !n.finding().tolerated }
+func (n *node) stopsOnDivergence() bool { return n.seed%3 == 0 && !n.finding().tolerated }
 
-func (n *simNode) checksums() core.ChecksumSource {
+func (n *node) checksums() core.ChecksumSource {
 	if n.finding().accepted {
 		return core.NoChecksums
 	}
 	return n.settings.checksums
 }
 
-func (n *simNode) version() string {
+func (n *node) version() string {
 	if n.finding().accepted {
 		return "accepted"
 	}
@@ -107,56 +105,56 @@ func (n *simNode) version() string {
 }
 
 // stoppedOverDivergence has a supervisor start the process again, which must refuse.
-func (n *simNode) stoppedOverDivergence() {
+func (n *node) stoppedOverDivergence() {
 	n.finding().stopped = true
 	n.world.Count("nodes that stopped over divergence")
-	n.world.After(simHeartbeat, n.start)
+	n.world.After(heartbeatInterval, n.start)
 }
 
 // refusedOverDivergence has an operator start the process without StopOnDivergence.
-func (n *simNode) refusedOverDivergence() {
+func (n *node) refusedOverDivergence() {
 	f := n.finding()
 	f.stopped, f.tolerated = false, true
 	n.world.Count("starts refused over divergence")
-	n.world.After(simHeartbeat, n.start)
+	n.world.After(heartbeatInterval, n.start)
 }
 
 // watchDeadEnds has an operator accept the leader's state once the faults are over, if a member needs
 // a snapshot and no voter that works may give one.
 func (s *simulation) watchDeadEnds() {
-	s.world.After(simHeartbeat, s.watchDeadEnds)
+	s.world.After(heartbeatInterval, s.watchDeadEnds)
 	leader := s.leader()
-	if !s.over || s.divergence.isStaged || leader == nil || !leader.driver.OwesState() {
+	if !s.faultsOver || s.divergence.isStaged || leader == nil || !leader.driver.OwesState() {
 		return
 	}
-	canGive := func(n *simNode) bool {
+	canGive := func(n *node) bool {
 		return n.driver != nil && leader.driver.MayHandOverTo(n.id) && !n.driver.WithholdsState()
 	}
-	if slices.ContainsFunc(s.whole(), canGive) {
+	if slices.ContainsFunc(s.healthyMembers(), canGive) {
 		return
 	}
 	f := leader.finding()
 	leader.kill()
-	*f = simFinding{tolerated: true, accepted: true}
+	*f = divergenceFinding{tolerated: true, accepted: true}
 	s.world.Count("wrong states that an operator accepted")
 	leader.start()
 }
 
-// followFinding brings the judge's copy of a node's knowledge up to date. A process must know what the
-// one before it had on its disk, and a new disk must know about a state machine that outlived the old.
-func (n *simNode) followFinding() *simFinding {
+// updateFinding updates the judge's copy of a node's knowledge. A process must know what the previous one had on
+// its disk. A new disk must know about a state machine that outlived the old disk.
+func (n *node) updateFinding() *divergenceFinding {
 	f, c := n.finding(), n.driver
-	if f.life != n.life {
+	if f.epoch != n.epoch {
 		isKept := f.machine == n.machine && n.replica.Probe().Survived() > 0 || f.disk == c.Settings().Incarnation && (f.isDurable || f.stopped)
 		switch {
 		case !isKept || f.fingerprint != c.Settings().Fingerprint:
 			f.differs, f.agreedAt = false, 0
 		case f.stopped:
-			n.judge.Accuse("a node that stopped over divergence stays stopped", "%s runs again", n.id)
+			n.judge.Failf("a node that stopped over divergence stays stopped", "%s runs again", n.id)
 		case f.differs && !c.WithholdsState():
-			n.judge.Accuse("a node remembers that its state differs", "%s has forgotten it", n.id)
+			n.judge.Failf("a node remembers that its state differs", "%s has forgotten it", n.id)
 		}
-		f.life, f.change, f.machine, f.stopped = n.life, 0, n.machine, false
+		f.epoch, f.change, f.machine, f.stopped = n.epoch, 0, n.machine, false
 	}
 	lastChange, durableChange := c.Changes()
 	f.disk, f.fingerprint = c.Settings().Incarnation, c.Settings().Fingerprint
@@ -166,7 +164,7 @@ func (n *simNode) followFinding() *simFinding {
 	case !c.WithholdsState() && f.differs:
 		f.differs, f.change, f.agreedAt = false, lastChange, n.driver.Comparison().Index
 		if wrong := n.divergence.wrong[f.agreedAt]; n.machine.wrong && slices.Equal(wrong, []proto.NodeID{n.id}) {
-			n.judge.Accuse("a wrong state does not clear itself", "%s does at entry %d", n.id, f.agreedAt)
+			n.judge.Failf("a wrong state does not clear itself", "%s does at entry %d", n.id, f.agreedAt)
 		}
 		n.world.Count("states that agreed again")
 	}
@@ -174,15 +172,15 @@ func (n *simNode) followFinding() *simFinding {
 	return f
 }
 
-// judgeChunk requires that a chunk has no state that its sender knows to differ, or to have differed.
-func (n *simNode) judgeChunk(chunk *proto.InstallSnapshot) {
-	if f := n.followFinding(); f.differs || chunk.LastIndex < f.agreedAt {
-		n.judge.Accuse("a member that is known to differ gives its state to nobody", "%s sends its snapshot of entry %d to %s", n.id, chunk.LastIndex, chunk.To)
+// checkChunk requires that a chunk has no state that its sender knows to differ, or to have differed.
+func (n *node) checkChunk(chunk *proto.InstallSnapshot) {
+	if f := n.updateFinding(); f.differs || chunk.LastIndex < f.agreedAt {
+		n.judge.Failf("a diverged member sends no snapshot", "%s sends its snapshot of entry %d to %s", n.id, chunk.LastIndex, chunk.To)
 	}
 }
 
 // Funcs returns the machine with its extensions. Its checksum comes from the machine, or from its views.
-func (m *simMachine) Funcs() replica.MachineFuncs {
+func (m *stateMachine) Funcs() replica.MachineFuncs {
 	f := replica.NewMachineFuncs(nil, m.Snapshot, m.Restore)
 	f.AppliedIndex, f.Sync = m.AppliedIndex, m.Sync
 	if m.node.settings.checksums != core.UnknownChecksum {
@@ -191,7 +189,7 @@ func (m *simMachine) Funcs() replica.MachineFuncs {
 	}
 	f.Capture = func() (proto.SnapshotView, error) {
 		state, err := m.Snapshot()
-		return simView{state, m.sum()}, err
+		return checksumView{state, m.sum()}, err
 	}
 	f.Restore = func(_ context.Context, r io.Reader, _ int64) error {
 		state, err := io.ReadAll(r)
@@ -203,18 +201,18 @@ func (m *simMachine) Funcs() replica.MachineFuncs {
 	return f
 }
 
-// simView is a view that has a checksum.
-type simView struct {
+// checksumView is a view that has a checksum.
+type checksumView struct {
 	store.StateView
 	sum uint64
 }
 
-func (v simView) Checksum(context.Context) (uint64, error) { return v.sum, nil }
+func (v checksumView) Checksum(context.Context) (uint64, error) { return v.sum, nil }
 
-// judgeComparison requires of a new result that it names no sound member. Only a wrong state that a
-// majority has, before each of them was found out, makes others differ. An earlier name must go once all agree.
-func (n *simNode) judgeComparison(before proto.Comparison) {
-	n.followFinding()
+// checkComparison requires that a new result names no sound member. The exception is a wrong state that a majority
+// had before each of them was found. A member that was named earlier must be cleared once all agree.
+func (n *node) checkComparison(before proto.Comparison) {
+	n.updateFinding()
 	c, v := n.driver, &n.divergence
 	r, members := c.Comparison(), c.ComparedAmong()
 	wrong := v.wrong[r.Index]
@@ -235,13 +233,13 @@ func (n *simNode) judgeComparison(before proto.Comparison) {
 	allAgree := len(wrong) == 0 && hasWitness && r.Index != before.Index && len(r.Compared) == len(members.Members)
 	for _, id := range r.Differing {
 		switch isFound := c.FoundAt(id) == r.Index; {
-		case !isFound && v.named[id] && !allAgree: // judged when it was named
+		case !isFound && v.named[id] && !allAgree: // checked when it was named
 		case isFound && isWrong(id):
 			n.world.Count("diverged members named")
 		case isFound && (isWrongMajority(members) || r.Index == before.Index && slices.Contains(before.Differing, id)):
 			n.world.Count("comparisons without a sound majority")
 		default:
-			n.judge.Accuse("no sound member is named", "%s finds that %s, and %q have diverged", n.id, core.DescribeComparison(r), wrong)
+			n.judge.Failf("no sound member is named", "%s finds that %s, and %q have diverged", n.id, core.DescribeComparison(r), wrong)
 		}
 		v.named[id] = true
 	}
@@ -249,62 +247,62 @@ func (n *simNode) judgeComparison(before proto.Comparison) {
 	case core.DescribeComparison(r) == "":
 		n.world.Count("comparisons that agreed")
 	case r.Split && !slices.ContainsFunc(r.Compared, isWrong):
-		n.judge.Accuse("no sound member is named", "%s finds that %s, and %q have diverged", n.id, core.DescribeComparison(r), wrong)
+		n.judge.Failf("no sound member is named", "%s finds that %s, and %q have diverged", n.id, core.DescribeComparison(r), wrong)
 	}
 }
 
 // awaitNaming requires that all members name those with a wrong state, and that none of these leads,
 // if a sound majority works.
 func (s *simulation) awaitNaming(stop func() bool) error {
-	isWrong := func(n *simNode) bool { return n.machine != nil && n.machine.wrong }
-	isSound := func(n *simNode) bool {
+	isWrong := func(n *node) bool { return n.machine != nil && n.machine.wrong }
+	isSound := func(n *node) bool {
 		return !isWrong(n) && !n.lost && !n.keptAway && !s.divergence.named[n.id]
 	}
-	isAccepted := func(n *simNode) bool { return n.finding().accepted }
+	isAccepted := func(n *node) bool { return n.finding().accepted }
 	isOwed := func() bool {
 		leader := s.leader()
-		return leader == nil || slices.ContainsFunc(s.whole(), isWrong) && s.isAgreed(leader.driver.Configuration(), isSound)
+		return leader == nil || slices.ContainsFunc(s.healthyMembers(), isWrong) && s.isQuorum(leader.driver.Configuration(), isSound)
 	}
-	namesAll := func(n *simNode) bool {
-		return n.driver != nil && !slices.ContainsFunc(s.whole(), func(other *simNode) bool {
+	namesAll := func(n *node) bool {
+		return n.driver != nil && !slices.ContainsFunc(s.healthyMembers(), func(other *node) bool {
 			return isWrong(other) && !slices.Contains(n.driver.Differing(), other.id)
 		})
 	}
-	if whole := s.whole(); len(whole) > 2 && s.twin == nil && s.random.IntN(4) == 0 { // few faults last long enough
-		whole[s.random.IntN(len(whole))].diverge()
+	if healthy := s.healthyMembers(); len(healthy) > 2 && s.twin == nil && s.random.IntN(4) == 0 { // few faults last long enough
+		healthy[s.random.IntN(len(healthy))].diverge()
 	}
 	if !s.divergence.hasBegun || !isOwed() || slices.ContainsFunc(s.nodes, isAccepted) {
 		return nil
 	}
-	for began := s.world.Now(); !stop() && (s.leader() == nil || isWrong(s.leader()) || slices.ContainsFunc(s.whole(), not(namesAll))); {
+	for began := s.world.Now(); !stop() && (s.leader() == nil || isWrong(s.leader()) || slices.ContainsFunc(s.healthyMembers(), not(namesAll))); {
 		if !isOwed() {
 			return nil // a restart, a snapshot or a change that was under way has ended it
 		}
-		if s.world.Now() > began+20*simElectionTimeout {
+		if s.world.Now() > began+20*electionTimeout {
 			return fmt.Errorf("liveness: a member with a wrong state leads, or not all members name it: %s", s)
 		}
 		s.correctAddresses()
-		s.world.RunUntil(s.world.Now()+simHeartbeat, stop)
+		s.world.RunUntil(s.world.Now()+heartbeatInterval, stop)
 	}
 	s.world.Count("diverged members that all had to name")
-	return s.leaveToWrong(stop)
+	return s.leaveToDiverged(stop)
 }
 
-// leaveToWrong makes a voter with a wrong state the only one that can be elected, while the other voters
-// that run need entries that it may have compacted. Afterwards all return.
-func (s *simulation) leaveToWrong(stop func() bool) error {
+// leaveToDiverged makes a voter with a wrong state the only one that can be elected. The other running voters need
+// entries that it may have compacted. Afterwards all nodes return.
+func (s *simulation) leaveToDiverged(stop func() bool) error {
 	leader, wait := s.leader(), func(d time.Duration) { s.world.RunUntil(s.world.Now()+d, stop) }
-	if stop() || !s.isSettled() {
+	if stop() || !s.isStable() {
 		return nil
 	}
 	members := leader.driver.Configuration()
-	voters := slices.DeleteFunc(s.whole(), func(n *simNode) bool { return !members.IsVoter(n.id) || n.driver == nil })
-	at := slices.IndexFunc(voters, func(n *simNode) bool { return n.machine.wrong })
+	voters := slices.DeleteFunc(s.healthyMembers(), func(n *node) bool { return !members.IsVoter(n.id) || n.driver == nil })
+	at := slices.IndexFunc(voters, func(n *node) bool { return n.machine.wrong })
 	if at < 0 || len(voters) < 3 || len(voters) != members.Voters() || len(voters)%2 == 0 || !slices.Contains(voters, leader) {
 		return nil
 	}
 	wrong := voters[at]
-	others := slices.DeleteFunc(voters, func(n *simNode) bool { return n == wrong || n == leader })
+	others := slices.DeleteFunc(voters, func(n *node) bool { return n == wrong || n == leader })
 	behind, ahead := others[len(others)/2:], append(slices.Clip(others[:len(others)/2]), leader)
 	s.divergence.isStaged = true
 	for _, n := range behind {
@@ -319,10 +317,10 @@ func (s *simulation) leaveToWrong(stop func() bool) error {
 				done = command
 			}
 		})
-		wait(simHeartbeat / 10)
+		wait(heartbeatInterval / 10)
 	}
 	wrong.takeSnapshot(func(proto.Index, error) {})
-	wait(simHeartbeat)
+	wait(heartbeatInterval)
 	if s.random.IntN(2) == 0 {
 		wrong.kill()
 		wrong.start()
@@ -333,15 +331,15 @@ func (s *simulation) leaveToWrong(stop func() bool) error {
 	for _, n := range behind {
 		n.start()
 	}
-	wait(8 * simElectionTimeout)
+	wait(8 * electionTimeout)
 	for _, n := range ahead {
 		n.start()
 	}
-	wait(4 * simElectionTimeout)
+	wait(4 * electionTimeout)
 	s.divergence.isStaged = false
 	s.world.Count("clusters that were left to a wrong state")
 	if done == "" {
 		return nil
 	}
-	return s.becomeEqual(done, slices.ContainsFunc(s.nodes, func(n *simNode) bool { return n.keptAway }), stop)
+	return s.awaitConvergence(done, slices.ContainsFunc(s.nodes, func(n *node) bool { return n.keptAway }), stop)
 }

@@ -13,59 +13,59 @@ import (
 	"github.com/raft/raft/internal/vfs"
 )
 
-// simEnv is the [replica.Env] of a replica on a simulated machine. All work takes a while, and is lost if
+// env is the [replica.Env] of a replica on a simulated machine. All work takes a while, and is lost if
 // the process ends first.
-type simEnv struct{ n *simNode }
+type env struct{ n *node }
 
-func (e simEnv) Now() time.Duration { return e.n.clock.Now() }
-func (e simEnv) Wake()              { e.n.wake() }
-func (e simEnv) Random() uint64     { return e.n.salts.Uint64() | 1 }
+func (e env) Now() time.Duration { return e.n.clock.Now() }
+func (e env) Wake()              { e.n.wake() }
+func (e env) Random() uint64     { return e.n.salts.Uint64() | 1 }
 
-func (e simEnv) UpdatePeers(addresses map[proto.NodeID]string) { e.n.book = addresses }
-func (e simEnv) CloseStream(peer proto.NodeID)                 { e.n.reset(peer) }
+func (e env) UpdatePeers(addresses map[proto.NodeID]string) { e.n.addressBook = addresses }
+func (e env) CloseStream(peer proto.NodeID)                 { e.n.closeStream(peer) }
 
-func (e simEnv) CloseStreams() {
+func (e env) CloseStreams() {
 	for _, peer := range proto.SortedKeys(e.n.peers) {
-		e.n.reset(peer)
+		e.n.closeStream(peer)
 	}
 }
 
-func (e simEnv) Send(r core.Request) {
+func (e env) Send(r core.Request) {
 	e.n.checkRequest(r)
 	if !e.n.hasNoRoomFor(r) {
 		e.n.send(r)
 	}
 }
 
-// WatchLeader does nothing, because [simNode.reportGone] also tells nodes that do not watch.
-func (e simEnv) WatchLeader(proto.Term, proto.NodeID, uint64) {}
+// WatchLeader does nothing, because [node.reportGone] also notifies nodes that do not watch.
+func (e env) WatchLeader(proto.Term, proto.NodeID, uint64) {}
 
-func (e simEnv) Save(batch *proto.SaveBatch) {
+func (e env) Save(batch *proto.SaveBatch) {
 	n := e.n
 	n.saving = batch
-	n.later(n.takes(2*time.Millisecond)+time.Duration(n.slowDisk*float64(n.takes(2*time.Second))), func() {
+	n.later(n.upTo(2*time.Millisecond)+time.Duration(n.slowDisk*float64(n.upTo(2*time.Second))), func() {
 		switch happen := n.inWrite; {
 		case happen != nil:
 			n.inWrite = nil
 			happen()
 		case n.hung:
 			n.world.Count("writes that hung")
-			n.waiting = n.written
+			n.hungWrite = n.written
 		default:
 			n.written()
 		}
 	})
 }
 
-func (e simEnv) Apply(task *core.ApplyTask) {
+func (e env) Apply(task *core.ApplyTask) {
 	n := e.n
 	if n.task = task; task.Restore != (proto.EntryID{}) {
 		n.restores++
 	}
-	n.later(n.takes(time.Millisecond)+time.Duration(n.slowApply*float64(n.takes(3*time.Second))), n.runTask)
+	n.later(n.upTo(time.Millisecond)+time.Duration(n.slowApply*float64(n.upTo(3*time.Second))), n.runTask)
 }
 
-func (e simEnv) Run(j replica.Job) {
+func (e env) Run(j replica.Job) {
 	n, most := e.n, 2*time.Millisecond
 	switch j.Kind {
 	case replica.JobAdmit, replica.JobCheckFiles, replica.JobBetweenDisks:
@@ -77,36 +77,36 @@ func (e simEnv) Run(j replica.Job) {
 		most, j.Do = 20*time.Millisecond, n.countingSnapshots(j.Do)
 	}
 	n.jobs = append(n.jobs, &j)
-	n.later(n.takes(most), func() { n.runJob(&j) })
+	n.later(n.upTo(most), func() { n.runJob(&j) })
 }
 
-func (e simEnv) Log(note core.LogLine, _ error) {
+func (e env) Log(note core.LogLine, _ error) {
 	n := e.n
 	switch n.world.Count(note.Action); note.Action {
 	case "storage repaired", "could not remove the ticket of a repair":
 		n.ticket = nil
 	case "found cluster":
-		n.judgeFounding()
+		n.checkFounding()
 	}
-	n.world.Note(sim.Line{Kind: note.Action, Node: n.number, Peer: n.numberOf(note.Peer), Text: n.name + note.Fact})
+	n.world.Log(sim.Line{Kind: note.Action, Node: n.number, Peer: n.numberOf(note.Peer), Text: n.name + note.Fact})
 }
 
-func (e simEnv) Warn(action string, _ error)             { e.n.world.Count(action) }
-func (e simEnv) ShowLeadership(replica.Leadership)       {}
-func (e simEnv) CallBack(done replica.Caller, err error) { done.Complete(proto.Result{}, err) }
+func (e env) Warn(action string, _ error)             { e.n.world.Count(action) }
+func (e env) ShowLeadership(replica.Leadership)       {}
+func (e env) CallBack(done replica.Caller, err error) { done.Complete(proto.Result{}, err) }
 
-// later calls do after a while, unless the process has ended by then.
-func (n *simNode) later(after time.Duration, do func()) {
-	life := n.life
+// later calls do after a delay, unless the process has ended or left its disk by then.
+func (n *node) later(after time.Duration, do func()) {
+	epoch := n.epoch
 	n.world.After(after, func() {
-		if n.life == life && n.driver != nil {
+		if n.epoch == epoch && n.driver != nil {
 			do()
 		}
 	})
 }
 
-// laterInProcess is later for what outlasts a disk.
-func (n *simNode) laterInProcess(after time.Duration, do func()) {
+// laterInProcess is later for work that outlasts a disk.
+func (n *node) laterInProcess(after time.Duration, do func()) {
 	process := n.process
 	n.world.After(after, func() {
 		if n.process == process && n.replica != nil {
@@ -116,13 +116,13 @@ func (n *simNode) laterInProcess(after time.Duration, do func()) {
 }
 
 // runInProcess runs a job that belongs to no disk. Admit and the check of all files may be slow.
-func (n *simNode) runInProcess(j replica.Job) {
+func (n *node) runInProcess(j replica.Job) {
 	most := 5 * time.Millisecond
-	if j.Kind != replica.JobBetweenDisks && !n.over && n.random.IntN(4) == 0 {
-		most = 6 * simElectionTimeout
+	if j.Kind != replica.JobBetweenDisks && !n.faultsOver && n.random.IntN(4) == 0 {
+		most = 6 * electionTimeout
 		n.world.Count("slow answers of Admit or of a check of the files")
 	}
-	n.laterInProcess(n.takes(most), func() {
+	n.laterInProcess(n.upTo(most), func() {
 		moves := j.Kind == replica.JobBetweenDisks && procedure.StepOf(n.replica.Probe().Replacement()) == procedure.StepMovesFiles
 		fails := moves && n.beforeSettingAside()
 		if j.Do(); fails {
@@ -132,16 +132,16 @@ func (n *simNode) runInProcess(j replica.Job) {
 	})
 }
 
-func (e simEnv) Call(_ context.Context, a procedure.AskPeer, done func(*proto.ForwardResponse, error)) {
+func (e env) Call(_ context.Context, a procedure.AskPeer, done func(*proto.ForwardResponse, error)) {
 	n, process, peer := e.n, e.n.process, a.Request.To
 	if a.Address != "" {
-		n.book = map[proto.NodeID]string{peer: a.Address}
+		n.addressBook = map[proto.NodeID]string{peer: a.Address}
 	}
-	a.Timeout = min(a.Timeout, 60*simElectionTimeout) // a connection that loses a message breaks in the end
+	a.Timeout = min(a.Timeout, 60*electionTimeout) // a connection that loses a message breaks in the end
 	to := n.find(peer)
 	arrive := func(b []byte, respond proto.Responder) {
-		request := decoded[proto.ForwardRequest](b)
-		to.replica.Receive(request, to.serving(request, a.Timeout, respond))
+		request := mustDecode[proto.ForwardRequest](b)
+		to.replica.Receive(request, to.forwardResponder(request, a.Timeout, respond))
 	}
 	n.carry(to, a.Request, a.Timeout, arrive, func(b []byte, err error) {
 		switch {
@@ -149,26 +149,26 @@ func (e simEnv) Call(_ context.Context, a procedure.AskPeer, done func(*proto.Fo
 		case err != nil:
 			done(nil, err)
 		default:
-			done(decoded[proto.ForwardResponse](b), nil)
+			done(mustDecode[proto.ForwardResponse](b), nil)
 		}
 	})
 }
 
-func (n *simNode) runTask() {
-	defer n.work()()
+func (n *node) runTask() {
+	defer n.beginWork()()
 	task := n.task
 	n.task = nil
 	n.replica.Apply(task)
 }
 
-func (n *simNode) runJobs() {
+func (n *node) runJobs() {
 	for len(n.jobs) > 0 {
 		n.runJob(n.jobs[0])
 	}
 }
 
-func (n *simNode) runJob(j *replica.Job) {
-	defer n.work()()
+func (n *node) runJob(j *replica.Job) {
+	defer n.beginWork()()
 	n.jobs = slices.DeleteFunc(n.jobs, func(other *replica.Job) bool { return other == j })
 	wasReceiving := n.replica.Probe().IsReceiving()
 	result := j.Do()
@@ -176,17 +176,17 @@ func (n *simNode) runJob(j *replica.Job) {
 	case core.EntriesRead:
 		n.world.Count("reads for followers")
 	case core.ChunkStored:
-		n.noteStored(e, wasReceiving)
+		n.recordStored(e, wasReceiving)
 	}
 	n.replica.Post(result)
 }
 
-// cutShort lets one job that writes get as far as it happens to, because the process ends.
-func (n *simNode) cutShort() {
+// cutShort stops one writing job at a random point, because the process ends.
+func (n *node) cutShort() {
 	for _, j := range n.jobs {
 		if (j.Kind == replica.JobWriteView || j.Kind == replica.JobReceive) && n.random.IntN(2) == 0 {
 			n.disk.FailAfter(n.disk.Operations() + 1 + n.random.IntN(12))
-			j.Do() // nobody hears of it
+			j.Do() // the process is gone before the result
 			n.world.Count("snapshots cut short")
 			return
 		}
@@ -194,7 +194,7 @@ func (n *simNode) cutShort() {
 }
 
 // countingSnapshots returns write, which also counts its result if the view is for a snapshot.
-func (n *simNode) countingSnapshots(write func() core.Event) func() core.Event {
+func (n *node) countingSnapshots(write func() core.Event) func() core.Event {
 	at, isSnapshot := n.driver.CapturedSnapshot()
 	if !isSnapshot {
 		return write
@@ -210,17 +210,17 @@ func (n *simNode) countingSnapshots(write func() core.Event) func() core.Event {
 	}
 }
 
-// noteStored counts a chunk, and now and then ends the process in the middle of a transfer.
-func (n *simNode) noteStored(stored core.ChunkStored, wasReceiving bool) {
+// recordStored counts a chunk, and now and then ends the process in the middle of a transfer.
+func (n *node) recordStored(stored core.ChunkStored, wasReceiving bool) {
 	n.count(stored.Err, "chunks stored", "chunks that could not be stored")
-	fresh := uint64(0) // what a file that is new would have
+	fresh := uint64(0) // the size of a new file after this chunk
 	if request := stored.Chunk.Request; request.Offset == 0 {
 		fresh = uint64(len(request.Data))
 	}
 	if !wasReceiving && stored.Err == nil && stored.Complete == nil && stored.Next > fresh {
 		n.world.Count("transfers resumed")
 	}
-	if stored.Complete == nil && !n.over && n.random.IntN(20) == 0 {
-		n.failSoon()
+	if stored.Complete == nil && !n.faultsOver && n.random.IntN(20) == 0 {
+		n.scheduleRestart()
 	}
 }

@@ -8,40 +8,41 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// A node that has met its cluster founds no other.
-
-// loseFounders ends a life in which all nodes are started alike. All of Peers lose their disks, and hear from a
-// member that has not. Then that one is stopped, as for a recovery. They must found no other cluster.
+// loseFounders checks that a node which has heard from its cluster founds no other. It ends a run in which all
+// nodes start with the same settings. All founders lose their disks, and hear from a member that has not. Then
+// that member is stopped, as for a recovery.
 func (s *simulation) loseFounders(stop func() bool) {
 	founders, leader := s.nodes[:s.settings.nodes], s.leader()
-	if !s.settings.alike || s.random.IntN(2) == 0 || stop() || !s.isSettled() || slices.ContainsFunc(s.nodes, func(n *simNode) bool { return n.keptAway || n.isUnsound() }) {
+	if !s.settings.allJoin || s.random.IntN(2) == 0 || stop() || !s.isStable() ||
+		slices.ContainsFunc(s.nodes, func(n *node) bool { return n.keptAway || n.isUnsound() }) {
 		return
 	}
-	if spare := s.nodes[len(s.nodes)-1]; !spare.employed && spare.last == 0 {
-		spare.employed = true
+	if spare := s.nodes[len(s.nodes)-1]; !spare.inUse && spare.last == 0 {
+		spare.inUse = true
 		spare.start()
 		s.members.permit(spare.id, s.world.Now(), nil)
-		leader.runProcedure(procedure.ForMemberCall(proto.ForwardAddVoter, proto.NewMemberCall(proto.Member{ID: spare.id, Address: spare.address})), 0, func(proto.Result, error) {})
-		s.world.RunUntil(s.world.Now()+simElectionTimeout, stop)
+		call := proto.NewMemberCall(proto.Member{ID: spare.id, Address: spare.address})
+		leader.runProcedure(procedure.ForMemberCall(proto.ForwardAddVoter, call), 0, func(proto.Result, error) {})
+		s.world.RunUntil(s.world.Now()+electionTimeout, stop)
 	}
-	if leader != s.leader() || s.toldAddresses { // then Peers list the survivors too
+	if leader != s.leader() || s.hasNewAddresses { // then Peers list the survivors too
 		return
 	}
 	members := leader.driver.Configuration()
-	isSurvivor := func(n *simNode) bool {
+	isSurvivor := func(n *node) bool {
 		return !slices.Contains(founders, n) && members.IsVoter(n.id) && n.driver != nil
 	}
-	if !slices.ContainsFunc(s.nodes, isSurvivor) || slices.ContainsFunc(founders, func(n *simNode) bool { return n.moves > 0 }) {
+	if !slices.ContainsFunc(s.nodes, isSurvivor) || slices.ContainsFunc(founders, func(n *node) bool { return n.moves > 0 }) {
 		return
 	}
 	for _, n := range founders {
-		n.lose()
-		n.empty()
-		n.employed, n.retired = true, false
+		n.markLost()
+		n.eraseDisk()
+		n.inUse, n.retired = true, false
 		n.start()
 	}
-	s.members.hasMet = map[*simNode]bool{}
-	s.world.RunUntil(s.world.Now()+3*simElectionTimeout, stop)
+	s.members.heardFromCluster = map[*node]bool{}
+	s.world.RunUntil(s.world.Now()+3*electionTimeout, stop)
 	for _, n := range s.nodes {
 		n.retired = !slices.Contains(founders, n)
 		if n.retired || s.random.IntN(2) == 0 {
@@ -49,22 +50,22 @@ func (s *simulation) loseFounders(stop func() bool) {
 			n.start()
 		}
 	}
-	s.world.RunUntil(s.world.Now()+25*simElectionTimeout, stop)
-	if len(s.members.hasMet) > 0 {
-		s.world.Count("founders that lost their disks and met a survivor")
+	s.world.RunUntil(s.world.Now()+25*electionTimeout, stop)
+	if len(s.members.heardFromCluster) > 0 {
+		s.world.Count("founders that lost their disks and heard from a survivor")
 	}
 }
 
-// judgeFounding is called when a node begins a cluster.
-func (n *simNode) judgeFounding() {
-	if n.lost && len(n.members.named[n.id]) == 0 { // the disk that it has lost never counted
+// checkFounding is called when a node founds a cluster.
+func (n *node) checkFounding() {
+	if n.lost && len(n.members.named[n.id]) == 0 { // its lost disk never counted
 		n.lost = false
-		n.judge.SetAside(n.number, false)
+		n.judge.Exclude(n.number, false)
 	}
-	if n.members.hasMet[n] {
-		n.judge.Accuse("a node that has met its cluster founds no other", "%s does", n.id)
+	if n.members.heardFromCluster[n] {
+		n.judge.Failf("a node that has heard from its cluster founds no other", "%s does", n.id)
 	}
-	if n.members.hasMet != nil || n.committed() > core.FoundingIndex && len(n.members.recovered) > 0 { // it could not know
-		n.members.divided = true
+	if n.members.heardFromCluster != nil || n.committed() > core.FoundingIndex && len(n.members.recovered) > 0 { // it could not know
+		n.members.foundedTwice = true
 	}
 }

@@ -21,37 +21,36 @@ import (
 	"github.com/raft/raft/internal/wal"
 )
 
-// Faults of what a node is given: its state machine, its file descriptors, its streams, and what it
-// is started with.
+// This file has the faults of what a node depends on: its state machine, file descriptors and streams.
 
-// simHindrances is what is wrong with these on one machine.
-type simHindrances struct {
-	failing     simMethods
+// dependencyFaults holds these faults for one machine.
+type dependencyFaults struct {
+	failing     failingMethod
 	noFiles     bool // files of snapshots cannot be opened or created
 	fullStreams bool
 
-	working     bool          // a task or a job runs; the judges and a start always get their files
+	working     bool          // a task or a job runs; the judge and a start can always open files
 	spent       time.Duration // in slow commands, which only the applier's clock shows
-	snapshotDue bool          // an operator is about to ask for one
+	snapshotDue bool          // an operator is about to ask for a snapshot
 }
 
-// simMethods says which methods of a state machine fail.
-type simMethods uint8
+// failingMethod says which methods of a state machine fail.
+type failingMethod uint8
 
 const (
-	failingNone    simMethods = iota
-	failingApply              // stops the node
-	failingRestore            // stops the node
-	failingCapture            // also Sync and Checksum; the node goes on
+	failingNone    failingMethod = iota
+	failingApply                 // stops the node
+	failingRestore               // stops the node
+	failingCapture               // also Sync and Checksum; the node goes on
 )
 
 var (
-	errSimMachine = fmt.Errorf("the state machine cannot use its disk: %w", vfs.ErrIO)
-	errSimNoFiles = errors.New("too many open files")
+	errMachine = fmt.Errorf("the state machine cannot use its disk: %w", vfs.ErrIO)
+	errNoFiles = errors.New("too many open files")
 )
 
-// Hinder begins a fault, and returns what ends it.
-func (m simMachines) Hinder(f sim.Fault) (end func()) {
+// FailDependency begins a fault, and returns the function that ends it.
+func (m injector) FailDependency(f sim.Fault) (end func()) {
 	n, random := m.node(f.Node), rand.New(rand.NewPCG(f.Seed, 4))
 	restart := func() {
 		if n.driver != nil {
@@ -61,7 +60,7 @@ func (m simMachines) Hinder(f sim.Fault) (end func()) {
 	}
 	switch f.Kind {
 	case sim.BadMachine:
-		n.failing = []simMethods{failingApply, failingRestore, failingCapture, failingCapture}[random.IntN(4)]
+		n.failing = []failingMethod{failingApply, failingRestore, failingCapture, failingCapture}[random.IntN(4)]
 		if n.failing == failingRestore {
 			restart()
 		}
@@ -77,55 +76,57 @@ func (m simMachines) Hinder(f sim.Fault) (end func()) {
 	case sim.FullStreams:
 		n.fullStreams = true
 		return func() { n.fullStreams = false }
-	case sim.FalseStart:
-		if m.over || n.driver == nil || n.isUnsound() || n.rotten || n.ticket != nil {
+	case sim.BadStart:
+		if m.faultsOver || n.driver == nil || n.isUnsound() || n.snapshotCorrupted || n.ticket != nil {
 			return nil
 		}
 		m.Kill(f.Node)
-		n.startFalsely(random)
+		n.tryBadStart(random)
 		return func() { m.Start(f.Node) }
 	default:
-		panic(fmt.Sprintf("no way to inflict %v", f.Kind))
+		panic(fmt.Sprintf("cannot inject %v", f.Kind))
 	}
 }
 
-// hindered returns the functions of the state machine with their faults. In some lives most machines
-// have no ApplyBatch.
-func (m *simMachine) hindered(f replica.MachineFuncs) replica.MachineFuncs {
+// withFaults returns the functions of the state machine with their faults. In some runs most machines have no
+// ApplyBatch.
+func (m *stateMachine) withFaults(f replica.MachineFuncs) replica.MachineFuncs {
 	n, restore, broken := m.node, f.Restore, false
-	fails := func(method simMethods) bool {
+	fails := func(method failingMethod) bool {
 		if broken {
-			n.judge.Accuse("a failed state machine is left alone", "%s calls it again", n.id)
+			n.judge.Failf("a failed state machine is left alone", "%s calls it again", n.id)
 		}
-		if n.failing != method || n.over {
+		if n.failing != method || n.faultsOver {
 			return false
 		}
 		broken = method != failingCapture
-		n.world.Count([]string{failingApply: "transactions that failed", failingRestore: "restores that failed", failingCapture: "captures that failed"}[method])
+		n.world.Count([]string{
+			failingApply: "transactions that failed", failingRestore: "restores that failed", failingCapture: "captures that failed",
+		}[method])
 		return true
 	}
 	f.ApplyBatch = func(commands []replica.Command, results []replica.ApplyResult) error {
 		if fails(failingApply) {
-			return errSimMachine
+			return errMachine
 		}
 		for i, c := range commands {
 			results[i] = m.execute(c)
 		}
 		return nil
 	}
-	if n.settings.singly && !n.settings.durable && n.number != 1 {
+	if n.settings.appliesSingly && !n.settings.durable && n.number != 1 {
 		f.ApplyBatch, f.Apply = nil, m.applyOne
 	}
 	f.Restore = func(ctx context.Context, state io.Reader, size int64) error {
 		if fails(failingRestore) {
-			return errSimMachine
+			return errMachine
 		}
 		return restore(ctx, state, size)
 	}
 	failsToCapture := func() bool {
 		failed := fails(failingCapture)
 		if failed {
-			n.snapshotSoon()
+			n.scheduleSnapshot()
 		}
 		return failed
 	}
@@ -140,19 +141,19 @@ func failing[T any](method func() (T, error), fails func() bool) func() (T, erro
 	}
 	return func() (none T, _ error) {
 		if fails() {
-			return none, errSimMachine
+			return none, errMachine
 		}
 		return method()
 	}
 }
 
-// execute applies a command, without what [simClient.submit] has appended to it.
-func (m *simMachine) execute(c replica.Command) replica.ApplyResult {
+// execute applies a command, without what [client.submit] has appended to it.
+func (m *stateMachine) execute(c replica.Command) replica.ApplyResult {
 	if len(c.Data) == m.node.settings.largest {
-		c.Data = bytes.TrimRight(c.Data, simPadding)
+		c.Data = bytes.TrimRight(c.Data, padding)
 	}
 	var asError bool
-	c.Data, asError = bytes.CutSuffix(c.Data, []byte(simAsError))
+	c.Data, asError = bytes.CutSuffix(c.Data, []byte(errorSuffix))
 	var results [1]replica.ApplyResult
 	m.ApplyBatch([]replica.Command{c}, results[:])
 	m.node.spent += time.Duration(m.node.slowApply * float64(2*replica.SlowChunk))
@@ -163,7 +164,7 @@ func (m *simMachine) execute(c replica.Command) replica.ApplyResult {
 }
 
 // applyOne is Apply. The oracle needs the index of the command, which only the applier has.
-func (m *simMachine) applyOne(data []byte) ([]byte, error) {
+func (m *stateMachine) applyOne(data []byte) ([]byte, error) {
 	gathered := m.node.replica.Probe().Gathered()
 	at := slices.IndexFunc(gathered, func(c replica.Command) bool { return &c.Data[0] == &data[0] })
 	m.node.world.Count("commands applied singly")
@@ -172,53 +173,53 @@ func (m *simMachine) applyOne(data []byte) ([]byte, error) {
 }
 
 // applierTime is the clock of the applier, on which slow commands take time.
-func (n *simNode) applierTime() time.Duration { return n.clock.Now() + n.spent }
+func (n *node) applierTime() time.Duration { return n.clock.Now() + n.spent }
 
-// snapshotSoon has an operator ask for a snapshot after one has failed. The node itself waits for
-// SnapshotRetryDelay, which is longer than a life.
-func (n *simNode) snapshotSoon() {
+// scheduleSnapshot has an operator ask for a snapshot after one has failed. The node itself waits for
+// SnapshotRetryDelay, which is longer than a run.
+func (n *node) scheduleSnapshot() {
 	if !n.snapshotDue {
 		n.snapshotDue = true
-		n.world.After(simElectionTimeout/2, func() {
+		n.world.After(electionTimeout/2, func() {
 			n.snapshotDue = false
 			n.takeSnapshot(func(_ proto.Index, err error) { n.count(err, "snapshots on demand", "snapshots on demand that failed") })
 		})
 	}
 }
 
-// simSnapshotFiles is the disk as the store of snapshots sees it.
-type simSnapshotFiles struct {
+// snapshotFS is the disk as the store of snapshots sees it.
+type snapshotFS struct {
 	vfs.FS
-	n *simNode
+	n *node
 }
 
-func (f simSnapshotFiles) lacks() bool { return f.n.noFiles && f.n.working && !f.n.over }
+func (f snapshotFS) lacks() bool { return f.n.noFiles && f.n.working && !f.n.faultsOver }
 
-func (f simSnapshotFiles) Open(name string) (vfs.File, error) {
+func (f snapshotFS) Open(name string) (vfs.File, error) {
 	if f.lacks() {
-		return nil, errSimNoFiles
+		return nil, errNoFiles
 	}
 	return f.FS.Open(name)
 }
 
-func (f simSnapshotFiles) Create(name string) (vfs.File, error) {
+func (f snapshotFS) Create(name string) (vfs.File, error) {
 	if f.lacks() {
-		f.n.snapshotSoon()
-		return nil, errSimNoFiles
+		f.n.scheduleSnapshot()
+		return nil, errNoFiles
 	}
 	return f.FS.Create(name)
 }
 
-// work marks the time of a task or a job, and returns what ends it.
-func (n *simNode) work() (end func()) {
+// beginWork marks that a task or a job runs, until end is called.
+func (n *node) beginWork() (end func()) {
 	n.working = true
 	return func() { n.working = false }
 }
 
-// hasNoRoomFor reports whether a request is one with entries that a full stream turns back.
-func (n *simNode) hasNoRoomFor(r core.Request) bool {
+// hasNoRoomFor reports whether a full stream refuses the request, which only happens to entries.
+func (n *node) hasNoRoomFor(r core.Request) bool {
 	m, isAppend := r.Message.(*proto.AppendEntries)
-	if !isAppend || !n.fullStreams || n.over || n.random.IntN(2) == 0 {
+	if !isAppend || !n.fullStreams || n.faultsOver || n.random.IntN(2) == 0 {
 		return false
 	}
 	n.world.Count("entries that a stream had no room for")
@@ -226,8 +227,8 @@ func (n *simNode) hasNoRoomFor(r core.Request) bool {
 	return true
 }
 
-// simMistake is something wrong that a node is started with, and words of the error that refuses it.
-type simMistake struct {
+// badStart is a start with wrong data or settings, and a part of the error that must refuse it.
+type badStart struct {
 	disk     *vfs.Memory
 	storage  store.Storage
 	settings replica.Settings
@@ -235,35 +236,35 @@ type simMistake struct {
 	refusal  string
 }
 
-// simSplitStorage has its snapshots in another place than its log.
-type simSplitStorage struct {
+// splitStorage has its snapshots in another place than its log.
+type splitStorage struct {
 	store.Storage
 	snapshots *store.SnapshotStore
 }
 
-func (s simSplitStorage) Snapshots() *store.SnapshotStore { return s.snapshots }
+func (s splitStorage) Snapshots() *store.SnapshotStore { return s.snapshots }
 
-// startFalsely has an operator make a mistake with a copy of the disk. The start must be refused for
-// that reason, and must change no file.
-func (n *simNode) startFalsely(random *rand.Rand) {
-	m := &simMistake{disk: n.disk.CrashClone(vfs.CrashKill, 0), settings: n.replicaSettings()}
-	if err := m.make(random); err != nil {
-		n.judge.Accuse("recovery", "the disk of %s cannot be used: %v", n.id, err)
+// tryBadStart starts a copy of the disk with a mistake. The start must be refused for that reason, and must change
+// no file.
+func (n *node) tryBadStart(random *rand.Rand) {
+	m := &badStart{disk: n.disk.CrashClone(vfs.CrashKill, 0), settings: n.replicaSettings()}
+	if err := m.prepare(random); err != nil {
+		n.judge.Failf("recovery", "the disk of %s cannot be used: %v", n.id, err)
 		return
 	}
 	before := m.disk.Files()
-	_, err := replica.New(m.settings, m.machine, simEnv{n}).Start(context.Background(), m.storage, nil)
+	_, err := replica.New(m.settings, m.machine, env{n}).Start(context.Background(), m.storage, nil)
 	switch {
 	case err == nil || !strings.Contains(err.Error(), m.refusal):
-		n.judge.Accuse("false starts are refused", "%s starts with the error %v, want %q", n.id, err, m.refusal)
+		n.judge.Failf("bad starts are refused", "%s starts with the error %v, want %q", n.id, err, m.refusal)
 	case !maps.EqualFunc(before, m.disk.Files(), bytes.Equal):
-		n.judge.Accuse("false starts are refused", "%s changes files before it says: %v", n.id, err)
+		n.judge.Failf("bad starts are refused", "%s changes files before it says: %v", n.id, err)
 	}
-	n.world.Count("false starts refused")
+	n.world.Count("bad starts refused")
 }
 
-// make draws one of the mistakes that the disk allows for, and makes it.
-func (m *simMistake) make(random *rand.Rand) (err error) {
+// prepare draws one of the mistakes that the disk allows for, and makes it.
+func (m *badStart) prepare(random *rand.Rand) (err error) {
 	open := func(disk *vfs.Memory) (err error) {
 		m.disk = disk
 		m.storage, err = store.OpenDiskStorage(disk, "data", wal.Options{SegmentBytes: 1 << 10, Inline: true, Random: random.Uint64})
@@ -286,14 +287,15 @@ func (m *simMistake) make(random *rand.Rand) (err error) {
 		}
 		if m.refusal = "a snapshot is missing"; p == 0 {
 			hasApplied(state.Compacted.Index-1, nil)
-			if known := new(proto.Learned); known.Unmarshal(state.HardState.Learned) == nil && !known.KeepsSessions { // so it may never have had a snapshot
+			known := new(proto.Learned)
+			if known.Unmarshal(state.HardState.Learned) == nil && !known.KeepsSessions { // so it may never have had a snapshot
 				m.refusal = "has lost data"
 			}
 		}
 	case p == 2 && len(snapshots) > 0: // a Storage may keep its log elsewhere
 		kept := m.storage.Snapshots()
 		err = errors.Join(err, open(vfs.NewMemory()))
-		m.storage, m.refusal = simSplitStorage{m.storage, kept}, "the log of this snapshot is missing"
+		m.storage, m.refusal = splitStorage{m.storage, kept}, "the log of this snapshot is missing"
 	case p == 3:
 		err = errors.Join(err, open(vfs.NewMemory()))
 		m.settings.RequireExisting, m.refusal = true, "has RequireExisting set"
@@ -301,8 +303,8 @@ func (m *simMistake) make(random *rand.Rand) (err error) {
 		hasApplied(state.Last+1<<20, nil)
 		m.refusal = "one of them is another node's"
 	case p == 5:
-		hasApplied(0, errSimMachine)
-		m.refusal = errSimMachine.Error()
+		hasApplied(0, errMachine)
+		m.refusal = errMachine.Error()
 	case p == 6:
 		m.disk.Inject(vfs.Nth(vfs.OpList, 1, vfs.ErrIO))
 		m.refusal = "cannot open its snapshots"

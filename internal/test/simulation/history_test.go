@@ -13,30 +13,30 @@ import (
 	"github.com/raft/raft/internal/sim"
 )
 
-// What clients of a simulation find out later, and the recoveries and restores that they live through.
+// A recovery or a restore begins a new history of the cluster, and clients live through it.
 
-// simHistory is what a simulation knows of the histories of its cluster.
-type simHistory struct {
-	kept   []proto.Index // by each recovery or restore, of the log before it
-	visits []*simVisit
+// historyState is what a simulation knows about the histories of its cluster.
+type historyState struct {
+	kept   []proto.Index // for each recovery or restore, the last index that it kept
+	probes []*historyProbe
 }
 
 // draw returns the random numbers of the next recovery or restore. They never give two histories the same
 // number, which docs/recovery.md leaves to chance: sums of different powers of two differ.
-func (h *simHistory) draw(n *simNode) func() uint64 {
+func (h *historyState) draw(n *node) func() uint64 {
 	step := uint64(1) << ((5*len(h.kept) + n.settings.nodes) % 11)
 	return func() uint64 { return (step-1)<<32 | n.salts.Uint64()>>32 }
 }
 
-// simVisit is a session that a client has opened at the start of a history. The client returns in each later one.
-type simVisit struct {
+// historyProbe is a session that a client opened at the start of a history. The client returns in each later
+// history.
+type historyProbe struct {
 	opened proto.EntryID
 	isLost bool
 }
 
-// resolveSoon has a client ask, some time later and on any node, what has become of its
-// command, as [Node.Resolve] does.
-func (s *simulation) resolveSoon(op *sim.Operation) {
+// scheduleResolve has a client ask later, on any node, for the outcome of its command, as with raft.Node.Resolve.
+func (s *simulation) scheduleResolve(op *sim.Operation) {
 	if op.Index == 0 || op.Term == 0 {
 		return
 	}
@@ -46,7 +46,7 @@ func (s *simulation) resolveSoon(op *sim.Operation) {
 		recoveries := len(s.members.recovered)
 		n.askResolve(id, func(at proto.Index, err error) {
 			switch {
-			case recoveries != len(s.members.recovered): // what it was told is of a history that was lost
+			case recoveries != len(s.members.recovered): // the answer belongs to a lost history
 			case err != nil:
 				s.world.Count("outcomes that stayed open")
 			case at > 0:
@@ -60,11 +60,11 @@ func (s *simulation) resolveSoon(op *sim.Operation) {
 	})
 }
 
-// Ruin has all machines but one lose their disks, for good. The survivor is recovered, and
-// goes on with the clients that there are.
-func (m simMachines) Ruin(i int) {
+// LoseMajority erases the disks of all machines but one. The survivor is recovered, and serves the existing
+// clients.
+func (m injector) LoseMajority(i int) {
 	n := m.node(i)
-	if m.over || m.twin != nil || !n.employed || n.isUnsound() || n.retired || n.last == 0 {
+	if m.faultsOver || m.twin != nil || !n.inUse || n.isUnsound() || n.retired || n.last == 0 {
 		return
 	}
 	for _, other := range m.nodes {
@@ -76,7 +76,7 @@ func (m simMachines) Ruin(i int) {
 		m.world.Count("recoveries refused")
 		return
 	case err != nil:
-		m.judge.Accuse("recovery", "%s cannot be recovered: %v", n.id, err)
+		m.judge.Failf("recovery", "%s cannot be recovered: %v", n.id, err)
 		return
 	}
 	m.world.Count("recoveries")
@@ -84,7 +84,7 @@ func (m simMachines) Ruin(i int) {
 }
 
 // planRestores has some backups restored later: once, twice, or after a recovery.
-func (m simMachines) planRestores(backup []byte) {
+func (m injector) planRestores(backup []byte) {
 	if m.twin != nil || m.random.IntN(3) > 0 {
 		return
 	}
@@ -97,7 +97,7 @@ func (m simMachines) planRestores(backup []byte) {
 		return func(i int) {
 			// The oracle knows one history, so the backup must still be a part of it.
 			isLost := slices.ContainsFunc(m.history.kept[taken:], func(kept proto.Index) bool { return kept < metadata.Index })
-			if !m.over && !isLost {
+			if !m.faultsOver && !isLost {
 				m.world.Count(count)
 				m.restore(m.nodes[i], backup)
 			}
@@ -107,46 +107,47 @@ func (m simMachines) planRestores(backup []byte) {
 	steps := [][]func(int){
 		{first},
 		{first, restore("backups restored again")},
-		{m.Ruin, restore("backups restored after a recovery")},
+		{m.LoseMajority, restore("backups restored after a recovery")},
 	}[m.random.IntN(3)]
 	var after time.Duration
 	for _, step := range steps {
 		i := m.random.IntN(m.settings.nodes)
-		after += time.Duration(m.random.Int64N(int64(2 * simElectionTimeout)))
+		after += time.Duration(m.random.Int64N(int64(2 * electionTimeout)))
 		m.world.After(after, func() { step(i) })
 	}
 }
 
-// restore has all machines lose their disks, and one begin again with a backup.
-func (s *simulation) restore(n *simNode, backup []byte) {
+// restore erases all disks, and restores a backup on one machine.
+func (s *simulation) restore(n *node, backup []byte) {
 	for _, other := range s.nodes {
 		other.kill()
 	}
-	n.empty()
-	n.employed, n.retired, n.lost = true, false, false
-	if err := recovery.RestoreDir(n.disk, bytes.NewReader(backup), "data", proto.Member{ID: n.id, Address: n.address}, s.history.draw(n)); err != nil {
-		s.judge.Accuse("recovery", "a backup cannot be restored on %s: %v", n.id, err)
+	n.eraseDisk()
+	n.inUse, n.retired, n.lost = true, false, false
+	self := proto.Member{ID: n.id, Address: n.address}
+	if err := recovery.RestoreDir(n.disk, bytes.NewReader(backup), "data", self, s.history.draw(n)); err != nil {
+		s.judge.Failf("recovery", "a backup cannot be restored on %s: %v", n.id, err)
 		return
 	}
 	s.beginHistory(n)
 }
 
 // beginHistory starts a node that was recovered or restored. All other machines lose their disks.
-func (s *simulation) beginHistory(n *simNode) {
+func (s *simulation) beginHistory(n *node) {
 	for _, other := range s.nodes {
 		if other != n {
-			other.empty()
-			other.employed, other.lost = false, false
+			other.eraseDisk()
+			other.inUse, other.lost = false, false
 		}
 	}
 	n.start()
 	if n.driver != nil {
-		s.goOnWith(n)
+		s.recordLoss(n)
 	}
 }
 
-// goOnWith has everybody know that what the survivor lacks is lost.
-func (s *simulation) goOnWith(n *simNode) {
+// recordLoss informs the judge, the oracle and the clients that everything the survivor lacks is lost.
+func (s *simulation) recordLoss(n *node) {
 	log := n.driver
 	n.compacted = log.Compacted().Index // a restored node cannot do without its snapshot, even before its first turn
 	kept := s.judge.Lose(uint64(log.Last()), func(i uint64) uint64 {
@@ -157,24 +158,24 @@ func (s *simulation) goOnWith(n *simNode) {
 	}
 	index := n.driver.Configuration().Index
 	s.members.recovered = append(s.members.recovered, index)
-	s.members.settled, s.members.added = index, map[proto.NodeID]proto.Index{}
-	clear(s.members.orders)
+	s.members.committedIndex, s.members.added = index, map[proto.NodeID]proto.Index{}
+	clear(s.members.acked)
 	for _, op := range s.oracle.Lose(kept) {
 		s.world.Count("acknowledged commands that were lost")
-		s.resolveSoon(op)
+		s.scheduleResolve(op)
 	}
 	maps.DeleteFunc(s.divergence.wrong, func(at proto.Index, _ []proto.NodeID) bool { return at > proto.Index(kept) })
 	s.history.kept = append(s.history.kept, proto.Index(kept))
-	for _, v := range s.history.visits {
+	for _, v := range s.history.probes {
 		v.isLost = v.isLost || v.opened.Index > proto.Index(kept)
 	}
-	s.visit(n, len(s.history.kept))
+	s.openProbe(n, len(s.history.kept))
 }
 
-// visit opens a session as early as possible, so that it has the index of one in another history.
-// Then the clients of lost visits return.
-func (s *simulation) visit(n *simNode, history int) {
-	isOver := func() bool { return s.over || history != len(s.history.kept) || n.driver == nil }
+// openProbe opens a session as early as possible, so that it has the same index as one in another history. Then
+// the clients of lost probes return.
+func (s *simulation) openProbe(n *node, history int) {
+	isOver := func() bool { return s.faultsOver || history != len(s.history.kept) || n.driver == nil }
 	if isOver() {
 		return
 	}
@@ -183,35 +184,36 @@ func (s *simulation) visit(n *simNode, history int) {
 		if err != nil {
 			return
 		}
-		s.history.visits = append(s.history.visits, &simVisit{opened: proto.EntryID{Index: result.Index, Term: result.Term}})
+		s.history.probes = append(s.history.probes, &historyProbe{opened: proto.EntryID{Index: result.Index, Term: result.Term}})
 		s.world.After(0, func() {
-			for _, v := range s.history.visits {
+			for _, v := range s.history.probes {
 				if v.isLost && !isOver() {
-					n.revisit(v.opened)
+					n.checkLostProbe(v.opened)
 				}
 			}
 		})
 	})
 }
 
-// revisit requires that a lost entry is not confirmed, and that the session it has opened has expired.
-func (n *simNode) revisit(opened proto.EntryID) {
+// checkLostProbe requires that a lost entry is not confirmed, and that the session it opened has expired.
+func (n *node) checkLostProbe(opened proto.EntryID) {
 	n.askResolve(opened, func(at proto.Index, err error) {
 		if at > 0 {
-			n.judge.Accuse("histories are apart", "%s confirms the lost entry %v", n.id, opened)
+			n.judge.Failf("histories are apart", "%s confirms the lost entry %v", n.id, opened)
 		} else if err == nil {
 			n.world.Count("entries of another history found lost")
 		}
 	})
 	op := n.oracle.Begin(-1, n.number, n.world.Now(), fmt.Sprintf("visit%d get k0", len(n.oracle.Operations)))
-	command := proto.SessionCommand{SessionPlace: proto.SessionPlace{Session: proto.SessionID(opened), Sequence: 1, FirstAwaited: 1}, Command: []byte(op.Command)}
+	place := proto.SessionPlace{Session: proto.SessionID(opened), Sequence: 1, FirstAwaited: 1}
+	command := proto.SessionCommand{SessionPlace: place, Command: []byte(op.Command)}
 	n.enqueue(proto.EntrySessionCommand, mustMarshal(&command), func(_ proto.Result, err error) {
 		switch {
 		case errors.Is(err, proto.ErrSessionExpired):
 			op.Outcome, op.Return = sim.Refused, n.world.Now()
 			n.world.Count("sessions of another history expired")
 		case err == nil || errors.Is(err, proto.ErrReplyDropped):
-			n.judge.Accuse("histories are apart", "%s executes a command in the session of the lost entry %v", n.id, opened)
+			n.judge.Failf("histories are apart", "%s executes a command in the session of the lost entry %v", n.id, opened)
 		}
 	})
 }

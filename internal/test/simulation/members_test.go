@@ -11,57 +11,57 @@ import (
 	"github.com/raft/raft/internal/wire"
 )
 
-// Members come and go in a simulation, as operators want it, and machines lose their
-// disks. Neither does what would be the end of any cluster: see sane and mayForget.
+// Operators add and remove members, and machines lose their disks. Neither may do what no cluster could survive:
+// see isViable and mayForget.
 
-// simSpares is how many machines there are beside those of the founding members.
-const simSpares = 3
+// spareNodes is the number of machines besides the founding members.
+const spareNodes = 3
 
-// simMembers is what a simulation knows of its members.
-type simMembers struct {
-	settled      proto.Index                  // the latest configuration that was seen committed
-	committed    proto.Configuration          // that one
-	added        map[proto.NodeID]proto.Index // the configuration that added a member last
-	changes      []*simCall                   // that may change which disks are needed
-	unknownUntil time.Duration                // a forwarded one may still arrive
-	named        map[proto.NodeID][]uint64    // the disks that the log has ever named
-	recovered    []proto.Index                // the configurations of survivors
-	largest      int                          // bytes of an entry with a configuration
-	divided      bool                         // there are two clusters now, as nobody could know
+// memberRecords is what a simulation knows about its members.
+type memberRecords struct {
+	committedIndex proto.Index                  // the latest configuration that was seen committed
+	committed      proto.Configuration          // the configuration at that index
+	added          map[proto.NodeID]proto.Index // the configuration that added a member last
+	changes        []*procedureCall             // that may change which disks are needed
+	unknownUntil   time.Duration                // until then a forwarded change may still arrive
+	named          map[proto.NodeID][]uint64    // the disks that the log has ever named
+	recovered      []proto.Index                // the first configuration after each recovery or restore
+	largest        int                          // bytes of an entry with a configuration
+	foundedTwice   bool                         // there are two clusters, which no node could have prevented
 
-	orders     map[proto.NodeID]simOrder
-	permitted  map[proto.NodeID]time.Duration // until when a call that has ended, or Admit, may give an id a seat or a vote
-	permitting map[proto.NodeID]int           // such calls that are under way
-	hasMet     map[*simNode]bool              // see [simulation.loseFounders]; nil before that
+	acked            map[proto.NodeID]ackedChange
+	permitted        map[proto.NodeID]time.Duration // until when a finished call, or Admit, may give an id a slot or a vote
+	permitting       map[proto.NodeID]int           // such calls that are under way
+	heardFromCluster map[*node]bool                 // see [simulation.loseFounders]; nil before that
 }
 
-// simMembership is what a machine is to the cluster.
-type simMembership struct {
-	employed bool     // it has a process, or is to have one
-	retired  bool     // its process has ended, knowing that it is no member
-	joins    bool     // with Config.Join
-	emptied  bool     // its disk is not the first one
-	unsure   bool     // nobody knows how much of its last write is on its disk
-	keptAway bool     // at the end
-	left     *simNode // the leader that leaves it as the only voter; nil: none does
-	mute     bool     // it acknowledges no entries
-	lost     bool     // a member has lost its disk, and was not taken out since
-	lostAt   proto.Index
-	since    time.Duration // when its process started, by its clock
-	told     proto.Term    // from which on its process knows that another disk counts; 0: it does not
+// memberState is the relation of a machine to the cluster.
+type memberState struct {
+	inUse            bool  // it has a process, or will have one
+	retired          bool  // its process has ended after its removal
+	joins            bool  // with Config.Join
+	emptied          bool  // its disk is not the first one
+	lastWriteUnknown bool  // it is unknown how much of its last write is on its disk
+	keptAway         bool  // during the liveness check
+	oldLeader        *node // the leader that is making it the only voter, or nil
+	mute             bool  // it acknowledges no entries
+	lost             bool  // it has lost its disk as a member, and was not removed since
+	lostAt           proto.Index
+	since            time.Duration // when its process started, by its clock
+	otherDiskTerm    proto.Term    // the term from which its process knows that another disk counts; 0: it does not
 
-	seen   *core.Probe // the driver, and its change of the configuration, of which this is known
+	seen   *core.Probe // with change, identifies the state that known describes
 	change uint64
-	noted  proto.Index // the commit index at which it was looked at last
+	noted  proto.Index // the commit index at the last check
 	known  []sim.Configuration
 }
 
-// noteMembers looks at the configurations that the node knows.
-func (n *simNode) noteMembers() {
+// recordMembers records the configurations that the node knows.
+func (n *node) recordMembers() {
 	c := n.driver
 	if n.seen != c || n.change != c.Reconfigured() || n.noted != c.Commit() {
 		n.noted = c.Commit()
-		n.settled(c)
+		n.recordCommittedMembers(c)
 	}
 	if n.seen == c && n.change == c.Reconfigured() {
 		return
@@ -70,10 +70,11 @@ func (n *simNode) noteMembers() {
 	before := proto.Configuration{}
 	for _, one := range n.configurations() {
 		n.known = append(n.known, sim.Configuration{
-			Index: uint64(one.Index), Voters: n.numbersOf(one.Incoming), Outgoing: n.numbersOf(one.Outgoing), Begins: slices.Contains(n.members.recovered, one.Index),
+			Index: uint64(one.Index), Voters: n.numbersOf(one.Incoming), Outgoing: n.numbersOf(one.Outgoing),
+			Begins: slices.Contains(n.members.recovered, one.Index),
 		})
 		for _, m := range one.Members {
-			n.findAgain(m.ID, one.Origins[m.ID].Disk)
+			n.recordReturn(m.ID, one.Origins[m.ID].Disk)
 			if disk := one.Origins[m.ID].Disk; disk > 0 && disk != proto.AwaitedDisk && !slices.Contains(n.members.named[m.ID], disk) {
 				n.members.named[m.ID] = append(n.members.named[m.ID], disk)
 			}
@@ -83,48 +84,48 @@ func (n *simNode) noteMembers() {
 		}
 		before, n.members.largest = one, max(n.members.largest, wire.EntrySize(len(one.Data)))
 	}
-	if c.Configuration().IsJoint() && !n.over && n.random.IntN(10) == 0 {
-		n.failSoon()
+	if c.Configuration().IsJoint() && !n.faultsOver && n.random.IntN(10) == 0 {
+		n.scheduleRestart()
 	}
 }
 
-// settled takes note of what is committed. Who was taken out counts again, once it is
-// taken in.
-func (n *simNode) settled(c *core.Probe) {
+// recordCommittedMembers records the committed configurations. A member that lost its disk and was removed counts
+// again once it is added.
+func (n *node) recordCommittedMembers(c *core.Probe) {
 	for _, one := range n.configurations() {
 		if one.Index > c.Commit() {
 			break
 		}
-		if one.Index >= n.members.settled {
-			n.members.settled, n.members.committed = one.Index, one
+		if one.Index >= n.members.committedIndex {
+			n.members.committedIndex, n.members.committed = one.Index, one
 		}
-		n.judgeOrders(one)
+		n.checkAcked(one)
 		for _, other := range n.nodes {
 			if _, member := one.Member(other.id); other.lost && (!member || one.Disk(other.id) == proto.AwaitedDisk) && one.Index > other.lostAt {
 				other.lost = false
-				n.judge.SetAside(other.number, false)
-				n.world.Count("members without their disk taken out")
+				n.judge.Exclude(other.number, false)
+				n.world.Count("members without their disk removed")
 			}
 		}
 	}
-	if joint := c.Configuration(); joint.IsJoint() && n.driver.Applied() >= joint.Index && !n.over && n.random.IntN(4) == 0 {
+	if joint := c.Configuration(); joint.IsJoint() && n.driver.Applied() >= joint.Index && !n.faultsOver && n.random.IntN(4) == 0 {
 		n.takeSnapshot(func(proto.Index, error) {})
 	}
 }
 
-// findAgain takes note that the log names the disk with which a member came back. Its addition with
-// the disk before was lost, so nobody took it out.
-func (s *simulation) findAgain(id proto.NodeID, disk uint64) {
+// recordReturn records that the log names the disk with which a member returned. The entry that added its earlier
+// disk was lost, so it was never removed.
+func (s *simulation) recordReturn(id proto.NodeID, disk uint64) {
 	for _, n := range s.nodes {
 		if n.id == id && n.lost && n.driver != nil && n.driver.Settings().Incarnation == disk {
 			n.lost = false
-			s.judge.SetAside(n.number, false)
+			s.judge.Exclude(n.number, false)
 		}
 	}
 }
 
-// configurations returns those that the process knows, or the disk of one that is down.
-func (n *simNode) configurations() []proto.Configuration {
+// configurations returns those that the process knows, or those on the disk if it is down.
+func (n *node) configurations() []proto.Configuration {
 	if n.driver != nil {
 		return n.driver.Configurations()
 	}
@@ -147,9 +148,9 @@ func (s *simulation) numbersOf(ids []proto.NodeID) []int {
 	return numbers
 }
 
-// possible returns the configurations that are in force, or may come into force by
-// themselves: also by the promotion of learners that are meant to vote.
-func (s *simulation) possible() []proto.Configuration {
+// possibleConfigurations returns the configurations that are in force, or may take effect without an operator.
+// That includes pending promotions of learners.
+func (s *simulation) possibleConfigurations() []proto.Configuration {
 	var all []proto.Configuration
 	for _, one := range s.inForce() {
 		all = append(all, withPromotions(one)...)
@@ -175,7 +176,7 @@ func (s *simulation) inForce() []proto.Configuration {
 	var all []proto.Configuration
 	for _, n := range s.nodes {
 		for _, one := range n.configurations() {
-			if one.Index > 0 && one.Index >= s.members.settled {
+			if one.Index > 0 && one.Index >= s.members.committedIndex {
 				all = append(all, one)
 			}
 		}
@@ -183,34 +184,33 @@ func (s *simulation) inForce() []proto.Configuration {
 	return all
 }
 
-// mayBelong reports whether a machine is a member, or may come to be one.
-func (s *simulation) mayBelong(n *simNode) bool {
+// mayBelong reports whether a machine is a member, or may become one.
+func (s *simulation) mayBelong(n *node) bool {
 	return slices.ContainsFunc(s.inForce(), func(one proto.Configuration) bool { return one.Slot(n.id).ID != "" })
 }
 
-// isAgreed reports whether those who are so are enough in a configuration.
-func (s *simulation) isAgreed(one proto.Configuration, is func(*simNode) bool) bool {
+// isQuorum reports whether the nodes that satisfy is are a quorum of a configuration.
+func (s *simulation) isQuorum(one proto.Configuration, is func(*node) bool) bool {
 	c := sim.Configuration{Voters: s.numbersOf(one.Incoming), Outgoing: s.numbersOf(one.Outgoing)}
-	return c.Agree(func(node int) bool { return is(s.nodes[node]) })
+	return c.IsQuorum(func(node int) bool { return is(s.nodes[node]) })
 }
 
-// sane reports whether a cluster can go on with a configuration.
-func (s *simulation) sane(next proto.Configuration) bool {
-	return s.isAgreed(next, func(n *simNode) bool { return !n.isUnsound() })
+// isViable reports whether the sound nodes are a quorum of a configuration.
+func (s *simulation) isViable(next proto.Configuration) bool {
+	return s.isQuorum(next, func(n *node) bool { return !n.isUnsound() })
 }
 
 // changing reports whether a change may still begin.
 func (s *simulation) changing() bool {
-	s.members.changes = slices.DeleteFunc(s.members.changes, func(c *simCall) bool { return c.ended || c.isLost() })
-	return len(s.members.changes) > 0 || s.world.Now() < s.members.unknownUntil && !s.over
+	s.members.changes = slices.DeleteFunc(s.members.changes, func(c *procedureCall) bool { return c.ended || c.isLost() })
+	return len(s.members.changes) > 0 || s.world.Now() < s.members.unknownUntil && !s.faultsOver
 }
 
-// mayForget reports whether a machine may lose its disk: the log says that this is the one
-// that counts, or it has promised nothing yet. Between, a founding member that loses its disk
-// may vote again, and nobody can tell. As a founding member it may return only once everybody
-// who has heard of the cluster has read that name.
-func (s *simulation) mayForget(n *simNode, joins bool) bool {
-	isUnsure := func(other *simNode) bool { return other.unsure } // its disk may know of a change that adds this one
+// mayForget reports whether a machine may lose its disk. It may if the log names that disk, or if it has promised
+// nothing yet. In between, a founding member that loses its disk could vote twice, undetected. It may return as a
+// founding member only once every node that knows the cluster has the entry that names its disk.
+func (s *simulation) mayForget(n *node, joins bool) bool {
+	isUnsure := func(other *node) bool { return other.lastWriteUnknown } // its disk may know of a change that adds this one
 	switch {
 	case slices.ContainsFunc(s.nodes, isUnsure):
 		return false
@@ -223,9 +223,9 @@ func (s *simulation) mayForget(n *simNode, joins bool) bool {
 	}
 }
 
-// isNamelessAt reports whether another disk has heard of a cluster that has been led, and takes
-// any disk of this founding member for the one that counts.
-func (n *simNode) isNamelessAt(other *simNode) bool {
+// isNamelessAt reports whether another node knows that the cluster has had a leader, but would accept any disk of
+// this founding member.
+func (n *node) isNamelessAt(other *node) bool {
 	entries := other.durable.Configurations
 	if other == n || len(entries) == 0 || other.last <= 1 && other.durable.Term <= core.FoundingTerm {
 		return false
@@ -238,22 +238,22 @@ func (n *simNode) isNamelessAt(other *simNode) bool {
 }
 
 // isNamed reports whether a configuration that is committed names the disk of a machine.
-func (s *simulation) isNamed(n *simNode) bool {
+func (s *simulation) isNamed(n *node) bool {
 	return slices.ContainsFunc(s.inForce(), func(one proto.Configuration) bool {
 		return n.durable.Incarnation > 0 && one.Index <= s.committed() && one.Origins[n.id].Disk == n.durable.Incarnation
 	})
 }
 
-// mayStop reports whether a node may end because another disk counts in its place: one was
-// named at some time, and none that is committed names its own.
-func (n *simNode) mayStop() bool {
+// mayStop reports whether a node may stop because another disk counts in its place. Another disk must have been
+// named at some time, and no committed configuration may name its own.
+func (n *node) mayStop() bool {
 	others := slices.DeleteFunc(slices.Clone(n.members.named[n.id]), func(disk uint64) bool { return disk == n.durable.Incarnation })
 	return len(others) > 0 && !n.isNamed(n)
 }
 
-// noteTold takes note that a request which the node has answered was for another disk: from
-// then on it knows that the cluster has been founded, and that it does not count.
-func (n *simNode) noteTold(from *simNode, request proto.PeerRequest) {
+// recordOtherDisk records that the node has answered a request meant for another disk. From then on it knows that
+// the cluster exists, and that it does not count.
+func (n *node) recordOtherDisk(from *node, request proto.PeerRequest) {
 	var h proto.Header
 	switch m := request.(type) {
 	case *proto.VoteRequest:
@@ -263,20 +263,19 @@ func (n *simNode) noteTold(from *simNode, request proto.PeerRequest) {
 	case *proto.AppendEntries:
 		h = m.Header
 	}
-	if met := n.members.hasMet; met != nil && h.Disk%2 == 1 && from.number >= n.settings.nodes && n.last == 0 {
-		life := n.life
-		n.world.After(simHeartbeat, func() { met[n] = met[n] || n.life == life }) // it is on its disk by then
+	if heard := n.members.heardFromCluster; heard != nil && h.Disk%2 == 1 && from.number >= n.settings.nodes && n.last == 0 {
+		epoch := n.epoch
+		n.world.After(heartbeatInterval, func() { heard[n] = heard[n] || n.epoch == epoch }) // it is on its disk by then
 	}
-	if n.driver != nil && n.told == 0 && h.Disk%2 == 1 && h.Disk != n.durable.Incarnation {
-		n.told = n.driver.Term() + proto.Term(proto.BoolToUint(n.driver.VotedFor() != "")) // no vote is taken back
+	if n.driver != nil && n.otherDiskTerm == 0 && h.Disk%2 == 1 && h.Disk != n.durable.Incarnation {
+		n.otherDiskTerm = n.driver.Term() + proto.Term(proto.BoolToUint(n.driver.VotedFor() != "")) // no vote is taken back
 	}
 }
 
-// foundsAgain reports whether a node has just founded a second cluster, as nobody can keep
-// it from: a founding member has lost its disk, nobody has told it so in the time of three
-// heartbeats since it started, or ever, and it finds enough others that have no entry of the first
-// cluster.
-func (n *simNode) foundsAgain() bool {
+// foundsAgain reports whether a node has just founded a second cluster, in the one case that cannot be prevented.
+// A founding member has lost its disk, and was not informed within three heartbeats of its start, or later. It
+// then finds enough others that have no entry of the first cluster.
+func (n *node) foundsAgain() bool {
 	c := n.driver
 	if first := c.TermAt(2); c.Role() != proto.Leader || first != c.Term() || n.committed() < 2 {
 		return false
@@ -285,7 +284,7 @@ func (n *simNode) foundsAgain() bool {
 	for _, other := range n.nodes[:n.settings.nodes] {
 		switch {
 		case other.durable.Term != c.Term() || other.durable.VotedFor != n.id || other.durable.Joined || other != n && other.last > 1:
-		case other.emptied && (other.told > 0 && other.told <= c.Term() || other.clock.Now() < other.since+3*simHeartbeat):
+		case other.emptied && (other.otherDiskTerm > 0 && other.otherDiskTerm <= c.Term() || other.clock.Now() < other.since+3*heartbeatInterval):
 			return false
 		default:
 			voters++
@@ -295,47 +294,46 @@ func (n *simNode) foundsAgain() bool {
 	return 2*voters > n.settings.nodes && lost > 0
 }
 
-// empty gives a machine an empty disk.
-func (n *simNode) empty() {
+// eraseDisk gives a machine an empty disk.
+func (n *node) eraseDisk() {
 	if n.replica != nil {
 		n.kill()
 	}
-	n.disk, n.kept, n.simRepair = vfs.NewMemory(), nil, simRepair{}
+	n.disk, n.kept, n.repairState = vfs.NewMemory(), nil, repairState{}
 	n.forgetDisk()
 }
 
 // forgetDisk records that the log and the snapshots are gone.
-func (n *simNode) forgetDisk() {
-	n.emptied, n.joins, n.told, n.unsure, n.rotten, n.compacted = true, true, 0, false, false, 0
+func (n *node) forgetDisk() {
+	n.emptied, n.joins, n.otherDiskTerm, n.lastWriteUnknown, n.snapshotCorrupted, n.compacted = true, true, 0, false, false, 0
 	n.durable, n.last = proto.HardState{}, 0
 	n.judge.Forget(n.number)
-	n.world.Note(sim.Line{Kind: "lose disk", Node: n.number, Peer: -1})
+	n.world.Log(sim.Line{Kind: "lose disk", Node: n.number, Peer: -1})
 }
 
-// mayLose reports whether a member may lose its disk now, without that being the end of the cluster.
-func (s *simulation) mayLose(n *simNode, joins bool) bool {
-	isVital := slices.ContainsFunc(s.possible(), func(one proto.Configuration) bool {
-		return !s.isAgreed(one, func(other *simNode) bool { return other != n && !other.isUnsound() })
+// mayLose reports whether the cluster survives if a member loses its disk now.
+func (s *simulation) mayLose(n *node, joins bool) bool {
+	isVital := slices.ContainsFunc(s.possibleConfigurations(), func(one proto.Configuration) bool {
+		return !s.isQuorum(one, func(other *node) bool { return other != n && !other.isUnsound() })
 	})
-	maySwap := s.settings.removeDeadAfter > 0 && len(s.possible()) > len(s.inForce()) // which may remove any voter
-	return !s.over && n.employed && !n.retired && !n.lost && s.mayBelong(n) && !isVital && !maySwap && !s.changing() && s.mayForget(n, joins)
+	maySwap := s.settings.removeDeadAfter > 0 && len(s.possibleConfigurations()) > len(s.inForce()) // which may remove any voter
+	return !s.faultsOver && n.inUse && !n.retired && !n.lost && s.mayBelong(n) && !isVital && !maySwap && !s.changing() && s.mayForget(n, joins)
 }
 
-// Wipe has a member lose its disk. It comes back to wait for a leader, or as the
-// founding member that it once was.
-func (m simMachines) Wipe(i int, seed uint64) {
+// Wipe erases the disk of a member. The member returns with Join, or with its settings as a founder.
+func (m injector) Wipe(i int, seed uint64) {
 	n := m.node(i)
-	isMisled := m.twin != nil && m.twin.places[n.address] == n // the other cluster would take in a founder without entries
-	isOver := len(m.members.recovered) > 0                     // since a recovery Peers found another cluster
-	joins := seed%2 == 1 || i >= m.settings.nodes || isMisled || isOver || m.settings.alike
+	isMisled := m.twin != nil && m.twin.listeners[n.address] == n // the other cluster would admit a founder without entries
+	isOver := len(m.members.recovered) > 0                        // after a recovery, Peers would found another cluster
+	joins := seed%2 == 1 || i >= m.settings.nodes || isMisled || isOver || m.settings.allJoin
 	if !m.mayLose(n, joins) {
 		m.world.Count("disks that were not lost")
 		return
 	}
 	if n.joins || joins || m.isNamed(n) {
-		n.lose()
+		n.markLost()
 	}
-	n.empty()
+	n.eraseDisk()
 	n.joins = joins
 	m.world.Count("disks lost")
 	if !joins {
@@ -343,91 +341,89 @@ func (m simMachines) Wipe(i int, seed uint64) {
 	}
 }
 
-// lose takes note that a machine has another disk than the one that counts.
-func (n *simNode) lose() {
-	n.lost, n.lostAt = true, n.members.settled
-	n.judge.SetAside(n.number, true)
+// markLost records that the disk of a machine is not the one that counts.
+func (n *node) markLost() {
+	n.lost, n.lostAt = true, n.members.committedIndex
+	n.judge.Exclude(n.number, true)
 }
 
-// leave ends a process that knows that it is no member. It comes back if it is one
-// again, or once it is: somebody sees that it is away.
-func (n *simNode) leave() {
+// leave handles a process that stops because it was removed. An operator restarts it once it is a member again.
+func (n *node) leave() {
 	c := n.driver
-	if c.Counts(c.ConfigurationAt(c.Commit())) && c.Counts(n.members.committed) { // a leader may have told it
-		n.judge.Accuse("who stays goes on", "%s ends as one that was taken out, and knows configuration %d: %v", n.id, c.Configuration().Index, c.Configuration())
+	if c.Counts(c.ConfigurationAt(c.Commit())) && c.Counts(n.members.committed) { // a leader may have notified it
+		n.judge.Failf("a member keeps running",
+			"%s stops as removed, and knows configuration %d: %v", n.id, c.Configuration().Index, c.Configuration())
 	}
 	n.world.Count("removed nodes that ended")
 	n.retired = !n.mayBelong(n)
 	n.joins = n.joins || n.ticket != nil // as the error advises
-	n.world.After(simElectionTimeout, n.comeBack)
+	n.world.After(electionTimeout, n.comeBack)
 }
 
-func (n *simNode) comeBack() {
-	if n.replica != nil || n.members.hasMet != nil {
+func (n *node) comeBack() {
+	if n.replica != nil || n.members.heardFromCluster != nil {
 		return
 	}
 	if n.retired = !n.mayBelong(n); n.retired {
-		n.world.After(simElectionTimeout, n.comeBack)
+		n.world.After(electionTimeout, n.comeBack)
 		return
 	}
-	n.world.Count("removed nodes that were taken in again")
+	n.world.Count("removed nodes that were added again")
 	n.start()
 }
 
-// At the end.
-
-// minority draws members that the others can do without, whatever comes into force. All
-// machines run: what a crash has left of a change is known.
-func (s *simulation) minority() (away []*simNode) {
-	hasQueued := func(n *simNode) bool { return n.driver != nil && n.driver.HasQueuedChanges() } // for a caller that has left
+// minority returns members that the others can do without, whichever configuration takes effect. All machines must
+// be running, so that the remains of an interrupted change are known.
+func (s *simulation) minority() (away []*node) {
+	hasQueued := func(n *node) bool { return n.driver != nil && n.driver.HasQueuedChanges() } // of a caller that has cancelled
 	if s.world.Now() < s.members.unknownUntil || slices.ContainsFunc(s.nodes, hasQueued) {
 		return nil
 	}
-	if s.changing() || slices.ContainsFunc(s.calls, func(c *simCall) bool { return !c.isForwarded && !c.ended && !c.isLost() }) {
+	if s.changing() || slices.ContainsFunc(s.calls, func(c *procedureCall) bool { return !c.isForwarded && !c.ended && !c.isLost() }) {
 		return nil
 	}
 	for _, n := range s.nodes {
 		more := append(slices.Clip(away), n)
-		stay := func(other *simNode) bool { return !other.lost && !slices.Contains(more, other) }
-		if s.mayBelong(n) && !slices.ContainsFunc(s.possible(), func(one proto.Configuration) bool { return !s.isAgreed(one, stay) }) && s.canElect(stay) {
+		stay := func(other *node) bool { return !other.lost && !slices.Contains(more, other) }
+		if s.mayBelong(n) && !slices.ContainsFunc(s.possibleConfigurations(), func(one proto.Configuration) bool { return !s.isQuorum(one, stay) }) &&
+			s.canElect(stay) {
 			away = more
 		}
 	}
 	return away
 }
 
-// canElect reports whether some can make one of them leader, by the logs that they have now.
-// That their votes are enough in each configuration does not say so: who has the longest log
-// may be no voter in it yet, but be needed as one in the configuration of whoever else may
-// campaign.
-func (s *simulation) canElect(is func(*simNode) bool) bool {
-	return slices.ContainsFunc(s.nodes, func(n *simNode) bool {
+// canElect reports whether the nodes that satisfy is can elect one of them, with their current logs. A quorum in
+// each configuration is not enough. The node with the longest log may not be a voter in its own configuration yet,
+// while every other candidate needs its vote.
+func (s *simulation) canElect(is func(*node) bool) bool {
+	return slices.ContainsFunc(s.nodes, func(n *node) bool {
 		if n.driver == nil || !is(n) {
 			return false
 		}
 		c := n.driver
-		return c.MayLead() && s.isAgreed(c.Configuration(), func(other *simNode) bool {
+		return c.MayLead() && s.isQuorum(c.Configuration(), func(other *node) bool {
 			return other.driver != nil && is(other) && !other.driver.IsAheadOf(*c)
 		})
 	})
 }
 
-// whole returns the members that are to be equal in the end.
-func (s *simulation) whole() (whole []*simNode) {
+// healthyMembers returns the members that must converge in the end.
+func (s *simulation) healthyMembers() (healthy []*node) {
 	leader := s.leader()
 	if leader == nil {
 		return nil
 	}
 	for _, m := range leader.driver.Configuration().Members {
 		if n := s.nodes[leader.numberOf(m.ID)]; !n.lost && !n.keptAway && leader.driver.Configuration().Disk(m.ID) != proto.AwaitedDisk {
-			whole = append(whole, n)
+			healthy = append(healthy, n)
 		}
 	}
-	return whole
+	return healthy
 }
 
-// isSettled reports whether no change is under way.
-func (s *simulation) isSettled() bool {
+// isStable reports whether no change is under way.
+func (s *simulation) isStable() bool {
 	leader := s.leader()
 	if leader == nil {
 		return false

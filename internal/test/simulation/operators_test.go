@@ -13,19 +13,17 @@ import (
 	"github.com/raft/raft/internal/sim"
 )
 
-// What operators ask of a simulated cluster.
-
-// simOperator is somebody who has gone to whoever seems to lead.
-type simOperator struct {
+// operator changes the cluster through the node that seems to lead.
+type operator struct {
 	*simulation
-	leader *simNode
+	leader *node
 	random *rand.Rand
 }
 
 // Operate has an operator do something.
-func (m simMachines) Operate(f sim.Fault) {
-	o := simOperator{m.simulation, m.leader(), rand.New(rand.NewPCG(f.Seed, 2))}
-	if o.over || o.leader == nil {
+func (m injector) Operate(f sim.Fault) {
+	o := operator{m.simulation, m.leader(), rand.New(rand.NewPCG(f.Seed, 2))}
+	if o.faultsOver || o.leader == nil {
 		return
 	}
 	switch f.Kind {
@@ -41,10 +39,10 @@ func (m simMachines) Operate(f sim.Fault) {
 		o.update(proto.Voter, proto.Learner, "voters demoted")
 	case sim.Remove:
 		if m, ok := o.pick(proto.Voter, proto.Learner); ok {
-			o.remove("members taken out", m.ID)
+			o.remove("members removed", m.ID)
 		}
 	case sim.RemoveLeader:
-		o.remove("leaders taken out", o.leader.id)
+		o.remove("leaders removed", o.leader.id)
 	case sim.Joint:
 		o.joint()
 	case sim.ReplaceAll:
@@ -58,14 +56,14 @@ func (m simMachines) Operate(f sim.Fault) {
 	}
 }
 
-func (o simOperator) configuration() proto.Configuration { return o.leader.driver.Configuration() }
+func (o operator) configuration() proto.Configuration { return o.leader.driver.Configuration() }
 
 func remove(id proto.NodeID) proto.MemberChange {
 	return proto.MemberChange{Kind: proto.ChangeRemove, Member: proto.Member{ID: id}}
 }
 
-// as returns a member with a role, now and then preferred as a leader.
-func (o simOperator) as(id proto.NodeID, role proto.MemberRole) proto.Member {
+// member returns a member with a role, and sometimes with a priority.
+func (o operator) member(id proto.NodeID, role proto.MemberRole) proto.Member {
 	m := proto.Member{ID: id, Address: o.directory[id], Role: role}
 	if o.random.IntN(4) == 0 {
 		m.Priority = uint8(o.random.IntN(3))
@@ -74,7 +72,7 @@ func (o simOperator) as(id proto.NodeID, role proto.MemberRole) proto.Member {
 }
 
 // pick draws a member of one of these roles.
-func (o simOperator) pick(roles ...proto.MemberRole) (proto.Member, bool) {
+func (o operator) pick(roles ...proto.MemberRole) (proto.Member, bool) {
 	members := slices.DeleteFunc(slices.Clone(o.configuration().Members), func(m proto.Member) bool { return !slices.Contains(roles, m.Role) })
 	if len(members) == 0 {
 		return proto.Member{}, false
@@ -82,18 +80,17 @@ func (o simOperator) pick(roles ...proto.MemberRole) (proto.Member, bool) {
 	return members[o.random.IntN(len(members))], true
 }
 
-// newcomers returns machines that are no members, with a process that waits to be
-// added: a new one, or one that was a member, with the disk that it had or an empty
-// one.
-func (o simOperator) newcomers(most int) (ids []proto.NodeID) {
+// newcomers starts up to most machines that are not members, and wait to be added. Each is new, or a former member
+// with its old disk or an empty one.
+func (o operator) newcomers(most int) (ids []proto.NodeID) {
 	for _, i := range o.random.Perm(len(o.nodes)) {
 		n := o.nodes[i]
 		if _, member := o.configuration().Member(n.id); member || len(ids) == most || o.mayBelong(n) {
 			continue
 		}
 		founds := n.emptied && !n.joins // started without Join, which no leader adds
-		if n.employed && (founds || o.random.IntN(3) > 0) && !o.changing() && o.mayForget(n, true) {
-			n.empty()
+		if n.inUse && (founds || o.random.IntN(3) > 0) && !o.changing() && o.mayForget(n, true) {
+			n.eraseDisk()
 			o.world.Count("ids that came back with an empty disk")
 			n.joins = n.number >= o.settings.nodes || o.settings.nodes == 1 || !o.mayFoundAgain(n) || o.random.IntN(3) > 0
 			if !n.joins {
@@ -105,38 +102,39 @@ func (o simOperator) newcomers(most int) (ids []proto.NodeID) {
 		if o.settings.turnover && !o.changing() {
 			n.rename()
 		}
-		n.employed, n.retired = true, false
+		n.inUse, n.retired = true, false
 		n.start()
 		ids = append(ids, n.id)
 	}
 	return ids
 }
 
-// mayFoundAgain reports whether an empty founder finds nobody to found a second cluster with.
-func (o simOperator) mayFoundAgain(n *simNode) bool {
-	isNameless := func(other *simNode) bool {
+// mayFoundAgain reports whether an empty founder may restart with its old Peers, because no node would found a
+// second cluster with it.
+func (o operator) mayFoundAgain(n *node) bool {
+	isNameless := func(other *node) bool {
 		return other != n && (n.isNamelessAt(other) || !other.joins && other.last <= core.FoundingIndex)
 	}
-	return !o.settings.alike && o.twin == nil && len(o.members.recovered) == 0 && !slices.ContainsFunc(o.nodes, isNameless)
+	return !o.settings.allJoin && o.twin == nil && len(o.members.recovered) == 0 && !slices.ContainsFunc(o.nodes, isNameless)
 }
 
-// dares reports whether changes would not be the end of the cluster, whichever learners are promoted after them.
-func (o simOperator) dares(changes ...proto.MemberChange) bool {
+// isSafe reports whether the cluster survives the changes, whichever learners are promoted after them.
+func (o operator) isSafe(changes ...proto.MemberChange) bool {
 	next, err := core.ApplyChanges(o.configuration(), changes, nil)
-	if err == nil && slices.ContainsFunc(withPromotions(next), func(one proto.Configuration) bool { return !o.sane(one) }) {
-		o.world.Count("changes that nobody dares")
+	if err == nil && slices.ContainsFunc(withPromotions(next), func(one proto.Configuration) bool { return !o.isViable(one) }) {
+		o.world.Count("unsafe changes skipped")
 		return false
 	}
 	return true
 }
 
-// change asks the leader for a change, as ChangeMembers does, if it would not be the end
-// of the cluster. What it leads to is counted under a name; then goes on.
-func (o simOperator) change(name string, then func(), changes ...proto.MemberChange) {
-	if o.over || o.leader.driver == nil {
+// change asks the leader for a change, as ChangeMembers does, if the cluster survives it. On success it counts
+// name, and calls then.
+func (o operator) change(name string, then func(), changes ...proto.MemberChange) {
+	if o.faultsOver || o.leader.driver == nil {
 		return
 	}
-	if !o.dares(changes...) {
+	if !o.isSafe(changes...) {
 		return
 	}
 	expected := o.configuration().Index
@@ -150,7 +148,8 @@ func (o simOperator) change(name string, then func(), changes ...proto.MemberCha
 		o.world.Count(name)
 		c := o.leader.replica.Probe().Driver()
 		if at := c.ConfigurationAt(index); index > c.Commit() || at.Index == index && at.IsJoint() {
-			o.judge.Accuse("changes are committed", "%s says so of entry %d, its commit index is %d, and there is %v", o.leader.id, index, c.Commit(), at)
+			o.judge.Failf("changes are committed",
+				"%s acknowledges entry %d, its commit index is %d, and there is %v", o.leader.id, index, c.Commit(), at)
 		}
 		if then != nil {
 			then()
@@ -158,13 +157,13 @@ func (o simOperator) change(name string, then func(), changes ...proto.MemberCha
 	})
 }
 
-// ask leaves a change with the leader.
-func (o simOperator) ask(expected proto.Index, changes []proto.MemberChange, done func(proto.Index, error)) {
+// ask submits a change to the leader.
+func (o operator) ask(expected proto.Index, changes []proto.MemberChange, done func(proto.Index, error)) {
 	o.call(o.leader, procedure.ForMemberCall(proto.ForwardChangeMembers, proto.MemberCall{Expected: expected, Changes: changes}), changes, done)
 }
 
 // call has a node run a procedure that may make these changes. Most callers give up after a while.
-func (o simOperator) call(n *simNode, p procedure.Procedure, changes []proto.MemberChange, done func(proto.Index, error)) {
+func (o operator) call(n *node, p procedure.Procedure, changes []proto.MemberChange, done func(proto.Index, error)) {
 	began, before, m := o.world.Now(), o.configuration(), &o.members
 	histories := len(m.recovered)
 	permit := func(count int, until time.Duration) {
@@ -176,47 +175,48 @@ func (o simOperator) call(n *simNode, p procedure.Procedure, changes []proto.Mem
 		}
 	}
 	permit(1, began)
-	patience := 1 + time.Duration(o.simulation.random.ExpFloat64()*float64([]time.Duration{simHeartbeat / 10, simPatience, 2 * simPatience}[o.simulation.random.IntN(3)]))
+	mean := []time.Duration{heartbeatInterval / 10, clientTimeout, 2 * clientTimeout}
+	timeout := 1 + time.Duration(o.simulation.random.ExpFloat64()*float64(mean[o.simulation.random.IntN(3)]))
 	isEndless := procedure.IsEnsureMember(p)
 	if !isEndless && o.settings.removeDeadAfter == 0 && o.simulation.random.IntN(2) == 0 {
-		patience = 0
+		timeout = 0
 	}
-	m.changes = append(m.changes, n.runProcedure(p, patience, func(result proto.Result, err error) {
+	m.changes = append(m.changes, n.runProcedure(p, timeout, func(result proto.Result, err error) {
 		outcome, until := outcomeOf(err), o.world.Now()
 		if o.world.Count("changes " + outcome); outcome == "of another kind" {
-			o.judge.Accuse("documented errors", "a change of members ends with %v", err)
+			o.judge.Failf("documented errors", "a change of members ends with %v", err)
 		}
 		if outcome == "of unknown outcome" {
 			until += time.Hour
 		}
 		if isEndless && err != nil { // its last attempt may have gone to another leader
-			m.unknownUntil = o.world.Now() + 4*simElectionTimeout
+			m.unknownUntil = o.world.Now() + 4*electionTimeout
 		}
 		permit(-1, until)
 		for _, change := range changes {
-			switch order := (simOrder{index: max(result.Index, m.settled)}); {
+			switch ack := (ackedChange{index: max(result.Index, m.committedIndex)}); {
 			case err != nil || histories != len(m.recovered):
 			case change.Kind == proto.ChangeRemove:
-				order.is = proto.ErrRemoved
-				o.noteOrder(change.Member.ID, began, order)
+				ack.is = proto.ErrRemoved
+				o.recordAcked(change.Member.ID, began, ack)
 			case change.Kind == proto.ChangeUpdate && change.Member.Role == proto.Learner && o.wasDemoted(n, change.Member.ID, before):
-				o.noteOrder(change.Member.ID, began, order)
+				o.recordAcked(change.Member.ID, began, ack)
 			}
 		}
 		done(result.Index, err)
 	}))
 	if n != o.leader {
-		m.unknownUntil = began + 4*simElectionTimeout
+		m.unknownUntil = began + 4*electionTimeout
 	}
 }
 
-// wasDemoted reports whether a member that was a voter is a learner by a caller's word.
-func (o simOperator) wasDemoted(n *simNode, id proto.NodeID, before proto.Configuration) bool {
+// wasDemoted reports whether a member was a voter before a call, and still has the same slot.
+func (o operator) wasDemoted(n *node, id proto.NodeID, before proto.Configuration) bool {
 	return before.Slot(id).Role == proto.Voter && n.driver != nil && n.driver.Configuration().Slot(id).Added == before.Slot(id).Added
 }
 
-// someone returns the node that an operator goes to: the leader, or any member if those forward.
-func (o simOperator) someone(forwards bool) *simNode {
+// pickNode returns the node that an operator calls: the leader, or any member if members forward.
+func (o operator) pickNode(forwards bool) *node {
 	if m, ok := o.pick(proto.Voter, proto.Learner); ok && forwards && o.random.IntN(2) == 0 {
 		if n := o.nodes[o.leader.numberOf(m.ID)]; n.replica != nil {
 			return n
@@ -225,7 +225,7 @@ func (o simOperator) someone(forwards bool) *simNode {
 	return o.leader
 }
 
-func (o simOperator) counting(name string) func(proto.Index, error) {
+func (o operator) counting(name string) func(proto.Index, error) {
 	return func(_ proto.Index, err error) {
 		if err == nil {
 			o.world.Count(name)
@@ -236,16 +236,19 @@ func (o simOperator) counting(name string) func(proto.Index, error) {
 }
 
 // remove does what RemoveMember does.
-func (o simOperator) remove(name string, id proto.NodeID) {
-	if n := o.someone(o.settings.forwards); o.dares(remove(id)) && !o.changing() {
+func (o operator) remove(name string, id proto.NodeID) {
+	if n := o.pickNode(o.settings.forwards); o.isSafe(remove(id)) && !o.changing() {
 		o.call(n, procedure.NewRemoveMember(id, 0), []proto.MemberChange{remove(id)}, o.counting(name))
 	}
 }
 
-// outcomeOf says what an operator is told.
+// outcomeOf classifies the result of a change.
 func outcomeOf(err error) string {
 	var mismatch *proto.ConfigurationMismatchError
-	refusals := []error{proto.ErrNotLeader, proto.ErrChangeInProgress, proto.ErrMemberExists, proto.ErrUnknownMember, proto.ErrInvalidChange, proto.ErrCannotFollow, proto.ErrOtherDisk, proto.ErrNotAccepted, context.Canceled, context.DeadlineExceeded}
+	refusals := []error{
+		proto.ErrNotLeader, proto.ErrChangeInProgress, proto.ErrMemberExists, proto.ErrUnknownMember, proto.ErrInvalidChange,
+		proto.ErrCannotFollow, proto.ErrOtherDisk, proto.ErrNotAccepted, context.Canceled, context.DeadlineExceeded,
+	}
 	switch {
 	case errors.As(err, &mismatch):
 		return "refused"
@@ -261,34 +264,35 @@ func outcomeOf(err error) string {
 }
 
 // add adds a machine, or now and then names a member. A learner may be started only later.
-func (o simOperator) add(kind proto.ForwardKind, name string) {
+func (o operator) add(kind proto.ForwardKind, name string) {
 	ids := o.newcomers(1)
 	if m, ok := o.pick(proto.Voter, proto.Learner, proto.Learner); ok && o.random.IntN(3) == 0 {
 		ids = []proto.NodeID{m.ID}
 	} else if len(ids) > 0 && o.random.IntN(4) == 0 {
 		n := o.nodes[o.leader.numberOf(ids[0])]
 		n.kill()
-		o.world.After(o.leader.takes(4*simElectionTimeout), n.start)
+		o.world.After(o.leader.upTo(4*electionTimeout), n.start)
 		o.world.Count("nodes that were added before they ran")
 	}
 	for _, id := range ids {
 		if o.leader.driver == nil { // it was the newcomer
 			return
 		}
-		m := o.as(id, proto.Voter)
-		if n := o.someone(o.settings.forwards); kind == proto.ForwardAddLearner || !o.nodes[n.numberOf(id)].isDamaged() {
+		m := o.member(id, proto.Voter)
+		if n := o.pickNode(o.settings.forwards); kind == proto.ForwardAddLearner || !o.nodes[n.numberOf(id)].isDamaged() {
 			var deadline time.Duration
 			if o.random.IntN(4) == 0 {
-				deadline = n.clock.Now() + n.takes(simPatience)
+				deadline = n.clock.Now() + n.upTo(clientTimeout)
 			}
-			o.call(n, procedure.NewLeaderCall(kind, proto.NewMemberCall(m), deadline), []proto.MemberChange{{Kind: proto.ChangeAdd, Member: m}}, o.counting(name))
+			p := procedure.NewLeaderCall(kind, proto.NewMemberCall(m), deadline)
+			o.call(n, p, []proto.MemberChange{{Kind: proto.ChangeAdd, Member: m}}, o.counting(name))
 		}
 	}
 }
 
 // ensure calls EnsureMember for a member that has lost its disk, for any other, or for a newcomer. Now and then
 // the address is wrong.
-func (o simOperator) ensure() {
+func (o operator) ensure() {
 	ids := []proto.NodeID{o.leader.id}
 	if m, ok := o.pick(proto.Voter, proto.Learner); ok && o.random.IntN(4) > 0 {
 		ids[0] = m.ID
@@ -301,13 +305,13 @@ func (o simOperator) ensure() {
 		}
 	}
 	for _, id := range ids {
-		o.ensureMember(o.as(id, []proto.MemberRole{0, 0, proto.Voter, proto.Learner}[o.random.IntN(4)]))
+		o.ensureMember(o.member(id, []proto.MemberRole{0, 0, proto.Voter, proto.Learner}[o.random.IntN(4)]))
 	}
 }
 
-func (o simOperator) ensureMember(m proto.Member) {
+func (o operator) ensureMember(m proto.Member) {
 	change := proto.MemberChange{Kind: proto.ChangeUpdate, Member: m}
-	if o.leader.driver == nil || m.Role == proto.Learner && (!o.dares(change) || o.changing()) {
+	if o.leader.driver == nil || m.Role == proto.Learner && (!o.isSafe(change) || o.changing()) {
 		return
 	}
 	changes := []proto.MemberChange{change}
@@ -320,12 +324,12 @@ func (o simOperator) ensureMember(m proto.Member) {
 	case 1, 2, 3, 4, 5, 6:
 		m.Address = o.moveNewDisk(m.ID)
 	}
-	n := o.someone(true)
+	n := o.pickNode(true)
 	o.call(n, procedure.NewEnsureMember(m, 0), changes, o.counting("members ensured"))
 }
 
 // moveNewDisk moves a machine that waits to be added, and returns its address.
-func (o simOperator) moveNewDisk(id proto.NodeID) string {
+func (o operator) moveNewDisk(id proto.NodeID) string {
 	n := o.nodes[o.leader.numberOf(id)]
 	if n.driver == nil || !n.driver.IsNew() || !o.isFounded() {
 		return n.address
@@ -337,25 +341,26 @@ func (o simOperator) moveNewDisk(id proto.NodeID) string {
 	return n.address
 }
 
-// update has a member of one role take another.
-func (o simOperator) update(from, to proto.MemberRole, name string) {
+// update changes the role of a member.
+func (o operator) update(from, to proto.MemberRole, name string) {
 	if m, ok := o.pick(from); ok {
-		o.change(name, nil, proto.MemberChange{Kind: proto.ChangeUpdate, Member: o.as(m.ID, to)})
+		o.change(name, nil, proto.MemberChange{Kind: proto.ChangeUpdate, Member: o.member(m.ID, to)})
 	}
 }
 
 // joint makes several changes at once.
-func (o simOperator) joint() {
+func (o operator) joint() {
 	var changes []proto.MemberChange
 	for _, id := range o.newcomers(o.random.IntN(3)) {
-		changes = append(changes, proto.MemberChange{Kind: proto.ChangeAdd, Member: o.as(id, proto.Voter)})
+		changes = append(changes, proto.MemberChange{Kind: proto.ChangeAdd, Member: o.member(id, proto.Voter)})
 	}
 	for _, m := range o.configuration().Members {
 		switch p := o.random.IntN(6); {
 		case p == 0:
 			changes = append(changes, remove(m.ID))
 		case p == 1:
-			changes = append(changes, proto.MemberChange{Kind: proto.ChangeUpdate, Member: o.as(m.ID, proto.Voter+proto.Learner-min(m.Role, proto.Learner))})
+			role := proto.Voter + proto.Learner - min(m.Role, proto.Learner)
+			changes = append(changes, proto.MemberChange{Kind: proto.ChangeUpdate, Member: o.member(m.ID, role)})
 		}
 	}
 	name := "changes of one voter at most"
@@ -365,11 +370,11 @@ func (o simOperator) joint() {
 	o.change(name, nil, changes...)
 }
 
-// replaceAll has other machines take the place of all members.
-func (o simOperator) replaceAll() {
+// replaceAll replaces all members in one change.
+func (o operator) replaceAll() {
 	var changes []proto.MemberChange
 	for _, id := range o.newcomers(len(o.configuration().Incoming)) {
-		changes = append(changes, proto.MemberChange{Kind: proto.ChangeAdd, Member: o.as(id, proto.Voter)})
+		changes = append(changes, proto.MemberChange{Kind: proto.ChangeAdd, Member: o.member(id, proto.Voter)})
 	}
 	for _, m := range o.configuration().Members {
 		changes = append(changes, remove(m.ID))
@@ -377,8 +382,8 @@ func (o simOperator) replaceAll() {
 	o.change("members that were all replaced", nil, changes...)
 }
 
-// leaveOne takes out all voters but one, also the leader, or makes learners of them.
-func (o simOperator) leaveOne() {
+// leaveOne removes or demotes all voters but one, including the leader.
+func (o operator) leaveOne() {
 	voters := slices.DeleteFunc(slices.Clone(o.configuration().Members), func(m proto.Member) bool { return m.Role != proto.Voter })
 	one := voters[o.random.IntN(len(voters))].ID
 	if one == o.leader.id {
@@ -391,17 +396,17 @@ func (o simOperator) leaveOne() {
 		case o.random.IntN(2) == 0:
 			changes = append(changes, remove(m.ID))
 		default:
-			changes = append(changes, proto.MemberChange{Kind: proto.ChangeUpdate, Member: o.as(m.ID, proto.Learner)})
+			changes = append(changes, proto.MemberChange{Kind: proto.ChangeUpdate, Member: o.member(m.ID, proto.Learner)})
 		}
 	}
 	n := o.nodes[o.leader.numberOf(one)]
-	n.left = o.leader
-	o.change("changes that leave one voter", func() { n.left = nil }, changes...)
+	n.oldLeader = o.leader
+	o.change("changes that leave one voter", func() { n.oldLeader = nil }, changes...)
 }
 
 // isLeftAlone reports whether a write says that the node is the only voter that is left.
-func (n *simNode) isLeftAlone(batch proto.SaveBatch) bool {
-	if n.left == nil || n.over || batch.HardState == nil || len(batch.HardState.Configurations) == 0 {
+func (n *node) isLeftAlone(batch proto.SaveBatch) bool {
+	if n.oldLeader == nil || n.faultsOver || batch.HardState == nil || len(batch.HardState.Configurations) == 0 {
 		return false
 	}
 	all := batch.HardState.Configurations
@@ -409,34 +414,33 @@ func (n *simNode) isLeftAlone(batch proto.SaveBatch) bool {
 	return err == nil && !last.IsJoint() && len(last.Incoming) == 1 && last.Incoming[0] == n.id
 }
 
-// restartAlone has the only voter that is left restart soon. Until then the leader before hears
-// from it, but not that it has the change, and may answer reads by its clock for a while.
-func (n *simNode) restartAlone() {
+// restartAlone restarts the only remaining voter soon. Until then it answers heartbeats but does not acknowledge
+// the change, so the old leader may still answer reads by its lease.
+func (n *node) restartAlone() {
 	n.mute = true
-	life := n.life
-	n.world.After(simHeartbeat+n.takes(2*simHeartbeat), func() {
-		before := n.left
-		n.left, n.mute = nil, false
-		if before == nil || n.over || n.life != life || n.driver == nil {
+	epoch := n.epoch
+	n.world.After(heartbeatInterval+n.upTo(2*heartbeatInterval), func() {
+		before := n.oldLeader
+		n.oldLeader, n.mute = nil, false
+		if before == nil || n.faultsOver || n.epoch != epoch || n.driver == nil {
 			return
 		}
 		n.world.Count("changes that left one voter, which restarted at once")
-		cut := sim.Fault{For: 2 * simElectionTimeout, Kind: sim.Sever, Node: n.number, Peer: before.number}
-		n.world.Inflict(sim.Plan{cut}, n.network, simMachines{n.simulation})
+		cut := sim.Fault{For: 2 * electionTimeout, Kind: sim.Sever, Node: n.number, Peer: before.number}
+		n.world.Inject(sim.Plan{cut}, n.network, injector{n.simulation})
 		n.kill()
 		n.start()
 	})
 }
 
-// race has two operators ask for something else, both of the same configuration: one of
-// them at most gets it.
-func (o simOperator) race() {
+// race has two operators request different changes of the same configuration. At most one may succeed.
+func (o operator) race() {
 	m, _ := o.pick(proto.Voter, proto.Learner)
 	made := 0
 	expected := o.configuration().Index
 	for _, role := range []proto.MemberRole{proto.Voter, proto.Learner} {
-		changes := []proto.MemberChange{{Kind: proto.ChangeUpdate, Member: o.as(m.ID, role)}}
-		if !o.dares(changes...) {
+		changes := []proto.MemberChange{{Kind: proto.ChangeUpdate, Member: o.member(m.ID, role)}}
+		if !o.isSafe(changes...) {
 			continue
 		}
 		o.ask(expected, changes, func(_ proto.Index, err error) {
@@ -444,14 +448,14 @@ func (o simOperator) race() {
 				made++
 			}
 			if made == 2 {
-				o.judge.Accuse("changes of one configuration", "two that expect entry %d were made", expected)
+				o.judge.Failf("changes of one configuration", "two that expect entry %d were made", expected)
 			}
 		})
 	}
 }
 
-// transfer has leadership handed over, to a member or to whoever is most up-to-date.
-func (o simOperator) transfer() {
+// transfer hands leadership to a given member, or to the most up-to-date one.
+func (o operator) transfer() {
 	to := proto.NodeID("")
 	if m, ok := o.pick(proto.Voter, proto.Voter, proto.Learner); ok && o.random.IntN(3) > 0 {
 		to = m.ID
@@ -462,6 +466,7 @@ func (o simOperator) transfer() {
 	if to == "" && o.random.IntN(2) == 0 {
 		o.leader.replica.HandOver(count)
 	} else {
-		o.someone(o.settings.forwards).runProcedure(procedure.NewLeaderCall(proto.ForwardTransfer, proto.NewMemberCall(proto.Member{ID: to}), 0), o.leader.takes(simPatience), func(_ proto.Result, err error) { count(0, err) })
+		p := procedure.NewLeaderCall(proto.ForwardTransfer, proto.NewMemberCall(proto.Member{ID: to}), 0)
+		o.pickNode(o.settings.forwards).runProcedure(p, o.leader.upTo(clientTimeout), func(_ proto.Result, err error) { count(0, err) })
 	}
 }

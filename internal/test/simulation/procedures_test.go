@@ -13,11 +13,9 @@ import (
 	"github.com/raft/raft/internal/replica"
 )
 
-// The procedures of a simulation, and the calls that begin them.
-
-// simCall is a procedure that a process runs for a caller.
-type simCall struct {
-	node    *simNode
+// procedureCall is a procedure that a process runs for a caller.
+type procedureCall struct {
+	node    *node
 	process int
 	what    string
 	ended   bool
@@ -25,23 +23,23 @@ type simCall struct {
 	isForwarded bool
 }
 
-func (c *simCall) isLost() bool { return c.node.process != c.process || c.node.replica == nil }
+func (c *procedureCall) isLost() bool { return c.node.process != c.process || c.node.replica == nil }
 
-// runProcedure has the process run a procedure. The caller stops waiting after patience, or never if that is 0.
-func (n *simNode) runProcedure(p procedure.Procedure, patience time.Duration, done func(proto.Result, error)) *simCall {
-	r, call := n.replica, &simCall{node: n, process: n.process, what: fmt.Sprintf("%T", p), isForwarded: procedure.IsForward(p)}
+// runProcedure has the process run a procedure. The caller stops waiting after timeout, or never if that is 0.
+func (n *node) runProcedure(p procedure.Procedure, timeout time.Duration, done func(proto.Result, error)) *procedureCall {
+	r, call := n.replica, &procedureCall{node: n, process: n.process, what: fmt.Sprintf("%T", p), isForwarded: procedure.IsForward(p)}
 	ctx, cancel := context.WithCancel(context.Background())
 	end := func(result proto.Result, err error) {
 		if cancel(); call.ended {
-			n.judge.Accuse("every call ends once", "%s on %s ends again, with %v", call.what, n.id, err)
+			n.judge.Failf("every call ends once", "%s on %s ends again, with %v", call.what, n.id, err)
 		}
 		call.ended = true
 		done(result, err)
 	}
-	n.calls = append(slices.DeleteFunc(n.calls, func(c *simCall) bool { return c.ended || c.isLost() }), call)
+	n.calls = append(slices.DeleteFunc(n.calls, func(c *procedureCall) bool { return c.ended || c.isLost() }), call)
 	t := r.Begin(ctx, p, end)
-	if patience > 0 {
-		n.world.After(patience, func() {
+	if timeout > 0 {
+		n.world.After(timeout, func() {
 			if cancel(); !call.ended && !call.isLost() && !r.Interrupt(t) {
 				end(proto.Result{}, replica.CancelledInQueue(ctx))
 			}
@@ -53,29 +51,29 @@ func (n *simNode) runProcedure(p procedure.Procedure, patience time.Duration, do
 // awaitCalls requires that every call ends. A member that answers and receives nothing takes longest.
 func (s *simulation) awaitCalls(stop func() bool) error {
 	calls := slices.Clone(s.calls) // a node that is kept away makes new ones for ever
-	for began := s.world.Now(); !stop(); s.world.RunUntil(s.world.Now()+simElectionTimeout, stop) {
-		i := slices.IndexFunc(calls, func(c *simCall) bool { return !c.ended && !c.isLost() })
+	for began := s.world.Now(); !stop(); s.world.RunUntil(s.world.Now()+electionTimeout, stop) {
+		i := slices.IndexFunc(calls, func(c *procedureCall) bool { return !c.ended && !c.isLost() })
 		if i < 0 {
 			break
 		}
-		if s.world.Now() > began+120*simElectionTimeout {
+		if s.world.Now() > began+120*electionTimeout {
 			return fmt.Errorf("every call ends: %s on %s does not: %s", calls[i].what, calls[i].node.id, s)
 		}
 	}
 	return nil
 }
 
-// checkSimAddress refuses what no machine of a simulation could listen at.
-func checkSimAddress(address string, _ []string) error {
+// checkAddress refuses an address without a port.
+func checkAddress(address string, _ []string) error {
 	if !strings.Contains(address, ":") {
 		return fmt.Errorf("nobody can dial address %q", address)
 	}
 	return nil
 }
 
-// admit is Config.Admit. It refuses now and then while there are faults, and in some lives every stranger.
-func (n *simNode) admit(_ context.Context, r proto.JoinRequest) error {
-	if !n.over && n.random.IntN(5) == 0 || r.Current == nil && n.settings.onlyMembers {
+// admit is Config.Admit. It refuses at random during the faults, and in some runs it refuses every non-member.
+func (n *node) admit(_ context.Context, r proto.JoinRequest) error {
+	if !n.faultsOver && n.random.IntN(5) == 0 || r.Current == nil && n.settings.onlyMembers {
 		n.world.Count("requests that Admit refused")
 		return errors.New("not in the inventory")
 	}

@@ -15,20 +15,20 @@ import (
 	"github.com/raft/raft/internal/wal"
 )
 
-// How a simulated process starts and ends, and opens and closes its disks. This is what a Node adds to
-// its replica, with the judge's bookkeeping.
+// This file is what a Node adds to its replica, with the judge's bookkeeping. It starts and ends a process, and
+// opens and closes its disks.
 
-// start makes a process of what the disk holds.
-func (n *simNode) start() {
-	if n.replica != nil || n.disk == nil || !n.employed || n.retired {
+// start starts a process on the disk.
+func (n *node) start() {
+	if n.replica != nil || n.disk == nil || !n.inUse || n.retired {
 		return
 	}
 	n.process++
-	n.joins = n.joins || n.durable.Removed && !n.mayBelong(n) // as the error advises that it ends with otherwise
-	n.machine = &simMachine{node: n, store: sim.NewStore()}
-	r := replica.New(n.replicaSettings(), n.machine.resume(), simEnv{n})
-	n.replica, n.places[n.address] = r, n
-	err := simEnv{n}.OpenDisk(context.Background())
+	n.joins = n.joins || n.durable.Removed && !n.mayBelong(n) // as the error of a removed node advises
+	n.machine = &stateMachine{node: n, store: sim.NewStore()}
+	r := replica.New(n.replicaSettings(), n.machine.resume(), env{n})
+	n.replica, n.listeners[n.address] = r, n
+	err := env{n}.OpenDisk(context.Background())
 	if err == nil {
 		r.Serve()
 		return
@@ -39,44 +39,44 @@ func (n *simNode) start() {
 	n.fail(err)
 }
 
-func (n *simNode) replicaSettings() replica.Settings {
+func (n *node) replicaSettings() replica.Settings {
 	s := replica.Settings{
 		Core: core.Settings{
 			ID: n.id, Address: n.address, Join: n.joins, Repairs: n.settings.repairs,
-			HeartbeatInterval: simHeartbeat, ElectionTimeout: simElectionTimeout, DiskStallLimit: 5 * simElectionTimeout,
-			MaxBatchBytes: n.settings.batchBytes, MaxInflightBytes: simWindow, MaxInflightMessages: n.settings.window,
+			HeartbeatInterval: heartbeatInterval, ElectionTimeout: electionTimeout, DiskStallLimit: 5 * electionTimeout,
+			MaxBatchBytes: n.settings.batchBytes, MaxInflightBytes: inflightBytes, MaxInflightMessages: n.settings.window,
 			SnapshotRate: n.settings.snapshotRate, ChunkBytes: n.settings.chunkBytes, Lease: n.settings.lease(),
 		},
 		Driver: core.DriverSettings{
 			Peers: maps.Clone(n.directory), MaxApplyBytes: 4 << 10, MaxUnappliedBytes: n.settings.unapplied, LogCacheBytes: n.settings.cacheBytes,
 			SnapshotEntries: n.snapshots, SnapshotBytes: 4 << 10, TrailingEntries: n.trailing,
-			Checksums: n.checksums(), CompareInterval: simCompareInterval, Version: n.version(), StopOnDivergence: n.stopsOnDivergence(),
+			Checksums: n.checksums(), CompareInterval: compareInterval, Version: n.version(), StopOnDivergence: n.stopsOnDivergence(),
 			StatesAddress: true, RemoveDeadAfter: n.settings.removeDeadAfter,
 		},
 		Procedures: procedure.Settings{
 			Self: proto.Member{ID: n.id, Address: n.address}, Join: n.joins, ForwardsAll: n.settings.forwards, HasAdmit: true,
-			HeartbeatInterval: simHeartbeat, ElectionTimeout: simElectionTimeout, CheckAddress: checkSimAddress,
+			HeartbeatInterval: heartbeatInterval, ElectionTimeout: electionTimeout, CheckAddress: checkAddress,
 		},
 		Admit:    n.admit,
-		Founders: n.simulation.peers, MaxPendingBytes: n.settings.pending, MaxBatchBytes: simBatch,
+		Founders: n.simulation.peers, MaxPendingBytes: n.settings.pending, MaxBatchBytes: dequeueBytes,
 	}
 	if n.settings.labels && n.number%2 == 0 {
 		s.Procedures.Self.Metadata = []byte("of " + n.id)
 	}
-	if n.settings.alike {
+	if n.settings.allJoin {
 		s.Core.AsksToJoin, s.Driver.AsksToVote, s.Procedures.Peers = true, true, n.simulation.peers
-		maps.DeleteFunc(s.Driver.Peers, func(id proto.NodeID, _ string) bool { return n.simulation.peers[id] == "" && !n.toldAddresses })
+		maps.DeleteFunc(s.Driver.Peers, func(id proto.NodeID, _ string) bool { return n.simulation.peers[id] == "" && !n.hasNewAddresses })
 	}
 	return s
 }
 
-func (e simEnv) DataDir() (vfs.FS, string) { return e.n.disk, "data" }
-func (e simEnv) Listen() error             { return nil }
+func (e env) DataDir() (vfs.FS, string) { return e.n.disk, "data" }
+func (e env) Listen() error             { return nil }
 
-func (e simEnv) OpenDisk(ctx context.Context) error {
+func (e env) OpenDisk(ctx context.Context) error {
 	n, r := e.n, e.n.replica
-	n.life++
-	n.since, n.told = n.clock.Now(), 0
+	n.epoch++
+	n.since, n.otherDiskTerm = n.clock.Now(), 0
 	returning, err := replica.ResumeRepair(n.disk, "data", n.id)
 	if err != nil {
 		return err
@@ -87,43 +87,43 @@ func (e simEnv) OpenDisk(ctx context.Context) error {
 	}
 	state, _ := storage.Load()
 	if n.ticket = returning; returning != nil && state.HardState.Incarnation == 0 && n.durable.Incarnation > 0 {
-		n.noteSetAside()
+		n.recordSetAside()
 	}
 	snapshots := store.SnapshotsOf(storage)
 	snapshots.Options.SyncBytes, snapshots.Options.ChunkBytes = 200, 100
-	snapshots.Fs = simSnapshotFiles{snapshots.Fs, n}
-	book, err := r.Start(ctx, storage, returning)
+	snapshots.Fs = snapshotFS{snapshots.Fs, n}
+	addressBook, err := r.Start(ctx, storage, returning)
 	if state, _ = storage.Load(); state.HardState.Incarnation > 0 {
 		n.storage, n.durable = storage, state.HardState
-		n.noteWritten()
+		n.recordDisk()
 	}
 	if err != nil {
 		n.storage = nil
 		return errors.Join(err, storage.Abandon())
 	}
-	n.book, n.unsure, n.ticket = book, false, r.Probe().Ticket()
+	n.addressBook, n.lastWriteUnknown, n.ticket = addressBook, false, r.Probe().Ticket()
 	return nil
 }
 
-func (e simEnv) BeginDisk() {
+func (e env) BeginDisk() {
 	n, r := e.n, e.n.replica
 	driver := r.Probe().Driver()
-	n.driver, n.isExcused = &driver, false
-	n.driver.CheckEachStep(n.settings.verifies) // in most lives the judge looks at it, without a copy for each step
-	n.chunk, n.peers = proto.Entries{}, map[proto.NodeID]*simPeer{}
-	r.Probe().WatchApplier(n.applierTime, n.noteSessions)
+	n.driver, n.hasConsent = &driver, false
+	n.driver.CheckEachStep(n.settings.verifies) // most runs leave this to the judge, which needs no copy for each step
+	n.chunk, n.peers = proto.Entries{}, map[proto.NodeID]*peerStream{}
+	r.Probe().WatchApplier(n.applierTime, n.checkSessions)
 	n.countStart()
-	n.world.Note(sim.Line{Kind: "start", Node: n.number, Peer: -1})
+	n.world.Log(sim.Line{Kind: "start", Node: n.number, Peer: -1})
 	n.world.Count("starts")
-	_ = n.scrub() // whatever a crash has left is no damage
-	n.show()
+	_ = n.scrub() // what a crash leaves must not count as damage
+	n.traceState()
 	if r.Probe().Survived() > 0 || n.driver.Kept() > 0 {
-		n.later(0, func() { simMachines{n.simulation}.Backup(n.number) }) // while the state is ahead of the log
+		n.later(0, func() { injector{n.simulation}.Backup(n.number) }) // while the state is ahead of the log
 	}
 }
 
 // countStart counts what is special about the start on a disk.
-func (n *simNode) countStart() {
+func (n *node) countStart() {
 	if list := store.SnapshotsOf(n.storage).Files.List(); len(list) > 0 && (list[0].Err != nil || proto.Index(list[0].Index) > n.driver.Snapshot()) {
 		n.world.Count("snapshots fallen back from")
 	}
@@ -134,11 +134,11 @@ func (n *simNode) countStart() {
 	}
 }
 
-// CloseDisk returns the result of [simNode.releaseDisk], which has not waited for the job.
-func (e simEnv) CloseDisk() bool { return !e.n.isInterrupted }
+// CloseDisk returns the result of [node.releaseDisk], which has not waited for the job.
+func (e env) CloseDisk() bool { return !e.n.isInterrupted }
 
 // releaseDisk finishes the work that was handed out, and closes the storage.
-func (n *simNode) releaseDisk() {
+func (n *node) releaseDisk() {
 	if n.isInterrupted = false; n.driver == nil {
 		return
 	}
@@ -159,17 +159,17 @@ func (n *simNode) releaseDisk() {
 }
 
 // endDisk drops all that was begun on the disk.
-func (n *simNode) endDisk() {
+func (n *node) endDisk() {
 	for _, p := range n.peers {
 		p.stream.Close()
 	}
 	n.driver, n.storage, n.peers = nil, nil, nil
-	n.saving, n.waiting, n.task, n.jobs = nil, nil, nil, nil
-	n.show()
+	n.saving, n.hungWrite, n.task, n.jobs = nil, nil, nil, nil
+	n.traceState()
 }
 
-// end ends the process: nothing that it had begun comes to it any more.
-func (n *simNode) end() {
+// end ends the process, and drops all work that it had begun.
+func (n *node) end() {
 	if n.alarm != nil {
 		n.alarm.Cancel()
 	}
@@ -178,22 +178,22 @@ func (n *simNode) end() {
 }
 
 // exit ends a process whose replica has stopped.
-func (n *simNode) exit() {
+func (n *node) exit() {
 	n.releaseDisk()
 	n.keepState(false)
 	n.disk = n.disk.CrashClone(vfs.CrashKill, 0)
 	n.end()
 }
 
-// fail handles the error of a start or of a turn. The only good causes are a disk that fails or has
-// rotted, and a removal. Any other means that the node has found a broken promise.
-func (n *simNode) fail(cause error) {
-	n.world.Note(sim.Line{Kind: "stop", Node: n.number, Peer: -1, Text: cause.Error()})
+// fail handles the error of a start or a turn. A failed or corrupt disk and a removal are expected. Any other
+// cause means that the node has found a broken invariant.
+func (n *node) fail(cause error) {
+	n.world.Log(sim.Line{Kind: "stop", Node: n.number, Peer: -1, Text: cause.Error()})
 	if n.replica.Probe().IsBetweenDisks() {
 		n.leaveDamagedDisk(cause)
 		return
 	}
-	isRestarted := n.over && errors.Is(cause, vfs.ErrIO) // it hears only now of a write that failed before
+	isRestarted := n.faultsOver && errors.Is(cause, vfs.ErrIO) // a late result of a write that failed during the faults
 	switch {
 	case errors.Is(cause, proto.ErrDiverged) && n.driver == nil:
 		n.refusedOverDivergence()
@@ -203,25 +203,25 @@ func (n *simNode) fail(cause error) {
 		n.leave()
 	case errors.Is(cause, proto.ErrOtherDisk) && n.mayStop():
 		if n.mayBelong(n) {
-			n.lose()
+			n.markLost()
 		}
-		isRestarted = n.settings.alike
-		n.world.Count("members that were told of their other disk")
+		isRestarted = n.settings.allJoin
+		n.world.Count("members that learned of their other disk")
 	case store.IsDamage(cause) && n.isDamaged():
 		n.refusal, isRestarted = cause, true
 		n.world.Count("repairs given up")
 	case !errors.Is(cause, vfs.ErrIO):
-		n.judge.Accuse("no node has to stop", "%v", cause)
+		n.judge.Failf("no node has to stop", "%v", cause)
 	}
 	n.world.Count("nodes that stopped by themselves")
 	if n.exit(); isRestarted {
-		n.world.After(simElectionTimeout/10, n.start)
+		n.world.After(electionTimeout/10, n.start)
 	}
 }
 
 // stop ends the process as the end of Run's context does.
-func (n *simNode) stop() {
-	n.world.Note(sim.Line{Kind: "stop", Node: n.number, Peer: -1})
+func (n *node) stop() {
+	n.world.Log(sim.Line{Kind: "stop", Node: n.number, Peer: -1})
 	n.world.Count("nodes that were stopped")
 	n.reportGone("leaders that were seen to end")
 	n.replica.Stop(nil)

@@ -12,12 +12,11 @@ import (
 	"github.com/raft/raft/internal/sim"
 )
 
-// Clients with sessions in a simulation. They are what [Session.Propose] is, on any node: an
-// attempt that takes too long is left alone, and another one made elsewhere.
+// Clients with sessions do what raft.Session.Propose does, but on any node. They abandon an attempt that takes too
+// long, and make another elsewhere.
 
-// noteSessions has the oracle compare the sessions that the node knows with those that
-// others knew at the same entry.
-func (n *simNode) noteSessions(event core.Event) {
+// checkSessions has the oracle compare the node's sessions with those of other nodes at the same entry.
+func (n *node) checkSessions(event core.Event) {
 	var index proto.Index
 	switch e := event.(type) {
 	case core.EntriesApplied:
@@ -32,45 +31,45 @@ func (n *simNode) noteSessions(event core.Event) {
 		table = withoutReplies(table)
 	}
 	if err := n.oracle.Sessions(n.number, uint64(index), table); err != nil {
-		n.judge.Accuse("the clients' view", "%v", err)
+		n.judge.Failf("the clients' view", "%v", err)
 	}
 }
 
 // useSession does something with the client's session, or opens one.
-func (c *simClient) useSession(n *simNode) {
+func (c *client) useSession(n *node) {
 	switch p := c.random.IntN(30); {
 	case c.session == nil:
 		c.openSession(n)
 	case p == 0 && c.active == 0:
 		c.closeSession(n)
-	case p == 1: // it has forgotten its session
+	case p == 1: // the client forgets its session
 		c.session, c.active = nil, 0
 		c.later()
 	default:
 		burst := 1 + c.random.IntN(3)
-		answered := c.waiting(burst)
+		answered := c.awaitAnswers(burst)
 		for range burst {
-			c.inSession(n, answered)
+			c.proposeInSession(n, answered)
 		}
 	}
 }
 
-// openSession opens a session. Members have settings of their own.
-func (c *simClient) openSession(n *simNode) {
+// openSession opens a session. The bounds differ between members.
+func (c *client) openSession(n *node) {
 	opening := proto.SessionOpening{MaxSessions: uint64(c.settings.maxSessions + n.number%2), MaxReplyBytes: uint64(c.settings.sessionBytes)}
-	answered := c.waiting(1)
+	answered := c.awaitAnswers(1)
 	n.enqueue(proto.EntryOpenSession, mustMarshal(&opening), func(result proto.Result, err error) {
 		if err == nil {
 			c.world.Count("sessions opened")
-			c.session, c.active = &simSession{session.NewClient(), proto.SessionID(proto.EntryID{Index: result.Index, Term: result.Term})}, 0
+			c.session, c.active = &clientSession{session.NewClient(), proto.SessionID(proto.EntryID{Index: result.Index, Term: result.Term})}, 0
 		}
 		answered()
 	})
 }
 
-func (c *simClient) closeSession(n *simNode) {
+func (c *client) closeSession(n *node) {
 	closing := proto.SessionClosing{Session: c.session.id}
-	answered := c.waiting(1)
+	answered := c.awaitAnswers(1)
 	n.enqueue(proto.EntryCloseSession, mustMarshal(&closing), func(_ proto.Result, err error) {
 		if err == nil {
 			c.world.Count("sessions closed")
@@ -88,54 +87,53 @@ func mustMarshal(m interface{ Marshal() ([]byte, error) }) []byte {
 	return data
 }
 
-// simCommand is a command in a session.
-type simCommand struct {
-	*simClient
-	session *simSession
-	place   proto.SessionPlace
-	op      *sim.Operation
-	open    replica.Retries
-	tries   int
-	ended   func() // nil: it has
-	reply   *proto.Result
-	lives   int // recoveries of the cluster before that
+// sessionCommand is a command in a session.
+type sessionCommand struct {
+	*client
+	session    *clientSession
+	place      proto.SessionPlace
+	op         *sim.Operation
+	open       replica.Retries
+	tries      int
+	ended      func() // nil once the command has ended
+	reply      *proto.Result
+	recoveries int // of the cluster, before that reply
 }
 
-// simSession is an open session of a client.
-type simSession struct {
+// clientSession is an open session of a client.
+type clientSession struct {
 	*session.Client
 	id proto.Index
 }
 
-// inSession proposes a command in the session, until its outcome is known or patience is
-// lost.
-func (c *simClient) inSession(n *simNode, ended func()) {
+// proposeInSession proposes a command in the session, until its outcome is known or maxTries is reached.
+func (c *client) proposeInSession(n *node, ended func()) {
 	sequence, firstAwaited, full := c.session.Begin()
 	if full != nil {
 		panic("the window of a session is full")
 	}
 	place := proto.SessionPlace{Session: c.session.id, Sequence: sequence, FirstAwaited: firstAwaited}
 	op := c.oracle.Begin(c.number, n.number, c.world.Now(), c.command())
-	command := &simCommand{simClient: c, session: c.session, place: place, op: op, ended: ended}
+	command := &sessionCommand{client: c, session: c.session, place: place, op: op, ended: ended}
 	c.active++
 	command.try(n)
 }
 
-// simTries bounds the attempts at a command.
-const simTries = 12
+// maxTries bounds the attempts at a command.
+const maxTries = 12
 
 // try makes an attempt on a node.
-func (x *simCommand) try(n *simNode) {
+func (x *sessionCommand) try(n *node) {
 	x.tries++
 	data, err := (&proto.SessionCommand{SessionPlace: x.place, Command: []byte(x.op.Command)}).Marshal()
 	if err != nil {
 		panic(err)
 	}
-	left := false
-	x.world.After(x.draws(simElectionTimeout), func() {
-		if !left {
-			left = true
-			x.goOn(proto.Result{}, &proto.OutcomeUnknownError{Cause: errSimTimeout})
+	abandoned := false
+	x.world.After(x.upTo(electionTimeout), func() {
+		if !abandoned {
+			abandoned = true
+			x.afterAttempt(proto.Result{}, &proto.OutcomeUnknownError{Cause: errTimeout})
 		}
 	})
 	last := n.driver.Last()
@@ -144,49 +142,49 @@ func (x *simCommand) try(n *simNode) {
 		if err == nil && result.Index <= last {
 			x.world.Count("retries found executed")
 		}
-		if !left {
-			left = true
-			x.goOn(result, err)
+		if !abandoned {
+			abandoned = true
+			x.afterAttempt(result, err)
 		}
 	})
 	if x.random.IntN(20) == 0 {
-		x.world.After(x.draws(4*simElectionTimeout), func() { x.repeat(data) })
+		x.world.After(x.upTo(4*electionTimeout), func() { x.repeat(data) })
 	}
 }
 
-func (x *simCommand) draws(most time.Duration) time.Duration {
+func (x *sessionCommand) upTo(most time.Duration) time.Duration {
 	return time.Duration(x.random.Int64N(int64(most)))
 }
 
-// goOn ends the command, or tries again, after an attempt.
-func (x *simCommand) goOn(result proto.Result, err error) {
-	if x.ended == nil || x.over {
+// afterAttempt ends the command, or schedules a retry.
+func (x *sessionCommand) afterAttempt(result proto.Result, err error) {
+	if x.ended == nil || x.faultsOver {
 		return
 	}
 	retry := x.open.MayRetry(context.Background(), err) || errors.Is(err, proto.ErrNotAccepted)
-	if !retry || x.tries == simTries {
+	if !retry || x.tries == maxTries {
 		x.end(result, x.open.Outcome(context.Background(), err))
 		return
 	}
-	x.world.After(x.draws(simElectionTimeout/2), x.anew)
+	x.world.After(x.upTo(electionTimeout/2), x.retry)
 }
 
-// anew makes another attempt, as soon as a node is up.
-func (x *simCommand) anew() {
-	switch n := x.someone(); {
-	case x.ended == nil || x.over:
+// retry makes another attempt, as soon as a node is up.
+func (x *sessionCommand) retry() {
+	switch n := x.pickNode(); {
+	case x.ended == nil || x.faultsOver:
 	case n == nil:
-		x.world.After(x.draws(simElectionTimeout/2), x.anew)
+		x.world.After(x.upTo(electionTimeout/2), x.retry)
 	default:
 		x.world.Count("retries in sessions")
 		x.try(n)
 	}
 }
 
-// repeat has an attempt arrive once more, late, if the command is done.
-func (x *simCommand) repeat(data []byte) {
-	n := x.someone()
-	if x.ended != nil || x.op.Outcome != sim.Done || x.over || n == nil {
+// repeat delivers a late duplicate of an attempt, if the command is done.
+func (x *sessionCommand) repeat(data []byte) {
+	n := x.pickNode()
+	if x.ended != nil || x.op.Outcome != sim.Done || x.faultsOver || n == nil {
 		return
 	}
 	n.enqueue(proto.EntrySessionCommand, data, func(result proto.Result, err error) {
@@ -197,19 +195,19 @@ func (x *simCommand) repeat(data []byte) {
 	})
 }
 
-// check compares what an attempt has led to with what others at the command have.
-func (x *simCommand) check(result proto.Result, err error) {
+// check compares the result of an attempt with those of earlier attempts.
+func (x *sessionCommand) check(result proto.Result, err error) {
 	switch {
 	case err != nil:
-	case x.reply == nil || x.lives != len(x.members.recovered): // what it had may be lost
-		x.reply, x.lives = &result, len(x.members.recovered)
+	case x.reply == nil || x.recoveries != len(x.members.recovered): // a recovery may have lost the earlier result
+		x.reply, x.recoveries = &result, len(x.members.recovered)
 	case x.reply.Index != result.Index || x.reply.Term != result.Term || string(x.reply.Response) != string(result.Response):
-		x.judge.Accuse("one reply to a command in a session", "%q has %+v, and had %+v", x.op.Command, result, *x.reply)
+		x.judge.Failf("one reply to a command in a session", "%q has %+v, and had %+v", x.op.Command, result, *x.reply)
 	}
 }
 
-// end tells the client what has become of the command.
-func (x *simCommand) end(result proto.Result, err error) {
+// end records the outcome of the command, and returns it to the client.
+func (x *sessionCommand) end(result proto.Result, err error) {
 	x.session.End(x.place.Sequence)
 	x.op.Return = x.world.Now()
 	switch {
@@ -226,11 +224,11 @@ func (x *simCommand) end(result proto.Result, err error) {
 		x.world.Count("replies dropped")
 	}
 	x.world.Count("commands in sessions " + string(x.op.Outcome))
-	if x.session == x.simClient.session {
+	if x.session == x.client.session {
 		x.active--
 		if errors.Is(err, proto.ErrSessionExpired) {
 			x.world.Count("sessions expired")
-			x.simClient.session = nil
+			x.client.session = nil
 		}
 	}
 	x.ended()

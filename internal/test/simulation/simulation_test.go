@@ -26,68 +26,68 @@ import (
 )
 
 var (
-	simSeed      = flag.Uint64("sim.seed", 0, "simulate the life of this seed alone, and tell it")
-	simSeeds     = flag.Int("sim.seeds", 0, "how many lives to simulate; 0: 150, or 100 where time is short")
-	simFirst     = flag.Int("sim.first", 1, "the seed of the first one")
-	simTrace     = flag.String("sim.trace", "", "the `file` for a page that shows the life of -sim.seed")
-	simHistories = flag.String("sim.histories", "", "the `directory` for what the clients of each life saw")
+	seedFlag      = flag.Uint64("sim.seed", 0, "simulate only the run of this seed, and print its events")
+	seedsFlag     = flag.Int("sim.seeds", 0, "how many runs to simulate; 0: 8, or 150 with RAFT_TEST_FULL=1")
+	firstFlag     = flag.Int("sim.first", 1, "the seed of the first run")
+	traceFlag     = flag.String("sim.trace", "", "the `file` for a page that shows the run of -sim.seed")
+	historiesFlag = flag.String("sim.histories", "", "the `directory` for the history of each run, as its clients saw it")
 )
 
-// TestSimulation runs whole clusters through lives full of faults. One that fails
-// is seen again, as a story and as a page for a browser, with
+// TestSimulation runs whole clusters under random faults. To replay a failed run, with its events and a page for a
+// browser:
 //
-//	go test -run 'TestSimulation$' -v . -sim.seed=N -sim.trace=EntryRun.html
+//	go test -run 'TestSimulation$' -v ./internal/test/simulation -sim.seed=N -sim.trace=run.html
 func TestSimulation(t *testing.T) {
-	if *simSeed > 0 {
-		v, err := pick(*simSeed, *simFaults, *simUntil, *simClients)
+	if *seedFlag > 0 {
+		v, err := parseVariant(*seedFlag, *faultsFlag, *untilFlag, *clientsFlag)
 		require.NoError(t, err)
-		tellLife(t, v)
+		replay(t, v)
 		return
 	}
-	require.True(t, *simTrace == "" && *simFaults == "all" && *simUntil == 0 && *simClients == 0, "which life is it about? -sim.seed says that")
-	lives := 150
+	require.True(t, *traceFlag == "" && *faultsFlag == "all" && *untilFlag == 0 && *clientsFlag == 0, "these flags need -sim.seed")
+	runs := 150
 	switch {
-	case *simSeeds > 0:
-		lives = *simSeeds
+	case *seedsFlag > 0:
+		runs = *seedsFlag
 	case testenv.Brief():
-		lives = 100
+		runs = 100
 	}
-	total := &tally{counts: map[string]int{}, lives: map[string]int{}}
+	total := &totals{counts: map[string]int{}, runs: map[string]int{}}
 	began := time.Now()
 	var workers sync.WaitGroup
 	for first := range runtime.GOMAXPROCS(0) {
 		workers.Go(func() {
-			for seed := *simFirst + first; seed < *simFirst+lives; seed += runtime.GOMAXPROCS(0) {
+			for seed := *firstFlag + first; seed < *firstFlag+runs; seed += runtime.GOMAXPROCS(0) {
 				simulate(t, uint64(seed), total)
 			}
 		})
 	}
 	workers.Wait()
 	took := time.Since(began)
-	t.Logf("%d lives in %v: %v of virtual time, %d events, %d commands acknowledged", lives, took, total.virtual, total.events, total.acknowledged)
+	t.Logf("%d runs in %v: %v of virtual time, %d events, %d commands acknowledged", runs, took, total.virtual, total.events, total.acknowledged)
 	for _, kind := range proto.SortedKeys(total.counts) {
-		t.Logf("%8d %s, in %d lives", total.counts[kind], kind, total.lives[kind])
+		t.Logf("%8d %s, in %d runs", total.counts[kind], kind, total.runs[kind])
 	}
-	if lives >= 100 {
-		for _, kind := range simulated {
-			require.Positive(t, total.counts[kind], "no life had %q", kind)
+	if runs >= 100 {
+		for _, kind := range requiredEvents {
+			require.Positive(t, total.counts[kind], "no run had %q", kind)
 		}
-		if lives >= 1000 {
-			for _, kind := range simulatedRarely {
-				require.Positive(t, total.counts[kind], "no life had %q", kind)
+		if runs >= 1000 {
+			for _, kind := range requiredRareEvents {
+				require.Positive(t, total.counts[kind], "no run had %q", kind)
 			}
 		}
 		for kind := range sim.FaultKinds {
-			require.Positive(t, total.counts[kind.String()], "no life had the fault %v", kind)
+			require.Positive(t, total.counts[kind.String()], "no run had the fault %v", kind)
 		}
 	}
 }
 
-// simulated is what a hundred lives must have had: a simulation that never gets
-// there proves nothing.
-var simulated = []string{
+// requiredEvents must all occur within a hundred runs. A simulation that never reaches a case proves nothing about
+// it.
+var requiredEvents = []string{
 	"become leader", "become follower", "ask for pre-votes", "start election", "grant vote", "refuse vote",
-	"give up on leader", "leaders that were seen to end", "living leaders that were taken for gone",
+	"give up on leader", "leaders that were seen to end", "running leaders reported gone",
 	"replace entries", "reject entries", "probe follower", "step down",
 	"crashes", "starts", "power cut, lose", "power cut, keep", "power cut, tear", "power cut, scatter", "writes cut short", "writes lost",
 	"suffixes truncated", "reads for followers", "nodes that stopped by themselves", "nodes that were stopped", "writes that hung", "wait for a leader again",
@@ -96,7 +96,7 @@ var simulated = []string{
 	"snapshots taken", "snapshots on demand", "snapshots restored", "send snapshot", "snapshot arrived", "install snapshot",
 	"chunks stored", "snapshots damaged", "snapshots fallen back from",
 	"enter configuration", "join cluster", "changes made", "changes refused", "changes of unknown outcome",
-	"learners added", "voters added", "learners promoted", "voters demoted", "members taken out", "leaders taken out",
+	"learners added", "voters added", "learners promoted", "voters demoted", "members removed", "leaders removed",
 	"joint changes", "members that were all replaced", "removed nodes that ended", "crashes in a joint phase", "snapshots in a joint phase",
 	"hand over leadership", "leadership handed over", "leadership not handed over", "keep leadership", "disks lost",
 	"reads, linearizable", "reads, confirmed", "reads, local", "reads of what was written", "reads of bounded staleness",
@@ -105,8 +105,8 @@ var simulated = []string{
 	"sessions opened", "sessions closed", "sessions expired", "commands in sessions done", "commands in sessions unknown", "commands in sessions refused",
 	"retries in sessions", "retries found executed", "late copies of commands in sessions", "replies dropped",
 	"founding members that came back with an empty disk", "clusters that moved", "members that moved", "members that compact at different times",
-	"state machines synced", "state machines that went on", "recoveries", "outcomes found committed", "outcomes found lost",
-	"logs that rotted", "snapshots that rotted", "scrubs that found nothing", "scrubs that found damage", "damage found at a start",
+	"state machines synced", "state machines resumed", "recoveries", "outcomes found committed", "outcomes found lost",
+	"logs corrupted", "snapshots corrupted", "scrubs that found nothing", "scrubs that found damage", "damage found at a start",
 	"disks set aside", "state machines that outlived their log", "storage repaired", "backups checked",
 	"backups restored", "comparisons that agreed", "states that diverged", "diverged members named", "diverged members that all had to name",
 	"turns in which a snapshot was withheld",
@@ -117,64 +117,64 @@ var simulated = []string{
 	"requests that Admit granted", "requests that Admit refused", "slow answers of Admit or of a check of the files", "nodes that left their disk with consent",
 }
 
-// simulatedRarely is what a thousand lives must have had.
-var simulatedRarely = []string{
+// requiredRareEvents must all occur within a thousand runs.
+var requiredRareEvents = []string{
 	"writes torn", "transfers interrupted", "transfers resumed", "snapshots cut short", "snapshots that could not be taken", "no snapshot taken",
-	"members without their disk taken out", "ids that came back with an empty disk", "removed nodes that were taken in again", "newcomers that could not follow",
-	"members that were told of their other disk", "members with a name of their own", "changes that left one voter, which restarted at once",
+	"members without their disk removed", "ids that came back with an empty disk", "removed nodes that were added again", "newcomers that could not follow",
+	"members that learned of their other disk", "members with a new id", "changes that left one voter, which restarted at once",
 	"acknowledged commands that were lost", "addresses that led to another cluster",
 	"backups restored again", "backups restored after a recovery", "entries of another history found lost", "sessions of another history expired",
-	"moves of damaged files cut short", "durable states ahead of a new log", "rot that compaction removed",
-	"large commands done", "transactions that failed", "restores that failed", "captures that failed", "false starts refused",
+	"moves of damaged files cut short", "durable states ahead of a new log", "corruption that compaction removed",
+	"large commands done", "transactions that failed", "restores that failed", "captures that failed", "bad starts refused",
 	"cannot restore snapshot", "cannot send snapshot", "cannot store snapshot", "entries that a stream had no room for",
-	"founders that lost their disks and met a survivor", "removed founders that came back with their old Peers", "remove dead member",
+	"founders that lost their disks and heard from a survivor", "removed founders that came back with their old Peers", "remove dead member",
 }
 
-// tally adds up what many lives had.
-type tally struct {
+// totals adds up the counts of many runs.
+type totals struct {
 	mu                   sync.Mutex
-	counts               map[string]int // of what happened
-	lives                map[string]int // in which it happened
+	counts               map[string]int // by kind of event
+	runs                 map[string]int // that had the event
 	virtual              time.Duration
 	events, acknowledged int
 	failed               int
 }
 
-// worthReducing reports whether a smaller life is to be looked for in place of one
-// that failed: of a few only, since it takes a while.
-func (c *tally) worthReducing() bool {
+// worthReducing records a failed run, and reports whether to reduce it. Only the first two are, because it is
+// slow.
+func (c *totals) worthReducing() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.failed++
 	return c.failed <= 2
 }
 
-func (c *tally) add(s *simulation) {
+func (c *totals) add(s *simulation) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for kind, n := range s.world.Counts() {
 		c.counts[kind] += n
-		c.lives[kind]++
+		c.runs[kind]++
 	}
 	c.virtual += s.world.Now()
 	c.events += s.world.Events()
 	c.acknowledged += s.oracle.Acknowledged()
 }
 
-func simulate(t *testing.T, seed uint64, total *tally) {
+func simulate(t *testing.T, seed uint64, total *totals) {
 	s := newSimulation(seed, nil)
-	if err := s.live(); err != nil {
-		f := failureOf(drawn(seed), s, err)
+	if err := s.runGuarded(); err != nil {
+		f := failureOf(fullVariant(seed), s, err)
 		t.Error(f.explain())
 		if total.worthReducing() {
 			t.Error(f.explainSmaller(f.reduce(func(*simulation) {})))
 		}
 	}
 	total.add(s)
-	if *simHistories == "" || s.world.Counts()["acknowledged commands that were lost"] > 0 {
-		return // what a recovery has lost is linearizable to nobody
+	if *historiesFlag == "" || s.world.Counts()["acknowledged commands that were lost"] > 0 {
+		return // a history with lost commands is not linearizable
 	}
-	file, err := os.Create(filepath.Join(*simHistories, fmt.Sprintf("%d.jsonl", seed)))
+	file, err := os.Create(filepath.Join(*historiesFlag, fmt.Sprintf("%d.jsonl", seed)))
 	if err == nil {
 		err = s.oracle.WriteHistory(file)
 	}
@@ -186,43 +186,42 @@ func simulate(t *testing.T, seed uint64, total *tally) {
 	}
 }
 
-// tellLife simulates one life and tells what happened in it.
-func tellLife(t *testing.T, v variant) {
-	s := v.begin()
-	s.world.Tell = func(at time.Duration, line sim.Line) {
+// replay simulates one run and logs its events.
+func replay(t *testing.T, v variant) {
+	s := v.newSimulation()
+	s.world.OnLine = func(at time.Duration, line sim.Line) {
 		t.Logf("%12v  %-2d %-2d %s: %s", at, line.Node, line.Peer, line.Kind, line.Text)
 	}
-	if *simTrace != "" {
+	if *traceFlag != "" {
 		s.record()
 	}
-	err := s.live()
+	err := s.runGuarded()
 	t.Logf("settings %+v\n%s\nfaults, by number:\n%s", s.settings, s, s.plan)
-	if *simTrace != "" {
-		s.writePage(t, *simTrace, v, err)
+	if *traceFlag != "" {
+		s.writePage(t, *traceFlag, v, err)
 	}
 	require.NoError(t, err, "seed %d", v.seed)
 }
 
-// The same seed leads to the same life, and leaves the same nodes behind, up to a hundred
-// times, whatever else the machine does.
+// A seed always gives the same run and the same final state, whatever else the computer does.
 func TestSimulationIsDeterministic(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(0))
 	var want [10]string
 	for seed := range want {
-		want[seed] = endOfLife(t, uint64(seed+1))
+		want[seed] = runFingerprint(t, uint64(seed+1))
 	}
 	for turn := range testenv.Size(2, 10) {
 		runtime.GOMAXPROCS(1 + turn%4)
-		var lives sync.WaitGroup
+		var runs sync.WaitGroup
 		for seed := range want {
-			lives.Go(func() { assert.Equal(t, want[seed], endOfLife(t, uint64(seed+1)), "seed %d", seed+1) })
+			runs.Go(func() { assert.Equal(t, want[seed], runFingerprint(t, uint64(seed+1)), "seed %d", seed+1) })
 		}
-		lives.Wait()
+		runs.Wait()
 	}
 }
 
-// endOfLife tells one life from all others.
-func endOfLife(t *testing.T, seed uint64) string {
+// runFingerprint returns a text that identifies the run of a seed and its final state.
+func runFingerprint(t *testing.T, seed uint64) string {
 	s := newSimulation(seed, nil)
 	assert.NoError(t, s.run())
 	end := fmt.Sprint(s.world.Digest(), s.world.Events(), s.oracle.Acknowledged(), s.world.Now())
@@ -236,8 +235,7 @@ func endOfLife(t *testing.T, seed uint64) string {
 	return end
 }
 
-// BenchmarkSimulation lives the lives of three nodes that are under load and have
-// no faults.
+// BenchmarkSimulation simulates three nodes under load, without faults.
 func BenchmarkSimulation(b *testing.B) {
 	var virtual time.Duration
 	commands := 0
@@ -246,7 +244,7 @@ func BenchmarkSimulation(b *testing.B) {
 		for ; s.settings.nodes != 3; seed++ {
 			s = newSimulation(seed+1, sim.Plan{})
 		}
-		s.settings.clients, s.settings.thinks, s.settings.faulty = 6, 30*time.Millisecond, 10*time.Second
+		s.settings.clients, s.settings.thinkTime, s.settings.faultPhase = 6, 30*time.Millisecond, 10*time.Second
 		s.settings.pending, s.settings.unapplied = 1<<20, 1<<20
 		if err := s.run(); err != nil {
 			b.Fatal(err)
@@ -258,29 +256,25 @@ func BenchmarkSimulation(b *testing.B) {
 	b.ReportMetric(float64(commands)/virtual.Seconds(), "commands/virtual-s")
 }
 
-// A disk that says now and then that it has written, and has not, is found out
-// soon: the judges are not asleep.
+// The checks notice a disk that sometimes acknowledges a write and drops it.
 func TestSimulationFindsADiskThatLies(t *testing.T) {
 	for seed := uint64(1); seed <= 20; seed++ {
 		s := newSimulation(seed, nil)
-		s.lies = func(n *simNode) bool { return n.random.IntN(50) == 0 }
+		s.lies = func(n *node) bool { return n.random.IntN(50) == 0 }
 		if s.run() != nil {
 			return
 		}
 	}
-	t.Fatal("20 lives with lying disks, and nobody noticed")
+	t.Fatal("20 runs with lying disks passed")
 }
 
-// What is left of a life that fails when all is taken away that it does not need
-// for that.
-
 var (
-	simFaults  = flag.String("sim.faults", "all", "the `numbers` of the faults that the life of -sim.seed has, as 3,7,12; or all, or none")
-	simUntil   = flag.Duration("sim.until", 0, "when its faults end; 0: as the seed says")
-	simClients = flag.Int("sim.clients", 0, "how many clients it has; 0: as the seed says")
+	faultsFlag  = flag.String("sim.faults", "all", "the `numbers` of the faults to keep in the run of -sim.seed, such as 3,7,12; or all, or none")
+	untilFlag   = flag.Duration("sim.until", 0, "when its faults end; 0: as drawn from the seed")
+	clientsFlag = flag.Int("sim.clients", 0, "how many clients it has; 0: as drawn from the seed")
 )
 
-// variant is a life as its seed has drawn it, or with less in it.
+// variant is the run of a seed, possibly with fewer faults or clients.
 type variant struct {
 	seed    uint64
 	plan    sim.Plan
@@ -288,15 +282,15 @@ type variant struct {
 	clients int
 }
 
-// drawn returns the life of a seed with all that it has.
-func drawn(seed uint64) variant {
+// fullVariant returns the run of a seed with nothing removed.
+func fullVariant(seed uint64) variant {
 	s := newSimulation(seed, nil)
-	return variant{seed, s.plan, s.settings.faulty, s.settings.clients}
+	return variant{seed, s.plan, s.settings.faultPhase, s.settings.clients}
 }
 
-// pick returns a variant of the life of a seed, as the flags say it.
-func pick(seed uint64, faults string, until time.Duration, clients int) (variant, error) {
-	v := drawn(seed)
+// parseVariant returns the variant that the flags describe.
+func parseVariant(seed uint64, faults string, until time.Duration, clients int) (variant, error) {
+	v := fullVariant(seed)
 	if until > 0 {
 		v.until = until
 	}
@@ -314,17 +308,17 @@ func pick(seed uint64, faults string, until time.Duration, clients int) (variant
 	for word := range strings.SplitSeq(faults, ",") {
 		number, err := strconv.Atoi(word)
 		if err != nil || number < 1 || number > len(all) {
-			return v, fmt.Errorf("-sim.faults=%s: %q is no number from 1 to %d", faults, word, len(all))
+			return v, fmt.Errorf("-sim.faults=%s: %q is not a number from 1 to %d", faults, word, len(all))
 		}
 		v.plan = append(v.plan, all[number-1])
 	}
 	return v, nil
 }
 
-// command is what shows the variant.
+// command returns the shell command that replays the variant.
 func (v variant) command() string {
-	own := drawn(v.seed)
-	words := []string{fmt.Sprintf("go test -run 'TestSimulation$' -v . -sim.seed=%d", v.seed)}
+	own := fullVariant(v.seed)
+	words := []string{fmt.Sprintf("go test -run 'TestSimulation$' -v ./internal/test/simulation -sim.seed=%d", v.seed)}
 	if len(v.plan) < len(own.plan) {
 		words = append(words, "-sim.faults="+v.faults())
 	}
@@ -348,22 +342,21 @@ func (v variant) faults() string {
 	return strings.Join(numbers, ",")
 }
 
-// begin returns the life, about to begin.
-func (v variant) begin() *simulation {
+// newSimulation returns the variant, ready to run.
+func (v variant) newSimulation() *simulation {
 	plan := sim.Plan{}
 	for _, f := range v.plan {
-		if f.At < v.until { // what comes later would hit a cluster that is to be well
+		if f.At < v.until { // a later fault would hit a cluster that must recover
 			plan = append(plan, f)
 		}
 	}
 	s := newSimulation(v.seed, plan)
-	s.settings.faulty, s.settings.clients = v.until, v.clients
+	s.settings.faultPhase, s.settings.clients = v.until, v.clients
 	return s
 }
 
-// live lives the life, and returns the promise that was broken even if that was
-// found by a panic.
-func (s *simulation) live() (err error) {
+// runGuarded is run, but returns a panic as an error.
+func (s *simulation) runGuarded() (err error) {
 	defer func() {
 		if cause := recover(); cause != nil {
 			err = fmt.Errorf("no panic: %v\n%s", cause, debug.Stack())
@@ -372,7 +365,7 @@ func (s *simulation) live() (err error) {
 	return s.run()
 }
 
-// failure is a life that broke a promise.
+// failure is a run that broke an invariant.
 type failure struct {
 	variant
 	err    error
@@ -385,19 +378,19 @@ func failureOf(v variant, s *simulation, err error) failure {
 	return failure{v, err, s.world.Events(), s.world.Now()}
 }
 
-// living lives a variant that prepare has changed, and returns how it failed.
-func (v variant) living(prepare func(*simulation)) (f failure, failed bool) {
-	s := v.begin()
+// try runs the variant after prepare has changed it.
+func (v variant) try(prepare func(*simulation)) (f failure, failed bool) {
+	s := v.newSimulation()
 	prepare(s)
-	err := s.live()
+	err := s.runGuarded()
 	return failureOf(v, s, err), err != nil
 }
 
-// size is what there is to get smaller.
+// size returns the numbers that a reduction minimizes.
 func (f failure) size() [3]int { return [3]int{len(f.plan), f.clients, f.events} }
 
-// promise is the name of what was broken.
-func (f failure) promise() string {
+// invariant returns the name of the broken invariant.
+func (f failure) invariant() string {
 	name, _, _ := strings.Cut(f.err.Error(), ": ")
 	return name
 }
@@ -409,25 +402,25 @@ const (
 	reduceStep  = 50 * time.Millisecond // of the time when faults end
 )
 
-// explain tells what was broken and how one sees it.
+// explain returns the error, and the command that replays it.
 func (f failure) explain() string {
 	return fmt.Sprintf("seed %d: %v\nsee it with: %s", f.seed, f.err, f.command())
 }
 
-// explainSmaller tells the same of a smaller life that was found in so many tries.
+// explainSmaller is explain for the result of reduce.
 func (f failure) explainSmaller(smallest failure, tries int) string {
 	if smallest.size() == f.size() {
-		return fmt.Sprintf("of %d lives with less in them none breaks it", tries)
+		return fmt.Sprintf("none of %d smaller runs fails the same way", tries)
 	}
 	what, _, _ := strings.Cut(smallest.err.Error(), "\n") // without the stack of a panic
-	return fmt.Sprintf("of %d lives with less in them the smallest that breaks it too has %d of %d faults, %d of %d clients, %d events instead of %d:\n%v%s\nsee it with: %s",
+	return fmt.Sprintf("of %d smaller runs, the smallest that fails the same way has %d of %d faults, %d of %d clients, "+
+		"%d events instead of %d:\n%v%s\nsee it with: %s",
 		tries, len(smallest.plan), len(f.plan), smallest.clients, f.clients, smallest.events, f.events, smallest.plan, what, smallest.command())
 }
 
-// reduce looks for a smaller life that breaks the same promise, and not much later,
-// and returns it with the number of lives that were tried. Fewer faults matter more
-// than fewer events: a cluster that is hit less may do more. All lives are changed by
-// prepare, as the one that failed was.
+// reduce looks for a smaller run that breaks the same invariant, not much later. Fewer faults matter more than
+// fewer events, because a cluster with fewer faults may do more work. prepare must be the function that changed
+// the failed run.
 func (f failure) reduce(prepare func(*simulation)) (smallest failure, tries int) {
 	smallest = f
 	deadline := time.Now().Add(reduceTime)
@@ -436,11 +429,11 @@ func (f failure) reduce(prepare func(*simulation)) (smallest failure, tries int)
 			return false
 		}
 		tries++
-		got, failed := v.living(func(s *simulation) {
+		got, failed := v.try(func(s *simulation) {
 			prepare(s)
-			s.world.After(2*f.at, func() { s.judge.Accuse("in time", "it breaks much later, if at all") })
+			s.world.After(2*f.at, func() { s.judge.Failf("in time", "it breaks much later, if at all") })
 		})
-		if !failed || got.promise() != f.promise() || got.events > events {
+		if !failed || got.invariant() != f.invariant() || got.events > events {
 			return false
 		}
 		smallest = got
@@ -449,7 +442,7 @@ func (f failure) reduce(prepare func(*simulation)) (smallest failure, tries int)
 	for before := [3]int{}; before != smallest.size(); {
 		before = smallest.size()
 		v := smallest.variant
-		sim.Least(0, v.clients, 1, func(clients int) bool { // first, since lives with fewer clients are tried faster
+		sim.Least(0, v.clients, 1, func(clients int) bool { // first, because runs with fewer clients are faster
 			v.clients = clients
 			return fails(v, smallest.events)
 		})
@@ -467,52 +460,50 @@ func (f failure) reduce(prepare func(*simulation)) (smallest failure, tries int)
 	return smallest, tries
 }
 
-// Of a life with disks that lie, what is left is enough to break the same promise,
-// is less than there was, and is what its command says.
-func TestSimulationIsReduced(t *testing.T) {
+// A run with lying disks is reduced to a smaller one that breaks the same invariant, and that its flags reproduce.
+func TestReductionKeepsTheFailure(t *testing.T) {
 	t.Parallel()
-	lie := func(s *simulation) { s.lies = func(n *simNode) bool { return n.random.IntN(50) == 0 } }
+	lie := func(s *simulation) { s.lies = func(n *node) bool { return n.random.IntN(50) == 0 } }
 	reduced := 0
 	for seed := uint64(1); reduced < 5; seed++ {
-		f, failed := drawn(seed).living(lie)
-		if !failed || len(f.plan) == 0 { // a drill
+		f, failed := fullVariant(seed).try(lie)
+		if !failed || len(f.plan) == 0 { // it has a scenario in place of a plan
 			continue
 		}
 		reduced++
 		smallest, tries := f.reduce(lie)
 		require.LessOrEqual(t, tries, reduceTries)
-		require.Equal(t, f.promise(), smallest.promise())
+		require.Equal(t, f.invariant(), smallest.invariant())
 		require.NotEqual(t, f.size(), smallest.size())
 		require.LessOrEqual(t, len(smallest.plan), len(f.plan))
 		require.LessOrEqual(t, smallest.at, 2*f.at)
-		again, err := pick(seed, smallest.faults(), smallest.until, smallest.clients)
+		again, err := parseVariant(seed, smallest.faults(), smallest.until, smallest.clients)
 		require.NoError(t, err)
-		same, failed := again.living(lie)
+		same, failed := again.try(lie)
 		require.True(t, failed)
 		require.Equal(t, smallest.err, same.err)
 		require.Equal(t, smallest.events, same.events)
 	}
 }
 
-// A promise that breaks once power was cut and a disk hung needs two faults, in a
-// life that has many.
-func TestSimulationIsReducedToWhatIsNeeded(t *testing.T) {
+// If a failure needs a power cut and a hung disk, a run with many faults is reduced to these two.
+func TestReductionKeepsOnlyNeededFaults(t *testing.T) {
 	needs := []sim.FaultKind{sim.PowerCut, sim.HungDisk}
 	prepare := func(s *simulation) {
-		s.world.Tell = func(time.Duration, sim.Line) {
+		s.world.OnLine = func(time.Duration, sim.Line) {
 			if counts := s.world.Counts(); counts[needs[0].String()] > 0 && counts[needs[1].String()] > 0 {
-				s.judge.Accuse("a seeded promise", "both have happened")
+				s.judge.Failf("a planted invariant", "both have happened")
 			}
 		}
 	}
-	v := drawn(1)
+	v := fullVariant(1)
 	early := func(kind sim.FaultKind) bool {
 		return slices.ContainsFunc(v.plan, func(f sim.Fault) bool { return f.Kind == kind && f.At < 2*time.Second })
 	}
 	for len(v.plan) < 8 || !early(needs[0]) || !early(needs[1]) {
-		v = drawn(v.seed + 1)
+		v = fullVariant(v.seed + 1)
 	}
-	f, failed := v.living(prepare)
+	f, failed := v.try(prepare)
 	require.True(t, failed)
 	smallest, tries := f.reduce(prepare)
 	require.Len(t, smallest.plan, 2)
@@ -526,10 +517,7 @@ func TestSimulationIsReducedToWhatIsNeeded(t *testing.T) {
 	t.Log(f.explain() + "\n" + f.explainSmaller(smallest, tries))
 }
 
-// A life to look at: what the recorder of a world is told about nodes and
-// messages, and the page that comes of it.
-
-// record has a life recorded that is about to begin.
+// record turns tracing on. It must be called before the run begins.
 func (s *simulation) record() {
 	var names []string
 	for _, n := range s.nodes {
@@ -538,7 +526,7 @@ func (s *simulation) record() {
 	s.trace = s.world.Record(s.network, names, labelOf)
 }
 
-// writePage writes the page of a life that was recorded.
+// writePage writes the page of a recorded run.
 func (s *simulation) writePage(t *testing.T, name string, v variant, verdict error) {
 	file, err := os.Create(name)
 	require.NoError(t, err)
@@ -549,8 +537,8 @@ func (s *simulation) writePage(t *testing.T, name string, v variant, verdict err
 	t.Logf("%s shows %v", name, s.trace)
 }
 
-// show has the recorder see what has become of the node.
-func (n *simNode) show() {
+// traceState adds the node's state to the trace.
+func (n *node) traceState() {
 	if n.trace == nil {
 		return
 	}
@@ -558,20 +546,23 @@ func (n *simNode) show() {
 	if n.driver != nil {
 		c := n.driver
 		state = sim.State{
-			Up: true, Frozen: n.frozen, Role: c.Role().String(), Term: uint64(c.Term()), Vote: n.numberOf(c.VotedFor()), Leader: n.numberOf(c.Leader()),
+			Up: true, Frozen: n.frozen, Role: c.Role().String(), Term: uint64(c.Term()),
+			Vote: n.numberOf(c.VotedFor()), Leader: n.numberOf(c.Leader()),
 			Last: uint64(c.Last()), Durable: uint64(n.last), Commit: uint64(c.Commit()), Applied: uint64(n.driver.Applied()),
 		}
 	}
 	n.trace.Show(n.number, state)
 }
 
-// labelOf says in words what a message is.
+// labelOf describes a message for the trace page.
 func labelOf(message any) sim.Label {
 	switch m := message.(type) {
 	case *proto.VoteRequest:
-		return sim.Label{Kind: voting(m.PreVote), Text: fmt.Sprintf("%s for term %d? my log ends with %d of term %d", voting(m.PreVote), m.Term, m.LastLogIndex, m.LastLogTerm)}
+		text := fmt.Sprintf("%s for term %d? my log ends with %d of term %d", voting(m.PreVote), m.Term, m.LastLogIndex, m.LastLogTerm)
+		return sim.Label{Kind: voting(m.PreVote), Text: text}
 	case *proto.VoteResponse:
-		label := sim.Label{Kind: voting(m.PreVote), Answer: true, Refused: !m.VoteGranted, Text: fmt.Sprintf("%s granted in term %d", voting(m.PreVote), m.Term)}
+		text := fmt.Sprintf("%s granted in term %d", voting(m.PreVote), m.Term)
+		label := sim.Label{Kind: voting(m.PreVote), Answer: true, Refused: !m.VoteGranted, Text: text}
 		if label.Refused {
 			label.Text = fmt.Sprintf("%s refused in term %d: %s", voting(m.PreVote), m.Term, refusals[m.Refusal])
 		}
@@ -579,37 +570,47 @@ func labelOf(message any) sim.Label {
 	case *proto.Heartbeat:
 		return sim.Label{Kind: "heartbeat", Text: fmt.Sprintf("heartbeat of term %d, commit %d", m.Term, m.Commit)}
 	case *proto.HeartbeatResponse:
-		return sim.Label{Kind: "heartbeat", Answer: true, Text: fmt.Sprintf("heard, term %d", m.Term)}
+		return sim.Label{Kind: "heartbeat", Answer: true, Text: fmt.Sprintf("acknowledged, term %d", m.Term)}
 	case *proto.TimeoutNow:
 		return sim.Label{Kind: "vote", Text: fmt.Sprintf("lead, after term %d", m.Term)}
 	case *proto.TimeoutNowResponse:
-		return sim.Label{Kind: "vote", Answer: true, Refused: !m.Started, Text: fmt.Sprintf("asked to lead: started is %v, term %d", m.Started, m.Term)}
+		text := fmt.Sprintf("asked to lead: started is %v, term %d", m.Started, m.Term)
+		return sim.Label{Kind: "vote", Answer: true, Refused: !m.Started, Text: text}
 	case *proto.AppendEntries:
-		return sim.Label{Kind: "append", Text: fmt.Sprintf("append %s, after %d of term %d; term %d, commit %d", rangeOf(m.Entries), m.PrevLogIndex, m.PrevLogTerm, m.Term, m.LeaderCommit)}
+		text := fmt.Sprintf("append %s, after %d of term %d; term %d, commit %d",
+			rangeOf(m.Entries), m.PrevLogIndex, m.PrevLogTerm, m.Term, m.LeaderCommit)
+		return sim.Label{Kind: "append", Text: text}
 	case *proto.AppendResponse:
 		if !m.Success {
-			return sim.Label{Kind: "append", Answer: true, Refused: true, Text: fmt.Sprintf("no: what follows %d does not fit here, up to %d it may; term %d", m.PrevLogIndex, m.ConflictIndex, m.Term)}
+			text := fmt.Sprintf("rejected: no match at %d, conflict index %d; term %d", m.PrevLogIndex, m.ConflictIndex, m.Term)
+			return sim.Label{Kind: "append", Answer: true, Refused: true, Text: text}
 		}
 		return sim.Label{Kind: "append", Answer: true, Text: fmt.Sprintf("have up to %d, term %d", m.Match, m.Term)}
 	case *proto.InstallSnapshot:
-		return sim.Label{Kind: "append", Text: fmt.Sprintf("snapshot of entry %d: bytes %d to %d of %d, term %d", m.LastIndex, m.Offset, m.Offset+uint64(len(m.Data)), m.Size, m.Term)}
+		text := fmt.Sprintf("snapshot of entry %d: bytes %d to %d of %d, term %d",
+			m.LastIndex, m.Offset, m.Offset+uint64(len(m.Data)), m.Size, m.Term)
+		return sim.Label{Kind: "append", Text: text}
 	case *proto.SnapshotResponse:
 		if m.Match > 0 {
 			return sim.Label{Kind: "append", Answer: true, Text: fmt.Sprintf("have up to %d, term %d", m.Match, m.Term)}
 		}
-		return sim.Label{Kind: "append", Answer: true, Text: fmt.Sprintf("of the snapshot byte %d is next, term %d", m.Next, m.Term)}
+		return sim.Label{Kind: "append", Answer: true, Text: fmt.Sprintf("send the snapshot from byte %d, term %d", m.Next, m.Term)}
 	case *proto.ForwardRequest:
 		if m.Kind == proto.ForwardPropose {
 			return sim.Label{Kind: "append", Text: fmt.Sprintf("propose %q", m.Payload)}
 		}
-		questions := map[proto.ForwardKind]string{proto.ForwardReadIndex: "what is a read to see?", proto.ForwardChecksum: "what is your checksum?", proto.ForwardRepair: "may I give my disk up?", proto.ForwardJoin: "may I join?"}
+		questions := map[proto.ForwardKind]string{
+			proto.ForwardReadIndex: "what is the read index?", proto.ForwardChecksum: "what is your checksum?",
+			proto.ForwardRepair: "may I give my disk up?", proto.ForwardJoin: "may I join?",
+		}
 		return sim.Label{Kind: "heartbeat", Text: cmp.Or(questions[m.Kind], "change the members")}
 	case *proto.ForwardResponse:
-		return sim.Label{Kind: "append", Answer: true, Refused: m.Code != proto.CodeOK, Text: fmt.Sprintf("of what was forwarded: entry %d, code %d %s", m.Index, m.Code, m.Message)}
+		text := fmt.Sprintf("result of the forwarded call: entry %d, code %d %s", m.Index, m.Code, m.Message)
+		return sim.Label{Kind: "append", Answer: true, Refused: m.Code != proto.CodeOK, Text: text}
 	case error:
 		return sim.Label{Kind: "error", Answer: true, Refused: true, Text: m.Error()}
 	default:
-		panic(fmt.Sprintf("no words for a %T", m))
+		panic(fmt.Sprintf("no label for a %T", m))
 	}
 }
 
@@ -621,8 +622,9 @@ func voting(pre bool) string {
 }
 
 var refusals = map[proto.VoteRefusal]string{
-	proto.RefusalNone: "no reason", proto.RefusalStaleTerm: "a later term here", proto.RefusalHasLeader: "there is a leader", proto.RefusalVoted: "voted for another",
-	proto.RefusalLongerLog: "the log here is more up-to-date", proto.RefusalRestarted: "just restarted", proto.RefusalInstalling: "a snapshot is being installed",
+	proto.RefusalNone: "no reason", proto.RefusalStaleTerm: "a later term here", proto.RefusalHasLeader: "there is a leader",
+	proto.RefusalVoted: "voted for another", proto.RefusalLongerLog: "the log here is more up-to-date",
+	proto.RefusalRestarted: "just restarted", proto.RefusalInstalling: "a snapshot is being installed",
 }
 
 func rangeOf(entries proto.Entries) string {
@@ -636,49 +638,47 @@ func rangeOf(entries proto.Entries) string {
 	}
 }
 
-// tracedPage is the part of a page's data that the tests look at. Rows are as
-// internal/sim writes them.
+// tracedPage is the part of a page's data that the test checks. Package sim defines the rows.
 type tracedPage struct {
 	Title                                 string
 	Words                                 []string
 	Messages, States, Faults, Cuts, Lines [][]int
 }
 
-// A life with a partition comes onto the page as the world has counted it, and is
-// the life that it would have been without a recorder.
-func TestSimulationIsShown(t *testing.T) {
-	v := drawn(1)
+// The page of a run with a partition agrees with the world's counts, and tracing does not change the run.
+func TestTracePageShowsTheRun(t *testing.T) {
+	v := fullVariant(1)
 	for newSimulation(v.seed, nil).settings.nodes < 5 || !slices.ContainsFunc(v.plan, func(f sim.Fault) bool { return f.Kind == sim.Split }) {
-		v = drawn(v.seed + 1)
+		v = fullVariant(v.seed + 1)
 	}
-	unseen, s := v.begin(), v.begin()
-	require.NoError(t, unseen.live())
+	untraced, s := v.newSimulation(), v.newSimulation()
+	require.NoError(t, untraced.runGuarded())
 	s.record()
-	require.NoError(t, s.live())
-	require.Equal(t, unseen.world.Digest(), s.world.Digest())
-	require.Equal(t, unseen.world.Events(), s.world.Events())
-	require.Equal(t, unseen.world.Counts(), s.world.Counts())
+	require.NoError(t, s.runGuarded())
+	require.Equal(t, untraced.world.Digest(), s.world.Digest())
+	require.Equal(t, untraced.world.Events(), s.world.Events())
+	require.Equal(t, untraced.world.Counts(), s.world.Counts())
 
 	name := filepath.Join(t.TempDir(), "run.html")
 	s.writePage(t, name, v, nil)
 	page, err := os.ReadFile(name)
 	require.NoError(t, err)
-	_, data, _ := strings.Cut(string(page), `<script type="application/json" id="life">`)
+	_, data, _ := strings.Cut(string(page), `<script type="application/json" id="run">`)
 	data, _, _ = strings.Cut(data, "</script>")
-	var life tracedPage
-	require.NoError(t, json.Unmarshal([]byte(data), &life))
-	require.Equal(t, fmt.Sprint("seed ", v.seed), life.Title)
+	var traced tracedPage
+	require.NoError(t, json.Unmarshal([]byte(data), &traced))
+	require.Equal(t, fmt.Sprint("seed ", v.seed), traced.Title)
 
 	counts, got := s.world.Counts(), map[string]int{}
-	for _, m := range life.Messages {
+	for _, m := range traced.Messages {
 		got[[]string{"under way", "arrived", "messages lost", "messages cut off", "with its stream"}[m[4]]]++
 		if m[5]&4 > 0 {
 			got["messages doubled"]++
 		}
-		got[life.Words[m[6]]]++
+		got[traced.Words[m[6]]]++
 	}
-	for _, l := range life.Lines {
-		got[life.Words[l[3]]]++
+	for _, l := range traced.Lines {
+		got[traced.Words[l[3]]]++
 	}
 	for _, kind := range []string{"messages lost", "messages cut off", "messages doubled", "become leader", "start election", "grant vote"} {
 		require.Equal(t, counts[kind], got[kind], kind)
@@ -689,18 +689,18 @@ func TestSimulationIsShown(t *testing.T) {
 	require.Equal(t, counts["crashes"], got["crash"])
 	require.Equal(t, counts["starts"], got["start"])
 	planned := 0
-	for _, f := range life.Faults {
-		planned += int(min(1, f[0])) // those that keep a minority away have no numbers
+	for _, f := range traced.Faults {
+		planned += int(min(1, f[0])) // the faults that keep a minority away have no number
 	}
 	require.Equal(t, len(v.plan), planned)
-	require.NotEmpty(t, life.Cuts)
+	require.NotEmpty(t, traced.Cuts)
 
 	leads := map[string]bool{}
-	for _, state := range life.States {
-		if life.Words[state[3]] == "leader" {
+	for _, state := range traced.States {
+		if traced.Words[state[3]] == "leader" {
 			leads[fmt.Sprint(state[1], state[4])] = true
 		}
 	}
 	require.NotEmpty(t, leads)
-	require.LessOrEqual(t, len(leads), counts["become leader"], "each leads a term of its own")
+	require.LessOrEqual(t, len(leads), counts["become leader"], "each leader on the page was elected")
 }

@@ -9,18 +9,16 @@ import (
 	"github.com/raft/raft/internal/sim"
 )
 
-// A crash or a change of the leader at each step of each procedure.
-
 // The two ways in which a step is disturbed.
 const (
-	simCrashAt  = "a crash at "
-	simChangeAt = "a change of the leader at "
+	crashAtStep        = "a crash at "
+	leaderChangeAtStep = "a change of the leader at "
 )
 
-// disturbSteps crashes the process or ends a leadership, now and then when a procedure has just taken a step.
-// It reports whether the process has ended.
-func (n *simNode) disturbSteps() bool {
-	if n.over || !n.settings.disturbs {
+// disturbSteps sometimes crashes the process or deposes the leader, just after a procedure has taken a step. It
+// reports whether the process has ended.
+func (n *node) disturbSteps() bool {
+	if n.faultsOver || !n.settings.disturbs {
 		return false
 	}
 	for at := range n.replica.Probe().Steps() {
@@ -32,31 +30,31 @@ func (n *simNode) disturbSteps() bool {
 		kind := fmt.Sprint(step, leader == nil)
 		n.stepCounts[kind]++
 		odds := 2 + 2*n.stepCounts[kind]*n.stepCounts[kind] // frequent steps get no more than rare ones
-		if drill := n.settings.drill; drill != "" {
-			odds = n.stepCounts[kind] * int(proto.BoolToUint(step == drill))
+		if targetStep := n.settings.targetStep; targetStep != "" {
+			odds = n.stepCounts[kind] * int(proto.BoolToUint(step == targetStep))
 		}
 		if step == "" || odds == 0 || n.random.IntN(odds) > 0 {
 			continue
 		}
 		if leader != nil && n.random.IntN(2) == 0 {
-			n.world.Count(simChangeAt + step)
-			n.unseat(leader)
+			n.world.Count(leaderChangeAtStep + step)
+			n.depose(leader)
 			return n.replica == nil
 		}
-		n.world.Count(simCrashAt + step)
-		machines := simMachines{n.simulation}
+		n.world.Count(crashAtStep + step)
+		machines := injector{n.simulation}
 		machines.PowerCut(n.number, n.random.Uint64())
-		n.world.After(n.takes(2*simElectionTimeout), func() { machines.Start(n.number) })
+		n.world.After(n.upTo(2*electionTimeout), func() { machines.Start(n.number) })
 		return true
 	}
 	return false
 }
 
-// unseat has a leader hand over, or cuts it off.
-func (s *simulation) unseat(leader *simNode) {
+// depose makes a leader hand over, or cuts it off.
+func (s *simulation) depose(leader *node) {
 	if s.random.IntN(2) == 0 {
 		leader.replica.Post(core.TransferRequested{To: "", Done: func(proto.Index, error) {}})
 		return
 	}
-	s.world.Inflict(sim.Plan{{For: 3 * simElectionTimeout, Kind: sim.Isolate, Node: leader.number}}, s.network, simMachines{s})
+	s.world.Inject(sim.Plan{{For: 3 * electionTimeout, Kind: sim.Isolate, Node: leader.number}}, s.network, injector{s})
 }

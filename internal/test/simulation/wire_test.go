@@ -19,10 +19,8 @@ import (
 	"github.com/raft/raft/internal/vfs"
 )
 
-// What is between the nodes of a simulation: messages as bytes, faults, clients.
-
-// encoded turns a message into bytes.
-func encoded(m encoding.BinaryAppender) []byte {
+// mustEncode returns the bytes of a message.
+func mustEncode(m encoding.BinaryAppender) []byte {
 	b, err := m.AppendBinary(nil)
 	if err != nil {
 		panic(err)
@@ -30,8 +28,8 @@ func encoded(m encoding.BinaryAppender) []byte {
 	return b
 }
 
-// decoded reads a message that a node has sent.
-func decoded[M any, P interface {
+// mustDecode decodes a message that a node has sent.
+func mustDecode[M any, P interface {
 	*M
 	encoding.BinaryUnmarshaler
 }](b []byte) *M {
@@ -42,18 +40,18 @@ func decoded[M any, P interface {
 	return (*M)(m)
 }
 
-func (n *simNode) send(r core.Request) {
+func (n *node) send(r core.Request) {
 	switch m := r.Message.(type) {
 	case *proto.VoteRequest:
-		ask[proto.VoteRequest, proto.VoteResponse](n, r)
+		sendCall[proto.VoteRequest, proto.VoteResponse](n, r)
 	case *proto.Heartbeat:
-		ask[proto.Heartbeat, proto.HeartbeatResponse](n, r)
+		sendCall[proto.Heartbeat, proto.HeartbeatResponse](n, r)
 	case *proto.TimeoutNow:
-		ask[proto.TimeoutNow, proto.TimeoutNowResponse](n, r)
+		sendCall[proto.TimeoutNow, proto.TimeoutNowResponse](n, r)
 	case *proto.ForwardRequest:
-		ask[proto.ForwardRequest, proto.ForwardResponse](n, r)
+		sendCall[proto.ForwardRequest, proto.ForwardResponse](n, r)
 	case *proto.InstallSnapshot:
-		ask[proto.InstallSnapshot, proto.SnapshotResponse](n, r)
+		sendCall[proto.InstallSnapshot, proto.SnapshotResponse](n, r)
 	case *proto.AppendEntries:
 		n.stream(r.To, m)
 	default:
@@ -61,8 +59,8 @@ func (n *simNode) send(r core.Request) {
 	}
 }
 
-// ask makes a call for a request that comes out of a driver.
-func ask[Request, Response any, Q interface {
+// sendCall sends a driver's request as a call.
+func sendCall[Request, Response any, Q interface {
 	*Request
 	proto.PeerRequest
 	encoding.BinaryUnmarshaler
@@ -70,97 +68,96 @@ func ask[Request, Response any, Q interface {
 	*Response
 	proto.PeerResponse
 	encoding.BinaryUnmarshaler
-}](n *simNode, r core.Request) {
-	life, to := n.life, n.find(r.To)
-	arrive := func(b []byte, respond proto.Responder) { to.replica.Receive(Q(decoded[Request, Q](b)), respond) }
+}](n *node, r core.Request) {
+	epoch, to := n.epoch, n.find(r.To)
+	arrive := func(b []byte, respond proto.Responder) { to.replica.Receive(Q(mustDecode[Request, Q](b)), respond) }
 	n.carry(to, r.Message, r.Timeout, arrive, func(b []byte, err error) {
 		switch {
-		case !n.isIn(life):
+		case !n.isInEpoch(epoch):
 		case err != nil:
 			n.replica.Answered(r, nil, err)
 		default:
-			n.replica.Answered(r, A(decoded[Response, A](b)), nil)
+			n.replica.Answered(r, A(mustDecode[Response, A](b)), nil)
 		}
 	})
 }
 
-// carry carries a request to a node and its answer back, or reports after a while
-// that there is none. What it doubles is more than a transport may do: commands come
-// once at most.
-func (n *simNode) carry(to *simNode, message proto.PeerRequest, patience time.Duration, arrive func([]byte, proto.Responder), answer func([]byte, error)) {
-	ended, came, request := false, false, encoded(message)
-	self := n.id // until it has another name
+// carry delivers a request to a node and its answer back, or reports a timeout. It does not duplicate forwarded
+// calls, because a transport must deliver commands at most once.
+func (n *node) carry(to *node, message proto.PeerRequest, timeout time.Duration, arrive func([]byte, proto.Responder), answer func([]byte, error)) {
+	ended, arrived, request := false, false, mustEncode(message)
+	self := n.id // the node may be renamed before the answer
 	end := func(response []byte, err error) {
 		if !ended {
 			ended = true
 			answer(response, err)
 		}
 	}
-	timeout := n.world.After(patience, func() { end(nil, errSimTimeout) })
+	timer := n.world.After(timeout, func() { end(nil, errTimeout) })
 	n.network.Send(n.number, to.number, message, func() {
-		if _, isForward := message.(*proto.ForwardRequest); to.replica == nil || came && isForward {
+		if _, isForward := message.(*proto.ForwardRequest); to.replica == nil || arrived && isForward {
 			return
 		}
-		came = true
+		arrived = true
 		theirs := to.process
 		arrive(request, func(response proto.PeerResponse, err error) {
 			if to.process != theirs {
 				return
 			}
-			to.noteTold(n, message)
+			to.recordOtherDisk(n, message)
 			var answer []byte
 			var shown any = err
 			if err == nil {
 				answer, shown = to.answer(self, response), response
 			}
 			n.network.Send(to.number, n.number, shown, func() {
-				timeout.Cancel()
+				timer.Cancel()
 				end(answer, err)
 			})
 		})
 	})
 }
 
-// answer turns an answer into bytes, as it leaves.
-func (n *simNode) answer(to proto.NodeID, response proto.PeerResponse) []byte {
+// answer checks and encodes an outgoing answer.
+func (n *node) answer(to proto.NodeID, response proto.PeerResponse) []byte {
 	n.checkAnswer(to, response)
-	return encoded(response)
+	return mustEncode(response)
 }
 
 // stream sends entries over the stream of their term.
-func (n *simNode) stream(id proto.NodeID, m *proto.AppendEntries) {
+func (n *node) stream(id proto.NodeID, m *proto.AppendEntries) {
 	p := n.peers[id]
-	life := n.life
+	epoch := n.epoch
 	if p == nil || p.term != m.Term {
-		n.reset(id)
-		p = &simPeer{term: m.Term, to: n.find(id)}
+		n.closeStream(id)
+		p = &peerStream{term: m.Term, to: n.find(id)}
 		p.stream = n.network.NewStream(n.number, p.to.number, func() {
-			if n.isIn(life) && n.peers[id] == p {
+			if n.isInEpoch(epoch) && n.peers[id] == p {
 				delete(n.peers, id)
-				n.replica.AppendLost(id, m.Term, errSimTimeout)
+				n.replica.AppendLost(id, m.Term, errTimeout)
 			}
 		})
 		n.peers[id] = p
 	}
-	b, to := encoded(m), p.to
+	b, to := mustEncode(m), p.to
 	p.stream.Send(m, func() {
 		if to.driver == nil {
 			p.stream.Break()
 			return
 		}
-		theirs := to.life
-		to.replica.Receive(decoded[proto.AppendEntries](b), func(response proto.PeerResponse, err error) {
-			to.noteTold(n, m)
+		theirs := to.epoch
+		to.replica.Receive(mustDecode[proto.AppendEntries](b), func(response proto.PeerResponse, err error) {
+			to.recordOtherDisk(n, m)
 			switch {
-			case to.life != theirs:
+			case to.epoch != theirs:
 			case err != nil:
 				p.stream.Break()
 			case to.mute:
 			default:
 				answer := to.answer(n.id, response)
 				p.stream.Answer(response, func() {
-					if n.isIn(life) {
-						n.replica.AppendAnswered(id, m.Term, decoded[proto.AppendResponse](answer))
+					if n.isInEpoch(epoch) {
+						n.replica.AppendAnswered(id, m.Term, mustDecode[proto.AppendResponse](answer))
 					}
 				})
 			}
@@ -168,24 +165,24 @@ func (n *simNode) stream(id proto.NodeID, m *proto.AppendEntries) {
 	})
 }
 
-func (n *simNode) reset(id proto.NodeID) {
+func (n *node) closeStream(id proto.NodeID) {
 	if p := n.peers[id]; p != nil {
 		p.stream.Close()
 		delete(n.peers, id)
 	}
 }
 
-// reportGone has most transports report soon that the process of this node has ended, if it leads.
-func (n *simNode) reportGone(counted string) {
+// reportGone makes most transports report soon that this node's process has ended, if it leads.
+func (n *node) reportGone(counted string) {
 	if n.driver == nil || n.driver.Role() != proto.Leader {
 		return
 	}
 	n.world.Count(counted)
 	term := n.driver.Term()
 	for _, other := range n.nodes {
-		if life := other.life; other != n && n.random.IntN(8) > 0 {
-			n.world.After(n.takes(20*time.Millisecond), func() {
-				if other.isIn(life) {
+		if epoch := other.epoch; other != n && n.random.IntN(8) > 0 {
+			n.world.After(n.upTo(20*time.Millisecond), func() {
+				if other.isInEpoch(epoch) {
 					other.replica.LeaderEnded(term)
 				}
 			})
@@ -193,28 +190,28 @@ func (n *simNode) reportGone(counted string) {
 	}
 }
 
-// refuseSoon has a proxy in front of the leader close and refuse connections for a while. The leader
-// goes on serving its clients.
-func (s *simulation) refuseSoon() {
-	s.world.After(time.Duration(s.random.Int64N(int64(3*s.settings.faulty))), func() {
-		if leader := s.leader(); leader != nil && !s.over {
+// scheduleProxyOutage makes a proxy in front of the leader close and refuse connections for a while. The leader
+// keeps serving its clients.
+func (s *simulation) scheduleProxyOutage() {
+	s.world.After(time.Duration(s.random.Int64N(int64(3*s.settings.faultPhase))), func() {
+		if leader := s.leader(); leader != nil && !s.faultsOver {
 			for _, n := range s.nodes {
-				s.network.Clog(leader.number, n.number, s.world.Now()+simElectionTimeout/2)
+				s.network.Clog(leader.number, n.number, s.world.Now()+electionTimeout/2)
 			}
-			leader.reportGone("living leaders that were taken for gone")
+			leader.reportGone("running leaders reported gone")
 		}
 	})
 }
 
-// simMachines lets faults reach the nodes, as long as there are to be faults.
-type simMachines struct{ *simulation }
+// injector implements [sim.Machines]. It ignores faults once their phase has ended.
+type injector struct{ *simulation }
 
-func (m simMachines) node(i int) *simNode { return m.nodes[i] }
+func (m injector) node(i int) *node { return m.nodes[i] }
 
-// Kill ends a process, now and then in order.
-func (m simMachines) Kill(i int) {
+// Kill ends a process, sometimes with an orderly stop.
+func (m injector) Kill(i int) {
 	switch n := m.node(i); {
-	case m.over:
+	case m.faultsOver:
 	case n.replica != nil && !n.frozen && !n.hung && n.random.IntN(8) == 0:
 		n.stop()
 	default:
@@ -222,8 +219,8 @@ func (m simMachines) Kill(i int) {
 	}
 }
 
-func (m simMachines) PowerCut(i int, seed uint64) {
-	if m.over {
+func (m injector) PowerCut(i int, seed uint64) {
+	if m.faultsOver {
 		return
 	}
 	modes := []vfs.CrashMode{vfs.CrashLose, vfs.CrashKeep, vfs.CrashTear, vfs.CrashScatter}
@@ -232,76 +229,77 @@ func (m simMachines) PowerCut(i int, seed uint64) {
 	m.node(i).crash(mode, seed)
 }
 
-func (m simMachines) InWrite(i int, happen func()) {
-	if !m.over {
+func (m injector) InWrite(i int, happen func()) {
+	if !m.faultsOver {
 		m.node(i).inWrite = happen
 	}
 }
 
-func (m simMachines) Start(i int) {
-	if !m.over {
+func (m injector) Start(i int) {
+	if !m.faultsOver {
 		m.node(i).inWrite = nil
 		m.node(i).disk.Inject(nil)
 		m.node(i).start()
 	}
 }
 
-func (m simMachines) Freeze(i int, frozen bool)   { m.node(i).freeze(frozen && !m.over) }
-func (m simMachines) SlowDisk(i int, by float64)  { m.node(i).slowDisk = m.unlessOver(by) }
-func (m simMachines) HangDisk(i int, hung bool)   { m.node(i).hang(hung && !m.over) }
-func (m simMachines) SlowApply(i int, by float64) { m.node(i).slowApply = m.unlessOver(by) }
-func (m simMachines) Clock(i int) *sim.Clock      { return m.node(i).clock }
-func (m simMachines) FailSync(i int, seed uint64) {
-	if !m.over {
+func (m injector) Freeze(i int, frozen bool)   { m.node(i).freeze(frozen && !m.faultsOver) }
+func (m injector) SlowDisk(i int, by float64)  { m.node(i).slowDisk = m.unlessOver(by) }
+func (m injector) HangDisk(i int, hung bool)   { m.node(i).hang(hung && !m.faultsOver) }
+func (m injector) SlowApply(i int, by float64) { m.node(i).slowApply = m.unlessOver(by) }
+func (m injector) Clock(i int) *sim.Clock      { return m.node(i).clock }
+func (m injector) FailSync(i int, seed uint64) {
+	if !m.faultsOver {
 		m.node(i).disk.Inject(vfs.Nth(vfs.OpSync, 1+int(seed%5), vfs.ErrIO))
 	}
 }
 
-func (m simMachines) Leader() int {
+func (m injector) Leader() int {
 	if n := m.leader(); n != nil {
 		return n.number
 	}
 	return -1
 }
 
-func (m simMachines) unlessOver(by float64) float64 {
-	if m.over {
+func (m injector) unlessOver(by float64) float64 {
+	if m.faultsOver {
 		return 0
 	}
 	return by
 }
 
-// enqueue leaves an entry with the node, and calls back when its outcome is known.
-func (n *simNode) enqueue(kind proto.EntryKind, data []byte, done func(proto.Result, error)) {
+// enqueue puts an entry into the node's inbox, and calls done with its outcome.
+func (n *node) enqueue(kind proto.EntryKind, data []byte, done func(proto.Result, error)) {
 	if err := n.replica.Inbox.Enqueue(kind, data, replica.Callback(done)); err != nil {
 		done(proto.Result{}, err)
 	}
 }
 
-// propose leaves a client's command with the node, which may send it on to its leader,
-// and calls back when its outcome is known.
-func (n *simNode) propose(op *sim.Operation, ended func()) {
-	conclude := func(result proto.Result, err error) {
-		n.conclude(op, result, err)
+// propose proposes a client's command on the node, which may forward it to its leader. It calls ended with the
+// outcome recorded in op.
+func (n *node) propose(op *sim.Operation, ended func()) {
+	recordOutcome := func(result proto.Result, err error) {
+		n.recordOutcome(op, result, err)
 		ended()
 	}
 	n.enqueue(proto.EntryCommand, []byte(op.Command), func(result proto.Result, err error) {
 		var elsewhere *proto.NotLeaderError
 		if n.settings.forwards && errors.As(err, &elsewhere) && elsewhere.Leader != "" {
 			n.world.Count("commands forwarded")
-			n.runProcedure(procedure.NewForward(elsewhere.Leader, proto.ForwardPropose, []byte(op.Command)), simPatience, func(result proto.Result, err error) {
+			p := procedure.NewForward(elsewhere.Leader, proto.ForwardPropose, []byte(op.Command))
+			n.runProcedure(p, clientTimeout, func(result proto.Result, err error) {
 				n.count(err, "forwarded commands done", "forwarded commands that failed")
-				conclude(result, err)
+				recordOutcome(result, err)
 			})
 			return
 		}
-		conclude(result, err)
+		recordOutcome(result, err)
 	})
 }
 
-// serving returns what takes the driver's answer to a call of a procedure. The transport ends the context of the
-// call after patience.
-func (n *simNode) serving(request *proto.ForwardRequest, patience time.Duration, respond proto.Responder) proto.Responder {
+// forwardResponder returns the function that handles the driver's answer to a forwarded call. The transport ends
+// the call's context after timeout.
+func (n *node) forwardResponder(request *proto.ForwardRequest, timeout time.Duration, respond proto.Responder) proto.Responder {
 	answer := func(result proto.Result, err error) { respond(proto.NewForwardResponse(result, err), nil) }
 	return func(response proto.PeerResponse, err error) {
 		if err != nil {
@@ -310,7 +308,7 @@ func (n *simNode) serving(request *proto.ForwardRequest, patience time.Duration,
 		}
 		switch p := procedure.ForRequest(request, response.(*proto.ForwardResponse)); {
 		case p != nil:
-			n.runProcedure(p, min(patience, 20*simElectionTimeout), answer)
+			n.runProcedure(p, min(timeout, 20*electionTimeout), answer)
 		case response.(*proto.ForwardResponse).Code == proto.CodeOK:
 			n.enqueue(proto.EntryCommand, request.Payload, answer)
 		default:
@@ -319,8 +317,8 @@ func (n *simNode) serving(request *proto.ForwardRequest, patience time.Duration,
 	}
 }
 
-// conclude notes what a client is told.
-func (n *simNode) conclude(op *sim.Operation, result proto.Result, err error) {
+// recordOutcome records the result that a client gets.
+func (n *node) recordOutcome(op *sim.Operation, result proto.Result, err error) {
 	op.Return = n.world.Now()
 	var unknown *proto.OutcomeUnknownError
 	switch {
@@ -328,7 +326,7 @@ func (n *simNode) conclude(op *sim.Operation, result proto.Result, err error) {
 		op.Outcome, op.Index, op.Term, op.Response = sim.Done, uint64(result.Index), uint64(result.Term), string(result.Response)
 	case errors.As(err, &unknown):
 		op.Outcome, op.Index, op.Term = sim.Unknown, uint64(unknown.Index), uint64(unknown.Term)
-		n.resolveSoon(op)
+		n.scheduleResolve(op)
 	case proto.CodeOf(err) == proto.CodeOutcomeUnknown:
 		op.Outcome = sim.Unknown
 	default:
@@ -337,29 +335,27 @@ func (n *simNode) conclude(op *sim.Operation, result proto.Result, err error) {
 	n.world.Count("operations " + string(op.Outcome))
 }
 
-// What is done for snapshots in a simulation.
-
-// failSoon ends the process when that hurts most, and has it come back.
-func (n *simNode) failSoon() {
-	n.world.After(n.takes(200*time.Millisecond), func() { simMachines{n.simulation}.Kill(n.number) })
-	n.world.After(500*time.Millisecond, func() { simMachines{n.simulation}.Start(n.number) })
+// scheduleRestart kills the process soon, and restarts it. Callers use it at the worst moments.
+func (n *node) scheduleRestart() {
+	n.world.After(n.upTo(200*time.Millisecond), func() { injector{n.simulation}.Kill(n.number) })
+	n.world.After(500*time.Millisecond, func() { injector{n.simulation}.Start(n.number) })
 }
 
-func (n *simNode) count(err error, good, bad string) {
+func (n *node) count(err error, good, bad string) {
 	if err != nil {
 		good = bad
 	}
 	n.world.Count(good)
 }
 
-// takes draws how long something takes.
-func (n *simNode) takes(most time.Duration) time.Duration {
+// upTo draws a duration below most.
+func (n *node) upTo(most time.Duration) time.Duration {
 	return time.Duration(n.random.Int64N(int64(most)))
 }
 
-// rot damages the newest snapshot of a machine that is down, if the node can do
-// without it. It leaves the header alone: that may look like one of a later version.
-func (n *simNode) rot() {
+// corruptSnapshot damages the newest snapshot of a machine that is down, if the node can do without it. It spares
+// the header, because a damaged header may look like that of a later version.
+func (n *node) corruptSnapshot() {
 	recovered := slices.Max(append(slices.Clip(n.members.recovered), 0)) // older snapshots are of another cluster
 	names := slices.DeleteFunc(proto.SortedKeys(n.disk.Files()), func(name string) bool { return !isSnapshot(name) || indexOf(name) < recovered })
 	if len(names) == 0 || n.compacted > 0 && (len(names) < 2 || indexOf(names[len(names)-2]) < n.compacted) {
@@ -371,10 +367,10 @@ func (n *simNode) rot() {
 	if err := n.disk.Corrupt(newest, offset, 1<<n.random.IntN(8)); err != nil {
 		panic(err)
 	}
-	n.rotten = true
+	n.snapshotCorrupted = true
 	n.keepScrubbing()
 	n.world.Count("snapshots damaged")
-	n.world.Note(sim.Line{Kind: "damage", Node: n.number, Peer: -1, Text: newest})
+	n.world.Log(sim.Line{Kind: "damage", Node: n.number, Peer: -1, Text: newest})
 }
 
 // indexOf returns the index in the name of a snapshot's file.
@@ -386,8 +382,8 @@ func indexOf(name string) proto.Index {
 	return proto.Index(index)
 }
 
-// simState is a snapshot of a simulated state machine.
-type simState struct {
+// machineSnapshot is a snapshot of a simulated state machine.
+type machineSnapshot struct {
 	Applied int // commands
 	Values  map[string]string
 	Recent  []string
@@ -395,31 +391,31 @@ type simState struct {
 	Wrong   bool        `json:",omitempty"`
 }
 
-func (m *simMachine) Snapshot() ([]byte, error) {
-	return json.Marshal(simState{m.n, m.store.Values(), m.latest(20), m.index, m.wrong})
+func (m *stateMachine) Snapshot() ([]byte, error) {
+	return json.Marshal(machineSnapshot{m.n, m.store.Values(), m.latest(20), m.index, m.wrong})
 }
 
-func (m *simMachine) Restore(snapshot []byte) error {
-	var state simState
+func (m *stateMachine) Restore(snapshot []byte) error {
+	var state machineSnapshot
 	if err := json.Unmarshal(snapshot, &state); err != nil {
 		return err
 	}
 	m.n, m.store, m.recent, m.index = state.Applied, sim.StoreOf(state.Values), state.Recent, state.Index
 	m.wrong = state.Wrong
 	if err := m.node.oracle.Restored(m.node.number, m.n, m.store); err != nil {
-		m.node.judge.Accuse("the clients' view", "%v", err)
+		m.node.judge.Failf("the clients' view", "%v", err)
 	}
 	m.node.kept = snapshot
 	m.node.world.Count("snapshots restored")
 	return nil
 }
 
-// newSimOperator wants snapshots now and then.
-func newSimOperator(s *simulation) {
+// startSnapshotOperator asks for snapshots at random times.
+func startSnapshotOperator(s *simulation) {
 	random := s.world.Random(s.name + "operator")
 	var act func()
 	act = func() {
-		if s.over {
+		if s.faultsOver {
 			return
 		}
 		if n := s.nodes[random.IntN(len(s.nodes))]; n.driver != nil {
@@ -432,10 +428,10 @@ func newSimOperator(s *simulation) {
 	s.world.After(time.Second, act)
 }
 
-// countCompactions counts a life in which members have compacted their logs at other entries.
+// countCompactions counts a run in which members have compacted their logs at different entries.
 func (s *simulation) countCompactions() {
 	least, most := proto.Index(math.MaxUint64), proto.Index(0)
-	for _, n := range s.whole() {
+	for _, n := range s.healthyMembers() {
 		least, most = min(least, n.compacted), max(most, n.compacted)
 	}
 	if s.settings.uneven && least < most {
