@@ -1,20 +1,13 @@
 package rafttest
 
 import (
-	"os"
 	"testing"
 	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
-	"github.com/raft/raft/internal/test/testenv"
 )
-
-func TestMain(m *testing.M) {
-	testenv.Begin()
-	os.Exit(m.Run())
-}
 
 func isolateLeader(t *testing.T, c *Cluster) {
 	old := c.Leader()

@@ -13,34 +13,13 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strings"
 	"sync"
-	"testing"
 	"time"
 
 	"github.com/raft/raft"
 )
-
-// recorder is a test that is expected to fail.
-type recorder struct {
-	testing.TB
-	report string
-}
-
-func (r *recorder) Fatalf(format string, args ...any) {
-	r.report = fmt.Sprintf(format, args...)
-	runtime.Goexit()
-}
-
-func reportOf(t *testing.T, test func(testing.TB)) string {
-	r := &recorder{TB: t}
-	var done sync.WaitGroup
-	done.Go(func() { test(r) })
-	done.Wait()
-	return r.report
-}
 
 func draw(r *rand.Rand) []byte { return []byte{'a' + byte(r.IntN(6)), '0' + byte(r.IntN(10))} }
 

@@ -4,7 +4,6 @@ import (
 	"go/parser"
 	"go/token"
 	"io"
-	"os/exec"
 	"regexp"
 	"strings"
 	"sync"
@@ -16,10 +15,6 @@ import (
 
 	"github.com/raft/raft"
 )
-
-func inVirtualTime(t *testing.T, name string, test func(*testing.T)) {
-	t.Run(name, func(t *testing.T) { synctest.Test(t, test) })
-}
 
 func TestRightMachinesPass(t *testing.T) {
 	t.Parallel()
@@ -179,24 +174,5 @@ func TestBadInputIsExplained(t *testing.T) {
 		},
 	} {
 		inVirtualTime(t, want, func(t *testing.T) { require.Contains(t, reportOf(t, test), want) })
-	}
-}
-
-func TestStorageMustRemember(t *testing.T) {
-	kept := raft.NewMemoryStorage()
-	TestStorage(t, func(string) (raft.Storage, error) { return kept, nil })
-	require.Contains(t, reportOf(t, func(t testing.TB) {
-		TestStorage(t, func(string) (raft.Storage, error) { return raft.NewMemoryStorage(), nil })
-	}), "and a restart")
-}
-
-func TestProgramsLinkNoTestCode(t *testing.T) {
-	const module = "github.com/raft/raft"
-	listed, err := exec.Command("go", "list", "-deps", module+"/examples/counter").Output()
-	require.NoError(t, err)
-	linked := strings.Fields(string(listed))
-	require.Contains(t, linked, module)
-	for _, name := range []string{"testing", module + "/rafttest", module + "/internal/sim"} {
-		require.NotContains(t, linked, name)
 	}
 }

@@ -7,8 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"path"
-	"strings"
 
 	"github.com/raft/raft/internal/backup"
 	proto "github.com/raft/raft/internal/proto"
@@ -81,9 +79,4 @@ func (n *node) checkBackup(stream io.Reader, atLeast proto.Index) error {
 		n.oracle.Restored(n.number, state.Applied, sim.StoreOf(state.Values)),
 		n.oracle.Sessions(n.number, uint64(m.Index), m.Sessions),
 	)
-}
-
-// isSnapshot reports whether a file is a snapshot that was not set aside.
-func isSnapshot(name string) bool {
-	return strings.HasPrefix(name, "data/snapshots/") && path.Ext(name) == ".snap"
 }

@@ -3,6 +3,7 @@ package simulation
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -469,4 +470,31 @@ func (o operator) transfer() {
 		p := procedure.NewLeaderCall(proto.ForwardTransfer, proto.NewMemberCall(proto.Member{ID: to}), 0)
 		o.pickNode(o.settings.forwards).runProcedure(p, o.leader.upTo(clientTimeout), func(_ proto.Result, err error) { count(0, err) })
 	}
+}
+
+// replaceMembers adds and removes hundreds of members, as in a deployment where each start has a new id. What the
+// others keep about them must not pile up.
+func (s *simulation) replaceMembers() {
+	random := s.world.Random("turnover")
+	kinds := []sim.FaultKind{sim.AddLearner, sim.AddLearner, sim.AddVoter, sim.Remove, sim.Remove, sim.Remove, sim.Joint}
+	var act func()
+	act = func() {
+		if s.faultsOver {
+			return
+		}
+		injector{s}.Operate(sim.Fault{Kind: kinds[random.IntN(len(kinds))], Seed: random.Uint64()})
+		s.world.After(time.Duration(random.Int64N(int64(20*time.Millisecond))), act)
+	}
+	s.world.After(time.Second, act)
+}
+
+// rename gives a machine an empty disk and an id that was never used.
+func (n *node) rename() {
+	n.eraseDisk()
+	delete(n.listeners, n.address)
+	n.names++
+	n.id = proto.NodeID(fmt.Sprintf("%c%d", n.id[0], n.names))
+	n.address = addressOf(n.id)
+	n.listeners[n.address], n.directory[n.id] = n, n.address
+	n.world.Count("members with a new id")
 }

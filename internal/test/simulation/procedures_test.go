@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/raft/raft/internal/procedure"
@@ -59,14 +58,6 @@ func (s *simulation) awaitCalls(stop func() bool) error {
 		if s.world.Now() > began+120*electionTimeout {
 			return fmt.Errorf("every call ends: %s on %s does not: %s", calls[i].what, calls[i].node.id, s)
 		}
-	}
-	return nil
-}
-
-// checkAddress refuses an address without a port.
-func checkAddress(address string, _ []string) error {
-	if !strings.Contains(address, ":") {
-		return fmt.Errorf("nobody can dial address %q", address)
 	}
 	return nil
 }

@@ -4,36 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"testing"
 	"time"
-
-	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/sim"
-	"github.com/raft/raft/internal/test/testenv"
 )
-
-// lease returns the length of a lease, or 0 without leases.
-func (s runSettings) lease() time.Duration {
-	if !s.leases {
-		return 0
-	}
-	return replica.LeaseFor(electionTimeout, s.clockDrift)
-}
-
-// clockBound returns the bound on clock faults that leases rely on. Within it, a lease on one clock always ends
-// before an election timeout on any other. There is no bound without leases, or if the run is meant to exceed it.
-func (s runSettings) clockBound() sim.Bound {
-	if !s.leases || s.exceedsDrift {
-		return sim.Bound{}
-	}
-	return sim.Bound{
-		Rate: s.clockDrift / 4, Leap: time.Duration(s.clockDrift / 5 * float64(electionTimeout)), Rest: 2 * electionTimeout,
-	}
-}
 
 // commitTime records when an index was first seen committed.
 type commitTime struct {
@@ -178,95 +154,4 @@ func (s *simulation) readAll(stop func() bool) error {
 		return fmt.Errorf("liveness: not all members answer reads: %v, %s", answered, s)
 	}
 	return s.judge.Err()
-}
-
-// newLeaseRun returns a run of three nodes with leases, in which the same faults hit each leader again and again.
-func newLeaseRun(seed uint64, faults ...sim.Fault) *simulation {
-	var plan sim.Plan
-	for at := time.Second; at < 10*time.Second; at += 3 * time.Second {
-		for _, f := range faults {
-			f.At, f.Leader = at+f.At, true
-			plan = append(plan, f)
-		}
-	}
-	s := newSimulation(seed, plan)
-	for s.settings.nodes != 3 {
-		seed += 1000
-		s = newSimulation(seed, plan)
-	}
-	s.settings.leases, s.settings.exceedsDrift, s.settings.clockDrift = true, false, 0.1
-	s.settings.faultPhase, s.settings.clients, s.settings.thinkTime = 10*time.Second, 12, 10*time.Millisecond
-	s.setClocks()
-	return s
-}
-
-// setClocks applies the settings to the clocks.
-func (s *simulation) setClocks() {
-	for _, n := range s.nodes {
-		n.clock.Bound = s.settings.clockBound()
-	}
-}
-
-// LS5: if clocks drift by more than leases allow for, lease reads are stale and confirmed reads are not. This
-// shows that the judge can see a stale read. Here a leader is cut off and paused, with its clock, while the others
-// elect another.
-func TestLS5LeasesBeyondTheBoundAreStale(t *testing.T) {
-	t.Parallel()
-	stale := func(levels ...proto.ReadLevel) (stale, confirmed int) {
-		for seed := range uint64(3) {
-			s := newLeaseRun(1+seed, sim.Fault{For: 2 * time.Second, Kind: sim.Isolate}, sim.Fault{For: 3 * time.Second / 2, Kind: sim.Pause})
-			s.settings.exceedsDrift, s.settings.levels = true, levels
-			s.setClocks()
-			require.NoError(t, s.run(), "seed %d", 1+seed)
-			stale += s.world.Counts()["stale reads by a lease"]
-			confirmed += s.world.Counts()["reads, confirmed"]
-		}
-		return stale, confirmed
-	}
-	some, _ := stale(proto.ReadLinearizable, proto.ReadConfirmed, proto.ReadLocal)
-	require.Positive(t, some)
-	none, confirmed := stale(proto.ReadConfirmed)
-	require.Zero(t, none)
-	require.Positive(t, confirmed)
-}
-
-// LS5: within the bound no read is stale. A leader gets the answers to its heartbeats late, and is then cut off.
-// Its clock is as slow as allowed, or leaps. Or it is frozen until the others have a new leader, and only then
-// handles those answers.
-func TestLS5LeasesWithinTheBoundAreNotStale(t *testing.T) {
-	t.Parallel()
-	var faults []sim.Fault
-	for behind := 1; behind < 3+spareNodes; behind++ {
-		faults = append(faults,
-			sim.Fault{For: electionTimeout / 2, Kind: sim.Clog, Peer: behind},
-			sim.Fault{At: heartbeatInterval, For: 2 * time.Second, Kind: sim.OneWay, Peer: behind, Seed: 1},
-			sim.Fault{At: 2 * heartbeatInterval, For: 2 * time.Second, Kind: sim.Clog, Peer: behind})
-	}
-	byLease := 0
-	for i, clock := range []sim.Fault{
-		{Kind: sim.Drift, For: 2 * time.Second},
-		{Kind: sim.Leap, Level: 1},
-		{Kind: sim.Freeze, At: 2 * heartbeatInterval, For: 900 * time.Millisecond},
-	} {
-		for seed := range testenv.Size[uint64](1, 3) {
-			s := newLeaseRun(10*uint64(1+i)+seed, append(slices.Clip(faults), clock)...)
-			require.NoError(t, s.run(), "seed %d", s.seed)
-			byLease += s.world.Counts()["reads by a lease"]
-		}
-	}
-	require.Positive(t, byLease)
-}
-
-// LS5: a leader may answer by its lease while it commits a change that leaves one voter. That voter restarts
-// within the lease. It is a majority by itself, and must still wait for the lease to end.
-func TestLS5SoleVoterWaitsForTheLeaseAfterARestart(t *testing.T) {
-	t.Parallel()
-	restarts := 0
-	for seed := range testenv.Size[uint64](3, 10) {
-		s := newLeaseRun(100+seed, sim.Fault{Kind: sim.LeaveOne, Seed: seed},
-			sim.Fault{At: 3 * time.Second / 2, Kind: sim.Promote}, sim.Fault{At: 2 * time.Second, Kind: sim.Promote})
-		require.NoError(t, s.run(), "seed %d", s.seed)
-		restarts += s.world.Counts()["changes that left one voter, which restarted at once"]
-	}
-	require.Positive(t, restarts)
 }

@@ -1,9 +1,12 @@
 package simulation
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"time"
+
+	"github.com/vmihailenco/msgpack/v5"
 
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
@@ -233,4 +236,39 @@ func (x *sessionCommand) end(result proto.Result, err error) {
 	}
 	x.ended()
 	x.ended = nil
+}
+
+// sessionTable is the encoding of the sessions in a snapshot.
+type sessionTable struct {
+	Latest, MaxBytes uint64
+	Sessions         []struct {
+		ID       proto.Index
+		Acked    uint64
+		Executed []struct {
+			Sequence, Index, Term, Kind uint64
+			Reply                       []byte
+		}
+	}
+}
+
+// withoutReplies returns the part of a session table on which all members agree. A durable machine does not apply
+// commands again, so it loses their replies.
+func withoutReplies(table []byte) []byte {
+	if len(table) == 0 {
+		return nil
+	}
+	var content sessionTable
+	err := msgpack.Unmarshal(table, &content)
+	for _, s := range content.Sessions {
+		for i := range s.Executed {
+			s.Executed[i].Kind, s.Executed[i].Reply = 0, nil
+		}
+	}
+	var data bytes.Buffer
+	encoder := msgpack.NewEncoder(&data)
+	encoder.UseArrayEncodedStructs(true)
+	if err = errors.Join(err, encoder.Encode(&content)); err != nil {
+		panic(err)
+	}
+	return data.Bytes()
 }

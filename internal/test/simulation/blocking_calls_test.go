@@ -3,7 +3,6 @@ package simulation
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -61,91 +60,6 @@ func (n *node) hasCallers() bool {
 		return false
 	}
 	return n.driver.HasReads() || n.replica.Inbox.Queued() > 0 || n.replica.Probe().PendingBytes() != 0
-}
-
-// proposeAndWait does what raft.Node.Propose does on one node.
-func (n *node) proposeAndWait(data []byte, timeout time.Duration, done func(proto.Result, error)) {
-	q, w := n.replica.Inbox, replica.NewWaiter()
-	var room *replica.RoomWaiter
-	err := q.Enqueue(proto.EntryCommand, data, w)
-	if err == proto.ErrOverloaded {
-		room, err = q.BeginWaitForRoom(replica.ProposalSize(len(data))), nil
-	}
-	n.block(timeout, func(expired bool) bool {
-		if room != nil {
-			switch granted := isReady(room.Ready); {
-			case expired || granted && n.random.IntN(16) == 0: // the context may end at that very moment
-				q.EndWaitForRoom(room)
-				err = replica.CancelledInQueue(endedContext)
-				n.world.Count("waits for room given up")
-			case granted:
-				room, err = nil, q.EnqueueReserved(proto.EntryCommand, data, w)
-				n.world.Count("waits for room")
-			default:
-				return false
-			}
-		}
-		switch {
-		case err != nil:
-		case isReady(w.Ready):
-		case !expired:
-			return false
-		default:
-			if err = q.Abandon(endedContext, w); errors.Is(err, proto.ErrNotAccepted) {
-				n.world.Count("commands given up in the queue")
-			}
-		}
-		if err != nil {
-			done(proto.Result{}, err)
-		} else {
-			done(w.TakeOutcome())
-		}
-		return true
-	}, func() {})
-}
-
-// What a client may append to a command. The state machine removes it.
-const (
-	errorSuffix = "!" // the state machine returns its response as an error
-	padding     = " " // up to LargeCommand bytes
-)
-
-// largestProposal returns what a large command counts against the bounds, or 0 if there are none.
-func (s runSettings) largestProposal() int {
-	if s.largest == 0 {
-		return 0
-	}
-	return replica.ProposalSize(s.largest)
-}
-
-// submit proposes a command as a caller of Propose does. It does not follow the leader.
-func (c *client) submit(n *node, op *sim.Operation, timeout time.Duration, ended func()) {
-	r, data := n.replica, op.Command
-	asError := c.random.IntN(10) == 0
-	if asError {
-		data += errorSuffix
-	}
-	if c.settings.largest > 0 && c.random.IntN(30) == 0 {
-		data += strings.Repeat(padding, c.settings.largest-len(data))
-	}
-	n.proposeAndWait([]byte(data), timeout, func(result proto.Result, err error) {
-		var refusal *proto.ApplyError
-		switch isRefusal := errors.As(err, &refusal); {
-		case isRefusal && asError && refusal.Index == result.Index:
-			result.Response, err = []byte(refusal.Err.Error()), nil
-			c.world.Count("errors of state machines returned")
-		case isRefusal || asError && err == nil:
-			c.judge.Failf("exact outcomes", "%q, whose response is an error: %v, ends with %+v and %v", op.Command, asError, result, err)
-		}
-		n.recordOutcome(op, result, err)
-		if err == nil && len(data) >= replica.LargeCommand {
-			c.world.Count("large commands done")
-		}
-		if err == nil && n.replica == r && c.random.IntN(20) == 0 {
-			n.askStatus(result.Index, func() {})
-		}
-		ended()
-	})
 }
 
 // read does what raft.Node.Read does. The error of its context is errTimeout.
@@ -242,49 +156,6 @@ func (s *groupWait) check() {
 	if s.spans > 4 {
 		s.judge.Failf("slow readers are woken", "a reader on %s still cannot see its context", s.id)
 	}
-}
-
-// askStatus does what raft.Node.Status does. The status must cover returned, the index of an earlier result.
-func (n *node) askStatus(returned proto.Index, ended func()) {
-	r, answer := n.replica, make(chan proto.Status, 1)
-	if !r.Inbox.Ask(answer) {
-		answer <- r.LastStatus()
-	}
-	n.block(clientTimeout, func(bool) bool {
-		if len(answer) == 0 {
-			return false
-		}
-		if err := n.checkStatus(<-answer, r, returned); err != nil {
-			n.judge.Failf("the status is true", "%s: %v", r.ID(), err)
-		}
-		n.world.Count("statuses checked")
-		ended()
-		return true
-	}, func() {})
-}
-
-// checkStatus compares a status with what its documentation says, and with what the judge has seen.
-func (n *node) checkStatus(s proto.Status, r *replica.Replica, returned proto.Index) error {
-	serves := !slices.Contains(s.Causes, proto.CauseStopped) && !slices.Contains(s.Causes, proto.CauseRepairing)
-	for _, rule := range []struct {
-		holds bool
-		what  string
-	}{
-		{s.ID == r.ID(), "it names the node"},
-		{serves || !r.Probe().IsServing(), "a node that serves says so"},
-		{s.AppliedIndex >= returned, "it covers the results that were returned"},
-		{s.CommitIndex <= s.LastIndex && s.DurableIndex <= s.LastIndex, "its indexes are in the log"},
-		{n.replica != r || n.members.foundedTwice || s.CommitIndex <= n.committed(), "only committed entries count as committed"},
-		{(s.Role == proto.Leader) == (s.Leader == s.ID), "a leader names itself"},
-		{(s.Leader == "") == s.LeaderSince.IsZero(), "it says since when a leader is known"},
-		{!serves || (s.Leader == "") == slices.Contains(s.Causes, proto.CauseNoLeader), "it says when there is no leader"},
-		{s.Reason == "" || len(s.Causes) > 0, "a reason has a cause"},
-	} {
-		if !rule.holds {
-			return fmt.Errorf("want that %s, after a result at %d: %+v", rule.what, returned, s)
-		}
-	}
-	return nil
 }
 
 // resolve does what raft.Node.Resolve does. The error of its context is errTimeout.

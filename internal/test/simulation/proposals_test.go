@@ -1,0 +1,164 @@
+package simulation
+
+import (
+	"errors"
+	"strings"
+	"time"
+
+	"github.com/raft/raft/internal/procedure"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/replica"
+	"github.com/raft/raft/internal/sim"
+)
+
+// enqueue puts an entry into the node's inbox, and calls done with its outcome.
+func (n *node) enqueue(kind proto.EntryKind, data []byte, done func(proto.Result, error)) {
+	if err := n.replica.Inbox.Enqueue(kind, data, replica.Callback(done)); err != nil {
+		done(proto.Result{}, err)
+	}
+}
+
+// propose proposes a client's command on the node, which may forward it to its leader. It calls ended with the
+// outcome recorded in op.
+func (n *node) propose(op *sim.Operation, ended func()) {
+	recordOutcome := func(result proto.Result, err error) {
+		n.recordOutcome(op, result, err)
+		ended()
+	}
+	n.enqueue(proto.EntryCommand, []byte(op.Command), func(result proto.Result, err error) {
+		var elsewhere *proto.NotLeaderError
+		if n.settings.forwards && errors.As(err, &elsewhere) && elsewhere.Leader != "" {
+			n.world.Count("commands forwarded")
+			p := procedure.NewForward(elsewhere.Leader, proto.ForwardPropose, []byte(op.Command))
+			n.runProcedure(p, clientTimeout, func(result proto.Result, err error) {
+				n.count(err, "forwarded commands done", "forwarded commands that failed")
+				recordOutcome(result, err)
+			})
+			return
+		}
+		recordOutcome(result, err)
+	})
+}
+
+// forwardResponder returns the function that handles the driver's answer to a forwarded call. The transport ends
+// the call's context after timeout.
+func (n *node) forwardResponder(request *proto.ForwardRequest, timeout time.Duration, respond proto.Responder) proto.Responder {
+	answer := func(result proto.Result, err error) { respond(proto.NewForwardResponse(result, err), nil) }
+	return func(response proto.PeerResponse, err error) {
+		if err != nil {
+			respond(nil, err)
+			return
+		}
+		switch p := procedure.ForRequest(request, response.(*proto.ForwardResponse)); {
+		case p != nil:
+			n.runProcedure(p, min(timeout, 20*electionTimeout), answer)
+		case response.(*proto.ForwardResponse).Code == proto.CodeOK:
+			n.enqueue(proto.EntryCommand, request.Payload, answer)
+		default:
+			respond(response, nil)
+		}
+	}
+}
+
+// recordOutcome records the result that a client gets.
+func (n *node) recordOutcome(op *sim.Operation, result proto.Result, err error) {
+	op.Return = n.world.Now()
+	var unknown *proto.OutcomeUnknownError
+	switch {
+	case err == nil:
+		op.Outcome, op.Index, op.Term, op.Response = sim.Done, uint64(result.Index), uint64(result.Term), string(result.Response)
+	case errors.As(err, &unknown):
+		op.Outcome, op.Index, op.Term = sim.Unknown, uint64(unknown.Index), uint64(unknown.Term)
+		n.scheduleResolve(op)
+	case proto.CodeOf(err) == proto.CodeOutcomeUnknown:
+		op.Outcome = sim.Unknown
+	default:
+		op.Outcome = sim.Refused
+	}
+	n.world.Count("operations " + string(op.Outcome))
+}
+
+// proposeAndWait does what raft.Node.Propose does on one node.
+func (n *node) proposeAndWait(data []byte, timeout time.Duration, done func(proto.Result, error)) {
+	q, w := n.replica.Inbox, replica.NewWaiter()
+	var room *replica.RoomWaiter
+	err := q.Enqueue(proto.EntryCommand, data, w)
+	if err == proto.ErrOverloaded {
+		room, err = q.BeginWaitForRoom(replica.ProposalSize(len(data))), nil
+	}
+	n.block(timeout, func(expired bool) bool {
+		if room != nil {
+			switch granted := isReady(room.Ready); {
+			case expired || granted && n.random.IntN(16) == 0: // the context may end at that very moment
+				q.EndWaitForRoom(room)
+				err = replica.CancelledInQueue(endedContext)
+				n.world.Count("waits for room given up")
+			case granted:
+				room, err = nil, q.EnqueueReserved(proto.EntryCommand, data, w)
+				n.world.Count("waits for room")
+			default:
+				return false
+			}
+		}
+		switch {
+		case err != nil:
+		case isReady(w.Ready):
+		case !expired:
+			return false
+		default:
+			if err = q.Abandon(endedContext, w); errors.Is(err, proto.ErrNotAccepted) {
+				n.world.Count("commands given up in the queue")
+			}
+		}
+		if err != nil {
+			done(proto.Result{}, err)
+		} else {
+			done(w.TakeOutcome())
+		}
+		return true
+	}, func() {})
+}
+
+// What a client may append to a command. The state machine removes it.
+const (
+	errorSuffix = "!" // the state machine returns its response as an error
+	padding     = " " // up to LargeCommand bytes
+)
+
+// largestProposal returns what a large command counts against the bounds, or 0 if there are none.
+func (s runSettings) largestProposal() int {
+	if s.largest == 0 {
+		return 0
+	}
+	return replica.ProposalSize(s.largest)
+}
+
+// submit proposes a command as a caller of Propose does. It does not follow the leader.
+func (c *client) submit(n *node, op *sim.Operation, timeout time.Duration, ended func()) {
+	r, data := n.replica, op.Command
+	asError := c.random.IntN(10) == 0
+	if asError {
+		data += errorSuffix
+	}
+	if c.settings.largest > 0 && c.random.IntN(30) == 0 {
+		data += strings.Repeat(padding, c.settings.largest-len(data))
+	}
+	n.proposeAndWait([]byte(data), timeout, func(result proto.Result, err error) {
+		var refusal *proto.ApplyError
+		switch isRefusal := errors.As(err, &refusal); {
+		case isRefusal && asError && refusal.Index == result.Index:
+			result.Response, err = []byte(refusal.Err.Error()), nil
+			c.world.Count("errors of state machines returned")
+		case isRefusal || asError && err == nil:
+			c.judge.Failf("exact outcomes", "%q, whose response is an error: %v, ends with %+v and %v", op.Command, asError, result, err)
+		}
+		n.recordOutcome(op, result, err)
+		if err == nil && len(data) >= replica.LargeCommand {
+			c.world.Count("large commands done")
+		}
+		if err == nil && n.replica == r && c.random.IntN(20) == 0 {
+			n.askStatus(result.Index, func() {})
+		}
+		ended()
+	})
+}

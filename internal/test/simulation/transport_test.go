@@ -1,0 +1,197 @@
+package simulation
+
+import (
+	"encoding"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// mustEncode returns the bytes of a message.
+func mustEncode(m encoding.BinaryAppender) []byte {
+	b, err := m.AppendBinary(nil)
+	if err != nil {
+		panic(err)
+	}
+	return b
+}
+
+// mustDecode decodes a message that a node has sent.
+func mustDecode[M any, P interface {
+	*M
+	encoding.BinaryUnmarshaler
+}](b []byte) *M {
+	m := P(new(M))
+	if err := m.UnmarshalBinary(b); err != nil {
+		panic(err)
+	}
+	return (*M)(m)
+}
+
+func (n *node) send(r core.Request) {
+	switch m := r.Message.(type) {
+	case *proto.VoteRequest:
+		sendCall[proto.VoteRequest, proto.VoteResponse](n, r)
+	case *proto.Heartbeat:
+		sendCall[proto.Heartbeat, proto.HeartbeatResponse](n, r)
+	case *proto.TimeoutNow:
+		sendCall[proto.TimeoutNow, proto.TimeoutNowResponse](n, r)
+	case *proto.ForwardRequest:
+		sendCall[proto.ForwardRequest, proto.ForwardResponse](n, r)
+	case *proto.InstallSnapshot:
+		sendCall[proto.InstallSnapshot, proto.SnapshotResponse](n, r)
+	case *proto.AppendEntries:
+		n.stream(r.To, m)
+	default:
+		panic(fmt.Sprintf("no way to send a %T", m))
+	}
+}
+
+// sendCall sends a driver's request as a call.
+func sendCall[Request, Response any, Q interface {
+	*Request
+	proto.PeerRequest
+	encoding.BinaryUnmarshaler
+}, A interface {
+	*Response
+	proto.PeerResponse
+	encoding.BinaryUnmarshaler
+}](n *node, r core.Request) {
+	epoch, to := n.epoch, n.find(r.To)
+	arrive := func(b []byte, respond proto.Responder) { to.replica.Receive(Q(mustDecode[Request, Q](b)), respond) }
+	n.carry(to, r.Message, r.Timeout, arrive, func(b []byte, err error) {
+		switch {
+		case !n.isInEpoch(epoch):
+		case err != nil:
+			n.replica.Answered(r, nil, err)
+		default:
+			n.replica.Answered(r, A(mustDecode[Response, A](b)), nil)
+		}
+	})
+}
+
+// carry delivers a request to a node and its answer back, or reports a timeout. It does not duplicate forwarded
+// calls, because a transport must deliver commands at most once.
+func (n *node) carry(to *node, message proto.PeerRequest, timeout time.Duration, arrive func([]byte, proto.Responder), answer func([]byte, error)) {
+	ended, arrived, request := false, false, mustEncode(message)
+	self := n.id // the node may be renamed before the answer
+	end := func(response []byte, err error) {
+		if !ended {
+			ended = true
+			answer(response, err)
+		}
+	}
+	timer := n.world.After(timeout, func() { end(nil, errTimeout) })
+	n.network.Send(n.number, to.number, message, func() {
+		if _, isForward := message.(*proto.ForwardRequest); to.replica == nil || arrived && isForward {
+			return
+		}
+		arrived = true
+		theirs := to.process
+		arrive(request, func(response proto.PeerResponse, err error) {
+			if to.process != theirs {
+				return
+			}
+			to.recordOtherDisk(n, message)
+			var answer []byte
+			var shown any = err
+			if err == nil {
+				answer, shown = to.answer(self, response), response
+			}
+			n.network.Send(to.number, n.number, shown, func() {
+				timer.Cancel()
+				end(answer, err)
+			})
+		})
+	})
+}
+
+// answer checks and encodes an outgoing answer.
+func (n *node) answer(to proto.NodeID, response proto.PeerResponse) []byte {
+	n.checkAnswer(to, response)
+	return mustEncode(response)
+}
+
+// stream sends entries over the stream of their term.
+func (n *node) stream(id proto.NodeID, m *proto.AppendEntries) {
+	p := n.peers[id]
+	epoch := n.epoch
+	if p == nil || p.term != m.Term {
+		n.closeStream(id)
+		p = &peerStream{term: m.Term, to: n.find(id)}
+		p.stream = n.network.NewStream(n.number, p.to.number, func() {
+			if n.isInEpoch(epoch) && n.peers[id] == p {
+				delete(n.peers, id)
+				n.replica.AppendLost(id, m.Term, errTimeout)
+			}
+		})
+		n.peers[id] = p
+	}
+	b, to := mustEncode(m), p.to
+	p.stream.Send(m, func() {
+		if to.driver == nil {
+			p.stream.Break()
+			return
+		}
+		theirs := to.epoch
+		to.replica.Receive(mustDecode[proto.AppendEntries](b), func(response proto.PeerResponse, err error) {
+			to.recordOtherDisk(n, m)
+			switch {
+			case to.epoch != theirs:
+			case err != nil:
+				p.stream.Break()
+			case to.mute:
+			default:
+				answer := to.answer(n.id, response)
+				p.stream.Answer(response, func() {
+					if n.isInEpoch(epoch) {
+						n.replica.AppendAnswered(id, m.Term, mustDecode[proto.AppendResponse](answer))
+					}
+				})
+			}
+		})
+	})
+}
+
+func (n *node) closeStream(id proto.NodeID) {
+	if p := n.peers[id]; p != nil {
+		p.stream.Close()
+		delete(n.peers, id)
+	}
+}
+
+// reportGone makes most transports report soon that this node's process has ended, if it leads.
+func (n *node) reportGone(counted string) {
+	if n.driver == nil || n.driver.Role() != proto.Leader {
+		return
+	}
+	n.world.Count(counted)
+	term := n.driver.Term()
+	for _, other := range n.nodes {
+		if epoch := other.epoch; other != n && n.random.IntN(8) > 0 {
+			n.world.After(n.upTo(20*time.Millisecond), func() {
+				if other.isInEpoch(epoch) {
+					other.replica.LeaderEnded(term)
+				}
+			})
+		}
+	}
+}
+
+// scheduleProxyOutage makes a proxy in front of the leader close and refuse connections for a while. The leader
+// keeps serving its clients.
+func (s *simulation) scheduleProxyOutage() {
+	s.world.After(time.Duration(s.random.Int64N(int64(3*s.settings.faultPhase))), func() {
+		if leader := s.leader(); leader != nil && !s.faultsOver {
+			for _, n := range s.nodes {
+				s.network.Clog(leader.number, n.number, s.world.Now()+electionTimeout/2)
+			}
+			leader.reportGone("running leaders reported gone")
+		}
+	})
+}
+
+var errTimeout = errors.New("no answer in time")
