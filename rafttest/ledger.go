@@ -27,25 +27,25 @@ type difference struct {
 
 func (d *difference) Error() string { return d.text }
 
-func (l *ledger) reply(who string, c raft.Command, result raft.ApplyResult) {
+func (l *ledger) reply(name string, c raft.Command, result raft.ApplyResult) {
 	got := replyOf(result)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if want, seen := l.replies[c.Index]; !seen {
 		l.replies[c.Index] = got
 	} else if got != want && l.first == nil {
-		text := fmt.Sprintf("replies to %.200q at index %d differ: %s says %.400s, another said %.400s", c.Data, c.Index, who, got, want)
+		text := fmt.Sprintf("replies to %.200q at index %d differ: %s says %.400s, another said %.400s", c.Data, c.Index, name, got, want)
 		l.first = &difference{c.Index, text}
 	}
 }
 
-func (l *ledger) checksum(who string, index raft.Index, got uint64) {
+func (l *ledger) checksum(name string, index raft.Index, got uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if want, seen := l.sums[index]; !seen {
 		l.sums[index] = got
 	} else if got != want && l.first == nil {
-		l.first = &difference{index, fmt.Sprintf("checksums at index %d differ: %s has %#x, another had %#x", index, who, got, want)}
+		l.first = &difference{index, fmt.Sprintf("checksums at index %d differ: %s has %#x, another had %#x", index, name, got, want)}
 	}
 }
 

@@ -38,7 +38,8 @@ var requirements = []requirement{
 	{"a snapshot does not change", checkFrozen,
 		"A snapshot was taken after Before and written after Between. A new machine restored it, and applied Between and After."},
 	{restoreReplaces, checkReplacing,
-		"The machine applied Between, restored another's snapshot of Before, and applied Between and After. A durable one also crashed after the restore."},
+		"The machine applied Between, restored another's snapshot of Before, and applied Between and After. " +
+			"A durable one also crashed after the restore."},
 	{"the index of a durable machine survives crashes", checkDurable,
 		"The machine applied or restored Before, synced, and was reopened during Between. It continued after its AppliedIndex."},
 	{name: restoreReplaces, check: checkReplacingFiles},

@@ -70,7 +70,8 @@ func Simulate(t testing.TB, open func(dir string) (raft.StateMachine, error), co
 			err = guard(func() { must("the Judge returns an error: ", s.Judge(r.history)) })
 		}
 		if err != nil {
-			t.Fatalf("rafttest: at %v: %v\nTo replay this run, set Seed: %d in the Simulation. Its planned faults:\n%v", r.world.Now(), err, seed, r.plan)
+			t.Fatalf("rafttest: at %v: %v\nTo replay this run, set Seed: %d in the Simulation. Its planned faults:\n%v",
+				r.world.Now(), err, seed, r.plan)
 			return
 		}
 	}

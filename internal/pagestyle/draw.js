@@ -126,7 +126,7 @@ function drawLifeline(segments, y, downWords) {
     }
     c.fillStyle = roleColor(s);
     c.fillRect(left, y - band, width, 2 * band);
-    if (s.role === "follower" && s.leader >= 0) { // whom it follows, by the colour of that term
+    if (s.role === "follower" && s.leader >= 0) { // its leader, by the colour of that term
       c.fillStyle = termColor(s.term);
       c.fillRect(left, y + band - 4, width, 4);
     }

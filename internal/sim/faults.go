@@ -70,7 +70,8 @@ var faultNames = [FaultKinds]string{
 	"pause", "freeze", "drift", "leap", "slow disk", "hung disk", "bad disk", "slow apply", "wipe", "ruin", "move", "move all", "misdirect",
 	"rot", "diverge", "backup",
 	"bad machine", "no files", "full streams", "false start",
-	"add learner", "add voter", "ensure", "promote", "demote", "remove", "remove leader", "joint change", "replace all", "leave one", "race", "transfer",
+	"add learner", "add voter", "ensure", "promote", "demote", "remove", "remove leader",
+	"joint change", "replace all", "leave one", "race", "transfer",
 }
 
 func (k FaultKind) String() string { return faultNames[k] }

@@ -11,7 +11,7 @@ import (
 	"github.com/raft/raft/internal/pagestyle"
 )
 
-// Trace records a run for display: the states of the nodes, each message, the faults and the log. A nil trace
+// Trace records a run for display: the states of the nodes, each message, the faults and the timeline. A nil trace
 // records nothing. Tracing does not change the run.
 type Trace struct {
 	world    *World

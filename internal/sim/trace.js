@@ -34,14 +34,14 @@ const faultColor = f => "--fault" + (Object.keys(families).find(family => famili
 const target = f => f.scope === allNodes ? "all" : f.scope === oneLink ? `${nodes[f.node]} ${["sever", "flap"].includes(f.kind) ? "↔" : "→"} ${nodes[f.peer]}` : nodes[f.node];
 
 // The beginnings and ends of faults come from the list of faults, which has more detail than the lines.
-const log = rows("lines").map(([at, node, peer, kind, fact]) => ({ at, node, peer, kind: word(kind), fact: word(fact) })).filter(l => l.kind !== "fault" && l.kind !== "fault ends");
+const timeline = rows("lines").map(([at, node, peer, kind, fact]) => ({ at, node, peer, kind: word(kind), fact: word(fact) })).filter(l => l.kind !== "fault" && l.kind !== "fault ends");
 for (const f of faults) {
   const node = f.scope === allNodes ? -1 : f.node;
   const link = f.scope === oneLink ? `${target(f)}, ` : "";
-  log.push({ at: f.begin, node, peer: -1, kind: f.kind, fact: `${link}fault ${f.number}, level ${f.level} %${f.end > f.begin ? `, until ${seconds(f.end, 3)}` : ""}`, fault: f });
-  if (f.end > f.begin && f.end < run.end) log.push({ at: f.end, node, peer: -1, kind: f.kind + " is over", fact: link + `fault ${f.number}`, fault: f });
+  timeline.push({ at: f.begin, node, peer: -1, kind: f.kind, fact: `${link}fault ${f.number}, level ${f.level} %${f.end > f.begin ? `, until ${seconds(f.end, 3)}` : ""}`, fault: f });
+  if (f.end > f.begin && f.end < run.end) timeline.push({ at: f.end, node, peer: -1, kind: f.kind + " is over", fact: link + `fault ${f.number}`, fault: f });
 }
-log.sort((a, b) => a.at - b.at);
+timeline.sort((a, b) => a.at - b.at);
 
 const segments = states.map(list => joinStates(list, s => [s.up, s.frozen, s.role, s.term, s.leader].join()));
 const commits = states.map(list => list.filter((s, i) => i && s.commit > list[i - 1].commit && s.up && list[i - 1].up));
@@ -94,7 +94,7 @@ function findSplits() {
 }
 
 const stateAt = (node, t) => states[node][Math.max(0, firstWhere(states[node].length, i => states[node][i].at > t) - 1)];
-const logAt = t => firstWhere(log.length, i => log[i].at > t) - 1;
+const timelineAt = t => firstWhere(timeline.length, i => timeline[i].at > t) - 1;
 // during returns a range of messages that includes all that were under way between two times.
 const during = (t0, t1) => [firstWhere(messages.length, i => reach[i] >= t0), firstWhere(messages.length, i => messages[i].sent > t1)];
 
@@ -189,7 +189,7 @@ function drawDiagram() {
   drawFaults();
   labelMessages();
   nameSplits();
-  drawLog();
+  drawTimeline();
   drawMoments();
   c.restore();
   drawNames();
@@ -363,10 +363,10 @@ function drawFault(f, top) {
   spots.push({ left: left - 2, right: right + 2, top, bottom: top + 14, show: () => [`${f.kind}: ${target(f)}`, `fault ${f.number}, level ${f.level} %, ${seconds(f.begin, 3)} to ${seconds(f.end, 3)}`] });
 }
 
-// drawLog marks the lines of the log above the lifelines. Crashes are crosses on them.
-function drawLog() {
-  for (let i = Math.max(0, logAt(view.begin)); i < log.length && log[i].at <= view.end; i++) {
-    const l = log[i];
+// drawTimeline marks the lines of the timeline above the lifelines. Crashes are crosses on them.
+function drawTimeline() {
+  for (let i = Math.max(0, timelineAt(view.begin)); i < timeline.length && timeline[i].at <= view.end; i++) {
+    const l = timeline[i];
     if (l.node < 0 || l.fault) continue;
     const px = x(l.at), y = laneY(l.node);
     const top = drawMark(l.kind, stateAt(l.node, l.at).term, px, y);
@@ -448,7 +448,7 @@ function drawOverview() {
       c.fillRect(ox(begin), y + 2, Math.max(ox(end) - ox(begin), state.role === "follower" ? 0 : 1.5), h);
     }
   }
-  for (const l of log) {
+  for (const l of timeline) {
     if (l.kind !== "crash" && l.kind !== "stop") continue;
     c.fillStyle = color.bad;
     c.fillRect(ox(l.at) - 1, top + l.node * lane, 2.5, lane - 1);
@@ -500,7 +500,7 @@ function showPanel() {
   showNodes();
   showFaults();
   showFlying();
-  showLog();
+  showTimeline();
 }
 
 const name = n => n < 0 ? "" : nodes[n];
@@ -549,10 +549,10 @@ function showFlying() {
 }
 
 let listed = null, current = -2;
-function showLog() {
-  const list = byId("log").querySelector("ul");
+function showTimeline() {
+  const list = byId("timeline").querySelector("ul");
   if (!listed) {
-    listed = log.map(l => {
+    listed = timeline.map(l => {
       const about = l.peer >= 0 && !l.fault ? " " + name(l.peer) : "";
       const action = l.fault ? make("b", l.kind, "", `color: var(${faultColor(l.fault)})`) : make("b", l.kind + about, "", l.kind === "crash" || l.kind === "stop" ? "color: var(--bad)" : "");
       const item = make("li", [make("time", (l.at / 1e6).toFixed(4)), make("b", name(l.node)), make("span", l.fault || !l.fact ? [action, make("span", l.fact ? "  " + l.fact : "", "fact")] : [make("span", l.fact + " → ", "fact"), action])]);
@@ -561,7 +561,7 @@ function showLog() {
     });
     fill(list, ...listed);
   }
-  const now = logAt(cursor);
+  const now = timelineAt(cursor);
   if (now === current) return;
   current = now;
   listed.forEach((item, i) => item.className = i === now ? "now" : i < now ? "past" : "");
@@ -666,15 +666,15 @@ function listen() {
 }
 
 function step(by) {
-  let i = logAt(cursor);
-  if (by < 0) while (i >= 0 && log[i].at >= cursor) i--;
+  let i = timelineAt(cursor);
+  if (by < 0) while (i >= 0 && timeline[i].at >= cursor) i--;
   else i++;
-  if (log[i]) goTo(log[i].at);
+  if (timeline[i]) goTo(timeline[i].at);
 }
 
 // nextElection shows the next election from a while before it to a while after it.
 function nextElection() {
-  const all = log.filter(l => l.kind === "start election");
+  const all = timeline.filter(l => l.kind === "start election");
   const l = all.find(l => l.at > cursor) || all[0];
   if (!l) return;
   setView(l.at - 6e3, l.at + 14e3);

@@ -29,14 +29,14 @@ type World struct {
 	done      int    // events that have happened
 	digest    uint64 // of all lines so far
 
-	// OnLine, if set, is called with each line of the log.
+	// OnLine, if set, is called with each line of the timeline.
 	OnLine func(at time.Duration, line Line)
 
 	counts map[string]int
 	polls  []func() bool
 }
 
-// Line is a line of a run's log.
+// Line is a line of a run's timeline.
 type Line struct {
 	Kind string // constant
 	Node int    // -1: none
@@ -137,7 +137,7 @@ func (w *World) Count(kind string) { w.counts[kind]++ }
 // Counts returns how often things happened.
 func (w *World) Counts() map[string]int { return w.counts }
 
-// Log adds a line to the log. The digest depends on every line and its time.
+// Log adds a line to the timeline. The digest depends on every line and its time.
 func (w *World) Log(line Line) {
 	var b [24]byte
 	binary.BigEndian.PutUint64(b[:], w.digest)
@@ -154,7 +154,7 @@ func (w *World) Log(line Line) {
 	}
 }
 
-// Digest returns a hash of the log so far.
+// Digest returns a hash of the timeline so far.
 func (w *World) Digest() string { return fmt.Sprintf("%016x", w.digest) }
 
 // eventQueue is a heap by time and number.

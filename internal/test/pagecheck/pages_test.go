@@ -135,7 +135,7 @@ func TestTracePageDraws(t *testing.T) {
 	var page strings.Builder
 	require.NoError(t, trace.WritePage(&page, "a run", nil, nil))
 	b := open(t, serve(t, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, page.String()) }))
-	b.awaitText("#log", shownMarkup)
+	b.awaitText("#timeline", shownMarkup)
 	b.awaitLeaderBand()
 	b.click("#theme")
 	b.awaitLeaderBand()

@@ -150,7 +150,7 @@ func (s *simulation) begin() {
 		s.replaceMembers()
 	}
 	if s.settings.targetStep != "" {
-		s.runScenario(s.world.Random("drills"))
+		s.runScenario(s.world.Random("drills")) // the name seeds the random numbers
 	}
 	s.world.Inject(s.plan, s.network, injector{s})
 }

@@ -1,13 +1,14 @@
 package simulation
 
-// requiredEvents must all occur within a hundred runs. A simulation that never reaches a case proves nothing about
-// it.
+// requiredEvents must all occur within a hundred runs, so only the full run checks them.
+// A simulation that never reaches a case proves nothing about it.
 var requiredEvents = []string{
 	"become leader", "become follower", "ask for pre-votes", "start election", "grant vote", "refuse vote",
 	"give up on leader", "leaders that were seen to end", "running leaders reported gone",
 	"replace entries", "reject entries", "probe follower", "step down",
 	"crashes", "starts", "power cut, lose", "power cut, keep", "power cut, tear", "power cut, scatter", "writes cut short", "writes lost",
-	"suffixes truncated", "reads for followers", "nodes that stopped by themselves", "nodes that were stopped", "writes that hung", "wait for a leader again",
+	"suffixes truncated", "reads for followers", "nodes that stopped by themselves", "nodes that were stopped",
+	"writes that hung", "wait for a leader again",
 	"messages cut off", "messages lost", "messages doubled", "streams broken",
 	"operations done", "operations refused", "operations unknown", "operations tried again", "nodes kept away",
 	"snapshots taken", "snapshots on demand", "snapshots restored", "send snapshot", "snapshot arrived", "install snapshot",
@@ -19,7 +20,8 @@ var requiredEvents = []string{
 	"reads, linearizable", "reads, confirmed", "reads, local", "reads of what was written", "reads of bounded staleness",
 	"reads on learners", "reads on followers", "reads on leaders", "reads by a lease", "reads refused", "reads given up",
 	"commands forwarded", "forwarded commands done",
-	"sessions opened", "sessions closed", "sessions expired", "commands in sessions done", "commands in sessions unknown", "commands in sessions refused",
+	"sessions opened", "sessions closed", "sessions expired",
+	"commands in sessions done", "commands in sessions unknown", "commands in sessions refused",
 	"retries in sessions", "retries found executed", "late copies of commands in sessions", "replies dropped",
 	"founding members that came back with an empty disk", "clusters that moved", "members that moved", "members that compact at different times",
 	"state machines synced", "state machines resumed", "recoveries", "outcomes found committed", "outcomes found lost",
@@ -31,13 +33,15 @@ var requiredEvents = []string{
 	"reads without a turn", "reads that shared a group", "statuses checked", "calls on stopped nodes",
 	"resolutions checked", "resolutions given up", "resolutions that came too late",
 	"found cluster", "members ensured", "new disks at new addresses", "nodes that were added before they ran", "copies checked",
-	"requests that Admit granted", "requests that Admit refused", "slow answers of Admit or of a check of the files", "nodes that left their disk with consent",
+	"requests that Admit granted", "requests that Admit refused",
+	"slow answers of Admit or of a check of the files", "nodes that left their disk with consent",
 }
 
 // requiredRareEvents must all occur within a thousand runs.
 var requiredRareEvents = []string{
 	"writes torn", "transfers interrupted", "transfers resumed", "snapshots cut short", "snapshots that could not be taken", "no snapshot taken",
-	"members without their disk removed", "ids that came back with an empty disk", "removed nodes that were added again", "newcomers that could not follow",
+	"members without their disk removed", "ids that came back with an empty disk",
+	"removed nodes that were added again", "newcomers that could not follow",
 	"members that learned of their other disk", "members with a new id", "changes that left one voter, which restarted at once",
 	"acknowledged commands that were lost", "addresses that led to another cluster",
 	"backups restored again", "backups restored after a recovery", "entries of another history found lost", "sessions of another history expired",
