@@ -3,10 +3,12 @@ package rafttest
 import (
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 func isolateLeader(t *testing.T, c *Cluster) {
@@ -18,7 +20,7 @@ func isolateLeader(t *testing.T, c *Cluster) {
 
 func TestClusterSurvivesEveryFault(t *testing.T) {
 	often := WithConfig(func(_ int, c *raft.Config) { c.SnapshotEntries, c.TrailingEntries = 2, 1 })
-	for name, open := range rightMachines {
+	for name, open := range testenv.Size(map[string]opener{"on file": rightMachines["on file"]}, rightMachines) {
 		inVirtualTime(t, name, func(t *testing.T) {
 			c := NewCluster(t, 3, open, often)
 			for _, end := range []func(int){c.Wipe, c.Stop, c.Crash, c.Wipe, c.Wipe} {
@@ -43,10 +45,13 @@ func TestClusterSurvivesEveryFault(t *testing.T) {
 
 func TestClusterInRealTime(t *testing.T) {
 	t.Parallel()
+	quick := WithConfig(func(_ int, c *raft.Config) {
+		c.HeartbeatInterval, c.ElectionTimeout = 40*time.Millisecond, 200*time.Millisecond
+	})
 	for name, option := range map[string]Option{"memory": nil, "sockets": WithSockets()} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := NewCluster(t, 3, rightMachines["on file"], option)
+			c := NewCluster(t, 3, rightMachines["on file"], option, testenv.Size(quick, nil))
 			isolateLeader(t, c)
 			c.Heal()
 			c.Crash(0)

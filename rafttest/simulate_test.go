@@ -11,9 +11,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
-var runs = flag.Uint64("runs", 4, "how many runs of each machine are simulated twice")
+var runs = flag.Uint64("runs", testenv.Size[uint64](1, 4), "how many runs of each machine are simulated twice")
 
 func TestASeedGivesTheSameRun(t *testing.T) {
 	t.Parallel()
@@ -36,7 +37,8 @@ func TestASeedGivesTheSameRun(t *testing.T) {
 }
 
 func TestTheReportedSeedReplaysAFailure(t *testing.T) {
-	for i, open := range []opener{opens(plain, "forgets"), opens(silent, "merges"), opens(onFile, "writes in Close")} {
+	wrong := []opener{opens(plain, "forgets"), opens(silent, "merges"), opens(onFile, "writes in Close")}
+	for i, open := range testenv.Size(wrong[:1], wrong) {
 		report := reportOf(t, func(t testing.TB) { Simulate(t, open, draw, Simulation{Lives: 100}) })
 		found := regexp.MustCompile(`Seed: (\d+)`).FindStringSubmatch(report)
 		require.NotNil(t, found, "machine %d", i)

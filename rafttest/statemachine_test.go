@@ -14,12 +14,21 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 func TestRightMachinesPass(t *testing.T) {
 	t.Parallel()
 	for name, open := range rightMachines {
-		inVirtualTime(t, name, func(t *testing.T) { TestStateMachine(t, open, draw) })
+		inVirtualTime(t, name, func(t *testing.T) {
+			if testenv.Full() {
+				TestStateMachine(t, open, draw)
+				return
+			}
+			c := newChecker(t, open)
+			c.began = c.began.Add(-searchTime) // leaves the two rounds that every machine gets
+			c.test(t, draw)
+		})
 	}
 }
 
@@ -78,8 +87,10 @@ func parseCase(t *testing.T, report string) Case {
 	return Case{field("Duty")[0], field("Before"), field("Between"), field("After")}
 }
 
+// The default run has the first bug of each requirement.
 func TestWrongMachinesAreCaught(t *testing.T) {
 	t.Parallel()
+	covered := map[string]bool{}
 	for _, c := range []struct {
 		kind             func(*table) (raft.StateMachine, error)
 		bug, requirement string
@@ -107,6 +118,10 @@ func TestWrongMachinesAreCaught(t *testing.T) {
 		{onFile, "writes in Close", "the index of a durable", 1},
 		{onFile, "loses effects", "the index of a durable", 2},
 	} {
+		if covered[c.requirement] && !testenv.Full() {
+			continue
+		}
+		covered[c.requirement] = true
 		inVirtualTime(t, c.bug, func(t *testing.T) {
 			report := reportOf(t, func(t testing.TB) { untimedChecker(t, opens(c.kind, c.bug)).test(t, draw) })
 			require.Contains(t, report, "broken requirement: "+c.requirement)
@@ -127,7 +142,9 @@ func (secondsTable) Apply([]byte) ([]byte, error) {
 func TestSecondsShowInRealTime(t *testing.T) {
 	t.Parallel()
 	open := func(string) (raft.StateMachine, error) { return secondsTable{new(table)}, nil }
-	require.Contains(t, reportOf(t, func(t testing.TB) { TestStateMachine(t, open, draw) }), noClock)
+	onePause := func(t testing.TB) { Replay(t, open, Case{Duty: noClock, After: []string{"a1"}}) }
+	search := func(t testing.TB) { TestStateMachine(t, open, draw) } // pauses again for each attempt to shrink
+	require.Contains(t, reportOf(t, testenv.Size(onePause, search)), noClock)
 }
 
 // lockedTable lets commands wait while a view is open, as a database may that has to grow its file.
@@ -150,6 +167,7 @@ func (v lockedView) Close() error {
 }
 
 func TestCommandsMayWaitForAView(t *testing.T) {
+	t.Parallel()
 	test := func(t *testing.T) {
 		open := opens(func(m *table) (raft.StateMachine, error) { return lockedTable{&viewTable{table: m}}, nil }, "")
 		require.NoError(t, untimedChecker(t, open).try(drawCase(0, draw), newLedger(), checkFrozen))

@@ -14,11 +14,16 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 // TestProgram does what README.md says. Three processes add up numbers, and continue with the same sum after all
 // of them restart.
 func TestProgram(t *testing.T) {
+	if !testenv.Full() {
+		t.Skipf("builds and starts real processes: set %s=1", testenv.FullVariable)
+	}
 	program, dir := build(t), t.TempDir()
 	members := make([]*process, 3)
 	for _, numbers := range [][]string{{"5", "6"}, {"0"}} {

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/internal/sim"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 // failure is a run that broke an invariant.
@@ -113,7 +114,7 @@ func TestReductionKeepsTheFailure(t *testing.T) {
 	t.Parallel()
 	lie := func(s *simulation) { s.lies = func(n *node) bool { return n.random.IntN(50) == 0 } }
 	reduced := 0
-	for seed := uint64(1); reduced < 5; seed++ {
+	for seed := uint64(1); reduced < testenv.Size(1, 5); seed++ {
 		f, failed := fullVariant(seed).try(lie)
 		if !failed || len(f.plan) == 0 { // it has a scenario in place of a plan
 			continue

@@ -22,7 +22,7 @@ import (
 
 var (
 	seedFlag      = flag.Uint64("sim.seed", 0, "simulate only the run of this seed, and print its events")
-	seedsFlag     = flag.Int("sim.seeds", 0, "how many runs to simulate; 0: 8, or 150 with RAFT_TEST_FULL=1")
+	seedsFlag     = flag.Int("sim.seeds", 0, "how many runs to simulate; 0: 16, or 150 with RAFT_TEST_FULL=1")
 	firstFlag     = flag.Int("sim.first", 1, "the seed of the first run")
 	traceFlag     = flag.String("sim.trace", "", "the `file` for a page that shows the run of -sim.seed")
 	historiesFlag = flag.String("sim.histories", "", "the `directory` for the history of each run, as its clients saw it")
@@ -40,11 +40,11 @@ func TestSimulation(t *testing.T) {
 		return
 	}
 	require.True(t, *traceFlag == "" && *faultsFlag == "all" && *untilFlag == 0 && *clientsFlag == 0, "these flags need -sim.seed")
-	runs := 150
+	runs := testenv.Size(16, 150)
 	switch {
 	case *seedsFlag > 0:
 		runs = *seedsFlag
-	case testenv.Brief():
+	case testenv.Full() && testenv.Race:
 		runs = 100
 	}
 	total := &totals{counts: map[string]int{}, runs: map[string]int{}}
@@ -154,7 +154,7 @@ func replay(t *testing.T, v variant) {
 // A seed always gives the same run and the same final state, whatever else the computer does.
 func TestSimulationIsDeterministic(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(0))
-	var want [10]string
+	want := make([]string, testenv.Size(3, 10))
 	for seed := range want {
 		want[seed] = runFingerprint(t, uint64(seed+1))
 	}

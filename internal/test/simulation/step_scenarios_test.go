@@ -12,6 +12,7 @@ import (
 	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/sim"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 // Random faults seldom leave a cluster healthy enough for a long procedure. So some runs have a scenario in place
@@ -27,11 +28,12 @@ func (s runSettings) targeting(step string, random *rand.Rand) runSettings {
 	return s
 }
 
-// Each step of each procedure is hit by a crash, and by a change of the leader.
+// Each step of each procedure is hit by a crash, and by a change of the leader. The default run samples two steps.
 func TestSimulationDisturbsEachStep(t *testing.T) {
 	t.Parallel()
 	missing := map[string]bool{}
-	for _, step := range procedure.AllSteps() {
+	steps := procedure.AllSteps()
+	for _, step := range testenv.Size([]string{steps[0], procedure.StepMovesFiles}, steps) {
 		missing[crashAtStep+step], missing[leaderChangeAtStep+step] = true, true
 	}
 	for seed := uint64(1); len(missing) > 0; seed++ {
