@@ -1,5 +1,5 @@
-// Package backup has the format of backups: a stream that is written and read from its beginning to
-// its end, so that it can go through a pipe.
+// Package backup defines the format of backups. A backup is written and read sequentially, so it can go
+// through a pipe.
 //
 //	header    0          8          12
 //	          +----------+----------+
@@ -13,10 +13,10 @@
 //	          |          | u32      | u32      |             |
 //	          +----------+----------+----------+-------------+
 //
-// The first part, of kind 1, has the metadata: the MessagePack array [index, term, sessions]. Then come those
-// of the state, of kind 2 and up to 256 KiB each, and one of kind 3 without content,
-// which ends the backup. All numbers are big endian. A checksum is the CRC-32C of everything before it but the
-// checksums, and of its content. So a part that is missing, repeated or of another backup does not fit.
+// The first part, of kind 1, has the metadata: the MessagePack array [index, term, sessions]. Parts of
+// kind 2 follow, each with up to 256 KiB of the state. An empty part of kind 3 ends the backup. All
+// numbers are big endian. A checksum is the CRC-32C of the part's content and of all earlier bytes except
+// checksums. So a missing, repeated or foreign part is detected.
 package backup
 
 import (
@@ -44,7 +44,7 @@ const (
 )
 
 var (
-	// ErrDamaged is matched by the error of a stream that is cut off, or not what was written.
+	// ErrDamaged is matched by the error of a truncated or corrupt stream.
 	ErrDamaged = errors.New("the backup is damaged")
 
 	// ErrNewer is matched by the error of a backup of a later version.
@@ -56,7 +56,7 @@ type Writer struct {
 	w      io.Writer
 	sum    uint32
 	parts  int    // that were written
-	buffer []byte // the next part as far as it is there, with room for its head
+	buffer []byte // room for a part head, then the content of the next part so far
 }
 
 // NewWriter begins a backup.
@@ -67,11 +67,11 @@ func NewWriter(w io.Writer, metadata []byte) (*Writer, error) {
 	if _, err := w.Write(head); err != nil {
 		return nil, err
 	}
-	return b, b.put(kindMetadata, append(make([]byte, partHeadBytes), metadata...))
+	return b, b.writePart(kindMetadata, append(make([]byte, partHeadBytes), metadata...))
 }
 
-// put writes a part, which has room for its head.
-func (b *Writer) put(kind uint32, part []byte) error {
+// writePart writes a part, which starts with room for its head.
+func (b *Writer) writePart(kind uint32, part []byte) error {
 	binary.BigEndian.PutUint32(part, kind)
 	binary.BigEndian.PutUint32(part[4:], uint32(len(part)-partHeadBytes))
 	b.sum = crc32c.Extend(crc32c.Extend(b.sum, part[:8]), part[partHeadBytes:])
@@ -103,7 +103,7 @@ func (b *Writer) flush() error {
 	if len(b.buffer) == partHeadBytes {
 		return nil
 	}
-	err := b.put(kindState, b.buffer)
+	err := b.writePart(kindState, b.buffer)
 	b.buffer = b.buffer[:partHeadBytes]
 	return err
 }
@@ -113,7 +113,7 @@ func (b *Writer) Close() error {
 	if err := b.flush(); err != nil {
 		return err
 	}
-	return b.put(kindEnd, make([]byte, partHeadBytes))
+	return b.writePart(kindEnd, make([]byte, partHeadBytes))
 }
 
 // Reader reads a backup.
@@ -161,7 +161,7 @@ func (b *Reader) next(limit uint32) (kind uint32, content []byte, err error) {
 		return 0, nil, damaged(nil, "a part of it would have %d bytes", length)
 	}
 	b.part.Reset()
-	_, err = b.part.ReadFrom(io.LimitReader(b.r, int64(length))) // no length is believed before the bytes are there
+	_, err = b.part.ReadFrom(io.LimitReader(b.r, int64(length))) // allocates only for bytes that arrive
 	if content = b.part.Bytes(); err != nil || len(content) < int(length) {
 		return 0, nil, damaged(err, "it ends early")
 	}
@@ -239,7 +239,8 @@ func (b *Reader) WriteTo(w io.Writer) (written int64, err error) {
 	return written, err
 }
 
-// damaged returns the error of a damaged backup. If the stream could not be read, it is that error.
+// damaged returns an error that matches ErrDamaged. If cause is a read error other than an early end, it
+// returns cause.
 func damaged(cause error, format string, args ...any) error {
 	if cause != nil && !errors.Is(cause, io.EOF) && !errors.Is(cause, io.ErrUnexpectedEOF) {
 		return cause

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func written(t *testing.T, metadata string, state []byte) []byte {
+func encode(t *testing.T, metadata string, state []byte) []byte {
 	var b bytes.Buffer
 	w, err := NewWriter(&b, []byte(metadata))
 	require.NoError(t, err)
@@ -24,7 +24,7 @@ func written(t *testing.T, metadata string, state []byte) []byte {
 	return b.Bytes()
 }
 
-func read(data []byte) (metadata string, state []byte, err error) {
+func decode(data []byte) (metadata string, state []byte, err error) {
 	r, err := NewReader(bytes.NewReader(data))
 	if err != nil {
 		return "", nil, err
@@ -36,44 +36,44 @@ func read(data []byte) (metadata string, state []byte, err error) {
 func TestBackupIsReadBack(t *testing.T) {
 	for _, size := range []int{0, 1, partBytes - 1, partBytes, partBytes + 1, 3*partBytes + 5} {
 		state := bytes.Repeat([]byte("state "), size/6+1)[:size]
-		metadata, got, err := read(written(t, "about it", state))
+		metadata, got, err := decode(encode(t, "about it", state))
 		require.NoError(t, err)
 		require.Equal(t, "about it", metadata)
 		require.True(t, bytes.Equal(state, got), "%d bytes", size)
 	}
 }
 
-// Whatever is cut off or changed is noticed. Nothing after it is returned.
+// Any truncation or change is noticed.
 func TestDamageIsNoticed(t *testing.T) {
-	whole := written(t, "m", []byte("some state"))
+	whole := encode(t, "m", []byte("some state"))
 	for n := range whole {
-		_, _, err := read(whole[:n])
+		_, _, err := decode(whole[:n])
 		require.ErrorIs(t, err, ErrDamaged, "%d bytes", n)
 		for bit := range 8 {
 			flipped := bytes.Clone(whole)
 			flipped[n] ^= 1 << bit
-			_, _, err := read(flipped)
+			_, _, err := decode(flipped)
 			require.True(t, errors.Is(err, ErrDamaged) || errors.Is(err, ErrNewer), "bit %d of byte %d: %v", bit, n, err)
 		}
 	}
-	long := written(t, "m", make([]byte, 3*partBytes))
+	long := encode(t, "m", make([]byte, 3*partBytes))
 	first, part := 12+partHeadBytes+1, partHeadBytes+partBytes
-	_, _, err := read(append(bytes.Clone(long[:first]), long[first+part:]...))
+	_, _, err := decode(append(bytes.Clone(long[:first]), long[first+part:]...))
 	require.ErrorIs(t, err, ErrDamaged, "a part is missing")
 }
 
 func TestLaterVersionIsNamed(t *testing.T) {
-	whole := written(t, "m", nil)
+	whole := encode(t, "m", nil)
 	whole[11] = version + 1
-	_, _, err := read(whole)
+	_, _, err := decode(whole)
 	require.ErrorIs(t, err, ErrNewer)
 	require.ErrorContains(t, err, "version 2")
 }
 
-// The error of the stream itself is not taken for damage.
+// An error of the stream is not reported as damage.
 func TestErrorsOfTheStreamArePassedOn(t *testing.T) {
 	broken := errors.New("the network is down")
-	whole := written(t, "m", []byte("some state"))
+	whole := encode(t, "m", []byte("some state"))
 	for n := range whole {
 		r, err := NewReader(io.MultiReader(bytes.NewReader(whole[:n]), iotest.ErrReader(broken)))
 		if err == nil {
@@ -83,15 +83,15 @@ func TestErrorsOfTheStreamArePassedOn(t *testing.T) {
 	}
 	w, err := NewWriter(io.Discard, nil)
 	require.NoError(t, err)
-	w.w = failing{broken}
+	w.w = failingWriter{broken}
 	_, err = w.Write(make([]byte, partBytes))
 	require.ErrorIs(t, err, broken)
 	require.ErrorIs(t, w.Close(), broken)
 }
 
-type failing struct{ err error }
+type failingWriter struct{ err error }
 
-func (f failing) Write([]byte) (int, error) { return 0, f.err }
+func (f failingWriter) Write([]byte) (int, error) { return 0, f.err }
 
 // More parts than are read ahead arrive in order, and an error of either side ends the copy.
 func TestWriteTo(t *testing.T) {

@@ -12,9 +12,9 @@ import (
 	"github.com/raft/raft/internal/crc32c"
 )
 
-// Spool is a pipe whose writer hardly waits for its reader. It keeps in memory what the reader has not
-// taken yet, up to a limit, and from then on in a file. Before that the writer waits for a second in all, because a
-// reader that is nearly as fast then needs no file.
+// Spool is a pipe whose writer rarely waits for its reader. It buffers unread bytes in memory up to a
+// limit, and beyond that in a file. Before it creates the file, the writer waits for up to a second in
+// total. So a reader that is nearly as fast needs no file.
 type Spool struct {
 	limit  int
 	create func() (File, error)
@@ -26,14 +26,14 @@ type Spool struct {
 	free      [][]byte      // for reuse: new memory is slower than a disk
 	bytes     int           // of the pieces
 	file      File          // nil until it is needed
-	taken     int64         // of the file
+	taken     int64         // bytes read from the file
 	written   int64         // to the file
-	sums      [2]uint32     // of what was written to the file, and of what was taken
-	mayWait   time.Duration // how long the writer may still wait
-	retries   int           // how often it waits again while no file is to be had
+	sums      [2]uint32     // checksums of the bytes written to the file, and of those read
+	waitLeft  time.Duration // how long the writer may still wait
+	retries   int           // how many more seconds it may wait while create returns ErrBusy
 	failure   error         // of a write; the reader gets it at once
 	end       error         // why nothing follows; io.EOF if all was written
-	abandoned bool          // the reader has gone
+	abandoned bool          // the reader has closed the spool
 }
 
 // File is a file that is removed when it is closed.
@@ -45,22 +45,22 @@ type File interface {
 
 // NewSpool returns a spool with a limit in bytes. create makes the file.
 func NewSpool(limit int, create func() (File, error)) *Spool {
-	s := &Spool{limit: limit, create: create, mayWait: time.Second, retries: 4}
+	s := &Spool{limit: limit, create: create, waitLeft: time.Second, retries: 4}
 	s.changed.L = &s.mu
 	return s
 }
 
-// ErrBusy is matched by the error of create while no file is to be had. The writer then keeps to the
-// pace of the reader, and fails with that error after it has waited for five seconds in all.
+// ErrBusy is matched by the error of create while no file is available. The writer then keeps to the pace
+// of the reader. It fails with that error after it has waited for five seconds in total.
 var ErrBusy = errors.New("the temporary file for a slow destination is in use by another backup")
 
 var errAbandoned = errors.New("nobody reads the backup any more")
 
-// Write keeps a copy of p. It takes a large one in parts, which a fast reader needs no file for.
+// Write buffers a copy of p. It splits a large p into parts, so that a fast reader needs no file.
 func (s *Spool) Write(p []byte) (written int, err error) {
 	for part := range slices.Chunk(p, partBytes) {
 		n, err := s.writePart(part)
-		for errors.Is(err, ErrBusy) && s.waitsAgain() {
+		for errors.Is(err, ErrBusy) && s.extendWait() {
 			n, err = s.writePart(part)
 		}
 		if written += n; err != nil {
@@ -71,12 +71,12 @@ func (s *Spool) Write(p []byte) (written int, err error) {
 	return written, nil
 }
 
-// waitsAgain gives the writer another second, if it has one left.
-func (s *Spool) waitsAgain() bool {
+// extendWait gives the writer another second. It reports false if no retry is left.
+func (s *Spool) extendWait() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.retries--
-	s.mayWait = time.Second
+	s.waitLeft = time.Second
 	return s.retries >= 0
 }
 
@@ -98,7 +98,7 @@ func (s *Spool) unlocked(f func()) {
 	f()
 }
 
-// wake ends waits. It takes mu, so that it misses none that is about to begin.
+// wake ends waits. It takes mu, so that it misses no wait that is about to begin.
 func (s *Spool) wake() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -127,12 +127,12 @@ func (s *Spool) writePart(p []byte) (n int, err error) {
 
 // awaitRoom waits until there is room in memory, as far as the writer may.
 func (s *Spool) awaitRoom(size int) {
-	for s.file == nil && s.bytes > 0 && s.bytes+size > s.limit && s.mayWait > 0 && s.end == nil && !s.abandoned {
+	for s.file == nil && s.bytes > 0 && s.bytes+size > s.limit && s.waitLeft > 0 && s.end == nil && !s.abandoned {
 		began := time.Now()
-		alarm := time.AfterFunc(s.mayWait, s.wake)
+		alarm := time.AfterFunc(s.waitLeft, s.wake)
 		s.changed.Wait()
 		alarm.Stop()
-		s.mayWait -= time.Since(began)
+		s.waitLeft -= time.Since(began)
 	}
 }
 
@@ -142,7 +142,7 @@ func (s *Spool) keep(p []byte) {
 	for len(p) > 0 {
 		last := len(s.pieces) - 1
 		if last < 0 || len(s.pieces[last]) == cap(s.pieces[last]) {
-			s.pieces = append(s.pieces, s.empty())
+			s.pieces = append(s.pieces, s.newPiece())
 			last++
 		}
 		piece := s.pieces[last]
@@ -151,8 +151,8 @@ func (s *Spool) keep(p []byte) {
 	}
 }
 
-// empty returns an empty piece.
-func (s *Spool) empty() []byte {
+// newPiece returns an empty piece.
+func (s *Spool) newPiece() []byte {
 	last := len(s.free) - 1
 	if last < 0 {
 		return make([]byte, 0, partBytes)
@@ -180,7 +180,8 @@ func (s *Spool) spill(p []byte) (n int, err error) {
 	return n, err
 }
 
-// unspill reads from the file. The backup's own checksums come later, and would cover up damage here.
+// unspill reads from the file and verifies it. The backup's checksums are computed later, and would hide
+// damage here.
 func (s *Spool) unspill(p []byte) (n int, err error) {
 	file, offset := s.file, s.taken
 	p = p[:min(int64(len(p)), s.written-offset)]
@@ -204,7 +205,7 @@ func (s *Spool) End(err error) {
 	s.changed.Broadcast()
 }
 
-// Read waits until there is something.
+// Read blocks until bytes are available or the spool has ended.
 func (s *Spool) Read(p []byte) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -230,7 +231,7 @@ func (s *Spool) Read(p []byte) (int, error) {
 	}
 }
 
-// Close ends the reader's part, and removes the file. Later writes fail.
+// Close ends reading, and removes the file. Later writes fail.
 func (s *Spool) Close() error {
 	s.mu.Lock()
 	file := s.file

@@ -12,23 +12,23 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// temporary is a file that is removed when it is closed.
-type temporary struct{ *os.File }
+// tempFile is a file that is removed when it is closed.
+type tempFile struct{ *os.File }
 
-func (f temporary) Close() error { return errors.Join(f.File.Close(), os.Remove(f.Name())) }
+func (f tempFile) Close() error { return errors.Join(f.File.Close(), os.Remove(f.Name())) }
 
 func TestSpoolKeepsTheOrder(t *testing.T) {
-	chance := rand.New(rand.NewPCG(1, 1))
+	random := rand.New(rand.NewPCG(1, 1))
 	for round := range 50 {
 		dir := t.TempDir()
 		s := NewSpool(round*100, func() (File, error) {
 			file, err := os.CreateTemp(dir, "")
-			return temporary{file}, err
+			return tempFile{file}, err
 		})
 		var want bytes.Buffer
 		go func() {
 			for range 100 {
-				piece := bytes.Repeat([]byte{byte(chance.Uint32())}, chance.IntN(100))
+				piece := bytes.Repeat([]byte{byte(random.Uint32())}, random.IntN(100))
 				want.Write(piece)
 				if _, err := s.Write(piece); err != nil {
 					s.End(err)
@@ -47,7 +47,7 @@ func TestSpoolKeepsTheOrder(t *testing.T) {
 	}
 }
 
-// A writer never waits: it fails once the reader has gone, and its own end reaches the reader.
+// Writes fail once the reader has closed the spool. The error given to End reaches the reader.
 func TestSpoolEnds(t *testing.T) {
 	s := NewSpool(10, nil)
 	_, err := s.Write([]byte("12345"))
@@ -89,7 +89,7 @@ func TestSpoolEndsWhileItsDiskIsBusy(t *testing.T) {
 		s.End(io.ErrClosedPipe)
 		require.NoError(t, s.Close())
 		file, err := os.Create(name)
-		return temporary{file}, err
+		return tempFile{file}, err
 	})
 	_, err := s.Write([]byte("12345"))
 	require.ErrorIs(t, err, errAbandoned)

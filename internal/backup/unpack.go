@@ -17,15 +17,15 @@ var ErrPacked = errors.New("unpack it first")
 var ErrLogFile = errors.New("it is a file of a log, and no backup: use the data directory that it belongs to")
 
 // Entire is a stream that holds a backup and nothing else, so all of it is checked. Any other stream may
-// stay open or go on after the backup.
+// stay open or continue after the backup.
 type Entire struct{ io.Reader }
 
 const (
 	gzipMagic = "\x1f\x8b"
 	logMagic  = "raft.wal"
 
-	// ownBytes are enough to tell a file of this library: its magic and its version.
-	ownBytes = 12
+	// magicAndVersionBytes are enough to recognize a file of this library.
+	magicAndVersionBytes = 12
 )
 
 // packings are formats in which backups are kept, with the bytes that identify them.
@@ -61,9 +61,9 @@ func Unpack(r io.Reader) (content io.Reader, start []byte, err error) {
 	return content, start, err
 }
 
-// checkFormat returns an error for the beginning of something that is known to be no backup.
+// checkFormat returns an error if start belongs to a known format that is not a backup.
 func checkFormat(start []byte) error {
-	if isOwn(start) {
+	if isOwnFormat(start) {
 		if bytes.HasPrefix(start, []byte(logMagic)) {
 			return ErrLogFile
 		}
@@ -77,16 +77,16 @@ func checkFormat(start []byte) error {
 	return nil
 }
 
-// isOwn reports whether start is that of a backup or a snapshot, whose state may hold any magic. A tar
+// isOwnFormat reports whether start begins a backup or a snapshot, whose state may hold any magic. A tar
 // archive begins with the name of a file, which may be "raft.bak", but no version follows that.
-func isOwn(start []byte) bool {
-	return len(start) >= ownBytes && bytes.HasPrefix(start, []byte("raft.")) && start[8] == 0 && start[11] != 0
+func isOwnFormat(start []byte) bool {
+	return len(start) >= magicAndVersionBytes && bytes.HasPrefix(start, []byte("raft.")) && start[8] == 0 && start[11] != 0
 }
 
 // peek returns all of r, and enough of its beginning to tell the format. It never reads beyond a backup.
 func peek(r io.Reader) (io.Reader, []byte, error) {
-	start, err := io.ReadAll(io.LimitReader(r, ownBytes))
-	if err == nil && !isOwn(start) {
+	start, err := io.ReadAll(io.LimitReader(r, magicAndVersionBytes))
+	if err == nil && !isOwnFormat(start) {
 		var more []byte
 		more, err = io.ReadAll(io.LimitReader(r, 512))
 		start = append(start, more...)
@@ -111,8 +111,8 @@ func skipPadding(r io.Reader) error {
 	}
 }
 
-// gzipReader reads the members of a gzip stream, and its padding. It tells damage from errors of the
-// stream below.
+// gzipReader reads the members of a gzip stream, and its padding. It distinguishes damage from errors of
+// the underlying stream.
 type gzipReader struct {
 	packed   *bufio.Reader
 	member   gzip.Reader

@@ -1,4 +1,4 @@
-// Package buffer makes room for bytes that are about to be written.
+// Package buffer allocates byte slices without zeroing them.
 package buffer
 
 import (
@@ -6,14 +6,13 @@ import (
 	"unsafe"
 )
 
-// Uncleared returns an empty slice of that capacity. What is behind its length
-// is arbitrary, so it costs no clearing, which for large batches is a pass over their
-// memory. Nothing may be sliced out of it that was not written before.
+// Uncleared returns an empty slice of that capacity. Its memory is not zeroed, which saves a pass over
+// large batches. The caller must not read bytes that it has not written.
 func Uncleared(capacity int) []byte {
 	if capacity == 0 {
 		return nil
 	}
-	var b strings.Builder // the one way to such memory without linking to the runtime
+	var b strings.Builder // the only way to get such memory without linking to the runtime
 	b.Grow(capacity)
 	b.WriteByte(0) // a string without bytes points nowhere
 	return unsafe.Slice(unsafe.StringData(b.String()), capacity)[:0]

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// All of the memory may be written, keeps what was written, and is nobody else's.
+// The whole capacity is writable, keeps its bytes, and is not shared.
 func TestUncleared(t *testing.T) {
 	t.Parallel()
 	sizes := []int{0, 1, 7, 8, 9, 4095, 4096, 4097, 32 << 10, 32<<10 + 1, 1<<20 - 1, 4<<20 + 1}

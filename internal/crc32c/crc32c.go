@@ -1,32 +1,33 @@
-// Package crc32c has the checksum of everything that is sent or stored, and derives that
-// of bytes from those of their parts, which need not be read again. None of them may have
+// Package crc32c computes the checksum of everything that is sent or stored. It can also derive the
+// checksum of bytes from those of their parts, without reading them again. Such bytes must be shorter than
 // 512 MiB.
 package crc32c
 
 import "hash/crc32"
 
-// Table is that of CRC-32C.
+// Table is the table of CRC-32C.
 var Table = crc32.MakeTable(crc32.Castagnoli)
 
 // Checksum returns the CRC-32C of b.
 func Checksum(b []byte) uint32 { return crc32.Checksum(b, Table) }
 
-// Extend returns the checksum of bytes and b behind them, given that of the bytes.
+// Extend returns the checksum of some bytes followed by b, given the checksum of those bytes.
 func Extend(sum uint32, b []byte) uint32 { return crc32.Update(sum, Table, b) }
 
-// Join returns the checksum of bytes and n others behind them, given those of both: it
-// reads neither.
+// Join returns the checksum of two concatenated byte strings, given their checksums and the length n of
+// the second.
 func Join(sum, others uint32, n int) uint32 { return shift(sum, n) ^ others }
 
-// Cut returns the checksum of b[from:to], given that of b: it reads the rest instead.
+// Cut returns the checksum of b[from:to], given the checksum of b. It reads only the bytes outside that
+// range.
 func Cut(b []byte, sum uint32, from, to int) uint32 {
 	sum ^= shift(Checksum(b[:from]), len(b)-from) ^ Checksum(b[to:])
 	return shift(sum, to-len(b))
 }
 
-// A checksum is a polynomial over the field of two elements, of which the highest bit is
-// the coefficient of 1 and the lowest that of x^31, modulo that of CRC-32C. These are
-// x and 1/x, each to the power of 1, 2, 4, 8 and so on.
+// A checksum is a polynomial over GF(2), modulo the polynomial of CRC-32C. Its highest bit is the
+// coefficient of 1, and its lowest that of x^31. These tables hold x and 1/x to the powers 1, 2, 4, 8 and
+// so on.
 var (
 	powers   = squares(one >> 1)
 	inverses = squares((one^crc32.Castagnoli)<<1 | 1)
@@ -42,8 +43,8 @@ func squares(x uint32) (s [32]uint32) {
 	return s
 }
 
-// shift multiplies a checksum by x once for each bit of n bytes: so much counts what
-// stands before them. It divides if n is negative.
+// shift multiplies a checksum by x^(8n), which gives its contribution when n bytes follow. It divides if n
+// is negative.
 func shift(sum uint32, n int) uint32 {
 	factors := &powers
 	if n < 0 {

@@ -1,9 +1,8 @@
-// Package faultnet decides what becomes of the messages of a network that is as bad as a real one:
-// it loses, delays, duplicates and holds them back, link by link, and falls apart into partitions.
-// A link is one direction between two nodes. Users send [Parcel] values over a [Network], and give
-// them their meaning.
+// Package faultnet simulates an unreliable network. It loses, delays, duplicates and holds back messages,
+// link by link, and splits into partitions. A link is one direction between two nodes. Users send [Parcel]
+// values over a [Network], and give them their meaning.
 //
-// A network has no goroutine of its own, and its time is that of package time.
+// A network starts no goroutine except through timers, and uses the clock of package time.
 package faultnet
 
 import (
@@ -15,12 +14,12 @@ import (
 	"time"
 )
 
-// Network has the links and their faults. Its lock guards them and all parcels. Users may guard more
-// with it. The methods of an [Owner] run under the lock, as does nothing that blocks.
+// Network has the links and their faults. Its lock guards them and all parcels, and users may guard more
+// with it. The methods of an [Owner] run under the lock, and must not block.
 type Network struct {
 	sync.Mutex
 	seed     uint64
-	links    map[ends]*Link
+	links    map[endpoints]*Link
 	settings []setting  // what links are set to, oldest first
 	groups   [][]string // the partition; nil: none
 	held     []*Parcel  // on all links, oldest first
@@ -31,22 +30,22 @@ type Verdict struct {
 	Drop      bool
 	Hold      bool
 	Duplicate bool
-	Delay     time.Duration // beside that of the link
+	Delay     time.Duration // added to the delay of the link
 }
 
-// ends names one direction between two nodes. In a setting, an empty node stands for every one.
-type ends struct{ from, to string }
+// endpoints names one direction between two nodes. In a setting, an empty name matches every node.
+type endpoints struct{ from, to string }
 
-func (e ends) includes(other ends) bool {
+func (e endpoints) includes(other endpoints) bool {
 	return (e.from == "" || e.from == other.from) && (e.to == "" || e.to == other.to)
 }
 
 // setting is one fault of the links that it names. Only the last setting of
 // a kind under a name is kept, so their number is bounded.
 type setting struct {
-	kind  string
-	ends  ends
-	apply func(*Faults)
+	kind      string
+	endpoints endpoints
+	apply     func(*Faults)
 }
 
 // Faults is what is wrong with a link. The zero value is a perfect link.
@@ -59,54 +58,56 @@ type Faults struct {
 
 // Link is one direction between two nodes.
 type Link struct {
-	ends   ends
-	faults Faults
-	random *rand.Rand // of its own, so that the luck of a link does not depend on what others send
+	endpoints endpoints
+	faults    Faults
+	random    *rand.Rand // one per link, so that its faults do not depend on other traffic
 
-	// Parcels with a size wait for their turn while the bandwidth is limited. The first of pipe is
-	// being transmitted, and left bytes of it remained at since.
+	// Parcels with a size queue in pipe while the bandwidth is limited. The first one is being
+	// transmitted, and left bytes of it remained at the time since.
 	pipe  []*Parcel
 	left  float64
 	since time.Time
-	round uint64 // counts the starts of the timer: what fires for another round is stale
+	round uint64 // counts the starts of the timer, to detect stale firings
 }
 
-func (l *Link) String() string { return fmt.Sprintf("the link from %s to %s", l.ends.from, l.ends.to) }
+func (l *Link) String() string {
+	return fmt.Sprintf("the link from %s to %s", l.endpoints.from, l.endpoints.to)
+}
 
 // Parcel is a message on its way.
 type Parcel struct {
 	Link    *Link
 	Message any
-	Size    int // 0: it overtakes those with a size, and takes no time for its own
+	Size    int // 0: it takes no bandwidth, and overtakes parcels with a size
 	Owner   Owner
 
 	delay time.Duration
 }
 
-// Owner learns what becomes of its parcel.
+// Owner is notified of the fate of its parcel.
 type Owner interface {
 	Arrive()
-	Lose(cut bool) // cut: it met a cut
+	Lose(cut bool) // cut: the link was cut
 }
 
-// Seed starts the random choices of all links anew. Without it they start from seed 0.
+// Seed resets the random sources of all links. The default seed is 0.
 func (n *Network) Seed(seed uint64) {
 	n.Lock()
 	defer n.Unlock()
 	n.seed = seed
 	for _, l := range n.links {
-		l.random = n.newRandom(l.ends)
+		l.random = n.newRandom(l.endpoints)
 	}
 }
 
-func (n *Network) newRandom(link ends) *rand.Rand {
+func (n *Network) newRandom(link endpoints) *rand.Rand {
 	h := fnv.New64a()
 	h.Write([]byte(link.from + " " + link.to)) // neither contains a space
 	return rand.New(rand.NewPCG(n.seed, h.Sum64()))
 }
 
-// Set changes one kind of fault of the links between two nodes, empty for all, also of those that
-// nothing was sent on yet.
+// Set changes one kind of fault on the links between two nodes, including links not used yet. An empty
+// name matches every node.
 func (n *Network) Set(kind, from, to string, apply func(*Faults)) {
 	n.Lock()
 	defer n.Unlock()
@@ -114,11 +115,11 @@ func (n *Network) Set(kind, from, to string, apply func(*Faults)) {
 }
 
 func (n *Network) set(kind, from, to string, apply func(*Faults)) {
-	between := ends{from, to}
-	n.settings = slices.DeleteFunc(n.settings, func(s setting) bool { return s.kind == kind && s.ends == between })
+	between := endpoints{from, to}
+	n.settings = slices.DeleteFunc(n.settings, func(s setting) bool { return s.kind == kind && s.endpoints == between })
 	n.settings = append(n.settings, setting{kind, between, apply})
 	for _, l := range n.links {
-		if between.includes(l.ends) {
+		if between.includes(l.endpoints) {
 			faults := l.faults
 			apply(&faults)
 			n.setFaults(l, faults)
@@ -128,25 +129,25 @@ func (n *Network) set(kind, from, to string, apply func(*Faults)) {
 
 // Link returns the link between two nodes. The caller holds the lock.
 func (n *Network) Link(from, to string) *Link {
-	between := ends{from, to}
+	between := endpoints{from, to}
 	l := n.links[between]
 	if l == nil {
-		l = &Link{ends: between, random: n.newRandom(between)}
+		l = &Link{endpoints: between, random: n.newRandom(between)}
 		for _, s := range n.settings {
-			if s.ends.includes(between) {
+			if s.endpoints.includes(between) {
 				s.apply(&l.faults)
 			}
 		}
 		if n.links == nil {
-			n.links = map[ends]*Link{}
+			n.links = map[endpoints]*Link{}
 		}
 		n.links[between] = l
 	}
 	return l
 }
 
-// setFaults replaces the faults of a link. What is queued goes on at the
-// new bandwidth, so that a network that was healed has no slow remains.
+// setFaults replaces the faults of a link. Queued parcels continue at the new bandwidth, so that a healed
+// network is fast at once.
 func (n *Network) setFaults(l *Link, faults Faults) {
 	old := l.faults.Bandwidth
 	l.faults = faults
@@ -162,12 +163,12 @@ func (n *Network) setFaults(l *Link, faults Faults) {
 	pipe := l.pipe
 	l.pipe = nil
 	for _, p := range pipe {
-		n.travel(p)
+		n.deliverAfterDelay(p)
 	}
 }
 
-// Partition cuts all links between nodes that have no group in common. All nodes that are in no group
-// form one more. It replaces the partition that there was; without groups it ends it.
+// Partition cuts all links between nodes that have no group in common. The nodes in no group form one more
+// group. It replaces any earlier partition, and without groups it ends it.
 func (n *Network) Partition(groups ...[]string) {
 	n.Lock()
 	defer n.Unlock()
@@ -176,7 +177,7 @@ func (n *Network) Partition(groups ...[]string) {
 
 // IsCut reports whether a link loses everything. The caller holds the lock.
 func (n *Network) IsCut(l *Link) bool {
-	return l.faults.Cut || n.groups != nil && l.ends.from != l.ends.to && !n.together(l.ends.from, l.ends.to)
+	return l.faults.Cut || n.groups != nil && l.endpoints.from != l.endpoints.to && !n.together(l.endpoints.from, l.endpoints.to)
 }
 
 // together reports whether the partition leaves two nodes connected.

@@ -9,30 +9,34 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// log notes what becomes of parcels.
-type log struct {
+// recorder records the fate of parcels.
+type recorder struct {
 	start   time.Time
 	arrived []string
 	lost    []string
 }
 
-type note struct {
-	*log
+type recordedParcel struct {
+	*recorder
 	text string
 }
 
-func (n note) Arrive()       { n.arrived = append(n.arrived, n.text+" after "+time.Since(n.start).String()) }
-func (n note) Lose(cut bool) { n.lost = append(n.lost, n.text+map[bool]string{true: " by a cut"}[cut]) }
-
-func (l *log) send(n *Network, from, to, text string, size int) {
-	n.Lock()
-	defer n.Unlock()
-	n.Depart(&Parcel{Link: n.Link(from, to), Message: text, Size: size, Owner: note{l, text}}, Verdict{})
+func (n recordedParcel) Arrive() {
+	n.arrived = append(n.arrived, n.text+" after "+time.Since(n.start).String())
+}
+func (n recordedParcel) Lose(cut bool) {
+	n.lost = append(n.lost, n.text+map[bool]string{true: " by a cut"}[cut])
 }
 
-func TestBandwidthIsForWhatHasASize(t *testing.T) {
+func (l *recorder) send(n *Network, from, to, text string, size int) {
+	n.Lock()
+	defer n.Unlock()
+	n.Depart(&Parcel{Link: n.Link(from, to), Message: text, Size: size, Owner: recordedParcel{l, text}}, Verdict{})
+}
+
+func TestBandwidthLimitsOnlyParcelsWithASize(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n, l := new(Network), &log{start: time.Now()}
+		n, l := new(Network), &recorder{start: time.Now()}
 		n.Set("bandwidth", "", "b", func(f *Faults) { f.Bandwidth = 1000 })
 		l.send(n, "a", "b", "first", 1000)
 		l.send(n, "a", "b", "second", 500)
@@ -45,7 +49,7 @@ func TestBandwidthIsForWhatHasASize(t *testing.T) {
 }
 
 func TestPartitionMayHaveABridge(t *testing.T) {
-	n, l := new(Network), new(log)
+	n, l := new(Network), new(recorder)
 	n.Partition([]string{"a", "b"}, []string{"b", "c"})
 	for _, to := range []string{"b", "c"} {
 		l.send(n, "a", to, to, 0)
@@ -57,7 +61,7 @@ func TestPartitionMayHaveABridge(t *testing.T) {
 }
 
 func TestHeldParcelsWaitInOrder(t *testing.T) {
-	n, l := new(Network), new(log)
+	n, l := new(Network), new(recorder)
 	n.Set("hold", "a", "", func(f *Faults) { f.Hold = true })
 	for _, text := range []string{"1", "2", "3", "4"} {
 		l.send(n, "a", "b", text, 0)
@@ -73,15 +77,15 @@ func TestHeldParcelsWaitInOrder(t *testing.T) {
 	require.Empty(t, n.Held("", ""))
 }
 
-// The luck of a link depends on the seed and on what is sent on it, and on nothing else.
-func TestLuckIsTheSeeds(t *testing.T) {
+// The losses on a link depend only on the seed and on the traffic of that link.
+func TestLossesDependOnlyOnSeedAndLink(t *testing.T) {
 	lostOf := func(seed uint64, others int) []string {
-		n, l := new(Network), new(log)
+		n, l := new(Network), new(recorder)
 		n.Seed(seed)
 		n.Set("drop", "", "", func(f *Faults) { f.Drop = 0.5 })
 		for i := range 100 {
 			for range others {
-				new(log).send(n, "c", "b", "other", 0)
+				new(recorder).send(n, "c", "b", "other", 0)
 			}
 			l.send(n, "a", "b", string(rune('a'+i)), 0)
 		}

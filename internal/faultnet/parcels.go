@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// The way of a parcel: Hold, Cut and Partition, Drop, Bandwidth and Delay, in this order.
+// The faults apply to a parcel in this order: Hold, Cut and Partition, Drop, Bandwidth, Delay.
 
 // Depart sends a parcel on its way. The caller holds the lock.
 func (n *Network) Depart(p *Parcel, verdict Verdict) {
@@ -25,7 +25,7 @@ func (n *Network) Depart(p *Parcel, verdict Verdict) {
 			p.delay += time.Duration(l.random.Int64N(int64(l.faults.MaxDelay-l.faults.MinDelay) + 1))
 		}
 		if p.Size == 0 || l.faults.Bandwidth == 0 {
-			n.travel(p)
+			n.deliverAfterDelay(p)
 			return
 		}
 		l.pipe = append(l.pipe, p)
@@ -40,8 +40,8 @@ func (l *Link) Duplicates(verdict Verdict) bool {
 	return verdict.Duplicate || l.chance(l.faults.Duplicate)
 }
 
-// chance draws only for a link that has the fault at all, so that setting one
-// fault does not change the luck of the others.
+// chance draws a random number only if the link has that fault, so that an unset fault does not affect the
+// draws of the others.
 func (l *Link) chance(probability float64) bool {
 	return probability > 0 && l.random.Float64() < probability
 }
@@ -70,12 +70,12 @@ func (n *Network) transmit(l *Link) {
 		l.pipe[0] = nil
 		l.pipe = l.pipe[1:]
 		n.transmitFirst(l)
-		n.travel(p)
+		n.deliverAfterDelay(p)
 	})
 }
 
-// Withdraw takes parcels out of the queue of a link: their sender gave up before
-// they had left, and they would only be in the way of what it sends next. The caller holds the lock.
+// Withdraw removes the queued parcels of a link whose sender has given up, so that they do not delay later
+// ones. The caller holds the lock.
 func (n *Network) Withdraw(l *Link, gaveUp func(Owner) bool) {
 	if len(l.pipe) == 0 {
 		return
@@ -93,8 +93,8 @@ func (n *Network) Withdraw(l *Link, gaveUp func(Owner) bool) {
 	}
 }
 
-// travel lets a parcel arrive after its delay, unless the link is cut by then.
-func (n *Network) travel(p *Parcel) {
+// deliverAfterDelay lets a parcel arrive after its delay, unless the link is cut by then.
+func (n *Network) deliverAfterDelay(p *Parcel) {
 	if p.delay <= 0 {
 		n.arrive(p)
 		return
@@ -119,7 +119,7 @@ func (n *Network) Held(from, to string) (messages []any) {
 	n.Lock()
 	defer n.Unlock()
 	for _, p := range n.held {
-		if (ends{from, to}).includes(p.Link.ends) {
+		if (endpoints{from, to}).includes(p.Link.endpoints) {
 			messages = append(messages, p.Message)
 		}
 	}
@@ -141,7 +141,7 @@ func (n *Network) DropNext(from, to string) bool {
 func (n *Network) endNext(from, to string, end func(*Parcel)) bool {
 	n.Lock()
 	defer n.Unlock()
-	p := n.takeHeld(from, to)
+	p := n.dequeueHeld(from, to)
 	if p != nil {
 		end(p)
 	}
@@ -156,9 +156,9 @@ func (n *Network) Release(from, to string) {
 	n.deliverHeld(from, to)
 }
 
-func (n *Network) takeHeld(from, to string) *Parcel {
+func (n *Network) dequeueHeld(from, to string) *Parcel {
 	for i, p := range n.held {
-		if (ends{from, to}).includes(p.Link.ends) {
+		if (endpoints{from, to}).includes(p.Link.endpoints) {
 			n.held = slices.Delete(n.held, i, i+1)
 			return p
 		}
@@ -166,10 +166,10 @@ func (n *Network) takeHeld(from, to string) *Parcel {
 	return nil
 }
 
-// deliverHeld delivers what is held back at the moment, and not what that brings about.
+// deliverHeld delivers the parcels that are held now, but none that those deliveries cause.
 func (n *Network) deliverHeld(from, to string) {
 	for range len(n.held) {
-		p := n.takeHeld(from, to)
+		p := n.dequeueHeld(from, to)
 		if p == nil {
 			return
 		}

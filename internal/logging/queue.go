@@ -1,4 +1,5 @@
-// Package logging connects a node to the logger of its user, which may block or belong to package slog.
+// Package logging connects a node to the logger of its user. A [Queue] protects the node from a logger
+// that blocks, and [NewSlogCore] adapts a handler of log/slog.
 package logging
 
 import (
@@ -13,60 +14,60 @@ import (
 )
 
 const (
-	maxLines = 1024        // that wait while the logger takes none
-	timeout  = time.Second // for the logger to take a line when all are to be written
+	maxLines     = 1024        // the capacity of a Queue
+	flushTimeout = time.Second // how long Flush waits for the logger to take a line
 )
 
-// Queue holds lines on their way to the user's logger. One goroutine writes them there, in order,
-// and exists only while there are any. So a sink that blocks holds up the log and nothing else.
+// Queue holds lines on their way to the user's logger. One goroutine writes them in order, and exists only
+// while there are any. So a blocked sink delays nothing but the log.
 type Queue struct {
 	errorOutput zapcore.WriteSyncer // for lines that cannot be written; nil: none is ever written
 	written     atomic.Uint64       // counts lines
-	batch       []queuedLine        // that the goroutine writes; only it uses this
+	batch       []queuedLine        // owned by the writing goroutine
 
 	mu      sync.Mutex // guards what follows
 	lines   []queuedLine
-	dropped int           // lines that found no room behind these
-	last    queuedLine    // the last of those
-	done    chan struct{} // closed when every line is written; nil: every line is
+	dropped int           // lines dropped after these, because the queue was full
+	last    queuedLine    // the last dropped line
+	done    chan struct{} // closed when every line is written; nil: the queue is idle
 }
 
-// queuedLine is a line, and the part of the user's logger that takes it.
+// queuedLine is a line, and the core of the user's logger that will write it.
 type queuedLine struct {
 	core   zapcore.Core
 	entry  zapcore.Entry
 	fields []zapcore.Field
 }
 
-// lineCore is the front of a Queue for a zap.Logger.
-type lineCore struct {
+// queueCore is a zapcore.Core that adds its lines to a Queue.
+type queueCore struct {
 	zapcore.Core
 	lines *Queue
 }
 
-// NewQueue returns a logger that never blocks, and the queue of its lines for the given one.
+// NewQueue returns a logger that never blocks, and the queue that passes its lines to logger.
 func NewQueue(logger *zap.Logger) (*zap.Logger, *Queue) {
-	l := new(Queue)
+	q := new(Queue)
 	if checked := logger.Check(zap.ErrorLevel, ""); checked != nil {
-		l.errorOutput = checked.ErrorOutput
+		q.errorOutput = checked.ErrorOutput
 	}
-	return logger.WithOptions(zap.WrapCore(func(core zapcore.Core) zapcore.Core { return lineCore{core, l} })), l
+	return logger.WithOptions(zap.WrapCore(func(core zapcore.Core) zapcore.Core { return queueCore{core, q} })), q
 }
 
-func (c lineCore) With(fields []zapcore.Field) zapcore.Core {
-	return lineCore{c.Core.With(fields), c.lines}
+func (c queueCore) With(fields []zapcore.Field) zapcore.Core {
+	return queueCore{c.Core.With(fields), c.lines}
 }
 
-// Check looks at the level alone. What else the user's logger goes by, as a sampler does, it is
-// asked when the line is written.
-func (c lineCore) Check(entry zapcore.Entry, checked *zapcore.CheckedEntry) *zapcore.CheckedEntry {
+// Check tests only the level. Other filters of the user's logger, such as a sampler, apply when the line
+// is written.
+func (c queueCore) Check(entry zapcore.Entry, checked *zapcore.CheckedEntry) *zapcore.CheckedEntry {
 	if !c.Enabled(entry.Level) {
 		return checked
 	}
 	return checked.AddCore(entry, c)
 }
 
-func (c lineCore) Write(entry zapcore.Entry, fields []zapcore.Field) error {
+func (c queueCore) Write(entry zapcore.Entry, fields []zapcore.Field) error {
 	c.lines.add(queuedLine{c.Core, entry, slices.Clone(fields)})
 	if entry.Level > zap.ErrorLevel { // the process may end with it
 		return c.Sync()
@@ -74,87 +75,86 @@ func (c lineCore) Write(entry zapcore.Entry, fields []zapcore.Field) error {
 	return nil
 }
 
-func (c lineCore) Sync() error {
+func (c queueCore) Sync() error {
 	if !c.lines.Flush() {
 		return errors.New("raft: the logger takes no lines")
 	}
 	return c.Core.Sync()
 }
 
-// add leaves a line for the goroutine, or counts it if too many wait.
-func (l *Queue) add(line queuedLine) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if len(l.lines) == maxLines {
-		l.dropped++
-		l.last = line
+// add queues a line, or counts it as dropped if the queue is full.
+func (q *Queue) add(line queuedLine) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if len(q.lines) == maxLines {
+		q.dropped++
+		q.last = line
 		return
 	}
-	l.lines = append(l.lines, line)
-	if l.done == nil {
-		l.done = make(chan struct{})
-		go l.write()
+	q.lines = append(q.lines, line)
+	if q.done == nil {
+		q.done = make(chan struct{})
+		go q.write()
 	}
 }
 
-// take has the goroutine go on with all lines that wait, and one about those that were dropped
-// behind them. It reports false if there are none.
-func (l *Queue) take() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if len(l.lines) == 0 {
-		close(l.done)
-		l.done = nil
+// nextBatch moves the queued lines to batch, followed by a warning if any were dropped. It reports false
+// if the queue is empty.
+func (q *Queue) nextBatch() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if len(q.lines) == 0 {
+		close(q.done)
+		q.done = nil
 		return false
 	}
-	l.batch, l.lines = l.lines, nil
-	if l.dropped > 0 {
-		about := zapcore.Entry{Level: zap.WarnLevel, Time: l.last.entry.Time, LoggerName: l.last.entry.LoggerName, Message: "drop log lines"}
+	q.batch, q.lines = q.lines, nil
+	if q.dropped > 0 {
+		warning := zapcore.Entry{Level: zap.WarnLevel, Time: q.last.entry.Time, LoggerName: q.last.entry.LoggerName, Message: "drop log lines"}
 		because := zap.String("because", "the logger did not take them in time")
-		l.batch = append(l.batch, queuedLine{l.last.core, about, []zapcore.Field{because, zap.Int("lines", l.dropped)}})
-		l.dropped, l.last = 0, queuedLine{}
+		q.batch = append(q.batch, queuedLine{q.last.core, warning, []zapcore.Field{because, zap.Int("lines", q.dropped)}})
+		q.dropped, q.last = 0, queuedLine{}
 	}
 	return true
 }
 
-// write is the goroutine. If the logger ends it, as a failing assertion of a test does, another
-// one goes on with the next line.
-func (l *Queue) write() {
+// write is the writing goroutine. If the logger exits it, as a failed test assertion does, a new one
+// continues with the next line.
+func (q *Queue) write() {
 	ended := false
 	defer func() {
 		if !ended {
-			go l.write()
+			go q.write()
 		}
 	}()
-	for len(l.batch) > 0 || l.take() {
-		line := l.batch[0]
-		l.batch = l.batch[1:]
+	for len(q.batch) > 0 || q.nextBatch() {
+		line := q.batch[0]
+		q.batch = q.batch[1:]
 		if checked := line.core.Check(line.entry, nil); checked != nil {
-			checked.ErrorOutput = l.errorOutput
+			checked.ErrorOutput = q.errorOutput
 			checked.Write(line.fields...)
 		}
-		l.written.Add(1)
+		q.written.Add(1)
 	}
 	ended = true
 }
 
-// Flush waits until every line is written, and gives up once the logger has taken none for
-// timeout.
-func (l *Queue) Flush() bool {
+// Flush waits until every line is written. It returns false if the logger takes no line for flushTimeout.
+func (q *Queue) Flush() bool {
 	for {
-		written := l.written.Load()
-		l.mu.Lock()
-		done := l.done
-		l.mu.Unlock()
+		written := q.written.Load()
+		q.mu.Lock()
+		done := q.done
+		q.mu.Unlock()
 		if done == nil {
 			return true
 		}
 		select {
 		case <-done:
 			return true
-		case <-time.After(timeout):
+		case <-time.After(flushTimeout):
 		}
-		if l.written.Load() == written {
+		if q.written.Load() == written {
 			return false
 		}
 	}

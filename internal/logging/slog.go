@@ -15,12 +15,12 @@ type slogCore struct{ handler slog.Handler }
 // NewSlogCore returns a core that gives every line to the handler.
 func NewSlogCore(handler slog.Handler) zapcore.Core { return slogCore{handler} }
 
-// levelOf returns the level of slog: zap's are the numbers from -1 for debug on, and slog's are the
-// same times four.
-func levelOf(level zapcore.Level) slog.Level { return slog.Level(4 * level) }
+// slogLevel converts a level. Those of zap count up from -1 for debug, and those of slog are four times as
+// large.
+func slogLevel(level zapcore.Level) slog.Level { return slog.Level(4 * level) }
 
 func (c slogCore) Enabled(level zapcore.Level) bool {
-	return c.handler.Enabled(context.Background(), levelOf(level))
+	return c.handler.Enabled(context.Background(), slogLevel(level))
 }
 
 func (c slogCore) With(fields []zapcore.Field) zapcore.Core {
@@ -49,11 +49,11 @@ func (c slogCore) Write(entry zapcore.Entry, fields []zapcore.Field) error {
 	if pc != 0 {
 		pc++ // slog wants a return address, and the PC of a runtime.Frame is one less
 	}
-	record := slog.NewRecord(entry.Time, levelOf(entry.Level), entry.Message, pc)
+	record := slog.NewRecord(entry.Time, slogLevel(entry.Level), entry.Message, pc)
 	if entry.LoggerName != "" {
 		record.AddAttrs(slog.String("logger", entry.LoggerName))
 	}
-	record.AddAttrs(nested(fields)...)
+	record.AddAttrs(nestedAttrs(fields)...)
 	if entry.Stack != "" {
 		record.AddAttrs(slog.String("stacktrace", entry.Stack))
 	}
@@ -62,11 +62,11 @@ func (c slogCore) Write(entry zapcore.Entry, fields []zapcore.Field) error {
 
 func (c slogCore) Sync() error { return nil }
 
-// nested returns attributes for fields. Those behind a namespace are a group.
-func nested(fields []zapcore.Field) []slog.Attr {
+// nestedAttrs converts fields to attributes. The fields after a namespace become a group.
+func nestedAttrs(fields []zapcore.Field) []slog.Attr {
 	attrs, rest := attrsOf(fields)
 	if len(rest) > 0 {
-		attrs = append(attrs, slog.Attr{Key: rest[0].Key, Value: slog.GroupValue(nested(rest[1:])...)})
+		attrs = append(attrs, slog.Attr{Key: rest[0].Key, Value: slog.GroupValue(nestedAttrs(rest[1:])...)})
 	}
 	return attrs
 }
@@ -77,24 +77,24 @@ func attrsOf(fields []zapcore.Field) (attrs []slog.Attr, rest []zapcore.Field) {
 		switch f.Type {
 		case zapcore.NamespaceType:
 			return attrs, fields[i:]
-		case zapcore.ErrorType: // as it is: a handler may look into it
+		case zapcore.ErrorType: // unconverted, so that a handler can inspect it
 			attrs = append(attrs, slog.Any(f.Key, f.Interface))
 		default:
 			encoder := zapcore.NewMapObjectEncoder()
 			f.AddTo(encoder)
-			attrs = append(attrs, group(encoder.Fields)...)
+			attrs = append(attrs, sortedAttrs(encoder.Fields)...)
 		}
 	}
 	return attrs, nil
 }
 
-// group returns attributes for what an encoder has gathered, sorted by key.
-func group(fields map[string]any) []slog.Attr {
+// sortedAttrs converts the fields of a map encoder to attributes, sorted by key.
+func sortedAttrs(fields map[string]any) []slog.Attr {
 	var attrs []slog.Attr
 	for _, key := range slices.Sorted(maps.Keys(fields)) {
 		value := slog.AnyValue(fields[key])
 		if object, ok := fields[key].(map[string]any); ok {
-			value = slog.GroupValue(group(object)...)
+			value = slog.GroupValue(sortedAttrs(object)...)
 		}
 		attrs = append(attrs, slog.Attr{Key: key, Value: value})
 	}

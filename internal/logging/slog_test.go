@@ -14,8 +14,8 @@ import (
 	"go.uber.org/zap/zapcore"
 )
 
-// written returns the lines that a function logs, as a JSON handler writes them.
-func written(t *testing.T, options *slog.HandlerOptions, write func(*zap.Logger)) []map[string]any {
+// loggedLines returns the lines that a function logs, as a JSON handler writes them.
+func loggedLines(t *testing.T, options *slog.HandlerOptions, write func(*zap.Logger)) []map[string]any {
 	var b bytes.Buffer
 	write(zap.New(NewSlogCore(slog.NewJSONHandler(&b, options)), zap.AddCaller()))
 	var lines []map[string]any
@@ -34,7 +34,7 @@ func TestFieldsArriveAsAttributes(t *testing.T) {
 		e.AddInt("a", 1)
 		return e.AddObject("c", zapcore.ObjectMarshalerFunc(func(e zapcore.ObjectEncoder) error { e.AddBool("d", true); return nil }))
 	})
-	lines := written(t, nil, func(l *zap.Logger) {
+	lines := loggedLines(t, nil, func(l *zap.Logger) {
 		l.Info("all kinds", zap.String("text", "a \"b\""), zap.Int("number", -5), zap.Uint64("large", 1<<63), zap.Bool("flag", true),
 			zap.Duration("took", 1500*time.Millisecond), zap.Error(errors.New("why")), zap.Stringer("address", netip.MustParseAddr("::1")),
 			zap.Strings("list", []string{"a", "b"}), zap.Object("object", object), zap.Skip())
@@ -47,7 +47,7 @@ func TestFieldsArriveAsAttributes(t *testing.T) {
 }
 
 func TestNamespacesAreGroups(t *testing.T) {
-	lines := written(t, nil, func(l *zap.Logger) {
+	lines := loggedLines(t, nil, func(l *zap.Logger) {
 		l = l.Named("raft").With(zap.String("node", "a"), zap.Namespace("outer"), zap.Int("one", 1))
 		l.Warn("nested", zap.Int("two", 2), zap.Namespace("inner"), zap.Int("three", 3))
 	})
@@ -58,7 +58,7 @@ func TestNamespacesAreGroups(t *testing.T) {
 }
 
 func TestLevelsAndCallersArrive(t *testing.T) {
-	lines := written(t, &slog.HandlerOptions{Level: slog.LevelDebug, AddSource: true}, func(l *zap.Logger) {
+	lines := loggedLines(t, &slog.HandlerOptions{Level: slog.LevelDebug, AddSource: true}, func(l *zap.Logger) {
 		for _, level := range []zapcore.Level{zap.DebugLevel, zap.InfoLevel, zap.WarnLevel, zap.ErrorLevel} {
 			l.Log(level, "line")
 		}
@@ -69,5 +69,5 @@ func TestLevelsAndCallersArrive(t *testing.T) {
 		require.Contains(t, line["source"].(map[string]any)["file"], "slog_test.go")
 	}
 	require.Equal(t, []any{"DEBUG", "INFO", "WARN", "ERROR"}, levels)
-	require.Empty(t, written(t, &slog.HandlerOptions{Level: slog.LevelError}, func(l *zap.Logger) { l.Warn("not wanted") }))
+	require.Empty(t, loggedLines(t, &slog.HandlerOptions{Level: slog.LevelError}, func(l *zap.Logger) { l.Warn("not wanted") }))
 }

@@ -35,8 +35,8 @@ func (h *Histogram) Read() (upTo [33]uint64, sum uint64) {
 	return upTo, h.sum.Load()
 }
 
-// Counter is for many goroutines that count millions of times a second. With a single number their
-// processors would spend half the time on passing its cache line around.
+// Counter is a striped counter, for many goroutines that count millions of times a second. With a single
+// number their processors would spend half the time passing its cache line around.
 type Counter struct {
 	stripes [64]struct {
 		atomic.Uint64
@@ -58,19 +58,19 @@ func (c *Counter) Load() (sum uint64) {
 	return sum
 }
 
-// Span times work of which one piece at a time is under way.
+// Span times a sequence of tasks, of which one runs at a time.
 type Span struct {
 	into  *Histogram
 	since time.Duration
 }
 
-// Begin ends the piece under way, and begins one that counts into a histogram, if that is not nil.
+// Begin ends the current task, and begins one that counts into a histogram, if that is not nil.
 func (s *Span) Begin(now time.Duration, into *Histogram) {
 	s.End(now)
 	s.into, s.since = into, now
 }
 
-// End ends the piece under way, if there is one.
+// End ends the current task, if there is one.
 func (s *Span) End(now time.Duration) {
 	if s.into != nil {
 		s.into.Time(now-s.since, 1)
@@ -84,7 +84,7 @@ type Stages struct {
 	Pending                            atomic.Int64 // commands that are appended and not applied
 
 	batches                     []batch
-	durable, committed, applied int // how many of the batches are
+	durable, committed, applied int // how many of the batches have reached each stage
 }
 
 type batch struct {
@@ -129,7 +129,7 @@ func (s *Stages) Reset() {
 	s.Pending.Store(0)
 }
 
-// Ages knows roughly since when a log has had its entries. One goroutine uses it.
+// Ages estimates how long a log has held its entries. It is not safe for concurrent use.
 type Ages struct{ samples []sample }
 
 type sample struct {

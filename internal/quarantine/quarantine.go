@@ -1,8 +1,9 @@
-// Package quarantine moves the log and the snapshots of a damaged data directory out of the way, so that a
-// node can begin there with a new disk. They stay inside the directory, which may be a mount point and
-// may have files of the application.
+// Package quarantine moves the log and the snapshots of a damaged data directory into a subdirectory, so
+// that the node can start there with a new disk. The files stay inside the directory, because it may be a
+// mount point and may hold files of the application.
 //
-// A ticket makes the move safe against crashes. It has what the node needs to return, and a CRC-32C of that:
+// A ticket file makes the move safe against crashes. It holds what the node needs to rejoin, and a CRC-32C
+// of that. Its name shows the progress:
 //
 //	repair.tmp     is being written, and nothing was moved
 //	repair.moving  the files are being moved, and [Resume] moves the rest
@@ -23,7 +24,7 @@ import (
 	"github.com/raft/raft/internal/wal"
 )
 
-// Name is that of the directory which gets the files, in place of those of an earlier move.
+// Name is the subdirectory that receives the files. They replace those of an earlier move.
 const Name = "damaged"
 
 const (
@@ -36,7 +37,7 @@ const (
 	maxTicketBytes = 1 << 20
 )
 
-// Move sets the data in dir aside, with a file that has the reason. The caller has locked dir.
+// Move quarantines the data in dir, and adds a file with the reason. The caller must hold the lock on dir.
 func Move(fs vfs.FS, dir string, ticket []byte, reason string) error {
 	if err := Check(fs, dir); err != nil {
 		return err
@@ -46,7 +47,7 @@ func Move(fs vfs.FS, dir string, ticket []byte, reason string) error {
 		return err
 	}
 	for _, old := range []string{to + snapshots, to} {
-		if err := each(fs, old, func(name string) error { return fs.Remove(old + "/" + name) }); err != nil {
+		if err := forEachFile(fs, old, func(name string) error { return fs.Remove(old + "/" + name) }); err != nil {
 			return err
 		}
 	}
@@ -62,19 +63,19 @@ func Move(fs vfs.FS, dir string, ticket []byte, reason string) error {
 	return moveFiles(fs, dir)
 }
 
-// Check returns an error if Move could not finish, as when the snapshots are a mount of their own. It
-// renames an empty file, because two mounts of one file system look alike and refuse that too.
+// Check returns an error if Move could not finish, as when the snapshots are on a separate mount. It
+// renames an empty file, because two mounts of one file system look alike but also refuse a rename.
 func Check(fs vfs.FS, dir string) error {
-	for _, below := range []string{snapshots, ""} {
-		from, to := dir+below, dir
+	for _, subdir := range []string{snapshots, ""} {
+		from, to := dir+subdir, dir
 		if names, err := list(fs, from); err != nil {
 			return err
 		} else if len(names) == 0 {
 			continue
 		}
-		for _, nearer := range []string{dir + "/" + Name, dir + "/" + Name + below} {
-			if _, err := fs.List(nearer); err == nil {
-				to = nearer
+		for _, existing := range []string{dir + "/" + Name, dir + "/" + Name + subdir} {
+			if _, err := fs.List(existing); err == nil {
+				to = existing
 			}
 		}
 		if err := tryRename(fs, from, to); err != nil {
@@ -94,22 +95,23 @@ func tryRename(fs vfs.FS, from, to string) error {
 		return err
 	}
 	if err := fs.Rename(source, target); err != nil {
-		return errors.Join(fmt.Errorf("the files of %s cannot be set aside, which needs the whole data directory on one mount: %w", from, err), fs.Remove(source))
+		err = fmt.Errorf("the files of %s cannot be set aside, which needs the whole data directory on one mount: %w", from, err)
+		return errors.Join(err, fs.Remove(source))
 	}
 	return fs.Remove(target)
 }
 
-// moveFiles moves what is left. The file that says that there was a log is the last by its name.
+// moveFiles moves the remaining files. The marker file of the log sorts last, so it moves last.
 func moveFiles(fs vfs.FS, dir string) error {
 	if err := fs.SyncDir(dir); err != nil {
 		return err
 	}
-	for _, below := range []string{snapshots, ""} {
-		from, to := dir+below, dir+"/"+Name+below
+	for _, subdir := range []string{snapshots, ""} {
+		from, to := dir+subdir, dir+"/"+Name+subdir
 		if err := fs.MkdirAll(to); err != nil {
 			return err
 		}
-		err := each(fs, from, func(name string) error {
+		err := forEachFile(fs, from, func(name string) error {
 			if from == dir && !wal.Owns(name) {
 				return nil
 			}
@@ -128,8 +130,8 @@ func moveFiles(fs vfs.FS, dir string) error {
 	return fs.SyncDir(dir)
 }
 
-// Resume completes a move that was interrupted, and returns the ticket, or nil if there is none. The
-// caller has not locked dir.
+// Resume completes an interrupted move, and returns the ticket, or nil if there is none. The caller must
+// not hold the lock on dir.
 func Resume(fs vfs.FS, dir string) (ticket []byte, err error) {
 	names, err := list(fs, dir)
 	if !slices.Contains(names, movingName) && !slices.Contains(names, ticketName) {
@@ -144,7 +146,7 @@ func Resume(fs vfs.FS, dir string) (ticket []byte, err error) {
 		err = moveFiles(fs, dir)
 	}
 	if err == nil {
-		err = fs.SyncDir(dir) // the last name of the ticket must be durable before the new disk is
+		err = fs.SyncDir(dir) // the final name of the ticket must be durable before the new disk is
 	}
 	if err != nil {
 		return nil, err
@@ -164,7 +166,7 @@ func Ticket(fs vfs.FS, dir string) (ticket []byte, isMoving bool, err error) {
 	return ticket, false, err
 }
 
-// Finish removes the ticket, because the node has returned.
+// Finish removes the ticket, once the node has rejoined.
 func Finish(fs vfs.FS, dir string) error {
 	if err := fs.Remove(dir + "/" + ticketName); err != nil {
 		return err
@@ -172,8 +174,8 @@ func Finish(fs vfs.FS, dir string) error {
 	return fs.SyncDir(dir)
 }
 
-// Record keeps a few bytes that say whose data dir holds, for when the log cannot tell. A crash may leave
-// them unreadable, until the next call.
+// Record stores a few bytes that identify the owner of dir, in case the log becomes unreadable. A crash
+// may leave them unreadable until the next call.
 func Record(fs vfs.FS, dir string, owner []byte) error {
 	if was, _ := Recorded(fs, dir); bytes.Equal(was, owner) {
 		return nil
@@ -191,7 +193,7 @@ func withChecksum(data []byte) []byte {
 	return binary.BigEndian.AppendUint32(slices.Clip(data), crc32c.Checksum(data))
 }
 
-// list takes a missing directory for an empty one.
+// list treats a missing directory as empty.
 func list(fs vfs.FS, dir string) ([]string, error) {
 	names, err := fs.List(dir)
 	if errors.Is(err, iofs.ErrNotExist) {
@@ -200,8 +202,8 @@ func list(fs vfs.FS, dir string) ([]string, error) {
 	return names, err
 }
 
-// each calls do for the files of a directory, and makes durable which are left.
-func each(fs vfs.FS, dir string, do func(name string) error) error {
+// forEachFile calls do for each file of a directory, and then syncs the directory.
+func forEachFile(fs vfs.FS, dir string, do func(name string) error) error {
 	names, err := list(fs, dir)
 	if names == nil {
 		return err

@@ -12,7 +12,7 @@ import (
 
 var data = []string{"0000000000000001.wal", "0000000000000002.wal", "begun", "snapshots/one.snap"}
 
-func filled(t *testing.T) *vfs.Memory {
+func newDataDir(t *testing.T) *vfs.Memory {
 	disk := vfs.NewMemory()
 	require.NoError(t, disk.MkdirAll("d/snapshots"))
 	require.NoError(t, disk.MkdirAll("d/damaged"))
@@ -22,13 +22,13 @@ func filled(t *testing.T) *vfs.Memory {
 	return disk
 }
 
-// After a crash at any operation all files are where they were, or all are set aside and there is a ticket.
+// After a crash at any operation, either no file has moved, or all have and there is a ticket.
 func TestMoveIsAllOrNothing(t *testing.T) {
 	outcomes := map[string]int{}
 	for operations, ended := 0, false; !ended; operations++ {
-		disk := filled(t)
+		disk := newDataDir(t)
 		disk.FailAfter(disk.Operations() + operations)
-		ended = Move(disk, "d", []byte("ticket"), "rot") == nil && operations > 0
+		ended = Move(disk, "d", []byte("ticket"), "corrupt") == nil && operations > 0
 		for seed := range uint64(40) {
 			after := disk.CrashClone(vfs.CrashMode(seed%5), seed)
 			ticket, err := Resume(after, "d")
@@ -50,10 +50,10 @@ func TestMoveIsAllOrNothing(t *testing.T) {
 	require.Len(t, outcomes, 2)
 }
 
-func TestTicketIsCheckedAndEnds(t *testing.T) {
-	disk := filled(t)
-	require.NoError(t, Move(disk, "d", []byte("ticket"), "rot"))
-	require.Equal(t, "rot\n", string(disk.Files()["d/damaged/REASON"]))
+func TestTicketIsCheckedAndRemoved(t *testing.T) {
+	disk := newDataDir(t)
+	require.NoError(t, Move(disk, "d", []byte("ticket"), "corrupt"))
+	require.Equal(t, "corrupt\n", string(disk.Files()["d/damaged/REASON"]))
 	require.NoError(t, disk.Corrupt("d/repair", 2, 1))
 	_, err := Resume(disk, "d")
 	require.ErrorAs(t, err, new(*vfs.CorruptError))
@@ -66,7 +66,7 @@ func TestTicketIsCheckedAndEnds(t *testing.T) {
 func TestMoveAcrossMountsIsRefusedBeforeItBegins(t *testing.T) {
 	crossDevice := errors.New("invalid cross-device link")
 	for _, mount := range []string{"d/snapshots/", "d/damaged/"} {
-		disk := filled(t)
+		disk := newDataDir(t)
 		before := disk.Files()
 		disk.Inject(func(op vfs.Op) error {
 			if op.Kind == vfs.OpRename && strings.HasPrefix(op.Name, mount) != strings.HasPrefix(op.To, mount) {
@@ -74,7 +74,7 @@ func TestMoveAcrossMountsIsRefusedBeforeItBegins(t *testing.T) {
 			}
 			return nil
 		})
-		err := Move(disk, "d", []byte("ticket"), "rot")
+		err := Move(disk, "d", []byte("ticket"), "corrupt")
 		require.ErrorIs(t, err, crossDevice)
 		require.ErrorContains(t, err, "one mount")
 		require.Equal(t, before, disk.Files())

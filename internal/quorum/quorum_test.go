@@ -24,8 +24,8 @@ func eachAssignment(n, limit int, f func([]uint64)) {
 	fill(0)
 }
 
-// reachedByCounting is the brute-force twin: the largest value that more than half
-// of the voters have reached, and of those of a second list too, unless it is empty.
+// reachedByCounting is the brute-force reference. It returns the largest value that more than half of
+// incoming have reached, and of outgoing too unless that is empty.
 func reachedByCounting(incoming, outgoing []uint64) uint64 {
 	best := uint64(0)
 	for _, candidate := range slices.Concat(incoming, outgoing) {
@@ -57,7 +57,7 @@ func TestReachedAgreesWithCounting(t *testing.T) {
 			got := Reached(slices.Clone(values))
 			joint := ReachedByBoth(slices.Clone(values), nil)
 			if got != want || joint != want {
-				t.Fatalf("Reached(%v) = %d, and with nobody left %d, counting says %d", values, got, joint, want)
+				t.Fatalf("Reached(%v) = %d, and with no outgoing voters %d, counting says %d", values, got, joint, want)
 			}
 		})
 	}
@@ -73,7 +73,7 @@ func TestReachedByBothAgreesWithCounting(t *testing.T) {
 			limit = 2
 		}
 		for entering := 1; entering <= voters; entering++ {
-			for first := 0; first <= entering; first++ { // of the voters that are left
+			for first := 0; first <= entering; first++ { // the first outgoing voter
 				if first == voters {
 					continue
 				}
@@ -91,23 +91,22 @@ func TestReachedByBothAgreesWithCounting(t *testing.T) {
 	require.Greater(t, cases, 50_000)
 }
 
-func TestTwoMajoritiesAlwaysMeet(t *testing.T) {
+func TestMajoritiesIntersect(t *testing.T) {
 	for n := 1; n <= 9; n++ {
 		require.Greater(t, 2*Majority(n), n, "two majorities of %d voters share one", n)
 		require.LessOrEqual(t, Majority(n), n)
 	}
 }
 
-// Why a joint phase is safe (thesis §4.3): who decides in it shares a voter with
-// whoever decides in the configuration before, and in the one after. With one voter
-// more or less this holds without one (§4.1).
-func TestJointMajoritiesMeetThoseBeforeAndAfter(t *testing.T) {
+// A joint phase is safe because its quorums intersect those of the old and of the new configuration
+// (thesis §4.3). A change of a single voter needs no joint phase for that (§4.1).
+func TestJointQuorumsIntersectOldAndNew(t *testing.T) {
 	const voters = 6
-	of := func(set, voter int) uint64 { return uint64(set >> voter & 1) }
+	bit := func(set, voter int) uint64 { return uint64(set >> voter & 1) }
 	votes := func(yes, members int) (values []uint64) {
 		for v := range voters {
-			if of(members, v) == 1 {
-				values = append(values, of(yes, v))
+			if bit(members, v) == 1 {
+				values = append(values, bit(yes, v))
 			}
 		}
 		return values
@@ -115,7 +114,7 @@ func TestJointMajoritiesMeetThoseBeforeAndAfter(t *testing.T) {
 	for before := 1; before < 1<<voters; before++ {
 		for after := 1; after < 1<<voters; after++ {
 			for yes := range 1 << voters {
-				no := ^yes // whoever is not among them decides otherwise
+				no := ^yes // all other voters disagree
 				joint := ReachedByBoth(votes(yes, after), votes(yes, before)) == 1
 				if joint && (Reached(votes(no, before)) == 1 || Reached(votes(no, after)) == 1) {
 					t.Fatalf("of %06b before and %06b after, %06b decide alone, and so do all others", before, after, yes)

@@ -12,9 +12,9 @@ import (
 	"github.com/raft/raft/internal/wire"
 )
 
-// adopt makes Close close the socket. It fails if the transport is closed or has too many
-// inbound connections.
-func (t *Transport) adopt(socket net.Conn, inbound bool) error {
+// track registers a socket for Close to close. It fails if the transport is closed or has too many inbound
+// connections.
+func (t *Transport) track(socket net.Conn, inbound bool) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.closed {
@@ -30,7 +30,7 @@ func (t *Transport) adopt(socket net.Conn, inbound bool) error {
 	return nil
 }
 
-// discard closes a socket, adopted or not.
+// discard closes a socket, tracked or not.
 func (t *Transport) discard(socket net.Conn) {
 	socket.Close()
 	t.mu.Lock()
@@ -63,7 +63,7 @@ func (t *Transport) accept(listener net.Listener, service *service) {
 			continue
 		}
 		pause = 5 * time.Millisecond
-		if err := t.adopt(socket, true); err != nil {
+		if err := t.track(socket, true); err != nil {
 			t.stats.handshakesRefused.Add(1)
 			t.report(remoteHost(socket), "refused a connection", zap.Stringer("remote", socket.RemoteAddr()), zap.Error(err))
 			socket.Close()
@@ -100,7 +100,7 @@ func (t *Transport) serve(socket net.Conn, service *service) {
 	t.served[c] = struct{}{}
 	t.mu.Unlock()
 	err = c.serve(service.handler)
-	isSilent := !c.isHungUp()
+	isSilent := !c.isClosedByPeer()
 	t.mu.Lock()
 	delete(t.served, c)
 	if link := t.links[linkKey{c.peer, wire.PurposeControl}]; link != nil {

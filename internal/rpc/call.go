@@ -65,15 +65,15 @@ type pendingCall struct {
 	kind     uint64
 	response Message
 
-	// Of Call: done is closed once err is set.
+	// For Call: done is closed once err is set.
 	done chan struct{}
 	err  error
 
-	// Of Start: notify is called, at the latest soon after the deadline.
+	// For Start: notify is called, at the latest soon after the deadline.
 	notify   func(error)
 	deadline time.Time
 
-	// Of Stream.Send: position counts the requests of the stream.
+	// For Stream.Send: position counts the requests of the stream.
 	stream   *Stream
 	position uint64
 }
@@ -134,16 +134,16 @@ func (c *conn) call(ctx context.Context, kind uint64, request, response Message,
 		<-call.done
 		return call.err
 	default:
-		return c.givenUp(call, ctx.Err())
+		return c.timeoutError(call, ctx.Err())
 	}
 }
 
-// givenUp returns the error of a call whose time is over.
-func (c *conn) givenUp(call *pendingCall, why error) error {
+// timeoutError returns the error of a call whose context or deadline has ended.
+func (c *conn) timeoutError(call *pendingCall, cause error) error {
 	if call.state.CompareAndSwap(callQueued, callDropped) {
-		return c.transport.errs.NotSent(c.peer, c.address, fmt.Errorf("not sent yet: %w", why))
+		return c.transport.errs.NotSent(c.peer, c.address, fmt.Errorf("not sent yet: %w", cause))
 	}
-	return fmt.Errorf("raft: no response from %s at %s: %w", c.peer, c.address, why)
+	return fmt.Errorf("raft: no response from %s at %s: %w", c.peer, c.address, cause)
 }
 
 // receiveResponse ends the call that a response belongs to. It drops the response if that
@@ -221,7 +221,7 @@ func (c *conn) end() {
 		}
 	}
 	for stream := range streams {
-		stream.shut(c.transport.errs.Lost(fmt.Sprintf("connection to %s at %s broke", c.peer, c.address), cause))
+		stream.fail(c.transport.errs.Lost(fmt.Sprintf("connection to %s at %s broke", c.peer, c.address), cause))
 	}
 }
 
@@ -266,6 +266,6 @@ func (c *conn) expire() {
 	}
 	c.mu.Unlock()
 	for _, call := range late {
-		call.finish(c.givenUp(call, context.DeadlineExceeded))
+		call.finish(c.timeoutError(call, context.DeadlineExceeded))
 	}
 }

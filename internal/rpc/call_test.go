@@ -24,41 +24,41 @@ func TestHungHandler(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const timeout = 500 * time.Millisecond
 		a, b, _ := startPipePair(t, timeout, timeout)
-		a.contact(t, b)
-		b.handler.ask = func(ctx context.Context, _ *note) (*note, error) {
+		a.connectBoth(t, b)
+		b.handler.forward = func(ctx context.Context, _ *testMessage) (*testMessage, error) {
 			<-ctx.Done()
 			return nil, ctx.Err()
 		}
 		start := time.Now()
 		ctx, cancel := context.WithTimeout(context.Background(), timeout)
 		defer cancel()
-		_, err := a.call(ctx, b.local.ID, kindAsk, note{})
+		_, err := a.call(ctx, b.local.ID, kindForward, testMessage{})
 		assert.ErrorIs(t, err, context.DeadlineExceeded)
 		assert.NotErrorIs(t, err, errNotSent)
 		assert.Equal(t, timeout, time.Since(start))
-		assert.NoError(t, a.beat(t, b))
+		assert.NoError(t, a.heartbeat(t, b))
 		assert.EqualValues(t, 2, a.Stats().Dialed, "no connection broke")
 	})
 }
 
-// Forwards that hang do not hold up heartbeats; too many are refused, not queued.
+// Hung forwarded calls do not delay heartbeats. Calls beyond the bound are refused, not queued.
 func TestHandlersAreBounded(t *testing.T) {
 	a, b := startPair(t, 5*time.Second)
 	var running atomic.Int32
 	release := make(chan bool)
-	b.handler.ask = func(ctx context.Context, _ *note) (*note, error) {
+	b.handler.forward = func(ctx context.Context, _ *testMessage) (*testMessage, error) {
 		running.Add(1)
 		select {
 		case <-release:
 		case <-ctx.Done():
 		}
-		return new(note), nil
+		return new(testMessage), nil
 	}
 	var overloaded atomic.Int32
 	var calls sync.WaitGroup
 	for range maxForwardCalls + 10 {
 		calls.Go(func() {
-			_, err := a.call(testenv.Context(t), b.local.ID, kindAsk, note{})
+			_, err := a.call(testenv.Context(t), b.local.ID, kindForward, testMessage{})
 			if errors.Is(err, errOverloaded) {
 				overloaded.Add(1)
 			} else {
@@ -67,23 +67,23 @@ func TestHandlersAreBounded(t *testing.T) {
 		})
 	}
 	eventually(t, func() bool { return running.Load() == maxForwardCalls && overloaded.Load() == 10 }, "the bound")
-	assert.NoError(t, a.beat(t, b))
+	assert.NoError(t, a.heartbeat(t, b))
 	close(release)
 	calls.Wait()
 	assert.EqualValues(t, 10, b.Stats().Overloaded)
 }
 
-// What an old connection still held is not sent again on a new one.
+// Requests queued on a broken connection are not sent again on a new one.
 func TestN10NothingIsResent(t *testing.T) {
 	a, b := startPair(t, time.Second)
 	proxy := throughProxy(t, a, b)
 	var mu sync.Mutex
 	seen := make(map[uint64]int)
-	b.handler.begin = func(r *note, respond func(*note, error)) {
+	b.handler.begin = func(r *testMessage, respond func(*testMessage, error)) {
 		mu.Lock()
 		seen[r.Number]++
 		mu.Unlock()
-		respond(&note{Number: r.Number}, nil)
+		respond(&testMessage{Number: r.Number}, nil)
 	}
 	stream := a.open(b.local.ID)
 	stream.send(1, 1)
@@ -106,16 +106,16 @@ func TestN10NothingIsResent(t *testing.T) {
 }
 
 // A request counts as not sent only if it certainly was not.
-func TestNotSentOnlyIfNotHandedOver(t *testing.T) {
-	a, b := startPair(t, 20*time.Second, func(o *Options) { o.SendQueue = 1 << 20 }) // a busy machine must not end the connection before the test does
+func TestNotSentOnlyIfNeverWritten(t *testing.T) {
+	a, b := startPair(t, 20*time.Second, func(o *Options) { o.SendQueue = 1 << 20 }) // so that a busy machine does not end the connection
 	proxy := throughProxy(t, a, b)
-	b.handler.upload = func(ctx context.Context, r *note) (*note, error) {
+	b.handler.upload = func(ctx context.Context, r *testMessage) (*testMessage, error) {
 		if len(r.Data) > 10 {
 			<-ctx.Done()
 		}
-		return new(note), nil
+		return new(testMessage), nil
 	}
-	require.NoError(t, a.upload(t, b, note{}))
+	require.NoError(t, a.upload(t, b, testMessage{}))
 	proxy.each(func(link *proxyLink) { link.stalled.Store(true) })
 	c := a.connection(t, b, wire.PurposeBulk)
 	queue := func() (frames, bytes int) {
@@ -123,16 +123,16 @@ func TestNotSentOnlyIfNotHandedOver(t *testing.T) {
 		defer c.mu.Unlock()
 		return len(c.queue), c.queued
 	}
-	eventually(t, func() bool { _, bytes := queue(); return bytes == 0 }, "the writer to settle")
+	eventually(t, func() bool { _, bytes := queue(); return bytes == 0 }, "the writer to become idle")
 
 	sent := make(chan error, 1)
-	go func() { // more than the system takes at once: the writer gets stuck in it
-		sent <- a.upload(t, b, note{Data: make([]byte, 32<<20)})
+	go func() { // more than the socket buffers hold, so the writer blocks
+		sent <- a.upload(t, b, testMessage{Data: make([]byte, 32<<20)})
 	}()
 	eventually(t, func() bool { frames, bytes := queue(); return frames == 0 && bytes > 1<<20 }, "the writer to take it")
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 	defer cancel()
-	_, err := a.call(ctx, b.local.ID, kindUpload, note{})
+	_, err := a.call(ctx, b.local.ID, kindUpload, testMessage{})
 	assert.ErrorIs(t, err, errNotSent, "the queue is full")
 	stream := a.open(b.local.ID)
 	require.True(t, stream.send(1, 1<<20), "one always fits")
@@ -147,19 +147,19 @@ func TestNotSentOnlyIfNotHandedOver(t *testing.T) {
 	assert.Error(t, testenv.Await(t, stream.closed, "the end of the stream"))
 }
 
-// What is wrong with one request says nothing about those that share its
-// connection: the peer may be working on them.
+// The error that breaks a connection says nothing about the other requests on it. The peer may be working
+// on them.
 func TestCauseOfABreakIsNotTheOutcomeOfOthers(t *testing.T) {
 	a, b := startPair(t, 20*time.Second)
 	entered := make(chan bool, 2)
-	b.handler.upload = func(ctx context.Context, _ *note) (*note, error) {
+	b.handler.upload = func(ctx context.Context, _ *testMessage) (*testMessage, error) {
 		entered <- true
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}
-	b.handler.begin = func(*note, func(*note, error)) { entered <- true }
+	b.handler.begin = func(*testMessage, func(*testMessage, error)) { entered <- true }
 	called := make(chan error, 1)
-	go func() { called <- a.upload(t, b, note{}) }()
+	go func() { called <- a.upload(t, b, testMessage{}) }()
 	stream := a.open(b.local.ID)
 	require.True(t, stream.send(1, 1))
 	testenv.Await(t, entered, "the first request")
@@ -171,20 +171,20 @@ func TestCauseOfABreakIsNotTheOutcomeOfOthers(t *testing.T) {
 		assert.NotErrorIs(t, err, errNotSent)
 		assert.ErrorContains(t, err, "a third request")
 	}
-	// While there is no connection nothing is handed over, whatever became of others.
-	err := c.call(testenv.Context(t), kindBeat, new(note), new(note), 0)
+	// A request on the broken connection is certainly not sent.
+	err := c.call(testenv.Context(t), kindHeartbeat, new(testMessage), new(testMessage), 0)
 	assert.ErrorIs(t, err, errNotSent)
 	assert.ErrorContains(t, err, "a third request")
 }
 
-// A started call needs no goroutine that waits for it, once there is a connection. It ends exactly once: with its answer,
-// when that does not come in time, or with the connection.
+// Start needs an existing connection, and no waiting goroutine. The call ends exactly once: with its
+// answer, at its timeout, or with the connection.
 func TestCallsWithoutGoroutines(t *testing.T) {
 	t.Parallel()
-	for name, kind := range map[string]uint64{"urgent": kindBeat, "forwarded": kindAsk} {
+	for name, kind := range map[string]uint64{"urgent": kindHeartbeat, "forwarded": kindForward} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			a, b := startPair(t, 4*time.Second) // so long that no load breaks the connection, and so short that what is late is soon noticed
+			a, b := startPair(t, 4*time.Second) // long enough that load breaks no connection
 			entered := make(chan bool, 1)
 			var hang atomic.Bool
 			enter := func(ctx context.Context) {
@@ -193,29 +193,29 @@ func TestCallsWithoutGoroutines(t *testing.T) {
 					<-ctx.Done()
 				}
 			}
-			b.handler.beat = func(ctx context.Context, r *note) (*note, error) {
+			b.handler.heartbeat = func(ctx context.Context, r *testMessage) (*testMessage, error) {
 				enter(ctx)
-				return &note{Number: r.Number}, nil
+				return &testMessage{Number: r.Number}, nil
 			}
-			b.handler.ask = b.handler.beat
-			_, started := a.start(b, kind, time.Second, note{Number: 7})
+			b.handler.forward = b.handler.heartbeat
+			_, started := a.start(b, kind, time.Second, testMessage{Number: 7})
 			require.False(t, started, "there is no connection")
-			require.NoError(t, a.beat(t, b))
-			ended, started := a.start(b, kind, 20*time.Second, note{Number: 7})
+			require.NoError(t, a.heartbeat(t, b))
+			ended, started := a.start(b, kind, 20*time.Second, testMessage{Number: 7})
 			require.True(t, started)
 			require.NoError(t, testenv.Await(t, ended, "the answer"))
 
 			hang.Store(true)
-			later, started := a.start(b, kind, 400*time.Millisecond, note{Number: 7})
+			later, started := a.start(b, kind, 400*time.Millisecond, testMessage{Number: 7})
 			require.True(t, started)
 			testenv.Await(t, entered, "the call that hangs")
-			late, started := a.start(b, kind, 100*time.Millisecond, note{Number: 7})
+			late, started := a.start(b, kind, 100*time.Millisecond, testMessage{Number: 7})
 			require.True(t, started)
 			testenv.Await(t, entered, "the other call that hangs")
-			require.ErrorIs(t, testenv.Await(t, late, "the end of its time"), context.DeadlineExceeded)
-			require.ErrorIs(t, testenv.Await(t, later, "the end of its time, too"), context.DeadlineExceeded)
+			require.ErrorIs(t, testenv.Await(t, late, "the timeout"), context.DeadlineExceeded)
+			require.ErrorIs(t, testenv.Await(t, later, "the second timeout"), context.DeadlineExceeded)
 
-			lost, started := a.start(b, kind, time.Hour, note{Number: 7})
+			lost, started := a.start(b, kind, time.Hour, testMessage{Number: 7})
 			require.True(t, started)
 			testenv.Await(t, entered, "the call that hangs, too")
 			a.connection(t, b, wire.PurposeControl).fail(errQueueFull)
@@ -229,25 +229,26 @@ func TestCallsWithoutGoroutines(t *testing.T) {
 	}
 }
 
-// The end of a transport waits for those that it tells that their time is over.
-func TestCloseWaitsForTheTold(t *testing.T) {
+// Close waits for the callbacks of calls that have timed out.
+func TestCloseWaitsForTimeoutCallbacks(t *testing.T) {
 	t.Parallel()
 	a, b := startPair(t, 4*time.Second)
-	b.handler.beat = func(ctx context.Context, r *note) (*note, error) {
+	b.handler.heartbeat = func(ctx context.Context, r *testMessage) (*testMessage, error) {
 		if r.Number == 9 {
 			<-ctx.Done()
 		}
-		return new(note), nil
+		return new(testMessage), nil
 	}
-	require.NoError(t, a.beat(t, b))
+	require.NoError(t, a.heartbeat(t, b))
 	entered, stop := make(chan bool), make(chan bool)
 	var left atomic.Bool
-	require.True(t, a.Start(Call{Peer: b.local.ID, Kind: kindBeat, Request: &note{From: "a", Number: 9}, Response: new(note)}, time.Millisecond, func(error) {
+	call := Call{Peer: b.local.ID, Kind: kindHeartbeat, Request: &testMessage{From: "a", Number: 9}, Response: new(testMessage)}
+	require.True(t, a.Start(call, time.Millisecond, func(error) {
 		close(entered)
 		<-stop
 		left.Store(true)
 	}))
-	testenv.Await(t, entered, "the end of its time")
+	testenv.Await(t, entered, "the timeout")
 	closed := make(chan error, 1)
 	go func() {
 		err := a.Close()
@@ -256,13 +257,13 @@ func TestCloseWaitsForTheTold(t *testing.T) {
 	}()
 	select {
 	case <-closed:
-	case <-time.After(50 * time.Millisecond): // time enough for one that does not wait
+	case <-time.After(50 * time.Millisecond): // enough for a Close that does not wait
 	}
 	close(stop)
 	require.NoError(t, testenv.Await(t, closed, "the end of the transport"))
 }
 
-// A peer's error and nonsense in place of a response.
+// The peer answers with an error, or with an invalid response.
 func TestBadResponses(t *testing.T) {
 	a, _ := startPair(t, time.Second)
 	for name, test := range map[string]struct {
@@ -276,20 +277,20 @@ func TestBadResponses(t *testing.T) {
 		"unknown code": {kindError, "\x92\xcd\x10\x10\xa2no", nil, false},
 		"huge code":    {kindError, "\x92\xce\x00\x01\x00\x02\xa2no", nil, false},
 		"no error":     {kindError, "\x90", errInvalid, true},
-		"other kind":   {kindBeat + kindResponse, "\x90", errInvalid, true},
-		"nil fields":   {kindBeat + kindResponse, "\x93\xc0\xc0\xc0", errInvalid, true},
+		"other kind":   {kindHeartbeat + kindResponse, "\x90", errInvalid, true},
+		"nil fields":   {kindHeartbeat + kindResponse, "\x93\xc0\xc0\xc0", errInvalid, true},
 	} {
 		ended := make(chan error, 1)
-		a.callsRaw(t, func(conn net.Conn, r *bufio.Reader) {
+		a.serveRaw(t, func(conn net.Conn, r *bufio.Reader) {
 			conn.Write((&wire.Welcome{Version: 1}).Append(nil))
 			body, _, _ := wire.ReadFrame(r, &wire.Gate{})
 			_, id, _, _ := wire.ParseBody(body)
-			conn.Write(rawFrame(t, kindBeat+kindResponse, id+1, []byte{0x90})) // nobody waits for this
+			conn.Write(rawFrame(t, kindHeartbeat+kindResponse, id+1, []byte{0x90})) // no call has this id
 			conn.Write(rawFrame(t, test.kind, id, []byte(test.message)))
 			_, err := io.Copy(io.Discard, r)
 			ended <- err
 		})
-		_, err := a.call(testenv.Context(t), "raw", kindBeat, note{})
+		_, err := a.call(testenv.Context(t), "raw", kindHeartbeat, testMessage{})
 		require.Error(t, err, name)
 		if test.is != nil {
 			assert.ErrorIs(t, err, test.is, name)
@@ -303,11 +304,10 @@ func TestBadResponses(t *testing.T) {
 	}
 }
 
-// A peer that answers the appends of a stream out of order mixes them up: nothing
-// that it says counts.
+// Answers out of order break the stream, and none is delivered.
 func TestAnswersOutOfOrder(t *testing.T) {
 	a, _ := startPair(t, time.Second)
-	a.callsRaw(t, func(conn net.Conn, r *bufio.Reader) {
+	a.serveRaw(t, func(conn net.Conn, r *bufio.Reader) {
 		conn.Write((&wire.Welcome{Version: 1}).Append(nil))
 		var ids []uint64
 		for range 2 {
@@ -315,7 +315,7 @@ func TestAnswersOutOfOrder(t *testing.T) {
 			_, id, _, _ := wire.ParseBody(body)
 			ids = append(ids, id)
 		}
-		answer, _ := new(note).AppendBinary(nil)
+		answer, _ := new(testMessage).AppendBinary(nil)
 		for _, id := range []uint64{ids[1], ids[0]} {
 			conn.Write(rawFrame(t, kindStream+kindResponse, id, answer))
 		}
@@ -330,22 +330,22 @@ func TestAnswersOutOfOrder(t *testing.T) {
 	assert.Empty(t, stream.responses)
 }
 
-// Answers count as received until they are decoded, and no longer.
-func TestLargeAnswersGiveBackTheirRoom(t *testing.T) {
+// Responses take from the receive budget only until they are decoded.
+func TestLargeResponsesReleaseTheBudget(t *testing.T) {
 	t.Parallel()
 	a, b := startPair(t, 20*time.Second)
-	b.handler.ask = func(context.Context, *note) (*note, error) {
-		return &note{Data: make([]byte, 2*smallFrame)}, nil
+	b.handler.forward = func(context.Context, *testMessage) (*testMessage, error) {
+		return &testMessage{Data: make([]byte, 2*smallFrame)}, nil
 	}
 	for range 10 {
-		response, err := a.call(testenv.Context(t), b.local.ID, kindAsk, note{})
+		response, err := a.call(testenv.Context(t), b.local.ID, kindForward, testMessage{})
 		require.NoError(t, err)
 		require.Len(t, response.Data, 2*smallFrame)
 	}
 	eventually(t, func() bool { return a.budget.Used() == 0 }, "all to be given back")
 }
 
-// What a closed stream has left in the queue of a connection takes no room there.
+// The queued requests of a closed stream free their room in the queue of the connection.
 func TestClosedStreamsLeaveTheQueue(t *testing.T) {
 	t.Parallel()
 	a, b := startPair(t, 20*time.Second)

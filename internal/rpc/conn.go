@@ -17,12 +17,11 @@ import (
 	"github.com/raft/raft/internal/wire"
 )
 
-// The kinds of frames, beside those of requests and of the handshake. The numbers are
-// part of the protocol. Requests go from the side that dialed to the side that accepted.
-// A response has the id of its request, and its kind plus kindResponse. An error has the
-// id and [code, text].
+// The kinds of frames, other than those of requests and of the handshake. The numbers are part of the
+// protocol. Requests go from the side that dialed to the side that accepted. A response has the id of its
+// request, and its kind plus kindResponse. An error has the id and [code, text].
 const (
-	kindAlive    = 0  // sent if nothing else was for a while
+	kindAlive    = 0  // a keep-alive, sent on an idle connection
 	kindIdentify = 30 // a request for the incarnation of the peer, which this package answers
 	kindResponse = 32
 	kindError    = 64
@@ -48,9 +47,9 @@ const (
 
 	maxErrorText = 1 << 10
 
-	// leastTimeout replaces shorter timeouts where silence is concerned. Otherwise a
-	// peer could make this node send without a pause.
-	leastTimeout = 50 * time.Millisecond
+	// minTimeout is the lower bound of timeouts for idle connections. Without it a peer could make this
+	// node send keep-alives without a pause.
+	minTimeout = 50 * time.Millisecond
 
 	// The bounds of requests that one connection may have running at once, by class.
 	maxUrgentCalls  = 64
@@ -71,20 +70,20 @@ var (
 // wake-up.
 type conn struct {
 	// Immutable after newConn.
-	transport *Transport
-	socket    net.Conn // read and written
-	raw       net.Conn // the one to close: below TLS, whose Close may wait to write
-	reader    *bufio.Reader
-	peer      string
-	address   string
-	bulk      bool
-	pace      time.Duration   // something is written at least this often
-	inbound   bool            // set by serve
-	ctx       context.Context // of handlers; ends when the connection breaks
-	cancel    context.CancelFunc
-	heard     atomic.Bool // a frame has arrived
-	wake      chan struct{}
-	ended     chan struct{} // closed once it is broken and has delivered all that it read
+	transport   *Transport
+	socket      net.Conn // read and written
+	raw         net.Conn // below TLS, whose Close may block on a write; this is the one to close
+	reader      *bufio.Reader
+	peer        string
+	address     string
+	bulk        bool
+	maxIdle     time.Duration   // something is written at least this often
+	inbound     bool            // set by serve
+	ctx         context.Context // of handlers; ends when the connection breaks
+	cancel      context.CancelFunc
+	hasReceived atomic.Bool // a frame has arrived
+	wake        chan struct{}
+	ended       chan struct{} // closed once it is broken and has delivered all that it read
 
 	// Inbound only.
 	handlers sync.WaitGroup
@@ -93,7 +92,7 @@ type conn struct {
 	mu      sync.Mutex // guards what follows; never held across I/O, encoding or callbacks
 	queue   []outgoing
 	queued  int         // bytes, from here until they are written
-	writing bool        // frames is in use
+	writing bool        // the frame writer is claimed
 	quiet   bool        // nothing was written since keepAlive
 	frames  frameWriter // belongs to the goroutine that has set writing
 	failure error       // why it broke; nil while it works
@@ -111,10 +110,10 @@ type conn struct {
 func newConn(t *Transport, socket, raw net.Conn, reader *bufio.Reader, purpose, peerTimeout uint64) *conn {
 	c := &conn{
 		transport: t, socket: socket, raw: raw, reader: reader,
-		bulk:  purpose == wire.PurposeBulk,
-		pace:  keepAlivePace(t.options.Timeout, peerTimeout),
-		wake:  make(chan struct{}, 1),
-		ended: make(chan struct{}),
+		bulk:    purpose == wire.PurposeBulk,
+		maxIdle: keepAliveInterval(t.options.Timeout, peerTimeout),
+		wake:    make(chan struct{}, 1),
+		ended:   make(chan struct{}),
 		bounds: [...]callBound{
 			Urgent:    {maxCalls: maxUrgentCalls},
 			Bulk:      {maxCalls: maxBulkCalls},
@@ -127,20 +126,20 @@ func newConn(t *Transport, socket, raw net.Conn, reader *bufio.Reader, purpose, 
 	c.frames.conn = c
 	direct := sockets.NewDirectWriter(socket)
 	// The race detector does not understand vectored writes, and reports false races.
-	c.frames.socket = direct != nil && !sockets.RaceDetection
-	if !c.bulk && socket.SetWriteDeadline(time.Time{}) == nil { // clears that of the handshake
+	c.frames.isSocket = direct != nil && !sockets.RaceDetection
+	if !c.bulk && socket.SetWriteDeadline(time.Time{}) == nil { // clears the deadline of the handshake
 		c.frames.direct = direct
 	}
 	return c
 }
 
-// keepAlivePace is half of the shorter timeout. The side with that timeout gives up a
-// connection after a silence of one and a half of it.
-func keepAlivePace(own time.Duration, peer uint64) time.Duration {
+// keepAliveInterval returns half of the shorter timeout. The side with that timeout closes a connection
+// that is silent for one and a half timeouts.
+func keepAliveInterval(own time.Duration, peer uint64) time.Duration {
 	if peer > 0 && peer < uint64(own.Microseconds()) {
 		own = time.Duration(peer) * time.Microsecond
 	}
-	return max(own, leastTimeout) / 2
+	return max(own, minTimeout) / 2
 }
 
 // fail breaks the connection and wakes the reader, which ends it. The first cause counts.
@@ -162,8 +161,8 @@ type Frame struct {
 	Sum           uint32 // checksum of Body
 }
 
-// Checksum returns the checksum of a part of the message that ends so many bytes before its
-// end. It derives it from Sum without reading the part. ok is false if the part is not there.
+// Checksum returns the checksum of a part of the message, which is followed by behind more bytes. It
+// derives it from Sum without reading the part. ok is false if the part is not at that place.
 func (f *Frame) Checksum(part []byte, behind int) (sum uint32, ok bool) {
 	end := cap(f.Body) - cap(f.Message) + len(f.Message) - behind // both slices share their end
 	at := end - len(part)
@@ -180,7 +179,7 @@ func (c *conn) readFrames(receive func(*Frame) error) error {
 	defer writer.Wait()
 
 	t := c.transport
-	silence := max(t.options.Timeout, leastTimeout) * 3 / 2
+	silence := max(t.options.Timeout, minTimeout) * 3 / 2
 	gate := wire.Gate{
 		Extend: func() error { return c.socket.SetReadDeadline(time.Now().Add(silence)) },
 		Reserve: func(bytes int) error {
@@ -197,7 +196,7 @@ func (c *conn) readFrames(receive func(*Frame) error) error {
 		if f.Body, f.Sum, err = wire.ReadFrame(c.reader, &gate); err != nil {
 			break
 		}
-		c.heard.Store(true)
+		c.hasReceived.Store(true)
 		t.stats.framesReceived.Add(1)
 		t.stats.bytesReceived.Add(uint64(len(f.Body) + 8))
 		if f.Kind, f.ID, f.Message, err = wire.ParseBody(f.Body); err != nil {

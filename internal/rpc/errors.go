@@ -1,8 +1,8 @@
 package rpc
 
-// Errors makes the errors that this package returns. They belong to the package above,
-// because their class decides whether a retry is safe. This package knows what became of a
-// request, so it chooses the class at once, and no caller can translate it wrongly.
+// Errors makes the errors that this package returns. The calling package defines them, because their class
+// decides whether a retry is safe. Only this package knows whether a request was sent, so it chooses the
+// class itself.
 type Errors struct {
 	// NotSent makes the error of a request that certainly did not reach the peer.
 	NotSent func(peer, address string, cause error) error

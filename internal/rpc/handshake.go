@@ -33,8 +33,8 @@ func (t *Transport) receiveHello(socket net.Conn, service *service) (net.Conn, *
 			refuse(socket, &wire.Refusal{Code: t.errs.Code(t.errs.WrongNode), Reason: "this node speaks TLS, the peer does not"})
 		}
 		if err != nil {
-			linger(socket) // the peer reads the alert of TLS
-			return nil, nil, nil, fmt.Errorf("handshake: %w", brokenOffTLS(err))
+			linger(socket) // lets the peer read the TLS alert
+			return nil, nil, nil, fmt.Errorf("handshake: %w", explainTLSAlert(err))
 		}
 		secured = session
 	}
@@ -45,7 +45,7 @@ func (t *Transport) receiveHello(socket net.Conn, service *service) (net.Conn, *
 			t.stats.malformedFrames.Add(1)
 		}
 		if !errors.Is(err, io.EOF) {
-			_ = socket.SetWriteDeadline(time.Now().Add(t.options.Timeout)) // the one from before may have passed
+			_ = socket.SetWriteDeadline(time.Now().Add(t.options.Timeout)) // the earlier deadline may have passed
 			refuse(secured, &wire.Refusal{Code: t.errs.Code(t.errs.InvalidMessage), Reason: err.Error()})
 		}
 		return nil, nil, nil, fmt.Errorf("handshake: %w", err)
@@ -82,8 +82,9 @@ func (t *Transport) checkHello(hello *wire.Hello, local *Node) (version uint64, 
 	case hello.From == "" || hello.From == local.ID:
 		return 0, fmt.Errorf("%w: the peer calls itself %q, and this is %s: every node needs a name of its own",
 			t.errs.WrongNode, hello.From, local.ID)
-	case hello.Fingerprint != local.Fingerprint && hello.Fingerprint != none && local.Fingerprint != none && !t.isOpen.Load():
-		return 0, fmt.Errorf("%w: peer %s has fingerprint %x, node %s has %x: they were founded with other names, Peers or addresses, or one of them was recovered",
+	case hello.Fingerprint != local.Fingerprint && hello.Fingerprint != none && local.Fingerprint != none && !t.acceptsAnyCluster.Load():
+		return 0, fmt.Errorf("%w: peer %s has fingerprint %x, node %s has %x: "+
+			"they were founded with other names, Peers or addresses, or one of them was recovered",
 			t.errs.WrongCluster, hello.From, hello.Fingerprint, local.ID, local.Fingerprint)
 	case hello.Purpose != wire.PurposeControl && hello.Purpose != wire.PurposeBulk:
 		return 0, fmt.Errorf("%w: peer %s wants a connection for purpose %d, which node %s does not know",
@@ -99,8 +100,8 @@ func refuse(conn net.Conn, refusal *wire.Refusal) {
 	}
 }
 
-// brokenOffTLS explains the alert of a peer.
-func brokenOffTLS(err error) error {
+// explainTLSAlert adds advice to an error that is a TLS alert of the peer.
+func explainTLSAlert(err error) error {
 	var alert *net.OpError
 	if errors.As(err, &alert) && alert.Op == "remote error" {
 		return fmt.Errorf("the peer broke off TLS, look at the certificates of both: %w", err)
@@ -118,7 +119,9 @@ func linger(conn net.Conn) {
 }
 
 // sendHello does the dialing side's part of the handshake.
-func (t *Transport) sendHello(ctx context.Context, socket net.Conn, peer string, address string, purpose uint64) (net.Conn, *bufio.Reader, *wire.Welcome, error) {
+func (t *Transport) sendHello(
+	ctx context.Context, socket net.Conn, peer, address string, purpose uint64,
+) (net.Conn, *bufio.Reader, *wire.Welcome, error) {
 	deadline, _ := ctx.Deadline()
 	if err := socket.SetDeadline(deadline); err != nil {
 		return nil, nil, nil, err
@@ -136,7 +139,7 @@ func (t *Transport) sendHello(ctx context.Context, socket net.Conn, peer string,
 			err = errors.New("this node speaks TLS, the peer does not")
 		}
 		if err != nil {
-			return nil, nil, nil, fmt.Errorf("handshake: %w", brokenOffTLS(err))
+			return nil, nil, nil, fmt.Errorf("handshake: %w", explainTLSAlert(err))
 		}
 		secured = session
 	}
@@ -155,7 +158,7 @@ func (t *Transport) sendHello(ctx context.Context, socket net.Conn, peer string,
 	case errors.Is(err, io.EOF):
 		return nil, nil, nil, errors.New("handshake: the peer closed the connection without a word")
 	case err != nil:
-		return nil, nil, nil, fmt.Errorf("handshake: %w", brokenOffTLS(err)) // under TLS 1.3 the peer checks this side's certificate only now
+		return nil, nil, nil, fmt.Errorf("handshake: %w", explainTLSAlert(err)) // under TLS 1.3 the peer checks this side's certificate only now
 	case welcome.Version < wire.MinVersion || welcome.Version > wire.MaxVersion:
 		return nil, nil, nil, fmt.Errorf("handshake: the peer chose version %d of the protocol, which this node does not speak", welcome.Version)
 	}

@@ -20,15 +20,15 @@ import (
 	"github.com/raft/raft/internal/wire"
 )
 
-// What no peer sends ends the connection.
+// Malformed bytes end the connection.
 func TestW4MalformedFrames(t *testing.T) {
 	_, b := startPair(t, 250*time.Millisecond)
 	random := make([]byte, 4096)
 	rand.Read(random)
-	random[0] |= 0x80 // else every 64th begins with the length of a frame, whose rest never comes
-	beat, err := (&note{From: "raw"}).AppendBinary(nil)
+	random[0] |= 0x80 // otherwise one in 64 starts with a valid length, and the reader waits for the rest
+	heartbeat, err := (&testMessage{From: "raw"}).AppendBinary(nil)
 	require.NoError(t, err)
-	damaged := rawFrame(t, kindBeat, 1, beat)
+	damaged := rawFrame(t, kindHeartbeat, 1, heartbeat)
 	damaged[len(damaged)-1] ^= 1
 	nils := append(wire.AppendArrayLen(nil, 12), []byte(strings.Repeat("\xc0", 12))...)
 	for name, bytes := range map[string][]byte{
@@ -36,28 +36,28 @@ func TestW4MalformedFrames(t *testing.T) {
 		"length 2^31":     append(binary.BigEndian.AppendUint32(nil, 1<<31), random...),
 		"length 0":        make([]byte, 100),
 		"damaged":         damaged,
-		"not an array":    rawFrame(t, kindBeat, 1, []byte{0xc0}),
-		"nil fields":      rawFrame(t, kindBeat, 1, nils),
+		"not an array":    rawFrame(t, kindHeartbeat, 1, []byte{0xc0}),
+		"nil fields":      rawFrame(t, kindHeartbeat, 1, nils),
 		"nil on a stream": rawFrame(t, kindStream, 1, nils),
 	} {
 		before := b.Stats().MalformedFrames
 		peer := dialRawPeer(t, b, helloFor(b, wire.PurposeBulk))
 		peer.Write(bytes)
-		peer.ended(t)
+		peer.awaitClose(t)
 		eventually(t, func() bool { return b.Stats().MalformedFrames == before+1 }, name)
 	}
 	for name, bytes := range map[string][]byte{"random": random, "zeros": make([]byte, 100), "text": []byte("GET / HTTP/1.1\r\n\r\n")} {
 		before := b.Stats().HandshakesRefused
 		peer := dialRaw(t, b)
 		peer.Write(bytes)
-		peer.ended(t)
+		peer.awaitClose(t)
 		eventually(t, func() bool { return b.Stats().HandshakesRefused == before+1 }, name)
 	}
 	assert.Zero(t, b.Stats().ReceivedBytes)
 	assert.LessOrEqual(t, b.logs.Len(), 2, "one line a minute, for the peer with a name and for those without")
 }
 
-// A length that is claimed and does not come takes 4 MiB, and ends in time.
+// A frame that is announced but never sent allocates 4 MiB, and times out.
 func TestW4ClaimedLengthsTakeLittleMemory(t *testing.T) {
 	const peers = 8
 	_, b := startPair(t, 300*time.Millisecond)
@@ -71,7 +71,7 @@ func TestW4ClaimedLengthsTakeLittleMemory(t *testing.T) {
 		raw = append(raw, peer)
 	}
 	for _, peer := range raw {
-		peer.ended(t)
+		peer.awaitClose(t)
 	}
 	runtime.ReadMemStats(&after)
 	assert.Less(t, (after.TotalAlloc-before.TotalAlloc)/peers, uint64(16<<20))
@@ -96,24 +96,24 @@ func TestW4SlowLoris(t *testing.T) {
 				time.Sleep(timeout / 4)
 			}
 		}()
-		peer.ended(t)
+		peer.awaitClose(t)
 		assert.Less(t, time.Since(start), 5*time.Second, name)
 	}
 	peer := dialRaw(t, b)
 	peer.Write(hello.Append(nil)[:10])
 	_, err := wire.ReadWelcome(peer.r)
 	var refusal *wire.Refusal
-	require.ErrorAs(t, err, &refusal, "who stops in the middle learns why the connection ends")
+	require.ErrorAs(t, err, &refusal, "a peer that stalls gets a refusal")
 	assert.Equal(t, testErrors.Code(errInvalid), refusal.Code)
 }
 
 func TestW3ClustersRefuseEachOther(t *testing.T) {
 	a, b := startPairOf(t, [16]byte{1}, [16]byte{9}, 500*time.Millisecond)
 	for range 3 {
-		err := a.beat(t, b)
+		err := a.heartbeat(t, b)
 		require.ErrorIs(t, err, errNotSent)
 		require.ErrorIs(t, err, errWrongCluster)
-		err = b.beat(t, a)
+		err = b.heartbeat(t, a)
 		require.ErrorIs(t, err, errNotSent)
 		stream := a.open(b.local.ID)
 		require.ErrorIs(t, testenv.Await(t, stream.closed, "the end of the stream"), errNotSent)
@@ -127,14 +127,17 @@ func TestW3ClustersRefuseEachOther(t *testing.T) {
 	assert.Zero(t, a.Stats().Accepted+b.Stats().Accepted)
 	eventually(t, func() bool { return a.Stats().Connections+b.Stats().Connections == 0 }, "the end of all connections")
 
-	// A node at another's address, and one that calls itself as this one.
+	// A node at another node's address, and a peer that uses this node's id.
 	a.UpdatePeers(map[string]string{"c": b.local.Address})
-	_, err := a.call(testenv.Context(t), "c", kindBeat, note{})
+	_, err := a.call(testenv.Context(t), "c", kindHeartbeat, testMessage{})
 	assert.ErrorIs(t, err, errWrongNode)
 	assert.ErrorContains(t, err, "looks for node c")
 	self := helloFor(b, wire.PurposeControl)
 	self.From = "b"
-	for hello, class := range map[wire.Hello]error{self: errWrongNode, {MinVersion: 1, MaxVersion: 1, From: "x", To: "b", Purpose: 9}: errUnsupported} {
+	for hello, class := range map[wire.Hello]error{
+		self: errWrongNode,
+		{MinVersion: 1, MaxVersion: 1, From: "x", To: "b", Purpose: 9}: errUnsupported,
+	} {
 		peer := dialRaw(t, b)
 		peer.Write(hello.Append(nil))
 		_, err = wire.ReadWelcome(peer.r)
@@ -146,27 +149,28 @@ func TestW3ClustersRefuseEachOther(t *testing.T) {
 
 func TestJoinerWithoutFingerprint(t *testing.T) {
 	a, b := startPairOf(t, [16]byte{1}, [16]byte{}, time.Second)
-	assert.NoError(t, a.beat(t, b))
-	assert.NoError(t, b.beat(t, a))
+	assert.NoError(t, a.heartbeat(t, b))
+	assert.NoError(t, b.heartbeat(t, a))
 }
 
-// Later versions find one that both speak, unknown kinds are refused, and nothing in common ends the connection.
+// A later release negotiates a common version. Unknown kinds are refused. Without a common version the
+// connection ends.
 func TestV1Versions(t *testing.T) {
 	_, b := startPair(t, time.Second)
 	hello := helloFor(b, wire.PurposeControl)
 	hello.MaxVersion = 7
 	peer := dialRawPeer(t, b, hello)
-	beat, err := (&note{From: "raw"}).AppendBinary(nil)
+	heartbeat, err := (&testMessage{From: "raw"}).AppendBinary(nil)
 	require.NoError(t, err)
-	for _, kind := range []uint64{31, 1000, kindUpload, kindBeat} { // unknown, unknown, not on this connection, served
-		peer.Write(rawFrame(t, kind, 5, beat))
+	for _, kind := range []uint64{31, 1000, kindUpload, kindHeartbeat} { // unknown, unknown, not on this connection, served
+		peer.Write(rawFrame(t, kind, 5, heartbeat))
 		body, _, err := wire.ReadFrame(peer.r, &wire.Gate{})
 		require.NoError(t, err)
 		got, id, message, err := wire.ParseBody(body)
 		require.NoError(t, err)
 		assert.EqualValues(t, 5, id)
-		if kind == kindBeat {
-			assert.EqualValues(t, kindBeat+kindResponse, got)
+		if kind == kindHeartbeat {
+			assert.EqualValues(t, kindHeartbeat+kindResponse, got)
 			continue
 		}
 		assert.EqualValues(t, kindError, got)
@@ -180,7 +184,7 @@ func TestV1Versions(t *testing.T) {
 	refused.Write(hello.Append(nil))
 	_, err = wire.ReadWelcome(refused.r)
 	assert.ErrorContains(t, err, "versions 2 to 7")
-	refused.ended(t)
+	refused.awaitClose(t)
 }
 
 func TestW4TLSAgainstPlain(t *testing.T) {
@@ -189,13 +193,13 @@ func TestW4TLSAgainstPlain(t *testing.T) {
 	plain := start(t, peers, Node{ID: "a"}, testOptions(2*time.Second, withListener(listeners[0])))
 	secure := start(t, peers, Node{ID: "b"}, testOptions(2*time.Second, withListener(listeners[1]), withTLS(newAuthority(t).config(t, "", "a", "b"))))
 
-	err := plain.beat(t, secure)
+	err := plain.heartbeat(t, secure)
 	assert.ErrorIs(t, err, errNotSent)
 	assert.ErrorContains(t, err, "speaks TLS")
 	eventually(t, func() bool { return secure.logs.Len() == 1 }, "a line in the log")
 	assert.Contains(t, secure.logs.All()[0].ContextMap()["error"], "peer does not speak TLS, this node does")
 
-	err = secure.beat(t, plain)
+	err = secure.heartbeat(t, plain)
 	assert.ErrorIs(t, err, errNotSent)
 	assert.ErrorContains(t, err, "this node speaks TLS, the peer does not")
 	eventually(t, func() bool {
@@ -208,21 +212,27 @@ func TestW4TLSAgainstPlain(t *testing.T) {
 	}, "a line in the log")
 }
 
-// Mutual TLS turns away a peer without a certificate, and one with a foreign
-// one, whoever dials. Both sides say why.
-func TestTLSRefusesStrangers(t *testing.T) {
+// Mutual TLS refuses a peer with no certificate or an untrusted one, whichever side dials. Both sides
+// report why.
+func TestTLSRefusesUntrustedPeers(t *testing.T) {
 	good, foreign := newAuthority(t).config(t, "", "a", "b"), newAuthority(t).config(t, "", "a", "b")
 	bare := good.Clone()
 	bare.Certificates = nil
-	stranger := good.Clone() // trusts the others, and shows what they do not trust
-	stranger.Certificates = foreign.Certificates
+	outsider := good.Clone() // trusts the members, but presents a certificate that they do not trust
+	outsider.Certificates = foreign.Certificates
 	for name, test := range map[string]struct {
 		config             *tls.Config
-		dialing, accepting string // what the stranger is told when it dials, and what the member logs
-		asked, askedBy     string // what a member is told when it dials the stranger, and what the stranger logs
+		dialing, accepting string // the error when the outsider dials, and what the member logs
+		asked, askedBy     string // the error when a member dials the outsider, and what the outsider logs
 	}{
-		"no certificate": {bare, "the peer broke off TLS", "client didn't provide a certificate", "the peer broke off TLS", "no certificates configured"},
-		"foreign":        {stranger, "the peer broke off TLS", "certificate signed by unknown authority", "certificate signed by unknown authority", "bad certificate"},
+		"no certificate": {
+			bare, "the peer broke off TLS", "client didn't provide a certificate",
+			"the peer broke off TLS", "no certificates configured",
+		},
+		"foreign": {
+			outsider, "the peer broke off TLS", "certificate signed by unknown authority",
+			"certificate signed by unknown authority", "bad certificate",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			listenA, listenB := listen(t), listen(t)
@@ -236,7 +246,7 @@ func TestTLSRefusesStrangers(t *testing.T) {
 				{a, b, test.dialing, test.accepting},
 				{b, a, test.asked, test.askedBy},
 			} {
-				err := test.from.beat(t, test.to)
+				err := test.from.heartbeat(t, test.to)
 				assert.ErrorIs(t, err, errNotSent)
 				assert.ErrorContains(t, err, test.dialer)
 				eventually(t, func() bool { return test.to.logs.FilterMessage("refused a connection").Len() == 1 }, "a line in the log")
@@ -247,23 +257,22 @@ func TestTLSRefusesStrangers(t *testing.T) {
 	}
 }
 
-// Once it is connected a peer speaks for itself only: requests under another name break the
-// connection and reach nobody.
+// A request that names another sender than the handshake breaks the connection, and reaches no handler.
 func TestRequestsUnderAnotherName(t *testing.T) {
 	_, b := startPair(t, time.Second)
 	var reached atomic.Int64
-	b.handler.beat = func(context.Context, *note) (*note, error) {
+	b.handler.heartbeat = func(context.Context, *testMessage) (*testMessage, error) {
 		reached.Add(1)
-		return new(note), nil
+		return new(testMessage), nil
 	}
-	b.handler.begin = func(*note, func(*note, error)) { reached.Add(1) }
-	for _, kind := range []uint64{kindBeat, kindStream} {
+	b.handler.begin = func(*testMessage, func(*testMessage, error)) { reached.Add(1) }
+	for _, kind := range []uint64{kindHeartbeat, kindStream} {
 		before := b.Stats().MalformedFrames
 		peer := dialRawPeer(t, b, helloFor(b, wire.PurposeBulk)) // it calls itself raw
-		data, err := (&note{From: "a"}).AppendBinary(nil)
+		data, err := (&testMessage{From: "a"}).AppendBinary(nil)
 		require.NoError(t, err)
 		peer.Write(rawFrame(t, kind, 1, data))
-		peer.ended(t)
+		peer.awaitClose(t)
 		eventually(t, func() bool { return b.Stats().MalformedFrames == before+1 }, "the connection to be broken")
 	}
 	assert.Zero(t, reached.Load())
@@ -274,10 +283,10 @@ func TestRequestsUnderAnotherName(t *testing.T) {
 // A refusal's code is not cut to its low bits.
 func TestRefusalWithAHugeCode(t *testing.T) {
 	a, _ := startPair(t, time.Second)
-	a.callsRaw(t, func(conn net.Conn, _ *bufio.Reader) {
+	a.serveRaw(t, func(conn net.Conn, _ *bufio.Reader) {
 		conn.Write((&wire.Refusal{Code: 1<<16 + 8, Reason: "no"}).Append(nil))
 	})
-	_, err := a.call(testenv.Context(t), "raw", kindBeat, note{})
+	_, err := a.call(testenv.Context(t), "raw", kindHeartbeat, testMessage{})
 	assert.ErrorIs(t, err, errNotSent)
 	var refused *refusedError
 	require.ErrorAs(t, err, &refused)

@@ -13,14 +13,15 @@ import (
 // With mutual TLS the name in a certificate must be that of the node, so that no member can
 // pose as another.
 
-// checksNames reports whether a certificate must name the node that shows it. If dialing sides
-// need no certificate, the check would protect nothing.
+// checksNames reports whether a certificate must name the node that presents it. If dialing sides need no
+// certificate, the check would protect nothing.
 func (o *Options) checksNames(config *tls.Config) bool {
 	return !o.AnyName && config != nil && config.ClientAuth == tls.RequireAndVerifyClientCert
 }
 
 // ErrNoTLSConfig is returned if TLS is requested without a config.
-var ErrNoTLSConfig = errors.New("WithTLS was given no config, or WithCurrentTLS returned none: give it one, or leave it out if connections may be plain text")
+var ErrNoTLSConfig = errors.New("WithTLS was given no config, or WithCurrentTLS returned none: " +
+	"give it one, or leave it out if connections may be plain text")
 
 // currentTLS returns the config for a new connection; nil: plain text.
 func (o *Options) currentTLS() (*tls.Config, error) {
@@ -55,11 +56,13 @@ func (o *Options) checkCertificate(id string, certificates []*x509.Certificate) 
 	if slices.Contains(names, id) {
 		return nil
 	}
-	said := "for nobody"
+	owner := "for nobody"
 	if len(names) > 0 {
-		said = fmt.Sprintf("for %q", strings.Join(names, ", "))
+		owner = fmt.Sprintf("for %q", strings.Join(names, ", "))
 	}
-	return &wrongCertificate{fmt.Sprintf("the certificate that is shown for node %s is %s: it must have the id of the node as a DNS name, or as its common name if it has no DNS names", id, said), o.Errors.WrongNode}
+	text := fmt.Sprintf("the certificate that is shown for node %s is %s: "+
+		"it must have the id of the node as a DNS name, or as its common name if it has no DNS names", id, owner)
+	return &wrongCertificate{text, o.Errors.WrongNode}
 }
 
 func namesIn(certificate *x509.Certificate) []string {

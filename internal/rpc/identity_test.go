@@ -36,7 +36,7 @@ func newAuthority(t *testing.T) *authority {
 	return a
 }
 
-// sign makes a certificate, which is its own authority's if there is none.
+// sign makes a certificate. It is self-signed if the authority has none yet.
 func (a *authority) sign(t *testing.T, template *x509.Certificate) (*x509.Certificate, *ecdsa.PrivateKey) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	require.NoError(t, err)
@@ -74,37 +74,36 @@ func securePair(t *testing.T, first, second string, configs [2]*tls.Config, opti
 	for i, id := range []string{first, second} {
 		options := testOptions(5*time.Second, append([]option{withListener(listeners[i]), withTLS(configs[i])}, options...)...)
 		nodes[i] = start(t, peers, Node{ID: id, Address: peers[id]}, options)
-		nodes[i].handler.beat = func(context.Context, *note) (*note, error) {
+		nodes[i].handler.heartbeat = func(context.Context, *testMessage) (*testMessage, error) {
 			reached.Add(1)
-			return new(note), nil
+			return new(testMessage), nil
 		}
 	}
 	return nodes, reached
 }
 
-// A member of the cluster, with a certificate of its own, calls itself by the name of
-// another. Whoever dials, the two are not connected, both say why, and nothing of what it
-// says is heard. Without the check it is.
-func TestNobodyPosesAsAnother(t *testing.T) {
+// A member with a valid certificate uses the id of another. The connection fails whichever side dials,
+// both report why, and no request is served. With AnyName it succeeds.
+func TestImpersonationIsRefused(t *testing.T) {
 	ca := newAuthority(t)
 	configs := [2]*tls.Config{ca.config(t, "", "a"), ca.config(t, "", "c")}
 	t.Run("checked", func(t *testing.T) {
 		nodes, reached := securePair(t, "a", "b", configs)
 		a, impostor := nodes[0], nodes[1]
-		const says = `the certificate that is shown for node b is for "c"`
+		const wantText = `the certificate that is shown for node b is for "c"`
 
-		err := impostor.beat(t, a)
+		err := impostor.heartbeat(t, a)
 		assert.ErrorIs(t, err, errNotSent)
 		assert.ErrorIs(t, err, errWrongNode)
-		assert.ErrorContains(t, err, says)
-		assert.ErrorIs(t, impostor.upload(t, a, note{}), errNotSent)
+		assert.ErrorContains(t, err, wantText)
+		assert.ErrorIs(t, impostor.upload(t, a, testMessage{}), errNotSent)
 		eventually(t, func() bool { return a.logs.FilterMessage("refused a connection").Len() == 1 }, "a line in the log")
-		assert.Contains(t, a.logs.All()[0].ContextMap()["error"], says)
+		assert.Contains(t, a.logs.All()[0].ContextMap()["error"], wantText)
 
-		err = a.beat(t, impostor)
+		err = a.heartbeat(t, impostor)
 		assert.ErrorIs(t, err, errNotSent)
 		assert.ErrorIs(t, err, errWrongNode)
-		assert.ErrorContains(t, err, says)
+		assert.ErrorContains(t, err, wantText)
 		eventually(t, func() bool { return impostor.logs.FilterMessage("refused a connection").Len() == 1 }, "a line in the log")
 		assert.Contains(t, impostor.logs.FilterMessage("refused a connection").All()[0].ContextMap()["error"], "look at the certificates of both")
 		stream := a.open("b")
@@ -120,13 +119,13 @@ func TestNobodyPosesAsAnother(t *testing.T) {
 			configs[i].ServerName = []string{"c", "a"}[i] // there is no host in these certificates
 		}
 		nodes, reached := securePair(t, "a", "b", configs, func(o *Options) { o.AnyName = true })
-		assert.NoError(t, nodes[0].beat(t, nodes[1]))
-		assert.NoError(t, nodes[1].beat(t, nodes[0]))
+		assert.NoError(t, nodes[0].heartbeat(t, nodes[1]))
+		assert.NoError(t, nodes[1].heartbeat(t, nodes[0]))
 		assert.EqualValues(t, 2, reached.Load())
 	})
 }
 
-// A certificate is for the ids that it names, letter by letter.
+// A certificate is valid only for the exact ids that it names.
 func TestNamesInCertificates(t *testing.T) {
 	options := testOptions(time.Second)
 	for name, test := range map[string]struct {
@@ -161,12 +160,13 @@ func TestNamesInCertificates(t *testing.T) {
 	assert.ErrorContains(t, options.checkCertificate("a", nil), "node a shows no certificate")
 }
 
-// Names that ids may have and hosts may not work over real connections, with a chain of
-// certificates too.
+// Ids that are not valid host names work over real connections, also with a certificate chain.
 func TestCertificatesOfUnusualNodes(t *testing.T) {
 	ca := newAuthority(t)
 	between := &authority{pool: ca.pool}
-	between.certificate, between.key = ca.sign(t, &x509.Certificate{Subject: pkix.Name{CommonName: "between"}, IsCA: true, BasicConstraintsValid: true})
+	between.certificate, between.key = ca.sign(t, &x509.Certificate{
+		Subject: pkix.Name{CommonName: "between"}, IsCA: true, BasicConstraintsValid: true,
+	})
 	for name, configs := range map[string][2]*tls.Config{
 		"DNS names":    {ca.config(t, "", "Node_1.x"), ca.config(t, "", "other", "10.0.0.1")},
 		"common names": {ca.config(t, "Node_1.x"), ca.config(t, "10.0.0.1")},
@@ -179,23 +179,23 @@ func TestCertificatesOfUnusualNodes(t *testing.T) {
 				}
 			}
 			nodes, reached := securePair(t, "Node_1.x", "10.0.0.1", configs)
-			assert.NoError(t, nodes[0].beat(t, nodes[1]))
-			assert.NoError(t, nodes[1].beat(t, nodes[0]))
+			assert.NoError(t, nodes[0].heartbeat(t, nodes[1]))
+			assert.NoError(t, nodes[1].heartbeat(t, nodes[0]))
 			assert.EqualValues(t, 2, reached.Load())
 		})
 	}
 }
 
-// Names are checked beside everything else: the authority, the time, a ServerName, and what
-// the user checks.
-func TestNamesAreCheckedBesideAllElse(t *testing.T) {
-	ca, stranger := newAuthority(t), newAuthority(t)
+// The check of the id adds to the other checks: the authority, the time, a ServerName, and the user's
+// callbacks.
+func TestNameCheckKeepsTheOtherChecks(t *testing.T) {
+	ca, outsider := newAuthority(t), newAuthority(t)
 	refused := errors.New("the user says no")
 	for name, test := range map[string]struct {
-		dialer func(*tls.Config)
-		says   string
+		dialer   func(*tls.Config)
+		wantText string
 	}{
-		"another authority": {func(c *tls.Config) { c.RootCAs = stranger.pool }, "certificate signed by unknown authority"},
+		"another authority": {func(c *tls.Config) { c.RootCAs = outsider.pool }, "certificate signed by unknown authority"},
 		"expired":           {func(c *tls.Config) { c.Time = func() time.Time { return time.Now().Add(2 * time.Hour) } }, "certificate has expired"},
 		"another server":    {func(c *tls.Config) { c.ServerName = "elsewhere" }, "certificate is valid for b, host, not elsewhere"},
 		"user's view of the connection": {func(c *tls.Config) {
@@ -220,13 +220,13 @@ func TestNamesAreCheckedBesideAllElse(t *testing.T) {
 			dialer := ca.config(t, "", "a")
 			test.dialer(dialer)
 			nodes, reached := securePair(t, "a", "b", [2]*tls.Config{dialer, ca.config(t, "", "b", "host")})
-			err := nodes[0].beat(t, nodes[1])
-			if test.says == "" {
+			err := nodes[0].heartbeat(t, nodes[1])
+			if test.wantText == "" {
 				assert.NoError(t, err)
 				return
 			}
 			assert.ErrorIs(t, err, errNotSent)
-			assert.ErrorContains(t, err, test.says)
+			assert.ErrorContains(t, err, test.wantText)
 			assert.Zero(t, reached.Load())
 		})
 	}
@@ -234,11 +234,11 @@ func TestNamesAreCheckedBesideAllElse(t *testing.T) {
 		dialer := ca.config(t, "", "a")
 		dialer.InsecureSkipVerify = true
 		nodes, _ := securePair(t, "a", "b", [2]*tls.Config{dialer, ca.config(t, "", "c")})
-		assert.ErrorIs(t, nodes[0].beat(t, nodes[1]), errWrongNode)
+		assert.ErrorIs(t, nodes[0].heartbeat(t, nodes[1]), errWrongNode)
 	})
 }
 
-// Without mutual TLS nobody has to show a name, and the host is expected, as everywhere.
+// Without mutual TLS no id is checked, and the certificate must match the host as usual.
 func TestWithoutMutualTLSTheHostCounts(t *testing.T) {
 	ca := newAuthority(t)
 	at := func(ip net.IP) *tls.Config {
@@ -246,12 +246,11 @@ func TestWithoutMutualTLSTheHostCounts(t *testing.T) {
 		return &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{certificate.Raw}, PrivateKey: key}}, RootCAs: ca.pool}
 	}
 	nodes, _ := securePair(t, "a", "b", [2]*tls.Config{at(net.IPv4(127, 0, 0, 1)), at(net.IPv4(10, 0, 0, 1))})
-	assert.NoError(t, nodes[1].beat(t, nodes[0]))
-	assert.ErrorContains(t, nodes[0].beat(t, nodes[1]), "certificate is valid for 10.0.0.1, not 127.0.0.1")
+	assert.NoError(t, nodes[1].heartbeat(t, nodes[0]))
+	assert.ErrorContains(t, nodes[0].heartbeat(t, nodes[1]), "certificate is valid for 10.0.0.1, not 127.0.0.1")
 }
 
-// An authority takes the place of another one while the nodes run, and the old one is not
-// trusted any more.
+// The authority can be replaced while the nodes run. The old one is then not trusted.
 func TestAuthorityIsReplaced(t *testing.T) {
 	before, after := newAuthority(t), newAuthority(t)
 	var configs [2]atomic.Pointer[tls.Config]
@@ -266,7 +265,7 @@ func TestAuthorityIsReplaced(t *testing.T) {
 	reconnect := func() error {
 		nodes[0].UpdatePeers(nil)
 		nodes[0].UpdatePeers(peers)
-		return nodes[0].beat(t, nodes[1])
+		return nodes[0].heartbeat(t, nodes[1])
 	}
 	require.NoError(t, reconnect())
 	configs[0].Store(after.config(t, "", "a"))

@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	firstRetry = 20 * time.Millisecond
-	lastRetry  = 250 * time.Millisecond
+	minBackOff = 20 * time.Millisecond
+	maxBackOff = 250 * time.Millisecond
 )
 
 type linkKey struct {
@@ -59,7 +59,7 @@ type link struct {
 	ctx       context.Context // ends when the link is closed
 	cancel    context.CancelFunc
 
-	fellSilent atomic.Bool // the peer did not close the last of its own connections that has ended
+	fellSilent atomic.Bool // the peer's last inbound connection ended without the peer closing it
 
 	mu      sync.Mutex    // guards what follows; never held across I/O
 	conn    *conn         // nil: none
@@ -119,7 +119,7 @@ func (l *link) run(dialing chan struct{}, quiet bool) {
 		err = l.failure
 	}
 	if err != nil {
-		l.failed(err)
+		l.recordFailure(err)
 	} else {
 		l.conn = conn
 	}
@@ -139,7 +139,7 @@ func (l *link) run(dialing chan struct{}, quiet bool) {
 
 	l.mu.Lock()
 	l.conn = nil
-	if l.failed(err); conn.heard.Load() {
+	if l.recordFailure(err); conn.hasReceived.Load() {
 		l.pause, l.retryAt = 0, time.Time{}
 	}
 	l.mu.Unlock()
@@ -151,12 +151,12 @@ func (l *link) run(dialing chan struct{}, quiet bool) {
 	}
 }
 
-// failed records why no connection exists, and doubles the back-off. l.mu is held.
-func (l *link) failed(err error) {
+// recordFailure records why no connection exists, and doubles the back-off. l.mu is held.
+func (l *link) recordFailure(err error) {
 	if !l.closed {
 		l.failure = err
 	}
-	l.pause = min(max(2*l.pause, firstRetry), l.transport.options.Timeout/2, lastRetry)
+	l.pause = min(max(2*l.pause, minBackOff), l.transport.options.Timeout/2, maxBackOff)
 	l.retryAt = time.Now().Add(l.pause)
 }
 
@@ -194,7 +194,7 @@ func (t *Transport) dial(ctx context.Context, peer, address string, purpose uint
 	if err != nil {
 		return nil, err
 	}
-	if err := t.adopt(socket, false); err != nil {
+	if err := t.track(socket, false); err != nil {
 		socket.Close()
 		return nil, err
 	}

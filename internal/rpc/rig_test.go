@@ -31,30 +31,30 @@ func TestMain(m *testing.M) {
 
 // The kinds of requests in these tests.
 const (
-	kindBeat   = 1 // urgent
-	kindAsk    = 2 // forwarded
-	kindUpload = 3 // bulk
-	kindStream = 4 // ordered
+	kindHeartbeat = 1 // urgent
+	kindForward   = 2 // forwarded
+	kindUpload    = 3 // bulk
+	kindStream    = 4 // ordered
 )
 
-// note is every request and response in these tests.
-type note struct {
+// testMessage is every request and response in these tests.
+type testMessage struct {
 	From   string
 	Number uint64
 	Data   []byte
 }
 
-func (n *note) AppendBinary(dst []byte) ([]byte, error) {
+func (n *testMessage) AppendBinary(dst []byte) ([]byte, error) {
 	dst = wire.AppendString(wire.AppendArrayLen(dst, 3), n.From)
 	return wire.AppendBytes(wire.AppendUint(dst, n.Number), n.Data), nil
 }
 
-func (n *note) UnmarshalBinary(data []byte) error {
+func (n *testMessage) UnmarshalBinary(data []byte) error {
 	r := wire.NewReader(data)
 	fields := r.ArrayLen()
 	n.From, n.Number, n.Data = r.String(100), r.Uint(), r.Bytes()
 	if r.Skip(fields - 3); fields < 3 || r.Err() != nil {
-		return fmt.Errorf("%w: a note of %d fields: %v", errInvalid, fields, r.Err())
+		return fmt.Errorf("%w: a message of %d fields: %v", errInvalid, fields, r.Err())
 	}
 	return nil
 }
@@ -103,10 +103,10 @@ var testErrors = Errors{
 	TooLarge: errTooLarge, WrongNode: errWrongNode, WrongCluster: errWrongCluster,
 }
 
-// fakeHandler answers as its functions say; without one, with the number of the request.
+// fakeHandler answers through its functions. If one is nil, it echoes the number of the request.
 type fakeHandler struct {
-	beat, ask, upload func(context.Context, *note) (*note, error)
-	begin             func(*note, func(*note, error)) // on streams
+	heartbeat, forward, upload func(context.Context, *testMessage) (*testMessage, error)
+	begin                      func(*testMessage, func(*testMessage, error)) // on streams
 }
 
 func (h *fakeHandler) NewRequest(kind uint64, bulk bool) Request {
@@ -118,33 +118,35 @@ func (h *fakeHandler) NewRequest(kind uint64, bulk bool) Request {
 
 type fakeRequest struct {
 	Reply
-	handler *fakeHandler
-	kind    uint64
-	note    note
+	handler     *fakeHandler
+	kind        uint64
+	testMessage testMessage
 }
 
 func (r *fakeRequest) Read(f *Frame) (from string, err error) {
-	err = r.note.UnmarshalBinary(f.Message)
-	return r.note.From, err
+	err = r.testMessage.UnmarshalBinary(f.Message)
+	return r.testMessage.From, err
 }
 
 func (r *fakeRequest) Class() Class {
-	return map[uint64]Class{kindBeat: Urgent, kindAsk: Forwarded, kindUpload: Bulk, kindStream: Ordered}[r.kind]
+	return map[uint64]Class{kindHeartbeat: Urgent, kindForward: Forwarded, kindUpload: Bulk, kindStream: Ordered}[r.kind]
 }
 
 func (r *fakeRequest) Begin() {
-	handle := map[uint64]func(context.Context, *note) (*note, error){kindBeat: r.handler.beat, kindAsk: r.handler.ask, kindUpload: r.handler.upload}[r.kind]
+	handle := map[uint64]func(context.Context, *testMessage) (*testMessage, error){
+		kindHeartbeat: r.handler.heartbeat, kindForward: r.handler.forward, kindUpload: r.handler.upload,
+	}[r.kind]
 	switch {
 	case r.kind == kindStream && r.handler.begin != nil:
-		r.handler.begin(&r.note, r.respond)
+		r.handler.begin(&r.testMessage, r.respond)
 	case handle != nil:
-		r.Go(func() { r.respond(handle(r.Context(), &r.note)) })
+		r.Go(func() { r.respond(handle(r.Context(), &r.testMessage)) })
 	default:
-		r.respond(&note{Number: r.note.Number}, nil)
+		r.respond(&testMessage{Number: r.testMessage.Number}, nil)
 	}
 }
 
-func (r *fakeRequest) respond(response *note, err error) {
+func (r *fakeRequest) respond(response *testMessage, err error) {
 	if response == nil {
 		r.Respond(nil, 0, err)
 		return
@@ -152,7 +154,7 @@ func (r *fakeRequest) respond(response *note, err error) {
 	r.Respond(response, len(response.Data), err)
 }
 
-// node is a transport that serves.
+// node is a serving transport.
 type node struct {
 	*Transport
 	local   Node
@@ -162,7 +164,7 @@ type node struct {
 
 type option func(*Options)
 
-// testOptions are those that package raft has, and some more.
+// testOptions returns the defaults of package raft, changed by more.
 func testOptions(timeout time.Duration, more ...option) Options {
 	o := Options{
 		Timeout: timeout, Dial: sockets.NewDialer(sockets.NewResolver()).Connect, Errors: &testErrors,
@@ -208,12 +210,13 @@ func startPairOf(t *testing.T, clusterA, clusterB [16]byte, timeout time.Duratio
 	listenA, listenB := listen(t), listen(t)
 	peers := map[string]string{"a": listenA.Addr().String(), "b": listenB.Addr().String()}
 	begin := func(id string, listener net.Listener, cluster [16]byte) *node {
-		return start(t, peers, Node{ID: id, Address: peers[id], Fingerprint: cluster, Incarnation: 10}, testOptions(timeout, append(options, withListener(listener))...))
+		local := Node{ID: id, Address: peers[id], Fingerprint: cluster, Incarnation: 10}
+		return start(t, peers, local, testOptions(timeout, append(options, withListener(listener))...))
 	}
 	return begin("a", listenA, clusterA), begin("b", listenB, clusterB)
 }
 
-// startPipePair starts two nodes, each with a timeout of its own, in a bubble.
+// startPipePair starts two nodes with separate timeouts, for a synctest bubble.
 func startPipePair(t *testing.T, timeoutA, timeoutB time.Duration) (a, b *node, network *testenv.PipeNetwork) {
 	network = testenv.NewPipeNetwork()
 	peers := map[string]string{"a": "a:1", "b": "b:1"}
@@ -224,34 +227,34 @@ func startPipePair(t *testing.T, timeoutA, timeoutB time.Duration) (a, b *node, 
 	return begin("a", timeoutA), begin("b", timeoutB), network
 }
 
-// call makes a call with a note of its own, and returns the response.
-func (n *node) call(ctx context.Context, to string, kind uint64, request note) (*note, error) {
+// call sends a request from n, and returns the response.
+func (n *node) call(ctx context.Context, to string, kind uint64, request testMessage) (*testMessage, error) {
 	request.From = n.local.ID
-	response := new(note)
+	response := new(testMessage)
 	err := n.Call(ctx, Call{Peer: to, Kind: kind, Bulk: kind == kindUpload, Size: len(request.Data), Request: &request, Response: response})
 	return response, err
 }
 
-func (n *node) beat(t *testing.T, to *node) error {
-	_, err := n.call(testenv.Context(t), to.local.ID, kindBeat, note{})
+func (n *node) heartbeat(t *testing.T, to *node) error {
+	_, err := n.call(testenv.Context(t), to.local.ID, kindHeartbeat, testMessage{})
 	return err
 }
 
-func (n *node) upload(t *testing.T, to *node, request note) error {
+func (n *node) upload(t *testing.T, to *node, request testMessage) error {
 	_, err := n.call(testenv.Context(t), to.local.ID, kindUpload, request)
 	return err
 }
 
-// contact makes n connect to a peer for either purpose.
-func (n *node) contact(t *testing.T, to *node) {
-	require.NoError(t, n.beat(t, to))
-	require.NoError(t, n.upload(t, to, note{}))
+// connectBoth opens the control and the bulk connection from n to a peer.
+func (n *node) connectBoth(t *testing.T, to *node) {
+	require.NoError(t, n.heartbeat(t, to))
+	require.NoError(t, n.upload(t, to, testMessage{}))
 }
 
-// start begins a call for which no goroutine waits, and returns the channel of its end.
-func (n *node) start(to *node, kind uint64, timeout time.Duration, request note) (ended chan error, started bool) {
+// start calls Start, and returns a channel that receives the result.
+func (n *node) start(to *node, kind uint64, timeout time.Duration, request testMessage) (ended chan error, started bool) {
 	request.From = n.local.ID
-	response, ended := new(note), make(chan error, 2)
+	response, ended := new(testMessage), make(chan error, 2)
 	started = n.Start(Call{Peer: to.local.ID, Kind: kind, Request: &request, Response: response}, timeout, func(err error) {
 		if err == nil && response.Number != request.Number {
 			err = io.ErrUnexpectedEOF
@@ -261,7 +264,7 @@ func (n *node) start(to *node, kind uint64, timeout time.Duration, request note)
 	return ended, started
 }
 
-// connection returns that of n to a peer, once it is there.
+// connection waits for the connection from n to a peer, and returns it.
 func (n *node) connection(t *testing.T, to *node, purpose uint64) *conn {
 	link, err := n.link(to.local.ID, purpose)
 	require.NoError(t, err)
@@ -270,23 +273,23 @@ func (n *node) connection(t *testing.T, to *node, purpose uint64) *conn {
 	return c
 }
 
-// testStream is a stream that remembers what happens to it.
+// testStream is a stream that records its responses and its end.
 type testStream struct {
 	*Stream
 	from      string
-	responses chan *note
+	responses chan *testMessage
 	closed    chan error
 }
 
 func (n *node) open(to string) *testStream {
-	s := &testStream{from: n.local.ID, responses: make(chan *note, 10_000), closed: make(chan error, 10)}
-	s.Stream = n.OpenStream(to, kindStream, func(response Message) { s.responses <- response.(*note) }, func(err error) { s.closed <- err })
+	s := &testStream{from: n.local.ID, responses: make(chan *testMessage, 10_000), closed: make(chan error, 10)}
+	s.Stream = n.OpenStream(to, kindStream, func(response Message) { s.responses <- response.(*testMessage) }, func(err error) { s.closed <- err })
 	return s
 }
 
-// send sends a request with so many bytes.
+// send sends a request of size bytes.
 func (s *testStream) send(number uint64, size int) bool {
-	return s.Send(&note{From: s.from, Number: number, Data: make([]byte, size)}, new(note), size)
+	return s.Send(&testMessage{From: s.from, Number: number, Data: make([]byte, size)}, new(testMessage), size)
 }
 
 // sendUntilAnswered gets one request answered, on as many streams as it takes.
@@ -304,7 +307,7 @@ func (n *node) sendUntilAnswered(t *testing.T, to *node, number uint64) {
 	}, "an answer on a stream")
 }
 
-// eventually is for conditions that a goroutine brings about.
+// eventually polls until a condition holds.
 func eventually(t *testing.T, condition func() bool, what string) {
 	t.Helper()
 	for deadline := time.Now().Add(10 * time.Second); !condition(); time.Sleep(time.Millisecond) {
@@ -312,7 +315,7 @@ func eventually(t *testing.T, condition func() bool, what string) {
 	}
 }
 
-// proxy passes connections on to target, more or less.
+// proxy forwards connections to target, with faults.
 type proxy struct {
 	listener net.Listener
 	target   string
@@ -327,7 +330,7 @@ type proxy struct {
 
 type proxyLink struct {
 	client, server net.Conn
-	dropping       atomic.Bool // what comes is thrown away, in both directions
+	dropping       atomic.Bool // bytes are discarded in both directions
 	stalled        atomic.Bool // nothing is read from the client
 }
 
@@ -363,11 +366,11 @@ func (p *proxy) add(client net.Conn) {
 		return
 	}
 	link.server = server
-	p.tasks.Go(func() { p.pass(link, server, client, p.rate.Load()) })
-	p.tasks.Go(func() { p.pass(link, client, server, 0) })
+	p.tasks.Go(func() { p.copy(link, server, client, p.rate.Load()) })
+	p.tasks.Go(func() { p.copy(link, client, server, 0) })
 }
 
-func (p *proxy) pass(link *proxyLink, to, from net.Conn, rate int64) {
+func (p *proxy) copy(link *proxyLink, to, from net.Conn, rate int64) {
 	defer to.Close()
 	defer from.Close()
 	buffer := make([]byte, 4<<10)
@@ -424,7 +427,7 @@ func helloFor(n *node, purpose uint64) wire.Hello {
 	return wire.Hello{MinVersion: 1, MaxVersion: 1, Fingerprint: n.local.Fingerprint, From: "raw", To: n.local.ID, Incarnation: 5, Purpose: purpose}
 }
 
-// rawPeer speaks to n by hand.
+// rawPeer is a connection on which the test writes the protocol itself.
 type rawPeer struct {
 	net.Conn
 	r *bufio.Reader
@@ -446,8 +449,8 @@ func dialRawPeer(t *testing.T, n *node, hello wire.Hello) *rawPeer {
 	return peer
 }
 
-// ended waits until the other side has closed the connection.
-func (p *rawPeer) ended(t *testing.T) {
+// awaitClose waits until the other side has closed the connection.
+func (p *rawPeer) awaitClose(t *testing.T) {
 	t.Helper()
 	_, err := io.Copy(io.Discard, p.r)
 	require.NotErrorIs(t, err, os.ErrDeadlineExceeded, "the connection was not closed")
@@ -459,9 +462,8 @@ func rawFrame(t *testing.T, kind, id uint64, message []byte) []byte {
 	return frame
 }
 
-// callsRaw has the node's next call to the peer "raw" answered by hand, from the
-// answer to its hello on.
-func (n *node) callsRaw(t *testing.T, serve func(conn net.Conn, r *bufio.Reader)) {
+// serveRaw makes serve handle the node's next connection to the peer "raw", after its hello.
+func (n *node) serveRaw(t *testing.T, serve func(conn net.Conn, r *bufio.Reader)) {
 	listener := listen(t)
 	n.UpdatePeers(map[string]string{"raw": listener.Addr().String()})
 	go func() {

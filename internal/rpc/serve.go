@@ -21,10 +21,10 @@ const (
 	Ordered // on a stream; bounded by the receive budget alone
 )
 
-// Handler makes the requests that peers send.
+// Handler creates the values into which incoming requests are decoded.
 type Handler interface {
-	// NewRequest returns an empty request of a kind. It returns nil if that kind is not
-	// served on such a connection, for bulk or for urgent requests.
+	// NewRequest returns an empty request of a kind, or nil if that kind is not served on this type of
+	// connection.
 	NewRequest(kind uint64, bulk bool) Request
 }
 
@@ -46,7 +46,7 @@ type Request interface {
 type Reply struct {
 	conn      *conn
 	kind, id  uint64
-	size      int        // of the frame, which takes room until the answer
+	size      int        // of the frame, which counts against the bounds until the answer
 	bound     *callBound // nil: none
 	responded atomic.Bool
 }
@@ -98,7 +98,7 @@ func (c *conn) serveRequest(handler Handler, f *Frame) error {
 	}
 	if f.Kind == kindIdentify {
 		c.release(size)
-		c.respond(outgoing{kind: kindIdentify + kindResponse, id: f.ID, body: &disk{c.transport.incarnation.Load()}})
+		c.respond(outgoing{kind: kindIdentify + kindResponse, id: f.ID, body: &identifyMessage{c.transport.incarnation.Load()}})
 		return nil
 	}
 	request := handler.NewRequest(f.Kind, c.bulk)

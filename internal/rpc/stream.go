@@ -23,14 +23,14 @@ type Stream struct {
 	mu       sync.Mutex // guards what follows; never held across I/O, encoding or callbacks; taken before conn.mu
 	closed   bool
 	conn     *conn // nil: not connected yet
-	waiting  []streamed
+	waiting  []streamRequest
 	queued   int    // bytes that are not written yet
 	sent     uint64 // requests passed to conn
 	answered uint64 // responses received
 }
 
-// streamed is a request on a stream.
-type streamed struct {
+// streamRequest is a request on a stream.
+type streamRequest struct {
 	request, response Message
 	size              int
 }
@@ -53,7 +53,7 @@ func (t *Transport) connectStream(ctx context.Context, s *Stream) {
 	defer s.cancel()
 	link, err := t.link(s.peer, wire.PurposeBulk)
 	if err != nil {
-		s.shut(err)
+		s.fail(err)
 		return
 	}
 	conn, err := link.connection(ctx, false)
@@ -61,7 +61,7 @@ func (t *Transport) connectStream(ctx context.Context, s *Stream) {
 		err = s.connected(conn)
 	}
 	if err != nil {
-		s.shut(t.errs.NotSent(s.peer, link.address, err))
+		s.fail(t.errs.NotSent(s.peer, link.address, err))
 	}
 }
 
@@ -78,7 +78,7 @@ func (s *Stream) connected(conn *conn) error {
 	// From here on the end of the connection closes the stream.
 	s.conn = conn
 	for _, request := range s.waiting {
-		if !s.pass(request) {
+		if !s.submit(request) {
 			break
 		}
 	}
@@ -86,8 +86,8 @@ func (s *Stream) connected(conn *conn) error {
 	return nil
 }
 
-// pass passes a request to the connection. s.mu is held.
-func (s *Stream) pass(r streamed) bool {
+// submit passes a request to the connection. s.mu is held.
+func (s *Stream) submit(r streamRequest) bool {
 	call := &pendingCall{kind: s.kind, response: r.response, stream: s, position: s.sent + 1}
 	if _, err := s.conn.request(call, r.request, r.size); err != nil {
 		return false
@@ -107,10 +107,10 @@ func (s *Stream) Send(request, response Message, size int) bool {
 	if s.closed || (s.queued > 0 && s.queued+size > s.limit) {
 		return false
 	}
-	r := streamed{request, response, size}
+	r := streamRequest{request, response, size}
 	if s.conn == nil {
 		s.waiting = append(s.waiting, r)
-	} else if !s.pass(r) {
+	} else if !s.submit(r) {
 		return false
 	}
 	s.queued += size
@@ -124,8 +124,8 @@ func (s *Stream) written(bytes int) {
 	s.mu.Unlock()
 }
 
-// receive handles the answer to a request: its decoded response, or the error that the peer
-// answered with. An error of its own breaks the connection.
+// receive handles the answer to a request: its decoded response, or the error that the peer answered with.
+// If receive returns an error, the connection breaks.
 func (s *Stream) receive(call *pendingCall, answer error) error {
 	s.mu.Lock()
 	if s.closed {
@@ -139,15 +139,15 @@ func (s *Stream) receive(call *pendingCall, answer error) error {
 	case !inOrder:
 		return fmt.Errorf("%w: append %d of a stream was answered before append %d", s.conn.transport.errs.InvalidMessage, call.position, s.answered)
 	case answer != nil:
-		s.shut(answer)
+		s.fail(answer)
 	default:
 		s.onResponse(call.response)
 	}
 	return nil
 }
 
-// shut closes the stream because of an error.
-func (s *Stream) shut(cause error) {
+// fail closes the stream because of an error.
+func (s *Stream) fail(cause error) {
 	if s.close() {
 		s.onClosed(cause)
 	}

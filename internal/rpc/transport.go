@@ -1,7 +1,5 @@
-// Package rpc carries calls and ordered streams between nodes over connections
-// that have a stream of bytes each way: TCP, with or without TLS. It speaks bytes,
-// strings and numbers. What a message means, and which kinds exist, is up to the
-// package above.
+// Package rpc carries calls and ordered streams between nodes over TCP, with or without TLS. It treats
+// messages as bytes. The calling package defines their kinds and their meaning.
 //
 // A [Transport] keeps two connections to each peer that it calls, one for small and
 // urgent requests and one for bulk. It makes them when they are needed. Package wire
@@ -28,18 +26,18 @@ import (
 // Transport is one node's end of its connections with all others.
 type Transport struct {
 	options Options // immutable
-	errs    *Errors // those of the options
+	errs    *Errors // options.Errors
 	budget  *wire.Budget
 	ctx     context.Context // ends with Close
 	cancel  context.CancelFunc
 
-	service     atomic.Pointer[service] // nil before Serve
-	incarnation atomic.Uint64           // of the storage that the node has now
-	isOpen      atomic.Bool             // to any cluster
-	stats       counters
-	reports     reportLimiter
-	tasks       sync.WaitGroup // all goroutines except that of the listener, and handlers, which their connection waits for
-	accepting   sync.WaitGroup // that of the listener
+	service           atomic.Pointer[service] // nil before Serve
+	incarnation       atomic.Uint64           // of the node's current storage
+	acceptsAnyCluster atomic.Bool             // set by OpenToAnyCluster
+	stats             counters
+	reports           reportLimiter
+	tasks             sync.WaitGroup // all goroutines except that of the listener, and handlers, for which their connection waits
+	accepting         sync.WaitGroup // the goroutine of the listener
 
 	mu        sync.Mutex // guards what follows; never held across I/O
 	closed    bool
@@ -51,7 +49,7 @@ type Transport struct {
 	served    map[*conn]struct{} // inbound connections after their handshake
 }
 
-// Options are the settings of a [Transport]. Those without a meaning of zero are required.
+// Options are the settings of a [Transport]. A field is required unless its zero value has a meaning.
 type Options struct {
 	// Timeout bounds the time to connect, including the handshake. It also bounds the
 	// silence on a connection, and the time in which a peer must accept some of a frame.
@@ -131,11 +129,11 @@ func (t *Transport) Serve(local Node, handler Handler) error {
 	return nil
 }
 
-// SetIncarnation records that the node has another storage than at Serve.
+// SetIncarnation records that the node's storage was replaced after Serve.
 func (t *Transport) SetIncarnation(incarnation uint64) { t.incarnation.Store(incarnation) }
 
 // OpenToAnyCluster lets the nodes of any cluster connect, so that their requests are checked above this package.
-func (t *Transport) OpenToAnyCluster() { t.isOpen.Store(true) }
+func (t *Transport) OpenToAnyCluster() { t.acceptsAnyCluster.Store(true) }
 
 // Addr returns the address that the transport listens on, nil before Serve.
 func (t *Transport) Addr() net.Addr {

@@ -22,7 +22,7 @@ import (
 	"github.com/raft/raft/internal/wire"
 )
 
-// Bulk that is stuck holds up no heartbeat.
+// Stalled bulk traffic delays no heartbeat.
 func TestN1HeartbeatsPassStuckBulk(t *testing.T) {
 	a, b := startPair(t, 2*time.Second)
 	throughProxy(t, a, b).rate.Store(1 << 20)
@@ -31,14 +31,14 @@ func TestN1HeartbeatsPassStuckBulk(t *testing.T) {
 	for i := range uint64(16) {
 		require.True(t, stream.send(i+1, 1<<20))
 	}
-	require.NoError(t, a.beat(t, b))
-	for range 20 { // as others send them, and as nodes do
+	require.NoError(t, a.heartbeat(t, b))
+	for range 20 { // with Call, and with Start as nodes do
 		start := time.Now()
-		require.NoError(t, a.beat(t, b))
+		require.NoError(t, a.heartbeat(t, b))
 		assert.Less(t, time.Since(start), time.Second)
 
 		start = time.Now()
-		ended, started := a.start(b, kindBeat, time.Second, note{})
+		ended, started := a.start(b, kindHeartbeat, time.Second, testMessage{})
 		require.True(t, started)
 		require.NoError(t, testenv.Await(t, ended, "the answer"))
 		assert.Less(t, time.Since(start), time.Second)
@@ -54,14 +54,14 @@ func TestN2HalfOpenConnectionIsReplaced(t *testing.T) {
 	stream := a.open(b.local.ID)
 	require.True(t, stream.send(1, 1))
 	testenv.Await(t, stream.responses, "a response")
-	eventually(t, func() bool { return a.beat(t, b) == nil }, "contact")
+	eventually(t, func() bool { return a.heartbeat(t, b) == nil }, "contact")
 
 	start := time.Now()
 	proxy.each(func(link *proxyLink) { link.dropping.Store(true) })
 	stream.send(2, 1)
 	err := testenv.Await(t, stream.closed, "the end of the stream")
-	assert.NotErrorIs(t, err, errNotSent, "it was handed over")
-	eventually(t, func() bool { return a.beat(t, b) == nil }, "contact on a new connection")
+	assert.NotErrorIs(t, err, errNotSent, "it was written")
+	eventually(t, func() bool { return a.heartbeat(t, b) == nil }, "contact on a new connection")
 	a.sendUntilAnswered(t, b, 3)
 	assert.Less(t, time.Since(start), 3*time.Second)
 }
@@ -71,45 +71,46 @@ func TestIdleConnectionStays(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const timeout = 500 * time.Millisecond
 		a, b, _ := startPipePair(t, timeout, timeout)
-		a.contact(t, b)
+		a.connectBoth(t, b)
 		sent := b.Stats().FramesSent
 		time.Sleep(10 * timeout)
 		assert.Greater(t, b.Stats().FramesSent, sent+5, "frames of an idle side")
-		require.NoError(t, a.beat(t, b))
+		require.NoError(t, a.heartbeat(t, b))
 		assert.EqualValues(t, 2, a.Stats().Dialed, "one for heartbeats and one for entries")
 	})
 }
 
-// A side with a long timeout speaks often enough for one with a short timeout.
+// A side with a long timeout sends often enough for one with a short timeout.
 func TestTimeoutsMayDiffer(t *testing.T) {
 	const ms = time.Millisecond
-	for _, timeouts := range [][2]time.Duration{{125 * ms, 500 * ms}, {500 * ms, 125 * ms}, {5 * ms, time.Second}, {time.Second, 5 * ms}, {time.Minute, time.Second}} {
+	for _, timeouts := range [][2]time.Duration{
+		{125 * ms, 500 * ms}, {500 * ms, 125 * ms}, {5 * ms, time.Second}, {time.Second, 5 * ms}, {time.Minute, time.Second},
+	} {
 		t.Run(fmt.Sprint(timeouts), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				a, b, _ := startPipePair(t, timeouts[0], timeouts[1])
-				a.contact(t, b)
+				a.connectBoth(t, b)
 				time.Sleep(2 * time.Minute)
 				stats := a.Stats()
 				assert.EqualValues(t, 2, stats.Dialed, "idle connections stay")
 				assert.Equal(t, 2, stats.Connections)
 				assert.Zero(t, a.logs.Len()+b.logs.Len())
-				a.contact(t, b)
+				a.connectBoth(t, b)
 				assert.EqualValues(t, 2, a.Stats().Dialed)
 			})
 		})
 	}
 }
 
-// What a peer says about its timeout changes how often this side speaks, within
-// bounds.
-func TestPeerSetsThePace(t *testing.T) {
-	for told, frames := range map[time.Duration]int{
-		0:                      20, // it did not say: half of this side's own, a second
+// The timeout that a peer announces sets the keep-alive interval of this side, within bounds.
+func TestPeerSetsTheKeepAliveInterval(t *testing.T) {
+	for announced, frames := range map[time.Duration]int{
+		0:                      20, // none announced: half of this side's timeout of a second
 		time.Hour:              20,
 		200 * time.Millisecond: 100,
-		time.Microsecond:       400, // half of leastTimeout: it cannot make this side send all the time
+		time.Microsecond:       400, // half of minTimeout, so a peer cannot cause a flood
 	} {
-		t.Run(told.String(), func(t *testing.T) {
+		t.Run(announced.String(), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				_, b, network := startPipePair(t, time.Second, time.Second)
 				conn, err := network.Dialer("raw")(t.Context(), b.local.Address)
@@ -117,7 +118,7 @@ func TestPeerSetsThePace(t *testing.T) {
 				defer conn.Close()
 				peer := &rawPeer{conn, bufio.NewReader(conn)}
 				hello := helloFor(b, wire.PurposeControl)
-				hello.Timeout = uint64(told.Microseconds())
+				hello.Timeout = uint64(announced.Microseconds())
 				_, err = peer.Write(hello.Append(nil))
 				require.NoError(t, err)
 				welcome, err := wire.ReadWelcome(peer.r)
@@ -152,16 +153,16 @@ func TestN4ContactSoonAfterHealing(t *testing.T) {
 	for range 3 { // each attempt takes a timeout, calls do not
 		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 		start := time.Now()
-		_, err := a.call(ctx, b.local.ID, kindBeat, note{})
+		_, err := a.call(ctx, b.local.ID, kindHeartbeat, testMessage{})
 		cancel()
 		assert.ErrorIs(t, err, errNotSent)
 		assert.Less(t, time.Since(start), time.Second)
 	}
-	eventually(t, func() bool { return a.beat(t, b) != nil && a.Stats().DialsFailed >= 2 }, "failed attempts")
+	eventually(t, func() bool { return a.heartbeat(t, b) != nil && a.Stats().DialsFailed >= 2 }, "failed attempts")
 	proxy.silent.Store(false)
 	start := time.Now()
-	eventually(t, func() bool { return a.beat(t, b) == nil }, "contact")
-	assert.Less(t, time.Since(start), time.Second+timeout+lastRetry)
+	eventually(t, func() bool { return a.heartbeat(t, b) == nil }, "contact")
+	assert.Less(t, time.Since(start), time.Second+timeout+maxBackOff)
 
 	// The back-off is forgotten: after the connection breaks, the next call connects.
 	proxy.cut()
@@ -172,7 +173,7 @@ func TestN4ContactSoonAfterHealing(t *testing.T) {
 		defer link.mu.Unlock()
 		return link.conn == nil
 	}, "the connection to break")
-	assert.NoError(t, a.beat(t, b))
+	assert.NoError(t, a.heartbeat(t, b))
 }
 
 // A peer that accepts and never answers costs a timeout, no more.
@@ -182,26 +183,26 @@ func TestN6PeerThatNeverAnswers(t *testing.T) {
 	proxy := throughProxy(t, a, b)
 	proxy.silent.Store(true)
 	start := time.Now()
-	err := a.beat(t, b)
+	err := a.heartbeat(t, b)
 	assert.ErrorIs(t, err, errNotSent)
 	stream := a.open(b.local.ID)
 	stream.send(1, 1)
 	assert.ErrorIs(t, testenv.Await(t, stream.closed, "the end of the stream"), errNotSent)
-	go a.beat(t, b)
+	go a.heartbeat(t, b)
 	a.UpdatePeers(nil) // does not wait for the attempt
 	require.NoError(t, a.Close())
 	assert.Less(t, time.Since(start), 3*time.Second)
 }
 
-// A peer that gives signs of life and reads nothing does not hold the writer for ever: each
-// write has a deadline of its own.
-func TestPeerThatSpeaksAndDoesNotRead(t *testing.T) {
+// A peer that sends keep-alives but reads nothing does not block the writer forever, because each write
+// has a deadline.
+func TestPeerThatSendsAndDoesNotRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := testenv.NewPipeNetwork()
-		deaf, ended := network.Listen("b:1"), make(chan struct{})
+		unread, ended := network.Listen("b:1"), make(chan struct{})
 		go func() {
 			defer close(ended)
-			conn, err := deaf.Accept()
+			conn, err := unread.Accept()
 			if err != nil {
 				return
 			}
@@ -221,7 +222,7 @@ func TestPeerThatSpeaksAndDoesNotRead(t *testing.T) {
 		require.True(t, stream.send(1, 1))
 		require.ErrorContains(t, testenv.Await(t, stream.closed, "the end of the connection"), "took nothing")
 		require.LessOrEqual(t, time.Since(began), 2*time.Second)
-		deaf.Close() // who dials again finds nobody
+		unread.Close() // a further dial is refused
 		<-ended
 	})
 }
@@ -233,7 +234,7 @@ func TestN8FlappingLeavesNothingBehind(t *testing.T) {
 		a, b := startPair(t, time.Second)
 		proxy := throughProxy(t, a, b)
 		for range 300 {
-			eventually(t, func() bool { return a.beat(t, b) == nil }, "contact")
+			eventually(t, func() bool { return a.heartbeat(t, b) == nil }, "contact")
 			stream := a.open(b.local.ID)
 			stream.send(1, 1)
 			proxy.cut()
@@ -276,7 +277,7 @@ func TestN8ThousandFlaps(t *testing.T) {
 		synctest.Wait()
 		goroutines := runtime.NumGoroutine()
 		for range 1000 {
-			eventually(t, func() bool { return a.beat(t, b) == nil }, "contact")
+			eventually(t, func() bool { return a.heartbeat(t, b) == nil }, "contact")
 			stream := a.open(b.local.ID)
 			require.True(t, stream.send(1, 1))
 			testenv.Await(t, stream.responses, "a response")
@@ -304,10 +305,10 @@ func TestAddressChange(t *testing.T) {
 	a.UpdatePeers(map[string]string{b.local.ID: b.local.Address})
 	assert.ErrorContains(t, testenv.Await(t, stream.closed, "the end of the stream"), "address has changed")
 	accepted := proxy.accepted.Load()
-	require.NoError(t, a.beat(t, b))
+	require.NoError(t, a.heartbeat(t, b))
 	assert.Equal(t, accepted, proxy.accepted.Load())
 	a.UpdatePeers(nil)
-	assert.ErrorIs(t, a.beat(t, b), errNotSent)
+	assert.ErrorIs(t, a.heartbeat(t, b), errNotSent)
 }
 
 // flakyListener fails a few times, as one does without file descriptors left.
@@ -329,26 +330,26 @@ func TestAcceptSurvivesErrors(t *testing.T) {
 	peers := map[string]string{"b": listener.Addr().String()}
 	a := start(t, peers, Node{ID: "a"}, testOptions(time.Second, withListener(listen(t))))
 	b := start(t, nil, Node{ID: "b"}, testOptions(time.Second, withListener(listener)))
-	eventually(t, func() bool { return a.beat(t, b) == nil }, "contact")
+	eventually(t, func() bool { return a.heartbeat(t, b) == nil }, "contact")
 	assert.Equal(t, 1, b.logs.FilterMessageSnippet("cannot accept").Len())
 }
 
 func TestMaxConnections(t *testing.T) {
 	a, b := startPair(t, time.Second, func(o *Options) { o.MaxConnections = 1 })
-	require.NoError(t, a.beat(t, b))
-	assert.ErrorIs(t, a.upload(t, b, note{}), errNotSent)
-	assert.NoError(t, a.beat(t, b))
+	require.NoError(t, a.heartbeat(t, b))
+	assert.ErrorIs(t, a.upload(t, b, testMessage{}), errNotSent)
+	assert.NoError(t, a.heartbeat(t, b))
 }
 
-// A receiver that is full does not read on, and goes on when there is room.
+// A receiver stops reading while its budget is used up, and continues when there is room.
 func TestReceiveBudget(t *testing.T) {
 	a, b := startPair(t, 5*time.Second, func(o *Options) { o.ReceiveBudget = 3 << 20 })
 	var mu sync.Mutex
 	var waiting []func()
-	b.handler.begin = func(r *note, respond func(*note, error)) {
+	b.handler.begin = func(r *testMessage, respond func(*testMessage, error)) {
 		mu.Lock()
 		defer mu.Unlock()
-		waiting = append(waiting, func() { respond(&note{Number: r.Number}, nil) })
+		waiting = append(waiting, func() { respond(&testMessage{Number: r.Number}, nil) })
 	}
 	stream := a.open(b.local.ID)
 	defer stream.Close()
@@ -361,7 +362,7 @@ func TestReceiveBudget(t *testing.T) {
 		return len(waiting)
 	}
 	eventually(t, func() bool { return count() == 2 }, "two of them, with their headers")
-	require.NoError(t, a.beat(t, b), "urgent requests pass")
+	require.NoError(t, a.heartbeat(t, b), "urgent requests pass")
 	assert.Equal(t, 2, count())
 	assert.LessOrEqual(t, b.Stats().ReceivedBytes, 3<<20)
 	for i := range uint64(6) {

@@ -14,11 +14,11 @@ import (
 // refused a new one. Silence is no such evidence. AwaitEnd returns false when ctx ends.
 func (t *Transport) AwaitEnd(ctx context.Context, peer string, incarnation uint64) bool {
 	var last *conn // on which the peer has answered
-	for pause := firstRetry; ; pause = min(2*pause, lastRetry) {
-		if c := t.identified(ctx, peer, incarnation); c != nil && c.awaitEnd(ctx) {
-			last, pause = c, firstRetry
+	for pause := minBackOff; ; pause = min(2*pause, maxBackOff) {
+		if c := t.identify(ctx, peer, incarnation); c != nil && c.awaitEnd(ctx) {
+			last, pause = c, minBackOff
 		}
-		if last != nil && last.isHungUp() && t.hasHungUp(ctx, peer) && t.refuses(ctx, peer, last.address) {
+		if last != nil && last.isClosedByPeer() && t.peerClosedInbound(ctx, peer) && t.isRefused(ctx, peer, last.address) {
 			return true
 		}
 		select {
@@ -29,8 +29,8 @@ func (t *Transport) AwaitEnd(ctx context.Context, peer string, incarnation uint6
 	}
 }
 
-// identified returns a connection on which a peer has just answered with an incarnation, or nil.
-func (t *Transport) identified(ctx context.Context, peer string, incarnation uint64) *conn {
+// identify returns a connection on which a peer has just answered with that incarnation, or nil.
+func (t *Transport) identify(ctx context.Context, peer string, incarnation uint64) *conn {
 	ctx, cancel := context.WithTimeout(ctx, t.options.Timeout)
 	defer cancel()
 	link, err := t.link(peer, wire.PurposeControl)
@@ -38,8 +38,8 @@ func (t *Transport) identified(ctx context.Context, peer string, incarnation uin
 		return nil
 	}
 	c, err := link.connection(ctx, false)
-	var answer disk
-	if err != nil || c.call(ctx, kindIdentify, new(disk), &answer, 0) != nil || answer.incarnation != incarnation {
+	var answer identifyMessage
+	if err != nil || c.call(ctx, kindIdentify, new(identifyMessage), &answer, 0) != nil || answer.incarnation != incarnation {
 		return nil
 	}
 	return c
@@ -55,17 +55,17 @@ func (c *conn) awaitEnd(ctx context.Context) bool {
 	}
 }
 
-// isHungUp reports whether the connection broke because the peer closed it.
-func (c *conn) isHungUp() bool {
+// isClosedByPeer reports whether the connection broke because the peer closed it.
+func (c *conn) isClosedByPeer() bool {
 	return errors.Is(c.cause(), errClosedByPeer) || sockets.IsReset(c.cause())
 }
 
-// hasHungUp reports whether the connections that a peer has made to this node end soon, and the last
-// of them because the peer closed it.
-func (t *Transport) hasHungUp(ctx context.Context, peer string) bool {
-	ctx, cancel := context.WithTimeout(ctx, lastRetry)
+// peerClosedInbound waits briefly for the connections from a peer to end. It reports whether they did, and
+// the peer closed the last one.
+func (t *Transport) peerClosedInbound(ctx context.Context, peer string) bool {
+	ctx, cancel := context.WithTimeout(ctx, maxBackOff)
 	defer cancel()
-	for c := t.servedFor(peer); c != nil; c = t.servedFor(peer) {
+	for c := t.inboundFrom(peer); c != nil; c = t.inboundFrom(peer) {
 		if !c.awaitEnd(ctx) {
 			return false
 		}
@@ -74,8 +74,8 @@ func (t *Transport) hasHungUp(ctx context.Context, peer string) bool {
 	return err == nil && !link.fellSilent.Load()
 }
 
-// servedFor returns one of the connections that a peer has made to this node, or nil.
-func (t *Transport) servedFor(peer string) *conn {
+// inboundFrom returns one of the connections that a peer has made to this node, or nil.
+func (t *Transport) inboundFrom(peer string) *conn {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for c := range t.served {
@@ -86,9 +86,9 @@ func (t *Transport) servedFor(peer string) *conn {
 	return nil
 }
 
-// refuses reports whether nothing listens at an address. A process that ends may close its listener
-// last, which resets the connections that it had accepted meanwhile, so there are a few attempts.
-func (t *Transport) refuses(ctx context.Context, peer, address string) bool {
+// isRefused reports whether nothing listens at an address. It makes a few attempts, because an exiting
+// process may close its listener last, which resets the connections accepted meanwhile.
+func (t *Transport) isRefused(ctx context.Context, peer, address string) bool {
 	for range 3 {
 		c, err := t.dial(ctx, peer, address, wire.PurposeControl)
 		if err == nil {
@@ -96,20 +96,20 @@ func (t *Transport) refuses(ctx context.Context, peer, address string) bool {
 			return false
 		}
 		if sockets.IsRefused(err) {
-			return t.servedFor(peer) == nil
+			return t.inboundFrom(peer) == nil
 		}
 	}
 	return false
 }
 
-// disk is the message of kindIdentify and of its response: [incarnation], which is 0 in the request.
-type disk struct{ incarnation uint64 }
+// identifyMessage is the request and response of kindIdentify: [incarnation], which is 0 in the request.
+type identifyMessage struct{ incarnation uint64 }
 
-func (d *disk) AppendBinary(dst []byte) ([]byte, error) {
+func (d *identifyMessage) AppendBinary(dst []byte) ([]byte, error) {
 	return wire.AppendUint(wire.AppendArrayLen(dst, 1), d.incarnation), nil
 }
 
-func (d *disk) UnmarshalBinary(data []byte) error {
+func (d *identifyMessage) UnmarshalBinary(data []byte) error {
 	r := wire.NewReader(data)
 	fields := r.ArrayLen()
 	d.incarnation = r.Uint()

@@ -14,7 +14,7 @@ import (
 	"github.com/raft/raft/internal/wire"
 )
 
-func TestEndCountsOnlyForTheDiskThatAnswered(t *testing.T) {
+func TestAwaitEndRequiresTheIncarnation(t *testing.T) {
 	for _, expected := range []uint64{7, 9} {
 		synctest.Test(t, func(t *testing.T) {
 			a, b, _ := startPipePair(t, time.Second, time.Second)
@@ -29,25 +29,25 @@ func TestEndCountsOnlyForTheDiskThatAnswered(t *testing.T) {
 	}
 }
 
-func TestEndIsSeenOnSockets(t *testing.T) {
+func TestAwaitEndOnSockets(t *testing.T) {
 	a, b := startPair(t, time.Minute)
 	b.SetIncarnation(7)
 	ended := make(chan bool, 1)
 	go func() { ended <- a.AwaitEnd(testenv.Context(t), "b", 7) }()
 	eventually(t, func() bool { return a.Stats().FramesReceived > 0 }, "b answers")
-	b.contact(t, a)
+	b.connectBoth(t, a)
 	require.NoError(t, b.Close())
 	require.True(t, <-ended)
 }
 
 // A listener that closes after the connections resets the first new one.
-func TestRefusalIsFoundBehindAReset(t *testing.T) {
+func TestRefusalIsFoundAfterAReset(t *testing.T) {
 	failures := []error{syscall.ECONNRESET, syscall.ECONNREFUSED}
 	a, _ := startPair(t, time.Minute, withDialer(func(context.Context, string) (_ net.Conn, err error) {
 		err, failures = failures[0], failures[1:]
 		return nil, err
 	}))
-	require.True(t, a.refuses(t.Context(), "b", "address"))
+	require.True(t, a.isRefused(t.Context(), "b", "address"))
 }
 
 func TestPeerThatConnectsEndsTheBackOff(t *testing.T) {
@@ -57,7 +57,7 @@ func TestPeerThatConnectsEndsTheBackOff(t *testing.T) {
 	l.mu.Lock()
 	l.failure, l.retryAt = syscall.ECONNREFUSED, time.Now().Add(time.Hour)
 	l.mu.Unlock()
-	require.Error(t, a.beat(t, b))
-	require.NoError(t, b.beat(t, a))
-	require.NoError(t, a.beat(t, b))
+	require.Error(t, a.heartbeat(t, b))
+	require.NoError(t, b.heartbeat(t, a))
+	require.NoError(t, a.heartbeat(t, b))
 }

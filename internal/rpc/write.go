@@ -69,7 +69,7 @@ func (c *conn) send() {
 
 // writeFrames is the writer. It encodes queued frames and writes many small ones at once.
 func (c *conn) writeFrames() {
-	alive := time.NewTicker(c.pace / 2)
+	alive := time.NewTicker(c.maxIdle / 2)
 	defer alive.Stop()
 	w := &c.frames
 	for {
@@ -99,26 +99,26 @@ func (c *conn) keepAlive() {
 
 // frameWriter gathers encoded frames. The first error sticks.
 type frameWriter struct {
-	conn    *conn
-	socket  bool                  // conn.socket is a plain socket: it takes vectored writes, and counts bytes up to a deadline
-	direct  *sockets.DirectWriter // nil: only the writer writes
-	mayWait bool                  // the goroutine that has claimed it may block
-	batch   []outgoing            // taken from the queue; reused
-	buffer  []byte
-	apart   []apart     // parts that are not in the buffer
-	pieces  net.Buffers // all that a flush writes; reused
-	rest    net.Buffers // the pieces that are not written yet
-	frames  uint64
-	size    int // bytes in conn.queued that the buffer stands for
-	err     error
+	conn     *conn
+	isSocket bool                  // conn.socket is a plain socket, which supports vectored writes and partial writes up to a deadline
+	direct   *sockets.DirectWriter // nil: only the writer writes
+	mayWait  bool                  // the goroutine that has claimed it may block
+	batch    []outgoing            // taken from the queue; reused
+	buffer   []byte
+	external []externalPart // parts that are not in the buffer
+	pieces   net.Buffers    // all that a flush writes; reused
+	rest     net.Buffers    // the pieces that are not written yet
+	frames   uint64
+	size     int // the part of conn.queued that is in the buffer
+	err      error
 
 	// Bytes in Stream.queued. Neighbouring frames mostly belong to one stream.
 	stream      *Stream
 	streamBytes int
 }
 
-// apart is a part of a message that is written after buffer[:at], from its place in memory.
-type apart struct {
+// externalPart is a part of a message that is written after buffer[:at], from its place in memory.
+type externalPart struct {
 	at      int
 	message SummedMessage
 }
@@ -179,11 +179,11 @@ func (w *frameWriter) add(out *outgoing) {
 	start := len(w.buffer)
 	if err := w.encode(out); err != nil {
 		w.buffer = w.buffer[:start]
-		w.rejected(out, err)
+		w.handleEncodeError(out, err)
 		return
 	}
 	w.frames++
-	if w.mayWait && (len(w.buffer) >= writePiece || len(w.apart) > 0) {
+	if w.mayWait && (len(w.buffer) >= writePiece || len(w.external) > 0) {
 		w.flush()
 	}
 }
@@ -197,7 +197,7 @@ func (w *frameWriter) encode(out *outgoing) (err error) {
 	case out.body != nil:
 		var buffer []byte
 		if summed != nil {
-			buffer, known, err = summed.AppendSummed(w.buffer, w.mayWait && w.socket)
+			buffer, known, err = summed.AppendSummed(w.buffer, w.mayWait && w.isSocket)
 		} else {
 			buffer, err = out.body.AppendBinary(w.buffer)
 		}
@@ -216,13 +216,13 @@ func (w *frameWriter) encode(out *outgoing) (err error) {
 		return err
 	}
 	if known.Apart {
-		w.apart = append(w.apart, apart{known.At, summed})
+		w.external = append(w.external, externalPart{known.At, summed})
 	}
 	return nil
 }
 
-// rejected handles a message that cannot be encoded. Nothing of it was sent.
-func (w *frameWriter) rejected(out *outgoing, err error) {
+// handleEncodeError handles a message that cannot be encoded. Nothing of it was sent.
+func (w *frameWriter) handleEncodeError(out *outgoing, err error) {
 	c := w.conn
 	if errors.Is(err, wire.ErrFrameTooLarge) {
 		err = fmt.Errorf("%w: %w", c.transport.errs.TooLarge, err)
@@ -257,7 +257,7 @@ func (w *frameWriter) flushNow() {
 	}
 }
 
-// flush writes the buffer and the parts apart from it.
+// flush writes the buffer and the external parts.
 func (w *frameWriter) flush() {
 	c := w.conn
 	w.gather()
@@ -271,8 +271,8 @@ func (w *frameWriter) flush() {
 	}
 	w.freeRoom()
 	clear(w.pieces) // also frees the unwritten ones after an error
-	clear(w.apart)
-	w.apart = w.apart[:0]
+	clear(w.external)
+	w.external = w.external[:0]
 	if w.buffer = w.buffer[:0]; cap(w.buffer) > keepBuffer {
 		w.buffer = nil
 	}
@@ -282,7 +282,7 @@ func (w *frameWriter) flush() {
 func (w *frameWriter) gather() {
 	from := 0
 	w.pieces = w.pieces[:0]
-	for _, a := range w.apart {
+	for _, a := range w.external {
 		w.pieces = append(w.pieces, w.buffer[from:a.at])
 		w.pieces = a.message.AppendLeftOut(w.pieces)
 		from = a.at
@@ -302,7 +302,7 @@ func (w *frameWriter) writeSome() (n int64, err error) {
 	if err := c.socket.SetWriteDeadline(time.Now().Add(c.transport.options.Timeout)); err != nil {
 		return 0, err
 	}
-	if w.socket {
+	if w.isSocket {
 		n, err = w.rest.WriteTo(c.socket)
 	} else {
 		piece := w.rest[0][:min(len(w.rest[0]), writePiece)]
@@ -314,7 +314,7 @@ func (w *frameWriter) writeSome() (n int64, err error) {
 		n = int64(written)
 	}
 	switch late := errors.Is(err, os.ErrDeadlineExceeded); {
-	case late && w.socket && n >= writePiece:
+	case late && w.isSocket && n >= writePiece:
 		return n, nil
 	case late:
 		err = fmt.Errorf("the peer took nothing, or too little, for %v: %w", c.transport.options.Timeout, err)

@@ -31,8 +31,7 @@ func TestFrameKinds(t *testing.T) {
 	assert.Equal(t, []int{0, 32, 64}, []int{kindAlive, kindResponse, kindError})
 }
 
-// The bytes of frames that are not a message's own: of an error, and of a side
-// that has nothing to say. They are part of the protocol.
+// The bytes of error frames and keep-alives are part of the protocol.
 func TestV1GoldenBytesOfFrames(t *testing.T) {
 	const file = "testdata/frames.txt"
 	frames := []struct {
@@ -65,42 +64,43 @@ func TestV1GoldenBytesOfFrames(t *testing.T) {
 		require.NoError(t, err)
 		assert.EqualValues(t, kindError, kind)
 		assert.Equal(t, f.id, id)
-		answer, malformed := (&conn{peer: "b", transport: &Transport{errs: &testErrors}}).decodeResponse(&pendingCall{kind: kindBeat}, kind, message)
+		c := &conn{peer: "b", transport: &Transport{errs: &testErrors}}
+		answer, malformed := c.decodeResponse(&pendingCall{kind: kindHeartbeat}, kind, message)
 		require.NoError(t, malformed)
 		assert.Equal(t, &refusedError{"b", f.code, f.text}, answer)
 	}
 }
 
-// A sender of small requests never waits for the socket: what that does not take at once
-// is written later, in order, and all of it arrives. What has a deadline ends with it all the same.
+// A sender of small requests never waits for the socket. The rest is written later, in order, and all of
+// it arrives. A queued call still times out.
 func TestSendersDoNotWaitForTheSocket(t *testing.T) {
 	t.Parallel()
 	a, b := startPair(t, 20*time.Second)
 	proxy := throughProxy(t, a, b)
-	b.handler.ask = func(_ context.Context, r *note) (*note, error) {
-		return &note{Number: uint64(len(r.Data))}, nil
+	b.handler.forward = func(_ context.Context, r *testMessage) (*testMessage, error) {
+		return &testMessage{Number: uint64(len(r.Data))}, nil
 	}
-	require.NoError(t, a.beat(t, b))
+	require.NoError(t, a.heartbeat(t, b))
 	c := a.connection(t, b, wire.PurposeControl)
 	if runtime.GOOS != "windows" {
 		require.NotNil(t, c.frames.direct)
 	}
 	proxy.each(func(link *proxyLink) { link.stalled.Store(true) })
-	const requests, size = 450, 32 << 10 // more than sockets take
-	responses := make([]note, requests)
+	const requests, size = 450, 32 << 10 // more than the socket buffers hold
+	responses := make([]testMessage, requests)
 	ends := make(chan error, requests)
 	for i := range requests {
-		call := &pendingCall{kind: kindAsk, response: &responses[i], notify: func(err error) { ends <- err }, deadline: time.Now().Add(time.Hour)}
-		_, err := c.request(call, &note{From: "a", Data: make([]byte, size-i)}, size)
+		call := &pendingCall{kind: kindForward, response: &responses[i], notify: func(err error) { ends <- err }, deadline: time.Now().Add(time.Hour)}
+		_, err := c.request(call, &testMessage{From: "a", Data: make([]byte, size-i)}, size)
 		require.NoError(t, err)
 	}
 	c.mu.Lock()
 	queued := c.queued
 	c.mu.Unlock()
 	require.Positive(t, queued, "the sockets have taken everything: the test shows nothing")
-	late, started := a.start(b, kindAsk, 10*time.Millisecond, note{})
+	late, started := a.start(b, kindForward, 10*time.Millisecond, testMessage{})
 	require.True(t, started)
-	require.ErrorIs(t, testenv.Await(t, late, "the end of its time"), context.DeadlineExceeded)
+	require.ErrorIs(t, testenv.Await(t, late, "the timeout"), context.DeadlineExceeded)
 	proxy.each(func(link *proxyLink) { link.stalled.Store(false) })
 	for range requests {
 		require.NoError(t, testenv.Await(t, ends, "an answer"))
@@ -113,25 +113,25 @@ func TestSendersDoNotWaitForTheSocket(t *testing.T) {
 	require.Zero(t, c.queued)
 }
 
-// deadlined is a connection that remembers its write deadlines.
-type deadlined struct {
+// deadlineRecorder is a connection that records its write deadlines.
+type deadlineRecorder struct {
 	net.Conn
 	writeDeadlines []time.Time
 }
 
-func (d *deadlined) SetWriteDeadline(t time.Time) error {
+func (d *deadlineRecorder) SetWriteDeadline(t time.Time) error {
 	d.writeDeadlines = append(d.writeDeadlines, t)
 	return d.Conn.SetWriteDeadline(t)
 }
 
-// Who writes at once is not held to the deadline that the writer had for something else.
+// A direct write is not subject to a deadline left over from the writer.
 func TestDirectWritesHaveNoDeadline(t *testing.T) {
 	here, there := net.Pipe()
 	defer here.Close()
 	go func() { _, _ = io.Copy(io.Discard, there) }()
 	transport := New(nil, testOptions(time.Second))
 	defer transport.Close()
-	socket := &deadlined{Conn: here}
+	socket := &deadlineRecorder{Conn: here}
 	c := newConn(transport, socket, here, bufio.NewReader(here), wire.PurposeControl, 0)
 	c.frames.direct = new(sockets.DirectWriter) // as if it were a socket
 	c.quiet, socket.writeDeadlines = true, nil
@@ -140,19 +140,19 @@ func TestDirectWritesHaveNoDeadline(t *testing.T) {
 	c.frames.flush()
 	require.NoError(t, c.frames.err)
 	require.Len(t, socket.writeDeadlines, 2)
-	require.False(t, socket.writeDeadlines[0].IsZero(), "the writer waits for so long")
+	require.False(t, socket.writeDeadlines[0].IsZero(), "the writer sets a deadline")
 	require.True(t, socket.writeDeadlines[1].IsZero())
 }
 
-// summedNote is a note whose data is in pieces, and has a known checksum. A field of a later
-// release follows it.
-type summedNote struct {
-	note
+// summedMessage is a testMessage whose data is in pieces and has a known checksum. A field of a later
+// release follows the data.
+type summedMessage struct {
+	testMessage
 	pieces [][]byte
 }
 
-func newSummedNote(r *rand.Rand, sizes ...int) *summedNote {
-	m := new(summedNote)
+func newSummedMessage(r *rand.Rand, sizes ...int) *summedMessage {
+	m := new(summedMessage)
 	for _, size := range sizes {
 		piece := make([]byte, size)
 		for i := range piece {
@@ -163,7 +163,7 @@ func newSummedNote(r *rand.Rand, sizes ...int) *summedNote {
 	return m
 }
 
-func (m *summedNote) AppendSummed(dst []byte, mayLeaveOut bool) ([]byte, wire.Part, error) {
+func (m *summedMessage) AppendSummed(dst []byte, mayLeaveOut bool) ([]byte, wire.Part, error) {
 	data := bytes.Join(m.pieces, nil)
 	dst = wire.AppendUint(wire.AppendString(wire.AppendArrayLen(dst, 4), m.From), m.Number)
 	dst = wire.AppendBytesLen(dst, len(data))
@@ -174,9 +174,9 @@ func (m *summedNote) AppendSummed(dst []byte, mayLeaveOut bool) ([]byte, wire.Pa
 	return wire.AppendString(dst, "more"), part, nil
 }
 
-func (m *summedNote) AppendLeftOut(pieces [][]byte) [][]byte { return append(pieces, m.pieces...) }
+func (m *summedMessage) AppendLeftOut(pieces [][]byte) [][]byte { return append(pieces, m.pieces...) }
 
-// framed is what a frame writer makes of a message, behind another one.
+// framed returns what a frame writer writes for a keep-alive and a message.
 func framed(t *testing.T, w *frameWriter, m Message) []byte {
 	t.Helper()
 	require.NoError(t, w.encode(&outgoing{kind: kindAlive}))
@@ -185,12 +185,12 @@ func framed(t *testing.T, w *frameWriter, m Message) []byte {
 	return bytes.Join(w.pieces, nil)
 }
 
-// A frame is the same whether a large part of it was copied or is written from where it is.
-// Who receives it knows the checksum of that part without reading it.
-func TestFramesWithPartsFromElsewhere(t *testing.T) {
-	m := newSummedNote(rand.New(rand.NewPCG(1, 2)), 70_000, 1, 5000)
+// A frame is the same whether its large part is copied or written in place. The receiver derives the
+// checksum of that part without reading it.
+func TestFramesWithExternalParts(t *testing.T) {
+	m := newSummedMessage(rand.New(rand.NewPCG(1, 2)), 70_000, 1, 5000)
 	copied := framed(t, new(frameWriter), m)
-	w := &frameWriter{mayWait: true, socket: true}
+	w := &frameWriter{mayWait: true, isSocket: true}
 	require.True(t, bytes.Equal(copied, framed(t, w, m)))
 	require.Same(t, &m.pieces[0][0], &w.pieces[1][0], "it was copied")
 
@@ -202,7 +202,7 @@ func TestFramesWithPartsFromElsewhere(t *testing.T) {
 	require.NoError(t, err, "the frame has a wrong checksum")
 	_, _, f.Message, err = wire.ParseBody(f.Body)
 	require.NoError(t, err)
-	var got note
+	var got testMessage
 	require.NoError(t, got.UnmarshalBinary(f.Message))
 	const behind = len("more") + 1
 	sum, ok := f.Checksum(got.Data, behind)
@@ -214,38 +214,38 @@ func TestFramesWithPartsFromElsewhere(t *testing.T) {
 	}
 }
 
-// Bytes come as they were sent, in order: over sockets, where large parts are written from
-// where they are but with race detection, and under TLS, where all are copied.
-func TestPartsFromElsewhereArrive(t *testing.T) {
+// Bytes arrive unchanged and in order. On plain sockets large parts are written in place, except under the
+// race detector. Under TLS they are copied.
+func TestExternalPartsArrive(t *testing.T) {
 	t.Parallel()
 	ca := newAuthority(t)
 	for name, options := range map[string][]option{"plain": nil, "TLS": {withTLS(ca.config(t, "", "a", "b"))}} {
 		t.Run(name, func(t *testing.T) {
 			a, b := startPair(t, 5*time.Second, options...)
 			received := make(chan []byte, 100)
-			b.handler.begin = func(m *note, respond func(*note, error)) {
+			b.handler.begin = func(m *testMessage, respond func(*testMessage, error)) {
 				received <- m.Data
-				respond(new(note), nil)
+				respond(new(testMessage), nil)
 			}
 			stream := a.open(b.local.ID)
 			defer stream.Close()
 			r := rand.New(rand.NewPCG(11, 12))
-			var sent []*summedNote
+			var sent []*summedMessage
 			for range 30 {
-				m := newSummedNote(r, r.IntN(200_000), r.IntN(100))
+				m := newSummedMessage(r, r.IntN(200_000), r.IntN(100))
 				m.From = "a"
 				sent = append(sent, m)
-				require.True(t, stream.Send(m, new(note), len(m.pieces[0])))
+				require.True(t, stream.Send(m, new(testMessage), len(m.pieces[0])))
 			}
 			for _, m := range sent {
-				require.True(t, bytes.Equal(bytes.Join(m.pieces, nil), testenv.Await(t, received, "a note")))
+				require.True(t, bytes.Equal(bytes.Join(m.pieces, nil), testenv.Await(t, received, "a message")))
 			}
-			require.Equal(t, name == "plain" && !sockets.RaceDetection, a.connection(t, b, wire.PurposeBulk).frames.socket)
+			require.Equal(t, name == "plain" && !sockets.RaceDetection, a.connection(t, b, wire.PurposeBulk).frames.isSocket)
 		})
 	}
 }
 
-// slowSocket takes some bytes before each deadline.
+// slowSocket accepts a limited number of bytes before each deadline.
 type slowSocket struct {
 	net.Conn
 	takes int
@@ -272,12 +272,12 @@ func (s *slowSocket) Write(data []byte) (int, error) {
 func TestLargeFrameOverASlowLink(t *testing.T) {
 	t.Parallel()
 	r := rand.New(rand.NewPCG(9, 10))
-	m := newSummedNote(r, 300_000, 200, 50_000)
+	m := newSummedMessage(r, 300_000, 200, 50_000)
 	for _, takes := range []int{writePiece, 100_000, writePiece - 1, 0} {
 		slow := &slowSocket{takes: takes}
-		w := &frameWriter{conn: &conn{transport: &Transport{options: Options{Timeout: time.Second}}, socket: slow}, socket: true, mayWait: true}
+		w := &frameWriter{conn: &conn{transport: &Transport{options: Options{Timeout: time.Second}}, socket: slow}, isSocket: true, mayWait: true}
 		want := framed(t, w, m)
-		require.NotEmpty(t, w.apart)
+		require.NotEmpty(t, w.external)
 		w.flush()
 		if takes < writePiece {
 			require.ErrorContains(t, w.err, "took nothing")
@@ -286,13 +286,13 @@ func TestLargeFrameOverASlowLink(t *testing.T) {
 		require.NoError(t, w.err)
 		require.True(t, bytes.Equal(want, slow.taken))
 		require.EqualValues(t, len(want), w.conn.transport.stats.bytesSent.Load())
-		require.Empty(t, w.apart)
+		require.Empty(t, w.external)
 		require.Empty(t, w.buffer)
 	}
 }
 
-// So does one with more pieces than a system call takes, of which a socket accepts parts: it has
-// room for a hundredth of the frame.
+// A frame may have more pieces than one system call takes. The socket has room for a hundredth of it, so
+// it accepts partial writes.
 func TestLargeFramesTakeManyWrites(t *testing.T) {
 	t.Parallel()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
@@ -313,12 +313,12 @@ func TestLargeFramesTakeManyWrites(t *testing.T) {
 	require.NoError(t, err)
 	defer socket.Close()
 	require.NoError(t, socket.(*net.TCPConn).SetWriteBuffer(64<<10))
-	w := &frameWriter{conn: &conn{transport: &Transport{options: Options{Timeout: 10 * time.Second}}, socket: socket}, socket: true, mayWait: true}
+	w := &frameWriter{conn: &conn{transport: &Transport{options: Options{Timeout: 10 * time.Second}}, socket: socket}, isSocket: true, mayWait: true}
 	r := rand.New(rand.NewPCG(13, 14))
 	var want []byte
 	for _, pieces := range []int{1500, 20} {
-		want = append(want, framed(t, w, newSummedNote(r, slices.Repeat([]int{9_000_000 / pieces}, pieces)...))...)
-		require.Len(t, w.apart, 1)
+		want = append(want, framed(t, w, newSummedMessage(r, slices.Repeat([]int{9_000_000 / pieces}, pieces)...))...)
+		require.Len(t, w.external, 1)
 		require.Greater(t, len(w.pieces), pieces)
 		w.flush()
 		require.NoError(t, w.err)

@@ -1,5 +1,5 @@
-// Package scrub decides when and how fast files at rest are checked: slowly from time to time, and at
-// full speed if somebody waits for the result.
+// Package scrub schedules the checks of files at rest. They run slowly at intervals, and at full speed if
+// a caller waits for the result.
 package scrub
 
 import (
@@ -46,7 +46,7 @@ func (s *Scrubber) Run(ctx context.Context, check func(vfs.Pace) error) {
 		if pass.Err == nil {
 			pass = s.pass(ctx, check, false)
 		}
-		if errors.Is(pass.Err, errHurry) { // from the beginning, because that was read long ago
+		if errors.Is(pass.Err, errHurry) { // start over, because the first files were read long ago
 			pass = s.pass(ctx, check, true)
 		}
 		if ctx.Err() != nil {
@@ -67,7 +67,7 @@ func (s *Scrubber) pass(ctx context.Context, check func(vfs.Pace) error, hurried
 	return Pass{time.Now(), read, err, hurried}
 }
 
-// wait waits for a time, or without end if that is negative. An error says why it returns earlier.
+// wait waits for d, or forever if d is negative. It returns an error if it is interrupted.
 func (s *Scrubber) wait(ctx context.Context, d time.Duration) error {
 	var over <-chan time.Time
 	if d >= 0 {

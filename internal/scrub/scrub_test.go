@@ -21,7 +21,7 @@ func tenReads(pace vfs.Pace) error {
 	return io.ErrUnexpectedEOF
 }
 
-func TestPassesAreSlowUnlessSomebodyWaits(t *testing.T) {
+func TestPassesAreSlowUnlessACallerWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, began := New(time.Minute, 100), time.Now()
 		go s.Run(t.Context(), tenReads)

@@ -16,9 +16,9 @@ func NewClient() *Client {
 	return &Client{next: 1, firstAwaited: 1, ended: map[uint64]struct{}{}, moved: make(chan struct{})}
 }
 
-// Begin assigns the next number to a command. While the first command under way is [Window] numbers
-// back, which is as far as members remember, it assigns none. It then returns a channel that is
-// closed once it is worth trying again.
+// Begin assigns the next sequence number to a command. Members remember only [Window] numbers, so it
+// assigns none while the oldest pending command is that far back. It then returns a channel that is closed
+// when a retry may succeed.
 func (c *Client) Begin() (sequence, firstAwaited uint64, full <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

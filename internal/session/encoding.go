@@ -8,14 +8,14 @@ import (
 	"github.com/raft/raft/internal/wire"
 )
 
-// Encode returns the table as it is between two entries, for a snapshot: nil if there was no
-// session ever.
+// Encode returns the table for a snapshot, or nil if no session was ever opened. It must be called between
+// two entries.
 //
 //	[latest session, bound of replies, [[id, acked, [execution ...]] ...]]
-//	execution: [sequence, index, term, 0: no reply, 1: response, 2: refusal, that]
+//	execution: [sequence, index, term, 0: no reply, 1: response, 2: refusal, its bytes]
 //
-// Sessions are in the order of their last use, executions in that of their numbers. Equal
-// tables have equal bytes.
+// Sessions are ordered by their last use, and executions by sequence number. Equal tables have equal
+// bytes.
 func (t *Table) Encode() []byte {
 	if t.opened == 0 {
 		return nil
@@ -62,7 +62,7 @@ func Decode(data []byte) (*Table, error) {
 	expectArray(&r, 3)
 	t.opened, t.maxReplyBytes = r.Uint(), r.Uint()
 	for n := r.ArrayLen(); n > 0 && r.Err() == nil; n-- {
-		t.read(&r)
+		t.readSession(&r)
 	}
 	if r.Err() == nil && len(r.Rest()) > 0 {
 		r.Fail("bytes behind the table of sessions")
@@ -71,8 +71,8 @@ func Decode(data []byte) (*Table, error) {
 	return t, r.Err()
 }
 
-// read reads one session.
-func (t *Table) read(r *wire.Reader) {
+// readSession reads one session.
+func (t *Table) readSession(r *wire.Reader) {
 	expectArray(r, 3)
 	s := &session{id: r.Uint(), acked: r.Uint(), executed: map[uint64]*execution{}}
 	for n := r.ArrayLen(); n > 0 && r.Err() == nil; n-- {

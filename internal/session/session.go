@@ -1,12 +1,10 @@
 // Package session remembers which commands of which clients were executed (thesis §6.3), so that
 // a command that is in the log more than once is executed once.
 //
-// A [Table] is replicated state: a function of the log, and part of every snapshot. No clock and
-// no setting of a member has a say in it. The bounds are those of the entry that opened the
-// latest session.
+// A [Table] is replicated state: a function of the log, and part of every snapshot. It depends on no clock
+// and on no setting of a member. Its bounds come from the entry that opened the latest session.
 //
-// A session expires when there are as many as there may be and another one is opened. The one
-// goes that was not used for the longest stretch of the log.
+// If a session is opened while the table is full, the least recently used session expires.
 package session
 
 import (
@@ -17,14 +15,14 @@ import (
 
 // Bounds, part of the protocol: all members agree on them.
 const (
-	// Window is how many commands a client may wait for in one session: the sequence number of
-	// one is less than that of the first it waits for plus this.
+	// Window bounds the pending commands of a session. Each sequence number is less than the first awaited
+	// one plus Window.
 	Window = 256
 
 	MaxSessions   = 1 << 16
 	MaxReplyBytes = 256 << 20
 
-	// ReplyOverhead is what a reply counts beside its bytes.
+	// ReplyOverhead is added to the size of each reply.
 	ReplyOverhead = 64
 )
 
@@ -38,8 +36,7 @@ type Command struct {
 	FirstAwaited uint64 // the client has the replies to all numbers below
 }
 
-// Reply is what the state machine said to a command. Of an error it has the text, which is the
-// same on all members.
+// Reply is the result of a command. Of an error it keeps only the text, which is the same on all members.
 type Reply struct {
 	Response []byte
 	Refusal  string
@@ -48,23 +45,23 @@ type Reply struct {
 
 func (r *Reply) size() uint64 { return uint64(len(r.Response) + len(r.Refusal) + ReplyOverhead) }
 
-// Table is what a member remembers. It serves one goroutine.
+// Table holds the sessions of one member. It is not safe for concurrent use.
 //
-// An entry passes through it in two steps, because commands are executed in batches. Open,
-// Execute and Close say whether a command is to be executed, by the log alone. Finish, called in
-// the same order afterwards, takes the reply.
+// An entry passes through it in two steps, because commands are executed in batches. Open, Execute and
+// Close decide from the log alone whether to execute a command. Finish then records the reply, and must be
+// called in the same order.
 type Table struct {
 	sessions map[uint64]*list.Element
 	order    *list.List // of *session, least recently used first
-	opened   uint64     // the latest session; 0: there was none ever
+	opened   uint64     // the latest session; 0: none was ever opened
 
 	maxReplyBytes uint64
 	replyBytes    uint64
 	replied       []*execution // with a reply, in order of the log, and some whose reply was dropped
-	dropped       int          // how many of them have none
+	dropped       int          // how many of replied have no reply
 }
 
-// session is what is remembered of one.
+// session is the state of one client.
 type session struct {
 	id       uint64
 	acked    uint64                // the client has the replies below
@@ -82,7 +79,7 @@ func New() *Table {
 	return &Table{sessions: map[uint64]*list.Element{}, order: list.New()}
 }
 
-// ReplyBytes returns what the replies take.
+// ReplyBytes returns the total size of the kept replies.
 func (t *Table) ReplyBytes() uint64 { return t.replyBytes }
 
 // Status says what became of an entry.
@@ -100,20 +97,20 @@ const (
 type Step struct {
 	Entry
 	Status   Status
-	Executes bool // its command is for the state machine
+	Executes bool // the state machine must execute its command
 
-	of       *execution   // of the command, now or before
-	released []*execution // whose replies the client has
-	bound    uint64       // of the bytes of replies from now on; 0: as before
-	reply    *Reply       // once this is finished
+	execution *execution   // of the command, in this entry or an earlier one
+	released  []*execution // whose replies the client has
+	bound     uint64       // the new maxReplyBytes; 0: unchanged
+	reply     *Reply       // set by Finish
 }
 
 // Reply returns the entry in which the command of the step was executed first, and the reply to it.
 func (s *Step) Reply() (Entry, *Reply) {
-	if s.of == nil {
+	if s.execution == nil {
 		return s.Entry, nil
 	}
-	return s.of.Entry, s.reply
+	return s.execution.Entry, s.reply
 }
 
 // Open opens a session under an id that is higher than all before.
@@ -161,12 +158,12 @@ func (t *Table) Execute(at Entry, c Command) Step {
 	step.released = s.acknowledge(c.FirstAwaited)
 	switch e, again := s.executed[c.Sequence]; {
 	case again:
-		step.of = e
+		step.execution = e
 	case c.Sequence < s.acked:
 		step.Status = Forgotten
 	default:
-		step.of, step.Executes = &execution{Entry: at}, true
-		s.executed[c.Sequence] = step.of
+		step.execution, step.Executes = &execution{Entry: at}, true
+		s.executed[c.Sequence] = step.execution
 	}
 	return step
 }
@@ -186,11 +183,11 @@ func (s *session) acknowledge(acked uint64) (released []*execution) {
 	return released
 }
 
-// Finish ends a step. reply is what its command has led to, nil if that is not known. It counts
-// only if the command was executed now.
+// Finish ends a step. reply is the result of its command, or nil if that is unknown. It is ignored unless
+// step.Executes is set.
 func (t *Table) Finish(step *Step, reply *Reply) {
 	for _, e := range step.released {
-		if t.forget(e) {
+		if t.dropReply(e) {
 			t.dropped++
 		}
 	}
@@ -198,22 +195,22 @@ func (t *Table) Finish(step *Step, reply *Reply) {
 		t.maxReplyBytes = step.bound
 	}
 	if step.Executes && reply != nil {
-		step.of.reply = reply
-		t.replied, t.replyBytes = append(t.replied, step.of), t.replyBytes+reply.size()
+		step.execution.reply = reply
+		t.replied, t.replyBytes = append(t.replied, step.execution), t.replyBytes+reply.size()
 	}
-	if step.of != nil {
-		if step.reply = step.of.reply; step.reply == nil {
+	if step.execution != nil {
+		if step.reply = step.execution.reply; step.reply == nil {
 			step.Status = Dropped
 		}
 	}
-	t.limit()
+	t.evictReplies()
 }
 
-// limit drops the oldest replies while they are too many, and forgets those that were dropped out
-// of turn once they are half of all.
-func (t *Table) limit() {
+// evictReplies drops the oldest replies while they exceed the bound. It compacts replied once more than
+// half of its elements have no reply.
+func (t *Table) evictReplies() {
 	for t.replyBytes > t.maxReplyBytes {
-		if !t.forget(t.replied[0]) {
+		if !t.dropReply(t.replied[0]) {
 			t.dropped--
 		}
 		t.replied = t.replied[1:]
@@ -224,8 +221,8 @@ func (t *Table) limit() {
 	}
 }
 
-// forget drops a reply, and reports whether there was one.
-func (t *Table) forget(e *execution) bool {
+// dropReply drops a reply, and reports whether there was one.
+func (t *Table) dropReply(e *execution) bool {
 	if e.reply == nil {
 		return false
 	}

@@ -8,8 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// used returns a table in which clients have done something of each kind.
-func used(seed uint64) *Table {
+// randomTable returns a table after random operations of each kind.
+func randomTable(seed uint64) *Table {
 	random, t := rand.New(rand.NewPCG(seed, 7)), New()
 	for i := uint64(1); i <= 20*(1+seed); i++ {
 		at := Entry{i, 1 + i/8}
@@ -27,7 +27,7 @@ func used(seed uint64) *Table {
 	return t
 }
 
-// Replies that were dropped, by their client or since there were too many, leave nothing behind.
+// Replies that were acknowledged or evicted leave nothing behind.
 func TestDroppedRepliesAreForgotten(t *testing.T) {
 	table := New()
 	const each = ReplyOverhead + 5
@@ -43,10 +43,10 @@ func TestDroppedRepliesAreForgotten(t *testing.T) {
 	}
 }
 
-// The bytes of a table from a disk may be any.
+// A table from a disk may have arbitrary bytes.
 func TestDamagedTableIsRefused(t *testing.T) {
 	random := rand.New(rand.NewPCG(7, 7))
-	good := used(5).Encode()
+	good := randomTable(5).Encode()
 	for n := range good {
 		if n > 0 {
 			_, err := Decode(good[:n])
@@ -62,11 +62,11 @@ func TestDamagedTableIsRefused(t *testing.T) {
 	require.Error(t, err)
 }
 
-// FuzzTable takes a table from any bytes, such as those of a leader's snapshot: it keeps
-// its bounds, is written the same, and is empty once its sessions are closed.
+// FuzzTable decodes a table from arbitrary bytes, such as those of a leader's snapshot. The table keeps
+// its bounds, encodes stably, and is empty once its sessions are closed.
 func FuzzTable(f *testing.F) {
 	for seed := range uint64(4) {
-		f.Add(used(seed).Encode())
+		f.Add(randomTable(seed).Encode())
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
 		table, err := Decode(data)
@@ -78,7 +78,7 @@ func FuzzTable(f *testing.F) {
 		require.NoError(t, err)
 		require.Equal(t, once, again.Encode())
 		require.Equal(t, table.replyBytes, again.replyBytes)
-		table.limit()
+		table.evictReplies()
 		require.LessOrEqual(t, table.replyBytes, table.maxReplyBytes)
 		for table.order.Len() > 0 {
 			s := table.order.Front().Value.(*session)

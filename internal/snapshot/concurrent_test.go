@@ -16,21 +16,20 @@ import (
 	"github.com/raft/raft/internal/vfs"
 )
 
-// TestReadersBesideWriterAndReceiver: whoever has opened a snapshot reads all of it,
-// while others are taken, received and removed.
+// A reader can finish an open snapshot while others are taken, received and removed.
 func TestReadersBesideWriterAndReceiver(t *testing.T) {
-	for name, fs := range map[string]vfs.FS{"memory": vfs.NewMemory(), "os": unsynced{vfs.OS()}} {
+	for name, fs := range map[string]vfs.FS{"memory": vfs.NewMemory(), "os": unsyncedFS{vfs.OS()}} {
 		t.Run(name, func(t *testing.T) {
 			rounds := uint64(100)
 			if testenv.Brief() {
 				rounds = 30
 			}
-			s, err := openClean(fs, filepath.ToSlash(t.TempDir()), small(1))
+			s, err := openClean(fs, filepath.ToSlash(t.TempDir()), smallOptions(1))
 			require.NoError(t, err)
 			mustTake(t, s, at(1))
-			var files []sent
+			var files []remoteFile
 			for i := range rounds {
-				files = append(files, source(t, at(10*i+15), 1))
+				files = append(files, newRemoteFile(t, at(10*i+15), 1))
 			}
 			var makers, readers sync.WaitGroup
 			var done atomic.Bool
@@ -63,7 +62,7 @@ func TestReadersBesideWriterAndReceiver(t *testing.T) {
 			makers.Wait()
 			done.Store(true)
 			readers.Wait()
-			found := ids(t, s)
+			found := checkedIDs(t, s)
 			require.Len(t, found, 2)
 			require.GreaterOrEqual(t, found[0].Index, 10*rounds)
 			left, err := fs.List(s.dir)
@@ -73,7 +72,7 @@ func TestReadersBesideWriterAndReceiver(t *testing.T) {
 	}
 }
 
-// readAll reads what there is, in every way. What is listed may be gone.
+// readAll reads each listed snapshot in every way. One may be removed meanwhile.
 func readAll(s *Store) error {
 	for _, info := range s.List() {
 		err := errors.Join(info.Err, check(s, info.ID), readRaw(s, info))
@@ -100,17 +99,17 @@ func readRaw(s *Store, info Info) error {
 	return err
 }
 
-// TestTwoCommits of the same snapshot at the same time: one wins, and it is whole.
+// Of two concurrent commits of the same snapshot one wins, and its file is intact.
 func TestTwoCommits(t *testing.T) {
 	disk := vfs.NewMemory()
-	s := open(t, disk, small(1))
+	s := open(t, disk, smallOptions(1))
 	for index := uint64(1); index < 60; index++ {
-		f := source(t, at(index), 1)
+		f := newRemoteFile(t, at(index), 1)
 		w, err := take(s, at(index), false)
 		require.NoError(t, err)
 		r, err := s.Receive(f.Info)
 		require.NoError(t, err)
-		require.NoError(t, f.pass(r, f.Size, 1000))
+		require.NoError(t, f.sendUpTo(r, f.Size, 1000))
 		var taken, received error
 		var both sync.WaitGroup
 		both.Go(func() { _, taken = w.Commit() })
@@ -118,15 +117,15 @@ func TestTwoCommits(t *testing.T) {
 		both.Wait()
 		require.True(t, (taken == nil) != (received == nil), "%v, %v", taken, received)
 		require.ErrorIs(t, errors.Join(taken, received), ErrNotNewer)
-		require.Equal(t, at(index), ids(t, s)[0])
-		require.Equal(t, namesOf(ids(t, s)...), names(disk))
+		require.Equal(t, at(index), checkedIDs(t, s)[0])
+		require.Equal(t, namesOf(checkedIDs(t, s)...), fileNames(disk))
 	}
 }
 
-// TestStalledDisk: who lists or reads does not wait for a sync that hangs.
+// Listing and reading do not wait for a stalled sync.
 func TestStalledDisk(t *testing.T) {
 	disk := vfs.NewMemory()
-	s := open(t, disk, small(1))
+	s := open(t, disk, smallOptions(1))
 	mustTake(t, s, at(10))
 	var gate vfs.Gate
 	for _, kind := range []vfs.OpKind{vfs.OpSync, vfs.OpRename, vfs.OpSyncDir, vfs.OpRemove} {

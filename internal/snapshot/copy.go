@@ -20,14 +20,14 @@ func (s *Store) CopyFor(fingerprint [16]byte, id ID) error {
 }
 
 func (s *Store) copyFor(fingerprint [16]byte, raw *Raw) error {
-	copied := raw.plan
+	copied := raw.layout
 	copied.fingerprint = fingerprint
 	temp := tempName(copied.id, s.options.Random())
 	file, err := s.fs.Create(s.path(temp))
 	if err != nil {
 		return err
 	}
-	err = s.fill(file, copied, raw)
+	err = s.writeCopy(file, copied, raw)
 	if err = errors.Join(err, file.Close()); err != nil {
 		return errors.Join(err, s.remove(temp))
 	}
@@ -37,9 +37,8 @@ func (s *Store) copyFor(fingerprint [16]byte, raw *Raw) error {
 	return s.fs.SyncDir(s.dir)
 }
 
-// fill writes a copy, which differs from the snapshot in its header only, and reads all
-// of it back.
-func (s *Store) fill(file vfs.File, copied plan, raw *Raw) error {
+// writeCopy writes a copy, which differs from the snapshot only in its header, and reads all of it back.
+func (s *Store) writeCopy(file vfs.File, copied layout, raw *Raw) error {
 	rest := io.NewSectionReader(raw, headerBytes, copied.size-headerBytes)
 	if _, err := file.WriteAt(copied.encode(), 0); err != nil {
 		return err
@@ -57,16 +56,16 @@ func (s *Store) fill(file vfs.File, copied plan, raw *Raw) error {
 	return file.Sync()
 }
 
-// adopt renames the copies that were made for the store's cluster, so that they replace
+// promoteCopies renames the copies that were made for the store's cluster, so that they replace
 // their snapshots. It reports whether these files include such a copy.
-func (s *Store) adopt(names []string) (adopted bool, err error) {
+func (s *Store) promoteCopies(names []string) (promoted bool, err error) {
 	for _, name := range names {
 		id, ok := parseCopy(name)
 		if !ok {
 			continue
 		}
-		if own, err := s.isOwn(name); err != nil {
-			return adopted, err
+		if own, err := s.isForThisCluster(name); err != nil {
+			return promoted, err
 		} else if !own {
 			continue
 		}
@@ -75,15 +74,15 @@ func (s *Store) adopt(names []string) (adopted bool, err error) {
 			continue
 		}
 		if err := s.fs.Rename(s.path(name), s.path(fileName(id))); err != nil {
-			return adopted, err
+			return promoted, err
 		}
-		adopted = true
+		promoted = true
 	}
-	return adopted, nil
+	return promoted, nil
 }
 
-// isOwn reports whether a copy was made for the store's cluster.
-func (s *Store) isOwn(name string) (bool, error) {
+// isForThisCluster reports whether a copy was made for the store's cluster.
+func (s *Store) isForThisCluster(name string) (bool, error) {
 	file, err := s.fs.Open(s.path(name))
 	if err != nil {
 		return false, err

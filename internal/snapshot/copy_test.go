@@ -9,19 +9,19 @@ import (
 	"github.com/raft/raft/internal/vfs"
 )
 
-// of returns options for another cluster.
-func of(fingerprint [16]byte) Options {
-	options := small(9)
+// optionsFor returns options for another cluster.
+func optionsFor(fingerprint [16]byte) Options {
+	options := smallOptions(9)
 	options.Fingerprint = fingerprint
 	return options
 }
 
-// TestCopyForAnotherCluster: a copy changes nothing for the cluster of now, which removes it,
-// and takes the place of the snapshot where the directory has become another cluster's.
+// The current cluster ignores a copy and removes it. Under the new fingerprint the copy replaces the
+// snapshot.
 func TestCopyForAnotherCluster(t *testing.T) {
 	other := [16]byte{7}
 	disk := vfs.NewMemory()
-	s := open(t, disk, small(1))
+	s := open(t, disk, smallOptions(1))
 	mustTake(t, s, at(10), at(30))
 	before := disk.Files()
 	require.NoError(t, s.CopyFor(other, at(30)))
@@ -30,27 +30,27 @@ func TestCopyForAnotherCluster(t *testing.T) {
 	require.NoError(t, check(s, at(30)))
 
 	stays := disk.CrashClone(vfs.CrashLose, 0)
-	require.Equal(t, []ID{at(30), at(10)}, ids(t, open(t, stays, small(1))))
+	require.Equal(t, []ID{at(30), at(10)}, checkedIDs(t, open(t, stays, smallOptions(1))))
 	require.Equal(t, before, stays.Files())
 
-	s = open(t, disk, of(other))
-	require.Equal(t, namesOf(at(10), at(30)), names(disk))
+	s = open(t, disk, optionsFor(other))
+	require.Equal(t, namesOf(at(10), at(30)), fileNames(disk))
 	require.NoError(t, s.List()[0].Err)
 	require.NoError(t, check(s, at(30)))
 	require.ErrorContains(t, s.List()[1].Err, "it belongs to another cluster")
 	mustTake(t, s, at(40))
-	require.Equal(t, []ID{at(40), at(30)}, ids(t, s))
+	require.Equal(t, []ID{at(40), at(30)}, checkedIDs(t, s))
 }
 
-// TestDamageIsNotCopied: whatever is damaged in the snapshot, there is no copy.
+// Any damage to the snapshot prevents the copy.
 func TestDamageIsNotCopied(t *testing.T) {
-	f := source(t, at(30), 1)
+	f := newRemoteFile(t, at(30), 1)
 	for offset := range f.bytes {
 		if testenv.Brief() && offset%7 > 0 {
 			continue
 		}
-		disk := with(t, f.ID, f.bytes)
-		s := open(t, disk, small(1))
+		disk := diskWith(t, f.ID, f.bytes)
+		s := open(t, disk, smallOptions(1))
 		require.NoError(t, disk.Corrupt(dir+"/"+fileName(f.ID), int64(offset), 4))
 		files := disk.Files()
 		require.Error(t, s.CopyFor([16]byte{7}, f.ID), "offset %d", offset)
@@ -58,23 +58,22 @@ func TestDamageIsNotCopied(t *testing.T) {
 	}
 }
 
-// TestCopyIsAtomic loses power at each operation of making a copy: there is none, or one
-// that is whole.
+// TestCopyIsAtomic cuts the power at each operation of CopyFor. The copy is complete or absent.
 func TestCopyIsAtomic(t *testing.T) {
 	other := [16]byte{7}
 	original := vfs.NewMemory()
-	mustTake(t, open(t, original, small(1)), at(30))
+	mustTake(t, open(t, original, smallOptions(1)), at(30))
 	made := 0
 	for _, mode := range []vfs.CrashMode{vfs.CrashLose, vfs.CrashKeep, vfs.CrashTear, vfs.CrashScatter} {
 		for seed := range uint64(8) {
 			for operation := 1; ; operation++ {
 				disk := original.CrashClone(vfs.CrashKeep, 0)
-				s := open(t, disk, small(2))
+				s := open(t, disk, smallOptions(2))
 				disk.FailAfter(disk.Operations() + operation)
 				err := s.CopyFor(other, at(30))
 				left := disk.CrashClone(mode, seed)
-				require.NoError(t, check(open(t, left.CrashClone(vfs.CrashKeep, 0), small(1)), at(30)))
-				switch moved := open(t, left, of(other)); {
+				require.NoError(t, check(open(t, left.CrashClone(vfs.CrashKeep, 0), smallOptions(1)), at(30)))
+				switch moved := open(t, left, optionsFor(other)); {
 				case err == nil || moved.List()[0].Err == nil:
 					made++
 					require.NoError(t, check(moved, at(30)))

@@ -14,10 +14,10 @@ import (
 	"github.com/raft/raft/internal/vfs"
 )
 
-// step is something that happens to a store. It returns the store that goes on.
+// step is an operation on a store. It returns the store to use afterwards.
 type step struct {
 	name string
-	id   ID // of the snapshot that is whole afterwards; zero: none
+	id   ID // of the snapshot that the step completes; zero: none
 	do   func(*crasher, *Store) (*Store, error)
 }
 
@@ -40,8 +40,8 @@ func aborting(id ID) step {
 	}}
 }
 
-// leaving takes a snapshot, in the middle of which the process ends.
-func leaving(id ID) step {
+// abandoning starts a snapshot, and restarts the process before the commit.
+func abandoning(id ID) step {
 	return step{fmt.Sprintf("leave %v", id), ID{}, func(c *crasher, s *Store) (*Store, error) {
 		if _, err := take(s, id, false); err != nil {
 			return s, err
@@ -50,9 +50,8 @@ func leaving(id ID) step {
 	}}
 }
 
-// receiving receives a whole file and commits it, from where the last one was
-// interrupted.
-func receiving(f sent) step {
+// receiving receives a file and commits it. It resumes an interrupted transfer.
+func receiving(f remoteFile) step {
 	return step{fmt.Sprintf("receive %v", f.ID), f.ID, func(c *crasher, s *Store) (*Store, error) {
 		r, err := c.receive(s, f, f.Size)
 		if err != nil {
@@ -64,7 +63,7 @@ func receiving(f sent) step {
 }
 
 // interrupting receives a part of a file. Then it is closed, or the process ends.
-func interrupting(f sent, percent int64, closed bool) step {
+func interrupting(f remoteFile, percent int64, closed bool) step {
 	return step{fmt.Sprintf("receive %d%% of %v", percent, f.ID), ID{}, func(c *crasher, s *Store) (*Store, error) {
 		r, err := c.receive(s, f, f.Size*percent/100)
 		if err != nil {
@@ -77,36 +76,35 @@ func interrupting(f sent, percent int64, closed bool) step {
 	}}
 }
 
-// crasher does steps to a store, and looks at what a crash at each operation of the
-// disk would leave.
+// crasher applies steps to a store, and checks what a crash at each disk operation would leave.
 type crasher struct {
-	t         testing.TB
-	options   Options
-	disk      *vfs.Memory
-	scattered int  // how many of the crashes of each operation keep some sectors
-	deep      bool // crash while the directory is opened too
+	t               testing.TB
+	options         Options
+	disk            *vfs.Memory
+	scatterSeeds    int  // the number of CrashScatter seeds for each operation
+	crashRecoveries bool // crash while the directory is opened too
 
-	files   map[string]sent  // by the names of their parts
-	arrived map[string]int64 // how much of them has, at most
-	rotten  ID               // this one is damaged, and may be so again until it is replaced
+	files   map[string]remoteFile // by the name of the partial file
+	arrived map[string]int64      // the most bytes that have arrived of each
+	damaged ID                    // this snapshot may be damaged until it is replaced
 
-	before []ID // what must be there, newest first
-	after  []ID // the same after the step under way
-	doing  string
-	cases  int
-	parts  int // how many crashes left a part that was gone on with
+	before  []ID // the snapshots that must exist, newest first
+	after   []ID // the same after the step under way
+	doing   string
+	cases   int
+	resumed int // how many crashes left a transfer that was resumed
 }
 
 func newCrasher(t testing.TB) *crasher {
-	c := &crasher{t: t, options: small(1), disk: vfs.NewMemory(), scattered: 6, files: map[string]sent{}, arrived: map[string]int64{}}
+	c := &crasher{t: t, options: smallOptions(1), disk: vfs.NewMemory(), scatterSeeds: 6, files: map[string]remoteFile{}, arrived: map[string]int64{}}
 	if testenv.Brief() {
-		c.scattered = 1
+		c.scatterSeeds = 1
 	}
 	return c
 }
 
-// receive writes a part of a file, in pieces that are no chunks.
-func (c *crasher) receive(s *Store, f sent, upTo int64) (*Receiver, error) {
+// receive writes a file up to an offset, in pieces that are not aligned with chunks.
+func (c *crasher) receive(s *Store, f remoteFile, upTo int64) (*Receiver, error) {
 	name := partialName(f.Info)
 	c.files[name] = f
 	r, err := s.Receive(f.Info)
@@ -116,17 +114,17 @@ func (c *crasher) receive(s *Store, f sent, upTo int64) (*Receiver, error) {
 	for r.Next() < upTo {
 		next := min(r.Next()+170, upTo)
 		c.arrived[name] = max(c.arrived[name], next)
-		if err := f.pass(r, next, 170); err != nil {
+		if err := f.sendUpTo(r, next, 170); err != nil {
 			return nil, err
 		}
 	}
 	return r, nil
 }
 
-// run does the steps once, and a crash before each operation.
+// run applies the steps, and simulates a crash before each operation.
 func (c *crasher) run(steps []step) {
 	c.disk.Inject(func(op vfs.Op) error {
-		if op.Number > 0 { // one that only reads leaves what the next one finds
+		if op.Number > 0 { // a crash at a read leaves the same as one at the next change
 			c.crash(op)
 		}
 		return nil
@@ -144,46 +142,45 @@ func (c *crasher) run(steps []step) {
 		require.NoError(c.t, err, c.doing)
 		c.doing, c.before = c.doing+", done", c.after
 		if step.id != (ID{}) {
-			c.rotten = ID{}
-			require.Equal(c.t, c.after, ids(c.t, s), c.doing)
+			c.damaged = ID{}
+			require.Equal(c.t, c.after, checkedIDs(c.t, s), c.doing)
 		}
 	}
 	c.disk.Inject(nil)
 	c.crash(vfs.Op{})
 }
 
-// crash looks at everything that a crash at this moment may leave.
+// crash checks the disks that a crash at this moment may leave.
 func (c *crasher) crash(op vfs.Op) {
 	at := fmt.Sprintf("%s, crash at %v", c.doing, op)
 	for _, mode := range []vfs.CrashMode{vfs.CrashLose, vfs.CrashKeep, vfs.CrashKill} {
-		c.survive(c.disk.CrashClone(mode, 0), fmt.Sprintf("%s: %v", at, mode))
+		c.checkRecovery(c.disk.CrashClone(mode, 0), fmt.Sprintf("%s: %v", at, mode))
 	}
-	for seed := range uint64(c.scattered) {
-		c.survive(c.disk.CrashClone(vfs.CrashScatter, seed), fmt.Sprintf("%s: scatter %d", at, seed))
+	for seed := range uint64(c.scatterSeeds) {
+		c.checkRecovery(c.disk.CrashClone(vfs.CrashScatter, seed), fmt.Sprintf("%s: scatter %d", at, seed))
 		if seed%2 == 0 {
-			c.survive(c.disk.CrashClone(vfs.CrashTear, seed), fmt.Sprintf("%s: tear %d", at, seed))
+			c.checkRecovery(c.disk.CrashClone(vfs.CrashTear, seed), fmt.Sprintf("%s: tear %d", at, seed))
 		}
 	}
 	length := c.disk.LastWrite()
-	for keep := int64(1); keep < length; keep += length/int64(2*c.scattered) + 1 {
-		c.survive(c.disk.TearClone(keep), fmt.Sprintf("%s: torn at byte %d of %d", at, keep, length))
+	for keep := int64(1); keep < length; keep += length/int64(2*c.scatterSeeds) + 1 {
+		c.checkRecovery(c.disk.TearClone(keep), fmt.Sprintf("%s: torn at byte %d of %d", at, keep, length))
 	}
 }
 
-// survive opens what a crash has left: the snapshots that were there, or these and
-// the one under way, each whole. They stay, whatever comes, and so does what is
-// taken and received from then on.
-func (c *crasher) survive(disk *vfs.Memory, at string) {
+// checkRecovery opens a crashed disk. It must have the earlier snapshots, with or without the pending one,
+// all intact. They must survive further crashes, as must snapshots that are taken or received afterwards.
+func (c *crasher) checkRecovery(disk *vfs.Memory, at string) {
 	c.cases++
-	if c.deep {
+	if c.crashRecoveries {
 		c.crashInOpen(disk, at)
 	}
 	s, err := openClean(disk, dir, c.options)
 	require.NoError(c.t, err, at)
-	found := c.look(s, at)
-	require.True(c.t, holds(found, c.before) || holds(found, c.after), "%s: found %v, want %v or %v", at, found, c.before, c.after)
-	part := c.leftovers(disk, at)
-	c.same(disk, found, at+", cut after opening")
+	found := c.listAndCheck(s, at)
+	require.True(c.t, covers(found, c.before) || covers(found, c.after), "%s: found %v, want %v or %v", at, found, c.before, c.after)
+	part := c.partialFile(disk, at)
+	c.requireDurable(disk, found, at+", cut after opening")
 
 	if part != "" {
 		f := c.files[part]
@@ -191,23 +188,22 @@ func (c *crasher) survive(disk *vfs.Memory, at string) {
 		require.NoError(c.t, err, at)
 		require.LessOrEqual(c.t, r.Next(), c.arrived[part], at)
 		if r.Next() > 0 {
-			c.parts++
+			c.resumed++
 		}
-		require.NoError(c.t, f.pass(r, f.Size, 500), at)
+		require.NoError(c.t, f.sendUpTo(r, f.Size, 500), at)
 		_, err = r.Commit()
 		require.NoError(c.t, err, at)
-		found = c.look(s, at)
+		found = c.listAndCheck(s, at)
 		require.Equal(c.t, f.ID, found[0], at)
-		c.same(disk, found, at+", cut after the rest was received")
+		c.requireDurable(disk, found, at+", cut after the rest was received")
 	}
 	mustTake(c.t, s, ID{1000, 1000})
-	c.same(disk, c.look(s, at), at+", cut after one more")
-	require.Equal(c.t, namesOf(c.look(s, at)...), names(disk), at)
+	c.requireDurable(disk, c.listAndCheck(s, at), at+", cut after one more")
+	require.Equal(c.t, namesOf(c.listAndCheck(s, at)...), fileNames(disk), at)
 }
 
-// holds reports whether what was found is what must be there, and older ones that
-// nobody needs.
-func holds(found, want []ID) bool {
+// covers reports whether found has all of want, and otherwise only older snapshots.
+func covers(found, want []ID) bool {
 	if len(want) == 0 || len(found) == 0 {
 		return len(want) == len(found)
 	}
@@ -219,14 +215,14 @@ func holds(found, want []ID) bool {
 	return found[0] == want[0]
 }
 
-// look returns what a store has, and reads all of it.
-func (c *crasher) look(s *Store, at string) []ID {
+// listAndCheck returns the snapshots of a store, and reads each of them.
+func (c *crasher) listAndCheck(s *Store, at string) []ID {
 	var found []ID
 	for _, info := range s.List() {
 		require.NoError(c.t, info.Err, at)
 		err := check(s, info.ID)
 		var corrupt *vfs.CorruptError
-		if info.ID != c.rotten || !errors.As(err, &corrupt) {
+		if info.ID != c.damaged || !errors.As(err, &corrupt) {
 			require.NoError(c.t, err, at)
 		}
 		found = append(found, info.ID)
@@ -234,18 +230,18 @@ func (c *crasher) look(s *Store, at string) []ID {
 	return found
 }
 
-// same cuts the power, and then everything must be there.
-func (c *crasher) same(disk *vfs.Memory, want []ID, at string) {
+// requireDurable cuts the power, and checks that the snapshots survive.
+func (c *crasher) requireDurable(disk *vfs.Memory, want []ID, at string) {
 	s, err := openClean(disk.CrashClone(vfs.CrashLose, 0), dir, c.options)
 	require.NoError(c.t, err, at)
-	found := c.look(s, at)
-	require.True(c.t, holds(found, want), "%s: found %v, want %v", at, found, want)
+	found := c.listAndCheck(s, at)
+	require.True(c.t, covers(found, want), "%s: found %v, want %v", at, found, want)
 }
 
-// leftovers returns the name of the part that is there; there is nothing else but
-// whole files.
-func (c *crasher) leftovers(disk *vfs.Memory, at string) (part string) {
-	for _, name := range names(disk) {
+// partialFile returns the name of the partial file, if there is one. All other files must be complete
+// snapshots.
+func (c *crasher) partialFile(disk *vfs.Memory, at string) (part string) {
+	for _, name := range fileNames(disk) {
 		switch {
 		case strings.HasSuffix(name, partialSuffix):
 			require.Empty(c.t, part, at)
@@ -261,12 +257,12 @@ func (c *crasher) leftovers(disk *vfs.Memory, at string) (part string) {
 // crashInOpen opens the directory and crashes at each operation of that.
 func (c *crasher) crashInOpen(disk *vfs.Memory, at string) {
 	disk = disk.CrashClone(vfs.CrashKill, 0)
-	c.deep = false
-	defer func() { c.deep = true }()
+	c.crashRecoveries = false
+	defer func() { c.crashRecoveries = true }()
 	disk.Inject(func(op vfs.Op) error {
 		if op.Number > 0 {
 			for i, mode := range []vfs.CrashMode{vfs.CrashLose, vfs.CrashKill, vfs.CrashScatter, vfs.CrashScatter, vfs.CrashTear} {
-				c.survive(disk.CrashClone(mode, uint64(i)), fmt.Sprintf("%s, crash of the opening at %v: %v", at, op, mode))
+				c.checkRecovery(disk.CrashClone(mode, uint64(i)), fmt.Sprintf("%s, crash of the opening at %v: %v", at, op, mode))
 			}
 		}
 		return nil
@@ -275,22 +271,21 @@ func (c *crasher) crashInOpen(disk *vfs.Memory, at string) {
 	require.NoError(c.t, err, at)
 }
 
-// workload has everything that can come after something else.
+// workload returns steps that cover the ways in which one operation can follow another.
 func workload(t testing.TB) []step {
-	one, two := source(t, at(40), 1), source(t, at(40), 2)
+	one, two := newRemoteFile(t, at(40), 1), newRemoteFile(t, at(40), 2)
 	return []step{
 		taking(at(5)), taking(at(9)), aborting(at(10)), taking(at(13)),
-		receiving(source(t, at(20), 1)),
-		interrupting(source(t, at(30), 1), 60, true), receiving(source(t, at(30), 1)),
+		receiving(newRemoteFile(t, at(20), 1)),
+		interrupting(newRemoteFile(t, at(30), 1), 60, true), receiving(newRemoteFile(t, at(30), 1)),
 		interrupting(one, 50, false), interrupting(two, 70, false), interrupting(one, 30, true), interrupting(one, 80, false), receiving(one),
-		interrupting(source(t, at(43), 3), 99, true), taking(at(45)),
-		interrupting(source(t, at(60), 3), 70, true), taking(at(47)),
-		leaving(at(50)), taking(at(50)), receiving(source(t, at(60), 3)),
+		interrupting(newRemoteFile(t, at(43), 3), 99, true), taking(at(45)),
+		interrupting(newRemoteFile(t, at(60), 3), 70, true), taking(at(47)),
+		abandoning(at(50)), taking(at(50)), receiving(newRemoteFile(t, at(60), 3)),
 	}
 }
 
-// TestCrashAtEveryOperation is the promise of the package: a snapshot is there as a
-// whole or not at all, and none that must be there is lost.
+// The main guarantee of the package: a snapshot is complete or absent, and no committed one is lost.
 func TestCrashAtEveryOperation(t *testing.T) {
 	t.Parallel()
 	steps := workload(t)
@@ -299,8 +294,8 @@ func TestCrashAtEveryOperation(t *testing.T) {
 	}
 	c := newCrasher(t)
 	c.run(steps)
-	t.Logf("%d crashes, all survived, %d of them in a transfer that went on", c.cases, c.parts)
-	require.Positive(t, c.parts)
+	t.Logf("%d crashes, all survived, %d of them in a transfer that went on", c.cases, c.resumed)
+	require.Positive(t, c.resumed)
 }
 
 // TestCrashInOpen crashes while a directory is opened that a crash has left.
@@ -312,19 +307,19 @@ func TestCrashInOpen(t *testing.T) {
 		steps = steps[3:4]
 	}
 	c := newCrasher(t)
-	c.scattered, c.deep = 1, true
+	c.scatterSeeds, c.crashRecoveries = 1, true
 	c.run(steps)
 	t.Logf("%d crashes, all survived", c.cases)
 }
 
-// TestCrashWhileReplacing: the newest one is damaged, and received again, or taken.
+// The newest snapshot is damaged, and is then received or taken again.
 func TestCrashWhileReplacing(t *testing.T) {
 	t.Parallel()
-	f := source(t, at(20), 1)
+	f := newRemoteFile(t, at(20), 1)
 	for _, replace := range []step{receiving(f), taking(at(20))} {
 		c := newCrasher(t)
-		rot := step{"rot", ID{}, func(c *crasher, s *Store) (*Store, error) {
-			c.rotten = at(20)
+		corrupting := step{"corrupt", ID{}, func(c *crasher, s *Store) (*Store, error) {
+			c.damaged = at(20)
 			if err := c.disk.Corrupt(dir+"/"+fileName(at(20)), 500, 4); err != nil {
 				return s, err
 			}
@@ -332,7 +327,7 @@ func TestCrashWhileReplacing(t *testing.T) {
 			require.ErrorAs(c.t, s.Verify(context.Background(), at(20)), &corrupt)
 			return s, nil
 		}}
-		steps := []step{taking(at(10)), taking(at(20)), rot, interrupting(f, 70, true), replace}
+		steps := []step{taking(at(10)), taking(at(20)), corrupting, interrupting(f, 70, true), replace}
 		c.run(steps)
 	}
 }

@@ -17,8 +17,7 @@ import (
 	"github.com/raft/raft/internal/vfs"
 )
 
-// allocatedBy returns how many bytes of memory a call takes, the given back ones
-// included.
+// allocatedBy returns how many bytes a call allocates, including those that are freed again.
 func allocatedBy(call func()) uint64 {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
@@ -27,24 +26,23 @@ func allocatedBy(call func()) uint64 {
 	return after.TotalAlloc - before.TotalAlloc
 }
 
-// with returns a disk with these bytes as the file of a snapshot.
-func with(t testing.TB, id ID, file []byte) *vfs.Memory {
+// diskWith returns a disk that has these bytes as the file of a snapshot.
+func diskWith(t testing.TB, id ID, file []byte) *vfs.Memory {
 	disk := vfs.NewMemory()
 	require.NoError(t, disk.Put(dir+"/"+fileName(id), file))
 	return disk
 }
 
-// judge opens a damaged file. Everybody who asks is told, nobody gets wrong data,
-// and no file has changed. It returns where the damage was found, and whether that
-// was when the directory was opened.
-func judge(t testing.TB, f sent, file []byte) (corrupt *vfs.CorruptError, shown bool) {
+// checkDamaged opens a damaged file. Every way of reading must report the damage, return no wrong data,
+// and change no file. It returns the error, and whether opening the directory already found it.
+func checkDamaged(t testing.TB, f remoteFile, file []byte) (corrupt *vfs.CorruptError, foundAtOpen bool) {
 	t.Helper()
-	disk := with(t, f.ID, file)
+	disk := diskWith(t, f.ID, file)
 	before := disk.Files()
-	s := open(t, disk, small(1))
+	s := open(t, disk, smallOptions(1))
 	listed := s.List()[0].Err
 
-	// Whoever reads gets what is whole.
+	// A reader gets only intact bytes.
 	r, err := s.Open(f.ID)
 	if err == nil {
 		var got []byte
@@ -58,7 +56,7 @@ func judge(t testing.TB, f sent, file []byte) (corrupt *vfs.CorruptError, shown 
 	require.ErrorAs(t, err, &corrupt)
 	require.ErrorAs(t, s.Verify(t.Context(), f.ID), &again)
 	require.Equal(t, corrupt, again)
-	shown = errors.As(listed, &again)
+	foundAtOpen = errors.As(listed, &again)
 	require.Equal(t, corrupt, again)
 	require.ErrorAs(t, s.List()[0].Err, &again)
 	require.Equal(t, corrupt, again)
@@ -66,15 +64,15 @@ func judge(t testing.TB, f sent, file []byte) (corrupt *vfs.CorruptError, shown 
 	require.LessOrEqual(t, corrupt.Offset, int64(len(file)))
 	require.True(t, maps.EqualFunc(before, disk.Files(), bytes.Equal))
 
-	mustTake(t, s, f.ID) // which is what a damaged one cannot prevent
-	require.Equal(t, []ID{f.ID}, ids(t, s))
-	return corrupt, shown
+	mustTake(t, s, f.ID) // a damaged snapshot must not prevent this
+	require.Equal(t, []ID{f.ID}, checkedIDs(t, s))
+	return corrupt, foundAtOpen
 }
 
-// TestEveryBit flips every bit there is, one at a time.
+// TestEveryBit flips each bit in turn.
 func TestEveryBit(t *testing.T) {
 	t.Parallel()
-	f := source(t, at(3), 1)
+	f := newRemoteFile(t, at(3), 1)
 	stride := 1
 	if testenv.Brief() {
 		stride = 23
@@ -83,34 +81,34 @@ func TestEveryBit(t *testing.T) {
 		file := slices.Clone(f.bytes)
 		file[bit/8] ^= 1 << (bit % 8)
 		if bit/32 == 2 && file[11] != 0 {
-			disk := with(t, f.ID, file)
-			_, err := openClean(disk, dir, small(1))
+			disk := diskWith(t, f.ID, file)
+			_, err := openClean(disk, dir, smallOptions(1))
 			require.ErrorAs(t, err, new(vfs.NewerError), "bit %d is one of the version", bit)
 			continue
 		}
-		corrupt, shown := judge(t, f, file)
-		require.Equal(t, bit/8 < headerBytes || bit/8 >= len(file)-trailerBytes, shown)
+		corrupt, foundAtOpen := checkDamaged(t, f, file)
+		require.Equal(t, bit/8 < headerBytes || bit/8 >= len(file)-trailerBytes, foundAtOpen)
 		require.LessOrEqual(t, corrupt.Offset, int64(bit/8))
 		require.Less(t, int64(bit/8)-corrupt.Offset, int64(chunkHeadBytes+101))
 	}
 }
 
-// TestEveryLength cuts the file at every length, and adds to it. That shows at once.
+// TestEveryLength truncates the file at every length, and extends it. Opening the directory finds that.
 func TestEveryLength(t *testing.T) {
 	t.Parallel()
-	f := source(t, at(3), 1)
+	f := newRemoteFile(t, at(3), 1)
 	stride := 1
 	if testenv.Brief() {
 		stride = 17
 	}
 	for length := 0; length < len(f.bytes); length += stride {
-		_, shown := judge(t, f, f.bytes[:length])
-		require.True(t, shown)
+		_, foundAtOpen := checkDamaged(t, f, f.bytes[:length])
+		require.True(t, foundAtOpen)
 	}
 	for _, more := range [][]byte{{0}, make([]byte, 100), f.bytes, f.bytes[:headerBytes], f.bytes[headerBytes:], f.bytes[f.Size-trailerBytes:]} {
 		for _, file := range [][]byte{slices.Concat(f.bytes, more), slices.Concat(more, f.bytes)} {
-			_, shown := judge(t, f, file)
-			require.True(t, shown)
+			_, foundAtOpen := checkDamaged(t, f, file)
+			require.True(t, foundAtOpen)
 		}
 	}
 }
@@ -126,9 +124,9 @@ func chunks(file []byte) [][]byte {
 	return parts
 }
 
-// TestPartsMixedUp: a part is one only in its own file, at its own place.
+// A part is valid only in its own file, at its own offset.
 func TestPartsMixedUp(t *testing.T) {
-	f, other := source(t, at(13), 1), source(t, at(13), 101)
+	f, other := newRemoteFile(t, at(13), 1), newRemoteFile(t, at(13), 101)
 	parts := chunks(f.bytes)
 	assemble := func(parts [][]byte, trailer []byte) []byte {
 		return slices.Concat(f.bytes[:headerBytes], slices.Concat(parts...), trailer)
@@ -136,48 +134,48 @@ func TestPartsMixedUp(t *testing.T) {
 	trailer := f.bytes[f.Size-trailerBytes:]
 	require.Equal(t, f.bytes, assemble(parts, trailer))
 	for i := range parts {
-		judge(t, f, assemble(slices.Delete(slices.Clone(parts), i, i+1), trailer))
-		judge(t, f, assemble(slices.Insert(slices.Clone(parts), i, parts[i]), trailer))
+		checkDamaged(t, f, assemble(slices.Delete(slices.Clone(parts), i, i+1), trailer))
+		checkDamaged(t, f, assemble(slices.Insert(slices.Clone(parts), i, parts[i]), trailer))
 		for j := range i {
 			swapped := slices.Clone(parts)
 			swapped[i], swapped[j] = swapped[j], swapped[i]
-			judge(t, f, assemble(swapped, trailer))
+			checkDamaged(t, f, assemble(swapped, trailer))
 		}
 	}
 	for at := headerBytes; at < min(len(f.bytes), len(other.bytes)); at += 50 {
 		if !bytes.Equal(f.bytes[at:], other.bytes[at:]) {
-			judge(t, f, slices.Concat(f.bytes[:at], other.bytes[at:]))
+			checkDamaged(t, f, slices.Concat(f.bytes[:at], other.bytes[at:]))
 		}
 	}
 }
 
-func TestFileOfAnother(t *testing.T) {
-	f := source(t, at(3), 1)
-	options := small(1)
+func TestFileOfAnotherClusterOrSnapshot(t *testing.T) {
+	f := newRemoteFile(t, at(3), 1)
+	options := smallOptions(1)
 	options.Fingerprint[7] ^= 1
-	s := open(t, with(t, f.ID, f.bytes), options)
+	s := open(t, diskWith(t, f.ID, f.bytes), options)
 	require.ErrorContains(t, s.List()[0].Err, fileName(f.ID)+" is damaged at offset 0: it belongs to another cluster")
 	_, err := s.Raw(f.ID)
 	require.ErrorContains(t, err, "it belongs to another cluster")
 
 	f.bytes[11] = 0
-	corrupt, _ := judge(t, f, f.bytes)
+	corrupt, _ := checkDamaged(t, f, f.bytes)
 	require.Equal(t, "it has format version 0, which there never was", corrupt.Reason)
 	f.bytes[11] = version
 	f.Term++
-	corrupt, _ = judge(t, f, f.bytes)
+	corrupt, _ = checkDamaged(t, f, f.bytes)
 	require.Equal(t, "it is the snapshot at entry 3 of term 1, where the one at entry 3 of term 2 should be", corrupt.Reason)
 }
 
-// TestNewerVersion is refused, and then nothing is changed.
+// Open refuses a newer format version, and changes nothing.
 func TestNewerVersion(t *testing.T) {
-	f := source(t, at(3), 1)
+	f := newRemoteFile(t, at(3), 1)
 	f.bytes[11] = version + 1
-	disk := with(t, f.ID, f.bytes)
-	require.NoError(t, disk.Put(dir+"/"+fileName(at(2)), source(t, at(2), 1).bytes))
+	disk := diskWith(t, f.ID, f.bytes)
+	require.NoError(t, disk.Put(dir+"/"+fileName(at(2)), newRemoteFile(t, at(2), 1).bytes))
 	require.NoError(t, disk.Put(dir+"/"+tempName(at(4), 1), nil))
 	before := disk.Files()
-	_, err := openClean(disk, dir, small(1))
+	_, err := openClean(disk, dir, smallOptions(1))
 	var newer vfs.NewerError
 	require.ErrorAs(t, err, &newer)
 	require.Equal(t, vfs.NewerError{Have: 2, Known: 1}, newer)
@@ -185,8 +183,8 @@ func TestNewerVersion(t *testing.T) {
 	require.Equal(t, before, disk.Files())
 }
 
-// mend makes the checksums right of whatever is there.
-func mend(file []byte) {
+// fixChecksums recomputes the checksums of a file, as far as it can be parsed.
+func fixChecksums(file []byte) {
 	if len(file) < headerBytes+trailerBytes {
 		return
 	}
@@ -205,26 +203,27 @@ func mend(file []byte) {
 	seal(file[end:], kindTrailer, identity, int64(end))
 }
 
-// TestD11LengthsThatLie: with right checksums too, nothing is believed that the file
-// has no room for, and nothing more is allocated than it has.
-func TestD11LengthsThatLie(t *testing.T) {
-	f := source(t, at(3), 1)
+// Even under valid checksums, a length that exceeds the file is neither trusted nor allocated.
+func TestD11WrongLengths(t *testing.T) {
+	f := newRemoteFile(t, at(3), 1)
 	end := int(f.Size) - trailerBytes
 	for _, field := range []struct{ at, bytes int }{
 		{56, 4}, {60, 4}, {headerBytes + 8, 4}, {end + 8, 8}, {end + 16, 8}, {end + 24, 8},
 	} {
 		old := f.bytes[field.at : field.at+field.bytes]
-		for _, value := range []uint64{0, 1, 12, 99, 100, 102, 1 << 20, 1<<20 + 1, 1 << 30, math.MaxInt32, math.MaxUint32, 1 << 62, math.MaxInt64, math.MaxUint64} {
+		for _, value := range []uint64{
+			0, 1, 12, 99, 100, 102, 1 << 20, 1<<20 + 1, 1 << 30, math.MaxInt32, math.MaxUint32, 1 << 62, math.MaxInt64, math.MaxUint64,
+		} {
 			b := binary.BigEndian.AppendUint64(nil, value)[8-field.bytes:]
 			if bytes.Equal(old, b) {
 				continue
 			}
 			file := slices.Clone(f.bytes)
 			copy(file[field.at:], b)
-			mend(file)
+			fixChecksums(file)
 			var s *Store
 			require.Less(t, allocatedBy(func() {
-				s = open(t, with(t, f.ID, file), small(1))
+				s = open(t, diskWith(t, f.ID, file), smallOptions(1))
 				r, err := s.Open(f.ID)
 				if err == nil {
 					_, err = io.Copy(io.Discard, r)
@@ -232,32 +231,32 @@ func TestD11LengthsThatLie(t *testing.T) {
 				require.ErrorAs(t, err, new(*vfs.CorruptError), "%d at %d", value, field.at)
 			}), uint64(300<<10))
 
-			s = open(t, vfs.NewMemory(), small(1))
+			s = open(t, vfs.NewMemory(), smallOptions(1))
 			require.Less(t, allocatedBy(func() {
-				require.ErrorAs(t, sent{f.Info, file}.receive(s, 100), new(*vfs.CorruptError), "%d at %d", value, field.at)
+				require.ErrorAs(t, remoteFile{f.Info, file}.receive(s, 100), new(*vfs.CorruptError), "%d at %d", value, field.at)
 			}), uint64(300<<10))
 		}
 	}
 }
 
-// TestChunkOfAnotherLength is none, though its checksum is right: equal contents make
-// equal bytes.
+// A chunk of the wrong length is invalid despite its checksum, because equal contents must produce equal
+// bytes.
 func TestChunkOfAnotherLength(t *testing.T) {
-	f := source(t, at(3), 1)
+	f := newRemoteFile(t, at(3), 1)
 	chunk := chunks(f.bytes)[0]
 	chunk[11]--
 	seal(chunk, kindMetadata, f.Identity, headerBytes)
-	corrupt, _ := judge(t, f, f.bytes)
+	corrupt, _ := checkDamaged(t, f, f.bytes)
 	require.Equal(t, int64(headerBytes), corrupt.Offset)
 }
 
-// TestD11AnnouncedSizes that are not true: there is no room, or other bytes come.
+// A wrong announced size fails for lack of space, or when the bytes do not match it.
 func TestD11AnnouncedSizes(t *testing.T) {
-	f := source(t, at(3), 1)
+	f := newRemoteFile(t, at(3), 1)
 	for _, size := range []int64{f.Size - 1, f.Size + 200, 1 << 20, 1 << 40, math.MaxInt64} {
 		disk := vfs.NewMemory()
 		disk.SetCapacity(1 << 20)
-		s := open(t, disk, small(1))
+		s := open(t, disk, smallOptions(1))
 		require.Less(t, allocatedBy(func() {
 			r, err := s.Receive(Info{ID: f.ID, Size: size, Identity: f.Identity})
 			if size > 1<<20 {
@@ -268,14 +267,14 @@ func TestD11AnnouncedSizes(t *testing.T) {
 			padded := append(slices.Clone(f.bytes), make([]byte, 150)...)
 			require.ErrorAs(t, r.Write(0, padded[:min(size, int64(len(padded)))]), new(*vfs.CorruptError))
 		}), uint64(300<<10))
-		require.Empty(t, names(disk))
+		require.Empty(t, fileNames(disk))
 		require.NoError(t, f.receive(s, 100))
 	}
 }
 
-// TestRotWhileOpen: whoever finds damage, it is known from then on.
-func TestRotWhileOpen(t *testing.T) {
-	f := source(t, at(3), 1)
+// The store remembers damage, whichever call finds it.
+func TestCorruptionWhileOpen(t *testing.T) {
+	f := newRemoteFile(t, at(3), 1)
 	for _, offset := range []int64{20, headerBytes + 5, f.Size / 2, f.Size - 5} {
 		for how, find := range map[string]func(*Store) error{
 			"verify": func(s *Store) error { return s.Verify(t.Context(), f.ID) },
@@ -288,9 +287,9 @@ func TestRotWhileOpen(t *testing.T) {
 				return errors.Join(s.Verify(t.Context(), f.ID), raw.Close())
 			},
 		} {
-			disk := with(t, f.ID, f.bytes)
-			s := open(t, disk, small(1))
-			require.Equal(t, []ID{f.ID}, ids(t, s))
+			disk := diskWith(t, f.ID, f.bytes)
+			s := open(t, disk, smallOptions(1))
+			require.Equal(t, []ID{f.ID}, checkedIDs(t, s))
 			require.NoError(t, disk.Corrupt(dir+"/"+fileName(f.ID), offset, 1))
 			require.NoError(t, s.List()[0].Err)
 			require.ErrorAs(t, find(s), new(*vfs.CorruptError), how)
@@ -299,23 +298,22 @@ func TestRotWhileOpen(t *testing.T) {
 	}
 }
 
-// TestFallBack: a damaged one does not count, and goes once a good one is there that
-// is not as new.
+// A damaged snapshot does not count. It is removed once an intact one is committed, even an older one.
 func TestFallBack(t *testing.T) {
 	disk := vfs.NewMemory()
-	s := open(t, disk, small(1))
+	s := open(t, disk, smallOptions(1))
 	mustTake(t, s, at(10), at(30))
 	require.NoError(t, disk.Corrupt(dir+"/"+fileName(at(30)), 200, 1))
-	s = open(t, disk, small(1))
-	require.NoError(t, s.List()[0].Err, "it does not show")
+	s = open(t, disk, smallOptions(1))
+	require.NoError(t, s.List()[0].Err, "the header and trailer are intact")
 	_, err := s.Create(at(20), nil)
 	require.ErrorIs(t, err, ErrNotNewer)
 	require.ErrorAs(t, s.Verify(t.Context(), at(30)), new(*vfs.CorruptError))
 	require.ErrorAs(t, s.List()[0].Err, new(*vfs.CorruptError))
 	require.NoError(t, s.Verify(t.Context(), at(10)))
-	require.Equal(t, namesOf(at(10), at(30)), names(disk))
+	require.Equal(t, namesOf(at(10), at(30)), fileNames(disk))
 
-	require.NoError(t, source(t, at(20), 1).receive(s, 100))
-	require.Equal(t, []ID{at(20), at(10)}, ids(t, s))
-	require.Equal(t, namesOf(at(10), at(20)), names(disk))
+	require.NoError(t, newRemoteFile(t, at(20), 1).receive(s, 100))
+	require.Equal(t, []ID{at(20), at(10)}, checkedIDs(t, s))
+	require.Equal(t, namesOf(at(10), at(20)), fileNames(disk))
 }

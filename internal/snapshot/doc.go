@@ -1,30 +1,28 @@
-// Package snapshot keeps snapshots in the files of a directory: what a state
-// machine has become up to an entry of the log, so that the entries up to there
-// can go. A snapshot consists of metadata, which is read as a whole, and of data,
-// which is a stream of any length. Both are opaque bytes. Of a file there is never
-// more in memory than one chunk and the metadata.
+// Package snapshot stores snapshots as files in a directory. A snapshot is the state of a state machine at
+// a log entry, so it replaces the entries up to there. It consists of metadata, which is read as a whole,
+// and data, which is a stream of any length. Both are opaque bytes. At most the metadata and one chunk of
+// a file are in memory.
 //
 //	store, err := snapshot.Open(vfs.OS(), "node1.raft/snapshots", snapshot.Options{Fingerprint: cluster})
-//	err = store.Clean() // once what there is has turned out to be of use
+//	err = store.Clean() // once the existing snapshots have proved usable
 //	w, err := store.Create(snapshot.ID{Index: 1000, Term: 3}, configuration)
 //	_, err = io.Copy(w, state)
 //	info, err := w.Commit()
 //
-// A file is sent to another node as it is, byte by byte, and becomes the same
-// file there:
+// A file is sent to another node unchanged, and becomes the same file there:
 //
-//	raw, err := store.Raw(id)            // here: raw.Info(), raw.ReadAt
-//	r, err := other.Receive(raw.Info())  // there: r.Next, r.Write
+//	raw, err := store.Raw(id)            // sender: raw.Info(), raw.ReadAt
+//	r, err := other.Receive(raw.Info())  // receiver: r.Next, r.Write
 //	info, err := r.Commit()
 //
 // The caller must lock the directory, so that only one store in any process uses it.
 //
-// # What is assumed of the disk
+// # Assumptions about the disk
 //
-// What internal/wal assumes: after a sync that returned without an error the bytes
-// of the file are there, and stay unless they rot; a sync that failed says nothing
-// about them, whatever a later one says. So nothing is written to a file after an
-// error, and it is removed at once, or else by [Store.Clean] of the next process.
+// They are those of package wal. After a successful sync the bytes of a file survive, unless they become
+// corrupt at rest. After a failed sync their fate is unknown, even if a later sync succeeds. So nothing is
+// written to a file after an error. The file is removed at once, or else by [Store.Clean] in the next
+// process.
 //
 // # Files
 //
@@ -73,20 +71,19 @@
 //	          |          | u32      | file u64 | data u64 | chunks   |
 //	          +----------+----------+----------+----------+----------+
 //
-// The chunks of the metadata come first. Every chunk is as long as the header says,
-// but for the last one of the metadata and the last one of the data. So where each
-// part stands follows from the header and the length of the file; no other length
-// is relied on, and equal contents with equal headers make equal bytes. A file that
-// is cut, or has anything behind its end, has no trailer that fits.
+// The chunks of the metadata come first. Every chunk has the length in the header, except the last one of
+// the metadata and the last one of the data. So the offset of each part follows from the header and the
+// length of the file. No other length is trusted, and equal contents with equal headers produce equal
+// bytes. A truncated or extended file has no matching trailer.
 //
-// The identity is a random number. It tells files of the same snapshot apart, whose
-// bytes differ since several nodes have taken it.
+// The identity is a random number. It distinguishes files of the same snapshot that different nodes have
+// taken, whose bytes differ.
 //
 // # Receiving
 //
-// Bytes arrive in order. Each part is read back from the file and checked once all
-// of it is there; a wrong one ends the transfer. Now and then the file is synced,
-// and then the place of the trailer, which comes last, says how far it is:
+// Bytes arrive in order. Each complete part is read back from the file and checked, and a bad one ends the
+// transfer. The file is synced at intervals. After each sync a mark records the progress, in the space of
+// the trailer, which arrives last:
 //
 //	mark      0          4          8         16
 //	          +----------+----------+----------+
@@ -101,10 +98,9 @@
 // before the mark are read and checked again. If they are damaged, the transfer starts
 // over.
 //
-// When a received file gets its name, each of its parts was checked, once since the
-// directory was opened, as the system gave it back after writing it; and a sync has
-// returned after that. It was not read back from the medium: Verify does that, if
-// the system has not kept it in memory.
+// Before a received file gets its final name, each part has been read back and checked since the directory
+// was opened, and a sync has returned after that. Those reads may have come from the page cache. Verify
+// reads from the medium, unless the system has cached the file.
 //
 // # Opening
 //

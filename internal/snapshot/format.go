@@ -10,8 +10,7 @@ import (
 	"github.com/raft/raft/internal/vfs"
 )
 
-// All numbers on disk are big endian. What follows is the format of version 1
-// and must not change: see the package comment for the pictures.
+// The format of version 1, which must not change. The package comment has diagrams.
 const (
 	magic   = "raft.snp"
 	version = 1
@@ -22,7 +21,7 @@ const (
 	markBytes      = trailerBytes / 2
 )
 
-// What the parts behind the header begin with.
+// The first four bytes of each part after the header.
 const (
 	kindMetadata = 0x6d657461 // "meta"
 	kindData     = 0x64617461 // "data"
@@ -96,25 +95,24 @@ func decodeHeader(b []byte) (header, error) {
 	return h, nil
 }
 
-// plan is the position of every part of a file. It follows from the header and the
-// file's length.
-type plan struct {
+// layout is the position of every part of a file. It follows from the header and the file's length.
+type layout struct {
 	header
 	size   int64 // of the file
 	data   int64 // length of the data
-	chunks int64 // how many there are
+	chunks int64 // number of chunks
 }
 
-// newPlan returns the plan of a file of that length. Not every length is valid.
-func newPlan(h header, size int64) (plan, error) {
+// newLayout returns the layout of a file of that length. Not every length is valid.
+func newLayout(h header, size int64) (layout, error) {
 	whole := chunkHeadBytes + h.chunk
 	chunks := (h.metadata + h.chunk - 1) / h.chunk
 	rest := size - headerBytes - trailerBytes - chunks*chunkHeadBytes - h.metadata
 	full, tail := rest/whole, rest%whole
 	if rest < 0 || tail > 0 && tail <= chunkHeadBytes {
-		return plan{}, fmt.Errorf("it has %d bytes, which no snapshot with such a header has", size)
+		return layout{}, fmt.Errorf("it has %d bytes, which no snapshot with such a header has", size)
 	}
-	p := plan{h, size, full * h.chunk, chunks + full}
+	p := layout{h, size, full * h.chunk, chunks + full}
 	if tail > 0 {
 		p.data += tail - chunkHeadBytes
 		p.chunks++
@@ -123,7 +121,7 @@ func newPlan(h header, size int64) (plan, error) {
 }
 
 // trailer returns the end of the file.
-func (p plan) trailer() []byte {
+func (p layout) trailer() []byte {
 	b := make([]byte, trailerBytes)
 	put := binary.BigEndian
 	put.PutUint64(b[8:], uint64(p.size))
@@ -133,7 +131,7 @@ func (p plan) trailer() []byte {
 	return b
 }
 
-// sealChunk fills in the head of a chunk, for which there is room before the content.
+// sealChunk fills in the head of a chunk. b starts with room for that head.
 func sealChunk(b []byte, kind uint32, identity uint64, offset int64) {
 	binary.BigEndian.PutUint32(b[8:], uint32(len(b)-chunkHeadBytes))
 	seal(b, kind, identity, offset)
@@ -141,7 +139,7 @@ func sealChunk(b []byte, kind uint32, identity uint64, offset int64) {
 
 // isChunk reports whether the bytes are a chunk of exactly that length.
 func isChunk(b []byte, kind uint32, identity uint64, offset int64) bool {
-	return sealed(b, kind, identity, offset) && binary.BigEndian.Uint32(b[8:]) == uint32(len(b)-chunkHeadBytes)
+	return isSealed(b, kind, identity, offset) && binary.BigEndian.Uint32(b[8:]) == uint32(len(b)-chunkHeadBytes)
 }
 
 // newMark returns a mark that declares a file durable through one offset, and is
@@ -153,7 +151,7 @@ func newMark(through int64, identity uint64, offset int64) []byte {
 	return b
 }
 
-// decodeMark returns what a mark says, 0 if there is none.
+// decodeMark returns the offset in a mark, or 0 if b is no valid mark.
 func decodeMark(b []byte, identity uint64, offset int64) int64 {
 	through := int64(binary.BigEndian.Uint64(b[8:]))
 	if !bytes.Equal(b, newMark(through, identity, offset)) {
@@ -162,14 +160,14 @@ func decodeMark(b []byte, identity uint64, offset int64) int64 {
 	return through
 }
 
-// seal gives a part of a file that stands at an offset its kind and its checksum.
+// seal writes the kind and the checksum of the part at an offset.
 func seal(b []byte, kind uint32, identity uint64, offset int64) {
 	binary.BigEndian.PutUint32(b, kind)
 	binary.BigEndian.PutUint32(b[4:], partChecksum(b, identity, offset))
 }
 
-// sealed reports whether the bytes are a part of that kind which was written there.
-func sealed(b []byte, kind uint32, identity uint64, offset int64) bool {
+// isSealed reports whether b is a part of that kind that was written at that offset.
+func isSealed(b []byte, kind uint32, identity uint64, offset int64) bool {
 	get := binary.BigEndian
 	return get.Uint32(b) == kind && get.Uint32(b[4:]) == partChecksum(b, identity, offset)
 }

@@ -12,56 +12,56 @@ import (
 	"github.com/raft/raft/internal/vfs"
 )
 
-// How FuzzOpen makes the bytes more likely to be a snapshot.
+// The repairs that make the input of FuzzOpen more likely to be a snapshot.
 const (
-	mended = 1 << iota // the checksums are right
-	ours               // the header is of this version, of this snapshot and cluster
-	fits               // the trailer says what the file's length says
+	validChecksums = 1 << iota // the checksums are valid
+	validHeader                // the header is of this version, of this snapshot and cluster
+	validTrailer               // the trailer matches the length of the file
 )
 
-// dress changes a file so that more than checksums is looked at.
-func dress(file []byte, how byte) {
+// repairInput changes a file so that it gets past the first checks.
+func repairInput(file []byte, how byte) {
 	if len(file) < headerBytes+trailerBytes {
 		return
 	}
-	if how&ours != 0 {
-		h := header{id: at(3), identity: binary.BigEndian.Uint64(file[32:]), fingerprint: small(0).Fingerprint}
+	if how&validHeader != 0 {
+		h := header{id: at(3), identity: binary.BigEndian.Uint64(file[32:]), fingerprint: smallOptions(0).Fingerprint}
 		h.chunk = int64(binary.BigEndian.Uint32(file[56:]))
 		h.metadata = int64(binary.BigEndian.Uint32(file[60:]))
 		copy(file, h.encode())
 	}
-	if how&mended != 0 {
-		mend(file)
+	if how&validChecksums != 0 {
+		fixChecksums(file)
 	}
-	if how&fits == 0 {
+	if how&validTrailer == 0 {
 		return
 	}
 	if h, err := decodeHeader(file[:headerBytes]); err == nil {
-		if p, err := newPlan(h, int64(len(file))); err == nil {
+		if p, err := newLayout(h, int64(len(file))); err == nil {
 			copy(file[len(file)-trailerBytes:], p.trailer())
 		}
 	}
 }
 
-// FuzzOpen has any bytes as a snapshot's file. Who opens it, reads it, verifies it or
-// receives it finds the same damage, or none: then it is what would be written.
+// FuzzOpen uses arbitrary bytes as a snapshot file. Opening, reading, verifying and receiving agree on
+// whether it is damaged. An intact file equals what a Writer would write.
 func FuzzOpen(f *testing.F) {
 	for _, size := range []struct{ metadata, data int }{{0, 0}, {5, 0}, {0, 5}, {150, 120}, {100, 300}} {
 		disk := vfs.NewMemory()
-		w, err := open(f, disk, small(1)).Create(at(3), noise(1, size.metadata))
+		w, err := open(f, disk, smallOptions(1)).Create(at(3), noise(1, size.metadata))
 		require.NoError(f, err)
 		_, err = w.Write(noise(2, size.data))
 		require.NoError(f, err)
 		_, err = w.Commit()
 		require.NoError(f, err)
-		for _, how := range []byte{0, mended, mended | ours, mended | ours | fits} {
+		for _, how := range []byte{0, validChecksums, validChecksums | validHeader, validChecksums | validHeader | validTrailer} {
 			f.Add(disk.Files()[dir+"/"+fileName(at(3))], how)
 		}
 	}
 	f.Fuzz(func(t *testing.T, file []byte, how byte) {
 		file = slices.Clone(file)
-		dress(file, how)
-		disk := with(t, at(3), file)
+		repairInput(file, how)
+		disk := diskWith(t, at(3), file)
 		var metadata, data []byte
 		var err error
 		require.Less(t, allocatedBy(func() { metadata, data, err = readThrough(t, disk) }), uint64(200<<10+30*len(file)))
@@ -76,14 +76,14 @@ func FuzzOpen(f *testing.F) {
 			return
 		}
 		info := Info{ID: at(3), Size: int64(len(file)), Identity: binary.BigEndian.Uint64(file[32:])}
-		received := sent{info, file}.receive(open(t, vfs.NewMemory(), small(1)), 70)
+		received := remoteFile{info, file}.receive(open(t, vfs.NewMemory(), smallOptions(1)), 70)
 		require.Equal(t, err == nil, received == nil, "when it is read: %v; when it is received: %v", err, received)
 	})
 }
 
 // readThrough reads a file in every way.
 func readThrough(t *testing.T, disk *vfs.Memory) (metadata, data []byte, err error) {
-	s, err := openClean(disk, dir, small(1))
+	s, err := openClean(disk, dir, smallOptions(1))
 	if err != nil {
 		return nil, nil, err
 	}
@@ -98,11 +98,11 @@ func readThrough(t *testing.T, disk *vfs.Memory) (metadata, data []byte, err err
 	return r.Metadata(), data, err
 }
 
-// rewritten writes what was found in a file again.
+// rewritten writes the contents of a file again, and returns the new bytes.
 func rewritten(t *testing.T, file, metadata, data []byte) []byte {
 	h, err := decodeHeader(file[:headerBytes])
 	require.NoError(t, err)
-	options := small(1)
+	options := smallOptions(1)
 	options.ChunkBytes, options.Random = int(h.chunk), func() uint64 { return h.identity }
 	again := vfs.NewMemory()
 	w, err := open(t, again, options).Create(at(3), metadata)
@@ -114,16 +114,16 @@ func rewritten(t *testing.T, file, metadata, data []byte) []byte {
 	return again.Files()[dir+"/"+fileName(at(3))]
 }
 
-// FuzzReceive receives two files in turns, in any pieces, some of them wrong, with
-// crashes in between. In the end each can be received as it is.
+// FuzzReceive alternates between two files, with arbitrary pieces, wrong bytes and crashes. In the end
+// each file must be received intact.
 func FuzzReceive(f *testing.F) {
 	f.Add([]byte{})
 	f.Add([]byte{0, 0, 200, 0, 0, 255, 3, 0, 0, 0, 0, 90, 4, 1, 0})
 	f.Add([]byte{0, 0, 255, 0, 0, 255, 5, 2, 0, 0, 0, 80, 1, 9, 9, 0, 0, 255, 0, 0, 255, 0, 0, 255})
 	f.Add([]byte{0, 0, 70, 2, 0, 30, 0, 0, 255, 6, 1, 0, 0, 0, 255, 6, 0, 0, 0, 0, 255})
-	files := []sent{source(f, at(13), 1), source(f, at(13), 2)}
+	files := []remoteFile{newRemoteFile(f, at(13), 1), newRemoteFile(f, at(13), 2)}
 	f.Fuzz(func(t *testing.T, script []byte) {
-		c := &courier{t: t, files: files, disk: vfs.NewMemory()}
+		c := &faultySender{t: t, files: files, disk: vfs.NewMemory()}
 		c.restart()
 		for ; len(script) >= 3; script = script[3:] {
 			c.do(script[0]%7, int64(script[1]), int64(script[2]))
@@ -131,7 +131,7 @@ func FuzzReceive(f *testing.F) {
 		for i := range files {
 			c.change(i)
 			c.finish()
-			for _, id := range ids(t, c.store) {
+			for _, id := range checkedIDs(t, c.store) {
 				require.NoError(t, c.disk.Remove(dir+"/"+fileName(id)))
 			}
 			c.restart()
@@ -139,25 +139,25 @@ func FuzzReceive(f *testing.F) {
 	})
 }
 
-// courier brings files, and makes mistakes.
-type courier struct {
+// faultySender sends files to a store, and makes mistakes.
+type faultySender struct {
 	t     *testing.T
-	files []sent
+	files []remoteFile
 	disk  *vfs.Memory
 	store *Store
 	r     *Receiver
-	file  sent
-	wrong bool // a wrong byte may have been taken
+	file  remoteFile
+	wrong bool // the store may have accepted a wrong byte
 }
 
-func (c *courier) restart() {
-	c.store = open(c.t, c.disk, small(3))
+func (c *faultySender) restart() {
+	c.store = open(c.t, c.disk, smallOptions(3))
 	c.r, c.file = nil, c.files[0]
 	c.begin()
 }
 
-// change goes on with another file, from where that is.
-func (c *courier) change(i int) {
+// change switches to another file, and resumes its transfer if possible.
+func (c *faultySender) change(i int) {
 	if c.r != nil {
 		require.NoError(c.t, c.r.Close())
 	}
@@ -165,17 +165,17 @@ func (c *courier) change(i int) {
 	c.begin()
 }
 
-func (c *courier) begin() {
+func (c *faultySender) begin() {
 	r, err := c.store.Receive(c.file.Info)
 	require.NoError(c.t, err)
 	c.r, c.wrong = r, c.wrong && r.Next() > 0
 }
 
-func (c *courier) do(what byte, a, b int64) {
+func (c *faultySender) do(what byte, a, b int64) {
 	next, size := c.r.Next(), c.file.Size
 	rest := min(b, size-next)
 	switch what {
-	case 0: // what is wanted
+	case 0: // the next bytes
 		c.write(next, c.file.bytes[next:next+rest])
 	case 1: // anywhere
 		from := a * 7 % size
@@ -203,8 +203,8 @@ func (c *courier) do(what byte, a, b int64) {
 	}
 }
 
-// write writes, and the store says what must be said.
-func (c *courier) write(offset int64, p []byte) {
+// write writes to the receiver, and checks its answer.
+func (c *faultySender) write(offset int64, p []byte) {
 	next := c.r.Next()
 	err := c.r.Write(offset, p)
 	switch {
@@ -222,7 +222,7 @@ func (c *courier) write(offset int64, p []byte) {
 }
 
 // finish receives the rest, twice if a mistake was made.
-func (c *courier) finish() {
+func (c *faultySender) finish() {
 	for c.r.Next() < c.file.Size {
 		next := c.r.Next()
 		c.write(next, c.file.bytes[next:min(next+333, c.file.Size)])

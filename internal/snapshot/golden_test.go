@@ -12,8 +12,7 @@ import (
 	"github.com/raft/raft/internal/vfs"
 )
 
-// rewrite makes tests that compare with files under testdata write these
-// instead.
+// rewrite makes the golden tests write their files under testdata.
 var rewrite = flag.Bool("rewrite", false, "write the files under testdata anew")
 
 const (
@@ -21,8 +20,7 @@ const (
 	goldenFormat = "testdata/golden/format.txt"
 )
 
-// TestGoldenFile reads a snapshot that was written when version 1 was new, and writes
-// the same.
+// TestGoldenFile reads a stored snapshot of version 1, and checks that a Writer produces the same bytes.
 func TestGoldenFile(t *testing.T) {
 	id := ID{0x13, 7}
 	metadata := []byte("metadata of more than one chunk")
@@ -59,9 +57,8 @@ func TestGoldenFile(t *testing.T) {
 	require.NoError(t, s.Verify(t.Context(), id))
 }
 
-// TestPlans: the lengths of metadata and data make the length of a file, and other
-// lengths there are none.
-func TestPlans(t *testing.T) {
+// The lengths of metadata and data determine the length of a file. All other lengths are invalid.
+func TestLayouts(t *testing.T) {
 	length := func(content, chunk int64) (bytes, chunks int64) {
 		for ; content > 0; content -= chunk {
 			bytes += chunkHeadBytes + min(content, chunk)
@@ -72,24 +69,24 @@ func TestPlans(t *testing.T) {
 	for _, chunk := range []int64{1, 2, 12, 13, 30} {
 		for metadata := int64(0); metadata < 70; metadata += 3 {
 			h := header{chunk: chunk, metadata: metadata}
-			want := map[int64]plan{}
+			want := map[int64]layout{}
 			head, headChunks := length(metadata, chunk)
 			for data := range int64(100) {
 				tail, tailChunks := length(data, chunk)
 				size := headerBytes + head + tail + trailerBytes
-				want[size] = plan{h, size, data, headChunks + tailChunks}
+				want[size] = layout{h, size, data, headChunks + tailChunks}
 			}
 			for size := int64(-100); size < headerBytes+head+trailerBytes+100; size++ {
-				p, err := newPlan(h, size)
+				p, err := newLayout(h, size)
 				require.Equal(t, want[size], p)
-				require.Equal(t, want[size] == plan{}, err != nil)
+				require.Equal(t, want[size] == layout{}, err != nil)
 			}
 		}
 	}
 }
 
-// TestHeadersThatThereCannotBe, with right checksums.
-func TestHeadersThatThereCannotBe(t *testing.T) {
+// The headers have valid checksums and impossible numbers.
+func TestImpossibleHeaders(t *testing.T) {
 	good := header{id: ID{1, 0}, chunk: maxChunkBytes, metadata: maxMetadataBytes}
 	got, err := decodeHeader(good.encode())
 	require.NoError(t, err)
@@ -105,14 +102,13 @@ func TestHeadersThatThereCannotBe(t *testing.T) {
 	}
 }
 
-// TestGoldenFormat: what stands in a file, and what its name is, never changes within
-// a version.
+// The bytes and names of files never change within a format version.
 func TestGoldenFormat(t *testing.T) {
 	h := header{
 		id: ID{0x0102030405060708, 0x11}, identity: 0x2122232425262728, fingerprint: [16]byte{0x31, 0x32, 15: 0x33},
 		chunk: 0x4142, metadata: 0x515253,
 	}
-	p, err := newPlan(h, 0x61626364)
+	p, err := newLayout(h, 0x61626364)
 	require.NoError(t, err)
 	chunk := append(make([]byte, chunkHeadBytes), "content"...)
 	sealChunk(chunk, kindMetadata, h.identity, 0x71)
@@ -143,7 +139,7 @@ func TestGoldenFormat(t *testing.T) {
 		isChunk(chunk, kindData, h.identity, 0x71), isChunk(chunk, kindMetadata, h.identity+1, 0x71),
 		isChunk(chunk, kindMetadata, h.identity, 0x72), isChunk(chunk[:len(chunk)-1], kindMetadata, h.identity, 0x71),
 	} {
-		require.False(t, wrong, "a chunk is one only where it was written")
+		require.False(t, wrong, "a chunk is valid only where it was written")
 	}
 	require.Equal(t, int64(0x81), decodeMark(newMark(0x81, h.identity, 0x91), h.identity, 0x91))
 	require.Zero(t, decodeMark(newMark(0x81, h.identity, 0x91), h.identity, 0x92))

@@ -12,27 +12,26 @@ import (
 	"github.com/raft/raft/internal/vfs"
 )
 
-// unsynced is a disk that syncs nothing, so that tests of other things take less
-// time.
-type unsynced struct{ vfs.FS }
+// unsyncedFS skips all syncs, to speed up tests that do not depend on them.
+type unsyncedFS struct{ vfs.FS }
 
 type unsyncedFile struct{ vfs.File }
 
-func (u unsynced) Create(name string) (vfs.File, error) {
+func (u unsyncedFS) Create(name string) (vfs.File, error) {
 	file, err := u.FS.Create(name)
 	return unsyncedFile{file}, err
 }
 
-func (u unsynced) Open(name string) (vfs.File, error) {
+func (u unsyncedFS) Open(name string) (vfs.File, error) {
 	file, err := u.FS.Open(name)
 	return unsyncedFile{file}, err
 }
 
-func (unsynced) SyncDir(string) error { return nil }
+func (unsyncedFS) SyncDir(string) error { return nil }
 
 func (unsyncedFile) Sync() error { return nil }
 
-// generated is a state that takes no memory.
+// generated is a state of any size that takes no memory.
 type generated struct{ at, size int64 }
 
 func (g *generated) Read(p []byte) (int, error) {
@@ -53,8 +52,8 @@ func (g generated) checksum() uint32 {
 	return sum.Sum32()
 }
 
-// TestMemoryIsBounded: a snapshot of any size takes the memory of some chunks, for
-// who takes, verifies, reads, sends or receives it.
+// Taking, verifying, reading, sending or receiving a snapshot of any size needs memory for a few chunks
+// only.
 func TestMemoryIsBounded(t *testing.T) {
 	size := int64(64 << 20)
 	if testenv.Brief() {
@@ -62,7 +61,7 @@ func TestMemoryIsBounded(t *testing.T) {
 	}
 	const bound = 4 * 256 << 10
 	want := generated{size: size}.checksum()
-	fs := unsynced{vfs.OS()}
+	fs := unsyncedFS{vfs.OS()}
 	base := filepath.ToSlash(t.TempDir())
 	here, err := openClean(fs, base+"/here", Options{})
 	require.NoError(t, err)
@@ -83,7 +82,7 @@ func TestMemoryIsBounded(t *testing.T) {
 		require.NoError(t, err)
 	}), uint64(bound/8))
 	require.Less(t, allocatedBy(func() { require.NoError(t, here.Verify(t.Context(), at(10))) }), uint64(bound))
-	require.Less(t, allocatedBy(func() { pass(t, here, there, at(10)) }), uint64(bound))
+	require.Less(t, allocatedBy(func() { transfer(t, here, there, at(10)) }), uint64(bound))
 	require.Less(t, allocatedBy(func() {
 		r, err := there.Open(at(10))
 		require.NoError(t, err)
@@ -97,9 +96,8 @@ func TestMemoryIsBounded(t *testing.T) {
 	}), uint64(bound))
 }
 
-// pass sends a file from one store to another, over a wire that holds 64 KiB, and
-// interrupts it half way.
-func pass(t testing.TB, here, there *Store, id ID) {
+// transfer sends a file from one store to another in pieces of 64 KiB, with an interruption halfway.
+func transfer(t testing.TB, here, there *Store, id ID) {
 	raw, err := here.Raw(id)
 	require.NoError(t, err)
 	defer raw.Close()
@@ -151,7 +149,7 @@ func BenchmarkSnapshot(b *testing.B) {
 			b.StopTimer()
 			write()
 			b.StartTimer()
-			pass(b, here, there, at(index))
+			transfer(b, here, there, at(index))
 		},
 	} {
 		b.Run(name, func(b *testing.B) {

@@ -14,19 +14,19 @@ import (
 // checks. It stays readable while it is open, even if the store removes it. Its
 // methods may be called from any goroutine.
 type Raw struct {
-	store *Store
-	file  vfs.File
-	name  string
-	plan  plan
+	store  *Store
+	file   vfs.File
+	name   string
+	layout layout
 }
 
-// ErrNotOpened is matched by the error of Raw, Open, Verify and Receive if the file of a snapshot
-// exists and the system does not open it. That says nothing about the file, and may pass:
-// the process may have too many others open.
+// ErrNotOpened is matched by the error of Raw, Open, Verify and Receive if the file of a snapshot exists
+// but cannot be opened. That is no sign of damage. It may be temporary, as when the process has too many
+// files open.
 var ErrNotOpened = errors.New("the file cannot be opened")
 
-// Raw opens the file of a snapshot. Its header and trailer are checked. The error
-// matches fs.ErrNotExist if there is no such snapshot, or not any more.
+// Raw opens the file of a snapshot, and checks its header and trailer. The error matches fs.ErrNotExist if
+// the store has no such snapshot.
 func (s *Store) Raw(id ID) (*Raw, error) {
 	info, err := s.find(id)
 	if err != nil {
@@ -40,9 +40,9 @@ func (s *Store) Raw(id ID) (*Raw, error) {
 	if err != nil {
 		return nil, fmt.Errorf("snapshot at %v: %w: %w", id, ErrNotOpened, err)
 	}
-	p, err := s.examine(file, name, id)
+	p, err := s.readLayout(file, name, id)
 	if err != nil {
-		s.note(info, err)
+		s.recordDamage(info, err)
 		return nil, errors.Join(err, file.Close())
 	}
 	return &Raw{s, file, name, p}, nil
@@ -50,7 +50,7 @@ func (s *Store) Raw(id ID) (*Raw, error) {
 
 // Info describes the file.
 func (r *Raw) Info() Info {
-	return Info{ID: r.plan.id, Size: r.plan.size, Identity: r.plan.identity}
+	return Info{ID: r.layout.id, Size: r.layout.size, Identity: r.layout.identity}
 }
 
 // ReadAt reads bytes of the file.
@@ -59,10 +59,10 @@ func (r *Raw) ReadAt(p []byte, offset int64) (int, error) { return r.file.ReadAt
 // Close closes the file.
 func (r *Raw) Close() error { return r.file.Close() }
 
-// next reads the next part of the file, and remembers if it is damaged.
+// next reads the next part of the file, and records any damage in the store.
 func (r *Raw) next(w *walker) (content []byte, ok bool, err error) {
 	content, ok, err = w.next(w.size)
-	r.store.note(r.Info(), err)
+	r.store.recordDamage(r.Info(), err)
 	return content, ok, err
 }
 
@@ -92,16 +92,16 @@ func (s *Store) Scrub(id ID, pace vfs.Pace) error {
 		return vfs.Corruptf(s.path(s.nameOf(id)), 0, "%v", err)
 	}
 	defer raw.Close() // it was only read
-	file := vfs.ForScrub(raw.file, raw.name, raw.plan.size, pace)
+	file := vfs.ForScrub(raw.file, raw.name, raw.layout.size, pace)
 	if _, err := s.readHeader(file, raw.name, id); err != nil {
 		return err
 	}
 	return raw.verify(context.Background(), file)
 }
 
-// verify checks all parts behind the header.
+// verify checks all parts after the header.
 func (r *Raw) verify(ctx context.Context, file io.ReaderAt) (err error) {
-	w := newWalker(file, r.name, r.plan)
+	w := newWalker(file, r.name, r.layout)
 	for more := true; more && err == nil; {
 		if err = ctx.Err(); err == nil {
 			_, more, err = r.next(w)
@@ -110,8 +110,8 @@ func (r *Raw) verify(ctx context.Context, file io.ReaderAt) (err error) {
 	return err
 }
 
-// Reader reads a snapshot. It is used by one goroutine at a time. It stays whole
-// while it is open, though the store may have removed the file.
+// Reader reads a snapshot. It is used by one goroutine at a time. It stays readable while it is open, even
+// if the store removes the file.
 type Reader struct {
 	raw      *Raw
 	walker   *walker
@@ -120,15 +120,14 @@ type Reader struct {
 	err      error
 }
 
-// Open opens a snapshot and reads its metadata. The error matches fs.ErrNotExist
-// if there is no such snapshot, or not any more, and is a *vfs.CorruptError if it
-// is not what was written.
+// Open opens a snapshot and reads its metadata. The error matches fs.ErrNotExist if the store has no such
+// snapshot. It is a *vfs.CorruptError if the file is damaged.
 func (s *Store) Open(id ID) (*Reader, error) {
 	raw, err := s.Raw(id)
 	if err != nil {
 		return nil, err
 	}
-	r := &Reader{raw: raw, walker: newWalker(raw.file, raw.name, raw.plan)}
+	r := &Reader{raw: raw, walker: newWalker(raw.file, raw.name, raw.layout)}
 	if err := r.readMetadata(); err != nil {
 		return nil, errors.Join(err, raw.Close())
 	}
@@ -155,7 +154,7 @@ func (r *Reader) Info() Info { return r.raw.Info() }
 // Metadata returns the metadata, which must not be changed.
 func (r *Reader) Metadata() []byte { return r.metadata }
 
-// DataSize returns how long the data is.
+// DataSize returns the length of the data.
 func (r *Reader) DataSize() int64 { return r.walker.data }
 
 // Read reads the data. It returns only checked bytes, and io.EOF only if the whole
@@ -176,7 +175,7 @@ func (r *Reader) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// Err returns the error that Read has met, or nil. The end of the data is none.
+// Err returns the error that Read has encountered, other than io.EOF.
 func (r *Reader) Err() error {
 	if r.err == io.EOF {
 		return nil

@@ -12,17 +12,17 @@ import (
 // any are. Next returns the first missing offset.
 var ErrGap = errors.New("bytes are missing")
 
-// Receiver receives the file of a snapshot. It is used by one goroutine at a time,
-// and ends with Commit, Close or Abort, or with the first error of the disk or about wrong
-// bytes: then what was received is removed, and every later call returns that error.
+// Receiver receives the file of a snapshot. It is used by one goroutine at a time, and ends with Commit,
+// Close or Abort. A disk error or invalid bytes also end it. It then removes the file, and every later
+// call returns that error.
 type Receiver struct {
 	store  *Store
 	info   Info
 	file   vfs.File
-	next   int64   // up to there all bytes are written
-	walker *walker // up to its offset all are checked; nil until the header is there
-	synced int64   // up to there all are durable, or a sync has not returned yet
-	marks  int64   // how many there were
+	next   int64   // all bytes before it are written
+	walker *walker // all bytes before its offset are checked; nil until the header has arrived
+	synced int64   // all bytes before it are durable, unless a sync is running
+	marks  int64   // the number of marks written
 	err    error   // why it has ended
 }
 
@@ -40,7 +40,7 @@ func (s *Store) Receive(info Info) (*Receiver, error) {
 	}
 	r := &Receiver{store: s, info: info}
 	resumed, err := r.resume()
-	if errors.Is(err, ErrNotOpened) { // what has arrived stays
+	if errors.Is(err, ErrNotOpened) { // keep the partial file
 		s.release(&s.receiving)
 		return nil, err
 	}
@@ -55,7 +55,7 @@ func (s *Store) Receive(info Info) (*Receiver, error) {
 
 func (r *Receiver) name() string { return partialName(r.info) }
 
-// begin makes a new file, in place of any other that was being received.
+// begin creates a new file, and removes any other partial one.
 func (r *Receiver) begin() error {
 	s := r.store
 	if err := s.removePartial(); err != nil {
@@ -113,7 +113,7 @@ func (r *Receiver) restore() error {
 	return nil
 }
 
-// readMarks returns how far the file is durable, 0 if nothing says so.
+// readMarks returns how far the file is durable, or 0 if it has no valid mark.
 func (r *Receiver) readMarks() (through int64, err error) {
 	b := make([]byte, markBytes)
 	for i := range int64(2) {
@@ -121,20 +121,20 @@ func (r *Receiver) readMarks() (through int64, err error) {
 		if err := readFull(r.file, r.name(), b, at); err != nil {
 			return 0, err
 		}
-		if said := decodeMark(b, r.info.Identity, at); said > through {
-			through, r.marks = said, i+1
+		if marked := decodeMark(b, r.info.Identity, at); marked > through {
+			through, r.marks = marked, i+1
 		}
 	}
 	return through, nil
 }
 
-// markOffset is the place of a mark: two of them take turns.
+// markOffset returns the offset of a mark. Marks alternate between two places.
 func (r *Receiver) markOffset(number int64) int64 { return r.trailer() + number%2*markBytes }
 
 // trailer is where the trailer begins.
 func (r *Receiver) trailer() int64 { return r.info.Size - trailerBytes }
 
-// Next returns the offset of the byte that is wanted next.
+// Next returns the offset of the first missing byte.
 func (r *Receiver) Next() int64 { return r.next }
 
 // Write writes bytes at an offset, and ignores those that it already has. The error
@@ -172,7 +172,7 @@ func (r *Receiver) add(p []byte) error {
 	return r.sync()
 }
 
-// checked returns up to where the file was checked.
+// checked returns the offset up to which the file was checked.
 func (r *Receiver) checked() int64 {
 	if r.walker == nil {
 		return 0
@@ -197,7 +197,7 @@ func (r *Receiver) check(limit int64) error {
 	}
 }
 
-// readHeader finds out where everything will stand.
+// readHeader checks the header, and derives the layout of the file from it.
 func (r *Receiver) readHeader() error {
 	name := r.store.path(r.name())
 	h, err := r.store.readHeader(r.file, name, r.info.ID)
@@ -207,7 +207,7 @@ func (r *Receiver) readHeader() error {
 	if h.identity != r.info.Identity {
 		return vfs.Corruptf(name, 0, "it is not the file that was announced")
 	}
-	p, err := newPlan(h, r.info.Size)
+	p, err := newLayout(h, r.info.Size)
 	if err != nil {
 		return vfs.Corruptf(name, 0, "%v", err)
 	}
@@ -241,7 +241,7 @@ func (r *Receiver) Commit() (Info, error) {
 	case r.checked() < r.info.Size:
 		return Info{}, fmt.Errorf("%w: those at %d are wanted", ErrGap, r.next)
 	}
-	if err := r.store.establish(r.file, r.name(), r.info); err != nil {
+	if err := r.store.install(r.file, r.name(), r.info); err != nil {
 		return Info{}, r.fail(err)
 	}
 	r.err = errFinished

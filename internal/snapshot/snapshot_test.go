@@ -27,8 +27,8 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// small are options for small files, which are equal for equal seeds.
-func small(seed uint64) Options {
+// smallOptions returns options for small files, which are equal for equal seeds.
+func smallOptions(seed uint64) Options {
 	return Options{
 		Fingerprint: [16]byte{0: 0xf1, 15: 0x1f}, ChunkBytes: 100, SyncBytes: 250,
 		Random: rand.New(rand.NewPCG(seed, 0)).Uint64,
@@ -54,7 +54,7 @@ func open(t testing.TB, fs vfs.FS, options Options) *Store {
 	return s
 }
 
-// noise is n bytes that are the same for the same seed.
+// noise returns n random bytes that depend only on the seed.
 func noise(seed uint64, n int) []byte {
 	b := make([]byte, n)
 	for i, random := 0, rand.New(rand.NewPCG(seed, 1)); i < n; i++ {
@@ -63,7 +63,7 @@ func noise(seed uint64, n int) []byte {
 	return b
 }
 
-// contents of the snapshots in tests follow from the index.
+// contents returns the metadata and data of a test snapshot, which follow from its index.
 func contents(id ID) (metadata, data []byte) {
 	random := rand.New(rand.NewPCG(id.Index, 2))
 	return noise(id.Index, random.IntN(250)), noise(id.Index+1<<32, random.IntN(1500))
@@ -71,7 +71,7 @@ func contents(id ID) (metadata, data []byte) {
 
 func at(index uint64) ID { return ID{index, index/10 + 1} }
 
-// take takes a snapshot, up to but for its commit if that is not wanted.
+// take writes a snapshot, and commits it if commit is set.
 func take(s *Store, id ID, commit bool) (*Writer, error) {
 	metadata, data := contents(id)
 	w, err := s.Create(id, metadata)
@@ -93,7 +93,7 @@ func mustTake(t testing.TB, s *Store, ids ...ID) {
 	}
 }
 
-// check reads a snapshot in pieces, and says what is wrong with it.
+// check reads a snapshot in pieces, and compares it with the expected contents.
 func check(s *Store, id ID) error {
 	r, err := s.Open(id)
 	if err != nil {
@@ -102,31 +102,31 @@ func check(s *Store, id ID) error {
 	defer r.Close()
 	metadata, data := contents(id)
 	if !bytes.Equal(r.Metadata(), metadata) {
-		return errors.New("the metadata is another one")
+		return errors.New("the metadata differs")
 	}
-	got, err := io.ReadAll(&oddly{r, 0})
+	got, err := io.ReadAll(&unevenReader{r, 0})
 	if err != nil {
 		return err
 	}
 	if !bytes.Equal(got, data) || r.DataSize() != int64(len(data)) || r.Info().ID != id {
-		return errors.New("the data is another one")
+		return errors.New("the data differs")
 	}
 	return s.Verify(context.Background(), id)
 }
 
-// oddly reads pieces of changing length.
-type oddly struct {
+// unevenReader reads pieces of changing length.
+type unevenReader struct {
 	io.Reader
 	n int
 }
 
-func (o *oddly) Read(p []byte) (int, error) {
+func (o *unevenReader) Read(p []byte) (int, error) {
 	o.n = o.n*7%191 + 1
 	return o.Reader.Read(p[:min(len(p), o.n)])
 }
 
-// ids of what is listed, all of it whole.
-func ids(t testing.TB, s *Store) []ID {
+// checkedIDs returns the listed snapshots, which must be intact.
+func checkedIDs(t testing.TB, s *Store) []ID {
 	t.Helper()
 	var found []ID
 	for _, info := range s.List() {
@@ -137,8 +137,8 @@ func ids(t testing.TB, s *Store) []ID {
 	return found
 }
 
-// names of the files on a disk.
-func names(disk *vfs.Memory) []string {
+// fileNames returns the names of the files on a disk.
+func fileNames(disk *vfs.Memory) []string {
 	var found []string
 	for _, name := range slices.Sorted(maps.Keys(disk.Files())) {
 		found = append(found, strings.TrimPrefix(name, dir+"/"))
@@ -155,30 +155,30 @@ func namesOf(ids ...ID) []string {
 	return names
 }
 
-// sent is a file of another node.
-type sent struct {
+// remoteFile is a snapshot file of another node.
+type remoteFile struct {
 	Info
 	bytes []byte
 }
 
-// source takes a snapshot on another node, whose files differ by the seed.
-func source(t testing.TB, id ID, seed uint64) sent {
+// newRemoteFile takes a snapshot on another node. Different seeds give different files.
+func newRemoteFile(t testing.TB, id ID, seed uint64) remoteFile {
 	t.Helper()
-	options := small(seed*1000 + id.Index)
+	options := smallOptions(seed*1000 + id.Index)
 	options.ChunkBytes += int(seed)
 	s := open(t, vfs.NewMemory(), options)
 	mustTake(t, s, id)
 	raw, err := s.Raw(id)
 	require.NoError(t, err)
-	f := sent{raw.Info(), make([]byte, raw.Info().Size)}
+	f := remoteFile{raw.Info(), make([]byte, raw.Info().Size)}
 	_, err = raw.ReadAt(f.bytes, 0)
 	require.NoError(t, err)
 	require.NoError(t, raw.Close())
 	return f
 }
 
-// pass writes what is wanted up to an offset, in pieces.
-func (f sent) pass(r *Receiver, upTo int64, piece int64) error {
+// sendUpTo writes the missing bytes up to an offset, in pieces.
+func (f remoteFile) sendUpTo(r *Receiver, upTo int64, piece int64) error {
 	for r.Next() < upTo {
 		at := r.Next()
 		if err := r.Write(at, f.bytes[at:min(at+piece, upTo)]); err != nil {
@@ -188,12 +188,12 @@ func (f sent) pass(r *Receiver, upTo int64, piece int64) error {
 	return nil
 }
 
-func (f sent) receive(s *Store, piece int64) error {
+func (f remoteFile) receive(s *Store, piece int64) error {
 	r, err := s.Receive(f.Info)
 	if err != nil {
 		return err
 	}
-	if err := f.pass(r, f.Size, piece); err != nil {
+	if err := f.sendUpTo(r, f.Size, piece); err != nil {
 		return err
 	}
 	_, err = r.Commit()
@@ -202,7 +202,7 @@ func (f sent) receive(s *Store, piece int64) error {
 
 func TestTakeAndRead(t *testing.T) {
 	disk := vfs.NewMemory()
-	s := open(t, disk, small(1))
+	s := open(t, disk, smallOptions(1))
 	require.Empty(t, s.List())
 	for _, size := range []struct{ metadata, data int }{
 		{0, 0}, {0, 1}, {1, 0}, {99, 99}, {100, 100}, {101, 101}, {200, 200}, {12, 188}, {0, 1000}, {1000, 0}, {333, 5555},
@@ -224,7 +224,7 @@ func TestTakeAndRead(t *testing.T) {
 		require.Equal(t, info, s.List()[0])
 		require.Equal(t, int64(len(disk.Files()[dir+"/"+fileName(id)])), info.Size)
 
-		for _, s := range []*Store{s, open(t, disk, small(1))} {
+		for _, s := range []*Store{s, open(t, disk, smallOptions(1))} {
 			r, err := s.Open(id)
 			require.NoError(t, err)
 			require.Equal(t, info, r.Info())
@@ -247,12 +247,12 @@ func (s *Store) newest() uint64 {
 	return 0
 }
 
-// TestEqualCallsMakeEqualFiles whatever the pieces are that are written.
+// The file does not depend on the sizes of the writes.
 func TestEqualCallsMakeEqualFiles(t *testing.T) {
 	var first map[string][]byte
 	for piece := 1; piece < 1500; piece += 83 {
 		disk := vfs.NewMemory()
-		w, err := open(t, disk, small(1)).Create(at(7), noise(1, 150))
+		w, err := open(t, disk, smallOptions(1)).Create(at(7), noise(1, 150))
 		require.NoError(t, err)
 		for p := range slices.Chunk(noise(2, 1200), piece) {
 			_, err := w.Write(p)
@@ -267,22 +267,22 @@ func TestEqualCallsMakeEqualFiles(t *testing.T) {
 	}
 }
 
-func TestOldOnesGo(t *testing.T) {
+func TestOldSnapshotsAreRemoved(t *testing.T) {
 	disk := vfs.NewMemory()
-	s := open(t, disk, small(1))
+	s := open(t, disk, smallOptions(1))
 	mustTake(t, s, at(10), at(20))
 	old, err := s.Open(at(10))
 	require.NoError(t, err)
 	raw, err := s.Raw(at(10))
 	require.NoError(t, err)
 	mustTake(t, s, at(30))
-	require.Equal(t, []ID{at(30), at(20)}, ids(t, s))
-	require.Equal(t, namesOf(at(20), at(30)), names(disk))
+	require.Equal(t, []ID{at(30), at(20)}, checkedIDs(t, s))
+	require.Equal(t, namesOf(at(20), at(30)), fileNames(disk))
 
 	_, data := contents(at(10))
 	got, err := io.ReadAll(old)
 	require.NoError(t, err)
-	require.Equal(t, data, got, "who reads an old one goes on")
+	require.Equal(t, data, got, "an open reader outlives the file")
 	require.NoError(t, old.Close())
 	_, err = raw.ReadAt(make([]byte, raw.Info().Size), 0)
 	require.NoError(t, err)
@@ -295,31 +295,30 @@ func TestOldOnesGo(t *testing.T) {
 		require.ErrorIs(t, s.Verify(t.Context(), id), iofs.ErrNotExist)
 	}
 
-	options := small(1)
+	options := smallOptions(1)
 	options.Keep = 1
 	s = open(t, disk, options)
-	require.Equal(t, []ID{at(30), at(20)}, ids(t, s), "opening removes none")
+	require.Equal(t, []ID{at(30), at(20)}, checkedIDs(t, s), "opening removes none")
 	mustTake(t, s, at(40))
-	require.Equal(t, namesOf(at(40)), names(disk))
+	require.Equal(t, namesOf(at(40)), fileNames(disk))
 }
 
-// TestWhatCannotBeRemoved stays readable, and goes after the next snapshot.
-func TestWhatCannotBeRemoved(t *testing.T) {
+// A snapshot whose removal fails stays readable, and is removed after the next snapshot.
+func TestFailedRemovalIsRetried(t *testing.T) {
 	disk := vfs.NewMemory()
-	s := open(t, disk, small(1))
+	s := open(t, disk, smallOptions(1))
 	mustTake(t, s, at(10), at(20))
 	disk.Inject(vfs.Nth(vfs.OpRemove, 1, vfs.ErrIO))
 	mustTake(t, s, at(30))
-	require.Equal(t, []ID{at(30), at(20), at(10)}, ids(t, s))
+	require.Equal(t, []ID{at(30), at(20), at(10)}, checkedIDs(t, s))
 	mustTake(t, s, at(40))
-	require.Equal(t, []ID{at(40), at(30)}, ids(t, s))
-	require.Equal(t, namesOf(at(30), at(40)), names(disk))
+	require.Equal(t, []ID{at(40), at(30)}, checkedIDs(t, s))
+	require.Equal(t, namesOf(at(30), at(40)), fileNames(disk))
 }
 
-// TestOnlyNewerOnes are taken and received.
-func TestOnlyNewerOnes(t *testing.T) {
+func TestOnlyNewerSnapshotsAreAccepted(t *testing.T) {
 	disk := vfs.NewMemory()
-	s := open(t, disk, small(1))
+	s := open(t, disk, smallOptions(1))
 	mustTake(t, s, at(20))
 	for _, id := range []ID{at(10), at(20), {20, 1}} {
 		_, err := s.Create(id, nil)
@@ -329,48 +328,48 @@ func TestOnlyNewerOnes(t *testing.T) {
 	}
 	slow, err := take(s, at(25), false)
 	require.NoError(t, err)
-	f := source(t, at(30), 1)
+	f := newRemoteFile(t, at(30), 1)
 	require.NoError(t, f.receive(s, 100))
 	_, err = slow.Commit()
 	require.ErrorIs(t, err, ErrNotNewer, "another one was faster")
-	require.Equal(t, []ID{at(30), at(20)}, ids(t, s))
-	require.Equal(t, namesOf(at(20), at(30)), names(disk))
+	require.Equal(t, []ID{at(30), at(20)}, checkedIDs(t, s))
+	require.Equal(t, namesOf(at(20), at(30)), fileNames(disk))
 
-	f = source(t, at(40), 1)
+	f = newRemoteFile(t, at(40), 1)
 	r, err := s.Receive(f.Info)
 	require.NoError(t, err)
-	require.NoError(t, f.pass(r, f.Size, 100))
+	require.NoError(t, f.sendUpTo(r, f.Size, 100))
 	mustTake(t, s, at(40))
 	_, err = r.Commit()
 	require.ErrorIs(t, err, ErrNotNewer)
-	require.Equal(t, namesOf(at(30), at(40)), names(disk))
-	require.Equal(t, []ID{at(40), at(30)}, ids(t, s))
+	require.Equal(t, namesOf(at(30), at(40)), fileNames(disk))
+	require.Equal(t, []ID{at(40), at(30)}, checkedIDs(t, s))
 }
 
-// TestOneAtATime: a snapshot that is taken beside one that is received, and no more.
+// One snapshot may be taken while one is received, but no more.
 func TestOneAtATime(t *testing.T) {
 	disk := vfs.NewMemory()
-	s := open(t, disk, small(1))
+	s := open(t, disk, smallOptions(1))
 	w, err := s.Create(at(10), nil)
 	require.NoError(t, err)
 	_, err = s.Create(at(20), nil)
 	require.ErrorIs(t, err, ErrBusy)
-	r, err := s.Receive(source(t, at(30), 1).Info)
+	r, err := s.Receive(newRemoteFile(t, at(30), 1).Info)
 	require.NoError(t, err)
-	_, err = s.Receive(source(t, at(40), 1).Info)
+	_, err = s.Receive(newRemoteFile(t, at(40), 1).Info)
 	require.ErrorIs(t, err, ErrBusy)
 	require.NoError(t, w.Abort())
 	require.NoError(t, r.Close())
 	mustTake(t, s, at(20))
-	require.NoError(t, source(t, at(40), 1).receive(s, 100))
-	require.Equal(t, namesOf(at(20), at(40)), names(disk))
+	require.NoError(t, newRemoteFile(t, at(40), 1).receive(s, 100))
+	require.Equal(t, namesOf(at(20), at(40)), fileNames(disk))
 }
 
-// TestEnds: behind its end a writer or receiver does nothing any more.
-func TestEnds(t *testing.T) {
+// A writer or receiver does nothing after its end.
+func TestCallsAfterTheEnd(t *testing.T) {
 	disk := vfs.NewMemory()
-	s := open(t, disk, small(1))
-	f := source(t, at(30), 1)
+	s := open(t, disk, smallOptions(1))
+	f := newRemoteFile(t, at(30), 1)
 	for _, committed := range []bool{false, true} {
 		w, err := take(s, at(10), false)
 		require.NoError(t, err)
@@ -379,7 +378,7 @@ func TestEnds(t *testing.T) {
 		if committed {
 			_, err = w.Commit()
 			require.NoError(t, err)
-			require.NoError(t, f.pass(r, f.Size, 1000))
+			require.NoError(t, f.sendUpTo(r, f.Size, 1000))
 			_, err = r.Commit()
 			require.NoError(t, err)
 		} else {
@@ -398,7 +397,7 @@ func TestEnds(t *testing.T) {
 		require.ErrorIs(t, err, errFinished)
 		require.Equal(t, before, disk.Operations())
 	}
-	require.Equal(t, []ID{at(30), at(10)}, ids(t, s))
+	require.Equal(t, []ID{at(30), at(10)}, checkedIDs(t, s))
 }
 
 func TestWrongArguments(t *testing.T) {
@@ -407,7 +406,7 @@ func TestWrongArguments(t *testing.T) {
 		func(o *Options) { o.Keep = -1 }, func(o *Options) { o.SyncBytes = -1 },
 		func(o *Options) { o.ChunkBytes = -1 }, func(o *Options) { o.ChunkBytes = maxChunkBytes + 1 },
 	} {
-		options := small(1)
+		options := smallOptions(1)
 		change(&options)
 		_, err := openClean(disk, dir, options)
 		require.ErrorContains(t, err, "want positive numbers")
@@ -419,13 +418,13 @@ func TestWrongArguments(t *testing.T) {
 		_, err = s.Receive(info)
 		require.Error(t, err)
 	}
-	require.Empty(t, names(disk))
+	require.Empty(t, fileNames(disk))
 	mustTake(t, s, at(1))
-	require.Equal(t, []ID{at(1)}, ids(t, s))
+	require.Equal(t, []ID{at(1)}, checkedIDs(t, s))
 }
 
 func TestVerifyCanBeCancelled(t *testing.T) {
-	s := open(t, vfs.NewMemory(), small(1))
+	s := open(t, vfs.NewMemory(), smallOptions(1))
 	mustTake(t, s, at(10))
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -434,14 +433,13 @@ func TestVerifyCanBeCancelled(t *testing.T) {
 	require.NoError(t, s.Verify(t.Context(), at(10)))
 }
 
-// TestS11Leftovers: what is not whole goes when the directory is opened, and what
-// is none of ours stays.
+// Clean removes incomplete files, and leaves unrelated ones.
 func TestS11Leftovers(t *testing.T) {
 	disk := vfs.NewMemory()
-	s := open(t, disk, small(1))
+	s := open(t, disk, smallOptions(1))
 	mustTake(t, s, at(10), at(20))
 	whole := disk.Files()[dir+"/"+fileName(at(20))]
-	ours := namesOf(at(10), at(20))
+	kept := namesOf(at(10), at(20))
 	foreign := []string{"notes.txt", "0000000000000001.snap", "1-1.snap", "000000000000001E-0000000000000001.snap", "begun"}
 	for i, name := range append(foreign, "anything.tmp", "0.part", tempName(at(30), 1), tempName(at(20), 2),
 		partialName(Info{ID: at(20), Size: 1000}), partialName(Info{ID: at(19), Size: 1000}), partialName(Info{ID: at(29), Size: 1000})) {
@@ -449,17 +447,17 @@ func TestS11Leftovers(t *testing.T) {
 	}
 	going := partialName(Info{ID: at(30), Size: 1000, Identity: 5})
 	require.NoError(t, disk.Put(dir+"/"+going, nil))
-	s = open(t, disk, small(1))
-	want := slices.Sorted(slices.Values(slices.Concat(ours, foreign, []string{going})))
-	require.Equal(t, want, names(disk))
-	require.Equal(t, want, names(disk.CrashClone(vfs.CrashLose, 0)))
-	require.Equal(t, []ID{at(20), at(10)}, ids(t, s))
+	s = open(t, disk, smallOptions(1))
+	want := slices.Sorted(slices.Values(slices.Concat(kept, foreign, []string{going})))
+	require.Equal(t, want, fileNames(disk))
+	require.Equal(t, want, fileNames(disk.CrashClone(vfs.CrashLose, 0)))
+	require.Equal(t, []ID{at(20), at(10)}, checkedIDs(t, s))
 }
 
-// TestOpenMakesNamesDurable: what is found counts, so it must not go again.
+// The snapshots that Open finds count, so a crash must not lose them.
 func TestOpenMakesNamesDurable(t *testing.T) {
 	disk := vfs.NewMemory()
-	s := open(t, disk, small(1))
+	s := open(t, disk, smallOptions(1))
 	disk.Inject(func(op vfs.Op) error {
 		if op.Kind == vfs.OpSyncDir {
 			return vfs.ErrCrashed
@@ -469,9 +467,9 @@ func TestOpenMakesNamesDurable(t *testing.T) {
 	_, err := take(s, at(10), true)
 	require.ErrorIs(t, err, vfs.ErrCrashed)
 	disk = disk.CrashClone(vfs.CrashKill, 0)
-	require.Empty(t, names(disk.CrashClone(vfs.CrashLose, 0)))
-	require.Equal(t, []ID{at(10)}, ids(t, open(t, disk, small(1))))
-	require.Equal(t, []ID{at(10)}, ids(t, open(t, disk.CrashClone(vfs.CrashLose, 0), small(1))))
+	require.Empty(t, fileNames(disk.CrashClone(vfs.CrashLose, 0)))
+	require.Equal(t, []ID{at(10)}, checkedIDs(t, open(t, disk, smallOptions(1))))
+	require.Equal(t, []ID{at(10)}, checkedIDs(t, open(t, disk.CrashClone(vfs.CrashLose, 0), smallOptions(1))))
 }
 
 func ExampleStore() {

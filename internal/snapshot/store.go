@@ -14,7 +14,7 @@ import (
 	"github.com/raft/raft/internal/vfs"
 )
 
-// ID names a snapshot: the last entry that it replaces.
+// ID identifies a snapshot by the last entry that it replaces.
 type ID struct{ Index, Term uint64 }
 
 // Compare is negative if a snapshot is older than another one.
@@ -29,14 +29,14 @@ type Info struct {
 	ID
 	Size     int64  // of the file, as it is sent
 	Identity uint64 // distinguishes it from other files of the same snapshot
-	Err      error  // why it cannot be used, a *vfs.CorruptError; nil as far as is known
+	Err      error  // a *vfs.CorruptError if the file is known to be unusable
 
 	Foreign bool // it had another fingerprint when the store was opened
 }
 
-// Options of a store. The zero value is fit for use.
+// Options configure a store. The zero value is ready to use.
 type Options struct {
-	// Fingerprint is that of the cluster. Files of another one are refused.
+	// Fingerprint identifies the cluster. Files of another cluster are refused.
 	Fingerprint [16]byte
 
 	// Keep is how many snapshots are kept. Default 2.
@@ -46,26 +46,24 @@ type Options struct {
 	// 256 KiB.
 	ChunkBytes int
 
-	// SyncBytes is how much is written between two syncs, so that a disk is not
-	// asked for all of a large file at once. An interrupted transfer loses no
-	// more than twice as much. Default 8 MiB.
+	// SyncBytes is how much is written between two syncs, so that the disk need not flush a large file all
+	// at once. An interrupted transfer loses at most twice as much. Default 8 MiB.
 	SyncBytes int64
 
-	// WriteBehind has a Writer start the disk in place of those syncs, and wait for it only at the end.
+	// WriteBehind makes a Writer start writeback in place of those syncs. It then syncs only at the end.
 	WriteBehind bool
 
-	// Random returns random numbers. nil: those of the system.
+	// Random returns random numbers. If it is nil, the store uses math/rand/v2.
 	Random func() uint64
 
 	// ReadOnly changes no file. A copy that was made for this cluster is read in place.
 	ReadOnly bool
 }
 
-// Join gives a store that is empty, and that nobody uses yet, the fingerprint of its
-// cluster.
+// Join sets the fingerprint of the cluster. The store must be empty and not yet in use.
 func (s *Store) Join(fingerprint [16]byte) { s.options.Fingerprint = fingerprint }
 
-func (o *Options) complete() error {
+func (o *Options) applyDefaults() error {
 	o.Keep = cmp.Or(o.Keep, 2)
 	o.ChunkBytes = cmp.Or(o.ChunkBytes, 256<<10)
 	o.SyncBytes = cmp.Or(o.SyncBytes, 8<<20)
@@ -73,7 +71,8 @@ func (o *Options) complete() error {
 		o.Random = rand.Uint64
 	}
 	if o.Keep < 1 || o.SyncBytes < 1 || o.ChunkBytes < 1 || o.ChunkBytes > maxChunkBytes {
-		return fmt.Errorf("snapshots to keep: %d, bytes of a chunk: %d, bytes between syncs: %d: want positive numbers, and chunks of at most %d", o.Keep, o.ChunkBytes, o.SyncBytes, maxChunkBytes)
+		return fmt.Errorf("snapshots to keep: %d, bytes of a chunk: %d, bytes between syncs: %d: want positive numbers, and chunks of at most %d",
+			o.Keep, o.ChunkBytes, o.SyncBytes, maxChunkBytes)
 	}
 	return nil
 }
@@ -86,7 +85,7 @@ var ErrNotNewer = errors.New("there is a snapshot that is as new")
 // Receive while another one is being received.
 var ErrBusy = errors.New("another snapshot is under way")
 
-// errFinished is returned by a Writer or Receiver that has come to its end.
+// errFinished is returned by a Writer or Receiver that has ended.
 var errFinished = errors.New("the snapshot is finished, or was given up")
 
 // Store is an open directory of snapshots. Its methods may be called from any
@@ -97,9 +96,9 @@ type Store struct {
 	options Options
 
 	copies    map[ID]bool // with ReadOnly: these are read in place of the snapshots
-	leftovers []string    // until Clean, which is called before anything is written
+	leftovers []string    // files for Clean to remove
 
-	naming sync.Mutex // held while a file gets its name and older ones go
+	naming sync.Mutex // held while a file is renamed and older ones are removed
 
 	mu        sync.Mutex // guards what follows; never held for I/O
 	files     []Info     // newest first
@@ -113,7 +112,7 @@ type Store struct {
 // file, except that copies made for this cluster replace their snapshots. Call Clean once
 // the snapshots are known to be usable.
 func Open(fs vfs.FS, dir string, options Options) (*Store, error) {
-	if err := options.complete(); err != nil {
+	if err := options.applyDefaults(); err != nil {
 		return nil, err
 	}
 	s := &Store{fs: fs, dir: dir, options: options, copies: map[ID]bool{}}
@@ -130,20 +129,20 @@ func Open(fs vfs.FS, dir string, options Options) (*Store, error) {
 	if err := s.list(); err != nil {
 		return nil, err
 	}
-	if err := fs.SyncDir(dir); err != nil { // what was found counts from now on
+	if err := fs.SyncDir(dir); err != nil { // the listed files count from here on, so their names must be durable
 		return nil, err
 	}
 	return s, nil
 }
 
-// Names returns the names of the complete snapshots in a directory that is not open, the newest
-// first. It looks into no file.
+// Names returns the names of the complete snapshots in a directory that is not open, newest first. It
+// reads no file.
 func Names(fs vfs.FS, dir string) ([]string, error) {
 	names, err := fs.List(dir)
 	if errors.Is(err, iofs.ErrNotExist) {
 		return nil, nil
 	}
-	slices.Reverse(names) // they were sorted, as snapshots are by age
+	slices.Reverse(names) // the names sort by age
 	return slices.DeleteFunc(names, func(name string) bool {
 		_, whole := parseFile(name)
 		return !whole
@@ -172,8 +171,8 @@ func (s *Store) Clean() error {
 	return s.fs.SyncDir(s.dir)
 }
 
-// Scratch makes a file in the directory that is removed when it is closed. [Store.Clean] removes what an
-// interrupted process has left.
+// Scratch creates a file in the directory that is removed when it is closed. After a crash [Store.Clean]
+// removes it.
 func (s *Store) Scratch() (vfs.File, error) {
 	name := tempName(ID{}, s.options.Random())
 	file, err := s.fs.Create(s.path(name))
@@ -196,9 +195,9 @@ func (s *Store) list() error {
 	if err != nil {
 		return err
 	}
-	if adopted, err := s.adopt(names); err != nil {
+	if promoted, err := s.promoteCopies(names); err != nil {
 		return err
-	} else if adopted {
+	} else if promoted {
 		return s.list()
 	}
 	var partials []Info
@@ -221,7 +220,7 @@ func (s *Store) list() error {
 	slices.SortFunc(s.files, newestFirst)
 	slices.SortFunc(partials, newestFirst)
 	for _, info := range partials {
-		if s.partial == nil && s.wanted(info.ID) == nil {
+		if s.partial == nil && s.checkNewer(info.ID) == nil {
 			s.partial = &info
 		} else {
 			s.leftovers = append(s.leftovers, partialName(info))
@@ -240,7 +239,7 @@ func (s *Store) nameOf(id ID) string {
 
 func newestFirst(a, b Info) int { return b.Compare(a.ID) }
 
-// inspect looks at a whole file.
+// inspect describes a complete file from its header and trailer.
 func (s *Store) inspect(name string, id ID) (Info, error) {
 	file, err := s.fs.Open(s.path(name))
 	if err != nil {
@@ -251,17 +250,17 @@ func (s *Store) inspect(name string, id ID) (Info, error) {
 	if info.Size, err = file.Size(); err != nil {
 		return Info{}, err
 	}
-	p, err := s.examine(file, s.path(name), id)
+	p, err := s.readLayout(file, s.path(name), id)
 	var corrupt *vfs.CorruptError
 	if errors.As(err, &corrupt) {
-		info.Err, info.Foreign = err, corrupt.Reason == ofAnotherCluster
+		info.Err, info.Foreign = err, corrupt.Reason == reasonOtherCluster
 		return info, nil
 	}
 	info.Identity = p.identity
 	return info, err
 }
 
-// List returns the snapshots, the newest first, with those that are damaged.
+// List returns the snapshots, newest first, including damaged ones.
 func (s *Store) List() []Info {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -280,8 +279,8 @@ func (s *Store) find(id ID) (Info, error) {
 	return Info{}, fmt.Errorf("snapshot at %v: %w", id, iofs.ErrNotExist)
 }
 
-// note remembers that a file is damaged, if that is what the error says.
-func (s *Store) note(info Info, err error) {
+// recordDamage marks a file as damaged if err is a *vfs.CorruptError.
+func (s *Store) recordDamage(info Info, err error) {
 	var corrupt *vfs.CorruptError
 	if !errors.As(err, &corrupt) {
 		return
@@ -293,9 +292,8 @@ func (s *Store) note(info Info, err error) {
 	}
 }
 
-// wanted returns an error unless a snapshot is newer than all that can be used.
-// The caller holds mu.
-func (s *Store) wanted(id ID) error {
+// checkNewer returns an error unless a snapshot is newer than all usable ones. The caller holds mu.
+func (s *Store) checkNewer(id ID) error {
 	for _, info := range s.files {
 		if info.Err == nil && id.Compare(info.ID) <= 0 {
 			return fmt.Errorf("%w as %v: the one at %v", ErrNotNewer, id, info.ID)
@@ -314,7 +312,7 @@ func (s *Store) claim(id ID, busy *bool) error {
 	if *busy {
 		return ErrBusy
 	}
-	if err := s.wanted(id); err != nil {
+	if err := s.checkNewer(id); err != nil {
 		return err
 	}
 	*busy = true
@@ -327,9 +325,9 @@ func (s *Store) release(busy *bool) {
 	*busy = false
 }
 
-// establish makes a complete file durable, and then its name. From then on it counts,
+// install makes a complete file durable, and then its name. From then on it counts,
 // and the files that it replaces are removed.
-func (s *Store) establish(file vfs.File, name string, info Info) error {
+func (s *Store) install(file vfs.File, name string, info Info) error {
 	if err := file.Sync(); err != nil {
 		return err
 	}
@@ -339,7 +337,7 @@ func (s *Store) establish(file vfs.File, name string, info Info) error {
 	s.naming.Lock()
 	defer s.naming.Unlock()
 	s.mu.Lock()
-	err := s.wanted(info.ID) // another one may have been faster
+	err := s.checkNewer(info.ID) // another one may have been faster
 	s.mu.Unlock()
 	if err != nil {
 		return err
@@ -349,7 +347,7 @@ func (s *Store) establish(file vfs.File, name string, info Info) error {
 		return err
 	}
 	if err := s.fs.SyncDir(s.dir); err != nil {
-		return errors.Join(err, s.remove(whole)) // nobody knows whether it would stay
+		return errors.Join(err, s.remove(whole)) // the name may or may not survive a crash
 	}
 	s.publish(info)
 	s.prune()
@@ -403,7 +401,7 @@ func (s *Store) forget(info Info) {
 func (s *Store) partialIsObsolete() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.partial != nil && !s.receiving && s.wanted(s.partial.ID) != nil
+	return s.partial != nil && !s.receiving && s.checkNewer(s.partial.ID) != nil
 }
 
 // Interrupted returns the snapshot whose transfer waits to be resumed, or false if there is none.
@@ -449,8 +447,8 @@ func (s *Store) removePartial() error {
 // remove removes a file that may be missing already.
 func (s *Store) remove(name string) error { return vfs.RemoveIfExists(s.fs, s.path(name)) }
 
-// path does not clean the directory's name: some systems have names that must not
-// be cleaned.
+// path does not clean the directory's name, because that changes the meaning of some names on some
+// systems.
 func (s *Store) path(name string) string { return s.dir + "/" + name }
 
 const (
@@ -499,8 +497,7 @@ func formatName(suffix string, numbers ...uint64) string {
 	return strings.Join(parts, "-") + suffix
 }
 
-// parseName returns the numbers in a name that formatName made; false for other
-// names.
+// parseName returns the numbers in a name made by formatName. It reports false for other names.
 func parseName(name, suffix string, count int) ([]uint64, bool) {
 	digits, _ := strings.CutSuffix(name, suffix)
 	var numbers []uint64

@@ -80,13 +80,13 @@ func (s *Stream) next(kind uint32) ([]byte, error) {
 	return b[chunkHeadBytes:], nil
 }
 
-// finish reads the rest of the trailer. It returns io.EOF if that fits, and nothing follows.
+// finish reads the rest of the trailer. It returns io.EOF if the trailer is valid and nothing follows.
 func (s *Stream) finish() error {
 	b := s.buffer[:trailerBytes]
 	if err := s.fill(b[chunkHeadBytes:]); err != nil {
 		return err
 	}
-	if p, err := newPlan(s.header, s.offset+trailerBytes); err != nil || !bytes.Equal(b, p.trailer()) {
+	if p, err := newLayout(s.header, s.offset+trailerBytes); err != nil || !bytes.Equal(b, p.trailer()) {
 		return corruptTrailer(s.name, s.offset)
 	}
 	if _, err := io.ReadFull(s.r, b[:1]); err != nil {

@@ -9,23 +9,23 @@ import (
 	"github.com/raft/raft/internal/vfs"
 )
 
-// walker goes through a file part by part, and hands out only what it has checked.
+// walker reads a file part by part, and returns only checked bytes.
 type walker struct {
-	plan
+	layout
 	file   io.ReaderAt
 	name   string
 	offset int64 // of the next part
-	read   int64 // how much content there was before it, of metadata and data
+	read   int64 // bytes of metadata and data before that part
 	buffer []byte
 }
 
-// newWalker starts behind the header.
-func newWalker(file io.ReaderAt, name string, p plan) *walker {
+// newWalker starts after the header.
+func newWalker(file io.ReaderAt, name string, p layout) *walker {
 	longest := max(trailerBytes, min(chunkHeadBytes+p.chunk, p.size))
-	return &walker{plan: p, file: file, name: name, offset: headerBytes, buffer: make([]byte, longest)}
+	return &walker{layout: p, file: file, name: name, offset: headerBytes, buffer: make([]byte, longest)}
 }
 
-// part returns what the next part must be. Behind the last one its length is 0.
+// part returns the expected kind and length of the next part. The length is 0 after the last one.
 func (w *walker) part() (kind uint32, length int64) {
 	trailer := w.size - trailerBytes
 	switch {
@@ -69,7 +69,7 @@ func corruptTrailer(name string, offset int64) error {
 	return vfs.Corruptf(name, offset, "it does not end there, or not like this")
 }
 
-// readFull reads all of b. A file that ends before is damaged.
+// readFull fills b. A file that ends earlier is damaged.
 func readFull(file io.ReaderAt, name string, b []byte, offset int64) error {
 	n, err := file.ReadAt(b, offset)
 	switch {
@@ -82,10 +82,9 @@ func readFull(file io.ReaderAt, name string, b []byte, offset int64) error {
 	}
 }
 
-const ofAnotherCluster = "it belongs to another cluster"
+const reasonOtherCluster = "it belongs to another cluster"
 
-// readHeader reads the header of a file, which must be that of a snapshot and of
-// this cluster.
+// readHeader reads the header of a file, and checks that it belongs to that snapshot and this cluster.
 func (s *Store) readHeader(file io.ReaderAt, name string, id ID) (header, error) {
 	b := make([]byte, headerBytes)
 	if err := readFull(file, name, b, 0); err != nil {
@@ -98,7 +97,7 @@ func (s *Store) readHeader(file io.ReaderAt, name string, id ID) (header, error)
 	case h.id != id:
 		return header{}, vfs.Corruptf(name, 0, "it is the snapshot at %v, where the one at %v should be", h.id, id)
 	case h.fingerprint != s.options.Fingerprint:
-		return header{}, vfs.Corruptf(name, 0, ofAnotherCluster)
+		return header{}, vfs.Corruptf(name, 0, reasonOtherCluster)
 	default:
 		return h, nil
 	}
@@ -112,26 +111,26 @@ func headerError(name string, err error) error {
 	return vfs.Corruptf(name, 0, "%v", err)
 }
 
-// examine reads header and trailer of a whole file.
-func (s *Store) examine(file vfs.File, name string, id ID) (plan, error) {
+// readLayout reads and checks the header and trailer of a complete file.
+func (s *Store) readLayout(file vfs.File, name string, id ID) (layout, error) {
 	size, err := file.Size()
 	if err != nil {
-		return plan{}, err
+		return layout{}, err
 	}
 	h, err := s.readHeader(file, name, id)
 	if err != nil {
-		return plan{}, err
+		return layout{}, err
 	}
-	p, err := newPlan(h, size)
+	p, err := newLayout(h, size)
 	if err != nil {
-		return plan{}, vfs.Corruptf(name, 0, "%v", err)
+		return layout{}, vfs.Corruptf(name, 0, "%v", err)
 	}
 	b := make([]byte, trailerBytes)
 	if err := readFull(file, name, b, size-trailerBytes); err != nil {
-		return plan{}, err
+		return layout{}, err
 	}
 	if !bytes.Equal(b, p.trailer()) {
-		return plan{}, corruptTrailer(name, size-trailerBytes)
+		return layout{}, corruptTrailer(name, size-trailerBytes)
 	}
 	return p, nil
 }

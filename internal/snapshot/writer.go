@@ -7,17 +7,16 @@ import (
 	"github.com/raft/raft/internal/vfs"
 )
 
-// Writer writes a snapshot that this node takes. It is used by one goroutine at a
-// time, and ends with Commit or Abort, or with the first error: then the file is
-// removed, so that its space is free again, and every later call returns that
-// error.
+// Writer writes a snapshot that this node takes. It is used by one goroutine at a time, and ends with
+// Commit or Abort. An error also ends it. It then removes the file to free its space, and every later call
+// returns that error.
 type Writer struct {
 	store  *Store
 	header header
 	file   vfs.File
 	offset int64  // of the next chunk
 	synced int64  // the offset at the last sync
-	buffer []byte // the next chunk as far as it is there, with room for its head
+	buffer []byte // room for a chunk head, then the content of the next chunk so far
 	err    error  // why it has ended
 }
 
@@ -132,7 +131,7 @@ func (w *Writer) finish() (Info, error) {
 	if err := w.flush(kindData); err != nil {
 		return Info{}, err
 	}
-	p, err := newPlan(w.header, w.offset+trailerBytes)
+	p, err := newLayout(w.header, w.offset+trailerBytes)
 	if err != nil {
 		panic(fmt.Sprintf("snapshot: wrote a file of which %v", err))
 	}
@@ -140,7 +139,7 @@ func (w *Writer) finish() (Info, error) {
 		return Info{}, err
 	}
 	info := Info{ID: w.header.id, Size: p.size, Identity: p.identity}
-	return info, w.store.establish(w.file, w.name(), info)
+	return info, w.store.install(w.file, w.name(), info)
 }
 
 // Abort gives up the snapshot and removes its file. It does nothing once the Writer
@@ -156,7 +155,7 @@ func (w *Writer) Abort() error {
 // fail ends the snapshot with an error.
 func (w *Writer) fail(err error) error {
 	w.err = err
-	_ = w.discard() // what is left is removed when the directory is opened
+	_ = w.discard() // the next Store.Clean removes any remains
 	return err
 }
 

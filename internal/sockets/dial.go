@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// fallbackDelay is how long an address has before the next one of its host is tried beside it. It
-// is that of [net.Dialer], which gives each address 2 seconds or more, and waits as long for IPv6
-// however little time there is.
+// fallbackDelay is the longest head start of an address before the next one is tried in parallel. The
+// value is that of [net.Dialer]. That dialer does not suit short timeouts, because it gives each address 2
+// seconds or more, and always waits this long for IPv6.
 const fallbackDelay = 300 * time.Millisecond
 
 // Dialer connects to whichever address of a host answers first.
@@ -20,7 +20,7 @@ type Dialer struct {
 	dial   func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
-// NewDialer returns a dialer that finds hosts through names.
+// NewDialer returns a dialer that looks up hosts with names.
 func NewDialer(names *Resolver) Dialer {
 	return Dialer{names.lookup, new(net.Dialer).DialContext}
 }
@@ -46,14 +46,14 @@ func (d Dialer) Connect(ctx context.Context, address string) (net.Conn, error) {
 		return nil, err
 	}
 	var addresses []string
-	for _, ip := range byTurns(found) {
+	for _, ip := range interleaveFamilies(found) {
 		addresses = append(addresses, net.JoinHostPort(ip.String(), port))
 	}
 	return d.race(ctx, addresses)
 }
 
-// byTurns returns addresses in their order, but with those of the two families in turns.
-func byTurns(found []netip.Addr) []netip.Addr {
+// interleaveFamilies alternates between IPv4 and IPv6 addresses, and keeps the order within each family.
+func interleaveFamilies(found []netip.Addr) []netip.Addr {
 	var first, second, all []netip.Addr
 	for _, ip := range found {
 		if ip = ip.Unmap(); ip.Is4() == found[0].Unmap().Is4() {
@@ -69,8 +69,8 @@ func byTurns(found []netip.Addr) []netip.Addr {
 	return all
 }
 
-// race tries one address after another: the next one once an attempt has failed, or has had its
-// share of the time, and then beside it.
+// race dials the addresses in order, and returns the first connection. Each attempt starts when an earlier
+// one has failed or has used its share of the time. Earlier attempts keep running.
 func (d Dialer) race(ctx context.Context, addresses []string) (net.Conn, error) {
 	type attempt struct {
 		conn net.Conn

@@ -14,8 +14,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// hosts is a network in which some addresses answer, some refuse, and all others are silent.
-type hosts struct {
+// fakeNetwork is a network in which some addresses answer, some refuse, and all others are silent.
+type fakeNetwork struct {
 	found   []netip.Addr
 	answers map[string]time.Duration // after how long
 	refuse  []string
@@ -27,26 +27,26 @@ type hosts struct {
 
 type countedConn struct {
 	net.Conn
-	hosts *hosts
+	network *fakeNetwork
 }
 
 func (c countedConn) Close() error {
-	c.hosts.mu.Lock()
-	defer c.hosts.mu.Unlock()
-	c.hosts.open--
+	c.network.mu.Lock()
+	defer c.network.mu.Unlock()
+	c.network.open--
 	return nil
 }
 
 var errRefusedByHost = errors.New("refused")
 
-func (h *hosts) lookup(_ context.Context, host string) ([]netip.Addr, error) {
+func (h *fakeNetwork) lookup(_ context.Context, host string) ([]netip.Addr, error) {
 	if host != "node" {
 		return nil, &net.DNSError{Err: "no such host", Name: host}
 	}
 	return h.found, nil
 }
 
-func (h *hosts) dial(ctx context.Context, _, address string) (net.Conn, error) {
+func (h *fakeNetwork) dial(ctx context.Context, _, address string) (net.Conn, error) {
 	h.mu.Lock()
 	h.tried = append(h.tried, address)
 	h.mu.Unlock()
@@ -58,11 +58,11 @@ func (h *hosts) dial(ctx context.Context, _, address string) (net.Conn, error) {
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}
-	time.Sleep(after) // a connection may be there although nobody needs it any more
+	time.Sleep(after) // a dial may succeed after it was cancelled
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.open++
-	return countedConn{hosts: h}, nil
+	return countedConn{network: h}, nil
 }
 
 func addressesOf(ips ...string) (all []netip.Addr) {
@@ -75,24 +75,27 @@ func addressesOf(ips ...string) (all []netip.Addr) {
 func TestSilentAddressLeavesTimeForTheOthers(t *testing.T) {
 	const v4, v6 = "192.0.2.1:7", "[2001:db8::1]:7"
 	for name, test := range map[string]struct {
-		hosts  *hosts
-		tried  []string
-		within time.Duration
+		network *fakeNetwork
+		tried   []string
+		within  time.Duration
 	}{
 		"IPv6 is silent": {
-			&hosts{found: addressesOf("2001:db8::1", "2001:db8::2", "192.0.2.1"), answers: map[string]time.Duration{v4: 0}},
+			&fakeNetwork{found: addressesOf("2001:db8::1", "2001:db8::2", "192.0.2.1"), answers: map[string]time.Duration{v4: 0}},
 			[]string{v6, v4}, 25 * time.Millisecond,
 		},
 		"the first of several is silent": {
-			&hosts{found: addressesOf("192.0.2.9", "::ffff:192.0.2.1"), answers: map[string]time.Duration{v4: 0}},
+			&fakeNetwork{found: addressesOf("192.0.2.9", "::ffff:192.0.2.1"), answers: map[string]time.Duration{v4: 0}},
 			[]string{"192.0.2.9:7", v4}, 34 * time.Millisecond,
 		},
 		"the first refuses": {
-			&hosts{found: addressesOf("2001:db8::1", "192.0.2.1"), refuse: []string{v6}, answers: map[string]time.Duration{v4: 0}},
+			&fakeNetwork{found: addressesOf("2001:db8::1", "192.0.2.1"), refuse: []string{v6}, answers: map[string]time.Duration{v4: 0}},
 			[]string{v6, v4}, 0,
 		},
 		"the first is slow, and there first": {
-			&hosts{found: addressesOf("2001:db8::1", "192.0.2.1"), answers: map[string]time.Duration{v6: 40 * time.Millisecond, v4: 20 * time.Millisecond}},
+			&fakeNetwork{
+				found:   addressesOf("2001:db8::1", "192.0.2.1"),
+				answers: map[string]time.Duration{v6: 40 * time.Millisecond, v4: 20 * time.Millisecond},
+			},
 			[]string{v6, v4}, 54 * time.Millisecond,
 		},
 	} {
@@ -101,11 +104,11 @@ func TestSilentAddressLeavesTimeForTheOthers(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 				defer cancel()
 				began := time.Now()
-				conn, err := Dialer{test.hosts.lookup, test.hosts.dial}.Connect(ctx, "node:7")
+				conn, err := Dialer{test.network.lookup, test.network.dial}.Connect(ctx, "node:7")
 				require.NoError(t, err)
 				require.LessOrEqual(t, time.Since(began), test.within)
-				require.Equal(t, test.tried, test.hosts.tried)
-				require.Equal(t, 1, test.hosts.open)
+				require.Equal(t, test.tried, test.network.tried)
+				require.Equal(t, 1, test.network.open)
 				conn.Close()
 			})
 		})
@@ -114,7 +117,7 @@ func TestSilentAddressLeavesTimeForTheOthers(t *testing.T) {
 
 func TestHostThatCannotBeReached(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := hosts{found: addressesOf("192.0.2.1", "192.0.2.2"), refuse: []string{"192.0.2.2:7"}}
+		h := fakeNetwork{found: addressesOf("192.0.2.1", "192.0.2.2"), refuse: []string{"192.0.2.2:7"}}
 		d := Dialer{h.lookup, h.dial}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
@@ -133,7 +136,7 @@ func TestHostThatCannotBeReached(t *testing.T) {
 	})
 }
 
-// An address that is good for one link alone, as multicast DNS finds it, is dialled on that link.
+// A link-local address, as from multicast DNS, keeps its zone.
 func TestLookupKeepsTheZone(t *testing.T) {
 	for _, host := range []string{"fe80::1%lo", "192.0.2.1"} {
 		found, err := NewDialer(NewResolver()).lookup(t.Context(), host)

@@ -4,7 +4,7 @@ package sockets
 
 import "net"
 
-// DirectWriter is for other systems: here the writer of a connection writes everything.
+// DirectWriter is not supported on this system, so the writer goroutine of a connection writes everything.
 type DirectWriter struct{}
 
 func NewDirectWriter(net.Conn) *DirectWriter { return nil }

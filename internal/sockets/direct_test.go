@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// meteredConn is a connection with a Write of its own.
+// meteredConn is a connection that overrides Write.
 type meteredConn struct {
 	*net.TCPConn
 	sent *int
@@ -18,7 +18,7 @@ func (c meteredConn) Write(b []byte) (int, error) {
 	return c.TCPConn.Write(b)
 }
 
-// What a dialer or listener has wrapped is not passed by.
+// A wrapper from a dialer or listener is not bypassed.
 func TestWrappedConnectionsAreWrittenThroughTheirWrite(t *testing.T) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)

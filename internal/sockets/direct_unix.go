@@ -7,18 +7,18 @@ import (
 	"syscall"
 )
 
-// DirectWriter writes to a socket as much as that takes without waiting: any goroutine may
-// do that, also one that must never wait. Only one at a time uses it.
+// DirectWriter writes as much to a socket as it accepts without blocking. So even a goroutine that must
+// never block may use it. It is not safe for concurrent use.
 type DirectWriter struct {
 	socket syscall.RawConn
-	write  func(fd uintptr) bool // made once: it is on the hot path
+	write  func(fd uintptr) bool // allocated once, because it is on the hot path
 	piece  []byte
 	n      int
 	err    error
 }
 
-// NewDirectWriter returns nil if a connection cannot be written so, as under TLS. One that
-// embeds a socket may have a Write of its own, which must not be passed by.
+// NewDirectWriter returns nil unless conn is a plain socket. A wrapper, such as TLS or a type that embeds
+// a socket, may have its own Write, which must not be bypassed.
 func NewDirectWriter(conn net.Conn) *DirectWriter {
 	var c syscall.Conn
 	switch s := conn.(type) {
@@ -38,7 +38,7 @@ func NewDirectWriter(conn net.Conn) *DirectWriter {
 		for {
 			w.n, w.err = syscall.Write(int(fd), w.piece)
 			if w.err != syscall.EINTR {
-				return true // whatever has come of it: false would wait
+				return true // even after an error, because false would block
 			}
 		}
 	}

@@ -2,5 +2,5 @@
 
 package sockets
 
-// RaceDetection is whether this is built with -race.
+// RaceDetection reports whether the race detector is enabled.
 const RaceDetection = true

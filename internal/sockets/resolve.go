@@ -21,10 +21,10 @@ const (
 // Resolver looks up hosts for attempts that may have less time than a lookup takes. A lookup outlives
 // its attempt, and the last good answer serves while the name service is slow or fails.
 type Resolver struct {
-	ask     func(ctx context.Context, host string) ([]netip.Addr, error)
-	ctx     context.Context // ends with Close
-	cancel  context.CancelFunc
-	lookups sync.WaitGroup
+	lookupHost func(ctx context.Context, host string) ([]netip.Addr, error)
+	ctx        context.Context // ends with Close
+	cancel     context.CancelFunc
+	lookups    sync.WaitGroup
 
 	mu    sync.Mutex // guards hosts and their fields
 	hosts map[string]*host
@@ -38,7 +38,7 @@ type host struct {
 
 // NewResolver returns a resolver that asks the system.
 func NewResolver() *Resolver {
-	r := &Resolver{ask: lookupHost, hosts: map[string]*host{}}
+	r := &Resolver{lookupHost: lookupHost, hosts: map[string]*host{}}
 	r.ctx, r.cancel = context.WithCancel(context.Background())
 	return r
 }
@@ -51,16 +51,16 @@ func (r *Resolver) Close() {
 
 func (r *Resolver) lookup(ctx context.Context, name string) ([]netip.Addr, error) {
 	h, ended, isKnown := r.refresh(name)
-	var enough <-chan time.Time
+	var timeout <-chan time.Time
 	if wait := freshWait; isKnown {
 		if deadline, ok := ctx.Deadline(); ok {
 			wait = min(wait, time.Until(deadline)/4)
 		}
-		enough = time.After(wait)
+		timeout = time.After(wait)
 	}
 	select {
 	case <-ended:
-	case <-enough:
+	case <-timeout:
 	case <-ctx.Done():
 		return nil, fmt.Errorf("the name service has not answered for %s yet: %w", name, ctx.Err())
 	}
@@ -93,7 +93,7 @@ func (r *Resolver) refresh(name string) (h *host, ended <-chan struct{}, isKnown
 func (r *Resolver) run(name string, h *host) {
 	ctx, cancel := context.WithTimeout(r.ctx, lookupTimeout)
 	defer cancel()
-	addresses, err := r.ask(ctx, name)
+	addresses, err := r.lookupHost(ctx, name)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if err == nil {

@@ -14,7 +14,7 @@ func TestLookupOutlivesItsAttempt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, answers := NewResolver(), make(chan []netip.Addr, 1)
 		defer r.Close() // the bubble fails if a lookup is left
-		r.ask = func(ctx context.Context, _ string) ([]netip.Addr, error) {
+		r.lookupHost = func(ctx context.Context, _ string) ([]netip.Addr, error) {
 			select {
 			case found := <-answers:
 				return found, nil

@@ -4,8 +4,8 @@ package vfs
 
 import "syscall"
 
-// dropCache asks the system to forget the whole pages among the first length bytes. It is advice,
-// so a failure does not matter. Other architectures pass the arguments differently.
+// dropCache asks the system to evict the whole pages among the first length bytes. It is advice, so a
+// failure does not matter. Other architectures pass the arguments differently.
 func (f *osFile) dropCache(length int64) {
 	const dontNeed = 4 // POSIX_FADV_DONTNEED
 	_ = f.withDescriptor(func(fd uintptr) error {
@@ -14,8 +14,8 @@ func (f *osFile) dropCache(length int64) {
 	})
 }
 
-// startWriting has the system begin to write all changed pages. Without the flags for waiting it leaves
-// errors to the next sync.
+// startWriting starts the writeback of all dirty pages. It does not wait, so the next sync reports any
+// error.
 func (f *osFile) startWriting() {
 	const write = 2 // SYNC_FILE_RANGE_WRITE
 	_ = f.withDescriptor(func(fd uintptr) error { return syscall.SyncFileRange(int(fd), 0, 0, write) })

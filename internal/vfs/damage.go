@@ -5,7 +5,7 @@ import (
 	"fmt"
 )
 
-// CorruptError says that a file is not what was written, and where.
+// CorruptError reports where a file is damaged.
 type CorruptError struct {
 	File   string
 	Offset int64
@@ -21,14 +21,14 @@ func Corruptf(file string, offset int64, format string, args ...any) error {
 	return &CorruptError{file, offset, fmt.Sprintf(format, args...)}
 }
 
-// NewerError says that a file was written by a later release, which is no
-// damage.
+// NewerError reports that a later release wrote a file. That is not damage.
 type NewerError struct {
 	Have, Known uint32 // versions of the format
 }
 
 func (e NewerError) Error() string {
-	return fmt.Sprintf("it has format version %d, this release reads version %d: use the release that wrote it, or a later one; if there is none, it is damaged", e.Have, e.Known)
+	return fmt.Sprintf("it has format version %d, this release reads version %d: "+
+		"use the release that wrote it, or a later one; if there is none, it is damaged", e.Have, e.Known)
 }
 
 // ErrRottenVersion is matched by a [NewerError] if the checksum of the header fits the known version.
@@ -38,26 +38,26 @@ var ErrRottenVersion = errors.New("its checksum is that of the known version")
 // Rotten returns the error so that it also matches ErrRottenVersion.
 func (e NewerError) Rotten() error { return fmt.Errorf("%w: %w", e, ErrRottenVersion) }
 
-// Pace is called after each read of a check in the background, and waits as long as that many
-// bytes may take. An error ends the check.
+// Pace is called after each read of a scrub, and waits as long as the rate limit requires for that many
+// bytes. An error ends the scrub.
 type Pace func(bytes int) error
 
-// ForScrub returns a file for checking its first length bytes. Reads keep to pace, and one that
-// fails counts as damage. Where the system allows it, they come from the medium and not from its cache.
+// ForScrub wraps a file for checking its first length bytes. Each read calls pace, and a failed read
+// counts as damage. Where the system allows it, reads come from the medium and not from the cache.
 func ForScrub(file File, name string, length int64, pace Pace) File {
 	if cached, ok := file.(interface{ dropCache(length int64) }); ok {
 		cached.dropCache(length)
 	}
-	return scrubbed{file, name, pace}
+	return scrubFile{file, name, pace}
 }
 
-type scrubbed struct {
+type scrubFile struct {
 	File
 	name string
 	pace Pace
 }
 
-func (f scrubbed) ReadAt(p []byte, offset int64) (int, error) {
+func (f scrubFile) ReadAt(p []byte, offset int64) (int, error) {
 	n, err := f.File.ReadAt(p, offset)
 	if n < len(p) {
 		return n, Corruptf(f.name, offset+int64(n), "it cannot be read: %v", err)

@@ -10,8 +10,8 @@ import (
 
 var errNoSpace error = syscall.ENOSPC
 
-// LacksDescriptors reports whether a file could not be opened since the process, or the
-// system, has too many open for the moment.
+// LacksDescriptors reports whether an open failed because the process or the system has too many open
+// files.
 func LacksDescriptors(err error) bool {
 	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
 }

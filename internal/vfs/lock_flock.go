@@ -25,7 +25,7 @@ func lock(name string, flag int) (io.Closer, error) {
 	if flag == os.O_RDONLY {
 		how = syscall.LOCK_SH
 	}
-	err = uninterrupted(func() error {
+	err = retryOnEINTR(func() error {
 		return syscall.Flock(int(file.Fd()), how|syscall.LOCK_NB)
 	})
 	if err == nil && newOSFile(file).Lost(name, 0) { // its last holder has removed it since it was opened

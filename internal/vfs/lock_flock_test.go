@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// NFS locks a file that is open for reading for readers only.
+// NFS allows only a shared lock on a file that is open for reading.
 func TestReadersShareALock(t *testing.T) {
 	name := filepath.Join(t.TempDir(), LockName)
 	must(t, os.WriteFile(name, nil, 0o644))

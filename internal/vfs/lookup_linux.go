@@ -16,14 +16,14 @@ type quickLookup struct {
 	mu   sync.Mutex // guards what follows
 	name string
 	path []byte // name, with a zero at its end
-	own  inode  // of the open file; zero if the system does not tell
+	own  inode  // of the open file; zero if unknown
 }
 
 // inode identifies a file on this machine.
 type inode struct{ device, number uint64 }
 
-// finds reports whether name is known to lead to f, with at least size bytes.
-func (q *quickLookup) finds(f *osFile, name string, size int64) bool {
+// confirms reports whether name is known to lead to f, with at least size bytes.
+func (q *quickLookup) confirms(f *osFile, name string, size int64) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.name != name {

@@ -5,4 +5,4 @@ package vfs
 // quickLookup confirms nothing on this system, so each name is looked up with stat.
 type quickLookup struct{}
 
-func (quickLookup) finds(*osFile, string, int64) bool { return false }
+func (quickLookup) confirms(*osFile, string, int64) bool { return false }

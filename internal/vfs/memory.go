@@ -12,31 +12,29 @@ import (
 	"syscall"
 )
 
-// Memory is a disk in memory that can crash and fail, for tests.
+// Memory is an in-memory disk for tests, which can crash and fail.
 //
-// It has two states at once: what the running process sees, and what is
-// durable. In between stand the changes that are not durable yet, in their
-// order. Sync moves the changes of one file over, as many as there were when it
-// was called, and SyncDir those of the names in one directory. Neither does
-// the other's work: the bytes of a file without a durable name are lost with
-// it, and a durable name may belong to a file whose bytes were lost.
+// It keeps two states: what the running process sees, and what is durable. An ordered list of pending
+// changes leads from one to the other. Sync makes durable the changes of one file that were pending when
+// it was called. SyncDir does the same for the names in one directory. Neither does the other's work. A
+// file without a durable name is lost with its bytes, and a durable name may belong to a file whose bytes
+// were lost.
 //
-// A crash decides about every change that is not durable; [CrashMode] says how.
-// Whatever the mode is, this holds:
+// A crash keeps or loses each pending change, as its [CrashMode] says. In every mode:
 //
 //   - What was durable stays, unless a change since then replaced it.
 //   - A file is made of sectors of 512 bytes. Of each sector a crash leaves the
 //     durable content or what one of the changes since then made of it, and
-//     the sectors do not depend on each other. Only in the write that a crash
-//     tears does the border of old and new lie anywhere within a sector.
+//     the sectors do not depend on each other. Only in a torn write can the
+//     border between old and new bytes lie within a sector.
 //   - The size is the durable one, or one that the file had since. It does not
 //     depend on the content: where the file grew and a sector was lost, there
 //     are zeros, or bytes of files that were removed.
-//   - Creating, renaming and removing happen wholly or not at all, so a renamed
+//   - Creating, renaming and removing are atomic, so a renamed
 //     file has its old or its new name. Changes which have neither a file nor a
 //     name in common do not depend on each other, even in one directory; of
 //     those that have, the later one implies the earlier.
-//   - A directory that loses its name takes along everything in it.
+//   - A directory that loses its name loses everything in it.
 //
 // A disk that damages a durable sector while it writes to it is not modelled;
 // [Memory.Corrupt] does such damage.
@@ -45,8 +43,8 @@ import (
 // to pass. The same operations in the same order and the same seed of a crash
 // yield the same disk.
 type Memory struct {
-	// mu guards everything below, the nodes and the open files included. No
-	// code of others runs under it, and nothing blocks under it.
+	// mu guards everything below, including the nodes and open files. No hook runs under it, and nothing
+	// blocks under it.
 	mu       sync.Mutex
 	root     *node
 	names    []nameChange // not durable yet, oldest first
@@ -72,7 +70,7 @@ const maxStale = 64
 type node struct {
 	number uint64
 
-	// entries is nil for a file. In both lists a name is without slashes.
+	// entries is nil for a file. The names in both maps have no slashes.
 	entries, durableEntries map[string]*node
 	locked                  *memoryLock
 
@@ -82,18 +80,17 @@ type node struct {
 
 func (n *node) isDir() bool { return n.entries != nil }
 
-// place is a name in a directory. The zero place is nowhere.
-type place struct {
+// dirEntry is a name in a directory. The zero value means none.
+type dirEntry struct {
 	dir  *node
 	name string
 }
 
-// nameChange moves a node: from nowhere when it is created, to nowhere when it
-// is removed.
+// nameChange moves a node. from is zero for a creation, and to is zero for a removal.
 type nameChange struct {
 	number   uint64
 	node     *node
-	from, to place
+	from, to dirEntry
 }
 
 func (c *nameChange) touches(dir *node) bool { return c.from.dir == dir || c.to.dir == dir }
@@ -133,8 +130,7 @@ func (m *Memory) newNode(dir bool) *node {
 	return n
 }
 
-// clean returns the path from the root, which is the empty one. Relative paths
-// begin at the root too.
+// clean returns the path from the root, whose own path is empty. Relative paths also begin at the root.
 func clean(name string) string {
 	if name != "." && fs.ValidPath(name) {
 		return name // allocate nothing
@@ -179,18 +175,18 @@ var (
 	errIsDirectory  = errors.New("is a directory")
 )
 
-// findPlace returns where a path is or would be.
-func (m *Memory) findPlace(name string) (place, error) {
+// findEntry returns the directory entry of a path, which need not exist.
+func (m *Memory) findEntry(name string) (dirEntry, error) {
 	dir, base := path.Split(clean(name))
 	if base == "" {
-		return place{}, errIsDirectory
+		return dirEntry{}, errIsDirectory
 	}
 	parent, err := m.findDir(dir)
-	return place{parent, base}, err
+	return dirEntry{parent, base}, err
 }
 
 // move changes a name at once. SyncDir makes the change durable.
-func (m *Memory) move(n *node, from, to place) {
+func (m *Memory) move(n *node, from, to dirEntry) {
 	if from.dir != nil {
 		delete(from.dir.entries, from.name)
 	}
@@ -247,7 +243,7 @@ func (m *Memory) MkdirAll(dir string) error {
 
 func (m *Memory) mkdir(dir string) error {
 	return m.do(Op{Kind: OpMkdir, Name: dir}, func() error {
-		at, err := m.findPlace(dir)
+		at, err := m.findEntry(dir)
 		if err != nil {
 			return err
 		}
@@ -257,7 +253,7 @@ func (m *Memory) mkdir(dir string) error {
 			}
 			return nil // another goroutine was faster
 		}
-		m.move(m.newNode(true), place{}, at)
+		m.move(m.newNode(true), dirEntry{}, at)
 		return nil
 	})
 }
@@ -266,7 +262,7 @@ func (m *Memory) mkdir(dir string) error {
 func (m *Memory) Create(name string) (File, error) {
 	var file *memoryFile
 	err := m.do(Op{Kind: OpCreate, Name: name}, func() error {
-		at, err := m.findPlace(name)
+		at, err := m.findEntry(name)
 		if err != nil {
 			return err
 		}
@@ -274,7 +270,7 @@ func (m *Memory) Create(name string) (File, error) {
 			return fs.ErrExist
 		}
 		file = &memoryFile{disk: m, node: m.newNode(false), name: name}
-		m.move(file.node, place{}, at)
+		m.move(file.node, dirEntry{}, at)
 		return nil
 	})
 	if err != nil {
@@ -304,11 +300,11 @@ func (m *Memory) Rename(from, to string) error {
 		if err != nil {
 			return err
 		}
-		old, err := m.findPlace(from)
+		old, err := m.findEntry(from)
 		if err != nil {
 			return err
 		}
-		at, err := m.findPlace(to)
+		at, err := m.findEntry(to)
 		if err != nil {
 			return err
 		}
@@ -337,11 +333,11 @@ func (m *Memory) remove(name string, find func(string) (*node, error)) error {
 		if len(n.entries) > 0 || n.locked != nil {
 			return fs.ErrExist
 		}
-		at, err := m.findPlace(name)
+		at, err := m.findEntry(name)
 		if err != nil {
 			return err
 		}
-		m.move(n, at, place{})
+		m.move(n, at, dirEntry{})
 		return nil
 	})
 }
@@ -373,22 +369,21 @@ func (m *Memory) list(dir string, all bool) ([]string, error) {
 	return names, nil
 }
 
-// SyncDir implements FS. If it fails, what it would have made durable stays as
-// it was.
+// SyncDir implements FS. If it fails, the changes stay pending.
 func (m *Memory) SyncDir(dir string) error {
-	mark := m.mark()
+	last := m.lastChange()
 	return m.do(Op{Kind: OpSyncDir, Name: dir}, func() error {
 		n, err := m.findDir(dir)
 		if err != nil {
 			return err
 		}
-		m.persistNames(func(c *nameChange) bool { return c.number <= mark && c.touches(n) })
+		m.persistNames(func(c *nameChange) bool { return c.number <= last && c.touches(n) })
 		return nil
 	})
 }
 
-// mark returns the number of the last change.
-func (m *Memory) mark() uint64 {
+// lastChange returns the number of the last change.
+func (m *Memory) lastChange() uint64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.sequence
@@ -454,7 +449,7 @@ func (l *memoryLock) Close() error {
 	return nil
 }
 
-// memoryFile is one opening of a file.
+// memoryFile is an open file.
 type memoryFile struct {
 	disk   *Memory
 	node   *node
@@ -522,10 +517,10 @@ func (f *memoryFile) record(c change) {
 	f.node.changes = append(f.node.changes, c)
 }
 
-// Sync implements File. If it fails, the bytes that were not durable are gone
-// for good, and later calls succeed without them.
+// Sync implements File. If it fails, the pending bytes are lost for good, and later calls succeed without
+// them.
 func (f *memoryFile) Sync() error {
-	mark := f.disk.mark()
+	last := f.disk.lastChange()
 	return f.do(Op{Kind: OpSync}, func(injected error) error {
 		n := f.node
 		if injected != nil {
@@ -536,7 +531,7 @@ func (f *memoryFile) Sync() error {
 			return injected
 		}
 		synced := 0
-		for synced < len(n.changes) && n.changes[synced].number <= mark {
+		for synced < len(n.changes) && n.changes[synced].number <= last {
 			n.changes[synced].apply(&n.durable)
 			synced++
 		}
@@ -609,15 +604,15 @@ func (m *Memory) room(n *node) int64 {
 	return n.content.size + max(0, free)
 }
 
-// named is a file and its path from the root.
-type named struct {
+// namedFile is a file and its path from the root.
+type namedFile struct {
 	name string
 	node *node
 }
 
 // files returns all files that the process sees, sorted by name.
-func (m *Memory) files() []named {
-	var found []named
+func (m *Memory) files() []namedFile {
+	var found []namedFile
 	var walk func(prefix string, dir *node)
 	walk = func(prefix string, dir *node) {
 		for name, n := range dir.entries {
@@ -625,11 +620,11 @@ func (m *Memory) files() []named {
 			if n.isDir() {
 				walk(name, n)
 			} else {
-				found = append(found, named{name, n})
+				found = append(found, namedFile{name, n})
 			}
 		}
 	}
 	walk("", m.root)
-	slices.SortFunc(found, func(a, b named) int { return strings.Compare(a.name, b.name) })
+	slices.SortFunc(found, func(a, b namedFile) int { return strings.Compare(a.name, b.name) })
 	return found
 }

@@ -24,12 +24,11 @@ const (
 	// its sectors survive.
 	CrashTear
 
-	// CrashScatter keeps any of them, whatever their order, as the comment of
-	// Memory allows.
+	// CrashScatter keeps any subset of them, regardless of order, within the rules of [Memory].
 	CrashScatter
 
-	// CrashKill ends only the process. The system keeps all that was written,
-	// and has not made more of it durable: a crash after it can still lose it.
+	// CrashKill ends only the process. All changes stay visible and pending, so a later crash can still
+	// lose them.
 	CrashKill
 )
 
@@ -44,13 +43,11 @@ func (c CrashMode) String() string {
 	return crashNames[c]
 }
 
-// CrashClone returns the disk as a machine may find it that starts after a
-// crash at this moment. The seed chooses among what CrashTear and CrashScatter
-// may leave. Nothing is locked on the new disk, it has no hook and does not
-// crash, and it counts its operations anew; the capacity stays.
+// CrashClone returns the disk as a machine may find it after a crash at this moment. The seed chooses
+// among the outcomes of CrashTear and CrashScatter. The new disk has the same capacity, but no locks, no
+// hook and no pending crash. Its count of operations starts at zero.
 //
-// This disk stays as it is, and its processes go on unless FailAfter or the
-// hook stopped them.
+// The original disk is unchanged, and stays usable unless FailAfter or the hook has crashed it.
 func (m *Memory) CrashClone(mode CrashMode, seed uint64) *Memory {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -163,9 +160,8 @@ func copyEntries(entries map[string]*node, copyNode func(*node) *node) map[strin
 	return copied
 }
 
-// all returns every node there is, or will be when the crash is decided, in the
-// order in which they were made.
-func (m *Memory) all() []*node {
+// allNodes returns every node that is visible or may survive a crash, in order of creation.
+func (m *Memory) allNodes() []*node {
 	seen := make(map[*node]bool)
 	var walk func(*node)
 	walk = func(n *node) {
@@ -191,7 +187,7 @@ func (m *Memory) all() []*node {
 
 // loseFrom makes durable the changes before a number and loses the others.
 func (m *Memory) loseFrom(number uint64) {
-	for _, n := range m.all() {
+	for _, n := range m.allNodes() {
 		for i := range n.changes {
 			if n.changes[i].number < number {
 				n.changes[i].apply(&n.durable)
@@ -206,7 +202,7 @@ func (m *Memory) tear(random *rand.Rand) {
 	nodes := make(map[uint64]*node)
 	changes := make(map[uint64]*change)
 	points := []uint64{m.sequence + 1}
-	for _, n := range m.all() {
+	for _, n := range m.allNodes() {
 		for i := range n.changes {
 			c := &n.changes[i]
 			nodes[c.number], changes[c.number] = n, c
@@ -240,7 +236,7 @@ func tearAtRandom(random *rand.Rand, c *change, m *image) {
 }
 
 func (m *Memory) scatter(seed uint64) {
-	for _, n := range m.all() {
+	for _, n := range m.allNodes() {
 		random := rand.New(rand.NewPCG(seed, n.number))
 		n.durable = scatter(random, &n.durable, n.changes, m.stale)
 		n.changes = nil
@@ -250,10 +246,10 @@ func (m *Memory) scatter(seed uint64) {
 	m.persistNames(func(*nameChange) bool { return random.Float64() < kept })
 }
 
-// showDurable lets the process see what is durable, and nothing else.
+// showDurable resets the visible state to the durable one.
 func (m *Memory) showDurable() {
 	m.names = nil
-	for _, n := range m.all() {
+	for _, n := range m.allNodes() {
 		if n.isDir() {
 			n.entries = maps.Clone(n.durableEntries)
 			continue
@@ -275,8 +271,7 @@ func (m *Memory) Files() map[string][]byte {
 	return files
 }
 
-// Put makes a durable file, in place of one of that name, and the directories
-// that it needs.
+// Put creates or replaces a durable file, and creates its parent directories.
 func (m *Memory) Put(name string, content []byte) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()

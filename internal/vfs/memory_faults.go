@@ -71,7 +71,7 @@ var ErrIO error = syscall.EIO
 // ErrNoSpace is what a full disk returns.
 var ErrNoSpace = errNoSpace
 
-// ShortWrite lets the first bytes of a write be written before the error.
+// ShortWrite is an error for a hook to return. The write then fails after its first Bytes.
 type ShortWrite struct {
 	Bytes int
 	Err   error
@@ -87,19 +87,17 @@ func (e *ShortWrite) Unwrap() error { return e.Err }
 // runs on the operation's goroutine without any lock, so it may block. That stalls
 // only this operation, and others overtake it.
 //
-// The operation returns the error of the hook and has no effect, with three
-// exceptions: after a Sync that fails the bytes it should have made durable are
-// lost, a write with a [ShortWrite] is done in part, and ErrCrashed ends the
-// machine at this operation.
+// If the hook returns an error, the operation returns it and has no effect. There are three exceptions. A
+// failed Sync loses the pending bytes, a write with a [ShortWrite] is done in part, and ErrCrashed crashes
+// the machine at this operation.
 func (m *Memory) Inject(hook func(Op) error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.inject = hook
 }
 
-// KeepAfterFailedSync chooses what a process sees of the bytes that a failed
-// Sync lost. Normally they are gone at once. With true they can be read until
-// the crash, as from a page cache that takes them for written.
+// KeepAfterFailedSync chooses whether the bytes that a failed Sync lost stay readable. By default they
+// vanish at once. With true they stay until the crash, as in a page cache that considers them written.
 func (m *Memory) KeepAfterFailedSync(keep bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -125,9 +123,8 @@ func (m *Memory) FailAfter(operation int) {
 	m.crashed = m.crashed || operation <= m.operations
 }
 
-// Operations returns how many operations there were that can change the disk.
-// Those that only read are not counted, because a crash at one of them leaves
-// what a crash at the next change would.
+// Operations returns the number of operations so far that can change the disk. Reads are not counted,
+// because a crash at a read leaves the same as one at the next change.
 func (m *Memory) Operations() int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -141,7 +138,7 @@ func (m *Memory) Crashed() bool {
 	return m.crashed
 }
 
-// do makes an operation unless it is to fail.
+// do runs an operation, unless the hook fails it.
 func (m *Memory) do(op Op, effect func() error) error {
 	return m.attempt(op, func(injected error) error {
 		if injected != nil {
@@ -151,8 +148,8 @@ func (m *Memory) do(op Op, effect func() error) error {
 	})
 }
 
-// attempt makes an operation and says in its error which one it was. The effect
-// runs under the lock, and decides what the error of the hook means.
+// attempt runs an operation, and wraps its error in a *fs.PathError. The effect runs under the lock, and
+// decides what the error of the hook means.
 func (m *Memory) attempt(op Op, effect func(injected error) error) error {
 	hook, err := m.begin(&op)
 	if err == nil && hook != nil {
@@ -242,7 +239,7 @@ func (g *Gate) Release() {
 	}
 }
 
-// Waiting returns how many wait at the gate.
+// Waiting returns the number of goroutines blocked in Pass.
 func (g *Gate) Waiting() int {
 	g.mu.Lock()
 	defer g.mu.Unlock()

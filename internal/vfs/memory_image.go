@@ -6,14 +6,14 @@ import (
 	"slices"
 )
 
-// sectorSize is what a disk writes as a whole or not at all, unless it tears.
+// sectorSize is the unit that a disk writes atomically, unless the write is torn.
 const sectorSize = 512
 
 // sector is never changed once it is part of an image.
 type sector [sectorSize]byte
 
-// image is the content of a file. Its sectors are shared with other images; a
-// missing one is all zeros, and so are the bytes behind the size.
+// image is the content of a file. Its sectors are shared with other images. A missing sector is all zeros,
+// as are the bytes past the size.
 type image struct {
 	size    int64
 	sectors []*sector
@@ -79,7 +79,7 @@ func (m *image) write(p []byte, offset int64) change {
 		}
 		n := copy(s[start:], p)
 		m.set(index, s)
-		c.sectors = append(c.sectors, version{index, s})
+		c.sectors = append(c.sectors, sectorVersion{index, s})
 		p = p[n:]
 		offset += int64(n)
 	}
@@ -105,7 +105,7 @@ func (m *image) resize(size int64) change {
 				copy(s[:kept], old[:kept])
 				m.sectors[index] = s
 			}
-			c.sectors = append(c.sectors, version{index, m.sectors[index]})
+			c.sectors = append(c.sectors, sectorVersion{index, m.sectors[index]})
 		}
 	}
 	m.size = size
@@ -117,16 +117,16 @@ type change struct {
 	number         uint64
 	offset, length int64
 	size           int64 // afterwards
-	sectors        []version
+	sectors        []sectorVersion
 }
 
-// version is what a change made of one sector.
-type version struct {
+// sectorVersion is the content of one sector after a change.
+type sectorVersion struct {
 	index  int
 	sector *sector
 }
 
-// apply makes the change to an image in which the earlier changes are made.
+// apply makes the change to an image that has all earlier changes.
 func (c *change) apply(m *image) {
 	for _, v := range c.sectors {
 		m.set(v.index, v.sector)
@@ -164,7 +164,7 @@ func (c *change) tear(m *image, keep int64, pick func() bool, resized bool) {
 	}
 }
 
-// trim drops what is behind the size, which a crash may have left there.
+// trim drops the bytes that a crash may have left past the size.
 func (m *image) trim() {
 	if last := int((m.size + sectorSize - 1) / sectorSize); last < len(m.sectors) {
 		m.sectors = m.sectors[:last]
@@ -218,7 +218,7 @@ func scatter(random *rand.Rand, durable *image, changes []change, stale []*secto
 		case keep:
 			result.set(index, all[random.IntN(len(all))])
 		case int64(index)*sectorSize >= durable.size:
-			result.set(index, remains(random, stale))
+			result.set(index, unwrittenSector(random, stale))
 		}
 	}
 	switch random.IntN(4) {
@@ -232,9 +232,8 @@ func scatter(random *rand.Rand, durable *image, changes []change, stale []*secto
 	return result
 }
 
-// remains is what a sector of new space holds before anything is written:
-// zeros, or what it held for a file that was removed.
-func remains(random *rand.Rand, stale []*sector) *sector {
+// unwrittenSector returns the content of newly allocated space: zeros, or a sector of a removed file.
+func unwrittenSector(random *rand.Rand, stale []*sector) *sector {
 	if len(stale) == 0 || random.IntN(2) == 0 {
 		return nil
 	}

@@ -15,8 +15,8 @@ import (
 )
 
 var (
-	allModes  = []CrashMode{CrashLose, CrashKeep, CrashTear, CrashScatter, CrashKill}
-	someModes = []CrashMode{CrashTear, CrashScatter}
+	allModes    = []CrashMode{CrashLose, CrashKeep, CrashTear, CrashScatter, CrashKill}
+	randomModes = []CrashMode{CrashTear, CrashScatter}
 )
 
 const seeds = 60
@@ -130,8 +130,8 @@ func TestSizeAndContentAreIndependent(t *testing.T) {
 	}
 }
 
-// TestNothingBehindTheEnd grows what a crash left; the lost end stays lost.
-func TestNothingBehindTheEnd(t *testing.T) {
+// Growing a file after a crash does not bring back its lost end.
+func TestLostEndStaysLost(t *testing.T) {
 	disk, file := newFile(t, "old")
 	write(t, file, 3, strings.Repeat("x", 3*sectorSize))
 	short := 0
@@ -177,7 +177,7 @@ func TestLostSectorsOfNewSpaceHoldOldBytes(t *testing.T) {
 	}
 }
 
-// TestAllocatedSpaceIsZeros has space that is durable and writes that are not.
+// The space is durable, and the writes to it are not.
 func TestAllocatedSpaceIsZeros(t *testing.T) {
 	disk, file := newFile(t, "")
 	must(t, file.Allocate(2*sectorSize))
@@ -246,7 +246,7 @@ func wantStates(t *testing.T, disk *Memory, mode CrashMode, want ...string) {
 	}
 }
 
-// put makes a file that is durable, but for its name.
+// put makes a file whose content is durable and whose name is not.
 func put(t *testing.T, disk *Memory, name, content string) {
 	t.Helper()
 	file := create(t, disk, name)
@@ -262,29 +262,28 @@ func TestRenameIsAtomic(t *testing.T) {
 	must(t, disk.Rename("data/b", "data/a"))
 	wantStates(t, disk, CrashLose, "a=old b=new")
 	wantStates(t, disk, CrashKill, "a=new")
-	for _, mode := range someModes {
+	for _, mode := range randomModes {
 		wantStates(t, disk, mode, "a=old b=new", "a=new")
 	}
 
-	// Back and forth: some name it always has.
+	// After any sequence of renames the file has one of its names.
 	must(t, disk.Rename("data/a", "data/c"))
 	must(t, disk.Rename("data/c", "data/b"))
-	for _, mode := range someModes {
+	for _, mode := range randomModes {
 		wantStates(t, disk, mode, "a=old b=new", "a=new", "c=new", "b=new")
 	}
 	must(t, disk.SyncDir("data"))
 	wantStates(t, disk, CrashScatter, "b=new")
 }
 
-// TestNameTakenAgain gives the name of a file that was renamed to a new one,
-// which must not cost the first one both of its names.
-func TestNameTakenAgain(t *testing.T) {
+// A new file takes the old name of a renamed one. The renamed file must not lose both names.
+func TestNameIsReused(t *testing.T) {
 	disk := newDisk(t)
 	put(t, disk, "data/a", "1")
 	must(t, disk.SyncDir("data"))
 	must(t, disk.Rename("data/a", "data/b"))
 	put(t, disk, "data/a", "2")
-	for _, mode := range someModes {
+	for _, mode := range randomModes {
 		wantStates(t, disk, mode, "a=1", "b=1", "a=2 b=1")
 	}
 }
@@ -336,7 +335,7 @@ func TestD6MkdirAllIsDurable(t *testing.T) {
 	}
 }
 
-func TestDirectoryTakesItsFilesAlong(t *testing.T) {
+func TestLostDirectoryLosesItsFiles(t *testing.T) {
 	disk := newDisk(t)
 	must(t, disk.mkdir("data/sub"))
 	put(t, disk, "data/sub/a", "")
@@ -346,7 +345,7 @@ func TestDirectoryTakesItsFilesAlong(t *testing.T) {
 	wantStates(t, disk, CrashScatter, "sub/a=")
 }
 
-// TestKillKeepsNothingDurable kills the process first and the machine then.
+// The process is killed first, and the machine crashes afterwards.
 func TestKillKeepsNothingDurable(t *testing.T) {
 	disk, file := newFile(t, "old")
 	write(t, file, 0, "new")
@@ -359,7 +358,7 @@ func TestKillKeepsNothingDurable(t *testing.T) {
 	wantStates(t, disk, CrashLose, "a=old")
 }
 
-func TestCloneIsADiskOfItsOwn(t *testing.T) {
+func TestCloneIsIndependent(t *testing.T) {
 	disk, file := newFile(t, "old")
 	_, err := disk.Lock("data")
 	must(t, err)
@@ -447,8 +446,8 @@ func TestCrashAtEveryOperation(t *testing.T) {
 	wantError(t, disk.Remove("data/a"), ErrCrashed)
 }
 
-func TestSeedDecides(t *testing.T) {
-	for _, mode := range someModes {
+func TestCrashIsDeterministic(t *testing.T) {
+	for _, mode := range randomModes {
 		different := make(map[string]bool)
 		for seed := range uint64(seeds) {
 			var results [2]map[string][]byte
@@ -469,9 +468,9 @@ func TestSeedDecides(t *testing.T) {
 	}
 }
 
-// TestCrashKeepsItsPromises does random things and compares each crash with
-// everything that the file was since its last sync.
-func TestCrashKeepsItsPromises(t *testing.T) {
+// Random operations are followed by crashes. Each result must consist of states that the file had since
+// its last sync.
+func TestCrashLeavesOnlyEarlierStates(t *testing.T) {
 	for seed := range uint64(20) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		disk, file := newFile(t, "")
@@ -583,8 +582,8 @@ func TestD1FailedSyncLosesBytes(t *testing.T) {
 	}
 }
 
-// TestSyncCoversWhatWasThere makes changes while syncs are under way.
-func TestSyncCoversWhatWasThere(t *testing.T) {
+// TestSyncCoversOnlyEarlierChanges makes changes while syncs are under way.
+func TestSyncCoversOnlyEarlierChanges(t *testing.T) {
 	disk, file := newFile(t, "")
 	write(t, file, 0, "before")
 	disk.Inject(func(op Op) error {

@@ -17,16 +17,14 @@ const LockName = "LOCK"
 // OS returns the file system of this machine. Its errors are *os.PathError or,
 // for Rename, *os.LinkError.
 //
-// What the systems can do differs. Linux syncs content with fdatasync, reserves
-// space with fallocate and writes pieces with pwritev. macOS syncs with
-// F_FULLFSYNC, because its fsync leaves the bytes in the cache of the disk.
-// Windows has no call to sync a directory: it journals names by itself, and
-// Rename asks it to finish before it returns. Where a system has no lock that
-// ends with its process, Lock refuses with errors.ErrUnsupported.
+// Systems differ. Linux syncs content with fdatasync, reserves space with fallocate and writes pieces with
+// pwritev. macOS syncs with F_FULLFSYNC, because its fsync leaves the bytes in the cache of the disk.
+// Windows cannot sync a directory. It journals names, and Rename waits until the new name is on the disk.
+// On a system without a lock that ends with its process, Lock returns errors.ErrUnsupported.
 func OS() FS { return &osFS{} }
 
-// OSForReading returns the same file system for a caller that means to read: files that
-// this process may not write to, or that are on read-only media, are opened for reading.
+// OSForReading is like [OS], for a caller that only reads. It opens files read-only if the process may not
+// write to them, or if they are on read-only media.
 func OSForReading() FS { return &osFS{forReading: true} }
 
 type osFS struct {
@@ -41,9 +39,9 @@ func (f *osFS) tolerates(err error) bool {
 	return f.forReading && (errors.Is(err, fs.ErrPermission) || isReadOnly(err))
 }
 
-// MkdirAll goes from the top down and syncs each level before it makes the
-// next. If a process ends on the way, only the last directory that it made can
-// lack a durable name, and that is the one which the next call finds first.
+// MkdirAll works from the top down, and syncs each level before it creates the next. If a process ends
+// meanwhile, only the last directory that it created can lack a durable name. The next call finds that one
+// first.
 func (f *osFS) MkdirAll(dir string) error {
 	dir = filepath.Clean(filepath.FromSlash(dir))
 	info, err := os.Stat(dir)
@@ -51,7 +49,7 @@ func (f *osFS) MkdirAll(dir string) error {
 	case err == nil && !info.IsDir():
 		return &os.PathError{Op: "mkdir", Path: dir, Err: syscall.ENOTDIR}
 	case err == nil:
-		return syncNameOfOld(dir)
+		return syncExistingDir(dir)
 	case !errors.Is(err, fs.ErrNotExist):
 		return err
 	}
@@ -63,7 +61,7 @@ func (f *osFS) MkdirAll(dir string) error {
 		return err
 	}
 	if err := syncDir(parent); err != nil {
-		return err // before there is a directory whose name cannot be made durable
+		return err // fail before creating a directory whose name cannot be made durable
 	}
 	if err := os.Mkdir(dir, 0o777); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
@@ -71,10 +69,10 @@ func (f *osFS) MkdirAll(dir string) error {
 	return syncDir(parent)
 }
 
-// syncNameOfOld makes the name of an existing directory durable. It skips a parent
+// syncExistingDir makes the name of an existing directory durable. It skips a parent
 // that this process cannot read or that cannot be synced, because no unfinished
 // MkdirAll can have worked there.
-func syncNameOfOld(dir string) error {
+func syncExistingDir(dir string) error {
 	err := syncDir(filepath.Dir(dir))
 	if errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EINVAL) || isReadOnly(err) {
 		return nil
@@ -136,8 +134,8 @@ func listOS(dir string, all bool) ([]string, error) {
 	return names, nil
 }
 
-// SyncDir needs no descriptor for a directory that is locked, so that a log can go on in its
-// next file while the process has none left.
+// SyncDir needs no new descriptor for a locked directory, so that a log can switch files while the process
+// has none left.
 func (f *osFS) SyncDir(dir string) error {
 	f.mu.Lock()
 	file := f.locked[dir]
@@ -159,7 +157,7 @@ func (f *osFS) Lock(dir string) (io.Closer, error) {
 	held, err := lock(name, os.O_RDWR|os.O_CREATE)
 	if f.tolerates(err) {
 		if held, err = lock(name, os.O_RDONLY); errors.Is(err, fs.ErrNotExist) {
-			return io.NopCloser(nil), nil // nobody can lock it
+			return io.NopCloser(nil), nil // no process can lock it
 		}
 	}
 	if err != nil {
@@ -207,18 +205,17 @@ func RemoveLock(lock io.Closer) error {
 		return lock.Close()
 	}
 	name := filepath.Join(filepath.FromSlash(l.dir), LockName)
-	if runtime.GOOS == "windows" { // removes no file that somebody has locked
+	if runtime.GOOS == "windows" { // Windows cannot remove a locked file
 		return errors.Join(l.Close(), os.Remove(name))
 	}
-	return errors.Join(os.Remove(name), l.Close()) // in this order, so that it is nobody else's lock
+	return errors.Join(os.Remove(name), l.Close()) // remove first, or the file might be another process's lock by then
 }
 
-// osFile keeps the reads and writes of os.File, which go on until everything is
-// read or written, and are not stopped by signals.
+// osFile uses the reads and writes of os.File, which handle partial transfers and signals.
 type osFile struct {
 	*os.File
 
-	// write is one call to the system. Tests put others in its place.
+	// write makes one system call. Tests replace it.
 	write vectorWrite
 
 	lookup quickLookup
@@ -252,7 +249,7 @@ func (f *osFile) Allocate(size int64) error {
 	return f.wrap("allocate", f.allocate(size))
 }
 
-// grow makes the file at least so long, without space behind it.
+// grow extends the file to at least size bytes, without reserving space.
 func (f *osFile) grow(size int64) error {
 	old, err := f.Size()
 	if err != nil || size <= old {
@@ -272,7 +269,7 @@ func (f *osFile) Size() (int64, error) {
 // Lost looks the name up. The number of links would miss a renamed directory, a second hard link,
 // and NFS, whose client renames an open file in place of deleting it.
 func (f *osFile) Lost(name string, size int64) bool {
-	if f.lookup.finds(f, name, size) {
+	if f.lookup.confirms(f, name, size) {
 		return false
 	}
 	named, err := os.Stat(filepath.FromSlash(name))
@@ -283,21 +280,20 @@ func (f *osFile) Lost(name string, size int64) bool {
 	return err == nil && (!os.SameFile(open, named) || open.Size() < size)
 }
 
-// wrap says what was tried on which file, unless the error does already.
+// wrap adds the operation and the file name to an error that lacks them.
 func (f *osFile) wrap(op string, err error) error {
 	if err == nil {
 		return nil
 	}
-	var said *os.PathError
-	if errors.As(err, &said) {
+	var pathErr *os.PathError
+	if errors.As(err, &pathErr) {
 		return err
 	}
 	return &os.PathError{Op: op, Path: f.Name(), Err: err}
 }
 
-// vectorWrite writes the pieces, the first without its first skip bytes, at an
-// offset. It may write less than all, and says how much; then it need not
-// return an error.
+// vectorWrite writes the pieces at an offset, without the first skip bytes of the first piece. It returns
+// the number of bytes written. A partial write need not return an error.
 type vectorWrite func(pieces [][]byte, skip int, offset int64) (int, error)
 
 // writeAll calls write until all is written. It neither changes nor copies the
@@ -329,8 +325,8 @@ func writeAll(write vectorWrite, pieces [][]byte, offset int64) (int, error) {
 	}
 }
 
-// uninterrupted repeats a call that a signal stopped.
-func uninterrupted(call func() error) error {
+// retryOnEINTR repeats a call that a signal has interrupted.
+func retryOnEINTR(call func() error) error {
 	for {
 		if err := call(); err != syscall.EINTR {
 			return err
@@ -338,8 +334,8 @@ func uninterrupted(call func() error) error {
 	}
 }
 
-// StartWriting lets the disk begin with what was written to a file, so that a later sync has little to
-// do. It promises nothing, and does nothing unless file is one of [OS] or an *os.File, on Linux.
+// StartWriting starts the writeback of a file, so that a later sync has little to do. It guarantees
+// nothing. It works only on Linux, for an *os.File or a file of [OS].
 func StartWriting(file any) {
 	if plain, ok := file.(*os.File); ok {
 		file = &osFile{File: plain}

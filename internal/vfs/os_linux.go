@@ -49,13 +49,13 @@ func (f *osFile) writeVector(pieces [][]byte, skip int, offset int64) (int, erro
 
 func (f *osFile) syncContent() error {
 	return f.withDescriptor(func(fd uintptr) error {
-		return uninterrupted(func() error { return syscall.Fdatasync(int(fd)) })
+		return retryOnEINTR(func() error { return syscall.Fdatasync(int(fd)) })
 	})
 }
 
 func (f *osFile) allocate(size int64) error {
 	err := f.withDescriptor(func(fd uintptr) error {
-		return uninterrupted(func() error { return syscall.Fallocate(int(fd), 0, 0, size) })
+		return retryOnEINTR(func() error { return syscall.Fallocate(int(fd), 0, 0, size) })
 	})
 	if errors.Is(err, syscall.EOPNOTSUPP) || errors.Is(err, syscall.ENOSYS) {
 		return f.grow(size)
@@ -63,8 +63,8 @@ func (f *osFile) allocate(size int64) error {
 	return err
 }
 
-// withDescriptor lends the file's descriptor to a call. The file cannot be
-// closed meanwhile, so that the number stays its own.
+// withDescriptor calls call with the file's descriptor. The file cannot be closed meanwhile, so the number
+// is not reused.
 func (f *osFile) withDescriptor(call func(fd uintptr) error) error {
 	conn, err := f.SyscallConn()
 	if err != nil {
@@ -72,7 +72,7 @@ func (f *osFile) withDescriptor(call func(fd uintptr) error) error {
 	}
 	var failed error
 	if conn.Control(func(fd uintptr) { failed = call(fd) }) != nil {
-		return fs.ErrClosed // the only reason not to lend it
+		return fs.ErrClosed // the only reason for Control to fail
 	}
 	return failed
 }

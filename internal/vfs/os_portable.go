@@ -5,8 +5,7 @@ package vfs
 // maxGather bounds what is copied for one call.
 const maxGather = 1 << 20
 
-// writeVector copies the pieces together, so that many small ones still take
-// one call.
+// writeVector concatenates the pieces, so that many small ones still take one call.
 func (f *osFile) writeVector(pieces [][]byte, skip int, offset int64) (int, error) {
 	if first := pieces[0][skip:]; len(pieces) == 1 || len(first) >= maxGather {
 		return f.WriteAt(first, offset)

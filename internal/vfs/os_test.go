@@ -98,7 +98,7 @@ func TestD13WriteEnds(t *testing.T) {
 
 func TestInterruptedCallIsRepeated(t *testing.T) {
 	calls := 0
-	err := uninterrupted(func() error {
+	err := retryOnEINTR(func() error {
 		if calls++; calls < 3 {
 			return syscall.EINTR
 		}
@@ -121,12 +121,11 @@ func TestGrowWithoutSpace(t *testing.T) {
 
 const lockVariable = "VFS_TEST_LOCK"
 
-// TestMain is the other process of the lock tests if it is told a directory: it
-// takes the lock, says how that went, and waits to be killed. It is the one that
-// is traced if it is told the directory for that.
+// TestMain acts as a child process if a variable names a directory. With traceVariable it runs the traced
+// steps. With lockVariable it takes the lock, prints the result, and waits to be killed.
 func TestMain(m *testing.M) {
 	if dir := os.Getenv(traceVariable); dir != "" {
-		takeSteps(dir)
+		runTracedSteps(dir)
 		return
 	}
 	dir := os.Getenv(lockVariable)
@@ -141,8 +140,8 @@ func TestMain(m *testing.M) {
 	}
 }
 
-// locker starts another process that takes the lock.
-func locker(t *testing.T, dir string) (refused bool, process *exec.Cmd) {
+// startLocker starts another process that takes the lock.
+func startLocker(t *testing.T, dir string) (refused bool, process *exec.Cmd) {
 	process = exec.Command(os.Args[0])
 	process.Env = append(os.Environ(), lockVariable+"="+dir)
 	_, err := process.StdinPipe()
@@ -173,12 +172,12 @@ func TestD18LockOfAnotherProcess(t *testing.T) {
 	disk, dir := OS(), filepath.ToSlash(t.TempDir())
 	lock, err := disk.Lock(dir)
 	must(t, err)
-	if refused, _ := locker(t, dir); !refused {
+	if refused, _ := startLocker(t, dir); !refused {
 		t.Fatal("another process got the lock too")
 	}
 	must(t, lock.Close())
 
-	refused, holder := locker(t, dir)
+	refused, holder := startLocker(t, dir)
 	if refused {
 		t.Fatal("another process did not get a free lock")
 	}

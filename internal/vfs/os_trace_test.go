@@ -14,15 +14,15 @@ import (
 
 const traceVariable = "VFS_TEST_TRACE"
 
-// traced is one step of the process that is traced, and what the system is to be
-// asked for meanwhile. DIR is a directory that is there, UP the one above it.
-type traced struct {
+// tracedStep is one step of the traced process, with the system calls that it must make. DIR is an
+// existing directory, and UP is its parent.
+type tracedStep struct {
 	name string
 	do   func(disk FS, dir string, file File) (File, error)
 	want []string
 }
 
-var tracedSteps = []traced{
+var tracedSteps = []tracedStep{
 	{"MkdirAll of what is there", func(disk FS, dir string, _ File) (File, error) {
 		return nil, disk.MkdirAll(dir)
 	}, []string{"fsync UP"}},
@@ -62,10 +62,9 @@ var tracedSteps = []traced{
 	}, []string{"unlink DIR/a/b/old"}},
 }
 
-// takeSteps is what the traced process does. It opens a file that is not there
-// before each step, so that the steps can be told apart. One thread does it all,
-// and has a trace of its own.
-func takeSteps(dir string) {
+// runTracedSteps is the body of the traced process. It opens a missing file before each step, to separate
+// the steps in the trace. It stays on one thread, which has its own trace file.
+func runTracedSteps(dir string) {
 	runtime.LockOSThread()
 	var file File
 	for i, step := range tracedSteps {
@@ -85,9 +84,9 @@ var (
 	tracedFlag = regexp.MustCompile(`O_[A-Z_|]+`)
 )
 
-// asked reads what a line of a trace says. "step" begins a new step, "" is none
-// of what is looked for.
-func asked(line, dir string) string {
+// parseTraceLine normalizes a line of a trace. It returns "step" for the start of a step, and "" for an
+// irrelevant line.
+func parseTraceLine(line, dir string) string {
 	call := tracedCall.FindStringSubmatch(line)
 	if call == nil {
 		return ""
@@ -119,16 +118,15 @@ func asked(line, dir string) string {
 	return strings.Join(words, " ")
 }
 
-// TestSystemIsAskedForDurability looks at the calls that a process makes: what is
-// to be durable is synced, on the file or the directory in question and in the
-// right order.
-func TestSystemIsAskedForDurability(t *testing.T) {
+// The test traces the system calls of a process. Each file and directory must be synced, in the right
+// order.
+func TestDurabilitySystemCalls(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("the calls are those of Linux")
 	}
 	strace, err := exec.LookPath("strace")
 	if err != nil {
-		t.Skip("there is no strace here to look at the calls with: ", err)
+		t.Skip("strace is not installed: ", err)
 	}
 	up, err := filepath.EvalSymlinks(t.TempDir())
 	must(t, err)
@@ -145,7 +143,7 @@ func TestSystemIsAskedForDurability(t *testing.T) {
 	text := tracedThread(t, trace, dir)
 	var steps [][]string
 	for line := range strings.Lines(text) {
-		switch what := asked(line, dir); {
+		switch what := parseTraceLine(line, dir); {
 		case what == "step":
 			steps = append(steps, nil)
 		case what != "" && len(steps) > 0:

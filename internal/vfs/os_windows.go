@@ -91,7 +91,7 @@ func renameOnce(from, to string) error {
 	return nil
 }
 
-// openDir returns none: no directory is synced.
+// openDir returns nil, because Windows cannot sync a directory.
 func openDir(string) (*os.File, error) { return nil, nil }
 
 // Resolve returns the canonical name of a directory, which need not exist. The name is
@@ -101,16 +101,15 @@ func Resolve(dir string) (string, error) {
 	return filepath.ToSlash(dir), err
 }
 
-// syncDir only looks whether the directory is there. Windows cannot sync one;
-// NTFS journals every change of a name, and the journal reaches the disk in
-// order, at the latest with the next sync of any file.
+// syncDir only checks that the directory exists, because Windows cannot sync one. NTFS journals every
+// change of a name. The journal reaches the disk in order, at the latest with the next sync of any file.
 func syncDir(dir string) error {
 	_, err := os.Stat(dir)
 	return err
 }
 
-// lock shares the file with nobody, in this process or another, except that readers share
-// it with each other. The system closes it with the process.
+// lock opens the file exclusively, within this process and across processes. Readers share it with each
+// other. The system closes it when the process ends.
 func lock(name string, flag int) (io.Closer, error) {
 	share, disposition := uint32(0), uint32(syscall.OPEN_ALWAYS)
 	if flag == os.O_RDONLY {

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A virus scanner or a backup has a file open, and lets nobody rename or remove it meanwhile.
+// A virus scanner or a backup program has a file open, which blocks renaming and removing it.
 func TestHeldFileIsWaitedFor(t *testing.T) {
 	fs, name := OS(), filepath.Join(t.TempDir(), "file")
 	file, err := fs.Create(name)

@@ -1,5 +1,5 @@
-// Package vfs is the few file operations that a log and snapshots need, the real
-// ones and a twin in memory that can crash.
+// Package vfs abstracts the few file operations that the log and snapshots need. [OS] is the real file
+// system, and [Memory] is one for tests that can crash and fail.
 package vfs
 
 import (
@@ -8,37 +8,36 @@ import (
 	iofs "io/fs"
 )
 
-// FS is the only door to the disk. Names are slash-separated paths.
+// FS is a file system. All access to the disk goes through it. Names are slash-separated paths.
 type FS interface {
 	// MkdirAll creates a directory and its parents, and makes their names durable. If
 	// the directory exists, it only makes its name durable.
 	MkdirAll(dir string) error
 
-	// Create makes a file that must not be there yet, and opens it for reading
-	// and writing. Its name is durable once SyncDir has returned.
+	// Create creates a file that must not exist yet, and opens it for reading and writing. Its name is
+	// durable once SyncDir has returned.
 	Create(name string) (File, error)
 
 	// Open opens a file for reading and writing.
 	Open(name string) (File, error)
 
-	// Rename gives a file another name, in place of any file of that name. It
-	// is durable once SyncDir has returned.
+	// Rename renames a file, and replaces any file of the new name. It is durable once SyncDir has
+	// returned.
 	Rename(from, to string) error
 
 	// Remove removes a file. It is durable once SyncDir has returned.
 	Remove(name string) error
 
-	// List returns the names of the files in a directory, sorted, without its
-	// subdirectories and without what Lock may leave in it.
+	// List returns the sorted names of the files in a directory, without subdirectories and the lock file.
 	List(dir string) ([]string, error)
 
-	// ListAll is List with subdirectories, and with what Lock leaves.
+	// ListAll is like List, but includes subdirectories and the lock file.
 	ListAll(dir string) ([]string, error)
 
 	// RemoveDir removes an empty directory, and never a file or a symbolic link.
 	RemoveDir(dir string) error
 
-	// SyncDir makes durable which files are in a directory.
+	// SyncDir makes the names in a directory durable.
 	SyncDir(dir string) error
 
 	// Lock takes the lock on a directory, which is held until it is closed or
@@ -56,9 +55,8 @@ type File interface {
 	// them, or returns an error and the number of bytes written before it.
 	WritevAt(pieces [][]byte, offset int64) (int, error)
 
-	// Sync makes the content durable, and the size as far as reading the
-	// content needs it. After an error nothing is known about what was written
-	// since the last Sync that succeeded; it must not be tried again.
+	// Sync makes the content durable, and the size as far as reading the content needs it. After an error
+	// the fate of all writes since the last successful Sync is unknown. It must not be retried.
 	Sync() error
 
 	// Allocate reserves space up to a size, as far as the system can; reading

@@ -14,8 +14,8 @@ import (
 	"testing"
 )
 
-// onEach runs a test of the contract on both file systems, in a directory.
-func onEach(t *testing.T, test func(t *testing.T, disk FS, dir string)) {
+// onEachFS runs a test of the contract on both file systems, in a directory.
+func onEachFS(t *testing.T, test func(t *testing.T, disk FS, dir string)) {
 	t.Run("os", func(t *testing.T) { test(t, OS(), filepath.ToSlash(t.TempDir())) })
 	t.Run("memory", func(t *testing.T) {
 		disk := NewMemory()
@@ -99,7 +99,7 @@ func wantNames(t *testing.T, disk FS, dir string, want ...string) {
 }
 
 func TestReadWrite(t *testing.T) {
-	onEach(t, func(t *testing.T, disk FS, dir string) {
+	onEachFS(t, func(t *testing.T, disk FS, dir string) {
 		file := create(t, disk, dir+"/a")
 		write(t, file, 3, "one", "", "two")
 		wantContent(t, file, "\x00\x00\x00onetwo")
@@ -141,7 +141,7 @@ func TestReadWrite(t *testing.T) {
 }
 
 func TestWritevOfManyPieces(t *testing.T) {
-	onEach(t, func(t *testing.T, disk FS, dir string) {
+	onEachFS(t, func(t *testing.T, disk FS, dir string) {
 		var want []byte
 		var pieces [][]byte
 		for i := range 3000 {
@@ -166,7 +166,7 @@ func TestWritevOfManyPieces(t *testing.T) {
 }
 
 func TestSizes(t *testing.T) {
-	onEach(t, func(t *testing.T, disk FS, dir string) {
+	onEachFS(t, func(t *testing.T, disk FS, dir string) {
 		file := create(t, disk, dir+"/a")
 		steps := []struct {
 			name string
@@ -199,7 +199,7 @@ func TestSizes(t *testing.T) {
 }
 
 func TestNames(t *testing.T) {
-	onEach(t, func(t *testing.T, disk FS, dir string) {
+	onEachFS(t, func(t *testing.T, disk FS, dir string) {
 		wantNames(t, disk, dir)
 		a := create(t, disk, dir+"/a")
 		write(t, a, 0, "first")
@@ -249,7 +249,7 @@ func TestNames(t *testing.T) {
 }
 
 func TestOpenFileOutlivesItsName(t *testing.T) {
-	onEach(t, func(t *testing.T, disk FS, dir string) {
+	onEachFS(t, func(t *testing.T, disk FS, dir string) {
 		file := create(t, disk, dir+"/a")
 		write(t, file, 0, "content")
 		must(t, disk.Rename(dir+"/a", dir+"/b"))
@@ -262,7 +262,7 @@ func TestOpenFileOutlivesItsName(t *testing.T) {
 }
 
 func TestClosedFile(t *testing.T) {
-	onEach(t, func(t *testing.T, disk FS, dir string) {
+	onEachFS(t, func(t *testing.T, disk FS, dir string) {
 		file := create(t, disk, dir+"/a")
 		must(t, file.Close())
 		_, err := file.Size()
@@ -282,7 +282,7 @@ func TestClosedFile(t *testing.T) {
 
 // TestD18LockInOneProcess takes the lock of a directory twice.
 func TestD18LockInOneProcess(t *testing.T) {
-	onEach(t, func(t *testing.T, disk FS, dir string) {
+	onEachFS(t, func(t *testing.T, disk FS, dir string) {
 		lock, err := disk.Lock(dir)
 		must(t, err)
 		_, err = disk.Lock(path.Join(dir, ".", "x", ".."))
@@ -307,7 +307,7 @@ func TestD18LockInOneProcess(t *testing.T) {
 }
 
 func TestConcurrentUse(t *testing.T) {
-	onEach(t, func(t *testing.T, disk FS, dir string) {
+	onEachFS(t, func(t *testing.T, disk FS, dir string) {
 		shared := create(t, disk, dir+"/shared")
 		var group sync.WaitGroup
 		for worker := range 4 {

@@ -1,7 +1,6 @@
 package wal
 
 import (
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"path/filepath"
@@ -16,16 +15,12 @@ import (
 	"github.com/raft/raft/internal/vfs"
 )
 
-// compare is how long TestCompareWithBareLoop measures each size of a batch.
-var compare = flag.Duration("compare", 0, "measure appends against a bare loop, so long for each size of a batch")
-
 // entryBytes is the size of an entry in the measurements.
 const entryBytes = 128
 
 var batchSizes = []int{1, 64, 1024}
 
-// bareLoop writes as many bytes as a log does to files that are prepared in the
-// same way, and does nothing else.
+// bareLoop is the baseline. It writes as many bytes as a log, to files that are prepared in the same way.
 type bareLoop struct {
 	fs       vfs.FS
 	dir      string
@@ -97,7 +92,7 @@ func newAppender(log *Log, count int) *appender {
 	return &appender{log, []Run{{Term: 1, First: log.Contents().Last.Index + 1, Count: count, Body: noise(count * entryBytes)}}}
 }
 
-// noise is bytes that no disk makes smaller.
+// noise returns incompressible bytes.
 func noise(n int) []byte {
 	b := make([]byte, n)
 	random := rand.New(rand.NewPCG(1, 1))
@@ -153,8 +148,7 @@ func BenchmarkBareLoop(b *testing.B) {
 	}
 }
 
-// BenchmarkRecovery opens a log of a million entries, and reports the most
-// memory that the process had meanwhile.
+// BenchmarkRecovery opens a log of a million entries, and reports the peak memory use.
 func BenchmarkRecovery(b *testing.B) {
 	for _, count := range []int{1, 256} {
 		b.Run(fmt.Sprint(count), func(b *testing.B) {
@@ -173,13 +167,12 @@ func BenchmarkRecovery(b *testing.B) {
 	}
 }
 
-// unsynced is a disk whose syncs do nothing, which is enough for a log that is
-// read at once.
-type unsynced struct{ vfs.FS }
+// unsyncedFS is a disk whose syncs do nothing, which is enough for a log that is read at once.
+type unsyncedFS struct{ vfs.FS }
 
 type unsyncedFile struct{ vfs.File }
 
-func (u unsynced) Create(name string) (vfs.File, error) {
+func (u unsyncedFS) Create(name string) (vfs.File, error) {
 	file, err := u.FS.Create(name)
 	return unsyncedFile{file}, err
 }
@@ -188,7 +181,7 @@ func (unsyncedFile) Sync() error { return nil }
 
 // fill makes a log of a million entries.
 func fill(b *testing.B, dir string, count int) {
-	log, _, err := Open(unsynced{vfs.OS()}, filepath.ToSlash(dir), Options{})
+	log, _, err := Open(unsyncedFS{vfs.OS()}, filepath.ToSlash(dir), Options{})
 	require.NoError(b, err)
 	a := newAppender(log, count)
 	for a.runs[0].First <= 1_000_000 {
@@ -197,8 +190,7 @@ func fill(b *testing.B, dir string, count int) {
 	require.NoError(b, log.Close())
 }
 
-// watchHeap looks every millisecond how much memory is in use, until it is told
-// to end.
+// watchHeap records the peak memory use in most. It samples every millisecond until done is called.
 func watchHeap(most *uint64) (done func()) {
 	stop, ended := make(chan struct{}), make(chan struct{})
 	go func() {
@@ -222,114 +214,113 @@ func watchHeap(most *uint64) (done func()) {
 	}
 }
 
-// TestCompareWithBareLoop appends and writes in turns, so that whatever else the
-// disk does meets both. It runs only with -compare.
-func TestCompareWithBareLoop(t *testing.T) {
-	if *compare == 0 {
-		t.Skip("it measures, with -compare 60s")
-	}
+// BenchmarkAppendAgainstBareLoop alternates between the two, so that other load on the disk affects both
+// alike. Run it with -benchtime 60s.
+func BenchmarkAppendAgainstBareLoop(b *testing.B) {
 	for _, count := range batchSizes {
-		log := openReal(t, t.TempDir())
-		a := newAppender(log, count)
-		bare := newBareLoop(t, filepath.ToSlash(t.TempDir()), 64<<20)
-		bytes := noise(batchBytes(count))
-		var ours, theirs []time.Duration
-		for start := time.Now(); time.Since(start) < *compare; {
-			before := time.Now()
-			require.NoError(t, a.append())
-			middle := time.Now()
-			require.NoError(t, bare.write(t, bytes))
-			ours, theirs = append(ours, middle.Sub(before)), append(theirs, time.Since(middle))
-		}
-		require.NoError(t, log.Close())
-		bare.close(t)
-		report(t, count, ours, theirs)
+		b.Run(fmt.Sprint(count), func(b *testing.B) {
+			log := openReal(b, b.TempDir())
+			a := newAppender(log, count)
+			bare := newBareLoop(b, filepath.ToSlash(b.TempDir()), 64<<20)
+			bytes := noise(batchBytes(count))
+			var appends, writes []time.Duration
+			for b.Loop() {
+				before := time.Now()
+				require.NoError(b, a.append())
+				middle := time.Now()
+				require.NoError(b, bare.write(b, bytes))
+				appends, writes = append(appends, middle.Sub(before)), append(writes, time.Since(middle))
+			}
+			require.NoError(b, log.Close())
+			bare.close(b)
+			b.ReportMetric(0, "ns/op") // would be the sum of both
+			reportLatency(b, "append", appends)
+			reportLatency(b, "bare", writes)
+		})
 	}
 }
 
-func report(t *testing.T, count int, ours, theirs []time.Duration) {
-	total := func(all []time.Duration) (sum time.Duration) {
-		for _, d := range all {
-			sum += d
-		}
-		return sum
+// reportLatency reports the mean, the median and the 99th percentile.
+func reportLatency(b *testing.B, name string, samples []time.Duration) {
+	var total time.Duration
+	for _, d := range samples {
+		total += d
 	}
-	rate := float64(total(theirs)) / float64(total(ours))
-	slices.Sort(ours)
-	slices.Sort(theirs)
-	at := func(all []time.Duration, share float64) time.Duration { return all[int(share*float64(len(all)-1))] }
-	t.Logf("batches of %d: %d appends, p50 %v p99 %v; bare loop p50 %v p99 %v; rate %.2f, p50 %.2f, p99 %.2f of the bare loop",
-		count, len(ours), at(ours, 0.5), at(ours, 0.99), at(theirs, 0.5), at(theirs, 0.99), rate,
-		float64(at(ours, 0.5))/float64(at(theirs, 0.5)), float64(at(ours, 0.99))/float64(at(theirs, 0.99)))
+	slices.Sort(samples)
+	b.ReportMetric(float64(total)/float64(len(samples)), name+"-mean-ns")
+	for _, percent := range []int{50, 99} {
+		b.ReportMetric(float64(samples[(len(samples)-1)*percent/100]), fmt.Sprintf("%s-p%d-ns", name, percent))
+	}
 }
 
-// counted counts what is done to a disk.
-type counted struct {
+// countingFS counts the operations on a disk.
+type countingFS struct {
 	vfs.FS
 	writes, syncs, others *int
 }
 
-type countedFile struct {
+type countingFile struct {
 	vfs.File
-	counted
+	countingFS
 }
 
-func newCounted(fs vfs.FS) counted { return counted{fs, new(int), new(int), new(int)} }
+func newCountingFS(fs vfs.FS) countingFS { return countingFS{fs, new(int), new(int), new(int)} }
 
-func (c counted) Create(name string) (vfs.File, error) {
+func (c countingFS) Create(name string) (vfs.File, error) {
 	*c.others++
 	file, err := c.FS.Create(name)
-	return countedFile{file, c}, err
+	return countingFile{file, c}, err
 }
 
-func (c counted) Rename(from, to string) error { *c.others++; return c.FS.Rename(from, to) }
-func (c counted) Remove(name string) error     { *c.others++; return c.FS.Remove(name) }
-func (c counted) SyncDir(dir string) error     { *c.others++; return c.FS.SyncDir(dir) }
+func (c countingFS) Rename(from, to string) error { *c.others++; return c.FS.Rename(from, to) }
+func (c countingFS) Remove(name string) error     { *c.others++; return c.FS.Remove(name) }
+func (c countingFS) SyncDir(dir string) error     { *c.others++; return c.FS.SyncDir(dir) }
 
-func (f countedFile) WriteAt(b []byte, offset int64) (int, error) {
+func (f countingFile) WriteAt(b []byte, offset int64) (int, error) {
 	*f.writes++
 	return f.File.WriteAt(b, offset)
 }
 
-func (f countedFile) WritevAt(pieces [][]byte, offset int64) (int, error) {
+func (f countingFile) WritevAt(pieces [][]byte, offset int64) (int, error) {
 	*f.writes++
 	return f.File.WritevAt(pieces, offset)
 }
 
-func (f countedFile) Sync() error            { *f.syncs++; return f.File.Sync() }
-func (f countedFile) Allocate(n int64) error { *f.others++; return f.File.Allocate(n) }
-func (f countedFile) Truncate(n int64) error { *f.others++; return f.File.Truncate(n) }
-func (f countedFile) Size() (int64, error)   { *f.others++; return f.File.Size() }
-func (f countedFile) ReadAt(b []byte, at int64) (int, error) {
+func (f countingFile) Sync() error            { *f.syncs++; return f.File.Sync() }
+func (f countingFile) Allocate(n int64) error { *f.others++; return f.File.Allocate(n) }
+func (f countingFile) Truncate(n int64) error { *f.others++; return f.File.Truncate(n) }
+func (f countingFile) Size() (int64, error)   { *f.others++; return f.File.Size() }
+func (f countingFile) ReadAt(b []byte, at int64) (int, error) {
 	*f.others++
 	return f.File.ReadAt(b, at)
 }
 
-// TestOneWriteAndOneSync is all that an append takes, however much is in it.
+// An append takes one write and one sync, however much it holds.
 func TestOneWriteAndOneSync(t *testing.T) {
-	fs := newCounted(vfs.NewMemory())
+	fs := newCountingFS(vfs.NewMemory())
 	log, _, err := Open(fs, "log", inline(1<<20))
 	require.NoError(t, err)
 	*fs.writes, *fs.syncs, *fs.others = 0, 0, 0
 	for i := range uint64(100) {
 		first := 1 + 3*i
-		require.NoError(t, log.Append(Batch{State: []byte("state"), Commit: first - 1, Runs: []Run{newRun(i+1, first, "one", "two"), newRun(i+2, first+2, "three")}}))
+		runs := []Run{newRun(i+1, first, "one", "two"), newRun(i+2, first+2, "three")}
+		require.NoError(t, log.Append(Batch{State: []byte("state"), Commit: first - 1, Runs: runs}))
 		require.Equal(t, []int{int(i) + 1, int(i) + 1, 0}, []int{*fs.writes, *fs.syncs, *fs.others})
 	}
 	require.NoError(t, log.Close())
 }
 
-// nowhere is a disk that forgets everything, and takes no memory for it.
-type nowhere struct{ vfs.FS }
+// discardFS is a disk that discards batches, and allocates nothing for them.
+type discardFS struct{ vfs.FS }
 
-type nowhereFile struct{ vfs.File }
+type discardFile struct{ vfs.File }
 
-func (n nowhere) Create(name string) (vfs.File, error) {
+func (n discardFS) Create(name string) (vfs.File, error) {
 	file, err := n.FS.Create(name)
-	return nowhereFile{file}, err
+	return discardFile{file}, err
 }
 
-func (nowhereFile) WritevAt(pieces [][]byte, _ int64) (int, error) {
+func (discardFile) WritevAt(pieces [][]byte, _ int64) (int, error) {
 	n := 0
 	for _, p := range pieces {
 		n += len(p)
@@ -337,16 +328,16 @@ func (nowhereFile) WritevAt(pieces [][]byte, _ int64) (int, error) {
 	return n, nil
 }
 
-func (nowhereFile) Sync() error { return nil }
+func (discardFile) Sync() error { return nil }
 
-// TestAppendAllocatesNothing but what the index grows by, now and then.
+// Only the occasional growth of the index allocates.
 func TestAppendAllocatesNothing(t *testing.T) {
 	if testenv.Race {
 		t.Skip("the race detector allocates")
 	}
 	options := inline(1 << 30)
 	options.Prewrite = true
-	log, _, err := Open(nowhere{vfs.NewMemory()}, "log", options)
+	log, _, err := Open(discardFS{vfs.NewMemory()}, "log", options)
 	require.NoError(t, err)
 	a := newAppender(log, 4)
 	require.Less(t, testing.AllocsPerRun(10000, func() {

@@ -21,8 +21,7 @@ import (
 	"github.com/raft/raft/internal/vfs"
 )
 
-// TestReadLocksOnce: who closes a file that is being read waits for the reader,
-// and the reader must not wait for it again at the next stretch of that file.
+// A read locks each file once. A second read lock would deadlock with a pending close.
 func TestReadLocksOnce(t *testing.T) {
 	log, _, err := Open(vfs.NewMemory(), "log", inline(1<<20))
 	require.NoError(t, err)
@@ -37,7 +36,7 @@ func TestReadLocksOnce(t *testing.T) {
 	require.True(t, s.use.TryLock(), "it is locked more than once")
 }
 
-// TestReadIsBounded: what stands between two runs and is read along counts too.
+// The gaps between runs that a read covers count towards its limit.
 func TestReadIsBounded(t *testing.T) {
 	log, _, err := Open(vfs.NewMemory(), "log", inline(8<<20))
 	require.NoError(t, err)
@@ -50,11 +49,10 @@ func TestReadIsBounded(t *testing.T) {
 	require.Len(t, runs, 7)
 }
 
-// told is an entry that says what it is.
-func told(index, term uint64) string { return fmt.Sprintf("entry %d of term %d", index, term) }
+// entryText returns an entry that names its own position.
+func entryText(index, term uint64) string { return fmt.Sprintf("entry %d of term %d", index, term) }
 
-// TestReadBesideAppend reads from several goroutines what others append, replace,
-// compact and start anew, and goes on while the log is closed.
+// Several goroutines read while the log is appended to, truncated, compacted, restarted and closed.
 func TestReadBesideAppend(t *testing.T) {
 	log, _, err := Open(vfs.NewMemory(), "log", Options{SegmentBytes: 2 << 10})
 	require.NoError(t, err)
@@ -83,11 +81,11 @@ func TestReadBesideAppend(t *testing.T) {
 			first -= 1 + random.Uint64N(3)
 			term++
 		}
-		require.NoError(t, log.Append(Batch{Runs: []Run{newRun(term, first, told(first, term), told(first+1, term))}}))
+		require.NoError(t, log.Append(Batch{Runs: []Run{newRun(term, first, entryText(first, term), entryText(first+1, term))}}))
 		if i%170 == 0 {
 			term++
-			first += random.Uint64N(20) // in the log, or behind it
-			require.NoError(t, log.Append(Batch{Compact: Position{first, term}, Runs: []Run{newRun(term, first+1, told(first+1, term))}}))
+			first += random.Uint64N(20) // within the log, or past its end
+			require.NoError(t, log.Append(Batch{Compact: Position{first, term}, Runs: []Run{newRun(term, first+1, entryText(first+1, term))}}))
 		}
 		if i%50 == 0 {
 			require.NoError(t, log.Append(Batch{Compact: Position{first, term}}))
@@ -99,7 +97,7 @@ func TestReadBesideAppend(t *testing.T) {
 	readers.Wait()
 }
 
-// readSome reads a part of the log, which changes meanwhile.
+// readSome reads a random part of a log that is changing.
 func readSome(log *Log, random *rand.Rand) error {
 	c := log.Contents()
 	if c.Last == c.Compacted {
@@ -112,7 +110,7 @@ func readSome(log *Log, random *rand.Rand) error {
 	}
 	for _, r := range runs {
 		for i, body := range split(r.Body) {
-			if want := told(r.First+uint64(i), r.Term); body != want {
+			if want := entryText(r.First+uint64(i), r.Term); body != want {
 				return fmt.Errorf("read %q, want %q", body, want)
 			}
 		}
@@ -120,13 +118,13 @@ func readSome(log *Log, random *rand.Rand) error {
 	return err
 }
 
-// TestSpareIsMadeAhead: the file that a batch goes on in is there before.
+// The next file exists before a batch needs it.
 func TestSpareIsMadeAhead(t *testing.T) {
 	disk := vfs.NewMemory()
 	log, _, err := Open(disk, "log", Options{SegmentBytes: 1 << 10})
 	require.NoError(t, err)
 	for number := uint64(2); number < 6; number++ {
-		require.Equal(t, number > 2, log.spare == nil, "a used file may still become free")
+		require.Equal(t, number > 2, log.spare == nil, "a recycled file may still become free")
 		for log.position <= log.active().size/2 {
 			require.NoError(t, log.Append(batchOf(log.Contents().Last.Index+1, 50).batch))
 		}
@@ -154,9 +152,8 @@ func TestSpareIsMadeAhead(t *testing.T) {
 	}
 }
 
-// TestCloseWaitsForTheBackground: for the spare, which takes its time, and for
-// the removals.
-func TestCloseWaitsForTheBackground(t *testing.T) {
+// Close waits for a slow spare and for the removals.
+func TestCloseWaitsForBackgroundWork(t *testing.T) {
 	disk := vfs.NewMemory()
 	var gate vfs.Gate
 	disk.Inject(func(op vfs.Op) error {
@@ -171,7 +168,7 @@ func TestCloseWaitsForTheBackground(t *testing.T) {
 	for log.active().number < 6 || log.spare == nil {
 		require.NoError(t, log.Append(batchOf(log.index.last.Index+1, 300).batch))
 	}
-	for gate.Waiting() < 1 { // else a file that is not needed any more becomes the spare
+	for gate.Waiting() < 1 { // otherwise a recycled file becomes the spare
 		runtime.Gosched()
 	}
 	require.NoError(t, log.Append(Batch{Compact: log.Contents().Last}))
@@ -187,7 +184,7 @@ func TestCloseWaitsForTheBackground(t *testing.T) {
 	require.Len(t, segmentsOf(disk.Files()), 1)
 }
 
-// TestFailedRemoval stops the log, since the disk is not what it should be.
+// A failed removal stops the log, because the disk is faulty.
 func TestFailedRemoval(t *testing.T) {
 	checkFailedRemoval(t, vfs.OpRemove, 1)
 	checkFailedRemoval(t, vfs.OpRename, 2) // to a spare
@@ -197,13 +194,13 @@ func checkFailedRemoval(t *testing.T, kind vfs.OpKind, nth int) {
 	disk := vfs.NewMemory()
 	log, _, err := Open(disk, "log", Options{SegmentBytes: 1 << 10})
 	require.NoError(t, err)
-	for log.active().number < maxUsed+3 { // one is removed even if one of those that are kept is used at once
+	for log.active().number < maxRecycled+3 { // enough for a removal, even if a recycled file is reused at once
 		require.NoError(t, log.Append(batchOf(log.index.last.Index+1, 300).batch))
 	}
 	disk.Inject(vfs.Nth(kind, nth, vfs.ErrIO))
 	require.NoError(t, log.Append(Batch{Compact: log.Contents().Last}))
-	// Nothing is appended meanwhile: that could use all the files again, and remove none.
-	for began := time.Now(); log.usable() == nil; runtime.Gosched() {
+	// Append nothing meanwhile, because that could recycle all files and remove none.
+	for began := time.Now(); log.appendError() == nil; runtime.Gosched() {
 		require.Less(t, time.Since(began), time.Minute, "no file was removed")
 	}
 	require.ErrorIs(t, log.Append(Batch{State: []byte("vote")}), vfs.ErrIO)
@@ -240,18 +237,19 @@ func TestOpenAndCloseLeakNothing(t *testing.T) {
 	entries, err := os.ReadDir(dir)
 	require.NoError(t, err)
 	for _, entry := range entries {
-		require.True(t, entry.Name() == "LOCK" || entry.Name() == markName || strings.HasSuffix(entry.Name(), segmentSuffix), "%s is left", entry.Name())
+		require.True(t, entry.Name() == "LOCK" || entry.Name() == markerName || strings.HasSuffix(entry.Name(), segmentSuffix),
+			"%s is left", entry.Name())
 	}
-	require.Less(t, len(entries), 6) // with the lock and the mark
+	require.Less(t, len(entries), 6) // with the lock and the marker
 }
 
-// openFiles is 0 where the system does not tell.
+// openFiles returns the number of open files, or 0 on systems without /proc.
 func openFiles() int {
 	entries, _ := os.ReadDir("/proc/self/fd")
 	return len(entries)
 }
 
-// TestCloseTwice does no harm, and nothing can be done in between.
+// A closed log fails all calls, including a second Close.
 func TestCloseTwice(t *testing.T) {
 	log, _, err := Open(vfs.OS(), filepath.ToSlash(t.TempDir()), Options{SegmentBytes: 4 << 10})
 	require.NoError(t, err)
@@ -265,8 +263,8 @@ func TestCloseTwice(t *testing.T) {
 
 const directoryVariable = "WAL_TEST_DIRECTORY"
 
-// TestMain is another process if it is told a directory: it appends to the log
-// there and says so, until it is killed.
+// TestMain acts as the child process if directoryVariable is set. It then appends to that log and prints
+// each index, until it is killed.
 func TestMain(m *testing.M) {
 	dir := os.Getenv(directoryVariable)
 	if dir == "" {
@@ -282,8 +280,8 @@ func TestMain(m *testing.M) {
 	fmt.Println(err)
 }
 
-// TestD18KilledProcess: while a process has a log open, nobody else can open it.
-// Once it was killed, anybody can, and finds all that it has said.
+// A process locks its open log. After it is killed, another one can open the log and finds all
+// acknowledged entries.
 func TestD18KilledProcess(t *testing.T) {
 	dir := filepath.ToSlash(t.TempDir())
 	acked := 0

@@ -19,19 +19,18 @@ import (
 	"github.com/raft/raft/internal/vfs"
 )
 
-// specimen is a log at rest that is damaged in many ways.
-type specimen struct {
+// fixture is a log at rest, of which tests damage copies.
+type fixture struct {
 	name   string
 	disk   *vfs.Memory
-	want   *twin
-	before *twin // without the last batch, nil if that is vouched for
+	want   *model
+	before *model // without the last batch; nil if that batch is known to be durable
 	files  map[string][]byte
 	order  []string // names of the segments
 }
 
-// specimenSteps have all kinds of records. Their bytes are no numbers of
-// records, nor zeros.
-func specimenSteps() []step {
+// fixtureSteps produce all kinds of records. Their bytes contain neither record kinds nor zeros.
+func fixtureSteps() []step {
 	steps := []step{
 		{batch: Batch{State: []byte("term 1, vote ~~~~~~~~~~~~~~~~~~~"), Runs: []Run{newRun(1, 1, "one", "two", "three")}}},
 		{batch: Batch{Commit: 2, Runs: []Run{newRun(1, 4, "four"), newRun(2, 5, "five", "six")}}},
@@ -41,40 +40,41 @@ func specimenSteps() []step {
 		{batch: Batch{State: []byte("term 4")}},
 	}
 	for i := uint64(8); i < 30; i++ {
-		steps = append(steps, step{batch: Batch{Runs: []Run{newRun(4, i, fmt.Sprintf("entry %d of a few bytes, which make it fill some of the space", i))}}})
+		body := fmt.Sprintf("entry %d of a few bytes, which make it fill some of the space", i)
+		steps = append(steps, step{batch: Batch{Runs: []Run{newRun(4, i, body)}}})
 	}
 	steps = append(steps, step{batch: Batch{Compact: Position{12, 4}}})
 	return append(steps, step{batch: Batch{Runs: []Run{newRun(5, 28, "the new 28"), newRun(5, 29, "the new 29")}, Commit: 20}})
 }
 
-// newSpecimen makes a log of the first steps.
-func newSpecimen(t testing.TB, name string, steps int, closed bool, random uint64) *specimen {
-	return specimenOf(t, name, specimenSteps()[:steps], closed, random)
+// newFixture makes a log of the first steps.
+func newFixture(t testing.TB, name string, steps int, closed bool, random uint64) *fixture {
+	return fixtureOf(t, name, fixtureSteps()[:steps], closed, random)
 }
 
-// startedAnewSteps have a log start anew, twice, and compact it, with all that a
-// batch can have beside.
-func startedAnewSteps() []step {
-	steps := specimenSteps()[:4]
+// restartSteps restart a log twice and compact it, in batches that also have a state, runs and a commit
+// index.
+func restartSteps() []step {
+	steps := fixtureSteps()[:4]
 	steps = append(steps,
 		step{batch: Batch{State: []byte("term 4"), Compact: Position{6, 4}, Runs: []Run{newRun(4, 7, "seven behind a snapshot")}, Commit: 7}},
 		step{batch: Batch{Compact: Position{31, 4}}})
 	for i := uint64(32); i < 41; i++ {
-		steps = append(steps, step{batch: Batch{Runs: []Run{newRun(4, i, fmt.Sprintf("entry %d of a few bytes, which make it fill some of the space", i))}}})
+		body := fmt.Sprintf("entry %d of a few bytes, which make it fill some of the space", i)
+		steps = append(steps, step{batch: Batch{Runs: []Run{newRun(4, i, body)}}})
 	}
 	return append(steps,
 		step{batch: Batch{State: []byte("term 7"), Compact: Position{35, 4}, Runs: []Run{newRun(7, 40, "the new 40")}, Commit: 37}},
 		step{batch: Batch{Runs: []Run{newRun(7, 41, "the new 41")}}})
 }
 
-func newStartedAnew(t testing.TB, closed bool) *specimen {
-	return specimenOf(t, "started anew", startedAnewSteps(), closed, 0)
+func newRestarted(t testing.TB, closed bool) *fixture {
+	return fixtureOf(t, "restarted", restartSteps(), closed, 0)
 }
 
-// specimenOf makes a log. It is closed, or the machine crashes behind the last
-// step.
-func specimenOf(t testing.TB, name string, steps []step, closed bool, random uint64) *specimen {
-	s := &specimen{name: fmt.Sprintf("%s, closed %v", name, closed), want: &twin{}}
+// fixtureOf makes a log. After the last step it is closed, or the machine crashes.
+func fixtureOf(t testing.TB, name string, steps []step, closed bool, random uint64) *fixture {
+	s := &fixture{name: fmt.Sprintf("%s, closed %v", name, closed), want: &model{}}
 	options := inline(1 << 10)
 	salt := options.Random
 	options.Random = func() uint64 { return salt() + random }
@@ -82,7 +82,7 @@ func specimenOf(t testing.TB, name string, steps []step, closed bool, random uin
 	log, _, err := Open(disk, "log", options)
 	require.NoError(t, err)
 	for _, step := range steps {
-		log, err = take(disk, log, options, step)
+		log, err = applyStep(disk, log, options, step)
 		require.NoError(t, err)
 		s.before, s.want = s.want, s.want.after(step)
 	}
@@ -94,10 +94,9 @@ func specimenOf(t testing.TB, name string, steps []step, closed bool, random uin
 	return s
 }
 
-// newInterrupted is a log that a crash met when it went on in a second segment:
-// that was there, and the first one not sealed. It was opened after that, and got
-// some more batches.
-func newInterrupted(t *testing.T, more int, random uint64) *specimen {
+// newInterrupted returns a log that crashed during a rotation, when the second segment existed and the
+// first was not sealed. The log was then reopened, and got more batches.
+func newInterrupted(t *testing.T, more int, random uint64) *fixture {
 	options := inline(1 << 10)
 	salt := options.Random
 	options.Random = func() uint64 { return salt() + random }
@@ -114,11 +113,11 @@ func newInterrupted(t *testing.T, more int, random uint64) *specimen {
 	})
 	log, _, err := Open(disk, "log", options)
 	require.NoError(t, err)
-	steps := specimenSteps()
-	s := &specimen{name: fmt.Sprintf("interrupted rotation and %d more", more), want: &twin{}}
+	steps := fixtureSteps()
+	s := &fixture{name: fmt.Sprintf("interrupted rotation and %d more", more), want: &model{}}
 	done := 0
 	for ; err == nil; done++ {
-		if log, err = take(disk, log, options, steps[done]); err == nil {
+		if log, err = applyStep(disk, log, options, steps[done]); err == nil {
 			s.want = s.want.after(steps[done])
 		}
 	}
@@ -134,38 +133,37 @@ func newInterrupted(t *testing.T, more int, random uint64) *specimen {
 	return s
 }
 
-func (s *specimen) set(disk *vfs.Memory) {
+func (s *fixture) set(disk *vfs.Memory) {
 	s.disk = disk.CrashClone(vfs.CrashLose, 0)
 	for name := range s.disk.Files() {
 		if strings.HasSuffix(name, spareSuffix) { // nothing depends on it
-			_ = s.disk.Remove(name) // it is there
+			_ = s.disk.Remove(name) // it exists
 		}
 	}
 	s.files = s.disk.Files()
 	s.order = segmentsOf(s.files)
 }
 
-// segmentsOf returns the names of all files but the mark.
+// segmentsOf returns the names of all files except the marker.
 func segmentsOf(files map[string][]byte) []string {
 	names := slices.Sorted(maps.Keys(files))
-	return slices.DeleteFunc(names, func(name string) bool { return path.Base(name) == markName })
+	return slices.DeleteFunc(names, func(name string) bool { return path.Base(name) == markerName })
 }
 
-func specimens(t *testing.T) []*specimen {
-	return []*specimen{
-		newSpecimen(t, "one segment", 4, false, 0), newSpecimen(t, "one segment", 4, true, 0),
-		newSpecimen(t, "several segments", 30, false, 0), newSpecimen(t, "several segments", 30, true, 0),
-		newInterrupted(t, 0, 0), newInterrupted(t, 4, 0), newStartedAnew(t, false), newStartedAnew(t, true),
+func fixtures(t *testing.T) []*fixture {
+	return []*fixture{
+		newFixture(t, "one segment", 4, false, 0), newFixture(t, "one segment", 4, true, 0),
+		newFixture(t, "several segments", 30, false, 0), newFixture(t, "several segments", 30, true, 0),
+		newInterrupted(t, 0, 0), newInterrupted(t, 4, 0), newRestarted(t, false), newRestarted(t, true),
 	}
 }
 
 // last is the name of the last segment.
-func (s *specimen) last() string { return s.order[len(s.order)-1] }
+func (s *fixture) last() string { return s.order[len(s.order)-1] }
 
-// judge opens a damaged log. That is an error which says where, and no file has
-// changed, or the log is what it was. mayLose says that the last batch may be
-// missing.
-func (s *specimen) judge(t *testing.T, disk *vfs.Memory, mayLose bool, how string, args ...any) error {
+// checkOpen opens a damaged log. Either Open reports the place of the damage and changes no file, or the
+// log is as before. With mayLose the last batch may be missing.
+func (s *fixture) checkOpen(t *testing.T, disk *vfs.Memory, mayLose bool, how string, args ...any) error {
 	how = s.name + ": " + fmt.Sprintf(how, args...)
 	before := disk.Files()
 	log, contents, err := Open(disk, "log", inline(1<<10))
@@ -199,60 +197,60 @@ func checkDamage(t *testing.T, files map[string][]byte, err error, how string) {
 	}
 }
 
-// placed is a batch of a file.
-type placed struct {
+// locatedHead is the head of a batch, and its offset in a file.
+type locatedHead struct {
 	head
 	at int64
 }
 
-func (p placed) end() int64 { return p.at + p.length() }
+func (p locatedHead) end() int64 { return p.at + p.length() }
 
 // batches returns where the batches of a file are.
-func batches(file []byte) []placed {
+func batches(file []byte) []locatedHead {
 	length, err := headerLength(file)
 	if err != nil {
 		return nil
 	}
 	salt := binary.BigEndian.Uint64(file[24:])
-	var found []placed
+	var found []locatedHead
 	for at := length; at+headBytes <= int64(len(file)); {
 		h, ok := decodeHead(file[at:], salt, at)
 		if !ok {
 			break
 		}
-		found = append(found, placed{h, at})
+		found = append(found, locatedHead{h, at})
 		at += h.length()
 	}
 	return found
 }
 
-// fate is what damage at a byte may come to.
-type fate struct {
-	refused bool // it must be noticed
-	mayLose bool // it may take the last batch along
+// flipOutcome is the allowed result of damage to one byte.
+type flipOutcome struct {
+	refused bool // Open must fail
+	mayLose bool // the last batch may be lost
 }
 
-// fates of the bytes of a file. A batch is vouched for if a later one is there.
-// Nothing depends on padding, on a seal that has its successor, and on zeros.
-func (s *specimen) fates(name string) []fate {
+// flipOutcomes returns the outcome for each byte of a file. A later batch proves that a batch was durable.
+// Nothing depends on padding, on zeros, or on a seal whose successor exists.
+func (s *fixture) flipOutcomes(name string) []flipOutcome {
 	file := s.files[name]
-	fates := make([]fate, len(file))
+	outcomes := make([]flipOutcome, len(file))
 	all := batches(file)
 	for at := range headerEnd(file) {
-		fates[at].refused = true
+		outcomes[at].refused = true
 	}
 	for i, p := range all {
 		isLast := name == s.last() && i == len(all)-1
 		seal := name != s.last() && i == len(all)-1
 		content := p.at + headBytes + int64(p.recordsLength) + int64(p.bodiesLength)
 		for at := p.at; at < content; at++ {
-			fates[at] = fate{refused: !isLast && !seal, mayLose: isLast}
+			outcomes[at] = flipOutcome{refused: !isLast && !seal, mayLose: isLast}
 		}
 	}
-	return fates
+	return outcomes
 }
 
-// TestD2EveryBit flips every bit there is, one at a time.
+// TestD2EveryBit flips each bit in turn.
 func TestD2EveryBit(t *testing.T) {
 	t.Parallel()
 	stride := 1
@@ -260,15 +258,15 @@ func TestD2EveryBit(t *testing.T) {
 		stride = 23
 	}
 	flips, refused := 0, 0
-	for _, s := range specimens(t) {
+	for _, s := range fixtures(t) {
 		for _, name := range s.order {
-			fates := s.fates(name)
+			outcomes := s.flipOutcomes(name)
 			disk := s.disk.CrashClone(vfs.CrashKeep, 0)
-			for bit := 0; bit < 8*len(fates); bit += stride {
-				fate := fates[bit/8]
+			for bit := 0; bit < 8*len(outcomes); bit += stride {
+				outcome := outcomes[bit/8]
 				require.NoError(t, disk.Corrupt(name, int64(bit/8), 1<<(bit%8)))
-				err := s.judge(t, disk, fate.mayLose, "bit %d of byte %d of %s", bit%8, bit/8, name)
-				require.Equal(t, fate.refused, err != nil, "%s: bit %d of byte %d of %s: %v", s.name, bit%8, bit/8, name, err)
+				err := s.checkOpen(t, disk, outcome.mayLose, "bit %d of byte %d of %s", bit%8, bit/8, name)
+				require.Equal(t, outcome.refused, err != nil, "%s: bit %d of byte %d of %s: %v", s.name, bit%8, bit/8, name, err)
 				flips++
 				if err != nil {
 					refused++
@@ -289,44 +287,46 @@ func TestD4EveryLength(t *testing.T) {
 	if testenv.Brief() {
 		stride = 13
 	}
-	for _, s := range specimens(t) {
+	for _, s := range fixtures(t) {
 		for _, name := range s.order {
 			size := len(s.files[name])
 			for length := 0; length < size+20; length += stride {
 				disk := s.disk.CrashClone(vfs.CrashKeep, 0)
 				require.NoError(t, disk.Cut(name, int64(length)))
-				err := s.judge(t, disk, false, "%s cut at %d", name, length)
+				err := s.checkOpen(t, disk, false, "%s cut at %d", name, length)
 				require.Equal(t, length != size, err != nil, "%s: %s cut at %d of %d: %v", s.name, name, length, size, err)
 			}
 		}
 	}
 }
 
-// TestFilesMixedUp removes, exchanges and renames whole files.
+// TestFilesMixedUp removes, swaps and renames whole files.
 func TestFilesMixedUp(t *testing.T) {
-	other := newSpecimen(t, "another log", 30, false, 1)
-	all := append(specimens(t), newSpecimen(t, "nothing compacted", 28, false, 0), newSpecimen(t, "nothing compacted", 28, true, 0))
+	other := newFixture(t, "another log", 30, false, 1)
+	all := append(fixtures(t), newFixture(t, "nothing compacted", 28, false, 0), newFixture(t, "nothing compacted", 28, true, 0))
 	for _, s := range all {
-		if len(s.order) == 1 { // nothing is there to say that it is another one's, or missing
+		if len(s.order) == 1 { // no other segment could show that it is foreign or missing
 			disk := s.disk.CrashClone(vfs.CrashKeep, 0)
 			require.NoError(t, disk.Rename(s.last(), "log/"+fileName(2, segmentSuffix)))
-			require.Error(t, s.judge(t, disk, false, "as segment 2"))
+			require.Error(t, s.checkOpen(t, disk, false, "as segment 2"))
 			continue
 		}
 		end, _ := fileNumber(path.Base(s.last()), segmentSuffix)
 		for _, name := range s.order {
 			disk := s.disk.CrashClone(vfs.CrashKeep, 0)
 			require.NoError(t, disk.Remove(name))
-			require.ErrorContains(t, s.judge(t, disk, false, "without %s", name), name+" is damaged at offset 0: it is missing")
+			require.ErrorContains(t, s.checkOpen(t, disk, false, "without %s", name), name+" is damaged at offset 0: it is missing")
 
 			disk = s.disk.CrashClone(vfs.CrashKeep, 0)
 			require.NoError(t, disk.Put(name, other.files[name]))
-			require.Error(t, s.judge(t, disk, false, "with %s of another", name))
+			require.Error(t, s.checkOpen(t, disk, false, "with %s of another", name))
 
-			for _, to := range []string{fileName(end+1, segmentSuffix), fileName(end+9, segmentSuffix), strings.TrimSuffix(path.Base(name), segmentSuffix) + spareSuffix} {
+			for _, to := range []string{
+				fileName(end+1, segmentSuffix), fileName(end+9, segmentSuffix), strings.TrimSuffix(path.Base(name), segmentSuffix) + spareSuffix,
+			} {
 				disk = s.disk.CrashClone(vfs.CrashKeep, 0)
 				require.NoError(t, disk.Rename(name, "log/"+to))
-				require.Error(t, s.judge(t, disk, false, "with %s named %s", name, to))
+				require.Error(t, s.checkOpen(t, disk, false, "with %s named %s", name, to))
 			}
 			for _, to := range s.order {
 				if to == name {
@@ -334,24 +334,23 @@ func TestFilesMixedUp(t *testing.T) {
 				}
 				disk = s.disk.CrashClone(vfs.CrashKeep, 0)
 				require.NoError(t, disk.Put(to, s.files[name]))
-				require.Error(t, s.judge(t, disk, false, "with %s in place of %s", name, to))
+				require.Error(t, s.checkOpen(t, disk, false, "with %s in place of %s", name, to))
 				require.NoError(t, disk.Put(name, s.files[to]))
-				require.Error(t, s.judge(t, disk, false, "with %s and %s exchanged", name, to))
+				require.Error(t, s.checkOpen(t, disk, false, "with %s and %s exchanged", name, to))
 			}
 		}
 	}
 }
 
-// TestEmptySegmentOfAnother has nothing in it that tells it apart but its header.
-func TestEmptySegmentOfAnother(t *testing.T) {
+// Only the header shows that an empty segment belongs to another log.
+func TestEmptySegmentOfAnotherLog(t *testing.T) {
 	s, other := newInterrupted(t, 0, 0), newInterrupted(t, 0, 1)
 	disk := s.disk.CrashClone(vfs.CrashKeep, 0)
 	require.NoError(t, disk.Put(s.last(), other.files[s.last()]))
-	require.Error(t, s.judge(t, disk, false, "with the end of another"))
+	require.Error(t, s.checkOpen(t, disk, false, "with the end of another"))
 }
 
-// TestBatchesOfTwoHistories: a disk that has lost a write shows the batch that was
-// there before, from which the log went on in another way.
+// A disk that has lost a write shows an older batch, which the later batches do not continue.
 func TestBatchesOfTwoHistories(t *testing.T) {
 	name := "log/" + fileName(1, segmentSuffix)
 	files := make([][]byte, 2)
@@ -371,25 +370,25 @@ func TestBatchesOfTwoHistories(t *testing.T) {
 	checkDamage(t, disk.Files(), err, "two histories")
 }
 
-// TestNewerVersion is refused, and so is a file of something else.
+// Open refuses a newer format version, and a file that is no segment.
 func TestNewerVersion(t *testing.T) {
-	for _, s := range specimens(t) {
+	for _, s := range fixtures(t) {
 		for _, name := range s.order {
 			file := slices.Clone(s.files[name])
 			binary.BigEndian.PutUint32(file[8:], version+1)
 			disk := s.disk.CrashClone(vfs.CrashKeep, 0)
-			require.NoError(t, disk.Put(name, mend(file)))
-			err := s.judge(t, disk, false, "newer")
+			require.NoError(t, disk.Put(name, fixChecksums(file)))
+			err := s.checkOpen(t, disk, false, "newer")
 			require.ErrorContains(t, err, name)
 			require.ErrorContains(t, err, "format version 2")
 
-			require.NoError(t, disk.Put(name, []byte("something else that somebody has put here, long enough for a header, so that it could be one: ..................")))
-			require.ErrorContains(t, s.judge(t, disk, false, "no segment"), "does not begin like")
+			require.NoError(t, disk.Put(name, []byte(strings.Repeat("x", headerBytes))))
+			require.ErrorContains(t, s.checkOpen(t, disk, false, "no segment"), "does not begin like")
 		}
 	}
 }
 
-// TestLeftoverSpares are no log. The first one may be what a first start has left.
+// Spares alone are no log. Only spare 1 is tolerated, because a first start may leave it.
 func TestLeftoverSpares(t *testing.T) {
 	disk := vfs.NewMemory()
 	require.NoError(t, disk.Put("log/"+fileName(1, spareSuffix), make([]byte, 1<<10)))
@@ -409,17 +408,19 @@ func TestLeftoverSpares(t *testing.T) {
 	}
 
 	disk = vfs.NewMemory()
-	for _, name := range []string{"log/notes.txt", "log/1.wal", "log/000000000000000A.wal", "log/0000000000000000.wal", "log/0000000000000001.wal.old"} {
+	for _, name := range []string{
+		"log/notes.txt", "log/1.wal", "log/000000000000000A.wal", "log/0000000000000000.wal", "log/0000000000000001.wal.old",
+	} {
 		require.NoError(t, disk.Put(name, nil))
 	}
 	log, _, err = Open(disk, "log", inline(1<<10))
-	require.NoError(t, err, "files of others are let alone")
+	require.NoError(t, err, "unrelated files are ignored")
 	require.NoError(t, log.Close())
 	require.Len(t, segmentsOf(disk.Files()), 6)
 }
 
-// mend makes the checksums of a file right again, as far as it can be read.
-func mend(file []byte) []byte {
+// fixChecksums recomputes the checksums of a file, as far as it can be parsed.
+func fixChecksums(file []byte) []byte {
 	if len(file) < headerBytes {
 		return file
 	}
@@ -427,7 +428,7 @@ func mend(file []byte) []byte {
 	previous := binary.BigEndian.Uint32(file[88:])
 	for at := headerEnd(file); at+headBytes <= int64(len(file)) && binary.BigEndian.Uint32(file[at:]) == batchMagic; {
 		var length int64
-		previous, length = mendBatch(file, at, previous)
+		previous, length = fixBatchChecksums(file, at, previous)
 		at += length
 	}
 	return file
@@ -437,8 +438,8 @@ func headerEnd(file []byte) int64 {
 	return align(headerBytes + int64(binary.BigEndian.Uint32(file[92:])))
 }
 
-// mendBatch makes the checksums of one batch right, and returns that of its head.
-func mendBatch(file []byte, at int64, previous uint32) (sum uint32, length int64) {
+// fixBatchChecksums recomputes the checksums of one batch, and returns that of its head.
+func fixBatchChecksums(file []byte, at int64, previous uint32) (sum uint32, length int64) {
 	get := binary.BigEndian
 	b := file[at:]
 	h := head{
@@ -446,14 +447,13 @@ func mendBatch(file []byte, at int64, previous uint32) (sum uint32, length int64
 		recordsLength: get.Uint32(b[28:]), bodiesLength: get.Uint32(b[32:]),
 	}
 	if end := headBytes + int64(h.recordsLength); end <= int64(len(b)) {
-		mendRuns(b[headBytes:end], b[end:])
+		fixRunChecksums(b[headBytes:end], b[end:])
 		h.recordChecksum = crc32c.Checksum(b[headBytes:end])
 	}
 	return h.encode(b, get.Uint64(file[24:]), at), h.length()
 }
 
-// mendRuns makes the checksums of the runs right.
-func mendRuns(records, bodies []byte) {
+func fixRunChecksums(records, bodies []byte) {
 	for len(records) > 0 {
 		kind := records[0]
 		records = records[1:]
@@ -474,7 +474,7 @@ func mendRuns(records, bodies []byte) {
 }
 
 // lengths returns where the length fields of a batch are.
-func lengths(file []byte, p placed) []int64 {
+func lengths(file []byte, p locatedHead) []int64 {
 	fields := []int64{p.at + 28, p.at + 32}
 	at := p.at + headBytes
 	for end := at + int64(p.recordsLength); at < end; {
@@ -489,9 +489,9 @@ func lengths(file []byte, p placed) []int64 {
 	return fields
 }
 
-// TestD11Lengths puts other numbers where lengths are, under right checksums.
+// TestD11Lengths writes wrong lengths under valid checksums.
 func TestD11Lengths(t *testing.T) {
-	for _, s := range specimens(t) {
+	for _, s := range fixtures(t) {
 		for _, name := range s.order {
 			whole := s.files[name]
 			all := batches(whole)
@@ -505,33 +505,32 @@ func TestD11Lengths(t *testing.T) {
 						binary.BigEndian.PutUint32(file[field:], value)
 						previous := p.previous
 						for _, q := range all[i:] {
-							previous, _ = mendBatch(file, q.at, previous)
+							previous, _ = fixBatchChecksums(file, q.at, previous)
 						}
-						s.judgeLength(t, name, file, name == s.last() && i == len(all)-1, field, uint64(value))
+						s.checkWrongLength(t, name, file, name == s.last() && i == len(all)-1, field, uint64(value))
 					}
 				}
 				for _, field := range []int64{32, 36, 92} { // the size has eight bytes
 					file := slices.Clone(whole)
 					binary.BigEndian.PutUint32(file[field:], value)
 					binary.BigEndian.PutUint32(file[12:], headerChecksum(file[:min(int64(len(file)), headerEnd(file))]))
-					s.judgeLength(t, name, file, false, field, uint64(value))
+					s.checkWrongLength(t, name, file, false, field, uint64(value))
 				}
 			}
 		}
 	}
 }
 
-func (s *specimen) judgeLength(t *testing.T, name string, file []byte, mayLose bool, field int64, value uint64) {
+func (s *fixture) checkWrongLength(t *testing.T, name string, file []byte, mayLose bool, field int64, value uint64) {
 	disk := s.disk.CrashClone(vfs.CrashKeep, 0)
 	require.NoError(t, disk.Put(name, file))
 	allocated := allocatedBy(func() {
-		s.judge(t, disk, mayLose, "the length at %d of %s is %d", field, name, value)
+		s.checkOpen(t, disk, mayLose, "the length at %d of %s is %d", field, name, value)
 	})
 	require.Less(t, allocated, uint64(4<<20))
 }
 
-// allocatedBy returns how many bytes of memory a call takes, the given back ones
-// included.
+// allocatedBy returns how many bytes a call allocates, including those that are freed again.
 func allocatedBy(call func()) uint64 {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
@@ -540,8 +539,7 @@ func allocatedBy(call func()) uint64 {
 	return after.TotalAlloc - before.TotalAlloc
 }
 
-// TestD11LengthOfALargeFile has lengths that a file of the usual size has room
-// for.
+// The wrong lengths fit into a file of the usual size, and still cause no large allocation.
 func TestD11LengthOfALargeFile(t *testing.T) {
 	h := header{number: 1, salt: 5, size: 64 << 20, firstBatch: 1}
 	for _, c := range []struct {
@@ -576,24 +574,24 @@ func TestD11LengthOfALargeFile(t *testing.T) {
 	}
 }
 
-// TestHeaderThatCannotBe has right checksums and wrong numbers.
-func TestHeaderThatCannotBe(t *testing.T) {
-	s := newSpecimen(t, "several segments", 30, true, 0)
+// The headers have valid checksums and impossible numbers.
+func TestImpossibleHeader(t *testing.T) {
+	s := newFixture(t, "several segments", 30, true, 0)
 	for _, name := range s.order[:2] {
-		// Of the commit index, the compacted one, the last one, and zeros. In the
-		// second file also the term of the compacted one, and the state.
+		// Change the commit index, the compacted index, the last index and the zeros. In the second file,
+		// also change the compacted term and the state.
 		for _, at := range []int{55, 63, 79, 40, 100, 111, 119, 71, 113}[:7+2*strings.Count(name, "3.wal")] {
 			file := slices.Clone(s.files[name])
 			file[at] ^= 0x40
 			disk := s.disk.CrashClone(vfs.CrashKeep, 0)
-			require.NoError(t, disk.Put(name, mend(file)))
-			require.Error(t, s.judge(t, disk, false, "byte %d of the header of %s", at, name))
+			require.NoError(t, disk.Put(name, fixChecksums(file)))
+			require.Error(t, s.checkOpen(t, disk, false, "byte %d of the header of %s", at, name))
 		}
 	}
 }
 
-// TestContentsAreTheCallers: what Open returns may be changed.
-func TestContentsAreTheCallers(t *testing.T) {
+// The caller may modify the Contents that Open returns.
+func TestContentsAreACopy(t *testing.T) {
 	disk := vfs.NewMemory()
 	log, _, err := Open(disk, "log", inline(1<<10))
 	require.NoError(t, err)
@@ -614,8 +612,8 @@ func TestContentsAreTheCallers(t *testing.T) {
 	require.Equal(t, []TermStart{{2, 1}}, contents.Terms)
 }
 
-// TestWhatDoesNotFit is refused, changes nothing, and the log goes on.
-func TestWhatDoesNotFit(t *testing.T) {
+// A refused batch changes nothing, and the log stays usable.
+func TestBatchThatDoesNotFitIsRefused(t *testing.T) {
 	disk := vfs.NewMemory()
 	log, _, err := Open(disk, "log", inline(1<<10))
 	require.NoError(t, err)
@@ -625,27 +623,27 @@ func TestWhatDoesNotFit(t *testing.T) {
 	for name, b := range map[string]Batch{
 		"below the commit index":  {Runs: []Run{newRun(5, 5, "x")}},
 		"below the compacted one": {Runs: []Run{newRun(5, 2, "x")}},
-		"behind a gap":            {Runs: []Run{newRun(5, 9, "x")}},
+		"after a gap":             {Runs: []Run{newRun(5, 9, "x")}},
 		"of an older term":        {Runs: []Run{newRun(3, 7, "x")}},
 		"of a term going back":    {Runs: []Run{newRun(6, 8, "x"), newRun(5, 9, "x")}},
 		"with a gap in it":        {Runs: []Run{newRun(6, 8, "x"), newRun(6, 10, "x")}},
 		"without an entry":        {Runs: []Run{newRun(6, 8)}},
-		"at the end of numbers":   {Runs: []Run{newRun(6, farthest+1, "x")}},
+		"past maxNumber":          {Runs: []Run{newRun(6, maxNumber+1, "x")}},
 
-		"compacted at a committed entry of another term": {Compact: Position{4, 3}},
-		"compacted at the last committed one, as such":   {Compact: Position{5, 2}},
-		"compacted at the end of numbers":                {Compact: Position{farthest + 1, 9}},
-		"compacted with runs below":                      {Compact: Position{6, 4}, Runs: []Run{newRun(6, 6, "x")}},
-		"anew, with runs of the old log":                 {Compact: Position{7, 5}, Runs: []Run{newRun(6, 7, "x")}},
-		"anew, with runs behind the old log":             {Compact: Position{6, 5}, Runs: []Run{newRun(6, 8, "x")}},
-		"anew, with runs before it":                      {Compact: Position{9, 5}, Runs: []Run{newRun(6, 8, "x")}},
-		"anew, with runs behind a gap":                   {Compact: Position{9, 5}, Runs: []Run{newRun(6, 11, "x")}},
-		"anew, with runs of an older term":               {Compact: Position{9, 6}, Runs: []Run{newRun(5, 10, "x")}},
+		"compacted at a committed entry of another term":           {Compact: Position{4, 3}},
+		"compacted at the last committed entry, with another term": {Compact: Position{5, 2}},
+		"compacted past maxNumber":                                 {Compact: Position{maxNumber + 1, 9}},
+		"compacted with runs below":                                {Compact: Position{6, 4}, Runs: []Run{newRun(6, 6, "x")}},
+		"restart, with runs of the old log":                        {Compact: Position{7, 5}, Runs: []Run{newRun(6, 7, "x")}},
+		"restart, with runs after the old log":                     {Compact: Position{6, 5}, Runs: []Run{newRun(6, 8, "x")}},
+		"restart, with runs before it":                             {Compact: Position{9, 5}, Runs: []Run{newRun(6, 8, "x")}},
+		"restart, with runs after a gap":                           {Compact: Position{9, 5}, Runs: []Run{newRun(6, 11, "x")}},
+		"restart, with runs of an older term":                      {Compact: Position{9, 6}, Runs: []Run{newRun(5, 10, "x")}},
 	} {
 		require.ErrorContains(t, log.Append(b), "does not fit", name)
 	}
 	for _, to := range []Position{{}, {3, 2}, {2, 2}, {1, 9}} {
-		require.NoError(t, log.Append(Batch{Compact: to}), "that is forgotten already")
+		require.NoError(t, log.Append(Batch{Compact: to}), "it is already compacted")
 	}
 	require.NoError(t, log.Append(Batch{}))
 	require.NoError(t, log.Append(Batch{Commit: 4}))
@@ -655,7 +653,7 @@ func TestWhatDoesNotFit(t *testing.T) {
 	require.NoError(t, log.Close())
 }
 
-// TestTooLarge refuses what could not be read back, and goes on.
+// Append refuses a batch that could not be read back, and the log stays usable.
 func TestTooLarge(t *testing.T) {
 	log, _, err := Open(vfs.NewMemory(), "log", inline(1<<20))
 	require.NoError(t, err)

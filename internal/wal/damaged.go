@@ -7,9 +7,9 @@ import (
 	"github.com/raft/raft/internal/vfs"
 )
 
-// Reading a log that Open refuses. Nothing here changes a file, and the caller has locked the directory.
+// This file reads logs that Open refuses. It changes no file. The caller must lock the directory.
 
-// segmentNumbers returns those of the segments in a directory, in order.
+// segmentNumbers returns the numbers of the segments in a directory, in order.
 func segmentNumbers(fs vfs.FS, dir string) (numbers []uint64) {
 	names, _ := fs.List(dir) // Open has reported the error
 	for _, name := range names {
@@ -20,10 +20,10 @@ func segmentNumbers(fs vfs.FS, dir string) (numbers []uint64) {
 	return numbers
 }
 
-// replayPart reads segments up to the first damage or gap. It returns a log with what came before,
-// also with an error. The caller abandons that log.
+// replayPart reads segments up to the first damage or gap. It returns a log of what came before, even with
+// an error. The caller must abandon that log.
 func replayPart(fs vfs.FS, dir string, numbers []uint64) (l *Log, err error) {
-	l = &Log{fs: fs, dir: dir, lock: io.NopCloser(nil), failed: errReadOnly, releasing: make(chan struct{})}
+	l = &Log{fs: fs, dir: dir, lock: io.NopCloser(nil), failed: errReadOnly, closing: make(chan struct{})}
 	r, all := &recovery{log: l}, segmentNumbers(fs, dir)
 	for _, number := range numbers {
 		isLast := !slices.Contains(all, number+1)
@@ -34,7 +34,7 @@ func replayPart(fs vfs.FS, dir string, numbers []uint64) (l *Log, err error) {
 	return l, nil
 }
 
-// Salvage returns the last state that can be read of a damaged log, or nil. It may be an old one.
+// Salvage returns the last readable state of a damaged log, or nil. That state may be outdated.
 func Salvage(fs vfs.FS, dir string) []byte {
 	for _, number := range slices.Backward(segmentNumbers(fs, dir)) {
 		l, _ := replayPart(fs, dir, []uint64{number})
@@ -46,11 +46,11 @@ func Salvage(fs vfs.FS, dir string) []byte {
 	return nil
 }
 
-// Damage returns the first damage in each segment, some of it twice.
+// Damage returns the first damage in each segment. It may report the same damage twice.
 func Damage(fs vfs.FS, dir string) (found []error) {
 	numbers := segmentNumbers(fs, dir)
 	for i := range numbers {
-		l, err := replayPart(fs, dir, numbers[i:min(i+2, len(numbers))]) // only the next one tells where a segment ends
+		l, err := replayPart(fs, dir, numbers[i:min(i+2, len(numbers))]) // only the next segment shows where this one ends
 		_ = l.Abandon()                                                  // it was only read
 		if err != nil {
 			found = append(found, err)
@@ -59,8 +59,8 @@ func Damage(fs vfs.FS, dir string) (found []error) {
 	return found
 }
 
-// UpToDamage returns the log as it was before its first damaged batch, to be read and abandoned.
-// Entries before its first segment count as compacted.
+// UpToDamage returns the log as it was before its first damaged batch. The caller may only read it, and
+// must abandon it. Entries before its first segment count as compacted.
 func UpToDamage(fs vfs.FS, dir string) *Log {
 	l, _ := replayPart(fs, dir, segmentNumbers(fs, dir))
 	x := &l.index

@@ -17,7 +17,7 @@ func longLog(t *testing.T) (disk *vfs.Memory, names []string) {
 	log, _, err := Open(disk, "log", inline(1<<10))
 	require.NoError(t, err)
 	for i := uint64(1); i <= 40; i++ {
-		require.NoError(t, log.Append(Batch{Runs: []Run{run(1+i/7, i, fmt.Sprintf("%60d.", i))}}))
+		require.NoError(t, log.Append(Batch{Runs: []Run{rawRun(1+i/7, i, fmt.Sprintf("%60d.", i))}}))
 	}
 	require.NoError(t, log.Append(Batch{Compact: Position{10, 2}}))
 	for _, s := range log.index.segments {

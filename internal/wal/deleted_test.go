@@ -18,7 +18,7 @@ func TestNothingIsAppendedAfterTheSegmentIsDeleted(t *testing.T) {
 		require.NoError(t, log.CheckName())
 		require.NoError(t, disk.Remove(log.active().name))
 		require.ErrorAs(t, log.CheckName(), new(*CorruptError))
-		require.ErrorAs(t, log.Append(Batch{Runs: []Run{run(1, 1, strings.Repeat("x", size))}}), new(*CorruptError))
+		require.ErrorAs(t, log.Append(Batch{Runs: []Run{rawRun(1, 1, strings.Repeat("x", size))}}), new(*CorruptError))
 		require.Zero(t, log.Contents().Last)
 		require.Error(t, log.Close())
 	}
@@ -30,7 +30,7 @@ func TestNothingIsAppendedAfterTheSegmentIsEmptied(t *testing.T) {
 		options.Prewrite = true
 		log, _, err := Open(disk, "log", options)
 		require.NoError(t, err)
-		next := func(i uint64) Batch { return Batch{Runs: []Run{run(1, i+1, strings.Repeat("x", 10<<10))}} }
+		next := func(i uint64) Batch { return Batch{Runs: []Run{rawRun(1, i+1, strings.Repeat("x", 10<<10))}} }
 		for i := range filled {
 			require.NoError(t, log.Append(next(i)))
 		}
@@ -40,14 +40,14 @@ func TestNothingIsAppendedAfterTheSegmentIsEmptied(t *testing.T) {
 	}
 }
 
-// Spares and compacted segments hold nothing that counts.
-func TestNeedlessFilesMayBeDeletedOrReplaced(t *testing.T) {
+// Spares and compacted segments hold no needed data.
+func TestObsoleteFilesMayBeDeletedOrReplaced(t *testing.T) {
 	for _, replace := range []bool{false, true} {
 		disk := vfs.NewMemory()
 		log, _, err := Open(disk, "log", Options{SegmentBytes: 1 << 10})
 		require.NoError(t, err)
 		for i := uint64(1); i <= 40; i++ {
-			require.NoError(t, log.Append(Batch{Runs: []Run{run(1, i, strings.Repeat("x", 300))}}))
+			require.NoError(t, log.Append(Batch{Runs: []Run{rawRun(1, i, strings.Repeat("x", 300))}}))
 			log.background.Wait()
 			for name, content := range disk.Files() {
 				if strings.HasSuffix(name, spareSuffix) || i > 20 && strings.HasSuffix(name, segmentSuffix) && name != log.active().name {

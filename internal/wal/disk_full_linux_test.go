@@ -11,8 +11,8 @@ import (
 	"github.com/raft/raft/internal/vfs"
 )
 
-// smallDiskVariable names the directory where a copy of this test finds a small file system of its
-// own, in name spaces of its own.
+// smallDiskVariable names the directory where the child process mounts a small file system, in its own
+// namespaces.
 const smallDiskVariable = "RAFT_TEST_SMALL_DISK"
 
 func TestD10OnARealFileSystem(t *testing.T) {
@@ -32,13 +32,13 @@ func TestD10OnARealFileSystem(t *testing.T) {
 	}
 	output, err := child.CombinedOutput()
 	if len(output) == 0 && os.Getuid() != 0 {
-		t.Skipf("this system gives nobody but root a file system of their own: %v", err)
+		t.Skipf("only root may mount a file system here: %v", err)
 	}
 	require.NoError(t, err, "%s", output)
 	require.Contains(t, string(output), "--- PASS: TestD10OnARealFileSystem")
 }
 
-// fillDisk appends until the disk is full, makes room, and reads what is there.
+// fillDisk appends until the disk is full, frees space, and reads the log back.
 func fillDisk(t *testing.T, dir string, makeRoom func()) {
 	options := Options{SegmentBytes: 256 << 10}
 	log, _, err := Open(vfs.OS(), dir, options)

@@ -11,8 +11,7 @@ import (
 	"github.com/raft/raft/internal/vfs"
 )
 
-// All numbers on disk are big endian. What follows is the format of version 1
-// and must not change: see the package comment for the pictures.
+// The format of version 1, which must not change. The package comment has diagrams.
 const (
 	segmentMagic = "raft.wal"
 	version      = 1
@@ -26,7 +25,7 @@ const (
 	headBytes = 40
 )
 
-// The records of a batch, in the order in which they may stand.
+// The kinds of records, in their order within a batch.
 const (
 	recordState    = 1 // u32 length, bytes
 	recordTruncate = 2 // u64 last
@@ -38,19 +37,18 @@ const (
 
 const runRecordBytes = 1 + 8 + 8 + 4 + 4 + 4
 
-// maxStateBytes bounds the state, which stands in every header.
+// maxStateBytes bounds the state, which every header repeats.
 const maxStateBytes = 1 << 20
 
 // maxRecordsBytes bounds the records of a batch, which recovery holds in memory:
 // the largest state, and a hundred thousand runs.
 const maxRecordsBytes = 4 << 20
 
-// maxSegmentBytes is how long a file may be: positions in it have 32 bits.
+// maxSegmentBytes bounds a file, because offsets in it have 32 bits.
 const maxSegmentBytes int64 = math.MaxUint32
 
-// farthest bounds numbers and indexes, so that adding to one cannot overflow.
-// Counting never reaches it.
-const farthest = 1 << 62
+// maxNumber bounds numbers and indexes, so that additions cannot overflow. Counting never reaches it.
+const maxNumber = 1 << 62
 
 // sealBytes is what every segment keeps free at its end for its seal.
 var sealBytes = align(headBytes + 1)
@@ -58,31 +56,30 @@ var sealBytes = align(headBytes + 1)
 // align rounds up to where a batch may start.
 func align(n int64) int64 { return (n + 7) &^ 7 }
 
-// header is the beginning of a segment: what must not be lost with the segments
-// before it.
+// header is the beginning of a segment. It holds what must outlive the earlier segments.
 type header struct {
 	number     uint64 // of the segment, as in the name of its file
-	salt       uint64 // makes the checksums of its batches its own
+	salt       uint64 // seeds the checksums of its batches
 	size       int64  // of the file
 	firstBatch uint64 // the number of its first batch: all before are durable
 	previous   uint32 // the checksum of the batch before that
-	base       snapshot
+	base       summary
 }
 
-// snapshot is everything that a log says beside its entries.
-type snapshot struct {
+// summary is everything that a log records except its entries.
+type summary struct {
 	state     []byte // nil: none yet
 	commit    uint64
 	compacted Position
 	last      Position
 }
 
-func (s snapshot) equal(other snapshot) bool {
+func (s summary) equal(other summary) bool {
 	return bytes.Equal(s.state, other.state) && (s.state == nil) == (other.state == nil) &&
 		s.commit == other.commit && s.compacted == other.compacted && s.last == other.last
 }
 
-// length is where the first batch stands.
+// length returns the offset of the first batch.
 func (h header) length() int64 { return align(headerBytes + int64(len(h.base.state))) }
 
 func (h header) encode() []byte {
@@ -110,12 +107,12 @@ func (h header) encode() []byte {
 	return b
 }
 
-// headerChecksum is of everything but itself.
+// headerChecksum covers all bytes of a header except the checksum field.
 func headerChecksum(b []byte) uint32 {
 	return crc32c.Extend(crc32c.Checksum(b[:12]), b[16:])
 }
 
-// headerLength reads how long a header is, from its first headerBytes.
+// headerLength returns the length of a header, given its first headerBytes.
 func headerLength(b []byte) (int64, error) {
 	if string(b[:8]) != segmentMagic {
 		return 0, errors.New("it does not begin like a segment of a log")
@@ -142,7 +139,7 @@ func decodeHeader(b []byte) (header, error) {
 	h := header{
 		number: get.Uint64(b[16:]), salt: get.Uint64(b[24:]), size: int64(get.Uint64(b[32:])),
 		firstBatch: get.Uint64(b[40:]), previous: get.Uint32(b[88:]),
-		base: snapshot{
+		base: summary{
 			commit:    get.Uint64(b[48:]),
 			compacted: Position{get.Uint64(b[56:]), get.Uint64(b[64:])},
 			last:      Position{get.Uint64(b[72:]), get.Uint64(b[80:])},
@@ -154,11 +151,12 @@ func decodeHeader(b []byte) (header, error) {
 	if !bytes.Equal(h.encode(), b) {
 		return header{}, errors.New("its header has bytes that mean nothing")
 	}
-	if h.number > farthest || h.firstBatch == 0 || h.firstBatch > farthest || h.base.last.Index > farthest {
+	if h.number > maxNumber || h.firstBatch == 0 || h.firstBatch > maxNumber || h.base.last.Index > maxNumber {
 		return header{}, errors.New("its header has numbers that there cannot be")
 	}
 	if base := h.base; base.compacted.Index > base.commit || base.commit > base.last.Index {
-		return header{}, fmt.Errorf("its header has a log that is compacted up to %d, committed up to %d and ends at %d", base.compacted.Index, base.commit, base.last.Index)
+		return header{}, fmt.Errorf("its header has a log that is compacted up to %d, committed up to %d and ends at %d",
+			base.compacted.Index, base.commit, base.last.Index)
 	}
 	return h, nil
 }
@@ -179,8 +177,8 @@ func (h head) length() int64 { return align(h.unpadded()) }
 
 func (h head) unpadded() int64 { return headBytes + int64(h.recordsLength) + int64(h.bodiesLength) }
 
-// encode writes the head to the front of b, for a batch that stands at offset in
-// a segment of that salt, and returns its checksum.
+// encode writes the head to the front of b and returns its checksum. offset is that of the batch in its
+// segment.
 func (h head) encode(b []byte, salt uint64, offset int64) uint32 {
 	put := binary.BigEndian
 	put.PutUint32(b, batchMagic)
@@ -195,9 +193,8 @@ func (h head) encode(b []byte, salt uint64, offset int64) uint32 {
 	return sum
 }
 
-// headChecksum depends on where the batch stands, so that bytes which came from
-// elsewhere never look like a batch. The salt and the offset go first; the
-// package crc32 would have them on the heap.
+// headChecksum depends on the position of the batch, so that bytes from elsewhere never look like a batch.
+// It sums the salt and the offset by hand, because package crc32 would move them to the heap.
 func headChecksum(b []byte, salt uint64, offset int64) uint32 {
 	var seed [16]byte
 	binary.BigEndian.PutUint64(seed[:], salt)
@@ -209,7 +206,7 @@ func headChecksum(b []byte, salt uint64, offset int64) uint32 {
 	return crc32c.Extend(^crc, b[8:headBytes])
 }
 
-// decodeHead reads the head at an offset; false if there is none.
+// decodeHead reads the head at an offset. It returns false if there is no valid head.
 func decodeHead(b []byte, salt uint64, offset int64) (head, bool) {
 	get := binary.BigEndian
 	if len(b) < headBytes || get.Uint32(b) != batchMagic || get.Uint32(b[4:]) != headChecksum(b, salt, offset) {
@@ -225,13 +222,13 @@ func decodeHead(b []byte, salt uint64, offset int64) (head, bool) {
 	}, true
 }
 
-// records is what a batch says, without the bodies of its runs.
+// records is the content of a batch, without the bodies of its runs.
 type records struct {
-	state    []byte // nil: as before
+	state    []byte // nil: unchanged
 	truncate bool
 	last     uint64 // after the truncation
 	runs     []runRecord
-	commit   uint64 // 0: as before
+	commit   uint64 // 0: unchanged
 	compact  Position
 	seal     bool
 }
@@ -245,7 +242,7 @@ type runRecord struct {
 
 func (r runRecord) last() uint64 { return r.first + uint64(r.count) - 1 }
 
-// empty reports whether the batch says nothing.
+// empty reports whether the batch changes nothing.
 func (r *records) empty() bool {
 	return r.state == nil && !r.truncate && len(r.runs) == 0 && r.commit == 0 && r.compact == Position{}
 }
@@ -316,7 +313,7 @@ func (r *records) decode(b []byte) error {
 	return nil
 }
 
-// recordBytes is the size of a record behind its kind; -1 for no record.
+// recordBytes returns the size of a record without its kind byte, or -1 if b holds no record.
 func recordBytes(kind byte, b []byte) int {
 	switch kind {
 	case recordState:

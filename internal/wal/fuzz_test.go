@@ -11,45 +11,45 @@ import (
 	"github.com/raft/raft/internal/vfs"
 )
 
-// How FuzzOpen makes the bytes more likely to be a log.
+// The repairs that make the input of FuzzOpen more likely to be a log.
 const (
-	mended    = 1 << iota // the checksums are right
-	placedAs              // the numbers and sizes of the files are right
-	continued             // the second one goes on where the first one ends
+	validChecksums = 1 << iota // the checksums are valid
+	validPlacement             // the numbers and sizes of the files are right
+	validSequence              // the second file continues the first
 )
 
-// dress changes the files so that more than checksums is looked at.
-func dress(files [][]byte, how byte) {
+// repairInput changes the files so that they get past the first checks of Open.
+func repairInput(files [][]byte, how byte) {
 	first, previous := uint64(1), uint32(0)
 	for i, b := range files {
 		if len(b) < headerBytes {
 			return
 		}
-		if how&placedAs != 0 {
+		if how&validPlacement != 0 {
 			binary.BigEndian.PutUint64(b[16:], uint64(i+1))
 			binary.BigEndian.PutUint64(b[32:], uint64(len(b)))
 		}
-		if how&continued != 0 {
+		if how&validSequence != 0 {
 			binary.BigEndian.PutUint64(b[40:], first)
 			binary.BigEndian.PutUint32(b[88:], previous)
 		}
-		if how&mended == 0 {
+		if how&validChecksums == 0 {
 			continue
 		}
-		mend(b)
+		fixChecksums(b)
 		for _, p := range batches(b) {
 			first, previous = p.number+1, p.checksum
 		}
 	}
 }
 
-// FuzzOpen opens any bytes as one or two segments. That is an error, and then
-// nothing has changed, or a log which can be read and goes on.
+// FuzzOpen opens arbitrary bytes as one or two segments. Either Open fails and changes nothing, or the log
+// is usable.
 func FuzzOpen(f *testing.F) {
 	for _, closed := range []bool{false, true} {
-		seeds := []*specimen{newStartedAnew(f, closed)}
+		seeds := []*fixture{newRestarted(f, closed)}
 		for _, steps := range []int{0, 3, 7, 12, 30} {
-			seeds = append(seeds, newSpecimen(f, "seed", steps, closed, 0))
+			seeds = append(seeds, newFixture(f, "seed", steps, closed, 0))
 		}
 		for _, s := range seeds {
 			for i := range s.order[:min(3, len(s.order))] {
@@ -57,7 +57,7 @@ func FuzzOpen(f *testing.F) {
 				if i+1 < len(s.order) {
 					second = s.files[s.order[i+1]]
 				}
-				for _, how := range []byte{0, mended, mended | placedAs, mended | placedAs | continued} {
+				for _, how := range []byte{0, validChecksums, validChecksums | validPlacement, validChecksums | validPlacement | validSequence} {
 					f.Add(s.files[s.order[i]], second, how)
 				}
 			}
@@ -68,7 +68,7 @@ func FuzzOpen(f *testing.F) {
 		if len(two) > 0 {
 			files = append(files, slices.Clone(two))
 		}
-		dress(files, how)
+		repairInput(files, how)
 		disk := vfs.NewMemory()
 		for i, file := range files {
 			require.NoError(t, disk.Put("log/"+fileName(uint64(i+1), segmentSuffix), file))
@@ -82,13 +82,13 @@ func FuzzOpen(f *testing.F) {
 			require.Equal(t, before, disk.Files())
 			return
 		}
-		goOn(t, disk, log, contents)
+		exerciseLog(t, disk, log, contents)
 	})
 }
 
-// goOn reads a log whose entries may be any bytes, appends to it, opens it again,
-// has it start anew and opens it once more.
-func goOn(t *testing.T, disk *vfs.Memory, log *Log, contents Contents) {
+// exerciseLog reads a log with arbitrary entries. It then appends, reopens, restarts the log at a later
+// term, and reopens again.
+func exerciseLog(t *testing.T, disk *vfs.Memory, log *Log, contents Contents) {
 	readThrough(t, log, contents)
 	last := contents.Last
 	require.NoError(t, log.Append(Batch{State: []byte("fuzz"), Runs: []Run{newRun(last.Term, last.Index+1, "more")}}))
@@ -120,12 +120,11 @@ func readThrough(t *testing.T, log *Log, c Contents) {
 	}
 }
 
-// FuzzRecords reads any bytes as records. What it takes it would write in the
-// same way.
+// FuzzRecords decodes arbitrary bytes as records. Whatever it accepts encodes to the same bytes.
 func FuzzRecords(f *testing.F) {
-	all := everything()
+	all := allRecords()
 	f.Add(all.appendTo(nil))
-	for _, s := range append(specimenSteps(), startedAnewSteps()...) {
+	for _, s := range append(fixtureSteps(), restartSteps()...) {
 		r := records{state: s.batch.State, commit: s.batch.Commit, compact: s.batch.Compact}
 		for _, run := range s.batch.Runs {
 			r.runs = append(r.runs, runRecord{run.Term, run.First, uint32(run.Count), uint32(len(run.Body)), crc32c.Checksum(run.Body)})

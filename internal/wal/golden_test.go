@@ -16,8 +16,7 @@ import (
 	"github.com/raft/raft/internal/vfs"
 )
 
-// rewrite makes tests that compare with files under testdata write these
-// instead.
+// rewrite makes the golden tests write their files under testdata.
 var rewrite = flag.Bool("rewrite", false, "write the files under testdata anew")
 
 const goldenFormat = "testdata/golden/format.txt"
@@ -33,9 +32,8 @@ func checkGolden(t *testing.T, name string, lines []string) {
 	require.Equal(t, strings.Split(strings.TrimSuffix(string(text), "\n"), "\n"), lines)
 }
 
-// everything is a batch with every kind of record. No log has such a one: a seal
-// stands alone.
-func everything() records {
+// allRecords returns every kind of record. No real batch has them all, because a seal is always alone.
+func allRecords() records {
 	return records{
 		state: []byte("state"), truncate: true, last: 0x0102030405060708,
 		runs:   []runRecord{{0x11, 0x12, 0x13, 0x14, 0x15}, {0x21, 0x22, 0x23, 0x24, 0x25}},
@@ -43,17 +41,20 @@ func everything() records {
 	}
 }
 
-// TestGoldenFormat: what stands in a file never changes within a version.
+// The bytes of a file never change within a format version.
 func TestGoldenFormat(t *testing.T) {
-	base := snapshot{state: []byte("a state"), commit: 0x51, compacted: Position{0x49, 0x48}, last: Position{0x52, 0x50}}
+	base := summary{state: []byte("a state"), commit: 0x51, compacted: Position{0x49, 0x48}, last: Position{0x52, 0x50}}
 	h := header{number: 0x61, salt: 0x0102030405060708, size: 0x7000, firstBatch: 0x62, previous: 0x63, base: base}
 	empty := h
 	empty.base.state = []byte{}
 	none := h
 	none.base.state = nil
-	r := everything()
+	r := allRecords()
 	b := r.appendTo(make([]byte, headBytes))
-	head{number: 0x71, syncedThrough: 0x70, previous: 0x72, recordsLength: uint32(len(b) - headBytes), bodiesLength: 0x38, recordChecksum: crc32c.Checksum(b[headBytes:])}.encode(b, h.salt, 0x78)
+	head{
+		number: 0x71, syncedThrough: 0x70, previous: 0x72,
+		recordsLength: uint32(len(b) - headBytes), bodiesLength: 0x38, recordChecksum: crc32c.Checksum(b[headBytes:]),
+	}.encode(b, h.salt, 0x78)
 	checkGolden(t, goldenFormat, []string{
 		fmt.Sprintf("header: %x", h.encode()),
 		fmt.Sprintf("header with an empty state: %x", empty.encode()),
@@ -77,20 +78,18 @@ func TestGoldenFormat(t *testing.T) {
 		offset int64
 	}{{h.salt + 1, 0x78}, {h.salt, 0x80}} {
 		_, ok = decodeHead(b, wrong.salt, wrong.offset)
-		require.False(t, ok, "a batch is one only where it was written")
+		require.False(t, ok, "a batch is valid only where it was written")
 	}
 }
 
-// TestGoldenLogs reads logs that were written when version 1 was new, and writes
-// the same.
+// TestGoldenLogs reads stored logs of version 1, and checks that the same steps write the same bytes.
 func TestGoldenLogs(t *testing.T) {
-	checkGoldenLog(t, "testdata/golden/log", newSpecimen(t, "golden", 30, true, 0))
-	checkGoldenLog(t, "testdata/golden/anew", newStartedAnew(t, true))
+	checkGoldenLog(t, "testdata/golden/log", newFixture(t, "golden", 30, true, 0))
+	checkGoldenLog(t, "testdata/golden/anew", newRestarted(t, true))
 }
 
-// checkGoldenLog compares a log with the files in a directory, and what these say
-// with the text beside it.
-func checkGoldenLog(t *testing.T, dir string, s *specimen) {
+// checkGoldenLog compares a log with the files in dir, and their contents with dir.txt.
+func checkGoldenLog(t *testing.T, dir string, s *fixture) {
 	if *rewrite {
 		require.NoError(t, os.RemoveAll(dir))
 		require.NoError(t, os.MkdirAll(dir, 0o755))

@@ -10,16 +10,16 @@ import (
 	"github.com/raft/raft/internal/vfs"
 )
 
-// Position is an entry of the log: its index and its term.
+// Position identifies an entry of the log.
 type Position struct{ Index, Term uint64 }
 
-// TermStart says that the entries from First on are of Term, up to the next one.
+// TermStart says that the entries from First up to the next TermStart belong to Term.
 type TermStart struct{ First, Term uint64 }
 
-// index is what the log says, and where it says it.
+// index describes the log in memory, and locates its entries in the segments.
 type index struct {
-	snapshot
-	terms    []TermStart // of the entries behind the compacted one
+	summary
+	terms    []TermStart // of the entries after the compacted one
 	segments []*segment  // oldest first
 }
 
@@ -36,8 +36,7 @@ type segment struct {
 	// The appending goroutine owns it.
 	written int64
 
-	// spans are the runs of entries that this segment holds, without those that
-	// later ones have replaced, in order.
+	// spans are the runs in this segment that were not replaced, in order.
 	spans []span
 
 	// use is held for reading while the file is read, and for writing while it is
@@ -48,7 +47,7 @@ type segment struct {
 // span is a run of entries in a segment.
 type span struct {
 	first    uint64
-	count    uint32 // of entries that are still in force
+	count    uint32 // of entries that were not replaced
 	total    uint32 // of entries in the body
 	offset   uint32 // of the body
 	length   uint32 // of the body
@@ -57,8 +56,8 @@ type span struct {
 
 func (s span) last() uint64 { return s.first + uint64(s.count) - 1 }
 
-// termAt returns the term of an entry, and whether the index knows it: it knows
-// those from the compacted one to the last.
+// termAt returns the term of an entry. It reports false unless i is between the compacted entry and the
+// last one, inclusive.
 func (x *index) termAt(i uint64) (uint64, bool) {
 	switch {
 	case i == x.last.Index:
@@ -75,14 +74,14 @@ func (x *index) termAt(i uint64) (uint64, bool) {
 	return x.terms[after-1].Term, true
 }
 
-// place completes the records of a batch for the current log: where to compact,
-// where to truncate, and how far to commit.
-func (x *index) place(r *records, compact Position, commit uint64) {
+// completeRecords fills in the compaction, truncation and commit index that a batch needs for the current
+// log.
+func (x *index) completeRecords(r *records, compact Position, commit uint64) {
 	end := x.last.Index
 	if compact.Index > x.compacted.Index {
 		r.compact = compact
 		if term, known := x.termAt(compact.Index); !known || term != compact.Term {
-			r.truncate, r.last = known, x.commit // so that it ends before what is compacted
+			r.truncate, r.last = known, x.commit // so that the log ends before the compaction point
 			end = compact.Index
 		}
 	}
@@ -97,7 +96,7 @@ func (x *index) place(r *records, compact Position, commit uint64) {
 	}
 }
 
-// check reports what is wrong with a batch that is to follow.
+// check returns an error if a batch does not fit the log.
 func (x *index) check(r *records) error {
 	last := x.last
 	if r.truncate {
@@ -116,8 +115,9 @@ func (x *index) check(r *records) error {
 		}
 	}
 	for _, run := range r.runs {
-		if run.count == 0 || run.first != last.Index+1 || run.term < last.Term || run.first > farthest {
-			return fmt.Errorf("it has %d entries of term %d at index %d behind entry %d of term %d", run.count, run.term, run.first, last.Index, last.Term)
+		if run.count == 0 || run.first != last.Index+1 || run.term < last.Term || run.first > maxNumber {
+			return fmt.Errorf("it has %d entries of term %d at index %d behind entry %d of term %d",
+				run.count, run.term, run.first, last.Index, last.Term)
 		}
 		last = Position{run.last(), run.term}
 	}
@@ -129,7 +129,7 @@ func (x *index) check(r *records) error {
 
 // checkCompaction checks a compaction against the log as truncated after last.
 func (x *index) checkCompaction(to Position, last uint64) error {
-	if to.Index <= x.compacted.Index || to.Index > farthest {
+	if to.Index <= x.compacted.Index || to.Index > maxNumber {
 		return fmt.Errorf("it compacts up to entry %d a log that is compacted up to %d", to.Index, x.compacted.Index)
 	}
 	if term, known := x.termAt(to.Index); known && to.Index <= last && term != to.Term {
@@ -161,7 +161,7 @@ func (x *index) apply(r *records, s *segment, offset int64) {
 	x.commit = max(x.commit, r.commit)
 }
 
-// truncate forgets the entries behind last.
+// truncate discards the entries after last.
 func (x *index) truncate(last uint64) {
 	term, _ := x.termAt(last)
 	x.last = Position{last, term}
@@ -182,8 +182,7 @@ func (x *index) truncate(last uint64) {
 	}
 }
 
-// compact forgets the entries up to a position. If the log ends before it, it
-// starts anew behind it.
+// compact discards the entries up to a position. If the log ends earlier, it restarts after that position.
 func (x *index) compact(to Position) {
 	x.compacted = to
 	x.commit = max(x.commit, to.Index)
@@ -201,9 +200,9 @@ func (x *index) compact(to Position) {
 	}
 }
 
-// obsolete removes the segments that are not needed from the index, and returns
-// them. The header of a later segment repeats everything but their entries.
-func (x *index) obsolete() []*segment {
+// popObsolete removes the fully compacted segments from the index, and returns them. The header of a later
+// segment repeats everything but their entries.
+func (x *index) popObsolete() []*segment {
 	n := 0
 	for n < len(x.segments)-1 && x.segments[n].end <= x.compacted.Index {
 		n++
@@ -213,9 +212,8 @@ func (x *index) obsolete() []*segment {
 	return out
 }
 
-// missing returns the first entry that the log should have but lacks, or 0 if it is
-// complete.
-func (x *index) missing() uint64 {
+// firstMissing returns the first entry that the log should have but lacks, or 0 if it is complete.
+func (x *index) firstMissing() uint64 {
 	next := x.compacted.Index + 1
 	for _, s := range x.segments {
 		for _, span := range s.spans {
@@ -231,7 +229,7 @@ func (x *index) missing() uint64 {
 	return 0
 }
 
-// find returns the number of the segment and of the span that hold an entry.
+// find returns the slice indexes of the segment and of the span that hold an entry.
 func (x *index) find(i uint64) (int, int) {
 	n := sort.Search(len(x.segments), func(n int) bool { return x.segments[n].end >= i })
 	spans := x.segments[n].spans

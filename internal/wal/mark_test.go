@@ -11,10 +11,9 @@ import (
 	"github.com/raft/raft/internal/vfs"
 )
 
-// TestLostLogIsRefused: of each log all segments are gone, removed or under other
-// names. It does not begin anew, and nothing is changed.
+// If all segments are removed or renamed, Open neither starts an empty log nor changes a file.
 func TestLostLogIsRefused(t *testing.T) {
-	for _, s := range specimens(t) {
+	for _, s := range fixtures(t) {
 		for _, renamed := range []bool{false, true} {
 			disk := s.disk.CrashClone(vfs.CrashKeep, 0)
 			for _, name := range s.order {
@@ -26,8 +25,8 @@ func TestLostLogIsRefused(t *testing.T) {
 			}
 			for range 2 {
 				var corrupt *CorruptError
-				require.ErrorAs(t, s.judge(t, disk, false, "without segments"), &corrupt)
-				require.Equal(t, "log/"+markName, corrupt.File)
+				require.ErrorAs(t, s.checkOpen(t, disk, false, "without segments"), &corrupt)
+				require.Equal(t, "log/"+markerName, corrupt.File)
 				require.ErrorContains(t, corrupt, "all its segments are missing")
 			}
 			if !renamed {
@@ -36,31 +35,29 @@ func TestLostLogIsRefused(t *testing.T) {
 			for _, name := range s.order {
 				require.NoError(t, disk.Rename(name+".bak", name))
 			}
-			require.NoError(t, s.judge(t, disk, false, "with its segments again"))
+			require.NoError(t, s.checkOpen(t, disk, false, "with its segments again"))
 		}
 	}
 }
 
-// TestMarkIsMade of a log that has none: an old one, or one that a crash met
-// between its first segment and the mark. It is durable when Open returns, and
-// made once only.
-func TestMarkIsMade(t *testing.T) {
-	for _, s := range specimens(t) {
+// The marker is missing in an old log, or after a crash just after the first segment was created. Open
+// creates it once, durably.
+func TestMissingMarkerIsCreated(t *testing.T) {
+	for _, s := range fixtures(t) {
 		disk := s.disk.CrashClone(vfs.CrashKeep, 0)
-		require.NoError(t, disk.Remove("log/"+markName))
+		require.NoError(t, disk.Remove("log/"+markerName))
 		require.NoError(t, disk.SyncDir("log"))
-		require.NoError(t, s.judge(t, disk, false, "without the mark"))
+		require.NoError(t, s.checkOpen(t, disk, false, "without the marker"))
 		disk = disk.CrashClone(vfs.CrashLose, 0)
-		require.Contains(t, disk.Files(), "log/"+markName)
+		require.Contains(t, disk.Files(), "log/"+markerName)
 		disk.Inject(vfs.Nth(vfs.OpCreate, 1, vfs.ErrIO))
-		require.NoError(t, s.judge(t, disk, false, "with the mark"))
+		require.NoError(t, s.checkOpen(t, disk, false, "with the marker"))
 	}
 }
 
-// TestCrashBeforeTheMark crashes the first start at each operation: it is never
-// refused afterwards, there is no mark without a segment, and the next start
-// makes both.
-func TestCrashBeforeTheMark(t *testing.T) {
+// The first start crashes at each operation. No marker exists without a segment, and the next start
+// succeeds and creates both.
+func TestCrashBeforeTheMarker(t *testing.T) {
 	modes := []vfs.CrashMode{vfs.CrashLose, vfs.CrashKeep, vfs.CrashKill, vfs.CrashScatter}
 	between := 0
 	disk := vfs.NewMemory()
@@ -68,18 +65,18 @@ func TestCrashBeforeTheMark(t *testing.T) {
 		for _, mode := range modes {
 			for seed := range uint64(4) {
 				left := disk.CrashClone(mode, seed)
-				_, marked := left.Files()["log/"+markName]
+				_, hasMarker := left.Files()["log/"+markerName]
 				segments := slices.DeleteFunc(segmentsOf(left.Files()), func(name string) bool { return path.Ext(name) != segmentSuffix })
-				require.False(t, marked && len(segments) == 0, "%v: a mark and no segment", mode)
-				if !marked && len(segments) > 0 {
+				require.False(t, hasMarker && len(segments) == 0, "%v: a marker and no segment", mode)
+				if !hasMarker && len(segments) > 0 {
 					between++
 				}
 				log, _, err := Open(left, "log", inline(1<<10))
 				require.NoError(t, err)
 				files := left.CrashClone(vfs.CrashLose, 0).Files()
-				require.Contains(t, files, "log/"+markName)
+				require.Contains(t, files, "log/"+markerName)
 				require.Contains(t, files, "log/"+fileName(1, segmentSuffix))
-				require.Empty(t, files["log/"+markName])
+				require.Empty(t, files["log/"+markerName])
 				require.NoError(t, log.Close())
 			}
 		}
@@ -97,13 +94,13 @@ func TestCrashBeforeTheMark(t *testing.T) {
 	require.Positive(t, between)
 }
 
-// TestFailedMark: a log whose mark cannot be made durable is not opened.
-func TestFailedMark(t *testing.T) {
+// Open fails if the marker cannot be made durable.
+func TestFailedMarker(t *testing.T) {
 	for _, kind := range []vfs.OpKind{vfs.OpCreate, vfs.OpSyncDir} {
 		disk := vfs.NewMemory()
 		marking := false
 		disk.Inject(func(op vfs.Op) error {
-			marking = marking || op.Kind == vfs.OpCreate && op.Name == "log/"+markName
+			marking = marking || op.Kind == vfs.OpCreate && op.Name == "log/"+markerName
 			if marking && op.Kind == kind {
 				return vfs.ErrIO
 			}
@@ -114,13 +111,12 @@ func TestFailedMark(t *testing.T) {
 		disk.Inject(nil)
 		log, _, err := Open(disk, "log", inline(1<<10))
 		require.NoError(t, err)
-		require.Contains(t, disk.CrashClone(vfs.CrashLose, 0).Files(), "log/"+markName)
+		require.Contains(t, disk.CrashClone(vfs.CrashLose, 0).Files(), "log/"+markerName)
 		require.NoError(t, log.Close())
 	}
 }
 
-// TestMustExist makes nothing where there is no log, and opens it where there is
-// one.
+// With MustExist, Open creates nothing where there is no log, and opens an existing one.
 func TestMustExist(t *testing.T) {
 	options := inline(1 << 10)
 	options.MustExist = true
@@ -142,11 +138,11 @@ func TestMustExist(t *testing.T) {
 		require.Equal(t, files, disk.Files(), name)
 	}
 
-	for _, s := range specimens(t) {
-		for _, marked := range []bool{true, false} {
+	for _, s := range fixtures(t) {
+		for _, hasMarker := range []bool{true, false} {
 			disk := s.disk.CrashClone(vfs.CrashKeep, 0)
-			if !marked {
-				require.NoError(t, disk.Remove("log/"+markName))
+			if !hasMarker {
+				require.NoError(t, disk.Remove("log/"+markerName))
 			}
 			log, contents, err := Open(disk, "log", options)
 			require.NoError(t, err)
@@ -158,12 +154,12 @@ func TestMustExist(t *testing.T) {
 	}
 
 	disk := vfs.NewMemory()
-	require.NoError(t, disk.Put("log/"+markName, nil))
+	require.NoError(t, disk.Put("log/"+markerName, nil))
 	_, _, err := Open(disk, "log", options)
 	var corrupt *CorruptError
-	require.ErrorAs(t, err, &corrupt, "a log that was lost is not one that there never was")
+	require.ErrorAs(t, err, &corrupt, "a lost log differs from one that never existed")
 
-	require.NoError(t, disk.Remove("log/"+markName))
+	require.NoError(t, disk.Remove("log/"+markerName))
 	disk.Inject(vfs.Nth(vfs.OpList, 1, vfs.ErrIO))
 	_, _, err = Open(disk, "log", options)
 	require.ErrorIs(t, err, vfs.ErrIO)
@@ -173,7 +169,7 @@ func TestMustExist(t *testing.T) {
 // TestAbandon leaves the bytes as they are, and releases the directory.
 func TestAbandon(t *testing.T) {
 	for _, background := range []bool{false, true} {
-		for _, s := range specimens(t) {
+		for _, s := range fixtures(t) {
 			disk := s.disk.CrashClone(vfs.CrashKeep, 0)
 			options := inline(1 << 10)
 			options.Inline = !background
@@ -183,10 +179,10 @@ func TestAbandon(t *testing.T) {
 				_, _, err = Open(disk, "log", options)
 				require.ErrorIs(t, err, vfs.ErrLocked)
 				require.NoError(t, log.Abandon())
-				require.ErrorIs(t, log.Append(s.want.more()), errClosed)
+				require.ErrorIs(t, log.Append(s.want.nextBatch()), errClosed)
 				require.True(t, maps.EqualFunc(s.files, disk.Files(), slices.Equal), s.name)
 			}
-			require.NoError(t, s.judge(t, disk, false, "after it was abandoned"))
+			require.NoError(t, s.checkOpen(t, disk, false, "after it was abandoned"))
 		}
 	}
 }

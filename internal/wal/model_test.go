@@ -15,42 +15,42 @@ import (
 	"github.com/raft/raft/internal/vfs"
 )
 
-// entry is one entry of the twin.
+// entry is one entry of the model.
 type entry struct {
 	term uint64
 	body string
 }
 
-// twin is the log as it should be: everything in slices.
-type twin struct {
+// model is the expected log, held in slices.
+type model struct {
 	state     []byte
 	commit    uint64
 	compacted Position
-	entries   []entry // behind the compacted one
+	entries   []entry // after the compacted one
 }
 
-func (w *twin) last() Position {
+func (w *model) last() Position {
 	if n := len(w.entries); n > 0 {
 		return Position{w.compacted.Index + uint64(n), w.entries[n-1].term}
 	}
 	return w.compacted
 }
 
-func (w *twin) at(index uint64) entry { return w.entries[index-w.compacted.Index-1] }
+func (w *model) at(index uint64) entry { return w.entries[index-w.compacted.Index-1] }
 
-func (w *twin) term(index uint64) uint64 {
+func (w *model) term(index uint64) uint64 {
 	if index == w.compacted.Index {
 		return w.compacted.Term
 	}
 	return w.at(index).term
 }
 
-// has reports whether an entry is there, or is the compacted one.
-func (w *twin) has(p Position) bool {
+// has reports whether p is an entry of the log, or the compacted one.
+func (w *model) has(p Position) bool {
 	return p.Index >= w.compacted.Index && p.Index <= w.last().Index && w.term(p.Index) == p.Term
 }
 
-func (w *twin) contents() Contents {
+func (w *model) contents() Contents {
 	c := Contents{State: w.state, Commit: w.commit, Compacted: w.compacted, Last: w.last()}
 	for i, e := range w.entries {
 		if i == 0 || e.term != w.entries[i-1].term {
@@ -60,16 +60,16 @@ func (w *twin) contents() Contents {
 	return c
 }
 
-func (w *twin) equal(v *twin) bool {
+func (w *model) equal(v *model) bool {
 	return bytes.Equal(w.state, v.state) && (w.state == nil) == (v.state == nil) &&
 		w.commit == v.commit && w.compacted == v.compacted && slices.Equal(w.entries, v.entries)
 }
 
-func (w *twin) String() string {
+func (w *model) String() string {
 	return fmt.Sprintf("state %q, commit %d, compacted %v, last %v", w.state, w.commit, w.compacted, w.last())
 }
 
-// step is something that is done to a log: one of the two.
+// step is an operation on a log: an append, or a reopening.
 type step struct {
 	batch  Batch
 	reopen bool
@@ -86,8 +86,8 @@ func (s step) String() string {
 	return text
 }
 
-// after returns what the twin is after a step.
-func (w *twin) after(s step) *twin {
+// after returns the model after a step.
+func (w *model) after(s step) *model {
 	v := *w
 	if s.batch.State != nil {
 		v.state = s.batch.State
@@ -110,8 +110,8 @@ func (w *twin) after(s step) *twin {
 	return &v
 }
 
-// kind says in words what a step does to the log.
-func (w *twin) kind(s step) string {
+// kind classifies a step by its effect on the log.
+func (w *model) kind(s step) string {
 	kind, to := "append", s.batch.Compact
 	switch {
 	case s.reopen:
@@ -121,9 +121,9 @@ func (w *twin) kind(s step) string {
 	case w.has(to):
 		kind = "compact"
 	case to.Index > w.last().Index:
-		kind = "start anew behind the end"
+		kind = "restart past the end"
 	default:
-		kind = "start anew on a conflict"
+		kind = "restart on a conflict"
 	}
 	if len(s.batch.Runs) > 0 {
 		kind += ", with entries"
@@ -131,7 +131,7 @@ func (w *twin) kind(s step) string {
 	return kind
 }
 
-// entries of the tests say how long they are.
+// encodeEntry prefixes an entry with its length.
 func encodeEntry(body string) []byte {
 	return append(binary.BigEndian.AppendUint32(nil, uint32(len(body))), body...)
 }
@@ -147,8 +147,8 @@ func split(b []byte) []string {
 	return bodies
 }
 
-// inForce returns the entries of a run that were not replaced.
-func (r Run) inForce() ([]string, error) {
+// liveEntries returns the entries of a run that were not replaced.
+func (r Run) liveEntries() ([]string, error) {
 	bodies := split(r.Body)
 	if len(bodies) != r.Total || r.Count > r.Total || r.Count == 0 {
 		return nil, fmt.Errorf("run %d has %d of %d entries in a body of %d", r.First, r.Count, r.Total, len(bodies))
@@ -165,8 +165,8 @@ func newRun(term, first uint64, bodies ...string) Run {
 }
 
 // observe reads the whole log, about maxBytes at a time.
-func observe(log *Log, c Contents, maxBytes int) (*twin, error) {
-	w := &twin{state: c.State, commit: c.Commit, compacted: c.Compacted}
+func observe(log *Log, c Contents, maxBytes int) (*model, error) {
+	w := &model{state: c.State, commit: c.Commit, compacted: c.Compacted}
 	for next := c.Compacted.Index + 1; next <= c.Last.Index; {
 		runs, err := log.Read(next, c.Last.Index, maxBytes)
 		if err != nil {
@@ -176,7 +176,7 @@ func observe(log *Log, c Contents, maxBytes int) (*twin, error) {
 			if r.First > next || i > 0 && r.First != next || r.First+uint64(r.Count) <= next {
 				return nil, fmt.Errorf("entry %d was asked for, and run %d is %d+%d", next, i, r.First, r.Count)
 			}
-			bodies, err := r.inForce()
+			bodies, err := r.liveEntries()
 			if err != nil {
 				return nil, err
 			}
@@ -195,27 +195,27 @@ func observe(log *Log, c Contents, maxBytes int) (*twin, error) {
 // generator makes steps that fit a log.
 type generator struct {
 	random  *rand.Rand
-	twin    *twin
+	model   *model
 	segment int64
 	term    uint64
 	made    int
 }
 
 func newGenerator(seed uint64, segment int64) *generator {
-	return &generator{random: rand.New(rand.NewPCG(seed, 0)), twin: &twin{}, segment: segment, term: 1}
+	return &generator{random: rand.New(rand.NewPCG(seed, 0)), model: &model{}, segment: segment, term: 1}
 }
 
 func (g *generator) steps(n int) []step {
 	steps := make([]step, n)
 	for i := range steps {
 		steps[i] = g.next()
-		g.twin = g.twin.after(steps[i])
+		g.model = g.model.after(steps[i])
 	}
 	return steps
 }
 
 func (g *generator) next() step {
-	w, last := g.twin, g.twin.last()
+	w, last := g.model, g.model.last()
 	switch k := g.random.IntN(100); {
 	case k < 5:
 		return step{reopen: true}
@@ -232,17 +232,17 @@ func (g *generator) next() step {
 	}
 }
 
-// position is one where the log can be compacted.
+// position returns a valid compaction point.
 func (g *generator) position() Position {
-	w, last := g.twin, g.twin.last()
+	w, last := g.model, g.model.last()
 	kept, open := last.Index-w.compacted.Index, last.Index-w.commit
 	switch k := g.random.IntN(17); {
-	case k == 0: // it is already
+	case k == 0: // already compacted
 		return Position{g.random.Uint64N(w.compacted.Index + 1), g.random.Uint64N(g.term + 1)}
-	case k < 4: // behind the last entry
+	case k < 4: // after the last entry
 		g.term = max(g.term, last.Term)
 		return Position{last.Index + 1 + g.random.Uint64N(20), g.term}
-	case k < 7 && open > 0: // at one of another term
+	case k < 7 && open > 0: // at an entry of another term
 		g.term++
 		return Position{w.commit + 1 + g.random.Uint64N(open), g.term}
 	case k < 10 || kept == 0:
@@ -253,10 +253,10 @@ func (g *generator) position() Position {
 	}
 }
 
-// compaction is one alone, or with all else that a batch can have.
+// compaction returns a compaction, alone or with the other parts of a batch.
 func (g *generator) compaction(to Position) step {
 	s := step{batch: Batch{Compact: to}}
-	w := g.twin.after(s)
+	w := g.model.after(s)
 	switch g.random.IntN(4) {
 	case 0:
 		s.batch.State = g.state()
@@ -277,15 +277,14 @@ func (g *generator) state() []byte {
 	return fmt.Appendf(nil, "state %d %.*s", g.made, g.random.IntN(30), "..............................")
 }
 
-// replacement makes runs that replace entries of the log, as it is with what the
-// step does already, or go on behind it.
-func (g *generator) replacement(w *twin, s step) step {
+// replacement adds runs to s that replace entries of w, or follow them. w is the log after s.
+func (g *generator) replacement(w *model, s step) step {
 	return g.append(w, s, w.commit+1+g.random.Uint64N(w.last().Index-w.commit+1))
 }
 
 // append makes runs from an index on, and sometimes a state and a commit index
 // along with them.
-func (g *generator) append(w *twin, s step, first uint64) step {
+func (g *generator) append(w *model, s step, first uint64) step {
 	g.term = max(g.term, w.term(first-1))
 	if g.random.IntN(3) == 0 || first <= w.last().Index {
 		g.term++
@@ -320,14 +319,14 @@ func (g *generator) body() string {
 	return body + strings.Repeat("x", max(0, n-len(body)))
 }
 
-// inline are options that make equal files of equal calls.
+// inline returns options under which the files are deterministic.
 func inline(segment int64) Options {
 	random := rand.New(rand.NewPCG(1, 2))
 	return Options{SegmentBytes: segment, Inline: true, Random: random.Uint64}
 }
 
-// take does a step to an open log, which it may replace.
-func take(fs vfs.FS, log *Log, options Options, s step) (*Log, error) {
+// applyStep applies a step to an open log. It returns the log to use afterwards.
+func applyStep(fs vfs.FS, log *Log, options Options, s step) (*Log, error) {
 	switch {
 	case s.reopen:
 		if err := log.Close(); err != nil {
@@ -340,8 +339,7 @@ func take(fs vfs.FS, log *Log, options Options, s step) (*Log, error) {
 	}
 }
 
-// TestModel does the same to logs and to their twins, and compares them after
-// each step.
+// TestModel applies random steps to a log and its model, and compares them after each step.
 func TestModel(t *testing.T) {
 	runs, steps := 40, 150
 	if testenv.Brief() {
@@ -361,30 +359,30 @@ func checkModel(t *testing.T, g *generator, segment int64, steps int, inlined bo
 	require.NoError(t, err)
 	for range steps {
 		s := g.next()
-		g.twin = g.twin.after(s)
-		log, err = take(disk, log, options, s)
+		g.model = g.model.after(s)
+		log, err = applyStep(disk, log, options, s)
 		require.NoError(t, err, s)
-		require.Equal(t, g.twin.contents(), log.Contents(), s)
+		require.Equal(t, g.model.contents(), log.Contents(), s)
 		for _, maxBytes := range []int{0, 100, 1 << 20} {
 			got, err := observe(log, log.Contents(), maxBytes)
 			require.NoError(t, err, s)
-			require.True(t, g.twin.equal(got), "%v: %v is not %v", s, got, g.twin)
+			require.True(t, g.model.equal(got), "%v: %v is not %v", s, got, g.model)
 		}
 		checkRanges(t, g, log)
 	}
 	require.NoError(t, log.Close())
 	again, contents, err := Open(disk, "log", options)
 	require.NoError(t, err)
-	require.Equal(t, g.twin.contents(), contents)
+	require.Equal(t, g.model.contents(), contents)
 	got, err := observe(again, contents, 1<<20)
 	require.NoError(t, err)
-	require.True(t, g.twin.equal(got))
+	require.True(t, g.model.equal(got))
 	require.NoError(t, again.Close())
 }
 
-// checkRanges reads some ranges, and what is not there.
+// checkRanges reads random ranges, valid and invalid.
 func checkRanges(t *testing.T, g *generator, log *Log) {
-	w := g.twin
+	w := g.model
 	_, err := log.Read(w.compacted.Index, w.last().Index, 100)
 	require.ErrorIs(t, err, ErrCompacted)
 	_, err = log.Read(w.compacted.Index+1, w.last().Index+1, 100)
@@ -401,7 +399,7 @@ func checkRanges(t *testing.T, g *generator, log *Log) {
 		for i, r := range runs {
 			require.LessOrEqual(t, r.First, last)
 			require.True(t, i == 0 || r.First == runs[i-1].First+uint64(runs[i-1].Count))
-			bodies, err := r.inForce()
+			bodies, err := r.liveEntries()
 			require.NoError(t, err)
 			for k, body := range bodies {
 				if index := r.First + uint64(k); index > w.compacted.Index {

@@ -10,12 +10,11 @@ import (
 	"github.com/raft/raft/internal/vfs"
 )
 
-// prewriting opens a log that writes zeros ahead, and tells how far the last write to its
-// disk went.
-func prewriting(t *testing.T, segment int64) (log *Log, disk *vfs.Memory, reach *int64) {
+// openPrewriting opens a log with Prewrite. reach tracks the offset at which the last write ended.
+func openPrewriting(t *testing.T, segment int64) (log *Log, disk *vfs.Memory, reach *int64) {
 	disk, reach = vfs.NewMemory(), new(int64)
 	options := inline(segment)
-	options.first = segment
+	options.firstSegmentBytes = segment
 	options.Prewrite = true
 	log, _, err := Open(disk, "log", options)
 	require.NoError(t, err)
@@ -28,10 +27,9 @@ func prewriting(t *testing.T, segment int64) (log *Log, disk *vfs.Memory, reach 
 	return log, disk, reach
 }
 
-// Most batches go where the disk was written before, each write of zeros serves many, and
-// none goes beyond the file.
-func TestBatchesGoWhereTheDiskWasWritten(t *testing.T) {
-	log, disk, reach := prewriting(t, 2<<20)
+// Most batches overwrite zeros, each write of zeros serves many batches, and none extends the file.
+func TestBatchesOverwritePrewrittenZeros(t *testing.T) {
+	log, disk, reach := openPrewriting(t, 2<<20)
 	batches, further, written := 0, 0, int64(0)
 	for index := uint64(1); ; index++ {
 		require.NoError(t, log.Append(Batch{Runs: []Run{newRun(1, index, fmt.Sprintf("%2000d", index))}}))
@@ -43,7 +41,7 @@ func TestBatchesGoWhereTheDiskWasWritten(t *testing.T) {
 		require.LessOrEqual(t, *reach, s.size)
 		if *reach > log.position {
 			require.GreaterOrEqual(t, log.position, written, "the disk was written there")
-			require.GreaterOrEqual(t, *reach, min(log.position+leastAhead, s.size), "few are served")
+			require.GreaterOrEqual(t, *reach, min(log.position+minPrewrite, s.size), "too few zeros were written")
 			further, written = further+1, *reach
 		} else {
 			require.LessOrEqual(t, log.position, written)
@@ -61,17 +59,17 @@ func TestBatchesGoWhereTheDiskWasWritten(t *testing.T) {
 	require.NoError(t, reopened.Close())
 }
 
-// A batch of 128 KiB is worth it, too.
-func TestZerosAheadOfMiddlingBatches(t *testing.T) {
-	log, _, reach := prewriting(t, 4*largeBatch)
+// A batch of 128 KiB is still small enough for zeros.
+func TestPrewriteAfterMediumBatch(t *testing.T) {
+	log, _, reach := openPrewriting(t, 4*largeBatch)
 	require.NoError(t, log.Append(batchOf(1, 128<<10).batch))
 	require.GreaterOrEqual(t, *reach, log.position+128<<10)
 	require.NoError(t, log.Close())
 }
 
-// Nothing is written ahead of large batches, nor in files that were used before.
-func TestNothingIsWrittenAheadInVain(t *testing.T) {
-	log, _, reach := prewriting(t, 4*largeBatch)
+// No zeros are written after large batches, or in recycled files.
+func TestNoPrewriteAfterLargeBatchOrInRecycledFile(t *testing.T) {
+	log, _, reach := openPrewriting(t, 4*largeBatch)
 	require.NoError(t, log.Append(batchOf(1, largeBatch).batch))
 	require.Equal(t, log.position, *reach)
 
@@ -84,8 +82,8 @@ func TestNothingIsWrittenAheadInVain(t *testing.T) {
 	require.NoError(t, log.Close())
 }
 
-// A crash at any operation leaves whole batches, whatever has become of zeros behind them.
-func TestCrashWithZerosAhead(t *testing.T) {
+// A crash at any operation leaves complete batches, whatever happens to the zeros after them.
+func TestCrashWithPrewrite(t *testing.T) {
 	t.Parallel()
 	c := newCrasher(t, 2<<10)
 	c.options.Prewrite = true

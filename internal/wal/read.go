@@ -16,8 +16,8 @@ var ErrCompacted = errors.New("the entries were compacted")
 // maxGap is the largest gap between two bodies that one read spans.
 const maxGap = 4 << 10
 
-// piece is a stretch of one file that holds the bodies of several runs.
-type piece struct {
+// fileRange is a range of one file that holds the bodies of several runs.
+type fileRange struct {
 	segment *segment
 	offset  int64
 	length  int64
@@ -30,16 +30,15 @@ type piece struct {
 // may be called from any goroutine. It neither waits for a running Append nor sees
 // its entries.
 //
-// The error matches ErrCompacted if the log begins behind first, and is a
-// *CorruptError if the bytes are not those that were written.
+// The error matches ErrCompacted if first was compacted. It is a *CorruptError if the bytes are damaged.
 func (l *Log) Read(first, last uint64, maxBytes int) ([]Run, error) {
-	pieces, err := l.locate(first, last, maxBytes)
+	ranges, err := l.locate(first, last, maxBytes)
 	if err != nil {
 		return nil, err
 	}
-	defer unlockFiles(pieces)
+	defer unlockFiles(ranges)
 	var runs []Run
-	for _, p := range pieces {
+	for _, p := range ranges {
 		if runs, err = p.read(runs); err != nil {
 			return nil, err
 		}
@@ -47,8 +46,8 @@ func (l *Log) Read(first, last uint64, maxBytes int) ([]Run, error) {
 	return runs, nil
 }
 
-// locate finds out what to read, and keeps the files open until it was read.
-func (l *Log) locate(first, last uint64, maxBytes int) ([]piece, error) {
+// locate returns the ranges to read. Their files stay open until unlockFiles is called.
+func (l *Log) locate(first, last uint64, maxBytes int) ([]fileRange, error) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	x := &l.index
@@ -58,7 +57,7 @@ func (l *Log) locate(first, last uint64, maxBytes int) ([]piece, error) {
 	case first > last || last > x.last.Index:
 		return nil, fmt.Errorf("entries %d to %d are asked for, the log ends at %d", first, last, x.last.Index)
 	}
-	var pieces []piece
+	var ranges []fileRange
 	n, k := x.find(first)
 	for bytes := 0; n < len(x.segments); k++ {
 		s := x.segments[n]
@@ -67,44 +66,44 @@ func (l *Log) locate(first, last uint64, maxBytes int) ([]piece, error) {
 			continue
 		}
 		next := s.spans[k]
-		gap, near := gapBefore(pieces, s, next)
+		gap, near := gapBefore(ranges, s, next)
 		size := int(gap) + int(next.length)
-		if next.first > last || len(pieces) > 0 && bytes+size > maxBytes {
+		if next.first > last || len(ranges) > 0 && bytes+size > maxBytes {
 			break
 		}
 		bytes += size
 		if !near {
-			if len(pieces) == 0 || pieces[len(pieces)-1].segment != s {
+			if len(ranges) == 0 || ranges[len(ranges)-1].segment != s {
 				s.use.RLock()
 			}
-			pieces = append(pieces, piece{segment: s, offset: int64(next.offset)})
+			ranges = append(ranges, fileRange{segment: s, offset: int64(next.offset)})
 		}
-		p := &pieces[len(pieces)-1]
+		p := &ranges[len(ranges)-1]
 		p.length += int64(size)
 		p.spans = append(p.spans, next)
 		term, _ := x.termAt(next.last()) // its first one may be compacted
 		p.terms = append(p.terms, term)
 	}
-	return pieces, nil
+	return ranges, nil
 }
 
 // unlockFiles allows the files to be closed. Each was locked only once, because a
 // second read lock would wait for a pending close.
-func unlockFiles(pieces []piece) {
-	for i, p := range pieces {
-		if i == 0 || pieces[i-1].segment != p.segment {
+func unlockFiles(ranges []fileRange) {
+	for i, p := range ranges {
+		if i == 0 || ranges[i-1].segment != p.segment {
 			p.segment.use.RUnlock()
 		}
 	}
 }
 
-// gapBefore returns how many bytes are between the last piece and a span, and
-// whether they are few enough to be read along.
-func gapBefore(pieces []piece, s *segment, next span) (gap int64, near bool) {
-	if len(pieces) == 0 {
+// gapBefore returns the number of bytes between the last range and a span, and whether one read should
+// cover both.
+func gapBefore(ranges []fileRange, s *segment, next span) (gap int64, near bool) {
+	if len(ranges) == 0 {
 		return 0, false
 	}
-	p := pieces[len(pieces)-1]
+	p := ranges[len(ranges)-1]
 	gap = int64(next.offset) - (p.offset + p.length)
 	if p.segment != s || gap < 0 || gap > maxGap {
 		return 0, false
@@ -112,8 +111,8 @@ func gapBefore(pieces []piece, s *segment, next span) (gap int64, near bool) {
 	return gap, true
 }
 
-// read reads a piece, checks its runs and adds them.
-func (p piece) read(runs []Run) ([]Run, error) {
+// read reads the range, verifies its runs and appends them to runs.
+func (p fileRange) read(runs []Run) ([]Run, error) {
 	bytes := buffer.Uncleared(int(p.length))[:p.length]
 	if n, err := p.segment.file.ReadAt(bytes, p.offset); err == io.EOF && n < len(bytes) {
 		return nil, vfs.Corruptf(p.segment.name, p.offset+int64(n), "it ends there, before entries that were written")

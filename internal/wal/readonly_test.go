@@ -8,10 +8,10 @@ import (
 	"github.com/raft/raft/internal/vfs"
 )
 
-// TestReadOnly opens what crashes have left at each operation of a log's life: it says what
-// opening it says that repairs it, and changes nothing. Nothing can be appended.
+// ReadOnly reports the same contents of a crashed log as a repairing Open. It changes nothing, and Append
+// fails.
 func TestReadOnly(t *testing.T) {
-	for _, s := range specimens(t) {
+	for _, s := range fixtures(t) {
 		for _, mode := range []vfs.CrashMode{vfs.CrashKill, vfs.CrashTear, vfs.CrashScatter} {
 			disk := s.disk.CrashClone(mode, 1)
 			files := disk.Files()

@@ -10,25 +10,24 @@ import (
 	"github.com/raft/raft/internal/vfs"
 )
 
-// recovery is what the log looks like when it is opened. It changes nothing
-// until everything was looked at.
+// recovery holds the state of reading a log at Open. It changes no file until everything is checked.
 type recovery struct {
 	log    *Log
 	files  []uint64 // numbers of segments, sorted
 	spares []string
 
-	window  window
-	records records
-	buffer  []byte // the bytes of records
-	before  int64  // where the whole batches of the last segment but one end
+	window      window
+	records     records
+	buffer      []byte // the bytes of records
+	previousEnd int64  // where the complete batches of the second to last segment end
 
 	// Of the last segment.
 	last int64 // where its last batch starts; 0: it has none
-	end  int64 // where the whole batches end
+	end  int64 // where its complete batches end
 
 	padding int64 // the bytes at the end of its last batch that no checksum covers
 
-	sealed bool // it says that another one follows
+	sealed bool // it ends with a seal
 }
 
 // recover reads and checks the whole log. Unless the log is read-only, it then
@@ -44,7 +43,7 @@ func (l *Log) recover() error {
 			return err
 		}
 	}
-	if first := l.index.missing(); first > 0 {
+	if first := l.index.firstMissing(); first > 0 {
 		return vfs.Corruptf(l.path(fileName(r.files[0]-1, segmentSuffix)), 0, "it is missing, and with it entry %d", first)
 	}
 	if l.options.ReadOnly {
@@ -69,15 +68,17 @@ func (r *recovery) list() error {
 		if _, ok := fileNumber(name, spareSuffix); ok {
 			r.spares = append(r.spares, name)
 		}
-		r.log.marked = r.log.marked || name == markName
+		r.log.hasMarker = r.log.hasMarker || name == markerName
 	}
-	if r.log.marked && len(r.files) == 0 {
-		return vfs.Corruptf(r.log.path(markName), 0, "it says that a log was begun here, and all its segments are missing: bring them back. If they are lost, leave this file, and go on as a new member with an empty directory")
+	if r.log.hasMarker && len(r.files) == 0 {
+		return vfs.Corruptf(r.log.path(markerName), 0, "it says that a log was begun here, and all its segments are missing: bring them back. "+
+			"If they are lost, leave this file, and go on as a new member with an empty directory")
 	}
 	slices.Sort(r.files)
 	for i, number := range r.files[min(1, len(r.files)):] {
 		if number != r.files[i]+1 {
-			return vfs.Corruptf(r.log.path(fileName(r.files[i]+1, segmentSuffix)), 0, "it is missing, between %s and %s", fileName(r.files[i], segmentSuffix), fileName(number, segmentSuffix))
+			return vfs.Corruptf(r.log.path(fileName(r.files[i]+1, segmentSuffix)), 0,
+				"it is missing, between %s and %s", fileName(r.files[i], segmentSuffix), fileName(number, segmentSuffix))
 		}
 	}
 	for _, name := range r.spares {
@@ -97,7 +98,7 @@ func (r *recovery) replay(number uint64, isLast bool) error {
 		return err
 	}
 	s.file = file
-	l.index.segments = append(l.index.segments, s) // which are closed in the end, whatever happens
+	l.index.segments = append(l.index.segments, s) // so that the file is closed even after an error
 	size, err := file.Size()
 	if err != nil {
 		return err
@@ -107,13 +108,13 @@ func (r *recovery) replay(number uint64, isLast bool) error {
 		return err
 	}
 	if len(l.index.segments) == 1 {
-		l.index.snapshot = s.base
+		l.index.summary = s.base
 		l.next, l.previous = s.firstBatch, s.previous
-	} else if err := r.continues(s); err != nil {
+	} else if err := r.checkContinuity(s); err != nil {
 		return err
 	}
 	s.end = l.index.last.Index
-	r.before, r.last, r.end, r.padding, r.sealed = r.end, 0, s.length(), 0, false
+	r.previousEnd, r.last, r.end, r.padding, r.sealed = r.end, 0, s.length(), 0, false
 	for {
 		more, err := r.readBatch(s)
 		if err != nil {
@@ -125,7 +126,7 @@ func (r *recovery) replay(number uint64, isLast bool) error {
 	}
 	l.position, s.filled = r.end, r.end
 	if isLast {
-		return r.examineRest(s)
+		return r.checkTail(s)
 	}
 	return nil
 }
@@ -170,7 +171,7 @@ func (r *recovery) readHeader(s *segment, number uint64, size int64) error {
 	return nil
 }
 
-// fitsKnownVersion reports whether a header is whole but for its version.
+// fitsKnownVersion reports whether a header is intact except for its version.
 func (r *recovery) fitsKnownVersion(size int64) bool {
 	b, err := r.window.at(0, min(size, align(headerBytes+maxStateBytes)))
 	if err != nil {
@@ -182,24 +183,24 @@ func (r *recovery) fitsKnownVersion(size int64) bool {
 	return err == nil && length <= size && headerChecksum(b[:length]) == binary.BigEndian.Uint32(b[12:])
 }
 
-// continues checks that a segment starts where the previous one ended. Its header was
+// checkContinuity checks that a segment starts where the previous one ended. Its header was
 // written when everything before it was durable, so anything that the previous
 // segment lacks was lost. The header must agree with the earlier segments, because it
 // outlives them.
-func (r *recovery) continues(s *segment) error {
+func (r *recovery) checkContinuity(s *segment) error {
 	l := r.log
 	before := l.index.segments[len(l.index.segments)-2]
 	if s.firstBatch > l.next {
-		return vfs.Corruptf(before.name, r.end, "batch %d is damaged or missing, and was durable: %s begins with batch %d", l.next, s.name, s.firstBatch)
+		return vfs.Corruptf(before.name, r.end, "batch %d is damaged or missing, and was durable: %s begins with batch %d",
+			l.next, s.name, s.firstBatch)
 	}
-	if s.firstBatch < l.next || s.previous != l.previous || !s.base.equal(l.index.snapshot) {
+	if s.firstBatch < l.next || s.previous != l.previous || !s.base.equal(l.index.summary) {
 		return vfs.Corruptf(s.name, 0, "it does not continue %s", before.name)
 	}
 	return nil
 }
 
-// readBatch reads the next batch, and reports false at the end of the whole
-// ones.
+// readBatch reads the next batch. It reports false if no complete batch is left.
 func (r *recovery) readBatch(s *segment) (bool, error) {
 	l := r.log
 	h, ok, err := r.readHead(s)
@@ -249,8 +250,8 @@ func (r *recovery) readHead(s *segment) (head, bool, error) {
 	return h, ok && r.end+h.length() <= s.size, nil
 }
 
-// readRecords reads the records of a batch and checks the bodies of its runs.
-// False says that some of it is not there.
+// readRecords reads the records of a batch and verifies the bodies of its runs. It reports false if the
+// batch is incomplete.
 func (r *recovery) readRecords(s *segment, h head) (bool, error) {
 	at := r.end + headBytes
 	b, err := r.window.at(at, int64(h.recordsLength))
@@ -282,10 +283,10 @@ func (r *recovery) readRecords(s *segment, h head) (bool, error) {
 	return true, nil
 }
 
-// examineRest checks the bytes after the last complete batch. If they show that more
+// checkTail checks the bytes after the last complete batch. If they show that more
 // was durable, data was lost. Otherwise they are the remains of a batch that was never
 // acknowledged.
-func (r *recovery) examineRest(s *segment) error {
+func (r *recovery) checkTail(s *segment) error {
 	if r.sealed {
 		return vfs.Corruptf(r.log.path(fileName(s.number+1, segmentSuffix)), 0, "it is missing: %s says that it follows", s.name)
 	}
@@ -296,7 +297,7 @@ func (r *recovery) examineRest(s *segment) error {
 		}
 		n := len(b)
 		if pos+int64(n) < s.size {
-			n -= headBytes // a head that begins in there is looked at with what follows
+			n -= headBytes // a head that begins here is checked in the next window
 		}
 		for i := nextHead(b, 0); i < n; i = nextHead(b, i+1) {
 			if h, ok := decodeHead(b[i:], s.salt, pos+int64(i)); ok && h.syncedThrough >= r.log.next {
@@ -308,8 +309,8 @@ func (r *recovery) examineRest(s *segment) error {
 	return nil
 }
 
-// nextHead returns where the head of a batch may begin, at from or behind it: most of a
-// file that has just been begun is empty.
+// nextHead returns the first offset at or after from where a batch head may begin. It searches for the
+// magic, because most of a new file is empty.
 func nextHead(b []byte, from int) int {
 	i := bytes.Index(b[from:], binary.BigEndian.AppendUint32(nil, batchMagic))
 	if i < 0 {
@@ -338,15 +339,15 @@ func (r *recovery) repair() error {
 	return r.repairSeal()
 }
 
-// repairSeal seals the last segment but one again, if it is not known to be
-// sealed durably: it is once there is a batch in the last one.
+// repairSeal seals the second to last segment again, unless its seal is known to be durable. A batch in
+// the last segment proves that.
 func (r *recovery) repairSeal() error {
 	l := r.log
 	n := len(l.index.segments)
 	if n < 2 || r.last > 0 {
 		return nil
 	}
-	return l.seal(l.index.segments[n-2], r.before)
+	return l.seal(l.index.segments[n-2], r.previousEnd)
 }
 
 // repairLast clears the head of the dropped batch, after the last complete one, so that no
@@ -387,8 +388,7 @@ func (w *window) reset(s *segment, size int64) {
 	*w = window{segment: s, size: size, bytes: w.bytes[:0]}
 }
 
-// at returns n bytes at a position, which the file must have. They are valid
-// until the next call.
+// at returns n bytes at a position, which must be within the file. They are valid until the next call.
 func (w *window) at(pos, n int64) ([]byte, error) {
 	if offset := pos - w.start; offset >= 0 && offset+n <= int64(len(w.bytes)) {
 		return w.bytes[offset : offset+n], nil
@@ -403,7 +403,7 @@ func (w *window) at(pos, n int64) ([]byte, error) {
 	return w.bytes[:n], nil
 }
 
-// checksum returns that of n bytes at a position.
+// checksum returns the checksum of n bytes at a position.
 func (w *window) checksum(pos, n int64) (uint32, error) {
 	sum := uint32(0)
 	for n > 0 {

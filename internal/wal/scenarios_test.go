@@ -15,7 +15,7 @@ import (
 	"github.com/raft/raft/internal/vfs"
 )
 
-// batchOf is a step that appends one entry with a body of so many bytes.
+// batchOf returns a step that appends one entry of size bytes.
 func batchOf(index uint64, size int) step {
 	return step{batch: Batch{Runs: []Run{newRun(1, index, strings.Repeat("x", size))}}}
 }
@@ -23,8 +23,8 @@ func batchOf(index uint64, size int) step {
 // compactionTo is a step that only compacts.
 func compactionTo(index, term uint64) step { return step{batch: Batch{Compact: Position{index, term}}} }
 
-// TestD1FailedSync fails each sync once, of files and of the directory, and sees
-// the bytes afterwards or not.
+// TestD1FailedSync fails each sync of a file or the directory in turn. The unsynced bytes stay readable,
+// or vanish.
 func TestD1FailedSync(t *testing.T) {
 	for _, kind := range []vfs.OpKind{vfs.OpSync, vfs.OpSyncDir} {
 		for _, keep := range []bool{false, true} {
@@ -40,7 +40,7 @@ func TestFailedOperation(t *testing.T) {
 	}
 }
 
-// TestD13ShortWrite does each write in part.
+// TestD13ShortWrite cuts each write short in turn.
 func TestD13ShortWrite(t *testing.T) {
 	for _, bytes := range []int{0, 1, 45, 60, 600} {
 		failEach(t, false, func(n int) func(vfs.Op) error {
@@ -49,8 +49,7 @@ func TestD13ShortWrite(t *testing.T) {
 	}
 }
 
-// failEach does a workload many times, with another operation that fails in
-// each.
+// failEach repeats a workload, and fails a different operation each time.
 func failEach(t *testing.T, keep bool, failure func(n int) func(vfs.Op) error) {
 	steps := newGenerator(3, 1<<10).steps(60)
 	stride := 1
@@ -70,14 +69,13 @@ func failEach(t *testing.T, keep bool, failure func(n int) func(vfs.Op) error) {
 		require.ErrorIs(t, err, vfs.ErrIO, c.doing)
 		disk.Inject(nil)
 		at := fmt.Sprintf("%s fails: %v", c.doing, err)
-		c.survive(disk.CrashClone(vfs.CrashKill, 0), at+", then a restart")
-		c.survive(disk.CrashClone(vfs.CrashLose, 0), at+", then a cut")
-		c.survive(disk.CrashClone(vfs.CrashScatter, uint64(n)), at+", then a crash")
+		c.checkRecovery(disk.CrashClone(vfs.CrashKill, 0), at+", then a restart")
+		c.checkRecovery(disk.CrashClone(vfs.CrashLose, 0), at+", then a cut")
+		c.checkRecovery(disk.CrashClone(vfs.CrashScatter, uint64(n)), at+", then a crash")
 	}
 }
 
-// runUntilError does the steps up to the first error. Nothing can be done after
-// that, and it stays the same.
+// runUntilError applies the steps up to the first error. All later calls must return that error.
 func (c *crasher) runUntilError(disk *vfs.Memory, steps []step) error {
 	c.doing = "open"
 	log, _, err := Open(disk, "log", c.options)
@@ -87,7 +85,7 @@ func (c *crasher) runUntilError(disk *vfs.Memory, steps []step) error {
 	for i, s := range steps {
 		c.doing = fmt.Sprintf("step %d, %v", i, s)
 		c.pending = c.acked.after(s)
-		if log, err = take(disk, log, c.options, s); err != nil {
+		if log, err = applyStep(disk, log, c.options, s); err != nil {
 			if !s.reopen {
 				c.checkStopped(disk, log, err)
 			}
@@ -100,22 +98,21 @@ func (c *crasher) runUntilError(disk *vfs.Memory, steps []step) error {
 
 func (c *crasher) checkStopped(disk *vfs.Memory, log *Log, err error) {
 	disk.Inject(func(op vfs.Op) error {
-		tidies := op.Kind == vfs.OpRemove && strings.HasSuffix(op.Name, spareSuffix)
-		assert.True(c.t, tidies || op.Number == 0, "%s: %v after an error", c.doing, op)
+		removesSpare := op.Kind == vfs.OpRemove && strings.HasSuffix(op.Name, spareSuffix)
+		assert.True(c.t, removesSpare || op.Number == 0, "%s: %v after an error", c.doing, op)
 		return nil
 	})
-	require.Equal(c.t, err, log.Append(c.acked.more()), c.doing)
+	require.Equal(c.t, err, log.Append(c.acked.nextBatch()), c.doing)
 	require.Equal(c.t, err, log.Append(Batch{Compact: Position{c.acked.last().Index + 1, 99}}), c.doing)
 	got, readErr := observe(log, log.Contents(), 100)
 	require.NoError(c.t, readErr, c.doing)
 	require.True(c.t, got.equal(c.acked), "%s: reads %v, want %v", c.doing, got, c.acked)
 	require.ErrorIs(c.t, log.Close(), err, c.doing)
 	disk.Inject(nil)
-	require.ErrorIs(c.t, log.Append(c.acked.more()), errClosed)
+	require.ErrorIs(c.t, log.Append(c.acked.nextBatch()), errClosed)
 }
 
-// TestD2Garbage puts anything in place of the sectors of a batch that was not
-// synced.
+// TestD2Garbage replaces the sectors of an unsynced batch with arbitrary bytes.
 func TestD2Garbage(t *testing.T) {
 	options := inline(8 << 10)
 	disk := vfs.NewMemory()
@@ -154,16 +151,14 @@ func TestD2Garbage(t *testing.T) {
 		}
 		disk := vfs.NewMemory()
 		require.NoError(t, disk.Put(name, file))
-		c.survive(disk, fmt.Sprintf("garbage %d", seed))
+		c.checkRecovery(disk, fmt.Sprintf("garbage %d", seed))
 	}
 }
 
-// TestCutBatchStaysAway: of a batch that recovery has cut the head was there. The
-// next batch is at the same place and has the same body, and of that a crash
-// leaves all but the head: it must not complete the one that was cut. That is so
-// too if the recovery is the second one, and sees what the first one could not
-// make durable.
-func TestCutBatchStaysAway(t *testing.T) {
+// Recovery drops a torn batch whose head survived. The next batch has the same offset and body, and a
+// crash keeps all of it but the head. It must not complete the dropped batch. That also holds for a second
+// recovery, which sees bytes that the first failed to sync.
+func TestDroppedBatchDoesNotReturn(t *testing.T) {
 	for _, fails := range []bool{false, true} {
 		checkCutBatch(t, fails)
 	}
@@ -196,7 +191,7 @@ func checkCutBatch(t *testing.T, fails bool) {
 	torn.Inject(func(op vfs.Op) error {
 		if op.Kind == vfs.OpSync {
 			for seed := range uint64(200) {
-				c.survive(torn.CrashClone(vfs.CrashScatter, seed), fmt.Sprintf("scatter %d", seed))
+				c.checkRecovery(torn.CrashClone(vfs.CrashScatter, seed), fmt.Sprintf("scatter %d", seed))
 			}
 		}
 		return nil
@@ -204,8 +199,7 @@ func checkCutBatch(t *testing.T, fails bool) {
 	require.NoError(t, log.Append(next.batch))
 }
 
-// TestD5NamesAreDurable cuts the power behind each acknowledgement, the first
-// one in each segment among them.
+// TestD5NamesAreDurable cuts the power after each append, including the first in each segment.
 func TestD5NamesAreDurable(t *testing.T) {
 	for _, inlined := range []bool{true, false} {
 		c := newCrasher(t, 1<<10)
@@ -214,34 +208,36 @@ func TestD5NamesAreDurable(t *testing.T) {
 		disk := vfs.NewMemory()
 		log, _, err := Open(disk, "log", options)
 		require.NoError(t, err)
-		c.holds(disk.CrashClone(vfs.CrashLose, 0), c.acked, "first start")
+		c.requireLog(disk.CrashClone(vfs.CrashLose, 0), c.acked, "first start")
 		for i := range uint64(40) {
 			s := batchOf(i+1, 100)
 			require.NoError(t, log.Append(s.batch))
 			c.acked = c.acked.after(s)
-			c.holds(disk.CrashClone(vfs.CrashLose, 0), c.acked, "cut")
-			c.holds(disk.CrashClone(vfs.CrashScatter, i), c.acked, "crash")
+			c.requireLog(disk.CrashClone(vfs.CrashLose, 0), c.acked, "cut")
+			c.requireLog(disk.CrashClone(vfs.CrashScatter, i), c.acked, "crash")
 		}
 		require.NoError(t, log.Close())
 		require.Greater(t, log.active().number, uint64(4))
 	}
 }
 
-// TestD6FirstStart crashes at each operation of the first start, and of the
-// starts after that.
+// TestD6FirstStart crashes at each operation of the first start, and of the following recoveries.
 func TestD6FirstStart(t *testing.T) {
 	c := newCrasher(t, 1<<10)
-	c.scattered, c.deep = min(6, c.scattered), true
+	c.scatterSeeds, c.crashRecoveries = min(6, c.scatterSeeds), true
 	c.run(nil)
 }
 
-// TestD9LargeEntries crashes at each operation with entries about as large as a
-// segment, and larger, and with such that just fit and just do not.
+// TestD9LargeEntries crashes at each operation. The entries are about as large as a segment or larger, and
+// some just fit or just do not.
 func TestD9LargeEntries(t *testing.T) {
 	t.Parallel()
 	const segment = 1 << 10
 	overhead := int(headBytes + runRecordBytes + 4)
-	sizes := []int{10, segment - 1 - overhead, segment - overhead, segment + 1 - overhead, segment - 1, segment, segment + 1, 3 * segment, 10, 10, 3 * segment, 3 * segment}
+	sizes := []int{
+		10, segment - 1 - overhead, segment - overhead, segment + 1 - overhead,
+		segment - 1, segment, segment + 1, 3 * segment, 10, 10, 3 * segment, 3 * segment,
+	}
 	for fits := segment - headerBytes - int(sealBytes) - overhead - 10; fits < segment-headerBytes-overhead+10; fits += 5 {
 		sizes = append(sizes, fits)
 	}
@@ -253,12 +249,11 @@ func TestD9LargeEntries(t *testing.T) {
 		steps = append(steps, batchOf(uint64(i+1), size))
 	}
 	c := newCrasher(t, segment)
-	c.scattered = 2
+	c.scatterSeeds = 2
 	c.run(steps)
 }
 
-// TestD9SegmentsAreUsed: no two segments hold the same, and each holds
-// something.
+// Each segment holds at least one batch, and no batch is in two segments.
 func TestD9SegmentsAreUsed(t *testing.T) {
 	disk := vfs.NewMemory()
 	log, _, err := Open(disk, "log", inline(1<<10))
@@ -281,9 +276,8 @@ func TestD9SegmentsAreUsed(t *testing.T) {
 	require.NoError(t, log.Close())
 }
 
-// TestD10FullDisk runs out of space at many points. What was acknowledged can be
-// read at once and after a start, on a full disk too, and with space the log
-// goes on.
+// TestD10FullDisk runs out of space at many points. Acknowledged entries stay readable, also after a
+// restart on the full disk. With free space the log is usable again.
 func TestD10FullDisk(t *testing.T) {
 	steps := newGenerator(5, 1<<10).steps(40)
 	stride := int64(97)
@@ -313,14 +307,13 @@ func TestD10FullDisk(t *testing.T) {
 		for _, mode := range []vfs.CrashMode{vfs.CrashKill, vfs.CrashLose, vfs.CrashScatter} {
 			free := disk.CrashClone(mode, uint64(capacity))
 			free.SetCapacity(0)
-			c.survive(free, at)
+			c.checkRecovery(free, at)
 		}
 	}
 	require.Greater(t, capacity, int64(5<<10))
 }
 
-// TestD10NoSpaceForTheSpare: that is made ahead of time, and nobody minds if it
-// cannot be made until it is needed.
+// A failure to create the spare ahead of time is harmless if space is free once it is needed.
 func TestD10NoSpaceForTheSpare(t *testing.T) {
 	disk := vfs.NewMemory()
 	disk.SetCapacity(1 << 10)
@@ -342,18 +335,17 @@ func TestD10NoSpaceForTheSpare(t *testing.T) {
 	require.NoError(t, log.Close())
 }
 
-// choppy is a disk that takes and gives seven bytes at a time, as files may that
-// are interrupted by signals.
-type choppy struct{ vfs.FS }
+// choppyFS reads and writes seven bytes at a time, as if signals interrupted it.
+type choppyFS struct{ vfs.FS }
 
 type choppyFile struct{ vfs.File }
 
-func (c choppy) Create(name string) (vfs.File, error) {
+func (c choppyFS) Create(name string) (vfs.File, error) {
 	file, err := c.FS.Create(name)
 	return choppyFile{file}, err
 }
 
-func (c choppy) Open(name string) (vfs.File, error) {
+func (c choppyFS) Open(name string) (vfs.File, error) {
 	file, err := c.FS.Open(name)
 	return choppyFile{file}, err
 }
@@ -390,18 +382,17 @@ func TestD13ChoppyDisk(t *testing.T) {
 		steps = steps[:3]
 	}
 	c := newCrasher(t, 1<<10)
-	c.scattered = 2
-	c.over = func(disk *vfs.Memory) vfs.FS { return choppy{disk} }
+	c.scatterSeeds = 2
+	c.wrap = func(disk *vfs.Memory) vfs.FS { return choppyFS{disk} }
 	c.run(steps)
 }
 
-// TestD17DamageAtRest is found when the entry is read, and others can still be
-// read.
+// Read finds damage to an entry, and other entries stay readable.
 func TestD17DamageAtRest(t *testing.T) {
 	disk := vfs.NewMemory()
 	log, _, err := Open(disk, "log", inline(1<<10))
 	require.NoError(t, err)
-	w := &twin{}
+	w := &model{}
 	for i := range uint64(20) {
 		s := batchOf(i+1, 100)
 		require.NoError(t, log.Append(s.batch))
@@ -436,8 +427,7 @@ func TestD17DamageAtRest(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// TestE1VoteIsDurable: Append has not returned until the vote is, and a crash
-// before leaves the vote of before.
+// Append returns only once the vote is durable. An earlier crash leaves the previous vote.
 func TestE1VoteIsDurable(t *testing.T) {
 	disk := vfs.NewMemory()
 	log, _, err := Open(disk, "log", inline(1<<10))
@@ -466,13 +456,12 @@ func TestE3TermAndVoteTogether(t *testing.T) {
 		steps = append(steps, step{batch: Batch{State: []byte(state)}})
 	}
 	c := newCrasher(t, 1<<10)
-	c.scattered, c.deep = min(4, c.scattered), true
+	c.scatterSeeds, c.crashRecoveries = min(4, c.scatterSeeds), true
 	c.run(steps)
 }
 
-// TestVoteBehindTruncatedEntries survives the loss of the entries that it came
-// with.
-func TestVoteBehindTruncatedEntries(t *testing.T) {
+// A vote survives the truncation of the entries in its batch.
+func TestVoteSurvivesTruncation(t *testing.T) {
 	c := newCrasher(t, 1<<10)
 	c.run([]step{
 		batchOf(1, 50), batchOf(2, 50),
@@ -483,8 +472,8 @@ func TestVoteBehindTruncatedEntries(t *testing.T) {
 	require.Equal(t, "vote", string(c.acked.state))
 }
 
-// TestVoteInACompactedSegment survives the removal of the segment that it stands
-// in, and of several at once, with a crash between any two removals.
+// A vote survives the removal of its segment. Several segments are removed at once, with a crash between
+// any two removals.
 func TestVoteInACompactedSegment(t *testing.T) {
 	c := newCrasher(t, 1<<10)
 	steps := []step{{batch: Batch{State: []byte("vote")}}}
@@ -495,9 +484,9 @@ func TestVoteInACompactedSegment(t *testing.T) {
 	require.Equal(t, "vote", string(c.acked.state))
 }
 
-// TestReadErrorsAreNoDamage: what the disk cannot read now may be whole.
-func TestReadErrorsAreNoDamage(t *testing.T) {
-	s := newSpecimen(t, "several segments", 30, false, 0)
+// A failed read is not reported as damage, because the file may be intact.
+func TestReadErrorIsNotDamage(t *testing.T) {
+	s := newFixture(t, "several segments", 30, false, 0)
 	for n := 1; ; n++ {
 		disk := s.disk.CrashClone(vfs.CrashKeep, 0)
 		disk.Inject(vfs.Nth(vfs.OpRead, n, vfs.ErrIO))

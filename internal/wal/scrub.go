@@ -9,8 +9,8 @@ import (
 	"github.com/raft/raft/internal/vfs"
 )
 
-// Scrub reads what is durable in the files of the log, and returns a *CorruptError for the first place
-// that is not what was written. It may be called from any goroutine, and holds up no other call.
+// Scrub reads the durable part of all segments, and returns a *CorruptError for the first damage. It may
+// be called from any goroutine, and blocks no other call.
 func (l *Log) Scrub(pace vfs.Pace) error {
 	l.mu.RLock()
 	segments := slices.Clone(l.index.segments)
@@ -45,7 +45,7 @@ func (l *Log) extent(s *segment) (filled int64, isSealed bool) {
 	return s.filled, len(later) > 0 && later[0].filled > later[0].length()
 }
 
-// scrub checks a segment. It opens the file anew, because the next start finds it by its name.
+// scrub checks a segment. It reopens the file, because the next start will find it by its name.
 func (r *recovery) scrub(fs vfs.FS, known *segment, filled int64, isSealed bool, pace vfs.Pace) error {
 	file, err := fs.Open(known.name)
 	if errors.Is(err, iofs.ErrNotExist) {
@@ -80,7 +80,7 @@ func (r *recovery) scrub(fs vfs.FS, known *segment, filled int64, isSealed bool,
 	return nil
 }
 
-// scrubBatch moves behind the next batch if that is whole, with the zeros at its end.
+// scrubBatch advances past the next batch if that is intact, including its zero padding.
 func (r *recovery) scrubBatch(s *segment) (whole bool, err error) {
 	h, whole, err := r.readHead(s)
 	if whole {
@@ -101,5 +101,5 @@ func (r *recovery) scrubBatch(s *segment) (whole bool, err error) {
 func Owns(name string) bool {
 	_, isSegment := fileNumber(name, segmentSuffix)
 	_, isSpare := fileNumber(name, spareSuffix)
-	return isSegment || isSpare || name == markName
+	return isSegment || isSpare || name == markerName
 }

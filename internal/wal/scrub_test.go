@@ -11,13 +11,13 @@ import (
 	"github.com/raft/raft/internal/vfs"
 )
 
-func atOnce(int) error { return nil }
+func noPause(int) error { return nil }
 
 // grow appends entries, each with a state, so that a few of them fill a segment.
 func grow(t *testing.T, log *Log, entries int) {
 	for range entries {
 		next := log.Contents().Last.Index + 1
-		require.NoError(t, log.Append(Batch{State: fmt.Append(nil, next), Runs: []Run{run(1, next, fmt.Sprint("entry ", next))}}))
+		require.NoError(t, log.Append(Batch{State: fmt.Append(nil, next), Runs: []Run{rawRun(1, next, fmt.Sprint("entry ", next))}}))
 	}
 }
 
@@ -27,7 +27,7 @@ func openSmall(t *testing.T, disk vfs.FS) *Log {
 	return log
 }
 
-// Every byte that was written counts, before a restart and since, and no other does.
+// Scrub checks every byte that was written, before and after a restart, and no other.
 func TestScrubFindsEveryFlip(t *testing.T) {
 	disk := vfs.NewMemory()
 	log := openSmall(t, disk)
@@ -41,7 +41,7 @@ func TestScrubFindsEveryFlip(t *testing.T) {
 		for offset := range s.size {
 			require.NoError(t, disk.Corrupt(s.name, offset, 4))
 			var corrupt *CorruptError
-			if err := log.Scrub(atOnce); offset < written {
+			if err := log.Scrub(noPause); offset < written {
 				require.ErrorAs(t, err, &corrupt, "%s at %d", s.name, offset)
 				require.Equal(t, s.name, corrupt.File)
 			} else {
@@ -52,29 +52,29 @@ func TestScrubFindsEveryFlip(t *testing.T) {
 	}
 	require.ErrorIs(t, log.Scrub(func(int) error { return io.ErrClosedPipe }), io.ErrClosedPipe)
 	require.NoError(t, disk.Cut(log.active().name, 1000))
-	require.ErrorContains(t, log.Scrub(atOnce), "it has 1000 bytes")
+	require.ErrorContains(t, log.Scrub(noPause), "it has 1000 bytes")
 }
 
-// beforeOpen is a disk on which something happens before a file is opened.
+// beforeOpen is a disk that calls a hook before it opens a file.
 type beforeOpen struct {
 	vfs.FS
-	happen func()
+	hook func()
 }
 
 func (d *beforeOpen) Open(name string) (vfs.File, error) {
-	d.happen()
+	d.hook()
 	return d.FS.Open(name)
 }
 
-func TestScrubPassesOverRemovedSegments(t *testing.T) {
+func TestScrubSkipsRemovedSegments(t *testing.T) {
 	disk := &beforeOpen{FS: vfs.NewMemory()}
 	log := openSmall(t, disk)
 	grow(t, log, 30)
-	disk.happen = func() {
+	disk.hook = func() {
 		require.NoError(t, log.Append(Batch{Compact: log.Contents().Last}))
 		grow(t, log, 30)
 	}
-	require.NoError(t, log.Scrub(atOnce))
+	require.NoError(t, log.Scrub(noPause))
 }
 
 func TestSalvage(t *testing.T) {
@@ -90,9 +90,9 @@ func TestSalvage(t *testing.T) {
 	require.Nil(t, Salvage(disk, "log"))
 }
 
-// A write may be torn behind its last byte that has a checksum. In a file that was used before, old
-// bytes then stand where the batch has zeros.
-func TestWriteTornInItsPaddingIsNoDamage(t *testing.T) {
+// A write may be torn after its last checksummed byte. In a recycled file, the padding then holds old
+// bytes in place of zeros.
+func TestTornPaddingIsNotDamage(t *testing.T) {
 	disk := vfs.NewMemory()
 	log := openSmall(t, disk)
 	grow(t, log, 3)
@@ -102,5 +102,5 @@ func TestWriteTornInItsPaddingIsNoDamage(t *testing.T) {
 	require.NoError(t, disk.Corrupt(name, last, 'x'))
 	log = openSmall(t, disk)
 	require.EqualValues(t, 3, log.Contents().Last.Index)
-	require.NoError(t, log.Scrub(atOnce))
+	require.NoError(t, log.Scrub(noPause))
 }

@@ -19,7 +19,7 @@ const (
 
 func fileName(number uint64, suffix string) string { return fmt.Sprintf("%016x%s", number, suffix) }
 
-// fileNumber is the number in a name that fileName made; false for other names.
+// fileNumber returns the number in a name made by fileName. It reports false for other names.
 func fileNumber(name, suffix string) (uint64, bool) {
 	digits, ok := strings.CutSuffix(name, suffix)
 	if !ok || len(digits) != 16 {
@@ -29,23 +29,23 @@ func fileNumber(name, suffix string) (uint64, bool) {
 	return number, err == nil && number > 0 && fileName(number, suffix) == name
 }
 
-// markName names an empty file that shows that its directory has held a log. A log
-// that has lost all its segments must not start again empty.
-const markName = "begun"
+// markerName names an empty file that shows that its directory has held a log. A log that has lost all its
+// segments must not start again empty.
+const markerName = "begun"
 
-// UnfinishedName names an empty file that keeps Open from a directory which is being filled. It is
-// the name of a segment, so versions that do not know its meaning refuse the directory as damaged.
+// UnfinishedName names an empty file that makes Open refuse a directory which is still being filled. It
+// looks like the name of a segment, so releases that do not know it refuse the directory as damaged.
 const UnfinishedName = "ffffffffffffffff" + segmentSuffix
 
 // ErrUnfinished is returned by Open for a directory with that file.
 var ErrUnfinished = errors.New("it holds an unfinished restore of a backup: repeat the restore")
 
-// mark makes the mark, once there is a segment that must not get lost.
-func (l *Log) mark() error {
-	if l.marked {
+// createMarker creates the marker file. The first segment must be durable by then.
+func (l *Log) createMarker() error {
+	if l.hasMarker {
 		return nil
 	}
-	file, err := l.fs.Create(l.path(markName))
+	file, err := l.fs.Create(l.path(markerName))
 	if err != nil {
 		return err
 	}
@@ -55,8 +55,8 @@ func (l *Log) mark() error {
 	return l.fs.SyncDir(l.dir)
 }
 
-// makeRoom switches to a new segment unless size bytes fit into the active one. The next file is
-// chosen once the active one is half full, because a used file may have become free by then.
+// makeRoom switches to a new segment unless size bytes fit into the active one. The next file is chosen
+// once the active one is half full, because a file to recycle may have become free by then.
 func (l *Log) makeRoom(size int64) error {
 	if old, end := l.active(), l.position; end+size+sealBytes > old.size {
 		if err := old.checkName(); err != nil {
@@ -86,14 +86,17 @@ func (s *segment) checkName() error {
 // addSegment durably creates a segment for a batch of room bytes, and makes it the
 // active one.
 func (l *Log) addSegment(number uint64, room int64) error {
-	h := header{number: number, salt: l.options.Random(), firstBatch: l.next, previous: l.previous, base: l.index.snapshot}
+	h := header{number: number, salt: l.options.Random(), firstBatch: l.next, previous: l.previous, base: l.index.summary}
 	spare, err := l.claimSpare(number, h.length()+room+sealBytes)
 	if err != nil {
 		return err
 	}
 	h.size = spare.size
-	s := &segment{header: h, name: l.path(fileName(number, segmentSuffix)), file: spare.file, end: h.base.last.Index, filled: h.length(), written: spare.written}
-	if err := l.establish(s, spare.name); err != nil {
+	s := &segment{
+		header: h, name: l.path(fileName(number, segmentSuffix)), file: spare.file,
+		end: h.base.last.Index, filled: h.length(), written: spare.written,
+	}
+	if err := l.installSegment(s, spare.name); err != nil {
 		return errors.Join(err, spare.file.Close())
 	}
 	l.mu.Lock()
@@ -103,8 +106,9 @@ func (l *Log) addSegment(number uint64, room int64) error {
 	return nil
 }
 
-// establish gives a new segment its header, then its name in place of that of a spare.
-func (l *Log) establish(s *segment, spare string) error {
+// installSegment writes the header of a new segment, and then renames its spare file. Both steps are
+// durable.
+func (l *Log) installSegment(s *segment, spare string) error {
 	if _, err := s.file.WriteAt(s.header.encode(), 0); err != nil {
 		return err
 	}
@@ -133,12 +137,12 @@ func (l *Log) seal(s *segment, offset int64) error {
 	return s.file.Sync()
 }
 
-// spare is a file for a later segment. What it holds does not matter.
+// spare is a file for a later segment. Its contents do not matter.
 type spare struct {
 	name    string
 	file    vfs.File // nil: there is none
 	size    int64
-	written int64 // up to here it was written before, as far as that matters
+	written int64 // the offset up to which the file is known to have been written before
 }
 
 // startSpare prepares a file for the next segment in the background.
@@ -155,29 +159,28 @@ func (l *Log) startSpare() {
 	})
 }
 
-// firstBytes is how long the first file of a log is at most: a log that stays small takes
-// little space.
-const firstBytes = 512 << 10
+// firstSegmentBytes bounds the first file, so that a small log takes little space.
+const firstSegmentBytes = 512 << 10
 
-// nextSize returns how long the file after the active one is to be.
+// nextSize returns the size of the next file.
 func (l *Log) nextSize() int64 {
-	size := cmp.Or(l.options.first, firstBytes)
+	size := cmp.Or(l.options.firstSegmentBytes, firstSegmentBytes)
 	if len(l.index.segments) > 0 {
 		size = max(size, 2*l.active().size)
 	}
 	return min(size, l.options.SegmentBytes)
 }
 
-// retryAfter is the pause between attempts to create a file while no descriptor is free.
-const retryAfter = 50 * time.Millisecond
+// retryInterval is the pause between attempts to create a file while no descriptor is free.
+const retryInterval = 50 * time.Millisecond
 
-// findSpare returns a file for a segment. It prefers a used one, because a sync is much slower
-// on space that is only reserved. It waits while the process has too many files open, because
-// that is temporary.
+// findSpare returns a file for a segment. It prefers a recycled one, because a sync is much slower on
+// space that is only reserved. It waits while the process has too many files open, because that is
+// temporary.
 func (l *Log) findSpare(number uint64, size int64) (spare, error) {
 	defer l.shortage.Store(nil)
 	for {
-		if s, ok := l.claimUsed(); ok {
+		if s, ok := l.claimRecycled(); ok {
 			return s, nil
 		}
 		s, err := l.makeSpare(number, size)
@@ -186,8 +189,8 @@ func (l *Log) findSpare(number uint64, size int64) (spare, error) {
 		}
 		l.shortage.Store(&err)
 		select {
-		case <-time.After(retryAfter):
-		case <-l.releasing:
+		case <-time.After(retryInterval):
+		case <-l.closing:
 			return spare{}, err
 		}
 	}
@@ -209,21 +212,21 @@ func (l *Log) makeSpare(number uint64, size int64) (spare, error) {
 	return spare{name, file, size, 0}, nil
 }
 
-// claimUsed returns the file of a removed segment.
-func (l *Log) claimUsed() (spare, bool) {
+// claimRecycled returns the file of a removed segment.
+func (l *Log) claimRecycled() (spare, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	n := len(l.used)
+	n := len(l.recycled)
 	if n == 0 {
 		return spare{}, false
 	}
-	s := l.used[n-1]
-	l.used = l.used[:n-1]
+	s := l.recycled[n-1]
+	l.recycled = l.recycled[:n-1]
 	return s, true
 }
 
-// claimSpare returns a file of at least that size. If none could be made before, it
-// tries again: there may be room now.
+// claimSpare returns a file of at least size bytes. If the background attempt failed, it tries again,
+// because space may have become free.
 func (l *Log) claimSpare(number uint64, size int64) (s spare, err error) {
 	l.awaitsSpare.Store(true)
 	defer l.awaitsSpare.Store(false)
@@ -251,13 +254,13 @@ func (l *Log) claimSpare(number uint64, size int64) (s spare, err error) {
 	return s, nil
 }
 
-// dropSpares removes all spares, once nothing in the background makes more.
+// dropSpares removes all spares. The background work must have ended.
 func (l *Log) dropSpares() error {
-	spares := l.used
+	spares := l.recycled
 	if l.spare != nil {
 		spares = append(spares, <-l.spare)
 	}
-	l.used, l.spare = nil, nil
+	l.recycled, l.spare = nil, nil
 	var err error
 	for _, s := range spares {
 		err = errors.Join(err, l.dropSpare(s))
@@ -288,8 +291,8 @@ func (l *Log) remove(segments []*segment) {
 	}
 }
 
-// removeAll removes segments, the oldest first and each durably before the
-// next: those that are left must be consecutive.
+// removeAll removes the queued segments, oldest first. Each removal is durable before the next begins,
+// because the remaining segments must be consecutive.
 func (l *Log) removeAll() {
 	for {
 		l.mu.Lock()
@@ -298,7 +301,7 @@ func (l *Log) removeAll() {
 			l.mu.Unlock()
 			return
 		}
-		s, keeps := l.removals[0], len(l.used) < maxUsed
+		s, keeps := l.removals[0], len(l.recycled) < maxRecycled
 		l.mu.Unlock()
 
 		err := l.removeOne(s, keeps && s.size == l.options.SegmentBytes)
@@ -313,8 +316,8 @@ func (l *Log) removeAll() {
 	}
 }
 
-// maxUsed is how many files of removed segments are kept for later ones.
-const maxUsed = 2
+// maxRecycled is how many files of removed segments are kept as spares.
+const maxRecycled = 2
 
 // removeOne removes a segment, or turns it into a spare. It releases the file once all
 // reads of it have ended.
@@ -340,6 +343,6 @@ func (l *Log) removeOne(s *segment, keep bool) error {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.used = append(l.used, spare{name, s.file, s.size, s.size})
+	l.recycled = append(l.recycled, spare{name, s.file, s.size, s.size})
 	return nil
 }

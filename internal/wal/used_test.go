@@ -14,8 +14,8 @@ import (
 	"github.com/raft/raft/internal/vfs"
 )
 
-// fillTo appends entries until a segment is written to, and forgets all but the last
-// of them whenever there are as many segments as that.
+// fillTo appends entries until the segment with that number is active. Whenever the log has that many
+// segments, it compacts all but the last entry.
 func fillTo(t *testing.T, log *Log, number uint64, segments int) {
 	for log.active().number < number {
 		last := log.Contents().Last.Index
@@ -26,9 +26,8 @@ func fillTo(t *testing.T, log *Log, number uint64, segments int) {
 	}
 }
 
-// A log that goes on and on makes no more files than it needs at once, and reserves
-// no more space: it writes where it wrote before.
-func TestRemovedSegmentsAreUsedAgain(t *testing.T) {
+// A long-lived log creates no more files, and reserves no more space, than it needs at one time.
+func TestRemovedSegmentsAreRecycled(t *testing.T) {
 	disk := vfs.NewMemory()
 	log, _, err := Open(disk, "log", inline(2<<10))
 	require.NoError(t, err)
@@ -51,25 +50,25 @@ func TestRemovedSegmentsAreUsedAgain(t *testing.T) {
 	}
 }
 
-// No more files are kept than a few, and none of another size than is needed.
+// Only a few files are kept, and only those of the regular size.
 func TestFewFilesAreKept(t *testing.T) {
 	disk := vfs.NewMemory()
 	log, _, err := Open(disk, "log", inline(2<<10))
 	require.NoError(t, err)
 	fillTo(t, log, 9, 99)
 	require.NoError(t, log.Append(Batch{Compact: log.Contents().Last}))
-	require.Len(t, log.used, maxUsed)
-	require.Len(t, segmentsOf(disk.Files()), 1+maxUsed)
-	fillTo(t, log, 9+maxUsed, 99)
-	require.Empty(t, log.used)
+	require.Len(t, log.recycled, maxRecycled)
+	require.Len(t, segmentsOf(disk.Files()), 1+maxRecycled)
+	fillTo(t, log, 9+maxRecycled, 99)
+	require.Empty(t, log.recycled)
 
 	require.NoError(t, log.Append(batchOf(log.Contents().Last.Index+1, 5<<10).batch)) // gets a file of its own
 	large := log.active()
 	fillTo(t, log, large.number+1, 99)
 	disk.Inject(vfs.Nth(vfs.OpCreate, 1, vfs.ErrIO))
 	require.NoError(t, log.Append(Batch{Compact: log.Contents().Last}))
-	require.NotEmpty(t, log.used)
-	for _, s := range log.used {
+	require.NotEmpty(t, log.recycled)
+	for _, s := range log.recycled {
 		size, err := s.file.Size()
 		require.NoError(t, err)
 		require.Equal(t, int64(2<<10), size)
@@ -77,9 +76,8 @@ func TestFewFilesAreKept(t *testing.T) {
 	require.NoError(t, log.Close())
 }
 
-// Whoever reads a segment reads what it held, though it is removed meanwhile: its
-// file gets no other content before.
-func TestFileThatIsReadIsNotUsedAgain(t *testing.T) {
+// A read in progress sees the old contents of a removed segment. Its file is recycled only afterwards.
+func TestFileIsNotRecycledDuringARead(t *testing.T) {
 	log, _, err := Open(vfs.NewMemory(), "log", Options{SegmentBytes: 2 << 10})
 	require.NoError(t, err)
 	fillTo(t, log, 2, 99)
@@ -91,7 +89,7 @@ func TestFileThatIsReadIsNotUsedAgain(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, uint64(1), runs[0].First)
 	unlockFiles(pieces)
-	for { // it is kept, or closed, now
+	for { // wait until the file is recycled or closed
 		log.mu.RLock()
 		waits := log.removing
 		log.mu.RUnlock()
@@ -103,9 +101,8 @@ func TestFileThatIsReadIsNotUsedAgain(t *testing.T) {
 	require.NoError(t, log.Close())
 }
 
-// What a file held before never becomes part of the log that ends before it, however
-// it comes to its end.
-func TestWhatAFileHeldBeforeStaysAway(t *testing.T) {
+// The old batches in a recycled file never become part of the log, wherever the new ones end.
+func TestOldBatchesOfRecycledFileAreIgnored(t *testing.T) {
 	c := newCrasher(t, 2<<10)
 	disk := vfs.NewMemory()
 	log, _, err := Open(disk, "log", c.options)
@@ -123,13 +120,13 @@ func TestWhatAFileHeldBeforeStaysAway(t *testing.T) {
 			require.Less(t, log.position, int64(len(held)))
 			require.NotZero(t, strings.Count(string(held[log.position:]), "btch"), "an old batch behind the new ones")
 			c.acked = c.pending
-			c.survive(disk.CrashClone(vfs.CrashKill, 0), s.name)
+			c.checkRecovery(disk.CrashClone(vfs.CrashKill, 0), s.name)
 		}
 	}
 }
 
-// A log that stays small takes little space. Its files grow with it up to their usual size,
-// and a log that was begun by an earlier release, in large files, goes on in them.
+// A small log takes little space. Its files double up to SegmentBytes. If the existing files are larger
+// than that, the next one has SegmentBytes.
 func TestFilesGrowWithTheLog(t *testing.T) {
 	disk := vfs.NewMemory()
 	log, _, err := Open(disk, "log", inline(4<<20))
@@ -150,7 +147,7 @@ func TestFilesGrowWithTheLog(t *testing.T) {
 	require.NoError(t, log.Close())
 }
 
-// While the process has too many files open, a log waits for its next one and then goes on.
+// While the process has too many files open, an append waits for the next file.
 func TestLogWaitsForADescriptor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := vfs.NewMemory()
@@ -167,8 +164,8 @@ func TestLogWaitsForADescriptor(t *testing.T) {
 		began := time.Now()
 		fillTo(t, log, 4, 99)
 		require.Equal(t, 100, tries)
-		require.Equal(t, 100*retryAfter, time.Since(began))
+		require.Equal(t, 100*retryInterval, time.Since(began))
 		disk.Inject(vfs.Nth(vfs.OpCreate, 1, syscall.EMFILE))
-		require.NoError(t, log.Close(), "it waits for no file that nobody needs")
+		require.NoError(t, log.Close(), "Close does not wait for an unneeded file")
 	})
 }

@@ -16,32 +16,31 @@ import (
 	"github.com/raft/raft/internal/vfs"
 )
 
-// Run is a stretch of consecutive entries of one term. What an entry looks like
-// inside Body is the caller's business.
+// Run is a sequence of consecutive entries of one term. The log does not interpret Body.
 type Run struct {
 	Term  uint64
 	First uint64 // index of the first entry
 	Count int    // of entries
-	Total int    // from Read: of entries in Body; those behind the first Count were replaced
+	Total int    // set by Read: the entries in Body, of which those after the first Count were replaced
 	Body  []byte
 
-	Summed bool   // for Append: Sum is the CRC-32C of Body, which need not be read for it
-	Sum    uint32 // likewise
+	Summed bool // for Append: Sum is the CRC-32C of Body, so Append need not compute it
+	Sum    uint32
 }
 
 // Batch is what one Append makes durable. Its parts take effect in this order.
 type Batch struct {
-	State []byte // what the caller keeps beside entries; nil: as before
+	State []byte // the caller's state; nil: unchanged
 	// Compact discards the entries up to this one, and raises the commit index at
 	// least to it. If the log ends earlier, or has an uncommitted entry of another
 	// term there, the whole log is discarded and restarts after Compact. A position at
 	// or below the previous one changes nothing.
 	Compact Position
-	Runs    []Run  // they replace what the log holds from the first one's First on
-	Commit  uint64 // an index; counts as far as the log goes, and never moves back
+	Runs    []Run  // replace the log from Runs[0].First on
+	Commit  uint64 // the commit index; capped at the last entry, and never lowered
 }
 
-// Contents is what a log holds, but for the entries themselves.
+// Contents is what a log holds, except the entries themselves.
 type Contents struct {
 	State     []byte // nil: none was ever appended
 	Commit    uint64
@@ -50,22 +49,19 @@ type Contents struct {
 	Terms     []TermStart // of the entries that are kept
 }
 
-// Options of a log. The zero value is fit for use.
+// Options configure a log. The zero value is ready to use.
 type Options struct {
-	// SegmentBytes is how large the files of segments become: the first has half a MiB at
-	// most, and each later one twice as much as the one before. A larger batch gets a
-	// larger one for itself. Default 32 MiB.
+	// SegmentBytes is the size to which segment files grow. The first has at most half a MiB, and each
+	// later one is twice as large. A batch that does not fit gets a larger file. The default is 32 MiB.
 	SegmentBytes int64
 
-	// Inline does all work on the calling goroutine, so that equal calls make equal
-	// files.
+	// Inline does all work on the calling goroutine, so that the files are deterministic.
 	Inline bool
 
-	// Random returns random numbers. nil: those of the system.
+	// Random returns random numbers. If it is nil, the log uses crypto/rand.
 	Random func() uint64
 
-	// MustExist makes Open return ErrNoLog where no log was begun, and make
-	// nothing there.
+	// MustExist makes Open return ErrNoLog, and create nothing, if the directory has never held a log.
 	MustExist bool
 
 	// Prewrite writes zeros into the fresh space after a batch, enough for many batches. A sync
@@ -77,13 +73,13 @@ type Options struct {
 	// stay, and Append fails. Like MustExist, it creates no log.
 	ReadOnly bool
 
-	first int64 // the size of the first segment, for tests; 0: firstBytes
+	firstSegmentBytes int64 // for tests; 0: the constant firstSegmentBytes
 }
 
-// ErrNoLog is returned by Open with MustExist where no log was begun.
+// ErrNoLog is returned by Open with MustExist or ReadOnly if the directory has never held a log.
 var ErrNoLog = errors.New("there is no log")
 
-// CorruptError says that a log is not what was written, and where.
+// CorruptError reports where a log is damaged.
 type CorruptError = vfs.CorruptError
 
 // Log is an open log. Append and Close are called from one goroutine at a time,
@@ -94,34 +90,34 @@ type Log struct {
 	options Options
 	lock    io.Closer
 
-	// Of the goroutine that appends.
-	position int64  // in the last segment, where the next batch goes
-	next     uint64 // its number
-	previous uint32 // the checksum of the one before
-	failed   error  // of an earlier call: nothing is written any more
-	records  records
-	buffer   []byte   // head and records of a batch
-	pieces   [][]byte // of a batch
-	spare    chan spare
-	marked   bool // the file markName exists
+	// Owned by the goroutine that appends.
+	position  int64  // in the last segment, where the next batch goes
+	next      uint64 // its number
+	previous  uint32 // the checksum of the one before
+	failed    error  // of an earlier call; prevents further writes
+	records   records
+	buffer    []byte   // head and records of a batch
+	pieces    [][]byte // of a batch
+	spare     chan spare
+	hasMarker bool // the file markerName exists
 
 	mu    sync.RWMutex // never held for I/O
 	index index        // written by the goroutine that appends
 
-	used       []spare    // guarded by mu: files of removed segments
+	recycled   []spare    // guarded by mu: files of removed segments
 	removals   []*segment // guarded by mu: to be removed, oldest first
-	removing   bool       // guarded by mu: a goroutine does it
+	removing   bool       // guarded by mu: removeAll is running
 	removeErr  error      // guarded by mu
 	background sync.WaitGroup
-	releasing  chan struct{} // closed to end waits for descriptors
+	closing    chan struct{} // closed to end waits for descriptors
 
 	awaitsSpare atomic.Bool           // an Append needs the next file
 	shortage    atomic.Pointer[error] // why that file cannot be created yet
 }
 
-// Open opens the log in a directory, which it makes if need be, and locks it
-// until Close. The error matches vfs.ErrLocked if somebody else has it open, and
-// is a *CorruptError if it is not what was written: then no file was changed.
+// Open opens the log in a directory, and locks it until Close. It creates the directory if needed. The
+// error matches vfs.ErrLocked if the log is already open. It is a *CorruptError if the log is damaged, and
+// then no file was changed.
 func Open(fs vfs.FS, dir string, options Options) (*Log, Contents, error) {
 	if options.SegmentBytes == 0 {
 		options.SegmentBytes = 32 << 20
@@ -133,7 +129,7 @@ func Open(fs vfs.FS, dir string, options Options) (*Log, Contents, error) {
 		options.Random = systemRandom
 	}
 	if options.MustExist || options.ReadOnly {
-		if err := exists(fs, dir); err != nil {
+		if err := checkExists(fs, dir); err != nil {
 			return nil, Contents{}, err
 		}
 	}
@@ -144,21 +140,21 @@ func Open(fs vfs.FS, dir string, options Options) (*Log, Contents, error) {
 	if err != nil {
 		return nil, Contents{}, err
 	}
-	l := &Log{fs: fs, dir: dir, options: options, lock: lock, next: 1, releasing: make(chan struct{})}
+	l := &Log{fs: fs, dir: dir, options: options, lock: lock, next: 1, closing: make(chan struct{})}
 	if err := l.open(); err != nil {
 		return nil, Contents{}, errors.Join(err, l.release())
 	}
 	return l, l.Contents(), nil
 }
 
-// exists reports ErrNoLog unless a log was begun in a directory.
-func exists(fs vfs.FS, dir string) error {
+// checkExists returns ErrNoLog if a directory has never held a log.
+func checkExists(fs vfs.FS, dir string) error {
 	names, err := fs.List(dir)
 	if err != nil && !errors.Is(err, iofs.ErrNotExist) {
 		return err
 	}
 	for _, name := range names {
-		if _, ok := fileNumber(name, segmentSuffix); ok || name == markName {
+		if _, ok := fileNumber(name, segmentSuffix); ok || name == markerName {
 			return nil
 		}
 	}
@@ -181,14 +177,13 @@ func (l *Log) Segments() int {
 	return len(l.index.segments)
 }
 
-// systemRandom returns a number from the system's source.
 func systemRandom() uint64 {
 	var b [8]byte
 	rand.Read(b[:]) // never fails
 	return binary.BigEndian.Uint64(b[:])
 }
 
-// open recovers what is there, and gets ready to append.
+// open recovers the existing files, and prepares for appending.
 func (l *Log) open() error {
 	if err := l.recover(); err != nil {
 		return err
@@ -202,22 +197,21 @@ func (l *Log) open() error {
 			return err
 		}
 	}
-	if err := l.mark(); err != nil {
+	if err := l.createMarker(); err != nil {
 		return err
 	}
 	l.startSpare()
-	l.remove(l.index.obsolete())
+	l.remove(l.index.popObsolete())
 	return nil
 }
 
-// Append makes a batch durable, all of it or nothing, before it returns. After
-// an error from the disk nothing can be appended any more: what the disk did
-// with the bytes is not known, and is found out when the log is opened again. A
-// batch that does not fit the log is an error too, but changes nothing. The
-// bodies must not change while Append runs. The space of what is forgotten comes
-// back in whole segments, later.
+// Append makes a batch durable, atomically, before it returns. The bodies must not change while it runs.
+// The space of compacted entries is freed later, in whole segments.
+//
+// After an error from the disk all further appends fail, because the fate of the bytes is unknown until
+// the log is opened again. A batch that does not fit the log is also an error, but changes nothing.
 func (l *Log) Append(b Batch) error {
-	if err := l.usable(); err != nil {
+	if err := l.appendError(); err != nil {
 		return err
 	}
 	r := &l.records
@@ -236,7 +230,7 @@ func (l *Log) Append(b Batch) error {
 	if len(b.State) > maxStateBytes {
 		return fmt.Errorf("a state of %d bytes is too large for a log, which takes %d", len(b.State), maxStateBytes)
 	}
-	l.index.place(r, b.Compact, b.Commit)
+	l.index.completeRecords(r, b.Compact, b.Commit)
 	if err := l.index.check(r); err != nil {
 		return fmt.Errorf("batch does not fit the log: %w", err)
 	}
@@ -247,14 +241,14 @@ func (l *Log) Append(b Batch) error {
 		return err
 	}
 	l.mu.Lock()
-	obsolete := l.index.obsolete()
+	obsolete := l.index.popObsolete()
 	l.mu.Unlock()
 	l.remove(obsolete)
 	return nil
 }
 
-// usable returns why nothing can be appended.
-func (l *Log) usable() error {
+// appendError returns the error that prevents appending, or nil.
+func (l *Log) appendError() error {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	if l.failed == nil {
@@ -284,14 +278,14 @@ func (l *Log) write(r *records) error {
 	s := l.active()
 	sum := h.encode(l.buffer, s.salt, l.position)
 	l.pieces[0] = l.buffer
-	ahead := l.ahead(s, l.position+h.length())
-	l.pieces = append(l.pieces, zeros[:h.length()-int64(len(l.buffer))-bodies], ahead)
-	if len(ahead) > 0 { // they may give an emptied file its full size again
+	prewrite := l.prewriteZeros(s, l.position+h.length())
+	l.pieces = append(l.pieces, zeros[:h.length()-int64(len(l.buffer))-bodies], prewrite)
+	if len(prewrite) > 0 { // they may give an emptied file its full size again
 		if err := s.checkName(); err != nil {
 			return l.fail(err)
 		}
 	}
-	if err := l.put(s, l.position); err != nil {
+	if err := l.writeAndSync(s, l.position); err != nil {
 		return l.fail(err)
 	}
 	if err := s.checkName(); err != nil {
@@ -311,26 +305,26 @@ func (l *Log) write(r *records) error {
 var zeros [512 << 10]byte
 
 const (
-	leastAhead = 64 << 10  // of zeros
-	largeBatch = 256 << 10 // costs more with zeros than a quicker sync gains, where bandwidth is short
+	minPrewrite = 64 << 10  // of zeros
+	largeBatch  = 256 << 10 // from here on zeros cost more than a faster sync saves, on disks with little bandwidth
 )
 
-// ahead returns the zeros to write after a batch that ends at end, so that later batches
-// overwrite written space. It starts with few, because many logs stay small.
-func (l *Log) ahead(s *segment, end int64) []byte {
+// prewriteZeros returns the zeros to write after a batch that ends at end, so that later batches overwrite
+// written space. It starts with few, because many logs stay small.
+func (l *Log) prewriteZeros(s *segment, end int64) []byte {
 	if end <= s.written {
 		return nil
 	}
 	n := int64(0)
 	if l.options.Prewrite && end-l.position < largeBatch {
-		n = min(max(end, leastAhead), int64(len(zeros)), s.size-end)
+		n = min(max(end, minPrewrite), int64(len(zeros)), s.size-end)
 	}
 	s.written = end + n
 	return zeros[:n]
 }
 
-// put writes the pieces and syncs them.
-func (l *Log) put(s *segment, offset int64) error {
+// writeAndSync writes the pieces and syncs them.
+func (l *Log) writeAndSync(s *segment, offset int64) error {
 	_, err := s.file.WritevAt(l.pieces, offset)
 	clear(l.pieces) // the bodies are the caller's
 	if err != nil {
@@ -339,7 +333,7 @@ func (l *Log) put(s *segment, offset int64) error {
 	return s.file.Sync()
 }
 
-// fail makes sure that nothing is written after an error.
+// fail records err, which prevents further writes.
 func (l *Log) fail(err error) error {
 	l.failed = err
 	return err
@@ -372,22 +366,21 @@ func (l *Log) Shortage() error {
 	return nil
 }
 
-// Hurry ends the wait for a file that cannot be opened for the moment: an Append that needs one
-// fails. It may be called while Append runs, and is for a caller that is about to close the log.
+// Hurry ends any wait for a file descriptor, so that an Append which needs a new file fails. It may be
+// called while Append runs, by a caller that is about to close the log.
 func (l *Log) Hurry() {
 	select {
-	case <-l.releasing:
+	case <-l.closing:
 	default:
-		close(l.releasing)
+		close(l.closing)
 	}
 }
 
-// Close marks the log as complete, so that whatever is lost afterwards is
-// noticed, and releases the directory. It returns the first error, also that
-// of an Append before.
+// Close marks the log as complete, so that any later loss is noticed, and releases the directory. It also
+// returns the error of an earlier Append.
 func (l *Log) Close() error {
 	l.Hurry()
-	err := l.usable()
+	err := l.appendError()
 	if err == nil {
 		l.records = records{runs: l.records.runs[:0]}
 		l.pieces = append(l.pieces[:0], nil)
@@ -409,7 +402,7 @@ var (
 	errReadOnly = errors.New("the log was opened to be read only")
 )
 
-// release ends what runs in the background, and closes everything.
+// release waits for the background work, and closes all files and the lock.
 func (l *Log) release() error {
 	l.Hurry()
 	l.background.Wait()
@@ -422,6 +415,6 @@ func (l *Log) release() error {
 	return errors.Join(err, l.lock.Close())
 }
 
-// path does not clean the directory's name: some systems have names that must not
-// be cleaned.
+// path does not clean the directory's name, because that changes the meaning of some names on some
+// systems.
 func (l *Log) path(name string) string { return l.dir + "/" + name }

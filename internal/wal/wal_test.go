@@ -10,7 +10,7 @@ import (
 	"github.com/raft/raft/internal/vfs"
 )
 
-func run(term, first uint64, bodies ...string) Run {
+func rawRun(term, first uint64, bodies ...string) Run {
 	r := Run{Term: term, First: first, Count: len(bodies)}
 	for _, b := range bodies {
 		r.Body = append(r.Body, b...)
@@ -27,7 +27,10 @@ func TestAppendAndReopen(t *testing.T) {
 		log, contents, err = Open(disk, "log", Options{SegmentBytes: 1 << 10})
 		require.NoError(t, err)
 		require.Equal(t, uint64(round), contents.Last.Index)
-		require.NoError(t, log.Append(Batch{State: fmt.Appendf(nil, "state %d", round), Commit: uint64(round), Runs: []Run{run(uint64(round/10+1), uint64(round+1), fmt.Sprintf("entry %d", round+1))}}))
+		require.NoError(t, log.Append(Batch{
+			State: fmt.Appendf(nil, "state %d", round), Commit: uint64(round),
+			Runs: []Run{rawRun(uint64(round/10+1), uint64(round+1), fmt.Sprintf("entry %d", round+1))},
+		}))
 		require.NoError(t, log.Close())
 	}
 	log, contents, err = Open(disk, "log", Options{SegmentBytes: 1 << 10})
@@ -39,28 +42,33 @@ func TestAppendAndReopen(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, runs, 50)
 	require.Equal(t, "entry 17", string(runs[16].Body))
-	require.NoError(t, log.Append(Batch{Runs: []Run{run(7, 51, "a", "b", "c")}}))
-	require.NoError(t, log.Append(Batch{Runs: []Run{run(8, 53, "d")}}))
+	require.NoError(t, log.Append(Batch{Runs: []Run{rawRun(7, 51, "a", "b", "c")}}))
+	require.NoError(t, log.Append(Batch{Runs: []Run{rawRun(8, 53, "d")}}))
 	runs, err = log.Read(51, 53, 1<<20)
 	require.NoError(t, err)
-	require.Equal(t, []Run{{Term: 7, First: 51, Count: 2, Total: 3, Body: []byte("abc")}, {Term: 8, First: 53, Count: 1, Total: 1, Body: []byte("d")}}, runs)
+	require.Equal(t, []Run{
+		{Term: 7, First: 51, Count: 2, Total: 3, Body: []byte("abc")},
+		{Term: 8, First: 53, Count: 1, Total: 1, Body: []byte("d")},
+	}, runs)
 	require.NoError(t, log.Append(Batch{Compact: Position{51, 7}}))
 	_, err = log.Read(51, 53, 1<<20)
 	require.ErrorIs(t, err, ErrCompacted)
 	require.NoError(t, log.Close())
 	log, contents, err = Open(disk, "log", Options{SegmentBytes: 1 << 10})
 	require.NoError(t, err)
-	require.Equal(t, Contents{State: []byte("state 49"), Commit: 51, Compacted: Position{51, 7}, Last: Position{53, 8}, Terms: []TermStart{{52, 7}, {53, 8}}}, contents)
+	require.Equal(t, Contents{
+		State: []byte("state 49"), Commit: 51, Compacted: Position{51, 7}, Last: Position{53, 8}, Terms: []TermStart{{52, 7}, {53, 8}},
+	}, contents)
 	require.Less(t, len(segmentsOf(disk.Files())), 5)
 	require.NoError(t, log.Close())
 }
 
-// A caller who knows the checksum of a body saves the log the reading of it.
-func TestChecksumOfTheCaller(t *testing.T) {
+// Append trusts a checksum that the caller supplies.
+func TestCallerSuppliesChecksum(t *testing.T) {
 	disk := vfs.NewMemory()
 	log, _, err := Open(disk, "log", Options{})
 	require.NoError(t, err)
-	right, wrong := run(1, 1, "one", "two"), run(1, 3, "three")
+	right, wrong := rawRun(1, 1, "one", "two"), rawRun(1, 3, "three")
 	right.Summed, right.Sum = true, crc32c.Checksum(right.Body)
 	wrong.Summed, wrong.Sum = true, right.Sum
 	require.NoError(t, log.Append(Batch{Runs: []Run{right}}))
@@ -70,6 +78,6 @@ func TestChecksumOfTheCaller(t *testing.T) {
 	require.Equal(t, right.Body, runs[0].Body)
 	_, err = log.Read(3, 3, 1<<20)
 	var corrupt *CorruptError
-	require.ErrorAs(t, err, &corrupt, "it was looked at again")
+	require.ErrorAs(t, err, &corrupt, "Append recomputed the checksum")
 	require.NoError(t, log.Close())
 }

@@ -9,21 +9,20 @@ import (
 	"github.com/raft/raft/internal/vfs"
 )
 
-// What recovery does in pieces of a window.
+// These tests cover batches and files that are larger than the read window of recovery.
 
-// bodyForLength is a body that makes a batch with one run so long.
+// bodyForLength returns a body that gives a batch of one run that length.
 func bodyForLength(length int64) []byte {
 	r := records{runs: make([]runRecord, 1)}
 	return bytes.Repeat([]byte("x"), int(length)-headBytes-len(r.appendTo(nil)))
 }
 
-// TestRecoveryWritesAllOfTheLastBatch: of a batch whose sync failed the bytes can
-// be read, and are not on the disk. Once recovery has found it, it stays, however
-// long it is.
+// After a failed sync a batch may be readable without being on the disk. Once recovery has found it, it
+// must stay, however long it is.
 func TestRecoveryWritesAllOfTheLastBatch(t *testing.T) {
 	for _, length := range []int64{512, windowBytes - 8, windowBytes, windowBytes + 8, 2 * windowBytes, 3*windowBytes + 4096} {
 		options := inline(8 << 20)
-		options.first = options.SegmentBytes
+		options.firstSegmentBytes = options.SegmentBytes
 		disk := vfs.NewMemory()
 		disk.KeepAfterFailedSync(true)
 		log, _, err := Open(disk, "log", options)
@@ -54,16 +53,15 @@ func TestRecoveryWritesAllOfTheLastBatch(t *testing.T) {
 	}
 }
 
-// TestLaterBatchOnABorder: damage to a durable batch is found out by the head of
-// the next one, wherever that stands, also on the border of two windows.
-func TestLaterBatchOnABorder(t *testing.T) {
-	first := int64(windowBytes) // what is looked at is counted from the end of the whole batches
+// The head of the next batch proves that a damaged batch was durable, even if that head spans two windows.
+func TestLaterBatchOnAWindowBoundary(t *testing.T) {
+	first := int64(windowBytes) // windows are counted from the end of the complete batches
 	second := first + windowBytes - headBytes
 	name := "log/" + fileName(1, segmentSuffix)
 	for _, border := range []int64{first, second} {
 		for before := int64(-8); before <= 2*headBytes; before += 8 {
 			options := inline(4 << 20)
-			options.first = options.SegmentBytes
+			options.firstSegmentBytes = options.SegmentBytes
 			disk := vfs.NewMemory()
 			log, _, err := Open(disk, "log", options)
 			require.NoError(t, err)
@@ -79,7 +77,8 @@ func TestLaterBatchOnABorder(t *testing.T) {
 				_, _, err := Open(damaged, "log", options)
 				var corrupt *CorruptError
 				require.ErrorAs(t, err, &corrupt, "a head %d bytes before the border at %d", before, border)
-				require.Equal(t, CorruptError{File: name, Offset: start, Reason: "batch 2 is damaged, and was durable when batch 3 was written"}, *corrupt)
+				want := CorruptError{File: name, Offset: start, Reason: "batch 2 is damaged, and was durable when batch 3 was written"}
+				require.Equal(t, want, *corrupt)
 				for file, content := range damaged.Files() {
 					require.True(t, bytes.Equal(files[file], content))
 				}

@@ -21,7 +21,7 @@ type waiter struct {
 	admitted chan struct{}
 }
 
-// NewBudget returns a Budget of so many bytes.
+// NewBudget returns a Budget of that many bytes.
 func NewBudget(bytes int) *Budget { return &Budget{total: bytes} }
 
 // Acquire reserves bytes, and waits until they are free. It returns false and

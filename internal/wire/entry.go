@@ -39,7 +39,7 @@ func shortEntry(b []byte) int {
 	return 4 + int(b[3])
 }
 
-// ReadEntries reads so many entries off the front of r, checks them, and returns their bytes.
+// ReadEntries reads count entries off the front of r, checks them, and returns their bytes.
 func ReadEntries(r *Reader, count int) []byte {
 	start := r.Rest()
 	for i := 0; i < count && r.Err() == nil; i++ {

@@ -1,6 +1,5 @@
-// Package wire holds what the raft library puts on a network connection, up to
-// but not including what a message means: frames, the handshake that opens a
-// connection, and bounded MessagePack primitives. It speaks bytes and integers.
+// Package wire defines the bytes on a network connection: frames, the handshake that opens a connection,
+// and bounded MessagePack primitives. It does not know what a message means.
 //
 // # A connection
 //
@@ -24,10 +23,9 @@
 //	                |<-------------------- length ----------------------->|
 //	                                |<---------- checksummed ------------>|
 //
-// The length counts the checksum and the body. It is at least [MinFrame] and at
-// most [MaxFrame]. The message is an array too, whose fields depend on the kind.
-// Elements behind those that a reader knows are skipped, in both arrays, so that
-// a later version may add some.
+// The length counts the checksum and the body. It is at least [MinFrame] and at most [MaxFrame]. The
+// message is an array too, whose fields depend on the kind. A reader skips unknown trailing elements in
+// both arrays, so that a later version may add some.
 //
 // Kinds and ids are unsigned integers. Kinds from [KindHello] to [KindRefusal]
 // belong to the handshake, all others to the transport:
@@ -36,13 +34,12 @@
 //	welcome  [97, 0, [version, incarnation, timeout]]
 //	refusal  [98, 0, [code, reason]]
 //
-// The timeout is that of the sender, in microseconds. Each side sends something
-// at least every half of the shorter of the two timeouts, so that a side with a
-// short one does not take the other for dead. It may be missing, or 0: then the
-// other side goes by its own.
+// The timeout is that of the sender, in microseconds. Each side sends something at least every half of the
+// shorter timeout, so that neither considers the other dead. If the timeout is missing or 0, the other
+// side uses its own.
 //
-// None of these constants may change: nodes of different releases talk to each
-// other. The files in testdata hold the bytes.
+// None of these constants may change, because nodes of different releases talk to each other. The files in
+// testdata hold the bytes.
 package wire
 
 import (
@@ -87,9 +84,9 @@ func BeginFrame(dst []byte, kind, id uint64) []byte {
 	return AppendUint(dst, id)
 }
 
-// Part is a stretch of a frame whose checksum is known. The zero value is none.
+// Part is a range of a frame whose checksum is known. The zero value means none.
 type Part struct {
-	At, Size int // where it is in the buffer, and its bytes
+	At, Size int // its offset in the buffer, and its length
 	Sum      uint32
 	Apart    bool // it is not in the buffer, and is written after the first At bytes of it
 }
@@ -117,8 +114,7 @@ func EndFrame(dst []byte, start int, known Part) error {
 	return nil
 }
 
-// Gate is what the reader of a connection imposes on the frames it reads. A
-// nil function imposes nothing.
+// Gate holds the limits and hooks that apply to reading frames. Its functions may be nil.
 type Gate struct {
 	Limit   int                   // the longest length accepted; 0 means MaxFrame
 	Extend  func() error          // called before each read that may block, to move a deadline
@@ -126,9 +122,9 @@ type Gate struct {
 	Release func(bytes int)       // cancels a reservation if the rest of the frame does not come
 }
 
-// ReadFrame reads one frame and returns its body, which belongs to the caller,
-// together with the reservation for it, and the checksum of the body. At the end of the
-// stream, between two frames, it returns io.EOF. Errors about the bytes match ErrMalformed.
+// ReadFrame reads one frame, and returns its body and the checksum of the body. The caller owns the body
+// and its reservation. If the stream ends between two frames, ReadFrame returns io.EOF. Errors about
+// invalid bytes match ErrMalformed.
 func ReadFrame(r *bufio.Reader, gate *Gate) (body []byte, sum uint32, err error) {
 	if err := gate.extend(r, headerBytes); err != nil {
 		return nil, 0, err

@@ -30,7 +30,10 @@ func reader(data []byte) *bufio.Reader { return bufio.NewReader(bytes.NewReader(
 // TestGoldenFrames compares with the bytes that other releases send. They never
 // change; a new kind gets a new file.
 func TestGoldenFrames(t *testing.T) {
-	hello := Hello{MinVersion: 1, MaxVersion: 1, From: "node-1", To: "node-2", Incarnation: 0x0102030405060708, Purpose: PurposeBulk, Timeout: 500_000}
+	hello := Hello{
+		MinVersion: 1, MaxVersion: 1, From: "node-1", To: "node-2",
+		Incarnation: 0x0102030405060708, Purpose: PurposeBulk, Timeout: 500_000,
+	}
 	for i := range hello.Fingerprint {
 		hello.Fingerprint[i] = byte(i)
 	}
@@ -120,7 +123,10 @@ func TestMalformedFrames(t *testing.T) {
 		_, _, err := ReadFrame(reader(append(header, whole[4:]...)), gate)
 		assert.ErrorIs(t, err, ErrMalformed, "length %d", length)
 	}
-	for _, body := range []string{"", "\xc0", "\x90", "\x92\x01\x01", "\x93\x01\x01", "\x93\x01\xc0\x90", "\x94\x01\x01\x90", "\x94\x01\x01\x90\x90\x90", "\xdd\xff\xff\xff\xff\x01\x01\x90"} {
+	for _, body := range []string{
+		"", "\xc0", "\x90", "\x92\x01\x01", "\x93\x01\x01", "\x93\x01\xc0\x90",
+		"\x94\x01\x01\x90", "\x94\x01\x01\x90\x90\x90", "\xdd\xff\xff\xff\xff\x01\x01\x90",
+	} {
 		_, _, _, err := ParseBody([]byte(body))
 		assert.ErrorIs(t, err, ErrMalformed, "%x", body)
 	}
@@ -129,8 +135,7 @@ func TestMalformedFrames(t *testing.T) {
 	assert.Equal(t, []any{uint64(1), uint64(2), []byte{0x91, 7}}, []any{kind, id, message})
 }
 
-// TestClaimedLength checks that memory is taken for bytes that came, not for
-// bytes that were announced.
+// Memory is allocated for bytes that arrive, not for bytes that are announced.
 func TestClaimedLength(t *testing.T) {
 	reserved := 0
 	gate := &Gate{
@@ -166,7 +171,7 @@ func TestFrameAllocations(t *testing.T) {
 	assert.LessOrEqual(t, allocations, 2.0, "the body, and the header that escapes")
 }
 
-func TestHandshakePeculiarities(t *testing.T) {
+func TestHandshakeEdgeCases(t *testing.T) {
 	base := Hello{MinVersion: 1, MaxVersion: 1, From: "a", To: "b", Purpose: PurposeControl}
 	for input, want := range map[string]error{
 		"\x16\x03\x01\x02\x00\x01":             ErrPeerSpeaksTLS,

@@ -12,9 +12,9 @@ import (
 // it cannot be confused with a text protocol.
 const Preamble = "\x8craft\r\n\x00"
 
-// The versions of the protocol that this package speaks. Two nodes use the
-// highest that both speak. Fields and kinds may be added without a new version:
-// what is unknown is skipped or refused politely.
+// The versions of the protocol that this package supports. Two nodes use the highest common one. Fields
+// and kinds may be added without a new version, because unknown ones are skipped or answered with an
+// error.
 const (
 	MinVersion = 1
 	MaxVersion = 1
@@ -40,8 +40,7 @@ const (
 	maxReason         = 1 << 10
 )
 
-// How many fields a message of the handshake has at least. The timeout came
-// later: a peer may leave it out.
+// The minimum number of fields in each message of the handshake. The timeout is optional.
 const (
 	helloFields   = 7
 	welcomeFields = 2
@@ -50,20 +49,20 @@ const (
 
 // Errors of reading a handshake, beside ErrMalformed.
 var (
-	// ErrPeerSpeaksTLS is returned when a TLS record stands in place of the preamble.
+	// ErrPeerSpeaksTLS is returned when a TLS record arrives in place of the preamble.
 	ErrPeerSpeaksTLS = errors.New("peer speaks TLS, this node does not")
-	// ErrPreamble is returned when something else does.
+	// ErrPreamble is returned when other bytes arrive in place of the preamble.
 	ErrPreamble = errors.New("peer does not speak the raft protocol")
 )
 
-// Hello is what the side that dials says first.
+// Hello is the first message of the side that dials.
 type Hello struct {
 	MinVersion, MaxVersion uint64
 	Fingerprint            [16]byte // of the cluster; zero if the sender has none yet
 	From, To               string
 	Incarnation            uint64 // of the sender's storage
 	Purpose                uint64
-	Timeout                uint64 // the sender's, in microseconds: it wants to hear something twice in it; 0: not said
+	Timeout                uint64 // the sender's, in microseconds; it expects two frames within it; 0: unknown
 }
 
 // Append appends the preamble and the frame.
@@ -122,7 +121,7 @@ func (w *Welcome) Append(dst []byte) []byte {
 	return appendHandshake(dst, KindWelcome, m)
 }
 
-// Refusal is the answer to a Hello that is not. It is an error.
+// Refusal is the answer to a Hello that is refused. It implements error.
 type Refusal struct {
 	Code   uint64 // of the class of the error
 	Reason string // for people
@@ -165,8 +164,7 @@ func ReadWelcome(r *bufio.Reader) (*Welcome, error) {
 	}
 }
 
-// readTimeout reads the field behind those that every peer sends, if it is
-// there, and skips what a later version has put behind it.
+// readTimeout reads the optional timeout, and skips any fields of a later version after it.
 func readTimeout(fields *Reader, left int) (timeout uint64) {
 	if left > 0 {
 		timeout = fields.Uint()

@@ -154,8 +154,7 @@ func (r *Reader) Err() error { return r.err }
 // Rest returns the bytes not read yet, aliasing the data.
 func (r *Reader) Rest() []byte { return r.data }
 
-// Fail makes the Reader fail, unless it has failed before: for a caller that
-// finds a value out of its range.
+// Fail records an error, unless there is one already. Callers use it for values that are out of range.
 func (r *Reader) Fail(what string) {
 	if r.err == nil {
 		r.err = fmt.Errorf("%w: %s", ErrMalformed, what)
@@ -181,8 +180,8 @@ func (r *Reader) code() byte {
 	return 0xc1 // never used by MessagePack
 }
 
-// sized reads a big-endian unsigned integer of 1, 2, 4 or 8 bytes.
-func (r *Reader) sized(bytes int) uint64 {
+// readBigEndian reads an unsigned integer of 1, 2, 4 or 8 bytes.
+func (r *Reader) readBigEndian(bytes int) uint64 {
 	b := r.next(bytes)
 	if b == nil {
 		return 0
@@ -206,7 +205,7 @@ func (r *Reader) Uint() uint64 {
 	case c <= math.MaxInt8:
 		return uint64(c)
 	case c >= 0xcc && c <= 0xcf:
-		return r.sized(1 << (c - 0xcc))
+		return r.readBigEndian(1 << (c - 0xcc))
 	default:
 		r.Fail("not an unsigned integer")
 		return 0
@@ -233,7 +232,7 @@ func (r *Reader) Bytes() []byte {
 		r.Fail("not a binary string")
 		return nil
 	}
-	return r.lengthed(r.sized(1 << (c - 0xc4)))
+	return r.nextChecked(r.readBigEndian(1 << (c - 0xc4)))
 }
 
 // String reads a string of at most limit bytes.
@@ -244,7 +243,7 @@ func (r *Reader) String(limit int) string {
 	case c >= 0xa0 && c <= 0xbf:
 		n = uint64(c & 0x1f)
 	case c >= 0xd9 && c <= 0xdb:
-		n = r.sized(1 << (c - 0xd9))
+		n = r.readBigEndian(1 << (c - 0xd9))
 	default:
 		r.Fail("not a string")
 		return ""
@@ -253,11 +252,11 @@ func (r *Reader) String(limit int) string {
 		r.Fail("string too long")
 		return ""
 	}
-	return string(r.lengthed(n))
+	return string(r.nextChecked(n))
 }
 
-// lengthed returns the next n bytes, where n was read from the data.
-func (r *Reader) lengthed(n uint64) []byte {
+// nextChecked returns the next n bytes, where n was read from the data.
+func (r *Reader) nextChecked(n uint64) []byte {
 	if n > uint64(len(r.data)) {
 		r.Fail("length exceeds what is left")
 		return nil
@@ -274,9 +273,9 @@ func (r *Reader) ArrayLen() int {
 	case c >= 0x90 && c <= 0x9f:
 		n = uint64(c & 0x0f)
 	case c == 0xdc:
-		n = r.sized(2)
+		n = r.readBigEndian(2)
 	case c == 0xdd:
-		n = r.sized(4)
+		n = r.readBigEndian(4)
 	default:
 		r.Fail("not an array")
 		return 0
@@ -288,8 +287,8 @@ func (r *Reader) ArrayLen() int {
 	return int(n)
 }
 
-// Skip passes over n values of any kind, nested ones included, in constant
-// memory: that is how fields of a later version are ignored.
+// Skip passes over n values of any kind, including nested ones, in constant memory. Decoders use it to
+// ignore the fields of a later version.
 func (r *Reader) Skip(n int) {
 	for left := uint64(n); left > 0 && r.err == nil; left-- {
 		left += r.skipOne()
@@ -309,9 +308,9 @@ func (r *Reader) skipOne() uint64 {
 	}
 	var n uint64
 	if l.lengthBytes > 0 {
-		n = r.sized(l.lengthBytes)
+		n = r.readBigEndian(l.lengthBytes)
 	}
-	r.lengthed(l.bytes + n*l.bytesPer)
+	r.nextChecked(l.bytes + n*l.bytesPer)
 	return l.values + n*l.valuesPer
 }
 
@@ -362,14 +361,12 @@ func layoutOf(c byte) (l layout, ok bool) {
 	}
 }
 
-// ReadValue reads one value of any kind, nested ones included, from a stream
-// and returns its bytes, at most limit. fill fills the slice that it is given
-// from the stream, as io.ReadFull does. Lengths are not trusted: memory grows
-// with the bytes that have really come, and nesting costs none.
+// ReadValue reads one value of any kind from a stream, including nested values, and returns its bytes, at
+// most limit. fill must fill its argument from the stream, as io.ReadFull does. Lengths are not trusted.
+// Memory grows only with the bytes that have arrived, and nesting costs none.
 //
-// A stream that ends before the value gives the error of fill as it is, so
-// that io.EOF stays io.EOF; one that ends within it gives an error that
-// matches both [ErrMalformed] and io.ErrUnexpectedEOF.
+// If the stream ends before the value, ReadValue returns the error of fill unchanged, so io.EOF stays
+// io.EOF. If it ends within the value, the error matches both [ErrMalformed] and io.ErrUnexpectedEOF.
 func ReadValue(fill func([]byte) error, limit int) ([]byte, error) {
 	c := collector{fill: fill, limit: limit}
 	for left := uint64(1); left > 0; left-- {

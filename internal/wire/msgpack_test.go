@@ -15,18 +15,17 @@ import (
 	"github.com/vmihailenco/msgpack/v5"
 )
 
-// library returns what the msgpack library writes. The methods that it calls
-// choose the shortest form whatever the Encoder's settings are; only its
-// reflection needs UseCompactInts for that.
-func library(t *testing.T, write func(*msgpack.Encoder) error) []byte {
+// libraryBytes returns what the msgpack library writes. The methods that it calls choose the shortest form
+// under any settings of the Encoder. Only its reflection needs UseCompactInts for that.
+func libraryBytes(t *testing.T, write func(*msgpack.Encoder) error) []byte {
 	t.Helper()
 	var b bytes.Buffer
 	require.NoError(t, write(msgpack.NewEncoder(&b)))
 	return b.Bytes()
 }
 
-// numbers are those around each change of an encoding's length.
-func numbers() []uint64 {
+// boundaryNumbers returns the numbers around each change of an encoding's length.
+func boundaryNumbers() []uint64 {
 	numbers := []uint64{0, 1, math.MaxUint64}
 	for bits := 1; bits < 64; bits++ {
 		for d := range uint64(3) {
@@ -39,11 +38,11 @@ func numbers() []uint64 {
 // lengths are those around each change of a header's length.
 var lengths = []int{0, 1, 2, 15, 16, 17, 31, 32, 33, 127, 128, 255, 256, 257, 65535, 65536, 65537}
 
-func TestUintIsTheLibrarysShortestForm(t *testing.T) {
-	for _, v := range numbers() {
+func TestUintMatchesTheLibrary(t *testing.T) {
+	for _, v := range boundaryNumbers() {
 		b := AppendUint([]byte("x"), v)
-		require.Equal(t, library(t, func(e *msgpack.Encoder) error { return e.EncodeUint(v) }), b[1:])
-		require.Equal(t, library(t, func(e *msgpack.Encoder) error {
+		require.Equal(t, libraryBytes(t, func(e *msgpack.Encoder) error { return e.EncodeUint(v) }), b[1:])
+		require.Equal(t, libraryBytes(t, func(e *msgpack.Encoder) error {
 			e.UseCompactInts(true)
 			return e.Encode(v)
 		}), b[1:])
@@ -63,27 +62,27 @@ func TestUintReadsEveryUnsignedForm(t *testing.T) {
 		func(e *msgpack.Encoder) error { return e.EncodeUint32(5) },
 		func(e *msgpack.Encoder) error { return e.EncodeUint64(5) },
 	} {
-		r := NewReader(library(t, write))
+		r := NewReader(libraryBytes(t, write))
 		require.EqualValues(t, 5, r.Uint())
 		requireEnd(t, &r)
 	}
 }
 
-func TestBoolIsTheLibrarys(t *testing.T) {
+func TestBoolMatchesTheLibrary(t *testing.T) {
 	for _, v := range []bool{false, true} {
 		b := AppendBool(nil, v)
-		require.Equal(t, library(t, func(e *msgpack.Encoder) error { return e.EncodeBool(v) }), b)
+		require.Equal(t, libraryBytes(t, func(e *msgpack.Encoder) error { return e.EncodeBool(v) }), b)
 		r := NewReader(b)
 		require.Equal(t, v, r.Bool())
 		requireEnd(t, &r)
 	}
 }
 
-func TestStringIsTheLibrarys(t *testing.T) {
+func TestStringMatchesTheLibrary(t *testing.T) {
 	for _, n := range lengths {
 		s := strings.Repeat("s", n)
 		b := AppendString(nil, s)
-		require.Equal(t, library(t, func(e *msgpack.Encoder) error { return e.EncodeString(s) }), b)
+		require.Equal(t, libraryBytes(t, func(e *msgpack.Encoder) error { return e.EncodeString(s) }), b)
 
 		r := NewReader(b)
 		require.Equal(t, s, r.String(n))
@@ -106,11 +105,11 @@ func TestClipKeepsWholeCharacters(t *testing.T) {
 	require.Empty(t, Clip("\x80", 0))
 }
 
-func TestBytesAreTheLibrarys(t *testing.T) {
+func TestBytesMatchTheLibrary(t *testing.T) {
 	for _, n := range lengths {
 		data := bytes.Repeat([]byte{7}, n)
 		b := AppendBytes(nil, data)
-		require.Equal(t, library(t, func(e *msgpack.Encoder) error { return e.EncodeBytes(data) }), b)
+		require.Equal(t, libraryBytes(t, func(e *msgpack.Encoder) error { return e.EncodeBytes(data) }), b)
 		require.Len(t, b, BytesSize(n))
 
 		r := NewReader(b)
@@ -125,18 +124,18 @@ func TestBytesAreTheLibrarys(t *testing.T) {
 	require.Equal(t, AppendBytes(nil, []byte{}), AppendBytes(nil, nil), "nil is empty")
 }
 
-func TestBytesLenIsTheLibrarys(t *testing.T) {
+func TestBytesLenMatchesTheLibrary(t *testing.T) {
 	for _, n := range append(lengths, math.MaxInt32) {
 		b := AppendBytesLen(nil, n)
-		require.Equal(t, library(t, func(e *msgpack.Encoder) error { return e.EncodeBytesLen(n) }), b)
+		require.Equal(t, libraryBytes(t, func(e *msgpack.Encoder) error { return e.EncodeBytesLen(n) }), b)
 		require.Equal(t, len(b)+n, BytesSize(n))
 	}
 }
 
-func TestArrayLenIsTheLibrarys(t *testing.T) {
+func TestArrayLenMatchesTheLibrary(t *testing.T) {
 	for _, n := range append(lengths, math.MaxInt32) {
 		b := AppendArrayLen(nil, n)
-		require.Equal(t, library(t, func(e *msgpack.Encoder) error { return e.EncodeArrayLen(n) }), b)
+		require.Equal(t, libraryBytes(t, func(e *msgpack.Encoder) error { return e.EncodeArrayLen(n) }), b)
 		require.Len(t, b, ArrayLenSize(n))
 		if n == math.MaxInt32 {
 			continue // no test has that many elements
@@ -172,7 +171,7 @@ func requireEnd(t *testing.T, r *Reader) {
 	require.Empty(t, r.Rest())
 }
 
-// reads are all that a Reader reads.
+// reads has each read method of a Reader.
 var reads = map[string]func(*Reader){
 	"Uint":     func(r *Reader) { r.Uint() },
 	"Bool":     func(r *Reader) { r.Bool() },
@@ -182,8 +181,7 @@ var reads = map[string]func(*Reader){
 	"Skip":     func(r *Reader) { r.Skip(1) },
 }
 
-// samples has a value for each first byte, whole and with nothing behind it;
-// none for 0xc1, which MessagePack never uses.
+// samples returns one complete value for each first byte, except 0xc1, which MessagePack never uses.
 func samples() map[byte][]byte {
 	s := map[byte][]byte{}
 	for c := range 256 {
@@ -204,7 +202,7 @@ func samples() map[byte][]byte {
 	return s
 }
 
-func TestEachReadTakesItsOwnTypeOnly(t *testing.T) {
+func TestEachReadAcceptsOnlyItsType(t *testing.T) {
 	reader := func(c byte) string {
 		switch {
 		case c <= 0x7f || c >= 0xcc && c <= 0xcf:
@@ -262,7 +260,7 @@ func TestTheFirstErrorSticks(t *testing.T) {
 	require.Empty(t, r.Rest())
 }
 
-func TestFailIsForTheCallersRanges(t *testing.T) {
+func TestCallerCanFailTheReader(t *testing.T) {
 	r := NewReader([]byte{0x05, 0x06})
 	require.EqualValues(t, 5, r.Uint())
 	r.Fail("five is too many")
@@ -271,7 +269,7 @@ func TestFailIsForTheCallersRanges(t *testing.T) {
 	require.Zero(t, r.Uint())
 }
 
-func TestSkipPassesOverEveryType(t *testing.T) {
+func TestSkipEveryType(t *testing.T) {
 	seen := 0
 	for c, data := range samples() {
 		seen++
@@ -285,8 +283,8 @@ func TestSkipPassesOverEveryType(t *testing.T) {
 	require.Equal(t, 255, seen)
 }
 
-func TestSkipPassesOverNestedValues(t *testing.T) {
-	value := library(t, func(e *msgpack.Encoder) error {
+func TestSkipNestedValues(t *testing.T) {
+	value := libraryBytes(t, func(e *msgpack.Encoder) error {
 		e.SetSortMapKeys(true)
 		return e.Encode(map[string]any{
 			"list":  []any{1, -1, "two", []byte{3}, nil, true, 4.5, map[string]any{"x": []any{[]any{}}}},
@@ -302,8 +300,8 @@ func TestSkipPassesOverNestedValues(t *testing.T) {
 	require.Equal(t, []byte{0x2a}, r.Rest())
 }
 
-// hostile are values that claim or nest more than they hold.
-func hostile() map[string][]byte {
+// oversizedClaims returns values that claim or nest more than they hold.
+func oversizedClaims() map[string][]byte {
 	return map[string][]byte{
 		"bytes":             {0xc6, 0xff, 0xff, 0xff, 0xff},
 		"bytes, 256 MiB":    {0xc6, 0x10, 0x00, 0x00, 0x00},
@@ -319,7 +317,7 @@ func hostile() map[string][]byte {
 }
 
 func TestW4HugeClaimsFailInConstantMemory(t *testing.T) {
-	for name, data := range hostile() {
+	for name, data := range oversizedClaims() {
 		for kind, read := range reads {
 			if kind == "ArrayLen" && strings.HasPrefix(name, "deep arrays") {
 				continue // the outermost one holds one element, as it says
@@ -382,7 +380,7 @@ func TestReadValueReadsOneValue(t *testing.T) {
 	require.Equal(t, large, got)
 }
 
-func TestReadValueTellsAnEndBeforeFromAnEndWithin(t *testing.T) {
+func TestReadValueDistinguishesEOFFromTruncation(t *testing.T) {
 	_, err := ReadValue(fillFrom(nil), 1<<10)
 	require.Equal(t, io.EOF, err)
 	for _, data := range samples() {
@@ -410,8 +408,8 @@ func TestReadValueKeepsItsLimit(t *testing.T) {
 	require.ErrorIs(t, err, ErrMalformed)
 }
 
-func TestW4ReadValueAllocatesNoMoreThanWhatCame(t *testing.T) {
-	for name, data := range hostile() {
+func TestW4ReadValueAllocatesOnlyForReceivedBytes(t *testing.T) {
+	for name, data := range oversizedClaims() {
 		allocated := leastAllocated(func() {
 			_, err := ReadValue(fillFrom(data), 64<<20)
 			require.ErrorIs(t, err, ErrMalformed, name)
@@ -446,7 +444,7 @@ func FuzzReader(f *testing.F) {
 	for _, data := range samples() {
 		f.Add([]byte("ubsBaS"), data)
 	}
-	for _, data := range hostile() {
+	for _, data := range oversizedClaims() {
 		f.Add([]byte("SaB"), data[:min(len(data), 64)])
 	}
 	f.Fuzz(func(t *testing.T, script, data []byte) {
@@ -494,7 +492,7 @@ func FuzzAppend(f *testing.F) {
 		b = AppendUint(b, v)
 		b = AppendString(b, s)
 		b = AppendBytes(b, data)
-		require.Equal(t, library(t, func(e *msgpack.Encoder) error {
+		require.Equal(t, libraryBytes(t, func(e *msgpack.Encoder) error {
 			return errors.Join(e.EncodeArrayLen(3), e.EncodeUint(v), e.EncodeString(s), e.EncodeBytes(data))
 		}), b)
 		r := NewReader(b)
