@@ -7,7 +7,6 @@ import (
 	"io"
 	"maps"
 	"math"
-	"runtime"
 	"slices"
 	"testing"
 
@@ -16,22 +15,6 @@ import (
 	"github.com/raft/raft/internal/test/testenv"
 	"github.com/raft/raft/internal/vfs"
 )
-
-// allocatedBy returns how many bytes a call allocates, including those that are freed again.
-func allocatedBy(call func()) uint64 {
-	var before, after runtime.MemStats
-	runtime.ReadMemStats(&before)
-	call()
-	runtime.ReadMemStats(&after)
-	return after.TotalAlloc - before.TotalAlloc
-}
-
-// diskWith returns a disk that has these bytes as the file of a snapshot.
-func diskWith(t testing.TB, id ID, file []byte) *vfs.Memory {
-	disk := vfs.NewMemory()
-	require.NoError(t, disk.Put(dir+"/"+fileName(id), file))
-	return disk
-}
 
 // checkDamaged opens a damaged file. Every way of reading must report the damage, return no wrong data,
 // and change no file. It returns the error, and whether opening the directory already found it.

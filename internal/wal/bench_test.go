@@ -11,7 +11,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/raft/raft/internal/test/testenv"
 	"github.com/raft/raft/internal/vfs"
 )
 
@@ -251,98 +250,4 @@ func reportLatency(b *testing.B, name string, samples []time.Duration) {
 	for _, percent := range []int{50, 99} {
 		b.ReportMetric(float64(samples[(len(samples)-1)*percent/100]), fmt.Sprintf("%s-p%d-ns", name, percent))
 	}
-}
-
-// countingFS counts the operations on a disk.
-type countingFS struct {
-	vfs.FS
-	writes, syncs, others *int
-}
-
-type countingFile struct {
-	vfs.File
-	countingFS
-}
-
-func newCountingFS(fs vfs.FS) countingFS { return countingFS{fs, new(int), new(int), new(int)} }
-
-func (c countingFS) Create(name string) (vfs.File, error) {
-	*c.others++
-	file, err := c.FS.Create(name)
-	return countingFile{file, c}, err
-}
-
-func (c countingFS) Rename(from, to string) error { *c.others++; return c.FS.Rename(from, to) }
-func (c countingFS) Remove(name string) error     { *c.others++; return c.FS.Remove(name) }
-func (c countingFS) SyncDir(dir string) error     { *c.others++; return c.FS.SyncDir(dir) }
-
-func (f countingFile) WriteAt(b []byte, offset int64) (int, error) {
-	*f.writes++
-	return f.File.WriteAt(b, offset)
-}
-
-func (f countingFile) WritevAt(pieces [][]byte, offset int64) (int, error) {
-	*f.writes++
-	return f.File.WritevAt(pieces, offset)
-}
-
-func (f countingFile) Sync() error            { *f.syncs++; return f.File.Sync() }
-func (f countingFile) Allocate(n int64) error { *f.others++; return f.File.Allocate(n) }
-func (f countingFile) Truncate(n int64) error { *f.others++; return f.File.Truncate(n) }
-func (f countingFile) Size() (int64, error)   { *f.others++; return f.File.Size() }
-func (f countingFile) ReadAt(b []byte, at int64) (int, error) {
-	*f.others++
-	return f.File.ReadAt(b, at)
-}
-
-// An append takes one write and one sync, however much it holds.
-func TestOneWriteAndOneSync(t *testing.T) {
-	fs := newCountingFS(vfs.NewMemory())
-	log, _, err := Open(fs, "log", inline(1<<20))
-	require.NoError(t, err)
-	*fs.writes, *fs.syncs, *fs.others = 0, 0, 0
-	for i := range uint64(100) {
-		first := 1 + 3*i
-		runs := []Run{newRun(i+1, first, "one", "two"), newRun(i+2, first+2, "three")}
-		require.NoError(t, log.Append(Batch{State: []byte("state"), Commit: first - 1, Runs: runs}))
-		require.Equal(t, []int{int(i) + 1, int(i) + 1, 0}, []int{*fs.writes, *fs.syncs, *fs.others})
-	}
-	require.NoError(t, log.Close())
-}
-
-// discardFS is a disk that discards batches, and allocates nothing for them.
-type discardFS struct{ vfs.FS }
-
-type discardFile struct{ vfs.File }
-
-func (n discardFS) Create(name string) (vfs.File, error) {
-	file, err := n.FS.Create(name)
-	return discardFile{file}, err
-}
-
-func (discardFile) WritevAt(pieces [][]byte, _ int64) (int, error) {
-	n := 0
-	for _, p := range pieces {
-		n += len(p)
-	}
-	return n, nil
-}
-
-func (discardFile) Sync() error { return nil }
-
-// Only the occasional growth of the index allocates.
-func TestAppendAllocatesNothing(t *testing.T) {
-	if testenv.Race {
-		t.Skip("the race detector allocates")
-	}
-	options := inline(1 << 30)
-	options.Prewrite = true
-	log, _, err := Open(discardFS{vfs.NewMemory()}, "log", options)
-	require.NoError(t, err)
-	a := newAppender(log, 4)
-	require.Less(t, testing.AllocsPerRun(10000, func() {
-		if err := a.append(); err != nil {
-			t.Fatal(err)
-		}
-	}), 0.01)
 }

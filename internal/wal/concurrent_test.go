@@ -1,13 +1,9 @@
 package wal
 
 import (
-	"bufio"
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"runtime"
 	"strings"
 	"sync"
@@ -17,37 +13,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/raft/raft/internal/test/testenv"
 	"github.com/raft/raft/internal/vfs"
 )
-
-// A read locks each file once. A second read lock would deadlock with a pending close.
-func TestReadLocksOnce(t *testing.T) {
-	log, _, err := Open(vfs.NewMemory(), "log", inline(1<<20))
-	require.NoError(t, err)
-	for i := range uint64(3) {
-		require.NoError(t, log.Append(Batch{State: make([]byte, 2*maxGap), Runs: []Run{newRun(1, i+1, "entry")}}))
-	}
-	pieces, err := log.locate(1, 3, 1<<20)
-	require.NoError(t, err)
-	require.Len(t, pieces, 3)
-	s := log.active()
-	s.use.RUnlock()
-	require.True(t, s.use.TryLock(), "it is locked more than once")
-}
-
-// The gaps between runs that a read covers count towards its limit.
-func TestReadIsBounded(t *testing.T) {
-	log, _, err := Open(vfs.NewMemory(), "log", inline(8<<20))
-	require.NoError(t, err)
-	for i := range uint64(1000) {
-		require.NoError(t, log.Append(Batch{State: make([]byte, maxGap*3/4), Runs: []Run{newRun(1, i+1, "entry")}}))
-	}
-	var runs []Run
-	require.Less(t, allocatedBy(func() { runs, err = log.Read(1, 1000, 20<<10) }), uint64(80<<10))
-	require.NoError(t, err)
-	require.Len(t, runs, 7)
-}
 
 // entryText returns an entry that names its own position.
 func entryText(index, term uint64) string { return fmt.Sprintf("entry %d of term %d", index, term) }
@@ -118,40 +85,6 @@ func readSome(log *Log, random *rand.Rand) error {
 	return err
 }
 
-// The next file exists before a batch needs it.
-func TestSpareIsMadeAhead(t *testing.T) {
-	disk := vfs.NewMemory()
-	log, _, err := Open(disk, "log", Options{SegmentBytes: 1 << 10})
-	require.NoError(t, err)
-	for number := uint64(2); number < 6; number++ {
-		require.Equal(t, number > 2, log.spare == nil, "a recycled file may still become free")
-		for log.position <= log.active().size/2 {
-			require.NoError(t, log.Append(batchOf(log.Contents().Last.Index+1, 50).batch))
-		}
-		require.NotNil(t, log.spare)
-		made := <-log.spare
-		require.NotNil(t, made.file)
-		log.spare <- made
-		name := log.path(fileName(number, spareSuffix))
-		require.Contains(t, disk.Files(), name)
-		disk.Inject(func(op vfs.Op) error {
-			if op.Kind == vfs.OpCreate && op.Name == name {
-				return vfs.ErrIO
-			}
-			return nil
-		})
-		for log.active().number < number {
-			require.NoError(t, log.Append(batchOf(log.index.last.Index+1, 50).batch))
-		}
-	}
-	require.NoError(t, log.Append(batchOf(log.index.last.Index+1, 900).batch))
-	require.NotNil(t, log.spare, "one batch has filled a new file")
-	require.NoError(t, log.Close())
-	for _, name := range segmentsOf(disk.Files()) {
-		require.True(t, strings.HasSuffix(name, segmentSuffix), "%s is left", name)
-	}
-}
-
 // Close waits for a slow spare and for the removals.
 func TestCloseWaitsForBackgroundWork(t *testing.T) {
 	disk := vfs.NewMemory()
@@ -210,105 +143,4 @@ func checkFailedRemoval(t *testing.T, kind vfs.OpKind, nth int) {
 	require.NoError(t, err)
 	require.Equal(t, contents.Compacted, contents.Last)
 	require.NoError(t, log.Close())
-}
-
-// TestOpenAndCloseLeakNothing opens and closes a log on a real disk many times.
-func TestOpenAndCloseLeakNothing(t *testing.T) {
-	dir := filepath.ToSlash(t.TempDir())
-	cycles := testenv.Size(20, 200)
-	var goroutines, files int
-	for i := range cycles {
-		log, contents, err := Open(vfs.OS(), dir, Options{SegmentBytes: 4 << 10})
-		require.NoError(t, err)
-		require.Equal(t, uint64(i), contents.Last.Index)
-		require.NoError(t, log.Append(batchOf(uint64(i+1), 200).batch))
-		if i%20 == 19 {
-			require.NoError(t, log.Append(Batch{Compact: Position{uint64(i), 1}}))
-		}
-		require.NoError(t, log.Close())
-		if i == 5 {
-			goroutines, files = runtime.NumGoroutine(), openFiles()
-		}
-	}
-	for runtime.NumGoroutine() > goroutines {
-		runtime.Gosched() // the last ones are about to end
-	}
-	require.LessOrEqual(t, openFiles(), files)
-	entries, err := os.ReadDir(dir)
-	require.NoError(t, err)
-	for _, entry := range entries {
-		require.True(t, entry.Name() == "LOCK" || entry.Name() == markerName || strings.HasSuffix(entry.Name(), segmentSuffix),
-			"%s is left", entry.Name())
-	}
-	require.Less(t, len(entries), 6) // with the lock and the marker
-}
-
-// openFiles returns the number of open files, or 0 on systems without /proc.
-func openFiles() int {
-	entries, _ := os.ReadDir("/proc/self/fd")
-	return len(entries)
-}
-
-// A closed log fails all calls, including a second Close.
-func TestCloseTwice(t *testing.T) {
-	log, _, err := Open(vfs.OS(), filepath.ToSlash(t.TempDir()), Options{SegmentBytes: 4 << 10})
-	require.NoError(t, err)
-	require.NoError(t, log.Append(batchOf(1, 10).batch))
-	require.NoError(t, log.Close())
-	require.ErrorIs(t, log.Append(batchOf(2, 10).batch), errClosed)
-	_, err = log.Read(1, 1, 10)
-	require.ErrorIs(t, err, os.ErrClosed)
-	require.ErrorIs(t, log.Close(), errClosed)
-}
-
-const directoryVariable = "WAL_TEST_DIRECTORY"
-
-// TestMain acts as the child process if directoryVariable is set. It then appends to that log and prints
-// each index, until it is killed.
-func TestMain(m *testing.M) {
-	dir := os.Getenv(directoryVariable)
-	if dir == "" {
-		testenv.Begin()
-		os.Exit(m.Run())
-	}
-	log, contents, err := Open(vfs.OS(), dir, Options{SegmentBytes: 4 << 10})
-	for i := contents.Last.Index + 1; err == nil; i++ {
-		if err = log.Append(batchOf(i, 100).batch); err == nil {
-			fmt.Println(i)
-		}
-	}
-	fmt.Println(err)
-}
-
-// A process locks its open log. After it is killed, another one can open the log and finds all
-// acknowledged entries.
-func TestD18KilledProcess(t *testing.T) {
-	dir := filepath.ToSlash(t.TempDir())
-	acked := 0
-	for range 3 {
-		process := exec.Command(os.Args[0])
-		process.Env = append(os.Environ(), directoryVariable+"="+dir)
-		output, err := process.StdoutPipe()
-		require.NoError(t, err)
-		require.NoError(t, process.Start())
-		lines := bufio.NewScanner(output)
-		for range 40 {
-			require.True(t, lines.Scan())
-		}
-		_, _, err = Open(vfs.OS(), dir, Options{})
-		require.ErrorIs(t, err, vfs.ErrLocked)
-		require.NoError(t, process.Process.Kill())
-		for ok := true; ok; ok = lines.Scan() {
-			_, err := fmt.Sscan(lines.Text(), &acked)
-			require.NoError(t, err)
-		}
-		_ = process.Wait() // it was killed
-		log, contents, err := Open(vfs.OS(), dir, Options{})
-		require.NoError(t, err)
-		require.GreaterOrEqual(t, contents.Last.Index, uint64(acked))
-		require.LessOrEqual(t, contents.Last.Index, uint64(acked)+1)
-		_, err = observe(log, contents, 1<<20)
-		require.NoError(t, err)
-		require.NoError(t, log.Close())
-	}
 }

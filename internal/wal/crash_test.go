@@ -2,6 +2,7 @@ package wal
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"sync"
@@ -245,4 +246,202 @@ func TestCrashInRecovery(t *testing.T) {
 	c.scatterSeeds, c.crashRecoveries = 1, true
 	c.run(steps)
 	t.Logf("%d crashes, all recovered", c.cases)
+}
+
+// TestD2Garbage replaces the sectors of an unsynced batch with arbitrary bytes.
+func TestD2Garbage(t *testing.T) {
+	options := inline(8 << 10)
+	disk := vfs.NewMemory()
+	log, _, err := Open(disk, "log", options)
+	require.NoError(t, err)
+	c := newCrasher(t, 8<<10)
+	for _, s := range []step{batchOf(1, 700), batchOf(2, 20), batchOf(3, 2000)} {
+		c.pending = c.acked
+		require.NoError(t, log.Append(s.batch))
+		c.acked = c.acked.after(s)
+	}
+	c.acked, c.pending = c.pending, c.acked // the last one was not synced
+	name := "log/" + fileName(1, segmentSuffix)
+	whole := disk.Files()[name]
+	all := batches(whole)
+	torn := all[len(all)-1]
+	random := rand.New(rand.NewPCG(1, 1))
+	rounds := 3000
+	if testenv.Brief() {
+		rounds = 300
+	}
+	for seed := range rounds {
+		file := slices.Clone(whole)
+		for at := torn.at; at < torn.end()+1024; at = (at/512 + 1) * 512 {
+			end := min((at/512+1)*512, torn.end()+1024)
+			switch random.IntN(5) {
+			case 0:
+				clear(file[at:end])
+			case 1:
+				for i := at; i < end; i++ {
+					file[i] = byte(random.Uint32())
+				}
+			case 2: // from elsewhere in the file, heads of batches included
+				copy(file[at:end], whole[random.Int64N(torn.at):torn.at])
+			}
+		}
+		disk := vfs.NewMemory()
+		require.NoError(t, disk.Put(name, file))
+		c.checkRecovery(disk, fmt.Sprintf("garbage %d", seed))
+	}
+}
+
+// Recovery drops a torn batch whose head survived. The next batch has the same offset and body, and a
+// crash keeps all of it but the head. It must not complete the dropped batch. That also holds for a second
+// recovery, which sees bytes that the first failed to sync.
+func TestDroppedBatchDoesNotReturn(t *testing.T) {
+	for _, fails := range []bool{false, true} {
+		checkCutBatch(t, fails)
+	}
+}
+
+func checkCutBatch(t *testing.T, fails bool) {
+	c := newCrasher(t, 8<<10)
+	body := strings.Repeat("x", 2000)
+	disk := vfs.NewMemory()
+	log, _, err := Open(disk, "log", c.options)
+	require.NoError(t, err)
+	var torn *vfs.Memory
+	disk.Inject(func(op vfs.Op) error {
+		if op.Kind == vfs.OpSync {
+			torn = disk.TearClone(512 - headerBytes)
+		}
+		return nil
+	})
+	require.NoError(t, log.Append(Batch{State: []byte("was cut"), Runs: []Run{newRun(1, 1, body)}}))
+	if fails {
+		torn.KeepAfterFailedSync(true)
+		torn.Inject(vfs.Nth(vfs.OpSync, 1, vfs.ErrIO))
+		_, _, err = Open(torn, "log", c.options)
+		require.ErrorIs(t, err, vfs.ErrIO)
+	}
+	log, _, err = Open(torn, "log", c.options)
+	require.NoError(t, err)
+	next := step{batch: Batch{State: []byte("is next"), Runs: []Run{newRun(1, 1, body)}}}
+	c.pending = c.acked.after(next)
+	torn.Inject(func(op vfs.Op) error {
+		if op.Kind == vfs.OpSync {
+			for seed := range uint64(200) {
+				c.checkRecovery(torn.CrashClone(vfs.CrashScatter, seed), fmt.Sprintf("scatter %d", seed))
+			}
+		}
+		return nil
+	})
+	require.NoError(t, log.Append(next.batch))
+}
+
+// TestD5NamesAreDurable cuts the power after each append, including the first in each segment.
+func TestD5NamesAreDurable(t *testing.T) {
+	for _, inlined := range []bool{true, false} {
+		c := newCrasher(t, 1<<10)
+		options := c.options
+		options.Inline = inlined
+		disk := vfs.NewMemory()
+		log, _, err := Open(disk, "log", options)
+		require.NoError(t, err)
+		c.requireLog(disk.CrashClone(vfs.CrashLose, 0), c.acked, "first start")
+		for i := range uint64(40) {
+			s := batchOf(i+1, 100)
+			require.NoError(t, log.Append(s.batch))
+			c.acked = c.acked.after(s)
+			c.requireLog(disk.CrashClone(vfs.CrashLose, 0), c.acked, "cut")
+			c.requireLog(disk.CrashClone(vfs.CrashScatter, i), c.acked, "crash")
+		}
+		require.NoError(t, log.Close())
+		require.Greater(t, log.active().number, uint64(4))
+	}
+}
+
+// TestD6FirstStart crashes at each operation of the first start, and of the following recoveries.
+func TestD6FirstStart(t *testing.T) {
+	c := newCrasher(t, 1<<10)
+	c.scatterSeeds, c.crashRecoveries = min(6, c.scatterSeeds), true
+	c.run(nil)
+}
+
+// TestD9LargeEntries crashes at each operation. The entries are about as large as a segment or larger, and
+// some just fit or just do not.
+func TestD9LargeEntries(t *testing.T) {
+	t.Parallel()
+	const segment = 1 << 10
+	overhead := int(headBytes + runRecordBytes + 4)
+	sizes := []int{
+		10, segment - 1 - overhead, segment - overhead, segment + 1 - overhead,
+		segment - 1, segment, segment + 1, 3 * segment, 10, 10, 3 * segment, 3 * segment,
+	}
+	for fits := segment - headerBytes - int(sealBytes) - overhead - 10; fits < segment-headerBytes-overhead+10; fits += 5 {
+		sizes = append(sizes, fits)
+	}
+	if testenv.Brief() {
+		sizes = sizes[:10]
+	}
+	var steps []step
+	for i, size := range sizes {
+		steps = append(steps, batchOf(uint64(i+1), size))
+	}
+	c := newCrasher(t, segment)
+	c.scatterSeeds = 2
+	c.run(steps)
+}
+
+// Append returns only once the vote is durable. An earlier crash leaves the previous vote.
+func TestE1VoteIsDurable(t *testing.T) {
+	disk := vfs.NewMemory()
+	log, _, err := Open(disk, "log", inline(1<<10))
+	require.NoError(t, err)
+	require.NoError(t, log.Append(Batch{State: []byte("term 5, no vote")}))
+	voted := false
+	disk.Inject(func(op vfs.Op) error {
+		require.False(t, voted)
+		_, contents, err := Open(disk.CrashClone(vfs.CrashLose, 0), "log", inline(1<<10))
+		require.NoError(t, err)
+		require.Equal(t, "term 5, no vote", string(contents.State))
+		return nil
+	})
+	require.NoError(t, log.Append(Batch{State: []byte("term 6, vote for A")}))
+	voted = true
+	_, contents, err := Open(disk.CrashClone(vfs.CrashLose, 0), "log", inline(1<<10))
+	require.NoError(t, err)
+	require.Equal(t, "term 6, vote for A", string(contents.State))
+}
+
+// TestE3TermAndVoteTogether crashes at each operation between three pairs of a
+// term and a vote.
+func TestE3TermAndVoteTogether(t *testing.T) {
+	var steps []step
+	for _, state := range []string{"term 5, vote for B", "term 6, no vote", "term 6, vote for C"} {
+		steps = append(steps, step{batch: Batch{State: []byte(state)}})
+	}
+	c := newCrasher(t, 1<<10)
+	c.scatterSeeds, c.crashRecoveries = min(4, c.scatterSeeds), true
+	c.run(steps)
+}
+
+// A vote survives the truncation of the entries in its batch.
+func TestVoteSurvivesTruncation(t *testing.T) {
+	c := newCrasher(t, 1<<10)
+	c.run([]step{
+		batchOf(1, 50), batchOf(2, 50),
+		{batch: Batch{State: []byte("vote"), Runs: []Run{newRun(1, 3, "three", "four")}}},
+		{batch: Batch{Runs: []Run{newRun(2, 2, "another two")}}},
+		{reopen: true},
+	})
+	require.Equal(t, "vote", string(c.acked.state))
+}
+
+// A vote survives the removal of its segment. Several segments are removed at once, with a crash between
+// any two removals.
+func TestVoteInACompactedSegment(t *testing.T) {
+	c := newCrasher(t, 1<<10)
+	steps := []step{{batch: Batch{State: []byte("vote")}}}
+	for i := range uint64(30) {
+		steps = append(steps, batchOf(i+1, 200))
+	}
+	c.run(append(steps, compactionTo(25, 1), step{reopen: true}, compactionTo(40, 3), step{reopen: true}))
+	require.Equal(t, "vote", string(c.acked.state))
 }

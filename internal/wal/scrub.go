@@ -96,10 +96,3 @@ func (r *recovery) scrubBatch(s *segment) (whole bool, err error) {
 	r.end += h.length()
 	return true, nil
 }
-
-// Owns reports whether a file in the directory of a log belongs to the log.
-func Owns(name string) bool {
-	_, isSegment := fileNumber(name, segmentSuffix)
-	_, isSpare := fileNumber(name, spareSuffix)
-	return isSegment || isSpare || name == markerName
-}

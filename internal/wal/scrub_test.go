@@ -77,19 +77,6 @@ func TestScrubSkipsRemovedSegments(t *testing.T) {
 	require.NoError(t, log.Scrub(noPause))
 }
 
-func TestSalvage(t *testing.T) {
-	disk := vfs.NewMemory()
-	log := openSmall(t, disk)
-	grow(t, log, 12)
-	first, last := log.index.segments[0], log.active()
-	require.NoError(t, log.Close())
-	require.Equal(t, "12", string(Salvage(disk, "log")))
-	require.NoError(t, disk.Corrupt(last.name, 20, 1))
-	require.Equal(t, fmt.Sprint(first.end), string(Salvage(disk, "log")))
-	require.NoError(t, disk.Corrupt(first.name, 20, 1))
-	require.Nil(t, Salvage(disk, "log"))
-}
-
 // A write may be torn after its last checksummed byte. In a recycled file, the padding then holds old
 // bytes in place of zeros.
 func TestTornPaddingIsNotDamage(t *testing.T) {

@@ -414,7 +414,3 @@ func (l *Log) release() error {
 	}
 	return errors.Join(err, l.lock.Close())
 }
-
-// path does not clean the directory's name, because that changes the meaning of some names on some
-// systems.
-func (l *Log) path(name string) string { return l.dir + "/" + name }

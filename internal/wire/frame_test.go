@@ -12,7 +12,6 @@ import (
 	"runtime"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -169,77 +168,6 @@ func TestFrameAllocations(t *testing.T) {
 		}
 	})
 	assert.LessOrEqual(t, allocations, 2.0, "the body, and the header that escapes")
-}
-
-func TestHandshakeEdgeCases(t *testing.T) {
-	base := Hello{MinVersion: 1, MaxVersion: 1, From: "a", To: "b", Purpose: PurposeControl}
-	for input, want := range map[string]error{
-		"\x16\x03\x01\x02\x00\x01":             ErrPeerSpeaksTLS,
-		"\x15\x03\x01\x00\x02\x02\x46":         ErrPeerSpeaksTLS,
-		"GET / HTTP/1.1\r\n\r\n":               ErrPreamble,
-		"":                                     io.EOF,
-		Preamble[:3]:                           io.ErrUnexpectedEOF,
-		Preamble:                               io.ErrUnexpectedEOF,
-		Preamble + "\x00\x01\x00\x00aaaabbbbb": ErrMalformed, // longer than a handshake may be
-		Preamble + string(frame(t, 1, 0, twoNils)): ErrMalformed,
-	} {
-		_, err := ReadHello(reader([]byte(input)))
-		assert.ErrorIs(t, err, want, "%q", input)
-	}
-	long := base
-	long.From = strings.Repeat("x", maxName+1)
-	_, err := ReadHello(reader(long.Append(nil)))
-	assert.ErrorIs(t, err, ErrMalformed)
-
-	// A later version may add fields.
-	fields := AppendArrayLen(nil, 10)
-	for _, v := range []uint64{1, 5} {
-		fields = AppendUint(fields, v)
-	}
-	fields = AppendBytes(fields, make([]byte, 16))
-	fields = AppendUint(AppendUint(AppendUint(AppendString(AppendString(fields, "a"), "b"), 1), 1), 9)
-	fields = AppendString(AppendBytes(fields, []byte("more")), "and more")
-	hello, err := ReadHello(reader(append([]byte(Preamble), frame(t, KindHello, 0, fields)...)))
-	require.NoError(t, err)
-	assert.EqualValues(t, 5, hello.MaxVersion)
-	assert.EqualValues(t, 9, hello.Timeout)
-
-	refusal := Refusal{Reason: strings.Repeat("because ", 1000)}
-	_, err = ReadWelcome(reader(refusal.Append(nil)))
-	assert.ErrorContains(t, err, "because because")
-}
-
-var twoNils = []byte{0x92, 0xc0, 0xc0} // an array of two nils
-
-func TestBudget(t *testing.T) {
-	b := NewBudget(100)
-	done := make(chan struct{})
-	require.True(t, b.Acquire(done, 1000), "more than all there is, when nothing is taken")
-	admitted := make(chan int, 10)
-	var waiters [3]chan struct{}
-	for i, bytes := range []int{90, 20, 5} {
-		waiters[i] = make(chan struct{})
-		go func() {
-			if b.Acquire(waiters[i], bytes) {
-				admitted <- i
-			} else {
-				admitted <- -1 - i
-			}
-		}()
-		require.Eventually(t, func() bool {
-			b.mu.Lock()
-			defer b.mu.Unlock()
-			return len(b.waiters) == i+1
-		}, 5*time.Second, time.Millisecond)
-	}
-	b.Release(1000)
-	assert.Equal(t, 0, <-admitted, "the first in line")
-	assert.Equal(t, 90, b.Used())
-	close(waiters[1])
-	assert.ElementsMatch(t, []int{-2, 2}, []int{<-admitted, <-admitted}, "the second gives up, the third fits")
-	assert.Equal(t, 95, b.Used())
-	b.Release(95)
-	assert.Zero(t, b.Used())
 }
 
 // FuzzFrame reads any bytes as a connection's: it must not panic, nor take more

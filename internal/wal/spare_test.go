@@ -2,6 +2,7 @@ package wal
 
 import (
 	"fmt"
+	"math"
 	"runtime"
 	"strings"
 	"syscall"
@@ -168,4 +169,91 @@ func TestLogWaitsForADescriptor(t *testing.T) {
 		disk.Inject(vfs.Nth(vfs.OpCreate, 1, syscall.EMFILE))
 		require.NoError(t, log.Close(), "Close does not wait for an unneeded file")
 	})
+}
+
+// The next file exists before a batch needs it.
+func TestSpareIsMadeAhead(t *testing.T) {
+	disk := vfs.NewMemory()
+	log, _, err := Open(disk, "log", Options{SegmentBytes: 1 << 10})
+	require.NoError(t, err)
+	for number := uint64(2); number < 6; number++ {
+		require.Equal(t, number > 2, log.spare == nil, "a recycled file may still become free")
+		for log.position <= log.active().size/2 {
+			require.NoError(t, log.Append(batchOf(log.Contents().Last.Index+1, 50).batch))
+		}
+		require.NotNil(t, log.spare)
+		made := <-log.spare
+		require.NotNil(t, made.file)
+		log.spare <- made
+		name := log.path(fileName(number, spareSuffix))
+		require.Contains(t, disk.Files(), name)
+		disk.Inject(func(op vfs.Op) error {
+			if op.Kind == vfs.OpCreate && op.Name == name {
+				return vfs.ErrIO
+			}
+			return nil
+		})
+		for log.active().number < number {
+			require.NoError(t, log.Append(batchOf(log.index.last.Index+1, 50).batch))
+		}
+	}
+	require.NoError(t, log.Append(batchOf(log.index.last.Index+1, 900).batch))
+	require.NotNil(t, log.spare, "one batch has filled a new file")
+	require.NoError(t, log.Close())
+	for _, name := range segmentsOf(disk.Files()) {
+		require.True(t, strings.HasSuffix(name, segmentSuffix), "%s is left", name)
+	}
+}
+
+// A failure to create the spare ahead of time is harmless if space is free once it is needed.
+func TestD10NoSpaceForTheSpare(t *testing.T) {
+	disk := vfs.NewMemory()
+	disk.SetCapacity(1 << 10)
+	log, _, err := Open(disk, "log", Options{SegmentBytes: 1 << 10})
+	require.NoError(t, err)
+	for i := range uint64(5) {
+		require.NoError(t, log.Append(batchOf(i+1, 50).batch))
+	}
+	failed := <-log.spare // the background has given up
+	require.Nil(t, failed.file)
+	_, err = log.findSpare(2, 1<<10)
+	require.ErrorIs(t, err, vfs.ErrNoSpace)
+	log.spare <- failed
+	require.Len(t, segmentsOf(disk.Files()), 1)
+	disk.SetCapacity(0)
+	for i := range uint64(20) {
+		require.NoError(t, log.Append(batchOf(i+6, 50).batch))
+	}
+	require.NoError(t, log.Close())
+}
+
+// Spares alone are no log. Only spare 1 is tolerated, because a first start may leave it.
+func TestLeftoverSpares(t *testing.T) {
+	disk := vfs.NewMemory()
+	require.NoError(t, disk.Put("log/"+fileName(1, spareSuffix), make([]byte, 1<<10)))
+	log, contents, err := Open(disk, "log", inline(1<<10))
+	require.NoError(t, err)
+	require.Equal(t, Contents{}, contents)
+	require.NoError(t, log.Close())
+	require.Equal(t, []string{"log/" + fileName(1, segmentSuffix)}, segmentsOf(disk.Files()))
+
+	for _, number := range []uint64{2, 3, math.MaxUint64} {
+		disk := vfs.NewMemory()
+		require.NoError(t, disk.Put("log/"+fileName(number, spareSuffix), make([]byte, 1<<10)))
+		_, _, err := Open(disk, "log", inline(1<<10))
+		checkDamage(t, nil, err, "a spare")
+		require.ErrorContains(t, err, fileName(number, spareSuffix))
+		require.Len(t, disk.Files(), 1)
+	}
+
+	disk = vfs.NewMemory()
+	for _, name := range []string{
+		"log/notes.txt", "log/1.wal", "log/000000000000000A.wal", "log/0000000000000000.wal", "log/0000000000000001.wal.old",
+	} {
+		require.NoError(t, disk.Put(name, nil))
+	}
+	log, _, err = Open(disk, "log", inline(1<<10))
+	require.NoError(t, err, "unrelated files are ignored")
+	require.NoError(t, log.Close())
+	require.Len(t, segmentsOf(disk.Files()), 6)
 }

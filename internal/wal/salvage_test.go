@@ -76,3 +76,16 @@ func TestDamageOfEachSegmentIsFound(t *testing.T) {
 	}
 	require.Equal(t, []string{names[0], names[1], names[3]}, slices.Compact(files))
 }
+
+func TestSalvage(t *testing.T) {
+	disk := vfs.NewMemory()
+	log := openSmall(t, disk)
+	grow(t, log, 12)
+	first, last := log.index.segments[0], log.active()
+	require.NoError(t, log.Close())
+	require.Equal(t, "12", string(Salvage(disk, "log")))
+	require.NoError(t, disk.Corrupt(last.name, 20, 1))
+	require.Equal(t, fmt.Sprint(first.end), string(Salvage(disk, "log")))
+	require.NoError(t, disk.Corrupt(first.name, 20, 1))
+	require.Nil(t, Salvage(disk, "log"))
+}

@@ -11,7 +11,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/internal/test/testenv"
-	"github.com/raft/raft/internal/wire"
 )
 
 func TestAwaitEndRequiresTheIncarnation(t *testing.T) {
@@ -48,16 +47,4 @@ func TestRefusalIsFoundAfterAReset(t *testing.T) {
 		return nil, err
 	}))
 	require.True(t, a.isRefused(t.Context(), "b", "address"))
-}
-
-func TestPeerThatConnectsEndsTheBackOff(t *testing.T) {
-	a, b := startPair(t, time.Minute)
-	l, err := a.link("b", wire.PurposeControl)
-	require.NoError(t, err)
-	l.mu.Lock()
-	l.failure, l.retryAt = syscall.ECONNREFUSED, time.Now().Add(time.Hour)
-	l.mu.Unlock()
-	require.Error(t, a.heartbeat(t, b))
-	require.NoError(t, b.heartbeat(t, a))
-	require.NoError(t, a.heartbeat(t, b))
 }

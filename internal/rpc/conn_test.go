@@ -1,0 +1,185 @@
+package rpc
+
+import (
+	"bufio"
+	"crypto/rand"
+	"encoding/binary"
+	"fmt"
+	"runtime"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft/internal/wire"
+)
+
+// An idle connection is kept.
+func TestIdleConnectionStays(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const timeout = 500 * time.Millisecond
+		a, b, _ := startPipePair(t, timeout, timeout)
+		a.connectBoth(t, b)
+		sent := b.Stats().FramesSent
+		time.Sleep(10 * timeout)
+		assert.Greater(t, b.Stats().FramesSent, sent+5, "frames of an idle side")
+		require.NoError(t, a.heartbeat(t, b))
+		assert.EqualValues(t, 2, a.Stats().Dialed, "one for heartbeats and one for entries")
+	})
+}
+
+// A side with a long timeout sends often enough for one with a short timeout.
+func TestTimeoutsMayDiffer(t *testing.T) {
+	const ms = time.Millisecond
+	for _, timeouts := range [][2]time.Duration{
+		{125 * ms, 500 * ms}, {500 * ms, 125 * ms}, {5 * ms, time.Second}, {time.Second, 5 * ms}, {time.Minute, time.Second},
+	} {
+		t.Run(fmt.Sprint(timeouts), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				a, b, _ := startPipePair(t, timeouts[0], timeouts[1])
+				a.connectBoth(t, b)
+				time.Sleep(2 * time.Minute)
+				stats := a.Stats()
+				assert.EqualValues(t, 2, stats.Dialed, "idle connections stay")
+				assert.Equal(t, 2, stats.Connections)
+				assert.Zero(t, a.logs.Len()+b.logs.Len())
+				a.connectBoth(t, b)
+				assert.EqualValues(t, 2, a.Stats().Dialed)
+			})
+		})
+	}
+}
+
+// The timeout that a peer announces sets the keep-alive interval of this side, within bounds.
+func TestPeerSetsTheKeepAliveInterval(t *testing.T) {
+	for announced, frames := range map[time.Duration]int{
+		0:                      20, // none announced: half of this side's timeout of a second
+		time.Hour:              20,
+		200 * time.Millisecond: 100,
+		time.Microsecond:       400, // half of minTimeout, so a peer cannot cause a flood
+	} {
+		t.Run(announced.String(), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				_, b, network := startPipePair(t, time.Second, time.Second)
+				conn, err := network.Dialer("raw")(t.Context(), b.local.Address)
+				require.NoError(t, err)
+				defer conn.Close()
+				peer := &rawPeer{conn, bufio.NewReader(conn)}
+				hello := helloFor(b, wire.PurposeControl)
+				hello.Timeout = uint64(announced.Microseconds())
+				_, err = peer.Write(hello.Append(nil))
+				require.NoError(t, err)
+				welcome, err := wire.ReadWelcome(peer.r)
+				require.NoError(t, err)
+				assert.EqualValues(t, 1_000_000, welcome.Timeout)
+
+				var beats sync.WaitGroup
+				defer beats.Wait()
+				beats.Go(func() {
+					alive := rawFrame(t, kindAlive, 0, []byte{0x90})
+					for _, err := peer.Write(alive); err == nil; _, err = peer.Write(alive) {
+						time.Sleep(time.Second)
+					}
+				})
+				defer conn.Close()
+				got := 0
+				for end := time.Now().Add(10 * time.Second); time.Now().Before(end); got++ {
+					_, _, err := wire.ReadFrame(peer.r, &wire.Gate{})
+					require.NoError(t, err)
+				}
+				assert.InDelta(t, frames, got, 2)
+			})
+		})
+	}
+}
+
+// Malformed bytes end the connection.
+func TestW4MalformedFrames(t *testing.T) {
+	_, b := startPair(t, 250*time.Millisecond)
+	random := make([]byte, 4096)
+	rand.Read(random)
+	random[0] |= 0x80 // otherwise one in 64 starts with a valid length, and the reader waits for the rest
+	heartbeat, err := (&testMessage{From: "raw"}).AppendBinary(nil)
+	require.NoError(t, err)
+	damaged := rawFrame(t, kindHeartbeat, 1, heartbeat)
+	damaged[len(damaged)-1] ^= 1
+	nils := append(wire.AppendArrayLen(nil, 12), []byte(strings.Repeat("\xc0", 12))...)
+	for name, bytes := range map[string][]byte{
+		"random":          random,
+		"length 2^31":     append(binary.BigEndian.AppendUint32(nil, 1<<31), random...),
+		"length 0":        make([]byte, 100),
+		"damaged":         damaged,
+		"not an array":    rawFrame(t, kindHeartbeat, 1, []byte{0xc0}),
+		"nil fields":      rawFrame(t, kindHeartbeat, 1, nils),
+		"nil on a stream": rawFrame(t, kindStream, 1, nils),
+	} {
+		before := b.Stats().MalformedFrames
+		peer := dialRawPeer(t, b, helloFor(b, wire.PurposeBulk))
+		peer.Write(bytes)
+		peer.awaitClose(t)
+		eventually(t, func() bool { return b.Stats().MalformedFrames == before+1 }, name)
+	}
+	for name, bytes := range map[string][]byte{"random": random, "zeros": make([]byte, 100), "text": []byte("GET / HTTP/1.1\r\n\r\n")} {
+		before := b.Stats().HandshakesRefused
+		peer := dialRaw(t, b)
+		peer.Write(bytes)
+		peer.awaitClose(t)
+		eventually(t, func() bool { return b.Stats().HandshakesRefused == before+1 }, name)
+	}
+	assert.Zero(t, b.Stats().ReceivedBytes)
+	assert.LessOrEqual(t, b.logs.Len(), 2, "one line a minute, for the peer with a name and for those without")
+}
+
+// A frame that is announced but never sent allocates 4 MiB, and times out.
+func TestW4ClaimedLengthsTakeLittleMemory(t *testing.T) {
+	const peers = 8
+	_, b := startPair(t, 300*time.Millisecond)
+	var before, after runtime.MemStats
+	runtime.GC()
+	runtime.ReadMemStats(&before)
+	var raw []*rawPeer
+	for range peers {
+		peer := dialRawPeer(t, b, helloFor(b, wire.PurposeBulk))
+		peer.Write(append(binary.BigEndian.AppendUint32(nil, wire.MaxFrame), "abcdef"...))
+		raw = append(raw, peer)
+	}
+	for _, peer := range raw {
+		peer.awaitClose(t)
+	}
+	runtime.ReadMemStats(&after)
+	assert.Less(t, (after.TotalAlloc-before.TotalAlloc)/peers, uint64(16<<20))
+	eventually(t, func() bool { return b.Stats().ReceivedBytes == 0 }, "the budget to be free")
+}
+
+// One byte at a time keeps neither a handshake nor a frame open.
+func TestW4SlowLoris(t *testing.T) {
+	const timeout = 200 * time.Millisecond
+	_, b := startPair(t, timeout)
+	hello := helloFor(b, wire.PurposeControl)
+	for name, peer := range map[string]*rawPeer{
+		"handshake": dialRaw(t, b),
+		"frame":     dialRawPeer(t, b, hello),
+	} {
+		start := time.Now()
+		go func() {
+			for _, c := range hello.Append(nil) {
+				if _, err := peer.Write([]byte{c}); err != nil {
+					return
+				}
+				time.Sleep(timeout / 4)
+			}
+		}()
+		peer.awaitClose(t)
+		assert.Less(t, time.Since(start), 5*time.Second, name)
+	}
+	peer := dialRaw(t, b)
+	peer.Write(hello.Append(nil)[:10])
+	_, err := wire.ReadWelcome(peer.r)
+	var refusal *wire.Refusal
+	require.ErrorAs(t, err, &refusal, "a peer that stalls gets a refusal")
+	assert.Equal(t, testErrors.Code(errInvalid), refusal.Code)
+}
