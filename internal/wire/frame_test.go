@@ -208,8 +208,8 @@ func FuzzFrame(f *testing.F) {
 			got, _, err := ReadFrame(reader(body), &Gate{})
 			require.NoError(t, err)
 			ParseBody(got)
-			ReadHello(reader(append([]byte(Preamble), body...)))
-			ReadWelcome(reader(append([]byte(Preamble), body...)))
+			ReadHello(reader(append([]byte(preamble), body...)))
+			ReadWelcome(reader(append([]byte(preamble), body...)))
 		}
 	})
 }

@@ -8,9 +8,9 @@ import (
 	"io"
 )
 
-// Preamble opens both directions of a connection. Its first byte is not ASCII, so
+// preamble opens both directions of a connection. Its first byte is not ASCII, so
 // it cannot be confused with a text protocol.
-const Preamble = "\x8craft\r\n\x00"
+const preamble = "\x8craft\r\n\x00"
 
 // The versions of the protocol that this package supports. Two nodes use the highest common one. Fields
 // and kinds may be added without a new version, because unknown ones are skipped or answered with an
@@ -177,7 +177,7 @@ func readTimeout(fields *Reader, left int) (timeout uint64) {
 // readHandshake reads the preamble and one small frame. It recognises a wrong
 // preamble as early as possible.
 func readHandshake(r *bufio.Reader) (kind uint64, fields Reader, err error) {
-	for n := 1; n <= len(Preamble); n++ {
+	for n := 1; n <= len(preamble); n++ {
 		got, err := r.Peek(n)
 		switch {
 		case err == io.EOF && n > 1:
@@ -186,11 +186,11 @@ func readHandshake(r *bufio.Reader) (kind uint64, fields Reader, err error) {
 			return 0, fields, err
 		case n == 2 && (got[0] == 0x16 || got[0] == 0x15) && got[1] == 0x03: // a TLS handshake or alert record
 			return 0, fields, ErrPeerSpeaksTLS
-		case n > 1 && !bytes.HasPrefix([]byte(Preamble), got):
+		case n > 1 && !bytes.HasPrefix([]byte(preamble), got):
 			return 0, fields, fmt.Errorf("%w: it starts with % x", ErrPreamble, got)
 		}
 	}
-	if _, err := r.Discard(len(Preamble)); err != nil {
+	if _, err := r.Discard(len(preamble)); err != nil {
 		return 0, fields, err
 	}
 	body, _, err := ReadFrame(r, &Gate{Limit: MaxHandshakeFrame})
@@ -206,7 +206,7 @@ func readHandshake(r *bufio.Reader) (kind uint64, fields Reader, err error) {
 
 // appendHandshake appends the preamble and the frame of a message, which cannot be too large.
 func appendHandshake(dst []byte, kind uint64, message []byte) []byte {
-	dst = append(dst, Preamble...)
+	dst = append(dst, preamble...)
 	start := len(dst)
 	dst = append(BeginFrame(dst, kind, 0), message...)
 	if err := EndFrame(dst, start, Part{}); err != nil {

@@ -16,10 +16,10 @@ func TestHandshakeEdgeCases(t *testing.T) {
 		"\x15\x03\x01\x00\x02\x02\x46":         ErrPeerSpeaksTLS,
 		"GET / HTTP/1.1\r\n\r\n":               ErrPreamble,
 		"":                                     io.EOF,
-		Preamble[:3]:                           io.ErrUnexpectedEOF,
-		Preamble:                               io.ErrUnexpectedEOF,
-		Preamble + "\x00\x01\x00\x00aaaabbbbb": ErrMalformed, // longer than a handshake may be
-		Preamble + string(frame(t, 1, 0, twoNils)): ErrMalformed,
+		preamble[:3]:                           io.ErrUnexpectedEOF,
+		preamble:                               io.ErrUnexpectedEOF,
+		preamble + "\x00\x01\x00\x00aaaabbbbb": ErrMalformed, // longer than a handshake may be
+		preamble + string(frame(t, 1, 0, twoNils)): ErrMalformed,
 	} {
 		_, err := ReadHello(reader([]byte(input)))
 		assert.ErrorIs(t, err, want, "%q", input)
@@ -37,7 +37,7 @@ func TestHandshakeEdgeCases(t *testing.T) {
 	fields = AppendBytes(fields, make([]byte, 16))
 	fields = AppendUint(AppendUint(AppendUint(AppendString(AppendString(fields, "a"), "b"), 1), 1), 9)
 	fields = AppendString(AppendBytes(fields, []byte("more")), "and more")
-	hello, err := ReadHello(reader(append([]byte(Preamble), frame(t, KindHello, 0, fields)...)))
+	hello, err := ReadHello(reader(append([]byte(preamble), frame(t, KindHello, 0, fields)...)))
 	require.NoError(t, err)
 	assert.EqualValues(t, 5, hello.MaxVersion)
 	assert.EqualValues(t, 9, hello.Timeout)
