@@ -161,7 +161,7 @@ type Frame struct {
 	Sum           uint32 // checksum of Body
 }
 
-// Checksum returns the checksum of a part of the message, which is followed by behind more bytes. It
+// Checksum returns the checksum of a part of the message. behind counts the bytes after that part. It
 // derives it from Sum without reading the part. ok is false if the part is not at that place.
 func (f *Frame) Checksum(part []byte, behind int) (sum uint32, ok bool) {
 	end := cap(f.Body) - cap(f.Message) + len(f.Message) - behind // both slices share their end

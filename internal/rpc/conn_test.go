@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/raft/raft/internal/test/testenv"
 	"github.com/raft/raft/internal/wire"
 )
 
@@ -42,7 +43,7 @@ func TestTimeoutsMayDiffer(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				a, b, _ := startPipePair(t, timeouts[0], timeouts[1])
 				a.connectBoth(t, b)
-				time.Sleep(2 * time.Minute)
+				time.Sleep(testenv.Size(2*max(timeouts[0], timeouts[1]), 2*time.Minute))
 				stats := a.Stats()
 				assert.EqualValues(t, 2, stats.Dialed, "idle connections stay")
 				assert.Equal(t, 2, stats.Connections)
@@ -99,6 +100,7 @@ func TestPeerSetsTheKeepAliveInterval(t *testing.T) {
 
 // Malformed bytes end the connection.
 func TestW4MalformedFrames(t *testing.T) {
+	t.Parallel()
 	_, b := startPair(t, 250*time.Millisecond)
 	random := make([]byte, 4096)
 	rand.Read(random)
@@ -128,6 +130,7 @@ func TestW4MalformedFrames(t *testing.T) {
 		peer := dialRaw(t, b)
 		peer.Write(bytes)
 		peer.awaitClose(t)
+		peer.Close() // otherwise the node lingers until its timeout
 		eventually(t, func() bool { return b.Stats().HandshakesRefused == before+1 }, name)
 	}
 	assert.Zero(t, b.Stats().ReceivedBytes)
@@ -136,27 +139,35 @@ func TestW4MalformedFrames(t *testing.T) {
 
 // A frame that is announced but never sent allocates 4 MiB, and times out.
 func TestW4ClaimedLengthsTakeLittleMemory(t *testing.T) {
-	const peers = 8
-	_, b := startPair(t, 300*time.Millisecond)
-	var before, after runtime.MemStats
-	runtime.GC()
-	runtime.ReadMemStats(&before)
-	var raw []*rawPeer
-	for range peers {
-		peer := dialRawPeer(t, b, helloFor(b, wire.PurposeBulk))
-		peer.Write(append(binary.BigEndian.AppendUint32(nil, wire.MaxFrame), "abcdef"...))
-		raw = append(raw, peer)
-	}
-	for _, peer := range raw {
-		peer.awaitClose(t)
-	}
-	runtime.ReadMemStats(&after)
-	assert.Less(t, (after.TotalAlloc-before.TotalAlloc)/peers, uint64(16<<20))
-	eventually(t, func() bool { return b.Stats().ReceivedBytes == 0 }, "the budget to be free")
+	synctest.Test(t, func(t *testing.T) {
+		const peers = 8
+		_, b, network := startPipePair(t, 300*time.Millisecond, 300*time.Millisecond)
+		var before, after runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&before)
+		var closed sync.WaitGroup
+		for range peers {
+			conn, err := network.Dialer("raw")(t.Context(), b.local.Address)
+			require.NoError(t, err)
+			defer conn.Close()
+			require.NoError(t, conn.SetDeadline(time.Now().Add(10*time.Second)))
+			peer, hello := &rawPeer{conn, bufio.NewReader(conn)}, helloFor(b, wire.PurposeBulk)
+			peer.Write(hello.Append(nil))
+			_, err = wire.ReadWelcome(peer.r)
+			require.NoError(t, err)
+			peer.Write(append(binary.BigEndian.AppendUint32(nil, wire.MaxFrame), "abcdef"...))
+			closed.Go(func() { peer.awaitClose(t) })
+		}
+		closed.Wait()
+		runtime.ReadMemStats(&after)
+		assert.Less(t, (after.TotalAlloc-before.TotalAlloc)/peers, uint64(16<<20))
+		eventually(t, func() bool { return b.Stats().ReceivedBytes == 0 }, "the budget to be free")
+	})
 }
 
 // One byte at a time keeps neither a handshake nor a frame open.
 func TestW4SlowLoris(t *testing.T) {
+	t.Parallel()
 	const timeout = 200 * time.Millisecond
 	_, b := startPair(t, timeout)
 	hello := helloFor(b, wire.PurposeControl)

@@ -19,6 +19,7 @@ import (
 )
 
 func TestN2HalfOpenConnectionIsReplaced(t *testing.T) {
+	t.Parallel()
 	const timeout = 400 * time.Millisecond
 	a, b := startPair(t, timeout)
 	proxy := throughProxy(t, a, b)
@@ -38,6 +39,7 @@ func TestN2HalfOpenConnectionIsReplaced(t *testing.T) {
 }
 
 func TestN4ContactSoonAfterHealing(t *testing.T) {
+	t.Parallel()
 	const timeout = 300 * time.Millisecond
 	a, b := startPair(t, timeout)
 	proxy := throughProxy(t, a, b)
@@ -70,6 +72,7 @@ func TestN4ContactSoonAfterHealing(t *testing.T) {
 
 // A peer that accepts and never answers costs a timeout, no more.
 func TestN6PeerThatNeverAnswers(t *testing.T) {
+	t.Parallel()
 	const timeout = 200 * time.Millisecond
 	a, b := startPair(t, timeout)
 	proxy := throughProxy(t, a, b)
@@ -92,14 +95,15 @@ func TestN8FlappingLeavesNothingBehind(t *testing.T) {
 	t.Run("flap", func(t *testing.T) {
 		a, b := startPair(t, time.Second)
 		proxy := throughProxy(t, a, b)
-		for range 300 {
+		flaps := testenv.Size(30, 300)
+		for range flaps {
 			eventually(t, func() bool { return a.heartbeat(t, b) == nil }, "contact")
 			stream := a.open(b.local.ID)
 			stream.send(1, 1)
 			proxy.cut()
 			stream.Close()
 		}
-		assert.GreaterOrEqual(t, a.Stats().Dialed, uint64(300))
+		assert.GreaterOrEqual(t, a.Stats().Dialed, uint64(flaps))
 		eventually(t, func() bool { return b.Stats().Connections <= 4 }, "old connections to end")
 	})
 	eventually(t, func() bool { return runtime.NumGoroutine() <= goroutines }, "goroutines to end")
@@ -115,7 +119,7 @@ func openFiles(t *testing.T) int {
 }
 
 // A link that breaks over and over leaves nothing behind.
-func TestN8ThousandFlaps(t *testing.T) {
+func TestN8FlappingInVirtualTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := testenv.NewPipeNetwork()
 		var mu sync.Mutex
@@ -135,7 +139,8 @@ func TestN8ThousandFlaps(t *testing.T) {
 		b := start(t, peers, Node{ID: "b"}, testOptions(time.Second, withListener(network.Listen("b:1"))))
 		synctest.Wait()
 		goroutines := runtime.NumGoroutine()
-		for range 1000 {
+		flaps := testenv.Size(50, 1000)
+		for range flaps {
 			eventually(t, func() bool { return a.heartbeat(t, b) == nil }, "contact")
 			stream := a.open(b.local.ID)
 			require.True(t, stream.send(1, 1))
@@ -149,7 +154,7 @@ func TestN8ThousandFlaps(t *testing.T) {
 			testenv.Await(t, stream.closed, "the end of the stream")
 		}
 		synctest.Wait()
-		assert.EqualValues(t, 2000, a.Stats().Dialed)
+		assert.EqualValues(t, 2*flaps, a.Stats().Dialed)
 		assert.Zero(t, a.Stats().Connections+b.Stats().Connections)
 		assert.LessOrEqual(t, runtime.NumGoroutine(), goroutines+5) // other tests of the process may have some
 	})

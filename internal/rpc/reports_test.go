@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/assert"
+
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 func TestReportLimiter(t *testing.T) {
@@ -15,7 +17,7 @@ func TestReportLimiter(t *testing.T) {
 	assert.False(t, r.allow("a", start.Add(reportInterval-1)))
 	assert.True(t, r.allow("b", start))
 	assert.True(t, r.allow("a", start.Add(reportInterval)))
-	for i := range 3 * reportedPeers {
+	for i := range testenv.Size(reportedPeers+10, 3*reportedPeers) {
 		r.allow(strconv.Itoa(i), start.Add(reportInterval))
 	}
 	assert.LessOrEqual(t, len(r.last), reportedPeers)

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"encoding/binary"
 	"encoding/hex"
 	"fmt"
 	"io"
@@ -154,11 +155,11 @@ type summedMessage struct {
 func newSummedMessage(r *rand.Rand, sizes ...int) *summedMessage {
 	m := new(summedMessage)
 	for _, size := range sizes {
-		piece := make([]byte, size)
-		for i := range piece {
-			piece[i] = byte(r.Uint32())
+		piece := make([]byte, 0, size+8)
+		for len(piece) < size {
+			piece = binary.LittleEndian.AppendUint64(piece, r.Uint64())
 		}
-		m.pieces = append(m.pieces, piece)
+		m.pieces = append(m.pieces, piece[:size])
 	}
 	return m
 }
@@ -291,7 +292,7 @@ func TestLargeFrameOverASlowLink(t *testing.T) {
 	}
 }
 
-// A frame may have more pieces than one system call takes. The socket has room for a hundredth of it, so
+// A frame may have more pieces than one system call takes. The socket has room for a fraction of it, so
 // it accepts partial writes.
 func TestLargeFramesTakeManyWrites(t *testing.T) {
 	t.Parallel()
@@ -315,9 +316,10 @@ func TestLargeFramesTakeManyWrites(t *testing.T) {
 	require.NoError(t, socket.(*net.TCPConn).SetWriteBuffer(64<<10))
 	w := &frameWriter{conn: &conn{transport: &Transport{options: Options{Timeout: 10 * time.Second}}, socket: socket}, isSocket: true, mayWait: true}
 	r := rand.New(rand.NewPCG(13, 14))
+	size := testenv.Size(1_500_000, 9_000_000)
 	var want []byte
 	for _, pieces := range []int{1500, 20} {
-		want = append(want, framed(t, w, newSummedMessage(r, slices.Repeat([]int{9_000_000 / pieces}, pieces)...))...)
+		want = append(want, framed(t, w, newSummedMessage(r, slices.Repeat([]int{size / pieces}, pieces)...))...)
 		require.Len(t, w.external, 1)
 		require.Greater(t, len(w.pieces), pieces)
 		w.flush()

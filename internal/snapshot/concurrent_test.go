@@ -22,7 +22,7 @@ func TestReadersBesideWriterAndReceiver(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			rounds := uint64(100)
 			if testenv.Brief() {
-				rounds = 30
+				rounds = testenv.Size[uint64](10, 30)
 			}
 			s, err := openClean(fs, filepath.ToSlash(t.TempDir()), smallOptions(1))
 			require.NoError(t, err)
@@ -103,7 +103,7 @@ func readRaw(s *Store, info Info) error {
 func TestTwoCommits(t *testing.T) {
 	disk := vfs.NewMemory()
 	s := open(t, disk, smallOptions(1))
-	for index := uint64(1); index < 60; index++ {
+	for index := uint64(1); index < testenv.Size[uint64](15, 60); index++ {
 		f := newRemoteFile(t, at(index), 1)
 		w, err := take(s, at(index), false)
 		require.NoError(t, err)

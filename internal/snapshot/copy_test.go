@@ -63,9 +63,9 @@ func TestCopyIsAtomic(t *testing.T) {
 	other := [16]byte{7}
 	original := vfs.NewMemory()
 	mustTake(t, open(t, original, smallOptions(1)), at(30))
-	made := 0
+	made, seeds := 0, testenv.Size(2, 8)
 	for _, mode := range []vfs.CrashMode{vfs.CrashLose, vfs.CrashKeep, vfs.CrashTear, vfs.CrashScatter} {
-		for seed := range uint64(8) {
+		for seed := range uint64(seeds) {
 			for operation := 1; ; operation++ {
 				disk := original.CrashClone(vfs.CrashKeep, 0)
 				s := open(t, disk, smallOptions(2))
@@ -86,5 +86,5 @@ func TestCopyIsAtomic(t *testing.T) {
 			}
 		}
 	}
-	require.Greater(t, made, 4*8)
+	require.Greater(t, made, 4*seeds)
 }

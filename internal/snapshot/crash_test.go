@@ -83,6 +83,8 @@ type crasher struct {
 	disk            *vfs.Memory
 	scatterSeeds    int  // the number of CrashScatter seeds for each operation
 	crashRecoveries bool // crash while the directory is opened too
+	stride          int  // one in this many crashes is checked
+	candidates      int  // crashes so far, checked or not
 
 	files   map[string]remoteFile // by the name of the partial file
 	arrived map[string]int64      // the most bytes that have arrived of each
@@ -97,6 +99,7 @@ type crasher struct {
 
 func newCrasher(t testing.TB) *crasher {
 	c := &crasher{t: t, options: smallOptions(1), disk: vfs.NewMemory(), scatterSeeds: 6, files: map[string]remoteFile{}, arrived: map[string]int64{}}
+	c.stride = testenv.Size(5, 1)
 	if testenv.Brief() {
 		c.scatterSeeds = 1
 	}
@@ -150,21 +153,36 @@ func (c *crasher) run(steps []step) {
 	c.crash(vfs.Op{})
 }
 
+// inSample reports whether to check the next crash. The stride is a prime, so that the sample has all
+// kinds of crashes.
+func (c *crasher) inSample() bool {
+	c.candidates++
+	return c.candidates%c.stride == 0
+}
+
 // crash checks the disks that a crash at this moment may leave.
 func (c *crasher) crash(op vfs.Op) {
 	at := fmt.Sprintf("%s, crash at %v", c.doing, op)
 	for _, mode := range []vfs.CrashMode{vfs.CrashLose, vfs.CrashKeep, vfs.CrashKill} {
-		c.checkRecovery(c.disk.CrashClone(mode, 0), fmt.Sprintf("%s: %v", at, mode))
+		if c.inSample() {
+			c.checkRecovery(c.disk.CrashClone(mode, 0), fmt.Sprintf("%s: %v", at, mode))
+		}
 	}
 	for seed := range uint64(c.scatterSeeds) {
-		c.checkRecovery(c.disk.CrashClone(vfs.CrashScatter, seed), fmt.Sprintf("%s: scatter %d", at, seed))
+		if c.inSample() {
+			c.checkRecovery(c.disk.CrashClone(vfs.CrashScatter, seed), fmt.Sprintf("%s: scatter %d", at, seed))
+		}
 		if seed%2 == 0 {
-			c.checkRecovery(c.disk.CrashClone(vfs.CrashTear, seed), fmt.Sprintf("%s: tear %d", at, seed))
+			if c.inSample() {
+				c.checkRecovery(c.disk.CrashClone(vfs.CrashTear, seed), fmt.Sprintf("%s: tear %d", at, seed))
+			}
 		}
 	}
 	length := c.disk.LastWrite()
 	for keep := int64(1); keep < length; keep += length/int64(2*c.scatterSeeds) + 1 {
-		c.checkRecovery(c.disk.TearClone(keep), fmt.Sprintf("%s: torn at byte %d of %d", at, keep, length))
+		if c.inSample() {
+			c.checkRecovery(c.disk.TearClone(keep), fmt.Sprintf("%s: torn at byte %d of %d", at, keep, length))
+		}
 	}
 }
 
@@ -262,7 +280,9 @@ func (c *crasher) crashInOpen(disk *vfs.Memory, at string) {
 	disk.Inject(func(op vfs.Op) error {
 		if op.Number > 0 {
 			for i, mode := range []vfs.CrashMode{vfs.CrashLose, vfs.CrashKill, vfs.CrashScatter, vfs.CrashScatter, vfs.CrashTear} {
-				c.checkRecovery(disk.CrashClone(mode, uint64(i)), fmt.Sprintf("%s, crash of the opening at %v: %v", at, op, mode))
+				if c.inSample() {
+					c.checkRecovery(disk.CrashClone(mode, uint64(i)), fmt.Sprintf("%s, crash of the opening at %v: %v", at, op, mode))
+				}
 			}
 		}
 		return nil
@@ -308,6 +328,7 @@ func TestCrashInOpen(t *testing.T) {
 	}
 	c := newCrasher(t)
 	c.scatterSeeds, c.crashRecoveries = 1, true
+	c.stride = testenv.Size(3, 1) // applies to the first crash and again to the second
 	c.run(steps)
 	t.Logf("%d crashes, all survived", c.cases)
 }

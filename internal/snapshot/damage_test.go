@@ -58,7 +58,7 @@ func TestEveryBit(t *testing.T) {
 	f := newRemoteFile(t, at(3), 1)
 	stride := 1
 	if testenv.Brief() {
-		stride = 23
+		stride = testenv.Size(71, 23)
 	}
 	for bit := 0; bit < 8*len(f.bytes); bit += stride {
 		file := slices.Clone(f.bytes)

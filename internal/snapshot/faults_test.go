@@ -45,7 +45,7 @@ func TestFaultAtEveryOperation(t *testing.T) {
 	steps := workload(t)
 	cases, stride := 0, 1
 	if testenv.Brief() {
-		stride = 7
+		stride = testenv.Size(41, 7)
 	}
 	for _, length := range []int{1, 4} {
 		for _, fault := range []error{vfs.ErrIO, vfs.ErrNoSpace} {
@@ -100,7 +100,7 @@ func TestD10FullDisk(t *testing.T) {
 	mustTake(t, open(t, free, smallOptions(1)), at(10))
 	used := int64(len(free.Files()[dir+"/"+fileName(at(10))]))
 	f := newRemoteFile(t, at(30), 1)
-	for room := int64(0); ; room += 7 {
+	for room := int64(0); ; room += testenv.Size[int64](53, 7) {
 		disk := vfs.NewMemory()
 		s := open(t, disk, smallOptions(1))
 		mustTake(t, s, at(10))

@@ -27,8 +27,9 @@ func TestLayouts(t *testing.T) {
 			}
 			for size := int64(-100); size < headerBytes+head+trailerBytes+100; size++ {
 				p, err := newLayout(h, size)
-				require.Equal(t, want[size], p)
-				require.Equal(t, want[size] == layout{}, err != nil)
+				if p != want[size] || (p == layout{}) != (err != nil) {
+					t.Fatalf("%d bytes with %+v: got %+v, %v; want %+v", size, h, p, err, want[size])
+				}
 			}
 		}
 	}

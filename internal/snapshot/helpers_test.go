@@ -11,6 +11,7 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -62,10 +63,20 @@ func noise(seed uint64, n int) []byte {
 	return b
 }
 
-// contents returns the metadata and data of a test snapshot, which follow from its index.
+// contentsCache holds the results of contents by index, because the crash tests need them very often.
+var contentsCache sync.Map
+
+// contents returns the metadata and data of a test snapshot, which follow from its index. The caller
+// must not change them.
 func contents(id ID) (metadata, data []byte) {
+	if cached, ok := contentsCache.Load(id.Index); ok {
+		both := cached.([2][]byte)
+		return both[0], both[1]
+	}
 	random := rand.New(rand.NewPCG(id.Index, 2))
-	return noise(id.Index, random.IntN(250)), noise(id.Index+1<<32, random.IntN(1500))
+	metadata, data = noise(id.Index, random.IntN(250)), noise(id.Index+1<<32, random.IntN(1500))
+	contentsCache.Store(id.Index, [2][]byte{metadata, data})
+	return metadata, data
 }
 
 func at(index uint64) ID { return ID{index, index/10 + 1} }

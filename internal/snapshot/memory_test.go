@@ -57,7 +57,7 @@ func (g generated) checksum() uint32 {
 func TestMemoryIsBounded(t *testing.T) {
 	size := int64(64 << 20)
 	if testenv.Brief() {
-		size = 8 << 20
+		size = testenv.Size[int64](4<<20, 8<<20)
 	}
 	const bound = 4 * 256 << 10
 	want := generated{size: size}.checksum()

@@ -13,7 +13,7 @@ import (
 
 // The received file is the same for any size of pieces.
 func TestReceive(t *testing.T) {
-	for index := uint64(1); index < 30; index++ {
+	for index := uint64(1); index < 30; index += testenv.Size[uint64](6, 1) {
 		f := newRemoteFile(t, at(index), 1)
 		for piece := int64(1); piece < f.Size+100; piece = piece*3 + 7 {
 			disk := vfs.NewMemory()

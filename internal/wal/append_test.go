@@ -229,10 +229,11 @@ func TestTooLarge(t *testing.T) {
 	require.ErrorContains(t, log.Append(Batch{Runs: []Run{{Term: 1, First: 1, Count: -1}}}), "too large")
 	require.ErrorContains(t, log.Append(Batch{Runs: []Run{{Term: 1, First: 2, Count: 1}}}), "does not fit")
 	require.ErrorContains(t, log.Append(Batch{Runs: []Run{{Term: 1, First: 0, Count: 1}}}), "does not fit")
-	require.NoError(t, log.Append(Batch{Runs: runs[:len(runs)-1]}))
+	accepted := testenv.Size(1000, len(runs)-1)
+	require.NoError(t, log.Append(Batch{Runs: runs[:accepted]}))
 	require.NoError(t, log.Append(Batch{State: make([]byte, maxStateBytes)}))
 	require.ErrorContains(t, log.Append(Batch{Runs: []Run{{Term: 0, First: 300, Count: 1}}}), "does not fit")
-	require.Equal(t, uint64(len(runs)-1), log.index.last.Index)
+	require.Equal(t, uint64(accepted), log.index.last.Index)
 	require.NoError(t, log.Close())
 }
 

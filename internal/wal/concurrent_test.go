@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/raft/raft/internal/test/testenv"
 	"github.com/raft/raft/internal/vfs"
 )
 
@@ -41,7 +42,7 @@ func TestReadBesideAppend(t *testing.T) {
 	}
 	random := rand.New(rand.NewPCG(9, 9))
 	term := uint64(1)
-	for i := 0; i < 1500 || read.Load() < 300; i++ {
+	for i := 0; i < testenv.Size(400, 1500) || read.Load() < 300; i++ {
 		c := log.Contents()
 		first := c.Last.Index + 1
 		if i%7 == 0 && c.Last.Index > c.Compacted.Index+3 {

@@ -22,6 +22,8 @@ type crasher struct {
 
 	scatterSeeds    int  // the number of CrashScatter seeds for each operation
 	crashRecoveries bool // crash in each recovery too
+	stride          int  // one in this many crashes is checked
+	candidates      int  // crashes so far, checked or not
 	background      bool // the log does some of its work in the background
 
 	mu       sync.Mutex // guards what follows, which background goroutines read
@@ -35,6 +37,7 @@ type crasher struct {
 func newCrasher(t *testing.T, segment int64) *crasher {
 	c := &crasher{t: t, options: inline(segment), scatterSeeds: 8, acked: &model{}, pending: &model{}}
 	c.wrap = func(disk *vfs.Memory) vfs.FS { return disk }
+	c.stride = testenv.Size(7, 1)
 	if testenv.Brief() {
 		c.scatterSeeds = 2
 	}
@@ -80,18 +83,31 @@ func (c *crasher) setProgress(doing string, acked, pending *model) {
 	c.doing, c.acked, c.pending = doing, acked, pending
 }
 
+// inSample reports whether to check the next crash. The stride is a prime, so that the sample has all
+// kinds of crashes.
+func (c *crasher) inSample() bool {
+	c.candidates++
+	return c.candidates%c.stride == 0
+}
+
 // crash checks the disks that a crash at this moment may leave.
 func (c *crasher) crash(disk *vfs.Memory, op vfs.Op) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	at := fmt.Sprintf("%s, crash at %v", c.doing, op)
 	for _, mode := range []vfs.CrashMode{vfs.CrashLose, vfs.CrashKeep, vfs.CrashKill} {
-		c.checkRecovery(disk.CrashClone(mode, 0), fmt.Sprintf("%s: %v", at, mode))
+		if c.inSample() {
+			c.checkRecovery(disk.CrashClone(mode, 0), fmt.Sprintf("%s: %v", at, mode))
+		}
 	}
 	for seed := range uint64(c.scatterSeeds) {
-		c.checkRecovery(disk.CrashClone(vfs.CrashScatter, seed), fmt.Sprintf("%s: scatter %d", at, seed))
+		if c.inSample() {
+			c.checkRecovery(disk.CrashClone(vfs.CrashScatter, seed), fmt.Sprintf("%s: scatter %d", at, seed))
+		}
 		if seed%2 == 0 {
-			c.checkRecovery(disk.CrashClone(vfs.CrashTear, seed), fmt.Sprintf("%s: tear %d", at, seed))
+			if c.inSample() {
+				c.checkRecovery(disk.CrashClone(vfs.CrashTear, seed), fmt.Sprintf("%s: tear %d", at, seed))
+			}
 		}
 	}
 	length := disk.LastWrite()
@@ -100,7 +116,9 @@ func (c *crasher) crash(disk *vfs.Memory, op vfs.Op) {
 		stride = length/12 + 1
 	}
 	for keep := int64(1); keep < length; keep += stride {
-		c.checkRecovery(disk.TearClone(keep), fmt.Sprintf("%s: torn at byte %d of %d", at, keep, length))
+		if c.inSample() {
+			c.checkRecovery(disk.TearClone(keep), fmt.Sprintf("%s: torn at byte %d of %d", at, keep, length))
+		}
 	}
 }
 
@@ -152,7 +170,9 @@ func (c *crasher) crashInRecovery(disk *vfs.Memory, at string) {
 	disk.Inject(func(op vfs.Op) error {
 		if op.Number > 0 {
 			for i, mode := range []vfs.CrashMode{vfs.CrashLose, vfs.CrashKill, vfs.CrashScatter, vfs.CrashScatter, vfs.CrashTear} {
-				c.checkRecovery(disk.CrashClone(mode, uint64(i)), fmt.Sprintf("%s, crash of the recovery at %v: %v", at, op, mode))
+				if c.inSample() {
+					c.checkRecovery(disk.CrashClone(mode, uint64(i)), fmt.Sprintf("%s, crash of the recovery at %v: %v", at, op, mode))
+				}
 			}
 		}
 		return nil
@@ -240,10 +260,11 @@ func TestCrashInRecovery(t *testing.T) {
 	t.Parallel()
 	steps := workload()[:25]
 	if testenv.Brief() {
-		steps = steps[:4]
+		steps = steps[:testenv.Size(2, 4)]
 	}
 	c := newCrasher(t, 2<<10)
 	c.scatterSeeds, c.crashRecoveries = 1, true
+	c.stride = testenv.Size(3, 1) // applies to the first crash and again to the second
 	c.run(steps)
 	t.Logf("%d crashes, all recovered", c.cases)
 }
@@ -268,7 +289,7 @@ func TestD2Garbage(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 1))
 	rounds := 3000
 	if testenv.Brief() {
-		rounds = 300
+		rounds = testenv.Size(60, 300)
 	}
 	for seed := range rounds {
 		file := slices.Clone(whole)
@@ -326,7 +347,7 @@ func checkCutBatch(t *testing.T, fails bool) {
 	c.pending = c.acked.after(next)
 	torn.Inject(func(op vfs.Op) error {
 		if op.Kind == vfs.OpSync {
-			for seed := range uint64(200) {
+			for seed := range testenv.Size[uint64](30, 200) {
 				c.checkRecovery(torn.CrashClone(vfs.CrashScatter, seed), fmt.Sprintf("scatter %d", seed))
 			}
 		}
@@ -361,6 +382,7 @@ func TestD5NamesAreDurable(t *testing.T) {
 func TestD6FirstStart(t *testing.T) {
 	c := newCrasher(t, 1<<10)
 	c.scatterSeeds, c.crashRecoveries = min(6, c.scatterSeeds), true
+	c.stride = testenv.Size(3, 1) // applies to the first crash and again to the second
 	c.run(nil)
 }
 
@@ -419,6 +441,7 @@ func TestE3TermAndVoteTogether(t *testing.T) {
 	}
 	c := newCrasher(t, 1<<10)
 	c.scatterSeeds, c.crashRecoveries = min(4, c.scatterSeeds), true
+	c.stride = testenv.Size(3, 1) // applies to the first crash and again to the second
 	c.run(steps)
 }
 

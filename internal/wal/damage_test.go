@@ -46,7 +46,7 @@ func TestD2EveryBit(t *testing.T) {
 	t.Parallel()
 	stride := 1
 	if testenv.Brief() {
-		stride = 23
+		stride = testenv.Size(211, 23)
 	}
 	flips, refused := 0, 0
 	for _, s := range fixtures(t) {
@@ -76,7 +76,7 @@ func TestD4EveryLength(t *testing.T) {
 	t.Parallel()
 	stride := 1
 	if testenv.Brief() {
-		stride = 13
+		stride = testenv.Size(97, 13)
 	}
 	for _, s := range fixtures(t) {
 		for _, name := range s.order {
@@ -197,7 +197,8 @@ func lengths(file []byte, p locatedHead) []int64 {
 
 // TestD11Lengths writes wrong lengths under valid checksums.
 func TestD11Lengths(t *testing.T) {
-	for _, s := range fixtures(t) {
+	sample := fixtures(t)
+	for _, s := range testenv.Size(sample[:2], sample) {
 		for _, name := range s.order {
 			whole := s.files[name]
 			all := batches(whole)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/raft/raft/internal/test/testenv"
 	"github.com/raft/raft/internal/vfs"
 )
 
@@ -25,7 +26,7 @@ func TestNothingIsAppendedAfterTheSegmentIsDeleted(t *testing.T) {
 }
 
 func TestNothingIsAppendedAfterTheSegmentIsEmptied(t *testing.T) {
-	for filled := range uint64(40) {
+	for filled := uint64(0); filled < 40; filled += testenv.Size[uint64](12, 1) {
 		disk, options := vfs.NewMemory(), inline(256<<10)
 		options.Prewrite = true
 		log, _, err := Open(disk, "log", options)

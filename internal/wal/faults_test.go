@@ -45,7 +45,7 @@ func failEach(t *testing.T, keep bool, failure func(n int) func(vfs.Op) error) {
 	steps := newGenerator(3, 1<<10).steps(60)
 	stride := 1
 	if testenv.Brief() {
-		stride = 7
+		stride = testenv.Size(29, 7)
 	}
 	for n := 1; ; n += stride {
 		c := newCrasher(t, 1<<10)

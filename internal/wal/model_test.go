@@ -343,7 +343,7 @@ func applyStep(fs vfs.FS, log *Log, options Options, s step) (*Log, error) {
 func TestModel(t *testing.T) {
 	runs, steps := 40, 150
 	if testenv.Brief() {
-		runs, steps = 8, 80
+		runs, steps = testenv.Size(4, 8), testenv.Size(50, 80)
 	}
 	for seed := range uint64(runs) {
 		segment := []int64{1 << 10, 1<<10 + 3, 3000, 1 << 14}[seed%4]

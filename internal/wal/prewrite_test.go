@@ -72,7 +72,9 @@ func TestNoPrewriteAfterLargeBatchOrInRecycledFile(t *testing.T) {
 	log, _, reach := openPrewriting(t, 4*largeBatch)
 	require.NoError(t, log.Append(batchOf(1, largeBatch).batch))
 	require.Equal(t, log.position, *reach)
+	require.NoError(t, log.Close())
 
+	log, _, reach = openPrewriting(t, testenv.Size[int64](16<<10, 4*largeBatch))
 	fillTo(t, log, 7, 3)
 	require.Equal(t, log.position, *reach)
 	for first := log.active().number; log.active().number < first+2; {

@@ -38,14 +38,14 @@ func TestMain(m *testing.M) {
 func TestD18KilledProcess(t *testing.T) {
 	dir := filepath.ToSlash(t.TempDir())
 	acked := 0
-	for range 3 {
+	for range testenv.Size(2, 3) {
 		process := exec.Command(os.Args[0])
 		process.Env = append(os.Environ(), directoryVariable+"="+dir)
 		output, err := process.StdoutPipe()
 		require.NoError(t, err)
 		require.NoError(t, process.Start())
 		lines := bufio.NewScanner(output)
-		for range 40 {
+		for range testenv.Size(10, 40) {
 			require.True(t, lines.Scan())
 		}
 		_, _, err = Open(vfs.OS(), dir, Options{})

@@ -5,6 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/raft/raft/internal/test/testenv"
 	"github.com/raft/raft/internal/vfs"
 )
 
@@ -49,7 +50,7 @@ func TestD17DamageAtRest(t *testing.T) {
 	}
 	for _, s := range log.index.segments {
 		for _, span := range s.spans {
-			for i := range int64(span.length) {
+			for i := int64(0); i < int64(span.length); i += testenv.Size[int64](13, 1) {
 				at := int64(span.offset) + i
 				require.NoError(t, disk.Corrupt(s.name, at, 1<<(i%8)))
 				_, err := log.Read(span.first, span.first, 1<<10)

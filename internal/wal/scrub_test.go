@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/raft/raft/internal/test/testenv"
 	"github.com/raft/raft/internal/vfs"
 )
 
@@ -38,7 +39,7 @@ func TestScrubFindsEveryFlip(t *testing.T) {
 	require.Len(t, log.index.segments, 3)
 	for _, s := range log.index.segments {
 		written := align(int64(len(bytes.TrimRight(disk.Files()[s.name], "\x00"))))
-		for offset := range s.size {
+		for offset := int64(0); offset < s.size; offset += testenv.Size[int64](7, 1) {
 			require.NoError(t, disk.Corrupt(s.name, offset, 4))
 			var corrupt *CorruptError
 			if err := log.Scrub(noPause); offset < written {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"runtime"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/raft/raft/internal/test/testenv"
 	"github.com/raft/raft/internal/vfs"
 )
 
@@ -129,17 +131,18 @@ func TestOldBatchesOfRecycledFileAreIgnored(t *testing.T) {
 // A small log takes little space. Its files double up to SegmentBytes. If the existing files are larger
 // than that, the next one has SegmentBytes.
 func TestFilesGrowWithTheLog(t *testing.T) {
+	want := testenv.Size([]int64{512 << 10, 1 << 20, 1 << 20}, []int64{512 << 10, 1 << 20, 2 << 20, 4 << 20, 4 << 20, 4 << 20, 4 << 20})
 	disk := vfs.NewMemory()
-	log, _, err := Open(disk, "log", inline(4<<20))
+	log, _, err := Open(disk, "log", inline(slices.Max(want)))
 	require.NoError(t, err)
 	var sizes []int64
-	for index := uint64(1); log.active().number < 7; index++ {
+	for index := uint64(1); log.active().number < uint64(len(want)); index++ {
 		require.NoError(t, log.Append(batchOf(index, 100<<10).batch))
 		if s := log.active(); len(sizes) < int(s.number) {
 			sizes = append(sizes, s.size)
 		}
 	}
-	require.Equal(t, []int64{512 << 10, 1 << 20, 2 << 20, 4 << 20, 4 << 20, 4 << 20, 4 << 20}, sizes)
+	require.Equal(t, want, sizes)
 	require.NoError(t, log.Close())
 
 	log, _, err = Open(disk, "log", inline(64<<10))

@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/raft/raft/internal/test/testenv"
 	"github.com/raft/raft/internal/vfs"
 )
 
@@ -20,7 +21,8 @@ func bodyForLength(length int64) []byte {
 // After a failed sync a batch may be readable without being on the disk. Once recovery has found it, it
 // must stay, however long it is.
 func TestRecoveryWritesAllOfTheLastBatch(t *testing.T) {
-	for _, length := range []int64{512, windowBytes - 8, windowBytes, windowBytes + 8, 2 * windowBytes, 3*windowBytes + 4096} {
+	lengths := []int64{512, windowBytes + 8, windowBytes - 8, windowBytes, 2 * windowBytes, 3*windowBytes + 4096}
+	for _, length := range testenv.Size(lengths[:2], lengths) {
 		options := inline(8 << 20)
 		options.firstSegmentBytes = options.SegmentBytes
 		disk := vfs.NewMemory()
@@ -58,8 +60,8 @@ func TestLaterBatchOnAWindowBoundary(t *testing.T) {
 	first := int64(windowBytes) // windows are counted from the end of the complete batches
 	second := first + windowBytes - headBytes
 	name := "log/" + fileName(1, segmentSuffix)
-	for _, border := range []int64{first, second} {
-		for before := int64(-8); before <= 2*headBytes; before += 8 {
+	for _, border := range testenv.Size([]int64{first}, []int64{first, second}) {
+		for before := int64(-8); before <= 2*headBytes; before += testenv.Size[int64](40, 8) {
 			options := inline(4 << 20)
 			options.firstSegmentBytes = options.SegmentBytes
 			disk := vfs.NewMemory()

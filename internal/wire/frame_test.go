@@ -15,6 +15,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 // frame returns a frame with message, which is an encoded value.
@@ -77,7 +79,7 @@ func golden(t *testing.T, name string) []byte {
 
 func TestFrameRoundTrip(t *testing.T) {
 	var stream []byte
-	sizes := []int{0, 1, 100, 1 << 16, eagerBytes, 2*eagerBytes + 5}
+	sizes := append([]int{0, 1, 100, 1 << 16}, testenv.Size([]int{eagerBytes + 5}, []int{eagerBytes, 2*eagerBytes + 5})...)
 	for i, size := range sizes {
 		stream = append(stream, frame(t, 7, uint64(i), AppendBytes(nil, bytes.Repeat([]byte{byte(i)}, size)))...)
 	}

@@ -13,6 +13,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"github.com/vmihailenco/msgpack/v5"
+
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 // libraryBytes returns what the msgpack library writes. The methods that it calls choose the shortest form
@@ -302,6 +304,7 @@ func TestSkipNestedValues(t *testing.T) {
 
 // oversizedClaims returns values that claim or nest more than they hold.
 func oversizedClaims() map[string][]byte {
+	n := testenv.Size(1<<13, 1<<17)
 	return map[string][]byte{
 		"bytes":             {0xc6, 0xff, 0xff, 0xff, 0xff},
 		"bytes, 256 MiB":    {0xc6, 0x10, 0x00, 0x00, 0x00},
@@ -310,9 +313,9 @@ func oversizedClaims() map[string][]byte {
 		"array":             {0xdd, 0xff, 0xff, 0xff, 0xff, 1, 2, 3},
 		"map":               {0xdf, 0xff, 0xff, 0xff, 0xff, 1, 2, 3},
 		"arrays in arrays":  bytes.Repeat([]byte{0xdd, 0xff, 0xff, 0xff, 0xff}, 100_000),
-		"deep arrays":       bytes.Repeat([]byte{0x91}, 1<<17),
-		"deep maps":         bytes.Repeat([]byte{0x81}, 1<<17),
-		"wide, one missing": append(AppendArrayLen(nil, 1<<17), make([]byte, 1<<17-1)...),
+		"deep arrays":       bytes.Repeat([]byte{0x91}, n),
+		"deep maps":         bytes.Repeat([]byte{0x81}, n),
+		"wide, one missing": append(AppendArrayLen(nil, n), make([]byte, n-1)...),
 	}
 }
 
@@ -333,7 +336,7 @@ func TestW4HugeClaimsFailInConstantMemory(t *testing.T) {
 }
 
 func TestSkipGoesDeepInConstantMemory(t *testing.T) {
-	data := append(bytes.Repeat([]byte{0x91}, 1<<20), 0x2a)
+	data := append(bytes.Repeat([]byte{0x91}, testenv.Size(1<<16, 1<<20)), 0x2a)
 	require.Less(t, leastAllocated(func() {
 		r := NewReader(data)
 		r.Skip(1)
