@@ -216,7 +216,9 @@ func (l *loop) Log(n replica.LogLine, shortage error) {
 
 func (l *loop) Warn(action string, err error) { l.node.log.Warn(action, zap.Error(err)) }
 
-func (l *loop) ShowLeadership(leadership replica.Leadership) { l.node.publish(Leadership(leadership)) }
+func (l *loop) PublishLeadership(leadership replica.Leadership) {
+	l.node.publish(Leadership(leadership))
+}
 
 func (l *loop) CallBack(done replica.Caller, err error) {
 	l.node.callbacks.add(func() { done.Complete(proto.Result{}, err) })

@@ -59,7 +59,7 @@ type Verdict struct {
 
 // envelope is a message on its way.
 type envelope struct {
-	faultnet.Parcel
+	faultnet.Packet
 	copied bool // a duplicate; its response is discarded
 	answer bool // the response of a call
 	owner  envelopeOwner
@@ -84,7 +84,7 @@ func (p *envelope) Lose(cut bool) { p.owner.lose(p, cut) }
 // depart sends p.
 func (n *MemoryNetwork) depart(p *envelope, verdict Verdict) {
 	p.Owner = p
-	n.links.Depart(&p.Parcel, faultnet.Verdict(verdict))
+	n.links.Depart(&p.Packet, faultnet.Verdict(verdict))
 }
 
 // withdraw removes the envelopes of an owner that have not left yet.

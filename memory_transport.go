@@ -169,7 +169,7 @@ func memoryRoundTrip[Response any](ctx context.Context, t *memoryTransport, peer
 		back:      n.links.Link(string(peer), string(t.id)),
 		result:    make(chan callResult, 1),
 	}
-	p := envelope{Parcel: faultnet.Parcel{Link: c.out, Message: request, Size: bulkSize(request)}, owner: c}
+	p := envelope{Packet: faultnet.Packet{Link: c.out, Message: request, Size: bulkSize(request)}, owner: c}
 	second := p
 	second.copied = true
 	twice := duplicates(c.out, verdict, request)
@@ -257,7 +257,7 @@ func (c *memoryCall) serve(server *memoryTransport, request proto.PeerRequest, c
 	defer n.links.Unlock()
 	delete(server.calls, c)
 	if !server.closed {
-		n.depart(&envelope{Parcel: faultnet.Parcel{Link: c.back, Message: message}, answer: true, owner: c}, verdict)
+		n.depart(&envelope{Packet: faultnet.Packet{Link: c.back, Message: message}, answer: true, owner: c}, verdict)
 	}
 }
 
@@ -388,7 +388,7 @@ func (s *memoryStream) fits(size int) bool {
 }
 
 func (s *memoryStream) send(request *AppendEntries, size int, copied bool, verdict Verdict) {
-	p := &envelope{Parcel: faultnet.Parcel{Link: s.out, Message: request, Size: size}, copied: copied, owner: &s.requests}
+	p := &envelope{Packet: faultnet.Packet{Link: s.out, Message: request, Size: size}, copied: copied, owner: &s.requests}
 	s.bytes += size
 	s.requests.envelopes = append(s.requests.envelopes, p)
 	s.transport.network.depart(p, verdict)
@@ -491,7 +491,7 @@ func (s *memoryStream) respond(p *envelope, response *AppendResponse, err error)
 		return
 	}
 	p.answered = true
-	back := &envelope{Parcel: faultnet.Parcel{Link: s.back, Message: message}, owner: &s.responses}
+	back := &envelope{Packet: faultnet.Packet{Link: s.back, Message: message}, owner: &s.responses}
 	s.responses.envelopes = append(s.responses.envelopes, back)
 	n.depart(back, verdict)
 }

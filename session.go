@@ -108,7 +108,7 @@ func (s *Session) Propose(ctx context.Context, command []byte) (Result, error) {
 // another outcome.
 func (n *Node) ProposeInSession(ctx context.Context, at SessionPlace, command []byte) (Result, error) {
 	place := proto.SessionPlace(at)
-	if err := place.Valid(); err != nil {
+	if err := place.Validate(); err != nil {
 		return Result{}, fmt.Errorf("%w: %w", ErrNotAccepted, err)
 	}
 	if err := n.checkCommand(command); err != nil {

@@ -174,7 +174,7 @@ func (n *Node) Status() Status {
 	serving := n.serving
 	n.mu.Unlock()
 	var s proto.Status
-	if answer := make(chan proto.Status, 1); serving && n.replica.Inbox.Ask(answer) {
+	if answer := make(chan proto.Status, 1); serving && n.replica.Inbox.RequestStatus(answer) {
 		s = <-answer
 	} else {
 		s = n.replica.LastStatus()

@@ -194,7 +194,7 @@ func (d *Driver) handleChecksumComputed(now time.Duration, e ChecksumComputed) {
 		return
 	}
 	own := proto.StateChecksum{Index: e.Index, Sum: e.Sum, Version: d.settings.Version, DifferedAt: c.Divergence().At,
-		IsDoubted: c.Divergence().IsDoubted}
+		IsUncertain: c.Divergence().IsUncertain}
 	p.since, p.members = now, p.computedFor
 	p.waitUntil = now + min(10*c.settings.ElectionTimeout, d.settings.CompareInterval/2) // over before the next mark begins a new wait
 	for _, m := range c.configuration.Members {
@@ -312,7 +312,7 @@ func compareSums(c proto.Configuration, sums map[proto.NodeID]proto.StateChecksu
 		default:
 			r.Compared = append(r.Compared, m.ID)
 			votes[s.Sum] += weight
-			if s.DifferedAt > 0 && !s.IsDoubted {
+			if s.DifferedAt > 0 && !s.IsUncertain {
 				named = append(slices.Clip(named), m.ID)
 			} else if s.DifferedAt == 0 && weight > 0 && !slices.Contains(named, m.ID) {
 				sound[s.Sum]++

@@ -15,7 +15,7 @@ import (
 // diskQuery is a change that waits until the members that it adds have named their disks.
 type diskQuery struct {
 	ChangeRequested
-	purpose   InquiryPurpose
+	purpose   DiskQueryPurpose
 	number    proto.Index             // of the question
 	began     time.Duration           // when the first question was sent
 	since     time.Duration           // when the present one was first sent
@@ -25,19 +25,19 @@ type diskQuery struct {
 	isRefused bool                    // that was a refusal, so the node runs
 }
 
-// InquiryPurpose says what happens with the answer to a disk query.
-type InquiryPurpose uint8
+// DiskQueryPurpose says what happens with the answer to a disk query.
+type DiskQueryPurpose uint8
 
 const (
-	forChange      InquiryPurpose = iota // the change is made
-	ForDisk                              // the caller gets the disk
-	ForFirstAnswer                       // the caller gets the disk, or 0 if the first question fails
+	forChange      DiskQueryPurpose = iota // the change is made
+	ForDisk                                // the caller gets the disk
+	ForFirstAnswer                         // the caller gets the disk, or 0 if the first question fails
 )
 
 // DiskRequested asks which disk answers for an id at an address.
 type DiskRequested struct {
 	Member  proto.Member
-	Purpose InquiryPurpose
+	Purpose DiskQueryPurpose
 	Done
 }
 
@@ -62,7 +62,7 @@ func (d *Driver) handleDiskRequested(now time.Duration, e DiskRequested) {
 }
 
 // startDiskQuery starts to ask the members that a change adds for their disks.
-func (d *Driver) startDiskQuery(now time.Duration, e ChangeRequested, purpose InquiryPurpose) {
+func (d *Driver) startDiskQuery(now time.Duration, e ChangeRequested, purpose DiskQueryPurpose) {
 	r := &d.reconfiguration
 	if len(r.diskQueries) == MaxQueuedChanges {
 		d.endWait(e.Done, 0, fmt.Errorf("%w: %d others wait for newcomers", proto.ErrChangeInProgress, MaxQueuedChanges))

@@ -19,13 +19,13 @@ func (c *Core) Divergence() proto.Divergence { return c.learned.Divergence }
 // IsDiverged reports whether this node's state is known to differ from the majority's.
 func (c *Core) IsDiverged() bool {
 	v := &c.learned.Divergence
-	return v.At > 0 && !v.IsDoubted
+	return v.At > 0 && !v.IsUncertain
 }
 
 // withholdsState reports whether this node gives its state to no member, because it differs or may differ.
 func (c *Core) withholdsState() bool {
 	v := &c.learned.Divergence
-	return v.At > 0 || v.IsDoubted
+	return v.At > 0 || v.IsUncertain
 }
 
 // isSuspect reports whether a snapshot of an entry may be from the time when the state differed.
@@ -57,7 +57,7 @@ func (c *Core) recordDivergence(v proto.Divergence) {
 // the node must not start.
 func (c *Core) ResumeDivergence(settings DriverSettings) error {
 	if v := c.learned.Divergence; v.At > 0 && v.Version != settings.Version {
-		v.Version, v.IsDoubted, v.VoidUpTo = settings.Version, true, max(v.At, c.log.last())
+		v.Version, v.IsUncertain, v.VoidUpTo = settings.Version, true, max(v.At, c.log.last())
 		c.recordDivergence(v)
 	}
 	if settings.StopOnDivergence && c.IsDiverged() {
@@ -77,7 +77,7 @@ func (d *Driver) noteDiffering(now time.Duration, at proto.Index) {
 	if !c.IsDiverged() {
 		d.comparison.stopAt = now + c.settings.ElectionTimeout // so that its checksum reaches the others
 	}
-	v.At, v.Version, v.IsDoubted = max(v.At, at), d.settings.Version, false
+	v.At, v.Version, v.IsUncertain = max(v.At, at), d.settings.Version, false
 	c.recordDivergence(v)
 	d.comparison.recordedBy = cmp.Or(d.comparison.recordedBy, c.lastChange)
 }
@@ -125,7 +125,7 @@ func (d *Driver) noteAgreeing(at proto.Index) {
 // withholdIfSuspect withholds the state again if it comes from a snapshot that may be wrong.
 func (d *Driver) withholdIfSuspect(snapshot proto.Index) {
 	if c, v := d.core, d.core.learned.Divergence; c.isSuspect(snapshot) && !c.withholdsState() {
-		v.IsDoubted = true
+		v.IsUncertain = true
 		c.recordDivergence(v)
 	}
 }
@@ -140,7 +140,7 @@ func (d *Driver) advanceDivergence(now time.Duration) {
 		if d.settings.StopOnDivergence && now >= p.stopAt && p.recordedBy <= c.durableChange {
 			_ = c.fail(c.divergedError())
 		}
-	case v.IsDoubted:
+	case v.IsUncertain:
 		if p.source == NoChecksums || c.soleVoter() && c.configuration.Index <= c.commitIndex {
 			c.learned.AcceptedAt = c.commitIndex
 			c.recordDivergence(proto.Divergence{VoidUpTo: max(v.VoidUpTo, v.AgreedAt)})

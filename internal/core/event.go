@@ -155,7 +155,7 @@ func (ChangeRequested) isEvent()       {}
 func (ChecksumComputed) isEvent()      {}
 func (ChunkRead) isEvent()             {}
 func (ChunkStored) isEvent()           {}
-func (ClusterMet) isEvent()            {}
+func (ClusterSeen) isEvent()           {}
 func (configurationProposed) isEvent() {}
 func (ConsentWithheld) isEvent()       {}
 func (DiskClaimed) isEvent()           {}

@@ -38,7 +38,7 @@ func (d *Driver) MembershipView(now time.Duration) MembershipView {
 	s.IsCurrent = c.role == proto.Leader || s.Follows && d.reconfiguration.announced == c.configuration.Index
 	s.LedSince = d.reconfiguration.ledSince
 	s.IsLeaving = s.Follows && c.belonged && !s.Counts
-	for _, met := range c.learned.Met {
+	for _, met := range c.learned.KnownMembers {
 		if met.ID == c.settings.ID {
 			s.WasKnown = proto.DisksDiffer(met.Incarnation, c.settings.Incarnation)
 		} else if d.settings.Peers[met.ID] == "" {

@@ -72,7 +72,7 @@ func (p Probe) Reconfigured() uint64              { return p.d.core.reconfigured
 func (p Probe) Counts(c proto.Configuration) bool { return p.d.core.Counts(c) }
 func (p Probe) MayLead() bool                     { return p.d.core.mayLead() }
 func (p Probe) IsNew() bool                       { return p.d.core.isNew() }
-func (p Probe) StandsAlone() bool                 { return p.d.core.isLoneFounder() }
+func (p Probe) IsLoneFounder() bool               { return p.d.core.isLoneFounder() }
 
 // Configurations returns those that are still known, the oldest first.
 func (p Probe) Configurations() []proto.Configuration {

@@ -209,7 +209,7 @@ func (c *Core) step(now time.Duration, event Event) {
 		c.handleChunkStored(now, e)
 	case FoundingRequested:
 		c.handleFoundingRequested(now, e)
-	case ClusterMet:
+	case ClusterSeen:
 		c.recordCluster(e.Peer, e.Members)
 	case DiskClaimed:
 		c.handleDiskClaimed(e)

@@ -23,7 +23,7 @@ func (c *Core) RecoverAs(alone proto.Configuration, fingerprint [16]byte, random
 	if c.withholdsState() {
 		c.learned.AcceptedAt = next.Index
 	}
-	c.learned.Divergence.At, c.learned.Divergence.IsDoubted = 0, false // its state is the cluster's from here on
+	c.learned.Divergence.At, c.learned.Divergence.IsUncertain = 0, false // its state is the cluster's from here on
 	c.adopt(next)
 	c.commitIndex = next.Index
 	return nil

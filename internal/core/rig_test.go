@@ -423,7 +423,7 @@ func (n *rigNode) advance(events []Event, batches []*CommandBatch) {
 	}
 	deadline := n.driver.core.electionDeadline
 	w := n.driver.Advance(n.rig.now, events, batches)
-	store.SnapshotsOf(n).Join(n.driver.core.settings.Fingerprint) // it may have just been added to a cluster
+	store.SnapshotsOf(n).SetFingerprint(n.driver.core.settings.Fingerprint) // it may have just been added to a cluster
 	if n.rig.watch != nil {
 		n.rig.watch(n, step{n.rig.now, deadline, events, batches}, w)
 	}

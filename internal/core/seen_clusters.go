@@ -6,8 +6,8 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// ClusterMet reports that a node that knows a cluster has answered this node's join request.
-type ClusterMet struct {
+// ClusterSeen reports that a node that knows a cluster has answered this node's join request.
+type ClusterSeen struct {
 	Peer    proto.NodeID
 	Members []proto.Contact // empty if it runs a release up to 0.2.0
 }
@@ -20,9 +20,9 @@ func (c *Core) recordCluster(peer proto.NodeID, members []proto.Contact) {
 	}
 	for _, m := range append(slices.Clip(members), proto.Contact{ID: peer}) {
 		isNoFounder := m.ID != c.settings.ID || proto.DisksDiffer(m.Incarnation, c.settings.Incarnation)
-		if _, isKnown := proto.FindDisk(c.learned.Met, m.ID); !isKnown && isNoFounder && proto.IsValidID(m.ID) &&
-			len(c.learned.Met) < proto.MaxContacts {
-			c.learned.Met = append(slices.Clip(c.learned.Met), m)
+		if _, isKnown := proto.FindDisk(c.learned.KnownMembers, m.ID); !isKnown && isNoFounder && proto.IsValidID(m.ID) &&
+			len(c.learned.KnownMembers) < proto.MaxContacts {
+			c.learned.KnownMembers = append(slices.Clip(c.learned.KnownMembers), m)
 			c.noteChange()
 		}
 	}
@@ -31,8 +31,8 @@ func (c *Core) recordCluster(peer proto.NodeID, members []proto.Contact) {
 // forgetLearned drops the learned facts that the log has superseded.
 func (d *Driver) forgetLearned() {
 	c, l := d.core, &d.core.learned
-	if l.Met != nil && c.configuration.Index > 0 {
-		l.Met = nil
+	if l.KnownMembers != nil && c.configuration.Index > 0 {
+		l.KnownMembers = nil
 		c.noteChange()
 	}
 	if l.IsAlone && c.namesOtherDisk() {

@@ -212,7 +212,7 @@ func TestFileThatIsNotSentAnyMoreIsClosed(t *testing.T) {
 func TestD17SnapshotIsCorruptedWhileItIsSent(t *testing.T) {
 	r := sendingSnapshot(t)
 	first := r.chunk()
-	disk := store.SnapshotsOf(r.node("b")).Fs.(*vfs.Memory)
+	disk := store.SnapshotsOf(r.node("b")).FS.(*vfs.Memory)
 	for name := range disk.Files() {
 		require.NoError(t, disk.Corrupt(name, 150, 1))
 	}
@@ -247,7 +247,7 @@ func TestSnapshotIsSentOnceItCanBeOpened(t *testing.T) {
 	first := r.chunk()
 	r.do("b", snapshotAnswered("a", first.Term, proto.EntryID{Index: 10, Term: 1}, nil, errReadInRig))
 	closeSent(store.SnapshotsOf(r.node("b")), "a")
-	disk := store.SnapshotsOf(r.node("b")).Fs
+	disk := store.SnapshotsOf(r.node("b")).FS
 	refuseToOpen(disk, ".snap", syscall.EMFILE)
 	r.now += heartbeatInterval
 	r.do("b")
@@ -271,7 +271,7 @@ func TestDamagedSnapshotDoesNotAnswerForAnother(t *testing.T) {
 	files.Options = r.fileOptions()
 	r.writeSnapshot(files, proto.EntriesUpTo(r.log(terms), 10))
 	r.writeSnapshot(files, r.log(terms))
-	disk := files.Fs.(*vfs.Memory)
+	disk := files.FS.(*vfs.Memory)
 	require.NoError(t, disk.Corrupt(slices.Max(proto.SortedKeys(disk.Files())), 100, 1))
 	require.ErrorIs(t, store.DiskError(files.Files.Verify(t.Context(), store.FileID(proto.EntryID{Index: 20, Term: 1}))), proto.ErrCorrupt)
 	receiver := store.SnapshotReceiver{Store: files}

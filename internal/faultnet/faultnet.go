@@ -1,5 +1,5 @@
 // Package faultnet simulates an unreliable network. It loses, delays, duplicates and holds back messages,
-// link by link, and splits into partitions. A link is one direction between two nodes. Users send [Parcel]
+// link by link, and splits into partitions. A link is one direction between two nodes. Users send [Packet]
 // values over a [Network], and give them their meaning.
 //
 // A network starts no goroutine except through timers, and uses the clock of package time.
@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// Network has the links and their faults. Its lock guards them and all parcels, and users may guard more
+// Network has the links and their faults. Its lock guards them and all packets, and users may guard more
 // with it. The methods of an [Owner] run under the lock, and must not block.
 type Network struct {
 	sync.Mutex
@@ -22,10 +22,10 @@ type Network struct {
 	links    map[endpoints]*Link
 	settings []setting  // what links are set to, oldest first
 	groups   [][]string // the partition; nil: none
-	held     []*Parcel  // on all links, oldest first
+	held     []*Packet  // on all links, oldest first
 }
 
-// Verdict is a decision about one parcel that comes before the faults of its link.
+// Verdict is a decision about one packet that comes before the faults of its link.
 type Verdict struct {
 	Drop      bool
 	Hold      bool
@@ -53,7 +53,7 @@ type Faults struct {
 	Cut, Hold          bool
 	Drop, Duplicate    float64 // probabilities
 	MinDelay, MaxDelay time.Duration
-	Bandwidth          int // bytes of parcels per second; 0: unlimited
+	Bandwidth          int // bytes of packets per second; 0: unlimited
 }
 
 // Link is one direction between two nodes.
@@ -62,9 +62,9 @@ type Link struct {
 	faults    Faults
 	random    *rand.Rand // one per link, so that its faults do not depend on other traffic
 
-	// Parcels with a size queue in pipe while the bandwidth is limited. The first one is being
+	// Packets with a size queue in pipe while the bandwidth is limited. The first one is being
 	// transmitted, and left bytes of it remained at the time since.
-	pipe  []*Parcel
+	pipe  []*Packet
 	left  float64
 	since time.Time
 	round uint64 // counts the starts of the timer, to detect stale firings
@@ -74,17 +74,17 @@ func (l *Link) String() string {
 	return fmt.Sprintf("the link from %s to %s", l.endpoints.from, l.endpoints.to)
 }
 
-// Parcel is a message on its way.
-type Parcel struct {
+// Packet is a message on its way.
+type Packet struct {
 	Link    *Link
 	Message any
-	Size    int // 0: it takes no bandwidth, and overtakes parcels with a size
+	Size    int // 0: it takes no bandwidth, and overtakes packets with a size
 	Owner   Owner
 
 	delay time.Duration
 }
 
-// Owner is notified of the fate of its parcel.
+// Owner is notified of the fate of its packet.
 type Owner interface {
 	Arrive()
 	Lose(cut bool) // cut: the link was cut
@@ -146,7 +146,7 @@ func (n *Network) Link(from, to string) *Link {
 	return l
 }
 
-// setFaults replaces the faults of a link. Queued parcels continue at the new bandwidth, so that a healed
+// setFaults replaces the faults of a link. Queued packets continue at the new bandwidth, so that a healed
 // network is fast at once.
 func (n *Network) setFaults(l *Link, faults Faults) {
 	old := l.faults.Bandwidth

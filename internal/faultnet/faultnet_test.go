@@ -9,32 +9,32 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// recorder records the fate of parcels.
+// recorder records the fate of packets.
 type recorder struct {
 	start   time.Time
 	arrived []string
 	lost    []string
 }
 
-type recordedParcel struct {
+type recordedPacket struct {
 	*recorder
 	text string
 }
 
-func (n recordedParcel) Arrive() {
+func (n recordedPacket) Arrive() {
 	n.arrived = append(n.arrived, n.text+" after "+time.Since(n.start).String())
 }
-func (n recordedParcel) Lose(cut bool) {
+func (n recordedPacket) Lose(cut bool) {
 	n.lost = append(n.lost, n.text+map[bool]string{true: " by a cut"}[cut])
 }
 
 func (l *recorder) send(n *Network, from, to, text string, size int) {
 	n.Lock()
 	defer n.Unlock()
-	n.Depart(&Parcel{Link: n.Link(from, to), Message: text, Size: size, Owner: recordedParcel{l, text}}, Verdict{})
+	n.Depart(&Packet{Link: n.Link(from, to), Message: text, Size: size, Owner: recordedPacket{l, text}}, Verdict{})
 }
 
-func TestBandwidthLimitsOnlyParcelsWithASize(t *testing.T) {
+func TestBandwidthLimitsOnlyPacketsWithASize(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, l := new(Network), &recorder{start: time.Now()}
 		n.Set("bandwidth", "", "b", func(f *Faults) { f.Bandwidth = 1000 })
@@ -60,7 +60,7 @@ func TestPartitionMayHaveABridge(t *testing.T) {
 	require.Len(t, l.arrived, 2)
 }
 
-func TestHeldParcelsWaitInOrder(t *testing.T) {
+func TestHeldPacketsWaitInOrder(t *testing.T) {
 	n, l := new(Network), new(recorder)
 	n.Set("hold", "a", "", func(f *Faults) { f.Hold = true })
 	for _, text := range []string{"1", "2", "3", "4"} {

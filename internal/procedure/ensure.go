@@ -156,7 +156,7 @@ func (p *ensureMember) watch(state ensureState) Action {
 	return observe(p.member.ID, core.DiskSilent)
 }
 
-func (p *ensureMember) askForDisk(state ensureState, purpose core.InquiryPurpose) Action {
+func (p *ensureMember) askForDisk(state ensureState, purpose core.DiskQueryPurpose) Action {
 	p.state = state
 	member := proto.MergeMember(p.original.Member, p.member)
 	return AskDriver{Event: func(done core.Done) core.Event {

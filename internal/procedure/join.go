@@ -120,7 +120,7 @@ func (p *joinCluster) handleResponse(m *StepContext) Action {
 		if response.Disk > 0 {
 			err = nil
 		} else if r.Code != proto.CodeWrongCluster {
-			m.emit(core.ClusterMet{Peer: peer, Members: response.Members})
+			m.emit(core.ClusterSeen{Peer: peer, Members: response.Members})
 		}
 		if response.Disk == 0 && !slices.Contains(f.others, peer) { // the cluster lives on without the founders
 			p.notBefore = m.Now + 10*m.ElectionTimeout

@@ -5,9 +5,9 @@ type Divergence struct {
 	At      Index  // the last entry at which the state differed from the majority's; 0 once it agrees
 	Version string // the ApplicationVersion at that entry
 
-	// IsDoubted says that the state may or may not differ. The version has changed since At, or the
+	// IsUncertain says that the state may or may not differ. The version has changed since At, or the
 	// state comes from a suspect snapshot, or it has outlived the disk that had this record.
-	IsDoubted bool
+	IsUncertain bool
 
 	AgreedAt Index // where the state agreed again; earlier snapshots are suspect
 	VoidUpTo Index // findings of others up to here are outdated, as after a change of the version
@@ -16,7 +16,7 @@ type Divergence struct {
 func (v *Divergence) fields(c *codec) {
 	number(c, &v.At)
 	c.text(&v.Version, MaxNameBytes)
-	c.flag(&v.IsDoubted)
+	c.flag(&v.IsUncertain)
 	number(c, &v.AgreedAt)
 	number(c, &v.VoidUpTo)
 }
@@ -28,8 +28,8 @@ type StateChecksum struct {
 	Version string
 
 	// The member's own record when it computed the checksum, see [Divergence]. Others may have forgotten it.
-	DifferedAt Index
-	IsDoubted  bool
+	DifferedAt  Index
+	IsUncertain bool
 
 	ReceiverDiffersAt Index // like Heartbeat.DiffersAt, for a follower whose leader has missed the finding
 }
@@ -40,7 +40,7 @@ func (s *StateChecksum) fields(c *codec) {
 	c.text(&s.Version, MaxNameBytes)
 	c.optionalFields()
 	number(c, &s.DifferedAt)
-	c.flag(&s.IsDoubted)
+	c.flag(&s.IsUncertain)
 	number(c, &s.ReceiverDiffersAt)
 }
 

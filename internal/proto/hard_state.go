@@ -72,7 +72,7 @@ func (h *HardState) fields(c *codec) {
 // storage is as good as empty.
 func IsUnused(h *HardState) bool {
 	var l Learned
-	return h.Joined && h.Term == 0 && h.Fingerprint == [16]byte{} && l.Unmarshal(h.Learned) == nil && len(l.Met) == 0
+	return h.Joined && h.Term == 0 && h.Fingerprint == [16]byte{} && l.Unmarshal(h.Learned) == nil && len(l.KnownMembers) == 0
 }
 
 // HardState holds the promises of a node (thesis §3.8).

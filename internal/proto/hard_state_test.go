@@ -35,7 +35,7 @@ func TestHardStateGolden(t *testing.T) {
 
 	for _, set := range []func(){
 		func() { before.Joined = true }, func() { before.Removed = true }, func() { before.VotedDisk = 1 << 63 },
-		func() { before.Learned = Learned{Met: []Contact{{"b", 7}}}.Marshal() },
+		func() { before.Learned = Learned{KnownMembers: []Contact{{"b", 7}}}.Marshal() },
 	} {
 		set()
 		got, err = AppendHardState(&before, nil)

@@ -7,8 +7,8 @@ import (
 // Learned is what a node has found out by itself and must not forget in a restart. It is kept in
 // HardState.Learned. Its slices never change.
 type Learned struct {
-	Met     []Contact // members of a cluster that this disk knew of before it belonged to one
-	Invited []Contact // the disks with which the other founders may still begin
+	KnownMembers []Contact // members of a cluster that this disk knew of before it belonged to one
+	Invited      []Contact // the disks with which the other founders may still begin
 
 	LastUse       NameAndAddress
 	FormerCluster FormerCluster
@@ -29,7 +29,7 @@ type Learned struct {
 
 func (l *Learned) fields(c *codec) {
 	c.optionalFields()
-	c.contacts(&l.Met)
+	c.contacts(&l.KnownMembers)
 	c.contacts(&l.Invited)
 	l.LastUse.fields(c)
 	l.FormerCluster.fields(c)

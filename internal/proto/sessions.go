@@ -13,9 +13,9 @@ type SessionPlace struct {
 	FirstAwaited uint64
 }
 
-// Valid returns an error for numbers that no correct client uses. Members remember what was executed from
+// Validate returns an error for numbers that no correct client uses. Members remember what was executed from
 // FirstAwaited on, so Sequence must be less than session.Window above it.
-func (p SessionPlace) Valid() error {
+func (p SessionPlace) Validate() error {
 	switch {
 	case p.Session == 0 || p.Sequence == 0 || p.FirstAwaited == 0:
 		return fmt.Errorf("command %d of session %d with FirstAwaited %d: none of these numbers may be 0", p.Sequence, p.Session, p.FirstAwaited)
@@ -82,7 +82,7 @@ func (s *SessionCommand) Marshal() ([]byte, error) {
 func (s *SessionCommand) Unmarshal(data []byte) error {
 	c := newDecoder(data, "sessionCommand")
 	s.fields(&c)
-	if err := s.Valid(); err != nil {
+	if err := s.Validate(); err != nil {
 		c.fail(err)
 	}
 	return c.finishDecoding()

@@ -53,7 +53,7 @@ func backupError(action string, err error) error {
 	}
 	err = fmt.Errorf("raft: cannot %s: %w", action, err)
 	switch {
-	case errors.Is(err, backup.ErrDamaged), errors.As(err, new(*vfs.CorruptError)), errors.Is(err, vfs.ErrRottenVersion):
+	case errors.Is(err, backup.ErrDamaged), errors.As(err, new(*vfs.CorruptError)), errors.Is(err, vfs.ErrCorruptVersion):
 		return proto.WithSentinel(err, proto.ErrCorrupt)
 	case errors.Is(err, backup.ErrNewer), errors.As(err, new(vfs.NewerError)), errors.Is(err, backup.ErrPacked), errors.Is(err, backup.ErrLogFile):
 		return proto.WithSentinel(err, proto.ErrUnsupported)

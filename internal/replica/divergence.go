@@ -13,7 +13,7 @@ func (r *Replica) inheritedRecord() proto.Learned {
 	case !r.keepsState():
 		return proto.Learned{}
 	case last == nil:
-		return proto.Learned{Divergence: proto.Divergence{IsDoubted: r.settings.Driver.Checksums != core.NoChecksums}}
+		return proto.Learned{Divergence: proto.Divergence{IsUncertain: r.settings.Driver.Checksums != core.NoChecksums}}
 	default:
 		return proto.Learned{Divergence: *last}
 	}

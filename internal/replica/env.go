@@ -56,8 +56,8 @@ type Env interface {
 	Log(n core.LogLine, shortage error)
 	// Warn logs a failure that does not stop the replica. Any goroutine may call it.
 	Warn(action string, err error)
-	// ShowLeadership reports a change of the leader or the term.
-	ShowLeadership(Leadership)
+	// PublishLeadership reports a change of the leader or the term.
+	PublishLeadership(Leadership)
 	// CallBack passes an error to a callback, which must not hold up the turn. Any goroutine may call it.
 	CallBack(done Caller, err error)
 }

@@ -61,7 +61,7 @@ func (e *manualEnv) Log(n core.LogLine, _ error) { e.actions = append(e.actions,
 
 func (e *manualEnv) Warn(action string, _ error) { e.actions = append(e.actions, action) }
 
-func (e *manualEnv) ShowLeadership(Leadership) {}
+func (e *manualEnv) PublishLeadership(Leadership) {}
 
 func (e *manualEnv) CallBack(done Caller, err error) { done.Complete(proto.Result{}, err) }
 

@@ -53,8 +53,8 @@ func (q *Inbox) ClosedBecause() error {
 	return q.closed
 }
 
-// Ask requests the status from the loop. It reports false if the inbox is closed.
-func (q *Inbox) Ask(answer chan<- proto.Status) bool {
+// RequestStatus requests the status from the loop. It reports false if the inbox is closed.
+func (q *Inbox) RequestStatus(answer chan<- proto.Status) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.closed != nil {

@@ -52,7 +52,7 @@ func (r *Replica) leaveDisk(damage error) {
 	r.env.Log(core.LogLine{Action: "repair storage", Fact: proto.ErrorText(damage), Term: last.Term, IsWarning: true}, nil)
 	r.identity.Store(new(proto.Header))
 	r.ShowInactive(last, proto.CauseRepairing, "it asks a leader to take it back with a new disk: "+proto.ErrorText(damage))
-	r.env.ShowLeadership(Leadership{Term: last.Term})
+	r.env.PublishLeadership(Leadership{Term: last.Term})
 	r.state = stateBetweenDisks
 	if wasServing {
 		r.stopApplier = r.applier.stop
@@ -89,7 +89,7 @@ func (r *Replica) endWork(cause error) {
 	r.refuseTaskEvents(cause)
 	r.cancelJobs()
 	r.env.CloseStreams()
-	r.files.Hurry()
+	r.files.CancelWaits()
 }
 
 // Release drops a disk that was served, and may block. It reports whether the state machine can continue with

@@ -119,11 +119,11 @@ func TestStepThatFailsEndsTheWaitsForWhatItCommitted(t *testing.T) {
 func TestStopAnswersRequestsForTheStatus(t *testing.T) {
 	r, _ := newManualReplica(t)
 	answer := make(chan proto.Status, 1)
-	require.True(t, r.Inbox.Ask(answer))
+	require.True(t, r.Inbox.RequestStatus(answer))
 	r.Stop(nil)
 	require.Len(t, answer, 1)
 	require.Contains(t, (<-answer).Reason, "stopped")
-	require.False(t, r.Inbox.Ask(answer))
+	require.False(t, r.Inbox.RequestStatus(answer))
 }
 
 // A stopping node answers AppendEntries in order. Those that wait for the disk came before those in the inbox.

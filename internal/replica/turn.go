@@ -117,7 +117,7 @@ func (r *Replica) execute(w core.Work, v *core.View) error {
 func (r *Replica) publishIdentity(v *core.View) {
 	if v.Header.Fingerprint != r.fingerprint {
 		r.fingerprint = v.Header.Fingerprint
-		r.snapshots.Join(r.fingerprint)
+		r.snapshots.SetFingerprint(r.fingerprint)
 	}
 	if common := uint32(v.CommonKind); common != r.commonKind.Load() {
 		r.commonKind.Store(common)
@@ -226,7 +226,7 @@ func (r *Replica) publishLeadership(v *core.View) {
 		return
 	}
 	r.leadership = is
-	r.env.ShowLeadership(is)
+	r.env.PublishLeadership(is)
 	if was.IsSelf && (!is.IsSelf || is.Term != was.Term) {
 		r.env.CloseStreams()
 		sent := r.snapshots.DetachAll()

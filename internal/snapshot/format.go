@@ -77,7 +77,7 @@ func decodeHeader(b []byte) (header, error) {
 	case v != version:
 		newer, known := vfs.NewerError{Have: v, Known: version}, bytes.Clone(b)
 		if get.PutUint32(known[8:], version); headerChecksum(known) == get.Uint32(b[12:]) {
-			return header{}, newer.Rotten()
+			return header{}, newer.Corrupt()
 		}
 		return header{}, newer
 	}

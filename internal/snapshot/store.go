@@ -59,8 +59,8 @@ type Options struct {
 	ReadOnly bool
 }
 
-// Join sets the fingerprint of the cluster. The store must be empty and not yet in use.
-func (s *Store) Join(fingerprint [16]byte) { s.options.Fingerprint = fingerprint }
+// SetFingerprint sets the fingerprint of the cluster. The store must be empty and not yet in use.
+func (s *Store) SetFingerprint(fingerprint [16]byte) { s.options.Fingerprint = fingerprint }
 
 func (o *Options) applyDefaults() error {
 	o.Keep = cmp.Or(o.Keep, 2)

@@ -120,4 +120,4 @@ func (n *Node) UpdatePeers(map[proto.NodeID]string)          {}
 func (n *Node) WatchLeader(proto.Term, proto.NodeID, uint64) {}
 func (n *Node) Log(core.LogLine, error)                      {}
 func (n *Node) Warn(string, error)                           {}
-func (n *Node) ShowLeadership(replica.Leadership)            {}
+func (n *Node) PublishLeadership(replica.Leadership)         {}

@@ -33,7 +33,7 @@ func DiskError(err error) error {
 
 // IsDamage reports whether err says that the storage has lost something that the node needs.
 func IsDamage(err error) bool {
-	return errors.Is(err, proto.ErrCorrupt) || errors.Is(err, vfs.ErrRottenVersion) || errors.Is(err, proto.ErrOlderCopy)
+	return errors.Is(err, proto.ErrCorrupt) || errors.Is(err, vfs.ErrCorruptVersion) || errors.Is(err, proto.ErrOlderCopy)
 }
 
 // IsOfOlderSnapshot reports whether a scrub has found damage only in an older snapshot, which the node does not

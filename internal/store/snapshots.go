@@ -27,7 +27,7 @@ func SnapshotsOf(storage Storage) *Snapshots {
 // Snapshots keeps a node's snapshots: the newest two, each in a file of checksummed chunks, and
 // one that is being received. It serves one node at a time, which checks each file before use.
 type Snapshots struct {
-	Fs      vfs.FS
+	FS      vfs.FS
 	Dir     string
 	Options snapshot.Options
 
@@ -43,14 +43,14 @@ type Snapshots struct {
 // node creates it if needed.
 func NewSnapshotStore(dir string) *SnapshotStore {
 	resolved, err := vfs.Resolve(dir)
-	return &SnapshotStore{Snapshots{Fs: vfs.OS(), Dir: resolved, unresolved: err}}
+	return &SnapshotStore{Snapshots{FS: vfs.OS(), Dir: resolved, unresolved: err}}
 }
 
 // NewMemorySnapshotStore returns a store in memory, for tests.
 func NewMemorySnapshotStore() *SnapshotStore {
 	fs := vfs.NewMemory()
 	fs.SetCapacity(4 << 30) // a peer may announce any size
-	return &SnapshotStore{Snapshots{Fs: fs, Dir: "snapshots"}}
+	return &SnapshotStore{Snapshots{FS: fs, Dir: "snapshots"}}
 }
 
 // Open lists the snapshots in the directory.
@@ -60,7 +60,7 @@ func (s *Snapshots) Open(fingerprint [16]byte) (err error) {
 	}
 	s.sending = map[proto.NodeID]*snapshot.Raw{}
 	s.Options.Fingerprint = fingerprint
-	s.Files, err = snapshot.Open(s.Fs, s.Dir, s.Options)
+	s.Files, err = snapshot.Open(s.FS, s.Dir, s.Options)
 	return DiskError(err)
 }
 
@@ -71,7 +71,7 @@ func (s *Snapshots) CheckNoOrphans() error {
 	if s.unresolved != nil {
 		return s.unresolved
 	}
-	names, err := snapshot.Names(s.Fs, s.Dir)
+	names, err := snapshot.Names(s.FS, s.Dir)
 	if err != nil || len(names) == 0 {
 		return DiskError(err)
 	}
@@ -80,11 +80,11 @@ func (s *Snapshots) CheckNoOrphans() error {
 			"replace this member by a new one with an empty directory; to found a new cluster, move the directory snapshots away"}
 }
 
-// Join sets the fingerprint of the cluster that the node has joined. Until then the store is empty
+// SetFingerprint sets the fingerprint of the cluster that the node has joined. Until then the store is empty
 // and unused.
-func (s *Snapshots) Join(fingerprint [16]byte) {
+func (s *Snapshots) SetFingerprint(fingerprint [16]byte) {
 	s.Options.Fingerprint = fingerprint
-	s.Files.Join(fingerprint)
+	s.Files.SetFingerprint(fingerprint)
 }
 
 // Clean removes what an interrupted process has left behind.

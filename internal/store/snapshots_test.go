@@ -74,7 +74,7 @@ func (f hookedFile) Close() error {
 // Closing a large file may take long, and the event loop takes the lock.
 func TestFilesAreClosedWithoutTheLock(t *testing.T) {
 	files, closed := SnapshotsOf(NewMemoryStorage()), 0
-	files.Fs = &closeHook{files.Fs, func() {
+	files.FS = &closeHook{files.FS, func() {
 		require.True(t, files.mu.TryLock())
 		files.mu.Unlock()
 		closed++

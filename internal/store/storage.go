@@ -16,7 +16,7 @@ type Storage interface {
 // LogFiles is what the log in a data directory offers beyond [Storage].
 type LogFiles interface {
 	Shortage() error // the system's error while a write waits for a file descriptor
-	Hurry()          // ends that wait
+	CancelWaits()    // ends that wait
 	Segments() int
 	Scrub(vfs.Pace) error
 }
@@ -33,7 +33,7 @@ type noFiles struct{}
 
 func (noFiles) Shortage() error { return nil }
 
-func (noFiles) Hurry() {}
+func (noFiles) CancelWaits() {}
 
 func (noFiles) Segments() int { return 0 }
 

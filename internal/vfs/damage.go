@@ -31,9 +31,9 @@ func (e NewerError) Error() string {
 		"use the release that wrote it, or a later one; if there is none, it is damaged", e.Have, e.Known)
 }
 
-// ErrRottenVersion is matched by a [NewerError] if the checksum of the header fits the known version.
+// ErrCorruptVersion is matched by a [NewerError] if the checksum of the header fits the known version.
 // Then only the number has changed, and no later release wrote the file.
-var ErrRottenVersion = errors.New("its checksum is that of the known version")
+var ErrCorruptVersion = errors.New("its checksum is that of the known version")
 
-// Rotten returns the error so that it also matches ErrRottenVersion.
-func (e NewerError) Rotten() error { return fmt.Errorf("%w: %w", e, ErrRottenVersion) }
+// Corrupt returns the error so that it also matches ErrCorruptVersion.
+func (e NewerError) Corrupt() error { return fmt.Errorf("%w: %w", e, ErrCorruptVersion) }

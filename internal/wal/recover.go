@@ -146,7 +146,7 @@ func (r *recovery) readHeader(s *segment, number uint64, size int64) error {
 	length, err := headerLength(b)
 	if newer, ok := err.(vfs.NewerError); ok {
 		if r.fitsKnownVersion(size) {
-			err = newer.Rotten()
+			err = newer.Corrupt()
 		}
 		return fmt.Errorf("%s: %w", s.name, err)
 	}

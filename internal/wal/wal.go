@@ -366,9 +366,9 @@ func (l *Log) Shortage() error {
 	return nil
 }
 
-// Hurry ends any wait for a file descriptor, so that an Append which needs a new file fails. It may be
+// CancelWaits ends any wait for a file descriptor, so that an Append which needs a new file fails. It may be
 // called while Append runs, by a caller that is about to close the log.
-func (l *Log) Hurry() {
+func (l *Log) CancelWaits() {
 	select {
 	case <-l.closing:
 	default:
@@ -379,7 +379,7 @@ func (l *Log) Hurry() {
 // Close marks the log as complete, so that any later loss is noticed, and releases the directory. It also
 // returns the error of an earlier Append.
 func (l *Log) Close() error {
-	l.Hurry()
+	l.CancelWaits()
 	err := l.appendError()
 	if err == nil {
 		l.records = records{runs: l.records.runs[:0]}
@@ -404,7 +404,7 @@ var (
 
 // release waits for the background work, and closes all files and the lock.
 func (l *Log) release() error {
-	l.Hurry()
+	l.CancelWaits()
 	l.background.Wait()
 	err := l.dropSpares()
 	for _, s := range append(l.removals, l.index.segments...) {

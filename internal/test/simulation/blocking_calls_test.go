@@ -231,7 +231,7 @@ func (c *client) callStopped(r *replica.Replica) {
 	if leased || !errors.Is(refusal, proto.ErrStopped) {
 		c.judge.Failf("documented errors", "%s has stopped; it reads by its lease: %v, and answers an event with %v", r.ID(), leased, refusal)
 	}
-	if s := r.LastStatus(); r.Inbox.Ask(make(chan proto.Status, 1)) || s.Role != proto.Follower ||
+	if s := r.LastStatus(); r.Inbox.RequestStatus(make(chan proto.Status, 1)) || s.Role != proto.Follower ||
 		!slices.Contains(s.Causes, proto.CauseStopped) || !strings.Contains(s.Reason, reason) {
 		c.judge.Failf("the status is true", "%s has stopped with %q, and says %+v", r.ID(), reason, s)
 	}

@@ -92,7 +92,7 @@ func (e env) Log(note core.LogLine, _ error) {
 }
 
 func (e env) Warn(action string, _ error)             { e.n.world.Count(action) }
-func (e env) ShowLeadership(replica.Leadership)       {}
+func (e env) PublishLeadership(replica.Leadership)    {}
 func (e env) CallBack(done replica.Caller, err error) { done.Complete(proto.Result{}, err) }
 
 // later calls do after a delay, unless the process has ended or left its disk by then.

@@ -67,7 +67,7 @@ func (s *simulation) pendingIntent() *node {
 		}
 		disk := n.driver.Settings().Incarnation
 		switch {
-		case slot.Disk == proto.AwaitedDisk && !n.driver.StandsAlone(), slot.IsVacant && slot.Intent.Disk == disk && slot.Address == n.address:
+		case slot.Disk == proto.AwaitedDisk && !n.driver.IsLoneFounder(), slot.IsVacant && slot.Intent.Disk == disk && slot.Address == n.address:
 			return n
 		case slot.Intent.Stage == proto.StageMayRepair && n.driver.IsDiverged(): // it cannot say that it keeps its disk
 		case slot.Disk == disk && slot.Intent.IsPending() && s.mayVote(n):

@@ -91,7 +91,7 @@ func (e env) OpenDisk(ctx context.Context) error {
 	}
 	snapshots := store.SnapshotsOf(storage)
 	snapshots.Options.SyncBytes, snapshots.Options.ChunkBytes = 200, 100
-	snapshots.Fs = snapshotFS{snapshots.Fs, n}
+	snapshots.FS = snapshotFS{snapshots.FS, n}
 	addressBook, err := r.Start(ctx, storage, returning)
 	if state, _ = storage.Load(); state.HardState.Incarnation > 0 {
 		n.storage, n.durable = storage, state.HardState

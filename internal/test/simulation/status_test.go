@@ -11,7 +11,7 @@ import (
 // askStatus does what raft.Node.Status does. The status must cover returned, the index of an earlier result.
 func (n *node) askStatus(returned proto.Index, ended func()) {
 	r, answer := n.replica, make(chan proto.Status, 1)
-	if !r.Inbox.Ask(answer) {
+	if !r.Inbox.RequestStatus(answer) {
 		answer <- r.LastStatus()
 	}
 	n.block(clientTimeout, func(bool) bool {

@@ -5,10 +5,10 @@ import (
 	"time"
 )
 
-// The faults apply to a parcel in this order: Hold, Cut and Partition, Drop, Bandwidth, Delay.
+// The faults apply to a packet in this order: Hold, Cut and Partition, Drop, Bandwidth, Delay.
 
-// Depart sends a parcel on its way. The caller holds the lock.
-func (n *Network) Depart(p *Parcel, verdict Verdict) {
+// Depart sends a packet on its way. The caller holds the lock.
+func (n *Network) Depart(p *Packet, verdict Verdict) {
 	l := p.Link
 	switch {
 	case verdict.Drop:
@@ -46,7 +46,7 @@ func (l *Link) chance(probability float64) bool {
 	return probability > 0 && l.random.Float64() < probability
 }
 
-// transmitFirst gives the first parcel in the pipe its turn.
+// transmitFirst gives the first packet in the pipe its turn.
 func (n *Network) transmitFirst(l *Link) {
 	l.round++
 	if len(l.pipe) > 0 {
@@ -55,7 +55,7 @@ func (n *Network) transmitFirst(l *Link) {
 	}
 }
 
-// transmit starts the timer for what is left of the first parcel in the pipe.
+// transmit starts the timer for what is left of the first packet in the pipe.
 func (n *Network) transmit(l *Link) {
 	l.since = time.Now()
 	l.round++
@@ -74,14 +74,14 @@ func (n *Network) transmit(l *Link) {
 	})
 }
 
-// Withdraw removes the queued parcels of a link whose sender has given up, so that they do not delay later
+// Withdraw removes the queued packets of a link whose sender has given up, so that they do not delay later
 // ones. The caller holds the lock.
 func (n *Network) Withdraw(l *Link, gaveUp func(Owner) bool) {
 	if len(l.pipe) == 0 {
 		return
 	}
 	first := l.pipe[0]
-	l.pipe = slices.DeleteFunc(l.pipe, func(p *Parcel) bool {
+	l.pipe = slices.DeleteFunc(l.pipe, func(p *Packet) bool {
 		if gaveUp(p.Owner) {
 			p.Owner.Lose(false)
 			return true
@@ -93,8 +93,8 @@ func (n *Network) Withdraw(l *Link, gaveUp func(Owner) bool) {
 	}
 }
 
-// deliverAfterDelay lets a parcel arrive after its delay, unless the link is cut by then.
-func (n *Network) deliverAfterDelay(p *Parcel) {
+// deliverAfterDelay lets a packet arrive after its delay, unless the link is cut by then.
+func (n *Network) deliverAfterDelay(p *Packet) {
 	if p.delay <= 0 {
 		n.arrive(p)
 		return
@@ -106,7 +106,7 @@ func (n *Network) deliverAfterDelay(p *Parcel) {
 	})
 }
 
-func (n *Network) arrive(p *Parcel) {
+func (n *Network) arrive(p *Packet) {
 	if n.IsCut(p.Link) {
 		p.Owner.Lose(true)
 		return
@@ -129,16 +129,16 @@ func (n *Network) Held(from, to string) (messages []any) {
 // DeliverNext delivers the oldest message that is held back, even over a link
 // that is cut. It returns false if there is none.
 func (n *Network) DeliverNext(from, to string) bool {
-	return n.endNext(from, to, func(p *Parcel) { p.Owner.Arrive() })
+	return n.endNext(from, to, func(p *Packet) { p.Owner.Arrive() })
 }
 
 // DropNext loses the oldest message that is held back. It returns false if
 // there is none.
 func (n *Network) DropNext(from, to string) bool {
-	return n.endNext(from, to, func(p *Parcel) { p.Owner.Lose(false) })
+	return n.endNext(from, to, func(p *Packet) { p.Owner.Lose(false) })
 }
 
-func (n *Network) endNext(from, to string, end func(*Parcel)) bool {
+func (n *Network) endNext(from, to string, end func(*Packet)) bool {
 	n.Lock()
 	defer n.Unlock()
 	p := n.dequeueHeld(from, to)
@@ -156,7 +156,7 @@ func (n *Network) Release(from, to string) {
 	n.deliverHeld(from, to)
 }
 
-func (n *Network) dequeueHeld(from, to string) *Parcel {
+func (n *Network) dequeueHeld(from, to string) *Packet {
 	for i, p := range n.held {
 		if (endpoints{from, to}).includes(p.Link.endpoints) {
 			n.held = slices.Delete(n.held, i, i+1)
@@ -166,7 +166,7 @@ func (n *Network) dequeueHeld(from, to string) *Parcel {
 	return nil
 }
 
-// deliverHeld delivers the parcels that are held now, but none that those deliveries cause.
+// deliverHeld delivers the packets that are held now, but none that those deliveries cause.
 func (n *Network) deliverHeld(from, to string) {
 	for range len(n.held) {
 		p := n.dequeueHeld(from, to)
