@@ -1,7 +1,7 @@
 // Package admin serves a node to its operators over HTTP: a live page, metrics for Prometheus, health
 // checks, events and, if allowed, changes. The command raftctl is its client.
 //
-// The handler authenticates nobody. Serve it on loopback, or wrap it in a handler that does.
+// The handler has no authentication. Serve it on loopback, or wrap it in a handler that authenticates.
 // docs/monitoring.md lists the endpoints and the metrics.
 package admin
 
@@ -25,8 +25,8 @@ type Options struct {
 	// any other name browsers cannot make changes, and if Hosts is set, nothing is served at all.
 	Hosts []string
 
-	// MaxReadyLag is how many committed entries a ready node may have still to apply. See
-	// [raft.ReadyOptions] for the default.
+	// MaxReadyLag is how many committed entries a ready node may have left to apply. See [raft.ReadyOptions] for
+	// the default.
 	MaxReadyLag uint64
 
 	// Actions are buttons that the application adds to the page. They need AllowChanges.
@@ -45,26 +45,26 @@ type Action struct {
 	// Confirm is a question that the page asks first, if it is not empty.
 	Confirm string `json:"confirm,omitempty"`
 
-	// Enabled says whether the page offers the button at present. With nil it always does. It is
-	// called often, and must not block. It does not keep a client from running Do.
+	// Enabled reports whether the page offers the button. If it is nil, the page always does. It is called
+	// often, and must not block. It does not keep a client from running Do.
 	Enabled func(member raft.NodeID) bool `json:"-"`
 }
 
 type handler struct {
 	node    *raft.Node
 	options Options
-	history *history
+	history *eventHistory
 }
 
 // Handler returns the handler for a node. To mount it below a path, use [http.StripPrefix].
 //
-// It keeps the last 256 events, so call it once, and before the node starts if it is to show them all.
-// Its goroutine and all streams of events end when the node stops. [http.Server.Shutdown] waits for
-// these streams, so stop the node first, or cancel the contexts of their requests.
+// The handler keeps the last 256 events. Call Handler once, and before the node starts to miss no event. Its
+// goroutine and all event streams end when the node stops. [http.Server.Shutdown] waits for these streams,
+// so stop the node first, or cancel the contexts of their requests.
 func Handler(node *raft.Node, options Options) http.Handler {
 	options.Hosts = slices.Clone(options.Hosts)
 	options.Actions = options.usableActions()
-	h := &handler{node, options, newHistory()}
+	h := &handler{node, options, newEventHistory()}
 	go h.history.record(node.Events(context.Background()))
 
 	mux := http.NewServeMux()

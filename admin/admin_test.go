@@ -22,11 +22,11 @@ import (
 	"github.com/raft/raft/internal/test/testenv"
 )
 
-type megabyte struct{}
+type megabyteMachine struct{}
 
-func (megabyte) Apply([]byte) ([]byte, error) { return nil, nil }
-func (megabyte) Snapshot() ([]byte, error)    { return make([]byte, 1<<20), nil }
-func (megabyte) Restore([]byte) error         { return nil }
+func (megabyteMachine) Apply([]byte) ([]byte, error) { return nil, nil }
+func (megabyteMachine) Snapshot() ([]byte, error)    { return make([]byte, 1<<20), nil }
+func (megabyteMachine) Restore([]byte) error         { return nil }
 
 // slowStorage takes an hour for each write while slow is set.
 type slowStorage struct {
@@ -41,18 +41,18 @@ func (s *slowStorage) Save(batch raft.SaveBatch) error {
 	return s.Storage.Save(batch)
 }
 
-type served struct {
+type servedNode struct {
 	http.Handler
 	node    *raft.Node
 	storage *slowStorage
 }
 
-// withLeader runs a test on a cluster of one. Its bubble fails if a goroutine outlives the node.
-func withLeader(t *testing.T, options Options, test func(*testing.T, served)) {
+// withLeader runs a test on a cluster of one, in virtual time. The test fails if a goroutine outlives the node.
+func withLeader(t *testing.T, options Options, test func(*testing.T, servedNode)) {
 	synctest.Test(t, func(t *testing.T) {
 		storage := &slowStorage{Storage: raft.NewMemoryStorage()}
 		config := raft.Config{ID: "a", Address: "a:1", Peers: map[raft.NodeID]string{"a": "a:1"}, Storage: storage}
-		node, err := raft.NewNode(config, megabyte{}, raft.NewMemoryNetwork().Transport("a"))
+		node, err := raft.NewNode(config, megabyteMachine{}, raft.NewMemoryNetwork().Transport("a"))
 		require.NoError(t, err)
 		handler := Handler(node, options)
 		require.NoError(t, node.Start(t.Context()))
@@ -62,7 +62,7 @@ func withLeader(t *testing.T, options Options, test func(*testing.T, served)) {
 		_, err = node.Propose(t.Context(), []byte("x"))
 		require.NoError(t, err)
 		synctest.Wait()
-		test(t, served{handler, node, storage})
+		test(t, servedNode{handler, node, storage})
 	})
 }
 
@@ -81,7 +81,7 @@ func expect(t *testing.T, h http.Handler, status int, request string, headers ..
 }
 
 func TestReadOnlyByDefault(t *testing.T) {
-	withLeader(t, Options{}, func(t *testing.T, s served) {
+	withLeader(t, Options{}, func(t *testing.T, s servedNode) {
 		for _, request := range []string{"POST /members", "DELETE /members/a", "POST /transfer", "POST /snapshot", "POST /backup", "POST /actions/x"} {
 			assert.Contains(t, expect(t, s, 403, request), "AllowChanges")
 		}
@@ -109,7 +109,7 @@ func TestOtherSitesAreRefused(t *testing.T) {
 
 func TestFailedChangesSayWhy(t *testing.T) {
 	fail := func(_ context.Context, id raft.NodeID) error { return errors.New("not " + string(id)) }
-	withLeader(t, Options{AllowChanges: true, Actions: []Action{{Name: "cut off", ForMember: true, Do: fail}, {Name: "nil"}}}, func(t *testing.T, s served) {
+	withLeader(t, Options{AllowChanges: true, Actions: []Action{{Name: "cut off", ForMember: true, Do: fail}, {Name: "nil"}}}, func(t *testing.T, s servedNode) {
 		for _, body := range []string{"", "{}", `{"id":"a","address":"a:1","rol":1}`, `{"id":"a","address":"a:1"}{}`} {
 			expect(t, s, 400, "POST /members "+body)
 		}
@@ -136,7 +136,7 @@ func (w hookedWriter) Write(p []byte) (int, error) {
 func (w hookedWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
 func TestBackupThatFailsHalfwayBreaksTheResponse(t *testing.T) {
-	withLeader(t, Options{AllowChanges: true}, func(t *testing.T, s served) {
+	withLeader(t, Options{AllowChanges: true}, func(t *testing.T, s servedNode) {
 		recovering := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			w = hookedWriter{w, func() { assert.NoError(t, s.node.Stop(t.Context())) }}
 			assert.PanicsWithValue(t, http.ErrAbortHandler, func() { s.ServeHTTP(w, r) })
@@ -156,7 +156,7 @@ func TestBackupThatFailsHalfwayBreaksTheResponse(t *testing.T) {
 }
 
 func TestScrapeDoesNotWaitForTheDisk(t *testing.T) {
-	withLeader(t, Options{}, func(t *testing.T, s served) {
+	withLeader(t, Options{}, func(t *testing.T, s servedNode) {
 		assert.Contains(t, expect(t, s, 200, "GET /readyz"), "[+]leader ok\n")
 		assert.NotContains(t, expect(t, s, 200, "GET /readyz?noleader"), "leader")
 		assert.Contains(t, expect(t, s, 200, "GET /readyz?noleader=false"), "leader")
@@ -191,7 +191,7 @@ func TestEachCheckOfReadinessCanFail(t *testing.T) {
 }
 
 func TestEventsAreFollowedUntilTheNodeStops(t *testing.T) {
-	withLeader(t, Options{AllowChanges: true}, func(t *testing.T, s served) {
+	withLeader(t, Options{AllowChanges: true}, func(t *testing.T, s servedNode) {
 		replay := expect(t, s, 200, "GET /events?follow=false")
 		assert.Contains(t, replay, "become leader")
 		followed := make(chan string)
@@ -205,7 +205,7 @@ func TestEventsAreFollowedUntilTheNodeStops(t *testing.T) {
 }
 
 func TestEventsResumeAfterTheLastID(t *testing.T) {
-	h, events := newHistory(), make(chan raft.Event, 300)
+	h, events := newEventHistory(), make(chan raft.Event, 300)
 	for i := range raft.Term(300) {
 		events <- raft.Event{Term: i + 1}
 	}
@@ -218,9 +218,9 @@ func TestEventsResumeAfterTheLastID(t *testing.T) {
 	assert.Equal(t, keptEvents, strings.Count(after("earlier-299"), "data:"))
 }
 
-func TestLabelsStayText(t *testing.T) {
+func TestLabelsAreEscaped(t *testing.T) {
 	peer := raft.PeerStatus{ID: "b", Match: 2, Snapshot: &raft.SnapshotTransfer{Peer: "b", Done: 3, BytesPerSecond: 2}}
-	text := string(expose(raft.Status{ID: "\"\\\n", LastIndex: 9, Peers: []raft.PeerStatus{peer}}, raft.Metrics{}, raft.ReadyOptions{}))
+	text := string(renderMetrics(raft.Status{ID: "\"\\\n", LastIndex: 9, Peers: []raft.PeerStatus{peer}}, raft.Metrics{}, raft.ReadyOptions{}))
 	assert.Contains(t, text, `raft_peer_lag_entries{node="\"\\\n",peer="b"} 7`)
 	assert.Contains(t, text, `raft_snapshot_transfer_bytes_per_second{node="\"\\\n",direction="send",peer="b"} 2`)
 	assert.Contains(t, text, `raft_snapshot_transfer_bytes{node="\"\\\n",direction="send",peer="b"} 3`)
@@ -233,7 +233,7 @@ func TestManualAndAlertsNameTheMetrics(t *testing.T) {
 		require.NoError(t, err)
 		return names.FindAllString(string(text), -1)
 	}
-	text, manual := string(expose(raft.Status{}, raft.Metrics{}, raft.ReadyOptions{})), namesIn("../docs/monitoring.md")
+	text, manual := string(renderMetrics(raft.Status{}, raft.Metrics{}, raft.ReadyOptions{})), namesIn("../docs/monitoring.md")
 	assert.Subset(t, names.FindAllString(text, -1), append(namesIn("alerts.yml"), manual...))
 	for _, family := range regexp.MustCompile(`# TYPE (\w+)`).FindAllStringSubmatch(text, -1) {
 		assert.Contains(t, manual, family[1])
@@ -241,7 +241,7 @@ func TestManualAndAlertsNameTheMetrics(t *testing.T) {
 }
 
 func TestChangingAStatusDoesNotChangeTheNode(t *testing.T) {
-	withLeader(t, Options{}, func(t *testing.T, s served) {
+	withLeader(t, Options{}, func(t *testing.T, s servedNode) {
 		require.NoError(t, s.node.EnsureMember(t.Context(), raft.Member{ID: "a", Address: "a:1", Metadata: []byte("x")}))
 		s.node.Status().Members[0].Metadata[0] = 'y'
 		assert.Equal(t, "x", string(s.node.Status().Members[0].Metadata))

@@ -13,7 +13,7 @@ import (
 	"github.com/raft/raft/internal/health"
 )
 
-// catchUpTimeout is how long a backup waits until its node has all that the leader has committed.
+// catchUpTimeout is how long a backup waits for its node to catch up with the leader's commit index.
 const catchUpTimeout = 5 * time.Second
 
 var (
@@ -22,7 +22,7 @@ var (
 )
 
 func (h *handler) serveBackup(w http.ResponseWriter, r *http.Request) {
-	liftDeadline(w)
+	clearWriteDeadline(w)
 	s, isCurrent, err := h.prepareBackup(r)
 	if err != nil {
 		writeError(w, statusOf(err), err)
@@ -51,7 +51,7 @@ func (h *handler) serveBackup(w http.ResponseWriter, r *http.Request) {
 
 // prepareBackup brings the node up to date if it can, and refuses a state that the client has not accepted.
 func (h *handler) prepareBackup(r *http.Request) (s raft.Status, isCurrent bool, err error) {
-	query, err := queryOnly(r, "POST /backup[?stale=true][&diverged=true]", "stale", "diverged")
+	query, err := parseQueryOnly(r, "POST /backup[?stale=true][&diverged=true]", "stale", "diverged")
 	if err != nil {
 		return s, false, err
 	}
@@ -77,8 +77,8 @@ func (h *handler) prepareBackup(r *http.Request) (s raft.Status, isCurrent bool,
 
 func isSplit(s raft.Status) bool { return s.Comparison != nil && s.Comparison.Split }
 
-// catchUp waits until the node has every write that was acknowledged before the call, and reports
-// whether it has. It outlasts an election.
+// catchUp waits until the node has every write that was acknowledged before the call, and reports whether it
+// has. It retries during an election.
 func (h *handler) catchUp(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()

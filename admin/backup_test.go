@@ -15,14 +15,14 @@ import (
 func TestBackupOfASplitStateNeedsTheFlag(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network, peers := raft.NewMemoryNetwork(), map[raft.NodeID]string{"a": "a:1", "b": "b:1"}
-		var s served
+		var s servedNode
 		for id, address := range peers {
 			config := raft.Config{ID: id, Address: address, Peers: peers, Storage: raft.NewMemoryStorage()}
-			node, err := raft.NewNode(config, summed{sum: uint64(id[0])}, network.Transport(id))
+			node, err := raft.NewNode(config, checksumMachine{sum: uint64(id[0])}, network.Transport(id))
 			require.NoError(t, err)
 			require.NoError(t, node.Start(t.Context()))
 			defer node.Stop(t.Context())
-			s = served{Handler: Handler(node, Options{AllowChanges: true}), node: node}
+			s = servedNode{Handler: Handler(node, Options{AllowChanges: true}), node: node}
 		}
 		diverged := func() string {
 			w := httptest.NewRecorder()

@@ -29,20 +29,20 @@ var (
 type change func(*http.Request) (object, error)
 
 func (c change) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	liftDeadline(w)
+	clearWriteDeadline(w)
 	if r.Body != nil {
 		r.Body = http.MaxBytesReader(w, r.Body, maxBodyBytes)
 	}
 	result, err := c(r)
 	if err != nil {
-		writeError(w, statusOf(err), reword(r, err))
+		writeError(w, statusOf(err), rewordForClient(r, err))
 		return
 	}
 	writeJSON(w, http.StatusOK, result)
 }
 
-// reword replaces advice for Go programs by advice that a client can follow.
-func reword(r *http.Request, err error) error {
+// rewordForClient replaces advice for Go programs by advice that a client can follow.
+func rewordForClient(r *http.Request, err error) error {
 	var notLeader *raft.NotLeaderError
 	switch {
 	case errors.As(err, &notLeader) && notLeader.Leader != "":
@@ -89,11 +89,11 @@ func statusOf(err error) int {
 	return http.StatusInternalServerError
 }
 
-// transfer refuses a member's name in any other place than "to", because without "to" any voter leads.
-// An empty "to" means the same, and raftctl sends it.
+// transfer refuses a request that names a member anywhere but in "to", because without "to" any voter may
+// take over. An empty "to", which raftctl sends, counts as absent.
 func (h *handler) transfer(r *http.Request) (object, error) {
 	const form = "POST /transfer[?to=ID]"
-	query, body, err := argumentsOf(r, form, "to")
+	query, body, err := parseArguments(r, form, "to")
 	if err != nil {
 		return nil, err
 	}
@@ -117,7 +117,7 @@ func mentions(fields url.Values, id raft.NodeID) bool {
 }
 
 func (h *handler) snapshot(r *http.Request) (object, error) {
-	if _, err := queryOnly(r, "POST /snapshot, sent to the node that is to take it"); err != nil {
+	if _, err := parseQueryOnly(r, "POST /snapshot, sent to the node that is to take it"); err != nil {
 		return nil, err
 	}
 	s := h.node.Status()
@@ -129,7 +129,7 @@ func (h *handler) snapshot(r *http.Request) (object, error) {
 }
 
 func (h *handler) runAction(r *http.Request) (object, error) {
-	query, err := queryOf(r, "POST /actions/NAME[?member=ID]", "member")
+	query, err := parseQuery(r, "POST /actions/NAME[?member=ID]", "member")
 	if err != nil {
 		return nil, err
 	}

@@ -19,9 +19,9 @@ const (
 	keepAlive  = 15 * time.Second // proxies close silent connections
 )
 
-// history keeps the recent events of a node, numbered from 1, and serves them as server-sent events.
-type history struct {
-	prefix string // of ids, so that one from before a restart matches no event
+// eventHistory keeps the recent events of a node, numbered from 1, and serves them as server-sent events.
+type eventHistory struct {
+	prefix string // starts each event id, so that an id from before a restart matches no event
 
 	mu      sync.Mutex // guards what follows
 	events  []raft.Event
@@ -29,11 +29,11 @@ type history struct {
 	changed chan struct{} // closed at the next change; nil once the node has stopped
 }
 
-func newHistory() *history {
-	return &history{prefix: rand.Text()[:8] + "-", changed: make(chan struct{})}
+func newEventHistory() *eventHistory {
+	return &eventHistory{prefix: rand.Text()[:8] + "-", changed: make(chan struct{})}
 }
 
-func (h *history) record(events <-chan raft.Event) {
+func (h *eventHistory) record(events <-chan raft.Event) {
 	for event := range events {
 		h.mu.Lock()
 		h.events = append(h.events[max(0, len(h.events)+1-keptEvents):], event)
@@ -49,7 +49,7 @@ func (h *history) record(events <-chan raft.Event) {
 }
 
 // after returns the kept events after the number seen, and the number of the newest.
-func (h *history) after(seen uint64) (events []raft.Event, last uint64, changed <-chan struct{}) {
+func (h *eventHistory) after(seen uint64) (events []raft.Event, last uint64, changed <-chan struct{}) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	unseen, kept := h.last-min(seen, h.last), uint64(len(h.events))
@@ -60,7 +60,7 @@ func (h *history) after(seen uint64) (events []raft.Event, last uint64, changed 
 	return events, h.last, h.changed
 }
 
-func (h *history) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (h *eventHistory) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	var seen uint64
 	if number, ok := strings.CutPrefix(r.Header.Get("Last-Event-ID"), h.prefix); ok {
 		seen, _ = strconv.ParseUint(number, 10, 64) // a malformed one counts as none
@@ -94,12 +94,12 @@ func (h *history) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // encode returns events that end with the number last, or a comment if there are none.
-func (h *history) encode(events []raft.Event, last uint64) (text []byte) {
+func (h *eventHistory) encode(events []raft.Event, last uint64) (text []byte) {
 	if len(events) == 0 {
 		return []byte(":\n\n")
 	}
 	for i, event := range events {
-		data, _ := json.Marshal(event) // has only strings, numbers and the present time
+		data, _ := json.Marshal(event) // cannot fail for strings, numbers and the current time
 		text = fmt.Appendf(text, "id: %s%d\ndata: %s\n\n", h.prefix, last-uint64(len(events)-1-i), data)
 	}
 	return text

@@ -13,9 +13,9 @@ import (
 // guard refuses what the options do not allow, and keeps other sites from framing or embedding the rest.
 func (o Options) guard(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("Raft-Admin", "1") // tells clients this handler from the application's own pages
+		w.Header().Set("Raft-Admin", "1") // distinguishes this handler from the application's own pages
 		if o.MaxReadyLag > 0 {
-			w.Header().Set("Raft-Max-Ready-Lag", fmt.Sprint(o.MaxReadyLag)) // so that raftctl judges as /readyz does
+			w.Header().Set("Raft-Max-Ready-Lag", fmt.Sprint(o.MaxReadyLag)) // so that raftctl agrees with /readyz
 		}
 		w.Header().Set("Cache-Control", "no-store")
 		w.Header().Set("Cross-Origin-Resource-Policy", "same-origin")
@@ -40,7 +40,8 @@ func (o Options) check(r *http.Request) error {
 		return fmt.Errorf("the name %q is not in admin.Options.Hosts: add it, use an IP address, or have the reverse proxy pass the Host header on", host)
 	}
 	if http.NewCrossOriginProtection().Check(r) != nil {
-		return fmt.Errorf("cross-origin request from %q to %q: a reverse proxy must pass the Host header on with its port (nginx: proxy_set_header Host $http_host)", r.Header.Get("Origin"), r.Host)
+		return fmt.Errorf("cross-origin request from %q to %q: a reverse proxy must pass the Host header on with its port "+
+			"(nginx: proxy_set_header Host $http_host)", r.Header.Get("Origin"), r.Host)
 	}
 	return nil
 }

@@ -20,7 +20,7 @@ func (h *handler) serveHealth(w http.ResponseWriter, _ *http.Request) {
 
 func (h *handler) serveReadiness(w http.ResponseWriter, r *http.Request) {
 	isOn, err := boolParameter(r.URL.Query(), "noleader", false)
-	withoutLeader := isOn || err != nil // a 400 would fail the probe for good
+	withoutLeader := isOn || err != nil // a 400 would fail the probe permanently
 	writeChecks(w, h.node.Status().Readiness(raft.ReadyOptions{MaxLag: h.options.MaxReadyLag, WithoutLeader: withoutLeader}))
 }
 
@@ -42,7 +42,7 @@ func writeChecks(w http.ResponseWriter, checks raft.Readiness) {
 type summary struct {
 	health.Report
 	Members  []raft.MemberStatus      `json:"members"`
-	Disabled map[string][]raft.NodeID `json:"disabled"` // for whom each action is off; "" stands for the cluster
+	Disabled map[string][]raft.NodeID `json:"disabled"` // by action, the members whose button is off; "" is the cluster
 }
 
 func (h *handler) summarize(ctx context.Context) summary {

@@ -16,10 +16,10 @@ import (
 
 const memberForm = `a body such as {"id":"n4","address":"10.0.0.4:7000","role":"learner"}, with "metadata" in base64`
 
-// moveTimeout is how long a new address must hold. A leader takes a wrong one back after three heartbeats.
+// moveTimeout is how long a new address must stay in effect. A leader reverts a wrong one after three heartbeats.
 const moveTimeout = 2 * time.Second
 
-// memberRequest is the body of POST /members. Zero fields of Member keep what the member has.
+// memberRequest is the body of POST /members. Zero fields of Member leave the member's values unchanged.
 type memberRequest struct {
 	raft.Member
 	ClearPriority bool `json:"clear_priority"`
@@ -27,7 +27,7 @@ type memberRequest struct {
 }
 
 func readMember(r *http.Request) (m memberRequest, err error) {
-	if _, err := queryOf(r, memberForm); err != nil {
+	if _, err := parseQuery(r, memberForm); err != nil {
 		return m, err
 	}
 	data, err := io.ReadAll(r.Body)
@@ -50,7 +50,8 @@ func (h *handler) ensureMember(r *http.Request) (object, error) {
 	if err != nil {
 		return nil, err
 	}
-	// EnsureMember would wait until the client gives up, which then cannot know that nothing has changed.
+	// Without a leader EnsureMember would wait until the client gives up. The client could then not know that
+	// nothing has changed.
 	ctx := r.Context()
 	waiting, cancel := context.WithTimeout(ctx, leaderTimeout)
 	defer cancel()
@@ -58,7 +59,7 @@ func (h *handler) ensureMember(r *http.Request) (object, error) {
 	if err != nil {
 		return nil, &raft.NotLeaderError{}
 	}
-	if was := memberIn(h.node.Status(), m.ID); was.ID != "" && m.Address != "" && m.Address != was.Address && h.answers(ctx, m.ID) {
+	if was := memberIn(h.node.Status(), m.ID); was.ID != "" && m.Address != "" && m.Address != was.Address && h.isReachable(ctx, m.ID) {
 		err = h.move(ctx, was, m.Address, leader)
 	}
 	if err == nil {
@@ -70,8 +71,8 @@ func (h *handler) ensureMember(r *http.Request) (object, error) {
 	return object{"id": m.ID}, err
 }
 
-// move gives a running member another address, if it answers there. EnsureMember alone also accepts an
-// address to which the member is yet to move.
+// move gives a running member another address, if it answers there. EnsureMember alone would also accept an
+// address to which the member has not moved yet.
 func (h *handler) move(ctx context.Context, was raft.Member, address string, leader raft.Leadership) error {
 	if was.ID == leader.Leader {
 		// No member reports where it reaches the leader, so only the port can be checked.
@@ -86,7 +87,7 @@ func (h *handler) move(ctx context.Context, was raft.Member, address string, lea
 	if err := pause(ctx, moveTimeout); err != nil {
 		return err
 	}
-	if h.answers(ctx, was.ID) && memberIn(h.node.Status(), was.ID).Address == address {
+	if h.isReachable(ctx, was.ID) && memberIn(h.node.Status(), was.ID).Address == address {
 		return nil
 	}
 	if memberIn(h.node.Status(), was.ID).Address == address {
@@ -103,7 +104,7 @@ func portOf(address string) string {
 	return port
 }
 
-func (h *handler) answers(ctx context.Context, id raft.NodeID) bool {
+func (h *handler) isReachable(ctx context.Context, id raft.NodeID) bool {
 	return slices.ContainsFunc(h.node.ClusterStatus(ctx), func(m raft.MemberStatus) bool { return m.Member.ID == id && m.Err == nil })
 }
 
@@ -140,7 +141,7 @@ func memberIn(s raft.Status, id raft.NodeID) raft.Member {
 
 func (h *handler) removeMember(r *http.Request) (object, error) {
 	id := raft.NodeID(r.PathValue("id"))
-	query, err := queryOnly(r, "DELETE /members/ID[?force=true]", "force")
+	query, err := parseQueryOnly(r, "DELETE /members/ID[?force=true]", "force")
 	if err != nil {
 		return nil, err
 	}

@@ -13,11 +13,11 @@ import (
 // serveMetrics waits for a turn of the event loop, and never for a disk or a peer.
 func (h *handler) serveMetrics(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
-	text := expose(h.node.Status(), h.node.Metrics(), raft.ReadyOptions{MaxLag: h.options.MaxReadyLag})
+	text := renderMetrics(h.node.Status(), h.node.Metrics(), raft.ReadyOptions{MaxLag: h.options.MaxReadyLag})
 	_, _ = w.Write(text) // fails only if the client has left
 }
 
-func expose(s raft.Status, m raft.Metrics, ready raft.ReadyOptions) []byte {
+func renderMetrics(s raft.Status, m raft.Metrics, ready raft.ReadyOptions) []byte {
 	e := &exposition{node: s.ID}
 	e.identity(s)
 	e.gauge("raft_ready", "Whether the node can serve, as /readyz says.").add(s.Readiness(ready).Err() == nil)
@@ -65,9 +65,9 @@ func (e *exposition) log(s raft.Status, m raft.Metrics) {
 	e.gauge("raft_last_index", "The last entry of the log.").add(s.LastIndex)
 	e.gauge("raft_durable_index", "The last entry on the node's disk.").add(s.DurableIndex)
 	e.gauge("raft_commit_index", "The last entry of the node's log that is known to be committed.").add(s.CommitIndex)
-	e.gauge("raft_leader_commit_index", "The leader's commit index, as the node last heard it.").add(max(s.LeaderCommitIndex, s.CommitIndex))
+	e.gauge("raft_leader_commit_index", "The leader's commit index, as last reported to the node.").add(max(s.LeaderCommitIndex, s.CommitIndex))
 	e.gauge("raft_applied_index", "The last entry applied.").add(s.AppliedIndex)
-	e.gauge("raft_oldest_entry_age_seconds", "Rough age of the first entry, at most the time since the start.").add(m.OldestEntryAge.Seconds())
+	e.gauge("raft_oldest_entry_age_seconds", "Approximate age of the first entry, at most the node's uptime.").add(m.OldestEntryAge.Seconds())
 	e.histogram("raft_wal_fsync_seconds", "Duration of each write to the log, including its sync.").add(m.Sync)
 	e.counter("raft_wal_written_bytes_total", "Bytes of entries written to the log.").add(m.WrittenBytes)
 	e.gauge("raft_wal_segments", "Files of the log.").add(m.Segments)
@@ -115,7 +115,7 @@ func (e *exposition) peers(s raft.Status, m raft.Metrics) {
 			e.add(m.PeerErrors[member.ID], label("peer", member.ID))
 		}
 	}
-	e.counter("raft_refused_requests_total", "Requests of another cluster, for another node or disk, or malformed.").add(s.Refused)
+	e.counter("raft_refused_requests_total", "Refused requests: malformed, from another cluster, or addressed to another node or disk.").add(s.Refused)
 }
 
 func (e *exposition) snapshots(s raft.Status, m raft.Metrics) {
@@ -124,7 +124,8 @@ func (e *exposition) snapshots(s raft.Status, m raft.Metrics) {
 	e.histogram("raft_snapshot_seconds", "Time to write or restore a snapshot.")
 	e.add(m.SnapshotWrite, label("op", "write"))
 	e.add(m.SnapshotRestore, label("op", "restore"))
-	e.gauge("raft_restore_seconds", "Mean time to restore a snapshot, 0 before the first.").add(m.SnapshotRestore.Sum / float64(max(1, m.SnapshotRestore.Count)))
+	e.gauge("raft_restore_seconds", "Mean time to restore a snapshot, 0 before the first.")
+	e.add(m.SnapshotRestore.Sum / float64(max(1, m.SnapshotRestore.Count)))
 	e.counter("raft_snapshot_transferred_bytes_total", "Bytes of snapshots sent to peers and received from them.")
 	e.add(m.SnapshotBytesSent, label("direction", "send"))
 	e.add(m.SnapshotBytesReceived, label("direction", "receive"))
@@ -132,26 +133,26 @@ func (e *exposition) snapshots(s raft.Status, m raft.Metrics) {
 
 func (e *exposition) transfers(s raft.Status) {
 	byLabels := map[string]*raft.SnapshotTransfer{}
-	note := func(direction string, t *raft.SnapshotTransfer) {
+	record := func(direction string, t *raft.SnapshotTransfer) {
 		if t != nil {
 			byLabels[label("direction", direction)+","+label("peer", t.Peer)] = t
 		}
 	}
-	note("receive", s.Receiving)
-	note("backup", s.Backup)
+	record("receive", s.Receiving)
+	record("backup", s.Backup)
 	for _, p := range s.Peers {
-		note("send", p.Snapshot)
+		record("send", p.Snapshot)
 	}
 	sorted := slices.Sorted(maps.Keys(byLabels))
-	e.gauge("raft_snapshot_transfer_bytes", "Bytes done of a transfer or backup under way.")
+	e.gauge("raft_snapshot_transfer_bytes", "Bytes transferred so far by a running snapshot transfer or backup.")
 	for _, labels := range sorted {
 		e.add(byLabels[labels].Done, labels)
 	}
-	e.gauge("raft_snapshot_transfer_size_bytes", "Size of a transfer under way, 0 if not known.")
+	e.gauge("raft_snapshot_transfer_size_bytes", "Total size of a running snapshot transfer, 0 if unknown.")
 	for _, labels := range sorted {
 		e.add(byLabels[labels].Total, labels)
 	}
-	e.gauge("raft_snapshot_transfer_bytes_per_second", "Rate of a transfer or backup under way.")
+	e.gauge("raft_snapshot_transfer_bytes_per_second", "Rate of a running snapshot transfer or backup.")
 	for _, labels := range sorted {
 		e.add(byLabels[labels].BytesPerSecond, labels)
 	}
@@ -176,5 +177,5 @@ func (e *exposition) integrity(s raft.Status) {
 	e.gauge("raft_state_split", "Whether states differ and no majority agrees.").add(comparison.Split)
 }
 
-// distance returns how far from is behind to, or 0 if it is not.
+// distance returns how far from is behind to, or 0 if it is not behind.
 func distance(from, to raft.Index) uint64 { return uint64(to - min(from, to)) }

@@ -12,7 +12,7 @@ import (
 )
 
 func TestReadyGaugeAgreesWithTheProbe(t *testing.T) {
-	withLeader(t, Options{}, func(t *testing.T, s served) {
+	withLeader(t, Options{}, func(t *testing.T, s servedNode) {
 		expect(t, s, 200, "GET /readyz")
 		assert.Contains(t, expect(t, s, 200, "GET /metrics"), `raft_ready{node="a"} 1`)
 		require.NoError(t, s.node.Stop(t.Context()))
@@ -23,15 +23,15 @@ func TestReadyGaugeAgreesWithTheProbe(t *testing.T) {
 
 func TestMetricsMeasureLagAgainstTheLeader(t *testing.T) {
 	s := raft.Status{ID: "a", Leader: "b", AppliedIndex: 10, CommitIndex: 10, LeaderCommitIndex: 30}
-	text := string(expose(s, raft.Metrics{}, raft.ReadyOptions{MaxLag: 19}))
+	text := string(renderMetrics(s, raft.Metrics{}, raft.ReadyOptions{MaxLag: 19}))
 	assert.Contains(t, text, `raft_leader_commit_index{node="a"} 30`)
 	assert.Contains(t, text, `raft_ready{node="a"} 0`)
-	assert.Contains(t, string(expose(s, raft.Metrics{}, raft.ReadyOptions{MaxLag: 20})), `raft_ready{node="a"} 1`)
+	assert.Contains(t, string(renderMetrics(s, raft.Metrics{}, raft.ReadyOptions{MaxLag: 20})), `raft_ready{node="a"} 1`)
 }
 
 func TestMetricsIdentifyTheCluster(t *testing.T) {
 	s := raft.Status{ID: "a", Fingerprint: "f1", Founding: "02", OtherCluster: []raft.NodeID{"b", "c"}, Causes: []raft.Cause{raft.CauseOtherCluster}}
-	text := string(expose(s, raft.Metrics{}, raft.ReadyOptions{}))
+	text := string(renderMetrics(s, raft.Metrics{}, raft.ReadyOptions{}))
 	assert.Regexp(t, `raft_info\{node="a",member="a",fingerprint="f1",founding="02",version=".+"\} 1`, text)
 	assert.Contains(t, text, `raft_other_cluster_peers{node="a"} 2`)
 	assert.Contains(t, text, `raft_cause{node="a",cause="other_cluster"} 1`)
@@ -39,9 +39,9 @@ func TestMetricsIdentifyTheCluster(t *testing.T) {
 
 func TestMetricsHaveTheTimeOfTheLastRepair(t *testing.T) {
 	s := raft.Status{ID: "a"}
-	assert.NotContains(t, string(expose(s, raft.Metrics{}, raft.ReadyOptions{})), "raft_last_repair_timestamp_seconds{")
+	assert.NotContains(t, string(renderMetrics(s, raft.Metrics{}, raft.ReadyOptions{})), "raft_last_repair_timestamp_seconds{")
 	s.LastRepair = time.Unix(1_800_000_000, 0)
-	assert.Contains(t, string(expose(s, raft.Metrics{}, raft.ReadyOptions{})), `raft_last_repair_timestamp_seconds{node="a"} 1800000000`)
+	assert.Contains(t, string(renderMetrics(s, raft.Metrics{}, raft.ReadyOptions{})), `raft_last_repair_timestamp_seconds{node="a"} 1800000000`)
 }
 
 func TestVersionIsThatOfTheCodeInTheProgram(t *testing.T) {

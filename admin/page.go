@@ -30,7 +30,7 @@ var livePage = sync.OnceValues(func() (page, policy string) {
 	return pagestyle.Page(pageHTML, pageCSS, pageHistoryJS+pageMembersJS+pageButtonsJS+pageBackupJS+pageJS)
 })
 
-// servePage serves the live page. It is the same for every node, and asks for all that it shows.
+// servePage serves the live page. The page is the same for every node, and fetches its data itself.
 func servePage(w http.ResponseWriter, _ *http.Request) {
 	page, policy := livePage()
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")

@@ -4,7 +4,7 @@
 const pollInterval = 500, pollTimeout = 10e3;
 let options = { allow_changes: false };
 let latest = null, connected = false, stream = null;
-let skew = 0; // of the serving node's clock against the browser's
+let skew = 0; // the serving node's clock minus the browser's
 const now = () => Date.now() + skew;
 
 async function request(path, init) {
@@ -77,7 +77,7 @@ async function poll() {
   drawHistory();
 }
 
-// followEvents keeps a stream open while the page is in sight, because browsers allow few connections to one host.
+// followEvents keeps a stream open only while the page is visible, because browsers allow few connections to one host.
 function followEvents() {
   if (!connected || document.hidden) return stream?.close();
   if (stream && stream.readyState !== EventSource.CLOSED) return;

@@ -20,9 +20,9 @@ async function requestBackup(flags = []) {
   }
 }
 
-// reachesItsEnd follows the parts of a backup to the last one; package internal/backup has the format.
-// A proxy can make a response that broke off look finished.
-async function reachesItsEnd(blob) {
+// isComplete walks the parts of a backup to the last one. Package internal/backup defines the format.
+// A proxy can make a truncated response look complete.
+async function isComplete(blob) {
   const headBytes = 12, kindEnd = 3;
   if (await blob.slice(0, 8).text() !== "raft.bak") return false;
   for (let at = headBytes; at + headBytes <= blob.size;) {
@@ -44,7 +44,7 @@ function saveFile(blob, name) {
 async function downloadBackup() {
   const { flags, response } = await requestBackup(), header = name => response.headers.get(name) ?? "";
   const node = decodeURIComponent(header("Raft-Node")) || "this node", blob = await response.blob().catch(() => null);
-  if (!blob || !await reachesItsEnd(blob)) throw new Error(`the download from ${node} broke off, and nothing was saved. Try again, or use raftctl backup.`);
+  if (!blob || !await isComplete(blob)) throw new Error(`the download from ${node} broke off, and nothing was saved. Try again, or use raftctl backup.`);
   const name = /filename="?([^";]+)/.exec(header("Content-Disposition"))?.[1] ?? "raft.backup";
   saveFile(blob, name);
   const warnings = [];

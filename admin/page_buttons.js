@@ -1,9 +1,10 @@
 
 // ---- Buttons, and the notice that reports the outcome of the last one ----
 
-const obstacles = new WeakMap(); // by button: a function of the sample that says why it is off, if it is
+const obstacles = new WeakMap(); // by button: a function that takes a sample and returns why the button is off, if it is
 
-// notify reports in the card of the member id, or else below the header. So it is near the button and covers nothing.
+// notify shows a notice in the card of member id, or else below the header. There it is near the button and
+// covers nothing.
 function notify(id, words, tone) {
   const notice = byId("notice");
   (cards.get(id)?.element ?? byId("below")).append(notice);
@@ -12,7 +13,7 @@ function notify(id, words, tone) {
   setText(byId("outcome"), words);
 }
 
-// perform runs a change, which may return the words and the tone of its outcome.
+// perform runs a change, which may return the text and the tone of its notice.
 async function perform(element, label, id, change) {
   if (element.ariaBusy === "true") return;
   element.ariaBusy = "true";
@@ -29,7 +30,7 @@ async function perform(element, label, id, change) {
 function failureText(error) {
   if (error instanceof TypeError) return `the connection failed, so the outcome is unknown (${error.message}).`;
   if (error.status !== 421) return error.message.replace("?force=true", '"raftctl remove -force"'); // the page forces nothing
-  // The node's own words name the leader's Raft address, which a browser cannot use.
+  // The node's error names the leader's Raft address, which a browser cannot use.
   return `this node does not lead, and nothing has changed. Use the page of ${latest.leader?.id ?? "the leader"}, or set Config.ForwardAll.`;
 }
 

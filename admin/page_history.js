@@ -23,8 +23,8 @@ function dropOld(list, at) {
   list.splice(0, firstWhere(list.length, i => (list[i].end ?? list[i].at) > at - keptTime));
 }
 
-// recordLanes extends the lifelines. Time in which the page did not look stays empty,
-// unless a member says that it has known its leader all that while.
+// recordLanes extends the lifelines. A period without samples stays empty,
+// unless a member reports that it has known its leader throughout.
 function recordLanes(sample, before) {
   const { at, leader } = sample;
   for (const { member, status, state, peer } of sample.members) {
@@ -65,7 +65,7 @@ function drawTimeline() {
     drawLifeline(lane.segments, y(id), "no answer");
     drawCommits(lane.commits, y(id));
   }
-  const elected = events.filter(e => e.action === "become leader"); // again, on top
+  const elected = events.filter(e => e.action === "become leader"); // drawn last, so that they lie on top
   for (const e of [...events, ...elected]) if (lanes.has(e.node)) drawMark(e.action, e.term ?? 0, x(e.at), y(e.node));
   c.clearRect(0, 0, gutter, diagram.height);
   ids.forEach((id, n) => drawName(names[n], lanes.get(id).segments.at(-1).state, y(id)));
@@ -81,7 +81,7 @@ function drawGrid() {
   }
 }
 
-// A plot shows how much a total has grown, divided by how much another has: seconds, or a count.
+// A plot shows the growth of one total divided by that of another: seconds, or a count.
 const perSecond = s => s.at / 1e3;
 const meanOf = name => ({ total: s => s.metrics?.[name].sum * 1e3, per: s => s.metrics?.[name].count, format: duration, tone: "append" });
 const readsOf = ({ metrics: m }) => m && m.reads_linearizable + m.reads_confirmed + m.reads_local + m.reads_by_lease;

@@ -20,7 +20,7 @@ function newCard(id) {
     make("div", [make("h2", id), card.role], "title"), card.about, card.metadata,
     make("div", card.marks.map(m => m.bar).reverse(), "log"),
     make("dl", card.marks.map(m => make("div", [make("dt", m.name), m.value], m.name))),
-    card.buttons, card.contact, card.transfers, card.readiness, card.trouble, // what grows comes last, so that the buttons stay in place
+    card.buttons, card.contact, card.transfers, card.readiness, card.trouble, // the parts that grow come last, so that the buttons stay in place
   ]);
   card.element.dataset.id = id;
   return card;
@@ -51,7 +51,7 @@ function showCard(card, { member, status, state, peer, error, unready, removed }
   setText(card.about, listed(member.address, removed ? "not a member" : member.role, member.priority && `priority ${member.priority}`));
   setText(card.metadata, metadataText(member.metadata ?? ""));
   setText(card.contact, contactText(card, status, peer, leader));
-  // Entries that are under way are no trouble while the indexes move.
+  // Pending entries are not a problem while the indexes advance.
   const progress = `${status?.commit_index} ${status?.applied_index}`;
   const busy = progress !== card.progress && status?.causes?.every(cause => cause === "uncommitted" || cause === "unapplied");
   card.progress = progress;

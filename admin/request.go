@@ -12,50 +12,51 @@ import (
 	"strings"
 )
 
-// meaningful are parameters that a client expects to have an effect. Others may be for middleware.
-var meaningful = strings.Fields("id to node member address role learner priority metadata force stale diverged")
+// reservedParameters are those that a client expects to have an effect. Other parameters may be for middleware.
+var reservedParameters = strings.Fields("id to node member address role learner priority metadata force stale diverged")
 
-func isMeaningful(name string) bool { return slices.Contains(meaningful, strings.ToLower(name)) }
+func isReserved(name string) bool { return slices.Contains(reservedParameters, strings.ToLower(name)) }
 
-// queryOf returns the query of a change that takes the given parameters, each once. form is for the error.
-func queryOf(r *http.Request, form string, takes ...string) (url.Values, error) {
+// parseQuery returns the query of a change that accepts the given parameters, each once. form describes a
+// valid request, for the error.
+func parseQuery(r *http.Request, form string, takes ...string) (url.Values, error) {
 	query, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errBadRequest, err)
 	}
 	for _, name := range slices.Sorted(maps.Keys(query)) {
-		if isMeaningful(name) && (!slices.Contains(takes, name) || len(query[name]) > 1) {
+		if isReserved(name) && (!slices.Contains(takes, name) || len(query[name]) > 1) {
 			return nil, fmt.Errorf("%w: unexpected or repeated parameter %q: want %s", errBadRequest, name, form)
 		}
 	}
 	return query, nil
 }
 
-// queryOnly is queryOf for a change that takes no arguments from the body.
-func queryOnly(r *http.Request, form string, takes ...string) (url.Values, error) {
-	query, _, err := argumentsOf(r, form, takes...)
+// parseQueryOnly is parseQuery for a change that takes no arguments from the body.
+func parseQueryOnly(r *http.Request, form string, takes ...string) (url.Values, error) {
+	query, _, err := parseArguments(r, form, takes...)
 	return query, err
 }
 
-// argumentsOf returns the query and the fields of the body. The change ignores the body, so a meaningful
-// field must repeat the query.
-func argumentsOf(r *http.Request, form string, takes ...string) (query, body url.Values, err error) {
-	if query, err = queryOf(r, form, takes...); err != nil {
+// parseArguments returns the query and the fields of the body. The change ignores the body, so a reserved
+// field there must repeat the query.
+func parseArguments(r *http.Request, form string, takes ...string) (query, body url.Values, err error) {
+	if query, err = parseQuery(r, form, takes...); err != nil {
 		return nil, nil, err
 	}
-	if body, err = fieldsOf(r); err != nil {
+	if body, err = parseBody(r); err != nil {
 		return nil, nil, fmt.Errorf("%w: want %s, without a body: %w", errBadRequest, form, err)
 	}
 	for _, name := range slices.Sorted(maps.Keys(body)) {
-		if isMeaningful(name) && !slices.Equal(body[name], query[name]) {
+		if isReserved(name) && !slices.Equal(body[name], query[name]) {
 			return nil, nil, fmt.Errorf("%w: the body has the field %q: want %s, without a body", errBadRequest, name, form)
 		}
 	}
 	return query, body, nil
 }
 
-// fieldsOf reads the body as a JSON object or as a form. Clients often state the wrong content type.
-func fieldsOf(r *http.Request) (url.Values, error) {
+// parseBody reads the body as a JSON object or as a form. Clients often state the wrong content type.
+func parseBody(r *http.Request) (url.Values, error) {
 	if r.Body == nil {
 		return nil, nil
 	}
@@ -79,7 +80,7 @@ func fieldsOf(r *http.Request) (url.Values, error) {
 	return fields, nil
 }
 
-// boolParameter reads a switch. One without a value is on.
+// boolParameter reads a boolean parameter. A parameter without a value is true.
 func boolParameter(query url.Values, name string, otherwise bool) (bool, error) {
 	if !query.Has(name) {
 		return otherwise, nil

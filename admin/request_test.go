@@ -16,8 +16,8 @@ import (
 	"github.com/raft/raft/internal/test/testenv"
 )
 
-func TestRequestsAreReadAsMeantOrRefused(t *testing.T) {
-	withLeader(t, Options{AllowChanges: true}, func(t *testing.T, s served) {
+func TestAmbiguousRequestsAreRefused(t *testing.T) {
+	withLeader(t, Options{AllowChanges: true}, func(t *testing.T, s servedNode) {
 		for _, request := range []string{
 			"POST /transfer to=a", `POST /transfer {"to":"a"}`, "POST /transfer?id=a", "POST /transfer?target=a", "POST /transfer?to=a&to=b",
 			"POST /snapshot?id=b", "POST /backup?stale=perhaps", "DELETE /members/a?force=perhaps",
@@ -37,7 +37,7 @@ func TestRequestsAreReadAsMeantOrRefused(t *testing.T) {
 }
 
 func TestHarmlessExtrasAreAccepted(t *testing.T) {
-	withThree(t, func(t *testing.T, all map[raft.NodeID]served) {
+	withThreeNodes(t, func(t *testing.T, all map[raft.NodeID]servedNode) {
 		for _, request := range []string{
 			"POST /transfer?token=s3", "POST /transfer?to=", "POST /transfer token=s3", "POST /transfer?to=c to=c", `POST /transfer?to=b {"to":"b"}`,
 			"POST /snapshot x", "POST /backup x",
@@ -52,7 +52,7 @@ func TestHarmlessExtrasAreAccepted(t *testing.T) {
 }
 
 func TestChangeOutlastsTheWriteTimeout(t *testing.T) {
-	withLeader(t, Options{AllowChanges: true}, func(t *testing.T, s served) {
+	withLeader(t, Options{AllowChanges: true}, func(t *testing.T, s servedNode) {
 		pipes, server := testenv.NewPipeNetwork(), &http.Server{Handler: s, ReadTimeout: time.Second, WriteTimeout: time.Second}
 		go server.Serve(pipes.Listen("pipe:1"))
 		defer server.Close()
@@ -65,19 +65,19 @@ func TestChangeOutlastsTheWriteTimeout(t *testing.T) {
 	})
 }
 
-// summed has a checksum that never changes.
-type summed struct {
-	megabyte
+// checksumMachine has a fixed checksum.
+type checksumMachine struct {
+	megabyteMachine
 	sum uint64
 }
 
-func (m summed) Checksum() (uint64, error) { return m.sum, nil }
+func (m checksumMachine) Checksum() (uint64, error) { return m.sum, nil }
 
-// withThree runs a test on three nodes over TCP transports. a leads, and the state of c differs, which
+// withThreeNodes runs a test on three nodes over TCP transports. a leads, and the state of c differs, which
 // shows after a minute. Each address also answers with "alias." in front.
-func withThree(t *testing.T, test func(*testing.T, map[raft.NodeID]served)) {
+func withThreeNodes(t *testing.T, test func(*testing.T, map[raft.NodeID]servedNode)) {
 	synctest.Test(t, func(t *testing.T) {
-		pipes, all := testenv.NewPipeNetwork(), map[raft.NodeID]served{}
+		pipes, all := testenv.NewPipeNetwork(), map[raft.NodeID]servedNode{}
 		peers := map[raft.NodeID]string{"a": "a:1", "b": "b:1", "c": "c:1"}
 		for id, address := range peers {
 			dial := func(ctx context.Context, to string) (net.Conn, error) {
@@ -85,11 +85,11 @@ func withThree(t *testing.T, test func(*testing.T, map[raft.NodeID]served)) {
 			}
 			config := raft.Config{ID: id, Address: address, Peers: peers, Storage: raft.NewMemoryStorage(), Priority: 'c' - id[0]}
 			transport := raft.NewTCPTransport(peers, time.Second, raft.WithListener(pipes.Listen(address)), raft.WithDialer(dial))
-			node, err := raft.NewNode(config, summed{sum: uint64(id[0] / 'c')}, transport)
+			node, err := raft.NewNode(config, checksumMachine{sum: uint64(id[0] / 'c')}, transport)
 			require.NoError(t, err)
 			require.NoError(t, node.Start(t.Context()))
 			defer node.Stop(t.Context())
-			all[id] = served{Handler: Handler(node, Options{AllowChanges: true}), node: node}
+			all[id] = servedNode{Handler: Handler(node, Options{AllowChanges: true}), node: node}
 		}
 		time.Sleep(15 * time.Second)
 		test(t, all)
@@ -97,7 +97,7 @@ func withThree(t *testing.T, test func(*testing.T, map[raft.NodeID]served)) {
 }
 
 func TestRunningMemberKeepsAnAddressThatWorks(t *testing.T) {
-	withThree(t, func(t *testing.T, all map[raft.NodeID]served) {
+	withThreeNodes(t, func(t *testing.T, all map[raft.NodeID]servedNode) {
 		for _, s := range all {
 			assert.Contains(t, expect(t, s, 400, `POST /members {"id":"c","address":"c:8003"}`), "does not answer at c:8003")
 			assert.Contains(t, expect(t, s, 400, `POST /members {"id":"a","address":"a:8001"}`), "is a:1")
@@ -111,7 +111,7 @@ func TestRunningMemberKeepsAnAddressThatWorks(t *testing.T) {
 }
 
 func TestBackupsAndSummaryFollowTheClustersHealth(t *testing.T) {
-	withThree(t, func(t *testing.T, all map[raft.NodeID]served) {
+	withThreeNodes(t, func(t *testing.T, all map[raft.NodeID]servedNode) {
 		assert.Contains(t, expect(t, all["b"], 200, "GET /summary"), `"state":"healthy"`)
 		time.Sleep(time.Minute)
 		assert.Contains(t, expect(t, all["b"], 200, "GET /summary"), `"state":"degraded"`)

@@ -17,7 +17,7 @@ func route(mux *http.ServeMux) http.Handler {
 		r = r.Clone(r.Context())
 		r.URL.RawPath = own
 		r.URL.Path, _ = url.PathUnescape(own) // EscapedPath is valid
-		switch root, isBelow := wayToRoot(own); {
+		switch root, isBelow := relativeRoot(own); {
 		case own == "":
 			redirect(w, r, "./"+path.Base(whole)+"/") // the page has relative links
 		case !isBelow:
@@ -30,12 +30,12 @@ func route(mux *http.ServeMux) http.Handler {
 	})
 }
 
-// pathsOf returns the escaped path below the handler's prefix, and the one that the client sent. If the
-// prefix ends with a slash, that slash starts the own path.
+// pathsOf returns the escaped path below the handler's prefix, and the whole path that the client sent. If
+// the prefix ends with a slash, the first result starts with that slash.
 func pathsOf(r *http.Request) (own, whole string) {
 	own = r.URL.EscapedPath()
 	sent, err := url.ParseRequestURI(r.RequestURI)
-	if err != nil || sent.Path == "" { // a program has made the request
+	if err != nil || sent.Path == "" { // the request was built in code, not by a server
 		return "/" + strings.TrimPrefix(own, "/"), ""
 	}
 	if whole = sent.EscapedPath(); strings.HasSuffix(whole, "/"+own) {
@@ -53,8 +53,8 @@ func cleanPath(p string) string {
 	return clean
 }
 
-// wayToRoot returns the relative reference from a path to "/". It reports whether the path stays below "/".
-func wayToRoot(p string) (reference string, isBelow bool) {
+// relativeRoot returns the relative reference from a path to "/". It reports whether the path stays below "/".
+func relativeRoot(p string) (reference string, isBelow bool) {
 	segments, depth := strings.Split(p, "/"), 0
 	for i := 1; i < len(segments)-1 && depth >= 0; i++ {
 		switch segments[i] {

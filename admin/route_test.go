@@ -11,7 +11,7 @@ import (
 
 // Middleware that guards /raft/backup must see every request that gets a backup.
 func TestEndpointIsServedUnderOnePathOnly(t *testing.T) {
-	withLeader(t, Options{AllowChanges: true}, func(t *testing.T, s served) {
+	withLeader(t, Options{AllowChanges: true}, func(t *testing.T, s servedNode) {
 		for _, prefix := range []string{"/raft", "/raft/"} {
 			h := http.StripPrefix(prefix, s)
 			for _, request := range []string{"GET /raft/", "GET /raft/status", "POST /raft/backup", "GET http://localhost/raft/status"} {

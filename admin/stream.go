@@ -26,7 +26,7 @@ func (s *stream) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// liftDeadline keeps the server's WriteTimeout from cutting off an answer that takes long to find.
-func liftDeadline(w http.ResponseWriter) {
+// clearWriteDeadline keeps the server's WriteTimeout from cutting off a slow request.
+func clearWriteDeadline(w http.ResponseWriter) {
 	_ = http.NewResponseController(w).SetWriteDeadline(time.Time{}) // a wrapped writer may have none
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/raft/raft/internal/backup"
 )
 
-const wholeBackup = "The backup is whole. It covers entry %d of term %d, with %d bytes of state."
+const backupSummary = "The backup is whole. It covers entry %d of term %d, with %d bytes of state."
 
 // download is a backup that a node has begun to send.
 type download struct {
@@ -27,7 +27,7 @@ func (d download) source() string {
 	return cmp.Or(string(d.from.status.ID), id, d.from.host())
 }
 
-// divergence is that of the node's status, unless the handler knows of a later comparison.
+// divergence is like node.divergence, but also uses a later comparison that the response reports.
 func (d download) divergence() string {
 	if known := d.from.divergence(); known != "" || d.Header.Get("Raft-Diverged") != "true" {
 		return known
@@ -61,7 +61,7 @@ func (t *tool) backup(ctx context.Context) error {
 		verdict = "may be old"
 	}
 	result := object{"index": r.last.Index, "term": r.last.Term, "state_bytes": r.size, "node": d.source(), "current": d.isCurrent, "diverged": d.divergence() != ""}
-	return t.printf(result, wholeBackup+" It is from %s, and %s.", r.last.Index, r.last.Term, r.size, d.source(), verdict)
+	return t.printf(result, backupSummary+" It is from %s, and %s.", r.last.Index, r.last.Term, r.size, d.source(), verdict)
 }
 
 func (t *tool) warnOfBackup(d download) {
@@ -81,7 +81,7 @@ func (t *tool) warnOfBackup(d download) {
 	}
 }
 
-// receiver gets one backup into a destination, from as many nodes as it takes.
+// receiver writes one backup to a destination. It tries further nodes if one fails.
 type receiver struct {
 	tool        *tool
 	destination io.Writer
@@ -95,7 +95,7 @@ type receiver struct {
 // ready for the backup of another node.
 func (r *receiver) receive(ctx context.Context, d download) (retry bool, err error) {
 	defer d.Body.Close()
-	body := &watchedReader{Reader: d.Body}
+	body := &errorRecorder{Reader: d.Body}
 	r.received = d
 	switch r.last, r.size, err = raft.InspectBackup(backup.Entire{Reader: io.TeeReader(body, r.destination)}); {
 	case err == nil:
@@ -106,17 +106,17 @@ func (r *receiver) receive(ctx context.Context, d download) (retry bool, err err
 		return false, failf(exitFailed, "the backup has not arrived whole: %w", err)
 	}
 	err = fmt.Errorf("%s broke the transfer off (%w): it may be busy with another backup, or have stopped", d.from.host(), body.err)
-	file, isDraft := r.destination.(draft)
-	return isDraft && file.empty() == nil, err
+	file, isFile := r.destination.(tempFile)
+	return isFile && file.truncate() == nil, err
 }
 
-// watchedReader keeps the error of its source, which tells a broken transfer from a damaged backup.
-type watchedReader struct {
+// errorRecorder keeps the error of its reader, which distinguishes a broken transfer from a damaged backup.
+type errorRecorder struct {
 	io.Reader
 	err error
 }
 
-func (w *watchedReader) Read(p []byte) (int, error) {
+func (w *errorRecorder) Read(p []byte) (int, error) {
 	n, err := w.Reader.Read(p)
 	if err != nil && err != io.EOF {
 		w.err = err
@@ -125,5 +125,5 @@ func (w *watchedReader) Read(p []byte) (int, error) {
 }
 
 func (t *tool) printBackup(last raft.EntryID, size int64) error {
-	return t.printf(object{"index": last.Index, "term": last.Term, "state_bytes": size}, wholeBackup, last.Index, last.Term, size)
+	return t.printf(object{"index": last.Index, "term": last.Term, "state_bytes": size}, backupSummary, last.Index, last.Term, size)
 }

@@ -71,15 +71,15 @@ func (r *receiver) try(ctx context.Context, n node, request func(context.Context
 	return retry, err
 }
 
-// mayBeCurrent returns a test for the nodes that are still worth asking for a current backup.
+// mayBeCurrent returns a predicate for the nodes that are still worth asking for a current backup.
 func mayBeCurrent(tried []node) func(node) bool {
 	return func(n node) bool {
-		return !slices.Contains(n.status.Causes, raft.CauseNoLeader) && !slices.ContainsFunc(tried, n.is)
+		return !slices.Contains(n.status.Causes, raft.CauseNoLeader) && !slices.ContainsFunc(tried, n.sameAs)
 	}
 }
 
 // backupSources returns the nodes whose states are acceptable, however old, with the best first. It waits
-// for slow addresses unless a node that has not been tried may have a current state that has not diverged.
+// for slow addresses unless an untried node may be current and has not diverged.
 func (t *tool) backupSources(ctx context.Context, tried []node) ([]node, error) {
 	isGood := func(n node) bool { return mayBeCurrent(tried)(n) && n.divergence() == "" }
 	nodes, err := t.oneCluster()
@@ -130,11 +130,11 @@ func (n node) divergence() string {
 
 func (n node) divergesUnderALeader() bool { return n.divergence() != "" && n.hasLeader() }
 
-// namesLeaderUnchecked reports whether the node is of version 0.2.0, and names a leader. Its handler
-// does not confirm a backup with that leader, and as a learner it names a dead one for ever.
-func (n node) namesLeaderUnchecked() bool { return n.status.Fingerprint == "" && n.hasLeader() }
+// hasUnconfirmedLeader reports whether the node runs version 0.2.0 and names a leader. Its handler does not
+// confirm a backup with that leader, and as a learner it names a dead leader forever.
+func (n node) hasUnconfirmedLeader() bool { return n.status.Fingerprint == "" && n.hasLeader() }
 
-// liveLeader returns the status of the leader that answers a node.
+// liveLeader returns the status of the leader that n can reach.
 func (t *tool) liveLeader(ctx context.Context, n node) (raft.Status, error) {
 	members, err := t.clusterStatus(ctx, n)
 	if err != nil {
@@ -146,9 +146,9 @@ func (t *tool) liveLeader(ctx context.Context, n node) (raft.Status, error) {
 	return raft.Status{}, failf(exitUnhealthy, "%s reaches no leader", n.status.ID)
 }
 
-// reachesLeader asks a node anew, because it may have lost its leader since the probe.
+// reachesLeader probes a node again, because it may have lost its leader since the first probe.
 func (t *tool) reachesLeader(ctx context.Context, n node) bool {
-	if n = t.probe(ctx, n.base); n.namesLeaderUnchecked() {
+	if n = t.probe(ctx, n.base); n.hasUnconfirmedLeader() {
 		_, err := t.liveLeader(ctx, n)
 		return err == nil
 	}
@@ -157,7 +157,7 @@ func (t *tool) reachesLeader(ctx context.Context, n node) bool {
 
 // requestCurrent asks for a backup that has every acknowledged write.
 func (t *tool) requestCurrent(ctx context.Context, n node) (download, error) {
-	if !n.namesLeaderUnchecked() {
+	if !n.hasUnconfirmedLeader() {
 		return t.requestBackup(ctx, n, "&stale=false")
 	}
 	leader, err := t.liveLeader(ctx, n)

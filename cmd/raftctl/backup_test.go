@@ -27,8 +27,8 @@ func scripted(own, leader raft.Status, backup http.HandlerFunc) http.HandlerFunc
 	})
 }
 
-// wholeBackup returns a handler that sends a backup as version 0.2.0 does, and forgets all addresses.
-func (s *shell) wholeBackup() http.HandlerFunc {
+// legacyBackupHandler returns a handler that sends a backup as version 0.2.0 does. It clears the shell's addresses.
+func (s *shell) legacyBackupHandler() http.HandlerFunc {
 	s.start("z", false)
 	backup := s.run("backup -", 0, "^raft.bak")
 	clear(s.env)
@@ -57,7 +57,7 @@ func TestBackupOfASplitStateNeedsTheFlag(t *testing.T) {
 
 func TestBackupFromNodesThatConfirmNothing(t *testing.T) {
 	inBubble(t, func(t *testing.T, s *shell) {
-		whole := s.wholeBackup()
+		whole := s.legacyBackupHandler()
 		learner := raft.Status{ID: "d", Leader: "b", AppliedIndex: 7}
 		s.serve(scripted(learner, raft.Status{}, whole))
 		s.serve(scripted(raft.Status{ID: "a", AppliedIndex: 6, Causes: []raft.Cause{raft.CauseNoLeader}}, raft.Status{}, whole))
@@ -73,7 +73,7 @@ func TestBackupFromNodesThatConfirmNothing(t *testing.T) {
 	})
 }
 
-func TestBackupGoesOnAfterANodeBreaksItOff(t *testing.T) {
+func TestBackupTriesAnotherNodeAfterABrokenTransfer(t *testing.T) {
 	inBubble(t, func(t *testing.T, s *shell) {
 		s.start("a", false)
 		start := s.run("backup -", 0, "^raft.bak")[:500]
@@ -97,12 +97,12 @@ func TestBackupGoesOnAfterANodeBreaksItOff(t *testing.T) {
 
 func TestBackupWarnsOfASecondCluster(t *testing.T) {
 	inBubble(t, func(t *testing.T, s *shell) {
-		s.serve(scripted(raft.Status{ID: "a", OtherCluster: []raft.NodeID{"b"}}, raft.Status{}, s.wholeBackup()))
+		s.serve(scripted(raft.Status{ID: "a", OtherCluster: []raft.NodeID{"b"}}, raft.Status{}, s.legacyBackupHandler()))
 		s.run("backup f", 0, `Warning: \[b\] of the Peers of a belong to another cluster`)
 	})
 }
 
-// The cluster works, so the backup of a member that is cut off would be old without need.
+// The cluster works, so there is no need to accept the old backup of an isolated member.
 func TestDivergedLeaderIsNoReasonForAnOldBackup(t *testing.T) {
 	inBubble(t, func(t *testing.T, s *shell) {
 		s.checksums = map[raft.NodeID]uint64{"a": 2, "b": 1, "c": 1}

@@ -13,8 +13,8 @@ import (
 	"github.com/raft/raft"
 )
 
-// inCluster runs a change once the nodes of its one cluster are found. If none of them is available, it
-// runs the change again after each slow address.
+// inCluster wraps a change, so that it runs once the nodes of a single cluster are found. If none of them is
+// available, the change runs again whenever a slow address answers.
 func inCluster(change func(*tool, context.Context) error) func(*tool, context.Context) error {
 	return func(t *tool, ctx context.Context) (err error) {
 		if err := t.findCluster(ctx); err != nil {
@@ -22,7 +22,7 @@ func inCluster(change func(*tool, context.Context) error) func(*tool, context.Co
 		}
 		defer t.warnOfSkipped()
 		for {
-			if t.nodes, err = t.changeable(ctx); err != nil {
+			if t.nodes, err = t.changeTargets(ctx); err != nil {
 				return err
 			}
 			if err := change(t, ctx); !isUnavailable(err) || !t.awaitSlow(ctx) {
@@ -32,10 +32,10 @@ func inCluster(change func(*tool, context.Context) error) func(*tool, context.Co
 	}
 }
 
-// changeable returns the nodes that may get a change. One that denies its status is not known to be an
-// admin handler, and an application may have a /snapshot of its own. So it gets a change only if the
-// address has a path, and there are credentials, which may be good for that change alone.
-func (t *tool) changeable(ctx context.Context) ([]node, error) {
+// changeTargets returns the nodes that may get a change. A node that denies its status may not be an admin
+// handler, and the application may have its own /snapshot. Such a node qualifies only if its address has a
+// path and there are credentials, which may be valid for this change alone.
+func (t *tool) changeTargets(ctx context.Context) ([]node, error) {
 	hasCredentials := t.getenv("RAFTCTL_TOKEN")+t.getenv("RAFTCTL_USER")+t.cert != ""
 	for {
 		nodes, err := t.oneCluster()
@@ -54,7 +54,7 @@ func (t *tool) changeable(ctx context.Context) ([]node, error) {
 	}
 }
 
-// change sends a request, and prints its answer or the sentence done.
+// change sends a request. It prints the answer as JSON, or else the text done.
 func (t *tool) change(ctx context.Context, r request, done string) error {
 	var answer json.RawMessage
 	if err := t.call(ctx, t.nodes, r, &answer); err != nil {
@@ -63,7 +63,7 @@ func (t *tool) change(ctx context.Context, r request, done string) error {
 	return t.print(answer, row{done})
 }
 
-// ensure adds or changes a member. If no node can clear what the flags clear, it does the rest.
+// ensure adds or changes a member. If no node supports clearing a field, it makes the rest of the change.
 func (t *tool) ensure(ctx context.Context, member raft.Member) (answer json.RawMessage, err error) {
 	send := func(clearPriority, clearMetadata bool) error {
 		body, err := json.Marshal(struct {
@@ -105,16 +105,17 @@ func (t *tool) add(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if t.isSilent(ctx, member.ID) {
+	if t.isUnreachable(ctx, member.ID) {
 		t.warnf("%s has not answered at %s yet. Start it there, or repeat the command with its Raft address.", id, address)
 		return t.printf(answer, "%s is a member, and is expected at %s.", id, address)
 	}
 	return t.printf(answer, "%s is a member at %s.", id, address)
 }
 
-// isSilent reports whether a member is known not to answer. The handler accepts any address for such a
-// member, which may be about to move. One of version 0.1.0 answers, if only with ErrUnsupported.
-func (t *tool) isSilent(ctx context.Context, id raft.NodeID) bool {
+// isUnreachable reports whether a member is known not to answer. The handler accepts any address for such a
+// member, which may be about to move. A member of version 0.1.0 answers with ErrUnsupported, and so is
+// reachable.
+func (t *tool) isUnreachable(ctx context.Context, id raft.NodeID) bool {
 	members, _ := t.clusterStatus(ctx, bestInformed(t.nodes)) // the change is made in any case
 	return slices.ContainsFunc(members, func(m raft.MemberStatus) bool {
 		return m.Member.ID == id && m.Err != nil && !strings.Contains(m.Err.Error(), strings.TrimPrefix(raft.ErrUnsupported.Error(), "raft: "))

@@ -36,7 +36,7 @@ var (
 // asFlags turns the parameters in the handler's advice into the flags that set them.
 var asFlags = strings.NewReplacer("?force=true", "-force", "?stale=true", "-stale", "?diverged=true", "-diverged")
 
-// isFromAdmin tells a response of the admin handler from one of a proxy or of the application.
+// isFromAdmin reports whether a response is from the admin handler, and not from a proxy or the application.
 func isFromAdmin(response *http.Response) bool { return response.Header.Get("Raft-Admin") != "" }
 
 // request is a call of an endpoint of the admin handler.
@@ -56,8 +56,8 @@ func (r request) isChange() bool {
 	return r.method != http.MethodGet && !strings.HasPrefix(r.path, "/backup")
 }
 
-// lost returns the error for a request that was sent and not answered.
-func (r request) lost(err error) error {
+// unanswered returns the error for a request that was sent and not answered.
+func (r request) unanswered(err error) error {
 	if r.isChange() {
 		return failf(exitUnknown, `%w; the change may still happen: see "raftctl members"`, err)
 	}
@@ -72,7 +72,7 @@ func (t *tool) call(ctx context.Context, nodes []node, r request, result any) er
 	}
 	defer response.Body.Close()
 	if err := json.NewDecoder(io.LimitReader(response.Body, maxAnswerBytes)).Decode(result); err != nil {
-		return r.lost(fmt.Errorf("%s does not answer like an admin handler: %w", response.Request.URL.Redacted(), err))
+		return r.unanswered(fmt.Errorf("%s does not answer like an admin handler: %w", response.Request.URL.Redacted(), err))
 	}
 	return nil
 }
@@ -134,19 +134,19 @@ func (t *tool) send(ctx context.Context, base string, r request) (*http.Response
 	case err != nil && !connected.Load():
 		return nil, exitError{err, exitUnreachable}
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		return nil, r.lost(fmt.Errorf("%s has not answered within -timeout %v", out.URL.Host, t.timeout))
-	case err != nil && r.path != "/status": // that has shown that the address is right
-		return nil, r.lost(err)
+		return nil, r.unanswered(fmt.Errorf("%s has not answered within -timeout %v", out.URL.Host, t.timeout))
+	case err != nil && r.path != "/status": // the probe of /status has shown that the address is right
+		return nil, r.unanswered(err)
 	case err != nil && out.URL.Scheme == "https":
-		return nil, r.lost(fmt.Errorf("%w (a server that wants a client certificate needs -cert and -key)", err))
+		return nil, r.unanswered(fmt.Errorf("%w (a server that wants a client certificate needs -cert and -key)", err))
 	case err != nil:
-		return nil, r.lost(fmt.Errorf("%w (-addr must be an HTTP address, not the Raft address, and with https:// for TLS)", err))
+		return nil, r.unanswered(fmt.Errorf("%w (-addr must be an HTTP address, not the Raft address, and with https:// for TLS)", err))
 	case response.StatusCode != http.StatusOK:
 		defer response.Body.Close()
 		return nil, r.refusal(response)
 	case !isFromAdmin(response):
 		response.Body.Close()
-		return nil, r.lost(fmt.Errorf("%s: %w", out.URL.Redacted(), errNoHandler))
+		return nil, r.unanswered(fmt.Errorf("%s: %w", out.URL.Redacted(), errNoHandler))
 	default:
 		return response, nil
 	}
@@ -155,23 +155,23 @@ func (t *tool) send(ctx context.Context, base string, r request) (*http.Response
 // forceAdvice is for Go programs. Only a handler of version 0.2.0 passes it on.
 var forceAdvice = regexp.MustCompile(`(;|, or) set Force.*`)
 
-// denial is the refusal of a wrapper around the handler. It may allow the same client other endpoints.
-type denial struct{ error }
+// deniedError is a refusal by middleware around the handler, which may allow the same client other endpoints.
+type deniedError struct{ error }
 
 // refusal returns the error of a response, which may be that of a proxy.
 func (r request) refusal(response *http.Response) error {
-	words, isOurs := wordsOf(response)
+	words, isOurs := errorText(response)
 	err := fmt.Errorf("%s: %s", response.Request.URL.Host, words)
 	location, _ := response.Location()
 	switch status := response.StatusCode; {
 	case status == http.StatusUnauthorized:
-		return denial{fmt.Errorf("%w: check $RAFTCTL_TOKEN or $RAFTCTL_USER", err)}
+		return deniedError{fmt.Errorf("%w: check $RAFTCTL_TOKEN or $RAFTCTL_USER", err)}
 	case status == http.StatusBadRequest && isOurs && strings.Contains(words, `unknown field "clear_`):
 		return fmt.Errorf("%s: %w", response.Request.URL.Host, errCannotClear)
 	case status == http.StatusBadRequest && isOurs && forceAdvice.MatchString(words):
 		return fmt.Errorf("%s; %w", forceAdvice.ReplaceAllString(err.Error(), ""), errCannotForce)
 	case status == http.StatusGatewayTimeout, status >= 500 && !isOurs:
-		return r.lost(err)
+		return r.unanswered(err)
 	case status/100 == 3 && location != nil:
 		return fmt.Errorf("%s redirects to %s: put the final address into -addr", response.Request.URL.Host, strings.TrimSuffix(location.Redacted(), r.path))
 	case status == http.StatusNotFound && (!isOurs || r.path == "/status"):
@@ -181,7 +181,7 @@ func (r request) refusal(response *http.Response) error {
 	case !isOurs && strings.Contains(words, "certificate"):
 		return fmt.Errorf("%w: check -cert and -key", err)
 	case status == http.StatusForbidden && !isOurs:
-		return denial{err}
+		return deniedError{err}
 	case status == http.StatusMisdirectedRequest && isOurs:
 		return failf(exitUnhealthy, "%w (-addr must include the leader's admin handler)", err)
 	case status == http.StatusServiceUnavailable:
@@ -193,8 +193,8 @@ func (r request) refusal(response *http.Response) error {
 
 var markup = regexp.MustCompile(`(?is)<head>.*</head>|<[^>]*>`)
 
-// wordsOf returns the error of the admin handler, or the start of what another server says.
-func wordsOf(response *http.Response) (words string, isOurs bool) {
+// errorText returns the error of the admin handler, or the start of another server's response.
+func errorText(response *http.Response) (words string, isOurs bool) {
 	body, _ := io.ReadAll(io.LimitReader(response.Body, 1<<20)) // a part is better than nothing
 	var answer struct{ Error string }
 	if json.Unmarshal(body, &answer) == nil && answer.Error != "" && isFromAdmin(response) {
@@ -243,7 +243,7 @@ func (t *tool) dial(ctx context.Context, _, address string) (net.Conn, error) {
 	return timedConn{conn, t.timeout}, nil
 }
 
-// timedConn bounds silence and not the whole exchange, so that a backup may have any size.
+// timedConn bounds the idle time and not the whole exchange, so that a backup may have any size.
 type timedConn struct {
 	net.Conn
 	timeout time.Duration

@@ -9,7 +9,7 @@ import (
 	"github.com/raft/raft"
 )
 
-// findCluster is findNodes for a command that needs AllowChanges, for which a wrong path is wrong usage.
+// findCluster is findNodes for commands that need AllowChanges. For them a wrong path is a usage error.
 func (t *tool) findCluster(ctx context.Context) error {
 	err := t.findNodes(ctx)
 	if errors.Is(err, errNoHandler) {
@@ -18,7 +18,7 @@ func (t *tool) findCluster(ctx context.Context) error {
 	return err
 }
 
-// oneCluster is usable for a command that must not pick one of two clusters by chance.
+// oneCluster returns the usable nodes, or an error if they belong to several clusters.
 func (t *tool) oneCluster() ([]node, error) {
 	nodes := t.usable()
 	if clusters := byCluster(nodes); len(clusters) > 1 {
@@ -48,18 +48,19 @@ func (n node) isForeignTo(other node) bool {
 	if differ(a.Fingerprint, b.Fingerprint) || differ(a.Founding, b.Founding) {
 		return true
 	}
-	// Version 0.2.0 states no identity. But each restore or recovery passes the next multiple of 2^32,
-	// a term has one leader, and of two leaders of one cluster at least one lists the other.
+	// Version 0.2.0 reports no identity, so three facts replace it. Each restore or recovery takes the term
+	// past the next multiple of 2^32. A term has one leader. Of two leaders of one cluster, at least one lists
+	// the other.
 	return (a.Fingerprint == "" || b.Fingerprint == "") && (a.Term>>32 != b.Term>>32 ||
-		differ(a.Leader, b.Leader) && (a.Term == b.Term || votesWithout(a, b.Leader) && votesWithout(b, a.Leader)))
+		differ(a.Leader, b.Leader) && (a.Term == b.Term || isVoterWithout(a, b.Leader) && isVoterWithout(b, a.Leader)))
 }
 
 // differ reports whether two values are both known, and not the same.
 func differ[T ~string](x, y T) bool { return x != "" && y != "" && x != y }
 
-// votesWithout reports whether a node is a voter that does not list id. A learner proves nothing,
-// because one of version 0.2.0 names its last leader for ever.
-func votesWithout(s raft.Status, id raft.NodeID) bool {
+// isVoterWithout reports whether a node is a voter that does not list id. A learner proves nothing, because
+// in version 0.2.0 it names its last leader forever.
+func isVoterWithout(s raft.Status, id raft.NodeID) bool {
 	own, _ := memberOf(s, s.ID)
 	_, lists := memberOf(s, id)
 	return own.Role == raft.Voter && !lists

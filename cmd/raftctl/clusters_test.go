@@ -8,7 +8,7 @@ import (
 	"github.com/raft/raft"
 )
 
-func TestClustersAreToldApart(t *testing.T) {
+func TestClustersAreDistinguished(t *testing.T) {
 	// old is a voter of version 0.2.0. Each letter is an id.
 	old := func(id, leader raft.NodeID, term raft.Term, members string) raft.Status {
 		s := raft.Status{ID: id, Leader: leader, Term: term}

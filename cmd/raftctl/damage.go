@@ -24,7 +24,7 @@ func damageIn(err error) (all []*raft.CorruptError) {
 	return all
 }
 
-// reportDamage lists the damage that the check of the first argument has found, and returns the error to end with.
+// reportDamage prints the damage that was found in the first argument, and returns the command's error.
 func (t *tool) reportDamage(err error) error {
 	if !errors.Is(err, raft.ErrCorrupt) {
 		return err
@@ -48,7 +48,7 @@ func (t *tool) reportDamage(err error) error {
 	return errors.Join(withSalvageHint(err), t.print(object{"damage": list}, rows...))
 }
 
-// withSalvageHint adds the last resort to an error that names a damaged log.
+// withSalvageHint suggests "raftctl salvage" if the error names a damaged log.
 func withSalvageHint(err error) error {
 	var damage *raft.CorruptError
 	if !errors.As(err, &damage) || filepath.Ext(damage.File) == ".snap" {

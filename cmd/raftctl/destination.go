@@ -64,15 +64,15 @@ func followLinks(name string) (string, error) {
 	return "", fmt.Errorf("%s: too many symbolic links", name)
 }
 
-// draft is a file that does not have its name yet. Unlike a stream, it can be written anew.
-type draft struct{ *os.File }
+// tempFile is a file that does not have its final name yet. Unlike a stream, it can be truncated and written again.
+type tempFile struct{ *os.File }
 
-func (d draft) empty() error {
+func (d tempFile) truncate() error {
 	_, err := d.Seek(0, io.SeekStart)
 	return errors.Join(err, d.Truncate(0))
 }
 
-// replaceFile writes a file that only its owner can read, and gives it its name once it is whole.
+// replaceFile writes a file that only its owner can read, and renames it to name once it is complete.
 func replaceFile(name string, write func(io.Writer) error) error {
 	name, err := followLinks(name)
 	if err != nil {
@@ -83,7 +83,7 @@ func replaceFile(name string, write func(io.Writer) error) error {
 		return err
 	}
 	defer os.Remove(file.Name())
-	if err := errors.Join(write(draft{file}), file.Sync(), file.Close()); err != nil {
+	if err := errors.Join(write(tempFile{file}), file.Sync(), file.Close()); err != nil {
 		return err
 	}
 	if err := os.Rename(file.Name(), name); err != nil {

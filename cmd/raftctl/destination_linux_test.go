@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestBackupGoesWhereItsNameLeads(t *testing.T) {
+func TestBackupFollowsLinksAndPipes(t *testing.T) {
 	t.Chdir(t.TempDir())
 	stdout, err := os.Create("out")
 	require.NoError(t, err)

@@ -23,8 +23,8 @@ func (t *tool) events(ctx context.Context) error {
 		return err
 	}
 	first := t.usable()[0]
-	if i := slices.IndexFunc(t.asked, func(n node) bool { return n.err == nil }); i >= 0 && !t.follow {
-		first = t.asked[i] // a stopped node tells why
+	if i := slices.IndexFunc(t.all, func(n node) bool { return n.err == nil }); i >= 0 && !t.follow {
+		first = t.all[i] // the events of a stopped node show why it stopped
 	}
 	t.warnOfSkipped(first)
 	for r := get(fmt.Sprint("/events?follow=", t.follow)); ; time.Sleep(time.Second) {

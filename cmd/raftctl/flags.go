@@ -72,7 +72,7 @@ func (s *settings) setJSON(text string) error {
 	return err
 }
 
-// setTimeout takes a bare number for seconds.
+// setTimeout reads a bare number as seconds.
 func (s *settings) setTimeout(text string) (err error) {
 	if strings.Trim(text, "0123456789.") == "" {
 		text += "s"
@@ -83,7 +83,7 @@ func (s *settings) setTimeout(text string) (err error) {
 	return nil
 }
 
-// decimal reads a number. Package flag would take one with leading zeros, as in the names of files, for octal.
+// decimal parses a number. Package flag would read one with leading zeros, as in file names, as octal.
 func decimal(n *uint64) func(string) error {
 	return func(text string) (err error) {
 		if *n, err = strconv.ParseUint(text, 10, 64); err != nil {

@@ -68,9 +68,9 @@ type tool struct {
 	settings
 
 	client *http.Client // set by findNodes
-	asked  []node       // all addresses, in the given order
-	probes chan probed
-	nodes  []node // that a change may go to
+	all    []node       // all addresses, in the given order
+	probes chan probeResult
+	nodes  []node // the targets of a change
 }
 
 func main() {
@@ -151,7 +151,7 @@ func parse(flags *flag.FlagSet, args []string) (words []string, err error) {
 	}
 }
 
-// untilSignal returns a context that the first signal ends. A second one ends the process.
+// untilSignal returns a context that the first signal cancels. A second signal ends the process.
 func untilSignal(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop)

@@ -21,18 +21,18 @@ import (
 	"github.com/raft/raft/internal/test/testenv"
 )
 
-type constant struct{}
+type constantMachine struct{}
 
-func (constant) Apply([]byte) ([]byte, error) { return nil, nil }
-func (constant) Snapshot() ([]byte, error)    { return make([]byte, 1000), nil }
-func (constant) Restore([]byte) error         { return nil }
+func (constantMachine) Apply([]byte) ([]byte, error) { return nil, nil }
+func (constantMachine) Snapshot() ([]byte, error)    { return make([]byte, 1000), nil }
+func (constantMachine) Restore([]byte) error         { return nil }
 
-type summed struct {
-	constant
+type checksumMachine struct {
+	constantMachine
 	sum uint64
 }
 
-func (m summed) Checksum() (uint64, error) { return m.sum, nil }
+func (m checksumMachine) Checksum() (uint64, error) { return m.sum, nil }
 
 // shell runs the tool in an empty directory.
 type shell struct {
@@ -42,7 +42,7 @@ type shell struct {
 	network   *raft.MemoryNetwork
 	pipes     *testenv.PipeNetwork // nil: sockets
 	servers   int
-	checksums map[raft.NodeID]uint64 // of the states of the nodes that compare them
+	checksums map[raft.NodeID]uint64 // of the nodes whose state machines have one
 	interrupt context.CancelFunc     // of the running command
 }
 
@@ -86,7 +86,7 @@ func (s *shell) serve(handler http.HandlerFunc) {
 	s.env["RAFTCTL_ADDR"] = strings.TrimSuffix(address+"/raft/,"+s.env["RAFTCTL_ADDR"], ",")
 }
 
-// asAdmin makes a handler pass for that of package admin.
+// asAdmin adds the header by which raftctl recognizes an admin handler.
 func asAdmin(handler http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Raft-Admin", "1")
@@ -100,9 +100,9 @@ func (s *shell) start(id raft.NodeID, join bool) *raft.Node {
 	if !join {
 		config.Peers = map[raft.NodeID]string{id: config.Address}
 	}
-	var machine raft.StateMachine = constant{}
+	var machine raft.StateMachine = constantMachine{}
 	if sum, ok := s.checksums[id]; ok {
-		machine = summed{sum: sum}
+		machine = checksumMachine{sum: sum}
 	}
 	node, err := raft.NewNode(config, machine, s.network.Transport(id))
 	require.NoError(s, err)
@@ -181,7 +181,7 @@ func TestVerifyFindsDamageInAnOlderSnapshot(t *testing.T) {
 	})
 }
 
-func TestCutBackupDoesNotReplaceAWholeOne(t *testing.T) {
+func TestTruncatedBackupDoesNotReplaceACompleteOne(t *testing.T) {
 	inBubble(t, func(t *testing.T, s *shell) {
 		s.start("a", false)
 		s.run("snapshot save file", 0, "1000 bytes")
@@ -274,7 +274,7 @@ func TestPromoteDoesNotMoveAMemberBack(t *testing.T) {
 	})
 }
 
-func TestJSONStaysTextOnATerminal(t *testing.T) {
+func TestJSONEscapesControlCharacters(t *testing.T) {
 	var out strings.Builder
 	tool := &tool{stdout: &out, settings: settings{output: "json"}}
 	require.NoError(t, tool.print("é\u009b\u202e\U000e0001"))
@@ -298,7 +298,7 @@ func TestLogShowsMembersAndSessionsInWords(t *testing.T) {
 	}
 }
 
-func TestNodeThatWaitsToBeAddedIsPassedOver(t *testing.T) {
+func TestNodeThatWaitsToBeAddedIsSkipped(t *testing.T) {
 	inBubble(t, func(t *testing.T, s *shell) {
 		s.start("a", false)
 		s.start("b", true)
@@ -322,7 +322,7 @@ func TestWithoutALeaderChangesAreRefusedAndBackupsWarn(t *testing.T) {
 	})
 }
 
-func TestPagesOfTheApplicationAreNotBelieved(t *testing.T) {
+func TestApplicationIsNotMistakenForAnAdminHandler(t *testing.T) {
 	inBubble(t, func(t *testing.T, s *shell) {
 		s.serve(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `{"leader":"a"}`) })
 		s.run("status", exitUnreachable, mountHint)

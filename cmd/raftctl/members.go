@@ -12,9 +12,9 @@ import (
 	"github.com/raft/raft/internal/health"
 )
 
-// strangerTimeout is how much longer a slow address may take, without -timeout, if all members serve.
-// It is no frozen member then, and may belong to another cluster.
-const strangerTimeout = 3 * time.Second
+// otherClusterTimeout is how long to wait for a slow address if all members serve and -timeout is not given.
+// That address cannot be a frozen member, but it may belong to another cluster.
+const otherClusterTimeout = 3 * time.Second
 
 // overview is each cluster among the addresses, as its best informed node sees it.
 type overview struct {
@@ -30,7 +30,7 @@ func (t *tool) members(ctx context.Context) error {
 	}
 	defer t.warnOfSkipped()
 	o, err := t.overview(ctx)
-	for t.awaitSecondOpinion(ctx, o, err) {
+	for t.awaitSlowIfRelevant(ctx, o, err) {
 		o, err = t.overview(ctx)
 	}
 	if err != nil {
@@ -68,27 +68,27 @@ func (t *tool) overview(ctx context.Context) (overview, error) {
 	return o, nil
 }
 
-// clusterStatus returns what all members tell a node about themselves.
+// clusterStatus returns the statuses of all members, as n collects them.
 func (t *tool) clusterStatus(ctx context.Context, n node) (members []raft.MemberStatus, err error) {
 	err = t.call(ctx, []node{n}, get("/cluster"), &members)
 	return members, err
 }
 
-// awaitSecondOpinion is awaitSlow for the verdicts that a slow address may overturn.
-func (t *tool) awaitSecondOpinion(ctx context.Context, o overview, err error) bool {
+// awaitSlowIfRelevant calls awaitSlow if a slow address could change the verdict.
+func (t *tool) awaitSlowIfRelevant(ctx context.Context, o overview, err error) bool {
 	switch {
 	case len(o.clusters) > 1:
 		return false
 	case err != nil, o.report.State == health.Down, o.report.AllServe && t.given["timeout"]:
 		return t.awaitSlow(ctx)
 	default:
-		ctx, cancel := context.WithTimeout(ctx, strangerTimeout)
+		ctx, cancel := context.WithTimeout(ctx, otherClusterTimeout)
 		defer cancel()
 		return o.report.AllServe && t.awaitSlow(ctx)
 	}
 }
 
-// memberTable has a short row for each member, and below them a line for each that has more to say.
+// memberTable returns a short row for each member, followed by lines with their reasons and damage.
 func memberTable(members []raft.MemberStatus, report health.Report) []row {
 	leader := health.Leader(members)
 	rows := []row{{"ID", "ADDRESS", "ROLE", "STATE", "TERM", "COMMIT", "APPLIED", "TRAILS BY", "NOTE"}}

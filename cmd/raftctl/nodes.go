@@ -24,7 +24,7 @@ const probeGrace = 1500 * time.Millisecond
 
 var errSlow = errors.New("it is slower than the others, and has not answered yet")
 
-// node is one of the addresses, with what it has said about itself.
+// node is one of the addresses, with the result of its probe.
 type node struct {
 	base    string
 	status  raft.Status // zero if it could not be read
@@ -32,24 +32,24 @@ type node struct {
 	err     error // why it did not answer
 }
 
-func (n node) runs() bool      { return n.err == nil && !health.HasStopped(n.status) }
-func (n node) isDenied() bool  { return errors.As(n.err, new(denial)) }
+func (n node) isRunning() bool { return n.err == nil && !health.HasStopped(n.status) }
+func (n node) isDenied() bool  { return errors.As(n.err, new(deniedError)) }
 func (n node) isSlow() bool    { return n.err == errSlow }
 func (n node) hasLeader() bool { return n.status.Leader != "" }
 
-// is reports whether both are the same address, under the same leader.
-func (n node) is(other node) bool {
+// sameAs reports whether both are the same address, under the same leader.
+func (n node) sameAs(other node) bool {
 	return n.base == other.base && n.status.Leader == other.status.Leader && n.status.Term == other.status.Term
 }
 
-// probed is the result of the probe of tool.asked[index].
-type probed struct {
+// probeResult is the result of probing tool.all[index].
+type probeResult struct {
 	index int
 	node  node
 }
 
-// findNodes asks all addresses for their status at once. So a frozen node delays no command for long, and
-// only admin handlers get changes. The probes of slow addresses go on until ctx ends.
+// findNodes probes all addresses concurrently, so that a frozen node delays no command for long. The probes
+// also ensure that only admin handlers get changes. Those of slow addresses continue until ctx ends.
 func (t *tool) findNodes(ctx context.Context) error {
 	bases, err := t.baseURLs()
 	if err == nil {
@@ -58,12 +58,12 @@ func (t *tool) findNodes(ctx context.Context) error {
 	if err != nil {
 		return exitError{err, exitUsage}
 	}
-	t.probes = make(chan probed, len(bases))
+	t.probes = make(chan probeResult, len(bases))
 	for i, base := range bases {
-		t.asked = append(t.asked, node{base: base, err: errSlow})
-		go func() { t.probes <- probed{i, t.probe(ctx, base)} }()
+		t.all = append(t.all, node{base: base, err: errSlow})
+		go func() { t.probes <- probeResult{i, t.probe(ctx, base)} }()
 	}
-	for !slices.ContainsFunc(t.asked, node.runs) && !slices.ContainsFunc(t.asked, node.isDenied) && t.receiveProbe(ctx) {
+	for !slices.ContainsFunc(t.all, node.isRunning) && !slices.ContainsFunc(t.all, node.isDenied) && t.receiveProbe(ctx) {
 	}
 	grace, cancel := context.WithTimeout(ctx, probeGrace)
 	defer cancel()
@@ -76,7 +76,7 @@ func (t *tool) findNodes(ctx context.Context) error {
 		return nil
 	}
 	var failures []error
-	for _, n := range t.asked {
+	for _, n := range t.all {
 		failures = append(failures, n.err)
 	}
 	return joinFailures(failures)
@@ -84,23 +84,24 @@ func (t *tool) findNodes(ctx context.Context) error {
 
 // receiveProbe waits until one more probe has ended. It returns false if none is left, or ctx ends first.
 func (t *tool) receiveProbe(ctx context.Context) bool {
-	if !slices.ContainsFunc(t.asked, node.isSlow) {
+	if !slices.ContainsFunc(t.all, node.isSlow) {
 		return false
 	}
 	select {
 	case p := <-t.probes:
-		t.asked[p.index] = p.node
+		t.all[p.index] = p.node
 		return true
 	case <-ctx.Done():
 		return false
 	}
 }
 
-// awaitSlow is receiveProbe for a command that would otherwise give up. It says what it waits for. It also
-// returns true once the others have a new leader, because the slow address may be the frozen old one.
+// awaitSlow is receiveProbe for a command that would otherwise give up. It prints the addresses that it
+// waits for. It also returns true once the others have a new leader, because the slow address may be the
+// frozen old leader.
 func (t *tool) awaitSlow(ctx context.Context) bool {
 	var hosts []string
-	for _, n := range t.asked {
+	for _, n := range t.all {
 		if n.isSlow() {
 			hosts = append(hosts, n.host())
 		}
@@ -111,23 +112,23 @@ func (t *tool) awaitSlow(ctx context.Context) bool {
 	for len(hosts) > 0 && ctx.Err() == nil {
 		second, cancel := context.WithTimeout(ctx, time.Second)
 		hasEnded := t.receiveProbe(second)
-		if cancel(); hasEnded || t.learnOfElection(ctx) {
+		if cancel(); hasEnded || t.detectNewLeader(ctx) {
 			return true
 		}
 	}
 	return false
 }
 
-// learnOfElection probes the running nodes again, and reports whether one of them has a new leader.
-func (t *tool) learnOfElection(ctx context.Context) (isNew bool) {
+// detectNewLeader probes the running nodes again, and reports whether one of them has a new leader.
+func (t *tool) detectNewLeader(ctx context.Context) (isNew bool) {
 	ctx, cancel := context.WithTimeout(ctx, probeGrace)
 	defer cancel()
-	for i, before := range t.asked {
-		if !before.runs() {
+	for i, before := range t.all {
+		if !before.isRunning() {
 			continue
 		}
-		if n := t.probe(ctx, before.base); n.hasLeader() && !n.is(before) {
-			t.asked[i], isNew = n, true
+		if n := t.probe(ctx, before.base); n.hasLeader() && !n.sameAs(before) {
+			t.all[i], isNew = n, true
 		}
 	}
 	return isNew
@@ -136,12 +137,12 @@ func (t *tool) learnOfElection(ctx context.Context) (isNew bool) {
 // usable returns the running nodes in the given order, or else the stopped ones. Those that deny their
 // status follow, because they may allow the command's own request.
 func (t *tool) usable() []node {
-	anyRuns := slices.ContainsFunc(t.asked, node.runs)
+	anyRuns := slices.ContainsFunc(t.all, node.isRunning)
 	var known, denied []node
-	for _, n := range t.asked {
+	for _, n := range t.all {
 		if n.isDenied() {
 			denied = append(denied, n)
-		} else if n.runs() || n.err == nil && !anyRuns {
+		} else if n.isRunning() || n.err == nil && !anyRuns {
 			known = append(known, n)
 		}
 	}
@@ -151,11 +152,11 @@ func (t *tool) usable() []node {
 // warnOfSkipped names each address that is neither usable nor among used, with the reason.
 func (t *tool) warnOfSkipped(used ...node) {
 	used = append(used, t.usable()...)
-	for _, n := range t.asked {
+	for _, n := range t.all {
 		switch {
-		case n.isDenied() && slices.ContainsFunc(t.asked, node.runs):
+		case n.isDenied() && slices.ContainsFunc(t.all, node.isRunning):
 			t.warnf("no status from %v", n.err)
-		case slices.ContainsFunc(used, n.is):
+		case slices.ContainsFunc(used, n.sameAs):
 		case n.err != nil:
 			t.warnf("%s is skipped: %s", n.host(), strings.TrimPrefix(n.err.Error(), n.host()+": "))
 		default:

@@ -11,7 +11,7 @@ import (
 	"github.com/raft/raft/admin"
 )
 
-// delayed serves a node, and holds each request up first.
+// delayed serves a node, and delays each request.
 func delayed(node *raft.Node, delay time.Duration) http.HandlerFunc {
 	handler := admin.Handler(node, admin.Options{AllowChanges: true})
 	return func(w http.ResponseWriter, r *http.Request) {
@@ -41,7 +41,7 @@ func TestSlowLeaderIsAwaitedWhenTheOthersCannotHelp(t *testing.T) {
 	})
 }
 
-func TestFrozenAddressIsNamedAndHoldsNothingUp(t *testing.T) {
+func TestFrozenAddressIsReportedAndDelaysNoCommand(t *testing.T) {
 	inBubble(t, func(t *testing.T, s *shell) {
 		a, _, _ := s.startThree()
 		s.serve(delayed(a, time.Hour))

@@ -14,8 +14,8 @@ import (
 	"github.com/raft/raft/internal/vfs"
 )
 
-// flipIn changes the byte of a file where a text last begins.
-func (s *shell) flipIn(name, text string) {
+// corrupt changes the first byte of the last occurrence of text in a file.
+func (s *shell) corrupt(name, text string) {
 	data, err := os.ReadFile(name)
 	require.NoError(s, err)
 	data[bytes.LastIndex(data, []byte(text))]++
@@ -41,7 +41,7 @@ func TestLastSurvivorWithADamagedLog(t *testing.T) {
 		s.propose(a)
 		last := a.Status().LastIndex
 		require.NoError(t, a.Stop(t.Context()))
-		s.flipIn("a/0000000000000001.wal", "hello")
+		s.corrupt("a/0000000000000001.wal", "hello")
 		s.run("inspect a", exitDamaged, "raftctl salvage")
 		s.run("recover a a -yes", exitDamaged, "raftctl salvage")
 		s.run("restore a z z z:1", exitFailed, "raftctl salvage")
@@ -63,7 +63,7 @@ func TestLastSurvivorWithADamagedLog(t *testing.T) {
 		s.run("verify - -o json", exitDamaged, `^{"damage":\[{"file":"-"`)
 
 		for _, file := range files {
-			s.flipIn(file, "data")
+			s.corrupt(file, "data")
 		}
 		s.run("verify a", exitDamaged, `^FILE.*\n.*\.wal .*\n.*\.snap .*\n.*\.snap .*\n.*3 damaged files`)
 		s.run("verify a -o json", exitDamaged, `^{"damage":\[({"file":"[^"]+","offset":\d+,"reason":"[^"]+"},?){3}\]}\n`)
@@ -93,7 +93,7 @@ func TestInspectSaysWhichSurvivorToRecover(t *testing.T) {
 		s.run("inspect b a", 0, "raftctl recover a a\n$")
 		s.run("inspect a b -o json", 0, `"dir":"b","id":"b".*"recover":"a"`)
 		require.NotContains(t, s.run("inspect a x", exitFailed, "different clusters"), "raftctl recover")
-		s.flipIn("c/0000000000000001.wal", "hello")
+		s.corrupt("c/0000000000000001.wal", "hello")
 		s.run("inspect c b", exitDamaged, "(?s)c is damaged.*raftctl recover b b")
 		s.run("recover a a -yes", 0, "only member")
 		s.run("verify a", 0, "no damage") // the older snapshot keeps the fingerprint from before

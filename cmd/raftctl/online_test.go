@@ -26,7 +26,7 @@ func (s *shell) startThree() (a, b, c *raft.Node) {
 	return a, b, c
 }
 
-// edited serves a node with other words in its status, and without the headers of this release.
+// edited serves a node, but replaces old by new in its responses and drops the header Raft-Current.
 func edited(node *raft.Node, old, new string) http.HandlerFunc {
 	handler := admin.Handler(node, admin.Options{AllowChanges: true})
 	return func(w http.ResponseWriter, r *http.Request) {
@@ -141,7 +141,7 @@ func TestOrdinaryVariantsOfInput(t *testing.T) {
 	})
 }
 
-func TestRefusalsOfOtherServersKeepTheirWords(t *testing.T) {
+func TestRefusalsOfOtherServersKeepTheirText(t *testing.T) {
 	inBubble(t, func(t *testing.T, s *shell) {
 		for _, c := range []struct {
 			status     int

@@ -43,7 +43,7 @@ func (t *tool) warnf(format string, args ...any) {
 	fmt.Fprintln(t.stderr, "Warning:", printable(fmt.Sprintf(format, args...)))
 }
 
-// printable escapes what a terminal would obey and not show.
+// printable escapes characters that a terminal would interpret or hide.
 func printable(text string) string {
 	var b strings.Builder
 	for _, r := range text {

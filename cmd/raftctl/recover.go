@@ -23,7 +23,9 @@ func (t *tool) recover(context.Context) error {
 	case s.ID != id:
 		return fmt.Errorf("%s is the directory of %q, not of %q", dir, s.ID, id)
 	case lacksSnapshot(s) && !t.force:
-		return fmt.Errorf("no snapshot in %s has the entries before %d, and nothing is changed. Bring the snapshots back first, because they do not fit after a recovery. If the state machine keeps its own state (DurableStateMachine), pass -force", dir, s.FirstIndex)
+		return fmt.Errorf("no snapshot in %s has the entries before %d, and nothing is changed. "+
+			"Bring the snapshots back first, because they do not fit after a recovery. "+
+			"If the state machine keeps its own state (DurableStateMachine), pass -force", dir, s.FirstIndex)
 	}
 	if !t.yes {
 		if err := t.confirmRecovery(s); err != nil {
@@ -38,14 +40,15 @@ func (t *tool) recover(context.Context) error {
 }
 
 func (t *tool) confirmRecovery(s raft.Survivor) error {
-	fmt.Fprintf(t.stderr, "This is %s.\n\nAll other members are removed for good. Acknowledged commands that are not in this log are lost.\nType yes to recover: ", printable(s.String()))
+	fmt.Fprintf(t.stderr, "This is %s.\n\nAll other members are removed for good. "+
+		"Acknowledged commands that are not in this log are lost.\nType yes to recover: ", printable(s.String()))
 	if answer := bufio.NewScanner(t.stdin); !answer.Scan() || strings.TrimSpace(answer.Text()) != "yes" {
 		return errors.New("not confirmed, and nothing is changed; scripts pass -yes")
 	}
 	return nil
 }
 
-// warnOfAddress refuses nothing, because other transports have other addresses.
+// warnOfAddress only warns, because other transports have other forms of address.
 func (t *tool) warnOfAddress(address string) {
 	if _, _, err := net.SplitHostPort(address); err != nil && address != "" {
 		t.warnf("the address %q is not HOST:PORT, which TCP needs.", address)

@@ -12,7 +12,7 @@ import (
 
 func (t *tool) salvage(ctx context.Context) error {
 	dir, name := t.args[0], t.args[1]
-	if name != "-" && leadsInto(name, dir) {
+	if name != "-" && resolvesInto(name, dir) {
 		return fmt.Errorf("%s is inside %s, which must stay as it is: name a file elsewhere", name, dir)
 	}
 	var last raft.EntryID
@@ -20,19 +20,21 @@ func (t *tool) salvage(ctx context.Context) error {
 		ctx, stop := t.untilSignal(ctx) // to remove the unfinished file
 		defer stop()
 		if last, err = raft.SalvageBackup(dir, interruptible{ctx, w}); err == nil {
-			t.warnf(`the backup lacks every command after entry %d, acknowledged ones too. "raftctl log %s -from %d" shows those that can still be read.`, last.Index, dir, last.Index+1)
+			t.warnf(`the backup lacks every command after entry %d, acknowledged ones too. `+
+				`"raftctl log %s -from %d" shows those that can still be read.`, last.Index, dir, last.Index+1)
 		}
 		return err
 	}
 	if isStdout, err := t.writeBackup(name, write); err != nil || isStdout {
 		return err
 	}
-	return t.printf(object{"index": last.Index, "term": last.Term}, `The backup covers entry %d of term %d. "raftctl restore" starts a new cluster from it.`, last.Index, last.Term)
+	return t.printf(object{"index": last.Index, "term": last.Term},
+		`The backup covers entry %d of term %d. "raftctl restore" starts a new cluster from it.`, last.Index, last.Term)
 }
 
-// leadsInto reports whether a name, or the file that it links to, is inside a data directory.
+// resolvesInto reports whether a name, or the file that it links to, is inside a data directory.
 // The snapshots are checked separately, because they may be a link to another disk.
-func leadsInto(name, dataDir string) bool {
+func resolvesInto(name, dataDir string) bool {
 	target, err := followLinks(name)
 	if err != nil {
 		return false // writeBackup reports it
@@ -40,9 +42,9 @@ func leadsInto(name, dataDir string) bool {
 	return isBelow(name, dataDir) || isBelow(target, dataDir) || isBelow(target, dataDir+"/snapshots")
 }
 
-// isBelow compares directories and not their names, because links and mounts give a directory several.
+// isBelow compares directories and not their names, because links and mounts give a directory several names.
 func isBelow(name, dir string) bool {
-	want, _ := os.Stat(dir) // nil is the same as no file
+	want, _ := os.Stat(dir) // nil matches no file
 	parent, _ := filepath.Split(name)
 	var previous os.FileInfo
 	for parent += "."; ; parent += "/.." {

@@ -50,7 +50,7 @@ func (t *tool) status(ctx context.Context) error {
 }
 
 // chooseStatus returns the status of the member that the argument names, or else of the first running node.
-// A node without a leader does not stand in for a slow one that precedes it.
+// A node without a leader is not chosen while an earlier address is still slow.
 func (t *tool) chooseStatus(ctx context.Context) (s raft.Status, err error) {
 	if len(t.args) > 0 {
 		for {
@@ -60,8 +60,8 @@ func (t *tool) chooseStatus(ctx context.Context) (s raft.Status, err error) {
 		}
 	}
 	isSlowFirst := func() bool {
-		i := slices.IndexFunc(t.asked, func(n node) bool { return n.runs() || n.isSlow() })
-		return i >= 0 && t.asked[i].isSlow()
+		i := slices.IndexFunc(t.all, func(n node) bool { return n.isRunning() || n.isSlow() })
+		return i >= 0 && t.all[i].isSlow()
 	}
 	for !t.usable()[0].hasLeader() && isSlowFirst() && t.awaitSlow(ctx) {
 	}

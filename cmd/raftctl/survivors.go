@@ -42,7 +42,8 @@ func (t *tool) compareSurvivors() error {
 		value["recover"] = best.Dir
 		rows = append(rows, row{}, row{fmt.Sprintf("If the majority is lost for good, recover %s: raftctl recover %[1]s %s", best.Dir, best.ID)})
 		if best.LacksSnapshot {
-			t.warnf("no snapshot in %s has the entries before %d. Unless the state machine keeps its own state, bring the snapshots back or leave it out.", best.Dir, best.FirstIndex)
+			t.warnf("no snapshot in %s has the entries before %d. "+
+				"Unless the state machine keeps its own state, bring the snapshots back or leave it out.", best.Dir, best.FirstIndex)
 		}
 	}
 	return cmp.Or(t.print(value, rows...), unread, damaged, err)

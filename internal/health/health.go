@@ -16,8 +16,8 @@ type State string
 
 const (
 	Healthy  State = "healthy"
-	Degraded State = "degraded" // it takes writes, and something needs attention
-	Down     State = "down"     // it takes no writes, as far as the asking node can tell
+	Degraded State = "degraded" // it accepts writes, but something needs attention
+	Down     State = "down"     // it accepts no writes, as far as the reporting node can tell
 )
 
 // Report is the health of a cluster, as one node sees it.
@@ -25,15 +25,15 @@ type Report struct {
 	State    State                  `json:"state"`
 	Headline string                 `json:"headline"`
 	Advice   string                 `json:"advice"`
-	Unready  map[raft.NodeID]string `json:"unready"` // why each cannot serve
+	Unready  map[raft.NodeID]string `json:"unready"` // by member, why it cannot serve
 
-	// AllServe says that all members serve one state. Some may have damaged files, or fail to take snapshots.
+	// AllServe is true if all members serve the same state. Some may have damaged files, or fail to take snapshots.
 	AllServe bool `json:"-"`
 }
 
-// Of judges what the node with the status own has learned from ClusterStatus.
+// Of returns the report of the node with the status own, given the result of its ClusterStatus.
 func Of(own raft.Status, members []raft.MemberStatus, options raft.ReadyOptions) Report {
-	t := count(members, options)
+	t := newTally(members, options)
 	r := Report{State: Down, Unready: t.reasons}
 	switch needed := quorum.Majority(t.voters); {
 	case HasStopped(own):
@@ -47,9 +47,9 @@ func Of(own raft.Status, members []raft.MemberStatus, options raft.ReadyOptions)
 		if t.running < needed {
 			r.Headline = fmt.Sprintf("%s, %d are needed", t.ofVoters(t.running, "runs", "run"), needed)
 		}
-		if witness := witnessOfLeader(own, members); witness.ID != "" && t.voters-t.unable >= needed {
-			r.State, r.Headline = Degraded, fmt.Sprintf("%s does not reach the leader %s, which %s follows", own.ID, witness.Leader, witness.ID)
-			r.Advice = fmt.Sprintf("If it lasts, repair the link between %s and %s.", own.ID, witness.Leader) + stopNoOther
+		if follower := followerOfUnreachedLeader(own, members); follower.ID != "" && t.voters-t.unable >= needed {
+			r.State, r.Headline = Degraded, fmt.Sprintf("%s does not reach the leader %s, which %s follows", own.ID, follower.Leader, follower.ID)
+			r.Advice = fmt.Sprintf("If it lasts, repair the link between %s and %s.", own.ID, follower.Leader) + stopNoOther
 		}
 	case t.unable > 0 && t.voters-t.unable < needed:
 		r.Headline = fmt.Sprintf("%s, %d are needed", t.ofVoters(t.voters-t.unable, "can store entries", "can store entries"), needed)
@@ -60,10 +60,10 @@ func Of(own raft.Status, members []raft.MemberStatus, options raft.ReadyOptions)
 	return r
 }
 
-// withQuorum judges a cluster whose leader can commit.
+// withQuorum returns the report for a cluster whose leader can commit.
 func (t tally) withQuorum() Report {
 	r := Report{State: Degraded, Unready: t.reasons, Headline: t.ofVoters(t.ready, "is ready", "are ready")}
-	switch failing := t.with[raft.CauseSnapshotFailed]; {
+	switch failing := t.byCause[raft.CauseSnapshotFailed]; {
 	case len(t.foreign) > 0:
 		r.Headline += ", and there is a second cluster"
 		r.Advice = "Another cluster answers for " + list(t.foreign) + ". Keep one cluster and let the other nodes join it with empty directories, or correct Peers."
@@ -74,7 +74,7 @@ func (t tally) withQuorum() Report {
 		if r.Advice = t.adviceForUnready(); t.ready == t.voters {
 			r.Headline += ", but not " + list(slices.Collect(maps.Keys(t.reasons)))
 		}
-		if t.ready < t.voters || len(t.with[raft.CauseNotVoting]) > 0 {
+		if t.ready < t.voters || len(t.byCause[raft.CauseNotVoting]) > 0 {
 			r.Advice += stopNoOther
 		}
 	case len(t.damaged) > 0:
@@ -83,7 +83,7 @@ func (t tally) withQuorum() Report {
 	case len(failing) > 0:
 		r.Headline += ", and snapshots fail"
 		r.AllServe, r.Advice = true, fmt.Sprintf(snapshotAdvice, list(failing))
-	case slices.Contains(t.leader.Causes, raft.CausePeerRefused): // a follower keeps this cause until that member calls it
+	case slices.Contains(t.leader.Causes, raft.CausePeerRefused): // the leader's alone, because a follower keeps this cause until that member calls it
 		r.Headline += ", and the leader refuses a node"
 		r.AllServe, r.Advice = true, fmt.Sprintf("A second process may use the ID of a member. Read the reason of %s, and stop that process.", t.leader.ID)
 	default:
@@ -101,7 +101,7 @@ const (
 	stopNoOther    = " Stop no other member meanwhile."
 )
 
-// remedies are for causes that waiting does not end, in order of urgency.
+// remedies are for causes that do not pass by themselves, in order of urgency.
 var remedies = []struct {
 	cause  raft.Cause
 	advice string
@@ -119,12 +119,12 @@ func (t tally) adviceForUnready() string {
 	if len(t.diverged) > 0 {
 		advice = append(advice, "The state of "+list(t.diverged)+" differs from the majority's. Find the cause, then replace its data with an empty directory.")
 	}
-	if len(t.silent) > 0 {
-		advice = append(advice, "Start or reconnect "+list(t.silent)+".")
+	if len(t.unreachable) > 0 {
+		advice = append(advice, "Start or reconnect "+list(t.unreachable)+".")
 	}
 	rest := slices.DeleteFunc(slices.Clone(t.waiting), func(id raft.NodeID) bool { return slices.Contains(t.diverged, id) })
 	for _, remedy := range remedies {
-		lacksCause := func(id raft.NodeID) bool { return !slices.Contains(t.with[remedy.cause], id) }
+		lacksCause := func(id raft.NodeID) bool { return !slices.Contains(t.byCause[remedy.cause], id) }
 		if ids := slices.DeleteFunc(slices.Clone(rest), lacksCause); len(ids) > 0 {
 			advice = append(advice, fmt.Sprintf(remedy.advice, list(ids)))
 			rest = slices.DeleteFunc(rest, func(id raft.NodeID) bool { return !lacksCause(id) })
@@ -137,11 +137,11 @@ func (t tally) adviceForUnready() string {
 }
 
 func (t tally) adviceWithoutLeader(own raft.Status) string {
-	switch stalled := t.with[raft.CauseDiskStalled]; {
-	case len(t.with[raft.CauseMajorityLost]) > 0:
+	switch stalled := t.byCause[raft.CauseDiskStalled]; {
+	case len(t.byCause[raft.CauseMajorityLost]) > 0:
 		return `A majority of the voters has lost its data. Bring those disks back, or see "raftctl help recover".`
-	case t.running < quorum.Majority(t.voters) && len(t.silent) > 0:
-		return fmt.Sprintf(`Start or reconnect %s. If only %s is cut off, ask another member. If a majority is lost for good, see "raftctl help recover".`, list(t.silent), own.ID)
+	case t.running < quorum.Majority(t.voters) && len(t.unreachable) > 0:
+		return fmt.Sprintf(`Start or reconnect %s. If only %s is cut off, ask another member. If a majority is lost for good, see "raftctl help recover".`, list(t.unreachable), own.ID)
 	case len(stalled) > 0:
 		return fmt.Sprintf(diskAdvice, list(stalled))
 	default:
@@ -149,9 +149,9 @@ func (t tally) adviceWithoutLeader(own raft.Status) string {
 	}
 }
 
-// witnessOfLeader returns the status of another member that follows a leader in the latest term, if
-// that leader has not answered. Otherwise it returns the zero value.
-func witnessOfLeader(own raft.Status, members []raft.MemberStatus) raft.Status {
+// followerOfUnreachedLeader returns the status of another member that follows a leader in the latest term,
+// if that leader has not answered. Otherwise it returns the zero value.
+func followerOfUnreachedLeader(own raft.Status, members []raft.MemberStatus) raft.Status {
 	for _, m := range members {
 		s := m.Status
 		refutes := func(other raft.MemberStatus) bool { return other.Status.Term > s.Term || other.Status.ID == s.Leader }
@@ -188,7 +188,7 @@ func HasDiverged(s raft.Status) bool {
 	return s.Comparison != nil && slices.Contains(s.Comparison.Differing, s.ID)
 }
 
-// IsEmpty reports whether a member runs without data. JSON keeps only the text of its answer.
+// IsEmpty reports whether a member runs without data. It matches the error's text, because JSON loses the type.
 func IsEmpty(m raft.MemberStatus) bool {
 	return m.Err != nil && strings.Contains(m.Err.Error(), string(m.Member.ID)+" has no data")
 }

@@ -22,7 +22,7 @@ func newCluster() (c cluster) {
 	return c
 }
 
-// A fault changes the answers. Its members are letters.
+// A fault changes the statuses. Each letter of members is an id.
 type fault func(cluster)
 
 func each(members string, change func(*raft.MemberStatus)) fault {
@@ -41,7 +41,7 @@ func has(members string, cause raft.Cause) fault {
 	})
 }
 
-// unreached members do not answer the asking node.
+// unreached members do not answer the reporting node.
 func unreached(members string) fault {
 	return each(members, func(m *raft.MemberStatus) { m.Status, m.Err = raft.Status{}, errors.New("timeout") })
 }

@@ -8,20 +8,20 @@ import (
 	"github.com/raft/raft"
 )
 
-// tally counts the voters, and sorts all members by what is wrong with them.
+// tally counts the voters, and groups all members by their problem.
 type tally struct {
 	leader                 raft.Status // zero if no member that answers leads
 	voters, running, ready int
 	unable                 int // voters that are known not to store new entries
 
-	silent, waiting, diverged, damaged, foreign []raft.NodeID
-	with                                        map[raft.Cause][]raft.NodeID
-	isSplit                                     bool
-	reasons                                     map[raft.NodeID]string // of the silent and the waiting
+	unreachable, waiting, diverged, damaged, foreign []raft.NodeID
+	byCause                                          map[raft.Cause][]raft.NodeID
+	isSplit                                          bool
+	reasons                                          map[raft.NodeID]string // for the unreachable and the waiting members
 }
 
-func count(members []raft.MemberStatus, options raft.ReadyOptions) tally {
-	t := tally{leader: Leader(members), with: map[raft.Cause][]raft.NodeID{}, reasons: map[raft.NodeID]string{}}
+func newTally(members []raft.MemberStatus, options raft.ReadyOptions) tally {
+	t := tally{leader: Leader(members), byCause: map[raft.Cause][]raft.NodeID{}, reasons: map[raft.NodeID]string{}}
 	for _, m := range members {
 		id, s, votes := m.Member.ID, m.Status, 0
 		if m.Member.Role == raft.Voter || m.Member.Role == raft.Leaving {
@@ -32,9 +32,9 @@ func count(members []raft.MemberStatus, options raft.ReadyOptions) tally {
 		case IsEmpty(m):
 			t.waiting, t.reasons[id] = append(t.waiting, id), string(id)+" has no data, and waits to be added"
 		case m.Err != nil:
-			t.silent, t.reasons[id] = append(t.silent, id), strings.TrimPrefix(m.Err.Error(), "raft: ")
+			t.unreachable, t.reasons[id] = append(t.unreachable, id), strings.TrimPrefix(m.Err.Error(), "raft: ")
 		case HasStopped(s):
-			t.silent, t.reasons[id] = append(t.silent, id), s.Reason
+			t.unreachable, t.reasons[id] = append(t.unreachable, id), s.Reason
 		case err != nil:
 			t.waiting, t.reasons[id] = append(t.waiting, id), err.Error()
 			t.running += votes
@@ -51,7 +51,7 @@ func count(members []raft.MemberStatus, options raft.ReadyOptions) tally {
 			t.damaged = append(t.damaged, id)
 		}
 		for _, cause := range s.Causes {
-			t.with[cause] = append(t.with[cause], id)
+			t.byCause[cause] = append(t.byCause[cause], id)
 		}
 		t.foreign = append(t.foreign, s.OtherCluster...)
 		t.isSplit = t.isSplit || s.Comparison != nil && s.Comparison.Split
