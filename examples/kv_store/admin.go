@@ -9,8 +9,8 @@ import (
 	"github.com/raft/raft/admin"
 )
 
-// mountAdmin makes a server answer below /raft/ with the live page, metrics and all that raftctl
-// needs. Like the rest of the API it authenticates nobody.
+// mountAdmin serves the live page, the metrics and the endpoints of raftctl below /raft/. Like the rest of
+// the API, they have no authentication.
 func mountAdmin(server *http.Server, node *raft.Node) {
 	clients := server.Handler
 	handler := admin.Handler(node, admin.Options{AllowChanges: true})

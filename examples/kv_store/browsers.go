@@ -30,7 +30,7 @@ func guardBrowsers(names []string, next http.Handler) http.Handler {
 		}
 		if new(http.CrossOriginProtection).Check(r) == nil { // otherwise next refuses it
 			r = r.Clone(r.Context())
-			r.Header.Del("Origin") // the admin handler would refuse the name, because it knows none
+			r.Header.Del("Origin") // the admin handler has no Hosts, and would refuse the name
 		}
 		next.ServeHTTP(w, r)
 	})

@@ -27,23 +27,22 @@ const (
 	countingClients = 4
 	countingReaders = 2
 
-	// hurry is how long clients wait for an answer: a frozen process gives none.
-	hurry = 500 * time.Millisecond
+	// shortTimeout is how long clients wait for a response, because a frozen process gives none.
+	shortTimeout = 500 * time.Millisecond
 
 	// countingPace is how long a client waits before its next request.
 	countingPace = 10 * time.Millisecond
 )
 
-// TestCounterCountsOnce has clients count with one key through any process, while
-// processes are killed and leaders frozen. Who gets no answer that settles it sends the same
-// increment again, under the same Idempotency-Key. Every one of them counts once, whatever
-// happened to how many of its requests. Others read meanwhile, from any process: what one
-// has seen, or was told to be counted, all who read later see.
+// TestCounterCountsOnce increments one key through any process, while processes are killed and leaders
+// frozen. A client without a final response resends its increment with the same Idempotency-Key. Each
+// increment must count once. Other clients read from any process meanwhile, and must see every value that
+// was read or acknowledged before.
 func TestCounterCountsOnce(t *testing.T) {
-	killsProcesses(t, "counter")
+	skipUnlessRequested(t, "counter")
 	t.Parallel()
 	began := time.Now()
-	d := &disturbance{processes: startProcesses(t, "-lease-reads", "-segment-bytes", "262144", "-snapshot-entries", "500")}
+	d := &faultInjector{processes: startProcesses(t, "-lease-reads", "-segment-bytes", "262144", "-snapshot-entries", "500")}
 	d.load = startCounting(t, d.members)
 	d.awaitProgress(t, d.members...)
 	faults := []func(*testing.T){d.freezeLeader, d.killLeader, d.killAny, d.killAll, d.freezeLeaderAndKillAnother}
@@ -64,82 +63,81 @@ func TestCounterCountsOnce(t *testing.T) {
 	for _, m := range d.members {
 		require.NoError(t, d.running[m.id].interrupt())
 	}
-	t.Logf("%d increments, each counted once, in %.1fs: %d processes killed, %d leaders frozen; %d requests sent again, of which %d at least had been executed; %d reads, none of them stale",
+	t.Logf("%d increments, each counted once, in %.1fs: %d processes killed, %d leaders frozen; "+
+		"%d requests sent again, of which %d at least had been executed; %d reads, none of them stale",
 		n, time.Since(began).Seconds(), d.kills, d.freezes, d.load.again.Load(), d.load.executed.Load(), d.load.reads.Load())
 }
 
-// disturbance is processes, clients that count, and what is done to the processes.
-type disturbance struct {
+// faultInjector kills and freezes processes while clients count.
+type faultInjector struct {
 	*processes
-	load           *counting
+	load           *counterLoad
 	kills, freezes int
 }
 
-// awaitProgress waits until more is counted.
-func (d *disturbance) awaitProgress(t *testing.T, running ...member) {
+// awaitProgress waits until the counter has grown.
+func (d *faultInjector) awaitProgress(t *testing.T, running ...member) {
 	t.Helper()
-	want := d.load.present().sum + 1 + rand.Int64N(50)
+	want := d.load.floor().sum + 1 + rand.Int64N(50)
 	d.await(t, "the counter to reach "+strconv.FormatInt(want, 10), func() bool {
-		d.load.fail(t)
-		return d.load.present().sum >= want
+		d.load.checkClients(t)
+		return d.load.floor().sum >= want
 	}, running...)
 }
 
-// freeze stops a process as the system does that has no time for it, and returns what lets
-// it go on.
-func (d *disturbance) freeze(t *testing.T, m member) (thaw func()) {
+// freeze suspends a process, as an overloaded system might, and returns a function that resumes it.
+func (d *faultInjector) freeze(t *testing.T, m member) (thaw func()) {
 	process := d.running[m.id].command.Process
 	require.NoError(t, process.Signal(syscall.SIGSTOP))
 	d.freezes++
 	return func() { require.NoError(t, process.Signal(syscall.SIGCONT)) }
 }
 
-// killSoon kills at any moment, not that of an acknowledgement.
-func (d *disturbance) killSoon(victims ...member) {
+// killAfterDelay kills after a random delay, so that the moment is unrelated to an acknowledgement.
+func (d *faultInjector) killAfterDelay(victims ...member) {
 	<-time.After(rand.N(20 * time.Millisecond))
 	d.kill(victims...)
 	d.kills += len(victims)
 }
 
-func (d *disturbance) leader(t *testing.T) (leader member, followers []member) {
+func (d *faultInjector) leader(t *testing.T) (leader member, followers []member) {
 	return (&testCluster{members: d.members}).leader(t)
 }
 
-// freezeLeader freezes the leader until another one serves. It goes on in the belief that
-// it leads.
-func (d *disturbance) freezeLeader(t *testing.T) {
+// freezeLeader freezes the leader until another one serves. The old leader resumes in the belief that it still leads.
+func (d *faultInjector) freezeLeader(t *testing.T) {
 	leader, others := d.leader(t)
 	thaw := d.freeze(t, leader)
 	d.awaitProgress(t, others...)
 	thaw()
 }
 
-func (d *disturbance) killLeader(t *testing.T) {
+func (d *faultInjector) killLeader(t *testing.T) {
 	leader, others := d.leader(t)
-	d.killSoon(leader)
+	d.killAfterDelay(leader)
 	d.awaitProgress(t, others...)
 	d.start(t, leader)
 }
 
-func (d *disturbance) killAny(t *testing.T) {
+func (d *faultInjector) killAny(t *testing.T) {
 	victim := d.members[rand.IntN(len(d.members))]
-	d.killSoon(victim)
-	<-time.After(rand.N(2 * time.Second)) // long enough for another leader, or not
+	d.killAfterDelay(victim)
+	<-time.After(rand.N(2 * time.Second)) // sometimes long enough for an election
 	d.start(t, victim)
 }
 
-func (d *disturbance) killAll(t *testing.T) {
-	d.killSoon(d.members...)
+func (d *faultInjector) killAll(t *testing.T) {
+	d.killAfterDelay(d.members...)
 	d.start(t, d.members...)
 }
 
-// freezeLeaderAndKillAnother leaves no majority: the leader goes on with one that has
-// started anew, or is succeeded.
-func (d *disturbance) freezeLeaderAndKillAnother(t *testing.T) {
+// freezeLeaderAndKillAnother leaves no majority. Afterwards the leader continues with the restarted node, or
+// is replaced.
+func (d *faultInjector) freezeLeaderAndKillAnother(t *testing.T) {
 	leader, others := d.leader(t)
 	thaw := d.freeze(t, leader)
 	victim := others[rand.IntN(len(others))]
-	d.killSoon(victim)
+	d.killAfterDelay(victim)
 	<-time.After(rand.N(2 * time.Second))
 	if rand.IntN(2) == 0 {
 		thaw()
@@ -150,33 +148,33 @@ func (d *disturbance) freezeLeaderAndKillAnother(t *testing.T) {
 	thaw()
 }
 
-// counting is clients that count and read, and what they know.
-type counting struct {
+// counterLoad is a set of clients that increment and read the counter, and what they have observed.
+type counterLoad struct {
 	members []member
 	stop    chan struct{}
 	running sync.WaitGroup
-	failed  chan error // of a client: a promise that was broken
+	failed  chan error // violations that clients have found
 
 	begun    atomic.Int64 // increments
 	again    atomic.Int64 // requests that were sent again
-	executed atomic.Int64 // of these, increments that had been executed for certain
+	executed atomic.Int64 // of these, increments that had certainly been executed
 	reads    atomic.Int64
 
 	mu   sync.Mutex // guards what follows
-	seen counted
+	seen counterValue
 	sums []int64 // the answers to all increments
 }
 
-// counted is what the counter was at an index, or more.
-type counted struct {
+// counterValue is a lower bound of the counter at an index.
+type counterValue struct {
 	sum   int64
 	index raft.Index
 }
 
-func startCounting(t *testing.T, members []member) *counting {
-	c := &counting{members: members, stop: make(chan struct{}), failed: make(chan error, countingClients+countingReaders)}
+func startCounting(t *testing.T, members []member) *counterLoad {
+	c := &counterLoad{members: members, stop: make(chan struct{}), failed: make(chan error, countingClients+countingReaders)}
 	run := func(name string, client func(*http.Client) error) {
-		curl := hasty(t)
+		curl := shortTimeoutClient(t)
 		c.running.Go(func() {
 			if err := client(curl); err != nil {
 				c.failed <- fmt.Errorf("%s: %w", name, err)
@@ -193,12 +191,12 @@ func startCounting(t *testing.T, members []member) *counting {
 	return c
 }
 
-func hasty(t *testing.T) *http.Client {
-	return client(t, func(c *http.Client) { c.Timeout = hurry })
+func shortTimeoutClient(t *testing.T) *http.Client {
+	return client(t, func(c *http.Client) { c.Timeout = shortTimeout })
 }
 
-// halt ends the clients, once their last increments are settled.
-func (c *counting) halt() {
+// halt stops the clients, once their last increments have a final response.
+func (c *counterLoad) halt() {
 	select {
 	case <-c.stop:
 	default:
@@ -207,13 +205,13 @@ func (c *counting) halt() {
 	c.running.Wait()
 }
 
-func (c *counting) end(t *testing.T) {
+func (c *counterLoad) end(t *testing.T) {
 	c.halt()
-	c.fail(t)
+	c.checkClients(t)
 }
 
-// fail reports what a client has found.
-func (c *counting) fail(t *testing.T) {
+// checkClients fails the test if a client has found a violation.
+func (c *counterLoad) checkClients(t *testing.T) {
 	select {
 	case err := <-c.failed:
 		t.Fatal(err)
@@ -221,9 +219,8 @@ func (c *counting) fail(t *testing.T) {
 	}
 }
 
-// goesOn waits until it is time for the next request, and reports false if there is to be
-// none.
-func (c *counting) goesOn() bool {
+// awaitTurn waits until the next request is due. It returns false once the load is stopped.
+func (c *counterLoad) awaitTurn() bool {
 	select {
 	case <-c.stop:
 		return false
@@ -232,45 +229,43 @@ func (c *counting) goesOn() bool {
 	}
 }
 
-// present is what whoever reads from now on has to see.
-func (c *counting) present() counted {
+// floor returns the least value that any later read must see.
+func (c *counterLoad) floor() counterValue {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.seen
 }
 
-// see notes an answer. The counter only grows, so what was seen first and last may be
-// put together.
-func (c *counting) see(answer counted) {
+// observe records a response. The counter only grows, so the largest sum and the largest index can be combined.
+func (c *counterLoad) observe(answer counterValue) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.seen = counted{max(c.seen.sum, answer.sum), max(c.seen.index, answer.index)}
+	c.seen = counterValue{max(c.seen.sum, answer.sum), max(c.seen.index, answer.index)}
 }
 
-// ask sends a request to any process.
-func (c *counting) ask(curl *http.Client, method, path string, header http.Header) (response, error) {
+// send sends a request to a random process.
+func (c *counterLoad) send(curl *http.Client, method, path string, header http.Header) (response, error) {
 	return try(curl, c.members[rand.IntN(len(c.members))].http, method, path, "", header)
 }
 
-// open opens a session.
-func (c *counting) open(curl *http.Client) (id string, err error) {
+func (c *counterLoad) openSession(curl *http.Client) (id string, err error) {
 	err = c.retry(func() (bool, error) {
-		r, err := c.ask(curl, "POST", "/sessions", nil)
+		r, err := c.send(curl, "POST", "/sessions", nil)
 		id = r.body
-		return isSettled(r, err), nil
+		return isFinal(r, err), nil
 	})
 	return id, err
 }
 
-// increment sends an increment, again and again, until the answer settles it. Some answers
-// are lost, for the test: then the next one must be the same.
-func (c *counting) increment(curl *http.Client, key string) (answer response, err error) {
+// increment resends an increment until it gets a final response. It drops some responses on purpose, and
+// then the next one must be the same.
+func (c *counterLoad) increment(curl *http.Client, key string) (answer response, err error) {
 	c.begun.Add(1)
 	var lost *response
 	err = c.retry(func() (bool, error) {
-		before := c.present().index
-		r, err := c.ask(curl, "POST", "/kv/counter?add=1", under(key))
-		if !isSettled(r, err) {
+		before := c.floor().index
+		r, err := c.send(curl, "POST", "/kv/counter?add=1", withKey(key))
+		if !isFinal(r, err) {
 			return false, nil
 		}
 		index, err := indexOf(r)
@@ -288,37 +283,37 @@ func (c *counting) increment(curl *http.Client, key string) (answer response, er
 	return answer, err
 }
 
-func isSettled(r response, err error) bool {
+func isFinal(r response, err error) bool {
 	return err == nil && r.code != http.StatusServiceUnavailable && r.code != http.StatusGatewayTimeout
 }
 
-// retry does something until it succeeds, or fails for good.
-func (c *counting) retry(try func() (bool, error)) error {
-	for end := time.Now().Add(patience); ; <-time.After(countingPace) {
+// retry calls try until it succeeds, returns an error, or times out.
+func (c *counterLoad) retry(try func() (bool, error)) error {
+	for end := time.Now().Add(waitTimeout); ; <-time.After(countingPace) {
 		ok, err := try()
 		switch {
 		case ok || err != nil:
 			return err
 		case time.Now().After(end):
-			return fmt.Errorf("no success in %v", patience)
+			return fmt.Errorf("no success in %v", waitTimeout)
 		}
 		c.again.Add(1)
 	}
 }
 
 // count opens a session and counts in it.
-func (c *counting) count(curl *http.Client) error {
-	session, err := c.open(curl)
+func (c *counterLoad) count(curl *http.Client) error {
+	session, err := c.openSession(curl)
 	if err != nil {
 		return err
 	}
-	var last counted
-	for number := 1; c.goesOn(); number++ {
+	var last counterValue
+	for number := 1; c.awaitTurn(); number++ {
 		r, err := c.increment(curl, fmt.Sprint(session, "-", number))
 		if err != nil {
 			return err
 		}
-		answer, err := c.answer(r)
+		answer, err := c.parseValue(r)
 		switch {
 		case err != nil:
 			return err
@@ -333,17 +328,17 @@ func (c *counting) count(curl *http.Client) error {
 	return nil
 }
 
-// read reads in each way that is not to miss what was seen. All processes have the same
-// clock, so leases are among them.
-func (c *counting) read(curl *http.Client) error {
-	for c.goesOn() {
-		floor := c.present()
+// read reads at each consistency level that must not miss an observed value. That includes leases, because
+// all processes share one clock.
+func (c *counterLoad) read(curl *http.Client) error {
+	for c.awaitTurn() {
+		floor := c.floor()
 		query := []string{"", "?consistency=lease", fmt.Sprint("?consistency=stale&min-index=", floor.index)}[rand.IntN(3)]
-		r, err := c.ask(curl, "GET", "/kv/counter"+query, nil)
+		r, err := c.send(curl, "GET", "/kv/counter"+query, nil)
 		if err != nil || r.code == http.StatusServiceUnavailable {
 			continue
 		}
-		answer, err := c.answer(r)
+		answer, err := c.parseValue(r)
 		switch {
 		case err != nil:
 			return err
@@ -357,21 +352,21 @@ func (c *counting) read(curl *http.Client) error {
 	return nil
 }
 
-// answer returns what an answer says of the counter. It is never more than was asked for.
-func (c *counting) answer(r response) (answer counted, err error) {
+// parseValue returns the counter in a response. It must not exceed the number of increments begun.
+func (c *counterLoad) parseValue(r response) (answer counterValue, err error) {
 	answer.index, err = indexOf(r)
 	switch {
 	case err != nil:
 	case r.code == http.StatusOK:
 		answer.sum, err = strconv.ParseInt(r.body, 10, 64)
-	case r.code != http.StatusNotFound: // it was, at first
+	case r.code != http.StatusNotFound: // the key is absent at first
 		err = fmt.Errorf("%d: %s", r.code, r.body)
 	}
 	if begun := c.begun.Load(); err == nil && answer.sum > begun {
 		err = fmt.Errorf("the counter is %d after %d increments", answer.sum, begun)
 	}
 	if err == nil {
-		c.see(answer)
+		c.observe(answer)
 	}
 	return answer, err
 }
@@ -384,8 +379,8 @@ func indexOf(r response) (raft.Index, error) {
 	return raft.Index(index), err
 }
 
-// check returns how many increments there were, if each counted once.
-func (c *counting) check(t *testing.T) (n int) {
+// check requires that each increment counted once, and returns their number.
+func (c *counterLoad) check(t *testing.T) (n int) {
 	slices.Sort(c.sums)
 	for i, sum := range c.sums {
 		require.EqualValues(t, i+1, sum, "the answers to all increments, in order")

@@ -12,16 +12,16 @@ import (
 
 func openStore(string) (raft.StateMachine, error) { return newStore(), nil }
 
-// drawCommand uses few keys and values, so that commands meet. Some operations are unknown.
-func drawCommand(r *rand.Rand) []byte {
+// randomCommand uses few keys and values, so that commands conflict. Some operations are unknown.
+func randomCommand(r *rand.Rand) []byte {
 	small := func() string { return strconv.Itoa(r.IntN(5)) }
 	return command{op: op(1 + r.IntN(int(opAdd))), key: small(), value: []byte(small()), old: []byte(small())}.encode()
 }
 
-func TestStoreDoesItsDuties(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { rafttest.TestStateMachine(t, openStore, drawCommand) })
+func TestStoreMeetsRequirements(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) { rafttest.TestStateMachine(t, openStore, randomCommand) })
 }
 
-func TestStoreLivesThroughFaults(t *testing.T) {
-	rafttest.Simulate(t, openStore, drawCommand, rafttest.Simulation{Lives: 5})
+func TestStoreSurvivesSimulatedFaults(t *testing.T) {
+	rafttest.Simulate(t, openStore, randomCommand, rafttest.Simulation{Lives: 5})
 }

@@ -49,7 +49,7 @@ session that POST /sessions has opened, may be sent again, and are executed once
 
 `
 
-// errHelp says that the usage was asked for, and has been printed.
+// errHelp means that -help was given, and the usage has been printed.
 var errHelp = flag.ErrHelp
 
 // member is one node of the cluster.
@@ -59,21 +59,21 @@ type member struct {
 	http string // where clients reach it
 }
 
-// options are what the flags say.
+// options holds the values of the flags.
 type options struct {
-	members []member               // who founded the cluster, in the order of -peers
-	local   []member               // those that this process runs
-	single  bool                   // -id was given
-	join    bool                   // -join: it is no founder, or not as such
-	ask     map[raft.NodeID]string // whom -join names: they are asked to take the node in
-	data    string                 // -data
-	segment int                    // -segment-bytes; 0: as raft has it
-	entries int                    // -snapshot-entries; 0: as raft has it
-	repair  bool                   // -repair
-	leases  bool                   // -lease-reads
-	mayMove bool                   // a node with -join has named no address, so it may use any port
-	hosts   []string               // -hosts
-	listen  [2]string              // the hosts to listen on for nodes and for clients; empty: that of the address
+	members   []member               // the founders of the cluster, in the order of -peers
+	local     []member               // the nodes that this process runs
+	single    bool                   // -id was given
+	join      bool                   // -join: the node does not found the cluster of -peers
+	joinPeers map[raft.NodeID]string // the members of -join, which are asked to admit the node
+	data      string                 // -data
+	segment   int                    // -segment-bytes; 0: raft's default
+	entries   int                    // -snapshot-entries; 0: raft's default
+	repair    bool                   // -repair
+	leases    bool                   // -lease-reads
+	mayMove   bool                   // -join without an address for this node, so it may use any port
+	hosts     []string               // -hosts
+	listen    [2]string              // the hosts to listen on for nodes and for clients; empty: that of the address
 }
 
 // config returns the configuration of one node.
@@ -82,9 +82,9 @@ func (o options) config(id raft.NodeID) raft.Config {
 	config := raft.NewConfig(id, peers[id], peers)
 	if o.join {
 		m := o.local[0]
-		config = raft.Config{ID: id, Address: m.raft, Join: true, Peers: o.ask, Metadata: []byte(m.http)}
+		config = raft.Config{ID: id, Address: m.raft, Join: true, Peers: o.joinPeers, Metadata: []byte(m.http)}
 	}
-	config.Admit = func(context.Context, raft.JoinRequest) error { return nil } // whoever reaches the port
+	config.Admit = func(context.Context, raft.JoinRequest) error { return nil } // admits any node that reaches the port
 	config.DataDir = o.dataDir(id)
 	config.Repair = o.repair
 	config.ForwardAll = true     // for the page and raftctl on a follower
@@ -96,8 +96,7 @@ func (o options) config(id raft.NodeID) raft.Config {
 	return config
 }
 
-// dataDir returns where a node keeps its data: in -data itself if that is for one
-// node, else in a directory of its own name there.
+// dataDir returns a node's data directory. With -id that is -data itself, and otherwise <id>.raft below -data.
 func (o options) dataDir(id raft.NodeID) string {
 	if o.single && o.data != "" {
 		return o.data
@@ -122,8 +121,7 @@ func (o options) peers() map[raft.NodeID]string {
 	return peers
 }
 
-// parseFlags reads the command line. If that does not work, it writes all
-// problems at once and the usage to stderr, and returns an error.
+// parseFlags parses the command line. On failure it writes all problems and the usage to stderr, and returns an error.
 func parseFlags(args []string, stderr io.Writer) (options, error) {
 	flags := flag.NewFlagSet("kv_store", flag.ContinueOnError)
 	flags.SetOutput(stderr)
@@ -135,14 +133,17 @@ func parseFlags(args []string, stderr io.Writer) (options, error) {
 	raftAddress := flags.String("raft", "", "`address` for the other nodes, as in -peers, which is the default")
 	httpAddress := flags.String("http", "", "`address` for clients, as in -peers, which is the default")
 	var join joinFlag
-	flags.Var(&join, "join", "with -id: join the cluster of these `members`, such as a=127.0.0.1:5001;\nwith none: wait to be added to it, which needs -raft and -http")
-	data := flags.String("data", "", "`directory` with the data: with -id that of the node, by default <id>.raft;\nwithout, the one that holds <id>.raft of each node, by default the working directory")
+	flags.Var(&join, "join", "with -id: join the cluster of these `members`, such as a=127.0.0.1:5001;\n"+
+		"with none: wait to be added to it, which needs -raft and -http")
+	data := flags.String("data", "", "`directory` with the data: with -id that of the node, by default <id>.raft;\n"+
+		"without, the one that holds <id>.raft of each node, by default the working directory")
 	segment := flags.Int("segment-bytes", 32<<20, "the `size` up to which the files grow that the log consists of")
 	entries := flags.Int("snapshot-entries", 100_000, "take a snapshot and compact the log after so many `commands`, and keep a tenth of them")
 	repair := flags.Bool("repair", false, "set a damaged log or snapshot aside, and get the data from the other members")
 	leases := flags.Bool("lease-reads", false, "answer ?consistency=lease by the leader's clock; a killed leader is then replaced\nonly after an election timeout")
 	listen := flags.String("listen", "", "listen on this `host`, such as 0.0.0.0, in place of the hosts in the node's addresses")
-	hosts := flags.String("hosts", "", "further DNS `names` under which browsers may make changes, such as kv-client,kv.example.com;\nthe host of -http, localhost and IP addresses always work")
+	hosts := flags.String("hosts", "", "further DNS `names` under which browsers may make changes, such as kv-client,kv.example.com;\n"+
+		"the host of -http, localhost and IP addresses always work")
 	peers := flags.String("peers", defaultPeers, "the nodes that create the cluster, the same on each: `id=raft=http,...`")
 	if err := flags.Parse(join.attach(args)); err != nil {
 		return options{}, err // the flag package has written it
@@ -156,8 +157,10 @@ func parseFlags(args []string, stderr io.Writer) (options, error) {
 	if err != nil {
 		problems = append(problems, err)
 	}
-	o := options{members: members, single: *id != "", join: join.isSet, ask: join.members, data: *data, segment: *segment, entries: *entries, repair: *repair}
-	o.leases, o.listen = *leases, [2]string{*listen, *listen}
+	o := options{
+		members: members, single: *id != "", join: join.isSet, joinPeers: join.members, data: *data,
+		segment: *segment, entries: *entries, repair: *repair, leases: *leases, listen: [2]string{*listen, *listen},
+	}
 	if _, _, err := net.SplitHostPort(*listen); err == nil {
 		problem("-listen %s: want a host without a port, such as 0.0.0.0", *listen)
 	}
@@ -168,28 +171,27 @@ func parseFlags(args []string, stderr io.Writer) (options, error) {
 		problem("-hosts %s: want names without a scheme or a port", *hosts)
 	}
 	o.fillHosts(raft.NodeID(*id), raftAddress, httpAddress)
-	o.mayMove = len(o.ask) > 0 && *raftAddress+*httpAddress+o.ask[raft.NodeID(*id)] == ""
+	o.mayMove = len(o.joinPeers) > 0 && *raftAddress+*httpAddress+o.joinPeers[raft.NodeID(*id)] == ""
 	var localErr error
-	if o.local, localErr = o.pick(raft.NodeID(*id), *raftAddress, *httpAddress); localErr != nil {
+	if o.local, localErr = o.localMembers(raft.NodeID(*id), *raftAddress, *httpAddress); localErr != nil {
 		problems = append(problems, localErr)
 	}
 	if err == nil && !(o.join && localErr != nil) {
-		// The rest is raft's business: it checks ids, for example. NewNode does no
-		// I/O, so making a node only for its error is cheap.
+		// raft checks the rest, for example the ids. NewNode does no I/O, so creating a node only for its error is cheap.
 		one := members[0]
 		if o.join {
 			one = o.local[0]
 		}
 		config := o.config(one.id)
 		if config.Address == anyPort {
-			config.Address = "127.0.0.1:1" // it gets one when the node listens
+			config.Address = "127.0.0.1:1" // a placeholder until the node listens
 		}
 		if _, err := raft.NewNode(config, newStore(), raft.NewTCPTransport(nil, 0)); err != nil {
 			problems = append(problems, err)
 		}
 	}
 	if o.single && o.data != "" {
-		// To begin anew beside the data would be to lose it.
+		// A fresh start in the parent directory would ignore the existing data.
 		inside := filepath.Join(o.data, *id+".raft")
 		if _, err := os.Stat(inside); err == nil {
 			problem("-data %s: node %s has its data in %s, from a start without -id: name that", o.data, *id, inside)
@@ -209,7 +211,7 @@ func parseFlags(args []string, stderr io.Writer) (options, error) {
 func (o *options) fillHosts(id raft.NodeID, raftAddress, httpAddress *string) {
 	founder, _ := o.founder(id)
 	for use, address := range []*string{raftAddress, httpAddress} {
-		host := cmp.Or(hostOf(o.ask[id]), hostOf([]string{founder.raft, founder.http}[use]))
+		host := cmp.Or(hostOf(o.joinPeers[id]), hostOf([]string{founder.raft, founder.http}[use]))
 		if o.join {
 			host = cmp.Or(hostOf(*raftAddress), host)
 		}
@@ -243,21 +245,21 @@ func (o options) founder(id raft.NodeID) (member, bool) {
 	return member{}, false
 }
 
-// pick returns the nodes that this process runs: one that joins, one of -peers, or
-// with an empty id all of these.
-func (o options) pick(id raft.NodeID, raftAddress, httpAddress string) ([]member, error) {
-	raftAddress = cmp.Or(raftAddress, o.ask[id])
+// localMembers returns the nodes that this process runs: one that joins, one of -peers, or all of -peers if
+// id is empty.
+func (o options) localMembers(id raft.NodeID, raftAddress, httpAddress string) ([]member, error) {
+	raftAddress = cmp.Or(raftAddress, o.joinPeers[id])
 	m, isFounder := o.founder(id)
-	if isFounder && cmp.Or(raftAddress, m.raft) == m.raft { // it keeps its ports, also with -join if they are free
+	if isFounder && cmp.Or(raftAddress, m.raft) == m.raft { // a founder keeps its ports, even with -join if they are free
 		raftAddress, httpAddress = m.raft, cmp.Or(httpAddress, m.http)
 	}
 	switch {
 	case o.join && id == "":
 		return nil, errors.New("-join goes with -id, -raft and -http")
-	case len(o.ask) > 0 && raftAddress+httpAddress == "":
+	case len(o.joinPeers) > 0 && raftAddress+httpAddress == "":
 		return []member{{id, anyPort, anyPort}}, nil
 	case o.join:
-		err := errors.Join(named("-raft", checkAddress(raftAddress)), named("-http", checkAddress(httpAddress)))
+		err := errors.Join(prefixError("-raft", checkAddress(raftAddress)), prefixError("-http", checkAddress(httpAddress)))
 		return []member{{id, raftAddress, httpAddress}}, err
 	case id == "" && raftAddress+httpAddress != "":
 		return o.members, errors.New("-raft and -http go with -id; without it, -peers has the addresses")
@@ -277,8 +279,8 @@ func (o options) pick(id raft.NodeID, raftAddress, httpAddress string) ([]member
 	return []member{m}, errors.Join(problems...)
 }
 
-// anyPort is an address of this machine for a node whose port nobody need know beforehand. It may be
-// another one at each start: the node tells the others.
+// anyPort lets the system choose a local port. The port may differ at each start, because the node announces
+// it to the others.
 const anyPort = "127.0.0.1:0"
 
 // joinFlag is -join, with or without members to ask.
@@ -308,8 +310,8 @@ func (j *joinFlag) Set(value string) error {
 	return nil
 }
 
-// attach joins the flag with the members behind it: those of package flag that may stand alone take no
-// argument otherwise.
+// attach rewrites "-join MEMBERS" as "-join=MEMBERS". Package flag accepts no separate argument for a flag
+// that may stand alone.
 func (*joinFlag) attach(args []string) []string {
 	args = slices.Clone(args)
 	for i := 0; i+1 < len(args); i++ {
@@ -331,8 +333,8 @@ func splitList(list string) []string {
 	return listSeparator.Split(strings.Trim(equalSign.ReplaceAllString(list, "="), ", \t\r\n"), -1)
 }
 
-// named says what an error is about.
-func named(what string, err error) error {
+// prefixError prefixes err with what, unless err is nil.
+func prefixError(what string, err error) error {
 	if err == nil {
 		return nil
 	}
@@ -364,7 +366,7 @@ func parsePeers(s string) ([]member, error) {
 	return members, errors.Join(problems...)
 }
 
-// checkAddress wants a host, since it is where others connect to, and a port.
+// checkAddress requires a port, and also a host, because others connect to the address.
 func checkAddress(address string) error {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {

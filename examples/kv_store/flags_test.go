@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestAddressesAreReadAsMeant(t *testing.T) {
+func TestAddressFlags(t *testing.T) {
 	for args, want := range map[string]string{ // advertised and listening, for nodes and for clients
 		"-id|a|-join|d=h:4":                        "127.0.0.1:5001 127.0.0.1:5001 127.0.0.1:8001 127.0.0.1:8001",
 		"-id|a|-http|:8001":                        "127.0.0.1:5001 127.0.0.1:5001 127.0.0.1:8001 0.0.0.0:8001",
@@ -50,5 +50,5 @@ func TestJoiningFounderMovesIfItsPortIsTaken(t *testing.T) {
 	o, err = parseFlags(append(args, "-raft", address), io.Discard)
 	require.NoError(t, err)
 	_, err = listenAll(o)
-	require.Error(t, err, "an address that was asked for stays")
+	require.Error(t, err, "an explicit address must not change")
 }

@@ -17,10 +17,10 @@ import (
 
 var healing = flag.Duration("healing", 3*time.Second, "for how long TestProcessesHealUnderLoad takes data away")
 
-// TestProcessesHealUnderLoad kills processes while clients write, and takes the data of some of them
-// away. Each comes back as a full voter by itself, and nothing that was acknowledged is lost.
+// TestProcessesHealUnderLoad kills processes while clients write, and deletes the data of some. Each must
+// return as a voter automatically, and no acknowledged write may be lost.
 func TestProcessesHealUnderLoad(t *testing.T) {
-	killsProcesses(t, "healing", "history")
+	skipUnlessRequested(t, "healing", "history")
 	t.Parallel()
 	c := startProcesses(t, "-segment-bytes", "262144", "-snapshot-entries", "50")
 	load := startLoad(t, c.members)
@@ -64,28 +64,27 @@ func isReady(m member) bool {
 	return err == nil && r.StatusCode == http.StatusOK
 }
 
-// A fourth node needs nothing but one member, and may be started again without its data. It is at
-// other ports then.
+// A fourth node needs only the address of one member. It can restart without its data, and then has other ports.
 func TestFourthNodeJoins(t *testing.T) {
-	killsProcesses(t)
+	skipUnlessRequested(t)
 	t.Parallel()
 	c := startProcesses(t)
 	data := filepath.Join(t.TempDir(), "d.raft")
 	before := ""
 	for range 2 {
 		p := startProcess(t, "", "-id", "d", "-join", "a="+c.members[0].raft, "-data", data)
-		web := ""
+		address := ""
 		c.await(t, "d to vote", func() bool {
 			shown, err := members(c.members[1].http)
 			for _, m := range shown.Members {
 				if m.ID == "d" && m.Role == raft.Voter && m.HTTP != before {
-					web = m.HTTP
+					address = m.HTTP
 				}
 			}
-			return err == nil && web != ""
+			return err == nil && address != ""
 		}, c.members...)
-		await(t, "d to serve", func() bool { _, err := status(web); return err == nil })
-		before = web
+		await(t, "d to serve", func() bool { _, err := status(address); return err == nil })
+		before = address
 		p.command.Process.Kill()
 		<-p.ended
 		require.NoError(t, os.RemoveAll(data))

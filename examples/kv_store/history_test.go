@@ -24,8 +24,8 @@ type operation struct {
 	Response string `json:"response"`
 }
 
-// record notes a request for the history. old is what a compare and set expects, and present is the
-// value in the answer to a read, or to a compare and set that missed.
+// record adds a request to the history. old is what a compare-and-set expects. present is the value in the
+// response to a read, or to a failed compare-and-set.
 func (c *loadClient) record(w write, verb, path, old, value, present string) {
 	if *history == "" {
 		return
@@ -33,7 +33,7 @@ func (c *loadClient) record(w write, verb, path, old, value, present string) {
 	key, _, _ := strings.Cut(path, "?")
 	op := operation{Client: c.id, Call: w.start, Return: w.end, Outcome: "unknown"}
 	op.Command = fmt.Sprintf("%d.%d %s %s", c.id, len(c.seen)+1, verb, key)
-	switch w.fate {
+	switch w.outcome {
 	case refused:
 		op.Outcome = "refused"
 	case applied, missed:
@@ -41,22 +41,22 @@ func (c *loadClient) record(w write, verb, path, old, value, present string) {
 	}
 	switch {
 	case verb == "cas":
-		op.Command += " " + inAWord(old) + " " + inAWord(value)
+		op.Command += " " + asToken(old) + " " + asToken(value)
 	case verb == "put":
 		op.Command += " " + value
 	}
 	switch {
 	case op.Outcome != "done", verb == "put": // the answer to a put does not say what was there
-	case verb == "cas" && w.fate == applied:
-		op.Response = inAWord(old)
+	case verb == "cas" && w.outcome == applied:
+		op.Response = asToken(old)
 	default:
-		op.Response = inAWord(present)
+		op.Response = asToken(present)
 	}
 	c.seen = append(c.seen, op)
 }
 
-// inAWord writes a value without spaces. There is no value at first.
-func inAWord(value string) string {
+// asToken returns a value without spaces, or "-" for an absent one.
+func asToken(value string) string {
 	if value == "" {
 		return "-"
 	}

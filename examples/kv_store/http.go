@@ -42,48 +42,45 @@ const (
 //	DELETE /sessions/{id}       closes it
 //	GET    /status              what this node knows about the cluster
 //	GET    /readyz              the same as /raft/readyz: 200 while this node can serve
-//	POST   /snapshot            has this node take a snapshot now
+//	POST   /snapshot            makes this node take a snapshot now
 //	GET    /members             the members, as this node knows them
 //	POST   /members?id=&raft=&http=
-//	                            adds a voter, once it has caught up; with &role=learner a
-//	                            member that counts for nothing; with &replace=id a voter that
-//	                            takes the place of that member; &priority= says how much it is
-//	                            preferred as leader. One that there is gets this HTTP address
-//	                            and priority
-//	DELETE /members/{id}        takes a member out
-//	POST   /transfer?to=id      has another voter lead; without to one that can serve
+//	                            adds a voter, once it has caught up. &role=learner adds a
+//	                            learner, &replace=id replaces that member, and &priority=
+//	                            sets the preference as leader. For an existing member it
+//	                            updates the HTTP address and the priority
+//	DELETE /members/{id}        removes a member
+//	POST   /transfer?to=id      transfers leadership, by default to any voter that can serve
 //
-// A change of members is refused with 409 while another one goes on, and for an id that
-// there is with another address, with 404 for a member that there is not, with 400 if it
-// makes no sense, and with 502 if the newcomer does not answer. A transfer that fails is
-// a 409.
+// A change of members fails with 409 if another is in progress, or if the id exists at another address. It
+// fails with 404 for an unknown member, with 400 if it is invalid, and with 502 if the new member does not
+// answer. A failed transfer is a 409.
 //
 // The old value of a compare-and-set is a part of the URL. URL and headers
 // together have room for 64 KiB; beyond that the server answers 431 by itself.
 //
-// The key is all that follows /kv/, percent-decoded: any bytes, but at least
-// one. Values are raw bytes too. The body of a 409 is the present value, so
-// that the caller can try again from there.
+// The key is all that follows /kv/, percent-decoded: any bytes, but at least one. Values are raw bytes too.
+// The body of a 409 is the current value, so that the caller can retry with it.
 //
-// Any node takes any request, and serves reads by itself. Asked for a write or a change, one
-// that does not lead answers 307 with the leader's URL: curl -L and most HTTP clients
-// follow it, with method, headers and body.
+// Any node accepts any request, and serves reads itself. A node that does not lead answers a write or a
+// change with 307 and the leader's URL. curl -L and most HTTP clients follow it, and keep the method,
+// headers and body.
 //
-// A read sees all that was written before it began, on any node, and relies on no clock.
-// It may do with less:
+// By default a read on any node sees all writes that ended before it began, and relies on no clock.
+// Parameters relax that:
 //
-//	?consistency=lease   the same; a leader with -lease-reads asks nobody for it, and
+//	?consistency=lease   the same, but a leader with -lease-reads answers alone, and
 //	                     relies on clocks that run at about the same rate
-//	?consistency=stale   what this node has, which asks nobody
-//	?max-staleness=2s    all that was written up to then (not if stale)
-//	?min-index=n         with each of them: all up to there in any case
+//	?consistency=stale   this node's state, without contacting another node
+//	?max-staleness=2s    may miss the writes of the last 2s (not with stale)
+//	?min-index=n         with any of these: sees at least the entries up to n
 //
-// Raft-Index, a header of the answer to a write, says where that stands in the log. With it
-// as the min-index a client reads its own writes on any node. In the answer to a read it is
-// the index up to which the read has seen everything.
+// The header Raft-Index in the response to a write is the write's log index. A client that passes it as
+// min-index reads its own writes on any node. In the response to a read, it is the index up to which the
+// read has seen all writes.
 //
-// A write with the header Idempotency-Key happens once at most, however often and whichever
-// node it is sent to; see session.go.
+// A write with the header Idempotency-Key is executed at most once, however often it is sent and to
+// whichever node. See session.go.
 //
 // All other answers are JSON, with an outcome that says what a retry may do:
 //
@@ -92,7 +89,7 @@ const (
 //	unknown       it may happen or not: a retry may do it twice, unless it has the same
 //	              Idempotency-Key
 //	expired       it did not happen now and will not, but may have at an earlier request of
-//	              the same Idempotency-Key: its session is no more, with 410
+//	              the same Idempotency-Key: its session has ended (410)
 type api struct {
 	node     node
 	store    *store // the state machine of the node
@@ -100,8 +97,7 @@ type api struct {
 	timeout  time.Duration // how long a request may wait for a majority
 }
 
-// node is what the api needs of a *raft.Node. An interface, so that tests can
-// make it fail.
+// node is the part of *raft.Node that the api uses. It is an interface so that tests can inject failures.
 type node interface {
 	Propose(ctx context.Context, command []byte) (raft.Result, error)
 	Read(ctx context.Context, options raft.ReadOptions) (raft.Index, error)
@@ -132,12 +128,12 @@ func (a *api) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	page := r.URL.Path
-	for _, things := range []string{"/members/", "/sessions/"} {
-		if strings.HasPrefix(page, things) {
-			page = things + "{id}"
+	for _, prefix := range []string{"/members/", "/sessions/"} {
+		if strings.HasPrefix(page, prefix) {
+			page = prefix + "{id}"
 		}
 	}
-	methods := a.pages()[page]
+	methods := a.routes()[page]
 	switch serve := methods[r.Method]; {
 	case methods == nil:
 		refuse(w, http.StatusNotFound, errors.New("no such page: use /kv/{key}, /sessions, /status, /snapshot, /members, /transfer or /raft/"))
@@ -152,8 +148,8 @@ func (a *api) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// pages are all pages but the keys, by path and method.
-func (a *api) pages() map[string]map[string]http.HandlerFunc {
+// routes returns the handlers for all paths except /kv/, by path and method.
+func (a *api) routes() map[string]map[string]http.HandlerFunc {
 	return map[string]map[string]http.HandlerFunc{
 		"/sessions":      {"POST": a.openSession},
 		"/sessions/{id}": {"DELETE": a.closeSession},
@@ -180,7 +176,7 @@ func (a *api) serveKey(w http.ResponseWriter, r *http.Request, key string) {
 	}
 }
 
-// serveWrite turns the request into a command, and has it replicated and applied.
+// serveWrite turns the request into a command, proposes it, and answers with its result.
 func (a *api) serveWrite(w http.ResponseWriter, r *http.Request, key string) {
 	at, err := readPlace(r)
 	if err != nil {
@@ -192,7 +188,7 @@ func (a *api) serveWrite(w http.ResponseWriter, r *http.Request, key string) {
 		refuse(w, status, err)
 		return
 	}
-	// Without a majority a proposal would wait for ever: bound it.
+	// Without a majority a proposal would wait forever.
 	ctx, cancel := context.WithTimeout(r.Context(), a.timeout)
 	defer cancel()
 	data := c.encode()
@@ -236,7 +232,7 @@ func readCommand(w http.ResponseWriter, r *http.Request, key string) (command, i
 	case err != nil:
 		return c, http.StatusBadRequest, fmt.Errorf("the query does not parse: %w", err)
 	case r.Method != http.MethodPost && len(query) > 0:
-		// To ignore a condition would be to overwrite what it protects.
+		// Ignoring a condition would overwrite the value that it protects.
 		return c, http.StatusBadRequest, fmt.Errorf("%s takes no parameters: conditions go with POST", r.Method)
 	case r.Method == http.MethodDelete:
 		c.op = opDelete
@@ -250,7 +246,7 @@ func readCommand(w http.ResponseWriter, r *http.Request, key string) (command, i
 	case alone("add"):
 		n, err := strconv.ParseInt(query.Get("add"), 10, 64)
 		c.op, c.value = opAdd, strconv.AppendInt(nil, n, 10)
-		return c, http.StatusBadRequest, named("parameter add", err)
+		return c, http.StatusBadRequest, prefixError("parameter add", err)
 	default:
 		return c, http.StatusBadRequest, errors.New("POST wants either ?if=old, ?if-absent or ?add=number; PUT sets a value whatever is there")
 	}
@@ -265,14 +261,14 @@ func readCommand(w http.ResponseWriter, r *http.Request, key string) (command, i
 	return c, 0, nil
 }
 
-// fail answers a request whose command has no reply. What raft's errors promise
-// is passed on: not_accepted only if a retry is safe.
+// fail answers a request whose command has no reply. It passes on the guarantee of raft's error, so the
+// outcome is not_accepted only if a retry is safe.
 func (a *api) fail(w http.ResponseWriter, r *http.Request, err error) {
 	var notLeader *raft.NotLeaderError
 	var refused *raft.ApplyError
 	leader := "" // its HTTP address, if this node knows it
 	if errors.As(err, &notLeader) {
-		leader = a.awaitWeb(r.Context(), notLeader.Leader)
+		leader = a.awaitHTTPAddress(r.Context(), notLeader.Leader)
 	}
 	switch {
 	case leader != "":
@@ -294,17 +290,16 @@ func (a *api) fail(w http.ResponseWriter, r *http.Request, err error) {
 	}
 }
 
-// serveStatus shows what this node knows, which is not linearizable: another
-// node may know more.
+// serveStatus answers with this node's status. That is not linearizable, so another node may know more.
 func (a *api) serveStatus(w http.ResponseWriter, _ *http.Request) {
 	s := a.node.Status()
 	writeJSON(w, struct {
 		raft.Status
 		HTTP map[raft.NodeID]string `json:"http"`
-	}{s, a.webs(s.Members)})
+	}{s, a.httpAddresses(s.Members)})
 }
 
-// writeJSON answers with JSON for people.
+// writeJSON answers with indented JSON.
 func writeJSON(w http.ResponseWriter, v any) {
 	w.Header().Set("Content-Type", "application/json")
 	e := json.NewEncoder(w)
@@ -312,8 +307,8 @@ func writeJSON(w http.ResponseWriter, v any) {
 	e.Encode(v) // an error means that the client has gone
 }
 
-// serveSnapshot has this node take a snapshot, whether it leads or not. One that
-// takes long is taken also if nobody waits for it any more: /status will show it.
+// serveSnapshot makes this node take a snapshot, whether it leads or not. A slow snapshot continues after
+// the request times out, and /status shows when it is done.
 func (a *api) serveSnapshot(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), a.timeout)
 	defer cancel()
@@ -332,7 +327,7 @@ func (a *api) serveSnapshot(w http.ResponseWriter, r *http.Request) {
 // body is the JSON of every answer that is not a value.
 type body struct {
 	Outcome string     `json:"outcome"`
-	Index   raft.Index `json:"index,omitempty"` // where the command stands in the log; the last one in a snapshot
+	Index   raft.Index `json:"index,omitempty"` // the command's log index, or the last index in a snapshot
 	Bytes   uint64     `json:"bytes,omitempty"` // of a snapshot
 	Error   string     `json:"error,omitempty"`
 }
@@ -351,7 +346,7 @@ func refuse(w http.ResponseWriter, status int, err error) {
 func answer(w http.ResponseWriter, status int, b body) {
 	w.Header().Set("Content-Type", "application/json")
 	if b.Index > 0 {
-		tellIndex(w, b.Index)
+		setIndexHeader(w, b.Index)
 	}
 	w.WriteHeader(status)
 	e := json.NewEncoder(w)
@@ -361,12 +356,12 @@ func answer(w http.ResponseWriter, status int, b body) {
 
 func writeValue(w http.ResponseWriter, status int, index raft.Index, value []byte) {
 	w.Header().Set("Content-Type", "application/octet-stream")
-	tellIndex(w, index)
+	setIndexHeader(w, index)
 	w.WriteHeader(status)
 	w.Write(value) // an error means that the client has gone
 }
 
-// tellIndex says where a write stands in the log, or what a read has seen.
-func tellIndex(w http.ResponseWriter, index raft.Index) {
+// setIndexHeader reports the log index of a write, or the index up to which a read has seen all writes.
+func setIndexHeader(w http.ResponseWriter, index raft.Index) {
 	w.Header().Set("Raft-Index", strconv.FormatUint(uint64(index), 10))
 }

@@ -24,9 +24,8 @@ import (
 	"github.com/raft/raft"
 )
 
-// patience bounds every wait of the tests. An election takes a second; the rest
-// is for slow machines.
-const patience = 20 * time.Second
+// waitTimeout bounds every wait of the tests. An election takes a second, and the rest is for slow machines.
+const waitTimeout = 20 * time.Second
 
 // testCluster is three replicas with HTTP on loopback, whose nodes talk over a
 // network that can be broken.
@@ -86,12 +85,12 @@ func (c *testCluster) leader(t *testing.T) (leader member, followers []member) {
 	return leader, followers
 }
 
-// await polls until ok, or fails the test when patience ends.
+// await polls until ok returns true, and fails the test after waitTimeout.
 func await(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	for end := time.Now().Add(patience); !ok(); time.Sleep(10 * time.Millisecond) {
+	for end := time.Now().Add(waitTimeout); !ok(); time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatalf("waited %v in vain for %s", patience, what)
+			t.Fatalf("timed out after %v waiting for %s", waitTimeout, what)
 		}
 	}
 }
@@ -133,26 +132,26 @@ func try(client *http.Client, address, method, path, content string, headers ...
 func client(t *testing.T, more ...func(*http.Client)) *http.Client {
 	transport := &http.Transport{MaxIdleConnsPerHost: 64}
 	t.Cleanup(transport.CloseIdleConnections)
-	c := &http.Client{Transport: transport, Timeout: patience}
+	c := &http.Client{Transport: transport, Timeout: waitTimeout}
 	for _, f := range more {
 		f(c)
 	}
 	return c
 }
 
-func staying(c *http.Client) {
+func noRedirects(c *http.Client) {
 	c.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 }
 
-// do sends a request until it is accepted, since there may be no leader at
-// first, and once more if the outcome is unknown and a retry does no harm.
+// do sends a request until it is accepted, because there may be no leader at first. It also retries after an
+// unknown outcome if that is safe.
 func do(t *testing.T, c *http.Client, address, method, path, content string, headers ...http.Header) (r response) {
 	t.Helper()
 	await(t, method+" "+path, func() bool {
 		var err error
 		r, err = try(c, address, method, path, content, headers...)
 		require.NoError(t, err)
-		adds := strings.HasPrefix(path, "/members?") && !strings.Contains(path, "replace=") // which changes nothing the second time
+		adds := strings.HasPrefix(path, "/members?") && !strings.Contains(path, "replace=") // idempotent
 		harmless := method == http.MethodGet || method == http.MethodPut || adds || len(headers) > 0
 		return r.code != http.StatusServiceUnavailable && !(r.code == http.StatusGatewayTimeout && harmless)
 	})
@@ -203,41 +202,41 @@ func TestHTTP(t *testing.T) {
 	}
 }
 
-const saysApplied = `"outcome":"applied"`
+const appliedJSON = `"outcome":"applied"`
 
-// requests follow each other.
+// requests are sent in order, and build on each other.
 var requests = []struct {
 	method, path, content string
 	code                  int
 	want                  string // the value, or a part of the JSON
 }{
 	{"GET", "/kv/k", "", 404, "the key is absent"},
-	{"PUT", "/kv/k", "v", 200, saysApplied},
+	{"PUT", "/kv/k", "v", 200, appliedJSON},
 	{"GET", "/kv/k", "", 200, "v"},
-	{"PUT", "/kv/k", "raw \x00\xff bytes\n", 200, saysApplied},
+	{"PUT", "/kv/k", "raw \x00\xff bytes\n", 200, appliedJSON},
 	{"GET", "/kv/k", "", 200, "raw \x00\xff bytes\n"},
 	{"POST", "/kv/k?if=other", "w", 409, "raw \x00\xff bytes\n"},
-	{"POST", "/kv/k?if=raw+%00%ff%20bytes%0A", "w", 200, saysApplied},
+	{"POST", "/kv/k?if=raw+%00%ff%20bytes%0A", "w", 200, appliedJSON},
 	{"GET", "/kv/k", "", 200, "w"},
 	{"POST", "/kv/k?if-absent", "x", 409, "w"},
 	{"GET", "/kv/k?consistency=linearizable", "", 200, "w"},
 	{"GET", "/kv/k?consistency=lease", "", 200, "w"},
 	{"GET", "/kv/k?max-staleness=0s&consistency=lease&min-index=1", "", 200, "w"},
-	{"DELETE", "/kv/k", "", 200, saysApplied},
+	{"DELETE", "/kv/k", "", 200, appliedJSON},
 	{"DELETE", "/kv/k", "", 404, "the key is absent"},
 	{"POST", "/kv/k?if=", "x", 404, "the key is absent"},
-	{"POST", "/kv/k?if-absent", "", 200, saysApplied},
+	{"POST", "/kv/k?if-absent", "", 200, appliedJSON},
 	{"GET", "/kv/k", "", 200, ""},
-	{"POST", "/kv/k?if=", "x", 200, saysApplied},
+	{"POST", "/kv/k?if=", "x", 200, appliedJSON},
 	{"HEAD", "/kv/k", "", 200, ""},
 	{"POST", "/kv/sum?add=2", "ignored", 200, "2"},
 	{"POST", "/kv/sum?add=-5", "", 200, "-3"},
 	{"GET", "/kv/sum", "", 200, "-3"},
 	{"POST", "/kv/k?add=1", "", 409, "x"},
-	{"PUT", "/kv/large", strings.Repeat("x", maxValueBytes), 200, saysApplied},
+	{"PUT", "/kv/large", strings.Repeat("x", maxValueBytes), 200, appliedJSON},
 	{"GET", "/kv/large", "", 200, strings.Repeat("x", maxValueBytes)},
 	{"PUT", "/kv/large", strings.Repeat("x", maxValueBytes+1), 413, "want at most 1048576 bytes"},
-	{"PUT", "/kv/" + strings.Repeat("k", 30000), strings.Repeat("x", maxValueBytes), 200, saysApplied},
+	{"PUT", "/kv/" + strings.Repeat("k", 30000), strings.Repeat("x", maxValueBytes), 200, appliedJSON},
 	{"PUT", "/kv/" + strings.Repeat("k", 80000), "", 431, ""},
 	{"PUT", "/kv/", "v", 400, "the key is empty"},
 	{"PUT", "/kv/k?if=x", "v", 400, "PUT takes no parameters"},
@@ -303,7 +302,7 @@ func testKeysAreAnyBytes(t *testing.T, cluster *testCluster) {
 }
 
 func testAFollowerRedirects(t *testing.T, cluster *testCluster) {
-	stay := client(t, staying)
+	direct := client(t, noRedirects)
 	tests := []struct{ method, path, location string }{
 		{"POST", "/kv/k?if=a%20b&", "/kv/k?if=a%20b&"},
 		{"POST", "/kv/a%2Fb/%C3%A9//x?add=1", "/kv/a%2Fb/%C3%A9//x?add=1"},
@@ -313,7 +312,7 @@ func testAFollowerRedirects(t *testing.T, cluster *testCluster) {
 	for _, test := range tests {
 		await(t, "a redirect to the leader", func() bool {
 			leader, followers := cluster.leader(t)
-			r, err := try(stay, followers[0].http, test.method, test.path, "v")
+			r, err := try(direct, followers[0].http, test.method, test.path, "v")
 			require.NoError(t, err)
 			if r.code != http.StatusTemporaryRedirect {
 				return false // the leadership has just changed
@@ -322,17 +321,17 @@ func testAFollowerRedirects(t *testing.T, cluster *testCluster) {
 			return r.header.Get("Location") == "http://"+leader.http+test.location
 		})
 	}
-	// What is wrong on any node is not sent on.
+	// An invalid request is refused, and not redirected.
 	_, followers := cluster.leader(t)
-	r, err := try(stay, followers[0].http, "PUT", "/kv/k?if=x", "v")
+	r, err := try(direct, followers[0].http, "PUT", "/kv/k?if=x", "v")
 	require.NoError(t, err)
 	require.Equal(t, http.StatusBadRequest, r.code)
 }
 
-// testReadsOfEachNode writes through one node, and reads from each by itself: what it may
-// not miss is there, and the index that it tells.
+// testReadsOfEachNode writes through one node, and reads from each node without redirects. Every read must
+// see the write, and report an index at least as high.
 func testReadsOfEachNode(t *testing.T, cluster *testCluster) {
-	curl, stay := client(t), client(t, staying)
+	curl, direct := client(t), client(t, noRedirects)
 	for i := range 20 {
 		value := fmt.Sprint("value ", i)
 		written := do(t, curl, cluster.members[i%3].http, "PUT", "/kv/read", value)
@@ -340,7 +339,7 @@ func testReadsOfEachNode(t *testing.T, cluster *testCluster) {
 		require.Equal(t, fmt.Sprint(written.json(t).Index), written.header.Get("Raft-Index"))
 		query := []string{"", "?consistency=lease", "?consistency=stale&min-index=" + written.header.Get("Raft-Index")}[i%3]
 		for _, m := range cluster.members {
-			read := do(t, stay, m.http, "GET", "/kv/read"+query, "")
+			read := do(t, direct, m.http, "GET", "/kv/read"+query, "")
 			require.Equal(t, 200, read.code, "%s: %s", query, read.body)
 			require.Equal(t, value, read.body, query)
 			index, err := strconv.ParseUint(read.header.Get("Raft-Index"), 10, 64)
@@ -348,13 +347,13 @@ func testReadsOfEachNode(t *testing.T, cluster *testCluster) {
 			require.GreaterOrEqual(t, raft.Index(index), written.json(t).Index)
 		}
 	}
-	absent := do(t, stay, cluster.members[0].http, "GET", "/kv/absent", "")
+	absent := do(t, direct, cluster.members[0].http, "GET", "/kv/absent", "")
 	require.Equal(t, 404, absent.code)
 	require.NotEmpty(t, absent.header.Get("Raft-Index"))
 	before, err := status(cluster.members[0].http)
 	require.NoError(t, err)
 	for i := range 60 {
-		require.Equal(t, 200, do(t, stay, cluster.members[i%3].http, "GET", "/kv/read", "").code)
+		require.Equal(t, 200, do(t, direct, cluster.members[i%3].http, "GET", "/kv/read", "").code)
 	}
 	after, err := status(cluster.members[0].http)
 	require.NoError(t, err)
@@ -406,7 +405,7 @@ func testCompareAndSetLosesNothing(t *testing.T, cluster *testCluster) {
 	var mu sync.Mutex
 	unknown := 0
 	count := func(address string) error {
-		end := time.Now().Add(2 * patience)
+		end := time.Now().Add(2 * waitTimeout)
 		seen := "0"
 		for done := 0; done < each; {
 			if time.Now().After(end) {
@@ -425,7 +424,7 @@ func testCompareAndSetLosesNothing(t *testing.T, cluster *testCluster) {
 			case r.code == http.StatusConflict:
 				seen = r.body
 			case r.code == http.StatusServiceUnavailable:
-				time.Sleep(10 * time.Millisecond) // as Retry-After asks, in a hurry
+				time.Sleep(10 * time.Millisecond) // shorter than Retry-After asks
 			case r.code == http.StatusGatewayTimeout:
 				mu.Lock()
 				unknown++
@@ -475,16 +474,15 @@ func testCreateSucceedsOnce(t *testing.T, cluster *testCluster) {
 func TestWithoutAMajority(t *testing.T) {
 	t.Parallel()
 	cluster := startCluster(t, 0)
-	stay := client(t, staying)
-	// Cut off just after it has led, the leader takes the command, and cannot
-	// tell what becomes of it.
+	direct := client(t, noRedirects)
+	// A leader that has just been isolated accepts the command, but cannot know its outcome.
 	var old member
 	await(t, "an outcome that is unknown", func() bool {
 		cluster.network.Heal()
 		old, _ = cluster.leader(t)
 		cluster.network.Isolate(old.id)
 		start := time.Now()
-		r, err := try(stay, old.http, "PUT", "/kv/k", "v")
+		r, err := try(direct, old.http, "PUT", "/kv/k", "v")
 		require.NoError(t, err)
 		require.Less(t, time.Since(start), requestTimeout+5*time.Second, "no request hangs")
 		if r.code != http.StatusGatewayTimeout {
@@ -493,15 +491,15 @@ func TestWithoutAMajority(t *testing.T) {
 		require.Equal(t, "unknown", r.json(t).Outcome)
 		return true
 	})
-	// By now it knows that it does not lead, and can read no more than what it has.
+	// By now it has stepped down, and can serve only stale reads.
 	for _, query := range []string{"", "?consistency=lease", "?max-staleness=1ns"} {
-		r, err := try(stay, old.http, "GET", "/kv/k"+query, "")
+		r, err := try(direct, old.http, "GET", "/kv/k"+query, "")
 		require.NoError(t, err)
 		require.Equal(t, http.StatusServiceUnavailable, r.code, "%s", r.body)
 		require.Equal(t, "not_accepted", r.json(t).Outcome)
 		require.NotEmpty(t, r.header.Get("Retry-After"))
 	}
-	r, err := try(stay, old.http, "GET", "/kv/k?consistency=stale", "")
+	r, err := try(direct, old.http, "GET", "/kv/k?consistency=stale", "")
 	require.NoError(t, err)
 	require.Equal(t, http.StatusNotFound, r.code, "%s", r.body)
 
@@ -510,7 +508,7 @@ func TestWithoutAMajority(t *testing.T) {
 	require.Equal(t, "w", do(t, client(t), old.http, "GET", "/kv/k", "").body)
 }
 
-// failingNode is a node that does nothing but fail.
+// failingNode returns err from every call.
 type failingNode struct{ err error }
 
 func (n failingNode) Propose(context.Context, []byte) (raft.Result, error) {
@@ -543,8 +541,8 @@ func (n failingNode) ChangeMembers(context.Context, raft.Index, ...raft.MemberCh
 	return 0, n.err
 }
 
-// Status has a founder, b, whose HTTP address -peers knows, one that has joined, c, and
-// one at another address than -peers says.
+// Status has three members. b is a founder whose HTTP address is in -peers, c has joined later, and d has
+// moved from its address in -peers.
 func (n failingNode) Status() raft.Status {
 	return raft.Status{Members: []raft.Member{
 		{ID: "b", Address: "raft-b"}, {ID: "c", Address: "raft-c", Metadata: []byte("web-c")}, {ID: "d", Address: "raft-d"},
@@ -561,24 +559,24 @@ func TestErrorsBecomeStatusCodes(t *testing.T) {
 		outcome  string
 		location string
 	}{
-		"another node leads":          {&raft.NotLeaderError{Leader: "b", Address: "raft-b"}, 307, "not_accepted", "http://web-b/kv/a%2Fb"},
-		"one that has joined leads":   {&raft.NotLeaderError{Leader: "c", Address: "raft-c"}, 307, "not_accepted", "http://web-c/kv/a%2Fb"},
-		"one that has moved leads":    {&raft.NotLeaderError{Leader: "d", Address: "raft-d"}, 503, "not_accepted", ""},
-		"a leader without an address": {&raft.NotLeaderError{Leader: "x"}, 503, "not_accepted", ""},
-		"no leader":                   {&raft.NotLeaderError{}, 503, "not_accepted", ""},
-		"wrapped":                     {fmt.Errorf("wrapped: %w", raft.ErrNotLeader), 503, "not_accepted", ""},
-		"overloaded":                  {raft.ErrOverloaded, 503, "not_accepted", ""},
-		"stopped":                     {raft.ErrStopped, 503, "not_accepted", ""},
-		"not accepted":                {raft.ErrNotAccepted, 503, "not_accepted", ""},
-		"too large":                   {raft.ErrTooLarge, 413, "not_accepted", ""},
-		"unknown":                     {unknown, 504, "unknown", ""},
-		"unknown after losing office": {&raft.OutcomeUnknownError{Cause: &raft.NotLeaderError{Leader: "b"}}, 504, "unknown", ""},
-		"refused by the store":        {&raft.ApplyError{Index: 7, Err: errors.New("nonsense")}, 500, "applied", ""},
-		"a session that has expired":  {fmt.Errorf("%w: %w", raft.ErrNotAccepted, raft.ErrSessionExpired), 410, "expired", ""},
-		"one that has later":          {&raft.OutcomeUnknownError{Cause: raft.ErrSessionExpired}, 410, "expired", ""},
-		"a number that was left":      {raft.ErrReplyDropped, 410, "expired", ""},
-		"an error of no class":        {errors.New("surprise"), 504, "unknown", ""},
-		"a reply of no sense":         {nil, 504, "unknown", ""},
+		"another node leads":           {&raft.NotLeaderError{Leader: "b", Address: "raft-b"}, 307, "not_accepted", "http://web-b/kv/a%2Fb"},
+		"a joined member leads":        {&raft.NotLeaderError{Leader: "c", Address: "raft-c"}, 307, "not_accepted", "http://web-c/kv/a%2Fb"},
+		"a moved member leads":         {&raft.NotLeaderError{Leader: "d", Address: "raft-d"}, 503, "not_accepted", ""},
+		"a leader without an address":  {&raft.NotLeaderError{Leader: "x"}, 503, "not_accepted", ""},
+		"no leader":                    {&raft.NotLeaderError{}, 503, "not_accepted", ""},
+		"wrapped":                      {fmt.Errorf("wrapped: %w", raft.ErrNotLeader), 503, "not_accepted", ""},
+		"overloaded":                   {raft.ErrOverloaded, 503, "not_accepted", ""},
+		"stopped":                      {raft.ErrStopped, 503, "not_accepted", ""},
+		"not accepted":                 {raft.ErrNotAccepted, 503, "not_accepted", ""},
+		"too large":                    {raft.ErrTooLarge, 413, "not_accepted", ""},
+		"unknown":                      {unknown, 504, "unknown", ""},
+		"unknown after stepping down":  {&raft.OutcomeUnknownError{Cause: &raft.NotLeaderError{Leader: "b"}}, 504, "unknown", ""},
+		"refused by the store":         {&raft.ApplyError{Index: 7, Err: errors.New("nonsense")}, 500, "applied", ""},
+		"a session that has expired":   {fmt.Errorf("%w: %w", raft.ErrNotAccepted, raft.ErrSessionExpired), 410, "expired", ""},
+		"a session that expires later": {&raft.OutcomeUnknownError{Cause: raft.ErrSessionExpired}, 410, "expired", ""},
+		"a dropped reply":              {raft.ErrReplyDropped, 410, "expired", ""},
+		"an unclassified error":        {errors.New("surprise"), 504, "unknown", ""},
+		"a malformed reply":            {nil, 504, "unknown", ""},
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
@@ -589,14 +587,14 @@ func TestErrorsBecomeStatusCodes(t *testing.T) {
 			require.Equal(t, test.location, got.header.Get("Location"))
 			require.Equal(t, test.code == 503, got.header.Get("Retry-After") != "")
 
-			again := handle(failingNode{test.err}, "PUT /kv/a%2Fb", under("7-1"))
+			again := handle(failingNode{test.err}, "PUT /kv/a%2Fb", withKey("7-1"))
 			require.Equal(t, got.body, again.body, "in a session")
 			require.Equal(t, got.code, again.code, "in a session")
 		})
 	}
 }
 
-// A read that fails may be repeated, whatever the reason: it has changed nothing.
+// A failed read has changed nothing, so it may be retried whatever the error.
 func TestReadsThatFail(t *testing.T) {
 	for _, err := range []error{
 		&raft.NotLeaderError{Leader: "b", Address: "raft-b"}, raft.ErrOverloaded, raft.ErrStopped,
@@ -610,7 +608,7 @@ func TestReadsThatFail(t *testing.T) {
 	}
 }
 
-// Each level is what it is called: linearizable reads rely on no clock.
+// The consistency "linearizable" must not rely on a clock.
 func TestReadOptions(t *testing.T) {
 	for query, want := range map[string]raft.ReadOptions{
 		"": {Level: raft.ReadConfirmed},

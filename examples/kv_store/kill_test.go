@@ -32,22 +32,21 @@ const (
 	chainLinks = 50
 )
 
-// TestKilledProcessesLoseNothing kills processes with SIGKILL while clients
-// write, one or all of them, at any moment, also while they start, and starts
-// them again with their data. Then every write that was acknowledged must be
-// there, once and in its place, on each majority of the nodes.
+// TestKilledProcessesLoseNothing sends SIGKILL to one or all processes while clients write, also during
+// their start, and restarts them with their data. Afterwards each majority must have every acknowledged
+// write, once and in order.
 //
-// The verdict does not depend on the moments, which are different each time. The
-// segments are small and snapshots frequent, so that the files change often.
+// The moments of the kills are random, and the verdict does not depend on them. Segments are small and
+// snapshots frequent, so that the files change often.
 func TestKilledProcessesLoseNothing(t *testing.T) {
-	killsProcesses(t, "rounds")
+	skipUnlessRequested(t, "rounds")
 	t.Parallel()
 	began := time.Now()
 	c := startProcesses(t, "-segment-bytes", "262144", "-snapshot-entries", "50")
 	load := startLoad(t, c.members)
 	kills := 0
 	kill := func(within time.Duration, victims ...member) {
-		<-time.After(rand.N(within)) // any moment, not that of an acknowledgement
+		<-time.After(rand.N(within)) // so that the moment is unrelated to an acknowledgement
 		c.kill(victims...)
 		kills += len(victims)
 	}
@@ -100,16 +99,15 @@ func TestKilledProcessesLoseNothing(t *testing.T) {
 	t.Logf("%d rounds, %d processes killed, in %.1fs: %s", *rounds, kills, time.Since(began).Seconds(), load.summary())
 }
 
-// load is clients that write, each value once in all, and what became of every
-// value.
+// load is a set of clients that write unique values, and record the outcome of each write.
 type load struct {
 	clients []*loadClient
-	members atomic.Pointer[[]member] // whom the clients ask
-	clock   atomic.Int64             // orders what ended before what began
+	members atomic.Pointer[[]member] // the targets of requests
+	clock   atomic.Int64             // a logical clock that orders the starts and ends of requests
 	acked   atomic.Int64
 	stop    chan struct{}
 	running sync.WaitGroup
-	failed  chan error // of a client: a promise that was broken
+	failed  chan error // violations that clients have found
 
 	mu      sync.Mutex // guards what follows
 	lastAck time.Time
@@ -120,26 +118,25 @@ type load struct {
 type write struct {
 	value      string
 	start, end int64 // by the clock of the load
-	fate       fate
+	outcome    writeOutcome
 	index      raft.Index // if it is applied
 }
 
-// fate is what a client knows about a request of its own.
-type fate int
+// writeOutcome is what a client knows about its request.
+type writeOutcome int
 
 const (
-	unknown fate = iota // may be applied, now or later
+	unknown writeOutcome = iota // may be applied, now or later
 	applied
 	refused // not applied, and never will be
-	missed  // applied without effect: the value compared with is not there
+	missed  // applied without effect, because the comparison failed
 )
 
-// loadClient appends values to a chain that it shares with another client, and
-// sets a register that is its own.
+// loadClient appends values to a chain that it shares with another client, and sets a private register.
 //
-// A chain is keys with lists of values, of which only the last one is not full. A
-// client adds a value by compare and set. A register has the last value that was
-// set, so that a write which is applied again, later, shows.
+// A chain is a sequence of keys that hold lists of values. All but the last are full. A client appends a
+// value by compare-and-set. A register holds the last value that was set, which reveals a write that is
+// applied again later.
 type loadClient struct {
 	load  *load
 	id    int
@@ -153,13 +150,13 @@ type loadClient struct {
 	gets          int
 	seen          []operation // if a history is wanted
 
-	failing time.Time     // since when no request of it has been served; zero: the last one was
+	failing time.Time     // when its requests began to fail; zero if the last one was served
 	outage  time.Duration // the longest such time
 }
 
 func startLoad(t *testing.T, members []member) *load {
 	l := &load{stop: make(chan struct{}), failed: make(chan error, killClients), lastAck: time.Now()}
-	l.aim(members)
+	l.setTargets(members)
 	for i := range killClients {
 		c := &loadClient{load: l, id: i}
 		c.http = client(t, func(c *http.Client) { c.Timeout = 2 * time.Second })
@@ -176,8 +173,8 @@ func startLoad(t *testing.T, members []member) *load {
 	return l
 }
 
-// aim has the clients ask these members from now on.
-func (l *load) aim(members []member) {
+// setTargets directs further requests to these members.
+func (l *load) setTargets(members []member) {
 	members = slices.Clone(members)
 	l.members.Store(&members)
 }
@@ -202,7 +199,7 @@ func (l *load) end(t *testing.T) {
 	}
 }
 
-// awaitWrites waits until so many more writes are acknowledged.
+// awaitWrites waits until the given number of further writes is acknowledged.
 func (l *load) awaitWrites(t *testing.T, c *processes, more int, running ...member) {
 	t.Helper()
 	want := l.acked.Load() + int64(more)
@@ -219,7 +216,7 @@ func (l *load) awaitWrites(t *testing.T, c *processes, more int, running ...memb
 // run writes and reads until the load ends.
 func (c *loadClient) run() error {
 	for {
-		var f fate
+		var f writeOutcome
 		var err error
 		began := time.Now()
 		switch rand.IntN(4) {
@@ -233,10 +230,10 @@ func (c *loadClient) run() error {
 		if err != nil {
 			return err
 		}
-		c.observe(f, began)
+		c.recordOutage(f, began)
 		pause := time.Duration(0)
 		if f == unknown || f == refused {
-			pause = 5 * time.Millisecond // as Retry-After asks, in a hurry
+			pause = 5 * time.Millisecond // shorter than Retry-After asks
 		}
 		select {
 		case <-c.load.stop:
@@ -246,9 +243,8 @@ func (c *loadClient) run() error {
 	}
 }
 
-// observe notes how long the client asks in vain: from the start of a request that
-// fails to the end of the next one that is served.
-func (c *loadClient) observe(f fate, began time.Time) {
+// recordOutage measures the time from the start of a failed request to the end of the next one that is served.
+func (c *loadClient) recordOutage(f writeOutcome, began time.Time) {
 	failed := f == unknown || f == refused
 	if failed && c.failing.IsZero() {
 		c.failing = began
@@ -261,8 +257,8 @@ func (c *loadClient) observe(f fate, began time.Time) {
 	}
 }
 
-// acknowledged notes a write that was acknowledged just now.
-func (l *load) acknowledged() {
+// recordAck records a write that was just acknowledged.
+func (l *load) recordAck() {
 	l.acked.Add(1)
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -280,7 +276,7 @@ func (l *load) pause() time.Duration {
 	return longest
 }
 
-// outage returns the longest time that a client of an ended load has asked in vain.
+// outage returns the longest outage of any client. The load must have ended.
 func (l *load) outage() (longest time.Duration) {
 	for _, c := range l.clients {
 		longest = max(longest, c.outage)
@@ -292,7 +288,7 @@ func chainKey(chain, part int) string { return fmt.Sprintf("/kv/chain%d/%d", cha
 func registerKey(client int) string   { return fmt.Sprintf("/kv/register%d", client) }
 
 // append adds a new value to the chain.
-func (c *loadClient) append() (fate, error) {
+func (c *loadClient) append() (writeOutcome, error) {
 	if strings.Count(c.part, " ") == chainLinks {
 		c.full++
 		c.part = ""
@@ -310,35 +306,35 @@ func (c *loadClient) append() (fate, error) {
 		return 0, err
 	}
 	switch {
-	case w.fate == applied:
+	case w.outcome == applied:
 		c.part = longer
-	case w.fate == missed && !strings.HasPrefix(present, c.part):
+	case w.outcome == missed && !strings.HasPrefix(present, c.part):
 		return 0, fmt.Errorf("%s was %q, and is %q: something is lost", path, c.part, present)
-	case w.fate == missed:
+	case w.outcome == missed:
 		c.part = present
 	}
-	return w.fate, nil
+	return w.outcome, nil
 }
 
 // set sets the register to a new value.
-func (c *loadClient) set() (fate, error) {
+func (c *loadClient) set() (writeOutcome, error) {
 	w := c.begin()
 	_, err := c.send(&w, "PUT", registerKey(c.id), w.value)
 	c.record(w, "put", registerKey(c.id), "", w.value, "")
 	c.sets = append(c.sets, w)
-	return w.fate, err
+	return w.outcome, err
 }
 
 // get reads the register.
-func (c *loadClient) get() (fate, error) {
+func (c *loadClient) get() (writeOutcome, error) {
 	r := write{start: c.load.clock.Add(1)}
 	present, err := c.send(&r, "GET", registerKey(c.id), "")
 	c.record(r, "get", registerKey(c.id), "", "", present)
-	if err == nil && r.fate == applied {
+	if err == nil && r.outcome == applied {
 		c.gets++
 		err = c.checkRegister(present)
 	}
-	return r.fate, err
+	return r.outcome, err
 }
 
 // checkRegister checks the value of the register: it is the last one whose write
@@ -347,9 +343,9 @@ func (c *loadClient) checkRegister(present string) error {
 	last := ""
 	for _, w := range c.sets {
 		switch {
-		case w.fate == applied:
+		case w.outcome == applied:
 			last = w.value
-		case w.fate == unknown && w.value == present:
+		case w.outcome == unknown && w.value == present:
 			return nil
 		}
 	}
@@ -359,14 +355,14 @@ func (c *loadClient) checkRegister(present string) error {
 	return nil
 }
 
-// begin returns a write of a value that no other write has.
+// begin returns a write of a unique value.
 func (c *loadClient) begin() write {
 	c.count++
 	return write{value: fmt.Sprintf("%d.%d", c.id, c.count), start: c.load.clock.Add(1)}
 }
 
-// send sends a request to any node, and notes what becomes of it. It returns the
-// value of the key if the answer has it.
+// send sends a request to a random node, and records its outcome in w. It returns the key's value if the
+// response has it.
 func (c *loadClient) send(w *write, method, path, content string) (present string, err error) {
 	members := *c.load.members.Load()
 	r, err := try(c.http, members[rand.IntN(len(members))].http, method, path, content)
@@ -374,26 +370,26 @@ func (c *loadClient) send(w *write, method, path, content string) (present strin
 	var network *net.OpError
 	switch {
 	case errors.As(err, &network) && network.Op == "dial": // also of the leader that a redirect names
-		w.fate = refused
+		w.outcome = refused
 	case err != nil:
-		w.fate = unknown
+		w.outcome = unknown
 	case r.code == http.StatusOK && method == "GET":
-		w.fate, present = applied, r.body
+		w.outcome, present = applied, r.body
 	case r.code == http.StatusOK:
 		var b body
 		if err := json.Unmarshal([]byte(r.body), &b); err != nil {
 			return "", err
 		}
-		w.fate, w.index = applied, b.Index
-		c.load.acknowledged()
+		w.outcome, w.index = applied, b.Index
+		c.load.recordAck()
 	case r.code == http.StatusNotFound && method == "GET":
-		w.fate = applied
+		w.outcome = applied
 	case r.code == http.StatusConflict:
-		w.fate, present = missed, r.body
+		w.outcome, present = missed, r.body
 	case r.code == http.StatusServiceUnavailable:
-		w.fate = refused
+		w.outcome = refused
 	case r.code == http.StatusGatewayTimeout:
-		w.fate = unknown
+		w.outcome = unknown
 	default: // a key that was there is absent, for example
 		return "", fmt.Errorf("%s %s: %d: %s", method, path, r.code, r.body)
 	}
@@ -426,8 +422,7 @@ func (l *load) check(t *testing.T, address string) {
 	require.NoError(t, l.checkIndexes())
 }
 
-// checkChain checks that a chain has what was acknowledged and nothing that was
-// refused, nothing twice, and in an order that agrees with time.
+// checkChain checks that a chain has every acknowledged value, no refused one and none twice, in real-time order.
 func (l *load) checkChain(chain int, values []string) error {
 	places := map[string]int{}
 	for i, value := range values {
@@ -444,9 +439,9 @@ func (l *load) checkChain(chain int, values []string) error {
 		for _, w := range c.appends {
 			place, there := places[w.value]
 			switch {
-			case !there && w.fate == applied:
+			case !there && w.outcome == applied:
 				return fmt.Errorf("chain %d lacks %s, which was acknowledged at index %d", chain, w.value, w.index)
-			case there && (w.fate == refused || w.fate == missed):
+			case there && (w.outcome == refused || w.outcome == missed):
 				return fmt.Errorf("chain %d has %s, which was refused", chain, w.value)
 			case there:
 				chained[place] = w
@@ -455,19 +450,18 @@ func (l *load) checkChain(chain int, values []string) error {
 	}
 	for i, w := range chained {
 		if w.value == "" {
-			return fmt.Errorf("chain %d has %s, which nobody wrote", chain, values[i])
+			return fmt.Errorf("chain %d has %s, which no client wrote", chain, values[i])
 		}
 	}
 	return checkOrder(chained)
 }
 
-// checkIndexes checks that each acknowledged write has a place of its own in the
-// log, and that the places agree with time.
+// checkIndexes checks that acknowledged writes have distinct log indexes, in real-time order.
 func (l *load) checkIndexes() error {
 	var all []write
 	for _, c := range l.clients {
 		for _, w := range slices.Concat(c.appends, c.sets) {
-			if w.fate == applied {
+			if w.outcome == applied {
 				all = append(all, w)
 			}
 		}
@@ -481,8 +475,7 @@ func (l *load) checkIndexes() error {
 	return checkOrder(all)
 }
 
-// checkOrder checks that of two writes of which one had been acknowledged when
-// the other began, it comes first; and that indexes rise.
+// checkOrder checks that indexes rise, and that a write precedes every write that began after it was acknowledged.
 func checkOrder(writes []write) error {
 	var next write // of those that follow, the one that was acknowledged first
 	var index raft.Index
@@ -490,7 +483,7 @@ func checkOrder(writes []write) error {
 		if next.end > 0 && next.end < w.start {
 			return fmt.Errorf("%s comes before %s, which was acknowledged before it began", w.value, next.value)
 		}
-		if w.fate != applied {
+		if w.outcome != applied {
 			continue
 		}
 		if next.end == 0 || w.end < next.end {
@@ -506,22 +499,21 @@ func checkOrder(writes []write) error {
 
 // summary counts what became of the requests.
 func (l *load) summary() string {
-	fates := map[fate]int{}
+	fates := map[writeOutcome]int{}
 	gets := 0
 	last := raft.Index(0)
 	for _, c := range l.clients {
 		gets += c.gets
 		for _, w := range slices.Concat(c.appends, c.sets) {
-			fates[w.fate]++
+			fates[w.outcome]++
 			last = max(last, w.index)
 		}
 	}
-	return fmt.Sprintf("%d writes acknowledged, up to index %d, none lost and none twice; %d unknown, %d refused, %d compared in vain, %d reads",
+	return fmt.Sprintf("%d writes acknowledged, up to index %d, none lost and none twice; %d unknown, %d refused, %d failed comparisons, %d reads",
 		fates[applied], last, fates[unknown], fates[refused], fates[missed], gets)
 }
 
-// The checks find what they are for.
-func TestLoadFindsWhatIsWrong(t *testing.T) {
+func TestLoadChecksDetectViolations(t *testing.T) {
 	sample := func() *load {
 		l := &load{}
 		for i := range killClients {
@@ -543,7 +535,7 @@ func TestLoadFindsWhatIsWrong(t *testing.T) {
 		"twice":                {"0.1 4.1 0.4 0.1", "0.1 twice"},
 		"refused":              {"0.1 4.1 0.3 0.4", "has 0.3, which was refused"},
 		"missed":               {"0.1 4.1 4.2 0.4", "has 4.2, which was refused"},
-		"from nowhere":         {"0.1 4.1 9.9 0.4", "9.9, which nobody wrote"},
+		"from nowhere":         {"0.1 4.1 9.9 0.4", "9.9, which no client wrote"},
 		"out of order":         {"4.1 0.1 0.4", "4.1 comes before 0.1"},
 		"late, unknown":        {"0.2 0.1 4.1 0.4", "0.2 comes before 0.1"},
 	} {
@@ -568,9 +560,9 @@ func TestLoadFindsWhatIsWrong(t *testing.T) {
 	}
 }
 
-// killsProcesses skips a test that kills real processes, unless this is the full run or the
-// command line sets one of the test's flags.
-func killsProcesses(t *testing.T, flags ...string) {
+// skipUnlessRequested skips a test that kills real processes, unless this is the full run or the command
+// line sets one of the test's flags.
+func skipUnlessRequested(t *testing.T, flags ...string) {
 	t.Helper()
 	wanted := os.Getenv("RAFT_TEST_FULL") == "1"
 	flag.Visit(func(f *flag.Flag) { wanted = wanted || slices.Contains(flags, f.Name) })

@@ -2,16 +2,17 @@
 // example to copy from:
 //
 //	store.go     the state machine: what is replicated
-//	snapshot.go  its snapshots: they are written while it goes on
+//	snapshot.go  its snapshots: they are written while commands are applied
 //	http.go      the API: requests become commands, errors become status codes
-//	read.go      reads: a node answers them by itself
+//	read.go      reads: each node answers them itself
 //	session.go   writes that are executed once, however often they are sent
-//	members.go   the part of it that changes the members
+//	members.go   changes of the members
 //	redirect.go  followers send clients to the leader
 //	admin.go     /raft/: the live page, metrics, and what raftctl calls
 //	browsers.go  other sites cannot make changes through a browser
 //	main.go      the wiring of all that to raft, start and stop
 //	flags.go     the command line
+//	welcome.go   the hints that are printed at the start
 //
 // Without flags it runs a cluster of three nodes in one process:
 //
@@ -19,8 +20,8 @@
 //	curl -L -X PUT -d world http://127.0.0.1:8001/kv/hello
 //	curl http://127.0.0.1:8002/kv/hello
 //
-// Any node answers reads by itself, as strongly as it is asked to, and sends writes on to
-// the leader. A write with a key may be sent again, and is executed once:
+// Any node answers reads itself, with the requested consistency, and redirects writes to the leader. A write
+// with an idempotency key may be sent again, and is executed once:
 //
 //	curl 'http://127.0.0.1:8003/kv/hello?consistency=stale'
 //	session=$(curl -s -L -X POST http://127.0.0.1:8001/sessions)
@@ -33,20 +34,17 @@
 //	go run ./examples/kv_store -id b
 //	go run ./examples/kv_store -id c
 //
-// A node keeps its data in a directory, a.raft for node a unless -data says
-// otherwise. A process that is started again, however it ended, returns with all
-// that it had, and catches up with what it missed. It takes a snapshot now and then,
-// so that neither the log nor a start grows with every command, or at once:
+// A node keeps its data in a directory, by default a.raft for node a. After a stop or a crash it restarts
+// with that data, and catches up. It takes snapshots regularly, so that neither the log nor the time to
+// start grows without bound. To take one at once:
 //
 //	curl -X POST http://127.0.0.1:8001/snapshot
 //
-// With -join and a member it runs one node more, which joins by itself. It comes back by itself too, if its
-// data is lost:
+// With -join and a member it runs a further node, which joins automatically. It also rejoins if its data is lost:
 //
 //	go run ./examples/kv_store -id d -join a=127.0.0.1:5001
 //
-// With -join alone a node waits until it is added, for good or in the place of another one, whose
-// process then ends:
+// With -join alone a node waits until it is added. It may replace another member, whose process then exits:
 //
 //	go run ./examples/kv_store -id d -raft 127.0.0.1:5004 -http 127.0.0.1:8004 -join
 //	curl -L -X POST 'http://127.0.0.1:8001/members?id=d&raft=127.0.0.1:5004&http=127.0.0.1:8004&replace=c'
@@ -80,8 +78,7 @@ const (
 	// stopTimeout bounds a clean stop: a little longer than a request.
 	stopTimeout = requestTimeout + time.Second
 
-	// transportTimeout is what the transport gives a peer to answer; an
-	// election timeout, by default 500 ms, is right.
+	// transportTimeout is how long a peer has to answer. The election timeout, by default 500 ms, is a good value.
 	transportTimeout = 500 * time.Millisecond
 )
 
@@ -89,8 +86,8 @@ func main() {
 	os.Exit(run(os.Args[1:], os.Stdout, os.Stderr))
 }
 
-// run returns the exit status: 0 after Ctrl-C or SIGTERM, and once the nodes were
-// taken out of the cluster, 1 if something failed, 2 for bad flags.
+// run returns the exit status: 0 after Ctrl-C, SIGTERM or the removal of all local nodes, 1 after a failure,
+// and 2 for bad flags.
 func run(args []string, stdout, stderr io.Writer) int {
 	o, err := parseFlags(args, stderr)
 	switch {
@@ -113,10 +110,9 @@ func run(args []string, stdout, stderr io.Writer) int {
 	return 0
 }
 
-// serve runs the local nodes until ctx ends, one of them fails, or all were taken out
-// of the cluster.
+// serve runs the local nodes until ctx ends, one of them fails, or all are removed from the cluster.
 func serve(ctx context.Context, o options, logger *zap.Logger, stdout io.Writer) error {
-	// All ports first: either the whole program starts, or nothing of it.
+	// Open all ports first, so that either all nodes start or none does.
 	listeners, err := listenAll(o)
 	if err != nil {
 		return err
@@ -130,9 +126,9 @@ func serve(ctx context.Context, o options, logger *zap.Logger, stdout io.Writer)
 		config.Logger = logger.Named(string(m.id))
 		r, err := newReplica(config, o.members, transport)
 		if err != nil {
-			return err // parseFlags has checked it: a mistake in this program
+			return err // a bug, because parseFlags has checked the configuration
 		}
-		r.web.Handler = guardBrowsers(append([]string{hostOf(m.http)}, o.hosts...), r.web.Handler)
+		r.server.Handler = guardBrowsers(append([]string{hostOf(m.http)}, o.hosts...), r.server.Handler)
 		replicas = append(replicas, r)
 	}
 	var running sync.WaitGroup
@@ -142,20 +138,21 @@ func serve(ctx context.Context, o options, logger *zap.Logger, stdout io.Writer)
 		running.Go(func() {
 			err := r.run(ctx, listeners[m.id][1])
 			if errors.Is(err, raft.ErrRemoved) {
-				fmt.Fprintf(stdout, "Node %s was removed from the cluster and has stopped. Its data is in %s.\nStarted with -join and members, it joins again by itself. With -join alone it waits to be added.\n", m.id, o.dataDir(m.id))
+				fmt.Fprintf(stdout, "Node %s was removed from the cluster and has stopped. Its data is in %s.\n"+
+					"Started with -join and members, it joins again by itself. With -join alone it waits to be added.\n", m.id, o.dataDir(m.id))
 				return
 			}
-			errs[i] = explain(err, m.id, o.dataDir(m.id))
-			cancel() // all or none
+			errs[i] = withAdvice(err, m.id, o.dataDir(m.id))
+			cancel() // stop the other nodes too
 		})
 	}
-	running.Go(func() { greet(ctx, o, replicas[0].node, stdout) })
+	running.Go(func() { printWelcome(ctx, o, replicas[0].node, stdout) })
 	running.Wait()
 	return errors.Join(errs...)
 }
 
-// listenAll opens every local port, for the other nodes and for clients, or none and reports all that
-// failed. An address without a port gets that which was free.
+// listenAll opens the Raft port and the HTTP port of every local node. If any fails, it closes them all and
+// reports every failure. It replaces port 0 in an address by the port that the system chose.
 func listenAll(o options) (map[raft.NodeID][2]net.Listener, error) {
 	listeners := map[raft.NodeID][2]net.Listener{}
 	var problems []error
@@ -195,9 +192,8 @@ func listenAll(o options) (map[raft.NodeID][2]net.Listener, error) {
 	return nil, fmt.Errorf("%w\nif another program uses a port, choose others with -peers, or with -raft and -http, see -help", err)
 }
 
-// explain adds to the error of a node which data it is about, and what an operator
-// can do.
-func explain(err error, id raft.NodeID, dir string) error {
+// withAdvice adds the node, its data directory and advice for the operator to an error.
+func withAdvice(err error, id raft.NodeID, dir string) error {
 	if err == nil {
 		return nil
 	}
@@ -206,7 +202,8 @@ func explain(err error, id raft.NodeID, dir string) error {
 	case errors.Is(err, raft.ErrDataDirInUse):
 		return fmt.Errorf("%w\nanother process has this directory open: end that one, or name another directory with -data", err)
 	case errors.Is(err, raft.ErrCorrupt):
-		return fmt.Errorf("%w\nnothing was changed there. Check the disk. While the others have a leader, start this node with -repair.\nIf that was refused, move its directory away and start it with -join and the members. Otherwise see \"raftctl help verify\"", err)
+		return fmt.Errorf("%w\nnothing was changed there. Check the disk. While the others have a leader, start this node with -repair.\n"+
+			"If that was refused, move its directory away and start it with -join and the members. Otherwise see \"raftctl help verify\"", err)
 	default:
 		return err
 	}
@@ -214,23 +211,23 @@ func explain(err error, id raft.NodeID, dir string) error {
 
 // replica is one node of the cluster with its HTTP server.
 type replica struct {
-	node *raft.Node
-	web  *http.Server
+	node   *raft.Node
+	server *http.Server
 }
 
 // newReplica returns a replica that is ready to run. It starts nothing.
 //
-// The store begins empty each time: the node has snapshots and the log in its data
-// directory, has the store restore the newest one, and applies what follows.
+// The store always starts empty. The node restores the newest snapshot from its data directory, and applies
+// the log entries that follow it.
 func newReplica(config raft.Config, founders []member, transport raft.Transport) (*replica, error) {
 	s := newStore()
 	node, err := raft.NewNode(config, s, transport)
 	if err != nil {
 		return nil, err
 	}
-	web := &http.Server{
+	address := &http.Server{
 		Handler: &api{node: leaderOnly{node}, store: s, founders: founders, timeout: requestTimeout},
-		// No client may hold a connection for ever.
+		// No client may hold a connection forever.
 		ReadHeaderTimeout: 5 * time.Second,
 		ReadTimeout:       20 * time.Second,
 		WriteTimeout:      20*time.Second + requestTimeout,
@@ -238,33 +235,33 @@ func newReplica(config raft.Config, founders []member, transport raft.Transport)
 		MaxHeaderBytes:    maxHeaderBytes,
 		ErrorLog:          zap.NewStdLog(config.Logger.Named("http")),
 	}
-	mountAdmin(web, node)
-	return &replica{node, web}, nil
+	mountAdmin(address, node)
+	return &replica{node, address}, nil
 }
 
-// run serves until ctx ends, and returns nil then, or until something fails.
+// run serves until ctx ends or something fails. After a clean stop it returns nil.
 func (r *replica) run(ctx context.Context, listener net.Listener) error {
 	ended := make(chan error, 2)
-	// Not Run(ctx): its end would be abrupt. Stop ends the node below.
+	// Run(ctx) would stop the node abruptly. The call of Stop below stops it gracefully.
 	go func() { ended <- r.node.Run(context.Background()) }()
-	go func() { ended <- r.web.Serve(listener) }()
+	go func() { ended <- r.server.Serve(listener) }()
 	var err error
 	waiting := 2
 	select {
 	case <-ctx.Done():
-	case err = <-ended: // either failed: neither returns on its own otherwise
+	case err = <-ended: // neither returns unless it has failed
 		waiting--
 	}
-	// First leadership, if the node has it: clients are sent on to the next leader as
-	// long as the server runs. Then the requests that are under way, while the node still
-	// serves them. A client that goes on for long is cut off. The node gets its own time.
+	// Transfer leadership first, so that the server still redirects clients to the next leader. Then drain the
+	// requests in progress while the node still serves them, and cut off slow clients. Stop the node last. Each
+	// step has its own timeout.
 	transfer, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopTimeout)
 	defer cancel()
 	_ = leaderOnly{r.node}.TransferLeadership(transfer, "") // the others elect one anyway
 	requests, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopTimeout)
 	defer cancel()
-	if e := r.web.Shutdown(requests); e != nil {
-		r.web.Close()
+	if e := r.server.Shutdown(requests); e != nil {
+		r.server.Close()
 	}
 	stopping, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopTimeout)
 	defer cancel()
@@ -277,12 +274,12 @@ func (r *replica) run(ctx context.Context, listener net.Listener) error {
 	return err
 }
 
-// greet says what to try, once there is a leader.
-func greet(ctx context.Context, o options, node *raft.Node, stdout io.Writer) {
+// printWelcome describes the node, and prints commands to try once there is a leader.
+func printWelcome(ctx context.Context, o options, node *raft.Node, stdout io.Writer) {
 	var b strings.Builder
 	fmt.Fprintf(&b, "\nA replicated key-value store. Its data is in %s.\n", list(o.dataDirs()))
 	switch {
-	case len(o.ask) > 0:
+	case len(o.joinPeers) > 0:
 		fmt.Fprintf(&b, "This is node %s, which serves at http://%s and joins the cluster by itself.\n", o.local[0].id, o.local[0].http)
 	case o.join:
 		m := o.local[0]
@@ -302,20 +299,19 @@ func greet(ctx context.Context, o options, node *raft.Node, stdout io.Writer) {
 	}
 	for l := range node.WatchLeader(ctx) { // its channel is closed when ctx ends
 		if l.Leader != "" {
-			fmt.Fprintf(stdout, "\nNode %s leads. Try, on any node (-L follows it to the leader, which writes):\n\n%s\nCtrl-C stops.\n\n", l.Leader, curls(known))
+			fmt.Fprintf(stdout, "\nNode %s leads. Try, on any node (-L follows it to the leader, which writes):\n\n%s\nCtrl-C stops.\n\n", l.Leader, curlCommands(known))
 			return
 		}
 	}
 }
 
-// query returns the parameters that POST /members wants, of a member with these
-// addresses.
+// query returns the parameters of POST /members for m.
 func (m member) query() string {
-	escape := func(s string) string { return strings.ReplaceAll(url.QueryEscape(s), "%3A", ":") } // for people
+	escape := func(s string) string { return strings.ReplaceAll(url.QueryEscape(s), "%3A", ":") } // keeps addresses readable
 	return fmt.Sprintf("id=%s&raft=%s&http=%s", escape(string(m.id)), escape(m.raft), escape(m.http))
 }
 
-// list joins names as people do: a, b and c.
+// list joins names as in "a, b and c".
 func list(names []string) string {
 	last := len(names) - 1
 	if last < 1 {
@@ -324,8 +320,8 @@ func list(names []string) string {
 	return strings.Join(names[:last], ", ") + " and " + names[last]
 }
 
-// curls returns commands to try.
-func curls(members []member) string {
+// curlCommands returns commands to try.
+func curlCommands(members []member) string {
 	at := func(i int) string { return "http://" + members[i%len(members)].http }
 	return strings.Join([]string{
 		"  curl -L -X PUT -d world " + at(0) + "/kv/hello",
@@ -343,7 +339,7 @@ func curls(members []member) string {
 	}, "\n")
 }
 
-// newLogger returns a logger for people: short times, the node first.
+// newLogger returns a human-readable logger, with short times and the node's name first.
 func newLogger(w io.Writer) *zap.Logger {
 	config := zap.NewDevelopmentEncoderConfig()
 	config.EncodeTime = zapcore.TimeEncoderOfLayout("15:04:05.000")

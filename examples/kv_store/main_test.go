@@ -139,7 +139,7 @@ func TestPortsInUse(t *testing.T) {
 	require.Contains(t, stderr.String(), "choose others with -peers")
 }
 
-// What is wrong with the data is said so that an operator knows what to do.
+// The errors about a data directory tell the operator what to do.
 func TestDataThatANodeRefuses(t *testing.T) {
 	dir := t.TempDir()
 	start := func(id string) string {
@@ -184,8 +184,8 @@ func serveInBackground(t *testing.T, o options) (out *safeBuffer, stop func()) {
 	ended := make(chan error, 1)
 	go func() {
 		err := serve(ctx, o, zap.NewNop(), out)
-		for end := time.Now().Add(patience); errors.Is(err, syscall.EADDRINUSE) && ctx.Err() == nil && time.Now().Before(end); {
-			time.Sleep(10 * time.Millisecond) // a process that is just being started has copies of the sockets that were closed last
+		for end := time.Now().Add(waitTimeout); errors.Is(err, syscall.EADDRINUSE) && ctx.Err() == nil && time.Now().Before(end); {
+			time.Sleep(10 * time.Millisecond) // a starting child process briefly holds copies of closed sockets
 			err = serve(ctx, o, zap.NewNop(), out)
 		}
 		ended <- err
@@ -222,8 +222,7 @@ func TestOneProcess(t *testing.T) {
 	stop()
 }
 
-// TestRestartFromSnapshotAndTail starts nodes again whose logs do not go back to the
-// first command any more.
+// TestRestartFromSnapshotAndTail restarts nodes whose logs are compacted.
 func TestRestartFromSnapshotAndTail(t *testing.T) {
 	t.Parallel()
 	o, err := parseFlags([]string{"-peers", freePeers(t), "-data", t.TempDir(), "-snapshot-entries", "10"}, io.Discard)
@@ -236,9 +235,9 @@ func TestRestartFromSnapshotAndTail(t *testing.T) {
 	for i := range 30 {
 		put(fmt.Sprint("key", i), "old")
 	}
-	session := open(t, curl, o.members[1].http)
+	session := openSession(t, curl, o.members[1].http)
 	count := func(number int) response {
-		r := do(t, curl, o.members[number%3].http, "POST", "/kv/sum?add=1", "", under(fmt.Sprint(session, "-", number)))
+		r := do(t, curl, o.members[number%3].http, "POST", "/kv/sum?add=1", "", withKey(fmt.Sprint(session, "-", number)))
 		require.Equal(t, 200, r.code, "%s", r.body)
 		return r
 	}
@@ -261,7 +260,7 @@ func TestRestartFromSnapshotAndTail(t *testing.T) {
 	for key, want := range map[string]string{"key0": "old", "key1": "new", "key29": "old", "tail": "new"} {
 		require.Equal(t, want, do(t, curl, o.members[2].http, "GET", "/kv/"+key, "").body, key)
 	}
-	for i, before := range []response{first, second} { // in the snapshot, and behind it
+	for i, before := range []response{first, second} { // one in the snapshot, one after it
 		again := count(i + 1)
 		require.Equal(t, before.body, again.body)
 		require.Equal(t, before.header.Get("Raft-Index"), again.header.Get("Raft-Index"))
@@ -270,7 +269,7 @@ func TestRestartFromSnapshotAndTail(t *testing.T) {
 	stop()
 }
 
-// A client whose request does not end is cut off in the end. That is no failure.
+// A request that never ends is cut off, and the stop still succeeds.
 func TestStopWithARequestThatDoesNotEnd(t *testing.T) {
 	t.Parallel()
 	o, err := parseFlags([]string{"-data", t.TempDir(), "-peers", freePeers(t)}, io.Discard)
@@ -297,8 +296,7 @@ func TestStopWithARequestThatDoesNotEnd(t *testing.T) {
 	require.NoError(t, <-ended)
 }
 
-// A leader that is stopped hands over first: its last client, who does not come to an
-// end, keeps nobody waiting.
+// A stopping leader transfers leadership first, so that its last slow client does not block other writes.
 func TestStoppedLeaderHandsOverFirst(t *testing.T) {
 	t.Parallel()
 	peers, dir, stops := freePeers(t), t.TempDir(), map[raft.NodeID]func(){}
@@ -337,7 +335,7 @@ func TestStoppedLeaderHandsOverFirst(t *testing.T) {
 // TestThreeProcesses kills the leader and starts it again, as a user with three
 // terminals may. Then it stops all three and restarts them with their data.
 func TestThreeProcesses(t *testing.T) {
-	killsProcesses(t)
+	skipUnlessRequested(t)
 	t.Parallel()
 	const (
 		failoverLimit = 3 * time.Second
@@ -380,11 +378,11 @@ func TestThreeProcesses(t *testing.T) {
 
 	leader, followers := (&testCluster{members: c.members}).leader(t)
 	c.kill(leader)
-	hasty := client(t, func(c *http.Client) { c.Timeout = time.Second })
+	quick := client(t, func(c *http.Client) { c.Timeout = time.Second })
 	within(failoverLimit, "the failover", func() {
 		await(t, "a write after the leader was killed", func() bool {
-			// Until its successor is known, the others send us to the dead one.
-			r, err := try(hasty, followers[0].http, "PUT", "/kv/k", "after")
+			// Until they know the new leader, the others redirect to the dead one.
+			r, err := try(quick, followers[0].http, "PUT", "/kv/k", "after")
 			return err == nil && r.code == 200
 		})
 	})
@@ -409,17 +407,17 @@ func TestThreeProcesses(t *testing.T) {
 	stopAll()
 }
 
-// processes are three nodes, each in a process and a data directory of its own.
+// processes is a cluster of three nodes, each with its own process and data directory.
 type processes struct {
 	peers   string
 	dir     string
 	more    []string               // flags
-	program map[raft.NodeID]string // what is started; by default kv_store as it is
+	program map[raft.NodeID]string // the executable of each node; empty: this version of kv_store
 	members []member
 	running map[raft.NodeID]*process // the last one of each node
 }
 
-// startProcesses starts the three.
+// startProcesses starts three processes of this version.
 func startProcesses(t *testing.T, more ...string) *processes {
 	t.Helper()
 	return startPrograms(t, "", more...)
@@ -464,7 +462,7 @@ func (c *processes) launch(t *testing.T, m member, more ...string) {
 
 func (c *processes) dataOf(m member) string { return filepath.Join(c.dir, string(m.id)+".raft") }
 
-// kill ends processes, all at once and without their knowing.
+// kill sends SIGKILL to all the processes, and then waits for them.
 func (c *processes) kill(members ...member) {
 	for _, m := range members {
 		c.running[m.id].command.Process.Kill()
@@ -520,8 +518,7 @@ type process struct {
 	err     error // once ended is closed
 }
 
-// isProcess says that this program is to be kv_store and not its tests: so they need not
-// build it.
+// isProcess is the environment variable that makes the test binary run main, so that tests need not build kv_store.
 const isProcess = "KV_STORE_IS_A_PROCESS"
 
 func TestMain(m *testing.M) {
@@ -556,7 +553,7 @@ func startProcess(t *testing.T, program string, args ...string) *process {
 	return p
 }
 
-// kill ends the process without its knowing.
+// kill sends SIGKILL and waits for the process.
 func (p *process) kill() {
 	p.command.Process.Kill()
 	<-p.ended
@@ -573,8 +570,8 @@ func (p *process) interrupt() error {
 	select {
 	case <-p.ended:
 		return p.err
-	case <-time.After(patience):
-		return fmt.Errorf("it goes on after SIGTERM")
+	case <-time.After(waitTimeout):
+		return fmt.Errorf("the process still runs after SIGTERM")
 	}
 }
 
@@ -596,22 +593,21 @@ func (s *safeBuffer) String() string {
 	return s.b.String()
 }
 
-// freePeers returns a -peers with ports that nobody uses.
+// freePeers returns a value for -peers with unused ports.
 func freePeers(t *testing.T) string {
 	a := freeAddresses(t, 6)
 	return fmt.Sprintf("a=%s=%s,b=%s=%s,c=%s=%s", a[0], a[1], a[2], a[3], a[4], a[5])
 }
 
-// lastPort is the port that a test of this process has got last, from 10000 on. Tests of
-// other packages, which may run at the same time, take theirs from 15000 on.
+// lastPort selects the latest port that was handed out, from 10000 to 14999. Tests of other packages may run
+// at the same time, and use ports from 15000.
 var lastPort atomic.Int64
 
 func init() { lastPort.Store(rand.Int64N(5000)) }
 
-// freeAddresses returns addresses with ports that nobody uses, and that no other test
-// of this process will get. They lie below the range that systems take the ports of
-// outgoing connections from. Listening there to find out would not do: a process that is
-// just being started has a copy of the socket for a while after it is closed.
+// freeAddresses returns addresses with unused ports, which no other test of this process gets. The ports lie
+// below the ephemeral range. It probes them by dialing and not by listening, because a starting child
+// process briefly holds a copy of a closed socket.
 func freeAddresses(t *testing.T, n int) (addresses []string) {
 	for len(addresses) < n {
 		address := fmt.Sprintf("127.0.0.1:%d", 10000+lastPort.Add(1)%5000)

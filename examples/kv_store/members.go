@@ -15,20 +15,20 @@ import (
 	"github.com/raft/raft"
 )
 
-// The members of the cluster. raft knows where their nodes reach each other; where
-// clients reach them travels as the metadata of a member, which raft hands to all.
-// The founders begin without metadata: -peers, the same on each node, has theirs.
+// raft knows each member's Raft address. Its HTTP address is stored in its metadata, which raft replicates
+// to all nodes. Founders start without metadata, so their HTTP addresses come from -peers, which is the same
+// on each node.
 
-// webs returns where clients reach the members.
-func (a *api) webs(members []raft.Member) map[raft.NodeID]string {
-	webs := map[raft.NodeID]string{}
+// httpAddresses returns the HTTP address of each member.
+func (a *api) httpAddresses(members []raft.Member) map[raft.NodeID]string {
+	addresses := map[raft.NodeID]string{}
 	for _, m := range members {
-		webs[m.ID] = a.webOf(m)
+		addresses[m.ID] = a.httpAddress(m)
 	}
-	return webs
+	return addresses
 }
 
-func (a *api) webOf(m raft.Member) string {
+func (a *api) httpAddress(m raft.Member) string {
 	if len(m.Metadata) > 0 {
 		return string(m.Metadata)
 	}
@@ -40,7 +40,7 @@ func (a *api) webOf(m raft.Member) string {
 	return ""
 }
 
-// serveMembers shows the members as this node knows them: another node may know more.
+// serveMembers answers with the members that this node knows. Another node may know more.
 func (a *api) serveMembers(w http.ResponseWriter, _ *http.Request) {
 	type shown struct {
 		ID       raft.NodeID     `json:"id"`
@@ -52,30 +52,30 @@ func (a *api) serveMembers(w http.ResponseWriter, _ *http.Request) {
 	s := a.node.Status()
 	members := []shown{}
 	for _, m := range s.Members {
-		members = append(members, shown{m.ID, m.Address, a.webOf(m), m.Role, m.Priority})
+		members = append(members, shown{m.ID, m.Address, a.httpAddress(m), m.Role, m.Priority})
 	}
 	writeJSON(w, struct {
 		ConfigurationIndex raft.Index  `json:"configuration_index"`
-		Changing           bool        `json:"changing"` // what is shown is not certain yet, or one half of a change
+		Changing           bool        `json:"changing"` // the configuration is uncommitted or joint
 		Leader             raft.NodeID `json:"leader"`
 		Members            []shown     `json:"members"`
 	}{s.ConfigurationIndex, isChanging(s), s.Leader, members})
 }
 
-// isChanging reports whether a change has been begun that has not ended.
+// isChanging reports whether a membership change is in progress.
 func isChanging(s raft.Status) bool {
 	return s.Joint || s.ConfigurationIndex > s.CommitIndex
 }
 
-// addMember adds a member, promotes a learner, has a new member take the place of
-// another one, or changes the HTTP address and the priority of one that there is.
+// addMember adds a member, promotes a learner, replaces a member, or updates the HTTP address and the
+// priority of an existing member.
 func (a *api) addMember(w http.ResponseWriter, r *http.Request) {
 	m, replaced, err := readMember(r)
 	if err != nil {
 		refuse(w, http.StatusBadRequest, err)
 		return
 	}
-	lastAsLongAsItTakes(w)
+	clearDeadlines(w)
 	s := a.node.Status()
 	present := func(p raft.Member) bool { return p.ID == m.ID && p.Address == m.Address && p.Role == m.Role }
 	switch {
@@ -91,8 +91,7 @@ func (a *api) addMember(w http.ResponseWriter, r *http.Request) {
 	a.answerChange(w, r, err)
 }
 
-// readMember returns the member that the parameters describe, and the id of the one
-// whose place it takes, if any.
+// readMember returns the member that the parameters describe, and the id of the member that it replaces, if any.
 func readMember(r *http.Request) (m raft.Member, replaced raft.NodeID, err error) {
 	query, err := readQuery(r, "id", "raft", "http", "role", "priority", "replace")
 	if err != nil {
@@ -108,7 +107,7 @@ func readMember(r *http.Request) (m raft.Member, replaced raft.NodeID, err error
 		m.Priority, err = uint8(n), errors.Join(err, e)
 	}
 	for _, address := range []string{"raft", "http"} {
-		err = errors.Join(err, named("parameter "+address, checkAddress(query.Get(address))))
+		err = errors.Join(err, prefixError("parameter "+address, checkAddress(query.Get(address))))
 	}
 	switch {
 	case m.ID == "":
@@ -121,8 +120,8 @@ func readMember(r *http.Request) (m raft.Member, replaced raft.NodeID, err error
 	return m, replaced, err
 }
 
-// readQuery returns the parameters of a request, and an error if there are others,
-// or one of them twice: to ignore it would be to do something else.
+// readQuery returns the parameters of a request. It refuses unknown and repeated ones, because ignoring them
+// would change the request's meaning.
 func readQuery(r *http.Request, known ...string) (url.Values, error) {
 	query, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
@@ -136,8 +135,8 @@ func readQuery(r *http.Request, known ...string) (url.Values, error) {
 	return query, nil
 }
 
-// replace has a new voter take the place of another member in one step. It comes in
-// as a learner before, so that it has what the others have when it begins to count.
+// replace swaps a member for a new voter in one change. The new member first joins as a learner, so that it
+// has caught up before it counts toward the quorum.
 func (a *api) replace(ctx context.Context, replaced raft.NodeID, m raft.Member) error {
 	s := a.node.Status()
 	known := func(p raft.Member) bool { return p.ID == replaced }
@@ -156,7 +155,7 @@ func (a *api) replace(ctx context.Context, replaced raft.NodeID, m raft.Member) 
 	return err
 }
 
-// awaitCatchUp waits until a learner has what this leader has now.
+// awaitCatchUp waits until a learner has the entries that this leader has at the time of the call.
 func (a *api) awaitCatchUp(ctx context.Context, id raft.NodeID) error {
 	ticker := time.NewTicker(20 * time.Millisecond)
 	defer ticker.Stop()
@@ -171,7 +170,8 @@ func (a *api) awaitCatchUp(ctx context.Context, id raft.NodeID) error {
 		case s.Peers[i].Match >= want:
 			return nil
 		case s.Peers[i].LastContact > a.timeout:
-			return fmt.Errorf("%w, and is still a learner: %s has not answered for %v: %s", raft.ErrCannotFollow, id, s.Peers[i].LastContact, s.Peers[i].Trouble)
+			return fmt.Errorf("%w, and is still a learner: %s has not answered for %v: %s",
+				raft.ErrCannotFollow, id, s.Peers[i].LastContact, s.Peers[i].Trouble)
 		}
 		select {
 		case <-ticker.C:
@@ -181,14 +181,14 @@ func (a *api) awaitCatchUp(ctx context.Context, id raft.NodeID) error {
 	}
 }
 
-// removeMember takes a member out. Its process ends once it has learnt of it.
+// removeMember removes a member. Its process exits once it learns of the removal.
 func (a *api) removeMember(w http.ResponseWriter, r *http.Request) {
-	lastAsLongAsItTakes(w)
+	clearDeadlines(w)
 	id := strings.TrimPrefix(r.URL.Path, "/members/")
 	a.answerChange(w, r, a.node.RemoveMember(r.Context(), raft.NodeID(id)))
 }
 
-// transfer has another voter lead.
+// transfer transfers leadership to another voter.
 func (a *api) transfer(w http.ResponseWriter, r *http.Request) {
 	query, err := readQuery(r, "to")
 	if err == nil && query.Get("to") == "" {
@@ -212,11 +212,11 @@ func (a *api) checkNoSuccessorIn(body io.Reader) error {
 	return nil
 }
 
-// lastAsLongAsItTakes lifts the deadlines of the server for a request: a newcomer may
-// have much to catch up with. raft ends such a call when there is no progress.
-func lastAsLongAsItTakes(w http.ResponseWriter) {
+// clearDeadlines clears the server's deadlines for a request, because a new member may need long to catch
+// up. raft ends such a call if it makes no progress.
+func clearDeadlines(w http.ResponseWriter) {
 	c := http.NewResponseController(w)
-	_, _ = c.SetReadDeadline(time.Time{}), c.SetWriteDeadline(time.Time{}) // else it ends earlier
+	_, _ = c.SetReadDeadline(time.Time{}), c.SetWriteDeadline(time.Time{}) // on failure the deadlines stay
 }
 
 // answerChange answers a request to change the members or the leader.
@@ -231,7 +231,8 @@ func (a *api) answerChange(w http.ResponseWriter, r *http.Request, err error) {
 		refuse(w, http.StatusNotFound, err)
 	case errors.Is(err, raft.ErrInvalidChange):
 		refuse(w, http.StatusBadRequest, err)
-	case errors.Is(err, raft.ErrChangeInProgress), errors.Is(err, raft.ErrMemberExists), errors.Is(err, raft.ErrTransferFailed), errors.As(err, &mismatch):
+	case errors.Is(err, raft.ErrChangeInProgress), errors.Is(err, raft.ErrMemberExists),
+		errors.Is(err, raft.ErrTransferFailed), errors.As(err, &mismatch):
 		refuse(w, http.StatusConflict, err)
 	default:
 		a.fail(w, r, err)

@@ -48,8 +48,7 @@ func members(address string) (m membership, err error) {
 	return m, json.Unmarshal([]byte(r.body), &m)
 }
 
-// TestReadmeChangesTheMembers does what README.md says, each node in a serve of its
-// own, at ports that are free.
+// TestReadmeChangesTheMembers runs the commands of README.md on free ports, with one call of serve for each node.
 func TestReadmeChangesTheMembers(t *testing.T) {
 	t.Parallel()
 	addresses := freeAddresses(t, 8)
@@ -92,7 +91,7 @@ func TestReadmeChangesTheMembers(t *testing.T) {
 		await(t, id+" to end", func() bool { return strings.Contains(outputs[id].String(), "Node "+id+" was removed from the cluster") })
 	}
 
-	// They know each other's HTTP addresses, the founder's and the newcomer's.
+	// The founder and the new member know each other's HTTP addresses.
 	for _, at := range []int{3, 7} {
 		require.Equal(t, "world", do(t, curl, addresses[at], "GET", "/kv/hello", "").body)
 		for _, to := range []string{"b", "d"} {
@@ -101,22 +100,23 @@ func TestReadmeChangesTheMembers(t *testing.T) {
 		}
 	}
 
-	// a comes back with the data that it has.
+	// a rejoins with its old data.
 	start("a", "-join", "-raft", addresses[0], "-http", addresses[1])
 	path := "/members?id=a&raft=" + addresses[0] + "&http=" + addresses[1]
 	r := do(t, curl, addresses[3], "POST", path, "")
 	require.Equal(t, 200, r.code, r.body)
 	testRefusedChanges(t, curl, addresses)
 
-	// One that there is gets another priority.
+	// An existing member gets another priority.
 	require.Equal(t, 200, do(t, curl, addresses[3], "POST", path+"&priority=7", "").code)
-	await(t, "a to know", func() bool {
+	await(t, "a to learn its priority", func() bool {
 		shown, err := members(addresses[1])
-		return err == nil && shown.roles() == "a:voter b:voter d:voter" && shown.Members[0].Priority == 7 && shown.Members[0].HTTP == addresses[1] && !shown.Changing
+		return err == nil && shown.roles() == "a:voter b:voter d:voter" && shown.Members[0].Priority == 7 &&
+			shown.Members[0].HTTP == addresses[1] && !shown.Changing
 	})
 }
 
-func TestRequestsForMembersThatMakeNoSense(t *testing.T) {
+func TestInvalidMemberRequests(t *testing.T) {
 	for path, want := range map[string]string{
 		"/members":                                               "parameter raft",
 		"/members?raft=h:1&http=h:2":                             "parameter id",
@@ -183,14 +183,14 @@ func TestChangesOfMembersThatFail(t *testing.T) {
 	}
 }
 
-// catchingUp leads a learner.
-type catchingUp struct {
+// scriptedLeader returns a sequence of statuses, and records its last change of members.
+type scriptedLeader struct {
 	failingNode
 	statuses *[]raft.Status // one after the other; the last one stays
 	changed  *[]raft.MemberChange
 }
 
-func (n catchingUp) Status() raft.Status {
+func (n scriptedLeader) Status() raft.Status {
 	s := (*n.statuses)[0]
 	if len(*n.statuses) > 1 {
 		*n.statuses = (*n.statuses)[1:]
@@ -198,30 +198,30 @@ func (n catchingUp) Status() raft.Status {
 	return s
 }
 
-func (n catchingUp) ChangeMembers(_ context.Context, _ raft.Index, changes ...raft.MemberChange) (raft.Index, error) {
+func (n scriptedLeader) ChangeMembers(_ context.Context, _ raft.Index, changes ...raft.MemberChange) (raft.Index, error) {
 	*n.changed = changes
 	return 1, nil
 }
 
-// The newcomer takes the place of another member once it has caught up, or never.
+// A new member replaces another only after it has caught up.
 func TestReplacementWaitsForTheNewcomer(t *testing.T) {
 	leads := func(match raft.Index, contact time.Duration) raft.Status {
 		return raft.Status{Role: raft.Leader, LastIndex: 9, Members: failingNode{}.Status().Members,
-			Peers: []raft.PeerStatus{{ID: "x", Match: match, LastContact: contact, Trouble: "nobody home"}}}
+			Peers: []raft.PeerStatus{{ID: "x", Match: match, LastContact: contact, Trouble: "connection refused"}}}
 	}
 	for name, test := range map[string]struct {
 		then raft.Status
 		code int
 		want string
 	}{
-		"it catches up":   {leads(9, 0), 200, "applied"},
-		"it is not there": {leads(0, time.Minute), 502, "x has not answered for 1m0s: nobody home"},
-		"it is taken out": {raft.Status{Role: raft.Leader, LastIndex: 9}, 404, "taken out meanwhile"},
-		"another leads":   {raft.Status{Leader: "c", Members: failingNode{}.Status().Members}, 307, "c leads"},
+		"it catches up":     {leads(9, 0), 200, "applied"},
+		"it is unreachable": {leads(0, time.Minute), 502, "x has not answered for 1m0s: connection refused"},
+		"it is removed":     {raft.Status{Role: raft.Leader, LastIndex: 9}, 404, "taken out meanwhile"},
+		"another leads":     {raft.Status{Leader: "c", Members: failingNode{}.Status().Members}, 307, "c leads"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			statuses, changed := []raft.Status{leads(0, 0), leads(0, 0), leads(0, 0), leads(8, 0), test.then}, []raft.MemberChange(nil)
-			a := &api{catchingUp{failingNode{}, &statuses, &changed}, newStore(), failingFounders, time.Second}
+			a := &api{scriptedLeader{failingNode{}, &statuses, &changed}, newStore(), failingFounders, time.Second}
 			w := httptest.NewRecorder()
 			a.ServeHTTP(w, httptest.NewRequest("POST", "/members?id=x&raft=h:1&http=h:2&replace=b", nil))
 			require.Equal(t, test.code, w.Code, "%s", w.Body)

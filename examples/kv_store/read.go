@@ -12,13 +12,13 @@ import (
 	"github.com/raft/raft"
 )
 
-// Reads. The node that was asked answers from its own store, whoever leads, once raft has
-// said that this has what the read must not miss. Nothing is written for it.
+// Any node answers a read from its own store, once raft confirms that the store has every write that the
+// read must see. A read writes nothing to the log.
 
-// levels are what ?consistency= may be.
+// levels maps the values of ?consistency= to read levels.
 var levels = map[string]raft.ReadLevel{
-	"linearizable": raft.ReadConfirmed,    // never by a clock
-	"lease":        raft.ReadLinearizable, // by the clock if the leader has -lease-reads
+	"linearizable": raft.ReadConfirmed,    // never relies on a clock
+	"lease":        raft.ReadLinearizable, // relies on clocks if the leader has -lease-reads
 	"stale":        raft.ReadLocal,
 }
 
@@ -33,12 +33,12 @@ func (a *api) serveRead(w http.ResponseWriter, r *http.Request, key string) {
 	defer cancel()
 	index, err := a.node.Read(ctx, options)
 	if err != nil {
-		retryLater(w, fmt.Errorf("reading again does no harm: %w", err)) // whatever it is
+		retryLater(w, fmt.Errorf("reading again does no harm: %w", err)) // any failed read is safe to retry
 		return
 	}
 	value, exists, at := a.store.read(key)
-	index = max(index, at) // what was applied since is seen too
-	tellIndex(w, index)    // 0, too
+	index = max(index, at)   // the read also sees the commands applied since
+	setIndexHeader(w, index) // even if it is 0
 	if !exists {
 		answer(w, http.StatusNotFound, body{Outcome: "applied", Index: index, Error: "the key is absent"})
 		return
@@ -58,7 +58,7 @@ func readOptions(r *http.Request) (o raft.ReadOptions, err error) {
 	}
 	if query.Has("min-index") {
 		n, e := strconv.ParseUint(query.Get("min-index"), 10, 64)
-		o.MinIndex, err = raft.Index(n), errors.Join(err, named("parameter min-index", e))
+		o.MinIndex, err = raft.Index(n), errors.Join(err, prefixError("parameter min-index", e))
 	}
 	if query.Has("max-staleness") {
 		var e error
@@ -68,7 +68,7 @@ func readOptions(r *http.Request) (o raft.ReadOptions, err error) {
 		if e == nil && o.Level == raft.ReadLocal {
 			e = errors.New("a stale read asks nobody, so nobody knows how stale it is")
 		}
-		err = errors.Join(err, named("parameter max-staleness", e))
+		err = errors.Join(err, prefixError("parameter max-staleness", e))
 	}
 	return o, err
 }

@@ -26,18 +26,18 @@ func readmeLines(t *testing.T, from, to string) []string {
 	return lines
 }
 
-// curled is what a line with curl sends.
-type curled struct {
+// curlRequest is the request that a curl command sends.
+type curlRequest struct {
 	method, address, path, content string
 	header                         http.Header
 }
 
 var shellWord = regexp.MustCompile(`'[^']*'|"[^"]*"|[^\s;]+`)
 
-func parseCurl(t *testing.T, line string) curled {
+func parseCurl(t *testing.T, line string) curlRequest {
 	words := shellWord.FindAllString(strings.TrimSuffix(line, "; echo"), -1)
 	require.Equal(t, "curl", words[0], line)
-	c := curled{method: "GET", header: http.Header{}}
+	c := curlRequest{method: "GET", header: http.Header{}}
 	for i := 1; i < len(words); i++ {
 		next := func() string {
 			i++
@@ -65,7 +65,7 @@ func parseCurl(t *testing.T, line string) curled {
 	return c
 }
 
-// testReadme does what README.md says, on nodes that are there.
+// testReadme runs the commands of README.md against a running cluster.
 func testReadme(t *testing.T, cluster *testCluster) {
 	curl := client(t)
 	here := strings.NewReplacer("127.0.0.1:8001", cluster.members[0].http, "127.0.0.1:8002", cluster.members[1].http, "127.0.0.1:8003", cluster.members[2].http)
@@ -92,7 +92,7 @@ func testReadme(t *testing.T, cluster *testCluster) {
 
 	o, err := parseFlags(nil, nil)
 	require.NoError(t, err)
-	for line := range strings.Lines(strings.TrimSpace(curls(o.members))) {
-		require.Contains(t, lines, strings.TrimSpace(line), "what the program says at its start")
+	for line := range strings.Lines(strings.TrimSpace(curlCommands(o.members))) {
+		require.Contains(t, lines, strings.TrimSpace(line), "the README lacks a command that the program prints")
 	}
 }

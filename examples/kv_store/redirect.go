@@ -7,17 +7,17 @@ import (
 	"github.com/raft/raft"
 )
 
-// awaitWeb returns where clients reach a leader, or "" if that stays unknown. A node with -join enters
-// its address into the log itself, so the first leader of a cluster leads a moment before that.
-func (a *api) awaitWeb(ctx context.Context, leader raft.NodeID) string {
+// awaitHTTPAddress returns the HTTP address of a leader, or "" if it stays unknown. A node with -join writes
+// its own address to the log, so a cluster's first leader briefly leads without one.
+func (a *api) awaitHTTPAddress(ctx context.Context, leader raft.NodeID) string {
 	ctx, cancel := context.WithTimeout(ctx, a.timeout)
 	defer cancel()
 	ticker := time.NewTicker(20 * time.Millisecond)
 	defer ticker.Stop()
 	for {
 		s := a.node.Status()
-		if web, isMember := a.webs(s.Members)[leader]; web != "" || !isMember || s.Leader != leader {
-			return web
+		if address, isMember := a.httpAddresses(s.Members)[leader]; address != "" || !isMember || s.Leader != leader {
+			return address
 		}
 		select {
 		case <-ticker.C:

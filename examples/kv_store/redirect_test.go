@@ -42,7 +42,7 @@ func TestWriteDoesNotWaitForALeaderThatLeaves(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		a := &api{newFollower{leader: "c"}, newStore(), nil, requestTimeout}
-		require.Empty(t, a.awaitWeb(t.Context(), "c"))
+		require.Empty(t, a.awaitHTTPAddress(t.Context(), "c"))
 		require.Zero(t, time.Since(began))
 	})
 }

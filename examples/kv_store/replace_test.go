@@ -17,19 +17,18 @@ import (
 
 var replacements = flag.Int("replacements", 1, "how often TestProcessesAreReplacedUnderLoad replaces all processes")
 
-// A client that tries again is served within this time.
+// longestOutage is the time within which a client that retries must be served.
 const longestOutage = time.Second
 
-// TestProcessesAreReplacedUnderLoad replaces the three processes of a cluster one by
-// one by three others, in any order, while clients write through any of them. A client
-// whose request fails tries again, and is served within a second. At the end every
-// write that was acknowledged is there, once and in its place.
+// TestProcessesAreReplacedUnderLoad replaces the three processes of a cluster one by one, in any order,
+// while clients write through any of them. A client that retries must be served within a second. At the end
+// every acknowledged write must be present, once and in order.
 func TestProcessesAreReplacedUnderLoad(t *testing.T) {
-	killsProcesses(t, "replacements")
+	skipUnlessRequested(t, "replacements")
 	t.Parallel()
 	began := time.Now()
 	c := startProcesses(t, "-segment-bytes", "262144", "-snapshot-entries", "50")
-	(&testCluster{members: c.members}).leader(t) // to find the first one takes its time
+	(&testCluster{members: c.members}).leader(t) // the first election must not count as an outage
 	load := startLoad(t, c.members)
 	for round := range *replacements {
 		rand.Shuffle(len(c.members), func(i, j int) { c.members[i], c.members[j] = c.members[j], c.members[i] })
@@ -38,12 +37,12 @@ func TestProcessesAreReplacedUnderLoad(t *testing.T) {
 			addresses := freeAddresses(t, 2)
 			newcomer := member{raft.NodeID(fmt.Sprintf("r%dn%d", round, i)), addresses[0], addresses[1]}
 			c.replace(t, newcomer)
-			load.aim(c.members)
+			load.setTargets(c.members)
 		}
 	}
 	load.awaitWrites(t, c, 100, c.members...)
 	load.end(t)
-	require.Less(t, load.outage(), longestOutage, "a client asked in vain for so long")
+	require.Less(t, load.outage(), longestOutage, "the longest outage of a client")
 	c.awaitEqual(t)
 	for _, m := range c.members {
 		load.check(t, m.http)
@@ -51,12 +50,12 @@ func TestProcessesAreReplacedUnderLoad(t *testing.T) {
 	for _, m := range c.members {
 		require.NoError(t, c.running[m.id].interrupt())
 	}
-	t.Logf("%d processes replaced in %.1fs: %s; longest gap between two acknowledged writes %v, longest time that a client asked in vain %v",
+	t.Logf("%d processes replaced in %.1fs: %s; longest gap between two acknowledged writes %v, longest outage of a client %v",
 		3**replacements, time.Since(began).Seconds(), load.summary(), load.longest.Round(time.Millisecond), load.outage().Round(time.Millisecond))
 }
 
-// replace starts the process of a newcomer, has it take the place of the member that
-// has been there for longest, and waits until the process of that one has ended.
+// replace starts the process of a new member, replaces the oldest member by it, and waits until the old
+// process has exited.
 func (c *processes) replace(t *testing.T, newcomer member) {
 	old, others := c.members[0], c.members[1:]
 	c.launch(t, newcomer, "-join")
@@ -68,15 +67,16 @@ func (c *processes) replace(t *testing.T, newcomer member) {
 		if err == nil && r.code == http.StatusOK {
 			return true
 		}
-		// What is not known to have happened may have happened.
+		// The change may have happened despite the error.
 		shown, err := members(at)
-		return err == nil && !shown.Changing && strings.Contains(shown.roles(), string(newcomer.id)+":voter") && !strings.Contains(shown.roles(), string(old.id)+":")
+		return err == nil && !shown.Changing &&
+			strings.Contains(shown.roles(), string(newcomer.id)+":voter") && !strings.Contains(shown.roles(), string(old.id)+":")
 	}, c.members...)
 	p := c.running[old.id]
 	select {
 	case <-p.ended:
-	case <-time.After(patience):
-		t.Fatalf("the process of %s goes on after it was removed", old.id)
+	case <-time.After(waitTimeout):
+		t.Fatalf("the process of %s still runs after its removal", old.id)
 	}
 	require.NoError(t, p.err)
 	require.Contains(t, p.output.String(), "was removed from the cluster")

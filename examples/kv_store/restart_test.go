@@ -16,9 +16,9 @@ import (
 	"github.com/raft/raft"
 )
 
-// BenchmarkRestart compares how long a node takes to be where it was, from Run to
-// the last command applied, with reading and decoding the same 1,000,000 keys from a
-// plain file, which knows no checksums. Both take turns, and medians are reported.
+// BenchmarkRestart measures the time from Run until a node with 1,000,000 keys has applied its last command.
+// It compares that with decoding the same keys from a plain file without checksums. The two alternate, and
+// it reports medians.
 func BenchmarkRestart(b *testing.B) {
 	const keys = 1_000_000
 	dir := b.TempDir()
@@ -40,10 +40,10 @@ func BenchmarkRestart(b *testing.B) {
 	b.ReportMetric(node.Seconds()*1000, "node-ms")
 	b.ReportMetric(file.Seconds()*1000, "file-ms")
 	b.ReportMetric(float64(node)/float64(file), "node/file")
-	b.ReportMetric(0, "ns/op") // of both and of what is between
+	b.ReportMetric(0, "ns/op") // it would mix both measurements and the setup
 }
 
-// startSolo runs a node that is a cluster of its own. stop returns its store.
+// startSolo runs a cluster of one node. stop returns its store.
 func startSolo(b *testing.B, dir string, entries int) (node *raft.Node, stop func() *store) {
 	config := raft.NewConfig("solo", "solo", map[raft.NodeID]string{"solo": "solo"})
 	config.DataDir = filepath.Join(dir, "solo.raft")
@@ -60,8 +60,8 @@ func startSolo(b *testing.B, dir string, entries int) (node *raft.Node, stop fun
 	}
 }
 
-// fillNode makes a data directory with a snapshot of keys of 16 bytes and values of
-// 64, and returns up to where that goes.
+// fillNode creates a data directory with a snapshot of 16-byte keys and 64-byte values, and returns the
+// snapshot's index.
 func fillNode(b *testing.B, dir string, keys int) raft.Index {
 	node, stop := startSolo(b, dir, 10*keys)
 	defer stop()

@@ -18,9 +18,9 @@ var (
 	rollingRounds = flag.Int("rolling.rounds", 1, "how often that test replaces each process")
 )
 
-// Under load each process is replaced by an empty one, as soon as the one before is ready.
+// Under load, each process is replaced by an empty one as soon as the previous one is ready.
 func TestRollingReplacementTrustsReadyz(t *testing.T) {
-	killsProcesses(t, "rolling.mb", "rolling.rounds")
+	skipUnlessRequested(t, "rolling.mb", "rolling.rounds")
 	t.Parallel()
 	c := &processes{peers: freePeers(t), dir: t.TempDir(), running: map[raft.NodeID]*process{}}
 	var err error

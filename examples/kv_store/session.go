@@ -11,62 +11,61 @@ import (
 	"github.com/raft/raft"
 )
 
-// Writes that are executed once, however often they are sent. A client opens a session,
-// numbers its writes from 1 on, and sends each with a header:
+// A write in a session is executed once, however often it is sent. A client opens a session, numbers its
+// writes from 1, and sends each with a header:
 //
 //	Idempotency-Key: <session>-<number>
 //
-// If no answer comes, or one that does not settle it, the client sends the same write with
-// the same key again, to whichever node, until it gets an answer that does: that to the first
-// one that was executed, whichever it was.
+// If a write gets no response, or its outcome is unknown, the client sends it again with the same key, to
+// any node. The final response is that of the one attempt that was executed.
 //
-// A client that waits for several answers at once sends the writes in any order. It may wait
-// for those to the latest 256, and by default all of these are kept for it. It can say that
-// it needs less:
+// A client may have its latest 256 writes outstanding, and send them in any order. By default the responses
+// to all of them are kept. A header releases the earlier ones:
 //
 //	Idempotency-First-Awaited: <lowest number that is not answered yet>
 //
-// The nodes have room for a number of sessions: the one that was not used for longest
-// expires. A client that gets 410 for that opens another session, and has to find out by
-// itself what has become of the writes that were not answered. For answers there is room
-// too: of a write whose answer is not kept any more a 409 in JSON says that it was executed
-// once, and where. Another write under the key of one that was executed is refused with 422.
+// The number of sessions is limited, and the least recently used one expires. Its client gets 410. It must
+// open another session, and find out by itself what became of its unanswered writes. The space for responses
+// is limited too. If a response was dropped, a 409 in JSON reports that the write was executed, and at which
+// index. A different write under a used key is refused with 422.
 
 const (
 	keyHeader     = "Idempotency-Key"
 	awaitedHeader = "Idempotency-First-Awaited"
 
-	// sessionWindow is how many commands of a session a client may wait for.
+	// sessionWindow is how many commands of a session may be outstanding.
 	sessionWindow = 256
 )
 
-// readPlace returns where a write stands in a session, the zero place if it is in none.
+// readPlace returns the place of a write in its session, or the zero value if it has no session.
 func readPlace(r *http.Request) (raft.SessionPlace, error) {
 	key, awaited := strings.Join(r.Header.Values(keyHeader), ", "), strings.Join(r.Header.Values(awaitedHeader), ", ")
 	if key == "" && awaited == "" {
 		return raft.SessionPlace{}, nil
 	}
 	session, number, _ := strings.Cut(key, "-")
-	id, err := positive(session)
-	n, e := positive(number)
+	id, err := parsePositive(session)
+	n, e := parsePositive(number)
 	err = errors.Join(err, e)
 	first := n - min(n, sessionWindow) + 1
 	if awaited != "" {
-		first, e = positive(awaited)
+		first, e = parsePositive(awaited)
 		err = errors.Join(err, e)
 	}
 	switch {
 	case err != nil:
-		return raft.SessionPlace{}, fmt.Errorf("%s %q, %s %q: want <session>-<number>, and a number or nothing; all from 1 on", keyHeader, key, awaitedHeader, awaited)
+		return raft.SessionPlace{}, fmt.Errorf("%s %q, %s %q: want <session>-<number>, and a number or nothing; all from 1 on",
+			keyHeader, key, awaitedHeader, awaited)
 	case first > n || n-first >= sessionWindow:
-		return raft.SessionPlace{}, fmt.Errorf("%s %q, %s %q: want one of the %d numbers from that on", keyHeader, key, awaitedHeader, awaited, sessionWindow)
+		return raft.SessionPlace{}, fmt.Errorf("%s %q, %s %q: want one of the %d numbers from that on",
+			keyHeader, key, awaitedHeader, awaited, sessionWindow)
 	default:
 		return raft.SessionPlace{Session: raft.Index(id), Sequence: n, FirstAwaited: first}, nil
 	}
 }
 
-// positive reads a number from 1 on.
-func positive(s string) (uint64, error) {
+// parsePositive parses a number that is at least 1.
+func parsePositive(s string) (uint64, error) {
 	n, err := strconv.ParseUint(s, 10, 64)
 	if err == nil && n == 0 {
 		err = errors.New("0: want a number from 1 on")
@@ -74,7 +73,7 @@ func positive(s string) (uint64, error) {
 	return n, err
 }
 
-// propose has a command replicated and executed, at a place in a session if it has one.
+// propose proposes a command, in a session if at names one.
 func (a *api) propose(ctx context.Context, at raft.SessionPlace, command []byte) (result raft.Result, err error) {
 	if at.Session == 0 {
 		return a.node.Propose(ctx, command)
@@ -86,8 +85,8 @@ func (a *api) propose(ctx context.Context, at raft.SessionPlace, command []byte)
 	return result, err
 }
 
-// whileLeading does what raft would try again once this node leads: as soon as another one
-// does that ends, and the client is sent on.
+// whileLeading calls do if this node leads, and cancels it as soon as another node leads. Otherwise raft
+// would retry the call until this node leads again, and the client would not be redirected.
 func (a *api) whileLeading(ctx context.Context, do func(context.Context) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -105,7 +104,7 @@ func (a *api) whileLeading(ctx context.Context, do func(context.Context) error) 
 	return do(ctx)
 }
 
-// openSession opens a session. What nobody uses since the answer was lost expires in time.
+// openSession opens a session. If the response is lost, the unused session eventually expires.
 func (a *api) openSession(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), a.timeout)
 	defer cancel()
@@ -115,15 +114,15 @@ func (a *api) openSession(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	id := session.ID()
-	index := id % (1 << 48) // above it is the number of the cluster's history
+	index := id % (1 << 48) // the upper bits number the cluster's history
 	writeValue(w, http.StatusOK, index, strconv.AppendUint(nil, uint64(id), 10))
 }
 
-// closeSession closes a session, and does no harm if it is no more.
+// closeSession closes a session. It also succeeds if the session has already ended.
 func (a *api) closeSession(w http.ResponseWriter, r *http.Request) {
-	id, err := positive(strings.TrimPrefix(r.URL.Path, "/sessions/"))
+	id, err := parsePositive(strings.TrimPrefix(r.URL.Path, "/sessions/"))
 	if err != nil {
-		refuse(w, http.StatusBadRequest, named("session", err))
+		refuse(w, http.StatusBadRequest, prefixError("session", err))
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), a.timeout)

@@ -16,8 +16,7 @@ import (
 	"github.com/raft/raft"
 )
 
-// open opens a session.
-func open(t *testing.T, c *http.Client, address string) (id string) {
+func openSession(t *testing.T, c *http.Client, address string) (id string) {
 	t.Helper()
 	r := do(t, c, address, "POST", "/sessions", "")
 	require.Equal(t, 200, r.code, "%s", r.body)
@@ -25,15 +24,14 @@ func open(t *testing.T, c *http.Client, address string) (id string) {
 	return r.body
 }
 
-// under returns the header of a write.
-func under(key string) http.Header { return http.Header{keyHeader: {key}} }
+// withKey returns a header with an idempotency key.
+func withKey(key string) http.Header { return http.Header{keyHeader: {key}} }
 
-// testSessions sends writes more than once, each time to another node: they are
-// executed once, and the answers are the same.
+// testSessions sends each write to several nodes. It must be executed once, and get the same response each time.
 func testSessions(t *testing.T, cluster *testCluster) {
 	curl := client(t)
-	id := open(t, curl, cluster.members[1].http)
-	require.NotEqual(t, id, open(t, curl, cluster.members[2].http))
+	id := openSession(t, curl, cluster.members[1].http)
+	require.NotEqual(t, id, openSession(t, curl, cluster.members[2].http))
 	tests := []struct {
 		method, path, content string
 		code                  int
@@ -51,7 +49,7 @@ func testSessions(t *testing.T, cluster *testCluster) {
 	answers := make([]response, len(tests))
 	for i, test := range tests {
 		for try := range 3 {
-			r := do(t, curl, cluster.members[(i+try)%3].http, test.method, test.path, test.content, under(fmt.Sprint(id, "-", i+1)))
+			r := do(t, curl, cluster.members[(i+try)%3].http, test.method, test.path, test.content, withKey(fmt.Sprint(id, "-", i+1)))
 			require.Equal(t, test.code, r.code, "%+v: %s", test, r.body)
 			if try == 0 {
 				answers[i] = r
@@ -65,25 +63,25 @@ func testSessions(t *testing.T, cluster *testCluster) {
 	}
 	require.Equal(t, "w", do(t, curl, cluster.members[0].http, "GET", "/kv/once", "").body)
 
-	// Another write, one that was left behind, and one of a session that is no more.
+	// A different write under a used key, a released number, and an unknown or closed session.
 	at := cluster.members[2].http
-	other := do(t, curl, at, "PUT", "/kv/once", "other", under(id+"-3"))
+	other := do(t, curl, at, "PUT", "/kv/once", "other", withKey(id+"-3"))
 	require.Equal(t, 422, other.code, "%s", other.body)
 	require.Equal(t, "not_accepted", other.json(t).Outcome)
 	require.Equal(t, 200, do(t, curl, at, "PUT", "/kv/once", "x", http.Header{keyHeader: {id + "-11"}, awaitedHeader: {"10"}}).code)
 	for _, key := range []string{id + "-9", "999999999-1"} {
-		gone := do(t, curl, at, "PUT", "/kv/once", "gone", under(key))
+		gone := do(t, curl, at, "PUT", "/kv/once", "gone", withKey(key))
 		require.Equal(t, 410, gone.code, "%s: %s", key, gone.body)
 		require.Equal(t, "expired", gone.json(t).Outcome)
 	}
 	for range 2 {
 		require.Equal(t, 200, do(t, curl, at, "DELETE", "/sessions/"+id, "").code)
 	}
-	require.Equal(t, 410, do(t, curl, at, "PUT", "/kv/once", "gone", under(id+"-11")).code)
+	require.Equal(t, 410, do(t, curl, at, "PUT", "/kv/once", "gone", withKey(id+"-11")).code)
 	require.Equal(t, "x", do(t, curl, cluster.members[0].http, "GET", "/kv/once", "").body)
 }
 
-// handle has a node answer a request, such as "PUT /kv/k".
+// handle serves a request, such as "PUT /kv/k", with an api on n.
 func handle(n node, request string, header http.Header) response {
 	method, path, _ := strings.Cut(request, " ")
 	r := httptest.NewRequest(method, path, nil)
@@ -124,23 +122,23 @@ func TestPlacesInSessions(t *testing.T) {
 			require.Contains(t, got.body, "want ")
 		}
 	}
-	// What no session makes safe to repeat does not look as if it were.
+	// Requests that a session cannot deduplicate refuse an idempotency key.
 	for _, request := range []string{"POST /sessions", "DELETE /sessions/1", "POST /members", "DELETE /members/a", "POST /transfer", "POST /snapshot"} {
-		got := handle(failingNode{}, request, under("7-1"))
+		got := handle(failingNode{}, request, withKey("7-1"))
 		require.Equal(t, 400, got.code, "%s: %s", request, got.body)
 		require.Contains(t, got.body, "is for writes of")
 	}
 }
 
-// A write that was executed is not done again if the answer is lost for good.
-type forgetfulNode struct{ failingNode }
+// replyDroppedNode has executed every write, and dropped its reply.
+type replyDroppedNode struct{ failingNode }
 
-func (forgetfulNode) ProposeInSession(context.Context, raft.SessionPlace, []byte) (raft.Result, error) {
+func (replyDroppedNode) ProposeInSession(context.Context, raft.SessionPlace, []byte) (raft.Result, error) {
 	return raft.Result{Index: 7, Term: 2}, raft.ErrReplyDropped
 }
 
-func TestAnswersThatAreNotKept(t *testing.T) {
-	got := handle(forgetfulNode{}, "POST /kv/k?add=1", under("7-1"))
+func TestDroppedReplyIsReportedAsApplied(t *testing.T) {
+	got := handle(replyDroppedNode{}, "POST /kv/k?add=1", withKey("7-1"))
 	require.Equal(t, 409, got.code)
 	require.Equal(t, "applied", got.json(t).Outcome)
 	require.Equal(t, raft.Index(7), got.json(t).Index)
@@ -148,7 +146,7 @@ func TestAnswersThatAreNotKept(t *testing.T) {
 	require.Contains(t, got.json(t).Error, "not kept")
 }
 
-// deposedNode leads, if it does, until it is asked for something.
+// deposedNode loses leadership during its first call.
 type deposedNode struct {
 	failingNode
 	watch chan raft.Leadership
@@ -166,8 +164,8 @@ func (n deposedNode) ProposeInSession(ctx context.Context, at raft.SessionPlace,
 	return raft.Result{}, n.CloseSession(ctx, at.Session)
 }
 
-// Whoever waits in a session for a node to lead again is sent on to the node that does.
-func TestNobodyWaitsForADeposedLeader(t *testing.T) {
+// A session request on a deposed leader is redirected, and does not wait for that node to lead again.
+func TestDeposedLeaderRedirectsSessionRequests(t *testing.T) {
 	for _, test := range []struct {
 		first    raft.Leadership
 		err      error
@@ -182,7 +180,7 @@ func TestNobodyWaitsForADeposedLeader(t *testing.T) {
 		for _, request := range []string{"PUT /kv/k", "DELETE /sessions/7"} {
 			watch := make(chan raft.Leadership, 1)
 			watch <- test.first
-			header := under("7-1")
+			header := withKey("7-1")
 			if strings.Contains(request, "sessions") {
 				header = http.Header{}
 			}
@@ -193,14 +191,13 @@ func TestNobodyWaitsForADeposedLeader(t *testing.T) {
 				test.location = "http://web-b" + strings.Fields(request)[1]
 			}
 			require.Equal(t, test.location, got.header.Get("Location"))
-			require.Less(t, time.Since(began), time.Second, "the whole time that a request has")
+			require.Less(t, time.Since(began), time.Second, "the request waited for its timeout")
 			close(watch)
 		}
 	}
 }
 
-// After a recovery the name of a session says so, and Raft-Index is still where the session
-// stands in the log.
+// After a recovery a session's id includes the number of the history, but Raft-Index is still its log index.
 func TestSessionAfterARecovery(t *testing.T) {
 	t.Parallel()
 	dir, peers := t.TempDir(), freePeers(t)
@@ -222,6 +219,6 @@ func TestSessionAfterARecovery(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, fmt.Sprint(s.Applied), r.header.Get("Raft-Index"))
 	require.Equal(t, fmt.Sprint(uint64(s.Applied)+uint64(s.Term)>>32<<48), r.body)
-	require.Equal(t, 200, do(t, curl, o.local[0].http, "POST", "/kv/n?add=1", "", under(r.body+"-1")).code)
+	require.Equal(t, 200, do(t, curl, o.local[0].http, "POST", "/kv/n?add=1", "", withKey(r.body+"-1")).code)
 	stop()
 }

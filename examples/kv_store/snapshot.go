@@ -15,22 +15,19 @@ import (
 	"github.com/raft/raft"
 )
 
-// Nothing is copied for a snapshot. While a view is open the map that it was taken
-// of stays as it is, so that another goroutine can write it out, and what commands
-// change goes into a second map, which is looked at first. Once the view is closed
-// the changes are merged. So to take a view costs the same however large the store
-// is, memory is needed for what changes until it is written, and merging that takes
-// as long as if the commands came once more.
+// A snapshot copies nothing. While a view is open its map stays unchanged, so that another goroutine can
+// write it out. Commands write to a second map, which reads check first. Once the view is closed, the
+// changes are merged. So capturing a view takes constant time, and only the changes need extra memory.
+// Merging them costs about as much as applying the commands again.
 
 // view is the store as it was when the view was taken.
 type view struct {
 	values map[string][]byte
-	index  raft.Index // of the last command that the values are due to
+	index  raft.Index // of the last command applied to values
 	closed atomic.Bool
 }
 
-// CaptureSnapshot returns a view of the store as it is now. raft has one open at a
-// time.
+// CaptureSnapshot returns a view of the current store. raft keeps at most one view open.
 func (s *store) CaptureSnapshot() (raft.SnapshotView, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -43,7 +40,7 @@ func (s *store) CaptureSnapshot() (raft.SnapshotView, error) {
 	return s.view, nil
 }
 
-// merge lets the changes take effect if the view is closed.
+// merge moves the changes into values if the view is closed.
 func (s *store) merge() {
 	if s.view == nil || !s.view.closed.Load() {
 		return
@@ -55,7 +52,7 @@ func (s *store) merge() {
 	}
 }
 
-// get returns the present value of a key.
+// get returns the current value of a key.
 func (s *store) get(key string) (value []byte, exists bool) {
 	if value, changed := s.changes[key]; changed {
 		return value, value != nil
@@ -76,9 +73,8 @@ func (s *store) put(key string, value []byte) {
 	}
 }
 
-// WriteTo writes the index, and the values as a MessagePack map of byte strings. It runs
-// while commands are being applied. The order of the keys is any: no two snapshots of
-// equal stores need to be equal.
+// WriteTo writes the index, and the values as a MessagePack map of byte strings. It runs while commands are
+// applied. The keys are in any order, because snapshots of equal stores need not be equal.
 func (v *view) WriteTo(ctx context.Context, w io.Writer) error {
 	buffered := bufio.NewWriterSize(w, 64<<10)
 	e := msgpack.NewEncoder(buffered)
@@ -95,7 +91,7 @@ func (v *view) WriteTo(ctx context.Context, w io.Writer) error {
 	return buffered.Flush()
 }
 
-// Close lets the store change what the view was taken of.
+// Close allows the store to change the view's map again.
 func (v *view) Close() error {
 	v.closed.Store(true)
 	return nil
@@ -113,12 +109,11 @@ func (s *store) RestoreFrom(ctx context.Context, r io.Reader) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.values, s.index, s.sum, s.changes, s.view = values, index, sum, nil, nil // a view that is open has the old map
+	s.values, s.index, s.sum, s.changes, s.view = values, index, sum, nil, nil // an open view keeps the old map
 	return nil
 }
 
-// readSnapshot reads what WriteTo has written. Snapshots without an index were written
-// by earlier versions.
+// readSnapshot reads what WriteTo has written. It also accepts the older format, which has no index.
 func readSnapshot(ctx context.Context, d decoder) (values map[string][]byte, index raft.Index, err error) {
 	code, err := d.PeekCode()
 	if err == nil && !isMap(code) {
@@ -136,7 +131,7 @@ func isMap(code byte) bool {
 	return msgpcode.IsFixedMap(code) || code == msgpcode.Map16 || code == msgpcode.Map32
 }
 
-// readValues reads the map. The number of keys is not believed: it grows as they come.
+// readValues reads the map. It does not trust the stated number of keys, so the map grows as they are read.
 func readValues(ctx context.Context, d decoder) (map[string][]byte, error) {
 	n, err := d.DecodeMapLen()
 	if err != nil {
@@ -164,8 +159,7 @@ func readValues(ctx context.Context, d decoder) (map[string][]byte, error) {
 	return values, d.end()
 }
 
-// Snapshot and Restore belong to every state machine. raft calls the methods above
-// instead where they are there.
+// Every state machine must have Snapshot and Restore. raft prefers the streaming methods above if they exist.
 
 // Snapshot returns the whole store.
 func (s *store) Snapshot() ([]byte, error) {

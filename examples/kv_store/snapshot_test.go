@@ -25,7 +25,7 @@ func capture(t *testing.T, s *store) raft.SnapshotView {
 	return v
 }
 
-// restored returns what a store becomes that is given a snapshot.
+// restored returns the values of a store that is restored from snapshot.
 func restored(t *testing.T, snapshot io.Reader) map[string][]byte {
 	t.Helper()
 	s := newStore()
@@ -33,8 +33,8 @@ func restored(t *testing.T, snapshot io.Reader) map[string][]byte {
 	return s.values
 }
 
-// written returns what a view has, and closes it.
-func written(t *testing.T, v raft.SnapshotView) map[string][]byte {
+// viewContents returns the values in a view, and closes it.
+func viewContents(t *testing.T, v raft.SnapshotView) map[string][]byte {
 	t.Helper()
 	var b bytes.Buffer
 	require.NoError(t, v.WriteTo(t.Context(), &b))
@@ -62,9 +62,8 @@ func TestSnapshotAndRestore(t *testing.T) {
 	require.Equal(t, []string{"done"}, apply(t, b, set("k", "v")))
 }
 
-// Whether views are open or not, a store answers as one that has none; and each view
-// has what there was when it was taken.
-func TestViewsDoNotChangeAndChangeNothing(t *testing.T) {
+// A store with views answers like one without, and each view keeps the values from the time of its capture.
+func TestViewsAreIsolatedFromCommands(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 1))
 	s, model := newStore(), newStore()
 	var v raft.SnapshotView
@@ -75,7 +74,7 @@ func TestViewsDoNotChangeAndChangeNothing(t *testing.T) {
 		case v == nil && random.IntN(20) == 0:
 			v, want = capture(t, s), maps.Clone(model.values)
 		case v != nil && random.IntN(40) == 0:
-			require.Equal(t, want, written(t, v))
+			require.Equal(t, want, viewContents(t, v))
 			v = nil
 			views++
 		}
@@ -121,7 +120,7 @@ func TestViewIsWrittenWhileCommandsAreApplied(t *testing.T) {
 	require.Contains(t, s.values, "more0")
 }
 
-// What it costs to take a view does not depend on how much there is.
+// The cost of capturing a view does not depend on the size of the store.
 func TestCaptureCopiesNothing(t *testing.T) {
 	s := newStore()
 	for i := range 10_000 {
@@ -146,7 +145,7 @@ func TestViewOutlivesARestore(t *testing.T) {
 	apply(t, s, set("x", "2"), set("y", "2"))
 	require.NoError(t, s.RestoreFrom(t.Context(), bytes.NewReader([]byte{0x81, 0xa1, 'z', 0xa1, '3'})))
 	apply(t, s, set("z", "4"))
-	require.Equal(t, map[string][]byte{"x": []byte("1")}, written(t, v))
+	require.Equal(t, map[string][]byte{"x": []byte("1")}, viewContents(t, v))
 	require.Equal(t, []string{"absent", "absent", "done 4"}, apply(t, s, get("x"), get("y"), get("z")))
 }
 
@@ -186,7 +185,7 @@ func TestRestoreFromPassesErrorsOn(t *testing.T) {
 	require.NoError(t, err)
 	damaged := errors.New("damaged")
 	s := newStore()
-	for i := range len(whole) + 1 { // at the end, too: it is not whole before io.EOF
+	for i := range len(whole) + 1 { // also after the last byte, because only io.EOF completes a snapshot
 		r := io.MultiReader(bytes.NewReader(whole[:i]), iotest.ErrReader(damaged))
 		require.ErrorIs(t, s.RestoreFrom(t.Context(), r), damaged, "after %d bytes", i)
 	}

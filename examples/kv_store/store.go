@@ -15,29 +15,28 @@ import (
 	"github.com/raft/raft"
 )
 
-// store is the replicated state machine: a map from keys to values. Every node
-// of the cluster has one, and raft has each of them execute the same commands in the
-// same order. Handlers of HTTP requests look into it meanwhile: that takes a lock.
+// store is the replicated state machine: a map from keys to values. Every node has one, and raft applies the
+// same commands to each in the same order. HTTP handlers read it concurrently, so it needs a lock.
 type store struct {
 	mu     sync.RWMutex // guards all that follows
 	values map[string][]byte
 	index  raft.Index // of the last command that was executed
-	sum    uint64     // of hashOf each key and its value
+	sum    uint64     // the sum of hashOf over all keys
 
-	// While a snapshot is being written, see snapshot.go.
-	view    *view             // of values, which stays as it is; nil: none is open
+	// These are set while a snapshot is being written. See snapshot.go.
+	view    *view             // the open view, which freezes values, or nil
 	changes map[string][]byte // since the view was taken; nil for a key that is deleted
 }
 
 func newStore() *store { return &store{values: map[string][]byte{}} }
 
-// op is what a command does. The numbers stand in the log: they never change.
+// op is what a command does. The numbers are stored in the log, so they must never change.
 type op uint8
 
 const (
-	opSet    op = 2 // 1 was a read, when these went through the log
+	opSet    op = 2 // 1 is reserved, because older logs use it for reads
 	opDelete op = 3
-	opSwap   op = 4 // sets value if the present one is old: compare-and-set
+	opSwap   op = 4 // compare-and-set: sets value if the current one is old
 	opCreate op = 5 // sets value if the key is absent
 	opAdd    op = 6 // adds value, a number; an absent one counts as 0
 )
@@ -50,8 +49,7 @@ type command struct {
 	old   []byte // opSwap
 }
 
-// outcome is how a command ended. The numbers travel between versions of this
-// program: they never change.
+// outcome is how a command ended. Different versions of this program exchange the numbers, so they must never change.
 type outcome uint8
 
 const (
@@ -60,15 +58,14 @@ const (
 	outcomeConflict outcome = 3 // another value is there
 )
 
-// reply is what a command leads to.
+// reply is the result of a command.
 type reply struct {
 	outcome outcome
-	value   []byte // the present value, after opAdd and outcomeConflict
-	command uint32 // the checksum of the command: in a session it may be another one of the same number
+	value   []byte // the current value, after opAdd and outcomeConflict
+	command uint32 // the command's checksum, which reveals a reused idempotency key
 }
 
-// ApplyBatch executes the commands that are ready: raft calls it in place of Apply, and
-// the store learns where they stand in the log.
+// ApplyBatch executes committed commands. raft calls it in place of Apply, and it gives the store their log indexes.
 func (s *store) ApplyBatch(commands []raft.Command, results []raft.ApplyResult) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -78,7 +75,7 @@ func (s *store) ApplyBatch(commands []raft.Command, results []raft.ApplyResult) 
 	}
 }
 
-// Apply executes one command. It belongs to every state machine.
+// Apply executes one command. Every state machine must have it.
 func (s *store) Apply(data []byte) ([]byte, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -88,8 +85,7 @@ func (s *store) Apply(data []byte) ([]byte, error) {
 // apply must do the same on every node, so it uses nothing but the command and the map:
 // no clock, no random numbers, no order of map iteration.
 //
-// A compare that fails is an ordinary reply. The error is for commands that
-// make no sense; it is returned on every node alike.
+// A failed comparison is an ordinary reply. The error is for malformed commands, and is the same on every node.
 func (s *store) apply(data []byte) ([]byte, error) {
 	c, err := decodeCommand(data)
 	if err != nil {
@@ -126,7 +122,7 @@ func (s *store) execute(c command) reply {
 	return done
 }
 
-// replace gives a key another value, and keeps the checksum up to date. nil is no value.
+// replace changes the value of a key, and updates the checksum. nil means that the key is absent.
 func (s *store) replace(key string, present, value []byte) {
 	s.sum += hashOf(key, value) - hashOf(key, present)
 	s.put(key, value)
@@ -140,7 +136,7 @@ func (s *store) Checksum() (uint64, error) {
 	return s.sum, nil
 }
 
-// hashOf is what a key adds to the checksum. Changing it takes another Config.ApplicationVersion.
+// hashOf is what a key adds to the checksum. Changing it requires a new Config.ApplicationVersion.
 func hashOf(key string, value []byte) uint64 {
 	if value == nil {
 		return 0
@@ -152,7 +148,7 @@ func hashOf(key string, value []byte) uint64 {
 	return h
 }
 
-// add adds n to the present value, unless that is no number or the sum is too large.
+// add adds n to the current value. It fails if either is not a number, or the sum overflows.
 func add(present []byte, exists bool, n []byte) (sum []byte, ok bool) {
 	if !exists {
 		present = []byte("0")
@@ -165,12 +161,11 @@ func add(present []byte, exists bool, n []byte) (sum []byte, ok bool) {
 	return strconv.AppendInt(nil, a+b, 10), true
 }
 
-// read returns the present value of a key, and an index up to which the store has what is
-// committed: of the last command, or the one before it that raft names.
+// read returns the current value of a key, and the index of the last command that the store has executed.
 func (s *store) read(key string) (value []byte, exists bool, index raft.Index) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	value, exists = s.get(key) // nobody changes the bytes of a value
+	value, exists = s.get(key) // values are immutable, so this needs no copy
 	return value, exists, s.index
 }
 
@@ -208,7 +203,7 @@ func decodeReply(data []byte) (reply, error) {
 	return reply{outcome(number), fields[0], binary.BigEndian.Uint32(fields[1])}, nil
 }
 
-// checksum tells one command from another.
+// checksum distinguishes one command from another.
 func checksum(command []byte) uint32 { return crc32.Checksum(command, castagnoli) }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -224,8 +219,7 @@ func encode(number uint8, fields ...[]byte) []byte {
 	return b.Bytes()
 }
 
-// decode copies the fields out of data, since data is raft's: it is valid only
-// during Apply.
+// decode copies the fields out of data, because raft owns data and it is valid only during Apply.
 func decode(data []byte, count int) (number uint8, fields [][]byte, err error) {
 	d := newDecoder(bytes.NewReader(data))
 	n, err := d.DecodeArrayLen()
@@ -248,8 +242,7 @@ func decode(data []byte, count int) (number uint8, fields [][]byte, err error) {
 	return number, fields, d.end()
 }
 
-// decoder reads MessagePack and believes no length that is larger than a command
-// may be.
+// decoder reads MessagePack, and refuses any length above the maximum size of a command.
 type decoder struct {
 	*msgpack.Decoder
 	from byteReader // the Decoder reads from it without buffering
@@ -262,8 +255,7 @@ type byteReader interface {
 
 func newDecoder(from byteReader) decoder { return decoder{msgpack.NewDecoder(from), from} }
 
-// bytes reads a byte string into b, or into memory of its own if there is not enough
-// of it. It never returns nil without an error.
+// bytes reads a byte string into b, or into a new slice if b is too small. It never returns nil without an error.
 func (d decoder) bytes(b []byte) ([]byte, error) {
 	n, err := d.DecodeBytesLen()
 	if err != nil {

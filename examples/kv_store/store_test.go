@@ -10,8 +10,7 @@ import (
 	"github.com/raft/raft"
 )
 
-// apply executes commands on s and returns their replies as text. One that is only a
-// key is a read.
+// apply executes commands on s and returns their replies as text. A command without an operation is a read.
 func apply(t *testing.T, s *store, commands ...command) (replies []string) {
 	for _, c := range commands {
 		if c.op == 0 {
@@ -71,9 +70,15 @@ func TestStore(t *testing.T) {
 		"add":                    {[]command{plus("k", "2"), plus("k", "-5"), get("k")}, []string{"done 2", "done -3", "done -3"}},
 		"add to text":            {[]command{set("k", "v"), plus("k", "1"), get("k")}, []string{"done", "conflict v", "done v"}},
 		"add to an empty value":  {[]command{set("k", ""), plus("k", "1")}, []string{"done", "conflict"}},
-		"add what is no number":  {[]command{plus("k", "x"), get("k")}, []string{"conflict", "absent"}},
-		"add up to the largest":  {[]command{set("k", "9223372036854775806"), plus("k", "1"), plus("k", "1"), plus("k", "0")}, []string{"done", "done 9223372036854775807", "conflict 9223372036854775807", "done 9223372036854775807"}},
-		"add down to the least":  {[]command{set("k", "-9223372036854775807"), plus("k", "-1"), plus("k", "-1")}, []string{"done", "done -9223372036854775808", "conflict -9223372036854775808"}},
+		"add a non-number":       {[]command{plus("k", "x"), get("k")}, []string{"conflict", "absent"}},
+		"add up to the largest": {
+			[]command{set("k", "9223372036854775806"), plus("k", "1"), plus("k", "1"), plus("k", "0")},
+			[]string{"done", "done 9223372036854775807", "conflict 9223372036854775807", "done 9223372036854775807"},
+		},
+		"add down to the least": {
+			[]command{set("k", "-9223372036854775807"), plus("k", "-1"), plus("k", "-1")},
+			[]string{"done", "done -9223372036854775808", "conflict -9223372036854775808"},
+		},
 		"keys that are not text": {[]command{set("\xff\x00/", "v"), get("\xff\x00/")}, []string{"done", "done v"}},
 	}
 	for name, test := range tests {
@@ -83,9 +88,8 @@ func TestStore(t *testing.T) {
 	}
 }
 
-// What is read comes with an index that says what it is due to, also once a snapshot
-// has been restored.
-func TestReadsTellTheIndex(t *testing.T) {
+// A read returns the index of the last command, also after a restore.
+func TestReadsReturnTheIndex(t *testing.T) {
 	s := newStore()
 	commands := []raft.Command{{Index: 7, Data: set("k", "v").encode()}, {Index: 9, Data: []byte("nonsense")}}
 	results := make([]raft.ApplyResult, 2)
@@ -108,7 +112,7 @@ func TestReadsTellTheIndex(t *testing.T) {
 	require.Equal(t, "w", string(value))
 }
 
-func TestStoreKeepsNothingOfACommand(t *testing.T) {
+func TestStoreCopiesCommands(t *testing.T) {
 	s := newStore()
 	data := set("k", "v").encode()
 	_, err := s.Apply(data)
@@ -117,16 +121,16 @@ func TestStoreKeepsNothingOfACommand(t *testing.T) {
 	require.Equal(t, []string{"done v"}, apply(t, s, get("k")))
 }
 
-func TestStoreRefusesCommandsThatMakeNoSense(t *testing.T) {
+func TestStoreRefusesMalformedCommands(t *testing.T) {
 	whole := swap("key", "old", "value").encode()
 	bad := map[string][]byte{
-		"unknown operation": command{op: 99, key: "k"}.encode(),
-		"no operation":      command{key: "k"}.encode(),
-		"a read, as before": command{op: 1, key: "k"}.encode(),
-		"too few fields":    encode(uint8(opSet), []byte("k")),
-		"not an array":      {0x01},
-		"one byte more":     append(bytes.Clone(whole), 0),
-		"huge length":       {0x94, 0x01, 0xc6, 0xff, 0xff, 0xff, 0xff},
+		"unknown operation":  command{op: 99, key: "k"}.encode(),
+		"no operation":       command{key: "k"}.encode(),
+		"reserved operation": command{op: 1, key: "k"}.encode(),
+		"too few fields":     encode(uint8(opSet), []byte("k")),
+		"not an array":       {0x01},
+		"one byte more":      append(bytes.Clone(whole), 0),
+		"huge length":        {0x94, 0x01, 0xc6, 0xff, 0xff, 0xff, 0xff},
 	}
 	for i := range whole {
 		bad[fmt.Sprintf("first %d bytes", i)] = whole[:i]

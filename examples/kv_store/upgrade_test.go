@@ -18,10 +18,10 @@ var oldProgram = flag.String("old", "", "the kv_store of another release, which 
 // upgraded.
 const longestPause = 2 * time.Second
 
-// TestProcessesAreUpgradedUnderLoad upgrades a cluster from the old release, and takes one back
-// to it that this release has founded.
+// TestProcessesAreUpgradedUnderLoad upgrades a cluster from the old release. It also downgrades a cluster
+// that this release has founded.
 func TestProcessesAreUpgradedUnderLoad(t *testing.T) {
-	killsProcesses(t, "old")
+	skipUnlessRequested(t, "old")
 	t.Parallel()
 	changeProgram(t, *oldProgram, "")
 	if *oldProgram != "" {
@@ -29,18 +29,18 @@ func TestProcessesAreUpgradedUnderLoad(t *testing.T) {
 	}
 }
 
-// changeProgram has the three processes of a cluster go to another program one by one, as
-// UPGRADING.md says, while clients write and count. Half-way it goes back, and forth again. After
-// each step the leader is killed, so that processes of both releases elect another. One member has
-// lost its disk before, and was added again with another. At the end every write that was
-// acknowledged is there, once and in its place, and every increment counts once.
+// changeProgram switches the three processes of a cluster to another program one by one, as UPGRADING.md
+// describes, while clients write and count. Halfway it rolls back, and then forward again. After each step
+// it kills the leader, so that both releases take part in elections. One member has lost its disk and was
+// added again beforehand. At the end every acknowledged write must be present, once and in order, and every
+// increment must count once.
 func changeProgram(t *testing.T, from, to string) {
 	began := time.Now()
 	c := startPrograms(t, from, "-segment-bytes", "262144", "-snapshot-entries", "500")
 	leader := func() (member, []member) { return (&testCluster{members: c.members}).leader(t) }
 	last, others := leader()
 	one, two := others[0], others[1]
-	c.renew(t, one, last)
+	c.wipeAndReadd(t, one, last)
 	load, sums := startLoad(t, c.members), startCounting(t, c.members)
 	longest := time.Duration(0)
 	for _, step := range []struct {
@@ -57,12 +57,12 @@ func changeProgram(t *testing.T, from, to string) {
 
 		victim, _ := leader()
 		c.kill(victim)
-		c.comeBack(t, victim)
+		c.restart(t, victim)
 	}
 	load.awaitWrites(t, c, 100, c.members...)
 	load.end(t)
 	sums.end(t)
-	require.Less(t, longest, longestPause, "no write was acknowledged for so long")
+	require.Less(t, longest, longestPause, "the longest pause between acknowledged writes")
 	counted := sums.check(t)
 	c.awaitEqual(t)
 	for _, m := range c.members {
@@ -76,8 +76,8 @@ func changeProgram(t *testing.T, from, to string) {
 		time.Since(began).Seconds(), load.summary(), counted, longest.Round(time.Millisecond))
 }
 
-// renew removes a member, and adds it again with an empty directory. It asks another one.
-func (c *processes) renew(t *testing.T, m, leader member) {
+// wipeAndReadd removes a member through the leader, and adds it again with an empty directory.
+func (c *processes) wipeAndReadd(t *testing.T, m, leader member) {
 	curl := client(t)
 	require.Equal(t, 200, do(t, curl, leader.http, "DELETE", "/members/"+string(m.id), "").code)
 	<-c.running[m.id].ended
@@ -86,17 +86,16 @@ func (c *processes) renew(t *testing.T, m, leader member) {
 	require.Equal(t, 200, do(t, curl, leader.http, "POST", "/members?"+m.query(), "").code)
 }
 
-// replaceProgram stops a process in good order, behind a new snapshot, and starts another program
-// with its data.
+// replaceProgram takes a snapshot, stops a process gracefully, and starts another program with its data.
 func (c *processes) replaceProgram(t *testing.T, m member, program string) {
 	require.Equal(t, 200, do(t, client(t), m.http, "POST", "/snapshot", "").code)
 	require.NoError(t, c.running[m.id].interrupt())
 	c.program[m.id] = program
-	c.comeBack(t, m)
+	c.restart(t, m)
 }
 
-// comeBack starts a process again, and waits until it has what the others had.
-func (c *processes) comeBack(t *testing.T, m member) {
+// restart starts a process again, and waits until it has caught up.
+func (c *processes) restart(t *testing.T, m member) {
 	var behind nodeStatus
 	for _, other := range c.members {
 		if s, err := status(other.http); err == nil && s.Applied > behind.Applied {

@@ -15,7 +15,7 @@ import (
 type buttons struct {
 	*cluster
 	endTour func()
-	turn    chan struct{} // holds a token while neither the tour nor a button changes the nodes
+	turn    chan struct{} // holds a token while neither the tour nor a button is changing the nodes
 }
 
 func newButtons(c *cluster, endTour func()) *buttons {
@@ -43,7 +43,8 @@ func (b *buttons) actions() []admin.Action {
 	}
 }
 
-// forNode returns a button that is on while check passes. It ends the tour, waits for its turn and leaves an event.
+// forNode returns a button that is enabled while check passes. A press ends the tour, waits for its turn and
+// records an event.
 func (b *buttons) forNode(name string, check, do func(raft.NodeID) error) admin.Action {
 	enabled := func(id raft.NodeID) bool { return check(id) == nil }
 	return admin.Action{Name: name, ForMember: true, Enabled: enabled, Do: func(ctx context.Context, id raft.NodeID) error {
@@ -70,11 +71,11 @@ func (b *buttons) forNode(name string, check, do func(raft.NodeID) error) admin.
 }
 
 func (b *buttons) hasLeader(raft.NodeID) bool {
-	m := b.front()
+	m := b.bestNode()
 	return m != nil && m.node.Status().Role == raft.Leader
 }
 
-// isUp reports whether a node runs. One that is removed stops by itself.
+// isUp reports whether a node runs. A removed node stops by itself.
 func (b *buttons) isUp(id raft.NodeID) bool {
 	m := b.running(id)
 	return m != nil && m.node.Err() == nil

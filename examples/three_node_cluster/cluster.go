@@ -20,20 +20,19 @@ import (
 	"github.com/raft/raft/admin"
 )
 
-// transportTimeout is what the transport gives a peer to answer: an election
-// timeout, which is 500 ms by default.
+// transportTimeout is how long a peer has to answer. It equals the default election timeout.
 const transportTimeout = 500 * time.Millisecond
 
 // journal is the replicated state machine: the list of all commands. Apply is
 // called on each node with the same commands in the same order, so all journals
 // become equal.
 type journal struct {
-	mu    sync.Mutex // the story reads while raft applies
+	mu    sync.Mutex // the tour reads while raft applies
 	lines []string
 }
 
-// Apply appends a command and returns how many there are now. The command is
-// raft's; the conversion to string copies it.
+// Apply appends a command and returns the new number of commands. raft owns the command's bytes, and the
+// conversion to string copies them.
 func (j *journal) Apply(command []byte) ([]byte, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -41,7 +40,7 @@ func (j *journal) Apply(command []byte) ([]byte, error) {
 	return fmt.Appendf(nil, "%d", len(j.lines)), nil
 }
 
-// Snapshot returns all commands, one a line.
+// Snapshot returns all commands, one per line.
 func (j *journal) Snapshot() ([]byte, error) { return []byte(strings.Join(j.all(), "\n")), nil }
 
 // Restore replaces all commands.
@@ -65,7 +64,7 @@ func (j *journal) all() []string {
 type cluster struct {
 	peers   map[raft.NodeID]string
 	ids     []raft.NodeID // sorted
-	log     *zap.Logger   // of what the story does itself
+	log     *zap.Logger   // for the tour's own commands
 	nodeLog *zap.Logger
 	dir     string // has a data directory for each node
 	faults  *faults
@@ -74,8 +73,8 @@ type cluster struct {
 
 	// mu guards what follows. While the tour lasts nothing else writes, so it reads without mu.
 	mu      sync.Mutex
-	members map[raft.NodeID]*member // those that run
-	latest  map[raft.NodeID]*member // also those that have stopped
+	members map[raft.NodeID]*member // the running nodes
+	latest  map[raft.NodeID]*member // the latest run of each node, even if it has stopped
 }
 
 // member is one running node.
@@ -83,7 +82,7 @@ type member struct {
 	node    *raft.Node
 	journal *journal
 	admin   http.Handler
-	crash   context.CancelFunc // ends it abruptly
+	crash   context.CancelFunc // stops it abruptly
 }
 
 func newCluster(peers map[raft.NodeID]string, dir string, log *zap.Logger) *cluster {
@@ -120,26 +119,25 @@ func (c *cluster) other(id raft.NodeID) raft.NodeID {
 
 func (c *cluster) dataDir(id raft.NodeID) string { return filepath.Join(c.dir, string(id)+".raft") }
 
-// start makes a node and runs it. One that ran before comes back with its data
-// directory: that holds its vote and its log, which the others rely on.
+// start creates a node and runs it. A node that ran before reuses its data directory. That holds its vote
+// and its log, which the others rely on.
 func (c *cluster) start(id raft.NodeID) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	// The transport could listen itself. Doing it here tells a busy port from
-	// other troubles.
+	// The transport could listen itself. Listening here distinguishes a busy port from other errors.
 	listener, err := net.Listen("tcp", c.peers[id])
 	if err != nil {
 		return fmt.Errorf("%s: %w\nif another program uses the port, choose others with -base-port", id, err)
 	}
 	config := raft.NewConfig(id, c.peers[id], c.peers)
 	config.DataDir = c.dataDir(id)
-	config.SegmentBytes = 1 << 20 // reserved twice for each node: a tour needs little
+	config.SegmentBytes = 1 << 20 // each node preallocates two segments, and a tour needs little
 	config.TrailingEntries = 1    // kept behind a snapshot
 	config.Logger = c.nodeLog.Named(string(id))
 	// A node that was wiped or removed asks to join, and the leader admits it.
 	config.Join = c.latest[id] != nil
 	config.Admit = func(context.Context, raft.JoinRequest) error { return nil }
-	life, crash := context.WithCancel(context.Background())
+	ctx, crash := context.WithCancel(context.Background())
 	m := &member{journal: new(journal), crash: crash}
 	transport := raft.NewTCPTransport(c.peers, transportTimeout, raft.WithListener(listener), c.faults.dialer(c.peers[id]))
 	if m.node, err = raft.NewNode(config, m.journal, transport); err != nil {
@@ -150,11 +148,11 @@ func (c *cluster) start(id raft.NodeID) error {
 	m.admin = admin.Handler(m.node, c.options)
 	c.members[id], c.latest[id] = m, m
 	go c.events.collect(m.node.Events(context.Background()))
-	go m.node.Run(life) // until stop or crash, which tell how it ended
+	go m.node.Run(ctx) // runs until stop or crash, which return its error
 	return nil
 }
 
-// release takes a node off the list of those that run, and ends its fault.
+// release removes a node from the running ones, and clears its fault.
 func (c *cluster) release(id raft.NodeID) *member {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -164,8 +162,7 @@ func (c *cluster) release(id raft.NodeID) *member {
 	return m
 }
 
-// crash ends a node without a word to the others, and waits until it has ended. Its
-// data directory can be opened again then.
+// crash stops a node without notifying the others, and waits until its data directory can be opened again.
 func (c *cluster) crash(id raft.NodeID) error {
 	m := c.release(id)
 	m.crash()
@@ -173,7 +170,7 @@ func (c *cluster) crash(id raft.NodeID) error {
 	return m.node.Err()
 }
 
-// stop ends a node in good order and waits until it has ended.
+// stop stops a node gracefully and waits until it has stopped.
 func (c *cluster) stop(ctx context.Context, id raft.NodeID) error {
 	m := c.release(id)
 	defer m.crash()
@@ -190,7 +187,7 @@ func (c *cluster) stopAll(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// awaitLeader waits until a node knows a leader that is not old.
+// awaitLeader waits until the node at knows a running leader other than old.
 func (c *cluster) awaitLeader(ctx context.Context, at, old raft.NodeID) (raft.NodeID, error) {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
@@ -206,15 +203,14 @@ func (c *cluster) awaitLeader(ctx context.Context, at, old raft.NodeID) (raft.No
 	return "", fmt.Errorf("no leader was elected: %s", node.Status().Reason)
 }
 
-// propose has a command replicated. It finds the leader, and tries again while
-// it is certain that the command has not been accepted.
+// propose replicates a command. It finds the leader, and retries while the command has certainly not been accepted.
 func (c *cluster) propose(ctx context.Context, command string) (raft.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 	ticker := time.NewTicker(20 * time.Millisecond)
 	defer ticker.Stop()
 	for {
-		if m := c.front(); m != nil {
+		if m := c.bestNode(); m != nil {
 			result, err := m.node.Propose(ctx, []byte(command))
 			if !errors.Is(err, raft.ErrNotAccepted) {
 				return result, err
@@ -266,8 +262,8 @@ func (c *cluster) newestMembers() []raft.Member {
 	return newest.Members
 }
 
-// front returns the leader of the highest term, or else a node that answers and preferably has data, or else nil.
-func (c *cluster) front() *member {
+// bestNode returns the leader of the highest term, or else a node that answers and preferably has data, or else nil.
+func (c *cluster) bestNode() *member {
 	var best raft.Status
 	for _, m := range c.statuses() {
 		s := m.Status
@@ -285,9 +281,9 @@ func (c *cluster) running(id raft.NodeID) *member {
 	return c.members[id]
 }
 
-// compact has the nodes that run take a snapshot and forget the entries before it.
-// A leader does not forget what a follower lacks that it was in contact with within
-// an election timeout, so the one that is away must have been so for longer.
+// compact makes the running nodes take a snapshot and drop the entries before it. A leader keeps the entries
+// that a follower lacks until that follower has been silent for an election timeout, so compact waits that
+// long for away.
 func (c *cluster) compact(ctx context.Context, away raft.NodeID) error {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
@@ -311,7 +307,7 @@ func (c *cluster) compact(ctx context.Context, away raft.NodeID) error {
 // isSilent reports whether a leader has not heard from a node for an election timeout.
 func (c *cluster) isSilent(id raft.NodeID) bool {
 	for _, m := range c.members {
-		for _, peer := range m.node.Status().Peers { // a leader's
+		for _, peer := range m.node.Status().Peers { // only a leader has Peers
 			if peer.ID == id && peer.LastContact > transportTimeout {
 				return true
 			}
@@ -320,8 +316,8 @@ func (c *cluster) isSilent(id raft.NodeID) bool {
 	return false
 }
 
-// awaitEqual waits until every node has applied the same commands, in the same
-// order, each of those acknowledged once, and returns how many there are.
+// awaitEqual waits until all nodes have applied the same commands in the same order, with each acknowledged
+// command exactly once. It returns the number of commands.
 func (c *cluster) awaitEqual(ctx context.Context, acknowledged []string) (int, error) {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
@@ -337,7 +333,7 @@ func (c *cluster) awaitEqual(ctx context.Context, acknowledged []string) (int, e
 			return len(journals[c.ids[0]]), nil
 		}
 		select {
-		case <-ticker.C: // the last ones learn of a commit with the next heartbeat
+		case <-ticker.C: // followers learn of the last commit with the next heartbeat
 		case <-ctx.Done():
 			return 0, err
 		}
@@ -363,7 +359,7 @@ func compare(journals map[raft.NodeID][]string, ids []raft.NodeID, acknowledged 
 	return nil
 }
 
-// newLogger returns a logger for people: short times, the node in front.
+// newLogger returns a human-readable logger, with short times and the node's name first.
 func newLogger(w zapcore.WriteSyncer) *zap.Logger {
 	config := zap.NewDevelopmentEncoderConfig()
 	config.EncodeTime = zapcore.TimeEncoderOfLayout("15:04:05.000")
@@ -372,18 +368,18 @@ func newLogger(w zapcore.WriteSyncer) *zap.Logger {
 	}
 	config.CallerKey, config.StacktraceKey = zapcore.OmitKey, zapcore.OmitKey
 	config.ConsoleSeparator = "  "
-	return zap.New(nodeless{zapcore.NewCore(zapcore.NewConsoleEncoder(config), w, zap.InfoLevel)})
+	return zap.New(withoutNodeField{zapcore.NewCore(zapcore.NewConsoleEncoder(config), w, zap.InfoLevel)})
 }
 
-// nodeless leaves out the field "node", which the name in front says already.
-type nodeless struct{ zapcore.Core }
+// withoutNodeField drops the field "node", which repeats the logger's name.
+type withoutNodeField struct{ zapcore.Core }
 
-func (c nodeless) With(fields []zap.Field) zapcore.Core {
+func (c withoutNodeField) With(fields []zap.Field) zapcore.Core {
 	fields = slices.DeleteFunc(slices.Clone(fields), func(f zap.Field) bool { return f.Key == "node" })
-	return nodeless{c.Core.With(fields)}
+	return withoutNodeField{c.Core.With(fields)}
 }
 
-func fieldsOf(command string, r raft.Result) []zap.Field {
+func resultFields(command string, r raft.Result) []zap.Field {
 	return []zap.Field{
 		zap.String("command", command), zap.Uint64("index", uint64(r.Index)), zap.Uint64("term", uint64(r.Term)),
 		zap.ByteString("response", r.Response),

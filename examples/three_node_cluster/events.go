@@ -45,7 +45,7 @@ func (l *eventLog) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		sent = l.total
 		l.mu.Unlock()
 		for _, event := range events {
-			data, _ := json.Marshal(event) // strings, numbers and the present time cannot fail
+			data, _ := json.Marshal(event) // cannot fail for strings, numbers and the current time
 			fmt.Fprintf(w, "data: %s\n\n", data)
 		}
 		if http.NewResponseController(w).Flush() != nil || r.FormValue("follow") == "false" {

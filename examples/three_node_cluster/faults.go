@@ -44,7 +44,7 @@ func (f *faults) of(address string) fault {
 // dialer makes connections that fail while either end has a fault.
 func (f *faults) dialer(from string) raft.TCPOption {
 	return raft.WithDialer(func(ctx context.Context, to string) (net.Conn, error) {
-		c := &cable{faults: f, ends: [2]string{from, to}}
+		c := &faultyConn{faults: f, ends: [2]string{from, to}}
 		err := c.check()
 		if err == nil {
 			c.Conn, err = new(net.Dialer).DialContext(ctx, "tcp", to)
@@ -56,15 +56,15 @@ func (f *faults) dialer(from string) raft.TCPOption {
 	})
 }
 
-// cable is a connection that can be cut. It stops requests only, because no answer comes without one.
-type cable struct {
+// faultyConn is a connection that can be cut. It only blocks requests, because no response comes without one.
+type faultyConn struct {
 	net.Conn
 	faults *faults
 	ends   [2]string
 	lossy  atomic.Bool // it has dropped bytes, so the stream cannot continue
 }
 
-func (c *cable) check() error {
+func (c *faultyConn) check() error {
 	for _, address := range c.ends {
 		if fault := c.faults.of(address); fault == cutOff {
 			return fmt.Errorf("%s is %s", address, fault)
@@ -73,8 +73,8 @@ func (c *cable) check() error {
 	return nil
 }
 
-// Write fails while the cable is cut, and drops p while an end is frozen.
-func (c *cable) Write(p []byte) (int, error) {
+// Write fails while an end is cut off, and drops p while an end is frozen.
+func (c *faultyConn) Write(p []byte) (int, error) {
 	if err := c.check(); err != nil {
 		return 0, err
 	}

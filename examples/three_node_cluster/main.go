@@ -1,7 +1,6 @@
-// Command three_node_cluster shows what a Raft cluster does: three nodes in one
-// process, which talk to each other over TCP on 127.0.0.1, log what they do,
-// and survive the loss of their leader. It tells the story between the lines of
-// the log:
+// Command three_node_cluster shows what a Raft cluster does. Three nodes in one process talk over TCP on
+// 127.0.0.1, log what they do, and survive the loss of their leader. A guided tour explains each step
+// between the log lines:
 //
 //	go run ./examples/three_node_cluster
 //
@@ -9,9 +8,8 @@
 // The nodes keep their data in a temporary directory, which is removed at the
 // end.
 //
-// main.go has the story, cluster.go how the nodes are made, started, stopped
-// and asked. page.go serves the page, with summary.go, buttons.go, faults.go
-// and events.go.
+// tour.go has the tour, journal.go the state machine, and cluster.go starts, stops and queries the nodes.
+// page.go serves the page, with summary.go, buttons.go, faults.go and events.go.
 package main
 
 import (
@@ -36,14 +34,13 @@ import (
 )
 
 const (
-	// stepTimeout bounds every wait of the story. An election takes one second
-	// at most, unless votes are split.
+	// stepTimeout bounds every wait of the tour. An election takes at most one second, unless votes are split.
 	stepTimeout = 5 * time.Second
 
-	// tourTimeout bounds all of them together.
+	// tourTimeout bounds the whole tour.
 	tourTimeout = 17 * time.Second
 
-	// readingTime is what a paragraph takes.
+	// readingTime is the pause for reading a paragraph.
 	readingTime = 2 * time.Second
 )
 
@@ -80,7 +77,7 @@ func addresses(basePort int) map[raft.NodeID]string {
 	return peers
 }
 
-// plan is what the flags ask for.
+// plan holds the settings from the flags.
 type plan struct {
 	once     bool // the tour alone, without the page
 	noTour   bool
@@ -88,17 +85,17 @@ type plan struct {
 	pagePort int           // 0: any
 }
 
-// run makes the tour, and unless that was all goes on until ctx ends.
+// run starts the cluster and gives the tour. Unless p.once is set, it then continues until ctx ends.
 func run(ctx context.Context, peers map[raft.NodeID]string, p plan, out io.Writer) (err error) {
 	dir, err := os.MkdirTemp("", "three_node_cluster-")
 	if err != nil {
 		return err
 	}
-	// The story and the log share one writer, so that their lines keep their order.
+	// The tour and the log share one writer, so that their lines stay in order.
 	locked := zapcore.Lock(zapcore.AddSync(out))
-	s := &story{cluster: newCluster(peers, dir, newLogger(locked)), out: locked, pause: p.pause}
+	s := &guide{cluster: newCluster(peers, dir, newLogger(locked)), out: locked, pause: p.pause}
 	defer func() {
-		// Not ctx, which may have ended: stopping gets its own time.
+		// ctx may have ended, so stopping gets its own timeout.
 		stopping, cancel := context.WithTimeout(context.WithoutCancel(ctx), stepTimeout)
 		defer cancel()
 		e := errors.Join(s.stopAll(stopping), os.RemoveAll(dir))
@@ -106,14 +103,14 @@ func run(ctx context.Context, peers map[raft.NodeID]string, p plan, out io.Write
 			err = e
 		}
 		if err == nil {
-			s.tell("All nodes have stopped, and their data is removed: this was a tour.")
+			s.explain("All nodes have stopped, and their data is removed: this was a tour.")
 		}
 	}()
 	tour, cancel := context.WithTimeout(ctx, tourTimeout)
 	defer cancel()
 	buttons := newButtons(s.cluster, cancel)
 	s.options = admin.Options{AllowChanges: true, Actions: buttons.actions()}
-	if err := s.begin(); err != nil {
+	if err := s.startNodes(); err != nil {
 		return err
 	}
 	if p.once {
@@ -127,7 +124,7 @@ func run(ctx context.Context, peers map[raft.NodeID]string, p plan, out io.Write
 		return err
 	}
 	defer server.Close()
-	s.tell("Watch the cluster, and break it, at http://%s/", server.Addr)
+	s.explain("Watch the cluster, and break it, at http://%s/", server.Addr)
 	if !p.noTour {
 		// Neither Ctrl-C nor a button is a failure.
 		if err := s.tour(tour); err != nil && !errors.Is(tour.Err(), context.Canceled) {
@@ -138,36 +135,34 @@ It is your turn at http://%s/ and Ctrl-C stops it.`, server.Addr)
 	}
 	buttons.enable()
 	defer buttons.disable()
-	return s.goOn(ctx)
+	return s.keepDepositing(ctx)
 }
 
-// story is a cluster and what is told about it.
-type story struct {
+// guide operates a cluster and explains each step.
+type guide struct {
 	*cluster
 	out          io.Writer
 	pause        time.Duration // before each step but the first
 	acknowledged []string      // commands that are certainly applied
 }
 
-// step begins a step of the story, unless ctx has ended.
-func (s *story) step(ctx context.Context, format string, args ...any) {
+// step pauses and then announces the next step, unless ctx ends first.
+func (s *guide) step(ctx context.Context, format string, args ...any) {
 	select {
 	case <-ctx.Done():
 	case <-time.After(s.pause):
-		s.tell(format, args...)
+		s.explain(format, args...)
 	}
 }
 
-// tell prints a paragraph of the story, apart from the lines of the log. One
-// Write keeps it in one piece.
-func (s *story) tell(format string, args ...any) {
+// explain prints a paragraph, set apart from the log lines. A single Write keeps it in one piece.
+func (s *guide) explain(format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
 	io.WriteString(s.out, "\n>>> "+strings.ReplaceAll(text, "\n", "\n>>> ")+"\n\n")
 }
 
-// begin starts all nodes.
-func (s *story) begin() error {
-	s.tell(`Three nodes start, on %s.
+func (s *guide) startNodes() error {
+	s.explain(`Three nodes start, on %s.
 Each keeps its term, its vote and its log in a directory below
 %s. Nobody leads yet: the first whose election
 timeout runs out asks for pre-votes ("could I win?"), then for votes. With two votes
@@ -180,8 +175,8 @@ of three, its own included, it leads.`, strings.Join(s.listAddresses(), ", "), s
 	return nil
 }
 
-// tour is the story.
-func (s *story) tour(ctx context.Context) error {
+// tour elects a leader, crashes it, and brings it back from a snapshot.
+func (s *guide) tour(ctx context.Context) error {
 	leader, err := s.awaitLeader(ctx, s.ids[0], "")
 	if err != nil {
 		return err
@@ -233,17 +228,16 @@ takes the place of its own log, and its state machine restores it.`, leader)
 }
 
 // deposit replicates the commands first to last, and shows how each ended.
-func (s *story) deposit(ctx context.Context, first, last int) error {
+func (s *guide) deposit(ctx context.Context, first, last int) error {
 	for i := first; i <= last; i++ {
 		command := fmt.Sprintf("deposit %d0 coins", i)
 		result, err := s.propose(ctx, command)
 		switch {
 		case err == nil:
 			s.acknowledged = append(s.acknowledged, command)
-			s.log.Info("committed", fieldsOf(command, result)...)
+			s.log.Info("committed", resultFields(command, result)...)
 		case errors.Is(err, raft.ErrOutcomeUnknown) && ctx.Err() == nil:
-			// It is in a log and may be applied or not. To try again could
-			// deposit twice, so what to do is for the application to know.
+			// The command is in a log, and may or may not be applied. A retry could deposit twice, so the application must decide.
 			s.log.Warn("may be committed or not", zap.String("command", command), zap.Error(err))
 		default:
 			return err
@@ -252,8 +246,8 @@ func (s *story) deposit(ctx context.Context, first, last int) error {
 	return nil
 }
 
-// goOn replicates a command every second until ctx ends.
-func (s *story) goOn(ctx context.Context) error {
+// keepDepositing replicates a command every second until ctx ends.
+func (s *guide) keepDepositing(ctx context.Context) error {
 	ticker := time.NewTicker(time.Second)
 	defer ticker.Stop()
 	for i := 7; ; i++ {
@@ -263,7 +257,7 @@ func (s *story) goOn(ctx context.Context) error {
 		case <-ticker.C:
 		}
 		if err := s.deposit(ctx, i, i); err != nil && ctx.Err() == nil {
-			s.log.Warn("not accepted", zap.Error(err)) // the next may be
+			s.log.Warn("not accepted", zap.Error(err)) // the next command may be accepted
 		}
 	}
 }

@@ -53,11 +53,11 @@ func TestTour(t *testing.T) {
 	}
 	_, loss, _ := strings.Cut(out, "Now the leader")
 	loss, _, _ = strings.Cut(loss, "leads now")
-	require.Regexp(t, "its address refuses|no leader was heard from for a whole election wait", loss, "the story names these two ways")
+	require.Regexp(t, "its address refuses|no leader was heard from for a whole election wait", loss, "the tour names these two ways")
 	require.NotContains(t, loss, "hand over leadership")
 }
 
-func TestGoesOnUntilItIsStopped(t *testing.T) {
+func TestRunsUntilItIsStopped(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -91,7 +91,7 @@ func TestInterruptedTourIsAFailure(t *testing.T) {
 	require.ErrorContains(t, run(ctx, freeAddresses(t), plan{once: true}, out), "interrupted before the end")
 }
 
-// However it ends, it removes its data.
+// The program removes its data however it ends.
 func TestLeavesNothingBehind(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv("TMPDIR", dir)
@@ -154,9 +154,8 @@ var (
 	portsTaken atomic.Int32
 )
 
-// freeAddresses returns three addresses that nobody uses. They lie below the
-// range that systems take the ports of outgoing connections from, and where tests of
-// other packages take none, so that no other test gets one by chance.
+// freeAddresses returns three unused addresses. Their ports lie below the ephemeral range and apart from
+// those of other packages' tests, so no other test gets one by chance.
 func freeAddresses(t *testing.T) map[raft.NodeID]string {
 	for range 100 {
 		peers := addresses(15000 + (firstPort+int(portsTaken.Add(3)))%4990)

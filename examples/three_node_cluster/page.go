@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// servePage serves the live page on loopback. An application mounts admin.Handler on each node and is
-// done. This page must outlive every node, so it gathers statuses and events itself.
+// servePage serves the live page on loopback. An application only needs to mount admin.Handler on each node.
+// This page must outlive every node, so it gathers statuses and events itself.
 func (c *cluster) servePage(port int, endTour func()) (*http.Server, error) {
 	listener, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port))
 	if err != nil {
@@ -25,9 +25,9 @@ func (c *cluster) servePage(port int, endTour func()) (*http.Server, error) {
 	mux.HandleFunc("GET /summary", c.serveSummary)
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasPrefix(r.URL.Path, "/members") || r.URL.Path == "/transfer" {
-			endTour() // it relies on three voters, and on the leader that it has named
+			endTour() // the tour relies on three voters, and on the leader that it has named
 		}
-		if m := c.front(); m != nil {
+		if m := c.bestNode(); m != nil {
 			m.admin.ServeHTTP(w, r)
 		} else {
 			reply(w, http.StatusServiceUnavailable, map[string]string{"error": "no node runs"})

@@ -32,7 +32,7 @@ func visit(t *testing.T) visitor {
 	b.enable()
 	c.options = admin.Options{AllowChanges: true, Actions: b.actions()}
 	t.Cleanup(func() { require.NoError(t, c.stopAll(context.Background())) })
-	require.NoError(t, (&story{cluster: c, out: io.Discard}).begin())
+	require.NoError(t, (&guide{cluster: c, out: io.Discard}).startNodes())
 	server, err := c.servePage(0, func() {})
 	require.NoError(t, err)
 	t.Cleanup(func() { server.Close() })
@@ -45,7 +45,7 @@ func (v visitor) request(method, address string) *httptest.ResponseRecorder {
 	return w
 }
 
-// press returns the error of a button, or nothing.
+// press presses a button and returns its error, or "".
 func (v visitor) press(name string, id raft.NodeID) string {
 	if w := v.request("POST", "localhost/actions/"+url.PathEscape(name)+"?member="+string(id)); w.Code >= 300 {
 		return w.Body.String()
@@ -53,10 +53,11 @@ func (v visitor) press(name string, id raft.NodeID) string {
 	return ""
 }
 
-// leaderOf waits until so many nodes, all voters, have applied the log of a leader that is not old.
-func (v visitor) leaderOf(nodes int, old raft.NodeID) (leader raft.NodeID) {
+// awaitCaughtUp waits until there are three voters, and the given number of nodes has applied the log of a
+// leader other than old. It returns that leader.
+func (v visitor) awaitCaughtUp(nodes int, old raft.NodeID) (leader raft.NodeID) {
 	require.Eventually(v.t, func() bool {
-		s := v.front().node.Status()
+		s := v.bestNode().node.Status()
 		leader = s.ID
 		level := slices.DeleteFunc(v.statuses(), func(m raft.MemberStatus) bool { return m.Status.AppliedIndex < s.LastIndex })
 		voters := slices.DeleteFunc(s.Members, func(m raft.Member) bool { return m.Role != raft.Voter })
@@ -68,21 +69,21 @@ func (v visitor) leaderOf(nodes int, old raft.NodeID) (leader raft.NodeID) {
 func TestClusterHealsAfterEachButton(t *testing.T) {
 	v := visit(t)
 	for _, pair := range [][2]string{{"stop", "start"}, {"freeze", "thaw"}, {"cut off", "reconnect"}} {
-		leader := v.leaderOf(3, "")
+		leader := v.awaitCaughtUp(3, "")
 		require.Empty(t, v.press(pair[0], leader))
-		v.leaderOf(2, leader)
+		v.awaitCaughtUp(2, leader)
 		require.Empty(t, v.press(pair[1], leader))
 	}
-	leader := v.leaderOf(3, "")
+	leader := v.awaitCaughtUp(3, "")
 	before := v.running(leader).node.Status().LastIndex
 	require.Empty(t, v.press("wipe", leader))
-	require.Greater(t, v.running(v.leaderOf(3, "")).node.Status().ConfigurationIndex, before, "the wiped node was admitted")
+	require.Greater(t, v.running(v.awaitCaughtUp(3, "")).node.Status().ConfigurationIndex, before, "the wiped node was admitted")
 	require.Eventually(t, func() bool { return v.press("propose", "") == "" }, time.Minute, 20*time.Millisecond)
 }
 
 func TestPageOutlivesAllNodes(t *testing.T) {
 	v := visit(t)
-	v.leaderOf(3, "")
+	v.awaitCaughtUp(3, "")
 	for _, id := range v.ids {
 		require.Contains(t, v.press("start", id), "already runs")
 		require.Contains(t, v.press("thaw", id), "is not frozen")
@@ -101,7 +102,7 @@ func TestPageOutlivesAllNodes(t *testing.T) {
 
 func TestNodesThatAreCutOffAreNotCalledStopped(t *testing.T) {
 	v := visit(t)
-	v.leaderOf(3, "")
+	v.awaitCaughtUp(3, "")
 	require.Empty(t, v.press("cut off", "node2"))
 	require.Empty(t, v.press("cut off", "node3"))
 	var summary string

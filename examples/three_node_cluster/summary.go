@@ -15,19 +15,19 @@ func (c *cluster) serveCluster(w http.ResponseWriter, _ *http.Request) {
 	reply(w, http.StatusOK, slices.DeleteFunc(c.statuses(), func(m raft.MemberStatus) bool { return m.Member.Role == 0 }))
 }
 
-// serveSummary answers with the judgement of the front node, and with a card for every node.
-// A removed node keeps its card, because the card has the button that starts it again.
+// serveSummary answers with the summary of the best node, and with a card for every node. A removed node
+// keeps its card, because the card has the button that starts it again.
 func (c *cluster) serveSummary(w http.ResponseWriter, r *http.Request) {
-	judge, runs := c.frontOrStopped()
+	source, runs := c.bestOrStopped()
 	answer := httptest.NewRecorder()
-	judge.admin.ServeHTTP(answer, r)
+	source.admin.ServeHTTP(answer, r)
 	var summary map[string]any
 	if err := json.Unmarshal(answer.Body.Bytes(), &summary); err != nil {
 		reply(w, http.StatusInternalServerError, map[string]string{"error": err.Error()})
 		return
 	}
 	summary["members"], summary["disabled"] = c.statuses(), c.disabledButtons()
-	if cut := c.cutOffNodes(); cut != "" && summary["state"] == "down" { // the judge cannot tell them from stopped ones
+	if cut := c.cutOffNodes(); cut != "" && summary["state"] == "down" { // a node cannot tell them from stopped ones
 		summary["headline"], summary["advice"] = "no write commits, with "+cut+" cut off", "Reconnect "+cut+"."
 		if slices.ContainsFunc(c.statuses(), func(m raft.MemberStatus) bool { return m.Err != nil && m.Member.Role == raft.Voter }) {
 			summary["advice"] = "Reconnect " + cut + ", and start or thaw the voters that do not answer."
@@ -50,9 +50,9 @@ func (c *cluster) cutOffNodes() string {
 	return strings.Join(ids, ", ")
 }
 
-// frontOrStopped returns the front node or, if none answers, one that is stopped or frozen.
-func (c *cluster) frontOrStopped() (m *member, runs bool) {
-	if m := c.front(); m != nil {
+// bestOrStopped returns the best node or, if none answers, one that is stopped or frozen.
+func (c *cluster) bestOrStopped() (m *member, runs bool) {
+	if m := c.bestNode(); m != nil {
 		return m, true
 	}
 	c.mu.Lock()
