@@ -13,16 +13,16 @@ import (
 	"time"
 )
 
-// perform does the task of this process, and prints what it has measured.
+// perform runs the task of this process, and prints its samples.
 func (t task) perform(ctx context.Context, out io.Writer) error {
-	log.SetOutput(io.Discard) // of peers
+	log.SetOutput(io.Discard) // silences the other libraries
 	p, err := peerNamed(t.Peer)
 	if err != nil {
 		return err
 	}
 	switch t.Part {
 	case oneNode:
-		return t.beNode(ctx, p, out)
+		return t.runNode(ctx, p, out)
 	case fillLogs:
 		return t.fill(ctx, p)
 	}
@@ -49,7 +49,7 @@ func (t task) perform(ctx context.Context, out io.Writer) error {
 	return json.NewEncoder(out).Encode(s)
 }
 
-// options are those of the nodes in the row.
+// options returns the options of the row's nodes.
 func (t task) options() options {
 	largest := t.Row.Bytes
 	if t.Row.Kind == beside {
@@ -68,7 +68,6 @@ func (t task) options() options {
 	}
 }
 
-// open opens the nodes.
 func (t task) open(ctx context.Context, p peer, o options) (*cluster, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
@@ -96,21 +95,20 @@ func (t task) steady(ctx context.Context, p peer, s samples) error {
 		return err
 	}
 	s.memory(peakMemory, "VmHWM")
-	if _, err := t.settle(ctx, c); err != nil {
+	if _, err := t.awaitEqual(ctx, c); err != nil {
 		return err
 	}
 	return c.close()
 }
 
-// settle waits for replicas that agree, in every cell: whoever is fast and wrong is no
-// peer.
-func (t task) settle(ctx context.Context, c *cluster) (uint64, error) {
+// awaitEqual waits until the replicas agree. Every cell calls it, because a fast but wrong result does not count.
+func (t task) awaitEqual(ctx context.Context, c *cluster) (uint64, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	return c.settle(ctx)
+	return c.awaitEqual(ctx)
 }
 
-// reads is a load of reads, of a log that is not empty.
+// reads writes some commands, and then returns a load of reads.
 func (t task) reads(c *cluster) (*load, error) {
 	few := proposals(c, row{Bytes: t.Row.Bytes, Callers: 64}, t.Dir)
 	few.count = 2000
@@ -150,7 +148,7 @@ func (t task) restart(ctx context.Context, p peer, s samples) error {
 	if err != nil {
 		return err
 	}
-	n, err := t.settle(ctx, c)
+	n, err := t.awaitEqual(ctx, c)
 	if err != nil {
 		return err
 	}
@@ -164,8 +162,7 @@ func (t task) restart(ctx context.Context, p peer, s samples) error {
 	return c.close()
 }
 
-// fill writes the logs that a restart is to read: with timeouts that survive a load, and
-// once more what has failed.
+// fill writes the logs that a restart reads. It uses timeouts that survive the load, and repeats failed commands.
 func (t task) fill(ctx context.Context, p peer) error {
 	o := t.options()
 	o.ShortTimeouts = false
@@ -179,7 +176,7 @@ func (t task) fill(ctx context.Context, p peer) error {
 		if err := l.run(samples{}); err != nil {
 			return err
 		}
-		written, err := t.settle(ctx, c)
+		written, err := t.awaitEqual(ctx, c)
 		if err != nil {
 			return err
 		}
@@ -188,7 +185,7 @@ func (t task) fill(ctx context.Context, p peer) error {
 	return c.close()
 }
 
-// beside measures what large commands of others cost those who propose small ones.
+// beside measures how concurrent large commands affect small ones.
 func (t task) beside(ctx context.Context, p peer, s samples) error {
 	c, err := t.open(ctx, p, t.options())
 	if err != nil {
@@ -206,14 +203,14 @@ func (t task) beside(ctx context.Context, p peer, s samples) error {
 	if failed := others[failures]; failed != nil {
 		s[failures] = append(s[failures], failed...)
 	}
-	if _, err := t.settle(ctx, c); err != nil {
+	if _, err := t.awaitEqual(ctx, c); err != nil {
 		return err
 	}
 	return c.close()
 }
 
-// lag measures what a dead follower costs the others: as many commands before its end and
-// after it, and the memory that is held meanwhile.
+// lag measures the cost of a dead follower. It runs the same number of commands before and after the
+// follower stops, and records the memory in use.
 func (t task) lag(ctx context.Context, p peer, s samples) error {
 	c, err := t.open(ctx, p, t.options())
 	if err != nil {
@@ -239,16 +236,16 @@ func (t task) lag(ctx context.Context, p peer, s samples) error {
 		return err
 	}
 	runtime.GC()
-	forgotten := forgetPeak()
+	resetErr := resetPeakMemory()
 	after := proposals(c, t.Row, t.Dir)
 	after.count = t.Row.Commands
 	if err := after.run(s); err != nil {
 		return err
 	}
-	if forgotten == nil {
+	if resetErr == nil {
 		s.memory(peakMemory, "VmHWM")
 	}
-	if _, err := t.settle(ctx, c); err != nil {
+	if _, err := t.awaitEqual(ctx, c); err != nil {
 		return err
 	}
 	return c.close()

@@ -13,14 +13,14 @@ import (
 	"time"
 )
 
-// cluster is the nodes of one peer in this process, that talk TCP over loopback.
+// cluster is the nodes of one peer in this process. They talk TCP over loopback.
 type cluster struct {
 	nodes  []node // nil: closed
 	leader atomic.Pointer[node]
 }
 
-// openCluster opens all nodes at once, since some wait for others, and waits
-// until one of them leads and a command was committed.
+// openCluster opens all nodes concurrently, because some wait for others. It returns once a leader has
+// committed a command.
 func openCluster(ctx context.Context, p peer, o options) (*cluster, error) {
 	c := &cluster{nodes: make([]node, o.Members)}
 	errs := make([]error, o.Members)
@@ -35,7 +35,7 @@ func openCluster(ctx context.Context, p peer, o options) (*cluster, error) {
 	return c, c.firstWrite(ctx)
 }
 
-// openNode opens one node, in a directory of its own below the one that they share.
+// openNode opens one node, in its own directory below the shared one.
 func openNode(p peer, o options, i int) (node, error) {
 	addresses, err := addressesIn(o.Dir, o.Members)
 	if err != nil {
@@ -50,8 +50,7 @@ func openNode(p peer, o options, i int) (node, error) {
 
 func nodeDir(dir string, i int) string { return filepath.Join(dir, fmt.Sprintf("n%d", i)) }
 
-// addressesIn returns the addresses of the nodes, which makeAddresses has left in
-// their directory: they are the same after a restart.
+// addressesIn returns the addresses that makeAddresses has stored in dir, so that they are the same after a restart.
 func addressesIn(dir string, members int) ([]string, error) {
 	data, err := os.ReadFile(filepath.Join(dir, "addresses"))
 	addresses := strings.Fields(string(data))
@@ -75,7 +74,7 @@ func makeAddresses(dir string, members int) error {
 	return os.WriteFile(filepath.Join(dir, "addresses"), []byte(strings.Join(addresses, " ")), 0o644)
 }
 
-// awaitLeader looks for a node that leads, as long as it takes.
+// awaitLeader polls until a node leads or ctx ends.
 func (c *cluster) awaitLeader(ctx context.Context) error {
 	for {
 		for i, n := range c.nodes {
@@ -90,7 +89,7 @@ func (c *cluster) awaitLeader(ctx context.Context) error {
 	}
 }
 
-// firstWrite returns once a command is committed and applied, whoever leads.
+// firstWrite returns once any leader has committed and applied a command.
 func (c *cluster) firstWrite(ctx context.Context) error {
 	for {
 		if err := c.awaitLeader(ctx); err != nil {
@@ -103,7 +102,7 @@ func (c *cluster) firstWrite(ctx context.Context) error {
 	}
 }
 
-// firstWrite tries once.
+// firstWrite proposes one command, without a retry.
 func firstWrite(ctx context.Context, n node) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
@@ -137,15 +136,14 @@ func (c *cluster) follower() (i int, err error) {
 	return 0, errors.New("there is no follower")
 }
 
-// closeNode ends one node.
 func (c *cluster) closeNode(i int) error {
 	n := c.nodes[i]
 	c.nodes[i] = nil
 	return n.Close()
 }
 
-// settle waits until all nodes have applied the same commands, and returns how many.
-func (c *cluster) settle(ctx context.Context) (uint64, error) {
+// awaitEqual waits until all nodes have applied the same commands, and returns how many.
+func (c *cluster) awaitEqual(ctx context.Context) (uint64, error) {
 	for {
 		var states []state
 		for _, n := range c.nodes {
@@ -166,7 +164,6 @@ func (c *cluster) settle(ctx context.Context) (uint64, error) {
 	}
 }
 
-// close ends all nodes.
 func (c *cluster) close() error {
 	var errs []error
 	for i, n := range c.nodes {

@@ -28,10 +28,10 @@ const (
 	dragonboatLimit = 20 * time.Second // of a command
 )
 
-// dragonboatReplica is the number of a node there: they begin with 1.
+// dragonboatReplica returns a node's replica id, which starts at 1.
 func dragonboatReplica(node int) uint64 { return uint64(node + 1) }
 
-// dragonboatMachine is the machine as dragonboat wants it.
+// dragonboatMachine adapts machine to dragonboat's interface.
 type dragonboatMachine struct{ *machine }
 
 func (m dragonboatMachine) Update(entries []statemachine.Entry) ([]statemachine.Entry, error) {
@@ -58,8 +58,8 @@ func (m dragonboatMachine) RecoverFromSnapshot(r io.Reader, _ []statemachine.Sna
 	return err
 }
 
-// dragonboatHost translates options. One shard on few cores needs fewer workers than
-// the default for many shards has, and smaller buffers: there are 16, of 128 MiB each.
+// dragonboatHost translates options. The defaults suit many shards, with 16 buffers of 128 MiB each. One
+// shard on few cores needs fewer workers and smaller buffers.
 func dragonboatHost(o options) config.NodeHostConfig {
 	expert := config.GetDefaultExpertConfig()
 	expert.Engine = config.EngineConfig{ExecShards: 1, CommitShards: 1, ApplyShards: 1, SnapshotShards: 1, CloseShards: 1}
@@ -82,7 +82,7 @@ func openDragonboat(o options) (node, error) {
 	if err != nil {
 		return nil, err
 	}
-	members := map[uint64]dragonboat.Target{} // of a replica that resumes: it knows them
+	members := map[uint64]dragonboat.Target{} // empty for a replica that resumes, which knows them
 	if !o.Resume {
 		for i, address := range o.Addresses {
 			members[dragonboatReplica(i)] = address
@@ -112,8 +112,7 @@ func (n *dragonboatNode) Propose(_ context.Context, command []byte) error {
 	return f.Wait()
 }
 
-// ProposeAsync tries again while the queue of proposals is full: to wait for room is
-// part of the latency.
+// ProposeAsync retries while the proposal queue is full. That wait is part of the latency.
 func (n *dragonboatNode) ProposeAsync(command []byte) (future, error) {
 	for began := time.Now(); ; time.Sleep(100 * time.Microsecond) {
 		request, err := n.host.Propose(n.session, command, dragonboatLimit)

@@ -14,17 +14,16 @@ import (
 	"time"
 )
 
-// What a node of an election prints, each in a line.
+// The lines that a node's process prints.
 const (
-	sayLeads    = "leads"     // it has become leader
-	sayWrote    = "wrote"     // and has committed and applied a command
-	sayServes   = "serves"    // and many more, and goes on with that
-	sayCaughtUp = "caught up" // in a failover: it has applied all that was committed before its start
+	lineLeads    = "leads"     // it has become leader
+	lineWrote    = "wrote"     // and has committed and applied a command
+	lineServes   = "serves"    // and has served callers for a while
+	lineCaughtUp = "caught up" // in a failover: it has applied all that was committed before its start
 )
 
-// elections measures, several times, how long a cluster is without a leader when that
-// is killed, or stops where it is as a paused machine does. Nodes are processes, so
-// that both are what they are called.
+// elections repeatedly measures how long a cluster has no leader after the leader is killed or frozen. Nodes
+// are processes, so that both faults are real.
 func (t task) elections(ctx context.Context, s samples) error {
 	for i := range t.Row.Trials {
 		trial := t
@@ -39,29 +38,29 @@ func (t task) elections(ctx context.Context, s samples) error {
 	return nil
 }
 
-// election is one of them.
+// election runs one trial.
 func (t task) election(ctx context.Context, s samples) error {
 	ctx, cancel := context.WithTimeout(ctx, 40*time.Second)
-	defer cancel() // which kills all processes, a frozen one too
-	said := make(chan saying, 64)
+	defer cancel() // kills all processes, including a frozen one
+	output := make(chan nodeLine, 64)
 	var processes [3]*exec.Cmd
 	for i := range processes {
-		cmd, err := t.start(ctx, i, said)
+		cmd, err := t.start(ctx, i, output)
 		if err != nil {
 			return err
 		}
 		processes[i] = cmd
 		defer func() { cancel(); _ = cmd.Wait() }()
 	}
-	leader, err := hear(ctx, said, sayServes, -1)
+	leader, err := awaitLine(ctx, output, lineServes, -1)
 	if err != nil {
 		return err
 	}
-	return t.replace(ctx, processes[leader.node], leader.node, said, s)
+	return t.replace(ctx, processes[leader.node], leader.node, output, s)
 }
 
 // replace signals the leader's process, and measures the time until another node leads and writes.
-func (t task) replace(ctx context.Context, process *exec.Cmd, leader int, said <-chan saying, s samples) error {
+func (t task) replace(ctx context.Context, process *exec.Cmd, leader int, output <-chan nodeLine, s samples) error {
 	end := syscall.SIGKILL
 	if t.Row.Frozen {
 		end = syscall.SIGSTOP
@@ -70,11 +69,11 @@ func (t task) replace(ctx context.Context, process *exec.Cmd, leader int, said <
 	if err := process.Process.Signal(end); err != nil {
 		return err
 	}
-	next, err := hear(ctx, said, sayLeads, leader)
+	next, err := awaitLine(ctx, output, lineLeads, leader)
 	if err != nil {
 		return err
 	}
-	first, err := hear(ctx, said, sayWrote, leader)
+	first, err := awaitLine(ctx, output, lineWrote, leader)
 	if err != nil {
 		return err
 	}
@@ -83,29 +82,29 @@ func (t task) replace(ctx context.Context, process *exec.Cmd, leader int, said <
 	return nil
 }
 
-// saying is a line that a node has printed.
-type saying struct {
+// nodeLine is a line that a node has printed.
+type nodeLine struct {
 	node int
 	what string
 	at   time.Time
 }
 
-// hear waits for a node other than one to say something.
-func hear(ctx context.Context, said <-chan saying, what string, except int) (saying, error) {
+// awaitLine waits until a node other than except prints what.
+func awaitLine(ctx context.Context, output <-chan nodeLine, what string, except int) (nodeLine, error) {
 	for {
 		select {
-		case s := <-said:
+		case s := <-output:
 			if s.what == what && s.node != except {
 				return s, nil
 			}
 		case <-ctx.Done():
-			return saying{}, fmt.Errorf("no node says %q: %w", what, ctx.Err())
+			return nodeLine{}, fmt.Errorf("no node says %q: %w", what, ctx.Err())
 		}
 	}
 }
 
 // start starts a process that is one node. It ends with ctx.
-func (t task) start(ctx context.Context, node int, said chan<- saying) (*exec.Cmd, error) {
+func (t task) start(ctx context.Context, node int, output chan<- nodeLine) (*exec.Cmd, error) {
 	t.Part, t.Node = oneNode, node
 	cmd, err := t.command(ctx)
 	if err != nil {
@@ -121,15 +120,15 @@ func (t task) start(ctx context.Context, node int, said chan<- saying) (*exec.Cm
 	}
 	go func() {
 		for lines := bufio.NewScanner(out); lines.Scan(); {
-			said <- saying{t.Node, lines.Text(), time.Now()}
+			output <- nodeLine{t.Node, lines.Text(), time.Now()}
 		}
 	}()
 	return cmd, nil
 }
 
-// beNode is such a process. Whenever its node becomes leader it says so, writes, and
-// serves some callers until it leads no more, so that leaders end in service.
-func (t task) beNode(ctx context.Context, p peer, out io.Writer) error {
+// runNode is the body of such a process. Whenever its node becomes leader, it reports that, writes, and
+// serves callers until it steps down. So a leader is always under load when it is killed.
+func (t task) runNode(ctx context.Context, p peer, out io.Writer) error {
 	n, err := openNode(p, t.options(), t.Node)
 	if err != nil {
 		return err
@@ -137,7 +136,7 @@ func (t task) beNode(ctx context.Context, p peer, out io.Writer) error {
 	if t.Row.Kind == failover {
 		go func() {
 			if catchUp(ctx, n) == nil {
-				fmt.Fprintln(out, sayCaughtUp)
+				fmt.Fprintln(out, lineCaughtUp)
 			}
 		}()
 	}
@@ -147,24 +146,24 @@ func (t task) beNode(ctx context.Context, p peer, out io.Writer) error {
 		if err := c.awaitLeader(ctx); err != nil {
 			return err
 		}
-		fmt.Fprintln(out, sayLeads)
+		fmt.Fprintln(out, lineLeads)
 		for n.Leads() && firstWrite(ctx, n) != nil {
 		}
 		if !n.Leads() {
 			continue
 		}
-		fmt.Fprintln(out, sayWrote)
+		fmt.Fprintln(out, lineWrote)
 		if err := t.serve(ctx, c, out); err != nil {
 			return err
 		}
 	}
 }
 
-// serve has callers write as long as the node leads, and says so once they have begun.
+// serve runs callers while the node leads, and prints lineServes after the warm-up.
 func (t task) serve(ctx context.Context, c *cluster, out io.Writer) error {
 	some := proposals(c, row{Bytes: t.Row.Bytes, Callers: 16}, t.Dir)
-	some.count = math.MaxInt                // until it is told to stop
-	go func() { _ = some.run(samples{}) }() // whose callers may still find out that nobody leads
+	some.count = math.MaxInt                // until it is stopped
+	go func() { _ = some.run(samples{}) }() // its callers may still fail for lack of a leader
 	defer some.stage.Store(stopping)
 	warmUp := 300 * time.Millisecond
 	if t.Row.Kind == failover {
@@ -173,7 +172,7 @@ func (t task) serve(ctx context.Context, c *cluster, out io.Writer) error {
 	if err := pause(ctx, warmUp); err != nil {
 		return err
 	}
-	fmt.Fprintln(out, sayServes)
+	fmt.Fprintln(out, lineServes)
 	for (*c.leader.Load()).Leads() {
 		if err := pause(ctx, time.Millisecond); err != nil {
 			return err

@@ -19,14 +19,14 @@ import (
 	"go.uber.org/zap"
 )
 
-// etcdNode is what etcd's raft leaves to its users, around a RawNode and etcd's log: a
-// goroutine owns the node (etcd_loop.go), others send and receive (etcd_network.go),
-// apply (etcd_apply.go), and, with asynchronous writes, write the log (etcd_storage.go).
+// etcdNode adds to a RawNode and etcd's log what etcd's raft leaves to its users. One goroutine owns the
+// node (etcd_loop.go). Others send and receive (etcd_network.go), apply (etcd_apply.go) and, with
+// asynchronous writes, write the log (etcd_storage.go).
 type etcdNode struct {
 	id    uint64
 	async bool
 	tick  time.Duration
-	keep  uint64 // entries in memory behind those applied
+	keep  uint64 // applied entries that stay in memory
 
 	raw     *raft.RawNode
 	memory  *raft.MemoryStorage
@@ -60,7 +60,7 @@ type etcdNode struct {
 	group sync.WaitGroup
 }
 
-// etcdID is the number of a node there: they begin with 1.
+// etcdID returns a node's id, which starts at 1.
 func etcdID(node int) uint64 { return uint64(node + 1) }
 
 var (
@@ -68,7 +68,7 @@ var (
 	etcdFirst  = &walpb.Snapshot{Index: new(uint64(1)), Term: new(uint64(1)), ConfState: etcdVoters}
 )
 
-// etcdWaiter is somebody who waits for a command or a read.
+// etcdWaiter is a pending command or read.
 type etcdWaiter struct {
 	id   uint64
 	data []byte // 8 bytes for the id, then the command
@@ -93,7 +93,7 @@ func openEtcd(o options, async bool) (node, error) {
 		memory: raft.NewMemoryStorage(), machine: new(machine),
 		wake: make(chan struct{}, 1), confirmed: make(chan etcdConfirmed, 16), compacted: 1,
 		toApply: newEtcdQueue(), toWrite: newEtcdQueue(), stop: make(chan struct{}),
-		// The log may have entries of an earlier process: they are not to be taken for ours.
+		// Entries of an earlier process must not be mistaken for ours.
 		pending: etcdPending{lastID: uint64(time.Now().UnixMicro())},
 	}
 	if o.Bytes > 4096 {
@@ -140,8 +140,8 @@ func (n *etcdNode) start(o options) {
 	}
 }
 
-// openLog makes the log, or reads what is in it. The members are not in it, but known, as
-// the documentation of RawNode advises.
+// openLog creates or reads the log. The members are fixed and not stored in it, as the documentation of
+// RawNode advises.
 func (n *etcdNode) openLog(dir string) error {
 	first := &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{ConfState: etcdVoters, Index: new(uint64(1)), Term: new(uint64(1))}}
 	if err := n.memory.ApplySnapshot(first); err != nil {
@@ -185,7 +185,7 @@ func (n *etcdNode) propose(command []byte) *etcdWaiter {
 	n.inbox.Lock()
 	n.inbox.proposals = append(n.inbox.proposals, w)
 	n.inbox.Unlock()
-	poke(n.wake)
+	signalOnce(n.wake)
 	return w
 }
 
@@ -194,13 +194,13 @@ func (n *etcdNode) ReadIndex(context.Context) error {
 	n.inbox.Lock()
 	n.inbox.reads = append(n.inbox.reads, w)
 	n.inbox.Unlock()
-	poke(n.wake)
+	signalOnce(n.wake)
 	return w.Wait()
 }
 
 func (n *etcdNode) State() state { return n.machine.state() }
 
-// Close ends the node, and whoever still waits for it.
+// Close stops the node, and fails all pending calls.
 func (n *etcdNode) Close() error {
 	close(n.stop)
 	n.listener.Close()
@@ -221,7 +221,7 @@ func refuse(waiters []*etcdWaiter) {
 	}
 }
 
-// etcdPending is the proposals of this node on their way, oldest first.
+// etcdPending holds this node's pending proposals, oldest first.
 type etcdPending struct {
 	mu      sync.Mutex
 	lastID  uint64
@@ -240,15 +240,14 @@ func (p *etcdPending) add(node uint64, proposals []*etcdWaiter) {
 	p.waiting = append(p.waiting, proposals...)
 }
 
-// drop takes back the last n, which nobody has accepted.
+// drop removes the last n proposals, which the node has refused.
 func (p *etcdPending) drop(n int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.waiting = p.waiting[:len(p.waiting)-n]
 }
 
-// complete tells the proposals that are among applied entries. Those that were passed
-// over are lost.
+// complete completes the proposals among the applied entries. Earlier ones that are missing have been lost, and fail.
 func (p *etcdPending) complete(node uint64, entries []*raftpb.Entry) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -274,7 +273,7 @@ func (p *etcdPending) complete(node uint64, entries []*raftpb.Entry) {
 	}
 }
 
-// fail tells all of them that leadership was lost.
+// fail fails all proposals, because leadership was lost.
 func (p *etcdPending) fail() {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -7,7 +7,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// etcdQueue is messages that are handed over in batches, as many as there are.
+// etcdQueue is an unbounded queue of messages that is read in batches.
 type etcdQueue struct {
 	mu       sync.Mutex
 	messages []*raftpb.Message
@@ -20,7 +20,7 @@ func (q *etcdQueue) put(messages ...*raftpb.Message) {
 	q.mu.Lock()
 	q.messages = append(q.messages, messages...)
 	q.mu.Unlock()
-	poke(q.wake)
+	signalOnce(q.wake)
 }
 
 // takeAll does not wait.
@@ -32,7 +32,7 @@ func (q *etcdQueue) takeAll() []*raftpb.Message {
 	return messages
 }
 
-// get waits for messages; nil says that it has ended.
+// get waits for messages. It returns nil once stop is closed.
 func (q *etcdQueue) get(stop chan struct{}) []*raftpb.Message {
 	for {
 		if messages := q.takeAll(); len(messages) > 0 {
@@ -46,7 +46,7 @@ func (q *etcdQueue) get(stop chan struct{}) []*raftpb.Message {
 	}
 }
 
-// apply applies what is committed, and tells those who wait for that.
+// apply applies committed entries, and completes the calls that wait for them.
 func (n *etcdNode) apply() {
 	var waiting []etcdConfirmed
 	for {
@@ -64,7 +64,7 @@ func (n *etcdNode) apply() {
 			n.applyMessage(m)
 		}
 		for len(waiting) > 0 && waiting[0].index <= n.applied.Load() {
-			waiting[0].tell()
+			waiting[0].complete()
 			waiting = waiting[1:]
 		}
 	}

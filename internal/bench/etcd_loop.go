@@ -9,26 +9,26 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// etcdReading is the reads that wait for one answer. While it is under way the next
-// ones gather in the inbox. Only the loop has it.
+// etcdReading holds the reads of the current ReadIndex round. Meanwhile later reads collect in the inbox.
+// Only the loop uses it.
 type etcdReading struct {
 	waiting []*etcdWaiter
 	round   uint64
 	ticks   int // since it was asked
 }
 
-// etcdConfirmed is reads whose index is known, and may not be applied yet.
+// etcdConfirmed holds reads whose index is known, but may not be applied yet.
 type etcdConfirmed struct {
 	index   uint64
 	waiting []*etcdWaiter
 }
 
-// deliver leaves messages in the inbox.
+// deliver adds messages to the inbox.
 func (n *etcdNode) deliver(messages ...*raftpb.Message) {
 	n.inbox.Lock()
 	n.inbox.messages = append(n.inbox.messages, messages...)
 	n.inbox.Unlock()
-	poke(n.wake)
+	signalOnce(n.wake)
 }
 
 func (n *etcdNode) loop() {
@@ -40,18 +40,18 @@ func (n *etcdNode) loop() {
 		case <-n.wake:
 		case <-ticker.C:
 			n.raw.Tick()
-			n.askAgain()
+			n.retryReadRound()
 		case <-n.stop:
 			return
 		}
 		for more := true; more; {
-			more = n.take(&turn)
+			more = n.dequeue(&turn)
 			for i, m := range turn.messages {
 				_ = n.raw.Step(m)
 				turn.messages[i] = nil
 			}
 			n.step(turn.proposals)
-			n.ask(turn.reads)
+			n.startReadRound(turn.reads)
 			if n.raw.HasReady() {
 				n.ready()
 				more = true
@@ -67,9 +67,9 @@ type etcdTurn struct {
 	reads     []*etcdWaiter
 }
 
-// take takes all, but for proposals only 4 MiB: a larger write would outlast heartbeats.
-// It reports whether it has left some.
-func (n *etcdNode) take(t *etcdTurn) (more bool) {
+// dequeue empties the inbox, but takes at most 4 MiB of proposals, because a larger write would delay
+// heartbeats. It reports whether any are left.
+func (n *etcdNode) dequeue(t *etcdTurn) (more bool) {
 	n.inbox.Lock()
 	defer n.inbox.Unlock()
 	t.messages, n.inbox.messages = n.inbox.messages, t.messages[:0]
@@ -114,35 +114,35 @@ func (n *etcdNode) step(proposals []*etcdWaiter) {
 	}
 }
 
-// ask asks for the index of reads; a follower has its leader asked. The question says who
-// asks, since the leader has those of all.
-func (n *etcdNode) ask(reads []*etcdWaiter) {
+// startReadRound requests a read index, which a follower gets from its leader. The request includes the
+// node's id, because the leader holds the requests of all nodes.
+func (n *etcdNode) startReadRound(reads []*etcdWaiter) {
 	if len(reads) == 0 {
 		return
 	}
 	n.reading.waiting = slices.Clone(reads)
 	clear(reads)
 	n.reading.round++
-	n.askOnce()
+	n.sendReadRequest()
 }
 
-func (n *etcdNode) askOnce() {
+func (n *etcdNode) sendReadRequest() {
 	n.reading.ticks = 0
 	n.raw.ReadIndex(binary.LittleEndian.AppendUint64(nil, n.id<<56|n.reading.round))
 }
 
-// askAgain repeats a question that was lost.
-func (n *etcdNode) askAgain() {
+// retryReadRound repeats a request that was lost.
+func (n *etcdNode) retryReadRound() {
 	if n.reading.waiting == nil {
 		return
 	}
 	if n.reading.ticks++; n.reading.ticks > 10 {
-		n.askOnce()
+		n.sendReadRequest()
 	}
 }
 
-// answered hands reads whose index is known to whoever applies.
-func (n *etcdNode) answered(states []raft.ReadState) {
+// confirmReads completes the reads whose index is known, or passes them to the goroutine that applies.
+func (n *etcdNode) confirmReads(states []raft.ReadState) {
 	for _, s := range states {
 		if len(s.RequestCtx) != 8 || n.reading.waiting == nil ||
 			binary.LittleEndian.Uint64(s.RequestCtx) != n.id<<56|n.reading.round {
@@ -151,22 +151,22 @@ func (n *etcdNode) answered(states []raft.ReadState) {
 		c := etcdConfirmed{s.Index, n.reading.waiting}
 		n.reading.waiting = nil
 		if n.applied.Load() >= c.index {
-			c.tell()
+			c.complete()
 		} else {
 			n.confirmed <- c
-			poke(n.toApply.wake)
+			signalOnce(n.toApply.wake)
 		}
-		poke(n.wake) // for those that have gathered
+		signalOnce(n.wake) // for the reads that have arrived meanwhile
 	}
 }
 
-func (c etcdConfirmed) tell() {
+func (c etcdConfirmed) complete() {
 	for _, w := range c.waiting {
 		w.done <- nil
 	}
 }
 
-// ready carries out what the node wants to be done.
+// ready handles one Ready of the node.
 func (n *etcdNode) ready() {
 	rd := n.raw.Ready()
 	if rd.SoftState != nil {
@@ -175,7 +175,7 @@ func (n *etcdNode) ready() {
 			n.pending.fail()
 		}
 	}
-	n.answered(rd.ReadStates)
+	n.confirmReads(rd.ReadStates)
 	if n.async {
 		n.distribute(rd.Messages)
 		return

@@ -12,7 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// send leaves messages with the senders to those they are for.
+// send queues each message with the sender for its target.
 func (n *etcdNode) send(messages ...*raftpb.Message) {
 	for _, m := range messages {
 		if to := m.GetTo(); to < uint64(len(n.senders)) && n.senders[to] != nil {
@@ -21,8 +21,8 @@ func (n *etcdNode) send(messages ...*raftpb.Message) {
 	}
 }
 
-// etcdSender sends to one node, over a connection of its own: 4 bytes of length, then the
-// message. What cannot be sent is dropped, as Raft allows.
+// etcdSender sends to one node over its own connection: 4 bytes of length, then the message. It drops what
+// it cannot send, as Raft allows.
 type etcdSender struct {
 	node    *etcdNode
 	to      uint64
@@ -55,7 +55,7 @@ func (s *etcdSender) run() {
 	}
 }
 
-// dial connects if need be, and not all the time.
+// dial connects if necessary, at most once in 10 ms.
 func (s *etcdSender) dial() {
 	if s.conn == nil && time.Since(s.dialled) > 10*time.Millisecond {
 		s.dialled = time.Now()
@@ -92,7 +92,7 @@ func (s *etcdSender) encode(m *raftpb.Message) {
 	s.buffer = encoded
 }
 
-// etcdConns is the connections that others have made.
+// etcdConns holds the accepted connections.
 type etcdConns struct {
 	mu     sync.Mutex
 	conns  []net.Conn
@@ -149,7 +149,7 @@ func (n *etcdNode) receive(conn net.Conn) {
 	}
 }
 
-// readMessage reads one into a buffer that it may replace.
+// readMessage reads one message into body, or into a larger buffer, which it returns.
 func readMessage(r *bufio.Reader, body []byte) (*raftpb.Message, []byte, error) {
 	var length [4]byte
 	if _, err := io.ReadFull(r, length[:]); err != nil {
@@ -167,7 +167,7 @@ func readMessage(r *bufio.Reader, body []byte) (*raftpb.Message, []byte, error) 
 	return m, body, proto.Unmarshal(body, m)
 }
 
-// hasMessage reports whether a whole one can be read without waiting.
+// hasMessage reports whether a whole message can be read without blocking.
 func hasMessage(r *bufio.Reader) bool {
 	if r.Buffered() < 4 {
 		return false

@@ -10,13 +10,13 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// etcdSnapshot is the state at an index: what is before may be forgotten.
+// etcdSnapshot is the state at an index. Earlier entries may be compacted.
 type etcdSnapshot struct {
 	index uint64
 	state state
 }
 
-// save makes all that durable with one sync.
+// save makes its arguments durable with one sync.
 func (n *etcdNode) save(hardState *raftpb.HardState, entries []*raftpb.Entry, snapshot *raftpb.Snapshot) {
 	if !raft.IsEmptySnap(snapshot) {
 		m := snapshot.GetMetadata()
@@ -39,7 +39,7 @@ func must(err error) {
 	}
 }
 
-// compact forgets in memory what is applied and old, as etcd does.
+// compact drops old applied entries from memory, as etcd does.
 func (n *etcdNode) compact() {
 	s := n.snapshot.Load()
 	if s == nil || s.index < n.compacted+2*n.keep {
@@ -59,8 +59,7 @@ func (n *etcdNode) compact() {
 	}
 }
 
-// write is the goroutine of the log with asynchronous writes: what has gathered, up to
-// about 8 MiB, is written with one sync.
+// write is the goroutine for asynchronous writes. It writes up to about 8 MiB of queued entries with one sync.
 func (n *etcdNode) write() {
 	for {
 		messages := n.toWrite.get(n.stop)
@@ -82,7 +81,7 @@ func (n *etcdNode) write() {
 	}
 }
 
-// writeGroup writes what messages ask for, and then sends what they say is to be sent.
+// writeGroup writes the entries and state of messages, and then sends their responses.
 func (n *etcdNode) writeGroup(messages []*raftpb.Message) {
 	var entries []*raftpb.Entry
 	var hardState *raftpb.HardState
@@ -100,7 +99,7 @@ func (n *etcdNode) writeGroup(messages []*raftpb.Message) {
 		}
 		more := m.GetEntries()
 		if len(entries) > 0 && len(more) > 0 && more[0].GetIndex() != entries[len(entries)-1].GetIndex()+1 {
-			flush() // what does not follow replaces something
+			flush() // entries that do not continue the log overwrite a part of it
 		}
 		if entries == nil {
 			entries = more[:len(more):len(more)]
@@ -128,7 +127,7 @@ func (n *etcdNode) respond(messages []*raftpb.Message) {
 	}
 }
 
-// etcdQuiet is a logger that says nothing until it is too late.
+// etcdQuiet is a logger that discards everything but fatal errors, on which it panics.
 type etcdQuiet struct{}
 
 func (etcdQuiet) Debug(...any)                   {}

@@ -14,10 +14,10 @@ const leaderWarmUp = 200 * time.Millisecond
 // only after its successor has written, so that it takes no part in the election.
 func (t task) failovers(ctx context.Context, s samples) error {
 	ctx, cancel := context.WithCancel(ctx)
-	said := make(chan saying, 64)
+	output := make(chan nodeLine, 64)
 	processes := map[int]*exec.Cmd{}
 	defer func() {
-		cancel() // which kills them
+		cancel() // kills the processes
 		for _, cmd := range processes {
 			_ = cmd.Wait()
 		}
@@ -28,18 +28,18 @@ func (t task) failovers(ctx context.Context, s samples) error {
 			if processes[i] != nil {
 				continue
 			}
-			cmd, err := t.start(ctx, i, said)
+			cmd, err := t.start(ctx, i, output)
 			if err != nil {
 				return err
 			}
 			processes[i] = cmd
 			behind++
 		}
-		leader, err := awaitService(ctx, said, behind)
+		leader, err := awaitService(ctx, output, behind)
 		if err != nil {
 			return err
 		}
-		if err := t.replace(ctx, processes[leader], leader, said, s); err != nil {
+		if err := t.replace(ctx, processes[leader], leader, output, s); err != nil {
 			return err
 		}
 		_ = processes[leader].Wait()
@@ -49,19 +49,19 @@ func (t task) failovers(ctx context.Context, s samples) error {
 }
 
 // awaitService returns the latest leader, once it serves and the nodes behind have caught up.
-func awaitService(ctx context.Context, said <-chan saying, behind int) (int, error) {
+func awaitService(ctx context.Context, output <-chan nodeLine, behind int) (int, error) {
 	ctx, cancel := context.WithTimeout(ctx, 40*time.Second)
 	defer cancel()
 	leader, serves := -1, false
 	for !serves || behind > 0 {
 		select {
-		case s := <-said:
+		case s := <-output:
 			switch {
-			case s.what == sayCaughtUp:
+			case s.what == lineCaughtUp:
 				behind--
-			case s.what == sayLeads:
+			case s.what == lineLeads:
 				leader, serves = s.node, false
-			case s.what == sayServes && (leader < 0 || leader == s.node):
+			case s.what == lineServes && (leader < 0 || leader == s.node):
 				leader, serves = s.node, true
 			}
 		case <-ctx.Done():

@@ -22,7 +22,7 @@ type hashicorpNode struct {
 	log       *raftwal.WAL
 }
 
-// hashicorpMachine is the machine as hashicorp/raft wants it.
+// hashicorpMachine adapts machine to the interface of hashicorp/raft.
 type hashicorpMachine struct{ *machine }
 
 func (m hashicorpMachine) Apply(l *raft.Log) any {

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// histogram counts durations in 32 steps for each power of two, so that what it says
-// is at most 3% off. Several goroutines may add to it.
+// histogram counts durations in 32 steps for each power of two, so its quantiles are at most 3% off. It is
+// safe for concurrent use.
 type histogram struct{ counts [64 * steps]atomic.Uint64 }
 
 const steps = 32
@@ -22,7 +22,7 @@ func (h *histogram) add(d time.Duration) {
 	h.counts[(shift+1)*steps+int(v>>shift)-steps].Add(1)
 }
 
-// merge adds all that another one has.
+// merge adds the counts of other.
 func (h *histogram) merge(other *histogram) {
 	for i := range h.counts {
 		if n := other.counts[i].Load(); n > 0 {
@@ -38,7 +38,7 @@ func (h *histogram) count() (n uint64) {
 	return n
 }
 
-// quantile returns what a share of the durations does not exceed.
+// quantile returns the duration that the given share of all durations does not exceed.
 func (h *histogram) quantile(share float64) time.Duration {
 	total := h.count()
 	if total == 0 {

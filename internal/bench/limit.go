@@ -11,16 +11,15 @@ import (
 	"time"
 )
 
-// The limit is a replicated log with nothing of Raft in it: no terms, no elections, no
-// comparing of logs, no catching up. Node 0 leads. Its disk and its senders to the two
-// others each take whatever was appended since they last looked; all three write it to
-// a file and sync; an entry is done when two of three have it on their disks and the
-// leader has applied it. It is what the machine can do, and no library.
+// The limit shows what the machine can do, and is not a library. It is a replicated log without Raft: no
+// terms, elections, log matching or catching up. Node 0 leads. Its disk writer and its two senders each take
+// all entries appended since their last batch. All three nodes write them to a file and sync. An entry is
+// done once two nodes have it on disk and the leader has applied it.
 
 // A connection begins with a byte that says what it is for.
 const (
 	limitEntries = 'e' // to a follower, and acknowledgements back
-	limitPings   = 'p' // to anybody, and the same back
+	limitPings   = 'p' // to any node, which echoes them
 )
 
 // limitLeader is node 0.
@@ -30,25 +29,25 @@ type limitLeader struct {
 	durable [3]atomic.Uint64 // up to which index each node has the log on its disk
 	machine *machine
 	reads   *limitReads
-	ends    limitEnds
+	sockets limitSockets
 	group   sync.WaitGroup
 }
 
-// limitEnds is what a node of the limit has to close.
-type limitEnds struct {
+// limitSockets holds the listener and the connections of a node.
+type limitSockets struct {
 	listener net.Listener
 	mu       sync.Mutex
 	conns    []net.Conn
 }
 
-func (e *limitEnds) add(conn net.Conn) net.Conn {
+func (e *limitSockets) add(conn net.Conn) net.Conn {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.conns = append(e.conns, conn)
 	return conn
 }
 
-func (e *limitEnds) close() {
+func (e *limitSockets) close() {
 	e.listener.Close()
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -58,7 +57,7 @@ func (e *limitEnds) close() {
 }
 
 // dial connects for a purpose, once the other node listens.
-func (e *limitEnds) dial(address string, purpose byte) (net.Conn, error) {
+func (e *limitSockets) dial(address string, purpose byte) (net.Conn, error) {
 	for began := time.Now(); ; time.Sleep(time.Millisecond) {
 		conn, err := net.Dial("tcp", address)
 		if err == nil {
@@ -71,8 +70,8 @@ func (e *limitEnds) dial(address string, purpose byte) (net.Conn, error) {
 	}
 }
 
-// serve accepts connections, and has entries handled by a function.
-func (e *limitEnds) serve(entries func(net.Conn)) {
+// serve accepts connections. It echoes pings, and passes other connections to entries.
+func (e *limitSockets) serve(entries func(net.Conn)) {
 	for {
 		conn, err := e.listener.Accept()
 		if err != nil {
@@ -110,15 +109,15 @@ func openLimit(o options) (node, error) {
 
 func openLimitLeader(o options, log *limitLog, listener net.Listener) (node, error) {
 	l := &limitLeader{queue: newLimitQueue(o.Bytes), log: log, machine: new(machine)}
-	l.ends.listener = listener
-	go l.ends.serve(func(net.Conn) {})
+	l.sockets.listener = listener
+	go l.sockets.serve(func(net.Conn) {})
 	var pings []net.Conn
 	for i := 1; i <= 2; i++ {
-		conn, err := l.ends.dial(o.Addresses[i], limitEntries)
+		conn, err := l.sockets.dial(o.Addresses[i], limitEntries)
 		if err != nil {
 			return nil, err
 		}
-		ping, err := l.ends.dial(o.Addresses[i], limitPings)
+		ping, err := l.sockets.dial(o.Addresses[i], limitPings)
 		if err != nil {
 			return nil, err
 		}
@@ -132,7 +131,7 @@ func openLimitLeader(o options, log *limitLog, listener net.Listener) (node, err
 	return l, nil
 }
 
-// write is the leader's disk.
+// write writes the log to the leader's disk.
 func (l *limitLeader) write() {
 	r := &l.queue.readers[readForDisk]
 	var pieces [][]byte
@@ -170,7 +169,7 @@ func (l *limitLeader) send(i int, conn net.Conn) {
 	}
 }
 
-// acknowledge reads what a follower says it has on its disk.
+// acknowledge records the durable index that a follower reports.
 func (l *limitLeader) acknowledge(i int, conn net.Conn) {
 	_ = eachNumber(conn, func(index uint64) {
 		l.durable[i].Store(index)
@@ -178,7 +177,7 @@ func (l *limitLeader) acknowledge(i int, conn net.Conn) {
 	})
 }
 
-// eachNumber reads numbers, and calls a function with the last one that has come.
+// eachNumber reads numbers, and calls last with the newest one of each read.
 func eachNumber(conn net.Conn, last func(uint64)) error {
 	buffer := make([]byte, 4096)
 	have := 0
@@ -201,7 +200,7 @@ func (l *limitLeader) committed() uint64 {
 	return max(min(a, b), min(max(a, b), c))
 }
 
-// apply applies what is committed, and tells those who wait.
+// apply applies committed entries, and wakes their waiters.
 func (l *limitLeader) apply() {
 	r := &l.queue.readers[readToApply]
 	for done := uint64(0); ; {
@@ -245,7 +244,7 @@ func (l *limitLeader) Close() error {
 	close(l.queue.closed)
 	l.reads.close()
 	l.group.Wait()
-	l.ends.close()
+	l.sockets.close()
 	return l.log.file.Close()
 }
 
@@ -254,15 +253,15 @@ type limitFollower struct {
 	log     *limitLog
 	machine *machine
 	reads   *limitReads
-	ends    limitEnds
-	ended   chan struct{} // whoever writes to the log
+	sockets limitSockets
+	ended   chan struct{} // closed when follow has returned
 }
 
 func openLimitFollower(o options, log *limitLog, listener net.Listener) (node, error) {
 	f := &limitFollower{log: log, machine: new(machine), ended: make(chan struct{})}
-	f.ends.listener = listener
-	go f.ends.serve(f.follow)
-	ping, err := f.ends.dial(o.Addresses[0], limitPings)
+	f.sockets.listener = listener
+	go f.sockets.serve(f.follow)
+	ping, err := f.sockets.dial(o.Addresses[0], limitPings)
 	if err != nil {
 		return nil, err
 	}
@@ -270,7 +269,7 @@ func openLimitFollower(o options, log *limitLog, listener net.Listener) (node, e
 	return f, nil
 }
 
-// follow writes and syncs whatever has come, applies it at once, and says how far it is.
+// follow writes and syncs the received entries, applies them at once, and acknowledges the last index.
 func (f *limitFollower) follow(conn net.Conn) {
 	defer close(f.ended)
 	in := receiveLimit(conn)
@@ -310,7 +309,7 @@ func (f *limitFollower) State() state                          { return f.machin
 
 func (f *limitFollower) Close() error {
 	f.reads.close()
-	f.ends.close()
+	f.sockets.close()
 	<-f.ended
 	return f.log.file.Close()
 }

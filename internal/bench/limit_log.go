@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// limitLog is a file that was written once and is written over and over: no append can
-// be made durable with less than one write and one fdatasync to such a file.
+// limitLog is a preallocated file that is overwritten in a cycle. One write and one fdatasync to such a file
+// are the cheapest durable append.
 type limitLog struct {
 	fd     int
 	file   *os.File

@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 )
 
-// limitQueue is the leader's log in memory: segments of encoded entries, appended to by
-// everybody who proposes, and read by four readers at their own pace.
+// limitQueue is the leader's log in memory, in segments of encoded entries. Proposers append to it, and four
+// readers read it at their own pace.
 //
 //	entry: length uint32, checksum uint32, index uint64, command
 type limitQueue struct {
@@ -36,11 +36,10 @@ const (
 	readToApply
 )
 
-// limitSegment is a piece of the log. Each reader lets go of it once, and the last one
-// hands it back.
+// limitSegment is a piece of the log. Each reader releases it once, and the last one recycles it.
 type limitSegment struct {
 	bytes   []byte
-	used    atomic.Int64 // so many are published
+	used    atomic.Int64 // bytes that readers may read
 	next    atomic.Pointer[limitSegment]
 	holders atomic.Int32
 }
@@ -50,12 +49,12 @@ type limitReader struct {
 	queue   *limitQueue
 	segment *limitSegment
 	offset  int
-	passed  []*limitSegment // all read, not let go of yet
+	passed  []*limitSegment // fully read, and not yet released
 	wake    chan struct{}
 	idle    atomic.Bool
 }
 
-// limitWaiter is somebody who waits for one entry, or one read.
+// limitWaiter waits for one entry, or one read.
 type limitWaiter struct{ done chan struct{} }
 
 var limitWaiters = sync.Pool{New: func() any { return &limitWaiter{make(chan struct{}, 1)} }}
@@ -80,7 +79,7 @@ func newLimitQueue(commandBytes int) *limitQueue {
 	return q
 }
 
-// append adds an entry, and somebody who waits for it.
+// append adds an entry, and returns its waiter.
 func (q *limitQueue) append(command []byte) *limitWaiter {
 	w, checksum := newLimitWaiter(), crc32.Checksum(command, castagnoli)
 	q.mu.Lock()
@@ -126,20 +125,20 @@ func (q *limitQueue) newSegment(size int) *limitSegment {
 // kick wakes a reader that waits.
 func (r *limitReader) kick() {
 	if r.idle.Load() && r.idle.CompareAndSwap(true, false) {
-		poke(r.wake)
+		signalOnce(r.wake)
 	}
 }
 
-// poke leaves one notice in a channel with room for one.
-func poke(wake chan<- struct{}) {
+// signalOnce sends on a channel of capacity one, unless a signal is already pending.
+func signalOnce(wake chan<- struct{}) {
 	select {
 	case wake <- struct{}{}:
 	default:
 	}
 }
 
-// take waits for what was appended since it was called last, and returns that with the
-// last index in it. It ends with the queue.
+// take waits for entries appended since the last call, and returns them with their last index. ok is false
+// once the queue is closed.
 func (r *limitReader) take(pieces [][]byte) (_ [][]byte, index uint64, ok bool) {
 	for {
 		r.queue.mu.Lock()
@@ -160,7 +159,7 @@ func (r *limitReader) take(pieces [][]byte) (_ [][]byte, index uint64, ok bool) 
 	}
 }
 
-// advance collects all that there is.
+// advance appends all unread bytes to pieces.
 func (r *limitReader) advance(pieces [][]byte) [][]byte {
 	for {
 		if used := int(r.segment.used.Load()); used > r.offset {
@@ -174,13 +173,13 @@ func (r *limitReader) advance(pieces [][]byte) [][]byte {
 	}
 }
 
-// pass goes on to the next segment, which must be there.
+// pass moves to the next segment, which must exist.
 func (r *limitReader) pass() {
 	r.passed = append(r.passed, r.segment)
 	r.segment, r.offset = r.segment.next.Load(), 0
 }
 
-// next returns the command of the next entry, which must be there.
+// next returns the command of the next entry, which must exist.
 func (r *limitReader) next() []byte {
 	for r.offset == int(r.segment.used.Load()) {
 		r.pass()
@@ -191,7 +190,7 @@ func (r *limitReader) next() []byte {
 	return entry[limitHeader:end]
 }
 
-// release lets go of the segments that were passed.
+// release releases the segments that were passed.
 func (r *limitReader) release() {
 	for i, s := range r.passed {
 		if s.holders.Add(-1) == 0 {
@@ -210,7 +209,7 @@ func (q *limitQueue) recycle(s *limitSegment) {
 	}
 }
 
-// popWaiting returns who waits for the next n entries.
+// popWaiting removes and returns the waiters of the next n entries.
 func (q *limitQueue) popWaiting(n int) []*limitWaiter {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -7,10 +7,9 @@ import (
 	"sync/atomic"
 )
 
-// limitReads confirms reads, all that wait at once with one round trip. The leader asks
-// both followers, and the faster one answers for a majority; a follower asks the
-// leader, and these two are one. Less than one round trip cannot make sure of a read, but
-// who asks one follower alone has less to do.
+// limitReads confirms all waiting reads with one round trip, the least that can confirm a read. The leader
+// asks both followers, and the faster one completes a majority. A follower asks the leader, and the two are
+// a majority. An implementation that asks only one follower does less work than this.
 type limitReads struct {
 	mu      sync.Mutex
 	waiting []*limitWaiter
@@ -34,7 +33,7 @@ func newLimitReads(conns []net.Conn) *limitReads {
 		go func() {
 			_ = eachNumber(conn, func(round uint64) {
 				r.answered[i].Store(round)
-				poke(r.answer)
+				signalOnce(r.answer)
 			})
 		}()
 	}
@@ -47,13 +46,13 @@ func (r *limitReads) read() error {
 	r.mu.Lock()
 	r.waiting = append(r.waiting, w)
 	r.mu.Unlock()
-	poke(r.wake)
+	signalOnce(r.wake)
 	return w.Wait()
 }
 
 func (r *limitReads) close() { close(r.closed) }
 
-// run makes one round after another.
+// run runs one round after another.
 func (r *limitReads) run() {
 	for round := uint64(1); ; round++ {
 		select {
@@ -74,7 +73,7 @@ func (r *limitReads) run() {
 	}
 }
 
-// ask returns when the first one has answered.
+// ask sends a ping on each connection, and waits for the first answer.
 func (r *limitReads) ask(round uint64) bool {
 	question := binary.LittleEndian.AppendUint64(nil, round)
 	for _, conn := range r.conns {

@@ -14,7 +14,7 @@ type limitReceiver struct {
 	pieces [][]byte
 }
 
-// limitBuffer is a buffer of which so many bytes were read.
+// limitBuffer is a buffer into which n bytes were read.
 type limitBuffer struct {
 	bytes []byte
 	n     int
@@ -23,7 +23,7 @@ type limitBuffer struct {
 const (
 	limitBuffers     = 64
 	limitBufferBytes = 256 << 10
-	limitTaken       = 48 // at once, so that reading goes on
+	limitTaken       = 48 // the most buffers in a batch, so that reading can continue
 )
 
 func receiveLimit(conn net.Conn) *limitReceiver {
@@ -44,7 +44,7 @@ func receiveLimit(conn net.Conn) *limitReceiver {
 	return r
 }
 
-// take waits for something, and returns all that there is.
+// take waits for data, and returns all that has arrived.
 func (r *limitReceiver) take() ([][]byte, bool) {
 	r.taken, r.pieces = r.taken[:0], r.pieces[:0]
 	b, ok := <-r.filled
@@ -62,15 +62,14 @@ func (r *limitReceiver) take() ([][]byte, bool) {
 	return r.pieces, ok
 }
 
-// release gives back what was taken.
+// release recycles the buffers of the last batch.
 func (r *limitReceiver) release() {
 	for _, b := range r.taken {
 		r.empty <- b.bytes
 	}
 }
 
-// limitParser finds entries in pieces that may end anywhere, and computes what a state
-// machine that applied them would be.
+// limitParser finds entries in pieces that may end anywhere, and computes the state that applying them would give.
 type limitParser struct {
 	header [limitHeader]byte
 	have   int    // bytes of the header

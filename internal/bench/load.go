@@ -18,7 +18,7 @@ type load struct {
 	callers  int
 	window   int           // instead of callers
 	duration time.Duration // measured, after a warm-up
-	count    int           // all of them measured, instead of for a time
+	count    int           // a number of operations, all measured, instead of duration
 
 	do    func(ctx context.Context, command []byte) error // one operation of a caller
 	start func(command []byte) (future, error)            // one of a submitter
@@ -29,7 +29,7 @@ type load struct {
 	issued    atomic.Int64
 	failed    atomic.Uint64
 	firstErr  atomic.Pointer[error]
-	latencies [16]histogram // shared by callers, so that they do not get into each other's way
+	latencies [16]histogram // several, to reduce contention between callers
 }
 
 // The stages of a load that lasts for a time. A load of a number of operations
@@ -54,8 +54,7 @@ func proposals(c *cluster, r row, dir string) *load {
 	}
 }
 
-// run puts the load on, and adds what it has measured to s. Operations that fail are
-// counted, and tried again by whoever has begun them.
+// run applies the load, and adds its measurements to s. A failed operation is counted, and its caller tries again.
 func (l *load) run(s samples) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -88,11 +87,11 @@ func (l *load) run(s samples) error {
 	return nil
 }
 
-// errNothingDone says that no operation ended in the time that counts, without an error
-// of any: who stalls has no rate, and no latency.
+// errNothingDone means that no operation ended during the measurement, and none failed. A stalled load has
+// no rate and no latency.
 var errNothingDone = errors.New("no operation ended while it was measured")
 
-// measure says what the counters were at both ends of the time that counts.
+// measure returns the counters at the start and at the end of the measurement.
 func (l *load) measure(group *sync.WaitGroup) (from, to usage) {
 	if l.count > 0 {
 		from = usageNow(l.dir)
@@ -123,8 +122,7 @@ func (l *load) done(ctx context.Context, h *histogram, began time.Time, err erro
 	}
 }
 
-// fail is not a part of done: an error that is kept is allocated, and that of each
-// operation would be if it were.
+// fail is separate from done, because err escapes to the heap here. In done that would allocate for every operation.
 func (l *load) fail(ctx context.Context, err error) {
 	l.failed.Add(1)
 	l.firstErr.CompareAndSwap(nil, &err)
@@ -132,7 +130,7 @@ func (l *load) fail(ctx context.Context, err error) {
 	l.retry(ctx)
 }
 
-// call starts the callers. Most send zeros, since random bytes take their time, too.
+// call starts the callers. Most send zeros, because generating random bytes takes time.
 func (l *load) call(ctx context.Context, group *sync.WaitGroup) {
 	for i := range l.callers {
 		command := make([]byte, l.bytes)
@@ -149,7 +147,7 @@ func (l *load) call(ctx context.Context, group *sync.WaitGroup) {
 	}
 }
 
-// submit starts submitters, and for each somebody who waits for what it has begun.
+// submit starts the submitters, and for each a goroutine that waits for its futures.
 func (l *load) submit(ctx context.Context, group *sync.WaitGroup) {
 	type begun struct {
 		future future
@@ -180,7 +178,7 @@ func (l *load) submit(ctx context.Context, group *sync.WaitGroup) {
 	}
 }
 
-// wait waits for the end of what is under way.
+// wait waits for group, at most for limit.
 func wait(group *sync.WaitGroup, limit time.Duration) error {
 	ended := make(chan struct{})
 	go func() {

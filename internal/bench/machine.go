@@ -7,9 +7,8 @@ import (
 	"sync/atomic"
 )
 
-// machine is the state machine of every node of every peer: the number of commands,
-// and a running checksum of all their bytes. So replicas can be compared, and
-// nothing that a peer does is cheap because it does not look at commands.
+// machine is the state machine of every node of every peer: the number of commands, and a running checksum
+// of their bytes. So replicas can be compared, and no peer gains by leaving commands unread.
 type machine struct {
 	_        [64]byte // no neighbour shares its cache line
 	commands atomic.Uint64
@@ -17,7 +16,7 @@ type machine struct {
 	_        [64]byte
 }
 
-// state is what a machine has become.
+// state is the contents of a machine.
 type state struct {
 	Commands uint64
 	Checksum uint32
@@ -38,7 +37,7 @@ func (m *machine) set(s state) {
 	m.checksum.Store(s.Checksum)
 }
 
-// write and readState are the form of a state in snapshots.
+// write and readState encode and decode a state for snapshots.
 func (s state) write(w io.Writer) error {
 	_, err := fmt.Fprintln(w, s.Commands, s.Checksum)
 	return err

@@ -6,10 +6,9 @@
 //	         [-ours JSON] [-gogc GOGC] [-profiles] [-page FILE]
 //	go run . -list
 //
-// Rounds are interleaved: in each of them every row is measured for one peer after
-// another, each cell in a process of its own. Results are added to a file as they
-// come. So a run that was interrupted goes on when it is started again, and -rounds 0 only
-// writes the report anew. README.md says what is measured and how to read it.
+// Rounds are interleaved. Each round measures every row for one peer after another, each cell in its own
+// process. Results are appended to a file as they come, so an interrupted run resumes when it is started
+// again. -rounds 0 only writes the report. README.md explains what is measured and how to read it.
 package main
 
 import (
@@ -38,7 +37,7 @@ func main() {
 
 var errNoTask = errors.New("nobody has started this process for a task")
 
-// performTask does what another process has started this one for.
+// performTask runs the task for which a parent process has started this one.
 func performTask(ctx context.Context) error {
 	t, ok, err := taskOfThisProcess()
 	if err != nil {
@@ -50,7 +49,7 @@ func performTask(ctx context.Context) error {
 	return t.perform(ctx, os.Stdout)
 }
 
-// runMatrix does what somebody has asked for.
+// runMatrix measures the cells that the flags select, and writes the report.
 func runMatrix(ctx context.Context) error {
 	m := matrix{progress: os.Stdout}
 	names := flag.String("peers", "", "only these `peers`, with commas between them")
@@ -82,7 +81,7 @@ func runMatrix(ctx context.Context) error {
 		measured = errors.Join(measured, fmt.Errorf("%d cells failed; the same command measures them again", m.failed))
 	}
 	if measured != nil {
-		*page = "" // it keeps its tables
+		*page = "" // the page keeps its tables
 	}
 	return errors.Join(measured, writeReport(m.out, *page))
 }

@@ -10,11 +10,11 @@ import (
 // table is one table of the report.
 type table struct {
 	title string
-	head  string // of the column that says what a line is about
+	head  string // the heading of the first column
 	lines []line
 }
 
-// line is one line of it: a metric of a row, of every peer.
+// line is one line of a table: a metric of a row, for every peer.
 type line struct {
 	row    row
 	metric metric
@@ -22,7 +22,7 @@ type line struct {
 	digits int // after the decimal point
 }
 
-// tables are those of the report: rates and times first, then what explains them.
+// tables lists the report's tables: rates and times first, then the figures that explain them.
 var tables = []table{
 	{"Commands per second", "commands", linesOf(rate, 0, propose)},
 	{"Reads per second", "reads", linesOf(rate, 0, leaderRead, followerRead, leaseRead)},
@@ -59,7 +59,7 @@ var tables = []table{
 	)},
 }
 
-// linesOf are the rows of some kinds, under their own labels.
+// linesOf returns a line for each row of the given kinds, with the row's label.
 func linesOf(m metric, digits int, kinds ...kind) []line {
 	var lines []line
 	for _, r := range rows {
@@ -70,7 +70,7 @@ func linesOf(m metric, digits int, kinds ...kind) []line {
 	return lines
 }
 
-// linesNamed are the rows of one kind; %s is what becomes of the leader.
+// linesNamed returns a line for each row of one kind, with the given label. %s stands for "killed" or "frozen".
 func linesNamed(m metric, digits int, k kind, label string) []line {
 	lines := linesOf(m, digits, k)
 	for i := range lines {
@@ -79,7 +79,7 @@ func linesNamed(m metric, digits int, k kind, label string) []line {
 	return lines
 }
 
-// write writes the lines of which something was measured; no table, if there are none.
+// write writes the lines that have measurements, or nothing if there are none.
 func (t table) write(w io.Writer, rs results) {
 	measured := slices.DeleteFunc(slices.Clone(t.lines), func(l line) bool { return len(rs.measured(l.row.name(), l.metric, peers)) == 0 })
 	if len(measured) == 0 {
@@ -111,7 +111,7 @@ func limited(columns []peer) bool {
 	return slices.ContainsFunc(columns, func(p peer) bool { return p.name == limit })
 }
 
-// write writes a line. The best is bold, but for the limit, which is no library.
+// write writes a line. The best library is bold, and the limit never is.
 func (l line) write(w io.Writer, rs results, columns []peer) {
 	cells := []string{l.label}
 	best, _ := rs.best(l.row.name(), l.metric, libraries())
@@ -134,7 +134,7 @@ func (l line) write(w io.Writer, rs results, columns []peer) {
 	fmt.Fprintf(w, "| %s |\n", strings.Join(cells, " | "))
 }
 
-// label says in a table which row it is.
+// label returns the row's name in a table.
 func (r row) label() string {
 	switch r.Kind {
 	case propose:
@@ -142,27 +142,27 @@ func (r row) label() string {
 		if r.InMemory {
 			where = ", log in memory"
 		}
-		return fmt.Sprintf("%s, %s%s", size(r.Bytes, " "), r.who("caller"), where)
+		return fmt.Sprintf("%s, %s%s", size(r.Bytes, " "), r.clients("caller"), where)
 	case clusterSize:
-		return fmt.Sprintf("%d members, %s, %s", r.members(), size(r.Bytes, " "), r.who("caller"))
+		return fmt.Sprintf("%d members, %s, %s", r.members(), size(r.Bytes, " "), r.clients("caller"))
 	case roundTrip:
-		return fmt.Sprintf("%v ms, %s, %s", millis(r.RoundTrip), size(r.Bytes, " "), r.who("caller"))
+		return fmt.Sprintf("%v ms, %s, %s", millis(r.RoundTrip), size(r.Bytes, " "), r.clients("caller"))
 	case rolling:
 		return "longest time between two acknowledged writes while the leader is stopped and started again"
 	case failover:
 		return "from killing the leader until the next one has committed and applied a command"
 	case leaderRead:
-		return r.who("reader") + " on the leader"
+		return r.clients("reader") + " on the leader"
 	case followerRead:
-		return r.who("reader") + " on a follower"
+		return r.clients("reader") + " on a follower"
 	case leaseRead:
-		return r.who("reader") + " on the leader, by its clock"
+		return r.clients("reader") + " on the leader, by its clock"
 	}
 	return string(r.Kind)
 }
 
-// who says who asks.
-func (r row) who(one string) string {
+// clients describes the load, such as "16 callers".
+func (r row) clients(one string) string {
 	switch {
 	case r.Window > 0:
 		return fmt.Sprintf("%d outstanding", r.Window)

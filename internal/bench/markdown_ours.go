@@ -46,7 +46,7 @@ func medianOf(values []float64) float64 {
 
 func countOf(values []float64) float64 { return float64(len(values)) }
 
-// write writes the rows that have all figures; no table, if there are none.
+// write writes the rows that have all figures, or nothing if there are none.
 func (t ourTable) write(w io.Writer, rs results) {
 	head := []string{""}
 	for _, c := range t.columns {

@@ -34,7 +34,7 @@ type matrix struct {
 	failed   int // of the cells measured
 }
 
-// cell is one measurement of it.
+// cell is one measurement: a row, for one peer, in one round.
 type cell struct {
 	row   row
 	peer  peer
@@ -46,9 +46,8 @@ const cellLimit = 5 * time.Minute
 
 func resultsFile(out string) string { return filepath.Join(out, "results.jsonl") }
 
-// cells returns all of them in the order in which they are measured. In each round peers
-// have another order in a row, drawn, but the same whenever it is asked for: whoever
-// follows on another one may suffer from it, and is not always to follow the same.
+// cells returns all cells in the order of measurement. The peers of each row are shuffled, with a fixed seed
+// for each round. A peer may suffer from its predecessor, so it must not always follow the same one.
 func (m *matrix) cells() []cell {
 	var all []cell
 	for round := 1; round <= m.rounds; round++ {
@@ -84,9 +83,10 @@ func (m *matrix) run(ctx context.Context) error {
 	}
 	for _, r := range done {
 		switch {
-		case m.rounds == 0: // they are only told again
+		case m.rounds == 0: // only the report is written
 		case r.Settings != m.settings():
-			return fmt.Errorf("%s has cells measured with other settings (%s, not %s): name another -out", resultsFile(m.out), cmp.Or(r.Settings, defaults), cmp.Or(m.settings(), defaults))
+			return fmt.Errorf("%s has cells measured with other settings (%s, not %s): name another -out",
+				resultsFile(m.out), cmp.Or(r.Settings, defaults), cmp.Or(m.settings(), defaults))
 		case len(left) > 0 && r.Seconds != m.seconds:
 			return fmt.Errorf("%s has cells of %v s: go on with -seconds %v, or name another -out", resultsFile(m.out), r.Seconds, r.Seconds)
 		}
@@ -97,10 +97,10 @@ func (m *matrix) run(ctx context.Context) error {
 	return m.measureAll(ctx, left)
 }
 
-// defaults are the settings of cells that nothing was changed for.
+// defaults names the settings of cells that were measured without overrides.
 const defaults = "the defaults"
 
-// settings are what makes figures other ones than those of the defaults, "" if nothing does.
+// settings returns the flags that make figures differ from those of the defaults, or "".
 func (m *matrix) settings() string {
 	var all []string
 	if m.ours != "" {
@@ -146,7 +146,7 @@ func (m *matrix) measureAll(ctx context.Context, cells []cell) error {
 	return nil
 }
 
-// measure measures a cell, in a directory of its own.
+// measure measures a cell, in its own directory.
 func (m *matrix) measure(ctx context.Context, c cell) result {
 	r := result{Row: c.row.name(), Peer: c.peer.name, Round: c.round, Seconds: m.seconds, Settings: m.settings(),
 		At: time.Now().UTC().Round(time.Second), Machine: machineName(), Revision: revision()}
@@ -188,7 +188,7 @@ func (m *matrix) samples(ctx context.Context, c cell) (samples, error) {
 	return s, json.Unmarshal(out, &s)
 }
 
-// makeDirs makes the directories, and says so if what is to be on a disk is not.
+// makeDirs creates the directories, and warns if the scratch directory is not on a disk.
 func (m *matrix) makeDirs() error {
 	for _, dir := range []string{m.dir, m.out} {
 		if err := os.MkdirAll(dir, 0o755); err != nil {
@@ -208,8 +208,8 @@ func (m *matrix) makeDirs() error {
 // memoryDir is a file system in memory.
 const memoryDir = "/dev/shm"
 
-// touchMemory uses four fifths of the memory that is available, once: the first use of
-// a page of a virtual machine takes many times as long, and no peer should pay for it.
+// touchMemory writes to four fifths of the available memory. A virtual machine is much slower on the first
+// use of a page, and no peer should pay for that.
 func touchMemory() error {
 	data, err := os.ReadFile("/proc/meminfo")
 	if err != nil {
@@ -225,7 +225,7 @@ func touchMemory() error {
 	piece := make([]byte, 1<<20)
 	for range number(strings.Fields(rest), 0) / 1024 * 4 / 5 {
 		if _, err := file.Write(piece); err != nil {
-			return nil // no more than that is allowed
+			return nil // the file system is full
 		}
 	}
 	return nil
@@ -235,7 +235,7 @@ func machineName() string {
 	return fmt.Sprintf("%d CPUs, %s/%s, %s", runtime.NumCPU(), runtime.GOOS, runtime.GOARCH, runtime.Version())
 }
 
-// revision is what git calls the working directory, if it is there to be asked.
+// revision returns git's description of the working directory, or "unknown".
 func revision() string {
 	name, err := exec.Command("git", "describe", "--always", "--dirty").Output()
 	if err != nil {
@@ -244,7 +244,7 @@ func revision() string {
 	return strings.TrimSpace(string(name))
 }
 
-// list prints what there is.
+// list prints the names of the rows and peers.
 func (m *matrix) list() {
 	for _, r := range m.rows {
 		fmt.Fprintln(m.progress, "row ", r.name())
@@ -254,25 +254,28 @@ func (m *matrix) list() {
 	}
 }
 
-// String is a result for the progress.
+// String formats a result for the progress output.
 func (r result) String() string {
 	if r.Error != "" {
 		return "failed: " + r.Error
 	}
-	var told []string
+	var figures []string
 	for _, m := range []struct {
 		metric metric
 		unit   string
-	}{{rate, "/s"}, {p99, " µs p99"}, {cpuMicros, " µs CPU"}, {wrote, " ms to write"}, {longestGap, " ms between writes"}, {applied, " ms to apply"}, {peakMemory, " MiB"}} {
+	}{
+		{rate, "/s"}, {p99, " µs p99"}, {cpuMicros, " µs CPU"}, {wrote, " ms to write"},
+		{longestGap, " ms between writes"}, {applied, " ms to apply"}, {peakMemory, " MiB"},
+	} {
 		if v, ok := median(r.Samples[m.metric]); ok {
-			told = append(told, fmt.Sprintf("%.0f%s", v, m.unit))
+			figures = append(figures, fmt.Sprintf("%.0f%s", v, m.unit))
 		}
 	}
-	return strings.Join(told, ", ")
+	return strings.Join(figures, ", ")
 }
 
-// pace knows how long cells take: as long as others of their row did, or else as long as
-// they measure, and a little.
+// pace estimates how long cells take: the mean of earlier cells of their row, or else their measuring time
+// plus a margin.
 type pace struct {
 	guess time.Duration
 	spent map[string]time.Duration

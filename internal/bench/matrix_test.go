@@ -7,8 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// In each round all peers do one row, and then the next. Nobody is asked for what it does
-// not have.
+// In each round all peers do one row, and then the next. A peer gets no row that it does not support.
 func TestRoundsAreInterleaved(t *testing.T) {
 	chosen, err := choosePeers("ours,hashicorp-wal,limit")
 	require.NoError(t, err)
@@ -27,9 +26,8 @@ func TestRoundsAreInterleaved(t *testing.T) {
 	}
 }
 
-// Over the rounds of a whole run every peer follows on every other one, and the order is
-// that of a run that was interrupted.
-func TestPeersFollowOnDifferentOnes(t *testing.T) {
+// Over a whole run every peer follows every other one, and the order is the same when a run resumes.
+func TestPeerOrderVariesAndIsRepeatable(t *testing.T) {
 	m := &matrix{peers: peers, rows: rows, rounds: 5}
 	follows := map[string]bool{}
 	cells := m.cells()
@@ -55,7 +53,7 @@ func TestSomeRowsAreOursOnly(t *testing.T) {
 }
 
 // Results tell rows apart by their names.
-func TestRowsHaveNamesOfTheirOwn(t *testing.T) {
+func TestRowNamesAreUnique(t *testing.T) {
 	seen := map[string]bool{}
 	for _, r := range rows {
 		require.False(t, seen[r.name()], r.name())
@@ -71,8 +69,8 @@ func TestRowsHaveNamesOfTheirOwn(t *testing.T) {
 	require.ErrorContains(t, err, `no peer "nobody"`)
 }
 
-// The time left is that of others of the same row, or else a guess.
-func TestPaceKnowsRows(t *testing.T) {
+// The time left is estimated from earlier cells of the same row, or else guessed.
+func TestPaceEstimatesByRow(t *testing.T) {
 	quick, slow := cell{row: row{Kind: restart}}, cell{row: row{Kind: lag}}
 	p := newPace(5)
 	require.Equal(t, 20*time.Second, p.left([]cell{quick, slow}))
@@ -81,7 +79,7 @@ func TestPaceKnowsRows(t *testing.T) {
 	require.Equal(t, 50*time.Second, p.left([]cell{quick, slow}))
 }
 
-// Of a process that failed the reason is told, and not what dragonboat has to say.
+// The error of a failed process shows the cause, and omits dragonboat's log lines.
 func TestReasonOfAFailure(t *testing.T) {
 	text := "2006-01-02 I | settings: Setting A to 1\npanic: no\n\ngoroutine 1\nmain.f()\n"
 	require.Equal(t, "panic: no\n", firstLines(text, 2))

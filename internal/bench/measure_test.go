@@ -28,8 +28,8 @@ func TestHistogram(t *testing.T) {
 	}
 }
 
-// loadOf is a load of an operation that every third time fails.
-func loadOf(l *load) (l2 *load, failed *atomic.Int64) {
+// withFailures gives l an operation that fails every third time.
+func withFailures(l *load) (l2 *load, failed *atomic.Int64) {
 	var calls atomic.Int64
 	failed = new(atomic.Int64)
 	l.do = func(context.Context, []byte) error {
@@ -48,11 +48,11 @@ type nothing struct{ err error }
 
 func (n nothing) Wait() error { return n.err }
 
-// A load of a number of operations begins that many, of callers and of submitters, and
-// what fails does not count as done.
+// A counted load begins exactly that many operations, with callers and with submitters. Failed ones do not
+// count as done.
 func TestLoadOfANumberOfOperations(t *testing.T) {
 	for _, l := range []*load{{callers: 7, count: 100}, {window: 16, count: 100}} {
-		l, failed := loadOf(l)
+		l, failed := withFailures(l)
 		s := samples{}
 		require.NoError(t, l.run(s))
 		require.EqualValues(t, 33, failed.Load())
@@ -65,8 +65,8 @@ func TestLoadOfANumberOfOperations(t *testing.T) {
 	}
 }
 
-// What is measured is not what the measuring allocates: callers allocate nothing for an
-// operation, and submitters, whose futures are values here, next to nothing.
+// The load itself must not distort the allocation counts. Callers allocate nothing for an operation, and
+// submitters almost nothing, because their futures are values here.
 func TestLoadAllocatesNothing(t *testing.T) {
 	const operations = 20_000
 	idle := func(context.Context, []byte) error { return nil }
@@ -85,7 +85,7 @@ func TestLoadWithoutSuccess(t *testing.T) {
 	require.ErrorIs(t, l.run(samples{}), errNoLeader)
 }
 
-// Neither is one in which nothing has failed, and nothing has ended in time, a rate.
+// A load in which nothing fails and nothing ends in time is an error too.
 func TestLoadThatStalls(t *testing.T) {
 	l := &load{callers: 1, duration: time.Millisecond}
 	l.do = func(context.Context, []byte) error {

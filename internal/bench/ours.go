@@ -20,7 +20,7 @@ type ourNode struct {
 	cancel  context.CancelFunc
 }
 
-// ourMachine is the machine as this library wants it.
+// ourMachine adapts machine to this library's interface.
 type ourMachine struct{ *machine }
 
 func (m ourMachine) Apply(command []byte) ([]byte, error) {
@@ -75,7 +75,7 @@ func openOurs(o options) (node, error) {
 	return &ourNode{n, m, cancel}, nil
 }
 
-// configure sets fields of the configuration to what they are in JSON.
+// configure overrides fields of config from JSON.
 func configure(config *raft.Config, fields string) error {
 	if fields == "" {
 		return nil
@@ -104,7 +104,7 @@ type ourFuture struct {
 	done    func(raft.Result, error)
 }
 
-// ourFutures are used again, as those of the limit are.
+// ourFutures are pooled, as the waiters of the limit are.
 var ourFutures = sync.Pool{New: func() any {
 	f := &ourFuture{outcome: make(chan error, 1)}
 	f.done = func(_ raft.Result, err error) { f.outcome <- err }
@@ -132,7 +132,7 @@ func (n *ourNode) ReadIndex(ctx context.Context) error {
 func (n *ourNode) State() state { return n.machine.state() }
 
 func (n *ourNode) Close() error {
-	n.cancel() // no handing over, as with Stop
+	n.cancel() // unlike Stop, this does not transfer leadership
 	<-n.Done()
 	return n.Err()
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/raft/raft"
 )
 
-// Fields that are named change, and a name that is none is an error.
+// Only the named fields change, and an unknown name is an error.
 func TestConfigure(t *testing.T) {
 	config := raft.Config{MaxBatchBytes: 5}
 	require.NoError(t, configure(&config, ""))
@@ -54,13 +54,13 @@ func TestOpenGapCounts(t *testing.T) {
 }
 
 func TestFailoverAwaitsLatestLeaderAndCatchingUp(t *testing.T) {
-	said := make(chan saying, 5)
-	said <- saying{node: 0, what: sayServes}
-	said <- saying{node: 1, what: sayLeads}
-	said <- saying{node: 2, what: sayCaughtUp}
-	said <- saying{node: 0, what: sayServes}
-	said <- saying{node: 1, what: sayServes}
-	leader, err := awaitService(t.Context(), said, 1)
+	output := make(chan nodeLine, 5)
+	output <- nodeLine{node: 0, what: lineServes}
+	output <- nodeLine{node: 1, what: lineLeads}
+	output <- nodeLine{node: 2, what: lineCaughtUp}
+	output <- nodeLine{node: 0, what: lineServes}
+	output <- nodeLine{node: 1, what: lineServes}
+	leader, err := awaitService(t.Context(), output, 1)
 	require.NoError(t, err)
 	require.Equal(t, 1, leader)
 }

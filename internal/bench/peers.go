@@ -9,16 +9,15 @@ import (
 	"time"
 )
 
-// peer is a library that is measured, or the limit of what there is to measure.
+// peer is a library that is measured, or the limit (see limit.go).
 type peer struct {
 	name  string // on the command line and in results
 	title string // in tables
 	open  func(options) (node, error)
-	lacks []kind // kinds of rows that it has no answer to
+	lacks []kind // kinds of rows that it does not support
 }
 
-// ours is the peer that ratios are about, and limit the one that they are compared
-// with beside the best of the others.
+// Ratios compare ours with limit, and with the best of the other libraries.
 const (
 	ours  = "ours"
 	limit = "limit"
@@ -51,7 +50,7 @@ func peerNamed(name string) (peer, error) {
 	return peer{}, fmt.Errorf("there is no peer %q", name)
 }
 
-// choosePeers returns those that a list of names means; all, if it is empty.
+// choosePeers returns the peers in a comma-separated list, or all if it is empty.
 func choosePeers(names string) ([]peer, error) {
 	if names == "" {
 		return peers, nil
@@ -72,8 +71,8 @@ func (p peer) can(k kind) bool {
 	return !slices.Contains(p.lacks, k) && (p.name == ours || !k.oursOnly())
 }
 
-// options are what a node is opened with. Each peer translates them into settings of
-// its own; none may change what is measured: the number of nodes, TCP, synced writes.
+// options are the settings of a node, which each peer translates into its own. No peer may change what is
+// measured: the number of nodes, TCP, and synced writes.
 type options struct {
 	Node          int           // from 0
 	Members       int           // of the cluster
@@ -81,15 +80,15 @@ type options struct {
 	Dir           string        // the node's own
 	Bytes         int           // of a command: a hint for tuning
 	ShortTimeouts bool          // elections after 150 to 300 ms, instead of the peer's own choice
-	Resume        bool          // go on with what an earlier node has left in Dir
+	Resume        bool          // resume from the data in Dir
 	LeaseReads    bool          // ReadIndex by the leader's clock
 	WholeLog      bool          // no snapshots: a node that resumes applies every entry
-	Ours          string        // fields of this library's Config that are to be others, in JSON
+	Ours          string        // overrides of this library's Config, in JSON
 	RoundTrip     time.Duration // added between any two nodes; this library only
 	Forward       bool          // followers forward commands; this library only
 }
 
-// node is a member of a cluster, with a log on the disk of its own.
+// node is a member of a cluster, with its own log on disk.
 type node interface {
 	// Leads reports whether the node can be given commands.
 	Leads() bool
@@ -103,14 +102,14 @@ type node interface {
 	// ReadIndex returns once this node has applied all that was committed before.
 	ReadIndex(ctx context.Context) error
 
-	// State is what the node's state machine has become.
+	// State returns the state of the node's state machine.
 	State() state
 
 	// Close ends the node without handing over leadership.
 	Close() error
 }
 
-// future is a command on its way.
+// future is a pending command.
 type future interface{ Wait() error }
 
 var errNoLeader = errors.New("this node does not lead")

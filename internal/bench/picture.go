@@ -6,9 +6,8 @@ import (
 	"slices"
 )
 
-// The picture shows some rows as bars: which part of the limit each peer reaches. It
-// brings its own background, in two colours, since whoever shows it may not know
-// which one the reader has chosen.
+// The picture shows some rows as bars, with each peer's share of the limit. It has its own light and dark
+// background, because the page that embeds it may not know the reader's theme.
 const pictureHead = `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %[1]d %[2]d" width="%[1]d" height="%[2]d" role="img" aria-label="Commands per second, as a part of the limit">
 <style>
 text { font: 13px system-ui, -apple-system, "Segoe UI", Helvetica, Arial, sans-serif; fill: #1f2328; }
@@ -33,7 +32,7 @@ text { fill: #f0f6fc; }
 const (
 	pictureWidth = 920
 	barsLeft     = 190
-	barsRight    = 850 // of the longest, behind which its number has room
+	barsRight    = 850 // the end of the longest bar, which leaves room for its number
 	barsTop      = 62
 	barHeight    = 11
 	barStep      = 13
@@ -54,7 +53,7 @@ func drawPicture(w io.Writer, rs results) {
 		fmt.Fprintf(w, "<rect class=\"p%d\" x=\"%d\" y=\"38\" width=\"10\" height=\"10\"/><text class=\"small\" x=\"%d\" y=\"47\">%s</text>\n", i, x, x+14, p.title)
 		x += 34 + 6*len(p.title)
 	}
-	most := furthest(rs, drawn, shown)
+	most := largestShare(rs, drawn, shown)
 	scale := float64(barsRight-barsLeft) / most
 	for fifths := range int(5*most) + 1 {
 		at := barsLeft + int(scale*float64(fifths)/5)
@@ -67,8 +66,8 @@ func drawPicture(w io.Writer, rs results) {
 	fmt.Fprintln(w, "</svg>")
 }
 
-// furthest returns the largest part of the limit that is drawn, the limit itself at least.
-func furthest(rs results, drawn []row, shown []peer) float64 {
+// largestShare returns the largest share of the limit that is drawn, and at least 1.
+func largestShare(rs results, drawn []row, shown []peer) float64 {
 	most := 1.
 	for _, r := range drawn {
 		all, _ := rs.median(r.name(), limit, rate)
@@ -80,8 +79,7 @@ func furthest(rs results, drawn []row, shown []peer) float64 {
 	return most
 }
 
-// drawGroup draws the bars of one row, scale pixels for the limit, and returns where they
-// end.
+// drawGroup draws the bars of one row, and returns the y below them. scale is the length of the limit in pixels.
 func drawGroup(w io.Writer, rs results, r row, shown []peer, y int, scale float64) int {
 	fmt.Fprintf(w, "<text x=\"%d\" y=\"%d\" text-anchor=\"end\">%s</text>\n", barsLeft-10, y+len(shown)*barStep/2+4, r.label())
 	all, _ := rs.median(r.name(), limit, rate)

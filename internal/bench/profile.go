@@ -7,8 +7,8 @@ import (
 	"runtime/pprof"
 )
 
-// profile starts what the task is to be profiled for, if anything, and returns what
-// ends and writes it. Profiles are of the warm-up, too, and cost some of the speed.
+// profile starts profiling if the task asks for it, and returns a function that stops it and writes the
+// files. Profiles include the warm-up, and slow the cell down.
 func (t task) profile() (stop func() error, err error) {
 	if t.Profiles == "" {
 		return func() error { return nil }, nil

@@ -13,10 +13,10 @@ import (
 	"time"
 )
 
-// quietCores is how many CPUs others may use while a cell is measured, without it being said.
+// quietCores is how many CPUs other processes may use during a cell before the report mentions it.
 const quietCores = 0.3
 
-// The names of what a report consists of.
+// The files of a report.
 const (
 	reportFile  = "report.md"
 	pictureFile = "commands.svg"
@@ -67,7 +67,7 @@ func writeTables(w io.Writer, rs results) {
 	}
 }
 
-// summary says where figures come from, and which are not to be relied on.
+// summary describes where the figures come from, and which are unreliable.
 func summary(rs results) string {
 	if len(rs) == 0 {
 		return "Nothing was measured yet.\n"

@@ -79,7 +79,7 @@ func TestTablesAreComplete(t *testing.T) {
 		}
 	}
 	for _, r := range rows {
-		for _, m := range promised[r.Kind] {
+		for _, m := range requiredMetrics[r.Kind] {
 			if m == allocations && r.Kind != propose || m == peakMemory && strings.HasPrefix(string(r.Kind), "read") {
 				continue // of reads rate, latency and CPU are enough
 			}
@@ -88,7 +88,7 @@ func TestTablesAreComplete(t *testing.T) {
 	}
 }
 
-// The picture is whole, has a bar for each value, and nothing from elsewhere.
+// The picture is well-formed, has a bar for each value, and loads no external resource.
 func TestPicture(t *testing.T) {
 	var out bytes.Buffer
 	drawPicture(&out, sample)

@@ -22,7 +22,7 @@ const (
 	allocations metric = "allocations" // of the whole process for one operation
 	flushes     metric = "flushes"     // of the disk for one operation
 	peakMemory  metric = "peakMiB"     // resident memory of the whole process
-	idleMemory  metric = "idleMiB"     // before there was anything to do
+	idleMemory  metric = "idleMiB"     // before the first command
 	healthyRate metric = "healthyPerSecond"
 	healthyP99  metric = "healthyP99Micros"
 	healthyPeak metric = "healthyPeakMiB"
@@ -35,14 +35,12 @@ const (
 	failures    metric = "failures"      // operations that returned an error
 )
 
-// samples are what a cell has measured: nearly always one number of a kind, but some
-// measure several times.
+// samples are the measurements of a cell. Most metrics have one value, and some have several.
 type samples map[metric][]float64
 
 func (s samples) add(m metric, v float64) { s[m] = append(s[m], v) }
 
-// result is a cell, a row of one peer in one round, with what came out of it. It is a
-// line of the file of results.
+// result is the outcome of a cell, and a line of the results file.
 type result struct {
 	Row      string    `json:"row"`
 	Peer     string    `json:"peer"`
@@ -56,7 +54,7 @@ type result struct {
 	Error    string    `json:"error,omitempty"`
 }
 
-// results are all that is known, in the order in which it was measured.
+// results are in the order of measurement.
 type results []result
 
 // readResults reads a file that may not be there yet. A last line that was cut short by a
@@ -82,7 +80,7 @@ func readResults(name string) (results, error) {
 	return all, lines.Err()
 }
 
-// appendResult adds a line to the file. It starts with the end of what may be half a line.
+// appendResult adds a line to the file. It starts with a newline, because the previous line may be truncated.
 func appendResult(name string, r result) error {
 	file, err := os.OpenFile(name, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o644)
 	if err != nil {
@@ -102,7 +100,7 @@ func (rs results) has(row, peer string, round int) bool {
 	})
 }
 
-// whole reports whether it is about everything, in all of its rounds, with the defaults.
+// whole reports whether every cell of every round was measured, with the default settings.
 func (rs results) whole() bool {
 	whole := matrix{peers: peers, rows: rows, rounds: len(rs.rounds())}
 	return len(rs) > 0 && !slices.ContainsFunc(whole.cells(), func(c cell) bool { return !rs.has(c.row.name(), c.peer.name, c.round) }) &&
@@ -139,12 +137,12 @@ func (rs results) rounds() []int {
 	return distinct(rs, func(r result) int { return r.Round })
 }
 
-// revisions returns those of this library. That there are several is for readers to know.
+// revisions returns the measured revisions of this library, so that the report can show if there are several.
 func (rs results) revisions() []string {
 	return distinct(rs, func(r result) string { return r.Revision })
 }
 
-// distinct returns what results have, each once, in their order.
+// distinct returns the distinct values of a field, in order of first occurrence.
 func distinct[T comparable](rs results, of func(result) T) []T {
 	var all []T
 	for _, r := range rs {
@@ -175,54 +173,53 @@ func (m metric) better(a, b float64) bool {
 	return a < b
 }
 
-// decides returns what makes a peer the one to compare with. For latencies that is the
-// rate: it is no art to answer few quickly.
-func (m metric) decides() metric {
+// rankedBy returns the metric that selects the peer to compare with. For latencies that is the rate, because
+// low latency is easy at a low rate.
+func (m metric) rankedBy() metric {
 	if m == p50 || m == p99 {
 		return rate
 	}
 	return m
 }
 
-// isDrawn reports whether chance decides more about a value than the machine does: of such
-// all rounds are compared together, since the best of some in a few trials is who had luck.
-func (m metric) isDrawn() bool { return m == elected || m == wrote }
+// isRandom reports whether a value depends more on chance than on the machine. Such values are compared over
+// all rounds together, because the best peer of a few trials is only the luckiest.
+func (m metric) isRandom() bool { return m == elected || m == wrote }
 
 // ratio is one value divided by another, in several rounds.
 type ratio struct{ median, least, most float64 }
 
-// timesBest is our value divided by that of the best of the others in the same round. A
-// round that lacks one of the others, because it has failed or the run has not come so far,
-// does not count: the best may be the one.
+// timesBest returns our value divided by that of the best other library in the same round. A round that
+// lacks one of the others does not count, because the missing one may be the best.
 func (rs results) timesBest(row string, m metric) (r ratio, ok bool) {
-	among := rs.measured(row, m.decides(), others())
+	among := rs.measured(row, m.rankedBy(), others())
 	best := func(of results) (float64, bool) {
-		if len(of.measured(row, m.decides(), among)) < len(among) {
+		if len(of.measured(row, m.rankedBy(), among)) < len(among) {
 			return 0, false
 		}
-		name, ok := of.best(row, m.decides(), among)
+		name, ok := of.best(row, m.rankedBy(), among)
 		if !ok {
 			return 0, false
 		}
 		return of.median(row, name, m)
 	}
-	if m.isDrawn() {
+	if m.isRandom() {
 		return divided(row, m, []results{rs}, best)
 	}
 	return divided(row, m, rs.byRound(), best)
 }
 
-// measured returns the peers, of some, of which there is a value.
+// measured returns the peers in among that have a value.
 func (rs results) measured(row string, m metric, among []peer) []peer {
 	return slices.DeleteFunc(slices.Clone(among), func(p peer) bool { return len(rs.values(row, p.name, m)) == 0 })
 }
 
-// timesLimit is the same for the limit.
+// timesLimit returns our value divided by that of the limit in the same round.
 func (rs results) timesLimit(row string, m metric) (r ratio, ok bool) {
 	return divided(row, m, rs.byRound(), func(of results) (float64, bool) { return of.median(row, limit, m) })
 }
 
-// divided divides our value in some results by another one in the same.
+// divided returns the ratios of our value to the result of by, in each of parts.
 func divided(row string, m metric, parts []results, by func(results) (float64, bool)) (r ratio, ok bool) {
 	var all []float64
 	for _, part := range parts {

@@ -14,8 +14,8 @@ func measured(row, peer string, round int, m metric, v float64) result {
 	return result{Row: row, Peer: peer, Round: round, Samples: samples{m: {v}}}
 }
 
-// Each of our values is divided by that of the best in the same round, whoever that
-// is: the machine may be faster in one round than in another.
+// Each of our values is divided by the best one of the same round, because the machine's speed may vary
+// between rounds.
 func TestRatiosAreThoseOfRounds(t *testing.T) {
 	rs := results{
 		measured("a", ours, 1, rate, 200), measured("a", "etcdraft", 1, rate, 100), measured("a", "hashicorp-wal", 1, rate, 50), measured("a", limit, 1, rate, 400),
@@ -41,7 +41,7 @@ func TestRatiosAreThoseOfWholeRounds(t *testing.T) {
 		measured("a", ours, 2, rate, 200), measured("a", "hashicorp-wal", 2, rate, 50),
 	}
 	failed := measured("a", "etcdraft", 2, rate, 100)
-	failed.Error = "it has no legs"
+	failed.Error = "it has crashed"
 	for _, rs := range []results{rs, append(rs, failed)} {
 		v, ok := rs.timesBest("a", rate)
 		require.True(t, ok)
@@ -59,7 +59,7 @@ func TestLeastIsBest(t *testing.T) {
 	require.Equal(t, 1.5, v.median)
 }
 
-// Of a few trials somebody is always lucky: all of them are compared together.
+// Some peer is always lucky in a few trials, so all trials are compared together.
 func TestElectionsAreComparedTogether(t *testing.T) {
 	rs := results{
 		measured("a", ours, 1, wrote, 200), measured("a", "etcdraft", 1, wrote, 100), measured("a", "hashicorp-wal", 1, wrote, 400),
@@ -70,8 +70,8 @@ func TestElectionsAreComparedTogether(t *testing.T) {
 	require.Equal(t, ratio{.8, .8, .8}, v)
 }
 
-// Latencies are compared with those of the fastest, not with those of somebody who
-// answers little, and that quickly.
+// Latencies are compared with those of the peer with the highest rate, not with a peer that answers few
+// requests quickly.
 func TestLatenciesAreComparedWithTheFastest(t *testing.T) {
 	rs := results{
 		{Row: "a", Peer: ours, Round: 1, Samples: samples{rate: {100}, p99: {30}}},
@@ -120,20 +120,20 @@ func TestHalfALineIsNotMeasured(t *testing.T) {
 	require.False(t, rs.has("a", ours, 2))
 }
 
-// What has failed is not measured, and takes no part in anything.
+// A failed cell counts as not measured, and enters no figure.
 func TestErrorsAreNotMeasurements(t *testing.T) {
 	failed := measured("a", ours, 1, rate, 1)
-	failed.Error = "it has no legs"
+	failed.Error = "it has crashed"
 	rs := results{failed}
 	require.False(t, rs.has("a", ours, 1))
 	require.Empty(t, rs.values("a", ours, rate))
-	require.Contains(t, summary(rs), "- ours in a, round 1: it has no legs\n")
+	require.Contains(t, summary(rs), "- ours in a, round 1: it has crashed\n")
 	rs = append(rs, measured("a", ours, 1, rate, 2))
 	require.Equal(t, []float64{2}, rs.values("a", ours, rate))
-	require.NotContains(t, summary(rs), "legs")
+	require.NotContains(t, summary(rs), "crashed")
 }
 
-// What was measured with other settings is not for the documentation, and says so.
+// Results with other settings name them, and do not enter the documentation.
 func TestSettingsAreNamed(t *testing.T) {
 	m := matrix{ours: `{"LogCacheBytes": 7}`, gogc: "400", profiles: true}
 	require.Equal(t, `-ours {"LogCacheBytes": 7} -gogc 400 -profiles -touch=false`, m.settings())
@@ -149,23 +149,21 @@ func TestSettingsAreNamed(t *testing.T) {
 	require.Contains(t, summary(rs), ` With -ours {"LogCacheBytes": 7} -gogc 400 -profiles -touch=false and the defaults.`)
 }
 
-// Cells of one file have the same settings: to go on with others, or to find nothing left to
-// measure, would tell figures of the former as theirs.
+// All cells of a file have the same settings. Otherwise a run would report old figures as those of its own settings.
 func TestOtherSettingsNeedAnotherFile(t *testing.T) {
-	var told strings.Builder
-	m := matrix{peers: peers[:1], rows: rows[:1], rounds: 1, seconds: 1, touch: true, dir: t.TempDir(), out: t.TempDir(), progress: &told}
+	var progress strings.Builder
+	m := matrix{peers: peers[:1], rows: rows[:1], rounds: 1, seconds: 1, touch: true, dir: t.TempDir(), out: t.TempDir(), progress: &progress}
 	require.NoError(t, appendResult(resultsFile(m.out), result{Row: rows[0].name(), Peer: peers[0].name, Round: 1, Seconds: 1}))
 	require.NoError(t, m.run(t.Context()))
-	require.Contains(t, told.String(), "has all that")
+	require.Contains(t, progress.String(), "has all that")
 	m.gogc = "400"
 	require.ErrorContains(t, m.run(t.Context()), "has cells measured with other settings (the defaults, not -gogc 400)")
 	m.gogc, m.ours = "", `{"LogCacheBites": 1}`
 	require.ErrorContains(t, m.run(t.Context()), "LogCacheBites")
 	m.rounds, m.ours = 0, ""
-	require.NoError(t, m.run(t.Context()), "only to be told again")
+	require.NoError(t, m.run(t.Context()), "-rounds 0 only writes the report")
 }
 
-// Readers learn of which revisions figures are.
 func TestSummaryNamesRevisions(t *testing.T) {
 	a, b := measured("a", ours, 1, rate, 1), measured("a", ours, 2, rate, 1)
 	a.Revision, b.Revision = "abc", "def"

@@ -29,7 +29,7 @@ func (t task) rolling(ctx context.Context, p peer, s samples) error {
 	if err := errors.Join(err, <-ended); err != nil {
 		return err
 	}
-	if _, err := t.settle(ctx, c); err != nil {
+	if _, err := t.awaitEqual(ctx, c); err != nil {
 		return err
 	}
 	return c.close()

@@ -34,10 +34,10 @@ func (k kind) oursOnly() bool {
 type row struct {
 	Kind     kind `json:"kind"`
 	Bytes    int  `json:"bytes"`              // of a command
-	Callers  int  `json:"callers,omitempty"`  // who wait for each of their commands, or reads
+	Callers  int  `json:"callers,omitempty"`  // callers that block on each command or read
 	Window   int  `json:"window,omitempty"`   // or commands outstanding, of four submitters
 	InMemory bool `json:"inMemory,omitempty"` // the logs are in memory: what remains is CPU
-	Commands int  `json:"commands,omitempty"` // so many, instead of for a time
+	Commands int  `json:"commands,omitempty"` // a number of commands, instead of a duration
 	Trials   int  `json:"trials,omitempty"`   // changes of the leader in a cell
 	Frozen   bool `json:"frozen,omitempty"`   // the leader is stopped, not killed
 	Drawn    bool `json:"drawn,omitempty"`    // in the picture, too
@@ -48,7 +48,7 @@ type row struct {
 
 func (r row) members() int { return cmp.Or(r.Members, 3) }
 
-// largeBytes and largeCallers are the large commands that others are proposed beside.
+// largeBytes and largeCallers describe the large commands of the row beside.
 const (
 	largeBytes   = 64 << 10
 	largeCallers = 16
@@ -92,7 +92,7 @@ func allRows() []row {
 		row{Kind: failover, Bytes: 128, Trials: 40})
 }
 
-// name is how a row is called in results and chosen with -rows.
+// name returns the row's name in results and for -rows.
 func (r row) name() string {
 	switch r.Kind {
 	case election:
@@ -114,7 +114,7 @@ func (r row) name() string {
 	}
 }
 
-// load says who asks.
+// load returns the number of callers, or the window, as a part of the name.
 func (r row) load() string {
 	if r.Window > 0 {
 		return fmt.Sprintf("%d-async", r.Window)
@@ -122,7 +122,7 @@ func (r row) load() string {
 	return fmt.Sprint(r.Callers)
 }
 
-// end says what becomes of the leader.
+// end returns how the leader fails.
 func (r row) end() string {
 	if r.Frozen {
 		return "frozen"
@@ -130,7 +130,7 @@ func (r row) end() string {
 	return "killed"
 }
 
-// size writes a number of bytes, with something between it and its unit.
+// size formats a number of bytes, with between before the unit.
 func size(bytes int, between string) string {
 	if bytes >= 1024 {
 		return fmt.Sprintf("%d%sKiB", bytes/1024, between)

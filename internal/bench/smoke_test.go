@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The tests' program is also the one that cells are measured by.
+// The test binary also serves as the process that measures a cell.
 func TestMain(m *testing.M) {
 	err := performTask(context.Background())
 	if errors.Is(err, errNoTask) {
@@ -25,7 +25,7 @@ func TestMain(m *testing.M) {
 	}
 }
 
-// small are rows of every kind that is compared. They take next to no time.
+// small has a short row of every kind that is compared.
 var small = []row{
 	{Kind: propose, Bytes: 128, Callers: 16},
 	{Kind: propose, Bytes: 1024, Window: 256},
@@ -39,8 +39,8 @@ var small = []row{
 	{Kind: beside, Bytes: 128, Callers: 1},
 }
 
-// promised is what a row of each kind must measure.
-var promised = map[kind][]metric{
+// requiredMetrics lists what a row of each kind must measure.
+var requiredMetrics = map[kind][]metric{
 	propose:      {rate, p50, p99, cpuMicros, allocations, peakMemory},
 	leaderRead:   {rate, p50, p99, cpuMicros, allocations, peakMemory},
 	followerRead: {rate, p50, p99, cpuMicros, allocations, peakMemory},
@@ -68,7 +68,7 @@ func smoke(t *testing.T, names string, rows []row) (m *matrix, progress *bytes.B
 	require.Len(t, measured, len(m.cells()))
 	for _, c := range m.cells() {
 		require.True(t, measured.has(c.row.name(), c.peer.name, 1), "%s of %s has failed", c.row.name(), c.peer.name)
-		for _, p := range promised[c.row.Kind] {
+		for _, p := range requiredMetrics[c.row.Kind] {
 			v, ok := measured.median(c.row.name(), c.peer.name, p)
 			require.True(t, ok && v > 0 || p == allocations && ok, "%s of %s has no %s", c.row.name(), c.peer.name, p)
 		}
@@ -79,8 +79,7 @@ func smoke(t *testing.T, names string, rows []row) (m *matrix, progress *bytes.B
 	return m, progress
 }
 
-// This library and the limit do all that is compared, and a run that is started again
-// has nothing left to do.
+// This library and the limit run every compared row, and a repeated run has nothing left to do.
 func TestOursAndLimit(t *testing.T) {
 	m, progress := smoke(t, "ours,limit", small)
 	progress.Reset()
@@ -109,8 +108,7 @@ func TestOursAlone(t *testing.T) {
 	require.Len(t, rs.values("failover", ours, wrote), 2)
 }
 
-// The others work.
-func TestOthers(t *testing.T) {
+func TestOtherLibraries(t *testing.T) {
 	if testing.Short() {
 		t.Skip("other libraries")
 	}

@@ -16,18 +16,18 @@ import (
 	"time"
 )
 
-// task is what one process has to do: a cell, or a part of one that needs a process of
-// its own. It is passed on in the environment, to this same program.
+// task is the work of one process: a cell, or a part of a cell that needs its own process. The program
+// passes it to itself in the environment.
 type task struct {
 	Peer     string  `json:"peer"`
 	Row      row     `json:"row"`
 	Seconds  float64 `json:"seconds"`
-	Dir      string  `json:"dir"` // what the cell may fill, and what its nodes share
+	Dir      string  `json:"dir"` // the cell's scratch directory, which its nodes share
 	Part     part    `json:"part,omitempty"`
 	Node     int     `json:"node,omitempty"`     // of a part that is one node
-	Profiles string  `json:"profiles,omitempty"` // the beginning of the names of profiles; empty: none
+	Profiles string  `json:"profiles,omitempty"` // the prefix of the profiles' names; empty: none
 	Ours     string  `json:"ours,omitempty"`     // fields of this library's Config, in JSON
-	GOGC     string  `json:"gogc,omitempty"`     // empty: as it is without it
+	GOGC     string  `json:"gogc,omitempty"`     // empty: the runtime's default
 }
 
 // part says which part of a cell a process is.
@@ -50,20 +50,20 @@ func taskOfThisProcess() (t task, ok bool, err error) {
 	return t, ok, err
 }
 
-// dragonboatSettings is a file that dragonboat reads in the working directory: with its
-// own bounds, 2048, it refuses commands of 4096 callers.
+// dragonboatSettings is a file that dragonboat reads in the working directory. With its default queue length
+// of 2048 it refuses the commands of 4096 callers.
 //
 //go:embed dragonboat.json
 var dragonboatSettings []byte
 
-// prepare makes the directory ready that processes of a cell work in.
+// prepare sets up the working directory of a cell's processes.
 func (t task) prepare() error {
 	settings := filepath.Join(t.Dir, "dragonboat-soft-settings.json")
 	return errors.Join(os.WriteFile(settings, dragonboatSettings, 0o644), makeAddresses(t.Dir, t.Row.members()))
 }
 
-// command returns the process for the task, not started yet. What this process has for its
-// own garbage collector is not handed on.
+// command returns the process for the task, not yet started. It does not inherit this process's garbage
+// collector settings.
 func (t task) command(ctx context.Context) (*exec.Cmd, error) {
 	program, err := os.Executable()
 	if err != nil {
@@ -88,8 +88,7 @@ func (t task) command(ctx context.Context) (*exec.Cmd, error) {
 	return cmd, nil
 }
 
-// run runs the task in a process of its own, and returns what it prints. Whatever that
-// process has started ends with it.
+// run runs the task in a new process, and returns its output. All children of that process end with it.
 func (t task) run(ctx context.Context) ([]byte, error) {
 	cmd, err := t.command(ctx)
 	if err != nil {
@@ -114,8 +113,8 @@ func (t task) run(ctx context.Context) ([]byte, error) {
 	return out.Bytes(), nil
 }
 
-// firstLines returns the beginning of what a process has printed before it failed: with
-// a panic that is what matters. What dragonboat says about its settings is left out.
+// firstLines returns the first lines of a failed process's output, which show the cause of a panic. It omits
+// dragonboat's lines about its settings.
 func firstLines(text string, n int) string {
 	lines := slices.DeleteFunc(strings.Split(strings.TrimSpace(text), "\n"), func(line string) bool {
 		return strings.Contains(line, " | settings: ")

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// usage is what counters say at a moment: differences between two are reported.
+// usage is a reading of the counters. The difference between two readings is reported.
 type usage struct {
 	at      time.Time
 	cpu     time.Duration // of this process, user and system
@@ -34,7 +34,7 @@ func usageNow(dir string) usage {
 	}
 }
 
-// usage adds what has been used for so many operations.
+// usage adds the rate, and the resources used per operation.
 func (s samples) usage(from, to usage, operations uint64) {
 	seconds, n := to.at.Sub(from.at).Seconds(), float64(operations)
 	s.add(rate, n/seconds)
@@ -46,7 +46,7 @@ func (s samples) usage(from, to usage, operations uint64) {
 	s.add(otherCores, max(0, ((to.busy-from.busy)-(to.cpu-from.cpu)).Seconds()/seconds))
 }
 
-// machineBusy is how long all CPUs together have worked, 0 if nobody says.
+// machineBusy returns the total busy time of all CPUs, or 0 if it is unknown.
 func machineBusy() time.Duration {
 	data, _ := os.ReadFile("/proc/stat")
 	line, _, _ := strings.Cut(string(data), "\n")
@@ -58,8 +58,7 @@ func machineBusy() time.Duration {
 	return time.Duration(ticks) * 10 * time.Millisecond
 }
 
-// deviceFlushes is how many flushes the device below a directory has completed since the
-// machine has started, 0 if there is no device, or it does not say.
+// deviceFlushes returns how many flushes the device of a directory has completed since boot, or 0 if that is unknown.
 func deviceFlushes(dir string) uint64 {
 	var s syscall.Stat_t
 	if syscall.Stat(dir, &s) != nil {
@@ -85,8 +84,7 @@ func number(fields []string, i int) uint64 {
 	return n
 }
 
-// memory adds a field of the process's status, such as VmHWM, in MiB. A system that
-// does not say it leaves it out.
+// memory adds a field of the process's status, such as VmHWM, in MiB. It adds nothing if the system lacks the field.
 func (s samples) memory(m metric, field string) {
 	data, _ := os.ReadFile("/proc/self/status")
 	for line := range strings.Lines(string(data)) {
@@ -96,5 +94,5 @@ func (s samples) memory(m metric, field string) {
 	}
 }
 
-// forgetPeak makes the peak of memory that of what follows, where the system can.
-func forgetPeak() error { return os.WriteFile("/proc/self/clear_refs", []byte("5"), 0) }
+// resetPeakMemory resets the process's peak memory, where the system allows it.
+func resetPeakMemory() error { return os.WriteFile("/proc/self/clear_refs", []byte("5"), 0) }

@@ -1,4 +1,4 @@
-// Package boltmachine is a durable state machine on bbolt, which package rafttest has to accept.
+// Package boltmachine is a durable state machine on bbolt. Its tests check that package rafttest accepts it.
 package boltmachine
 
 import (

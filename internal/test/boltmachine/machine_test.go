@@ -16,9 +16,11 @@ func command(r *rand.Rand) []byte {
 	return fmt.Appendf(nil, "%d=%d", r.IntN(10), r.Uint64())
 }
 
-func TestDuties(t *testing.T) { rafttest.TestStateMachine(t, Open, command) }
+func TestMeetsRequirements(t *testing.T) { rafttest.TestStateMachine(t, Open, command) }
 
-func TestLives(t *testing.T) { rafttest.Simulate(t, Open, command, rafttest.Simulation{Lives: 3}) }
+func TestSurvivesSimulatedFaults(t *testing.T) {
+	rafttest.Simulate(t, Open, command, rafttest.Simulation{Lives: 3})
+}
 
 func TestMembersReturn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

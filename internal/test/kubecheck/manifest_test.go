@@ -88,7 +88,7 @@ func TestObjectsFitTogether(t *testing.T) {
 	require.Contains(t, readExample(t, "Dockerfile"), "-t "+m.container().Image)
 }
 
-// Local processes show neither of these, because they have an address and own their directories.
+// Local processes cannot test this, because they always have an address and own their directories.
 func TestPodCanListenAndWriteItsVolume(t *testing.T) {
 	m := readManifest(t)
 	require.Contains(t, m.container().Args, "-listen=0.0.0.0", "a new pod's name does not resolve yet, and port-forward calls localhost")

@@ -130,7 +130,7 @@ func TestPodsStartRollScaleAndRestore(t *testing.T) {
 	}
 	for i := range replicas {
 		answer, ok := request("PUT", p.url(i, "/kv/hello"), "world")
-		require.True(t, ok, "ready pod %d takes no write: %s", i, answer)
+		require.True(t, ok, "ready pod %d refuses a write: %s", i, answer)
 	}
 
 	for i := range replicas {
@@ -153,7 +153,8 @@ func TestPodsStartRollScaleAndRestore(t *testing.T) {
 		p.stop(i)
 		p.newVolume(i)
 	}
-	p.run("sh", "-c", `cat "$0" | "$@"`, backup, p.image+"/bin/raftctl", "restore", "-", p.volumes[0], p.name(0), fmt.Sprint(p.ip(0), ":", p.peers.Spec.Ports[0].Port))
+	p.run("sh", "-c", `cat "$0" | "$@"`, backup,
+		p.image+"/bin/raftctl", "restore", "-", p.volumes[0], p.name(0), fmt.Sprint(p.ip(0), ":", p.peers.Spec.Ports[0].Port))
 	for i := range replicas {
 		p.start(i)
 	}

@@ -64,7 +64,7 @@ func (m *member) start(t *testing.T) {
 
 func (m *member) kill(t *testing.T) {
 	m.handler.Store(nil)
-	m.network.Isolate(m.config.ID) // a leader hands nothing over
+	m.network.Isolate(m.config.ID) // so that a leader cannot transfer leadership
 	require.NoError(t, m.node.Stop(context.Background()))
 	m.network.Heal()
 }
@@ -105,7 +105,7 @@ func startPrometheus(t *testing.T, members map[raft.NodeID]*member) (p prometheu
 	server := exec.CommandContext(t.Context(), "prometheus", "--config.file=config.yml", "--storage.tsdb.path=data", "--web.listen-address=127.0.0.1:0")
 	server.Stderr = log
 	require.NoError(t, server.Start())
-	t.Cleanup(func() { _ = server.Wait() }) // the end of the context kills it
+	t.Cleanup(func() { _ = server.Wait() }) // the cancelled context kills it
 	listening := regexp.MustCompile(`address=(127\.0\.0\.1:[1-9]\d*)\s`)
 	require.EventuallyWithT(t, func(t *assert.CollectT) {
 		text, _ := os.ReadFile("log")
@@ -125,7 +125,7 @@ func get(t require.TestingT, address string) string {
 	return string(body)
 }
 
-// await waits until a query has that many series.
+// await waits until a query returns the given number of series.
 func (p prometheus) await(t *testing.T, series int, query string) {
 	t.Helper()
 	require.EventuallyWithT(t, func(t *assert.CollectT) {
