@@ -1,6 +1,10 @@
 package admin
 
 import (
+	"context"
+	"io"
+	"net"
+	"net/http"
 	"net/http/httptest"
 	"testing"
 	"testing/synctest"
@@ -10,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 func TestBackupOfASplitStateNeedsTheFlag(t *testing.T) {
@@ -35,5 +40,52 @@ func TestBackupOfASplitStateNeedsTheFlag(t *testing.T) {
 		time.Sleep(75 * time.Second)
 		assert.Regexp(t, `no majority agrees.*\?diverged=true`, expect(t, s, 409, "POST /backup"))
 		assert.Equal(t, "true", diverged())
+	})
+}
+
+type hookedWriter struct {
+	http.ResponseWriter
+	hook func()
+}
+
+func (w hookedWriter) Write(p []byte) (int, error) {
+	w.hook()
+	return w.ResponseWriter.Write(p)
+}
+
+func (w hookedWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+
+func TestBackupThatFailsHalfwayBreaksTheResponse(t *testing.T) {
+	withLeader(t, Options{AllowChanges: true}, func(t *testing.T, s servedNode) {
+		recovering := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			w = hookedWriter{w, func() { assert.NoError(t, s.node.Stop(t.Context())) }}
+			assert.PanicsWithValue(t, http.ErrAbortHandler, func() { s.ServeHTTP(w, r) })
+		})}
+		pipes := testenv.NewPipeNetwork()
+		go recovering.Serve(pipes.Listen("pipe:1"))
+		defer recovering.Close()
+		dial := func(ctx context.Context, _, to string) (net.Conn, error) { return pipes.Dialer("client")(ctx, to) }
+		client := http.Client{Transport: &http.Transport{DialContext: dial}}
+		response, err := client.Post("http://pipe:1/backup", "", nil)
+		require.NoError(t, err)
+		defer response.Body.Close()
+		_, err = io.ReadAll(response.Body)
+		assert.ErrorIs(t, err, io.ErrUnexpectedEOF)
+		expect(t, s, 503, "POST /backup")
+	})
+}
+
+func TestBackupsAndSummaryFollowTheClustersHealth(t *testing.T) {
+	withThreeNodes(t, func(t *testing.T, all map[raft.NodeID]servedNode) {
+		assert.Contains(t, expect(t, all["b"], 200, "GET /summary"), `"state":"healthy"`)
+		time.Sleep(time.Minute)
+		assert.Contains(t, expect(t, all["b"], 200, "GET /summary"), `"state":"degraded"`)
+		expect(t, all["c"], 409, "POST /backup?stale")
+		expect(t, all["c"], 200, "POST /backup?diverged&stale=false")
+		require.NoError(t, all["c"].node.Stop(t.Context()))
+		require.NoError(t, all["b"].node.Stop(t.Context()))
+		expect(t, all["a"], 503, "POST /backup?stale=false")
+		expect(t, all["a"], 200, "POST /backup")
+		assert.Contains(t, expect(t, all["a"], 200, "GET /summary"), `"state":"down"`)
 	})
 }

@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -19,12 +18,6 @@ const maxBodyBytes = 64 << 10
 // leaderTimeout is how long a request waits for an election.
 const leaderTimeout = 2 * time.Second
 
-var (
-	errNoState       = errors.New("this node has applied nothing yet: ask another one")
-	errBadRequest    = errors.New("bad request")
-	errUnknownAction = errors.New("unknown action")
-)
-
 // change is an endpoint that answers with an object, or with an error.
 type change func(*http.Request) (object, error)
 
@@ -39,54 +32,6 @@ func (c change) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	writeJSON(w, http.StatusOK, result)
-}
-
-// rewordForClient replaces advice for Go programs by advice that a client can follow.
-func rewordForClient(r *http.Request, err error) error {
-	var notLeader *raft.NotLeaderError
-	switch {
-	case errors.As(err, &notLeader) && notLeader.Leader != "":
-		return fmt.Errorf("%w: the leader is %s: ask its admin handler, or set Config.ForwardAll", raft.ErrNotLeader, notLeader.Leader)
-	case r.Method == http.MethodDelete:
-		return errors.New(strings.ReplaceAll(err.Error(), "set Force", "use ?force=true"))
-	default:
-		return errors.New(strings.NewReplacer("; set Force to do it anyway", "", ", or set Force", "").Replace(err.Error()))
-	}
-}
-
-// statuses is in order of precedence: an unknown outcome may have any other error as its cause.
-var statuses = []struct {
-	status int
-	errors []error
-}{
-	{http.StatusGatewayTimeout, []error{raft.ErrOutcomeUnknown}},
-	{http.StatusMisdirectedRequest, []error{raft.ErrNotLeader}},
-	{http.StatusBadRequest, []error{errBadRequest, raft.ErrInvalidChange}},
-	{http.StatusNotFound, []error{errUnknownAction, raft.ErrUnknownMember}},
-	{http.StatusConflict, []error{errDiverged, raft.ErrChangeInProgress, raft.ErrMemberExists, raft.ErrCannotFollow, raft.ErrTransferFailed}},
-	{http.StatusServiceUnavailable, []error{errNoState, errStale, raft.ErrNotAccepted}},
-	{http.StatusGatewayTimeout, []error{context.DeadlineExceeded, context.Canceled}},
-}
-
-func statusOf(err error) int {
-	var notLeader *raft.NotLeaderError
-	if errors.As(err, &notLeader) && notLeader.Leader == "" && !errors.Is(err, raft.ErrOutcomeUnknown) {
-		return http.StatusServiceUnavailable // there may be no better node to ask
-	}
-	if errors.As(err, new(*http.MaxBytesError)) {
-		return http.StatusRequestEntityTooLarge
-	}
-	if errors.As(err, new(*raft.ConfigurationMismatchError)) {
-		return http.StatusConflict
-	}
-	for _, s := range statuses {
-		for _, target := range s.errors {
-			if errors.Is(err, target) {
-				return s.status
-			}
-		}
-	}
-	return http.StatusInternalServerError
 }
 
 // transfer refuses a request that names a member anywhere but in "to", because without "to" any voter may

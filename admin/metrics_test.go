@@ -1,7 +1,8 @@
 package admin
 
 import (
-	"runtime/debug"
+	"os"
+	"regexp"
 	"testing"
 	"time"
 
@@ -44,13 +45,44 @@ func TestMetricsHaveTheTimeOfTheLastRepair(t *testing.T) {
 	assert.Contains(t, string(renderMetrics(s, raft.Metrics{}, raft.ReadyOptions{})), `raft_last_repair_timestamp_seconds{node="a"} 1800000000`)
 }
 
-func TestVersionIsThatOfTheCodeInTheProgram(t *testing.T) {
-	build := &debug.BuildInfo{Main: debug.Module{Path: "main", Version: "v9.0.0"}, Deps: []*debug.Module{
-		{Path: "required", Version: "v0.2.0"},
-		{Path: "forked", Version: "v0.2.0", Replace: &debug.Module{Path: "fork", Version: "v0.2.1"}},
-		{Path: "local", Version: "v0.2.0", Replace: &debug.Module{Path: "../local"}},
-	}}
-	for path, want := range map[string]string{"main": "v9.0.0", "required": "v0.2.0", "forked": "v0.2.1", "local": "(devel)", "absent": "unknown"} {
-		assert.Equal(t, want, moduleVersion(build, path), path)
+func TestScrapeDoesNotWaitForTheDisk(t *testing.T) {
+	withLeader(t, Options{}, func(t *testing.T, s servedNode) {
+		assert.Contains(t, expect(t, s, 200, "GET /readyz"), "[+]leader ok\n")
+		assert.NotContains(t, expect(t, s, 200, "GET /readyz?noleader"), "leader")
+		assert.Contains(t, expect(t, s, 200, "GET /readyz?noleader=false"), "leader")
+		s.storage.slow.Store(true)
+		s.node.ProposeAsync([]byte("x"), func(raft.Result, error) {})
+		time.Sleep(time.Second)
+		began := time.Now()
+		text := expect(t, s, 200, "GET /metrics")
+		assert.Zero(t, time.Since(began))
+		assert.Contains(t, text, `raft_cause{node="a",cause="disk_stalled"} 1`)
+		assert.Contains(t, text, `raft_proposal_stage_seconds_bucket{node="a",stage="disk",le="+Inf"} 1`)
+		assert.Contains(t, expect(t, s, 503, "GET /readyz"), "[-]disk failed")
+		expect(t, s, 200, "GET /healthz")
+		s.storage.slow.Store(false)
+		time.Sleep(time.Hour)
+	})
+}
+
+func TestLabelsAreEscaped(t *testing.T) {
+	peer := raft.PeerStatus{ID: "b", Match: 2, Snapshot: &raft.SnapshotTransfer{Peer: "b", Done: 3, BytesPerSecond: 2}}
+	text := string(renderMetrics(raft.Status{ID: "\"\\\n", LastIndex: 9, Peers: []raft.PeerStatus{peer}}, raft.Metrics{}, raft.ReadyOptions{}))
+	assert.Contains(t, text, `raft_peer_lag_entries{node="\"\\\n",peer="b"} 7`)
+	assert.Contains(t, text, `raft_snapshot_transfer_bytes_per_second{node="\"\\\n",direction="send",peer="b"} 2`)
+	assert.Contains(t, text, `raft_snapshot_transfer_bytes{node="\"\\\n",direction="send",peer="b"} 3`)
+}
+
+func TestManualAndAlertsNameTheMetrics(t *testing.T) {
+	names := regexp.MustCompile(`\braft_\w+`)
+	namesIn := func(file string) []string {
+		text, err := os.ReadFile(file)
+		require.NoError(t, err)
+		return names.FindAllString(string(text), -1)
+	}
+	text, manual := string(renderMetrics(raft.Status{}, raft.Metrics{}, raft.ReadyOptions{})), namesIn("../docs/monitoring.md")
+	assert.Subset(t, names.FindAllString(text, -1), append(namesIn("alerts.yml"), manual...))
+	for _, family := range regexp.MustCompile(`# TYPE (\w+)`).FindAllStringSubmatch(text, -1) {
+		assert.Contains(t, manual, family[1])
 	}
 }

@@ -1,16 +1,23 @@
 package main
 
 import (
+	"bytes"
 	"encoding/json"
+	"fmt"
 	"io"
+	"maps"
 	"net/http"
+	"net/http/httptest"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/admin"
 )
 
 // scripted serves a status, the status of a leader among the members, and backups.
@@ -112,5 +119,71 @@ func TestDivergedLeaderIsNoReasonForAnOldBackup(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		s.run("backup f -addr pipe:1/raft,pipe:3/raft", exitUnhealthy, "-diverged or -stale")
 		s.run("backup f -addr pipe:1/raft,pipe:3/raft -stale", 0, "from c, and may be old")
+	})
+}
+
+// edited serves a node, but replaces old by new in its responses and drops the header Raft-Current.
+func edited(node *raft.Node, old, new string) http.HandlerFunc {
+	handler := admin.Handler(node, admin.Options{AllowChanges: true})
+	return func(w http.ResponseWriter, r *http.Request) {
+		answer := httptest.NewRecorder()
+		r.URL.RawQuery = "stale=true"
+		handler.ServeHTTP(answer, r)
+		maps.Copy(w.Header(), answer.Header())
+		w.Header().Del("Raft-Current")
+		w.Write(bytes.ReplaceAll(answer.Body.Bytes(), []byte(old), []byte(new)))
+	}
+}
+
+func TestBackupHasEveryAcknowledgedWrite(t *testing.T) {
+	inBubble(t, func(t *testing.T, s *shell) {
+		a, b, c := s.startThree()
+		s.network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict {
+			_, isAppend := message.(*raft.AppendEntries)
+			return raft.Verdict{Drop: isAppend && to == "c"}
+		})
+		s.propose(a)
+		s.serve(edited(c, `"fingerprint"`, `"unknown"`)) // as version 0.2.0
+		covers := fmt.Sprint("covers entry ", a.Status().CommitIndex)
+		s.run("backup f", 0, covers+".* from b, and has every")
+		s.run("backup f -addr pipe:3/raft", exitUnhealthy, "with -stale")
+		s.run("verify f", 0, covers)
+		s.run("backup f -addr pipe:3/raft -stale --json", 0, `(?s)may be old.*"current":false`)
+
+		s.serve(edited(b, `"refused"`, `"comparison":{"differing":["b"]},"refused"`))
+		s.run("backup f -addr pipe:5/raft", exitFailed, "with -diverged")
+		s.run("backup f -addr pipe:5/raft,pipe:1/raft", 0, "from a")
+		s.run("backup f -addr pipe:5/raft -diverged", 0, "Warning: the state of b differs")
+		s.run("members -addr pipe:5/raft", exitUnhealthy, "The state of b differs")
+		s.run("status", exitUnhealthy, "b is not ready: state")
+
+		s.network.Isolate("a") // all still name a as their leader
+		require.NoError(t, b.Stop(t.Context()))
+		s.run("backup f", 0, "(?s)knows no leader.*"+covers+".* may be old")
+	})
+}
+
+func TestTruncatedBackupDoesNotReplaceACompleteOne(t *testing.T) {
+	inBubble(t, func(t *testing.T, s *shell) {
+		s.start("a", false)
+		s.run("snapshot save file", 0, "1000 bytes")
+		s.run("backup a", exitFailed, "not a regular file")
+		s.stdin = s.run("backup -", 0, "^raft.bak")[:500]
+		s.run("snapshot inspect -", exitDamaged, "damaged")
+		s.serve(asAdmin(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, s.stdin) }))
+		s.run("backup file", exitFailed, "not arrived whole")
+		files, _ := filepath.Glob("file*")
+		assert.Equal(t, []string{"file"}, files)
+		s.run("snapshot inspect file", 0, "is whole")
+		s.run("restore file z z z:1", 0, "^Restored")
+		s.run("restore file y y host", 0, "not HOST:PORT")
+		assert.NotZero(t, s.start("z", false).Status().SnapshotIndex)
+	})
+}
+
+func TestInterruptedBackupDoesNotBlameTheAddress(t *testing.T) {
+	inBubble(t, func(t *testing.T, s *shell) {
+		s.serve(func(_ http.ResponseWriter, r *http.Request) { s.interrupt(); <-r.Context().Done() })
+		s.run("backup file", exitFailed, "^raftctl: context canceled\n$")
 	})
 }

@@ -6,7 +6,9 @@ import (
 	"io"
 	"net/http"
 	"testing"
+	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/admin"
@@ -84,5 +86,77 @@ func TestHandlerThatCanNeitherClearNorForce(t *testing.T) {
 		s.run("remove a -force -addr pipe:2/raft", exitFailed, "would be left; the node is too old to force")
 		s.run("add a a:1 -metadata=", 0, "^a is a member") // by the second address
 		s.run("status", 0, "priority 3\n")
+	})
+}
+
+func TestUnansweredChangeIsNotSentAgain(t *testing.T) {
+	inBubble(t, func(t *testing.T, s *shell) {
+		s.serve(asAdmin(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `{"leader":"a\u001b\n"}`) }))
+		s.serve(asAdmin(func(_ http.ResponseWriter, r *http.Request) {
+			if r.Method != http.MethodGet {
+				panic(http.ErrAbortHandler)
+			}
+		}))
+		s.run("remove a", exitUnknown, "may still happen")
+		s.serve(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
+		s.env["RAFTCTL_ADDR"] = "pipe:3/raft,pipe:1/raft"
+		s.run("status", 0, `Leader +a\\x1b\\n\n`)
+		clear(s.env)
+		s.serve(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
+		s.run("status -timeout 20ms", exitUnreachable, "timeout")
+	})
+}
+
+func TestPromoteDoesNotMoveAMemberBack(t *testing.T) {
+	inBubble(t, func(t *testing.T, s *shell) {
+		s.start("b", true)
+		a := s.start("a", false)
+		s.run("add b b:1 -learner", 0, "b is a member")
+		leader := admin.Handler(a, admin.Options{AllowChanges: true})
+		s.serve(func(w http.ResponseWriter, r *http.Request) { // a follower that lags
+			if r.URL.Path == "/status" {
+				fmt.Fprint(w, `{"leader":"a","members":[{"id":"b","address":"old:1"}]}`)
+			} else {
+				leader.ServeHTTP(w, r)
+			}
+		})
+		s.run("promote b", 0, "b is a voter")
+		assert.Equal(t, "b:1", a.Status().Members[1].Address)
+	})
+}
+
+func TestWithoutALeaderChangesAreRefusedAndBackupsWarn(t *testing.T) {
+	inBubble(t, func(t *testing.T, s *shell) {
+		s.start("b", true)
+		s.start("a", false)
+		s.run("add b b:1", 0, "b is a member")
+		s.network.Isolate("b")
+		time.Sleep(5 * time.Second)
+		s.run("add c c:1", exitUnhealthy, `no leader is known\n$`)
+		s.run("remove b", exitUnhealthy, `no leader is known\n$`)
+		s.run("backup file", 0, "^Warning: pipe:2 knows no leader")
+	})
+}
+
+func TestForcedRemovalEntersTheLog(t *testing.T) {
+	inBubble(t, func(t *testing.T, s *shell) {
+		a, _, c := s.startThree()
+		require.NoError(t, c.Stop(t.Context()))
+		time.Sleep(time.Second)
+		s.run("remove b -force", exitUnknown, "may still happen")
+		require.Len(t, a.Status().Members, 2)
+	})
+}
+
+func TestPriorityAndMetadataAreCleared(t *testing.T) {
+	inBubble(t, func(t *testing.T, s *shell) {
+		s.startThree()
+		s.run("add a a:1 -priority 010 -metadata x", 0, "")
+		s.run("add a a:1", 0, "")
+		s.run("status a", 0, `a at a:1, voter, priority 10, metadata "x"`)
+		s.run("add a a:1 -priority 0", 0, "")
+		s.run("status a", 0, `a at a:1, voter, metadata "x"`)
+		s.run("add a a:1 -metadata=", 0, "")
+		s.run("status a", 0, "a at a:1, voter\n")
 	})
 }

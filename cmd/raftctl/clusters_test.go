@@ -40,3 +40,13 @@ func TestClustersAreDistinguished(t *testing.T) {
 		assert.Equal(t, c.foreign, b.isForeignTo(a), name)
 	}
 }
+
+func TestTwoClustersAmongTheAddresses(t *testing.T) {
+	inBubble(t, func(t *testing.T, s *shell) {
+		s.start("a", false)
+		s.start("b", false)
+		s.run("members", exitUnhealthy, `(?s)b +b:1.*a +a:1.*2 different clusters, \[b\] \[a\]`)
+		s.run("backup f", exitUnhealthy, "different clusters")
+		s.run("remove a", exitUnhealthy, "nothing is done")
+	})
+}

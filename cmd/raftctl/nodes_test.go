@@ -68,17 +68,6 @@ func TestElectionEndsTheWaitForAFrozenLeader(t *testing.T) {
 	}
 }
 
-func TestMembersNoticesASlowSecondCluster(t *testing.T) {
-	inBubble(t, func(t *testing.T, s *shell) {
-		s.start("a", false)
-		x := s.start("x", false)
-		s.serve(delayed(x, 2*time.Second))
-		s.serve(delayed(x, 20*time.Second))
-		s.run("members -addr pipe:3/raft,pipe:1/raft", exitUnhealthy, "2 different clusters")
-		s.run("members -addr pipe:4/raft,pipe:1/raft -timeout 60", exitUnhealthy, "2 different clusters")
-	})
-}
-
 func TestSkippedAddressesAreNamedWithTheirReasons(t *testing.T) {
 	inBubble(t, func(t *testing.T, s *shell) {
 		_, _, c := s.startThree()
@@ -91,12 +80,31 @@ func TestSkippedAddressesAreNamedWithTheirReasons(t *testing.T) {
 	})
 }
 
-func TestEventsAreFollowedOnANodeThatRuns(t *testing.T) {
+func TestNodeThatWaitsToBeAddedIsSkipped(t *testing.T) {
 	inBubble(t, func(t *testing.T, s *shell) {
-		a, b := s.start("a", false), s.start("b", true)
+		s.start("a", false)
+		s.start("b", true)
+		s.run("backup file -addr pipe:2/raft", exitUnhealthy, "applied nothing")
+		s.run("snapshot", 0, "snapshot of a")
+		s.run("backup file", 0, "^The backup is whole")
+		s.run("add b b:1", 0, "b is a member")
+	})
+}
+
+func TestStoppedAndFrozenNodesAreSkipped(t *testing.T) {
+	inBubble(t, func(t *testing.T, s *shell) {
+		_, b, c := s.startThree()
+		require.NoError(t, c.Stop(t.Context()))
+		s.serve(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
+		began := time.Now()
+		require.NotContains(t, s.run("members", exitUnhealthy, "2 of 3 voters are ready. Start or reconnect c"), "recover")
+		require.Less(t, time.Since(began), 3*time.Second)
+		require.NotContains(t, s.run("members -addr pipe:3/raft", exitUnhealthy, "c has stopped"), "recover")
+		s.run("status", 0, "Node +b")
+		s.run("promote b -timeout 3", 0, "b is a voter")
+		s.run("remove b", exitFailed, "use -force")
 		require.NoError(t, b.Stop(t.Context()))
-		require.NotContains(t, s.run("events", 0, "b  stopped"), "skipped")
-		time.AfterFunc(time.Minute, func() { _ = a.Stop(t.Context()) })
-		s.run("events -f", exitUnreachable, "(?s)pipe:2 is skipped.*a  stopped")
+		time.Sleep(2 * time.Second)
+		s.run("members", exitUnhealthy, "1 of 3 voters runs, 2 are needed")
 	})
 }

@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
@@ -133,5 +135,49 @@ func TestLaterTermBeatsALongerLog(t *testing.T) {
 		best, err := bestSurvivor(all)
 		require.NoError(t, err)
 		require.Equal(t, later.ID, best.ID)
+	}
+}
+
+func TestVerifyFindsDamageInAnOlderSnapshot(t *testing.T) {
+	inBubble(t, func(t *testing.T, s *shell) {
+		a := s.start("a", false)
+		s.run("snapshot", 0, "of a covers entry")
+		s.propose(a)
+		s.run("snapshot -o json", 0, fmt.Sprintf(`{"id":"a","index":%d}`, a.Status().AppliedIndex))
+		s.propose(a)
+		last := a.Status().LastIndex
+		s.propose(a)
+		require.NoError(t, a.Stop(t.Context()))
+		s.run("log a", 0, `command +6 +"hello\\x1b"`)
+		s.run(fmt.Sprint("logs a -o json -n 1 -from ", last), 0, fmt.Sprintf(`^{"data":"aGVsbG8b","index":%d,.*\n$`, last))
+		s.run("log a -from 99", 0, "No entries")
+		s.run("verify a", 0, "no damage")
+		files, _ := filepath.Glob("a/snapshots/*.snap")
+		require.Len(t, files, 2)
+		data, err := os.ReadFile(files[0])
+		require.NoError(t, err)
+		data[len(data)/2]++
+		require.NoError(t, os.WriteFile(files[0], data, 0o600))
+		s.run("inspect a", 0, "Last index")
+		s.run("verify a", exitDamaged, filepath.Base(files[0])+".*\n.*help verify")
+		s.run("verify -- -missing", exitFailed, "-missing")
+		assert.NoDirExists(t, "-missing")
+	})
+}
+
+func TestLogShowsMembersAndSessionsInWords(t *testing.T) {
+	inBubble(t, func(t *testing.T, s *shell) {
+		a := s.start("a", false)
+		session, err := a.OpenSession(t.Context())
+		require.NoError(t, err)
+		result, err := session.Propose(t.Context(), []byte(strings.Repeat("x", 49)))
+		require.NoError(t, err)
+		require.NoError(t, session.Close(t.Context()))
+		require.NoError(t, a.Stop(t.Context()))
+		s.run("log a", 0, fmt.Sprintf(`session %d\n.*session %[1]d, sequence 1: "x{48}"\.\.\.\n.*session %[1]d\n`, result.Index-1))
+		s.run("log a -n 1 -o json", 0, `"summary":"a \(voter\)"`)
+	})
+	for _, kind := range []raft.EntryKind{raft.EntryConfiguration, raft.EntrySessionCommand, raft.EntryCloseSession} {
+		assert.Equal(t, `"malformed"`, raft.LogEntry{Kind: kind, Data: []byte("malformed")}.Summary())
 	}
 }

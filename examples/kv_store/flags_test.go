@@ -1,12 +1,17 @@
 package main
 
 import (
+	"bytes"
 	"io"
 	"net"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
 )
 
 func TestAddressFlags(t *testing.T) {
@@ -51,4 +56,107 @@ func TestJoiningFounderMovesIfItsPortIsTaken(t *testing.T) {
 	require.NoError(t, err)
 	_, err = listenAll(o)
 	require.Error(t, err, "an explicit address must not change")
+}
+
+func TestFlags(t *testing.T) {
+	o, err := parseFlags(nil, io.Discard)
+	require.NoError(t, err)
+	require.Len(t, o.members, 3)
+	require.Equal(t, o.members, o.local)
+
+	const pair = "x=host:1=host:2,y=[::1]:3=host:4"
+	for _, more := range [][]string{nil, {"-raft", "[::1]:3", "-http", "host:4"}} {
+		o, err = parseFlags(append([]string{"-id", "y", "-peers", pair}, more...), io.Discard)
+		require.NoError(t, err)
+		require.Equal(t, []member{{"x", "host:1", "host:2"}, {"y", "[::1]:3", "host:4"}}, o.members)
+		require.Equal(t, o.members[1:], o.local)
+		require.Equal(t, map[raft.NodeID]string{"x": "host:1", "y": "[::1]:3"}, o.peers())
+	}
+
+	o, err = parseFlags([]string{"-join", "-id", "z", "-raft", "host:5", "-http", "host:6", "-peers", pair}, io.Discard)
+	require.NoError(t, err)
+	require.Len(t, o.members, 2)
+	require.Equal(t, []member{{"z", "host:5", "host:6"}}, o.local)
+	require.Equal(t, []string{"z.raft"}, o.dataDirs())
+	require.True(t, o.config("z").Join)
+	require.Empty(t, o.config("z").Peers)
+}
+
+func TestDataDirectories(t *testing.T) {
+	dir := t.TempDir()
+	tests := map[string]struct {
+		args []string
+		want []string
+	}{
+		"three nodes":             {nil, []string{"a.raft", "b.raft", "c.raft"}},
+		"three nodes, elsewhere":  {[]string{"-data", dir}, []string{filepath.Join(dir, "a.raft"), filepath.Join(dir, "b.raft"), filepath.Join(dir, "c.raft")}},
+		"one of them":             {[]string{"-id", "b"}, []string{"b.raft"}},
+		"one of them, elsewhere":  {[]string{"-id", "b", "-data", dir}, []string{dir}},
+		"one of them, of another": {[]string{"-id", "b", "-data", "a.raft"}, []string{"a.raft"}}, // the node refuses it
+	}
+	for name, test := range tests {
+		t.Run(name, func(t *testing.T) {
+			o, err := parseFlags(test.args, io.Discard)
+			require.NoError(t, err)
+			require.Equal(t, test.want, o.dataDirs())
+			for i, m := range o.local {
+				require.Equal(t, test.want[i], o.config(m.id).DataDir)
+			}
+		})
+	}
+	require.Equal(t, "x", list([]string{"x"}))
+	require.Equal(t, "x and y", list([]string{"x", "y"}))
+	require.Equal(t, "x, y and z", list([]string{"x", "y", "z"}))
+}
+
+func TestBadFlagsAreReportedAllAtOnce(t *testing.T) {
+	dir := t.TempDir()
+	require.NoError(t, os.Mkdir(filepath.Join(dir, "a.raft"), 0o777))
+	tests := map[string]struct {
+		args []string
+		want []string
+	}{
+		"unknown flag":    {[]string{"-port", "1"}, []string{"-port"}},
+		"arguments":       {[]string{"a", "b"}, []string{`["a" "b"]: want flags only`}},
+		"unknown node":    {[]string{"-id", "z"}, []string{"-id z: -peers has no such node"}},
+		"address alone":   {[]string{"-raft", "127.0.0.1:5001"}, []string{"go with -id"}},
+		"other addresses": {[]string{"-id", "a", "-raft", "h:1", "-http", "h:2"}, []string{"-peers has node a at 127.0.0.1:5001", "-peers has node a at 127.0.0.1:8001"}},
+		"twice":           {[]string{"-peers", "a=h:1=h:2,a=h:1=h:1"}, []string{`"a" occurs twice`, `"h:1" occurs twice`}},
+		"bad id":          {[]string{"-peers", "a!=h:1=h:2,b?=h:3=h:4"}, []string{`"a!"`, `"b?"`}},
+		"small segments":  {[]string{"-segment-bytes", "1"}, []string{"SegmentBytes is 1: want 65536"}},
+		"no snapshots":    {[]string{"-snapshot-entries", "-1"}, []string{"SnapshotEntries is -1: want 1"}},
+		"data of all":     {[]string{"-id", "a", "-data", dir}, []string{"node a has its data in " + filepath.Join(dir, "a.raft")}},
+		"join, nobody":    {[]string{"-join"}, []string{"-join goes with -id, -raft and -http"}},
+		"join, nowhere":   {[]string{"-join", "-id", "d", "-raft", "h"}, []string{"-raft: address h: missing port", "-http: missing port"}},
+		"join, bad id":    {[]string{"-join", "-id", "d!", "-raft", "h:1", "-http", "h:2"}, []string{`ID "d!"`}},
+		"many": {[]string{"-id", "z", "-peers", "a=h=h:2,b=h:3,c=:4=h:5,d=h:6=h:0", "x"}, []string{
+			"want flags only", `node "a": address h: missing port`, `"b=h:3": want id=raft=http`,
+			"address :4: want a host and a port", "address h:0: want a host and a port", "-id z",
+		}},
+	}
+	for name, test := range tests {
+		t.Run(name, func(t *testing.T) {
+			var stderr bytes.Buffer
+			require.Equal(t, 2, run(test.args, io.Discard, &stderr))
+			for _, want := range append(test.want, "Usage:") {
+				require.Contains(t, stderr.String(), want)
+			}
+		})
+	}
+}
+
+func TestHelp(t *testing.T) {
+	var stderr bytes.Buffer
+	require.Equal(t, 0, run([]string{"-help"}, io.Discard, &stderr))
+	require.Contains(t, stderr.String(), "goes\non from there when it is started again")
+	require.Contains(t, stderr.String(), "-data")
+	require.Contains(t, stderr.String(), "-peers")
+}
+
+func TestRepairIsOptional(t *testing.T) {
+	for want, args := range map[bool][]string{false: nil, true: {"-repair"}} {
+		o, err := parseFlags(args, t.Output())
+		require.NoError(t, err)
+		require.Equal(t, want, o.config("a").Repair)
+	}
 }

@@ -3,7 +3,6 @@ package main
 import (
 	"flag"
 	"math/rand/v2"
-	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -53,15 +52,6 @@ func TestProcessesHealUnderLoad(t *testing.T) {
 		require.NoError(t, c.running[m.id].interrupt())
 	}
 	t.Logf("%d of the processes killed had lost their data: %s", wiped, load.summary())
-}
-
-// isReady asks a node as a readiness probe does.
-func isReady(m member) bool {
-	r, err := http.Get("http://" + m.http + "/raft/readyz")
-	if err == nil {
-		r.Body.Close()
-	}
-	return err == nil && r.StatusCode == http.StatusOK
 }
 
 // A fourth node needs only the address of one member. It can restart without its data, and then has other ports.

@@ -2,11 +2,8 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
@@ -16,169 +13,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-	"go.uber.org/zap"
-	"go.uber.org/zap/zaptest"
 
 	"github.com/raft/raft"
 )
-
-// waitTimeout bounds every wait of the tests. An election takes a second, and the rest is for slow machines.
-const waitTimeout = 20 * time.Second
-
-// testCluster is three replicas with HTTP on loopback, whose nodes talk over a
-// network that can be broken.
-type testCluster struct {
-	members []member
-	network *raft.MemoryNetwork
-}
-
-func startCluster(t *testing.T, electionTimeout time.Duration) *testCluster {
-	t.Helper()
-	c := &testCluster{network: raft.NewMemoryNetwork()}
-	listeners := map[raft.NodeID]net.Listener{}
-	for _, id := range []raft.NodeID{"a", "b", "c"} {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		require.NoError(t, err)
-		listeners[id] = l
-		c.members = append(c.members, member{id, string(id), l.Addr().String()})
-	}
-	logger := zaptest.NewLogger(t, zaptest.Level(zap.WarnLevel))
-	dir := t.TempDir()
-	ctx, cancel := context.WithCancel(context.Background())
-	var running sync.WaitGroup
-	for id, l := range listeners {
-		o := options{members: c.members, data: dir, segment: 4 << 20}
-		config := o.config(id)
-		config.ElectionTimeout = electionTimeout
-		config.Logger = logger
-		r, err := newReplica(config, o.members, c.network.Transport(id))
-		require.NoError(t, err)
-		running.Go(func() { assert.NoError(t, r.run(ctx, l)) })
-	}
-	t.Cleanup(func() {
-		cancel()
-		running.Wait()
-	})
-	return c
-}
-
-// leader waits until a node leads and the others follow it.
-func (c *testCluster) leader(t *testing.T) (leader member, followers []member) {
-	t.Helper()
-	await(t, "a leader that the others follow", func() bool {
-		leader, followers = member{}, nil
-		known := map[raft.NodeID]bool{}
-		for _, m := range c.members {
-			s, err := status(m.http)
-			require.NoError(t, err)
-			known[s.Leader] = true
-			if s.Role == raft.Leader.String() {
-				leader = m
-			} else {
-				followers = append(followers, m)
-			}
-		}
-		return leader.id != "" && known[leader.id] && len(known) == 1 && len(followers) == len(c.members)-1
-	})
-	return leader, followers
-}
-
-// await polls until ok returns true, and fails the test after waitTimeout.
-func await(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for end := time.Now().Add(waitTimeout); !ok(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("timed out after %v waiting for %s", waitTimeout, what)
-		}
-	}
-}
-
-type response struct {
-	code   int
-	body   string
-	header http.Header
-}
-
-// json returns the JSON of a response.
-func (r response) json(t *testing.T) (b body) {
-	t.Helper()
-	require.Equal(t, "application/json", r.header.Get("Content-Type"))
-	require.NoError(t, json.Unmarshal([]byte(r.body), &b), "%s", r.body)
-	return b
-}
-
-// try sends one request. path is what comes after the address, and is sent as
-// it is.
-func try(client *http.Client, address, method, path, content string, headers ...http.Header) (response, error) {
-	request, err := http.NewRequest(method, "http://"+address+path, strings.NewReader(content))
-	if err != nil {
-		return response{}, err
-	}
-	for _, header := range headers {
-		request.Header = header.Clone()
-	}
-	r, err := client.Do(request)
-	if err != nil {
-		return response{}, err
-	}
-	defer r.Body.Close()
-	b, err := io.ReadAll(r.Body)
-	return response{r.StatusCode, string(b), r.Header}, err
-}
-
-// client follows redirects, as curl -L does.
-func client(t *testing.T, more ...func(*http.Client)) *http.Client {
-	transport := &http.Transport{MaxIdleConnsPerHost: 64}
-	t.Cleanup(transport.CloseIdleConnections)
-	c := &http.Client{Transport: transport, Timeout: waitTimeout}
-	for _, f := range more {
-		f(c)
-	}
-	return c
-}
-
-func noRedirects(c *http.Client) {
-	c.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
-}
-
-// do sends a request until it is accepted, because there may be no leader at first. It also retries after an
-// unknown outcome if that is safe.
-func do(t *testing.T, c *http.Client, address, method, path, content string, headers ...http.Header) (r response) {
-	t.Helper()
-	await(t, method+" "+path, func() bool {
-		var err error
-		r, err = try(c, address, method, path, content, headers...)
-		require.NoError(t, err)
-		adds := strings.HasPrefix(path, "/members?") && !strings.Contains(path, "replace=") // idempotent
-		harmless := method == http.MethodGet || method == http.MethodPut || adds || len(headers) > 0
-		return r.code != http.StatusServiceUnavailable && !(r.code == http.StatusGatewayTimeout && harmless)
-	})
-	return r
-}
-
-// nodeStatus is what the tests need of /status.
-type nodeStatus struct {
-	ID       raft.NodeID            `json:"id"`
-	Role     string                 `json:"role"`
-	Leader   raft.NodeID            `json:"leader"`
-	Term     raft.Term              `json:"term"`
-	Applied  raft.Index             `json:"applied_index"`
-	First    raft.Index             `json:"first_index"`
-	Last     raft.Index             `json:"last_index"`
-	Snapshot raft.Index             `json:"snapshot_index"`
-	HTTP     map[raft.NodeID]string `json:"http"`
-}
-
-func status(address string) (s nodeStatus, err error) {
-	r, err := http.Get("http://" + address + "/status")
-	if err != nil {
-		return s, err
-	}
-	defer r.Body.Close()
-	return s, json.NewDecoder(r.Body).Decode(&s)
-}
 
 // TestHTTP tests the API with a cluster that keeps its leader, even on a slow
 // machine.
@@ -299,65 +137,6 @@ func testKeysAreAnyBytes(t *testing.T, cluster *testCluster) {
 	for _, path := range []string{"/kv/a/b", "/kv/a%2fb"} {
 		require.Equal(t, "value of a/b", do(t, curl, cluster.members[0].http, "GET", path, "").body)
 	}
-}
-
-func testAFollowerRedirects(t *testing.T, cluster *testCluster) {
-	direct := client(t, noRedirects)
-	tests := []struct{ method, path, location string }{
-		{"POST", "/kv/k?if=a%20b&", "/kv/k?if=a%20b&"},
-		{"POST", "/kv/a%2Fb/%C3%A9//x?add=1", "/kv/a%2Fb/%C3%A9//x?add=1"},
-		{"PUT", "/kv/%FF%25?", "/kv/%FF%25?"},
-		{"DELETE", "/kv/a/../.b", "/kv/a/%2E./%2Eb"},
-	}
-	for _, test := range tests {
-		await(t, "a redirect to the leader", func() bool {
-			leader, followers := cluster.leader(t)
-			r, err := try(direct, followers[0].http, test.method, test.path, "v")
-			require.NoError(t, err)
-			if r.code != http.StatusTemporaryRedirect {
-				return false // the leadership has just changed
-			}
-			require.Equal(t, "not_accepted", r.json(t).Outcome)
-			return r.header.Get("Location") == "http://"+leader.http+test.location
-		})
-	}
-	// An invalid request is refused, and not redirected.
-	_, followers := cluster.leader(t)
-	r, err := try(direct, followers[0].http, "PUT", "/kv/k?if=x", "v")
-	require.NoError(t, err)
-	require.Equal(t, http.StatusBadRequest, r.code)
-}
-
-// testReadsOfEachNode writes through one node, and reads from each node without redirects. Every read must
-// see the write, and report an index at least as high.
-func testReadsOfEachNode(t *testing.T, cluster *testCluster) {
-	curl, direct := client(t), client(t, noRedirects)
-	for i := range 20 {
-		value := fmt.Sprint("value ", i)
-		written := do(t, curl, cluster.members[i%3].http, "PUT", "/kv/read", value)
-		require.Equal(t, 200, written.code)
-		require.Equal(t, fmt.Sprint(written.json(t).Index), written.header.Get("Raft-Index"))
-		query := []string{"", "?consistency=lease", "?consistency=stale&min-index=" + written.header.Get("Raft-Index")}[i%3]
-		for _, m := range cluster.members {
-			read := do(t, direct, m.http, "GET", "/kv/read"+query, "")
-			require.Equal(t, 200, read.code, "%s: %s", query, read.body)
-			require.Equal(t, value, read.body, query)
-			index, err := strconv.ParseUint(read.header.Get("Raft-Index"), 10, 64)
-			require.NoError(t, err)
-			require.GreaterOrEqual(t, raft.Index(index), written.json(t).Index)
-		}
-	}
-	absent := do(t, direct, cluster.members[0].http, "GET", "/kv/absent", "")
-	require.Equal(t, 404, absent.code)
-	require.NotEmpty(t, absent.header.Get("Raft-Index"))
-	before, err := status(cluster.members[0].http)
-	require.NoError(t, err)
-	for i := range 60 {
-		require.Equal(t, 200, do(t, direct, cluster.members[i%3].http, "GET", "/kv/read", "").code)
-	}
-	after, err := status(cluster.members[0].http)
-	require.NoError(t, err)
-	require.Equal(t, before.Last, after.Last, "nothing is written for reads")
 }
 
 func testStatus(t *testing.T, cluster *testCluster) {
@@ -508,49 +287,6 @@ func TestWithoutAMajority(t *testing.T) {
 	require.Equal(t, "w", do(t, client(t), old.http, "GET", "/kv/k", "").body)
 }
 
-// failingNode returns err from every call.
-type failingNode struct{ err error }
-
-func (n failingNode) Propose(context.Context, []byte) (raft.Result, error) {
-	return raft.Result{Response: []byte("no reply")}, n.err
-}
-func (n failingNode) Read(context.Context, raft.ReadOptions) (raft.Index, error) { return 3, n.err }
-func (n failingNode) WatchLeader(context.Context) <-chan raft.Leadership {
-	watch := make(chan raft.Leadership, 1)
-	watch <- raft.Leadership{IsSelf: true}
-	close(watch)
-	return watch
-}
-func (n failingNode) OpenSession(context.Context) (*raft.Session, error) { return nil, n.err }
-func (n failingNode) CloseSession(context.Context, raft.Index) error     { return n.err }
-func (n failingNode) ProposeInSession(ctx context.Context, _ raft.SessionPlace, command []byte) (raft.Result, error) {
-	return n.Propose(ctx, command)
-}
-func (n failingNode) TakeSnapshot(ctx context.Context) (raft.Index, error) {
-	if n.err == nil {
-		<-ctx.Done()
-		return 0, ctx.Err()
-	}
-	return 0, n.err
-}
-func (n failingNode) AddVoter(context.Context, raft.Member) error           { return n.err }
-func (n failingNode) AddLearner(context.Context, raft.Member) error         { return n.err }
-func (n failingNode) RemoveMember(context.Context, raft.NodeID) error       { return n.err }
-func (n failingNode) TransferLeadership(context.Context, raft.NodeID) error { return n.err }
-func (n failingNode) ChangeMembers(context.Context, raft.Index, ...raft.MemberChange) (raft.Index, error) {
-	return 0, n.err
-}
-
-// Status has three members. b is a founder whose HTTP address is in -peers, c has joined later, and d has
-// moved from its address in -peers.
-func (n failingNode) Status() raft.Status {
-	return raft.Status{Members: []raft.Member{
-		{ID: "b", Address: "raft-b"}, {ID: "c", Address: "raft-c", Metadata: []byte("web-c")}, {ID: "d", Address: "raft-d"},
-	}}
-}
-
-var failingFounders = []member{{"b", "raft-b", "web-b"}, {"c", "raft-c", "web-of-old"}, {"d", "raft-elsewhere", "web-d"}}
-
 func TestErrorsBecomeStatusCodes(t *testing.T) {
 	unknown := &raft.OutcomeUnknownError{Index: 7, Term: 2, Cause: context.DeadlineExceeded}
 	tests := map[string]struct {
@@ -592,40 +328,6 @@ func TestErrorsBecomeStatusCodes(t *testing.T) {
 			require.Equal(t, got.code, again.code, "in a session")
 		})
 	}
-}
-
-// A failed read has changed nothing, so it may be retried whatever the error.
-func TestReadsThatFail(t *testing.T) {
-	for _, err := range []error{
-		&raft.NotLeaderError{Leader: "b", Address: "raft-b"}, raft.ErrOverloaded, raft.ErrStopped,
-		context.DeadlineExceeded, errors.New("surprise"),
-	} {
-		got := handle(failingNode{err}, "GET /kv/k", nil)
-		require.Equal(t, 503, got.code)
-		require.NotEmpty(t, got.header.Get("Retry-After"))
-		require.Equal(t, "not_accepted", got.json(t).Outcome)
-		require.Contains(t, got.json(t).Error, err.Error())
-	}
-}
-
-// The consistency "linearizable" must not rely on a clock.
-func TestReadOptions(t *testing.T) {
-	for query, want := range map[string]raft.ReadOptions{
-		"": {Level: raft.ReadConfirmed},
-		"?consistency=linearizable&min-index=3&max-staleness=2s": {Level: raft.ReadConfirmed, MinIndex: 3, MaxStaleness: 2 * time.Second},
-		"?consistency=lease":             {Level: raft.ReadLinearizable},
-		"?consistency=stale&min-index=0": {Level: raft.ReadLocal},
-	} {
-		got, err := readOptions(httptest.NewRequest("GET", "/kv/k"+query, nil))
-		require.NoError(t, err)
-		require.Equal(t, want, got, query)
-	}
-	o, err := parseFlags(nil, io.Discard)
-	require.NoError(t, err)
-	require.False(t, o.config("a").LeaseReads)
-	o, err = parseFlags([]string{"-lease-reads"}, io.Discard)
-	require.NoError(t, err)
-	require.True(t, o.config("a").LeaseReads)
 }
 
 func TestSnapshotsThatFail(t *testing.T) {

@@ -1,36 +1,17 @@
 package main
 
 import (
-	"encoding/json"
-	"errors"
 	"flag"
-	"fmt"
 	"math/rand/v2"
-	"net"
 	"net/http"
-	"net/url"
-	"os"
 	"slices"
-	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/raft/raft"
 )
 
 var rounds = flag.Int("rounds", 1, "how often TestKilledProcessesLoseNothing kills")
-
-const (
-	killClients = 8
-	killChains  = killClients / 2 // two clients write to each
-
-	// chainLinks is how many values a key of a chain holds.
-	chainLinks = 50
-)
 
 // TestKilledProcessesLoseNothing sends SIGKILL to one or all processes while clients write, also during
 // their start, and restarts them with their data. Afterwards each majority must have every acknowledged
@@ -99,474 +80,77 @@ func TestKilledProcessesLoseNothing(t *testing.T) {
 	t.Logf("%d rounds, %d processes killed, in %.1fs: %s", *rounds, kills, time.Since(began).Seconds(), load.summary())
 }
 
-// load is a set of clients that write unique values, and record the outcome of each write.
-type load struct {
-	clients []*loadClient
-	members atomic.Pointer[[]member] // the targets of requests
-	clock   atomic.Int64             // a logical clock that orders the starts and ends of requests
-	acked   atomic.Int64
-	stop    chan struct{}
-	running sync.WaitGroup
-	failed  chan error // violations that clients have found
-
-	mu      sync.Mutex // guards what follows
-	lastAck time.Time
-	longest time.Duration // between two acknowledged writes
-}
-
-// write is one request to write a value.
-type write struct {
-	value      string
-	start, end int64 // by the clock of the load
-	outcome    writeOutcome
-	index      raft.Index // if it is applied
-}
-
-// writeOutcome is what a client knows about its request.
-type writeOutcome int
-
-const (
-	unknown writeOutcome = iota // may be applied, now or later
-	applied
-	refused // not applied, and never will be
-	missed  // applied without effect, because the comparison failed
-)
-
-// loadClient appends values to a chain that it shares with another client, and sets a private register.
-//
-// A chain is a sequence of keys that hold lists of values. All but the last are full. A client appends a
-// value by compare-and-set. A register holds the last value that was set, which reveals a write that is
-// applied again later.
-type loadClient struct {
-	load  *load
-	id    int
-	http  *http.Client
-	count int // of values
-
-	part string // of the chain, as it was last seen
-	full int    // parts that are full
-
-	appends, sets []write
-	gets          int
-	seen          []operation // if a history is wanted
-
-	failing time.Time     // when its requests began to fail; zero if the last one was served
-	outage  time.Duration // the longest such time
-}
-
-func startLoad(t *testing.T, members []member) *load {
-	l := &load{stop: make(chan struct{}), failed: make(chan error, killClients), lastAck: time.Now()}
-	l.setTargets(members)
-	for i := range killClients {
-		c := &loadClient{load: l, id: i}
-		c.http = client(t, func(c *http.Client) { c.Timeout = 2 * time.Second })
-		l.clients = append(l.clients, c)
-	}
-	for _, c := range l.clients {
-		l.running.Go(func() {
-			if err := c.run(); err != nil {
-				l.failed <- fmt.Errorf("client %d: %w", c.id, err)
-			}
-		})
-	}
-	t.Cleanup(sync.OnceFunc(l.halt))
-	return l
-}
-
-// setTargets directs further requests to these members.
-func (l *load) setTargets(members []member) {
-	members = slices.Clone(members)
-	l.members.Store(&members)
-}
-
-// halt ends the clients.
-func (l *load) halt() {
-	select {
-	case <-l.stop:
-	default:
-		close(l.stop)
-	}
-	l.running.Wait()
-}
-
-// end ends the clients and reports what they found.
-func (l *load) end(t *testing.T) {
-	l.halt()
-	select {
-	case err := <-l.failed:
-		t.Fatal(err)
-	default:
-	}
-}
-
-// awaitWrites waits until the given number of further writes is acknowledged.
-func (l *load) awaitWrites(t *testing.T, c *processes, more int, running ...member) {
-	t.Helper()
-	want := l.acked.Load() + int64(more)
-	c.await(t, "writes", func() bool {
-		select {
-		case err := <-l.failed:
-			t.Fatal(err)
-		default:
-		}
-		return l.acked.Load() >= want
-	}, running...)
-}
-
-// run writes and reads until the load ends.
-func (c *loadClient) run() error {
-	for {
-		var f writeOutcome
-		var err error
-		began := time.Now()
-		switch rand.IntN(4) {
-		case 0:
-			f, err = c.set()
-		case 1:
-			f, err = c.get()
-		default:
-			f, err = c.append()
-		}
-		if err != nil {
-			return err
-		}
-		c.recordOutage(f, began)
-		pause := time.Duration(0)
-		if f == unknown || f == refused {
-			pause = 5 * time.Millisecond // shorter than Retry-After asks
-		}
-		select {
-		case <-c.load.stop:
-			return nil
-		case <-time.After(pause):
-		}
-	}
-}
-
-// recordOutage measures the time from the start of a failed request to the end of the next one that is served.
-func (c *loadClient) recordOutage(f writeOutcome, began time.Time) {
-	failed := f == unknown || f == refused
-	if failed && c.failing.IsZero() {
-		c.failing = began
-	}
-	if !c.failing.IsZero() {
-		c.outage = max(c.outage, time.Since(c.failing))
-	}
-	if !failed {
-		c.failing = time.Time{}
-	}
-}
-
-// recordAck records a write that was just acknowledged.
-func (l *load) recordAck() {
-	l.acked.Add(1)
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	now := time.Now()
-	l.longest = max(l.longest, now.Sub(l.lastAck))
-	l.lastAck = now
-}
-
-// pause returns the longest time without an acknowledged write since it was last called.
-func (l *load) pause() time.Duration {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	longest := max(l.longest, time.Since(l.lastAck))
-	l.longest = 0
-	return longest
-}
-
-// outage returns the longest outage of any client. The load must have ended.
-func (l *load) outage() (longest time.Duration) {
-	for _, c := range l.clients {
-		longest = max(longest, c.outage)
-	}
-	return longest
-}
-
-func chainKey(chain, part int) string { return fmt.Sprintf("/kv/chain%d/%d", chain, part) }
-func registerKey(client int) string   { return fmt.Sprintf("/kv/register%d", client) }
-
-// append adds a new value to the chain.
-func (c *loadClient) append() (writeOutcome, error) {
-	if strings.Count(c.part, " ") == chainLinks {
-		c.full++
-		c.part = ""
-	}
-	w := c.begin()
-	path := chainKey(c.id%killChains, c.full) + "?if-absent"
-	if c.part != "" {
-		path = chainKey(c.id%killChains, c.full) + "?if=" + url.QueryEscape(c.part)
-	}
-	longer := c.part + " " + w.value
-	present, err := c.send(&w, "POST", path, longer)
-	c.record(w, "cas", path, c.part, longer, present)
-	c.appends = append(c.appends, w)
-	if err != nil {
-		return 0, err
-	}
-	switch {
-	case w.outcome == applied:
-		c.part = longer
-	case w.outcome == missed && !strings.HasPrefix(present, c.part):
-		return 0, fmt.Errorf("%s was %q, and is %q: something is lost", path, c.part, present)
-	case w.outcome == missed:
-		c.part = present
-	}
-	return w.outcome, nil
-}
-
-// set sets the register to a new value.
-func (c *loadClient) set() (writeOutcome, error) {
-	w := c.begin()
-	_, err := c.send(&w, "PUT", registerKey(c.id), w.value)
-	c.record(w, "put", registerKey(c.id), "", w.value, "")
-	c.sets = append(c.sets, w)
-	return w.outcome, err
-}
-
-// get reads the register.
-func (c *loadClient) get() (writeOutcome, error) {
-	r := write{start: c.load.clock.Add(1)}
-	present, err := c.send(&r, "GET", registerKey(c.id), "")
-	c.record(r, "get", registerKey(c.id), "", "", present)
-	if err == nil && r.outcome == applied {
-		c.gets++
-		err = c.checkRegister(present)
-	}
-	return r.outcome, err
-}
-
-// checkRegister checks the value of the register: it is the last one whose write
-// was acknowledged, or one whose outcome is unknown. Empty: there is none.
-func (c *loadClient) checkRegister(present string) error {
-	last := ""
-	for _, w := range c.sets {
-		switch {
-		case w.outcome == applied:
-			last = w.value
-		case w.outcome == unknown && w.value == present:
-			return nil
-		}
-	}
-	if present != last {
-		return fmt.Errorf("%s has the value %q, want %q, whose write was acknowledged last", registerKey(c.id), present, last)
-	}
-	return nil
-}
-
-// begin returns a write of a unique value.
-func (c *loadClient) begin() write {
-	c.count++
-	return write{value: fmt.Sprintf("%d.%d", c.id, c.count), start: c.load.clock.Add(1)}
-}
-
-// send sends a request to a random node, and records its outcome in w. It returns the key's value if the
-// response has it.
-func (c *loadClient) send(w *write, method, path, content string) (present string, err error) {
-	members := *c.load.members.Load()
-	r, err := try(c.http, members[rand.IntN(len(members))].http, method, path, content)
-	w.end = c.load.clock.Add(1)
-	var network *net.OpError
-	switch {
-	case errors.As(err, &network) && network.Op == "dial": // also of the leader that a redirect names
-		w.outcome = refused
-	case err != nil:
-		w.outcome = unknown
-	case r.code == http.StatusOK && method == "GET":
-		w.outcome, present = applied, r.body
-	case r.code == http.StatusOK:
-		var b body
-		if err := json.Unmarshal([]byte(r.body), &b); err != nil {
-			return "", err
-		}
-		w.outcome, w.index = applied, b.Index
-		c.load.recordAck()
-	case r.code == http.StatusNotFound && method == "GET":
-		w.outcome = applied
-	case r.code == http.StatusConflict:
-		w.outcome, present = missed, r.body
-	case r.code == http.StatusServiceUnavailable:
-		w.outcome = refused
-	case r.code == http.StatusGatewayTimeout:
-		w.outcome = unknown
-	default: // a key that was there is absent, for example
-		return "", fmt.Errorf("%s %s: %d: %s", method, path, r.code, r.body)
-	}
-	return present, nil
-}
-
-// check reads everything from a node and compares it with what the clients know.
-func (l *load) check(t *testing.T, address string) {
-	t.Helper()
+// TestThreeProcesses kills the leader and starts it again, as a user with three
+// terminals may. Then it stops all three and restarts them with their data.
+func TestThreeProcesses(t *testing.T) {
+	skipUnlessRequested(t)
+	t.Parallel()
+	const (
+		failoverLimit = 3 * time.Second
+		requestLimit  = 5 * time.Second
+		processLimit  = 15 * time.Second // to start, catch up or stop
+	)
+	var c *processes
 	curl := client(t)
-	for _, c := range l.clients {
-		r := do(t, curl, address, "GET", registerKey(c.id), "")
-		if r.code == http.StatusNotFound {
-			r.body = ""
-		}
-		require.NoError(t, c.checkRegister(r.body))
+	within := func(limit time.Duration, what string, step func()) {
+		t.Helper()
+		began := time.Now()
+		step()
+		require.Less(t, time.Since(began), limit, what)
 	}
-	for chain := range killChains {
-		var values []string
-		for part := 0; ; part++ {
-			r := do(t, curl, address, "GET", chainKey(chain, part), "")
-			if r.code == http.StatusNotFound {
-				break
-			}
-			require.Zero(t, len(values)%chainLinks, "a part of chain %d is not full, and another one follows", chain)
-			values = append(values, strings.Fields(r.body)...)
-		}
-		require.NoError(t, l.checkChain(chain, values))
+	put := func(m member, key, value string) {
+		t.Helper()
+		require.Equal(t, 200, do(t, curl, m.http, "PUT", "/kv/"+key, value).code)
 	}
-	require.NoError(t, l.checkIndexes())
-}
+	expect := func(key, value string, members ...member) {
+		t.Helper()
+		for _, m := range members {
+			within(requestLimit, "a read", func() {
+				require.Equal(t, value, do(t, curl, m.http, "GET", "/kv/"+key, "").body, "node %s", m.id)
+			})
+		}
+	}
+	stopAll := func() {
+		t.Helper()
+		for _, m := range c.members {
+			within(processLimit, "a stop", func() { require.NoError(t, c.running[m.id].interrupt()) })
+			require.Contains(t, c.running[m.id].output.String(), "the same command goes on with it")
+		}
+	}
 
-// checkChain checks that a chain has every acknowledged value, no refused one and none twice, in real-time order.
-func (l *load) checkChain(chain int, values []string) error {
-	places := map[string]int{}
-	for i, value := range values {
-		if first, twice := places[value]; twice {
-			return fmt.Errorf("chain %d has %s twice, at %d and %d", chain, value, first, i)
-		}
-		places[value] = i
-	}
-	chained := make([]write, len(values))
-	for _, c := range l.clients {
-		if c.id%killChains != chain {
-			continue
-		}
-		for _, w := range c.appends {
-			place, there := places[w.value]
-			switch {
-			case !there && w.outcome == applied:
-				return fmt.Errorf("chain %d lacks %s, which was acknowledged at index %d", chain, w.value, w.index)
-			case there && (w.outcome == refused || w.outcome == missed):
-				return fmt.Errorf("chain %d has %s, which was refused", chain, w.value)
-			case there:
-				chained[place] = w
-			}
-		}
-	}
-	for i, w := range chained {
-		if w.value == "" {
-			return fmt.Errorf("chain %d has %s, which no client wrote", chain, values[i])
-		}
-	}
-	return checkOrder(chained)
-}
+	within(processLimit, "the first write", func() {
+		c = startProcesses(t)
+		put(c.members[0], "k", "before")
+	})
+	expect("k", "before", c.members[1:]...)
 
-// checkIndexes checks that acknowledged writes have distinct log indexes, in real-time order.
-func (l *load) checkIndexes() error {
-	var all []write
-	for _, c := range l.clients {
-		for _, w := range slices.Concat(c.appends, c.sets) {
-			if w.outcome == applied {
-				all = append(all, w)
-			}
-		}
-	}
-	slices.SortFunc(all, func(a, b write) int { return int(a.index) - int(b.index) })
-	for i := range all[1:] {
-		if all[i].index == all[i+1].index {
-			return fmt.Errorf("%s and %s were both acknowledged at index %d", all[i].value, all[i+1].value, all[i].index)
-		}
-	}
-	return checkOrder(all)
-}
-
-// checkOrder checks that indexes rise, and that a write precedes every write that began after it was acknowledged.
-func checkOrder(writes []write) error {
-	var next write // of those that follow, the one that was acknowledged first
-	var index raft.Index
-	for _, w := range slices.Backward(writes) {
-		if next.end > 0 && next.end < w.start {
-			return fmt.Errorf("%s comes before %s, which was acknowledged before it began", w.value, next.value)
-		}
-		if w.outcome != applied {
-			continue
-		}
-		if next.end == 0 || w.end < next.end {
-			next = w
-		}
-		if index > 0 && w.index >= index {
-			return fmt.Errorf("%s, at index %d, comes before index %d", w.value, w.index, index)
-		}
-		index = w.index
-	}
-	return nil
-}
-
-// summary counts what became of the requests.
-func (l *load) summary() string {
-	fates := map[writeOutcome]int{}
-	gets := 0
-	last := raft.Index(0)
-	for _, c := range l.clients {
-		gets += c.gets
-		for _, w := range slices.Concat(c.appends, c.sets) {
-			fates[w.outcome]++
-			last = max(last, w.index)
-		}
-	}
-	return fmt.Sprintf("%d writes acknowledged, up to index %d, none lost and none twice; %d unknown, %d refused, %d failed comparisons, %d reads",
-		fates[applied], last, fates[unknown], fates[refused], fates[missed], gets)
-}
-
-func TestLoadChecksDetectViolations(t *testing.T) {
-	sample := func() *load {
-		l := &load{}
-		for i := range killClients {
-			l.clients = append(l.clients, &loadClient{load: l, id: i})
-		}
-		l.clients[0].appends = []write{
-			{"0.1", 1, 2, applied, 5}, {"0.2", 3, 6, unknown, 0}, {"0.3", 7, 8, refused, 0}, {"0.4", 9, 10, applied, 8},
-		}
-		l.clients[killChains].appends = []write{{"4.1", 4, 5, applied, 6}, {"4.2", 6, 11, missed, 0}}
-		return l
-	}
-	for name, test := range map[string]struct {
-		chain string
-		want  string
-	}{
-		"all is well":          {"0.1 4.1 0.2 0.4", ""},
-		"unknown, not applied": {"0.1 4.1 0.4", ""},
-		"lost":                 {"0.1 0.2 0.4", "lacks 4.1"},
-		"twice":                {"0.1 4.1 0.4 0.1", "0.1 twice"},
-		"refused":              {"0.1 4.1 0.3 0.4", "has 0.3, which was refused"},
-		"missed":               {"0.1 4.1 4.2 0.4", "has 4.2, which was refused"},
-		"from nowhere":         {"0.1 4.1 9.9 0.4", "9.9, which no client wrote"},
-		"out of order":         {"4.1 0.1 0.4", "4.1 comes before 0.1"},
-		"late, unknown":        {"0.2 0.1 4.1 0.4", "0.2 comes before 0.1"},
-	} {
-		t.Run(name, func(t *testing.T) {
-			err := sample().checkChain(0, strings.Fields(test.chain))
-			if test.want == "" {
-				require.NoError(t, err)
-			} else {
-				require.ErrorContains(t, err, test.want)
-			}
+	leader, followers := (&testCluster{members: c.members}).leader(t)
+	c.kill(leader)
+	quick := client(t, func(c *http.Client) { c.Timeout = time.Second })
+	within(failoverLimit, "the failover", func() {
+		await(t, "a write after the leader was killed", func() bool {
+			// Until they know the new leader, the others redirect to the dead one.
+			r, err := try(quick, followers[0].http, "PUT", "/kv/k", "after")
+			return err == nil && r.code == 200
 		})
-	}
-	l := sample()
-	require.NoError(t, l.checkIndexes())
-	l.clients[0].sets = []write{{"0.5", 11, 12, applied, 7}}
-	require.ErrorContains(t, l.checkIndexes(), "0.5 comes before 0.4")
-	l.clients[0].sets[0].index = 6
-	require.ErrorContains(t, l.checkIndexes(), "both acknowledged at index 6")
-	l.clients[0].sets = []write{{"x", 1, 2, applied, 7}, {"y", 3, 4, unknown, 0}, {"z", 5, 6, refused, 0}}
-	for value, ok := range map[string]bool{"": false, "x": true, "y": true, "z": false, "w": false} {
-		require.Equal(t, ok, l.clients[0].checkRegister(value) == nil, "%q", value)
-	}
-}
+	})
+	expect("k", "after", followers...)
+	within(requestLimit, "a snapshot", func() {
+		require.Equal(t, 200, do(t, curl, followers[0].http, "POST", "/snapshot", "").code)
+	})
 
-// skipUnlessRequested skips a test that kills real processes, unless this is the full run or the command
-// line sets one of the test's flags.
-func skipUnlessRequested(t *testing.T, flags ...string) {
-	t.Helper()
-	wanted := os.Getenv("RAFT_TEST_FULL") == "1"
-	flag.Visit(func(f *flag.Flag) { wanted = wanted || slices.Contains(flags, f.Name) })
-	if !wanted {
-		t.Skip("kills real processes; set RAFT_TEST_FULL=1 to run it")
-	}
+	within(processLimit, "catching up", func() {
+		c.start(t, leader)
+		c.awaitEqual(t)
+	})
+	expect("k", "after", leader)
+
+	stopAll()
+	within(processLimit, "the first write after the restart", func() {
+		c.start(t, c.members...)
+		put(c.members[1], "other", "restarted")
+	})
+	expect("k", "after", c.members...)
+	expect("other", "restarted", c.members...)
+	stopAll()
 }

@@ -46,3 +46,30 @@ func TestWriteDoesNotWaitForALeaderThatLeaves(t *testing.T) {
 		require.Zero(t, time.Since(began))
 	})
 }
+
+func testAFollowerRedirects(t *testing.T, cluster *testCluster) {
+	direct := client(t, noRedirects)
+	tests := []struct{ method, path, location string }{
+		{"POST", "/kv/k?if=a%20b&", "/kv/k?if=a%20b&"},
+		{"POST", "/kv/a%2Fb/%C3%A9//x?add=1", "/kv/a%2Fb/%C3%A9//x?add=1"},
+		{"PUT", "/kv/%FF%25?", "/kv/%FF%25?"},
+		{"DELETE", "/kv/a/../.b", "/kv/a/%2E./%2Eb"},
+	}
+	for _, test := range tests {
+		await(t, "a redirect to the leader", func() bool {
+			leader, followers := cluster.leader(t)
+			r, err := try(direct, followers[0].http, test.method, test.path, "v")
+			require.NoError(t, err)
+			if r.code != http.StatusTemporaryRedirect {
+				return false // the leadership has just changed
+			}
+			require.Equal(t, "not_accepted", r.json(t).Outcome)
+			return r.header.Get("Location") == "http://"+leader.http+test.location
+		})
+	}
+	// An invalid request is refused, and not redirected.
+	_, followers := cluster.leader(t)
+	r, err := try(direct, followers[0].http, "PUT", "/kv/k?if=x", "v")
+	require.NoError(t, err)
+	require.Equal(t, http.StatusBadRequest, r.code)
+}

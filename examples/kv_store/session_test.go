@@ -81,16 +81,6 @@ func testSessions(t *testing.T, cluster *testCluster) {
 	require.Equal(t, "x", do(t, curl, cluster.members[0].http, "GET", "/kv/once", "").body)
 }
 
-// handle serves a request, such as "PUT /kv/k", with an api on n.
-func handle(n node, request string, header http.Header) response {
-	method, path, _ := strings.Cut(request, " ")
-	r := httptest.NewRequest(method, path, nil)
-	r.Header = header
-	w := httptest.NewRecorder()
-	(&api{n, newStore(), failingFounders, time.Second}).ServeHTTP(w, r)
-	return response{w.Code, w.Body.String(), w.Header()}
-}
-
 func TestPlacesInSessions(t *testing.T) {
 	for _, test := range []struct {
 		key, awaited string

@@ -191,11 +191,3 @@ func TestChecksumDependsOnlyOnTheContents(t *testing.T) {
 	require.NoError(t, s.Restore(snapshot))
 	require.Equal(t, want, sumAfter(s), "after a restore")
 }
-
-func TestRepairIsOptional(t *testing.T) {
-	for want, args := range map[bool][]string{false: nil, true: {"-repair"}} {
-		o, err := parseFlags(args, t.Output())
-		require.NoError(t, err)
-		require.Equal(t, want, o.config("a").Repair)
-	}
-}

@@ -9,12 +9,10 @@ import (
 	"net/http"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"go.uber.org/zap"
-	"go.uber.org/zap/zapcore"
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/admin"
@@ -22,43 +20,6 @@ import (
 
 // transportTimeout is how long a peer has to answer. It equals the default election timeout.
 const transportTimeout = 500 * time.Millisecond
-
-// journal is the replicated state machine: the list of all commands. Apply is
-// called on each node with the same commands in the same order, so all journals
-// become equal.
-type journal struct {
-	mu    sync.Mutex // the tour reads while raft applies
-	lines []string
-}
-
-// Apply appends a command and returns the new number of commands. raft owns the command's bytes, and the
-// conversion to string copies them.
-func (j *journal) Apply(command []byte) ([]byte, error) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	j.lines = append(j.lines, string(command))
-	return fmt.Appendf(nil, "%d", len(j.lines)), nil
-}
-
-// Snapshot returns all commands, one per line.
-func (j *journal) Snapshot() ([]byte, error) { return []byte(strings.Join(j.all(), "\n")), nil }
-
-// Restore replaces all commands.
-func (j *journal) Restore(snapshot []byte) error {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	j.lines = nil
-	if len(snapshot) > 0 {
-		j.lines = strings.Split(string(snapshot), "\n")
-	}
-	return nil
-}
-
-func (j *journal) all() []string {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	return slices.Clone(j.lines)
-}
 
 // cluster is three nodes of one process.
 type cluster struct {
@@ -337,51 +298,5 @@ func (c *cluster) awaitEqual(ctx context.Context, acknowledged []string) (int, e
 		case <-ctx.Done():
 			return 0, err
 		}
-	}
-}
-
-func compare(journals map[raft.NodeID][]string, ids []raft.NodeID, acknowledged []string) error {
-	first := journals[ids[0]]
-	for _, id := range ids {
-		if !slices.Equal(journals[id], first) {
-			return fmt.Errorf("%s has applied %q, %s %q", ids[0], first, id, journals[id])
-		}
-	}
-	times := map[string]int{}
-	for _, line := range first {
-		times[line]++
-	}
-	for _, line := range acknowledged {
-		if times[line] != 1 {
-			return fmt.Errorf("%q was acknowledged once and applied %d times", line, times[line])
-		}
-	}
-	return nil
-}
-
-// newLogger returns a human-readable logger, with short times and the node's name first.
-func newLogger(w zapcore.WriteSyncer) *zap.Logger {
-	config := zap.NewDevelopmentEncoderConfig()
-	config.EncodeTime = zapcore.TimeEncoderOfLayout("15:04:05.000")
-	config.EncodeName = func(name string, e zapcore.PrimitiveArrayEncoder) {
-		e.AppendString(strings.TrimSuffix(name, ".raft"))
-	}
-	config.CallerKey, config.StacktraceKey = zapcore.OmitKey, zapcore.OmitKey
-	config.ConsoleSeparator = "  "
-	return zap.New(withoutNodeField{zapcore.NewCore(zapcore.NewConsoleEncoder(config), w, zap.InfoLevel)})
-}
-
-// withoutNodeField drops the field "node", which repeats the logger's name.
-type withoutNodeField struct{ zapcore.Core }
-
-func (c withoutNodeField) With(fields []zap.Field) zapcore.Core {
-	fields = slices.DeleteFunc(slices.Clone(fields), func(f zap.Field) bool { return f.Key == "node" })
-	return withoutNodeField{c.Core.With(fields)}
-}
-
-func resultFields(command string, r raft.Result) []zap.Field {
-	return []zap.Field{
-		zap.String("command", command), zap.Uint64("index", uint64(r.Index)), zap.Uint64("term", uint64(r.Term)),
-		zap.ByteString("response", r.Response),
 	}
 }

@@ -1,0 +1,110 @@
+package admin
+
+import (
+	"context"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
+)
+
+type megabyteMachine struct{}
+
+func (megabyteMachine) Apply([]byte) ([]byte, error) { return nil, nil }
+
+func (megabyteMachine) Snapshot() ([]byte, error) { return make([]byte, 1<<20), nil }
+
+func (megabyteMachine) Restore([]byte) error { return nil }
+
+// checksumMachine has a fixed checksum.
+type checksumMachine struct {
+	megabyteMachine
+	sum uint64
+}
+
+func (m checksumMachine) Checksum() (uint64, error) { return m.sum, nil }
+
+// slowStorage takes an hour for each write while slow is set.
+type slowStorage struct {
+	raft.Storage
+	slow atomic.Bool
+}
+
+func (s *slowStorage) Save(batch raft.SaveBatch) error {
+	if s.slow.Load() {
+		time.Sleep(time.Hour)
+	}
+	return s.Storage.Save(batch)
+}
+
+type servedNode struct {
+	http.Handler
+	node    *raft.Node
+	storage *slowStorage
+}
+
+// withLeader runs a test on a cluster of one, in virtual time. The test fails if a goroutine outlives the node.
+func withLeader(t *testing.T, options Options, test func(*testing.T, servedNode)) {
+	synctest.Test(t, func(t *testing.T) {
+		storage := &slowStorage{Storage: raft.NewMemoryStorage()}
+		config := raft.Config{ID: "a", Address: "a:1", Peers: map[raft.NodeID]string{"a": "a:1"}, Storage: storage}
+		node, err := raft.NewNode(config, megabyteMachine{}, raft.NewMemoryNetwork().Transport("a"))
+		require.NoError(t, err)
+		handler := Handler(node, options)
+		require.NoError(t, node.Start(t.Context()))
+		defer node.Stop(t.Context())
+		_, err = node.WaitForLeader(t.Context())
+		require.NoError(t, err)
+		_, err = node.Propose(t.Context(), []byte("x"))
+		require.NoError(t, err)
+		synctest.Wait()
+		test(t, servedNode{handler, node, storage})
+	})
+}
+
+// withThreeNodes runs a test on three nodes over TCP transports. a leads, and the state of c differs, which
+// shows after a minute. Each address also answers with "alias." in front.
+func withThreeNodes(t *testing.T, test func(*testing.T, map[raft.NodeID]servedNode)) {
+	synctest.Test(t, func(t *testing.T) {
+		pipes, all := testenv.NewPipeNetwork(), map[raft.NodeID]servedNode{}
+		peers := map[raft.NodeID]string{"a": "a:1", "b": "b:1", "c": "c:1"}
+		for id, address := range peers {
+			dial := func(ctx context.Context, to string) (net.Conn, error) {
+				return pipes.Dialer(address)(ctx, strings.TrimPrefix(to, "alias."))
+			}
+			config := raft.Config{ID: id, Address: address, Peers: peers, Storage: raft.NewMemoryStorage(), Priority: 'c' - id[0]}
+			transport := raft.NewTCPTransport(peers, time.Second, raft.WithListener(pipes.Listen(address)), raft.WithDialer(dial))
+			node, err := raft.NewNode(config, checksumMachine{sum: uint64(id[0] / 'c')}, transport)
+			require.NoError(t, err)
+			require.NoError(t, node.Start(t.Context()))
+			defer node.Stop(t.Context())
+			all[id] = servedNode{Handler: Handler(node, Options{AllowChanges: true}), node: node}
+		}
+		time.Sleep(15 * time.Second)
+		test(t, all)
+	})
+}
+
+// expect serves "METHOD TARGET [BODY]" without a network, checks the status and returns the body.
+func expect(t *testing.T, h http.Handler, status int, request string, headers ...string) string {
+	t.Helper()
+	parts := append(strings.SplitN(request, " ", 3), "")
+	r, w := httptest.NewRequest(parts[0], parts[1], strings.NewReader(parts[2])), httptest.NewRecorder()
+	for _, header := range headers {
+		name, value, _ := strings.Cut(header, ": ")
+		r.Header.Set(name, value)
+	}
+	h.ServeHTTP(w, r)
+	assert.Equal(t, status, w.Code, "%.80s: %.200s", request, w.Body)
+	return w.Body.String()
+}

@@ -1,0 +1,33 @@
+package main
+
+import (
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft/admin"
+)
+
+func TestEventsAreFollowedOnANodeThatRuns(t *testing.T) {
+	inBubble(t, func(t *testing.T, s *shell) {
+		a, b := s.start("a", false), s.start("b", true)
+		require.NoError(t, b.Stop(t.Context()))
+		require.NotContains(t, s.run("events", 0, "b  stopped"), "skipped")
+		time.AfterFunc(time.Minute, func() { _ = a.Stop(t.Context()) })
+		s.run("events -f", exitUnreachable, "(?s)pipe:2 is skipped.*a  stopped")
+	})
+}
+
+func TestEventsAreFollowedThroughMiddlewareThatCannotFlush(t *testing.T) {
+	inBubble(t, func(t *testing.T, s *shell) {
+		a := s.start("a", false)
+		handler := admin.Handler(a, admin.Options{})
+		s.serve(func(w http.ResponseWriter, r *http.Request) { handler.ServeHTTP(struct{ http.ResponseWriter }{w}, r) })
+		time.AfterFunc(3*time.Second, func() { _, _ = a.TakeSnapshot(t.Context()) })
+		time.AfterFunc(time.Minute, func() { _ = a.Stop(t.Context()) })
+		require.Equal(t, 1, strings.Count(s.run("events --follow", exitUnreachable, "a  stopped"), "snapshot taken"))
+	})
+}

@@ -1,0 +1,154 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest"
+
+	"github.com/raft/raft"
+)
+
+// testCluster is three replicas with HTTP on loopback, whose nodes talk over a
+// network that can be broken.
+type testCluster struct {
+	members []member
+	network *raft.MemoryNetwork
+}
+
+// leader waits until a node leads and the others follow it.
+func (c *testCluster) leader(t *testing.T) (leader member, followers []member) {
+	t.Helper()
+	await(t, "a leader that the others follow", func() bool {
+		leader, followers = member{}, nil
+		known := map[raft.NodeID]bool{}
+		for _, m := range c.members {
+			s, err := status(m.http)
+			require.NoError(t, err)
+			known[s.Leader] = true
+			if s.Role == raft.Leader.String() {
+				leader = m
+			} else {
+				followers = append(followers, m)
+			}
+		}
+		return leader.id != "" && known[leader.id] && len(known) == 1 && len(followers) == len(c.members)-1
+	})
+	return leader, followers
+}
+
+func startCluster(t *testing.T, electionTimeout time.Duration) *testCluster {
+	t.Helper()
+	c := &testCluster{network: raft.NewMemoryNetwork()}
+	listeners := map[raft.NodeID]net.Listener{}
+	for _, id := range []raft.NodeID{"a", "b", "c"} {
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		require.NoError(t, err)
+		listeners[id] = l
+		c.members = append(c.members, member{id, string(id), l.Addr().String()})
+	}
+	logger := zaptest.NewLogger(t, zaptest.Level(zap.WarnLevel))
+	dir := t.TempDir()
+	ctx, cancel := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	for id, l := range listeners {
+		o := options{members: c.members, data: dir, segment: 4 << 20}
+		config := o.config(id)
+		config.ElectionTimeout = electionTimeout
+		config.Logger = logger
+		r, err := newReplica(config, o.members, c.network.Transport(id))
+		require.NoError(t, err)
+		running.Go(func() { assert.NoError(t, r.run(ctx, l)) })
+	}
+	t.Cleanup(func() {
+		cancel()
+		running.Wait()
+	})
+	return c
+}
+
+// serveInBackground runs the nodes of this process until stop is called. It
+// returns once they serve, or wait to be added.
+func serveInBackground(t *testing.T, o options) (out *safeBuffer, stop func()) {
+	t.Helper()
+	ctx, cancel := context.WithCancel(context.Background())
+	out = new(safeBuffer)
+	ended := make(chan error, 1)
+	go func() {
+		err := serve(ctx, o, zap.NewNop(), out)
+		for end := time.Now().Add(waitTimeout); errors.Is(err, syscall.EADDRINUSE) && ctx.Err() == nil && time.Now().Before(end); {
+			time.Sleep(10 * time.Millisecond) // a starting child process briefly holds copies of closed sockets
+			err = serve(ctx, o, zap.NewNop(), out)
+		}
+		ended <- err
+	}()
+	stop = sync.OnceFunc(func() {
+		cancel()
+		require.NoError(t, <-ended)
+	})
+	t.Cleanup(stop)
+	for _, m := range o.local {
+		await(t, "node "+string(m.id), func() bool {
+			s, err := status(m.http)
+			return err == nil && (o.join || s.Applied > 0)
+		})
+	}
+	return out, stop
+}
+
+// safeBuffer may be read while it is written.
+type safeBuffer struct {
+	mu sync.Mutex
+	b  bytes.Buffer
+}
+
+func (s *safeBuffer) Write(p []byte) (int, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.b.Write(p)
+}
+
+func (s *safeBuffer) String() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.b.String()
+}
+
+// freePeers returns a value for -peers with unused ports.
+func freePeers(t *testing.T) string {
+	a := freeAddresses(t, 6)
+	return fmt.Sprintf("a=%s=%s,b=%s=%s,c=%s=%s", a[0], a[1], a[2], a[3], a[4], a[5])
+}
+
+// lastPort selects the latest port that was handed out, from 10000 to 14999. Tests of other packages may run
+// at the same time, and use ports from 15000.
+var lastPort atomic.Int64
+
+func init() { lastPort.Store(rand.Int64N(5000)) }
+
+// freeAddresses returns addresses with unused ports, which no other test of this process gets. The ports lie
+// below the ephemeral range. It probes them by dialing and not by listening, because a starting child
+// process briefly holds a copy of a closed socket.
+func freeAddresses(t *testing.T, n int) (addresses []string) {
+	for len(addresses) < n {
+		address := fmt.Sprintf("127.0.0.1:%d", 10000+lastPort.Add(1)%5000)
+		if c, err := net.Dial("tcp", address); err == nil {
+			require.NoError(t, c.Close())
+			continue
+		}
+		addresses = append(addresses, address)
+	}
+	return addresses
+}
