@@ -1,9 +1,7 @@
 package admin
 
 import (
-	"context"
 	"io"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"testing"
@@ -14,20 +12,15 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
-	"github.com/raft/raft/internal/test/testenv"
 )
 
 func TestBackupOfASplitStateNeedsTheFlag(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network, peers := raft.NewMemoryNetwork(), map[raft.NodeID]string{"a": "a:1", "b": "b:1"}
 		var s servedNode
-		for id, address := range peers {
-			config := raft.Config{ID: id, Address: address, Peers: peers, Storage: raft.NewMemoryStorage()}
-			node, err := raft.NewNode(config, checksumMachine{sum: uint64(id[0])}, network.Transport(id))
-			require.NoError(t, err)
-			require.NoError(t, node.Start(t.Context()))
-			defer node.Stop(t.Context())
-			s = servedNode{Handler: Handler(node, Options{AllowChanges: true}), node: node}
+		for id := range peers {
+			config, machine := raft.Config{ID: id, Peers: peers}, checksumMachine{sum: uint64(id[0])}
+			s = startNode(t, config, machine, network.Transport(id), Options{AllowChanges: true})
 		}
 		diverged := func() string {
 			w := httptest.NewRecorder()
@@ -37,7 +30,7 @@ func TestBackupOfASplitStateNeedsTheFlag(t *testing.T) {
 		}
 		time.Sleep(5 * time.Second)
 		assert.Equal(t, "false", diverged())
-		time.Sleep(75 * time.Second)
+		time.Sleep(compareInterval)
 		assert.Regexp(t, `no majority agrees.*\?diverged=true`, expect(t, s, 409, "POST /backup"))
 		assert.Equal(t, "true", diverged())
 	})
@@ -61,12 +54,7 @@ func TestBackupThatFailsHalfwayBreaksTheResponse(t *testing.T) {
 			w = hookedWriter{w, func() { assert.NoError(t, s.node.Stop(t.Context())) }}
 			assert.PanicsWithValue(t, http.ErrAbortHandler, func() { s.ServeHTTP(w, r) })
 		})}
-		pipes := testenv.NewPipeNetwork()
-		go recovering.Serve(pipes.Listen("pipe:1"))
-		defer recovering.Close()
-		dial := func(ctx context.Context, _, to string) (net.Conn, error) { return pipes.Dialer("client")(ctx, to) }
-		client := http.Client{Transport: &http.Transport{DialContext: dial}}
-		response, err := client.Post("http://pipe:1/backup", "", nil)
+		response, err := pipeClient(t, recovering).Post("http://pipe:1/backup", "", nil)
 		require.NoError(t, err)
 		defer response.Body.Close()
 		_, err = io.ReadAll(response.Body)
@@ -78,7 +66,7 @@ func TestBackupThatFailsHalfwayBreaksTheResponse(t *testing.T) {
 func TestBackupsAndSummaryFollowTheClustersHealth(t *testing.T) {
 	withThreeNodes(t, func(t *testing.T, all map[raft.NodeID]servedNode) {
 		assert.Contains(t, expect(t, all["b"], 200, "GET /summary"), `"state":"healthy"`)
-		time.Sleep(time.Minute)
+		time.Sleep(compareInterval)
 		assert.Contains(t, expect(t, all["b"], 200, "GET /summary"), `"state":"degraded"`)
 		expect(t, all["c"], 409, "POST /backup?stale")
 		expect(t, all["c"], 200, "POST /backup?diverged&stale=false")

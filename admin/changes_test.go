@@ -3,7 +3,6 @@ package admin
 import (
 	"context"
 	"errors"
-	"net"
 	"net/http"
 	"strings"
 	"testing"
@@ -13,7 +12,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
-	"github.com/raft/raft/internal/test/testenv"
 )
 
 func TestFailedChangesSayWhy(t *testing.T) {
@@ -34,11 +32,7 @@ func TestFailedChangesSayWhy(t *testing.T) {
 
 func TestChangeOutlastsTheWriteTimeout(t *testing.T) {
 	withLeader(t, Options{AllowChanges: true}, func(t *testing.T, s servedNode) {
-		pipes, server := testenv.NewPipeNetwork(), &http.Server{Handler: s, ReadTimeout: time.Second, WriteTimeout: time.Second}
-		go server.Serve(pipes.Listen("pipe:1"))
-		defer server.Close()
-		dial := func(ctx context.Context, _, to string) (net.Conn, error) { return pipes.Dialer("client")(ctx, to) }
-		client := http.Client{Transport: &http.Transport{DialContext: dial}}
+		client := pipeClient(t, &http.Server{Handler: s, ReadTimeout: time.Second, WriteTimeout: time.Second})
 		response, err := client.Post("http://pipe:1/members", "", strings.NewReader(`{"id":"b","address":"b:1"}`))
 		require.NoError(t, err)
 		defer response.Body.Close()

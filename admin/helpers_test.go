@@ -18,6 +18,15 @@ import (
 	"github.com/raft/raft/internal/test/testenv"
 )
 
+func TestMain(m *testing.M) {
+	testenv.Begin()
+	m.Run()
+}
+
+// compareInterval is shorter than the default, so that tests need fewer heartbeats to find a divergence.
+const compareInterval = 20 * time.Second
+
+// megabyteMachine has a snapshot of one megabyte.
 type megabyteMachine struct{}
 
 func (megabyteMachine) Apply([]byte) ([]byte, error) { return nil, nil }
@@ -34,7 +43,7 @@ type checksumMachine struct {
 
 func (m checksumMachine) Checksum() (uint64, error) { return m.sum, nil }
 
-// slowStorage takes an hour for each write while slow is set.
+// slowStorage takes a minute for each write while slow is set.
 type slowStorage struct {
 	raft.Storage
 	slow atomic.Bool
@@ -42,7 +51,7 @@ type slowStorage struct {
 
 func (s *slowStorage) Save(batch raft.SaveBatch) error {
 	if s.slow.Load() {
-		time.Sleep(time.Hour)
+		time.Sleep(time.Minute)
 	}
 	return s.Storage.Save(batch)
 }
@@ -53,27 +62,43 @@ type servedNode struct {
 	storage *slowStorage
 }
 
+// startNode starts a founder with its handler. The node stops when the test ends.
+func startNode(t *testing.T, config raft.Config, machine raft.StateMachine, transport raft.Transport, options Options) servedNode {
+	storage := &slowStorage{Storage: raft.NewMemoryStorage()}
+	config.Address, config.Storage, config.CompareInterval = config.Peers[config.ID], storage, compareInterval
+	node, err := raft.NewNode(config, machine, transport)
+	require.NoError(t, err)
+	handler := Handler(node, options)
+	require.NoError(t, node.Start(context.Background()))
+	t.Cleanup(func() { _ = node.Stop(context.Background()) })
+	return servedNode{Handler: handler, node: node, storage: storage}
+}
+
+// pipeClient runs a server on pipes, and returns a client that reaches it at pipe:1.
+func pipeClient(t *testing.T, server *http.Server) *http.Client {
+	pipes := testenv.NewPipeNetwork()
+	go server.Serve(pipes.Listen("pipe:1"))
+	t.Cleanup(func() { _ = server.Close() })
+	dial := func(ctx context.Context, _, to string) (net.Conn, error) { return pipes.Dialer("client")(ctx, to) }
+	return &http.Client{Transport: &http.Transport{DialContext: dial}}
+}
+
 // withLeader runs a test on a cluster of one, in virtual time. The test fails if a goroutine outlives the node.
 func withLeader(t *testing.T, options Options, test func(*testing.T, servedNode)) {
 	synctest.Test(t, func(t *testing.T) {
-		storage := &slowStorage{Storage: raft.NewMemoryStorage()}
-		config := raft.Config{ID: "a", Address: "a:1", Peers: map[raft.NodeID]string{"a": "a:1"}, Storage: storage}
-		node, err := raft.NewNode(config, megabyteMachine{}, raft.NewMemoryNetwork().Transport("a"))
+		config := raft.Config{ID: "a", Peers: map[raft.NodeID]string{"a": "a:1"}}
+		s := startNode(t, config, megabyteMachine{}, raft.NewMemoryNetwork().Transport("a"), options)
+		_, err := s.node.WaitForLeader(t.Context())
 		require.NoError(t, err)
-		handler := Handler(node, options)
-		require.NoError(t, node.Start(t.Context()))
-		defer node.Stop(t.Context())
-		_, err = node.WaitForLeader(t.Context())
-		require.NoError(t, err)
-		_, err = node.Propose(t.Context(), []byte("x"))
+		_, err = s.node.Propose(t.Context(), []byte("x"))
 		require.NoError(t, err)
 		synctest.Wait()
-		test(t, servedNode{handler, node, storage})
+		test(t, s)
 	})
 }
 
 // withThreeNodes runs a test on three nodes over TCP transports. a leads, and the state of c differs, which
-// shows after a minute. Each address also answers with "alias." in front.
+// shows after compareInterval. Each address also answers with "alias." in front.
 func withThreeNodes(t *testing.T, test func(*testing.T, map[raft.NodeID]servedNode)) {
 	synctest.Test(t, func(t *testing.T) {
 		pipes, all := testenv.NewPipeNetwork(), map[raft.NodeID]servedNode{}
@@ -82,13 +107,9 @@ func withThreeNodes(t *testing.T, test func(*testing.T, map[raft.NodeID]servedNo
 			dial := func(ctx context.Context, to string) (net.Conn, error) {
 				return pipes.Dialer(address)(ctx, strings.TrimPrefix(to, "alias."))
 			}
-			config := raft.Config{ID: id, Address: address, Peers: peers, Storage: raft.NewMemoryStorage(), Priority: 'c' - id[0]}
+			config := raft.Config{ID: id, Peers: peers, Priority: 'c' - id[0]}
 			transport := raft.NewTCPTransport(peers, time.Second, raft.WithListener(pipes.Listen(address)), raft.WithDialer(dial))
-			node, err := raft.NewNode(config, checksumMachine{sum: uint64(id[0] / 'c')}, transport)
-			require.NoError(t, err)
-			require.NoError(t, node.Start(t.Context()))
-			defer node.Stop(t.Context())
-			all[id] = servedNode{Handler: Handler(node, Options{AllowChanges: true}), node: node}
+			all[id] = startNode(t, config, checksumMachine{sum: uint64(id[0] / 'c')}, transport, Options{AllowChanges: true})
 		}
 		time.Sleep(15 * time.Second)
 		test(t, all)

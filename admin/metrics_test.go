@@ -61,7 +61,7 @@ func TestScrapeDoesNotWaitForTheDisk(t *testing.T) {
 		assert.Contains(t, expect(t, s, 503, "GET /readyz"), "[-]disk failed")
 		expect(t, s, 200, "GET /healthz")
 		s.storage.slow.Store(false)
-		time.Sleep(time.Hour)
+		time.Sleep(time.Minute)
 	})
 }
 

@@ -46,7 +46,7 @@ func TestDivergedMemberIsTheLastResort(t *testing.T) {
 	inBubble(t, func(t *testing.T, s *shell) {
 		s.checksums = map[raft.NodeID]uint64{"a": 1, "b": 1, "c": 2}
 		s.startThree()
-		time.Sleep(75 * time.Second)
+		time.Sleep(compareInterval + 5*time.Second)
 		s.run("backup f -diverged", 0, "^The backup is whole.*from b, and has every")
 		s.run("backup f -diverged -addr pipe:3/raft -o json", 0, `(?s)the state of c differs from the majority's.*"diverged":true`)
 	})
@@ -56,7 +56,7 @@ func TestBackupOfASplitStateNeedsTheFlag(t *testing.T) {
 	inBubble(t, func(t *testing.T, s *shell) {
 		s.checksums = map[raft.NodeID]uint64{"a": 1, "b": 2, "c": 3}
 		s.startThree()
-		time.Sleep(75 * time.Second)
+		time.Sleep(compareInterval + 5*time.Second)
 		s.run("backup f", exitFailed, "^raftctl: the state of c .*no majority agrees.* with -diverged")
 		s.run("backup f -diverged -o json", 0, `(?s)Warning: .*no majority agrees.*"diverged":true`)
 	})
@@ -114,7 +114,7 @@ func TestDivergedLeaderIsNoReasonForAnOldBackup(t *testing.T) {
 	inBubble(t, func(t *testing.T, s *shell) {
 		s.checksums = map[raft.NodeID]uint64{"a": 2, "b": 1, "c": 1}
 		s.startThree()
-		time.Sleep(75 * time.Second)
+		time.Sleep(compareInterval + 5*time.Second)
 		s.network.Isolate("c")
 		time.Sleep(5 * time.Second)
 		s.run("backup f -addr pipe:1/raft,pipe:3/raft", exitUnhealthy, "-diverged or -stale")
@@ -164,7 +164,7 @@ func TestBackupHasEveryAcknowledgedWrite(t *testing.T) {
 }
 
 func TestTruncatedBackupDoesNotReplaceACompleteOne(t *testing.T) {
-	inBubble(t, func(t *testing.T, s *shell) {
+	withDataDirs(t, func(t *testing.T, s *shell) {
 		s.start("a", false)
 		s.run("snapshot save file", 0, "1000 bytes")
 		s.run("backup a", exitFailed, "not a regular file")

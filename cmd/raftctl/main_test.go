@@ -11,7 +11,7 @@ import (
 )
 
 func TestClusterGrowsBreaksAndIsRecovered(t *testing.T) {
-	inBubble(t, func(t *testing.T, s *shell) {
+	withDataDirs(t, func(t *testing.T, s *shell) {
 		b := s.start("b", true)
 		s.run("status", exitUnhealthy, "not_member")
 		s.start("c", true)

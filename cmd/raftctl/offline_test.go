@@ -37,7 +37,7 @@ func (s *shell) snapshotTwice(a *raft.Node) []string {
 }
 
 func TestLastSurvivorWithADamagedLog(t *testing.T) {
-	inBubble(t, func(t *testing.T, s *shell) {
+	withDataDirs(t, func(t *testing.T, s *shell) {
 		a := s.start("a", false)
 		files := s.snapshotTwice(a)
 		s.propose(a)
@@ -84,7 +84,7 @@ func TestWrongPathsAreNamed(t *testing.T) {
 }
 
 func TestInspectSaysWhichSurvivorToRecover(t *testing.T) {
-	inBubble(t, func(t *testing.T, s *shell) {
+	withDataDirs(t, func(t *testing.T, s *shell) {
 		other, b, c, a := s.start("x", false), s.start("b", true), s.start("c", true), s.start("a", false)
 		s.run("add b b:1 -addr pipe:4/raft", 0, "b is a member")
 		s.run("add c c:1 -addr pipe:4/raft", 0, "c is a member")
@@ -103,7 +103,7 @@ func TestInspectSaysWhichSurvivorToRecover(t *testing.T) {
 }
 
 func TestRecoveryWithoutTheSnapshotNeedsForce(t *testing.T) {
-	inBubble(t, func(t *testing.T, s *shell) {
+	withDataDirs(t, func(t *testing.T, s *shell) {
 		s.start("x", false)
 		s.run("backup file", 0, "is whole")
 		s.run("restore file a a a:1", 0, "^Restored") // its log starts after a snapshot
@@ -139,7 +139,7 @@ func TestLaterTermBeatsALongerLog(t *testing.T) {
 }
 
 func TestVerifyFindsDamageInAnOlderSnapshot(t *testing.T) {
-	inBubble(t, func(t *testing.T, s *shell) {
+	withDataDirs(t, func(t *testing.T, s *shell) {
 		a := s.start("a", false)
 		s.run("snapshot", 0, "of a covers entry")
 		s.propose(a)
@@ -166,7 +166,7 @@ func TestVerifyFindsDamageInAnOlderSnapshot(t *testing.T) {
 }
 
 func TestLogShowsMembersAndSessionsInWords(t *testing.T) {
-	inBubble(t, func(t *testing.T, s *shell) {
+	withDataDirs(t, func(t *testing.T, s *shell) {
 		a := s.start("a", false)
 		session, err := a.OpenSession(t.Context())
 		require.NoError(t, err)

@@ -12,7 +12,7 @@ import (
 )
 
 func TestSalvageWritesNothingIntoTheSurvivor(t *testing.T) {
-	inBubble(t, func(t *testing.T, s *shell) {
+	withDataDirs(t, func(t *testing.T, s *shell) {
 		a := s.start("a", false)
 		s.run("snapshot", 0, "covers entry")
 		files, _ := filepath.Glob("a/snapshots/*.snap")
@@ -33,7 +33,7 @@ func TestSalvageWritesNothingIntoTheSurvivor(t *testing.T) {
 }
 
 func TestInterruptedSalvageLeavesNoFile(t *testing.T) {
-	inBubble(t, func(t *testing.T, s *shell) {
+	withDataDirs(t, func(t *testing.T, s *shell) {
 		a := s.start("a", false)
 		s.run("snapshot", 0, "covers entry")
 		require.NoError(t, a.Stop(t.Context()))

@@ -16,6 +16,14 @@ import (
 	"github.com/raft/raft/internal/test/testenv"
 )
 
+func TestMain(m *testing.M) {
+	testenv.Begin()
+	m.Run()
+}
+
+// compareInterval is shorter than the default, so that tests need fewer heartbeats to find a divergence.
+const compareInterval = 10 * time.Second
+
 type constantMachine struct{}
 
 func (constantMachine) Apply([]byte) ([]byte, error) { return nil, nil }
@@ -39,6 +47,7 @@ type shell struct {
 	network   *raft.MemoryNetwork
 	pipes     *testenv.PipeNetwork // nil: sockets
 	servers   int
+	onDisk    bool                   // each node has a data directory, named after its id
 	checksums map[raft.NodeID]uint64 // of the nodes whose state machines have one
 	interrupt context.CancelFunc     // of the running command
 }
@@ -48,11 +57,19 @@ func newShell(t *testing.T) *shell {
 	return &shell{T: t, env: map[string]string{}, network: raft.NewMemoryNetwork()}
 }
 
-// inBubble runs a test in virtual time, over pipes.
+// inBubble runs a test in virtual time, over pipes. Except in the full run, nodes keep their data in memory.
 func inBubble(t *testing.T, test func(*testing.T, *shell)) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newShell(t)
-		s.pipes = testenv.NewPipeNetwork()
+		s.pipes, s.onDisk = testenv.NewPipeNetwork(), testenv.Full()
+		test(t, s)
+	})
+}
+
+// withDataDirs is inBubble for a test that needs the data directories of its nodes.
+func withDataDirs(t *testing.T, test func(*testing.T, *shell)) {
+	inBubble(t, func(t *testing.T, s *shell) {
+		s.onDisk = true
 		test(t, s)
 	})
 }
@@ -61,7 +78,8 @@ func inBubble(t *testing.T, test func(*testing.T, *shell)) {
 func (s *shell) run(line string, code int, want string) string {
 	s.Helper()
 	var out strings.Builder
-	t := &tool{stdin: strings.NewReader(s.stdin), stdout: &out, stderr: &out, untilSignal: context.WithCancel, getenv: func(name string) string { return s.env[name] }}
+	t := &tool{stdin: strings.NewReader(s.stdin), stdout: &out, stderr: &out, untilSignal: context.WithCancel}
+	t.getenv = func(name string) string { return s.env[name] }
 	if t.connect = connectTCP; s.pipes != nil {
 		t.connect = s.pipes.Dialer("tool")
 		synctest.Wait()
@@ -93,7 +111,12 @@ func asAdmin(handler http.HandlerFunc) http.HandlerFunc {
 
 // start starts a node that leads alone, or waits to be added.
 func (s *shell) start(id raft.NodeID, join bool) *raft.Node {
-	config := raft.Config{ID: id, Address: string(id) + ":1", DataDir: string(id), Join: join, SegmentBytes: 1 << 20}
+	config := raft.Config{ID: id, Address: string(id) + ":1", Join: join, CompareInterval: compareInterval}
+	if s.onDisk {
+		config.DataDir, config.SegmentBytes = string(id), 64<<10
+	} else {
+		config.Storage = raft.NewMemoryStorage()
+	}
 	if !join {
 		config.Peers = map[raft.NodeID]string{id: config.Address}
 	}
