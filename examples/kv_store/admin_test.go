@@ -10,8 +10,7 @@ import (
 
 func TestAdminHandlerIsServedAndDoesNotDelayAStop(t *testing.T) {
 	t.Parallel()
-	o, err := parseFlags([]string{"-peers", freePeers(t), "-data", t.TempDir()}, io.Discard)
-	require.NoError(t, err)
+	o := localOptions(t)
 	_, stop := serveInBackground(t, o)
 	curl, address := client(t), o.members[0].http
 	require.Contains(t, do(t, curl, address, "POST", "/raft/snapshot", "").body, `"id":"a"`)
@@ -26,10 +25,9 @@ func TestAdminHandlerIsServedAndDoesNotDelayAStop(t *testing.T) {
 
 func TestFollowerServesThePageAndItsChanges(t *testing.T) {
 	t.Parallel()
-	o, err := parseFlags([]string{"-peers", freePeers(t), "-data", t.TempDir()}, io.Discard)
-	require.NoError(t, err)
+	o := localOptions(t)
 	out, _ := serveInBackground(t, o)
-	_, followers := (&testCluster{members: o.members}).leader(t)
+	_, followers := awaitLeader(t, o.members)
 	curl, address := client(t), followers[0].http
 	require.Contains(t, out.String(), "http://"+o.members[0].http+"/raft/")
 	for _, path := range []string{"/", "/raft"} {

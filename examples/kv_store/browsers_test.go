@@ -19,6 +19,7 @@ func TestBrowsersMakeChangesUnderKnownNamesOnly(t *testing.T) {
 	peers := fields[0] + "=" + fields[1] + "=" + withHost("own.test", address)
 	o, err := parseFlags([]string{"-peers", peers, "-listen", "127.0.0.1", "-hosts", "KV-client, other.test", "-data", t.TempDir()}, io.Discard)
 	require.NoError(t, err)
+	o.segment = 1 << 20
 	ended := make(chan error, 1) // serveInBackground would look own.test up
 	go func() { ended <- serve(t.Context(), o, zap.NewNop(), io.Discard) }()
 	t.Cleanup(func() { require.NoError(t, <-ended) })

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"net"
 	"sync"
@@ -28,13 +29,13 @@ type testCluster struct {
 	network *raft.MemoryNetwork
 }
 
-// leader waits until a node leads and the others follow it.
-func (c *testCluster) leader(t *testing.T) (leader member, followers []member) {
+// awaitLeader waits until one of the members leads and the others follow it.
+func awaitLeader(t *testing.T, members []member) (leader member, followers []member) {
 	t.Helper()
 	await(t, "a leader that the others follow", func() bool {
 		leader, followers = member{}, nil
 		known := map[raft.NodeID]bool{}
-		for _, m := range c.members {
+		for _, m := range members {
 			s, err := status(m.http)
 			require.NoError(t, err)
 			known[s.Leader] = true
@@ -44,11 +45,12 @@ func (c *testCluster) leader(t *testing.T) (leader member, followers []member) {
 				followers = append(followers, m)
 			}
 		}
-		return leader.id != "" && known[leader.id] && len(known) == 1 && len(followers) == len(c.members)-1
+		return leader.id != "" && known[leader.id] && len(known) == 1 && len(followers) == len(members)-1
 	})
 	return leader, followers
 }
 
+// startCluster starts a, b and c. Node a has the default election timeout, and the others have the given one.
 func startCluster(t *testing.T, electionTimeout time.Duration) *testCluster {
 	t.Helper()
 	c := &testCluster{network: raft.NewMemoryNetwork()}
@@ -63,26 +65,47 @@ func startCluster(t *testing.T, electionTimeout time.Duration) *testCluster {
 	dir := t.TempDir()
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
+	var nodes []*raft.Node
 	for id, l := range listeners {
 		o := options{members: c.members, data: dir, segment: 4 << 20}
 		config := o.config(id)
-		config.ElectionTimeout = electionTimeout
+		if id != "a" {
+			config.ElectionTimeout = electionTimeout
+		}
+		if !isFullRun() {
+			config.DataDir, config.SegmentBytes, config.Storage = "", 0, raft.NewMemoryStorage()
+		}
 		config.Logger = logger
 		r, err := newReplica(config, o.members, c.network.Transport(id))
 		require.NoError(t, err)
+		nodes = append(nodes, r.node)
 		running.Go(func() { assert.NoError(t, r.run(ctx, l)) })
 	}
 	t.Cleanup(func() {
+		for _, node := range nodes { // followers first, so that the leader waits for no successor
+			if node.Status().Role != raft.Leader {
+				assert.NoError(t, node.Stop(ctx))
+			}
+		}
 		cancel()
 		running.Wait()
 	})
 	return c
 }
 
+// localOptions returns the options of three nodes in this process, with free ports and a new directory.
+func localOptions(t *testing.T, more ...string) options {
+	t.Helper()
+	o, err := parseFlags(append([]string{"-peers", freePeers(t), "-data", t.TempDir()}, more...), io.Discard)
+	require.NoError(t, err)
+	return o
+}
+
 // serveInBackground runs the nodes of this process until stop is called. It
 // returns once they serve, or wait to be added.
 func serveInBackground(t *testing.T, o options) (out *safeBuffer, stop func()) {
 	t.Helper()
+	o.segment = 1 << 20 // segments are preallocated, so small ones start faster
 	ctx, cancel := context.WithCancel(context.Background())
 	out = new(safeBuffer)
 	ended := make(chan error, 1)

@@ -101,7 +101,7 @@ func (d *faultInjector) killAfterDelay(victims ...member) {
 }
 
 func (d *faultInjector) leader(t *testing.T) (leader member, followers []member) {
-	return (&testCluster{members: d.members}).leader(t)
+	return awaitLeader(t, d.members)
 }
 
 // freezeLeader freezes the leader until another one serves. The old leader resumes in the belief that it still leads.

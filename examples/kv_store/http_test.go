@@ -18,12 +18,18 @@ import (
 	"github.com/raft/raft"
 )
 
-// TestHTTP tests the API with a cluster that keeps its leader, even on a slow
-// machine.
+// TestHTTP tests the API with a cluster that keeps its leader, even on a slow machine. Node a wins the
+// first election quickly, and then transfers leadership to b, which has a long election timeout.
 func TestHTTP(t *testing.T) {
 	t.Parallel()
 	cluster := startCluster(t, 2*time.Second)
-	cluster.leader(t)
+	await(t, "b to lead", func() bool {
+		leader, _ := awaitLeader(t, cluster.members)
+		if leader.id != "b" {
+			do(t, client(t), leader.http, "POST", "/transfer?to=b", "")
+		}
+		return leader.id == "b"
+	})
 	for name, test := range map[string]func(*testing.T, *testCluster){
 		"requests":        testRequests,
 		"keys":            testKeysAreAnyBytes,
@@ -140,7 +146,7 @@ func testKeysAreAnyBytes(t *testing.T, cluster *testCluster) {
 }
 
 func testStatus(t *testing.T, cluster *testCluster) {
-	leader, followers := cluster.leader(t)
+	leader, followers := awaitLeader(t, cluster.members)
 	s, err := status(followers[0].http)
 	require.NoError(t, err)
 	require.Equal(t, followers[0].id, s.ID)
@@ -178,7 +184,7 @@ func testSnapshot(t *testing.T, cluster *testCluster) {
 // nodes. Each success counts once.
 func testCompareAndSetLosesNothing(t *testing.T, cluster *testCluster) {
 	curl := client(t)
-	const clients, each = 8, 10
+	clients, each := 8, size(3, 10)
 	require.Equal(t, 200, do(t, curl, cluster.members[0].http, "POST", "/kv/n?if-absent", "0").code)
 
 	var mu sync.Mutex
@@ -229,7 +235,7 @@ func testCompareAndSetLosesNothing(t *testing.T, cluster *testCluster) {
 
 func testCreateSucceedsOnce(t *testing.T, cluster *testCluster) {
 	curl := client(t)
-	cluster.leader(t)
+	awaitLeader(t, cluster.members)
 	codes := make([]int, 12)
 	var running sync.WaitGroup
 	for i := range codes {
@@ -258,7 +264,7 @@ func TestWithoutAMajority(t *testing.T) {
 	var old member
 	await(t, "an outcome that is unknown", func() bool {
 		cluster.network.Heal()
-		old, _ = cluster.leader(t)
+		old, _ = awaitLeader(t, cluster.members)
 		cluster.network.Isolate(old.id)
 		start := time.Now()
 		r, err := try(direct, old.http, "PUT", "/kv/k", "v")

@@ -124,7 +124,7 @@ func TestThreeProcesses(t *testing.T) {
 	})
 	expect("k", "before", c.members[1:]...)
 
-	leader, followers := (&testCluster{members: c.members}).leader(t)
+	leader, followers := awaitLeader(t, c.members)
 	c.kill(leader)
 	quick := client(t, func(c *http.Client) { c.Timeout = time.Second })
 	within(failoverLimit, "the failover", func() {

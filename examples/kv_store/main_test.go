@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -75,8 +76,7 @@ func TestDataThatANodeRefuses(t *testing.T) {
 // same data.
 func TestOneProcess(t *testing.T) {
 	t.Parallel()
-	o, err := parseFlags([]string{"-peers", freePeers(t), "-data", t.TempDir()}, io.Discard)
-	require.NoError(t, err)
+	o := localOptions(t)
 	curl := client(t)
 	out, stop := serveInBackground(t, o)
 	await(t, "the greeting", func() bool { return strings.Contains(out.String(), "Ctrl-C stops") })
@@ -92,8 +92,7 @@ func TestOneProcess(t *testing.T) {
 // TestRestartFromSnapshotAndTail restarts nodes whose logs are compacted.
 func TestRestartFromSnapshotAndTail(t *testing.T) {
 	t.Parallel()
-	o, err := parseFlags([]string{"-peers", freePeers(t), "-data", t.TempDir(), "-snapshot-entries", "10"}, io.Discard)
-	require.NoError(t, err)
+	o := localOptions(t, "-snapshot-entries", "10")
 	curl := client(t)
 	put := func(key, value string) {
 		require.Equal(t, 200, do(t, curl, o.members[0].http, "PUT", "/kv/"+key, value).code)
@@ -136,45 +135,65 @@ func TestRestartFromSnapshotAndTail(t *testing.T) {
 	stop()
 }
 
-// A request that never ends is cut off, and the stop still succeeds.
+// pipeListener accepts the connections that are sent to it. Unlike a socket, it works in virtual time.
+type pipeListener chan net.Conn
+
+func (l pipeListener) Accept() (net.Conn, error) {
+	if conn, ok := <-l; ok {
+		return conn, nil
+	}
+	return nil, net.ErrClosed
+}
+
+func (l pipeListener) Close() error {
+	close(l)
+	return nil
+}
+
+func (pipeListener) Addr() net.Addr { return new(net.TCPAddr) }
+
+// A request that never ends is cut off after stopTimeout, and the stop still succeeds.
 func TestStopWithARequestThatDoesNotEnd(t *testing.T) {
 	t.Parallel()
-	o, err := parseFlags([]string{"-data", t.TempDir(), "-peers", freePeers(t)}, io.Discard)
-	require.NoError(t, err)
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	var out safeBuffer
-	ended := make(chan error, 1)
-	go func() { ended <- serve(ctx, o, zap.NewNop(), &out) }()
-	await(t, "the greeting", func() bool {
-		select {
-		case err := <-ended:
-			t.Fatalf("it has ended: %v", err)
-		default:
-		}
-		return strings.Contains(out.String(), "Ctrl-C stops")
+	synctest.Test(t, func(t *testing.T) {
+		config := raft.NewConfig("a", "a", map[raft.NodeID]string{"a": "a"})
+		config.Storage, config.Logger = raft.NewMemoryStorage(), zap.NewNop()
+		r, err := newReplica(config, nil, raft.NewMemoryNetwork().Transport("a"))
+		require.NoError(t, err)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		listener, ended := make(pipeListener), make(chan error, 1)
+		go func() { ended <- r.run(ctx, listener) }()
+		_, err = r.node.WaitForLeader(ctx)
+		require.NoError(t, err)
+
+		connection, accepted := net.Pipe()
+		defer connection.Close()
+		listener <- accepted
+		_, err = io.WriteString(connection, "PUT /kv/k HTTP/1.1\r\nHost: h\r\nContent-Length: 2\r\n\r\n1")
+		require.NoError(t, err)
+		synctest.Wait()
+		began := time.Now()
+		cancel()
+		require.NoError(t, <-ended)
+		require.Equal(t, stopTimeout, time.Since(began).Truncate(time.Second))
+		_, err = io.ReadAll(connection)
+		require.NoError(t, err, "the connection is closed")
 	})
-	connection, err := net.Dial("tcp", o.members[0].http)
-	require.NoError(t, err)
-	defer connection.Close()
-	_, err = io.WriteString(connection, "PUT /kv/k HTTP/1.1\r\nHost: h\r\nContent-Length: 2\r\n\r\n1")
-	require.NoError(t, err)
-	time.AfterFunc(100*time.Millisecond, cancel) // the server has begun to read it, or has not: both must end well
-	require.NoError(t, <-ended)
 }
 
 // A stopping leader transfers leadership first, so that its last slow client does not block other writes.
 func TestStoppedLeaderHandsOverFirst(t *testing.T) {
 	t.Parallel()
 	peers, dir, stops := freePeers(t), t.TempDir(), map[raft.NodeID]func(){}
-	var c testCluster
+	var members []member
 	for _, id := range []string{"a", "b", "c"} {
 		o, err := parseFlags([]string{"-id", id, "-peers", peers, "-data", filepath.Join(dir, id)}, io.Discard)
 		require.NoError(t, err)
 		_, stops[raft.NodeID(id)] = serveInBackground(t, o)
-		c.members = o.members
+		members = o.members
 	}
-	leader, followers := c.leader(t)
+	leader, followers := awaitLeader(t, members)
 	connection, err := net.Dial("tcp", leader.http)
 	require.NoError(t, err)
 	defer connection.Close()
@@ -199,13 +218,23 @@ func TestStoppedLeaderHandsOverFirst(t *testing.T) {
 	stopping.Wait()
 }
 
+func isFullRun() bool { return os.Getenv("RAFT_TEST_FULL") == "1" }
+
+// size returns full in the full run, and small otherwise.
+func size(small, full int) int {
+	if isFullRun() {
+		return full
+	}
+	return small
+}
+
 func TestMain(m *testing.M) {
 	if os.Getenv(isProcess) != "" {
 		main()
 	}
 	flag.Parse()
 	if parallel := flag.Lookup("test.parallel"); parallel.Value.String() == parallel.DefValue {
-		flag.Set("test.parallel", "6") // the tests wait most of their time
+		flag.Set("test.parallel", "32") // the tests wait most of their time
 	}
 	os.Exit(m.Run())
 }

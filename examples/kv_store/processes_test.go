@@ -180,7 +180,7 @@ func startProcess(t *testing.T, program string, args ...string) *process {
 // line sets one of the test's flags.
 func skipUnlessRequested(t *testing.T, flags ...string) {
 	t.Helper()
-	wanted := os.Getenv("RAFT_TEST_FULL") == "1"
+	wanted := isFullRun()
 	flag.Visit(func(f *flag.Flag) { wanted = wanted || slices.Contains(flags, f.Name) })
 	if !wanted {
 		t.Skip("kills real processes; set RAFT_TEST_FULL=1 to run it")

@@ -19,9 +19,11 @@ func randomCommand(r *rand.Rand) []byte {
 }
 
 func TestStoreMeetsRequirements(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) { rafttest.TestStateMachine(t, openStore, randomCommand) })
 }
 
 func TestStoreSurvivesSimulatedFaults(t *testing.T) {
-	rafttest.Simulate(t, openStore, randomCommand, rafttest.Simulation{Lives: 5})
+	t.Parallel()
+	rafttest.Simulate(t, openStore, randomCommand, rafttest.Simulation{Lives: size(2, 5)})
 }

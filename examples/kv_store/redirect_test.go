@@ -57,7 +57,7 @@ func testAFollowerRedirects(t *testing.T, cluster *testCluster) {
 	}
 	for _, test := range tests {
 		await(t, "a redirect to the leader", func() bool {
-			leader, followers := cluster.leader(t)
+			leader, followers := awaitLeader(t, cluster.members)
 			r, err := try(direct, followers[0].http, test.method, test.path, "v")
 			require.NoError(t, err)
 			if r.code != http.StatusTemporaryRedirect {
@@ -68,7 +68,7 @@ func testAFollowerRedirects(t *testing.T, cluster *testCluster) {
 		})
 	}
 	// An invalid request is refused, and not redirected.
-	_, followers := cluster.leader(t)
+	_, followers := awaitLeader(t, cluster.members)
 	r, err := try(direct, followers[0].http, "PUT", "/kv/k?if=x", "v")
 	require.NoError(t, err)
 	require.Equal(t, http.StatusBadRequest, r.code)

@@ -28,7 +28,7 @@ func TestProcessesAreReplacedUnderLoad(t *testing.T) {
 	t.Parallel()
 	began := time.Now()
 	c := startProcesses(t, "-segment-bytes", "262144", "-snapshot-entries", "50")
-	(&testCluster{members: c.members}).leader(t) // the first election must not count as an outage
+	awaitLeader(t, c.members) // the first election must not count as an outage
 	load := startLoad(t, c.members)
 	for round := range *replacements {
 		rand.Shuffle(len(c.members), func(i, j int) { c.members[i], c.members[j] = c.members[j], c.members[i] })

@@ -64,12 +64,14 @@ func TestSnapshotAndRestore(t *testing.T) {
 
 // A store with views answers like one without, and each view keeps the values from the time of its capture.
 func TestViewsAreIsolatedFromCommands(t *testing.T) {
+	t.Parallel()
+	steps := size(2_000, 20_000)
 	random := rand.New(rand.NewPCG(1, 1))
 	s, model := newStore(), newStore()
 	var v raft.SnapshotView
 	var want map[string][]byte
 	views := 0
-	for range 20_000 {
+	for range steps {
 		switch {
 		case v == nil && random.IntN(20) == 0:
 			v, want = capture(t, s), maps.Clone(model.values)
@@ -88,7 +90,7 @@ func TestViewsAreIsolatedFromCommands(t *testing.T) {
 			require.Empty(t, s.changes)
 		}
 	}
-	require.Greater(t, views, 100)
+	require.Greater(t, views, steps/200)
 }
 
 // A view is written by one goroutine while another one applies commands.

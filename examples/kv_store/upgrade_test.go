@@ -37,7 +37,7 @@ func TestProcessesAreUpgradedUnderLoad(t *testing.T) {
 func changeProgram(t *testing.T, from, to string) {
 	began := time.Now()
 	c := startPrograms(t, from, "-segment-bytes", "262144", "-snapshot-entries", "500")
-	leader := func() (member, []member) { return (&testCluster{members: c.members}).leader(t) }
+	leader := func() (member, []member) { return awaitLeader(t, c.members) }
 	last, others := leader()
 	one, two := others[0], others[1]
 	c.wipeAndReadd(t, one, last)

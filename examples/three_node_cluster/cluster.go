@@ -138,9 +138,18 @@ func (c *cluster) stop(ctx context.Context, id raft.NodeID) error {
 	return errors.Join(m.node.Stop(ctx), m.node.Err())
 }
 
+// stopAll stops the leader last. Otherwise it would transfer leadership to a node that is about to stop.
 func (c *cluster) stopAll(ctx context.Context) error {
+	var order []raft.NodeID
+	for id, m := range c.members {
+		if m.node.Status().Role == raft.Leader {
+			order = append(order, id)
+		} else {
+			order = slices.Insert(order, 0, id)
+		}
+	}
 	var errs []error
-	for id := range c.members {
+	for _, id := range order {
 		if err := c.stop(ctx, id); !errors.Is(err, raft.ErrRemoved) {
 			errs = append(errs, err)
 		}

@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"context"
+	"flag"
 	"math/rand/v2"
 	"net"
 	"os"
@@ -25,11 +26,17 @@ func TestMain(m *testing.M) {
 		main()
 		return
 	}
+	flag.Parse()
+	if parallel := flag.Lookup("test.parallel"); parallel.Value.String() == parallel.DefValue {
+		flag.Set("test.parallel", "16") // the tests wait most of their time
+	}
 	m.Run()
 }
 
-// TestTour runs the program with -once. It is not parallel, because a starting process
-// briefly holds the sockets that other tests have closed.
+func isFullRun() bool { return os.Getenv("RAFT_TEST_FULL") == "1" }
+
+// TestTour runs the program with -once. The program starts before the test turns parallel, because a
+// starting process briefly holds the sockets that other tests have closed.
 func TestTour(t *testing.T) {
 	self, err := os.Executable()
 	require.NoError(t, err)
@@ -40,8 +47,12 @@ func TestTour(t *testing.T) {
 	program := exec.CommandContext(ctx, self, "-once", "-base-port", port)
 	dir := t.TempDir() // a killed program leaves its data behind
 	program.Env = append(os.Environ(), isProcess+"=1", "TMPDIR="+dir, "TMP="+dir)
-	output, err := program.CombinedOutput()
-	out := string(output)
+	var output bytes.Buffer
+	program.Stdout, program.Stderr = &output, &output
+	require.NoError(t, program.Start())
+	t.Parallel()
+	err = program.Wait()
+	out := output.String()
 	require.NoError(t, err, out)
 	for _, line := range []string{
 		"ask for pre-votes", "grant vote", "become leader", `node[123] leads\.`, `committed .*"index"`,
@@ -55,6 +66,9 @@ func TestTour(t *testing.T) {
 	loss, _, _ = strings.Cut(loss, "leads now")
 	require.Regexp(t, "its address refuses|no leader was heard from for a whole election wait", loss, "the tour names these two ways")
 	require.NotContains(t, loss, "hand over leadership")
+	left, err := os.ReadDir(dir)
+	require.NoError(t, err)
+	require.Empty(t, left, "the program removes its data")
 }
 
 func TestRunsUntilItIsStopped(t *testing.T) {
@@ -63,7 +77,8 @@ func TestRunsUntilItIsStopped(t *testing.T) {
 	defer cancel()
 	out := &watchedBuffer{want: []byte("deposit 70 coins"), found: cancel}
 	time.AfterFunc(20*time.Second, cancel)
-	require.NoError(t, run(ctx, freeAddresses(t), plan{pause: 10 * time.Millisecond}, out), "%s", &out.Buffer)
+	p := plan{noTour: !isFullRun(), pause: 10 * time.Millisecond}
+	require.NoError(t, run(ctx, freeAddresses(t), p, out), "%s", &out.Buffer)
 	require.Contains(t, out.String(), "deposit 70 coins")
 	require.Contains(t, out.String(), "All nodes have stopped")
 }
@@ -91,7 +106,7 @@ func TestInterruptedTourIsAFailure(t *testing.T) {
 	require.ErrorContains(t, run(ctx, freeAddresses(t), plan{once: true}, out), "interrupted before the end")
 }
 
-// The program removes its data however it ends.
+// The program also removes its data if it is interrupted, or cannot start. TestTour covers the normal end.
 func TestLeavesNothingBehind(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv("TMPDIR", dir)
@@ -99,7 +114,6 @@ func TestLeavesNothingBehind(t *testing.T) {
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
 	require.NoError(t, run(ended, freeAddresses(t), plan{}, new(bytes.Buffer)))
-	require.NoError(t, run(t.Context(), freeAddresses(t), plan{once: true}, new(bytes.Buffer)))
 	peers := freeAddresses(t)
 	taken, err := net.Listen("tcp", peers["node2"])
 	require.NoError(t, err)

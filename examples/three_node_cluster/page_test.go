@@ -66,19 +66,34 @@ func (v visitor) awaitCaughtUp(nodes int, old raft.NodeID) (leader raft.NodeID) 
 	return leader
 }
 
+// By default each fault has its own cluster, so that the elections overlap. The full run puts one cluster through all.
 func TestClusterHealsAfterEachButton(t *testing.T) {
-	v := visit(t)
-	for _, pair := range [][2]string{{"stop", "start"}, {"freeze", "thaw"}, {"cut off", "reconnect"}} {
-		leader := v.awaitCaughtUp(3, "")
-		require.Empty(t, v.press(pair[0], leader))
-		v.awaitCaughtUp(2, leader)
-		require.Empty(t, v.press(pair[1], leader))
+	t.Parallel()
+	faults := []string{"stop", "freeze", "cut off", "wipe"}
+	remedies := map[string]string{"stop": "start", "freeze": "thaw", "cut off": "reconnect"}
+	perCluster := 1
+	if isFullRun() {
+		perCluster = len(faults)
 	}
-	leader := v.awaitCaughtUp(3, "")
-	before := v.running(leader).node.Status().LastIndex
-	require.Empty(t, v.press("wipe", leader))
-	require.Greater(t, v.running(v.awaitCaughtUp(3, "")).node.Status().ConfigurationIndex, before, "the wiped node was admitted")
-	require.Eventually(t, func() bool { return v.press("propose", "") == "" }, time.Minute, 20*time.Millisecond)
+	for sequence := range slices.Chunk(faults, perCluster) {
+		t.Run(strings.Join(sequence, ","), func(t *testing.T) {
+			v := visit(t)
+			for _, fault := range sequence {
+				leader := v.awaitCaughtUp(3, "")
+				before := v.running(leader).node.Status().LastIndex
+				require.Empty(t, v.press(fault, leader))
+				if fault == "wipe" {
+					s := v.running(v.awaitCaughtUp(3, "")).node.Status()
+					require.Greater(t, s.ConfigurationIndex, before, "the wiped node was admitted")
+					continue
+				}
+				v.awaitCaughtUp(2, leader)
+				require.Empty(t, v.press(remedies[fault], leader))
+				v.awaitCaughtUp(3, "")
+			}
+			require.Eventually(t, func() bool { return v.press("propose", "") == "" }, time.Minute, 20*time.Millisecond)
+		})
+	}
 }
 
 func TestPageOutlivesAllNodes(t *testing.T) {
