@@ -93,17 +93,20 @@ func TestOneProcess(t *testing.T) {
 func TestRestartFromSnapshotAndTail(t *testing.T) {
 	t.Parallel()
 	o := localOptions(t, "-snapshot-entries", "10")
+	o.members = o.members[:size(1, 3)] // a sole voter restarts without an election timeout
+	o.local = o.members
+	address := func(i int) string { return o.members[i%len(o.members)].http }
 	curl := client(t)
 	put := func(key, value string) {
-		require.Equal(t, 200, do(t, curl, o.members[0].http, "PUT", "/kv/"+key, value).code)
+		require.Equal(t, 200, do(t, curl, address(0), "PUT", "/kv/"+key, value).code)
 	}
 	_, stop := serveInBackground(t, o)
 	for i := range 30 {
 		put(fmt.Sprint("key", i), "old")
 	}
-	session := openSession(t, curl, o.members[1].http)
+	session := openSession(t, curl, address(1))
 	count := func(number int) response {
-		r := do(t, curl, o.members[number%3].http, "POST", "/kv/sum?add=1", "", withKey(fmt.Sprint(session, "-", number)))
+		r := do(t, curl, address(number), "POST", "/kv/sum?add=1", "", withKey(fmt.Sprint(session, "-", number)))
 		require.Equal(t, 200, r.code, "%s", r.body)
 		return r
 	}
@@ -124,7 +127,7 @@ func TestRestartFromSnapshotAndTail(t *testing.T) {
 		require.Greater(t, s.First, raft.Index(10), "the log has the first commands")
 	}
 	for key, want := range map[string]string{"key0": "old", "key1": "new", "key29": "old", "tail": "new"} {
-		require.Equal(t, want, do(t, curl, o.members[2].http, "GET", "/kv/"+key, "").body, key)
+		require.Equal(t, want, do(t, curl, address(2), "GET", "/kv/"+key, "").body, key)
 	}
 	for i, before := range []response{first, second} { // one in the snapshot, one after it
 		again := count(i + 1)

@@ -58,10 +58,11 @@ func TestReadmeChangesTheMembers(t *testing.T) {
 	}
 	here := strings.NewReplacer(replace...)
 	peers, dir, outputs := here.Replace(defaultPeers), t.TempDir(), map[string]*safeBuffer{}
+	stops := map[string]func(){}
 	start := func(id string, more ...string) {
 		o, err := parseFlags(append(more, "-id", id, "-peers", peers, "-data", filepath.Join(dir, id)), io.Discard)
 		require.NoError(t, err)
-		outputs[id], _ = serveInBackground(t, o)
+		outputs[id], stops[id] = serveInBackground(t, o)
 	}
 	for _, id := range []string{"a", "b", "c"} {
 		start(id)
@@ -114,6 +115,9 @@ func TestReadmeChangesTheMembers(t *testing.T) {
 		return err == nil && shown.roles() == "a:voter b:voter d:voter" && shown.Members[0].Priority == 7 &&
 			shown.Members[0].HTTP == addresses[1] && !shown.Changing
 	})
+	for _, id := range []string{"a", "b", "d"} { // the leader last, so that it waits for no successor
+		stops[id]()
+	}
 }
 
 func TestInvalidMemberRequests(t *testing.T) {
