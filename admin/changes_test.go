@@ -16,7 +16,8 @@ import (
 
 func TestFailedChangesSayWhy(t *testing.T) {
 	fail := func(_ context.Context, id raft.NodeID) error { return errors.New("not " + string(id)) }
-	withLeader(t, Options{AllowChanges: true, Actions: []Action{{Name: "cut off", ForMember: true, Do: fail}, {Name: "nil"}}}, func(t *testing.T, s servedNode) {
+	actions := []Action{{Name: "cut off", ForMember: true, Do: fail}, {Name: "nil"}}
+	withLeader(t, Options{AllowChanges: true, Actions: actions}, func(t *testing.T, s servedNode) {
 		for _, body := range []string{"", "{}", `{"id":"a","address":"a:1","rol":1}`, `{"id":"a","address":"a:1"}{}`} {
 			expect(t, s, 400, "POST /members "+body)
 		}

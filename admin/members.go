@@ -79,7 +79,8 @@ func (h *handler) move(ctx context.Context, was raft.Member, address string, lea
 		if port := portOf(address); port == portOf(leader.Address) || port == portOf(was.Address) {
 			return nil
 		}
-		return fmt.Errorf("%w: %s leads, and its Raft address is %s; to record another port for it, transfer leadership first", raft.ErrInvalidChange, was.ID, leader.Address)
+		return fmt.Errorf("%w: %s leads, and its Raft address is %s; to record another port for it, transfer leadership first",
+			raft.ErrInvalidChange, was.ID, leader.Address)
 	}
 	if err := h.node.EnsureMember(ctx, raft.Member{ID: was.ID, Address: address}); err != nil {
 		return err

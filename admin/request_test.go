@@ -19,7 +19,8 @@ func TestAmbiguousRequestsAreRefused(t *testing.T) {
 		} {
 			assert.Contains(t, expect(t, s, 400, request), "want ", request)
 		}
-		expect(t, s, 400, "POST /transfer --x\r\nContent-Disposition: form-data; name=\"to\"\r\n\r\nb\r\n--x--\r\n", "Content-Type: multipart/form-data; boundary=x")
+		expect(t, s, 400, "POST /transfer --x\r\nContent-Disposition: form-data; name=\"to\"\r\n\r\nb\r\n--x--\r\n",
+			"Content-Type: multipart/form-data; boundary=x")
 		expect(t, s, 200, "POST /transfer?to=a&token=x {}")
 		expect(t, s, 200, "POST /members \ufeff{\"id\":\"a\"}\r\n")
 		assert.Contains(t, expect(t, s, 200, "GET /readyz?noleader=0"), "leader")

@@ -60,7 +60,10 @@ func (t *tool) backup(ctx context.Context) error {
 	} else if !d.isCurrent {
 		verdict = "may be old"
 	}
-	result := object{"index": r.last.Index, "term": r.last.Term, "state_bytes": r.size, "node": d.source(), "current": d.isCurrent, "diverged": d.divergence() != ""}
+	result := object{
+		"index": r.last.Index, "term": r.last.Term, "state_bytes": r.size,
+		"node": d.source(), "current": d.isCurrent, "diverged": d.divergence() != "",
+	}
 	return t.printf(result, backupSummary+" It is from %s, and %s.", r.last.Index, r.last.Term, r.size, d.source(), verdict)
 }
 

@@ -28,7 +28,8 @@ func (r *receiver) fromBestNode(ctx context.Context) error {
 				return joinFailures(failures)
 			}
 			if i := slices.IndexFunc(t.usable(), node.divergesUnderALeader); i >= 0 && !t.stale && !t.diverged {
-				const text = "the state of %s %s, and the other addresses may lack acknowledged writes: ask another member, or accept one of these with -diverged or -stale"
+				const text = "the state of %s %s, and the other addresses may lack acknowledged writes: " +
+					"ask another member, or accept one of these with -diverged or -stale"
 				return failf(exitUnhealthy, text, t.usable()[i].status.ID, t.usable()[i].divergence())
 			}
 			return r.fromMostAdvanced(ctx, nodes)

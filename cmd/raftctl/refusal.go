@@ -45,7 +45,8 @@ func (r request) refusal(response *http.Response) error {
 	case status == http.StatusGatewayTimeout, status >= 500 && !isOurs:
 		return r.unanswered(err)
 	case status/100 == 3 && location != nil:
-		return fmt.Errorf("%s redirects to %s: put the final address into -addr", response.Request.URL.Host, strings.TrimSuffix(location.Redacted(), r.path))
+		return fmt.Errorf("%s redirects to %s: put the final address into -addr",
+			response.Request.URL.Host, strings.TrimSuffix(location.Redacted(), r.path))
 	case status == http.StatusNotFound && (!isOurs || r.path == "/status"):
 		return fmt.Errorf("%w: %w", err, errNoHandler)
 	case !isOurs && strings.Contains(words, "HTTPS"):

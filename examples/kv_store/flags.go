@@ -140,7 +140,8 @@ func parseFlags(args []string, stderr io.Writer) (options, error) {
 	segment := flags.Int("segment-bytes", 32<<20, "the `size` up to which the files grow that the log consists of")
 	entries := flags.Int("snapshot-entries", 100_000, "take a snapshot and compact the log after so many `commands`, and keep a tenth of them")
 	repair := flags.Bool("repair", false, "set a damaged log or snapshot aside, and get the data from the other members")
-	leases := flags.Bool("lease-reads", false, "answer ?consistency=lease by the leader's clock; a killed leader is then replaced\nonly after an election timeout")
+	leases := flags.Bool("lease-reads", false, "answer ?consistency=lease by the leader's clock; a killed leader is then replaced\n"+
+		"only after an election timeout")
 	listen := flags.String("listen", "", "listen on this `host`, such as 0.0.0.0, in place of the hosts in the node's addresses")
 	hosts := flags.String("hosts", "", "further DNS `names` under which browsers may make changes, such as kv-client,kv.example.com;\n"+
 		"the host of -http, localhost and IP addresses always work")

@@ -88,8 +88,10 @@ func TestDataDirectories(t *testing.T) {
 		args []string
 		want []string
 	}{
-		"three nodes":             {nil, []string{"a.raft", "b.raft", "c.raft"}},
-		"three nodes, elsewhere":  {[]string{"-data", dir}, []string{filepath.Join(dir, "a.raft"), filepath.Join(dir, "b.raft"), filepath.Join(dir, "c.raft")}},
+		"three nodes": {nil, []string{"a.raft", "b.raft", "c.raft"}},
+		"three nodes, elsewhere": {[]string{"-data", dir}, []string{
+			filepath.Join(dir, "a.raft"), filepath.Join(dir, "b.raft"), filepath.Join(dir, "c.raft"),
+		}},
 		"one of them":             {[]string{"-id", "b"}, []string{"b.raft"}},
 		"one of them, elsewhere":  {[]string{"-id", "b", "-data", dir}, []string{dir}},
 		"one of them, of another": {[]string{"-id", "b", "-data", "a.raft"}, []string{"a.raft"}}, // the node refuses it
@@ -116,19 +118,21 @@ func TestBadFlagsAreReportedAllAtOnce(t *testing.T) {
 		args []string
 		want []string
 	}{
-		"unknown flag":    {[]string{"-port", "1"}, []string{"-port"}},
-		"arguments":       {[]string{"a", "b"}, []string{`["a" "b"]: want flags only`}},
-		"unknown node":    {[]string{"-id", "z"}, []string{"-id z: -peers has no such node"}},
-		"address alone":   {[]string{"-raft", "127.0.0.1:5001"}, []string{"go with -id"}},
-		"other addresses": {[]string{"-id", "a", "-raft", "h:1", "-http", "h:2"}, []string{"-peers has node a at 127.0.0.1:5001", "-peers has node a at 127.0.0.1:8001"}},
-		"twice":           {[]string{"-peers", "a=h:1=h:2,a=h:1=h:1"}, []string{`"a" occurs twice`, `"h:1" occurs twice`}},
-		"bad id":          {[]string{"-peers", "a!=h:1=h:2,b?=h:3=h:4"}, []string{`"a!"`, `"b?"`}},
-		"small segments":  {[]string{"-segment-bytes", "1"}, []string{"SegmentBytes is 1: want 65536"}},
-		"no snapshots":    {[]string{"-snapshot-entries", "-1"}, []string{"SnapshotEntries is -1: want 1"}},
-		"data of all":     {[]string{"-id", "a", "-data", dir}, []string{"node a has its data in " + filepath.Join(dir, "a.raft")}},
-		"join, nobody":    {[]string{"-join"}, []string{"-join goes with -id, -raft and -http"}},
-		"join, nowhere":   {[]string{"-join", "-id", "d", "-raft", "h"}, []string{"-raft: address h: missing port", "-http: missing port"}},
-		"join, bad id":    {[]string{"-join", "-id", "d!", "-raft", "h:1", "-http", "h:2"}, []string{`ID "d!"`}},
+		"unknown flag":  {[]string{"-port", "1"}, []string{"-port"}},
+		"arguments":     {[]string{"a", "b"}, []string{`["a" "b"]: want flags only`}},
+		"unknown node":  {[]string{"-id", "z"}, []string{"-id z: -peers has no such node"}},
+		"address alone": {[]string{"-raft", "127.0.0.1:5001"}, []string{"go with -id"}},
+		"other addresses": {[]string{"-id", "a", "-raft", "h:1", "-http", "h:2"}, []string{
+			"-peers has node a at 127.0.0.1:5001", "-peers has node a at 127.0.0.1:8001",
+		}},
+		"twice":          {[]string{"-peers", "a=h:1=h:2,a=h:1=h:1"}, []string{`"a" occurs twice`, `"h:1" occurs twice`}},
+		"bad id":         {[]string{"-peers", "a!=h:1=h:2,b?=h:3=h:4"}, []string{`"a!"`, `"b?"`}},
+		"small segments": {[]string{"-segment-bytes", "1"}, []string{"SegmentBytes is 1: want 65536"}},
+		"no snapshots":   {[]string{"-snapshot-entries", "-1"}, []string{"SnapshotEntries is -1: want 1"}},
+		"data of all":    {[]string{"-id", "a", "-data", dir}, []string{"node a has its data in " + filepath.Join(dir, "a.raft")}},
+		"join, nobody":   {[]string{"-join"}, []string{"-join goes with -id, -raft and -http"}},
+		"join, nowhere":  {[]string{"-join", "-id", "d", "-raft", "h"}, []string{"-raft: address h: missing port", "-http: missing port"}},
+		"join, bad id":   {[]string{"-join", "-id", "d!", "-raft", "h:1", "-http", "h:2"}, []string{`ID "d!"`}},
 		"many": {[]string{"-id", "z", "-peers", "a=h=h:2,b=h:3,c=:4=h:5,d=h:6=h:0", "x"}, []string{
 			"want flags only", `node "a": address h: missing port`, `"b=h:3": want id=raft=http`,
 			"address :4: want a host and a port", "address h:0: want a host and a port", "-id z",

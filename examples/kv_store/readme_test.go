@@ -68,7 +68,8 @@ func parseCurl(t *testing.T, line string) curlRequest {
 // testReadme runs the commands of README.md against a running cluster.
 func testReadme(t *testing.T, cluster *testCluster) {
 	curl := client(t)
-	here := strings.NewReplacer("127.0.0.1:8001", cluster.members[0].http, "127.0.0.1:8002", cluster.members[1].http, "127.0.0.1:8003", cluster.members[2].http)
+	here := strings.NewReplacer("127.0.0.1:8001", cluster.members[0].http, "127.0.0.1:8002", cluster.members[1].http,
+		"127.0.0.1:8003", cluster.members[2].http)
 	session := ""
 	var echoed []string
 	lines := readmeLines(t, "Any node takes any request.", "\n## Failures")

@@ -35,7 +35,8 @@ func printWelcome(ctx context.Context, o options, node *raft.Node, stdout io.Wri
 	}
 	for l := range node.WatchLeader(ctx) { // its channel is closed when ctx ends
 		if l.Leader != "" {
-			fmt.Fprintf(stdout, "\nNode %s leads. Try, on any node (-L follows it to the leader, which writes):\n\n%s\nCtrl-C stops.\n\n", l.Leader, curlCommands(known))
+			fmt.Fprintf(stdout, "\nNode %s leads. Try, on any node (-L follows it to the leader, which writes):\n\n%s\nCtrl-C stops.\n\n",
+				l.Leader, curlCommands(known))
 			return
 		}
 	}

@@ -59,7 +59,8 @@ func runMatrix(ctx context.Context) error {
 	flag.StringVar(&m.dir, "dir", filepath.Join(os.TempDir(), "raft-bench"), "scratch `directory` on the disk that is to be measured")
 	flag.StringVar(&m.out, "out", "../../bin/bench", "`directory` of the results and the report")
 	flag.BoolVar(&m.touch, "touch", true, "touch most of the memory before each round: a virtual machine is slow where it was never used")
-	flag.BoolVar(&m.profiles, "profiles", false, "write CPU, allocation, mutex and block profiles of each cell; its figures do not count, so name another -out")
+	flag.BoolVar(&m.profiles, "profiles", false,
+		"write CPU, allocation, mutex and block profiles of each cell; its figures do not count, so name another -out")
 	flag.StringVar(&m.ours, "ours", "", "fields of this library's Config as `JSON`, to try other settings: name another -out")
 	flag.StringVar(&m.gogc, "gogc", "", "`GOGC` of all cells, likewise")
 	page := flag.String("page", "", "the Markdown `file` that gets the tables between its markers, and the picture beside it")

@@ -50,14 +50,16 @@ func drawPicture(w io.Writer, rs results) {
 	fmt.Fprintf(w, pictureHead, pictureWidth, bottom+24)
 	x := 16
 	for i, p := range shown {
-		fmt.Fprintf(w, "<rect class=\"p%d\" x=\"%d\" y=\"38\" width=\"10\" height=\"10\"/><text class=\"small\" x=\"%d\" y=\"47\">%s</text>\n", i, x, x+14, p.title)
+		fmt.Fprintf(w, "<rect class=\"p%d\" x=\"%d\" y=\"38\" width=\"10\" height=\"10\"/><text class=\"small\" x=\"%d\" y=\"47\">%s</text>\n",
+			i, x, x+14, p.title)
 		x += 34 + 6*len(p.title)
 	}
 	most := largestShare(rs, drawn, shown)
 	scale := float64(barsRight-barsLeft) / most
 	for fifths := range int(5*most) + 1 {
 		at := barsLeft + int(scale*float64(fifths)/5)
-		fmt.Fprintf(w, "<path class=\"rule\" d=\"M%d.5 %dV%d\"/><text class=\"small\" x=\"%d\" y=\"%d\" text-anchor=\"middle\">%d%%</text>\n", at, barsTop-4, bottom, at, bottom+14, 20*fifths)
+		fmt.Fprintf(w, "<path class=\"rule\" d=\"M%d.5 %dV%d\"/><text class=\"small\" x=\"%d\" y=\"%d\" text-anchor=\"middle\">%d%%</text>\n",
+			at, barsTop-4, bottom, at, bottom+14, 20*fifths)
 	}
 	y := barsTop
 	for _, r := range drawn {

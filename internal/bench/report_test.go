@@ -15,7 +15,8 @@ import (
 
 // sample is what two peers and the limit have measured in rows of two kinds.
 var sample = results{
-	measured("propose/128B/16", ours, 1, rate, 12_345.4), measured("propose/128B/16", "etcdraft", 1, rate, 6172.7), measured("propose/128B/16", limit, 1, rate, 24_690.8),
+	measured("propose/128B/16", ours, 1, rate, 12_345.4), measured("propose/128B/16", "etcdraft", 1, rate, 6172.7),
+	measured("propose/128B/16", limit, 1, rate, 24_690.8),
 	measured("propose/128B/4096-async", ours, 1, rate, 1e6), measured("propose/128B/4096-async", "etcdraft", 1, rate, 2e6),
 	measured("election/killed", ours, 1, wrote, 200), measured("election/killed", "etcdraft", 1, wrote, 160),
 }

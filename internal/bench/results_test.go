@@ -18,9 +18,12 @@ func measured(row, peer string, round int, m metric, v float64) result {
 // between rounds.
 func TestRatiosAreThoseOfRounds(t *testing.T) {
 	rs := results{
-		measured("a", ours, 1, rate, 200), measured("a", "etcdraft", 1, rate, 100), measured("a", "hashicorp-wal", 1, rate, 50), measured("a", limit, 1, rate, 400),
-		measured("a", ours, 2, rate, 30), measured("a", "etcdraft", 2, rate, 10), measured("a", "hashicorp-wal", 2, rate, 20), measured("a", limit, 2, rate, 40),
-		measured("a", ours, 3, rate, 1000), measured("a", "etcdraft", 3, rate, 1000), measured("a", "hashicorp-wal", 3, rate, 7), measured("a", limit, 3, rate, 1000),
+		measured("a", ours, 1, rate, 200), measured("a", "etcdraft", 1, rate, 100),
+		measured("a", "hashicorp-wal", 1, rate, 50), measured("a", limit, 1, rate, 400),
+		measured("a", ours, 2, rate, 30), measured("a", "etcdraft", 2, rate, 10),
+		measured("a", "hashicorp-wal", 2, rate, 20), measured("a", limit, 2, rate, 40),
+		measured("a", ours, 3, rate, 1000), measured("a", "etcdraft", 3, rate, 1000),
+		measured("a", "hashicorp-wal", 3, rate, 7), measured("a", limit, 3, rate, 1000),
 		measured("a", ours, 4, rate, 77),
 		measured("b", ours, 1, rate, 9),
 	}

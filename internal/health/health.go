@@ -66,7 +66,8 @@ func (t tally) withQuorum() Report {
 	switch failing := t.byCause[raft.CauseSnapshotFailed]; {
 	case len(t.foreign) > 0:
 		r.Headline += ", and there is a second cluster"
-		r.Advice = "Another cluster answers for " + list(t.foreign) + ". Keep one cluster and let the other nodes join it with empty directories, or correct Peers."
+		r.Advice = "Another cluster answers for " + list(t.foreign) +
+			". Keep one cluster and let the other nodes join it with empty directories, or correct Peers."
 	case t.isSplit:
 		r.Headline += ", and their states differ"
 		r.Advice = "No majority agrees. Find out why the state machine is not deterministic."
@@ -117,7 +118,8 @@ var remedies = []struct {
 func (t tally) adviceForUnready() string {
 	var advice []string
 	if len(t.diverged) > 0 {
-		advice = append(advice, "The state of "+list(t.diverged)+" differs from the majority's. Find the cause, then replace its data with an empty directory.")
+		advice = append(advice, "The state of "+list(t.diverged)+" differs from the majority's. "+
+			"Find the cause, then replace its data with an empty directory.")
 	}
 	if len(t.unreachable) > 0 {
 		advice = append(advice, "Start or reconnect "+list(t.unreachable)+".")
@@ -141,7 +143,8 @@ func (t tally) adviceWithoutLeader(own raft.Status) string {
 	case len(t.byCause[raft.CauseMajorityLost]) > 0:
 		return `A majority of the voters has lost its data. Bring those disks back, or see "raftctl help recover".`
 	case t.running < quorum.Majority(t.voters) && len(t.unreachable) > 0:
-		return fmt.Sprintf(`Start or reconnect %s. If only %s is cut off, ask another member. If a majority is lost for good, see "raftctl help recover".`, list(t.unreachable), own.ID)
+		return fmt.Sprintf(`Start or reconnect %s. If only %s is cut off, ask another member. `+
+			`If a majority is lost for good, see "raftctl help recover".`, list(t.unreachable), own.ID)
 	case len(stalled) > 0:
 		return fmt.Sprintf(diskAdvice, list(stalled))
 	default:

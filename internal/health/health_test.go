@@ -16,7 +16,8 @@ type cluster []raft.MemberStatus
 
 func newCluster() (c cluster) {
 	for _, id := range []raft.NodeID{"a", "b", "c", "d"} {
-		c = append(c, raft.MemberStatus{Member: raft.Member{ID: id, Role: raft.Voter}, Status: raft.Status{ID: id, Role: raft.Follower, Term: 2, Leader: "a"}})
+		status := raft.Status{ID: id, Role: raft.Follower, Term: 2, Leader: "a"}
+		c = append(c, raft.MemberStatus{Member: raft.Member{ID: id, Role: raft.Voter}, Status: status})
 	}
 	c[0].Status.Role, c[3].Member.Role = raft.Leader, raft.Learner
 	return c
@@ -65,34 +66,37 @@ func TestReportOfAFollower(t *testing.T) {
 		faults []fault
 		want   string // a pattern for "state: headline. advice"
 	}{
-		"no fault":              {nil, `^healthy: 3 of 3 voters are ready\. $`},
-		"load":                  {[]fault{has("a", raft.CauseUncommitted), has("abc", raft.CauseUnapplied)}, `^healthy`},
-		"dead voter":            {[]fault{dead("c")}, `^degraded: 2 of 3 voters are ready. Start or reconnect c. Stop no other`},
-		"dead learner":          {[]fault{dead("d")}, `^degraded: 3 of 3 voters are ready, but not d. Start or reconnect d.$`},
-		"returning voter":       {[]fault{has("d", raft.CauseNotVoting)}, `^degraded: .* Wait for d.* Stop no other`},
-		"dead majority":         {[]fault{dead("acd"), has("b", raft.CauseNoLeader)}, `^down: 1 of 3 voters runs, 2 are needed. Start or reconnect a, c, d. If only b is cut off`},
-		"lost majority":         {[]fault{dead("ac"), has("bd", raft.CauseNoLeader), has("b", raft.CauseMajorityLost)}, `^down: .* has lost its data`},
-		"election":              {[]fault{dead("a"), has("bcd", raft.CauseNoLeader)}, `^down: 2 of 3 voters run, and none leads. Wait for the election`},
-		"election, hung disks":  {[]fault{has("abcd", raft.CauseNoLeader), has("bc", raft.CauseDiskStalled)}, `^down: .* disk hang on b, c`},
-		"one hung disk":         {[]fault{has("c", raft.CauseDiskStalled)}, `^degraded: 2 of 3 .* disk hang on c`},
-		"two hung disks":        {[]fault{has("bc", raft.CauseDiskStalled)}, `^down: 1 of 3 voters can store entries, 2 are needed. .* disk hang on b, c`},
-		"dead and hung":         {[]fault{dead("c"), has("b", raft.CauseDiskStalled)}, `^down: .* reconnect c.* disk hang on b`},
-		"dead and receiving":    {[]fault{dead("c"), receiving}, `^down: .* reconnect c. Wait for b`},
-		"unreached and hung":    {[]fault{unreached("c"), has("b", raft.CauseDiskStalled)}, `^degraded`},
-		"own link to leader":    {[]fault{unreached("a"), has("b", raft.CauseNoLeader)}, `^degraded: b does not reach the leader a, which c follows.* link between b and a`},
+		"no fault":        {nil, `^healthy: 3 of 3 voters are ready\. $`},
+		"load":            {[]fault{has("a", raft.CauseUncommitted), has("abc", raft.CauseUnapplied)}, `^healthy`},
+		"dead voter":      {[]fault{dead("c")}, `^degraded: 2 of 3 voters are ready. Start or reconnect c. Stop no other`},
+		"dead learner":    {[]fault{dead("d")}, `^degraded: 3 of 3 voters are ready, but not d. Start or reconnect d.$`},
+		"returning voter": {[]fault{has("d", raft.CauseNotVoting)}, `^degraded: .* Wait for d.* Stop no other`},
+		"dead majority": {[]fault{dead("acd"), has("b", raft.CauseNoLeader)},
+			`^down: 1 of 3 voters runs, 2 are needed. Start or reconnect a, c, d. If only b is cut off`},
+		"lost majority":        {[]fault{dead("ac"), has("bd", raft.CauseNoLeader), has("b", raft.CauseMajorityLost)}, `^down: .* has lost its data`},
+		"election":             {[]fault{dead("a"), has("bcd", raft.CauseNoLeader)}, `^down: 2 of 3 voters run, and none leads. Wait for the election`},
+		"election, hung disks": {[]fault{has("abcd", raft.CauseNoLeader), has("bc", raft.CauseDiskStalled)}, `^down: .* disk hang on b, c`},
+		"one hung disk":        {[]fault{has("c", raft.CauseDiskStalled)}, `^degraded: 2 of 3 .* disk hang on c`},
+		"two hung disks":       {[]fault{has("bc", raft.CauseDiskStalled)}, `^down: 1 of 3 voters can store entries, 2 are needed. .* disk hang on b, c`},
+		"dead and hung":        {[]fault{dead("c"), has("b", raft.CauseDiskStalled)}, `^down: .* reconnect c.* disk hang on b`},
+		"dead and receiving":   {[]fault{dead("c"), receiving}, `^down: .* reconnect c. Wait for b`},
+		"unreached and hung":   {[]fault{unreached("c"), has("b", raft.CauseDiskStalled)}, `^degraded`},
+		"own link to leader": {[]fault{unreached("a"), has("b", raft.CauseNoLeader)},
+			`^degraded: b does not reach the leader a, which c follows.* link between b and a`},
 		"leader of an old term": {[]fault{unreached("a"), has("b", raft.CauseNoLeader), laterTerm}, `^down`},
 		"leader stepped down":   {[]fault{has("a", raft.CauseNoLeader)}, `^down`},
 		"other link to leader":  {[]fault{has("c", raft.CauseNoLeader)}, `^degraded: .* on c. If it lasts, repair the link to the leader`},
-		"snapshots fail":        {[]fault{has("abc", raft.CauseSnapshotFailed)}, `^degraded: 3 of 3 voters are ready, and snapshots fail. Snapshots fail on a, b, c`},
-		"transfer fails":        {[]fault{receiving, has("b", raft.CauseSnapshotFailed)}, `^degraded: 2 of 3 .* Snapshots fail on b`},
-		"stuck follower":        {[]fault{has("c", raft.CauseApplyStalled)}, `^degraded: 2 of 3 voters are ready. Apply does not return on c[^W]*$`},
-		"stuck leader":          {[]fault{has("a", raft.CauseApplyStalled)}, `^down: .* Apply does not return on a`},
-		"not admitted":          {[]fault{has("d", raft.CauseNotVoting), has("d", raft.CauseNotAdmitted)}, `^degraded: .* Config.Admit`},
-		"leader refuses":        {[]fault{has("a", raft.CausePeerRefused)}, `^degraded: .* second process`},
-		"follower has refused":  {[]fault{has("b", raft.CausePeerRefused)}, `^healthy`},
-		"damage":                {[]fault{damaged}, `^degraded: .* Files of c are damaged`},
-		"divergence":            {[]fault{diverged}, `^degraded: 2 of 3 voters are ready. The state of c differs[^W]*$`},
-		"stopped":               {[]fault{has("b", raft.CauseStopped)}, `^down: b has stopped`},
+		"snapshots fail": {[]fault{has("abc", raft.CauseSnapshotFailed)},
+			`^degraded: 3 of 3 voters are ready, and snapshots fail. Snapshots fail on a, b, c`},
+		"transfer fails":       {[]fault{receiving, has("b", raft.CauseSnapshotFailed)}, `^degraded: 2 of 3 .* Snapshots fail on b`},
+		"stuck follower":       {[]fault{has("c", raft.CauseApplyStalled)}, `^degraded: 2 of 3 voters are ready. Apply does not return on c[^W]*$`},
+		"stuck leader":         {[]fault{has("a", raft.CauseApplyStalled)}, `^down: .* Apply does not return on a`},
+		"not admitted":         {[]fault{has("d", raft.CauseNotVoting), has("d", raft.CauseNotAdmitted)}, `^degraded: .* Config.Admit`},
+		"leader refuses":       {[]fault{has("a", raft.CausePeerRefused)}, `^degraded: .* second process`},
+		"follower has refused": {[]fault{has("b", raft.CausePeerRefused)}, `^healthy`},
+		"damage":               {[]fault{damaged}, `^degraded: .* Files of c are damaged`},
+		"divergence":           {[]fault{diverged}, `^degraded: 2 of 3 voters are ready. The state of c differs[^W]*$`},
+		"stopped":              {[]fault{has("b", raft.CauseStopped)}, `^down: b has stopped`},
 	} {
 		c := newCluster()
 		for _, fault := range test.faults {
