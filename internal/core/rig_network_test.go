@@ -128,9 +128,9 @@ func (r *rig) deliverRequest(p *packet) {
 		r.lose(p)
 		return
 	}
-	life := n.run
+	run := n.run
 	respond := func(response proto.PeerResponse, err error) {
-		if n.run == life {
+		if n.run == run {
 			if err == nil {
 				n.checkAnswer(p.from, response)
 			}
