@@ -23,19 +23,20 @@ import (
 
 var rewrite = flag.Bool("rewrite", false, "write the files under testdata anew")
 
-// Every driver of every test checks its invariants after every step.
+// In the full run every driver checks its invariants after every step.
 func TestMain(m *testing.M) {
-	core.CheckInvariants = true
+	core.CheckInvariants = testenv.Full()
 	testenv.Begin()
 	os.Exit(m.Run())
 }
 
-// withoutVerification lets a test's drivers run at full speed until it ends. Tests that run
-// long, and compare the results of all nodes themselves, call it.
-func withoutVerification(t testing.TB) {
-	t.Setenv("WITHOUT_VERIFICATION", "1") // parallel tests may not: it is for all drivers of the process
-	core.CheckInvariants = false
-	t.Cleanup(func() { core.CheckInvariants = true })
+// checkInvariants turns the drivers' checks on or off until a test ends. Long tests that compare the
+// results of all nodes themselves turn them off.
+func checkInvariants(t testing.TB, on bool) {
+	t.Setenv("CHECK_INVARIANTS", fmt.Sprint(on)) // fails in a parallel test, because the setting is global
+	before := core.CheckInvariants
+	core.CheckInvariants = on
+	t.Cleanup(func() { core.CheckInvariants = before })
 }
 
 // freeAddresses returns addresses of this machine that nothing listens on. A node may come back

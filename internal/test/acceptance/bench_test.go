@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 // What commands and reads cost.
@@ -108,13 +109,13 @@ func share(b *testing.B, callers int, call func() error) {
 // An asynchronous command costs all three nodes together less than half an allocation.
 func TestAsynchronousCommandsAllocateLittle(t *testing.T) {
 	leader, _ := benchCluster(t, connectByTCP)
-	const commands = 50_000
+	commands := testenv.Size(20_000, 50_000)
 	proposeOutstanding(t, leader, 4096, commands) // queues and buffers grow
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	proposeOutstanding(t, leader, 4096, commands)
 	runtime.ReadMemStats(&after)
-	each := float64(after.Mallocs-before.Mallocs) / commands
+	each := float64(after.Mallocs-before.Mallocs) / float64(commands)
 	t.Logf("%.3f allocations for each command", each)
 	require.Less(t, each, 0.5)
 }
@@ -147,7 +148,7 @@ func proposeOutstanding(b testing.TB, leader *raft.Node, outstanding, commands i
 
 // benchCluster runs three nodes until the benchmark ends, and returns two of them.
 func benchCluster(b testing.TB, connect func(b testing.TB, ids []raft.NodeID) (map[raft.NodeID]string, map[raft.NodeID]raft.Transport)) (leader, follower *raft.Node) {
-	withoutVerification(b)
+	checkInvariants(b, false)
 	ids := []raft.NodeID{"a", "b", "c"}
 	addresses, transports := connect(b, ids)
 	nodes := map[raft.NodeID]*raft.Node{}

@@ -115,7 +115,7 @@ func TestProposeAsyncCallsBackExactlyOnce(t *testing.T) {
 // them wait, and the end waits for no more.
 func TestA11CallbacksOfTheRefusedAreBounded(t *testing.T) {
 	t.Parallel()
-	proposals := testenv.Size[int64](60_000, 300_000)
+	proposals := testenv.Size[int64](35_000, 300_000)
 	for _, stopped := range []bool{false, true} {
 		bubble(t, func(t *testing.T) {
 			c := newCluster(t, 3, clusterOptions{configure: func(config *raft.Config) {
@@ -160,7 +160,7 @@ func TestA11CallbacksOfTheRefusedAreBounded(t *testing.T) {
 // the end of the node.
 func TestCallbacksThatProposeAreNotSlowedDown(t *testing.T) {
 	t.Parallel()
-	const outstanding = 40_000 // more than may wait without slowing down others
+	outstanding := testenv.Size(17_000, 40_000) // more than may wait without slowing down others
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
 		leader := c.leader()

@@ -328,8 +328,11 @@ func (c *cluster) proposeLater(ctx context.Context, id raft.NodeID, command stri
 
 // requireUnknown requires that an error says that nobody knows.
 func requireUnknown(t *testing.T, err error) *raft.OutcomeUnknownError {
-	t.Helper()
 	var unknown *raft.OutcomeUnknownError
+	if errors.As(err, &unknown) && errors.Is(err, raft.ErrOutcomeUnknown) && !errors.Is(err, raft.ErrNotAccepted) {
+		return unknown // as in requireRefused
+	}
+	t.Helper()
 	require.ErrorAs(t, err, &unknown)
 	require.ErrorIs(t, err, raft.ErrOutcomeUnknown)
 	require.NotErrorIs(t, err, raft.ErrNotAccepted)
@@ -338,6 +341,9 @@ func requireUnknown(t *testing.T, err error) *raft.OutcomeUnknownError {
 
 // requireRefused requires that an error says that the command is in no log.
 func requireRefused(t *testing.T, err error) {
+	if errors.Is(err, raft.ErrNotAccepted) && !errors.Is(err, raft.ErrOutcomeUnknown) {
+		return // some tests call this for each of many commands, and require is slow
+	}
 	t.Helper()
 	require.ErrorIs(t, err, raft.ErrNotAccepted)
 	require.NotErrorIs(t, err, raft.ErrOutcomeUnknown)

@@ -4,7 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"hash/fnv"
+	"hash/maphash"
 	"io"
 	"sync/atomic"
 	"testing"
@@ -15,13 +15,19 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 func sumOf(commands []string) uint64 {
-	h := fnv.New64a()
-	fmt.Fprintf(h, "%q", commands)
+	var h maphash.Hash
+	h.SetSeed(sumSeed)
+	for _, command := range commands {
+		maphash.WriteComparable(&h, command)
+	}
 	return h.Sum64()
 }
+
+var sumSeed = maphash.MakeSeed()
 
 // careless is a recorder with two commands that are not deterministic.
 type careless struct{ *recorder }
@@ -94,6 +100,11 @@ func newSummingViews(raft.NodeID) raft.StateMachine {
 	return &summingViews{careless: careless{newRecorder()}}
 }
 
+// rareComparison is the default of CompareInterval in the full run.
+var rareComparison = testenv.Size(compareEvery, time.Minute)
+
+func comparingRarely(config *raft.Config) { config.CompareInterval = rareComparison }
+
 func stoppingOnDivergence(config *raft.Config) { config.StopOnDivergence = true }
 
 // diverge has a member other than a apply the time a second later than the others.
@@ -109,8 +120,8 @@ func (c *cluster) diverge(id raft.NodeID) {
 // A follower that was cut off gets the mark amid commands, and still sums the state at the mark.
 func TestD31DivergedMemberIsNamed(t *testing.T) {
 	t.Parallel()
-	for name, machine := range map[string]func(raft.NodeID) raft.StateMachine{"machine": newSumming, "view": newSummingViews} {
-		for _, leader := range []raft.NodeID{"a", "b"} {
+	for name, machine := range sample(map[string]func(raft.NodeID) raft.StateMachine{"machine": newSumming, "view": newSummingViews}, "view") {
+		for _, leader := range firstOf(1, []raft.NodeID{"a", "b"}) {
 			t.Run(fmt.Sprint(name, " ", leader), func(t *testing.T) {
 				bubble(t, func(t *testing.T) {
 					sink, lines := observer.New(zap.WarnLevel)
@@ -169,9 +180,12 @@ func TestStatesWithoutAMajority(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
-				c := startCluster(t, 5, clusterOptions{machine: newSumming, configure: stoppingOnDivergence})
+				c := startCluster(t, 5, clusterOptions{machine: newSumming, configure: func(config *raft.Config) {
+					comparingRarely(config)
+					stoppingOnDivergence(config)
+				}})
 				happen(c)
-				time.Sleep(time.Minute + 2*soon)
+				time.Sleep(rareComparison + 2*soon)
 				for _, id := range c.running() {
 					require.True(t, c.status(id).Comparison.Split)
 					require.Empty(t, c.status(id).Comparison.Differing)
@@ -197,10 +211,10 @@ func TestMemberIsNotCompared(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
-				options.configure = stoppingOnDivergence
+				options.configure = func(config *raft.Config) { comparingRarely(config); stoppingOnDivergence(config) }
 				c := startCluster(t, 3, options)
 				c.diverge("b")
-				time.Sleep(time.Minute + 2*soon)
+				time.Sleep(rareComparison + 2*soon)
 				require.Equal(t, []raft.NodeID{"a", "c"}, c.status("a").Comparison.Compared)
 				require.Empty(t, c.status("a").Reason+c.status("b").Reason)
 			})
@@ -233,7 +247,7 @@ func TestNoMarksWithoutChecksums(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{machine: func(raft.NodeID) raft.StateMachine { return viewsOnly{newSummingViews("").(*summingViews)} }})
 		time.Sleep(soon)
 		before := c.status("a")
-		time.Sleep(3 * time.Minute)
+		time.Sleep(testenv.Size(time.Minute, 3*time.Minute))
 		require.Equal(t, before.LastIndex, c.status("a").LastIndex)
 		require.Nil(t, c.status("a").Comparison)
 	})

@@ -18,7 +18,7 @@ import (
 
 // underNames runs a test for an original and a copy whose Cluster names differ.
 func underNames(t *testing.T, f func(t *testing.T, production *site, copyName string)) {
-	for _, names := range [][2]string{{"production", "staging"}, {"", "staging"}, {"production", ""}} {
+	for _, names := range firstOf(1, [][2]string{{"production", "staging"}, {"", "staging"}, {"production", ""}}) {
 		t.Run(fmt.Sprintf("%q copied as %q", names[0], names[1]), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				production := newSite(t, testenv.NewPipeNetwork(), "production", names[0])
@@ -39,7 +39,7 @@ func TestCopyWithATicketTakesNoSeat(t *testing.T) {
 		production.start("a", "b")
 		staging.configure = func(config *raft.Config) { repairingAtSite(config); config.Join = true }
 		staging.start(siteIDs...)
-		time.Sleep(2 * time.Minute)
+		idle(2 * time.Minute)
 		for _, m := range production.nodes["a"].Status().Members {
 			require.Equal(t, production.address(m.ID), m.Address, "%s is a %s of production", m.ID, m.Role)
 		}
@@ -78,7 +78,7 @@ func TestSuspectCopyIsNotAdmitted(t *testing.T) {
 			config.Join, config.Peers = true, map[raft.NodeID]string{"a": config.Address}
 		}
 		staging.start("a")
-		time.Sleep(time.Minute)
+		idle(time.Minute)
 		production.requireAtHome()
 	})
 }
@@ -100,7 +100,7 @@ func TestCopyWithADamagedSnapshotIsRepaired(t *testing.T) {
 		require.NoError(t, err)
 		flipAt(t, names[0], bytes.LastIndex(content, []byte(`"production"`)))
 		staging.start(siteIDs...)
-		time.Sleep(time.Minute)
+		idle(time.Minute)
 		staging.write()
 		require.EqualValues(t, 1, staging.nodes["c"].Status().Repairs)
 	})
@@ -131,7 +131,7 @@ func copyDuringRepair(t *testing.T, production *site, copyName string) *site {
 // Production has added d before it runs. The copy inherits that, and asks at the same address.
 func TestCopyTakesNoAwaitedLearnerOfTheOriginal(t *testing.T) {
 	t.Parallel()
-	for i := range 4 { // which leader asks first is a matter of chance
+	for i := range testenv.Size(1, 4) { // which leader asks first is a matter of chance
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
 			underNames(t, func(t *testing.T, production *site, copyName string) {
 				require.NoError(t, production.write().AddLearner(t.Context(), raft.Member{ID: "d", Address: production.address("d")}))
@@ -143,7 +143,7 @@ func TestCopyTakesNoAwaitedLearnerOfTheOriginal(t *testing.T) {
 				production.dirs["d"] = t.TempDir()
 				production.configure = func(config *raft.Config) { config.Join, config.Peers = true, nil }
 				production.start("d")
-				time.Sleep(time.Minute)
+				idle(time.Minute)
 				d := production.nodes["d"].Status().Fingerprint
 				require.NotEqual(t, staging.nodes["a"].Status().Fingerprint, d, "d of production follows staging")
 				require.Equal(t, production.nodes["a"].Status().Fingerprint, d)
@@ -165,9 +165,9 @@ func TestWipedMemberJoinsNoCopy(t *testing.T) {
 		require.NoError(t, os.RemoveAll(production.dirs["c"]))
 		production.configure = func(config *raft.Config) { repairingAtSite(config); config.Join = true }
 		production.start("c")
-		time.Sleep(20 * time.Second)
+		idle(20 * time.Second)
 		production.start("a", "b")
-		time.Sleep(time.Minute)
+		idle(time.Minute)
 		c := production.nodes["c"].Status()
 		require.NotEqual(t, staging.nodes["a"].Status().Fingerprint, c.Fingerprint, "c of production follows staging, with the voters %s", voters(c))
 		require.Equal(t, production.nodes["a"].Status().Fingerprint, c.Fingerprint, c.Reason)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -80,7 +81,7 @@ func (s *site) start(ids ...raft.NodeID) {
 		if config.Cluster, config.Storage = s.name, s.storages[id]; config.Storage == nil {
 			config.DataDir = s.dirs[id]
 		}
-		config.TrailingEntries = 1
+		config.TrailingEntries, config.SegmentBytes = 1, 64<<10
 		s.configure(&config)
 		transport := raft.NewTCPTransport(config.Peers, electionTimeout, raft.WithListener(s.network.Listen(config.Address)), raft.WithDialer(s.network.Dialer(config.Address)))
 		node, err := raft.NewNode(config, newRecorder(), transport)
@@ -102,7 +103,7 @@ func (s *site) stop(ids ...raft.NodeID) {
 // write requires that all running nodes apply a new command, and returns the leader.
 func (s *site) write() *raft.Node {
 	s.t.Helper()
-	time.Sleep(soon)
+	time.Sleep(testenv.Size(3*electionTimeout, soon))
 	var nodes []*raft.Node
 	for _, node := range s.nodes {
 		nodes = append(nodes, node)
@@ -110,7 +111,11 @@ func (s *site) write() *raft.Node {
 	leader := awaitLeader(s.t, nodes...)
 	result, err := leader.Propose(within(s.t), []byte(s.host))
 	require.NoError(s.t, err)
-	time.Sleep(soon)
+	for end := time.Now().Add(soon); time.Now().Before(end); time.Sleep(heartbeat) {
+		if !testenv.Full() && !slices.ContainsFunc(nodes, func(n *raft.Node) bool { return n.Status().AppliedIndex < result.Index }) {
+			break
+		}
+	}
 	for id, node := range s.nodes {
 		status := node.Status()
 		require.GreaterOrEqual(s.t, status.AppliedIndex, result.Index, "%s: %s", id, status.Reason)
@@ -160,7 +165,7 @@ func (s *site) requireAtHome() {
 
 func TestCopiesFormTheirOwnCluster(t *testing.T) {
 	t.Parallel()
-	for name, c := range map[string]struct {
+	for name, c := range sample(map[string]struct {
 		original, copied string
 		isOld            bool
 	}{
@@ -169,7 +174,7 @@ func TestCopiesFormTheirOwnCluster(t *testing.T) {
 		"name dropped":             {"production", "", false},
 		"another name after 0.2.0": {"production", "staging", true},
 		"name added after 0.2.0":   {"", "staging", true},
-	} {
+	}, "another name") {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				production := foundSite(t, c.original, c.isOld)
@@ -210,7 +215,7 @@ func TestCopyGetsASnapshotFromAnotherCopy(t *testing.T) {
 
 func TestCopyTakesNoSeatOfAMemberThatIsDown(t *testing.T) {
 	t.Parallel()
-	for name, isOld := range map[string]bool{"recorded name": false, "after 0.2.0": true} {
+	for name, isOld := range sample(map[string]bool{"recorded name": false, "after 0.2.0": true}, "after 0.2.0") {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				production := foundSite(t, "production", isOld)
@@ -222,7 +227,7 @@ func TestCopyTakesNoSeatOfAMemberThatIsDown(t *testing.T) {
 				before := staging.nodes["a"].Status()
 				production.requireAtHome()
 				production.stop("b")
-				time.Sleep(4 * soon)
+				idle(4 * soon)
 				require.Empty(t, production.nodes["c"].Status().Leader)
 				production.start("a", "b")
 				production.requireAtHome()
@@ -237,12 +242,12 @@ func TestCopyTakesNoSeatOfAMemberThatIsDown(t *testing.T) {
 
 func TestClusterIsRenamedInPlace(t *testing.T) {
 	t.Parallel()
-	for name, isOld := range map[string]bool{"recorded name": false, "after 0.2.0": true} {
+	for name, isOld := range sample(map[string]bool{"recorded name": false, "after 0.2.0": true}, "recorded name") {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				s := foundSite(t, "first", isOld)
 				fingerprint := s.write().Status().Fingerprint
-				for _, s.name = range []string{"second", "", "third"} {
+				for _, s.name = range firstOf(1, []string{"second", "", "third"}) {
 					s.roll()
 				}
 				s.stop(siteIDs...)

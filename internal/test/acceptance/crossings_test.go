@@ -29,7 +29,7 @@ func repairingAtSite(config *raft.Config) {
 // Staging runs on copies of a and b, so its leader goes on calling c at the address of production.
 func TestCopyRepairsNoMemberOfTheOriginal(t *testing.T) {
 	t.Parallel()
-	for i := range testenv.Size(4, 16) { // which leader calls last is a matter of chance
+	for i := range testenv.Size(1, 16) { // which leader calls last is a matter of chance
 		name := []string{"production", ""}[i%2]
 		t.Run(fmt.Sprint(i, " named ", name), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -49,7 +49,7 @@ func TestCopyRepairsNoMemberOfTheOriginal(t *testing.T) {
 				flipAt(t, names[0], bytes.LastIndex(content, []byte("production")))
 				time.Sleep(soon + time.Duration(i)*130*time.Millisecond)
 				production.start("c")
-				time.Sleep(time.Minute)
+				idle(time.Minute)
 
 				own := awaitLeader(t, production.nodes["a"], production.nodes["b"])
 				s := production.nodes["c"].Status()
@@ -123,7 +123,7 @@ func TestDeadExcusedMemberHoldsUpNoSwap(t *testing.T) {
 		c.kill("b")
 		time.Sleep(time.Second)
 		c.kill("d")
-		time.Sleep(time.Minute)
+		idle(time.Minute)
 		for _, id := range []raft.NodeID{"e", "f"} {
 			c.join(id)
 			require.NoError(t, c.node("a").EnsureMember(within(t), newMember(id)))
@@ -142,10 +142,10 @@ func TestAwaitedLearnerComesWithItsOldDisk(t *testing.T) {
 				c.stop("c")
 				require.NoError(t, c.node("a").RemoveMember(within(t), "c"))
 				require.NoError(t, c.node("a").AddLearner(within(t), newMember("c")))
-				time.Sleep(time.Minute)
+				idle(time.Minute)
 				c.members["c"].joins = joins
 				c.start("c")
-				time.Sleep(time.Minute)
+				idle(time.Minute)
 				require.NoError(t, c.node("c").Err())
 				require.NoError(t, c.node("a").AddVoter(within(t), newMember("c")))
 				c.propose("a", "x")
@@ -169,7 +169,7 @@ func TestRemovalOfAJoinerThatIsBehindHolds(t *testing.T) {
 		c.eventually(soon, "d", func() bool { return strings.Contains(c.roles("a"), "d:learner") })
 		time.Sleep(time.Second)
 		require.NoError(t, c.node("a").RemoveMember(within(t), "d"))
-		time.Sleep(2 * time.Minute)
+		idle(2 * time.Minute)
 		require.Equal(t, "a:voter b:voter c:voter ", c.roles("a"), "Admit was asked %d times", len(d.requests()))
 	})
 }
@@ -197,7 +197,7 @@ func TestRepairDoesNotCountOnADivergedVoter(t *testing.T) {
 		c.rot("b", logFiles, "command 7")
 		c.eventually(2*compareEvery, "the leader to know", func() bool { r := c.status("a").Comparison; return r != nil && len(r.Differing) > 0 })
 		close(gate)
-		time.Sleep(5 * time.Minute)
+		time.Sleep(testenv.Size(3*compareEvery, 5*time.Minute))
 		_, err = c.node("a").Propose(within(t), []byte("x"))
 		require.NoError(t, err)
 	})
@@ -247,7 +247,7 @@ func TestTicketGivesNoVoteAfterARemoval(t *testing.T) {
 		require.NoError(t, c.node("a").RemoveMember(within(t), "c"))
 		require.NoError(t, c.node("a").AddLearner(within(t), newMember("c")))
 		c.start("c")
-		time.Sleep(time.Minute)
+		idle(time.Minute)
 		require.Equal(t, "a:voter b:voter c:learner ", c.roles("a"))
 	})
 }
@@ -255,7 +255,7 @@ func TestTicketGivesNoVoteAfterARemoval(t *testing.T) {
 // Calls with short contexts on all nodes, during repairs and restarts. All must end, and the cluster must heal.
 func TestCallsEndDuringRepairsAndRestarts(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(testenv.Size(2, 12)) {
+	for seed := range uint64(testenv.Size(1, 12)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				options := repairing(t, often, forwardingAll, forwarding, func(config *raft.Config) { config.ScrubInterval = time.Second })
@@ -266,7 +266,7 @@ func TestCallsEndDuringRepairsAndRestarts(t *testing.T) {
 				c := startFilled(t, 5, options)
 				r := rand.New(rand.NewPCG(seed, 1))
 				var calls sync.WaitGroup
-				for step := range 250 {
+				for step := range testenv.Size(100, 250) {
 					id, other := c.ids[r.IntN(5)], c.ids[r.IntN(5)]
 					node, kind := c.node(id), r.IntN(8)
 					ctx, cancel := context.WithTimeout(context.Background(), time.Duration(r.IntN(3000))*time.Millisecond)
@@ -304,7 +304,7 @@ func TestCallsEndDuringRepairsAndRestarts(t *testing.T) {
 					}
 				}
 				calls.Wait()
-				time.Sleep(time.Minute)
+				idle(time.Minute)
 				for _, id := range c.ids {
 					if err := c.node(id).Err(); err != nil {
 						c.stop(id)

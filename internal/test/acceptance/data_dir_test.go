@@ -40,13 +40,13 @@ func contents(t *testing.T, dir string) map[string]string {
 
 func TestNodeComesBackWithItsDataDirectory(t *testing.T) {
 	t.Parallel()
-	for name, end := range map[string]func(*cluster, raft.NodeID){"stopped": (*cluster).stop, "killed": (*cluster).kill} {
+	for name, end := range sample(map[string]func(*cluster, raft.NodeID){"stopped": (*cluster).stop, "killed": (*cluster).kill}, "killed") {
 		t.Run(name, func(t *testing.T) {
 			options := directories(t)
 			bubble(t, func(t *testing.T) {
 				c := startCluster(t, 3, options)
 				var want []string
-				for i := range 200 {
+				for i := range testenv.Size(120, 200) {
 					command := strings.Repeat("x", i*10)
 					want = append(want, command)
 					c.propose(c.leader(), command)
@@ -495,7 +495,7 @@ func TestA6DataDirectoriesAndSocketsAreLetGo(t *testing.T) {
 	require.NoError(t, os.WriteFile(filepath.Join(root, "file"), nil, 0o644))
 	require.NoError(t, start(0))
 	goroutines, files, names := runtime.NumGoroutine(), openFiles(), listing(t, root)
-	for i := range testenv.Size(40, 200) {
+	for i := range testenv.Size(16, 200) {
 		switch err := start(i); i % 4 {
 		case 1, 2:
 			require.Error(t, err)

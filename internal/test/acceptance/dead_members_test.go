@@ -14,7 +14,7 @@ import (
 
 // Config.RemoveDeadAfter.
 
-const deadAfter = 20 * time.Second
+var deadAfter = testenv.Size(8*time.Second, 20*time.Second)
 
 func removingDead(config *raft.Config) { config.RemoveDeadAfter = deadAfter }
 
@@ -59,7 +59,7 @@ func TestDeadMembersStayByDefault(t *testing.T) {
 		c := startWithLearner(t, nil)
 		c.kill("c")
 		c.kill("d")
-		time.Sleep(5 * time.Minute)
+		idle(5 * time.Minute)
 		require.Equal(t, threeVoters+" d:learner ", c.roles("a"))
 	})
 }
@@ -114,7 +114,7 @@ func TestDeadVoterStaysWithoutASuccessor(t *testing.T) {
 func TestDeadVoterIsSwappedInOneChange(t *testing.T) {
 	t.Parallel()
 	for _, call := range []string{"AddVoter", "EnsureMember"} {
-		for _, silence := range []time.Duration{time.Second, 2 * deadAfter} {
+		for _, silence := range firstOf(1, []time.Duration{time.Second, 2 * deadAfter}) {
 			bubble(t, func(t *testing.T) {
 				c := startWithLearner(t, removingDead)
 				c.delayAll(20 * time.Millisecond) // every configuration lasts long enough to be seen
@@ -224,7 +224,7 @@ func TestSwappedVoterComesBack(t *testing.T) {
 // c has a vote of its own to return to. So e stays, and the number of voters does not fall.
 func TestReturningVoterReplacesNobody(t *testing.T) {
 	t.Parallel()
-	for name, lose := range map[string]func(c *cluster){
+	for name, lose := range sample(map[string]func(c *cluster){
 		"repair": func(c *cluster) {
 			c.rot("c", logFiles, "command 7")
 			c.repaired(c.applied("a"), "c")
@@ -235,7 +235,7 @@ func TestReturningVoterReplacesNobody(t *testing.T) {
 			c.wipe("c")
 			require.NoError(c.t, c.node("a").EnsureMember(c.t.Context(), newMember("c")))
 		},
-	} {
+	}, "a lost disk") {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				c := startFilled(t, 5, repairing(t, removingDead))
@@ -266,14 +266,14 @@ func TestVoterDiesDuringItsRepair(t *testing.T) {
 // d waits to be swapped for c. It has never voted, so a new disk does not make it a voter that returns.
 func TestNewcomerWithANewDiskIsStillSwapped(t *testing.T) {
 	t.Parallel()
-	for name, replaceDisk := range map[string]func(*cluster){
+	for name, replaceDisk := range sample(map[string]func(*cluster){
 		"repaired": func(c *cluster) { c.setAside("d") },
 		"wiped": func(c *cluster) {
 			c.kill("d")
 			require.NoError(c.t, os.RemoveAll(c.config("d").DataDir))
 			c.start("d")
 		},
-	} {
+	}, "wiped") {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				c := startFilled(t, 3, repairing(t, func(config *raft.Config) {

@@ -58,7 +58,7 @@ func TestNodeStopsWhenItsLogIsDeleted(t *testing.T) {
 
 func TestDeletedLogIsRepaired(t *testing.T) {
 	t.Parallel()
-	for name, remove := range deletions {
+	for name, remove := range sample(deletions, "file deleted") {
 		for role, id := range map[string]raft.NodeID{"leader": "a", "follower": "b"} {
 			t.Run(name+", "+role, func(t *testing.T) {
 				bubble(t, func(t *testing.T) {

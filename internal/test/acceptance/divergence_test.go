@@ -14,14 +14,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 // What a member does once its state is known to differ.
 
-const (
-	flaw         = "not in the log"
-	compareEvery = 20 * time.Second
-)
+const flaw = "not in the log"
+
+var compareEvery = testenv.Size(12*time.Second, 20*time.Second)
 
 // comparing compares often, and keeps so few entries that a member which lags needs a snapshot.
 func comparing(config *raft.Config) { config.CompareInterval, config.TrailingEntries = compareEvery, 1 }
@@ -130,7 +130,7 @@ func TestDivergedLeaderHandsOverForGood(t *testing.T) {
 		require.Equal(t, []raft.NodeID{"a"}, c.status("b").Comparison.Differing, "b has it from a")
 		require.False(t, c.status("b").Comparison.Split)
 
-		for range 10 { // it is chance whose wait ends first
+		for range testenv.Size(2, 10) { // it is chance whose wait ends first
 			c.kill("b")
 			time.Sleep(4 * electionTimeout)
 			c.start("b")
@@ -181,7 +181,7 @@ func TestOnlyElectableMemberDiffers(t *testing.T) {
 			require.Equal(t, append(want, "afterwards"), c.applied("b"))
 		})
 	})
-	for name, restarts := range map[string]bool{"a snapshot is needed": false, "a snapshot is needed after a restart": true} {
+	for name, restarts := range sample(map[string]bool{"a snapshot is needed": false, "a snapshot is needed after a restart": true}, "a snapshot is needed") {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				c := strand(t, nil)
@@ -229,11 +229,11 @@ func TestSnapshotTransferEndsWhenItsSenderIsFoundToDiffer(t *testing.T) {
 
 func TestMemberThatStoppedOverDivergenceServesNothing(t *testing.T) {
 	t.Parallel()
-	for name, prepare := range map[string]func(*cluster){
+	for name, prepare := range sample(map[string]func(*cluster){
 		"a follower":          func(c *cluster) { c.lead("b") },
 		"the leader":          func(*cluster) {},
 		"told by a heartbeat": func(c *cluster) { c.lead("b"); c.network.Cut("a", "c"); c.network.Cut("c", "a") },
-	} {
+	}, "the leader") {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				c := startCompared(t, 3, stoppingOnDivergence)
@@ -269,11 +269,11 @@ func TestDivergenceIsOnDiskBeforeTheStop(t *testing.T) {
 
 func TestWaysOutOfAStopOverDivergence(t *testing.T) {
 	t.Parallel()
-	for name, change := range map[string]func(*raft.Config){
+	for name, change := range sample(map[string]func(*raft.Config){
 		"without StopOnDivergence": func(config *raft.Config) { config.StopOnDivergence = false },
 		"another version":          func(config *raft.Config) { config.ApplicationVersion = "2" },
 		"an empty disk":            nil,
-	} {
+	}, "another version", "an empty disk") {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				c := startCompared(t, 3, stoppingOnDivergence)
@@ -357,7 +357,7 @@ func (m refusing) Snapshot() ([]byte, error) {
 // The member agrees again, and cannot replace the snapshot that has the flaw.
 func TestSnapshotFromTheTimeOfDivergenceIsNotSent(t *testing.T) {
 	t.Parallel()
-	for _, restarts := range []bool{false, true} {
+	for _, restarts := range firstOf(1, []bool{false, true}) {
 		bubble(t, func(t *testing.T) {
 			var refuses atomic.Bool
 			c := startFilled(t, 3, clusterOptions{configure: comparing, machine: func(raft.NodeID) raft.StateMachine {
@@ -414,14 +414,14 @@ func TestLastSoundMemberIsNotBlamed(t *testing.T) {
 
 func TestWaysOutForADivergedSoleVoter(t *testing.T) {
 	t.Parallel()
-	for name, accept := range map[string]func(c *cluster, version *string){
+	for name, accept := range sample(map[string]func(c *cluster, version *string){
 		"another version": func(_ *cluster, version *string) { *version = "2" },
 		"a recovery": func(c *cluster, _ *string) {
 			survivor, err := raft.RecoverCluster(c.config("c").DataDir, raft.Member{ID: "c"})
 			require.NoError(c.t, err)
 			require.Contains(c.t, survivor.String(), "its state differs")
 		},
-	} {
+	}, "a recovery") {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				version, options := "1", directories(t)

@@ -1,6 +1,7 @@
 package raft_test
 
 import (
+	"cmp"
 	"flag"
 	"math/rand/v2"
 	"testing"
@@ -10,9 +11,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
-var wiredLives = flag.Uint64("failover.lives", 20, "how many clusters live through broken connections")
+var wiredLives = flag.Uint64("failover.lives", 0, "how many clusters live through broken connections; 0: 4, or 20 in the full run")
 
 // The log lines that these tests count.
 const (
@@ -131,7 +133,7 @@ func TestE17ConnectionsThatTimedOutBeforeAreNoEvidence(t *testing.T) {
 // No fault lasts for an election timeout, so any election would be one too many.
 func TestE17LivesWithBrokenConnectionsHaveNoElection(t *testing.T) {
 	t.Parallel()
-	for seed := range *wiredLives {
+	for seed := range cmp.Or(*wiredLives, testenv.Size[uint64](4, 20)) {
 		bubble(t, func(t *testing.T) { liveWithBrokenConnections(t, seed) })
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"go.uber.org/zap/zapcore"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 // What a node does when its disk, its state machine, its logger or its transport fails, hangs or
@@ -123,7 +124,7 @@ func TestF4SlowDisksOfTheMinority(t *testing.T) {
 				leader := c.leader()
 				slowest := func() time.Duration {
 					var most time.Duration
-					for i := range 200 {
+					for i := range testenv.Size(40, 200) {
 						began := time.Now()
 						c.propose(leader, fmt.Sprint(i))
 						most = max(most, time.Since(began))
@@ -345,7 +346,7 @@ func TestFailedWriteStopsTheNode(t *testing.T) {
 // waits for it is told.
 func TestFailedWriteForgetsNobody(t *testing.T) {
 	t.Parallel()
-	for lag := range 40 {
+	for lag := range testenv.Size(10, 40) {
 		bubble(t, func(t *testing.T) {
 			c := startCluster(t, 3, clusterOptions{ended: func(*testing.T, raft.NodeID, error) {}})
 			leader := c.leader()
@@ -367,7 +368,7 @@ func TestFailedWriteForgetsNobody(t *testing.T) {
 // it fails, it refuses aloud.
 func TestFailedWriteForgetsNoRefusal(t *testing.T) {
 	t.Parallel()
-	for range 200 {
+	for range testenv.Size(15, 200) {
 		bubble(t, func(t *testing.T) {
 			c := startCluster(t, 3, clusterOptions{ended: func(*testing.T, raft.NodeID, error) {}})
 			leader := c.leader()

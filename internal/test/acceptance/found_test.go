@@ -34,13 +34,13 @@ func anybody(context.Context, raft.JoinRequest) error { return nil }
 
 func TestNodesFoundAClusterTogether(t *testing.T) {
 	t.Parallel()
-	for n, all := range map[int]string{1: "a", 3: "abc", 5: "abcde"} {
+	for n, all := range sample(map[int]string{1: "a", 3: "abc", 5: "abcde"}, 1, 3) {
 		bubble(t, func(t *testing.T) {
 			c := newCluster(t, n, alike(n, nil))
 			for _, id := range c.ids[:n-1] {
 				c.start(id)
 			}
-			time.Sleep(5 * time.Minute)
+			idle(5 * time.Minute)
 			for _, id := range c.ids[:n-1] {
 				require.Empty(t, c.status(id).Members, "the last one may know a cluster")
 			}
@@ -143,7 +143,7 @@ func TestFoundersThatMetTheirClusterFoundNoOther(t *testing.T) {
 			c.kill("d")
 			c.kill("e")
 			c.restart(restarted...)
-			time.Sleep(time.Minute)
+			idle(time.Minute)
 			for _, id := range founders {
 				require.Empty(t, c.status(id).Members)
 			}
@@ -181,7 +181,7 @@ func TestFounderAmongWaitingNodesSaysWhatToDo(t *testing.T) {
 		for _, id := range c.ids {
 			c.start(id)
 		}
-		time.Sleep(time.Minute)
+		idle(time.Minute)
 		require.Empty(t, c.status("a").Leader)
 		require.Contains(t, c.status("a").Reason, "Peers")
 		c.members["b"].joins, c.members["c"].joins = false, false
@@ -205,10 +205,10 @@ func TestWipedFoundersWaitForTheOthers(t *testing.T) {
 		c.kill("a")
 		c.wipe("b")
 		c.wipe("c")
-		time.Sleep(5 * time.Minute)
+		idle(5 * time.Minute)
 		require.Empty(t, c.status("b").Members)
 		c.start("a")
-		time.Sleep(5 * time.Minute)
+		idle(5 * time.Minute)
 		require.Empty(t, c.status("b").Members)
 		require.Greater(t, c.status("a").LastIndex, raft.Index(2), "it keeps what it has")
 	})
@@ -252,7 +252,7 @@ func TestWipedFounderIsCalledByItsCluster(t *testing.T) {
 			return raft.Verdict{Drop: asks && from == "a"} // the calls of the leader are all that it hears
 		})
 		c.wipe("a")
-		time.Sleep(time.Minute)
+		idle(time.Minute)
 		require.Empty(t, c.status("a").Members)
 		require.NoError(t, c.node("b").EnsureMember(t.Context(), newMember("a")))
 		c.healed("abc")
@@ -285,7 +285,7 @@ func TestFoundersWithOtherPeersWait(t *testing.T) {
 		for _, id := range c.ids {
 			c.start(id)
 		}
-		time.Sleep(5 * time.Minute)
+		idle(5 * time.Minute)
 		for _, id := range c.ids {
 			require.Empty(t, c.status(id).Members)
 		}
@@ -293,13 +293,13 @@ func TestFoundersWithOtherPeersWait(t *testing.T) {
 	})
 }
 
-var foundings = flag.Uint64("foundings", 0, "clusters that are founded while disks are lost; 0: 6, or 30 in the full run")
+var foundings = flag.Uint64("foundings", 0, "clusters that are founded while disks are lost; 0: 2, or 30 in the full run")
 
 // Founders start when they like, links are slow, and less than half of the disks are lost. What was
 // acknowledged is never lost, and there is never a second cluster.
 func TestFoundingSurvivesLostDisks(t *testing.T) {
 	t.Parallel()
-	for seed := range cmp.Or(*foundings, testenv.Size[uint64](6, 30)) {
+	for seed := range cmp.Or(*foundings, testenv.Size[uint64](2, 30)) {
 		bubble(t, func(t *testing.T) { foundByChance(t, seed) })
 	}
 }
@@ -332,7 +332,7 @@ func foundByChance(t *testing.T, seed uint64) {
 			lost++
 		}
 	}
-	time.Sleep(2 * time.Minute)
+	time.Sleep(testenv.Size(30*time.Second, 2*time.Minute))
 	leaders := map[raft.NodeID]bool{}
 	for _, id := range c.ids {
 		if s := c.status(id); s.Leader != "" {

@@ -59,7 +59,7 @@ func TestRepairWaitsForTheRepairOfAnother(t *testing.T) {
 		c.leaveForRepair("c")
 		c.kill("c")
 		c.rot("b", logFiles, "command 7")
-		time.Sleep(20 * time.Second)
+		idle(20 * time.Second)
 		require.Contains(t, c.status("b").Reason, "without b no majority")
 		require.Zero(t, c.status("b").Repairs)
 		c.start("c")
@@ -75,7 +75,7 @@ func TestFollowerThatAnswersKeepsItsSeat(t *testing.T) {
 		a, _, c := m.startOpen("")
 		before := a.Status().ConfigurationIndex
 		impostor := m.startEmpty("c", "c:2", map[raft.NodeID]string{"a": "a:1"})
-		time.Sleep(time.Minute)
+		idle(time.Minute)
 		require.Contains(t, impostor.Status().Reason, "still answers")
 		require.Equal(t, before, a.Status().ConfigurationIndex)
 		require.NoError(t, c.Err())
@@ -92,7 +92,7 @@ func TestWipedVoterThatIsAddedAsALearnerGoesOnAsking(t *testing.T) {
 		c.wipe("c")
 		require.NoError(t, c.node("a").RemoveMember(t.Context(), "c"))
 		require.NoError(t, c.node("a").AddLearner(t.Context(), newMember("c")))
-		time.Sleep(time.Minute)
+		idle(time.Minute)
 		require.Contains(t, c.roles("a"), "c:learner")
 		d.mu.Lock()
 		d.refuse = nil

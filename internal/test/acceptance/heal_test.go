@@ -105,9 +105,9 @@ func TestNodeJoinsWhileAVoterIsDead(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := startOpenCluster(t, new(doorman))
 		c.kill("c")
-		time.Sleep(time.Minute)
+		idle(time.Minute)
 		c.join("d")
-		time.Sleep(5 * time.Minute)
+		idle(5 * time.Minute)
 		require.Equal(t, "a:voter b:voter c:voter d:learner", strings.TrimSpace(c.roles("d")))
 		c.start("c")
 		c.healed("abcd")
@@ -127,12 +127,12 @@ func TestMemberThatHasNotMovedYetIsFound(t *testing.T) {
 			c.Storage, c.Join, c.Peers = raft.NewMemoryStorage(), true, map[raft.NodeID]string{"a": "a:1", "b": "b:1"}
 		}
 		d := m.start("d", map[raft.NodeID]string{"a": "a:1", "b": "b:1", "d": "d:1"})
-		time.Sleep(30 * time.Second)
+		idle(30 * time.Second)
 		require.NoError(t, nodes[0].EnsureMember(t.Context(), raft.Member{ID: "d", Address: "d:2"}))
-		time.Sleep(time.Minute)
+		idle(time.Minute)
 		require.NotEmpty(t, d.Status().Leader)
 		second := m.start("d", map[raft.NodeID]string{"a": "a:1", "b": "b:1", "d": "d:2"})
-		time.Sleep(time.Minute)
+		idle(time.Minute)
 		require.Empty(t, second.Status().Members, "the disk of d was not replaced")
 	})
 }
@@ -161,7 +161,7 @@ func TestRemovedNodeFindsItsPeers(t *testing.T) {
 				c.Storage, c.Join, c.Peers = raft.NewMemoryStorage(), true, map[raft.NodeID]string{"a": "a:1", "b": "b:1"}
 			}
 			nodes = append(nodes, m.start(id, map[raft.NodeID]string{"a": "a:1", "b": "b:1", id: string(id) + ":1"}))
-			time.Sleep(20 * time.Second)
+			idle(20 * time.Second)
 		}
 		remove("a")
 		remove("b")
@@ -171,7 +171,7 @@ func TestRemovedNodeFindsItsPeers(t *testing.T) {
 			c.Storage, c.Join, c.Peers = disk, true, map[raft.NodeID]string{"e": "e:1", "f": "f:1"}
 		}
 		m.start("c", map[raft.NodeID]string{"e": "e:1", "f": "f:1", "c": "c:9"})
-		time.Sleep(5 * time.Minute)
+		idle(5 * time.Minute)
 		require.Equal(t, "cefg", voters(awaitLeader(t, nodes...).Status()))
 	})
 }
@@ -198,7 +198,7 @@ func TestAdmitIsToldOfTheDisk(t *testing.T) {
 			_ = c.node("a").EnsureMember(t.Context(), raft.Member{ID: "b", Metadata: []byte(fmt.Sprint(i))})
 			time.Sleep(130 * time.Millisecond)
 		}
-		time.Sleep(time.Minute)
+		idle(time.Minute)
 		require.Empty(t, c.status("c").Members)
 	})
 }
@@ -218,7 +218,7 @@ func TestWipedMajorityIsNotHealed(t *testing.T) {
 		c.wipe("c")
 		c.wipe("b")
 		asked := len(d.requests())
-		time.Sleep(10 * time.Minute)
+		idle(10 * time.Minute)
 		require.Len(t, d.requests(), asked)
 		require.Equal(t, "a:voter b:voter c:voter", strings.TrimSpace(c.roles("a")))
 		require.Empty(t, c.status("b").Members)
@@ -343,7 +343,7 @@ func TestRefusedFounderFoundsNoSecondCluster(t *testing.T) {
 		c.wipe("a")
 		time.Sleep(10 * time.Second)
 		require.NoError(t, c.node(c.leaderOf("b", "c")).RemoveMember(t.Context(), "a"))
-		time.Sleep(time.Minute)
+		idle(time.Minute)
 		require.Empty(t, c.status("a").Members)
 	})
 }
@@ -358,7 +358,7 @@ func TestMemberRemovedWhileDownAsksAgain(t *testing.T) {
 		c.propose("a", "y")
 		c.stop("c")
 		require.NoError(t, c.node("a").RemoveMember(t.Context(), "c"))
-		time.Sleep(time.Minute)
+		idle(time.Minute)
 		asked := len(d.requests())
 		c.start("c")
 		c.healed("abc")
@@ -366,7 +366,7 @@ func TestMemberRemovedWhileDownAsksAgain(t *testing.T) {
 
 		running := c.node("c")
 		require.NoError(t, c.node("a").RemoveMember(t.Context(), "c"))
-		time.Sleep(time.Minute)
+		idle(time.Minute)
 		require.ErrorIs(t, running.Err(), raft.ErrRemoved)
 		require.Len(t, c.status("a").Members, 2)
 	})
@@ -412,7 +412,7 @@ func TestMemberRemovedWhileHealingIsAStranger(t *testing.T) {
 		require.NoError(t, leader.RemoveMember(t.Context(), "c"))
 		require.ErrorIs(t, leader.RemoveMember(t.Context(), "c"), raft.ErrUnknownMember)
 		c.start("c")
-		time.Sleep(time.Minute)
+		idle(time.Minute)
 		require.Contains(t, c.status("c").Reason, "only members may return")
 	})
 }
@@ -461,10 +461,10 @@ func TestWipedMajorityThatMovedIsNamed(t *testing.T) {
 		require.NoError(t, c.Stop(t.Context()))
 		peers := map[raft.NodeID]string{"a": "a:1"}
 		m.startEmpty("b", "b:2", peers)
-		time.Sleep(time.Minute)
+		idle(time.Minute)
 		require.NotContains(t, a.Status().Reason, "RecoverCluster", "c may return with its disk")
 		m.startEmpty("c", "c:2", peers)
-		time.Sleep(time.Minute)
+		idle(time.Minute)
 		require.Contains(t, a.Status().Reason, "other disks: [b c]")
 		require.Contains(t, a.Status().Reason, "RecoverCluster")
 	})

@@ -97,9 +97,7 @@ type hour struct {
 
 // Clusters of three and of five nodes, side by side, survive faults of all kinds.
 func TestClustersSurviveAnHourOfFaults(t *testing.T) {
-	if testenv.Full() || testenv.Race {
-		withoutVerification(t) // it takes longer with each entry
-	}
+	checkInvariants(t, !testenv.Full() && !testenv.Race) // the checks take longer with each entry
 	for _, nodes := range []int{3, 5} {
 		t.Run(fmt.Sprint(nodes, " nodes"), func(t *testing.T) {
 			t.Parallel()
@@ -119,7 +117,7 @@ func surviveAnHour(t *testing.T, nodes int) {
 	}
 	switch {
 	case !testenv.Full():
-		length /= 10
+		length /= 30
 	case testenv.Race:
 		length /= 4
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -14,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 // The log says what a member is meant to be, so that outlasts callers and leaders.
@@ -44,11 +46,13 @@ func (c *cluster) restart(ids ...raft.NodeID) {
 // acrossLeaders runs a story once for each way in which the term of a can end. The story calls
 // succeed for that, which returns the next leader.
 func acrossLeaders(t *testing.T, story func(t *testing.T, succeed func(*cluster) raft.NodeID)) {
-	for name, end := range map[string]func(c *cluster){
+	ways := map[string]func(c *cluster){
 		"handover":       func(c *cluster) { require.NoError(c.t, c.node("a").TransferLeadership(within(c.t), "b")) },
 		"crash":          func(c *cluster) { c.restart("a") },
 		"restart of all": func(c *cluster) { c.restart(c.running()...) },
-	} {
+	}
+	names := slices.Sorted(maps.Keys(ways))
+	for name, end := range sample(ways, names[len(t.Name())%len(names)]) { // tests differ in their sample
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				story(t, func(c *cluster) raft.NodeID { end(c); return c.leading() })
@@ -66,7 +70,7 @@ func (c *cluster) awaitRoles(roles string) {
 // keepsRoles requires that the leader has these members, also after every timeout of an intent.
 func (c *cluster) keepsRoles(roles string) {
 	c.t.Helper()
-	for range 30 {
+	for range testenv.Size(11, 30) {
 		require.Equal(c.t, roles, strings.TrimSpace(c.roles(c.leading())))
 		time.Sleep(time.Second)
 	}
@@ -146,7 +150,7 @@ func TestAddVoterEndsWithItsContextAtAnyStage(t *testing.T) {
 	t.Parallel()
 	for _, before := range []string{threeVoters, threeVoters + " d:learner"} {
 		outcomes := map[bool]int{}
-		for limit := 5 * time.Millisecond; limit < 140*time.Millisecond; limit += 10 * time.Millisecond {
+		for limit := 5 * time.Millisecond; limit < 140*time.Millisecond; limit += testenv.Size(40*time.Millisecond, 10*time.Millisecond) {
 			bubble(t, func(t *testing.T) {
 				c := startCluster(t, 3, clusterOptions{ended: dismissed})
 				c.lead("a")

@@ -69,11 +69,11 @@ func TestNodeJoinsByItself(t *testing.T) {
 		c.eventually(10*electionTimeout, "d to vote", func() bool { return voters(c.status("d")) == "abcd" })
 		require.Equal(t, []string{"before"}, c.applied("d"))
 		require.Equal(t, raft.JoinRequest{Member: raft.Member{ID: "d", Address: addressOf("d"), Role: raft.Voter}}, d.asked[0])
-		time.Sleep(time.Minute)
+		idle(time.Minute)
 		require.Len(t, d.requests(), 1, "it is content")
 		c.stop("d")
 		c.start("d")
-		time.Sleep(time.Minute)
+		idle(time.Minute)
 		require.Len(t, d.requests(), 1)
 	})
 }
@@ -121,7 +121,7 @@ func TestNodeIsNotAdmitted(t *testing.T) {
 		d := &doorman{refuse: errors.New("not in the inventory")}
 		c := startOpenCluster(t, d)
 		c.join("d")
-		time.Sleep(time.Minute)
+		idle(time.Minute)
 		require.Equal(t, "abc", voters(c.status("a")))
 		require.Greater(t, len(d.requests()), 10, "it goes on asking")
 		require.Contains(t, c.status("d").Reason, "not in the inventory")
@@ -146,7 +146,7 @@ func TestImpostorReplacesNobody(t *testing.T) {
 			c.Storage, c.Join, c.Peers = raft.NewMemoryStorage(), true, map[raft.NodeID]string{"a": "a:1", "b": "b:1"}
 		}
 		impostor := m.start("c", map[raft.NodeID]string{"a": "a:1", "b": "b:1", "c": "c:2"})
-		time.Sleep(time.Minute)
+		idle(time.Minute)
 		require.Empty(t, impostor.Status().Members)
 		require.Equal(t, configured, leader.Status().ConfigurationIndex, "its address does not get into the log either")
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -183,7 +183,7 @@ func TestFoundersHaveMetadata(t *testing.T) {
 		index := c.status("b").ConfigurationIndex
 		c.stop("a")
 		c.start("a")
-		time.Sleep(time.Minute)
+		idle(time.Minute)
 		require.Equal(t, index, c.status("b").ConfigurationIndex, "nothing is recorded again")
 	})
 }

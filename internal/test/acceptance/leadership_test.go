@@ -16,6 +16,7 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 // Who leads, while links are cut, processes stand still and leaders stop.
@@ -33,7 +34,7 @@ func TestP1PartiallyConnectedThree(t *testing.T) {
 			leader = c.status(third).Leader
 			return leader != "" && c.isLeader(leader)
 		})
-		c.steady(leader, 50*electionTimeout, "without the link a-b")
+		c.steady(leader, testenv.Size[time.Duration](15, 50)*electionTimeout, "without the link a-b")
 		require.LessOrEqual(t, c.status(leader).Term, term+2)
 		c.network.Heal()
 		c.steady(leader, 5*electionTimeout, "healed")
@@ -50,7 +51,7 @@ func TestP1PartiallyConnectedFive(t *testing.T) {
 		a, b, d, e := rest[0], rest[1], rest[2], rest[3]
 		term := c.status(leader).Term
 		c.network.Partition([]raft.NodeID{a, b, leader}, []raft.NodeID{b, d}, []raft.NodeID{leader, e})
-		c.steady(leader, 50*electionTimeout, "partially connected")
+		c.steady(leader, testenv.Size[time.Duration](15, 50)*electionTimeout, "partially connected")
 		require.Equal(t, term, c.status(d).Term, "d has not raised the term")
 		c.network.Heal()
 		c.steady(leader, 5*electionTimeout, "healed")
@@ -67,7 +68,7 @@ func TestP2RejoiningNodeDeposesNobody(t *testing.T) {
 		lost := c.others(leader)[0]
 		term := c.status(leader).Term
 		c.network.Isolate(lost)
-		c.steady(leader, 100*electionTimeout, "without it")
+		c.steady(leader, testenv.Size[time.Duration](20, 100)*electionTimeout, "without it")
 		require.Equal(t, term, c.status(lost).Term, "its term has not grown")
 		require.Contains(t, c.status(lost).Reason, "pre-vote")
 		c.network.Heal()
@@ -426,7 +427,7 @@ func (w *writers) gap(left raft.NodeID) time.Duration {
 }
 
 // trials is how often each leader goes.
-const trials = 20
+var trials = testenv.Size(4, 20)
 
 // gaps has leaders go, one after the other, and returns how long nobody could write.
 func (c *cluster) gaps(leave func(leader raft.NodeID), comeBack func(raft.NodeID)) []time.Duration {
@@ -483,7 +484,7 @@ func TestRemovedLeaderHandsOver(t *testing.T) {
 // BenchmarkStopHandsOver measures, for nodes with TCP and a disk in one process and
 // the default settings, how long nobody can write when the leader is stopped.
 func BenchmarkStopHandsOver(b *testing.B) {
-	withoutVerification(b)
+	checkInvariants(b, false)
 	addresses, transports := connectByTCP(b, []raft.NodeID{"a", "b", "c"})
 	dir, nodes := b.TempDir(), map[raft.NodeID]*raft.Node{}
 	start := func(id raft.NodeID, transport raft.Transport) {

@@ -66,7 +66,7 @@ func TestRemovedFounderCausesNoWarnings(t *testing.T) {
 		require.NoError(t, c.nodes[leader].RemoveMember(t.Context(), c.lastInTurn(leader)))
 		time.Sleep(2 * soon)
 		c.logs.TakeAll()
-		time.Sleep(2 * time.Minute) // the others keep asking whether it is of another cluster
+		idle(2 * time.Minute) // the others keep asking whether it is of another cluster
 		require.Empty(t, c.logs.FilterLevelExact(zap.WarnLevel).All())
 	})
 }

@@ -162,11 +162,11 @@ func TestFailedReadStopsTheNode(t *testing.T) {
 // What does not fit into memory is all applied after a restart, in order.
 func TestRestartAppliesMoreThanFitsIntoMemory(t *testing.T) {
 	t.Parallel()
-	for _, bytes := range []int{1, 4 << 10, 32 << 20} {
+	for _, bytes := range firstOf(2, []int{1, 4 << 10, 32 << 20}) {
 		bubble(t, func(t *testing.T) {
 			c := startCluster(t, 3, cached(min(bytes, 16<<20)))
 			var want []string
-			for i := range 300 {
+			for i := range testenv.Size(120, 300) {
 				want = append(want, fmt.Sprintf("%0*d", 1+i, i))
 				c.propose(c.leader(), want[i])
 			}
@@ -355,7 +355,7 @@ func TestSnapshotsAreAsRareAsTheStateIsLarge(t *testing.T) {
 // through the log, and what is left takes no more than those and their successors do.
 func TestF5CompactedEntriesAreFree(t *testing.T) {
 	const size, window = 32 << 10, 100
-	commands := testenv.Size(2000, 10_000)
+	commands := testenv.Size(800, 10_000)
 	config := raft.NewConfig("a", "a", map[raft.NodeID]string{"a": "a"})
 	config.Storage = raft.NewMemoryStorage()
 	config.SnapshotEntries, config.TrailingEntries = window, window
@@ -392,13 +392,13 @@ func TestN3LogIsCompactedWithoutAFollower(t *testing.T) {
 	if testenv.Brief() {
 		commands = 400
 	}
-	withoutVerification(t)
+	checkInvariants(t, false)
 	faults := map[string]func(c *cluster, leader, peer raft.NodeID){
 		"slow":    func(c *cluster, leader, peer raft.NodeID) { c.network.Bandwidth(leader, peer, 1000) },
 		"dead":    func(c *cluster, leader, peer raft.NodeID) { c.kill(peer) },
 		"cut off": func(c *cluster, leader, peer raft.NodeID) { c.network.Isolate(peer) },
 	}
-	for name, fault := range faults {
+	for name, fault := range sample(faults, "slow") {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				before := testenv.HeapBytes()

@@ -39,7 +39,7 @@ func (c *cluster) removeSnapshots(id raft.NodeID) {
 
 func TestMissingSnapshotWithSessionsIsRepaired(t *testing.T) {
 	t.Parallel()
-	for name, lose := range map[string]func(c *cluster){
+	for name, lose := range sample(map[string]func(c *cluster){
 		"its own": func(c *cluster) { c.loseSnapshots("c") },
 		"one that it has received in a repair": func(c *cluster) {
 			c.rot("c", logFiles, "command 159")
@@ -51,7 +51,7 @@ func TestMissingSnapshotWithSessionsIsRepaired(t *testing.T) {
 			c.loseSnapshots("c")
 			c.archive("c").crash()
 		},
-	} {
+	}, "its own") {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				c, v := startWithOldSession(t, 3)

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 // Members come, go and move.
@@ -543,7 +544,7 @@ func TestManyChangesOfMembers(t *testing.T) {
 		c := startCluster(t, 3, founding(3))
 		leader := c.leader()
 		members := c.status(leader).Members
-		for i := range 100 {
+		for i := range testenv.Size(25, 100) {
 			for j := range members {
 				members[j].Metadata = make([]byte, 4<<10)
 				members[j].Metadata[0] = byte(i)
@@ -553,7 +554,7 @@ func TestManyChangesOfMembers(t *testing.T) {
 			require.NoError(t, err, "change %d", i)
 		}
 		c.join("x")
-		for range 100 {
+		for range testenv.Size(25, 100) {
 			require.NoError(t, c.node(leader).AddLearner(t.Context(), newMember("x")))
 			require.NoError(t, c.node(leader).RemoveMember(t.Context(), "x"))
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 func TestClusterStatus(t *testing.T) {
@@ -144,7 +145,8 @@ func TestSlowReaderOfEventsIsToldWhatItMissed(t *testing.T) {
 		}
 
 		slow := a.Events(t.Context())
-		for range 600 {
+		snapshots := testenv.Size[uint64](270, 600)
+		for range snapshots {
 			_, err := a.Read(t.Context(), raft.ReadOptions{Level: raft.ReadLocal, MinIndex: c.propose("b", "").Index})
 			require.NoError(t, err)
 			_, err = a.TakeSnapshot(t.Context())
@@ -156,6 +158,6 @@ func TestSlowReaderOfEventsIsToldWhatItMissed(t *testing.T) {
 			got, missed = got+1, missed+e.Missed
 		}
 		require.Equal(t, "stopped", e.Action)
-		require.Equal(t, []uint64{256, 601 - 256}, []uint64{got, missed})
+		require.Equal(t, []uint64{256, snapshots + 1 - 256}, []uint64{got, missed})
 	})
 }

@@ -120,7 +120,7 @@ func TestMembersSwapAddresses(t *testing.T) {
 		a, b = m.start("a", at("a", "b:1")), m.start("b", at("b", "a:1"))
 		_, err := awaitLeader(t, a, b, c).Propose(t.Context(), []byte("x"))
 		require.NoError(t, err)
-		time.Sleep(time.Minute)
+		idle(time.Minute)
 		for _, n := range []*raft.Node{a, b, c} {
 			require.NoError(t, n.Stop(t.Context()))
 		}
@@ -174,12 +174,12 @@ func TestFollowerReachesALeaderThatMoved(t *testing.T) {
 func TestWipedMembersSwapAddresses(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		for _, both := range []bool{true, false} {
+		for _, both := range firstOf(1, []bool{true, false}) {
 			m := newMovingCluster(t)
 			a, _, c := m.startOpen("")
 			peers := map[raft.NodeID]string{"a": "a:1"}
 			d, _ := m.startEmpty("d", "d:1", peers), m.startEmpty("e", "e:1", peers)
-			time.Sleep(20 * time.Second)
+			idle(20 * time.Second)
 			require.NoError(t, a.EnsureMember(t.Context(), raft.Member{ID: "d", Metadata: []byte("rack 7")}))
 			require.NoError(t, c.Stop(t.Context()))
 			require.NoError(t, d.Stop(t.Context()))
@@ -188,7 +188,7 @@ func TestWipedMembersSwapAddresses(t *testing.T) {
 				m.configure = func(*raft.Config) {}
 			}
 			c = m.start("c", map[raft.NodeID]string{"c": "d:1"})
-			time.Sleep(time.Minute)
+			idle(time.Minute)
 			require.Equal(t, "abcde", voters(c.Status()), c.Status().Reason)
 			require.Equal(t, "abcde", voters(d.Status()), d.Status().Reason)
 			require.Equal(t, []byte("rack 7"), a.Status().Members[3].Metadata)

@@ -17,6 +17,7 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 // What the methods of a node do before, while and after it runs, and what it says about itself.
@@ -445,7 +446,7 @@ func TestA6StartsAndStopsLeaveNothingBehind(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		synctest.Wait()
 		before := runtime.NumGoroutine()
-		for i := range 200 {
+		for i := range testenv.Size(40, 200) {
 			c := newCluster(t, 1, clusterOptions{ended: func(*testing.T, raft.NodeID, error) {}})
 			var want error
 			switch i % 4 {
@@ -491,14 +492,15 @@ func TestA7SlowListenerSeesTheLatestLeadership(t *testing.T) {
 		never := c.node("a").WatchLeader(t.Context()) // nobody reads from this one
 		require.NotEmpty(t, receive(t, slow, "the present leadership").Leader, "primed")
 		term := c.status("a").Term
-		for range 100 {
+		elections := testenv.Size(10, 100)
+		for range elections {
 			leader := c.leader()
 			c.network.Isolate(leader)
 			c.leaderOf(c.others(leader)...)
 			c.network.Heal()
 		}
 		leader := c.leader()
-		require.GreaterOrEqual(t, c.status("a").Term, term+100)
+		require.GreaterOrEqual(t, c.status("a").Term, term+raft.Term(elections))
 		want := raft.Leadership{Term: c.status("a").Term, Leader: leader, Address: c.addresses()[leader], IsSelf: leader == "a"}
 		require.Equal(t, want, receive(t, slow, "the latest leadership"))
 		require.Empty(t, slow)

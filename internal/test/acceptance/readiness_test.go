@@ -98,7 +98,7 @@ func TestLagCountsFromTheLeadersCommitIndex(t *testing.T) {
 // The commit index on the disks is older than the last writes, and so is that of a new leader.
 func TestMembersThatAllRestartedAreReadyOnceTheyHaveAllWrites(t *testing.T) {
 	t.Parallel()
-	for name, options := range map[string]clusterOptions{"this release": {}, "earlier release": {transport: asEarlierRelease}} {
+	for name, options := range sample(map[string]clusterOptions{"this release": {}, "earlier release": {transport: asEarlierRelease}}, "this release") {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				c := startFilled(t, 3, options)

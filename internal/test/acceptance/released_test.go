@@ -70,7 +70,7 @@ func TestNodeOfAnotherClusterCannotFollow(t *testing.T) {
 func TestRemovedFounderIsAddedAgainWithAnEmptyDisk(t *testing.T) {
 	t.Parallel()
 	for _, id := range []raft.NodeID{"a", "c"} {
-		for _, pause := range []time.Duration{0, time.Minute} {
+		for _, pause := range firstOf(1, []time.Duration{0, time.Minute}) {
 			bubble(t, func(t *testing.T) {
 				c := startCluster(t, 3, clusterOptions{ended: dismissed})
 				c.lead("a")

@@ -124,7 +124,7 @@ func TestUnusedConsentEnds(t *testing.T) {
 
 func TestOperatorOverrulesARepair(t *testing.T) {
 	t.Parallel()
-	for when, reach := range map[string]func(c *cluster){
+	for when, reach := range sample(map[string]func(c *cluster){
 		"with consent": func(c *cluster) { c.holdConsent("c") },
 		"with a ticket": func(c *cluster) {
 			c.setAside("c")
@@ -135,7 +135,7 @@ func TestOperatorOverrulesARepair(t *testing.T) {
 			c.withoutEntries("c")
 			time.Sleep(soon)
 		},
-	} {
+	}, "with a ticket") {
 		for name, overrule := range overrulings {
 			t.Run(name+" "+when, func(t *testing.T) {
 				bubble(t, func(t *testing.T) {
@@ -190,7 +190,7 @@ func TestTicketOfAnEarlierGenerationIsRefused(t *testing.T) {
 
 		c.options, c.members["c"].joins = withTicket, false
 		c.start("c")
-		time.Sleep(time.Minute)
+		idle(time.Minute)
 		require.Equal(t, before, c.status("a").ConfigurationIndex)
 		require.Contains(t, c.status("c").Reason, "another node has become c")
 		require.Empty(t, c.applied("c"))
@@ -214,11 +214,11 @@ func TestLastWriteIsRepairedUnderADurableMachine(t *testing.T) {
 // The other two have lost everything, and found a cluster with the same Peers, whose log is longer.
 func TestRepairCarriesNoStateIntoAnotherCluster(t *testing.T) {
 	t.Parallel()
-	for name, damage := range map[string]func(c *cluster){
+	for name, damage := range sample(map[string]func(c *cluster){
 		"an entry":   func(c *cluster) { c.rot("c", logFiles, "command 7") },
 		"the header": func(c *cluster) { flipAt(c.t, c.newestFile("c", logFiles), 0) },
 		"a ticket":   nil,
-	} {
+	}, "an entry") {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				options := repairing(t)
@@ -240,7 +240,7 @@ func TestRepairCarriesNoStateIntoAnotherCluster(t *testing.T) {
 				c.proposeMany(c.leader(), 100, 40)
 				c.options.machine = options.machine
 				c.start("c")
-				time.Sleep(time.Minute)
+				idle(time.Minute)
 				c.propose(c.leading(), "afterwards")
 				time.Sleep(time.Second)
 				require.Equal(t, had, c.applied("c"))

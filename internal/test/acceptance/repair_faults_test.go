@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 // Repairs during which something else goes wrong.
@@ -124,7 +125,7 @@ func TestRepairOfALostWriteGoesOnAfterARestart(t *testing.T) {
 // In the first second the state machine is still busy with a command of the damaged disk.
 func TestNodeStopsAtAnyMomentOfARepair(t *testing.T) {
 	t.Parallel()
-	for i := range 12 {
+	for i := range testenv.Size(2, 12) {
 		after := time.Duration(i) * 4 * heartbeat
 		t.Run(fmt.Sprint(after), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {

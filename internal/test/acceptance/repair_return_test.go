@@ -43,7 +43,7 @@ func TestRepairGoesOnWhenAFailedVoterReturns(t *testing.T) {
 		had := c.applied("a")
 		c.holdConsent("c")
 		c.kill("a")
-		time.Sleep(time.Minute)
+		idle(time.Minute)
 		require.False(t, slices.ContainsFunc(c.running(), c.isLeader))
 		c.start("a")
 		c.repaired(had, "c")

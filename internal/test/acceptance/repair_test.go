@@ -14,7 +14,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
-	"github.com/raft/raft/internal/test/testenv"
 )
 
 // repairing gives every node a data directory that it may repair.
@@ -80,11 +79,13 @@ func (c *cluster) rotLastWrite(id raft.NodeID) {
 func (c *cluster) repaired(had []string, ids ...raft.NodeID) {
 	c.t.Helper()
 	for _, id := range ids {
+		dir := c.config(id).DataDir
 		c.eventually(3*time.Minute, "the repair of "+string(id), func() bool {
-			dir := c.config(id).DataDir
-			_, moved := os.Stat(dir + "/damaged/begun")
+			if _, err := os.Stat(dir + "/damaged/begun"); err != nil {
+				return false
+			}
 			tickets, _ := filepath.Glob(dir + "/repair*")
-			return moved == nil && len(tickets) == 0
+			return len(tickets) == 0
 		})
 	}
 	c.propose(c.leader(), "afterwards")
@@ -107,11 +108,8 @@ const logFiles, snapshotFiles = "*.wal", "snapshots/*.snap"
 
 func TestD30DamageIsRepaired(t *testing.T) {
 	t.Parallel()
-	places := map[string]raft.NodeID{"on the leader": "a", "at the start": "c"}
-	if testenv.Full() {
-		places["on a follower"] = "b"
-	}
-	for name, damage := range map[string]func(c *cluster, id raft.NodeID){
+	places := sample(map[string]raft.NodeID{"on the leader": "a", "on a follower": "b", "at the start": "c"}, "on the leader", "at the start")
+	for name, damage := range sample(map[string]func(c *cluster, id raft.NodeID){
 		"an entry":                  func(c *cluster, id raft.NodeID) { c.rot(id, logFiles, "command 25") },
 		"the header of the log":     func(c *cluster, id raft.NodeID) { flipAt(c.t, c.newestFile(id, logFiles), 30) },
 		"the version of the log":    func(c *cluster, id raft.NodeID) { flipAt(c.t, c.newestFile(id, logFiles), 10) },
@@ -119,7 +117,7 @@ func TestD30DamageIsRepaired(t *testing.T) {
 		"a snapshot":                func(c *cluster, id raft.NodeID) { c.rot(id, snapshotFiles, "command 5") },
 		"the version of a snapshot": func(c *cluster, id raft.NodeID) { flipAt(c.t, c.newestFile(id, snapshotFiles), 10) },
 		"a lost snapshot":           func(c *cluster, id raft.NodeID) { require.NoError(c.t, os.Remove(c.newestFile(id, snapshotFiles))) },
-	} {
+	}, "an entry", "a snapshot") {
 		for when, id := range places {
 			t.Run(name+" "+when, func(t *testing.T) {
 				bubble(t, func(t *testing.T) {
@@ -228,7 +226,7 @@ func TestRepairedLearnerIsWhatItWas(t *testing.T) {
 // Two of three go one after the other, so that there is always a majority.
 func TestTwoDamagedNodesTakeTurns(t *testing.T) {
 	t.Parallel()
-	for _, ids := range [][]raft.NodeID{{"a", "b"}, {"b", "c"}} {
+	for _, ids := range firstOf(1, [][]raft.NodeID{{"a", "b"}, {"b", "c"}}) {
 		t.Run(fmt.Sprint(ids), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				c := startFilled(t, 3, repairing(t))
@@ -313,7 +311,7 @@ func TestRepairWaitsUntilTheNodeIsNotNeeded(t *testing.T) {
 		}
 		c := startFilled(t, 3, options)
 		waits := func() {
-			time.Sleep(20 * time.Second)
+			idle(20 * time.Second)
 			require.Contains(t, c.status("b").Reason, "without b no majority")
 			require.Zero(t, c.status("b").Repairs)
 		}

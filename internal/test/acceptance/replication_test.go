@@ -206,7 +206,7 @@ func (c *cluster) counted(id raft.NodeID) int { return c.members[id].machine.(*c
 // catches up all the same, without having most of it sent in vain.
 func TestFollowerBehindASlowLinkCatchesUp(t *testing.T) {
 	t.Parallel()
-	for _, rate := range []int{500_000, 200_000, 20_000} {
+	for _, rate := range firstOf(2, []int{500_000, 200_000, 20_000}) {
 		t.Run(fmt.Sprint(rate), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				c := startCluster(t, 3, clusterOptions{machine: func(raft.NodeID) raft.StateMachine { return new(counting) }})
@@ -243,7 +243,7 @@ func TestWindowBeyondWhatAStreamTakes(t *testing.T) {
 		slow := c.others(leader)[0]
 		c.network.Bandwidth(leader, slow, 1_000_000)
 		sent := c.sentTo(slow)
-		const commands = 60
+		commands := testenv.Size(36, 60) // MiB; a stream takes 32
 		for range commands {
 			c.propose(leader, string(make([]byte, 1<<20)))
 		}
@@ -284,7 +284,7 @@ func TestN1BulkDelaysNoHeartbeat(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				const size, rate = 1 << 20, 1_000_000
-				entries := testenv.Size(12, 64)
+				entries := testenv.Size(4, 64)
 				c := startCluster(t, 3, clusterOptions{
 					machine: func(raft.NodeID) raft.StateMachine { return new(counting) },
 					configure: func(config *raft.Config) {
@@ -334,10 +334,11 @@ func TestN3SlowOrDeadPeerCostsNoMemory(t *testing.T) {
 		"dead":    func(c *cluster, leader, peer raft.NodeID) { c.kill(peer) },
 		"cut off": func(c *cluster, leader, peer raft.NodeID) { c.network.Isolate(peer) },
 	}
-	for name, fault := range faults {
+	for name, fault := range sample(faults, "slow", "dead") {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
-				const inflight, messages, batch, size, commands = 100_000, 16, 20_000, 10_000, 500
+				const inflight, messages, batch, size = 100_000, 16, 20_000, 10_000
+				commands := testenv.Size(100, 500)
 				c := startCluster(t, 3, clusterOptions{configure: func(config *raft.Config) {
 					config.MaxInflightBytes, config.MaxInflightMessages, config.MaxBatchBytes = inflight, messages, batch
 				}})
@@ -363,7 +364,7 @@ func TestN3SlowOrDeadPeerCostsNoMemory(t *testing.T) {
 						require.LessOrEqual(t, p.Inflight, messages)
 					}
 				}
-				const full = commands * 10 * time.Millisecond
+				full := time.Duration(commands) * 10 * time.Millisecond
 				require.Equal(t, full, time.Since(began), "writes go on at full speed")
 				attempts := int64(full / heartbeat) // one message each, at most
 				require.LessOrEqual(t, sent.Load(), attempts*batch+inflight, "what is lost is not sent over and over")
@@ -386,7 +387,7 @@ func TestN6PeerThatNeverAnswers(t *testing.T) {
 		c.steady(leader, 10*electionTimeout, "with a mute peer")
 		synctest.Wait()
 		early := runtime.NumGoroutine()
-		c.steady(leader, 100*electionTimeout, "with a mute peer")
+		c.steady(leader, testenv.Size[time.Duration](30, 100)*electionTimeout, "with a mute peer")
 		synctest.Wait()
 		require.LessOrEqual(t, runtime.NumGoroutine(), early+5, "calls of the mute peer do not pile up")
 		require.NotEmpty(t, c.status(leader).Peers[0].Trouble+c.status(leader).Peers[1].Trouble)

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 // Sessions in clusters.
@@ -101,7 +102,7 @@ func TestCS1ManyCommandsWhileLeadersChange(t *testing.T) {
 				if forwards {
 					sessions = append(sessions, c.session(c.others(a)[0]), c.session(c.others(a)[1]))
 				}
-				const clients, each = 6, 30
+				clients, each := 6, testenv.Size(8, 30)
 				var all sync.WaitGroup
 				for client := range clients {
 					all.Go(func() {

@@ -73,7 +73,7 @@ func TestFollowerGetsTheNewestSnapshot(t *testing.T) {
 // does not keep heartbeats from arriving.
 func TestN1SnapshotOverASlowLink(t *testing.T) {
 	t.Parallel()
-	mib := testenv.Size(20, 100)
+	mib := testenv.Size(5, 100)
 	bubble(t, func(t *testing.T) {
 		c := newCluster(t, 3, clusterOptions{
 			configure: func(config *raft.Config) { config.TrailingEntries = 5 },
@@ -274,11 +274,11 @@ func TestS15ReceiverRestartsInATransfer(t *testing.T) {
 func TestS15LeaderChangesInATransfer(t *testing.T) {
 	t.Parallel()
 	const size, rate = 8 << 20, 4 << 20
-	for name, end := range map[string]func(*cluster, raft.NodeID){
+	for name, end := range sample(map[string]func(*cluster, raft.NodeID){
 		"killed":  (*cluster).kill,
 		"cut off": func(c *cluster, leader raft.NodeID) { c.network.Isolate(leader) },
 		"stopped": (*cluster).stop,
-	} {
+	}, "killed") {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				c, leader, other, behind := startBehind(t, size, func(config *raft.Config) { config.SnapshotRate = rate })
@@ -330,9 +330,9 @@ func TestS15TransfersOfTwoLeadersOverlap(t *testing.T) {
 // else happens.
 func TestSnapshotRateIsKept(t *testing.T) {
 	t.Parallel()
-	for _, rate := range []int{1 << 20, 64 << 20} {
+	for _, rate := range firstOf(1, []int{1 << 20, 64 << 20}) {
 		t.Run(fmt.Sprint(rate>>20), func(t *testing.T) {
-			const size = 16 << 20
+			size := testenv.Size(8, 16) << 20
 			bubble(t, func(t *testing.T) {
 				c, leader, _, behind := startBehind(t, size, func(config *raft.Config) { config.SnapshotRate = rate })
 				c.network.Delay("", "", time.Millisecond, time.Millisecond)
@@ -342,7 +342,7 @@ func TestSnapshotRateIsKept(t *testing.T) {
 				began, first := time.Now(), sent.Load()
 				c.caughtUp(time.Minute, behind, leader)
 				took := time.Since(began)
-				should := time.Duration(size-first) * time.Second / time.Duration(rate)
+				should := time.Duration(int64(size)-first) * time.Second / time.Duration(rate)
 				require.GreaterOrEqual(t, took, should-should/20)
 				require.LessOrEqual(t, took, should+should/5+heartbeat)
 			})
@@ -421,7 +421,7 @@ func TestFollowerThatWasAwayInATransferGetsTheNewerSnapshot(t *testing.T) {
 // that: a follower answers its leader, and acknowledges entries; a leader leads.
 func TestSlowRestoreCostsNoLeadership(t *testing.T) {
 	t.Parallel()
-	const takes = 30 * time.Second
+	takes := testenv.Size(12*time.Second, 30*time.Second)
 	slow := func(ctx context.Context) error { return sleep(ctx, takes) }
 	t.Run("follower", func(t *testing.T) {
 		bubble(t, func(t *testing.T) {

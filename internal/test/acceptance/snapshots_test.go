@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 // How snapshots are taken, and what goes wrong in state machines and on disks meanwhile.
@@ -194,9 +195,9 @@ func TestA5TakeSnapshotBeforeThereIsAnything(t *testing.T) {
 // F7: a snapshot that takes ten seconds to write, or a state that takes as long to copy, and clients that go on writing: no heartbeat is missed, no leader deposed. The
 // clients do not notice it, unless the state machine makes them wait.
 func TestF7TakingASnapshotHoldsUpNobody(t *testing.T) {
-	const takes = 10 * time.Second
-	withoutVerification(t)
-	for name, test := range map[string]struct {
+	takes := testenv.Size(3*time.Second, 10*time.Second)
+	checkInvariants(t, false)
+	for name, test := range sample(map[string]struct {
 		machine func() raft.StateMachine
 		waits   bool // the clients do
 	}{
@@ -219,7 +220,7 @@ func TestF7TakingASnapshotHoldsUpNobody(t *testing.T) {
 			}
 			return s
 		}},
-	} {
+	}, "streamed") {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				c := startCluster(t, 3, clusterOptions{machine: func(raft.NodeID) raft.StateMachine { return test.machine() }})
@@ -246,7 +247,7 @@ func TestF7TakingASnapshotHoldsUpNobody(t *testing.T) {
 				require.Equal(t, term, c.status(leader).Term)
 				require.Less(t, gaps(), heartbeat+heartbeat/2, "the longest time without a heartbeat")
 				if !test.waits {
-					require.Greater(t, len(meanwhile), 1000)
+					require.Greater(t, len(meanwhile), 100*int(takes/time.Second))
 					require.Less(t, p99(meanwhile), 10*p99(normal))
 				}
 				c.equal()

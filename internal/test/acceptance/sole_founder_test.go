@@ -14,7 +14,7 @@ import (
 // leads to another fingerprint than that of its cluster.
 func TestSoleFounderThatReturnsEmptyIsStopped(t *testing.T) {
 	t.Parallel()
-	for name, v := range map[string]struct {
+	for name, v := range sample(map[string]struct {
 		founder        func(*raft.Config)
 		renamed, again string // the name of the cluster, and that of the empty node
 		addsLearner    bool
@@ -25,7 +25,7 @@ func TestSoleFounderThatReturnsEmptyIsStopped(t *testing.T) {
 		"a new name":                   {func(*raft.Config) {}, "second", "second", false, raft.ErrOtherDisk},
 		"a new name, with Join":        {func(config *raft.Config) { config.Join = true }, "second", "second", false, raft.ErrOtherDisk},
 		"another cluster":              {func(*raft.Config) {}, "second", "third", false, nil},
-	} {
+	}, "a new name") {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				s := newSite(t, testenv.NewPipeNetwork(), "production", "first")

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 // slowOn makes recorders, of which one takes a time for each of the commands of proposeMany.
@@ -99,7 +100,7 @@ func TestLeaderThatStopsTriesTheNextSuccessor(t *testing.T) {
 
 func TestSlowMemberLetsOthersCampaignFirst(t *testing.T) {
 	t.Parallel()
-	for range 20 { // the waits are random
+	for range testenv.Size(3, 20) { // the waits are random
 		bubble(t, func(t *testing.T) {
 			c := startWithBacklog(t, 3)
 			term := c.status("a").Term
@@ -137,7 +138,7 @@ func TestNamedSuccessorKeepsLeadershipDespiteItsBacklog(t *testing.T) {
 
 func TestPreferredMemberLeadsOnlyAfterItsRestore(t *testing.T) {
 	t.Parallel()
-	for name, options := range map[string]clusterOptions{"this release": {}, "earlier release": {transport: asEarlierRelease}} {
+	for name, options := range sample(map[string]clusterOptions{"this release": {}, "earlier release": {transport: asEarlierRelease}}, "this release") {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				options.machine = func(raft.NodeID) raft.StateMachine {
@@ -234,9 +235,9 @@ func TestLeaderWithAStuckApplyHandsOver(t *testing.T) {
 func TestDivergedMemberIsNoSuccessor(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startCluster(t, 3, clusterOptions{machine: newSumming})
+		c := startCluster(t, 3, clusterOptions{machine: newSumming, configure: comparingRarely})
 		c.diverge("b")
-		time.Sleep(70 * time.Second)
+		time.Sleep(rareComparison + 2*soon)
 		require.Equal(t, "state", c.failing("b", raft.ReadyOptions{}))
 		require.ErrorIs(t, c.node("a").TransferLeadership(t.Context(), "b"), raft.ErrTransferFailed)
 		c.stop("a")
@@ -247,18 +248,18 @@ func TestDivergedMemberIsNoSuccessor(t *testing.T) {
 func TestDivergedMemberStaysNamedUntilAMajorityClearsIt(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startCluster(t, 3, clusterOptions{machine: newSumming, ended: dismissed})
+		c := startCluster(t, 3, clusterOptions{machine: newSumming, configure: comparingRarely, ended: dismissed})
 		c.diverge("c")
-		time.Sleep(70 * time.Second)
+		time.Sleep(rareComparison + 2*soon)
 		c.prefer("c", 1)
 		c.stop("b")
-		c.steady("a", 2*time.Minute, "a and c are no majority")
+		c.steady("a", 2*rareComparison, "a and c are no majority")
 		require.Equal(t, "state", c.failing("c", raft.ReadyOptions{}))
 		require.False(t, c.status("a").Comparison.Split)
 
 		c.start("b")
 		c.stop("c")
-		time.Sleep(2 * time.Minute)
+		time.Sleep(2 * rareComparison)
 		require.Contains(t, c.status("a").Comparison.Differing, raft.NodeID("c"), "it was not compared")
 		require.NoError(t, c.node("a").RemoveMember(t.Context(), "c"))
 		require.NotContains(t, c.status("a").Comparison.Differing, raft.NodeID("c"))
@@ -267,13 +268,13 @@ func TestDivergedMemberStaysNamedUntilAMajorityClearsIt(t *testing.T) {
 
 func TestRestartedMemberStillDiffers(t *testing.T) {
 	t.Parallel()
-	for name, options := range map[string]clusterOptions{"this release": {}, "earlier release": {transport: asEarlierRelease}} {
+	for name, options := range sample(map[string]clusterOptions{"this release": {}, "earlier release": {transport: asEarlierRelease}}, "this release") {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
-				options.machine = newSumming
+				options.machine, options.configure = newSumming, comparingRarely
 				c := startCluster(t, 3, options)
 				c.diverge("b")
-				time.Sleep(70 * time.Second)
+				time.Sleep(rareComparison + 2*soon)
 				_, err := c.node("b").TakeSnapshot(t.Context())
 				require.NoError(t, err)
 				c.stop("b")
@@ -294,11 +295,11 @@ func TestRestartedMemberStillDiffers(t *testing.T) {
 func TestMemberLearnsFromItsLeaderThatItDiffers(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startCluster(t, 3, clusterOptions{machine: newSumming})
+		c := startCluster(t, 3, clusterOptions{machine: newSumming, configure: comparingRarely})
 		c.diverge("c")
 		c.network.Cut("b", "c")
 		c.network.Cut("c", "b")
-		time.Sleep(70 * time.Second)
+		time.Sleep(rareComparison + 2*soon)
 		require.Equal(t, "state", c.failing("c", raft.ReadyOptions{}))
 		require.False(t, c.status("c").Comparison.Split)
 	})
@@ -306,7 +307,10 @@ func TestMemberLearnsFromItsLeaderThatItDiffers(t *testing.T) {
 
 // startWithFlaw starts a cluster in which c is known to differ, until it applies its log again.
 func startWithFlaw(t *testing.T, version *string) *cluster {
-	c := startCluster(t, 3, clusterOptions{machine: newSumming, configure: func(config *raft.Config) { config.ApplicationVersion = *version }})
+	c := startCluster(t, 3, clusterOptions{machine: newSumming, configure: func(config *raft.Config) {
+		comparingRarely(config)
+		config.ApplicationVersion = *version
+	}})
 	c.lead("a")
 	c.propose("a", "x")
 	c.equal()
@@ -345,7 +349,7 @@ func TestDivergedMemberDoesNotClearItselfDuringAnUpgrade(t *testing.T) {
 			c.start(id)
 			c.awaitReady(id)
 		}
-		time.Sleep(3 * time.Minute)
+		time.Sleep(3 * rareComparison)
 		require.Equal(t, "state", c.failing("c", raft.ReadyOptions{}))
 	})
 }

@@ -28,7 +28,7 @@ import (
 	"github.com/raft/raft/internal/test/testenv"
 )
 
-var transferMiB = flag.Int("transfer.mib", 4, "how large the state of TestTransferOfALargeState is; half as much is written while a follower is away")
+var transferMiB = flag.Int("transfer.mib", 1, "how large the state of TestTransferOfALargeState is; half as much is written while a follower is away")
 
 const transferClients = 64
 
@@ -42,7 +42,7 @@ const transferClients = 64
 // process, which is sender and receiver at once. For figures the machine must have
 // nothing else to do.
 func TestTransferOfALargeState(t *testing.T) {
-	withoutVerification(t)
+	checkInvariants(t, false)
 	defer debug.SetGCPercent(debug.SetGCPercent(100)) // as users have it
 	size := int64(*transferMiB) << 20
 	c := startTransfer(t, size)

@@ -11,6 +11,7 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 func TestPeersOfAnotherClusterAreNoticed(t *testing.T) {
@@ -37,7 +38,7 @@ func TestPeersOfAnotherClusterAreNoticed(t *testing.T) {
 					c.start(id)
 				}
 			}
-			time.Sleep(4 * soon)
+			idle(4 * soon)
 			require.NotEqual(t, c.status("a").Fingerprint, c.status("b").Fingerprint)
 			for id, want := range others {
 				require.Equal(t, want, c.status(id).OtherCluster, id)
@@ -71,7 +72,7 @@ func TestOtherClusterIsNoticedUnderAnyLeader(t *testing.T) {
 				_, err := raft.RecoverCluster(c.config("a").DataDir, newMember("a"))
 				require.NoError(t, err)
 				c.start("a")
-				time.Sleep(4 * soon)
+				idle(4 * soon)
 				require.True(t, c.isLeader("d"))
 				for _, id := range c.others("a") {
 					require.Equal(t, []raft.NodeID{"a"}, c.status(id).OtherCluster, id)
@@ -88,7 +89,7 @@ func TestHealthyClusterAsksNothingAboutOthers(t *testing.T) {
 		c.delayAll(10 * time.Millisecond)
 		asked := c.countForwarded(raft.ForwardStatus)
 		c.startWith(c.ids...)
-		for i := range 200 { // some surveys fall into an election
+		for i := range testenv.Size(60, 200) { // some surveys fall into an election
 			c.lead(c.ids[i%3])
 		}
 		require.Zero(t, asked.Load())

@@ -66,7 +66,7 @@ func startWithDoubtfulMember(t *testing.T, n int) *cluster {
 
 func TestJointPhaseOutlastsALeaderThatSendsNoSnapshot(t *testing.T) {
 	t.Parallel()
-	for name, start := range map[string]func(t *testing.T) *cluster{
+	for name, start := range sample(map[string]func(t *testing.T) *cluster{
 		"it learns that it differs": func(t *testing.T) *cluster {
 			c := startWithSlowSnapshots(t)
 			_, err := c.members["a"].machine.Apply([]byte(flaw))
@@ -100,8 +100,8 @@ func TestJointPhaseOutlastsALeaderThatSendsNoSnapshot(t *testing.T) {
 			c.rot("a", snapshotFiles, "command 7")
 			return c
 		},
-	} {
-		for _, letters := range []string{"abde", "ade", "def"} {
+	}, "it is in doubt", "its snapshot is damaged") {
+		for _, letters := range firstOf(1, []string{"abde", "ade", "def"}) {
 			t.Run(name+"/"+letters, func(t *testing.T) {
 				bubble(t, func(t *testing.T) {
 					c := start(t)
@@ -119,11 +119,11 @@ func TestJointPhaseOutlastsALeaderThatSendsNoSnapshot(t *testing.T) {
 // b begins its own departure while c gets a snapshot, and restarts. a is elected by c.
 func TestDepartureOutlastsALeaderThatSendsNoSnapshot(t *testing.T) {
 	t.Parallel()
-	for _, trouble := range []string{"differs", "in doubt", "damaged"} {
-		for how, change := range map[string]raft.MemberChange{
+	for _, trouble := range firstOf(1, []string{"differs", "in doubt", "damaged"}) {
+		for how, change := range sample(map[string]raft.MemberChange{
 			"removed": {Kind: raft.ChangeRemove, Member: raft.Member{ID: "b"}},
 			"demoted": updateTo("b", raft.Learner),
-		} {
+		}, "removed") {
 			t.Run(trouble+"/"+how, func(t *testing.T) {
 				bubble(t, func(t *testing.T) {
 					version, away := "1", time.Minute
@@ -205,10 +205,10 @@ func TestTransferWhileNewVotersGetTheirSnapshot(t *testing.T) {
 // Only a can be elected. The sound b then has its log, and the first commit needs c, which needs a snapshot.
 func TestLeaderThatWithholdsItsStateResignsWithoutACommit(t *testing.T) {
 	t.Parallel()
-	for name, start := range map[string]func(t *testing.T) *cluster{
+	for name, start := range sample(map[string]func(t *testing.T) *cluster{
 		"it differs":     func(t *testing.T) *cluster { c := startCompared(t, 5, nil); c.spoil("a"); return c },
 		"it is in doubt": func(t *testing.T) *cluster { return startWithDoubtfulMember(t, 5) },
-	} {
+	}, "it differs") {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				c := start(t)
