@@ -21,11 +21,11 @@ import (
 
 // restored returns a cluster of one that begins with a backup.
 func restored(t *testing.T, copied io.Reader, id raft.NodeID) *cluster {
-	dir := filepath.Join(t.TempDir(), "new")
+	dir := filepath.Join(tempDir(t), "new")
 	require.NoError(t, raft.RestoreBackup(copied, dir, newMember(id)))
 	c := newCluster(t, 0, clusterOptions{ended: mayLoseDisks, each: func(node raft.NodeID, config *raft.Config) {
 		if node == id {
-			config.Storage, config.DataDir = nil, dir
+			config.Storage, config.DataDir, config.SegmentBytes = nil, dir, 64<<10
 		}
 	}})
 	c.ids, c.members[id] = []raft.NodeID{id}, &member{id: id, disk: newDisk()}
@@ -170,7 +170,7 @@ func TestBadBackupLeavesTheDirectoryAlone(t *testing.T) {
 		require.NoError(t, err)
 		whole := copied.Bytes()
 
-		root := t.TempDir()
+		root := tempDir(t)
 		dir := filepath.Join(root, "new")
 		restore := func(b []byte) error { return raft.RestoreBackup(bytes.NewReader(b), dir, newMember("b")) }
 		for n := range whole {

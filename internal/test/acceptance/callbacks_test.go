@@ -63,7 +63,7 @@ func TestProposeAsyncCallsBackExactlyOnce(t *testing.T) {
 					id = s.before(c, leader)
 				}
 				node := c.node(id)
-				const commands = 300
+				commands := testenv.Size(40, 300)
 				var mu sync.Mutex
 				calls := make([]int, 2*commands+1)
 				var successes []raft.Index

@@ -464,7 +464,7 @@ func requireUnknownOrRefused(t *testing.T, err error) {
 
 // directories gives every node a data directory, which outlives it.
 func directories(t *testing.T) clusterOptions {
-	root := t.TempDir()
+	root := tempDir(t)
 	return clusterOptions{each: func(id raft.NodeID, config *raft.Config) {
 		config.Storage, config.DataDir = nil, filepath.Join(root, string(id))
 		config.SegmentBytes = 64 << 10

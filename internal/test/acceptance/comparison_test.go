@@ -174,10 +174,10 @@ func TestDivergedMemberStops(t *testing.T) {
 // Nobody is named and nobody stops unless a majority of all voters agrees.
 func TestStatesWithoutAMajority(t *testing.T) {
 	t.Parallel()
-	for name, happen := range map[string]func(c *cluster){
+	for name, happen := range sample(map[string]func(c *cluster){
 		"all differ":      func(c *cluster) { c.propose(c.leader(), "map order") },
 		"two against one": func(c *cluster) { c.diverge("b"); c.stop("d"); c.stop("e") },
-	} {
+	}, "two against one") {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				c := startCluster(t, 5, clusterOptions{machine: newSumming, configure: func(config *raft.Config) {
@@ -198,7 +198,7 @@ func TestStatesWithoutAMajority(t *testing.T) {
 
 func TestMemberIsNotCompared(t *testing.T) {
 	t.Parallel()
-	for name, options := range map[string]clusterOptions{
+	for name, options := range sample(map[string]clusterOptions{
 		"another version": {machine: newSumming, each: func(id raft.NodeID, config *raft.Config) { config.ApplicationVersion = fmt.Sprint(id == "b") }},
 		"its checksum fails": {machine: func(id raft.NodeID) raft.StateMachine {
 			return &summingViews{careless: careless{newRecorder()}, fails: id == "b"}
@@ -208,7 +208,7 @@ func TestMemberIsNotCompared(t *testing.T) {
 				config.CompareInterval = -1
 			}
 		}},
-	} {
+	}, "another version", "its checksum fails") {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				options.configure = func(config *raft.Config) { comparingRarely(config); stoppingOnDivergence(config) }

@@ -135,7 +135,7 @@ func TestDeadExcusedMemberHoldsUpNoSwap(t *testing.T) {
 // A member is removed while it is down, added as a learner while still down, and starts with its disk.
 func TestAwaitedLearnerComesWithItsOldDisk(t *testing.T) {
 	t.Parallel()
-	for _, joins := range []bool{false, true} {
+	for _, joins := range firstOf(1, []bool{false, true}) {
 		t.Run(fmt.Sprint(joins), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				c := startFilled(t, 3, clusterOptions{ended: mayLoseDisks})
@@ -266,7 +266,7 @@ func TestCallsEndDuringRepairsAndRestarts(t *testing.T) {
 				c := startFilled(t, 5, options)
 				r := rand.New(rand.NewPCG(seed, 1))
 				var calls sync.WaitGroup
-				for step := range testenv.Size(100, 250) {
+				for step := range testenv.Size(60, 250) {
 					id, other := c.ids[r.IntN(5)], c.ids[r.IntN(5)]
 					node, kind := c.node(id), r.IntN(8)
 					ctx, cancel := context.WithTimeout(context.Background(), time.Duration(r.IntN(3000))*time.Millisecond)

@@ -456,7 +456,7 @@ func TestD17DamagedEntriesAreNotSpread(t *testing.T) {
 // A6: starts and stops over real files and sockets, those that fail too, leave
 // nothing open and no files beside those of the log.
 func TestA6DataDirectoriesAndSocketsAreLetGo(t *testing.T) {
-	root := t.TempDir()
+	root := tempDir(t)
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	defer taken.Close()

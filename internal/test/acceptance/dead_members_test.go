@@ -277,7 +277,7 @@ func TestNewcomerWithANewDiskIsStillSwapped(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				c := startFilled(t, 3, repairing(t, func(config *raft.Config) {
-					if config.RemoveDeadAfter = time.Minute; config.Join {
+					if config.RemoveDeadAfter = testenv.Size(20*time.Second, time.Minute); config.Join {
 						config.Peers = map[raft.NodeID]string{"a": addressOf("a")}
 					}
 				}))

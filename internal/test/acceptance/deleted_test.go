@@ -31,7 +31,7 @@ func withoutScrubbing(config *raft.Config) { config.ScrubInterval = -1 }
 
 func TestNodeStopsWhenItsLogIsDeleted(t *testing.T) {
 	t.Parallel()
-	for name, remove := range deletions {
+	for name, remove := range sample(deletions, "file deleted", "directory renamed") {
 		for _, load := range []string{"idle", "writing"} {
 			t.Run(name+", "+load, func(t *testing.T) {
 				bubble(t, func(t *testing.T) {

@@ -244,7 +244,7 @@ func TestDurableStateMachineAheadByADamagedSnapshot(t *testing.T) {
 		options := archives(nil)
 		options.each, options.ended = directories(t).each, func(*testing.T, raft.NodeID, error) {}
 		c := startCluster(t, 1, options)
-		dir, before := c.config("a").DataDir, t.TempDir()
+		dir, before := c.config("a").DataDir, tempDir(t)
 		require.NoError(t, os.CopyFS(before, os.DirFS(dir)))
 		c.proposeMany("a", 0, 5)
 		_, err := c.node("a").TakeSnapshot(t.Context())

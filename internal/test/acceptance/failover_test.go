@@ -45,7 +45,7 @@ func TestE16KilledLeadersAreReplacedAtOnce(t *testing.T) {
 func TestE17BrokenConnectionsAreNoEvidence(t *testing.T) {
 	t.Parallel()
 	incoming := func(id raft.NodeID) func(*wire) bool { return func(w *wire) bool { return w.to == id } }
-	for name, fault := range map[string]struct {
+	for name, fault := range sample(map[string]struct {
 		happen func(*wire) error
 		chosen func(leader raft.NodeID) func(*wire) bool
 	}{
@@ -54,7 +54,7 @@ func TestE17BrokenConnectionsAreNoEvidence(t *testing.T) {
 		"proxy that resets":               {(*wire).reset, touching},
 		"firewall that drops and refuses": {(*wire).reject, touching},
 		"proxy that refuses, for incoming connections only": {(*wire).refuse, incoming},
-	} {
+	}, "frozen process", "proxy that resets") {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				c := startWired(t, 3, false)

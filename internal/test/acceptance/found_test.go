@@ -126,7 +126,7 @@ func TestLateFounderMakesAMajority(t *testing.T) {
 // All nodes in Peers return empty, and hear from the two other members. These stop, as for a recovery.
 func TestFoundersThatMetTheirClusterFoundNoOther(t *testing.T) {
 	t.Parallel()
-	for _, restarted := range [][]raft.NodeID{nil, {"a", "b", "c"}} {
+	for _, restarted := range firstOf(1, [][]raft.NodeID{nil, {"a", "b", "c"}}) {
 		bubble(t, func(t *testing.T) {
 			c := startAlike(t, 3, anybody)
 			c.join("d")
@@ -373,10 +373,10 @@ func startAlike(t *testing.T, n int, admit func(context.Context, raft.JoinReques
 // c is down before it begins, and the Config with which it returns no longer leads to the cluster that has invited it.
 func TestLateFounderWithAnotherConfigJoins(t *testing.T) {
 	t.Parallel()
-	for name, change := range map[string]func(*raft.Config){
+	for name, change := range sample(map[string]func(*raft.Config){
 		"a name":     func(config *raft.Config) { config.Cluster = "named" },
 		"more Peers": func(config *raft.Config) { config.Peers["d"] = addressOf("d") },
-	} {
+	}, "a name") {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				c := foundWithoutC(t, anybody)

@@ -15,6 +15,7 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 // What goes wrong while members are taken in or replaced.
@@ -53,7 +54,7 @@ func (c *cluster) healed(all string) {
 // that it has lost. It goes on asking until it is a voter with the new one.
 func TestHealingSurvivesInterruptions(t *testing.T) {
 	t.Parallel()
-	for name, interrupt := range map[string]func(c *cluster){
+	for name, interrupt := range sample(map[string]func(c *cluster){
 		"the link fails": func(c *cluster) {
 			c.network.Isolate("c")
 			time.Sleep(10 * time.Second)
@@ -63,7 +64,7 @@ func TestHealingSurvivesInterruptions(t *testing.T) {
 			c.kill("a")
 			c.start("a")
 		},
-	} {
+	}, "the leader restarts") {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				c := startWithLog(t, new(doorman))
@@ -151,7 +152,7 @@ func TestRemovedNodeFindsItsPeers(t *testing.T) {
 				_ = awaitLeader(t, nodes...).TransferLeadership(t.Context(), nodes[len(nodes)-1].Status().ID)
 				time.Sleep(time.Second)
 			}
-			time.Sleep(10 * time.Second)
+			time.Sleep(testenv.Size(soon, 10*time.Second))
 		}
 		remove("c") // it knows nobody who comes later
 		nodes = slices.Delete(nodes, 2, 3)
@@ -161,7 +162,7 @@ func TestRemovedNodeFindsItsPeers(t *testing.T) {
 				c.Storage, c.Join, c.Peers = raft.NewMemoryStorage(), true, map[raft.NodeID]string{"a": "a:1", "b": "b:1"}
 			}
 			nodes = append(nodes, m.start(id, map[raft.NodeID]string{"a": "a:1", "b": "b:1", id: string(id) + ":1"}))
-			idle(20 * time.Second)
+			time.Sleep(testenv.Size(soon, 20*time.Second))
 		}
 		remove("a")
 		remove("b")
@@ -434,7 +435,7 @@ func TestPromotionKeepsWhatChangedMeanwhile(t *testing.T) {
 func TestNodeOfAnotherClusterEvictsNobody(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		for _, address := range []string{"c:1", "c:2"} {
+		for _, address := range firstOf(1, []string{"c:1", "c:2"}) {
 			m := newMovingCluster(t)
 			a, _, c := m.startOpen("production")
 			require.NoError(t, c.Stop(t.Context()))

@@ -117,7 +117,7 @@ func surviveAnHour(t *testing.T, nodes int) {
 	}
 	switch {
 	case !testenv.Full():
-		length /= 30
+		length /= 60
 	case testenv.Race:
 		length /= 4
 	}

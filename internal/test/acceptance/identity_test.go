@@ -25,12 +25,12 @@ import (
 // cluster. It and the others refuse each other and say why; the others go on without it.
 func TestW3FoundersDisagree(t *testing.T) {
 	t.Parallel()
-	for name, differs := range map[string]func(*raft.Config){
+	for name, differs := range sample(map[string]func(*raft.Config){
 		"one more member": func(c *raft.Config) { c.Peers["d"] = "address of d" },
 		"one less member": func(c *raft.Config) { delete(c.Peers, "a") },
 		"another address": func(c *raft.Config) { c.Peers["b"] = "somewhere else" },
 		"another cluster": func(c *raft.Config) { c.Cluster = "another" },
-	} {
+	}, "one more member", "another cluster") {
 		t.Run(name, func(t *testing.T) {
 			logs := map[raft.NodeID]*observer.ObservedLogs{}
 			options := clusterOptions{each: func(id raft.NodeID, config *raft.Config) {

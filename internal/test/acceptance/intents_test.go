@@ -270,7 +270,7 @@ func TestPromotionKeepsWhatTheConfigHasSet(t *testing.T) {
 // Admit agrees once. It is not asked again, although the leader that asked it is gone.
 func TestAdmissionOutlastsItsLeader(t *testing.T) {
 	t.Parallel()
-	for id, all := range map[raft.NodeID]string{"c": "abc", "d": "abcd"} {
+	for id, all := range sample(map[raft.NodeID]string{"c": "abc", "d": "abcd"}, "d") {
 		acrossLeaders(t, func(t *testing.T, succeed func(*cluster) raft.NodeID) {
 			var asked atomic.Int64
 			c := startAlike(t, 3, func(context.Context, raft.JoinRequest) error {
@@ -304,7 +304,7 @@ func onlyMembers(_ context.Context, r raft.JoinRequest) error {
 
 func TestOperatorOverrulesANodeThatJoins(t *testing.T) {
 	t.Parallel()
-	for name, overrule := range overrulings {
+	for name, overrule := range sample(overrulings, "demotion") {
 		t.Run(name, func(t *testing.T) {
 			acrossLeaders(t, func(t *testing.T, succeed func(*cluster) raft.NodeID) {
 				c := startAlike(t, 3, onlyMembers)

@@ -259,7 +259,7 @@ func TestE14LeaderIsAskedToLead(t *testing.T) {
 // P6: a member that was added just now has not been silent for long.
 func TestP6NewMemberIsNotTakenForDead(t *testing.T) {
 	t.Parallel()
-	for offset := time.Duration(0); offset < electionTimeout; offset += heartbeat / 4 {
+	for offset := time.Duration(0); offset < electionTimeout; offset += testenv.Size(heartbeat*5/4, heartbeat/4) {
 		bubble(t, func(t *testing.T) {
 			c := startCluster(t, 2, clusterOptions{})
 			leader := c.leader()

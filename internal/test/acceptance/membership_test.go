@@ -393,7 +393,7 @@ func TestA2WaitsForChangesEnd(t *testing.T) {
 		"stopped":     (*cluster).stop,
 		"killed":      (*cluster).kill,
 	}
-	for name, end := range ends {
+	for name, end := range sample(ends, "quorum lost", "stopped") {
 		for _, call := range waitingCalls {
 			switch call.name {
 			case "AddVoter", "AddLearner", "RemoveMember", "ChangeMembers", "TransferLeadership", "OpenSession", "ReadIndex":
@@ -426,7 +426,7 @@ func TestA2WaitsForChangesEnd(t *testing.T) {
 func TestA2ProposalsToALeaderThatIsRemoved(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		const each = 500
+		each := testenv.Size(150, 500)
 		c := startCluster(t, 3, clusterOptions{ended: dismissed})
 		leader := c.leader()
 		node := c.node(leader)

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 // What becomes of commands, and what their callers learn of it.
@@ -104,7 +105,7 @@ func TestA1OutcomeIsResolvedLater(t *testing.T) {
 
 // inFlight fills a leader that cannot commit with proposals of both kinds.
 func inFlight(c *cluster, leader raft.NodeID) chan outcome {
-	const each = 500
+	each := testenv.Size(50, 500)
 	outcomes := make(chan outcome, 2*each)
 	node := c.node(leader)
 	for i := range each {
@@ -336,7 +337,7 @@ func TestA11QueueIsBoundedInBytes(t *testing.T) {
 		first := c.proposeLater(t.Context(), leader, "in the log") // beyond MaxUnappliedBytes: the rest is queued
 		synctest.Wait()
 		accepted := 0
-		for i := range 10_000 {
+		for i := range testenv.Size(1000, 10_000) {
 			node.ProposeAsync(command(i), func(_ raft.Result, err error) {
 				if err == nil {
 					accepted++

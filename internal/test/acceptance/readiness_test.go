@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 // failing returns the names of the checks that a node fails.
@@ -195,7 +196,7 @@ func TestDemotedMemberIsReadyAndUnpromotedOneIsNot(t *testing.T) {
 		ensure(raft.Member{ID: "c", Metadata: []byte("another change")})
 		c.stop("d")
 		c.start("d")
-		time.Sleep(4 * soon)
+		time.Sleep(testenv.Size(2*soon, 4*soon))
 		require.Equal(t, "voter", c.failing("d", raft.ReadyOptions{}), "a refusal is no demotion")
 		ensure(raft.Member{ID: "d", Role: raft.Voter})
 		ensure(raft.Member{ID: "d", Role: raft.Learner})

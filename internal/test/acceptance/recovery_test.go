@@ -46,7 +46,7 @@ func (c *cluster) inspect(id raft.NodeID) raft.Survivor {
 // acknowledged, and others join it.
 func TestMajorityIsLostForGood(t *testing.T) {
 	t.Parallel()
-	for name, configure := range map[string]func(*raft.Config){"log": nil, "snapshots": often} {
+	for name, configure := range sample(map[string]func(*raft.Config){"log": nil, "snapshots": often}, "snapshots") {
 		t.Run(name, func(t *testing.T) {
 			options := directories(t)
 			options.configure = configure
@@ -322,7 +322,7 @@ func TestRecoveriesInARow(t *testing.T) {
 // is older than the log, or newer than the state machine.
 func TestRecoveryOfADurableStateMachine(t *testing.T) {
 	t.Parallel()
-	for name, prepare := range map[string]func(c *cluster, a raft.NodeID){
+	for name, prepare := range sample(map[string]func(c *cluster, a raft.NodeID){
 		"no snapshot": func(*cluster, raft.NodeID) {},
 		"old snapshot": func(c *cluster, a raft.NodeID) {
 			_, err := c.node(a).TakeSnapshot(c.t.Context())
@@ -337,7 +337,7 @@ func TestRecoveryOfADurableStateMachine(t *testing.T) {
 			_, err := c.node(a).TakeSnapshot(c.t.Context())
 			require.NoError(c.t, err)
 		},
-	} {
+	}, "no snapshot", "sessions") {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			options := directories(t)

@@ -136,7 +136,7 @@ func TestOperatorOverrulesARepair(t *testing.T) {
 			time.Sleep(soon)
 		},
 	}, "with a ticket") {
-		for name, overrule := range overrulings {
+		for name, overrule := range sample(overrulings, "removal") {
 			t.Run(name+" "+when, func(t *testing.T) {
 				bubble(t, func(t *testing.T) {
 					options := repairing(t)

@@ -20,7 +20,7 @@ import (
 func (c *cluster) damageWhileNeeded(id raft.NodeID) {
 	c.stop("c")
 	c.rot(id, logFiles, "command 7")
-	time.Sleep(time.Minute)
+	time.Sleep(testenv.Size(30*time.Second, time.Minute))
 	c.start("c")
 }
 
@@ -69,7 +69,7 @@ func TestPreferredLeaderIsRepaired(t *testing.T) {
 // The leader reads the damage for the member that returns. Without the leader c would be no majority.
 func TestLeaderIsDamagedDuringTheRepairOfAnother(t *testing.T) {
 	t.Parallel()
-	for files, configure := range map[string]func(*raft.Config){logFiles: forwarding, snapshotFiles: often} {
+	for files, configure := range sample(map[string]func(*raft.Config){logFiles: forwarding, snapshotFiles: often}, logFiles) {
 		bubble(t, func(t *testing.T) {
 			c := startFilled(t, 3, repairing(t, configure, func(config *raft.Config) { config.ScrubInterval = -1 }))
 			c.stop("b")
@@ -85,7 +85,7 @@ func TestLeaderIsDamagedDuringTheRepairOfAnother(t *testing.T) {
 
 func TestNewDiskIsDamagedToo(t *testing.T) {
 	t.Parallel()
-	for _, files := range []string{logFiles, "repair"} {
+	for _, files := range firstOf(1, []string{logFiles, "repair"}) {
 		bubble(t, func(t *testing.T) {
 			c := startFilled(t, 3, repairing(t))
 			c.rot("b", logFiles, "command 7")

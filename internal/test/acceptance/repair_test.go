@@ -177,7 +177,7 @@ func TestRepairedNodeKeepsItsState(t *testing.T) {
 // A state machine with its own disk is ahead of the new log, also after a crash during the repair.
 func TestDurableMachineSurvivesARepair(t *testing.T) {
 	t.Parallel()
-	for name, configure := range map[string]func(*raft.Config){"by the log": forwarding, "by an older snapshot": often} {
+	for name, configure := range sample(map[string]func(*raft.Config){"by the log": forwarding, "by an older snapshot": often}, "by an older snapshot") {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				options := repairing(t, configure)
@@ -261,7 +261,7 @@ func TestDamageIsFoundWithoutScrubbing(t *testing.T) {
 
 func TestRepairIsRefused(t *testing.T) {
 	t.Parallel()
-	for because, prepare := range map[string]func(c *cluster, allowed *bool){
+	for because, prepare := range sample(map[string]func(c *cluster, allowed *bool){
 		"no leader has called":  func(c *cluster, _ *bool) { c.stop("b"); time.Sleep(soon) },
 		"c may not join":        func(_ *cluster, allowed *bool) { *allowed = false },
 		"the leader's own copy": func(c *cluster, _ *bool) { c.rot("a", logFiles, "command 9") },
@@ -275,7 +275,7 @@ func TestRepairIsRefused(t *testing.T) {
 			require.NoError(c.t, os.RemoveAll(c.config("c").DataDir))
 			require.NoError(c.t, os.Rename(twin.config("c").DataDir, c.config("c").DataDir))
 		},
-	} {
+	}, "no leader has called", "c may not join") {
 		t.Run(because, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				allowed := true

@@ -258,11 +258,12 @@ func TestLossAfterAFailoverHoldsUpNobody(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{machine: func(raft.NodeID) raft.StateMachine { return new(counting) }})
 		old := c.leader()
-		for range 20 {
+		commands := testenv.Size(8, 20)
+		for range commands {
 			c.propose(old, string(make([]byte, 1<<20)))
 		}
 		c.eventually(time.Minute, "all have all", func() bool {
-			return c.counted("a") == 20 && c.counted("b") == 20 && c.counted("c") == 20
+			return c.counted("a") == commands && c.counted("b") == commands && c.counted("c") == commands
 		})
 		var lost atomic.Bool
 		c.network.Intercept(func(from, to raft.NodeID, m any) raft.Verdict {

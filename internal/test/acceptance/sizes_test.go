@@ -2,7 +2,11 @@ package raft_test
 
 import (
 	"fmt"
+	"os"
+	"testing"
 	"time"
+
+	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/internal/test/testenv"
 )
@@ -28,3 +32,20 @@ func firstOf[T any](n int, cases []T) []T { return testenv.Size(cases[:n], cases
 // idle lets a cluster run for much longer than any of its timeouts. Heartbeats make virtual time
 // expensive, so the default run stops after 20 election timeouts.
 func idle(d time.Duration) { time.Sleep(testenv.Size(min(d, 20*electionTimeout), d)) }
+
+// memoryRoot is a directory in memory with plenty of room, or empty if the system has none.
+var memoryRoot string
+
+// tempDir is t.TempDir for small data directories. The default run keeps them in memory if it can,
+// because these tests spend much of their time in fsync and do not simulate power failures.
+func tempDir(t *testing.T) string {
+	if testenv.Full() || memoryRoot == "" {
+		return t.TempDir()
+	}
+	dir, err := os.MkdirTemp(memoryRoot, "raft-test-")
+	if err != nil {
+		return t.TempDir()
+	}
+	t.Cleanup(func() { require.NoError(t, os.RemoveAll(dir)) })
+	return dir
+}

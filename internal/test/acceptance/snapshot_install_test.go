@@ -273,7 +273,7 @@ func TestS15ReceiverRestartsInATransfer(t *testing.T) {
 // its own snapshot.
 func TestS15LeaderChangesInATransfer(t *testing.T) {
 	t.Parallel()
-	const size, rate = 8 << 20, 4 << 20
+	size, rate := testenv.Size(2<<20, 8<<20), testenv.Size(1<<20, 4<<20)
 	for name, end := range sample(map[string]func(*cluster, raft.NodeID){
 		"killed":  (*cluster).kill,
 		"cut off": func(c *cluster, leader raft.NodeID) { c.network.Isolate(leader) },
@@ -283,7 +283,7 @@ func TestS15LeaderChangesInATransfer(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				c, leader, other, behind := startBehind(t, size, func(config *raft.Config) { config.SnapshotRate = rate })
 				c.start(behind)
-				c.eventually(10*time.Second, "some of it received", func() bool { return c.received(behind) > size/2 })
+				c.eventually(10*time.Second, "some of it received", func() bool { return c.received(behind) > uint64(size/2) })
 				end(c, leader)
 				require.Equal(t, other, c.leaderOf(other, behind), "the log of %s is too short", behind)
 				c.caughtUp(10*time.Second, behind, other)
@@ -304,16 +304,16 @@ func TestS15LeaderChangesInATransfer(t *testing.T) {
 // held up, and comes in between.
 func TestS15TransfersOfTwoLeadersOverlap(t *testing.T) {
 	t.Parallel()
-	const size, rate = 8 << 20, 4 << 20
+	size, rate := testenv.Size(2<<20, 8<<20), testenv.Size(1<<20, 4<<20)
 	bubble(t, func(t *testing.T) {
 		c, leader, other, behind := startBehind(t, size, func(config *raft.Config) { config.SnapshotRate = rate })
 		c.start(behind)
-		c.eventually(10*time.Second, "some of it received", func() bool { return c.received(behind) > size/4 })
+		c.eventually(10*time.Second, "some of it received", func() bool { return c.received(behind) > uint64(size/4) })
 		c.network.Hold(leader, behind)
 		c.network.Cut(leader, other)
 		c.eventually(10*time.Second, "another leader sends", func() bool {
 			r := c.status(behind).Receiving
-			return c.isLeader(other) && r != nil && r.Peer == other && r.Done > size/4
+			return c.isLeader(other) && r != nil && r.Peer == other && r.Done > uint64(size/4)
 		})
 		held := c.network.Held(leader, behind)
 		require.True(t, slices.ContainsFunc(held, func(m any) bool { _, ok := m.(*raft.InstallSnapshot); return ok }))
@@ -399,11 +399,11 @@ func TestFollowerNeedsOneSnapshotOnly(t *testing.T) {
 // that snapshot is gone: it gets a newer one, and not both.
 func TestFollowerThatWasAwayInATransferGetsTheNewerSnapshot(t *testing.T) {
 	t.Parallel()
-	const size, rate = 8 << 20, 4 << 20
+	size, rate := testenv.Size(2<<20, 8<<20), testenv.Size(1<<20, 4<<20)
 	bubble(t, func(t *testing.T) {
 		c, leader, _, behind := startBehind(t, size, func(config *raft.Config) { config.SnapshotRate = rate })
 		c.start(behind)
-		c.eventually(10*time.Second, "some of it received", func() bool { return c.received(behind) > size/2 })
+		c.eventually(10*time.Second, "some of it received", func() bool { return c.received(behind) > uint64(size/2) })
 		c.kill(behind)
 		time.Sleep(2 * electionTimeout)
 		c.proposeMany(leader, 60, 60)

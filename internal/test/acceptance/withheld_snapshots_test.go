@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 // A majority needs a snapshot that its leader cannot send.
@@ -126,7 +127,7 @@ func TestDepartureOutlastsALeaderThatSendsNoSnapshot(t *testing.T) {
 		}, "removed") {
 			t.Run(trouble+"/"+how, func(t *testing.T) {
 				bubble(t, func(t *testing.T) {
-					version, away := "1", time.Minute
+					version, away := "1", testenv.Size(2*soon, time.Minute)
 					options := repairing(t, func(config *raft.Config) {
 						comparing(config)
 						config.ApplicationVersion, config.ScrubInterval, config.SnapshotRate = version, time.Hour, 64<<10
@@ -145,7 +146,7 @@ func TestDepartureOutlastsALeaderThatSendsNoSnapshot(t *testing.T) {
 					c.propose("b", strings.Repeat("x", 900<<10))
 					c.propose("b", strings.Repeat("y", 900<<10))
 					c.proposeMany("b", 100, 5)
-					time.Sleep(time.Minute)
+					idle(time.Minute)
 					c.takeSnapshot("a")
 					c.takeSnapshot("b")
 					if trouble == "damaged" {
