@@ -67,7 +67,7 @@ func TestFailureOfTheStateMachineEndsBackupAndSnapshot(t *testing.T) {
 			t.Run(step+", "+words, func(t *testing.T) {
 				bubble(t, func(t *testing.T) {
 					c, m := startHooked(t, 300<<10)
-					c.options.ended = func(*testing.T, raft.NodeID, error) {} // a panic in a capture stops the node
+					c.options.ended = anyExit // a panic in a capture stops the node
 					place(m)
 					var copied bytes.Buffer
 					_, err := c.node("a").Backup(within(t), &copied)

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/iotest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -28,7 +29,7 @@ func restored(t *testing.T, copied io.Reader, id raft.NodeID) *cluster {
 			config.Storage, config.DataDir, config.SegmentBytes = nil, dir, 64<<10
 		}
 	}})
-	c.ids, c.members[id] = []raft.NodeID{id}, &member{id: id, disk: newDisk()}
+	c.add(id)
 	c.start(id)
 	c.leader()
 	return c
@@ -181,7 +182,7 @@ func TestBadBackupLeavesTheDirectoryAlone(t *testing.T) {
 		require.ErrorIs(t, restore(later), raft.ErrUnsupported)
 		require.ErrorIs(t, raft.RestoreBackup(bytes.NewReader(whole), dir, raft.Member{ID: "b"}), raft.ErrInvalidChange)
 		broken := errors.New("the network is down")
-		require.ErrorIs(t, raft.RestoreBackup(io.MultiReader(bytes.NewReader(whole[:30]), failingReader{broken}), dir, newMember("b")), broken)
+		require.ErrorIs(t, raft.RestoreBackup(io.MultiReader(bytes.NewReader(whole[:30]), iotest.ErrReader(broken)), dir, newMember("b")), broken)
 		left, err := os.ReadDir(root)
 		require.NoError(t, err)
 		require.Empty(t, left)
@@ -203,10 +204,6 @@ func TestBadBackupLeavesTheDirectoryAlone(t *testing.T) {
 		require.Equal(t, before, contents(t, dir))
 	})
 }
-
-type failingReader struct{ err error }
-
-func (r failingReader) Read([]byte) (int, error) { return 0, r.err }
 
 // A caller that stops waiting gets no backup.
 func TestBackupEndsWithItsContext(t *testing.T) {

@@ -215,7 +215,7 @@ const (
 
 // startTimed starts three nodes whose disks and links take their time.
 func startTimed(t *testing.T, configure func(*raft.Config)) (*cluster, *raft.Node) {
-	c := startCluster(t, 3, clusterOptions{configure: configure, machine: func(raft.NodeID) raft.StateMachine { return new(counting) }})
+	c := startCluster(t, 3, clusterOptions{configure: configure, machine: counters})
 	for _, id := range c.ids {
 		c.disk(id).slow(diskTime)
 	}

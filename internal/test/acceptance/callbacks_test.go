@@ -55,7 +55,7 @@ func TestProposeAsyncCallsBackExactlyOnce(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				c := startCluster(t, 3, clusterOptions{
 					configure: func(config *raft.Config) { config.MaxCommandBytes = 100 },
-					ended:     func(*testing.T, raft.NodeID, error) {},
+					ended:     anyExit,
 				})
 				leader := c.leader()
 				id := leader
@@ -313,7 +313,7 @@ func TestCallbacksThatEndTheirGoroutine(t *testing.T) {
 func TestA3GoexitInACallbackStopsTheNode(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startCluster(t, 1, clusterOptions{ended: func(*testing.T, raft.NodeID, error) {}})
+		c := startCluster(t, 1, clusterOptions{ended: anyExit})
 		c.node(c.leader()).ProposeAsync([]byte("x"), func(raft.Result, error) { runtime.Goexit() })
 		c.awaitEnd("a")
 		require.ErrorContains(t, c.node("a").Err(), "a callback of ProposeAsync ended the goroutine")
@@ -326,7 +326,7 @@ func TestA3GoexitInACallbackLeavesNobodyBehind(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 1, clusterOptions{
 			machine: func(raft.NodeID) raft.StateMachine { return &batcher{recorder: new(recorder)} },
-			ended:   func(*testing.T, raft.NodeID, error) {},
+			ended:   anyExit,
 		})
 		node := c.node(c.leader())
 		c.disk("a").stall()

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 // The default times of the clusters in these tests.
@@ -42,6 +43,7 @@ type clusterOptions struct {
 	transport func(raft.Transport) raft.Transport  // wraps each transport
 	each      func(raft.NodeID, *raft.Config)      // configures one node
 	ended     func(*testing.T, raft.NodeID, error) // instead of requiring that Run returns nil
+	connect   func(raft.Config) raft.Transport     // instead of the memory network
 }
 
 // member is a node with what outlives it, its disk, and its present life.
@@ -66,9 +68,7 @@ func bubble(t *testing.T, f func(t *testing.T)) {
 func newCluster(t *testing.T, n int, options clusterOptions) *cluster {
 	c := &cluster{t: t, network: raft.NewMemoryNetwork(), members: map[raft.NodeID]*member{}, options: options}
 	for i := range n {
-		id := raft.NodeID('a' + rune(i))
-		c.ids = append(c.ids, id)
-		c.members[id] = &member{id: id, disk: newDisk()}
+		c.add(raft.NodeID('a' + rune(i)))
 	}
 	t.Cleanup(c.stopAll)
 	return c
@@ -77,9 +77,7 @@ func newCluster(t *testing.T, n int, options clusterOptions) *cluster {
 // startCluster starts n nodes and waits until one of them leads.
 func startCluster(t *testing.T, n int, options clusterOptions) *cluster {
 	c := newCluster(t, n, options)
-	for _, id := range c.ids {
-		c.start(id)
-	}
+	c.start(c.ids...)
 	c.leader()
 	return c
 }
@@ -96,11 +94,22 @@ func (c *cluster) addresses() map[raft.NodeID]string {
 
 func addressOf(id raft.NodeID) string { return "address of " + string(id) }
 
+// add gives the cluster a node with an empty disk, and does not start it.
+func (c *cluster) add(id raft.NodeID) *member {
+	c.ids = append(c.ids, id)
+	c.members[id] = &member{id: id, disk: newDisk()}
+	return c.members[id]
+}
+
 // join starts a new node that waits to be added.
 func (c *cluster) join(id raft.NodeID) {
-	c.ids = append(c.ids, id)
-	c.members[id] = &member{id: id, disk: newDisk(), joins: true}
+	c.add(id).joins = true
 	c.start(id)
+}
+
+// overPipes returns a TCP transport whose connections are pipes, so that it works in a bubble.
+func overPipes(network *testenv.PipeNetwork, address string, peers map[raft.NodeID]string) raft.Transport {
+	return raft.NewTCPTransport(peers, electionTimeout, raft.WithListener(network.Listen(address)), raft.WithDialer(network.Dialer(address)))
 }
 
 // config returns the configuration of a node.
@@ -127,11 +136,17 @@ func (c *cluster) build(id raft.NodeID) *member {
 	if c.options.machine != nil {
 		m.machine = c.options.machine(id)
 	}
-	transport := c.network.Transport(id)
+	config := c.config(id)
+	var transport raft.Transport
+	if c.options.connect != nil {
+		transport = c.options.connect(config)
+	} else {
+		transport = c.network.Transport(id)
+	}
 	if c.options.transport != nil {
 		transport = c.options.transport(transport)
 	}
-	node, err := raft.NewNode(c.config(id), m.machine, transport)
+	node, err := raft.NewNode(config, m.machine, transport)
 	require.NoError(c.t, err)
 	m.node = node
 	return m
@@ -145,9 +160,14 @@ func lostItsDisk(t *testing.T, _ raft.NodeID, err error) {
 	}
 }
 
-// start makes a node and runs it. It goes on where its disk is.
-func (c *cluster) start(id raft.NodeID) {
-	c.run(c.build(id))
+// anyExit is for clusters whose tests check for themselves how nodes end.
+func anyExit(*testing.T, raft.NodeID, error) {}
+
+// start builds and runs nodes. Each resumes from its disk.
+func (c *cluster) start(ids ...raft.NodeID) {
+	for _, id := range ids {
+		c.run(c.build(id))
+	}
 }
 
 func (c *cluster) run(m *member) {
@@ -159,20 +179,22 @@ func (c *cluster) run(m *member) {
 	}()
 }
 
-// stop ends a node in good order.
-func (c *cluster) stop(id raft.NodeID) {
-	m := c.members[id]
-	require.NoError(c.t, m.node.Stop(context.Background()))
-	c.buried(m)
+// stop calls Stop on one node after the other.
+func (c *cluster) stop(ids ...raft.NodeID) {
+	for _, id := range ids {
+		require.NoError(c.t, c.node(id).Stop(context.Background()))
+		c.buried(c.members[id])
+	}
 }
 
-// kill ends a node abruptly, and with it the write that hangs, if any.
-func (c *cluster) kill(id raft.NodeID) {
-	m := c.members[id]
-	m.kill()
-	m.disk.lose()
-	<-m.ended
-	c.buried(m)
+// kill ends nodes without a handover. Their stalled writes are lost.
+func (c *cluster) kill(ids ...raft.NodeID) {
+	for _, id := range ids {
+		m := c.members[id]
+		m.kill()
+		m.disk.lose()
+		c.buried(m)
+	}
 }
 
 // buried checks how a node ended.

@@ -302,8 +302,7 @@ func TestMarkIsJudgedAmongItsOwnMembers(t *testing.T) {
 			_, err := c.members[id].machine.Apply([]byte(flaw))
 			require.NoError(t, err)
 		}
-		c.stop("d")
-		c.stop("e")
+		c.stop("d", "e")
 		var isSent atomic.Bool
 		c.network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
 			if call, ok := message.(*raft.ForwardRequest); ok && call.Kind == raft.ForwardChecksum {

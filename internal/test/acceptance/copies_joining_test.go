@@ -40,7 +40,7 @@ func TestCopyWithATicketTakesNoSeat(t *testing.T) {
 		staging.configure = func(config *raft.Config) { repairingAtSite(config); config.Join = true }
 		staging.start(siteIDs...)
 		idle(2 * time.Minute)
-		for _, m := range production.nodes["a"].Status().Members {
+		for _, m := range production.status("a").Members {
 			require.Equal(t, production.address(m.ID), m.Address, "%s is a %s of production", m.ID, m.Role)
 		}
 		require.FileExists(t, production.dirs["c"]+"/repair")
@@ -58,7 +58,7 @@ func TestCopyWithOnlyATicketDoesNotStart(t *testing.T) {
 		production.start("a", "b")
 		staging.start("c")
 		time.Sleep(soon)
-		require.ErrorIs(t, staging.nodes["c"].Err(), raft.ErrWrongCluster)
+		require.ErrorIs(t, staging.node("c").Err(), raft.ErrWrongCluster)
 		production.start("c")
 		require.Equal(t, "abc", voters(production.write().Status()))
 	})
@@ -91,7 +91,7 @@ func TestCopyWithADamagedSnapshotIsRepaired(t *testing.T) {
 		production.configure = repairingAtSite
 		production.start(siteIDs...)
 		production.write()
-		_, err := production.nodes["c"].TakeSnapshot(t.Context())
+		_, err := production.node("c").TakeSnapshot(t.Context())
 		require.NoError(t, err)
 		staging := production.copyAs("staging")
 		staging.configure = repairingAtSite
@@ -102,7 +102,7 @@ func TestCopyWithADamagedSnapshotIsRepaired(t *testing.T) {
 		staging.start(siteIDs...)
 		idle(time.Minute)
 		staging.write()
-		require.EqualValues(t, 1, staging.nodes["c"].Status().Repairs)
+		require.EqualValues(t, 1, staging.status("c").Repairs)
 	})
 }
 
@@ -115,12 +115,12 @@ func copyDuringRepair(t *testing.T, production *site, copyName string) *site {
 	require.NoError(t, err)
 	flipAt(t, names[0], bytes.Index(content, []byte("production")))
 	production.start("c")
-	for i := 0; production.nodes["c"].Status().Repairs == 0; i++ {
+	for i := 0; production.status("c").Repairs == 0; i++ {
 		require.Less(t, i, 60_000, "no repair")
 		time.Sleep(time.Millisecond)
 	}
 	production.stop("c", "a", "b")
-	staging := newSite(t, production.network, "staging", copyName)
+	staging := newSite(t, production.pipes, "staging", copyName)
 	staging.configure = repairingAtSite
 	for _, id := range siteIDs {
 		require.NoError(t, os.CopyFS(staging.dirs[id], os.DirFS(production.dirs[id])))
@@ -140,13 +140,12 @@ func TestCopyTakesNoAwaitedLearnerOfTheOriginal(t *testing.T) {
 				staging.write()
 
 				time.Sleep(time.Duration(i) * 130 * time.Millisecond)
-				production.dirs["d"] = t.TempDir()
 				production.configure = func(config *raft.Config) { config.Join, config.Peers = true, nil }
-				production.start("d")
+				production.join("d")
 				idle(time.Minute)
-				d := production.nodes["d"].Status().Fingerprint
-				require.NotEqual(t, staging.nodes["a"].Status().Fingerprint, d, "d of production follows staging")
-				require.Equal(t, production.nodes["a"].Status().Fingerprint, d)
+				d := production.status("d").Fingerprint
+				require.NotEqual(t, staging.status("a").Fingerprint, d, "d of production follows staging")
+				require.Equal(t, production.status("a").Fingerprint, d)
 			})
 		})
 	}
@@ -168,9 +167,9 @@ func TestWipedMemberJoinsNoCopy(t *testing.T) {
 		idle(20 * time.Second)
 		production.start("a", "b")
 		idle(time.Minute)
-		c := production.nodes["c"].Status()
-		require.NotEqual(t, staging.nodes["a"].Status().Fingerprint, c.Fingerprint, "c of production follows staging, with the voters %s", voters(c))
-		require.Equal(t, production.nodes["a"].Status().Fingerprint, c.Fingerprint, c.Reason)
+		c := production.status("c")
+		require.NotEqual(t, staging.status("a").Fingerprint, c.Fingerprint, "c of production follows staging, with the voters %s", voters(c))
+		require.Equal(t, production.status("a").Fingerprint, c.Fingerprint, c.Reason)
 	})
 }
 

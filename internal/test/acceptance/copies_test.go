@@ -17,30 +17,42 @@ import (
 
 // Copies of directories under another Cluster name, and clusters that are renamed.
 
-// site is the nodes a, b and c over TCP, on a network that other sites share.
+// site is a cluster of a, b and c over TCP, on a network that it shares with other sites.
+// A change of its fields affects the nodes that start afterwards.
 type site struct {
-	t       *testing.T
-	network *testenv.PipeNetwork
-	host    string
-	name    string
-	dirs    map[raft.NodeID]string
-	nodes   map[raft.NodeID]*raft.Node
-
+	*cluster
+	pipes     *testenv.PipeNetwork
+	host      string
+	name      string
+	dirs      map[raft.NodeID]string
 	storages  map[raft.NodeID]raft.Storage // instead of dirs
-	places    map[raft.NodeID]raft.NodeID  // whose address a node has, if not its own
+	places    map[raft.NodeID]raft.NodeID  // the node whose address a node uses instead of its own
 	configure func(*raft.Config)
 }
 
 var siteIDs = []raft.NodeID{"a", "b", "c"}
 
-func newSite(t *testing.T, network *testenv.PipeNetwork, host, name string) *site {
+func newSite(t *testing.T, pipes *testenv.PipeNetwork, host, name string) *site {
 	s := &site{
-		t: t, network: network, host: host, name: name, configure: func(*raft.Config) {},
-		dirs: map[raft.NodeID]string{}, nodes: map[raft.NodeID]*raft.Node{}, storages: map[raft.NodeID]raft.Storage{},
+		pipes: pipes, host: host, name: name, configure: func(*raft.Config) {},
+		dirs: map[raft.NodeID]string{}, storages: map[raft.NodeID]raft.Storage{},
 	}
-	for _, id := range siteIDs {
-		s.dirs[id] = filepath.Join(tempDir(t), "data")
+	root := tempDir(t)
+	for _, id := range []raft.NodeID{"a", "b", "c", "d"} {
+		s.dirs[id] = filepath.Join(root, string(id))
 	}
+	s.cluster = newCluster(t, len(siteIDs), clusterOptions{
+		each: func(id raft.NodeID, config *raft.Config) {
+			*config = raft.NewConfig(id, s.address(id), map[raft.NodeID]string{"a": s.address("a"), "b": s.address("b"), "c": s.address("c")})
+			if config.Cluster, config.Storage = s.name, s.storages[id]; config.Storage == nil {
+				config.DataDir = s.dirs[id]
+			}
+			config.TrailingEntries, config.SegmentBytes = 1, 64<<10
+			s.configure(config)
+		},
+		connect: func(config raft.Config) raft.Transport { return overPipes(pipes, config.Address, config.Peers) },
+	})
+	t.Cleanup(func() { s.options.ended = anyExit }) // a copy may have stopped itself
 	return s
 }
 
@@ -75,38 +87,13 @@ func (s *site) address(id raft.NodeID) string {
 	return string(cmp.Or(s.places[id], id)) + "." + s.host + ":1"
 }
 
-func (s *site) start(ids ...raft.NodeID) {
-	for _, id := range ids {
-		config := raft.NewConfig(id, s.address(id), map[raft.NodeID]string{"a": s.address("a"), "b": s.address("b"), "c": s.address("c")})
-		if config.Cluster, config.Storage = s.name, s.storages[id]; config.Storage == nil {
-			config.DataDir = s.dirs[id]
-		}
-		config.TrailingEntries, config.SegmentBytes = 1, 64<<10
-		s.configure(&config)
-		transport := raft.NewTCPTransport(config.Peers, electionTimeout, raft.WithListener(s.network.Listen(config.Address)), raft.WithDialer(s.network.Dialer(config.Address)))
-		node, err := raft.NewNode(config, newRecorder(), transport)
-		require.NoError(s.t, err)
-		go node.Run(s.t.Context())
-		s.t.Cleanup(func() { _ = node.Stop(s.t.Context()); <-node.Done() })
-		s.nodes[id] = node
-	}
-}
-
-func (s *site) stop(ids ...raft.NodeID) {
-	for _, id := range ids {
-		require.NoError(s.t, s.nodes[id].Stop(s.t.Context()))
-		require.NoError(s.t, s.nodes[id].Err())
-		delete(s.nodes, id)
-	}
-}
-
 // write requires that all running nodes apply a new command, and returns the leader.
 func (s *site) write() *raft.Node {
 	s.t.Helper()
 	time.Sleep(testenv.Size(3*electionTimeout, soon))
 	var nodes []*raft.Node
-	for _, node := range s.nodes {
-		nodes = append(nodes, node)
+	for _, id := range s.running() {
+		nodes = append(nodes, s.node(id))
 	}
 	leader := awaitLeader(s.t, nodes...)
 	result, err := leader.Propose(within(s.t), []byte(s.host))
@@ -116,8 +103,8 @@ func (s *site) write() *raft.Node {
 			break
 		}
 	}
-	for id, node := range s.nodes {
-		status := node.Status()
+	for _, id := range s.running() {
+		status := s.status(id)
 		require.GreaterOrEqual(s.t, status.AppliedIndex, result.Index, "%s: %s", id, status.Reason)
 		require.Equal(s.t, leader.Status().Fingerprint, status.Fingerprint)
 	}
@@ -137,7 +124,7 @@ func (s *site) roll() {
 
 // copyAs returns a site with copies of the storages. Storages in memory must have compacted nothing.
 func (s *site) copyAs(name string) *site {
-	copied := newSite(s.t, s.network, "staging", name)
+	copied := newSite(s.t, s.pipes, "staging", name)
 	s.stop(siteIDs...)
 	for _, id := range siteIDs {
 		if s.storages[id] == nil {
@@ -179,8 +166,8 @@ func TestCopiesFormTheirOwnCluster(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				production := foundSite(t, c.original, c.isOld)
 				if !c.isOld {
-					for _, node := range production.nodes {
-						_, err := node.TakeSnapshot(t.Context())
+					for _, id := range siteIDs {
+						_, err := production.node(id).TakeSnapshot(t.Context())
 						require.NoError(t, err)
 					}
 				}
@@ -209,7 +196,7 @@ func TestCopyGetsASnapshotFromAnotherCopy(t *testing.T) {
 		}
 		staging.start("c")
 		staging.write()
-		require.Positive(t, staging.nodes["c"].Status().SnapshotIndex)
+		require.Positive(t, staging.status("c").SnapshotIndex)
 	})
 }
 
@@ -224,14 +211,14 @@ func TestCopyTakesNoSeatOfAMemberThatIsDown(t *testing.T) {
 				staging.configure = func(c *raft.Config) { c.Peers = map[raft.NodeID]string{"a": c.Address} }
 				staging.start("a")
 				time.Sleep(soon)
-				before := staging.nodes["a"].Status()
+				before := staging.status("a")
 				production.requireAtHome()
 				production.stop("b")
 				idle(4 * soon)
-				require.Empty(t, production.nodes["c"].Status().Leader)
+				require.Empty(t, production.status("c").Leader)
 				production.start("a", "b")
 				production.requireAtHome()
-				after := staging.nodes["a"].Status()
+				after := staging.status("a")
 				require.Equal(t, before.LastIndex, after.LastIndex)
 				require.Empty(t, after.Leader)
 				require.Contains(t, after.Reason, "another cluster")
@@ -290,14 +277,14 @@ func TestMemberThatWasTakenForACopyReturns(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		s := foundSite(t, "first", false)
-		_, err := s.nodes["a"].TakeSnapshot(t.Context())
+		_, err := s.node("a").TakeSnapshot(t.Context())
 		require.NoError(t, err)
 		s.stop("a")
 		s.configure = func(c *raft.Config) { c.Address, c.Peers["a"] = "a.elsewhere:1", "a.elsewhere:1" }
 		s.name = "second"
 		s.start("a")
 		time.Sleep(soon)
-		require.Empty(t, s.nodes["a"].Status().Leader)
+		require.Empty(t, s.status("a").Leader)
 		for _, s.name = range []string{"first", "second"} {
 			s.stop("a")
 			s.start("a")
@@ -335,7 +322,7 @@ func laterCopyDoesNotPass(t *testing.T, compacts bool) {
 		}
 		copyOf("c")
 
-		staging := newCluster(t, 3, clusterOptions{ended: func(*testing.T, raft.NodeID, error) {}, each: func(id raft.NodeID, config *raft.Config) {
+		staging := newCluster(t, 3, clusterOptions{ended: anyExit, each: func(id raft.NodeID, config *raft.Config) {
 			config.Storage, config.DataDir = nil, filepath.Join(root, string(id))
 			config.Cluster, config.Address = "staging", "staging "+string(id)
 			config.Peers = map[raft.NodeID]string{"a": "staging a", "b": "staging b", "c": "staging c"}

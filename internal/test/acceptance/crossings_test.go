@@ -51,8 +51,8 @@ func TestCopyRepairsNoMemberOfTheOriginal(t *testing.T) {
 				production.start("c")
 				idle(time.Minute)
 
-				own := awaitLeader(t, production.nodes["a"], production.nodes["b"])
-				s := production.nodes["c"].Status()
+				own := awaitLeader(t, production.node("a"), production.node("b"))
+				s := production.status("c")
 				require.Equal(t, own.Status().Fingerprint, s.Fingerprint)
 				require.Equal(t, "abc", voters(s))
 			})
@@ -75,8 +75,7 @@ func TestSurvivorThatLacksItsLogAfterARepairIsRefused(t *testing.T) {
 		c.network.Bandwidth("a", "c", 50_000)
 		c.rot("c", logFiles, "command 199")
 		c.eventually(time.Minute, "a part of the log", func() bool { s := c.status("c"); return s.Repairs == 1 && s.LastIndex > 20 && s.LastIndex < 100 })
-		c.kill("a")
-		c.kill("b")
+		c.kill("a", "b")
 		c.stop("c")
 		_, err := raft.RecoverCluster(c.config("c").DataDir, raft.Member{ID: "c"})
 		require.ErrorIs(t, err, raft.ErrInvalidChange)
@@ -259,7 +258,7 @@ func TestCallsEndDuringRepairsAndRestarts(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				options := repairing(t, often, forwardingAll, forwarding, func(config *raft.Config) { config.ScrubInterval = time.Second })
-				options.ended = func(*testing.T, raft.NodeID, error) {}
+				options.ended = anyExit
 				if seed%2 == 1 {
 					options.machine = archives(nil).machine
 				}
@@ -295,8 +294,7 @@ func TestCallsEndDuringRepairsAndRestarts(t *testing.T) {
 						c.stop(id)
 						c.start(id)
 					case n == 1:
-						c.kill(id)
-						c.start(id)
+						c.restart(id)
 					case n < 5 && (id == "a" || id == "b"):
 						if names, _ := filepath.Glob(c.config(id).DataDir + "/*.wal"); len(names) > 0 && c.status(id).LastIndex > 0 && c.status(id).Leader != "" {
 							flipAt(t, names[len(names)-1], 30)

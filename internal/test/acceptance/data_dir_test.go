@@ -40,7 +40,7 @@ func contents(t *testing.T, dir string) map[string]string {
 
 func TestNodeComesBackWithItsDataDirectory(t *testing.T) {
 	t.Parallel()
-	for name, end := range sample(map[string]func(*cluster, raft.NodeID){"stopped": (*cluster).stop, "killed": (*cluster).kill}, "killed") {
+	for name, end := range sample(map[string]func(*cluster, ...raft.NodeID){"stopped": (*cluster).stop, "killed": (*cluster).kill}, "killed") {
 		t.Run(name, func(t *testing.T) {
 			options := directories(t)
 			bubble(t, func(t *testing.T) {
@@ -54,9 +54,7 @@ func TestNodeComesBackWithItsDataDirectory(t *testing.T) {
 				for _, id := range c.ids {
 					end(c, id)
 				}
-				for _, id := range c.ids {
-					c.start(id)
-				}
+				c.start(c.ids...)
 				c.leader()
 				c.settled(want...)
 			})
@@ -157,9 +155,7 @@ func TestRestartedNodeAppliesWhatItKnowsToBeCommitted(t *testing.T) {
 		for _, command := range []string{"1", "2", "3"} {
 			c.propose(leader, command)
 		}
-		for _, id := range c.ids {
-			c.stop(id)
-		}
+		c.stop(c.ids...)
 		c.start(leader)
 		c.eventually(electionTimeout/2, "what is committed is applied", func() bool {
 			return len(c.applied(leader)) > 0 // what is committed is saved with what comes next
@@ -184,7 +180,7 @@ func TestRequireExisting(t *testing.T) {
 				}
 				config.RequireExisting = required
 			}
-			options.ended = func(*testing.T, raft.NodeID, error) {}
+			options.ended = anyExit
 			bubble(t, func(t *testing.T) {
 				c := newCluster(t, 1, options)
 				c.start("a")
@@ -207,7 +203,7 @@ func TestRequireExisting(t *testing.T) {
 func TestD18TwoNodesOnOneDirectory(t *testing.T) {
 	t.Parallel()
 	options := directories(t)
-	options.ended = func(*testing.T, raft.NodeID, error) {}
+	options.ended = anyExit
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 1, options)
 		config := c.config("a")
@@ -231,7 +227,7 @@ func TestD18TwoNodesOnOneDirectory(t *testing.T) {
 func TestNodeDoesNotStartOnADamagedDirectory(t *testing.T) {
 	t.Parallel()
 	options := directories(t)
-	options.ended = func(*testing.T, raft.NodeID, error) {}
+	options.ended = anyExit
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 1, options)
 		c.propose("a", "x")
@@ -263,7 +259,7 @@ func TestNodeDoesNotStartOnADamagedDirectory(t *testing.T) {
 func TestNodeDoesNotStartOnTheDirectoryOfAnother(t *testing.T) {
 	t.Parallel()
 	options := directories(t)
-	options.ended = func(*testing.T, raft.NodeID, error) {}
+	options.ended = anyExit
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 1, options)
 		dir := c.config("a").DataDir
@@ -425,7 +421,7 @@ func TestNodeDoesNotStartWithAHardStateThatItCannotRead(t *testing.T) {
 func TestD17DamagedEntriesAreNotSpread(t *testing.T) {
 	t.Parallel()
 	options := directories(t)
-	options.ended = func(*testing.T, raft.NodeID, error) {}
+	options.ended = anyExit
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, options)
 		leader := c.leader()

@@ -114,13 +114,10 @@ func TestDivergedLeaderHandsOverForGood(t *testing.T) {
 		})
 
 		leader := c.leader()
-		c.kill(leader)
-		c.start(leader)
+		c.restart(leader)
 		c.neverLeads("a", compareEvery)
 
-		for _, id := range c.ids {
-			c.kill(id)
-		}
+		c.kill(c.ids...)
 		c.start("a")
 		time.Sleep(soon)
 		require.Contains(t, c.failing("a", raft.ReadyOptions{WithoutLeader: true}), "state")
@@ -189,8 +186,7 @@ func TestOnlyElectableMemberDiffers(t *testing.T) {
 				chunks := c.countChunks("a")
 				c.kill("c")
 				if restarts {
-					c.kill("a")
-					c.start("a")
+					c.restart("a")
 				}
 				c.start("b")
 				time.Sleep(3 * compareEvery)
@@ -432,8 +428,7 @@ func TestWaysOutForADivergedSoleVoter(t *testing.T) {
 				c.takeSnapshot("c")
 				require.NoError(t, c.node("a").RemoveMember(t.Context(), "b"))
 				require.NoError(t, c.node("a").RemoveMember(t.Context(), "a"))
-				c.stop("a")
-				c.stop("b")
+				c.stop("a", "b")
 				time.Sleep(2 * compareEvery)
 				require.Equal(t, "state", c.failing("c", raft.ReadyOptions{}))
 

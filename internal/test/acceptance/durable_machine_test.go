@@ -38,9 +38,7 @@ func TestDurableStateMachineGoesOnWhereItWas(t *testing.T) {
 			c.archive(id).crash()
 			c.archive(id).with(func(a *archive) { had[id] = a.durable.Applied })
 		}
-		for _, id := range c.ids {
-			c.start(id)
-		}
+		c.start(c.ids...)
 		require.Len(t, c.equal(), 110)
 		for _, id := range c.ids {
 			c.archive(id).with(func(a *archive) {
@@ -99,7 +97,7 @@ func TestDurableStateMachineAheadOfTheLogIsRefused(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		options := archives(often)
-		options.ended = func(*testing.T, raft.NodeID, error) {}
+		options.ended = anyExit
 		c := startCluster(t, 1, options)
 		c.proposeMany("a", 0, 5)
 		c.stop("a")
@@ -125,7 +123,7 @@ func TestDurableStateMachineBehindTheLogIsRefused(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		options := archives(often)
-		options.ended = func(*testing.T, raft.NodeID, error) {}
+		options.ended = anyExit
 		c := startCluster(t, 1, options)
 		c.proposeMany("a", 0, 50)
 		first := c.status("a").FirstIndex
@@ -199,7 +197,7 @@ func TestDurableStateMachineNeedsNoSnapshot(t *testing.T) {
 		c.proposeMany("a", 30, 60)
 		c.stop("a")
 		require.Greater(t, c.archive("a").durable.Applied, raft.Index(50))
-		flip(t, snapshotsIn(t, c.config("a").DataDir)[0], 100)
+		flipAt(t, snapshotsIn(t, c.config("a").DataDir)[0], 100)
 		c.start("a")
 		c.leader()
 		require.Len(t, c.applied("a"), 90)
@@ -223,7 +221,7 @@ func TestDurableStateMachineReplacesADamagedSnapshot(t *testing.T) {
 		_, err := c.node("a").TakeSnapshot(t.Context())
 		require.NoError(t, err)
 		c.stop("a")
-		flip(t, snapshotsIn(t, c.config("a").DataDir)[0], 100)
+		flipAt(t, snapshotsIn(t, c.config("a").DataDir)[0], 100)
 
 		c.start("a")
 		c.leader()
@@ -242,7 +240,7 @@ func TestDurableStateMachineAheadByADamagedSnapshot(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		options := archives(nil)
-		options.each, options.ended = directories(t).each, func(*testing.T, raft.NodeID, error) {}
+		options.each, options.ended = directories(t).each, anyExit
 		c := startCluster(t, 1, options)
 		dir, before := c.config("a").DataDir, tempDir(t)
 		require.NoError(t, os.CopyFS(before, os.DirFS(dir)))

@@ -26,15 +26,15 @@ func TestE16KilledLeadersAreReplacedAtOnce(t *testing.T) {
 	t.Parallel()
 	for _, members := range []int{3, 5} {
 		bubble(t, func(t *testing.T) {
-			c := startWired(t, members, false)
-			leader := c.leader("")
+			c := startWired(t, members, clusterOptions{})
+			leader := c.leaderExcept("")
 			for range members / 2 {
 				c.disturb((*wire).reset, touching(leader)) // the followers must find it again
 				c.mend()
 				time.Sleep(electionTimeout)
 				killed, before := time.Now(), c.count(campaigns)
 				c.kill(leader)
-				leader = c.leader(leader)
+				leader = c.leaderExcept(leader)
 				require.Less(t, time.Since(killed), electionTimeout/10)
 				require.Equal(t, before+1, c.count(campaigns))
 			}
@@ -57,8 +57,8 @@ func TestE17BrokenConnectionsAreNoEvidence(t *testing.T) {
 	}, "frozen process", "proxy that resets") {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
-				c := startWired(t, 3, false)
-				leader, before := c.leader(""), c.count(campaigns)
+				c := startWired(t, 3, clusterOptions{})
+				leader, before := c.leaderExcept(""), c.count(campaigns)
 				c.disturb(fault.happen, fault.chosen(leader))
 				time.Sleep(electionTimeout * 55 / 100)
 				c.mend()
@@ -75,13 +75,13 @@ func TestE17ProxyThatRefusesCausesNoStaleRead(t *testing.T) {
 	t.Parallel()
 	for _, leases := range []bool{false, true} {
 		bubble(t, func(t *testing.T) {
-			c := startWired(t, 3, leases)
-			old, began := c.leader(""), time.Now()
+			c := startWired(t, 3, clusterOptions{configure: func(config *raft.Config) { config.LeaseReads = leases }})
+			old, began := c.leaderExcept(""), time.Now()
 			c.disturb((*wire).refuse, touching(old))
-			next := c.leader(old)
+			next := c.leaderExcept(old)
 			require.Equal(t, leases, time.Since(began) >= electionTimeout, "only a lease is waited for")
 			elections := c.count(campaigns)
-			_, err := c.nodes[old].ReadIndex(within(t))
+			_, err := c.node(old).ReadIndex(within(t))
 			require.ErrorIs(t, err, raft.ErrNotLeader, "it lacks what %s has committed", next)
 			c.mend()
 			time.Sleep(5 * electionTimeout)
@@ -107,12 +107,12 @@ func TestE16EarlierTroubleDoesNotSlowFailover(t *testing.T) {
 		},
 	} {
 		bubble(t, func(t *testing.T) {
-			c := startWired(t, 3, false)
-			leader := c.leader("")
+			c := startWired(t, 3, clusterOptions{})
+			leader := c.leaderExcept("")
 			trouble(c, leader)
 			killed := time.Now()
 			c.kill(leader)
-			c.leader(leader)
+			c.leaderExcept(leader)
 			require.Less(t, time.Since(killed), electionTimeout/5, name)
 		})
 	}
@@ -121,8 +121,8 @@ func TestE16EarlierTroubleDoesNotSlowFailover(t *testing.T) {
 func TestE17ConnectionsThatTimedOutBeforeAreNoEvidence(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startWired(t, 3, false)
-		leader := c.leader("")
+		c := startWired(t, 3, clusterOptions{})
+		leader := c.leaderExcept("")
 		c.disturb((*wire).freeze, func(w *wire) bool { return w.from == leader })
 		time.Sleep(electionTimeout * 2 / 5)
 		c.disturb((*wire).refuse, touching(leader))
@@ -140,8 +140,8 @@ func TestE17LivesWithBrokenConnectionsHaveNoElection(t *testing.T) {
 
 func liveWithBrokenConnections(t *testing.T, seed uint64) {
 	random := rand.New(rand.NewPCG(seed, 17))
-	c := startWired(t, 3+2*random.IntN(2), false)
-	leader, before := c.leader(""), c.count(campaigns)
+	c := startWired(t, 3+2*random.IntN(2), clusterOptions{})
+	leader, before := c.leaderExcept(""), c.count(campaigns)
 	faults := []func(*wire) error{(*wire).reset, (*wire).closeNear, (*wire).closeFar, (*wire).freeze, (*wire).unplug, (*wire).reject}
 	for range 3 {
 		spared, direction := c.ids[random.IntN(len(c.ids))], random.IntN(4)
@@ -163,9 +163,9 @@ func liveWithBrokenConnections(t *testing.T, seed uint64) {
 func TestSessionFollowsANewLeaderWithoutAPause(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startWired(t, 3, false)
-		leader := c.leader("")
-		session, err := c.nodes[c.lastInTurn(leader)].OpenSession(within(t))
+		c := startWired(t, 3, clusterOptions{})
+		leader := c.leaderExcept("")
+		session, err := c.node(c.lastInTurn(leader)).OpenSession(within(t))
 		require.NoError(t, err)
 		synctest.Wait()
 		c.disturb((*wire).freeze, touching(leader))

@@ -348,7 +348,7 @@ func TestFailedWriteForgetsNobody(t *testing.T) {
 	t.Parallel()
 	for lag := range testenv.Size(10, 40) {
 		bubble(t, func(t *testing.T) {
-			c := startCluster(t, 3, clusterOptions{ended: func(*testing.T, raft.NodeID, error) {}})
+			c := startCluster(t, 3, clusterOptions{ended: anyExit})
 			leader := c.leader()
 			c.disk(leader).slow(20 * time.Microsecond)
 			c.disk(leader).failNext(1)
@@ -370,7 +370,7 @@ func TestFailedWriteForgetsNoRefusal(t *testing.T) {
 	t.Parallel()
 	for range testenv.Size(15, 200) {
 		bubble(t, func(t *testing.T) {
-			c := startCluster(t, 3, clusterOptions{ended: func(*testing.T, raft.NodeID, error) {}})
+			c := startCluster(t, 3, clusterOptions{ended: anyExit})
 			leader := c.leader()
 			follower := c.others(leader)[0]
 			c.disk(follower).stall()
@@ -550,13 +550,16 @@ func TestTransportThatHangsHoldsUpNothing(t *testing.T) {
 	})
 }
 
-// portInUse is a transport that cannot serve and takes its time to close.
-type portInUse struct{ raft.Transport }
+// portInUse is a transport that cannot serve and may be slow to close.
+type portInUse struct {
+	raft.Transport
+	closeTakes time.Duration
+}
 
-func (portInUse) Serve(raft.Local, raft.Handler) error { return errors.New("port in use") }
+func (portInUse) Serve(raft.Local, raft.Handler) error { return errPortInUse }
 
 func (p portInUse) Close() error {
-	time.Sleep(time.Minute)
+	time.Sleep(p.closeTakes)
 	return p.Transport.Close()
 }
 
@@ -564,7 +567,7 @@ func TestErrIsTheReasonAsSoonAsCallsSayStopped(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := newCluster(t, 1, clusterOptions{
-			transport: func(transport raft.Transport) raft.Transport { return portInUse{transport} },
+			transport: func(transport raft.Transport) raft.Transport { return portInUse{transport, time.Minute} },
 			ended:     func(t *testing.T, _ raft.NodeID, err error) { require.ErrorContains(t, err, "port in use") },
 		})
 		c.start("a")
@@ -577,7 +580,7 @@ func TestErrIsTheReasonAsSoonAsCallsSayStopped(t *testing.T) {
 func TestStopBeforeRunReturnsWithItsContext(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := newCluster(t, 1, clusterOptions{transport: func(transport raft.Transport) raft.Transport { return portInUse{transport} }})
+		c := newCluster(t, 1, clusterOptions{transport: func(transport raft.Transport) raft.Transport { return portInUse{transport, time.Minute} }})
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		node := c.build("a").node

@@ -78,27 +78,25 @@ const (
 
 // flipping is a cluster with clients.
 type flipping struct {
-	t       *testing.T
-	dir     string
-	ids     []raft.NodeID
-	peers   map[raft.NodeID]string
-	members sync.Map // the last flipMember of each id
-	counts  map[string]int
+	*loopback[*sequences]
+	counts map[string]int
 
 	acknowledged  [flipClients]atomic.Uint64
 	writes, reads atomic.Int64
 	endClients    func()
 }
 
-type flipMember struct {
-	*raft.Node
-	machine *sequences
-}
-
 func startFlipping(t *testing.T) *flipping {
-	c := &flipping{t: t, dir: t.TempDir(), ids: []raft.NodeID{"a", "b", "c"}, peers: freeAddresses(t, "a", "b", "c"), counts: map[string]int{}}
+	c := &flipping{counts: map[string]int{}}
+	c.loopback = startLoopback(t, time.Second, func(config *raft.Config) *sequences {
+		config.SegmentBytes, config.TrailingEntries = 64<<10, 200
+		config.HeartbeatInterval, config.ElectionTimeout, config.DiskStallLimit = flipTimeout/5, flipTimeout, time.Minute
+		config.Repair, config.ScrubInterval, config.ScrubRate, config.Admit = true, flipTimeout/2, 64<<20, anybody
+		config.CompareInterval, config.StopOnDivergence = 2*flipTimeout, true
+		config.ForwardProposals, config.LeaseReads = true, true
+		return new(sequences)
+	})
 	for _, id := range c.ids {
-		c.start(id)
 		t.Cleanup(func() { c.stop(id) })
 	}
 	ctx, cancel := context.WithCancel(t.Context())
@@ -122,26 +120,6 @@ func (c *flipping) files(id raft.NodeID, pattern string) []string {
 	return names
 }
 
-func (c *flipping) member(id raft.NodeID) flipMember {
-	m, _ := c.members.Load(id)
-	return m.(flipMember)
-}
-
-func (c *flipping) start(id raft.NodeID) {
-	config := raft.NewConfig(id, c.peers[id], c.peers)
-	config.DataDir, config.SegmentBytes, config.TrailingEntries = c.path(id, ""), 64<<10, 200
-	config.HeartbeatInterval, config.ElectionTimeout, config.DiskStallLimit = flipTimeout/5, flipTimeout, time.Minute
-	config.Repair, config.ScrubInterval, config.ScrubRate = true, flipTimeout/2, 64<<20
-	config.Admit = func(context.Context, raft.JoinRequest) error { return nil }
-	config.CompareInterval, config.StopOnDivergence = 2*flipTimeout, true
-	config.ForwardProposals, config.LeaseReads = true, true
-	machine := new(sequences)
-	node, err := raft.NewNode(config, machine, raft.NewTCPTransport(c.peers, time.Second))
-	require.NoError(c.t, err)
-	go node.Run(context.Background()) // stop asks how it ended
-	c.members.Store(id, flipMember{node, machine})
-}
-
 // stop stops a node. Only damage may have ended it before.
 func (c *flipping) stop(id raft.NodeID) {
 	require.NoError(c.t, c.member(id).Stop(context.Background()))
@@ -160,7 +138,7 @@ func (c *flipping) await(what string, ok func() bool) {
 		isLate := time.Now().After(end)
 		for _, id := range c.ids {
 			if isLate {
-				s := c.member(id).Status()
+				s := c.status(id)
 				c.t.Logf("%+v, %+v", s, s.Scrub)
 			} else if c.member(id).Err() != nil {
 				c.stop(id)
@@ -176,7 +154,7 @@ func (c *flipping) awaitHealth() {
 	since, next := time.Now(), c.acknowledged[0].Load()+3
 	c.await("a healthy cluster", func() bool {
 		return !slices.ContainsFunc(c.ids, func(id raft.NodeID) bool {
-			s := c.member(id).Status()
+			s := c.status(id)
 			isGood := s.Scrub != nil && s.Scrub.Ended.After(since) && (s.Scrub.Found == "" || strings.Contains(s.Scrub.Found, olderSnapshot))
 			voters := slices.DeleteFunc(slices.Clone(s.Members), func(m raft.Member) bool { return m.Role != raft.Voter })
 			return !isGood || len(voters) < 3 || s.Leader == "" || c.member(id).machine.state().Last[0] < next || len(c.files(id, "repair*")) > 0

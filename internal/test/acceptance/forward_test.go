@@ -437,17 +437,13 @@ func TestSessionIsOpenedBeforeThereIsALeader(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := newCluster(t, 3, clusterOptions{configure: func(config *raft.Config) { config.ForwardProposals = true }})
-		for _, id := range c.ids {
-			c.start(id)
-		}
+		c.start(c.ids...)
 		for _, id := range c.ids {
 			_, err := c.session(id).Propose(t.Context(), []byte(id))
 			require.NoError(t, err)
 		}
 		c.settled("a", "b", "c")
-		for _, id := range c.ids[1:] {
-			c.stop(id)
-		}
+		c.stop(c.ids[1:]...)
 		brief, cancel := context.WithTimeout(t.Context(), 10*electionTimeout)
 		defer cancel()
 		_, err := c.node("a").OpenSession(brief)

@@ -37,9 +37,7 @@ func TestNodesFoundAClusterTogether(t *testing.T) {
 	for n, all := range sample(map[int]string{1: "a", 3: "abc", 5: "abcde"}, 1, 3) {
 		bubble(t, func(t *testing.T) {
 			c := newCluster(t, n, alike(n, nil))
-			for _, id := range c.ids[:n-1] {
-				c.start(id)
-			}
+			c.start(c.ids[:n-1]...)
 			idle(5 * time.Minute)
 			for _, id := range c.ids[:n-1] {
 				require.Empty(t, c.status(id).Members, "the last one may know a cluster")
@@ -49,8 +47,7 @@ func TestNodesFoundAClusterTogether(t *testing.T) {
 			leader := c.leader()
 			c.propose(leader, "x")
 			c.settled("x")
-			c.kill(leader)
-			c.start(leader)
+			c.restart(leader)
 			c.healed(all)
 			c.settled("x")
 		})
@@ -64,9 +61,7 @@ func foundWithoutC(t *testing.T, admit func(context.Context, raft.JoinRequest) e
 		_, asks := message.(*raft.ForwardRequest)
 		return raft.Verdict{Drop: asks && from == "c"}
 	})
-	for _, id := range c.ids {
-		c.start(id)
-	}
+	c.start(c.ids...)
 	c.leaderOf("a", "b")
 	return c
 }
@@ -140,8 +135,7 @@ func TestFoundersThatMetTheirClusterFoundNoOther(t *testing.T) {
 			}
 			c.network.Heal()
 			time.Sleep(soon)
-			c.kill("d")
-			c.kill("e")
+			c.kill("d", "e")
 			c.restart(restarted...)
 			idle(time.Minute)
 			for _, id := range founders {
@@ -161,9 +155,7 @@ func TestNodeThatOnlyWaitedFoundsACluster(t *testing.T) {
 				for _, m := range c.members {
 					m.joins = joins
 				}
-				for _, id := range c.ids {
-					c.start(id)
-				}
+				c.start(c.ids...)
 				time.Sleep(soon)
 			}
 			c.propose(c.leader(), "x")
@@ -178,9 +170,7 @@ func TestFounderAmongWaitingNodesSaysWhatToDo(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := newCluster(t, 3, founding(3))
 		c.members["b"].joins, c.members["c"].joins = true, true
-		for _, id := range c.ids {
-			c.start(id)
-		}
+		c.start(c.ids...)
 		idle(time.Minute)
 		require.Empty(t, c.status("a").Leader)
 		require.Contains(t, c.status("a").Reason, "Peers")
@@ -196,9 +186,7 @@ func TestWipedFoundersWaitForTheOthers(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := newCluster(t, 3, alike(3, anybody))
-		for _, id := range c.ids {
-			c.start(id)
-		}
+		c.start(c.ids...)
 		c.healed("abc")
 		c.propose(c.leader(), "x")
 		c.settled("x")
@@ -220,9 +208,7 @@ func TestAllFoundersBeginAnew(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := newCluster(t, 3, alike(3, anybody))
-		for _, id := range c.ids {
-			c.start(id)
-		}
+		c.start(c.ids...)
 		c.healed("abc")
 		c.lead("a")
 		c.wipe("c")
@@ -282,9 +268,7 @@ func TestFoundersWithOtherPeersWait(t *testing.T) {
 				config.Cluster = "another"
 			}
 		}
-		for _, id := range c.ids {
-			c.start(id)
-		}
+		c.start(c.ids...)
 		idle(5 * time.Minute)
 		for _, id := range c.ids {
 			require.Empty(t, c.status(id).Members)
@@ -358,9 +342,7 @@ func foundByChance(t *testing.T, seed uint64) {
 // startAlike starts a cluster of a, b and c, of which the first n are in the Peers of all. a leads.
 func startAlike(t *testing.T, n int, admit func(context.Context, raft.JoinRequest) error) *cluster {
 	c := newCluster(t, n, alike(n, admit))
-	for _, id := range c.ids {
-		c.start(id)
-	}
+	c.start(c.ids...)
 	for _, id := range []raft.NodeID{"a", "b", "c"}[n:] {
 		c.join(id)
 	}

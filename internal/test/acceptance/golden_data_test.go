@@ -69,9 +69,7 @@ var goldenClusters = map[string]func(c *cluster, e *goldenCluster){
 	"recovered": func(c *cluster, e *goldenCluster) {
 		e.use(c, c.openSession())
 		c.equal()
-		for _, id := range c.ids {
-			c.kill(id)
-		}
+		c.kill(c.ids...)
 		_, err := raft.RecoverCluster(c.config("a").DataDir, raft.Member{ID: "a"})
 		require.NoError(c.t, err)
 		c.start("a")
@@ -129,13 +127,10 @@ func TestGoldenClusters(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				c := newCluster(t, 0, options)
 				for _, id := range append(e.Founders, e.Joined...) {
-					c.ids = append(c.ids, id)
-					c.members[id] = &member{id: id, disk: newDisk(), joins: slices.Contains(e.Joined, id)}
+					c.add(id).joins = slices.Contains(e.Joined, id)
 					require.NoError(t, os.CopyFS(c.config(id).DataDir, os.DirFS(filepath.Join(golden, string(id)))))
 				}
-				for _, id := range c.ids {
-					c.start(id)
-				}
+				c.start(c.ids...)
 				e.check(c)
 				e.use(c, e.Sessions[0])
 				e.use(c, c.openSession())
@@ -143,12 +138,8 @@ func TestGoldenClusters(t *testing.T) {
 				c.join("new")
 				require.NoError(t, c.node(leader).AddVoter(within(t), newMember("new")))
 				e.Members, e.Commands = c.roles(c.leader()), c.equal()
-				for _, id := range c.ids {
-					c.stop(id)
-				}
-				for _, id := range c.ids {
-					c.start(id)
-				}
+				c.stop(c.ids...)
+				c.start(c.ids...)
 				e.check(c)
 			})
 		})
@@ -208,14 +199,13 @@ func keepDirectory(t *testing.T, from, to string) {
 func TestGoldenFounderComesBackWithoutItsDisk(t *testing.T) {
 	t.Parallel()
 	options := directories(t)
-	options.ended = func(*testing.T, raft.NodeID, error) {}
+	options.ended = anyExit
 	bubble(t, func(t *testing.T) {
 		c := newCluster(t, 3, options)
 		for _, id := range []raft.NodeID{"a", "b"} {
 			require.NoError(t, os.CopyFS(c.config(id).DataDir, os.DirFS("testdata/golden/clusters-0.1.0/founded/"+string(id))))
 		}
-		c.start("b")
-		c.start("c")
+		c.start("b", "c")
 		for range 20 {
 			time.Sleep(electionTimeout)
 			require.Empty(t, c.status("b").Leader)

@@ -61,8 +61,7 @@ func TestHealingSurvivesInterruptions(t *testing.T) {
 		},
 		"the leader restarts": func(c *cluster) {
 			time.Sleep(8 * time.Second)
-			c.kill("a")
-			c.start("a")
+			c.restart("a")
 		},
 	}, "the leader restarts") {
 		t.Run(name, func(t *testing.T) {
@@ -121,7 +120,7 @@ func TestMemberThatHasNotMovedYetIsFound(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		m := newMovingCluster(t)
-		m.configure = func(c *raft.Config) { c.Admit = func(context.Context, raft.JoinRequest) error { return nil } }
+		m.configure = func(c *raft.Config) { c.Admit = anybody }
 		nodes := []*raft.Node{m.start("a", homes), m.start("b", homes), m.start("c", homes)}
 		awaitLeader(t, nodes...)
 		m.configure = func(c *raft.Config) {
@@ -143,7 +142,7 @@ func TestRemovedNodeFindsItsPeers(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		m := newMovingCluster(t)
-		admit := func(c *raft.Config) { c.Admit = func(context.Context, raft.JoinRequest) error { return nil } }
+		admit := func(c *raft.Config) { c.Admit = anybody }
 		m.configure = admit
 		nodes := []*raft.Node{m.start("a", homes), m.start("b", homes), m.start("c", homes)}
 		disk := m.storages["c"]
@@ -212,8 +211,7 @@ func TestWipedMajorityIsNotHealed(t *testing.T) {
 		c := startOpenCluster(t, d)
 		core, logs := observer.New(zapcore.WarnLevel)
 		c.options.configure = func(config *raft.Config) { config.Logger = zap.New(core) }
-		c.kill("a")
-		c.start("a")
+		c.restart("a")
 		c.leader()
 		c.kill("b")
 		c.wipe("c")
@@ -256,8 +254,7 @@ func TestChangeOfAnEarlierAttemptIsNotForgotten(t *testing.T) {
 		ended := make(chan error, 1)
 		go func() { ended <- c.node("b").EnsureMember(t.Context(), newMember("d")) }()
 		c.eventually(soon, "d to be a learner", func() bool { return strings.Contains(c.roles("b"), "d:learner") })
-		c.kill("d")
-		c.kill("a")
+		c.kill("d", "a")
 		err := <-ended
 		require.ErrorIs(t, err, raft.ErrOutcomeUnknown)
 		require.NotErrorIs(t, err, raft.ErrNotAccepted)
@@ -269,8 +266,7 @@ func TestEnsureMemberEndsWithItsContext(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
-		c.kill("b")
-		c.kill("c")
+		c.kill("b", "c")
 		err := c.node("a").EnsureMember(within(t), raft.Member{ID: "b", Priority: 7})
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 		requireRefused(t, err)
@@ -393,8 +389,7 @@ func TestHealingMemberOutlivesItsLeader(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := interruptHealing(t)
 		leader := c.leaderOf("a", "b")
-		c.kill(leader)
-		c.start(leader)
+		c.restart(leader)
 		for i := range 3 { // the configuration that had c is forgotten
 			require.NoError(t, c.node("b").EnsureMember(t.Context(), raft.Member{ID: "b", Metadata: []byte{byte(i)}}))
 		}

@@ -102,9 +102,7 @@ func TestRecoveriesAndARestoreShareNothingNew(t *testing.T) {
 		kept := c.visit(c.leader())
 		c.equal()
 		backup := c.backupAt("a")
-		for _, id := range c.ids {
-			c.kill(id)
-		}
+		c.kill(c.ids...)
 		var lost []visit
 		check := func(c *cluster, id raft.NodeID) {
 			own := c.visit(id)

@@ -142,9 +142,7 @@ func surviveAnHour(t *testing.T, nodes int) {
 			},
 		})
 		h.network.Seed(seed)
-		for _, id := range h.ids {
-			h.start(id)
-		}
+		h.start(h.ids...)
 		h.leader()
 		ctx, cancel := context.WithCancel(t.Context())
 		var clients sync.WaitGroup

@@ -42,9 +42,7 @@ func TestW3FoundersDisagree(t *testing.T) {
 			}}
 			bubble(t, func(t *testing.T) {
 				c := newCluster(t, 3, options)
-				for _, id := range c.ids {
-					c.start(id)
-				}
+				c.start(c.ids...)
 				leader := c.leaderOf("a", "b")
 				c.propose(leader, "without c")
 				time.Sleep(10 * electionTimeout)
@@ -73,9 +71,7 @@ func TestNodesFoundedWithOtherPeersRefuseEachOther(t *testing.T) {
 				config.Cluster = "another"
 			}
 		}})
-		for _, id := range c.ids {
-			c.start(id)
-		}
+		c.start(c.ids...)
 		leader := c.leaderOf("a", "b")
 		c.steady(leader, 20*electionTimeout, "without c")
 		require.Contains(t, c.status(leader).Reason, "c is turned away")
@@ -260,8 +256,7 @@ func TestW1SoleFounderThatWasToldNeverLeadsAgain(t *testing.T) {
 		time.Sleep(5 * electionTimeout)
 		require.ErrorIs(t, c.node("a").Err(), raft.ErrOtherDisk)
 		for range 3 { // a supervisor does that
-			c.kill("a")
-			c.start("a")
+			c.restart("a")
 			time.Sleep(20 * electionTimeout)
 		}
 		require.NotEqual(t, raft.Leader, c.status("a").Role, "it leads alone, and nobody stops it any more")
@@ -320,9 +315,7 @@ func founding(n int) clusterOptions {
 
 // startWith starts some founding members, and has the first one lead.
 func (c *cluster) startWith(ids ...raft.NodeID) {
-	for _, id := range ids {
-		c.start(id)
-	}
+	c.start(ids...)
 	if leader := c.leaderOf(ids...); leader != ids[0] {
 		require.NoError(c.t, c.node(leader).TransferLeadership(c.t.Context(), ids[0]))
 		c.leaderOf(ids...)

@@ -35,12 +35,8 @@ func (c *cluster) leading() (leader raft.NodeID) {
 
 // restart kills nodes together, and starts them again.
 func (c *cluster) restart(ids ...raft.NodeID) {
-	for _, id := range ids {
-		c.kill(id)
-	}
-	for _, id := range ids {
-		c.start(id)
-	}
+	c.kill(ids...)
+	c.start(ids...)
 }
 
 // acrossLeaders runs a story once for each way in which the term of a can end. The story calls

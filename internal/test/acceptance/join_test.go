@@ -137,7 +137,7 @@ func TestImpostorReplacesNobody(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		m := newMovingCluster(t)
-		m.configure = func(c *raft.Config) { c.Admit = func(context.Context, raft.JoinRequest) error { return nil } }
+		m.configure = func(c *raft.Config) { c.Admit = anybody }
 		nodes := []*raft.Node{m.start("a", homes), m.start("b", homes), m.start("c", homes)}
 		leader := awaitLeader(t, nodes...)
 		time.Sleep(10 * time.Second)

@@ -2,7 +2,6 @@ package raft_test
 
 import (
 	"context"
-	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -83,9 +82,7 @@ func TestP3NodeOfALowTermHelpsToElect(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := newCluster(t, 3, clusterOptions{})
 		c.network.Isolate("c")
-		for _, id := range c.ids {
-			c.start(id)
-		}
+		c.start(c.ids...)
 		leader := c.leaderOf("a", "b")
 		for c.status(leader).Term < 6 {
 			c.network.Isolate("a", "b", "c")
@@ -156,22 +153,24 @@ func TestShortElectionTimeoutHasShortHeartbeats(t *testing.T) {
 }
 
 // slowStorage takes its time to load.
-type slowStorage struct{ raft.Storage }
-
-func (s slowStorage) Load() (raft.StorageState, error) {
-	time.Sleep(slowLoad)
-	return s.Storage.Load()
+type slowStorage struct {
+	raft.Storage
+	loadTakes time.Duration
 }
 
-const slowLoad = 10 * time.Second
+func (s slowStorage) Load() (raft.StorageState, error) {
+	time.Sleep(s.loadTakes)
+	return s.Storage.Load()
+}
 
 // However long a node takes to open its storage, it waits for a leader before it
 // campaigns: until it listened, none could be heard.
 func TestTheElectionWaitBeginsWhenLeadersCanBeHeard(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
+		const slowLoad = 10 * time.Second
 		config := raft.NewConfig("a", "a", map[raft.NodeID]string{"a": "a", "b": "b", "c": "c"})
-		config.Storage = slowStorage{raft.NewMemoryStorage()}
+		config.Storage = slowStorage{raft.NewMemoryStorage(), slowLoad}
 		node, err := raft.NewNode(config, newRecorder(), raft.NewMemoryNetwork().Transport("a"))
 		require.NoError(t, err)
 		go node.Run(t.Context())
@@ -455,7 +454,7 @@ func TestStopHandsOver(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
-		gaps := c.gaps(c.stop, c.start)
+		gaps := c.gaps(func(id raft.NodeID) { c.stop(id) }, func(id raft.NodeID) { c.start(id) })
 		require.Less(t, gaps[trials/2], 2*heartbeat)
 		require.Less(t, gaps[trials-1], electionTimeout)
 	})
@@ -485,30 +484,16 @@ func TestRemovedLeaderHandsOver(t *testing.T) {
 // the default settings, how long nobody can write when the leader is stopped.
 func BenchmarkStopHandsOver(b *testing.B) {
 	checkInvariants(b, false)
-	addresses, transports := connectByTCP(b, []raft.NodeID{"a", "b", "c"})
-	dir, nodes := b.TempDir(), map[raft.NodeID]*raft.Node{}
-	start := func(id raft.NodeID, transport raft.Transport) {
-		config := raft.NewConfig(id, addresses[id], addresses)
-		config.DataDir = filepath.Join(dir, string(id))
-		node, err := raft.NewNode(config, new(counting), transport)
-		require.NoError(b, err)
-		nodes[id] = node
-		go node.Run(context.Background())
-	}
-	for id, transport := range transports {
-		start(id, transport)
-	}
+	c := startLoopback(b, 500*time.Millisecond, func(*raft.Config) *counting { return new(counting) })
 	var gaps []time.Duration
 	for b.Loop() {
+		nodes := map[raft.NodeID]*raft.Node{"a": c.node("a"), "b": c.node("b"), "c": c.node("c")}
 		leader := awaitFollowed(b, nodes)
 		w := startWriters(b, nodes)
 		w.await("")
 		require.NoError(b, nodes[leader].Stop(context.Background()))
 		gaps = append(gaps, w.gap(leader))
-		start(leader, raft.NewTCPTransport(addresses, 500*time.Millisecond))
-	}
-	for _, node := range nodes {
-		require.NoError(b, node.Stop(context.Background()))
+		c.start(leader)
 	}
 	slices.Sort(gaps)
 	b.ReportMetric(float64(gaps[len(gaps)/2].Microseconds())/1000, "median-ms")

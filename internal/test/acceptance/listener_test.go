@@ -24,7 +24,7 @@ func (sharedPort) Addr() net.Addr              { return &net.TCPAddr{Port: 1} }
 
 func startAloneAt(t *testing.T, address string, transport raft.Transport) *raft.Node {
 	config := raft.Config{ID: "a", Address: address, Peers: map[raft.NodeID]string{"a": address}, Storage: raft.NewMemoryStorage()}
-	node, err := raft.NewNode(config, statelessMachine{}, transport)
+	node, err := raft.NewNode(config, new(counting), transport)
 	require.NoError(t, err)
 	require.NoError(t, node.Start(t.Context()))
 	return node
@@ -60,10 +60,10 @@ func TestNodeListensBeforeItsNameResolves(t *testing.T) {
 func TestRemovedFounderCausesNoWarnings(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startWired(t, 3, false)
-		leader := c.leader("")
+		c := startWired(t, 3, clusterOptions{})
+		leader := c.leaderExcept("")
 		c.kill(c.lastInTurn(leader))
-		require.NoError(t, c.nodes[leader].RemoveMember(t.Context(), c.lastInTurn(leader)))
+		require.NoError(t, c.node(leader).RemoveMember(t.Context(), c.lastInTurn(leader)))
 		time.Sleep(2 * soon)
 		c.logs.TakeAll()
 		idle(2 * time.Minute) // the others keep asking whether it is of another cluster

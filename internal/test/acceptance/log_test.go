@@ -170,12 +170,7 @@ func TestRestartAppliesMoreThanFitsIntoMemory(t *testing.T) {
 				want = append(want, fmt.Sprintf("%0*d", 1+i, i))
 				c.propose(c.leader(), want[i])
 			}
-			for _, id := range c.ids {
-				c.kill(id)
-			}
-			for _, id := range c.ids {
-				c.start(id)
-			}
+			c.restart(c.ids...)
 			c.propose(c.leader(), "after")
 			require.Equal(t, append(want, "after"), c.equal())
 			require.EqualValues(t, 1, c.status("a").FirstIndex)
@@ -320,9 +315,7 @@ func TestIdleLogIsCompacted(t *testing.T) {
 			c.kill(id)
 		}
 		few = 50
-		for _, id := range c.ids {
-			c.start(id)
-		}
+		c.start(c.ids...)
 		for _, id := range c.ids {
 			c.eventually(soon, "a snapshot", func() bool { return c.status(id).FirstIndex > 90 })
 		}
@@ -404,7 +397,7 @@ func TestN3LogIsCompactedWithoutAFollower(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				before := testenv.HeapBytes()
 				c := startCluster(t, 3, clusterOptions{
-					machine: func(raft.NodeID) raft.StateMachine { return new(counting) },
+					machine: counters,
 					configure: func(config *raft.Config) {
 						config.SnapshotBytes, config.LogCacheBytes, config.MaxInflightBytes, config.MaxUnappliedBytes = limit, limit, limit, limit
 					},

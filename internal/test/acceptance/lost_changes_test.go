@@ -29,8 +29,7 @@ func TestLateFounderKeepsItsSeatAfterALostRemoval(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := newCluster(t, 3, clusterOptions{})
-		c.start("a")
-		c.start("b")
+		c.start("a", "b")
 		c.lead("a")
 		c.propose("a", "x")
 		c.commitNothing()

@@ -78,6 +78,8 @@ func (*counting) Snapshot() ([]byte, error)      { return nil, nil }
 func (*counting) Restore([]byte) error           { return nil }
 func (m *counting) count() int                   { return int(m.n.Load()) }
 
+func counters(raft.NodeID) raft.StateMachine { return new(counting) }
+
 // batcher is a BatchStateMachine that remembers the commands and how they came.
 type batcher struct {
 	*recorder

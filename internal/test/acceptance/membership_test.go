@@ -53,8 +53,7 @@ func TestLearnersCountForNothing(t *testing.T) {
 		}
 		c.propose("a", "1")
 		require.Equal(t, []string{"1"}, c.equal())
-		c.stop("b")
-		c.stop("c")
+		c.stop("b", "c")
 		c.propose("a", "2")
 		time.Sleep(10 * electionTimeout)
 		require.True(t, c.isLeader("a"), "learners are not asked for contact")
@@ -309,7 +308,7 @@ func TestM13ChangesThatAreRefused(t *testing.T) {
 func TestJoinerGetsASnapshot(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startCluster(t, 3, clusterOptions{configure: func(config *raft.Config) { config.TrailingEntries = 1 }, machine: func(raft.NodeID) raft.StateMachine { return newRecorder() }})
+		c := startCluster(t, 3, clusterOptions{configure: func(config *raft.Config) { config.TrailingEntries = 1 }})
 		leader := c.leader()
 		for i := range 100 {
 			c.propose(leader, fmt.Sprint(i))
@@ -388,8 +387,8 @@ func TestM11NewcomerThatIsNotPromoted(t *testing.T) {
 // leadership is lost and when the node stops.
 func TestA2WaitsForChangesEnd(t *testing.T) {
 	t.Parallel()
-	ends := map[string]func(*cluster, raft.NodeID){
-		"quorum lost": func(*cluster, raft.NodeID) {},
+	ends := map[string]func(*cluster, ...raft.NodeID){
+		"quorum lost": func(*cluster, ...raft.NodeID) {},
 		"stopped":     (*cluster).stop,
 		"killed":      (*cluster).kill,
 	}
@@ -631,8 +630,7 @@ func TestAdditionIsRepeatedWhileAFounderIsNamed(t *testing.T) {
 		t.Run(role, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				c := newCluster(t, 3, clusterOptions{})
-				c.start("a")
-				c.start("b")
+				c.start("a", "b")
 				c.lead("a")
 				c.join("d")
 				require.NoError(t, c.node("a").AddLearner(t.Context(), newMember("d")))

@@ -4,7 +4,6 @@ import (
 	"maps"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -34,8 +33,7 @@ func (m *movingCluster) start(id raft.NodeID, peers map[raft.NodeID]string) *raf
 	config := raft.NewConfig(id, peers[id], peers)
 	config.Storage = m.storages[id]
 	m.configure(&config)
-	transport := raft.NewTCPTransport(peers, electionTimeout, raft.WithListener(m.network.Listen(peers[id])), raft.WithDialer(m.network.Dialer(string(id))))
-	node, err := raft.NewNode(config, new(counting), transport)
+	node, err := raft.NewNode(config, new(counting), overPipes(m.network, peers[id], peers))
 	require.NoError(m.t, err)
 	go node.Run(m.t.Context())
 	m.t.Cleanup(func() { _ = node.Stop(m.t.Context()); <-node.Done() })
@@ -61,7 +59,7 @@ func awaitLeader(t *testing.T, nodes ...*raft.Node) *raft.Node {
 // has their old addresses, and is brought up to date: after the next start nobody need say
 // where the others are.
 func TestAllMembersMove(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble(t, func(t *testing.T) {
 		m := newMovingCluster(t)
 		moved := map[raft.NodeID]string{"a": "a:2", "b": "b:2", "c": "c:2"}
 		for _, peers := range []map[raft.NodeID]string{homes, moved, nil} {
@@ -87,7 +85,7 @@ func TestAllMembersMove(t *testing.T) {
 // The last two of three move one after the other, without anybody who could change the log:
 // each says where it is.
 func TestMemberOfTheLastMajorityMoves(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble(t, func(t *testing.T) {
 		m := newMovingCluster(t)
 		a, b, c := m.start("a", homes), m.start("b", homes), m.start("c", homes)
 		if leader := awaitLeader(t, a, b, c); leader != a {
@@ -105,7 +103,7 @@ func TestMemberOfTheLastMajorityMoves(t *testing.T) {
 // Two of three members come back with each other's address. The log follows, though either change
 // alone would give two members one address, so the two find each other without the third.
 func TestMembersSwapAddresses(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble(t, func(t *testing.T) {
 		m := newMovingCluster(t)
 		at := func(id raft.NodeID, address string) map[raft.NodeID]string {
 			return map[raft.NodeID]string{id: address}

@@ -84,7 +84,7 @@ func TestA3PanicInApplyStopsTheNode(t *testing.T) {
 				}
 				return nil
 			}),
-			ended: func(*testing.T, raft.NodeID, error) {},
+			ended: anyExit,
 		})
 		node := c.node("a")
 		outcomes := make(chan outcome, 10)
@@ -359,7 +359,7 @@ func TestA3GoexitInApplyStopsTheNode(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 1, clusterOptions{
 			machine: recorders(func(string) error { runtime.Goexit(); return nil }),
-			ended:   func(*testing.T, raft.NodeID, error) {},
+			ended:   anyExit,
 		})
 		pending := c.proposeLater(context.Background(), "a", "x")
 		c.awaitEnd("a")
@@ -435,24 +435,19 @@ func TestA5EndOfContextStopsCleanly(t *testing.T) {
 	})
 }
 
-// brokenTransport cannot serve.
-type brokenTransport struct{ raft.Transport }
-
 var errPortInUse = errors.New("port in use")
-
-func (brokenTransport) Serve(raft.Local, raft.Handler) error { return errPortInUse }
 
 func TestA6StartsAndStopsLeaveNothingBehind(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		synctest.Wait()
 		before := runtime.NumGoroutine()
 		for i := range testenv.Size(40, 200) {
-			c := newCluster(t, 1, clusterOptions{ended: func(*testing.T, raft.NodeID, error) {}})
+			c := newCluster(t, 1, clusterOptions{ended: anyExit})
 			var want error
 			switch i % 4 {
 			case 1:
 				want = errPortInUse
-				c.options.transport = func(transport raft.Transport) raft.Transport { return brokenTransport{transport} }
+				c.options.transport = func(transport raft.Transport) raft.Transport { return portInUse{transport, 0} }
 			case 2:
 				want = errDisk
 				c.disk("a").loadErr = errDisk

@@ -63,8 +63,7 @@ func TestDemotionOfALateFounderHolds(t *testing.T) {
 				config.Join, config.Metadata = true, []byte("rack 7")
 			}
 		}})
-		c.start("a")
-		c.start("b")
+		c.start("a", "b")
 		c.lead("a")
 		c.start("c")
 		c.eventually(soon, "the first entry", func() bool { return c.status("a").Members[2].Metadata != nil })

@@ -30,14 +30,6 @@ func (c *cluster) awaitReady(id raft.NodeID) {
 	c.eventually(2*time.Minute, string(id)+" is ready", func() bool { return c.status(id).Readiness(raft.ReadyOptions{}).Err() == nil })
 }
 
-// withholdEntries lets a node get heartbeats, and no entries.
-func (c *cluster) withholdEntries(id raft.NodeID) {
-	c.network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict {
-		_, isAppend := message.(*raft.AppendEntries)
-		return raft.Verdict{Drop: isAppend && to == id}
-	})
-}
-
 func TestRollingReplacementMayTrustReadiness(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
@@ -76,7 +68,7 @@ func TestLagCountsFromTheLeadersCommitIndex(t *testing.T) {
 				c.stop("c")
 				c.start("c")
 				c.awaitReady("c") // although it gets nothing but heartbeats
-				c.withholdEntries("c")
+				c.withoutEntries("c")
 				c.proposeMany("a", 30, 20)
 				time.Sleep(2 * electionTimeout)
 				require.Equal(t, c.status("a").CommitIndex, c.status("c").LeaderCommitIndex)
@@ -104,9 +96,7 @@ func TestMembersThatAllRestartedAreReadyOnceTheyHaveAllWrites(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				c := startFilled(t, 3, options)
 				c.propose("a", "last")
-				for _, id := range c.ids {
-					c.kill(id)
-				}
+				c.kill(c.ids...)
 				c.options.machine = func(raft.NodeID) raft.StateMachine {
 					return &recorder{before: func(command string) error {
 						if command == "last" {
@@ -116,9 +106,7 @@ func TestMembersThatAllRestartedAreReadyOnceTheyHaveAllWrites(t *testing.T) {
 					}}
 				}
 				c.delayAll(time.Millisecond)
-				for _, id := range c.ids {
-					c.start(id)
-				}
+				c.start(c.ids...)
 				c.eventually(time.Minute, "one is ready", func() bool {
 					return slices.ContainsFunc(c.ids, func(id raft.NodeID) bool { return c.failing(id, raft.ReadyOptions{}) == "" })
 				})

@@ -57,8 +57,8 @@ func TestReadsOnEveryMember(t *testing.T) {
 // those who have asked it, and reading again is safe.
 func TestA2EveryReadEnds(t *testing.T) {
 	t.Parallel()
-	for name, end := range map[string]func(c *cluster, id raft.NodeID){
-		"quorum lost": func(*cluster, raft.NodeID) {},
+	for name, end := range map[string]func(*cluster, ...raft.NodeID){
+		"quorum lost": func(*cluster, ...raft.NodeID) {},
 		"stopped":     (*cluster).stop,
 		"killed":      (*cluster).kill,
 	} {
@@ -296,9 +296,7 @@ func TestHeartbeatsUnderWayAreBounded(t *testing.T) {
 			configure: func(config *raft.Config) { config.ElectionTimeout = time.Minute },
 			transport: func(inner raft.Transport) raft.Transport { return deafTransport{inner, &calls, &most, end} },
 		})
-		for _, id := range c.ids {
-			c.start(id)
-		}
+		c.start(c.ids...)
 		c.eventually(3*time.Minute, "a leader", func() bool { return c.isLeader("a") || c.isLeader("b") })
 		const bound = 16                  // for each peer
 		time.Sleep(3 * bound * heartbeat) // as many are due

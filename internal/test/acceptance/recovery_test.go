@@ -29,9 +29,7 @@ func lostMajority(t *testing.T, options clusterOptions) (c *cluster, survivor, b
 		commands = append(commands, fmt.Sprint("command ", i))
 		c.propose(survivor, commands[i])
 	}
-	for _, id := range c.running() {
-		c.kill(id)
-	}
+	c.kill(c.running()...)
 	return c, survivor, behind, commands
 }
 
@@ -172,9 +170,7 @@ func TestNewMembersAreNoFounders(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
-		for _, id := range c.ids {
-			c.stop(id)
-		}
+		c.stop(c.ids...)
 		for _, id := range []raft.NodeID{"b", "c"} {
 			state, err := c.disk(id).Load()
 			require.NoError(t, err)
@@ -201,9 +197,7 @@ func (c *cluster) lose(survivor raft.NodeID, more func(leader raft.NodeID)) {
 	c.t.Helper()
 	c.kill(survivor)
 	more(c.leader())
-	for _, id := range c.running() {
-		c.kill(id)
-	}
+	c.kill(c.running()...)
 	_, err := raft.RecoverCluster(c.config(survivor).DataDir, raft.Member{ID: survivor})
 	require.NoError(c.t, err)
 	c.start(survivor)
@@ -349,9 +343,7 @@ func TestRecoveryOfADurableStateMachine(t *testing.T) {
 				c.proposeMany(a, 0, 60)
 				prepare(c, a)
 				commands := c.equal()
-				for _, id := range c.ids {
-					c.kill(id)
-				}
+				c.kill(c.ids...)
 				c.archive(a).crash()
 				before := c.inspect(a)
 				require.Greater(t, before.FirstIndex, raft.Index(1))

@@ -57,8 +57,7 @@ func TestNodeOfAnotherClusterCannotFollow(t *testing.T) {
 		c := newCluster(t, 2, clusterOptions{each: func(id raft.NodeID, config *raft.Config) {
 			config.Peers = map[raft.NodeID]string{id: addressOf(id)}
 		}})
-		c.start("a")
-		c.start("b")
+		c.start("a", "b")
 		err := c.node("a").AddVoter(within(t), newMember("b"))
 		for _, want := range []error{raft.ErrCannotFollow, raft.ErrWrongCluster, raft.ErrInvalidChange} {
 			require.ErrorIs(t, err, want)

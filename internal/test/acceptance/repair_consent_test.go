@@ -140,7 +140,7 @@ func TestOperatorOverrulesARepair(t *testing.T) {
 			t.Run(name+" "+when, func(t *testing.T) {
 				bubble(t, func(t *testing.T) {
 					options := repairing(t)
-					options.ended = func(*testing.T, raft.NodeID, error) {}
+					options.ended = anyExit
 					c := startFilled(t, 3, options)
 					reach(c)
 					if name == "demotion" { // EnsureMember would wait for the member to answer
@@ -222,7 +222,7 @@ func TestRepairCarriesNoStateIntoAnotherCluster(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				options := repairing(t)
-				options.machine, options.ended = archives(nil).machine, func(*testing.T, raft.NodeID, error) {}
+				options.machine, options.ended = archives(nil).machine, anyExit
 				c := startFilled(t, 3, options)
 				time.Sleep(time.Second)
 				had := c.applied("c")

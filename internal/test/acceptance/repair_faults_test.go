@@ -147,7 +147,7 @@ func TestNodeStopsAtAnyMomentOfARepair(t *testing.T) {
 				c.eventually(soon, "b to fall silent", func() bool { return c.status("b").Leader == "" })
 				time.Sleep(after)
 				isSlow.Store(false)
-				[]func(raft.NodeID){c.stop, c.kill}[i%2]("b")
+				[]func(...raft.NodeID){c.stop, c.kill}[i%2]("b")
 				require.NoError(t, c.await(slow).err)
 				c.start("b")
 				c.repaired(c.applied("a"), "b")

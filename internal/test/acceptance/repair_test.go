@@ -21,7 +21,7 @@ func repairing(t *testing.T, more ...func(*raft.Config)) clusterOptions {
 	options := directories(t)
 	options.configure = func(config *raft.Config) {
 		config.Repair, config.ScrubInterval = true, 5*time.Second
-		config.Admit = func(context.Context, raft.JoinRequest) error { return nil }
+		config.Admit = anybody
 		for _, configure := range more {
 			configure(config)
 		}
@@ -181,8 +181,7 @@ func TestDurableMachineSurvivesARepair(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				options := repairing(t, configure)
-				machines := map[raft.NodeID]*archive{"a": {}, "b": {}, "c": {}}
-				options.machine = func(id raft.NodeID) raft.StateMachine { return machines[id] }
+				options.machine = archives(nil).machine
 				c := startCluster(t, 3, options)
 				c.lead("a")
 				s := c.session("a")
@@ -194,8 +193,7 @@ func TestDurableMachineSurvivesARepair(t *testing.T) {
 				c.rot("c", logFiles, "command 21")
 				c.start("c")
 				c.eventually(soon, "a new disk", func() bool { return c.status("c").Repairs == 1 })
-				c.kill("c")
-				c.start("c")
+				c.restart("c")
 				c.repaired(had, "c")
 				c.lead("c")
 				_, err = c.node("c").ProposeInSession(t.Context(), raft.SessionPlace{Session: s.ID(), Sequence: 1, FirstAwaited: 1}, []byte("once"))

@@ -209,7 +209,7 @@ func TestFollowerBehindASlowLinkCatchesUp(t *testing.T) {
 	for _, rate := range firstOf(2, []int{500_000, 200_000, 20_000}) {
 		t.Run(fmt.Sprint(rate), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
-				c := startCluster(t, 3, clusterOptions{machine: func(raft.NodeID) raft.StateMachine { return new(counting) }})
+				c := startCluster(t, 3, clusterOptions{machine: counters})
 				leader := c.leader()
 				slow := c.others(leader)[0]
 				c.network.Isolate(slow)
@@ -234,7 +234,7 @@ func TestWindowBeyondWhatAStreamTakes(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{
-			machine: func(raft.NodeID) raft.StateMachine { return new(counting) },
+			machine: counters,
 			configure: func(config *raft.Config) {
 				config.MaxInflightBytes, config.MaxInflightMessages = 64<<20, 128
 			},
@@ -256,7 +256,7 @@ func TestWindowBeyondWhatAStreamTakes(t *testing.T) {
 func TestLossAfterAFailoverHoldsUpNobody(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startCluster(t, 3, clusterOptions{machine: func(raft.NodeID) raft.StateMachine { return new(counting) }})
+		c := startCluster(t, 3, clusterOptions{machine: counters})
 		old := c.leader()
 		commands := testenv.Size(8, 20)
 		for range commands {
@@ -287,7 +287,7 @@ func TestN1BulkDelaysNoHeartbeat(t *testing.T) {
 				const size, rate = 1 << 20, 1_000_000
 				entries := testenv.Size(4, 64)
 				c := startCluster(t, 3, clusterOptions{
-					machine: func(raft.NodeID) raft.StateMachine { return new(counting) },
+					machine: counters,
 					configure: func(config *raft.Config) {
 						config.HeartbeatInterval, config.MaxPendingBytes = 50*time.Millisecond, 2*entries*size
 					},

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"io"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -37,15 +36,6 @@ func gzipped(t *testing.T, parts ...[]byte) []byte {
 	return b.Bytes()
 }
 
-// namesBelow returns all files and directories below a directory.
-func namesBelow(t *testing.T, dir string) (names []string) {
-	require.NoError(t, filepath.WalkDir(dir, func(name string, _ os.DirEntry, err error) error {
-		names = append(names, name)
-		return err
-	}))
-	return names
-}
-
 func TestRestoreKeepsItsDirectory(t *testing.T) {
 	whole := goldenBackup(t)
 	for _, name := range []string{".", "../volume/", "../link", "new/deep"} {
@@ -59,16 +49,16 @@ func TestRestoreKeepsItsDirectory(t *testing.T) {
 			t.Chdir(root + "/volume")
 			before, err := os.Stat(".")
 			require.NoError(t, err)
-			names := namesBelow(t, root)
+			names := tree(t, root)
 
 			require.ErrorIs(t, raft.RestoreBackup(bytes.NewReader(whole[:len(whole)-1]), name, newMember("b")), raft.ErrCorrupt)
-			require.Equal(t, names, namesBelow(t, root))
+			require.Equal(t, names, tree(t, root))
 
 			require.NoError(t, raft.RestoreBackup(bytes.NewReader(whole), name, newMember("b")))
 			after, err := os.Stat(root + "/link")
 			require.NoError(t, err)
 			require.True(t, os.SameFile(before, after))
-			require.Subset(t, namesBelow(t, root), names)
+			require.Subset(t, tree(t, root), names)
 			_, err = raft.VerifyDataDir(name)
 			require.NoError(t, err)
 		})
@@ -79,9 +69,9 @@ func TestRestoreLeavesADanglingLink(t *testing.T) {
 	t.Parallel()
 	root := t.TempDir()
 	require.NoError(t, os.Symlink("unmounted/data", root+"/link"))
-	before := namesBelow(t, root)
+	before := tree(t, root)
 	require.ErrorIs(t, raft.RestoreBackup(bytes.NewReader(goldenBackup(t)), root+"/link", newMember("b")), os.ErrNotExist)
-	require.Equal(t, before, namesBelow(t, root))
+	require.Equal(t, before, tree(t, root))
 }
 
 // A copy of the directory during a restore is what a killed process leaves.
@@ -154,7 +144,7 @@ func TestBackupIsWholeOnlyIfAllOfItsFileIs(t *testing.T) {
 			for n := len(file) - 8; n < len(file); n++ {
 				require.ErrorIs(t, inspect(file[:n], []byte{^file[n]}, file[n+1:]), raft.ErrCorrupt, "%s, byte %d", name, n)
 			}
-			_, _, err := raft.InspectBackup(backup.Entire{Reader: io.MultiReader(bytes.NewReader(file), failingReader{io.ErrClosedPipe})})
+			_, _, err := raft.InspectBackup(backup.Entire{Reader: io.MultiReader(bytes.NewReader(file), iotest.ErrReader(io.ErrClosedPipe))})
 			require.ErrorIs(t, err, io.ErrClosedPipe, name)
 			require.NotErrorIs(t, err, raft.ErrCorrupt, name)
 		}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math"
 	"sync"
 	"testing"
@@ -213,7 +212,7 @@ func TestCS2SessionsAreInSnapshots(t *testing.T) {
 				}}
 				if how.streams {
 					options.machine = func(raft.NodeID) raft.StateMachine {
-						return &streamingRecorder{recorder{before: refuseNo}}
+						return &vault{recorder: recorder{before: refuseNo}}
 					}
 				}
 				c := startCluster(t, 3, options)
@@ -248,12 +247,7 @@ func TestCS2SessionsAreInSnapshots(t *testing.T) {
 				}
 				retry(away)
 				require.Len(t, c.equal(), 101)
-				for _, id := range c.ids {
-					c.kill(id)
-				}
-				for _, id := range c.ids {
-					c.start(id)
-				}
+				c.restart(c.ids...)
 				c.leader()
 				for _, id := range c.ids {
 					retry(id)
@@ -263,29 +257,6 @@ func TestCS2SessionsAreInSnapshots(t *testing.T) {
 		})
 	}
 }
-
-// streamingRecorder hands out its state in the other way.
-type streamingRecorder struct{ recorder }
-
-func (r *streamingRecorder) CaptureSnapshot() (raft.SnapshotView, error) {
-	state, err := r.Snapshot()
-	return frozen(state), err
-}
-
-func (r *streamingRecorder) RestoreFrom(_ context.Context, from io.Reader) error {
-	state, err := io.ReadAll(from)
-	return errors.Join(err, r.Restore(state))
-}
-
-// frozen is a view of a state that was copied.
-type frozen []byte
-
-func (f frozen) WriteTo(_ context.Context, w io.Writer) error {
-	_, err := w.Write(f)
-	return err
-}
-
-func (f frozen) Close() error { return nil }
 
 // The bounds are in the log: when a leader that allows fewer sessions opens one, the same
 // one expires on all members, whatever their own settings are.
@@ -408,9 +379,7 @@ func (c *cluster) crashAll(synced bool) {
 		}
 		c.archive(id).crash()
 	}
-	for _, id := range c.ids {
-		c.start(id)
-	}
+	c.start(c.ids...)
 }
 
 // A state machine that keeps its own state executes a command of a session once across

@@ -1,6 +1,7 @@
 package raft_test
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"fmt"
@@ -79,9 +80,7 @@ func TestN1SnapshotOverASlowLink(t *testing.T) {
 			configure: func(config *raft.Config) { config.TrailingEntries = 5 },
 			machine:   func(raft.NodeID) raft.StateMachine { return &bulky{size: mib << 20} },
 		})
-		for _, id := range c.ids {
-			c.start(id)
-		}
+		c.start(c.ids...)
 		leader := c.leader()
 		away := c.others(leader)[0]
 		c.kill(away)
@@ -166,19 +165,12 @@ func (v *pileView) WriteTo(ctx context.Context, w io.Writer) error {
 			continue
 		}
 		if _, err := w.Write(b); err != nil || ctx.Err() != nil {
-			return cmpErr(err, ctx.Err())
+			return cmp.Or(err, ctx.Err())
 		}
 		b = b[:0]
 	}
 	_, err := w.Write(binary.BigEndian.AppendUint64(b, uint64(v.commands)))
 	return err
-}
-
-func cmpErr(err, other error) error {
-	if err != nil {
-		return err
-	}
-	return other
 }
 
 func (v *pileView) Close() error { return nil }
@@ -274,9 +266,9 @@ func TestS15ReceiverRestartsInATransfer(t *testing.T) {
 func TestS15LeaderChangesInATransfer(t *testing.T) {
 	t.Parallel()
 	size, rate := testenv.Size(2<<20, 8<<20), testenv.Size(1<<20, 4<<20)
-	for name, end := range sample(map[string]func(*cluster, raft.NodeID){
+	for name, end := range sample(map[string]func(*cluster, ...raft.NodeID){
 		"killed":  (*cluster).kill,
-		"cut off": func(c *cluster, leader raft.NodeID) { c.network.Isolate(leader) },
+		"cut off": func(c *cluster, ids ...raft.NodeID) { c.network.Isolate(ids...) },
 		"stopped": (*cluster).stop,
 	}, "killed") {
 		t.Run(name, func(t *testing.T) {
@@ -453,14 +445,10 @@ func TestSlowRestoreCostsNoLeadership(t *testing.T) {
 				_, err := c.node(id).TakeSnapshot(t.Context())
 				require.NoError(t, err)
 			}
-			for _, id := range c.ids {
-				c.kill(id)
-			}
+			c.kill(c.ids...)
 			c.options.machine = func(raft.NodeID) raft.StateMachine { return &pile{size: 1 << 20, slow: slow} }
 			began := time.Now()
-			for _, id := range c.ids {
-				c.start(id)
-			}
+			c.start(c.ids...)
 			c.eventually(soon, "a leader", func() bool { return c.status("a").Leader != "" && c.isLeader(c.status("a").Leader) })
 			leader := c.status("a").Leader
 			term := c.status(leader).Term
@@ -507,7 +495,7 @@ func TestW1EmptyDiskIsSentNoSnapshot(t *testing.T) {
 func TestD17DamagedSnapshotIsNotSpread(t *testing.T) {
 	t.Parallel()
 	options := directories(t)
-	options.ended = func(*testing.T, raft.NodeID, error) {}
+	options.ended = anyExit
 	options.configure = func(config *raft.Config) { config.TrailingEntries = 5 }
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, options)
@@ -522,7 +510,7 @@ func TestD17DamagedSnapshotIsNotSpread(t *testing.T) {
 			require.NoError(t, err)
 		}
 		name := snapshotsIn(t, c.config(leader).DataDir)[0]
-		flip(t, name, 500)
+		flipAt(t, name, 500)
 		sent := c.chunksTo(behind)
 		c.start(behind)
 		<-c.members[leader].ended

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
 	"runtime"
 	"slices"
@@ -28,12 +27,7 @@ func TestRestartFromSnapshotAndTail(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{configure: often})
 		c.proposeMany(c.leader(), 0, 110)
 		c.equal()
-		for _, id := range c.ids {
-			c.kill(id)
-		}
-		for _, id := range c.ids {
-			c.start(id)
-		}
+		c.restart(c.ids...)
 		require.Len(t, c.equal(), 110)
 		for _, id := range c.ids {
 			require.Equal(t, 1, c.restored(id))
@@ -80,13 +74,7 @@ func TestTakeSnapshot(t *testing.T) {
 func TestDurableStateMachineIsNotAheadOfTheLog(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		keepers := map[raft.NodeID]*keeper{}
-		c := startCluster(t, 3, clusterOptions{machine: func(id raft.NodeID) raft.StateMachine {
-			if keepers[id] == nil {
-				keepers[id] = new(keeper)
-			}
-			return keepers[id]
-		}})
+		c := startCluster(t, 3, archives(nil))
 		leader := c.leader()
 		slow := c.others(leader)[0]
 		c.proposeMany(leader, 0, 3)
@@ -99,25 +87,9 @@ func TestDurableStateMachineIsNotAheadOfTheLog(t *testing.T) {
 		c.kill(slow)
 		c.start(slow)
 		c.eventually(soon, "all to be applied", func() bool { return c.status(slow).AppliedIndex == c.status(leader).LastIndex })
-		require.Equal(t, keepers[leader].seen(), keepers[slow].seen(), "each once")
+		require.Equal(t, c.applied(leader), c.applied(slow), "each once")
 	})
 }
-
-// keeper is a recorder that keeps what it has over restarts of its node.
-type keeper struct {
-	recorder
-	applied raft.Index
-}
-
-func (k *keeper) ApplyBatch(commands []raft.Command, results []raft.ApplyResult) {
-	for i, command := range commands {
-		results[i].Response, results[i].Err = k.Apply(command.Data)
-		k.applied = command.Index
-	}
-}
-
-func (k *keeper) AppliedIndex() (raft.Index, error) { return k.applied, nil }
-func (k *keeper) Sync() (raft.Index, error)         { return k.applied, nil }
 
 // A view is closed also if its node stops before it is written.
 func TestViewIsClosedIfTheNodeStops(t *testing.T) {
@@ -318,26 +290,13 @@ func snapshotsIn(t *testing.T, dir string) []string {
 	return names
 }
 
-// flip changes one bit of a file.
-func flip(t *testing.T, name string, offset int64) {
-	file, err := os.OpenFile(name, os.O_RDWR, 0)
-	require.NoError(t, err)
-	var b [1]byte
-	_, err = file.ReadAt(b[:], offset)
-	require.NoError(t, err)
-	b[0] ^= 1
-	_, err = file.WriteAt(b[:], offset)
-	require.NoError(t, err)
-	require.NoError(t, file.Close())
-}
-
 // S12: the newest snapshot in a data directory is damaged.
 func TestS12DamagedSnapshotInADirectory(t *testing.T) {
 	t.Parallel()
 	for name, covered := range map[string]bool{"covered": true, "not covered": false} {
 		t.Run(name, func(t *testing.T) {
 			options := directories(t)
-			options.ended = func(*testing.T, raft.NodeID, error) {}
+			options.ended = anyExit
 			bubble(t, func(t *testing.T) {
 				options.configure = func(config *raft.Config) {
 					config.TrailingEntries = 10
@@ -356,7 +315,7 @@ func TestS12DamagedSnapshotInADirectory(t *testing.T) {
 				dir := c.config("a").DataDir
 				names := snapshotsIn(t, dir)
 				require.Len(t, names, 2)
-				flip(t, names[0], 200)
+				flipAt(t, names[0], 200)
 				damaged := contents(t, dir)
 				c.start("a")
 				if !covered {
@@ -482,7 +441,7 @@ func TestA3PanicForASnapshotStopsTheNode(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
-				c := startCluster(t, 1, clusterOptions{machine: func(raft.NodeID) raft.StateMachine { return test.machine() }, ended: func(*testing.T, raft.NodeID, error) {}})
+				c := startCluster(t, 1, clusterOptions{machine: func(raft.NodeID) raft.StateMachine { return test.machine() }, ended: anyExit})
 				c.proposeMany("a", 0, 3)
 				node := c.node("a")
 				_, err := node.TakeSnapshot(t.Context())
@@ -509,7 +468,7 @@ func TestA3PanicForASnapshotStopsTheNode(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				next := func() raft.StateMachine { return newRecorder() }
-				c := startCluster(t, 1, clusterOptions{machine: func(raft.NodeID) raft.StateMachine { return next() }, ended: func(*testing.T, raft.NodeID, error) {}})
+				c := startCluster(t, 1, clusterOptions{machine: func(raft.NodeID) raft.StateMachine { return next() }, ended: anyExit})
 				c.proposeMany("a", 0, 3)
 				_, err := c.node("a").TakeSnapshot(t.Context())
 				require.NoError(t, err)
@@ -565,8 +524,7 @@ func TestViewIsWrittenWhileCommandsAreApplied(t *testing.T) {
 		require.EqualValues(t, 1, c.vault("a").captured.Load())
 		require.Equal(t, covered, c.status("a").FirstIndex, "the log was compacted")
 		require.Greater(t, time.Since(began), 2*time.Second)
-		c.kill("a")
-		c.start("a")
+		c.restart("a")
 		c.leader()
 		require.Len(t, c.applied("a"), 53)
 		require.Equal(t, 1, c.restored("a"))

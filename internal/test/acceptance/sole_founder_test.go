@@ -1,6 +1,7 @@
 package raft_test
 
 import (
+	"os"
 	"testing"
 	"time"
 
@@ -38,22 +39,23 @@ func TestSoleFounderThatReturnsEmptyIsStopped(t *testing.T) {
 				s.start(siteIDs...)
 				time.Sleep(soon)
 				for _, id := range siteIDs[1:] {
-					require.NoError(t, s.nodes["a"].AddVoter(within(t), raft.Member{ID: id, Address: s.address(id)}))
+					require.NoError(t, s.node("a").AddVoter(within(t), raft.Member{ID: id, Address: s.address(id)}))
 				}
 				s.name = v.renamed
 				s.roll()
 				s.stop("b", "c", "a")
 
-				s.name, s.dirs["a"] = v.again, t.TempDir()
+				s.name = v.again
+				require.NoError(t, os.RemoveAll(s.dirs["a"]))
 				s.start("a")
 				time.Sleep(soon)
-				if leader := awaitLeader(t, s.nodes["a"]); v.addsLearner {
+				if leader := awaitLeader(t, s.node("a")); v.addsLearner {
 					require.NoError(t, leader.AddLearner(within(t), raft.Member{ID: "b", Address: s.address("b")}))
 				}
 				s.name = v.renamed
 				s.start("b", "c")
 				time.Sleep(2 * soon)
-				require.ErrorIs(t, s.nodes["a"].Err(), v.want)
+				require.ErrorIs(t, s.node("a").Err(), v.want)
 			})
 		})
 	}

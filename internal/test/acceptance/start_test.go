@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -29,7 +28,7 @@ func alone(t *testing.T, configure func(*raft.Config)) (*raft.Node, *recorder) {
 
 // Start returns when the node can be used, and the node goes on when ctx ends.
 func TestStartAndWaitForLeader(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble(t, func(t *testing.T) {
 		n, _ := alone(t, func(*raft.Config) {})
 		ctx, cancel := context.WithCancel(t.Context())
 		require.NoError(t, n.Start(ctx))
@@ -50,7 +49,7 @@ func TestStartAndWaitForLeader(t *testing.T) {
 
 // What was committed before a restart is applied when Start returns, without a leader.
 func TestStartRestoresTheState(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble(t, func(t *testing.T) {
 		storage := raft.NewMemoryStorage()
 		n, _ := alone(t, func(c *raft.Config) { c.Storage = storage })
 		require.NoError(t, n.Start(t.Context()))
@@ -91,17 +90,9 @@ func TestStartSaysWhyNot(t *testing.T) {
 	require.ErrorIs(t, n.Start(t.Context()), raft.ErrStopped)
 }
 
-// hangingStorage does not say what it holds for a while.
-type hangingStorage struct{ raft.Storage }
-
-func (s hangingStorage) Load() (raft.StorageState, error) {
-	time.Sleep(time.Minute)
-	return s.Storage.Load()
-}
-
 func TestStartThatTakesTooLong(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n, _ := alone(t, func(c *raft.Config) { c.Storage = hangingStorage{c.Storage} })
+	bubble(t, func(t *testing.T) {
+		n, _ := alone(t, func(c *raft.Config) { c.Storage = slowStorage{c.Storage, time.Minute} })
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		require.ErrorIs(t, n.Start(ctx), context.DeadlineExceeded)
@@ -111,7 +102,7 @@ func TestStartThatTakesTooLong(t *testing.T) {
 }
 
 func TestWaitForLeaderEndsWithItsContext(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble(t, func(t *testing.T) {
 		n, _ := alone(t, func(c *raft.Config) { c.Peers, c.Join = nil, true })
 		require.NoError(t, n.Start(t.Context()))
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -34,7 +34,7 @@ func TestForwardedCallsOfAStrandedMemberEnd(t *testing.T) {
 					c := startFilled(t, 3, clusterOptions{configure: forwardingAll})
 					node, async, read, local := c.node("c"), make(chan error, 1), make(chan error, 1), make(chan error, 1)
 					require.NoError(t, node.EnsureMember(t.Context(), raft.Member{ID: "c", Role: role}))
-					c.withholdEntries("c")
+					c.withoutEntries("c")
 					proposed := c.proposeLater(t.Context(), "c", "x")
 					node.ProposeAsync([]byte("y"), func(_ raft.Result, err error) { async <- err })
 					time.Sleep(heartbeat)
@@ -60,7 +60,7 @@ func TestForwardedCommandOutlastsAnElection(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startFilled(t, 3, clusterOptions{configure: forwardingAll})
-		c.withholdEntries("c")
+		c.withoutEntries("c")
 		proposed := c.proposeLater(t.Context(), "c", "x")
 		time.Sleep(heartbeat)
 		c.kill("a")
@@ -99,7 +99,7 @@ func TestForwardedCommandOutlastsALongApply(t *testing.T) {
 		c.lead("a")
 		c.propose("a", "command")
 		time.Sleep(50 * electionTimeout)
-		c.withholdEntries("c") // the answer overtakes the entry
+		c.withoutEntries("c") // the answer overtakes the entry
 		proposed := c.proposeLater(t.Context(), "c", "x")
 		time.Sleep(heartbeat)
 		c.network.Intercept(nil)

@@ -115,7 +115,7 @@ func TestOnlyElectableMemberLeadsUntilAnotherCanServe(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startWithBacklog(t, 3)
-		c.withholdEntries("c")
+		c.withoutEntries("c")
 		c.propose("a", "only b has it")
 		c.kill("a")
 		time.Sleep(soon)
@@ -208,7 +208,7 @@ func TestStopReplacesAHandoverThatWaits(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startFilled(t, 3, clusterOptions{})
-		c.withholdEntries("c")
+		c.withoutEntries("c")
 		c.propose("a", "c lacks this")
 		node, transferred := c.node("a"), make(chan error)
 		go func() { transferred <- node.TransferLeadership(t.Context(), "c") }()
@@ -357,14 +357,14 @@ func TestDivergedMemberDoesNotClearItselfDuringAnUpgrade(t *testing.T) {
 func TestFastFailoverPassesOverASlowMember(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startWiredWith(t, 3, false, slowOn("b", time.Second))
-		require.NoError(t, c.nodes[c.leader("")].TransferLeadership(t.Context(), "a"))
+		c := startWired(t, 3, clusterOptions{machine: slowOn("b", time.Second)})
+		require.NoError(t, c.node(c.leaderExcept("")).TransferLeadership(t.Context(), "a"))
 		for range 10 {
-			c.nodes["a"].ProposeAsync([]byte("command"), nil)
+			c.node("a").ProposeAsync([]byte("command"), nil)
 		}
 		time.Sleep(2 * electionTimeout)
 		c.kill("a")
 		time.Sleep(electionTimeout / 10)
-		require.Equal(t, raft.Leader, c.nodes["c"].Status().Role)
+		require.Equal(t, raft.Leader, c.node("c").Status().Role)
 	})
 }

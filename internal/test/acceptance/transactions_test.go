@@ -5,7 +5,6 @@ import (
 	"errors"
 	"io"
 	"testing"
-	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -39,7 +38,7 @@ func (t *table) RestoreFrom(context.Context, io.Reader) error { return errors.Ne
 // A state machine whose disk fails stops its node with that cause. What it has refused is applied
 // after the next start, once.
 func TestStateMachineWhoseDiskFails(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble(t, func(t *testing.T) {
 		storage, machine := raft.NewMemoryStorage(), new(table)
 		start := func() *raft.Node {
 			config := raft.NewConfig("a", "a:1", map[raft.NodeID]string{"a": "a:1"})

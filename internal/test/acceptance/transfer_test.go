@@ -11,7 +11,6 @@ import (
 	"io"
 	"math/bits"
 	"math/rand/v2"
-	"net"
 	"os"
 	"path/filepath"
 	"runtime/debug"
@@ -93,7 +92,7 @@ func TestTransferOfALargeState(t *testing.T) {
 	t.Logf("a state of %d MiB, and %d entries that were written while %s was away", *transferMiB, was.SnapshotIndex-behind, away)
 	ms := func(d time.Duration) time.Duration { return d.Round(time.Millisecond) }
 	t.Logf("since it started: %v until its leader sent a snapshot, %v until that was there, %v until it was restored, %v until the log was applied", ms(asked), ms(arrived), ms(restored), ms(back))
-	t.Logf("transferred at %.1f MiB/s; snapshots received: %d; leader changes: %d", float64(*transferMiB)/(arrived-asked).Seconds(), c.machines[away].state().restored-1, changes)
+	t.Logf("transferred at %.1f MiB/s; snapshots received: %d; leader changes: %d", float64(*transferMiB)/(arrived-asked).Seconds(), c.member(away).machine.state().restored-1, changes)
 	for _, p := range []struct {
 		name string
 		*phase
@@ -106,15 +105,7 @@ func mib(bytes uint64) float64 { return float64(bytes) / (1 << 20) }
 
 // transfer is a cluster and the clients that write to it.
 type transfer struct {
-	t        *testing.T
-	size     int64
-	dir      string
-	ids      []raft.NodeID
-	peers    map[raft.NodeID]string
-	machines map[raft.NodeID]*generated // the last one of each node
-
-	mu    sync.Mutex                 // guards what follows: clients look for the leader
-	nodes map[raft.NodeID]*raft.Node // likewise
+	*loopback[*generated]
 
 	commandBytes atomic.Int64
 	writes       atomic.Int64 // acknowledged
@@ -125,19 +116,14 @@ type transfer struct {
 
 // startTransfer starts three nodes, and the clients of the one that leads.
 func startTransfer(t *testing.T, size int64) *transfer {
-	c := &transfer{
-		t: t, size: size, dir: t.TempDir(),
-		ids: []raft.NodeID{"a", "b", "c"}, peers: freeAddresses(t, "a", "b", "c"),
-		nodes: map[raft.NodeID]*raft.Node{}, machines: map[raft.NodeID]*generated{},
-	}
+	c := &transfer{loopback: startLoopback(t, 500*time.Millisecond, func(config *raft.Config) *generated {
+		config.SnapshotBytes = int(size / 16) // 64 MiB, the default, for 1 GiB
+		config.SegmentBytes = max(1<<20, int(size/16))
+		return &generated{size: size}
+	})}
 	for _, id := range c.ids {
-		c.start(id)
+		t.Cleanup(func() { c.stop(id) })
 	}
-	t.Cleanup(func() {
-		for _, id := range c.ids {
-			c.stop(id)
-		}
-	})
 	c.commandBytes.Store(1 << 10)
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
@@ -153,32 +139,6 @@ func startTransfer(t *testing.T, size int64) *transfer {
 	running.Go(func() { c.watchHeap(ctx) })
 	return c
 }
-
-// start starts a node with a new state machine and the data that it has.
-func (c *transfer) start(id raft.NodeID) {
-	listener, err := net.Listen("tcp", c.peers[id])
-	require.NoError(c.t, err)
-	config := raft.NewConfig(id, c.peers[id], c.peers)
-	config.DataDir = filepath.Join(c.dir, string(id))
-	config.SnapshotBytes = int(c.size / 16) // 64 MiB, the default, for 1 GiB
-	config.SegmentBytes = max(1<<20, int(c.size/16))
-	machine := &generated{size: c.size}
-	node, err := raft.NewNode(config, machine, raft.NewTCPTransport(c.peers, 500*time.Millisecond, raft.WithListener(listener)))
-	require.NoError(c.t, err)
-	go node.Run(context.Background()) // until stop, which asks how it ended
-	c.machines[id] = machine
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.nodes[id] = node
-}
-
-func (c *transfer) node(id raft.NodeID) *raft.Node {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.nodes[id]
-}
-
-func (c *transfer) status(id raft.NodeID) raft.Status { return c.node(id).Status() }
 
 // stop ends a node, if it runs.
 func (c *transfer) stop(id raft.NodeID) {
@@ -251,9 +211,9 @@ func (c *transfer) requireEqual() {
 		}
 		return len(applied) == 1
 	})
-	want := c.machines["a"].state()
+	want := c.member("a").machine.state()
 	for _, id := range c.ids {
-		got := c.machines[id].state()
+		got := c.member(id).machine.state()
 		require.Equal(c.t, want.count, got.count, "commands of %s", id)
 		require.Equal(c.t, want.sum, got.sum, "what they were, of %s", id)
 	}

@@ -46,8 +46,7 @@ func TestPeersOfAnotherClusterAreNoticed(t *testing.T) {
 				require.Equal(t, 1, lines.FilterMessage("found another cluster").FilterField(zap.String("node", string(id))).Len())
 			}
 
-			c.stop("b")
-			c.stop("c")
+			c.stop("b", "c")
 			require.NoError(t, os.RemoveAll(c.config("c").DataDir))
 			c.members["c"].joins = true
 			c.start("c")

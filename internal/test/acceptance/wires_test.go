@@ -22,10 +22,7 @@ import (
 // wired is a cluster in a bubble whose nodes have TCP transports, with a proxy in every connection.
 // The address of a node is its id.
 type wired struct {
-	t      *testing.T
-	ids    []raft.NodeID
-	nodes  map[raft.NodeID]*raft.Node
-	kills  map[raft.NodeID]context.CancelFunc
+	*cluster
 	logs   *observer.ObservedLogs
 	pipes  *testenv.PipeNetwork
 	relays sync.WaitGroup
@@ -69,35 +66,24 @@ func (w *wire) relay(to, from net.Conn) {
 	}
 }
 
-func startWired(t *testing.T, members int, leases bool) *wired {
-	return startWiredWith(t, members, leases, func(raft.NodeID) raft.StateMachine { return statelessMachine{} })
-}
-
-func startWiredWith(t *testing.T, members int, leases bool, machine func(raft.NodeID) raft.StateMachine) *wired {
+// startWired starts a wired cluster that forwards proposals. It uses the options machine and configure.
+func startWired(t *testing.T, members int, options clusterOptions) *wired {
 	core, logs := observer.New(zap.InfoLevel)
-	c := &wired{
-		t: t, ids: []raft.NodeID{"a", "b", "c", "d", "e"}[:members], logs: logs, pipes: testenv.NewPipeNetwork(),
-		nodes: map[raft.NodeID]*raft.Node{}, kills: map[raft.NodeID]context.CancelFunc{},
+	c := &wired{logs: logs, pipes: testenv.NewPipeNetwork()}
+	options.each = func(id raft.NodeID, config *raft.Config) {
+		for peer := range config.Peers {
+			config.Peers[peer] = string(peer)
+		}
+		config.Address, config.HeartbeatInterval, config.Logger, config.ForwardProposals = string(id), 0, zap.New(core), true
 	}
-	peers := map[raft.NodeID]string{}
-	for _, id := range c.ids {
-		peers[id] = string(id)
+	options.connect = func(config raft.Config) raft.Transport {
+		dial := func(ctx context.Context, to string) (net.Conn, error) { return c.dial(ctx, config.ID, raft.NodeID(to)) }
+		return raft.NewTCPTransport(config.Peers, electionTimeout/4, raft.WithListener(c.pipes.Listen(config.Address)), raft.WithDialer(dial))
 	}
 	t.Cleanup(c.relays.Wait)
-	for _, id := range c.ids {
-		config := raft.Config{
-			ID: id, Address: peers[id], Peers: peers, Storage: raft.NewMemoryStorage(), Logger: zap.New(core),
-			ElectionTimeout: electionTimeout, LeaseReads: leases, ForwardProposals: true,
-		}
-		dial := func(ctx context.Context, to string) (net.Conn, error) { return c.dial(ctx, id, raft.NodeID(to)) }
-		transport := raft.NewTCPTransport(peers, electionTimeout/4, raft.WithListener(c.pipes.Listen(peers[id])), raft.WithDialer(dial))
-		node, err := raft.NewNode(config, machine(id), transport)
-		require.NoError(t, err)
-		ctx, kill := context.WithCancel(context.Background())
-		c.nodes[id], c.kills[id] = node, kill
-		go func() { _ = node.Run(ctx) }()
-		t.Cleanup(func() { c.kill(id) })
-	}
+	c.cluster = newCluster(t, members, options)
+	t.Cleanup(func() { c.kill(c.running()...) })
+	c.start(c.ids...)
 	return c
 }
 
@@ -144,22 +130,15 @@ func touching(id raft.NodeID) func(*wire) bool {
 	return func(w *wire) bool { return w.from == id || w.to == id }
 }
 
-// kill ends a node without a handover.
-func (c *wired) kill(id raft.NodeID) {
-	c.kills[id]()
-	<-c.nodes[id].Done()
-	require.NoError(c.t, c.nodes[id].Err())
-}
-
-// leader waits until another node than except leads and has committed a command.
-func (c *wired) leader(except raft.NodeID) raft.NodeID {
+// leaderExcept waits until another node than except leads and has committed a command.
+func (c *wired) leaderExcept(except raft.NodeID) raft.NodeID {
 	for ctx := within(c.t); ; time.Sleep(5 * time.Millisecond) {
 		require.NoError(c.t, ctx.Err(), "no node leads")
-		i := slices.IndexFunc(c.ids, func(id raft.NodeID) bool { return id != except && c.nodes[id].Status().Role == raft.Leader })
+		i := slices.IndexFunc(c.ids, func(id raft.NodeID) bool { return id != except && c.isRunning(id) && c.isLeader(id) })
 		if i < 0 {
 			continue
 		}
-		if _, err := c.nodes[c.ids[i]].Propose(ctx, nil); err == nil {
+		if _, err := c.node(c.ids[i]).Propose(ctx, nil); err == nil {
 			synctest.Wait()
 			return c.ids[i]
 		}

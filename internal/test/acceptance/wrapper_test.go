@@ -55,12 +55,6 @@ func (w wrappedNode) BeginAppend(r *raft.AppendEntries, respond func(*raft.Appen
 	w.Node.BeginAppend(r, respond)
 }
 
-type statelessMachine struct{}
-
-func (statelessMachine) Apply([]byte) ([]byte, error) { return nil, nil }
-func (statelessMachine) Snapshot() ([]byte, error)    { return nil, nil }
-func (statelessMachine) Restore([]byte) error         { return nil }
-
 func TestWrappersSeeEveryCall(t *testing.T) {
 	ctx, called := testenv.Context(t), new(sync.Map)
 	peers, listeners := map[raft.NodeID]string{}, map[raft.NodeID]net.Listener{}
@@ -72,7 +66,7 @@ func TestWrappersSeeEveryCall(t *testing.T) {
 	nodes := map[raft.NodeID]*raft.Node{}
 	for id, listener := range listeners {
 		config := raft.Config{ID: id, Address: peers[id], Peers: peers, ForwardProposals: true, Storage: raft.NewMemoryStorage(), Logger: zap.NewNop()}
-		node, err := raft.NewNode(config, statelessMachine{}, wrappedTCP{raft.NewTCPTransport(peers, 0, raft.WithListener(listener)), called})
+		node, err := raft.NewNode(config, new(counting), wrappedTCP{raft.NewTCPTransport(peers, 0, raft.WithListener(listener)), called})
 		require.NoError(t, err)
 		require.NoError(t, node.Start(ctx))
 		defer node.Stop(ctx)
@@ -99,7 +93,7 @@ func TestAddressesAreCheckedThroughAWrapper(t *testing.T) {
 	transport := wrappedTCP{TCPTransport: raft.NewTCPTransport(nil, 0)}
 	defer transport.Close()
 	check := func(a, b string) error {
-		_, err := raft.NewNode(raft.NewConfig("a", a, map[raft.NodeID]string{"a": a, "b": b}), statelessMachine{}, transport)
+		_, err := raft.NewNode(raft.NewConfig("a", a, map[raft.NodeID]string{"a": a, "b": b}), new(counting), transport)
 		return err
 	}
 	for _, address := range []string{"db2", "http://db2:7000", "user@db2:7000", "db2:0", ":7000"} {
