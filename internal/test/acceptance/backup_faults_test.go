@@ -30,7 +30,7 @@ func (m *hookedState) WriteTo(ctx context.Context, w io.Writer) error   { return
 func (m *hookedState) Close() error                                     { return m.close() }
 func (m *hookedState) RestoreFrom(_ context.Context, r io.Reader) error { return m.restore(r) }
 
-// startHooked starts one node with a directory, whose state has a size.
+// startHooked starts one node with a data directory and a state of size bytes.
 func startHooked(t *testing.T, size int) (*cluster, *hookedState) {
 	succeed, state := func() error { return nil }, make([]byte, size)
 	m := &hookedState{capture: succeed, close: succeed, write: func(_ context.Context, w io.Writer) error {
@@ -70,11 +70,11 @@ func TestFailureOfTheStateMachineEndsBackupAndSnapshot(t *testing.T) {
 					c.options.ended = anyExit // a panic in a capture stops the node
 					place(m)
 					var copied bytes.Buffer
-					_, err := c.node("a").Backup(within(t), &copied)
+					_, err := c.node("a").Backup(timeoutContext(t), &copied)
 					require.ErrorContains(t, err, words)
 					_, _, err = raft.InspectBackup(&copied)
 					require.ErrorIs(t, err, raft.ErrCorrupt)
-					_, err = c.node("a").TakeSnapshot(within(t))
+					_, err = c.node("a").TakeSnapshot(timeoutContext(t))
 					require.ErrorContains(t, err, words)
 				})
 			})
@@ -118,17 +118,17 @@ func TestSlowBackupsUseOneTemporaryFile(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c, _ := startHooked(t, 17<<20)
 		for range 2 { // the file is free again after the first round
-			goOn, errs := make(chan struct{}), make([]error, 3)
+			release, errs := make(chan struct{}), make([]error, 3)
 			var clients sync.WaitGroup
 			for i := range errs {
 				clients.Go(func() {
-					_, errs[i] = c.node("a").Backup(t.Context(), writerFunc(func(p []byte) (int, error) { <-goOn; return len(p), nil }))
+					_, errs[i] = c.node("a").Backup(t.Context(), writerFunc(func(p []byte) (int, error) { <-release; return len(p), nil }))
 				})
 				synctest.Wait()
 			}
 			_, fast := c.node("a").Backup(t.Context(), io.Discard)
 			files, _ := filepath.Glob(c.config("a").DataDir + "/snapshots/*.tmp")
-			close(goOn)
+			close(release)
 			clients.Wait()
 			require.NoError(t, fast)
 			require.Len(t, files, 1)

@@ -20,11 +20,11 @@ import (
 	"github.com/raft/raft"
 )
 
-// restored returns a cluster of one that begins with a backup.
-func restored(t *testing.T, copied io.Reader, id raft.NodeID) *cluster {
+// startFromBackup returns a one-node cluster that starts from a backup.
+func startFromBackup(t *testing.T, copied io.Reader, id raft.NodeID) *cluster {
 	dir := filepath.Join(tempDir(t), "new")
 	require.NoError(t, raft.RestoreBackup(copied, dir, newMember(id)))
-	c := newCluster(t, 0, clusterOptions{ended: mayLoseDisks, each: func(node raft.NodeID, config *raft.Config) {
+	c := newCluster(t, 0, clusterOptions{ended: mayBeRemovedOrWiped, each: func(node raft.NodeID, config *raft.Config) {
 		if node == id {
 			config.Storage, config.DataDir, config.SegmentBytes = nil, dir, 64<<10
 		}
@@ -35,20 +35,20 @@ func restored(t *testing.T, copied io.Reader, id raft.NodeID) *cluster {
 	return c
 }
 
-// A backup of a cluster under load becomes a cluster with other names and of another size. It has the
-// same contents, and clients go on in their sessions.
+// A backup of a cluster under load becomes a cluster with other ids and another size. The state is the same, and
+// clients keep their sessions.
 func TestBackupBecomesAnotherCluster(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
-		c.lead("a")
+		c.makeLeader("a")
 		c.proposeMany("a", 0, 50)
 		s := c.session("a")
 		_, err := s.Propose(t.Context(), []byte("in a session"))
 		require.NoError(t, err)
 		place := raft.SessionPlace{Session: s.ID(), Sequence: 1, FirstAwaited: 1}
 		known := c.propose("a", "last before")
-		c.eventually(soon, "c to have it", func() bool { return c.status("c").AppliedIndex >= known.Index })
+		c.eventually(convergeTime, "c to have it", func() bool { return c.status("c").AppliedIndex >= known.Index })
 		for i := range 20 {
 			c.proposeLater(t.Context(), "a", fmt.Sprint("meanwhile ", i))
 		}
@@ -60,13 +60,13 @@ func TestBackupBecomesAnotherCluster(t *testing.T) {
 		c.leader()
 		before := c.applied("c")
 
-		next := restored(t, &copied, "v")
+		next := startFromBackup(t, &copied, "v")
 		for _, id := range []raft.NodeID{"w", "x", "y", "z"} {
 			next.join(id)
 			require.NoError(t, next.node("v").EnsureMember(t.Context(), newMember(id)))
 		}
-		next.healed("vwxyz")
-		have := next.equal()
+		next.awaitVoters("vwxyz")
+		have := next.awaitEqual()
 		require.Equal(t, before[:len(have)], have)
 		require.Contains(t, have, "last before")
 		require.Zero(t, next.status("v").Refused)
@@ -82,8 +82,7 @@ func TestBackupBecomesAnotherCluster(t *testing.T) {
 	})
 }
 
-// A backup that was written in the first version of the format is still restored. Such files are never
-// written anew.
+// A backup in the first version of the format can be restored. The golden file is never rewritten.
 func TestGoldenBackup(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
@@ -101,7 +100,7 @@ func TestGoldenBackup(t *testing.T) {
 		file, err := os.Open(name)
 		require.NoError(t, err)
 		defer file.Close()
-		c := restored(t, file, "b")
+		c := startFromBackup(t, file, "b")
 		require.Equal(t, []string{"one", "two"}, c.applied("b"))
 		result, err := c.node("b").ProposeInSession(t.Context(), raft.SessionPlace{Session: 4, Sequence: 1, FirstAwaited: 1}, []byte("two"))
 		require.NoError(t, err)
@@ -109,32 +108,32 @@ func TestGoldenBackup(t *testing.T) {
 	})
 }
 
-// slowly is a writer that takes nothing until it may.
-type slowly struct {
-	begun, goOn chan struct{}
+// blockingWriter is a writer that blocks after 1000 bytes until it is released.
+type blockingWriter struct {
+	begun, release chan struct{}
 	bytes.Buffer
 }
 
-func (w *slowly) Write(p []byte) (int, error) {
+func (w *blockingWriter) Write(p []byte) (int, error) {
 	if w.Len() == 0 {
 		close(w.begun)
 	}
 	n, err := w.Buffer.Write(p)
 	if w.Len() > 1000 {
-		<-w.goOn
+		<-w.release
 	}
 	return n, err
 }
 
-// Nobody waits for a writer that blocks: neither snapshots nor the end of the node.
+// A blocked backup delays neither snapshots nor Stop.
 func TestSlowBackupHoldsUpNothing(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startCluster(t, 1, clusterOptions{configure: often})
+		c := startCluster(t, 1, clusterOptions{configure: frequentSnapshots})
 		for i := range 40 {
 			c.propose("a", fmt.Sprint(i, strings.Repeat("x", 20_000)))
 		}
-		w := &slowly{begun: make(chan struct{}), goOn: make(chan struct{})}
+		w := &blockingWriter{begun: make(chan struct{}), release: make(chan struct{})}
 		ended := make(chan error, 1)
 		var at raft.Index
 		node := c.node("a")
@@ -154,13 +153,13 @@ func TestSlowBackupHoldsUpNothing(t *testing.T) {
 		began := time.Now()
 		c.stop("a")
 		require.Less(t, time.Since(began), time.Second)
-		close(w.goOn)
+		close(w.release)
 		require.ErrorIs(t, <-ended, raft.ErrStopped)
 		require.Zero(t, at)
 	})
 }
 
-// A backup that is not whole changes nothing, and neither does one that finds data.
+// RestoreBackup changes nothing if the backup is incomplete or the directory has data.
 func TestBadBackupLeavesTheDirectoryAlone(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
@@ -199,13 +198,12 @@ func TestBadBackupLeavesTheDirectoryAlone(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, private.Mode(), still.Mode())
 		require.FileExists(t, dir+".unfinished")
-		before := contents(t, dir)
+		before := readFiles(t, dir)
 		require.ErrorIs(t, restore(whole), fs.ErrExist)
-		require.Equal(t, before, contents(t, dir))
+		require.Equal(t, before, readFiles(t, dir))
 	})
 }
 
-// A caller that stops waiting gets no backup.
 func TestBackupEndsWithItsContext(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {

@@ -18,12 +18,11 @@ import (
 	"github.com/raft/raft/internal/test/testenv"
 )
 
-// What commands and reads cost.
+// The cost of commands and reads.
 
-// BenchmarkPropose measures three nodes in one process that keep their logs in
-// memory, so what it shows is the library and not a disk: commands of 128 bytes
-// from blocking callers, and from one that keeps many outstanding. Allocations
-// are those of all three nodes.
+// BenchmarkPropose measures three nodes in one process. Their logs are in memory, so it measures the library and
+// not a disk. Commands have 128 bytes and come from blocking callers, or from one caller that keeps many
+// outstanding. Allocations are the sum over all three nodes.
 func BenchmarkPropose(b *testing.B) {
 	transports := []struct {
 		name    string
@@ -71,7 +70,7 @@ func BenchmarkReadIndex(b *testing.B) {
 				_, err := node.Read(b.Context(), raft.ReadOptions{Level: raft.ReadLocal, MinIndex: leader.Status().CommitIndex})
 				require.NoError(b, err) // it knows the leader by now
 				measure(b, func() {
-					share(b, callers, func() error {
+					spreadCalls(b, callers, func() error {
 						_, err := node.ReadIndex(context.Background())
 						return err
 					})
@@ -83,14 +82,14 @@ func BenchmarkReadIndex(b *testing.B) {
 
 // proposeBlocking has callers share the work, each waiting for every command.
 func proposeBlocking(b *testing.B, leader *raft.Node, callers int) {
-	share(b, callers, func() error {
+	spreadCalls(b, callers, func() error {
 		_, err := leader.Propose(context.Background(), benchCommand)
 		return err
 	})
 }
 
-// share has callers make b.N calls together, each one after the other.
-func share(b *testing.B, callers int, call func() error) {
+// spreadCalls spreads b.N calls over concurrent callers.
+func spreadCalls(b *testing.B, callers int, call func() error) {
 	var next atomic.Int64
 	var group sync.WaitGroup
 	for range callers {
@@ -120,7 +119,7 @@ func TestAsynchronousCommandsAllocateLittle(t *testing.T) {
 	require.Less(t, each, 0.5)
 }
 
-// proposeOutstanding proposes commands and keeps that many under way.
+// proposeOutstanding proposes commands and keeps up to outstanding of them in flight.
 func proposeOutstanding(b testing.TB, leader *raft.Node, outstanding, commands int) {
 	tokens := make(chan struct{}, outstanding)
 	var failure atomic.Pointer[error]
@@ -163,7 +162,7 @@ func benchCluster(b testing.TB, connect func(b testing.TB, ids []raft.NodeID) (m
 		ctx, cancel := context.WithCancel(context.Background())
 		go func() { ended <- node.Run(ctx) }()
 		b.Cleanup(func() {
-			cancel() // nobody is to lead after this one
+			cancel() // without a handover
 			require.NoError(b, <-ended)
 		})
 	}
@@ -204,8 +203,8 @@ func connectByTCP(b testing.TB, ids []raft.NodeID) (map[raft.NodeID]string, map[
 	return addresses, transports
 }
 
-// What a command waits for: one round trip and one write of a majority's disks, and what was under
-// way when it came. The time of these tests is virtual, so only waits count.
+// A command waits for one round trip, one write on a quorum, and the work that was in flight when it arrived. Time
+// is virtual in these tests, so only waits count.
 
 const (
 	diskTime = 10 * time.Millisecond
@@ -213,7 +212,7 @@ const (
 	cycle    = 2*linkTime + diskTime
 )
 
-// startTimed starts three nodes whose disks and links take their time.
+// startTimed starts three nodes with slow disks and links.
 func startTimed(t *testing.T, configure func(*raft.Config)) (*cluster, *raft.Node) {
 	c := startCluster(t, 3, clusterOptions{configure: configure, machine: counters})
 	for _, id := range c.ids {
@@ -221,11 +220,11 @@ func startTimed(t *testing.T, configure func(*raft.Config)) (*cluster, *raft.Nod
 	}
 	c.network.Delay("", "", linkTime, linkTime)
 	leader := c.leader()
-	c.steady(leader, time.Second, "with slow disks and links")
+	c.requireStableLeader(leader, time.Second, "with slow disks and links")
 	return c, c.node(leader)
 }
 
-// latencies returns how long each of a caller's commands took, one after the other.
+// latencies proposes count commands in sequence and returns the latency of each.
 func latencies(t *testing.T, node *raft.Node, size, count int) []time.Duration {
 	took := make([]time.Duration, count)
 	for i := range took {
@@ -238,8 +237,8 @@ func latencies(t *testing.T, node *raft.Node, size, count int) []time.Duration {
 	return took
 }
 
-// amidst has others propose all the time while f runs.
-func amidst(t *testing.T, node *raft.Node, others, size int, f func()) {
+// underLoad runs f while other callers propose continuously.
+func underLoad(t *testing.T, node *raft.Node, others, size int, f func()) {
 	ctx, cancel := context.WithCancel(t.Context())
 	var group sync.WaitGroup
 	for range others {
@@ -265,15 +264,14 @@ func TestCommandAloneTakesOneCycle(t *testing.T) {
 	})
 }
 
-// Whoever comes while a write is under way waits for that one, and for its own: not for
-// as many as there are others.
+// A command that arrives during a write waits for that write and its own, regardless of the number of callers.
 func TestCommandAmongManyTakesTwoCycles(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		_, node := startTimed(t, func(config *raft.Config) {
-			config.MaxInflightMessages = 1024 // where callers take long to run, each command may be a message of its own
+			config.MaxInflightMessages = 1024 // if callers are scheduled late, each command may need a message
 		})
-		amidst(t, node, 255, 100, func() {
+		underLoad(t, node, 255, 100, func() {
 			for _, took := range latencies(t, node, 100, 20) {
 				require.LessOrEqual(t, took, 2*cycle)
 			}
@@ -281,8 +279,8 @@ func TestCommandAmongManyTakesTwoCycles(t *testing.T) {
 	})
 }
 
-// A small command waits for the large ones that came before it, which fill the link for a
-// time, and not for those that come after it.
+// A small command waits for the large commands ahead of it, which fill the link for a while, but not for later
+// ones.
 func TestLargeCommandsDoNotStarveASmallOne(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
@@ -290,7 +288,7 @@ func TestLargeCommandsDoNotStarveASmallOne(t *testing.T) {
 		c, node := startTimed(t, nil)
 		c.network.Bandwidth("", "", bandwidth)
 		const before = others * size * time.Second / bandwidth // what each of them has under way
-		amidst(t, node, others, size, func() {
+		underLoad(t, node, others, size, func() {
 			for _, took := range latencies(t, node, 100, 20) {
 				require.LessOrEqual(t, took, before+2*cycle)
 			}

@@ -20,17 +20,17 @@ import (
 	"github.com/raft/raft/internal/test/testenv"
 )
 
-// Callbacks of ProposeAsync: each is called once, delays nobody, and is not kept.
+// Callbacks of ProposeAsync are called once, block no other call, and are not retained.
 
-// goroutine returns the number of the present goroutine.
+// goroutine returns the id of the calling goroutine.
 func goroutine() string {
 	stack := make([]byte, 64)
 	return strings.Fields(string(stack[:runtime.Stack(stack, false)]))[1]
 }
 
-// situations are what becomes of a node before and after many proposals.
-var situations = map[string]struct {
-	success bool // of the first
+// callbackCases are the faults that hit a node before or after many proposals.
+var callbackCases = map[string]struct {
+	success bool // whether all proposals succeed
 	before  func(c *cluster, leader raft.NodeID) raft.NodeID
 	after   func(c *cluster, leader raft.NodeID)
 }{
@@ -50,7 +50,7 @@ var situations = map[string]struct {
 
 func TestProposeAsyncCallsBackExactlyOnce(t *testing.T) {
 	t.Parallel()
-	for name, s := range situations {
+	for name, s := range callbackCases {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				c := startCluster(t, 3, clusterOptions{
@@ -95,7 +95,7 @@ func TestProposeAsyncCallsBackExactlyOnce(t *testing.T) {
 				if s.after != nil {
 					s.after(c, leader)
 				}
-				time.Sleep(soon)
+				time.Sleep(convergeTime)
 				mu.Lock()
 				defer mu.Unlock()
 				for i, n := range calls {
@@ -110,9 +110,9 @@ func TestProposeAsyncCallsBackExactlyOnce(t *testing.T) {
 	}
 }
 
-// Whoever proposes on regardless, hundreds of thousands of times, is slowed down to the pace
-// of its own callbacks, some of which are slow against the rule: no more than about 16,384 of
-// them wait, and the end waits for no more.
+// A caller that ignores errors and proposes hundreds of thousands of times is slowed to the pace of its callbacks,
+// some of which block although they should not. At most about 16,384 callbacks are pending, and Stop waits for no
+// more than those.
 func TestA11CallbacksOfTheRefusedAreBounded(t *testing.T) {
 	t.Parallel()
 	proposals := testenv.Size[int64](35_000, 300_000)
@@ -156,8 +156,7 @@ func TestA11CallbacksOfTheRefusedAreBounded(t *testing.T) {
 	}
 }
 
-// Callbacks may propose again, all of them and at once: that slows down neither them nor
-// the end of the node.
+// All callbacks may propose again at once, which slows down neither them nor Stop.
 func TestCallbacksThatProposeAreNotSlowedDown(t *testing.T) {
 	t.Parallel()
 	outstanding := testenv.Size(17_000, 40_000) // more than may wait without slowing down others
@@ -199,7 +198,8 @@ func TestCallbacksThatProposeAreNotSlowedDown(t *testing.T) {
 	})
 }
 
-// Nor are those that the state machine's goroutine makes: nothing would be applied meanwhile.
+// Callbacks on the state machine's goroutine are not slowed down either, because nothing could be applied
+// meanwhile.
 func TestCallbacksOfSuccessesAreNotSlowedDown(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
@@ -228,7 +228,7 @@ func TestCallbacksOfSuccessesAreNotSlowedDown(t *testing.T) {
 	})
 }
 
-// Whoever has an answer finds it in the status, before the loop has heard of it.
+// Status covers a command as soon as its callback runs, before the event loop is notified.
 func TestAnswersAreInTheStatus(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
@@ -279,8 +279,7 @@ func TestEndlessCallbackDoesNotKeepANodeFromStopping(t *testing.T) {
 	})
 }
 
-// A callback that ends its goroutine, as a failing assertion does, takes no other
-// outcome along.
+// A callback that exits its goroutine, as a failing assertion does, does not lose the other callbacks.
 func TestCallbacksThatEndTheirGoroutine(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
@@ -309,7 +308,8 @@ func TestCallbacksThatEndTheirGoroutine(t *testing.T) {
 	})
 }
 
-// So does a callback with a success, which is made by the same goroutine. The cause names it.
+// The callback of a successful command runs on the state machine's goroutine, so Goexit there stops the node. The
+// error names the callback.
 func TestA3GoexitInACallbackStopsTheNode(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
@@ -320,8 +320,8 @@ func TestA3GoexitInACallbackStopsTheNode(t *testing.T) {
 	})
 }
 
-// Who waits behind such callbacks has answers all the same, if it was applied together with them.
-func TestA3GoexitInACallbackLeavesNobodyBehind(t *testing.T) {
+// Commands behind such a callback still get their results if they were applied in the same batch.
+func TestA3GoexitInACallbackLosesNoResult(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 1, clusterOptions{
@@ -352,13 +352,13 @@ func TestA3GoexitInACallbackLeavesNobodyBehind(t *testing.T) {
 	})
 }
 
-// held makes what a response, or a callback, holds, and counts what something still refers to.
-type held struct {
+// allocations allocates buffers for responses and callbacks, and counts those that are still reachable.
+type allocations struct {
 	mu  sync.Mutex
 	all []weak.Pointer[byte]
 }
 
-func (h *held) make() []byte {
+func (h *allocations) make() []byte {
 	b := make([]byte, 8<<10)
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -366,7 +366,7 @@ func (h *held) make() []byte {
 	return b
 }
 
-func (h *held) made() int {
+func (h *allocations) made() int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return len(h.all)
@@ -374,7 +374,7 @@ func (h *held) made() int {
 
 // count returns how many survive several collections. One is not enough: the collector scans the frame
 // of a preempted goroutine conservatively, so a stale word on the stack of any test can keep one alive.
-func (h *held) count() int {
+func (h *allocations) count() int {
 	alive := slices.Clone(h.all)
 	for i := 0; i < 10 && len(alive) > 0; i++ {
 		runtime.GC()
@@ -386,7 +386,7 @@ func (h *held) count() int {
 // responder is a state machine whose responses are large.
 type responder struct {
 	*recorder
-	held *held
+	held *allocations
 }
 
 func (r responder) Apply([]byte) ([]byte, error) { return r.held.make(), nil }
@@ -406,7 +406,7 @@ func TestResponsesAreNotKept(t *testing.T) {
 		t.Run(fmt.Sprintf("in batches %v", batches), func(t *testing.T) {
 			t.Parallel()
 			bubble(t, func(t *testing.T) {
-				var h held
+				var h allocations
 				c := startCluster(t, 3, clusterOptions{machine: func(raft.NodeID) raft.StateMachine {
 					r := responder{newRecorder(), &h}
 					if batches {
@@ -433,7 +433,7 @@ func TestResponsesAreNotKept(t *testing.T) {
 func TestCallbacksAreNotKept(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		var h held
+		var h allocations
 		c := startCluster(t, 3, clusterOptions{})
 		var called atomic.Int64
 		leader := c.node(c.leader())

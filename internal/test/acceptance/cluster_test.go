@@ -21,8 +21,8 @@ const (
 	heartbeat       = 100 * time.Millisecond
 	electionTimeout = 500 * time.Millisecond
 
-	// soon is when a cluster without faults must have settled.
-	soon = 10 * electionTimeout
+	// convergeTime is when a cluster without faults must have settled.
+	convergeTime = 10 * electionTimeout
 )
 
 // cluster is some nodes of one process on a memory network, in the virtual time
@@ -152,9 +152,9 @@ func (c *cluster) build(id raft.NodeID) *member {
 	return m
 }
 
-// lostItsDisk is for clusters in which a founding member comes back without its disk, which
+// mayLoseDisk is for clusters in which a founding member comes back without its disk, which
 // ends once the cluster has told it.
-func lostItsDisk(t *testing.T, _ raft.NodeID, err error) {
+func mayLoseDisk(t *testing.T, _ raft.NodeID, err error) {
 	if err != nil {
 		require.ErrorIs(t, err, raft.ErrOtherDisk)
 	}
@@ -183,7 +183,7 @@ func (c *cluster) run(m *member) {
 func (c *cluster) stop(ids ...raft.NodeID) {
 	for _, id := range ids {
 		require.NoError(c.t, c.node(id).Stop(context.Background()))
-		c.buried(c.members[id])
+		c.checkExit(c.members[id])
 	}
 }
 
@@ -193,12 +193,12 @@ func (c *cluster) kill(ids ...raft.NodeID) {
 		m := c.members[id]
 		m.kill()
 		m.disk.lose()
-		c.buried(m)
+		c.checkExit(m)
 	}
 }
 
-// buried checks how a node ended.
-func (c *cluster) buried(m *member) {
+// checkExit checks how a node ended.
+func (c *cluster) checkExit(m *member) {
 	<-m.ended
 	m.kill()
 	if c.options.ended != nil {
@@ -274,7 +274,7 @@ func (c *cluster) leader() raft.NodeID {
 func (c *cluster) leaderOf(ids ...raft.NodeID) raft.NodeID {
 	c.t.Helper()
 	var leader raft.NodeID
-	c.eventually(soon, fmt.Sprintf("a leader of %v", ids), func() bool {
+	c.eventually(convergeTime, fmt.Sprintf("a leader of %v", ids), func() bool {
 		leader = c.status(ids[0]).Leader
 		if !slices.Contains(ids, leader) {
 			return false
@@ -303,11 +303,11 @@ func (c *cluster) propose(id raft.NodeID, command string) raft.Result {
 	return result
 }
 
-// settled waits until the recorders of all running nodes have seen these
+// awaitApplied waits until the recorders of all running nodes have seen these
 // commands, in this order and nothing else.
-func (c *cluster) settled(commands ...string) {
+func (c *cluster) awaitApplied(commands ...string) {
 	c.t.Helper()
-	c.eventually(soon, fmt.Sprintf("%d commands applied everywhere", len(commands)), func() bool {
+	c.eventually(convergeTime, fmt.Sprintf("%d commands applied everywhere", len(commands)), func() bool {
 		for _, id := range c.running() {
 			if !slices.Equal(c.applied(id), commands) {
 				return false
@@ -317,11 +317,11 @@ func (c *cluster) settled(commands ...string) {
 	})
 }
 
-// equal waits until all running recorders have seen the same, and returns it.
-func (c *cluster) equal() []string {
+// awaitEqual waits until all running recorders have seen the same, and returns it.
+func (c *cluster) awaitEqual() []string {
 	c.t.Helper()
 	leader := c.leader()
-	c.eventually(soon, "the same commands applied everywhere", func() bool {
+	c.eventually(convergeTime, "the same commands applied everywhere", func() bool {
 		for _, id := range c.running() {
 			if !slices.Equal(c.applied(id), c.applied(leader)) {
 				return false
@@ -386,22 +386,22 @@ func receive[T any](t *testing.T, from <-chan T, what string) T {
 
 func newMember(id raft.NodeID) raft.Member { return raft.Member{ID: id, Address: addressOf(id)} }
 
-// within returns a context that ends soon.
-func within(t *testing.T) context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), soon)
+// timeoutContext returns a context that ends soon.
+func timeoutContext(t *testing.T) context.Context {
+	ctx, cancel := context.WithTimeout(context.Background(), convergeTime)
 	t.Cleanup(cancel)
 	return ctx
 }
 
-// dismissed is for clusters whose nodes are taken out.
-func dismissed(t *testing.T, _ raft.NodeID, err error) {
+// mayBeRemoved is for clusters whose nodes are taken out.
+func mayBeRemoved(t *testing.T, _ raft.NodeID, err error) {
 	if err != nil {
 		require.ErrorIs(t, err, raft.ErrRemoved)
 	}
 }
 
-// mayLoseDisks is for clusters in which members end since they are out, or have lost their disks.
-func mayLoseDisks(t *testing.T, id raft.NodeID, err error) {
+// mayBeRemovedOrWiped is for clusters in which members end since they are out, or have lost their disks.
+func mayBeRemovedOrWiped(t *testing.T, id raft.NodeID, err error) {
 	if err != nil && !errors.Is(err, raft.ErrRemoved) {
 		require.ErrorIs(t, err, raft.ErrOtherDisk, "%s", id)
 	}
@@ -416,9 +416,9 @@ func (c *cluster) roles(id raft.NodeID) string {
 	return text
 }
 
-// steady requires that a node leads in one term for a time, and that commands
+// requireStableLeader requires that a node leads in one term for a time, and that commands
 // succeed meanwhile.
-func (c *cluster) steady(leader raft.NodeID, period time.Duration, how string) {
+func (c *cluster) requireStableLeader(leader raft.NodeID, period time.Duration, how string) {
 	c.t.Helper()
 	term := c.status(leader).Term
 	for end := time.Now().Add(period); time.Now().Before(end); time.Sleep(electionTimeout / 2) {
@@ -438,12 +438,12 @@ func (c *cluster) proposeMany(id raft.NodeID, from, n int) {
 	}
 }
 
-// often makes nodes take a snapshot every few entries.
-func often(config *raft.Config) {
+// frequentSnapshots makes nodes take a snapshot every few entries.
+func frequentSnapshots(config *raft.Config) {
 	config.SnapshotEntries, config.SnapshotBytes, config.TrailingEntries = 20, 1<<20, 5
 }
 
-func (c *cluster) restored(id raft.NodeID) int {
+func (c *cluster) restoreCount(id raft.NodeID) int {
 	return c.members[id].machine.(interface{ restores() int }).restores()
 }
 
@@ -455,8 +455,8 @@ func (c *cluster) session(id raft.NodeID) *raft.Session {
 	return s
 }
 
-// lead hands leadership to a node.
-func (c *cluster) lead(id raft.NodeID) {
+// makeLeader hands leadership to a node.
+func (c *cluster) makeLeader(id raft.NodeID) {
 	c.t.Helper()
 	if leader := c.leader(); leader != id {
 		require.NoError(c.t, c.node(leader).TransferLeadership(c.t.Context(), id))
@@ -464,13 +464,13 @@ func (c *cluster) lead(id raft.NodeID) {
 	require.Equal(c.t, id, c.leader())
 }
 
-// await waits for an outcome, in virtual time.
-func (c *cluster) await(ended <-chan outcome) outcome {
+// awaitOutcome waits for an outcome, in virtual time.
+func (c *cluster) awaitOutcome(ended <-chan outcome) outcome {
 	c.t.Helper()
 	select {
 	case o := <-ended:
 		return o
-	case <-time.After(soon):
+	case <-time.After(convergeTime):
 		require.FailNow(c.t, "no outcome")
 		panic("unreachable")
 	}

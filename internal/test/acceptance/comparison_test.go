@@ -29,10 +29,10 @@ func sumOf(commands []string) uint64 {
 
 var sumSeed = maphash.MakeSeed()
 
-// careless is a recorder with two commands that are not deterministic.
-type careless struct{ *recorder }
+// nondeterministic is a recorder with two commands that are not deterministic.
+type nondeterministic struct{ *recorder }
 
-func (m careless) Apply(command []byte) ([]byte, error) {
+func (m nondeterministic) Apply(command []byte) ([]byte, error) {
 	switch string(command) {
 	case "time":
 		command = fmt.Append(nil, time.Now().Unix())
@@ -49,14 +49,14 @@ func (m careless) Apply(command []byte) ([]byte, error) {
 	return m.recorder.Apply(command)
 }
 
-// summing has a checksum itself.
-type summing struct{ careless }
+// summing implements Checksum on the state machine, not on a view.
+type summing struct{ nondeterministic }
 
 func (m summing) Checksum() (uint64, error) { return sumOf(m.seen()), nil }
 
 // summingViews has views whose checksum takes two seconds, and so does writing them.
 type summingViews struct {
-	careless
+	nondeterministic
 	isOpen atomic.Bool
 	fails  bool
 }
@@ -90,14 +90,14 @@ func (v summingView) WriteTo(_ context.Context, w io.Writer) error {
 
 func (v summingView) Checksum(context.Context) (uint64, error) {
 	if time.Sleep(2 * time.Second); v.of.fails {
-		return 0, errVault
+		return 0, errMachine
 	}
 	return sumOf(v.commands), nil
 }
 
-func newSumming(raft.NodeID) raft.StateMachine { return summing{careless{newRecorder()}} }
+func newSumming(raft.NodeID) raft.StateMachine { return summing{nondeterministic{newRecorder()}} }
 func newSummingViews(raft.NodeID) raft.StateMachine {
-	return &summingViews{careless: careless{newRecorder()}}
+	return &summingViews{nondeterministic: nondeterministic{newRecorder()}}
 }
 
 // rareComparison is the default of CompareInterval in the full run.
@@ -109,7 +109,7 @@ func stoppingOnDivergence(config *raft.Config) { config.StopOnDivergence = true 
 
 // diverge has a member other than a apply the time a second later than the others.
 func (c *cluster) diverge(id raft.NodeID) {
-	c.lead("a")
+	c.makeLeader("a")
 	time.Sleep(time.Until(time.Now().Truncate(time.Second).Add(time.Second)))
 	c.network.Isolate(id)
 	c.propose("a", "time")
@@ -126,16 +126,16 @@ func TestD31DivergedMemberIsNamed(t *testing.T) {
 				bubble(t, func(t *testing.T) {
 					sink, lines := observer.New(zap.WarnLevel)
 					c := startCluster(t, 3, clusterOptions{machine: machine, configure: func(config *raft.Config) { config.Logger = zap.New(sink) }})
-					c.lead("a")
+					c.makeLeader("a")
 					c.network.Isolate("c")
-					c.steady("a", 63*time.Second, "before")
+					c.requireStableLeader("a", 63*time.Second, "before")
 					c.network.Heal()
-					c.steady("a", 10*time.Second, "equal")
+					c.requireStableLeader("a", 10*time.Second, "equal")
 					first := c.status("a").Comparison
 					require.Equal(t, &raft.Comparison{Index: first.Index, Checksum: first.Checksum, Compared: c.ids}, first)
 
 					c.diverge("b")
-					c.lead(leader)
+					c.makeLeader(leader)
 					if leader == "b" { // it leads only until it is found out
 						c.eventually(time.Minute, "b hands over", func() bool {
 							_, err := c.node("b").Propose(t.Context(), []byte("leading"))
@@ -143,9 +143,9 @@ func TestD31DivergedMemberIsNamed(t *testing.T) {
 							return err != nil
 						})
 						require.NotEqualValues(t, "b", c.leader())
-						c.steady(c.leader(), soon, "differing")
+						c.requireStableLeader(c.leader(), convergeTime, "differing")
 					} else {
-						c.steady(leader, time.Minute, "differing")
+						c.requireStableLeader(leader, time.Minute, "differing")
 					}
 					for _, id := range c.ids {
 						require.Equal(t, []raft.NodeID{"b"}, c.status(id).Comparison.Differing, id)
@@ -171,7 +171,7 @@ func TestDivergedMemberStops(t *testing.T) {
 	})
 }
 
-// Nobody is named and nobody stops unless a majority of all voters agrees.
+// No member is reported or stopped unless a majority of all voters agrees.
 func TestStatesWithoutAMajority(t *testing.T) {
 	t.Parallel()
 	for name, happen := range sample(map[string]func(c *cluster){
@@ -185,7 +185,7 @@ func TestStatesWithoutAMajority(t *testing.T) {
 					stoppingOnDivergence(config)
 				}})
 				happen(c)
-				time.Sleep(rareComparison + 2*soon)
+				time.Sleep(rareComparison + 2*convergeTime)
 				for _, id := range c.running() {
 					require.True(t, c.status(id).Comparison.Split)
 					require.Empty(t, c.status(id).Comparison.Differing)
@@ -201,7 +201,7 @@ func TestMemberIsNotCompared(t *testing.T) {
 	for name, options := range sample(map[string]clusterOptions{
 		"another version": {machine: newSumming, each: func(id raft.NodeID, config *raft.Config) { config.ApplicationVersion = fmt.Sprint(id == "b") }},
 		"its checksum fails": {machine: func(id raft.NodeID) raft.StateMachine {
-			return &summingViews{careless: careless{newRecorder()}, fails: id == "b"}
+			return &summingViews{nondeterministic: nondeterministic{newRecorder()}, fails: id == "b"}
 		}},
 		"it takes no part": {machine: newSumming, each: func(id raft.NodeID, config *raft.Config) {
 			if id == "b" {
@@ -214,7 +214,7 @@ func TestMemberIsNotCompared(t *testing.T) {
 				options.configure = func(config *raft.Config) { comparingRarely(config); stoppingOnDivergence(config) }
 				c := startCluster(t, 3, options)
 				c.diverge("b")
-				time.Sleep(rareComparison + 2*soon)
+				time.Sleep(rareComparison + 2*convergeTime)
 				require.Equal(t, []raft.NodeID{"a", "c"}, c.status("a").Comparison.Compared)
 				require.Empty(t, c.status("a").Reason+c.status("b").Reason)
 			})
@@ -245,7 +245,7 @@ func TestNoMarksWithoutChecksums(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{machine: func(raft.NodeID) raft.StateMachine { return viewsOnly{newSummingViews("").(*summingViews)} }})
-		time.Sleep(soon)
+		time.Sleep(convergeTime)
 		before := c.status("a")
 		time.Sleep(testenv.Size(time.Minute, 3*time.Minute))
 		require.Equal(t, before.LastIndex, c.status("a").LastIndex)
@@ -265,7 +265,7 @@ func TestFrequentComparisonsGoOnWithoutAMember(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{machine: newSumming, configure: func(config *raft.Config) { config.CompareInterval = time.Second }})
-		c.lead("a")
+		c.makeLeader("a")
 		c.stop("c")
 		index := c.propose("a", "some command").Index
 		time.Sleep(3 * time.Second)
@@ -278,8 +278,8 @@ func TestFrequentComparisonsGoOnWithoutAMember(t *testing.T) {
 	})
 }
 
-// The newcomer applies a mark that is older than its seat. The checksums of that mark show two of three
-// present voters with one state, and do not say that they were found to differ.
+// The new member applies a mark from before it was added. In the checksums of that mark two of the three present
+// voters agree, and nothing shows that they were found to differ.
 func TestOldMarkIsNotJudgedByLaterMembers(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {

@@ -16,8 +16,8 @@ import (
 	"github.com/raft/raft/internal/test/testenv"
 )
 
-// underNames runs a test for an original and a copy whose Cluster names differ.
-func underNames(t *testing.T, f func(t *testing.T, production *site, copyName string)) {
+// forEachNamePair runs a test for each way in which the Cluster names of an original and a copy can differ.
+func forEachNamePair(t *testing.T, f func(t *testing.T, production *site, copyName string)) {
 	for _, names := range firstOf(1, [][2]string{{"production", "staging"}, {"", "staging"}, {"production", ""}}) {
 		t.Run(fmt.Sprintf("%q copied as %q", names[0], names[1]), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -32,9 +32,9 @@ func underNames(t *testing.T, f func(t *testing.T, production *site, copyName st
 }
 
 // The directories are copied while c has a ticket and an empty new disk. The original c stays down.
-func TestCopyWithATicketTakesNoSeat(t *testing.T) {
+func TestCopyWithATicketReplacesNoMember(t *testing.T) {
 	t.Parallel()
-	underNames(t, func(t *testing.T, production *site, copyName string) {
+	forEachNamePair(t, func(t *testing.T, production *site, copyName string) {
 		staging := copyDuringRepair(t, production, copyName)
 		production.start("a", "b")
 		staging.configure = func(config *raft.Config) { repairingAtSite(config); config.Join = true }
@@ -51,13 +51,13 @@ func TestCopyWithATicketTakesNoSeat(t *testing.T) {
 // The directories are copied before the first write to the new disk of c.
 func TestCopyWithOnlyATicketDoesNotStart(t *testing.T) {
 	t.Parallel()
-	underNames(t, func(t *testing.T, production *site, copyName string) {
+	forEachNamePair(t, func(t *testing.T, production *site, copyName string) {
 		staging := copyDuringRepair(t, production, copyName)
 		dropNewDisk(t, staging.dirs["c"])
 		dropNewDisk(t, production.dirs["c"])
 		production.start("a", "b")
 		staging.start("c")
-		time.Sleep(soon)
+		time.Sleep(convergeTime)
 		require.ErrorIs(t, staging.node("c").Err(), raft.ErrWrongCluster)
 		production.start("c")
 		require.Equal(t, "abc", voters(production.write().Status()))
@@ -69,7 +69,7 @@ func TestSuspectCopyIsNotAdmitted(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		production := foundSite(t, "", true)
-		production.configure = func(config *raft.Config) { config.Admit = anybody }
+		production.configure = func(config *raft.Config) { config.Admit = admitAll }
 		staging := production.copyAs("staging")
 		production.stop(siteIDs...)
 		production.start("b", "c")
@@ -79,7 +79,7 @@ func TestSuspectCopyIsNotAdmitted(t *testing.T) {
 		}
 		staging.start("a")
 		idle(time.Minute)
-		production.requireAtHome()
+		production.requireOwnAddresses()
 	})
 }
 
@@ -133,7 +133,7 @@ func TestCopyTakesNoAwaitedLearnerOfTheOriginal(t *testing.T) {
 	t.Parallel()
 	for i := range testenv.Size(1, 4) { // which leader asks first is a matter of chance
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
-			underNames(t, func(t *testing.T, production *site, copyName string) {
+			forEachNamePair(t, func(t *testing.T, production *site, copyName string) {
 				require.NoError(t, production.write().AddLearner(t.Context(), raft.Member{ID: "d", Address: production.address("d")}))
 				staging := production.copyAs(copyName)
 				staging.start(siteIDs...)
@@ -154,7 +154,7 @@ func TestCopyTakesNoAwaitedLearnerOfTheOriginal(t *testing.T) {
 // Staging runs on copies of a and b. Production restarts, and c, which has lost its disk, is up first.
 func TestWipedMemberJoinsNoCopy(t *testing.T) {
 	t.Parallel()
-	underNames(t, func(t *testing.T, production *site, copyName string) {
+	forEachNamePair(t, func(t *testing.T, production *site, copyName string) {
 		staging := production.copyAs(copyName)
 		staging.configure = func(config *raft.Config) { repairingAtSite(config); delete(config.Peers, "c") }
 		staging.start("a", "b")
@@ -173,7 +173,7 @@ func TestWipedMemberJoinsNoCopy(t *testing.T) {
 	})
 }
 
-// Another cluster asks for the disk of d between the question and the first entry of the one that adds it.
+// Another cluster asks d for its disk after the cluster that adds d has asked, and before the first entry arrives.
 func TestNewcomerFollowsAnyClusterThatHasAskedForIt(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
@@ -188,18 +188,18 @@ func TestNewcomerFollowsAnyClusterThatHasAskedForIt(t *testing.T) {
 			return raft.Verdict{Drop: to == "d" && !isQuestion}
 		})
 		c.join("d")
-		require.NoError(t, c.node("a").AddLearner(within(t), newMember("d")))
+		require.NoError(t, c.node("a").AddLearner(timeoutContext(t), newMember("d")))
 
 		other := *question.Load()
 		other.From = "z"
 		other.Fingerprint[0]++
 		z := c.network.Transport("z")
-		_, err := z.CallVote(within(t), "d", &other)
+		_, err := z.CallVote(timeoutContext(t), "d", &other)
 		require.NoError(t, errors.Join(err, z.Close()))
 		c.restart("d")
 		c.network.Intercept(nil)
 		c.propose("a", "afterwards")
-		require.Contains(t, c.equal(), "afterwards")
+		require.Contains(t, c.awaitEqual(), "afterwards")
 	})
 }
 
@@ -214,7 +214,7 @@ func TestCopyTakesNoNamedNewcomerOfTheOriginal(t *testing.T) {
 			return raft.Verdict{Drop: to == "d" && !isQuestion}
 		})
 		c.join("d")
-		require.NoError(t, c.node("a").AddLearner(within(t), newMember("d")))
+		require.NoError(t, c.node("a").AddLearner(timeoutContext(t), newMember("d")))
 		time.Sleep(heartbeat)
 		c.stopAll()
 		c.network.Intercept(nil)
@@ -229,13 +229,13 @@ func TestCopyTakesNoNamedNewcomerOfTheOriginal(t *testing.T) {
 		}
 		c.restart("a", "b", "c", "d")
 		c.propose(c.leaderOf("a", "b", "c"), "staging")
-		time.Sleep(soon)
+		time.Sleep(convergeTime)
 		require.Empty(t, c.applied("d"))
 
 		c.stopAll()
 		c.options.each = options.each
 		c.restart("a", "b", "c", "d")
 		c.leader()
-		require.NotContains(t, c.equal(), "staging")
+		require.NotContains(t, c.awaitEqual(), "staging")
 	})
 }

@@ -56,7 +56,7 @@ func newSite(t *testing.T, pipes *testenv.PipeNetwork, host, name string) *site 
 	return s
 }
 
-// unnamed is a storage that keeps no name, like one of version 0.2.0.
+// unnamed is a storage that does not record the cluster name, as in version 0.2.0.
 type unnamed struct{ raft.Storage }
 
 func (u unnamed) Save(batch raft.SaveBatch) error {
@@ -67,7 +67,7 @@ func (u unnamed) Save(batch raft.SaveBatch) error {
 	return u.Storage.Save(batch)
 }
 
-// foundSite returns a running site with commands. If it is old, its storages have recorded no name.
+// foundSite returns a running site with some commands. If isOld is set, its storages have recorded no name.
 func foundSite(t *testing.T, name string, isOld bool) *site {
 	s := newSite(t, testenv.NewPipeNetwork(), "production", name)
 	if isOld {
@@ -90,15 +90,15 @@ func (s *site) address(id raft.NodeID) string {
 // write requires that all running nodes apply a new command, and returns the leader.
 func (s *site) write() *raft.Node {
 	s.t.Helper()
-	time.Sleep(testenv.Size(3*electionTimeout, soon))
+	time.Sleep(testenv.Size(3*electionTimeout, convergeTime))
 	var nodes []*raft.Node
 	for _, id := range s.running() {
 		nodes = append(nodes, s.node(id))
 	}
 	leader := awaitLeader(s.t, nodes...)
-	result, err := leader.Propose(within(s.t), []byte(s.host))
+	result, err := leader.Propose(timeoutContext(s.t), []byte(s.host))
 	require.NoError(s.t, err)
-	for end := time.Now().Add(soon); time.Now().Before(end); time.Sleep(heartbeat) {
+	for end := time.Now().Add(convergeTime); time.Now().Before(end); time.Sleep(heartbeat) {
 		if !testenv.Full() && !slices.ContainsFunc(nodes, func(n *raft.Node) bool { return n.Status().AppliedIndex < result.Index }) {
 			break
 		}
@@ -111,8 +111,8 @@ func (s *site) write() *raft.Node {
 	return leader
 }
 
-// roll restarts one node after the other, and writes in between.
-func (s *site) roll() {
+// rollingRestart restarts one node after the other, and writes in between.
+func (s *site) rollingRestart() {
 	s.t.Helper()
 	for _, id := range siteIDs {
 		s.stop(id)
@@ -143,7 +143,7 @@ func (s *site) copyAs(name string) *site {
 	return copied
 }
 
-func (s *site) requireAtHome() {
+func (s *site) requireOwnAddresses() {
 	s.t.Helper()
 	for _, m := range s.write().Status().Members {
 		require.Equal(s.t, s.address(m.ID), m.Address)
@@ -173,12 +173,12 @@ func TestCopiesFormTheirOwnCluster(t *testing.T) {
 				}
 				staging := production.copyAs(c.copied)
 				staging.start(siteIDs...)
-				production.roll()
-				production.requireAtHome()
+				production.rollingRestart()
+				production.requireOwnAddresses()
 				require.NotEqual(t, production.write().Status().Fingerprint, staging.write().Status().Fingerprint)
 
 				staging.name = c.original // even under the name of the original
-				staging.roll()
+				staging.rollingRestart()
 				require.NotEqual(t, production.write().Status().Fingerprint, staging.write().Status().Fingerprint)
 			})
 		})
@@ -200,7 +200,7 @@ func TestCopyGetsASnapshotFromAnotherCopy(t *testing.T) {
 	})
 }
 
-func TestCopyTakesNoSeatOfAMemberThatIsDown(t *testing.T) {
+func TestCopyReplacesNoMemberThatIsDown(t *testing.T) {
 	t.Parallel()
 	for name, isOld := range sample(map[string]bool{"recorded name": false, "after 0.2.0": true}, "after 0.2.0") {
 		t.Run(name, func(t *testing.T) {
@@ -210,14 +210,14 @@ func TestCopyTakesNoSeatOfAMemberThatIsDown(t *testing.T) {
 				production.stop("a")
 				staging.configure = func(c *raft.Config) { c.Peers = map[raft.NodeID]string{"a": c.Address} }
 				staging.start("a")
-				time.Sleep(soon)
+				time.Sleep(convergeTime)
 				before := staging.status("a")
-				production.requireAtHome()
+				production.requireOwnAddresses()
 				production.stop("b")
-				idle(4 * soon)
+				idle(4 * convergeTime)
 				require.Empty(t, production.status("c").Leader)
 				production.start("a", "b")
-				production.requireAtHome()
+				production.requireOwnAddresses()
 				after := staging.status("a")
 				require.Equal(t, before.LastIndex, after.LastIndex)
 				require.Empty(t, after.Leader)
@@ -235,7 +235,7 @@ func TestClusterIsRenamedInPlace(t *testing.T) {
 				s := foundSite(t, "first", isOld)
 				fingerprint := s.write().Status().Fingerprint
 				for _, s.name = range firstOf(1, []string{"second", "", "third"}) {
-					s.roll()
+					s.rollingRestart()
 				}
 				s.stop(siteIDs...)
 				s.name = "fourth"
@@ -258,7 +258,7 @@ func TestMembersMoveDuringTheUpgradeOfARenamedCluster(t *testing.T) {
 			s.storages[id] = unnamed{storage}
 		}
 		s.name = "second"
-		s.roll()
+		s.rollingRestart()
 		fingerprint := s.write().Status().Fingerprint
 		moved := map[raft.NodeID]string{}
 		s.configure = func(c *raft.Config) {
@@ -268,7 +268,7 @@ func TestMembersMoveDuringTheUpgradeOfARenamedCluster(t *testing.T) {
 			}
 			c.Address, c.Storage = moved[c.ID], c.Storage.(unnamed).Storage
 		}
-		s.roll()
+		s.rollingRestart()
 		require.Equal(t, fingerprint, s.write().Status().Fingerprint)
 	})
 }
@@ -283,7 +283,7 @@ func TestMemberThatWasTakenForACopyReturns(t *testing.T) {
 		s.configure = func(c *raft.Config) { c.Address, c.Peers["a"] = "a.elsewhere:1", "a.elsewhere:1" }
 		s.name = "second"
 		s.start("a")
-		time.Sleep(soon)
+		time.Sleep(convergeTime)
 		require.Empty(t, s.status("a").Leader)
 		for _, s.name = range []string{"first", "second"} {
 			s.stop("a")
@@ -308,16 +308,16 @@ func laterCopyDoesNotPass(t *testing.T, compacts bool) {
 		options.configure = func(config *raft.Config) { config.TrailingEntries = 1 }
 		production, root := startFilled(t, 3, options), t.TempDir()
 		copyOf := func(ids ...raft.NodeID) {
-			time.Sleep(soon)
+			time.Sleep(convergeTime)
 			for _, id := range ids {
 				require.NoError(t, os.CopyFS(filepath.Join(root, string(id)), os.DirFS(production.config(id).DataDir)))
 			}
 		}
 		copyOf("a", "b")
-		production.lead("b")
+		production.makeLeader("b")
 		lost := production.propose("b", "production")
 		if production.proposeMany("b", 100, 30); compacts {
-			production.equal()
+			production.awaitEqual()
 			production.takeSnapshot("c")
 		}
 		copyOf("c")
@@ -331,11 +331,11 @@ func laterCopyDoesNotPass(t *testing.T, compacts bool) {
 		staging.start("b")
 		leader := staging.leader()
 		staging.propose(leader, "staging")
-		committed, err := staging.node(leader).Resolve(within(t), lost.Index, lost.Term)
+		committed, err := staging.node(leader).Resolve(timeoutContext(t), lost.Index, lost.Term)
 		require.NoError(t, err)
 		require.False(t, committed)
 		staging.start("c")
-		time.Sleep(soon)
+		time.Sleep(convergeTime)
 		require.ErrorContains(t, staging.node("c").Err(), "conflicts with the committed")
 		staging.propose(leader, "later")
 	})

@@ -20,10 +20,8 @@ import (
 	"github.com/raft/raft/internal/test/testenv"
 )
 
-// Where two features meet.
-
 func repairingAtSite(config *raft.Config) {
-	config.Repair, config.Admit, config.ForwardProposals = true, anybody, true
+	config.Repair, config.Admit, config.ForwardProposals = true, admitAll, true
 }
 
 // Staging runs on copies of a and b, so its leader goes on calling c at the address of production.
@@ -47,7 +45,7 @@ func TestCopyRepairsNoMemberOfTheOriginal(t *testing.T) {
 				content, err := os.ReadFile(names[0])
 				require.NoError(t, err)
 				flipAt(t, names[0], bytes.LastIndex(content, []byte("production")))
-				time.Sleep(soon + time.Duration(i)*130*time.Millisecond)
+				time.Sleep(convergeTime + time.Duration(i)*130*time.Millisecond)
 				production.start("c")
 				idle(time.Minute)
 
@@ -65,15 +63,15 @@ func TestSurvivorThatLacksItsLogAfterARepairIsRefused(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		options := repairing(t, func(config *raft.Config) { config.MaxBatchBytes, config.MaxCommandBytes = 8<<10, 4<<10 })
-		options.machine = archives(nil).machine
+		options.machine = durableMachines(nil).machine
 		c := startCluster(t, 3, options)
-		c.lead("a")
+		c.makeLeader("a")
 		for i := range 200 {
 			c.propose("a", fmt.Sprint("command ", i, " ", strings.Repeat("x", 2000)))
 		}
-		c.equal()
+		c.awaitEqual()
 		c.network.Bandwidth("a", "c", 50_000)
-		c.rot("c", logFiles, "command 199")
+		c.corrupt("c", logFiles, "command 199")
 		c.eventually(time.Minute, "a part of the log", func() bool { s := c.status("c"); return s.Repairs == 1 && s.LastIndex > 20 && s.LastIndex < 100 })
 		c.kill("a", "b")
 		c.stop("c")
@@ -86,7 +84,7 @@ func TestSurvivorThatLacksItsLogAfterARepairIsRefused(t *testing.T) {
 func TestAdmitThatOutlastsTheCallAdmits(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startAlike(t, 3, func(context.Context, raft.JoinRequest) error { time.Sleep(11 * electionTimeout); return nil })
+		c := startWithSameConfig(t, 3, func(context.Context, raft.JoinRequest) error { time.Sleep(11 * electionTimeout); return nil })
 		c.join("d")
 		c.eventually(3*time.Minute, "d to vote", func() bool { return voters(c.status("a")) == "abcd" })
 	})
@@ -96,28 +94,28 @@ func TestClearedMetadataKeepsTheVoteOfARepairingMember(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startFilled(t, 3, repairing(t))
-		require.NoError(t, c.node("a").EnsureMember(within(t), raft.Member{ID: "c", Metadata: []byte("draining")}))
-		had := c.equal()
-		c.rot("c", logFiles, "command 7")
+		require.NoError(t, c.node("a").EnsureMember(timeoutContext(t), raft.Member{ID: "c", Metadata: []byte("draining")}))
+		had := c.awaitEqual()
+		c.corrupt("c", logFiles, "command 7")
 		c.eventually(time.Minute, "the consent", func() bool { return c.roles("a") == "a:voter b:voter c:learner " })
 		time.Sleep(10 * time.Millisecond)
 		s := c.status("a")
 		m := s.Members[2]
 		m.Metadata = nil
-		_, err := c.node("a").ChangeMembers(within(t), s.ConfigurationIndex, raft.MemberChange{Kind: raft.ChangeUpdate, Member: m})
+		_, err := c.node("a").ChangeMembers(timeoutContext(t), s.ConfigurationIndex, raft.MemberChange{Kind: raft.ChangeUpdate, Member: m})
 		require.NoError(t, err)
-		c.repaired(had, "c")
-		c.healed("abc")
-		c.keepsRoles(threeVoters)
+		c.awaitRepair(had, "c")
+		c.awaitVoters("abc")
+		c.requireStableRoles(threeVoters)
 	})
 }
 
 // b dies during its repair, d later. A spare could take the place of d.
-func TestDeadExcusedMemberHoldsUpNoSwap(t *testing.T) {
+func TestDeadMemberWithConsentBlocksNoSwap(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startFilled(t, 4, repairing(t, func(config *raft.Config) { config.RemoveDeadAfter = 10 * time.Second }))
-		c.rot("b", logFiles, "command 7")
+		c.corrupt("b", logFiles, "command 7")
 		c.eventually(time.Minute, "the consent", func() bool { return strings.Contains(c.roles("a"), "b:learner") })
 		c.kill("b")
 		time.Sleep(time.Second)
@@ -125,7 +123,7 @@ func TestDeadExcusedMemberHoldsUpNoSwap(t *testing.T) {
 		idle(time.Minute)
 		for _, id := range []raft.NodeID{"e", "f"} {
 			c.join(id)
-			require.NoError(t, c.node("a").EnsureMember(within(t), newMember(id)))
+			require.NoError(t, c.node("a").EnsureMember(timeoutContext(t), newMember(id)))
 		}
 		c.eventually(5*time.Minute, "both swaps", func() bool { return c.roles("a") == "a:voter c:voter e:voter f:voter " })
 	})
@@ -137,18 +135,18 @@ func TestAwaitedLearnerComesWithItsOldDisk(t *testing.T) {
 	for _, joins := range firstOf(1, []bool{false, true}) {
 		t.Run(fmt.Sprint(joins), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
-				c := startFilled(t, 3, clusterOptions{ended: mayLoseDisks})
+				c := startFilled(t, 3, clusterOptions{ended: mayBeRemovedOrWiped})
 				c.stop("c")
-				require.NoError(t, c.node("a").RemoveMember(within(t), "c"))
-				require.NoError(t, c.node("a").AddLearner(within(t), newMember("c")))
+				require.NoError(t, c.node("a").RemoveMember(timeoutContext(t), "c"))
+				require.NoError(t, c.node("a").AddLearner(timeoutContext(t), newMember("c")))
 				idle(time.Minute)
 				c.members["c"].joins = joins
 				c.start("c")
 				idle(time.Minute)
 				require.NoError(t, c.node("c").Err())
-				require.NoError(t, c.node("a").AddVoter(within(t), newMember("c")))
+				require.NoError(t, c.node("a").AddVoter(timeoutContext(t), newMember("c")))
 				c.propose("a", "x")
-				c.equal()
+				c.awaitEqual()
 			})
 		})
 	}
@@ -158,16 +156,16 @@ func TestAwaitedLearnerComesWithItsOldDisk(t *testing.T) {
 func TestRemovalOfAJoinerThatIsBehindHolds(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		d := new(doorman)
+		d := new(admitRecorder)
 		c := startWithLog(t, d)
 		c.network.Bandwidth("a", "d", 100_000)
 		c.options.ended = func(t *testing.T, id raft.NodeID, err error) {
 			require.Equal(t, id == "d", errors.Is(err, raft.ErrRemoved), err)
 		}
 		c.join("d")
-		c.eventually(soon, "d", func() bool { return strings.Contains(c.roles("a"), "d:learner") })
+		c.eventually(convergeTime, "d", func() bool { return strings.Contains(c.roles("a"), "d:learner") })
 		time.Sleep(time.Second)
-		require.NoError(t, c.node("a").RemoveMember(within(t), "d"))
+		require.NoError(t, c.node("a").RemoveMember(timeoutContext(t), "d"))
 		idle(2 * time.Minute)
 		require.Equal(t, "a:voter b:voter c:voter ", c.roles("a"), "Admit was asked %d times", len(d.requests()))
 	})
@@ -193,11 +191,11 @@ func TestRepairDoesNotCountOnADivergedVoter(t *testing.T) {
 		_, err := c.members["c"].machine.Apply([]byte(flaw))
 		require.NoError(t, err)
 		time.Sleep(compareEvery - 9*time.Second)
-		c.rot("b", logFiles, "command 7")
+		c.corrupt("b", logFiles, "command 7")
 		c.eventually(2*compareEvery, "the leader to know", func() bool { r := c.status("a").Comparison; return r != nil && len(r.Differing) > 0 })
 		close(gate)
 		time.Sleep(testenv.Size(3*compareEvery, 5*time.Minute))
-		_, err = c.node("a").Propose(within(t), []byte("x"))
+		_, err = c.node("a").Propose(timeoutContext(t), []byte("x"))
 		require.NoError(t, err)
 	})
 }
@@ -207,28 +205,28 @@ func TestMemberStoppedForDivergenceServesNothingAfterARepair(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		options := repairing(t, comparing, stoppingOnDivergence)
-		all := map[raft.NodeID]summingArchive{}
+		all := map[raft.NodeID]summingDurable{}
 		options.ended = mayDiverge
 		options.machine = func(id raft.NodeID) raft.StateMachine {
 			if _, ok := all[id]; !ok {
-				all[id] = summingArchive{archive: new(archive), isSpoiled: new(atomic.Bool)}
+				all[id] = summingDurable{durableMachine: new(durableMachine), hasFlaw: new(atomic.Bool)}
 			}
 			return all[id]
 		}
 		c := startFilled(t, 3, options)
-		c.spoil("c")
+		c.injectFlaw("c")
 		c.awaitEnd("c")
-		c.buried(c.members["c"])
-		c.rot("c", logFiles, "command 7")
+		c.checkExit(c.members["c"])
+		c.corrupt("c", logFiles, "command 7")
 		c.start("c")
 		c.eventually(time.Minute, "the end", func() bool {
-			_, err := c.node("c").Read(within(t), raft.ReadOptions{})
+			_, err := c.node("c").Read(timeoutContext(t), raft.ReadOptions{})
 			require.Error(t, err)
 			return c.node("c").Err() != nil
 		})
 		require.ErrorIs(t, c.node("c").Err(), raft.ErrDiverged)
 
-		c.buried(c.members["c"])
+		c.checkExit(c.members["c"])
 		dropNewDisk(t, c.config("c").DataDir)
 		require.ErrorIs(t, c.build("c").node.Start(t.Context()), raft.ErrDiverged)
 		c.members["c"].node = nil
@@ -240,11 +238,11 @@ func TestTicketGivesNoVoteAfterARemoval(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startFilled(t, 3, repairing(t))
-		c.rot("c", logFiles, "command 7")
+		c.corrupt("c", logFiles, "command 7")
 		c.eventually(time.Minute, "a new disk", func() bool { return c.status("c").Repairs == 1 })
 		c.kill("c")
-		require.NoError(t, c.node("a").RemoveMember(within(t), "c"))
-		require.NoError(t, c.node("a").AddLearner(within(t), newMember("c")))
+		require.NoError(t, c.node("a").RemoveMember(timeoutContext(t), "c"))
+		require.NoError(t, c.node("a").AddLearner(timeoutContext(t), newMember("c")))
 		c.start("c")
 		idle(time.Minute)
 		require.Equal(t, "a:voter b:voter c:learner ", c.roles("a"))
@@ -257,10 +255,10 @@ func TestCallsEndDuringRepairsAndRestarts(t *testing.T) {
 	for seed := range uint64(testenv.Size(1, 12)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
-				options := repairing(t, often, forwardingAll, forwarding, func(config *raft.Config) { config.ScrubInterval = time.Second })
+				options := repairing(t, frequentSnapshots, forwardingAll, forwarding, func(config *raft.Config) { config.ScrubInterval = time.Second })
 				options.ended = anyExit
 				if seed%2 == 1 {
-					options.machine = archives(nil).machine
+					options.machine = durableMachines(nil).machine
 				}
 				c := startFilled(t, 5, options)
 				r := rand.New(rand.NewPCG(seed, 1))
@@ -309,10 +307,10 @@ func TestCallsEndDuringRepairsAndRestarts(t *testing.T) {
 						c.start(id)
 					}
 				}
-				c.healed("abcde")
-				time.Sleep(soon)
+				c.awaitVoters("abcde")
+				time.Sleep(convergeTime)
 				c.propose(c.leader(), "last")
-				c.equal()
+				c.awaitEqual()
 			})
 		})
 	}

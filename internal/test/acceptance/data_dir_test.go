@@ -22,10 +22,10 @@ import (
 	"github.com/raft/raft/internal/wal"
 )
 
-// Nodes with data directories, on the real file system.
+// Nodes with data directories.
 
-// contents reads all files below a directory.
-func contents(t *testing.T, dir string) map[string]string {
+// readFiles reads all files below a directory.
+func readFiles(t *testing.T, dir string) map[string]string {
 	files := map[string]string{}
 	require.NoError(t, filepath.WalkDir(dir, func(name string, entry fs.DirEntry, err error) error {
 		if err != nil || entry.IsDir() {
@@ -56,14 +56,13 @@ func TestNodeComesBackWithItsDataDirectory(t *testing.T) {
 				}
 				c.start(c.ids...)
 				c.leader()
-				c.settled(want...)
+				c.awaitApplied(want...)
 			})
 		})
 	}
 }
 
-// Without a word about storage a node keeps its promises in a directory that is
-// named after it.
+// Without Storage and DataDir, a node uses a directory named after its id.
 func TestDataDirectoryIsTheDefault(t *testing.T) {
 	t.Chdir(t.TempDir())
 	bubble(t, func(t *testing.T) {
@@ -72,15 +71,15 @@ func TestDataDirectoryIsTheDefault(t *testing.T) {
 		c.stop("a")
 		c.start("a")
 		c.leader()
-		c.settled("x")
+		c.awaitApplied("x")
 	})
 	files, err := filepath.Glob("*/*")
 	require.NoError(t, err)
 	require.Equal(t, []string{"a.raft/0000000000000001.wal", "a.raft/LOCK", "a.raft/begun", "a.raft/snapshots"}, files)
 }
 
-// A data directory is the same one wherever the process goes meanwhile, and however its name is
-// written.
+// A node keeps its data directory when the working directory changes, and locks it under every spelling of its
+// path.
 func TestDataDirectoryIsOneUnderAllItsNames(t *testing.T) {
 	root := t.TempDir()
 	require.NoError(t, os.MkdirAll(filepath.Join(root, "disk", "sub"), 0o755))
@@ -88,7 +87,7 @@ func TestDataDirectoryIsOneUnderAllItsNames(t *testing.T) {
 	t.Chdir(root)
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 1, clusterOptions{configure: func(config *raft.Config) {
-			config.Storage, config.DataDir = nil, "link/../data" // cleaned as a text it is another one
+			config.Storage, config.DataDir = nil, "link/../data" // filepath.Clean would name another directory
 			config.SegmentBytes = 64 << 10
 		}})
 		other := newCluster(t, 1, clusterOptions{configure: func(config *raft.Config) {
@@ -134,18 +133,18 @@ func TestInspectSurvivorWithoutWritePermission(t *testing.T) {
 				return cmp.Or(err, os.Chmod(name, file))
 			}))
 		}
-		before := contents(t, dir)
+		before := readFiles(t, dir)
 		protect(0o444, 0o555)
 		survivor, err := raft.InspectSurvivor(dir)
 		protect(0o644, 0o755)
 		require.NoError(t, err)
 		require.EqualValues(t, "a", survivor.ID)
 		require.Positive(t, survivor.SnapshotIndex)
-		require.Equal(t, before, contents(t, dir))
+		require.Equal(t, before, readFiles(t, dir))
 	})
 }
 
-// What was committed is applied after a restart before anybody is heard from.
+// A restarted node applies committed entries before any peer contacts it.
 func TestRestartedNodeAppliesWhatItKnowsToBeCommitted(t *testing.T) {
 	t.Parallel()
 	options := directories(t)
@@ -158,7 +157,7 @@ func TestRestartedNodeAppliesWhatItKnowsToBeCommitted(t *testing.T) {
 		c.stop(c.ids...)
 		c.start(leader)
 		c.eventually(electionTimeout/2, "what is committed is applied", func() bool {
-			return len(c.applied(leader)) > 0 // what is committed is saved with what comes next
+			return len(c.applied(leader)) > 0 // the commit index is saved with the next write
 		})
 		require.Empty(t, c.status(leader).Leader)
 	})
@@ -220,7 +219,7 @@ func TestD18TwoNodesOnOneDirectory(t *testing.T) {
 		c.stop("a")
 		c.start("a")
 		c.leader()
-		c.settled("goes on")
+		c.awaitApplied("goes on")
 	})
 }
 
@@ -242,7 +241,7 @@ func TestNodeDoesNotStartOnADamagedDirectory(t *testing.T) {
 		_, err = file.WriteAt([]byte{^one[0]}, 150)
 		require.NoError(t, err)
 		require.NoError(t, file.Close())
-		damaged := contents(t, dir)
+		damaged := readFiles(t, dir)
 
 		c.start("a")
 		<-c.members["a"].ended
@@ -251,7 +250,7 @@ func TestNodeDoesNotStartOnADamagedDirectory(t *testing.T) {
 		require.Equal(t, name, corrupt.File)
 		require.ErrorIs(t, c.node("a").Err(), raft.ErrCorrupt)
 		require.Contains(t, c.status("a").Reason, name)
-		require.Equal(t, damaged, contents(t, dir))
+		require.Equal(t, damaged, readFiles(t, dir))
 		c.stop("a")
 	})
 }
@@ -264,13 +263,13 @@ func TestNodeDoesNotStartOnTheDirectoryOfAnother(t *testing.T) {
 		c := startCluster(t, 1, options)
 		dir := c.config("a").DataDir
 		c.stop("a")
-		before := contents(t, dir)
+		before := readFiles(t, dir)
 		config := raft.NewConfig("b", "b", map[raft.NodeID]string{"b": "b"})
 		config.DataDir = dir
 		node, err := raft.NewNode(config, newRecorder(), raft.NewMemoryNetwork().Transport("b"))
 		require.NoError(t, err)
 		require.ErrorContains(t, node.Run(t.Context()), "node b was given the storage of node a")
-		require.Equal(t, before, contents(t, dir))
+		require.Equal(t, before, readFiles(t, dir))
 		c.start("a")
 		c.leader()
 	})
@@ -291,7 +290,7 @@ func runAlone(t *testing.T, dir string, requireExisting bool) error {
 func TestRequireExistingMakesNothing(t *testing.T) {
 	for name, has := range map[string]string{
 		"nothing": "", "its parent": "parent/", "empty directory": "parent/data/", "only a lock": "parent/data/LOCK",
-		"a file of somebody else": "parent/data/notes.txt",
+		"a foreign file": "parent/data/notes.txt",
 	} {
 		t.Run(name, func(t *testing.T) {
 			root := t.TempDir()
@@ -299,15 +298,15 @@ func TestRequireExistingMakesNothing(t *testing.T) {
 			if has != "" && !strings.HasSuffix(has, "/") {
 				require.NoError(t, os.WriteFile(filepath.Join(root, has), nil, 0o644))
 			}
-			before := tree(t, root)
+			before := listTree(t, root)
 			require.ErrorIs(t, runAlone(t, filepath.Join(root, "parent", "data"), true), raft.ErrNoData)
-			require.Equal(t, before, tree(t, root))
+			require.Equal(t, before, listTree(t, root))
 		})
 	}
 }
 
-// tree returns the names of all files and directories below one.
-func tree(t *testing.T, dir string) (names []string) {
+// listTree returns the names of all files and directories below one.
+func listTree(t *testing.T, dir string) (names []string) {
 	require.NoError(t, filepath.WalkDir(dir, func(name string, _ fs.DirEntry, err error) error {
 		names = append(names, name)
 		return err
@@ -315,8 +314,7 @@ func tree(t *testing.T, dir string) (names []string) {
 	return names
 }
 
-// A directory whose log is gone does not begin anew, whatever RequireExisting
-// says.
+// A node does not start afresh in a directory whose log is gone, regardless of RequireExisting.
 func TestNodeDoesNotStartWithoutItsLog(t *testing.T) {
 	t.Parallel()
 	options := directories(t)
@@ -331,7 +329,7 @@ func TestNodeDoesNotStartWithoutItsLog(t *testing.T) {
 		for _, name := range segments {
 			require.NoError(t, os.Rename(name, name+".bak"))
 		}
-		before := contents(t, dir)
+		before := readFiles(t, dir)
 		for _, required := range []bool{false, true} {
 			err := runAlone(t, dir, required)
 			var corrupt *raft.CorruptError
@@ -339,19 +337,19 @@ func TestNodeDoesNotStartWithoutItsLog(t *testing.T) {
 			require.ErrorIs(t, err, raft.ErrCorrupt)
 			require.NotErrorIs(t, err, raft.ErrNoData)
 			require.Equal(t, filepath.Join(dir, "begun"), corrupt.File)
-			require.Equal(t, before, contents(t, dir))
+			require.Equal(t, before, readFiles(t, dir))
 		}
 		for _, name := range segments {
 			require.NoError(t, os.Rename(name+".bak", name))
 		}
 		c.start("a")
 		c.leader()
-		c.settled("x")
+		c.awaitApplied("x")
 	})
 }
 
-// Snapshots without their log are no beginning either. Whoever has removed the files of the
-// log, and the file begun as well, is told of the snapshots.
+// A node does not start from snapshots without their log. If the log files and the file "begun" are removed, the
+// error names a snapshot.
 func TestNodeDoesNotStartWithSnapshotsAlone(t *testing.T) {
 	t.Parallel()
 	options := directories(t)
@@ -374,24 +372,24 @@ func TestNodeDoesNotStartWithSnapshotsAlone(t *testing.T) {
 			require.Equal(t, snapshotsIn(t, dir)[0], corrupt.File)
 			require.ErrorContains(t, err, "the log of this snapshot is missing")
 		}
-		before := contents(t, dir)
+		before := readFiles(t, dir)
 		for _, required := range []bool{false, true} {
 			requireOrphans(runAlone(t, dir, required))
 		}
 		_, err = raft.RecoverCluster(dir, raft.Member{ID: "a"})
 		requireOrphans(err)
-		require.Equal(t, before, contents(t, dir))
+		require.Equal(t, before, readFiles(t, dir))
 
 		config := c.config("a")
 		config.Storage, config.DataDir = snapshotsElsewhere{raft.NewMemoryStorage(), raft.NewSnapshotStore(filepath.Join(dir, "snapshots"))}, ""
 		node, err := raft.NewNode(config, newRecorder(), raft.NewMemoryNetwork().Transport("a"))
 		require.NoError(t, err)
 		requireOrphans(node.Run(t.Context()))
-		require.Equal(t, before, contents(t, dir))
+		require.Equal(t, before, readFiles(t, dir))
 	})
 }
 
-// snapshotsElsewhere is a storage of a user's whose log is lost.
+// snapshotsElsewhere is a custom storage with a separate SnapshotStore.
 type snapshotsElsewhere struct {
 	*raft.MemoryStorage
 	snapshots *raft.SnapshotStore
@@ -405,19 +403,18 @@ func TestNodeDoesNotStartWithAHardStateThatItCannotRead(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, log.Append(wal.Batch{State: []byte("no hard state")}))
 	require.NoError(t, log.Close())
-	before := contents(t, dir)
+	before := readFiles(t, dir)
 	for range 2 {
 		err = runAlone(t, dir, false)
 		var corrupt *raft.CorruptError
 		require.ErrorAs(t, err, &corrupt)
 		require.Equal(t, filepath.ToSlash(dir), corrupt.File)
 		require.ErrorContains(t, corrupt, "hard state cannot be read")
-		require.Equal(t, before, contents(t, dir))
+		require.Equal(t, before, readFiles(t, dir))
 	}
 }
 
-// A leader that would send a follower what is no longer what it wrote finds out,
-// and stops. Another, whose disk is whole, takes over.
+// A leader detects damaged entries before it sends them, and stops. A member with an intact disk takes over.
 func TestD17DamagedEntriesAreNotSpread(t *testing.T) {
 	t.Parallel()
 	options := directories(t)
@@ -443,15 +440,15 @@ func TestD17DamagedEntriesAreNotSpread(t *testing.T) {
 		<-c.members[leader].ended
 		require.ErrorIs(t, c.members[leader].err, raft.ErrCorrupt)
 		require.ErrorContains(t, c.members[leader].err, name)
-		c.buried(c.members[leader])
+		c.checkExit(c.members[leader])
 		require.Equal(t, other, c.leader())
-		c.settled(want...)
+		c.awaitApplied(want...)
 	})
 }
 
-// A6: starts and stops over real files and sockets, those that fail too, leave
-// nothing open and no files beside those of the log.
-func TestA6DataDirectoriesAndSocketsAreLetGo(t *testing.T) {
+// A6: starts and stops with real files and sockets, including failed starts, leak no descriptors and leave no
+// files except those of the log.
+func TestA6DataDirectoriesAndSocketsAreReleased(t *testing.T) {
 	root := tempDir(t)
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
@@ -490,7 +487,7 @@ func TestA6DataDirectoriesAndSocketsAreLetGo(t *testing.T) {
 	}
 	require.NoError(t, os.WriteFile(filepath.Join(root, "file"), nil, 0o644))
 	require.NoError(t, start(0))
-	goroutines, files, names := runtime.NumGoroutine(), openFiles(), listing(t, root)
+	goroutines, files, names := runtime.NumGoroutine(), openFiles(), listFiles(t, root)
 	for i := range testenv.Size(16, 200) {
 		switch err := start(i); i % 4 {
 		case 1, 2:
@@ -500,18 +497,18 @@ func TestA6DataDirectoriesAndSocketsAreLetGo(t *testing.T) {
 		}
 	}
 	require.Eventually(t, func() bool { return runtime.NumGoroutine() <= goroutines+2 && openFiles() <= files+2 }, 10*time.Second, 10*time.Millisecond)
-	require.Equal(t, names, listing(t, root))
+	require.Equal(t, names, listFiles(t, root))
 }
 
-// openFiles counts what this process has open; 0 where that cannot be told.
+// openFiles counts the open descriptors of this process, or returns 0 if the system does not list them.
 func openFiles() int {
 	entries, _ := os.ReadDir("/proc/self/fd")
 	return len(entries)
 }
 
-func listing(t *testing.T, dir string) []string { return slices.Sorted(maps.Keys(contents(t, dir))) }
+func listFiles(t *testing.T, dir string) []string { return slices.Sorted(maps.Keys(readFiles(t, dir))) }
 
-// A node whose ctx ends while it still reads its newest snapshot ends like any other.
+// Run returns nil if ctx ends while the node reads its newest snapshot.
 func TestEndOfTheContextWhileASnapshotIsRead(t *testing.T) {
 	t.Parallel()
 	options := directories(t)
@@ -528,6 +525,6 @@ func TestEndOfTheContextWhileASnapshotIsRead(t *testing.T) {
 		require.NoError(t, node.Run(ctx))
 		require.NoError(t, node.Err())
 		c.start("a")
-		require.Equal(t, []string{"x"}, c.equal())
+		require.Equal(t, []string{"x"}, c.awaitEqual())
 	})
 }

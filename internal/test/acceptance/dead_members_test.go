@@ -20,21 +20,21 @@ func removingDead(config *raft.Config) { config.RemoveDeadAfter = deadAfter }
 
 // startWithLearner starts three voters, which a leads, and the learner d.
 func startWithLearner(t *testing.T, configure func(*raft.Config)) *cluster {
-	c := startCluster(t, 3, clusterOptions{configure: configure, ended: dismissed})
-	c.lead("a")
+	c := startCluster(t, 3, clusterOptions{configure: configure, ended: mayBeRemoved})
+	c.makeLeader("a")
 	c.join("d")
 	require.NoError(t, c.node("a").AddLearner(t.Context(), newMember("d")))
 	c.leader()
 	return c
 }
 
-// startRemovingDead starts three voters that admit anybody, and remove the dead.
+// startRemovingDead starts three voters that admit every node and remove dead members.
 func startRemovingDead(t *testing.T) *cluster {
-	options := alike(3, anybody)
+	options := withSameConfig(3, admitAll)
 	options.each = func(_ raft.NodeID, config *raft.Config) { removingDead(config) }
 	c := startCluster(t, 3, options)
-	c.healed("abc")
-	c.lead("a")
+	c.awaitVoters("abc")
+	c.makeLeader("a")
 	return c
 }
 
@@ -43,7 +43,7 @@ func TestDeadLearnerIsRemoved(t *testing.T) {
 	for limit, after := range map[time.Duration]time.Duration{deadAfter: deadAfter, time.Nanosecond: electionTimeout} {
 		bubble(t, func(t *testing.T) {
 			c := startWithLearner(t, func(config *raft.Config) { config.RemoveDeadAfter = limit })
-			c.keepsRoles(threeVoters + " d:learner")
+			c.requireStableRoles(threeVoters + " d:learner")
 			c.kill("d")
 			time.Sleep(after - 2*heartbeat)
 			require.Len(t, c.status("a").Members, 4)
@@ -91,19 +91,19 @@ func TestLearnerIsNotDeadBeforeItHasRun(t *testing.T) {
 		require.NoError(t, c.node("a").AddLearner(t.Context(), newMember("b")))
 		time.Sleep(3 * deadAfter)
 		c.join("b")
-		c.keepsRoles("a:voter b:learner")
+		c.requireStableRoles("a:voter b:learner")
 		c.kill("b")
 		c.awaitRoles("a:voter")
 	})
 }
 
-// d is not meant to vote, so it takes nobody's place.
+// d is not meant to vote, so it replaces no voter.
 func TestDeadVoterStaysWithoutASuccessor(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startWithLearner(t, removingDead)
 		c.kill("c")
-		c.keepsRoles(threeVoters + " d:learner")
+		c.requireStableRoles(threeVoters + " d:learner")
 		c.start("c")
 		c.kill("b")
 		c.propose("a", "c counts again")
@@ -149,11 +149,11 @@ func TestVoterThatReturnsInTimeIsNotSwapped(t *testing.T) {
 		time.Sleep(deadAfter - 2*time.Second)
 		require.Equal(t, threeVoters+" d:learner ", c.roles("a"))
 		c.start("c")
-		c.healed("abcd")
+		c.awaitVoters("abcd")
 	})
 }
 
-// Each machine is replaced under a new name, the leader too, and nobody calls anything.
+// Each machine, including the leader, is replaced under a new id without any call by an operator.
 func TestMachinesAreReplacedUnderNewNames(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
@@ -165,12 +165,12 @@ func TestMachinesAreReplacedUnderNewNames(t *testing.T) {
 		}{{"c", "d", "abd"}, {"a", "e", "bde"}} {
 			c.kill(step.dead)
 			c.join(step.next)
-			c.healed(step.voters)
+			c.awaitVoters(step.voters)
 		}
 		c.awaitRoles("b:voter d:voter e:voter")
 		c.kill("b")
 		c.propose(c.leader(), "y")
-		c.settled("x", "y")
+		c.awaitApplied("x", "y")
 	})
 }
 
@@ -180,7 +180,7 @@ func TestTwoDeadVotersAreSwapped(t *testing.T) {
 		c := startRemovingDead(t)
 		c.join("d")
 		c.join("e")
-		c.healed("abcde")
+		c.awaitVoters("abcde")
 		c.kill("d", "e")
 		c.join("f")
 		c.join("g")
@@ -196,13 +196,13 @@ func TestTwoDeadVotersAreSwapped(t *testing.T) {
 
 func TestSwappedVoterComesBack(t *testing.T) {
 	t.Parallel()
-	t.Run("without Join it disturbs nobody", func(t *testing.T) {
+	t.Run("without Join it disturbs no member", func(t *testing.T) {
 		bubble(t, func(t *testing.T) {
 			c := startWithLearner(t, removingDead)
 			c.kill("c")
 			require.NoError(t, c.node("a").AddVoter(t.Context(), newMember("d")))
 			c.start("c")
-			c.steady("a", 2*soon, "beside c")
+			c.requireStableLeader("a", 2*convergeTime, "beside c")
 			require.Equal(t, "a:voter b:voter d:voter ", c.roles("a"))
 		})
 	})
@@ -211,21 +211,21 @@ func TestSwappedVoterComesBack(t *testing.T) {
 			c := startRemovingDead(t)
 			c.kill("c")
 			c.join("d")
-			c.healed("abd")
-			time.Sleep(2 * soon) // until then the leader would tell it to stop
+			c.awaitVoters("abd")
+			time.Sleep(2 * convergeTime) // until then the leader would tell it to stop
 			c.start("c")
-			c.healed("abcd")
+			c.awaitVoters("abcd")
 		})
 	})
 }
 
-// c has a vote of its own to return to. So e stays, and the number of voters does not fall.
-func TestReturningVoterReplacesNobody(t *testing.T) {
+// c regains its own vote, so e stays and the number of voters does not fall.
+func TestReturningVoterReplacesNoMember(t *testing.T) {
 	t.Parallel()
 	for name, lose := range sample(map[string]func(c *cluster){
 		"repair": func(c *cluster) {
-			c.rot("c", logFiles, "command 7")
-			c.repaired(c.applied("a"), "c")
+			c.corrupt("c", logFiles, "command 7")
+			c.awaitRepair(c.applied("a"), "c")
 		},
 		"a lost disk": func(c *cluster) {
 			c.options.each = nil
@@ -251,7 +251,7 @@ func TestVoterDiesDuringItsRepair(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startFilled(t, 3, repairing(t, removingDead))
-		c.setAside("c")
+		c.startRepair("c")
 		c.kill("c")
 		time.Sleep(2 * deadAfter)
 		require.Contains(t, c.roles("a"), "c:")
@@ -265,7 +265,7 @@ func TestVoterDiesDuringItsRepair(t *testing.T) {
 func TestNewcomerWithANewDiskIsStillSwapped(t *testing.T) {
 	t.Parallel()
 	for name, replaceDisk := range sample(map[string]func(*cluster){
-		"repaired": func(c *cluster) { c.setAside("d") },
+		"repaired": func(c *cluster) { c.startRepair("d") },
 		"wiped": func(c *cluster) {
 			c.kill("d")
 			require.NoError(c.t, os.RemoveAll(c.config("d").DataDir))
@@ -281,7 +281,7 @@ func TestNewcomerWithANewDiskIsStillSwapped(t *testing.T) {
 				}))
 				c.kill("c")
 				c.join("d")
-				time.Sleep(soon)
+				time.Sleep(convergeTime)
 				require.Equal(t, threeVoters+" d:learner ", c.roles("a"))
 				replaceDisk(c)
 				c.eventually(2*time.Minute, "the swap", func() bool { return c.roles("a") == "a:voter b:voter d:voter " })
@@ -296,7 +296,7 @@ func TestReplacementHasTheAddressOfTheDead(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s := newSite(t, testenv.NewPipeNetwork(), "production", "")
 		s.configure = func(config *raft.Config) {
-			if config.Admit, config.RemoveDeadAfter = anybody, deadAfter; config.ID == "d" {
+			if config.Admit, config.RemoveDeadAfter = admitAll, deadAfter; config.ID == "d" {
 				config.Join, config.Peers = true, map[raft.NodeID]string{"a": s.address("a")}
 			}
 		}

@@ -62,16 +62,16 @@ func TestDeletedLogIsRepaired(t *testing.T) {
 		for role, id := range map[string]raft.NodeID{"leader": "a", "follower": "b"} {
 			t.Run(name+", "+role, func(t *testing.T) {
 				bubble(t, func(t *testing.T) {
-					c := startFilled(t, 3, repairing(t, often, withoutScrubbing))
+					c := startFilled(t, 3, repairing(t, frequentSnapshots, withoutScrubbing))
 					had := c.applied(id)
 					synctest.Wait()
 					require.NoError(t, remove(c.config(id).DataDir, c.newestFile(id, logFiles)))
 					c.eventually(time.Minute, "a new disk", func() bool { return c.status(id).Repairs == 1 })
-					c.healed("abc")
+					c.awaitVoters("abc")
 					c.stop(id)
 					c.start(id)
 					c.leader()
-					c.settled(had...)
+					c.awaitApplied(had...)
 				})
 			})
 		}

@@ -26,7 +26,7 @@ var compareEvery = testenv.Size(12*time.Second, 20*time.Second)
 // comparing compares often, and keeps so few entries that a member which lags needs a snapshot.
 func comparing(config *raft.Config) { config.CompareInterval, config.TrailingEntries = compareEvery, 1 }
 
-// startCompared starts a cluster that a leads. more may change its mind between the starts of a node.
+// startCompared starts a cluster that a leads. more is called at each start of a node.
 func startCompared(t *testing.T, n int, more func(*raft.Config)) *cluster {
 	return startFilled(t, n, clusterOptions{machine: newSumming, ended: mayDiverge, configure: func(config *raft.Config) {
 		if comparing(config); more != nil {
@@ -37,16 +37,16 @@ func startCompared(t *testing.T, n int, more func(*raft.Config)) *cluster {
 
 func mayDiverge(t *testing.T, id raft.NodeID, err error) {
 	if !errors.Is(err, raft.ErrDiverged) {
-		mayLoseDisks(t, id, err)
+		mayBeRemovedOrWiped(t, id, err)
 	}
 }
 
-// spoil gives the states of members the same flaw, and waits until they know.
-func (c *cluster) spoil(ids ...raft.NodeID) {
+// injectFlaw gives the states of members the same flaw, and waits until they know.
+func (c *cluster) injectFlaw(ids ...raft.NodeID) {
 	c.t.Helper()
 	for _, id := range ids {
-		if a, ok := c.members[id].machine.(summingArchive); ok {
-			a.isSpoiled.Store(true)
+		if a, ok := c.members[id].machine.(summingDurable); ok {
+			a.hasFlaw.Store(true)
 			continue
 		}
 		_, err := c.members[id].machine.Apply([]byte(flaw))
@@ -58,8 +58,8 @@ func (c *cluster) spoil(ids ...raft.NodeID) {
 	time.Sleep(heartbeat)
 }
 
-// mend takes the flaw out of a state again.
-func (c *cluster) mend(id raft.NodeID) {
+// removeFlaw takes the flaw out of a state again.
+func (c *cluster) removeFlaw(id raft.NodeID) {
 	state, err := json.Marshal(slices.DeleteFunc(c.applied(id), func(command string) bool { return command == flaw }))
 	require.NoError(c.t, err)
 	require.NoError(c.t, c.members[id].machine.Restore(state))
@@ -77,8 +77,8 @@ func (c *cluster) takeSnapshot(id raft.NodeID) {
 	require.NoError(c.t, err)
 }
 
-// neverLeads requires for a time that a member does not lead.
-func (c *cluster) neverLeads(id raft.NodeID, period time.Duration) {
+// requireNeverLeads requires for a time that a member does not lead.
+func (c *cluster) requireNeverLeads(id raft.NodeID, period time.Duration) {
 	c.t.Helper()
 	for end := time.Now().Add(period); time.Now().Before(end); time.Sleep(heartbeat / 4) {
 		require.False(c.t, c.isLeader(id))
@@ -102,8 +102,8 @@ func TestDivergedLeaderHandsOverForGood(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := startCompared(t, 3, nil)
 		c.prefer("a", 9)
-		c.spoil("a")
-		c.neverLeads("a", 2*compareEvery)
+		c.injectFlaw("a")
+		c.requireNeverLeads("a", 2*compareEvery)
 		c.takeSnapshot("a")
 		var hasLed atomic.Bool // if only for an instant
 		c.network.Intercept(func(from, _ raft.NodeID, message any) raft.Verdict {
@@ -115,26 +115,26 @@ func TestDivergedLeaderHandsOverForGood(t *testing.T) {
 
 		leader := c.leader()
 		c.restart(leader)
-		c.neverLeads("a", compareEvery)
+		c.requireNeverLeads("a", compareEvery)
 
 		c.kill(c.ids...)
 		c.start("a")
-		time.Sleep(soon)
-		require.Contains(t, c.failing("a", raft.ReadyOptions{WithoutLeader: true}), "state")
+		time.Sleep(convergeTime)
+		require.Contains(t, c.failedChecks("a", raft.ReadyOptions{WithoutLeader: true}), "state")
 		c.start("b")
-		c.neverLeads("a", 2*compareEvery)
+		c.requireNeverLeads("a", 2*compareEvery)
 		require.ErrorIs(t, c.node("b").TransferLeadership(t.Context(), "a"), raft.ErrTransferFailed)
 		require.Equal(t, []raft.NodeID{"a"}, c.status("b").Comparison.Differing, "b has it from a")
 		require.False(t, c.status("b").Comparison.Split)
 
-		for range testenv.Size(2, 10) { // it is chance whose wait ends first
+		for range testenv.Size(2, 10) { // the election timeouts are random
 			c.kill("b")
 			time.Sleep(4 * electionTimeout)
 			c.start("b")
 			c.leader()
 			time.Sleep(electionTimeout)
 		}
-		time.Sleep(soon)
+		time.Sleep(convergeTime)
 		require.False(t, hasLed.Load())
 	})
 }
@@ -151,8 +151,8 @@ func TestLeaderLearnsFromAFollowerThatItDiffers(t *testing.T) {
 			}
 			return raft.Verdict{}
 		})
-		c.spoil("a")
-		c.neverLeads("a", soon)
+		c.injectFlaw("a")
+		c.requireNeverLeads("a", convergeTime)
 	})
 }
 
@@ -161,19 +161,19 @@ func TestOnlyElectableMemberDiffers(t *testing.T) {
 	// b lags, a has the entries that it lacks, and c is gone.
 	strand := func(t *testing.T, more func(*raft.Config)) *cluster {
 		c := startCompared(t, 3, more)
-		c.spoil("a")
-		c.lead("c")
+		c.injectFlaw("a")
+		c.makeLeader("c")
 		c.stop("b")
 		c.proposeMany("c", 100, 50)
 		return c
 	}
 	t.Run("entries suffice", func(t *testing.T) {
 		bubble(t, func(t *testing.T) {
-			c := strand(t, often)
+			c := strand(t, frequentSnapshots)
 			want := c.applied("c")
 			c.kill("c")
 			c.start("b")
-			c.eventually(soon, "b leads", func() bool { return c.isLeader("b") })
+			c.eventually(convergeTime, "b leads", func() bool { return c.isLeader("b") })
 			c.propose("b", "afterwards")
 			require.Equal(t, append(want, "afterwards"), c.applied("b"))
 		})
@@ -192,7 +192,7 @@ func TestOnlyElectableMemberDiffers(t *testing.T) {
 				time.Sleep(3 * compareEvery)
 				require.Contains(t, c.status("a").Reason, "this node sends none")
 				c.start("c")
-				c.eventually(soon, "b catches up", func() bool { return slices.Contains(c.applied("b"), "command 149") })
+				c.eventually(convergeTime, "b catches up", func() bool { return slices.Contains(c.applied("b"), "command 149") })
 				require.NotContains(t, c.applied("b"), flaw)
 				require.Zero(t, chunks.Load())
 			})
@@ -206,7 +206,7 @@ func TestSnapshotTransferEndsWhenItsSenderIsFoundToDiffer(t *testing.T) {
 		c := startCompared(t, 3, func(config *raft.Config) { config.SnapshotRate = 64 << 10 })
 		c.propose("a", string(bytes.Repeat([]byte("x"), 900<<10)))
 		c.propose("a", string(bytes.Repeat([]byte("y"), 900<<10)))
-		c.equal()
+		c.awaitEqual()
 		_, err := c.members["a"].machine.Apply([]byte(flaw))
 		require.NoError(t, err)
 		c.takeSnapshot("a")
@@ -216,7 +216,7 @@ func TestSnapshotTransferEndsWhenItsSenderIsFoundToDiffer(t *testing.T) {
 		})
 		c.join("d")
 		require.NoError(t, c.node("a").AddLearner(t.Context(), newMember("d")))
-		c.eventually(soon, "d receives", func() bool { return c.status("d").Receiving != nil })
+		c.eventually(convergeTime, "d receives", func() bool { return c.status("d").Receiving != nil })
 		time.Sleep(3 * compareEvery)
 		require.True(t, c.isLeader("a") && c.differs("a"))
 		require.Empty(t, c.applied("d"))
@@ -226,15 +226,15 @@ func TestSnapshotTransferEndsWhenItsSenderIsFoundToDiffer(t *testing.T) {
 func TestMemberThatStoppedOverDivergenceServesNothing(t *testing.T) {
 	t.Parallel()
 	for name, prepare := range sample(map[string]func(*cluster){
-		"a follower":          func(c *cluster) { c.lead("b") },
+		"a follower":          func(c *cluster) { c.makeLeader("b") },
 		"the leader":          func(*cluster) {},
-		"told by a heartbeat": func(c *cluster) { c.lead("b"); c.network.Cut("a", "c"); c.network.Cut("c", "a") },
+		"told by a heartbeat": func(c *cluster) { c.makeLeader("b"); c.network.Cut("a", "c"); c.network.Cut("c", "a") },
 	}, "the leader") {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				c := startCompared(t, 3, stoppingOnDivergence)
 				prepare(c)
-				c.spoil("a")
+				c.injectFlaw("a")
 				c.awaitEnd("a")
 				require.ErrorIs(t, c.node("a").Err(), raft.ErrDiverged)
 				for range 2 {
@@ -257,7 +257,7 @@ func TestDivergenceIsOnDiskBeforeTheStop(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := startCompared(t, 3, stoppingOnDivergence)
 		c.disk("b").slow(4 * electionTimeout) // the write of the mark is under way when b learns it
-		c.spoil("b")
+		c.injectFlaw("b")
 		c.awaitEnd("b")
 		require.ErrorIs(t, c.build("b").node.Start(t.Context()), raft.ErrDiverged)
 	})
@@ -273,7 +273,7 @@ func TestWaysOutOfAStopOverDivergence(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				c := startCompared(t, 3, stoppingOnDivergence)
-				c.spoil("c")
+				c.injectFlaw("c")
 				c.awaitEnd("c")
 				if change == nil {
 					require.NoError(t, c.node("a").RemoveMember(t.Context(), "c"))
@@ -283,32 +283,32 @@ func TestWaysOutOfAStopOverDivergence(t *testing.T) {
 					c.options.each = func(_ raft.NodeID, config *raft.Config) { change(config) }
 					c.start("c")
 				}
-				time.Sleep(2 * soon)
-				require.Empty(t, c.failing("c", raft.ReadyOptions{}))
+				time.Sleep(2 * convergeTime)
+				require.Empty(t, c.failedChecks("c", raft.ReadyOptions{}))
 				c.options.each = nil
 				c.stop("c")
 				c.start("c")
 				time.Sleep(2 * compareEvery)
-				require.Empty(t, c.failing("c", raft.ReadyOptions{}))
-				c.lead("c")
+				require.Empty(t, c.failedChecks("c", raft.ReadyOptions{}))
+				c.makeLeader("c")
 			})
 		})
 	}
 }
 
-// A new version says nothing about the state, so a rolling upgrade must not spread it.
+// A new version says nothing about the state, so a rolling upgrade must not spread a state that differs.
 func TestUpgradedMemberStillWithholdsItsState(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		version := "1"
 		c := startCompared(t, 3, func(config *raft.Config) { config.ApplicationVersion = version })
-		c.spoil("c")
+		c.injectFlaw("c")
 		c.takeSnapshot("c")
 		c.stop("c")
 		version = "2"
 		c.start("c")
 		time.Sleep(2 * compareEvery)
-		c.lead("c")
+		c.makeLeader("c")
 		c.join("d")
 		require.NoError(t, c.node("c").AddLearner(t.Context(), newMember("d")))
 		time.Sleep(2 * compareEvery)
@@ -321,31 +321,31 @@ func TestSnapshotFromTheTimeOfDivergenceIsNotUsed(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCompared(t, 3, nil)
-		c.spoil("c")
+		c.injectFlaw("c")
 		c.takeSnapshot("c")
-		c.mend("c")
+		c.removeFlaw("c")
 		c.eventually(2*compareEvery, "c agrees", func() bool { return !c.differs("c") })
 		time.Sleep(electionTimeout)
 		c.stop("c")
 		c.start("c")
 		c.awaitReady("c")
-		c.lead("c")
+		c.makeLeader("c")
 		c.join("d")
 		require.NoError(t, c.node("c").AddVoter(t.Context(), newMember("d")))
-		require.NotContains(t, c.equal(), flaw)
-		require.Positive(t, c.restored("d"))
+		require.NotContains(t, c.awaitEqual(), flaw)
+		require.Positive(t, c.restoreCount("d"))
 	})
 }
 
-// refusing takes no snapshots while it is told so.
-type refusing struct {
+// failingSnapshots fails to take snapshots while its flag is set.
+type failingSnapshots struct {
 	summing
 	refuses *atomic.Bool
 }
 
-func (m refusing) Snapshot() ([]byte, error) {
+func (m failingSnapshots) Snapshot() ([]byte, error) {
 	if m.refuses.Load() {
-		return nil, errVault
+		return nil, errMachine
 	}
 	return m.summing.Snapshot()
 }
@@ -357,12 +357,12 @@ func TestSnapshotFromTheTimeOfDivergenceIsNotSent(t *testing.T) {
 		bubble(t, func(t *testing.T) {
 			var refuses atomic.Bool
 			c := startFilled(t, 3, clusterOptions{configure: comparing, machine: func(raft.NodeID) raft.StateMachine {
-				return refusing{summing{careless{newRecorder()}}, &refuses}
+				return failingSnapshots{summing{nondeterministic{newRecorder()}}, &refuses}
 			}})
-			c.spoil("c")
+			c.injectFlaw("c")
 			c.takeSnapshot("c")
 			refuses.Store(true)
-			c.mend("c")
+			c.removeFlaw("c")
 			c.eventually(2*compareEvery, "c agrees", func() bool { return !c.differs("c") })
 			time.Sleep(electionTimeout)
 			if restarts { // and so has the flaw again
@@ -371,10 +371,10 @@ func TestSnapshotFromTheTimeOfDivergenceIsNotSent(t *testing.T) {
 				refuses.Store(false)
 				c.awaitReady("c")
 			}
-			c.lead("c")
+			c.makeLeader("c")
 			c.join("d")
 			require.NoError(t, c.node("c").AddLearner(t.Context(), newMember("d")))
-			time.Sleep(soon)
+			time.Sleep(convergeTime)
 			refuses.Store(false)
 			time.Sleep(70 * time.Second)
 			require.Equal(t, c.applied("a"), c.applied("d"))
@@ -386,7 +386,7 @@ func TestSnapshotFromTheTimeOfDivergenceIsNotSent(t *testing.T) {
 // removes two sound voters, so that b and c are two of three.
 func startWithFlawedMajority(t *testing.T) *cluster {
 	c := startCompared(t, 5, nil)
-	c.spoil("b", "c")
+	c.injectFlaw("b", "c")
 	for _, id := range []raft.NodeID{"d", "e"} {
 		c.stop(id)
 		require.NoError(t, c.node("a").RemoveMember(t.Context(), id))
@@ -421,24 +421,24 @@ func TestWaysOutForADivergedSoleVoter(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				version, options := "1", directories(t)
-				options.machine, options.ended = newSumming, dismissed
+				options.machine, options.ended = newSumming, mayBeRemoved
 				options.configure = func(config *raft.Config) { comparing(config); config.ApplicationVersion = version }
 				c := startFilled(t, 3, options)
-				c.spoil("c")
+				c.injectFlaw("c")
 				c.takeSnapshot("c")
 				require.NoError(t, c.node("a").RemoveMember(t.Context(), "b"))
 				require.NoError(t, c.node("a").RemoveMember(t.Context(), "a"))
 				c.stop("a", "b")
 				time.Sleep(2 * compareEvery)
-				require.Equal(t, "state", c.failing("c", raft.ReadyOptions{}))
+				require.Equal(t, "state", c.failedChecks("c", raft.ReadyOptions{}))
 
 				c.stop("c")
 				accept(c, &version)
 				c.start("c")
 				c.awaitReady("c")
 				c.join("d")
-				require.NoError(t, c.node("c").AddVoter(within(t), newMember("d")))
-				require.Contains(t, c.equal(), flaw)
+				require.NoError(t, c.node("c").AddVoter(timeoutContext(t), newMember("d")))
+				require.Contains(t, c.awaitEqual(), flaw)
 			})
 		})
 	}
@@ -450,49 +450,49 @@ func TestRepairKeepsTheFindingAboutTheStateMachine(t *testing.T) {
 		options := repairing(t, comparing)
 		options.machine = newSumming
 		c := startFilled(t, 3, options)
-		c.spoil("c")
+		c.injectFlaw("c")
 		c.network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict { // so that no comparison finds it again
 			call, ok := message.(*raft.ForwardRequest)
 			return raft.Verdict{Drop: ok && call.Kind == raft.ForwardChecksum}
 		})
-		c.rot("c", logFiles, "command 25")
+		c.corrupt("c", logFiles, "command 25")
 		c.eventually(time.Minute, "c is repaired", func() bool { return c.status("c").Repairs > 0 })
-		time.Sleep(2 * soon)
+		time.Sleep(2 * convergeTime)
 		require.Contains(t, c.applied("c"), flaw)
-		require.Equal(t, "state", c.failing("c", raft.ReadyOptions{}))
+		require.Equal(t, "state", c.failedChecks("c", raft.ReadyOptions{}))
 	})
 }
 
-// summingArchive is a DurableStateMachine whose checksum can be spoiled.
-type summingArchive struct {
-	*archive
-	isSpoiled *atomic.Bool
+// summingDurable is a DurableStateMachine whose checksum can be spoiled.
+type summingDurable struct {
+	*durableMachine
+	hasFlaw *atomic.Bool
 }
 
-func (a summingArchive) Checksum() (uint64, error) {
-	if a.isSpoiled.Load() {
+func (a summingDurable) Checksum() (uint64, error) {
+	if a.hasFlaw.Load() {
 		return 0, nil
 	}
 	return sumOf(a.seen()), nil
 }
 
-// The finding is lost with the files that had it, and the state is not.
+// The repair loses the record of the divergence with the log, but the durable state remains.
 func TestDurableStateIsWithheldAfterItsLogWasUnreadable(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		options, machines := repairing(t, comparing), map[raft.NodeID]summingArchive{}
+		options, machines := repairing(t, comparing), map[raft.NodeID]summingDurable{}
 		options.machine = func(id raft.NodeID) raft.StateMachine {
 			if _, exists := machines[id]; !exists {
-				machines[id] = summingArchive{new(archive), new(atomic.Bool)}
+				machines[id] = summingDurable{new(durableMachine), new(atomic.Bool)}
 			}
 			return machines[id]
 		}
 		c := startFilled(t, 3, options)
-		c.spoil("c")
+		c.injectFlaw("c")
 		c.stop("c")
-		c.rot("c", logFiles, "command 25")
+		c.corrupt("c", logFiles, "command 25")
 		require.NoError(t, os.Remove(filepath.Join(c.config("c").DataDir, "cluster")))
-		c.restart("a", "b") // so nobody knows
+		c.restart("a", "b") // so no member remembers the divergence
 		var chunks atomic.Int64
 		c.network.Intercept(func(from, _ raft.NodeID, message any) raft.Verdict {
 			if _, isChunk := message.(*raft.InstallSnapshot); isChunk && from == "c" {
@@ -505,10 +505,10 @@ func TestDurableStateIsWithheldAfterItsLogWasUnreadable(t *testing.T) {
 		c.eventually(time.Minute, "c is repaired", func() bool { return c.status("c").Repairs > 0 })
 		c.awaitReady("c")
 		c.takeSnapshot("c")
-		c.lead("c")
+		c.makeLeader("c")
 		c.join("d")
 		require.NoError(t, c.node("c").AddLearner(t.Context(), newMember("d")))
-		time.Sleep(2 * soon)
+		time.Sleep(2 * convergeTime)
 		require.Equal(t, c.applied("a"), c.applied("d"))
 		require.Zero(t, chunks.Load())
 	})

@@ -13,18 +13,17 @@ import (
 
 // State machines that keep their own state.
 
-// The log is compacted up to what the state machine has synced, and no snapshot is
-// taken that nobody needs. After a crash the state machine is given what it has lost,
-// and nothing that it has.
+// The log is compacted up to the synced index, without a snapshot. After a crash the state machine is given
+// exactly the commands that it has lost.
 func TestDurableStateMachineGoesOnWhereItWas(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startCluster(t, 3, archives(often))
+		c := startCluster(t, 3, durableMachines(frequentSnapshots))
 		c.proposeMany(c.leader(), 0, 110)
-		c.equal()
+		c.awaitEqual()
 		for _, id := range c.ids {
-			a, s := c.archive(id), c.status(id)
-			a.with(func(a *archive) {
+			a, s := c.durableMachine(id), c.status(id)
+			a.with(func(a *durableMachine) {
 				require.Zero(t, a.taken, "snapshots")
 				require.Positive(t, a.syncs)
 				require.Greater(t, s.FirstIndex, raft.Index(30))
@@ -35,15 +34,15 @@ func TestDurableStateMachineGoesOnWhereItWas(t *testing.T) {
 		had := map[raft.NodeID]raft.Index{}
 		for _, id := range c.ids {
 			c.kill(id)
-			c.archive(id).crash()
-			c.archive(id).with(func(a *archive) { had[id] = a.durable.Applied })
+			c.durableMachine(id).crash()
+			c.durableMachine(id).with(func(a *durableMachine) { had[id] = a.durable.Applied })
 		}
 		c.start(c.ids...)
-		require.Len(t, c.equal(), 110)
+		require.Len(t, c.awaitEqual(), 110)
 		for _, id := range c.ids {
-			c.archive(id).with(func(a *archive) {
-				require.Less(t, len(a.given), 80)
-				for _, index := range a.given {
+			c.durableMachine(id).with(func(a *durableMachine) {
+				require.Less(t, len(a.applied), 80)
+				for _, index := range a.applied {
 					require.Greater(t, index, had[id], "it had that")
 				}
 				require.Zero(t, a.restored)
@@ -52,84 +51,83 @@ func TestDurableStateMachineGoesOnWhereItWas(t *testing.T) {
 	})
 }
 
-// A follower that lacks what is compacted has a snapshot taken for it.
+// The leader takes a snapshot on demand for a follower that lacks compacted entries.
 func TestDurableStateMachineIsSnapshotForAFollower(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startCluster(t, 3, archives(often))
+		c := startCluster(t, 3, durableMachines(frequentSnapshots))
 		leader := c.leader()
 		away, other := c.others(leader)[0], c.others(leader)[1]
 		c.proposeMany(leader, 0, 3)
 		c.kill(away)
-		c.archive(away).crash()
+		c.durableMachine(away).crash()
 		time.Sleep(2 * electionTimeout)
 		c.proposeMany(leader, 3, 100)
 		require.Greater(t, c.status(leader).FirstIndex, raft.Index(50))
 		c.start(away)
-		require.Len(t, c.equal(), 103)
-		require.Equal(t, 1, c.archive(away).restored)
-		require.Equal(t, 1, c.archive(leader).taken)
-		require.Zero(t, c.archive(other).taken)
+		require.Len(t, c.awaitEqual(), 103)
+		require.Equal(t, 1, c.durableMachine(away).restored)
+		require.Equal(t, 1, c.durableMachine(leader).taken)
+		require.Zero(t, c.durableMachine(other).taken)
 		require.NotZero(t, c.status(leader).SnapshotIndex)
 		size := c.status(leader).SnapshotBytes
 		require.NotZero(t, size)
 		c.proposeMany(leader, 103, 50)
-		require.Len(t, c.equal(), 153)
-		require.Equal(t, 1, c.archive(leader).taken, "it was needed once")
+		require.Len(t, c.awaitEqual(), 153)
+		require.Equal(t, 1, c.durableMachine(leader).taken, "it was needed once")
 		require.Equal(t, size, c.status(leader).SnapshotBytes)
 
 		c.kill(away)
-		c.archive(away).crash()
+		c.durableMachine(away).crash()
 		c.start(away)
-		require.Len(t, c.equal(), 153)
-		require.Equal(t, 1, c.archive(away).restored)
+		require.Len(t, c.awaitEqual(), 153)
+		require.Equal(t, 1, c.durableMachine(away).restored)
 
 		index, err := c.node(leader).TakeSnapshot(t.Context())
 		require.NoError(t, err)
 		require.Equal(t, c.status(leader).AppliedIndex, index)
-		require.Equal(t, 2, c.archive(leader).taken)
+		require.Equal(t, 2, c.durableMachine(leader).taken)
 	})
 }
 
-// A state machine that has applied what the log does not have belongs to another node,
-// or one of the two has lost something.
+// A state machine that is ahead of the log belongs to another node, or one of the two has lost data.
 func TestDurableStateMachineAheadOfTheLogIsRefused(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		options := archives(often)
+		options := durableMachines(frequentSnapshots)
 		options.ended = anyExit
 		c := startCluster(t, 1, options)
 		c.proposeMany("a", 0, 5)
 		c.stop("a")
-		c.archive("a").with(func(a *archive) { a.present.Applied = 8 })
+		c.durableMachine("a").with(func(a *durableMachine) { a.current.Applied = 8 })
 		c.start("a")
 		<-c.node("a").Done()
 		require.EqualError(t, c.node("a").Err(), "raft: the state machine of node a has applied entry 8, and its log ends at 7: one of them is another node's, or has lost something")
 		c.stop("a")
-		c.archive("a").with(func(a *archive) { a.present.Applied, a.applyErr = 7, errVault })
+		c.durableMachine("a").with(func(a *durableMachine) { a.current.Applied, a.applyErr = 7, errMachine })
 		c.start("a")
 		<-c.node("a").Done()
-		require.ErrorIs(t, c.node("a").Err(), errVault)
+		require.ErrorIs(t, c.node("a").Err(), errMachine)
 		require.ErrorContains(t, c.node("a").Err(), "raft: the state machine of node a does not say what it has applied: ")
 		c.stop("a")
-		c.archive("a").with(func(a *archive) { a.applyErr = nil })
+		c.durableMachine("a").with(func(a *durableMachine) { a.applyErr = nil })
 		c.start("a")
 		c.leader()
 	})
 }
 
-// A state machine that has lost what the log has not any more cannot be helped.
+// A state machine that has lost entries which the log has compacted cannot catch up.
 func TestDurableStateMachineBehindTheLogIsRefused(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		options := archives(often)
+		options := durableMachines(frequentSnapshots)
 		options.ended = anyExit
 		c := startCluster(t, 1, options)
 		c.proposeMany("a", 0, 50)
 		first := c.status("a").FirstIndex
 		require.Greater(t, first, raft.Index(10))
 		c.stop("a")
-		c.archive("a").with(func(a *archive) { a.present = archiveState{} })
+		c.durableMachine("a").with(func(a *durableMachine) { a.current = durableState{} })
 		c.start("a")
 		<-c.node("a").Done()
 		require.ErrorContains(t, c.node("a").Err(), "raft: the state machine of node a has lost data: it has applied entry 0, ")
@@ -137,42 +135,43 @@ func TestDurableStateMachineBehindTheLogIsRefused(t *testing.T) {
 	})
 }
 
-// A state machine that cannot sync, or has synced little, keeps its log long. It is
-// asked again later, and goes on applying.
+// If Sync fails or reports a low index, the log is not compacted. The node keeps applying and calls Sync again
+// later.
 func TestDurableStateMachineThatDoesNotSync(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startCluster(t, 1, archives(often))
-		a := c.archive("a")
-		a.with(func(a *archive) { a.syncErr = errVault })
+		c := startCluster(t, 1, durableMachines(frequentSnapshots))
+		a := c.durableMachine("a")
+		a.with(func(a *durableMachine) { a.syncErr = errMachine })
 		c.proposeMany("a", 0, 100)
-		a.with(func(a *archive) { require.Equal(t, 1, a.syncs) })
+		a.with(func(a *durableMachine) { require.Equal(t, 1, a.syncs) })
 		require.EqualValues(t, 1, c.status("a").FirstIndex)
-		require.Contains(t, c.status("a").Reason, errVault.Error())
+		require.Contains(t, c.status("a").Reason, errMachine.Error())
 		_, err := c.node("a").TakeSnapshot(t.Context())
 		require.NoError(t, err, "a snapshot needs no sync")
 		first := c.status("a").FirstIndex
 
-		a.with(func(a *archive) {
+		a.with(func(a *durableMachine) {
 			a.syncErr, a.syncs = nil, 0
-			a.says = func(raft.Index) raft.Index { return 10 }
+			a.syncResult = func(raft.Index) raft.Index { return 10 }
 		})
 		time.Sleep(time.Minute)
 		c.proposeMany("a", 100, 100)
-		a.with(func(a *archive) {
+		a.with(func(a *durableMachine) {
 			require.Positive(t, a.syncs)
 			require.LessOrEqual(t, a.syncs, 5, "once for so many entries")
-			require.Len(t, a.present.Commands, 200)
+			require.Len(t, a.current.Commands, 200)
 		})
 		require.Equal(t, first, c.status("a").FirstIndex, "no more is gone than the snapshot covers")
 	})
 }
 
-// What was applied before a restart counts too: a node that never runs for long has a short log.
+// Entries applied before a restart count towards the next sync, so a node that restarts often still has a short
+// log.
 func TestDurableStateMachineThatIsRestartedOften(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startCluster(t, 1, archives(often))
+		c := startCluster(t, 1, durableMachines(frequentSnapshots))
 		for i := range 10 {
 			c.proposeMany("a", 10*i, 10) // half as many as lead to a sync
 			c.stop("a")
@@ -183,12 +182,12 @@ func TestDurableStateMachineThatIsRestartedOften(t *testing.T) {
 	})
 }
 
-// A damaged snapshot does not keep a state machine from starting that needs none.
+// A damaged snapshot does not prevent a start if the state machine does not need it.
 func TestDurableStateMachineNeedsNoSnapshot(t *testing.T) {
 	t.Parallel()
 	directory := directories(t)
 	bubble(t, func(t *testing.T) {
-		options := archives(often)
+		options := durableMachines(frequentSnapshots)
 		options.each = directory.each
 		c := startCluster(t, 1, options)
 		c.proposeMany("a", 0, 30)
@@ -196,7 +195,7 @@ func TestDurableStateMachineNeedsNoSnapshot(t *testing.T) {
 		require.NoError(t, err)
 		c.proposeMany("a", 30, 60)
 		c.stop("a")
-		require.Greater(t, c.archive("a").durable.Applied, raft.Index(50))
+		require.Greater(t, c.durableMachine("a").durable.Applied, raft.Index(50))
 		flipAt(t, snapshotsIn(t, c.config("a").DataDir)[0], 100)
 		c.start("a")
 		c.leader()
@@ -207,13 +206,13 @@ func TestDurableStateMachineNeedsNoSnapshot(t *testing.T) {
 	})
 }
 
-// A damaged snapshot is replaced before the log goes on without it: the next start could not find
-// out whether there were sessions.
+// A damaged snapshot is replaced before the log is compacted. Otherwise the next start could not tell whether
+// there were sessions.
 func TestDurableStateMachineReplacesADamagedSnapshot(t *testing.T) {
 	t.Parallel()
 	directory := directories(t)
 	bubble(t, func(t *testing.T) {
-		options := archives(func(config *raft.Config) { config.SnapshotEntries, config.TrailingEntries = 20, 15 })
+		options := durableMachines(func(config *raft.Config) { config.SnapshotEntries, config.TrailingEntries = 20, 15 })
 		options.each = directory.each
 		c := startCluster(t, 1, options)
 		c.leader()
@@ -226,7 +225,7 @@ func TestDurableStateMachineReplacesADamagedSnapshot(t *testing.T) {
 		c.start("a")
 		c.leader()
 		c.proposeMany("a", 10, 25)
-		c.eventually(soon, "a compacted log", func() bool { return c.status("a").FirstIndex > 1 })
+		c.eventually(convergeTime, "a compacted log", func() bool { return c.status("a").FirstIndex > 1 })
 		c.stop("a")
 		c.start("a")
 		c.leader()
@@ -234,12 +233,12 @@ func TestDurableStateMachineReplacesADamagedSnapshot(t *testing.T) {
 	})
 }
 
-// The state machine has restored a leader's snapshot, the power failed before that replaced the log, and
-// then the snapshot was damaged. That is damage, which Repair can mend, and no mix-up of nodes.
+// The state machine restored a leader's snapshot, the power failed before the log was reset, and then the snapshot
+// was damaged. The node reports damage, which Repair can fix, and not a mix-up of nodes.
 func TestDurableStateMachineAheadByADamagedSnapshot(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		options := archives(nil)
+		options := durableMachines(nil)
 		options.each, options.ended = directories(t).each, anyExit
 		c := startCluster(t, 1, options)
 		dir, before := c.config("a").DataDir, tempDir(t)

@@ -14,7 +14,7 @@ import (
 	"github.com/raft/raft/internal/test/testenv"
 )
 
-var wiredLives = flag.Uint64("failover.lives", 0, "how many clusters live through broken connections; 0: 4, or 20 in the full run")
+var failoverRuns = flag.Uint64("failover.runs", 0, "how many clusters run with broken connections; 0: 4, or 20 in the full run")
 
 // The log lines that these tests count.
 const (
@@ -30,7 +30,7 @@ func TestE16KilledLeadersAreReplacedAtOnce(t *testing.T) {
 			leader := c.leaderExcept("")
 			for range members / 2 {
 				c.disturb((*wire).reset, touching(leader)) // the followers must find it again
-				c.mend()
+				c.clearFaults()
 				time.Sleep(electionTimeout)
 				killed, before := time.Now(), c.count(campaigns)
 				c.kill(leader)
@@ -61,7 +61,7 @@ func TestE17BrokenConnectionsAreNoEvidence(t *testing.T) {
 				leader, before := c.leaderExcept(""), c.count(campaigns)
 				c.disturb(fault.happen, fault.chosen(leader))
 				time.Sleep(electionTimeout * 55 / 100)
-				c.mend()
+				c.clearFaults()
 				time.Sleep(5 * electionTimeout)
 				require.Zero(t, c.count(givesUp))
 				require.Equal(t, before, c.count(campaigns))
@@ -70,7 +70,7 @@ func TestE17BrokenConnectionsAreNoEvidence(t *testing.T) {
 	}
 }
 
-// The leader lives behind a proxy that makes it look dead.
+// The leader is alive, behind a proxy that makes it look dead.
 func TestE17ProxyThatRefusesCausesNoStaleRead(t *testing.T) {
 	t.Parallel()
 	for _, leases := range []bool{false, true} {
@@ -81,35 +81,35 @@ func TestE17ProxyThatRefusesCausesNoStaleRead(t *testing.T) {
 			next := c.leaderExcept(old)
 			require.Equal(t, leases, time.Since(began) >= electionTimeout, "only a lease is waited for")
 			elections := c.count(campaigns)
-			_, err := c.node(old).ReadIndex(within(t))
+			_, err := c.node(old).ReadIndex(timeoutContext(t))
 			require.ErrorIs(t, err, raft.ErrNotLeader, "it lacks what %s has committed", next)
-			c.mend()
+			c.clearFaults()
 			time.Sleep(5 * electionTimeout)
 			require.Equal(t, elections, c.count(campaigns))
 		})
 	}
 }
 
-func TestE16EarlierTroubleDoesNotSlowFailover(t *testing.T) {
+func TestE16EarlierFaultDoesNotSlowFailover(t *testing.T) {
 	t.Parallel()
-	for name, trouble := range map[string]func(*wired, raft.NodeID){
+	for name, fault := range map[string]func(*wired, raft.NodeID){
 		"false alarm": func(c *wired, leader raft.NodeID) {
-			c.disturb((*wire).refuse, func(w *wire) bool { return touching(leader)(w) && touching(c.lastInTurn(leader))(w) })
+			c.disturb((*wire).refuse, func(w *wire) bool { return touching(leader)(w) && touching(c.lastCandidate(leader))(w) })
 			time.Sleep(electionTimeout / 10)
 			require.Equal(c.t, 1, c.count(givesUp))
-			c.mend()
+			c.clearFaults()
 			time.Sleep(2 * electionTimeout)
 		},
 		"reset just before": func(c *wired, leader raft.NodeID) {
 			c.disturb((*wire).reset, touching(leader))
-			c.mend()
+			c.clearFaults()
 			synctest.Wait()
 		},
 	} {
 		bubble(t, func(t *testing.T) {
 			c := startWired(t, 3, clusterOptions{})
 			leader := c.leaderExcept("")
-			trouble(c, leader)
+			fault(c, leader)
 			killed := time.Now()
 			c.kill(leader)
 			c.leaderExcept(leader)
@@ -131,14 +131,14 @@ func TestE17ConnectionsThatTimedOutBeforeAreNoEvidence(t *testing.T) {
 }
 
 // No fault lasts for an election timeout, so any election would be one too many.
-func TestE17LivesWithBrokenConnectionsHaveNoElection(t *testing.T) {
+func TestE17RunsWithBrokenConnectionsHaveNoElection(t *testing.T) {
 	t.Parallel()
-	for seed := range cmp.Or(*wiredLives, testenv.Size[uint64](4, 20)) {
-		bubble(t, func(t *testing.T) { liveWithBrokenConnections(t, seed) })
+	for seed := range cmp.Or(*failoverRuns, testenv.Size[uint64](4, 20)) {
+		bubble(t, func(t *testing.T) { runWithBrokenConnections(t, seed) })
 	}
 }
 
-func liveWithBrokenConnections(t *testing.T, seed uint64) {
+func runWithBrokenConnections(t *testing.T, seed uint64) {
 	random := rand.New(rand.NewPCG(seed, 17))
 	c := startWired(t, 3+2*random.IntN(2), clusterOptions{})
 	leader, before := c.leaderExcept(""), c.count(campaigns)
@@ -146,14 +146,14 @@ func liveWithBrokenConnections(t *testing.T, seed uint64) {
 	for range 3 {
 		spared, direction := c.ids[random.IntN(len(c.ids))], random.IntN(4)
 		fault := faults[random.IntN(len(faults))]
-		if direction < 2 && random.IntN(2) == 0 { // in both directions it would look like the end
+		if direction < 2 && random.IntN(2) == 0 { // in both directions it would look like a crash
 			fault = (*wire).refuse
 		}
 		c.disturb(fault, func(w *wire) bool {
 			return w.from == leader && w.to != spared && direction != 0 || w.to == leader && w.from != spared && direction != 1
 		})
 		time.Sleep(time.Duration(random.Int64N(int64(electionTimeout / 3))))
-		c.mend()
+		c.clearFaults()
 		time.Sleep(electionTimeout)
 	}
 	require.Zero(t, c.count(givesUp), "seed %d", seed)
@@ -165,13 +165,13 @@ func TestSessionFollowsANewLeaderWithoutAPause(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := startWired(t, 3, clusterOptions{})
 		leader := c.leaderExcept("")
-		session, err := c.node(c.lastInTurn(leader)).OpenSession(within(t))
+		session, err := c.node(c.lastCandidate(leader)).OpenSession(timeoutContext(t))
 		require.NoError(t, err)
 		synctest.Wait()
 		c.disturb((*wire).freeze, touching(leader))
 		began := time.Now()
 		time.AfterFunc(time.Millisecond, func() { c.disturb((*wire).refuse, touching(leader)) })
-		_, err = session.Propose(within(t), nil)
+		_, err = session.Propose(timeoutContext(t), nil)
 		require.NoError(t, err)
 		require.Less(t, time.Since(began), electionTimeout/10)
 	})

@@ -51,7 +51,7 @@ func TestF2SlowStateMachine(t *testing.T) {
 					switch {
 					case err == nil:
 						succeeded.Add(1)
-					case !overloadedOrOver(err):
+					case !isOverloadOrShutdown(err):
 						t.Error(err)
 					default:
 						overloaded.Add(1)
@@ -72,20 +72,19 @@ func TestF2SlowStateMachine(t *testing.T) {
 		require.InDelta(t, 2*perFollower, heartbeats.Load(), float64(perFollower)/50)
 		require.InDelta(t, seconds/3, succeeded.Load(), 2)
 		require.Greater(t, overloaded.Load(), int64(5000))
-		impatient, cancel := context.WithTimeout(t.Context(), time.Second)
+		short, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		_, err := c.node(leader).Propose(impatient, []byte("waits for room"))
+		_, err := c.node(leader).Propose(short, []byte("waits for room"))
 		requireRefused(t, err)
 	})
 }
 
-// overloadedOrOver reports whether a proposal failed for want of room, or
-// because the test was over.
-func overloadedOrOver(err error) bool {
+// isOverloadOrShutdown reports whether a proposal failed because the queue was full or the test had ended.
+func isOverloadOrShutdown(err error) bool {
 	return errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrOverloaded) || errors.Is(err, raft.ErrStopped) || errors.Is(err, raft.ErrOutcomeUnknown)
 }
 
-// What waits behind a slow state machine goes on as soon as that has caught up.
+// Proposals that wait for a slow state machine continue as soon as it has caught up.
 func TestF2BackPressureEndsAtOnce(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
@@ -137,15 +136,14 @@ func TestF4SlowDisksOfTheMinority(t *testing.T) {
 				}
 				require.LessOrEqual(t, slowest(), healthy*12/10)
 				require.Equal(t, leader, c.leader())
-				c.equal()
+				c.awaitEqual()
 			})
 		})
 	}
 }
 
-// spy returns a transport that can say what it wants, and the header that the
-// leader puts on what it sends to a node.
-func (c *cluster) spy(leader, to raft.NodeID) (raft.Transport, raft.Header) {
+// rawTransport returns a transport for sending arbitrary messages, and the header that the leader uses for the node to.
+func (c *cluster) rawTransport(leader, to raft.NodeID) (raft.Transport, raft.Header) {
 	headers := make(chan raft.Header, 100)
 	c.network.Intercept(func(_, receiver raft.NodeID, message any) raft.Verdict {
 		if m, ok := message.(*raft.Heartbeat); ok && receiver == to {
@@ -171,8 +169,8 @@ func TestW6CommitBeyondTheLog(t *testing.T) {
 		leader := c.leader()
 		healthy, lagging := c.others(leader)[0], c.others(leader)[1]
 		c.propose(leader, "one")
-		c.settled("one")
-		spy, header := c.spy(leader, healthy)
+		c.awaitApplied("one")
+		spy, header := c.rawTransport(leader, healthy)
 		c.network.Isolate(lagging)
 		c.propose(leader, "two")
 		for _, id := range []raft.NodeID{healthy, lagging} {
@@ -180,7 +178,7 @@ func TestW6CommitBeyondTheLog(t *testing.T) {
 				c.network.Heal()
 				c.network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict {
 					_, entries := message.(*raft.AppendEntries)
-					return raft.Verdict{Drop: entries && to == lagging} // it lags on
+					return raft.Verdict{Drop: entries && to == lagging} // it keeps lagging
 				})
 			}
 			header.To, header.Disk = id, 0
@@ -193,7 +191,7 @@ func TestW6CommitBeyondTheLog(t *testing.T) {
 		}
 		c.network.Intercept(nil)
 		c.propose(leader, "three")
-		c.settled("one", "two", "three")
+		c.awaitApplied("one", "two", "three")
 	})
 }
 
@@ -209,7 +207,7 @@ func TestC4NothingIsAcknowledgedBeforeItIsDurable(t *testing.T) {
 			require.Empty(t, c.applied("a"))
 			c.disk("a").resume()
 			require.NoError(t, receive(t, pending, "the outcome").err)
-			c.settled("x")
+			c.awaitApplied("x")
 
 			c.disk("a").stall()
 			pending = c.proposeLater(t.Context(), "a", "y")
@@ -218,7 +216,7 @@ func TestC4NothingIsAcknowledgedBeforeItIsDurable(t *testing.T) {
 			requireUnknown(t, receive(t, pending, "the outcome").err)
 			c.start("a")
 			c.leader()
-			c.settled("x")
+			c.awaitApplied("x")
 		})
 	})
 	t.Run("the leader's disk is not needed", func(t *testing.T) {
@@ -229,9 +227,9 @@ func TestC4NothingIsAcknowledgedBeforeItIsDurable(t *testing.T) {
 			c.propose(leader, "x")
 			c.kill(leader)
 			c.leader()
-			c.settled("x")
+			c.awaitApplied("x")
 			c.start(leader)
-			c.settled("x")
+			c.awaitApplied("x")
 		})
 	})
 	t.Run("one disk of three is not enough", func(t *testing.T) {
@@ -249,7 +247,7 @@ func TestC4NothingIsAcknowledgedBeforeItIsDurable(t *testing.T) {
 			c.disk(leader).resume()
 			c.disk(c.others(leader)[0]).resume()
 			require.NoError(t, receive(t, pending, "the outcome").err)
-			c.settled("x")
+			c.awaitApplied("x")
 		})
 	})
 }
@@ -260,7 +258,7 @@ func TestD15LeaderWhoseDiskHangs(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
 		a := c.leader()
 		c.disk(a).stall()
-		// Its followers could commit without its disk: they do not get the entries.
+		// The followers get no entries, because they could commit without the leader's disk.
 		c.network.Intercept(func(from, _ raft.NodeID, message any) raft.Verdict {
 			_, entries := message.(*raft.AppendEntries)
 			return raft.Verdict{Drop: entries && from == a}
@@ -277,11 +275,11 @@ func TestD15LeaderWhoseDiskHangs(t *testing.T) {
 			requireUnknown(t, receive(t, p, "the outcome").err)
 		}
 		require.Contains(t, c.status(a).Reason, "the disk has not answered")
-		c.steady(b, 20*electionTimeout, "the hung node does not disturb")
+		c.requireStableLeader(b, 20*electionTimeout, "the hung node does not disturb")
 
 		c.disk(a).resume()
 		require.Equal(t, b, c.leader())
-		c.equal()
+		c.awaitEqual()
 	})
 }
 
@@ -303,7 +301,7 @@ func TestD15ShortStallsDoNotCostTheLeadership(t *testing.T) {
 			require.NoError(t, receive(t, pending, "the outcome").err)
 			require.True(t, c.isLeader(leader))
 		}
-		c.equal()
+		c.awaitEqual()
 	})
 }
 
@@ -318,7 +316,7 @@ func TestFailedWriteStopsTheNode(t *testing.T) {
 		leader := c.leader()
 		c.propose(leader, "before")
 		c.disk(leader).failNext(1)
-		// The followers commit it all the same, but this node stops before it hears of it, or after.
+		// The followers commit the command anyway. The leader may stop before or after it learns that.
 		pending := c.proposeLater(t.Context(), leader, "unlucky")
 		node := c.node(leader)
 		c.awaitEnd(leader)
@@ -338,13 +336,12 @@ func TestFailedWriteStopsTheNode(t *testing.T) {
 		c.propose(b, "goes on")
 		require.Equal(t, writes, c.disk(leader).writes(), "the failed write is not tried again")
 		c.start(leader)
-		c.equal()
+		c.awaitEqual()
 	})
 }
 
-// A write may fail in the very moment in which an entry is committed: whoever
-// waits for it is told.
-func TestFailedWriteForgetsNobody(t *testing.T) {
+// A write may fail at the moment an entry is committed. Every waiting caller still gets an outcome.
+func TestFailedWriteEndsEveryProposal(t *testing.T) {
 	t.Parallel()
 	for lag := range testenv.Size(10, 40) {
 		bubble(t, func(t *testing.T) {
@@ -364,8 +361,7 @@ func TestFailedWriteForgetsNobody(t *testing.T) {
 	}
 }
 
-// The same at a node that does not lead: what it refuses in the step in which
-// it fails, it refuses aloud.
+// A follower also reports the proposals that it refuses in the step in which its write fails.
 func TestFailedWriteForgetsNoRefusal(t *testing.T) {
 	t.Parallel()
 	for range testenv.Size(15, 200) {
@@ -393,9 +389,9 @@ func TestFailedWriteForgetsNoRefusal(t *testing.T) {
 	}
 }
 
-// logSink takes the lines of a log, unless it hangs.
+// logSink collects log lines, and can be made to block.
 type logSink struct {
-	hangs chan struct{} // full while it does
+	hangs chan struct{} // Write blocks while it is full
 	each  func()        // called for each line, if set
 
 	mu    sync.Mutex
@@ -425,13 +421,13 @@ func (s *logSink) logger() *zap.Logger {
 	return zap.New(zapcore.NewCore(zapcore.NewJSONEncoder(zap.NewProductionEncoderConfig()), zapcore.AddSync(s), zap.InfoLevel))
 }
 
-// loggers gives the transport of a node to a test, and with it the logger that transports have.
-type loggers struct {
+// exposesLogger is a transport that hands its Local, which has the node's logger, to a test.
+type exposesLogger struct {
 	raft.Transport
 	local chan raft.Local
 }
 
-func (l loggers) Serve(local raft.Local, handler raft.Handler) error {
+func (l exposesLogger) Serve(local raft.Local, handler raft.Handler) error {
 	l.local <- local
 	return l.Transport.Serve(local, handler)
 }
@@ -441,7 +437,7 @@ func logTo(t *testing.T, sink *logSink) (*cluster, *zap.Logger) {
 	local := make(chan raft.Local, 1)
 	c := startCluster(t, 1, clusterOptions{
 		configure: func(config *raft.Config) { config.Logger = sink.logger() },
-		transport: func(transport raft.Transport) raft.Transport { return loggers{transport, local} },
+		transport: func(transport raft.Transport) raft.Transport { return exposesLogger{transport, local} },
 	})
 	return c, (<-local).Logger
 }
@@ -454,7 +450,7 @@ func TestLogThatHangsHoldsUpNothing(t *testing.T) {
 		sink.hangs <- struct{}{}
 		defer func() { <-sink.hangs }()
 		first := c.leader()
-		_, err := c.node(first).TakeSnapshot(t.Context()) // of which there is a line
+		_, err := c.node(first).TakeSnapshot(t.Context()) // which logs a line
 		require.NoError(t, err)
 		c.propose(first, "one")
 		c.stop(first)
@@ -479,7 +475,7 @@ func TestLinesKeepTheirOrderAndNoneIsLostAtTheEnd(t *testing.T) {
 	})
 }
 
-func TestLinesThatFindNoRoomAreCounted(t *testing.T) {
+func TestDroppedLogLinesAreCounted(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		sink := newLogSink()
@@ -520,15 +516,15 @@ func TestLoggerThatEndsItsGoroutineGetsTheNextLine(t *testing.T) {
 	})
 }
 
-// deaf is a transport that hangs when it is told where the others listen, from the second time on.
-type deaf struct {
+// blockingUpdates is a transport whose UpdatePeers blocks from the second call on.
+type blockingUpdates struct {
 	raft.Transport
 	hangs chan struct{} // until it is closed
-	told  int
+	calls int
 }
 
-func (d *deaf) UpdatePeers(peers map[raft.NodeID]string) {
-	if d.told++; d.told > 1 {
+func (d *blockingUpdates) UpdatePeers(peers map[raft.NodeID]string) {
+	if d.calls++; d.calls > 1 {
 		<-d.hangs
 	}
 	d.Transport.UpdatePeers(peers)
@@ -538,7 +534,9 @@ func TestTransportThatHangsHoldsUpNothing(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		hangs := make(chan struct{})
-		c := startCluster(t, 1, clusterOptions{transport: func(transport raft.Transport) raft.Transport { return &deaf{Transport: transport, hangs: hangs} }})
+		c := startCluster(t, 1, clusterOptions{transport: func(transport raft.Transport) raft.Transport {
+			return &blockingUpdates{Transport: transport, hangs: hangs}
+		}})
 		c.join("b")
 		require.NoError(t, c.node("a").AddVoter(t.Context(), raft.Member{ID: "b", Address: addressOf("b")}))
 		c.propose("a", "one")
@@ -589,14 +587,14 @@ func TestStopBeforeRunReturnsWithItsContext(t *testing.T) {
 	})
 }
 
-// oneAtATime is a storage with one lock for everything, as a simple one has.
-type oneAtATime struct {
+// singleLockStorage is a simple storage with one lock for all methods.
+type singleLockStorage struct {
 	raft.Storage
 	lock  chan struct{}
 	hangs chan struct{} // while it is full the disk does not answer
 }
 
-func (s oneAtATime) Save(batch raft.SaveBatch) error {
+func (s singleLockStorage) Save(batch raft.SaveBatch) error {
 	s.lock <- struct{}{}
 	defer func() { <-s.lock }()
 	s.hangs <- struct{}{}
@@ -604,7 +602,7 @@ func (s oneAtATime) Save(batch raft.SaveBatch) error {
 	return s.Storage.Save(batch)
 }
 
-func (s oneAtATime) Snapshots() *raft.SnapshotStore {
+func (s singleLockStorage) Snapshots() *raft.SnapshotStore {
 	s.lock <- struct{}{}
 	defer func() { <-s.lock }()
 	return s.Storage.Snapshots()
@@ -613,7 +611,7 @@ func (s oneAtATime) Snapshots() *raft.SnapshotStore {
 func TestStorageThatHangsHoldsUpNothing(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		storage := oneAtATime{raft.NewMemoryStorage(), make(chan struct{}, 1), make(chan struct{}, 1)}
+		storage := singleLockStorage{raft.NewMemoryStorage(), make(chan struct{}, 1), make(chan struct{}, 1)}
 		c := startCluster(t, 1, clusterOptions{configure: func(config *raft.Config) { config.Storage = storage }})
 		n := c.node(c.leader())
 		storage.hangs <- struct{}{}

@@ -12,11 +12,11 @@ import (
 	"github.com/raft/raft"
 )
 
-// What becomes of the finding that a member differs, when the member or its cluster changes.
+// What happens to a recorded divergence when the member or its cluster changes.
 
-// nameUnheard makes the state of a member wrong, and waits until another has found that. From its own checksum
-// on, no message reaches the member.
-func (c *cluster) nameUnheard(id, by raft.NodeID) {
+// divergeUnnotified makes the state of the member id differ, and waits until the member by has detected it. No message
+// reaches id after it has sent its checksum.
+func (c *cluster) divergeUnnotified(id, by raft.NodeID) {
 	_, err := c.members[id].machine.Apply([]byte(flaw))
 	require.NoError(c.t, err)
 	var hasSent atomic.Bool
@@ -34,14 +34,14 @@ func (c *cluster) nameUnheard(id, by raft.NodeID) {
 	})
 }
 
-// The disk of c fails before c has heard of the finding. Its state machine outlives the repair.
+// The disk of c fails before c learns that it differs. Its state machine outlives the repair.
 func TestFindingReachesTheNextDisk(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		options := repairing(t, comparing, stoppingOnDivergence, func(config *raft.Config) { config.ScrubInterval = time.Second })
 		options.machine, options.ended = newSumming, mayDiverge
 		c := startFilled(t, 3, options)
-		c.nameUnheard("c", "a")
+		c.divergeUnnotified("c", "a")
 		require.NoError(t, os.Remove(c.newestFile("c", logFiles)))
 		time.Sleep(4 * electionTimeout)
 		c.network.Intercept(nil)
@@ -55,15 +55,15 @@ func TestOldFindingStopsNoMemberThatHasAgreedSince(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCompared(t, 3, stoppingOnDivergence)
-		c.nameUnheard("a", "b")
+		c.divergeUnnotified("a", "b")
 		c.network.Isolate("b")
 		c.restart("a", "c")
 		c.network.Intercept(nil)
-		require.NoError(t, c.node(c.leaderOf("a", "c")).TransferLeadership(within(t), "a"))
+		require.NoError(t, c.node(c.leaderOf("a", "c")).TransferLeadership(timeoutContext(t), "a"))
 		time.Sleep(2 * compareEvery)
 		last := c.status("a").LastIndex
 		c.eventually(2*compareEvery, "a further mark", func() bool { return c.status("a").LastIndex > last })
-		time.Sleep(soon + time.Second) // it waits for the checksum of b
+		time.Sleep(convergeTime + time.Second) // it waits for the checksum of b
 		c.proposeMany("a", 100, 5)
 		c.takeSnapshot("a")
 		require.Contains(t, c.status("b").Comparison.Differing, raft.NodeID("a"))
@@ -76,7 +76,7 @@ func TestOldFindingStopsNoMemberThatHasAgreedSince(t *testing.T) {
 			time.Sleep(heartbeat)
 			require.False(t, c.differs("a"))
 		}
-		c.equal()
+		c.awaitEqual()
 	})
 }
 
@@ -87,30 +87,30 @@ func TestRecoveredStateReachesNewcomers(t *testing.T) {
 		options := directories(t)
 		options.machine, options.configure = newSumming, func(config *raft.Config) { config.CompareInterval = compareEvery }
 		c := startFilled(t, 3, options)
-		c.spoil("c")
+		c.injectFlaw("c")
 		c.takeSnapshot("c")
 		c.stopAll()
 		_, err := raft.RecoverCluster(c.config("c").DataDir, raft.Member{ID: "c"})
 		require.NoError(t, err)
 		c.start("c")
 		c.join("d")
-		require.NoError(t, c.node("c").AddVoter(within(t), newMember("d")))
-		require.Contains(t, c.equal(), flaw)
+		require.NoError(t, c.node("c").AddVoter(timeoutContext(t), newMember("d")))
+		require.Contains(t, c.awaitEqual(), flaw)
 	})
 }
 
 // c and the learner d are upgraded first. d has the state of two of three voters.
-func TestOneUpgradedVoterNamesNobody(t *testing.T) {
+func TestOneUpgradedVoterReportsNoDivergence(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		versions := map[raft.NodeID]string{}
 		c := startCompared(t, 3, func(config *raft.Config) { config.ApplicationVersion = versions[config.ID] })
 		c.join("d")
-		require.NoError(t, c.node("a").AddLearner(within(t), newMember("d")))
-		c.equal()
+		require.NoError(t, c.node("a").AddLearner(timeoutContext(t), newMember("d")))
+		c.awaitEqual()
 		versions["c"], versions["d"] = "2", "2"
 		c.restart("c", "d")
-		c.equal()
+		c.awaitEqual()
 		_, err := c.members["c"].machine.Apply([]byte(flaw))
 		require.NoError(t, err)
 		time.Sleep(2 * compareEvery)
@@ -120,20 +120,20 @@ func TestOneUpgradedVoterNamesNobody(t *testing.T) {
 }
 
 // No comparison can clear c while it alone has its version.
-func TestDoubtedLeaderHandsOverForARepair(t *testing.T) {
+func TestUnverifiedLeaderHandsOverForARepair(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		versions := map[raft.NodeID]string{}
 		options := repairing(t, comparing, func(config *raft.Config) { config.ApplicationVersion = versions[config.ID] })
 		options.machine = newSumming
 		c := startFilled(t, 3, options)
-		c.spoil("c")
+		c.injectFlaw("c")
 		versions["c"] = "2"
 		c.restart("c")
 		time.Sleep(2 * compareEvery)
-		c.lead("c")
+		c.makeLeader("c")
 		c.stop("b")
-		c.rot("b", logFiles, "command 7")
+		c.corrupt("b", logFiles, "command 7")
 		c.start("b")
 		c.eventually(time.Minute, "a new disk", func() bool { return c.status("b").Repairs == 1 })
 	})

@@ -28,13 +28,13 @@ import (
 
 var flipsFor = flag.Duration("flips", 0, "how long TestD30FlippedBytesLoseNothing goes on after its first three rounds")
 
-// TestD30FlippedBytesLoseNothing flips random bytes in the files of node c, and in some rounds of b
-// too, while clients write and read: three nodes over TCP, with their data on the disk. The full form is
+// TestD30FlippedBytesLoseNothing flips random bytes in the files of node c, and in some rounds of b too, while
+// clients write and read. The three nodes use TCP and data directories. The full form is
 //
 //	go test -run FlippedBytes -v ./internal/test/acceptance -flips 10m -timeout 15m
 //
-// Each round waits for the fate of its flips. Nodes compact only when the test asks for it, so a flip
-// that is overlooked stays, and fails the test.
+// Each round waits until its flips are repaired or gone. Nodes compact only when the test asks, so an undetected
+// flip stays and fails the test.
 func TestD30FlippedBytesLoseNothing(t *testing.T) {
 	t.Parallel()
 	c := startFlipping(t)
@@ -91,7 +91,7 @@ func startFlipping(t *testing.T) *flipping {
 	c.loopback = startLoopback(t, time.Second, func(config *raft.Config) *sequences {
 		config.SegmentBytes, config.TrailingEntries = 64<<10, 200
 		config.HeartbeatInterval, config.ElectionTimeout, config.DiskStallLimit = flipTimeout/5, flipTimeout, time.Minute
-		config.Repair, config.ScrubInterval, config.ScrubRate, config.Admit = true, flipTimeout/2, 64<<20, anybody
+		config.Repair, config.ScrubInterval, config.ScrubRate, config.Admit = true, flipTimeout/2, 64<<20, admitAll
 		config.CompareInterval, config.StopOnDivergence = 2*flipTimeout, true
 		config.ForwardProposals, config.LeaseReads = true, true
 		return new(sequences)
@@ -102,7 +102,7 @@ func startFlipping(t *testing.T) *flipping {
 	ctx, cancel := context.WithCancel(t.Context())
 	var clients sync.WaitGroup
 	for client := range flipClients {
-		clients.Go(func() { c.use(ctx, client) })
+		clients.Go(func() { c.runClient(ctx, client) })
 	}
 	c.endClients = func() { cancel(); clients.Wait() }
 	t.Cleanup(c.endClients)
@@ -145,7 +145,7 @@ func (c *flipping) await(what string, ok func() bool) {
 				c.start(id)
 			}
 		}
-		require.False(c.t, isLate, "waited in vain for %s", what)
+		require.False(c.t, isLate, "timed out waiting for %s", what)
 	}
 }
 
@@ -162,8 +162,8 @@ func (c *flipping) awaitHealth() {
 	})
 }
 
-// use is a client. It repeats each command until that is acknowledged, and reads it on any node.
-func (c *flipping) use(ctx context.Context, client int) {
+// runClient is a client. It repeats each command until that is acknowledged, and reads it on any node.
+func (c *flipping) runClient(ctx context.Context, client int) {
 	for last := &c.acknowledged[client]; sleep(ctx, 5*time.Millisecond) == nil; {
 		attempt, cancel := context.WithTimeout(ctx, 10*flipTimeout)
 		command := binary.BigEndian.AppendUint64([]byte{byte(client)}, last.Load()+1)
@@ -213,7 +213,7 @@ func (c *flipping) round(r flipRound) {
 	}
 	c.awaitHealth()
 	for _, f := range flips {
-		c.counts[fmt.Sprintf("flips in %s, stopped %v: %s", f.place, f.stopped, c.fate(f))]++
+		c.counts[fmt.Sprintf("flips in %s, stopped %v: %s", f.place, f.stopped, c.classify(f))]++
 		require.NoError(c.t, os.RemoveAll(c.path(f.id, "damaged")))
 	}
 	for _, id := range c.ids {
@@ -286,8 +286,8 @@ func (c *flipping) reason(id raft.NodeID) string {
 	return string(reason)
 }
 
-// fate says what has become of a flip, once the cluster is healthy.
-func (c *flipping) fate(f flipped) string {
+// classify describes what happened to a flip, once the cluster is healthy.
+func (c *flipping) classify(f flipped) string {
 	switch reason := c.reason(f.id); {
 	case reason != "":
 		require.NotEqual(c.t, unusedSpace, f.place, "%+v: %s", f, reason)
@@ -301,7 +301,7 @@ func (c *flipping) fate(f flipped) string {
 	}
 }
 
-// sequences is a state machine that refuses a command if the one before of its client is missing.
+// sequences is a state machine that refuses a command if its client's previous command is missing.
 type sequences struct {
 	mu      sync.Mutex
 	present sequencesState

@@ -18,8 +18,8 @@ func forwardingAll(c *raft.Config) { c.ForwardAll = true }
 func TestMembersChangeOnAnyMember(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startCluster(t, 3, clusterOptions{configure: forwardingAll, ended: mayLoseDisks})
-		c.lead("a")
+		c := startCluster(t, 3, clusterOptions{configure: forwardingAll, ended: mayBeRemovedOrWiped})
+		c.makeLeader("a")
 		b := c.node("b")
 		c.join("d")
 		require.NoError(t, b.AddVoter(t.Context(), raft.Member{ID: "d", Address: addressOf("d")}))
@@ -50,12 +50,12 @@ func TestMembersChangeOnAnyMember(t *testing.T) {
 	})
 }
 
-// Without the setting such calls say where the leader is, as before.
+// Without ForwardAll these calls return ErrNotLeader.
 func TestMembersChangeOnTheLeaderOnly(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{configure: forwarding})
-		c.lead("a")
+		c.makeLeader("a")
 		require.ErrorIs(t, c.node("b").RemoveMember(t.Context(), "c"), raft.ErrNotLeader)
 		require.ErrorIs(t, c.node("b").TransferLeadership(t.Context(), "b"), raft.ErrNotLeader)
 	})
@@ -65,7 +65,7 @@ func TestAsynchronousCommandsOnAnyMember(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{configure: forwardingAll})
-		c.lead("a")
+		c.makeLeader("a")
 		outcomes := make(chan error, 5000)
 		command := make([]byte, 4)
 		for i := range cap(outcomes) {
@@ -92,16 +92,16 @@ func TestAsynchronousCommandsOnAnyMember(t *testing.T) {
 		c.node("b").ProposeAsync([]byte("x"), func(_ raft.Result, err error) { outcomes <- err })
 		require.Error(t, <-outcomes)
 		c.network.Heal()
-		time.Sleep(soon)
+		time.Sleep(convergeTime)
 	})
 }
 
-// A node that stops ends what it has forwarded.
+// Stop ends the commands that the node has forwarded.
 func TestStopEndsForwardedCommands(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{configure: forwardingAll})
-		c.lead("a")
+		c.makeLeader("a")
 		outcome := make(chan error, 1)
 		c.disk("a").stall()
 		c.disk("c").stall()
@@ -115,12 +115,12 @@ func TestStopEndsForwardedCommands(t *testing.T) {
 	})
 }
 
-// EnsureMember leads to the same members whatever was before, from any member.
+// EnsureMember works on any member, and its result does not depend on the previous configuration.
 func TestEnsureMember(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startCluster(t, 3, clusterOptions{ended: mayLoseDisks})
-		c.lead("a")
+		c := startCluster(t, 3, clusterOptions{ended: mayBeRemovedOrWiped})
+		c.makeLeader("a")
 		member := raft.Member{ID: "d", Address: addressOf("d")}
 		c.join("d")
 		for _, at := range []raft.NodeID{"b", "a", "c"} {
@@ -146,8 +146,8 @@ func TestEnsureMember(t *testing.T) {
 func TestEnsureMemberReplacesALostDisk(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startCluster(t, 3, clusterOptions{ended: mayLoseDisks})
-		c.lead("a")
+		c := startCluster(t, 3, clusterOptions{ended: mayBeRemovedOrWiped})
+		c.makeLeader("a")
 		c.propose("a", "before")
 		c.kill("c")
 		require.NoError(t, c.node("b").EnsureMember(t.Context(), raft.Member{ID: "c", Address: addressOf("c")}), "it is only down")
@@ -157,7 +157,7 @@ func TestEnsureMemberReplacesALostDisk(t *testing.T) {
 		c.start("c")
 		require.NoError(t, c.node("b").EnsureMember(t.Context(), raft.Member{ID: "c", Address: addressOf("c")}))
 		require.Equal(t, "abc", voters(c.status("a")))
-		c.eventually(soon, "c to have it", func() bool { return len(c.applied("c")) == 1 })
+		c.eventually(convergeTime, "c to have it", func() bool { return len(c.applied("c")) == 1 })
 		c.kill("b")
 		c.propose(c.leaderOf("a", "c"), "it counts")
 	})
@@ -187,8 +187,8 @@ func TestForwardedChangeEndsOnACutOffMember(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		for _, role := range []raft.MemberRole{raft.Voter, raft.Learner} {
-			c := startCluster(t, 5, clusterOptions{configure: forwardingAll, ended: mayLoseDisks})
-			c.lead("a")
+			c := startCluster(t, 5, clusterOptions{configure: forwardingAll, ended: mayBeRemovedOrWiped})
+			c.makeLeader("a")
 			require.NoError(t, c.node("a").EnsureMember(t.Context(), raft.Member{ID: "b", Role: role}))
 			time.Sleep(time.Second)
 			c.delayAll(5 * time.Millisecond)
@@ -222,8 +222,8 @@ func TestAddVoterLeavesNoLearnerAfterItsDeadline(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		for _, by := range []raft.NodeID{"a", "b"} {
-			c := startCluster(t, 3, clusterOptions{configure: forwardingAll, ended: mayLoseDisks})
-			c.lead("a")
+			c := startCluster(t, 3, clusterOptions{configure: forwardingAll, ended: mayBeRemovedOrWiped})
+			c.makeLeader("a")
 			time.Sleep(time.Second)
 			for i, timeout := range []time.Duration{5 * time.Millisecond, 15 * time.Millisecond} {
 				id := raft.NodeID('d' + rune(i))
@@ -247,7 +247,7 @@ func TestEnsureMemberKeepsWhatOthersChange(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		for offset := range 4 {
 			c := startCluster(t, 5, clusterOptions{})
-			c.lead("a")
+			c.makeLeader("a")
 			c.delayAll(5 * time.Millisecond)
 			time.Sleep(time.Second)
 			ended := make(chan error, 3)
@@ -269,8 +269,8 @@ func TestRemovalOfEitherEndOfACallSucceeds(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		for _, id := range []raft.NodeID{"a", "b"} {
-			c := startCluster(t, 3, clusterOptions{configure: forwardingAll, ended: mayLoseDisks})
-			c.lead("a")
+			c := startCluster(t, 3, clusterOptions{configure: forwardingAll, ended: mayBeRemovedOrWiped})
+			c.makeLeader("a")
 			time.Sleep(time.Second)
 			c.network.Intercept(func(from, _ raft.NodeID, message any) raft.Verdict {
 				_, answers := message.(*raft.ForwardResponse)

@@ -14,9 +14,9 @@ import (
 	"github.com/raft/raft"
 )
 
-// What members that do not lead forward for their callers: commands, and those of sessions.
+// Followers forward commands, with and without sessions.
 
-// A member that does not lead has the leader propose, and is as good as it.
+// A proposal on a follower gives the same results as on the leader.
 func TestForwardedProposals(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
@@ -32,7 +32,7 @@ func TestForwardedProposals(t *testing.T) {
 				return nil
 			}}
 		}})
-		c.lead("a")
+		c.makeLeader("a")
 		for _, id := range c.others("a") {
 			result := c.propose(id, "from "+string(id))
 			require.Contains(t, c.applied(id), "from "+string(id), "it is applied here")
@@ -51,8 +51,8 @@ func TestForwardedProposals(t *testing.T) {
 	})
 }
 
-// A1 with forwarding: the class of an outcome is the same as on the leader, and where the
-// call itself is lost it says what is known of that.
+// A1 with forwarding: an outcome has the same class as on the leader. If the call itself is lost, the error says
+// whether it may have arrived.
 func TestA1ForwardedOutcomes(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
@@ -65,15 +65,15 @@ func TestA1ForwardedOutcomes(t *testing.T) {
 			_, answer := message.(*raft.ForwardResponse)
 			return raft.Verdict{Drop: answer}
 		})
-		patience := errors.New("out of patience")
-		ctx, cancel := context.WithTimeoutCause(t.Context(), time.Second, patience)
+		timeout := errors.New("the caller gave up")
+		ctx, cancel := context.WithTimeoutCause(t.Context(), time.Second, timeout)
 		defer cancel()
 		_, err := c.node(follower).Propose(ctx, []byte("arrived"))
 		requireUnknown(t, err)
 		require.ErrorIs(t, err, context.DeadlineExceeded, "as on the leader")
-		require.ErrorIs(t, err, patience)
+		require.ErrorIs(t, err, timeout)
 		c.network.Intercept(nil)
-		c.settled("arrived")
+		c.awaitApplied("arrived")
 
 		// The leader is not there, and the follower does not know it yet.
 		c.kill(a)
@@ -82,12 +82,12 @@ func TestA1ForwardedOutcomes(t *testing.T) {
 		require.ErrorIs(t, err, raft.ErrUnreachable)
 		c.start(a)
 		c.propose(c.leader(), "after")
-		c.settled("arrived", "after")
+		c.awaitApplied("arrived", "after")
 	})
 }
 
-// A2, A8 with forwarding: whoever waits for an entry at another member's leader learns
-// that nobody knows when that loses its leadership, and not what stands there instead.
+// A2, A8 with forwarding: if the leader loses leadership, a forwarded proposal ends with an unknown outcome, and
+// not with the result of the entry that overwrites it.
 func TestA8ForwardedWaiterOfAnOverwrittenEntry(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
@@ -105,11 +105,11 @@ func TestA8ForwardedWaiterOfAnOverwrittenEntry(t *testing.T) {
 		require.LessOrEqual(t, unknown.Index, first.Index)
 		require.Less(t, unknown.Term, first.Term)
 		c.network.Heal()
-		c.settled("b's")
+		c.awaitApplied("b's")
 	})
 }
 
-// Nothing is forwarded where that is not wanted, nor twice, nor to nobody.
+// A follower refuses a command that is too large, and all calls while it knows no leader.
 func TestA11NothingToForwardTo(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
@@ -119,7 +119,7 @@ func TestA11NothingToForwardTo(t *testing.T) {
 		_, err := c.node(lonely).Propose(t.Context(), slices.Repeat([]byte("x"), 2<<20))
 		require.ErrorIs(t, err, raft.ErrTooLarge)
 		c.network.Isolate(lonely)
-		c.eventually(soon, "no leader is known", func() bool { return c.status(lonely).Leader == "" })
+		c.eventually(convergeTime, "no leader is known", func() bool { return c.status(lonely).Leader == "" })
 		_, err = c.node(lonely).Propose(t.Context(), []byte("x"))
 		require.ErrorIs(t, err, raft.ErrNotLeader)
 		_, err = c.node(lonely).ReadIndex(t.Context())
@@ -127,7 +127,7 @@ func TestA11NothingToForwardTo(t *testing.T) {
 	})
 }
 
-// loseAnswers loses the answers to forwarded calls, until what it returns is called.
+// loseAnswers drops the responses to forwarded calls until stop is called.
 func (c *cluster) loseAnswers() (stop func()) {
 	c.network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
 		_, answer := message.(*raft.ForwardResponse)
@@ -148,9 +148,8 @@ func (c *cluster) countForwarded(kind raft.ForwardKind) *atomic.Int64 {
 	return count
 }
 
-// The leader has executed a follower's command and its answer is lost, as that of the leader
-// after it: the session has the command proposed again, and its client gets the reply to the one
-// execution.
+// The leader executes a follower's command. Its response is lost, and so is that of the next leader. The session
+// retries, and the client gets the reply of the single execution.
 func TestCS1FollowersSession(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
@@ -162,7 +161,7 @@ func TestCS1FollowersSession(t *testing.T) {
 		increment, no := inSession(t.Context(), s, "increment"), inSession(t.Context(), s, "no")
 		synctest.Wait()
 		require.Equal(t, []string{"increment"}, c.applied(leader))
-		c.lead(next)
+		c.makeLeader(next)
 		time.Sleep(10 * electionTimeout) // until it is known that no answer comes
 		require.Empty(t, increment)
 		require.Empty(t, no)
@@ -173,19 +172,19 @@ func TestCS1FollowersSession(t *testing.T) {
 		require.Equal(t, "1", string(replied.result.Response))
 		var refused *raft.ApplyError
 		require.ErrorAs(t, receive(t, no, "the refusal").err, &refused)
-		require.EqualError(t, refused.Err, errVault.Error())
+		require.EqualError(t, refused.Err, errMachine.Error())
 
 		require.NoError(t, s.Close(t.Context()))
 		_, err := s.Propose(t.Context(), []byte("after"))
 		require.ErrorIs(t, err, raft.ErrSessionExpired)
 		requireRefused(t, err)
 		require.NoError(t, s.Close(t.Context()), "it is closed")
-		c.settled("increment")
+		c.awaitApplied("increment")
 	})
 }
 
-// The bounds are those of the leader that opens a session, wherever it lives, and what it has
-// forgotten is told as on the leader: across the wire, too.
+// A session has the limits of the leader that opened it, whichever member it is used on. A dropped reply gives the
+// same error on a follower as on the leader.
 func TestCS3FollowersSession(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
@@ -193,7 +192,7 @@ func TestCS3FollowersSession(t *testing.T) {
 			config.MaxSessions = map[raft.NodeID]int{"a": 1, "b": 1, "c": 3}[id]
 			config.SessionReplyBytes = map[raft.NodeID]int{"a": 1 << 20, "b": 1 << 20, "c": 1}[id]
 		}})
-		c.lead("c")
+		c.makeLeader("c")
 		for _, id := range []raft.NodeID{"a", "b"} {
 			one, two := c.session(id), c.session(id)
 			first, err := one.Propose(t.Context(), []byte("one of "+string(id)))
@@ -208,12 +207,12 @@ func TestCS3FollowersSession(t *testing.T) {
 			require.Equal(t, raft.Result{Index: first.Index, Term: first.Term}, again)
 			require.NoError(t, c.node(id).CloseSession(t.Context(), one.ID()))
 		}
-		c.settled("one of a", "two of a", "one of b", "two of b")
+		c.awaitApplied("one of a", "two of a", "one of b", "two of b")
 	})
 }
 
-// A follower's command was executed, its answer is lost, and its session expires meanwhile:
-// the client learns that nobody knows, and the next command is certainly not executed.
+// A follower's command is executed, the response is lost, and the session expires. That command has an unknown
+// outcome, and the next one is refused.
 func TestCS4FollowersSessionExpires(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
@@ -235,12 +234,11 @@ func TestCS4FollowersSessionExpires(t *testing.T) {
 		_, err := s.Propose(t.Context(), []byte("second"))
 		require.ErrorIs(t, err, raft.ErrSessionExpired)
 		requireRefused(t, err)
-		c.settled("first")
+		c.awaitApplied("first")
 	})
 }
 
-// A session on a member that never leads waits until a leader is known, and asks one that is
-// gone now and then.
+// A session on a learner waits until a leader is known, and retries a dead leader at most once per heartbeat.
 func TestA2FollowersSessionWaitsForALeader(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
@@ -248,7 +246,7 @@ func TestA2FollowersSessionWaitsForALeader(t *testing.T) {
 		leader := c.leader()
 		c.join("d")
 		require.NoError(t, c.node(leader).AddLearner(t.Context(), newMember("d")))
-		c.eventually(soon, "the learner follows", func() bool { return c.status("d").Leader == leader })
+		c.eventually(convergeTime, "the learner follows", func() bool { return c.status("d").Leader == leader })
 		s := c.session("d")
 		asked := c.countForwarded(raft.ForwardSessionCommand)
 		away := c.others(leader)[0]
@@ -260,21 +258,20 @@ func TestA2FollowersSessionWaitsForALeader(t *testing.T) {
 		require.NotZero(t, asked.Load(), "the learner does not know that the leader is gone")
 		require.LessOrEqual(t, asked.Load(), int64(1+10*electionTimeout/heartbeat), "once for each heartbeat at most")
 		c.network.Heal()
-		require.NoError(t, c.await(pending).err)
+		require.NoError(t, c.awaitOutcome(pending).err)
 		c.start(leader)
-		c.settled("command")
+		c.awaitApplied("command")
 	})
 }
 
-// A2 with forwarding: whoever waits in a follower's session ends with its ctx, or with the
-// node, wherever the command is.
+// A2 with forwarding: a call in a follower's session ends with its ctx or with the node, at any stage.
 func TestA2WaitsInFollowersSessionsEnd(t *testing.T) {
 	t.Parallel()
-	for name, hinder := range map[string]func(c *cluster, leader, follower raft.NodeID){
+	for name, injectFault := range map[string]func(c *cluster, leader, follower raft.NodeID){
 		"no answer": func(c *cluster, _, _ raft.NodeID) { c.loseAnswers() },
 		"no leader": func(c *cluster, _, follower raft.NodeID) {
 			c.network.Isolate(follower)
-			c.eventually(soon, "no leader is known", func() bool { return c.status(follower).Leader == "" })
+			c.eventually(convergeTime, "no leader is known", func() bool { return c.status(follower).Leader == "" })
 		},
 		"a leader that is gone": func(c *cluster, leader, _ raft.NodeID) { c.kill(leader) },
 		"not applied here": func(c *cluster, leader, follower raft.NodeID) {
@@ -291,7 +288,7 @@ func TestA2WaitsInFollowersSessionsEnd(t *testing.T) {
 				leader := c.leader()
 				follower := c.others(leader)[0]
 				s, other := c.session(follower), c.session(follower)
-				hinder(c, leader, follower)
+				injectFault(c, leader, follower)
 				ctx, cancel := context.WithTimeout(t.Context(), electionTimeout/4)
 				defer cancel()
 				brief, long := inSession(ctx, s, "brief"), inSession(context.Background(), s, "long")
@@ -308,8 +305,8 @@ func TestA2WaitsInFollowersSessionsEnd(t *testing.T) {
 	}
 }
 
-// A8 with forwarding: the entry of a follower's session is replaced by another. Its client
-// does not get the other's result, but that of its command, executed once.
+// A8 with forwarding: the entry of a follower's session is overwritten. The client gets the result of its own
+// command, which is executed once.
 func TestA8FollowersSessionWhoseEntryIsOverwritten(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
@@ -325,18 +322,17 @@ func TestA8FollowersSessionWhoseEntryIsOverwritten(t *testing.T) {
 		time.Sleep(electionTimeout)
 		require.Empty(t, pending)
 		c.network.Heal()
-		replied := c.await(pending)
+		replied := c.awaitOutcome(pending)
 		require.NoError(t, replied.err)
 		require.Equal(t, "2", string(replied.result.Response))
-		c.settled("b's", "a's")
+		c.awaitApplied("b's", "a's")
 	})
 }
 
-// What is proposed outside of a session is sent once, whatever becomes of it, also where the
-// network would deliver requests twice.
+// A proposal outside a session is forwarded once, whatever its outcome, even if the network duplicates requests.
 func TestA1ProposalsAreForwardedOnce(t *testing.T) {
 	t.Parallel()
-	for name, hinder := range map[string]func(c *cluster, leader raft.NodeID) (want error){
+	for name, injectFault := range map[string]func(c *cluster, leader raft.NodeID) (want error){
 		"well": func(c *cluster, _ raft.NodeID) error {
 			c.network.Duplicate("", "", 1)
 			return nil
@@ -351,7 +347,7 @@ func TestA1ProposalsAreForwardedOnce(t *testing.T) {
 		},
 		"no leader any more": func(c *cluster, leader raft.NodeID) error {
 			c.network.Cut("", leader)
-			time.Sleep(electionTimeout * 9 / 10) // from hearing nobody to stepping down
+			time.Sleep(electionTimeout * 9 / 10) // until just before it steps down
 			return raft.ErrOutcomeUnknown
 		},
 	} {
@@ -362,7 +358,7 @@ func TestA1ProposalsAreForwardedOnce(t *testing.T) {
 				leader := c.leader()
 				follower := c.others(leader)[0]
 				asked := c.countForwarded(raft.ForwardPropose)
-				want := hinder(c, leader)
+				want := injectFault(c, leader)
 				ctx, cancel := context.WithTimeout(t.Context(), 2*electionTimeout)
 				defer cancel()
 				_, err := c.node(follower).Propose(ctx, []byte("once"))
@@ -375,7 +371,7 @@ func TestA1ProposalsAreForwardedOnce(t *testing.T) {
 				}
 				c.propose(c.leader(), "after")
 				once := 0
-				for _, command := range c.equal() {
+				for _, command := range c.awaitEqual() {
 					if command == "once" {
 						once++
 					}
@@ -386,8 +382,7 @@ func TestA1ProposalsAreForwardedOnce(t *testing.T) {
 	}
 }
 
-// A leader holds what others forward to its own limits, and takes nothing that no member
-// sends.
+// A leader applies its own limits to forwarded commands, and refuses malformed requests.
 func TestA11WhatALeaderDoesNotProposeForOthers(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
@@ -396,7 +391,7 @@ func TestA11WhatALeaderDoesNotProposeForOthers(t *testing.T) {
 				config.MaxCommandBytes = 10
 			}
 		}})
-		c.lead("a")
+		c.makeLeader("a")
 		before := c.status("a").LastIndex
 		s := c.session("b")
 		_, err := c.node("b").Propose(t.Context(), []byte("more than ten bytes"))
@@ -427,7 +422,7 @@ func TestA11WhatALeaderDoesNotProposeForOthers(t *testing.T) {
 			}
 		}
 		require.Equal(t, before+2, c.status("a").LastIndex, "the session, and one command")
-		c.settled("ten bytes.")
+		c.awaitApplied("ten bytes.")
 	})
 }
 
@@ -442,7 +437,7 @@ func TestSessionIsOpenedBeforeThereIsALeader(t *testing.T) {
 			_, err := c.session(id).Propose(t.Context(), []byte(id))
 			require.NoError(t, err)
 		}
-		c.settled("a", "b", "c")
+		c.awaitApplied("a", "b", "c")
 		c.stop(c.ids[1:]...)
 		brief, cancel := context.WithTimeout(t.Context(), 10*electionTimeout)
 		defer cancel()

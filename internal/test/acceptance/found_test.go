@@ -18,45 +18,45 @@ import (
 
 // All members have the same Config, and none of them is told to found the cluster.
 
-// alike gives all nodes Join and the same Peers.
-func alike(n int, admit func(context.Context, raft.JoinRequest) error) clusterOptions {
+// withSameConfig gives all nodes Join and the same Peers.
+func withSameConfig(n int, admit func(context.Context, raft.JoinRequest) error) clusterOptions {
 	peers := map[raft.NodeID]string{}
 	for i := range n {
 		id := raft.NodeID('a' + rune(i))
 		peers[id] = addressOf(id)
 	}
-	return clusterOptions{ended: mayLoseDisks, configure: func(c *raft.Config) {
+	return clusterOptions{ended: mayBeRemovedOrWiped, configure: func(c *raft.Config) {
 		c.Join, c.Peers, c.Admit = true, peers, admit
 	}}
 }
 
-func anybody(context.Context, raft.JoinRequest) error { return nil }
+func admitAll(context.Context, raft.JoinRequest) error { return nil }
 
 func TestNodesFoundAClusterTogether(t *testing.T) {
 	t.Parallel()
 	for n, all := range sample(map[int]string{1: "a", 3: "abc", 5: "abcde"}, 1, 3) {
 		bubble(t, func(t *testing.T) {
-			c := newCluster(t, n, alike(n, nil))
+			c := newCluster(t, n, withSameConfig(n, nil))
 			c.start(c.ids[:n-1]...)
 			idle(5 * time.Minute)
 			for _, id := range c.ids[:n-1] {
 				require.Empty(t, c.status(id).Members, "the last one may know a cluster")
 			}
 			c.start(c.ids[n-1])
-			c.healed(all)
+			c.awaitVoters(all)
 			leader := c.leader()
 			c.propose(leader, "x")
-			c.settled("x")
+			c.awaitApplied("x")
 			c.restart(leader)
-			c.healed(all)
-			c.settled("x")
+			c.awaitVoters(all)
+			c.awaitApplied("x")
 		})
 	}
 }
 
 // foundWithoutC has a and b found a cluster of three. c answers them, and its own calls are lost.
 func foundWithoutC(t *testing.T, admit func(context.Context, raft.JoinRequest) error) *cluster {
-	c := newCluster(t, 3, alike(3, admit))
+	c := newCluster(t, 3, withSameConfig(3, admit))
 	c.network.Intercept(func(from, _ raft.NodeID, message any) raft.Verdict {
 		_, asks := message.(*raft.ForwardRequest)
 		return raft.Verdict{Drop: asks && from == "c"}
@@ -66,18 +66,18 @@ func foundWithoutC(t *testing.T, admit func(context.Context, raft.JoinRequest) e
 	return c
 }
 
-// c begins once the others have a leader. If c has lost its disk since they founded the cluster, the
-// leader takes it in without Admit, because it is expected. If b has, c is needed for a majority.
-func TestLateFounderIsTakenIn(t *testing.T) {
+// c starts once the others have a leader. If c has lost its disk since the founding, the leader admits it without
+// Admit, because it is expected. If b has lost its disk, c is needed for a majority.
+func TestLateFounderIsAdmitted(t *testing.T) {
 	t.Parallel()
-	for lost, admit := range map[raft.NodeID]func(context.Context, raft.JoinRequest) error{"b": anybody, "c": nil} {
+	for lost, admit := range map[raft.NodeID]func(context.Context, raft.JoinRequest) error{"b": admitAll, "c": nil} {
 		bubble(t, func(t *testing.T) {
 			c := foundWithoutC(t, admit)
 			require.Empty(t, c.status("c").Members)
 			require.Contains(t, c.status("c").Reason, "Peers")
 			c.wipe(lost)
 			c.network.Intercept(nil)
-			c.healed("abc")
+			c.awaitVoters("abc")
 		})
 	}
 }
@@ -89,16 +89,16 @@ func TestLateFounderOutlastsItsLeader(t *testing.T) {
 		c := foundWithoutC(t, nil)
 		c.kill("c")
 		c.restart("a", "b")
-		c.lead("a")
+		c.makeLeader("a")
 		c.propose("a", "x")
-		c.withoutEntries("c")
+		c.dropEntriesTo("c")
 		c.members["c"].disk = newDisk()
 		c.start("c")
 		c.awaitRoles("a:voter b:voter c:learner")
 		succeed(c)
 		c.network.Intercept(nil)
-		c.healed("abc")
-		c.settled("x")
+		c.awaitVoters("abc")
+		c.awaitApplied("x")
 	})
 }
 
@@ -108,25 +108,25 @@ func TestLateFounderMakesAMajority(t *testing.T) {
 	for _, restarted := range [][]raft.NodeID{{"a"}, {"a", "c"}} {
 		bubble(t, func(t *testing.T) {
 			c := foundWithoutC(t, nil)
-			c.propose(c.leading(), "x")
+			c.propose(c.anyLeader(), "x")
 			c.kill("b")
 			c.restart(restarted...)
 			c.network.Intercept(nil)
-			c.leading()
-			c.settled("x")
+			c.anyLeader()
+			c.awaitApplied("x")
 		})
 	}
 }
 
-// All nodes in Peers return empty, and hear from the two other members. These stop, as for a recovery.
-func TestFoundersThatMetTheirClusterFoundNoOther(t *testing.T) {
+// All nodes in Peers return empty and are contacted by the two other members, which then stop, as for a recovery.
+func TestFoundersThatKnowTheirClusterFoundNoOther(t *testing.T) {
 	t.Parallel()
 	for _, restarted := range firstOf(1, [][]raft.NodeID{nil, {"a", "b", "c"}}) {
 		bubble(t, func(t *testing.T) {
-			c := startAlike(t, 3, anybody)
+			c := startWithSameConfig(t, 3, admitAll)
 			c.join("d")
 			c.join("e")
-			c.healed("abcde")
+			c.awaitVoters("abcde")
 			time.Sleep(time.Second)
 			founders := c.ids[:3]
 			c.network.Isolate(founders...)
@@ -134,7 +134,7 @@ func TestFoundersThatMetTheirClusterFoundNoOther(t *testing.T) {
 				c.wipe(id)
 			}
 			c.network.Heal()
-			time.Sleep(soon)
+			time.Sleep(convergeTime)
 			c.kill("d", "e")
 			c.restart(restarted...)
 			idle(time.Minute)
@@ -156,19 +156,20 @@ func TestNodeThatOnlyWaitedFoundsACluster(t *testing.T) {
 					m.joins = joins
 				}
 				c.start(c.ids...)
-				time.Sleep(soon)
+				time.Sleep(convergeTime)
 			}
 			c.propose(c.leader(), "x")
-			c.settled("x")
+			c.awaitApplied("x")
 		})
 	}
 }
 
-// No change of the members helps, because that needs a leader. The advice names Peers, and works.
+// A membership change cannot help, because it needs a leader. The status reason names Peers, and following it
+// works.
 func TestFounderAmongWaitingNodesSaysWhatToDo(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := newCluster(t, 3, founding(3))
+		c := newCluster(t, 3, keepingFounderPeers(3))
 		c.members["b"].joins, c.members["c"].joins = true, true
 		c.start(c.ids...)
 		idle(time.Minute)
@@ -177,19 +178,19 @@ func TestFounderAmongWaitingNodesSaysWhatToDo(t *testing.T) {
 		c.members["b"].joins, c.members["c"].joins = false, false
 		c.restart("b", "c")
 		c.propose(c.leader(), "x")
-		c.settled("x")
+		c.awaitApplied("x")
 	})
 }
 
-// Members that have lost their disks found no second cluster while one that has not is away.
+// Members that have lost their disks do not found a second cluster while the member with data is down.
 func TestWipedFoundersWaitForTheOthers(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := newCluster(t, 3, alike(3, anybody))
+		c := newCluster(t, 3, withSameConfig(3, admitAll))
 		c.start(c.ids...)
-		c.healed("abc")
+		c.awaitVoters("abc")
 		c.propose(c.leader(), "x")
-		c.settled("x")
+		c.awaitApplied("x")
 		c.kill("a")
 		c.wipe("b")
 		c.wipe("c")
@@ -207,16 +208,16 @@ func TestWipedFoundersWaitForTheOthers(t *testing.T) {
 func TestAllFoundersBeginAnew(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := newCluster(t, 3, alike(3, anybody))
+		c := newCluster(t, 3, withSameConfig(3, admitAll))
 		c.start(c.ids...)
-		c.healed("abc")
-		c.lead("a")
+		c.awaitVoters("abc")
+		c.makeLeader("a")
 		c.wipe("c")
 		time.Sleep(400 * time.Millisecond)
 		c.kill("a")
 		c.wipe("b")
 		c.wipe("a")
-		c.healed("abc")
+		c.awaitVoters("abc")
 	})
 }
 
@@ -224,24 +225,24 @@ func TestAllFoundersBeginAnew(t *testing.T) {
 func TestWipedFounderIsCalledByItsCluster(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := newCluster(t, 1, alike(1, anybody))
+		c := newCluster(t, 1, withSameConfig(1, admitAll))
 		c.start("a")
-		c.healed("a")
+		c.awaitVoters("a")
 		for _, id := range []raft.NodeID{"b", "c"} {
 			c.options.configure = func(config *raft.Config) { config.Peers = map[raft.NodeID]string{"a": addressOf("a")} }
 			c.join(id)
 			require.NoError(t, c.node("a").EnsureMember(t.Context(), newMember(id)))
 		}
-		c.options.configure = alike(1, anybody).configure
+		c.options.configure = withSameConfig(1, admitAll).configure
 		c.network.Intercept(func(from, _ raft.NodeID, message any) raft.Verdict {
 			_, asks := message.(*raft.ForwardRequest)
-			return raft.Verdict{Drop: asks && from == "a"} // the calls of the leader are all that it hears
+			return raft.Verdict{Drop: asks && from == "a"} // a only receives the leader's calls
 		})
 		c.wipe("a")
 		idle(time.Minute)
 		require.Empty(t, c.status("a").Members)
 		require.NoError(t, c.node("b").EnsureMember(t.Context(), newMember("a")))
-		c.healed("abc")
+		c.awaitVoters("abc")
 	})
 }
 
@@ -262,7 +263,7 @@ func TestAddressesAreIDs(t *testing.T) {
 func TestFoundersWithOtherPeersWait(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := newCluster(t, 3, alike(3, nil))
+		c := newCluster(t, 3, withSameConfig(3, nil))
 		c.options.each = func(id raft.NodeID, config *raft.Config) {
 			if id == "c" {
 				config.Cluster = "another"
@@ -279,26 +280,26 @@ func TestFoundersWithOtherPeersWait(t *testing.T) {
 
 var foundings = flag.Uint64("foundings", 0, "clusters that are founded while disks are lost; 0: 2, or 30 in the full run")
 
-// Founders start when they like, links are slow, and less than half of the disks are lost. What was
-// acknowledged is never lost, and there is never a second cluster.
+// Founders start at random times, links are slow, and fewer than half of the disks are lost. No acknowledged
+// command is lost, and there is never a second cluster.
 func TestFoundingSurvivesLostDisks(t *testing.T) {
 	t.Parallel()
 	for seed := range cmp.Or(*foundings, testenv.Size[uint64](2, 30)) {
-		bubble(t, func(t *testing.T) { foundByChance(t, seed) })
+		bubble(t, func(t *testing.T) { foundWithRandomFaults(t, seed) })
 	}
 }
 
-func foundByChance(t *testing.T, seed uint64) {
-	chance := rand.New(rand.NewPCG(seed, 0))
-	upTo := func(most time.Duration) time.Duration { return time.Duration(chance.Int64N(int64(most))) }
-	n := 3 + 2*chance.IntN(2)
-	c := newCluster(t, n, alike(n, anybody))
+func foundWithRandomFaults(t *testing.T, seed uint64) {
+	random := rand.New(rand.NewPCG(seed, 0))
+	upTo := func(most time.Duration) time.Duration { return time.Duration(random.Int64N(int64(most))) }
+	n := 3 + 2*random.IntN(2)
+	c := newCluster(t, n, withSameConfig(n, admitAll))
 	for _, from := range c.ids {
 		for _, to := range c.others(from) {
 			c.network.Delay(from, to, 0, upTo(400*time.Millisecond))
 		}
 	}
-	chance.Shuffle(n, func(i, j int) { c.ids[i], c.ids[j] = c.ids[j], c.ids[i] })
+	random.Shuffle(n, func(i, j int) { c.ids[i], c.ids[j] = c.ids[j], c.ids[i] })
 	for _, id := range c.ids {
 		c.start(id)
 		time.Sleep(upTo(time.Second))
@@ -307,12 +308,12 @@ func foundByChance(t *testing.T, seed uint64) {
 	for lost := 0; lost < n/2; {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		command := fmt.Sprint(len(acknowledged), " of ", seed)
-		if _, err := c.node(c.ids[chance.IntN(n)]).Propose(ctx, []byte(command)); err == nil {
+		if _, err := c.node(c.ids[random.IntN(n)]).Propose(ctx, []byte(command)); err == nil {
 			acknowledged = append(acknowledged, command)
 		}
 		cancel()
-		if time.Sleep(upTo(100 * time.Millisecond)); chance.IntN(20) == 0 {
-			c.wipe(c.ids[chance.IntN(n)])
+		if time.Sleep(upTo(100 * time.Millisecond)); random.IntN(20) == 0 {
+			c.wipe(c.ids[random.IntN(n)])
 			lost++
 		}
 	}
@@ -330,7 +331,7 @@ func foundByChance(t *testing.T, seed uint64) {
 		}
 	}
 	require.LessOrEqual(t, len(leaders), 1, "seed %d", seed)
-	require.True(t, len(leaders) == 1 || len(acknowledged) == 0, "seed %d: nobody leads", seed)
+	require.True(t, len(leaders) == 1 || len(acknowledged) == 0, "seed %d: no leader", seed)
 	for leader := range leaders {
 		seen := c.applied(leader)
 		for _, command := range acknowledged {
@@ -339,20 +340,20 @@ func foundByChance(t *testing.T, seed uint64) {
 	}
 }
 
-// startAlike starts a cluster of a, b and c, of which the first n are in the Peers of all. a leads.
-func startAlike(t *testing.T, n int, admit func(context.Context, raft.JoinRequest) error) *cluster {
-	c := newCluster(t, n, alike(n, admit))
+// startWithSameConfig starts a cluster of a, b and c, of which the first n are in the Peers of all. a leads.
+func startWithSameConfig(t *testing.T, n int, admit func(context.Context, raft.JoinRequest) error) *cluster {
+	c := newCluster(t, n, withSameConfig(n, admit))
 	c.start(c.ids...)
 	for _, id := range []raft.NodeID{"a", "b", "c"}[n:] {
 		c.join(id)
 	}
-	c.healed("abc")
-	c.lead("a")
+	c.awaitVoters("abc")
+	c.makeLeader("a")
 	time.Sleep(5 * time.Second)
 	return c
 }
 
-// c is down before it begins, and the Config with which it returns no longer leads to the cluster that has invited it.
+// c goes down before its first entry, and returns with a Config that does not match the cluster that invited it.
 func TestLateFounderWithAnotherConfigJoins(t *testing.T) {
 	t.Parallel()
 	for name, change := range sample(map[string]func(*raft.Config){
@@ -361,15 +362,15 @@ func TestLateFounderWithAnotherConfigJoins(t *testing.T) {
 	}, "a name") {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
-				c := foundWithoutC(t, anybody)
-				c.propose(c.leading(), "x")
+				c := foundWithoutC(t, admitAll)
+				c.propose(c.anyLeader(), "x")
 				c.kill("c")
 				c.network.Intercept(nil)
 				c.options.each = func(_ raft.NodeID, config *raft.Config) { change(config) }
 				c.restart("a", "b")
 				c.start("c")
-				c.healed("abc")
-				c.settled("x")
+				c.awaitVoters("abc")
+				c.awaitApplied("x")
 			})
 		})
 	}

@@ -21,13 +21,13 @@ import (
 // Data directories of whole clusters, as each release has written them. A release adds its own
 // once, with -rewrite, and never changes those of others.
 
-// thisRelease is what the next directories are of.
+// thisRelease is the release whose directories -rewrite writes.
 const thisRelease = "0.1.0"
 
 // goldenCluster is what the members of a cluster had applied, and what its clients know.
 type goldenCluster struct {
 	Members  string        // with their roles
-	Founders []raft.NodeID // of whom there are directories
+	Founders []raft.NodeID // those that have directories
 	Joined   []raft.NodeID // likewise
 	Commands []string
 	Sessions []raft.SessionPlace // of the commands in sessions
@@ -45,8 +45,8 @@ var goldenClusters = map[string]func(c *cluster, e *goldenCluster){
 	"changed": func(c *cluster, e *goldenCluster) {
 		first := c.openSession()
 		e.use(c, first)
-		c.lead("a")
-		require.NoError(c.t, c.node("a").RemoveMember(within(c.t), "b"))
+		c.makeLeader("a")
+		require.NoError(c.t, c.node("a").RemoveMember(timeoutContext(c.t), "b"))
 		c.awaitEnd("b")
 		c.stop("b")
 		require.NoError(c.t, os.RemoveAll(c.config("b").DataDir))
@@ -54,10 +54,10 @@ var goldenClusters = map[string]func(c *cluster, e *goldenCluster){
 		c.start("b")
 		c.join("d")
 		for _, id := range []raft.NodeID{"b", "d"} {
-			require.NoError(c.t, c.node("a").AddVoter(within(c.t), newMember(id)))
+			require.NoError(c.t, c.node("a").AddVoter(timeoutContext(c.t), newMember(id)))
 		}
 		e.use(c, c.openSession())
-		c.equal()
+		c.awaitEqual()
 		for _, id := range c.ids {
 			_, err := c.node(id).TakeSnapshot(c.t.Context())
 			require.NoError(c.t, err)
@@ -68,14 +68,14 @@ var goldenClusters = map[string]func(c *cluster, e *goldenCluster){
 	// Only a was left of the founding members. It was recovered, and d was added.
 	"recovered": func(c *cluster, e *goldenCluster) {
 		e.use(c, c.openSession())
-		c.equal()
+		c.awaitEqual()
 		c.kill(c.ids...)
 		_, err := raft.RecoverCluster(c.config("a").DataDir, raft.Member{ID: "a"})
 		require.NoError(c.t, err)
 		c.start("a")
 		c.leader()
 		c.join("d")
-		require.NoError(c.t, c.node("a").AddVoter(within(c.t), newMember("d")))
+		require.NoError(c.t, c.node("a").AddVoter(timeoutContext(c.t), newMember("d")))
 	},
 }
 
@@ -97,9 +97,9 @@ func (e *goldenCluster) use(c *cluster, at raft.SessionPlace) {
 	c.propose(c.leader(), "in none")
 }
 
-// check has all clients ask again: they get the replies of before.
+// check repeats the commands of all sessions, and requires the original replies.
 func (e *goldenCluster) check(c *cluster) {
-	c.settled(e.Commands...)
+	c.awaitApplied(e.Commands...)
 	require.Equal(c.t, e.Members, c.roles(c.leader()))
 	for i, at := range e.Sessions {
 		again, err := c.node(c.leader()).ProposeInSession(c.t.Context(), at, []byte("not executed"))
@@ -108,8 +108,8 @@ func (e *goldenCluster) check(c *cluster) {
 	}
 }
 
-// TestGoldenClusters starts clusters of all releases from their directories, has them go on, also
-// with other members, and starts them again.
+// TestGoldenClusters starts the clusters of all releases from their directories, adds commands and members, and
+// restarts them.
 func TestGoldenClusters(t *testing.T) {
 	writeGoldenClusters(t)
 	names, err := filepath.Glob("testdata/golden/clusters-*/*.json")
@@ -136,8 +136,8 @@ func TestGoldenClusters(t *testing.T) {
 				e.use(c, c.openSession())
 				leader := c.leader()
 				c.join("new")
-				require.NoError(t, c.node(leader).AddVoter(within(t), newMember("new")))
-				e.Members, e.Commands = c.roles(c.leader()), c.equal()
+				require.NoError(t, c.node(leader).AddVoter(timeoutContext(t), newMember("new")))
+				e.Members, e.Commands = c.roles(c.leader()), c.awaitEqual()
 				c.stop(c.ids...)
 				c.start(c.ids...)
 				e.check(c)
@@ -146,8 +146,8 @@ func TestGoldenClusters(t *testing.T) {
 	}
 }
 
-// writeGoldenClusters makes the directories of this release with -rewrite, if there are none. The
-// members of "founded" have been stopped. The others still run: a crash leaves such files.
+// writeGoldenClusters writes the directories of this release if -rewrite is set and they do not exist. The members
+// of "founded" are stopped first. The others still run, so their files are those that a crash leaves.
 func writeGoldenClusters(t *testing.T) {
 	root := "testdata/golden/clusters-" + thisRelease
 	if _, err := os.Stat(root); !*rewrite || !errors.Is(err, fs.ErrNotExist) {
@@ -155,13 +155,13 @@ func writeGoldenClusters(t *testing.T) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(goldenClusters)) {
 		options := directories(t)
-		options.ended = dismissed
+		options.ended = mayBeRemoved
 		options.configure = func(config *raft.Config) { config.TrailingEntries = 1 }
 		bubble(t, func(t *testing.T) {
 			c := startCluster(t, 3, options)
 			var e goldenCluster
 			goldenClusters[name](c, &e)
-			e.Commands, e.Members = c.equal(), c.roles(c.leader())
+			e.Commands, e.Members = c.awaitEqual(), c.roles(c.leader())
 			synctest.Wait()
 			for _, id := range c.running() {
 				if c.members[id].joins {
@@ -181,9 +181,9 @@ func writeGoldenClusters(t *testing.T) {
 	}
 }
 
-// keepDirectory copies what a node needs: not its lock, nor a file that it has made ready for later.
+// keepDirectory copies a data directory without its lock and its spare segments.
 func keepDirectory(t *testing.T, from, to string) {
-	for name, data := range contents(t, from) {
+	for name, data := range readFiles(t, from) {
 		name, err := filepath.Rel(from, name)
 		require.NoError(t, err)
 		if name == "LOCK" || strings.HasSuffix(name, ".spare") {
@@ -194,8 +194,8 @@ func keepDirectory(t *testing.T, from, to string) {
 	}
 }
 
-// Members of version 0.1.0 keep the disks that they have met beside a log that names none. A
-// founder that has lost its disk does not count after the upgrade either.
+// Version 0.1.0 records the disks of peers outside the log. A founder that has lost its disk does not count after
+// the upgrade either.
 func TestGoldenFounderComesBackWithoutItsDisk(t *testing.T) {
 	t.Parallel()
 	options := directories(t)
@@ -218,8 +218,8 @@ func TestGoldenFounderComesBackWithoutItsDisk(t *testing.T) {
 	})
 }
 
-// A member of version 0.1.0 is recovered, whose log names no disk. New members get the names of
-// the lost ones.
+// A member of version 0.1.0, whose log names no disks, is recovered. The new members reuse the ids of the lost
+// ones.
 func TestGoldenClusterIsRecovered(t *testing.T) {
 	t.Parallel()
 	options := directories(t)
@@ -234,12 +234,12 @@ func TestGoldenClusterIsRecovered(t *testing.T) {
 		c.join("b")
 		c.join("c")
 		for _, id := range []raft.NodeID{"b", "c"} {
-			require.NoError(t, c.node("a").AddVoter(within(t), newMember(id)))
+			require.NoError(t, c.node("a").AddVoter(timeoutContext(t), newMember(id)))
 		}
 		c.kill("a")
 		c.propose(c.leader(), "without the survivor")
 		c.start("a")
 		c.propose(c.leader(), "goes on")
-		require.Equal(t, []string{"in a session", "in none", "without the survivor", "goes on"}, c.equal())
+		require.Equal(t, []string{"in a session", "in none", "without the survivor", "goes on"}, c.awaitEqual())
 	})
 }

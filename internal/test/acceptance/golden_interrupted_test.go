@@ -23,15 +23,15 @@ func startInterrupted(t *testing.T, name string, options clusterOptions) *cluste
 	return c
 }
 
-// requireReturned requires that c is what it was, and counts.
+// requireReturned requires that c has its old role and metadata, and counts towards the quorum.
 func (c *cluster) requireReturned(commands ...string) {
 	c.t.Helper()
-	c.healed("abc")
+	c.awaitVoters("abc")
 	require.Equal(c.t, raft.Member{ID: "c", Address: addressOf("c"), Role: raft.Voter, Metadata: []byte("rack 7")}, c.status("c").Members[2])
 	c.restart(c.ids...)
 	c.kill("a")
 	c.propose(c.leader(), "without a")
-	c.settled(append(commands, "without a")...)
+	c.awaitApplied(append(commands, "without a")...)
 }
 
 // c has a ticket. The log still has its old disk, or has the new one as a learner.
@@ -41,7 +41,7 @@ func TestGoldenRepairGoesOn(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				c := startInterrupted(t, name, repairing(t))
-				c.repaired([]string{"command 0", "command 1", "command 2"}, "c")
+				c.awaitRepair([]string{"command 0", "command 1", "command 2"}, "c")
 				c.requireReturned("command 0", "command 1", "command 2", "afterwards")
 			})
 		})
@@ -61,7 +61,7 @@ func TestGoldenReplacementGoesOn(t *testing.T) {
 	t.Run("by asking", func(t *testing.T) {
 		bubble(t, func(t *testing.T) {
 			options := directories(t)
-			options.configure = alike(3, onlyMembers).configure
+			options.configure = withSameConfig(3, admitMembers).configure
 			startInterrupted(t, "vacancy", options).requireReturned("command 0", "command 1", "command 2")
 		})
 	})

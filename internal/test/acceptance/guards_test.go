@@ -10,14 +10,12 @@ import (
 	"github.com/raft/raft"
 )
 
-// Calls and repairs at moments in which a single check keeps them from doing harm.
-
-// The caller would wait for ever, so it is the call to the leader that times out.
+// The caller has no deadline, so it is the call to the leader that times out.
 func TestForwardedCommandWhoseCallTimesOut(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{configure: forwarding})
-		c.lead("a")
+		c.makeLeader("a")
 		c.network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
 			_, isAnswer := message.(*raft.ForwardResponse)
 			return raft.Verdict{Drop: isAnswer}
@@ -25,27 +23,27 @@ func TestForwardedCommandWhoseCallTimesOut(t *testing.T) {
 		_, err := c.node("b").Propose(t.Context(), []byte("arrived"))
 		requireUnknown(t, err)
 		c.network.Intercept(nil)
-		c.settled("arrived")
+		c.awaitApplied("arrived")
 	})
 }
 
 // leaveForRepair damages a follower, and waits until it has left its disk with the leader's consent.
 func (c *cluster) leaveForRepair(id raft.NodeID) {
 	c.t.Helper()
-	c.rot(id, logFiles, "command 7")
+	c.corrupt(id, logFiles, "command 7")
 	c.eventually(time.Minute, string(id)+" to fall silent", func() bool { return c.status(id).Leader == "" })
 }
 
-// A member that gives its disk up has just answered, and never does so again.
+// A member that gives up its disk has responded a moment ago, but never will again.
 func TestChangeDoesNotCountOnARepairingMember(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		options := repairing(t)
-		options.ended = dismissed
+		options.ended = mayBeRemoved
 		c := startFilled(t, 3, options)
 		c.leaveForRepair("c")
 		c.network.Isolate("c")
-		require.NoError(t, c.node("a").RemoveMember(within(t), "b"))
+		require.NoError(t, c.node("a").RemoveMember(timeoutContext(t), "b"))
 		c.awaitEnd("b")
 		c.propose("a", "without c")
 	})
@@ -58,17 +56,17 @@ func TestRepairWaitsForTheRepairOfAnother(t *testing.T) {
 		c := startFilled(t, 3, repairing(t))
 		c.leaveForRepair("c")
 		c.kill("c")
-		c.rot("b", logFiles, "command 7")
+		c.corrupt("b", logFiles, "command 7")
 		idle(20 * time.Second)
 		require.Contains(t, c.status("b").Reason, "without b no majority")
 		require.Zero(t, c.status("b").Repairs)
 		c.start("c")
-		c.repaired(c.applied("a"), "b", "c")
+		c.awaitRepair(c.applied("a"), "b", "c")
 	})
 }
 
 // Admit agrees to a second process under the id of a follower, and the first one still answers.
-func TestFollowerThatAnswersKeepsItsSeat(t *testing.T) {
+func TestFollowerThatAnswersIsNotReplaced(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		m := newMovingCluster(t)
@@ -87,7 +85,7 @@ func TestFollowerThatAnswersKeepsItsSeat(t *testing.T) {
 func TestWipedVoterThatIsAddedAsALearnerGoesOnAsking(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		d := &doorman{refuse: errors.New("not yet")}
+		d := &admitRecorder{refuse: errors.New("not yet")}
 		c := startWithLog(t, d)
 		c.wipe("c")
 		require.NoError(t, c.node("a").RemoveMember(t.Context(), "c"))
@@ -97,6 +95,6 @@ func TestWipedVoterThatIsAddedAsALearnerGoesOnAsking(t *testing.T) {
 		d.mu.Lock()
 		d.refuse = nil
 		d.mu.Unlock()
-		c.healed("abc")
+		c.awaitVoters("abc")
 	})
 }

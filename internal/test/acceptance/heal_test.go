@@ -18,10 +18,10 @@ import (
 	"github.com/raft/raft/internal/test/testenv"
 )
 
-// What goes wrong while members are taken in or replaced.
+// Faults while members are admitted or replaced.
 
 // startWithLog starts an open cluster whose log takes 20 s to reach c.
-func startWithLog(t *testing.T, d *doorman) *cluster {
+func startWithLog(t *testing.T, d *admitRecorder) *cluster {
 	c := startOpenCluster(t, d)
 	for i := range 200 {
 		c.propose("a", fmt.Sprint(i, strings.Repeat("x", 10_000)))
@@ -30,15 +30,15 @@ func startWithLog(t *testing.T, d *doorman) *cluster {
 	return c
 }
 
-// wipe takes the disk of a member away, which comes back with an empty one.
+// wipe restarts a member with an empty disk and Join.
 func (c *cluster) wipe(id raft.NodeID) {
 	c.kill(id)
 	c.members[id].disk, c.members[id].joins = newDisk(), true
 	c.start(id)
 }
 
-// healed waits until all members are voters again.
-func (c *cluster) healed(all string) {
+// awaitVoters waits until all running nodes list exactly these voters.
+func (c *cluster) awaitVoters(all string) {
 	c.t.Helper()
 	c.eventually(10*time.Minute, "all members to vote", func() bool {
 		for _, id := range c.running() {
@@ -66,23 +66,23 @@ func TestHealingSurvivesInterruptions(t *testing.T) {
 	}, "the leader restarts") {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
-				c := startWithLog(t, new(doorman))
+				c := startWithLog(t, new(admitRecorder))
 				c.wipe("c")
 				c.eventually(time.Minute, "c to learn", func() bool { return strings.Contains(c.roles("a"), "c:learner") })
 				interrupt(c)
 				c.network.Heal()
-				c.healed("abc")
+				c.awaitVoters("abc")
 			})
 		})
 	}
 }
 
-// Leadership moves between the removal of a member and its return. What it was is not lost.
+// Leadership moves between the removal of a member and its return. The member keeps its role and metadata.
 func TestReplacedMemberKeepsWhatItWas(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startCluster(t, 3, clusterOptions{ended: mayLoseDisks})
-		c.lead("a")
+		c := startCluster(t, 3, clusterOptions{ended: mayBeRemovedOrWiped})
+		c.makeLeader("a")
 		require.NoError(t, c.node("a").EnsureMember(t.Context(), raft.Member{ID: "c", Metadata: []byte("rack 7")}))
 		c.wipe("c")
 		c.delayAll(20 * time.Millisecond) // c is out for one round trip, which the test must not miss
@@ -94,7 +94,7 @@ func TestReplacedMemberKeepsWhatItWas(t *testing.T) {
 		})
 		_ = c.node("a").TransferLeadership(t.Context(), "b")
 		require.NoError(t, <-ended)
-		c.healed("abc")
+		c.awaitVoters("abc")
 		require.Equal(t, []byte("rack 7"), c.status("b").Members[2].Metadata)
 	})
 }
@@ -103,25 +103,25 @@ func TestReplacedMemberKeepsWhatItWas(t *testing.T) {
 func TestNodeJoinsWhileAVoterIsDead(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startOpenCluster(t, new(doorman))
+		c := startOpenCluster(t, new(admitRecorder))
 		c.kill("c")
 		idle(time.Minute)
 		c.join("d")
 		idle(5 * time.Minute)
 		require.Equal(t, "a:voter b:voter c:voter d:learner", strings.TrimSpace(c.roles("d")))
 		c.start("c")
-		c.healed("abcd")
+		c.awaitVoters("abcd")
 	})
 }
 
-// An address is recorded at which nobody listens yet. The member is still found where it is, so its
-// disk is not taken for a lost one.
+// The log records an address at which nothing listens yet. The member is still reached at its old address, so its
+// disk does not count as lost.
 func TestMemberThatHasNotMovedYetIsFound(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		m := newMovingCluster(t)
-		m.configure = func(c *raft.Config) { c.Admit = anybody }
-		nodes := []*raft.Node{m.start("a", homes), m.start("b", homes), m.start("c", homes)}
+		m.configure = func(c *raft.Config) { c.Admit = admitAll }
+		nodes := []*raft.Node{m.start("a", foundingAddresses), m.start("b", foundingAddresses), m.start("c", foundingAddresses)}
 		awaitLeader(t, nodes...)
 		m.configure = func(c *raft.Config) {
 			c.Storage, c.Join, c.Peers = raft.NewMemoryStorage(), true, map[raft.NodeID]string{"a": "a:1", "b": "b:1"}
@@ -142,18 +142,18 @@ func TestRemovedNodeFindsItsPeers(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		m := newMovingCluster(t)
-		admit := func(c *raft.Config) { c.Admit = anybody }
+		admit := func(c *raft.Config) { c.Admit = admitAll }
 		m.configure = admit
-		nodes := []*raft.Node{m.start("a", homes), m.start("b", homes), m.start("c", homes)}
+		nodes := []*raft.Node{m.start("a", foundingAddresses), m.start("b", foundingAddresses), m.start("c", foundingAddresses)}
 		disk := m.storages["c"]
 		remove := func(id raft.NodeID) {
 			for nodes[len(nodes)-1].RemoveMember(t.Context(), id) != nil { // it may not lead
 				_ = awaitLeader(t, nodes...).TransferLeadership(t.Context(), nodes[len(nodes)-1].Status().ID)
 				time.Sleep(time.Second)
 			}
-			time.Sleep(testenv.Size(soon, 10*time.Second))
+			time.Sleep(testenv.Size(convergeTime, 10*time.Second))
 		}
-		remove("c") // it knows nobody who comes later
+		remove("c") // so it knows none of the later members
 		nodes = slices.Delete(nodes, 2, 3)
 		for _, id := range []raft.NodeID{"e", "f", "g"} {
 			m.configure = func(c *raft.Config) {
@@ -161,7 +161,7 @@ func TestRemovedNodeFindsItsPeers(t *testing.T) {
 				c.Storage, c.Join, c.Peers = raft.NewMemoryStorage(), true, map[raft.NodeID]string{"a": "a:1", "b": "b:1"}
 			}
 			nodes = append(nodes, m.start(id, map[raft.NodeID]string{"a": "a:1", "b": "b:1", id: string(id) + ":1"}))
-			time.Sleep(testenv.Size(soon, 20*time.Second))
+			time.Sleep(testenv.Size(convergeTime, 20*time.Second))
 		}
 		remove("a")
 		remove("b")
@@ -176,11 +176,11 @@ func TestRemovedNodeFindsItsPeers(t *testing.T) {
 	})
 }
 
-// Admit decides about what is, also while another change is under way.
-func TestAdmitIsToldOfTheDisk(t *testing.T) {
+// Admit sees the current state of the member, even while another change is in progress.
+func TestAdmitSeesThatTheDiskIsNew(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startCluster(t, 3, clusterOptions{ended: mayLoseDisks, each: func(id raft.NodeID, config *raft.Config) {
+		c := startCluster(t, 3, clusterOptions{ended: mayBeRemovedOrWiped, each: func(id raft.NodeID, config *raft.Config) {
 			config.Admit = func(_ context.Context, r raft.JoinRequest) error {
 				if time.Sleep(100 * time.Millisecond); r.Current != nil || r.NewDisk { // it asks an inventory
 					return errors.New("an operator looks at members that lost their disks")
@@ -191,7 +191,7 @@ func TestAdmitIsToldOfTheDisk(t *testing.T) {
 				config.Peers = map[raft.NodeID]string{"a": addressOf("a")}
 			}
 		}})
-		c.lead("a")
+		c.makeLeader("a")
 		c.wipe("c")
 		c.network.Delay("a", "b", 20*time.Millisecond, 20*time.Millisecond)
 		for i := range 100 {
@@ -203,11 +203,12 @@ func TestAdmitIsToldOfTheDisk(t *testing.T) {
 	})
 }
 
-// A majority that was wiped is not healed, and a survivor that does not lead admits nobody. It says what to do.
+// A wiped majority is not healed, because a survivor that does not lead admits no node. Its status says what to
+// do.
 func TestWipedMajorityIsNotHealed(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		d := new(doorman)
+		d := new(admitRecorder)
 		c := startOpenCluster(t, d)
 		core, logs := observer.New(zapcore.WarnLevel)
 		c.options.configure = func(config *raft.Config) { config.Logger = zap.New(core) }
@@ -226,12 +227,12 @@ func TestWipedMajorityIsNotHealed(t *testing.T) {
 	})
 }
 
-// A change that a member waits for is not lost with its leader, though that never answers.
+// A forwarded change ends even if its leader never responds.
 func TestChangeOutlivesItsLeader(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startCluster(t, 3, clusterOptions{ended: mayLoseDisks})
-		c.lead("a")
+		c := startCluster(t, 3, clusterOptions{ended: mayBeRemovedOrWiped})
+		c.makeLeader("a")
 		c.join("d")
 		c.network.Cut("a", "d")
 		ended := make(chan error, 1)
@@ -247,13 +248,13 @@ func TestChangeOutlivesItsLeader(t *testing.T) {
 func TestChangeOfAnEarlierAttemptIsNotForgotten(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startWithLog(t, new(doorman))
+		c := startWithLog(t, new(admitRecorder))
 		c.options.each = nil // d waits to be added
 		c.join("d")
 		c.network.Bandwidth("a", "d", 100_000)
 		ended := make(chan error, 1)
 		go func() { ended <- c.node("b").EnsureMember(t.Context(), newMember("d")) }()
-		c.eventually(soon, "d to be a learner", func() bool { return strings.Contains(c.roles("b"), "d:learner") })
+		c.eventually(convergeTime, "d to be a learner", func() bool { return strings.Contains(c.roles("b"), "d:learner") })
 		c.kill("d", "a")
 		err := <-ended
 		require.ErrorIs(t, err, raft.ErrOutcomeUnknown)
@@ -267,38 +268,38 @@ func TestEnsureMemberEndsWithItsContext(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
 		c.kill("b", "c")
-		err := c.node("a").EnsureMember(within(t), raft.Member{ID: "b", Priority: 7})
+		err := c.node("a").EnsureMember(timeoutContext(t), raft.Member{ID: "b", Priority: 7})
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 		requireRefused(t, err)
 	})
 }
 
-// Who replaces a member that then cannot follow is not told that nothing has changed.
+// If the new disk of a replaced member cannot follow, the outcome is unknown, because the removal has happened.
 func TestReplacementThatFailsHalfWay(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		for _, by := range []raft.NodeID{"a", "b"} {
-			c := startCluster(t, 3, clusterOptions{ended: mayLoseDisks})
-			c.lead("a")
+			c := startCluster(t, 3, clusterOptions{ended: mayBeRemovedOrWiped})
+			c.makeLeader("a")
 			c.delayAll(20 * time.Millisecond)
 			c.wipe("c")
 			ended := c.ensureLater(t.Context(), by, newMember("c"))
-			c.eventually(soon, "c to be out", func() bool { return len(c.status("a").Members) == 2 })
+			c.eventually(convergeTime, "c to be out", func() bool { return len(c.status("a").Members) == 2 })
 			c.kill("c")
 			requireUnknown(t, <-ended)
 			require.Equal(t, "ab", voters(c.status("a")))
 			c.start("c")
-			c.healed("abc")
+			c.awaitVoters("abc")
 		}
 	})
 }
 
-// Only members have the leader change the members.
-func TestStrangersChangeNothing(t *testing.T) {
+// The leader accepts forwarded membership changes only from members.
+func TestNonMembersChangeNothing(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{configure: forwardingAll})
-		c.lead("a")
+		c.makeLeader("a")
 		requests := make(chan raft.ForwardRequest, 1)
 		c.network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
 			if r, ok := message.(*raft.ForwardRequest); ok {
@@ -319,11 +320,11 @@ func TestStrangersChangeNothing(t *testing.T) {
 func TestWipedSoleFounderHeals(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startAlike(t, 1, anybody)
+		c := startWithSameConfig(t, 1, admitAll)
 		c.propose("a", "x")
 		c.wipe("a")
-		c.healed("abc")
-		c.settled("x")
+		c.awaitVoters("abc")
+		c.awaitApplied("x")
 	})
 }
 
@@ -331,7 +332,7 @@ func TestWipedSoleFounderHeals(t *testing.T) {
 func TestRefusedFounderFoundsNoSecondCluster(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startAlike(t, 1, func(_ context.Context, r raft.JoinRequest) error {
+		c := startWithSameConfig(t, 1, func(_ context.Context, r raft.JoinRequest) error {
 			if r.Member.ID == "a" {
 				return errors.New("not in the inventory")
 			}
@@ -349,8 +350,8 @@ func TestRefusedFounderFoundsNoSecondCluster(t *testing.T) {
 func TestMemberRemovedWhileDownAsksAgain(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		d := new(doorman)
-		c := startAlike(t, 3, d.admit)
+		d := new(admitRecorder)
+		c := startWithSameConfig(t, 3, d.admit)
 		c.propose("a", "x")
 		c.propose("a", "y")
 		c.stop("c")
@@ -358,7 +359,7 @@ func TestMemberRemovedWhileDownAsksAgain(t *testing.T) {
 		idle(time.Minute)
 		asked := len(d.requests())
 		c.start("c")
-		c.healed("abc")
+		c.awaitVoters("abc")
 		require.Nil(t, d.requests()[asked].Current, "it was removed on purpose")
 
 		running := c.node("c")
@@ -372,7 +373,7 @@ func TestMemberRemovedWhileDownAsksAgain(t *testing.T) {
 // interruptHealing returns a cluster that admits only its members. Its leader has removed the wiped
 // member c, and waits for the new disk, which is down.
 func interruptHealing(t *testing.T) *cluster {
-	c := startAlike(t, 3, onlyMembers)
+	c := startWithSameConfig(t, 3, admitMembers)
 	require.NoError(t, c.node("a").EnsureMember(t.Context(), raft.Member{ID: "c", Priority: 1, Metadata: []byte("rack 7")}))
 	c.delayAll(20 * time.Millisecond)
 	c.wipe("c")
@@ -383,7 +384,7 @@ func interruptHealing(t *testing.T) *cluster {
 	return c
 }
 
-// The next leader knows what a member was whose disk is being replaced.
+// The next leader knows the role and fields of a member whose disk is being replaced.
 func TestHealingMemberOutlivesItsLeader(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
@@ -394,13 +395,13 @@ func TestHealingMemberOutlivesItsLeader(t *testing.T) {
 			require.NoError(t, c.node("b").EnsureMember(t.Context(), raft.Member{ID: "b", Metadata: []byte{byte(i)}}))
 		}
 		c.start("c")
-		c.healed("abc")
+		c.awaitVoters("abc")
 		require.Equal(t, raft.Member{ID: "c", Address: addressOf("c"), Role: raft.Voter, Priority: 1, Metadata: []byte("rack 7")}, c.status("a").Members[2])
 	})
 }
 
-// An operator removes a member between its two disks. Admit then sees a stranger.
-func TestMemberRemovedWhileHealingIsAStranger(t *testing.T) {
+// An operator removes a member while its disk is being replaced. Admit then sees a non-member.
+func TestMemberRemovedWhileHealingIsANonMember(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := interruptHealing(t)
@@ -417,17 +418,17 @@ func TestMemberRemovedWhileHealingIsAStranger(t *testing.T) {
 func TestPromotionKeepsWhatChangedMeanwhile(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startWithLog(t, new(doorman))
+		c := startWithLog(t, new(admitRecorder))
 		c.wipe("c")
 		c.eventually(time.Minute, "c to learn", func() bool { return strings.Contains(c.roles("a"), "c:learner") })
 		require.NoError(t, c.node("b").EnsureMember(t.Context(), raft.Member{ID: "c", Metadata: []byte("rack 7")}))
-		c.healed("abc")
+		c.awaitVoters("abc")
 		require.Equal(t, []byte("rack 7"), c.status("a").Members[2].Metadata)
 	})
 }
 
 // A node of another cluster has the id of a member that is down. Neither it nor an operator evicts that member.
-func TestNodeOfAnotherClusterEvictsNobody(t *testing.T) {
+func TestNodeOfAnotherClusterEvictsNoMember(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		for _, address := range firstOf(1, []string{"c:1", "c:2"}) {
@@ -438,9 +439,9 @@ func TestNodeOfAnotherClusterEvictsNobody(t *testing.T) {
 			m.configure = func(c *raft.Config) {
 				c.Cluster, c.Storage, c.Join, c.Peers = "staging", raft.NewMemoryStorage(), true, map[raft.NodeID]string{"b": "b:1"}
 			}
-			stranger := m.start("c", map[raft.NodeID]string{"c": address})
+			foreign := m.start("c", map[raft.NodeID]string{"c": address})
 			time.Sleep(10 * time.Second)
-			require.Contains(t, stranger.Status().Reason, "staging")
+			require.Contains(t, foreign.Status().Reason, "staging")
 			require.ErrorIs(t, a.EnsureMember(t.Context(), raft.Member{ID: "c", Address: address}), raft.ErrWrongCluster)
 			require.Equal(t, before, a.Status().ConfigurationIndex)
 		}

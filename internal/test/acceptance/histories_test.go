@@ -21,33 +21,33 @@ func (c *cluster) backupAt(id raft.NodeID) []byte {
 	return backup.Bytes()
 }
 
-// visit is a session with one command.
-type visit struct {
+// sessionCommand is the one command of a session, with its result.
+type sessionCommand struct {
 	place  raft.SessionPlace
 	result raft.Result
 }
 
-func (c *cluster) visit(id raft.NodeID) visit {
+func (c *cluster) proposeInNewSession(id raft.NodeID) sessionCommand {
 	place := raft.SessionPlace{Session: c.session(id).ID(), Sequence: 1, FirstAwaited: 1}
-	result, err := c.node(id).ProposeInSession(within(c.t), place, []byte("visit"))
+	result, err := c.node(id).ProposeInSession(timeoutContext(c.t), place, []byte("visit"))
 	require.NoError(c.t, err)
-	return visit{place, result}
+	return sessionCommand{place, result}
 }
 
-func (c *cluster) requireKept(id raft.NodeID, v visit) {
+func (c *cluster) requireKept(id raft.NodeID, v sessionCommand) {
 	c.t.Helper()
-	again, err := c.node(id).ProposeInSession(within(c.t), v.place, []byte("visit"))
+	again, err := c.node(id).ProposeInSession(timeoutContext(c.t), v.place, []byte("visit"))
 	require.NoError(c.t, err)
 	require.Equal(c.t, v.result, again)
 }
 
-func (c *cluster) requireLost(id raft.NodeID, v visit) {
+func (c *cluster) requireLost(id raft.NodeID, v sessionCommand) {
 	c.t.Helper()
-	committed, err := c.node(id).Resolve(within(c.t), v.result.Index, v.result.Term)
+	committed, err := c.node(id).Resolve(timeoutContext(c.t), v.result.Index, v.result.Term)
 	require.NoError(c.t, err)
 	require.False(c.t, committed)
-	if c.status(id).Term>>32 != v.result.Term>>32 { // one of 8191 draws the same number
-		_, err = c.node(id).ProposeInSession(within(c.t), v.place, []byte("visit"))
+	if c.status(id).Term>>32 != v.result.Term>>32 { // two histories draw the same number once in 8191 times
+		_, err = c.node(id).ProposeInSession(timeoutContext(c.t), v.place, []byte("visit"))
 		require.ErrorIs(c.t, err, raft.ErrSessionExpired)
 	}
 }
@@ -56,13 +56,13 @@ func TestRestoresOfOneBackupShareNothingNew(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 1, clusterOptions{})
-		kept := c.visit("a")
+		kept := c.proposeInNewSession("a")
 		backup := c.backupAt("a")
-		before := c.visit("a")
+		before := c.proposeInNewSession("a")
 		sessions, terms := map[raft.Index]bool{}, map[raft.Term]bool{}
 		for range testenv.Size(10, 100) {
-			r := restored(t, bytes.NewReader(backup), "a")
-			v := r.visit("a")
+			r := startFromBackup(t, bytes.NewReader(backup), "a")
+			v := r.proposeInNewSession("a")
 			require.False(t, terms[v.result.Term])
 			sessions[v.place.Session], terms[v.result.Term] = true, true
 			r.requireKept("a", kept)
@@ -74,16 +74,16 @@ func TestRestoresOfOneBackupShareNothingNew(t *testing.T) {
 	})
 }
 
-func TestRestoresInARowRise(t *testing.T) {
+func TestSuccessiveRestoresRaiseTermsAndSessionIDs(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 1, clusterOptions{})
-		visits := []visit{c.visit("a")}
+		visits := []sessionCommand{c.proposeInNewSession("a")}
 		for i := range testenv.Size(5, 50) {
 			backup := c.backupAt("a")
 			c.stop("a")
-			c = restored(t, bytes.NewReader(backup), "a")
-			v := c.visit("a")
+			c = startFromBackup(t, bytes.NewReader(backup), "a")
+			v := c.proposeInNewSession("a")
 			require.Greater(t, v.place.Session, visits[i].place.Session)
 			require.Greater(t, v.result.Term, visits[i].result.Term)
 			visits = append(visits, v)
@@ -99,13 +99,13 @@ func TestRecoveriesAndARestoreShareNothingNew(t *testing.T) {
 	options := directories(t)
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, options)
-		kept := c.visit(c.leader())
-		c.equal()
+		kept := c.proposeInNewSession(c.leader())
+		c.awaitEqual()
 		backup := c.backupAt("a")
 		c.kill(c.ids...)
-		var lost []visit
+		var lost []sessionCommand
 		check := func(c *cluster, id raft.NodeID) {
-			own := c.visit(id)
+			own := c.proposeInNewSession(id)
 			for _, v := range lost {
 				c.requireLost(id, v)
 			}
@@ -119,7 +119,7 @@ func TestRecoveriesAndARestoreShareNothingNew(t *testing.T) {
 			c.start(id)
 			check(c, c.leaderOf(id))
 		}
-		check(restored(t, bytes.NewReader(backup), "a"), "a")
+		check(startFromBackup(t, bytes.NewReader(backup), "a"), "a")
 	})
 }
 
@@ -129,13 +129,13 @@ func TestEntryOfAnotherHistoryIsResolvedAnywhere(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		original := startCluster(t, 3, clusterOptions{})
 		backup := original.backupAt(original.leader())
-		one, other := restored(t, bytes.NewReader(backup), "a"), restored(t, bytes.NewReader(backup), "a")
+		one, other := startFromBackup(t, bytes.NewReader(backup), "a"), startFromBackup(t, bytes.NewReader(backup), "a")
 		one.join("b")
-		require.NoError(t, one.node("a").AddVoter(within(t), newMember("b")))
+		require.NoError(t, one.node("a").AddVoter(timeoutContext(t), newMember("b")))
 		for _, pair := range [][2]*cluster{{one, other}, {other, one}, {original, one}} {
 			asked, last := pair[0], pair[1].propose("a", "elsewhere")
 			for _, id := range asked.ids {
-				committed, err := asked.node(id).Resolve(within(t), last.Index+100, last.Term)
+				committed, err := asked.node(id).Resolve(timeoutContext(t), last.Index+100, last.Term)
 				require.NoError(t, err)
 				require.False(t, committed)
 			}
@@ -147,22 +147,22 @@ func TestLaterTermOfTheOwnHistoryIsAwaited(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		original := startCluster(t, 1, clusterOptions{})
-		c := restored(t, bytes.NewReader(original.backupAt("a")), "a")
+		c := startFromBackup(t, bytes.NewReader(original.backupAt("a")), "a")
 		for _, id := range []raft.NodeID{"b", "c"} {
 			c.join(id)
-			require.NoError(t, c.node("a").AddVoter(within(t), newMember(id)))
+			require.NoError(t, c.node("a").AddVoter(timeoutContext(t), newMember(id)))
 		}
-		_, err := c.node("c").Read(within(t), raft.ReadOptions{Level: raft.ReadConfirmed})
+		_, err := c.node("c").Read(timeoutContext(t), raft.ReadOptions{Level: raft.ReadConfirmed})
 		require.NoError(t, err)
 		c.network.Partition([]raft.NodeID{"c"}, []raft.NodeID{"a", "b"})
-		require.NoError(t, c.node("a").TransferLeadership(within(t), "b"))
+		require.NoError(t, c.node("a").TransferLeadership(timeoutContext(t), "b"))
 		last := c.propose("b", "in a later term")
-		ctx, cancel := context.WithTimeout(t.Context(), soon)
+		ctx, cancel := context.WithTimeout(t.Context(), convergeTime)
 		defer cancel()
 		_, err = c.node("c").Resolve(ctx, last.Index, last.Term)
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 		c.network.Heal()
-		committed, err := c.node("c").Resolve(within(t), last.Index, last.Term)
+		committed, err := c.node("c").Resolve(timeoutContext(t), last.Index, last.Term)
 		require.NoError(t, err)
 		require.True(t, committed)
 	})
@@ -172,15 +172,15 @@ func TestLaterTermOfTheOwnHistoryIsAwaited(t *testing.T) {
 func TestEntryOfALaterTermOfTheSameLeaderIsAwaited(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := restored(t, bytes.NewReader(startCluster(t, 1, clusterOptions{}).backupAt("a")), "a")
-		c.grow("b", "c")
-		time.Sleep(soon + heartbeat/2)
+		c := startFromBackup(t, bytes.NewReader(startCluster(t, 1, clusterOptions{}).backupAt("a")), "a")
+		c.addVoters("b", "c")
+		time.Sleep(convergeTime + heartbeat/2)
 		c.network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict {
 			_, isAnswer := message.(*raft.ForwardResponse)
 			return raft.Verdict{Drop: to == "c" && !isAnswer}
 		})
 		for _, from := range []raft.NodeID{"a", "b"} {
-			require.NoError(t, c.node(from).TransferLeadership(within(t), map[raft.NodeID]raft.NodeID{"a": "b", "b": "a"}[from]))
+			require.NoError(t, c.node(from).TransferLeadership(timeoutContext(t), map[raft.NodeID]raft.NodeID{"a": "b", "b": "a"}[from]))
 			c.leaderOf("a", "b")
 		}
 		acknowledged := c.propose("a", "pay")
@@ -190,17 +190,17 @@ func TestEntryOfALaterTermOfTheSameLeaderIsAwaited(t *testing.T) {
 		for _, after := range []time.Duration{heartbeat / 10, heartbeat + heartbeat/2} { // each call gives c a turn
 			time.AfterFunc(after, func() { node.Status() })
 		}
-		committed, err := node.Resolve(within(t), acknowledged.Index, acknowledged.Term)
+		committed, err := node.Resolve(timeoutContext(t), acknowledged.Index, acknowledged.Term)
 		require.NoError(t, err)
 		require.True(t, committed)
 	})
 }
 
-// grow adds voters to a cluster that a leads.
-func (c *cluster) grow(ids ...raft.NodeID) {
+// addVoters adds voters to a cluster that a leads.
+func (c *cluster) addVoters(ids ...raft.NodeID) {
 	for _, id := range ids {
 		c.join(id)
-		require.NoError(c.t, c.node("a").AddVoter(within(c.t), newMember(id)))
+		require.NoError(c.t, c.node("a").AddVoter(timeoutContext(c.t), newMember(id)))
 	}
 }
 
@@ -209,9 +209,9 @@ func TestRecoveryHidesNoStateMachineThatIsAhead(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		options := directories(t)
-		options.machine = archives(nil).machine
+		options.machine = durableMachines(nil).machine
 		c := startFilled(t, 3, options)
-		c.rotLastWrite("c")
+		c.corruptLastWrite("c")
 		_, err := raft.RecoverCluster(c.config("c").DataDir, raft.Member{ID: "c"})
 		require.NoError(t, err)
 		require.ErrorContains(t, c.build("c").node.Start(t.Context()), "has applied entry")

@@ -17,24 +17,24 @@ import (
 	"github.com/raft/raft/internal/test/testenv"
 )
 
-// history is what all lives of all state machines of a cluster have applied: a
-// committed index never holds two commands (thesis §3.6.3, State Machine
-// Safety), and no life skips one or applies it twice.
-type history struct {
+// appliedHistory records what all state machines of a cluster have applied, across restarts. It checks that a committed
+// index never holds two commands (thesis §3.6.3, State Machine Safety), and that no state machine applies an index
+// twice.
+type appliedHistory struct {
 	mu       sync.Mutex
 	commands map[raft.Index]string
 	broken   []string
 }
 
-// life is the state machine of one run of a node. It keeps what it applied.
-type life struct {
-	history *history
+// checkingMachine is the state machine of one run of a node.
+type checkingMachine struct {
+	history *appliedHistory
 	id      raft.NodeID
 	last    raft.Index
 	applied []string
 }
 
-func (l *life) ApplyBatch(commands []raft.Command, results []raft.ApplyResult) {
+func (l *checkingMachine) ApplyBatch(commands []raft.Command, results []raft.ApplyResult) {
 	h := l.history
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -56,12 +56,12 @@ func (l *life) ApplyBatch(commands []raft.Command, results []raft.ApplyResult) {
 	}
 }
 
-func (l *life) Apply([]byte) ([]byte, error) { panic("ApplyBatch is there") }
-func (l *life) Snapshot() ([]byte, error)    { panic("no snapshots") }
-func (l *life) Restore([]byte) error         { panic("no snapshots") }
+func (l *checkingMachine) Apply([]byte) ([]byte, error) { panic("ApplyBatch is there") }
+func (l *checkingMachine) Snapshot() ([]byte, error)    { panic("no snapshots") }
+func (l *checkingMachine) Restore([]byte) error         { panic("no snapshots") }
 
-// ledger is what the clients of a cluster were told.
-type ledger struct {
+// clientResults records the outcomes that the clients got.
+type clientResults struct {
 	mu       sync.Mutex
 	acked    map[string]raft.Result
 	refused  map[string]error
@@ -69,7 +69,7 @@ type ledger struct {
 	problems []string
 }
 
-func (l *ledger) record(command string, result raft.Result, err error) {
+func (l *clientResults) record(command string, result raft.Result, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	isRefused, isUnknown := errors.Is(err, raft.ErrNotAccepted), errors.Is(err, raft.ErrOutcomeUnknown)
@@ -85,12 +85,12 @@ func (l *ledger) record(command string, result raft.Result, err error) {
 	}
 }
 
-// hour is one run of a cluster under faults.
-type hour struct {
+// faultRun is one run of a cluster under faults.
+type faultRun struct {
 	*cluster
 	random   *rand.Rand
-	history  *history
-	ledger   *ledger
+	history  *appliedHistory
+	ledger   *clientResults
 	nodes    sync.Mutex // guards the members while clients use them
 	restarts int
 }
@@ -101,16 +101,15 @@ func TestClustersSurviveAnHourOfFaults(t *testing.T) {
 	for _, nodes := range []int{3, 5} {
 		t.Run(fmt.Sprint(nodes, " nodes"), func(t *testing.T) {
 			t.Parallel()
-			surviveAnHour(t, nodes)
+			runWithRandomFaults(t, nodes)
 		})
 	}
 }
 
-// surviveAnHour is an hour of virtual time in which clients propose all the
-// while and something always breaks; then all is healed and the books are
-// compared. For more than three nodes it is 20 minutes. The default run takes a tenth,
-// and checks the invariants at every step. The full run takes a quarter under the race detector.
-func surviveAnHour(t *testing.T, nodes int) {
+// runWithRandomFaults runs for an hour of virtual time, or 20 minutes with more than three nodes, with continuous
+// proposals and faults. Then it heals the cluster and compares the outcomes with what was applied. The default run
+// is much shorter, and checks the invariants at every step. The full run takes a quarter under the race detector.
+func runWithRandomFaults(t *testing.T, nodes int) {
 	length := time.Hour
 	if nodes > 3 {
 		length /= 3 // which takes as long
@@ -125,13 +124,13 @@ func surviveAnHour(t *testing.T, nodes int) {
 	t.Logf("seed %d", seed)
 	began := time.Now()
 	bubble(t, func(t *testing.T) {
-		h := &hour{
+		h := &faultRun{
 			random:  rand.New(rand.NewPCG(seed, uint64(nodes))),
-			history: &history{commands: map[raft.Index]string{}},
-			ledger:  &ledger{acked: map[string]raft.Result{}, refused: map[string]error{}, unknown: map[string]error{}},
+			history: &appliedHistory{commands: map[raft.Index]string{}},
+			ledger:  &clientResults{acked: map[string]raft.Result{}, refused: map[string]error{}, unknown: map[string]error{}},
 		}
 		h.cluster = newCluster(t, nodes, clusterOptions{
-			machine: func(id raft.NodeID) raft.StateMachine { return &life{history: h.history, id: id} },
+			machine: func(id raft.NodeID) raft.StateMachine { return &checkingMachine{history: h.history, id: id} },
 			each: func(id raft.NodeID, config *raft.Config) {
 				switch id {
 				case "b":
@@ -151,26 +150,26 @@ func surviveAnHour(t *testing.T, nodes int) {
 			clients.Go(func() { h.client(ctx, client, random) })
 		}
 		for end := time.Now().Add(length); time.Now().Before(end); {
-			h.trouble()
+			h.injectFault()
 			time.Sleep(time.Duration(1+h.random.IntN(5000)) * time.Millisecond)
 		}
 		cancel()
 		clients.Wait()
 		h.heal()
-		h.compareBooks()
+		h.checkOutcomes()
 	})
 	t.Logf("%v of virtual time in %v", length, time.Since(began).Round(time.Millisecond))
 }
 
 // anyNode returns a node that runs, for a client.
-func (h *hour) anyNode(random *rand.Rand) *raft.Node {
+func (h *faultRun) anyNode(random *rand.Rand) *raft.Node {
 	h.nodes.Lock()
 	defer h.nodes.Unlock()
 	return h.node(h.running()[random.IntN(len(h.running()))])
 }
 
-// client proposes commands, each once, to whom it takes for the leader.
-func (h *hour) client(ctx context.Context, client int, random *rand.Rand) {
+// client proposes each command once, to the node that it believes to lead.
+func (h *faultRun) client(ctx context.Context, client int, random *rand.Rand) {
 	node := h.anyNode(random)
 	for i := 0; ctx.Err() == nil; i++ {
 		command := fmt.Sprintf("client %d command %d", client, i)
@@ -180,19 +179,19 @@ func (h *hour) client(ctx context.Context, client int, random *rand.Rand) {
 				node.ProposeAsync([]byte(burst), func(result raft.Result, err error) { h.ledger.record(burst, result, err) })
 			}
 		}
-		patience, cancel := context.WithTimeout(ctx, time.Duration(1+random.IntN(2000))*time.Millisecond)
-		result, err := node.Propose(patience, []byte(command))
+		timeout, cancel := context.WithTimeout(ctx, time.Duration(1+random.IntN(2000))*time.Millisecond)
+		result, err := node.Propose(timeout, []byte(command))
 		cancel()
 		h.ledger.record(command, result, err)
 		if err != nil {
-			node = h.elsewhere(err, random)
+			node = h.nextNode(err, random)
 		}
 		time.Sleep(time.Duration(random.IntN(1000)) * time.Millisecond)
 	}
 }
 
-// elsewhere returns the node to try after an error.
-func (h *hour) elsewhere(err error, random *rand.Rand) *raft.Node {
+// nextNode returns the node to try after an error.
+func (h *faultRun) nextNode(err error, random *rand.Rand) *raft.Node {
 	var hint *raft.NotLeaderError
 	if errors.As(err, &hint) && hint.Leader != "" {
 		h.nodes.Lock()
@@ -205,12 +204,12 @@ func (h *hour) elsewhere(err error, random *rand.Rand) *raft.Node {
 	return h.anyNode(random)
 }
 
-func (h *hour) any() raft.NodeID { return h.ids[h.random.IntN(len(h.ids))] }
+func (h *faultRun) randomID() raft.NodeID { return h.ids[h.random.IntN(len(h.ids))] }
 
-// trouble lets something happen.
-func (h *hour) trouble() {
+// injectFault injects or ends one random fault.
+func (h *faultRun) injectFault() {
 	ms := func(most int) time.Duration { return time.Duration(h.random.IntN(most)) * time.Millisecond }
-	from, to := h.any(), h.any()
+	from, to := h.randomID(), h.randomID()
 	switch h.random.IntN(12) {
 	case 0, 1:
 		h.network.Heal()
@@ -233,19 +232,19 @@ func (h *hour) trouble() {
 	case 7:
 		h.network.Duplicate("", to, h.random.Float64())
 	case 8, 9:
-		h.bury(from)
+		h.endNode(from)
 	default:
-		h.raise()
+		h.restartAll()
 	}
 }
 
-// bury ends a node, one way or the other, unless it is the last that runs.
-func (h *hour) bury(id raft.NodeID) {
+// endNode stops or kills a node, unless it is the last one running.
+func (h *faultRun) endNode(id raft.NodeID) {
 	if !h.isRunning(id) || len(h.running()) == 1 {
 		return
 	}
 	kills := h.random.IntN(2) == 0
-	if !kills { // which takes a while, in which clients do not wait for the lock: that would stop the clock
+	if !kills { // Stop takes a while, and a client that waits for the lock would stop the bubble's clock
 		require.NoError(h.t, h.node(id).Stop(context.Background()))
 	}
 	h.nodes.Lock()
@@ -253,12 +252,12 @@ func (h *hour) bury(id raft.NodeID) {
 	if kills {
 		h.kill(id)
 	} else {
-		h.buried(h.members[id])
+		h.checkExit(h.members[id])
 	}
 }
 
-// raise starts all nodes that do not run.
-func (h *hour) raise() {
+// restartAll starts all nodes that do not run.
+func (h *faultRun) restartAll() {
 	h.nodes.Lock()
 	defer h.nodes.Unlock()
 	for _, id := range h.ids {
@@ -269,13 +268,13 @@ func (h *hour) raise() {
 	}
 }
 
-// heal ends all faults and waits until the cluster has settled.
-func (h *hour) heal() {
+// heal ends all faults and waits until all nodes have applied the whole log.
+func (h *faultRun) heal() {
 	h.network.Heal()
-	h.raise()
+	h.restartAll()
 	leader := h.leader()
 	h.propose(leader, "the last word")
-	h.eventually(soon, "the last word everywhere", func() bool {
+	h.eventually(convergeTime, "the last word everywhere", func() bool {
 		for _, id := range h.ids {
 			if s := h.status(id); s.AppliedIndex != h.status(leader).LastIndex {
 				return false
@@ -285,14 +284,14 @@ func (h *hour) heal() {
 	})
 }
 
-// compareBooks compares what the clients were told with what was applied.
-func (h *hour) compareBooks() {
+// checkOutcomes compares the clients' outcomes with what was applied.
+func (h *faultRun) checkOutcomes() {
 	t := h.t
 	require.Empty(t, h.history.broken)
 	require.Empty(t, h.ledger.problems)
-	applied := h.members["a"].machine.(*life).applied
+	applied := h.members["a"].machine.(*checkingMachine).applied
 	for _, id := range h.ids {
-		require.True(t, slices.Equal(applied, h.members[id].machine.(*life).applied), "%s equals a", id)
+		require.True(t, slices.Equal(applied, h.members[id].machine.(*checkingMachine).applied), "%s equals a", id)
 	}
 	times := map[string]int{}
 	for _, command := range applied {
@@ -311,7 +310,7 @@ func (h *hour) compareBooks() {
 		late += times[command]
 	}
 	answered := len(h.ledger.acked) + late + 1 // the last word
-	require.Len(t, applied, answered, "nothing appears that nobody proposed")
+	require.Len(t, applied, answered, "only proposed commands are applied")
 	require.NotEmpty(t, h.ledger.acked)
 	require.NotEmpty(t, h.ledger.refused)
 	t.Logf("%d terms, %d restarts; %d acknowledged, %d refused, %d unknown, of which %d were applied",

@@ -21,8 +21,8 @@ import (
 // Which nodes and disks belong together: founders that disagree, and members whose disks are lost,
 // replaced or mixed up.
 
-// W3: the members were not founded alike: one of them has other Peers, or another name of the
-// cluster. It and the others refuse each other and say why; the others go on without it.
+// W3: one founder has other Peers or another cluster name. It and the others refuse each other and say why, and
+// the others continue without it.
 func TestW3FoundersDisagree(t *testing.T) {
 	t.Parallel()
 	for name, differs := range sample(map[string]func(*raft.Config){
@@ -56,7 +56,7 @@ func TestW3FoundersDisagree(t *testing.T) {
 				require.Contains(t, peers[i].Trouble, "they were founded with other names, Peers or addresses")
 				require.Positive(t, c.status("b").Refused)
 				require.Positive(t, c.status("c").Refused)
-				require.True(t, c.isLeader(leader), "nobody was disturbed")
+				require.True(t, c.isLeader(leader), "the leader is undisturbed")
 				require.NotZero(t, logs["b"].FilterMessage("turn peer away").Len())
 			})
 		})
@@ -73,7 +73,7 @@ func TestNodesFoundedWithOtherPeersRefuseEachOther(t *testing.T) {
 		}})
 		c.start(c.ids...)
 		leader := c.leaderOf("a", "b")
-		c.steady(leader, 20*electionTimeout, "without c")
+		c.requireStableLeader(leader, 20*electionTimeout, "without c")
 		require.Contains(t, c.status(leader).Reason, "c is turned away")
 		require.Contains(t, c.status("c").Reason, "fingerprint")
 		require.Empty(t, c.status("c").Leader)
@@ -87,7 +87,7 @@ func TestRequestsForOthersAreTurnedAway(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
 		leader := c.leader()
 		target := c.others(leader)[0]
-		spy, header := c.spy(leader, target)
+		spy, header := c.rawTransport(leader, target)
 		before := c.status(target)
 
 		otherCluster, otherGroup, otherNode, itself, nameless := header, header, header, header, header
@@ -133,14 +133,14 @@ func TestRequestsForOthersAreTurnedAway(t *testing.T) {
 		require.ErrorIs(t, err, raft.ErrInvalidMessage)
 		_, err = spy.CallHeartbeat(t.Context(), "nobody", &raft.Heartbeat{Header: header})
 		require.ErrorIs(t, err, raft.ErrUnreachable)
-		c.steady(leader, 2*electionTimeout, "after all this")
+		c.requireStableLeader(leader, 2*electionTimeout, "after all this")
 		for _, id := range c.ids {
 			require.NotContains(t, c.status(id).Reason, "turned away", "the real leader is heard again")
 		}
 	})
 }
 
-// Who is turned away may be a member that is missing: the log says so in a warning.
+// A refused peer may be a missing member, so the log line is a warning.
 func TestPeerThatIsTurnedAwayIsAWarning(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
@@ -156,10 +156,10 @@ func TestPeerThatIsTurnedAwayIsAWarning(t *testing.T) {
 func TestW1EmptyDiskUnderAnOldNameDoesNotCount(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startCluster(t, 3, clusterOptions{ended: lostItsDisk})
+		c := startCluster(t, 3, clusterOptions{ended: mayLoseDisk})
 		leader := c.leader()
 		for led := map[raft.NodeID]bool{leader: true}; len(led) < 3; led[leader] = true {
-			// Whoever has led has met everybody.
+			// A node that has led has recorded the disks of all members.
 			c.network.Isolate(leader)
 			c.leaderOf(c.others(leader)...)
 			c.network.Heal()
@@ -167,13 +167,13 @@ func TestW1EmptyDiskUnderAnOldNameDoesNotCount(t *testing.T) {
 		}
 		wiped, other := c.others(leader)[0], c.others(leader)[1]
 		c.propose(leader, "before")
-		c.settled("before")
+		c.awaitApplied("before")
 		c.kill(wiped)
 		oldDisk := c.disk(wiped)
 		c.members[wiped].disk = newDisk()
 		c.start(wiped)
-		c.steady(leader, 10*electionTimeout, "the other two go on")
-		trouble := func() string {
+		c.requireStableLeader(leader, 10*electionTimeout, "the other two go on")
+		fault := func() string {
 			for _, peer := range c.status(leader).Peers {
 				if peer.ID == wiped {
 					return peer.Trouble
@@ -181,7 +181,7 @@ func TestW1EmptyDiskUnderAnOldNameDoesNotCount(t *testing.T) {
 			}
 			return "not a peer"
 		}
-		require.Contains(t, trouble(), "peer came back with another disk")
+		require.Contains(t, fault(), "peer came back with another disk")
 		require.Contains(t, c.status(leader).Reason, string(wiped)+" is turned away")
 		require.ErrorIs(t, c.node(wiped).Err(), raft.ErrOtherDisk, "it learns it too")
 		require.Empty(t, c.applied(wiped))
@@ -202,19 +202,18 @@ func TestW1EmptyDiskUnderAnOldNameDoesNotCount(t *testing.T) {
 		c.kill(wiped)
 		c.members[wiped].disk = oldDisk
 		c.start(wiped)
-		c.eventually(soon, "its return", func() bool { return slices.Contains(c.applied(wiped), "after") })
+		c.eventually(convergeTime, "its return", func() bool { return slices.Contains(c.applied(wiped), "after") })
 		require.Equal(t, again, c.leader())
 		require.NotContains(t, c.status(again).Reason, "turned away")
-		c.equal()
+		c.awaitEqual()
 	})
 }
 
-// The log says which disks count: one that was swapped does not with those either who never
-// spoke to the node before.
+// The log says which disks count, so even a member that never spoke to the node refuses its swapped disk.
 func TestW1SwappedDiskIsKnownThroughTheLeader(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startCluster(t, 3, clusterOptions{ended: lostItsDisk})
+		c := startCluster(t, 3, clusterOptions{ended: mayLoseDisk})
 		leader := c.leader()
 		others := c.others(leader)
 		swapped, behind := others[0], others[1]
@@ -231,15 +230,15 @@ func TestW1SwappedDiskIsKnownThroughTheLeader(t *testing.T) {
 		require.NotEqual(t, raft.Leader, c.status(behind).Role, "it lacks x")
 		require.ErrorIs(t, c.node(swapped).Err(), raft.ErrOtherDisk)
 		c.start(leader)
-		c.eventually(soon, "x where it was missing", func() bool { return slices.Contains(c.applied(behind), "x") })
+		c.eventually(convergeTime, "x where it was missing", func() bool { return slices.Contains(c.applied(behind), "x") })
 	})
 }
 
-// W1: the only founder comes back empty while the others are away, and leads alone for a moment. Once
-// it was told it serves nothing any more, however often it is started.
-func TestW1SoleFounderThatWasToldNeverLeadsAgain(t *testing.T) {
+// W1: the only founder returns empty while the others are unreachable, and leads alone for a moment. Once it has
+// learned of its old disk it serves nothing, however often it restarts.
+func TestW1SoleFounderThatKnowsOfItsLostDiskNeverLeadsAgain(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		c := startCluster(t, 1, clusterOptions{ended: mayLoseDisks})
+		c := startCluster(t, 1, clusterOptions{ended: mayBeRemovedOrWiped})
 		c.leader()
 		for _, id := range []raft.NodeID{"b", "c"} {
 			c.join(id)
@@ -259,14 +258,14 @@ func TestW1SoleFounderThatWasToldNeverLeadsAgain(t *testing.T) {
 			c.restart("a")
 			time.Sleep(20 * electionTimeout)
 		}
-		require.NotEqual(t, raft.Leader, c.status("a").Role, "it leads alone, and nobody stops it any more")
+		require.NotEqual(t, raft.Leader, c.status("a").Role, "it leads alone again")
 	})
 }
 
-// A learner has lost its disk. Whoever adds it again is told.
+// AddLearner reports that an existing learner has lost its disk.
 func TestLearnerWithAnotherDisk(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		c := startCluster(t, 1, clusterOptions{ended: mayLoseDisks})
+		c := startCluster(t, 1, clusterOptions{ended: mayBeRemovedOrWiped})
 		c.leader()
 		c.join("b")
 		require.NoError(t, c.node("a").AddLearner(t.Context(), newMember("b")))
@@ -279,34 +278,34 @@ func TestLearnerWithAnotherDisk(t *testing.T) {
 }
 
 // An id comes back through remove and add, with another disk.
-func TestWipedMemberIsTakenInAgain(t *testing.T) {
+func TestWipedMemberIsAddedAgain(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startCluster(t, 3, clusterOptions{ended: dismissed})
+		c := startCluster(t, 3, clusterOptions{ended: mayBeRemoved})
 		leader := c.leader()
 		c.propose(leader, "1")
 		out := c.others(leader)[0]
 		c.stop(out)
 		c.ids = slices.DeleteFunc(c.ids, func(id raft.NodeID) bool { return id == out })
 		c.join(out)
-		c.eventually(soon, "the leader to tell of the other disk", func() bool {
+		c.eventually(convergeTime, "the leader to tell of the other disk", func() bool {
 			return strings.Contains(c.status(leader).Reason+fmt.Sprint(c.status(leader).Peers), "other disk")
 		})
-		require.NoError(t, c.node(leader).RemoveMember(within(t), out))
-		require.NoError(t, c.node(leader).AddVoter(within(t), newMember(out)))
+		require.NoError(t, c.node(leader).RemoveMember(timeoutContext(t), out))
+		require.NoError(t, c.node(leader).AddVoter(timeoutContext(t), newMember(out)))
 		c.propose(leader, "2")
-		require.Equal(t, []string{"1", "2"}, c.equal())
+		require.Equal(t, []string{"1", "2"}, c.awaitEqual())
 	})
 }
 
-// founding has founding members keep to the Peers of all of them, whoever has joined instead.
-func founding(n int) clusterOptions {
+// keepingFounderPeers gives every founder the original Peers, even after members were replaced.
+func keepingFounderPeers(n int) clusterOptions {
 	peers := map[raft.NodeID]string{}
 	for i := range n {
 		id := raft.NodeID('a' + rune(i))
 		peers[id] = addressOf(id)
 	}
-	return clusterOptions{ended: mayLoseDisks, each: func(_ raft.NodeID, config *raft.Config) {
+	return clusterOptions{ended: mayBeRemovedOrWiped, each: func(_ raft.NodeID, config *raft.Config) {
 		if !config.Join {
 			config.Peers = peers
 		}
@@ -322,12 +321,12 @@ func (c *cluster) startWith(ids ...raft.NodeID) {
 	}
 }
 
-// Two of five founders are replaced, as one does. A fifth, which has never run, reaches only
-// their replacements: those are not whom it was founded with.
+// Two of five founders are replaced. Another founder, which has never run, reaches only the replacements, and must
+// not count them as founders.
 func TestW1ReplacementsAreNoFounders(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := newCluster(t, 5, founding(5))
+		c := newCluster(t, 5, keepingFounderPeers(5))
 		c.startWith("a", "b", "c", "d")
 		for _, id := range []raft.NodeID{"c", "d"} {
 			c.kill(id)
@@ -341,16 +340,16 @@ func TestW1ReplacementsAreNoFounders(t *testing.T) {
 		require.NotEqual(t, raft.Leader, c.status("e").Role)
 		c.propose("a", "x")
 		c.network.Heal()
-		c.eventually(soon, "e to follow", func() bool { return len(c.applied("e")) == 1 })
+		c.eventually(convergeTime, "e to follow", func() bool { return len(c.applied("e")) == 1 })
 	})
 }
 
-// A founder comes back empty, beside a member that was replaced and waits to be added: the
-// two are no majority, though once they were two of three.
+// A founder returns empty, beside a replaced member that waits to be added. The two are no majority, although
+// their ids were two of three.
 func TestW1LostFounderAndAReplacedOne(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := newCluster(t, 3, founding(3))
+		c := newCluster(t, 3, keepingFounderPeers(3))
 		c.startWith("a", "b", "c")
 		c.propose("a", "x")
 		c.join("d")
@@ -374,16 +373,16 @@ func TestW1LostFounderAndAReplacedOne(t *testing.T) {
 		c.members["c"].disk, c.members["c"].joins = newDisk(), true
 		c.start("c")
 		require.NoError(t, c.node("a").AddVoter(t.Context(), newMember("c")))
-		c.eventually(soon, "c to follow", func() bool { return len(c.applied("c")) == 2 })
+		c.eventually(convergeTime, "c to follow", func() bool { return len(c.applied("c")) == 2 })
 	})
 }
 
-// W3: an address belongs to a node of another cluster now, which has the same name, Peers and
-// addresses. Neither takes anything from the other.
+// W3: an address now belongs to a node of another cluster with the same name, Peers and addresses. Neither cluster
+// accepts anything from the other.
 func TestW3ClustersOfOneTemplate(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		one, other := startCluster(t, 3, founding(3)), startCluster(t, 3, founding(3))
+		one, other := startCluster(t, 3, keepingFounderPeers(3)), startCluster(t, 3, keepingFounderPeers(3))
 		leader := other.leader()
 		mixed := other.others(leader)[0]
 		if one.isLeader(mixed) {
@@ -400,7 +399,7 @@ func TestW3ClustersOfOneTemplate(t *testing.T) {
 			}
 		}
 		one.propose(one.leader(), "of this one")
-		one.settled("of this one")
+		one.awaitApplied("of this one")
 	})
 }
 
@@ -439,9 +438,9 @@ func (s *slowToAnswer) HandleHeartbeat(ctx context.Context, request *raft.Heartb
 func TestLeaderGetsTheRefusalThatStopsANode(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startCluster(t, 3, clusterOptions{ended: lostItsDisk, transport: func(t raft.Transport) raft.Transport { return &slowToAnswer{Transport: t} }})
-		c.lead("a")
-		time.Sleep(soon)
+		c := startCluster(t, 3, clusterOptions{ended: mayLoseDisk, transport: func(t raft.Transport) raft.Transport { return &slowToAnswer{Transport: t} }})
+		c.makeLeader("a")
+		time.Sleep(convergeTime)
 		c.kill("c")
 		c.members["c"].disk = newDisk()
 		c.start("c")

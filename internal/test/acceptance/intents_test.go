@@ -18,10 +18,10 @@ import (
 	"github.com/raft/raft/internal/test/testenv"
 )
 
-// The log says what a member is meant to be, so that outlasts callers and leaders.
+// The log records the intended role of a member, so the intent outlasts callers and leaders.
 
-// leading waits until a running node leads and has committed its log. Other nodes need not follow it.
-func (c *cluster) leading() (leader raft.NodeID) {
+// anyLeader waits until a running node leads and has committed its log. Other nodes need not follow it.
+func (c *cluster) anyLeader() (leader raft.NodeID) {
 	c.t.Helper()
 	c.eventually(time.Minute, "a leader", func() bool {
 		return slices.ContainsFunc(c.running(), func(id raft.NodeID) bool {
@@ -39,11 +39,11 @@ func (c *cluster) restart(ids ...raft.NodeID) {
 	c.start(ids...)
 }
 
-// acrossLeaders runs a story once for each way in which the term of a can end. The story calls
-// succeed for that, which returns the next leader.
-func acrossLeaders(t *testing.T, story func(t *testing.T, succeed func(*cluster) raft.NodeID)) {
+// acrossLeaders runs a scenario once for each way in which the term of a can end. The scenario calls succeed to
+// end the term and get the next leader.
+func acrossLeaders(t *testing.T, scenario func(t *testing.T, succeed func(*cluster) raft.NodeID)) {
 	ways := map[string]func(c *cluster){
-		"handover":       func(c *cluster) { require.NoError(c.t, c.node("a").TransferLeadership(within(c.t), "b")) },
+		"handover":       func(c *cluster) { require.NoError(c.t, c.node("a").TransferLeadership(timeoutContext(c.t), "b")) },
 		"crash":          func(c *cluster) { c.restart("a") },
 		"restart of all": func(c *cluster) { c.restart(c.running()...) },
 	}
@@ -51,7 +51,7 @@ func acrossLeaders(t *testing.T, story func(t *testing.T, succeed func(*cluster)
 	for name, end := range sample(ways, names[len(t.Name())%len(names)]) { // tests differ in their sample
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
-				story(t, func(c *cluster) raft.NodeID { end(c); return c.leading() })
+				scenario(t, func(c *cluster) raft.NodeID { end(c); return c.anyLeader() })
 			})
 		})
 	}
@@ -60,14 +60,14 @@ func acrossLeaders(t *testing.T, story func(t *testing.T, succeed func(*cluster)
 // awaitRoles waits until a leader has committed these members.
 func (c *cluster) awaitRoles(roles string) {
 	c.t.Helper()
-	c.eventually(time.Minute, roles, func() bool { return strings.TrimSpace(c.roles(c.leading())) == roles })
+	c.eventually(time.Minute, roles, func() bool { return strings.TrimSpace(c.roles(c.anyLeader())) == roles })
 }
 
-// keepsRoles requires that the leader has these members, also after every timeout of an intent.
-func (c *cluster) keepsRoles(roles string) {
+// requireStableRoles requires that the leader has these members, also after every timeout of an intent.
+func (c *cluster) requireStableRoles(roles string) {
 	c.t.Helper()
 	for range testenv.Size(11, 30) {
-		require.Equal(c.t, roles, strings.TrimSpace(c.roles(c.leading())))
+		require.Equal(c.t, roles, strings.TrimSpace(c.roles(c.anyLeader())))
 		time.Sleep(time.Second)
 	}
 }
@@ -81,14 +81,15 @@ func (c *cluster) addLater(ctx context.Context, by, id raft.NodeID) <-chan error
 
 const threeVoters = "a:voter b:voter c:voter"
 
-// overrulings are the calls by which an operator ends the way of c to a vote, with the members that remain.
-var overrulings = map[string]func(c *cluster, leader raft.NodeID) string{
+// overrides are the calls with which an operator keeps c from becoming a voter. Each returns the resulting
+// roles.
+var overrides = map[string]func(c *cluster, leader raft.NodeID) string{
 	"removal": func(c *cluster, leader raft.NodeID) string {
-		require.NoError(c.t, c.node(leader).RemoveMember(within(c.t), "c"))
+		require.NoError(c.t, c.node(leader).RemoveMember(timeoutContext(c.t), "c"))
 		return "a:voter b:voter"
 	},
 	"demotion": func(c *cluster, leader raft.NodeID) string {
-		require.NoError(c.t, c.node(leader).EnsureMember(within(c.t), raft.Member{ID: "c", Role: raft.Learner}))
+		require.NoError(c.t, c.node(leader).EnsureMember(timeoutContext(c.t), raft.Member{ID: "c", Role: raft.Learner}))
 		return "a:voter b:voter c:learner"
 	},
 }
@@ -98,7 +99,7 @@ func TestVotersAreAddedTogether(t *testing.T) {
 	for _, by := range []raft.NodeID{"a", "b"} {
 		bubble(t, func(t *testing.T) {
 			c := startCluster(t, 2, clusterOptions{configure: forwardingAll})
-			c.lead("a")
+			c.makeLeader("a")
 			c.network.Delay("", "", time.Millisecond, 2*time.Millisecond)
 			results := map[raft.NodeID]<-chan error{}
 			for _, id := range []raft.NodeID{"c", "d", "e", "f"} {
@@ -114,7 +115,7 @@ func TestVotersAreAddedTogether(t *testing.T) {
 				want += fmt.Sprintf(" %s:voter", id)
 			}
 			require.NotEqual(t, "a:voter b:voter", want, "at least one is added")
-			c.keepsRoles(want)
+			c.requireStableRoles(want)
 		})
 	}
 }
@@ -127,9 +128,9 @@ func TestNextLeaderEndsAnAddition(t *testing.T) {
 	} {
 		acrossLeaders(t, func(t *testing.T, succeed func(*cluster) raft.NodeID) {
 			c := startCluster(t, 3, clusterOptions{})
-			c.lead("a")
+			c.makeLeader("a")
 			c.join("d")
-			c.withoutEntries("d")
+			c.dropEntriesTo("d")
 			added := c.addLater(t.Context(), "a", "d")
 			c.awaitRoles(threeVoters + " d:learner")
 			succeed(c)
@@ -148,8 +149,8 @@ func TestAddVoterEndsWithItsContextAtAnyStage(t *testing.T) {
 		outcomes := map[bool]int{}
 		for limit := 5 * time.Millisecond; limit < 140*time.Millisecond; limit += testenv.Size(40*time.Millisecond, 10*time.Millisecond) {
 			bubble(t, func(t *testing.T) {
-				c := startCluster(t, 3, clusterOptions{ended: dismissed})
-				c.lead("a")
+				c := startCluster(t, 3, clusterOptions{ended: mayBeRemoved})
+				c.makeLeader("a")
 				if c.join("d"); before != threeVoters {
 					require.NoError(t, c.node("a").AddLearner(t.Context(), newMember("d")))
 				}
@@ -163,7 +164,7 @@ func TestAddVoterEndsWithItsContextAtAnyStage(t *testing.T) {
 					want = before
 				}
 				require.Equal(t, want+" ", c.roles("a"), "%v: %v", limit, err)
-				time.Sleep(soon)
+				time.Sleep(convergeTime)
 				require.Equal(t, want+" ", c.roles("a"), "%v: %v", limit, err)
 			})
 		}
@@ -173,13 +174,13 @@ func TestAddVoterEndsWithItsContextAtAnyStage(t *testing.T) {
 
 func TestAddVoterDoesNotUndoAnotherCall(t *testing.T) {
 	t.Parallel()
-	for name, overrule := range overrulings {
+	for name, overrule := range overrides {
 		for _, call := range []func(*raft.Node, context.Context, raft.Member) error{(*raft.Node).AddVoter, (*raft.Node).EnsureMember} {
 			bubble(t, func(t *testing.T) {
-				c := startCluster(t, 2, clusterOptions{ended: dismissed})
-				c.lead("a")
+				c := startCluster(t, 2, clusterOptions{ended: mayBeRemoved})
+				c.makeLeader("a")
 				c.join("c")
-				c.withoutEntries("c")
+				c.dropEntriesTo("c")
 				node, ended := c.node("a"), make(chan error, 1)
 				go func() {
 					ended <- call(node, t.Context(), raft.Member{ID: "c", Address: addressOf("c"), Role: raft.Voter})
@@ -188,7 +189,7 @@ func TestAddVoterDoesNotUndoAnotherCall(t *testing.T) {
 				want := overrule(c, "a")
 				c.network.Intercept(nil)
 				require.ErrorIs(t, <-ended, map[string]error{"removal": raft.ErrUnknownMember, "demotion": raft.ErrInvalidChange}[name])
-				c.keepsRoles(want)
+				c.requireStableRoles(want)
 			})
 		}
 	}
@@ -196,11 +197,11 @@ func TestAddVoterDoesNotUndoAnotherCall(t *testing.T) {
 
 // interruptReplacement returns a cluster in which the new disk of c gets no entries, and the caller has given up.
 func interruptReplacement(t *testing.T) *cluster {
-	c := startCluster(t, 3, clusterOptions{ended: mayLoseDisks})
-	c.lead("a")
-	c.withoutEntries("c")
+	c := startCluster(t, 3, clusterOptions{ended: mayBeRemovedOrWiped})
+	c.makeLeader("a")
+	c.dropEntriesTo("c")
 	c.wipe("c")
-	requireUnknown(t, c.node("a").EnsureMember(within(t), newMember("c")))
+	requireUnknown(t, c.node("a").EnsureMember(timeoutContext(t), newMember("c")))
 	require.Equal(t, "a:voter b:voter c:learner ", c.roles("a"))
 	return c
 }
@@ -211,7 +212,7 @@ func TestReplacementOutlastsItsCaller(t *testing.T) {
 		c := interruptReplacement(t)
 		succeed(c)
 		c.network.Intercept(nil)
-		c.healed("abc")
+		c.awaitVoters("abc")
 	})
 }
 
@@ -232,8 +233,8 @@ func TestEnsureMemberKeepsAMemberWhoseNewDiskIsSilent(t *testing.T) {
 	t.Parallel()
 	for _, by := range []raft.NodeID{"a", "b"} {
 		bubble(t, func(t *testing.T) {
-			c := startCluster(t, 3, clusterOptions{ended: lostItsDisk})
-			c.lead("a")
+			c := startCluster(t, 3, clusterOptions{ended: mayLoseDisk})
+			c.makeLeader("a")
 			time.Sleep(time.Second)
 			c.kill("c")
 			c.members["c"].disk = newDisk()
@@ -254,10 +255,10 @@ func TestPromotionKeepsWhatTheConfigHasSet(t *testing.T) {
 				config.Priority, config.Metadata = 2, []byte("rack 7")
 			}
 		}})
-		c.lead("a")
+		c.makeLeader("a")
 		c.join("d")
 		require.NoError(t, c.node("a").AddLearner(t.Context(), newMember("d")))
-		time.Sleep(soon)
+		time.Sleep(convergeTime)
 		require.NoError(t, c.node("a").AddVoter(t.Context(), newMember("d")))
 		require.Equal(t, raft.Member{ID: "d", Address: addressOf("d"), Role: raft.Voter, Priority: 2, Metadata: []byte("rack 7")}, c.status("a").Members[3])
 	})
@@ -269,29 +270,29 @@ func TestAdmissionOutlastsItsLeader(t *testing.T) {
 	for id, all := range sample(map[raft.NodeID]string{"c": "abc", "d": "abcd"}, "d") {
 		acrossLeaders(t, func(t *testing.T, succeed func(*cluster) raft.NodeID) {
 			var asked atomic.Int64
-			c := startAlike(t, 3, func(context.Context, raft.JoinRequest) error {
+			c := startWithSameConfig(t, 3, func(context.Context, raft.JoinRequest) error {
 				if asked.Add(1) > 1 {
 					return errors.New("the inventory is closed")
 				}
 				return nil
 			})
-			if c.withoutEntries(id); id == "c" {
+			if c.dropEntriesTo(id); id == "c" {
 				c.wipe(id)
 			} else {
 				c.join(id)
 			}
-			c.eventually(time.Minute, "a learner", func() bool { return strings.Contains(c.roles(c.leading()), "learner") })
+			c.eventually(time.Minute, "a learner", func() bool { return strings.Contains(c.roles(c.anyLeader()), "learner") })
 			succeed(c)
-			time.Sleep(2 * soon)
+			time.Sleep(2 * convergeTime)
 			c.network.Intercept(nil)
-			c.healed(all)
+			c.awaitVoters(all)
 			require.EqualValues(t, 1, asked.Load())
 		})
 	}
 }
 
-// onlyMembers is an Admit that refuses strangers.
-func onlyMembers(_ context.Context, r raft.JoinRequest) error {
+// admitMembers is an Admit that refuses non-members.
+func admitMembers(_ context.Context, r raft.JoinRequest) error {
 	if r.Current == nil {
 		return errors.New("only members may return")
 	}
@@ -300,40 +301,40 @@ func onlyMembers(_ context.Context, r raft.JoinRequest) error {
 
 func TestOperatorOverrulesANodeThatJoins(t *testing.T) {
 	t.Parallel()
-	for name, overrule := range sample(overrulings, "demotion") {
+	for name, overrule := range sample(overrides, "demotion") {
 		t.Run(name, func(t *testing.T) {
 			acrossLeaders(t, func(t *testing.T, succeed func(*cluster) raft.NodeID) {
-				c := startAlike(t, 3, onlyMembers)
-				c.withoutEntries("c")
+				c := startWithSameConfig(t, 3, admitMembers)
+				c.dropEntriesTo("c")
 				c.wipe("c")
 				c.awaitRoles("a:voter b:voter c:learner")
 				want := overrule(c, "a")
 				succeed(c)
 				c.network.Intercept(nil)
-				c.keepsRoles(want)
+				c.requireStableRoles(want)
 				c.restart("c")
-				c.keepsRoles(want)
+				c.requireStableRoles(want)
 			})
 		})
 	}
 }
 
-// Admit agrees to a member. It is a stranger by the time the answer is there.
+// Admit accepts a member, which is removed before Admit returns.
 func TestAdmissionDoesNotUndoARemoval(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		asked, decided := make(chan struct{}), make(chan struct{})
 		var once sync.Once
-		c := startAlike(t, 3, func(ctx context.Context, r raft.JoinRequest) error {
+		c := startWithSameConfig(t, 3, func(ctx context.Context, r raft.JoinRequest) error {
 			once.Do(func() { close(asked); <-decided })
-			return onlyMembers(ctx, r)
+			return admitMembers(ctx, r)
 		})
 		c.wipe("c")
 		<-asked
-		err := c.node("a").RemoveMember(within(t), "c")
+		err := c.node("a").RemoveMember(timeoutContext(t), "c")
 		close(decided)
 		require.NoError(t, err)
-		c.keepsRoles("a:voter b:voter")
+		c.requireStableRoles("a:voter b:voter")
 		require.Contains(t, c.status("c").Reason, "only members may return")
 	})
 }
@@ -341,30 +342,30 @@ func TestAdmissionDoesNotUndoARemoval(t *testing.T) {
 func TestDemotedMemberLosesItsDisk(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startAlike(t, 3, anybody)
+		c := startWithSameConfig(t, 3, admitAll)
 		c.propose("a", "x")
-		want := overrulings["demotion"](c, "a")
+		want := overrides["demotion"](c, "a")
 		c.wipe("c")
-		c.settled("x")
-		c.keepsRoles(want)
+		c.awaitApplied("x")
+		c.requireStableRoles(want)
 	})
 }
 
 func TestLearnerIsAddedBeforeItRuns(t *testing.T) {
 	t.Parallel()
 	acrossLeaders(t, func(t *testing.T, succeed func(*cluster) raft.NodeID) {
-		c := startCluster(t, 3, clusterOptions{ended: mayLoseDisks})
-		c.lead("a")
-		require.NoError(t, c.node("a").AddLearner(within(t), newMember("d")))
+		c := startCluster(t, 3, clusterOptions{ended: mayBeRemovedOrWiped})
+		c.makeLeader("a")
+		require.NoError(t, c.node("a").AddLearner(timeoutContext(t), newMember("d")))
 		c.propose("a", "x")
 		succeed(c)
-		c.keepsRoles(threeVoters + " d:learner")
+		c.requireStableRoles(threeVoters + " d:learner")
 		c.join("d")
-		c.settled("x")
+		c.awaitApplied("x")
 		c.wipe("d")
-		time.Sleep(soon)
+		time.Sleep(convergeTime)
 		require.Empty(t, c.applied("d"), "only the first disk becomes the member")
-		require.ErrorIs(t, c.node(c.leading()).AddLearner(within(t), newMember("d")), raft.ErrOtherDisk)
+		require.ErrorIs(t, c.node(c.anyLeader()).AddLearner(timeoutContext(t), newMember("d")), raft.ErrOtherDisk)
 	})
 }
 
@@ -373,21 +374,21 @@ func TestLearnerWithoutADiskIsNotPromoted(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 1, clusterOptions{})
 		a := c.node("a")
-		require.NoError(t, a.AddLearner(within(t), newMember("b")))
-		require.NoError(t, a.AddLearner(within(t), newMember("b")), "the call may be repeated")
+		require.NoError(t, a.AddLearner(timeoutContext(t), newMember("b")))
+		require.NoError(t, a.AddLearner(timeoutContext(t), newMember("b")), "the call may be repeated")
 		require.ErrorIs(t, a.AddVoter(t.Context(), newMember("b")), raft.ErrCannotFollow)
 		voter := raft.Member{ID: "b", Address: addressOf("b"), Role: raft.Voter}
-		_, err := a.ChangeMembers(within(t), 0, raft.MemberChange{Kind: raft.ChangeUpdate, Member: voter, Force: true})
+		_, err := a.ChangeMembers(timeoutContext(t), 0, raft.MemberChange{Kind: raft.ChangeUpdate, Member: voter, Force: true})
 		require.ErrorIs(t, err, raft.ErrCannotFollow)
 		c.propose("a", "x")
 		c.join("b")
-		c.settled("x")
-		c.keepsRoles("a:voter b:learner")
-		require.NoError(t, a.AddVoter(within(t), voter))
+		c.awaitApplied("x")
+		c.requireStableRoles("a:voter b:learner")
+		require.NoError(t, a.AddVoter(timeoutContext(t), voter))
 	})
 }
 
-func TestNodeOfAnotherClusterFillsNoAwaitedSeat(t *testing.T) {
+func TestNodeOfAnotherClusterBecomesNoAwaitedLearner(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := newCluster(t, 2, clusterOptions{each: func(id raft.NodeID, config *raft.Config) {
@@ -396,15 +397,15 @@ func TestNodeOfAnotherClusterFillsNoAwaitedSeat(t *testing.T) {
 			}
 		}})
 		c.start("a")
-		require.NoError(t, c.node("a").AddLearner(within(t), newMember("b")))
+		require.NoError(t, c.node("a").AddLearner(timeoutContext(t), newMember("b")))
 		before := c.status("a").ConfigurationIndex
 		c.propose("a", "x")
 		c.start("b")
-		time.Sleep(soon)
+		time.Sleep(convergeTime)
 		require.Equal(t, before, c.status("a").ConfigurationIndex)
 		require.Equal(t, "b:voter ", c.roles("b"))
 		c.wipe("b")
-		c.settled("x")
+		c.awaitApplied("x")
 	})
 }
 
@@ -412,7 +413,7 @@ func TestOnlyAddLearnerTakesASilentNode(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
-		c.lead("a")
+		c.makeLeader("a")
 		time.Sleep(time.Second)
 		a, before := c.node("a"), c.status("a").LastIndex
 		require.ErrorIs(t, a.AddVoter(t.Context(), newMember("d")), raft.ErrCannotFollow)
@@ -424,7 +425,7 @@ func TestOnlyAddLearnerTakesASilentNode(t *testing.T) {
 
 		c.join("d")
 		require.NoError(t, a.AddLearner(t.Context(), learner))
-		time.Sleep(soon)
+		time.Sleep(convergeTime)
 		require.Equal(t, before+1, c.status("d").LastIndex, "a node that answers takes one entry")
 	})
 }
@@ -439,7 +440,7 @@ func TestEnsureMemberChangesNothingForBadFields(t *testing.T) {
 		for _, id := range []raft.NodeID{"c", "d"} {
 			for _, m := range []raft.Member{{Metadata: make([]byte, 5000)}, {Role: raft.Leaving}, {Role: 9}} {
 				m.ID, m.Address = id, "elsewhere"
-				require.ErrorIs(t, c.node("a").EnsureMember(within(t), m), raft.ErrInvalidChange)
+				require.ErrorIs(t, c.node("a").EnsureMember(timeoutContext(t), m), raft.ErrInvalidChange)
 			}
 		}
 		require.Equal(t, before, c.status("a").ConfigurationIndex)

@@ -14,38 +14,38 @@ import (
 	"github.com/raft/raft"
 )
 
-// Nodes that ask to be taken in.
+// Nodes that ask to join.
 
-// doorman is an Admit that remembers who has asked.
-type doorman struct {
+// admitRecorder is an Admit that records its requests.
+type admitRecorder struct {
 	mu     sync.Mutex
 	asked  []raft.JoinRequest
 	refuse error
 }
 
-func (d *doorman) admit(_ context.Context, request raft.JoinRequest) error {
+func (d *admitRecorder) admit(_ context.Context, request raft.JoinRequest) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.asked = append(d.asked, request)
 	return d.refuse
 }
 
-// requests returns who has asked, which members go on recording.
-func (d *doorman) requests() []raft.JoinRequest {
+// requests returns a copy of the requests so far.
+func (d *admitRecorder) requests() []raft.JoinRequest {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return slices.Clone(d.asked)
 }
 
-func (d *doorman) last() raft.JoinRequest {
+func (d *admitRecorder) last() raft.JoinRequest {
 	all := d.requests()
 	return all[len(all)-1]
 }
 
-// startOpenCluster starts three members that take in who asks, if the doorman agrees.
-func startOpenCluster(t *testing.T, d *doorman) *cluster {
+// startOpenCluster starts three members that admit the nodes that d accepts.
+func startOpenCluster(t *testing.T, d *admitRecorder) *cluster {
 	c := startCluster(t, 3, clusterOptions{
-		ended: mayLoseDisks,
+		ended: mayBeRemovedOrWiped,
 		each: func(id raft.NodeID, config *raft.Config) {
 			config.Admit = d.admit
 			if config.Join {
@@ -54,7 +54,7 @@ func startOpenCluster(t *testing.T, d *doorman) *cluster {
 			}
 		},
 	})
-	c.lead("a")
+	c.makeLeader("a")
 	return c
 }
 
@@ -62,7 +62,7 @@ func startOpenCluster(t *testing.T, d *doorman) *cluster {
 func TestNodeJoinsByItself(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		d := new(doorman)
+		d := new(admitRecorder)
 		c := startOpenCluster(t, d)
 		c.propose("a", "before")
 		c.join("d")
@@ -70,7 +70,7 @@ func TestNodeJoinsByItself(t *testing.T) {
 		require.Equal(t, []string{"before"}, c.applied("d"))
 		require.Equal(t, raft.JoinRequest{Member: raft.Member{ID: "d", Address: addressOf("d"), Role: raft.Voter}}, d.asked[0])
 		idle(time.Minute)
-		require.Len(t, d.requests(), 1, "it is content")
+		require.Len(t, d.requests(), 1, "it has stopped asking")
 		c.stop("d")
 		c.start("d")
 		idle(time.Minute)
@@ -78,11 +78,11 @@ func TestNodeJoinsByItself(t *testing.T) {
 	})
 }
 
-// Whoever asks becomes a voter, whatever role the request names.
+// A node that asks to join becomes a voter, whatever role its request names.
 func TestNodesThatAskBecomeVoters(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startOpenCluster(t, new(doorman))
+		c := startOpenCluster(t, new(admitRecorder))
 		role := func(r raft.MemberRole) []byte { return append([]byte(addressOf("d")), byte(r)) }
 		c.network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
 			if r, ok := message.(*raft.ForwardRequest); ok && r.Kind == raft.ForwardJoin {
@@ -99,7 +99,7 @@ func TestNodesThatAskBecomeVoters(t *testing.T) {
 func TestWipedMemberHeals(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		d := new(doorman)
+		d := new(admitRecorder)
 		c := startOpenCluster(t, d)
 		for _, id := range []raft.NodeID{"c", "a", "b", "c"} {
 			c.propose(c.leaderOf(c.running()...), "before "+string(id))
@@ -109,16 +109,16 @@ func TestWipedMemberHeals(t *testing.T) {
 			c.eventually(20*electionTimeout, string(id)+" to vote", func() bool { return voters(c.status(id)) == "abc" })
 			require.True(t, d.last().NewDisk)
 			require.Equal(t, id, d.last().Current.ID)
-			c.eventually(soon, "all to be equal", func() bool { return len(c.applied(id)) == len(c.applied(c.others(id)[0])) })
+			c.eventually(convergeTime, "all to be equal", func() bool { return len(c.applied(id)) == len(c.applied(c.others(id)[0])) })
 		}
 	})
 }
 
-// Nobody is taken in against the will of the application, or without it.
+// A node does not join until Admit agrees.
 func TestNodeIsNotAdmitted(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		d := &doorman{refuse: errors.New("not in the inventory")}
+		d := &admitRecorder{refuse: errors.New("not in the inventory")}
 		c := startOpenCluster(t, d)
 		c.join("d")
 		idle(time.Minute)
@@ -132,13 +132,13 @@ func TestNodeIsNotAdmitted(t *testing.T) {
 	})
 }
 
-// A second process under the id of a member that works replaces nobody, whoever asks for it.
-func TestImpostorReplacesNobody(t *testing.T) {
+// A second process with the id of a healthy member does not replace it, by asking to join or through EnsureMember.
+func TestImpostorReplacesNoMember(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		m := newMovingCluster(t)
-		m.configure = func(c *raft.Config) { c.Admit = anybody }
-		nodes := []*raft.Node{m.start("a", homes), m.start("b", homes), m.start("c", homes)}
+		m.configure = func(c *raft.Config) { c.Admit = admitAll }
+		nodes := []*raft.Node{m.start("a", foundingAddresses), m.start("b", foundingAddresses), m.start("c", foundingAddresses)}
 		leader := awaitLeader(t, nodes...)
 		time.Sleep(10 * time.Second)
 		configured := leader.Status().ConfigurationIndex
@@ -166,7 +166,7 @@ func TestImpostorReplacesNobody(t *testing.T) {
 	})
 }
 
-// Each founder has metadata and a priority of its own, which all members know soon.
+// The metadata and priority in each founder's Config reach all members.
 func TestFoundersHaveMetadata(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {

@@ -18,7 +18,7 @@ import (
 	"github.com/raft/raft/internal/test/testenv"
 )
 
-// Who leads, while links are cut, processes stand still and leaders stop.
+// Elections while links are cut and processes pause.
 
 func TestP1PartiallyConnectedThree(t *testing.T) {
 	t.Parallel()
@@ -29,15 +29,15 @@ func TestP1PartiallyConnectedThree(t *testing.T) {
 		term := c.status(a).Term
 		c.network.Partition([]raft.NodeID{a, third}, []raft.NodeID{b, third})
 		var leader raft.NodeID
-		c.eventually(soon, "a leader", func() bool {
+		c.eventually(convergeTime, "a leader", func() bool {
 			leader = c.status(third).Leader
 			return leader != "" && c.isLeader(leader)
 		})
-		c.steady(leader, testenv.Size[time.Duration](15, 50)*electionTimeout, "without the link a-b")
+		c.requireStableLeader(leader, testenv.Size[time.Duration](15, 50)*electionTimeout, "without the link a-b")
 		require.LessOrEqual(t, c.status(leader).Term, term+2)
 		c.network.Heal()
-		c.steady(leader, 5*electionTimeout, "healed")
-		c.equal()
+		c.requireStableLeader(leader, 5*electionTimeout, "healed")
+		c.awaitEqual()
 	})
 }
 
@@ -45,21 +45,21 @@ func TestP1PartiallyConnectedFive(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 5, clusterOptions{})
-		leader := c.leader() // C of the scenario; D hears only B, E only C
+		leader := c.leader() // C in the scenario; D reaches only B, and E only C
 		rest := c.others(leader)
 		a, b, d, e := rest[0], rest[1], rest[2], rest[3]
 		term := c.status(leader).Term
 		c.network.Partition([]raft.NodeID{a, b, leader}, []raft.NodeID{b, d}, []raft.NodeID{leader, e})
-		c.steady(leader, testenv.Size[time.Duration](15, 50)*electionTimeout, "partially connected")
+		c.requireStableLeader(leader, testenv.Size[time.Duration](15, 50)*electionTimeout, "partially connected")
 		require.Equal(t, term, c.status(d).Term, "d has not raised the term")
 		c.network.Heal()
-		c.steady(leader, 5*electionTimeout, "healed")
+		c.requireStableLeader(leader, 5*electionTimeout, "healed")
 		require.Equal(t, term, c.status(leader).Term)
-		c.equal()
+		c.awaitEqual()
 	})
 }
 
-func TestP2RejoiningNodeDeposesNobody(t *testing.T) {
+func TestP2RejoiningNodeDeposesNoLeader(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
@@ -67,13 +67,13 @@ func TestP2RejoiningNodeDeposesNobody(t *testing.T) {
 		lost := c.others(leader)[0]
 		term := c.status(leader).Term
 		c.network.Isolate(lost)
-		c.steady(leader, testenv.Size[time.Duration](20, 100)*electionTimeout, "without it")
+		c.requireStableLeader(leader, testenv.Size[time.Duration](20, 100)*electionTimeout, "without it")
 		require.Equal(t, term, c.status(lost).Term, "its term has not grown")
 		require.Contains(t, c.status(lost).Reason, "pre-vote")
 		c.network.Heal()
-		c.steady(leader, 10*electionTimeout, "with it again")
+		c.requireStableLeader(leader, 10*electionTimeout, "with it again")
 		require.Equal(t, term, c.status(leader).Term)
-		c.equal()
+		c.awaitEqual()
 	})
 }
 
@@ -86,7 +86,7 @@ func TestP3NodeOfALowTermHelpsToElect(t *testing.T) {
 		leader := c.leaderOf("a", "b")
 		for c.status(leader).Term < 6 {
 			c.network.Isolate("a", "b", "c")
-			c.eventually(soon, "the leader's step down", func() bool { return !c.isLeader(leader) })
+			c.eventually(convergeTime, "the leader's step down", func() bool { return !c.isLeader(leader) })
 			c.network.Isolate("c")
 			leader = c.leaderOf("a", "b")
 		}
@@ -100,11 +100,11 @@ func TestP3NodeOfALowTermHelpsToElect(t *testing.T) {
 			survivor = "b"
 		}
 		require.Equal(t, survivor, c.leader(), "only its log is complete")
-		c.settled("in a late term")
+		c.awaitApplied("in a late term")
 	})
 }
 
-func TestP5LeaderThatCannotHear(t *testing.T) {
+func TestP5LeaderThatCannotReceive(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
@@ -116,11 +116,11 @@ func TestP5LeaderThatCannotHear(t *testing.T) {
 		b := c.leaderOf(c.others(a)...)
 		c.propose(b, "goes on")
 		c.network.Heal()
-		c.equal()
+		c.awaitEqual()
 	})
 }
 
-func TestP5LeaderThatIsNotHeard(t *testing.T) {
+func TestP5LeaderThatCannotSend(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
@@ -132,9 +132,9 @@ func TestP5LeaderThatIsNotHeard(t *testing.T) {
 		c.propose(b, "goes on")
 		c.eventually(2*electionTimeout, "its step down", func() bool { return !c.isLeader(a) })
 		requireUnknown(t, receive(t, pending, "the outcome").err)
-		c.eventually(soon, "the new leader's term", func() bool { return c.status(a).Term > term && c.status(a).Leader == b })
+		c.eventually(convergeTime, "the new leader's term", func() bool { return c.status(a).Term > term && c.status(a).Leader == b })
 		c.network.Heal()
-		c.settled("goes on")
+		c.awaitApplied("goes on")
 	})
 }
 
@@ -163,9 +163,9 @@ func (s slowStorage) Load() (raft.StorageState, error) {
 	return s.Storage.Load()
 }
 
-// However long a node takes to open its storage, it waits for a leader before it
-// campaigns: until it listened, none could be heard.
-func TestTheElectionWaitBeginsWhenLeadersCanBeHeard(t *testing.T) {
+// The election timer starts once the storage is open and the node listens, because no heartbeat can arrive
+// earlier.
+func TestElectionTimerStartsWhenTheNodeListens(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		const slowLoad = 10 * time.Second
@@ -183,9 +183,9 @@ func TestTheElectionWaitBeginsWhenLeadersCanBeHeard(t *testing.T) {
 	})
 }
 
-// standstill is a transport of a process that can stand still: what arrives meanwhile is read a
-// little later than the node goes on.
-type standstill struct {
+// pausable is the transport of a process that can pause. Messages that arrive during the pause are read just
+// after it ends.
+type pausable struct {
 	raft.Transport
 	until *atomic.Pointer[time.Time]
 }
@@ -195,7 +195,7 @@ type lateHandler struct {
 	until *atomic.Pointer[time.Time]
 }
 
-func (s standstill) Serve(local raft.Local, handler raft.Handler) error {
+func (s pausable) Serve(local raft.Local, handler raft.Handler) error {
 	if local.ID != "c" {
 		return s.Transport.Serve(local, handler)
 	}
@@ -209,15 +209,14 @@ func (h lateHandler) HandleHeartbeat(ctx context.Context, request *raft.Heartbea
 	return h.Handler.HandleHeartbeat(ctx, request)
 }
 
-// A process is stopped, or its machine suspended, for longer than its wait for a leader. It reads
-// the heartbeats of that time before it campaigns.
-func TestProcessThatStoodStillHearsItsLeaderFirst(t *testing.T) {
+// A process is paused for longer than its election timeout. It reads the pending heartbeats before it campaigns.
+func TestPausedProcessReadsHeartbeatsBeforeItCampaigns(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		var until atomic.Pointer[time.Time]
 		core, logs := observer.New(zapcore.InfoLevel)
 		c := startCluster(t, 3, clusterOptions{
-			transport: func(transport raft.Transport) raft.Transport { return standstill{transport, &until} },
+			transport: func(transport raft.Transport) raft.Transport { return pausable{transport, &until} },
 			each: func(id raft.NodeID, config *raft.Config) {
 				if config.Logger = zap.New(core); id == "c" {
 					config.ElectionTimeout = 2 * electionTimeout // it does not lead
@@ -238,7 +237,7 @@ func TestProcessThatStoodStillHearsItsLeaderFirst(t *testing.T) {
 	})
 }
 
-// E14: a leader that is asked to lead goes on as it is.
+// E14: a transfer to the leader itself changes nothing.
 func TestE14LeaderIsAskedToLead(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
@@ -246,7 +245,7 @@ func TestE14LeaderIsAskedToLead(t *testing.T) {
 		leader := c.leader()
 		term := c.status(leader).Term
 		for range 5 {
-			require.NoError(t, c.node(leader).TransferLeadership(within(t), leader))
+			require.NoError(t, c.node(leader).TransferLeadership(timeoutContext(t), leader))
 			c.propose(leader, "x")
 		}
 		time.Sleep(2 * electionTimeout)
@@ -267,7 +266,7 @@ func TestP6NewMemberIsNotTakenForDead(t *testing.T) {
 			time.Sleep(3*electionTimeout + offset)
 			m := newMember("c")
 			m.Role = raft.Voter
-			_, err := c.node(leader).ChangeMembers(within(t), 0, raft.MemberChange{Kind: raft.ChangeAdd, Member: m})
+			_, err := c.node(leader).ChangeMembers(timeoutContext(t), 0, raft.MemberChange{Kind: raft.ChangeAdd, Member: m})
 			require.NoError(t, err)
 			time.Sleep(3 * electionTimeout)
 			require.Equal(t, leader, c.leader())
@@ -284,15 +283,15 @@ func TestLeadershipIsTransferred(t *testing.T) {
 			leader := c.leader()
 			to := c.others(leader)[0]
 			began := time.Now()
-			require.NoError(t, c.node(leader).TransferLeadership(within(t), to))
+			require.NoError(t, c.node(leader).TransferLeadership(timeoutContext(t), to))
 			require.Less(t, time.Since(began), electionTimeout/2)
 			require.Equal(t, to, c.leader())
 			c.propose(to, "x")
 		}
 		leader := c.leader()
 		term := c.status(leader).Term
-		require.NoError(t, c.node(leader).TransferLeadership(within(t), leader), "T4: it leads")
-		require.ErrorIs(t, c.node(leader).TransferLeadership(within(t), "x"), raft.ErrUnknownMember)
+		require.NoError(t, c.node(leader).TransferLeadership(timeoutContext(t), leader), "T4: it leads")
+		require.ErrorIs(t, c.node(leader).TransferLeadership(timeoutContext(t), "x"), raft.ErrUnknownMember)
 		require.Equal(t, term, c.status(leader).Term)
 	})
 }
@@ -315,7 +314,7 @@ func TestT1FailedTransfer(t *testing.T) {
 		require.NoError(t, (<-written).err)
 		require.True(t, c.isLeader(leader))
 		c.network.Heal()
-		require.Equal(t, []string{"1"}, c.equal())
+		require.Equal(t, []string{"1"}, c.awaitEqual())
 	})
 }
 
@@ -326,27 +325,24 @@ func TestPreferredMemberLeads(t *testing.T) {
 		leader := c.leader()
 		preferred := newMember(c.others(leader)[0])
 		preferred.Role, preferred.Priority = raft.Voter, 5
-		_, err := c.node(leader).ChangeMembers(within(t), 0, raft.MemberChange{Kind: raft.ChangeUpdate, Member: preferred})
+		_, err := c.node(leader).ChangeMembers(timeoutContext(t), 0, raft.MemberChange{Kind: raft.ChangeUpdate, Member: preferred})
 		require.NoError(t, err)
 		c.eventually(20*electionTimeout, "the preferred one to lead", func() bool { return c.isLeader(preferred.ID) })
 		c.leader()
 		c.stop(preferred.ID)
-		c.propose(c.leader(), "1") // whoever is left
+		c.propose(c.leader(), "1") // one of the others
 		c.start(preferred.ID)
 		c.eventually(30*electionTimeout, "the preferred one to lead again", func() bool { return c.isLeader(preferred.ID) })
 	})
 }
 
-// How long nobody can write when a leader stops or is removed.
-
-// acknowledgement is of a write: when, and by whom.
+// acknowledgement records when a write was acknowledged, and by which node.
 type acknowledgement struct {
 	at time.Time
 	by raft.NodeID
 }
 
-// writers propose to whoever leads, one command after the other each, and remember
-// when these were acknowledged.
+// writers are clients that propose to the current leader and record each acknowledgement.
 type writers struct {
 	t       testing.TB
 	nodes   map[raft.NodeID]*raft.Node
@@ -374,12 +370,12 @@ func (w *writers) write(ctx context.Context) {
 		}
 		select {
 		case <-ctx.Done():
-		case <-time.After(time.Millisecond): // until somebody leads
+		case <-time.After(time.Millisecond): // until there is a leader
 		}
 	}
 }
 
-// propose reports whether a node has taken a command.
+// propose reports whether the node has acknowledged a command.
 func (w *writers) propose(ctx context.Context, id raft.NodeID, node *raft.Node) bool {
 	if _, err := node.Propose(ctx, []byte("x")); err != nil {
 		return false
@@ -390,7 +386,7 @@ func (w *writers) propose(ctx context.Context, id raft.NodeID, node *raft.Node) 
 	return true
 }
 
-// await waits for some acknowledgements of other nodes than one.
+// await waits for 20 acknowledgements from nodes other than except.
 func (w *writers) await(except raft.NodeID) {
 	for end := time.Now().Add(time.Minute); ; time.Sleep(time.Millisecond) {
 		w.mu.Lock()
@@ -402,7 +398,7 @@ func (w *writers) await(except raft.NodeID) {
 		if time.Now().After(end) {
 			w.stop()
 			w.running.Wait()
-			require.FailNow(w.t, "nobody acknowledges", "%d writes within a minute, those of %q not counted", n, except)
+			require.FailNow(w.t, "too few acknowledgements", "%d writes within a minute, those of %q not counted", n, except)
 		}
 	}
 }
@@ -425,11 +421,11 @@ func (w *writers) gap(left raft.NodeID) time.Duration {
 	return first.Sub(last)
 }
 
-// trials is how often each leader goes.
+// trials is how many leaders leave in a test.
 var trials = testenv.Size(4, 20)
 
-// gaps has leaders go, one after the other, and returns how long nobody could write.
-func (c *cluster) gaps(leave func(leader raft.NodeID), comeBack func(raft.NodeID)) []time.Duration {
+// measureGaps makes one leader after another leave, and returns the sorted times without an acknowledged write.
+func (c *cluster) measureGaps(leave func(leader raft.NodeID), comeBack func(raft.NodeID)) []time.Duration {
 	c.network.Delay("", "", time.Millisecond, 5*time.Millisecond)
 	var gaps []time.Duration
 	for range trials {
@@ -449,39 +445,39 @@ func (c *cluster) gaps(leave func(leader raft.NodeID), comeBack func(raft.NodeID
 	return gaps
 }
 
-// A leader that is stopped hands over: nobody waits for an election.
+// A leader hands over when it is stopped, so clients do not wait for an election.
 func TestStopHandsOver(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
-		gaps := c.gaps(func(id raft.NodeID) { c.stop(id) }, func(id raft.NodeID) { c.start(id) })
+		gaps := c.measureGaps(func(id raft.NodeID) { c.stop(id) }, func(id raft.NodeID) { c.start(id) })
 		require.Less(t, gaps[trials/2], 2*heartbeat)
 		require.Less(t, gaps[trials-1], electionTimeout)
 	})
 }
 
-// So does one that is taken out, to a voter that has all that it has.
+// A removed leader hands over too, to a voter that has its whole log.
 func TestRemovedLeaderHandsOver(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startCluster(t, 3, clusterOptions{ended: dismissed})
-		gaps := c.gaps(func(leader raft.NodeID) {
-			require.NoError(t, c.node(leader).RemoveMember(within(t), leader))
+		c := startCluster(t, 3, clusterOptions{ended: mayBeRemoved})
+		gaps := c.measureGaps(func(leader raft.NodeID) {
+			require.NoError(t, c.node(leader).RemoveMember(timeoutContext(t), leader))
 		}, func(left raft.NodeID) {
 			c.awaitEnd(left)
-			c.buried(c.members[left])
+			c.checkExit(c.members[left])
 			c.ids = c.others(left)
 			leader := c.leader()
 			c.join(left)
-			require.NoError(t, c.node(leader).AddVoter(within(t), newMember(left)))
+			require.NoError(t, c.node(leader).AddVoter(timeoutContext(t), newMember(left)))
 		})
 		require.Less(t, gaps[trials/2], 2*heartbeat)
 		require.Less(t, gaps[trials-1], electionTimeout)
 	})
 }
 
-// BenchmarkStopHandsOver measures, for nodes with TCP and a disk in one process and
-// the default settings, how long nobody can write when the leader is stopped.
+// BenchmarkStopHandsOver measures how long writes pause when the leader is stopped. The nodes run in one process,
+// with TCP, data directories and default settings.
 func BenchmarkStopHandsOver(b *testing.B) {
 	checkInvariants(b, false)
 	c := startLoopback(b, 500*time.Millisecond, func(*raft.Config) *counting { return new(counting) })
@@ -501,10 +497,10 @@ func BenchmarkStopHandsOver(b *testing.B) {
 	b.ReportMetric(0, "ns/op") // of the trials and of what is between
 }
 
-// awaitFollowed waits for a leader whom all nodes follow.
+// awaitFollowed waits for a leader that all nodes follow.
 func awaitFollowed(t testing.TB, nodes map[raft.NodeID]*raft.Node) raft.NodeID {
 	for end := time.Now().Add(time.Minute); ; time.Sleep(time.Millisecond) {
-		require.True(t, time.Now().Before(end), "there is no leader whom all follow")
+		require.True(t, time.Now().Before(end), "no leader that all nodes follow")
 		leaders := map[raft.NodeID]bool{}
 		for _, node := range nodes {
 			leaders[node.Status().Leader] = true

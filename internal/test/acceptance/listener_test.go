@@ -37,7 +37,7 @@ func TestStopEndsWhateverTheListenerDoes(t *testing.T) {
 			l := sharedPort{make(chan net.Conn), make(chan struct{})}
 			time.AfterFunc(closeTakes, func() { close(l.closed) })
 			node := startAloneAt(t, "a:1", raft.NewTCPTransport(nil, 0, raft.WithListener(l)))
-			require.NoError(t, node.Stop(within(t)))
+			require.NoError(t, node.Stop(timeoutContext(t)))
 			require.NoError(t, node.Err())
 			client, late := net.Pipe()
 			l.conns <- late
@@ -62,9 +62,9 @@ func TestRemovedFounderCausesNoWarnings(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := startWired(t, 3, clusterOptions{})
 		leader := c.leaderExcept("")
-		c.kill(c.lastInTurn(leader))
-		require.NoError(t, c.node(leader).RemoveMember(t.Context(), c.lastInTurn(leader)))
-		time.Sleep(2 * soon)
+		c.kill(c.lastCandidate(leader))
+		require.NoError(t, c.node(leader).RemoveMember(t.Context(), c.lastCandidate(leader)))
+		time.Sleep(2 * convergeTime)
 		c.logs.TakeAll()
 		idle(2 * time.Minute) // the others keep asking whether it is of another cluster
 		require.Empty(t, c.logs.FilterLevelExact(zap.WarnLevel).All())

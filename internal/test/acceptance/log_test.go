@@ -17,34 +17,33 @@ import (
 
 // How much of the log is in memory and on the disk, and what reading it back costs.
 
-// cached returns options of nodes that keep so many bytes of their logs in
-// memory, and send batches of at most half as many.
+// cached returns the options of nodes that cache this many bytes of their logs, and send batches of half that
+// size.
 func cached(bytes int) clusterOptions {
 	return clusterOptions{configure: func(config *raft.Config) {
 		config.LogCacheBytes, config.MaxBatchBytes = bytes, bytes/2+1
 	}}
 }
 
-// lag cuts a follower off until it lacks more than the leader has in memory.
-func (c *cluster) lag(leader, follower raft.NodeID) {
+// makeLag cuts a follower off until it lacks more than the leader has in memory.
+func (c *cluster) makeLag(leader, follower raft.NodeID) {
 	c.network.Isolate(follower)
 	for i := range 60 {
 		c.propose(leader, fmt.Sprintf("%01000d", i))
 	}
 }
 
-// A follower that lags is caught up from the storage. While the storage takes
-// its time for that, nobody else waits for it.
-func TestHungReadDelaysNobody(t *testing.T) {
+// A lagging follower catches up from the leader's storage. A slow read for it delays nothing else.
+func TestHungReadDelaysNoCommand(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, cached(16<<10))
 		leader := c.leader()
 		follower := c.others(leader)[0]
-		c.lag(leader, follower)
+		c.makeLag(leader, follower)
 		c.disk(leader).stallReads()
 		c.network.Heal()
-		c.eventually(soon, "a read", func() bool { return c.disk(leader).readCount() > 0 })
+		c.eventually(convergeTime, "a read", func() bool { return c.disk(leader).readCount() > 0 })
 		term, began := c.status(leader).Term, time.Now()
 		for i := range 100 {
 			c.propose(leader, fmt.Sprintf("meanwhile %d", i))
@@ -60,13 +59,13 @@ func TestHungReadDelaysNobody(t *testing.T) {
 		require.True(t, c.isLeader(leader))
 		require.Less(t, len(c.applied(follower)), 60)
 		c.disk(leader).resumeReads()
-		require.Len(t, c.equal(), 160)
+		require.Len(t, c.awaitEqual(), 160)
 		require.Greater(t, c.disk(leader).readCount(), 4, "it took several reads")
 	})
 }
 
-// A follower that lags far comes nearer at SnapshotRate, however fast the log grows
-// meanwhile, and not faster: its entries are read beside the work for clients.
+// The lag of a follower that is far behind shrinks at SnapshotRate, however fast the log grows. It shrinks no
+// faster, because the reads compete with the work for clients.
 func TestLaggingFollowerIsCaughtUpAtARate(t *testing.T) {
 	t.Parallel()
 	const rate, window = 10_000, 8 << 10
@@ -84,7 +83,7 @@ func TestLaggingFollowerIsCaughtUpAtARate(t *testing.T) {
 				c := startCluster(t, 3, options)
 				leader := c.leader()
 				follower := c.others(leader)[0]
-				c.lag(leader, follower)
+				c.makeLag(leader, follower)
 				c.network.Heal()
 				began := time.Now()
 				for i := 0; c.status(follower).LastIndex < c.status(leader).LastIndex; i++ {
@@ -102,8 +101,7 @@ func TestLaggingFollowerIsCaughtUpAtARate(t *testing.T) {
 	}
 }
 
-// Commands do not wait for that rate: where no majority goes on without a follower it
-// gets all that it takes.
+// The rate does not apply to a follower that the quorum needs, because commands would wait for it.
 func TestNeededFollowerIsCaughtUpAtFullSpeed(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
@@ -115,17 +113,17 @@ func TestNeededFollowerIsCaughtUpAtFullSpeed(t *testing.T) {
 		}
 		c := startCluster(t, 3, options)
 		leader := c.leader()
-		c.lag(leader, c.others(leader)[0])
+		c.makeLag(leader, c.others(leader)[0])
 		c.kill(c.others(leader)[1])
 		c.network.Heal()
-		time.Sleep(electionTimeout) // until the leader knows that it hears one only
+		time.Sleep(electionTimeout) // until the leader notices that only one follower responds
 		c.propose(leader, "needs both")
-		require.Len(t, c.equal(), 61)
+		require.Len(t, c.awaitEqual(), 61)
 	})
 }
 
-// A log that cannot be read stops the node, since it
-// may be damaged anywhere. The others go on without it.
+// A failed read of the log stops the node, because the log may be damaged anywhere. The others continue without
+// it.
 func TestFailedReadStopsTheNode(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
@@ -137,7 +135,7 @@ func TestFailedReadStopsTheNode(t *testing.T) {
 		}
 		c := startCluster(t, 3, options)
 		leader := c.leader()
-		c.lag(leader, c.others(leader)[0])
+		c.makeLag(leader, c.others(leader)[0])
 		c.disk(leader).failReads(errDisk)
 		c.network.Heal()
 		node := c.node(leader)
@@ -155,11 +153,11 @@ func TestFailedReadStopsTheNode(t *testing.T) {
 		c.stop(leader)
 		c.disk(leader).failReads(nil)
 		c.start(leader)
-		require.Len(t, c.equal(), 61)
+		require.Len(t, c.awaitEqual(), 61)
 	})
 }
 
-// What does not fit into memory is all applied after a restart, in order.
+// After a restart all entries are applied in order, even if they exceed the cache.
 func TestRestartAppliesMoreThanFitsIntoMemory(t *testing.T) {
 	t.Parallel()
 	for _, bytes := range firstOf(2, []int{1, 4 << 10, 32 << 20}) {
@@ -172,7 +170,7 @@ func TestRestartAppliesMoreThanFitsIntoMemory(t *testing.T) {
 			}
 			c.restart(c.ids...)
 			c.propose(c.leader(), "after")
-			require.Equal(t, append(want, "after"), c.equal())
+			require.Equal(t, append(want, "after"), c.awaitEqual())
 			require.EqualValues(t, 1, c.status("a").FirstIndex)
 		})
 	}
@@ -198,9 +196,8 @@ func TestCompactedLogWithoutASnapshotIsRefused(t *testing.T) {
 	})
 }
 
-// rote is a storage that need not keep the commands, since it knows them: each
-// is size zeros.
-type rote struct {
+// zeroStorage is a storage that does not keep commands, because each is size zeros.
+type zeroStorage struct {
 	size      int
 	snapshots *raft.SnapshotStore
 	mu        sync.Mutex
@@ -208,10 +205,10 @@ type rote struct {
 	first     raft.Entries
 }
 
-func (s *rote) Snapshots() *raft.SnapshotStore   { return s.snapshots }
-func (s *rote) Load() (raft.StorageState, error) { return s.state, nil }
+func (s *zeroStorage) Snapshots() *raft.SnapshotStore   { return s.snapshots }
+func (s *zeroStorage) Load() (raft.StorageState, error) { return s.state, nil }
 
-func (s *rote) Save(batch raft.SaveBatch) error {
+func (s *zeroStorage) Save(batch raft.SaveBatch) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if batch.HardState != nil {
@@ -230,7 +227,7 @@ func (s *rote) Save(batch raft.SaveBatch) error {
 	return nil
 }
 
-func (s *rote) Entries(first, last raft.Index, maxBytes int) (raft.Entries, error) {
+func (s *zeroStorage) Entries(first, last raft.Index, maxBytes int) (raft.Entries, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
@@ -247,30 +244,28 @@ func (s *rote) Entries(first, last raft.Index, maxBytes int) (raft.Entries, erro
 	return raft.MakeEntries(list...), nil
 }
 
-// weigher is a state machine that weighs the heap every now and then. While it
-// does nobody else gets on.
-type weigher struct {
+// heapMeter is a state machine that measures the heap every 500 commands. Nothing is applied meanwhile.
+type heapMeter struct {
 	counting
 	before, most int
 }
 
-func (m *weigher) Apply(command []byte) ([]byte, error) {
+func (m *heapMeter) Apply(command []byte) ([]byte, error) {
 	if m.count()%500 == 499 {
 		m.most = max(m.most, testenv.HeapBytes()-m.before)
 	}
 	return m.counting.Apply(command)
 }
 
-// F5: a log of many times the memory that it may take, while it grows and when
-// all of it is read again.
+// F5: a log many times larger than its cache stays within the limit, while it grows and when it is replayed.
 func TestF5LogTakesNoMoreMemoryThanItMay(t *testing.T) {
 	const size = 32 << 10
 	commands := testenv.Size(600, 1600) // 19 or 50 MiB
 	config := raft.NewConfig("a", "a", map[raft.NodeID]string{"a": "a"})
 	config.SnapshotEntries, config.SnapshotBytes = math.MaxInt, math.MaxInt
-	config.Storage, config.LogCacheBytes, config.MaxBatchBytes = &rote{size: size, snapshots: raft.NewMemorySnapshotStore()}, 1<<20, 256<<10
+	config.Storage, config.LogCacheBytes, config.MaxBatchBytes = &zeroStorage{size: size, snapshots: raft.NewMemorySnapshotStore()}, 1<<20, 256<<10
 	run := func(use func(*raft.Node)) {
-		machine := &weigher{before: testenv.HeapBytes()}
+		machine := &heapMeter{before: testenv.HeapBytes()}
 		node, err := raft.NewNode(config, machine, raft.NewMemoryNetwork().Transport("a"))
 		require.NoError(t, err)
 		ctx, cancel := context.WithCancel(t.Context())
@@ -317,9 +312,9 @@ func TestIdleLogIsCompacted(t *testing.T) {
 		few = 50
 		c.start(c.ids...)
 		for _, id := range c.ids {
-			c.eventually(soon, "a snapshot", func() bool { return c.status(id).FirstIndex > 90 })
+			c.eventually(convergeTime, "a snapshot", func() bool { return c.status(id).FirstIndex > 90 })
 		}
-		require.Len(t, c.equal(), 100)
+		require.Len(t, c.awaitEqual(), 100)
 	})
 }
 
@@ -328,8 +323,8 @@ func TestSnapshotsAreAsRareAsTheStateIsLarge(t *testing.T) {
 	t.Parallel()
 	const size = 1_000_000
 	bubble(t, func(t *testing.T) {
-		c := startCluster(t, 1, clusterOptions{machine: vaults, configure: often})
-		v := c.vault("a")
+		c := startCluster(t, 1, clusterOptions{machine: streamers, configure: frequentSnapshots})
+		v := c.streamer("a")
 		c.propose("a", fmt.Sprintf("%0*d", size, 0))
 		_, err := c.node("a").TakeSnapshot(t.Context())
 		require.NoError(t, err)
@@ -345,8 +340,7 @@ func TestSnapshotsAreAsRareAsTheStateIsLarge(t *testing.T) {
 	})
 }
 
-// F5: what is compacted is free. Many times the entries that are kept have gone
-// through the log, and what is left takes no more than those and their successors do.
+// F5: compacted entries are freed. After many compactions the heap holds little more than the retained entries.
 func TestF5CompactedEntriesAreFree(t *testing.T) {
 	const size, window = 32 << 10, 100
 	commands := testenv.Size(800, 10_000)
@@ -377,9 +371,8 @@ func TestF5CompactedEntriesAreFree(t *testing.T) {
 	require.NoError(t, <-ended)
 }
 
-// N3: a follower that is dead, cut off or slow costs no more memory than its limits say
-// and some, however much is written meanwhile, and nobody else waits for it. It catches
-// up afterwards.
+// N3: a dead, isolated or slow follower costs little more memory than the limits allow, however much is written,
+// and delays no command. It catches up afterwards.
 func TestN3LogIsCompactedWithoutAFollower(t *testing.T) {
 	const size, limit = 256 << 10, 4 << 20
 	commands := 700

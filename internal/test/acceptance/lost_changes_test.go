@@ -12,8 +12,8 @@ import (
 
 // No lasting decision rests on a change of the members that is lost with its leader.
 
-// commitNothing drops all entries, and gives a ten that only it has. So its next change gets a higher index
-// than those of the next leader.
+// commitNothing drops all AppendEntries and appends ten entries to the log of a alone. The next change of a
+// therefore gets a higher index than those of the next leader.
 func (c *cluster) commitNothing() {
 	c.network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
 		_, entries := message.(*raft.AppendEntries)
@@ -25,15 +25,15 @@ func (c *cluster) commitNothing() {
 	time.Sleep(time.Millisecond)
 }
 
-func TestLateFounderKeepsItsSeatAfterALostRemoval(t *testing.T) {
+func TestLateFounderStaysAVoterAfterALostRemoval(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := newCluster(t, 3, clusterOptions{})
 		c.start("a", "b")
-		c.lead("a")
+		c.makeLeader("a")
 		c.propose("a", "x")
 		c.commitNothing()
-		go c.node("a").RemoveMember(within(t), "c")
+		go c.node("a").RemoveMember(timeoutContext(t), "c")
 		c.start("c")
 		time.Sleep(2 * heartbeat)
 		require.Equal(t, "ab", voters(c.status("a")))
@@ -46,25 +46,25 @@ func TestLateFounderKeepsItsSeatAfterALostRemoval(t *testing.T) {
 func TestRemovalHoldsAfterALostAddition(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startAlike(t, 3, anybody)
-		c.options.ended = dismissed
+		c := startWithSameConfig(t, 3, admitAll)
+		c.options.ended = mayBeRemoved
 		c.commitNothing()
 		c.join("d")
 		c.eventually(time.Second, "a to lead d", func() bool { return c.status("d").Leader == "a" })
 		time.Sleep(heartbeat)
 		c.kill("a")
-		c.withoutEntries("d")
+		c.dropEntriesTo("d")
 		leader := c.leaderOf("b", "c")
 		c.start("a")
 		c.awaitRoles(threeVoters + " d:learner")
-		c.eventually(soon, "d to follow", func() bool { return c.status("d").Leader == leader })
+		c.eventually(convergeTime, "d to follow", func() bool { return c.status("d").Leader == leader })
 		time.Sleep(time.Second)
 		c.network.Isolate("d")
 		c.network.Intercept(nil)
-		require.NoError(t, c.node(leader).RemoveMember(within(t), "d"))
-		time.Sleep(2 * soon)
+		require.NoError(t, c.node(leader).RemoveMember(timeoutContext(t), "d"))
+		time.Sleep(2 * convergeTime)
 		c.network.Heal()
-		c.keepsRoles(threeVoters)
+		c.requireStableRoles(threeVoters)
 	})
 }
 
@@ -73,17 +73,17 @@ func TestDemotionHoldsAgainstACallThatBeganAfterALostChange(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := startFilled(t, 4, clusterOptions{})
 		c.commitNothing()
-		go c.node("a").ChangeMembers(within(t), 0, updateTo("b", raft.Voter))
+		go c.node("a").ChangeMembers(timeoutContext(t), 0, updateTo("b", raft.Voter))
 		time.Sleep(time.Millisecond)
 		ended := c.ensureLater(t.Context(), "a", raft.Member{ID: "d", Role: raft.Voter})
 		time.Sleep(2 * heartbeat)
 		c.network.Isolate("a")
 		c.network.Intercept(nil)
 		c.leaderOf("b", "c", "d")
-		require.NoError(t, c.node("b").EnsureMember(within(t), raft.Member{ID: "d", Role: raft.Learner}))
+		require.NoError(t, c.node("b").EnsureMember(timeoutContext(t), raft.Member{ID: "d", Role: raft.Learner}))
 		c.network.Heal()
 		require.ErrorIs(t, <-ended, raft.ErrInvalidChange)
-		c.keepsRoles(threeVoters + " d:learner")
+		c.requireStableRoles(threeVoters + " d:learner")
 	})
 }
 
@@ -100,8 +100,8 @@ func TestJointChangeIsResolvedByItsFirstEntry(t *testing.T) {
 		time.AfterFunc(heartbeat/2, func() { c.network.Isolate("a") })
 		_, err := a.ChangeMembers(t.Context(), 0, updateTo("d", raft.Learner), updateTo("e", raft.Learner))
 		unknown := requireUnknown(t, err)
-		c.healed("abc")
-		committed, err := c.node("b").Resolve(within(t), unknown.Index, unknown.Term)
+		c.awaitVoters("abc")
+		committed, err := c.node("b").Resolve(timeoutContext(t), unknown.Index, unknown.Term)
 		require.NoError(t, err)
 		require.True(t, committed)
 	})

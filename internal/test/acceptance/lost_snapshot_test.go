@@ -14,13 +14,13 @@ import (
 // The log of a durable state machine may start after all snapshots, but only if there was no session.
 
 // startWithOldSession returns a cluster of durable state machines, with a session that only snapshots have.
-func startWithOldSession(t *testing.T, n int) (*cluster, visit) {
-	options := repairing(t, often)
-	options.machine = archives(nil).machine
+func startWithOldSession(t *testing.T, n int) (*cluster, sessionCommand) {
+	options := repairing(t, frequentSnapshots)
+	options.machine = durableMachines(nil).machine
 	c := startFilled(t, n, options)
-	v := c.visit("a")
+	v := c.proposeInNewSession("a")
 	c.proposeMany("a", 100, 60)
-	c.equal()
+	c.awaitEqual()
 	return c, v
 }
 
@@ -42,14 +42,14 @@ func TestMissingSnapshotWithSessionsIsRepaired(t *testing.T) {
 	for name, lose := range sample(map[string]func(c *cluster){
 		"its own": func(c *cluster) { c.loseSnapshots("c") },
 		"one that it has received in a repair": func(c *cluster) {
-			c.rot("c", logFiles, "command 159")
-			c.repaired(c.applied("a"), "c")
-			c.healed("abc")
+			c.corrupt("c", logFiles, "command 159")
+			c.awaitRepair(c.applied("a"), "c")
+			c.awaitVoters("abc")
 			c.loseSnapshots("c")
 		},
 		"with what the state machine had not synced": func(c *cluster) {
 			c.loseSnapshots("c")
-			c.archive("c").crash()
+			c.durableMachine("c").crash()
 		},
 	}, "its own") {
 		t.Run(name, func(t *testing.T) {
@@ -58,11 +58,11 @@ func TestMissingSnapshotWithSessionsIsRepaired(t *testing.T) {
 				lose(c)
 				c.start("c")
 				c.eventually(time.Minute, "a new disk", func() bool { return c.status("c").Repairs == 1 })
-				c.healed("abc")
+				c.awaitVoters("abc")
 				v.place.Sequence = 2
-				_, err := c.node("a").ProposeInSession(within(t), v.place, []byte("pay"))
+				_, err := c.node("a").ProposeInSession(timeoutContext(t), v.place, []byte("pay"))
 				require.NoError(t, err)
-				require.Contains(t, c.equal(), "pay")
+				require.Contains(t, c.awaitEqual(), "pay")
 			})
 		})
 	}
@@ -73,11 +73,11 @@ func TestSoleVoterWithoutItsSessionsNeedsARecovery(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c, v := startWithOldSession(t, 1)
 		c.loseSnapshots("a")
-		c.refuses("a", "which sessions")
+		c.requireStartFails("a", "which sessions")
 		_, err := raft.RecoverCluster(c.config("a").DataDir, raft.Member{ID: "a"})
 		require.NoError(t, err)
 		c.start("a")
-		_, err = c.node("a").ProposeInSession(within(t), v.place, []byte("visit"))
+		_, err = c.node("a").ProposeInSession(timeoutContext(t), v.place, []byte("visit"))
 		require.ErrorIs(t, err, raft.ErrSessionExpired)
 	})
 }
@@ -90,6 +90,6 @@ func TestRecoveryWithTheSessionsStillNeedsThem(t *testing.T) {
 		_, err := raft.RecoverCluster(c.config("a").DataDir, raft.Member{ID: "a"})
 		require.NoError(t, err)
 		c.removeSnapshots("a")
-		c.refuses("a", "which sessions")
+		c.requireStartFails("a", "which sessions")
 	})
 }

@@ -16,11 +16,10 @@ import (
 
 // State machines and disks that several tests share.
 
-// recorder is a state machine that remembers the commands that it applied. Its
-// responses are how many they are.
+// recorder is a state machine that records the commands it applies. Each response is the number of commands so
+// far.
 type recorder struct {
-	// before is called ahead of each command, if set: it may take its time,
-	// panic, or refuse the command.
+	// before, if set, is called before each command. It may block, panic or refuse the command.
 	before func(command string) error
 
 	mu       sync.Mutex
@@ -52,7 +51,7 @@ func (r *recorder) Restore(snapshot []byte) error {
 	return json.Unmarshal(snapshot, &r.commands)
 }
 
-// restores counts the snapshots that it was given.
+// restores returns how many snapshots were restored.
 func (r *recorder) restores() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -80,7 +79,7 @@ func (m *counting) count() int                   { return int(m.n.Load()) }
 
 func counters(raft.NodeID) raft.StateMachine { return new(counting) }
 
-// batcher is a BatchStateMachine that remembers the commands and how they came.
+// batcher is a BatchStateMachine that records the commands, their indexes and the size of each batch.
 type batcher struct {
 	*recorder
 	mu      sync.Mutex
@@ -98,135 +97,136 @@ func (b *batcher) ApplyBatch(commands []raft.Command, results []raft.ApplyResult
 	}
 }
 
-// refuseNo refuses the command no.
+// refuseNo refuses the command "no".
 func refuseNo(command string) error {
 	if command == "no" {
-		return errVault
+		return errMachine
 	}
 	return nil
 }
 
-// archive is a state machine that keeps its own state, as in a database: what was
-// synced outlives its node.
-type archive struct {
-	mu       sync.Mutex
-	present  archiveState
-	durable  archiveState
-	given    []raft.Index // since the start
-	syncs    int
-	syncErr  error
-	taken    int                         // snapshots
-	restored int                         // likewise
-	says     func(raft.Index) raft.Index // what Sync returns instead
-	applyErr error                       // of AppliedIndex
+// durableMachine is a DurableStateMachine, like a database: what it has synced survives a restart of its node.
+type durableMachine struct {
+	mu         sync.Mutex
+	current    durableState
+	durable    durableState
+	applied    []raft.Index // the indexes applied since the last crash
+	syncs      int
+	syncErr    error
+	taken      int                         // snapshots taken
+	restored   int                         // snapshots restored
+	syncResult func(raft.Index) raft.Index // overrides the result of Sync
+	applyErr   error                       // returned by AppliedIndex
 }
 
-type archiveState struct {
+type durableState struct {
 	Commands []string
 	Applied  raft.Index
 }
 
 // crash loses what was not synced.
-func (a *archive) crash() {
+func (a *durableMachine) crash() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.present = archiveState{slices.Clone(a.durable.Commands), a.durable.Applied}
-	a.given = nil
+	a.current = durableState{slices.Clone(a.durable.Commands), a.durable.Applied}
+	a.applied = nil
 }
 
-func (a *archive) Apply([]byte) ([]byte, error) { panic("not called") }
+func (a *durableMachine) Apply([]byte) ([]byte, error) { panic("not called") }
 
-func (a *archive) ApplyBatch(commands []raft.Command, results []raft.ApplyResult) {
+func (a *durableMachine) ApplyBatch(commands []raft.Command, results []raft.ApplyResult) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for i, command := range commands {
-		a.present.Commands = append(a.present.Commands, string(command.Data))
-		a.present.Applied = command.Index
-		a.given = append(a.given, command.Index)
+		a.current.Commands = append(a.current.Commands, string(command.Data))
+		a.current.Applied = command.Index
+		a.applied = append(a.applied, command.Index)
 		results[i].Response = []byte("noted")
 	}
 }
 
-func (a *archive) AppliedIndex() (raft.Index, error) {
+func (a *durableMachine) AppliedIndex() (raft.Index, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.present.Applied, a.applyErr
+	return a.current.Applied, a.applyErr
 }
 
-func (a *archive) Sync() (raft.Index, error) {
+func (a *durableMachine) Sync() (raft.Index, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.syncs++
 	if a.syncErr != nil {
 		return 0, a.syncErr
 	}
-	a.durable = archiveState{slices.Clone(a.present.Commands), a.present.Applied}
-	if a.says != nil {
-		return a.says(a.durable.Applied), nil
+	a.durable = durableState{slices.Clone(a.current.Commands), a.current.Applied}
+	if a.syncResult != nil {
+		return a.syncResult(a.durable.Applied), nil
 	}
 	return a.durable.Applied, nil
 }
 
-func (a *archive) Snapshot() ([]byte, error) {
+func (a *durableMachine) Snapshot() ([]byte, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.taken++
-	return json.Marshal(a.present)
+	return json.Marshal(a.current)
 }
 
-// Restore makes durable what it restores, as it should: the log before is gone.
-func (a *archive) Restore(snapshot []byte) error {
+// Restore makes the restored state durable, as it must, because the log before it is discarded.
+func (a *durableMachine) Restore(snapshot []byte) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.restored++
-	a.present, a.durable = archiveState{}, archiveState{}
-	return errors.Join(json.Unmarshal(snapshot, &a.present), json.Unmarshal(snapshot, &a.durable))
+	a.current, a.durable = durableState{}, durableState{}
+	return errors.Join(json.Unmarshal(snapshot, &a.current), json.Unmarshal(snapshot, &a.durable))
 }
 
-func (a *archive) seen() []string {
+func (a *durableMachine) seen() []string {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return slices.Clone(a.present.Commands)
+	return slices.Clone(a.current.Commands)
 }
 
-// with lets a test look at an archive, or change it.
-func (a *archive) with(f func(*archive)) {
+// with calls f with the lock held.
+func (a *durableMachine) with(f func(*durableMachine)) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	f(a)
 }
 
-// archives are the options of a cluster whose state machines outlive their nodes.
-func archives(configure func(*raft.Config)) clusterOptions {
-	all := map[raft.NodeID]*archive{}
+// durableMachines returns the options of a cluster whose state machines outlive their nodes.
+func durableMachines(configure func(*raft.Config)) clusterOptions {
+	all := map[raft.NodeID]*durableMachine{}
 	return clusterOptions{configure: configure, machine: func(id raft.NodeID) raft.StateMachine {
 		if all[id] == nil {
-			all[id] = new(archive)
+			all[id] = new(durableMachine)
 		}
 		return all[id]
 	}}
 }
 
-func (c *cluster) archive(id raft.NodeID) *archive { return c.members[id].machine.(*archive) }
-
-var errVault = errors.New("the vault is locked")
-
-// vault is a recorder that streams its state, and does what a test wants on the way.
-type vault struct {
-	recorder
-	capturing func() error                                               // ahead of a capture
-	replaced  func(raft.SnapshotView) raft.SnapshotView                  // makes a view another one
-	writing   func(ctx context.Context, w io.Writer, state []byte) error // instead of writing the state
-	closing   func() error                                               // while a view is closed
-	restoring func(ctx context.Context) error                            // ahead of a restore
-	captured  atomic.Int64                                               // views
-	open      atomic.Int64                                               // of them, those that are not closed
+func (c *cluster) durableMachine(id raft.NodeID) *durableMachine {
+	return c.members[id].machine.(*durableMachine)
 }
 
-func (v *vault) Snapshot() ([]byte, error) { panic("not called") }
-func (v *vault) Restore([]byte) error      { panic("not called") }
+var errMachine = errors.New("the state machine failed")
 
-func (v *vault) CaptureSnapshot() (raft.SnapshotView, error) {
+// streamer is a recorder that streams its state and has a hook for each step.
+type streamer struct {
+	recorder
+	capturing func() error                                               // called before a capture
+	replaced  func(raft.SnapshotView) raft.SnapshotView                  // replaces the view
+	writing   func(ctx context.Context, w io.Writer, state []byte) error // called instead of writing the state
+	closing   func() error                                               // called when a view is closed
+	restoring func(ctx context.Context) error                            // called before a restore
+	captured  atomic.Int64                                               // views captured
+	open      atomic.Int64                                               // views not closed yet
+}
+
+func (v *streamer) Snapshot() ([]byte, error) { panic("not called") }
+func (v *streamer) Restore([]byte) error      { panic("not called") }
+
+func (v *streamer) CaptureSnapshot() (raft.SnapshotView, error) {
 	if v.capturing != nil {
 		if err := v.capturing(); err != nil {
 			return nil, err
@@ -237,14 +237,14 @@ func (v *vault) CaptureSnapshot() (raft.SnapshotView, error) {
 		return nil, err
 	}
 	if v.replaced != nil {
-		return v.replaced(&vaultView{v, state}), nil
+		return v.replaced(&streamerView{v, state}), nil
 	}
 	v.captured.Add(1)
 	v.open.Add(1)
-	return &vaultView{v, state}, nil
+	return &streamerView{v, state}, nil
 }
 
-func (v *vault) RestoreFrom(ctx context.Context, r io.Reader) error {
+func (v *streamer) RestoreFrom(ctx context.Context, r io.Reader) error {
 	if v.restoring != nil {
 		if err := v.restoring(ctx); err != nil {
 			return err
@@ -257,12 +257,12 @@ func (v *vault) RestoreFrom(ctx context.Context, r io.Reader) error {
 	return v.recorder.Restore(state)
 }
 
-type vaultView struct {
-	vault *vault
+type streamerView struct {
+	vault *streamer
 	state []byte
 }
 
-func (v *vaultView) WriteTo(ctx context.Context, w io.Writer) error {
+func (v *streamerView) WriteTo(ctx context.Context, w io.Writer) error {
 	if write := v.vault.writing; write != nil {
 		return write(ctx, w, v.state)
 	}
@@ -270,7 +270,7 @@ func (v *vaultView) WriteTo(ctx context.Context, w io.Writer) error {
 	return err
 }
 
-func (v *vaultView) Close() error {
+func (v *streamerView) Close() error {
 	v.vault.open.Add(-1)
 	if v.vault.closing != nil {
 		return v.vault.closing()
@@ -278,12 +278,11 @@ func (v *vaultView) Close() error {
 	return nil
 }
 
-func (c *cluster) vault(id raft.NodeID) *vault { return c.members[id].machine.(*vault) }
+func (c *cluster) streamer(id raft.NodeID) *streamer { return c.members[id].machine.(*streamer) }
 
-// vaults makes vaults.
-func vaults(raft.NodeID) raft.StateMachine { return new(vault) }
+func streamers(raft.NodeID) raft.StateMachine { return new(streamer) }
 
-// sleep waits for a time in the bubble, or for the end of a ctx.
+// sleep waits for d, or until ctx ends.
 func sleep(ctx context.Context, d time.Duration) error {
 	select {
 	case <-time.After(d):
@@ -299,15 +298,15 @@ type disk struct {
 	memory *raft.MemoryStorage
 
 	mu      sync.Mutex
-	delay   time.Duration // of each write
-	gate    chan struct{} // closed to let writes go on; nil: they do not wait
-	lost    bool          // what waits at the gate is not written
+	delay   time.Duration // added to each write
+	gate    chan struct{} // writes wait until it is closed; nil if they do not wait
+	lost    bool          // the writes that wait at the gate fail
 	saves   int
-	failAt  int // the write that fails; 0: none
+	failAt  int // the number of the write that fails; 0 for none
 	loadErr error
 
-	readGate chan struct{} // closed to let reads go on; nil: they do not wait
-	readErr  error         // what reads end with
+	readGate chan struct{} // reads wait until it is closed; nil if they do not wait
+	readErr  error         // returned by every read
 	reads    int
 }
 
@@ -376,7 +375,7 @@ func (d *disk) resumeReads() {
 	d.readGate = nil
 }
 
-// failReads makes every read fail from now on; nil: none.
+// failReads makes every read fail with err, or succeed if err is nil.
 func (d *disk) failReads(err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -390,7 +389,7 @@ func (d *disk) readCount() int {
 	return d.reads
 }
 
-// slow makes every write take a time.
+// slow delays every write.
 func (d *disk) slow(delay time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -406,10 +405,10 @@ func (d *disk) stall() {
 	}
 }
 
-// resume lets writes go on.
+// resume releases the stalled writes.
 func (d *disk) resume() { d.open(false) }
 
-// lose ends the writes that hang without writing anything.
+// lose fails the stalled writes without writing anything.
 func (d *disk) lose() { d.open(true) }
 
 func (d *disk) open(lost bool) {
@@ -422,7 +421,7 @@ func (d *disk) open(lost bool) {
 	}
 }
 
-// failNext makes a write fail: the nth from now.
+// failNext makes the nth write from now fail.
 func (d *disk) failNext(n int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -16,7 +16,7 @@ import (
 	"github.com/raft/raft/internal/test/testenv"
 )
 
-// Members come, go and move.
+// Members are added, changed and removed.
 
 func TestVoterIsAdded(t *testing.T) {
 	t.Parallel()
@@ -25,18 +25,18 @@ func TestVoterIsAdded(t *testing.T) {
 		leader := c.leader()
 		c.propose(leader, "1")
 		c.join("d")
-		require.NoError(t, c.node(leader).AddVoter(within(t), newMember("d")))
+		require.NoError(t, c.node(leader).AddVoter(timeoutContext(t), newMember("d")))
 		require.Equal(t, "a:voter b:voter c:voter d:voter ", c.roles(leader))
 		c.propose(leader, "2")
-		require.Equal(t, []string{"1", "2"}, c.equal())
-		require.NoError(t, c.node(leader).AddVoter(within(t), newMember("d")), "it is one")
-		require.ErrorIs(t, c.node(leader).AddVoter(within(t), raft.Member{ID: "d", Address: "elsewhere"}), raft.ErrMemberExists)
-		require.ErrorIs(t, c.node("d").AddVoter(within(t), newMember("d")), raft.ErrNotLeader, "a follower may not know that it was taken out")
+		require.Equal(t, []string{"1", "2"}, c.awaitEqual())
+		require.NoError(t, c.node(leader).AddVoter(timeoutContext(t), newMember("d")), "it is one")
+		require.ErrorIs(t, c.node(leader).AddVoter(timeoutContext(t), raft.Member{ID: "d", Address: "elsewhere"}), raft.ErrMemberExists)
+		require.ErrorIs(t, c.node("d").AddVoter(timeoutContext(t), newMember("d")), raft.ErrNotLeader, "a follower may not know that it was removed")
 
 		c.stop("d") // and comes back as a member
 		c.start("d")
 		c.propose(c.leader(), "3")
-		require.Equal(t, []string{"1", "2", "3"}, c.equal())
+		require.Equal(t, []string{"1", "2", "3"}, c.awaitEqual())
 		require.Equal(t, "a:voter b:voter c:voter d:voter ", c.roles("d"))
 	})
 }
@@ -47,39 +47,39 @@ func TestLearnersCountForNothing(t *testing.T) {
 		c := startCluster(t, 1, clusterOptions{})
 		for _, id := range []raft.NodeID{"b", "c"} {
 			c.join(id)
-			require.NoError(t, c.node("a").AddLearner(within(t), newMember(id)))
-			require.NoError(t, c.node("a").AddLearner(within(t), newMember(id)), "there it is")
-			require.ErrorIs(t, c.node(id).AddLearner(within(t), newMember(id)), raft.ErrNotLeader)
+			require.NoError(t, c.node("a").AddLearner(timeoutContext(t), newMember(id)))
+			require.NoError(t, c.node("a").AddLearner(timeoutContext(t), newMember(id)), "there it is")
+			require.ErrorIs(t, c.node(id).AddLearner(timeoutContext(t), newMember(id)), raft.ErrNotLeader)
 		}
 		c.propose("a", "1")
-		require.Equal(t, []string{"1"}, c.equal())
+		require.Equal(t, []string{"1"}, c.awaitEqual())
 		c.stop("b", "c")
 		c.propose("a", "2")
 		time.Sleep(10 * electionTimeout)
 		require.True(t, c.isLeader("a"), "learners are not asked for contact")
 		c.start("b")
-		require.Equal(t, []string{"1", "2"}, c.equal())
-		require.ErrorIs(t, c.node("a").TransferLeadership(within(t), "b"), raft.ErrTransferFailed)
-		c.propose("a", "3") // M16: a learner stays one whatever happens to others
+		require.Equal(t, []string{"1", "2"}, c.awaitEqual())
+		require.ErrorIs(t, c.node("a").TransferLeadership(timeoutContext(t), "b"), raft.ErrTransferFailed)
+		c.propose("a", "3") // M16: a learner is not promoted when others fail
 		require.Equal(t, "a:voter b:learner c:learner ", c.roles("b"))
 	})
 }
 
-// M5: a leader takes itself out: it tells everybody, hands over and stops.
+// M5: a leader that removes itself commits the change, hands over and stops.
 func TestM5LeaderRemovesItself(t *testing.T) {
 	t.Parallel()
 	for nodes := 2; nodes <= 4; nodes++ {
 		t.Run(fmt.Sprint(nodes), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
-				c := startCluster(t, nodes, clusterOptions{ended: dismissed})
+				c := startCluster(t, nodes, clusterOptions{ended: mayBeRemoved})
 				leader := c.leader()
 				c.propose(leader, "1")
-				require.NoError(t, c.node(leader).RemoveMember(within(t), leader))
+				require.NoError(t, c.node(leader).RemoveMember(timeoutContext(t), leader))
 				began := time.Now()
 				<-c.members[leader].ended
 				require.ErrorIs(t, c.members[leader].err, raft.ErrRemoved)
 				require.ErrorIs(t, c.node(leader).Err(), raft.ErrRemoved)
-				c.buried(c.members[leader])
+				c.checkExit(c.members[leader])
 				next := c.leaderOf(c.others(leader)...)
 				require.Less(t, time.Since(began), 2*electionTimeout)
 				c.propose(next, "2")
@@ -98,23 +98,23 @@ func TestLeaderBecomesALearner(t *testing.T) {
 		leader := c.leader()
 		m := newMember(leader)
 		m.Role = raft.Learner
-		_, err := c.node(leader).ChangeMembers(within(t), 0, raft.MemberChange{Kind: raft.ChangeUpdate, Member: m})
+		_, err := c.node(leader).ChangeMembers(timeoutContext(t), 0, raft.MemberChange{Kind: raft.ChangeUpdate, Member: m})
 		require.NoError(t, err)
 		c.eventually(2*electionTimeout, "another leader", func() bool { return !c.isLeader(leader) && c.status(leader).Leader != "" })
 		c.propose(c.leader(), "1")
-		require.Equal(t, []string{"1"}, c.equal())
+		require.Equal(t, []string{"1"}, c.awaitEqual())
 	})
 }
 
-// M2: a member is taken out while it cannot hear of it.
-func TestM2RemovedMemberDisturbsNobody(t *testing.T) {
+// M2: a member is removed while it is isolated.
+func TestM2RemovedMemberDeposesNoLeader(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startCluster(t, 3, clusterOptions{ended: dismissed})
+		c := startCluster(t, 3, clusterOptions{ended: mayBeRemoved})
 		leader := c.leader()
 		out := c.others(leader)[0]
 		c.network.Isolate(out)
-		require.NoError(t, c.node(leader).RemoveMember(within(t), out))
+		require.NoError(t, c.node(leader).RemoveMember(timeoutContext(t), out))
 		term := c.status(leader).Term
 		time.Sleep(20 * electionTimeout)
 		c.network.Heal()
@@ -125,16 +125,16 @@ func TestM2RemovedMemberDisturbsNobody(t *testing.T) {
 	})
 }
 
-// A member that is taken out learns of it, and its Run says so.
+// A removed member learns of its removal, and Run returns ErrRemoved.
 func TestRemovedMemberStops(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startCluster(t, 3, clusterOptions{ended: dismissed})
+		c := startCluster(t, 3, clusterOptions{ended: mayBeRemoved})
 		leader := c.leader()
 		out := c.others(leader)[0]
-		require.NoError(t, c.node(leader).RemoveMember(within(t), out))
+		require.NoError(t, c.node(leader).RemoveMember(timeoutContext(t), out))
 		c.awaitEnd(out)
-		c.buried(c.members[out])
+		c.checkExit(c.members[out])
 		require.ErrorIs(t, c.members[out].err, raft.ErrRemoved)
 		require.ErrorContains(t, c.members[out].err, string(out))
 		c.propose(leader, "1")
@@ -143,46 +143,45 @@ func TestRemovedMemberStops(t *testing.T) {
 	})
 }
 
-// A removed member that is started again says so again, also if nobody can tell it. With Join it
-// waits until it is added.
+// A removed member returns ErrRemoved again after a restart, even in isolation. With Join it waits to be added.
 func TestRemovedMemberStaysRemoved(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startCluster(t, 4, clusterOptions{ended: dismissed})
+		c := startCluster(t, 4, clusterOptions{ended: mayBeRemoved})
 		for _, isLeader := range []bool{true, false} {
 			leader := c.leader()
 			out := c.others(leader)[0]
 			if isLeader {
 				out = leader
 			}
-			require.NoError(t, c.node(leader).RemoveMember(within(t), out))
+			require.NoError(t, c.node(leader).RemoveMember(timeoutContext(t), out))
 			c.awaitEnd(out)
-			c.buried(c.members[out])
+			c.checkExit(c.members[out])
 			c.network.Isolate(out)
 			c.start(out)
 			c.awaitEnd(out)
-			c.buried(c.members[out])
+			c.checkExit(c.members[out])
 			require.ErrorIs(t, c.members[out].err, raft.ErrRemoved)
 			require.ErrorContains(t, c.members[out].err, "Join")
 
 			c.network.Heal()
 			c.members[out].joins = true
 			c.start(out)
-			require.NoError(t, c.node(c.leaderOf(c.others(out)...)).AddVoter(within(t), newMember(out)))
+			require.NoError(t, c.node(c.leaderOf(c.others(out)...)).AddVoter(timeoutContext(t), newMember(out)))
 			c.members[out].joins = false // it is a member as before
 			c.stop(out)
 			c.start(out)
 			c.propose(c.leader(), string(out))
 		}
-		c.equal()
+		c.awaitEqual()
 	})
 }
 
-// Everybody is replaced at once, through a joint phase.
+// All voters are replaced in one change, through joint consensus.
 func TestAllAreReplacedAtOnce(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startCluster(t, 3, clusterOptions{ended: dismissed})
+		c := startCluster(t, 3, clusterOptions{ended: mayBeRemoved})
 		leader := c.leader()
 		c.propose(leader, "1")
 		var changes []raft.MemberChange
@@ -195,21 +194,21 @@ func TestAllAreReplacedAtOnce(t *testing.T) {
 		for _, id := range []raft.NodeID{"a", "b", "c"} {
 			changes = append(changes, raft.MemberChange{Kind: raft.ChangeRemove, Member: raft.Member{ID: id}})
 		}
-		index, err := c.node(leader).ChangeMembers(within(t), c.status(leader).ConfigurationIndex, changes...)
+		index, err := c.node(leader).ChangeMembers(timeoutContext(t), c.status(leader).ConfigurationIndex, changes...)
 		require.NoError(t, err)
 		for _, id := range []raft.NodeID{"a", "b", "c"} {
 			c.awaitEnd(id)
-			c.buried(c.members[id])
+			c.checkExit(c.members[id])
 		}
 		next := c.leader()
 		require.Equal(t, index, c.status(next).ConfigurationIndex)
 		require.Equal(t, "d:voter e:voter f:voter ", c.roles(next))
 		c.propose(next, "2")
-		require.Equal(t, []string{"1", "2"}, c.equal())
+		require.Equal(t, []string{"1", "2"}, c.awaitEqual())
 	})
 }
 
-// M11: a newcomer that cannot be reached does not become a voter, and is taken out.
+// M11: an unreachable new node does not become a voter, and is removed again.
 func TestM11NewcomerThatCannotFollow(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
@@ -225,39 +224,39 @@ func TestM11NewcomerThatCannotFollow(t *testing.T) {
 	})
 }
 
-// withoutEntries has no entries reach a node: it answers, and does not catch up.
-func (c *cluster) withoutEntries(id raft.NodeID) {
+// dropEntriesTo drops the AppendEntries for a node, which still gets heartbeats but does not catch up.
+func (c *cluster) dropEntriesTo(id raft.NodeID) {
 	c.network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict {
 		_, entries := message.(*raft.AppendEntries)
 		return raft.Verdict{Drop: entries && to == id}
 	})
 }
 
-// M11: somebody else takes a newcomer out that is still catching up.
-func TestM11NewcomerThatIsTakenOutMeanwhile(t *testing.T) {
+// M11: another call removes a new node that is still catching up.
+func TestM11NewcomerThatIsRemovedMeanwhile(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
 		leader := c.leader()
 		c.join("d")
-		c.withoutEntries("d")
+		c.dropEntriesTo("d")
 		added := make(chan error, 1)
 		go func() { added <- c.node(leader).AddVoter(context.Background(), newMember("d")) }()
 		synctest.Wait()
 		time.Sleep(electionTimeout)
 		require.Contains(t, c.roles(leader), "d:learner")
-		require.NoError(t, c.node(leader).RemoveMember(within(t), "d"))
+		require.NoError(t, c.node(leader).RemoveMember(timeoutContext(t), "d"))
 		err := receive(t, added, "the end of AddVoter")
 		require.ErrorIs(t, err, raft.ErrUnknownMember)
 		require.NotContains(t, err.Error(), "still a learner")
 	})
 }
 
-// M13, M14: what cannot be done is refused, and holds up nothing.
+// M13, M14: invalid changes are refused and block nothing.
 func TestM13ChangesThatAreRefused(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startCluster(t, 3, clusterOptions{ended: dismissed})
+		c := startCluster(t, 3, clusterOptions{ended: mayBeRemoved})
 		leader := c.leader()
 		node, follower := c.node(leader), c.node(c.others(leader)[0])
 		change := func(kind raft.ChangeKind, id raft.NodeID, role raft.MemberRole) raft.MemberChange {
@@ -279,32 +278,32 @@ func TestM13ChangesThatAreRefused(t *testing.T) {
 			{raft.ErrInvalidChange, []raft.MemberChange{{Kind: raft.ChangeAdd, Member: raft.Member{ID: "x", Address: addressOf("a"), Role: raft.Learner}}}},
 			{raft.ErrInvalidChange, []raft.MemberChange{change(raft.ChangeRemove, "a", 0), change(raft.ChangeRemove, "b", 0), change(raft.ChangeRemove, "c", 0)}},
 		} {
-			_, err := node.ChangeMembers(within(t), 0, test.changes...)
+			_, err := node.ChangeMembers(timeoutContext(t), 0, test.changes...)
 			require.ErrorIs(t, err, test.want, "%v", test.changes)
 		}
 		var mismatch *raft.ConfigurationMismatchError
-		_, err := node.ChangeMembers(within(t), 7, change(raft.ChangeRemove, "a", 0))
+		_, err := node.ChangeMembers(timeoutContext(t), 7, change(raft.ChangeRemove, "a", 0))
 		require.ErrorAs(t, err, &mismatch)
 		require.Equal(t, c.status(leader).ConfigurationIndex, mismatch.Have)
-		_, err = follower.ChangeMembers(within(t), 0, change(raft.ChangeRemove, "a", 0))
+		_, err = follower.ChangeMembers(timeoutContext(t), 0, change(raft.ChangeRemove, "a", 0))
 		require.ErrorIs(t, err, raft.ErrNotLeader)
-		require.ErrorIs(t, follower.TransferLeadership(within(t), ""), raft.ErrNotLeader)
+		require.ErrorIs(t, follower.TransferLeadership(timeoutContext(t), ""), raft.ErrNotLeader)
 
 		c.network.Isolate(leader) // the change that is under way now does not end
 		ended := make(chan error, 1)
 		out := c.others(leader)[1]
 		go func() { ended <- node.RemoveMember(context.Background(), out) }()
 		synctest.Wait()
-		require.ErrorIs(t, node.RemoveMember(within(t), "a"), raft.ErrChangeInProgress)
+		require.ErrorIs(t, node.RemoveMember(timeoutContext(t), "a"), raft.ErrChangeInProgress)
 		requireUnknown(t, <-ended)
 		c.network.Heal()
 		c.leader()
 		require.Equal(t, "a:voter b:voter c:voter ", c.roles(leader), "M3: it went with its entry")
-		require.NoError(t, c.node(c.leader()).RemoveMember(within(t), c.others(c.leader())[0]))
+		require.NoError(t, c.node(c.leader()).RemoveMember(timeoutContext(t), c.others(c.leader())[0]))
 	})
 }
 
-// Members come with snapshots.
+// A snapshot carries the configuration.
 func TestJoinerGetsASnapshot(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
@@ -313,21 +312,21 @@ func TestJoinerGetsASnapshot(t *testing.T) {
 		for i := range 100 {
 			c.propose(leader, fmt.Sprint(i))
 		}
-		_, err := c.node(leader).TakeSnapshot(within(t))
+		_, err := c.node(leader).TakeSnapshot(timeoutContext(t))
 		require.NoError(t, err)
 		c.join("d")
-		require.NoError(t, c.node(leader).AddVoter(within(t), newMember("d")))
-		require.Len(t, c.equal(), 100)
+		require.NoError(t, c.node(leader).AddVoter(timeoutContext(t), newMember("d")))
+		require.Len(t, c.awaitEqual(), 100)
 		require.Positive(t, c.status("d").SnapshotIndex)
-		_, err = c.node("d").TakeSnapshot(within(t))
+		_, err = c.node("d").TakeSnapshot(timeoutContext(t))
 		require.NoError(t, err)
 		c.stop("d")
 		c.start("d")
-		require.Len(t, c.equal(), 100)
+		require.Len(t, c.awaitEqual(), 100)
 	})
 }
 
-// M10: when a dead voter is taken out, what waited for it is committed at once.
+// M10: the removal of a dead voter is committed at once by the smaller quorum.
 func TestM10FewerVotersCommitAtOnce(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
@@ -345,7 +344,7 @@ func TestM10FewerVotersCommitAtOnce(t *testing.T) {
 	})
 }
 
-// shortContext ends once it was asked so often whether it has, and tells nobody who waits.
+// shortContext reports cancellation after a number of calls of Err, and never closes Done.
 type shortContext struct {
 	context.Context
 	left int
@@ -362,17 +361,17 @@ func (c *shortContext) Err() error {
 func TestM11NewcomerThatIsNotPromoted(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startCluster(t, 3, clusterOptions{ended: dismissed})
+		c := startCluster(t, 3, clusterOptions{ended: mayBeRemoved})
 		leader := c.leader()
 		c.join("d")
 		err := c.node(leader).AddVoter(&shortContext{context.Background(), 1}, newMember("d"))
 		require.ErrorIs(t, err, context.Canceled)
 		require.NotErrorIs(t, err, raft.ErrNotAccepted)
-		require.Equal(t, "a:voter b:voter c:voter ", c.roles(leader), "it is taken out again")
+		require.Equal(t, "a:voter b:voter c:voter ", c.roles(leader), "it is removed again")
 
 		ended := make(chan error, 1)
 		c.join("e")
-		c.withoutEntries("e")
+		c.dropEntriesTo("e")
 		synctest.Wait() // it runs, and answers the leader's question
 		go func() { ended <- c.node(leader).AddVoter(context.Background(), newMember("e")) }()
 		synctest.Wait()
@@ -383,8 +382,7 @@ func TestM11NewcomerThatIsNotPromoted(t *testing.T) {
 	})
 }
 
-// A2: whoever waits for a change of the members, or for another leader, is told when
-// leadership is lost and when the node stops.
+// A2: membership changes and transfers end when leadership is lost or the node stops.
 func TestA2WaitsForChangesEnd(t *testing.T) {
 	t.Parallel()
 	ends := map[string]func(*cluster, ...raft.NodeID){
@@ -397,7 +395,7 @@ func TestA2WaitsForChangesEnd(t *testing.T) {
 			switch call.name {
 			case "AddVoter", "AddLearner", "RemoveMember", "ChangeMembers", "TransferLeadership", "OpenSession", "ReadIndex":
 			default:
-				continue // none of the majority
+				continue // these need no quorum
 			}
 			t.Run(name+"/"+call.name, func(t *testing.T) {
 				bubble(t, func(t *testing.T) {
@@ -421,12 +419,12 @@ func TestA2WaitsForChangesEnd(t *testing.T) {
 	}
 }
 
-// A2: commands that are proposed to a leader while it is taken out end, each in one way.
+// A2: every command proposed to a leader during its removal ends, with exactly one class of outcome.
 func TestA2ProposalsToALeaderThatIsRemoved(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		each := testenv.Size(150, 500)
-		c := startCluster(t, 3, clusterOptions{ended: dismissed})
+		c := startCluster(t, 3, clusterOptions{ended: mayBeRemoved})
 		leader := c.leader()
 		node := c.node(leader)
 		c.network.Delay("", "", heartbeat/20, heartbeat/10)
@@ -456,8 +454,8 @@ func TestA2ProposalsToALeaderThatIsRemoved(t *testing.T) {
 		}
 		require.Positive(t, succeeded)
 		require.Less(t, succeeded+unknown, cap(outcomes))
-		c.buried(c.members[leader])
-		applied := len(c.equal())
+		c.checkExit(c.members[leader])
+		applied := len(c.awaitEqual())
 		require.GreaterOrEqual(t, applied, succeeded)
 		require.LessOrEqual(t, applied, succeeded+unknown)
 	})
@@ -467,14 +465,14 @@ func TestA2ProposalsToALeaderThatIsRemoved(t *testing.T) {
 func TestN6ChangesBesideAPeerThatNeverAnswers(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startCluster(t, 3, clusterOptions{ended: dismissed})
+		c := startCluster(t, 3, clusterOptions{ended: mayBeRemoved})
 		leader := c.leader()
 		mute, next := c.others(leader)[0], c.others(leader)[1]
 		c.network.Drop(mute, "", 1)
-		c.steady(leader, 2*electionTimeout, "with a mute peer")
+		c.requireStableLeader(leader, 2*electionTimeout, "with a mute peer")
 		began := time.Now()
-		require.NoError(t, c.node(leader).TransferLeadership(within(t), next))
-		require.NoError(t, c.node(next).RemoveMember(within(t), mute))
+		require.NoError(t, c.node(leader).TransferLeadership(timeoutContext(t), next))
+		require.NoError(t, c.node(next).RemoveMember(timeoutContext(t), mute))
 		c.join("d")
 		c.network.Drop("d", "", 1)
 		added := make(chan error, 1)
@@ -482,8 +480,8 @@ func TestN6ChangesBesideAPeerThatNeverAnswers(t *testing.T) {
 		synctest.Wait()
 		c.propose(next, "beside two mute peers")
 		c.join("e")
-		require.NoError(t, c.node(next).AddLearner(within(t), newMember("e")))
-		require.NoError(t, c.node(next).RemoveMember(within(t), "e"))
+		require.NoError(t, c.node(next).AddLearner(timeoutContext(t), newMember("e")))
+		require.NoError(t, c.node(next).RemoveMember(timeoutContext(t), "e"))
 		require.Less(t, time.Since(began), electionTimeout)
 		time.Sleep(10 * electionTimeout)
 		require.ErrorIs(t, receive(t, added, "the end of the wait for d"), raft.ErrCannotFollow)
@@ -494,7 +492,7 @@ func TestN6ChangesBesideAPeerThatNeverAnswers(t *testing.T) {
 // M11: the leader dies, and its successor is asked at once to remove the only other voter that works.
 func TestM11RemovalRightAfterAnElection(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		c := startCluster(t, 3, clusterOptions{ended: mayLoseDisks})
+		c := startCluster(t, 3, clusterOptions{ended: mayBeRemovedOrWiped})
 		old := c.leader()
 		c.kill(old)
 		others := c.others(old)
@@ -511,11 +509,11 @@ func TestM11RemovalRightAfterAnElection(t *testing.T) {
 	})
 }
 
-// M11: each time that a leader dies another member is added under a new name, as an autoscaler does,
-// until that is refused: the next failure never stops the cluster.
+// M11: whenever a leader dies, a member with a new id is added, as an autoscaler does. The addition is refused if
+// the next failure would stop the cluster.
 func TestM11ThrowawayNames(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		c := startCluster(t, 3, clusterOptions{ended: mayLoseDisks})
+		c := startCluster(t, 3, clusterOptions{ended: mayBeRemovedOrWiped})
 		alive := []raft.NodeID{"a", "b", "c"}
 		for _, id := range []raft.NodeID{"d", "e", "f"} {
 			leader := c.leaderOf(alive...)
@@ -535,12 +533,11 @@ func TestM11ThrowawayNames(t *testing.T) {
 	})
 }
 
-// Members whose metadata change often, and who come and go, leave no traces that add up, with the
-// settings that everybody has.
+// With default settings, frequent metadata changes, additions and removals accumulate no state.
 func TestManyChangesOfMembers(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startCluster(t, 3, founding(3))
+		c := startCluster(t, 3, keepingFounderPeers(3))
 		leader := c.leader()
 		members := c.status(leader).Members
 		for i := range testenv.Size(25, 100) {
@@ -558,13 +555,12 @@ func TestManyChangesOfMembers(t *testing.T) {
 			require.NoError(t, c.node(leader).RemoveMember(t.Context(), "x"))
 		}
 		c.propose(leader, "goes on")
-		c.settled("goes on")
+		c.awaitApplied("goes on")
 	})
 }
 
-// A member moves: it stops, the others are told where it will be, and it comes back
-// there, with what it had. All of them move, one after the other, and so the cluster
-// ends at addresses of which none was there when it was founded.
+// Each member in turn stops, gets a new address in the configuration, and restarts there with its storage. In the
+// end no member has its founding address.
 func TestMembersMoveToOtherAddresses(t *testing.T) {
 	t.Parallel()
 	ids := []raft.NodeID{"a", "b", "c"}
@@ -594,7 +590,7 @@ func TestMembersMoveToOtherAddresses(t *testing.T) {
 					return nodes[id]
 				}
 			}
-			require.NoError(t, ctx.Err(), "nobody leads")
+			require.NoError(t, ctx.Err(), "no leader")
 		}
 	}
 	await := func(id raft.NodeID, index raft.Index) {
@@ -631,13 +627,13 @@ func TestAdditionIsRepeatedWhileAFounderIsNamed(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				c := newCluster(t, 3, clusterOptions{})
 				c.start("a", "b")
-				c.lead("a")
+				c.makeLeader("a")
 				c.join("d")
 				require.NoError(t, c.node("a").AddLearner(t.Context(), newMember("d")))
 				c.disk("a").slow(heartbeat)
 				c.disk("b").slow(heartbeat)
 				c.start("c")
-				c.eventually(soon, "c to be named", func() bool {
+				c.eventually(convergeTime, "c to be named", func() bool {
 					s := c.status("a")
 					return s.ConfigurationIndex > s.CommitIndex
 				})

@@ -17,16 +17,16 @@ import (
 	"github.com/raft/raft"
 )
 
-// The network in memory, and the calls over it. memory_stream_test.go has the streams.
+// MemoryNetwork and the calls over it. memory_stream_test.go has the streams.
 
 // memoryHandler answers every request, and remembers the order they came in.
 type memoryHandler struct {
 	mu   sync.Mutex
 	seen []any
 
-	fail error                                           // what every call returns, if set
-	wait func(ctx context.Context, request any)          // what every call does first, if set
-	take func(respond func(*raft.AppendResponse, error)) // what BeginAppend does instead of answering, if set
+	fail     error                                           // what every call returns, if set
+	wait     func(ctx context.Context, request any)          // what every call does first, if set
+	onAppend func(respond func(*raft.AppendResponse, error)) // what BeginAppend does instead of answering, if set
 }
 
 func (h *memoryHandler) requests() []any {
@@ -85,8 +85,8 @@ func (h *memoryHandler) HandleForward(ctx context.Context, request *raft.Forward
 
 func (h *memoryHandler) BeginAppend(request *raft.AppendEntries, respond func(*raft.AppendResponse, error)) {
 	response, err := memoryServe(context.Background(), h, request, &raft.AppendResponse{Term: request.Term})
-	if h.take != nil {
-		h.take(respond)
+	if h.onAppend != nil {
+		h.onAppend(respond)
 		return
 	}
 	respond(response, err)
@@ -140,7 +140,7 @@ func (rig *memoryRig) goHeartbeat(from, to raft.NodeID, term raft.Term) <-chan e
 	return result
 }
 
-// memoryStreamLog is what the sender of a stream was told.
+// memoryStreamLog records the callbacks of a stream.
 type memoryStreamLog struct {
 	raft.AppendStream
 	mu    sync.Mutex
@@ -280,7 +280,7 @@ func TestMemoryServe(t *testing.T) {
 		require.ErrorContains(t, other.Serve(raft.Local{ID: "b"}, &memoryHandler{}), "asked to serve b")
 		require.NoError(t, other.Close())
 		require.ErrorContains(t, other.Serve(raft.Local{ID: "a"}, &memoryHandler{}), "closed")
-		rig.transports["a"].UpdatePeers(nil) // nobody needs an address here
+		rig.transports["a"].UpdatePeers(nil) // a MemoryNetwork needs no addresses
 		require.NoError(t, rig.heartbeat("a", "b", 1))
 		require.NoError(t, rig.heartbeat("a", "a", 1))
 	}, "a", "b")
@@ -349,7 +349,7 @@ func TestMemoryOneWayCut(t *testing.T) {
 		rig.Mend("b", "a")
 		require.NoError(t, rig.heartbeat("a", "b", 4))
 
-		// Nobody hears a, while a hears everybody.
+		// Messages from a are lost, and messages to a arrive.
 		rig.Cut("a", "")
 		rig.start("d")
 		for _, to := range []raft.NodeID{"b", "c", "d"} {
@@ -373,7 +373,7 @@ func TestMemoryCutLosesWhatIsUnderWay(t *testing.T) {
 
 func TestMemoryCallOverCutToDeadNodeWaits(t *testing.T) {
 	memoryBubble(t, func(t *testing.T, rig *memoryRig) {
-		// No way back either means that nobody says that the node is gone.
+		// With the return path cut, the caller does not learn that the node is gone.
 		rig.Cut("gone", "a")
 		require.ErrorIs(t, rig.heartbeat("a", "gone", 1), context.DeadlineExceeded)
 		rig.Mend("gone", "a")
@@ -422,7 +422,7 @@ func TestMemoryHoldAndRelease(t *testing.T) {
 		require.Len(t, rig.Held("", ""), 2)
 		require.Empty(t, rig.Held("b", ""))
 
-		// The response is a message of its own.
+		// The response is held separately.
 		rig.Hold("b", "a")
 		require.True(t, rig.DeliverNext("a", "b"))
 		synctest.Wait()
@@ -453,7 +453,7 @@ func TestMemoryHeldRequestArrivesAfterItsCallEnded(t *testing.T) {
 	memoryBubble(t, func(t *testing.T, rig *memoryRig) {
 		rig.Hold("a", "b")
 		require.ErrorIs(t, rig.heartbeat("a", "b", 1), context.DeadlineExceeded)
-		rig.Cut("a", "b") // a test that delivers by hand has decided
+		rig.Cut("a", "b") // DeliverNext overrides a cut
 		require.True(t, rig.DeliverNext("a", "b"))
 		synctest.Wait()
 		require.Len(t, rig.handlers["b"].requests(), 1)
@@ -605,7 +605,7 @@ func TestMemoryChaos(t *testing.T) {
 							time.Sleep(time.Millisecond)
 						}
 						time.Sleep(200 * time.Millisecond)
-						stream.Close() // after which nobody writes stream.terms
+						stream.Close() // stream.terms is not written after this
 						assert.True(t, slices.IsSorted(stream.terms))
 					}
 				})

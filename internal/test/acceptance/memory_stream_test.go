@@ -18,8 +18,8 @@ import (
 
 // Append streams over the network in memory, and the end of its transports.
 
-// memoryEntries returns one entry with so many zeros, 64 KiB or more. Nothing writes them, so
-// that even a huge one costs no time.
+// memoryEntries returns one entry of size zeros, which must be 64 KiB or more. The zeros are never written, so
+// even a huge entry is cheap.
 func memoryEntries(size int) raft.Entries {
 	header := []byte{0x93, 1, 1, 0x91, 0x92, byte(raft.EntryCommand), 0xc6}
 	header = binary.BigEndian.AppendUint32(header, uint32(size))
@@ -231,7 +231,7 @@ func TestMemoryInterceptStream(t *testing.T) {
 func TestMemoryStreamWaitsForUnansweredResponse(t *testing.T) {
 	memoryBubble(t, func(t *testing.T, rig *memoryRig) {
 		var responds []func(*raft.AppendResponse, error)
-		rig.handlers["b"].take = func(respond func(*raft.AppendResponse, error)) {
+		rig.handlers["b"].onAppend = func(respond func(*raft.AppendResponse, error)) {
 			responds = append(responds, respond)
 		}
 		stream := rig.stream("a", "b")
@@ -248,7 +248,7 @@ func TestMemoryStreamWaitsForUnansweredResponse(t *testing.T) {
 	}, "a", "b")
 }
 
-func TestMemoryStreamToNobody(t *testing.T) {
+func TestMemoryStreamToUnknownNode(t *testing.T) {
 	memoryBubble(t, func(t *testing.T, rig *memoryRig) {
 		stream := rig.stream("a", "nobody")
 		require.ErrorIs(t, stream.broken(), raft.ErrUnreachable)
@@ -347,7 +347,7 @@ func TestMemoryStreamCloseStartsNoFurtherCallback(t *testing.T) {
 	}, "a", "b")
 }
 
-// This one runs in real time: it is about what happens at the same moment.
+// This test runs in real time, because it is about races.
 func TestMemoryNothingIsCalledAfterClose(t *testing.T) {
 	network := raft.NewMemoryNetwork()
 	sender := network.Transport("a")
@@ -427,12 +427,12 @@ func TestMemoryCloseOfPeerBehindCut(t *testing.T) {
 		rig.Isolate("b")
 		require.NoError(t, rig.transports["b"].Close())
 		require.ErrorIs(t, <-handed, context.DeadlineExceeded)
-		require.NoError(t, stream.broken(), "nobody tells")
+		require.NoError(t, stream.broken(), "the cut hides the close")
 		rig.Heal()
 		rig.start("b")
 		stream.sendTerms(t, 1, 1)
 		require.ErrorContains(t, stream.broken(), "closed the connection")
-		require.Empty(t, rig.handlers["b"].requests(), "a stream belongs to the life of the node that it was opened to")
+		require.Empty(t, rig.handlers["b"].requests(), "a stream belongs to the run of the node that it was opened to")
 	}, "a", "b")
 }
 

@@ -20,7 +20,7 @@ func TestClusterStatus(t *testing.T) {
 		since := c.status("a").LeaderSince
 		require.WithinDuration(t, time.Now(), since, electionTimeout)
 		c.network.Isolate("c")
-		time.Sleep(soon)
+		time.Sleep(convergeTime)
 		all := c.node("b").ClusterStatus(t.Context())
 		require.Len(t, all[0].Status.Peers, 2)
 		require.True(t, since.Equal(all[0].Status.LeaderSince))
@@ -48,7 +48,7 @@ func TestCauses(t *testing.T) {
 		c.join("d")
 		c.disk("b").stall()
 		c.proposeLater(t.Context(), "a", "stuck")
-		time.Sleep(soon)
+		time.Sleep(convergeTime)
 		require.Equal(t, []raft.Cause{raft.CauseUncommitted}, c.status("a").Causes)
 		require.Equal(t, []raft.Cause{raft.CauseDiskStalled}, c.status("b").Causes)
 		require.Equal(t, []raft.Cause{raft.CauseNoLeader, raft.CauseVoteUnanswered}, c.status("c").Causes)
@@ -65,8 +65,8 @@ func TestMetricsTimeTheStages(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		const ms = time.Millisecond
 		c := startCluster(t, 3, clusterOptions{machine: recorders(func(string) error { time.Sleep(3 * ms); return nil })})
-		c.lead("a")
-		time.Sleep(soon)
+		c.makeLeader("a")
+		time.Sleep(convergeTime)
 		c.disk("a").slow(2 * ms)
 		for _, id := range c.others("a") {
 			c.network.Delay("a", id, 10*ms, 10*ms)
@@ -87,16 +87,16 @@ func TestMetricsTimeTheStages(t *testing.T) {
 		require.Equal(t, []uint64{10, 10, 1, 1}, []uint64{m.Proposal.Count, m.ProposalsCommitted, m.ReadsLinearizable, m.ElectionsWon})
 		require.EqualValues(t, c.status("a").AppliedIndex, m.ApplyEntries.Sum)
 		require.Greater(t, m.WrittenBytes, uint64(100))
-		require.Greater(t, m.OldestEntryAge, soon-time.Second)
+		require.Greater(t, m.OldestEntryAge, convergeTime-time.Second)
 		require.Zero(t, m.ProposalsPending)
 	})
 }
 
-func TestMetricsCountTrouble(t *testing.T) {
+func TestMetricsCountFailures(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		options := directories(t)
-		options.configure = often
+		options.configure = frequentSnapshots
 		c := startFilled(t, 3, options)
 		a := c.node("a")
 		before := a.Metrics()
@@ -104,16 +104,16 @@ func TestMetricsCountTrouble(t *testing.T) {
 		lost := c.proposeLater(t.Context(), "a", "lost")
 		synctest.Wait()
 		require.Equal(t, 1, a.Metrics().ProposalsPending)
-		requireUnknown(t, c.await(lost).err)
+		requireUnknown(t, c.awaitOutcome(lost).err)
 		for _, command := range [][]byte{nil, make([]byte, 2<<20)} {
 			_, err := a.Propose(t.Context(), command)
 			requireRefused(t, err)
 		}
 		leader := c.leaderOf("b", "c")
-		time.Sleep(soon)
+		time.Sleep(convergeTime)
 		c.proposeMany(leader, 30, 60)
 		c.network.Heal()
-		c.equal()
+		c.awaitEqual()
 		size := c.status("a").SnapshotBytes
 		c.stop("a")
 
@@ -121,23 +121,23 @@ func TestMetricsCountTrouble(t *testing.T) {
 		require.Equal(t, []uint64{30, 1, 1, 1}, []uint64{m.ProposalsCommitted, m.ProposalsUnknown, m.ProposalsNotLeader, m.ProposalsRefused})
 		require.EqualValues(t, 30, m.Proposal.Count)
 		require.Equal(t, before.LeaderChanges+1, m.LeaderChanges)
-		require.Greater(t, m.Election.Sum-before.Election.Sum, soon.Seconds())
+		require.Greater(t, m.Election.Sum-before.Election.Sum, convergeTime.Seconds())
 		require.Positive(t, m.PeerErrors["b"])
 		require.Equal(t, []uint64{1, 1, size, size}, []uint64{m.SnapshotWrite.Count, m.SnapshotRestore.Count, m.SnapshotBytesReceived, c.node(leader).Metrics().SnapshotBytesSent})
 		require.Equal(t, 1, m.Segments)
 	})
 }
 
-func TestSlowReaderOfEventsIsToldWhatItMissed(t *testing.T) {
+func TestSlowReaderOfEventsLearnsHowManyItMissed(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 2, clusterOptions{})
-		c.lead("a")
+		c.makeLeader("a")
 		a := c.node("a")
 		ctx, cancel := context.WithCancel(t.Context())
 		brief := a.Events(ctx)
 		term := c.status("a").Term
-		c.lead("b")
+		c.makeLeader("b")
 		cancel()
 		e := <-brief
 		require.Equal(t, raft.Event{Time: e.Time, Node: "a", Level: "info", Action: "hand over leadership", Because: "it is to lead", Peer: "b", Term: term, Fields: map[string]string{}}, e)

@@ -12,10 +12,11 @@ import (
 	"github.com/raft/raft/internal/test/testenv"
 )
 
-// homes is where the members are at first.
-var homes = map[raft.NodeID]string{"a": "a:1", "b": "b:1", "c": "c:1"}
+// foundingAddresses are the addresses with which the members are founded.
+var foundingAddresses = map[raft.NodeID]string{"a": "a:1", "b": "b:1", "c": "c:1"}
 
-// movingCluster is three nodes over TCP whose addresses may change between their lives.
+// movingCluster is three nodes over TCP whose addresses may change at a restart. Unlike in a cluster, two
+// processes may run with one id.
 type movingCluster struct {
 	t        *testing.T
 	network  *testenv.PipeNetwork
@@ -28,7 +29,7 @@ func newMovingCluster(t *testing.T) *movingCluster {
 	return &movingCluster{t, testenv.NewPipeNetwork(), map[raft.NodeID]raft.Storage{"a": raft.NewMemoryStorage(), "b": raft.NewMemoryStorage(), "c": raft.NewMemoryStorage()}, func(*raft.Config) {}}
 }
 
-// start starts a node that listens at an address, and is configured with where the others are.
+// start starts a node that listens at its address in peers.
 func (m *movingCluster) start(id raft.NodeID, peers map[raft.NodeID]string) *raft.Node {
 	config := raft.NewConfig(id, peers[id], peers)
 	config.Storage = m.storages[id]
@@ -40,7 +41,7 @@ func (m *movingCluster) start(id raft.NodeID, peers map[raft.NodeID]string) *raf
 	return node
 }
 
-// awaitLeader waits for a leader that all nodes know.
+// awaitLeader waits until one of the nodes leads.
 func awaitLeader(t *testing.T, nodes ...*raft.Node) *raft.Node {
 	t.Helper()
 	for range 100 {
@@ -51,20 +52,19 @@ func awaitLeader(t *testing.T, nodes ...*raft.Node) *raft.Node {
 			}
 		}
 	}
-	require.FailNow(t, "nobody leads", "%s", nodes[0].Status().Reason)
+	require.FailNow(t, "no leader", "%s", nodes[0].Status().Reason)
 	return nil
 }
 
-// All members are started again somewhere else, as after a move to another network. The log
-// has their old addresses, and is brought up to date: after the next start nobody need say
-// where the others are.
+// All members restart at new addresses, as after a move to another network. The log is updated, so the next start
+// needs no Peers.
 func TestAllMembersMove(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		m := newMovingCluster(t)
 		moved := map[raft.NodeID]string{"a": "a:2", "b": "b:2", "c": "c:2"}
-		for _, peers := range []map[raft.NodeID]string{homes, moved, nil} {
+		for _, peers := range []map[raft.NodeID]string{foundingAddresses, moved, nil} {
 			var nodes []*raft.Node
-			for _, id := range slices.Sorted(maps.Keys(homes)) {
+			for _, id := range slices.Sorted(maps.Keys(foundingAddresses)) {
 				if peers == nil {
 					nodes = append(nodes, m.start(id, map[raft.NodeID]string{id: moved[id]}))
 				} else {
@@ -82,12 +82,11 @@ func TestAllMembersMove(t *testing.T) {
 	})
 }
 
-// The last two of three move one after the other, without anybody who could change the log:
-// each says where it is.
+// One of the last two members moves while there is no leader to update the log. It announces its address itself.
 func TestMemberOfTheLastMajorityMoves(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		m := newMovingCluster(t)
-		a, b, c := m.start("a", homes), m.start("b", homes), m.start("c", homes)
+		a, b, c := m.start("a", foundingAddresses), m.start("b", foundingAddresses), m.start("c", foundingAddresses)
 		if leader := awaitLeader(t, a, b, c); leader != a {
 			require.NoError(t, leader.TransferLeadership(t.Context(), "a"))
 		}
@@ -108,7 +107,7 @@ func TestMembersSwapAddresses(t *testing.T) {
 		at := func(id raft.NodeID, address string) map[raft.NodeID]string {
 			return map[raft.NodeID]string{id: address}
 		}
-		a, b, c := m.start("a", homes), m.start("b", homes), m.start("c", homes)
+		a, b, c := m.start("a", foundingAddresses), m.start("b", foundingAddresses), m.start("c", foundingAddresses)
 		if leader := awaitLeader(t, a, b, c); leader != c {
 			require.NoError(t, leader.TransferLeadership(t.Context(), "c"))
 		}
@@ -129,8 +128,8 @@ func TestMembersSwapAddresses(t *testing.T) {
 
 // startOpen starts three members that admit every node and forward all calls. The first one leads.
 func (m *movingCluster) startOpen(name string) (a, b, c *raft.Node) {
-	m.configure = func(c *raft.Config) { c.Cluster, c.ForwardAll, c.Admit = name, true, anybody }
-	a, b, c = m.start("a", homes), m.start("b", homes), m.start("c", homes)
+	m.configure = func(c *raft.Config) { c.Cluster, c.ForwardAll, c.Admit = name, true, admitAll }
+	a, b, c = m.start("a", foundingAddresses), m.start("b", foundingAddresses), m.start("c", foundingAddresses)
 	require.NoError(m.t, awaitLeader(m.t, a, b, c).TransferLeadership(m.t.Context(), "a"))
 	time.Sleep(2 * time.Second)
 	return a, b, c
@@ -146,7 +145,7 @@ func (m *movingCluster) startEmpty(id raft.NodeID, address string, peers map[raf
 
 // startMovedLeader starts a sole voter that listens at a:2, while its log says a:1.
 func (m *movingCluster) startMovedLeader() (a *raft.Node, peers map[raft.NodeID]string) {
-	m.configure = func(c *raft.Config) { c.Admit = anybody }
+	m.configure = func(c *raft.Config) { c.Admit = admitAll }
 	a = awaitLeader(m.t, m.start("a", map[raft.NodeID]string{"a": "a:1"}))
 	require.NoError(m.t, a.Stop(m.t.Context()))
 	peers = map[raft.NodeID]string{"a": "a:2"}
@@ -161,9 +160,9 @@ func TestFollowerReachesALeaderThatMoved(t *testing.T) {
 		_, peers := m.startMovedLeader()
 		b := m.startEmpty("b", "b:1", peers)
 		time.Sleep(10 * time.Second)
-		_, err := b.Propose(within(t), []byte("x"))
+		_, err := b.Propose(timeoutContext(t), []byte("x"))
 		require.NoError(t, err)
-		_, err = b.ReadIndex(within(t))
+		_, err = b.ReadIndex(timeoutContext(t))
 		require.NoError(t, err)
 	})
 }
@@ -213,7 +212,7 @@ func TestSoleVoterRecordsItsNewAddress(t *testing.T) {
 		m := newMovingCluster(t)
 		for _, address := range []string{"a:1", "a:2", "a:3"} {
 			a := m.start("a", map[raft.NodeID]string{"a": address})
-			time.Sleep(soon)
+			time.Sleep(convergeTime)
 			require.Equal(t, address, a.Status().Members[0].Address)
 			require.NoError(t, a.Stop(t.Context()))
 		}

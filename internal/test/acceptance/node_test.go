@@ -20,7 +20,7 @@ import (
 	"github.com/raft/raft/internal/test/testenv"
 )
 
-// What the methods of a node do before, while and after it runs, and what it says about itself.
+// The methods of a node before, during and after Run, and its status.
 
 // A node whose log has it at another address says so.
 func TestANodeAtAnotherAddressThanItsPeersKnow(t *testing.T) {
@@ -121,11 +121,11 @@ func TestA3PanicInApplyStopsTheNode(t *testing.T) {
 		mu.Unlock()
 		c.start("a")
 		c.leader()
-		c.settled("0", "1", "2", "3", "4", "5", "6", "7", "8", "9")
+		c.awaitApplied("0", "1", "2", "3", "4", "5", "6", "7", "8", "9")
 	})
 }
 
-// call is one public method, and what it must return.
+// call is a call of one public method.
 type call struct {
 	name string
 	call func(ctx context.Context, n *raft.Node) error
@@ -148,7 +148,7 @@ func proposeAsync(ctx context.Context, n *raft.Node) error {
 	}
 }
 
-// waitingCalls calls what may have to wait, beside proposals.
+// waitingCalls calls each method that may block, except Propose and ProposeAsync.
 var waitingCalls = []call{
 	{"ReadIndex", func(ctx context.Context, n *raft.Node) error {
 		_, err := n.ReadIndex(ctx)
@@ -258,18 +258,18 @@ func TestA5CallsBeforeRunWaitForIt(t *testing.T) {
 			cancel()
 		}
 		require.Contains(t, node.Status().Reason, "Run has not been called")
-		patient := make(chan error, 2)
-		go func() { patient <- proposeAsync(context.Background(), node) }()
-		go func() { patient <- propose(context.Background(), node) }()
+		waiting := make(chan error, 2)
+		go func() { waiting <- proposeAsync(context.Background(), node) }()
+		go func() { waiting <- propose(context.Background(), node) }()
 		synctest.Wait()
-		require.Empty(t, patient)
+		require.Empty(t, waiting)
 
 		c.run(m)
-		time.Sleep(soon)
-		require.Len(t, patient, 2)
+		time.Sleep(convergeTime)
+		require.Len(t, waiting, 2)
 		// A node that does not lead yet when it takes them refuses them.
 		for range 2 {
-			if err := <-patient; err != nil {
+			if err := <-waiting; err != nil {
 				require.ErrorIs(t, err, raft.ErrNotLeader)
 			}
 		}
@@ -316,7 +316,7 @@ func TestA5CallsDuringStop(t *testing.T) {
 		pending := c.proposeLater(t.Context(), "a", "x")
 		persistent := make(chan error, 1)
 		go func() { persistent <- node.CloseSession(context.Background(), 5) }()
-		time.Sleep(20 * electionTimeout) // it does not lead any more, and waits for one who does
+		time.Sleep(20 * electionTimeout) // it has stepped down, and the call waits for a leader
 		require.Empty(t, persistent)
 		require.NotEqual(t, raft.Leader, node.Status().Role)
 
@@ -353,7 +353,7 @@ func TestA5CallsDuringStop(t *testing.T) {
 	})
 }
 
-// What ends the applier's goroutine without a panic stops the node as well.
+// Goexit on the applier's goroutine stops the node, like a panic.
 func TestA3GoexitInApplyStopsTheNode(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
@@ -368,7 +368,7 @@ func TestA3GoexitInApplyStopsTheNode(t *testing.T) {
 	})
 }
 
-// A node that reads what its storage holds says so.
+// The status says that a node is starting while it waits for its storage.
 func TestStatusOfANodeThatStarts(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
@@ -484,7 +484,7 @@ func TestA7SlowListenerSeesTheLatestLeadership(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
 		slow := c.node("a").WatchLeader(t.Context())
-		never := c.node("a").WatchLeader(t.Context()) // nobody reads from this one
+		never := c.node("a").WatchLeader(t.Context()) // never read until the end
 		require.NotEmpty(t, receive(t, slow, "the present leadership").Leader, "primed")
 		term := c.status("a").Term
 		elections := testenv.Size(10, 100)

@@ -12,7 +12,7 @@ import (
 	"github.com/raft/raft"
 )
 
-// A call about members that has succeeded holds, whatever an earlier call still does.
+// A successful membership change holds, whatever an earlier call still does.
 
 func updateTo(id raft.NodeID, role raft.MemberRole) raft.MemberChange {
 	return raft.MemberChange{Kind: raft.ChangeUpdate, Member: raft.Member{ID: id, Address: addressOf(id), Role: role}}
@@ -22,22 +22,23 @@ func TestAddVoterOfALeaderThatWasJustDemoted(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
-		c.lead("a")
+		c.makeLeader("a")
 		c.delayAll(time.Millisecond)
-		require.NoError(t, c.node("a").AddVoter(within(t), newMember("a")))
-		require.NoError(t, c.node("a").EnsureMember(within(t), raft.Member{ID: "a", Role: raft.Learner}))
-		require.ErrorIs(t, c.node("a").AddVoter(within(t), newMember("a")), raft.ErrChangeInProgress)
+		require.NoError(t, c.node("a").AddVoter(timeoutContext(t), newMember("a")))
+		require.NoError(t, c.node("a").EnsureMember(timeoutContext(t), raft.Member{ID: "a", Role: raft.Learner}))
+		require.ErrorIs(t, c.node("a").AddVoter(timeoutContext(t), newMember("a")), raft.ErrChangeInProgress)
 	})
 }
 
-// a has handed over, and has not heard of it. The next leader demotes a member that only a still reaches.
+// a has handed over and does not know that it succeeded. The next leader demotes a member that only a still
+// reaches.
 func TestDeposedLeaderConfirmsNoVoter(t *testing.T) {
 	t.Parallel()
 	for _, id := range []raft.NodeID{"a", "e"} {
 		t.Run(string(id), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				c := startCluster(t, 5, clusterOptions{})
-				c.lead("a")
+				c.makeLeader("a")
 				time.Sleep(time.Second)
 				c.network.Intercept(func(from, to raft.NodeID, message any) raft.Verdict {
 					_, handsOver := message.(*raft.TimeoutNow)
@@ -45,16 +46,16 @@ func TestDeposedLeaderConfirmsNoVoter(t *testing.T) {
 				})
 				a := c.node("a")
 				go a.TransferLeadership(t.Context(), "b")
-				c.eventually(soon, "b to lead", func() bool { return c.isLeader("b") })
-				_, err := c.node("b").ChangeMembers(within(t), 0, updateTo(id, raft.Learner))
+				c.eventually(convergeTime, "b to lead", func() bool { return c.isLeader("b") })
+				_, err := c.node("b").ChangeMembers(timeoutContext(t), 0, updateTo(id, raft.Learner))
 				require.NoError(t, err)
-				require.ErrorIs(t, a.AddVoter(within(t), newMember(id)), raft.ErrNotLeader)
+				require.ErrorIs(t, a.AddVoter(timeoutContext(t), newMember(id)), raft.ErrNotLeader)
 			})
 		})
 	}
 }
 
-// The leader takes a late founder in with two entries, for its metadata and for its disk.
+// The leader admits a late founder with two entries, for its metadata and for its disk.
 func TestDemotionOfALateFounderHolds(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
@@ -64,15 +65,15 @@ func TestDemotionOfALateFounderHolds(t *testing.T) {
 			}
 		}})
 		c.start("a", "b")
-		c.lead("a")
+		c.makeLeader("a")
 		c.start("c")
-		c.eventually(soon, "the first entry", func() bool { return c.status("a").Members[2].Metadata != nil })
+		c.eventually(convergeTime, "the first entry", func() bool { return c.status("a").Members[2].Metadata != nil })
 		time.Sleep(heartbeat)
 		s := c.status("a")
-		_, err := c.node("a").ChangeMembers(within(t), s.ConfigurationIndex, updateTo("c", raft.Learner))
+		_, err := c.node("a").ChangeMembers(timeoutContext(t), s.ConfigurationIndex, updateTo("c", raft.Learner))
 		require.NoError(t, err)
-		time.Sleep(soon)
-		c.keepsRoles("a:voter b:voter c:learner")
+		time.Sleep(convergeTime)
+		c.requireStableRoles("a:voter b:voter c:learner")
 	})
 }
 
@@ -84,17 +85,17 @@ func TestEndedAddVoterUndoesNoOtherAddition(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				c := startCluster(t, 3, clusterOptions{})
-				c.lead("a")
+				c.makeLeader("a")
 				c.join("d")
-				c.withoutEntries("d")
+				c.dropEntriesTo("d")
 				ctx, cancel := context.WithCancel(t.Context())
 				added := c.addLater(ctx, "a", "d")
 				c.awaitRoles(threeVoters + " d:learner")
-				require.NoError(t, call(c.node("a"), within(t), raft.Member{ID: "d", Address: addressOf("d"), Priority: 1}))
+				require.NoError(t, call(c.node("a"), timeoutContext(t), raft.Member{ID: "d", Address: addressOf("d"), Priority: 1}))
 				cancel()
 				require.ErrorIs(t, <-added, context.Canceled)
 				c.network.Intercept(nil)
-				c.keepsRoles(threeVoters + " d:learner")
+				c.requireStableRoles(threeVoters + " d:learner")
 			})
 		})
 	}
@@ -114,7 +115,7 @@ func TestLateAttemptUndoesNoLaterCall(t *testing.T) {
 		t.Run(fmt.Sprint(v.first), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				c := startCluster(t, 3, clusterOptions{})
-				c.lead("a")
+				c.makeLeader("a")
 				c.join("d")
 				var isLate atomic.Bool
 				c.network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
@@ -129,8 +130,8 @@ func TestLateAttemptUndoesNoLaterCall(t *testing.T) {
 				time.Sleep(3 * electionTimeout)
 				c.network.Mend("a", "b")
 				require.NoError(t, <-ended)
-				require.NoError(t, c.node("b").EnsureMember(within(t), raft.Member{ID: v.id, Role: v.second}))
-				c.keepsRoles(v.roles)
+				require.NoError(t, c.node("b").EnsureMember(timeoutContext(t), raft.Member{ID: v.id, Role: v.second}))
+				c.requireStableRoles(v.roles)
 			})
 		})
 	}
@@ -141,7 +142,7 @@ func TestEarlierAttemptUndoesNoLaterCall(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
-		c.lead("a")
+		c.makeLeader("a")
 		c.join("d")
 		c.network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict {
 			r, ok := message.(*raft.VoteRequest)
@@ -153,19 +154,19 @@ func TestEarlierAttemptUndoesNoLaterCall(t *testing.T) {
 		time.Sleep(3 * electionTimeout)
 		c.network.Mend("a", "b")
 		require.NoError(t, <-ended)
-		require.NoError(t, c.node("a").EnsureMember(within(t), raft.Member{ID: "d", Role: raft.Learner}))
+		require.NoError(t, c.node("a").EnsureMember(timeoutContext(t), raft.Member{ID: "d", Role: raft.Learner}))
 		c.network.Intercept(nil)
-		c.keepsRoles(threeVoters + " d:learner")
+		c.requireStableRoles(threeVoters + " d:learner")
 	})
 }
 
 func TestEndOfAContextIsNoErrorOfAnotherCall(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startCluster(t, 3, clusterOptions{ended: dismissed})
-		c.lead("a")
+		c := startCluster(t, 3, clusterOptions{ended: mayBeRemoved})
+		c.makeLeader("a")
 		c.join("d")
-		c.withoutEntries("d")
+		c.dropEntriesTo("d")
 		ctx, cancel := context.WithCancel(t.Context())
 		first := c.addLater(ctx, "a", "d")
 		c.awaitRoles(threeVoters + " d:learner")
@@ -181,30 +182,30 @@ func TestEndOfAContextIsNoErrorOfAnotherCall(t *testing.T) {
 func TestRemovalOfARestartedMemberThatIsBehindHolds(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startAlike(t, 3, anybody)
-		c.options.ended = dismissed
+		c := startWithSameConfig(t, 3, admitAll)
+		c.options.ended = mayBeRemoved
 		c.kill("c")
-		require.NoError(t, c.node("a").EnsureMember(within(t), raft.Member{ID: "b", Metadata: []byte("rack 7")}))
-		c.withoutEntries("c")
+		require.NoError(t, c.node("a").EnsureMember(timeoutContext(t), raft.Member{ID: "b", Metadata: []byte("rack 7")}))
+		c.dropEntriesTo("c")
 		c.start("c")
 		time.Sleep(time.Second)
-		require.NoError(t, c.node("a").RemoveMember(within(t), "c"))
-		c.keepsRoles("a:voter b:voter")
+		require.NoError(t, c.node("a").RemoveMember(timeoutContext(t), "c"))
+		c.requireStableRoles("a:voter b:voter")
 		require.ErrorIs(t, c.node("c").Err(), raft.ErrRemoved)
 	})
 }
 
-// The leader passes over the refusals of a member that it has just added, because they may be late ones.
+// The leader ignores refusals from a member that it has just added, because they may be stale.
 func TestEnsureMemberReplacesADiskThatWasJustAdded(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startCluster(t, 3, clusterOptions{ended: mayLoseDisks})
-		c.lead("a")
+		c := startCluster(t, 3, clusterOptions{ended: mayBeRemovedOrWiped})
+		c.makeLeader("a")
 		for range 2 {
 			c.wipe("c")
-			require.NoError(t, c.node("a").EnsureMember(within(t), newMember("c")))
+			require.NoError(t, c.node("a").EnsureMember(timeoutContext(t), newMember("c")))
 		}
 		c.propose("a", "x")
-		c.settled("x")
+		c.awaitApplied("x")
 	})
 }

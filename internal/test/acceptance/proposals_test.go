@@ -15,7 +15,7 @@ import (
 	"github.com/raft/raft/internal/test/testenv"
 )
 
-// What becomes of commands, and what their callers learn of it.
+// The outcomes of proposals.
 
 func TestA1OnlyWhatWasAcceptedMayAppear(t *testing.T) {
 	t.Parallel()
@@ -41,11 +41,11 @@ func TestA1OnlyWhatWasAcceptedMayAppear(t *testing.T) {
 
 		c.network.Heal()
 		c.propose(b, "after")
-		c.settled("unknown", "after")
+		c.awaitApplied("unknown", "after")
 	})
 }
 
-// A1: what the error of a proposal has left open, Resolve settles.
+// A1: Resolve determines an outcome that Propose reported as unknown.
 func TestA1OutcomeIsResolvedLater(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
@@ -72,7 +72,7 @@ func TestA1OutcomeIsResolvedLater(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		_, err := c.node(a).Resolve(ctx, two.Index, two.Term)
-		require.ErrorIs(t, err, context.DeadlineExceeded, "who is cut off cannot know")
+		require.ErrorIs(t, err, context.DeadlineExceeded, "an isolated node cannot know")
 		waits := make(chan bool, 2)
 		for _, u := range []*raft.OutcomeUnknownError{one, two} {
 			go func() { waits <- resolve(a, u) }()
@@ -80,7 +80,7 @@ func TestA1OutcomeIsResolvedLater(t *testing.T) {
 		synctest.Wait()
 		require.Empty(t, waits)
 		c.network.Heal()
-		c.settled("kept")
+		c.awaitApplied("kept")
 		require.NotEqual(t, <-waits, <-waits)
 		for _, id := range c.ids {
 			require.True(t, resolve(id, one))
@@ -176,7 +176,7 @@ func TestA2QueuedProposalsEndWithLeadership(t *testing.T) {
 		requireRefused(t, err)
 		require.ErrorIs(t, err, raft.ErrNotLeader)
 		c.network.Heal()
-		require.NotContains(t, c.equal(), "in the queue")
+		require.NotContains(t, c.awaitEqual(), "in the queue")
 	})
 }
 
@@ -198,7 +198,7 @@ func TestA3ErrorOfApplyIsAResult(t *testing.T) {
 		require.Equal(t, refusal, refused.Err)
 		require.NotErrorIs(t, err, raft.ErrNotAccepted, "it is in the log")
 		c.propose(leader, "deposit")
-		c.settled("deposit")
+		c.awaitApplied("deposit")
 	})
 }
 
@@ -216,18 +216,18 @@ func TestA8WaiterOfAnOverwrittenEntry(t *testing.T) {
 		c.propose(b, "b's second")
 		c.network.Heal()
 		require.Equal(t, b, c.leader())
-		c.settled("b's first", "b's second")
+		c.awaitApplied("b's first", "b's second")
 
 		unknown := requireUnknown(t, receive(t, tenth, "the tenth's outcome").err)
 		requireUnknown(t, receive(t, eleventh, "the eleventh's outcome").err)
 		require.LessOrEqual(t, unknown.Index, first.Index, "the index holds another entry now")
 		require.Less(t, unknown.Term, first.Term)
 		c.propose(b, "later")
-		c.settled("b's first", "b's second", "later")
+		c.awaitApplied("b's first", "b's second", "later")
 	})
 }
 
-// A8: or by a snapshot, which covers the place of the entry that they wait for.
+// A8: a snapshot covers the index of the entry that a caller waits for.
 func TestA8WaiterOfAnEntryUnderASnapshot(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
@@ -247,19 +247,19 @@ func TestA8WaiterOfAnEntryUnderASnapshot(t *testing.T) {
 		require.NoError(t, err)
 		require.Greater(t, c.status(b).FirstIndex, own.LastIndex, "no entry is left to overwrite its own with")
 		c.network.Heal()
-		require.Len(t, c.equal(), 20)
+		require.Len(t, c.awaitEqual(), 20)
 		require.Equal(t, covered, c.status(a).SnapshotIndex)
-		require.Equal(t, 1, c.restored(a))
+		require.Equal(t, 1, c.restoreCount(a))
 
 		unknown := requireUnknown(t, receive(t, tenth, "the tenth's outcome").err)
 		require.Equal(t, own.LastIndex-1, unknown.Index)
 		requireUnknown(t, receive(t, eleventh, "the eleventh's outcome").err)
 		c.propose(b, "later")
-		require.Len(t, c.equal(), 21)
+		require.Len(t, c.awaitEqual(), 21)
 	})
 }
 
-func TestA11ProposalsIntoTheVoid(t *testing.T) {
+func TestA11ProposalsThatAreRefused(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
@@ -281,10 +281,10 @@ func TestA11ProposalsIntoTheVoid(t *testing.T) {
 		largest := c.propose(leader, strings.Repeat("x", 1<<20))
 		empty := c.propose(leader, "")
 		require.Equal(t, largest.Index+1, empty.Index, "an empty command is a command")
-		c.settled(strings.Repeat("x", 1<<20), "")
+		c.awaitApplied(strings.Repeat("x", 1<<20), "")
 
 		c.network.Isolate(c.ids...)
-		c.eventually(soon, "an election", func() bool { return c.status(follower).Role == raft.PreCandidate })
+		c.eventually(convergeTime, "an election", func() bool { return c.status(follower).Role == raft.PreCandidate })
 		_, err = c.node(follower).Propose(t.Context(), []byte("during an election"))
 		require.ErrorAs(t, err, &elsewhere)
 		require.Empty(t, elsewhere.Leader)
@@ -292,15 +292,15 @@ func TestA11ProposalsIntoTheVoid(t *testing.T) {
 	})
 }
 
-// A11: who does not vote takes no commands either, and who was taken out says so.
+// A11: learners refuse commands, and removed members report their removal.
 func TestA11LearnersAndRemovedMembersTakeNothing(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startCluster(t, 3, clusterOptions{ended: dismissed})
+		c := startCluster(t, 3, clusterOptions{ended: mayBeRemoved})
 		leader := c.leader()
 		c.join("d")
-		require.NoError(t, c.node(leader).AddLearner(within(t), newMember("d")))
-		c.eventually(soon, "the learner follows", func() bool { return c.status("d").Leader == leader })
+		require.NoError(t, c.node(leader).AddLearner(timeoutContext(t), newMember("d")))
+		c.eventually(convergeTime, "the learner follows", func() bool { return c.status("d").Leader == leader })
 		for _, way := range []func(context.Context, *raft.Node) error{propose, proposeAsync} {
 			err := way(t.Context(), c.node("d"))
 			requireRefused(t, err)
@@ -308,7 +308,7 @@ func TestA11LearnersAndRemovedMembersTakeNothing(t *testing.T) {
 			require.ErrorAs(t, err, &elsewhere)
 			require.Equal(t, raft.NotLeaderError{Leader: leader, Address: addressOf(leader)}, *elsewhere)
 		}
-		require.NoError(t, c.node(leader).RemoveMember(within(t), "d"))
+		require.NoError(t, c.node(leader).RemoveMember(timeoutContext(t), "d"))
 		c.awaitEnd("d")
 		for _, way := range []func(context.Context, *raft.Node) error{propose, proposeAsync} {
 			err := way(t.Context(), c.node("d"))
@@ -316,8 +316,8 @@ func TestA11LearnersAndRemovedMembersTakeNothing(t *testing.T) {
 			require.ErrorIs(t, err, raft.ErrStopped)
 			require.ErrorContains(t, err, raft.ErrRemoved.Error())
 		}
-		c.buried(c.members["d"])
-		require.Empty(t, c.equal())
+		c.checkExit(c.members["d"])
+		require.Empty(t, c.awaitEqual())
 	})
 }
 
@@ -349,24 +349,24 @@ func TestA11QueueIsBoundedInBytes(t *testing.T) {
 		}
 		synctest.Wait()
 
-		impatient, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+		short, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 		defer cancel()
 		began := time.Now()
-		_, err := node.Propose(impatient, command(-1))
+		_, err := node.Propose(short, command(-1))
 		requireRefused(t, err)
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 		require.Equal(t, 100*time.Millisecond, time.Since(began))
-		patient := c.proposeLater(t.Context(), leader, "patient")
+		waiting := c.proposeLater(t.Context(), leader, "patient")
 		time.Sleep(100 * time.Millisecond)
-		require.Empty(t, patient)
+		require.Empty(t, waiting)
 
 		c.disk(c.others(leader)[0]).resume()
 		c.disk(c.others(leader)[1]).resume()
 		time.Sleep(time.Second)
 		require.NoError(t, receive(t, first, "the first's outcome").err)
-		require.NoError(t, receive(t, patient, "the patient one's outcome").err)
+		require.NoError(t, receive(t, waiting, "the patient one's outcome").err)
 		require.InDelta(t, 100, accepted, 1)
-		applied := c.equal()
+		applied := c.awaitEqual()
 		require.Equal(t, "patient", applied[len(applied)-1])
 		require.Len(t, applied, accepted+2)
 	})
@@ -403,7 +403,7 @@ func TestContextEndsInTheQueue(t *testing.T) {
 		time.Sleep(time.Second)
 		results := []raft.Result{receive(t, first, "first").result, receive(t, before, "before").result, receive(t, after, "after").result}
 		require.Equal(t, []string{"1", "2", "3"}, []string{string(results[0].Response), string(results[1].Response), string(results[2].Response)})
-		c.settled("in the log", "before", "after")
+		c.awaitApplied("in the log", "before", "after")
 	})
 }
 
@@ -425,7 +425,7 @@ func TestContextEndsAfterAcceptance(t *testing.T) {
 		for _, id := range c.others(leader) {
 			c.disk(id).resume()
 		}
-		c.settled("accepted")
+		c.awaitApplied("accepted")
 		require.Equal(t, unknown.Index, c.status(leader).AppliedIndex)
 	})
 }
@@ -483,7 +483,7 @@ func TestCommandMayBeReusedAfterTheCall(t *testing.T) {
 			}
 			clear(buffer)
 		}
-		c.settled(want...)
+		c.awaitApplied(want...)
 	})
 }
 

@@ -14,8 +14,8 @@ import (
 	"github.com/raft/raft/internal/test/testenv"
 )
 
-// failing returns the names of the checks that a node fails.
-func (c *cluster) failing(id raft.NodeID, options raft.ReadyOptions) string {
+// failedChecks returns the names of the checks that a node fails.
+func (c *cluster) failedChecks(id raft.NodeID, options raft.ReadyOptions) string {
 	var names []string
 	for _, check := range c.status(id).Readiness(options) {
 		if check.Failure != "" {
@@ -33,9 +33,9 @@ func (c *cluster) awaitReady(id raft.NodeID) {
 func TestRollingReplacementMayTrustReadiness(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startWithLog(t, new(doorman))
+		c := startWithLog(t, new(admitRecorder))
 		c.wipe("c")
-		c.eventually(time.Minute, "c is ready", func() bool { return c.failing("c", raft.ReadyOptions{MaxLag: 1000}) == "" })
+		c.eventually(time.Minute, "c is ready", func() bool { return c.failedChecks("c", raft.ReadyOptions{MaxLag: 1000}) == "" })
 		require.Equal(t, "abc", voters(c.status("a")))
 		c.wipe("b")
 		c.awaitReady("b")
@@ -48,7 +48,7 @@ func TestRepairedVoterIsReadyOnceItVotes(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := startFilled(t, 3, repairing(t))
 		c.stop("c")
-		c.rot("c", "*.wal", "command 7")
+		c.corrupt("c", "*.wal", "command 7")
 		c.network.Delay("", "", 30*time.Millisecond, 30*time.Millisecond)
 		c.start("c")
 		c.awaitReady("c")
@@ -68,19 +68,19 @@ func TestLagCountsFromTheLeadersCommitIndex(t *testing.T) {
 				c.stop("c")
 				c.start("c")
 				c.awaitReady("c") // although it gets nothing but heartbeats
-				c.withoutEntries("c")
+				c.dropEntriesTo("c")
 				c.proposeMany("a", 30, 20)
 				time.Sleep(2 * electionTimeout)
 				require.Equal(t, c.status("a").CommitIndex, c.status("c").LeaderCommitIndex)
-				require.Equal(t, "applied", c.failing("c", raft.ReadyOptions{MaxLag: 19}))
-				require.Empty(t, c.failing("c", raft.ReadyOptions{MaxLag: 20}))
-				require.Empty(t, c.failing("c", raft.ReadyOptions{}))
+				require.Equal(t, "applied", c.failedChecks("c", raft.ReadyOptions{MaxLag: 19}))
+				require.Empty(t, c.failedChecks("c", raft.ReadyOptions{MaxLag: 20}))
+				require.Empty(t, c.failedChecks("c", raft.ReadyOptions{}))
 
 				c.stop("c")
 				c.start("c")
 				time.Sleep(2 * electionTimeout)
-				require.Equal(t, "applied", c.failing("c", raft.ReadyOptions{}), "it lacks entries from before its start")
-				require.Empty(t, c.failing("c", raft.ReadyOptions{MaxLag: 20}))
+				require.Equal(t, "applied", c.failedChecks("c", raft.ReadyOptions{}), "it lacks entries from before its start")
+				require.Empty(t, c.failedChecks("c", raft.ReadyOptions{MaxLag: 20}))
 				c.network.Intercept(nil)
 				c.awaitReady("c")
 			})
@@ -108,10 +108,10 @@ func TestMembersThatAllRestartedAreReadyOnceTheyHaveAllWrites(t *testing.T) {
 				c.delayAll(time.Millisecond)
 				c.start(c.ids...)
 				c.eventually(time.Minute, "one is ready", func() bool {
-					return slices.ContainsFunc(c.ids, func(id raft.NodeID) bool { return c.failing(id, raft.ReadyOptions{}) == "" })
+					return slices.ContainsFunc(c.ids, func(id raft.NodeID) bool { return c.failedChecks(id, raft.ReadyOptions{}) == "" })
 				})
 				for _, id := range c.ids {
-					if c.failing(id, raft.ReadyOptions{}) == "" {
+					if c.failedChecks(id, raft.ReadyOptions{}) == "" {
 						require.Contains(t, c.applied(id), "last", id)
 					}
 				}
@@ -130,8 +130,8 @@ func TestUnknownLagIsNotReady(t *testing.T) {
 			return raft.Verdict{Drop: asks && from == "c"}
 		})
 		c.start("c")
-		time.Sleep(soon)
-		require.Equal(t, "applied", c.failing("c", raft.ReadyOptions{MaxLag: 1000}))
+		time.Sleep(convergeTime)
+		require.Equal(t, "applied", c.failedChecks("c", raft.ReadyOptions{MaxLag: 1000}))
 		c.network.Intercept(nil)
 		c.awaitReady("c")
 	})
@@ -144,9 +144,9 @@ func TestStuckApplyIsNotReady(t *testing.T) {
 		time.Sleep(time.Minute)
 		c.node("a").ProposeAsync([]byte("command"), nil)
 		time.Sleep(39 * electionTimeout)
-		require.Empty(t, c.failing("a", raft.ReadyOptions{}), "idle time does not count")
+		require.Empty(t, c.failedChecks("a", raft.ReadyOptions{}), "idle time does not count")
 		time.Sleep(2 * electionTimeout)
-		require.Equal(t, "applied", c.failing("a", raft.ReadyOptions{MaxLag: 100, WithoutLeader: true}))
+		require.Equal(t, "applied", c.failedChecks("a", raft.ReadyOptions{MaxLag: 100, WithoutLeader: true}))
 		require.Contains(t, c.status("a").Causes, raft.CauseApplyStalled)
 		c.awaitReady("a")
 	})
@@ -161,10 +161,10 @@ func TestLearnerIsReadyWhileItHasALeader(t *testing.T) {
 		c.awaitReady("b")
 		c.kill("a")
 		time.Sleep(2 * electionTimeout)
-		require.Equal(t, "leader", c.failing("b", raft.ReadyOptions{}))
+		require.Equal(t, "leader", c.failedChecks("b", raft.ReadyOptions{}))
 		require.Empty(t, (<-c.node("b").WatchLeader(t.Context())).Leader)
 		time.Sleep(time.Minute)
-		require.Empty(t, c.failing("b", raft.ReadyOptions{WithoutLeader: true}))
+		require.Empty(t, c.failedChecks("b", raft.ReadyOptions{WithoutLeader: true}))
 		c.start("a")
 		c.awaitReady("b")
 	})
@@ -173,22 +173,22 @@ func TestLearnerIsReadyWhileItHasALeader(t *testing.T) {
 func TestDemotedMemberIsReadyAndUnpromotedOneIsNot(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startOpenCluster(t, &doorman{refuse: errors.New("no")})
+		c := startOpenCluster(t, &admitRecorder{refuse: errors.New("no")})
 		ensure := func(m raft.Member) {
 			require.NoError(t, c.node("a").EnsureMember(t.Context(), m))
-			time.Sleep(soon)
+			time.Sleep(convergeTime)
 		}
 		c.join("d")
 		ensure(raft.Member{ID: "d", Address: addressOf("d"), Role: raft.Learner})
-		require.Equal(t, "voter", c.failing("d", raft.ReadyOptions{}))
+		require.Equal(t, "voter", c.failedChecks("d", raft.ReadyOptions{}))
 		ensure(raft.Member{ID: "c", Metadata: []byte("another change")})
 		c.stop("d")
 		c.start("d")
-		time.Sleep(testenv.Size(2*soon, 4*soon))
-		require.Equal(t, "voter", c.failing("d", raft.ReadyOptions{}), "a refusal is no demotion")
+		time.Sleep(testenv.Size(2*convergeTime, 4*convergeTime))
+		require.Equal(t, "voter", c.failedChecks("d", raft.ReadyOptions{}), "a refusal is no demotion")
 		ensure(raft.Member{ID: "d", Role: raft.Voter})
 		ensure(raft.Member{ID: "d", Role: raft.Learner})
-		require.Empty(t, c.failing("d", raft.ReadyOptions{}))
+		require.Empty(t, c.failedChecks("d", raft.ReadyOptions{}))
 		for i := range 4 { // later configurations push the demotion out of its storage
 			c.stop("d")
 			c.start("d")
@@ -198,30 +198,30 @@ func TestDemotedMemberIsReadyAndUnpromotedOneIsNot(t *testing.T) {
 
 		c.stop("d")
 		require.NoError(t, c.node("a").RemoveMember(t.Context(), "d"))
-		time.Sleep(2 * soon) // the leader gives up telling it, which would stop it
+		time.Sleep(2 * convergeTime) // the leader gives up telling it, which would stop it
 		c.start("d")
 		ensure(raft.Member{ID: "d", Address: addressOf("d"), Role: raft.Learner})
 		c.stop("d")
 		c.start("d")
-		time.Sleep(soon)
-		require.Equal(t, "voter", c.failing("d", raft.ReadyOptions{}), "the demotion ended with its membership")
+		time.Sleep(convergeTime)
+		require.Equal(t, "voter", c.failedChecks("d", raft.ReadyOptions{}), "the demotion ended with its membership")
 	})
 }
 
 func TestHealingNodeAdvisesNoRemoval(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startOpenCluster(t, new(doorman))
+		c := startOpenCluster(t, new(admitRecorder))
 		events := c.node("a").Events(t.Context())
 		c.wipe("c")
 		time.Sleep(2 * heartbeat)
 		require.ErrorContains(t, c.node("a").ClusterStatus(t.Context())[2].Err, "c has no data")
-		said := c.status("c").Reason
+		advice := c.status("c").Reason
 		c.awaitReady("c")
 		for len(events) > 0 {
-			said += (<-events).Because
+			advice += (<-events).Because
 		}
-		require.Contains(t, said, "to take it in")
-		require.NotContains(t, said, "remove")
+		require.Contains(t, advice, "to take it in")
+		require.NotContains(t, advice, "remove")
 	})
 }

@@ -24,8 +24,7 @@ func (c *cluster) readLater(ctx context.Context, id raft.NodeID, options raft.Re
 	return ended
 }
 
-// Whoever has written something, anywhere, sees it after ReadIndex on any member, learners
-// included, and nothing is written for that.
+// ReadIndex on any member, including a learner, sees every earlier write and causes no disk write.
 func TestReadsOnEveryMember(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
@@ -36,7 +35,7 @@ func TestReadsOnEveryMember(t *testing.T) {
 		leader := c.leader()
 		c.join("d")
 		require.NoError(t, c.node(leader).AddLearner(t.Context(), newMember("d")))
-		c.eventually(soon, "the learner follows", func() bool { return c.status("d").Leader == leader })
+		c.eventually(convergeTime, "the learner follows", func() bool { return c.status("d").Leader == leader })
 		for _, id := range c.ids {
 			command := "before the read on " + string(id)
 			result := c.propose(leader, command)
@@ -53,8 +52,7 @@ func TestReadsOnEveryMember(t *testing.T) {
 	})
 }
 
-// A2: every read ends when leadership is lost or the node stops, on the leader and on
-// those who have asked it, and reading again is safe.
+// A2: reads on the leader and on followers end when leadership is lost or the node stops, and are safe to retry.
 func TestA2EveryReadEnds(t *testing.T) {
 	t.Parallel()
 	for name, end := range map[string]func(*cluster, ...raft.NodeID){
@@ -93,7 +91,7 @@ func TestA2EveryReadEnds(t *testing.T) {
 	}
 }
 
-// R7: a caller that leaves ends its read at once, on every member.
+// R7: cancelling ctx ends a read at once, on every member.
 func TestR7ReadersLeaveWithTheirContext(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
@@ -109,7 +107,7 @@ func TestR7ReadersLeaveWithTheirContext(t *testing.T) {
 	})
 }
 
-// R7: a read whose ctx ends at the moment when it does is one or the other, as a whole.
+// R7: a read whose ctx ends as it completes returns either a valid index or the error of ctx.
 func TestR7ReadThatEndsWithItsContext(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
@@ -134,16 +132,16 @@ func TestR7ReadThatEndsWithItsContext(t *testing.T) {
 	})
 }
 
-// R7: callers whose reads mostly end at once look at their ctx as soon as one does not:
-// whether its round or question is under way, it gathers for the next, or it comes later.
+// R7: readers ignore ctx while reads are fast, and watch it as soon as one is slow. This holds for a read in the
+// current round, in the next batch, or after both.
 func TestR7ReadersOfALostRoundLeaveWithTheirContext(t *testing.T) {
 	t.Parallel()
-	for _, first := range []raft.ReadOptions{{}, {MinIndex: 1}, {MaxStaleness: 1}} { // the latter two look at it from the beginning
+	for _, first := range []raft.ReadOptions{{}, {MinIndex: 1}, {MaxStaleness: 1}} { // the last two watch ctx from the start
 		bubble(t, func(t *testing.T) {
 			c := startCluster(t, 3, clusterOptions{})
 			for _, id := range []raft.NodeID{c.leader(), c.others(c.leader())[0]} {
 				require.NoError(t, receive(t, c.readLater(t.Context(), id, raft.ReadOptions{}), "the index").err)
-				time.Sleep(heartbeat) // what that has made sure of is older than MaxStaleness
+				time.Sleep(heartbeat) // so the last confirmation is older than MaxStaleness
 				c.network.Intercept(losesRounds)
 				ctx, cancel := context.WithCancel(t.Context())
 				asks := c.readLater(ctx, id, first)
@@ -153,7 +151,7 @@ func TestR7ReadersOfALostRoundLeaveWithTheirContext(t *testing.T) {
 				require.Empty(t, asks)
 				require.Empty(t, gathers)
 				cancel()
-				time.Sleep(5 * time.Millisecond) // after which those who wait are told
+				time.Sleep(5 * time.Millisecond) // the waiting readers are notified after this delay
 				require.ErrorIs(t, receive(t, asks, "the end").err, context.Canceled)
 				require.ErrorIs(t, receive(t, gathers, "the end").err, context.Canceled)
 				ctx, cancel = context.WithCancel(t.Context())
@@ -162,26 +160,25 @@ func TestR7ReadersOfALostRoundLeaveWithTheirContext(t *testing.T) {
 				cancel()
 				require.ErrorIs(t, receive(t, later, "the end, at once").err, context.Canceled)
 				c.network.Intercept(nil)
-				time.Sleep(electionTimeout / 2) // the leader has made sure again that it leads
+				time.Sleep(electionTimeout / 2) // the leader has confirmed its leadership again
 			}
 		})
 	}
 }
 
-// R7: so do those that come once a second batch, which has gathered among the events, is
-// under way.
+// R7: readers also watch ctx if they arrive while a second batch, which was queued as an event, is in flight.
 func TestR7ReadersBehindASecondBatchLeaveWithTheirContext(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
 		id := c.leader()
 		require.NoError(t, receive(t, c.readLater(t.Context(), id, raft.ReadOptions{}), "the index").err)
-		time.Sleep(heartbeat) // what that has made sure of is older than MaxStaleness
+		time.Sleep(heartbeat) // so the last confirmation is older than MaxStaleness
 		c.network.Intercept(losesRounds)
 		c.readLater(t.Context(), id, raft.ReadOptions{})
 		synctest.Wait()
 		c.readLater(t.Context(), id, raft.ReadOptions{MaxStaleness: 1})
-		time.Sleep(2 * heartbeat) // both know that it takes a while, and a round for the second has begun
+		time.Sleep(2 * heartbeat) // both reads count as slow, and a round for the second has begun
 		ctx, cancel := context.WithCancel(t.Context())
 		later := c.readLater(ctx, id, raft.ReadOptions{})
 		synctest.Wait()
@@ -190,7 +187,7 @@ func TestR7ReadersBehindASecondBatchLeaveWithTheirContext(t *testing.T) {
 	})
 }
 
-// losesRounds loses what members ask each other for reads.
+// losesRounds drops the messages that confirm reads.
 func losesRounds(_, _ raft.NodeID, message any) raft.Verdict {
 	switch message.(type) {
 	case *raft.Heartbeat, *raft.ForwardRequest:
@@ -200,7 +197,7 @@ func losesRounds(_, _ raft.NodeID, message any) raft.Verdict {
 	}
 }
 
-// With a lease the leader answers although nobody hears it, until the lease is over.
+// An isolated leader serves reads until its lease expires.
 func TestLS2LeaseReadsOfAnIsolatedLeader(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
@@ -222,7 +219,7 @@ func TestLS2LeaseReadsOfAnIsolatedLeader(t *testing.T) {
 	})
 }
 
-// T3: readers see no lease any more when a successor is asked, who may commit at once.
+// T3: the lease ends when TimeoutNow is sent, because the successor may commit at once.
 func TestT3ReadersSeeNoLeaseOnceASuccessorIsAsked(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
@@ -245,7 +242,7 @@ func TestT3ReadersSeeNoLeaseOnceASuccessorIsAsked(t *testing.T) {
 	})
 }
 
-// R3: the reads that gather while a round is under way have theirs as soon as that is over.
+// R3: the reads that queue during a round start their own round as soon as it ends.
 func TestR3NextRoundBeginsWhenOneEnds(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
@@ -269,14 +266,14 @@ func TestR3NextRoundBeginsWhenOneEnds(t *testing.T) {
 	})
 }
 
-// deafTransport ignores the deadlines of heartbeats.
-type deafTransport struct {
+// ignoresDeadlines ignores the deadlines of heartbeats.
+type ignoresDeadlines struct {
 	raft.Transport
 	calls, most *atomic.Int64
 	end         <-chan struct{}
 }
 
-func (d deafTransport) CallHeartbeat(context.Context, raft.NodeID, *raft.Heartbeat) (*raft.HeartbeatResponse, error) {
+func (d ignoresDeadlines) CallHeartbeat(context.Context, raft.NodeID, *raft.Heartbeat) (*raft.HeartbeatResponse, error) {
 	n := d.calls.Add(1)
 	defer d.calls.Add(-1)
 	for most := d.most.Load(); n > most && !d.most.CompareAndSwap(most, n); most = d.most.Load() {
@@ -285,7 +282,7 @@ func (d deafTransport) CallHeartbeat(context.Context, raft.NodeID, *raft.Heartbe
 	return nil, context.DeadlineExceeded
 }
 
-// A transport that ignores deadlines does not gather goroutines without end.
+// A transport that ignores deadlines causes no unbounded growth of goroutines.
 func TestHeartbeatsUnderWayAreBounded(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
@@ -294,7 +291,7 @@ func TestHeartbeatsUnderWayAreBounded(t *testing.T) {
 		defer close(end) // the nodes stop after that, whatever has failed
 		c := newCluster(t, 2, clusterOptions{
 			configure: func(config *raft.Config) { config.ElectionTimeout = time.Minute },
-			transport: func(inner raft.Transport) raft.Transport { return deafTransport{inner, &calls, &most, end} },
+			transport: func(inner raft.Transport) raft.Transport { return ignoresDeadlines{inner, &calls, &most, end} },
 		})
 		c.start(c.ids...)
 		c.eventually(3*time.Minute, "a leader", func() bool { return c.isLeader("a") || c.isLeader("b") })

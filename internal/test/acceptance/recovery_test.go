@@ -16,8 +16,8 @@ import (
 
 // Clusters that lost their majority for good.
 
-// lostMajority returns a cluster of which nobody runs, and the survivor: the one whose log
-// is longest. Another one has less, and one has nothing any more.
+// lostMajority returns a cluster whose nodes are all killed. survivor has the longest log, and behind has a
+// shorter one.
 func lostMajority(t *testing.T, options clusterOptions) (c *cluster, survivor, behind raft.NodeID, commands []string) {
 	c = startCluster(t, 3, options)
 	survivor = c.leader()
@@ -44,7 +44,7 @@ func (c *cluster) inspect(id raft.NodeID) raft.Survivor {
 // acknowledged, and others join it.
 func TestMajorityIsLostForGood(t *testing.T) {
 	t.Parallel()
-	for name, configure := range sample(map[string]func(*raft.Config){"log": nil, "snapshots": often}, "snapshots") {
+	for name, configure := range sample(map[string]func(*raft.Config){"log": nil, "snapshots": frequentSnapshots}, "snapshots") {
 		t.Run(name, func(t *testing.T) {
 			options := directories(t)
 			options.configure = configure
@@ -65,20 +65,20 @@ func TestMajorityIsLostForGood(t *testing.T) {
 				require.Equal(t, []raft.Member{{ID: a, Address: addressOf(a), Role: raft.Voter}}, c.status(a).Members)
 				for _, id := range []raft.NodeID{"x", "y"} {
 					c.join(id)
-					require.NoError(t, c.node(a).AddVoter(within(t), newMember(id)))
+					require.NoError(t, c.node(a).AddVoter(timeoutContext(t), newMember(id)))
 				}
 				c.propose(a, "with others")
 				c.kill(a)
 				c.leader()
 				c.start(a)
-				c.settled(append(commands, "with others")...)
+				c.awaitApplied(append(commands, "with others")...)
 			})
 		})
 	}
 }
 
-// A member of before comes back, with all that it had. It and the recovered cluster refuse
-// each other and say why, and nothing changes on either side, also if somebody adds it.
+// An old member returns with its data. It and the recovered cluster refuse each other and say why. Neither side
+// changes, even if AddVoter is called for it.
 func TestMinorityOfBeforeCannotComeBack(t *testing.T) {
 	t.Parallel()
 	options := directories(t)
@@ -138,7 +138,7 @@ func TestTwoRecoveriesAreTwoClusters(t *testing.T) {
 func TestOldNameAfterARecovery(t *testing.T) {
 	t.Parallel()
 	options := directories(t)
-	options.configure = often
+	options.configure = frequentSnapshots
 	bubble(t, func(t *testing.T) {
 		c, a, b, commands := lostMajority(t, options)
 		_, err := raft.RecoverCluster(c.config(a).DataDir, raft.Member{ID: a})
@@ -150,22 +150,22 @@ func TestOldNameAfterARecovery(t *testing.T) {
 		c.leader()
 		c.start(b)
 		require.NoError(t, c.node(a).AddLearner(t.Context(), newMember(b)), "the log from before does not name its disk")
-		time.Sleep(20 * electionTimeout) // the leader does not look for those before any more
+		time.Sleep(20 * electionTimeout) // the leader has stopped looking for the old members
 		for range 40 {
 			commands = append(commands, "more")
 			c.propose(a, "more")
 		}
 		_, err = c.node(a).TakeSnapshot(t.Context())
 		require.NoError(t, err)
-		c.eventually(soon, "the log is compacted", func() bool { return c.status(a).FirstIndex > recovered })
+		c.eventually(convergeTime, "the log is compacted", func() bool { return c.status(a).FirstIndex > recovered })
 		require.NoError(t, c.node(a).AddVoter(t.Context(), newMember(b)))
-		c.settled(commands...)
+		c.awaitApplied(commands...)
 	})
 }
 
-// New members have the names of two lost founders, and have been sent no more than the founding
-// entry when the survivor dies. They are a majority of those that it names, and know nothing of
-// what the lost ones promised: they must not elect a leader.
+// Two new members have the ids of lost founders, and have only the founding entry when the survivor dies. They are
+// a majority of that configuration, but lack the votes and entries of the lost founders, so they must not elect a
+// leader.
 func TestNewMembersAreNoFounders(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
@@ -192,8 +192,9 @@ func TestNewMembersAreNoFounders(t *testing.T) {
 	})
 }
 
-// lose kills a node, and then the others, which have done something more. It is recovered.
-func (c *cluster) lose(survivor raft.NodeID, more func(leader raft.NodeID)) {
+// recoverFrom kills survivor, calls more with the leader of the others, and kills those too. Then it recovers the cluster
+// from survivor.
+func (c *cluster) recoverFrom(survivor raft.NodeID, more func(leader raft.NodeID)) {
 	c.t.Helper()
 	c.kill(survivor)
 	more(c.leader())
@@ -204,8 +205,8 @@ func (c *cluster) lose(survivor raft.NodeID, more func(leader raft.NodeID)) {
 	c.leaderOf(survivor)
 }
 
-// The client of a session that was lost with the majority still uses its name. No other session
-// has that name, so nobody gets the reply of another, and nobody's command is left out.
+// A client still uses the id of a session that was lost with the majority. No new session gets that id, so no
+// client gets another's reply and no command is skipped.
 func TestCS4SessionThatARecoveryHasLost(t *testing.T) {
 	t.Parallel()
 	options := directories(t)
@@ -217,9 +218,9 @@ func TestCS4SessionThatARecoveryHasLost(t *testing.T) {
 		first := raft.SessionPlace{Session: kept.ID(), Sequence: 1, FirstAwaited: 1}
 		replied, err := c.node(leader).ProposeInSession(t.Context(), first, []byte("kept"))
 		require.NoError(t, err)
-		c.equal()
+		c.awaitEqual()
 		var lost raft.SessionPlace
-		c.lose(survivor, func(leader raft.NodeID) {
+		c.recoverFrom(survivor, func(leader raft.NodeID) {
 			for range 5 {
 				c.propose(leader, "lost")
 			}
@@ -244,8 +245,8 @@ func TestCS4SessionThatARecoveryHasLost(t *testing.T) {
 	})
 }
 
-// Whoever was told where a command stands that is lost learns that it is, though another
-// one stands there, and whatever elections the survivor has not seen.
+// Resolve reports a lost command as not committed, although its index is reused, and whichever elections the
+// survivor has missed.
 func TestOutcomeThatARecoveryHasLost(t *testing.T) {
 	t.Parallel()
 	options := directories(t)
@@ -253,10 +254,10 @@ func TestOutcomeThatARecoveryHasLost(t *testing.T) {
 		c := startCluster(t, 3, options)
 		survivor := c.others(c.leader())[0]
 		var lost raft.Result
-		c.lose(survivor, func(raft.NodeID) {
+		c.recoverFrom(survivor, func(raft.NodeID) {
 			for range 3 {
 				for _, id := range c.running() {
-					c.lead(id)
+					c.makeLeader(id)
 				}
 			}
 			lost = c.propose(c.leader(), "lost")
@@ -272,12 +273,11 @@ func TestOutcomeThatARecoveryHasLost(t *testing.T) {
 	})
 }
 
-// A cluster that is recovered again and again has terms and sessions of its own each time, and
-// keeps the sessions of before.
+// Each recovery gets a new range of terms and session ids, and keeps the earlier sessions.
 func TestRecoveriesInARow(t *testing.T) {
 	t.Parallel()
 	options := directories(t)
-	options.configure = often
+	options.configure = frequentSnapshots
 	bubble(t, func(t *testing.T) {
 		c, a, _, _ := lostMajority(t, options)
 		sessions := map[*raft.Session]uint64{} // how many commands each has had
@@ -303,17 +303,16 @@ func TestRecoveriesInARow(t *testing.T) {
 			}
 			b := raft.NodeID(fmt.Sprint("next", round))
 			c.join(b)
-			require.NoError(t, c.node(a).AddVoter(within(t), newMember(b)))
-			require.Len(t, c.equal(), 60+int((round+1)*(round+2)/2))
+			require.NoError(t, c.node(a).AddVoter(timeoutContext(t), newMember(b)))
+			require.Len(t, c.awaitEqual(), 60+int((round+1)*(round+2)/2))
 			c.kill(a)
 			c.kill(b)
 		}
 	})
 }
 
-// A state machine that keeps its own state has its log compacted without a snapshot, until
-// there are sessions. The survivor is recovered in either case, and also with a snapshot that
-// is older than the log, or newer than the state machine.
+// The log of a DurableStateMachine is compacted without a snapshot until there are sessions. Recovery works in
+// both cases, and with a snapshot that is older than the log or newer than the state machine.
 func TestRecoveryOfADurableStateMachine(t *testing.T) {
 	t.Parallel()
 	for name, prepare := range sample(map[string]func(c *cluster, a raft.NodeID){
@@ -335,16 +334,16 @@ func TestRecoveryOfADurableStateMachine(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			options := directories(t)
-			options.configure = often
-			options.machine = archives(nil).machine
+			options.configure = frequentSnapshots
+			options.machine = durableMachines(nil).machine
 			bubble(t, func(t *testing.T) {
 				c := startCluster(t, 3, options)
 				a := c.leader()
 				c.proposeMany(a, 0, 60)
 				prepare(c, a)
-				commands := c.equal()
+				commands := c.awaitEqual()
 				c.kill(c.ids...)
-				c.archive(a).crash()
+				c.durableMachine(a).crash()
 				before := c.inspect(a)
 				require.Greater(t, before.FirstIndex, raft.Index(1))
 				lacks := before.SnapshotIndex < before.FirstIndex-1
@@ -357,8 +356,8 @@ func TestRecoveryOfADurableStateMachine(t *testing.T) {
 				require.Equal(t, a, c.leaderOf(a))
 				require.Equal(t, commands, c.applied(a))
 				c.join("x")
-				require.NoError(t, c.node(a).AddVoter(within(t), newMember("x")))
-				require.Equal(t, commands, c.equal())
+				require.NoError(t, c.node(a).AddVoter(timeoutContext(t), newMember("x")))
+				require.Equal(t, commands, c.awaitEqual())
 			})
 		})
 	}
@@ -388,7 +387,7 @@ func TestOldReleaseDoesNotJoinARecoveredCluster(t *testing.T) {
 		c.start(a)
 		c.leader()
 		c.join("x")
-		err = c.node(a).AddVoter(within(t), newMember("x"))
+		err = c.node(a).AddVoter(timeoutContext(t), newMember("x"))
 		require.ErrorIs(t, err, raft.ErrInvalidChange)
 		require.ErrorContains(t, err, "upgrade x first")
 	})

@@ -25,11 +25,11 @@ func TestSoleVoterHoldsEarlyCalls(t *testing.T) {
 			c.start("a")
 			c.join("b")
 			time.Sleep(heartbeat)
-			require.False(t, c.isLeader("a"), "the quiet time is as long as ever")
+			require.False(t, c.isLeader("a"), "it still waits before it campaigns")
 			return c
 		}
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) { require.NoError(t, call(within(t), start(t).node("a"))) })
+			bubble(t, func(t *testing.T) { require.NoError(t, call(timeoutContext(t), start(t).node("a"))) })
 			bubble(t, func(t *testing.T) {
 				c := start(t)
 				ctx, cancel := context.WithTimeout(t.Context(), heartbeat)
@@ -40,12 +40,12 @@ func TestSoleVoterHoldsEarlyCalls(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				c := start(t)
 				c.disk("a").stall()
-				require.ErrorIs(t, call(within(t), c.node("a")), raft.ErrNotLeader)
+				require.ErrorIs(t, call(timeoutContext(t), c.node("a")), raft.ErrNotLeader)
 			})
 			bubble(t, func(t *testing.T) {
 				c := start(t)
 				time.AfterFunc(heartbeat, c.members["a"].kill)
-				require.ErrorIs(t, call(within(t), c.node("a")), raft.ErrStopped)
+				require.ErrorIs(t, call(timeoutContext(t), c.node("a")), raft.ErrStopped)
 			})
 		})
 	}
@@ -58,7 +58,7 @@ func TestNodeOfAnotherClusterCannotFollow(t *testing.T) {
 			config.Peers = map[raft.NodeID]string{id: addressOf(id)}
 		}})
 		c.start("a", "b")
-		err := c.node("a").AddVoter(within(t), newMember("b"))
+		err := c.node("a").AddVoter(timeoutContext(t), newMember("b"))
 		for _, want := range []error{raft.ErrCannotFollow, raft.ErrWrongCluster, raft.ErrInvalidChange} {
 			require.ErrorIs(t, err, want)
 		}
@@ -71,22 +71,22 @@ func TestRemovedFounderIsAddedAgainWithAnEmptyDisk(t *testing.T) {
 	for _, id := range []raft.NodeID{"a", "c"} {
 		for _, pause := range firstOf(1, []time.Duration{0, time.Minute}) {
 			bubble(t, func(t *testing.T) {
-				c := startCluster(t, 3, clusterOptions{ended: dismissed})
-				c.lead("a")
+				c := startCluster(t, 3, clusterOptions{ended: mayBeRemoved})
+				c.makeLeader("a")
 				c.propose("a", "x")
-				require.NoError(t, c.node("a").RemoveMember(within(t), id))
+				require.NoError(t, c.node("a").RemoveMember(timeoutContext(t), id))
 				c.awaitEnd(id)
 				c.stop(id)
 				leader := c.leader()
 				c.members[id].disk = newDisk()
 				c.start(id)
 				time.Sleep(pause)
-				require.NoError(t, c.node(leader).AddVoter(within(t), newMember(id)))
-				c.settled("x")
+				require.NoError(t, c.node(leader).AddVoter(timeoutContext(t), newMember(id)))
+				c.awaitApplied("x")
 				c.restart(id)
 				c.kill("b")
 				c.propose(c.leader(), "y")
-				c.settled("x", "y")
+				c.awaitApplied("x", "y")
 			})
 		}
 	}

@@ -16,10 +16,10 @@ import (
 
 // The consent to a repair is an entry of the log, and holds for one generation of the member.
 
-// setAside damages a node, and waits until it has a ticket and a new disk.
-func (c *cluster) setAside(id raft.NodeID) {
+// startRepair damages a node, and waits until it has a ticket and a new disk.
+func (c *cluster) startRepair(id raft.NodeID) {
 	c.t.Helper()
-	c.rot(id, logFiles, "command 7")
+	c.corrupt(id, logFiles, "command 7")
 	c.eventually(time.Minute, "a new disk", func() bool { return c.status(id).Repairs == 1 })
 }
 
@@ -42,7 +42,7 @@ func (c *cluster) holdConsent(id raft.NodeID) {
 		r, ok := message.(*raft.ForwardResponse)
 		return raft.Verdict{Hold: ok && to == id && r.Code == raft.CodeOK && !isHeld.Swap(true)}
 	})
-	c.rot(id, logFiles, "command 7")
+	c.corrupt(id, logFiles, "command 7")
 	c.eventually(time.Minute, "a consent", isHeld.Load)
 }
 
@@ -55,14 +55,14 @@ func TestConsentOutlastsItsLeader(t *testing.T) {
 		had := c.applied("a")
 		c.holdConsent("c")
 		leader := succeed(c)
-		c.rot(leader, logFiles, "command 7")
+		c.corrupt(leader, logFiles, "command 7")
 		for range 30 {
 			time.Sleep(heartbeat)
-			require.GreaterOrEqual(t, len(voters(c.status(c.leading()))), 2)
+			require.GreaterOrEqual(t, len(voters(c.status(c.anyLeader()))), 2)
 		}
 		c.network.Release("", "")
-		c.repaired(had, "c", leader)
-		c.healed("abc")
+		c.awaitRepair(had, "c", leader)
+		c.awaitVoters("abc")
 	})
 }
 
@@ -71,19 +71,19 @@ func TestChangeDoesNotCountOnAMemberWithConsent(t *testing.T) {
 	t.Parallel()
 	acrossLeaders(t, func(t *testing.T, succeed func(*cluster) raft.NodeID) {
 		options := repairing(t)
-		options.ended = dismissed
+		options.ended = mayBeRemoved
 		c := startFilled(t, 3, options)
 		had := c.applied("a")
 		c.holdConsent("c")
 		require.Equal(t, "ab", voters(c.status("a")))
 		leader := succeed(c)
 		other := map[raft.NodeID]raft.NodeID{"a": "b", "b": "a"}[leader]
-		require.NoError(t, c.node(leader).RemoveMember(within(t), other))
+		require.NoError(t, c.node(leader).RemoveMember(timeoutContext(t), other))
 		require.Equal(t, string(leader), voters(c.status(leader)))
 		c.stop(other)
 		c.network.Release("", "")
-		c.repaired(had, "c")
-		c.healed(string(leader) + "c")
+		c.awaitRepair(had, "c")
+		c.awaitVoters(string(leader) + "c")
 	})
 }
 
@@ -93,14 +93,14 @@ func TestMemberWithConsentIsNotPromotedByHand(t *testing.T) {
 		c := startFilled(t, 3, repairing(t))
 		c.holdConsent("c")
 		voter := raft.Member{ID: "c", Address: addressOf("c"), Role: raft.Voter}
-		_, err := c.node("a").ChangeMembers(within(t), 0, raft.MemberChange{Kind: raft.ChangeUpdate, Member: voter})
+		_, err := c.node("a").ChangeMembers(timeoutContext(t), 0, raft.MemberChange{Kind: raft.ChangeUpdate, Member: voter})
 		require.ErrorIs(t, err, raft.ErrChangeInProgress)
 		added := c.addLater(t.Context(), "a", "c")
 		time.Sleep(4 * electionTimeout)
 		require.Equal(t, "ab", voters(c.status("a")))
 		c.network.Release("", "")
-		c.repaired(c.applied("a"), "c")
-		c.healed("abc")
+		c.awaitRepair(c.applied("a"), "c")
+		c.awaitVoters("abc")
 		require.NoError(t, <-added)
 	})
 }
@@ -127,16 +127,16 @@ func TestOperatorOverrulesARepair(t *testing.T) {
 	for when, reach := range sample(map[string]func(c *cluster){
 		"with consent": func(c *cluster) { c.holdConsent("c") },
 		"with a ticket": func(c *cluster) {
-			c.setAside("c")
+			c.startRepair("c")
 			c.network.Isolate("c")
 		},
 		"while it catches up": func(c *cluster) {
-			c.setAside("c")
-			c.withoutEntries("c")
-			time.Sleep(soon)
+			c.startRepair("c")
+			c.dropEntriesTo("c")
+			time.Sleep(convergeTime)
 		},
 	}, "with a ticket") {
-		for name, overrule := range sample(overrulings, "removal") {
+		for name, overrule := range sample(overrides, "removal") {
 			t.Run(name+" "+when, func(t *testing.T) {
 				bubble(t, func(t *testing.T) {
 					options := repairing(t)
@@ -146,25 +146,25 @@ func TestOperatorOverrulesARepair(t *testing.T) {
 					if name == "demotion" { // EnsureMember would wait for the member to answer
 						learner := raft.Member{ID: "c", Address: addressOf("c"), Role: raft.Learner}
 						overrule = func(c *cluster, _ raft.NodeID) string {
-							_, err := c.node("a").ChangeMembers(within(t), 0, raft.MemberChange{Kind: raft.ChangeUpdate, Member: learner})
+							_, err := c.node("a").ChangeMembers(timeoutContext(t), 0, raft.MemberChange{Kind: raft.ChangeUpdate, Member: learner})
 							require.NoError(t, err)
 							return "a:voter b:voter c:learner"
 						}
 					}
 					want := overrule(c, "a")
-					require.NoError(t, c.node("a").TransferLeadership(within(t), "b"))
+					require.NoError(t, c.node("a").TransferLeadership(timeoutContext(t), "b"))
 					c.network.Intercept(nil)
 					c.network.Release("", "")
 					c.network.Heal()
-					time.Sleep(2 * soon)
-					c.keepsRoles(want)
+					time.Sleep(2 * convergeTime)
+					c.requireStableRoles(want)
 					if name == "removal" {
 						require.Error(t, c.node("c").Err())
 					} else {
-						c.repaired(c.applied("a"), "c")
+						c.awaitRepair(c.applied("a"), "c")
 					}
 					c.restart("c")
-					c.keepsRoles(want)
+					c.requireStableRoles(want)
 				})
 			})
 		}
@@ -176,15 +176,15 @@ func TestTicketOfAnEarlierGenerationIsRefused(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		options := repairing(t)
-		options.ended = mayLoseDisks
+		options.ended = mayBeRemovedOrWiped
 		c := startFilled(t, 3, options)
-		c.setAside("c")
+		c.startRepair("c")
 		c.kill("c")
-		require.NoError(t, c.node("a").RemoveMember(within(t), "c"))
+		require.NoError(t, c.node("a").RemoveMember(timeoutContext(t), "c"))
 		withTicket := c.options
 		c.options, c.members["c"].joins = clusterOptions{}, true
 		c.start("c")
-		require.NoError(t, c.node("a").AddVoter(within(t), newMember("c")))
+		require.NoError(t, c.node("a").AddVoter(timeoutContext(t), newMember("c")))
 		c.stop("c")
 		before := c.status("a").ConfigurationIndex
 
@@ -202,12 +202,12 @@ func TestLastWriteIsRepairedUnderADurableMachine(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		options := repairing(t)
-		options.machine = archives(nil).machine
+		options.machine = durableMachines(nil).machine
 		c := startFilled(t, 3, options)
-		c.rotLastWrite("c")
+		c.corruptLastWrite("c")
 		c.start("c")
-		c.repaired(c.applied("a"), "c")
-		c.healed("abc")
+		c.awaitRepair(c.applied("a"), "c")
+		c.awaitVoters("abc")
 	})
 }
 
@@ -215,19 +215,19 @@ func TestLastWriteIsRepairedUnderADurableMachine(t *testing.T) {
 func TestRepairCarriesNoStateIntoAnotherCluster(t *testing.T) {
 	t.Parallel()
 	for name, damage := range sample(map[string]func(c *cluster){
-		"an entry":   func(c *cluster) { c.rot("c", logFiles, "command 7") },
+		"an entry":   func(c *cluster) { c.corrupt("c", logFiles, "command 7") },
 		"the header": func(c *cluster) { flipAt(c.t, c.newestFile("c", logFiles), 0) },
 		"a ticket":   nil,
 	}, "an entry") {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				options := repairing(t)
-				options.machine, options.ended = archives(nil).machine, anyExit
+				options.machine, options.ended = durableMachines(nil).machine, anyExit
 				c := startFilled(t, 3, options)
 				time.Sleep(time.Second)
 				had := c.applied("c")
 				if damage == nil {
-					c.setAside("c")
+					c.startRepair("c")
 				}
 				if c.stopAll(); damage != nil {
 					damage(c)
@@ -241,7 +241,7 @@ func TestRepairCarriesNoStateIntoAnotherCluster(t *testing.T) {
 				c.options.machine = options.machine
 				c.start("c")
 				idle(time.Minute)
-				c.propose(c.leading(), "afterwards")
+				c.propose(c.anyLeader(), "afterwards")
 				time.Sleep(time.Second)
 				require.Equal(t, had, c.applied("c"))
 				require.Zero(t, c.status("c").Repairs)

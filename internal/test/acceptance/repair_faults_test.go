@@ -19,7 +19,7 @@ import (
 // damageWhileNeeded damages a node while c is down, so that its pauses between requests grow long.
 func (c *cluster) damageWhileNeeded(id raft.NodeID) {
 	c.stop("c")
-	c.rot(id, logFiles, "command 7")
+	c.corrupt(id, logFiles, "command 7")
 	time.Sleep(testenv.Size(30*time.Second, time.Minute))
 	c.start("c")
 }
@@ -33,7 +33,7 @@ type slowCheck struct {
 
 func (s *slowCheck) CallForward(ctx context.Context, peer raft.NodeID, r *raft.ForwardRequest) (*raft.ForwardResponse, error) {
 	response, err := s.Transport.CallForward(ctx, peer, r)
-	if err == nil && r.Kind == raft.ForwardRepair && response.Code == raft.CodeOK && time.Since(s.began) > soon {
+	if err == nil && r.Kind == raft.ForwardRepair && response.Code == raft.CodeOK && time.Since(s.began) > convergeTime {
 		s.began = time.Now()
 		return &raft.ForwardResponse{Code: raft.CodeOverloaded}, nil
 	}
@@ -47,7 +47,7 @@ func TestRepairAsksAgainBeforeTheLeadersCheckIsStale(t *testing.T) {
 		options.transport = func(inner raft.Transport) raft.Transport { return &slowCheck{Transport: inner} }
 		c := startFilled(t, 3, options)
 		c.damageWhileNeeded("b")
-		c.repaired(c.applied("a"), "b")
+		c.awaitRepair(c.applied("a"), "b")
 	})
 }
 
@@ -61,24 +61,24 @@ func TestPreferredLeaderIsRepaired(t *testing.T) {
 		require.NoError(t, c.node("a").EnsureMember(t.Context(), raft.Member{ID: "a", Priority: 5}))
 		c.damageWhileNeeded("a")
 		c.eventually(3*time.Minute, "a new disk", func() bool { return c.status("a").Repairs == 1 })
-		time.Sleep(3 * soon)
-		c.repaired(c.applied("b"), "a")
+		time.Sleep(3 * convergeTime)
+		c.awaitRepair(c.applied("b"), "a")
 	})
 }
 
 // The leader reads the damage for the member that returns. Without the leader c would be no majority.
 func TestLeaderIsDamagedDuringTheRepairOfAnother(t *testing.T) {
 	t.Parallel()
-	for files, configure := range sample(map[string]func(*raft.Config){logFiles: forwarding, snapshotFiles: often}, logFiles) {
+	for files, configure := range sample(map[string]func(*raft.Config){logFiles: forwarding, snapshotFiles: frequentSnapshots}, logFiles) {
 		bubble(t, func(t *testing.T) {
 			c := startFilled(t, 3, repairing(t, configure, func(config *raft.Config) { config.ScrubInterval = -1 }))
 			c.stop("b")
-			c.rot("b", logFiles, "command 25")
+			c.corrupt("b", logFiles, "command 25")
 			c.start("b")
-			c.eventually(soon, "a new disk", func() bool { return c.status("b").Repairs == 1 })
-			c.rot("a", files, "command 1")
-			c.repaired(c.applied("c"), "b", "a")
-			c.healed("abc")
+			c.eventually(convergeTime, "a new disk", func() bool { return c.status("b").Repairs == 1 })
+			c.corrupt("a", files, "command 1")
+			c.awaitRepair(c.applied("c"), "b", "a")
+			c.awaitVoters("abc")
 		})
 	}
 }
@@ -88,13 +88,13 @@ func TestNewDiskIsDamagedToo(t *testing.T) {
 	for _, files := range firstOf(1, []string{logFiles, "repair"}) {
 		bubble(t, func(t *testing.T) {
 			c := startFilled(t, 3, repairing(t))
-			c.rot("b", logFiles, "command 7")
+			c.corrupt("b", logFiles, "command 7")
 			c.eventually(time.Minute, "a new disk", func() bool { return c.status("b").LastIndex == 0 })
 			c.stop("b")
 			flipAt(t, c.newestFile("b", files), 30)
 			c.start("b")
-			c.repaired(c.applied("a"), "b")
-			c.healed("abc")
+			c.awaitRepair(c.applied("a"), "b")
+			c.awaitVoters("abc")
 		})
 	}
 }
@@ -117,8 +117,8 @@ func TestRepairOfALostWriteGoesOnAfterARestart(t *testing.T) {
 		c.kill("c")
 		c.network.Heal()
 		c.start("c")
-		c.repaired(c.applied("a"), "c")
-		c.healed("abc")
+		c.awaitRepair(c.applied("a"), "c")
+		c.awaitVoters("abc")
 	})
 }
 
@@ -138,26 +138,26 @@ func TestNodeStopsAtAnyMomentOfARepair(t *testing.T) {
 					return nil
 				})
 				c := startCluster(t, 3, options)
-				c.lead("a")
+				c.makeLeader("a")
 				c.proposeMany("a", 0, 3)
-				c.rot("b", logFiles, "command 1")
+				c.corrupt("b", logFiles, "command 1")
 				c.eventually(time.Minute, "a finding", func() bool { s := c.status("b").Scrub; return s != nil && s.Found != "" })
 				isSlow.Store(true)
 				slow := c.proposeLater(t.Context(), "a", "slow")
-				c.eventually(soon, "b to fall silent", func() bool { return c.status("b").Leader == "" })
+				c.eventually(convergeTime, "b to fall silent", func() bool { return c.status("b").Leader == "" })
 				time.Sleep(after)
 				isSlow.Store(false)
 				[]func(...raft.NodeID){c.stop, c.kill}[i%2]("b")
-				require.NoError(t, c.await(slow).err)
+				require.NoError(t, c.awaitOutcome(slow).err)
 				c.start("b")
-				c.repaired(c.applied("a"), "b")
-				c.healed("abc")
+				c.awaitRepair(c.applied("a"), "b")
+				c.awaitVoters("abc")
 			})
 		})
 	}
 }
 
-// beforeServing is a transport on which something happens once its node has checked the storage.
+// beforeServing is a transport that calls a hook in Serve, after its node has checked the storage.
 type beforeServing struct {
 	raft.Transport
 	happen func()
@@ -174,28 +174,28 @@ func TestRepairBeforeTheSessionsAreRestored(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		options := repairing(t, func(config *raft.Config) { config.TrailingEntries = 1 })
-		options.machine = archives(nil).machine
+		options.machine = durableMachines(nil).machine
 		c := startCluster(t, 3, options)
-		c.lead("a")
+		c.makeLeader("a")
 		s := c.session("a")
 		c.proposeMany("a", 0, 3)
-		c.equal()
-		behind, err := c.archive("c").Snapshot()
+		c.awaitEqual()
+		behind, err := c.durableMachine("c").Snapshot()
 		require.NoError(t, err)
 		c.proposeMany("a", 3, 5)
-		c.equal()
+		c.awaitEqual()
 		_, err = c.node("c").TakeSnapshot(t.Context())
 		require.NoError(t, err)
 		_, err = s.Propose(t.Context(), []byte("in the session"))
 		require.NoError(t, err)
-		had := c.equal()
+		had := c.awaitEqual()
 		c.stop("c")
-		require.NoError(t, c.archive("c").Restore(behind))
+		require.NoError(t, c.durableMachine("c").Restore(behind))
 		c.options.transport = func(inner raft.Transport) raft.Transport {
 			return beforeServing{inner, func() { flipAt(t, c.newestFile("c", snapshotFiles), 30) }}
 		}
 		c.start("c")
-		c.repaired(had, "c")
+		c.awaitRepair(had, "c")
 	})
 }
 
@@ -203,14 +203,14 @@ func TestRepairBeforeTheSessionsAreRestored(t *testing.T) {
 func TestScrubbingFindsNothingAfterARecovery(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startFilled(t, 3, repairing(t, often))
+		c := startFilled(t, 3, repairing(t, frequentSnapshots))
 		_, err := c.node("a").TakeSnapshot(t.Context())
 		require.NoError(t, err)
 		c.stopAll()
 		_, err = raft.RecoverCluster(c.config("a").DataDir, raft.Member{ID: "a"})
 		require.NoError(t, err)
 		c.start("a")
-		time.Sleep(2 * soon)
+		time.Sleep(2 * convergeTime)
 		require.Empty(t, c.status("a").Scrub.Found)
 	})
 }
@@ -218,14 +218,14 @@ func TestScrubbingFindsNothingAfterARecovery(t *testing.T) {
 func TestDamageDuringARestoreIsRepairedAtTheNextStart(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startFilled(t, 3, repairing(t, often))
+		c := startFilled(t, 3, repairing(t, frequentSnapshots))
 		c.stop("c")
 		c.options.transport = func(inner raft.Transport) raft.Transport {
-			return beforeServing{inner, func() { c.rot("c", snapshotFiles, "command 5") }}
+			return beforeServing{inner, func() { c.corrupt("c", snapshotFiles, "command 5") }}
 		}
 		require.ErrorIs(t, c.build("c").node.Run(t.Context()), raft.ErrCorrupt)
 		c.options.transport = nil
 		c.start("c")
-		c.repaired(c.applied("a"), "c")
+		c.awaitRepair(c.applied("a"), "c")
 	})
 }

@@ -25,13 +25,13 @@ func TestTwoRepairedVotersReturnBesideADeadOne(t *testing.T) {
 			_, entries := message.(*raft.AppendEntries)
 			return raft.Verdict{Drop: entries && slices.Contains([]raft.NodeID{"c", "d"}, to)}
 		})
-		c.setAside("c")
-		c.setAside("d")
-		time.Sleep(soon)
+		c.startRepair("c")
+		c.startRepair("d")
+		time.Sleep(convergeTime)
 		c.kill("e")
-		time.Sleep(2 * soon)
+		time.Sleep(2 * convergeTime)
 		c.network.Intercept(nil)
-		c.healed("abcde")
+		c.awaitVoters("abcde")
 	})
 }
 
@@ -46,8 +46,8 @@ func TestRepairGoesOnWhenAFailedVoterReturns(t *testing.T) {
 		idle(time.Minute)
 		require.False(t, slices.ContainsFunc(c.running(), c.isLeader))
 		c.start("a")
-		c.repaired(had, "c")
-		c.healed("abc")
+		c.awaitRepair(had, "c")
+		c.awaitVoters("abc")
 	})
 }
 
@@ -62,17 +62,17 @@ func TestTicketRestsOnNoLostEntry(t *testing.T) {
 			r, ok := message.(*raft.AppendEntries)
 			return raft.Verdict{Drop: ok && from == "a" && r.PrevLogIndex >= consent}
 		})
-		c.rot("c", logFiles, "command 7")
+		c.corrupt("c", logFiles, "command 7")
 		c.eventually(time.Minute, "the consent", func() bool { return c.status("a").LastIndex >= consent })
 		go c.node("a").ChangeMembers(t.Context(), 0, updateTo("c", raft.Learner))
 		c.eventually(time.Minute, "a new disk", func() bool { return c.status("c").Repairs == 1 })
 		require.Equal(t, consent+1, c.status("a").LastIndex)
 		c.kill("a")
 		c.network.Intercept(nil)
-		c.leading()
+		c.anyLeader()
 		c.start("a")
-		c.repaired(had, "c")
-		c.healed("abcde")
+		c.awaitRepair(had, "c")
+		c.awaitVoters("abcde")
 	})
 }
 
@@ -82,7 +82,7 @@ func TestAdditionOfAVacancy(t *testing.T) {
 	vacate := func(t *testing.T) *cluster {
 		c := startFilled(t, 3, repairing(t))
 		c.delayAll(10 * time.Millisecond)
-		c.rot("c", logFiles, "command 7")
+		c.corrupt("c", logFiles, "command 7")
 		c.eventually(time.Minute, "the vacancy", func() bool { return !strings.Contains(c.roles("a"), "c:") })
 		c.kill("c")
 		time.Sleep(2*electionTimeout + heartbeat/2)
@@ -90,20 +90,20 @@ func TestAdditionOfAVacancy(t *testing.T) {
 	}
 	bubble(t, func(t *testing.T) {
 		c := vacate(t)
-		c.withoutEntries("c")
+		c.dropEntriesTo("c")
 		c.start("c")
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 		defer cancel()
 		require.ErrorIs(t, c.node("a").AddVoter(ctx, newMember("c")), raft.ErrOutcomeUnknown)
 		c.network.Intercept(nil)
-		c.healed("abc")
+		c.awaitVoters("abc")
 	})
 	bubble(t, func(t *testing.T) {
 		c := vacate(t)
-		require.NoError(t, c.node("a").AddLearner(within(t), newMember("c")))
+		require.NoError(t, c.node("a").AddLearner(timeoutContext(t), newMember("c")))
 		c.start("c")
-		c.keepsRoles("a:voter b:voter c:learner")
-		c.equal()
+		c.requireStableRoles("a:voter b:voter c:learner")
+		c.awaitEqual()
 	})
 }
 
@@ -112,12 +112,12 @@ func TestUpdateThatMayMeanADemotionIsRefused(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startFilled(t, 3, repairing(t))
-		require.NoError(t, c.node("a").EnsureMember(within(t), raft.Member{ID: "c", Metadata: []byte("rack 7")}))
+		require.NoError(t, c.node("a").EnsureMember(timeoutContext(t), raft.Member{ID: "c", Metadata: []byte("rack 7")}))
 		c.holdConsent("c")
-		_, err := c.node("a").ChangeMembers(within(t), 0, updateTo("c", raft.Learner))
+		_, err := c.node("a").ChangeMembers(timeoutContext(t), 0, updateTo("c", raft.Learner))
 		require.ErrorIs(t, err, raft.ErrChangeInProgress)
 		c.network.Release("", "")
-		c.healed("abc")
+		c.awaitVoters("abc")
 	})
 }
 
@@ -126,23 +126,23 @@ func TestDamagedMemberIsNotPreferredAsLeader(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, repairing(t, func(config *raft.Config) { config.ScrubInterval, config.TrailingEntries = 30*time.Second, 5 }))
-		c.lead("a")
+		c.makeLeader("a")
 		c.prefer("a", 5)
 		for i := range 20 {
 			c.propose("a", fmt.Sprint("command ", i, " ", strings.Repeat("x", 20_000)))
 		}
 		for _, id := range c.ids {
 			c.propose("a", "each node has a snapshot of its own")
-			c.equal()
+			c.awaitEqual()
 			c.takeSnapshot(id)
 		}
 		had := c.applied("a")
 		c.network.Bandwidth("", "c", 30_000)
-		c.rot("c", snapshotFiles, "command 10")
+		c.corrupt("c", snapshotFiles, "command 10")
 		c.eventually(2*time.Minute, "a new disk", func() bool { return c.status("c").Repairs == 1 })
-		c.rot("a", snapshotFiles, "command 10")
-		c.repaired(had, "c", "a")
-		c.healed("abc")
+		c.corrupt("a", snapshotFiles, "command 10")
+		c.awaitRepair(had, "c", "a")
+		c.awaitVoters("abc")
 	})
 }
 
@@ -151,22 +151,22 @@ func TestUpdateDuringARepairHolds(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startFilled(t, 3, repairing(t, func(config *raft.Config) { config.Metadata = []byte("old") }))
-		time.Sleep(soon)
-		c.setAside("c")
+		time.Sleep(convergeTime)
+		c.startRepair("c")
 		time.Sleep(electionTimeout)
 		s := c.status("a")
 		m := s.Members[2]
 		m.Metadata = []byte("new")
-		_, err := c.node("a").ChangeMembers(within(t), s.ConfigurationIndex, raft.MemberChange{Kind: raft.ChangeUpdate, Member: m})
+		_, err := c.node("a").ChangeMembers(timeoutContext(t), s.ConfigurationIndex, raft.MemberChange{Kind: raft.ChangeUpdate, Member: m})
 		require.NoError(t, err)
-		c.healed("abc")
-		time.Sleep(soon)
+		c.awaitVoters("abc")
+		time.Sleep(convergeTime)
 		require.Equal(t, "new", string(c.status("a").Members[2].Metadata))
 	})
 }
 
-// Two of five have given their votes up, and a third fails before they ask for their tickets again.
-func TestExcusedMembersDoNotBlockEachOther(t *testing.T) {
+// Two of five have given up their votes, and a third fails before they ask for their tickets again.
+func TestMembersWithConsentDoNotBlockEachOther(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startFilled(t, 5, repairing(t))
@@ -178,14 +178,14 @@ func TestExcusedMembersDoNotBlockEachOther(t *testing.T) {
 			r, ok := message.(*raft.ForwardRequest)
 			return raft.Verdict{Hold: ok && r.Kind == raft.ForwardRepair && hasConsent[from].Load()}
 		})
-		c.rot("c", logFiles, "command 7")
-		c.rot("d", logFiles, "command 7")
+		c.corrupt("c", logFiles, "command 7")
+		c.corrupt("d", logFiles, "command 7")
 		c.awaitRoles("a:voter b:voter c:learner d:learner e:voter")
 		time.Sleep(electionTimeout)
 		c.kill("e")
 		c.network.Intercept(nil)
 		c.network.Release("", "")
-		c.healed("abcde")
+		c.awaitVoters("abcde")
 	})
 }
 
@@ -201,8 +201,8 @@ func TestLateRequestOfAReplacedDiskTakesNoVote(t *testing.T) {
 			return raft.Verdict{}
 		})
 		had := c.applied("a")
-		c.setAside("c")
-		c.repaired(had, "c")
-		c.keepsRoles(threeVoters)
+		c.startRepair("c")
+		c.awaitRepair(had, "c")
+		c.requireStableRoles(threeVoters)
 	})
 }

@@ -16,12 +16,12 @@ import (
 	"github.com/raft/raft"
 )
 
-// repairing gives every node a data directory that it may repair.
+// repairing returns options with data directories and Repair.
 func repairing(t *testing.T, more ...func(*raft.Config)) clusterOptions {
 	options := directories(t)
 	options.configure = func(config *raft.Config) {
 		config.Repair, config.ScrubInterval = true, 5*time.Second
-		config.Admit = anybody
+		config.Admit = admitAll
 		for _, configure := range more {
 			configure(config)
 		}
@@ -32,9 +32,9 @@ func repairing(t *testing.T, more ...func(*raft.Config)) clusterOptions {
 // startFilled starts a cluster that a leads, with 30 commands.
 func startFilled(t *testing.T, n int, options clusterOptions) *cluster {
 	c := startCluster(t, n, options)
-	c.lead("a")
+	c.makeLeader("a")
 	c.proposeMany("a", 0, 30)
-	c.equal()
+	c.awaitEqual()
 	return c
 }
 
@@ -57,26 +57,26 @@ func flipAt(t testing.TB, name string, offset int) {
 	require.NoError(t, errors.Join(err, file.Close()))
 }
 
-// rot damages a command in the newest of a node's files that match a pattern.
-func (c *cluster) rot(id raft.NodeID, pattern, command string) {
+// corrupt damages a command in the newest of a node's files that match a pattern.
+func (c *cluster) corrupt(id raft.NodeID, pattern, command string) {
 	name := c.newestFile(id, pattern)
 	content, err := os.ReadFile(name)
 	require.NoError(c.t, err)
 	flipAt(c.t, name, bytes.Index(content, []byte(command)))
 }
 
-// rotLastWrite kills a node of a filled cluster, and damages the write that ends its log.
-func (c *cluster) rotLastWrite(id raft.NodeID) {
+// corruptLastWrite kills a node of a filled cluster, and damages the write that ends its log.
+func (c *cluster) corruptLastWrite(id raft.NodeID) {
 	name := c.newestFile(id, logFiles)
 	unclosed, err := os.ReadFile(name)
 	require.NoError(c.t, err)
 	c.kill(id)
 	require.NoError(c.t, os.WriteFile(name, unclosed, 0o600))
-	c.rot(id, logFiles, "command 29")
+	c.corrupt(id, logFiles, "command 29")
 }
 
-// repaired waits until nodes are back from a repair, and requires that nothing is lost or applied twice.
-func (c *cluster) repaired(had []string, ids ...raft.NodeID) {
+// awaitRepair waits until nodes are back from a repair, and requires that nothing is lost or applied twice.
+func (c *cluster) awaitRepair(had []string, ids ...raft.NodeID) {
 	c.t.Helper()
 	for _, id := range ids {
 		dir := c.config(id).DataDir
@@ -89,19 +89,19 @@ func (c *cluster) repaired(had []string, ids ...raft.NodeID) {
 		})
 	}
 	c.propose(c.leader(), "afterwards")
-	c.settled(append(had, "afterwards")...)
+	c.awaitApplied(append(had, "afterwards")...)
 }
 
-// refuses starts a damaged node, which must end without changing a file.
-func (c *cluster) refuses(id raft.NodeID, because string) {
+// requireStartFails starts a damaged node, which must fail without changing a file.
+func (c *cluster) requireStartFails(id raft.NodeID, because string) {
 	c.t.Helper()
-	before := contents(c.t, c.config(id).DataDir)
+	before := readFiles(c.t, c.config(id).DataDir)
 	m := c.build(id)
 	err := m.node.Start(c.t.Context())
 	m.node = nil
 	require.ErrorAs(c.t, err, new(*raft.CorruptError))
 	require.ErrorContains(c.t, err, because)
-	require.Equal(c.t, before, contents(c.t, c.config(id).DataDir))
+	require.Equal(c.t, before, readFiles(c.t, c.config(id).DataDir))
 }
 
 const logFiles, snapshotFiles = "*.wal", "snapshots/*.snap"
@@ -110,11 +110,11 @@ func TestD30DamageIsRepaired(t *testing.T) {
 	t.Parallel()
 	places := sample(map[string]raft.NodeID{"on the leader": "a", "on a follower": "b", "at the start": "c"}, "on the leader", "at the start")
 	for name, damage := range sample(map[string]func(c *cluster, id raft.NodeID){
-		"an entry":                  func(c *cluster, id raft.NodeID) { c.rot(id, logFiles, "command 25") },
+		"an entry":                  func(c *cluster, id raft.NodeID) { c.corrupt(id, logFiles, "command 25") },
 		"the header of the log":     func(c *cluster, id raft.NodeID) { flipAt(c.t, c.newestFile(id, logFiles), 30) },
 		"the version of the log":    func(c *cluster, id raft.NodeID) { flipAt(c.t, c.newestFile(id, logFiles), 10) },
 		"a lost log":                func(c *cluster, id raft.NodeID) { require.NoError(c.t, os.Remove(c.newestFile(id, logFiles))) },
-		"a snapshot":                func(c *cluster, id raft.NodeID) { c.rot(id, snapshotFiles, "command 5") },
+		"a snapshot":                func(c *cluster, id raft.NodeID) { c.corrupt(id, snapshotFiles, "command 5") },
 		"the version of a snapshot": func(c *cluster, id raft.NodeID) { flipAt(c.t, c.newestFile(id, snapshotFiles), 10) },
 		"a lost snapshot":           func(c *cluster, id raft.NodeID) { require.NoError(c.t, os.Remove(c.newestFile(id, snapshotFiles))) },
 	}, "an entry", "a snapshot") {
@@ -122,7 +122,7 @@ func TestD30DamageIsRepaired(t *testing.T) {
 			t.Run(name+" "+when, func(t *testing.T) {
 				bubble(t, func(t *testing.T) {
 					hasRun := false
-					c := startFilled(t, 3, repairing(t, often, func(config *raft.Config) { config.RequireExisting = hasRun }))
+					c := startFilled(t, 3, repairing(t, frequentSnapshots, func(config *raft.Config) { config.RequireExisting = hasRun }))
 					had, own := c.applied(id), filepath.Join(c.config(id).DataDir, "application.db")
 					require.NoError(t, os.WriteFile(own, nil, 0o600))
 					if hasRun = true; id == "c" {
@@ -131,21 +131,21 @@ func TestD30DamageIsRepaired(t *testing.T) {
 					if damage(c, id); id == "c" {
 						c.start(id)
 					}
-					c.repaired(had, id)
-					c.healed("abc")
+					c.awaitRepair(had, id)
+					c.awaitVoters("abc")
 					require.EqualValues(t, 1, c.status(id).Repairs)
 					require.FileExists(t, own)
 					c.stop(id)
 					c.start(id)
-					c.settled(append(had, "afterwards")...)
+					c.awaitApplied(append(had, "afterwards")...)
 				})
 			})
 		}
 	}
 }
 
-// The log comes again from its first entry. The state machine and the sessions go on where they were,
-// and calls meanwhile are refused without saying that the node has stopped.
+// The log is replicated again from its first entry. The state machine and the sessions continue where they were.
+// Calls during the repair fail with ErrNotLeader, not ErrStopped.
 func TestRepairedNodeKeepsItsState(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
@@ -153,21 +153,21 @@ func TestRepairedNodeKeepsItsState(t *testing.T) {
 		s := c.session("a")
 		first, err := s.Propose(t.Context(), []byte("once"))
 		require.NoError(t, err)
-		had := c.equal()
-		c.rot("b", logFiles, "command 7")
+		had := c.awaitEqual()
+		c.corrupt("b", logFiles, "command 7")
 		c.eventually(time.Minute, "b to fall silent", func() bool { return c.status("b").Leader == "" })
 		require.Contains(t, c.status("b").Reason, "asks a leader to take it back")
 		_, err = c.node("b").Propose(t.Context(), nil)
 		require.ErrorIs(t, err, raft.ErrNotLeader)
-		_, err = c.node("b").Backup(within(t), new(bytes.Buffer))
+		_, err = c.node("b").Backup(timeoutContext(t), new(bytes.Buffer))
 		require.ErrorIs(t, err, raft.ErrNotLeader)
 		require.NoError(t, c.node("b").Err())
-		c.eventually(soon, "a new disk", func() bool { return c.status("b").LastIndex == 0 })
+		c.eventually(convergeTime, "a new disk", func() bool { return c.status("b").LastIndex == 0 })
 		at, err := c.node("b").TakeSnapshot(t.Context())
 		require.NoError(t, err)
 		require.GreaterOrEqual(t, at, first.Index)
-		c.repaired(had, "b")
-		c.lead("b")
+		c.awaitRepair(had, "b")
+		c.makeLeader("b")
 		again, err := c.node("b").ProposeInSession(t.Context(), raft.SessionPlace{Session: s.ID(), Sequence: 1, FirstAwaited: 1}, []byte("once"))
 		require.NoError(t, err)
 		require.Equal(t, first, again)
@@ -177,28 +177,28 @@ func TestRepairedNodeKeepsItsState(t *testing.T) {
 // A state machine with its own disk is ahead of the new log, also after a crash during the repair.
 func TestDurableMachineSurvivesARepair(t *testing.T) {
 	t.Parallel()
-	for name, configure := range sample(map[string]func(*raft.Config){"by the log": forwarding, "by an older snapshot": often}, "by an older snapshot") {
+	for name, configure := range sample(map[string]func(*raft.Config){"by the log": forwarding, "by an older snapshot": frequentSnapshots}, "by an older snapshot") {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				options := repairing(t, configure)
-				options.machine = archives(nil).machine
+				options.machine = durableMachines(nil).machine
 				c := startCluster(t, 3, options)
-				c.lead("a")
+				c.makeLeader("a")
 				s := c.session("a")
 				c.proposeMany("a", 0, 22)
 				_, err := s.Propose(t.Context(), []byte("once"))
 				require.NoError(t, err)
-				had := c.equal()
+				had := c.awaitEqual()
 				c.stop("c")
-				c.rot("c", logFiles, "command 21")
+				c.corrupt("c", logFiles, "command 21")
 				c.start("c")
-				c.eventually(soon, "a new disk", func() bool { return c.status("c").Repairs == 1 })
+				c.eventually(convergeTime, "a new disk", func() bool { return c.status("c").Repairs == 1 })
 				c.restart("c")
-				c.repaired(had, "c")
-				c.lead("c")
+				c.awaitRepair(had, "c")
+				c.makeLeader("c")
 				_, err = c.node("c").ProposeInSession(t.Context(), raft.SessionPlace{Session: s.ID(), Sequence: 1, FirstAwaited: 1}, []byte("once"))
 				require.ErrorIs(t, err, raft.ErrReplyDropped)
-				c.settled(append(had, "afterwards")...)
+				c.awaitApplied(append(had, "afterwards")...)
 			})
 		})
 	}
@@ -212,11 +212,11 @@ func TestRepairedLearnerIsWhatItWas(t *testing.T) {
 		c.join("d")
 		d := raft.Member{ID: "d", Address: addressOf("d"), Role: raft.Learner, Priority: 3, Metadata: []byte("rack 7")}
 		require.NoError(t, c.node("a").AddLearner(t.Context(), d))
-		had := c.equal()
+		had := c.awaitEqual()
 		c.stop("d")
 		flipAt(t, c.newestFile("d", logFiles), 0)
 		c.start("d")
-		c.repaired(had, "d")
+		c.awaitRepair(had, "d")
 		require.Equal(t, d, c.status("a").Members[3])
 	})
 }
@@ -229,40 +229,40 @@ func TestTwoDamagedNodesTakeTurns(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				c := startFilled(t, 3, repairing(t))
 				for _, id := range ids {
-					c.rot(id, logFiles, "command 7")
+					c.corrupt(id, logFiles, "command 7")
 				}
-				c.repaired(c.applied("a"), ids...)
-				c.healed("abc")
+				c.awaitRepair(c.applied("a"), ids...)
+				c.awaitVoters("abc")
 			})
 		})
 	}
 }
 
-// A leader finds the damage when it reads for a follower. Damage to the last write before a crash
-// shows only in what the leader has counted.
+// A leader finds damage when it reads for a follower. Damage to the last write before a crash shows only against
+// the leader's match index.
 func TestDamageIsFoundWithoutScrubbing(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startFilled(t, 3, repairing(t, func(config *raft.Config) { config.ScrubInterval = -1 }))
-		c.rotLastWrite("c")
+		c.corruptLastWrite("c")
 		c.start("c")
-		c.repaired(c.applied("a"), "c")
+		c.awaitRepair(c.applied("a"), "c")
 
-		c.rot("a", logFiles, "command 1")
+		c.corrupt("a", logFiles, "command 1")
 		c.join("d")
 		_ = c.node("a").AddLearner(t.Context(), newMember("d")) // it may not lead to the end
 		c.eventually(time.Minute, "a new disk", func() bool { return c.status("a").Repairs == 1 })
 		require.NoError(t, c.node("b").EnsureMember(t.Context(), newMember("d")))
-		c.repaired(c.applied("b"), "a")
+		c.awaitRepair(c.applied("b"), "a")
 	})
 }
 
 func TestRepairIsRefused(t *testing.T) {
 	t.Parallel()
 	for because, prepare := range sample(map[string]func(c *cluster, allowed *bool){
-		"no leader has called":  func(c *cluster, _ *bool) { c.stop("b"); time.Sleep(soon) },
+		"no leader has called":  func(c *cluster, _ *bool) { c.stop("b"); time.Sleep(convergeTime) },
 		"c may not join":        func(_ *cluster, allowed *bool) { *allowed = false },
-		"the leader's own copy": func(c *cluster, _ *bool) { c.rot("a", logFiles, "command 9") },
+		"the leader's own copy": func(c *cluster, _ *bool) { c.corrupt("a", logFiles, "command 9") },
 		"this is the storage of node b": func(c *cluster, _ *bool) {
 			require.NoError(c.t, os.RemoveAll(c.config("c").DataDir))
 			require.NoError(c.t, os.CopyFS(c.config("c").DataDir, os.DirFS(c.config("b").DataDir)))
@@ -281,15 +281,15 @@ func TestRepairIsRefused(t *testing.T) {
 					config.Repair = config.ID == "c"
 					config.Admit = func(_ context.Context, r raft.JoinRequest) error {
 						if !allowed || !r.NewDisk || r.Current == nil {
-							return errVault
+							return errMachine
 						}
 						return nil
 					}
 				}))
 				c.stop("c")
 				prepare(c, &allowed)
-				c.rot("c", logFiles, "command 7")
-				c.refuses("c", because)
+				c.corrupt("c", logFiles, "command 7")
+				c.requireStartFails("c", because)
 			})
 		})
 	}
@@ -314,14 +314,14 @@ func TestRepairWaitsUntilTheNodeIsNotNeeded(t *testing.T) {
 			require.Zero(t, c.status("b").Repairs)
 		}
 		c.stop("c")
-		c.rot("b", logFiles, "command 7")
+		c.corrupt("b", logFiles, "command 7")
 		waits()
 		c.propose("a", "on two disks")
 		c.disk("c").stall()
 		c.start("c")
 		waits()
 		c.disk("c").resume()
-		c.repaired(c.applied("a"), "b")
+		c.awaitRepair(c.applied("a"), "b")
 	})
 }
 
@@ -330,13 +330,13 @@ func TestNodeStopsWhileItWaitsForARepair(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := startFilled(t, 1, repairing(t))
 		c.stop("a")
-		c.rot("a", logFiles, "command 7")
+		c.corrupt("a", logFiles, "command 7")
 		c.start("a")
 		time.Sleep(time.Second)
 		began := time.Now()
 		c.stop("a")
 		require.Zero(t, time.Since(began))
-		c.refuses("a", "no leader has called")
+		c.requireStartFails("a", "no leader has called")
 	})
 }
 
@@ -344,7 +344,7 @@ func TestNodeStopsWhileItWaitsForARepair(t *testing.T) {
 func TestScrubbingReports(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startFilled(t, 3, repairing(t, often, func(config *raft.Config) { config.Repair, config.ScrubInterval = config.ID == "c", 0 }))
+		c := startFilled(t, 3, repairing(t, frequentSnapshots, func(config *raft.Config) { config.Repair, config.ScrubInterval = config.ID == "c", 0 }))
 		older := c.newestFile("c", snapshotFiles)
 		_, err := c.node("c").TakeSnapshot(t.Context())
 		require.NoError(t, err)
@@ -354,13 +354,13 @@ func TestScrubbingReports(t *testing.T) {
 		require.Empty(t, clean.Found)
 		require.Greater(t, clean.Bytes, uint64(1000))
 
-		c.rot("b", logFiles, "command 25")
+		c.corrupt("b", logFiles, "command 25")
 		flipAt(t, older, 100)
-		time.Sleep(time.Minute + soon)
+		time.Sleep(time.Minute + convergeTime)
 		require.WithinDuration(t, clean.Ended.Add(time.Minute), c.status("b").Scrub.Ended, time.Second)
 		require.Contains(t, c.status("b").Scrub.Found, filepath.Base(c.newestFile("b", logFiles)))
 		require.Contains(t, c.status("c").Scrub.Found, "an older snapshot")
 		require.False(t, slices.ContainsFunc(c.ids, func(id raft.NodeID) bool { return c.status(id).Repairs > 0 }))
-		c.steady("a", time.Second, "with damage")
+		c.requireStableLeader("a", time.Second, "with damage")
 	})
 }

@@ -29,8 +29,8 @@ func TestAClusterOfOneWorksAlone(t *testing.T) {
 		c.stop("a")
 		c.start("a")
 		c.leader()
-		require.Less(t, time.Since(began), electionTimeout, "a sole voter has nobody to wait for")
-		c.settled("0", "1", "2", "3", "4", "5", "6", "7", "8", "9")
+		require.Less(t, time.Since(began), electionTimeout, "a sole voter need not wait")
+		c.awaitApplied("0", "1", "2", "3", "4", "5", "6", "7", "8", "9")
 	})
 }
 
@@ -59,7 +59,7 @@ func TestFiveNodesGoOnWithoutTwo(t *testing.T) {
 		c.start(lonely[0])
 		last := c.leader()
 		c.propose(last, "five again")
-		applied := slices.DeleteFunc(c.equal(), func(command string) bool { return command == "two are too few" })
+		applied := slices.DeleteFunc(c.awaitEqual(), func(command string) bool { return command == "two are too few" })
 		require.Equal(t, []string{"five", "four", "three", "five again"}, applied)
 	})
 }
@@ -78,7 +78,7 @@ func TestTransportWithoutAppendStreams(t *testing.T) {
 			want = append(want, fmt.Sprint(i))
 			c.propose(c.leader(), want[i])
 		}
-		c.settled(want...)
+		c.awaitApplied(want...)
 
 		old := c.leader()
 		c.network.Isolate(old)
@@ -87,7 +87,7 @@ func TestTransportWithoutAppendStreams(t *testing.T) {
 		time.Sleep(electionTimeout) // the old leader steps down about when the others elect a new one
 		requireUnknown(t, receive(t, pending, "the outcome").err)
 		c.network.Heal()
-		c.settled(append(want, "kept")...)
+		c.awaitApplied(append(want, "kept")...)
 	})
 }
 
@@ -113,8 +113,8 @@ func (s *countedStream) Close() {
 	s.once.Do(func() { s.open.Add(-1) })
 }
 
-// The streams of a leader end with its leadership: what they still hold would take up
-// its followers to no purpose (defect 5 of the seed).
+// The streams of a leader close with its leadership, because their queued messages would only burden the
+// followers.
 func TestNoStreamOutlivesItsLeadership(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
@@ -137,7 +137,7 @@ func TestNoStreamOutlivesItsLeadership(t *testing.T) {
 			old := c.leader()
 			c.propose(old, fmt.Sprint(i))
 			requireOfOneNode()
-			require.NoError(t, c.node(old).TransferLeadership(within(t), ""))
+			require.NoError(t, c.node(old).TransferLeadership(timeoutContext(t), ""))
 			synctest.Wait()
 		}
 		c.propose(c.leader(), "last")
@@ -202,8 +202,8 @@ func (c *cluster) sentTo(id raft.NodeID) *atomic.Int64 {
 
 func (c *cluster) counted(id raft.NodeID) int { return c.members[id].machine.(*counting).count() }
 
-// A follower behind a link that takes longer for a batch than it is usually given
-// catches up all the same, without having most of it sent in vain.
+// A follower catches up over a link on which a batch takes longer than the usual timeout, and little is sent
+// twice.
 func TestFollowerBehindASlowLinkCatchesUp(t *testing.T) {
 	t.Parallel()
 	for _, rate := range firstOf(2, []int{500_000, 200_000, 20_000}) {
@@ -228,8 +228,7 @@ func TestFollowerBehindASlowLinkCatchesUp(t *testing.T) {
 	}
 }
 
-// A window that the streams have no room for holds back what does not fit, and
-// throws nothing away.
+// If the window is larger than a stream's queue, the leader holds back what does not fit and discards nothing.
 func TestWindowBeyondWhatAStreamTakes(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
@@ -252,8 +251,8 @@ func TestWindowBeyondWhatAStreamTakes(t *testing.T) {
 	})
 }
 
-// One message that is lost after a change of the leader holds up nobody.
-func TestLossAfterAFailoverHoldsUpNobody(t *testing.T) {
+// One lost message after a failover causes no long delay.
+func TestLossAfterAFailoverCausesNoLongDelay(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{machine: counters})
@@ -345,7 +344,7 @@ func TestN3SlowOrDeadPeerCostsNoMemory(t *testing.T) {
 				}})
 				leader := c.leader()
 				peer := c.others(leader)[0]
-				c.steady(leader, time.Second, "in good health")
+				c.requireStableLeader(leader, time.Second, "in good health")
 				fault(c, leader, peer)
 				var sent atomic.Int64
 				c.network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict {
@@ -373,7 +372,7 @@ func TestN3SlowOrDeadPeerCostsNoMemory(t *testing.T) {
 				if !c.isRunning(peer) {
 					c.start(peer)
 				}
-				c.equal()
+				c.awaitEqual()
 			})
 		})
 	}
@@ -385,10 +384,10 @@ func TestN6PeerThatNeverAnswers(t *testing.T) {
 		leader := c.leader()
 		mute := c.others(leader)[0]
 		c.network.Drop(mute, "", 1)
-		c.steady(leader, 10*electionTimeout, "with a mute peer")
+		c.requireStableLeader(leader, 10*electionTimeout, "with a mute peer")
 		synctest.Wait()
 		early := runtime.NumGoroutine()
-		c.steady(leader, testenv.Size[time.Duration](30, 100)*electionTimeout, "with a mute peer")
+		c.requireStableLeader(leader, testenv.Size[time.Duration](30, 100)*electionTimeout, "with a mute peer")
 		synctest.Wait()
 		require.LessOrEqual(t, runtime.NumGoroutine(), early+5, "calls of the mute peer do not pile up")
 		require.NotEmpty(t, c.status(leader).Peers[0].Trouble+c.status(leader).Peers[1].Trouble)

@@ -49,16 +49,16 @@ func TestRestoreKeepsItsDirectory(t *testing.T) {
 			t.Chdir(root + "/volume")
 			before, err := os.Stat(".")
 			require.NoError(t, err)
-			names := tree(t, root)
+			names := listTree(t, root)
 
 			require.ErrorIs(t, raft.RestoreBackup(bytes.NewReader(whole[:len(whole)-1]), name, newMember("b")), raft.ErrCorrupt)
-			require.Equal(t, names, tree(t, root))
+			require.Equal(t, names, listTree(t, root))
 
 			require.NoError(t, raft.RestoreBackup(bytes.NewReader(whole), name, newMember("b")))
 			after, err := os.Stat(root + "/link")
 			require.NoError(t, err)
 			require.True(t, os.SameFile(before, after))
-			require.Subset(t, tree(t, root), names)
+			require.Subset(t, listTree(t, root), names)
 			_, err = raft.VerifyDataDir(name)
 			require.NoError(t, err)
 		})
@@ -69,9 +69,9 @@ func TestRestoreLeavesADanglingLink(t *testing.T) {
 	t.Parallel()
 	root := t.TempDir()
 	require.NoError(t, os.Symlink("unmounted/data", root+"/link"))
-	before := tree(t, root)
+	before := listTree(t, root)
 	require.ErrorIs(t, raft.RestoreBackup(bytes.NewReader(goldenBackup(t)), root+"/link", newMember("b")), os.ErrNotExist)
-	require.Equal(t, before, tree(t, root))
+	require.Equal(t, before, listTree(t, root))
 }
 
 // A copy of the directory during a restore is what a killed process leaves.
@@ -105,7 +105,7 @@ func TestNoNodeStartsOnAnUnfinishedRestore(t *testing.T) {
 		require.NoError(t, restore(dir))
 		c.start("a")
 		c.leader()
-		c.settled("one", "two")
+		c.awaitApplied("one", "two")
 	})
 }
 
@@ -131,7 +131,7 @@ func TestBackupIsWholeOnlyIfAllOfItsFileIs(t *testing.T) {
 			"plain": plain, "gzip": gzipped(t, plain), "members": gzipped(t, plain[:5], nil, plain[5:]),
 			"snapshot": snap, "gzip of a snapshot": gzipped(t, snap),
 		} {
-			require.Equal(t, []string{command}, restored(t, iotest.OneByteReader(bytes.NewReader(file)), "b").applied("b"), name)
+			require.Equal(t, []string{command}, startFromBackup(t, iotest.OneByteReader(bytes.NewReader(file)), "b").applied("b"), name)
 			for n := range file {
 				require.ErrorIs(t, inspect(file[:n]), raft.ErrCorrupt, "%s, cut at %d", name, n)
 			}
@@ -173,7 +173,7 @@ func TestGzipIsCheckedToItsEnd(t *testing.T) {
 	require.ErrorIs(t, err, raft.ErrCorrupt)
 }
 
-func TestOtherPackingsAreNamed(t *testing.T) {
+func TestOtherArchiveFormatsAreNamed(t *testing.T) {
 	t.Parallel()
 	var archive bytes.Buffer
 	require.NoError(t, tar.NewWriter(&archive).WriteHeader(&tar.Header{Name: "raft.bak"}))

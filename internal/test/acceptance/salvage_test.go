@@ -29,15 +29,15 @@ func TestDamagedSurvivorYieldsItsNewestGoodSnapshot(t *testing.T) {
 		_, err := raft.SalvageBackup(dir, io.Discard)
 		require.ErrorIs(t, err, raft.ErrDataDirInUse)
 		c.stop("a")
-		c.rot("a", logFiles, "third")
+		c.corrupt("a", logFiles, "third")
 
 		for i, file := range slices.Backward(files) {
-			before := contents(t, dir)
+			before := readFiles(t, dir)
 			var copied bytes.Buffer
 			_, err := raft.SalvageBackup(dir, &copied)
 			require.NoError(t, err)
-			require.True(t, maps.Equal(before, contents(t, dir)))
-			require.Equal(t, commands[:i+1], restored(t, &copied, "b").applied("b"))
+			require.True(t, maps.Equal(before, readFiles(t, dir)))
+			require.Equal(t, commands[:i+1], startFromBackup(t, &copied, "b").applied("b"))
 			flipAt(t, file, 500<<10)
 		}
 		_, err = raft.SalvageBackup(dir, io.Discard)

@@ -28,8 +28,8 @@ func inSession(ctx context.Context, s *raft.Session, command string) <-chan outc
 	return ended
 }
 
-// proposeNth proposes the nth command of a session at any node, as a client does that keeps the
-// numbers itself and has one command under way at a time.
+// proposeNth proposes the nth command of a session, like a client that numbers its own commands and has one in
+// flight at a time.
 func (c *cluster) proposeNth(id raft.NodeID, s *raft.Session, n uint64, command string) (raft.Result, error) {
 	ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
 	defer cancel()
@@ -37,9 +37,8 @@ func (c *cluster) proposeNth(id raft.NodeID, s *raft.Session, n uint64, command 
 	return c.node(id).ProposeInSession(ctx, place, []byte(command))
 }
 
-// A leader has accepted a command, its followers have it, and no answer comes back: the
-// client's session proposes it again, there and at the same time through the next leader. It is
-// executed once, and all get the same reply.
+// The followers have a command, but their responses are lost. The session retries on the old leader while the
+// client retries on the next one. The command is executed once, and both get the same reply.
 func TestCS1RetryIsExecutedOnce(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
@@ -49,7 +48,7 @@ func TestCS1RetryIsExecutedOnce(t *testing.T) {
 		s := c.session(a)
 		var expected []string
 		for i, command := range []string{"increment", "no"} {
-			c.equal()
+			c.awaitEqual()
 			synctest.Wait() // nothing is under way
 			c.network.Cut(bc[0], a)
 			c.network.Cut(bc[1], a)
@@ -60,27 +59,27 @@ func TestCS1RetryIsExecutedOnce(t *testing.T) {
 			if command != "no" {
 				expected = append(expected, command)
 			}
-			c.eventually(soon, "an entry of the new leader", func() bool { return c.status(b).AppliedIndex == c.status(b).LastIndex })
+			c.eventually(convergeTime, "an entry of the new leader", func() bool { return c.status(b).AppliedIndex == c.status(b).LastIndex })
 			require.Equal(t, expected, c.applied(b), "what the old leader has accepted is executed")
 			c.network.Heal()
-			c.lead(bc[0])
+			c.makeLeader(bc[0])
 			retried, retriedErr := c.proposeNth(bc[0], s, uint64(i+1), command)
-			c.lead(a)
-			replied := c.await(first)
+			c.makeLeader(a)
+			replied := c.awaitOutcome(first)
 			require.Equal(t, replied.result, retried)
 			if command == "no" {
 				var one, two *raft.ApplyError
 				require.ErrorAs(t, replied.err, &one)
 				require.ErrorAs(t, retriedErr, &two)
 				require.Equal(t, *one, *two)
-				require.EqualError(t, one.Err, errVault.Error())
+				require.EqualError(t, one.Err, errMachine.Error())
 			} else {
 				require.NoError(t, replied.err)
 				require.NoError(t, retriedErr)
 				require.Equal(t, "1", string(replied.result.Response))
 			}
 		}
-		c.settled(expected...)
+		c.awaitApplied(expected...)
 	})
 }
 
@@ -93,7 +92,7 @@ func TestCS1ManyCommandsWhileLeadersChange(t *testing.T) {
 			t.Parallel()
 			bubble(t, func(t *testing.T) {
 				c := startCluster(t, 3, clusterOptions{configure: func(config *raft.Config) {
-					often(config)
+					frequentSnapshots(config)
 					config.ForwardProposals = forwards
 				}})
 				a := c.leader()
@@ -120,7 +119,7 @@ func TestCS1ManyCommandsWhileLeadersChange(t *testing.T) {
 					c.network.Isolate(a)
 					c.leaderOf(c.others(a)...)
 					c.network.Heal()
-					c.lead(a)
+					c.makeLeader(a)
 					select {
 					case <-done:
 						over = true
@@ -128,7 +127,7 @@ func TestCS1ManyCommandsWhileLeadersChange(t *testing.T) {
 					}
 				}
 				seen := map[string]int{}
-				for _, command := range c.equal() {
+				for _, command := range c.awaitEqual() {
 					seen[command]++
 					require.Equal(t, 1, seen[command], command)
 				}
@@ -138,8 +137,8 @@ func TestCS1ManyCommandsWhileLeadersChange(t *testing.T) {
 	}
 }
 
-// A client that keeps the numbers itself gets the same reply whichever member executes its
-// command again, and what it does not wait for is not executed any more.
+// A client that numbers its own commands gets the same reply from every leader. A command below FirstAwaited is
+// not executed.
 func TestCS1ClientsThatKeepTheirNumbers(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
@@ -151,9 +150,9 @@ func TestCS1ClientsThatKeepTheirNumbers(t *testing.T) {
 		first, err := propose(256, 1, "first")
 		require.NoError(t, err)
 		refused, refusal := propose(3, 1, "no")
-		require.ErrorContains(t, refusal, errVault.Error())
+		require.ErrorContains(t, refusal, errMachine.Error())
 		for _, leader := range c.ids {
-			c.lead(leader)
+			c.makeLeader(leader)
 			again, err := propose(256, 1, "something else")
 			require.NoError(t, err)
 			require.Equal(t, first, again)
@@ -167,19 +166,19 @@ func TestCS1ClientsThatKeepTheirNumbers(t *testing.T) {
 		require.ErrorIs(t, err, raft.ErrReplyDropped)
 		require.Zero(t, late)
 
-		c.lead(c.others(c.leader())[0])
+		c.makeLeader(c.others(c.leader())[0])
 		for range 2 {
 			require.NoError(t, c.node(c.leader()).CloseSession(t.Context(), id))
 		}
 		_, err = propose(301, 256, "third")
 		require.ErrorIs(t, err, raft.ErrSessionExpired)
 		requireRefused(t, err)
-		c.settled("first", "second")
+		c.awaitApplied("first", "second")
 	})
 }
 
-// A place that no client may name is refused before anything else.
-func TestCS1PlacesThatAreNone(t *testing.T) {
+// An invalid SessionPlace is refused before any other check.
+func TestCS1InvalidPlacesAreRefused(t *testing.T) {
 	t.Parallel()
 	node, err := raft.NewNode(raft.NewConfig("a", "a", map[raft.NodeID]string{"a": "a"}), new(recorder), raft.NewMemoryNetwork().Transport("a"))
 	require.NoError(t, err)
@@ -196,8 +195,8 @@ func TestCS1PlacesThatAreNone(t *testing.T) {
 	require.ErrorIs(t, err, raft.ErrStopped)
 }
 
-// The sessions are part of snapshots: a member that comes back by one knows what was
-// executed, and replies as the others would. So do members that start again.
+// Snapshots include the sessions, so a member that installs one or restarts from one gives the same replies as the
+// others.
 func TestCS2SessionsAreInSnapshots(t *testing.T) {
 	t.Parallel()
 	for name, how := range map[string]struct{ streams, forwards bool }{
@@ -207,12 +206,12 @@ func TestCS2SessionsAreInSnapshots(t *testing.T) {
 			t.Parallel()
 			bubble(t, func(t *testing.T) {
 				options := clusterOptions{machine: recorders(refuseNo), configure: func(config *raft.Config) {
-					often(config)
+					frequentSnapshots(config)
 					config.ForwardProposals = how.forwards
 				}}
 				if how.streams {
 					options.machine = func(raft.NodeID) raft.StateMachine {
-						return &vault{recorder: recorder{before: refuseNo}}
+						return &streamer{recorder: recorder{before: refuseNo}}
 					}
 				}
 				c := startCluster(t, 3, options)
@@ -233,11 +232,11 @@ func TestCS2SessionsAreInSnapshots(t *testing.T) {
 				c.proposeMany(leader, 0, 100)
 				require.Greater(t, c.status(leader).FirstIndex, no.Index)
 				c.start(away)
-				c.equal()
-				require.Equal(t, 1, c.restored(away))
+				c.awaitEqual()
+				require.Equal(t, 1, c.restoreCount(away))
 				retry := func(id raft.NodeID) {
 					if !how.forwards {
-						c.lead(id)
+						c.makeLeader(id)
 					}
 					result, err := c.proposeNth(id, s, 1, "once")
 					require.NoError(t, err)
@@ -246,46 +245,45 @@ func TestCS2SessionsAreInSnapshots(t *testing.T) {
 					require.Equal(t, error(refused), err)
 				}
 				retry(away)
-				require.Len(t, c.equal(), 101)
+				require.Len(t, c.awaitEqual(), 101)
 				c.restart(c.ids...)
 				c.leader()
 				for _, id := range c.ids {
 					retry(id)
 				}
-				require.Len(t, c.equal(), 101)
+				require.Len(t, c.awaitEqual(), 101)
 			})
 		})
 	}
 }
 
-// The bounds are in the log: when a leader that allows fewer sessions opens one, the same
-// one expires on all members, whatever their own settings are.
+// The limits are in the log. When a leader with a lower MaxSessions opens a session, the same session expires on
+// all members, whatever their settings.
 func TestCS3MembersWithOtherSettings(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{each: func(id raft.NodeID, config *raft.Config) {
 			config.MaxSessions = map[raft.NodeID]int{"a": 1, "b": 2, "c": 100}[id]
 		}})
-		c.lead("c")
+		c.makeLeader("c")
 		one, two := c.session("c"), c.session("c")
-		c.lead("b")
+		c.makeLeader("b")
 		three := c.session("b")
 		for _, id := range c.ids {
-			c.lead(id)
+			c.makeLeader(id)
 			_, err := c.proposeNth(id, one, 1, "expired")
 			require.ErrorIs(t, err, raft.ErrSessionExpired)
 			_, err = c.proposeNth(id, three, 1, "three")
 			require.NoError(t, err)
 		}
-		c.lead("c")
+		c.makeLeader("c")
 		_, err := c.proposeNth("c", two, 1, "two")
 		require.NoError(t, err)
-		c.settled("three", "two")
+		c.awaitApplied("three", "two")
 	})
 }
 
-// What is proposed in a session that is no more is not executed, and nothing is tried in
-// another one.
+// A command in an expired session is not executed, and not retried in another session.
 func TestCS4ExpiredSession(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
@@ -298,8 +296,8 @@ func TestCS4ExpiredSession(t *testing.T) {
 		_, err = other.Propose(t.Context(), []byte("other"))
 		require.NoError(t, err)
 
-		// One command is under way, and nobody knows what has become of it.
-		synctest.Wait() // nothing else is
+		// One command is in flight with an unknown outcome.
+		synctest.Wait() // no other message is in flight
 		c.network.Cut(bc[0], a)
 		c.network.Cut(bc[1], a)
 		pending := inSession(t.Context(), s, "second")
@@ -307,12 +305,12 @@ func TestCS4ExpiredSession(t *testing.T) {
 		c.network.Isolate(a)
 		b := c.leaderOf(bc...)
 		c.network.Heal()
-		c.lead(b)
+		c.makeLeader(b)
 		_, err = c.proposeNth(b, other, 2, "used")
 		require.NoError(t, err)
 		c.session(b)
-		c.lead(a)
-		unknown := requireUnknown(t, c.await(pending).err)
+		c.makeLeader(a)
+		unknown := requireUnknown(t, c.awaitOutcome(pending).err)
 		require.ErrorIs(t, unknown, raft.ErrSessionExpired)
 		require.Zero(t, unknown.Index, "being in the log would not say that it was executed")
 
@@ -323,11 +321,11 @@ func TestCS4ExpiredSession(t *testing.T) {
 		_, err = other.Propose(t.Context(), []byte("fourth"))
 		require.ErrorIs(t, err, raft.ErrSessionExpired)
 		require.NoError(t, s.Close(t.Context()), "it is closed")
-		c.settled("first", "other", "second", "used")
+		c.awaitApplied("first", "other", "second", "used")
 	})
 }
 
-// A2: whoever waits in a session ends with its ctx, or with the node.
+// A2: a call in a session ends with its ctx or with the node.
 func TestA2WaitsInSessionsEnd(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
@@ -350,13 +348,13 @@ func TestA2WaitsInSessionsEnd(t *testing.T) {
 		}
 		brief, stop := context.WithTimeout(t.Context(), time.Second)
 		defer stop()
-		unknown := requireUnknown(t, c.await(inSession(brief, single, "brief")).err)
+		unknown := requireUnknown(t, c.awaitOutcome(inSession(brief, single, "brief")).err)
 		require.ErrorIs(t, unknown, context.DeadlineExceeded)
 		synctest.Wait()
 		c.stop(a)
 		refused := 0
 		for _, wait := range waits {
-			if err := c.await(wait).err; errors.Is(err, raft.ErrNotAccepted) {
+			if err := c.awaitOutcome(wait).err; errors.Is(err, raft.ErrNotAccepted) {
 				refused++
 			} else {
 				requireUnknown(t, err)
@@ -368,33 +366,33 @@ func TestA2WaitsInSessionsEnd(t *testing.T) {
 	})
 }
 
-// crashAll ends all nodes with state machines that keep their own state, and starts them
-// again; these have what was synced before, or all.
+// crashAll kills and restarts all nodes, which must have durable state machines. If synced is set, these sync
+// first and lose nothing.
 func (c *cluster) crashAll(synced bool) {
 	for _, id := range c.ids {
 		c.kill(id)
 		if synced {
-			_, err := c.archive(id).Sync()
+			_, err := c.durableMachine(id).Sync()
 			require.NoError(c.t, err)
 		}
-		c.archive(id).crash()
+		c.durableMachine(id).crash()
 	}
 	c.start(c.ids...)
 }
 
-// A state machine that keeps its own state executes a command of a session once across
-// crashes of all members, also if it was given it in an earlier life.
+// A DurableStateMachine executes a command of a session once across crashes of all members, even if it applied the
+// command before the crash.
 func TestCS1DurableStateMachine(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startCluster(t, 3, archives(nil))
+		c := startCluster(t, 3, durableMachines(nil))
 		leader := c.leader()
 		s := c.session(leader)
 		first, err := s.Propose(t.Context(), []byte("once"))
 		require.NoError(t, err)
 		retry := func(want error) {
 			for _, id := range c.ids {
-				c.lead(id)
+				c.makeLeader(id)
 				result, err := c.proposeNth(id, s, 1, "once")
 				require.ErrorIs(t, err, want)
 				require.Equal(t, first.Index, result.Index)
@@ -408,35 +406,35 @@ func TestCS1DurableStateMachine(t *testing.T) {
 		retry(nil) // all of them were given it again
 		c.crashAll(true)
 		retry(raft.ErrReplyDropped) // they have it, and the reply is nowhere
-		require.Equal(t, []string{"once"}, c.equal())
+		require.Equal(t, []string{"once"}, c.awaitEqual())
 	})
 }
 
-// Once there are sessions, the log of a state machine that keeps its own state is
-// compacted by snapshots, which have them.
+// Once there are sessions, compacting the log of a DurableStateMachine takes snapshots, because those store the
+// sessions.
 func TestCS2DurableStateMachine(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startCluster(t, 3, archives(often))
+		c := startCluster(t, 3, durableMachines(frequentSnapshots))
 		leader := c.leader()
 		c.proposeMany(leader, 0, 50)
-		c.archive(leader).with(func(a *archive) { require.Zero(t, a.taken, "there is no session") })
+		c.durableMachine(leader).with(func(a *durableMachine) { require.Zero(t, a.taken, "there is no session") })
 		s := c.session(leader)
 		first, err := s.Propose(t.Context(), []byte("once"))
 		require.NoError(t, err)
 		c.proposeMany(leader, 50, 150)
-		c.equal()
+		c.awaitEqual()
 		for _, id := range c.ids {
-			c.eventually(soon, "a compacted log", func() bool { return c.status(id).FirstIndex > first.Index })
-			c.archive(id).with(func(a *archive) { require.Positive(t, a.taken) })
+			c.eventually(convergeTime, "a compacted log", func() bool { return c.status(id).FirstIndex > first.Index })
+			c.durableMachine(id).with(func(a *durableMachine) { require.Positive(t, a.taken) })
 		}
 		c.crashAll(true)
 		for _, id := range c.ids {
-			c.lead(id)
+			c.makeLeader(id)
 			result, err := c.proposeNth(id, s, 1, "once")
 			require.NoError(t, err)
 			require.Equal(t, first, result)
 		}
-		require.Len(t, c.equal(), 201)
+		require.Len(t, c.awaitEqual(), 201)
 	})
 }

@@ -21,12 +21,11 @@ import (
 // Followers that are brought up to date by a snapshot, over links that are slow or cut, and from
 // leaders that change.
 
-// A follower that was away while what it lacks was compacted comes back by a
-// snapshot, and goes on with the log (§5.1).
+// A follower whose missing entries were compacted catches up by a snapshot, then by the log (§5.1).
 func TestFollowerThatIsFarBehindComesBackBySnapshot(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startCluster(t, 3, clusterOptions{configure: often})
+		c := startCluster(t, 3, clusterOptions{configure: frequentSnapshots})
 		leader := c.leader()
 		away := c.others(leader)[0]
 		c.proposeMany(leader, 0, 10)
@@ -36,13 +35,13 @@ func TestFollowerThatIsFarBehindComesBackBySnapshot(t *testing.T) {
 		require.Greater(t, c.status(leader).FirstIndex, raft.Index(50), "the log is compacted")
 		term := c.status(leader).Term
 		c.start(away)
-		c.equal()
+		c.awaitEqual()
 		require.Len(t, c.applied(away), 210)
-		require.Equal(t, 1, c.restored(away))
+		require.Equal(t, 1, c.restoreCount(away))
 		require.Equal(t, term, c.status(leader).Term)
 		c.proposeMany(leader, 210, 10)
-		require.Len(t, c.equal(), 220)
-		require.Equal(t, 1, c.restored(away), "the log is enough")
+		require.Len(t, c.awaitEqual(), 220)
+		require.Equal(t, 1, c.restoreCount(away), "the log is enough")
 	})
 }
 
@@ -61,24 +60,23 @@ func TestFollowerGetsTheNewestSnapshot(t *testing.T) {
 			var err error
 			newest, err = c.node(leader).TakeSnapshot(t.Context())
 			require.NoError(t, err)
-			time.Sleep(2 * electionTimeout) // it is tried to send it
+			time.Sleep(2 * electionTimeout) // the leader tries to send it
 		}
 		c.start(away)
-		c.equal()
-		require.Equal(t, 1, c.restored(away))
+		c.awaitEqual()
+		require.Equal(t, 1, c.restoreCount(away))
 		require.Equal(t, newest, c.status(away).SnapshotIndex)
 	})
 }
 
-// N1: a snapshot of 20 MB, or 100 MB in the full run, over a link that carries 1 MB in a second
-// does not keep heartbeats from arriving.
+// N1: a snapshot of up to 100 MB over a link of 1 MB/s does not delay heartbeats.
 func TestN1SnapshotOverASlowLink(t *testing.T) {
 	t.Parallel()
 	mib := testenv.Size(5, 100)
 	bubble(t, func(t *testing.T) {
 		c := newCluster(t, 3, clusterOptions{
 			configure: func(config *raft.Config) { config.TrailingEntries = 5 },
-			machine:   func(raft.NodeID) raft.StateMachine { return &bulky{size: mib << 20} },
+			machine:   func(raft.NodeID) raft.StateMachine { return &zeroMachine{size: mib << 20} },
 		})
 		c.start(c.ids...)
 		leader := c.leader()
@@ -95,41 +93,41 @@ func TestN1SnapshotOverASlowLink(t *testing.T) {
 		c.eventually(3*time.Minute, "the snapshot installed", func() bool { return c.status(away).AppliedIndex >= c.status(leader).SnapshotIndex })
 		require.Greater(t, time.Since(began), time.Duration(mib)*time.Second*9/10)
 		require.Equal(t, term, c.status(leader).Term)
-		c.steady(leader, 2*electionTimeout, "after the transfer")
+		c.requireStableLeader(leader, 2*electionTimeout, "after the transfer")
 	})
 }
 
-// bulky is a state machine whose state is of a size, and no more than that.
-type bulky struct{ size int }
+// zeroMachine is a state machine whose state is size zeros.
+type zeroMachine struct{ size int }
 
-func (b *bulky) Apply([]byte) ([]byte, error) { return nil, nil }
-func (b *bulky) Snapshot() ([]byte, error)    { return make([]byte, b.size), nil }
-func (b *bulky) Restore(state []byte) error {
+func (b *zeroMachine) Apply([]byte) ([]byte, error) { return nil, nil }
+func (b *zeroMachine) Snapshot() ([]byte, error)    { return make([]byte, b.size), nil }
+func (b *zeroMachine) Restore(state []byte) error {
 	if len(state) != b.size {
 		return fmt.Errorf("%d bytes to restore, not %d", len(state), b.size)
 	}
 	return nil
 }
 
-// pile is a state machine whose state is as large as a test wants, of numbers that say
-// where they stand, and how many commands it has applied.
-type pile struct {
+// sizedMachine is a streaming state machine of any size. Each word of its state holds its own offset, and the last one the
+// number of commands.
+type sizedMachine struct {
 	size     int // bytes, a multiple of 8
 	commands atomic.Int64
 	restored atomic.Int64                    // snapshots
 	slow     func(ctx context.Context) error // while it is restored
 }
 
-func (p *pile) Apply([]byte) ([]byte, error) { p.commands.Add(1); return nil, nil }
-func (p *pile) Snapshot() ([]byte, error)    { panic("not called") }
-func (p *pile) Restore([]byte) error         { panic("not called") }
-func (p *pile) count() int                   { return int(p.commands.Load()) }
+func (p *sizedMachine) Apply([]byte) ([]byte, error) { p.commands.Add(1); return nil, nil }
+func (p *sizedMachine) Snapshot() ([]byte, error)    { panic("not called") }
+func (p *sizedMachine) Restore([]byte) error         { panic("not called") }
+func (p *sizedMachine) count() int                   { return int(p.commands.Load()) }
 
-func (p *pile) CaptureSnapshot() (raft.SnapshotView, error) {
-	return &pileView{p.size, p.commands.Load()}, nil
+func (p *sizedMachine) CaptureSnapshot() (raft.SnapshotView, error) {
+	return &sizedView{p.size, p.commands.Load()}, nil
 }
 
-func (p *pile) RestoreFrom(ctx context.Context, r io.Reader) error {
+func (p *sizedMachine) RestoreFrom(ctx context.Context, r io.Reader) error {
 	if p.slow != nil {
 		if err := p.slow(ctx); err != nil {
 			return err
@@ -152,12 +150,12 @@ func (p *pile) RestoreFrom(ctx context.Context, r io.Reader) error {
 	return nil
 }
 
-type pileView struct {
+type sizedView struct {
 	size     int
 	commands int64
 }
 
-func (v *pileView) WriteTo(ctx context.Context, w io.Writer) error {
+func (v *sizedView) WriteTo(ctx context.Context, w io.Writer) error {
 	const block = 64 << 10
 	var b []byte
 	for at := 0; at < v.size; at += 8 {
@@ -173,18 +171,20 @@ func (v *pileView) WriteTo(ctx context.Context, w io.Writer) error {
 	return err
 }
 
-func (v *pileView) Close() error { return nil }
+func (v *sizedView) Close() error { return nil }
 
-func piles(size int) func(raft.NodeID) raft.StateMachine {
-	return func(raft.NodeID) raft.StateMachine { return &pile{size: size} }
+func sizedMachines(size int) func(raft.NodeID) raft.StateMachine {
+	return func(raft.NodeID) raft.StateMachine { return &sizedMachine{size: size} }
 }
 
-func (c *cluster) pile(id raft.NodeID) *pile { return c.members[id].machine.(*pile) }
+func (c *cluster) sizedMachine(id raft.NodeID) *sizedMachine {
+	return c.members[id].machine.(*sizedMachine)
+}
 
-// startBehind starts three nodes with a state of some size, one of which is away while
-// the others write more than they keep in their logs, and have snapshots of it.
+// startBehind starts three nodes with a state of size bytes. The node behind is down, and the others have
+// compacted the entries that it lacks.
 func startBehind(t *testing.T, size int, configure func(*raft.Config)) (c *cluster, leader, other, behind raft.NodeID) {
-	c = startCluster(t, 3, clusterOptions{machine: piles(size), configure: func(config *raft.Config) {
+	c = startCluster(t, 3, clusterOptions{machine: sizedMachines(size), configure: func(config *raft.Config) {
 		config.TrailingEntries = 5
 		configure(config)
 	}})
@@ -194,7 +194,7 @@ func startBehind(t *testing.T, size int, configure func(*raft.Config)) (c *clust
 	time.Sleep(2 * electionTimeout)
 	c.proposeMany(leader, 0, 60)
 	for _, id := range []raft.NodeID{leader, other} {
-		c.eventually(soon, "all of it applied", func() bool { return c.status(id).AppliedIndex == c.status(leader).LastIndex })
+		c.eventually(convergeTime, "all of it applied", func() bool { return c.status(id).AppliedIndex == c.status(leader).LastIndex })
 		_, err := c.node(id).TakeSnapshot(t.Context())
 		require.NoError(t, err)
 	}
@@ -221,16 +221,15 @@ func (c *cluster) received(id raft.NodeID) uint64 {
 	return 0
 }
 
-// caughtUp waits until a node has applied what another one has.
-func (c *cluster) caughtUp(within time.Duration, id, with raft.NodeID) {
+// awaitCaughtUp waits until a node has applied what another one has.
+func (c *cluster) awaitCaughtUp(within time.Duration, id, with raft.NodeID) {
 	c.t.Helper()
 	c.eventually(within, fmt.Sprintf("%s has what %s has", id, with), func() bool {
-		return c.pile(id).count() == c.pile(with).count() && c.status(id).AppliedIndex == c.status(with).AppliedIndex
+		return c.sizedMachine(id).count() == c.sizedMachine(with).count() && c.status(id).AppliedIndex == c.status(with).AppliedIndex
 	})
 }
 
-// S15: the receiver restarts in the middle of a transfer, which goes on: what was
-// synced is not sent again.
+// S15: the receiver restarts during a transfer, which resumes after the synced part.
 func TestS15ReceiverRestartsInATransfer(t *testing.T) {
 	t.Parallel()
 	const size, rate = 24 << 20, 4 << 20
@@ -249,15 +248,15 @@ func TestS15ReceiverRestartsInATransfer(t *testing.T) {
 		c.start(behind)
 		began := time.Now()
 		c.eventually(10*time.Second, "it goes on", func() bool { return c.received(behind) > 0 })
-		time.Sleep(time.Second) // of virtual time: a rate is told from some chunks
-		require.InDelta(t, rate, c.status(behind).Receiving.BytesPerSecond, rate/5, "what was there did not come now")
-		c.caughtUp(10*time.Second, behind, leader)
-		require.EqualValues(t, 1, c.pile(behind).restored.Load())
+		time.Sleep(time.Second) // the rate is computed from several chunks
+		require.InDelta(t, rate, c.status(behind).Receiving.BytesPerSecond, rate/5, "the resumed part does not count")
+		c.awaitCaughtUp(10*time.Second, behind, leader)
+		require.EqualValues(t, 1, c.sizedMachine(behind).restored.Load())
 		require.Less(t, sent.Load()-before, int64(size-16<<20+1<<20), "two syncs of 8 MiB each were there")
 		require.Less(t, time.Since(began), 5*time.Second)
 		require.Equal(t, term, c.status(leader).Term)
 		require.Nil(t, c.status(behind).Receiving)
-		c.steady(leader, 2*electionTimeout, "afterwards")
+		c.requireStableLeader(leader, 2*electionTimeout, "afterwards")
 	})
 }
 
@@ -278,22 +277,21 @@ func TestS15LeaderChangesInATransfer(t *testing.T) {
 				c.eventually(10*time.Second, "some of it received", func() bool { return c.received(behind) > uint64(size/2) })
 				end(c, leader)
 				require.Equal(t, other, c.leaderOf(other, behind), "the log of %s is too short", behind)
-				c.caughtUp(10*time.Second, behind, other)
-				require.EqualValues(t, 1, c.pile(behind).restored.Load())
+				c.awaitCaughtUp(10*time.Second, behind, other)
+				require.EqualValues(t, 1, c.sizedMachine(behind).restored.Load())
 				c.network.Heal()
 				if !c.isRunning(leader) {
 					c.start(leader)
 				}
 				c.propose(c.leader(), "afterwards")
-				c.caughtUp(10*time.Second, behind, other)
-				c.caughtUp(10*time.Second, leader, other)
+				c.awaitCaughtUp(10*time.Second, behind, other)
+				c.awaitCaughtUp(10*time.Second, leader, other)
 			})
 		})
 	}
 }
 
-// S15: two leaders' transfers to one node overlap, since what the first one sent was
-// held up, and comes in between.
+// S15: transfers from two leaders overlap, because chunks of the first arrive late.
 func TestS15TransfersOfTwoLeadersOverlap(t *testing.T) {
 	t.Parallel()
 	size, rate := testenv.Size(2<<20, 8<<20), testenv.Size(1<<20, 4<<20)
@@ -310,16 +308,15 @@ func TestS15TransfersOfTwoLeadersOverlap(t *testing.T) {
 		held := c.network.Held(leader, behind)
 		require.True(t, slices.ContainsFunc(held, func(m any) bool { _, ok := m.(*raft.InstallSnapshot); return ok }))
 		c.network.Heal() // what was held arrives
-		c.caughtUp(10*time.Second, behind, other)
-		require.EqualValues(t, 1, c.pile(behind).restored.Load())
+		c.awaitCaughtUp(10*time.Second, behind, other)
+		require.EqualValues(t, 1, c.sizedMachine(behind).restored.Load())
 		require.Equal(t, other, c.leader())
-		c.steady(other, 2*electionTimeout, "afterwards")
-		c.caughtUp(10*time.Second, leader, other)
+		c.requireStableLeader(other, 2*electionTimeout, "afterwards")
+		c.awaitCaughtUp(10*time.Second, leader, other)
 	})
 }
 
-// A snapshot is sent as fast as SnapshotRate says, and not faster, also where nothing
-// else happens.
+// A snapshot is sent at SnapshotRate, even in an idle cluster.
 func TestSnapshotRateIsKept(t *testing.T) {
 	t.Parallel()
 	for _, rate := range firstOf(1, []int{1 << 20, 64 << 20}) {
@@ -332,7 +329,7 @@ func TestSnapshotRateIsKept(t *testing.T) {
 				c.start(behind)
 				c.eventually(10*time.Second, "the first bytes", func() bool { return sent.Load() > 0 })
 				began, first := time.Now(), sent.Load()
-				c.caughtUp(time.Minute, behind, leader)
+				c.awaitCaughtUp(time.Minute, behind, leader)
 				took := time.Since(began)
 				should := time.Duration(int64(size)-first) * time.Second / time.Duration(rate)
 				require.GreaterOrEqual(t, took, should-should/20)
@@ -342,8 +339,7 @@ func TestSnapshotRateIsKept(t *testing.T) {
 	}
 }
 
-// A link that is slow does not keep a follower away for good: the leader gives it more
-// time.
+// A transfer over a very slow link completes, because the leader extends its timeout.
 func TestSnapshotOverAVerySlowLink(t *testing.T) {
 	t.Parallel()
 	const size, bandwidth = 2 << 20, 50_000
@@ -352,33 +348,33 @@ func TestSnapshotOverAVerySlowLink(t *testing.T) {
 		term := c.status(leader).Term
 		c.network.Bandwidth(leader, behind, bandwidth)
 		c.start(behind)
-		c.caughtUp(4*size/bandwidth*time.Second, behind, leader)
+		c.awaitCaughtUp(4*size/bandwidth*time.Second, behind, leader)
 		require.Equal(t, term, c.status(leader).Term)
 		c.network.Heal()
-		c.steady(leader, 2*electionTimeout, "afterwards")
+		c.requireStableLeader(leader, 2*electionTimeout, "afterwards")
 	})
 }
 
-// What a follower will need after its snapshot is kept while it receives that: it needs
-// no second one, though the others take one after the other.
+// The leader retains the entries after a snapshot while it sends it. The follower needs no second snapshot,
+// although newer ones are taken.
 func TestFollowerNeedsOneSnapshotOnly(t *testing.T) {
 	t.Parallel()
 	const size, rate = 4 << 20, 1 << 20
 	bubble(t, func(t *testing.T) {
 		c, leader, _, behind := startBehind(t, size, func(config *raft.Config) {
-			often(config)
+			frequentSnapshots(config)
 			config.SnapshotRate = rate
 		})
 		before := c.status(leader).SnapshotIndex
 		c.start(behind)
-		for i := 0; c.pile(behind).restored.Load() == 0; i++ {
+		for i := 0; c.sizedMachine(behind).restored.Load() == 0; i++ {
 			c.propose(leader, fmt.Sprintf("%0200000d", i)) // 2 MB a second
 			time.Sleep(heartbeat)
 			require.Less(t, i, 1000)
 		}
 		require.Greater(t, c.status(leader).SnapshotIndex, before, "newer ones were taken meanwhile")
-		c.caughtUp(soon, behind, leader)
-		require.EqualValues(t, 1, c.pile(behind).restored.Load())
+		c.awaitCaughtUp(convergeTime, behind, leader)
+		require.EqualValues(t, 1, c.sizedMachine(behind).restored.Load())
 		c.eventually(time.Minute, "nothing is kept for it any more", func() bool {
 			c.propose(leader, fmt.Sprintf("%0200000d", 0))
 			s := c.status(leader)
@@ -387,8 +383,8 @@ func TestFollowerNeedsOneSnapshotOnly(t *testing.T) {
 	})
 }
 
-// A follower that is away in the middle of a transfer comes back when the log behind
-// that snapshot is gone: it gets a newer one, and not both.
+// A follower goes down during a transfer, and returns after the log behind that snapshot is compacted. It installs
+// only the newer snapshot.
 func TestFollowerThatWasAwayInATransferGetsTheNewerSnapshot(t *testing.T) {
 	t.Parallel()
 	size, rate := testenv.Size(2<<20, 8<<20), testenv.Size(1<<20, 4<<20)
@@ -403,14 +399,13 @@ func TestFollowerThatWasAwayInATransferGetsTheNewerSnapshot(t *testing.T) {
 		require.NoError(t, err)
 		time.Sleep(2 * electionTimeout)
 		c.start(behind)
-		c.caughtUp(10*time.Second, behind, leader)
-		require.EqualValues(t, 1, c.pile(behind).restored.Load())
+		c.awaitCaughtUp(10*time.Second, behind, leader)
+		require.EqualValues(t, 1, c.sizedMachine(behind).restored.Load())
 		require.Equal(t, newest, c.status(behind).SnapshotIndex)
 	})
 }
 
-// A state machine that takes long to restore does not cost its node anything but
-// that: a follower answers its leader, and acknowledges entries; a leader leads.
+// During a slow restore a follower still responds and acknowledges entries, and a leader still leads.
 func TestSlowRestoreCostsNoLeadership(t *testing.T) {
 	t.Parallel()
 	takes := testenv.Size(12*time.Second, 30*time.Second)
@@ -418,10 +413,10 @@ func TestSlowRestoreCostsNoLeadership(t *testing.T) {
 	t.Run("follower", func(t *testing.T) {
 		bubble(t, func(t *testing.T) {
 			c, leader, _, behind := startBehind(t, 1<<20, func(*raft.Config) {})
-			c.options.machine = func(raft.NodeID) raft.StateMachine { return &pile{size: 1 << 20, slow: slow} }
+			c.options.machine = func(raft.NodeID) raft.StateMachine { return &sizedMachine{size: 1 << 20, slow: slow} }
 			term := c.status(leader).Term
 			c.start(behind)
-			c.eventually(soon, "it restores", func() bool { return c.status(behind).Reason != "" && c.status(behind).SnapshotIndex > 0 })
+			c.eventually(convergeTime, "it restores", func() bool { return c.status(behind).Reason != "" && c.status(behind).SnapshotIndex > 0 })
 			require.Contains(t, c.status(behind).Reason, "the state machine is restoring the snapshot of entry ")
 			began := time.Now()
 			for time.Since(began) < takes-time.Second {
@@ -433,23 +428,23 @@ func TestSlowRestoreCostsNoLeadership(t *testing.T) {
 			}
 			require.Equal(t, term, c.status(leader).Term)
 			require.Equal(t, c.status(leader).LastIndex, c.status(behind).LastIndex, "the log goes on")
-			require.Zero(t, c.pile(behind).count())
-			c.caughtUp(2*time.Second, behind, leader)
+			require.Zero(t, c.sizedMachine(behind).count())
+			c.awaitCaughtUp(2*time.Second, behind, leader)
 		})
 	})
 	t.Run("leader", func(t *testing.T) {
 		bubble(t, func(t *testing.T) {
-			c := startCluster(t, 3, clusterOptions{machine: piles(1 << 20)})
+			c := startCluster(t, 3, clusterOptions{machine: sizedMachines(1 << 20)})
 			c.proposeMany(c.leader(), 0, 10)
 			for _, id := range c.ids {
 				_, err := c.node(id).TakeSnapshot(t.Context())
 				require.NoError(t, err)
 			}
 			c.kill(c.ids...)
-			c.options.machine = func(raft.NodeID) raft.StateMachine { return &pile{size: 1 << 20, slow: slow} }
+			c.options.machine = func(raft.NodeID) raft.StateMachine { return &sizedMachine{size: 1 << 20, slow: slow} }
 			began := time.Now()
 			c.start(c.ids...)
-			c.eventually(soon, "a leader", func() bool { return c.status("a").Leader != "" && c.isLeader(c.status("a").Leader) })
+			c.eventually(convergeTime, "a leader", func() bool { return c.status("a").Leader != "" && c.isLeader(c.status("a").Leader) })
 			leader := c.status("a").Leader
 			term := c.status(leader).Term
 			pending := c.proposeLater(t.Context(), leader, "waits for the state machine")
@@ -459,28 +454,27 @@ func TestSlowRestoreCostsNoLeadership(t *testing.T) {
 			require.NoError(t, (<-pending).err)
 			require.InDelta(t, takes, time.Since(began), float64(time.Second))
 			require.Equal(t, term, c.status(leader).Term)
-			require.Equal(t, 11, c.pile(leader).count())
+			require.Equal(t, 11, c.sizedMachine(leader).count())
 		})
 	})
 }
 
-// W1: a node that came back with an empty disk is sent no snapshot either: it does not
-// count, whatever it has.
+// W1: a node that returns with an empty disk is sent no snapshot, because it would not count anyway.
 func TestW1EmptyDiskIsSentNoSnapshot(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c, leader, other, behind := startBehind(t, 1<<20, func(*raft.Config) {})
-		c.options.ended = lostItsDisk
+		c.options.ended = mayLoseDisk
 		c.start(behind)
-		c.caughtUp(soon, behind, leader)
+		c.awaitCaughtUp(convergeTime, behind, leader)
 		c.kill(behind)
 		c.members[behind].disk = newDisk()
 		sent := c.chunksTo(behind)
 		c.start(behind)
-		c.steady(leader, 10*electionTimeout, "the other two go on")
+		c.requireStableLeader(leader, 10*electionTimeout, "the other two go on")
 		require.Zero(t, sent.Load())
 		require.Zero(t, c.status(behind).SnapshotIndex)
-		require.Zero(t, c.pile(behind).count())
+		require.Zero(t, c.sizedMachine(behind).count())
 
 		c.kill(other)
 		pending := c.proposeLater(t.Context(), leader, "with the empty disk alone")
@@ -490,8 +484,8 @@ func TestW1EmptyDiskIsSentNoSnapshot(t *testing.T) {
 	})
 }
 
-// D17: the snapshot of a leader rots on its disk, and a follower needs it. The leader
-// finds out and stops; the follower gets the next leader's, and no byte of that one.
+// D17: a follower needs a snapshot that is damaged on the leader's disk. The leader detects that and stops without
+// sending a byte, and the next leader sends its own.
 func TestD17DamagedSnapshotIsNotSpread(t *testing.T) {
 	t.Parallel()
 	options := directories(t)
@@ -505,7 +499,7 @@ func TestD17DamagedSnapshotIsNotSpread(t *testing.T) {
 		time.Sleep(2 * electionTimeout)
 		c.proposeMany(leader, 0, 100)
 		for _, id := range []raft.NodeID{leader, other} {
-			c.eventually(soon, "all of it applied", func() bool { return len(c.applied(id)) == 100 })
+			c.eventually(convergeTime, "all of it applied", func() bool { return len(c.applied(id)) == 100 })
 			_, err := c.node(id).TakeSnapshot(t.Context())
 			require.NoError(t, err)
 		}
@@ -518,14 +512,14 @@ func TestD17DamagedSnapshotIsNotSpread(t *testing.T) {
 		require.ErrorIs(t, c.members[leader].err, raft.ErrCorrupt)
 		require.ErrorContains(t, c.members[leader].err, filepath.ToSlash(name))
 		require.ErrorContains(t, c.members[leader].err, "cannot read its snapshot of entry ")
-		c.buried(c.members[leader])
+		c.checkExit(c.members[leader])
 		require.Equal(t, other, c.leader())
-		require.Len(t, c.equal(), 100)
-		require.Equal(t, 1, c.restored(behind))
+		require.Len(t, c.awaitEqual(), 100)
+		require.Equal(t, 1, c.restoreCount(behind))
 	})
 }
 
-// The applier answers a command before it tells the event loop.
+// The applier answers a command before it notifies the event loop.
 func TestSnapshotCoversACommandThatWasJustAnswered(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {

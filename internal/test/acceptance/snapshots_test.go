@@ -20,17 +20,17 @@ import (
 
 // How snapshots are taken, and what goes wrong in state machines and on disks meanwhile.
 
-// A cluster that starts again has its state from snapshots and what follows them.
+// A restarted cluster restores its state from snapshots and the entries after them.
 func TestRestartFromSnapshotAndTail(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startCluster(t, 3, clusterOptions{configure: often})
+		c := startCluster(t, 3, clusterOptions{configure: frequentSnapshots})
 		c.proposeMany(c.leader(), 0, 110)
-		c.equal()
+		c.awaitEqual()
 		c.restart(c.ids...)
-		require.Len(t, c.equal(), 110)
+		require.Len(t, c.awaitEqual(), 110)
 		for _, id := range c.ids {
-			require.Equal(t, 1, c.restored(id))
+			require.Equal(t, 1, c.restoreCount(id))
 			require.Greater(t, c.status(id).SnapshotIndex, raft.Index(50))
 		}
 	})
@@ -43,7 +43,7 @@ func TestTakeSnapshot(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{configure: func(config *raft.Config) { config.TrailingEntries = 3 }})
 		leader := c.leader()
 		c.proposeMany(leader, 0, 20)
-		c.eventually(soon, "all acknowledged", func() bool { // what is not is kept
+		c.eventually(convergeTime, "all acknowledged", func() bool { // unacknowledged entries are retained
 			s := c.status(leader)
 			return !slices.ContainsFunc(s.Peers, func(p raft.PeerStatus) bool { return p.Match < s.LastIndex })
 		})
@@ -69,12 +69,11 @@ func TestTakeSnapshot(t *testing.T) {
 	})
 }
 
-// A state machine that keeps its own state is not given what a crash could take from
-// the log again: it would be ahead of that for ever.
+// A DurableStateMachine is given only durable entries. Otherwise a crash could leave it ahead of the log for good.
 func TestDurableStateMachineIsNotAheadOfTheLog(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startCluster(t, 3, archives(nil))
+		c := startCluster(t, 3, durableMachines(nil))
 		leader := c.leader()
 		slow := c.others(leader)[0]
 		c.proposeMany(leader, 0, 3)
@@ -86,7 +85,7 @@ func TestDurableStateMachineIsNotAheadOfTheLog(t *testing.T) {
 		require.LessOrEqual(t, s.AppliedIndex, s.DurableIndex)
 		c.kill(slow)
 		c.start(slow)
-		c.eventually(soon, "all to be applied", func() bool { return c.status(slow).AppliedIndex == c.status(leader).LastIndex })
+		c.eventually(convergeTime, "all to be applied", func() bool { return c.status(slow).AppliedIndex == c.status(leader).LastIndex })
 		require.Equal(t, c.applied(leader), c.applied(slow), "each once")
 	})
 }
@@ -95,14 +94,14 @@ func TestDurableStateMachineIsNotAheadOfTheLog(t *testing.T) {
 func TestViewIsClosedIfTheNodeStops(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		s := &slowToCapture{asked: make(chan struct{}), goOn: make(chan struct{})}
+		s := &slowToCapture{asked: make(chan struct{}), release: make(chan struct{})}
 		c := startCluster(t, 1, clusterOptions{machine: func(raft.NodeID) raft.StateMachine { return s }})
 		go c.node("a").TakeSnapshot(t.Context())
 		<-s.asked
 		stopped := make(chan error, 1)
 		go func() { stopped <- c.node("a").Stop(t.Context()) }()
 		synctest.Wait() // it waits for the state machine
-		close(s.goOn)
+		close(s.release)
 		require.NoError(t, <-stopped)
 		require.True(t, s.closed.Load())
 	})
@@ -111,13 +110,13 @@ func TestViewIsClosedIfTheNodeStops(t *testing.T) {
 // slowToCapture is a state machine that takes its time to capture a view.
 type slowToCapture struct {
 	recorder
-	asked, goOn chan struct{}
-	closed      atomic.Bool
+	asked, release chan struct{}
+	closed         atomic.Bool
 }
 
 func (s *slowToCapture) CaptureSnapshot() (raft.SnapshotView, error) {
 	close(s.asked)
-	<-s.goOn
+	<-s.release
 	return s, nil
 }
 
@@ -164,17 +163,17 @@ func TestA5TakeSnapshotBeforeThereIsAnything(t *testing.T) {
 	})
 }
 
-// F7: a snapshot that takes ten seconds to write, or a state that takes as long to copy, and clients that go on writing: no heartbeat is missed, no leader deposed. The
-// clients do not notice it, unless the state machine makes them wait.
-func TestF7TakingASnapshotHoldsUpNobody(t *testing.T) {
+// F7: writing or copying a snapshot takes ten seconds while clients write. No heartbeat is missed and no leader is
+// deposed. Clients wait only if the state machine blocks.
+func TestF7TakingASnapshotDelaysNoHeartbeat(t *testing.T) {
 	takes := testenv.Size(3*time.Second, 10*time.Second)
 	checkInvariants(t, false)
 	for name, test := range sample(map[string]struct {
 		machine func() raft.StateMachine
-		waits   bool // the clients do
+		waits   bool // whether the clients wait
 	}{
 		"streamed": {machine: func() raft.StateMachine {
-			v := new(vault)
+			v := new(streamer)
 			v.writing = func(ctx context.Context, w io.Writer, state []byte) error {
 				if err := sleep(ctx, takes); err != nil {
 					return err
@@ -185,7 +184,7 @@ func TestF7TakingASnapshotHoldsUpNobody(t *testing.T) {
 			return v
 		}},
 		"copied": {waits: true, machine: func() raft.StateMachine {
-			s := new(spoiled)
+			s := new(hookedRecorder)
 			s.snapshot = func() ([]byte, error) {
 				time.Sleep(takes)
 				return s.recorder.Snapshot()
@@ -203,7 +202,7 @@ func TestF7TakingASnapshotHoldsUpNobody(t *testing.T) {
 				leader := c.leader()
 				term := c.status(leader).Term
 				gaps := c.heartbeatGaps(leader)
-				normal := c.load(leader, 8, takes)
+				normal := c.runClients(leader, 8, takes)
 				taken := make(chan error, 3)
 				for _, id := range c.ids {
 					go func() {
@@ -211,7 +210,7 @@ func TestF7TakingASnapshotHoldsUpNobody(t *testing.T) {
 						taken <- err
 					}()
 				}
-				meanwhile := c.load(leader, 8, takes-time.Second)
+				meanwhile := c.runClients(leader, 8, takes-time.Second)
 				require.Empty(t, taken, "it is not over yet")
 				for range c.ids {
 					require.NoError(t, <-taken)
@@ -222,14 +221,14 @@ func TestF7TakingASnapshotHoldsUpNobody(t *testing.T) {
 					require.Greater(t, len(meanwhile), 100*int(takes/time.Second))
 					require.Less(t, p99(meanwhile), 10*p99(normal))
 				}
-				c.equal()
+				c.awaitEqual()
 			})
 		})
 	}
 }
 
-// heartbeatGaps watches the heartbeats of a leader. The function that it returns tells
-// the longest time in which one of the others was sent none.
+// heartbeatGaps watches the heartbeats of a leader. The returned function reports the longest interval between two
+// heartbeats to one follower.
 func (c *cluster) heartbeatGaps(leader raft.NodeID) func() time.Duration {
 	var longest atomic.Int64
 	last := map[raft.NodeID]*atomic.Int64{}
@@ -249,9 +248,9 @@ func (c *cluster) heartbeatGaps(leader raft.NodeID) func() time.Duration {
 	return func() time.Duration { return time.Duration(longest.Load()) }
 }
 
-// load has clients propose one command after the other for a time, and returns how long
+// runClients has clients propose one command after the other for a time, and returns how long
 // each took.
-func (c *cluster) load(leader raft.NodeID, clients int, period time.Duration) []time.Duration {
+func (c *cluster) runClients(leader raft.NodeID, clients int, period time.Duration) []time.Duration {
 	ctx, cancel := context.WithTimeout(context.Background(), period)
 	defer cancel()
 	took := make(chan []time.Duration, clients)
@@ -316,7 +315,7 @@ func TestS12DamagedSnapshotInADirectory(t *testing.T) {
 				names := snapshotsIn(t, dir)
 				require.Len(t, names, 2)
 				flipAt(t, names[0], 200)
-				damaged := contents(t, dir)
+				damaged := readFiles(t, dir)
 				c.start("a")
 				if !covered {
 					<-c.node("a").Done()
@@ -325,13 +324,13 @@ func TestS12DamagedSnapshotInADirectory(t *testing.T) {
 					require.Equal(t, filepath.ToSlash(names[0]), corrupt.File)
 					require.ErrorIs(t, c.node("a").Err(), raft.ErrCorrupt)
 					require.Contains(t, c.status("a").Reason, corrupt.File)
-					require.Equal(t, damaged, contents(t, dir))
+					require.Equal(t, damaged, readFiles(t, dir))
 					return
 				}
 				c.leader()
 				require.Len(t, c.applied("a"), 101)
 				require.EqualValues(t, 52, c.status("a").SnapshotIndex)
-				require.Equal(t, 1, c.restored("a"))
+				require.Equal(t, 1, c.restoreCount("a"))
 				require.FileExists(t, names[0], "until there is another one")
 				index, err := c.node("a").TakeSnapshot(t.Context())
 				require.NoError(t, err)
@@ -342,38 +341,37 @@ func TestS12DamagedSnapshotInADirectory(t *testing.T) {
 	}
 }
 
-// A state that cannot be captured, or a view that cannot be written, costs a snapshot
-// and nothing else, whatever the way in which it fails: the state machine itself is as
-// it was. The next snapshot succeeds.
+// Any failure to capture or write a view costs only that snapshot. The state machine is unchanged, and the next
+// snapshot succeeds.
 func TestSnapshotThatFailsStopsNothing(t *testing.T) {
 	t.Parallel()
 	none := func(raft.SnapshotView) raft.SnapshotView { return nil }
 	for name, failure := range map[string]struct {
-		spoil func(*vault)
+		spoil func(*streamer)
 		says  string
 	}{
-		"no capture":  {func(v *vault) { v.capturing = func() error { return errVault } }, errVault.Error()},
-		"no view":     {func(v *vault) { v.replaced = none }, "neither a view of its state nor an error"},
-		"write fails": {func(v *vault) { v.writing = func(context.Context, io.Writer, []byte) error { return errVault } }, errVault.Error()},
-		"write panics": {func(v *vault) {
+		"no capture":  {func(v *streamer) { v.capturing = func() error { return errMachine } }, errMachine.Error()},
+		"no view":     {func(v *streamer) { v.replaced = none }, "neither a view of its state nor an error"},
+		"write fails": {func(v *streamer) { v.writing = func(context.Context, io.Writer, []byte) error { return errMachine } }, errMachine.Error()},
+		"write panics": {func(v *streamer) {
 			v.writing = func(context.Context, io.Writer, []byte) error { panic("a slip of the pen") }
 		}, "the view of the state machine panicked: a slip of the pen"},
-		"write panics in the middle": {func(v *vault) {
+		"write panics in the middle": {func(v *streamer) {
 			v.writing = func(_ context.Context, w io.Writer, state []byte) error {
 				_, err := w.Write(state)
 				panic(fmt.Sprint("a slip of the pen: ", err))
 			}
 		}, "the view of the state machine panicked: a slip of the pen: <nil>"},
-		"write ends its goroutine": {func(v *vault) {
+		"write ends its goroutine": {func(v *streamer) {
 			v.writing = func(context.Context, io.Writer, []byte) error { runtime.Goexit(); return nil }
 		}, "ended the goroutine"},
-		"close fails":  {func(v *vault) { v.closing = func() error { return errVault } }, errVault.Error()},
-		"close panics": {func(v *vault) { v.closing = func() error { panic("the door is stuck") } }, "panicked: the door is stuck"},
+		"close fails":  {func(v *streamer) { v.closing = func() error { return errMachine } }, errMachine.Error()},
+		"close panics": {func(v *streamer) { v.closing = func() error { panic("the door is stuck") } }, "panicked: the door is stuck"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
-				c := startCluster(t, 1, clusterOptions{machine: vaults})
-				v := c.vault("a")
+				c := startCluster(t, 1, clusterOptions{machine: streamers})
+				v := c.streamer("a")
 				c.proposeMany("a", 0, 3)
 				failure.spoil(v)
 				_, err := c.node("a").TakeSnapshot(t.Context())
@@ -394,35 +392,35 @@ func TestSnapshotThatFailsStopsNothing(t *testing.T) {
 				c.start("a")
 				c.leader()
 				require.Len(t, c.applied("a"), 6)
-				require.Equal(t, 1, c.restored("a"))
+				require.Equal(t, 1, c.restoreCount("a"))
 			})
 		})
 	}
 }
 
-// spoiled is a recorder with other methods for snapshots.
-type spoiled struct {
+// hookedRecorder is a recorder with hooks that replace Snapshot and Restore.
+type hookedRecorder struct {
 	recorder
 	snapshot func() ([]byte, error)
 	restore  func([]byte) error
 }
 
-func (s *spoiled) Snapshot() ([]byte, error) {
+func (s *hookedRecorder) Snapshot() ([]byte, error) {
 	if s.snapshot != nil {
 		return s.snapshot()
 	}
 	return s.recorder.Snapshot()
 }
 
-func (s *spoiled) Restore(state []byte) error {
+func (s *hookedRecorder) Restore(state []byte) error {
 	if s.restore != nil {
 		return s.restore(state)
 	}
 	return s.recorder.Restore(state)
 }
 
-// A state machine that panics, or cannot become what a snapshot says, is in no state
-// that anybody knows. The node stops, with that as the cause, and who waits is told.
+// After a panic or a failed restore the state is unknown. The node stops with that cause, and waiting callers get
+// it.
 func TestA3PanicForASnapshotStopsTheNode(t *testing.T) {
 	t.Parallel()
 	oops := func() { panic("oops") }
@@ -431,13 +429,13 @@ func TestA3PanicForASnapshotStopsTheNode(t *testing.T) {
 		says    string
 	}{
 		"Snapshot panics": {func() raft.StateMachine {
-			return &spoiled{snapshot: func() ([]byte, error) { oops(); return nil, nil }}
+			return &hookedRecorder{snapshot: func() ([]byte, error) { oops(); return nil, nil }}
 		}, "state machine panicked while it was asked for a snapshot of entry 5: oops"},
 		"Snapshot ends": {func() raft.StateMachine {
-			return &spoiled{snapshot: func() ([]byte, error) { runtime.Goexit(); return nil, nil }}
+			return &hookedRecorder{snapshot: func() ([]byte, error) { runtime.Goexit(); return nil, nil }}
 		}, "the state machine ended the goroutine that it was called from"},
-		"CaptureSnapshot panics": {func() raft.StateMachine { return &vault{capturing: func() error { oops(); return nil }} }, "state machine panicked while it was asked for a snapshot of entry 5: oops"},
-		"CaptureSnapshot ends":   {func() raft.StateMachine { return &vault{capturing: func() error { runtime.Goexit(); return nil }} }, "the state machine ended the goroutine that it was called from"},
+		"CaptureSnapshot panics": {func() raft.StateMachine { return &streamer{capturing: func() error { oops(); return nil }} }, "state machine panicked while it was asked for a snapshot of entry 5: oops"},
+		"CaptureSnapshot ends":   {func() raft.StateMachine { return &streamer{capturing: func() error { runtime.Goexit(); return nil }} }, "the state machine ended the goroutine that it was called from"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -457,13 +455,17 @@ func TestA3PanicForASnapshotStopsTheNode(t *testing.T) {
 		machine func() raft.StateMachine
 		says    string
 	}{
-		"Restore fails":  {func() raft.StateMachine { return &spoiled{restore: func([]byte) error { return errVault }} }, "state machine could not restore the snapshot of entry 5: the vault is locked"},
-		"Restore panics": {func() raft.StateMachine { return &spoiled{restore: func([]byte) error { oops(); return nil }} }, "state machine panicked while it restored the snapshot of entry 5: oops"},
+		"Restore fails":  {func() raft.StateMachine { return &hookedRecorder{restore: func([]byte) error { return errMachine }} }, "state machine could not restore the snapshot of entry 5: the state machine failed"},
+		"Restore panics": {func() raft.StateMachine { return &hookedRecorder{restore: func([]byte) error { oops(); return nil }} }, "state machine panicked while it restored the snapshot of entry 5: oops"},
 		"Restore ends": {func() raft.StateMachine {
-			return &spoiled{restore: func([]byte) error { runtime.Goexit(); return nil }}
+			return &hookedRecorder{restore: func([]byte) error { runtime.Goexit(); return nil }}
 		}, "the state machine ended the goroutine that it was called from"},
-		"RestoreFrom fails":  {func() raft.StateMachine { return &vault{restoring: func(context.Context) error { return errVault }} }, "state machine could not restore the snapshot of entry 5: the vault is locked"},
-		"RestoreFrom panics": {func() raft.StateMachine { return &vault{restoring: func(context.Context) error { oops(); return nil }} }, "state machine panicked while it restored the snapshot of entry 5: oops"},
+		"RestoreFrom fails": {func() raft.StateMachine {
+			return &streamer{restoring: func(context.Context) error { return errMachine }}
+		}, "state machine could not restore the snapshot of entry 5: the state machine failed"},
+		"RestoreFrom panics": {func() raft.StateMachine {
+			return &streamer{restoring: func(context.Context) error { oops(); return nil }}
+		}, "state machine panicked while it restored the snapshot of entry 5: oops"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -493,8 +495,8 @@ func TestA3PanicForASnapshotStopsTheNode(t *testing.T) {
 func TestViewIsWrittenWhileCommandsAreApplied(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startCluster(t, 1, clusterOptions{machine: vaults, configure: func(config *raft.Config) { config.TrailingEntries = 1 }})
-		c.vault("a").writing = func(ctx context.Context, w io.Writer, state []byte) error {
+		c := startCluster(t, 1, clusterOptions{machine: streamers, configure: func(config *raft.Config) { config.TrailingEntries = 1 }})
+		c.streamer("a").writing = func(ctx context.Context, w io.Writer, state []byte) error {
 			for i := range state {
 				if err := sleep(ctx, 100*time.Millisecond); err != nil {
 					return err
@@ -521,30 +523,30 @@ func TestViewIsWrittenWhileCommandsAreApplied(t *testing.T) {
 		require.Zero(t, time.Since(began), "commands do not wait")
 		require.Equal(t, covered, <-taken)
 		require.Equal(t, covered, <-taken)
-		require.EqualValues(t, 1, c.vault("a").captured.Load())
+		require.EqualValues(t, 1, c.streamer("a").captured.Load())
 		require.Equal(t, covered, c.status("a").FirstIndex, "the log was compacted")
 		require.Greater(t, time.Since(began), 2*time.Second)
 		c.restart("a")
 		c.leader()
 		require.Len(t, c.applied("a"), 53)
-		require.Equal(t, 1, c.restored("a"))
+		require.Equal(t, 1, c.restoreCount("a"))
 	})
 }
 
-// A restore may wait for the view that is being written, as one has to that replaces a database:
-// the view is told to end, because the restored snapshot makes its own needless. A backup has to begin anew.
-func TestViewMakesRoomForARestore(t *testing.T) {
+// A restore may wait for an open view, as it must if it replaces a database. The node cancels the view, because
+// the restored snapshot supersedes it. A backup has to be retried.
+func TestRestoreCancelsAnOpenView(t *testing.T) {
 	t.Parallel()
 	for _, isBackup := range []bool{false, true} {
-		bubble(t, func(t *testing.T) { makeRoom(t, isBackup) })
+		bubble(t, func(t *testing.T) { restoreDuringView(t, isBackup) })
 	}
 }
 
-func makeRoom(t *testing.T, isBackup bool) {
-	c := startCluster(t, 3, clusterOptions{machine: vaults, configure: func(config *raft.Config) { config.TrailingEntries = 1 }})
+func restoreDuringView(t *testing.T, isBackup bool) {
+	c := startCluster(t, 3, clusterOptions{machine: streamers, configure: func(config *raft.Config) { config.TrailingEntries = 1 }})
 	leader := c.leader()
 	away := c.others(leader)[0]
-	v := c.vault(away)
+	v := c.streamer(away)
 	v.writing = func(ctx context.Context, _ io.Writer, _ []byte) error {
 		<-ctx.Done()
 		return ctx.Err()
@@ -567,14 +569,14 @@ func makeRoom(t *testing.T, isBackup bool) {
 		index, err := take(t.Context())
 		taken <- outcome{raft.Result{Index: index}, err}
 	}()
-	c.eventually(soon, "a view to be written", func() bool { return v.open.Load() > 0 })
+	c.eventually(convergeTime, "a view to be written", func() bool { return v.open.Load() > 0 })
 	c.network.Isolate(away)
 	time.Sleep(2 * electionTimeout) // nothing is kept for it any more
 	c.proposeMany(leader, 3, 50)
 	covered, err := c.node(leader).TakeSnapshot(t.Context())
 	require.NoError(t, err)
 	c.network.Heal()
-	require.Len(t, c.equal(), 53)
+	require.Len(t, c.awaitEqual(), 53)
 	if o := receive(t, taken, "an outcome"); isBackup {
 		require.ErrorContains(t, o.err, "try again")
 	} else {
@@ -588,17 +590,17 @@ func makeRoom(t *testing.T, isBackup bool) {
 func TestFailedSnapshotIsTriedAgainLater(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startCluster(t, 1, clusterOptions{machine: vaults, configure: often})
-		v := c.vault("a")
+		c := startCluster(t, 1, clusterOptions{machine: streamers, configure: frequentSnapshots})
+		v := c.streamer("a")
 		var attempts atomic.Int64
-		v.writing = func(context.Context, io.Writer, []byte) error { attempts.Add(1); return errVault }
+		v.writing = func(context.Context, io.Writer, []byte) error { attempts.Add(1); return errMachine }
 		for i := range 50 {
 			c.propose("a", fmt.Sprint("command ", i))
 			time.Sleep(time.Second)
 		}
 		require.EqualValues(t, 1, attempts.Load())
 		require.EqualValues(t, 1, c.status("a").FirstIndex)
-		require.Contains(t, c.status("a").Reason, errVault.Error())
+		require.Contains(t, c.status("a").Reason, errMachine.Error())
 		v.writing = nil
 		c.eventually(time.Minute, "the log is compacted", func() bool { return c.status("a").FirstIndex > 20 })
 		require.Empty(t, c.status("a").Reason)

@@ -37,24 +37,24 @@ func TestSoleFounderThatReturnsEmptyIsStopped(t *testing.T) {
 					}
 				}
 				s.start(siteIDs...)
-				time.Sleep(soon)
+				time.Sleep(convergeTime)
 				for _, id := range siteIDs[1:] {
-					require.NoError(t, s.node("a").AddVoter(within(t), raft.Member{ID: id, Address: s.address(id)}))
+					require.NoError(t, s.node("a").AddVoter(timeoutContext(t), raft.Member{ID: id, Address: s.address(id)}))
 				}
 				s.name = v.renamed
-				s.roll()
+				s.rollingRestart()
 				s.stop("b", "c", "a")
 
 				s.name = v.again
 				require.NoError(t, os.RemoveAll(s.dirs["a"]))
 				s.start("a")
-				time.Sleep(soon)
+				time.Sleep(convergeTime)
 				if leader := awaitLeader(t, s.node("a")); v.addsLearner {
-					require.NoError(t, leader.AddLearner(within(t), raft.Member{ID: "b", Address: s.address("b")}))
+					require.NoError(t, leader.AddLearner(timeoutContext(t), raft.Member{ID: "b", Address: s.address("b")}))
 				}
 				s.name = v.renamed
 				s.start("b", "c")
-				time.Sleep(2 * soon)
+				time.Sleep(2 * convergeTime)
 				require.ErrorIs(t, s.node("a").Err(), v.want)
 			})
 		})

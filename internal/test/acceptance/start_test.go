@@ -14,8 +14,8 @@ import (
 	"github.com/raft/raft"
 )
 
-// alone returns a node that founds a cluster of one.
-func alone(t *testing.T, configure func(*raft.Config)) (*raft.Node, *recorder) {
+// newSingleNode returns a node that founds a one-node cluster and does not run yet.
+func newSingleNode(t *testing.T, configure func(*raft.Config)) (*raft.Node, *recorder) {
 	config := raft.NewConfig("a", "a:1", map[raft.NodeID]string{"a": "a:1"})
 	config.Storage = raft.NewMemoryStorage()
 	configure(&config)
@@ -26,10 +26,10 @@ func alone(t *testing.T, configure func(*raft.Config)) (*raft.Node, *recorder) {
 	return n, machine
 }
 
-// Start returns when the node can be used, and the node goes on when ctx ends.
+// Start returns once the node is usable, and the node keeps running after ctx ends.
 func TestStartAndWaitForLeader(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		n, _ := alone(t, func(*raft.Config) {})
+		n, _ := newSingleNode(t, func(*raft.Config) {})
 		ctx, cancel := context.WithCancel(t.Context())
 		require.NoError(t, n.Start(ctx))
 		cancel()
@@ -51,7 +51,7 @@ func TestStartAndWaitForLeader(t *testing.T) {
 func TestStartRestoresTheState(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		storage := raft.NewMemoryStorage()
-		n, _ := alone(t, func(c *raft.Config) { c.Storage = storage })
+		n, _ := newSingleNode(t, func(c *raft.Config) { c.Storage = storage })
 		require.NoError(t, n.Start(t.Context()))
 		_, err := n.WaitForLeader(t.Context())
 		require.NoError(t, err)
@@ -67,32 +67,32 @@ func TestStartRestoresTheState(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, n.Stop(t.Context()))
 
-		n, machine := alone(t, func(c *raft.Config) { c.Storage = storage })
+		n, machine := newSingleNode(t, func(c *raft.Config) { c.Storage = storage })
 		require.NoError(t, n.Start(t.Context()))
 		require.GreaterOrEqual(t, len(machine.seen()), 101)
 	})
 }
 
-// Why a node cannot start is what Start returns.
-func TestStartSaysWhyNot(t *testing.T) {
+// Start returns the reason why a node cannot start.
+func TestStartReturnsWhyItFailed(t *testing.T) {
 	directory := filepath.Join(t.TempDir(), "a.raft")
 	require.NoError(t, os.WriteFile(directory, nil, 0o600))
-	n, _ := alone(t, func(c *raft.Config) { c.Storage, c.DataDir = nil, directory })
+	n, _ := newSingleNode(t, func(c *raft.Config) { c.Storage, c.DataDir = nil, directory })
 	err := n.Start(t.Context())
 	require.ErrorContains(t, err, "cannot open its storage")
 	require.Equal(t, err, n.Err())
 
-	n, _ = alone(t, func(c *raft.Config) { c.Storage, c.DataDir, c.RequireExisting = nil, t.TempDir(), true })
+	n, _ = newSingleNode(t, func(c *raft.Config) { c.Storage, c.DataDir, c.RequireExisting = nil, t.TempDir(), true })
 	require.ErrorIs(t, n.Start(t.Context()), raft.ErrNoData)
 
-	n, _ = alone(t, func(*raft.Config) {})
+	n, _ = newSingleNode(t, func(*raft.Config) {})
 	require.NoError(t, n.Stop(t.Context()))
 	require.ErrorIs(t, n.Start(t.Context()), raft.ErrStopped)
 }
 
 func TestStartThatTakesTooLong(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		n, _ := alone(t, func(c *raft.Config) { c.Storage = slowStorage{c.Storage, time.Minute} })
+		n, _ := newSingleNode(t, func(c *raft.Config) { c.Storage = slowStorage{c.Storage, time.Minute} })
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		require.ErrorIs(t, n.Start(ctx), context.DeadlineExceeded)
@@ -103,7 +103,7 @@ func TestStartThatTakesTooLong(t *testing.T) {
 
 func TestWaitForLeaderEndsWithItsContext(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		n, _ := alone(t, func(c *raft.Config) { c.Peers, c.Join = nil, true })
+		n, _ := newSingleNode(t, func(c *raft.Config) { c.Peers, c.Join = nil, true })
 		require.NoError(t, n.Start(t.Context()))
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
@@ -115,7 +115,7 @@ func TestWaitForLeaderEndsWithItsContext(t *testing.T) {
 func TestSlogLogger(t *testing.T) {
 	t.Parallel()
 	var b bytes.Buffer
-	n, _ := alone(t, func(c *raft.Config) {
+	n, _ := newSingleNode(t, func(c *raft.Config) {
 		c.Logger = raft.NewSlogLogger(slog.New(slog.NewTextHandler(&b, &slog.HandlerOptions{AddSource: true})).With("app", "test"))
 	})
 	require.NoError(t, n.Start(t.Context()))

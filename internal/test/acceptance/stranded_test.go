@@ -34,7 +34,7 @@ func TestForwardedCallsOfAStrandedMemberEnd(t *testing.T) {
 					c := startFilled(t, 3, clusterOptions{configure: forwardingAll})
 					node, async, read, local := c.node("c"), make(chan error, 1), make(chan error, 1), make(chan error, 1)
 					require.NoError(t, node.EnsureMember(t.Context(), raft.Member{ID: "c", Role: role}))
-					c.withoutEntries("c")
+					c.dropEntriesTo("c")
 					proposed := c.proposeLater(t.Context(), "c", "x")
 					node.ProposeAsync([]byte("y"), func(_ raft.Result, err error) { async <- err })
 					time.Sleep(heartbeat)
@@ -60,12 +60,12 @@ func TestForwardedCommandOutlastsAnElection(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startFilled(t, 3, clusterOptions{configure: forwardingAll})
-		c.withoutEntries("c")
+		c.dropEntriesTo("c")
 		proposed := c.proposeLater(t.Context(), "c", "x")
 		time.Sleep(heartbeat)
 		c.kill("a")
 		c.network.Intercept(nil)
-		require.NoError(t, c.await(proposed).err)
+		require.NoError(t, c.awaitOutcome(proposed).err)
 	})
 }
 
@@ -79,7 +79,7 @@ func TestForwardedCommandWaitsForASnapshotOnlyWhileThatArrives(t *testing.T) {
 				return raft.Verdict{Drop: isChunk && chunk.Offset > 0 && !arrives}
 			})
 			c.start(behind)
-			c.eventually(soon, "the first chunk", func() bool { return c.received(behind) > 0 })
+			c.eventually(convergeTime, "the first chunk", func() bool { return c.received(behind) > 0 })
 			began, proposed := time.Now(), c.proposeLater(t.Context(), behind, "x")
 			c.eventually(2*time.Minute, "the result", func() bool { return len(proposed) > 0 })
 			if err := (<-proposed).err; arrives {
@@ -96,10 +96,10 @@ func TestForwardedCommandOutlastsALongApply(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{configure: forwardingAll, machine: slowOn("c", time.Minute)})
-		c.lead("a")
+		c.makeLeader("a")
 		c.propose("a", "command")
 		time.Sleep(50 * electionTimeout)
-		c.withoutEntries("c") // the answer overtakes the entry
+		c.dropEntriesTo("c") // the answer overtakes the entry
 		proposed := c.proposeLater(t.Context(), "c", "x")
 		time.Sleep(heartbeat)
 		c.network.Intercept(nil)

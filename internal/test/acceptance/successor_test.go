@@ -12,7 +12,7 @@ import (
 	"github.com/raft/raft/internal/test/testenv"
 )
 
-// slowOn makes recorders, of which one takes a time for each of the commands of proposeMany.
+// slowOn makes recorders. The one on node slow takes each to apply a command of proposeMany.
 func slowOn(slow raft.NodeID, each time.Duration) func(raft.NodeID) raft.StateMachine {
 	return func(id raft.NodeID) raft.StateMachine {
 		return &recorder{before: func(command string) error {
@@ -47,8 +47,8 @@ func (c *cluster) prefer(id raft.NodeID, priority uint8) {
 
 // startWithBacklog starts a cluster that a leads, and in which b has a minute of commands to apply.
 func startWithBacklog(t *testing.T, n int) *cluster {
-	c := startCluster(t, n, clusterOptions{machine: slowOn("b", time.Second), ended: dismissed})
-	c.lead("a")
+	c := startCluster(t, n, clusterOptions{machine: slowOn("b", time.Second), ended: mayBeRemoved})
+	c.makeLeader("a")
 	c.prefer("a", 3)
 	c.prefer("b", 2)
 	c.prefer(c.ids[n-1], 1)
@@ -75,10 +75,10 @@ func TestSuccessorCanServeAndHasTheHighestPriority(t *testing.T) {
 	}
 }
 
-// justGone is a transport for which b and c go away between their last answers and a handover.
-type justGone struct{ raft.Transport }
+// unreachableSuccessors is a transport on which b and c become unreachable just before a handover.
+type unreachableSuccessors struct{ raft.Transport }
 
-func (t justGone) CallTimeoutNow(ctx context.Context, peer raft.NodeID, request *raft.TimeoutNow) (*raft.TimeoutNowResponse, error) {
+func (t unreachableSuccessors) CallTimeoutNow(ctx context.Context, peer raft.NodeID, request *raft.TimeoutNow) (*raft.TimeoutNowResponse, error) {
 	if peer == "b" || peer == "c" {
 		return nil, raft.ErrUnreachable
 	}
@@ -88,7 +88,7 @@ func (t justGone) CallTimeoutNow(ctx context.Context, peer raft.NodeID, request 
 func TestLeaderThatStopsTriesTheNextSuccessor(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startFilled(t, 5, clusterOptions{transport: func(t raft.Transport) raft.Transport { return justGone{t} }})
+		c := startFilled(t, 5, clusterOptions{transport: func(t raft.Transport) raft.Transport { return unreachableSuccessors{t} }})
 		for i, id := range []raft.NodeID{"a", "b", "c", "e"} {
 			c.prefer(id, uint8(4-i))
 		}
@@ -115,13 +115,13 @@ func TestOnlyElectableMemberLeadsUntilAnotherCanServe(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startWithBacklog(t, 3)
-		c.withoutEntries("c")
+		c.dropEntriesTo("c")
 		c.propose("a", "only b has it")
 		c.kill("a")
-		time.Sleep(soon)
+		time.Sleep(convergeTime)
 		require.True(t, c.isLeader("b"))
 		c.network.Intercept(nil)
-		c.eventually(2*soon, "c leads", func() bool { return c.isLeader("c") })
+		c.eventually(2*convergeTime, "c leads", func() bool { return c.isLeader("c") })
 	})
 }
 
@@ -131,7 +131,7 @@ func TestNamedSuccessorKeepsLeadershipDespiteItsBacklog(t *testing.T) {
 		c := startWithBacklog(t, 3)
 		require.NoError(t, c.node("a").TransferLeadership(t.Context(), "b"))
 		c.kill("a")
-		time.Sleep(4 * soon)
+		time.Sleep(4 * convergeTime)
 		require.True(t, c.isLeader("b"))
 	})
 }
@@ -142,19 +142,19 @@ func TestPreferredMemberLeadsOnlyAfterItsRestore(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				options.machine = func(raft.NodeID) raft.StateMachine {
-					return &vault{restoring: func(ctx context.Context) error { return sleep(ctx, time.Minute) }}
+					return &streamer{restoring: func(ctx context.Context) error { return sleep(ctx, time.Minute) }}
 				}
 				c := startFilled(t, 3, options)
 				c.prefer("b", 1)
 				_, err := c.node("b").TakeSnapshot(t.Context())
 				require.NoError(t, err)
 				c.stop("b")
-				time.Sleep(2 * soon)
+				time.Sleep(2 * convergeTime)
 				c.start("b")
-				c.steady("a", 52*time.Second, "during the restore")
-				require.Contains(t, c.failing("b", raft.ReadyOptions{}), "snapshot")
+				c.requireStableLeader("a", 52*time.Second, "during the restore")
+				require.Contains(t, c.failedChecks("b", raft.ReadyOptions{}), "snapshot")
 				require.ErrorIs(t, c.node("a").TransferLeadership(t.Context(), "b"), raft.ErrTransferFailed)
-				c.eventually(4*soon, "b leads", func() bool { return c.isLeader("b") })
+				c.eventually(4*convergeTime, "b leads", func() bool { return c.isLeader("b") })
 			})
 		})
 	}
@@ -166,7 +166,7 @@ func TestTransferWaitsForARestoreWithoutHoldingCommands(t *testing.T) {
 		for restore, want := range map[time.Duration]error{6 * electionTimeout: nil, time.Minute: raft.ErrTransferFailed} {
 			bubble(t, func(t *testing.T) {
 				c := startFilled(t, 3, clusterOptions{machine: func(raft.NodeID) raft.StateMachine {
-					return &vault{restoring: func(ctx context.Context) error { return sleep(ctx, restore) }}
+					return &streamer{restoring: func(ctx context.Context) error { return sleep(ctx, restore) }}
 				}})
 				_, err := c.node("b").TakeSnapshot(t.Context())
 				require.NoError(t, err)
@@ -177,7 +177,7 @@ func TestTransferWaitsForARestoreWithoutHoldingCommands(t *testing.T) {
 				time.Sleep(heartbeat * 3)
 				transferred := make(chan error, 1)
 				go func() { transferred <- c.node("a").TransferLeadership(t.Context(), to) }()
-				c.steady("a", 4*electionTimeout, "during the restore")
+				c.requireStableLeader("a", 4*electionTimeout, "during the restore")
 				require.ErrorIs(t, <-transferred, want)
 				require.Equal(t, want != nil, c.isLeader("a"))
 			})
@@ -190,7 +190,7 @@ func TestTransferRightAfterARestartWaitsForTheRestore(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startFilled(t, 3, clusterOptions{machine: func(raft.NodeID) raft.StateMachine {
-			return &vault{restoring: func(ctx context.Context) error { return sleep(ctx, time.Minute) }}
+			return &streamer{restoring: func(ctx context.Context) error { return sleep(ctx, time.Minute) }}
 		}})
 		_, err := c.node("b").TakeSnapshot(t.Context())
 		require.NoError(t, err)
@@ -208,7 +208,7 @@ func TestStopReplacesAHandoverThatWaits(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startFilled(t, 3, clusterOptions{})
-		c.withoutEntries("c")
+		c.dropEntriesTo("c")
 		c.propose("a", "c lacks this")
 		node, transferred := c.node("a"), make(chan error)
 		go func() { transferred <- node.TransferLeadership(t.Context(), "c") }()
@@ -223,11 +223,11 @@ func TestLeaderWithAStuckApplyHandsOver(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{machine: slowOn("a", time.Minute)})
-		c.lead("a")
+		c.makeLeader("a")
 		c.prefer("a", 1)
 		stuck := c.proposeLater(t.Context(), "a", "command")
 		time.Sleep(42 * electionTimeout)
-		c.steady(c.leaderOf("b", "c"), 30*time.Second, "meanwhile")
+		c.requireStableLeader(c.leaderOf("b", "c"), 30*time.Second, "meanwhile")
 		require.NoError(t, (<-stuck).err)
 	})
 }
@@ -237,8 +237,8 @@ func TestDivergedMemberIsNoSuccessor(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{machine: newSumming, configure: comparingRarely})
 		c.diverge("b")
-		time.Sleep(rareComparison + 2*soon)
-		require.Equal(t, "state", c.failing("b", raft.ReadyOptions{}))
+		time.Sleep(rareComparison + 2*convergeTime)
+		require.Equal(t, "state", c.failedChecks("b", raft.ReadyOptions{}))
 		require.ErrorIs(t, c.node("a").TransferLeadership(t.Context(), "b"), raft.ErrTransferFailed)
 		c.stop("a")
 		require.EqualValues(t, "c", c.leader())
@@ -248,13 +248,13 @@ func TestDivergedMemberIsNoSuccessor(t *testing.T) {
 func TestDivergedMemberStaysNamedUntilAMajorityClearsIt(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startCluster(t, 3, clusterOptions{machine: newSumming, configure: comparingRarely, ended: dismissed})
+		c := startCluster(t, 3, clusterOptions{machine: newSumming, configure: comparingRarely, ended: mayBeRemoved})
 		c.diverge("c")
-		time.Sleep(rareComparison + 2*soon)
+		time.Sleep(rareComparison + 2*convergeTime)
 		c.prefer("c", 1)
 		c.stop("b")
-		c.steady("a", 2*rareComparison, "a and c are no majority")
-		require.Equal(t, "state", c.failing("c", raft.ReadyOptions{}))
+		c.requireStableLeader("a", 2*rareComparison, "a and c are no majority")
+		require.Equal(t, "state", c.failedChecks("c", raft.ReadyOptions{}))
 		require.False(t, c.status("a").Comparison.Split)
 
 		c.start("b")
@@ -274,17 +274,17 @@ func TestRestartedMemberStillDiffers(t *testing.T) {
 				options.machine, options.configure = newSumming, comparingRarely
 				c := startCluster(t, 3, options)
 				c.diverge("b")
-				time.Sleep(rareComparison + 2*soon)
+				time.Sleep(rareComparison + 2*convergeTime)
 				_, err := c.node("b").TakeSnapshot(t.Context())
 				require.NoError(t, err)
 				c.stop("b")
 				c.start("b")
 				time.Sleep(electionTimeout)
 				if options.transport == nil {
-					require.Equal(t, "state", c.failing("b", raft.ReadyOptions{}))
+					require.Equal(t, "state", c.failedChecks("b", raft.ReadyOptions{}))
 				}
 				c.prefer("b", 1)
-				c.steady("a", 4*soon, "b is preferred")
+				c.requireStableLeader("a", 4*convergeTime, "b is preferred")
 				c.stop("a")
 				require.EqualValues(t, "c", c.leader())
 			})
@@ -299,8 +299,8 @@ func TestMemberLearnsFromItsLeaderThatItDiffers(t *testing.T) {
 		c.diverge("c")
 		c.network.Cut("b", "c")
 		c.network.Cut("c", "b")
-		time.Sleep(rareComparison + 2*soon)
-		require.Equal(t, "state", c.failing("c", raft.ReadyOptions{}))
+		time.Sleep(rareComparison + 2*convergeTime)
+		require.Equal(t, "state", c.failedChecks("c", raft.ReadyOptions{}))
 		require.False(t, c.status("c").Comparison.Split)
 	})
 }
@@ -311,12 +311,12 @@ func startWithFlaw(t *testing.T, version *string) *cluster {
 		comparingRarely(config)
 		config.ApplicationVersion = *version
 	}})
-	c.lead("a")
+	c.makeLeader("a")
 	c.propose("a", "x")
-	c.equal()
+	c.awaitEqual()
 	_, err := c.members["c"].machine.Apply([]byte("not in the log"))
 	require.NoError(t, err)
-	c.eventually(2*time.Minute, "c is named", func() bool { return c.failing("c", raft.ReadyOptions{}) == "state" })
+	c.eventually(2*time.Minute, "c is named", func() bool { return c.failedChecks("c", raft.ReadyOptions{}) == "state" })
 	time.Sleep(heartbeat)
 	return c
 }
@@ -331,8 +331,8 @@ func TestMemberThatARestartHasHealedIsSoonCleared(t *testing.T) {
 			time.Sleep(electionTimeout)
 			version = later
 			c.start("c")
-			time.Sleep(3 * soon)
-			require.Empty(t, c.failing("c", raft.ReadyOptions{}), later)
+			time.Sleep(3 * convergeTime)
+			require.Empty(t, c.failedChecks("c", raft.ReadyOptions{}), later)
 			require.NoError(t, c.node("a").TransferLeadership(t.Context(), "c"), later)
 		})
 	}
@@ -350,7 +350,7 @@ func TestDivergedMemberDoesNotClearItselfDuringAnUpgrade(t *testing.T) {
 			c.awaitReady(id)
 		}
 		time.Sleep(3 * rareComparison)
-		require.Equal(t, "state", c.failing("c", raft.ReadyOptions{}))
+		require.Equal(t, "state", c.failedChecks("c", raft.ReadyOptions{}))
 	})
 }
 

@@ -11,15 +11,15 @@ import (
 	"github.com/raft/raft"
 )
 
-// table is a state machine on a disk that may be full, without a method that it does not need.
-type table struct {
+// transactionalTable is a TransactionalStateMachine whose disk can be full. It implements only the methods it needs.
+type transactionalTable struct {
 	raft.Unimplemented
 	rows []string
 	last raft.Index
 	full error
 }
 
-func (t *table) ApplyTransaction(commands []raft.Command, results []raft.ApplyResult) error {
+func (t *transactionalTable) ApplyTransaction(commands []raft.Command, results []raft.ApplyResult) error {
 	if t.full != nil {
 		return t.full
 	}
@@ -30,16 +30,20 @@ func (t *table) ApplyTransaction(commands []raft.Command, results []raft.ApplyRe
 	return nil
 }
 
-func (t *table) AppliedIndex() (raft.Index, error)            { return t.last, nil }
-func (t *table) Sync() (raft.Index, error)                    { return t.last, nil }
-func (t *table) CaptureSnapshot() (raft.SnapshotView, error)  { return nil, errors.New("not needed") }
-func (t *table) RestoreFrom(context.Context, io.Reader) error { return errors.New("not needed") }
+func (t *transactionalTable) AppliedIndex() (raft.Index, error) { return t.last, nil }
+func (t *transactionalTable) Sync() (raft.Index, error)         { return t.last, nil }
+func (t *transactionalTable) CaptureSnapshot() (raft.SnapshotView, error) {
+	return nil, errors.New("not needed")
+}
+func (t *transactionalTable) RestoreFrom(context.Context, io.Reader) error {
+	return errors.New("not needed")
+}
 
-// A state machine whose disk fails stops its node with that cause. What it has refused is applied
-// after the next start, once.
+// An error from ApplyTransaction stops the node with that cause. The failed commands are applied once after the
+// next start.
 func TestStateMachineWhoseDiskFails(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		storage, machine := raft.NewMemoryStorage(), new(table)
+		storage, machine := raft.NewMemoryStorage(), new(transactionalTable)
 		start := func() *raft.Node {
 			config := raft.NewConfig("a", "a:1", map[raft.NodeID]string{"a": "a:1"})
 			config.Storage = storage

@@ -31,15 +31,14 @@ var transferMiB = flag.Int("transfer.mib", 1, "how large the state of TestTransf
 
 const transferClients = 64
 
-// TestTransferOfALargeState has a follower come back by a snapshot while clients go on
-// writing: three nodes in this process, over TCP, with their data on the disk. The
-// full form, with a state of 1 GiB, takes some minutes and 8 GiB of disk:
+// TestTransferOfALargeState has a follower catch up by a snapshot while clients write. The three nodes run in this
+// process, with TCP and data directories. The full form, with a state of 1 GiB, takes some minutes and 8 GiB of
+// disk:
 //
 //	go test -run '^TestTransfer' -v ./internal/test/acceptance -transfer.mib=1024
 //
-// It reports how the clients fared, before and meanwhile, and the memory of the whole
-// process, which is sender and receiver at once. For figures the machine must have
-// nothing else to do.
+// It reports the clients' latency before and during the transfer, and the memory of the process, which is both
+// sender and receiver. The figures need an idle machine.
 func TestTransferOfALargeState(t *testing.T) {
 	checkInvariants(t, false)
 	defer debug.SetGCPercent(debug.SetGCPercent(100)) // as users have it
@@ -110,7 +109,7 @@ type transfer struct {
 	commandBytes atomic.Int64
 	writes       atomic.Int64 // acknowledged
 	bytes        atomic.Int64 // of these
-	present      atomic.Pointer[phase]
+	current      atomic.Pointer[phase]
 	endClients   func()
 }
 
@@ -189,8 +188,8 @@ func (c *transfer) others(ids ...raft.NodeID) (others []raft.NodeID) {
 	return others
 }
 
-// compact has a node take snapshots until its log starts behind an entry. A leader
-// keeps what a follower lacks that was there a moment ago.
+// compact takes snapshots until the log of a node starts after behind. One may not suffice, because a leader
+// retains entries for a follower that was active recently.
 func (c *transfer) compact(id raft.NodeID, behind raft.Index) {
 	c.await("a short log", func() bool {
 		_, err := c.node(id).TakeSnapshot(c.t.Context())
@@ -220,7 +219,7 @@ func (c *transfer) requireEqual() {
 	require.GreaterOrEqual(c.t, want.count, uint64(c.writes.Load()))
 }
 
-// write is a client: one command after the other, to whoever leads.
+// write is a client that proposes one command after another to the current leader.
 func (c *transfer) write(ctx context.Context, leader *raft.Node) {
 	command := make([]byte, 64<<10)
 	for ctx.Err() == nil {
@@ -233,23 +232,23 @@ func (c *transfer) write(ctx context.Context, leader *raft.Node) {
 		case err == nil:
 			c.writes.Add(1)
 			c.bytes.Add(n)
-			if p := c.present.Load(); p != nil {
+			if p := c.current.Load(); p != nil {
 				p.add(time.Since(began))
 			}
 		case errors.As(err, &notLeader) && notLeader.Leader != "":
 			leader = c.node(notLeader.Leader)
 		default:
-			time.Sleep(10 * time.Millisecond) // there is none, for the moment
+			time.Sleep(10 * time.Millisecond) // no leader at the moment
 		}
 	}
 }
 
-// phase notes how clients and heap do while f runs.
+// phase records latencies and heap sizes while f runs.
 func (c *transfer) phase(f func()) *phase {
 	p := new(phase)
-	c.present.Store(p)
+	c.current.Store(p)
 	f()
-	c.present.Store(nil)
+	c.current.Store(nil)
 	return p
 }
 
@@ -265,7 +264,7 @@ func (c *transfer) watchHeap(ctx context.Context) {
 		case <-ticker.C:
 		}
 		metrics.Read(samples)
-		if p := c.present.Load(); p != nil {
+		if p := c.current.Load(); p != nil {
 			p.live.Store(max(p.live.Load(), samples[0].Value.Uint64()))
 			p.heap.Store(max(p.heap.Load(), samples[1].Value.Uint64()))
 		}
@@ -284,7 +283,7 @@ func (p *phase) add(took time.Duration) {
 	p.counts[min(int(took/phaseStep), len(p.counts)-1)].Add(1)
 }
 
-// with returns what was in either.
+// with returns the union of two phases.
 func (p *phase) with(q *phase) *phase {
 	both := new(phase)
 	for i := range both.counts {
@@ -302,7 +301,7 @@ func (p *phase) total() (total int) {
 	return total
 }
 
-// quantile returns what a part of the commands took at most.
+// quantile returns an upper bound for the q-quantile of the latencies.
 func (p *phase) quantile(q float64) time.Duration {
 	left := int(q * float64(p.total()))
 	for i := range p.counts {
@@ -313,12 +312,12 @@ func (p *phase) quantile(q float64) time.Duration {
 	return 0
 }
 
-// generated is a state machine with a state of any size and no memory of it: random
-// bytes, which follow from the commands that were applied.
+// generated is a state machine of any size that stores no state. Its snapshot is random bytes seeded by the
+// applied commands.
 type generated struct {
 	size int64
 
-	mu      sync.Mutex // guards what follows: the test looks at it
+	mu      sync.Mutex // guards present, which the test reads
 	present generatedState
 }
 
@@ -345,7 +344,7 @@ func (g *generated) CaptureSnapshot() (raft.SnapshotView, error) {
 	return generatedView{g.size, g.state()}, nil
 }
 
-// RestoreFrom compares what arrives with what must.
+// RestoreFrom compares the snapshot with the expected bytes.
 func (g *generated) RestoreFrom(ctx context.Context, r io.Reader) error {
 	var head [16]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
@@ -399,8 +398,8 @@ func (v generatedView) WriteTo(ctx context.Context, w io.Writer) error {
 
 func (v generatedView) Close() error { return nil }
 
-// generate makes the bytes of a state, piece by piece. All pieces but their beginnings are the same, so that
-// it takes no time.
+// generate produces the bytes of a state in pieces. The pieces differ only in their first bytes, which makes this
+// cheap.
 func (s generatedState) generate(size int64, f func([]byte) error) error {
 	var seed [32]byte
 	binary.BigEndian.PutUint64(seed[:], s.count)

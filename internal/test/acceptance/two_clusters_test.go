@@ -38,7 +38,7 @@ func TestPeersOfAnotherClusterAreNoticed(t *testing.T) {
 					c.start(id)
 				}
 			}
-			idle(4 * soon)
+			idle(4 * convergeTime)
 			require.NotEqual(t, c.status("a").Fingerprint, c.status("b").Fingerprint)
 			for id, want := range others {
 				require.Equal(t, want, c.status(id).OtherCluster, id)
@@ -50,7 +50,7 @@ func TestPeersOfAnotherClusterAreNoticed(t *testing.T) {
 			require.NoError(t, os.RemoveAll(c.config("c").DataDir))
 			c.members["c"].joins = true
 			c.start("c")
-			time.Sleep(2 * soon)
+			time.Sleep(2 * convergeTime)
 			require.Empty(t, c.status("a").Causes, "one is stopped, and one is empty")
 		})
 	}
@@ -66,12 +66,12 @@ func TestOtherClusterIsNoticedUnderAnyLeader(t *testing.T) {
 				c := startFilled(t, 3, options)
 				c.join("d")
 				require.NoError(t, c.node("a").AddVoter(t.Context(), newMember("d")))
-				c.lead("d")
+				c.makeLeader("d")
 				c.stop("a")
 				_, err := raft.RecoverCluster(c.config("a").DataDir, newMember("a"))
 				require.NoError(t, err)
 				c.start("a")
-				idle(4 * soon)
+				idle(4 * convergeTime)
 				require.True(t, c.isLeader("d"))
 				for _, id := range c.others("a") {
 					require.Equal(t, []raft.NodeID{"a"}, c.status(id).OtherCluster, id)
@@ -89,7 +89,7 @@ func TestHealthyClusterAsksNothingAboutOthers(t *testing.T) {
 		asked := c.countForwarded(raft.ForwardStatus)
 		c.startWith(c.ids...)
 		for i := range testenv.Size(60, 200) { // some surveys fall into an election
-			c.lead(c.ids[i%3])
+			c.makeLeader(c.ids[i%3])
 		}
 		require.Zero(t, asked.Load())
 	})

@@ -29,7 +29,7 @@ type wired struct {
 
 	mu    sync.Mutex // guards what follows
 	wires []*wire
-	fate  func(*wire) error // of new connections; nil: they work
+	fault func(*wire) error // of new connections; nil: they work
 }
 
 // wire is a connection through a proxy.
@@ -39,7 +39,7 @@ type wire struct {
 	silent    atomic.Bool
 }
 
-// What can happen to a connection. The error is that of an attempt to make it.
+// The faults of a connection. Each returns the error that dialing it gives.
 
 func (w *wire) reset() error     { w.near.Close(); w.far.Close(); return nil }
 func (w *wire) refuse() error    { _ = w.reset(); return syscall.ECONNREFUSED }
@@ -96,8 +96,8 @@ func (c *wired) dial(ctx context.Context, from, to raft.NodeID) (net.Conn, error
 	w := &wire{from: from, to: to, near: near, far: far}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.fate != nil {
-		if err := c.fate(w); err != nil {
+	if c.fault != nil {
+		if err := c.fault(w); err != nil {
 			_ = w.reset()
 			return nil, err
 		}
@@ -108,31 +108,31 @@ func (c *wired) dial(ctx context.Context, from, to raft.NodeID) (net.Conn, error
 	return own, nil
 }
 
-// disturb lets something happen to the chosen connections, and to new ones until its next call.
+// disturb applies a fault to the chosen connections, and to new ones until its next call.
 func (c *wired) disturb(happen func(*wire) error, chosen func(*wire) bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.fate = func(w *wire) error {
+	c.fault = func(w *wire) error {
 		if !chosen(w) {
 			return nil
 		}
 		return happen(w)
 	}
 	for _, w := range c.wires {
-		_ = c.fate(w)
+		_ = c.fault(w)
 	}
 }
 
-// mend lets new connections work.
-func (c *wired) mend() { c.disturb(nil, func(*wire) bool { return false }) }
+// clearFaults lets new connections work.
+func (c *wired) clearFaults() { c.disturb(nil, func(*wire) bool { return false }) }
 
 func touching(id raft.NodeID) func(*wire) bool {
 	return func(w *wire) bool { return w.from == id || w.to == id }
 }
 
-// leaderExcept waits until another node than except leads and has committed a command.
+// leaderExcept waits until a node other than except leads and has committed a command.
 func (c *wired) leaderExcept(except raft.NodeID) raft.NodeID {
-	for ctx := within(c.t); ; time.Sleep(5 * time.Millisecond) {
+	for ctx := timeoutContext(c.t); ; time.Sleep(5 * time.Millisecond) {
 		require.NoError(c.t, ctx.Err(), "no node leads")
 		i := slices.IndexFunc(c.ids, func(id raft.NodeID) bool { return id != except && c.isRunning(id) && c.isLeader(id) })
 		if i < 0 {
@@ -151,8 +151,8 @@ func (c *wired) count(message string) int {
 	return c.logs.FilterMessage(message).Len()
 }
 
-// lastInTurn returns the follower, in a cluster of three, that campaigns last when the leader ends.
-func (c *wired) lastInTurn(leader raft.NodeID) raft.NodeID {
+// lastCandidate returns the follower, in a cluster of three, that campaigns last when the leader ends.
+func (c *wired) lastCandidate(leader raft.NodeID) raft.NodeID {
 	if leader == c.ids[2] {
 		return c.ids[1]
 	}

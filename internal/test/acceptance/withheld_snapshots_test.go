@@ -31,14 +31,14 @@ func (c *cluster) votersBecome(letters string) (changes []raft.MemberChange) {
 	return changes
 }
 
-// awaitVoters waits until the members with these letters are the voters and have a command that d accepts.
-func (c *cluster) awaitVoters(letters string) {
+// awaitNewVoters waits until the members with these letters are the voters and have a command that d accepts.
+func (c *cluster) awaitNewVoters(letters string) {
 	c.t.Helper()
 	c.eventually(5*time.Minute, letters+" are the voters", func() bool {
 		s := c.status("d")
 		return voters(s) == letters && !slices.ContainsFunc(s.Members, func(m raft.Member) bool { return m.Role == raft.Leaving })
 	})
-	time.Sleep(soon)
+	time.Sleep(convergeTime)
 	c.propose(c.leaderOf(c.status("d").Leader), "afterwards")
 	c.eventually(time.Minute, "d has the command", func() bool { return slices.Contains(c.applied("d"), "afterwards") })
 	require.NotContains(c.t, c.applied("d"), flaw)
@@ -49,15 +49,16 @@ func startWithSlowSnapshots(t *testing.T) *cluster {
 	c := startCompared(t, 3, func(config *raft.Config) { config.SnapshotRate = 64 << 10 })
 	c.propose("a", strings.Repeat("x", 900<<10))
 	c.propose("a", strings.Repeat("y", 900<<10))
-	c.equal()
+	c.awaitEqual()
 	return c
 }
 
-// startWithDoubtfulMember starts n voters. a differs, has compacted its log, and runs another version since.
-func startWithDoubtfulMember(t *testing.T, n int) *cluster {
+// startWithUnverifiedMember starts n voters. a has diverged, compacted its log, and restarted with another version,
+// so its state is unverified.
+func startWithUnverifiedMember(t *testing.T, n int) *cluster {
 	versions := map[raft.NodeID]string{}
 	c := startCompared(t, n, func(config *raft.Config) { config.ApplicationVersion = versions[config.ID] })
-	c.spoil("a")
+	c.injectFlaw("a")
 	c.takeSnapshot("a")
 	versions["a"] = "2"
 	c.restart("a")
@@ -87,18 +88,18 @@ func TestJointPhaseOutlastsALeaderThatSendsNoSnapshot(t *testing.T) {
 			<-compared
 			return c
 		},
-		"it is in doubt": func(t *testing.T) *cluster {
-			c := startWithDoubtfulMember(t, 3)
-			c.lead("a")
+		"it is unverified": func(t *testing.T) *cluster {
+			c := startWithUnverifiedMember(t, 3)
+			c.makeLeader("a")
 			return c
 		},
 		"its snapshot is damaged": func(t *testing.T) *cluster {
 			options := repairing(t, func(config *raft.Config) { config.ScrubInterval, config.TrailingEntries = time.Hour, 1 })
-			options.ended = mayLoseDisks
+			options.ended = mayBeRemovedOrWiped
 			c := startFilled(t, 3, options)
 			c.takeSnapshot("a")
 			c.kill("c")
-			c.rot("a", snapshotFiles, "command 7")
+			c.corrupt("a", snapshotFiles, "command 7")
 			return c
 		},
 	}, "it is in doubt", "its snapshot is damaged") {
@@ -108,9 +109,9 @@ func TestJointPhaseOutlastsALeaderThatSendsNoSnapshot(t *testing.T) {
 					c := start(t)
 					changes := c.votersBecome(letters)
 					changes[0].Force = true
-					_, err := c.node("a").ChangeMembers(within(t), 0, changes...)
+					_, err := c.node("a").ChangeMembers(timeoutContext(t), 0, changes...)
 					require.ErrorIs(t, err, raft.ErrOutcomeUnknown)
-					c.awaitVoters(letters)
+					c.awaitNewVoters(letters)
 				})
 			})
 		}
@@ -120,26 +121,26 @@ func TestJointPhaseOutlastsALeaderThatSendsNoSnapshot(t *testing.T) {
 // b begins its own departure while c gets a snapshot, and restarts. a is elected by c.
 func TestDepartureOutlastsALeaderThatSendsNoSnapshot(t *testing.T) {
 	t.Parallel()
-	for _, trouble := range firstOf(1, []string{"differs", "in doubt", "damaged"}) {
+	for _, fault := range firstOf(1, []string{"differs", "unverified", "damaged"}) {
 		for how, change := range sample(map[string]raft.MemberChange{
 			"removed": {Kind: raft.ChangeRemove, Member: raft.Member{ID: "b"}},
 			"demoted": updateTo("b", raft.Learner),
 		}, "removed") {
-			t.Run(trouble+"/"+how, func(t *testing.T) {
+			t.Run(fault+"/"+how, func(t *testing.T) {
 				bubble(t, func(t *testing.T) {
-					version, away := "1", testenv.Size(2*soon, time.Minute)
+					version, away := "1", testenv.Size(2*convergeTime, time.Minute)
 					options := repairing(t, func(config *raft.Config) {
 						comparing(config)
 						config.ApplicationVersion, config.ScrubInterval, config.SnapshotRate = version, time.Hour, 64<<10
 					})
 					options.machine, options.ended = newSumming, mayDiverge
 					c := startFilled(t, 3, options)
-					if trouble != "damaged" {
-						c.spoil("a")
+					if fault != "damaged" {
+						c.injectFlaw("a")
 					}
-					c.lead("b")
+					c.makeLeader("b")
 					c.stop("c")
-					if trouble == "in doubt" {
+					if fault == "unverified" {
 						version = "2"
 						c.restart("a")
 					}
@@ -149,20 +150,20 @@ func TestDepartureOutlastsALeaderThatSendsNoSnapshot(t *testing.T) {
 					idle(time.Minute)
 					c.takeSnapshot("a")
 					c.takeSnapshot("b")
-					if trouble == "damaged" {
-						c.rot("a", snapshotFiles, "command 7")
+					if fault == "damaged" {
+						c.corrupt("a", snapshotFiles, "command 7")
 						away = time.Second
 					}
 					c.start("c")
 					time.Sleep(time.Second)
-					_, err := c.node("b").ChangeMembers(within(t), 0, change)
+					_, err := c.node("b").ChangeMembers(timeoutContext(t), 0, change)
 					require.ErrorIs(t, err, raft.ErrOutcomeUnknown)
 					c.stop("b")
 					time.Sleep(away)
 					c.start("b")
 
 					c.eventually(5*time.Minute, "c has caught up", func() bool { return slices.Contains(c.applied("c"), "command 104") })
-					time.Sleep(soon)
+					time.Sleep(convergeTime)
 					c.propose(c.leaderOf("a", "c"), "afterwards")
 					require.Equal(t, "ac", voters(c.status("c")))
 					require.NotContains(t, c.applied("c"), flaw)
@@ -172,20 +173,20 @@ func TestDepartureOutlastsALeaderThatSendsNoSnapshot(t *testing.T) {
 	}
 }
 
-func TestLeaderInDoubtRefusesAChangeThatNeedsItsSnapshot(t *testing.T) {
+func TestUnverifiedLeaderRefusesAChangeThatNeedsItsSnapshot(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startWithDoubtfulMember(t, 3)
-		c.lead("a")
+		c := startWithUnverifiedMember(t, 3)
+		c.makeLeader("a")
 		changes := c.votersBecome("ade")
-		_, err := c.node("a").ChangeMembers(within(t), 0, changes...)
+		_, err := c.node("a").ChangeMembers(timeoutContext(t), 0, changes...)
 		require.ErrorIs(t, err, raft.ErrInvalidChange)
 		require.ErrorContains(t, err, "d needs a snapshot")
 
-		require.NoError(t, c.node("a").TransferLeadership(within(t), "b"))
-		_, err = c.node("b").ChangeMembers(within(t), 0, changes...)
+		require.NoError(t, c.node("a").TransferLeadership(timeoutContext(t), "b"))
+		_, err = c.node("b").ChangeMembers(timeoutContext(t), 0, changes...)
 		require.NoError(t, err)
-		c.awaitVoters("ade")
+		c.awaitNewVoters("ade")
 	})
 }
 
@@ -196,10 +197,10 @@ func TestTransferWhileNewVotersGetTheirSnapshot(t *testing.T) {
 		c.takeSnapshot("a")
 		go c.node("a").ChangeMembers(t.Context(), 0, c.votersBecome("abde")...)
 		time.Sleep(time.Second)
-		require.ErrorIs(t, c.node("a").TransferLeadership(within(t), "c"), raft.ErrTransferFailed)
-		require.NoError(t, c.node("a").TransferLeadership(within(t), ""))
+		require.ErrorIs(t, c.node("a").TransferLeadership(timeoutContext(t), "c"), raft.ErrTransferFailed)
+		require.NoError(t, c.node("a").TransferLeadership(timeoutContext(t), ""))
 		require.True(t, c.isLeader("b"), "it stays, and has the log")
-		c.awaitVoters("abde")
+		c.awaitNewVoters("abde")
 	})
 }
 
@@ -207,13 +208,13 @@ func TestTransferWhileNewVotersGetTheirSnapshot(t *testing.T) {
 func TestLeaderThatWithholdsItsStateResignsWithoutACommit(t *testing.T) {
 	t.Parallel()
 	for name, start := range sample(map[string]func(t *testing.T) *cluster{
-		"it differs":     func(t *testing.T) *cluster { c := startCompared(t, 5, nil); c.spoil("a"); return c },
-		"it is in doubt": func(t *testing.T) *cluster { return startWithDoubtfulMember(t, 5) },
+		"it differs":       func(t *testing.T) *cluster { c := startCompared(t, 5, nil); c.injectFlaw("a"); return c },
+		"it is unverified": func(t *testing.T) *cluster { return startWithUnverifiedMember(t, 5) },
 	}, "it differs") {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				c := start(t)
-				c.lead("e")
+				c.makeLeader("e")
 				c.stop("c")
 				c.proposeMany("e", 100, 50)
 				c.takeSnapshot("a")
