@@ -237,62 +237,6 @@ func (c *cluster) running() []raft.NodeID {
 	return slices.DeleteFunc(slices.Clone(c.ids), func(id raft.NodeID) bool { return !c.isRunning(id) })
 }
 
-// eventually waits until something holds.
-func (c *cluster) eventually(within time.Duration, what string, holds func() bool) {
-	c.t.Helper()
-	for end := time.Now().Add(within); ; time.Sleep(10 * time.Millisecond) {
-		if holds() {
-			return
-		}
-		if !time.Now().Before(end) {
-			for _, id := range c.running() {
-				c.t.Logf("%+v", c.status(id))
-			}
-			require.FailNow(c.t, what+" did not come true", "within %v", within)
-		}
-	}
-}
-
-// awaitEnd waits for a node that is to stop by itself.
-func (c *cluster) awaitEnd(id raft.NodeID) {
-	c.t.Helper()
-	select {
-	case <-c.node(id).Done():
-	case <-time.After(10 * electionTimeout):
-		require.FailNow(c.t, "the node goes on", "%s", id)
-	}
-}
-
-// leader waits until one of the running nodes leads, all of them follow it,
-// and it has committed an entry of its own; it returns it.
-func (c *cluster) leader() raft.NodeID {
-	c.t.Helper()
-	return c.leaderOf(c.running()...)
-}
-
-// leaderOf is leader for some of the nodes.
-func (c *cluster) leaderOf(ids ...raft.NodeID) raft.NodeID {
-	c.t.Helper()
-	var leader raft.NodeID
-	c.eventually(convergeTime, fmt.Sprintf("a leader of %v", ids), func() bool {
-		leader = c.status(ids[0]).Leader
-		if !slices.Contains(ids, leader) {
-			return false
-		}
-		s := c.status(leader)
-		if s.Role != raft.Leader || s.AppliedIndex < s.LastIndex {
-			return false
-		}
-		for _, id := range ids {
-			if peer := c.status(id); peer.Leader != leader || peer.Term != s.Term {
-				return false
-			}
-		}
-		return true
-	})
-	return leader
-}
-
 // propose proposes a command and requires that it is applied.
 func (c *cluster) propose(id raft.NodeID, command string) raft.Result {
 	c.t.Helper()
@@ -301,35 +245,6 @@ func (c *cluster) propose(id raft.NodeID, command string) raft.Result {
 	result, err := c.node(id).Propose(ctx, []byte(command))
 	require.NoError(c.t, err)
 	return result
-}
-
-// awaitApplied waits until the recorders of all running nodes have seen these
-// commands, in this order and nothing else.
-func (c *cluster) awaitApplied(commands ...string) {
-	c.t.Helper()
-	c.eventually(convergeTime, fmt.Sprintf("%d commands applied everywhere", len(commands)), func() bool {
-		for _, id := range c.running() {
-			if !slices.Equal(c.applied(id), commands) {
-				return false
-			}
-		}
-		return true
-	})
-}
-
-// awaitEqual waits until all running recorders have seen the same, and returns it.
-func (c *cluster) awaitEqual() []string {
-	c.t.Helper()
-	leader := c.leader()
-	c.eventually(convergeTime, "the same commands applied everywhere", func() bool {
-		for _, id := range c.running() {
-			if !slices.Equal(c.applied(id), c.applied(leader)) {
-				return false
-			}
-		}
-		return true
-	})
-	return c.applied(leader)
 }
 
 // outcome is how a proposal ended.
@@ -371,27 +286,7 @@ func requireRefused(t *testing.T, err error) {
 	require.NotErrorIs(t, err, raft.ErrOutcomeUnknown)
 }
 
-// receive takes a value that must be there at once, in virtual time.
-func receive[T any](t *testing.T, from <-chan T, what string) T {
-	t.Helper()
-	synctest.Wait()
-	select {
-	case value := <-from:
-		return value
-	default:
-		require.FailNow(t, what+" is not there")
-		panic("unreachable")
-	}
-}
-
 func newMember(id raft.NodeID) raft.Member { return raft.Member{ID: id, Address: addressOf(id)} }
-
-// timeoutContext returns a context that ends soon.
-func timeoutContext(t *testing.T) context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), convergeTime)
-	t.Cleanup(cancel)
-	return ctx
-}
 
 // mayBeRemoved is for clusters whose nodes are taken out.
 func mayBeRemoved(t *testing.T, _ raft.NodeID, err error) {
@@ -414,18 +309,6 @@ func (c *cluster) roles(id raft.NodeID) string {
 		text += fmt.Sprintf("%s:%s ", m.ID, m.Role)
 	}
 	return text
-}
-
-// requireStableLeader requires that a node leads in one term for a time, and that commands
-// succeed meanwhile.
-func (c *cluster) requireStableLeader(leader raft.NodeID, period time.Duration, how string) {
-	c.t.Helper()
-	term := c.status(leader).Term
-	for end := time.Now().Add(period); time.Now().Before(end); time.Sleep(electionTimeout / 2) {
-		c.propose(leader, fmt.Sprintf("%s %v", how, time.Until(end)))
-		require.Equal(c.t, term, c.status(leader).Term, how)
-		require.True(c.t, c.isLeader(leader), how)
-	}
 }
 
 // proposeMany proposes commands, numbered from a number on, each when all have the one
@@ -464,18 +347,6 @@ func (c *cluster) makeLeader(id raft.NodeID) {
 	require.Equal(c.t, id, c.leader())
 }
 
-// awaitOutcome waits for an outcome, in virtual time.
-func (c *cluster) awaitOutcome(ended <-chan outcome) outcome {
-	c.t.Helper()
-	select {
-	case o := <-ended:
-		return o
-	case <-time.After(convergeTime):
-		require.FailNow(c.t, "no outcome")
-		panic("unreachable")
-	}
-}
-
 func forwarding(config *raft.Config) { config.ForwardProposals = true }
 
 // requireUnknownOrRefused requires the error of a command at a node that has stopped.
@@ -492,4 +363,91 @@ func directories(t *testing.T) clusterOptions {
 		config.SegmentBytes = 64 << 10
 		config.LogCacheBytes = 1 << 10
 	}}
+}
+
+// restart kills nodes together, and starts them again.
+func (c *cluster) restart(ids ...raft.NodeID) {
+	c.kill(ids...)
+	c.start(ids...)
+}
+
+// wipe restarts a member with an empty disk and Join.
+func (c *cluster) wipe(id raft.NodeID) {
+	c.kill(id)
+	c.members[id].disk, c.members[id].joins = newDisk(), true
+	c.start(id)
+}
+
+// startFilled starts a cluster that a leads, with 30 commands.
+func startFilled(t *testing.T, n int, options clusterOptions) *cluster {
+	c := startCluster(t, n, options)
+	c.makeLeader("a")
+	c.proposeMany("a", 0, 30)
+	c.awaitEqual()
+	return c
+}
+
+// startWith starts some founding members, and has the first one lead.
+func (c *cluster) startWith(ids ...raft.NodeID) {
+	c.start(ids...)
+	if leader := c.leaderOf(ids...); leader != ids[0] {
+		require.NoError(c.t, c.node(leader).TransferLeadership(c.t.Context(), ids[0]))
+		c.leaderOf(ids...)
+	}
+}
+
+// addVoters adds voters to a cluster that a leads.
+func (c *cluster) addVoters(ids ...raft.NodeID) {
+	for _, id := range ids {
+		c.join(id)
+		require.NoError(c.t, c.node("a").AddVoter(timeoutContext(c.t), newMember(id)))
+	}
+}
+
+// delayAll delays the messages between all nodes.
+func (c *cluster) delayAll(d time.Duration) {
+	for _, from := range c.ids {
+		for _, to := range c.others(from) {
+			c.network.Delay(from, to, d, d)
+		}
+	}
+}
+
+// dropEntriesTo drops the AppendEntries for a node, which still gets heartbeats but does not catch up.
+func (c *cluster) dropEntriesTo(id raft.NodeID) {
+	c.network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict {
+		_, entries := message.(*raft.AppendEntries)
+		return raft.Verdict{Drop: entries && to == id}
+	})
+}
+
+func (c *cluster) takeSnapshot(id raft.NodeID) {
+	c.t.Helper()
+	time.Sleep(heartbeat)
+	_, err := c.node(id).TakeSnapshot(c.t.Context())
+	require.NoError(c.t, err)
+}
+
+// addLater calls AddVoter in the background.
+func (c *cluster) addLater(ctx context.Context, by, id raft.NodeID) <-chan error {
+	node, ended := c.node(by), make(chan error, 1)
+	go func() { ended <- node.AddVoter(ctx, newMember(id)) }()
+	return ended
+}
+
+// ensureLater calls EnsureMember in the background.
+func (c *cluster) ensureLater(ctx context.Context, by raft.NodeID, m raft.Member) <-chan error {
+	node, ended := c.node(by), make(chan error, 1)
+	go func() { ended <- node.EnsureMember(ctx, m) }()
+	return ended
+}
+
+// voters lists the voters of a node's configuration.
+func voters(s raft.Status) (names string) {
+	for _, m := range s.Members {
+		if m.Role == raft.Voter {
+			names += string(m.ID)
+		}
+	}
+	return names
 }

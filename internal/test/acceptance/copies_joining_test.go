@@ -239,3 +239,41 @@ func TestCopyTakesNoNamedNewcomerOfTheOriginal(t *testing.T) {
 		require.NotContains(t, c.awaitEqual(), "staging")
 	})
 }
+
+func repairingAtSite(config *raft.Config) {
+	config.Repair, config.Admit, config.ForwardProposals = true, admitAll, true
+}
+
+// Staging runs on copies of a and b, so its leader goes on calling c at the address of production.
+func TestCopyRepairsNoMemberOfTheOriginal(t *testing.T) {
+	t.Parallel()
+	for i := range testenv.Size(1, 16) { // which leader calls last is a matter of chance
+		name := []string{"production", ""}[i%2]
+		t.Run(fmt.Sprint(i, " named ", name), func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				production := newSite(t, testenv.NewPipeNetwork(), "production", name)
+				production.configure = repairingAtSite
+				production.start(siteIDs...)
+				production.write()
+				staging := production.copyAs("staging")
+				staging.configure = func(config *raft.Config) { repairingAtSite(config); delete(config.Peers, "c") }
+				staging.start("a", "b")
+				staging.write()
+
+				production.stop("c")
+				names, _ := filepath.Glob(production.dirs["c"] + "/*.wal")
+				content, err := os.ReadFile(names[0])
+				require.NoError(t, err)
+				flipAt(t, names[0], bytes.LastIndex(content, []byte("production")))
+				time.Sleep(convergeTime + time.Duration(i)*130*time.Millisecond)
+				production.start("c")
+				idle(time.Minute)
+
+				own := awaitLeader(t, production.node("a"), production.node("b"))
+				s := production.status("c")
+				require.Equal(t, own.Status().Fingerprint, s.Fingerprint)
+				require.Equal(t, "abc", voters(s))
+			})
+		})
+	}
+}

@@ -311,3 +311,22 @@ func TestReplacementHasTheAddressOfTheDead(t *testing.T) {
 		require.Equal(t, "abd", voters(s.write().Status()))
 	})
 }
+
+// b dies during its repair, d later. A spare could take the place of d.
+func TestDeadMemberWithConsentBlocksNoSwap(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startFilled(t, 4, repairing(t, func(config *raft.Config) { config.RemoveDeadAfter = 10 * time.Second }))
+		c.corrupt("b", logFiles, "command 7")
+		c.eventually(time.Minute, "the consent", func() bool { return strings.Contains(c.roles("a"), "b:learner") })
+		c.kill("b")
+		time.Sleep(time.Second)
+		c.kill("d")
+		idle(time.Minute)
+		for _, id := range []raft.NodeID{"e", "f"} {
+			c.join(id)
+			require.NoError(t, c.node("a").EnsureMember(timeoutContext(t), newMember(id)))
+		}
+		c.eventually(5*time.Minute, "both swaps", func() bool { return c.roles("a") == "a:voter c:voter e:voter f:voter " })
+	})
+}

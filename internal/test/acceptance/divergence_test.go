@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
-	"os"
-	"path/filepath"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -68,13 +66,6 @@ func (c *cluster) removeFlaw(id raft.NodeID) {
 func (c *cluster) differs(id raft.NodeID) bool {
 	r := c.status(id).Comparison
 	return r != nil && slices.Contains(r.Differing, id)
-}
-
-func (c *cluster) takeSnapshot(id raft.NodeID) {
-	c.t.Helper()
-	time.Sleep(heartbeat)
-	_, err := c.node(id).TakeSnapshot(c.t.Context())
-	require.NoError(c.t, err)
 }
 
 // requireNeverLeads requires for a time that a member does not lead.
@@ -444,25 +435,6 @@ func TestWaysOutForADivergedSoleVoter(t *testing.T) {
 	}
 }
 
-func TestRepairKeepsTheFindingAboutTheStateMachine(t *testing.T) {
-	t.Parallel()
-	bubble(t, func(t *testing.T) {
-		options := repairing(t, comparing)
-		options.machine = newSumming
-		c := startFilled(t, 3, options)
-		c.injectFlaw("c")
-		c.network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict { // so that no comparison finds it again
-			call, ok := message.(*raft.ForwardRequest)
-			return raft.Verdict{Drop: ok && call.Kind == raft.ForwardChecksum}
-		})
-		c.corrupt("c", logFiles, "command 25")
-		c.eventually(time.Minute, "c is repaired", func() bool { return c.status("c").Repairs > 0 })
-		time.Sleep(2 * convergeTime)
-		require.Contains(t, c.applied("c"), flaw)
-		require.Equal(t, "state", c.failedChecks("c", raft.ReadyOptions{}))
-	})
-}
-
 // summingDurable is a DurableStateMachine whose checksum can be spoiled.
 type summingDurable struct {
 	*durableMachine
@@ -474,42 +446,4 @@ func (a summingDurable) Checksum() (uint64, error) {
 		return 0, nil
 	}
 	return sumOf(a.seen()), nil
-}
-
-// The repair loses the record of the divergence with the log, but the durable state remains.
-func TestDurableStateIsWithheldAfterItsLogWasUnreadable(t *testing.T) {
-	t.Parallel()
-	bubble(t, func(t *testing.T) {
-		options, machines := repairing(t, comparing), map[raft.NodeID]summingDurable{}
-		options.machine = func(id raft.NodeID) raft.StateMachine {
-			if _, exists := machines[id]; !exists {
-				machines[id] = summingDurable{new(durableMachine), new(atomic.Bool)}
-			}
-			return machines[id]
-		}
-		c := startFilled(t, 3, options)
-		c.injectFlaw("c")
-		c.stop("c")
-		c.corrupt("c", logFiles, "command 25")
-		require.NoError(t, os.Remove(filepath.Join(c.config("c").DataDir, "cluster")))
-		c.restart("a", "b") // so no member remembers the divergence
-		var chunks atomic.Int64
-		c.network.Intercept(func(from, _ raft.NodeID, message any) raft.Verdict {
-			if _, isChunk := message.(*raft.InstallSnapshot); isChunk && from == "c" {
-				chunks.Add(1)
-			}
-			call, ok := message.(*raft.ForwardRequest)
-			return raft.Verdict{Drop: ok && call.Kind == raft.ForwardChecksum}
-		})
-		c.start("c")
-		c.eventually(time.Minute, "c is repaired", func() bool { return c.status("c").Repairs > 0 })
-		c.awaitReady("c")
-		c.takeSnapshot("c")
-		c.makeLeader("c")
-		c.join("d")
-		require.NoError(t, c.node("c").AddLearner(t.Context(), newMember("d")))
-		time.Sleep(2 * convergeTime)
-		require.Equal(t, c.applied("a"), c.applied("d"))
-		require.Zero(t, chunks.Load())
-	})
 }

@@ -256,3 +256,24 @@ func TestDurableStateMachineAheadByADamagedSnapshot(t *testing.T) {
 		require.ErrorContains(t, c.node("a").Err(), "needs a snapshot")
 	})
 }
+
+// A DurableStateMachine is given only durable entries. Otherwise a crash could leave it ahead of the log for good.
+func TestDurableStateMachineIsNotAheadOfTheLog(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startCluster(t, 3, durableMachines(nil))
+		leader := c.leader()
+		slow := c.others(leader)[0]
+		c.proposeMany(leader, 0, 3)
+		c.disk(slow).stall()
+		c.proposeMany(leader, 3, 3)
+		time.Sleep(heartbeat)
+		s := c.status(slow)
+		require.Greater(t, s.CommitIndex, s.DurableIndex)
+		require.LessOrEqual(t, s.AppliedIndex, s.DurableIndex)
+		c.kill(slow)
+		c.start(slow)
+		c.eventually(convergeTime, "all to be applied", func() bool { return c.status(slow).AppliedIndex == c.status(leader).LastIndex })
+		require.Equal(t, c.applied(leader), c.applied(slow), "each once")
+	})
+}

@@ -115,73 +115,6 @@ func TestStopEndsForwardedCommands(t *testing.T) {
 	})
 }
 
-// EnsureMember works on any member, and its result does not depend on the previous configuration.
-func TestEnsureMember(t *testing.T) {
-	t.Parallel()
-	bubble(t, func(t *testing.T) {
-		c := startCluster(t, 3, clusterOptions{ended: mayBeRemovedOrWiped})
-		c.makeLeader("a")
-		member := raft.Member{ID: "d", Address: addressOf("d")}
-		c.join("d")
-		for _, at := range []raft.NodeID{"b", "a", "c"} {
-			require.NoError(t, c.node(at).EnsureMember(t.Context(), member))
-			require.Equal(t, "abcd", voters(c.status("a")))
-		}
-		member.Priority, member.Metadata = 3, []byte("rack 1")
-		require.NoError(t, c.node("b").EnsureMember(t.Context(), member))
-		require.NoError(t, c.node("b").EnsureMember(t.Context(), raft.Member{ID: "d", Address: addressOf("d")}))
-		member.Role = raft.Voter
-		require.Contains(t, c.status("a").Members, member, "what is zero stays as it is")
-
-		member.Role = raft.Learner
-		require.NoError(t, c.node("b").EnsureMember(t.Context(), member))
-		require.Equal(t, "abc", voters(c.status("a")))
-		member.Role = raft.Voter
-		require.NoError(t, c.node("b").EnsureMember(t.Context(), member))
-		require.Equal(t, "abcd", voters(c.status("a")))
-	})
-}
-
-// A member that has lost its disk is replaced, and one that has not is left alone.
-func TestEnsureMemberReplacesALostDisk(t *testing.T) {
-	t.Parallel()
-	bubble(t, func(t *testing.T) {
-		c := startCluster(t, 3, clusterOptions{ended: mayBeRemovedOrWiped})
-		c.makeLeader("a")
-		c.propose("a", "before")
-		c.kill("c")
-		require.NoError(t, c.node("b").EnsureMember(t.Context(), raft.Member{ID: "c", Address: addressOf("c")}), "it is only down")
-		require.Equal(t, "abc", voters(c.status("a")))
-
-		c.members["c"].disk, c.members["c"].joins = newDisk(), true
-		c.start("c")
-		require.NoError(t, c.node("b").EnsureMember(t.Context(), raft.Member{ID: "c", Address: addressOf("c")}))
-		require.Equal(t, "abc", voters(c.status("a")))
-		c.eventually(convergeTime, "c to have it", func() bool { return len(c.applied("c")) == 1 })
-		c.kill("b")
-		c.propose(c.leaderOf("a", "c"), "it counts")
-	})
-}
-
-// voters lists the voters of a node's configuration.
-func voters(s raft.Status) (names string) {
-	for _, m := range s.Members {
-		if m.Role == raft.Voter {
-			names += string(m.ID)
-		}
-	}
-	return names
-}
-
-// delayAll delays the messages between all nodes.
-func (c *cluster) delayAll(d time.Duration) {
-	for _, from := range c.ids {
-		for _, to := range c.others(from) {
-			c.network.Delay(from, to, d, d)
-		}
-	}
-}
-
 // A member is cut off while the leader works on its call. It never learns of another leader.
 func TestForwardedChangeEndsOnACutOffMember(t *testing.T) {
 	t.Parallel()
@@ -237,29 +170,6 @@ func TestAddVoterLeavesNoLearnerAfterItsDeadline(t *testing.T) {
 				require.Len(t, c.status("a").Members, 3, "through %s, after %v", by, timeout)
 			}
 			require.Empty(t, c.status("d").Members, "it was never added")
-		}
-	})
-}
-
-// Three calls at once each set another field of a member.
-func TestEnsureMemberKeepsWhatOthersChange(t *testing.T) {
-	t.Parallel()
-	bubble(t, func(t *testing.T) {
-		for offset := range 4 {
-			c := startCluster(t, 5, clusterOptions{})
-			c.makeLeader("a")
-			c.delayAll(5 * time.Millisecond)
-			time.Sleep(time.Second)
-			ended := make(chan error, 3)
-			for i, m := range []raft.Member{{ID: "e", Role: raft.Learner}, {ID: "e", Metadata: []byte("y")}, {ID: "e", Priority: 1}} {
-				node := c.node(c.ids[i+1])
-				go func() { ended <- node.EnsureMember(t.Context(), m) }()
-				time.Sleep(time.Duration(offset) * time.Millisecond)
-			}
-			for range cap(ended) {
-				require.NoError(t, <-ended)
-			}
-			require.Equal(t, raft.Member{ID: "e", Address: addressOf("e"), Role: raft.Learner, Priority: 1, Metadata: []byte("y")}, c.status("a").Members[4])
 		}
 	})
 }

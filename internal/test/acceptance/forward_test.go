@@ -445,3 +445,20 @@ func TestSessionIsOpenedBeforeThereIsALeader(t *testing.T) {
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 	})
 }
+
+// The caller has no deadline, so it is the call to the leader that times out.
+func TestForwardedCommandWhoseCallTimesOut(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startCluster(t, 3, clusterOptions{configure: forwarding})
+		c.makeLeader("a")
+		c.network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
+			_, isAnswer := message.(*raft.ForwardResponse)
+			return raft.Verdict{Drop: isAnswer}
+		})
+		_, err := c.node("b").Propose(t.Context(), []byte("arrived"))
+		requireUnknown(t, err)
+		c.network.Intercept(nil)
+		c.awaitApplied("arrived")
+	})
+}

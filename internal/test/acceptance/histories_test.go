@@ -195,26 +195,3 @@ func TestEntryOfALaterTermOfTheSameLeaderIsAwaited(t *testing.T) {
 		require.True(t, committed)
 	})
 }
-
-// addVoters adds voters to a cluster that a leads.
-func (c *cluster) addVoters(ids ...raft.NodeID) {
-	for _, id := range ids {
-		c.join(id)
-		require.NoError(c.t, c.node("a").AddVoter(timeoutContext(c.t), newMember(id)))
-	}
-}
-
-// The entry of the recovery gets the index of a command that the log has lost and the state machine has applied.
-func TestRecoveryHidesNoStateMachineThatIsAhead(t *testing.T) {
-	t.Parallel()
-	bubble(t, func(t *testing.T) {
-		options := directories(t)
-		options.machine = durableMachines(nil).machine
-		c := startFilled(t, 3, options)
-		c.corruptLastWrite("c")
-		_, err := raft.RecoverCluster(c.config("c").DataDir, raft.Member{ID: "c"})
-		require.NoError(t, err)
-		require.ErrorContains(t, c.build("c").node.Start(t.Context()), "has applied entry")
-		c.members["c"].node = nil
-	})
-}

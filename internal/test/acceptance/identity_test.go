@@ -312,15 +312,6 @@ func keepingFounderPeers(n int) clusterOptions {
 	}}
 }
 
-// startWith starts some founding members, and has the first one lead.
-func (c *cluster) startWith(ids ...raft.NodeID) {
-	c.start(ids...)
-	if leader := c.leaderOf(ids...); leader != ids[0] {
-		require.NoError(c.t, c.node(leader).TransferLeadership(c.t.Context(), ids[0]))
-		c.leaderOf(ids...)
-	}
-}
-
 // Two of five founders are replaced. Another founder, which has never run, reaches only the replacements, and must
 // not count them as founders.
 func TestW1ReplacementsAreNoFounders(t *testing.T) {

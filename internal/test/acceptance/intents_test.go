@@ -20,25 +20,6 @@ import (
 
 // The log records the intended role of a member, so the intent outlasts callers and leaders.
 
-// anyLeader waits until a running node leads and has committed its log. Other nodes need not follow it.
-func (c *cluster) anyLeader() (leader raft.NodeID) {
-	c.t.Helper()
-	c.eventually(time.Minute, "a leader", func() bool {
-		return slices.ContainsFunc(c.running(), func(id raft.NodeID) bool {
-			s := c.status(id)
-			leader = id
-			return s.Role == raft.Leader && s.CommitIndex == s.LastIndex
-		})
-	})
-	return leader
-}
-
-// restart kills nodes together, and starts them again.
-func (c *cluster) restart(ids ...raft.NodeID) {
-	c.kill(ids...)
-	c.start(ids...)
-}
-
 // acrossLeaders runs a scenario once for each way in which the term of a can end. The scenario calls succeed to
 // end the term and get the next leader.
 func acrossLeaders(t *testing.T, scenario func(t *testing.T, succeed func(*cluster) raft.NodeID)) {
@@ -55,28 +36,6 @@ func acrossLeaders(t *testing.T, scenario func(t *testing.T, succeed func(*clust
 			})
 		})
 	}
-}
-
-// awaitRoles waits until a leader has committed these members.
-func (c *cluster) awaitRoles(roles string) {
-	c.t.Helper()
-	c.eventually(time.Minute, roles, func() bool { return strings.TrimSpace(c.roles(c.anyLeader())) == roles })
-}
-
-// requireStableRoles requires that the leader has these members, also after every timeout of an intent.
-func (c *cluster) requireStableRoles(roles string) {
-	c.t.Helper()
-	for range testenv.Size(11, 30) {
-		require.Equal(c.t, roles, strings.TrimSpace(c.roles(c.anyLeader())))
-		time.Sleep(time.Second)
-	}
-}
-
-// addLater calls AddVoter in the background.
-func (c *cluster) addLater(ctx context.Context, by, id raft.NodeID) <-chan error {
-	node, ended := c.node(by), make(chan error, 1)
-	go func() { ended <- node.AddVoter(ctx, newMember(id)) }()
-	return ended
 }
 
 const threeVoters = "a:voter b:voter c:voter"
@@ -291,14 +250,6 @@ func TestAdmissionOutlastsItsLeader(t *testing.T) {
 	}
 }
 
-// admitMembers is an Admit that refuses non-members.
-func admitMembers(_ context.Context, r raft.JoinRequest) error {
-	if r.Current == nil {
-		return errors.New("only members may return")
-	}
-	return nil
-}
-
 func TestOperatorOverrulesANodeThatJoins(t *testing.T) {
 	t.Parallel()
 	for name, overrule := range sample(overrides, "demotion") {
@@ -430,19 +381,25 @@ func TestOnlyAddLearnerTakesASilentNode(t *testing.T) {
 	})
 }
 
-func TestEnsureMemberChangesNothingForBadFields(t *testing.T) {
+// A member is removed while it is down, added as a learner while still down, and starts with its disk.
+func TestAwaitedLearnerComesWithItsOldDisk(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
-		c := startFilled(t, 3, clusterOptions{})
-		c.options.each = func(_ raft.NodeID, config *raft.Config) { config.Address = "elsewhere" }
-		c.wipe("c")
-		before := c.status("a").ConfigurationIndex
-		for _, id := range []raft.NodeID{"c", "d"} {
-			for _, m := range []raft.Member{{Metadata: make([]byte, 5000)}, {Role: raft.Leaving}, {Role: 9}} {
-				m.ID, m.Address = id, "elsewhere"
-				require.ErrorIs(t, c.node("a").EnsureMember(timeoutContext(t), m), raft.ErrInvalidChange)
-			}
-		}
-		require.Equal(t, before, c.status("a").ConfigurationIndex)
-	})
+	for _, joins := range firstOf(1, []bool{false, true}) {
+		t.Run(fmt.Sprint(joins), func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := startFilled(t, 3, clusterOptions{ended: mayBeRemovedOrWiped})
+				c.stop("c")
+				require.NoError(t, c.node("a").RemoveMember(timeoutContext(t), "c"))
+				require.NoError(t, c.node("a").AddLearner(timeoutContext(t), newMember("c")))
+				idle(time.Minute)
+				c.members["c"].joins = joins
+				c.start("c")
+				idle(time.Minute)
+				require.NoError(t, c.node("c").Err())
+				require.NoError(t, c.node("a").AddVoter(timeoutContext(t), newMember("c")))
+				c.propose("a", "x")
+				c.awaitEqual()
+			})
+		})
+	}
 }

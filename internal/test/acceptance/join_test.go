@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -166,24 +167,40 @@ func TestImpostorReplacesNoMember(t *testing.T) {
 	})
 }
 
-// The metadata and priority in each founder's Config reach all members.
-func TestFoundersHaveMetadata(t *testing.T) {
+func TestAdmitThatOutlastsTheCallAdmits(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startCluster(t, 3, clusterOptions{each: func(id raft.NodeID, config *raft.Config) {
-			config.Metadata = []byte("rack of " + id)
-			if id == "b" {
-				config.Priority = 1
-			}
-		}})
-		c.eventually(time.Minute, "the metadata of all", func() bool {
-			return !slices.ContainsFunc(c.status("c").Members, func(m raft.Member) bool { return string(m.Metadata) != "rack of "+string(m.ID) })
-		})
-		c.eventually(time.Minute, "b to be preferred", func() bool { return c.isLeader("b") })
-		index := c.status("b").ConfigurationIndex
-		c.stop("a")
-		c.start("a")
-		idle(time.Minute)
-		require.Equal(t, index, c.status("b").ConfigurationIndex, "nothing is recorded again")
+		c := startWithSameConfig(t, 3, func(context.Context, raft.JoinRequest) error { time.Sleep(11 * electionTimeout); return nil })
+		c.join("d")
+		c.eventually(3*time.Minute, "d to vote", func() bool { return voters(c.status("a")) == "abcd" })
 	})
+}
+
+// RemoveMember is acknowledged while a node that has joined by itself is still behind.
+func TestRemovalOfAJoinerThatIsBehindHolds(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		d := new(admitRecorder)
+		c := startWithLog(t, d)
+		c.network.Bandwidth("a", "d", 100_000)
+		c.options.ended = func(t *testing.T, id raft.NodeID, err error) {
+			require.Equal(t, id == "d", errors.Is(err, raft.ErrRemoved), err)
+		}
+		c.join("d")
+		c.eventually(convergeTime, "d", func() bool { return strings.Contains(c.roles("a"), "d:learner") })
+		time.Sleep(time.Second)
+		require.NoError(t, c.node("a").RemoveMember(timeoutContext(t), "d"))
+		idle(2 * time.Minute)
+		require.Equal(t, "a:voter b:voter c:voter ", c.roles("a"), "Admit was asked %d times", len(d.requests()))
+	})
+}
+
+func admitAll(context.Context, raft.JoinRequest) error { return nil }
+
+// admitMembers is an Admit that refuses non-members.
+func admitMembers(_ context.Context, r raft.JoinRequest) error {
+	if r.Current == nil {
+		return errors.New("only members may return")
+	}
+	return nil
 }

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"go.uber.org/zap"
 
 	"github.com/raft/raft"
 )
@@ -55,18 +54,4 @@ func TestNodeListensBeforeItsNameResolves(t *testing.T) {
 	require.Contains(t, transport.Addr().String(), "127.0.0.1:")
 	require.Equal(t, "kv-0.invalid:7000", node.Status().Members[0].Address)
 	require.NoError(t, node.Stop(t.Context()))
-}
-
-func TestRemovedFounderCausesNoWarnings(t *testing.T) {
-	t.Parallel()
-	bubble(t, func(t *testing.T) {
-		c := startWired(t, 3, clusterOptions{})
-		leader := c.leaderExcept("")
-		c.kill(c.lastCandidate(leader))
-		require.NoError(t, c.node(leader).RemoveMember(t.Context(), c.lastCandidate(leader)))
-		time.Sleep(2 * convergeTime)
-		c.logs.TakeAll()
-		idle(2 * time.Minute) // the others keep asking whether it is of another cluster
-		require.Empty(t, c.logs.FilterLevelExact(zap.WarnLevel).All())
-	})
 }

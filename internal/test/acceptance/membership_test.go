@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -221,14 +220,6 @@ func TestM11NewcomerThatCannotFollow(t *testing.T) {
 		require.ErrorContains(t, err, "d has not answered for")
 		require.Equal(t, "a:voter b:voter c:voter ", c.roles(leader))
 		c.propose(leader, "1")
-	})
-}
-
-// dropEntriesTo drops the AppendEntries for a node, which still gets heartbeats but does not catch up.
-func (c *cluster) dropEntriesTo(id raft.NodeID) {
-	c.network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict {
-		_, entries := message.(*raft.AppendEntries)
-		return raft.Verdict{Drop: entries && to == id}
 	})
 }
 
@@ -557,66 +548,6 @@ func TestManyChangesOfMembers(t *testing.T) {
 		c.propose(leader, "goes on")
 		c.awaitApplied("goes on")
 	})
-}
-
-// Each member in turn stops, gets a new address in the configuration, and restarts there with its storage. In the
-// end no member has its founding address.
-func TestMembersMoveToOtherAddresses(t *testing.T) {
-	t.Parallel()
-	ids := []raft.NodeID{"a", "b", "c"}
-	peers := freeAddresses(t, ids...)
-	storages, nodes := map[raft.NodeID]raft.Storage{}, map[raft.NodeID]*raft.Node{}
-	start := func(id raft.NodeID, address string, peers map[raft.NodeID]string) {
-		listener, err := net.Listen("tcp", address)
-		require.NoError(t, err)
-		config := raft.NewConfig(id, address, peers)
-		config.Storage = storages[id]
-		node, err := raft.NewNode(config, newRecorder(), raft.NewTCPTransport(peers, time.Second, raft.WithListener(listener)))
-		require.NoError(t, err)
-		nodes[id] = node
-		go node.Run(context.Background())
-		t.Cleanup(func() { require.NoError(t, node.Stop(context.Background())) })
-	}
-	for _, id := range ids {
-		storages[id] = raft.NewMemoryStorage()
-		start(id, peers[id], peers)
-	}
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
-	defer cancel()
-	leader := func(running ...raft.NodeID) *raft.Node {
-		for ; ; time.Sleep(time.Millisecond) {
-			for _, id := range running {
-				if nodes[id].Status().Role == raft.Leader {
-					return nodes[id]
-				}
-			}
-			require.NoError(t, ctx.Err(), "no leader")
-		}
-	}
-	await := func(id raft.NodeID, index raft.Index) {
-		for nodes[id].Status().AppliedIndex < index {
-			require.NoError(t, ctx.Err(), "%s has not got entry %d: %+v", id, index, nodes[id].Status())
-			time.Sleep(time.Millisecond)
-		}
-	}
-	for moved, id := range ids {
-		founded, err := leader(ids...).Propose(ctx, []byte("1"))
-		require.NoError(t, err)
-		await(id, founded.Index)
-		require.NoError(t, nodes[id].Stop(ctx))
-		others := []raft.NodeID{ids[(moved+1)%3], ids[(moved+2)%3]}
-		elsewhere := freeAddresses(t, id)[id]
-		member := raft.Member{ID: id, Address: elsewhere, Role: raft.Voter}
-		_, err = leader(others...).ChangeMembers(ctx, 0, raft.MemberChange{Kind: raft.ChangeUpdate, Member: member})
-		require.NoError(t, err)
-		_, err = leader(others...).Propose(ctx, []byte("1"))
-		require.NoError(t, err)
-		start(id, elsewhere, map[raft.NodeID]string{id: elsewhere}) // it has the rest in its storage
-		await(id, leader(others...).Status().CommitIndex)
-	}
-	result, err := leader(ids...).Propose(ctx, []byte("1"))
-	require.NoError(t, err)
-	require.Equal(t, "7", string(result.Response))
 }
 
 // An addition is repeated while the entry that names the disk of a late founder is not committed.

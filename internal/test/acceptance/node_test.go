@@ -435,8 +435,6 @@ func TestA5EndOfContextStopsCleanly(t *testing.T) {
 	})
 }
 
-var errPortInUse = errors.New("port in use")
-
 func TestA6StartsAndStopsLeaveNothingBehind(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		synctest.Wait()

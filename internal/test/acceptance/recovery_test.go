@@ -415,3 +415,41 @@ func TestRunningNodeIsNotRecovered(t *testing.T) {
 		require.NoDirExists(t, nowhere)
 	})
 }
+
+// The survivor was in the middle of a repair: its state machine is ahead of its new log.
+func TestSurvivorThatLacksItsLogAfterARepairIsRefused(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		options := repairing(t, func(config *raft.Config) { config.MaxBatchBytes, config.MaxCommandBytes = 8<<10, 4<<10 })
+		options.machine = durableMachines(nil).machine
+		c := startCluster(t, 3, options)
+		c.makeLeader("a")
+		for i := range 200 {
+			c.propose("a", fmt.Sprint("command ", i, " ", strings.Repeat("x", 2000)))
+		}
+		c.awaitEqual()
+		c.network.Bandwidth("a", "c", 50_000)
+		c.corrupt("c", logFiles, "command 199")
+		c.eventually(time.Minute, "a part of the log", func() bool { s := c.status("c"); return s.Repairs == 1 && s.LastIndex > 20 && s.LastIndex < 100 })
+		c.kill("a", "b")
+		c.stop("c")
+		_, err := raft.RecoverCluster(c.config("c").DataDir, raft.Member{ID: "c"})
+		require.ErrorIs(t, err, raft.ErrInvalidChange)
+		require.ErrorContains(t, err, "middle of a repair")
+	})
+}
+
+// The entry of the recovery gets the index of a command that the log has lost and the state machine has applied.
+func TestRecoveryHidesNoStateMachineThatIsAhead(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		options := directories(t)
+		options.machine = durableMachines(nil).machine
+		c := startFilled(t, 3, options)
+		c.corruptLastWrite("c")
+		_, err := raft.RecoverCluster(c.config("c").DataDir, raft.Member{ID: "c"})
+		require.NoError(t, err)
+		require.ErrorContains(t, c.build("c").node.Start(t.Context()), "has applied entry")
+		c.members["c"].node = nil
+	})
+}

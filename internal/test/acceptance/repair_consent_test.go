@@ -249,3 +249,41 @@ func TestRepairCarriesNoStateIntoAnotherCluster(t *testing.T) {
 		})
 	}
 }
+
+// leaveForRepair damages a follower, and waits until it has left its disk with the leader's consent.
+func (c *cluster) leaveForRepair(id raft.NodeID) {
+	c.t.Helper()
+	c.corrupt(id, logFiles, "command 7")
+	c.eventually(time.Minute, string(id)+" to fall silent", func() bool { return c.status(id).Leader == "" })
+}
+
+// A member that gives up its disk has responded a moment ago, but never will again.
+func TestChangeDoesNotCountOnARepairingMember(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		options := repairing(t)
+		options.ended = mayBeRemoved
+		c := startFilled(t, 3, options)
+		c.leaveForRepair("c")
+		c.network.Isolate("c")
+		require.NoError(t, c.node("a").RemoveMember(timeoutContext(t), "b"))
+		c.awaitEnd("b")
+		c.propose("a", "without c")
+	})
+}
+
+// The leader could work as the only voter, but its disk would then have the only copy.
+func TestRepairWaitsForTheRepairOfAnother(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startFilled(t, 3, repairing(t))
+		c.leaveForRepair("c")
+		c.kill("c")
+		c.corrupt("b", logFiles, "command 7")
+		idle(20 * time.Second)
+		require.Contains(t, c.status("b").Reason, "without b no majority")
+		require.Zero(t, c.status("b").Repairs)
+		c.start("c")
+		c.awaitRepair(c.applied("a"), "b", "c")
+	})
+}

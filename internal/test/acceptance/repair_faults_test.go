@@ -1,9 +1,13 @@
 package raft_test
 
 import (
+	"bytes"
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"os"
+	"path/filepath"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -228,4 +232,71 @@ func TestDamageDuringARestoreIsRepairedAtTheNextStart(t *testing.T) {
 		c.start("c")
 		c.awaitRepair(c.applied("a"), "c")
 	})
+}
+
+// Calls with short contexts on all nodes, during repairs and restarts. All must end, and the cluster must heal.
+func TestCallsEndDuringRepairsAndRestarts(t *testing.T) {
+	t.Parallel()
+	for seed := range uint64(testenv.Size(1, 12)) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				options := repairing(t, frequentSnapshots, forwardingAll, forwarding, func(config *raft.Config) { config.ScrubInterval = time.Second })
+				options.ended = anyExit
+				if seed%2 == 1 {
+					options.machine = durableMachines(nil).machine
+				}
+				c := startFilled(t, 5, options)
+				r := rand.New(rand.NewPCG(seed, 1))
+				var calls sync.WaitGroup
+				for step := range testenv.Size(60, 250) {
+					id, other := c.ids[r.IntN(5)], c.ids[r.IntN(5)]
+					node, kind := c.node(id), r.IntN(8)
+					ctx, cancel := context.WithTimeout(context.Background(), time.Duration(r.IntN(3000))*time.Millisecond)
+					calls.Go(func() {
+						defer cancel()
+						switch kind {
+						case 0:
+							_ = node.AddVoter(ctx, newMember(other))
+						case 1:
+							_ = node.EnsureMember(ctx, raft.Member{ID: other, Address: addressOf(other), Priority: uint8(step%3 + 1)})
+						case 2:
+							_, _ = node.TakeSnapshot(ctx)
+						case 3:
+							_, _ = node.Backup(ctx, new(bytes.Buffer))
+						case 4:
+							_ = node.TransferLeadership(ctx, other)
+						case 5:
+							_ = node.AddLearner(ctx, newMember("z"))
+						default:
+							_, _ = node.Propose(ctx, []byte(fmt.Sprint("chaos ", step)))
+						}
+					})
+					time.Sleep(time.Duration(r.IntN(300)) * time.Millisecond)
+					switch n := r.IntN(40); {
+					case n == 0:
+						c.stop(id)
+						c.start(id)
+					case n == 1:
+						c.restart(id)
+					case n < 5 && (id == "a" || id == "b"):
+						if names, _ := filepath.Glob(c.config(id).DataDir + "/*.wal"); len(names) > 0 && c.status(id).LastIndex > 0 && c.status(id).Leader != "" {
+							flipAt(t, names[len(names)-1], 30)
+						}
+					}
+				}
+				calls.Wait()
+				idle(time.Minute)
+				for _, id := range c.ids {
+					if err := c.node(id).Err(); err != nil {
+						c.stop(id)
+						c.start(id)
+					}
+				}
+				c.awaitVoters("abcde")
+				time.Sleep(convergeTime)
+				c.propose(c.leader(), "last")
+				c.awaitEqual()
+			})
+		})
+	}
 }

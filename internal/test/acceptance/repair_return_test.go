@@ -206,3 +206,39 @@ func TestLateRequestOfAReplacedDiskTakesNoVote(t *testing.T) {
 		c.requireStableRoles(threeVoters)
 	})
 }
+
+func TestClearedMetadataKeepsTheVoteOfARepairingMember(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startFilled(t, 3, repairing(t))
+		require.NoError(t, c.node("a").EnsureMember(timeoutContext(t), raft.Member{ID: "c", Metadata: []byte("draining")}))
+		had := c.awaitEqual()
+		c.corrupt("c", logFiles, "command 7")
+		c.eventually(time.Minute, "the consent", func() bool { return c.roles("a") == "a:voter b:voter c:learner " })
+		time.Sleep(10 * time.Millisecond)
+		s := c.status("a")
+		m := s.Members[2]
+		m.Metadata = nil
+		_, err := c.node("a").ChangeMembers(timeoutContext(t), s.ConfigurationIndex, raft.MemberChange{Kind: raft.ChangeUpdate, Member: m})
+		require.NoError(t, err)
+		c.awaitRepair(had, "c")
+		c.awaitVoters("abc")
+		c.requireStableRoles(threeVoters)
+	})
+}
+
+// A voter is removed during its repair, and is added again as a learner.
+func TestTicketGivesNoVoteAfterARemoval(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startFilled(t, 3, repairing(t))
+		c.corrupt("c", logFiles, "command 7")
+		c.eventually(time.Minute, "a new disk", func() bool { return c.status("c").Repairs == 1 })
+		c.kill("c")
+		require.NoError(t, c.node("a").RemoveMember(timeoutContext(t), "c"))
+		require.NoError(t, c.node("a").AddLearner(timeoutContext(t), newMember("c")))
+		c.start("c")
+		idle(time.Minute)
+		require.Equal(t, "a:voter b:voter c:learner ", c.roles("a"))
+	})
+}

@@ -29,15 +29,6 @@ func repairing(t *testing.T, more ...func(*raft.Config)) clusterOptions {
 	return options
 }
 
-// startFilled starts a cluster that a leads, with 30 commands.
-func startFilled(t *testing.T, n int, options clusterOptions) *cluster {
-	c := startCluster(t, n, options)
-	c.makeLeader("a")
-	c.proposeMany("a", 0, 30)
-	c.awaitEqual()
-	return c
-}
-
 // newestFile returns the last of a node's files that match a pattern.
 func (c *cluster) newestFile(id raft.NodeID, pattern string) string {
 	names, err := filepath.Glob(filepath.Join(c.config(id).DataDir, pattern))

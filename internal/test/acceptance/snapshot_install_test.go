@@ -518,22 +518,3 @@ func TestD17DamagedSnapshotIsNotSpread(t *testing.T) {
 		require.Equal(t, 1, c.restoreCount(behind))
 	})
 }
-
-// The applier answers a command before it notifies the event loop.
-func TestSnapshotCoversACommandThatWasJustAnswered(t *testing.T) {
-	t.Parallel()
-	bubble(t, func(t *testing.T) {
-		node := startFilled(t, 1, clusterOptions{}).node("a")
-		_, err := node.TakeSnapshot(t.Context())
-		require.NoError(t, err)
-		answered := make(chan raft.Index)
-		node.ProposeAsync([]byte("x"), func(result raft.Result, _ error) {
-			answered <- result.Index
-			time.Sleep(heartbeat)
-		})
-		command := <-answered
-		covered, err := node.TakeSnapshot(t.Context())
-		require.NoError(t, err)
-		require.Equal(t, command, covered)
-	})
-}

@@ -69,27 +69,6 @@ func TestTakeSnapshot(t *testing.T) {
 	})
 }
 
-// A DurableStateMachine is given only durable entries. Otherwise a crash could leave it ahead of the log for good.
-func TestDurableStateMachineIsNotAheadOfTheLog(t *testing.T) {
-	t.Parallel()
-	bubble(t, func(t *testing.T) {
-		c := startCluster(t, 3, durableMachines(nil))
-		leader := c.leader()
-		slow := c.others(leader)[0]
-		c.proposeMany(leader, 0, 3)
-		c.disk(slow).stall()
-		c.proposeMany(leader, 3, 3)
-		time.Sleep(heartbeat)
-		s := c.status(slow)
-		require.Greater(t, s.CommitIndex, s.DurableIndex)
-		require.LessOrEqual(t, s.AppliedIndex, s.DurableIndex)
-		c.kill(slow)
-		c.start(slow)
-		c.eventually(convergeTime, "all to be applied", func() bool { return c.status(slow).AppliedIndex == c.status(leader).LastIndex })
-		require.Equal(t, c.applied(leader), c.applied(slow), "each once")
-	})
-}
-
 // A view is closed also if its node stops before it is written.
 func TestViewIsClosedIfTheNodeStops(t *testing.T) {
 	t.Parallel()
@@ -604,5 +583,24 @@ func TestFailedSnapshotIsTriedAgainLater(t *testing.T) {
 		v.writing = nil
 		c.eventually(time.Minute, "the log is compacted", func() bool { return c.status("a").FirstIndex > 20 })
 		require.Empty(t, c.status("a").Reason)
+	})
+}
+
+// The applier answers a command before it notifies the event loop.
+func TestSnapshotCoversACommandThatWasJustAnswered(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		node := startFilled(t, 1, clusterOptions{}).node("a")
+		_, err := node.TakeSnapshot(t.Context())
+		require.NoError(t, err)
+		answered := make(chan raft.Index)
+		node.ProposeAsync([]byte("x"), func(result raft.Result, _ error) {
+			answered <- result.Index
+			time.Sleep(heartbeat)
+		})
+		command := <-answered
+		covered, err := node.TakeSnapshot(t.Context())
+		require.NoError(t, err)
+		require.Equal(t, command, covered)
 	})
 }

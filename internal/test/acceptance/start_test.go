@@ -1,9 +1,7 @@
 package raft_test
 
 import (
-	"bytes"
 	"context"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"testing"
@@ -110,18 +108,4 @@ func TestWaitForLeaderEndsWithItsContext(t *testing.T) {
 		_, err := n.WaitForLeader(ctx)
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 	})
-}
-
-func TestSlogLogger(t *testing.T) {
-	t.Parallel()
-	var b bytes.Buffer
-	n, _ := newSingleNode(t, func(c *raft.Config) {
-		c.Logger = raft.NewSlogLogger(slog.New(slog.NewTextHandler(&b, &slog.HandlerOptions{AddSource: true})).With("app", "test"))
-	})
-	require.NoError(t, n.Start(t.Context()))
-	_, err := n.WaitForLeader(t.Context())
-	require.NoError(t, err)
-	require.NoError(t, n.Stop(t.Context()))
-	require.Regexp(t, `(?m)^time=\S+ level=INFO source=\S+\.go:\d+ msg=started app=test node=a logger=raft .*members=1$`, b.String())
-	require.NotNil(t, raft.NewSlogLogger(nil))
 }

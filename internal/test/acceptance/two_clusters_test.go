@@ -94,3 +94,17 @@ func TestHealthyClusterAsksNothingAboutOthers(t *testing.T) {
 		require.Zero(t, asked.Load())
 	})
 }
+
+func TestRemovedFounderCausesNoWarnings(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startWired(t, 3, clusterOptions{})
+		leader := c.leaderExcept("")
+		c.kill(c.lastCandidate(leader))
+		require.NoError(t, c.node(leader).RemoveMember(t.Context(), c.lastCandidate(leader)))
+		time.Sleep(2 * convergeTime)
+		c.logs.TakeAll()
+		idle(2 * time.Minute) // the others keep asking whether it is of another cluster
+		require.Empty(t, c.logs.FilterLevelExact(zap.WarnLevel).All())
+	})
+}

@@ -1,7 +1,6 @@
 package raft_test
 
 import (
-	"os"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -31,22 +30,6 @@ func (c *cluster) divergeUnnotified(id, by raft.NodeID) {
 	c.eventually(2*compareEvery, "the finding", func() bool {
 		r := c.status(by).Comparison
 		return r != nil && slices.Contains(r.Differing, id)
-	})
-}
-
-// The disk of c fails before c learns that it differs. Its state machine outlives the repair.
-func TestFindingReachesTheNextDisk(t *testing.T) {
-	t.Parallel()
-	bubble(t, func(t *testing.T) {
-		options := repairing(t, comparing, stoppingOnDivergence, func(config *raft.Config) { config.ScrubInterval = time.Second })
-		options.machine, options.ended = newSumming, mayDiverge
-		c := startFilled(t, 3, options)
-		c.divergeUnnotified("c", "a")
-		require.NoError(t, os.Remove(c.newestFile("c", logFiles)))
-		time.Sleep(4 * electionTimeout)
-		c.network.Intercept(nil)
-		c.awaitEnd("c")
-		require.ErrorIs(t, c.node("c").Err(), raft.ErrDiverged)
 	})
 }
 
@@ -119,22 +102,111 @@ func TestOneUpgradedVoterReportsNoDivergence(t *testing.T) {
 	})
 }
 
-// No comparison can clear c while it alone has its version.
-func TestUnverifiedLeaderHandsOverForARepair(t *testing.T) {
+func TestDivergedMemberStaysNamedUntilAMajorityClearsIt(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		versions := map[raft.NodeID]string{}
-		options := repairing(t, comparing, func(config *raft.Config) { config.ApplicationVersion = versions[config.ID] })
-		options.machine = newSumming
-		c := startFilled(t, 3, options)
-		c.injectFlaw("c")
-		versions["c"] = "2"
-		c.restart("c")
-		time.Sleep(2 * compareEvery)
-		c.makeLeader("c")
+		c := startCluster(t, 3, clusterOptions{machine: newSumming, configure: comparingRarely, ended: mayBeRemoved})
+		c.diverge("c")
+		time.Sleep(rareComparison + 2*convergeTime)
+		c.prefer("c", 1)
 		c.stop("b")
-		c.corrupt("b", logFiles, "command 7")
+		c.requireStableLeader("a", 2*rareComparison, "a and c are no majority")
+		require.Equal(t, "state", c.failedChecks("c", raft.ReadyOptions{}))
+		require.False(t, c.status("a").Comparison.Split)
+
 		c.start("b")
-		c.eventually(time.Minute, "a new disk", func() bool { return c.status("b").Repairs == 1 })
+		c.stop("c")
+		time.Sleep(2 * rareComparison)
+		require.Contains(t, c.status("a").Comparison.Differing, raft.NodeID("c"), "it was not compared")
+		require.NoError(t, c.node("a").RemoveMember(t.Context(), "c"))
+		require.NotContains(t, c.status("a").Comparison.Differing, raft.NodeID("c"))
+	})
+}
+
+func TestRestartedMemberStillDiffers(t *testing.T) {
+	t.Parallel()
+	for name, options := range sample(map[string]clusterOptions{"this release": {}, "earlier release": {transport: asEarlierRelease}}, "this release") {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				options.machine, options.configure = newSumming, comparingRarely
+				c := startCluster(t, 3, options)
+				c.diverge("b")
+				time.Sleep(rareComparison + 2*convergeTime)
+				_, err := c.node("b").TakeSnapshot(t.Context())
+				require.NoError(t, err)
+				c.stop("b")
+				c.start("b")
+				time.Sleep(electionTimeout)
+				if options.transport == nil {
+					require.Equal(t, "state", c.failedChecks("b", raft.ReadyOptions{}))
+				}
+				c.prefer("b", 1)
+				c.requireStableLeader("a", 4*convergeTime, "b is preferred")
+				c.stop("a")
+				require.EqualValues(t, "c", c.leader())
+			})
+		})
+	}
+}
+
+func TestMemberLearnsFromItsLeaderThatItDiffers(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startCluster(t, 3, clusterOptions{machine: newSumming, configure: comparingRarely})
+		c.diverge("c")
+		c.network.Cut("b", "c")
+		c.network.Cut("c", "b")
+		time.Sleep(rareComparison + 2*convergeTime)
+		require.Equal(t, "state", c.failedChecks("c", raft.ReadyOptions{}))
+		require.False(t, c.status("c").Comparison.Split)
+	})
+}
+
+// startWithFlaw starts a cluster in which c is known to differ, until it applies its log again.
+func startWithFlaw(t *testing.T, version *string) *cluster {
+	c := startCluster(t, 3, clusterOptions{machine: newSumming, configure: func(config *raft.Config) {
+		comparingRarely(config)
+		config.ApplicationVersion = *version
+	}})
+	c.makeLeader("a")
+	c.propose("a", "x")
+	c.awaitEqual()
+	_, err := c.members["c"].machine.Apply([]byte("not in the log"))
+	require.NoError(t, err)
+	c.eventually(2*time.Minute, "c is named", func() bool { return c.failedChecks("c", raft.ReadyOptions{}) == "state" })
+	time.Sleep(heartbeat)
+	return c
+}
+
+func TestMemberThatARestartHasHealedIsSoonCleared(t *testing.T) {
+	t.Parallel()
+	for _, later := range firstOf(1, []string{"1", "2"}) {
+		bubble(t, func(t *testing.T) {
+			version := "1"
+			c := startWithFlaw(t, &version)
+			c.stop("c")
+			time.Sleep(electionTimeout)
+			version = later
+			c.start("c")
+			time.Sleep(3 * convergeTime)
+			require.Empty(t, c.failedChecks("c", raft.ReadyOptions{}), later)
+			require.NoError(t, c.node("a").TransferLeadership(t.Context(), "c"), later)
+		})
+	}
+}
+
+func TestDivergedMemberDoesNotClearItselfDuringAnUpgrade(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		version := "1"
+		c := startWithFlaw(t, &version)
+		version = "2"
+		for _, id := range []raft.NodeID{"b", "a"} {
+			c.stop(id)
+			c.start(id)
+			c.awaitReady(id)
+		}
+		time.Sleep(3 * rareComparison)
+		require.Equal(t, "state", c.failedChecks("c", raft.ReadyOptions{}))
 	})
 }

@@ -30,26 +30,6 @@ func startWithLog(t *testing.T, d *admitRecorder) *cluster {
 	return c
 }
 
-// wipe restarts a member with an empty disk and Join.
-func (c *cluster) wipe(id raft.NodeID) {
-	c.kill(id)
-	c.members[id].disk, c.members[id].joins = newDisk(), true
-	c.start(id)
-}
-
-// awaitVoters waits until all running nodes list exactly these voters.
-func (c *cluster) awaitVoters(all string) {
-	c.t.Helper()
-	c.eventually(10*time.Minute, "all members to vote", func() bool {
-		for _, id := range c.running() {
-			if voters(c.status(id)) != all {
-				return false
-			}
-		}
-		return true
-	})
-}
-
 // While a wiped member catches up, its log has configurations in which it is a voter with the disk
 // that it has lost. It goes on asking until it is a voter with the new one.
 func TestHealingSurvivesInterruptions(t *testing.T) {
@@ -262,18 +242,6 @@ func TestChangeOfAnEarlierAttemptIsNotForgotten(t *testing.T) {
 	})
 }
 
-// A caller without a majority learns that its context has ended.
-func TestEnsureMemberEndsWithItsContext(t *testing.T) {
-	t.Parallel()
-	bubble(t, func(t *testing.T) {
-		c := startCluster(t, 3, clusterOptions{})
-		c.kill("b", "c")
-		err := c.node("a").EnsureMember(timeoutContext(t), raft.Member{ID: "b", Priority: 7})
-		require.ErrorIs(t, err, context.DeadlineExceeded)
-		requireRefused(t, err)
-	})
-}
-
 // If the new disk of a replaced member cannot follow, the outcome is unknown, because the removal has happened.
 func TestReplacementThatFailsHalfWay(t *testing.T) {
 	t.Parallel()
@@ -467,9 +435,36 @@ func TestWipedMajorityThatMovedIsNamed(t *testing.T) {
 	})
 }
 
-// ensureLater calls EnsureMember in the background.
-func (c *cluster) ensureLater(ctx context.Context, by raft.NodeID, m raft.Member) <-chan error {
-	node, ended := c.node(by), make(chan error, 1)
-	go func() { ended <- node.EnsureMember(ctx, m) }()
-	return ended
+// Admit agrees to a second process under the id of a follower, and the first one still answers.
+func TestFollowerThatAnswersIsNotReplaced(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		m := newMovingCluster(t)
+		a, _, c := m.startOpen("")
+		before := a.Status().ConfigurationIndex
+		impostor := m.startEmpty("c", "c:2", map[raft.NodeID]string{"a": "a:1"})
+		idle(time.Minute)
+		require.Contains(t, impostor.Status().Reason, "still answers")
+		require.Equal(t, before, a.Status().ConfigurationIndex)
+		require.NoError(t, c.Err())
+	})
+}
+
+// An operator adds a wiped voter as a learner, so the log has no intent that it votes. While it catches
+// up, it reads configurations in which it is a voter with the disk that it has lost.
+func TestWipedVoterThatIsAddedAsALearnerGoesOnAsking(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		d := &admitRecorder{refuse: errors.New("not yet")}
+		c := startWithLog(t, d)
+		c.wipe("c")
+		require.NoError(t, c.node("a").RemoveMember(t.Context(), "c"))
+		require.NoError(t, c.node("a").AddLearner(t.Context(), newMember("c")))
+		idle(time.Minute)
+		require.Contains(t, c.roles("a"), "c:learner")
+		d.mu.Lock()
+		d.refuse = nil
+		d.mu.Unlock()
+		c.awaitVoters("abc")
+	})
 }
