@@ -1,9 +1,9 @@
 // Package raft_test tests the whole library as users see it: nodes and clusters, through
 // the public interface alone. The directory has nothing but tests.
 //
-// Most tests run a cluster of cluster_test.go, in the virtual time of a bubble, with state
-// machines and disks of machines_test.go. Ids in their names, such as A1 and P5, are explained
-// in internal/test/scenarios.md of the module.
+// Most tests run a cluster of cluster_test.go in the virtual time of a bubble, with the state machines of
+// machines_test.go and the disks of faulty_disk_test.go. sizes_test.go says how the default run samples the
+// full one. Ids in test names, such as A1 and P5, are explained in internal/test/scenarios.md.
 package raft_test
 
 import (
@@ -39,8 +39,8 @@ func checkInvariants(t testing.TB, on bool) {
 	t.Cleanup(func() { core.CheckInvariants = before })
 }
 
-// freeAddresses returns addresses of this machine that nothing listens on. A node may come back
-// to its own: their ports lie below those that outgoing connections are given.
+// freeAddresses returns addresses of this machine that nothing listens on. The ports lie below
+// the ephemeral range, so a restarted node can reuse its address.
 func freeAddresses(t testing.TB, ids ...raft.NodeID) map[raft.NodeID]string {
 	for range 1000 {
 		addresses, first := map[raft.NodeID]string{}, 20_000+rand.IntN(10_000)

@@ -28,7 +28,11 @@ type movingCluster struct {
 }
 
 func newMovingCluster(t *testing.T) *movingCluster {
-	return &movingCluster{t, testenv.NewPipeNetwork(), map[raft.NodeID]raft.Storage{"a": raft.NewMemoryStorage(), "b": raft.NewMemoryStorage(), "c": raft.NewMemoryStorage()}, func(*raft.Config) {}}
+	m := &movingCluster{t: t, network: testenv.NewPipeNetwork(), storages: map[raft.NodeID]raft.Storage{}, configure: func(*raft.Config) {}}
+	for id := range foundingAddresses {
+		m.storages[id] = raft.NewMemoryStorage()
+	}
+	return m
 }
 
 // start starts a node that listens at its address in peers.

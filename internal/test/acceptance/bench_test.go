@@ -26,7 +26,7 @@ import (
 func BenchmarkPropose(b *testing.B) {
 	transports := []struct {
 		name    string
-		connect func(b testing.TB, ids []raft.NodeID) (map[raft.NodeID]string, map[raft.NodeID]raft.Transport)
+		connect connector
 	}{
 		{"tcp", connectByTCP},
 		{"memory", connectInMemory},
@@ -146,7 +146,7 @@ func proposeOutstanding(b testing.TB, leader *raft.Node, outstanding, commands i
 }
 
 // benchCluster runs three nodes until the benchmark ends, and returns two of them.
-func benchCluster(b testing.TB, connect func(b testing.TB, ids []raft.NodeID) (map[raft.NodeID]string, map[raft.NodeID]raft.Transport)) (leader, follower *raft.Node) {
+func benchCluster(b testing.TB, connect connector) (leader, follower *raft.Node) {
 	checkInvariants(b, false)
 	ids := []raft.NodeID{"a", "b", "c"}
 	addresses, transports := connect(b, ids)
@@ -179,6 +179,9 @@ func benchCluster(b testing.TB, connect func(b testing.TB, ids []raft.NodeID) (m
 	b.Fatal("the benchmark ended before a leader was elected")
 	return nil, nil
 }
+
+// connector returns the addresses and the transports of nodes.
+type connector func(testing.TB, []raft.NodeID) (map[raft.NodeID]string, map[raft.NodeID]raft.Transport)
 
 func connectInMemory(_ testing.TB, ids []raft.NodeID) (map[raft.NodeID]string, map[raft.NodeID]raft.Transport) {
 	network := raft.NewMemoryNetwork()

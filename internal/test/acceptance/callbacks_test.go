@@ -45,7 +45,8 @@ var callbackCases = map[string]struct {
 		time.Sleep(time.Second)
 		return leader
 	}},
-	"quorum and disks": {before: func(c *cluster, leader raft.NodeID) raft.NodeID { c.disk(leader).stall(); return leader }, after: func(c *cluster, leader raft.NodeID) { c.disk(leader).lose() }},
+	"quorum and disks": {before: func(c *cluster, leader raft.NodeID) raft.NodeID { c.disk(leader).stall(); return leader },
+		after: func(c *cluster, leader raft.NodeID) { c.disk(leader).lose() }},
 }
 
 func TestProposeAsyncCallsBackExactlyOnce(t *testing.T) {

@@ -21,13 +21,12 @@ const (
 	heartbeat       = 100 * time.Millisecond
 	electionTimeout = 500 * time.Millisecond
 
-	// convergeTime is when a cluster without faults must have settled.
+	// convergeTime is how long a cluster without faults may take to reach a stable state.
 	convergeTime = 10 * electionTimeout
 )
 
-// cluster is some nodes of one process on a memory network, in the virtual time
-// of a bubble. Its end stops all nodes; a goroutine that is left then fails the
-// test, since the bubble cannot end.
+// cluster is a set of nodes in the virtual time of a bubble, by default on a memory network. Its cleanup
+// stops all nodes. A leaked goroutine fails the test, because the bubble cannot end.
 type cluster struct {
 	t       *testing.T
 	network *raft.MemoryNetwork
@@ -36,7 +35,7 @@ type cluster struct {
 	options clusterOptions
 }
 
-// clusterOptions are what a test wants to be different.
+// clusterOptions override the defaults of a cluster.
 type clusterOptions struct {
 	configure func(*raft.Config)
 	machine   func(raft.NodeID) raft.StateMachine  // instead of a recorder
@@ -46,14 +45,14 @@ type clusterOptions struct {
 	connect   func(raft.Config) raft.Transport     // instead of the memory network
 }
 
-// member is a node with what outlives it, its disk, and its present life.
+// member is the current run of a node, and the disk that outlives it.
 type member struct {
 	id      raft.NodeID
 	disk    *disk
 	node    *raft.Node
 	machine raft.StateMachine
 	kill    context.CancelFunc
-	joins   bool          // a cluster that there is
+	joins   bool          // sets Config.Join
 	ended   chan struct{} // closed when Run has returned
 	err     error         // what Run returned, once ended
 }
@@ -152,8 +151,8 @@ func (c *cluster) build(id raft.NodeID) *member {
 	return m
 }
 
-// mayLoseDisk is for clusters in which a founding member comes back without its disk, which
-// ends once the cluster has told it.
+// mayLoseDisk is for clusters in which a founding member comes back without its disk, and
+// stops once it learns that.
 func mayLoseDisk(t *testing.T, _ raft.NodeID, err error) {
 	if err != nil {
 		require.ErrorIs(t, err, raft.ErrOtherDisk)
@@ -263,7 +262,7 @@ func (c *cluster) proposeLater(ctx context.Context, id raft.NodeID, command stri
 	return ended
 }
 
-// requireUnknown requires that an error says that nobody knows.
+// requireUnknown requires that an error reports an unknown outcome.
 func requireUnknown(t *testing.T, err error) *raft.OutcomeUnknownError {
 	var unknown *raft.OutcomeUnknownError
 	if errors.As(err, &unknown) && errors.Is(err, raft.ErrOutcomeUnknown) && !errors.Is(err, raft.ErrNotAccepted) {
@@ -288,14 +287,14 @@ func requireRefused(t *testing.T, err error) {
 
 func newMember(id raft.NodeID) raft.Member { return raft.Member{ID: id, Address: addressOf(id)} }
 
-// mayBeRemoved is for clusters whose nodes are taken out.
+// mayBeRemoved is for clusters whose nodes are removed.
 func mayBeRemoved(t *testing.T, _ raft.NodeID, err error) {
 	if err != nil {
 		require.ErrorIs(t, err, raft.ErrRemoved)
 	}
 }
 
-// mayBeRemovedOrWiped is for clusters in which members end since they are out, or have lost their disks.
+// mayBeRemovedOrWiped is for clusters in which members stop because they were removed or have lost their disks.
 func mayBeRemovedOrWiped(t *testing.T, id raft.NodeID, err error) {
 	if err != nil && !errors.Is(err, raft.ErrRemoved) {
 		require.ErrorIs(t, err, raft.ErrOtherDisk, "%s", id)
@@ -311,8 +310,7 @@ func (c *cluster) roles(id raft.NodeID) string {
 	return text
 }
 
-// proposeMany proposes commands, numbered from a number on, each when all have the one
-// before.
+// proposeMany proposes n numbered commands, each once the cluster is idle again.
 func (c *cluster) proposeMany(id raft.NodeID, from, n int) {
 	c.t.Helper()
 	for i := range n {

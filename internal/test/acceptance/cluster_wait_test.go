@@ -17,7 +17,7 @@ import (
 
 // Helpers that wait for a cluster to reach a state, or to stay in it.
 
-// eventually waits until something holds.
+// eventually polls until holds returns true.
 func (c *cluster) eventually(within time.Duration, what string, holds func() bool) {
 	c.t.Helper()
 	for end := time.Now().Add(within); ; time.Sleep(10 * time.Millisecond) {
@@ -28,7 +28,7 @@ func (c *cluster) eventually(within time.Duration, what string, holds func() boo
 			for _, id := range c.running() {
 				c.t.Logf("%+v", c.status(id))
 			}
-			require.FailNow(c.t, what+" did not come true", "within %v", within)
+			require.FailNow(c.t, what+": timed out", "within %v", within)
 		}
 	}
 }
@@ -39,12 +39,12 @@ func (c *cluster) awaitEnd(id raft.NodeID) {
 	select {
 	case <-c.node(id).Done():
 	case <-time.After(10 * electionTimeout):
-		require.FailNow(c.t, "the node goes on", "%s", id)
+		require.FailNow(c.t, "the node has not stopped", "%s", id)
 	}
 }
 
 // leader waits until one of the running nodes leads, all of them follow it,
-// and it has committed an entry of its own; it returns it.
+// and it has applied its whole log.
 func (c *cluster) leader() raft.NodeID {
 	c.t.Helper()
 	return c.leaderOf(c.running()...)
@@ -167,7 +167,7 @@ func (c *cluster) requireStableLeader(leader raft.NodeID, period time.Duration, 
 	}
 }
 
-// receive takes a value that must be there at once, in virtual time.
+// receive returns a value that must arrive without virtual time passing.
 func receive[T any](t *testing.T, from <-chan T, what string) T {
 	t.Helper()
 	synctest.Wait()
@@ -175,12 +175,12 @@ func receive[T any](t *testing.T, from <-chan T, what string) T {
 	case value := <-from:
 		return value
 	default:
-		require.FailNow(t, what+" is not there")
+		require.FailNow(t, what+" has not arrived")
 		panic("unreachable")
 	}
 }
 
-// timeoutContext returns a context that ends soon.
+// timeoutContext returns a context that ends after convergeTime.
 func timeoutContext(t *testing.T) context.Context {
 	ctx, cancel := context.WithTimeout(context.Background(), convergeTime)
 	t.Cleanup(cancel)

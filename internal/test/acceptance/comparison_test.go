@@ -161,9 +161,10 @@ func TestD31DivergedMemberIsNamed(t *testing.T) {
 func TestDivergedMemberStops(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startCluster(t, 3, clusterOptions{machine: newSumming, configure: stoppingOnDivergence, ended: func(t *testing.T, id raft.NodeID, err error) {
-			require.Equal(t, id == "b", err != nil, "%s: %v", id, err)
-		}})
+		c := startCluster(t, 3, clusterOptions{machine: newSumming, configure: stoppingOnDivergence,
+			ended: func(t *testing.T, id raft.NodeID, err error) {
+				require.Equal(t, id == "b", err != nil, "%s: %v", id, err)
+			}})
 		c.diverge("b")
 		time.Sleep(time.Minute)
 		require.ErrorIs(t, c.node("b").Err(), raft.ErrDiverged)
@@ -199,7 +200,9 @@ func TestStatesWithoutAMajority(t *testing.T) {
 func TestMemberIsNotCompared(t *testing.T) {
 	t.Parallel()
 	for name, options := range sample(map[string]clusterOptions{
-		"another version": {machine: newSumming, each: func(id raft.NodeID, config *raft.Config) { config.ApplicationVersion = fmt.Sprint(id == "b") }},
+		"another version": {machine: newSumming, each: func(id raft.NodeID, config *raft.Config) {
+			config.ApplicationVersion = fmt.Sprint(id == "b")
+		}},
 		"its checksum fails": {machine: func(id raft.NodeID) raft.StateMachine {
 			return &summingViews{nondeterministic: nondeterministic{newRecorder()}, fails: id == "b"}
 		}},

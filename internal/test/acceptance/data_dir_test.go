@@ -496,7 +496,8 @@ func TestA6DataDirectoriesAndSocketsAreReleased(t *testing.T) {
 			require.NoError(t, err)
 		}
 	}
-	require.Eventually(t, func() bool { return runtime.NumGoroutine() <= goroutines+2 && openFiles() <= files+2 }, 10*time.Second, 10*time.Millisecond)
+	require.Eventually(t, func() bool { return runtime.NumGoroutine() <= goroutines+2 && openFiles() <= files+2 }, 10*time.Second,
+		10*time.Millisecond)
 	require.Equal(t, names, listFiles(t, root))
 }
 

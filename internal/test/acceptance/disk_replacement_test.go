@@ -364,7 +364,8 @@ func TestHealingMemberOutlivesItsLeader(t *testing.T) {
 		}
 		c.start("c")
 		c.awaitVoters("abc")
-		require.Equal(t, raft.Member{ID: "c", Address: addressOf("c"), Role: raft.Voter, Priority: 1, Metadata: []byte("rack 7")}, c.status("a").Members[2])
+		require.Equal(t, raft.Member{ID: "c", Address: addressOf("c"), Role: raft.Voter, Priority: 1, Metadata: []byte("rack 7")},
+			c.status("a").Members[2])
 	})
 }
 

@@ -125,7 +125,7 @@ func TestDivergedMemberStaysNamedUntilAMajorityClearsIt(t *testing.T) {
 
 func TestRestartedMemberStillDiffers(t *testing.T) {
 	t.Parallel()
-	for name, options := range sample(map[string]clusterOptions{"this release": {}, "earlier release": {transport: asEarlierRelease}}, "this release") {
+	for name, options := range sample(releases, "this release") {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				options.machine, options.configure = newSumming, comparingRarely

@@ -39,7 +39,7 @@ func mayDiverge(t *testing.T, id raft.NodeID, err error) {
 	}
 }
 
-// injectFlaw gives the states of members the same flaw, and waits until they know.
+// injectFlaw gives the states of members the same flaw, and waits until they have detected it.
 func (c *cluster) injectFlaw(ids ...raft.NodeID) {
 	c.t.Helper()
 	for _, id := range ids {
@@ -169,7 +169,9 @@ func TestOnlyElectableMemberDiffers(t *testing.T) {
 			require.Equal(t, append(want, "afterwards"), c.applied("b"))
 		})
 	})
-	for name, restarts := range sample(map[string]bool{"a snapshot is needed": false, "a snapshot is needed after a restart": true}, "a snapshot is needed") {
+	for name, restarts := range sample(map[string]bool{
+		"a snapshot is needed": false, "a snapshot is needed after a restart": true,
+	}, "a snapshot is needed") {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				c := strand(t, nil)

@@ -76,7 +76,8 @@ func TestEnsureMemberKeepsWhatOthersChange(t *testing.T) {
 			for range cap(ended) {
 				require.NoError(t, <-ended)
 			}
-			require.Equal(t, raft.Member{ID: "e", Address: addressOf("e"), Role: raft.Learner, Priority: 1, Metadata: []byte("y")}, c.status("a").Members[4])
+			require.Equal(t, raft.Member{ID: "e", Address: addressOf("e"), Role: raft.Learner, Priority: 1, Metadata: []byte("y")},
+				c.status("a").Members[4])
 		}
 	})
 }

@@ -17,8 +17,7 @@ import (
 	"github.com/raft/raft/internal/test/testenv"
 )
 
-// What a node does when its disk, its state machine, its logger or its transport fails, hangs or
-// is slow.
+// What a node does when its disk, its state machine or its transport fails, hangs or is slow.
 
 func TestF2SlowStateMachine(t *testing.T) {
 	t.Parallel()
@@ -77,7 +76,8 @@ func TestF2SlowStateMachine(t *testing.T) {
 
 // isOverloadOrShutdown reports whether a proposal failed because the queue was full or the test had ended.
 func isOverloadOrShutdown(err error) bool {
-	return errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrOverloaded) || errors.Is(err, raft.ErrStopped) || errors.Is(err, raft.ErrOutcomeUnknown)
+	return errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrOverloaded) || errors.Is(err, raft.ErrStopped) ||
+		errors.Is(err, raft.ErrOutcomeUnknown)
 }
 
 // Proposals that wait for a slow state machine continue as soon as it has caught up.
@@ -178,7 +178,8 @@ func TestW6CommitBeyondTheLog(t *testing.T) {
 				})
 			}
 			header.To, header.Disk = id, 0
-			response, err := spy.CallHeartbeat(t.Context(), id, &raft.Heartbeat{Header: header, Term: c.status(leader).Term, Commit: 1 << 40, LeaderAddress: "address of " + string(leader)})
+			response, err := spy.CallHeartbeat(t.Context(), id,
+				&raft.Heartbeat{Header: header, Term: c.status(leader).Term, Commit: 1 << 40, LeaderAddress: "address of " + string(leader)})
 			require.NoError(t, err)
 			require.Equal(t, c.status(leader).Term, response.Term)
 			after := c.status(id)

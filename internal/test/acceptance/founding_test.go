@@ -17,7 +17,7 @@ import (
 	"github.com/raft/raft/internal/test/testenv"
 )
 
-// All members have the same Config, and none of them is told to found the cluster.
+// All members have the same Config, and none of them is marked as the founder.
 
 // withSameConfig gives all nodes Join and the same Peers.
 func withSameConfig(n int, admit func(context.Context, raft.JoinRequest) error) clusterOptions {
@@ -326,7 +326,8 @@ func foundWithRandomFaults(t *testing.T, seed uint64) {
 	if len(leaders) != 1 {
 		for _, id := range c.ids {
 			s := c.status(id)
-			t.Logf("%s: %s term %d last %d commit %d members %v at %d: %s", id, s.Role, s.Term, s.LastIndex, s.CommitIndex, s.Members, s.ConfigurationIndex, s.Reason)
+			t.Logf("%s: %s term %d last %d commit %d members %v at %d: %s", id, s.Role, s.Term, s.LastIndex, s.CommitIndex, s.Members,
+				s.ConfigurationIndex, s.Reason)
 		}
 	}
 	require.LessOrEqual(t, len(leaders), 1, "seed %d", seed)

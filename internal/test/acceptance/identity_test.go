@@ -109,7 +109,8 @@ func TestRequestsForOthersAreTurnedAway(t *testing.T) {
 			"from nobody":     {nameless, raft.ErrWrongNode},
 			"another disk":    {otherDisk, raft.ErrOtherDisk},
 		} {
-			_, err := spy.CallVote(t.Context(), target, &raft.VoteRequest{Header: refused.header, Term: 1000, LastLogIndex: 1000, LastLogTerm: 999, Transfer: true})
+			_, err := spy.CallVote(t.Context(), target,
+				&raft.VoteRequest{Header: refused.header, Term: 1000, LastLogIndex: 1000, LastLogTerm: 999, Transfer: true})
 			require.ErrorIs(t, err, refused.want, name)
 			_, err = spy.CallHeartbeat(t.Context(), target, &raft.Heartbeat{Header: refused.header, Term: 1000, Configuration: 1})
 			require.ErrorIs(t, err, refused.want, name)
@@ -429,7 +430,8 @@ func (s *slowToAnswer) HandleHeartbeat(ctx context.Context, request *raft.Heartb
 func TestLeaderGetsTheRefusalThatStopsANode(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startCluster(t, 3, clusterOptions{ended: mayLoseDisk, transport: func(t raft.Transport) raft.Transport { return &slowToAnswer{Transport: t} }})
+		c := startCluster(t, 3, clusterOptions{ended: mayLoseDisk,
+			transport: func(t raft.Transport) raft.Transport { return &slowToAnswer{Transport: t} }})
 		c.makeLeader("a")
 		time.Sleep(convergeTime)
 		c.kill("c")

@@ -219,7 +219,8 @@ func TestPromotionKeepsWhatTheConfigHasSet(t *testing.T) {
 		require.NoError(t, c.node("a").AddLearner(t.Context(), newMember("d")))
 		time.Sleep(convergeTime)
 		require.NoError(t, c.node("a").AddVoter(t.Context(), newMember("d")))
-		require.Equal(t, raft.Member{ID: "d", Address: addressOf("d"), Role: raft.Voter, Priority: 2, Metadata: []byte("rack 7")}, c.status("a").Members[3])
+		require.Equal(t, raft.Member{ID: "d", Address: addressOf("d"), Role: raft.Voter, Priority: 2, Metadata: []byte("rack 7")},
+			c.status("a").Members[3])
 	})
 }
 

@@ -90,13 +90,19 @@ func TestTransferOfALargeState(t *testing.T) {
 
 	t.Logf("a state of %d MiB, and %d entries that were written while %s was away", *transferMiB, was.SnapshotIndex-behind, away)
 	ms := func(d time.Duration) time.Duration { return d.Round(time.Millisecond) }
-	t.Logf("since it started: %v until its leader sent a snapshot, %v until that was there, %v until it was restored, %v until the log was applied", ms(asked), ms(arrived), ms(restored), ms(back))
-	t.Logf("transferred at %.1f MiB/s; snapshots received: %d; leader changes: %d", float64(*transferMiB)/(arrived-asked).Seconds(), c.member(away).machine.state().restored-1, changes)
+	t.Logf("since it started: %v until its leader sent a snapshot, %v until that was there, %v until it was restored, %v until the log was applied",
+		ms(asked), ms(arrived), ms(restored), ms(back))
+	t.Logf("transferred at %.1f MiB/s; snapshots received: %d; leader changes: %d", float64(*transferMiB)/(arrived-asked).Seconds(),
+		c.member(away).machine.state().restored-1, changes)
 	for _, p := range []struct {
 		name string
 		*phase
-	}{{"before", before}, {"during the transfer", transfer}, {"from there until it was back", comingBack}, {"all of that", transfer.with(comingBack)}, {"after", after}} {
-		t.Logf("%s: %d commands, p50 %v, p99 %v; heap at most %.1f MiB, %.1f MiB with garbage", p.name, p.total(), p.quantile(0.5), p.quantile(0.99), mib(p.live.Load()), mib(p.heap.Load()))
+	}{
+		{"before", before}, {"during the transfer", transfer}, {"from there until it was back", comingBack},
+		{"all of that", transfer.with(comingBack)}, {"after", after},
+	} {
+		t.Logf("%s: %d commands, p50 %v, p99 %v; heap at most %.1f MiB, %.1f MiB with garbage", p.name, p.total(), p.quantile(0.5),
+			p.quantile(0.99), mib(p.live.Load()), mib(p.heap.Load()))
 	}
 }
 
@@ -456,7 +462,8 @@ func TestTransferToABackup(t *testing.T) {
 	report := func(what string, took time.Duration, again func(io.Writer) error) {
 		extra := extraMiB(t, again)
 		require.Less(t, extra, 64.0, "MiB of memory for the %s", what)
-		t.Logf("%d MiB: the %s took %.2f s, a copy %.2f s, a ratio of %.2f; extra memory %.1f MiB", *transferMiB, what, took.Seconds(), copied.Seconds(), took.Seconds()/copied.Seconds(), extra)
+		t.Logf("%d MiB: the %s took %.2f s, a copy %.2f s, a ratio of %.2f; extra memory %.1f MiB", *transferMiB, what, took.Seconds(),
+			copied.Seconds(), took.Seconds()/copied.Seconds(), extra)
 	}
 	report("backup", took, func(w io.Writer) error {
 		_, err := node.Backup(t.Context(), w)

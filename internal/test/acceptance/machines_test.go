@@ -14,7 +14,7 @@ import (
 	"github.com/raft/raft"
 )
 
-// State machines and disks that several tests share.
+// State machines that several tests share.
 
 // recorder is a state machine that records the commands it applies. Each response is the number of commands so
 // far.

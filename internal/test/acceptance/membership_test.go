@@ -266,8 +266,10 @@ func TestM13ChangesThatAreRefused(t *testing.T) {
 			{raft.ErrInvalidChange, []raft.MemberChange{change(raft.ChangeAdd, "no good", raft.Voter)}},
 			{raft.ErrInvalidChange, []raft.MemberChange{change(9, "x", raft.Voter)}},
 			{raft.ErrInvalidChange, []raft.MemberChange{change(raft.ChangeAdd, "x", raft.Voter), change(raft.ChangeRemove, "x", 0)}},
-			{raft.ErrInvalidChange, []raft.MemberChange{{Kind: raft.ChangeAdd, Member: raft.Member{ID: "x", Address: addressOf("a"), Role: raft.Learner}}}},
-			{raft.ErrInvalidChange, []raft.MemberChange{change(raft.ChangeRemove, "a", 0), change(raft.ChangeRemove, "b", 0), change(raft.ChangeRemove, "c", 0)}},
+			{raft.ErrInvalidChange, []raft.MemberChange{{Kind: raft.ChangeAdd,
+				Member: raft.Member{ID: "x", Address: addressOf("a"), Role: raft.Learner}}}},
+			{raft.ErrInvalidChange, []raft.MemberChange{change(raft.ChangeRemove, "a", 0), change(raft.ChangeRemove, "b", 0),
+				change(raft.ChangeRemove, "c", 0)}},
 		} {
 			_, err := node.ChangeMembers(timeoutContext(t), 0, test.changes...)
 			require.ErrorIs(t, err, test.want, "%v", test.changes)
@@ -553,7 +555,9 @@ func TestManyChangesOfMembers(t *testing.T) {
 // An addition is repeated while the entry that names the disk of a late founder is not committed.
 func TestAdditionIsRepeatedWhileAFounderIsNamed(t *testing.T) {
 	t.Parallel()
-	for role, add := range map[string]func(*raft.Node, context.Context, raft.Member) error{"learner": (*raft.Node).AddLearner, "voter": (*raft.Node).AddVoter} {
+	for role, add := range map[string]func(*raft.Node, context.Context, raft.Member) error{
+		"learner": (*raft.Node).AddLearner, "voter": (*raft.Node).AddVoter,
+	} {
 		t.Run(role, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				c := newCluster(t, 3, clusterOptions{})

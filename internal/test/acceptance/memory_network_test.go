@@ -495,7 +495,7 @@ func TestMemoryDuplicateAcrossRestart(t *testing.T) {
 		result = rig.goHeartbeat("a", "b", 2)
 		require.True(t, rig.DeliverNext("a", "b"))
 		synctest.Wait()
-		rig.Cut("b", "a") // so that the caller is not told
+		rig.Cut("b", "a") // so that the caller does not notice
 		require.NoError(t, rig.transports["b"].Close())
 		rig.Mend("b", "a")
 		require.Empty(t, result)
@@ -654,7 +654,8 @@ func BenchmarkMemoryCall(b *testing.B) {
 type memoryBenchHandler struct{ raft.Handler }
 
 var (
-	memoryBenchRequest  = &raft.AppendEntries{Entries: raft.MakeEntries(raft.LogEntry{Term: 1, Index: 1, Kind: raft.EntryCommand, Data: make([]byte, 1<<10)})}
+	memoryBenchRequest = &raft.AppendEntries{Entries: raft.MakeEntries(raft.LogEntry{Term: 1, Index: 1, Kind: raft.EntryCommand,
+		Data: make([]byte, 1<<10)})}
 	memoryBenchResponse = &raft.AppendResponse{}
 )
 

@@ -123,7 +123,8 @@ func TestMetricsCountFailures(t *testing.T) {
 		require.Equal(t, before.LeaderChanges+1, m.LeaderChanges)
 		require.Greater(t, m.Election.Sum-before.Election.Sum, convergeTime.Seconds())
 		require.Positive(t, m.PeerErrors["b"])
-		require.Equal(t, []uint64{1, 1, size, size}, []uint64{m.SnapshotWrite.Count, m.SnapshotRestore.Count, m.SnapshotBytesReceived, c.node(leader).Metrics().SnapshotBytesSent})
+		require.Equal(t, []uint64{1, 1, size, size},
+			[]uint64{m.SnapshotWrite.Count, m.SnapshotRestore.Count, m.SnapshotBytesReceived, c.node(leader).Metrics().SnapshotBytesSent})
 		require.Equal(t, 1, m.Segments)
 	})
 }
@@ -140,7 +141,8 @@ func TestSlowReaderOfEventsLearnsHowManyItMissed(t *testing.T) {
 		c.makeLeader("b")
 		cancel()
 		e := <-brief
-		require.Equal(t, raft.Event{Time: e.Time, Node: "a", Level: "info", Action: "hand over leadership", Because: "it is to lead", Peer: "b", Term: term, Fields: map[string]string{}}, e)
+		require.Equal(t, raft.Event{Time: e.Time, Node: "a", Level: "info", Action: "hand over leadership", Because: "it is to lead",
+			Peer: "b", Term: term, Fields: map[string]string{}}, e)
 		for range brief { // until it is closed
 		}
 

@@ -499,7 +499,8 @@ func TestNoErrorIsOfBothClasses(t *testing.T) {
 		requireRefused(t, err)
 	}
 	for _, cause := range base {
-		causes := []error{cause, fmt.Errorf("wrapped: %w", cause), errors.Join(cause, errDisk), &raft.OutcomeUnknownError{Cause: cause}, &raft.ApplyError{Err: cause}}
+		causes := []error{cause, fmt.Errorf("wrapped: %w", cause), errors.Join(cause, errDisk), &raft.OutcomeUnknownError{Cause: cause},
+			&raft.ApplyError{Err: cause}}
 		for _, cause := range causes {
 			requireUnknown(t, &raft.OutcomeUnknownError{Index: 1, Term: 2, Cause: cause})
 			requireUnknown(t, fmt.Errorf("on the way: %w", &raft.OutcomeUnknownError{Cause: cause}))

@@ -61,7 +61,7 @@ func TestRepairedVoterIsReadyOnceItVotes(t *testing.T) {
 
 func TestLagCountsFromTheLeadersCommitIndex(t *testing.T) {
 	t.Parallel()
-	for name, options := range map[string]clusterOptions{"this release": {}, "earlier release": {transport: asEarlierRelease}} {
+	for name, options := range releases {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				c := startFilled(t, 3, options)
@@ -91,7 +91,7 @@ func TestLagCountsFromTheLeadersCommitIndex(t *testing.T) {
 // The commit index on the disks is older than the last writes, and so is that of a new leader.
 func TestMembersThatAllRestartedAreReadyOnceTheyHaveAllWrites(t *testing.T) {
 	t.Parallel()
-	for name, options := range sample(map[string]clusterOptions{"this release": {}, "earlier release": {transport: asEarlierRelease}}, "this release") {
+	for name, options := range sample(releases, "this release") {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				c := startFilled(t, 3, options)

@@ -176,7 +176,8 @@ func TestNewMembersAreNoFounders(t *testing.T) {
 			require.NoError(t, err)
 			founding, err := c.disk(id).Entries(1, 1, 1<<20)
 			require.NoError(t, err)
-			hard := raft.HardState{ID: id, Incarnation: state.HardState.Incarnation + 2, Fingerprint: state.HardState.Fingerprint, Joined: true, Term: 1}
+			hard := raft.HardState{ID: id, Incarnation: state.HardState.Incarnation + 2, Fingerprint: state.HardState.Fingerprint,
+				Joined: true, Term: 1}
 			for entry := range founding.All() {
 				hard.Configurations = []raft.ConfigurationEntry{{Index: 1, Data: entry.Data}}
 			}
@@ -369,7 +370,8 @@ type oldNewcomers struct{ raft.Transport }
 func (o oldNewcomers) CallVote(ctx context.Context, peer raft.NodeID, request *raft.VoteRequest) (*raft.VoteResponse, error) {
 	response, err := o.Transport.CallVote(ctx, peer, request)
 	if response != nil {
-		response = &raft.VoteResponse{Term: response.Term, VoteGranted: response.VoteGranted, PreVote: response.PreVote, Incarnation: response.Incarnation}
+		response = &raft.VoteResponse{Term: response.Term, VoteGranted: response.VoteGranted, PreVote: response.PreVote,
+			Incarnation: response.Incarnation}
 	}
 	return response, err
 }
@@ -430,7 +432,8 @@ func TestSurvivorThatLacksItsLogAfterARepairIsRefused(t *testing.T) {
 		c.awaitEqual()
 		c.network.Bandwidth("a", "c", 50_000)
 		c.corrupt("c", logFiles, "command 199")
-		c.eventually(time.Minute, "a part of the log", func() bool { s := c.status("c"); return s.Repairs == 1 && s.LastIndex > 20 && s.LastIndex < 100 })
+		c.eventually(time.Minute, "a part of the log",
+			func() bool { s := c.status("c"); return s.Repairs == 1 && s.LastIndex > 20 && s.LastIndex < 100 })
 		c.kill("a", "b")
 		c.stop("c")
 		_, err := raft.RecoverCluster(c.config("c").DataDir, raft.Member{ID: "c"})

@@ -240,7 +240,8 @@ func TestCallsEndDuringRepairsAndRestarts(t *testing.T) {
 	for seed := range uint64(testenv.Size(1, 12)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
-				options := repairing(t, frequentSnapshots, forwardingAll, forwarding, func(config *raft.Config) { config.ScrubInterval = time.Second })
+				options := repairing(t, frequentSnapshots, forwardingAll, forwarding,
+					func(config *raft.Config) { config.ScrubInterval = time.Second })
 				options.ended = anyExit
 				if seed%2 == 1 {
 					options.machine = durableMachines(nil).machine
@@ -279,7 +280,8 @@ func TestCallsEndDuringRepairsAndRestarts(t *testing.T) {
 					case n == 1:
 						c.restart(id)
 					case n < 5 && (id == "a" || id == "b"):
-						if names, _ := filepath.Glob(c.config(id).DataDir + "/*.wal"); len(names) > 0 && c.status(id).LastIndex > 0 && c.status(id).Leader != "" {
+						if names, _ := filepath.Glob(c.config(id).DataDir + "/*.wal"); len(names) > 0 && c.status(id).LastIndex > 0 &&
+							c.status(id).Leader != "" {
 							flipAt(t, names[len(names)-1], 30)
 						}
 					}

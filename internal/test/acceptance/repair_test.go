@@ -168,7 +168,9 @@ func TestRepairedNodeKeepsItsState(t *testing.T) {
 // A state machine with its own disk is ahead of the new log, also after a crash during the repair.
 func TestDurableMachineSurvivesARepair(t *testing.T) {
 	t.Parallel()
-	for name, configure := range sample(map[string]func(*raft.Config){"by the log": forwarding, "by an older snapshot": frequentSnapshots}, "by an older snapshot") {
+	for name, configure := range sample(map[string]func(*raft.Config){
+		"by the log": forwarding, "by an older snapshot": frequentSnapshots,
+	}, "by an older snapshot") {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				options := repairing(t, configure)
@@ -335,7 +337,8 @@ func TestNodeStopsWhileItWaitsForARepair(t *testing.T) {
 func TestScrubbingReports(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		c := startFilled(t, 3, repairing(t, frequentSnapshots, func(config *raft.Config) { config.Repair, config.ScrubInterval = config.ID == "c", 0 }))
+		c := startFilled(t, 3, repairing(t, frequentSnapshots,
+			func(config *raft.Config) { config.Repair, config.ScrubInterval = config.ID == "c", 0 }))
 		older := c.newestFile("c", snapshotFiles)
 		_, err := c.node("c").TakeSnapshot(t.Context())
 		require.NoError(t, err)

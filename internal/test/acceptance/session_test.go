@@ -145,7 +145,8 @@ func TestCS1ClientsThatKeepTheirNumbers(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{machine: recorders(refuseNo)})
 		id := c.session(c.leader()).ID()
 		propose := func(sequence, awaited uint64, command string) (raft.Result, error) {
-			return c.node(c.leader()).ProposeInSession(t.Context(), raft.SessionPlace{Session: id, Sequence: sequence, FirstAwaited: awaited}, []byte(command))
+			return c.node(c.leader()).ProposeInSession(t.Context(),
+				raft.SessionPlace{Session: id, Sequence: sequence, FirstAwaited: awaited}, []byte(command))
 		}
 		first, err := propose(256, 1, "first")
 		require.NoError(t, err)
@@ -334,7 +335,8 @@ func TestA2WaitsInSessionsEnd(t *testing.T) {
 		s, single := c.session(a), c.session(a)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		_, err := c.node(c.others(a)[0]).ProposeInSession(ctx, raft.SessionPlace{Session: s.ID(), Sequence: 1, FirstAwaited: 1}, []byte("at a follower"))
+		_, err := c.node(c.others(a)[0]).ProposeInSession(ctx, raft.SessionPlace{Session: s.ID(), Sequence: 1, FirstAwaited: 1},
+			[]byte("at a follower"))
 		requireRefused(t, err)
 		require.ErrorIs(t, err, raft.ErrNotLeader)
 		require.ErrorIs(t, err, context.DeadlineExceeded)

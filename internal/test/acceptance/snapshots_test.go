@@ -142,7 +142,7 @@ func TestA5TakeSnapshotBeforeThereIsAnything(t *testing.T) {
 	})
 }
 
-// F7: writing or copying a snapshot takes ten seconds while clients write. No heartbeat is missed and no leader is
+// F7: writing or copying a snapshot takes seconds while clients write. No heartbeat is missed and no leader is
 // deposed. Clients wait only if the state machine blocks.
 func TestF7TakingASnapshotDelaysNoHeartbeat(t *testing.T) {
 	takes := testenv.Size(3*time.Second, 10*time.Second)
@@ -413,8 +413,10 @@ func TestA3PanicForASnapshotStopsTheNode(t *testing.T) {
 		"Snapshot ends": {func() raft.StateMachine {
 			return &hookedRecorder{snapshot: func() ([]byte, error) { runtime.Goexit(); return nil, nil }}
 		}, "the state machine ended the goroutine that it was called from"},
-		"CaptureSnapshot panics": {func() raft.StateMachine { return &streamer{capturing: func() error { oops(); return nil }} }, "state machine panicked while it was asked for a snapshot of entry 5: oops"},
-		"CaptureSnapshot ends":   {func() raft.StateMachine { return &streamer{capturing: func() error { runtime.Goexit(); return nil }} }, "the state machine ended the goroutine that it was called from"},
+		"CaptureSnapshot panics": {func() raft.StateMachine { return &streamer{capturing: func() error { oops(); return nil }} },
+			"state machine panicked while it was asked for a snapshot of entry 5: oops"},
+		"CaptureSnapshot ends": {func() raft.StateMachine { return &streamer{capturing: func() error { runtime.Goexit(); return nil }} },
+			"the state machine ended the goroutine that it was called from"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -434,8 +436,10 @@ func TestA3PanicForASnapshotStopsTheNode(t *testing.T) {
 		machine func() raft.StateMachine
 		says    string
 	}{
-		"Restore fails":  {func() raft.StateMachine { return &hookedRecorder{restore: func([]byte) error { return errMachine }} }, "state machine could not restore the snapshot of entry 5: the state machine failed"},
-		"Restore panics": {func() raft.StateMachine { return &hookedRecorder{restore: func([]byte) error { oops(); return nil }} }, "state machine panicked while it restored the snapshot of entry 5: oops"},
+		"Restore fails": {func() raft.StateMachine { return &hookedRecorder{restore: func([]byte) error { return errMachine }} },
+			"state machine could not restore the snapshot of entry 5: the state machine failed"},
+		"Restore panics": {func() raft.StateMachine { return &hookedRecorder{restore: func([]byte) error { oops(); return nil }} },
+			"state machine panicked while it restored the snapshot of entry 5: oops"},
 		"Restore ends": {func() raft.StateMachine {
 			return &hookedRecorder{restore: func([]byte) error { runtime.Goexit(); return nil }}
 		}, "the state machine ended the goroutine that it was called from"},

@@ -29,6 +29,9 @@ type earlierRelease struct{ raft.Transport }
 
 func asEarlierRelease(t raft.Transport) raft.Transport { return earlierRelease{t} }
 
+// releases are the options for the heartbeats of this release and of an earlier one.
+var releases = map[string]clusterOptions{"this release": {}, "earlier release": {transport: asEarlierRelease}}
+
 func (t earlierRelease) CallHeartbeat(ctx context.Context, peer raft.NodeID, request *raft.Heartbeat) (*raft.HeartbeatResponse, error) {
 	beat := *request
 	beat.LeaderCommit, beat.OtherCluster, beat.DiffersAt, beat.Members = 0, false, 0, nil
@@ -138,7 +141,7 @@ func TestNamedSuccessorKeepsLeadershipDespiteItsBacklog(t *testing.T) {
 
 func TestPreferredMemberLeadsOnlyAfterItsRestore(t *testing.T) {
 	t.Parallel()
-	for name, options := range sample(map[string]clusterOptions{"this release": {}, "earlier release": {transport: asEarlierRelease}}, "this release") {
+	for name, options := range sample(releases, "this release") {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				options.machine = func(raft.NodeID) raft.StateMachine {

@@ -58,7 +58,9 @@ func TestPeersOfAnotherClusterAreNoticed(t *testing.T) {
 
 func TestOtherClusterIsNoticedUnderAnyLeader(t *testing.T) {
 	t.Parallel()
-	for name, transport := range sample(map[string]func(raft.Transport) raft.Transport{"without Peers": nil, "of an earlier release": asEarlierRelease}, "without Peers") {
+	for name, transport := range sample(map[string]func(raft.Transport) raft.Transport{
+		"without Peers": nil, "of an earlier release": asEarlierRelease,
+	}, "without Peers") {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				options := directories(t)

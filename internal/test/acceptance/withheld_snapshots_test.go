@@ -102,7 +102,7 @@ func TestJointPhaseOutlastsALeaderThatSendsNoSnapshot(t *testing.T) {
 			c.corrupt("a", snapshotFiles, "command 7")
 			return c
 		},
-	}, "it is in doubt", "its snapshot is damaged") {
+	}, "it is unverified", "its snapshot is damaged") {
 		for _, letters := range firstOf(1, []string{"abde", "ade", "def"}) {
 			t.Run(name+"/"+letters, func(t *testing.T) {
 				bubble(t, func(t *testing.T) {

@@ -65,7 +65,8 @@ func TestWrappersSeeEveryCall(t *testing.T) {
 	}
 	nodes := map[raft.NodeID]*raft.Node{}
 	for id, listener := range listeners {
-		config := raft.Config{ID: id, Address: peers[id], Peers: peers, ForwardProposals: true, Storage: raft.NewMemoryStorage(), Logger: zap.NewNop()}
+		config := raft.Config{ID: id, Address: peers[id], Peers: peers, ForwardProposals: true, Storage: raft.NewMemoryStorage(),
+			Logger: zap.NewNop()}
 		node, err := raft.NewNode(config, new(counting), wrappedTCP{raft.NewTCPTransport(peers, 0, raft.WithListener(listener)), called})
 		require.NoError(t, err)
 		require.NoError(t, node.Start(ctx))
