@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 // startFromBackup returns a one-node cluster that starts from a backup.
@@ -173,7 +174,7 @@ func TestBadBackupLeavesTheDirectoryAlone(t *testing.T) {
 		root := tempDir(t)
 		dir := filepath.Join(root, "new")
 		restore := func(b []byte) error { return raft.RestoreBackup(bytes.NewReader(b), dir, newMember("b")) }
-		for n := range whole {
+		for n := 0; n < len(whole); n += testenv.Size(7, 1) {
 			require.ErrorIs(t, restore(whole[:n]), raft.ErrCorrupt, "%d bytes", n)
 		}
 		later := slices.Clone(whole)

@@ -211,7 +211,7 @@ func TestMemberIsNotCompared(t *testing.T) {
 				config.CompareInterval = -1
 			}
 		}},
-	}, "another version", "its checksum fails") {
+	}, "another version") {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				options.configure = func(config *raft.Config) { comparingRarely(config); stoppingOnDivergence(config) }

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 // EnsureMember works on any member, and its result does not depend on the previous configuration.
@@ -62,7 +63,7 @@ func TestEnsureMemberReplacesALostDisk(t *testing.T) {
 func TestEnsureMemberKeepsWhatOthersChange(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		for offset := range 4 {
+		for offset := range testenv.Size(2, 4) {
 			c := startCluster(t, 5, clusterOptions{})
 			c.makeLeader("a")
 			c.delayAll(5 * time.Millisecond)

@@ -39,7 +39,7 @@ func TestF2SlowStateMachine(t *testing.T) {
 			return raft.Verdict{}
 		})
 		var overloaded, succeeded atomic.Int64
-		const seconds = 60
+		seconds := testenv.Size(15, 60)
 		for range seconds {
 			for range 100 {
 				c.node(leader).ProposeAsync(make([]byte, size), func(_ raft.Result, err error) {
@@ -63,10 +63,10 @@ func TestF2SlowStateMachine(t *testing.T) {
 				require.LessOrEqual(t, peer.LastContact, 2*heartbeat)
 			}
 		}
-		perFollower := int64(seconds * time.Second / heartbeat)
+		perFollower := int64(time.Duration(seconds) * time.Second / heartbeat)
 		require.InDelta(t, 2*perFollower, heartbeats.Load(), float64(perFollower)/50)
 		require.InDelta(t, seconds/3, succeeded.Load(), 2)
-		require.Greater(t, overloaded.Load(), int64(5000))
+		require.Greater(t, overloaded.Load(), int64(seconds*5000/60))
 		short, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		_, err := c.node(leader).Propose(short, []byte("waits for room"))
@@ -285,7 +285,7 @@ func TestD15ShortStallsDoNotCostTheLeadership(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
 		leader := c.leader()
-		for range 20 {
+		for range testenv.Size(5, 20) {
 			for _, id := range c.ids {
 				c.disk(id).stall()
 			}

@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 // The leader has answered, and the entries never reach the member that asked.
@@ -73,7 +74,7 @@ func TestForwardedCommandWaitsForASnapshotOnlyWhileThatArrives(t *testing.T) {
 	t.Parallel()
 	for _, arrives := range []bool{true, false} {
 		bubble(t, func(t *testing.T) {
-			c, _, _, behind := startBehind(t, 4<<20, func(config *raft.Config) { config.ForwardAll, config.SnapshotRate = true, 100<<10 })
+			c, _, _, behind := startBehind(t, testenv.Size(3<<20, 4<<20), func(config *raft.Config) { config.ForwardAll, config.SnapshotRate = true, 100<<10 })
 			c.network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
 				chunk, isChunk := message.(*raft.InstallSnapshot)
 				return raft.Verdict{Drop: isChunk && chunk.Offset > 0 && !arrives}

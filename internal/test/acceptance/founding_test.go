@@ -104,7 +104,7 @@ func TestLateFounderOutlastsItsLeader(t *testing.T) {
 // An invitation outlasts the processes of both founders. Without it the two would never be a majority.
 func TestLateFounderMakesAMajority(t *testing.T) {
 	t.Parallel()
-	for _, restarted := range [][]raft.NodeID{{"a"}, {"a", "c"}} {
+	for _, restarted := range firstOf(1, [][]raft.NodeID{{"a"}, {"a", "c"}}) {
 		bubble(t, func(t *testing.T) {
 			c := foundWithoutC(t, nil)
 			c.propose(c.anyLeader(), "x")

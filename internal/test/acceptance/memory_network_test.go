@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 // MemoryNetwork and the calls over it. memory_stream_test.go has the streams.
@@ -580,7 +581,7 @@ func TestMemoryInvalidFaultsPanic(t *testing.T) {
 // All faults at once, changing all the time: whatever happens, the order of
 // each stream holds, every call ends, and the network works after Heal.
 func TestMemoryChaos(t *testing.T) {
-	for seed := range uint64(3) {
+	for seed := range uint64(testenv.Size(1, 3)) {
 		memoryBubble(t, func(t *testing.T, rig *memoryRig) {
 			rig.Seed(seed)
 			ids := []raft.NodeID{"a", "b", "c"}

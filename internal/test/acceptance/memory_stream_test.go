@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 // Append streams over the network in memory, and the end of its transports.
@@ -352,7 +353,7 @@ func TestMemoryNothingIsCalledAfterClose(t *testing.T) {
 	network := raft.NewMemoryNetwork()
 	sender := network.Transport("a")
 	defer sender.Close()
-	for round := range 60 {
+	for round := range testenv.Size(20, 60) {
 		receiver, handler := network.Transport("b"), &memoryHandler{}
 		var receiverClosed, streamClosed atomic.Bool
 		handler.wait = func(context.Context, any) {

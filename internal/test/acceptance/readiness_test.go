@@ -163,7 +163,7 @@ func TestLearnerIsReadyWhileItHasALeader(t *testing.T) {
 		time.Sleep(2 * electionTimeout)
 		require.Equal(t, "leader", c.failedChecks("b", raft.ReadyOptions{}))
 		require.Empty(t, (<-c.node("b").WatchLeader(t.Context())).Leader)
-		time.Sleep(time.Minute)
+		time.Sleep(testenv.Size(25*time.Second, time.Minute))
 		require.Empty(t, c.failedChecks("b", raft.ReadyOptions{WithoutLeader: true}))
 		c.start("a")
 		c.awaitReady("b")

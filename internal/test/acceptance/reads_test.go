@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 // Reads on any member, with and without a lease.
@@ -68,7 +69,7 @@ func TestA2EveryReadEnds(t *testing.T) {
 				away := c.others(leader)[1:]
 				c.network.Partition([]raft.NodeID{leader, follower}, away)
 				var ends []<-chan outcome
-				for range 100 {
+				for range testenv.Size(10, 100) {
 					for _, id := range []raft.NodeID{leader, follower} {
 						ends = append(ends, c.readLater(context.Background(), id, raft.ReadOptions{}))
 					}
@@ -113,7 +114,7 @@ func TestR7ReadThatEndsWithItsContext(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 1, clusterOptions{})
 		leader := c.leader()
-		for range 300 {
+		for range testenv.Size(60, 300) {
 			index := c.status(leader).AppliedIndex + 1
 			ctx, cancel := context.WithCancel(t.Context())
 			ended := c.readLater(ctx, leader, raft.ReadOptions{Level: raft.ReadLocal, MinIndex: index})
@@ -290,7 +291,7 @@ func TestHeartbeatsUnderWayAreBounded(t *testing.T) {
 		end := make(chan struct{})
 		defer close(end) // the nodes stop after that, whatever has failed
 		c := newCluster(t, 2, clusterOptions{
-			configure: func(config *raft.Config) { config.ElectionTimeout = time.Minute },
+			configure: func(config *raft.Config) { config.ElectionTimeout = testenv.Size(10*time.Second, time.Minute) },
 			transport: func(inner raft.Transport) raft.Transport { return ignoresDeadlines{inner, &calls, &most, end} },
 		})
 		c.start(c.ids...)

@@ -230,6 +230,9 @@ func TestFollowerBehindASlowLinkCatchesUp(t *testing.T) {
 
 // If the window is larger than a stream's queue, the leader holds back what does not fit and discards nothing.
 func TestWindowBeyondWhatAStreamTakes(t *testing.T) {
+	if !testenv.Full() {
+		t.Skip("it sends 60 MiB, so only the full run has it")
+	}
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{
@@ -242,7 +245,7 @@ func TestWindowBeyondWhatAStreamTakes(t *testing.T) {
 		slow := c.others(leader)[0]
 		c.network.Bandwidth(leader, slow, 1_000_000)
 		sent := c.sentTo(slow)
-		commands := testenv.Size(36, 60) // MiB; a stream takes 32
+		const commands = 60
 		for range commands {
 			c.propose(leader, string(make([]byte, 1<<20)))
 		}

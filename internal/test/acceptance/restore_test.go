@@ -17,6 +17,7 @@ import (
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/backup"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 func goldenBackup(t *testing.T) []byte {
@@ -132,7 +133,7 @@ func TestBackupIsWholeOnlyIfAllOfItsFileIs(t *testing.T) {
 			"snapshot": snap, "gzip of a snapshot": gzipped(t, snap),
 		} {
 			require.Equal(t, []string{command}, startFromBackup(t, iotest.OneByteReader(bytes.NewReader(file)), "b").applied("b"), name)
-			for n := range file {
+			for n := 0; n < len(file); n += testenv.Size(7, 1) {
 				require.ErrorIs(t, inspect(file[:n]), raft.ErrCorrupt, "%s, cut at %d", name, n)
 			}
 			for _, more := range [][]byte{{'\n'}, append(make([]byte, 5000), 1), file} {
@@ -148,7 +149,7 @@ func TestBackupIsWholeOnlyIfAllOfItsFileIs(t *testing.T) {
 			require.ErrorIs(t, err, io.ErrClosedPipe, name)
 			require.NotErrorIs(t, err, raft.ErrCorrupt, name)
 		}
-		for n := range snap {
+		for n := 0; n < len(snap); n += testenv.Size(7, 1) {
 			require.ErrorIs(t, inspect(snap[:n], []byte{^snap[n]}, snap[n+1:]), raft.ErrCorrupt, "byte %d", n)
 		}
 	})

@@ -100,7 +100,7 @@ func TestCS1ManyCommandsWhileLeadersChange(t *testing.T) {
 				if forwards {
 					sessions = append(sessions, c.session(c.others(a)[0]), c.session(c.others(a)[1]))
 				}
-				clients, each := 6, testenv.Size(8, 30)
+				clients, each := testenv.Size(3, 6), testenv.Size(8, 30)
 				var all sync.WaitGroup
 				for client := range clients {
 					all.Go(func() {

@@ -321,7 +321,7 @@ func TestSnapshotRateIsKept(t *testing.T) {
 	t.Parallel()
 	for _, rate := range firstOf(1, []int{1 << 20, 64 << 20}) {
 		t.Run(fmt.Sprint(rate>>20), func(t *testing.T) {
-			size := testenv.Size(8, 16) << 20
+			size := testenv.Size(4, 16) << 20
 			bubble(t, func(t *testing.T) {
 				c, leader, _, behind := startBehind(t, size, func(config *raft.Config) { config.SnapshotRate = rate })
 				c.network.Delay("", "", time.Millisecond, time.Millisecond)
@@ -359,7 +359,8 @@ func TestSnapshotOverAVerySlowLink(t *testing.T) {
 // although newer ones are taken.
 func TestFollowerNeedsOneSnapshotOnly(t *testing.T) {
 	t.Parallel()
-	const size, rate = 4 << 20, 1 << 20
+	const rate = 1 << 20
+	size := testenv.Size(2<<20, 4<<20)
 	bubble(t, func(t *testing.T) {
 		c, leader, _, behind := startBehind(t, size, func(config *raft.Config) {
 			frequentSnapshots(config)

@@ -62,11 +62,11 @@ func startWithBacklog(t *testing.T, n int) *cluster {
 
 func TestSuccessorCanServeAndHasTheHighestPriority(t *testing.T) {
 	t.Parallel()
-	for name, leave := range map[string]func(*cluster){
+	for name, leave := range sample(map[string]func(*cluster){
 		"stop":     func(c *cluster) { c.stop("a") },
 		"transfer": func(c *cluster) { require.NoError(c.t, c.node("a").TransferLeadership(c.t.Context(), "")) },
 		"removal":  func(c *cluster) { require.NoError(c.t, c.node("a").RemoveMember(c.t.Context(), "a")) },
-	} {
+	}, "stop") {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				c := startWithBacklog(t, 5)

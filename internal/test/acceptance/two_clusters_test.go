@@ -16,10 +16,10 @@ import (
 
 func TestPeersOfAnotherClusterAreNoticed(t *testing.T) {
 	t.Parallel()
-	for _, others := range []map[raft.NodeID][]raft.NodeID{
+	for _, others := range firstOf(1, []map[raft.NodeID][]raft.NodeID{
 		{"a": {"b", "c"}, "b": {"a"}, "c": {"a"}},
 		{"a": {"b", "c"}, "b": {"a", "c"}, "c": {"a", "b"}},
-	} {
+	}) {
 		bubble(t, func(t *testing.T) {
 			sink, lines := observer.New(zap.WarnLevel)
 			options := directories(t)
