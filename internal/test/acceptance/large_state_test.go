@@ -27,7 +27,7 @@ import (
 	"github.com/raft/raft/internal/test/testenv"
 )
 
-var transferMiB = flag.Int("transfer.mib", 1, "how large the state of TestTransferOfALargeState is; half as much is written while a follower is away")
+var transferMiB = flag.Int("transfer.mib", testenv.Size(1, 4), "how large the state of TestTransferOfALargeState is; half as much is written while a follower is away")
 
 const transferClients = 64
 
