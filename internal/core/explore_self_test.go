@@ -125,7 +125,7 @@ func TestExploredNodesOfEqualHashActAlike(t *testing.T) {
 	for _, s := range scopes[:testenv.Size(2, len(scopes))] {
 		x := newExplorer(s)
 		x.twins = map[*exploredNode]*exploredNode{}
-		x.explore(testenv.Size(2500, 20_000), func(string, ...any) {})
+		x.explore(testenv.Size(5000, 20_000), func(string, ...any) {})
 		compared := 0
 		for m, twin := range x.twins {
 			for c, r := range m.reactions {

@@ -3,11 +3,10 @@
 //
 //	go run ./internal/test/mutants [-run REGEXP] [-workers N]
 //
-// The mistakes are listed in internal/test/mutants/testdata. Each names a test that is
-// known to notice it, which is tried first, and all others after that. Where
-// none can notice it the entry says why. Whatever is not as it says makes
-// the command fail: a mistake that nobody notices, one that is noticed though it
-// is said to survive, one that fits no line or does not compile.
+// The mistakes are listed in testdata. Each names a test that is
+// known to notice it. That test runs first, and all others after it. If no test can notice a
+// mistake, its entry says why. The command fails if a mistake goes unnoticed, is noticed although
+// it should survive, fits no line or does not compile.
 package main
 
 import (

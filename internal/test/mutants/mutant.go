@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path"
 	"path/filepath"
@@ -16,7 +17,7 @@ import (
 // internal/test/scenarios.md. An entry is
 //
 //	name: what goes wrong.
-//	SCENARIO: the test that notices it, or "survives, since" and why nobody can notice it
+//	SCENARIO: the test that notices it, or "survives, since" and why no test can notice it
 //	file.go: the function
 //	- a line of it
 //	+ the line that takes its place
@@ -27,11 +28,12 @@ const directory = "internal/test/mutants/testdata"
 
 // mutant is a small mistake in one file of the library, and what is known about it.
 type mutant struct {
-	name     string
-	breaks   string // what goes wrong
-	scenario string // an id of internal/test/scenarios.md, or a section of the thesis
-	test     string // one that notices it; empty: nobody does
-	survives string // why nobody notices it; empty: somebody is to
+	name        string
+	breaks      string // what goes wrong
+	scenario    string // an id of internal/test/scenarios.md, or a section of the thesis
+	test        string // one that notices it; empty if none does
+	survives    string // why no test can notice it; empty if one must
+	testPackage string // that has the test
 
 	file          string // that is changed
 	function      string // in it, a method with its type; empty: outside of all functions
@@ -45,6 +47,10 @@ func readMutants(root string) ([]mutant, error) {
 	if err != nil {
 		return nil, err
 	}
+	tests, err := indexTests(root)
+	if err != nil {
+		return nil, err
+	}
 	var all []mutant
 	for _, name := range names {
 		text, err := os.ReadFile(name)
@@ -55,6 +61,11 @@ func readMutants(root string) ([]mutant, error) {
 			m, err := parseMutant(entry)
 			if err != nil {
 				return nil, fmt.Errorf("%s: %w in\n%s", name, err, entry)
+			}
+			if m.test != "" {
+				if m.testPackage, err = tests.packageOf(m); err != nil {
+					return nil, err
+				}
 			}
 			all = append(all, m)
 		}
@@ -155,29 +166,50 @@ func (m mutant) bounds(content string) (start, end int, err error) {
 	return at[0], end, nil
 }
 
-// packageOf returns the package of the test. It looks beside the changed file first.
-func (m mutant) packageOf(root string) (string, error) {
-	test, script, _ := strings.Cut(m.test, "/")
-	if test == "TestScript" {
-		_, err := os.Stat(filepath.Join(root, "internal/core/testdata/scripts", script+".txt"))
-		return "./internal/core", err
-	}
-	for _, dir := range []string{path.Dir(m.file), ".", "internal/*", "internal/test/*"} {
-		names, err := filepath.Glob(filepath.Join(root, dir, "*_test.go"))
-		if err != nil {
-			return "", err
-		}
+// testIndex has the directories in which each test is declared.
+type testIndex map[string][]string
+
+var testFunction = regexp.MustCompile(`\nfunc (\w+)\(`)
+
+// indexTests finds the tests and the scripts of a module.
+func indexTests(root string) (testIndex, error) {
+	index, module := testIndex{}, os.DirFS(root)
+	for _, dir := range []string{".", "internal/*", "internal/test/*"} {
+		names, _ := fs.Glob(module, path.Join(dir, "*_test.go")) // the pattern is valid
 		for _, name := range names {
-			if content, err := os.ReadFile(name); err == nil && strings.Contains(string(content), "\nfunc "+test+"(") {
-				dir, err := filepath.Rel(root, filepath.Dir(name))
-				return "./" + filepath.ToSlash(dir), err
+			content, err := fs.ReadFile(module, name)
+			if err != nil {
+				return nil, err
+			}
+			for _, match := range testFunction.FindAllStringSubmatch(string(content), -1) {
+				index[match[1]] = append(index[match[1]], path.Dir(name))
 			}
 		}
 	}
-	return "", fmt.Errorf("%s: there is no test %s", m.name, m.test)
+	scripts, _ := fs.Glob(module, "internal/core/testdata/scripts/*.txt")
+	for _, name := range scripts {
+		index["TestScript/"+strings.TrimSuffix(path.Base(name), ".txt")] = []string{"internal/core"}
+	}
+	return index, nil
 }
 
-// pattern is what names the test and nothing else to go test.
+// packageOf returns the package of a mutant's test. It prefers that of the changed file.
+func (index testIndex) packageOf(m mutant) (string, error) {
+	test, _, _ := strings.Cut(m.test, "/")
+	if test == "TestScript" {
+		test = m.test
+	}
+	switch dirs := index[test]; {
+	case len(dirs) == 0:
+		return "", fmt.Errorf("%s: there is no test %s", m.name, m.test)
+	case slices.Contains(dirs, path.Dir(m.file)):
+		return "./" + path.Dir(m.file), nil
+	default:
+		return "./" + dirs[0], nil
+	}
+}
+
+// pattern returns the argument of -run that selects only the test.
 func (m mutant) pattern() string {
 	parts := strings.Split(m.test, "/")
 	for i, part := range parts {

@@ -37,10 +37,6 @@ func TestMutantsFit(t *testing.T) {
 			assert.NoError(t, err)
 			assert.True(t, known(t, m.scenario), "internal/test/scenarios.md does not explain %s", m.scenario)
 			assert.True(t, strings.HasSuffix(m.breaks, "."), "what breaks is no sentence")
-			if m.test != "" {
-				_, err := m.packageOf(root)
-				assert.NoError(t, err)
-			}
 		})
 		if m.survives != "" {
 			survivors++

@@ -36,14 +36,9 @@ func try(ctx context.Context, root string, m mutant) outcome {
 	}
 	defer undo()
 	if m.test != "" {
-		dir, err := m.packageOf(root)
-		if err != nil {
-			o.problem = err
-			return o
-		}
-		o.run(ctx, root, defaultRun, "-timeout=2m", "-run="+m.pattern(), dir)
+		o.run(ctx, root, defaultRun, "-timeout=2m", "-run="+m.pattern(), m.testPackage)
 		if o.undecided() {
-			o.run(ctx, root, fullRun, "-timeout=10m", "-run="+m.pattern(), dir)
+			o.run(ctx, root, fullRun, "-timeout=10m", "-run="+m.pattern(), m.testPackage)
 		}
 	}
 	if o.undecided() {
