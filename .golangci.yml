@@ -21,7 +21,7 @@ linters:
         - fmt.Fprintln(hash.Hash64)
     staticcheck:
       # As the staticcheck command has it: no stylistic rewrites (QF), and
-      # nothing about the form of comments, which house_test.go checks.
+      # nothing about the form of comments, which internal/test/conventions checks.
       checks: ["all", "-QF*", "-ST1000", "-ST1003", "-ST1016", "-ST1020", "-ST1021", "-ST1022", "-ST1023"]
   exclusions:
     rules:

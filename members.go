@@ -17,7 +17,7 @@ import (
 //
 //	ID      NodeID
 //	Address string
-//	Role    MemberRole
+//	Role    MemberRole // each call that takes a Member says what 0 means
 //
 //	// Priority is how much the member is preferred as leader. Leadership moves to the voter of the
 //	// highest priority among those that can serve. The default is 0.

@@ -23,7 +23,7 @@ import (
 	"github.com/raft/raft/internal/vfs"
 )
 
-// Node is one member of a cluster. Make it with [NewNode], start it with [Node.Run] and stop it
+// Node is one member of a cluster. Make it with [NewNode], start it with [Node.Start] or [Node.Run], and stop it
 // with [Node.Stop]. Its methods may be called from any goroutine. The methods of the [StateMachine]
 // must not call one that waits.
 type Node struct {

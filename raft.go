@@ -28,7 +28,7 @@
 //  2. [NewConfig] names this node and the first members.
 //  3. [NewTCPTransport] connects them.
 //  4. [NewNode] makes a node from these three.
-//  5. [Node.Run] serves until the node stops.
+//  5. [Node.Start] runs it in the background. [Node.Run] does the same and blocks.
 //  6. [Node.WaitForLeader] waits for the first election, which even a cluster of one needs.
 //  7. [Node.Propose] replicates a command, and returns the response of the state machine.
 //  8. [NotLeaderError] names the leader if another node leads. With Config.ForwardProposals the
@@ -113,8 +113,8 @@ type Config struct {
 	// entry of this node in Peers.
 	Address string
 
-	// Peers are the first members of the cluster, with their addresses. They include this node and
-	// are the same on each founding node: nodes founded with different Peers refuse each other.
+	// Peers are the first members of the cluster, with their addresses. Without Join they include this
+	// node. They are the same on each founding node: nodes founded with different Peers refuse each other.
 	// Peers determines the members only while the storage is empty. Its addresses are tried on
 	// every start, after those in the log.
 	Peers map[NodeID]string
@@ -146,7 +146,7 @@ type Config struct {
 	// the earliest.
 	RemoveDeadAfter time.Duration
 
-	// Priority and Metadata are those of this node as a [Member]. If they are set and the log has others,
+	// Priority and Metadata are those of this node as a [Member]. If they are set and the log has other values,
 	// the node has the leader record them at each start, and when it joins.
 	Priority uint8
 	Metadata []byte

@@ -63,7 +63,7 @@ func VerifyDataDir(dataDir string) (Survivor, error) {
 // [ErrSessionExpired].
 //
 // The survivor's state becomes the cluster's, even if a comparison has found that it differs.
-// [Survivor.String] reports that. Such a node may be recovered although it is the only voter.
+// Survivor.String reports that. Such a node may be recovered although it is the only voter.
 //
 // member identifies the survivor, as a check that the directory is the right one. If its Address,
 // Metadata or Priority is zero, the value in the log is kept. No other members can be given: the
@@ -75,7 +75,7 @@ func VerifyDataDir(dataDir string) (Survivor, error) {
 // one again. Keep a copy of the old directory, and never run it.
 //
 // The log of a [DurableStateMachine] may start after entries that are in no snapshot. For any other
-// state machine this means that the snapshots are lost, which [Survivor.String] reports. Bring them
+// state machine this means that the snapshots are lost, which Survivor.String reports. Bring them
 // back before the recovery, because afterwards they belong to another cluster. If a durable state
 // machine is recovered without them, even as the only voter, the sessions in them end. Commands of
 // those sessions that it had not made durable are then lost.

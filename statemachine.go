@@ -220,7 +220,7 @@ type DurableStateMachine interface {
 	Sync() (Index, error)
 }
 
-// Result is the result of a command.
+// Result is what [Node.Propose] returns for a command that was committed and applied.
 type Result struct {
 	Index    Index  // its place in the log
 	Term     Term   // of its entry

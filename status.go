@@ -31,7 +31,8 @@ type Status struct {
 	// it may lie beyond the end of this node's log. It is 0 until the node has learned it from a leader.
 	LeaderCommitIndex Index `json:"leader_commit_index,omitempty"`
 
-	// Fingerprint and Founding identify the cluster, in hexadecimal. Each is empty until the node
+	// Fingerprint and Founding identify the cluster, in hexadecimal. Fingerprint is a hash of its name
+	// and first members, and Founding a random number drawn when it was founded. Each is empty until the node
 	// knows it. Two nodes belong to different clusters if both know one of these, and it differs.
 	Fingerprint string `json:"fingerprint,omitempty"`
 	Founding    string `json:"founding,omitempty"`

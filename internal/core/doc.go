@@ -22,13 +22,13 @@
 //
 // A [Driver] (driver.go, start.go) wraps a Core, and turns its effects into [Work] for a replica.
 //
-//   - admission.go, addresses.go, other_clusters.go: which messages are accepted, where peers are dialed, and
+//   - message_checks.go, addresses.go, other_clusters.go: which messages are accepted, where peers are dialed, and
 //     which of them belong to another cluster.
 //   - read.go, resolve.go: callers that wait for the log.
 //   - change_requests.go, disk_query.go, member_observation.go: callers that change the members.
 //   - reconciler.go, catch_up.go, disk_search.go, dead_members.go, intent_wait.go: intents, which outlast a
 //     leader.
 //   - compaction.go, comparison.go, divergence.go: snapshots and checksums of the state.
-//   - status.go, readiness.go, view.go, membership_view.go: what other layers may see. probe.go: what the
+//   - status.go, readiness.go, view.go, membership_view.go: what other layers may see. simulation_probe.go: what the
 //     simulation may see.
 package core

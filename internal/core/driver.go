@@ -36,7 +36,7 @@ type Driver struct {
 	// meanwhile, so that no leader withdraws the consent.
 	asksForRepair bool
 
-	consentWithheldUntil time.Duration // until then it is unready as a leader, and lets a healthy voter take over
+	consentWithheldUntil time.Duration // this leader was too unhealthy to consent to a repair; until then it hands over if it can
 	damage               error         // what the last pass over the files has found, if it is to be repaired
 
 	unfinished      []batchSize // this leader's batches that are not yet both applied and on its own disk, in order
@@ -45,7 +45,7 @@ type Driver struct {
 	rejected    map[proto.NodeID]string        // peers that this node refuses, each with the reason
 	loggedAt    map[proto.NodeID]time.Duration // when the log last mentioned that
 	refused     uint64                         // how many requests were refused
-	missedUntil time.Duration                  // a cluster has called this node by another disk, and counts as alive until then
+	missedUntil time.Duration                  // a request for an earlier disk of this node has come; until then its cluster counts as existing
 	work        Work
 
 	backlog         backlog

@@ -143,8 +143,8 @@ func (c *Core) handleVoteRequest(now time.Duration, r *proto.VoteRequest, respon
 //   - RefusalRestarted: this node has just started, and may have heard from a leader right before.
 //   - RefusalVoted: this node has voted for another candidate, or another disk, in this term (§3.4).
 //   - RefusalLongerLog: this node's log is more up-to-date than the candidate's (§3.6.1).
-//   - RefusalVoted also if both nodes campaign early and this one has the earlier turn,
-//     see [Core.yieldToEarlyCandidate].
+//   - RefusalVoted also breaks a tie after the leader's process has ended, when both nodes campaign without
+//     waiting for a timeout and this one is the better candidate, see [Core.yieldToEarlyCandidate].
 //
 // [Core.earlyRefusal] checks the first four, which leave this node's term unchanged. A request for another
 // cluster, node or disk does not get here: [Driver.acceptsRequest] answers it with an error.

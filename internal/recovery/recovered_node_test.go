@@ -28,13 +28,14 @@ const survivorDir = "a.raft"
 type survivorDisk struct {
 	log       []raft.Term
 	term      raft.Term
+	vote      raft.NodeID
 	commit    raft.Index
 	snapshot  []raft.Term // the entries that it covers
 	compacted raft.Index
 }
 
 var survivors = map[string]survivorDisk{
-	"log":                   {log: []raft.Term{1, 1, 1, 2, 2}, term: 4, commit: 3},
+	"log":                   {log: []raft.Term{1, 1, 1, 2, 2}, term: 4, vote: "c", commit: 3},
 	"log behind a snapshot": {log: []raft.Term{1, 1, 1, 2, 2, 3}, term: 3, commit: 5, snapshot: []raft.Term{1, 1, 1, 2}, compacted: 2},
 	"snapshot alone":        {log: []raft.Term{1, 1, 2}, term: 7, commit: 3, snapshot: []raft.Term{1, 1, 2}, compacted: 3},
 	"snapshot ahead of log": {log: []raft.Term{1, 1, 1, 2, 2}, term: 4, commit: 2, snapshot: []raft.Term{1, 1, 1, 3, 3, 3, 3}},
@@ -87,6 +88,7 @@ func (s survivorDisk) write(t *testing.T) *vfs.Memory {
 		entries = append(entries, raft.LogEntry{Term: s.log[i], Index: raft.Index(i + 1), Kind: raft.EntryCommand, Data: []byte(commandAt(i, s.log[i]))})
 	}
 	batch.Entries, batch.Commit, batch.HardState.Term = raft.MakeEntries(entries...), s.commit, s.term
+	batch.HardState.VotedFor = s.vote
 	require.NoError(t, storage.Save(batch))
 	if n := len(s.snapshot); n > 0 {
 		m := raft.SnapshotMetadata{EntryID: raft.EntryID{Index: raft.Index(n), Term: s.snapshot[n-1]}, Configuration: batch.HardState.Configurations[0]}

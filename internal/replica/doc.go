@@ -5,12 +5,12 @@
 // procedures, and hands their work to an [Env]. A Node implements Env with goroutines, and the simulations
 // implement it with a seeded scheduler. So a replica starts no goroutine and reads no clock.
 //
-//   - start.go, turn.go, stop.go: its life cycle. env.go: what it needs from its owner.
+//   - replica.go, start.go, turn.go, stop.go: its state and life cycle. env.go: what it needs from its owner.
 //   - inbox.go, proposals.go, reads.go, requests.go: the way in. lease.go: reads that need no turn.
 //   - context_errors.go, retry.go: the errors of calls that are cancelled or retried.
 //   - state_machine.go, applier.go, sessions.go: the calls of the state machine, and the answers to proposers.
 //   - snapshots.go, backup.go: the jobs that write, send and receive the state.
 //   - procedures.go: runs the procedures, such as the one by which a wiped member returns.
 //   - repair.go, divergence.go: the time between a damaged disk and a new one.
-//   - meters.go: the counters behind raft.Metrics, and how to add one. probe.go: what the simulation may see.
+//   - meters.go: the counters behind raft.Metrics, and how to add one. simulation_probe.go: what the simulation may see.
 package replica

@@ -14,8 +14,8 @@ import (
 
 // Meters are the counters behind raft.Metrics, which documents what they mean. Any goroutine may read them.
 //
-// To add a metric, add a field here, and count it in the method of [turnMeter] that sees its cause. Then copy it
-// in Node.Metrics, in metrics.go of package raft. CONTRIBUTING.md has the steps that export it.
+// To add a metric, add a field here, and count it in the method of [turnMeter] that sees its cause. If no turn
+// shows the cause, count it in the core and pass the count on in [core.View]. CONTRIBUTING.md has all steps.
 type Meters struct {
 	Stages meter.Stages // how long commands take on a leader, by stage
 
@@ -38,8 +38,8 @@ type Meters struct {
 	peerErrors map[proto.NodeID]uint64
 }
 
-// turnMeter updates the Meters once per turn, from the driver's input and output. So the driver itself counts
-// nothing. turnMeter uses the time of the turn, and does no work per command.
+// turnMeter updates the Meters once per turn, from the driver's input, output and view.
+// It uses the time of the turn, and does no work per command.
 type turnMeter struct {
 	*Meters
 	saving, applying, writing meter.Span
