@@ -11,7 +11,7 @@ import (
 // layers are the packages that a node consists of, above those that know only bytes and integers.
 var layers = []string{".", "internal/replica", "internal/procedure", "internal/recovery", "internal/core", "internal/store", "internal/proto"}
 
-// The library never sleeps: whatever waits, waits for something.
+// The library never sleeps. Every wait is for an event.
 func TestLibraryNeverSleeps(t *testing.T) {
 	for _, s := range sources(t, layers...) {
 		ast.Inspect(s.File, func(node ast.Node) bool {
@@ -73,15 +73,15 @@ func checkStepped(t *testing.T, s source) {
 	})
 }
 
-// LS6: a clock that is set moves nothing. Times are only compared with each other, by the
-// monotonic clock that they carry, which these methods would lose, and none leaves its process.
+// LS6: setting the wall clock has no effect. Times are compared only with each other, by their
+// monotonic readings, and never leave the process. The methods listed here drop that reading.
 func TestLS6TimeOfDayIsNotUsed(t *testing.T) {
-	lost := []string{"Unix", "UnixMilli", "UnixMicro", "UnixNano", "UTC", "Local", "AddDate", "Truncate", "Format", "AppendFormat"}
+	wallClockMethods := []string{"Unix", "UnixMilli", "UnixMicro", "UnixNano", "UTC", "Local", "AddDate", "Truncate", "Format", "AppendFormat"}
 	for _, s := range sources(t, layers...) {
 		ast.Inspect(s.File, func(node ast.Node) bool {
 			switch n := node.(type) {
 			case *ast.SelectorExpr:
-				assert.NotContains(t, lost, n.Sel.Name, "%s: the time of day", s.at(n))
+				assert.NotContains(t, wallClockMethods, n.Sel.Name, "%s: the time of day", s.at(n))
 			case *ast.CallExpr:
 				if f, ok := n.Fun.(*ast.SelectorExpr); ok && f.Sel.Name == "Round" {
 					zero, ok := n.Args[0].(*ast.BasicLit)

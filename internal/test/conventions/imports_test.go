@@ -47,7 +47,7 @@ func shortName(dir string) string {
 	return strings.TrimPrefix(dir, "internal/")
 }
 
-// Imports point one way, and the table allows none that is not needed. Examples import what users can.
+// Imports point one way, and the table allows none that is not needed. Examples import only public packages.
 func TestImportsFollowTheTable(t *testing.T) {
 	found := map[string][]string{}
 	walk(t, ".", false, func(name string) {

@@ -10,14 +10,14 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// No file holds notes to oneself, nor anything of the machine that it was
+// No file holds reminders, merge markers, or details of the machine that it was
 // written on.
 func TestNothingIsLeftBehind(t *testing.T) {
 	leftovers := []*regexp.Regexp{
 		regexp.MustCompile(`\b(TO` + `DO|FIX` + `ME|X` + `XX|HA` + `CK)\b`),
 		regexp.MustCompile(`(^|[\s"'` + "`" + `(=:])/(home|root|Users|work|workspace|mnt)/\w`),
 		regexp.MustCompile(`https?://[^\s)]*(proxy|mirror|registry)`),
-		regexp.MustCompile(`(?m)^(<{7} |>{7} |={7}$)`), // of a merge
+		regexp.MustCompile(`(?m)^(<{7} |>{7} |={7}$)`), // merge markers
 	}
 	walk(t, ".", true, func(name string) {
 		data, err := fs.ReadFile(project, name)

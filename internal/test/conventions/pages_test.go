@@ -15,7 +15,7 @@ import (
 
 var goBlock = regexp.MustCompile("(?s)```go\n(.*?)```")
 
-// Go code in pages and in the package comment is code of the examples, which are compiled
+// Go code in pages and in the package comment comes from the examples, which are compiled
 // and run.
 func TestShownCodeRuns(t *testing.T) {
 	examples := read(t, "example_test.go") + read(t, "example_members_test.go") + read(t, "examples/counter/main.go") + read(t, "examples/counter/cluster_test.go") + read(t, "internal/bench/porting_test.go") + read(t, "examples/kv_store/http.go")
@@ -40,7 +40,7 @@ func TestReadmeShowsAProgram(t *testing.T) {
 	require.Equal(t, read(t, "examples/counter/main.go"), block[1])
 }
 
-// checkShown checks that code is part of the examples, however far indented.
+// checkShown checks that code is part of the examples, at any indentation.
 func checkShown(t *testing.T, where, code, examples string) {
 	for _, indent := range []string{"", "\t", "\t\t"} {
 		lines := strings.SplitAfter(code, "\n")
@@ -57,7 +57,7 @@ func checkShown(t *testing.T, where, code, examples string) {
 }
 
 // docs/configuration.md has a row for every setting, and docs/outcomes.md explains every error.
-// Neither page, nor any other, names one that there is not.
+// No page names a setting or an error that does not exist.
 func TestSettingsAndErrorsAreExplained(t *testing.T) {
 	configuration, outcomes := read(t, "docs/configuration.md"), read(t, "docs/outcomes.md")
 	known := map[string]bool{}
@@ -109,7 +109,7 @@ func pages(t *testing.T) []string {
 	return names
 }
 
-// README.md leads to every page.
+// README.md links to every page.
 func TestReadmeListsThePages(t *testing.T) {
 	readme := read(t, "README.md")
 	for _, name := range pages(t) {
@@ -119,7 +119,7 @@ func TestReadmeListsThePages(t *testing.T) {
 	}
 }
 
-// Links between files lead somewhere.
+// Links between files point to existing files and headings.
 func TestLinksResolve(t *testing.T) {
 	link := regexp.MustCompile(`\]\(([^)\s]+)\)`)
 	for _, name := range pages(t) {
@@ -142,7 +142,7 @@ func TestLinksResolve(t *testing.T) {
 	}
 }
 
-// anchors returns what the headings of a Markdown file can be linked by.
+// anchors returns the link anchors of the headings in a Markdown file.
 func anchors(markdown string) []string {
 	var names []string
 	for _, heading := range regexp.MustCompile(`(?m)^#+ (.*)$`).FindAllStringSubmatch(markdown, -1) {
@@ -152,7 +152,7 @@ func anchors(markdown string) []string {
 	return names
 }
 
-// Changes are told under Unreleased until they are released.
+// Changes are listed under Unreleased until they are released.
 func TestChangelogHasUnreleased(t *testing.T) {
 	assert.True(t, strings.Contains(read(t, "CHANGELOG.md"), "\n## [Unreleased]\n"), "CHANGELOG.md has no section for what is unreleased")
 }

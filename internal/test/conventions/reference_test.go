@@ -14,8 +14,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// What is exported from the root has a comment: a sentence that starts with the
-// name, or, for a group of constants or variables, one for the group.
+// Every exported name of the root package has a comment that starts with the
+// name. A group of constants or variables may share one comment.
 func TestExportedNamesAreDocumented(t *testing.T) {
 	for _, s := range sources(t, ".") {
 		for _, decl := range s.Decls {

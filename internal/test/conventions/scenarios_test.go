@@ -8,14 +8,13 @@ import (
 	"github.com/stretchr/testify/assert"
 )
 
-// Every scenario has a test or a script, which internal/test/scenarios.md explains, or is
-// listed there as still open; none is both. The checks that it explains are used by
-// the rig.
+// Every scenario is either explained in internal/test/scenarios.md and has a test or a script,
+// or is listed there as open, never both. The rig uses every check that the page explains.
 func TestScenariosAreExplained(t *testing.T) {
 	page, rig := read(t, "internal/test/scenarios.md"), read(t, "internal/core/rig_test.go")+read(t, "internal/core/rig_checks_test.go")
 	explained := ids(t, page, `(?m)^\| ([A-Z]+[0-9]+) \| `)
 	open := ids(t, page, `(?m)^- ([A-Z]+[0-9]+): `)
-	used := scenariosTold(t)
+	used := testedScenarios(t)
 	for id, name := range used {
 		assert.Contains(t, explained, id, "internal/test/scenarios.md does not explain %s of %s", id, name)
 		assert.NotContains(t, open, id, "internal/test/scenarios.md lists %s as open, which %s is about", id, name)
@@ -36,8 +35,8 @@ func TestScenariosAreExplained(t *testing.T) {
 	}
 }
 
-// scenarios are the ids of all hazards that are to have a test or a script. It is
-// the list that has gaps, and not the tests.
+// scenarios returns the ids of all scenarios that need a test or a script. Gaps in the
+// numbering are not missing tests.
 func scenarios() []string {
 	return strings.Fields(`
 		E1 E3 E5 E7 E9 E10 E11 E13 E14 E15
@@ -58,7 +57,7 @@ func scenarios() []string {
 		V1`)
 }
 
-// ids returns what a pattern finds in a page, each once.
+// ids returns the ids that a pattern matches in a page, and fails on duplicates.
 func ids(t *testing.T, page, pattern string) map[string]bool {
 	found := map[string]bool{}
 	for _, match := range regexp.MustCompile(pattern).FindAllStringSubmatch(page, -1) {
@@ -68,21 +67,20 @@ func ids(t *testing.T, page, pattern string) map[string]bool {
 	return found
 }
 
-// scenariosTold returns the ids in the names of tests and scripts, each with one of
-// these names.
-func scenariosTold(t *testing.T) map[string]string {
-	told := map[string]string{}
+// testedScenarios maps each id in the name of a test or script to one such name.
+func testedScenarios(t *testing.T) map[string]string {
+	tested := map[string]string{}
 	test := regexp.MustCompile(`(?m)^func (Test([A-Z]{1,2}[0-9]+)[A-Z]\w*)\(`)
 	script := regexp.MustCompile(`^internal/core/testdata/scripts/([A-Z]{1,2}[0-9]+)_\w+\.txt$`)
 	walk(t, ".", true, func(name string) {
 		if strings.HasSuffix(name, "_test.go") {
 			for _, match := range test.FindAllStringSubmatch(read(t, name), -1) {
-				told[match[2]] = match[1]
+				tested[match[2]] = match[1]
 			}
 		}
 		if match := script.FindStringSubmatch(name); match != nil {
-			told[match[1]] = name
+			tested[match[1]] = name
 		}
 	})
-	return told
+	return tested
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// project has the files that the rules are about.
+// project holds the files that the rules apply to.
 var project = os.DirFS("../../..")
 
 const modulePath = "github.com/raft/raft"
@@ -46,7 +46,7 @@ func parseFile(t *testing.T, name string) source {
 	return source{name, files, file}
 }
 
-// walk calls visit with every file of the project, those of nested modules only
+// walk calls visit with every file of the project. It includes nested modules only
 // if nested is set.
 func walk(t *testing.T, root string, nested bool, visit func(name string)) {
 	err := fs.WalkDir(project, root, func(name string, entry fs.DirEntry, err error) error {

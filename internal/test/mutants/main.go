@@ -1,12 +1,12 @@
-// Command mutants tests the tests. It makes one small mistake after another in a
-// copy of the module, and looks whether a test notices it:
+// Command mutants tests the tests. It applies small mistakes (mutants), one at a time, to a
+// copy of the module, and checks that a test catches each:
 //
 //	go run ./internal/test/mutants [-run REGEXP] [-workers N]
 //
-// The mistakes are listed in testdata. Each names a test that is
-// known to notice it. That test runs first, and all others after it. If no test can notice a
-// mistake, its entry says why. The command fails if a mistake goes unnoticed, is noticed although
-// it should survive, fits no line or does not compile.
+// The mutants are listed in testdata. Each names a test that is known to catch it. That test
+// runs first, and the others run only if it passes. If no test can catch a mutant, its entry
+// says why. The command fails if a mutant is not caught, is caught although it should survive,
+// matches no line or does not compile.
 package main
 
 import (
@@ -35,8 +35,8 @@ func main() {
 	}
 }
 
-// unchanged is no mutant at all. Its tests must pass, else nothing that the
-// others fail at says anything.
+// unchanged is the control, and mutates nothing. Its tests must pass, or failures
+// with the other mutants prove nothing.
 var unchanged = mutant{name: "unchanged", breaks: "Nothing.", scenario: "-", survives: "nothing is changed"}
 
 // run tries the mutants of the module in the working directory.
@@ -63,7 +63,7 @@ func run(ctx context.Context, only string, workers int) error {
 	return report(outcomes, time.Since(start))
 }
 
-// tryAll tries mutants in so many copies of the module, and returns the outcomes
+// tryAll tries mutants in one copy of the module per worker, and returns the outcomes
 // in the order of the mutants.
 func tryAll(ctx context.Context, mutants []mutant, workers int) ([]outcome, error) {
 	outcomes := make([]outcome, len(mutants))
@@ -78,7 +78,7 @@ func tryAll(ctx context.Context, mutants []mutant, workers int) ([]outcome, erro
 					fmt.Println(outcomes[i])
 				}
 			})
-			for range next { // whatever is left, if there is no copy
+			for range next { // drain the channel if the copy failed
 			}
 		})
 	}
@@ -107,7 +107,7 @@ func inCopy(f func(root string)) error {
 	return nil
 }
 
-// copyTree copies all files but those of version control and of builds.
+// copyTree copies all files except .git and build output.
 func copyTree(to, from string) error {
 	return filepath.WalkDir(from, func(name string, entry fs.DirEntry, err error) error {
 		switch {

@@ -13,17 +13,17 @@ import (
 	"strings"
 )
 
-// directory holds the mutants, below the root of the module: a file for each chapter of
+// directory holds the mutants, relative to the module root. It has a file for each section of
 // internal/test/scenarios.md. An entry is
 //
 //	name: what goes wrong.
-//	SCENARIO: the test that notices it, or "survives, since" and why no test can notice it
+//	SCENARIO: the test that catches it, or "survives, since" and why no test can catch it
 //	file.go: the function
 //	- a line of it
-//	+ the line that takes its place
+//	+ the line that replaces it
 //
-// There may be several lines of either kind, or none with a plus. How they are indented, and what
-// is around them, makes no difference.
+// There may be several lines of either kind, or none with a plus. Indentation and the
+// surrounding lines are ignored.
 const directory = "internal/test/mutants/testdata"
 
 // mutant is a small mistake in one file of the library, and what is known about it.
@@ -31,17 +31,17 @@ type mutant struct {
 	name        string
 	breaks      string // what goes wrong
 	scenario    string // an id of internal/test/scenarios.md, or a section of the thesis
-	test        string // one that notices it; empty if none does
-	survives    string // why no test can notice it; empty if one must
-	testPackage string // that has the test
+	test        string // a test that catches it; empty if none does
+	survives    string // why no test can catch it; empty if one must
+	testPackage string // the package of that test
 
-	file          string // that is changed
-	function      string // in it, a method with its type; empty: outside of all functions
+	file          string // the file to change
+	function      string // the function or Type.method to change; empty for the whole file
 	before, after []string
 }
 
-// readMutants reads all mutants of a module: first those that survive, since all
-// tests are run for them, which takes longest, then the others by scenario.
+// readMutants reads all mutants of a module. Survivors come first, because they run all
+// tests and take longest. The others are sorted by scenario.
 func readMutants(root string) ([]mutant, error) {
 	names, err := filepath.Glob(filepath.Join(root, directory, "*.txt"))
 	if err != nil {
@@ -120,7 +120,7 @@ func parseMutant(entry string) (m mutant, err error) {
 	return m, nil
 }
 
-// apply returns the content of the file with the mistake.
+// apply returns the content of the file with the mutation applied.
 func (m mutant) apply(content string) (string, error) {
 	start, end, err := m.bounds(content)
 	if err != nil {
@@ -146,7 +146,7 @@ func (m mutant) apply(content string) (string, error) {
 
 func (m mutant) place() string { return strings.TrimSpace(m.function + " in " + m.file) }
 
-// bounds returns where the function is.
+// bounds returns the byte range of the function in content.
 func (m mutant) bounds(content string) (start, end int, err error) {
 	if m.function == "" {
 		return 0, len(content), nil
@@ -166,7 +166,7 @@ func (m mutant) bounds(content string) (start, end int, err error) {
 	return at[0], end, nil
 }
 
-// testIndex has the directories in which each test is declared.
+// testIndex maps each test to the directories that declare it.
 type testIndex map[string][]string
 
 var testFunction = regexp.MustCompile(`\nfunc (\w+)\(`)
@@ -193,7 +193,7 @@ func indexTests(root string) (testIndex, error) {
 	return index, nil
 }
 
-// packageOf returns the package of a mutant's test. It prefers that of the changed file.
+// packageOf returns the package of a mutant's test. It prefers the package of the changed file.
 func (index testIndex) packageOf(m mutant) (string, error) {
 	test, _, _ := strings.Cut(m.test, "/")
 	if test == "TestScript" {

@@ -21,8 +21,8 @@ func read(t *testing.T, name string) string {
 	return string(content)
 }
 
-// Whether a mutant is caught takes minutes to find out. That it still is one takes
-// none: it fits the file, and what it speaks of exists.
+// Running the mutants takes minutes. This quick test checks only that each still applies to
+// its file, and that its test and scenario exist.
 func TestMutantsFit(t *testing.T) {
 	mutants, err := readMutants(root)
 	require.NoError(t, err)
@@ -35,7 +35,7 @@ func TestMutantsFit(t *testing.T) {
 			require.NoError(t, err)
 			_, err = parser.ParseFile(token.NewFileSet(), m.file, wrong, 0)
 			assert.NoError(t, err)
-			assert.True(t, known(t, m.scenario), "internal/test/scenarios.md does not explain %s", m.scenario)
+			assert.True(t, isKnownScenario(t, m.scenario), "internal/test/scenarios.md does not explain %s", m.scenario)
 			assert.True(t, strings.HasSuffix(m.breaks, "."), "what breaks is no sentence")
 		})
 		if m.survives != "" {
@@ -46,9 +46,9 @@ func TestMutantsFit(t *testing.T) {
 	assert.LessOrEqual(t, 20*survivors, len(mutants), "more than one in twenty survives")
 }
 
-// known reports whether a scenario is one that is explained, or a section of the
+// isKnownScenario reports whether a scenario is explained in scenarios.md, or is a section of the
 // thesis.
-func known(t *testing.T, scenario string) bool {
+func isKnownScenario(t *testing.T, scenario string) bool {
 	if regexp.MustCompile(`^thesis [0-9]+(\.[0-9]+)*$`).MatchString(scenario) {
 		return true
 	}
@@ -88,8 +88,8 @@ func TestMalformedEntriesAreRefused(t *testing.T) {
 	}
 }
 
-// What is around the lines, and how they are indented, makes no difference. That they are there
-// once, in the function, does.
+// Indentation and the surrounding lines are ignored. The lines must occur exactly once in the
+// function.
 func TestMistakesAreMadeInTheirFunction(t *testing.T) {
 	const file = "func two() {\n\ttwo\n}\n\nfunc (c *core) lead(x int) {\n\tone\n\tif x {\n\t\ttwo\n\t}\n}\n\nfunc (c *core) leads() {\n\ttwo\n}\n"
 	m, err := parseMutant(stubborn)

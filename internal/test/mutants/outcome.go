@@ -14,22 +14,22 @@ import (
 	"github.com/raft/raft/internal/test/testenv"
 )
 
-// outcome is what became of a mutant.
+// outcome is the result of trying a mutant.
 type outcome struct {
 	mutant
 	took    time.Duration
 	by      string // the first test that failed; empty: none did
-	how     string // what is remarkable about that
-	problem error  // why it cannot be said
+	how     string // a remark on that failure
+	problem error  // why the result is unknown
 }
 
-// try makes the mistake in a copy of the module, runs the test that is known to
-// notice it, all tests if it does not, and takes the mistake back. The known test
+// try applies the mutant to a copy of the module, runs its known test, runs all tests
+// if that one passes, and undoes the change. The known test
 // runs in its default size first, and then in full. All tests run in full.
 func try(ctx context.Context, root string, m mutant) outcome {
 	start := time.Now()
 	o := outcome{mutant: m}
-	undo, err := m.make(root)
+	undo, err := m.install(root)
 	if err != nil {
 		o.problem = err
 		return o
@@ -42,7 +42,7 @@ func try(ctx context.Context, root string, m mutant) outcome {
 		}
 	}
 	if o.undecided() {
-		o.run(ctx, root, fullRun, "-timeout=10m", "-skip="+ownTest, "./...")
+		o.run(ctx, root, fullRun, "-timeout=10m", "-skip="+selfCheck, "./...")
 		if o.by != "" && m.test != "" {
 			o.how = ", and not by " + m.test
 		}
@@ -59,12 +59,12 @@ const (
 	fullRun    = testenv.FullVariable + "=1"
 )
 
-// ownTest compares the mutants with the files that they change: it would notice
-// every mutant, without knowing why it is wrong.
-const ownTest = "^TestMutantsFit$"
+// selfCheck compares the mutants with the files that they change: it would catch
+// every mutant, whatever the mutant breaks.
+const selfCheck = "^TestMutantsFit$"
 
-// make makes the mistake in a copy of the module, and returns what takes it back.
-func (m mutant) make(root string) (undo func(), err error) {
+// install applies the mutant to a copy of the module, and returns a function that undoes it.
+func (m mutant) install(root string) (undo func(), err error) {
 	if m.file == "" {
 		return func() {}, nil
 	}
@@ -80,7 +80,7 @@ func (m mutant) make(root string) (undo func(), err error) {
 	return func() { os.WriteFile(name, content, 0o644) }, os.WriteFile(name, []byte(wrong), 0o644)
 }
 
-// run runs tests up to the first that fails.
+// run runs tests until one fails.
 func (o *outcome) run(ctx context.Context, root, size string, arguments ...string) {
 	command := exec.CommandContext(ctx, "go", append([]string{"test", "-vet=off", "-count=1", "-failfast", "-v"}, arguments...)...)
 	command.Dir = root
@@ -114,7 +114,7 @@ var (
 )
 
 // firstFailure returns the first test that failed, with its subtest if there is
-// one; the last that was begun, if the process ended without a word about any.
+// one. If the process exited without reporting a failure, it returns the last test that started.
 func firstFailure(output string) string {
 	output, _, _ = strings.Cut(output, "\nFAIL\t") // of the first package that failed
 	first := ""
@@ -130,7 +130,7 @@ func firstFailure(output string) string {
 	return first
 }
 
-// unexpected returns why the outcome is not what the entry says; nil if it is.
+// unexpected returns why the outcome differs from what the entry expects, or nil.
 func (o outcome) unexpected() error {
 	switch {
 	case o.problem != nil:
@@ -144,7 +144,7 @@ func (o outcome) unexpected() error {
 	}
 }
 
-// String is a line about the outcome.
+// String returns a one-line summary of the outcome.
 func (o outcome) String() string {
 	what := "caught by " + o.by + o.how
 	if err := o.unexpected(); err != nil {
@@ -155,8 +155,8 @@ func (o outcome) String() string {
 	return fmt.Sprintf("%4.0fs  %-13s %-32s %s", o.took.Seconds(), o.scenario, o.name, what)
 }
 
-// report prints what became of all, sorted as they are, and returns an error if
-// it is not as it should be.
+// report prints all outcomes in the given order. It returns an error if any is
+// unexpected.
 func report(outcomes []outcome, took time.Duration) error {
 	fmt.Println()
 	mutants, caught, wrong := 0, 0, 0

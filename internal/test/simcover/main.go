@@ -1,5 +1,5 @@
-// Command simcover checks that the simulation executes the code that decides. It reads a cover profile
-// of TestSimulation, and fails if less than 85 % of the statements of such a file were executed:
+// Command simcover checks that the simulation executes the decision logic. It reads a cover profile
+// of TestSimulation, and fails if less than 85 % of the statements of a selected file were executed:
 //
 //	make simcover
 package main
@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	root         = "github.com/raft/raft/"
-	leastPercent = 85
+	root       = "github.com/raft/raft/"
+	minPercent = 85
 )
 
 // patterns select the files that the simulation must execute.
@@ -43,12 +43,12 @@ func main() {
 // coverage counts the statements of a file.
 type coverage struct{ executed, all int }
 
-// String rounds down, so that no file that fails shows the bound.
+// String rounds down, so that a failing file never appears to meet the minimum.
 func (c coverage) String() string {
 	return fmt.Sprintf("%5.1f %%, %d of %d statements", float64(1000*c.executed/c.all)/10, c.executed, c.all)
 }
 
-// check prints the coverage of each selected file. Its error lists the files below the bound, and the
+// check prints the coverage of each selected file. Its error lists the files below the minimum, and the
 // patterns that select nothing.
 func check(out io.Writer, profile string) error {
 	files, err := parse(profile)
@@ -66,7 +66,7 @@ func check(out io.Writer, profile string) error {
 			found = true
 			line := fmt.Sprintf("%-36s %v", strings.TrimPrefix(name, root), files[name])
 			fmt.Fprintln(out, line)
-			if c := files[name]; 100*c.executed < leastPercent*c.all {
+			if c := files[name]; 100*c.executed < minPercent*c.all {
 				faults = append(faults, errors.New(line))
 			}
 		}
@@ -75,7 +75,7 @@ func check(out io.Writer, profile string) error {
 		}
 	}
 	if len(faults) > 0 {
-		return fmt.Errorf("the simulation must execute %d %% of each file:\n%w", leastPercent, errors.Join(faults...))
+		return fmt.Errorf("the simulation must execute %d %% of each file:\n%w", minPercent, errors.Join(faults...))
 	}
 	return nil
 }

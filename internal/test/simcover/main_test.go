@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// blocks returns the lines of a file of which so many statements were executed, and so many were not.
+// blocks returns the profile lines of a file with the given numbers of executed and missed statements.
 func blocks(name string, executed, missed int) string {
 	return fmt.Sprintf("%s:1.1,2.2 %d 7\n%[1]s:3.1,4.2 %[3]d 0\n", root+name, executed, missed)
 }

@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// PipeNetwork lets connections run in a bubble of virtual time, where sockets
-// cannot be: they are pipes within the process.
+// PipeNetwork provides connections as in-process pipes, because sockets cannot run in a
+// bubble of virtual time.
 type PipeNetwork struct {
 	mu        sync.Mutex // guards listeners
 	listeners map[string]*pipeListener
@@ -21,7 +21,7 @@ type PipeNetwork struct {
 // NewPipeNetwork returns a network without listeners.
 func NewPipeNetwork() *PipeNetwork { return &PipeNetwork{listeners: map[string]*pipeListener{}} }
 
-// Listen listens at an address, in place of whoever did before.
+// Listen listens at an address, replacing any earlier listener.
 func (n *PipeNetwork) Listen(address string) net.Listener {
 	l := &pipeListener{address: address, accept: make(chan net.Conn), closed: make(chan struct{})}
 	n.mu.Lock()
@@ -30,7 +30,7 @@ func (n *PipeNetwork) Listen(address string) net.Listener {
 	return l
 }
 
-// Dialer dials for whoever listens, or listened last, at an address from.
+// Dialer returns a dial function for the node whose listen address is, or last was, from.
 func (n *PipeNetwork) Dialer(from string) func(context.Context, string) (net.Conn, error) {
 	return func(ctx context.Context, address string) (net.Conn, error) {
 		n.mu.Lock()
@@ -72,13 +72,13 @@ func (c pipeConn) RemoteAddr() net.Addr { return c.remote }
 // Write fails on a closed pipe as it does on a socket.
 func (c pipeConn) Write(data []byte) (int, error) {
 	n, err := c.Conn.Write(data)
-	return n, asOfSocket(err)
+	return n, socketError(err)
 }
 
-func (c pipeConn) SetReadDeadline(t time.Time) error  { return asOfSocket(c.Conn.SetReadDeadline(t)) }
-func (c pipeConn) SetWriteDeadline(t time.Time) error { return asOfSocket(c.Conn.SetWriteDeadline(t)) }
+func (c pipeConn) SetReadDeadline(t time.Time) error  { return socketError(c.Conn.SetReadDeadline(t)) }
+func (c pipeConn) SetWriteDeadline(t time.Time) error { return socketError(c.Conn.SetWriteDeadline(t)) }
 
-func asOfSocket(err error) error {
+func socketError(err error) error {
 	if err == io.ErrClosedPipe {
 		return syscall.EPIPE
 	}

@@ -2,8 +2,8 @@ package testenv
 
 import "encoding/binary"
 
-// DurableBytes returns how much of a segment is known to be durable, by the format in internal/wal.
-// The last batch of a log does not count: it is being written, or only says that the log was closed.
+// DurableBytes returns how much of a segment is known to be durable, according to the format in internal/wal.
+// The last batch of a log does not count: it is being written, or only records that the log was closed.
 func DurableBytes(segment []byte) int {
 	const header, head, seal = 112, 40, 6
 	length := func(at int) int { return int(binary.BigEndian.Uint32(segment[at:])) }

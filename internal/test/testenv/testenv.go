@@ -1,4 +1,4 @@
-// Package testenv knows how the tests of a process are run. Only tests, package rafttest and
+// Package testenv holds the settings and utilities that tests share. Only tests, package rafttest and
 // command mutants import it.
 package testenv
 
@@ -13,9 +13,9 @@ import (
 	"time"
 )
 
-// Begin is called by a TestMain before its tests run. Tests make many small things
-// in a small heap: collecting it less often halves their time. Benchmarks measure
-// what users get. The default run lets at least four parallel tests run at a time,
+// Begin is called by a TestMain before its tests run. Tests allocate many small objects
+// in a small heap, so less frequent garbage collection halves their time. Benchmarks keep
+// the default, as users do. The default run lets at least four parallel tests run at a time,
 // because many of them wait for a clock or a disk.
 func Begin() {
 	flag.Parse()
@@ -27,8 +27,8 @@ func Begin() {
 	}
 }
 
-// Race tells whether the race detector, which makes everything ten times slower, is
-// at work.
+// Race reports whether the race detector is enabled. It makes everything ten times
+// slower.
 const Race = raceEnabled
 
 // FullVariable is the environment variable that selects the full run, with the value 1.
@@ -49,8 +49,8 @@ func Size[T any](small, full T) T {
 	return small
 }
 
-// HeapBytes returns how much of the heap is in use. What a pool holds is free once it
-// was collected twice.
+// HeapBytes returns how much of the heap is in use. It collects twice, because a
+// sync.Pool releases its contents only then.
 func HeapBytes() int {
 	runtime.GC()
 	runtime.GC()
@@ -59,22 +59,22 @@ func HeapBytes() int {
 	return int(m.HeapAlloc)
 }
 
-// patience is how long anything in a test with real time may take.
-const patience = 10 * time.Second
+// timeout is how long anything in a test with real time may take.
+const timeout = 10 * time.Second
 
-// Context returns a context that ends long after anything in a test should have.
+// Context returns a context whose timeout is far longer than any step of a test should take.
 func Context(t testing.TB) context.Context {
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	t.Cleanup(cancel)
 	return ctx
 }
 
-// Await receives from c, or fails the test if nothing comes.
+// Await receives from c, or fails the test after a timeout.
 func Await[T any](t testing.TB, c <-chan T, what string) (value T) {
 	t.Helper()
 	select {
 	case value = <-c:
-	case <-time.After(patience):
+	case <-time.After(timeout):
 		t.Fatalf("timed out waiting for %s", what)
 	}
 	return value
