@@ -26,13 +26,13 @@ var onlineCommands = []*command{
 	{
 		names: []string{"status"}, args: "[ID]", online: true, run: (*tool).status,
 		summary: "show one node, and why it makes no progress",
-		details: `Without ID it is the first running node of -addr. Exits with 4 if it is not ready.`,
+		details: `Without ID it shows the first running node of -addr. Exits with 4 if it is not ready.`,
 		example: "status -addr 127.0.0.1:8001/raft",
 	},
 	{
 		names: []string{"members", "list-peers", "member list", "members list"}, online: true, run: (*tool).members,
 		summary: "show all members, as each sees itself",
-		details: `Works without a leader. Exits with 4 if none leads, a member is not ready, or the
+		details: `Works without a leader. Exits with 4 if no node leads, a member is not ready, or the
 addresses belong to different clusters.`,
 		example: "members -addr http://127.0.0.1:8001/raft -o json",
 	},
@@ -41,8 +41,8 @@ addresses belong to different clusters.`,
 		summary: "add a member, change it, or replace its lost disk",
 		details: `ADDRESS is the Raft address, not that of the admin handler. First start the new node,
 with Config.Join and an empty directory. The command may be repeated. To replace a disk
-it removes the member first: if it fails then, start the node and repeat it.
--priority 0 and -metadata "" clear these.`,
+it removes the member first: if it fails after that, start the node and repeat it.
+-priority 0 and -metadata "" clear those settings.`,
 		example: "add node4 10.0.0.4:7000 -learner",
 	},
 	{
@@ -54,14 +54,14 @@ it removes the member first: if it fails then, start the node and repeat it.
 	{
 		names: []string{"remove", "member remove"}, args: "ID", flags: "force", online: true, run: inCluster((*tool).remove),
 		summary: "remove a member",
-		details: `Needs a leader. -force removes it even if the running voters are no majority then,
+		details: `Needs a leader. -force removes it even if the running voters are then not a majority,
 which stops the cluster until they are. If a majority is lost for good, see "raftctl help recover".`,
 		example: "remove node3 -addr 127.0.0.1:8001/raft,127.0.0.1:8002/raft",
 	},
 	{
 		names: []string{"transfer", "transfer-leader"}, args: "[ID]", online: true, run: inCluster((*tool).transfer),
 		summary: "hand leadership to another voter",
-		details: `Without ID a voter that can serve takes over, by priority.`,
+		details: `Without ID the leader chooses by priority among the voters that can serve.`,
 		example: "transfer node2",
 	},
 	{
@@ -74,9 +74,9 @@ and "snapshot restore".`,
 	{
 		names: []string{"backup", "snapshot save"}, args: "FILE", flags: "stale diverged", online: true, run: (*tool).backup,
 		summary: "save the state of the cluster to a file",
-		details: `It comes from the first node that has every acknowledged write. Without a leader it
-comes from the most advanced node, with a warning. FILE is replaced only once the
-backup is whole and checked. It may be a link, a pipe, or - for standard output.`,
+		details: `The backup comes from the first node that has every acknowledged write. Without a leader
+it comes from the most advanced node, with a warning. FILE is replaced only once the
+backup is complete and checked. It may be a link, a pipe, or - for standard output.`,
 		example: "backup monday.backup",
 	},
 	{

@@ -4,15 +4,15 @@ package main
 var offlineCommands = []*command{
 	{
 		names: []string{"inspect", "info"}, args: "DIR...", run: (*tool).inspect,
-		summary: "show whose directory it is, and where its log ends",
-		details: `Of several directories it says which to recover. Changes nothing. It passes over a
+		summary: "show which node owns a directory, and where its log ends",
+		details: `Given several directories, it says which to recover. Changes nothing. It skips a
 damaged snapshot, which "verify" reports.`,
 		example: "inspect node1.raft node2.raft",
 	},
 	{
 		names: []string{"log", "logs"}, args: "DIR", flags: "from n", run: (*tool).log,
 		summary: "print the entries of the log",
-		details: `Of a command the table shows 48 bytes. -o json prints an object per line, with
+		details: `The table shows 48 bytes of each command. -o json prints an object per line, with
 all data in base64. The last entries may be uncommitted. Changes nothing.
 A damaged log is printed up to the damage, and the exit code is 6.`,
 		example: "log node1.raft -from 100 -n 20",
@@ -22,9 +22,9 @@ A damaged log is printed up to the damage, and the exit code is 6.`,
 		summary: "check the log and every snapshot",
 		details: `Changes nothing. Lists every damaged file, and then exits with 6. Given a file, it
 checks it as a backup. What to do about damage:
-  - The others have a leader: with Config.Repair, start the node and it heals. Without,
+  - The others have a leader: with Config.Repair, start the node and it heals. Otherwise
     move the directory away, start the node with Config.Join and "add" it.
-  - They have none for good: "recover" an undamaged member, or "restore" a backup.
+  - They can never elect one: "recover" an undamaged member, or "restore" a backup.
   - This is the last copy: "salvage" its snapshot.`,
 		example: "verify node1.raft",
 	},
@@ -54,7 +54,7 @@ must be outside it.`,
 		details: `DIR must be missing or empty. It may be a mount point, and have lost+found. ID and the
 Raft ADDRESS are those of the first member. Restore that one only: the others join it.
 FILE is a backup or a .snap file, plain or gzip, or - for standard input.
-If the command is interrupted, repeat it. Until then no node starts on DIR.`,
+If the command is interrupted, repeat it. Until it finishes, no node starts on DIR.`,
 		example: "restore monday.backup node1.raft node1 10.0.0.1:7000",
 	},
 	{

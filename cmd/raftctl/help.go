@@ -14,8 +14,8 @@ Examples:
   raftctl status -addr https://db1.example.com/raft -o json
   raftctl help recover
 
--addr is where the application serves admin.Handler, not the Raft address. Of several,
-the first that can do the job is used. Changes and backups need its AllowChanges.
+-addr is where the application serves admin.Handler, not the Raft address. Given several,
+raftctl uses the first that can do the job. Changes and backups need AllowChanges there.
 Credentials come from $RAFTCTL_TOKEN (bearer) or $RAFTCTL_USER (NAME:PASSWORD).
 
 Exit codes: 0 done, 1 failed or refused, 2 wrong usage, 3 no node reached, 4 no leader

@@ -22,30 +22,30 @@ const defaultPeers = "a=127.0.0.1:5001=127.0.0.1:8001,b=127.0.0.1:5002=127.0.0.1
 
 const usage = `Usage:
   kv_store                  three nodes in one process
-  kv_store -id a            one node of them; run the others in other terminals
+  kv_store -id a            one of the three; run the others in other terminals
   kv_store -id a -raft 127.0.0.1:5001 -http 127.0.0.1:8001 -peers a=127.0.0.1:5001=127.0.0.1:8001,...
   kv_store -id d -join a=127.0.0.1:5001
-                            a fourth one, which joins the cluster of a by itself
+                            a fourth node, which joins the cluster of node a automatically
   kv_store -id kv-0 -http kv-0:8001 -join kv-0=kv-0:5001,kv-1=kv-1:5001,kv-2=kv-2:5001
-                            the same for all members: they create the cluster together, or
-                            join it, with data or without
+                            the same -join for all members: they create the cluster together,
+                            or join it, with or without data
   kv_store -id d -raft 127.0.0.1:5004 -http 127.0.0.1:8004 -join
-                            one that waits until POST /members adds it
+                            a node that waits until POST /members adds it
 
-Each node keeps its data in a directory of its own, a.raft for node a, and goes
-on from there when it is started again, however it ended before. The first start
-makes the directory, and -peers says who creates the cluster. Later starts want
-the same directory and the same -peers. A node whose directory is lost does not
-count any more: start it with -join and another member, and it comes back by itself.
-The process of a node that is taken out ends, with exit status 0. From
-time to time, or when it is asked to, a node writes all keys and values to a
-snapshot there, and forgets the commands that led to them.
+Each node keeps its data in its own directory, a.raft for node a, and resumes
+from there after a restart, however it stopped. The first start creates the
+directory, and -peers lists the nodes that create the cluster. Later starts need
+the same directory and the same -peers. A node that loses its directory stops
+counting as a member: start it with -join and another member, and it rejoins.
+The process of a removed node exits with status 0. Periodically, or on request,
+a node writes all keys and values to a snapshot in its directory, and discards
+the commands that the snapshot covers.
 
-Any node answers reads by itself. By default they see all that was written before,
-and rely on no clock; ?consistency=lease is cheaper with -lease-reads, and relies on clocks then,
-?consistency=stale asks nobody, ?max-staleness=2s and ?min-index=N bound what may be
-missed. Writes go to the leader. Those under an Idempotency-Key, with the number of a
-session that POST /sessions has opened, may be sent again, and are executed once.
+Any node answers reads itself. By default a read sees all earlier writes, and relies
+on no clock. With -lease-reads, ?consistency=lease is cheaper, but relies on clocks.
+?consistency=stale contacts no other node. ?max-staleness=2s and ?min-index=N limit
+how stale a read may be. Writes go to the leader. A write may be retried, and is
+executed once, if its Idempotency-Key has the number of a session from POST /sessions.
 
 `
 
@@ -130,20 +130,20 @@ func parseFlags(args []string, stderr io.Writer) (options, error) {
 		flags.PrintDefaults()
 	}
 	id := flags.String("id", "", "the `node` that this process runs; empty: all of them")
-	raftAddress := flags.String("raft", "", "`address` for the other nodes, as in -peers, which is the default")
-	httpAddress := flags.String("http", "", "`address` for clients, as in -peers, which is the default")
+	raftAddress := flags.String("raft", "", "`address` for the other nodes; by default the one in -peers, which it must match without -join")
+	httpAddress := flags.String("http", "", "`address` for clients; by default the one in -peers, which it must match without -join")
 	var join joinFlag
 	flags.Var(&join, "join", "with -id: join the cluster of these `members`, such as a=127.0.0.1:5001;\n"+
-		"with none: wait to be added to it, which needs -raft and -http")
-	data := flags.String("data", "", "`directory` with the data: with -id that of the node, by default <id>.raft;\n"+
-		"without, the one that holds <id>.raft of each node, by default the working directory")
-	segment := flags.Int("segment-bytes", 32<<20, "the `size` up to which the files grow that the log consists of")
-	entries := flags.Int("snapshot-entries", 100_000, "take a snapshot and compact the log after so many `commands`, and keep a tenth of them")
+		"without members: wait to be added, which needs -raft and -http")
+	data := flags.String("data", "", "data `directory`: with -id, the node's own, by default <id>.raft;\n"+
+		"without -id, the parent of each node's <id>.raft, by default the working directory")
+	segment := flags.Int("segment-bytes", 32<<20, "maximum `size` of a log segment file")
+	entries := flags.Int("snapshot-entries", 100_000, "take a snapshot and compact the log after this many `commands`, and keep a tenth of them")
 	repair := flags.Bool("repair", false, "set a damaged log or snapshot aside, and get the data from the other members")
-	leases := flags.Bool("lease-reads", false, "answer ?consistency=lease by the leader's clock; a killed leader is then replaced\n"+
+	leases := flags.Bool("lease-reads", false, "answer ?consistency=lease from the leader's lease; a killed leader is then replaced\n"+
 		"only after an election timeout")
-	listen := flags.String("listen", "", "listen on this `host`, such as 0.0.0.0, in place of the hosts in the node's addresses")
-	hosts := flags.String("hosts", "", "further DNS `names` under which browsers may make changes, such as kv-client,kv.example.com;\n"+
+	listen := flags.String("listen", "", "listen on this `host`, such as 0.0.0.0, instead of the hosts in the node's addresses")
+	hosts := flags.String("hosts", "", "additional DNS `names` under which browsers may make changes, such as kv-client,kv.example.com;\n"+
 		"the host of -http, localhost and IP addresses always work")
 	peers := flags.String("peers", defaultPeers, "the nodes that create the cluster, the same on each: `id=raft=http,...`")
 	if err := flags.Parse(join.attach(args)); err != nil {

@@ -152,7 +152,7 @@ func TestBadFlagsAreReportedAllAtOnce(t *testing.T) {
 func TestHelp(t *testing.T) {
 	var stderr bytes.Buffer
 	require.Equal(t, 0, run([]string{"-help"}, io.Discard, &stderr))
-	require.Contains(t, stderr.String(), "goes\non from there when it is started again")
+	require.Contains(t, stderr.String(), "resumes\nfrom there after a restart")
 	require.Contains(t, stderr.String(), "-data")
 	require.Contains(t, stderr.String(), "-peers")
 }

@@ -44,9 +44,9 @@ const (
 
 func main() {
 	flags := flag.NewFlagSet("three_node_cluster", flag.ExitOnError)
-	once := flags.Bool("once", false, "end after the tour, made without pauses, with status 0 if all three nodes have the same state")
-	basePort := flags.Int("base-port", 5001, "`port` of the first node; the others take the next two, and the page the one after")
-	noTour := flags.Bool("no-tour", false, "start the nodes and leave the rest to the buttons of the page")
+	once := flags.Bool("once", false, "run the tour without pauses and exit, with status 0 if all three nodes have the same state")
+	basePort := flags.Int("base-port", 5001, "`port` of the first node; the others take the next two, and the web page the one after those")
+	noTour := flags.Bool("no-tour", false, "start the nodes without the tour; control them with the buttons on the web page")
 	flags.Parse(os.Args[1:])
 	if flags.NArg() > 0 || *basePort < 1 || *basePort > 65535-3 || *once && *noTour {
 		fmt.Fprintln(os.Stderr, "three_node_cluster: want flags only, a -base-port from 1 to 65532, and not both -once and -no-tour")
