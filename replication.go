@@ -55,6 +55,7 @@ func (n *Node) propose(ctx context.Context, kind EntryKind, data []byte) (Result
 	w := n.pool.Get().(*replica.Waiter)
 	if err := n.replica.Inbox.EnqueueWait(ctx, kind, data, w); err != nil {
 		n.replica.Meters.Refused.Add(1)
+		_, _ = w.TakeOutcome() // forgets the batch of a large command, which was encoded even if the node has stopped
 		n.pool.Put(w)
 		return Result{}, err
 	}
