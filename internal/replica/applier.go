@@ -391,3 +391,13 @@ func (a *applier) capture(task *core.CaptureTask) (err error) {
 	a.report(core.StateCaptured{Job: proto.SnapshotJob{Metadata: task.Metadata, View: view, Backup: task.Backup, ForChecksum: task.ForChecksum}, Err: err})
 	return nil
 }
+
+// ApplyAlone carries out one task with an applier that belongs to no replica. It returns the events
+// for the driver. The tests of package core use it.
+func ApplyAlone(machine MachineFuncs, sessions *session.Table, storage store.Storage, task *core.ApplyTask) (events []core.Event, err error) {
+	now := func() time.Duration { return 0 }
+	a := newApplier(machine, sessions, storage, 100, now, func(event core.Event) { events = append(events, event) })
+	a.accept(task)
+	err = a.run(task)
+	return events, err
+}

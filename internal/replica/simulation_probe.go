@@ -8,7 +8,6 @@ import (
 	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/session"
-	"github.com/raft/raft/internal/store"
 )
 
 // Probe lets the simulation check a replica's state from outside this package, and take the steps
@@ -75,14 +74,4 @@ func (p Probe) Steps() iter.Seq[TaskStep] {
 			}
 		}
 	}
-}
-
-// ApplyAlone carries out one task with an applier that belongs to no replica. It returns the events
-// for the driver.
-func ApplyAlone(machine MachineFuncs, sessions *session.Table, storage store.Storage, task *core.ApplyTask) (events []core.Event, err error) {
-	now := func() time.Duration { return 0 }
-	a := newApplier(machine, sessions, storage, 100, now, func(event core.Event) { events = append(events, event) })
-	a.accept(task)
-	err = a.run(task)
-	return events, err
 }

@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -25,8 +26,9 @@ func (m injector) Backup(i int) {
 	r, applied, restores := n.replica, n.driver.Applied(), n.restores
 	job := replica.NewBackupJob(nil)
 	check := func() {
-		var stream bytes.Buffer
-		switch _, err := r.CopyBackup(context.Background(), &stream, job); {
+		defer job.Close()
+		stream := &backupStream{replica: r}
+		switch _, err := r.CopyBackup(context.Background(), stream, job); {
 		case errors.Is(err, proto.ErrStopped) && r.HasStopped(),
 			errors.Is(err, proto.ErrNotLeader) && r.Probe().IsBetweenDisks(),
 			errors.Is(err, errMachine),
@@ -38,11 +40,56 @@ func (m injector) Backup(i int) {
 			n.judge.Failf("backups are consistent", "that of %s: %v", n.id, err)
 			return
 		}
+		if stream.shown == nil || stream.shown.Index < applied || stream.progress() != nil {
+			n.judge.Failf("status shows a backup while it is written", "%s showed %+v, and then %+v", n.id, stream.shown, stream.progress())
+		}
+		n.checkCancelledBackup(r, stream.Bytes())
 		n.world.Count("backups checked")
 		m.planRestores(stream.Bytes())
 	}
 	if err := r.BeginBackup(checkedBackup{job, check}); err != nil {
 		n.judge.Failf("backups are consistent", "%s runs, and refuses one: %v", n.id, err)
+	}
+}
+
+// backupStream receives a backup, and records the last progress that the status has shown meanwhile.
+type backupStream struct {
+	bytes.Buffer
+	replica *replica.Replica
+	shown   *proto.SnapshotTransfer
+}
+
+func (s *backupStream) Write(data []byte) (int, error) {
+	s.shown = cmp.Or(s.progress(), s.shown)
+	return s.Buffer.Write(data)
+}
+
+func (s *backupStream) progress() *proto.SnapshotTransfer {
+	var status proto.Status
+	s.replica.CompleteStatus(&status)
+	return status.Backup
+}
+
+// checkCancelledBackup cancels a backup that has received some state. Its error must have the cause of the
+// cancellation, unless that is the outcome of a command, and what it has written must be no backup.
+func (n *node) checkCancelledBackup(r *replica.Replica, state []byte) {
+	cause := []error{errMachine, proto.ErrOutcomeUnknown}[len(state)%2]
+	ctx, cancel := context.WithCancelCause(context.Background())
+	cancel(cause)
+	job := replica.NewBackupJob(nil)
+	defer job.Close()
+	job.Begin(proto.SnapshotMetadata{})
+	_, _ = job.Write(state) // it fits into memory
+	job.Abort(replica.ContextError(ctx))
+	var stream bytes.Buffer
+	_, err := r.CopyBackup(ctx, &stream, job)
+	if !errors.Is(err, context.Canceled) || errors.Is(err, cause) != (cause == errMachine) {
+		n.judge.Failf("a cancelled backup fails", "that of %s was cancelled by %q, and returns %v", n.id, cause, err)
+	}
+	if written, err := backup.NewReader(&stream); err == nil {
+		if _, err := io.ReadAll(written); err == nil {
+			n.judge.Failf("a cancelled backup fails", "that of %s can be read", n.id)
+		}
 	}
 }
 

@@ -94,7 +94,7 @@ func (n *node) checksums() core.ChecksumSource {
 	if n.finding().accepted {
 		return core.NoChecksums
 	}
-	return n.settings.checksums
+	return (&stateMachine{node: n}).Funcs().ChecksumSource()
 }
 
 func (n *node) version() string {
@@ -179,14 +179,18 @@ func (n *node) checkChunk(chunk *proto.InstallSnapshot) {
 	}
 }
 
-// Funcs returns the machine with its extensions. Its checksum comes from the machine, or from its views.
+// Funcs returns the machine with its extensions. Its checksum, if any, comes from the machine or from its views.
 func (m *stateMachine) Funcs() replica.MachineFuncs {
 	f := replica.NewMachineFuncs(nil, m.Snapshot, m.Restore)
 	f.AppliedIndex, f.Sync = m.AppliedIndex, m.Sync
-	if m.node.settings.checksums != core.UnknownChecksum {
+	switch m.node.settings.checksums {
+	case core.NoChecksums:
+		return f
+	case core.MachineChecksum:
 		f.Checksum = func() (uint64, error) { return m.sum(), nil }
 		return f
 	}
+	f.HasViews = true
 	f.Capture = func() (proto.SnapshotView, error) {
 		state, err := m.Snapshot()
 		return checksumView{state, m.sum()}, err
