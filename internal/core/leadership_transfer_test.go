@@ -176,3 +176,13 @@ func TestSuccessorMustHaveAnswered(t *testing.T) {
 	c.peer("c").match = 1
 	require.Equal(t, proto.NodeID("c"), c.bestSuccessor(r.now))
 }
+
+// The leader goes by its own finding, also if the member does not report it.
+func TestLeaderPrefersASuccessorThatHasNotDiverged(t *testing.T) {
+	for diverged, other := range map[proto.NodeID]proto.NodeID{"b": "c", "c": "b"} {
+		r := withJoiners(t, "a b c", "d")
+		r.pass(heartbeatInterval)
+		r.core("a").diverged = []proto.NodeID{diverged}
+		require.Equal(t, other, r.core("a").bestSuccessor(r.now))
+	}
+}

@@ -487,3 +487,28 @@ func TestM3ChangeWaitsForTheLeadersOwnDisk(t *testing.T) {
 	r.drain()
 	require.Equal(t, decision{true, 4, nil}, *second)
 }
+
+// The second change adds no member, so it enters the log in the turn that commits the first.
+func TestM14ChangeEndsAlthoughTheNextBeginsInTheSameTurn(t *testing.T) {
+	r := withJoiners(t, "a b c", "d")
+	r.hold("b", "a")
+	r.isolate("c")
+	first, second := r.change("a", 0, r.demotes("c")), new(decision)
+	r.drain()
+	require.False(t, first.ended)
+	acknowledged := appendAnswered("b", 2, &proto.AppendResponse{Term: 2, Success: true, Match: 3, Incarnation: r.node("b").incarnation})
+	r.do("a", acknowledged, ChangeRequested{Changes: []proto.MemberChange{removes("c")}, Done: second.end(t)})
+	require.Equal(t, decision{true, 3, nil}, *first)
+	r.heal()
+	r.pass(heartbeatInterval)
+	require.Equal(t, decision{true, 4, nil}, *second)
+}
+
+// A node that has learned of its removal forgets that once a later configuration counts it.
+func TestM2LaterConfigurationEndsARemoval(t *testing.T) {
+	r := withJoiners(t, "a b c", "d")
+	r.core("b").removed = true
+	r.change("a", 0, r.demotes("c"))
+	r.drain()
+	require.False(t, r.hardState("b").Removed)
+}
