@@ -71,7 +71,6 @@ func TestThreeNodesElectReplicateAndLoseTheirLeader(t *testing.T) {
 }
 
 func TestTransports(t *testing.T) {
-	t.Parallel()
 	for name, newPair := range raft.TransportPairs {
 		t.Run(name, func(t *testing.T) {
 			rafttest.TestTransport(t, func(t *testing.T) (rafttest.Endpoint, rafttest.Endpoint) {

@@ -82,7 +82,6 @@ func vanishing(vanishes *atomic.Bool, dial dialFunc, does func(address string) b
 // While attempts to connect to a peer hang the others are served at once, and
 // the peer is back soon after its network is.
 func TestN4TCPHangingDialsDelayNoOtherPeer(t *testing.T) {
-	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		network := testenv.NewPipeNetwork()
 		var vanishes atomic.Bool
@@ -214,7 +213,6 @@ func (c *lossyConn) Read(b []byte) (int, error) {
 // A follower whose connections are dead without a sign gets entries again soon,
 // on new ones.
 func TestN2TCPHalfOpenConnectionsOfAFollower(t *testing.T) {
-	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		network := testenv.NewPipeNetwork()
 		var mu sync.Mutex
@@ -285,7 +283,6 @@ func (l *lastConns) close(from NodeID, address string) {
 // Followers ask their leader for a read index without a waiting goroutine. If the connection breaks or
 // the leader stops, open reads fail as not accepted, and later ones use a new connection or leader.
 func TestTCPFollowersAskTheirLeader(t *testing.T) {
-	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		network := testenv.NewPipeNetwork()
 		var last lastConns
