@@ -237,7 +237,7 @@ func TestMain(m *testing.M) {
 	}
 	flag.Parse()
 	if parallel := flag.Lookup("test.parallel"); parallel.Value.String() == parallel.DefValue {
-		flag.Set("test.parallel", "32") // the tests wait most of their time
+		flag.Set("test.parallel", fmt.Sprint(size(12, 6))) // the tests wait most of their time, except those under load
 	}
 	os.Exit(m.Run())
 }

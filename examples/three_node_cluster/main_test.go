@@ -27,8 +27,8 @@ func TestMain(m *testing.M) {
 		return
 	}
 	flag.Parse()
-	if parallel := flag.Lookup("test.parallel"); parallel.Value.String() == parallel.DefValue {
-		flag.Set("test.parallel", "16") // the tests wait most of their time
+	if parallel := flag.Lookup("test.parallel"); !isFullRun() && parallel.Value.String() == parallel.DefValue {
+		flag.Set("test.parallel", "8") // the tests wait most of their time
 	}
 	m.Run()
 }
