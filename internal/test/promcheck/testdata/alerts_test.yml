@@ -1,6 +1,6 @@
 # For "promtool test rules". Each series has a sample a minute. The trouble of node a ends after
 # 30 minutes. Node b comes close to it, and must raise no alert.
-rule_files: [../../../admin/alerts.yml]
+rule_files: [../../../../admin/alerts.yml]
 tests:
   - interval: 1m
     input_series:
