@@ -210,11 +210,15 @@ func TestPromotionKeepsWhatTheConfigHasSet(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{each: func(id raft.NodeID, config *raft.Config) {
-			if id == "d" {
+			switch id {
+			case "a":
+				config.Priority = 3 // so that it does not hand over to d while AddVoter is under way
+			case "d":
 				config.Priority, config.Metadata = 2, []byte("rack 7")
 			}
 		}})
 		c.makeLeader("a")
+		time.Sleep(convergeTime) // until the log has its priority
 		c.join("d")
 		require.NoError(t, c.node("a").AddLearner(t.Context(), newMember("d")))
 		time.Sleep(convergeTime)
