@@ -171,11 +171,12 @@ func TestSeedDefect11UnknownPeersAreHarmless(t *testing.T) {
 			heartbeatAnswered("x", term, &proto.HeartbeatResponse{Term: term}, nil),
 			heartbeatAnswered("x", term, nil, errUnreachableInRig),
 			voteAnswered("x", term, false, nil, errUnreachableInRig),
-			voteAnswered("x", term, false, &proto.VoteResponse{Term: 99, VoteGranted: true}, nil),
+			voteAnswered("x", term, false, &proto.VoteResponse{Term: 99, VoteGranted: true, Address: "x.example:1"}, nil),
 			AppendLost{"x", term, errUnreachableInRig})
 		require.Equal(t, role, r.core("b").role)
 		require.Equal(t, term, r.core("b").currentTerm)
 		require.NotContains(t, r.core("b").configuration.Origins, proto.NodeID("x"))
+		require.NotContains(t, r.node("b").driver.addresses.lastAdvertised, proto.NodeID("x"))
 		answer := r.ask("x", "b", &proto.VoteRequest{Term: 1})
 		require.Equal(t, proto.RefusalStaleTerm, answerOf[*proto.VoteResponse](r, answer).Refusal)
 	}
