@@ -123,3 +123,29 @@ func TestOutcomeIsComparedWithTheEntry(t *testing.T) {
 	assert.Error(t, outcome{mutant: survivor, by: "TestB"}.unexpected())
 	assert.Error(t, outcome{mutant: caught, by: "TestB", problem: os.ErrNotExist}.unexpected())
 }
+
+func TestIsolateKeepsOnlyTheTestsThatAreNeeded(t *testing.T) {
+	const source = `package p
+
+func TestMain(m *testing.M) {}
+
+func TestKnown(t *testing.T) { start("-test.run=^TestChild$") }
+
+func TestChild(t *testing.T) {}
+
+// TestOther is mentioned only in a comment.
+func TestOther(t *testing.T) {}
+`
+	dir := t.TempDir()
+	name := filepath.Join(dir, "p_test.go")
+	require.NoError(t, os.WriteFile(name, []byte(source), 0o644))
+	undo, err := isolate(dir, "TestKnown")
+	require.NoError(t, err)
+	content, err := os.ReadFile(name)
+	require.NoError(t, err)
+	assert.Equal(t, strings.Replace(source, "func TestOther(", "func _(", 1), string(content))
+	undo()
+	content, err = os.ReadFile(name)
+	require.NoError(t, err)
+	assert.Equal(t, source, string(content))
+}

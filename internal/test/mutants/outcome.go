@@ -24,8 +24,7 @@ type outcome struct {
 }
 
 // try applies the mutant to a copy of the module, runs its known test, runs all tests
-// if that one passes, and undoes the change. The known test
-// runs in its default size first, and then in full. All tests run in full.
+// in full if that one passes, and undoes the change.
 func try(ctx context.Context, root string, m mutant) outcome {
 	start := time.Now()
 	o := outcome{mutant: m}
@@ -36,10 +35,7 @@ func try(ctx context.Context, root string, m mutant) outcome {
 	}
 	defer undo()
 	if m.test != "" {
-		o.run(ctx, root, defaultRun, "-timeout=2m", "-run="+m.pattern(), m.testPackage)
-		if o.undecided() {
-			o.run(ctx, root, fullRun, "-timeout=10m", "-run="+m.pattern(), m.testPackage)
-		}
+		o.runKnownTest(ctx, root)
 	}
 	if o.undecided() {
 		o.run(ctx, root, fullRun, "-timeout=10m", "-skip="+selfCheck, "./...")
@@ -49,6 +45,21 @@ func try(ctx context.Context, root string, m mutant) outcome {
 	}
 	o.took = time.Since(start)
 	return o
+}
+
+// runKnownTest runs the test that the entry names: in its default size first, and then in full.
+func (o *outcome) runKnownTest(ctx context.Context, root string) {
+	test, _, _ := strings.Cut(o.test, "/")
+	undo, err := isolate(filepath.Join(root, o.testPackage), test)
+	if err != nil {
+		o.problem = err
+		return
+	}
+	defer undo()
+	o.run(ctx, root, defaultRun, "-timeout=2m", "-run="+o.pattern(), o.testPackage)
+	if o.undecided() {
+		o.run(ctx, root, fullRun, "-timeout=10m", "-run="+o.pattern(), o.testPackage)
+	}
 }
 
 func (o outcome) undecided() bool { return o.by == "" && o.problem == nil }
