@@ -166,7 +166,7 @@ func ExampleNode_ChangeMembers() {
 }
 
 func growAndShrink() (lines []string) {
-	ctx := context.Background()
+	ctx, stopAll := context.WithCancel(context.Background())
 	network := raft.NewMemoryNetwork()
 	nodes := map[raft.NodeID]*raft.Node{}
 	start := func(config raft.Config) {
@@ -197,8 +197,9 @@ func growAndShrink() (lines []string) {
 		removals = append(removals, raft.MemberChange{Kind: raft.ChangeRemove, Member: raft.Member{ID: id}})
 	}
 	lines = append(lines, change(nodes["n1"], removals...))
+	stopAll() // unlike Stop, this hands nothing over
 	for _, node := range nodes {
-		node.Stop(ctx)
+		<-node.Done()
 	}
 	return lines
 }
