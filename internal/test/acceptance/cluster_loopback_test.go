@@ -49,7 +49,7 @@ func (c *loopback[M]) start(id raft.NodeID) {
 	machine := c.prepare(&config)
 	node, err := raft.NewNode(config, machine, raft.NewTCPTransport(c.peers, c.timeout, raft.WithListener(listener)))
 	require.NoError(c.t, err)
-	go node.Run(context.Background()) // Err reports how it ended
+	go node.Run(c.t.Context()) // ends with the test, without waiting for a handover
 	c.members.Store(id, loopbackMember[M]{node, machine})
 }
 

@@ -143,7 +143,12 @@ func (c *cluster) awaitVoters(all string) {
 // awaitRoles waits until a leader has committed these members.
 func (c *cluster) awaitRoles(roles string) {
 	c.t.Helper()
-	c.eventually(time.Minute, roles, func() bool { return strings.TrimSpace(c.roles(c.anyLeader())) == roles })
+	c.eventually(time.Minute, roles, func() bool {
+		leader := c.anyLeader()
+		synctest.Wait() // it may append a change in this very instant
+		s := c.status(leader)
+		return s.CommitIndex == s.LastIndex && strings.TrimSpace(c.roles(leader)) == roles
+	})
 }
 
 // requireStableRoles requires that the leader has these members, also after every timeout of an intent.

@@ -8,6 +8,7 @@ import (
 	"io"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -218,6 +219,7 @@ func TestMemberIsNotCompared(t *testing.T) {
 				c := startCluster(t, 3, options)
 				c.diverge("b")
 				time.Sleep(rareComparison + 2*convergeTime)
+				synctest.Wait() // the next comparison may begin in this very instant
 				require.Equal(t, []raft.NodeID{"a", "c"}, c.status("a").Comparison.Compared)
 				require.Empty(t, c.status("a").Reason+c.status("b").Reason)
 			})

@@ -586,6 +586,7 @@ func TestFailedSnapshotIsTriedAgainLater(t *testing.T) {
 		require.Contains(t, c.status("a").Reason, errMachine.Error())
 		v.writing = nil
 		c.eventually(time.Minute, "the log is compacted", func() bool { return c.status("a").FirstIndex > 20 })
+		synctest.Wait()
 		require.Empty(t, c.status("a").Reason)
 	})
 }

@@ -56,6 +56,7 @@ func (w wrappedNode) BeginAppend(r *raft.AppendEntries, respond func(*raft.Appen
 }
 
 func TestWrappersSeeEveryCall(t *testing.T) {
+	t.Parallel()
 	ctx, called := testenv.Context(t), new(sync.Map)
 	peers, listeners := map[raft.NodeID]string{}, map[raft.NodeID]net.Listener{}
 	for _, id := range []raft.NodeID{"a", "b"} {
