@@ -87,18 +87,20 @@ func TestFileIsNotRecycledDuringARead(t *testing.T) {
 	pieces, err := log.locate(1, 1, 1<<20)
 	require.NoError(t, err)
 	require.NoError(t, log.Append(Batch{Compact: log.Contents().Last}))
+	isRemoving := func() bool {
+		log.mu.RLock()
+		defer log.mu.RUnlock()
+		return log.removing
+	}
+	for use := &pieces[0].segment.use; isRemoving() && use.TryRLock(); runtime.Gosched() { // until the removal waits for the read
+		use.RUnlock()
+	}
 	fillTo(t, log, 20, 3)
 	runs, err := pieces[0].read(nil)
 	require.NoError(t, err)
 	require.Equal(t, uint64(1), runs[0].First)
 	unlockFiles(pieces)
-	for { // wait until the file is recycled or closed
-		log.mu.RLock()
-		waits := log.removing
-		log.mu.RUnlock()
-		if !waits {
-			break
-		}
+	for isRemoving() { // until the file is recycled or closed
 		runtime.Gosched()
 	}
 	require.NoError(t, log.Close())
