@@ -30,6 +30,7 @@ type proxyLink struct {
 func newProxy(t *testing.T, target string) *proxy {
 	p := &proxy{listener: listen(t), target: target}
 	p.tasks.Go(func() {
+		defer p.cut() // here, because Accept may still return a connection while the listener is closed
 		for client, err := p.listener.Accept(); err == nil; client, err = p.listener.Accept() {
 			p.accepted.Add(1)
 			p.add(client)
@@ -37,7 +38,6 @@ func newProxy(t *testing.T, target string) *proxy {
 	})
 	t.Cleanup(func() {
 		p.listener.Close()
-		p.cut()
 		p.tasks.Wait()
 	})
 	return p
