@@ -22,6 +22,25 @@ func TestNewcomerThatListensEverywhere(t *testing.T) {
 	require.Equal(t, "d.example:1", m.Address, "all other nodes would dial themselves")
 }
 
+// A leader's heartbeats arrive wherever it listens, and it leaves its address in the log to the next
+// leader. So a follower tests that address itself, before a forwarded call needs it.
+func TestFollowerFindsALeaderThatMoved(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	r.core("a").settings.Address = "moved:1"
+	r.hold("b", "a")
+	r.pass(heartbeatInterval)
+	book := &r.node("b").driver.addresses
+	require.Equal(t, "a.example:1", book.current["a"], "the address in the log is tried first")
+
+	pings := r.remove(func(p *packet) bool { _, isPing := p.request.(*proto.VoteRequest); return isPing })
+	require.Len(t, pings, 1)
+	r.lose(pings[0])
+	r.heal()
+	r.pass(heartbeatInterval)
+	require.Equal(t, "moved:1", book.current["a"])
+}
+
 // A member that does not answer at its address in the log is tried at the address that it advertises. Otherwise
 // all known addresses are tried in turn.
 func TestAddressesAreTriedInTurns(t *testing.T) {

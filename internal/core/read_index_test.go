@@ -192,7 +192,7 @@ func TestReadsDelayNoHeartbeats(t *testing.T) {
 func TestReadsAskNoMoreThanAMajority(t *testing.T) {
 	r := withJoiners(t, "a b c d e", "f")
 	r.change("a", 0, r.addsLearner("f"))
-	r.drain()
+	r.pass(2 * heartbeatInterval) // until all have answered a heartbeat
 	for _, p := range r.core("a").peers {
 		p.took = time.Millisecond
 	}
