@@ -55,6 +55,20 @@ func TestReleasedReplicaFreesItsDriver(t *testing.T) {
 	require.Equal(t, []proto.Cause{proto.CauseStopped}, r.LastStatus().Causes)
 }
 
+// A wait ends if the node stops before a turn has seen it, whether it was posted just before or just after.
+func TestStopEndsWaitsThatNoTurnHasSeen(t *testing.T) {
+	r, _ := newManualReplica(t)
+	var outcomes []error
+	event := core.TransferRequested{Done: func(_ proto.Index, err error) { outcomes = append(outcomes, err) }}
+	r.Post(event)
+	r.Stop(nil)
+	r.Post(event)
+	require.Len(t, outcomes, 2)
+	for _, err := range outcomes {
+		require.ErrorIs(t, err, proto.ErrStopped)
+	}
+}
+
 // The applier may find its entries compacted just before the node stops, or just after.
 func TestStopAnswersProposersOfCompactedEntries(t *testing.T) {
 	r, _ := newManualReplica(t)
