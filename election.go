@@ -31,6 +31,19 @@ type Leadership struct {
 	IsSelf  bool   // this node leads
 }
 
+// Leader returns which node leads, as far as this node knows. It takes no lock and allocates nothing, so a
+// program may call it for every request. It is at least as new as any status or error that this node has
+// returned before. A node that does not run knows no leader.
+//
+// The answer is good for routing, and proves nothing: a leader that is cut off takes itself for the leader
+// for up to an election timeout. A read that must be current needs [Node.ReadIndex].
+func (n *Node) Leader() Leadership {
+	if l := n.leadership.Load(); l != nil {
+		return *l
+	}
+	return Leadership{}
+}
+
 // WatchLeader returns a new channel that holds the current leadership and then receives every
 // change. A slow reader gets only the latest value and never delays the node. The channel is closed
 // once ctx has ended or the node has stopped.
@@ -38,7 +51,7 @@ func (n *Node) WatchLeader(ctx context.Context) <-chan Leadership {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	ch := make(chan Leadership, 1)
-	ch <- n.leadership
+	ch <- n.Leader()
 	return n.watchers.add(ctx, ch)
 }
 
@@ -62,8 +75,8 @@ func (n *Node) WaitForLeader(ctx context.Context) (Leadership, error) {
 func (n *Node) publish(l Leadership) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.leadership != l {
-		n.leadership = l
+	if n.Leader() != l {
+		n.leadership.Store(&l)
 		n.watchers.send(func(*Leadership) Leadership { return l })
 	}
 }

@@ -59,12 +59,13 @@ type Node struct {
 	callbacks callbacks
 	forwards  atomic.Int64 // asynchronous commands on their way to the leader
 
-	mu         sync.Mutex // guards what follows
-	ran        bool
-	stopping   bool
-	serving    bool       // the loop has begun
-	err        error      // what Run returns
-	leadership Leadership // what the watchers know
+	leadership atomic.Pointer[Leadership] // what the watchers know; stored under mu
+
+	mu       sync.Mutex // guards what follows
+	ran      bool
+	stopping bool
+	serving  bool  // the loop has begun
+	err      error // what Run returns
 }
 
 // NewNode checks the configuration and returns a node that is ready to run. It writes nothing. The
@@ -346,7 +347,6 @@ func (n *Node) finish(err error) {
 	n.mu.Lock()
 	n.err = err
 	n.mu.Unlock()
-	n.publish(Leadership{Term: n.replica.LastStatus().Term})
 	n.watchers.close()
 	n.loop.calls.Wait() // the transport is closed, which has ended them
 	n.loop.closingViews.Wait()

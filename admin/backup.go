@@ -84,7 +84,7 @@ func (h *handler) catchUp(ctx context.Context) bool {
 	defer cancel()
 	for began := time.Now(); ; {
 		_, err := h.node.Read(ctx, raft.ReadOptions{Level: raft.ReadConfirmed})
-		isLeaderless := time.Since(began) >= leaderTimeout && h.node.Status().Leader == ""
+		isLeaderless := time.Since(began) >= leaderTimeout && h.node.Leader().Leader == ""
 		if err == nil || isLeaderless || health.HasStopped(h.node.Status()) || pause(ctx, 50*time.Millisecond) != nil {
 			return err == nil
 		}

@@ -72,7 +72,7 @@ func (b *buttons) forNode(name string, check, do func(raft.NodeID) error) admin.
 
 func (b *buttons) hasLeader(raft.NodeID) bool {
 	m := b.bestNode()
-	return m != nil && m.node.Status().Role == raft.Leader
+	return m != nil && m.node.Leader().IsSelf
 }
 
 // isUp reports whether a node runs. A removed node stops by itself.

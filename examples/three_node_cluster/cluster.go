@@ -142,7 +142,7 @@ func (c *cluster) stop(ctx context.Context, id raft.NodeID) error {
 func (c *cluster) stopAll(ctx context.Context) error {
 	var order []raft.NodeID
 	for id, m := range c.members {
-		if m.node.Status().Role == raft.Leader {
+		if m.node.Leader().IsSelf {
 			order = append(order, id)
 		} else {
 			order = slices.Insert(order, 0, id)

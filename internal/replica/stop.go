@@ -36,6 +36,7 @@ func (r *Replica) Stop(cause error) {
 	r.cause = cause
 	r.mu.Unlock()
 	r.state = stateStopped
+	r.env.PublishLeadership(Leadership{Term: r.LastStatus().Term})
 	left := r.Inbox.close(proto.StoppedError(r.ID(), cause))
 	if wasServing {
 		r.endWork(cause) // first, because these requests came before those in the inbox

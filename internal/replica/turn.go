@@ -39,10 +39,11 @@ func (r *Replica) Turn() (alarm time.Duration, err error) {
 	r.turnMeter.observe(now, &in, &w, &v, r.files)
 	clear(in.events)
 	r.events = in.events
-	for _, answer := range in.statusRequests {
+	err = r.execute(w, &v)
+	for _, answer := range in.statusRequests { // after the leadership is published
 		answer <- r.Status(now)
 	}
-	if err := r.execute(w, &v); err != nil {
+	if err != nil {
 		r.Fail(err)
 		return r.tasks.alarm, err
 	}
@@ -78,6 +79,7 @@ func (r *Replica) execute(w core.Work, v *core.View) error {
 	if w.Peers != nil {
 		r.env.UpdatePeers(w.Peers)
 	}
+	hasResigned := r.publishLeadership(v) // before any caller learns of it
 	for _, id := range w.Resets {
 		r.env.CloseStream(id)
 	}
@@ -98,7 +100,9 @@ func (r *Replica) execute(w core.Work, v *core.View) error {
 		r.env.Apply(w.Apply)
 	}
 	core.FailAll(w.Failed, r.refuseCaller)
-	r.publishLeadership(v)
+	if hasResigned {
+		r.endSending()
+	}
 	if r.settings.Core.Repairs {
 		r.renewClusterRecord(v)
 	}
@@ -218,20 +222,22 @@ func (r *Replica) refuseCaller(c core.Caller, err error) {
 	r.env.CallBack(c, err)
 }
 
-// publishLeadership reports a new leader to the env. At the end of this node's own leadership it also closes the
-// streams and snapshots that were being sent.
-func (r *Replica) publishLeadership(v *core.View) {
+// publishLeadership reports a new leader or term to the env. It returns whether a leadership of this node has ended.
+func (r *Replica) publishLeadership(v *core.View) (hasResigned bool) {
 	was, is := r.leadership, Leadership{Term: v.Term, Leader: v.Leader, Address: v.LeaderAddress, IsSelf: v.Role == proto.Leader}
 	if is == was {
-		return
+		return false
 	}
 	r.leadership = is
 	r.env.PublishLeadership(is)
-	if was.IsSelf && (!is.IsSelf || is.Term != was.Term) {
-		r.env.CloseStreams()
-		sent := r.snapshots.DetachAll()
-		for _, peer := range proto.SortedKeys(sent) {
-			r.closeSent(sent[peer])
-		}
+	return was.IsSelf && (!is.IsSelf || is.Term != was.Term)
+}
+
+// endSending closes the streams and the snapshots that this node was sending as a leader.
+func (r *Replica) endSending() {
+	r.env.CloseStreams()
+	sent := r.snapshots.DetachAll()
+	for _, peer := range proto.SortedKeys(sent) {
+		r.closeSent(sent[peer])
 	}
 }
