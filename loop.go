@@ -32,10 +32,10 @@ type loop struct {
 	cancel     context.CancelFunc
 	workers    sync.WaitGroup
 	senders    map[NodeID]*sender
-	saves      chan *SaveBatch         // one at a time
-	applies    chan *replica.ApplyTask // one at a time
-	books      chan addressBook        // the newest one, until the transport has it
-	newBook    chan struct{}           // the requests of this turn wait until it is closed; nil: they need not
+	saves      chan SaveBatch         // one at a time
+	applies    chan replica.ApplyTask // one at a time
+	books      chan addressBook       // the newest one, until the transport has it
+	newBook    chan struct{}          // the requests of this turn wait until it is closed; nil: they need not
 	endWatch   context.CancelFunc
 }
 
@@ -47,7 +47,7 @@ func newLoop(n *Node) *loop {
 func (l *loop) BeginDisk() {
 	l.ctx, l.cancel = context.WithCancel(context.Background())
 	l.hasWorkers, l.senders, l.endWatch = true, map[NodeID]*sender{}, func() {}
-	l.saves, l.applies, l.books = make(chan *SaveBatch, 1), make(chan *replica.ApplyTask, 1), make(chan addressBook, 1)
+	l.saves, l.applies, l.books = make(chan SaveBatch, 1), make(chan replica.ApplyTask, 1), make(chan addressBook, 1)
 	l.workers.Go(l.saveBatches)
 	l.workers.Go(l.applyTasks)
 	l.workers.Go(l.updateAddresses)
@@ -136,16 +136,16 @@ func randomOdd() uint64 {
 	return binary.BigEndian.Uint64(b[:]) | 1
 }
 
-func (l *loop) Save(batch *SaveBatch) { l.saves <- batch }
+func (l *loop) Save(batch SaveBatch) { l.saves <- batch }
 
 // saveBatches is the disk writer.
 func (l *loop) saveBatches() {
 	for batch := range l.saves {
-		l.node.replica.Saved(l.node.storage.Save(*batch))
+		l.node.replica.Saved(l.node.storage.Save(batch))
 	}
 }
 
-func (l *loop) Apply(task *replica.ApplyTask) { l.applies <- task }
+func (l *loop) Apply(task replica.ApplyTask) { l.applies <- task }
 
 // applyTasks is the applier's goroutine.
 func (l *loop) applyTasks() {

@@ -68,7 +68,7 @@ func TestTransportThatReturnsNothingIsAnError(t *testing.T) {
 	require.Eventually(t, func() bool {
 		for _, event := range l.node.replica.Probe().TakeEvents() {
 			switch e := event.(type) {
-			case core.ResponseReceived:
+			case *core.ResponseReceived:
 				require.ErrorIs(t, e.Err, errNoResponse)
 				unanswered++
 			case core.AppendLost:

@@ -37,8 +37,11 @@ func (n *Node) Propose(ctx context.Context, command []byte) (Result, error) {
 // proposeOrForward is Propose for an entry of any kind whose outcome the applier knows.
 func (n *Node) proposeOrForward(ctx context.Context, kind EntryKind, data []byte) (Result, error) {
 	result, err := n.propose(ctx, kind, data)
-	var elsewhere *NotLeaderError
-	if n.config.ForwardProposals && errors.As(err, &elsewhere) && elsewhere.Leader != "" {
+	if err == nil || !n.config.ForwardProposals {
+		return result, err
+	}
+	var elsewhere *NotLeaderError // on the heap
+	if errors.As(err, &elsewhere) && elsewhere.Leader != "" {
 		return n.forward(ctx, elsewhere.Leader, forwardKinds[kind], data)
 	}
 	return result, err

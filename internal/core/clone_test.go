@@ -23,7 +23,8 @@ func (d *Driver) clone() *Driver {
 	e.core = d.core.clone()
 	e.appendReplies = slices.Clone(d.appendReplies)
 	e.replies = slices.Clone(d.replies)
-	e.work.Replies = slices.Clone(d.work.Replies)
+	e.work.Replies, e.work.Requests, e.work.Outcomes = slices.Clone(d.work.Replies), slices.Clone(d.work.Requests), slices.Clone(d.work.Outcomes)
+	e.spareSave, e.spareTask = nil, nil
 	e.requests = slices.Clone(d.requests)
 	e.waiting = slices.Clone(d.waiting)
 	e.unfinished = slices.Clone(d.unfinished)

@@ -229,7 +229,7 @@ func (d *Driver) handleChecksum(now time.Duration, r *proto.ForwardRequest, resp
 }
 
 // handleChecksumAnswer records the checksum in an answer, if there is one.
-func (d *Driver) handleChecksumAnswer(now time.Duration, e ResponseReceived) {
+func (d *Driver) handleChecksumAnswer(now time.Duration, e *ResponseReceived) {
 	var theirs proto.StateChecksum
 	if r, ok := e.Response.(*proto.ForwardResponse); ok && theirs.Unmarshal(r.Payload) == nil {
 		d.recordSum(now, e.From, theirs)

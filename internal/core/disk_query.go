@@ -135,7 +135,7 @@ func (d *Driver) handleDiskQuery(now time.Duration, r *proto.VoteRequest, respon
 }
 
 // diskInAnswer returns the disk that a node has named, or why it cannot be added.
-func (d *Driver) diskInAnswer(e ResponseReceived) (uint64, error) {
+func (d *Driver) diskInAnswer(e *ResponseReceived) (uint64, error) {
 	switch response, _ := e.Response.(*proto.VoteResponse); {
 	case errors.Is(e.Err, proto.ErrWrongCluster):
 		return 0, fmt.Errorf("%w: %w: %w", proto.ErrInvalidChange, proto.ErrCannotFollow, e.Err)
@@ -152,7 +152,7 @@ func (d *Driver) diskInAnswer(e ResponseReceived) (uint64, error) {
 // handleDiskAnswer records a newcomer's answer to a question, and makes the change once all newcomers
 // have answered. Answers to earlier questions do not count, because the newcomer may have lost that
 // disk since.
-func (d *Driver) handleDiskAnswer(now time.Duration, question proto.Index, e ResponseReceived) {
+func (d *Driver) handleDiskAnswer(now time.Duration, question proto.Index, e *ResponseReceived) {
 	i := slices.IndexFunc(d.reconfiguration.diskQueries, func(q *diskQuery) bool { return q.number == question })
 	if i < 0 {
 		d.handleSearchAnswer(question, e)

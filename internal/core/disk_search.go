@@ -39,7 +39,7 @@ func (d *Driver) searchOf(id proto.NodeID) diskSearch {
 	return diskSearch{}
 }
 
-func (d *Driver) handleSearchAnswer(question proto.Index, e ResponseReceived) {
+func (d *Driver) handleSearchAnswer(question proto.Index, e *ResponseReceived) {
 	i := slices.IndexFunc(d.reconciler.searches, func(q diskSearch) bool { return q.number == question })
 	if i < 0 {
 		return

@@ -9,7 +9,7 @@ import (
 // Each switch here asserts its last type, so a message without a rule panics with the name of its type.
 
 // handleRequest dispatches a request to its rule.
-func (c *Core) handleRequest(now time.Duration, e RequestReceived) {
+func (c *Core) handleRequest(now time.Duration, e *RequestReceived) {
 	switch r := e.Request.(type) {
 	case *proto.VoteRequest:
 		c.handleVoteRequest(now, r, e.Respond)
@@ -25,7 +25,7 @@ func (c *Core) handleRequest(now time.Duration, e RequestReceived) {
 }
 
 // handleAnswer dispatches a response by the type of its request.
-func (c *Core) handleAnswer(now time.Duration, e ResponseReceived) {
+func (c *Core) handleAnswer(now time.Duration, e *ResponseReceived) {
 	switch r := e.Request.(type) {
 	case nil, *proto.AppendEntries:
 		c.handleAppendResponse(now, e)

@@ -47,6 +47,8 @@ type Driver struct {
 	refused     uint64                         // how many requests were refused
 	missedUntil time.Duration                  // a request for an earlier disk of this node has come; until then its cluster counts as existing
 	work        Work
+	spareSave   *proto.SaveBatch // for the next work; nil if none was given back
+	spareTask   *ApplyTask       // likewise
 
 	backlog         backlog
 	survey          clusterSurvey
@@ -257,8 +259,7 @@ func (d *Driver) Advance(now time.Duration, events []Event, batches []*CommandBa
 	effects := d.core.finish(now)
 	d.collect(effects)
 	if batch, ok := d.core.nextWrite(now); ok {
-		save := batch // a copy, so that batch is on the heap only if there is something to write
-		d.work.Save = &save
+		d.work.Save = placed(&d.spareSave, batch)
 	}
 	d.release()
 	d.work.Peers = d.UpdateAddresses()
@@ -281,23 +282,21 @@ func (d *Driver) Deadline() time.Duration {
 	return next
 }
 
-// Reuse takes back the work that Advance returned, once it is carried out. The next work reuses its slice of
-// replies.
-func (d *Driver) Reuse(w Work) { d.work.Replies = clearedReplies(w.Replies) }
+// Reuse takes back the work that Advance returned, once it is carried out. Later work reuses its memory.
+func (d *Driver) Reuse(w *Work) {
+	d.work.Requests, d.work.Replies, d.work.Outcomes = cleared(w.Requests), cleared(w.Replies), cleared(w.Outcomes)
+	if w.Save != nil {
+		*w.Save, d.spareSave = proto.SaveBatch{}, w.Save
+	}
+	if w.Apply != nil {
+		*w.Apply, d.spareTask = ApplyTask{}, w.Apply
+	}
+}
 
 // Reclaim takes back the work of a step that has failed, once its replies are sent. Stop ends the waits in it.
 func (d *Driver) Reclaim(w Work) {
 	d.work = w
 	d.work.Replies = nil
-}
-
-// clearedReplies clears a slice of replies for reuse. It drops a slice that has grown beyond maxHeldReplies.
-func clearedReplies(replies []reply) []reply {
-	if cap(replies) > maxHeldReplies {
-		return nil
-	}
-	clear(replies)
-	return replies[:0]
 }
 
 // step passes one event to the core and ends the waits that fail because of it. If verify is set,
@@ -340,17 +339,17 @@ func (d *Driver) checkWaiting() {
 // handle handles one event. Events for the core are checked first and then passed on.
 func (d *Driver) handle(now time.Duration, event Event) {
 	switch e := event.(type) {
-	case RequestReceived:
-		d.receiveRequest(now, event)
-	case ResponseReceived:
-		d.receiveResult(now, event)
+	case *RequestReceived:
+		d.receiveRequest(now, e)
+	case *ResponseReceived:
+		d.receiveResult(now, e)
 	case AppendLost:
 		d.noteRefusal(now, e.To, e.Err)
 		d.step(now, event)
 	case SaveDone:
 		d.step(now, event)
 		d.finishBatches()
-	case EntriesApplied:
+	case *EntriesApplied:
 		d.applied = e.Index
 		d.applying, d.compaction.fresh = !e.Done, false
 		d.advanceMark(e.Bytes)
@@ -452,8 +451,8 @@ func (d *Driver) propose(now time.Duration, b *CommandBatch) {
 	first := c.log.last() + 1
 	d.step(now, commandsProposed{len(b.Proposals), b.Body})
 	b.Appended = proto.EntryID{Index: first, Term: c.currentTerm}
-	d.waiting = append(d.waiting, WaitingRun{first, c.currentTerm, b.Proposals})
-	d.unfinished = append(d.unfinished, batchSize{c.log.last(), b.Size()})
+	d.waiting = enqueue(d.waiting, WaitingRun{first, c.currentTerm, b.Proposals})
+	d.unfinished = enqueue(d.unfinished, batchSize{c.log.last(), b.Size()})
 	d.unfinishedBytes += b.Size()
 }
 
@@ -498,7 +497,7 @@ func (d *Driver) collect(e effects) {
 			d.replies = append(d.replies, r)
 		}
 	}
-	d.core.out.replies = clearedReplies(e.replies)
+	d.core.out.requests, d.core.out.replies = cleared(e.requests), cleared(e.replies)
 	d.boundHeldReplies(&d.replies, maxHeldReplies)
 	d.boundHeldReplies(&d.appendReplies, proto.MaxWindow)
 	d.work.ImmediateEffects = e.ImmediateEffects
@@ -595,7 +594,7 @@ func (d *Driver) scheduleApply() {
 	if d.applied >= until || c.founded > c.durableChange {
 		return
 	}
-	task := &ApplyTask{First: d.applied + 1, Terms: c.log.terms}
+	task := placed(&d.spareTask, ApplyTask{First: d.applied + 1, Terms: c.log.terms})
 	if from := c.log.cachedFrom(); task.First < from {
 		task.Last = min(until, from-1)
 	} else {
@@ -606,21 +605,19 @@ func (d *Driver) scheduleApply() {
 	d.applying, d.work.Apply, d.handedOut = true, task, task.Last
 }
 
-// ClaimWaiting removes the waits for entries up to an index from waiting, and returns them.
+// ClaimWaiting removes the waits for entries up to an index from waiting, and returns them. The two slices may
+// share an array, but no element.
 func ClaimWaiting(waiting *[]WaitingRun, index proto.Index) []WaitingRun {
-	var claimed []WaitingRun
-	for len(*waiting) > 0 && (*waiting)[0].First <= index {
-		w := &(*waiting)[0]
-		n := len(w.Proposals)
-		if index < w.last() {
-			n = int(index-w.First) + 1
-		}
+	all, whole := *waiting, 0
+	for whole < len(all) && all[whole].last() <= index {
+		whole++
+	}
+	claimed := all[:whole:whole]
+	if *waiting = all[whole:]; whole < len(all) && all[whole].First <= index {
+		w := &all[whole]
+		n := int(index-w.First) + 1
 		claimed = append(claimed, WaitingRun{w.First, w.Term, w.Proposals[:n:n]})
-		if n < len(w.Proposals) {
-			w.First, w.Proposals = w.First+proto.Index(n), w.Proposals[n:]
-			break
-		}
-		*waiting = (*waiting)[1:]
+		w.First, w.Proposals = index+1, w.Proposals[n:]
 	}
 	return claimed
 }

@@ -226,7 +226,7 @@ func (c *Core) answerVote(respond proto.Responder, response *proto.VoteResponse)
 
 // handleVoteResponse counts the answer of each voter once. Answers to requests of another election
 // or pre-election do not count.
-func (c *Core) handleVoteResponse(now time.Duration, asked *proto.VoteRequest, e ResponseReceived) {
+func (c *Core) handleVoteResponse(now time.Duration, asked *proto.VoteRequest, e *ResponseReceived) {
 	response, _ := e.Response.(*proto.VoteResponse)
 	if response != nil && response.Term > c.currentTerm {
 		if _, member := c.configuration.Member(e.From); !member {

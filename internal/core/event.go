@@ -85,6 +85,9 @@ type LogLine struct {
 
 // Event is something that has happened, or that a caller wants. The driver and the core change only by
 // events and by the passing of time.
+//
+// The events that every command causes are pointers, so that their memory can be reused. The driver does not keep
+// such a pointer.
 type Event interface{ isEvent() }
 
 // AwaitedEvent is an event whose outcome a caller waits for.
@@ -143,11 +146,11 @@ type (
 	}
 )
 
-func (ResponseReceived) isEvent()      {}
+func (*ResponseReceived) isEvent()     {}
 func (AppendLost) isEvent()            {}
 func (AppendUnsent) isEvent()          {}
-func (EntriesApplied) isEvent()        {}
-func (RequestReceived) isEvent()       {}
+func (*EntriesApplied) isEvent()       {}
+func (*RequestReceived) isEvent()      {}
 func (BackupRequested) isEvent()       {}
 func (StateCaptured) isEvent()         {}
 func (ChangeCancelled) isEvent()       {}

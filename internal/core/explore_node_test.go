@@ -318,7 +318,7 @@ func (p *process) followUp() []Event {
 	if task := p.work.Apply; task != nil {
 		p.broken = cmp.Or(p.broken, appliedInOrder(p, task))
 		p.applied = task.Last
-		events = append(events, EntriesApplied{Index: task.Last, Done: true})
+		events = append(events, &EntriesApplied{Index: task.Last, Done: true})
 	}
 	for _, r := range p.work.Reads {
 		entries, err := p.storage.Entries(r.First, r.Last, r.MaxBytes)
@@ -389,7 +389,7 @@ func (x *explorer) eventOf(l *envelope) Event {
 	if l.answer != nil {
 		return endOfCall(exploredIDs[l.from], l.request, l.answer, nil)
 	}
-	return RequestReceived{l.request, func(response proto.PeerResponse, err error) {
+	return &RequestReceived{l.request, func(response proto.PeerResponse, err error) {
 		if err == nil {
 			x.reply = x.internMessage(envelope{from: l.to, to: l.from, request: l.request, answer: response})
 		}

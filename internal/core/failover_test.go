@@ -82,7 +82,7 @@ func TestHeldRequestsAreBoundedAndAnsweredAtTheEnd(t *testing.T) {
 	answers := 0
 	request := &proto.VoteRequest{Header: r.core("b").header("c", 0), Term: r.core("b").currentTerm + 1, PreVote: true, Early: true}
 	for range 10 {
-		r.do("c", RequestReceived{request, func(proto.PeerResponse, error) { answers++ }})
+		r.do("c", &RequestReceived{request, func(proto.PeerResponse, error) { answers++ }})
 	}
 	require.Equal(t, 7, answers)
 	SendReplies(r.node("c").driver.Stop(nil).Replies)

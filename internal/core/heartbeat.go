@@ -124,7 +124,7 @@ func (c *Core) followLeader(now time.Duration, term proto.Term, h *proto.Header,
 
 // handleHeartbeatResponse counts an answer to this leader as contact. An answer from a later term
 // does not count, and ends the leadership (§3.3).
-func (c *Core) handleHeartbeatResponse(now time.Duration, e ResponseReceived) {
+func (c *Core) handleHeartbeatResponse(now time.Duration, e *ResponseReceived) {
 	response, _ := e.Response.(*proto.HeartbeatResponse)
 	if response == nil {
 		if p := c.peer(e.From); p != nil && e.Term == c.currentTerm {

@@ -105,7 +105,7 @@ func (c *Core) handleTimeoutNow(now time.Duration, r *proto.TimeoutNow, respond 
 }
 
 // handleTimeoutNowResponse gives up the handover if the successor does not campaign.
-func (c *Core) handleTimeoutNowResponse(now time.Duration, e ResponseReceived) {
+func (c *Core) handleTimeoutNowResponse(now time.Duration, e *ResponseReceived) {
 	response, _ := e.Response.(*proto.TimeoutNowResponse)
 	if response != nil && c.stepsDownFor(now, e.From, response.Term) {
 		return

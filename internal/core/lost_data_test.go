@@ -71,8 +71,8 @@ func TestW6LeaderThatLostCommittedEntriesStopsTheFollower(t *testing.T) {
 	r.fillHeader("c", "b", later)
 	var refusal error
 	r.do("b",
-		RequestReceived{append, func(_ proto.PeerResponse, err error) { refusal = err }},
-		RequestReceived{later, func(proto.PeerResponse, error) {}})
+		&RequestReceived{append, func(_ proto.PeerResponse, err error) { refusal = err }},
+		&RequestReceived{later, func(proto.PeerResponse, error) {}})
 	require.Error(t, refusal)
 	require.False(t, r.up("b"))
 	for _, words := range []string{"conflicts with the committed one", "leader a", "lost data"} {

@@ -15,8 +15,7 @@ import (
 // terms and logs decide what the request achieves (thesis §4.1).
 
 // receiveRequest passes on a request that is meant for this node and its disk.
-func (d *Driver) receiveRequest(now time.Duration, event Event) {
-	e := event.(RequestReceived)
+func (d *Driver) receiveRequest(now time.Duration, e *RequestReceived) {
 	if question, ok := e.Request.(*proto.VoteRequest); ok && question.Disk == proto.WhichDisk {
 		d.handleDiskQuery(now, question, e.Respond)
 		return
@@ -34,11 +33,11 @@ func (d *Driver) receiveRequest(now time.Duration, event Event) {
 		d.handleForward(now, call, e.Respond)
 		return
 	}
-	d.step(now, event)
+	d.step(now, e)
 }
 
 // acceptsRequest reports whether a request is meant for this node and its disk. It refuses any other.
-func (d *Driver) acceptsRequest(now time.Duration, e RequestReceived) bool {
+func (d *Driver) acceptsRequest(now time.Duration, e *RequestReceived) bool {
 	c, h, invalid := d.core, proto.HeaderOf(e.Request), proto.CheckRequest(e.Request)
 	if call, ok := e.Request.(*proto.ForwardRequest); ok && call.Kind == proto.ForwardJoin && h.Fingerprint == [16]byte{} {
 		h.Fingerprint = c.settings.Fingerprint // it belongs to no cluster yet
@@ -226,8 +225,7 @@ func (c *Core) isReplaced(r *proto.Heartbeat) bool {
 
 // receiveResult passes on the answers to this node's requests. A response counts only if it comes
 // from the disk that the configuration names.
-func (d *Driver) receiveResult(now time.Duration, event Event) {
-	e := event.(ResponseReceived)
+func (d *Driver) receiveResult(now time.Duration, e *ResponseReceived) {
 	vote, isVote := e.Request.(*proto.VoteRequest)
 	_, isBeat := e.Request.(*proto.Heartbeat)
 	call, isCall := e.Request.(*proto.ForwardRequest)
@@ -243,30 +241,29 @@ func (d *Driver) receiveResult(now time.Duration, event Event) {
 	case isVote && vote.Disk == proto.WhichDisk:
 		d.handleDiskAnswer(now, vote.LastLogIndex, e)
 	case e.Response != nil:
-		d.receiveResponse(now, event)
+		d.receiveResponse(now, e)
 	case isVote:
 		d.addresses.recordResult(e.From, e.Err, 1)
-		d.step(now, event)
+		d.step(now, e)
 	case isBeat:
 		d.addresses.recordResult(e.From, e.Err, triesPerAddress)
 		d.noteRefusal(now, e.From, e.Err)
-		d.step(now, event)
+		d.step(now, e)
 	default:
-		d.step(now, event)
+		d.step(now, e)
 	}
 }
 
 // receiveResponse passes on a member's response if it comes from the disk that the configuration
 // names. When a founding member first responds to a leader, the leader enters its disk into the
 // configuration before the response counts.
-func (d *Driver) receiveResponse(now time.Duration, event Event) {
-	e := event.(ResponseReceived)
+func (d *Driver) receiveResponse(now time.Duration, e *ResponseReceived) {
 	c, from := d.core, e.From
 	p := c.peer(from)
 	term, incarnation, address := proto.ResponderOf(e.Response)
 	if _, member := c.configuration.Member(from); !member {
 		if p != nil && term <= proto.MaxTerm { // a removed member that must still learn of its removal
-			d.step(now, event)
+			d.step(now, e)
 		}
 		return
 	}
@@ -299,7 +296,7 @@ func (d *Driver) receiveResponse(now time.Duration, event Event) {
 			return // it does not count until the configuration names its disk
 		}
 	}
-	d.step(now, event)
+	d.step(now, e)
 }
 
 // noteRefusal records that a member refuses a leader's requests because it has another disk. The

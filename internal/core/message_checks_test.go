@@ -25,10 +25,10 @@ func TestW3JoinerBelongsToOneCluster(t *testing.T) {
 		switch m := request.(type) {
 		case *proto.Heartbeat:
 			m.Header = header
-			r.do("d", RequestReceived{m, respond})
+			r.do("d", &RequestReceived{m, respond})
 		case *proto.VoteRequest:
 			m.Header = header
-			r.do("d", RequestReceived{m, respond})
+			r.do("d", &RequestReceived{m, respond})
 		default:
 			require.Fail(t, "no such request")
 		}
@@ -64,7 +64,7 @@ func TestWaitingNodeBoundsItsRecordOfCallers(t *testing.T) {
 	for i := range testenv.Size(1500, 5000) {
 		h := &proto.Heartbeat{Header: proto.Header{From: proto.NodeID(fmt.Sprintf("stranger-%d", i)), To: "d", Disk: 7, Incarnation: 9},
 			Term: 2, Configuration: 1}
-		r.do("d", RequestReceived{h, func(proto.PeerResponse, error) {}})
+		r.do("d", &RequestReceived{h, func(proto.PeerResponse, error) {}})
 	}
 	require.Less(t, len(r.node("d").driver.loggedAt), 1000)
 }
@@ -76,7 +76,7 @@ func TestL12WrongHeadersAreRefused(t *testing.T) {
 	heartbeat := &proto.Heartbeat{Term: 9, Commit: 99}
 	r.fillHeader("a", "b", heartbeat)
 	var refusal error
-	r.do("c", RequestReceived{heartbeat, func(_ proto.PeerResponse, err error) { refusal = err }})
+	r.do("c", &RequestReceived{heartbeat, func(_ proto.PeerResponse, err error) { refusal = err }})
 	require.ErrorIs(t, refusal, proto.ErrWrongNode)
 	require.Equal(t, proto.Term(2), r.core("c").currentTerm)
 	require.Zero(t, r.core("c").commitIndex)
@@ -84,16 +84,16 @@ func TestL12WrongHeadersAreRefused(t *testing.T) {
 
 	r.fillHeader("a", "c", heartbeat)
 	heartbeat.Fingerprint[0]++
-	r.do("c", RequestReceived{heartbeat, func(_ proto.PeerResponse, err error) { refusal = err }})
+	r.do("c", &RequestReceived{heartbeat, func(_ proto.PeerResponse, err error) { refusal = err }})
 	require.ErrorIs(t, refusal, proto.ErrWrongCluster)
 	heartbeat.Fingerprint[0]--
 	heartbeat.Group = 1
-	r.do("c", RequestReceived{heartbeat, func(_ proto.PeerResponse, err error) { refusal = err }})
+	r.do("c", &RequestReceived{heartbeat, func(_ proto.PeerResponse, err error) { refusal = err }})
 	require.ErrorIs(t, refusal, proto.ErrWrongCluster)
 
 	for _, from := range []proto.NodeID{"c", "", "."} {
 		r.fillHeader(from, "c", heartbeat)
-		r.do("c", RequestReceived{heartbeat, func(_ proto.PeerResponse, err error) { refusal = err }})
+		r.do("c", &RequestReceived{heartbeat, func(_ proto.PeerResponse, err error) { refusal = err }})
 		require.ErrorIs(t, refusal, proto.ErrWrongNode, "from %q", from)
 	}
 	require.Equal(t, uint64(6), r.node("c").driver.status(r.now).Refused)

@@ -82,7 +82,7 @@ func (d *Driver) mayBeOtherCluster(now time.Duration, id proto.NodeID) bool {
 }
 
 // handleSurveyAnswer records whether a peer answers for another cluster.
-func (d *Driver) handleSurveyAnswer(e ResponseReceived) {
+func (d *Driver) handleSurveyAnswer(e *ResponseReceived) {
 	s := &d.survey
 	s.asking, d.addresses.changed = Without(s.asking, e.From), true
 	switch at, isKnown := slices.BinarySearch(s.foreign, e.From); {

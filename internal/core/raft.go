@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"fmt"
 	"math/rand/v2"
+	"reflect"
 	"slices"
 	"time"
 
@@ -189,9 +190,9 @@ func (c *Core) step(now time.Duration, event Event) {
 		c.handleProcessPaused(now, e)
 	case LeaderEnded:
 		c.handleLeaderEnded(now, e)
-	case RequestReceived:
+	case *RequestReceived:
 		c.handleRequest(now, e)
-	case ResponseReceived:
+	case *ResponseReceived:
 		c.handleAnswer(now, e)
 	case AppendLost:
 		c.handleAppendLost(now, e)
@@ -222,7 +223,7 @@ func (c *Core) step(now time.Duration, event Event) {
 	case roundRequested:
 		c.startRound(now)
 	default:
-		panic(fmt.Sprintf("raft: core has no rule for event %T", event))
+		panic(fmt.Sprintf("raft: core has no rule for event %v", reflect.TypeOf(event))) // %T would move every event to the heap
 	}
 }
 

@@ -287,7 +287,7 @@ func readOptionsIn(r *proto.ForwardRequest) proto.ReadOptions {
 }
 
 // handleForwardAnswer ends or continues the reads that the leader was asked about.
-func (d *Driver) handleForwardAnswer(call *proto.ForwardRequest, e ResponseReceived) {
+func (d *Driver) handleForwardAnswer(call *proto.ForwardRequest, e *ResponseReceived) {
 	r := &d.reads
 	if r.call == nil || r.call != call {
 		return // the reads have ended since

@@ -227,7 +227,7 @@ func TestR3QuestionOfAVoterIsHalfOfARound(t *testing.T) {
 		r.fillHeader("a", "b", question)
 		change(question)
 		var answer proto.PeerResponse
-		r.do("b", RequestReceived{question, func(response proto.PeerResponse, _ error) { answer = response }})
+		r.do("b", &RequestReceived{question, func(response proto.PeerResponse, _ error) { answer = response }})
 		if answer != nil {
 			require.Equal(t, &proto.ForwardResponse{Index: 4}, answer)
 		}

@@ -174,7 +174,7 @@ func (d *Driver) askForCommit(now time.Duration) {
 
 // handleCommitAnswer records the leader's commit index. After a loss or a refusal the question is
 // repeated. If the transport cannot forward at all, this node's own index has to do.
-func (d *Driver) handleCommitAnswer(e ResponseReceived) {
+func (d *Driver) handleCommitAnswer(e *ResponseReceived) {
 	c := d.core
 	d.backlog.question = nil
 	var timeout interface{ Timeout() bool }

@@ -90,7 +90,7 @@ func (c *Core) sendEntries(now time.Duration, p *progress, entries proto.Entries
 	r := Request{To: p.id, Message: message, Term: c.currentTerm, role: c.role, Timeout: c.ackTimeout(p, entries.Size())}
 	c.out.requests = append(c.out.requests, r)
 	last := p.next - 1 + proto.Index(entries.Len())
-	p.inflight = append(p.inflight, inflightAppend{p.next - 1, last, entries.Size(), now})
+	p.inflight = enqueue(p.inflight, inflightAppend{p.next - 1, last, entries.Size(), now})
 	p.bytes += entries.Size()
 	p.sentCommit = min(c.commitIndex, last)
 	if !p.probing {
@@ -262,7 +262,7 @@ func (c *Core) commitTo(index proto.Index) {
 }
 
 // handleAppendResponse learns from a follower's answer where the logs agree.
-func (c *Core) handleAppendResponse(now time.Duration, e ResponseReceived) {
+func (c *Core) handleAppendResponse(now time.Duration, e *ResponseReceived) {
 	r := e.Response.(*proto.AppendResponse)
 	if c.stepsDownFor(now, e.From, r.Term) || c.role != proto.Leader || e.Term != c.currentTerm || r.Term != c.currentTerm {
 		return

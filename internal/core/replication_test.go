@@ -169,7 +169,7 @@ func TestFollowerAllocatesForBatchesOnly(t *testing.T) {
 			}
 			messages = messages[1:]
 			now += time.Millisecond
-			events[0] = RequestReceived{m, respond}
+			events[0] = &RequestReceived{m, respond}
 			d.Advance(now, events, nil)
 			events[0] = SaveDone{}
 			w := d.Advance(now, events, nil)

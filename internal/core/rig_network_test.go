@@ -137,7 +137,7 @@ func (r *rig) deliverRequest(p *packet) {
 			r.put(&packet{link: link{p.to, p.from}, run: p.run, request: p.request, answer: response, err: err})
 		}
 	}
-	n.advance([]Event{RequestReceived{p.request, respond}}, nil)
+	n.advance([]Event{&RequestReceived{p.request, respond}}, nil)
 }
 
 func (r *rig) deliverAnswer(p *packet) {
@@ -154,7 +154,7 @@ func endOfCall(from proto.NodeID, request proto.PeerRequest, answer proto.PeerRe
 	if _, ok := request.(*proto.AppendEntries); ok && err != nil {
 		return AppendLost{from, term, err}
 	}
-	return ResponseReceived{from, term, request, answer, err}
+	return &ResponseReceived{from, term, request, answer, err}
 }
 
 func termOf(request proto.PeerRequest) proto.Term {
@@ -174,39 +174,39 @@ func termOf(request proto.PeerRequest) proto.Term {
 
 // The events of answers to requests of which only a few things matter.
 
-func voteAnswered(from proto.NodeID, term proto.Term, preVote bool, response *proto.VoteResponse, err error) ResponseReceived {
+func voteAnswered(from proto.NodeID, term proto.Term, preVote bool, response *proto.VoteResponse, err error) *ResponseReceived {
 	return answerTo(from, term, &proto.VoteRequest{Term: term, PreVote: preVote}, response, err)
 }
 
-func diskAnswered(from proto.NodeID, question proto.Index, response *proto.VoteResponse) ResponseReceived {
+func diskAnswered(from proto.NodeID, question proto.Index, response *proto.VoteResponse) *ResponseReceived {
 	return answerTo(from, 0, &proto.VoteRequest{Header: proto.Header{Disk: proto.WhichDisk}, LastLogIndex: question}, response, nil)
 }
 
-func heartbeatAnswered(from proto.NodeID, term proto.Term, response *proto.HeartbeatResponse, err error) ResponseReceived {
+func heartbeatAnswered(from proto.NodeID, term proto.Term, response *proto.HeartbeatResponse, err error) *ResponseReceived {
 	return answerTo(from, term, &proto.Heartbeat{Term: term}, response, err)
 }
 
-func appendAnswered(from proto.NodeID, term proto.Term, response *proto.AppendResponse) ResponseReceived {
+func appendAnswered(from proto.NodeID, term proto.Term, response *proto.AppendResponse) *ResponseReceived {
 	return answerTo(from, term, nil, response, nil)
 }
 
-func snapshotAnswered(from proto.NodeID, term proto.Term, id proto.EntryID, response *proto.SnapshotResponse, err error) ResponseReceived {
+func snapshotAnswered(from proto.NodeID, term proto.Term, id proto.EntryID, response *proto.SnapshotResponse, err error) *ResponseReceived {
 	return answerTo(from, term, &proto.InstallSnapshot{Term: term, LastIndex: id.Index, LastTerm: id.Term}, response, err)
 }
 
-func timeoutNowAnswered(from proto.NodeID, term proto.Term, response *proto.TimeoutNowResponse, err error) ResponseReceived {
+func timeoutNowAnswered(from proto.NodeID, term proto.Term, response *proto.TimeoutNowResponse, err error) *ResponseReceived {
 	return answerTo(from, term, &proto.TimeoutNow{Term: term}, response, err)
 }
 
-func forwardAnswered(from proto.NodeID, request *proto.ForwardRequest, response *proto.ForwardResponse, err error) ResponseReceived {
+func forwardAnswered(from proto.NodeID, request *proto.ForwardRequest, response *proto.ForwardResponse, err error) *ResponseReceived {
 	return answerTo(from, 0, request, response, err)
 }
 
 func answerTo[R interface {
 	*M
 	proto.PeerResponse
-}, M any](from proto.NodeID, term proto.Term, request proto.PeerRequest, response R, err error) ResponseReceived {
-	e := ResponseReceived{From: from, Term: term, Request: request, Err: err}
+}, M any](from proto.NodeID, term proto.Term, request proto.PeerRequest, response R, err error) *ResponseReceived {
+	e := &ResponseReceived{From: from, Term: term, Request: request, Err: err}
 	if response != nil {
 		e.Response = response
 	}

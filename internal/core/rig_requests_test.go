@@ -35,7 +35,7 @@ func (r *rig) ask(from, to proto.NodeID, request proto.PeerRequest) *pendingResp
 	r.fillHeader(from, to, request)
 	a := new(pendingResponse)
 	n := r.nodes[to]
-	n.advance([]Event{RequestReceived{request, func(response proto.PeerResponse, err error) {
+	n.advance([]Event{&RequestReceived{request, func(response proto.PeerResponse, err error) {
 		r.must(!a.done, "a second answer")
 		if err == nil {
 			n.checkAnswer(from, response)

@@ -132,7 +132,7 @@ func (c *Core) delayTransfer(now time.Duration, p *progress, reason string) {
 // handleSnapshotResponse continues with the chunk that the follower wants next, or with the log
 // once it needs no more of the snapshot. The follower may not need the rest because it has taken a
 // snapshot of its own (§5.1).
-func (c *Core) handleSnapshotResponse(now time.Duration, asked *proto.InstallSnapshot, e ResponseReceived) {
+func (c *Core) handleSnapshotResponse(now time.Duration, asked *proto.InstallSnapshot, e *ResponseReceived) {
 	response, _ := e.Response.(*proto.SnapshotResponse)
 	if response != nil && c.stepsDownFor(now, e.From, response.Term) {
 		return

@@ -25,9 +25,9 @@ type applier struct {
 	machine   MachineFuncs
 	sessions  *session.Table
 	now       func() time.Duration
-	report    func(event core.Event) // posts an event to the replica
-	stopped   atomic.Bool            // the node is stopping, so leave the rest of the task
-	ctx       context.Context        // ends at the same time, for a restore
+	replica   reporter
+	stopped   atomic.Bool     // the node is stopping, so leave the rest of the task
+	ctx       context.Context // ends at the same time, for a restore
 	cancel    context.CancelFunc
 	storage   store.Storage // for entries that are not in memory
 	readBytes int           // how many bytes are read at once
@@ -49,9 +49,15 @@ type applier struct {
 	steps    []sessionStep // of the session entries in the chunk
 }
 
+// reporter receives the events of an applier.
+type reporter interface {
+	Post(core.Event)
+	postApplied(core.EntriesApplied)
+}
+
 func newApplier(machine MachineFuncs, sessions *session.Table, storage store.Storage, readBytes int,
-	now func() time.Duration, report func(core.Event)) *applier {
-	a := &applier{machine: machine, sessions: sessions, storage: storage, readBytes: readBytes, now: now, report: report}
+	now func() time.Duration, replica reporter) *applier {
+	a := &applier{machine: machine, sessions: sessions, storage: storage, readBytes: readBytes, now: now, replica: replica}
 	a.ctx, a.cancel = context.WithCancel(context.Background())
 	return a
 }
@@ -110,7 +116,7 @@ func (a *applier) applyAll(task *core.ApplyTask) error {
 	for next := task.First; next <= task.Last; {
 		entries, err := a.entries(task, next)
 		if errors.Is(err, proto.ErrCompacted) {
-			a.report(core.EntriesCompacted{Waiting: a.claimAll()})
+			a.replica.Post(core.EntriesCompacted{Waiting: a.claimAll()})
 			return nil
 		}
 		if err != nil {
@@ -122,7 +128,7 @@ func (a *applier) applyAll(task *core.ApplyTask) error {
 		}
 		a.reached, a.midChange = proto.LastIndex(entries), false
 		next = proto.LastIndex(entries) + 1
-		a.report(core.EntriesApplied{Index: next - 1, Bytes: entries.Size(), Done: next > task.Last})
+		a.replica.postApplied(core.EntriesApplied{Index: next - 1, Bytes: entries.Size(), Done: next > task.Last})
 	}
 	return nil
 }
@@ -162,7 +168,7 @@ func (a *applier) applyInChunks(entries proto.Entries) error {
 		}
 		now := a.now()
 		if now-reported >= SlowChunk { // otherwise the end of the task comes soon enough
-			a.report(core.EntriesApplied{Index: entry.Index})
+			a.replica.postApplied(core.EntriesApplied{Index: entry.Index})
 			reported = now
 		}
 		if took := now - start; took < SlowChunk {
@@ -293,6 +299,7 @@ func (a *applier) endClaimed() {
 			}
 			p.Caller.Complete(proto.Result{Index: index, Term: w.Term, Response: results[0].Response}, err)
 		}
+		a.claimed[0] = core.WaitingRun{} // the driver's queue shares the array
 	}
 	a.claimed = nil
 }
@@ -317,11 +324,11 @@ func (a *applier) restore(id proto.EntryID) (err error) {
 	}()
 	reader, err := store.SnapshotsOf(a.storage).OpenSnapshot(id)
 	if store.IsOpenFailure(err) {
-		a.report(core.RestoreFailed{Err: err})
+		a.replica.Post(core.RestoreFailed{Err: err})
 		return nil
 	}
 	if store.IsSuperseded(err) { // a newer one has replaced it
-		a.report(core.RestoreFailed{})
+		a.replica.Post(core.RestoreFailed{})
 		return nil
 	}
 	if err == nil {
@@ -335,7 +342,7 @@ func (a *applier) restore(id proto.EntryID) (err error) {
 		return fmt.Errorf("state machine could not restore the snapshot of entry %d: %w", id.Index, store.DiskError(err))
 	}
 	a.reached, a.midChange = id.Index, false
-	a.report(core.SnapshotRestored{ID: id, Size: uint64(reader.Info().Size)})
+	a.replica.Post(core.SnapshotRestored{ID: id, Size: uint64(reader.Info().Size)})
 	return nil
 }
 
@@ -373,12 +380,12 @@ func (a *applier) capture(task *core.CaptureTask) (err error) {
 		task.Metadata.Sessions = a.sessions.Encode()
 	} else if a.machine.Checksum != nil {
 		sum, err := a.machine.Checksum()
-		a.report(core.ChecksumComputed{Index: task.Metadata.Index, Sum: sum, Err: err})
+		a.replica.Post(core.ChecksumComputed{Index: task.Metadata.Index, Sum: sum, Err: err})
 		return nil
 	}
 	if task.SyncOnly && len(task.Metadata.Sessions) == 0 {
 		index, err := a.machine.Sync()
-		a.report(core.StateSynced{Index: index, Err: err})
+		a.replica.Post(core.StateSynced{Index: index, Err: err})
 		return nil
 	}
 	view, err := a.machine.Capture()
@@ -388,16 +395,23 @@ func (a *applier) capture(task *core.CaptureTask) (err error) {
 	case view == nil:
 		err = errors.New("the state machine returned neither a view of its state nor an error")
 	}
-	a.report(core.StateCaptured{Job: proto.SnapshotJob{Metadata: task.Metadata, View: view, Backup: task.Backup, ForChecksum: task.ForChecksum}, Err: err})
+	a.replica.Post(core.StateCaptured{Job: proto.SnapshotJob{Metadata: task.Metadata, View: view, Backup: task.Backup, ForChecksum: task.ForChecksum}, Err: err})
 	return nil
 }
 
 // ApplyAlone carries out one task with an applier that belongs to no replica. It returns the events
 // for the driver. The tests of package core use it.
-func ApplyAlone(machine MachineFuncs, sessions *session.Table, storage store.Storage, task *core.ApplyTask) (events []core.Event, err error) {
+func ApplyAlone(machine MachineFuncs, sessions *session.Table, storage store.Storage, task *core.ApplyTask) ([]core.Event, error) {
+	var events eventList
 	now := func() time.Duration { return 0 }
-	a := newApplier(machine, sessions, storage, 100, now, func(event core.Event) { events = append(events, event) })
+	a := newApplier(machine, sessions, storage, 100, now, &events)
 	a.accept(task)
-	err = a.run(task)
+	err := a.run(task)
 	return events, err
 }
+
+// eventList is a reporter that collects.
+type eventList []core.Event
+
+func (l *eventList) Post(event core.Event)             { *l = append(*l, event) }
+func (l *eventList) postApplied(e core.EntriesApplied) { l.Post(&e) }

@@ -46,9 +46,9 @@ type Env interface {
 	// BeginDisk prepares for the work on a disk. It is called before the first turn that serves it.
 	BeginDisk()
 	// Save makes a batch durable, and then calls [Replica.Saved]. One is under way at a time.
-	Save(*proto.SaveBatch)
+	Save(proto.SaveBatch)
 	// Apply calls [Replica.Apply]. One task is under way at a time.
-	Apply(*core.ApplyTask)
+	Apply(core.ApplyTask)
 	// Run does a job, and posts its result. Any goroutine may call it.
 	Run(Job)
 
@@ -117,12 +117,12 @@ type Leadership struct {
 
 // Answered reports the response to a request that is not an AppendEntries, or why there is none.
 func (r *Replica) Answered(sent core.Request, response proto.PeerResponse, err error) {
-	r.Post(core.ResponseReceived{From: sent.To, Term: sent.Term, Request: sent.Message, Response: response, Err: err})
+	postCopy(r.Inbox, &r.Inbox.responses, core.ResponseReceived{From: sent.To, Term: sent.Term, Request: sent.Message, Response: response, Err: err})
 }
 
 // AppendAnswered reports the response to an AppendEntries of a term.
 func (r *Replica) AppendAnswered(peer proto.NodeID, term proto.Term, response *proto.AppendResponse) {
-	r.Post(core.ResponseReceived{From: peer, Term: term, Response: response})
+	postCopy(r.Inbox, &r.Inbox.responses, core.ResponseReceived{From: peer, Term: term, Response: response})
 }
 
 // AppendLost reports that some AppendEntries of a term, or their responses, were lost.

@@ -51,9 +51,9 @@ func (e *manualEnv) CloseStreams() {}
 
 func (e *manualEnv) WatchLeader(proto.Term, proto.NodeID, uint64) {}
 
-func (e *manualEnv) Save(batch *proto.SaveBatch) { e.saving = batch }
+func (e *manualEnv) Save(batch proto.SaveBatch) { e.saving = &batch }
 
-func (e *manualEnv) Apply(task *core.ApplyTask) { e.task = task }
+func (e *manualEnv) Apply(task core.ApplyTask) { e.task = &task }
 
 func (e *manualEnv) Run(j Job) { e.jobs = append(e.jobs, j) }
 

@@ -18,13 +18,37 @@ type Inbox struct {
 	maxBatchBytes   int
 	scheduler       scheduler
 
-	mu             sync.Mutex // guards what follows
-	events         []core.Event
+	mu sync.Mutex // guards what follows
+	eventQueue
 	statusRequests []chan<- proto.Status // callers of Node.Status
 	closed         error                 // why the inbox accepts nothing; nil while it is open
 	Ended          chan struct{}         // closed when the inbox is
 	readQueue
 	proposalQueue
+}
+
+// eventQueue holds events in order, and the memory of those that every command causes.
+type eventQueue struct {
+	events    []core.Event
+	requests  []core.RequestReceived
+	responses []core.ResponseReceived
+	applied   []core.EntriesApplied
+}
+
+// reusable is the memory of what was dequeued. The inbox fills it again after the next dequeue.
+type reusable struct {
+	eventQueue
+	batches []*batch
+}
+
+func (m *reusable) empty() {
+	m.events, m.requests, m.responses = emptied(m.events), emptied(m.requests), emptied(m.responses)
+	m.applied, m.batches = emptied(m.applied), emptied(m.batches)
+}
+
+func emptied[T any](s []T) []T {
+	clear(s)
+	return s[:0]
 }
 
 func newInbox(maxPendingBytes, maxBatchBytes int, s scheduler) *Inbox {
@@ -34,6 +58,24 @@ func newInbox(maxPendingBytes, maxBatchBytes int, s scheduler) *Inbox {
 // post leaves an event for the loop. It reports false if the inbox is closed.
 func (q *Inbox) post(event core.Event) bool {
 	q.mu.Lock()
+	return q.postAndUnlock(event)
+}
+
+// postCopy is post without an allocation. It keeps the event in slots, a field of the inbox's eventQueue.
+func postCopy[E any, P interface {
+	*E
+	core.Event
+}](q *Inbox, slots *[]E, event E) bool {
+	q.mu.Lock()
+	if q.closed != nil {
+		q.mu.Unlock()
+		return false
+	}
+	*slots = append(*slots, event) // if the array moves, earlier events stay in the old one
+	return q.postAndUnlock(P(&(*slots)[len(*slots)-1]))
+}
+
+func (q *Inbox) postAndUnlock(event core.Event) bool {
 	open := q.closed == nil
 	if open {
 		q.events = append(q.events, event)
@@ -77,9 +119,8 @@ func (q *Inbox) unlock() {
 
 // dequeued is what the loop takes out of the inbox.
 type dequeued struct {
-	events         []core.Event
+	reusable
 	statusRequests []chan<- proto.Status
-	batches        []*batch
 	hasProposals   bool // proposals are left
 	hasReads       bool // reads are left
 }
@@ -104,17 +145,17 @@ func (in *dequeued) hasMoreFor(d *core.Driver) bool {
 }
 
 // dequeue returns all events, about room bytes of proposals, and the gathered reads if reads is
-// set. The inbox reuses the given slice for new events.
-func (q *Inbox) dequeue(events []core.Event, room int, reads bool) dequeued {
+// set. The inbox takes over spare, which must be empty.
+func (q *Inbox) dequeue(spare reusable, room int, reads bool) dequeued {
 	q.mu.Lock()
 	defer q.unlock()
-	out := dequeued{events: q.events, statusRequests: q.statusRequests}
-	q.events, q.statusRequests = events[:0], nil
+	out := dequeued{reusable: reusable{eventQueue: q.eventQueue}, statusRequests: q.statusRequests}
+	q.eventQueue, q.statusRequests = spare.eventQueue, nil
 	if reads {
 		out.events = q.dequeueReads(out.events)
 	}
 	out.hasReads = len(q.reads) > 0
-	out.batches = q.dequeueBatches(room)
+	out.batches = q.dequeueBatches(spare.batches, room)
 	out.hasProposals = len(q.batches) > 0
 	if len(out.batches) > 0 {
 		q.grantRoom()
@@ -132,7 +173,8 @@ func (q *Inbox) close(err error) dequeued {
 	q.closed = err
 	close(q.Ended)
 	q.grantRoom() // callers that wait for room find out that the inbox is closed
-	out := dequeued{events: q.dequeueReads(q.events), statusRequests: q.statusRequests, batches: q.dequeueBatches(math.MaxInt)}
-	q.events, q.statusRequests = nil, nil
+	out := dequeued{statusRequests: q.statusRequests}
+	out.events, out.batches = q.dequeueReads(q.events), q.dequeueBatches(nil, math.MaxInt)
+	q.eventQueue, q.statusRequests = eventQueue{}, nil
 	return out
 }

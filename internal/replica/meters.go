@@ -78,7 +78,7 @@ func (o *turnMeter) observeEvents(v *core.View, events []core.Event) {
 		switch e := event.(type) {
 		case *core.ReadWait:
 			o.Reads[min(e.Options.Level, proto.ReadLocal)].Add(uint64(max(1, 1+e.Others)))
-		case core.ResponseReceived:
+		case *core.ResponseReceived:
 			if e.Err != nil {
 				o.countError(v, e.From)
 			} else if chunk, ok := e.Request.(*proto.InstallSnapshot); ok {

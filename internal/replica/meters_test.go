@@ -17,7 +17,8 @@ func meteredBatch(t testing.TB, commands int) func() {
 	r, _ := newManualReplica(t)
 	v, b := r.driver.View(), &batch{CommandBatch: core.CommandBatch{Proposals: make([]core.Proposal, commands)}}
 	task := &core.ApplyTask{First: 1, Last: proto.Index(commands), Waiting: []core.WaitingRun{{Proposals: b.Proposals}}}
-	proposing, answer := dequeued{batches: []*batch{b}}, dequeued{events: []core.Event{core.ResponseReceived{}}}
+	var proposing, answer dequeued
+	proposing.batches, answer.events = []*batch{b}, []core.Event{&core.ResponseReceived{}}
 	saving, applying, nothing := core.Work{Save: new(proto.SaveBatch)}, core.Work{Apply: task}, core.Work{}
 	epoch := time.Now()
 	return func() {

@@ -321,7 +321,9 @@ func (r *Replica) admit(ctx context.Context, ask proto.JoinRequest) error {
 func (r *Replica) refuseTaskEvents(cause error) {
 	events := r.tasks.events
 	r.tasks.events = nil
-	r.refuse(dequeued{events: events}, cause)
+	for _, event := range events {
+		r.refuseEvent(event, proto.StoppedError(r.ID(), cause))
+	}
 }
 
 // interruptTasks steps the tasks whose contexts have ended. A replica that has stopped ends all of them.

@@ -32,6 +32,8 @@ type batch struct {
 	large     bool          // it holds one large command, and no others are added
 	arrived   time.Duration // when the first proposal did
 
+	only [1]core.Proposal // the array of Proposals, if only one is expected
+
 	dequeued bool // the loop has it; guarded by the inbox's mu
 	// first and term publish Appended to callers that cancel.
 	first, term atomic.Uint64
@@ -277,7 +279,9 @@ func (q *Inbox) batchFor(size int) *batch {
 	}
 	b := &batch{arrived: q.scheduler.Now()}
 	b.Body = buffer.Uncleared(max(size, min(room, q.maxBatchBytes)/size*size))
-	b.Proposals = make([]core.Proposal, 0, min(places, maxPreallocatedProposals))
+	if b.Proposals = b.only[:0]; places > 1 {
+		b.Proposals = make([]core.Proposal, 0, min(places, maxPreallocatedProposals))
+	}
 	q.batches = append(q.batches, b)
 	return b
 }
@@ -305,8 +309,8 @@ func (q *Inbox) cancel(w *Waiter) bool {
 	return true
 }
 
-// dequeueBatches returns batches until they fill the room. Called with mu held.
-func (q *Inbox) dequeueBatches(room int) []*batch {
+// dequeueBatches appends batches to dst until they fill the room. Called with mu held.
+func (q *Inbox) dequeueBatches(dst []*batch, room int) []*batch {
 	n, small, count := 0, 0, 0
 	for n < len(q.batches) && room > 0 {
 		b := q.batches[n]
@@ -320,15 +324,12 @@ func (q *Inbox) dequeueBatches(room int) []*batch {
 		b.compact()
 		n++
 	}
-	if n == 0 {
-		return nil
-	}
 	if count > 0 {
 		q.lastBytes, q.lastCount = min(small, q.maxBatchBytes), min(count, maxPreallocatedProposals)
 	}
-	batches := q.batches[:n:n]
-	q.batches = append([]*batch(nil), q.batches[n:]...) // a new array, so that the dequeued batches can be freed
-	return batches
+	dst = append(dst, q.batches[:n]...)
+	q.batches = slices.Delete(q.batches, 0, n)
+	return dst
 }
 
 // compact removes the entries of cancelled callers and the unused room, because the log may keep

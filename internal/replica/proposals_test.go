@@ -38,7 +38,7 @@ func TestBatchesOfLargeCommandsAreFull(t *testing.T) {
 	for range 40 {
 		require.NoError(t, q.Enqueue(proto.EntryCommand, make([]byte, size), ignoreOutcome))
 	}
-	batches := q.dequeue(nil, 1<<30, true).batches
+	batches := q.dequeue(reusable{}, 1<<30, true).batches
 	for _, b := range batches[2 : len(batches)-1] { // the first ones are smaller, and the last has what is left
 		require.GreaterOrEqual(t, len(b.Body), 3*size)
 		require.Less(t, cap(b.Body), len(b.Body)+size/2)
@@ -55,7 +55,7 @@ func TestLargeCommandsGetSeparateBatches(t *testing.T) {
 	}
 	require.True(t, q.scheduler.(*manualEnv).woken.Load())
 	var taken []int
-	for _, b := range q.dequeue(nil, 1<<30, true).batches {
+	for _, b := range q.dequeue(reusable{}, 1<<30, true).batches {
 		require.Equal(t, len(b.Body) > LargeCommand, b.large)
 		require.True(t, !b.large || len(b.Proposals) == 1)
 		require.LessOrEqual(t, cap(b.Body), len(b.Body)+slack)
@@ -83,14 +83,14 @@ func TestSmallCommandsBesideLargeOnes(t *testing.T) {
 		for range 256 {
 			enqueue(128)
 		}
-		q.dequeue(nil, 1<<30, true)
+		q.dequeue(reusable{}, 1<<30, true)
 	}
 	enqueue(LargeCommand)
-	q.dequeue(nil, 1<<30, true)
+	q.dequeue(reusable{}, 1<<30, true)
 	for range 256 {
 		enqueue(128)
 	}
-	require.Len(t, q.dequeue(nil, 1<<30, true).batches, 1, "the large command does not affect their batch")
+	require.Len(t, q.dequeue(reusable{}, 1<<30, true).batches, 1, "the large command does not affect their batch")
 
 	for range 100 {
 		enqueue(LargeCommand)
@@ -109,9 +109,9 @@ func TestQueueFreesDequeuedBatches(t *testing.T) {
 	for range 3 {
 		require.NoError(t, q.Enqueue(proto.EntryCommand, make([]byte, LargeCommand), ignoreOutcome))
 	}
-	taken := weak.Make(q.dequeue(nil, 1, true).batches[0])
+	taken := weak.Make(q.dequeue(reusable{}, 1, true).batches[0])
 	require.Len(t, q.batches, 2)
-	require.Zero(t, testing.AllocsPerRun(10, func() { q.dequeue(nil, 0, true) }), "nothing was dequeued")
+	require.Zero(t, testing.AllocsPerRun(10, func() { q.dequeue(reusable{}, 0, true) }), "nothing was dequeued")
 	runtime.GC()
 	require.Nil(t, taken.Value())
 	runtime.KeepAlive(q)
@@ -125,7 +125,7 @@ func TestLargeCommandIsCancelledOrRefused(t *testing.T) {
 	require.NoError(t, q.Enqueue(proto.EntryCommand, make([]byte, LargeCommand), w))
 	require.True(t, q.cancel(w))
 	require.Zero(t, q.pending, "its room is free at once")
-	for _, b := range q.dequeue(nil, 1<<30, true).batches {
+	for _, b := range q.dequeue(reusable{}, 1<<30, true).batches {
 		require.Empty(t, b.Proposals)
 		require.Empty(t, b.Body)
 	}
@@ -143,8 +143,8 @@ func TestDequeueStopsWhenTheRoomIsFull(t *testing.T) {
 		require.NoError(t, q.Enqueue(proto.EntryCommand, make([]byte, 400), ignoreOutcome))
 	}
 	pending := q.pending
-	require.Empty(t, q.dequeue(nil, 0, true).batches)
-	first := q.dequeue(nil, 1500, true)
+	require.Empty(t, q.dequeue(reusable{}, 0, true).batches)
+	first := q.dequeue(reusable{}, 1500, true)
 	require.True(t, first.hasProposals)
 	size, last := 0, first.batches[len(first.batches)-1].Size()
 	for _, b := range first.batches {
@@ -154,7 +154,7 @@ func TestDequeueStopsWhenTheRoomIsFull(t *testing.T) {
 	require.GreaterOrEqual(t, size, 1500)
 	require.Less(t, size-last, 1500)
 	require.Equal(t, pending-size, q.pending)
-	rest := q.dequeue(nil, 1<<30, true)
+	rest := q.dequeue(reusable{}, 1<<30, true)
 	require.False(t, rest.hasProposals)
 	require.Zero(t, q.pending)
 }
@@ -191,7 +191,7 @@ func TestManyWaitsForRoomAreCancelledAtOnce(t *testing.T) {
 		}()
 		time.Sleep(time.Second)
 		require.Empty(t, last)
-		require.Len(t, q.dequeue(nil, 1<<30, true).batches, 1)
+		require.Len(t, q.dequeue(reusable{}, 1<<30, true).batches, 1)
 		synctest.Wait()
 		require.NoError(t, <-last)
 	})
@@ -218,7 +218,7 @@ func TestCancelledWaitsForRoomAreSkipped(t *testing.T) {
 		leave[2]()
 		synctest.Wait()
 		for _, want := range []int{1, 3, 4} {
-			q.dequeue(nil, 1<<30, true)
+			q.dequeue(reusable{}, 1<<30, true)
 			synctest.Wait()
 			require.Equal(t, want, <-served)
 		}
@@ -266,7 +266,7 @@ func TestCancelledCommandsFreeTheirRoom(t *testing.T) {
 	require.Len(t, q.batches, 1)
 	require.True(t, q.cancel(w))
 	require.Positive(t, q.batches[0].cancelled, "too little is cancelled to compact the batch at once")
-	q.dequeue(nil, 1<<30, true)
+	q.dequeue(reusable{}, 1<<30, true)
 	require.Zero(t, q.pending)
 }
 

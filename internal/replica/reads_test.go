@@ -19,16 +19,16 @@ func TestR3ReadsGatherBeforeTheLoop(t *testing.T) {
 		return w
 	}
 	first := read(proto.ReadOptions{})
-	in := q.dequeue(nil, 0, false)
+	in := q.dequeue(reusable{}, 0, false)
 	require.Empty(t, in.events)
 	require.True(t, in.hasReads)
 	local, stale := read(proto.ReadOptions{Level: proto.ReadLocal}), read(proto.ReadOptions{MaxStaleness: 1})
 	second := read(proto.ReadOptions{Level: proto.ReadConfirmed})
 	require.True(t, q.cancelRead(first))
-	in = q.dequeue(nil, 0, false)
+	in = q.dequeue(reusable{}, 0, false)
 	require.Equal(t, []core.Event{local, stale}, in.events)
 	require.False(t, q.cancelRead(local), "the loop has it")
-	in = q.dequeue(nil, 0, true)
+	in = q.dequeue(reusable{}, 0, true)
 	require.Equal(t, []core.Event{second}, in.events)
 	require.False(t, in.hasReads)
 
@@ -63,7 +63,7 @@ func TestR3ReadersOfAGroup(t *testing.T) {
 	require.NotSame(t, first, confirmed)
 	require.True(t, q.cancelGroupRead(first))
 	require.True(t, q.cancelGroupRead(confirmed))
-	in := q.dequeue(nil, 0, true)
+	in := q.dequeue(reusable{}, 0, true)
 	require.Equal(t, []core.Event{&first.ReadWait}, in.events, "the other group has no readers left")
 	require.Equal(t, 0, first.Others)
 	require.Equal(t, proto.ReadLinearizable, first.Options.Level)
@@ -79,7 +79,7 @@ func TestR3ReadersOfAGroup(t *testing.T) {
 	require.NotNil(t, second.Ended)
 	require.Same(t, second, join(proto.ReadLinearizable, false))
 	require.False(t, join(proto.ReadConfirmed, false) == confirmed)
-	in = q.dequeue(nil, 0, true)
+	in = q.dequeue(reusable{}, 0, true)
 	require.Len(t, in.events, 2)
 	require.Equal(t, 3, second.Others)
 	second.Notify() // once more
@@ -108,12 +108,13 @@ func TestR3ReadersOfAGroup(t *testing.T) {
 
 func TestGroupOfReadersAllocatesLittle(t *testing.T) {
 	q := newInbox(1<<20, 1<<20, new(manualEnv))
-	var events []core.Event
+	var spare reusable
 	require.LessOrEqual(t, testing.AllocsPerRun(100, func() {
 		for range 256 {
 			_, _, err := q.JoinRead(proto.ReadLinearizable)
 			require.NoError(t, err)
 		}
-		events = q.dequeue(events, 0, true).events
+		spare = q.dequeue(spare, 0, true).reusable
+		spare.empty()
 	}), 4.0, "a group of readers, however many, on the way to the loop")
 }

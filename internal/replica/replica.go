@@ -102,7 +102,7 @@ type diskState struct {
 	cancelJobs context.CancelFunc
 	cancelView context.CancelCauseFunc // ends the last view that is being written
 
-	events    []core.Event  // for the inbox to reuse
+	spare     reusable      // for the inbox
 	alarm     time.Duration // when the next turn is due at the latest
 	turnMeter turnMeter
 

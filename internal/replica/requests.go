@@ -11,7 +11,9 @@ import (
 
 // Receive passes the request of a peer to the driver.
 func (r *Replica) Receive(request proto.PeerRequest, respond proto.Responder) {
-	r.Post(core.RequestReceived{Request: request, Respond: respond})
+	if !postCopy(r.Inbox, &r.Inbox.requests, core.RequestReceived{Request: request, Respond: respond}) {
+		respond(nil, proto.StoppedError(r.ID(), nil))
+	}
 }
 
 // TakeSnapshot has a snapshot taken, and passes its last index to done.

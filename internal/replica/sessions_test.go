@@ -99,7 +99,7 @@ type testApplier struct {
 
 func newTestApplier(machine sessionMachine) *testApplier {
 	return &testApplier{
-		applier: newApplier(machine.Funcs(), session.New(), nil, 0, new(manualEnv).Now, func(core.Event) {}),
+		applier: newApplier(machine.Funcs(), session.New(), nil, 0, new(manualEnv).Now, new(eventList)),
 		answers: map[proto.Index]string{}, next: 1,
 	}
 }

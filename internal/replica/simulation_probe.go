@@ -42,15 +42,26 @@ func (p Probe) Readers(g *ReadGroup) int { return g.members }
 
 // WatchApplier gives the applier of the present disk a separate clock, and passes its events to see before they are posted.
 func (p Probe) WatchApplier(now func() time.Duration, see func(core.Event)) {
-	p.r.applier.now = now
-	p.r.applier.report = func(event core.Event) {
-		see(event)
-		p.r.Post(event)
-	}
+	p.r.applier.now, p.r.applier.replica = now, watchedReporter{p.r, see}
+}
+
+type watchedReporter struct {
+	replica *Replica
+	see     func(core.Event)
+}
+
+func (w watchedReporter) Post(event core.Event) {
+	w.see(event)
+	w.replica.Post(event)
+}
+
+func (w watchedReporter) postApplied(e core.EntriesApplied) {
+	w.see(&e)
+	w.replica.postApplied(e)
 }
 
 // TakeEvents removes the events that wait for the next turn, and returns them.
-func (p Probe) TakeEvents() []core.Event { return p.r.Inbox.dequeue(nil, 0, false).events }
+func (p Probe) TakeEvents() []core.Event { return p.r.Inbox.dequeue(reusable{}, 0, false).events }
 
 // RefuseCalls is the part of a turn between two disks that steps no procedure.
 func (p Probe) RefuseCalls() { p.r.refuseBetweenDisks() }

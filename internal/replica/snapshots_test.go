@@ -17,7 +17,8 @@ func TestTurnClosesNoSnapshot(t *testing.T) {
 	for name, endTransfer := range map[string]func(*Replica){
 		"the leadership ends": func(r *Replica) {
 			r.leadership = Leadership{IsSelf: true}
-			r.publishLeadership(new(core.View))
+			view := r.driver.View()
+			require.NoError(t, r.execute(core.Work{}, &view))
 		},
 		"the transfer ends": func(r *Replica) {
 			r.executeSnapshotWork(core.Work{ImmediateEffects: core.ImmediateEffects{Closes: []proto.NodeID{"b"}}})

@@ -50,7 +50,7 @@ func (r *Replica) Start(ctx context.Context, storage store.Storage, returning *p
 	}
 	r.diskState = diskState{
 		storage: storage, files: store.FilesOf(storage), snapshots: snapshots, core: c, driver: d,
-		applier:        newApplier(r.machine, r.sessions, storage, settings.Driver.MaxApplyBytes, r.env.Now, r.Post),
+		applier:        newApplier(r.machine, r.sessions, storage, settings.Driver.MaxApplyBytes, r.env.Now, r),
 		receiving:      receiving{receiver: store.SnapshotReceiver{Store: snapshots}},
 		cancelView:     func(error) {},
 		fingerprint:    settings.Core.Fingerprint,
@@ -65,7 +65,7 @@ func (r *Replica) Start(ctx context.Context, storage store.Storage, returning *p
 // timeout begins here.
 func (r *Replica) Serve() {
 	if r.state == stateBetweenDisks {
-		r.refuse(r.Inbox.dequeue(nil, 0, false), proto.ErrRepairing) // no event of the last disk may reach this one
+		r.refuse(r.Inbox.dequeue(reusable{}, 0, false), proto.ErrRepairing) // no event of the last disk may reach this one
 	}
 	now := r.env.Now()
 	r.driver.StartClock(now)

@@ -108,9 +108,12 @@ func (r *Replica) Release() (isIntact bool) {
 // refuseBetweenDisks is the turn of a replica without a disk. It neither votes nor acknowledges, and
 // learns from the calls of leaders which node to ask for its repair.
 func (r *Replica) refuseBetweenDisks() {
-	in := r.Inbox.dequeue(nil, math.MaxInt, true)
+	in := r.Inbox.dequeue(reusable{}, math.MaxInt, true)
 	for _, event := range in.events {
-		e, _ := event.(core.RequestReceived)
+		e, ok := event.(*core.RequestReceived)
+		if !ok {
+			continue
+		}
 		if c := leaderContactIn(e.Request); c != nil && c.To == r.ID() {
 			r.noteLeaderContact(*c)
 		}
@@ -150,7 +153,7 @@ func (r *Replica) refuse(in dequeued, cause error) {
 // refuseEvent ends the wait behind an event that no driver will handle, and frees what it holds.
 func (r *Replica) refuseEvent(event core.Event, err error) {
 	switch e := event.(type) {
-	case core.RequestReceived:
+	case *core.RequestReceived:
 		e.Respond(nil, err)
 	case core.ChunkStored:
 		e.Chunk.Respond(nil, err)

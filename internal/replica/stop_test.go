@@ -26,12 +26,12 @@ func TestReplicaBetweenDisksRefusesEverything(t *testing.T) {
 
 	var refusals []error
 	refuse := func(_ proto.PeerResponse, err error) { refusals = append(refusals, err) }
-	r.Post(core.RequestReceived{Request: beat, Respond: refuse})
+	r.Post(&core.RequestReceived{Request: beat, Respond: refuse})
 	require.NoError(t, r.Inbox.Enqueue(proto.EntryCommand, nil, Callback(func(_ proto.Result, err error) { refuse(nil, err) })))
 	require.Equal(t, NoAlarm, mustTurn(t, r))
 	require.Equal(t, beat.Header, r.leaderContacts[0].Header)
 
-	r.Post(core.RequestReceived{Request: beat, Respond: refuse})
+	r.Post(&core.RequestReceived{Request: beat, Respond: refuse})
 	r.Post(core.NodeFailed{Err: errors.New("the last write to the damaged disk")})
 	_, err = r.Start(t.Context(), store.NewMemoryStorage(), granted)
 	require.NoError(t, err)
@@ -151,7 +151,7 @@ func TestStopAnswersAppendsInOrder(t *testing.T) {
 	r.Receive(&proto.AppendEntries{Header: heartbeatOf(r).Header, Term: 2, PrevLogIndex: 1, PrevLogTerm: 1, Entries: noop}, respond(1))
 	mustTurn(t, r)
 	require.Empty(t, answered)
-	require.True(t, r.Inbox.post(core.RequestReceived{Request: &proto.AppendEntries{}, Respond: respond(2)}))
+	require.True(t, r.Inbox.post(&core.RequestReceived{Request: &proto.AppendEntries{}, Respond: respond(2)}))
 	r.Stop(nil)
 	require.Equal(t, []int{1, 2}, answered)
 }

@@ -24,7 +24,7 @@ func (r *Replica) Turn() (alarm time.Duration, err error) {
 		return r.tasks.alarm, r.StopCause()
 	}
 	d := r.driver
-	in := r.Inbox.dequeue(r.events, d.ProposalRoom(), d.WantsReads())
+	in := r.Inbox.dequeue(r.spare, d.ProposalRoom(), d.WantsReads())
 	now := r.env.Now() // after dequeue, so that no event is later than the time at which it is handled
 	if r.stepTasks(now); len(r.tasks.events) > 0 {
 		in.events, r.tasks.events = slices.Insert(in.events, 0, r.tasks.events...), nil
@@ -37,8 +37,8 @@ func (r *Replica) Turn() (alarm time.Duration, err error) {
 	v := d.View()
 	r.lease.publish(v.LeaseEnd, v.Applied) // before anything of this step leaves
 	r.turnMeter.observe(now, &in, &w, &v, r.files)
-	clear(in.events)
-	r.events = in.events
+	r.spare = in.reusable
+	r.spare.empty()
 	err = r.execute(w, &v)
 	for _, answer := range in.statusRequests { // after the leadership is published
 		answer <- r.Status(now)
@@ -47,7 +47,7 @@ func (r *Replica) Turn() (alarm time.Duration, err error) {
 		r.Fail(err)
 		return r.tasks.alarm, err
 	}
-	d.Reuse(w)
+	d.Reuse(&w)
 	r.stepTasks(now)
 	if r.setAlarm(now); r.alarm <= now || in.hasMoreFor(d) || len(r.tasks.events) > 0 {
 		r.env.Wake()
@@ -87,7 +87,7 @@ func (r *Replica) execute(w core.Work, v *core.View) error {
 		r.send(request)
 	}
 	if w.Save != nil {
-		r.env.Save(w.Save)
+		r.env.Save(*w.Save)
 	}
 	for _, read := range w.Reads {
 		r.readEntries(read)
@@ -97,7 +97,7 @@ func (r *Replica) execute(w core.Work, v *core.View) error {
 	core.SendReplies(w.Replies)
 	if w.Apply != nil {
 		r.applier.accept(w.Apply)
-		r.env.Apply(w.Apply)
+		r.env.Apply(*w.Apply)
 	}
 	core.FailAll(w.Failed, r.refuseCaller)
 	if hasResigned {
@@ -167,7 +167,7 @@ func (r *Replica) readEntries(read core.LogRead) {
 // Apply carries out a task of [Env.Apply]. If the state machine or a callback exits the goroutine, as
 // a failing assertion of a test does, the node stops, because nothing would apply the entries that
 // follow.
-func (r *Replica) Apply(task *core.ApplyTask) {
+func (r *Replica) Apply(task core.ApplyTask) {
 	returned := false
 	defer func() {
 		if returned {
@@ -180,11 +180,13 @@ func (r *Replica) Apply(task *core.ApplyTask) {
 		}
 		r.Post(core.NodeFailed{Err: fmt.Errorf("raft: node %s: %s ended the goroutine that it was called from", r.ID(), callee)})
 	}()
-	err := r.applier.run(task)
+	err := r.applier.run(&task)
 	if returned = true; err != nil {
 		r.Post(core.NodeFailed{Err: fmt.Errorf("raft: node %s: %w", r.ID(), err)})
 	}
 }
+
+func (r *Replica) postApplied(e core.EntriesApplied) { postCopy(r.Inbox, &r.Inbox.applied, e) }
 
 // answerRest ends the remaining waits after a callback has exited its goroutine. Their entries are
 // applied.

@@ -39,7 +39,7 @@ func TestAlarmIsNotMovedByEachHeartbeat(t *testing.T) {
 	r, e := newManualReplica(t)
 	first := mustTurn(t, r)
 	e.clock = first - 1
-	r.Post(core.RequestReceived{Request: heartbeatOf(r), Respond: ignoreAnswer})
+	r.Post(&core.RequestReceived{Request: heartbeatOf(r), Respond: ignoreAnswer})
 	require.Equal(t, first, mustTurn(t, r))
 	e.clock = first
 	require.Equal(t, r.driver.Deadline(), mustTurn(t, r))

@@ -100,11 +100,11 @@ func (n *Node) BeginDisk() {}
 func (n *Node) CloseStream(peer proto.NodeID) { delete(n.appends, peer) }
 func (n *Node) CloseStreams()                 { clear(n.appends) }
 
-func (n *Node) Save(batch *proto.SaveBatch) {
-	n.host.Later(Save, func() { n.replica.Saved(n.storage.Save(*batch)) })
+func (n *Node) Save(batch proto.SaveBatch) {
+	n.host.Later(Save, func() { n.replica.Saved(n.storage.Save(batch)) })
 }
 
-func (n *Node) Apply(task *core.ApplyTask) {
+func (n *Node) Apply(task core.ApplyTask) {
 	n.host.Later(Apply, func() { n.replica.Apply(task) })
 }
 

@@ -1,4 +1,4 @@
-package acceptance_test
+package raft_test
 
 import (
 	"testing"

@@ -40,9 +40,9 @@ func (e env) Send(r core.Request) {
 // WatchLeader does nothing, because [node.reportGone] also notifies nodes that do not watch.
 func (e env) WatchLeader(proto.Term, proto.NodeID, uint64) {}
 
-func (e env) Save(batch *proto.SaveBatch) {
+func (e env) Save(batch proto.SaveBatch) {
 	n := e.n
-	n.saving = batch
+	n.saving = &batch
 	n.later(n.upTo(2*time.Millisecond)+time.Duration(n.slowDisk*float64(n.upTo(2*time.Second))), func() {
 		switch happen := n.inWrite; {
 		case happen != nil:
@@ -57,9 +57,9 @@ func (e env) Save(batch *proto.SaveBatch) {
 	})
 }
 
-func (e env) Apply(task *core.ApplyTask) {
+func (e env) Apply(task core.ApplyTask) {
 	n := e.n
-	if n.task = task; task.Restore != (proto.EntryID{}) {
+	if n.task = &task; task.Restore != (proto.EntryID{}) {
 		n.restores++
 	}
 	n.later(n.upTo(time.Millisecond)+time.Duration(n.slowApply*float64(n.upTo(3*time.Second))), n.runTask)
@@ -158,7 +158,7 @@ func (n *node) runTask() {
 	defer n.beginWork()()
 	task := n.task
 	n.task = nil
-	n.replica.Apply(task)
+	n.replica.Apply(*task)
 }
 
 func (n *node) runJobs() {

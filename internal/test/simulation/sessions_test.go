@@ -22,7 +22,7 @@ import (
 func (n *node) checkSessions(event core.Event) {
 	var index proto.Index
 	switch e := event.(type) {
-	case core.EntriesApplied:
+	case *core.EntriesApplied:
 		index = e.Index
 	case core.SnapshotRestored:
 		index = e.ID.Index
