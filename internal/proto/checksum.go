@@ -80,7 +80,7 @@ type SummedFrame interface {
 }
 
 // UnmarshalAppendFrame is UnmarshalBinary for the message in a frame. Large entries get their checksum from the
-// frame.
+// frame. m must be new, or recycled.
 func UnmarshalAppendFrame(m *AppendEntries, message []byte, f SummedFrame) error {
 	c := newDecoder(message, "AppendEntries")
 	m.fields(&c)

@@ -216,7 +216,9 @@ func (c *codec) text(s *string, limit int) {
 		return
 	}
 	if c.reading {
-		*s = c.r.String(limit)
+		if text := c.r.Text(limit); string(text) != *s { // a message that is reused mostly has the same
+			*s = string(text)
+		}
 		c.fail(c.r.Err())
 		return
 	}
@@ -256,7 +258,7 @@ func (c *codec) entries(prev Index, e *Entries) {
 		c.entriesEnd = len(c.r.Rest())
 		if c.r.Err() == nil {
 			var err error
-			*e, err = parseEntries(prev+1, raw)
+			*e, err = parseEntries(e.runs[:0], prev+1, raw)
 			c.fail(err)
 		}
 		return

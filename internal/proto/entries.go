@@ -87,16 +87,17 @@ func MakeEntries(entries ...LogEntry) Entries {
 // ParseEntries reads what AppendBinary wrote, for entries that start at index first. The result aliases
 // raw, which must not change afterwards. Every length is checked. The error matches [ErrInvalidMessage].
 func ParseEntries(first Index, raw []byte) (Entries, error) {
-	e, err := parseEntries(first, raw)
+	e, err := parseEntries(nil, first, raw)
 	if err != nil {
 		return Entries{}, fmt.Errorf("%w: %w", ErrInvalidMessage, err)
 	}
 	return e, nil
 }
 
-// parseEntries is ParseEntries without the class of the error. It allocates for groups, never for entries.
-func parseEntries(first Index, raw []byte) (Entries, error) {
-	var e Entries
+// parseEntries is ParseEntries without the class of the error. It allocates for groups that spare has no room for,
+// and never for entries.
+func parseEntries(spare []EntryRun, first Index, raw []byte) (Entries, error) {
+	e := Entries{spare}
 	var term Term
 	next := first
 	for r := wire.NewReader(raw); len(r.Rest()) > 0; {

@@ -213,9 +213,7 @@ func (m Heartbeat) AppendBinary(dst []byte) ([]byte, error) {
 // UnmarshalBinary reads what AppendBinary wrote. The message aliases data.
 func (m *Heartbeat) UnmarshalBinary(data []byte) error {
 	*m = Heartbeat{}
-	c := newDecoder(data, "Heartbeat")
-	m.fields(&c)
-	return c.finishDecoding()
+	return UnmarshalRecycledHeartbeat(m, data)
 }
 
 // HeartbeatResponse answers a Heartbeat.

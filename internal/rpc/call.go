@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"sync/atomic"
@@ -96,7 +97,16 @@ const (
 
 // request sends a request under a new id. It does not block.
 func (c *conn) request(call *pendingCall, body Message, size int) (id uint64, err error) {
+	if id, err = c.enqueueRequest(call, body, size); err == nil {
+		c.send()
+	}
+	return id, err
+}
+
+// enqueueRequest queues a request under a new id. [conn.send] must follow.
+func (c *conn) enqueueRequest(call *pendingCall, body Message, size int) (id uint64, err error) {
 	c.mu.Lock()
+	defer c.mu.Unlock()
 	id = c.lastID + 1
 	err = c.enqueue(outgoing{kind: call.kind, id: id, body: body, size: size, call: call})
 	if err == nil {
@@ -105,10 +115,6 @@ func (c *conn) request(call *pendingCall, body Message, size int) (id uint64, er
 		if call.notify != nil {
 			c.expireAt(call.deadline)
 		}
-	}
-	c.mu.Unlock()
-	if err == nil {
-		c.send()
 	}
 	return id, err
 }
@@ -160,7 +166,11 @@ func (c *conn) receiveResponse(f *Frame) error {
 	if call == nil {
 		return nil
 	}
-	answer, err := c.decodeResponse(call, f.Kind, f.Message)
+	message := f.Message
+	if call.stream == nil && len(f.Body) <= reusedResponse {
+		message = bytes.Clone(message) // the response may keep it
+	}
+	answer, err := c.decodeResponse(call, f.Kind, message)
 	if call.stream != nil {
 		if err != nil {
 			return err

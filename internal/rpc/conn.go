@@ -45,6 +45,13 @@ const (
 	// messageOverhead is added to a message's payload when its size is counted.
 	messageOverhead = 256
 
+	// Responses up to reusedResponse are read into the same buffer, one after another.
+	reusedResponse = 256
+
+	// maxDirectBulk is how many bytes a sender writes itself on a connection for bulk. The writer takes
+	// more, so that the sender can go on meanwhile.
+	maxDirectBulk = 4 << 10
+
 	maxErrorText = 1 << 10
 
 	// minTimeout is the lower bound of timeouts for idle connections. Without it a peer could make this
@@ -65,9 +72,8 @@ var (
 
 // conn is one connection after its handshake, of either direction. It has two goroutines:
 // the reader, which also ends it, and the writer. A timer briefly runs a third one to end
-// late calls. On connections for urgent requests the sender writes a frame itself if no
-// other write is under way and the socket accepts it at once. That saves a heartbeat one
-// wake-up.
+// late calls. The sender writes a small frame itself if no other write is under way and the
+// socket accepts it at once. That saves a wake-up.
 type conn struct {
 	// Immutable after newConn.
 	transport   *Transport
@@ -88,6 +94,7 @@ type conn struct {
 	// Inbound only.
 	handlers sync.WaitGroup
 	bounds   [Ordered]callBound // by class
+	ordered  atomic.Int64       // requests of that class without an answer
 
 	mu      sync.Mutex // guards what follows; never held across I/O, encoding or callbacks
 	queue   []outgoing
@@ -127,7 +134,7 @@ func newConn(t *Transport, socket, raw net.Conn, reader *bufio.Reader, purpose, 
 	direct := sockets.NewDirectWriter(socket)
 	// The race detector does not understand vectored writes, and reports false races.
 	c.frames.isSocket = direct != nil && !sockets.RaceDetection
-	if !c.bulk && socket.SetWriteDeadline(time.Time{}) == nil { // clears the deadline of the handshake
+	if socket.SetWriteDeadline(time.Time{}) == nil { // clears the deadline of the handshake
 		c.frames.direct = direct
 	}
 	return c
@@ -153,8 +160,8 @@ func (c *conn) fail(cause error) {
 	c.raw.Close()
 }
 
-// Frame is a received frame. It is valid only during the call that it is passed to, but its
-// bytes may be kept. Message is a part of Body.
+// Frame is a received frame. It is valid only during the call that it is passed to, but the
+// bytes of a request may be kept. Message is a part of Body.
 type Frame struct {
 	Kind, ID      uint64
 	Message, Body []byte
@@ -189,6 +196,9 @@ func (c *conn) readFrames(receive func(*Frame) error) error {
 			return nil
 		},
 		Release: c.release,
+	}
+	if !c.inbound {
+		gate.Scratch = make([]byte, 0, reusedResponse)
 	}
 	var err error
 	var f Frame // reused: it escapes to the heap

@@ -24,7 +24,7 @@ const (
 // Handler creates the values into which incoming requests are decoded.
 type Handler interface {
 	// NewRequest returns an empty request of a kind, or nil if that kind is not served on this type of
-	// connection.
+	// connection. It may reuse a request whose Respond has returned.
 	NewRequest(kind uint64, bulk bool) Request
 }
 
@@ -47,7 +47,7 @@ type Reply struct {
 	conn      *conn
 	kind, id  uint64
 	size      int        // of the frame, which counts against the bounds until the answer
-	bound     *callBound // nil: none
+	bound     *callBound // nil: the request is Ordered
 	responded atomic.Bool
 }
 
@@ -65,8 +65,11 @@ func (r *Reply) Respond(response Message, size int, err error) {
 	if r.responded.Swap(true) {
 		return
 	}
+	othersFollow := false
 	if r.bound != nil {
 		r.bound.release(r.size)
+	} else {
+		othersFollow = r.conn.ordered.Add(-1) > 0
 	}
 	r.conn.release(r.size)
 	if err == nil && response == nil {
@@ -76,7 +79,12 @@ func (r *Reply) Respond(response Message, size int, err error) {
 		r.conn.respondError(r.id, err)
 		return
 	}
-	r.conn.respond(outgoing{kind: r.kind + kindResponse, id: r.id, body: response, size: size})
+	out := outgoing{kind: r.kind + kindResponse, id: r.id, body: response, size: size}
+	if !othersFollow {
+		r.conn.respond(out)
+	} else if r.conn.enqueueResponse(out) {
+		r.conn.wakeWriter() // one sync may end many requests, and their responses should share a write
+	}
 }
 
 // serve reads requests until the connection breaks. It returns the cause once all handlers
@@ -120,8 +128,10 @@ func (c *conn) serveRequest(handler Handler, f *Frame) error {
 		return fmt.Errorf("request of kind %d: %w", f.Kind, err)
 	}
 	r := request.reply()
-	r.conn, r.kind, r.id, r.size = c, f.Kind, f.ID, size
-	if class != Ordered {
+	*r = Reply{conn: c, kind: f.Kind, id: f.ID, size: size}
+	if class == Ordered {
+		c.ordered.Add(1)
+	} else {
 		r.bound = &c.bounds[class]
 		if !r.bound.reserve(size) {
 			c.release(size)
@@ -146,10 +156,17 @@ func (c *conn) respondError(id uint64, err error) {
 	c.respond(outgoing{kind: kindError, id: id, code: c.transport.errs.Code(err), text: wire.Clip(err.Error(), maxErrorText)})
 }
 
-// respond queues a response without blocking. If a peer does not read its responses, the
+// respond sends a response without blocking.
+func (c *conn) respond(out outgoing) {
+	if c.enqueueResponse(out) {
+		c.send()
+	}
+}
+
+// enqueueResponse queues a response, and reports whether the connection still works. If a peer does not read its responses, the
 // connection breaks. Many large responses may become ready at once, so one that finds no room
 // is replaced by an error.
-func (c *conn) respond(out outgoing) {
+func (c *conn) enqueueResponse(out outgoing) bool {
 	large := out.size > 0
 	out.size += messageOverhead
 	c.mu.Lock()
@@ -161,9 +178,8 @@ func (c *conn) respond(out outgoing) {
 	c.mu.Unlock()
 	if err != nil {
 		c.fail(fmt.Errorf("the peer does not read its responses: %w", err))
-		return
 	}
-	c.send()
+	return err == nil
 }
 
 // callBound bounds the running requests of one class. Only the reader calls reserve.

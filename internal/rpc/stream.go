@@ -24,9 +24,10 @@ type Stream struct {
 	closed   bool
 	conn     *conn // nil: not connected yet
 	waiting  []streamRequest
-	queued   int    // bytes that are not written yet
-	sent     uint64 // requests passed to conn
-	answered uint64 // responses received
+	queued   int            // bytes that are not written yet
+	sent     uint64         // requests passed to conn
+	answered uint64         // responses received
+	spare    []*pendingCall // answered ones, for reuse
 }
 
 // streamRequest is a request on a stream.
@@ -62,7 +63,9 @@ func (t *Transport) connectStream(ctx context.Context, s *Stream) {
 	}
 	if err != nil {
 		s.fail(t.errs.NotSent(s.peer, link.address, err))
+		return
 	}
+	conn.send()
 }
 
 // connected passes waiting requests to the connection. After an error it has passed none.
@@ -86,35 +89,48 @@ func (s *Stream) connected(conn *conn) error {
 	return nil
 }
 
-// submit passes a request to the connection. s.mu is held.
+// submit queues a request at the connection. s.mu is held.
 func (s *Stream) submit(r streamRequest) bool {
-	call := &pendingCall{kind: s.kind, response: r.response, stream: s, position: s.sent + 1}
-	if _, err := s.conn.request(call, r.request, r.size); err != nil {
+	var call *pendingCall
+	if n := len(s.spare); n > 0 {
+		call, s.spare = s.spare[n-1], s.spare[:n-1]
+	} else {
+		call = new(pendingCall)
+	}
+	*call = pendingCall{kind: s.kind, response: r.response, stream: s, position: s.sent + 1}
+	if _, err := s.conn.enqueueRequest(call, r.request, r.size); err != nil {
 		return false
 	}
 	s.sent++
 	return true
 }
 
-// Send queues a request without blocking. It returns false and sends nothing if the queue is
-// full or the stream is closed. The response is decoded into response. size is that of the
-// large part of the request. A request that does not fit into a frame breaks the connection,
-// so the caller must check that first.
+// Send sends a request without blocking. It returns false and sends nothing if the queue is
+// full or the stream is closed. The response is decoded into response, which must not keep the
+// bytes. size is that of the large part of the request. A request that does not fit into a frame
+// breaks the connection, so the caller must check that first.
 func (s *Stream) Send(request, response Message, size int) bool {
-	size += messageOverhead
+	conn, ok := s.enqueue(streamRequest{request, response, size + messageOverhead})
+	if conn != nil {
+		conn.send()
+	}
+	return ok
+}
+
+// enqueue queues a request, and returns the connection that has it, if there is one.
+func (s *Stream) enqueue(r streamRequest) (_ *conn, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.closed || (s.queued > 0 && s.queued+size > s.limit) {
-		return false
+	if s.closed || (s.queued > 0 && s.queued+r.size > s.limit) {
+		return nil, false
 	}
-	r := streamRequest{request, response, size}
 	if s.conn == nil {
 		s.waiting = append(s.waiting, r)
 	} else if !s.submit(r) {
-		return false
+		return nil, false
 	}
-	s.queued += size
-	return true
+	s.queued += r.size
+	return s.conn, true
 }
 
 // written frees room in the queue.
@@ -133,15 +149,18 @@ func (s *Stream) receive(call *pendingCall, answer error) error {
 		return nil
 	}
 	s.answered++
-	inOrder := call.position == s.answered
+	position, expected, response := call.position, s.answered, call.response
+	if call.state.Load() == callSent { // otherwise the peer has guessed its id, and the queue still has it
+		s.spare = append(s.spare, call)
+	}
 	s.mu.Unlock()
 	switch {
-	case !inOrder:
-		return fmt.Errorf("%w: append %d of a stream was answered before append %d", s.conn.transport.errs.InvalidMessage, call.position, s.answered)
+	case position != expected:
+		return fmt.Errorf("%w: append %d of a stream was answered before append %d", s.conn.transport.errs.InvalidMessage, position, expected)
 	case answer != nil:
 		s.fail(answer)
 	default:
-		s.onResponse(call.response)
+		s.onResponse(response)
 	}
 	return nil
 }

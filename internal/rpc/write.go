@@ -61,6 +61,10 @@ func (c *conn) send() {
 			return
 		}
 	}
+	c.wakeWriter()
+}
+
+func (c *conn) wakeWriter() {
 	select {
 	case c.wake <- struct{}{}:
 	default:
@@ -125,12 +129,12 @@ type externalPart struct {
 
 // claim acquires the frame writer and encodes the queue. It returns false if nothing is queued,
 // or if another goroutine has claimed it, which then takes care of the queue. Only the writer
-// continues with bytes that the socket did not take at once.
+// continues with bytes that the socket did not take at once, and takes much bulk.
 func (w *frameWriter) claim(mayWait bool) bool {
 	c := w.conn
 	c.mu.Lock()
 	free := !c.writing && w.err == nil // otherwise buffer belongs to another goroutine
-	if !free || len(c.queue)+len(w.buffer) == 0 || len(w.buffer) > 0 && !mayWait {
+	if !free || len(c.queue)+len(w.buffer) == 0 || !mayWait && (len(w.buffer) > 0 || c.bulk && c.queued > maxDirectBulk) {
 		c.mu.Unlock()
 		return false
 	}
@@ -164,12 +168,13 @@ func (w *frameWriter) add(out *outgoing) {
 		return
 	}
 	w.size += out.size
+	isStreamed := out.call != nil && out.call.stream != nil // once the call counts as sent, its stream may reuse it
 	if call := out.call; call != nil {
 		if call.stream != w.stream {
 			w.freeStreamRoom()
 			w.stream = call.stream
 		}
-		if call.stream != nil {
+		if isStreamed {
 			w.streamBytes += out.size
 		}
 		if !call.state.CompareAndSwap(callQueued, callSent) {
@@ -179,7 +184,7 @@ func (w *frameWriter) add(out *outgoing) {
 	start := len(w.buffer)
 	if err := w.encode(out); err != nil {
 		w.buffer = w.buffer[:start]
-		w.handleEncodeError(out, err)
+		w.handleEncodeError(out, isStreamed, err)
 		return
 	}
 	w.frames++
@@ -222,7 +227,7 @@ func (w *frameWriter) encode(out *outgoing) (err error) {
 }
 
 // handleEncodeError handles a message that cannot be encoded. Nothing of it was sent.
-func (w *frameWriter) handleEncodeError(out *outgoing, err error) {
+func (w *frameWriter) handleEncodeError(out *outgoing, isStreamed bool, err error) {
 	c := w.conn
 	if errors.Is(err, wire.ErrFrameTooLarge) {
 		err = fmt.Errorf("%w: %w", c.transport.errs.TooLarge, err)
@@ -230,7 +235,7 @@ func (w *frameWriter) handleEncodeError(out *outgoing, err error) {
 	switch {
 	case out.call == nil: // a response: the request was served, so no code may say that it was refused
 		w.add(&outgoing{kind: kindError, id: out.id, code: codeInternal, text: wire.Clip(err.Error(), maxErrorText)})
-	case out.call.stream != nil: // later requests of the stream must not overtake this one
+	case isStreamed: // later requests of the stream must not overtake this one
 		w.err = fmt.Errorf("cannot send a request: %w", err)
 	default:
 		c.mu.Lock()

@@ -120,10 +120,11 @@ type Gate struct {
 	Extend  func() error          // called before each read that may block, to move a deadline
 	Reserve func(bytes int) error // called before the memory for a body is allocated; may wait
 	Release func(bytes int)       // cancels a reservation if the rest of the frame does not come
+	Scratch []byte                // takes the bodies that fit into its capacity, each until the next frame is read
 }
 
-// ReadFrame reads one frame, and returns its body and the checksum of the body. The caller owns the body
-// and its reservation. If the stream ends between two frames, ReadFrame returns io.EOF. Errors about
+// ReadFrame reads one frame, and returns its body and the checksum of the body. The caller owns the body,
+// unless it is in Gate.Scratch, and its reservation. If the stream ends between two frames, ReadFrame returns io.EOF. Errors about
 // invalid bytes match ErrMalformed.
 func ReadFrame(r *bufio.Reader, gate *Gate) (body []byte, sum uint32, err error) {
 	if err := gate.extend(r, headerBytes); err != nil {
@@ -166,7 +167,12 @@ func ReadFrame(r *bufio.Reader, gate *Gate) (body []byte, sum uint32, err error)
 }
 
 func readBody(r *bufio.Reader, size int, gate *Gate) ([]byte, error) {
-	body := buffer.Uncleared(min(size, eagerBytes))
+	var body []byte
+	if size <= cap(gate.Scratch) {
+		body = gate.Scratch[:0:size]
+	} else {
+		body = buffer.Uncleared(min(size, eagerBytes))
+	}
 	for len(body) < size {
 		if len(body) == cap(body) {
 			body = append(buffer.Uncleared(min(size, 2*cap(body))), body...)

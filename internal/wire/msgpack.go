@@ -236,7 +236,10 @@ func (r *Reader) Bytes() []byte {
 }
 
 // String reads a string of at most limit bytes.
-func (r *Reader) String(limit int) string {
+func (r *Reader) String(limit int) string { return string(r.Text(limit)) }
+
+// Text is String without a copy. The result aliases the data.
+func (r *Reader) Text(limit int) []byte {
 	c := r.code()
 	var n uint64
 	switch {
@@ -246,13 +249,13 @@ func (r *Reader) String(limit int) string {
 		n = r.readBigEndian(1 << (c - 0xd9))
 	default:
 		r.Fail("not a string")
-		return ""
+		return nil
 	}
 	if n > uint64(limit) {
 		r.Fail("string too long")
-		return ""
+		return nil
 	}
-	return string(r.nextChecked(n))
+	return r.nextChecked(n)
 }
 
 // nextChecked returns the next n bytes, where n was read from the data.

@@ -1,0 +1,127 @@
+package raft
+
+import (
+	"sync"
+
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/rpc"
+)
+
+// tcpHandler makes the requests that a [Handler] serves.
+type tcpHandler struct {
+	Handler
+	node *Node // nil for any other Handler, including a wrapper, which may override the node's methods
+
+	// Requests that node has answered. It keeps nothing of them, while any other Handler owns its requests.
+	appends, heartbeats sync.Pool
+}
+
+func newTCPHandler(h Handler) *tcpHandler {
+	node, _ := h.(*Node)
+	return &tcpHandler{Handler: h, node: node}
+}
+
+// NewRequest implements [rpc.Handler].
+func (h *tcpHandler) NewRequest(kind uint64, bulk bool) rpc.Request {
+	switch {
+	case kind == kindVote:
+		return newTCPRequest[VoteRequest](h, rpc.Urgent)
+	case kind == kindHeartbeat:
+		return pooledTCPRequest[Heartbeat](h, rpc.Urgent, &h.heartbeats)
+	case kind == kindTimeoutNow:
+		return newTCPRequest[TimeoutNow](h, rpc.Urgent)
+	case kind == kindForward:
+		return newTCPRequest[ForwardRequest](h, rpc.Forwarded)
+	case kind == kindAppend && bulk:
+		return newTCPRequest[AppendEntries](h, rpc.Bulk)
+	case kind == kindSnapshot && bulk:
+		return newTCPRequest[InstallSnapshot](h, rpc.Bulk)
+	case kind == kindStreamedAppend && bulk:
+		return pooledTCPRequest[AppendEntries](h, rpc.Ordered, &h.appends)
+	default:
+		return nil
+	}
+}
+
+// tcpRequest is a request of a peer. It implements [rpc.Request].
+type tcpRequest struct {
+	rpc.Reply
+	handler *tcpHandler
+	class   rpc.Class
+	message proto.PeerRequest
+
+	// Set if the request is reused.
+	pool      *sync.Pool
+	responder proto.Responder
+}
+
+// newTCPRequest returns a request with an empty message, in one allocation.
+func newTCPRequest[Message any](h *tcpHandler, class rpc.Class) *tcpRequest {
+	r := new(struct {
+		tcpRequest
+		body Message
+	})
+	r.handler, r.class, r.message = h, class, any(&r.body).(proto.PeerRequest)
+	return &r.tcpRequest
+}
+
+// pooledTCPRequest is newTCPRequest for the requests that every command or read causes.
+func pooledTCPRequest[Message any](h *tcpHandler, class rpc.Class, pool *sync.Pool) *tcpRequest {
+	if r, ok := pool.Get().(*tcpRequest); ok {
+		return r
+	}
+	r := newTCPRequest[Message](h, class)
+	if h.node != nil {
+		r.pool, r.responder = pool, r.respond
+	}
+	return r
+}
+
+func (r *tcpRequest) Read(f *rpc.Frame) (from string, err error) {
+	switch beat, isBeat := r.message.(*Heartbeat); {
+	case r.class == rpc.Ordered:
+		err = proto.UnmarshalAppendFrame(r.message.(*AppendEntries), f.Message, f)
+	case isBeat:
+		err = proto.UnmarshalRecycledHeartbeat(beat, f.Message)
+	default:
+		err = r.message.(rpc.Message).UnmarshalBinary(f.Message)
+	}
+	return string(proto.HeaderOf(r.message).From), err
+}
+
+// Class lets reads pass forwarded commands. They are few, since the reads of a follower share
+// one question.
+func (r *tcpRequest) Class() rpc.Class {
+	if forward, ok := r.message.(*ForwardRequest); ok && forward.Kind == ForwardReadIndex {
+		return rpc.Urgent
+	}
+	return r.class
+}
+
+// Begin posts urgent requests and those of a stream straight to a node's loop. That saves a
+// goroutine or a closure for each.
+func (r *tcpRequest) Begin() {
+	switch h, class := r.handler, r.Class(); {
+	case r.pool != nil:
+		h.node.begin(r.message, r.responder)
+	case h.node != nil && class == rpc.Urgent:
+		h.node.begin(r.message, r.respond)
+	case class == rpc.Ordered:
+		h.BeginAppend(r.message.(*AppendEntries), func(response *AppendResponse, err error) { r.respond(responseOrError(response, err)) })
+	default:
+		r.Go(func() { r.respond(callHandler(r.Context(), h.Handler, r.message)) })
+	}
+}
+
+func (r *tcpRequest) respond(response proto.PeerResponse, err error) {
+	size := 0
+	if forward, _ := response.(*ForwardResponse); forward != nil {
+		size = len(forward.Payload) + len(forward.Message)
+	}
+	message, _ := response.(rpc.Message)
+	r.Respond(message, size, err)
+	if r.pool != nil {
+		proto.Recycle(r.message)
+		r.pool.Put(r)
+	}
+}
