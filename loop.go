@@ -93,7 +93,9 @@ func (l *loop) serve(ctx context.Context) error {
 	defer timer.Stop()
 	for {
 		<-l.woken
-		runtime.Gosched() // callers that were just answered may leave more for this batch
+		if r.IsCrowded() {
+			runtime.Gosched() // callers that were just answered may leave more for this batch
+		}
 		if ctx.Err() != nil || l.node.mustStop.Load() {
 			r.Stop(nil) // whatever else happened at the same moment
 			return nil

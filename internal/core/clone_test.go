@@ -117,7 +117,7 @@ func (c *Core) hash() uint64 {
 		number(uint64(entry.Index))
 		text(string(entry.Data))
 	}
-	number(uint64(c.log.durable), uint64(c.log.submitted), uint64(c.log.writing), uint64(c.commitIndex), uint64(c.announced))
+	number(uint64(c.log.durable), uint64(c.log.submitted), uint64(c.log.writing), uint64(c.commitIndex), uint64(c.notice.index))
 	number(uint64(c.log.compacted.Index), uint64(c.log.compacted.Term), uint64(c.log.submittedCompaction), uint64(c.log.end),
 		uint64(c.log.cachedFrom()))
 	number(uint64(c.snapshot.Index), uint64(c.snapshot.Term), c.installing, c.founded, c.endingAfter)

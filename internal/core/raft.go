@@ -91,7 +91,7 @@ type leadership struct {
 	readRound    uint64        // the last round that was started for reads
 	hedgeAt      time.Duration // when to ask the remaining voters; 0 if there is no need
 	lease        lease         // the right to answer reads by the clock
-	announced    proto.Index   // commitIndex before this batch of steps, see replicate
+	notice       commitNotice  // when followers learn the commit index
 	handover     *handover     // nil if none is under way
 	handoverEnd  string        // why the last handover failed
 	departure    time.Duration // when a leader that is not a voter steps down, unless it is handing over; 0 if it stays
@@ -197,7 +197,7 @@ func (c *Core) step(now time.Duration, event Event) {
 	case AppendLost:
 		c.handleAppendLost(now, e)
 	case commandsProposed:
-		c.handleProposal(e)
+		c.handleProposal(now, e)
 	case SaveDone:
 		c.handleSaveDone(now)
 	case AppendUnsent:
@@ -235,7 +235,7 @@ func (c *Core) finish(now time.Duration) effects {
 		for _, p := range c.peers {
 			c.replicate(now, p)
 		}
-		c.announced = c.commitIndex
+		c.scheduleNotice(now)
 	}
 	c.endObsoleteTransfer()
 	out := c.out
@@ -266,6 +266,9 @@ func (c *Core) tick(now time.Duration) {
 		if c.hedgeAt > 0 && now >= c.hedgeAt {
 			c.hedge(now)
 		}
+		if c.notice.dueAt > 0 && now >= c.notice.dueAt {
+			c.releaseNotice()
+		}
 		return
 	}
 	if now >= c.electionDeadline {
@@ -282,8 +285,10 @@ func (c *Core) deadline() time.Duration {
 	if c.handover != nil {
 		next = min(next, c.handover.deadline)
 	}
-	if c.hedgeAt > 0 {
-		next = min(next, c.hedgeAt)
+	for _, at := range [...]time.Duration{c.hedgeAt, c.notice.dueAt} {
+		if at > 0 {
+			next = min(next, at)
+		}
 	}
 	for _, p := range c.peers {
 		if t := p.transfer; t != nil && !t.busy && !p.otherDisk || p.paced {
@@ -351,7 +356,8 @@ func (c *Core) becomeLeader(now time.Duration) {
 	}
 	c.role, c.deadlock, c.claimed = proto.Leader, "", nil
 	c.leader, c.leaderAddress = c.settings.ID, c.settings.Address
-	c.leadership = leadership{announced: c.commitIndex, preferAt: now + 10*c.settings.ElectionTimeout, yieldAt: now + c.settings.ElectionTimeout}
+	c.leadership = leadership{preferAt: now + 10*c.settings.ElectionTimeout, yieldAt: now + c.settings.ElectionTimeout}
+	c.releaseNotice()
 	c.failover.end()
 	c.updatePeers(now)
 	if first := c.markedIfCopy(c.namedByVoters()); !bytes.Equal(first.Encode(), c.configuration.Data) {

@@ -250,6 +250,9 @@ func (d *Driver) handleForward(now time.Duration, r *proto.ForwardRequest, respo
 	answer := func(response *proto.ForwardResponse) {
 		d.work.Replies = append(d.work.Replies, reply{respond: respond, response: response})
 	}
+	if d.core.role == proto.Leader && r.Kind != proto.ForwardChecksum && r.Kind != proto.ForwardStatus {
+		d.core.expectWaiters(now)
+	}
 	switch {
 	case r.Kind == proto.ForwardChecksum:
 		d.handleChecksum(now, r, respond)

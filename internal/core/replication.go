@@ -17,8 +17,7 @@ import (
 // a follower is probed nothing is read, because a message without entries is enough to find where
 // the logs agree. A follower that lacks compacted entries gets a snapshot.
 //
-// A new commit index is announced without entries one batch of steps later, because entries that
-// carry it may follow at once.
+// A new commit index is announced without entries when [commitNotice] allows it.
 func (c *Core) replicate(now time.Duration, p *progress) {
 	if p.disk == proto.AwaitedDisk {
 		return
@@ -44,7 +43,7 @@ func (c *Core) replicate(now time.Duration, p *progress) {
 			c.out.Reads = append(c.out.Reads, LogRead{p.id, c.currentTerm, p.next, c.log.cachedFrom() - 1, c.batchBytes(p)})
 			return
 		}
-		announce := min(c.announced, p.match) > p.sentCommit && len(p.inflight) == 0
+		announce := min(c.notice.index, p.match) > p.sentCommit && len(p.inflight) == 0
 		if entries.Len() == 0 && !announce && !(p.probing && p.match < c.log.last()) {
 			return
 		}
@@ -136,11 +135,12 @@ func (c *Core) windowHasRoom(p *progress) bool {
 }
 
 // handleProposal appends commands to the leader's log.
-func (c *Core) handleProposal(e commandsProposed) {
+func (c *Core) handleProposal(now time.Duration, e commandsProposed) {
 	if c.role != proto.Leader {
 		panic(fmt.Sprintf("raft: proposal to %s, which is a %s", c.settings.ID, c.role))
 	}
 	c.log.appendRun(proto.EntryRun{Term: c.currentTerm, First: c.log.last() + 1, Count: e.count, Body: e.body}.WithChecksum())
+	c.notice.noteCommand(now, c.commitIndex)
 }
 
 // handleAppendEntries implements the receiver of AppendEntries (§3.5).
@@ -310,11 +310,17 @@ func (c *Core) acknowledged(now time.Duration, p *progress, match proto.Index) {
 // disk has the log. Only an entry of the current term is committed by counting, and it commits all
 // entries before it (§3.6.2).
 func (c *Core) advanceCommit(now time.Duration) {
-	index := proto.Index(c.quorumValue(uint64(c.log.durable), func(p *progress) uint64 { return uint64(p.match) }))
+	index := c.storedByMajority(c.log.durable)
 	if index > c.commitIndex && c.log.matches(index, c.currentTerm) {
 		c.commitTo(index)
+		c.notice.committedAt = now
 		c.configurationCommitted(now)
 	}
+}
+
+// storedByMajority returns the last entry that a majority has on disk, if this leader has those up to own.
+func (c *Core) storedByMajority(own proto.Index) proto.Index {
+	return proto.Index(c.quorumValue(uint64(own), func(p *progress) uint64 { return uint64(p.match) }))
 }
 
 // handleAppendLost probes a follower after messages to it were lost. It waits for a heartbeat

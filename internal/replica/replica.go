@@ -35,6 +35,7 @@ type Replica struct {
 
 	state replicaState
 	tasks tasks
+	crowd crowd
 
 	// What outlives a damaged disk.
 	sessions *session.Table // owned by the applier while there is one

@@ -17,8 +17,7 @@ func TestTurnClosesNoSnapshot(t *testing.T) {
 	for name, endTransfer := range map[string]func(*Replica){
 		"the leadership ends": func(r *Replica) {
 			r.leadership = Leadership{IsSelf: true}
-			view := r.driver.View()
-			require.NoError(t, r.execute(core.Work{}, &view))
+			require.NoError(t, r.executeNow(core.Work{}))
 		},
 		"the transfer ends": func(r *Replica) {
 			r.executeSnapshotWork(core.Work{ImmediateEffects: core.ImmediateEffects{Closes: []proto.NodeID{"b"}}})

@@ -37,6 +37,7 @@ func (r *Replica) Turn() (alarm time.Duration, err error) {
 	v := d.View()
 	r.lease.publish(v.LeaseEnd, v.Applied) // before anything of this step leaves
 	r.turnMeter.observe(now, &in, &w, &v, r.files)
+	r.crowd.observe(now, &w)
 	r.spare = in.reusable
 	r.spare.empty()
 	err = r.execute(w, &v)

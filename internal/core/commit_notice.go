@@ -1,0 +1,55 @@
+package core
+
+import (
+	"time"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// noticeDelay is how long a busy leader waits for a command that can carry its commit index to the followers.
+const noticeDelay = 2 * time.Millisecond
+
+// commitNotice decides when a leader sends a message only to raise a follower's commit index. That message and
+// its answer cost as much as those of a command, and the next command would carry the index for nothing.
+//
+// The notice normally leaves one batch of steps after the commit. While commands follow commits closely it is
+// withheld for up to noticeDelay, unless a follower may wait for it.
+type commitNotice struct {
+	index       proto.Index   // may be sent without entries
+	dueAt       time.Duration // when a later index is sent at the latest; 0: none is withheld
+	committedAt time.Duration // when the commit index last grew
+	isBusy      bool          // the last command came less than noticeDelay after a commit
+	promptUntil time.Duration // nothing is withheld before
+}
+
+// noteCommand records that a command was appended, whose messages carry commit.
+func (n *commitNotice) noteCommand(now time.Duration, commit proto.Index) {
+	n.index, n.dueAt = commit, 0
+	if now > n.committedAt { // under a test's clock that stands still, a withheld notice would never leave
+		n.isBusy = now < n.committedAt+noticeDelay && now >= n.promptUntil
+	}
+}
+
+// expectWaiters makes notices prompt for an election timeout. A member that forwards reads or commands waits
+// until it has applied them.
+func (c *Core) expectWaiters(now time.Duration) {
+	c.notice.promptUntil = now + c.settings.ElectionTimeout
+	if c.notice.isBusy {
+		c.releaseNotice()
+	}
+}
+
+func (c *Core) releaseNotice() {
+	c.notice.index, c.notice.dueAt, c.notice.isBusy = c.commitIndex, 0, false
+}
+
+// scheduleNotice ends a batch of steps. It lets the next one send the commit index, or withholds it.
+func (c *Core) scheduleNotice(now time.Duration) {
+	switch n := &c.notice; {
+	case n.index == c.commitIndex:
+	case !n.isBusy || n.index < c.configuration.Index || c.handover != nil:
+		c.releaseNotice()
+	case n.dueAt == 0:
+		n.dueAt = now + noticeDelay
+	}
+}
