@@ -20,6 +20,8 @@ type Inbox struct {
 
 	mu sync.Mutex // guards what follows
 	eventQueue
+	hasUrgent      bool // an event has woken the loop since the last dequeue
+	deferral       deferral
 	statusRequests []chan<- proto.Status // callers of Node.Status
 	closed         error                 // why the inbox accepts nothing; nil while it is open
 	Ended          chan struct{}         // closed when the inbox is
@@ -77,15 +79,22 @@ func postCopy[E any, P interface {
 
 func (q *Inbox) postAndUnlock(event core.Event) bool {
 	open := q.closed == nil
-	if open {
-		q.events = append(q.events, event)
-	}
-	first := len(q.events) == 1
+	mustWake := open && q.addEvent(event)
 	q.mu.Unlock()
-	if open && first {
+	if mustWake {
 		q.scheduler.Wake()
 	}
 	return open
+}
+
+// addEvent queues an event, and reports whether the loop must be woken for it. Called with mu held.
+func (q *Inbox) addEvent(event core.Event) (mustWake bool) {
+	q.events = append(q.events, event)
+	if q.hasUrgent || q.deferral.defers(event, q.scheduler) {
+		return false
+	}
+	q.hasUrgent = true
+	return true
 }
 
 // ClosedBecause returns why the inbox is closed, or nil.
@@ -121,6 +130,7 @@ func (q *Inbox) unlock() {
 type dequeued struct {
 	reusable
 	statusRequests []chan<- proto.Status
+	deferral       deferral
 	hasProposals   bool // proposals are left
 	hasReads       bool // reads are left
 }
@@ -149,8 +159,8 @@ func (in *dequeued) hasMoreFor(d *core.Driver) bool {
 func (q *Inbox) dequeue(spare reusable, room int, reads bool) dequeued {
 	q.mu.Lock()
 	defer q.unlock()
-	out := dequeued{reusable: reusable{eventQueue: q.eventQueue}, statusRequests: q.statusRequests}
-	q.eventQueue, q.statusRequests = spare.eventQueue, nil
+	out := dequeued{reusable: reusable{eventQueue: q.eventQueue}, statusRequests: q.statusRequests, deferral: q.deferral}
+	q.eventQueue, q.statusRequests, q.deferral, q.hasUrgent = spare.eventQueue, nil, deferral{}, false
 	if reads {
 		out.events = q.dequeueReads(out.events)
 	}

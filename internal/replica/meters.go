@@ -56,6 +56,7 @@ type turnMeter struct {
 // observe counts one turn. in is what the driver got, w is the work that it returned, and v is its state
 // afterwards.
 func (o *turnMeter) observe(now time.Duration, in *dequeued, w *core.Work, v *core.View, files store.LogFiles) {
+	o.observeDeferred(&in.deferral, v)
 	o.observeEvents(v, in.events)
 	o.observeLeader(now, v)
 	for _, b := range in.batches {
@@ -69,6 +70,18 @@ func (o *turnMeter) observe(now time.Duration, in *dequeued, w *core.Work, v *co
 		o.sampledAt = now
 		o.Oldest.Store(int64(o.ages.Oldest(now, uint64(v.First), uint64(v.Last))))
 		o.Segments.Store(int64(files.Segments()))
+	}
+}
+
+// observeDeferred ends the times of a write and of a task whose results have waited for this turn.
+func (o *turnMeter) observeDeferred(d *deferral, v *core.View) {
+	if d.savedAt > 0 {
+		o.saving.End(d.savedAt)
+		o.Stages.Advance(d.savedAt, uint64(v.Durable), 0, 0)
+	}
+	if d.appliedAt > 0 {
+		o.applying.End(d.appliedAt)
+		o.Stages.Advance(d.appliedAt, 0, 0, uint64(v.Applied))
 	}
 }
 

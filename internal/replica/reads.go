@@ -79,7 +79,7 @@ func (q *Inbox) enqueueRead(w *core.ReadWait) error {
 		return q.closed
 	case w.Options.Level == proto.ReadLocal || w.Options.MaxStaleness > 0:
 		w.Dequeued = true
-		if q.events = append(q.events, w); len(q.events) == 1 {
+		if q.addEvent(w) {
 			q.scheduler.Wake()
 		}
 		return nil

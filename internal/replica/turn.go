@@ -40,6 +40,7 @@ func (r *Replica) Turn() (alarm time.Duration, err error) {
 	r.crowd.observe(now, &w)
 	r.spare = in.reusable
 	r.spare.empty()
+	r.Inbox.allowDeferring(d.Deferrable()) // before the work begins whose results may wait
 	err = r.execute(w, &v)
 	for _, answer := range in.statusRequests { // after the leadership is published
 		answer <- r.Status(now)

@@ -1,0 +1,53 @@
+package core
+
+import proto "github.com/raft/raft/internal/proto"
+
+// Deferrable says which results need no batch of steps of their own. No caller waits for what they change, and
+// another event or the deadline follows soon. It holds until the driver is advanced again.
+type Deferrable struct {
+	Applied bool          // the end of the applier's task
+	Saved   bool          // the end of the write
+	Acked   proto.EntryID // acknowledgements in this term, up to this index
+}
+
+// IsAck reports whether a response is a deferrable acknowledgement.
+func (d Deferrable) IsAck(r *proto.AppendResponse) bool {
+	return r.Success && r.Term == d.Acked.Term && r.Match <= d.Acked.Index
+}
+
+// Deferrable returns what may wait for the next batch of steps. On a follower that comes when its write ends. On a
+// busy leader it comes with the commit of its last entry, or with the next command or the notice after that.
+func (d *Driver) Deferrable() Deferrable {
+	c := d.core
+	isLastTask := d.handedOut == c.commitIndex && d.handedOut > d.applied && len(d.reads.applies) == 0
+	if c.role != proto.Leader {
+		return Deferrable{Applied: isLastTask && c.isWriting}
+	}
+	if !c.notice.isBusy || c.handover != nil || d.ProposalRoom() <= 0 {
+		return Deferrable{}
+	}
+	may := Deferrable{
+		Applied: isLastTask && c.settings.Lease == 0, // readers rely on the lease only while all is applied
+		Saved:   c.isWriting && !c.settings.DurableMachine && c.writeChangesNothing(),
+	}
+	if c.hasSentAll() {
+		may.Acked = proto.EntryID{Index: c.commitIndex, Term: c.currentTerm}
+	}
+	return may
+}
+
+// writeChangesNothing reports whether the end of a leader's write commits nothing, lets no message leave, and starts
+// no other write.
+func (c *Core) writeChangesNothing() bool {
+	return c.log.isSubmitted() && c.durableChange == c.lastChange && c.storedByMajority(c.log.submitted) <= c.commitIndex
+}
+
+// hasSentAll reports whether no entry waits for room in a follower's window.
+func (c *Core) hasSentAll() bool {
+	for _, p := range c.peers {
+		if p.probing || p.next <= c.log.last() {
+			return false
+		}
+	}
+	return true
+}

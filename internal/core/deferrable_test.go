@@ -1,0 +1,82 @@
+package core
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// writingLeader returns a busy cluster whose leader has sent a command, and is still writing it.
+func writingLeader(t *testing.T) (*rig, *Driver) {
+	r := busyCluster(t)
+	r.now += noticeDelay / 10
+	r.propose("a", "x")
+	return r, r.node("a").driver
+}
+
+func TestLeadersWriteWaitsUnlessSomethingDependsOnIt(t *testing.T) {
+	for name, change := range map[string]func(*rig, *Driver){
+		"it completes a majority": func(r *rig, d *Driver) { r.acknowledge("a", "b", d.core.log.last()) },
+		"more is to be written":   func(r *rig, _ *Driver) { r.propose("a", "y") },
+		"the hard state changed":  func(_ *rig, d *Driver) { d.core.noteChange() },
+		"the machine is durable":  func(_ *rig, d *Driver) { d.core.settings.DurableMachine = true },
+		"commands wait for room":  func(_ *rig, d *Driver) { d.settings.MaxUnappliedBytes = d.unfinishedBytes },
+		"no command may follow":   func(r *rig, d *Driver) { d.core.expectWaiters(r.now) },
+	} {
+		r, d := writingLeader(t)
+		require.True(t, d.Deferrable().Saved, name)
+		change(r, d)
+		require.False(t, d.Deferrable().Saved, name)
+	}
+}
+
+func TestOnlyAnAckOfWhatIsCommittedWaits(t *testing.T) {
+	_, d := writingLeader(t)
+	c := d.core
+	ack := proto.AppendResponse{Term: c.currentTerm, Success: true, Match: c.commitIndex}
+	require.True(t, d.Deferrable().IsAck(&ack))
+	for name, other := range map[string]proto.AppendResponse{
+		"it may commit": {Term: ack.Term, Success: true, Match: ack.Match + 1},
+		"a rejection":   {Term: ack.Term},
+		"a later term":  {Term: ack.Term + 1, Success: true},
+	} {
+		require.False(t, d.Deferrable().IsAck(&other), name)
+	}
+	c.peer("c").next--
+	require.False(t, d.Deferrable().IsAck(&ack), "it may make room for entries")
+}
+
+func TestEndOfATaskWaitsUnlessSomethingDependsOnIt(t *testing.T) {
+	for name, change := range map[string]func(*rig, *Driver){
+		"more is committed": func(r *rig, d *Driver) {
+			r.propose("a", "y")
+			r.acknowledge("a", "b", d.core.log.last())
+			r.acknowledge("a", "c", d.core.log.last())
+		},
+		"a reader waits": func(r *rig, d *Driver) {
+			r.do("a", &ReadWait{Options: proto.ReadOptions{Level: proto.ReadLocal, MinIndex: d.core.commitIndex}})
+		},
+		"there are leases": func(_ *rig, d *Driver) { d.core.settings.Lease = electionTimeout / 2 },
+	} {
+		r, d := writingLeader(t)
+		r.finishWrite("a")
+		r.acknowledge("a", "b", d.core.log.last())
+		require.True(t, d.Deferrable().Applied, name)
+		require.LessOrEqual(t, d.Deadline(), r.now+noticeDelay, "the wait is bounded")
+		change(r, d)
+		require.False(t, d.Deferrable().Applied, name)
+	}
+}
+
+func TestFollowersTaskWaitsOnlyForItsWrite(t *testing.T) {
+	r, _ := writingLeader(t)
+	for _, p := range r.remove(func(p *packet) bool { return p.to == "b" }) {
+		r.deliver(p)
+	}
+	d := r.node("b").driver
+	require.Equal(t, Deferrable{Applied: true}, d.Deferrable())
+	r.finishWrite("b")
+	require.Zero(t, d.Deferrable())
+}

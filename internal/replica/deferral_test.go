@@ -1,0 +1,141 @@
+package replica
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/meter"
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// loneCaller is the leader a, whose followers and whose clock a test plays.
+type loneCaller struct {
+	*Replica
+	t     *testing.T
+	env   *manualEnv
+	turns int
+}
+
+// step is how long each action of a loneCaller takes.
+const step = 100 * time.Microsecond
+
+func newLoneCaller(t *testing.T) *loneCaller {
+	r, e := newManualReplica(t)
+	l := &loneCaller{Replica: r, t: t, env: e}
+	e.clock = mustTurn(t, r)
+	for e.Wake(); e.woken.Load(); {
+		l.after(func() {})
+		l.finishAll()
+	}
+	require.Equal(t, proto.Leader, r.driver.View().Role)
+	return l
+}
+
+// after does something a step later, and then the turns that it causes.
+func (l *loneCaller) after(do func()) {
+	l.env.clock += step
+	for do(); l.env.woken.Swap(false); l.turns++ {
+		mustTurn(l.t, l.Replica)
+	}
+}
+
+func (l *loneCaller) propose() {
+	require.NoError(l.t, l.Inbox.Enqueue(proto.EntryCommand, []byte("x"), Callback(func(proto.Result, error) {})))
+}
+
+func (l *loneCaller) save() {
+	if batch := l.env.saving; batch != nil {
+		l.env.saving = nil
+		l.Saved(l.storage.Save(*batch))
+	}
+}
+
+func (l *loneCaller) apply() {
+	if task := l.env.task; task != nil {
+		l.env.task = nil
+		l.Apply(*task)
+	}
+}
+
+// answer agrees to the oldest request.
+func (l *loneCaller) answer() {
+	sent := l.env.sent[0]
+	l.env.sent = l.env.sent[1:]
+	switch m := sent.Message.(type) {
+	case *proto.VoteRequest:
+		l.Answered(sent, &proto.VoteResponse{Term: sent.Term, VoteGranted: true, PreVote: m.PreVote, Incarnation: 9}, nil)
+	case *proto.AppendEntries:
+		match := m.PrevLogIndex + proto.Index(m.Entries.Len())
+		l.AppendAnswered(sent.To, sent.Term, &proto.AppendResponse{Term: sent.Term, Success: true, Match: match, Incarnation: 9})
+	}
+}
+
+func (l *loneCaller) finishAll() {
+	for len(l.env.sent) > 0 {
+		l.answer()
+	}
+	l.save()
+	l.apply()
+}
+
+// command takes one command through all its stages.
+func (l *loneCaller) command() {
+	for _, do := range []func(){l.propose, l.save, l.answer, l.apply, l.answer} {
+		l.after(do)
+	}
+}
+
+func TestLoneCommandTakesTwoTurnsOfTheLeader(t *testing.T) {
+	l := newLoneCaller(t)
+	l.turns = 0
+	for range 10 {
+		l.command()
+	}
+	require.Equal(t, 20, l.turns, "one to send it, one to commit it")
+	require.Empty(t, l.env.sent)
+}
+
+func TestMetricsDoNotCountTheWaitForATurn(t *testing.T) {
+	l := newLoneCaller(t)
+	l.command()
+	l.after(l.env.Wake)
+	m := &l.Meters
+	sums := func() (all []time.Duration) {
+		for _, h := range []*meter.Histogram{&m.Sync, &m.Stages.Disk, &m.Apply, &m.Stages.Apply} {
+			_, micros := h.Read()
+			all = append(all, time.Duration(micros)*time.Microsecond)
+		}
+		return all
+	}
+	want := sums()
+	for i := range want {
+		want[i] += step
+	}
+	l.command()
+	l.after(l.env.Wake)
+	require.Equal(t, want, sums())
+}
+
+func TestEventsWakeTheLoopBehindOneThatWaits(t *testing.T) {
+	l := newLoneCaller(t)
+	l.after(l.propose)
+	l.save()
+	require.False(t, l.env.woken.Load())
+	l.ReadAlone(proto.ReadOptions{Level: proto.ReadLocal}, func(proto.Index, error) {})
+	require.True(t, l.env.woken.Load())
+}
+
+func TestCrowdEndsSomeTimeAfterTheLastBatch(t *testing.T) {
+	for _, w := range []core.Work{{Readers: 2}, {Apply: &core.ApplyTask{First: 1, Last: 2}}} {
+		var c crowd
+		c.observe(0, &w)
+		lone := core.Work{Readers: 1, Apply: &core.ApplyTask{First: 3, Last: 3}}
+		c.observe(crowdLasts-1, &lone)
+		require.True(t, c.isPresent)
+		c.observe(crowdLasts, &lone)
+		require.False(t, c.isPresent)
+	}
+}
