@@ -65,23 +65,24 @@ func (s *simulation) setClocks() {
 // elect another.
 func TestLS5LeasesBeyondTheBoundAreStale(t *testing.T) {
 	t.Parallel()
-	seeds := testenv.Size([]uint64{4}, []uint64{1, 2, 3}) // few short runs have a stale read
-	stale := func(levels ...proto.ReadLevel) (stale, confirmed int) {
-		for _, seed := range seeds {
-			s := newLeaseRun(seed, sim.Fault{For: 2 * time.Second, Kind: sim.Isolate}, sim.Fault{For: 3 * time.Second / 2, Kind: sim.Pause})
-			s.settings.exceedsDrift, s.settings.levels = true, levels
-			s.setClocks()
-			require.NoError(t, s.run(), "seed %d", seed)
-			stale += s.world.Counts()["stale reads by a lease"]
-			confirmed += s.world.Counts()["reads, confirmed"]
-		}
-		return stale, confirmed
+	counts := func(seed uint64, levels ...proto.ReadLevel) map[string]int {
+		s := newLeaseRun(seed, sim.Fault{For: 2 * time.Second, Kind: sim.Isolate}, sim.Fault{For: 3 * time.Second / 2, Kind: sim.Pause})
+		s.settings.exceedsDrift, s.settings.levels = true, levels
+		s.setClocks()
+		require.NoError(t, s.run(), "seed %d", seed)
+		return s.world.Counts()
 	}
-	some, _ := stale(proto.ReadLinearizable, proto.ReadConfirmed, proto.ReadLocal)
-	require.Positive(t, some)
-	none, confirmed := stale(proto.ReadConfirmed)
-	require.Zero(t, none)
-	require.Positive(t, confirmed)
+	const stale = "stale reads by a lease"
+	seed := uint64(9) // few short runs have a stale read, and any change of timing moves them
+	for counts(seed, proto.ReadLinearizable, proto.ReadConfirmed, proto.ReadLocal)[stale] == 0 {
+		seed++
+		require.Less(t, seed, uint64(60), "no run has a stale read")
+	}
+	for later := range testenv.Size[uint64](1, 3) {
+		confirmed := counts(seed+later, proto.ReadConfirmed)
+		require.Zero(t, confirmed[stale])
+		require.Positive(t, confirmed["reads, confirmed"])
+	}
 }
 
 // LS5: within the bound no read is stale. A leader gets the answers to its heartbeats late, and is then cut off.
