@@ -77,6 +77,9 @@ func (c *Core) putInForce(next proto.Configuration) {
 // adoptFrom puts the configurations into force that are among appended entries, and notes marks.
 func (c *Core) adoptFrom(entries proto.Entries) error {
 	for entry := range entries.All() {
+		if entry.Kind == proto.EntryCommand {
+			continue
+		}
 		if err := proto.CheckKind(entry); err != nil {
 			return c.fail(err)
 		}

@@ -152,10 +152,13 @@ func (a *applier) applyInChunks(entries proto.Entries) error {
 	start := a.now()
 	reported := start
 	for entry := range entries.All() {
-		if err := proto.CheckKind(entry); err != nil {
-			return err
+		command, ok := entry.Data, true
+		if entry.Kind != proto.EntryCommand || entry.Index <= a.alreadyApplied { // two calls are much for a small command
+			if err := proto.CheckKind(entry); err != nil {
+				return err
+			}
+			command, ok = a.commandIn(entry)
 		}
-		command, ok := a.commandIn(entry)
 		if !ok {
 			continue
 		}
@@ -181,15 +184,13 @@ func (a *applier) applyInChunks(entries proto.Entries) error {
 	return a.applyChunk()
 }
 
-// commandIn returns the command of an entry, if it has one to execute.
+// commandIn returns the command of a session's entry, if it has one to execute.
 func (a *applier) commandIn(entry proto.LogEntry) (command []byte, ok bool) {
 	if entry.Index <= a.alreadyApplied {
 		replaySession(a.sessions, entry)
 		return nil, false
 	}
 	switch entry.Kind {
-	case proto.EntryCommand:
-		return entry.Data, true
 	case proto.EntryOpenSession, proto.EntrySessionCommand, proto.EntryCloseSession:
 		step, command := sessionStepOf(a.sessions, entry)
 		a.steps = append(a.steps, step)
