@@ -33,7 +33,7 @@ func (c *Core) renewWith(round uint64, now time.Duration) {
 // this leader's election timeout do not count.
 func (c *Core) renewLease() {
 	l := &c.lease
-	if l.round == 0 || l.under != c.reconfigured {
+	if c.settings.Lease == 0 || l.round == 0 || l.under != c.reconfigured {
 		return
 	}
 	answered := c.quorumValue(c.round, func(p *progress) uint64 { // the leader itself votes for no other node

@@ -81,7 +81,7 @@ type reads struct {
 	count      int                        // of all readers that wait
 	unnotified bool                       // some of them may not know that their reads are slow
 	notifyAt   time.Duration              // when they are notified; 0: not set yet
-	lastSize   int                        // of the last confirmed batch, as a guess for the next
+	spare      []*ReadWait                // the emptied slice of the last confirmed batch
 	cancelled  map[*ReadWait]int          // how many callers of each have stopped waiting
 	fresh      [proto.ReadLocal]freshness // by level, from reads of that level or a stricter one
 }
@@ -128,7 +128,8 @@ func (d *Driver) gather(now time.Duration, w *ReadWait) {
 	}
 	if d.lastHasBegun() {
 		r.term, r.leader = c.currentTerm, c.leader
-		r.batches = append(r.batches, readBatch{round: c.round + 1, since: now, waiting: make([]*ReadWait, 0, r.lastSize)})
+		r.batches = append(r.batches, readBatch{round: c.round + 1, since: now, waiting: r.spare})
+		r.spare = nil
 	}
 	b := &r.batches[len(r.batches)-1]
 	b.index = index // later than the first ones need, which does no harm
@@ -214,7 +215,7 @@ func (d *Driver) advanceRounds(now time.Duration) {
 			return
 		}
 		b := r.dequeue()
-		b.level = proto.ReadConfirmed // a round is good forevery level
+		b.level = proto.ReadConfirmed // a round is good for every level
 		d.confirm(b, cmp.Or(b.index, index))
 	}
 	if len(r.batches) == 1 && r.batches[0].round > c.round {
@@ -319,13 +320,13 @@ func (d *Driver) handleForwardAnswer(call *proto.ForwardRequest, e *ResponseRece
 func (d *Driver) confirm(b readBatch, index proto.Index) {
 	r := &d.reads
 	r.renew(b.level, b.since, index)
-	r.lastSize = len(b.waiting)
 	d.work.Outcomes = slices.Grow(d.work.Outcomes, len(b.waiting))
 	d.work.ReadersSince = b.since
 	for _, w := range b.waiting {
 		d.work.Readers += 1 + w.Others
 		d.awaitApplied(w, index)
 	}
+	r.spare = cleared(b.waiting)
 }
 
 // awaitApplied ends a read once this node has applied index, and the entry that the reader names. A

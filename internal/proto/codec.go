@@ -332,11 +332,18 @@ func (c *codec) contacts(contacts *[]Contact) {
 		c.fail(fmt.Errorf("%d contacts", n))
 		return
 	}
+	known := *contacts // a message that is reused mostly has the same
 	*contacts = nil
-	for range n {
+	for i := range n {
 		fields := c.r.ArrayLen()
-		contact := Contact{NodeID(c.r.String(MaxIDBytes)), c.r.Uint()}
+		id, incarnation := c.r.Text(MaxIDBytes), c.r.Uint()
 		c.r.Skip(fields - 2)
+		if len(known) > i && fields >= 2 && string(known[i].ID) == string(id) && known[i].Incarnation == incarnation {
+			*contacts = known[: i+1 : i+1]
+			continue
+		}
+		contact := Contact{NodeID(id), incarnation}
+		known = nil
 		if fields < 2 || !IsValidID(contact.ID) {
 			c.r.Fail("not a contact")
 		}

@@ -14,7 +14,7 @@ func Recycle(request PeerRequest) {
 		}
 		*m = AppendEntries{Header: Header{From: m.From, To: m.To}, Entries: Entries{runs[:0]}, LeaderAddress: m.LeaderAddress}
 	case *Heartbeat:
-		*m = Heartbeat{Header: Header{From: m.From, To: m.To}, LeaderAddress: m.LeaderAddress}
+		*m = Heartbeat{Header: Header{From: m.From, To: m.To}, LeaderAddress: m.LeaderAddress, Contacts: m.Contacts}
 	}
 }
 

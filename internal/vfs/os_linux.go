@@ -16,18 +16,17 @@ const (
 )
 
 func (f *osFile) writeVector(pieces [][]byte, skip int, offset int64) (int, error) {
-	var vector [maxVector]syscall.Iovec // stays on the stack
-	count, size := 0, 0
+	vector, size := make([]syscall.Iovec, 0, 32), 0 // on the stack, unless there are more
 	for _, piece := range pieces {
 		piece, skip = piece[skip:], 0
-		if count == maxVector || size == maxWrite {
+		if len(vector) == maxVector || size == maxWrite {
 			break
 		}
 		piece = piece[:min(len(piece), maxWrite-size)]
 		if len(piece) > 0 {
-			vector[count].Base = &piece[0]
-			vector[count].SetLen(len(piece))
-			count++
+			next := syscall.Iovec{Base: &piece[0]}
+			next.SetLen(len(piece))
+			vector = append(vector, next)
 			size += len(piece)
 		}
 	}
@@ -36,7 +35,7 @@ func (f *osFile) writeVector(pieces [][]byte, skip int, offset int64) (int, erro
 		// The offset goes in two words. Where a word holds all of it, the
 		// system shifts the other one out.
 		written, _, errno := syscall.Syscall6(syscall.SYS_PWRITEV, fd,
-			uintptr(unsafe.Pointer(&vector)), uintptr(count),
+			uintptr(unsafe.Pointer(unsafe.SliceData(vector))), uintptr(len(vector)),
 			uintptr(offset), uintptr(uint64(offset)>>32), 0)
 		if errno != 0 {
 			return errno

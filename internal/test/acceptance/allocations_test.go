@@ -1,0 +1,43 @@
+package raft_test
+
+import (
+	"math"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
+)
+
+// The counts are those of all three nodes, with TCP and logs on the disk.
+func TestAllocationsOfALoneCaller(t *testing.T) {
+	checkInvariants(t, false)
+	c := startLoopback(t, time.Second, func(*raft.Config) *counting { return new(counting) })
+	ctx, command := testenv.Context(t), make([]byte, 128)
+	leadership, err := c.node("a").WaitForLeader(ctx)
+	require.NoError(t, err)
+	leader := c.node(leadership.Leader)
+	for name, call := range map[string]struct {
+		most float64
+		do   func() error
+	}{
+		"a command": {12, func() error { _, err := leader.Propose(ctx, command); return err }},
+		"a read":    {14, func() error { _, err := leader.ReadIndex(ctx); return err }},
+	} {
+		do := func() {
+			if err := call.do(); err != nil {
+				t.Error(err)
+			}
+		}
+		if testenv.Race {
+			call.most += 6 // a sync.Pool then drops a quarter of what it gets
+		}
+		least := math.Inf(1)
+		for try := 0; try < 50 && least > call.most; try++ { // heartbeats, new buffers and pauses only add
+			least = min(least, testenv.AllocsPerRun(40, do))
+		}
+		require.LessOrEqual(t, least, call.most, name)
+	}
+}
