@@ -2,7 +2,7 @@
 // a log on the disk, and with the limit: a replicated log with nothing of Raft in it.
 // All do the same work in the same way.
 //
-//	go run . [-peers ours,limit] [-rows REGEXP] [-rounds 5] [-seconds 1] [-touch=false] [-dir DIR] [-out DIR]
+//	go run . [-peers ours,limit] [-rows headline|page|REGEXP] [-rounds 5] [-seconds 1] [-dir DIR] [-out DIR]
 //	         [-ours JSON] [-gogc GOGC] [-profiles] [-page FILE]
 //	go run . -list
 //
@@ -53,12 +53,11 @@ func performTask(ctx context.Context) error {
 func runMatrix(ctx context.Context) error {
 	m := matrix{progress: os.Stdout}
 	names := flag.String("peers", "", "only these `peers`, with commas between them")
-	pattern := flag.String("rows", "", "only rows whose names match this `regexp`")
+	pattern := flag.String("rows", "", "only rows whose names match this `regexp`, or the set headline or page")
 	flag.IntVar(&m.rounds, "rounds", 5, "how often each cell is measured; 0: only write the report")
 	flag.Float64Var(&m.seconds, "seconds", 1, "for how long, after a warm-up of as long, 2 s at most")
 	flag.StringVar(&m.dir, "dir", filepath.Join(os.TempDir(), "raft-bench"), "scratch `directory` on the disk that is to be measured")
 	flag.StringVar(&m.out, "out", "../../bin/bench", "`directory` of the results and the report")
-	flag.BoolVar(&m.touch, "touch", true, "touch most of the memory before each round: a virtual machine is slow where it was never used")
 	flag.BoolVar(&m.profiles, "profiles", false,
 		"write CPU, allocation, mutex and block profiles of each cell; its figures do not count, so name another -out")
 	flag.StringVar(&m.ours, "ours", "", "fields of this library's Config as `JSON`, to try other settings: name another -out")

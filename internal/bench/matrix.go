@@ -26,7 +26,6 @@ type matrix struct {
 	rounds   int
 	seconds  float64
 	dir, out string
-	touch    bool
 	profiles bool
 	ours     string // fields of this library's Config
 	gogc     string
@@ -112,22 +111,12 @@ func (m *matrix) settings() string {
 	if m.profiles {
 		all = append(all, "-profiles")
 	}
-	if !m.touch {
-		all = append(all, "-touch=false")
-	}
 	return strings.Join(all, " ")
 }
 
 func (m *matrix) measureAll(ctx context.Context, cells []cell) error {
-	pace, round := newPace(m.seconds), 0
+	pace := newPace(m.seconds)
 	for i, c := range cells {
-		if c.round != round && m.touch {
-			fmt.Fprintf(m.progress, "round %d: touching memory\n", c.round)
-			if err := touchMemory(); err != nil {
-				return err
-			}
-		}
-		round = c.round
 		fmt.Fprintf(m.progress, "[%d/%d] round %d  %-27s %-15s", i+1, len(cells), c.round, c.row.name(), c.peer.name)
 		began := time.Now()
 		r := m.measure(ctx, c)
@@ -169,7 +158,8 @@ func (m *matrix) samples(ctx context.Context, c cell) (samples, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer os.RemoveAll(dir)
+	var s samples
+	defer func() { cleanUp(ctx, dir, s) }()
 	t := task{Peer: c.peer.name, Row: c.row, Seconds: m.seconds, Dir: dir, Ours: m.ours, GOGC: m.gogc}
 	if m.profiles {
 		name := strings.ReplaceAll(fmt.Sprintf("%s-%s-%d", c.row.name(), c.peer.name, c.round), "/", "-")
@@ -184,8 +174,8 @@ func (m *matrix) samples(ctx context.Context, c cell) (samples, error) {
 	if err != nil {
 		return nil, err
 	}
-	var s samples
-	return s, json.Unmarshal(out, &s)
+	err = json.Unmarshal(out, &s)
+	return s, err
 }
 
 // makeDirs creates the directories, and warns if the scratch directory is not on a disk.
@@ -207,29 +197,6 @@ func (m *matrix) makeDirs() error {
 
 // memoryDir is a file system in memory.
 const memoryDir = "/dev/shm"
-
-// touchMemory writes to four fifths of the available memory. A virtual machine is much slower on the first
-// use of a page, and no peer should pay for that.
-func touchMemory() error {
-	data, err := os.ReadFile("/proc/meminfo")
-	if err != nil {
-		return err
-	}
-	_, rest, _ := strings.Cut(string(data), "MemAvailable:")
-	file, err := os.CreateTemp(memoryDir, "raft-bench-")
-	if err != nil {
-		return err
-	}
-	defer os.Remove(file.Name())
-	defer file.Close()
-	piece := make([]byte, 1<<20)
-	for range number(strings.Fields(rest), 0) / 1024 * 4 / 5 {
-		if _, err := file.Write(piece); err != nil {
-			return nil // the file system is full
-		}
-	}
-	return nil
-}
 
 func machineName() string {
 	return fmt.Sprintf("%d CPUs, %s/%s, %s", runtime.NumCPU(), runtime.GOOS, runtime.GOARCH, runtime.Version())
