@@ -15,6 +15,7 @@ STATES       ?= 1000000
 KILLROUNDS   ?= 10
 REPLACEMENTS ?= 5
 ROUNDS       ?= 5
+ROWS         ?=
 MUTANTS      ?= .
 # Seconds after which a fuzz target counts as hung. Empty means no limit.
 FUZZLIMIT    ?=
@@ -40,7 +41,7 @@ one_test = mkdir -p bin && set -o pipefail && \
 	grep -q '^--- PASS: $(1) ' bin/$@.log
 
 .PHONY: all verify fix build format tidy vet vet-platforms staticcheck doc test test-full race nested nested-race \
-	simcover simulation lincheck explore fuzz kill replace releases bench bench-peers mutants
+	simcover simulation lincheck explore fuzz kill replace releases bench bench-headline bench-peers mutants
 
 # Tests with deadlines fail on a machine that other checks keep busy.
 .NOTPARALLEL:
@@ -139,9 +140,14 @@ releases:
 bench:
 	$(GO) test -run '^$$' -bench '$(BENCH)' -benchmem ./...
 
+# Four rows of bench-peers, measured anew each time.
+bench-headline:
+	rm -rf bin/headline
+	cd internal/bench && $(GO) run . -rows headline -rounds 3 -out ../../bin/headline
+
 # This library beside others, for ROUNDS rounds. When it is started again it goes on.
 bench-peers:
-	cd internal/bench && $(GO) run . -rounds $(ROUNDS) -page ../../docs/performance.md
+	cd internal/bench && $(GO) run . -rows '$(ROWS)' -rounds $(ROUNDS) -page ../../docs/performance.md
 	grep . bin/bench/results.jsonl >docs/performance.jsonl
 
 # Whether the tests notice mistakes: one after another is made in a copy.

@@ -83,5 +83,5 @@ func runMatrix(ctx context.Context) error {
 	if measured != nil {
 		*page = "" // the page keeps its tables
 	}
-	return errors.Join(measured, writeReport(m.out, *page))
+	return errors.Join(measured, writeReport(m.out, *page, m.progress))
 }

@@ -22,10 +22,15 @@ type line struct {
 	digits int // after the decimal point
 }
 
+var (
+	commandRates = table{"Commands per second", "commands", linesOf(rate, 0, propose)}
+	readRates    = table{"Reads per second", "reads", linesOf(rate, 0, leaderRead, followerRead, leaseRead)}
+)
+
 // tables lists the report's tables: rates and times first, then the figures that explain them.
 var tables = []table{
-	{"Commands per second", "commands", linesOf(rate, 0, propose)},
-	{"Reads per second", "reads", linesOf(rate, 0, leaderRead, followerRead, leaseRead)},
+	commandRates,
+	readRates,
 	{"Elections, a restart, a dead follower", "", slices.Concat(
 		linesNamed(wrote, 0, election, "ms until a leader that is %s is replaced by one that has committed a command"),
 		linesNamed(applied, 0, restart, "ms from the start of three nodes until 1,000,000 commands of 128 B are applied again"),

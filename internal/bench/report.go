@@ -22,33 +22,29 @@ const (
 	pictureFile = "commands.svg"
 )
 
-// The lines between which a Markdown file has the tables.
-const (
-	beginMark = "<!-- bench: begin -->"
-	endMark   = "<!-- bench: end -->"
-)
-
-// writeReport writes the tables and the picture of all results into their directory. If
-// everything was measured, page gets both too: the tables between its markers, and the
-// picture beside it.
-func writeReport(out, page string) error {
+// writeReport writes the tables and the picture of all results into their directory, and prints the rates. It
+// also updates page, if that is named.
+func writeReport(out, page string, progress io.Writer) error {
 	rs, err := readResults(resultsFile(out))
 	if err != nil {
 		return err
 	}
-	var tables, picture bytes.Buffer
-	writeTables(&tables, rs)
-	drawPicture(&picture, rs)
+	report, picture := bytes.NewBufferString("# What was measured\n"), new(bytes.Buffer)
+	writeTables(report, rs, tables)
+	drawPicture(picture, rs)
 	err = errors.Join(
-		os.WriteFile(filepath.Join(out, reportFile), append([]byte("# What was measured\n"), tables.Bytes()...), 0o644),
+		os.WriteFile(filepath.Join(out, reportFile), report.Bytes(), 0o644),
 		os.WriteFile(filepath.Join(out, pictureFile), picture.Bytes(), 0o644))
-	switch {
-	case err != nil || page == "":
+	if err != nil {
 		return err
-	case !rs.whole():
-		return fmt.Errorf("%s keeps its tables: these are others, or not all", page)
 	}
-	return updatePage(page, tables.String(), picture.Bytes())
+	commandRates.write(progress, rs)
+	readRates.write(progress, rs)
+	fmt.Fprintf(progress, "\n%s has all figures.\n", filepath.Join(out, reportFile))
+	if page == "" {
+		return nil
+	}
+	return updatePage(page, rs, picture.Bytes())
 }
 
 // howToRead explains the last two columns of each table that compares.
@@ -57,9 +53,9 @@ const howToRead = "\nThe best library is bold. `ours / best` is this library div
 	"each round, not ratios of the medians beside them. For elections all trials are compared together. For latencies the best " +
 	"is the library with the highest rate.\n"
 
-func writeTables(w io.Writer, rs results) {
+func writeTables(w io.Writer, rs results, comparisons []table) {
 	fmt.Fprintf(w, "\n![Commands per second, as a part of the limit](%s)\n\n%s%s", pictureFile, summary(rs), howToRead)
-	for _, t := range tables {
+	for _, t := range comparisons {
 		t.write(w, rs)
 	}
 	for _, t := range ourTables {
@@ -104,20 +100,4 @@ func summary(rs results) string {
 		fmt.Fprintf(&text, "\nWhat failed:\n\n- %s\n", strings.Join(slices.Compact(failed), "\n- "))
 	}
 	return text.String()
-}
-
-// updatePage puts the tables between the markers of a Markdown file, and the picture beside it.
-func updatePage(name, tables string, picture []byte) error {
-	data, err := os.ReadFile(name)
-	if err != nil {
-		return err
-	}
-	before, rest, begins := strings.Cut(string(data), beginMark)
-	_, after, ends := strings.Cut(rest, endMark)
-	if !begins || !ends {
-		return fmt.Errorf("%s has no lines %s and %s", name, beginMark, endMark)
-	}
-	return errors.Join(
-		os.WriteFile(name, []byte(before+beginMark+"\n"+tables+"\n"+endMark+after), 0o644),
-		os.WriteFile(filepath.Join(filepath.Dir(name), pictureFile), picture, 0o644))
 }

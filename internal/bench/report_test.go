@@ -57,7 +57,7 @@ func TestOurTables(t *testing.T) {
 		rs = append(rs, measured("failover", ours, 1+i/40, wrote, float64(200-i)), measured("rolling", ours, 1+i/40, longestGap, float64(i)))
 	}
 	var out bytes.Buffer
-	writeTables(&out, rs)
+	writeTables(&out, rs, tables)
 	require.Contains(t, out.String(), "|---|---:|---:|\n| 5 members, 128 B, 256 callers | 50,000 | 4,000 |\n\n")
 	require.Contains(t, out.String(), "started again | 99.5 | 199.0 | 200 |\n")
 	require.Contains(t, out.String(), "a command | 100.5 | 198.0 | 200 |\n")
@@ -123,29 +123,46 @@ func TestPageIsUpdatedBetweenMarkers(t *testing.T) {
 	}
 	before := "before\n" + beginMark + "\nstale\n" + endMark + "\nafter\n"
 	require.NoError(t, os.WriteFile(page, []byte(before), 0o644))
-	require.ErrorContains(t, writeReport(out, page), "keeps its tables")
+	require.ErrorContains(t, writeReport(out, page, io.Discard), "keeps its tables")
 	require.FileExists(t, filepath.Join(out, reportFile))
 	require.NoFileExists(t, filepath.Join(docs, pictureFile))
 	require.Equal(t, before, read(t, page))
 
-	all := matrix{peers: peers, rows: rows, rounds: len(sample.rounds())}
+	shown, err := chooseRows("page")
+	require.NoError(t, err)
+	all := matrix{peers: peers, rows: shown, rounds: len(sample.rounds())}
 	for _, c := range all.cells() {
 		if !sample.has(c.row.name(), c.peer.name, c.round) {
 			require.NoError(t, appendResult(resultsFile(out), measured(c.row.name(), c.peer.name, c.round, otherCores, 0)))
 		}
 	}
-	require.NoError(t, writeReport(out, page))
+	require.NoError(t, writeReport(out, page, io.Discard))
 	once := read(t, page)
 	require.Regexp(t, `(?s)^before\n`+beginMark+`\n.*!\[.*\]\(commands.svg\).*The best library is bold.*12,345.*\n`+endMark+`\nafter\n$`, once)
 	require.NotContains(t, once, "stale")
 	require.FileExists(t, filepath.Join(docs, pictureFile))
 
-	require.NoError(t, writeReport(out, page))
+	require.NoError(t, writeReport(out, page, io.Discard))
 	require.Equal(t, once, read(t, page))
 
 	require.NoError(t, os.WriteFile(page, []byte("no markers\n"), 0o644))
-	require.ErrorContains(t, writeReport(out, page), "has no lines")
+	require.ErrorContains(t, writeReport(out, page, io.Discard), "has no lines")
 	require.Equal(t, "no markers\n", read(t, page))
+}
+
+// The page has a few of the report's figures, and a run ends with its rates.
+func TestPageIsShorterThanTheReport(t *testing.T) {
+	out, page := t.TempDir(), filepath.Join(t.TempDir(), "performance.md")
+	require.NoError(t, os.WriteFile(page, []byte(beginMark+endMark), 0o644))
+	for _, c := range (&matrix{peers: peers, rows: rows, rounds: 1}).cells() {
+		require.NoError(t, appendResult(resultsFile(out), measured(c.row.name(), c.peer.name, 1, rate, 7)))
+	}
+	var progress strings.Builder
+	require.NoError(t, writeReport(out, page, &progress))
+	require.Contains(t, read(t, page), "| 128 B, 1 caller |")
+	require.NotContains(t, read(t, page), "| 16 B, 1 caller |")
+	require.Contains(t, read(t, filepath.Join(out, reportFile)), "| 16 B, 1 caller |")
+	require.Contains(t, progress.String(), "| 1 reader on the leader |")
 }
 
 func read(t *testing.T, name string) string {

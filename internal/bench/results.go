@@ -100,13 +100,6 @@ func (rs results) has(row, peer string, round int) bool {
 	})
 }
 
-// whole reports whether every cell of every round was measured, with the default settings.
-func (rs results) whole() bool {
-	whole := matrix{peers: peers, rows: rows, rounds: len(rs.rounds())}
-	return len(rs) > 0 && !slices.ContainsFunc(whole.cells(), func(c cell) bool { return !rs.has(c.row.name(), c.peer.name, c.round) }) &&
-		!slices.ContainsFunc(rs, func(r result) bool { return r.Settings != "" })
-}
-
 // values returns what all rounds have measured.
 func (rs results) values(row, peer string, m metric) []float64 {
 	var all []float64

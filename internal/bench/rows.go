@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"regexp"
+	"slices"
 	"time"
 )
 
@@ -138,8 +139,17 @@ func size(bytes int, between string) string {
 	return fmt.Sprintf("%d%sB", bytes, between)
 }
 
-// chooseRows returns those whose names match an expression.
+// headline matches the rows that are measured in a few minutes.
+const headline = `^(propose/(128B/1|128B/4096-async|1KiB/256)|read/leader/1)$`
+
+// chooseRows returns the headline rows, those of the page, or those whose names match an expression.
 func chooseRows(expression string) ([]row, error) {
+	switch expression {
+	case "page":
+		return slices.DeleteFunc(slices.Clone(rows), func(r row) bool { return !r.isOnPage() }), nil
+	case "headline":
+		expression = headline
+	}
 	pattern, err := regexp.Compile(expression)
 	if err != nil {
 		return nil, err
