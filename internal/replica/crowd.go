@@ -21,7 +21,3 @@ func (c *crowd) observe(now time.Duration, w *core.Work) {
 	}
 	c.isPresent = now < c.until
 }
-
-// IsCrowded reports whether commands or reads have lately come several at a time. The next turn then gets a
-// larger batch if other goroutines run first. For a lone caller that would only be a delay.
-func (r *Replica) IsCrowded() bool { return r.crowd.isPresent }

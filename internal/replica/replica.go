@@ -140,6 +140,10 @@ func (r *Replica) Post(event core.Event) {
 	}
 }
 
+// IsCrowded reports whether commands or reads have lately come several at a time. The next turn then gets a
+// larger batch if other goroutines run first. For a lone caller that would only be a delay.
+func (r *Replica) IsCrowded() bool { return r.crowd.isPresent }
+
 // Status returns what the driver knows. Its AppliedIndex includes entries whose callers the applier
 // has answered since.
 func (r *Replica) Status(now time.Duration) proto.Status {
