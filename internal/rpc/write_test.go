@@ -328,3 +328,13 @@ func TestLargeFramesTakeManyWrites(t *testing.T) {
 	require.NoError(t, socket.Close())
 	require.True(t, bytes.Equal(want, testenv.Await(t, got, "all bytes")))
 }
+
+// A sender must get on, so it does not encode and write much bulk itself.
+func TestSenderLeavesMuchBulkToTheWriter(t *testing.T) {
+	for size, bySender := range map[int]bool{1 << 10: true, 8 << 10: false} {
+		c := &conn{bulk: true}
+		c.frames.conn = c
+		c.push(outgoing{kind: kindStream, body: &testMessage{Data: make([]byte, size)}, size: size})
+		require.Equal(t, bySender, c.frames.claim(false), size)
+	}
+}
