@@ -41,13 +41,13 @@ func (r *Replica) Turn() (alarm time.Duration, err error) {
 	r.spare = in.reusable
 	r.spare.empty()
 	r.Inbox.allowDeferring(d.Deferrable()) // before the work begins whose results may wait
-	err = r.execute(w, &v)
+	if err := r.execute(w, &v); err != nil {
+		r.Fail(err)
+		r.refuse(dequeued{statusRequests: in.statusRequests}, err)
+		return r.tasks.alarm, err
+	}
 	for _, answer := range in.statusRequests { // after the leadership is published
 		answer <- r.Status(now)
-	}
-	if err != nil {
-		r.Fail(err)
-		return r.tasks.alarm, err
 	}
 	d.Reuse(&w)
 	r.stepTasks(now)

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"io"
 	"slices"
 	"testing"
 	"time"
@@ -72,4 +73,16 @@ func TestStatusIsNotOlderThanAnAnswer(t *testing.T) {
 	require.Equal(t, []proto.Index{1, 2}, applied, "the status is not ahead of the state machine either")
 	r.Stop(nil)
 	require.Equal(t, proto.Index(2), r.LastStatus().AppliedIndex)
+}
+
+// A status is no newer than the published leadership, so a turn that fails answers with that of the stopped node.
+func TestTurnThatFailsAnswersWithTheLastStatus(t *testing.T) {
+	r, _ := newManualReplica(t)
+	answer := make(chan proto.Status, 1)
+	r.Post(&core.RequestReceived{Request: heartbeatOf(r), Respond: ignoreAnswer})
+	r.Post(core.NodeFailed{Err: io.ErrShortWrite})
+	require.True(t, r.Inbox.RequestStatus(answer))
+	_, err := r.Turn()
+	require.ErrorIs(t, err, io.ErrShortWrite)
+	require.Equal(t, r.LastStatus(), <-answer)
 }
