@@ -36,7 +36,8 @@ type Leadership struct {
 // returned before. A node that does not run knows no leader.
 //
 // The answer is good for routing, and proves nothing: a leader that is cut off takes itself for the leader
-// for up to an election timeout. A read that must be current needs [Node.ReadIndex].
+// for about an election timeout, and longer if its process is paused. A read that must be current needs
+// [Node.ReadIndex].
 func (n *Node) Leader() Leadership {
 	if l := n.leadership.Load(); l != nil {
 		return *l

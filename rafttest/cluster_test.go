@@ -95,3 +95,19 @@ func TestClusterReportsWrongMachines(t *testing.T) {
 		})
 	}
 }
+
+// In virtual time every member has applied a command once all goroutines wait, however closely it follows another.
+func TestMembersApplyBeforeTheClockAdvances(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := NewCluster(t, 3, rightMachines["on file"])
+		for _, pause := range []time.Duration{0, time.Millisecond, 0, 0} {
+			time.Sleep(pause)
+			c.Propose([]byte("a+"))
+			synctest.Wait()
+			last := c.Node(c.Leader()).Status().LastIndex
+			for i := range 3 {
+				require.Equal(t, last, c.Node(i).Status().AppliedIndex)
+			}
+		}
+	})
+}

@@ -17,6 +17,7 @@ const noticeDelay = 2 * time.Millisecond
 type commitNotice struct {
 	index       proto.Index   // may be sent without entries
 	dueAt       time.Duration // when a later index is sent at the latest; 0: none is withheld
+	commandAt   time.Duration // when the last command was appended
 	committedAt time.Duration // when the commit index last grew
 	isBusy      bool          // the last command came less than noticeDelay after a commit
 	promptUntil time.Duration // nothing is withheld before
@@ -24,10 +25,16 @@ type commitNotice struct {
 
 // noteCommand records that a command was appended, whose messages carry commit.
 func (n *commitNotice) noteCommand(now time.Duration, commit proto.Index) {
-	n.index, n.dueAt = commit, 0
-	if now > n.committedAt { // under a test's clock that stands still, a withheld notice would never leave
+	n.index, n.dueAt, n.commandAt = commit, 0, now
+	if now > n.committedAt { // otherwise both are in one batch of steps, which shows nothing
 		n.isBusy = now < n.committedAt+noticeDelay && now >= n.promptUntil
 	}
+}
+
+// noteCommit records that the commit index has grown. If that took no time, the clock is that of a test, which
+// expects the followers to apply the entries before it advances the clock.
+func (n *commitNotice) noteCommit(now time.Duration) {
+	n.committedAt, n.isBusy = now, n.isBusy && now > n.commandAt
 }
 
 // expectWaiters makes notices prompt for an election timeout. A member that forwards reads or commands waits

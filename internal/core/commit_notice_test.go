@@ -18,10 +18,11 @@ func busyCluster(t *testing.T) *rig {
 	return r
 }
 
-// commitAfter lets a commit a command after a pause.
+// commitAfter proposes a command to a after a pause, and commits it a little later.
 func (r *rig) commitAfter(pause time.Duration) {
 	r.now += pause
 	r.propose("a", "x")
+	r.now += time.Microsecond
 	r.drain()
 }
 
@@ -57,7 +58,7 @@ func TestNoticeIsPromptAfterAPause(t *testing.T) {
 	r.commitAfter(noticeDelay)
 	require.Zero(t, r.unannounced())
 	r.commitAfter(0)
-	require.Zero(t, r.unannounced(), "a clock that stands still shows no haste")
+	require.Zero(t, r.unannounced(), "a command at the time of a commit changes nothing")
 }
 
 func TestNoticeIsPromptWhileMembersForwardCalls(t *testing.T) {
@@ -80,4 +81,12 @@ func TestNoticeOfAConfigurationIsPrompt(t *testing.T) {
 	r.do("a")
 	r.drain()
 	require.Equal(t, r.core("a").configuration.Index, r.core("b").commitIndex)
+}
+
+func TestNoticeIsPromptIfTheCommitTookNoTime(t *testing.T) {
+	r := busyCluster(t)
+	r.now += noticeDelay / 10
+	r.propose("a", "x")
+	r.drain()
+	require.Zero(t, r.unannounced())
 }

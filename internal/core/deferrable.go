@@ -16,24 +16,34 @@ func (d Deferrable) IsAck(r *proto.AppendResponse) bool {
 }
 
 // Deferrable returns what may wait for the next batch of steps. On a follower that comes when its write ends. On a
-// busy leader it comes with the commit of its last entry, or with the next command or the notice after that.
+// busy leader it comes with the commit of its last entry, with the next command or the notice after that, or at
+// the latest with the next heartbeat.
 func (d *Driver) Deferrable() Deferrable {
 	c := d.core
-	isLastTask := d.handedOut == c.commitIndex && d.handedOut > d.applied && len(d.reads.applies) == 0
+	if d.handedOut != c.commitIndex || d.awaitsApplier() {
+		return Deferrable{}
+	}
+	isApplying := d.handedOut > d.applied
 	if c.role != proto.Leader {
-		return Deferrable{Applied: isLastTask && c.isWriting}
+		return Deferrable{Applied: isApplying && c.isWriting}
 	}
 	if !c.notice.isBusy || c.handover != nil || d.ProposalRoom() <= 0 {
 		return Deferrable{}
 	}
 	may := Deferrable{
-		Applied: isLastTask && c.settings.Lease == 0, // readers rely on the lease only while all is applied
-		Saved:   c.isWriting && !c.settings.DurableMachine && c.writeChangesNothing(),
+		Applied: isApplying && c.settings.Lease == 0, // readers rely on the lease only while all is applied
+		Saved:   c.isWriting && c.writeChangesNothing(),
 	}
 	if c.hasSentAll() {
 		may.Acked = proto.EntryID{Index: c.commitIndex, Term: c.currentTerm}
 	}
 	return may
+}
+
+// awaitsApplier reports whether a read, a snapshot, a backup or a checksum waits for the applier.
+func (d *Driver) awaitsApplier() bool {
+	p := &d.compaction
+	return len(d.reads.applies)+len(p.waiters)+len(p.backups) > 0 || p.wanted || d.core.marked > d.applied
 }
 
 // writeChangesNothing reports whether the end of a leader's write commits nothing, lets no message leave, and starts

@@ -13,6 +13,7 @@ func writingLeader(t *testing.T) (*rig, *Driver) {
 	r := busyCluster(t)
 	r.now += noticeDelay / 10
 	r.propose("a", "x")
+	r.now++
 	return r, r.node("a").driver
 }
 
@@ -21,9 +22,13 @@ func TestLeadersWriteWaitsUnlessSomethingDependsOnIt(t *testing.T) {
 		"it completes a majority": func(r *rig, d *Driver) { r.acknowledge("a", "b", d.core.log.last()) },
 		"more is to be written":   func(r *rig, _ *Driver) { r.propose("a", "y") },
 		"the hard state changed":  func(_ *rig, d *Driver) { d.core.noteChange() },
-		"the machine is durable":  func(_ *rig, d *Driver) { d.core.settings.DurableMachine = true },
-		"commands wait for room":  func(_ *rig, d *Driver) { d.settings.MaxUnappliedBytes = d.unfinishedBytes },
-		"no command may follow":   func(r *rig, d *Driver) { d.core.expectWaiters(r.now) },
+		"a durable machine needs it": func(r *rig, d *Driver) {
+			d.core.settings.DurableMachine = true
+			r.acknowledge("a", "b", d.core.log.last())
+			r.acknowledge("a", "c", d.core.log.last())
+		},
+		"commands wait for room": func(_ *rig, d *Driver) { d.settings.MaxUnappliedBytes = d.unfinishedBytes },
+		"no command may follow":  func(r *rig, d *Driver) { d.core.expectWaiters(r.now) },
 	} {
 		r, d := writingLeader(t)
 		require.True(t, d.Deferrable().Saved, name)
@@ -58,7 +63,11 @@ func TestEndOfATaskWaitsUnlessSomethingDependsOnIt(t *testing.T) {
 		"a reader waits": func(r *rig, d *Driver) {
 			r.do("a", &ReadWait{Options: proto.ReadOptions{Level: proto.ReadLocal, MinIndex: d.core.commitIndex}})
 		},
-		"there are leases": func(_ *rig, d *Driver) { d.core.settings.Lease = electionTimeout / 2 },
+		"a snapshot waits":            func(r *rig, _ *Driver) { r.do("a", SnapshotRequested{}) },
+		"a backup waits":              func(r *rig, _ *Driver) { r.do("a", BackupRequested{}) },
+		"a follower needs a snapshot": func(_ *rig, d *Driver) { d.compaction.wanted = true },
+		"a checksum waits":            func(_ *rig, d *Driver) { d.core.marked = d.handedOut },
+		"there are leases":            func(_ *rig, d *Driver) { d.core.settings.Lease = electionTimeout / 2 },
 	} {
 		r, d := writingLeader(t)
 		r.finishWrite("a")

@@ -313,7 +313,7 @@ func (c *Core) advanceCommit(now time.Duration) {
 	index := c.storedByMajority(c.log.durable)
 	if index > c.commitIndex && c.log.matches(index, c.currentTerm) {
 		c.commitTo(index)
-		c.notice.committedAt = now
+		c.notice.noteCommit(now)
 		c.configurationCommitted(now)
 	}
 }
