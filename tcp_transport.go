@@ -338,7 +338,14 @@ func (t *TCPTransport) OpenAppendStream(peer NodeID, onResponse func(*AppendResp
 type tcpStream struct{ stream *rpc.Stream }
 
 func (s tcpStream) Send(request *AppendEntries) bool {
-	return proto.EncodedSize(request.Entries) <= maxStreamed && s.stream.Send(proto.SummedAppend{AppendEntries: request}, new(AppendResponse), request.Entries.Size())
+	if proto.EncodedSize(request.Entries) > maxStreamed {
+		return false
+	}
+	message, size := proto.SummedAppend{AppendEntries: request}, request.Entries.Size()
+	if request.Entries.Len() > 1 { // there are several callers, and a follower syncs once for what arrives together
+		return s.stream.SendWithOthers(message, new(AppendResponse), size)
+	}
+	return s.stream.Send(message, new(AppendResponse), size)
 }
 
 func (s tcpStream) Close() { s.stream.Close() }

@@ -117,6 +117,16 @@ func (s *Stream) Send(request, response Message, size int) bool {
 	return ok
 }
 
+// SendWithOthers is Send for a request that others are likely to follow. It leaves it to the connection's writer,
+// so that they share a write.
+func (s *Stream) SendWithOthers(request, response Message, size int) bool {
+	conn, ok := s.enqueue(streamRequest{request, response, size + messageOverhead})
+	if conn != nil {
+		conn.wakeWriter()
+	}
+	return ok
+}
+
 // enqueue queues a request, and returns the connection that has it, if there is one.
 func (s *Stream) enqueue(r streamRequest) (_ *conn, ok bool) {
 	s.mu.Lock()
