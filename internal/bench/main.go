@@ -51,7 +51,7 @@ func performTask(ctx context.Context) error {
 
 // runMatrix measures the cells that the flags select, and writes the report.
 func runMatrix(ctx context.Context) error {
-	m := matrix{progress: os.Stdout}
+	m := matrix{warm: warmSize(), progress: os.Stdout}
 	names := flag.String("peers", "", "only these `peers`, with commas between them")
 	pattern := flag.String("rows", "", "only rows whose names match this `regexp`, or the set headline or page")
 	flag.IntVar(&m.rounds, "rounds", 5, "how often each cell is measured; 0: only write the report")

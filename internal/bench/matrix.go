@@ -29,6 +29,7 @@ type matrix struct {
 	profiles bool
 	ours     string // fields of this library's Config
 	gogc     string
+	warm     int // bytes of memory, see [warmMemory]
 	progress io.Writer
 	failed   int // of the cells measured
 }
@@ -115,6 +116,12 @@ func (m *matrix) settings() string {
 }
 
 func (m *matrix) measureAll(ctx context.Context, cells []cell) error {
+	if m.warm > 0 && len(cells) > 0 {
+		fmt.Fprintf(m.progress, "warming %d MiB of memory\n", m.warm>>20)
+		if _, err := warmMemory(m.warm); err != nil {
+			return err
+		}
+	}
 	pace := newPace(m.seconds)
 	for i, c := range cells {
 		fmt.Fprintf(m.progress, "[%d/%d] round %d  %-27s %-15s", i+1, len(cells), c.round, c.row.name(), c.peer.name)
