@@ -31,7 +31,12 @@ func (n *Node) HandleForward(ctx context.Context, request *ForwardRequest) (*For
 	case request.Kind == ForwardStatus:
 		return respond(n.statusForPeer()), nil
 	default:
-		return respond(n.proposeFor(ctx, request)), nil
+		result, err := n.proposeFor(ctx, request)
+		response := respond(result, err)
+		if refused, ok := err.(*ApplyError); ok {
+			response.Wrapped = proto.ApplyErrors(n.config.ApplyErrors).WrappedIn(refused.Err)
+		}
+		return response, nil
 	}
 }
 
@@ -73,8 +78,11 @@ func (n *Node) proposeFor(ctx context.Context, request *ForwardRequest) (Result,
 
 // forward proposes at the leader, once, and waits until the entry is also applied on this node.
 func (n *Node) forward(ctx context.Context, leader NodeID, kind ForwardKind, data []byte) (Result, error) {
+	values := n.replica.WatchValues()
 	// The payload is cloned because the request may be under way for longer than ctx lasts.
-	return n.runProcedure(ctx, procedure.NewForward(leader, kind, bytes.Clone(data)))
+	result, err := n.runProcedure(ctx, procedure.NewForward(leader, kind, bytes.Clone(data)))
+	result.Value = values.End(result.Index)
+	return result, err
 }
 
 // maxForwards bounds the asynchronous commands on their way to the leader. It is the most that a leader
@@ -87,8 +95,10 @@ func (n *Node) forwardAsync(leader NodeID, command []byte, done func(Result, err
 		n.forwards.Add(-1)
 		return ErrOverloaded
 	}
+	values := n.replica.WatchValues()
 	n.replica.Begin(context.Background(), procedure.NewForward(leader, ForwardPropose, command), func(result proto.Result, err error) {
 		n.forwards.Add(-1)
+		result.Value = values.End(result.Index)
 		n.callbacks.add(func() { done(Result(result), err) })
 	})
 	return nil

@@ -105,7 +105,7 @@ func NewNode(config Config, sm StateMachine, transport Transport) (*Node, error)
 		pool: sync.Pool{New: func() any { return replica.NewWaiter() }},
 	}
 	n.loop = newLoop(n)
-	machine := funcsOf(sm)
+	machine := funcsOf(sm, config.ApplyErrors)
 	settings := config.replicaSettings(machine, n.features.streamer != nil)
 	settings.Epoch = n.loop.epoch
 	settings.Procedures.CheckAddress = func(address string, all []string) error { return checkAddress(transport, address, all) }

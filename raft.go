@@ -218,6 +218,12 @@ type Config struct {
 	// ElectionTimeout steps down. At least 3 heartbeats; default 500 ms.
 	ElectionTimeout time.Duration
 
+	// ApplyErrors lists errors that the state machine returns, as they are or wrapped. errors.Is finds them in
+	// an [*ApplyError] also if the command was forwarded, in a session, or repeated. There, other errors keep only
+	// their text. Errors travel by text, so no two may have the same one, and all members need the same
+	// list. At most 1,024 errors, with texts of at most 1 KiB.
+	ApplyErrors []error
+
 	// ForwardProposals makes Propose forward the command to the leader, once, if this member does
 	// not lead. Opening and closing sessions and their commands are forwarded too, and these may be
 	// sent again. For other calls see ForwardAll.

@@ -23,7 +23,8 @@ import (
 // applied. An [*ApplyError] means that the command was applied and the state machine refused it.
 //
 // With Config.ForwardProposals, a member that does not lead forwards the command to the leader,
-// once. The same errors apply. [ErrUnreachable], and [ErrOverloaded] from a leader with too many
+// once. The same errors apply, but that of the state machine arrives as text: see Config.ApplyErrors.
+// [ErrUnreachable], and [ErrOverloaded] from a leader with too many
 // forwarded commands under way, also mean that the command is not in the log. If ctx has no
 // deadline, the leader has 10 election timeouts to answer. If this member then has no leader for as
 // long, and still lacks the entry, the outcome is unknown.

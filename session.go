@@ -72,8 +72,8 @@ type SessionPlace struct {
 
 // Propose is like [Node.Propose], but the command is executed at most once. Propose retries until
 // ctx ends if leadership is lost or the outcome is unknown. The result is that of the one
-// execution, as it was first given. An [*ApplyError] holds only the text of the state machine's
-// error.
+// execution, as it was first given. An [*ApplyError] holds the text of the state machine's error,
+// and matches those in Config.ApplyErrors that the error did.
 //
 // If ctx ends or the node stops, the error matches either ErrNotAccepted or ErrOutcomeUnknown, as
 // that of Node.Propose does. After an [*OutcomeUnknownError] the command may still be executed,
@@ -140,7 +140,13 @@ func (n *Node) CloseSession(ctx context.Context, id Index) error {
 
 // proposeUntilKnown proposes an entry until its outcome is known. The entry must do no harm if it
 // is in the log twice.
-func (n *Node) proposeUntilKnown(ctx context.Context, kind EntryKind, data []byte) (Result, error) {
+func (n *Node) proposeUntilKnown(ctx context.Context, kind EntryKind, data []byte) (result Result, err error) {
+	values := n.replica.WatchValues()
+	defer func() {
+		if value := values.End(result.Index); result.Value == nil { // an earlier attempt may have executed the command
+			result.Value = value
+		}
+	}()
 	var tries replica.Retries
 	for {
 		tried := n.replica.Header().To

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"slices"
 	"strings"
 	"time"
 
@@ -23,7 +24,7 @@ import (
 
 // withDefaults returns a copy in which zero fields have their defaults.
 func (c Config) withDefaults() Config {
-	c.Peers, c.Metadata = maps.Clone(c.Peers), bytes.Clone(c.Metadata)
+	c.Peers, c.Metadata, c.ApplyErrors = maps.Clone(c.Peers), bytes.Clone(c.Metadata), slices.Clone(c.ApplyErrors)
 	if c.ElectionTimeout > 0 {
 		defaultTo(&c.HeartbeatInterval, min(100*time.Millisecond, max(1, c.ElectionTimeout/5)))
 	}
@@ -67,7 +68,7 @@ func defaultTo[T comparable](field *T, value T) {
 
 // validate reports every problem of a Config whose defaults are filled in.
 func (c Config) validate() error {
-	var problems []error
+	problems := proto.ApplyErrors(c.ApplyErrors).Problems()
 	check := func(ok bool, format string, args ...any) {
 		if !ok {
 			problems = append(problems, fmt.Errorf(format, args...))
@@ -160,6 +161,7 @@ func (c *Config) replicaSettings(machine replica.MachineFuncs, hasStreams bool) 
 		Procedures: procedure.Settings{
 			Self:    Member{ID: c.ID, Address: c.Address, Priority: c.Priority, Metadata: c.Metadata},
 			Cluster: c.Cluster, Peers: c.Peers, Join: c.Join, ForwardsAll: c.ForwardAll, HasAdmit: c.Admit != nil,
+			ApplyErrors:       c.ApplyErrors,
 			HeartbeatInterval: c.HeartbeatInterval, ElectionTimeout: c.ElectionTimeout,
 			CheckAddress: func(string, []string) error { return nil },
 		},
@@ -182,7 +184,7 @@ func (c *Config) replicaSettings(machine replica.MachineFuncs, hasStreams bool) 
 func init() {
 	stepped.Convert = func(config Config, sm StateMachine) stepped.Settings {
 		config = config.withDefaults()
-		machine := funcsOf(sm)
+		machine := funcsOf(sm, config.ApplyErrors)
 		return stepped.Settings{Replica: config.replicaSettings(machine, false), Machine: machine, SegmentBytes: int64(config.SegmentBytes)}
 	}
 }

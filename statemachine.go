@@ -20,7 +20,7 @@ type StateMachine interface {
 	// what you keep.
 	//
 	// The response belongs to the library after the return. err is part of the result: it reaches
-	// the proposer as an [*ApplyError] and does not stop the node.
+	// the proposer as an [*ApplyError] and does not stop the node. See Config.ApplyErrors.
 	Apply(command []byte) (response []byte, err error)
 
 	// Snapshot returns the whole state. It is called between two commands, and the next one waits
@@ -46,6 +46,7 @@ type Command struct {
 type ApplyResult struct {
 	Response []byte
 	Err      error // reaches the proposer as [*ApplyError]
+	Value    any   `json:"-" msgpack:"-"` // reaches a proposer on this node as Result.Value
 }
 
 // BatchStateMachine is an optional extension of [StateMachine], found by type assertion. The node
@@ -133,8 +134,9 @@ func (b *batchApplier) applyBatch(commands []replica.Command, results []replica.
 }
 
 // funcsOf finds the extensions of a state machine.
-func funcsOf(sm StateMachine) replica.MachineFuncs {
+func funcsOf(sm StateMachine, known []error) replica.MachineFuncs {
 	m := replica.NewMachineFuncs(sm.Apply, sm.Snapshot, sm.Restore)
+	m.Errors = known
 	if apply := batchOf(sm); apply != nil {
 		m.ApplyBatch = (&batchApplier{apply: apply}).applyBatch
 	}
@@ -224,5 +226,11 @@ type DurableStateMachine interface {
 type Result struct {
 	Index    Index  // its place in the log
 	Term     Term   // of its entry
-	Response []byte // what the state machine returned
+	Response []byte // what the state machine returned, also together with an [*ApplyError]
+
+	// Value is ApplyResult.Value from the state machine of this node, also for a forwarded command. It is never
+	// encoded. It is nil unless this node executed the command during the call. So it is nil for a command that
+	// an earlier call executed in its session, and for one that reached this node inside a snapshot. A call that
+	// forwards or retries also loses it if 65,536 later commands have had values by the time it ends.
+	Value any `json:"-" msgpack:"-"`
 }

@@ -138,6 +138,7 @@ type ForwardRequest = proto.ForwardRequest
 //	Address string
 //	Message string
 //	Payload []byte
+//	Wrapped []string
 type ForwardResponse = proto.ForwardResponse
 
 // ForwardKind says what a ForwardRequest asks the leader to do. The numbers are part of the protocol.

@@ -94,6 +94,9 @@ func (p *forwardCall) afterCall(m *StepContext) Action {
 	if r := m.Result.Response; r == nil || r.Code != proto.CodeOK && r.Code != proto.CodeApply && r.Code != proto.CodeReplyDropped {
 		return fail(CommandError(p.err, m.Ended))
 	}
+	if r := m.Result.Response; r.Code == proto.CodeApply {
+		p.err = &proto.ApplyError{Index: r.Index, Err: m.ApplyErrors.Rebuild(r.Message, r.Wrapped)}
+	}
 	if p.state = forwardAwaitingApply; p.isLong() {
 		m.Alarm = m.Now + m.HeartbeatInterval
 	}

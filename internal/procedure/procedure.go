@@ -24,6 +24,7 @@ type Settings struct {
 	Join              bool
 	ForwardsAll       bool
 	HasAdmit          bool
+	ApplyErrors       proto.ApplyErrors
 	HeartbeatInterval time.Duration
 	ElectionTimeout   time.Duration
 

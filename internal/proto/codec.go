@@ -229,6 +229,27 @@ func (c *codec) text(s *string, limit int) {
 	c.dst = wire.AppendString(c.dst, *s)
 }
 
+// texts handles an array of strings.
+func (c *codec) texts(all *[]string, most, limit int) {
+	if !c.next() {
+		return
+	}
+	if !c.reading {
+		c.dst = wire.AppendArrayLen(c.dst, len(*all))
+		for _, text := range *all {
+			c.dst = wire.AppendString(c.dst, text)
+		}
+		return
+	}
+	n := c.r.ArrayLen()
+	if n > most {
+		c.r.Fail("too many strings")
+	}
+	for *all = nil; n > 0 && c.r.Err() == nil; n-- {
+		*all = append(*all, c.r.String(limit))
+	}
+}
+
 func (c *codec) bytes(b *[]byte) {
 	if !c.next() {
 		return

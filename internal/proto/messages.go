@@ -525,6 +525,8 @@ type ForwardResponse struct {
 	Address string // and where it listens
 	Message string // the error in words
 	Payload []byte
+
+	Wrapped []string // with CodeApply: the texts of those in Config.ApplyErrors that the error wraps
 }
 
 func (m *ForwardResponse) fields(c *codec) {
@@ -535,6 +537,9 @@ func (m *ForwardResponse) fields(c *codec) {
 	c.address(&m.Address)
 	c.text(&m.Message, math.MaxInt)
 	c.bytes(&m.Payload)
+	if c.optionalFields(); c.reading || len(m.Wrapped) > 0 {
+		c.texts(&m.Wrapped, maxApplyErrors, maxApplyErrorText)
+	}
 }
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
@@ -546,6 +551,7 @@ func (m ForwardResponse) AppendBinary(dst []byte) ([]byte, error) {
 
 // UnmarshalBinary reads what AppendBinary wrote. The message aliases data.
 func (m *ForwardResponse) UnmarshalBinary(data []byte) error {
+	*m = ForwardResponse{}
 	c := newDecoder(data, "ForwardResponse")
 	m.fields(&c)
 	return c.finishDecoding()

@@ -98,6 +98,10 @@ func fillStruct(random *rand.Rand, v reflect.Value) {
 			if *p = nil; random.IntN(3) > 0 {
 				*p = bytes.Repeat([]byte{byte(random.Uint32())}, 1+randomLength(random))
 			}
+		case *[]string:
+			for range random.IntN(3) {
+				*p = append(*p, strings.Repeat("w", random.IntN(40)))
+			}
 		case *Entries:
 		case **[]Contact:
 			if random.IntN(2) == 0 {

@@ -5,4 +5,5 @@ type Result struct {
 	Index    Index
 	Term     Term
 	Response []byte
+	Value    any
 }

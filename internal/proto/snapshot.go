@@ -3,6 +3,9 @@ package raft
 import (
 	"context"
 	"io"
+	"slices"
+
+	"github.com/raft/raft/internal/session"
 )
 
 // SnapshotMetadata describes what a snapshot covers.
@@ -49,7 +52,14 @@ func (m *SnapshotMetadata) fields(c *codec) {
 	if c.reading && c.left == 0 || !c.reading && len(m.Sessions) == 0 { // files without sessions end here
 		return
 	}
-	c.bytes(&m.Sessions)
+	table, details := session.Split(m.Sessions)
+	c.bytes(&table)
+	if c.optionalFields(); c.reading || len(details) > 0 {
+		c.bytes(&details)
+	}
+	if c.reading {
+		m.Sessions = append(slices.Clip(table), details...)
+	}
 }
 
 type (

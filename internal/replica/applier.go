@@ -24,6 +24,7 @@ import (
 type applier struct {
 	machine   MachineFuncs
 	sessions  *session.Table
+	values    *valueLog
 	now       func() time.Duration
 	replica   reporter
 	stopped   atomic.Bool     // the node is stopping, so leave the rest of the task
@@ -57,7 +58,7 @@ type reporter interface {
 
 func newApplier(machine MachineFuncs, sessions *session.Table, storage store.Storage, readBytes int,
 	now func() time.Duration, replica reporter) *applier {
-	a := &applier{machine: machine, sessions: sessions, storage: storage, readBytes: readBytes, now: now, replica: replica}
+	a := &applier{machine: machine, sessions: sessions, values: new(valueLog), storage: storage, readBytes: readBytes, now: now, replica: replica}
 	a.ctx, a.cancel = context.WithCancel(context.Background())
 	return a
 }
@@ -211,6 +212,7 @@ func (a *applier) applyChunk() error {
 		return err
 	}
 	a.finishSessions()
+	a.values.add(a.commands, a.results)
 	a.answering = true
 	a.answer()
 	a.answering = false
@@ -230,7 +232,7 @@ func (a *applier) finishSessions() {
 			for a.commands[next].Index < step.Index {
 				next++
 			}
-			reply = replyOf(a.results[next])
+			reply, step.value = replyOf(a.results[next], a.machine.Errors), a.results[next].Value
 		}
 		a.sessions.Finish(&step.Step, reply)
 	}
@@ -285,7 +287,7 @@ func (a *applier) endClaimed() {
 				steps = steps[1:]
 			}
 			if len(steps) > 0 && steps[0].EntryID == (proto.EntryID{Index: index, Term: w.Term}) {
-				p.Caller.Complete(steps[0].outcome())
+				p.Caller.Complete(steps[0].outcome(a.machine.Errors))
 				continue
 			}
 			for len(commands) > 0 && commands[0].Index < index {
@@ -298,7 +300,7 @@ func (a *applier) endClaimed() {
 			if results[0].Err != nil {
 				err = &proto.ApplyError{Index: index, Err: results[0].Err}
 			}
-			p.Caller.Complete(proto.Result{Index: index, Term: w.Term, Response: results[0].Response}, err)
+			p.Caller.Complete(proto.Result{Index: index, Term: w.Term, Response: results[0].Response, Value: results[0].Value}, err)
 		}
 		a.claimed[0] = core.WaitingRun{} // the driver's queue shares the array
 	}

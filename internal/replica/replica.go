@@ -49,6 +49,7 @@ type Replica struct {
 	// What other goroutines may read.
 	Meters     Meters
 	lease      leaseView
+	values     valueLog
 	identity   atomic.Pointer[proto.Header]   // of a request to the leader
 	commonKind atomic.Uint32                  // the last kind of entries that may be proposed
 	repairs    atomic.Uint64                  // how often data were set aside

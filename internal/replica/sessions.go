@@ -19,6 +19,7 @@ type sessionStep struct {
 	proto.EntryID
 	session.Step
 	invalid error // why the entry cannot be read
+	value   any   // of the command, if this entry executes it
 }
 
 // sessionStepOf passes an entry to a table, and returns the command in it.
@@ -49,7 +50,7 @@ func sessionStepOf(t *session.Table, entry proto.LogEntry) (step sessionStep, co
 
 // outcome returns the result for the proposer of the entry. For a command it is that of its one
 // execution.
-func (s *sessionStep) outcome() (proto.Result, error) {
+func (s *sessionStep) outcome(known proto.ApplyErrors) (proto.Result, error) {
 	at, reply := s.Reply()
 	result := proto.Result{Index: proto.Index(at.Index), Term: proto.Term(at.Term)}
 	switch {
@@ -63,17 +64,17 @@ func (s *sessionStep) outcome() (proto.Result, error) {
 		return result, proto.ErrReplyDropped
 	case reply == nil:
 		return result, nil
-	case reply.Refused:
-		return result, &proto.ApplyError{Index: result.Index, Err: errors.New(reply.Refusal)}
-	default:
-		result.Response = bytes.Clone(reply.Response) // each proposer may change its copy
-		return result, nil
 	}
+	result.Response, result.Value = bytes.Clone(reply.Response), s.value // each proposer may change its copy
+	if reply.Refused {
+		return result, &proto.ApplyError{Index: result.Index, Err: known.Rebuild(reply.Refusal, reply.Wrapped)}
+	}
+	return result, nil
 }
 
-func replyOf(r ApplyResult) *session.Reply {
+func replyOf(r ApplyResult, known proto.ApplyErrors) *session.Reply {
 	if r.Err != nil {
-		return &session.Reply{Refusal: r.Err.Error(), Refused: true}
+		return &session.Reply{Response: r.Response, Refusal: r.Err.Error(), Wrapped: known.WrappedIn(r.Err), Refused: true}
 	}
 	return &session.Reply{Response: r.Response}
 }

@@ -57,6 +57,7 @@ func (r *Replica) Start(ctx context.Context, storage store.Storage, returning *p
 		ticket:         returning,
 		hasStaleTicket: isStale,
 	}
+	r.applier.values = &r.values
 	r.applier.alreadyApplied, r.applier.reached = d.Progress()
 	return d.UpdateAddresses(), nil
 }

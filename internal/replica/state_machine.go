@@ -20,6 +20,7 @@ type Command struct {
 type ApplyResult struct {
 	Response []byte
 	Err      error
+	Value    any
 }
 
 // MachineFuncs is a state machine with its extensions. The function of an extension that it lacks is nil.
@@ -33,6 +34,8 @@ type MachineFuncs struct {
 	HasViews bool // which may have checksums
 
 	AppliedIndex, Sync func() (proto.Index, error) // of a DurableStateMachine
+
+	Errors proto.ApplyErrors
 }
 
 func (m MachineFuncs) isDurable() bool { return m.Sync != nil }

@@ -14,6 +14,10 @@ import (
 //	[latest session, bound of replies, [[id, acked, [execution ...]] ...]]
 //	execution: [sequence, index, term, 0: no reply, 1: response, 2: refusal, its bytes]
 //
+// If refusals have more than a text, a second value follows, see [Split]:
+//
+//	[[index, response, [wrapped text ...]] ...]
+//
 // Sessions are ordered by their last use, and executions by sequence number. Equal tables have equal
 // bytes.
 func (t *Table) Encode() []byte {
@@ -34,7 +38,59 @@ func (t *Table) Encode() []byte {
 			b = s.executed[sequence].append(b, sequence)
 		}
 	}
+	return t.appendDetails(b)
+}
+
+// Split separates the result of Encode into the table and the details of its refusals. Files keep the two in
+// separate fields, because releases up to 0.2.0 accept nothing behind the table.
+func Split(encoded []byte) (table, details []byte) {
+	r := wire.NewReader(encoded)
+	if r.ArrayLen() != 3 {
+		return encoded, nil
+	}
+	if r.Skip(3); r.Err() != nil {
+		return encoded, nil
+	}
+	return encoded[:len(encoded)-len(r.Rest())], r.Rest()
+}
+
+// appendDetails appends the responses and the wrapped texts of refusals, if there are any.
+func (t *Table) appendDetails(b []byte) []byte {
+	detailed := slices.DeleteFunc(slices.Clone(t.replied), func(e *execution) bool {
+		return e.reply == nil || !e.reply.Refused || len(e.reply.Response)+len(e.reply.Wrapped) == 0
+	})
+	if len(detailed) == 0 {
+		return b
+	}
+	b = wire.AppendArrayLen(b, len(detailed))
+	for _, e := range detailed {
+		b = wire.AppendBytes(wire.AppendUint(wire.AppendArrayLen(b, 3), e.Index), e.reply.Response)
+		b = wire.AppendArrayLen(b, len(e.reply.Wrapped))
+		for _, text := range e.reply.Wrapped {
+			b = wire.AppendString(b, text)
+		}
+	}
 	return b
+}
+
+// readDetails reads what appendDetails wrote.
+func (t *Table) readDetails(r *wire.Reader) {
+	for n, rest := r.ArrayLen(), t.replied; n > 0 && r.Err() == nil; n-- {
+		expectArray(r, 3)
+		at, found := slices.BinarySearchFunc(rest, r.Uint(), func(e *execution, index uint64) int { return cmp.Compare(e.Index, index) })
+		if !found || !rest[at].reply.Refused {
+			r.Fail("details of a refusal that is not in the table")
+			return
+		}
+		reply := rest[at].reply
+		if response := r.Bytes(); len(response) > 0 {
+			reply.Response = bytes.Clone(response)
+		}
+		for texts := r.ArrayLen(); texts > 0 && r.Err() == nil; texts-- {
+			reply.Wrapped = append(reply.Wrapped, r.String(len(r.Rest())))
+		}
+		t.replyBytes, rest = t.replyBytes+uint64(len(reply.Response)), rest[at+1:]
+	}
 }
 
 func (e *execution) append(b []byte, sequence uint64) []byte {
@@ -64,10 +120,13 @@ func Decode(data []byte) (*Table, error) {
 	for n := r.ArrayLen(); n > 0 && r.Err() == nil; n-- {
 		t.readSession(&r)
 	}
+	slices.SortFunc(t.replied, func(a, b *execution) int { return cmp.Compare(a.Index, b.Index) })
+	if r.Err() == nil && len(r.Rest()) > 0 {
+		t.readDetails(&r)
+	}
 	if r.Err() == nil && len(r.Rest()) > 0 {
 		r.Fail("bytes behind the table of sessions")
 	}
-	slices.SortFunc(t.replied, func(a, b *execution) int { return cmp.Compare(a.Index, b.Index) })
 	return t, r.Err()
 }
 

@@ -36,11 +36,15 @@ type Command struct {
 	FirstAwaited uint64 // the client has the replies to all numbers below
 }
 
-// Reply is the result of a command. Of an error it keeps only the text, which is the same on all members.
+// Reply is the result of a command. Of an error it keeps only texts.
 type Reply struct {
 	Response []byte
 	Refusal  string
 	Refused  bool
+
+	// Wrapped are the texts of the listed errors that the refusal wraps. The list is a setting of each member,
+	// so they do not count for the size.
+	Wrapped []string
 }
 
 func (r *Reply) size() uint64 { return uint64(len(r.Response) + len(r.Refusal) + ReplyOverhead) }

@@ -47,8 +47,9 @@ func TestDroppedRepliesAreForgotten(t *testing.T) {
 func TestDamagedTableIsRefused(t *testing.T) {
 	random := rand.New(rand.NewPCG(7, 7))
 	good := randomTable(5).Encode()
+	table, _ := Split(good) // which is whole without its details
 	for n := range good {
-		if n > 0 {
+		if n > 0 && n != len(table) {
 			_, err := Decode(good[:n])
 			require.Error(t, err, "cut at %d", n)
 		}

@@ -1,0 +1,159 @@
+package raft_test
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+)
+
+var (
+	errHeld    = errors.New("held")
+	errNotHeld = errors.New("not held")
+)
+
+// judge gives each command a value that names its node, and refuses some commands.
+type judge struct {
+	counting
+	id raft.NodeID
+}
+
+func (j *judge) ApplyBatch(commands []raft.Command, results []raft.ApplyResult) {
+	for i, c := range commands {
+		results[i] = raft.ApplyResult{Response: []byte("holder"), Value: fmt.Sprintf("%s applied %s", j.id, c.Data), Err: map[string]error{
+			"plain":    errHeld,
+			"wrapped":  fmt.Errorf("lock x: %w", errHeld),
+			"joined":   errors.Join(errHeld, errNotHeld),
+			"unlisted": errors.New("a user typed: held"),
+		}[string(c.Data)]}
+	}
+}
+
+func judges(configure func(*raft.Config)) clusterOptions {
+	return clusterOptions{
+		machine: func(id raft.NodeID) raft.StateMachine { return &judge{id: id} },
+		configure: func(config *raft.Config) {
+			config.ForwardAll, config.ApplyErrors = true, []error{errHeld, errNotHeld}
+			configure(config)
+		},
+	}
+}
+
+// requireVerdict requires the outcome that a judge gives to a command.
+func requireVerdict(t *testing.T, command string, result raft.Result, err error) {
+	t.Helper()
+	require.Equal(t, "holder", string(result.Response), command)
+	require.Equal(t, command != "fine", errors.As(err, new(*raft.ApplyError)), "%s: %v", command, err)
+	require.Equal(t, command != "fine" && command != "unlisted", errors.Is(err, errHeld), "%s: %v", command, err)
+	require.Equal(t, command == "joined", errors.Is(err, errNotHeld), "%s: %v", command, err)
+	if command == "plain" {
+		require.Same(t, errHeld, errors.Unwrap(err))
+	}
+}
+
+var verdicts = []string{"fine", "plain", "wrapped", "joined", "unlisted"}
+
+func TestResultHasOneShapeOnEveryPath(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := startCluster(t, 3, judges(func(*raft.Config) {}))
+		for _, id := range c.ids {
+			node, session := c.node(id), c.session(id)
+			for _, propose := range []func([]byte) (raft.Result, error){
+				func(command []byte) (raft.Result, error) { return node.Propose(t.Context(), command) },
+				func(command []byte) (raft.Result, error) { return session.Propose(t.Context(), command) },
+				func(command []byte) (raft.Result, error) {
+					ended := make(chan outcome, 1)
+					node.ProposeAsync(command, func(result raft.Result, err error) { ended <- outcome{result, err} })
+					o := <-ended
+					return o.result, o.err
+				},
+			} {
+				for _, command := range verdicts {
+					result, err := propose([]byte(command))
+					requireVerdict(t, command, result, err)
+					require.Equal(t, fmt.Sprintf("%s applied %s", id, command), result.Value)
+				}
+			}
+		}
+	})
+}
+
+func TestRepeatedRefusalOutlastsSnapshotsAndBackups(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		dir, isRestored := filepath.Join(tempDir(t), "restored"), false
+		c := startCluster(t, 1, judges(func(config *raft.Config) {
+			if isRestored {
+				config.Storage, config.DataDir = nil, dir
+			}
+		}))
+		id := c.session("a").ID()
+		repeat := func(isFirst bool) {
+			for i, command := range verdicts {
+				result, err := c.node("a").ProposeInSession(t.Context(), raft.SessionPlace{Session: id, Sequence: uint64(i + 1), FirstAwaited: 1}, []byte(command))
+				requireVerdict(t, command, result, err)
+				require.Equal(t, isFirst, result.Value != nil)
+			}
+		}
+		repeat(true)
+		repeat(false)
+		c.takeSnapshot("a")
+		c.restart("a")
+		repeat(false)
+
+		var backup bytes.Buffer
+		_, err := c.node("a").Backup(t.Context(), &backup)
+		require.NoError(t, err)
+		isRestored = true
+		require.NoError(t, raft.RestoreBackup(&backup, dir, newMember("a")))
+		c.restart("a")
+		repeat(false)
+	})
+}
+
+func TestValueOutlastsARetryOfItsSession(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := startCluster(t, 3, judges(func(*raft.Config) {}))
+		c.makeLeader("a")
+		session, isLost := c.session("b"), false
+		c.network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
+			if response, ok := message.(*raft.ForwardResponse); ok && len(response.Payload) > 0 && !isLost {
+				isLost = true
+				return raft.Verdict{Drop: true}
+			}
+			return raft.Verdict{}
+		})
+		result, err := session.Propose(t.Context(), []byte("fine"))
+		require.NoError(t, err)
+		require.True(t, isLost)
+		require.Equal(t, "b applied fine", result.Value)
+	})
+}
+
+func TestValueIsNotInJSON(t *testing.T) {
+	data, err := json.Marshal(raft.Result{Index: 1, Term: 2, Value: func() {}})
+	require.NoError(t, err)
+	require.JSONEq(t, `{"Index": 1, "Term": 2, "Response": null}`, string(data))
+}
+
+func TestApplyErrorsMustBeToldApartByText(t *testing.T) {
+	for problem, list := range map[string][]error{
+		"have the same text":   {errHeld, errNotHeld, errors.New("held")},
+		"is nil":               {nil},
+		"how a command ended":  {fmt.Errorf("busy: %w", raft.ErrOverloaded)},
+		"a text of 1025 bytes": {errors.New(strings.Repeat("x", 1025))},
+		"has 1025 errors":      make([]error, 1025),
+	} {
+		config := raft.NewConfig("a", "a", map[raft.NodeID]string{"a": "a"})
+		config.ApplyErrors = list
+		_, err := raft.NewNode(config, new(counting), raft.NewMemoryNetwork().Transport("a"))
+		require.ErrorIs(t, err, raft.ErrConfig)
+		require.ErrorContains(t, err, problem)
+	}
+}
