@@ -78,6 +78,7 @@ func (n *Node) publish(l Leadership) {
 	defer n.mu.Unlock()
 	if n.Leader() != l {
 		n.leadership.Store(&l)
+		n.endJobs()
 		n.watchers.send(func(*Leadership) Leadership { return l })
 	}
 }
@@ -197,6 +198,8 @@ const (
 //	DiffersAt     Index
 //	Members       []Contact
 //	Cluster       string
+//	Interval      uint64
+//	Timeout       uint64
 type Heartbeat = proto.Heartbeat
 
 // HeartbeatResponse answers a Heartbeat.
@@ -211,6 +214,8 @@ type Heartbeat = proto.Heartbeat
 //	LastKind    EntryKind
 //	Handicap    uint8
 //	DiffersAt   Index
+//	Interval    uint64
+//	Timeout     uint64
 type HeartbeatResponse = proto.HeartbeatResponse
 
 // TimeoutNow asks the receiver to campaign at once (thesis §3.10).

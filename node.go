@@ -50,6 +50,9 @@ type Node struct {
 	pool sync.Pool
 
 	mustStop atomic.Bool // tells the loop to end
+	hasJobs  atomic.Bool // WhileLeading was called, so a context may name a term
+
+	tuning tuning
 
 	listening bool // the transport serves; owned by Run, and by the jobs between two disks
 
@@ -66,6 +69,7 @@ type Node struct {
 	stopping bool
 	serving  bool  // the loop has begun
 	err      error // what Run returns
+	jobs     map[*runningJob]bool
 }
 
 // NewNode checks the configuration and returns a node that is ready to run. It writes nothing. The
@@ -74,6 +78,7 @@ type Node struct {
 // The node owns the transport and closes it when it stops. If NewNode fails, the transport stays
 // with the caller.
 func NewNode(config Config, sm StateMachine, transport Transport) (*Node, error) {
+	given := config.clone()
 	config = config.withDefaults()
 	if err := config.validate(); err != nil {
 		return nil, err
@@ -99,7 +104,7 @@ func NewNode(config Config, sm StateMachine, transport Transport) (*Node, error)
 	logger, lines := logging.NewQueue(config.Logger)
 	n := &Node{
 		config: config, transport: transport, features: featuresOf(transport),
-		logQueue: lines,
+		logQueue: lines, jobs: map[*runningJob]bool{}, tuning: tuning{given: given, current: config},
 		scrubber: scrub.New(config.ScrubInterval, config.ScrubRate),
 		started:  make(chan struct{}), done: make(chan struct{}),
 		pool: sync.Pool{New: func() any { return replica.NewWaiter() }},

@@ -188,7 +188,8 @@ type Config struct {
 
 	// ApplicationVersion names the way in which the state machine computes checksums. Members are
 	// compared only with those of the same version. A node that was found to differ serves again
-	// under a new version, but sends no snapshot until it agrees with a majority. At most 256 bytes.
+	// under a new version, but sends no snapshot until it agrees with a majority. Status shows the
+	// version. At most 256 bytes.
 	ApplicationVersion string
 
 	// StopOnDivergence makes the node stop with [ErrDiverged] if its state differs from that of a

@@ -31,6 +31,10 @@ type ReadOptions struct {
 	// this member has confirmed a read within that time, it asks no other member. Only the clock of
 	// this member counts. ReadLocal ignores MaxStaleness.
 	MaxStaleness time.Duration
+
+	// Retry makes the read try again while there is no leader, or the leader changes or does not answer. It then
+	// fails only once its context has ended or the node has stopped.
+	Retry bool
 }
 
 // ReadIndex returns once this node has applied everything that was committed when the call began. A
@@ -43,7 +47,7 @@ type ReadOptions struct {
 // Another member asks the leader, with one question for all reads that came before the question was
 // sent. If the two are a majority, no round is needed.
 //
-// All errors except that of ctx match [ErrNotAccepted], so reading again is safe. The error is a
+// All errors except that of ctx match [ErrNotAccepted]. ReadOptions.Retry reads again after them. The error is a
 // [*NotLeaderError] if no leader is known or the leader changes meanwhile, and [ErrOverloaded] if
 // 65,536 reads are already waiting. ReadIndex may notice the end of ctx up to 10 ms late.
 func (n *Node) ReadIndex(ctx context.Context) (Index, error) {
@@ -56,6 +60,9 @@ func (n *Node) Read(ctx context.Context, options ReadOptions) (Index, error) {
 	if ctx.Err() != nil {
 		return 0, replica.ContextError(ctx)
 	}
+	if options.Retry {
+		return n.readUntilDone(ctx, options)
+	}
 	if index, ok := n.replica.ReadByLease(proto.ReadOptions(options)); ok {
 		return index, nil
 	}
@@ -65,6 +72,19 @@ func (n *Node) Read(ctx context.Context, options ReadOptions) (Index, error) {
 	outcomes := newOutcomes()
 	cancel := n.replica.ReadAlone(proto.ReadOptions(options), outcomes.send)
 	return outcomes.await(ctx, cancel)
+}
+
+// readUntilDone is Read with ReadOptions.Retry.
+func (n *Node) readUntilDone(ctx context.Context, options ReadOptions) (Index, error) {
+	for options.Retry = false; ; {
+		index, err := n.Read(ctx, options)
+		if err == nil {
+			return index, nil
+		}
+		if !n.pause(ctx, n.config.HeartbeatInterval/4) {
+			return 0, n.stoppedWaiting(ctx)
+		}
+	}
 }
 
 // readTogether waits for a read as one of a group. Most reads end so soon that selecting on ctx,

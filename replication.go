@@ -57,6 +57,7 @@ func (n *Node) propose(ctx context.Context, kind EntryKind, data []byte) (Result
 		return Result{}, fmt.Errorf("%w: %w: an entry of kind %d, and some member understands them up to kind %d: update all members first", ErrNotAccepted, ErrUnsupported, kind, common)
 	}
 	w := n.pool.Get().(*replica.Waiter)
+	w.Term = n.boundTerm(ctx)
 	if err := n.replica.Inbox.EnqueueWait(ctx, kind, data, w); err != nil {
 		n.replica.Meters.Refused.Add(1)
 		_, _ = w.TakeOutcome() // forgets the batch of a large command, which was encoded even if the node has stopped

@@ -151,7 +151,7 @@ func (n *Node) proposeUntilKnown(ctx context.Context, kind EntryKind, data []byt
 	for {
 		tried := n.replica.Header().To
 		result, err := n.proposeOrForward(ctx, kind, data)
-		if !tries.MayRetry(ctx, err) {
+		if !tries.MayRetry(ctx, err) || n.boundTerm(ctx) != 0 { // only the end of its term fails an attempt
 			return result, tries.Outcome(ctx, err)
 		}
 		if !n.awaitLeader(ctx, tried) {

@@ -22,9 +22,15 @@ import (
 
 // The defaults and limits of a Config, and its conversion into the settings of a replica.
 
+// clone returns a copy that shares no map and no slice with c.
+func (c Config) clone() Config {
+	c.Peers, c.Metadata, c.ApplyErrors = maps.Clone(c.Peers), bytes.Clone(c.Metadata), slices.Clone(c.ApplyErrors)
+	return c
+}
+
 // withDefaults returns a copy in which zero fields have their defaults.
 func (c Config) withDefaults() Config {
-	c.Peers, c.Metadata, c.ApplyErrors = maps.Clone(c.Peers), bytes.Clone(c.Metadata), slices.Clone(c.ApplyErrors)
+	c = c.clone()
 	if c.ElectionTimeout > 0 {
 		defaultTo(&c.HeartbeatInterval, min(100*time.Millisecond, max(1, c.ElectionTimeout/5)))
 	}

@@ -43,6 +43,13 @@ type Status struct {
 	// LeaderSince is since when this node has known Leader in this term, without a break.
 	LeaderSince time.Time `json:"leader_since,omitzero"`
 
+	// LeaderContact is when this node last heard from its leader, and stays so once that is lost. On a leader it is when
+	// a majority last answered. It is zero until the first contact since the start.
+	LeaderContact time.Time `json:"leader_contact,omitzero"`
+
+	// ApplicationVersion is that of the node's Config. Releases up to 0.2.0 leave it empty.
+	ApplicationVersion string `json:"application_version,omitempty"`
+
 	// ConfigurationIndex is the entry that contains Members. While CommitIndex is less, they may
 	// still be rolled back.
 	ConfigurationIndex Index `json:"configuration_index"`

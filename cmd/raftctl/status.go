@@ -23,6 +23,9 @@ func (t *tool) status(ctx context.Context) error {
 		{"First index", s.FirstIndex}, {"Last index", s.LastIndex}, {"Durable index", s.DurableIndex},
 		{"Commit index", s.CommitIndex}, {"Applied index", s.AppliedIndex}, {"Snapshot index", s.SnapshotIndex},
 	}
+	if s.ApplicationVersion != "" {
+		rows = append(rows, row{"Application", s.ApplicationVersion})
+	}
 	rows = slices.Concat(rows, memberRows(s.Members), progressRows("Receiving", s.Receiving), progressRows("Backup", s.Backup))
 	for _, p := range s.Peers {
 		if rows = append(rows, progressRows("Sending to "+string(p.ID), p.Snapshot)...); p.Trouble != "" {

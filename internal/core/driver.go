@@ -42,13 +42,14 @@ type Driver struct {
 	unfinished      []batchSize // this leader's batches that are not yet both applied and on its own disk, in order
 	unfinishedBytes int         // their sizes added up
 
-	rejected    map[proto.NodeID]string        // peers that this node refuses, each with the reason
-	loggedAt    map[proto.NodeID]time.Duration // when the log last mentioned that
-	refused     uint64                         // how many requests were refused
-	missedUntil time.Duration                  // a request for an earlier disk of this node has come; until then its cluster counts as existing
-	work        Work
-	spareSave   *proto.SaveBatch // for the next work; nil if none was given back
-	spareTask   *ApplyTask       // likewise
+	rejected     map[proto.NodeID]string        // peers that this node refuses, each with the reason
+	loggedAt     map[proto.NodeID]time.Duration // when the log last mentioned that
+	peerTimeouts map[proto.NodeID]timeouts      // as each peer last stated them
+	refused      uint64                         // how many requests were refused
+	missedUntil  time.Duration                  // a request for an earlier disk of this node has come; until then its cluster counts as existing
+	work         Work
+	spareSave    *proto.SaveBatch // for the next work; nil if none was given back
+	spareTask    *ApplyTask       // likewise
 
 	backlog         backlog
 	survey          clusterSurvey
@@ -94,6 +95,7 @@ type batchSize struct {
 type CommandBatch struct {
 	Body      []byte
 	Proposals []Proposal
+	Term      proto.Term    // the only one in which they may be appended; 0: any
 	Appended  proto.EntryID // the first entry, once the log has it
 }
 
@@ -230,7 +232,7 @@ func NewDriver(c *Core, settings DriverSettings) *Driver {
 	return &Driver{
 		core: c, settings: settings, verify: CheckInvariants, rejected: map[proto.NodeID]string{}, loggedAt: map[proto.NodeID]time.Duration{},
 		compaction: compaction{fresh: true}, addresses: newAddresses(settings.Peers, settings.StatesAddress),
-		comparison: comparison{source: settings.Checksums},
+		comparison: comparison{source: settings.Checksums}, peerTimeouts: map[proto.NodeID]timeouts{},
 		holdsCalls: c.isAboutToLead(0),
 	}
 }
@@ -443,6 +445,11 @@ func (d *Driver) propose(now time.Duration, b *CommandBatch) {
 		return
 	}
 	c := d.core
+	if b.Term != 0 && (b.Term != c.currentTerm || c.role != proto.Leader) { // the error names no leader to forward to
+		err := fmt.Errorf("%w: the command is bound to term %d, which node %s does not lead any more", proto.ErrNotLeader, b.Term, c.settings.ID)
+		d.work.Failed = append(d.work.Failed, FailedRun{WaitingRun{Proposals: b.Proposals}, err})
+		return
+	}
 	if c.role != proto.Leader {
 		err := &proto.NotLeaderError{Leader: c.leader, Address: d.leaderAddress()}
 		d.work.Failed = append(d.work.Failed, FailedRun{WaitingRun{Proposals: b.Proposals}, err})

@@ -46,6 +46,7 @@ func (c *Core) sendHeartbeat(now time.Duration, p *progress) {
 		LeaderCommit: c.statedCommit(), OtherCluster: c.leaderSeesOtherCluster, DiffersAt: c.differsAt(p.id),
 
 		NoLease: c.settings.Lease == 0, Members: members, Cluster: cluster,
+		Interval: uint64(c.settings.HeartbeatInterval), Timeout: uint64(c.settings.ElectionTimeout),
 	}, promise{})
 }
 
@@ -54,6 +55,7 @@ func (c *Core) sendHeartbeat(now time.Duration, p *progress) {
 // Log Matching). Any other log may have entries that the leader does not have.
 func (c *Core) handleHeartbeat(now time.Duration, r *proto.Heartbeat, respond proto.Responder) {
 	response := &proto.HeartbeatResponse{Round: r.Round, Incarnation: c.settings.Incarnation, Address: c.settings.Address, LastKind: proto.LastKind}
+	response.Interval, response.Timeout = uint64(c.settings.HeartbeatInterval), uint64(c.settings.ElectionTimeout)
 	if !r.NoLease {
 		response.Quiet = uint64(c.settings.ElectionTimeout)
 	}
@@ -170,11 +172,23 @@ func (c *Core) stepsDownFor(now time.Duration, from proto.NodeID, term proto.Ter
 // (§6.2). The others may have elected a new leader, and clients must learn that their commands may
 // never be committed.
 func (c *Core) checkQuorum(now time.Duration) {
-	since := time.Duration(c.quorumValue(uint64(now), func(p *progress) uint64 { return uint64(p.contact) }))
-	if now >= since+c.settings.ElectionTimeout {
+	if since := c.majorityContact(now); now >= since+c.settings.ElectionTimeout {
 		c.info("step down", "", "no majority was in contact for %v", now-since)
 		c.becomeFollower(now, c.currentTerm, "")
 	}
+}
+
+// majorityContact returns when a majority last answered this leader.
+func (c *Core) majorityContact(now time.Duration) time.Duration {
+	return time.Duration(c.quorumValue(uint64(now), func(p *progress) uint64 { return uint64(p.contact) }))
+}
+
+// LeaderContact returns Status.LeaderContact, and whether there is one.
+func (c *Core) LeaderContact(now time.Duration) (time.Duration, bool) {
+	if c.role == proto.Leader {
+		return c.majorityContact(now), true
+	}
+	return c.leaderContact, c.hasLeaderContact
 }
 
 // checkDisk makes a leader step down if its own disk does not answer. Its followers could still

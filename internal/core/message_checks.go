@@ -84,6 +84,9 @@ func (d *Driver) acceptsRequest(now time.Duration, e *RequestReceived) bool {
 	if r := &d.reconfiguration; isBeat && beat.Term >= c.currentTerm {
 		r.ledSince = min(cmp.Or(r.ledSince, beat.Configuration), beat.Configuration)
 	}
+	if isBeat {
+		d.checkTimeouts(h.From, beat.Interval, beat.Timeout)
+	}
 	if isBeat && beat.Term == c.currentTerm {
 		d.reconfiguration.announced = beat.Configuration
 		d.findLeader(beat)
@@ -284,6 +287,9 @@ func (d *Driver) receiveResponse(now time.Duration, e *ResponseReceived) {
 	}
 	d.accept(from)
 	d.addresses.recordAdvertised(from, address)
+	if beat, ok := e.Response.(*proto.HeartbeatResponse); ok && beat.Timeout > 0 {
+		d.checkTimeouts(from, beat.Interval, beat.Timeout)
+	}
 	vote, isVote := e.Response.(*proto.VoteResponse)
 	if isVote {
 		d.recordReportedLeader(vote)

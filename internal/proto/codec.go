@@ -183,6 +183,16 @@ func number[T ~uint8 | ~uint16 | ~uint64](c *codec, n *T) {
 	}
 }
 
+// trailingNumbers handles the last fields of a message. It writes no zeros at the end.
+func (c *codec) trailingNumbers(all ...*uint64) {
+	for !c.reading && len(all) > 0 && *all[len(all)-1] == 0 {
+		all = all[:len(all)-1]
+	}
+	for _, n := range all {
+		number(c, n)
+	}
+}
+
 func (c *codec) flag(f *bool) {
 	if !c.next() {
 		return

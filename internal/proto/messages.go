@@ -182,6 +182,9 @@ type Heartbeat struct {
 	// not answered the last heartbeat. Cluster is the leader's Config.Cluster then.
 	Members []Contact
 	Cluster string
+	// Interval and Timeout are the sender's HeartbeatInterval and ElectionTimeout, in nanoseconds. Releases up to
+	// 0.2.0 send 0.
+	Interval, Timeout uint64
 }
 
 func (m *Heartbeat) fields(c *codec) {
@@ -201,6 +204,7 @@ func (m *Heartbeat) fields(c *codec) {
 	number(c, &m.DiffersAt)
 	c.contacts(&m.Members)
 	c.address(&m.Cluster)
+	c.trailingNumbers(&m.Interval, &m.Timeout)
 }
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
@@ -233,6 +237,8 @@ type HeartbeatResponse struct {
 
 	// DiffersAt is Heartbeat.DiffersAt in the other direction: what the responder has found about the leader.
 	DiffersAt Index
+
+	Interval, Timeout uint64 // of the responder, as in a Heartbeat
 }
 
 func (m *HeartbeatResponse) fields(c *codec) {
@@ -245,6 +251,7 @@ func (m *HeartbeatResponse) fields(c *codec) {
 	number(c, &m.LastKind)
 	number(c, &m.Handicap)
 	number(c, &m.DiffersAt)
+	c.trailingNumbers(&m.Interval, &m.Timeout)
 }
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].

@@ -205,6 +205,8 @@ func referenceEncoding(t *testing.T, m anyMessage) []byte {
 			require.NoError(t, e.EncodeBytes(append([]byte{}, v...)))
 		case Entries:
 			require.NoError(t, e.EncodeBytes(append([]byte{}, referenceEntries(t, v)...)))
+		case []string:
+			require.NoError(t, e.Encode(append([]string{}, v...)))
 		case []Contact:
 			require.NoError(t, e.EncodeArrayLen(len(v)))
 			for _, contact := range v {
@@ -236,12 +238,30 @@ var laterFields = map[string]int{
 var afterHeader = []string{"VoteRequest.Early", "VoteRequest.Members", "Heartbeat.Members", "Heartbeat.Cluster",
 	"Heartbeat.NoLease", "Heartbeat.LeaderCommit", "Heartbeat.OtherCluster", "Heartbeat.DiffersAt", "TimeoutNow.Named", "ForwardRequest.SenderTerm"}
 
+// ifSet are the fields that are written only if they, or later ones, are set.
+var ifSet = []string{"Interval", "Timeout", "Wrapped"}
+
+// withAllFields sets the fields in ifSet, as a later release does that writes further ones.
+func withAllFields(m anyMessage) anyMessage {
+	for _, name := range ifSet {
+		switch field := reflect.ValueOf(m).Elem().FieldByName(name); {
+		case field.CanUint():
+			field.SetUint(1)
+		case field.IsValid():
+			field.Set(reflect.ValueOf([]string{"w"}))
+		}
+	}
+	return m
+}
+
 // wireFields returns the fields of a message in the order of its encoding. That is the order of declaration,
-// except that the header's last fields and those in afterHeader come at the end.
+// except that the header's last fields and those in afterHeader come at the end. Those in ifSet follow them.
 func wireFields(v reflect.Value) []reflect.Value {
-	var fields, last []reflect.Value
+	var fields, last, extra []reflect.Value
 	for i := range v.NumField() {
-		if v.Type().Field(i).Anonymous {
+		if slices.Contains(ifSet, v.Type().Field(i).Name) {
+			extra = append(extra, v.Field(i))
+		} else if v.Type().Field(i).Anonymous {
 			header := wireFields(v.Field(i))
 			fields, last = header[:headerFields:headerFields], header[headerFields:]
 		} else if slices.Contains(afterHeader, v.Type().Name()+"."+v.Type().Field(i).Name) {
@@ -250,7 +270,10 @@ func wireFields(v reflect.Value) []reflect.Value {
 			fields = append(fields, v.Field(i))
 		}
 	}
-	return append(fields, last...)
+	for len(extra) > 0 && extra[len(extra)-1].IsZero() {
+		extra = extra[:len(extra)-1]
+	}
+	return slices.Concat(fields, last, extra)
 }
 
 func TestMessagesMatchTheMsgpackLibrary(t *testing.T) {
@@ -365,7 +388,7 @@ func TestV1UnknownTrailingFieldIsSkipped(t *testing.T) {
 		msgpack.RawMessage{0xd4, 1, 2}, msgpack.RawMessage{0xc7, 2, 1, 3, 4},
 	))
 	forEachMessage(t, func(t *testing.T, m anyMessage) {
-		data := withExtraFields(t, testenv.Encode(t, m), 11, later.Bytes())
+		data := withExtraFields(t, testenv.Encode(t, withAllFields(m)), 11, later.Bytes())
 		got := newLike(m)
 		require.NoError(t, got.UnmarshalBinary(data))
 		require.Equal(t, m, got)
@@ -650,7 +673,7 @@ func TestW4DeeplyNestedUnknownFields(t *testing.T) {
 
 	deep = deep[len(deep)-1<<14:]
 	for _, m := range emptyMessages() {
-		data := testenv.Encode(t, minimal(m))
+		data := testenv.Encode(t, withAllFields(minimal(m)))
 		require.NoError(t, newLike(m).UnmarshalBinary(withExtraFields(t, data, 1, deep)))
 		require.NoError(t, newLike(m).DecodeMsgpack(msgpack.NewDecoder(bytes.NewReader(withExtraFields(t, data, 1, deep)))))
 		requireInvalid(t, m, withExtraFields(t, data, 1, deep[:len(deep)-1]))

@@ -19,4 +19,5 @@ type ReadOptions struct {
 	Level        ReadLevel
 	MinIndex     Index
 	MaxStaleness time.Duration
+	Retry        bool
 }

@@ -27,6 +27,8 @@ type Status struct {
 	Founding           string            `json:"founding,omitempty"`
 	OtherCluster       []NodeID          `json:"other_cluster,omitempty"`
 	LeaderSince        time.Time         `json:"leader_since,omitzero"`
+	LeaderContact      time.Time         `json:"leader_contact,omitzero"`
+	ApplicationVersion string            `json:"application_version,omitempty"`
 	ConfigurationIndex Index             `json:"configuration_index"`
 	Joint              bool              `json:"joint,omitempty"`
 	Peers              []PeerStatus      `json:"peers,omitempty"`

@@ -18,6 +18,7 @@ type (
 	ApplyTask      = core.ApplyTask
 	LogLine        = core.LogLine
 	Caller         = core.Caller
+	Tuning         = core.Tuning
 )
 
 // Env is all that a [Replica] knows of the world. A Node implements it with goroutines, and a

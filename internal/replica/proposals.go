@@ -53,6 +53,7 @@ func (f Callback) Complete(result proto.Result, err error) { f(result, err) }
 // Waiter is a blocked caller of Propose. result and err are written before Ready receives its
 // token.
 type Waiter struct {
+	Term   proto.Term // the only one in which its command may enter the log; 0: any
 	Ready  chan struct{}
 	result proto.Result
 	err    error
@@ -141,6 +142,7 @@ func (q *Inbox) EnqueueReserved(kind proto.EntryKind, command []byte, c core.Cal
 	var alone *batch
 	if len(command) >= LargeCommand {
 		alone = &batch{arrived: q.scheduler.Now(), large: true}
+		alone.Term = termOf(c)
 		alone.Body = buffer.Uncleared(wire.EntrySize(len(command)))
 		alone.add(kind, command, c)
 	}
@@ -237,11 +239,19 @@ func (q *Inbox) grantRoom() {
 
 // add encodes a command into the last batch. Called with mu held.
 func (q *Inbox) add(kind proto.EntryKind, command []byte, c core.Caller) {
-	b := q.batchFor(wire.EntrySize(len(command)))
+	b := q.batchFor(wire.EntrySize(len(command)), termOf(c))
 	b.add(kind, command, c)
 	if len(q.batches) == 1 && len(b.Proposals) == 1 {
 		q.scheduler.Wake()
 	}
+}
+
+// termOf returns the term to which a caller's command is bound, or 0.
+func termOf(c core.Caller) proto.Term {
+	if w, ok := c.(*Waiter); ok {
+		return w.Term
+	}
+	return 0
 }
 
 // add encodes a command into the batch.
@@ -263,13 +273,13 @@ const (
 // batchFor returns the batch for an entry of a size. A full body is not grown, because that would
 // copy it again and again. The next batch is twice as large instead, with room for a whole number
 // of such entries. After a large command a batch starts small, because another large command may
-// close it soon. Called with mu held.
-func (q *Inbox) batchFor(size int) *batch {
+// close it soon. So may a command that is bound to another term. Called with mu held.
+func (q *Inbox) batchFor(size int, term proto.Term) *batch {
 	room, places := q.lastBytes+q.lastBytes/4, q.lastCount+q.lastCount/4
 	if n := len(q.batches); n > 0 {
 		last := q.batches[n-1]
 		switch {
-		case last.large:
+		case last.large || last.Term != term:
 			room, places = min(room, slack), min(places, slack/size)
 		case len(last.Body)+size <= cap(last.Body):
 			return last
@@ -278,6 +288,7 @@ func (q *Inbox) batchFor(size int) *batch {
 		}
 	}
 	b := &batch{arrived: q.scheduler.Now()}
+	b.Term = term
 	b.Body = buffer.Uncleared(max(size, min(room, q.maxBatchBytes)/size*size))
 	if b.Proposals = b.only[:0]; places > 1 {
 		b.Proposals = make([]core.Proposal, 0, min(places, maxPreallocatedProposals))

@@ -50,6 +50,7 @@ type Replica struct {
 	Meters     Meters
 	lease      leaseView
 	values     valueLog
+	tuning     atomic.Pointer[Tuning]         // nil: the settings hold
 	identity   atomic.Pointer[proto.Header]   // of a request to the leader
 	commonKind atomic.Uint32                  // the last kind of entries that may be proposed
 	repairs    atomic.Uint64                  // how often data were set aside
@@ -107,6 +108,7 @@ type diskState struct {
 	spare     reusable      // for the inbox
 	alarm     time.Duration // when the next turn is due at the latest
 	turnMeter turnMeter
+	tuned     *Tuning // what the driver has
 
 	// The values that were last published.
 	leadership  Leadership
@@ -152,6 +154,9 @@ func (r *Replica) Status(now time.Duration) proto.Status {
 	if s.Leader != "" {
 		s.LeaderSince = r.settings.Epoch.Add(r.turnMeter.leaderSince)
 	}
+	if at, ok := r.core.LeaderContact(now); ok {
+		s.LeaderContact = r.settings.Epoch.Add(at)
+	}
 	s.AddReason(proto.CauseNotAdmitted, r.blockedReason)
 	return s
 }
@@ -179,6 +184,7 @@ func (r *Replica) StopCause() error {
 
 // CompleteStatus adds what outlives a disk to a status. Any goroutine may call it.
 func (r *Replica) CompleteStatus(s *proto.Status) {
+	s.ApplicationVersion = r.settings.Driver.Version
 	if s.Backup, s.Repairs = r.backupStatus(), r.repairs.Load(); s.Repairs > 0 {
 		s.LastRepair = r.settings.Epoch.Add(time.Duration(r.repairedAt.Load()))
 	}

@@ -57,3 +57,9 @@ func (r *Replica) request(event core.Event) error {
 	}
 	return r.Inbox.ClosedBecause()
 }
+
+// Tune changes settings from the next turn on, also for the disks that follow a repair.
+func (r *Replica) Tune(t Tuning) {
+	r.tuning.Store(&t)
+	r.env.Wake()
+}

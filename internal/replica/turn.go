@@ -24,6 +24,10 @@ func (r *Replica) Turn() (alarm time.Duration, err error) {
 		return r.tasks.alarm, r.StopCause()
 	}
 	d := r.driver
+	if t := r.tuning.Load(); t != r.tuned {
+		r.tuned = t
+		d.Tune(*t)
+	}
 	in := r.Inbox.dequeue(r.spare, d.ProposalRoom(), d.WantsReads())
 	now := r.env.Now() // after dequeue, so that no event is later than the time at which it is handled
 	if r.stepTasks(now); len(r.tasks.events) > 0 {

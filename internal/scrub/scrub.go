@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/raft/raft/internal/vfs"
@@ -23,7 +24,7 @@ type Pass struct {
 // Scrubber makes passes. Its methods may be called from any goroutine.
 type Scrubber struct {
 	interval time.Duration
-	rate     int
+	rate     atomic.Int64
 	hurry    chan struct{} // holds a token while a pass at full speed is wanted
 
 	mu    sync.Mutex // guards what follows
@@ -34,8 +35,13 @@ type Scrubber struct {
 // New returns a scrubber that pauses for interval before each pass, and reads rate bytes per second.
 // With a negative interval it reads only for [Scrubber.Fresh].
 func New(interval time.Duration, rate int) *Scrubber {
-	return &Scrubber{interval: interval, rate: rate, hurry: make(chan struct{}, 1), ended: make(chan struct{})}
+	s := &Scrubber{interval: interval, hurry: make(chan struct{}, 1), ended: make(chan struct{})}
+	s.SetRate(rate)
+	return s
 }
+
+// SetRate changes the bytes that are read per second, also in the pass under way.
+func (s *Scrubber) SetRate(rate int) { s.rate.Store(int64(rate)) }
 
 var errHurry = errors.New("a pass at full speed is wanted")
 
@@ -62,7 +68,7 @@ func (s *Scrubber) pass(ctx context.Context, check func(vfs.Pace) error, hurried
 		if read += uint64(bytes); hurried {
 			return ctx.Err()
 		}
-		return s.wait(ctx, time.Duration(bytes)*time.Second/time.Duration(s.rate))
+		return s.wait(ctx, time.Duration(bytes)*time.Second/time.Duration(s.rate.Load()))
 	})
 	return Pass{time.Now(), read, err, hurried}
 }

@@ -24,7 +24,9 @@ func TestClusterStatus(t *testing.T) {
 		all := c.node("b").ClusterStatus(t.Context())
 		require.Len(t, all[0].Status.Peers, 2)
 		require.True(t, since.Equal(all[0].Status.LeaderSince))
-		require.Equal(t, c.status("b"), all[1].Status)
+		own := c.status("b")
+		own.LeaderContact = all[1].Status.LeaderContact // heartbeats have arrived while c was asked
+		require.Equal(t, own, all[1].Status)
 		require.Zero(t, all[2].Status)
 
 		data, err := json.Marshal(all)

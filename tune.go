@@ -1,0 +1,85 @@
+package raft
+
+import (
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/raft/raft/internal/replica"
+)
+
+// tunable are the fields of Config that Tune may change.
+var tunable = []string{"SnapshotEntries", "SnapshotBytes", "TrailingEntries", "SnapshotRate", "ScrubRate"}
+
+// tuning is the Config of a node as Tune has left it.
+type tuning struct {
+	given Config // to NewNode, without defaults
+
+	mu      sync.Mutex // held during a call of Tune
+	current Config
+}
+
+// Tune changes settings of this node while it runs, or before: SnapshotEntries, SnapshotBytes, TrailingEntries,
+// SnapshotRate and ScrubRate. change gets a copy of the Config in force, with its defaults filled in, and must not
+// call Tune. A field that it sets to zero gets its default again. The settings last until the node stops.
+//
+// If change sets another field or an invalid value, the error matches [ErrConfig] and nothing changes. If the node has
+// stopped, the error matches [ErrStopped].
+func (n *Node) Tune(change func(*Config)) error {
+	if change == nil {
+		return fmt.Errorf("%w of node %q: Tune was given no function", ErrConfig, n.config.ID)
+	}
+	t := &n.tuning
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	wanted := t.current.clone()
+	change(&wanted)
+	next, fixed := t.adopt(wanted)
+	if len(fixed) > 0 {
+		return fmt.Errorf("%w of node %q: %s cannot change without a restart: Tune changes only %s",
+			ErrConfig, n.config.ID, strings.Join(fixed, ", "), strings.Join(tunable, ", "))
+	}
+	if err := next.validate(); err != nil {
+		return err
+	}
+	if err := n.replica.Inbox.ClosedBecause(); err != nil {
+		return err
+	}
+	t.current = next
+	n.scrubber.SetRate(next.ScrubRate)
+	n.replica.Tune(replica.Tuning{
+		SnapshotEntries: next.SnapshotEntries, SnapshotBytes: next.SnapshotBytes,
+		TrailingEntries: next.TrailingEntries, SnapshotRate: next.SnapshotRate,
+	})
+	return nil
+}
+
+// adopt returns the Config in force with the tunable fields of wanted, and the names of the other fields that
+// differ. A field may also be as it was given to NewNode, because a program may assign its whole Config again.
+func (t *tuning) adopt(wanted Config) (next Config, fixed []string) {
+	next = t.current
+	from, to, given := reflect.ValueOf(wanted), reflect.ValueOf(&next).Elem(), reflect.ValueOf(t.given)
+	for i := range from.NumField() {
+		switch name, value := from.Type().Field(i).Name, from.Field(i); {
+		case slices.Contains(tunable, name):
+			to.Field(i).Set(value)
+		case !isSameSetting(value, to.Field(i)) && !isSameSetting(value, given.Field(i)):
+			fixed = append(fixed, name)
+		}
+	}
+	return next.withDefaults(), fixed
+}
+
+// isSameSetting compares two values of a field. It follows no pointer, because a Storage or a Logger is in use.
+func isSameSetting(a, b reflect.Value) bool {
+	switch {
+	case a.Kind() == reflect.Func:
+		return a.Pointer() == b.Pointer()
+	case a.Comparable() && b.Comparable():
+		return a.Equal(b)
+	default:
+		return reflect.DeepEqual(a.Interface(), b.Interface())
+	}
+}
