@@ -62,6 +62,27 @@ const (
 	ChangeRemove ChangeKind = proto.ChangeRemove // removes a member; only the ID of Member counts
 )
 
+// Found founds a cluster of nodes that run with Config.Join and without Config.Peers, this node among them. It is for
+// programs that learn their peers after the start. A member is a [Voter] by default. Found returns once every
+// listed node has durably consented and this node is a member. It does not wait for a leader.
+//
+// One caller is enough. Calls with equal lists, in any order, all return nil, also after the cluster has
+// changed or restarted. Of different lists that share a node at most one succeeds, and the others fail with
+// [ErrWrongCluster]. So does a list with a node of another cluster, or with another Config.Cluster.
+//
+// Found tries until ctx ends. If ctx has no deadline, it gives up after 10 election timeouts with [ErrCannotFollow].
+// After an error any list may be tried, on the same storages. An [*OutcomeUnknownError] says that the cluster may
+// have been founded: call Found with the same list again. [ErrOtherDisk] means that the cluster exists and a listed node
+// has lost its storage, [ErrInvalidChange] that the list is wrong, and [ErrConfig] that this node does not wait.
+func (n *Node) Found(ctx context.Context, members ...Member) error {
+	members = slices.Clone(members)
+	for i := range members {
+		members[i].Metadata = bytes.Clone(members[i].Metadata)
+	}
+	_, err := n.runProcedure(ctx, procedure.NewFound(members, n.deadlineOf(ctx) > 0))
+	return err
+}
+
 // AddVoter adds a member that takes part in elections and commits. Call it on the leader. A node
 // with the ID of member must be running with Config.Join. The leader asks it for the identity of
 // its disk, which the log records. The new member starts as a learner, is brought up to date in

@@ -62,8 +62,9 @@
 //   - large or stored states: [StreamingStateMachine], [DurableStateMachine], [BatchStateMachine]
 //   - retries that execute once: [Node.OpenSession], [Session], [Node.ProposeInSession]
 //   - reads that cost less: [Node.Read], [ReadOptions], [ReadLevel]
-//   - members: [Node.EnsureMember], [Node.AddVoter], [Node.ChangeMembers], [Node.TransferLeadership], [Member]
-//   - operation: [Node.Status], [Node.Metrics], [Node.Events], [Node.WatchLeader], and package admin
+//   - results and leaders' work: Config.ApplyErrors, Result.Value, [Node.WhileLeading]
+//   - members: [Node.Found], [Node.EnsureMember], [Node.AddVoter], [Node.ChangeMembers], [Node.TransferLeadership], [Member]
+//   - operation: [Node.Status], [Node.Metrics], [Node.Events], [Node.WatchLeader], [Node.Tune], and package admin
 //   - data: [Node.TakeSnapshot], [Node.Backup], [RestoreBackup], Config.Repair, [ChecksumStateMachine]
 //   - the loss of a majority: [InspectSurvivor], [RecoverCluster]
 //   - tests: package rafttest, [MemoryNetwork], [MemoryStorage]
@@ -120,7 +121,7 @@ type Config struct {
 	Peers map[NodeID]string
 
 	// Join makes the node join an existing cluster. It starts empty and waits until a leader adds
-	// it. With Peers, which are some members of the cluster, it asks them to admit it as a voter,
+	// it, or until [Node.Found] lists it. With Peers, which are some members of the cluster, it asks them to admit it as a voter,
 	// unless it was demoted: see Admit. So it also returns by itself if it has lost its disk.
 	//
 	// If Peers include the node itself, it founds a cluster with them once all of them run and none

@@ -160,6 +160,7 @@ const (
 	ForwardRepair         ForwardKind = proto.ForwardRepair
 	ForwardChecksum       ForwardKind = proto.ForwardChecksum // to any member
 	ForwardStatus         ForwardKind = proto.ForwardStatus   // to any member
+	ForwardFound          ForwardKind = proto.ForwardFound    // to a node that waits
 )
 
 // transportFeatures is what a transport offers beyond [Transport]. A field is nil if it lacks that.

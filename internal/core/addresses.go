@@ -17,6 +17,7 @@ import (
 // addresses is what a driver knows about where other nodes listen.
 type addresses struct {
 	configured     map[proto.NodeID]string // Config.Peers of this start
+	founders       map[proto.NodeID]string // as calls of Node.Found have listed them
 	lastAdvertised map[proto.NodeID]string // what each node last said about itself
 	advertised     map[proto.NodeID]string // the same, until the log has a newer address
 	logged         map[proto.NodeID]string // the addresses in the current configuration
@@ -166,6 +167,9 @@ func (d *Driver) UpdateAddresses() map[proto.NodeID]string {
 	}
 	a.changed, a.builtFor = false, c.reconfigured
 	book := map[proto.NodeID]string{}
+	if c.configuration.Index == 0 {
+		maps.Copy(book, a.founders)
+	}
 	for _, id := range d.survey.asking {
 		if address := a.configured[id]; address != "" {
 			book[id] = address

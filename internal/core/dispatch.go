@@ -19,6 +19,8 @@ func (c *Core) handleRequest(now time.Duration, e *RequestReceived) {
 		c.handleAppendEntries(now, r, e.Respond)
 	case *proto.InstallSnapshot:
 		c.handleInstallSnapshot(now, proto.SnapshotChunk{Request: r, Respond: e.Respond})
+	case *proto.ForwardRequest:
+		c.handleFoundCall(now, r, e.Respond)
 	default:
 		c.handleTimeoutNow(now, r.(*proto.TimeoutNow), e.Respond)
 	}
@@ -51,6 +53,8 @@ func (c *Core) staleResponse(response proto.PeerResponse) proto.PeerResponse {
 		return &proto.TimeoutNowResponse{Term: c.currentTerm, Incarnation: c.settings.Incarnation}
 	case *proto.SnapshotResponse:
 		return &proto.SnapshotResponse{Term: c.currentTerm, Incarnation: c.settings.Incarnation}
+	case *proto.ForwardResponse: // it states no term
+		return r
 	default:
 		return &proto.AppendResponse{Term: c.currentTerm, PrevLogIndex: r.(*proto.AppendResponse).PrevLogIndex, Incarnation: c.settings.Incarnation}
 	}

@@ -18,7 +18,7 @@
 //   - read_index.go, lease.go: how a leader confirms reads.
 //   - configuration.go, next_configuration.go, membership.go, removal.go: the members, and which of them count.
 //     legacy_disks.go: members of version 0.1.0.
-//   - founding.go, seen_clusters.go, copy_detection.go, recovery.go: how a cluster gets and keeps its identity.
+//   - founding.go, consent.go, seen_clusters.go, copy_detection.go, recovery.go: how a cluster gets and keeps its identity.
 //
 // A [Driver] (driver.go, start.go) wraps a Core, and turns its effects into [Work] for a replica.
 //
@@ -29,6 +29,7 @@
 //   - reconciler.go, catch_up.go, disk_search.go, dead_members.go, intent_wait.go: intents, which outlast a
 //     leader.
 //   - compaction.go, comparison.go, divergence.go: snapshots and checksums of the state.
+//   - peer_timeouts.go, tuning.go: settings that differ between members, or change.
 //   - status.go, readiness.go, view.go, membership_view.go: what other layers may see. simulation_probe.go: what the
 //     simulation may see.
 package core

@@ -393,6 +393,8 @@ func (d *Driver) handle(now time.Duration, event Event) {
 		d.damage = e.Damage
 	case JoinAsked:
 		d.handleJoinAsked(e)
+	case FoundersNamed:
+		d.addresses.recordFounders(e.Members)
 	case RepairAsked:
 		d.asksForRepair = e.IsUnderWay
 	case ConsentWithheld:

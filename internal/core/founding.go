@@ -24,17 +24,21 @@ func Bootstrap(self proto.NodeID, cluster string, founders map[proto.NodeID]stri
 	for _, id := range proto.SortedKeys(founders) {
 		first.Members = append(first.Members, proto.Member{ID: id, Address: founders[id], Role: proto.Voter})
 	}
-	data := first.Encode()
-	sum := sha256.Sum256(append(wire.AppendString(nil, cluster), data...))
 	state := &proto.HardState{
-		ID: self, Term: 1, Incarnation: incarnation, Fingerprint: [16]byte(sum[:16]),
-		Configurations: []proto.ConfigurationEntry{{Index: 1, Data: data}},
+		ID: self, Term: 1, Incarnation: incarnation, Fingerprint: Fingerprint(cluster, first.Members),
+		Configurations: []proto.ConfigurationEntry{{Index: 1, Data: first.Encode()}},
 	}
-	return proto.SaveBatch{
-		HardState: state,
-		Commit:    1,
-		Entries:   proto.MakeEntries(proto.LogEntry{Term: 1, Index: 1, Kind: first.Kind(), Data: data}),
-	}
+	return proto.SaveBatch{HardState: state, Commit: 1, Entries: foundingEntries(first)}
+}
+
+// Fingerprint returns that of a cluster with this name and these first members, which are sorted.
+func Fingerprint(cluster string, members []proto.Member) [16]byte {
+	sum := sha256.Sum256(append(wire.AppendString(nil, cluster), proto.Configuration{Members: members}.Encode()...))
+	return [16]byte(sum[:16])
+}
+
+func foundingEntries(first proto.Configuration) proto.Entries {
+	return proto.MakeEntries(proto.LogEntry{Term: FoundingTerm, Index: FoundingIndex, Kind: first.Kind(), Data: first.Encode()})
 }
 
 // FoundingRequested makes a node that waits to be added found a cluster, because the other founders wait too.
@@ -50,25 +54,29 @@ func (c *Core) isNew() bool {
 
 // handleFoundingRequested makes a new node a founding member. Like any founder it first waits for a live leader.
 func (c *Core) handleFoundingRequested(now time.Duration, e FoundingRequested) {
-	first := e.First
 	if !c.isNew() {
 		return
 	}
-	c.learned.Invited = e.Invited
-	c.settings.Fingerprint, c.joined = first.HardState.Fingerprint, false
+	c.learned.Invited, c.joined = e.Invited, false
+	c.beginLog(now, e.First.HardState.Fingerprint, e.First.Entries)
+	c.noteBeginning()
+	c.info("found cluster", "", "no member of Peers knows one: %s", c.configuration)
+}
+
+// beginLog gives a new node its cluster and its first entry.
+func (c *Core) beginLog(now time.Duration, fingerprint [16]byte, first proto.Entries) {
+	c.settings.Fingerprint, c.learned.Consent = fingerprint, proto.Consent{}
 	c.becomeFollower(now, FoundingTerm, "")
-	if c.log.replaceFrom(first.Entries) != nil || c.adoptFrom(first.Entries) != nil {
+	if c.log.replaceFrom(first) != nil || c.adoptFrom(first) != nil {
 		panic("raft: the first entry does not fit into an empty log")
 	}
 	c.commitTo(FoundingIndex)
-	c.noteBeginning()
 	c.beginQuietPeriod(now)
-	c.info("found cluster", "", "no member of Peers knows one: %s", c.configuration)
 }
 
 // noteBeginning records that this node is about to found a cluster of one, if it is.
 func (c *Core) noteBeginning() {
-	if c.soleVoter() && c.log.last() == FoundingIndex && proto.HistoryOf(c.currentTerm) == 0 {
+	if c.soleVoter() && !c.joined && c.log.last() == FoundingIndex && proto.HistoryOf(c.currentTerm) == 0 {
 		c.beganAlone, c.learned.IsAlone = true, true // it is written with the first vote
 	}
 }

@@ -26,6 +26,10 @@ func (d *Driver) receiveRequest(now time.Duration, e *RequestReceived) {
 		d.work.Replies = append(d.work.Replies, reply{respond: e.Respond, err: err})
 		return
 	}
+	if isCall && call.Kind == proto.ForwardFound { // neither end need belong to a cluster
+		d.step(now, e)
+		return
+	}
 	if !d.acceptsRequest(now, e) {
 		return
 	}
@@ -47,7 +51,7 @@ func (d *Driver) acceptsRequest(now time.Duration, e *RequestReceived) bool {
 		h.Disk = legacyDiskIn(beat, c.settings.ID)
 	}
 	if invalid == nil {
-		c.joinCluster(h, e.Request)
+		c.joinCluster(now, h, e.Request)
 		c.abandonFounding(h, membersIn(e.Request))
 	}
 	err := c.checkHeader(h)
@@ -139,8 +143,12 @@ func membersIn(request proto.PeerRequest) []proto.Contact {
 // joinCluster gives a node that waits to be added the fingerprint of its cluster. It comes from the
 // first leader or candidate that addresses this node's disk. The leader that adds the node may fail
 // before it sends anything, and the node's vote may be needed.
-func (c *Core) joinCluster(h proto.Header, request proto.PeerRequest) {
+func (c *Core) joinCluster(now time.Duration, h proto.Header, request proto.PeerRequest) {
 	if c.settings.Fingerprint != ([16]byte{}) || h.To != c.settings.ID || h.From == c.settings.ID || !proto.IsValidID(h.From) || !c.isFor(h.Disk) {
+		return
+	}
+	if k := c.learned.Consent; k.Attempt != 0 && k.Attempt == h.Founding && k.Fingerprint == h.Fingerprint { // it was committed
+		c.foundByConsent(now)
 		return
 	}
 	if c.learned.WasAskedByOthersOnly(h.Fingerprint) && h.Disk != 0 {
@@ -148,7 +156,7 @@ func (c *Core) joinCluster(h proto.Header, request proto.PeerRequest) {
 	}
 	switch request.(type) {
 	case *proto.VoteRequest, *proto.Heartbeat, *proto.AppendEntries:
-		c.settings.Fingerprint = h.Fingerprint
+		c.settings.Fingerprint, c.learned.Consent = h.Fingerprint, proto.Consent{}
 		c.noteChange()
 		c.info("join cluster", h.From, "it is of the cluster of fingerprint %x", h.Fingerprint)
 	}

@@ -57,6 +57,7 @@ type Core struct {
 	leaderContact    time.Duration // when the leader was last heard from
 	hasLeaderContact bool          // since the start, so leaderContact is valid
 	quietUntil       time.Duration // no votes before, because a promise from before a restart may still hold
+	revocableAt      time.Duration // from when on its consent to found a cluster may be revoked
 	failover         failover
 	leaderCommit     leaderCommit
 

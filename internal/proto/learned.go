@@ -25,6 +25,10 @@ type Learned struct {
 	// KeepsSessions says that a snapshot of a durable state machine has had sessions. Without this, its log
 	// may start after all snapshots, because there was no session.
 	KeepsSessions bool
+
+	// Of a node that waits, see [Founder].
+	Consent Consent
+	IsBound bool
 }
 
 func (l *Learned) fields(c *codec) {
@@ -38,8 +42,13 @@ func (l *Learned) fields(c *codec) {
 	c.fingerprint(&l.AskedBy)
 	c.flag(&l.IsAlone)
 	c.flag(&l.KeepsSessions)
-	if c.reading || l.askedBefore != nil {
+	hasConsent := c.reading || l.Consent != Consent{}
+	if hasConsent || l.askedBefore != nil {
 		c.fingerprints(&l.askedBefore)
+	}
+	if hasConsent {
+		l.Consent.fields(c)
+		c.flag(&l.IsBound)
 	}
 }
 

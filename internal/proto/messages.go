@@ -488,6 +488,7 @@ const (
 	ForwardRepair         ForwardKind = 12
 	ForwardChecksum       ForwardKind = 13 // to any member
 	ForwardStatus         ForwardKind = 14 // to any member
+	ForwardFound          ForwardKind = 15 // to a node that waits
 )
 
 // ForwardRequest is a call that a node forwards to its leader. A request is never sent twice. Calls that

@@ -8,7 +8,7 @@
 //   - replica.go, start.go, turn.go, stop.go: its state and life cycle. env.go: what it needs from its owner.
 //   - inbox.go, proposals.go, reads.go, requests.go: the way in. lease.go: reads that need no turn.
 //   - context_errors.go, retry.go: the errors of calls that are cancelled or retried.
-//   - state_machine.go, applier.go, sessions.go: the calls of the state machine, and the answers to proposers.
+//   - state_machine.go, applier.go, sessions.go, values.go: the calls of the state machine, and the answers to proposers.
 //   - snapshots.go, backup.go: the jobs that write, send and receive the state.
 //   - procedures.go: runs the procedures, such as the one by which a wiped member returns.
 //   - repair.go, divergence.go: the time between a damaged disk and a new one.

@@ -289,6 +289,13 @@ func (r *Replica) executeAction(t *Task, next procedure.Action) {
 	switch a := next.(type) {
 	case procedure.AskPeer:
 		t.isAChange = true
+		if a.Request.To == r.ID() && a.Request.Kind == proto.ForwardFound {
+			r.postToDriver(&core.RequestReceived{Request: a.Request, Respond: func(response proto.PeerResponse, err error) {
+				answer, _ := response.(*proto.ForwardResponse)
+				report(procedure.ActionResult{Response: answer, Err: err})
+			}})
+			return
+		}
 		r.env.Call(ctx, a, func(response *proto.ForwardResponse, err error) {
 			report(procedure.ActionResult{Response: response, Err: err})
 		})

@@ -1,0 +1,123 @@
+package core
+
+import (
+	"fmt"
+	"time"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// Node.Found, on each listed node. A node consents to one attempt at a time. The first member of the list decides
+// an attempt: it commits once all have consented, unless the attempt was revoked there before. So a node gives
+// its consent to another attempt only if the first member can never commit the last one.
+
+// consentTimeouts is for how many election timeouts an attempt cannot be revoked. Otherwise rivals might revoke
+// each other for ever.
+const consentTimeouts = 2
+
+// AfterFoundCall returns the state of a node after a call. The call is one that checkFoundCall has accepted. The
+// first member names a new attempt by drawn.
+func AfterFoundCall(f proto.Founder, call proto.FoundCall, isFirst bool, drawn uint64) proto.Founder {
+	held, asked := f.Consent, call.Consent
+	isHeld := held.Attempt != 0 && held.Attempt == asked.Attempt
+	switch {
+	case f.Cluster != proto.ClusterID{}:
+	case call.Step == proto.FoundCommit && isHeld:
+		f.Consent, f.Cluster = proto.Consent{}, proto.ClusterID{Fingerprint: held.Fingerprint, Founding: held.Attempt}
+	case call.Step == proto.FoundRevoke && isHeld:
+		f.Consent = proto.Consent{}
+	case f.IsBound && asked.Fingerprint != held.Fingerprint:
+	case call.Step == proto.FoundConsent && (held.Attempt == 0 || held.Attempt == call.Replaces):
+		if f.Consent, f.IsBound = asked, f.IsBound || call.Binds && held.Attempt != 0; isFirst {
+			f.Consent.Attempt = drawn
+		}
+	}
+	return f
+}
+
+// handleFoundCall answers with the state of this node, once that is durable.
+func (c *Core) handleFoundCall(now time.Duration, r *proto.ForwardRequest, respond proto.Responder) {
+	call, isFirst, err := c.checkFoundCall(r)
+	if err != nil {
+		c.replyError(respond, err)
+		return
+	}
+	if call.Step == proto.FoundRevoke && now < c.revocableAt {
+		call.Step = proto.FoundAsk
+	}
+	before := c.founder()
+	switch after := AfterFoundCall(before, call, isFirst, c.random.Uint64()|1); {
+	case after.Cluster != before.Cluster:
+		c.foundByConsent(now)
+	case after.Consent != before.Consent:
+		c.learned.Consent, c.learned.IsBound = after.Consent, after.IsBound
+		c.revocableAt = now + consentTimeouts*c.settings.ElectionTimeout
+		c.noteChange()
+	}
+	c.reply(respond, &proto.ForwardResponse{Payload: c.founder().Marshal()}, c.promised(min(c.log.last(), FoundingIndex)))
+}
+
+func (c *Core) founder() proto.Founder {
+	return proto.Founder{Disk: c.settings.Incarnation, Consent: c.learned.Consent, IsBound: c.learned.IsBound,
+		Cluster: proto.ClusterID{Fingerprint: c.settings.Fingerprint, Founding: c.configuration.Founding}}
+}
+
+// checkFoundCall returns the call in a request, and whether this node is the first of its members. A consent
+// for another disk of this node becomes a question, whose answer tells the caller.
+func (c *Core) checkFoundCall(r *proto.ForwardRequest) (call proto.FoundCall, isFirst bool, err error) {
+	id := c.settings.ID
+	if r.To != id || r.Group != 0 {
+		return call, false, fmt.Errorf("%w: from %q to %q arrived at %q: look at the addresses of the members", proto.ErrWrongNode, r.From, r.To, id)
+	}
+	if err := call.Unmarshal(r.Payload); err != nil || !c.isNew() {
+		return proto.FoundCall{Step: proto.FoundAsk}, false, err
+	}
+	if call.Step != proto.FoundAsk && call.Step != proto.FoundConsent {
+		return call, false, nil
+	}
+	first, err := call.Consent.Configuration()
+	switch {
+	case err != nil:
+		return call, false, err
+	case c.settings.AsksToJoin:
+		return call, false, fmt.Errorf("%w: %s has Peers, and so joins or founds a cluster by itself", proto.ErrInvalidChange, id)
+	case len(c.learned.KnownMembers) > 0:
+		return call, false, fmt.Errorf("%w: %s was called by a cluster that knows it with another disk: have that cluster replace the member, or empty the storage if it is gone for good",
+			proto.ErrOtherDisk, id)
+	case Fingerprint(c.settings.Cluster, first.Members) != call.Consent.Fingerprint:
+		return call, false, fmt.Errorf("%w: %s has the Cluster name %q, and %s has another", proto.ErrWrongCluster, id, c.settings.Cluster, r.From)
+	}
+	isFirst = first.Members[0].ID == id
+	if first.Origins[id].Disk != c.settings.Incarnation || !isFirst && call.Consent.Attempt == 0 {
+		call.Step = proto.FoundAsk
+	}
+	return call, isFirst, nil
+}
+
+// foundByConsent begins the log with the configuration that this node has consented to. That names the disks, so
+// the node counts although it has waited.
+func (c *Core) foundByConsent(now time.Duration) {
+	consent := c.learned.Consent
+	first, err := consent.Configuration()
+	if err != nil {
+		_ = c.fail(fmt.Errorf("raft: node %s cannot read the members that it has consented to: %w", c.settings.ID, err))
+		return
+	}
+	c.beginLog(now, consent.Fingerprint, foundingEntries(first))
+	c.info("found cluster", "", "all have consented: %s", c.configuration)
+}
+
+// FoundersNamed has the transport learn where the nodes listen that a call of Node.Found asks.
+type FoundersNamed struct{ Members []proto.Member }
+
+func (FoundersNamed) isEvent() {}
+
+func (a *addresses) recordFounders(members []proto.Member) {
+	if len(a.founders) > 2*proto.MaxContacts || a.founders == nil {
+		a.founders = map[proto.NodeID]string{}
+	}
+	for _, m := range members {
+		a.changed = a.changed || a.founders[m.ID] != m.Address
+		a.founders[m.ID] = m.Address
+	}
+}

@@ -1,0 +1,138 @@
+package procedure
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// foundCluster is Node.Found. It makes the calls that its [foundAttempt] asks for.
+type foundCluster struct {
+	members     []proto.Member
+	hasDeadline bool
+
+	attempt     foundAttempt
+	asked       proto.NodeID  // whose answer it waits for; empty: it pauses
+	giveUpAt    time.Duration // unless the caller has a deadline; 0 before the first step
+	mayHaveDone bool          // a commit was sent
+	lastError   error
+}
+
+// NewFound returns the procedure of Node.Found. It takes members over.
+func NewFound(members []proto.Member, hasDeadline bool) Procedure {
+	for i := range members {
+		members[i].Role = cmp.Or(members[i].Role, proto.Voter)
+	}
+	slices.SortFunc(members, proto.ByID)
+	return &foundCluster{members: members, hasDeadline: hasDeadline}
+}
+
+func (p *foundCluster) Step(m *StepContext) Action {
+	if p.giveUpAt == 0 {
+		if err := p.check(m); err != nil {
+			return fail(err)
+		}
+		p.attempt, p.giveUpAt = newFoundAttempt(m.Self.ID, m.Cluster, p.members), m.Now+10*m.ElectionTimeout
+	}
+	switch own := m.Header.Fingerprint; {
+	case own == p.attempt.fingerprint && m.Commit > core.FoundingIndex:
+		return Finish{}
+	case own != p.attempt.fingerprint && own != [16]byte{}:
+		return fail(fmt.Errorf("%w: %s belongs to a cluster with other first members or another name", proto.ErrWrongCluster, m.Self.ID))
+	case m.Ended != nil:
+		return p.giveUp(m.Ended)
+	case p.asked == "":
+		return p.call(m)
+	}
+	asked := p.asked
+	p.asked = ""
+	answer, err := founderIn(m, asked)
+	if p.attempt.step != proto.FoundCommit && isFinalRefusal(err) {
+		return fail(err)
+	}
+	if err != nil {
+		err = fmt.Errorf("%s does not answer: %s", asked, proto.ErrorText(err))
+	}
+	switch progress, err := p.attempt.record(answer, err); {
+	case progress == foundEnds:
+		return fail(err)
+	case progress == foundGoesOn:
+		return p.call(m)
+	default:
+		p.lastError = err
+	}
+	if !p.hasDeadline && m.Now >= p.giveUpAt {
+		return p.giveUp(proto.ErrCannotFollow)
+	}
+	return m.pause(m.HeartbeatInterval / 2)
+}
+
+// founderIn returns the answer to the last call.
+func founderIn(m *StepContext, asked proto.NodeID) (answer proto.Founder, err error) {
+	if m.Result.IsDue {
+		return answer, errors.New("the call has timed out")
+	}
+	result, err := m.answer(asked)
+	if err == nil {
+		err = answer.Unmarshal(result.Response)
+	}
+	return answer, err
+}
+
+// isFinalRefusal reports whether a node has answered that it takes no part.
+func isFinalRefusal(err error) bool {
+	return slices.ContainsFunc([]error{proto.ErrWrongCluster, proto.ErrOtherDisk, proto.ErrInvalidChange, proto.ErrUnsupported},
+		func(refusal error) bool { return errors.Is(err, refusal) })
+}
+
+// check returns an error for a call that can never succeed.
+func (p *foundCluster) check(m *StepContext) error {
+	if !m.Join || len(m.Peers) > 0 {
+		return fmt.Errorf("%w of node %q: Found needs Join, and no Peers", proto.ErrConfig, m.Self.ID)
+	}
+	first := proto.Configuration{Members: p.members, Origins: map[proto.NodeID]proto.Origin{}}
+	var additions []proto.MemberChange
+	for _, member := range p.members {
+		if err := core.CheckRole(member); err != nil {
+			return err
+		}
+		if _, isListed := first.Origins[member.ID]; isListed {
+			return fmt.Errorf("%w: %q is listed twice", proto.ErrInvalidChange, member.ID)
+		}
+		if first.Origins[member.ID] = (proto.Origin{Disk: proto.AnyFounder}); member.Role == proto.Voter {
+			first.Incoming = append(first.Incoming, member.ID)
+		}
+		additions = append(additions, proto.MemberChange{Kind: proto.ChangeAdd, Member: member})
+	}
+	if _, isListed := first.Member(m.Self.ID); !isListed {
+		return fmt.Errorf("%w: the list lacks this node, %s", proto.ErrInvalidChange, m.Self.ID)
+	}
+	if size := len(first.Encode()); size > proto.MaxConfigurationBytes {
+		return fmt.Errorf("%w: the members and their metadata would take %d bytes: want at most %d", proto.ErrInvalidChange, size, proto.MaxConfigurationBytes)
+	}
+	return cmp.Or(core.CheckMembers(first), m.checkAddresses(additions))
+}
+
+func (p *foundCluster) call(m *StepContext) Action {
+	to, call := p.attempt.next()
+	m.emit(core.FoundersNamed{Members: append(slices.Clip(p.members), to)})
+	p.asked, p.mayHaveDone = to.ID, p.mayHaveDone || call.Step == proto.FoundCommit
+	m.Alarm = m.Now + 2*m.ElectionTimeout // the timeout does not apply if the caller has a deadline
+	request := &proto.ForwardRequest{Header: m.headerTo(to.ID), Kind: proto.ForwardFound, Payload: call.Marshal()}
+	return AskPeer{Request: request, Timeout: 2 * m.ElectionTimeout}
+}
+
+func (p *foundCluster) giveUp(cause error) Action {
+	if p.lastError != nil {
+		cause = fmt.Errorf("%w; before that: %v", cause, p.lastError)
+	}
+	if p.mayHaveDone {
+		return fail(&proto.OutcomeUnknownError{Cause: cause})
+	}
+	return fail(fmt.Errorf("%w: no cluster was founded: %w", proto.ErrNotAccepted, cause))
+}

@@ -1,0 +1,178 @@
+package procedure
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// foundAttempt decides which call Node.Found makes next. It has no clock, so that a test can explore it.
+//
+//  1. It asks each member for its disk. Nodes that are down thus leave no consent behind at the others.
+//  2. It asks each for its consent, in the order of their IDs, so that rivals cannot wait for each other. If a member
+//     has consented to another attempt, it has the first member of that attempt revoke it.
+//  3. It has the first member commit, and then tells the others.
+//
+// If an answer is lost or does not fit, it begins again.
+type foundAttempt struct {
+	self        proto.NodeID
+	members     []proto.Member // sorted
+	fingerprint [16]byte
+
+	step     proto.FoundStep
+	at       int             // the member whose turn it is
+	disks    []proto.Contact // that have answered
+	consent  proto.Consent
+	rival    proto.Consent // that holds the member
+	replaces uint64        // that rival, once its first member will not commit it
+	binds    bool          // that member has lost its disk
+
+	isFounded bool // the first member has committed
+	hasVoter  bool // a voter is known to have the first entry, so there will be an election
+}
+
+func newFoundAttempt(self proto.NodeID, cluster string, members []proto.Member) foundAttempt {
+	return foundAttempt{self: self, members: members, fingerprint: core.Fingerprint(cluster, members), step: proto.FoundAsk}
+}
+
+// next returns the next call, and its receiver.
+func (a *foundAttempt) next() (proto.Member, proto.FoundCall) {
+	switch a.step {
+	case proto.FoundAsk:
+		return a.members[a.at], proto.FoundCall{Step: a.step, Consent: a.proposal(nil)}
+	case proto.FoundConsent:
+		return a.members[a.at], proto.FoundCall{Step: a.step, Consent: a.consent, Replaces: a.replaces, Binds: a.binds}
+	case proto.FoundRevoke:
+		first, _ := firstOf(a.rival)
+		return first, proto.FoundCall{Step: a.step, Consent: proto.Consent{Attempt: a.rival.Attempt}}
+	default:
+		return a.members[a.at], proto.FoundCall{Step: a.step, Consent: proto.Consent{Attempt: a.consent.Attempt}}
+	}
+}
+
+func (a *foundAttempt) proposal(disks []proto.Contact) proto.Consent {
+	first := proto.Configuration{Members: a.members, Origins: map[proto.NodeID]proto.Origin{}}
+	for _, c := range disks {
+		first.Origins[c.ID] = proto.Origin{Disk: c.Incarnation}
+	}
+	return proto.Consent{Fingerprint: a.fingerprint, Members: string(first.Encode())}
+}
+
+// firstOf returns the member that decides an attempt, and its disk. The ID is empty if the attempt cannot be read.
+func firstOf(attempt proto.Consent) (proto.Member, uint64) {
+	first, err := attempt.Configuration()
+	if err != nil {
+		return proto.Member{}, 0
+	}
+	return first.Members[0], first.Origins[first.Members[0].ID].Disk
+}
+
+// foundProgress is what an answer leads to.
+type foundProgress uint8
+
+const (
+	foundGoesOn   foundProgress = iota
+	foundRestarts               // after a pause; the error says why
+	foundEnds                   // with the error, or nil
+)
+
+func (a *foundAttempt) restart(reason error) (foundProgress, error) {
+	*a = foundAttempt{self: a.self, members: a.members, fingerprint: a.fingerprint, step: proto.FoundAsk}
+	return foundRestarts, reason
+}
+
+// record takes the answer to the last call, or why there is none.
+func (a *foundAttempt) record(answer proto.Founder, err error) (foundProgress, error) {
+	asked := a.members[a.at]
+	switch {
+	case a.step == proto.FoundCommit:
+		return a.afterCommit(answer, err)
+	case err != nil:
+		return a.restart(err)
+	case a.step == proto.FoundRevoke:
+		return a.afterRevoke(answer)
+	case answer.Cluster.Fingerprint == a.fingerprint: // a call with an equal list was faster
+		a.step, a.at, a.consent, a.isFounded = proto.FoundCommit, 0, proto.Consent{Attempt: answer.Cluster.Founding}, true
+		return foundGoesOn, nil
+	case answer.Cluster != proto.ClusterID{}:
+		return foundEnds, fmt.Errorf("%w: %s belongs to a cluster with other first members or another name", proto.ErrWrongCluster, asked.ID)
+	case a.step == proto.FoundConsent:
+		return a.afterConsent(answer)
+	}
+	a.disks = append(slices.Clip(a.disks), proto.Contact{ID: asked.ID, Incarnation: answer.Disk})
+	if a.at++; a.at == len(a.members) {
+		a.step, a.at, a.consent = proto.FoundConsent, 0, a.proposal(a.disks)
+	}
+	return foundGoesOn, nil
+}
+
+func (a *foundAttempt) afterConsent(answer proto.Founder) (foundProgress, error) {
+	held := answer.Consent
+	if a.at == 0 && held.Members == a.consent.Members && held.Fingerprint == a.fingerprint {
+		a.consent = held
+	}
+	switch first, _ := firstOf(held); {
+	case answer.Disk != a.disks[a.at].Incarnation || first.ID == "":
+		return a.restart(fmt.Errorf("%s has lost its storage", a.members[a.at].ID))
+	case answer.IsBound && held.Fingerprint != a.fingerprint:
+		return foundEnds, boundError(a.members[a.at].ID, first.ID)
+	case held != a.consent:
+		a.step, a.rival = proto.FoundRevoke, held
+		return foundGoesOn, nil
+	}
+	a.rival, a.replaces, a.binds = proto.Consent{}, 0, false
+	if a.at++; a.at == len(a.members) {
+		a.step, a.at = proto.FoundCommit, 0
+	}
+	return foundGoesOn, nil
+}
+
+// afterRevoke goes on if the rival can never be committed. If its first member has lost its disk, it may have been
+// committed before. Only an equal list may replace it then, because that needs the consent of all who could know.
+func (a *foundAttempt) afterRevoke(answer proto.Founder) (foundProgress, error) {
+	held := a.members[a.at].ID
+	first, disk := firstOf(a.rival)
+	switch {
+	case answer.Disk != disk && a.rival.Fingerprint != a.fingerprint:
+		return foundEnds, boundError(held, first.ID)
+	case answer.Cluster.Founding == a.rival.Attempt && a.rival.Fingerprint != a.fingerprint:
+		return foundEnds, fmt.Errorf("%w: %s is among the first members of the cluster that %s has founded", proto.ErrWrongCluster, held, first.ID)
+	case answer.Cluster.Founding == a.rival.Attempt, answer.Consent.Attempt == a.rival.Attempt:
+		return a.restart(fmt.Errorf("%s has consented to another call, which is still under way", held))
+	}
+	a.step, a.replaces, a.binds = proto.FoundConsent, a.rival.Attempt, answer.Disk != disk
+	return foundGoesOn, nil
+}
+
+func boundError(held, first proto.NodeID) error {
+	return fmt.Errorf("%w: %s has consented to another list, whose first member %s has lost its storage since: repeat that call, or empty the storage of %s",
+		proto.ErrOtherDisk, held, first, held)
+}
+
+// afterCommit goes on to the next member. One that misses the call learns of the cluster from its first candidate.
+func (a *foundAttempt) afterCommit(answer proto.Founder, err error) (foundProgress, error) {
+	asked := a.members[a.at]
+	hasJoined := err == nil && answer.Cluster.Fingerprint == a.fingerprint
+	switch {
+	case hasJoined:
+		a.isFounded, a.hasVoter = true, a.hasVoter || asked.Role == proto.Voter
+	case err != nil && (!a.isFounded || asked.ID == a.self):
+		return a.restart(err)
+	case !a.isFounded:
+		return a.restart(fmt.Errorf("%s has given its consent to another call", asked.ID))
+	case asked.ID == a.self && answer.Cluster != proto.ClusterID{}:
+		return foundEnds, fmt.Errorf("%w: another cluster has added %s meanwhile", proto.ErrWrongCluster, a.self)
+	case asked.ID == a.self:
+		return foundEnds, fmt.Errorf("%w: this cluster exists, and knows %s with another disk: call EnsureMember on one of its members", proto.ErrOtherDisk, a.self)
+	}
+	switch a.at++; {
+	case a.at < len(a.members):
+		return foundGoesOn, nil
+	case !a.hasVoter:
+		return a.restart(fmt.Errorf("no voter has learned that the cluster of %s is founded", a.self))
+	default:
+		return foundEnds, nil
+	}
+}

@@ -1,0 +1,102 @@
+package raft
+
+import "fmt"
+
+// The payloads of the calls by which waiting nodes agree to found a cluster. docs/identity.md has the rules.
+
+// Consent is what a waiting node has agreed to. It is comparable, and zero if there is none.
+type Consent struct {
+	Fingerprint [16]byte
+	Members     string // an encoded [Configuration] that names the disk of each member
+	Attempt     uint64 // drawn by the first member; it becomes the number of the founding
+}
+
+func (k *Consent) fields(c *codec) {
+	members := []byte(k.Members)
+	c.fingerprint(&k.Fingerprint)
+	c.bytes(&members)
+	number(c, &k.Attempt)
+	k.Members = string(members)
+}
+
+// Configuration returns the first configuration of the cluster.
+func (k Consent) Configuration() (Configuration, error) {
+	if len(k.Members) > MaxConfigurationBytes {
+		return Configuration{}, fmt.Errorf("%w: the first members take %d bytes", ErrInvalidMessage, len(k.Members))
+	}
+	first, err := DecodeConfiguration(1, []byte(k.Members))
+	first.Founding = k.Attempt
+	return first, err
+}
+
+// FoundStep says what a [FoundCall] asks for. The numbers are part of the protocol.
+type FoundStep uint8
+
+// The steps.
+const (
+	FoundAsk     FoundStep = 1 // changes nothing
+	FoundConsent FoundStep = 2
+	FoundRevoke  FoundStep = 3 // at the first member of an attempt
+	FoundCommit  FoundStep = 4
+)
+
+// FoundCall is the payload of a ForwardFound.
+type FoundCall struct {
+	Step     FoundStep
+	Consent  Consent
+	Replaces uint64 // with FoundConsent: an attempt that its first member will not commit
+	Binds    bool   // it may have been committed before that member lost its disk, see Founder.IsBound
+}
+
+func (f *FoundCall) fields(c *codec) {
+	number(c, &f.Step)
+	f.Consent.fields(c)
+	number(c, &f.Replaces)
+	c.flag(&f.Binds)
+}
+
+// Marshal returns the payload.
+func (f FoundCall) Marshal() []byte {
+	c := newEncoder(nil, "foundCall")
+	f.fields(&c)
+	data, _ := c.finishEncoding() // no field has a limit
+	return data
+}
+
+// Unmarshal reads what Marshal wrote, and ignores further fields.
+func (f *FoundCall) Unmarshal(data []byte) error {
+	c := newDecoder(data, "foundCall")
+	f.fields(&c)
+	return c.finishDecoding()
+}
+
+// Founder is the durable state of a node, as far as founding goes. It is the answer to every [FoundCall].
+type Founder struct {
+	Disk    uint64
+	Consent Consent
+	IsBound bool      // a cluster of that list may exist, so the node consents to no other list
+	Cluster ClusterID // zero while the node waits
+}
+
+func (f *Founder) fields(c *codec) {
+	number(c, &f.Disk)
+	f.Consent.fields(c)
+	c.flag(&f.IsBound)
+	c.fingerprint(&f.Cluster.Fingerprint)
+	number(c, &f.Cluster.Founding)
+}
+
+// Marshal returns the payload of the answer.
+func (f Founder) Marshal() []byte {
+	c := newEncoder(nil, "founder")
+	f.fields(&c)
+	data, _ := c.finishEncoding() // no field has a limit
+	return data
+}
+
+// Unmarshal reads what Marshal wrote, and ignores further fields.
+func (f *Founder) Unmarshal(data []byte) error {
+	c := newDecoder(data, "founder")
+	f.fields(&c)
+	return c.finishDecoding()
+}
