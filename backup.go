@@ -43,6 +43,17 @@ func (n *Node) Backup(ctx context.Context, w io.Writer) (Index, error) {
 	return index, nil
 }
 
+// WriteBackup writes a backup of any state to w, without a node. It streams state, which must yield what the state
+// machine restores from. A cluster that is restored from the backup has no sessions, and its indexes go on above
+// last.Index. The index that a [DurableStateMachine] finds in the state must not exceed last.Index.
+//
+// last.Index is 1 to 2^47, and last.Term is 1 to 2^48-2^32-1. For a state that comes from no log, pass 1 for both.
+//
+// An error of w or of state is wrapped. What w has received by then is no backup, which [RestoreBackup] notices.
+func WriteBackup(w io.Writer, last EntryID, state io.Reader) error {
+	return recovery.WriteBackup(w, last, state)
+}
+
 // RestoreBackup makes dataDir the directory of a new cluster from what [Node.Backup] has written. member is its only
 // member, and starts with the state of the backup. The old members are forgotten, so member may have any ID, and the cluster
 // has a new fingerprint. Start the node with this directory, the same ID, and Peers that name just itself. It leads at once.

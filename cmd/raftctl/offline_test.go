@@ -117,6 +117,17 @@ func TestRecoveryWithoutTheSnapshotNeedsForce(t *testing.T) {
 	})
 }
 
+func TestWrittenBackupIsRestored(t *testing.T) {
+	withDataDirs(t, func(t *testing.T, s *shell) {
+		var written strings.Builder
+		require.NoError(t, raft.WriteBackup(&written, raft.EntryID{Index: 5000, Term: 7}, strings.NewReader("state")))
+		s.stdin = written.String()
+		s.run("verify -", 0, "(?s)is whole.*5000")
+		s.run("restore - z z z:1", 0, "^Restored")
+		require.Greater(t, s.start("z", false).Status().AppliedIndex, raft.Index(5000))
+	})
+}
+
 func TestSecondRestoreIsToldToWait(t *testing.T) {
 	s := newShell(t)
 	require.NoError(t, os.Mkdir("a", 0o700))

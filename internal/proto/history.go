@@ -19,6 +19,12 @@ const (
 	// LastHistory follows from the bits that the names of sessions have for it. Terms stay far below
 	// MaxTerm, and are exact as floating-point numbers.
 	LastHistory = 1<<(64-historyShift) - 1
+
+	// MaxContinuedTerm is the last term of a log that another history can continue.
+	MaxContinuedTerm Term = LastHistory*TermsPerHistory - 1
+
+	// MaxImportedIndex bounds the index of a state from elsewhere. It leaves half of the indexes to the new cluster.
+	MaxImportedIndex Index = 1 << (historyShift - 1)
 )
 
 // HistoryOf returns the number of the history that a term belongs to.

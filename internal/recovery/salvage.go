@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/raft/raft/internal/backup"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/snapshot"
 	"github.com/raft/raft/internal/store"
@@ -73,14 +72,7 @@ func copySnapshot(fs vfs.FS, name string, w io.Writer) (proto.EntryID, error) {
 	if err != nil {
 		return proto.EntryID{}, err
 	}
-	b, err := backup.NewWriter(w, m.Marshal())
-	if err != nil {
-		return proto.EntryID{}, err
-	}
-	if _, err := io.Copy(b, state); err != nil {
-		return proto.EntryID{}, err
-	}
-	return m.EntryID, b.Close()
+	return m.EntryID, writeBackup(w, m, state)
 }
 
 // allDamage checks each file on its own, because opening a directory ends at the first damage. It
