@@ -63,7 +63,10 @@ func VerifyDataDir(dataDir string) (Survivor, error) {
 // [ErrSessionExpired].
 //
 // The survivor's state becomes the cluster's, even if a comparison has found that it differs.
-// Survivor.String reports that. Such a node may be recovered although it is the only voter.
+// Survivor.String reports that.
+//
+// An only voter can be recovered too, for example to give it a new address. It loses no entry, but its
+// learners are removed.
 //
 // member identifies the survivor, as a check that the directory is the right one. If its Address,
 // Metadata or Priority is zero, the value in the log is kept. No other members can be given: the
@@ -77,14 +80,13 @@ func VerifyDataDir(dataDir string) (Survivor, error) {
 // The log of a [DurableStateMachine] may start after entries that are in no snapshot. For any other
 // state machine this means that the snapshots are lost, which Survivor.String reports. Bring them
 // back before the recovery, because afterwards they belong to another cluster. If a durable state
-// machine is recovered without them, even as the only voter, the sessions in them end. Commands of
+// machine is recovered without them, the sessions in them end. Commands of
 // those sessions that it had not made durable are then lost.
 //
 // The error matches [ErrDataDirInUse] if a node is running on the directory, [ErrNoData] if none
 // ever did. It is a [*CorruptError] if the directory is damaged. It matches [ErrInvalidChange] if
 // member is not the node of this directory, has a role other than [Voter] or zero, has a field that
-// no member may have, does not belong to the cluster, is its only voter and needs no recovery, or has
-// not got its log back after a repair.
+// no member may have, does not belong to the cluster, or has not got its log back after a repair.
 // After any of these errors no file was changed. If every survivor is damaged, see [SalvageBackup].
 func RecoverCluster(dataDir string, member Member) (Survivor, error) {
 	return recovery.RecoverDataDir(dataDir, member, randomOdd)

@@ -28,8 +28,6 @@ type Survivor struct {
 	SnapshotIndex      proto.Index    `json:"snapshot_index"`
 	ConfigurationIndex proto.Index    `json:"configuration_index"`
 	Members            []proto.Member `json:"members"`
-	hasAbandonedDisk   bool
-	lacksSessions      bool
 	diverged           bool
 }
 
@@ -167,8 +165,7 @@ func survivorOf(c *core.Core) Survivor {
 		ID: v.Header.From, Fingerprint: v.Header.Fingerprint, Term: v.Term,
 		FirstIndex: v.First, LastIndex: v.Last, LastTerm: c.LastTerm(), CommitIndex: v.Commit, SnapshotIndex: v.Snapshot,
 		ConfigurationIndex: v.Configuration.Index, Members: v.Configuration.Members,
-		hasAbandonedDisk: !c.Counts(v.Configuration), diverged: c.IsDiverged(),
-		lacksSessions: c.LacksSessions(),
+		diverged: c.IsDiverged(),
 	}
 }
 

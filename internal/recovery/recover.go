@@ -95,12 +95,6 @@ func drawFingerprint(draw func() uint64) (f [16]byte) {
 // soleMemberConfiguration returns the configuration in which the survivor is the only member.
 func (s Survivor) soleMemberConfiguration(member proto.Member) (proto.Configuration, error) {
 	known, belongs := proto.Configuration{Members: s.Members}.Member(s.ID)
-	others := 0
-	for _, m := range s.Members {
-		if m.ID != s.ID && m.Role != proto.Learner {
-			others++
-		}
-	}
 	switch {
 	case member.ID != s.ID:
 		return proto.Configuration{}, fmt.Errorf("%w: this is the directory of node %q, not of %q", proto.ErrInvalidChange, s.ID, member.ID)
@@ -109,11 +103,9 @@ func (s Survivor) soleMemberConfiguration(member proto.Member) (proto.Configurat
 	case !belongs:
 		return proto.Configuration{}, fmt.Errorf("%w: %s is not a member of the cluster: the members in entry %d are %s",
 			proto.ErrInvalidChange, s.ID, s.ConfigurationIndex, proto.Configuration{Members: s.Members})
-	case known.Role == proto.Voter && others == 0 && !s.hasAbandonedDisk && !s.diverged && !s.lacksSessions:
-		return proto.Configuration{}, fmt.Errorf("%w: %s is the only voter already, and needs no recovery", proto.ErrInvalidChange, s.ID)
-	case proto.HistoryOf(s.Term) >= proto.LastHistory:
+	case s.Term > proto.MaxContinuedTerm:
 		return proto.Configuration{}, fmt.Errorf("%w: %s is in term %d: no cluster can be recovered after term %d",
-			proto.ErrInvalidChange, s.ID, s.Term, proto.Term(proto.LastHistory*proto.TermsPerHistory-1))
+			proto.ErrInvalidChange, s.ID, s.Term, proto.MaxContinuedTerm)
 	}
 	alone := proto.Member{
 		ID: s.ID, Role: proto.Voter, Address: cmp.Or(member.Address, known.Address),

@@ -8,25 +8,17 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// A learner can be recovered, and so can a voter of either half of a joint configuration. A sole voter needs no
-// recovery.
+// A learner can be recovered, and so can a sole voter and a voter of either half of a joint configuration.
 func TestRolesThatCanBeRecovered(t *testing.T) {
-	for name, test := range map[string]struct {
-		members []proto.Member
-		can     bool
-	}{
-		"learner":               {[]proto.Member{{ID: "a", Role: proto.Voter}, {ID: "b", Role: proto.Learner, Address: "b"}}, true},
-		"leaving":               {[]proto.Member{{ID: "a", Role: proto.Voter}, {ID: "b", Role: proto.Leaving, Address: "b"}}, true},
-		"others leave":          {[]proto.Member{{ID: "a", Role: proto.Leaving}, {ID: "b", Role: proto.Voter, Address: "b"}}, true},
-		"only voter":            {[]proto.Member{{ID: "b", Role: proto.Voter, Address: "b"}}, false},
-		"only voter of members": {[]proto.Member{{ID: "a", Role: proto.Learner}, {ID: "b", Role: proto.Voter, Address: "b"}}, false},
+	for name, members := range map[string][]proto.Member{
+		"learner":               {{ID: "a", Role: proto.Voter}, {ID: "b", Role: proto.Learner, Address: "b"}},
+		"leaving":               {{ID: "a", Role: proto.Voter}, {ID: "b", Role: proto.Leaving, Address: "b"}},
+		"others leave":          {{ID: "a", Role: proto.Leaving}, {ID: "b", Role: proto.Voter, Address: "b"}},
+		"only voter":            {{ID: "b", Role: proto.Voter, Address: "b"}},
+		"only voter of members": {{ID: "a", Role: proto.Learner}, {ID: "b", Role: proto.Voter, Address: "b"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			next, err := Survivor{ID: "b", Members: test.members}.soleMemberConfiguration(proto.Member{ID: "b"})
-			if !test.can {
-				require.ErrorIs(t, err, proto.ErrInvalidChange)
-				return
-			}
+			next, err := Survivor{ID: "b", Members: members}.soleMemberConfiguration(proto.Member{ID: "b"})
 			require.NoError(t, err)
 			require.Equal(t, []proto.Member{{ID: "b", Role: proto.Voter, Address: "b"}}, next.Members)
 		})

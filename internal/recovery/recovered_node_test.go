@@ -268,17 +268,6 @@ func TestRecoveryIsRefused(t *testing.T) {
 		})
 	}
 
-	t.Run("twice", func(t *testing.T) {
-		disk := survivors["log behind a snapshot"].write(t)
-		_, err := recovery.RecoverDir(disk, survivorDir, raft.Member{ID: "b"}, oddNumber)
-		require.NoError(t, err)
-		files := disk.Files()
-		_, err = recovery.RecoverDir(disk, survivorDir, raft.Member{ID: "b"}, oddNumber)
-		require.ErrorIs(t, err, raft.ErrInvalidChange)
-		require.ErrorContains(t, err, "b is the only voter already")
-		require.Equal(t, files, disk.Files())
-	})
-
 	t.Run("in use", func(t *testing.T) {
 		disk := survivors["log"].write(t)
 		openSurvivor(t, disk)

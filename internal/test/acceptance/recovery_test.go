@@ -395,6 +395,34 @@ func TestOldReleaseDoesNotJoinARecoveredCluster(t *testing.T) {
 	})
 }
 
+// A sole voter gets a new address, also twice without a start in between. It keeps its state and its sessions.
+func TestSoleVoterIsRecoveredAtANewAddress(t *testing.T) {
+	t.Parallel()
+	options := directories(t)
+	bubble(t, func(t *testing.T) {
+		c := startCluster(t, 1, options)
+		s := c.session("a")
+		c.propose("a", "in the snapshot")
+		c.takeSnapshot("a")
+		c.propose("a", "in the log")
+		c.stop("a")
+		for _, address := range []string{"mistyped", "new"} {
+			before, err := raft.RecoverCluster(c.config("a").DataDir, raft.Member{ID: "a", Address: address})
+			require.NoError(t, err)
+			require.NotEqual(t, before.Fingerprint, c.inspect("a").Fingerprint)
+			require.Equal(t, []raft.Member{{ID: "a", Address: address, Role: raft.Voter}}, c.inspect("a").Members)
+		}
+		c.options.configure = func(config *raft.Config) {
+			config.Address, config.Peers = "new", map[raft.NodeID]string{"a": "new"}
+		}
+		c.start("a")
+		c.leader()
+		_, err := c.proposeNth("a", s, 1, "in the session")
+		require.NoError(t, err)
+		c.awaitApplied("in the snapshot", "in the log", "in the session")
+	})
+}
+
 // The errors name the directory, and RecoverCluster refuses one that is in use.
 func TestRunningNodeIsNotRecovered(t *testing.T) {
 	t.Parallel()
