@@ -71,3 +71,12 @@ func TestImportsFollowTheTable(t *testing.T) {
 		assert.Subset(t, found[from], strings.Fields(allowed), "%s needs fewer imports", from)
 	}
 }
+
+// Users may combine a public nested module with a later version of this one, whose internal packages differ.
+func TestPublicModuleImportsNothingInternal(t *testing.T) {
+	for _, s := range sources(t, "fromhashicorp") {
+		for _, imported := range s.imports() {
+			assert.NotContains(t, imported, "/internal/", s.name)
+		}
+	}
+}

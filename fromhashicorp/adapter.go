@@ -1,0 +1,84 @@
+package fromhashicorp
+
+import (
+	"bytes"
+	"context"
+	"io"
+
+	hashicorp "github.com/hashicorp/raft"
+
+	"github.com/raft/raft"
+)
+
+// Adapt returns a state machine that runs fsm. Each entry has its index, its term and a copy of the command,
+// which fsm may keep. It has no extensions and no time. A BatchingFSM gets batches. No configuration reaches fsm.
+//
+// A response that is an error reaches the proposer as a [*raft.ApplyError]. Any other response is Result.Value.
+// Only bytes reach other members and the memory of a session, so encode turns each such response, unless it
+// is nil, into Result.Response. encode must be deterministic. If encode is nil, Result.Response is empty.
+//
+// If fsm implements [raft.DurableStateMachine], [raft.ChecksumStateMachine] or [io.Closer], so does the result.
+func Adapt(fsm hashicorp.FSM, encode func(response any) []byte) raft.StateMachine {
+	m := &machine{fsm: fsm, encode: encode}
+	durable, isDurable := fsm.(raft.DurableStateMachine)
+	summing, hasChecksum := fsm.(raft.ChecksumStateMachine)
+	switch {
+	case isDurable && hasChecksum:
+		return struct {
+			*machine
+			raft.DurableStateMachine
+			raft.ChecksumStateMachine
+		}{m, durable, summing}
+	case isDurable:
+		return struct {
+			*machine
+			raft.DurableStateMachine
+		}{m, durable}
+	case hasChecksum:
+		return struct {
+			*machine
+			raft.ChecksumStateMachine
+		}{m, summing}
+	default:
+		return m
+	}
+}
+
+type machine struct {
+	raft.Unimplemented
+	fsm    hashicorp.FSM
+	encode func(any) []byte
+}
+
+func (m *machine) ApplyBatch(commands []raft.Command, results []raft.ApplyResult) {
+	entries := make([]*hashicorp.Log, len(commands))
+	for i, c := range commands {
+		entries[i] = &hashicorp.Log{Index: uint64(c.Index), Term: uint64(c.Term), Type: hashicorp.LogCommand, Data: bytes.Clone(c.Data)}
+	}
+	err := apply(m.fsm, entries, func(i int, response any) { results[i] = m.resultOf(response) })
+	if err != nil {
+		panic(err) // stops the node
+	}
+}
+
+func (m *machine) resultOf(response any) raft.ApplyResult {
+	if err, ok := response.(error); ok {
+		return raft.ApplyResult{Err: err}
+	}
+	result := raft.ApplyResult{Value: response}
+	if response != nil && m.encode != nil {
+		result.Response = bytes.Clone(m.encode(response)) // it may be memory of the FSM, and the node keeps it
+	}
+	return result
+}
+
+func (m *machine) CaptureSnapshot() (raft.SnapshotView, error) { return capture(m.fsm) }
+
+func (m *machine) RestoreFrom(ctx context.Context, r io.Reader) error { return restore(ctx, m.fsm, r) }
+
+func (m *machine) Close() error {
+	if closer, ok := m.fsm.(io.Closer); ok {
+		return closer.Close()
+	}
+	return nil
+}

@@ -1,0 +1,157 @@
+package fromhashicorp
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	hashicorp "github.com/hashicorp/raft"
+	boltstore "github.com/hashicorp/raft-boltdb/v2"
+	wal "github.com/hashicorp/raft-wal"
+	"github.com/hashicorp/raft-wal/metadb"
+	"go.etcd.io/bbolt"
+
+	"github.com/raft/raft"
+)
+
+// OpenCopy copies the files of a stopped server, and opens the copies. It only reads the old files. The copies
+// lie in [os.TempDir] until [Source.Close].
+//
+// log is the file of raft-boltdb, in version 1 or 2, or the directory of raft-wal. snapshots is the directory
+// that was passed to NewFileSnapshotStore, which has a subdirectory "snapshots".
+//
+// The error matches [raft.ErrDataDirInUse] if the server runs on this machine, and [raft.ErrCorrupt] if the log
+// cannot be opened or the metadata of a snapshot cannot be read.
+func OpenCopy(id hashicorp.ServerID, log, snapshots string) (Source, error) {
+	c := &copied{source: Source{ID: id}}
+	err := c.open(log, snapshots)
+	if err != nil {
+		return Source{}, fmt.Errorf("fromhashicorp: cannot open a copy of server %s: %w", id, errors.Join(err, c.remove()))
+	}
+	c.source.release = sync.OnceValue(c.remove)
+	return c.source, nil
+}
+
+// copied is a temporary directory with the stores that are open in it.
+type copied struct {
+	dir    string
+	source Source
+	stores []io.Closer
+}
+
+func (c *copied) open(log, snapshots string) error {
+	info, err := os.Stat(log)
+	if err != nil {
+		return err
+	}
+	database, openLog := log, c.openBolt
+	if info.IsDir() {
+		database, openLog = filepath.Join(log, metadb.FileName), c.openWAL
+	}
+	lock, err := c.lock(database)
+	if err != nil {
+		return err
+	}
+	defer lock.Close()
+	if c.dir, err = os.MkdirTemp("", "fromhashicorp-"); err != nil {
+		return err
+	}
+	if err := openLog(log); err != nil {
+		return err
+	}
+	return c.openSnapshots(snapshots)
+}
+
+// lock opens the BoltDB file that both log stores have, for reading. That fails while a server holds it.
+func (c *copied) lock(database string) (db *bbolt.DB, err error) {
+	if _, err := os.Stat(database); err != nil { // BoltDB would create it
+		return nil, err
+	}
+	err = guard(func() error {
+		db, err = bbolt.Open(database, 0, &bbolt.Options{ReadOnly: true, Timeout: 100 * time.Millisecond})
+		return err
+	})
+	switch {
+	case errors.Is(err, bbolt.ErrTimeout):
+		return nil, fmt.Errorf("%w: %s is locked: stop the server", raft.ErrDataDirInUse, database)
+	case err != nil && !errors.Is(err, os.ErrPermission):
+		return nil, c.source.damaged("%s: %w", database, err)
+	}
+	return db, err
+}
+
+func (c *copied) openBolt(file string) error {
+	if err := copyFiles(c.dir, file); err != nil {
+		return err
+	}
+	return c.openLog(file, func() (logStore, error) { return boltstore.NewBoltStore(filepath.Join(c.dir, filepath.Base(file))) })
+}
+
+func (c *copied) openWAL(dir string) error {
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return err
+	}
+	files := []string{filepath.Join(dir, metadb.FileName)}
+	for _, entry := range entries {
+		if filepath.Ext(entry.Name()) == ".wal" {
+			files = append(files, filepath.Join(dir, entry.Name()))
+		}
+	}
+	if err := copyFiles(c.dir, files...); err != nil {
+		return err
+	}
+	meta := new(metadb.BoltMetaDB) // the WAL does not close it
+	c.stores = append(c.stores, meta)
+	return c.openLog(dir, func() (logStore, error) {
+		return wal.Open(c.dir, wal.WithMetaStore(meta), wal.WithLogger(hclog.NewNullLogger()))
+	})
+}
+
+type logStore interface {
+	hashicorp.LogStore
+	io.Closer
+}
+
+func (c *copied) openLog(original string, open func() (logStore, error)) error {
+	var store logStore
+	if err := guard(func() (err error) { store, err = open(); return err }); err != nil {
+		return c.source.damaged("%s: %w", original, err)
+	}
+	c.source.Log, c.stores = store, append(c.stores, store)
+	return nil
+}
+
+func (c *copied) remove() (err error) {
+	for _, store := range c.stores {
+		err = errors.Join(err, store.Close())
+	}
+	return errors.Join(err, os.RemoveAll(c.dir))
+}
+
+// copyFiles copies files into dir. It follows symbolic links, through which a store would change the old files.
+func copyFiles(dir string, files ...string) error {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	for _, file := range files {
+		from, err := os.Open(file)
+		if err != nil {
+			return err
+		}
+		to, err := os.Create(filepath.Join(dir, filepath.Base(file)))
+		if err == nil {
+			_, err = io.Copy(to, from)
+			err = errors.Join(err, to.Close())
+		}
+		if err := errors.Join(err, from.Close()); err != nil {
+			return err
+		}
+	}
+	return nil
+}

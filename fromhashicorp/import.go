@@ -1,0 +1,116 @@
+package fromhashicorp
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	hashicorp "github.com/hashicorp/raft"
+
+	"github.com/raft/raft"
+)
+
+// ErrNoMajority is matched by the error of an import whose sources may lack acknowledged writes.
+var ErrNoMajority = errors.New("the sources are no majority of the voters")
+
+// Options holds the settings of [Import].
+type Options struct {
+	// AllowLoss accepts sources that are no majority of the voters. Acknowledged writes may then be missing.
+	AllowLoss bool
+}
+
+// Report describes an import.
+type Report struct {
+	Last    raft.EntryID       // the last entry of the old cluster
+	Source  hashicorp.ServerID // the source whose snapshot and log were replayed
+	Members []raft.Member      // the last members of the old cluster; non-voters are learners
+
+	// MayLoseWrites is set if the import succeeded only through Options.AllowLoss.
+	MayLoseWrites bool
+
+	// Warnings names the snapshots, entries and sources that were left out, for the operator.
+	Warnings []string
+}
+
+// Import writes a backup of a cluster of hashicorp/raft to w. All servers must have stopped for good. Pass each
+// one that has its data. The stores have no cluster id, so the caller vouches that they belong together.
+//
+// Import chooses the source with the highest last term, then the highest last index. It restores that source's
+// snapshot into fsm, applies the rest of its log, and writes a snapshot of fsm. Entries have their old index,
+// term, extensions and time. The backup has every acknowledged write, and may have writes whose outcome was
+// unknown. A cluster that is restored from it goes on above Report.Last.
+//
+// fsm is what the program passed to NewRaft, with any chunking layer, and with its outside effects turned off.
+// It must be empty, unless it implements [raft.DurableStateMachine]. Such an FSM may hold a copy of any server's
+// state, and continues after its own index. Configurations reach a BatchingFSM or a ConfigurationStore.
+//
+// The error matches [ErrNoMajority] if too few voters are among the sources, and [raft.ErrCorrupt] if a source is
+// damaged or contradicts another. Leave such a source out. In both cases neither fsm nor w was used. After any
+// error what w has received is no backup. Import does not write to the stores.
+func Import(ctx context.Context, w io.Writer, fsm hashicorp.FSM, sources []Source, options Options) (Report, error) {
+	winner, report, err := choose(ctx, sources, options)
+	if err == nil && (w == nil || fsm == nil) {
+		err = errors.New("the writer or the FSM is nil")
+	}
+	if err == nil {
+		err = winner.replay(ctx, fsm)
+	}
+	if err == nil {
+		err = writeBackup(ctx, w, report.Last, fsm)
+	}
+	if err != nil {
+		return Report{}, fmt.Errorf("fromhashicorp: cannot import: %w", err)
+	}
+	return report, nil
+}
+
+// choose checks the sources, and returns the history that would win an election among them (thesis §3.6.1).
+func choose(ctx context.Context, sources []Source, options Options) (*history, Report, error) {
+	all, err := readHistories(ctx, sources)
+	if err != nil {
+		return nil, Report{}, err
+	}
+	winner := slices.MaxFunc(all, func(a, b *history) int { return comparePositions(a.last, b.last) })
+	if len(winner.configurations) == 0 {
+		return nil, Report{}, fmt.Errorf("%w: the most recent source, %s, has no configuration", raft.ErrNoData, winner.ID)
+	}
+	report := Report{Last: winner.last.entryID(), Source: winner.ID, Members: winner.configuration().members()}
+	for _, other := range all {
+		if err := compareHistories(ctx, winner, other); err != nil {
+			return nil, Report{}, err
+		}
+		report.Warnings = append(report.Warnings, other.warnings...)
+	}
+	if err := checkMajority(winner, all); err != nil {
+		if !options.AllowLoss {
+			return nil, Report{}, fmt.Errorf("%w: add the others, or set AllowLoss", err)
+		}
+		report.MayLoseWrites, report.Warnings = true, append(report.Warnings, err.Error())
+	}
+	return winner, report, nil
+}
+
+// writeBackup streams a snapshot of fsm into a backup.
+func writeBackup(ctx context.Context, w io.Writer, last raft.EntryID, fsm hashicorp.FSM) error {
+	view, err := capture(fsm)
+	if err != nil {
+		return fmt.Errorf("the FSM cannot take a snapshot: %w", err)
+	}
+	defer view.Close()
+	state, persisted := io.Pipe()
+	defer persisted.CloseWithError(io.ErrUnexpectedEOF) // if Persist panics
+	written := make(chan error, 1)
+	go func() {
+		err := raft.WriteBackup(w, last, state)
+		state.CloseWithError(err)
+		written <- err
+	}()
+	if err = view.WriteTo(ctx, persisted); err != nil {
+		err = fmt.Errorf("the FSM cannot persist its snapshot: %w", err) // a bare io.EOF would complete the backup
+	}
+	persisted.CloseWithError(err)
+	return cmp.Or(<-written, err)
+}

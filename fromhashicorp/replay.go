@@ -1,0 +1,67 @@
+package fromhashicorp
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	hashicorp "github.com/hashicorp/raft"
+
+	"github.com/raft/raft"
+)
+
+// A batch ends at either bound. A BatchingFSM may rely on the first, which is the default of MaxAppendEntries.
+const (
+	batchEntries = 64
+	batchBytes   = 4 << 20
+)
+
+// replay brings fsm to the end of the history. No stored commit index is reliable, so every entry is applied.
+func (h *history) replay(ctx context.Context, fsm hashicorp.FSM) error {
+	applied, err := h.prepare(ctx, fsm)
+	if err != nil {
+		return err
+	}
+	for applied < h.last.index {
+		var batch []*hashicorp.Log
+		for size := 0; applied < h.last.index && len(batch) < batchEntries && size < batchBytes; applied++ {
+			entry, err := h.entry(applied + 1)
+			if err = cmp.Or(ctx.Err(), err); err != nil {
+				return err
+			}
+			if entry.Type == hashicorp.LogCommand || entry.Type == hashicorp.LogConfiguration {
+				batch, size = append(batch, entry), size+len(entry.Data)+len(entry.Extensions)
+			}
+		}
+		if err := apply(fsm, batch, func(int, any) {}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// prepare restores the snapshot, unless fsm is durable and has got that far. It returns the index that fsm is at.
+func (h *history) prepare(ctx context.Context, fsm hashicorp.FSM) (uint64, error) {
+	if durable, ok := fsm.(raft.DurableStateMachine); ok {
+		switch applied, err := durable.AppliedIndex(); {
+		case err != nil:
+			return 0, fmt.Errorf("the FSM cannot tell its index: %w", err)
+		case uint64(applied) > h.last.index:
+			return 0, fmt.Errorf("the FSM has applied entry %d, but the sources end at %s: add the server that it comes from", applied, h.last)
+		case applied > 0 && uint64(applied) >= h.base.index:
+			return uint64(applied), nil
+		}
+	}
+	if h.base.index == 0 {
+		return 0, nil
+	}
+	_, state, err := h.Snapshots.Open(h.snapshotID)
+	if err == nil {
+		defer state.Close()
+		err = restore(ctx, fsm, state)
+	}
+	if err != nil {
+		return 0, fmt.Errorf("cannot restore snapshot %s of source %s: %w", h.snapshotID, h.ID, err)
+	}
+	return h.base.index, nil
+}

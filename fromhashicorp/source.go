@@ -1,0 +1,60 @@
+package fromhashicorp
+
+import (
+	"fmt"
+	"runtime/debug"
+
+	hashicorp "github.com/hashicorp/raft"
+
+	"github.com/raft/raft"
+)
+
+// Source is the data of one stopped server. [OpenCopy] returns one for the usual stores. For other stores, fill
+// in the fields, and open them on copies of the files, because opening may repair or delete some.
+type Source struct {
+	ID  hashicorp.ServerID // its LocalID
+	Log hashicorp.LogStore
+
+	// Snapshots must list every complete snapshot or return an error, and must check what it opens.
+	// A bare FileSnapshotStore omits those with unreadable metadata, so use OpenCopy for its files.
+	Snapshots hashicorp.SnapshotStore
+
+	release func() error
+}
+
+// Close removes the copies that [OpenCopy] made. It does nothing for another Source.
+func (s Source) Close() error {
+	if s.release == nil {
+		return nil
+	}
+	return s.release()
+}
+
+// entry reads an entry, and checks that it is the one at index.
+func (s Source) entry(index uint64) (*hashicorp.Log, error) {
+	entry := new(hashicorp.Log)
+	if err := guard(func() error { return s.Log.GetLog(index, entry) }); err != nil {
+		return nil, s.damaged("cannot read entry %d: %w", index, err)
+	}
+	if entry.Index != index || entry.Term == 0 {
+		return nil, s.damaged("entry %d claims index %d and term %d", index, entry.Index, entry.Term)
+	}
+	return entry, nil
+}
+
+// damaged returns an error that names the source, and matches raft.ErrCorrupt.
+func (s Source) damaged(format string, args ...any) error {
+	return fmt.Errorf("%w: source %s: %w", raft.ErrCorrupt, s.ID, fmt.Errorf(format, args...))
+}
+
+// guard turns a panic into an error. The stores and their decoders panic on damaged bytes, and BoltDB reads
+// beyond the mapping of a truncated file.
+func guard(read func() error) (err error) {
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
+	defer func() {
+		if cause := recover(); cause != nil {
+			err = fmt.Errorf("panic: %v", cause)
+		}
+	}()
+	return read()
+}
