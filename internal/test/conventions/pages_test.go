@@ -18,7 +18,7 @@ var goBlock = regexp.MustCompile("(?s)```go\n(.*?)```")
 // Go code in pages and in the package comment comes from the examples, which are compiled
 // and run.
 func TestShownCodeRuns(t *testing.T) {
-	examples := read(t, "example_test.go") + read(t, "example_members_test.go") + read(t, "examples/counter/main.go") + read(t, "examples/counter/cluster_test.go") + read(t, "internal/bench/porting_test.go") + read(t, "examples/kv_store/http.go")
+	examples := read(t, "example_test.go") + read(t, "example_members_test.go") + read(t, "examples/counter/main.go") + read(t, "examples/counter/cluster_test.go") + read(t, "fromhashicorp/example_test.go") + read(t, "examples/kv_store/http.go")
 	examples += read(t, "admin/example_test.go")
 	for _, name := range pages(t) {
 		for _, block := range goBlock.FindAllStringSubmatch(read(t, name), -1) {
@@ -85,6 +85,11 @@ func TestSettingsAndErrorsAreExplained(t *testing.T) {
 	settings, _, _ := strings.Cut(configuration, "\n## ")
 	for _, row := range regexp.MustCompile("(?m)^\\| `(\\w+)` \\|").FindAllStringSubmatch(settings, -1) {
 		assert.True(t, known[row[1]], "docs/configuration.md explains %s, which is no setting", row[1])
+	}
+	for _, s := range sources(t, "fromhashicorp") {
+		for _, match := range regexp.MustCompile(`(?m)^var (Err\w+)`).FindAllStringSubmatch(read(t, s.name), -1) {
+			known[match[1]] = true
+		}
 	}
 	for _, name := range pages(t) {
 		page := read(t, name)
