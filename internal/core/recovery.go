@@ -29,12 +29,15 @@ func (c *Core) RecoverAs(alone proto.Configuration, fingerprint [16]byte, random
 	return nil
 }
 
-// LastApplicable returns the last entry that a durable state machine can have applied. The entry of a recovery
-// is no command, and must not hide that the entry at its index was lost.
+// LastApplicable returns the last entry that a durable state machine can have applied. The entries of recoveries
+// are no commands, and must not hide that the entries at their indexes were lost.
 func (c *Core) LastApplicable() proto.Index {
 	last := c.log.last()
-	if before, ok := c.log.term(last - 1); ok && last > c.snapshot.Index && proto.HistoryOf(before) < proto.HistoryOf(c.log.lastTerm()) {
-		return last - 1
+	for ; last > c.snapshot.Index; last-- {
+		term, _ := c.log.term(last)
+		if before, ok := c.log.term(last - 1); !ok || proto.HistoryOf(before) == proto.HistoryOf(term) {
+			break
+		}
 	}
 	return last
 }

@@ -484,3 +484,21 @@ func TestRecoveryHidesNoStateMachineThatIsAhead(t *testing.T) {
 		c.members["c"].node = nil
 	})
 }
+
+func TestTwoRecoveriesHideNoStateMachineThatIsAhead(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		options := directories(t)
+		options.machine = durableMachines(nil).machine
+		c := startFilled(t, 3, options)
+		c.corruptLastWrite("c")
+		for range 2 {
+			_, err := raft.RecoverCluster(c.config("c").DataDir, raft.Member{ID: "c"})
+			require.NoError(t, err)
+		}
+		node := c.build("c").node
+		c.members["c"].node = nil
+		err := node.Start(t.Context())
+		require.NoError(t, node.Stop(t.Context()))
+		require.ErrorContains(t, err, "has applied entry")
+	})
+}
