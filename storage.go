@@ -90,6 +90,7 @@ type SaveBatch = proto.SaveBatch
 //	VotedDisk uint64 // the Incarnation of VotedFor
 //	// Learned is what else the node has found out, in an encoding of this package: which cluster it has
 //	// met, for example. If a Storage loses it, the node knows these facts only until it is restarted.
+//	// [Node.Found] is safe only with a Storage that keeps it.
 //	Learned []byte
 //	// Configurations are the configuration in force, which is the last, and earlier ones that
 //	// entries or snapshots of this storage may still need. So the log need not be searched for

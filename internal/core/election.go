@@ -113,6 +113,9 @@ func (c *Core) askForVotes(request proto.VoteRequest, p promise) {
 	request.LastLogIndex, request.LastLogTerm = c.log.last(), c.log.lastTerm()
 	request.Added, request.Address = c.configuration.Origins[c.settings.ID].Added, c.settings.Address
 	request.Cluster = c.claimedName()
+	if c.joined && c.log.last() == FoundingIndex { // the receivers conclude that their attempt to found is committed
+		p.index = FoundingIndex
+	}
 	if request.PreVote {
 		members := c.memberDisks()
 		request.Members = &members

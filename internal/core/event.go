@@ -34,7 +34,8 @@ type ImmediateEffects struct {
 //   - A successful AppendResponse and a SnapshotResponse also wait for the log up to the index that they
 //     acknowledge.
 //   - A vote request waits for the new term, the candidate's own vote and its whole log.
-//   - Pre-vote requests, errors and the requests of a leader wait for nothing. A leader sends entries while it
+//   - A pre-vote request waits only for the first entry of a cluster that Node.Found has made.
+//   - Errors and the requests of a leader wait for nothing. A leader sends entries while it
 //     writes them, but counts its own copy only once that is durable, see [Core.advanceCommit].
 type promise struct {
 	change uint64      // the hard state up to this change, see [Core.noteChange]

@@ -147,15 +147,17 @@ func (c *Core) joinCluster(now time.Duration, h proto.Header, request proto.Peer
 	if c.settings.Fingerprint != ([16]byte{}) || h.To != c.settings.ID || h.From == c.settings.ID || !proto.IsValidID(h.From) || !c.isFor(h.Disk) {
 		return
 	}
-	if k := c.learned.Consent; k.Attempt != 0 && k.Attempt == h.Founding && k.Fingerprint == h.Fingerprint { // it was committed
-		c.foundByConsent(now)
-		return
-	}
-	if c.learned.WasAskedByOthersOnly(h.Fingerprint) && h.Disk != 0 {
+	k := c.learned.Consent
+	hasConsented := k.Attempt != 0 && k.Attempt == h.Founding && k.Fingerprint == h.Fingerprint
+	if !hasConsented && c.learned.WasAskedByOthersOnly(h.Fingerprint) && h.Disk != 0 {
 		return // a copy of that cluster names the same disk
 	}
 	switch request.(type) {
 	case *proto.VoteRequest, *proto.Heartbeat, *proto.AppendEntries:
+		if hasConsented {
+			c.foundByConsent(now)
+			return
+		}
 		c.settings.Fingerprint, c.learned.Consent = h.Fingerprint, proto.Consent{}
 		c.noteChange()
 		c.info("join cluster", h.From, "it is of the cluster of fingerprint %x", h.Fingerprint)

@@ -180,3 +180,18 @@ func TestFoundRefusesWrongCalls(t *testing.T) {
 		c.propose(c.leaderOf("a"), "alone")
 	})
 }
+
+func TestCommitOfFoundSpreadsOnlyOnceItIsDurable(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := waitingNodes(t, 2, clusterOptions{}, "a", "b")
+		c.network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
+			if foundStepIn(message) == proto.FoundCommit {
+				c.disk("a").stall()
+			}
+			return raft.Verdict{}
+		})
+		learner := raft.Member{ID: "a", Address: addressOf("a"), Role: raft.Learner} // it calls the voters although its disk hangs
+		requireUnknown(t, c.node("b").Found(timeoutContext(t), learner, newMember("b")))
+		require.Empty(t, c.status("b").Members)
+	})
+}

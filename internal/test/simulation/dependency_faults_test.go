@@ -107,6 +107,7 @@ func (m *stateMachine) withFaults(f replica.MachineFuncs) replica.MachineFuncs {
 		}
 		for i, c := range commands {
 			results[i] = m.execute(c)
+			results[i].Value = c.Index
 		}
 		return nil
 	}

@@ -218,7 +218,8 @@ func (n *node) turnOnDisk() (time.Duration, error) {
 		n.world.Count("clusters that were founded twice")
 		n.members.foundedTwice = true
 	}
-	if err == nil && !n.members.foundedTwice {
+	isUndecided := n.settings.waits && n.last == 0 // a commit of Found counts once it is durable
+	if err == nil && !n.members.foundedTwice && !isUndecided {
 		n.observe()
 		n.traceState()
 	}

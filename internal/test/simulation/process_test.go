@@ -63,6 +63,9 @@ func (n *node) replicaSettings() replica.Settings {
 	if n.settings.labels && n.number%2 == 0 {
 		s.Procedures.Self.Metadata = []byte("of " + n.id)
 	}
+	if n.settings.waits {
+		n.varyWaitingNode(&s)
+	}
 	if n.settings.allJoin {
 		s.Core.AsksToJoin, s.Driver.AsksToVote, s.Procedures.Peers = true, true, n.simulation.peers
 		maps.DeleteFunc(s.Driver.Peers, func(id proto.NodeID, _ string) bool { return n.simulation.peers[id] == "" && !n.hasNewAddresses })

@@ -30,7 +30,13 @@ func (n *node) propose(op *sim.Operation, ended func()) {
 		if n.settings.forwards && errors.As(err, &elsewhere) && elsewhere.Leader != "" {
 			n.world.Count("commands forwarded")
 			p := procedure.NewForward(elsewhere.Leader, proto.ForwardPropose, []byte(op.Command))
+			values := n.replica.WatchValues()
 			n.runProcedure(p, clientTimeout, func(result proto.Result, err error) {
+				if value := values.End(result.Index); value != nil && value != result.Index {
+					n.judge.Failf("exact outcomes", "%q at %d has the value of entry %v", op.Command, result.Index, value)
+				} else if value != nil {
+					n.world.Count("values of forwarded commands")
+				}
 				n.count(err, "forwarded commands done", "forwarded commands that failed")
 				recordOutcome(result, err)
 			})
@@ -52,7 +58,7 @@ func (n *node) forwardResponder(request *proto.ForwardRequest, timeout time.Dura
 		switch p := procedure.ForRequest(request, response.(*proto.ForwardResponse)); {
 		case p != nil:
 			n.runProcedure(p, min(timeout, 20*electionTimeout), answer)
-		case response.(*proto.ForwardResponse).Code == proto.CodeOK:
+		case response.(*proto.ForwardResponse).Code == proto.CodeOK && request.Kind != proto.ForwardFound:
 			n.enqueue(proto.EntryCommand, request.Payload, answer)
 		default:
 			respond(response, nil)

@@ -33,6 +33,7 @@ var requiredEvents = []string{
 	"reads without a turn", "reads that shared a group", "statuses checked", "calls on stopped nodes",
 	"resolutions checked", "resolutions given up", "resolutions that came too late",
 	"found cluster", "members ensured", "new disks at new addresses", "nodes that were added before they ran", "copies checked",
+	"calls of Found that succeeded", "calls of Found that failed", "waiting nodes wiped", "timeouts do not fit", "values of forwarded commands",
 	"requests that Admit granted", "requests that Admit refused",
 	"slow answers of Admit or of a check of the files", "nodes that left their disk with consent",
 }

@@ -53,6 +53,7 @@ type runSettings struct {
 
 	repairs         bool   // Config.Repair
 	allJoin         bool   // all nodes have Join and the same Peers
+	waits           bool   // see [foundingRun]
 	onlyMembers     bool   // Admit refuses every node that is not a member
 	labels          bool   // some nodes have Config.Metadata
 	disturbs        bool   // see [node.disturbSteps]

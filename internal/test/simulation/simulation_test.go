@@ -37,6 +37,7 @@ func TestSimulation(t *testing.T) {
 		v, err := parseVariant(*seedFlag, *faultsFlag, *untilFlag, *clientsFlag)
 		require.NoError(t, err)
 		replay(t, v)
+		require.NoError(t, newFoundingRun(*seedFlag).run(), "the founding run")
 		return
 	}
 	require.True(t, *traceFlag == "" && *faultsFlag == "all" && *untilFlag == 0 && *clientsFlag == 0, "these flags need -sim.seed")
@@ -119,6 +120,13 @@ func simulate(t *testing.T, seed uint64, total *totals) {
 		}
 	}
 	total.add(s)
+	if seed%4 == 0 {
+		founding := newFoundingRun(seed)
+		if err := founding.run(); err != nil {
+			t.Errorf("the founding run of seed %d: %v", seed, err)
+		}
+		total.add(founding.simulation)
+	}
 	if *historiesFlag == "" || s.world.Counts()["acknowledged commands that were lost"] > 0 {
 		return // a history with lost commands is not linearizable
 	}
