@@ -10,6 +10,9 @@
 // After a crash a copy of the directory is opened, which was made before Close. The copy has all that
 // was written, synced or not, and must fit into memory.
 //
+// These three fail the test if a machine nearly implements an optional interface: a method has the
+// name and not the signature, or only one of two methods exists.
+//
 // Two machines are equal if their responses and the texts of their errors are equal, and their
 // checksums if they have any. The bytes of snapshots are never compared. Without a checksum a
 // difference shows only in replies, so include commands that read.

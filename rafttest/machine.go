@@ -34,13 +34,13 @@ func openMachine(open opener, dir string) (*machine, error) {
 		return nil, errors.New("open returned neither a state machine nor an error")
 	}
 	m := &machine{user: user, dir: dir}
-	if m.durable() != nil && !m.takesBatches() {
-		return nil, errors.Join(errors.New("a DurableStateMachine must be a BatchStateMachine or a TransactionalStateMachine"), m.close())
-	}
 	if d := m.durable(); d != nil { // a node asks first, so a machine may load its state then
 		if m.opened, err = d.AppliedIndex(); err != nil {
 			return nil, errors.Join(fmt.Errorf("AppliedIndex: %w", err), m.close())
 		}
+	}
+	if err := m.checkExtensions(); err != nil {
+		return nil, errors.Join(err, m.close())
 	}
 	return m, nil
 }
