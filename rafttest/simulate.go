@@ -1,6 +1,7 @@
 package rafttest
 
 import (
+	"bytes"
 	"cmp"
 	"math/rand/v2"
 	"testing"
@@ -28,6 +29,15 @@ type History struct {
 	Operations []Operation // what clients saw, in the order of their calls
 }
 
+// commands returns a copy of the commands of the log, which a Judge cannot change.
+func (h History) commands() (commands []raft.Command) {
+	for _, a := range h.Log {
+		a.Data = bytes.Clone(a.Data)
+		commands = append(commands, a.Command)
+	}
+	return commands
+}
+
 // Applied is a command with the result on which the members agreed.
 type Applied struct {
 	raft.Command
@@ -49,7 +59,8 @@ type Operation struct {
 // Simulate tests a state machine in simulated runs of a cluster of three or five. Clients propose what command
 // draws, while the network, processes, disks and clocks fail, and members are replaced. Then the faults end. The
 // test fails if replies or checksums ever differ, if the machine stops a node, if the members do not catch up, or
-// if the Judge returns an error.
+// if the Judge returns an error. It also fails if the machine refuses every command of all runs, or if none changes
+// its state.
 //
 // A failure names the seed of its run. Everything happens on the calling goroutine, so with the same release of
 // this library that seed gives the same run again. That requires command to depend on its argument alone. The
@@ -61,18 +72,25 @@ func Simulate(t testing.TB, open func(dir string) (raft.StateMachine, error), co
 		t.Fatalf("rafttest: want a function that draws commands, and Lives of 0 or more")
 		return
 	}
-	root := t.TempDir()
+	c := newChecker(t, open)
 	for i := range cmp.Or(s.Lives, 20) {
 		seed := cmp.Or(s.Seed, 1) + uint64(i)
-		r := newRun(seed, root, open, command)
+		r := newRun(seed, c.root, open, command)
 		err := r.simulate()
+		log := r.history.commands()
 		if err == nil && s.Judge != nil {
 			err = guard(func() { must("the Judge returns an error: ", s.Judge(r.history)) })
+		}
+		if err == nil {
+			err = c.probe(log)
 		}
 		if err != nil {
 			t.Fatalf("rafttest: at %v: %v\nTo replay this run, set Seed: %d in the Simulation. Its planned faults:\n%v",
 				r.world.Now(), err, seed, r.plan)
 			return
 		}
+	}
+	if err := c.effect.err(); err != nil {
+		t.Fatalf("rafttest: %v", err)
 	}
 }

@@ -36,7 +36,7 @@ const (
 //
 // A failure names the requirement, and prints the shortest failing sequence that was found as a test to paste. The
 // commands are the same each time. A slow machine gets fewer of them, because no new round begins after four
-// seconds.
+// seconds. The test also fails if the machine refuses every command, or if none changes its state.
 //
 // The Apply of a machine that takes batches must agree with them, although no node calls it. It is exempt if it
 // panics, if it does nothing, or if the difference comes from indexes or terms.
@@ -63,6 +63,8 @@ func (c *checker) test(t testing.TB, command func(*rand.Rand) []byte) {
 		t.Fatalf("%s\n\nThe shortest failing sequence found, as a test:\n\n%s", failing.explain(err), failing.source())
 	} else if !c.snapshotted {
 		t.Fatalf("%s", Case{Duty: snapshotAnywhere}.explain(fmt.Errorf("every snapshot failed: %w", c.snapshotErr)))
+	} else if err := c.effect.err(); err != nil {
+		t.Fatalf("rafttest: %v", err)
 	}
 }
 
@@ -135,6 +137,7 @@ type checker struct {
 
 	snapshotted bool  // at least once
 	snapshotErr error // the last one; a machine may refuse some snapshots
+	effect      effect
 }
 
 func newChecker(t testing.TB, open opener) *checker {
@@ -174,6 +177,13 @@ func (c *checker) search(command func(*rand.Rand) []byte) (Case, error) {
 			if round >= 2 && !c.hasTime(c.began, searchTime) {
 				break
 			}
+		}
+		var log []raft.Command
+		for position, data := range drawn.commands() {
+			log = append(log, commandAt(position, data))
+		}
+		if err := c.probe(log); err != nil {
+			return c.blame(drawn, err)
 		}
 	}
 	return Case{}, nil

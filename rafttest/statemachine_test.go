@@ -25,11 +25,16 @@ func TestRightMachinesPass(t *testing.T) {
 				TestStateMachine(t, open, draw)
 				return
 			}
-			c := newChecker(t, open)
-			c.began = c.began.Add(-searchTime) // leaves the two rounds that every machine gets
-			c.test(t, draw)
+			briefChecker(t, open).test(t, draw)
 		})
 	}
+}
+
+// briefChecker returns a checker that runs only the two rounds that every machine gets.
+func briefChecker(t testing.TB, open opener) *checker {
+	c := newChecker(t, open)
+	c.began = c.began.Add(-searchTime)
+	return c
 }
 
 // untimedChecker returns a checker whose budgets never end, so that a busy computer changes no result.
