@@ -63,9 +63,9 @@ type Operation struct {
 // its state.
 //
 // A failure names the seed of its run. Everything happens on the calling goroutine, so with the same release of
-// this library that seed gives the same run again. That requires command to depend on its argument alone. The
-// machine's own randomness is not replayed: its replies, the sizes of its snapshots and the index that it has made
-// durable must depend only on the calls that it got.
+// this library that seed gives the same run again. That requires command to depend on its argument and [Elapsed]
+// alone. The machine's own randomness is not replayed: its replies, the sizes of its snapshots and the index that it
+// has made durable must depend only on the calls that it got.
 func Simulate(t testing.TB, open func(dir string) (raft.StateMachine, error), command func(*rand.Rand) []byte, s Simulation) {
 	t.Helper()
 	if command == nil || s.Lives < 0 {

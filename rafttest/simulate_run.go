@@ -44,7 +44,7 @@ func newRun(seed uint64, root string, open opener, command func(*rand.Rand) []by
 	w := sim.NewWorld(seed)
 	commands := w.Random("commands")
 	r := &run{
-		open: open, command: func() []byte { return bytes.Clone(command(commands)) }, root: root,
+		open: open, command: func() []byte { return bytes.Clone(drawAt(w.Now(), command, commands)) }, root: root,
 		world: w, random: w.Random("hosts"), ledger: newLedger(), history: History{Seed: seed},
 	}
 	members := []int{3, 3, 5}[r.random.IntN(3)]
@@ -152,7 +152,7 @@ func (r *run) upTo(d time.Duration) time.Duration { return time.Duration(r.rando
 
 // propose is a client. It stays with a member as long as that applies its commands.
 func (r *run) propose(client int, h *host) {
-	next := func(h *host) { r.world.After(r.upTo(150*time.Millisecond), func() { r.propose(client, h) }) }
+	next := func(h *host) { r.world.After(r.upTo(commandPause), func() { r.propose(client, h) }) }
 	if r.idle {
 		return
 	}

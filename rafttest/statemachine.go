@@ -146,6 +146,7 @@ func newChecker(t testing.TB, open opener) *checker {
 
 func drawCase(round int, command func(*rand.Rand) []byte) (c Case) {
 	random := rand.New(rand.NewPCG(uint64(round), 0))
+	pauses, now := rand.New(rand.NewPCG(uint64(round), 1)), time.Duration(0)
 	for i, part := range c.parts() {
 		n := 1 + random.IntN(24)
 		switch {
@@ -157,7 +158,8 @@ func drawCase(round int, command func(*rand.Rand) []byte) (c Case) {
 			n = 400
 		}
 		for range n {
-			*part = append(*part, string(command(random)))
+			*part = append(*part, string(drawAt(now, command, random)))
+			now += time.Duration(pauses.Int64N(int64(commandPause)))
 		}
 	}
 	return c
