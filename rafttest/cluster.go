@@ -22,13 +22,14 @@ const (
 // "m0". Call its methods from the goroutine of the test, because they fail the test on an error, and
 // after a wait of a minute. The nodes may be used from any goroutine.
 type Cluster struct {
-	t       testing.TB
-	open    opener
-	root    string
-	network network
-	changes []func(int, *raft.Config)
-	ledger  *ledger
-	members []*member
+	t        testing.TB
+	open     opener
+	root     string
+	network  network
+	changes  []func(int, *raft.Config)
+	services []func(ctx context.Context, member int)
+	ledger   *ledger
+	members  []*member
 }
 
 type member struct {
@@ -48,6 +49,9 @@ type member struct {
 //
 // The nodes have default settings, and admit members that return with a new disk. The view of a
 // streaming machine is written before the next command is applied.
+//
+// With default settings a short test takes no snapshot, and so restores none, even after [Cluster.Wipe].
+// To test restores, set SnapshotEntries and TrailingEntries to a few entries with [WithConfig].
 func NewCluster(t testing.TB, members int, open func(dir string) (raft.StateMachine, error), options ...Option) *Cluster {
 	t.Helper()
 	if members < 1 || members > maxMembers {
@@ -101,7 +105,18 @@ func (c *Cluster) Leader() (leader int) {
 
 // Propose proposes a command at the leader, again while leadership changes, and returns the result. It
 // never applies the command twice. Other errors fail the test, including those of the state machine.
-func (c *Cluster) Propose(command []byte) (result raft.Result) {
+func (c *Cluster) Propose(command []byte) raft.Result {
+	c.t.Helper()
+	result, refusal := c.TryPropose(command)
+	if refusal != nil {
+		c.t.Fatalf("rafttest: %v. Use TryPropose for a command that may be refused", refusal)
+	}
+	return result
+}
+
+// TryPropose is [Cluster.Propose] for a command that the state machine may refuse. It returns the refusal
+// as a [*raft.ApplyError], together with the result.
+func (c *Cluster) TryPropose(command []byte) (result raft.Result, refusal error) {
 	c.t.Helper()
 	c.await("a leader that accepts the command", func() bool {
 		c.t.Helper()
@@ -110,13 +125,17 @@ func (c *Cluster) Propose(command []byte) (result raft.Result) {
 		var err error
 		leader := c.Leader()
 		result, err = c.Node(leader).Propose(ctx, command)
+		if errors.As(err, new(*raft.ApplyError)) {
+			refusal = err
+			return true
+		}
 		if errors.Is(err, raft.ErrNotLeader) && errors.Is(err, raft.ErrNotAccepted) {
 			return false
 		}
 		c.check(leader, err)
 		return true
 	})
-	return result
+	return result, refusal
 }
 
 // Stop stops a member as [raft.Node.Stop] does, and closes its machine. It does nothing if the member
@@ -174,6 +193,9 @@ func (c *Cluster) Restart(i int) {
 		s := node.Status()
 		return node.Err() != nil || !slices.Contains(s.Causes, raft.CauseStarting) && s.AppliedIndex >= state.Commit
 	})
+	for _, start := range c.services {
+		start(ctx, i)
+	}
 }
 
 func (c *Cluster) newNode(i int) (*raft.Node, error) {

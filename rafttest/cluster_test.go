@@ -1,6 +1,8 @@
 package rafttest
 
 import (
+	"context"
+	"io"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -18,8 +20,9 @@ func isolateLeader(t *testing.T, c *Cluster) {
 	require.NotEqual(t, old, c.Leader())
 }
 
+var often = WithConfig(func(_ int, c *raft.Config) { c.SnapshotEntries, c.TrailingEntries = 2, 1 })
+
 func TestClusterSurvivesEveryFault(t *testing.T) {
-	often := WithConfig(func(_ int, c *raft.Config) { c.SnapshotEntries, c.TrailingEntries = 2, 1 })
 	for name, open := range testenv.Size(map[string]opener{"on file": rightMachines["on file"]}, rightMachines) {
 		inVirtualTime(t, name, func(t *testing.T) {
 			c := NewCluster(t, 3, open, often)
@@ -108,6 +111,59 @@ func TestMembersApplyBeforeTheClockAdvances(t *testing.T) {
 			for i := range 3 {
 				require.Equal(t, last, c.Node(i).Status().AppliedIndex)
 			}
+		}
+	})
+}
+
+func TestFrequentSnapshotsExposeAWrongRestore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		require.Contains(t, reportOf(t, func(t testing.TB) {
+			c := NewCluster(t, 3, opens(plain, "forgets"), often)
+			for range 10 {
+				c.Propose([]byte("a1"))
+			}
+			c.WaitEqual()
+			c.Wipe(0)
+			c.Restart(0)
+			c.WaitEqual()
+			c.Propose([]byte("a1"))
+			c.WaitEqual()
+		}), "replies to")
+	})
+}
+
+func TestOnlyTryProposeReturnsARefusal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := NewCluster(t, 3, picky(io.EOF))
+		result, err := c.TryPropose([]byte("nonsense"))
+		require.ErrorIs(t, err, io.EOF)
+		require.Equal(t, "what?", string(result.Response))
+		_, err = c.TryPropose([]byte("a1"))
+		require.NoError(t, err)
+		require.Contains(t, reportOf(t, func(r testing.TB) { c.t = r; c.Propose([]byte("nonsense")) }), "EOF")
+		require.Contains(t, reportOf(t, func(r testing.TB) { c.t = r; _, _ = c.TryPropose(make([]byte, 2<<20)) }), "member")
+		c.t = t
+	})
+}
+
+func TestAServiceIsBuiltAtEachStart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var services [3]struct {
+			ctx   context.Context
+			node  *raft.Node
+			table *table
+		}
+		c := NewCluster(t, 3, rightMachines["plain"], WithService(func(ctx context.Context, i int, node *raft.Node, m *table) {
+			services[i].ctx, services[i].node, services[i].table = ctx, node, m
+		}))
+		for i, end := range []func(int){c.Stop, c.Crash, c.Wipe} {
+			require.NoError(t, services[i].ctx.Err())
+			end(i)
+			require.Error(t, services[i].ctx.Err())
+			c.Restart(i)
+			require.NoError(t, services[i].ctx.Err())
+			require.Same(t, c.Node(i), services[i].node)
+			require.Same(t, c.Machine(i), services[i].table)
 		}
 	})
 }

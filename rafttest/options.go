@@ -1,7 +1,9 @@
 package rafttest
 
 import (
+	"context"
 	"fmt"
+	"reflect"
 	"slices"
 
 	"github.com/raft/raft"
@@ -20,6 +22,24 @@ func WithConfig(change func(member int, config *raft.Config)) Option {
 		if change != nil {
 			c.changes = append(c.changes, change)
 		}
+	}
+}
+
+// WithService calls start after each start of a member, so that a test can build its service on the new node
+// and machine. M is the type that open returns. ctx ends when the member stops or crashes. start runs on the
+// goroutine of the test, and must not wait for a leader, because the other members may not run yet.
+func WithService[M raft.StateMachine](start func(ctx context.Context, member int, node *raft.Node, machine M)) Option {
+	if start == nil {
+		return nil
+	}
+	return func(c *Cluster) {
+		c.services = append(c.services, func(ctx context.Context, i int) {
+			machine, ok := c.Machine(i).(M)
+			if !ok {
+				c.t.Fatalf("rafttest: open returns a %T, and WithService wants a %v", c.Machine(i), reflect.TypeFor[M]())
+			}
+			start(ctx, i, c.Node(i), machine)
+		})
 	}
 }
 

@@ -1,6 +1,7 @@
 package rafttest
 
 import (
+	"context"
 	"go/parser"
 	"go/token"
 	"io"
@@ -192,6 +193,9 @@ func TestBadInputIsExplained(t *testing.T) {
 		"no member 1":           func(t testing.TB) { NewCluster(t, 1, right).Cut(0, 1) },
 		"needs real time":       func(t testing.TB) { NewCluster(t, 1, right, WithSockets()) },
 		"Lives of 0 or more":    func(t testing.TB) { Simulate(t, right, draw, Simulation{Lives: -1}) },
+		"wants a rafttest.fileTable": func(t testing.TB) {
+			NewCluster(t, 1, right, WithService(func(context.Context, int, *raft.Node, fileTable) {}))
+		},
 		"open: EOF": func(t testing.TB) {
 			NewCluster(t, 3, func(string) (raft.StateMachine, error) { return nil, io.EOF })
 		},
