@@ -3,6 +3,7 @@ package main
 import (
 	"bufio"
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"log"
@@ -52,7 +53,14 @@ func main() {
 	}
 	fmt.Println("ready: type numbers")
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
-		if result, err := session.Propose(ctx, lines.Bytes()); err != nil {
+		result, err := session.Propose(ctx, lines.Bytes())
+		for errors.Is(err, raft.ErrSessionExpired) && errors.Is(err, raft.ErrNotAccepted) { // newer sessions took its place
+			if session, err = node.OpenSession(ctx); err != nil {
+				log.Fatal(err)
+			}
+			result, err = session.Propose(ctx, lines.Bytes())
+		}
+		if err != nil {
 			fmt.Println(err)
 		} else {
 			fmt.Println("sum:", string(result.Response))
