@@ -1,6 +1,7 @@
 package rafttest
 
 import (
+	"bytes"
 	"context"
 	"io"
 	"testing"
@@ -120,9 +121,10 @@ func TestFrequentSnapshotsExposeAWrongRestore(t *testing.T) {
 		require.Contains(t, reportOf(t, func(t testing.TB) {
 			c := NewCluster(t, 3, opens(plain, "forgets"), often)
 			for range 10 {
-				c.Propose([]byte("a1"))
+				c.Propose(bytes.Repeat([]byte("a0"), 100)) // a snapshot waits for a log of its own size
 			}
 			c.WaitEqual()
+			synctest.Wait()
 			c.Wipe(0)
 			c.Restart(0)
 			c.WaitEqual()
