@@ -39,7 +39,7 @@ func AfterFoundCall(f proto.Founder, call proto.FoundCall, isFirst bool, drawn u
 func (c *Core) handleFoundCall(now time.Duration, r *proto.ForwardRequest, respond proto.Responder) {
 	call, isFirst, err := c.checkFoundCall(r)
 	if err != nil {
-		c.replyError(respond, err)
+		c.reply(respond, proto.NewForwardResponse(proto.Result{}, err), promise{})
 		return
 	}
 	if call.Step == proto.FoundRevoke && now < c.revocableAt {
