@@ -50,6 +50,15 @@ func (n *node) disturbSteps() bool {
 	return false
 }
 
+// disturbHandover sometimes cuts the link to a successor just as it is asked to campaign, so that the leader has to
+// give up. Faults at random times seldom hit that moment.
+func (n *node) disturbHandover(successor proto.NodeID) {
+	if n.faultsOver || !n.settings.disturbs || n.settings.targetStep != "" || n.random.IntN(2) == 0 {
+		return
+	}
+	n.world.After(n.upTo(2*electionTimeout), n.network.Cut(n.number, n.find(successor).number))
+}
+
 // depose makes a leader hand over, or cuts it off.
 func (s *simulation) depose(leader *node) {
 	if s.random.IntN(2) == 0 {

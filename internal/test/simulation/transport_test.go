@@ -38,6 +38,7 @@ func (n *node) send(r core.Request) {
 	case *proto.Heartbeat:
 		sendCall[proto.Heartbeat, proto.HeartbeatResponse](n, r)
 	case *proto.TimeoutNow:
+		n.disturbHandover(r.To)
 		sendCall[proto.TimeoutNow, proto.TimeoutNowResponse](n, r)
 	case *proto.ForwardRequest:
 		sendCall[proto.ForwardRequest, proto.ForwardResponse](n, r)
