@@ -115,6 +115,16 @@ func (c *cluster) awaitEqual() []string {
 	return c.applied(leader)
 }
 
+// awaitStored waits until each running node has on its own disk what the leader has committed. A node may apply an
+// entry before that, because a majority of others has it.
+func (c *cluster) awaitStored() {
+	c.t.Helper()
+	committed := c.status(c.leader()).CommitIndex
+	c.eventually(convergeTime, "the committed entries on every disk", func() bool {
+		return !slices.ContainsFunc(c.running(), func(id raft.NodeID) bool { return c.status(id).DurableIndex < committed })
+	})
+}
+
 // awaitOutcome waits for an outcome, in virtual time.
 func (c *cluster) awaitOutcome(ended <-chan outcome) outcome {
 	c.t.Helper()

@@ -68,7 +68,7 @@ var goldenClusters = map[string]func(c *cluster, e *goldenCluster){
 	// Only a was left of the founding members. It was recovered, and d was added.
 	"recovered": func(c *cluster, e *goldenCluster) {
 		e.use(c, c.openSession())
-		c.awaitEqual()
+		c.awaitStored()
 		c.kill(c.ids...)
 		_, err := raft.RecoverCluster(c.config("a").DataDir, raft.Member{ID: "a"})
 		require.NoError(c.t, err)

@@ -101,6 +101,7 @@ func TestRecoveriesAndARestoreShareNothingNew(t *testing.T) {
 		c := startCluster(t, 3, options)
 		kept := c.proposeInNewSession(c.leader())
 		c.awaitEqual()
+		c.awaitStored()
 		backup := c.backupAt("a")
 		c.kill(c.ids...)
 		var lost []sessionCommand

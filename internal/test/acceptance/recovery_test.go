@@ -193,10 +193,11 @@ func TestNewMembersAreNoFounders(t *testing.T) {
 	})
 }
 
-// recoverFrom kills survivor, calls more with the leader of the others, and kills those too. Then it recovers the cluster
-// from survivor.
+// recoverFrom kills survivor once it has all that is committed, calls more with the leader of the others, and kills
+// those too. Then it recovers the cluster from survivor.
 func (c *cluster) recoverFrom(survivor raft.NodeID, more func(leader raft.NodeID)) {
 	c.t.Helper()
+	c.awaitStored()
 	c.kill(survivor)
 	more(c.leader())
 	c.kill(c.running()...)
@@ -219,7 +220,6 @@ func TestCS4SessionThatARecoveryHasLost(t *testing.T) {
 		first := raft.SessionPlace{Session: kept.ID(), Sequence: 1, FirstAwaited: 1}
 		replied, err := c.node(leader).ProposeInSession(t.Context(), first, []byte("kept"))
 		require.NoError(t, err)
-		c.awaitEqual()
 		var lost raft.SessionPlace
 		c.recoverFrom(survivor, func(leader raft.NodeID) {
 			for range 5 {
