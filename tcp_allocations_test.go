@@ -19,9 +19,9 @@ func TestFollowerAllocatesPerBatch(t *testing.T) {
 	core.CheckInvariants = false // which allocates; no other test runs beside this one
 	defer func() { core.CheckInvariants = true }()
 	large := testenv.Size(2000, 20_000)
-	allocations := func(t *testing.T, count int) float64 {
+	allocations := func(t *testing.T, count, runs int) float64 {
 		leader := newScriptedLeader(t)
-		const runs, young = 50, 50
+		const young = 50
 		frames := make([][]byte, young+runs+1) // one more is made
 		for i := range frames {
 			entries := count
@@ -54,12 +54,14 @@ func TestFollowerAllocatesPerBatch(t *testing.T) {
 		require.Equal(t, leader.last, response.Match)
 		return per
 	}
-	trials := make([]float64, 3) // the median counts, because the runtime allocates now and then
+	// The runtime allocates now and then, and under the race detector a sync.Pool drops items at random. So small
+	// frames are many, and for large ones the median of several trials counts.
+	trials := make([]float64, testenv.Size(3, 7))
 	for i := range trials {
-		t.Run("large frames", func(t *testing.T) { trials[i] = allocations(t, large) })
+		t.Run("large frames", func(t *testing.T) { trials[i] = allocations(t, large, 50) })
 	}
 	slices.Sort(trials)
-	few, many := allocations(t, 2), trials[len(trials)/2]
+	few, many := allocations(t, 2, testenv.Size(50, 1000)), trials[len(trials)/2]
 	t.Logf("%v allocations for 2 entries, %v for %d", few, many, large)
 	require.InDelta(t, few, many, 1, "a larger frame may come in more pieces")
 	require.LessOrEqual(t, max(few, many), 8.0)
