@@ -200,6 +200,7 @@ const (
 //	Cluster       string
 //	Interval      uint64
 //	Timeout       uint64
+//	CommonKind    uint64
 type Heartbeat = proto.Heartbeat
 
 // HeartbeatResponse answers a Heartbeat.

@@ -23,6 +23,9 @@ const (
 	// EntryWideConfiguration is an EntryConfiguration with an ID that has a colon or brackets, which
 	// version 0.1.0 refuses.
 	EntryWideConfiguration EntryKind = proto.EntryWideConfiguration
+
+	// EntryRestorePiece holds a piece of the state that [Node.Restore] has been given.
+	EntryRestorePiece EntryKind = proto.EntryRestorePiece
 )
 
 // LogEntry is one entry of the log.

@@ -13,6 +13,7 @@ var kindNames = map[raft.EntryKind]string{
 	raft.EntryNoop: "noop", raft.EntryCommand: "command",
 	raft.EntryConfiguration: "configuration", raft.EntryWideConfiguration: "configuration",
 	raft.EntryOpenSession: "open_session", raft.EntrySessionCommand: "session_command", raft.EntryCloseSession: "close_session",
+	raft.EntryRestorePiece: "restore_piece",
 }
 
 func (t *tool) log(context.Context) error {

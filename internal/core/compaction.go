@@ -103,11 +103,13 @@ func (d *Driver) needsRestore() bool {
 // needsCapture reports whether it is time for a snapshot.
 func (d *Driver) needsCapture(now time.Duration) bool {
 	p := &d.compaction
-	switch {
+	switch limit, isAmidRestore := d.snapshotLimit(); {
 	case p.capturing || p.writing || d.applied == 0 || d.isAhead():
 		return false
-	case !d.core.knowsConfigurationAt(d.applied): // wait until more is applied
+	case !d.core.knowsConfigurationAt(limit): // wait until more is applied
 		return false
+	case isAmidRestore: // a snapshot would soon be obsolete
+		return len(p.backups) > 0 || p.wanted && now >= p.retryAt && limit > d.core.snapshot.Index
 	case len(p.waiters)+len(p.backups) > 0:
 		return true
 	case now < p.retryAt || d.applied <= d.core.snapshot.Index:
@@ -137,17 +139,21 @@ func (d *Driver) logIsLong() bool {
 
 func (d *Driver) scheduleCapture() {
 	c, p := d.core, &d.compaction
-	term, _ := c.log.term(d.applied)
-	configuration := c.ConfigurationAt(d.applied)
+	at := d.applied
+	if len(p.backups) == 0 {
+		at, _ = d.snapshotLimit()
+	}
+	term, _ := c.log.term(at)
+	configuration := c.ConfigurationAt(at)
 	task := &CaptureTask{Metadata: proto.SnapshotMetadata{
-		EntryID:       proto.EntryID{Index: d.applied, Term: term},
+		EntryID:       proto.EntryID{Index: at, Term: term},
 		Configuration: proto.ConfigurationEntry{Index: configuration.Index, Data: configuration.Data},
 	}}
 	if len(p.backups) > 0 {
 		task.Backup, p.copying, p.backups = p.backups[0], p.backups[0], p.backups[1:]
 	}
 	task.SyncOnly = d.core.settings.DurableMachine && !p.wanted && len(p.waiters) == 0 && task.Backup == nil
-	p.capturing, d.applying, p.captured = true, true, appliedMark{d.applied, p.bytes}
+	p.capturing, d.applying, p.captured = true, true, appliedMark{at, p.bytes}
 	d.work.Apply = &ApplyTask{Capture: task}
 }
 
@@ -189,6 +195,10 @@ func (d *Driver) handleSynced(now time.Duration, e StateSynced) {
 func (d *Driver) handleSnapshotWritten(now time.Duration, e SnapshotWritten) {
 	p := &d.compaction
 	p.writing = false
+	if d.rebuild.metadata != nil {
+		d.handleRebuilt(now, e)
+		return
+	}
 	if d.comparison.viewing {
 		d.handleChecksumComputed(now, ChecksumComputed{e.ID.Index, e.Sum, e.Err})
 		return

@@ -81,7 +81,7 @@ func (d *Driver) isComparisonDue(now time.Duration) bool {
 		interval = min(interval, 10*c.settings.ElectionTimeout)
 	}
 	return c.role == proto.Leader && now-p.since >= interval && len(c.configuration.Members) > 1 &&
-		c.handover == nil && !p.viewing && (c.marked <= d.applied || c.marked > c.log.last())
+		c.handover == nil && !c.configuration.Restore.IsUnderWay() && !p.viewing && (c.marked <= d.applied || c.marked > c.log.last())
 }
 
 // advanceComparison does what is due by time.

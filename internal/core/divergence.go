@@ -154,12 +154,12 @@ func (d *Driver) advanceDivergence(now time.Duration) {
 // a comparison or a newer snapshot may change that.
 func (c *Core) maySendSnapshot() bool {
 	c.recompare = c.recompare || c.withholdsState()
-	return !c.withholdsState() && !c.isSuspect(c.snapshot.Index)
+	return !c.withholdsState() && !c.isSuspect(c.snapshot.Index) || c.hasRestoredSnapshot()
 }
 
 // withholdsNeededSnapshot reports whether a follower waits for a snapshot that this leader withholds.
 func (c *Core) withholdsNeededSnapshot() bool {
-	return c.withholdsState() && slices.ContainsFunc(c.peers, func(p *progress) bool {
+	return c.withholdsState() && !c.hasRestoredSnapshot() && slices.ContainsFunc(c.peers, func(p *progress) bool {
 		return c.lacksCompacted(p) && !p.removed && !p.otherDisk && p.disk != proto.AwaitedDisk
 	})
 }

@@ -29,6 +29,7 @@
 //   - reconciler.go, catch_up.go, disk_search.go, dead_members.go, intent_wait.go: intents, which outlast a
 //     leader.
 //   - compaction.go, comparison.go, divergence.go: snapshots and checksums of the state.
+//   - restore.go, restore_call.go: a backup replaces the state of the running cluster.
 //   - peer_timeouts.go, tuning.go: settings that differ between members, or change.
 //   - status.go, readiness.go, view.go, membership_view.go: what other layers may see. simulation_probe.go: what the
 //     simulation may see.

@@ -60,6 +60,9 @@ type Driver struct {
 	reconciler      reconciler
 	reads           reads
 	resolutions     []*Resolution // callers of Node.Resolve
+	restore         *RestoreCall  // nil: no caller waits
+	isTrying        bool          // the applier tries the state of a backup
+	rebuild         rebuild
 }
 
 // DriverSettings are the parts of Config that the driver needs.
@@ -117,11 +120,12 @@ type Caller interface {
 	Complete(proto.Result, error)
 }
 
-// ApplyTask asks the applier to apply a run of committed entries, to restore a snapshot, or to
-// capture the state.
+// ApplyTask asks the applier to apply a run of committed entries, to restore a snapshot, to
+// capture the state, or to try that of a backup.
 type ApplyTask struct {
 	Restore proto.EntryID // if not zero
 	Capture *CaptureTask  // if not nil
+	Trial   *RestoreCall  // if not nil
 
 	First, Last proto.Index
 	Entries     proto.Entries    // all of them; empty: the applier reads them
@@ -146,6 +150,8 @@ type Work struct {
 	Save              *proto.SaveBatch
 	Apply             *ApplyTask
 	Snapshot          *proto.SnapshotJob
+	Rebuild           *RebuildJob
+	Piece             *RestoreCall // whose next piece is to be read
 	Requests          []Request
 	Replies           []reply
 	Failed            []FailedRun
@@ -252,6 +258,7 @@ func (d *Driver) Advance(now time.Duration, events []Event, batches []*CommandBa
 		d.propose(now, b)
 	}
 	d.advanceMembership(now)
+	d.advanceRestore(now)
 	d.advanceReads(now)
 	d.askForCommit(now)
 	d.advanceSurvey(now)
@@ -411,6 +418,14 @@ func (d *Driver) handle(now time.Duration, event Event) {
 		d.handleResolveRequested(e)
 	case ResolveCancelled:
 		d.handleResolveCancelled(e)
+	case *RestoreCall:
+		d.handleRestoreCall(e)
+	case RestoreCancelled:
+		d.failRestore(e.Call, e.Cause)
+	case TrialEnded:
+		d.handleTrialEnded(e)
+	case PieceRead:
+		d.handlePieceRead(e)
 	case NodeFailed:
 		_ = d.core.fail(e.Err)
 	default:
@@ -437,6 +452,8 @@ func (d *Driver) ProposalRoom() int {
 		return math.MaxInt
 	case c.handover != nil || c.departure > 0:
 		return 0 // they wait until another node leads, or this one continues
+	case c.configuration.Restore.IsUnderWay():
+		return 0
 	}
 	return d.settings.MaxUnappliedBytes - d.unfinishedBytes
 }
@@ -455,6 +472,10 @@ func (d *Driver) propose(now time.Duration, b *CommandBatch) {
 	if c.role != proto.Leader {
 		err := &proto.NotLeaderError{Leader: c.leader, Address: d.leaderAddress()}
 		d.work.Failed = append(d.work.Failed, FailedRun{WaitingRun{Proposals: b.Proposals}, err})
+		return
+	}
+	if c.configuration.Restore.IsUnderWay() { // the batch was dequeued before this node led
+		d.work.Failed = append(d.work.Failed, FailedRun{WaitingRun{Proposals: b.Proposals}, &proto.NotLeaderError{}})
 		return
 	}
 	first := c.log.last() + 1
@@ -575,6 +596,9 @@ func (d *Driver) schedule(now time.Duration) {
 	}
 	switch {
 	case d.applying || d.compaction.reopenAt > 0:
+	case d.hidesState():
+		d.scheduleTrial(now)
+	case d.core.isInstalling() && d.core.hasRestoredSnapshot(): // the index in that state does not fit the old log
 	case d.needsRestore():
 		d.compaction.fresh, d.compaction.restoring = false, d.core.snapshot.Index
 		d.applying, d.work.Apply = true, &ApplyTask{Restore: d.core.snapshot}
@@ -653,6 +677,7 @@ func (d *Driver) Stop(cause error) Work {
 	d.endMembershipWaits(err)
 	d.endReads(err)
 	d.endResolutions(err)
+	d.failRestore(d.restore, err)
 	return d.work
 }
 

@@ -89,9 +89,10 @@ func (c *Core) campaign(now time.Duration) {
 }
 
 // isAboutToLead reports whether this node is the only voter, and only waits for the end of its quiet period or for
-// its own vote. The driver holds calls until then, because no other node could take them.
+// its own vote, or whether it resumes leading after a restore. The driver holds calls until then, because no other node
+// could take them.
 func (c *Core) isAboutToLead(now time.Duration) bool {
-	return c.leader == "" && c.soleVoter() && c.ending == nil && !c.diskHangs(now, c.settings.ElectionTimeout)
+	return c.leader == "" && (c.soleVoter() || now < c.resumption.until) && c.ending == nil && !c.diskHangs(now, c.settings.ElectionTimeout)
 }
 
 // mayLead reports whether this node is a voter, or was one until a change that is not known to be
@@ -312,6 +313,9 @@ func (c *Core) checkDeadlock() {
 // countVotes takes the next step once a majority has granted its votes.
 func (c *Core) countVotes(now time.Duration) {
 	if c.configuration.QuorumValue(func(id proto.NodeID) uint64 { return proto.BoolToUint(c.hasVoteOf(id)) }) == 0 {
+		return
+	}
+	if c.mustRebuildFirst(now) {
 		return
 	}
 	if c.role == proto.PreCandidate {

@@ -193,4 +193,9 @@ func (ProcessPaused) isEvent()         {}
 func (StateSynced) isEvent()           {}
 func (tick) isEvent()                  {}
 func (TransferRequested) isEvent()     {}
+func (*RestoreCall) isEvent()          {}
+func (RestoreCancelled) isEvent()      {}
+func (TrialEnded) isEvent()            {}
+func (PieceRead) isEvent()             {}
+func (rebuilt) isEvent()               {}
 func (SaveDone) isEvent()              {}

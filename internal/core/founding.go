@@ -102,7 +102,7 @@ type founderResponded struct {
 // other. Such an entry changes no ID, so it does not wait for the end of other changes. A majority
 // may depend on it.
 func (c *Core) handleFounderResponded(now time.Duration, e founderResponded) {
-	if c.hasAskedSuccessor() {
+	if c.hasAskedSuccessor() || c.configuration.Restore.IsUnderWay() {
 		return // the founder answers the next leader too
 	}
 	next := c.configuration

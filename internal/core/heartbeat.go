@@ -13,6 +13,7 @@ import (
 func (c *Core) sendHeartbeats(now time.Duration) {
 	c.beginRound(now)
 	c.heartbeatDue = now + c.settings.HeartbeatInterval
+	c.renewKindReport()
 	for _, p := range c.peers {
 		c.sendHeartbeat(now, p)
 	}
@@ -47,6 +48,7 @@ func (c *Core) sendHeartbeat(now time.Duration, p *progress) {
 
 		NoLease: c.settings.Lease == 0, Members: members, Cluster: cluster,
 		Interval: uint64(c.settings.HeartbeatInterval), Timeout: uint64(c.settings.ElectionTimeout),
+		CommonKind: uint64(c.kinds.of(c.configuration)),
 	}, promise{})
 }
 
@@ -63,6 +65,7 @@ func (c *Core) handleHeartbeat(now time.Duration, r *proto.Heartbeat, respond pr
 		c.failover.noteHeartbeat(r)
 		c.leaderCommit.record(r.LeaderCommit)
 		c.leaderSeesOtherCluster = r.OtherCluster
+		c.kinds = kindReport{proto.EntryKind(min(r.CommonKind, uint64(proto.LastKind))), r.Configuration}
 		c.recordDivergenceReport(r.From, r.DiffersAt)
 		response.DiffersAt = c.differsAt(r.From)
 		if r.Match > c.log.last() {

@@ -55,7 +55,7 @@ func (c *Core) holdsLease(now time.Duration) bool { return now < c.leaseEnd() }
 // only until the change that removed it ends.
 func (c *Core) leaseEnd() time.Duration {
 	l := c.lease
-	if c.role != proto.Leader || !c.isVoterOf(c.configuration) || !l.held || l.void || l.under != c.reconfigured || !c.committedInTerm() {
+	if c.role != proto.Leader || !c.isVoterOf(c.configuration) || !l.held || l.void || l.under != c.reconfigured || !c.knowsReadIndex() {
 		return 0
 	}
 	return l.since + c.settings.Lease
@@ -64,7 +64,7 @@ func (c *Core) leaseEnd() time.Duration {
 // leaseEnd returns until when readers may rely on the lease and read what is applied, or 0 if they
 // may not.
 func (d *Driver) leaseEnd() time.Duration {
-	if d.core.settings.Lease == 0 || d.applied < d.core.commitIndex {
+	if d.core.settings.Lease == 0 || d.applied < d.core.commitIndex || d.hidesState() {
 		return 0
 	}
 	return d.core.leaseEnd()

@@ -26,20 +26,8 @@ var errTooEarly = errors.New("the change has to wait")
 // now. Only one change is made at a time.
 func (c *Core) plannedChange(expected proto.Index, changes []proto.MemberChange, intents map[proto.NodeID]proto.Intent,
 	dead ...proto.NodeID) (proto.Configuration, error) {
-	switch {
-	case !c.committedInTerm():
-		return proto.Configuration{}, errTooEarly
-	case c.configuration.IsJoint() || !haveSameMembers(c.configuration, c.ConfigurationAt(c.commitIndex)):
-		return proto.Configuration{}, fmt.Errorf("%w: the configuration of entry %d is joint or not committed yet",
-			proto.ErrChangeInProgress, c.configuration.Index)
-	case c.handover != nil:
-		return proto.Configuration{}, fmt.Errorf("%w: leadership is being handed over to %s", proto.ErrChangeInProgress, c.handover.to)
-	case c.departure > 0:
-		return proto.Configuration{}, fmt.Errorf("%w: %s is not a voter any more and is about to step down", proto.ErrChangeInProgress, c.settings.ID)
-	case expected != 0 && expected != c.configuration.Index:
-		return proto.Configuration{}, &proto.ConfigurationMismatchError{Have: c.configuration.Index}
-	case c.configuration.Index > min(c.commitIndex, c.log.durable):
-		return proto.Configuration{}, errTooEarly // its last entry only names a disk or an intent, or is not on this node's disk yet
+	if err := c.checkMayChange(expected); err != nil {
+		return proto.Configuration{}, err
 	}
 	next, err := ApplyChanges(c.configuration, changes, intents, dead...)
 	if size := len(next.Encode()); err == nil && size > max(proto.MaxConfigurationBytes, len(c.configuration.Data)) {
@@ -47,6 +35,29 @@ func (c *Core) plannedChange(expected proto.Index, changes []proto.MemberChange,
 			proto.ErrInvalidChange, size, proto.MaxConfigurationBytes)
 	}
 	return next, err
+}
+
+// checkMayChange returns an error unless the leader may append a configuration now.
+func (c *Core) checkMayChange(expected proto.Index) error {
+	switch {
+	case !c.committedInTerm():
+		return errTooEarly
+	case c.configuration.IsJoint() || !haveSameMembers(c.configuration, c.ConfigurationAt(c.commitIndex)):
+		return fmt.Errorf("%w: the configuration of entry %d is joint or not committed yet",
+			proto.ErrChangeInProgress, c.configuration.Index)
+	case c.configuration.Restore.IsUnderWay():
+		return fmt.Errorf("%w: a backup is being restored, since entry %d", proto.ErrChangeInProgress, c.configuration.Restore.From)
+	case c.handover != nil:
+		return fmt.Errorf("%w: leadership is being handed over to %s", proto.ErrChangeInProgress, c.handover.to)
+	case c.departure > 0:
+		return fmt.Errorf("%w: %s is not a voter any more and is about to step down", proto.ErrChangeInProgress, c.settings.ID)
+	case expected != 0 && expected != c.configuration.Index:
+		return &proto.ConfigurationMismatchError{Have: c.configuration.Index}
+	case c.configuration.Index > min(c.commitIndex, c.log.durable):
+		return errTooEarly // its last entry only names a disk or an intent, or is not on this node's disk yet
+	default:
+		return nil
+	}
 }
 
 // checkWorking refuses a change after which the cluster would stop, at once or, because of dead

@@ -1,7 +1,6 @@
 package core
 
 import (
-	"bytes"
 	"cmp"
 	"fmt"
 	"math/rand/v2"
@@ -60,6 +59,8 @@ type Core struct {
 	revocableAt      time.Duration // from when on its consent to found a cluster may be revoked
 	failover         failover
 	leaderCommit     leaderCommit
+	kinds            kindReport
+	resumption       resumption
 
 	leaderSeesOtherCluster bool // see [clusterSurvey]
 	beganAlone             bool // since this start, as the only founder
@@ -221,6 +222,8 @@ func (c *Core) step(now time.Duration, event Event) {
 		c.appendConfiguration(now, e.next)
 	case handoverRequested:
 		c.startHandover(now, e)
+	case rebuilt:
+		c.handleRebuilt(now, e)
 	case roundRequested:
 		c.startRound(now)
 	default:
@@ -247,6 +250,7 @@ func (c *Core) finish(now time.Duration) effects {
 // tick does what is due by time alone.
 func (c *Core) tick(now time.Duration) {
 	c.advanceFailover(now)
+	c.resumeLeading(now)
 	if c.role == proto.Leader {
 		c.checkQuorum(now)
 		c.checkDisk(now)
@@ -361,7 +365,7 @@ func (c *Core) becomeLeader(now time.Duration) {
 	c.releaseNotice()
 	c.failover.end()
 	c.updatePeers(now)
-	if first := c.markedIfCopy(c.namedByVoters()); !bytes.Equal(first.Encode(), c.configuration.Data) {
+	if first, isNew := c.firstConfiguration(); isNew {
 		c.appendConfiguration(now, first)
 	} else {
 		c.log.appendRun(proto.EntryRun{Term: c.currentTerm, First: c.log.last() + 1, Count: 1, Body: proto.AppendEntry(nil, proto.EntryNoop, nil)})

@@ -341,7 +341,7 @@ func (d *Driver) awaitApplied(w *ReadWait, index proto.Index) {
 		d.endWait(w.Done, index, nil)
 		return
 	}
-	if index <= d.applied {
+	if index <= d.applied && !d.hidesState() {
 		d.endWait(w.Done, d.applied, nil)
 		return
 	}
@@ -358,7 +358,7 @@ func (d *Driver) awaitApplied(w *ReadWait, index proto.Index) {
 func (d *Driver) finishAppliedReads() {
 	r := &d.reads
 	ready := 0
-	for ready < len(r.applies) && r.applies[ready].index <= d.applied {
+	for ready < len(r.applies) && r.applies[ready].index <= d.applied && !d.hidesState() {
 		w := r.applies[ready].wait
 		d.endWait(w.Done, d.applied, nil)
 		r.count -= 1 + w.Others
@@ -419,6 +419,14 @@ func (d *Driver) endStaleReads() {
 	}
 	if len(r.batches) > 0 && (r.term != c.currentTerm || r.leader != c.leader || r.leader == "") {
 		d.endUnconfirmed(d.notLeader())
+	}
+}
+
+// holdForNextTerm lets the first round of this node's next term confirm the reads that wait for it as a leader.
+func (r *reads) holdForNextTerm() {
+	r.leader = ""
+	for i := range r.batches {
+		r.batches[i].round, r.batches[i].index = 1, 0
 	}
 }
 

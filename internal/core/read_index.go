@@ -108,8 +108,12 @@ func (c *Core) confirmedRound() uint64 {
 
 // readIndex returns the index that a read must see if it arrives now. A leader knows it once it has
 // committed an entry of its own term. Before that, its commit index may be behind that of earlier
-// leaders.
-func (c *Core) readIndex() (proto.Index, bool) { return c.commitIndex, c.committedInTerm() }
+// leaders. Once a restore is decided, other nodes may have the new state.
+func (c *Core) readIndex() (proto.Index, bool) { return c.commitIndex, c.knowsReadIndex() }
+
+func (c *Core) knowsReadIndex() bool {
+	return c.committedInTerm() && !c.configuration.Restore.IsDecided()
+}
 
 // confirmsItself reports whether a member's question about its reads needs no round, because that
 // member and this leader are a majority. Both were in this term after the reads began, which is all
@@ -118,5 +122,5 @@ func (c *Core) confirmsItself(r *proto.ForwardRequest) bool {
 	isSender := func(p *progress) uint64 {
 		return proto.BoolToUint(p.id == r.From && p.disk == r.Incarnation && !p.otherDisk)
 	}
-	return r.SenderTerm == c.currentTerm && c.committedInTerm() && c.quorumValue(1, isSender) == 1
+	return r.SenderTerm == c.currentTerm && c.knowsReadIndex() && c.quorumValue(1, isSender) == 1
 }

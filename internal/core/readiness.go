@@ -101,9 +101,9 @@ func (d *Driver) updateBacklog(now time.Duration) {
 	}
 }
 
-// isRestoring reports whether a snapshot is arriving, or is replacing the log or the state.
+// isRestoring reports whether a snapshot is arriving, or is replacing the log or the state, or a backup is being tried.
 func (d *Driver) isRestoring() bool {
-	return d.core.incoming != nil || d.core.isInstalling() || d.compaction.restoring > 0
+	return d.core.incoming != nil || d.core.isInstalling() || d.compaction.restoring > 0 || d.isTrying
 }
 
 // isCatchingUp reports whether the state machine may lack entries that were committed when this node started.
@@ -143,7 +143,7 @@ func (d *Driver) ownPenalty(now time.Duration) penalty {
 	switch isSlow, isBehind := d.isSlow(now), own.IsBehind(0); {
 	case own.Diverged:
 		return penaltyDiverged
-	case own.DiskStalled, own.Restoring, c.withholdsNeededSnapshot(), now < d.consentWithheldUntil, d.asksForRepair,
+	case own.DiskStalled, own.Restoring, c.withholdsNeededSnapshot(), now < d.consentWithheldUntil, d.asksForRepair, d.rebuild.retryAt > 0,
 		isSlow && (isBehind || d.wasElectedBehind()):
 		return penaltyUnready
 	case isSlow, isBehind, c.withholdsState(), d.damage != nil:

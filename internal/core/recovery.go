@@ -11,11 +11,15 @@ func (c *Core) RecoverAs(alone proto.Configuration, fingerprint [16]byte, random
 	c.settings.Fingerprint = fingerprint
 	alone.Origins = map[proto.NodeID]proto.Origin{c.settings.ID: {Disk: c.settings.Incarnation}}
 	alone.Founding = c.configuration.Founding // new members learn it from the log, and the fingerprint keeps others away
+	term := proto.NextHistory(c.currentTerm, random)
+	if r := c.configuration.Restore; r.IsDecided() { // it may have been acknowledged, and its snapshot must follow the new term
+		alone.Restore = proto.Restore{From: r.From, To: proto.RestoredID(r.To.Index, term)}
+	}
 	next, err := proto.DecodeConfiguration(c.log.last()+1, alone.Encode())
 	if err != nil {
 		return err
 	}
-	c.currentTerm = proto.NextHistory(c.currentTerm, random)
+	c.currentTerm = term
 	c.votedFor, c.votedDisk = c.settings.ID, c.settings.Incarnation
 	c.log.appendRun(proto.EntryRun{Term: c.currentTerm, First: next.Index, Count: 1, Body: proto.AppendEntry(nil, next.Kind(), next.Data)})
 	c.learned.IsAlone = false

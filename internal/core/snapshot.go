@@ -339,6 +339,7 @@ func (c *Core) Install(now time.Duration, s proto.SnapshotMetadata) error {
 		c.currentTerm, c.votedFor, c.votedDisk = s.Term, "", 0
 	}
 	c.log.compact(s.EntryID)
+	c.learned.KeepsSessions = c.learned.KeepsSessions && len(s.Sessions) > 0 // a restore ends them
 	c.putInForce(configuration)
 	c.commitIndex, c.earlier = s.Index, nil
 	c.installing = c.noteChange()

@@ -35,6 +35,7 @@ type Configuration struct {
 	Intents     map[NodeID]Intent // of members and vacancies
 	LastRemoval Index             // the last entry that removed a slot; 0: not known
 	CopiedAt    Index             // the last entry that a copy of a cluster has from the original; 0: it is no copy
+	Restore     Restore
 }
 
 // IsJoint reports whether decisions need majorities of two configurations (§4.3).
@@ -73,10 +74,16 @@ func (c Configuration) String() string {
 	for _, m := range c.Members {
 		words = append(words, fmt.Sprintf("%s (%s)", m.ID, m.Role))
 	}
-	if c.IsJoint() {
-		return "joint: " + strings.Join(words, ", ")
+	switch members := strings.Join(words, ", "); {
+	case c.IsJoint():
+		return "joint: " + members
+	case c.Restore.IsDecided():
+		return fmt.Sprintf("%s; a backup is restored as entry %d", members, c.Restore.To.Index)
+	case c.Restore.IsUnderWay():
+		return members + "; a backup follows"
+	default:
+		return members
 	}
-	return strings.Join(words, ", ")
 }
 
 // DescribeQuorum describes how many voters must agree.
@@ -129,13 +136,16 @@ func (c Configuration) Kind() EntryKind {
 
 // Encode returns the data of a configuration entry,
 //
-//	[[[id, address, role, priority, metadata, added, disk, intent], ...], [outgoing id, ...], founding, [vacancy, ...], LastRemoval, CopiedAt]
+//	[[[id, address, role, priority, metadata, added, disk, intent], ...], [outgoing id, ...], founding, [vacancy, ...], LastRemoval, CopiedAt,
+//	 Restore.From, Restore.To.Index, Restore.To.Term]
 //
 // without trailing fields that are zero or empty, also within a member. So equal members have equal
 // bytes.
 func (c Configuration) Encode() []byte {
 	fields := 1
 	switch {
+	case c.Restore != Restore{}:
+		fields = 9
 	case c.CopiedAt > 0:
 		fields = 6
 	case c.LastRemoval > 0:
@@ -172,6 +182,9 @@ func (c Configuration) Encode() []byte {
 	}
 	if fields > 5 {
 		dst = wire.AppendUint(dst, uint64(c.CopiedAt))
+	}
+	if r := c.Restore; fields > 6 {
+		dst = wire.AppendUint(wire.AppendUint(wire.AppendUint(dst, uint64(r.From)), uint64(r.To.Index)), uint64(r.To.Term))
 	}
 	return dst
 }
@@ -272,7 +285,11 @@ func DecodeConfiguration(index Index, data []byte) (Configuration, error) {
 	if fields > 5 {
 		c.CopiedAt = Index(r.Uint())
 	}
-	r.Skip(fields - max(1, min(fields, 6)))
+	known := max(1, min(fields, 6))
+	if fields >= 9 {
+		c.Restore, known = Restore{From: Index(r.Uint()), To: EntryID{Index: Index(r.Uint()), Term: Term(r.Uint())}}, 9
+	}
+	r.Skip(fields - known)
 	if r.Err() != nil {
 		return Configuration{}, fmt.Errorf("%w: configuration entry %d: %w", ErrInvalidMessage, index, r.Err())
 	}
@@ -296,6 +313,8 @@ func (c Configuration) check() error {
 		return errors.New("its members are not in order")
 	case slices.ContainsFunc(c.Outgoing, func(id NodeID) bool { _, ok := c.Member(id); return !ok }):
 		return errors.New("a voter of the configuration that is left is no member")
+	case c.Restore.From > c.Index || c.Restore.IsDecided() && (c.Restore.To.Index <= c.Index || c.Restore.To.Term > MaxTerm):
+		return errors.New("its restore is out of order")
 	default:
 		return nil
 	}

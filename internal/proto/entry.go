@@ -21,7 +21,10 @@ const (
 	// version 0.1.0 refuses.
 	EntryWideConfiguration EntryKind = 7
 
-	LastKind = EntryWideConfiguration // a node stops at an entry of a later kind
+	// EntryRestorePiece holds a piece of the state that is to replace the cluster's, see [Restore].
+	EntryRestorePiece EntryKind = 8
+
+	LastKind = EntryRestorePiece // a node stops at an entry of a later kind
 )
 
 // LogEntry is one entry of the log.
@@ -63,6 +66,8 @@ func (e LogEntry) Summary() string {
 		if c, err := DecodeConfiguration(e.Index, e.Data); err == nil {
 			return c.String()
 		}
+	case EntryRestorePiece:
+		return fmt.Sprintf("%d bytes of a backup's state", len(e.Data))
 	case EntryOpenSession:
 		return fmt.Sprint("session ", SessionID(EntryID{e.Index, e.Term}))
 	case EntrySessionCommand:

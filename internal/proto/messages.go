@@ -185,6 +185,8 @@ type Heartbeat struct {
 	// Interval and Timeout are the sender's HeartbeatInterval and ElectionTimeout, in nanoseconds. Releases up to
 	// 0.2.0 send 0.
 	Interval, Timeout uint64
+	// CommonKind is the last kind of entries that the members of Configuration are known to understand, or 0.
+	CommonKind uint64
 }
 
 func (m *Heartbeat) fields(c *codec) {
@@ -204,7 +206,7 @@ func (m *Heartbeat) fields(c *codec) {
 	number(c, &m.DiffersAt)
 	c.contacts(&m.Members)
 	c.address(&m.Cluster)
-	c.trailingNumbers(&m.Interval, &m.Timeout)
+	c.trailingNumbers(&m.Interval, &m.Timeout, &m.CommonKind)
 }
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].

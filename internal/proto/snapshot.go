@@ -112,3 +112,11 @@ type SnapshotView interface {
 type ChecksumView interface {
 	Checksum(ctx context.Context) (uint64, error)
 }
+
+// RestoreSource is the checked state of a backup. The driver only passes it on.
+type RestoreSource interface {
+	// Open returns a reader of the whole state.
+	Open() (io.Reader, error)
+	// NextPiece returns up to size further bytes, and whether they are the last.
+	NextPiece(size int) (piece []byte, isLast bool, err error)
+}

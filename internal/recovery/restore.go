@@ -128,3 +128,13 @@ func CheckBackup(r io.Reader) (last proto.EntryID, stateBytes int64, err error) 
 	}
 	return m.EntryID, stateBytes, nil
 }
+
+// StageBackup reads and checks a whole backup, and has stage keep its state.
+func StageBackup(r io.Reader, stage func(io.Reader) (*store.StagedState, error)) (*store.StagedState, proto.EntryID, error) {
+	source, m, err := OpenBackup(r)
+	var staged *store.StagedState
+	if err == nil {
+		staged, err = stage(source)
+	}
+	return staged, m.EntryID, backupError("read a backup", err)
+}

@@ -37,7 +37,7 @@ func readLocked(dataDir string, read func(fs vfs.FS, dir string) error) error {
 
 // snapshotPaths returns the files of the snapshots in a data directory, the newest first.
 func snapshotPaths(fs vfs.FS, dir string) ([]string, error) {
-	dir += "/snapshots"
+	dir += store.SnapshotsDir
 	names, err := snapshot.Names(fs, dir)
 	for i, name := range names {
 		names[i] = dir + "/" + name

@@ -99,6 +99,8 @@ func (a *applier) run(task *core.ApplyTask) error {
 	switch {
 	case task.Restore != proto.EntryID{}:
 		return a.restore(task.Restore)
+	case task.Trial != nil:
+		return a.try(task.Trial)
 	case task.Capture != nil:
 		return a.capture(task.Capture)
 	default:
@@ -391,15 +393,21 @@ func (a *applier) capture(task *core.CaptureTask) (err error) {
 		a.replica.Post(core.StateSynced{Index: index, Err: err})
 		return nil
 	}
-	view, err := a.machine.Capture()
-	switch {
-	case err != nil:
-		view = nil
-	case view == nil:
-		err = errors.New("the state machine returned neither a view of its state nor an error")
-	}
+	view, err := a.captureView()
 	a.replica.Post(core.StateCaptured{Job: proto.SnapshotJob{Metadata: task.Metadata, View: view, Backup: task.Backup, ForChecksum: task.ForChecksum}, Err: err})
 	return nil
+}
+
+// captureView returns either a view of the state or an error.
+func (a *applier) captureView() (proto.SnapshotView, error) {
+	switch view, err := a.machine.Capture(); {
+	case err != nil:
+		return nil, err
+	case view == nil:
+		return nil, errors.New("the state machine returned neither a view of its state nor an error")
+	default:
+		return view, nil
+	}
 }
 
 // ApplyAlone carries out one task with an applier that belongs to no replica. It returns the events

@@ -139,7 +139,7 @@ func (r *Replica) directoryWork(ctx context.Context, a procedure.Action) func() 
 			}
 			return nil
 		case procedure.ExamineDisk:
-			return r.examineDisk(fs, dir, a.Found)
+			return r.examineDisk(ctx, fs, dir, a.Found)
 		case procedure.QuarantineFiles:
 			return r.quarantineFiles(fs, dir, a)
 		case procedure.OpenDisk:
@@ -183,7 +183,7 @@ func ResumeRepair(fs vfs.FS, dir string, id proto.NodeID) (t *proto.Ticket, err 
 }
 
 // examineDisk finds out what can be known about a damaged disk, and leaves its directory locked.
-func (r *Replica) examineDisk(fs vfs.FS, dir string, found *procedure.DamagedDisk) error {
+func (r *Replica) examineDisk(ctx context.Context, fs vfs.FS, dir string, found *procedure.DamagedDisk) error {
 	earlier, unreadable := ResumeRepair(fs, dir, r.ID())
 	if unreadable != nil && !store.IsDamage(unreadable) {
 		return unreadable
@@ -205,6 +205,9 @@ func (r *Replica) examineDisk(fs vfs.FS, dir string, found *procedure.DamagedDis
 		found.Disk = 0 // the leader may still call the disk before
 	}
 	if found.Applied == 0 && r.machine.isDurable() {
+		if err := r.machine.endInterruptedTrial(ctx, fs, dir+store.SnapshotsDir); err != nil {
+			return err
+		}
 		if found.Applied, err = r.machine.AppliedIndex(); err != nil {
 			return err
 		}

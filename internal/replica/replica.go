@@ -57,6 +57,8 @@ type Replica struct {
 	repairedAt atomic.Int64                   // when that last happened
 	backup     atomic.Pointer[backupProgress] // the last one that was begun, until it ends
 
+	stagingArea atomic.Pointer[store.Snapshots] // of the last disk that was served
+
 	mu    sync.Mutex   // guards what follows
 	last  proto.Status // while the replica does not serve
 	cause error        // of the stop; set before any call returns ErrStopped

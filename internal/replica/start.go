@@ -74,6 +74,7 @@ func (r *Replica) Serve() {
 	r.alarm, r.turnMeter = now, turnMeter{Meters: &r.Meters, leaderSince: now}
 	v := r.driver.View()
 	r.publishIdentity(&v)
+	r.stagingArea.Store(r.snapshots)
 	r.state, r.lastDisk = stateServing, v.Header.Incarnation
 	r.env.BeginDisk()
 	r.beginMaintenance()
@@ -165,6 +166,9 @@ func StartDriver(ctx context.Context, c *core.Core, snapshots *store.Snapshots, 
 	}
 	if err := snapshots.Open(own.Fingerprint); err != nil {
 		return nil, fmt.Errorf("raft: node %s cannot open its snapshots: %w", id, err)
+	}
+	if err := machine.endInterruptedTrial(ctx, snapshots.FS, snapshots.Dir); err != nil {
+		return nil, fmt.Errorf("raft: node %s: %w", id, err)
 	}
 	var found core.RecoveredState
 	var err error

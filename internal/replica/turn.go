@@ -99,6 +99,7 @@ func (r *Replica) execute(w core.Work, v *core.View) error {
 		r.readEntries(read)
 	}
 	r.executeSnapshotWork(w)
+	r.executeRestoreWork(&w)
 	r.endWaits(w)
 	core.SendReplies(w.Replies)
 	if w.Apply != nil {

@@ -25,7 +25,7 @@ type DiskStorage struct {
 
 // OpenDiskStorage opens a directory, creates it if needed, and locks it until Close.
 func OpenDiskStorage(fs vfs.FS, dir string, options wal.Options) (*DiskStorage, error) {
-	snapshots := &SnapshotStore{Snapshots{FS: fs, Dir: dir + "/snapshots", Options: snapshot.Options{Random: options.Random, ReadOnly: options.ReadOnly}}}
+	snapshots := &SnapshotStore{Snapshots{FS: fs, Dir: dir + SnapshotsDir, Options: snapshot.Options{Random: options.Random, ReadOnly: options.ReadOnly}}}
 	orphaned := snapshots.snapshots.CheckNoOrphans()
 	options.MustExist = options.MustExist || orphaned != nil
 	log, _, err := wal.Open(fs, dir, options)

@@ -13,6 +13,9 @@ import (
 	"github.com/raft/raft/internal/vfs"
 )
 
+// SnapshotsDir is where a data directory has its snapshots.
+const SnapshotsDir = "/snapshots"
+
 // SnapshotStore is the handle by which a [Storage] says where the snapshots are. Users see it, so it has no methods.
 type SnapshotStore struct{ snapshots Snapshots }
 

@@ -1,0 +1,166 @@
+package core
+
+import (
+	"time"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// A restore replaces the state of a running cluster by that of a backup. All that must outlast a leader is in the log:
+//
+//	configuration      pieces of       configuration      no-ops of        snapshot of      the log
+//	with Restore.From  the state       with Restore.To    later leaders    entry To         goes on
+//	-------------------+---------------+------------------+------------    ================+---------
+//	the leader tries                   committed: it                       in the next
+//	the state                          will happen                         history
+//
+// From the first configuration on the log takes no command and no change of the members, and no snapshot covers a
+// piece. Once the second one is committed, any node that has it can build the snapshot from its log, and all build
+// the same one. Nothing that follows the decision has any effect, so the snapshot may replace it. A node that lacks the
+// decision gets the snapshot from a leader, like any other.
+//
+// This file has what every node does. restore_call.go has the leader's part up to the decision.
+
+// rebuild is a driver's work on the snapshot of a decided restore.
+type rebuild struct {
+	metadata *proto.SnapshotMetadata // of the snapshot that is being written; nil: none
+	retryAt  time.Duration           // no attempt before; 0 unless the last one has failed
+}
+
+// RebuildJob asks for a snapshot of the pieces among some entries. SnapshotWritten reports its end.
+type RebuildJob struct {
+	Metadata    proto.SnapshotMetadata
+	First, Last proto.Index
+	Terms       proto.TermStarts
+}
+
+// rebuilt reports that the snapshot of a restore is on disk.
+type rebuilt struct{ proto.SnapshotMetadata }
+
+// rebuildRetryTimeouts is the pause after a snapshot could not be built, in election timeouts.
+const rebuildRetryTimeouts = 10
+
+// advanceRebuild builds the snapshot once the decision is applied, so that all callers from before it have their answers.
+// A follower waits for its leader to do so first, because the snapshot brings a later term, which would depose that.
+func (d *Driver) advanceRebuild(now time.Duration) {
+	c, decision := d.core, &d.core.configuration
+	if !decision.Restore.IsDecided() {
+		d.rebuild.retryAt = 0
+		return
+	}
+	waitsForLeader := c.role == proto.Follower && c.leader != "" && c.currentTerm < decision.Restore.To.Term
+	isReady := decision.Index <= min(d.applied, c.commitIndex, c.log.durable)
+	if waitsForLeader || !isReady || d.hasView() || now < d.rebuild.retryAt {
+		return
+	}
+	after := *decision
+	after.Restore.From = 0
+	to := after.Restore.To
+	job := &RebuildJob{
+		Metadata: proto.SnapshotMetadata{EntryID: to, Configuration: proto.ConfigurationEntry{Index: to.Index, Data: after.Encode()}},
+		First:    decision.Restore.From + 1, Last: decision.Index, Terms: c.log.terms,
+	}
+	d.rebuild.metadata, d.compaction.writing, d.work.Rebuild = &job.Metadata, true, job
+}
+
+// hasView reports whether the state is being captured, or a snapshot is being written.
+func (d *Driver) hasView() bool {
+	return d.compaction.writing || d.compaction.capturing || d.comparison.viewing
+}
+
+// handleRebuilt puts the snapshot in place of the log.
+func (d *Driver) handleRebuilt(now time.Duration, e SnapshotWritten) {
+	c, metadata := d.core, *d.rebuild.metadata
+	d.rebuild = rebuild{}
+	switch {
+	case metadata.Index <= c.commitIndex: // a leader's snapshot was faster
+	case e.Err != nil:
+		d.rebuild.retryAt = now + rebuildRetryTimeouts*c.settings.ElectionTimeout
+		if !e.Superseded { // otherwise a leader's snapshot is about to be installed
+			d.compaction.lastError = proto.ErrorText(e.Err)
+			c.warn("cannot complete restore", "", "%s", d.compaction.lastError)
+		}
+	default:
+		d.compaction.lastError = ""
+		d.step(now, rebuilt{metadata})
+		if c.resumption.isDue {
+			d.holdsCalls = true
+			d.reads.holdForNextTerm()
+		}
+	}
+}
+
+// resumption lets the leader that has installed a restore lead on, in the next history.
+type resumption struct {
+	isDue bool          // it campaigns once the snapshot has replaced the log
+	until time.Duration // it expects to lead by then
+}
+
+// handleRebuilt installs the snapshot of a restore.
+func (c *Core) handleRebuilt(now time.Duration, e rebuilt) {
+	if c.role == proto.Leader {
+		c.resumption = resumption{isDue: true, until: now + 2*c.settings.ElectionTimeout}
+	}
+	if c.currentTerm < e.Term {
+		c.becomeFollower(now, e.Term, "")
+	}
+	_ = c.Install(now, e.SnapshotMetadata) // it fails the node itself
+}
+
+// resumeLeading campaigns as a successor would. The voters may still be quiet for a leader, but no leader has a
+// lease once a restore is decided.
+func (c *Core) resumeLeading(now time.Duration) {
+	if !c.resumption.isDue || c.isInstalling() {
+		return
+	}
+	if c.resumption.isDue = false; c.leader == "" && c.currentTerm == c.log.lastTerm() && c.mayLead() {
+		c.info("start election", "", "it has led the restore")
+		c.becomeCandidate(now)
+		c.namedIn = c.currentTerm
+		c.askForVotes(proto.VoteRequest{Term: c.currentTerm, Transfer: true}, promise{c.candidacy, c.log.last()})
+	}
+}
+
+// mustRebuildFirst reports whether this node has won, or could win, a term after the snapshot of a restore without
+// having that snapshot. It must not lead then, because its entries would be more up-to-date than the snapshot.
+//
+// Only a committed decision leads to such terms, and the winner of an election has all that is committed (§3.6.3).
+// So it commits its decision, which lets it build the snapshot.
+func (c *Core) mustRebuildFirst(now time.Duration) bool {
+	if r := c.configuration.Restore; !r.IsDecided() || c.currentTerm < r.To.Term {
+		return false
+	}
+	if c.role == proto.Candidate {
+		c.commitTo(c.configuration.Index)
+		c.becomeFollower(now, c.currentTerm, "")
+	}
+	return c.configuration.Index <= c.commitIndex
+}
+
+// firstConfiguration returns the configuration with which a leader begins. It gives up a restore that is not
+// decided, because the rest of the state was with an earlier leader. It leaves a decision as it is, because that says
+// what the snapshot holds.
+func (c *Core) firstConfiguration() (first proto.Configuration, isNew bool) {
+	if c.configuration.Restore.IsDecided() {
+		return c.configuration, false
+	}
+	if first = c.markedIfCopy(c.namedByVoters()); first.Restore.IsUnderWay() {
+		first.Restore = proto.Restore{}
+	}
+	return first, string(first.Encode()) != string(c.configuration.Data)
+}
+
+// hasRestoredSnapshot reports whether the newest snapshot is that of a restore. It does not come from this node's
+// state machine, so it is good even if that differs.
+func (c *Core) hasRestoredSnapshot() bool {
+	return c.snapshot.Index > 0 && c.snapshot == c.configuration.Restore.To
+}
+
+// snapshotLimit returns the entry that a snapshot of the present state is to cover. That precedes the pieces of a
+// restore, which the log must keep. They have not changed the state.
+func (d *Driver) snapshotLimit() (index proto.Index, isAmidRestore bool) {
+	if r := d.core.ConfigurationAt(d.applied).Restore; r.IsUnderWay() {
+		return r.From, true
+	}
+	return d.applied, false
+}

@@ -1,0 +1,253 @@
+package core
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"time"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// The leader's part of a restore, for a caller that has the backup. restore.go has the whole picture.
+
+// RestoreCall is a caller that wants the state replaced. It is also the event that begins that.
+type RestoreCall struct {
+	Done
+	Source proto.RestoreSource // nil: the caller only asks whether a restore could begin
+	Last   proto.Index         // what the backup covers
+	Size   int64               // of its state
+
+	began   proto.EntryID // the configuration that holds commands back; zero until that is appended
+	tryAt   time.Duration // when the trial may begin; 0 until reads are held back
+	isTried bool
+	reading bool       // a piece is being read
+	piece   *PieceRead // read, and not appended yet
+	isWhole bool       // the log has all pieces
+
+	decision    proto.EntryID // its configuration; zero until that is appended
+	to          proto.EntryID
+	isCommitted bool
+}
+
+type (
+	// RestoreCancelled reports that a caller has stopped waiting. Its call ends at once.
+	RestoreCancelled struct {
+		Call  *RestoreCall
+		Cause error
+	}
+	// TrialEnded reports that the state machine has its own state again.
+	TrialEnded struct {
+		Call    *RestoreCall
+		Applied proto.Index // what a DurableStateMachine has found in the state of the backup
+		Err     error       // why that state is of no use
+	}
+	// PieceRead reports the result of Work.Piece.
+	PieceRead struct {
+		Call   *RestoreCall
+		Data   []byte
+		IsLast bool
+		Err    error
+	}
+)
+
+// restoreWindow is how many pieces may be in a leader's log before they are durable, committed and applied.
+const restoreWindow = 8
+
+func (d *Driver) handleRestoreCall(call *RestoreCall) {
+	if d.restore != nil {
+		d.endWait(call.Done, 0, proto.NotRestoredError(fmt.Errorf("%w: another backup is being restored", proto.ErrChangeInProgress)))
+		return
+	}
+	d.restore = call
+}
+
+func (d *Driver) handleTrialEnded(e TrialEnded) {
+	d.applying, d.isTrying, e.Call.isTried = false, false, true
+	e.Call.Last = max(e.Call.Last, e.Applied) // otherwise it would skip commands after a restart
+	if err := cmp.Or(e.Err, checkRestoredIndex(e.Call.Last)); err != nil {
+		d.failRestore(e.Call, err)
+	}
+}
+
+func checkRestoredIndex(last proto.Index) error {
+	if last > proto.MaxRestoredIndex {
+		return fmt.Errorf("%w: the backup covers entry %d: want at most %d", proto.ErrUnsupported, last, proto.MaxRestoredIndex)
+	}
+	return nil
+}
+
+func (d *Driver) handlePieceRead(e PieceRead) {
+	e.Call.reading, e.Call.piece = false, &e
+	if e.Err != nil {
+		d.failRestore(e.Call, e.Err)
+	}
+}
+
+// failRestore ends a call, unless it has ended. Only this leader could have appended its decision, so the outcome is
+// certain until then.
+func (d *Driver) failRestore(call *RestoreCall, cause error) {
+	switch {
+	case call == nil || call != d.restore:
+	case call.decision.Index > 0:
+		d.endRestore(0, &proto.OutcomeUnknownError{Index: call.to.Index, Term: call.to.Term, Cause: cause})
+	default:
+		d.endRestore(0, proto.NotRestoredError(cause))
+	}
+}
+
+func (d *Driver) endRestore(index proto.Index, err error) {
+	d.endWait(d.restore.Done, index, err)
+	d.restore = nil
+}
+
+// advanceRestore takes the next step for the caller. A leader gives up a restore that no caller waits for.
+func (d *Driver) advanceRestore(now time.Duration) {
+	c := d.core
+	switch call := d.restore; {
+	case call == nil:
+	case call.began.Index == 0:
+		d.beginRestore(now, call)
+	case call.decision.Index > 0:
+		d.finishRestore(call)
+	case c.role != proto.Leader || c.currentTerm != call.began.Term:
+		d.failRestore(call, d.notLeader())
+	case call.isTried:
+		d.appendPieces(now, call)
+	case call.tryAt == 0 && d.applied >= call.began.Index && !d.hasView():
+		call.tryAt = now + c.settings.HeartbeatInterval // for readers that have just been let through
+	}
+	r := c.configuration.Restore
+	isAbandoned := r.IsUnderWay() && !r.IsDecided() && (d.restore == nil || d.restore.began.Index != r.From)
+	if isAbandoned && c.role == proto.Leader && c.isConfigurationFinal() && !c.hasAskedSuccessor() {
+		d.proposeRestore(now, proto.Restore{})
+	}
+	d.advanceRebuild(now)
+}
+
+func (d *Driver) proposeRestore(now time.Duration, r proto.Restore) proto.EntryID {
+	next := d.core.configuration
+	next.Restore = r
+	d.step(now, configurationProposed{next})
+	return proto.EntryID{Index: d.core.configuration.Index, Term: d.core.currentTerm}
+}
+
+func (d *Driver) beginRestore(now time.Duration, call *RestoreCall) {
+	switch err := d.checkRestore(now); {
+	case errors.Is(err, errTooEarly):
+	case err != nil:
+		d.failRestore(call, err)
+	case call.Source == nil:
+		d.endRestore(0, nil)
+	default:
+		d.finishChange() // its caller is to learn the index of its own configuration
+		call.began = d.proposeRestore(now, proto.Restore{From: d.core.log.last() + 1})
+	}
+}
+
+// checkRestore returns an error unless a restore may begin now.
+func (d *Driver) checkRestore(now time.Duration) error {
+	c := d.core
+	switch r := c.configuration.Restore; {
+	case d.holdsCalls:
+		return errTooEarly
+	case c.role != proto.Leader:
+		return d.notLeader()
+	case r.IsUnderWay() && !r.IsDecided(): // it is about to be given up
+		return errTooEarly
+	case proto.HistoryOf(c.currentTerm)+2 >= proto.LastHistory: // a recovery may need two more
+		return fmt.Errorf("%w: a cluster in term %d cannot begin anew once more", proto.ErrUnsupported, c.currentTerm)
+	}
+	if err := c.checkMayChange(0); err != nil {
+		return err
+	}
+	for _, p := range c.peers {
+		switch {
+		case p.removed || p.disk == proto.AwaitedDisk || p.lastKind >= proto.EntryRestorePiece:
+		case p.answered == 0 && now < p.contact+c.settings.ElectionTimeout:
+			return errTooEarly
+		case c.reportedKind(p) < proto.EntryRestorePiece:
+			return fmt.Errorf("%w: member %s has not said that it can restore a backup: update it, start it, or remove it first",
+				proto.ErrUnsupported, p.id)
+		}
+	}
+	return nil
+}
+
+// kindReport is what a leader has said about the kinds of entries that the members of a configuration understand.
+type kindReport struct {
+	common        proto.EntryKind
+	configuration proto.Index
+}
+
+// of returns Heartbeat.CommonKind.
+func (r kindReport) of(c proto.Configuration) proto.EntryKind {
+	if r.configuration != c.Index {
+		return 0
+	}
+	return r.common
+}
+
+// reportedKind returns the last kind of entries that a member has said it understands, to this leader or else to
+// an earlier one. So a member that is down does not keep a new leader from restoring.
+func (c *Core) reportedKind(p *progress) proto.EntryKind {
+	if p.answered > 0 || p.disk == proto.AnyFounder || c.configuration.Origins[p.id].Added > c.kinds.configuration {
+		return p.lastKind
+	}
+	return c.kinds.common
+}
+
+// renewKindReport makes the report for a round of heartbeats.
+func (c *Core) renewKindReport() {
+	common := proto.LastKind
+	for _, p := range c.peers {
+		if !p.removed && p.disk != proto.AwaitedDisk {
+			common = min(common, c.reportedKind(p))
+		}
+	}
+	c.kinds = kindReport{common, c.configuration.Index}
+}
+
+// hidesState reports whether readers must wait, because the state machine may have a state that is only being tried.
+func (d *Driver) hidesState() bool {
+	return d.isTrying || d.restore != nil && d.restore.tryAt > 0 && !d.restore.isTried
+}
+
+// scheduleTrial has the applier try the state of the backup, once that is due.
+func (d *Driver) scheduleTrial(now time.Duration) {
+	if now >= d.restore.tryAt {
+		d.applying, d.isTrying, d.work.Apply = true, true, &ApplyTask{Trial: d.restore}
+	}
+}
+
+// appendPieces appends the state piece by piece, and then the decision.
+func (d *Driver) appendPieces(now time.Duration, call *RestoreCall) {
+	c := d.core
+	if c.handover != nil {
+		return
+	}
+	if piece := call.piece; piece != nil {
+		d.step(now, commandsProposed{1, proto.AppendEntry(nil, proto.EntryRestorePiece, piece.Data)})
+		call.piece, call.isWhole = nil, piece.IsLast
+	}
+	switch {
+	case call.isWhole:
+		call.to = proto.RestoredID(max(c.log.last(), call.Last), c.currentTerm)
+		call.decision = d.proposeRestore(now, proto.Restore{From: call.began.Index, To: call.to})
+	case !call.reading && c.log.last() < min(d.applied, c.log.durable)+restoreWindow:
+		call.reading, d.work.Piece = true, call
+	}
+}
+
+// finishRestore ends the call once this node serves the new state. A committed decision needs no leader for that.
+func (d *Driver) finishRestore(call *RestoreCall) {
+	c := d.core
+	isLeading := c.role == proto.Leader && c.currentTerm == call.decision.Term
+	call.isCommitted = call.isCommitted || call.decision.Index <= c.commitIndex && c.log.matches(call.decision.Index, call.decision.Term)
+	switch {
+	case !call.isCommitted && !isLeading:
+		d.failRestore(call, errLeadershipLost)
+	case call.isCommitted && d.applied >= call.to.Index && !d.holdsCalls:
+		d.endRestore(call.to.Index, nil)
+	}
+}

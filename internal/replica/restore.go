@@ -1,0 +1,86 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/store"
+)
+
+// The requests and the jobs of a restore into the running cluster. Package core decides their order.
+
+// CheckRestore passes an error to done unless a restore could begin now. Once cancel is called, done is called
+// soon, as with Restore. Any goroutine may call it.
+func (r *Replica) CheckRestore(done func(proto.Index, error)) (cancel func(cause error)) {
+	return r.beginRestore(&core.RestoreCall{Done: done})
+}
+
+// Stage copies the state of a backup beside the snapshots. It blocks, and any goroutine may call it once
+// CheckRestore has succeeded.
+func (r *Replica) Stage(state io.Reader) (*store.StagedState, error) {
+	return r.stagingArea.Load().Stage(state)
+}
+
+// Restore replaces the state of the cluster by that of a backup up to last. Any goroutine may call it.
+func (r *Replica) Restore(state *store.StagedState, last proto.Index, done func(proto.Index, error)) (cancel func(cause error)) {
+	return r.beginRestore(&core.RestoreCall{Done: done, Source: state, Last: last, Size: state.Size})
+}
+
+func (r *Replica) beginRestore(call *core.RestoreCall) (cancel func(error)) {
+	r.await(call, call.Done)
+	return func(cause error) { r.Post(core.RestoreCancelled{Call: call, Cause: cause}) }
+}
+
+// executeRestoreWork hands out the work of a restore.
+func (r *Replica) executeRestoreWork(w *core.Work) {
+	if call := w.Piece; call != nil {
+		r.env.Run(Job{JobRead, func() core.Event {
+			data, isLast, err := call.Source.NextPiece(r.settings.Core.ChunkBytes)
+			return core.PieceRead{Call: call, Data: data, IsLast: isLast, Err: err}
+		}})
+	}
+	if job := w.Rebuild; job != nil {
+		r.writeView(proto.SnapshotJob{Metadata: job.Metadata, View: piecesView{*job, r.storage, r.settings.Core.ChunkBytes, r}})
+	}
+}
+
+// piecesView is the state in the pieces of a log.
+type piecesView struct {
+	core.RebuildJob
+	storage   store.Storage
+	readBytes int
+	replica   reporter
+}
+
+// WriteTo stops the node if its log cannot be read, as the applier would.
+func (v piecesView) WriteTo(ctx context.Context, w io.Writer) error {
+	for next := v.First; next <= v.Last && ctx.Err() == nil; {
+		entries, err := v.storage.Entries(next, v.Last, v.readBytes)
+		if err == nil {
+			err = v.Terms.Check(entries, next, v.Last)
+		}
+		if err != nil {
+			err = fmt.Errorf("entries %d to %d of the log cannot be read for the backup in them: %w", next, v.Last, err)
+			if !errors.Is(err, proto.ErrCompacted) { // otherwise a leader's snapshot was faster
+				v.replica.Post(core.NodeFailed{Err: fmt.Errorf("raft: %w", err)})
+			}
+			return err
+		}
+		for entry := range entries.All() {
+			if entry.Kind != proto.EntryRestorePiece {
+				continue
+			}
+			if _, err := w.Write(entry.Data); err != nil {
+				return err
+			}
+		}
+		next = proto.LastIndex(entries) + 1
+	}
+	return ctx.Err()
+}
+
+func (piecesView) Close() error { return nil }

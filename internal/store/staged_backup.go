@@ -1,0 +1,77 @@
+package store
+
+import (
+	"errors"
+	"io"
+	"math"
+	"sync"
+
+	"github.com/raft/raft/internal/backup"
+	"github.com/raft/raft/internal/vfs"
+)
+
+// StagedState is the state of a backup in a temporary file beside the snapshots, where it can be read more than
+// once. The file has the format of a backup, so damage to it is noticed. It is a [proto.RestoreSource].
+type StagedState struct {
+	Size  int64
+	Close func() error // removes the file; any goroutine may call it, more than once
+
+	file   vfs.File
+	pieces io.Reader // nil before the first piece
+	done   int64     // bytes of the pieces so far
+}
+
+// Stage copies a state to a temporary file.
+func (s *Snapshots) Stage(state io.Reader) (*StagedState, error) {
+	file, err := s.Files.Scratch()
+	if err != nil {
+		return nil, err
+	}
+	staged := &StagedState{file: file, Close: sync.OnceValue(file.Close)}
+	err = asBackup(io.NewOffsetWriter(file, 0), func(w io.Writer) (err error) {
+		staged.Size, err = io.Copy(w, state)
+		return err
+	})
+	if err != nil {
+		return nil, errors.Join(err, staged.Close())
+	}
+	return staged, nil
+}
+
+// asBackup writes a state to w in the format of a backup, without metadata.
+func asBackup(w io.Writer, writeState func(io.Writer) error) error {
+	b, err := backup.NewWriter(w, nil)
+	if err != nil {
+		return err
+	}
+	if err := writeState(b); err != nil {
+		return err
+	}
+	return b.Close()
+}
+
+// stateIn returns the state in a file that asBackup has written.
+func stateIn(file vfs.File) (io.Reader, error) {
+	return backup.NewReader(io.NewSectionReader(file, 0, math.MaxInt64))
+}
+
+// Open returns a reader of the whole state.
+func (s *StagedState) Open() (io.Reader, error) { return stateIn(s.file) }
+
+// NextPiece returns up to size further bytes. With the last piece the file is removed, to make room for the snapshot.
+func (s *StagedState) NextPiece(size int) (piece []byte, isLast bool, err error) {
+	if s.pieces == nil {
+		if s.pieces, err = s.Open(); err != nil {
+			return nil, false, err
+		}
+	}
+	piece = make([]byte, min(int64(size), s.Size-s.done))
+	if _, err := io.ReadFull(s.pieces, piece); err != nil {
+		return nil, false, err
+	}
+	if s.done += int64(len(piece)); s.done < s.Size {
+		return piece, false, nil
+	}
+	_ = s.Close() // the next start removes what remains
+	return piece, true, nil
+}

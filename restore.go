@@ -1,0 +1,64 @@
+package raft
+
+import (
+	"context"
+	"errors"
+	"io"
+
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/recovery"
+	"github.com/raft/raft/internal/replica"
+)
+
+// Restore replaces the state of the running cluster by that of a backup. Call it on the leader. It returns the index
+// of the new state, once this node has that. The index exceeds both the log's and the backup's. The members and the
+// fingerprint stay, a new term begins, and all sessions end, also those in the backup.
+//
+// backup is read as by [RestoreBackup], to a file beside the snapshots. Then commands wait, and changes of the members fail
+// with [ErrChangeInProgress]. The state machine of this node tries the new state, and gets its own back, while reads on
+// this node wait. Then the state goes through the log to all members, which switch to it together. Either all do or
+// none, whatever crashes. Commands that have waited are applied to the new state.
+//
+// An error that matches [ErrNotAccepted] says that the state has not changed. It also matches the cause:
+// [ErrNotLeader], [ErrCorrupt] for a damaged backup, [ErrChangeInProgress], the error of the state machine, that of ctx,
+// or [ErrUnsupported] until every member has said that it understands restores. Any other error is an
+// [*OutcomeUnknownError], whose index and term [Node.Resolve] accepts.
+//
+// Restore does not interrupt a call of backup.Read.
+func (n *Node) Restore(ctx context.Context, backup io.Reader) (Index, error) {
+	if ctx.Err() != nil {
+		return 0, proto.NotRestoredError(replica.ContextError(ctx))
+	}
+	checked := newOutcomes()
+	cancel := n.replica.CheckRestore(checked.send) // first, so that backup stays unread for another node
+	if _, err := checked.await(ctx, func() { cancel(ctx.Err()) }); err != nil {
+		return 0, proto.NotRestoredError(err)
+	}
+	state, last, err := recovery.StageBackup(contextReader{ctx, backup}, n.replica.Stage)
+	if err != nil {
+		return 0, proto.NotRestoredError(err)
+	}
+	defer state.Close() // the next start removes what remains
+	ended := newOutcomes()
+	cancel = n.replica.Restore(state, last.Index, ended.send)
+	defer context.AfterFunc(ctx, func() { cancel(replica.ContextError(ctx)) })()
+	outcome := <-ended // only the loop knows whether the restore may still happen
+	return outcome.index, outcome.err
+}
+
+// contextReader fails once its context has ended.
+type contextReader struct {
+	ctx context.Context
+	r   io.Reader
+}
+
+func (r contextReader) Read(p []byte) (int, error) {
+	switch {
+	case r.r == nil:
+		return 0, errors.New("the reader is nil")
+	case r.ctx.Err() != nil:
+		return 0, replica.ContextError(r.ctx)
+	default:
+		return r.r.Read(p)
+	}
+}
