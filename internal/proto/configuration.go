@@ -252,7 +252,7 @@ func (c *Configuration) decodeMember(r *wire.Reader) (Member, Origin) {
 	return m, from
 }
 
-// DecodeConfiguration reads what Encode wrote. It ignores further fields.
+// DecodeConfiguration reads what Encode wrote. It ignores further fields. index is 0 if it is not known.
 func DecodeConfiguration(index Index, data []byte) (Configuration, error) {
 	c := Configuration{Index: index, Data: data, Origins: map[NodeID]Origin{}, Intents: map[NodeID]Intent{}}
 	r := wire.NewReader(data)
@@ -313,7 +313,7 @@ func (c Configuration) check() error {
 		return errors.New("its members are not in order")
 	case slices.ContainsFunc(c.Outgoing, func(id NodeID) bool { _, ok := c.Member(id); return !ok }):
 		return errors.New("a voter of the configuration that is left is no member")
-	case c.Restore.From > c.Index || c.Restore.IsDecided() && (c.Restore.To.Index <= c.Index || c.Restore.To.Term > MaxTerm):
+	case c.Index > 0 && c.Restore.From > c.Index || c.Restore.IsDecided() && (c.Restore.To.Index <= c.Index || c.Restore.To.Term > MaxTerm):
 		return errors.New("its restore is out of order")
 	default:
 		return nil

@@ -10,6 +10,7 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/snapshot"
 	"github.com/raft/raft/internal/store"
 	"github.com/raft/raft/internal/vfs"
 )
@@ -20,37 +21,34 @@ import (
 
 // try has the state machine restore the state of a backup, and then its own again.
 func (a *applier) try(call *core.RestoreCall) error {
-	snapshots := store.SnapshotsOf(a.storage)
-	if refusal := a.keepOwnState(snapshots); refusal != nil {
-		if err := store.DiscardTrial(snapshots.FS, snapshots.Dir); err != nil { // the next start would take the state back to here
-			return fmt.Errorf("the copy of the state cannot be removed: %w", store.DiskError(err))
-		}
-		a.replica.Post(core.TrialEnded{Call: call, Err: fmt.Errorf("the present state cannot be kept for the trial: %w", refusal)})
+	trial, err := a.keepOwnState()
+	if errors.Is(err, snapshot.ErrTrialRemains) { // the next start takes the state back to here, so it must not change
+		return err
+	}
+	if err != nil {
+		a.replica.Post(core.TrialEnded{Call: call, Err: fmt.Errorf("the present state cannot be kept for the trial: %w", err)})
 		return nil
 	}
 	a.midChange = true
 	applied, refusal := a.machine.tryState(a.ctx, call)
-	wasKept, err := a.machine.undoTrial(a.ctx, snapshots.FS, snapshots.Dir)
-	switch {
-	case err != nil && a.stopped.Load():
-		return nil
-	case err != nil:
+	if err := a.machine.undoTrial(a.ctx, trial); err != nil {
+		if a.stopped.Load() {
+			return nil
+		}
 		return err
-	case !wasKept:
-		return trialError(snapshots.Dir, errors.New("the file is gone"))
 	}
 	a.midChange = false
 	a.replica.Post(core.TrialEnded{Call: call, Applied: applied, Err: refusal})
 	return nil
 }
 
-func (a *applier) keepOwnState(snapshots *store.Snapshots) (err error) {
+func (a *applier) keepOwnState() (trial *snapshot.Trial, err error) {
 	defer recoverMachinePanic(&err)
 	view, err := a.captureView()
 	if err != nil {
-		return err
+		return nil, err
 	}
-	return snapshots.BeginTrial(a.ctx, view)
+	return store.SnapshotsOf(a.storage).BeginTrial(a.ctx, view)
 }
 
 // tryState has the state machine restore the state of a backup. It returns the index that a DurableStateMachine finds there.
@@ -69,35 +67,44 @@ func (m MachineFuncs) tryState(ctx context.Context, call *core.RestoreCall) (app
 	return applied, nil
 }
 
-// undoTrial gives the state machine its own state back, if that was kept in a directory of snapshots.
-func (m MachineFuncs) undoTrial(ctx context.Context, fs vfs.FS, dir string) (wasKept bool, err error) {
-	err = store.UndoTrial(fs, dir, func(state io.Reader, size int64) (err error) {
-		defer recoverMachinePanic(&err)
-		wasKept = true
-		if err = m.restoreWhole(ctx, state, size); err == nil && m.isDurable() {
-			_, err = m.Sync()
-		}
-		return err
-	})
-	if err != nil {
-		return false, trialError(dir, err)
+// undoTrial gives the state machine its own state back, and ends the trial. Damage to the file does not look like damage
+// to the storage, because a repair would keep the state that is being tried.
+func (m MachineFuncs) undoTrial(ctx context.Context, trial *snapshot.Trial) error {
+	err := m.restoreKept(ctx, trial)
+	if err == nil {
+		return trial.End()
 	}
-	return wasKept, nil
+	_ = trial.Close() // it was only read
+	if store.IsDamage(store.DiskError(err)) {
+		err = errors.New(err.Error())
+	}
+	return fmt.Errorf("the state machine has tried a backup, and cannot get its own state back: %w. "+
+		"If that persists, replace this member by a new one with an empty directory and state", err)
 }
 
-// trialError never looks like damage, because a repair would keep the state that is being tried.
-func trialError(dir string, cause error) error {
-	return fmt.Errorf("the state machine has tried a backup, and cannot get its own state back from %s: %s. "+
-		"If that persists, replace this member by a new one with an empty directory and state", dir, proto.ErrorText(cause))
-}
-
-// endInterruptedTrial deals with a trial that an earlier process has left. Only a DurableStateMachine still has its effect.
-func (m MachineFuncs) endInterruptedTrial(ctx context.Context, fs vfs.FS, dir string) error {
-	if !m.isDurable() {
-		return store.DiscardTrial(fs, dir)
+func (m MachineFuncs) restoreKept(ctx context.Context, trial *snapshot.Trial) (err error) {
+	defer recoverMachinePanic(&err)
+	state, size, err := store.StateBefore(trial)
+	if err == nil {
+		err = m.restoreWhole(ctx, state, size)
 	}
-	_, err := m.undoTrial(ctx, fs, dir)
+	if err == nil && m.isDurable() {
+		_, err = m.Sync()
+	}
 	return err
+}
+
+// endInterruptedTrial ends a trial that an earlier process has left in a directory of snapshots, if there is one. Only a
+// DurableStateMachine still has its effect.
+func (m MachineFuncs) endInterruptedTrial(ctx context.Context, fs vfs.FS, dir string) error {
+	switch trial, err := snapshot.FindTrial(fs, dir); {
+	case trial == nil:
+		return err
+	case m.isDurable():
+		return m.undoTrial(ctx, trial)
+	default:
+		return trial.End()
+	}
 }
 
 // restoreWhole restores a state. The state machine may have taken a failed read for the end.

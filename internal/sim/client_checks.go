@@ -32,9 +32,10 @@ type Operation struct {
 	Index    uint64        `json:"index,omitempty"`
 	Response string        `json:"response,omitempty"`
 
-	Term     uint64 `json:"-"` // of its entry
-	Executed bool   `json:"-"` // it is known to be executed, although its result is unknown
-	Weak     bool   `json:"-"` // a read that may be stale
+	Term      uint64 `json:"-"` // of its entry
+	Executed  bool   `json:"-"` // it is known to be executed, although its result is unknown
+	Weak      bool   `json:"-"` // a read that may be stale
+	IsRestore bool   `json:"-"` // of a backup
 }
 
 // Oracle checks what the clients saw against what the cluster applied.
@@ -76,6 +77,12 @@ func (o *Oracle) Misses(n int, index uint64) (Applied, bool) {
 		return o.applied[n], true
 	}
 	return Applied{}, false
+}
+
+// Before returns the commands that were applied before an index.
+func (o *Oracle) Before(index uint64) []Applied {
+	n, _ := slices.BinarySearchFunc(o.applied, index, func(a Applied, index uint64) int { return cmp.Compare(a.Index, index) })
+	return o.applied[:n]
 }
 
 // Sessions checks a node's session table after an entry. It is a function of the log, so all nodes have the same
@@ -222,11 +229,11 @@ func (o *Oracle) Acknowledged() (n int) {
 	return n
 }
 
-// WriteHistory writes all operations but weak reads as JSON, one per line.
+// WriteHistory writes all operations but weak reads and restores as JSON, one per line.
 func (o *Oracle) WriteHistory(w io.Writer) error {
 	encoder := json.NewEncoder(w)
 	for _, op := range slices.Concat(o.Operations, o.Reads) {
-		if op.Weak {
+		if op.Weak || op.IsRestore {
 			continue
 		}
 		if err := encoder.Encode(op); err != nil {

@@ -62,6 +62,7 @@ const (
 	LeaveOne     // one voter is left, and restarts at the same moment
 	Race         // another operator wants something else at the same moment
 	Transfer     // leadership is handed over
+	Restore      // a backup replaces the state of the running cluster
 	FaultKinds   // how many there are
 )
 
@@ -71,7 +72,7 @@ var faultNames = [FaultKinds]string{
 	"rot", "diverge", "backup",
 	"bad machine", "no files", "full streams", "false start",
 	"add learner", "add voter", "ensure", "promote", "demote", "remove", "remove leader",
-	"joint change", "replace all", "leave one", "race", "transfer",
+	"joint change", "replace all", "leave one", "race", "transfer", "restore",
 }
 
 func (k FaultKind) String() string { return faultNames[k] }
@@ -156,7 +157,7 @@ var profiles = [FaultKinds]struct {
 	BadMachine: {time.Second, 30}, NoFiles: {1500 * time.Millisecond, 40},
 	FullStreams: {500 * time.Millisecond, 15}, BadStart: {300 * time.Millisecond, 15},
 	AddLearner: {0, 60}, AddVoter: {0, 120}, Ensure: {0, 120}, Promote: {0, 60}, Demote: {0, 30}, Remove: {0, 60}, RemoveLeader: {0, 40},
-	Joint: {0, 100}, ReplaceAll: {0, 40}, LeaveOne: {0, 50}, Race: {0, 40}, Transfer: {0, 80},
+	Joint: {0, 100}, ReplaceAll: {0, 40}, LeaveOne: {0, 50}, Race: {0, 40}, Transfer: {0, 80}, Restore: {0, 100},
 }
 
 // DrawPlan draws the faults of n nodes until a time. Each run has only some kinds, each at a random strength. This

@@ -22,14 +22,15 @@ func (j *Judge) Exclude(node int, is bool) { j.excluded[node] = is }
 // Lose records a recovery from one node with this log, which continues in another term. It returns the index up to
 // which that log has the entries committed before.
 func (j *Judge) Lose(last uint64, term func(index uint64) uint64) uint64 {
-	last = min(last, j.Committed())
-	for last > 0 && j.committed[last-1].term != term(last) {
-		last--
+	j.noteRestored(func(id entryID) bool { return term(id.index) == id.term })
+	n, _ := j.position(last + 1)
+	for n > 0 && j.committed[n-1].term != term(j.committed[n-1].index) {
+		n--
 	}
-	committed, verdict := j.committed[:last], j.verdict
+	committed, verdict := j.committed[:n], j.verdict
 	*j = *NewJudge()
 	j.committed, j.verdict = committed, verdict
-	return last
+	return j.Committed()
 }
 
 // checkOneChangeAtATime checks that a configuration differs from the previous one by one voter, or begins or ends

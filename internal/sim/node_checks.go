@@ -1,6 +1,10 @@
 package sim
 
-import "fmt"
+import (
+	"cmp"
+	"fmt"
+	"slices"
+)
 
 // Observation is the state of a node, as a judge sees it.
 type Observation struct {
@@ -39,7 +43,8 @@ type Ballot struct{ Term, Vote uint64 }
 type Judge struct {
 	leaders   map[uint64]int          // by term
 	entries   map[entryID]entryRecord // of every log that was seen
-	committed []commitment            // by index, from 1 on
+	committed []commitment            // by index, from 1 on; only a restore skips indexes
+	decided   []entryID               // the snapshots of restores that were seen committed
 	nodes     map[int]*nodeRecord
 	votes     map[Ballot]map[int]bool // the nodes that had each vote on their disk
 	logEnds   map[int]LogEnd          // the end of the log on each disk
@@ -54,7 +59,7 @@ type entryID struct{ index, term uint64 }
 type entryRecord struct{ digest, before uint64 }
 
 // commitment is the entry that was committed at an index, and the term in which it first was.
-type commitment struct{ term, digest, in uint64 }
+type commitment struct{ index, term, digest, in uint64 }
 
 // nodeRecord is what was seen of a node before.
 type nodeRecord struct {
@@ -81,8 +86,37 @@ func (j *Judge) Failf(invariant, format string, args ...any) {
 	}
 }
 
-// Committed returns how many entries were ever seen committed.
-func (j *Judge) Committed() uint64 { return uint64(len(j.committed)) }
+// Committed returns the last entry that was ever seen committed.
+func (j *Judge) Committed() uint64 {
+	if len(j.committed) == 0 {
+		return 0
+	}
+	return j.committed[len(j.committed)-1].index
+}
+
+// Commitments returns how many entries were ever seen committed.
+func (j *Judge) Commitments() int { return len(j.committed) }
+
+// position returns where an entry is among the committed ones, or would be, and whether it is there.
+func (j *Judge) position(index uint64) (int, bool) {
+	return slices.BinarySearchFunc(j.committed, index, func(c commitment, index uint64) int { return cmp.Compare(c.index, index) })
+}
+
+// Decide records that a committed entry has decided on a restore, so that a snapshot of this entry may replace logs.
+func (j *Judge) Decide(index, term uint64) {
+	if id := (entryID{index, term}); !slices.Contains(j.decided, id) {
+		j.decided = append(j.decided, id)
+	}
+}
+
+// noteRestored counts the snapshot of a restore as a committed entry, if a log begins with it.
+func (j *Judge) noteRestored(begins func(entryID) bool) {
+	for _, id := range j.decided {
+		if id.index > j.Committed() && begins(id) {
+			j.committed = append(j.committed, commitment{index: id.index, term: id.term, in: id.term})
+		}
+	}
+}
 
 // Observe checks a node. Call it after each event of the node.
 func (j *Judge) Observe(o Observation) {
@@ -91,6 +125,7 @@ func (j *Judge) Observe(o Observation) {
 		k = &nodeRecord{}
 		j.nodes[o.Node] = k
 	}
+	j.noteRestored(func(id entryID) bool { return id == entryID{o.First - 1, o.CompactedTerm} })
 	j.checkMonotonic(o, k)
 	j.checkElectionSafety(o)
 	j.checkLogMatching(o, k)
@@ -172,16 +207,18 @@ func (j *Judge) checkCommitsStay(o Observation, k *nodeRecord) {
 	}
 	for i := from; i <= min(o.Commit, o.Last); i++ {
 		term, digest := o.Entry(i)
-		if n := uint64(len(j.committed)); i <= n {
-			if c := j.committed[i-1]; c.term != term || c.digest != digest {
+		at, isKnown := j.position(i)
+		if isKnown {
+			if c := j.committed[at]; c.term != term || c.digest != digest {
 				j.Failf("committed entries stay", "entry %d was committed with term %d, and with term %d on node %d", i, c.term, term, o.Node)
 			}
 			continue
-		} else if i > n+1 {
-			j.Failf("committed entries stay", "node %d commits entry %d, the last that was ever seen is %d", o.Node, i, n)
+		}
+		if i > 1 && (at == 0 || j.committed[at-1].index != i-1) {
+			j.Failf("committed entries stay", "node %d commits entry %d, and the one before was never seen", o.Node, i)
 			return
 		}
-		j.committed = append(j.committed, commitment{term, digest, o.Term})
+		j.committed = slices.Insert(j.committed, at, commitment{i, term, digest, o.Term})
 	}
 }
 
@@ -190,9 +227,9 @@ func (j *Judge) checkCompaction(o Observation) {
 	if o.First <= 1 {
 		return
 	}
-	if n := uint64(len(j.committed)); o.First-1 > n || j.committed[o.First-2].term != o.CompactedTerm {
+	if at, isKnown := j.position(o.First - 1); !isKnown || j.committed[at].term != o.CompactedTerm {
 		j.Failf("only committed entries are compacted",
-			"node %d has compacted entry %d of term %d, of %d that were ever seen committed", o.Node, o.First-1, o.CompactedTerm, n)
+			"node %d has compacted entry %d of term %d, of %d that were ever seen committed", o.Node, o.First-1, o.CompactedTerm, j.Committed())
 	}
 }
 
@@ -201,8 +238,11 @@ func (j *Judge) checkLeaderCompleteness(o Observation, k *nodeRecord) {
 	if !o.Leads || k.last.Leads && k.last.Term == o.Term && k.last.Epoch == o.Epoch {
 		return
 	}
-	for i := uint64(len(j.committed)); i >= max(o.First, 1); i-- {
-		c := j.committed[i-1]
+	for _, c := range slices.Backward(j.committed) {
+		i := c.index
+		if i < o.First {
+			return
+		}
 		if c.in >= o.Term {
 			continue
 		}

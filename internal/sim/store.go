@@ -23,6 +23,7 @@ func (s *Store) Values() map[string]string { return maps.Clone(s.values) }
 //	ID get KEY            the value
 //	ID put KEY VALUE      the value before
 //	ID cas KEY OLD VALUE  the value before; it is set if that was OLD
+//	ID only KEY VALUE     nothing; all other registers are unset, as by the restore of a backup
 //
 // ID is unique. A register that was never set has the value "-".
 func (s *Store) Apply(command string) string {
@@ -38,6 +39,9 @@ func (s *Store) Apply(command string) string {
 	switch {
 	case words[1] == "put" && len(words) == 4:
 		s.values[key] = words[3]
+	case words[1] == "only" && len(words) == 4:
+		s.values = map[string]string{key: words[3]}
+		return ""
 	case words[1] == "cas" && len(words) == 5 && was == words[3]:
 		s.values[key] = words[4]
 	}

@@ -6,13 +6,12 @@ import (
 
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/snapshot"
-	"github.com/raft/raft/internal/vfs"
 )
 
-// BeginTrial durably keeps the state in a view, which it closes, until [UndoTrial] or [DiscardTrial].
-func (s *Snapshots) BeginTrial(ctx context.Context, view proto.SnapshotView) error {
+// BeginTrial durably keeps the state in a view, which it closes.
+func (s *Snapshots) BeginTrial(ctx context.Context, view proto.SnapshotView) (*snapshot.Trial, error) {
 	job, isClosed := proto.SnapshotJob{View: view}, false
-	err := s.Files.BeginTrial(func(file io.Writer) error {
+	trial, err := s.Files.BeginTrial(func(file io.Writer) error {
 		return asBackup(file, func(w io.Writer) error {
 			isClosed = true
 			return writeState(ctx, job, w)
@@ -21,45 +20,17 @@ func (s *Snapshots) BeginTrial(ctx context.Context, view proto.SnapshotView) err
 	if !isClosed {
 		_ = CloseView(job) // err says more
 	}
-	return err
+	return trial, err
 }
 
-// DiscardTrial removes the state that BeginTrial has kept in a directory, if there is one.
-func DiscardTrial(fs vfs.FS, dir string) error {
-	file, err := snapshot.OpenTrial(fs, dir)
-	if file == nil || err != nil {
-		return err
+// StateBefore returns the state that BeginTrial has kept, and its size. It checks the whole file first.
+func StateBefore(trial *snapshot.Trial) (state io.Reader, size int64, err error) {
+	if state, err = stateIn(trial); err != nil {
+		return nil, 0, err
 	}
-	_ = file.Close() // it was not even read
-	return snapshot.EndTrial(fs, dir)
-}
-
-// UndoTrial passes the state that BeginTrial has kept in a directory to restore, if there is one, and then removes it.
-// It checks the whole file first.
-func UndoTrial(fs vfs.FS, dir string, restore func(state io.Reader, size int64) error) error {
-	file, err := snapshot.OpenTrial(fs, dir)
-	if file == nil || err != nil {
-		return err
+	if size, err = io.Copy(io.Discard, state); err != nil {
+		return nil, 0, err
 	}
-	err = restoreFromFile(file, restore)
-	_ = file.Close() // it was only read
-	if err != nil {
-		return err
-	}
-	return snapshot.EndTrial(fs, dir)
-}
-
-func restoreFromFile(file vfs.File, restore func(io.Reader, int64) error) error {
-	state, err := stateIn(file)
-	if err != nil {
-		return err
-	}
-	size, err := io.Copy(io.Discard, state)
-	if err != nil {
-		return err
-	}
-	if state, err = stateIn(file); err != nil {
-		return err
-	}
-	return restore(state, size)
+	state, err = stateIn(trial)
+	return state, size, err
 }

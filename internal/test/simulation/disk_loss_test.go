@@ -63,7 +63,7 @@ func (n *node) isNamelessAt(other *node) bool {
 	if other == n || len(entries) == 0 || other.last <= 1 && other.durable.Term <= core.FoundingTerm {
 		return false
 	}
-	last, err := proto.DecodeConfiguration(1, entries[len(entries)-1].Data)
+	last, err := proto.DecodeConfiguration(0, entries[len(entries)-1].Data)
 	if err != nil {
 		panic(err)
 	}

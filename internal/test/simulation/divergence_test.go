@@ -174,7 +174,8 @@ func (n *node) updateFinding() *divergenceFinding {
 
 // checkChunk requires that a chunk has no state that its sender knows to differ, or to have differed.
 func (n *node) checkChunk(chunk *proto.InstallSnapshot) {
-	if f := n.updateFinding(); f.differs || chunk.LastIndex < f.agreedAt {
+	isOfBackup := chunk.LastIndex == n.driver.Configuration().Restore.To.Index
+	if f := n.updateFinding(); !isOfBackup && (f.differs || chunk.LastIndex < f.agreedAt) {
 		n.judge.Failf("a diverged member sends no snapshot", "%s sends its snapshot of entry %d to %s", n.id, chunk.LastIndex, chunk.To)
 	}
 }

@@ -156,9 +156,9 @@ func (e env) Call(_ context.Context, a procedure.AskPeer, done func(*proto.Forwa
 
 func (n *node) runTask() {
 	defer n.beginWork()()
-	task := n.task
-	n.task = nil
-	n.replica.Apply(*task)
+	n.task, n.running = nil, n.task
+	n.replica.Apply(*n.running)
+	n.running = nil
 }
 
 func (n *node) runJobs() {

@@ -43,6 +43,9 @@ func (s *simulation) checkLiveness(stop func() bool) error {
 		err = s.awaitConvergence(fresh, len(away) > 0, stop)
 	}
 	if err == nil {
+		err = s.awaitRestores(len(away) > 0, stop)
+	}
+	if err == nil {
 		err = s.awaitNaming(stop)
 	}
 	if err == nil {
@@ -68,7 +71,7 @@ func (s *simulation) awaitFreshCommand(stop func() bool) (fresh string, err erro
 	try := func(timeout time.Duration) {
 		for end := s.world.Now() + timeout; s.world.Now() < end && !done(); attempt++ {
 			if leader := s.leader(); leader != nil && fresh == "" {
-				command := fmt.Sprintf("fresh%d put fresh %d", attempt, attempt)
+				command := fmt.Sprintf("fresh%d put fresh %d", len(s.oracle.Operations), attempt)
 				op := s.oracle.Begin(-1, leader.number, s.world.Now(), command)
 				leader.propose(op, func() {
 					if op.Outcome == sim.Done {
@@ -102,7 +105,7 @@ func (s *simulation) awaitFreshCommand(stop func() bool) (fresh string, err erro
 func (s *simulation) awaitConvergence(fresh string, someAreAway bool, stop func() bool) error {
 	const bytesPerEntry = 200 // at most, with the configurations of many members
 	began, timeout := s.world.Now(), 20*electionTimeout
-	timeout += time.Duration(s.committed()) * bytesPerEntry * time.Second / time.Duration(s.settings.snapshotRate)
+	timeout += time.Duration(s.judge.Commitments()) * bytesPerEntry * time.Second / time.Duration(s.settings.snapshotRate)
 	if leader := s.leader(); leader != nil && leader.driver.HasSnapshotFailed() {
 		timeout += core.SnapshotRetryDelay
 	}
@@ -219,5 +222,5 @@ func (s *simulation) isStable() bool {
 		return false
 	}
 	c := leader.driver
-	return !c.Configuration().IsJoint() && c.Configuration().Index <= c.Commit()
+	return !c.Configuration().IsJoint() && !c.Configuration().Restore.IsUnderWay() && c.Configuration().Index <= c.Commit()
 }

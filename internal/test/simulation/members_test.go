@@ -98,6 +98,9 @@ func (n *node) recordCommittedMembers(c *core.Probe) {
 		if one.Index >= n.members.committedIndex {
 			n.members.committedIndex, n.members.committed = one.Index, one
 		}
+		if one.Restore.IsDecided() {
+			n.judge.Decide(uint64(one.Restore.To.Index), uint64(one.Restore.To.Term))
+		}
 		n.checkAcked(one)
 		for _, other := range n.nodes {
 			if _, member := one.Member(other.id); other.lost && (!member || one.Disk(other.id) == proto.AwaitedDisk) && one.Index > other.lostAt {

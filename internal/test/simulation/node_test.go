@@ -48,6 +48,7 @@ type node struct {
 	saving            *proto.SaveBatch
 	hungWrite         func()          // the write that waits for a hung disk
 	task              *core.ApplyTask // that the applier has not begun
+	running           *core.ApplyTask // that it carries out
 	restores          int             // how many such tasks have restored a snapshot
 	jobs              []*replica.Job  // that have not begun
 	durable           proto.HardState
@@ -77,6 +78,7 @@ func (n *node) kill() { n.crash(vfs.CrashKill, 0) }
 // point.
 func (n *node) crash(mode vfs.CrashMode, seed uint64) {
 	n.lastWriteUnknown = n.lastWriteUnknown || n.driver != nil && n.saving != nil
+	n.cutTrialShort()
 	if n.driver != nil && n.saving != nil && n.random.IntN(4) > 0 {
 		n.disk.FailAfter(n.disk.Operations() + 2 + int(n.random.ExpFloat64())) // mostly before the sync
 		_ = n.storage.Save(*n.saving)                                          // the process is gone before the result

@@ -54,6 +54,8 @@ func (m injector) Operate(f sim.Fault) {
 		o.race()
 	case sim.Transfer:
 		o.transfer()
+	case sim.Restore:
+		o.restore()
 	}
 }
 

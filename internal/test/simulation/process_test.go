@@ -116,6 +116,7 @@ func (e env) BeginDisk() {
 	n.chunk, n.peers = proto.Entries{}, map[proto.NodeID]*peerStream{}
 	r.Probe().WatchApplier(n.applierTime, n.checkSessions)
 	n.countStart()
+	n.checkOwnState("starts")
 	n.world.Log(sim.Line{Kind: "start", Node: n.number, Peer: -1})
 	n.world.Count("starts")
 	_ = n.scrub() // what a crash leaves must not count as damage

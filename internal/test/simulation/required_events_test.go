@@ -36,6 +36,7 @@ var requiredEvents = []string{
 	"calls of Found that succeeded", "calls of Found that failed", "waiting nodes wiped", "timeouts do not fit", "values of forwarded commands",
 	"requests that Admit granted", "requests that Admit refused",
 	"slow answers of Admit or of a check of the files", "nodes that left their disk with consent",
+	"restores done", "restores refused", "backups that replaced a state", "restores that were disturbed",
 }
 
 // requiredRareEvents must all occur within a thousand runs.
@@ -50,4 +51,5 @@ var requiredRareEvents = []string{
 	"large commands done", "transactions that failed", "restores that failed", "captures that failed", "bad starts refused",
 	"cannot restore snapshot", "cannot send snapshot", "cannot store snapshot", "entries that a stream had no room for",
 	"founders that lost their disks and heard from a survivor", "removed founders that came back with their old Peers", "remove dead member",
+	"restores after the faults", "restores unknown", "restores given up", "states that a trial refused", "durable states that a crash left in a trial",
 }

@@ -127,8 +127,8 @@ func simulate(t *testing.T, seed uint64, total *totals) {
 		}
 		total.add(founding.simulation)
 	}
-	if *historiesFlag == "" || s.world.Counts()["acknowledged commands that were lost"] > 0 {
-		return // a history with lost commands is not linearizable
+	if *historiesFlag == "" || s.world.Counts()["acknowledged commands that were lost"]+s.world.Counts()["backups that replaced a state"] > 0 {
+		return // a history with lost commands is not linearizable, and a restore concerns more than one register
 	}
 	file, err := os.Create(filepath.Join(*historiesFlag, fmt.Sprintf("%d.jsonl", seed)))
 	if err == nil {

@@ -18,9 +18,13 @@ type stateMachine struct {
 	index  proto.Index // of the last command
 	recent []string    // commands
 	wrong  bool        // see [injector.Diverge]
+
+	tried       *foreignState // the state is that of a backup on trial; nil: it is the node's own
+	endsInTrial bool          // the process ends before the machine has its own state again
 }
 
 func (m *stateMachine) ApplyBatch(commands []replica.Command, results []replica.ApplyResult) {
+	m.node.checkOwnState("applies a command")
 	for i, c := range commands {
 		command := string(c.Data)
 		if err := m.node.oracle.Apply(m.node.number, m.n, sim.Applied{Index: uint64(c.Index), Command: command}); err != nil {
@@ -48,12 +52,13 @@ type machineSnapshot struct {
 	Applied int // commands
 	Values  map[string]string
 	Recent  []string
-	Index   proto.Index // of the last command
-	Wrong   bool        `json:",omitempty"`
+	Index   proto.Index   // of the last command
+	Wrong   bool          `json:",omitempty"`
+	Foreign *foreignState `json:",omitempty"`
 }
 
 func (m *stateMachine) Snapshot() ([]byte, error) {
-	return json.Marshal(machineSnapshot{m.n, m.store.Values(), m.latest(20), m.index, m.wrong})
+	return json.Marshal(machineSnapshot{m.n, m.store.Values(), m.latest(20), m.index, m.wrong, m.tried})
 }
 
 func (m *stateMachine) Restore(snapshot []byte) error {
@@ -61,8 +66,14 @@ func (m *stateMachine) Restore(snapshot []byte) error {
 	if err := json.Unmarshal(snapshot, &state); err != nil {
 		return err
 	}
+	if state.Foreign != nil {
+		return m.restoreForeign(state)
+	}
+	if m.endsInTrial {
+		return errMachine
+	}
 	m.n, m.store, m.recent, m.index = state.Applied, sim.StoreOf(state.Values), state.Recent, state.Index
-	m.wrong = state.Wrong
+	m.wrong, m.tried = state.Wrong, nil
 	if err := m.node.oracle.Restored(m.node.number, m.n, m.store); err != nil {
 		m.node.judge.Failf("the clients' view", "%v", err)
 	}

@@ -1,0 +1,226 @@
+package simulation
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/recovery"
+	"github.com/raft/raft/internal/sim"
+)
+
+// A backup replaces the state of the running cluster. For the oracle that is a command at the index of the restore.
+
+// foreignState is the state in such a backup.
+type foreignState struct {
+	Command   string // whose effect it has
+	IsRefused bool   // by the state machine, once that has taken it
+	Padding   string // so that it takes several pieces
+}
+
+var errRefusedState = errors.New("the state is of no use")
+
+// restore does what raft.Node.Restore does, mostly on the leader.
+func (o operator) restore() *sim.Operation {
+	n := o.leader
+	if other := o.nodes[o.random.IntN(len(o.nodes))]; other.driver != nil && o.random.IntN(10) == 0 {
+		n = other
+	}
+	op := o.oracle.Begin(-1, n.number, o.world.Now(), fmt.Sprintf("restore%d.%d only k%d %d", len(o.name), len(o.oracle.Operations), o.random.IntN(4), o.random.IntN(10)))
+	op.IsRestore = true
+	foreign := &foreignState{Command: op.Command, IsRefused: o.random.IntN(8) == 0, Padding: strings.Repeat(" ", o.random.IntN(1500))}
+	last := proto.EntryID{Index: 1 + proto.Index(o.random.Uint64N(4<<o.random.IntN(30))), Term: 1}
+	state, _ := json.Marshal(machineSnapshot{Index: last.Index, Foreign: foreign})
+	var backup bytes.Buffer
+	if err := recovery.WriteBackup(&backup, last, bytes.NewReader(state)); err != nil {
+		panic(err)
+	}
+	timeout := 20 * electionTimeout
+	if o.random.IntN(5) == 0 {
+		timeout = time.Duration(o.random.Int64N(int64(3 * heartbeatInterval)))
+	}
+	o.disturbRestore(n)
+	atLeast := max(last.Index, n.driver.Last())
+	ended := func(index proto.Index, err error) { n.recordRestore(op, foreign, atLeast, index, err) }
+	n.awaitRestore(timeout, n.replica.CheckRestore, func(_ proto.Index, err error) {
+		if err != nil || n.driver == nil {
+			ended(0, proto.NotRestoredError(errors.Join(err, proto.ErrNotAccepted)))
+			return
+		}
+		r := n.replica
+		staged, _, err := recovery.StageBackup(&backup, r.Stage)
+		if err != nil {
+			ended(0, proto.NotRestoredError(err))
+			return
+		}
+		atLeast = max(last.Index, n.committed())
+		n.awaitRestore(timeout, func(done func(proto.Index, error)) func(error) { return r.Restore(staged, last.Index, done) },
+			func(index proto.Index, err error) {
+				_ = staged.Close()
+				ended(index, err)
+			})
+	})
+	return op
+}
+
+// awaitRestores requires, in some runs, that a restore succeeds once the faults are over, and that all members get its state.
+func (s *simulation) awaitRestores(someAreAway bool, stop func() bool) error {
+	isAbsent := func(n *node) bool { return n.lost || n.isDamaged() } // it may never say what it understands
+	if someAreAway || s.random.IntN(8) > 0 || slices.ContainsFunc(s.nodes, isAbsent) {
+		return nil
+	}
+	for range 30 {
+		op := &sim.Operation{Outcome: sim.Refused}
+		if leader := s.leader(); leader != nil {
+			op = operator{s, leader, s.random}.restore()
+		}
+		s.world.RunUntil(s.world.Now()+20*electionTimeout, func() bool { return stop() || op.Outcome != sim.Pending })
+		if stop() {
+			return nil
+		}
+		if op.Outcome == sim.Done {
+			fresh, err := s.awaitFreshCommand(stop)
+			if err != nil {
+				return err
+			}
+			s.world.Count("restores after the faults")
+			return s.awaitConvergence(fresh, false, stop)
+		}
+		s.world.RunUntil(s.world.Now()+electionTimeout, stop)
+	}
+	return fmt.Errorf("liveness: no restore succeeds: %s", s)
+}
+
+// awaitRestore waits for a step of a restore, which must end soon after it is cancelled.
+func (n *node) awaitRestore(timeout time.Duration, begin func(done func(proto.Index, error)) (cancel func(error)), done func(proto.Index, error)) {
+	var end *waitResult
+	cancelledIn := -1
+	cancel := begin(func(index proto.Index, err error) {
+		if end != nil {
+			n.judge.Failf("every call ends once", "a restore on %s ends with %v, and then with %v", n.id, end.err, err)
+		}
+		end = &waitResult{index, err}
+	})
+	n.block(timeout, func(expired bool) bool {
+		switch {
+		case end != nil:
+			done(end.index, end.err)
+		case expired && cancelledIn < 0:
+			cancelledIn = n.turns
+			cancel(errTimeout)
+			n.world.Count("restores given up")
+		case expired && n.turns > cancelledIn:
+			n.judge.Failf("every call ends", "a restore on %s goes on after it was cancelled", n.id)
+		}
+		return end != nil
+	}, func() {})
+}
+
+// recordRestore records the outcome of a restore.
+func (n *node) recordRestore(op *sim.Operation, foreign *foreignState, atLeast, index proto.Index, err error) {
+	var unknown *proto.OutcomeUnknownError
+	switch op.Return = n.world.Now(); {
+	case err == nil && (index <= atLeast || foreign.IsRefused):
+		n.judge.Failf("exact outcomes", "%+v is restored at %d, and the log or the backup ended at %d", foreign, index, atLeast)
+	case err == nil:
+		op.Outcome, op.Index = sim.Done, uint64(index)
+	case errors.As(err, &unknown):
+		op.Outcome, op.Index, op.Term = sim.Unknown, uint64(unknown.Index), uint64(unknown.Term)
+		n.scheduleResolve(op)
+	case errors.Is(err, proto.ErrNotAccepted):
+		op.Outcome = sim.Refused
+	default:
+		n.judge.Failf("documented errors", "a restore ends with %v", err)
+	}
+	if errors.Is(err, errRefusedState) {
+		n.world.Count("states that a trial refused")
+	}
+	n.world.Count("restores " + string(op.Outcome))
+}
+
+// disturbRestore often lets something happen to the leader at a stage of its restore, since these are short.
+func (o operator) disturbRestore(n *node) {
+	r, random := n.replica, o.random
+	restore := func() proto.Restore { return n.driver.Configuration().Restore }
+	isCommitted := func() bool { return n.driver.Configuration().Index <= n.driver.Commit() }
+	stages := []func() bool{
+		func() bool { return n.task != nil && n.task.Trial != nil },
+		func() bool { return restore().IsUnderWay() && n.driver.Last() > restore().From },
+		func() bool { return restore().IsDecided() },
+		func() bool { return restore().IsDecided() && isCommitted() },
+		func() bool {
+			return restore().To == n.driver.Compacted() && restore().To.Index == n.driver.Last() && n.driver.Last() > 0
+		},
+		func() bool { return restore().To.Index == n.driver.Last() && n.driver.Role() == proto.Candidate },
+	}
+	stage := random.IntN(len(stages) + 3)
+	if stage >= len(stages) {
+		return
+	}
+	kinds := []sim.FaultKind{sim.Kill, sim.PowerCut, sim.Isolate, sim.Isolate, sim.Freeze, sim.Blackout, sim.LoseMajority, sim.Corrupt, sim.NoFiles}
+	fault := sim.Fault{Kind: kinds[random.IntN(len(kinds))], Node: n.number, For: time.Duration(random.Int64N(int64(4 * electionTimeout))), Seed: random.Uint64()}
+	if fault.Kind == sim.LoseMajority {
+		fault.Node, fault.For = random.IntN(o.settings.nodes), 0
+	}
+	o.world.Poll(func() bool {
+		isOver := o.faultsOver || n.replica != r || n.driver == nil
+		if isOver || !stages[stage]() {
+			return isOver
+		}
+		o.world.Count("restores that were disturbed")
+		o.world.Inject(sim.Plan{fault}, o.network, injector{o.simulation})
+		return true
+	})
+}
+
+// cutTrialShort ends the process at a random point of a trial, if one is due.
+func (n *node) cutTrialShort() {
+	if n.task == nil || n.task.Trial == nil {
+		return
+	}
+	if n.random.IntN(2) == 0 {
+		n.disk.FailAfter(n.disk.Operations() + 1 + n.random.IntN(20))
+	} else {
+		n.machine.endsInTrial = true
+	}
+	if n.runTask(); n.machine.tried != nil && n.settings.durable {
+		n.world.Count("durable states that a crash left in a trial")
+	}
+}
+
+// restoreForeign restores the state of a backup, for a trial or for good.
+func (m *stateMachine) restoreForeign(state machineSnapshot) error {
+	n, foreign := m.node, state.Foreign
+	m.store, m.index, m.wrong, m.tried = sim.NewStore(), state.Index, false, foreign
+	m.store.Apply(foreign.Command)
+	if n.running == nil || n.running.Trial != nil {
+		if n.kept, _ = m.Snapshot(); foreign.IsRefused && n.running != nil {
+			return errRefusedState
+		}
+		return nil
+	}
+	at := uint64(n.running.Restore.Index)
+	before := n.oracle.Before(at)
+	m.n, m.tried, m.recent = len(before)+1, nil, nil
+	for _, a := range before {
+		m.recent = append(m.recent, a.Command)
+	}
+	if err := n.oracle.Apply(n.number, len(before), sim.Applied{Index: at, Command: foreign.Command}); err != nil {
+		n.judge.Failf("the clients' view", "%v", err)
+	}
+	n.kept, _ = m.Snapshot()
+	n.world.Count("backups that replaced a state")
+	return nil
+}
+
+// checkOwnState requires that the state machine does not have a state that was only to be tried.
+func (n *node) checkOwnState(what string) {
+	if tried := n.machine.tried; tried != nil {
+		n.judge.Failf("a state on trial is not used", "%s %s with that of %q", n.id, what, tried.Command)
+	}
+}
