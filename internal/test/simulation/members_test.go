@@ -95,7 +95,7 @@ func (n *node) recordCommittedMembers(c *core.Probe) {
 		if one.Index > c.Commit() {
 			break
 		}
-		if one.Index >= n.members.committedIndex {
+		if one.Index >= n.members.committedIndex && one.Index != one.Restore.To.Index { // no disk may have that of a restore yet
 			n.members.committedIndex, n.members.committed = one.Index, one
 		}
 		if one.Restore.IsDecided() {
