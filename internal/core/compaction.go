@@ -106,10 +106,10 @@ func (d *Driver) needsCapture(now time.Duration) bool {
 	switch limit, isAmidRestore := d.snapshotLimit(); {
 	case p.capturing || p.writing || d.applied == 0 || d.isAhead():
 		return false
-	case !d.core.knowsConfigurationAt(limit): // wait until more is applied
+	case !d.core.knowsConfigurationAt(d.applied): // wait until more is applied
 		return false
 	case isAmidRestore: // a snapshot would soon be obsolete
-		return len(p.backups) > 0 || p.wanted && now >= p.retryAt && limit > d.core.snapshot.Index
+		return len(p.backups) > 0 || p.wanted && now >= p.retryAt && limit > d.core.snapshot.Index && d.core.knowsConfigurationAt(limit)
 	case len(p.waiters)+len(p.backups) > 0:
 		return true
 	case now < p.retryAt || d.applied <= d.core.snapshot.Index:

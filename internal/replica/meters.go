@@ -154,7 +154,7 @@ func (o *turnMeter) observeWork(now time.Duration, v *core.View, w *core.Work) {
 	} else if !v.Saving {
 		o.saving.End(now)
 	}
-	if job := w.Snapshot; job != nil && job.Backup == nil && !job.ForChecksum {
+	if job := w.Snapshot; job != nil && job.Backup == nil && !job.ForChecksum || w.Rebuild != nil {
 		o.writing.Begin(now, &o.Snapshot)
 	} else if !v.WritingSnapshot {
 		o.writing.End(now)
@@ -163,7 +163,7 @@ func (o *turnMeter) observeWork(now time.Duration, v *core.View, w *core.Work) {
 	case task == nil && v.Applying:
 	case task == nil || task.Capture != nil:
 		o.applying.End(now)
-	case task.Restore != proto.EntryID{}:
+	case task.Restore != proto.EntryID{} || task.Trial != nil:
 		o.applying.Begin(now, &o.Restore)
 	default:
 		o.applying.Begin(now, &o.Apply)
