@@ -20,6 +20,10 @@ type Options struct {
 	// Actions and download the whole state. Requests that a browser makes for another site are refused.
 	AllowChanges bool
 
+	// AllowRestore lets every client replace the whole state of the cluster by a backup, see [raft.Node.Restore].
+	// It is independent of AllowChanges. Requests that a browser makes for another site are refused.
+	AllowRestore bool
+
 	// Hosts are the DNS names of the handler, without ports. They guard against a site that points its
 	// own name at the handler's address (DNS rebinding). IP addresses and localhost always work. Under
 	// any other name browsers cannot make changes, and if Hosts is set, nothing is served at all.
@@ -86,6 +90,7 @@ func Handler(node *raft.Node, options Options) http.Handler {
 	mux.Handle("POST /snapshot", change(h.snapshot))
 	mux.Handle("POST /actions/{name}", change(h.runAction))
 	mux.HandleFunc("POST /backup", h.serveBackup)
+	mux.HandleFunc("POST "+restorePath, h.serveRestore)
 	return options.guard(route(mux))
 }
 

@@ -31,7 +31,7 @@ func (o Options) guard(next http.Handler) http.Handler {
 
 func (o Options) check(r *http.Request) error {
 	isChange := r.Method != http.MethodGet && r.Method != http.MethodHead
-	if isChange && !o.AllowChanges {
+	if own, _ := pathsOf(r); isChange && !o.AllowChanges && own != restorePath { // serveRestore checks its own option
 		return errors.New("this handler is read-only: the application must set admin.Options.AllowChanges")
 	}
 	isBrowserChange := isChange && r.Header.Get("Origin") != "" // browsers send it with every POST and DELETE

@@ -1,0 +1,104 @@
+package admin
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/raft/raft"
+)
+
+const restorePath = "/restore"
+
+// readTimeout is how long a client may block one read of an upload.
+const readTimeout = time.Minute
+
+var errRestoreNotAllowed = errors.New("this handler restores no backups: the application must set admin.Options.AllowRestore")
+
+// withoutRepeats shortens an error that both entireBackup and Node.Restore have wrapped.
+var withoutRepeats = strings.NewReplacer("raft: cannot read a backup: ", "")
+
+// serveRestore leaves the body unread until the node is ready for it. So a client that has sent
+// "Expect: 100-continue" uploads nothing to a node that refuses.
+func (h *handler) serveRestore(w http.ResponseWriter, r *http.Request) {
+	if r.ProtoMajor == 1 {
+		w.Header().Set("Connection", "close") // otherwise the server waits for more of the body before it sends a refusal
+	}
+	if !h.options.AllowRestore {
+		writeError(w, http.StatusForbidden, errRestoreNotAllowed)
+		return
+	}
+	if _, err := parseQuery(r, "POST /restore, with a backup as the body"); err != nil {
+		writeError(w, statusOf(err), err)
+		return
+	}
+	clearWriteDeadline(w)
+	body := newUpload(w, r)
+	backup, stop := entireBackup(body)
+	defer stop()
+	index, err := h.node.Restore(r.Context(), backup)
+	var unknown *raft.OutcomeUnknownError
+	var notLeader *raft.NotLeaderError
+	switch {
+	case err == nil:
+		writeJSON(w, http.StatusOK, object{"index": index})
+	case errors.As(err, &unknown):
+		text := fmt.Sprintf("outcome unknown: the backup may become entry %d of term %d: %v", unknown.Index, unknown.Term, unknown.Cause)
+		writeJSON(w, http.StatusGatewayTimeout, object{"error": text, "index": unknown.Index, "term": unknown.Term})
+	case errors.As(err, &notLeader) && notLeader.Leader != "": // Config.ForwardAll does not help
+		writeError(w, statusOf(err), fmt.Errorf("%w: the leader is %s: ask its admin handler", raft.ErrNotLeader, notLeader.Leader))
+	default:
+		writeError(w, statusOfRefusedRestore(err, body), errors.New(withoutRepeats.Replace(err.Error())))
+	}
+}
+
+// statusOfRefusedRestore returns 503 only if another node may do better, although each refusal matches ErrNotAccepted.
+func statusOfRefusedRestore(err error, body *upload) int {
+	switch {
+	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrStopped), errors.As(err, new(*http.MaxBytesError)):
+		return statusOf(err)
+	case body.err != nil && body.err != io.EOF:
+		return http.StatusBadRequest
+	case errors.Is(err, raft.ErrCorrupt), errors.Is(err, errTrailingBytes):
+		return http.StatusUnprocessableEntity
+	case errors.Is(err, raft.ErrUnsupported):
+		return http.StatusNotImplemented
+	default:
+		return http.StatusConflict
+	}
+}
+
+// upload is a long request body. Each read has its own deadline, so that the server's ReadTimeout does not
+// cut it off, and a client that stops sending does not hold it for ever.
+type upload struct {
+	body    io.Reader
+	control *http.ResponseController
+	err     error // that has ended it
+}
+
+func newUpload(w http.ResponseWriter, r *http.Request) *upload {
+	u := &upload{body: r.Body, control: http.NewResponseController(w)}
+	if r.Body == nil { // the request was built in code
+		u.err = io.EOF
+	}
+	u.setDeadline(time.Now().Add(readTimeout))
+	return u
+}
+
+func (u *upload) Read(p []byte) (n int, err error) {
+	if u.err != nil {
+		return 0, u.err
+	}
+	u.setDeadline(time.Now().Add(readTimeout))
+	if n, u.err = u.body.Read(p); u.err == io.EOF {
+		u.setDeadline(time.Time{}) // otherwise it would cancel the request while the cluster restores
+	}
+	return n, u.err
+}
+
+func (u *upload) setDeadline(t time.Time) {
+	_ = u.control.SetReadDeadline(t) // a wrapped writer may have none
+}
