@@ -39,10 +39,14 @@ func (r request) isChange() bool {
 
 // unanswered returns the error for a request that was sent and not answered.
 func (r request) unanswered(err error) error {
-	if r.isChange() {
+	switch {
+	case r.path == restorePath: // its advice depends on how far the upload has come
+		return exitError{err, exitUnknown}
+	case r.isChange():
 		return failf(exitUnknown, `%w; the change may still happen: see "raftctl members"`, err)
+	default:
+		return exitError{err, exitUnreachable}
 	}
-	return exitError{err, exitUnreachable}
 }
 
 // call decodes the answer to a request into result.
@@ -103,11 +107,7 @@ func (t *tool) send(ctx context.Context, base string, r request) (*http.Response
 	if r.lastEventID != "" {
 		out.Header.Set("Last-Event-ID", r.lastEventID)
 	}
-	if token := strings.TrimSpace(t.getenv("RAFTCTL_TOKEN")); token != "" {
-		out.Header.Set("Authorization", "Bearer "+strings.TrimPrefix(token, "Bearer "))
-	} else if name, password, _ := strings.Cut(strings.TrimRight(t.getenv("RAFTCTL_USER"), "\r\n"), ":"); name+password != "" {
-		out.SetBasicAuth(name, password)
-	}
+	t.authorize(out)
 	response, err := t.client.Do(out)
 	switch {
 	case err != nil && ctx.Err() != nil && !r.isChange():
@@ -130,5 +130,13 @@ func (t *tool) send(ctx context.Context, base string, r request) (*http.Response
 		return nil, r.unanswered(fmt.Errorf("%s: %w", out.URL.Redacted(), errNoHandler))
 	default:
 		return response, nil
+	}
+}
+
+func (t *tool) authorize(out *http.Request) {
+	if token := strings.TrimSpace(t.getenv("RAFTCTL_TOKEN")); token != "" {
+		out.Header.Set("Authorization", "Bearer "+strings.TrimPrefix(token, "Bearer "))
+	} else if name, password, _ := strings.Cut(strings.TrimRight(t.getenv("RAFTCTL_USER"), "\r\n"), ":"); name+password != "" {
+		out.SetBasicAuth(name, password)
 	}
 }

@@ -80,6 +80,16 @@ backup is complete and checked. It may be a link, a pipe, or - for standard outp
 		example: "backup monday.backup",
 	},
 	{
+		names: []string{"replace-state"}, args: "FILE", flags: "yes", online: true, run: (*tool).replaceState,
+		summary: "restore a backup into the running cluster",
+		details: `THIS DISCARDS THE STATE OF ALL MEMBERS. Take a "backup" first. The members stay, indexes
+jump, and all sessions end. -addr must include the leader, whose handler needs AllowRestore.
+FILE is a backup or a .snap file, plain or gzip, or - for standard input, which needs -yes.
+The command waits as long as the leader answers. Only after exit code 5 is it unknown
+whether the state is replaced. To start a new cluster instead, see "raftctl help restore".`,
+		example: "replace-state monday.backup",
+	},
+	{
 		names: []string{"events"}, flags: "f", online: true, run: (*tool).events,
 		summary: "print the recent events of a node",
 		details: `With -f it exits with 3 when the node stops. -o json prints an object per line.`,

@@ -54,7 +54,8 @@ must be outside it.`,
 		details: `DIR must be missing or empty. It may be a mount point, and have lost+found. ID and the
 Raft ADDRESS are those of the first member. Restore that one only: the others join it.
 FILE is a backup or a .snap file, plain or gzip, or - for standard input.
-If the command is interrupted, repeat it. Until it finishes, no node starts on DIR.`,
+If the command is interrupted, repeat it. Until it finishes, no node starts on DIR.
+For a cluster that runs, see "raftctl help replace-state".`,
 		example: "restore monday.backup node1.raft node1 10.0.0.1:7000",
 	},
 	{

@@ -40,10 +40,15 @@ func connectTCP(ctx context.Context, address string) (net.Conn, error) {
 	return new(net.Dialer).DialContext(ctx, "tcp", address)
 }
 
-func (t *tool) dial(ctx context.Context, _, address string) (net.Conn, error) {
+// dialUntimed bounds the time to connect, and sets no deadline on the connection.
+func (t *tool) dialUntimed(ctx context.Context, address string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, t.timeout)
 	defer cancel()
-	conn, err := t.connect(ctx, address)
+	return t.connect(ctx, address)
+}
+
+func (t *tool) dial(ctx context.Context, _, address string) (net.Conn, error) {
+	conn, err := t.dialUntimed(ctx, address)
 	if err != nil {
 		return nil, err
 	}

@@ -42,6 +42,10 @@ func (t *tool) recover(context.Context) error {
 func (t *tool) confirmRecovery(s raft.Survivor) error {
 	fmt.Fprintf(t.stderr, "This is %s.\n\nAll other members are removed for good. "+
 		"Acknowledged commands that are not in this log are lost.\nType yes to recover: ", printable(s.String()))
+	return t.readConfirmation()
+}
+
+func (t *tool) readConfirmation() error {
 	if answer := bufio.NewScanner(t.stdin); !answer.Scan() || strings.TrimSpace(answer.Text()) != "yes" {
 		return errors.New("not confirmed, and nothing is changed; scripts pass -yes")
 	}

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"io"
 	"net/http"
 	"strings"
 	"testing"
@@ -50,6 +51,10 @@ type shell struct {
 	onDisk    bool                   // each node has a data directory, named after its id
 	checksums map[raft.NodeID]uint64 // of the nodes whose state machines have one
 	interrupt context.CancelFunc     // of the running command
+
+	input          io.Reader     // if not nil, it replaces stdin
+	interruptAfter time.Duration // 0: never
+	allowRestore   bool
 }
 
 func newShell(t *testing.T) *shell {
@@ -87,6 +92,12 @@ func (s *shell) run(line string, code int, want string) string {
 	ctx, cancel := context.WithCancel(s.Context())
 	defer cancel()
 	s.interrupt = cancel
+	if s.interruptAfter > 0 {
+		defer time.AfterFunc(s.interruptAfter, cancel).Stop()
+	}
+	if s.input != nil {
+		t.stdin = s.input
+	}
 	require.Equal(s, code, t.main(ctx, strings.Fields(line)), "%s\n%s", line, &out)
 	require.Regexp(s, want, out.String(), line)
 	return out.String()
@@ -126,7 +137,7 @@ func (s *shell) start(id raft.NodeID, join bool) *raft.Node {
 	}
 	node, err := raft.NewNode(config, machine, s.network.Transport(id))
 	require.NoError(s, err)
-	s.serve(admin.Handler(node, admin.Options{AllowChanges: true}).ServeHTTP)
+	s.serve(admin.Handler(node, admin.Options{AllowChanges: true, AllowRestore: s.allowRestore}).ServeHTTP)
 	require.NoError(s, node.Start(s.Context()))
 	s.Cleanup(func() { _ = node.Stop(context.Background()) })
 	if !join {

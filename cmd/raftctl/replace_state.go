@@ -1,0 +1,149 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/backup"
+)
+
+const restorePath = "/restore"
+
+var errCannotRestore = errors.New("the node is too old to restore a backup while it runs: upgrade all members")
+
+func (t *tool) replaceState(ctx context.Context) error {
+	if t.args[0] == "-" && !t.yes {
+		return failf(exitUsage, "standard input has the backup, and cannot confirm too: pass -yes")
+	}
+	file, err := t.openInput(t.args[0])
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	summary, err := checkIfRegular(file)
+	if err != nil {
+		return t.reportDamage(notRestored(err))
+	}
+	isConfirmed := t.yes
+	return inCluster(func(t *tool, ctx context.Context) error {
+		if !isConfirmed {
+			if err := t.confirmReplacement(summary); err != nil {
+				return err
+			}
+			isConfirmed = true
+		}
+		return t.restoreOnLeader(ctx, file)
+	})(t, ctx)
+}
+
+// checkIfRegular checks and describes a backup that can be read twice. Others are checked by the leader alone.
+func checkIfRegular(input io.Reader) (summary string, err error) {
+	file, isFile := input.(*os.File)
+	if !isFile {
+		return "", nil
+	}
+	info, err := file.Stat()
+	if err != nil || !info.Mode().IsRegular() {
+		return "", err
+	}
+	last, size, err := raft.InspectBackup(backup.Entire{Reader: io.NewSectionReader(file, 0, info.Size())})
+	return fmt.Sprintf(backupSummary+"\n", last.Index, last.Term, size), err
+}
+
+func (t *tool) confirmReplacement(summary string) error {
+	n := bestInformed(t.nodes)
+	cluster := "the cluster at " + n.host()
+	if len(n.status.Members) > 0 {
+		var ids []raft.NodeID
+		for _, m := range n.status.Members {
+			ids = append(ids, m.ID)
+		}
+		cluster += fmt.Sprintf(", with the members %v and the entries up to %d", ids, n.status.CommitIndex)
+	}
+	fmt.Fprintf(t.stderr, "%sThis is %s.\n\nIts state is replaced on all members, and all sessions end. "+
+		"Acknowledged commands that are not in the backup are lost.\nType yes to replace the state: ", summary, printable(cluster))
+	return t.readConfirmation()
+}
+
+// restoreOnLeader offers the backup to the likely leader, and then to the other nodes. It sends the backup at most once.
+func (t *tool) restoreOnLeader(ctx context.Context, file io.Reader) error {
+	ctx, stop := t.untilSignal(ctx) // to say whether the restore may still happen
+	defer stop()
+	first := bestInformed(t.nodes)
+	var failures []error
+	for _, n := range append([]node{first}, slices.DeleteFunc(slices.Clone(t.nodes), first.sameAs)...) {
+		body := newUpload(file)
+		index, err := t.restoreOn(ctx, n, body)
+		switch hasBegun, isWhole := body.end(); {
+		case err == nil:
+			return t.printf(object{"index": index}, "The cluster has the state of the backup, as entry %d.", index)
+		case exitCode(err) == exitUnknown && isWhole:
+			return failf(exitUnknown, "%w; the backup may still be restored: look at the state before you repeat the command, "+
+				"which would discard the writes in between", err)
+		case ctx.Err() != nil, hasBegun && (isUnavailable(err) || exitCode(err) == exitUnknown):
+			return exitError{notRestored(err), exitFailed}
+		case exitCode(err) == exitUnknown:
+			failures = append(failures, exitError{err, exitUnreachable})
+		case isUnavailable(err):
+			failures = append(failures, err)
+		case exitCode(err) == exitDamaged:
+			return t.reportDamage(notRestored(err))
+		default:
+			return notRestored(err)
+		}
+	}
+	return notRestored(joinFailures(failures))
+}
+
+func notRestored(err error) error { return fmt.Errorf("%w; nothing is changed", err) }
+
+// restoreOn sends the backup to one node. Without an answer of its handler, the error has the code exitUnknown.
+func (t *tool) restoreOn(ctx context.Context, n node, body *upload) (raft.Index, error) {
+	ctx, stop := t.whileAnswering(ctx, n)
+	defer stop()
+	response, err := t.sendUpload(ctx, n.base+restorePath, body)
+	switch {
+	case err != nil && ctx.Err() != nil:
+		return 0, exitError{context.Cause(ctx), exitUnknown}
+	case err != nil:
+		return 0, exitError{err, exitUnknown}
+	}
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusOK {
+		return 0, restoreRefusal(response)
+	}
+	var answer struct{ Index raft.Index }
+	if json.NewDecoder(io.LimitReader(response.Body, maxAnswerBytes)).Decode(&answer) != nil || answer.Index == 0 || !isFromAdmin(response) {
+		return 0, failf(exitUnknown, "%s does not answer like an admin handler", response.Request.URL.Redacted())
+	}
+	return answer.Index, nil
+}
+
+// damagedError is a node's report of a damaged backup.
+type damagedError struct{ error }
+
+func (damagedError) Is(target error) bool { return target == raft.ErrCorrupt }
+
+func restoreRefusal(response *http.Response) error {
+	err := post(restorePath, nil).refusal(response)
+	switch status := response.StatusCode; {
+	case !isFromAdmin(response):
+		return err
+	case status == http.StatusNotFound, status == http.StatusForbidden && strings.Contains(err.Error(), "AllowChanges"):
+		return fmt.Errorf("%s: %w", response.Request.URL.Host, errCannotRestore) // only an earlier release asks for that option
+	case status == http.StatusUnprocessableEntity:
+		return damagedError{err}
+	case status == http.StatusInternalServerError: // from middleware that has recovered from a panic
+		return exitError{err, exitUnknown}
+	default:
+		return err
+	}
+}
