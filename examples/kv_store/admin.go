@@ -11,9 +11,9 @@ import (
 
 // mountAdmin serves the live page, the metrics and the endpoints of raftctl below /raft/. Like the rest of
 // the API, they have no authentication.
-func mountAdmin(server *http.Server, node *raft.Node) {
+func mountAdmin(server *http.Server, node *raft.Node, allowRestore bool) {
 	clients := server.Handler
-	handler := admin.Handler(node, admin.Options{AllowChanges: true})
+	handler := admin.Handler(node, admin.Options{AllowChanges: true, AllowRestore: allowRestore})
 	operators := http.StripPrefix("/raft", handler)
 
 	// Shutdown waits for all requests, and a stream of events lasts as long as the node.

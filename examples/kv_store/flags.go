@@ -71,6 +71,7 @@ type options struct {
 	entries   int                    // -snapshot-entries; 0: raft's default
 	repair    bool                   // -repair
 	leases    bool                   // -lease-reads
+	restore   bool                   // -allow-restore
 	mayMove   bool                   // -join without an address for this node, so it may use any port
 	hosts     []string               // -hosts
 	listen    [2]string              // the hosts to listen on for nodes and for clients; empty: that of the address
@@ -142,6 +143,7 @@ func parseFlags(args []string, stderr io.Writer) (options, error) {
 	repair := flags.Bool("repair", false, "set a damaged log or snapshot aside, and get the data from the other members")
 	leases := flags.Bool("lease-reads", false, "answer ?consistency=lease from the leader's lease; a killed leader is then replaced\n"+
 		"only after an election timeout")
+	restore := flags.Bool("allow-restore", false, "let any client replace all keys and values by a backup, with raftctl replace-state")
 	listen := flags.String("listen", "", "listen on this `host`, such as 0.0.0.0, instead of the hosts in the node's addresses")
 	hosts := flags.String("hosts", "", "additional DNS `names` under which browsers may make changes, such as kv-client,kv.example.com;\n"+
 		"the host of -http, localhost and IP addresses always work")
@@ -160,7 +162,7 @@ func parseFlags(args []string, stderr io.Writer) (options, error) {
 	}
 	o := options{
 		members: members, single: *id != "", join: join.isSet, joinPeers: join.members, data: *data,
-		segment: *segment, entries: *entries, repair: *repair, leases: *leases, listen: [2]string{*listen, *listen},
+		segment: *segment, entries: *entries, repair: *repair, leases: *leases, restore: *restore, listen: [2]string{*listen, *listen},
 	}
 	if _, _, err := net.SplitHostPort(*listen); err == nil {
 		problem("-listen %s: want a host without a port, such as 0.0.0.0", *listen)

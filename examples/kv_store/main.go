@@ -127,6 +127,7 @@ func serve(ctx context.Context, o options, logger *zap.Logger, stdout io.Writer)
 		if err != nil {
 			return err // a bug, because parseFlags has checked the configuration
 		}
+		mountAdmin(r.server, r.node, o.restore)
 		r.server.Handler = guardBrowsers(append([]string{hostOf(m.http)}, o.hosts...), r.server.Handler)
 		replicas = append(replicas, r)
 	}
@@ -234,7 +235,6 @@ func newReplica(config raft.Config, founders []member, transport raft.Transport)
 		MaxHeaderBytes:    maxHeaderBytes,
 		ErrorLog:          zap.NewStdLog(config.Logger.Named("http")),
 	}
-	mountAdmin(address, node)
 	return &replica{node, address}, nil
 }
 
