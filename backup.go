@@ -14,8 +14,8 @@ import (
 
 // Backup writes a consistent copy of the state to w: everything that this node has applied when Backup is called,
 // perhaps more, with the sessions of clients. It returns the last index that the copy has. It works on any member, also
-// without a leader, and reads only from this one. [RestoreBackup] makes a new cluster of it.
-// On a node that has applied nothing yet, it waits.
+// without a leader, and reads only from this one. [RestoreBackup] makes a new cluster of it, and [Node.Restore]
+// gives it to a running one. On a node that has applied nothing yet, it waits.
 //
 // A slow w holds up neither snapshots nor the node. What it has not taken yet is kept in memory, up to 16 MiB, and
 // from then on in a file beside the snapshots, which needs at most as much space as the state. Status shows the progress.
@@ -45,7 +45,7 @@ func (n *Node) Backup(ctx context.Context, w io.Writer) (Index, error) {
 
 // WriteBackup writes a backup of any state to w, without a node. It streams state, which must yield what the state
 // machine restores from. A cluster that is restored from the backup has no sessions, and its indexes go on above
-// last.Index. The index that a [DurableStateMachine] finds in the state must not exceed last.Index.
+// last.Index. For [RestoreBackup], the index that a [DurableStateMachine] finds in the state must not exceed last.Index.
 //
 // last.Index is 1 to 2^47, and last.Term is 1 to 2^48-2^32-1. For a state that comes from no log, pass 1 for both.
 //

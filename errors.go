@@ -42,8 +42,9 @@ var ErrOutcomeUnknown = proto.ErrOutcomeUnknown
 // Errors of a [Session].
 var (
 	// ErrSessionExpired is returned for a command that was not executed because its session is
-	// closed or has expired. This may concern only the last attempt: earlier ones without an
-	// outcome may have executed the command, and a new session knows nothing about them.
+	// closed, has expired, or was ended by [Node.Restore]. This may concern only the last attempt:
+	// earlier ones without an outcome may have executed the command, and a new session knows nothing
+	// about them.
 	ErrSessionExpired = proto.ErrSessionExpired
 
 	// ErrReplyDropped is returned for a command that was executed, once, but whose reply is not
@@ -75,7 +76,7 @@ var (
 	ErrNoData = proto.ErrNoData
 
 	// ErrCorrupt is matched by [*CorruptError]. The storage does not hold what was written to it.
-	// No file was changed.
+	// No file was changed. The error for a damaged backup matches it too.
 	ErrCorrupt = proto.ErrCorrupt
 )
 
@@ -100,7 +101,8 @@ type CorruptError = proto.CorruptError
 var (
 	// ErrChangeInProgress is returned while another change is under way: its entry is not
 	// committed, its joint phase has not ended, or leadership is being handed over. Try again soon.
-	// It is also returned for the promotion of a member that is about to repair its storage.
+	// It is also returned for the promotion of a member that is about to repair its storage, and
+	// while [Node.Restore] replaces the state.
 	ErrChangeInProgress = proto.ErrChangeInProgress
 
 	// ErrUnknownMember is returned for an id that no member has.
@@ -144,7 +146,8 @@ var ErrCompacted = proto.ErrCompacted
 // so that errors.Is works on the other side.
 var (
 	// ErrUnsupported is returned for a kind of request that this node does not serve, and by Run if
-	// the log has an entry of a later version of this package.
+	// the log has an entry of a later version of this package. [Node.Restore] returns it until all
+	// members understand restores.
 	ErrUnsupported = proto.ErrUnsupported
 
 	// ErrWrongCluster is returned for a request with the fingerprint of another cluster. The two
@@ -175,7 +178,7 @@ var (
 //	Address string // where that leader listens; empty if not known
 type NotLeaderError = proto.NotLeaderError
 
-// OutcomeUnknownError is returned for a command, or a change of the members, that may have been
+// OutcomeUnknownError is returned for a command, a change of the members or a restore that may have been
 // accepted. The context of the caller ended, leadership was lost or the node stopped before the
 // outcome was known. If Index is set, the leader has accepted the command there. The error matches
 // [ErrOutcomeUnknown] and never [ErrNotAccepted].

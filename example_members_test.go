@@ -154,6 +154,45 @@ func ExampleNode_Backup() {
 	// Output: 6 <nil>
 }
 
+// replaceState gives a running cluster the state of a backup.
+func replaceState(ctx context.Context, leader *raft.Node, name string) error {
+	file, err := os.Open(name)
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	_, err = leader.Restore(ctx, file)
+	return err
+}
+
+// A running cluster goes back to the state of a backup.
+func ExampleNode_Restore() {
+	defer inTemporaryDirectory()()
+	ctx := context.Background()
+	addresses := freeAddresses("node1")
+	node := mustStart(ctx, raft.NewConfig("node1", addresses["node1"], map[raft.NodeID]string{"node1": addresses["node1"]}))
+	defer node.Stop(ctx)
+	awaitLeader(node, "")
+	add := func(amount string) {
+		result, err := node.Propose(ctx, []byte(amount))
+		fmt.Println(string(result.Response), err)
+	}
+	add("5")
+	if err := save(ctx, node, "counter.backup"); err != nil {
+		log.Fatal(err)
+	}
+	add("100")
+
+	if err := replaceState(ctx, node, "counter.backup"); err != nil {
+		log.Fatal(err)
+	}
+	add("1")
+	// Output:
+	// 5 <nil>
+	// 105 <nil>
+	// 6 <nil>
+}
+
 // A cluster grows and shrinks at work: from 1 voter to 3, 5, 7 and back to 3.
 func ExampleNode_ChangeMembers() {
 	for _, line := range growAndShrink() {

@@ -21,7 +21,7 @@ import (
 // Config.MaxSessions sessions exist and one more is opened, the session that was not used for the
 // longest time expires. Later commands in it fail with [ErrSessionExpired] and are not executed. If
 // all replies take more than Config.SessionReplyBytes, the oldest are dropped, see
-// [ErrReplyDropped].
+// [ErrReplyDropped]. [Node.Restore] ends all sessions.
 //
 // A Session belongs to its node. While that node does not lead, commands wait until it does. With
 // Config.ForwardProposals they are forwarded to the leader once there is one.
@@ -59,7 +59,8 @@ func (n *Node) sessionOpening() ([]byte, error) {
 }
 
 // ID returns the name of the session: the index of the entry that opened it, plus a multiple of 2^48 that
-// rises at random with each [RecoverCluster] and [RestoreBackup]. It is never used again in the cluster.
+// rises at random with each [RecoverCluster] and [RestoreBackup], and by one step with each [Node.Restore].
+// It is never used again in the cluster.
 func (s *Session) ID() Index { return s.id }
 
 // SessionPlace is the place of a command in a session. It is for clients in other processes, which

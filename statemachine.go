@@ -13,7 +13,7 @@ import (
 // are called from one goroutine of the node. They must be deterministic, because every member
 // executes the same commands and must reach the same state (thesis §2.1). They must not call a
 // method of the Node that waits. A panic in any of them stops the node, with the panic as the
-// cause.
+// cause. The exception is the trial of a backup, see [Node.Restore].
 type StateMachine interface {
 	// Apply executes one committed command. Commands come in log order. command is valid only
 	// during the call and must not be changed, because the log may still write or send it. Copy
@@ -32,6 +32,9 @@ type StateMachine interface {
 	// Restore replaces the whole state by that of a snapshot, which may be another member's. It is
 	// called when the node starts, or later. The state machine may keep snapshot. An error stops
 	// the node.
+	//
+	// While [Node.Restore] tries a backup, an error or a panic only refuses that backup. The next call
+	// then brings the node's own state back, so it must be able to replace a half-restored state.
 	Restore(snapshot []byte) error
 }
 
@@ -170,6 +173,8 @@ type StreamingStateMachine interface {
 	//
 	// It may wait until a view that is being written is closed, because the ctx of that view has
 	// ended. It must not wait for the node, which applies nothing meanwhile.
+	//
+	// An error has the same effect as one of [StateMachine.Restore], also in the trial of a backup.
 	RestoreFrom(ctx context.Context, r io.Reader) error
 }
 
@@ -214,7 +219,8 @@ type ChecksumView interface {
 // known.
 type DurableStateMachine interface {
 	// AppliedIndex returns the index of the last command whose effect is present, or 0 if there is
-	// none. Run calls it once, and again after each repair, see Config.Repair.
+	// none. Run calls it once, and again after each repair, see Config.Repair. [Node.Restore] calls it
+	// while it tries a backup, for the index in that state.
 	AppliedIndex() (Index, error)
 
 	// Sync makes durable what was applied, and returns the index up to which everything is durable.
