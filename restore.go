@@ -2,17 +2,17 @@ package raft
 
 import (
 	"context"
-	"errors"
 	"io"
 
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/recovery"
 	"github.com/raft/raft/internal/replica"
+	"github.com/raft/raft/internal/store"
 )
 
 // Restore replaces the state of the running cluster by that of a backup. Call it on the leader. It returns the index
-// of the new state, once this node has that. The index exceeds both the log's and the backup's. The members and the
-// fingerprint stay, a new term begins, and all sessions end, also those in the backup.
+// of the new state, once this node has that and the cluster takes commands again. The index exceeds both the log's and
+// the backup's. The members and the fingerprint stay, a new term begins, and all sessions end, also those in the backup.
 //
 // backup is read as by [RestoreBackup], to a file beside the snapshots. Then commands wait, and changes of the members fail
 // with [ErrChangeInProgress]. The state machine of this node tries the new state, and gets its own back, while reads on
@@ -34,7 +34,7 @@ func (n *Node) Restore(ctx context.Context, backup io.Reader) (Index, error) {
 	if _, err := checked.await(ctx, func() { cancel(ctx.Err()) }); err != nil {
 		return 0, proto.NotRestoredError(err)
 	}
-	state, last, err := recovery.StageBackup(contextReader{ctx, backup}, n.replica.Stage)
+	state, last, err := recovery.StageBackup(backup, func(state io.Reader) (*store.StagedState, error) { return n.replica.Stage(ctx, state) })
 	if err != nil {
 		return 0, proto.NotRestoredError(err)
 	}
@@ -44,21 +44,4 @@ func (n *Node) Restore(ctx context.Context, backup io.Reader) (Index, error) {
 	defer context.AfterFunc(ctx, func() { cancel(replica.ContextError(ctx)) })()
 	outcome := <-ended // only the loop knows whether the restore may still happen
 	return outcome.index, outcome.err
-}
-
-// contextReader fails once its context has ended.
-type contextReader struct {
-	ctx context.Context
-	r   io.Reader
-}
-
-func (r contextReader) Read(p []byte) (int, error) {
-	switch {
-	case r.r == nil:
-		return 0, errors.New("the reader is nil")
-	case r.ctx.Err() != nil:
-		return 0, replica.ContextError(r.ctx)
-	default:
-		return r.r.Read(p)
-	}
 }

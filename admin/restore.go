@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"strings"
 	"time"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/backup"
 )
 
 const restorePath = "/restore"
@@ -17,9 +17,6 @@ const restorePath = "/restore"
 const readTimeout = time.Minute
 
 var errRestoreNotAllowed = errors.New("this handler restores no backups: the application must set admin.Options.AllowRestore")
-
-// withoutRepeats shortens an error that both entireBackup and Node.Restore have wrapped.
-var withoutRepeats = strings.NewReplacer("raft: cannot read a backup: ", "")
 
 // serveRestore leaves the body unread until the node is ready for it. So a client that has sent
 // "Expect: 100-continue" uploads nothing to a node that refuses.
@@ -37,9 +34,10 @@ func (h *handler) serveRestore(w http.ResponseWriter, r *http.Request) {
 	}
 	clearWriteDeadline(w)
 	body := newUpload(w, r)
-	backup, stop := entireBackup(body)
-	defer stop()
-	index, err := h.node.Restore(r.Context(), backup)
+	index, err := h.node.Restore(r.Context(), backup.Entire{Reader: body}) // so a request that breaks off late changes nothing
+	if body.hasBegun {                                                     // a client that is cut off while it sends may never read the answer
+		_, _ = io.Copy(io.Discard, body)
+	}
 	var unknown *raft.OutcomeUnknownError
 	var notLeader *raft.NotLeaderError
 	switch {
@@ -51,7 +49,7 @@ func (h *handler) serveRestore(w http.ResponseWriter, r *http.Request) {
 	case errors.As(err, &notLeader) && notLeader.Leader != "": // Config.ForwardAll does not help
 		writeError(w, statusOf(err), fmt.Errorf("%w: the leader is %s: ask its admin handler", raft.ErrNotLeader, notLeader.Leader))
 	default:
-		writeError(w, statusOfRefusedRestore(err, body), errors.New(withoutRepeats.Replace(err.Error())))
+		writeError(w, statusOfRefusedRestore(err, body), err)
 	}
 }
 
@@ -62,7 +60,7 @@ func statusOfRefusedRestore(err error, body *upload) int {
 		return statusOf(err)
 	case body.err != nil && body.err != io.EOF:
 		return http.StatusBadRequest
-	case errors.Is(err, raft.ErrCorrupt), errors.Is(err, errTrailingBytes):
+	case errors.Is(err, raft.ErrCorrupt):
 		return http.StatusUnprocessableEntity
 	case errors.Is(err, raft.ErrUnsupported):
 		return http.StatusNotImplemented
@@ -74,9 +72,10 @@ func statusOfRefusedRestore(err error, body *upload) int {
 // upload is a long request body. Each read has its own deadline, so that the server's ReadTimeout does not
 // cut it off, and a client that stops sending does not hold it for ever.
 type upload struct {
-	body    io.Reader
-	control *http.ResponseController
-	err     error // that has ended it
+	body     io.Reader
+	control  *http.ResponseController
+	hasBegun bool
+	err      error // that has ended it
 }
 
 func newUpload(w http.ResponseWriter, r *http.Request) *upload {
@@ -92,6 +91,7 @@ func (u *upload) Read(p []byte) (n int, err error) {
 	if u.err != nil {
 		return 0, u.err
 	}
+	u.hasBegun = true
 	u.setDeadline(time.Now().Add(readTimeout))
 	if n, u.err = u.body.Read(p); u.err == io.EOF {
 		u.setDeadline(time.Time{}) // otherwise it would cancel the request while the cluster restores

@@ -56,7 +56,7 @@ const restoreWindow = 8
 
 func (d *Driver) handleRestoreCall(call *RestoreCall) {
 	if d.restore != nil {
-		d.endWait(call.Done, 0, proto.NotRestoredError(fmt.Errorf("%w: another backup is being restored", proto.ErrChangeInProgress)))
+		d.endWait(call.Done, 0, proto.NotRestoredError(proto.ErrOtherRestore))
 		return
 	}
 	d.restore = call
@@ -89,6 +89,8 @@ func (d *Driver) handlePieceRead(e PieceRead) {
 func (d *Driver) failRestore(call *RestoreCall, cause error) {
 	switch {
 	case call == nil || call != d.restore:
+	case call.isCommitted && d.applied >= call.to.Index: // it only waits for the other members
+		d.endRestore(call.to.Index, nil)
 	case call.decision.Index > 0:
 		d.endRestore(0, &proto.OutcomeUnknownError{Index: call.to.Index, Term: call.to.Term, Cause: cause})
 	default:
@@ -239,7 +241,8 @@ func (d *Driver) appendPieces(now time.Duration, call *RestoreCall) {
 	}
 }
 
-// finishRestore ends the call once this node serves the new state. A committed decision needs no leader for that.
+// finishRestore ends the call once this node has the new state. A committed decision needs no leader for that. If this
+// node leads on, the call also waits for its first commit, by which a majority has the snapshot.
 func (d *Driver) finishRestore(call *RestoreCall) {
 	c := d.core
 	isLeading := c.role == proto.Leader && c.currentTerm == call.decision.Term
@@ -247,7 +250,7 @@ func (d *Driver) finishRestore(call *RestoreCall) {
 	switch {
 	case !call.isCommitted && !isLeading:
 		d.failRestore(call, errLeadershipLost)
-	case call.isCommitted && d.applied >= call.to.Index && !d.holdsCalls:
+	case call.isCommitted && d.applied >= call.to.Index && !d.holdsCalls && (c.role != proto.Leader || c.committedInTerm()):
 		d.endRestore(call.to.Index, nil)
 	}
 }

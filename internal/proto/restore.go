@@ -38,6 +38,9 @@ func RestoredID(above Index, t Term) EntryID {
 	return EntryID{Index: above + restoreGap, Term: (HistoryOf(t)+1)*TermsPerHistory + t%firstTerms}
 }
 
+// ErrOtherRestore refuses a second restore.
+var ErrOtherRestore = fmt.Errorf("%w: another backup is being restored", ErrChangeInProgress)
+
 // NotRestoredError returns the error of a restore that has not changed the state, and never will.
 func NotRestoredError(cause error) error {
 	if errors.Is(cause, ErrNotAccepted) {

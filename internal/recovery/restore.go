@@ -46,12 +46,16 @@ func openSnapshotStream(r io.Reader, name string) (io.Reader, proto.BackupMetada
 	return source, proto.BackupMetadata{EntryID: m.EntryID, Sessions: m.Sessions}, nil
 }
 
-// backupError converts an error of internal packages to the error that users know.
+// backupError returns the error of an action on a backup, or nil.
 func backupError(action string, err error) error {
 	if err == nil {
 		return nil
 	}
-	err = fmt.Errorf("raft: cannot %s: %w", action, err)
+	return withBackupSentinel(fmt.Errorf("raft: cannot %s: %w", action, err))
+}
+
+// withBackupSentinel makes an error of internal packages match the error that users know.
+func withBackupSentinel(err error) error {
 	switch {
 	case errors.Is(err, backup.ErrDamaged), errors.As(err, new(*vfs.CorruptError)), errors.Is(err, vfs.ErrCorruptVersion):
 		return proto.WithSentinel(err, proto.ErrCorrupt)
@@ -131,10 +135,13 @@ func CheckBackup(r io.Reader) (last proto.EntryID, stateBytes int64, err error) 
 
 // StageBackup reads and checks a whole backup, and has stage keep its state.
 func StageBackup(r io.Reader, stage func(io.Reader) (*store.StagedState, error)) (*store.StagedState, proto.EntryID, error) {
+	if r == nil {
+		return nil, proto.EntryID{}, errors.New("the reader is nil")
+	}
 	source, m, err := OpenBackup(r)
 	var staged *store.StagedState
 	if err == nil {
 		staged, err = stage(source)
 	}
-	return staged, m.EntryID, backupError("read a backup", err)
+	return staged, m.EntryID, withBackupSentinel(err)
 }

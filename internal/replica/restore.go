@@ -21,8 +21,25 @@ func (r *Replica) CheckRestore(done func(proto.Index, error)) (cancel func(cause
 
 // Stage copies the state of a backup beside the snapshots. It blocks, and any goroutine may call it once
 // CheckRestore has succeeded.
-func (r *Replica) Stage(state io.Reader) (*store.StagedState, error) {
-	return r.stagingArea.Load().Stage(state)
+func (r *Replica) Stage(ctx context.Context, state io.Reader) (*store.StagedState, error) {
+	return r.stagingArea.Load().Stage(stagedReader{ctx, r.Inbox, state})
+}
+
+// stagedReader fails once its context has ended, or the replica has stopped.
+type stagedReader struct {
+	ctx   context.Context
+	inbox *Inbox
+	state io.Reader
+}
+
+func (r stagedReader) Read(p []byte) (int, error) {
+	if r.ctx.Err() != nil {
+		return 0, ContextError(r.ctx)
+	}
+	if stopped := r.inbox.ClosedBecause(); stopped != nil {
+		return 0, stopped
+	}
+	return r.state.Read(p)
 }
 
 // Restore replaces the state of the cluster by that of a backup up to last. Any goroutine may call it.

@@ -37,6 +37,7 @@ type Snapshots struct {
 	unresolved error // why the directory cannot be resolved
 	Files      *snapshot.Store
 	spooling   atomic.Bool // a backup has a temporary file here
+	staging    atomic.Bool // so has a restore
 
 	mu      sync.Mutex                     // guards sending; never held during I/O, because the event loop takes it
 	sending map[proto.NodeID]*snapshot.Raw // files being sent, by peer; still complete after newer ones have replaced them

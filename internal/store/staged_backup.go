@@ -1,12 +1,12 @@
 package store
 
 import (
-	"errors"
 	"io"
 	"math"
 	"sync"
 
 	"github.com/raft/raft/internal/backup"
+	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/vfs"
 )
 
@@ -21,19 +21,32 @@ type StagedState struct {
 	done   int64     // bytes of the pieces so far
 }
 
-// Stage copies a state to a temporary file.
+// Stage copies a state to a temporary file. There is one at a time, because it shares a disk with the log.
 func (s *Snapshots) Stage(state io.Reader) (*StagedState, error) {
+	if !s.staging.CompareAndSwap(false, true) {
+		return nil, proto.ErrOtherRestore
+	}
 	file, err := s.Files.Scratch()
 	if err != nil {
+		s.staging.Store(false)
 		return nil, err
 	}
-	staged := &StagedState{file: file, Close: sync.OnceValue(file.Close)}
+	staged := &StagedState{file: file, Close: sync.OnceValue(func() error {
+		defer s.staging.Store(false)
+		return file.Close()
+	})}
+	isStaged := false
+	defer func() {
+		if !isStaged { // also if the reader panics
+			_ = staged.Close() // the next start removes what remains
+		}
+	}()
 	err = asBackup(io.NewOffsetWriter(file, 0), func(w io.Writer) (err error) {
 		staged.Size, err = io.Copy(w, state)
 		return err
 	})
-	if err != nil {
-		return nil, errors.Join(err, staged.Close())
+	if isStaged = err == nil; !isStaged {
+		return nil, err
 	}
 	return staged, nil
 }

@@ -33,7 +33,7 @@ var mayImport = map[string]string{
 	"wire":       "buffer crc32c",
 
 	// These are built on the public package.
-	"admin":        "raft health pagestyle",
+	"admin":        "raft backup health pagestyle",
 	"cmd/raftctl":  "raft backup health",
 	"health":       "raft quorum",
 	"rafttest":     "raft stepped proto sim vfs test/testenv",

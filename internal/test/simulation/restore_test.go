@@ -2,9 +2,11 @@ package simulation
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"time"
@@ -12,6 +14,7 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/recovery"
 	"github.com/raft/raft/internal/sim"
+	"github.com/raft/raft/internal/store"
 )
 
 // A backup replaces the state of the running cluster. For the oracle that is a command at the index of the restore.
@@ -53,7 +56,12 @@ func (o operator) restore() *sim.Operation {
 			return
 		}
 		r := n.replica
-		staged, _, err := recovery.StageBackup(&backup, r.Stage)
+		staged, _, err := recovery.StageBackup(&backup, func(state io.Reader) (*store.StagedState, error) {
+			if o.random.IntN(20) == 0 {
+				return r.Stage(endedContext, state)
+			}
+			return r.Stage(context.Background(), state)
+		})
 		if err != nil {
 			ended(0, proto.NotRestoredError(err))
 			return
