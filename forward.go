@@ -77,10 +77,10 @@ func (n *Node) proposeFor(ctx context.Context, request *ForwardRequest) (Result,
 }
 
 // forward proposes at the leader, once, and waits until the entry is also applied on this node.
-func (n *Node) forward(ctx context.Context, leader NodeID, kind ForwardKind, data []byte) (Result, error) {
+func (n *Node) forward(ctx context.Context, leader NodeID, kind ForwardKind, data []byte, timeouts int) (Result, error) {
 	values := n.replica.WatchValues()
 	// The payload is cloned because the request may be under way for longer than ctx lasts.
-	result, err := n.runProcedure(ctx, procedure.NewForward(leader, kind, bytes.Clone(data)))
+	result, err := n.runProcedure(ctx, procedure.NewAttempt(leader, kind, bytes.Clone(data), timeouts))
 	result.Value = values.End(result.Index)
 	return result, err
 }

@@ -37,13 +37,18 @@ func (n *Node) Propose(ctx context.Context, command []byte) (Result, error) {
 
 // proposeOrForward is Propose for an entry of any kind whose outcome the applier knows.
 func (n *Node) proposeOrForward(ctx context.Context, kind EntryKind, data []byte) (Result, error) {
+	return n.attempt(ctx, kind, data, 0)
+}
+
+// attempt is proposeOrForward with a limit on the wait for another leader's answer, see [procedure.NewAttempt].
+func (n *Node) attempt(ctx context.Context, kind EntryKind, data []byte, timeouts int) (Result, error) {
 	result, err := n.propose(ctx, kind, data)
 	if err == nil || !n.config.ForwardProposals {
 		return result, err
 	}
 	var elsewhere *NotLeaderError // on the heap
 	if errors.As(err, &elsewhere) && elsewhere.Leader != "" {
-		return n.forward(ctx, elsewhere.Leader, forwardKinds[kind], data)
+		return n.forward(ctx, elsewhere.Leader, forwardKinds[kind], data, timeouts)
 	}
 	return result, err
 }

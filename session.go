@@ -71,9 +71,10 @@ type SessionPlace struct {
 }
 
 // Propose is like [Node.Propose], but the command is executed at most once. Propose retries until
-// ctx ends if leadership is lost or the outcome is unknown. The result is that of the one
-// execution, as it was first given. An [*ApplyError] holds the text of the state machine's error,
-// and matches those in Config.ApplyErrors that the error did.
+// ctx ends if leadership is lost or the outcome is unknown, also if a forwarded command gets no
+// answer for 10 election timeouts. The result is that of the one execution, as it was first given.
+// An [*ApplyError] holds the text of the state machine's error, and matches those in
+// Config.ApplyErrors that the error did.
 //
 // If ctx ends or the node stops, the error matches either ErrNotAccepted or ErrOutcomeUnknown, as
 // that of Node.Propose does. After an [*OutcomeUnknownError] the command may still be executed,
@@ -150,7 +151,7 @@ func (n *Node) proposeUntilKnown(ctx context.Context, kind EntryKind, data []byt
 	var tries replica.Retries
 	for {
 		tried := n.replica.Header().To
-		result, err := n.proposeOrForward(ctx, kind, data)
+		result, err := n.attempt(ctx, kind, data, tries.Timeouts())
 		if !tries.MayRetry(ctx, err) || n.boundTerm(ctx) != 0 { // only the end of its term fails an attempt
 			return result, tries.Outcome(ctx, err)
 		}

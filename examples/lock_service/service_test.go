@@ -68,11 +68,10 @@ func play(t *testing.T, test func(*testing.T, *scene)) {
 	})
 }
 
-// acquire waits for the lock "door". Any goroutine may call it. Its context has no deadline, because a forwarded
-// command that is lost would wait for all of it.
+// acquire waits for the lock "door". Any goroutine may call it.
 func (s *scene) acquire(member int, owner string, ttl time.Duration) lease {
-	ctx, cancel := context.WithCancel(s.t.Context())
-	defer time.AfterFunc(time.Minute, cancel).Stop()
+	ctx, cancel := context.WithTimeout(s.t.Context(), time.Minute)
+	defer cancel()
 	granted, err := s.services[member].Acquire(ctx, "door", owner, ttl)
 	assert.NoError(s.t, err)
 	assert.True(s.t, time.Now().Before(granted.Until), "the lease of %s has already ended", owner)

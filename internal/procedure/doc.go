@@ -8,7 +8,7 @@
 //   - join.go, founding.go: a node joins or founds a cluster. admit.go: the leader's side of a join.
 //   - found.go, found_attempt.go: waiting nodes found a cluster because a caller lists them.
 //   - member_call.go: where calls about members run, and when they are retried. add.go, ensure.go: these
-//     calls on the leader. forward.go: any call at the leader.
+//     calls on the leader. forward.go: any call at the leader. forward_attempt.go: one that a session retries.
 //   - repair.go, after_repair.go: a node replaces its damaged disk. grant_repair.go: the leader's side.
 //
 // # How a wiped member returns

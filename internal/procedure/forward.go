@@ -16,6 +16,8 @@ type forwardCall struct {
 	payload []byte // immutable
 	state   forwardState
 
+	timeouts int // see [NewAttempt]
+
 	term     proto.Term    // of the leader
 	giveUpAt time.Duration // for a long call: an election timeout after contact was lost; 0 until then
 	result   proto.Result
@@ -42,6 +44,8 @@ func (p *forwardCall) Step(m *StepContext) Action {
 	switch {
 	case p.state == forwardStart:
 		return p.call(m)
+	case m.Result.IsDue && p.timeouts > 0:
+		return p.abandonAttempt()
 	case m.Result.IsDue:
 		return p.watchLeader(m)
 	case p.state == forwardCalling:
@@ -68,6 +72,8 @@ func (p *forwardCall) call(m *StepContext) Action {
 	timeout := 10 * m.ElectionTimeout
 	if p.isLong() {
 		timeout, m.Alarm = maxCallTime, m.Now+m.HeartbeatInterval
+	} else if p.timeouts > 0 {
+		timeout = p.limitAttempt(m)
 	}
 	return AskPeer{Request: &proto.ForwardRequest{Header: m.headerTo(p.leader), Kind: p.kind, Payload: p.payload}, Timeout: timeout}
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -12,7 +13,13 @@ import (
 type Retries struct {
 	count int
 	last  *proto.OutcomeUnknownError
+
+	unanswered int // attempts that ended with [procedure.ErrNoAnswer]
 }
+
+// Timeouts returns how many election timeouts the leader has to answer the next attempt, if that is forwarded. From
+// the second unanswered attempt on, the number doubles. Otherwise a leader that is always slow could never answer.
+func (a *Retries) Timeouts() int { return 10 << min(max(a.unanswered-1, 0), 16) }
 
 // MayRetry records how an attempt ended, and reports whether another one makes sense.
 func (a *Retries) MayRetry(ctx context.Context, err error) bool {
@@ -20,6 +27,9 @@ func (a *Retries) MayRetry(ctx context.Context, err error) bool {
 	switch {
 	case errors.As(err, &unknown):
 		a.count, a.last = a.count+1, unknown
+		if errors.Is(unknown.Cause, procedure.ErrNoAnswer) {
+			a.unanswered++
+		}
 		return ctx.Err() == nil
 	case errors.Is(err, proto.ErrNotLeader), errors.Is(err, proto.ErrUnreachable), proto.IsTemporary(err):
 		return ctx.Err() == nil

@@ -1,0 +1,89 @@
+package raft_test
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+)
+
+// loseNext silently drops the next message of type M.
+func loseNext[M any](c *cluster) {
+	var isLost atomic.Bool
+	c.network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
+		_, is := message.(M)
+		return raft.Verdict{Drop: is && isLost.CompareAndSwap(false, true)}
+	})
+}
+
+func TestSessionRetriesACallThatIsSilentlyLost(t *testing.T) {
+	for name, lose := range map[string]func(*cluster){"request": loseNext[*raft.ForwardRequest], "answer": loseNext[*raft.ForwardResponse]} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := startCluster(t, 3, clusterOptions{configure: forwarding})
+				c.makeLeader("a")
+				ctx, cancel := context.WithTimeout(t.Context(), 3*11*electionTimeout)
+				defer cancel()
+				lose(c)
+				session, err := c.node("b").OpenSession(ctx)
+				require.NoError(t, err)
+				lose(c)
+				_, err = session.Propose(ctx, []byte("once"))
+				require.NoError(t, err)
+				lose(c)
+				require.NoError(t, session.Close(ctx))
+				c.awaitApplied("once")
+			})
+		})
+	}
+}
+
+// Each answer takes longer than the first attempt may, because the leader always has other commands to apply first.
+func TestSessionOutlastsALeaderThatIsAlwaysSlow(t *testing.T) {
+	for _, hasDeadline := range []bool{true, false} {
+		t.Run(fmt.Sprint("deadline ", hasDeadline), func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				var isSlow atomic.Bool
+				c := startCluster(t, 3, clusterOptions{configure: forwarding, machine: func(id raft.NodeID) raft.StateMachine {
+					return &recorder{before: func(string) error {
+						if id == "a" && isSlow.Load() {
+							time.Sleep(12 * electionTimeout)
+						}
+						return nil
+					}}
+				}})
+				c.makeLeader("a")
+				session, leader := c.session("b"), c.node("a")
+				ctx, cancel := context.WithCancel(t.Context())
+				defer time.AfterFunc(time.Hour, cancel).Stop()
+				defer cancel()
+				if hasDeadline {
+					ctx, cancel = context.WithTimeout(ctx, time.Hour)
+					defer cancel()
+				}
+				isSlow.Store(true)
+				defer isSlow.Store(false)
+				var load func(raft.Result, error)
+				load = func(raft.Result, error) {
+					if isSlow.Load() {
+						leader.ProposeAsync([]byte("load"), load)
+					}
+				}
+				last := c.status("a").LastIndex
+				load(raft.Result{}, nil)
+				load(raft.Result{}, nil)
+
+				result, err := session.Propose(ctx, []byte("once"))
+				require.NoError(t, err)
+				require.Equal(t, last+3, result.Index, "the first attempt was executed")
+				require.Equal(t, "3", string(result.Response))
+				require.NotContains(t, c.applied("b")[3:], "once")
+			})
+		})
+	}
+}
