@@ -64,7 +64,8 @@ const (
 
 // Found founds a cluster of nodes that run with Config.Join and without Config.Peers, this node among them. It is for
 // programs that learn their peers after the start. A member is a [Voter] by default. Found returns once every
-// listed node has durably consented and this node is a member. It does not wait for a leader.
+// listed node has durably consented and this node is a member. It does not wait for a leader. A node consents no
+// sooner than two election timeouts after its start, so that a cluster that knows it can reach it first.
 //
 // One caller is enough. Calls with equal lists, in any order, all return nil, also after the cluster has
 // changed or restarted. Of different lists that share a node at most one succeeds, and the others fail with

@@ -15,6 +15,10 @@ import (
 // each other for ever.
 const consentTimeouts = 2
 
+// listenTimeouts is for how many election timeouts after its start a node takes part in no attempt. It may have lost
+// the disk with which it has founded a cluster before. Within that time a leader or a candidate of that cluster calls.
+const listenTimeouts = 2
+
 // AfterFoundCall returns the state of a node after a call. The call is one that checkFoundCall has accepted. The
 // first member names a new attempt by drawn.
 func AfterFoundCall(f proto.Founder, call proto.FoundCall, isFirst bool, drawn uint64) proto.Founder {
@@ -37,7 +41,7 @@ func AfterFoundCall(f proto.Founder, call proto.FoundCall, isFirst bool, drawn u
 
 // handleFoundCall answers with the state of this node, once that is durable.
 func (c *Core) handleFoundCall(now time.Duration, r *proto.ForwardRequest, respond proto.Responder) {
-	call, isFirst, err := c.checkFoundCall(r)
+	call, isFirst, err := c.checkFoundCall(now, r)
 	if err != nil {
 		c.reply(respond, proto.NewForwardResponse(proto.Result{}, err), promise{})
 		return
@@ -64,7 +68,7 @@ func (c *Core) founder() proto.Founder {
 
 // checkFoundCall returns the call in a request, and whether this node is the first of its members. A consent
 // for another disk of this node becomes a question, whose answer tells the caller.
-func (c *Core) checkFoundCall(r *proto.ForwardRequest) (call proto.FoundCall, isFirst bool, err error) {
+func (c *Core) checkFoundCall(now time.Duration, r *proto.ForwardRequest) (call proto.FoundCall, isFirst bool, err error) {
 	id := c.settings.ID
 	if r.To != id || r.Group != 0 {
 		return call, false, fmt.Errorf("%w: from %q to %q arrived at %q: look at the addresses of the members", proto.ErrWrongNode, r.From, r.To, id)
@@ -86,6 +90,8 @@ func (c *Core) checkFoundCall(r *proto.ForwardRequest) (call proto.FoundCall, is
 			proto.ErrOtherDisk, id)
 	case Fingerprint(c.settings.Cluster, first.Members) != call.Consent.Fingerprint:
 		return call, false, fmt.Errorf("%w: %s has the Cluster name %q, and %s has another", proto.ErrWrongCluster, id, c.settings.Cluster, r.From)
+	case now < c.startedAt+listenTimeouts*c.settings.ElectionTimeout:
+		return call, false, fmt.Errorf("%w: %s has just started, and listens for a cluster that knows it", proto.ErrNotAccepted, id)
 	}
 	isFirst = first.Members[0].ID == id
 	if first.Origins[id].Disk != c.settings.Incarnation || !isFirst && call.Consent.Attempt == 0 {
@@ -104,6 +110,9 @@ func (c *Core) foundByConsent(now time.Duration) {
 		return
 	}
 	c.beginLog(now, consent.Fingerprint, foundingEntries(first))
+	if len(first.Members) == 1 { // see [Core.isLoneFounder]
+		c.beganAlone, c.learned.IsAlone = true, true
+	}
 	c.info("found cluster", "", "all have consented: %s", c.configuration)
 }
 

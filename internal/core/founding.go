@@ -147,7 +147,7 @@ func (c *Core) namedByVoters() proto.Configuration {
 func (c *Core) abandonFounding(h proto.Header, members []proto.Contact) {
 	disk, isListed := proto.FindDisk(members, c.settings.ID)
 	isOut := len(members) > 0 && (!isListed || disk == proto.AwaitedDisk)
-	if isOut && h.Fingerprint == c.settings.Fingerprint && c.isLoneFounder() && c.log.last() == FoundingIndex && c.role != proto.Candidate {
+	if isOut && !c.joined && h.Fingerprint == c.settings.Fingerprint && c.isLoneFounder() && c.log.last() == FoundingIndex && c.role != proto.Candidate {
 		c.joined = true
 		c.noteChange()
 		c.info("wait to be added", h.From, "the cluster that this node was to found exists, and has other members")

@@ -222,7 +222,8 @@ func (c *Core) isLoneFounder() bool {
 	if c.commitIndex > FoundingIndex && !isFirst {
 		return false // others rely, or relied, on what it has committed
 	}
-	return !c.joined && !c.namesOtherDisk()
+	isAloneByCall := c.learned.IsAlone && c.configuration.Disk(c.settings.ID) == c.settings.Incarnation // it has waited for Node.Found
+	return (!c.joined || isAloneByCall) && !c.namesOtherDisk()
 }
 
 // isReplaced reports whether a heartbeat for another disk proves that this node's disk has been

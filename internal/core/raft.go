@@ -57,6 +57,7 @@ type Core struct {
 	leaderContact    time.Duration // when the leader was last heard from
 	hasLeaderContact bool          // since the start, so leaderContact is valid
 	quietUntil       time.Duration // no votes before, because a promise from before a restart may still hold
+	startedAt        time.Duration
 	revocableAt      time.Duration // from when on its consent to found a cluster may be revoked
 	failover         failover
 	leaderCommit     leaderCommit
@@ -148,6 +149,7 @@ func New(settings Settings, state proto.StorageState, seed uint64, now time.Dura
 		votedFor:    state.HardState.VotedFor,
 		votedDisk:   state.HardState.VotedDisk,
 		joined:      state.HardState.Joined,
+		startedAt:   now,
 		log:         newLog(state),
 		ballots:     map[proto.NodeID]ballot{},
 	}
