@@ -29,6 +29,7 @@ type client struct {
 	wrote   proto.Index    // of the last command that was done
 	session *clientSession // nil: it has none
 	active  int            // its commands under way in the session
+	job     *job           // nil unless it is one
 }
 
 func startClient(s *simulation, number int) {
@@ -40,6 +41,9 @@ func startClient(s *simulation, number int) {
 }
 
 func (c *client) later() {
+	if c.job != nil {
+		return // it keeps its own pace
+	}
 	c.world.After(time.Duration(c.random.ExpFloat64()*float64(c.settings.thinkTime)), c.act)
 }
 
@@ -74,6 +78,9 @@ func (c *client) act() {
 
 // pickNode returns a node that is up, or nil. It prefers the leader, and the node that the client used last.
 func (c *client) pickNode() *node {
+	if c.job != nil {
+		return c.job.running()
+	}
 	leader := c.leader()
 	switch c.random.IntN(6) {
 	case 0:

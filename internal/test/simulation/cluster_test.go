@@ -39,6 +39,7 @@ type simulation struct {
 
 	hasNewAddresses bool // see [simulation.restartWithAddresses]
 
+	jobRecords jobRecords
 	divergence divergenceState
 	history    historyState
 
@@ -55,7 +56,7 @@ func newSimulation(seed uint64, plan sim.Plan) *simulation {
 	s := newCluster(w, "", drawSettings(w.Random("settings")))
 	s.seed, s.plan = seed, plan
 	if plan == nil && s.settings.targetStep == "" {
-		s.plan = sim.DrawPlan(w.Random("plan"), len(s.nodes), s.settings.faultPhase)
+		s.plan = s.drawPlan()
 	}
 	if s.settings.twins {
 		s.addTwin()

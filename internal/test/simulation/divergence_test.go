@@ -272,7 +272,7 @@ func (s *simulation) awaitNaming(stop func() bool) error {
 			return isWrong(other) && !slices.Contains(n.driver.Differing(), other.id)
 		})
 	}
-	if healthy := s.healthyMembers(); len(healthy) > 2 && s.twin == nil && s.random.IntN(4) == 0 { // few faults last long enough
+	if healthy := s.healthyMembers(); len(healthy) > 2 && s.twin == nil && s.random.IntN(2) == 0 { // few faults last long enough
 		healthy[s.random.IntN(len(healthy))].diverge()
 	}
 	if !s.divergence.hasBegun || !isOwed() || slices.ContainsFunc(s.nodes, isAccepted) {

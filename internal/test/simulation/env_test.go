@@ -42,6 +42,7 @@ func (e env) WatchLeader(proto.Term, proto.NodeID, uint64) {}
 
 func (e env) Save(batch proto.SaveBatch) {
 	n := e.n
+	n.checkBoundTerms(batch.Entries)
 	n.saving = &batch
 	n.later(n.upTo(2*time.Millisecond)+time.Duration(n.slowDisk*float64(n.upTo(2*time.Second))), func() {
 		switch happen := n.inWrite; {
@@ -92,7 +93,6 @@ func (e env) Log(note core.LogLine, _ error) {
 }
 
 func (e env) Warn(action string, _ error)             { e.n.world.Count(action) }
-func (e env) PublishLeadership(replica.Leadership)    {}
 func (e env) CallBack(done replica.Caller, err error) { done.Complete(proto.Result{}, err) }
 
 // later calls do after a delay, unless the process has ended or left its disk by then.

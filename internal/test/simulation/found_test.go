@@ -12,13 +12,22 @@ import (
 	"github.com/raft/raft/internal/sim"
 )
 
-// A founding run has five nodes that wait, with differing timeouts. Callers of Found compete while processes crash,
-// freeze and lose their disks, and links fail. All lists share node c, so at most one may succeed.
+// A founding run has five nodes that wait, with differing timeouts. Callers of Found compete under the faults of a
+// plan, and under more that are aimed at their calls. All lists share node c, so at most one may succeed.
 
 // foundingLists are the lists of the callers. The node with the wrong name takes part in none.
 var foundingLists = []string{"abc", "abc", "acd", "bcd", "c" + string(wrongName)}
 
 const wrongName = 'e'
+
+// foundingFaults are the faults that a node can meet before it has a cluster. The others need members, a state, or
+// addresses that no list names.
+var foundingFaults = []sim.FaultKind{
+	sim.Isolate, sim.Split, sim.OneWay, sim.Sever, sim.Flap, sim.BadLink, sim.BadNetwork, sim.Clog,
+	sim.Kill, sim.PowerCut, sim.Blackout, sim.Pause, sim.Freeze, sim.Drift, sim.Leap,
+	sim.SlowDisk, sim.HungDisk, sim.BadDisk, sim.SlowApply, sim.Corrupt,
+	sim.BadMachine, sim.NoFiles, sim.FullStreams, sim.BadStart,
+}
 
 // foundingRun is the state of the callers.
 type foundingRun struct {
@@ -50,27 +59,38 @@ func (n *node) varyWaitingNode(s *replica.Settings) {
 }
 
 func (f *foundingRun) run() error {
-	const faultPhase = 6 * electionTimeout
+	const faultPhase = 8 * electionTimeout // nodes consent two election timeouts after their start
 	stop := func() bool { return f.judge.Err() != nil }
 	for _, n := range f.nodes[:f.settings.nodes] {
 		n.joins = true
 		n.start()
 	}
 	f.refuseWrongLists()
+	plan := slices.DeleteFunc(sim.DrawPlan(f.world.Random("plan"), f.settings.nodes, faultPhase), func(fault sim.Fault) bool {
+		return !slices.Contains(foundingFaults, fault.Kind)
+	})
+	if f.random.IntN(3) == 0 { // a call has few messages, which short faults seldom hit
+		plan = append(plan, sim.Fault{Kind: sim.BadNetwork, For: faultPhase, Level: f.random.Float64()})
+	}
+	f.world.Inject(plan, f.network, injector{f.simulation})
 	for range 1 + f.random.IntN(6) {
 		at, list := f.nodes[0].upTo(faultPhase), foundingLists[f.random.IntN(len(foundingLists))]
 		f.world.After(at, func() { f.call(list, f.nodes[list[f.random.IntN(len(list))]-'a']) })
 		for range f.random.IntN(4) { // a call takes a few milliseconds
 			f.world.After(at+f.nodes[0].upTo(15*time.Millisecond), f.disturb)
+			f.world.After(at+f.nodes[0].upTo(15*time.Millisecond), f.injectAny)
 		}
 	}
 	f.world.RunUntil(faultPhase+4*electionTimeout, stop)
 	f.faultsOver = true
 	f.network.Heal()
 	for _, n := range f.nodes {
-		n.heal()
+		if n.heal(); n.hasFlip() && (f.leader() == nil || !f.mayBelong(n)) { // only a leader can repair it
+			n.undoFlip()
+		}
 		n.start()
 	}
+	f.undoHopelessDamage()
 	for _, list := range foundingLists[1:4] {
 		for _, id := range list {
 			f.call(list, f.nodes[id-'a'])
@@ -110,8 +130,10 @@ func (f *foundingRun) call(list string, n *node) {
 		switch isFinal := errors.Is(err, proto.ErrWrongCluster) || errors.Is(err, proto.ErrOtherDisk); {
 		case err == nil && (f.winner != "" && f.winner != list || slices.Contains([]rune(list), wrongName)):
 			f.judge.Failf("one of overlapping lists founds", "%s succeeds after %q", list, f.winner)
-		case err == nil:
+		case err == nil && f.winner == "":
 			f.winner = list
+			f.countFaults()
+		case err == nil:
 		case isFinal && f.winner == list && !f.hasWiped:
 			f.judge.Failf("equal lists all found", "%s fails on %s: %v", list, n.id, err)
 		}
@@ -127,6 +149,26 @@ func (f *foundingRun) refuseWrongLists() {
 				f.judge.Failf("a wrong list is refused", "%v: %v", members, err)
 			}
 		})
+	}
+}
+
+// injectAny injects one of foundingFaults.
+func (f *foundingRun) injectAny() {
+	n := f.nodes[f.random.IntN(4)]
+	f.world.Inject(sim.Plan{{
+		Kind: foundingFaults[f.random.IntN(len(foundingFaults))], For: n.upTo(3 * electionTimeout),
+		Node: n.number, Peer: (n.number + 1 + f.random.IntN(3)) % 4, Level: f.random.Float64(), Seed: f.random.Uint64(),
+	}}, f.network, injector{f.simulation})
+}
+
+// countFaults counts whether faults of the disks and of the network have taken effect before the founding.
+func (f *foundingRun) countFaults() {
+	counts := f.world.Counts()
+	if counts["writes cut short"]+counts["writes that hung"]+counts["nodes that stopped by themselves"]+counts["logs corrupted"] > 0 {
+		f.world.Count("foundings after faults of a disk")
+	}
+	if counts["messages lost"]+counts["messages doubled"] > 0 {
+		f.world.Count("foundings over a bad network")
 	}
 }
 

@@ -86,6 +86,9 @@ func (n *node) recordMembers() {
 	if c.Configuration().IsJoint() && !n.faultsOver && n.random.IntN(10) == 0 {
 		n.scheduleRestart()
 	}
+	if c.Configuration().IsJoint() && n.settings.disturbs && n.random.IntN(4) == 0 { // most joint phases end before that restart
+		n.world.Inject(sim.Plan{{Kind: sim.Kill, For: n.upTo(electionTimeout), Node: n.number}}, n.network, injector{n.simulation})
+	}
 }
 
 // recordCommittedMembers records the committed configurations. A member that lost its disk and was removed counts

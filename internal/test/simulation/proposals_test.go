@@ -58,6 +58,8 @@ func (n *node) forwardResponder(request *proto.ForwardRequest, timeout time.Dura
 		switch p := procedure.ForRequest(request, response.(*proto.ForwardResponse)); {
 		case p != nil:
 			n.runProcedure(p, min(timeout, 20*electionTimeout), answer)
+		case response.(*proto.ForwardResponse).Code == proto.CodeOK && request.Kind == proto.ForwardSessionCommand:
+			n.enqueue(proto.EntrySessionCommand, request.Payload, answer)
 		case response.(*proto.ForwardResponse).Code == proto.CodeOK && request.Kind != proto.ForwardFound:
 			n.enqueue(proto.EntryCommand, request.Payload, answer)
 		default:
@@ -84,11 +86,12 @@ func (n *node) recordOutcome(op *sim.Operation, result proto.Result, err error) 
 	n.world.Count("operations " + string(op.Outcome))
 }
 
-// proposeAndWait does what raft.Node.Propose does on one node.
-func (n *node) proposeAndWait(data []byte, timeout time.Duration, done func(proto.Result, error)) {
+// proposeAndWait does what raft.Node.Propose does on one node. A term other than 0 binds the entry.
+func (n *node) proposeAndWait(kind proto.EntryKind, data []byte, term proto.Term, timeout time.Duration, done func(proto.Result, error)) {
 	q, w := n.replica.Inbox, replica.NewWaiter()
+	w.Term = term
 	var room *replica.RoomWaiter
-	err := q.Enqueue(proto.EntryCommand, data, w)
+	err := q.Enqueue(kind, data, w)
 	if err == proto.ErrOverloaded {
 		room, err = q.BeginWaitForRoom(replica.ProposalSize(len(data))), nil
 	}
@@ -100,7 +103,7 @@ func (n *node) proposeAndWait(data []byte, timeout time.Duration, done func(prot
 				err = replica.CancelledInQueue(endedContext)
 				n.world.Count("waits for room given up")
 			case granted:
-				room, err = nil, q.EnqueueReserved(proto.EntryCommand, data, w)
+				room, err = nil, q.EnqueueReserved(kind, data, w)
 				n.world.Count("waits for room")
 			default:
 				return false
@@ -149,7 +152,7 @@ func (c *client) submit(n *node, op *sim.Operation, timeout time.Duration, ended
 	if c.settings.largest > 0 && c.random.IntN(30) == 0 {
 		data += strings.Repeat(padding, c.settings.largest-len(data))
 	}
-	n.proposeAndWait([]byte(data), timeout, func(result proto.Result, err error) {
+	c.proposeAndWait(n, proto.EntryCommand, []byte(data), timeout, func(result proto.Result, err error) {
 		var refusal *proto.ApplyError
 		switch isRefusal := errors.As(err, &refusal); {
 		case isRefusal && asError && refusal.Index == result.Index:

@@ -213,16 +213,21 @@ func (s *simulation) undoHopelessDamage() {
 		isNameless := n.refusal != nil && strings.Contains(n.refusal.Error(), "its state machine")
 		isNeeded := s.mayBelong(n) || s.committed() <= core.FoundingIndex // a founding needs all of Peers
 		if n.damage != nil && n.driver == nil && n.refusal != nil && isNeeded && (isNameless || n.isSilenced() && !s.mayBeRepaired(n)) {
-			if n.kill(); n.hasFlip() {
-				n.toggle()
-				n.damage, n.refusal = nil, nil
-				n.world.Count("corruption that no repair could have mended")
-			}
+			n.undoFlip()
 			n.start()
 		}
 	}
 	if slices.ContainsFunc(s.nodes, func(n *node) bool { return n.damage != nil }) {
 		s.world.After(heartbeatInterval, s.undoHopelessDamage)
+	}
+}
+
+// undoFlip ends the process, and flips the damaged bit back if its file is still there.
+func (n *node) undoFlip() {
+	if n.kill(); n.hasFlip() {
+		n.toggle()
+		n.damage, n.refusal = nil, nil
+		n.world.Count("corruption that no repair could have mended")
 	}
 }
 

@@ -20,6 +20,8 @@ var requiredEvents = []string{
 	"reads, linearizable", "reads, confirmed", "reads, local", "reads of what was written", "reads of bounded staleness",
 	"reads on learners", "reads on followers", "reads on leaders", "reads by a lease", "reads refused", "reads given up",
 	"commands forwarded", "forwarded commands done",
+	"commands of jobs done", "commands of jobs refused", "retries of jobs refused", "commands of jobs refused by a node that leads again",
+	"forwarded attempts without an answer",
 	"sessions opened", "sessions closed", "sessions expired",
 	"commands in sessions done", "commands in sessions unknown", "commands in sessions refused",
 	"retries in sessions", "retries found executed", "late copies of commands in sessions", "replies dropped",
@@ -34,6 +36,7 @@ var requiredEvents = []string{
 	"resolutions checked", "resolutions given up", "resolutions that came too late",
 	"found cluster", "members ensured", "new disks at new addresses", "nodes that were added before they ran", "copies checked",
 	"calls of Found that succeeded", "calls of Found that failed", "waiting nodes wiped", "timeouts do not fit", "values of forwarded commands",
+	"foundings after faults of a disk", "foundings over a bad network",
 	"requests that Admit granted", "requests that Admit refused",
 	"slow answers of Admit or of a check of the files", "nodes that left their disk with consent",
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/vmihailenco/msgpack/v5"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/session"
@@ -59,6 +60,10 @@ func (c *client) useSession(n *node) {
 
 // openSession opens a session. The bounds differ between members.
 func (c *client) openSession(n *node) {
+	if c.settings.durable && c.seed%2 == 0 && c.world.Now() < c.settings.faultPhase/2 {
+		c.later() // a durable machine is synced in place of a snapshot only while there is no session
+		return
+	}
 	opening := proto.SessionOpening{MaxSessions: uint64(c.settings.maxSessions + n.number%2), MaxReplyBytes: uint64(c.settings.sessionBytes)}
 	answered := c.awaitAnswers(1)
 	n.enqueue(proto.EntryOpenSession, mustMarshal(&opening), func(result proto.Result, err error) {
@@ -140,7 +145,7 @@ func (x *sessionCommand) try(n *node) {
 		}
 	})
 	last := n.driver.Last()
-	n.enqueue(proto.EntrySessionCommand, data, func(result proto.Result, err error) {
+	x.send(n, data, func(result proto.Result, err error) {
 		x.check(result, err)
 		if err == nil && result.Index <= last {
 			x.world.Count("retries found executed")
@@ -153,6 +158,29 @@ func (x *sessionCommand) try(n *node) {
 	if x.random.IntN(20) == 0 {
 		x.world.After(x.upTo(4*electionTimeout), func() { x.repeat(data) })
 	}
+}
+
+// send passes the entry of an attempt to a node, which may forward it. The leader gets less time than a Session
+// gives it, so that short faults end an attempt too.
+func (x *sessionCommand) send(n *node, data []byte, done func(proto.Result, error)) {
+	if x.job != nil {
+		x.proposeAndWait(n, proto.EntrySessionCommand, data, clientTimeout, done)
+		return
+	}
+	n.enqueue(proto.EntrySessionCommand, data, func(result proto.Result, err error) {
+		var elsewhere *proto.NotLeaderError
+		if !n.settings.forwards || !errors.As(err, &elsewhere) || elsewhere.Leader == "" {
+			done(result, err)
+			return
+		}
+		attempt := procedure.NewAttempt(elsewhere.Leader, proto.ForwardSessionCommand, data, x.open.Timeouts()/10)
+		n.runProcedure(attempt, 0, func(result proto.Result, err error) {
+			if errors.Is(err, procedure.ErrNoAnswer) {
+				x.world.Count("forwarded attempts without an answer")
+			}
+			done(result, err)
+		})
+	})
 }
 
 func (x *sessionCommand) upTo(most time.Duration) time.Duration {
@@ -190,7 +218,7 @@ func (x *sessionCommand) repeat(data []byte) {
 	if x.ended != nil || x.op.Outcome != sim.Done || x.faultsOver || n == nil {
 		return
 	}
-	n.enqueue(proto.EntrySessionCommand, data, func(result proto.Result, err error) {
+	x.send(n, data, func(result proto.Result, err error) {
 		x.check(result, err)
 		if err == nil || errors.Is(err, proto.ErrReplyDropped) {
 			x.world.Count("late copies of commands in sessions")

@@ -120,7 +120,7 @@ func simulate(t *testing.T, seed uint64, total *totals) {
 		}
 	}
 	total.add(s)
-	if seed%4 == 0 {
+	if seed%2 == 0 {
 		founding := newFoundingRun(seed)
 		if err := founding.run(); err != nil {
 			t.Errorf("the founding run of seed %d: %v", seed, err)

@@ -53,7 +53,7 @@ func (n *node) disturbSteps() bool {
 // disturbHandover sometimes cuts the link to a successor just as it is asked to campaign, so that the leader has to
 // give up. Faults at random times seldom hit that moment.
 func (n *node) disturbHandover(successor proto.NodeID) {
-	if n.faultsOver || !n.settings.disturbs || n.settings.targetStep != "" || n.random.IntN(2) == 0 {
+	if n.faultsOver || n.settings.targetStep != "" || n.random.IntN(3) > 0 {
 		return
 	}
 	n.world.After(n.upTo(2*electionTimeout), n.network.Cut(n.number, n.find(successor).number))

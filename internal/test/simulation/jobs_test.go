@@ -1,0 +1,108 @@
+package simulation
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/replica"
+)
+
+// A job is a client of one process, whose commands are bound to a term in which that process led, as with
+// raft.Node.WhileLeading. It never notices the end of its term, and its session retries regardless. So the replica
+// alone has to keep its commands out of later terms.
+
+// firstJob is the number of the first client that is a job.
+const firstJob = 1000
+
+// job is what binds a client.
+type job struct {
+	host    *node
+	process int
+	term    proto.Term
+}
+
+// jobRecords is what a simulation knows about its jobs.
+type jobRecords struct {
+	begun int
+	terms map[string]proto.Term // by the data of an entry, the only term that it may have
+}
+
+// PublishLeadership starts a job in each term that the process leads.
+func (e env) PublishLeadership(l replica.Leadership) {
+	n := e.n
+	if !l.IsSelf || n.faultsOver || n.settings.clients == 0 {
+		return
+	}
+	n.jobRecords.begun++
+	number := firstJob + n.jobRecords.begun
+	c := &client{simulation: n.simulation, number: number, random: n.world.Random(fmt.Sprint(n.name, "job ", number))}
+	c.job = &job{host: n, process: n.process, term: l.Term}
+	n.world.After(0, c.work)
+}
+
+// work proposes at intervals, until the faults or the process end.
+func (c *client) work() {
+	if c.faultsOver || c.job.host.process != c.job.process {
+		return
+	}
+	c.world.After(time.Duration(c.random.ExpFloat64()*float64(10*c.settings.thinkTime)), c.work)
+	switch n := c.pickNode(); {
+	case n == nil:
+	case c.random.IntN(2) == 0:
+		c.submit(n, c.oracle.Begin(c.number, n.number, c.world.Now(), c.command()), c.timeout(), func() {})
+	case c.session == nil:
+		c.openSession(n)
+	case c.active < 4:
+		c.proposeInSession(n, func() {})
+	}
+}
+
+// running returns the host while the job's process serves a disk, or nil.
+func (j *job) running() *node {
+	if j.host.process != j.process || j.host.driver == nil {
+		return nil
+	}
+	return j.host
+}
+
+// proposeAndWait proposes an entry as a caller that blocks. That of a job is bound to its term.
+func (c *client) proposeAndWait(n *node, kind proto.EntryKind, data []byte, timeout time.Duration, done func(proto.Result, error)) {
+	if c.job == nil {
+		n.proposeAndWait(kind, data, 0, timeout, done)
+		return
+	}
+	if c.jobRecords.terms == nil {
+		c.jobRecords.terms = map[string]proto.Term{}
+	}
+	_, isRetry := c.jobRecords.terms[string(data)]
+	c.jobRecords.terms[string(data)] = c.job.term
+	n.proposeAndWait(kind, data, c.job.term, timeout, func(result proto.Result, err error) {
+		var elsewhere *proto.NotLeaderError
+		switch {
+		case errors.As(err, &elsewhere) && elsewhere.Leader != "":
+			c.judge.Failf("a job's command is not forwarded", "%q of term %d is referred to %s", data, c.job.term, elsewhere.Leader)
+		case err == nil:
+			c.world.Count("commands of jobs done")
+		case !errors.Is(err, proto.ErrNotLeader) || !errors.Is(err, proto.ErrNotAccepted):
+		case n == c.leader():
+			c.world.Count("commands of jobs refused by a node that leads again")
+		case isRetry:
+			c.world.Count("retries of jobs refused")
+		default:
+			c.world.Count("commands of jobs refused")
+		}
+		done(result, err)
+	})
+}
+
+// checkBoundTerms requires that no log gets a job's command in another term than the job's, committed or not.
+func (n *node) checkBoundTerms(entries proto.Entries) {
+	for entry := range entries.All() {
+		if term, isBound := n.jobRecords.terms[string(entry.Data)]; isBound && entry.Term != term {
+			n.judge.Failf("a job's command enters the log in its term or never",
+				"%s has %q of term %d at %d, in term %d", n.id, entry.Data, term, entry.Index, entry.Term)
+		}
+	}
+}
