@@ -40,6 +40,9 @@ func RestoredID(above Index, t Term) EntryID {
 
 // NotRestoredError returns the error of a restore that has not changed the state, and never will.
 func NotRestoredError(cause error) error {
+	if errors.Is(cause, ErrOutcomeUnknown) { // of another call, which the reader or the state machine has made
+		cause = errors.New(ErrorText(cause))
+	}
 	if errors.Is(cause, ErrNotAccepted) {
 		return cause
 	}
