@@ -1,0 +1,51 @@
+package raft_test
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// Data directories that a crash amid Node.Restore has left. -rewrite writes them if they do not exist.
+
+const goldenRestores = "testdata/golden/restores-1/"
+
+// writeGoldenRestore keeps the directories of three nodes with durable state machines at a stage.
+func writeGoldenRestore(t *testing.T, name string) {
+	if _, err := os.Stat(goldenRestores + name); !*rewrite || !errors.Is(err, fs.ErrNotExist) {
+		return
+	}
+	bubble(t, func(t *testing.T) {
+		c := startRestorable(t, 3, durableKind, directories(t))
+		c.pauseRestore(restoreStages[name])
+		for _, id := range c.ids {
+			keepDirectory(t, c.config(id).DataDir, goldenRestores+name+"/"+string(id))
+		}
+	})
+}
+
+// In "trying", the state machine of a has the state of the backup, and its own is in a file. In "committing",
+// all logs end with the decision.
+func TestGoldenRestoreGoesOn(t *testing.T) {
+	t.Parallel()
+	for name, want := range map[string]string{"trying": ownCommand, "committing": backupCommand} {
+		t.Run(name, func(t *testing.T) {
+			writeGoldenRestore(t, name)
+			bubble(t, func(t *testing.T) {
+				c := newRestorable(t, 3, durableKind, directories(t))
+				if name == "trying" {
+					c.durables["a"] = &durableMachine{durable: durableState{[]string{backupCommand}, backupIndex}}
+				}
+				for _, id := range c.ids {
+					require.NoError(t, os.CopyFS(c.config(id).DataDir, os.DirFS(goldenRestores+name+"/"+string(id))))
+				}
+				c.start(c.ids...)
+				c.requireLasting(want)
+				c.requireOnlySnapshots("a")
+			})
+		})
+	}
+}
