@@ -1,0 +1,81 @@
+package raft_test
+
+import (
+	"context"
+	"flag"
+	"io"
+	"runtime/debug"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
+)
+
+var restoreMiB = flag.Int("restore.mib", 0, "how large the state of TestRestoreOfALargeState is; by default 2, and 1024 in the full run")
+
+// TestRestoreOfALargeState replaces a state by another of the same size, with TCP and data directories. The state
+// machines keep no state in memory, so the heap is what the library needs. All nodes run in this process. With 1 GiB
+// each needs up to 3 GiB of disk.
+func TestRestoreOfALargeState(t *testing.T) {
+	checkInvariants(t, false)
+	defer debug.SetGCPercent(debug.SetGCPercent(100)) // as users have it
+	size := int64(*restoreMiB) << 20
+	if size == 0 && testenv.Race {
+		size = 2 << 20
+	} else if size == 0 {
+		size = testenv.Size[int64](2<<20, 1<<30)
+	}
+	for name, ids := range map[string][]raft.NodeID{"one voter": {"a"}, "three voters": {"a", "b", "c"}} {
+		t.Run(name, func(t *testing.T) { restoreLargeState(t, size, ids) })
+	}
+}
+
+func restoreLargeState(t *testing.T, size int64, ids []raft.NodeID) {
+	c := &transfer{loopback: &loopback[*generated]{t: t, dir: t.TempDir(), ids: ids, peers: freeAddresses(t, ids...), timeout: time.Second}}
+	c.prepare = func(*raft.Config) *generated { return &generated{size: size} }
+	for _, id := range ids {
+		c.start(id)
+		t.Cleanup(func() { c.stop(id) })
+	}
+	leader := c.leader()
+	_, err := c.node(leader).Propose(t.Context(), []byte(ownCommand))
+	require.NoError(t, err)
+	c.requireEqual()
+
+	want := generatedState{count: 1000, sum: 77}
+	state := pipeFrom(t, func(w io.Writer) error { return generatedView{size, want}.WriteTo(t.Context(), w) })
+	backup := pipeFrom(t, func(w io.Writer) error { return raft.WriteBackup(w, raft.EntryID{Index: backupIndex, Term: 1}, state) })
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	go c.watchHeap(ctx)
+	before, began := uint64(testenv.HeapBytes()), time.Now()
+	var returned, committed time.Duration
+	p := c.phase(func() {
+		index, err := c.node(leader).Restore(ctx, backup)
+		require.NoError(t, err)
+		returned = time.Since(began)
+		require.Equal(t, want.sum, c.member(leader).machine.state().sum)
+		c.await("a command", func() bool {
+			result, err := c.node(c.leader()).Propose(ctx, []byte("next"))
+			return err == nil && result.Index > index
+		})
+		committed = time.Since(began)
+		c.requireEqual()
+	})
+	require.Greater(t, c.member("a").machine.state().count, want.count)
+	perNode := func(peak uint64) float64 { return mib(max(peak, before)-before) / float64(len(ids)) }
+	t.Logf("%d MiB: Restore returned after %.1f s, a command after %.1f s, all had it after %.1f s; heap per node at most %.1f MiB, %.1f MiB with garbage",
+		size>>20, returned.Seconds(), committed.Seconds(), time.Since(began).Seconds(), perNode(p.live.Load()), perNode(p.heap.Load()))
+	require.Less(t, perNode(p.heap.Load()), 64.0, "MiB of memory for each node")
+}
+
+// pipeFrom returns a reader of what write writes.
+func pipeFrom(t *testing.T, write func(io.Writer) error) io.Reader {
+	r, w := io.Pipe()
+	t.Cleanup(func() { r.Close() })
+	go func() { w.CloseWithError(write(w)) }()
+	return r
+}
