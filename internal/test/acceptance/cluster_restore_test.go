@@ -41,7 +41,7 @@ const (
 	durableKind   machineKind = "durable"
 )
 
-var machineKinds = []machineKind{plainKind, streamingKind, durableKind}
+var machineKinds = []machineKind{durableKind, streamingKind, plainKind}
 
 // forKinds runs a test in a bubble for each kind of state machine.
 func forKinds(t *testing.T, kinds []machineKind, f func(*testing.T, machineKind)) {
@@ -365,9 +365,20 @@ func (c *restorable) requireAllOrNothing(stage restoreStage, o outcome) string {
 }
 
 // atEachStage pauses a restore in three voters. The default run has one kind of state machine for each stage.
-func atEachStage(t *testing.T, options clusterOptions, f func(*testing.T, *restorable, restoreStage, pausedRestore)) {
+func atEachStage(t *testing.T, options clusterOptions, f stageTest) {
+	atStages(t, restoreStages, options, f)
+}
+
+// atSomeStages is atEachStage with fewer stages in the default run.
+func atSomeStages(t *testing.T, options clusterOptions, f stageTest) {
+	atStages(t, sample(restoreStages, "trying", "committing", "campaigning"), options, f)
+}
+
+type stageTest func(*testing.T, *restorable, restoreStage, pausedRestore)
+
+func atStages(t *testing.T, stages map[string]restoreStage, options clusterOptions, f stageTest) {
 	t.Parallel()
-	for name, stage := range restoreStages {
+	for name, stage := range stages {
 		one := machineKinds[(int(stage)+len(t.Name()))%len(machineKinds)]
 		t.Run(name, func(t *testing.T) {
 			forKinds(t, testenv.Size([]machineKind{one}, machineKinds), func(t *testing.T, kind machineKind) {

@@ -4,9 +4,11 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -99,7 +101,7 @@ func TestRestoreIsAllOrNothingIfItsLeaderIsCutOff(t *testing.T) {
 }
 
 func TestRestoreIsAllOrNothingIfLeadershipIsTransferred(t *testing.T) {
-	atEachStage(t, clusterOptions{}, func(t *testing.T, c *restorable, stage restoreStage, p pausedRestore) {
+	atSomeStages(t, clusterOptions{}, func(t *testing.T, c *restorable, stage restoreStage, p pausedRestore) {
 		go c.node("a").TransferLeadership(timeoutContext(t), "b") // whether it succeeds depends on the stage
 		synctest.Wait()
 		p.resume()
@@ -108,7 +110,7 @@ func TestRestoreIsAllOrNothingIfLeadershipIsTransferred(t *testing.T) {
 }
 
 func TestRestoreGoesOnWhileAFollowerIsDown(t *testing.T) {
-	atEachStage(t, clusterOptions{}, func(t *testing.T, c *restorable, _ restoreStage, p pausedRestore) {
+	atSomeStages(t, clusterOptions{}, func(t *testing.T, c *restorable, _ restoreStage, p pausedRestore) {
 		c.kill("c")
 		p.resume()
 		require.NoError(t, c.awaitOutcome(p.ended).err)
@@ -120,7 +122,7 @@ func TestRestoreGoesOnWhileAFollowerIsDown(t *testing.T) {
 
 func TestFollowerIsWipedDuringARestore(t *testing.T) {
 	options := clusterOptions{configure: func(config *raft.Config) { config.Admit = admitAll }}
-	atEachStage(t, options, func(t *testing.T, c *restorable, stage restoreStage, p pausedRestore) {
+	atSomeStages(t, options, func(t *testing.T, c *restorable, stage restoreStage, p pausedRestore) {
 		delete(c.durables, "c")
 		c.wipe("c")
 		c.ensureLater(t.Context(), "a", newMember("c"))
@@ -142,7 +144,7 @@ func TestMemberIsRepairedAroundARestore(t *testing.T) {
 	t.Parallel()
 	for _, id := range []raft.NodeID{"a", "b"} {
 		t.Run("afterwards on "+string(id), func(t *testing.T) {
-			forKinds(t, machineKinds, func(t *testing.T, kind machineKind) {
+			forKinds(t, firstOf(1, machineKinds), func(t *testing.T, kind machineKind) {
 				c := startRestorable(t, 3, kind, repairing(t))
 				c.restore("a", c.backupOf(0, backupCommand))
 				c.propose("a", "to be damaged")
@@ -154,9 +156,9 @@ func TestMemberIsRepairedAroundARestore(t *testing.T) {
 			})
 		})
 	}
-	for name, stage := range map[string]restoreStage{"trying": tryingState, "pieces": sendingPieces, "committing": committingDecision} {
+	for name, stage := range sample(map[string]restoreStage{"trying": tryingState, "pieces": sendingPieces, "committing": committingDecision}, "committing") {
 		t.Run(name, func(t *testing.T) {
-			forKinds(t, machineKinds, func(t *testing.T, kind machineKind) {
+			forKinds(t, firstOf(1, machineKinds), func(t *testing.T, kind machineKind) {
 				c := startRestorable(t, 3, kind, repairing(t))
 				p := c.pauseRestore(stage)
 				c.kill("b")
@@ -182,7 +184,7 @@ func (c *restorable) corruptOwnCommand(id raft.NodeID) {
 // The repair interrupts the trial, and must not keep the state that is being tried.
 func TestLeaderIsRepairedDuringARestore(t *testing.T) {
 	t.Parallel()
-	for name, stage := range map[string]restoreStage{"reading": readingBackup, "trying": tryingState, "undoing": undoingTrial} {
+	for name, stage := range sample(map[string]restoreStage{"reading": readingBackup, "trying": tryingState, "undoing": undoingTrial}, "trying") {
 		t.Run(name, func(t *testing.T) {
 			forKinds(t, machineKinds, func(t *testing.T, kind machineKind) {
 				c := startRestorable(t, 3, kind, repairing(t))
@@ -338,7 +340,7 @@ func TestSurvivorOfARestoreIsRecovered(t *testing.T) {
 		"alone with decision": {sendingDecision, "a", backupCommand},
 	} {
 		t.Run(name, func(t *testing.T) {
-			forKinds(t, machineKinds, func(t *testing.T, kind machineKind) {
+			forKinds(t, firstOf(1, machineKinds), func(t *testing.T, kind machineKind) {
 				c := startRestorable(t, 3, kind, directories(t))
 				c.pauseRestore(test.stage).crash(c, c.ids...)
 				c.recoverAlone(test.survivor)
@@ -368,7 +370,7 @@ func TestNewLeaderRestoresWhileAMemberIsDown(t *testing.T) {
 }
 
 func TestFollowerWithAHangingDiskCatchesUpWithARestore(t *testing.T) {
-	atEachStage(t, clusterOptions{}, func(t *testing.T, c *restorable, _ restoreStage, p pausedRestore) {
+	atSomeStages(t, clusterOptions{}, func(t *testing.T, c *restorable, _ restoreStage, p pausedRestore) {
 		c.disk("c").stall()
 		p.resume()
 		require.NoError(t, c.awaitOutcome(p.ended).err)
@@ -401,5 +403,53 @@ func TestRestoreIsAllOrNothingIfAWriteFails(t *testing.T) {
 				})
 			}
 		}
+	}
+}
+
+func TestOthersCompleteARestoreIfItsLeaderCannotReadThePieces(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startRestorable(t, 3, plainKind, clusterOptions{ended: anyExit})
+		p := c.pauseRestore(committingDecision)
+		c.disk("a").failReads(errDisk)
+		p.resume()
+		c.awaitEnd("a")
+		require.ErrorIs(t, c.node("a").Err(), errDisk)
+		c.kill("a")
+		require.Equal(t, backupCommand, c.requireAllOrNothing(buildingSnapshot, c.awaitOutcome(p.ended)))
+		c.disk("a").failReads(nil)
+		c.start("a")
+		c.requireLasting(backupCommand)
+	})
+}
+
+// The others go on if there are enough of them, and each node completes the restore once it can write again.
+func TestRestoreOutlastsSnapshotsThatCannotBeWritten(t *testing.T) {
+	t.Parallel()
+	for _, failing := range [][]raft.NodeID{{"a"}, {"b"}, {"a", "b", "c"}} {
+		t.Run(fmt.Sprint(failing), func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := startRestorable(t, 3, plainKind, directories(t))
+				p := c.pauseRestore(committingDecision)
+				move := func(from, to string) {
+					for _, id := range failing {
+						require.NoError(t, os.Rename(c.config(id).DataDir+from, c.config(id).DataDir+to))
+					}
+				}
+				move("/snapshots", "/away")
+				p.resume()
+				c.eventually(convergeTime, "a reason", func() bool { return strings.Contains(c.status(failing[0]).Reason, "no such file") })
+				if len(failing) == 1 {
+					c.eventually(time.Minute, "the new state on c", func() bool { return slices.Equal(c.applied("c"), []string{backupCommand}) })
+					c.leaderOf(c.others(failing[0])...)
+				}
+				move("/away", "/snapshots")
+				c.eventually(time.Minute, "the new state on all nodes", func() bool {
+					return !slices.ContainsFunc(c.ids, func(id raft.NodeID) bool { return c.status(id).AppliedIndex < backupIndex })
+				})
+				require.NoError(t, c.awaitOutcome(p.ended).err)
+				c.requireLasting(backupCommand)
+			})
+		})
 	}
 }

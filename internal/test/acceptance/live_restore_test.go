@@ -78,7 +78,7 @@ func TestRestoreOutlastsACrashOfAllNodesRightAfterIt(t *testing.T) {
 
 func TestRestoreTakesBackupsOfAnyOrigin(t *testing.T) {
 	t.Parallel()
-	forKinds(t, machineKinds, func(t *testing.T, kind machineKind) {
+	forKinds(t, firstOf(1, machineKinds), func(t *testing.T, kind machineKind) {
 		other := startRestorable(t, 1, kind, clusterOptions{})
 		other.restore("a", other.backupOf(0, "foreign"))
 		other.restore("a", writtenBackup(t, 1<<47, nil))
@@ -126,7 +126,7 @@ func TestRestoredIndexExceedsTheOneInADurableState(t *testing.T) {
 
 func TestRestoreEndsAllSessions(t *testing.T) {
 	t.Parallel()
-	forKinds(t, machineKinds, func(t *testing.T, kind machineKind) {
+	forKinds(t, firstOf(1, machineKinds), func(t *testing.T, kind machineKind) {
 		options := directories(t)
 		options.configure = frequentSnapshots
 		c := startRestorable(t, 3, kind, options)
@@ -456,7 +456,7 @@ func TestClientsRunThroughARestore(t *testing.T) {
 }
 
 func TestCommandsWaitForARestore(t *testing.T) {
-	atEachStage(t, clusterOptions{configure: forwarding}, func(t *testing.T, c *restorable, stage restoreStage, p pausedRestore) {
+	atSomeStages(t, clusterOptions{configure: forwarding}, func(t *testing.T, c *restorable, stage restoreStage, p pausedRestore) {
 		waiting := c.proposeLater(t.Context(), "a", "has waited")
 		synctest.Wait()
 		require.Equal(t, stage == readingBackup, len(waiting) == 1)
@@ -478,7 +478,7 @@ func TestCommandsWaitForARestore(t *testing.T) {
 
 func TestChangesAreRefusedDuringARestore(t *testing.T) {
 	t.Parallel()
-	for name, stage := range restoreStages {
+	for name, stage := range sample(restoreStages, "announcing", "trying", "building") {
 		if stage == readingBackup || stage >= campaigning {
 			continue
 		}
@@ -543,7 +543,7 @@ func TestRestoreFollowsACancelledOneAtOnce(t *testing.T) {
 
 // A backup has the state that its index stands for, and can found a cluster.
 func TestSnapshotsAndBackupsDuringARestore(t *testing.T) {
-	atEachStage(t, clusterOptions{configure: frequentSnapshots}, func(t *testing.T, c *restorable, _ restoreStage, p pausedRestore) {
+	atSomeStages(t, clusterOptions{configure: frequentSnapshots}, func(t *testing.T, c *restorable, _ restoreStage, p pausedRestore) {
 		var calls sync.WaitGroup
 		backups, errs := make([]bytes.Buffer, len(c.ids)), make([]error, 2*len(c.ids))
 		for i, id := range c.ids {
@@ -620,7 +620,7 @@ func TestRestoreWaitsForTheLastUpdate(t *testing.T) {
 
 func TestRestoreEndsADivergence(t *testing.T) {
 	t.Parallel()
-	for _, id := range []raft.NodeID{"a", "b"} {
+	for _, id := range firstOf(1, []raft.NodeID{"a", "b"}) {
 		for _, isKnown := range []bool{false, true} {
 			t.Run(fmt.Sprint(id, " known ", isKnown), func(t *testing.T) {
 				bubble(t, func(t *testing.T) {
