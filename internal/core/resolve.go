@@ -39,7 +39,8 @@ const maxResolutions = 1 << 12
 func (c *Core) entryOutcome(id proto.EntryID) (committed, decided bool, err error) {
 	if id.Index > c.commitIndex {
 		last, _ := c.log.term(c.commitIndex)
-		return false, last > id.Term, nil
+		// A recovery gives a decided restore a later term and index, and its caller may ask for the earlier ones.
+		return false, last > id.Term && !c.configuration.Restore.IsDecided(), nil
 	}
 	term, known := c.log.term(id.Index)
 	switch {

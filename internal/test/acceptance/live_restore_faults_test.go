@@ -453,3 +453,20 @@ func TestRestoreOutlastsSnapshotsThatCannotBeWritten(t *testing.T) {
 		})
 	}
 }
+
+// A recovery gives a decided restore another index, and the caller knows only the first.
+func TestRestoreThatARecoveryCompletesIsNotResolvedAsLost(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startRestorable(t, 3, plainKind, directories(t))
+		p := c.pauseRestore(committingDecision)
+		p.crash(c, c.ids...)
+		unknown := requireUnknown(t, c.awaitOutcome(p.ended).err)
+		c.recoverAlone("b")
+		for range 2 {
+			committed, err := c.node("b").Resolve(timeoutContext(t), unknown.Index, unknown.Term)
+			require.True(t, committed || errors.Is(err, raft.ErrCompacted), "%v", err)
+			c.awaitApplied(backupCommand)
+		}
+	})
+}
