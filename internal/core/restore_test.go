@@ -132,7 +132,9 @@ func TestNodeWithoutTheRestoredSnapshotLeadsNoLaterTerm(t *testing.T) {
 	for _, id := range []proto.NodeID{"b", "c"} {
 		r.askVote("a", id, proto.VoteRequest{Term: call.to.Term + 1, LastLogIndex: call.to.Index, LastLogTerm: call.to.Term, Transfer: true})
 	}
-	isRebuilding := func() bool { return r.node("b").driver.rebuild.metadata != nil || r.node("c").driver.rebuild.metadata != nil }
+	isRebuilding := func() bool {
+		return r.node("b").driver.rebuild.metadata != nil || r.node("c").driver.rebuild.metadata != nil
+	}
 	r.passUntil(10*electionTimeout, "that the winner builds the snapshot", isRebuilding)
 	r.pass(10 * electionTimeout)
 	for term := range r.leaders {

@@ -86,7 +86,7 @@ func replyOf(r ApplyResult, known proto.ApplyErrors) *session.Reply {
 func recoverSessions(storage store.Storage, d *core.Driver) (*session.Table, error) {
 	v, snapshots := d.View(), store.SnapshotsOf(storage)
 	id := v.Header.From
-	table, at, err := sessionsAt(snapshots, v.Applied, v.First-1, v.KeepsSessions)
+	table, at, err := sessionsAt(snapshots, v.Applied, v.First-1, v.Last, v.KeepsSessions)
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("raft: node %s cannot find out which sessions its clients have: %w", id, err)
@@ -125,7 +125,7 @@ func replaySession(table *session.Table, entry proto.LogEntry) {
 // may be damaged. It returns nil if all snapshots with sessions are ahead of applied. If no
 // snapshot is as new as the start of the log, there was no session before that, see
 // [applier.capture]. With mustExist that snapshot is missing instead, and the result is nil too.
-func sessionsAt(s *store.Snapshots, applied, compacted proto.Index, mustExist bool) (*session.Table, proto.Index, error) {
+func sessionsAt(s *store.Snapshots, applied, compacted, last proto.Index, mustExist bool) (*session.Table, proto.Index, error) {
 	var damage error
 	ahead := false
 	for _, info := range s.Files.List() {
@@ -138,6 +138,7 @@ func sessionsAt(s *store.Snapshots, applied, compacted proto.Index, mustExist bo
 			damage = err
 		case err != nil:
 			return nil, 0, err
+		case len(m.Sessions) == 0 && m.Index > last: // it may be of a restore, which ends the sessions of this log
 		case len(m.Sessions) == 0:
 			return session.New(), min(m.Index, applied), nil
 		case m.Index <= applied:

@@ -484,3 +484,18 @@ func FuzzSessionEntries(f *testing.F) {
 		require.NoError(t, err)
 	})
 }
+
+// A start passes over the damaged snapshot of a restore that has not replaced the log yet. Its metadata can still be read.
+func TestSnapshotOfARestoreSaysNothingAboutTheSessionsOfTheOldLog(t *testing.T) {
+	const applied, last = 5, 9
+	snapshots, restored := store.SnapshotsOf(store.NewMemoryStorage()), proto.RestoredID(last, 2)
+	require.NoError(t, snapshots.CopyFrom(strings.NewReader("state"), [16]byte{1}, proto.SnapshotMetadata{EntryID: restored}))
+
+	_, replayAfter, err := sessionsAt(snapshots, applied, 0, last, false)
+	require.NoError(t, err)
+	require.Zero(t, replayAfter, "the log has the sessions")
+
+	_, replayAfter, err = sessionsAt(snapshots, applied, restored.Index, restored.Index, false)
+	require.NoError(t, err)
+	require.EqualValues(t, applied, replayAfter, "the snapshot has replaced the log")
+}

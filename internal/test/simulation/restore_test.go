@@ -167,11 +167,17 @@ func (o operator) disturbRestore(n *node) {
 		func() bool { return restore().To.Index == n.driver.Last() && n.driver.Role() == proto.Candidate },
 	}
 	stage := random.IntN(len(stages) + 3)
+	if n.settings.durable && random.IntN(3) == 0 { // only such a machine keeps a state on trial
+		stage = 0
+	}
 	if stage >= len(stages) {
 		return
 	}
 	kinds := []sim.FaultKind{sim.Kill, sim.PowerCut, sim.Isolate, sim.Isolate, sim.Freeze, sim.Blackout, sim.LoseMajority, sim.Corrupt, sim.NoFiles}
 	fault := sim.Fault{Kind: kinds[random.IntN(len(kinds))], Node: n.number, For: time.Duration(random.Int64N(int64(4 * electionTimeout))), Seed: random.Uint64()}
+	if stage == 0 && n.settings.durable {
+		fault.Kind = sim.Kill
+	}
 	if fault.Kind == sim.LoseMajority {
 		fault.Node, fault.For = random.IntN(o.settings.nodes), 0
 	}
@@ -191,7 +197,7 @@ func (n *node) cutTrialShort() {
 	if n.task == nil || n.task.Trial == nil {
 		return
 	}
-	if n.random.IntN(2) == 0 {
+	if n.random.IntN(3) == 0 {
 		n.disk.FailAfter(n.disk.Operations() + 1 + n.random.IntN(20))
 	} else {
 		n.machine.endsInTrial = true

@@ -16,6 +16,7 @@ var routines = [][]sim.FaultKind{
 	{sim.Demote, sim.Promote, sim.RemoveLeader, sim.ReplaceAll, sim.Transfer, sim.Remove},
 	{sim.Wipe, sim.Ensure, sim.Ensure, sim.Transfer, sim.Ensure, sim.Transfer},
 	{sim.Diverge, sim.Backup, sim.AddLearner, sim.PowerCut, sim.Backup, sim.PowerCut, sim.Corrupt},
+	{sim.Restore, sim.Restore, sim.Backup, sim.Restore, sim.AddVoter},
 }
 
 // drawPlan draws the faults of a run.
