@@ -87,6 +87,8 @@ type (
 		Superseded bool    // it was not written because there is a newer one
 		Newest     EntryID // that one
 		Sum        uint64  // of a view that was for a checksum
+
+		Lacked int64 // the size at which the file found no room; 0 if it did
 	}
 	// SnapshotChunk is a chunk that a leader has sent.
 	SnapshotChunk struct {

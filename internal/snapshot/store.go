@@ -102,6 +102,7 @@ type Store struct {
 	mu        sync.Mutex // guards what follows; never held for I/O
 	files     []Info     // newest first
 	partial   *Info      // the snapshot in the .part
+	written   Info       // the file of the Writer, as far as it is written
 	writing   bool
 	receiving bool // the receiver owns the .part
 }

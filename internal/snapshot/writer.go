@@ -108,6 +108,7 @@ func (w *Writer) flush(kind uint32) error {
 func (w *Writer) put(b []byte) error {
 	n, err := w.file.WriteAt(b, w.offset)
 	w.offset += int64(n)
+	w.store.setWritten(Info{ID: w.header.id, Size: w.offset})
 	return err
 }
 
@@ -122,6 +123,7 @@ func (w *Writer) Commit() (Info, error) {
 		return Info{}, w.fail(err)
 	}
 	w.err = errFinished
+	w.store.setWritten(Info{})
 	w.store.release(&w.store.writing)
 	return info, nil
 }
@@ -161,6 +163,7 @@ func (w *Writer) fail(err error) error {
 
 func (w *Writer) discard() error {
 	defer w.store.release(&w.store.writing)
+	w.store.setWritten(Info{})
 	if w.file == nil {
 		return nil
 	}

@@ -35,6 +35,9 @@ func OpenDiskStorage(fs vfs.FS, dir string, options wal.Options) (*DiskStorage, 
 	if err != nil {
 		return nil, DiskError(err)
 	}
+	if options.KeepsReserve {
+		snapshots.snapshots.FS, snapshots.snapshots.log = vfs.LeavingFree(fs, dir, log.SmallestSegment), log
+	}
 	return &DiskStorage{log: log, dir: dir, snapshots: snapshots}, nil
 }
 
@@ -95,6 +98,9 @@ func (s *DiskStorage) Save(batch proto.SaveBatch) error {
 	err := s.log.Append(b)
 	clear(b.Runs) // do not keep the bodies, which the log in memory may drop
 	s.runs = b.Runs[:0]
+	if errors.Is(err, wal.ErrNoRoom) {
+		return &UnsavedError{err, batch}
+	}
 	return DiskError(err)
 }
 

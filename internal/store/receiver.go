@@ -70,6 +70,15 @@ func (r *SnapshotReceiver) DiscardUpTo(upTo proto.Index) error {
 	return DiskError(r.Store.Files.RemoveInterrupted())
 }
 
+// Discard ends the transfer and frees its space. The same snapshot may be sent again.
+func (r *SnapshotReceiver) Discard() error {
+	if r.file != nil {
+		r.file.Abort()
+		r.file = nil
+	}
+	return DiskError(r.Store.Files.RemoveInterrupted())
+}
+
 // switchTo starts or resumes receiving a snapshot, unless it is already being received.
 func (r *SnapshotReceiver) switchTo(info snapshot.Info) error {
 	if r.file != nil && r.info == info {

@@ -11,6 +11,7 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/snapshot"
 	"github.com/raft/raft/internal/vfs"
+	"github.com/raft/raft/internal/wal"
 )
 
 // SnapshotStore is the handle by which a [Storage] says where the snapshots are. Users see it, so it has no methods.
@@ -34,6 +35,7 @@ type Snapshots struct {
 	unresolved error // why the directory cannot be resolved
 	Files      *snapshot.Store
 	spooling   atomic.Bool // a backup has a temporary file here
+	log        *wal.Log    // that shares the volume and keeps a reserve; nil if none does
 
 	mu      sync.Mutex                     // guards sending; never held during I/O, because the event loop takes it
 	sending map[proto.NodeID]*snapshot.Raw // files being sent, by peer; still complete after newer ones have replaced them
@@ -168,6 +170,9 @@ func (s *Snapshots) Write(ctx context.Context, job proto.SnapshotJob) (e proto.W
 			info, e.Err = w.Commit()
 			e.Size = uint64(info.Size)
 		}
+	}
+	if e.Err != nil {
+		e.Lacked = lackedBytes(w, e.Err)
 	}
 	if e.Err != nil && errors.Is(context.Cause(ctx), snapshot.ErrNotNewer) {
 		e.Err = snapshot.ErrNotNewer

@@ -40,6 +40,9 @@ type FS interface {
 	// SyncDir makes the names in a directory durable.
 	SyncDir(dir string) error
 
+	// Space returns the space of the volume that holds a directory.
+	Space(dir string) Space
+
 	// Lock takes the lock on a directory, which is held until it is closed or
 	// the process ends. It returns ErrLocked at once if another holds it.
 	Lock(dir string) (io.Closer, error)

@@ -38,6 +38,9 @@
 // start. The zeros are as long as the segment is by then, from 64 KiB to half a MiB. So after its batches
 // a segment holds zeros, or the old contents of its file.
 //
+// With Options.KeepsReserve, files are smaller on a small or nearly full volume, and a batch enters the last
+// part of a segment only if no further file can be created. room.go has the sizes.
+//
 // All numbers are big endian. Checksums are CRC-32C.
 //
 //	segment   0          8         12         16         24         32         40

@@ -25,11 +25,15 @@ func (l *Log) createMarker() error {
 // makeRoom switches to a new segment unless size bytes fit into the active one. The next file is chosen
 // once the active one is half full, because a file to recycle may have become free by then.
 func (l *Log) makeRoom(size int64) error {
-	if old, end := l.active(), l.position; end+size+sealBytes > old.size {
+	if old, end := l.active(), l.position; end+size+sealBytes+l.reserve > old.size {
 		if err := old.checkName(); err != nil {
 			return err
 		}
-		if err := l.addSegment(old.number+1, size); err != nil {
+		err := l.addSegment(old.number+1, size)
+		if errors.Is(err, ErrNoRoom) && end+size+sealBytes <= old.size {
+			return nil // the batch uses the reserve
+		}
+		if err != nil {
 			return err
 		}
 		if err := l.seal(old, end); err != nil {
@@ -54,9 +58,10 @@ func (s *segment) checkName() error {
 // active one.
 func (l *Log) addSegment(number uint64, room int64) error {
 	h := header{number: number, salt: l.options.Random(), firstBatch: l.next, previous: l.previous, base: l.index.summary}
-	spare, err := l.claimSpare(number, h.length()+room+sealBytes)
+	defer l.spareBytes.Store(0)
+	spare, err := l.claimSpare(number, h.length()+room+sealBytes+l.reserve)
 	if err != nil {
-		return err
+		return l.refusal(err)
 	}
 	h.size = spare.size
 	s := &segment{

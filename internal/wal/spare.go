@@ -24,8 +24,10 @@ func (l *Log) startSpare() {
 	number, size := l.active().number+1, l.nextSize()
 	ready := make(chan spare, 1)
 	l.spare = ready
+	l.spareBytes.Store(preparing)
 	l.background.Go(func() {
 		s, _ := l.findSpare(number, size) // claimSpare tries again
+		l.spareBytes.Store(s.size)
 		ready <- s
 	})
 }
@@ -39,7 +41,7 @@ func (l *Log) nextSize() int64 {
 	if len(l.index.segments) > 0 {
 		size = max(size, 2*l.active().size)
 	}
-	return min(size, l.options.SegmentBytes)
+	return min(size, l.SegmentLimit(l.space()))
 }
 
 // retryInterval is the pause between attempts to create a file while no descriptor is free.
@@ -105,6 +107,7 @@ func (l *Log) claimSpare(number uint64, size int64) (s spare, err error) {
 		s = <-l.spare
 		l.spare = nil
 	}
+	l.spareBytes.Store(preparing)                      // until the segment is added, so that MeasureRoom makes no second one
 	for s.file == nil || s.file.Lost(s.name, s.size) { // a spare holds nothing, so another one will do
 		if err := l.dropSpare(s); err != nil {
 			return spare{}, err
@@ -119,7 +122,7 @@ func (l *Log) claimSpare(number uint64, size int64) (s spare, err error) {
 	if size > s.size {
 		s.size = size
 		if err := s.file.Allocate(size); err != nil {
-			return spare{}, errors.Join(err, s.file.Close())
+			return spare{}, errors.Join(err, l.dropSpare(s))
 		}
 	}
 	return s, nil

@@ -69,6 +69,10 @@ type Options struct {
 	// none, the disk may be full half a MiB earlier.
 	Prewrite bool
 
+	// KeepsReserve makes the log fit its files to the volume, and keep a reserve in the active one. A batch
+	// that finds no room fails with ErrNoRoom, and the log stays usable.
+	KeepsReserve bool
+
 	// ReadOnly reads and checks a log without changing it. The leftovers of a crash
 	// stay, and Append fails. Like MustExist, it creates no log.
 	ReadOnly bool
@@ -99,7 +103,8 @@ type Log struct {
 	buffer    []byte   // head and records of a batch
 	pieces    [][]byte // of a batch
 	spare     chan spare
-	hasMarker bool // the file markerName exists
+	reserve   int64 // the size of the reserve at the end of the active segment
+	hasMarker bool  // the file markerName exists
 
 	mu    sync.RWMutex // never held for I/O
 	index index        // written by the goroutine that appends
@@ -111,6 +116,7 @@ type Log struct {
 	background sync.WaitGroup
 	closing    chan struct{} // closed to end waits for descriptors
 
+	spareBytes  atomic.Int64          // the size of the file in spare; 0 if there is none
 	awaitsSpare atomic.Bool           // an Append needs the next file
 	shortage    atomic.Pointer[error] // why that file cannot be created yet
 }
@@ -192,6 +198,9 @@ func (l *Log) open() error {
 		l.failed = errReadOnly
 		return nil
 	}
+	if space := l.space(); space.IsKnown() {
+		l.reserve = l.reserveFor(space.Total)
+	}
 	if len(l.index.segments) == 0 {
 		if err := l.addSegment(1, 0); err != nil {
 			return err
@@ -272,7 +281,9 @@ func (l *Log) write(r *records) error {
 		recordsLength: uint32(len(l.buffer) - headBytes), bodiesLength: uint32(bodies),
 		recordChecksum: crc32c.Checksum(l.buffer[headBytes:]),
 	}
-	if err := l.makeRoom(h.length()); err != nil {
+	if err := l.makeRoom(h.length()); errors.Is(err, ErrNoRoom) {
+		return err
+	} else if err != nil {
 		return l.fail(err)
 	}
 	s := l.active()

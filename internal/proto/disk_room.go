@@ -1,0 +1,15 @@
+package raft
+
+// DiskRoom is a measurement of the volume of a data directory, in bytes. It is zero if the size is unknown.
+type DiskRoom struct {
+	Free, Total int64
+
+	Log      int64 // all files of the log
+	Recycled int64 // those of them that can be removed at once
+	Secured  int64 // what the log can write without taking free space
+	Reserve  int64 // the part of Secured that commands must not use
+	Segment  int64 // the size of the log's next file, at most
+	Margin   int64 // the part of Free that only the log may take
+
+	Newest, Older, Unfinished int64 // files of snapshots
+}

@@ -1,0 +1,65 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/snapshot"
+	"github.com/raft/raft/internal/vfs"
+	"github.com/raft/raft/internal/wal"
+)
+
+// MeasureRoom returns the room of a storage whose snapshots are open. It is zero unless the storage is a data
+// directory on a volume of known size. With release the log first removes its recycled files.
+func MeasureRoom(storage Storage, release bool) proto.DiskRoom {
+	disk, ok := storage.(*DiskStorage)
+	if !ok {
+		return proto.DiskRoom{}
+	}
+	var log wal.Room
+	files := SnapshotsOf(storage).Files.Usage(func() { log = disk.log.MeasureRoom(release) })
+	if !log.IsKnown() {
+		return proto.DiskRoom{}
+	}
+	return proto.DiskRoom{
+		Free: log.Free, Total: log.Total, Log: log.Files, Recycled: log.Recycled, Secured: log.Secured, Reserve: log.Reserve,
+		Segment: log.Segment, Margin: disk.log.SmallestSegment(log.Total),
+		Newest: files.Newest, Older: files.Older, Unfinished: files.Unfinished,
+	}
+}
+
+// checkSpareRoom returns an error unless that many bytes fit beside the next snapshot and a few files of the log.
+func (s *Snapshots) checkSpareRoom(bytes int64) error {
+	if s.log == nil {
+		return nil
+	}
+	var space vfs.Space
+	files := s.Files.Usage(func() { space = s.FS.Space(s.Dir) })
+	needed := s.log.SmallestSegment(space.Total) + 4*s.log.SegmentLimit(space) + max(0, files.Newest-files.Older-files.Unfinished)
+	if space.IsKnown() && bytes > space.Free-needed {
+		return fmt.Errorf("%w: %d bytes are free, and the log and the next snapshot need %d", vfs.ErrNoSpace, space.Free, needed)
+	}
+	return nil
+}
+
+// UnsavedError is the error of a Save that has written nothing, because the volume is full. It may be repeated.
+type UnsavedError struct {
+	error
+	Batch proto.SaveBatch
+}
+
+func (e *UnsavedError) Unwrap() error { return e.error }
+
+// lackedBytes returns the size at which a snapshot has failed for lack of room, or 0. It asks the writer too,
+// if there is one, because a view may return another error than it got.
+func lackedBytes(w *snapshot.Writer, err error) int64 {
+	if w != nil {
+		_, ended := w.Write(nil)
+		err = errors.Join(err, ended)
+	}
+	if noRoom := (*vfs.NoRoomError)(nil); errors.As(err, &noRoom) {
+		return noRoom.Size
+	}
+	return 0
+}

@@ -1,0 +1,92 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"io"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/vfs"
+	"github.com/raft/raft/internal/wal"
+)
+
+const smallVolume = 1 << 20
+
+func openOnSmallVolume(t *testing.T) (*DiskStorage, *vfs.Memory) {
+	disk := vfs.NewMemory()
+	disk.SetCapacity(smallVolume)
+	s, err := OpenDiskStorage(disk, "data", wal.Options{Inline: true, KeepsReserve: true})
+	require.NoError(t, err)
+	require.NoError(t, SnapshotsOf(s).Open([16]byte{1}))
+	t.Cleanup(func() { require.NoError(t, s.Close()) })
+	return s, disk
+}
+
+func writeView(t *testing.T, s Storage, last proto.Index, view proto.SnapshotView) proto.WriteResult {
+	return SnapshotsOf(s).Write(t.Context(), proto.SnapshotJob{Metadata: proto.SnapshotMetadata{EntryID: proto.EntryID{Index: last, Term: 1}}, View: view})
+}
+
+func TestOnlyADataDirectoryHasAKnownRoom(t *testing.T) {
+	require.Zero(t, MeasureRoom(NewMemoryStorage(), true))
+	s, _ := openOnSmallVolume(t)
+	older, newest := writeView(t, s, 1, make(StateView, 1000)), writeView(t, s, 2, make(StateView, 2000))
+	room := MeasureRoom(s, false)
+	require.EqualValues(t, []int64{int64(older.Size), int64(newest.Size)}, []int64{room.Older, room.Newest})
+	require.EqualValues(t, smallVolume, room.Free+room.Log+room.Older+room.Newest)
+}
+
+func TestSaveWithoutRoomCanBeRepeated(t *testing.T) {
+	s, disk := openOnSmallVolume(t)
+	batch := proto.SaveBatch{Entries: proto.MakeEntries(proto.LogEntry{Term: 1, Index: 1, Kind: proto.EntryCommand, Data: make([]byte, smallVolume)})}
+	var unsaved *UnsavedError
+	require.ErrorAs(t, s.Save(batch), &unsaved)
+	require.ErrorIs(t, unsaved, vfs.ErrNoSpace)
+	require.Zero(t, s.LastEntry())
+	disk.SetCapacity(2 * smallVolume)
+	require.NoError(t, s.Save(unsaved.Batch))
+	require.EqualValues(t, 1, s.LastEntry().Index)
+}
+
+// endlessView writes until that fails, and then returns an error of its own.
+type endlessView struct {
+	StateView
+	wrote func()
+}
+
+func (v endlessView) WriteTo(_ context.Context, w io.Writer) error {
+	for {
+		if _, err := w.Write(make([]byte, 1000)); err != nil {
+			return errors.New("the view gives up")
+		}
+		v.wrote()
+	}
+}
+
+func TestSnapshotLeavesTheLogAFile(t *testing.T) {
+	s, disk := openOnSmallVolume(t)
+	disk.SetCapacity(3*(256<<10) + 48<<10) // three chunks fit only with the margin
+	before := MeasureRoom(s, false)
+	result := writeView(t, s, 1, endlessView{wrote: func() { require.GreaterOrEqual(t, disk.Space("data").Free, before.Margin) }})
+	require.Error(t, result.Err)
+	require.Greater(t, result.Lacked, before.Free-before.Margin)
+	require.Equal(t, before, MeasureRoom(s, false))
+}
+
+func TestSpoolLeavesRoomForTheLogAndTheNextSnapshot(t *testing.T) {
+	s, _ := openOnSmallVolume(t)
+	require.NoError(t, writeView(t, s, 1, make(StateView, smallVolume/4)).Err)
+	file, err := SnapshotsOf(s).CreateSpoolFile()
+	require.NoError(t, err)
+	var size int64
+	for ; err == nil; size += 1000 {
+		_, err = file.WriteAt(make([]byte, 1000), size)
+	}
+	require.ErrorIs(t, err, vfs.ErrNoSpace)
+	require.Greater(t, size, int64(smallVolume/4), "the state fits")
+	room := MeasureRoom(s, false)
+	require.GreaterOrEqual(t, room.Free, room.Newest+room.Margin+3*room.Segment)
+	require.NoError(t, file.Close())
+}

@@ -1,0 +1,8 @@
+//go:build darwin || freebsd || dragonfly
+
+package vfs
+
+import "syscall"
+
+// blockBytes returns the unit of the counts.
+func blockBytes(s *syscall.Statfs_t) int64 { return int64(s.Bsize) }
