@@ -18,7 +18,8 @@ import (
 // On a node that has applied nothing yet, it waits.
 //
 // A slow w holds up neither snapshots nor the node. What it has not taken yet is kept in memory, up to 16 MiB, and
-// from then on in a file beside the snapshots, which needs at most as much space as the state. Status shows the progress.
+// from then on in a file beside the snapshots, which needs at most as much space as the state. Backup fails if that
+// file would take the room that the log and the next snapshot need. Status shows the progress.
 // A node has one such file. While it is in use, another backup fails with [ErrOverloaded] after it has waited five seconds
 // in all for its w.
 //

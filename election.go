@@ -216,6 +216,7 @@ type Heartbeat = proto.Heartbeat
 //	DiffersAt   Index
 //	Interval    uint64
 //	Timeout     uint64
+//	DiskFull    bool
 type HeartbeatResponse = proto.HeartbeatResponse
 
 // TimeoutNow asks the receiver to campaign at once (thesis §3.10).

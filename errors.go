@@ -23,6 +23,10 @@ var (
 	// member are under way.
 	ErrOverloaded = proto.ErrOverloaded
 
+	// ErrDiskFull is returned for a command while no majority of the voters has room for it, and for a read
+	// on a follower that has no room for the entries which the read must see. It ends by itself once there is room.
+	ErrDiskFull = proto.ErrDiskFull
+
 	// ErrTooLarge is returned for a command of more than MaxCommandBytes.
 	ErrTooLarge = proto.ErrTooLarge
 

@@ -12,7 +12,7 @@ type Metrics struct {
 	// Proposals by their result on this node. A forwarded one counts as NotLeader here, and again on the leader.
 	ProposalsCommitted uint64 `json:"proposals_committed"`
 	ProposalsNotLeader uint64 `json:"proposals_not_leader"`
-	ProposalsRefused   uint64 `json:"proposals_refused"` // too large, or no room in the queue
+	ProposalsRefused   uint64 `json:"proposals_refused"` // too large, or no room in the queue or on the disks
 	ProposalsUnknown   uint64 `json:"proposals_unknown"` // appended, and then leadership was lost
 	ProposalsPending   int    `json:"proposals_pending"` // at present: queued, or appended and not applied
 

@@ -203,7 +203,7 @@ type Config struct {
 	// twice as large as the one before, up to this size. Space is reserved and freed in whole
 	// files, and one file is always in reserve. Up to two files that are not needed any more are
 	// kept while the node runs, because syncs are faster where the disk was written before. Default
-	// 32 MiB, at least 64 KiB, at most 1 GiB.
+	// 32 MiB, at least 64 KiB, at most 1 GiB. Files are smaller on a small or nearly full volume.
 	SegmentBytes int
 
 	// Storage keeps term, vote and log in place of DataDir: NewMemoryStorage() in tests, or your

@@ -49,7 +49,7 @@ func (r Readiness) Err() error {
 // member. It looks at s alone, so s may come from another node. Later releases may add checks.
 //
 //	node      it runs, and is not between two disks
-//	disk      its disk answers
+//	disk      its disk answers, and has room for the entries that are committed
 //	snapshot  no snapshot is replacing its state
 //	applied   its state machine makes progress, and is near the leader's commit index
 //	state     its state is not known to differ from the majority's
@@ -65,7 +65,7 @@ func (s Status) Readiness(options ReadyOptions) Readiness {
 	}
 	r := Readiness{
 		newCheck("node", status.Has(CauseStarting) || status.Has(CauseStopped) || status.Has(CauseRepairing), s.Reason),
-		newCheck("disk", c.DiskStalled, s.Reason),
+		newCheck("disk", c.DiskStalled || status.Has(CauseDiskFull) && s.LeaderCommitIndex > s.LastIndex, s.Reason),
 		newCheck("snapshot", c.Restoring, "a snapshot is replacing the state"),
 		newCheck("applied", c.IsBehind(options.MaxLag), behind),
 		newCheck("state", c.Diverged, "it differs from the majority's"),

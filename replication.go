@@ -18,8 +18,8 @@ import (
 // room until ctx ends. The caller may reuse command after the call.
 //
 // Errors that match [ErrNotAccepted] mean that the command is not in the log and never will be:
-// [*NotLeaderError], [ErrTooLarge], [ErrStopped], or the error of ctx if it ended before the
-// command was in the log. An [*OutcomeUnknownError] means that the command may or may not be
+// [*NotLeaderError], [ErrTooLarge], [ErrDiskFull], [ErrStopped], or the error of ctx if it ended before
+// the command was in the log. An [*OutcomeUnknownError] means that the command may or may not be
 // applied. An [*ApplyError] means that the command was applied and the state machine refused it.
 //
 // With Config.ForwardProposals, a member that does not lead forwards the command to the leader,
@@ -27,7 +27,8 @@ import (
 // [ErrUnreachable], and [ErrOverloaded] from a leader with too many
 // forwarded commands under way, also mean that the command is not in the log. If ctx has no
 // deadline, the leader has 10 election timeouts to answer. If this member then has no leader for as
-// long, and still lacks the entry, the outcome is unknown.
+// long, and still lacks the entry, the outcome is unknown. A member whose disk is full returns the
+// leader's result without having applied the command.
 func (n *Node) Propose(ctx context.Context, command []byte) (Result, error) {
 	if err := n.checkCommand(command); err != nil {
 		return Result{}, err
@@ -170,4 +171,5 @@ type AppendEntries = proto.AppendEntries
 //	ConflictIndex Index
 //	ConflictTerm  Term
 //	Incarnation   uint64
+//	DiskFull      bool
 type AppendResponse = proto.AppendResponse

@@ -88,7 +88,7 @@ func (n *Node) openStorage() (returning *proto.Ticket, err error) {
 		return nil, err
 	}
 	n.dataDir, err = store.OpenDiskStorage(vfs.OS(), n.config.DataDir, wal.Options{
-		SegmentBytes: int64(n.config.SegmentBytes), MustExist: n.config.RequireExisting && returning == nil, Prewrite: true,
+		SegmentBytes: int64(n.config.SegmentBytes), MustExist: n.config.RequireExisting && returning == nil, Prewrite: true, KeepsReserve: true,
 	})
 	if err == nil {
 		n.storage = n.dataDir

@@ -79,6 +79,11 @@ type Status struct {
 	// Comparison is the result of the last comparison of the members' states, or nil.
 	Comparison *Comparison `json:"comparison,omitempty"`
 
+	// DiskFreeBytes and DiskBytes are the free space and the size of the volume of DataDir. Both are 0 with
+	// Config.Storage, and if the system does not state them.
+	DiskFreeBytes uint64 `json:"disk_free_bytes,omitempty"`
+	DiskBytes     uint64 `json:"disk_bytes,omitempty"`
+
 	// Refused counts the requests of peers that this node has refused since its start: from another
 	// cluster, for another node, for another disk, or malformed.
 	Refused uint64 `json:"refused"`
@@ -106,6 +111,7 @@ const (
 	CauseNotMember      Cause = proto.CauseNotMember      // it waits to be added, or was removed
 	CauseNotAdmitted    Cause = proto.CauseNotAdmitted    // its last request to join or to be repaired has failed
 	CauseDiskStalled    Cause = proto.CauseDiskStalled    // a write has taken an election timeout, or waits for a file descriptor
+	CauseDiskFull       Cause = proto.CauseDiskFull       // its disk has no room for commands, or it leads and no majority has
 	CauseUncommitted    Cause = proto.CauseUncommitted    // entries of this leader wait for a majority
 	CauseUnapplied      Cause = proto.CauseUnapplied      // committed entries wait for the state machine
 	CauseRestoring      Cause = proto.CauseRestoring      // a snapshot replaces its log or its state

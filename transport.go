@@ -139,6 +139,7 @@ type ForwardRequest = proto.ForwardRequest
 //	Message string
 //	Payload []byte
 //	Wrapped []string
+//	DiskFull bool
 type ForwardResponse = proto.ForwardResponse
 
 // ForwardKind says what a ForwardRequest asks the leader to do. The numbers are part of the protocol.

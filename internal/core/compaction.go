@@ -31,6 +31,7 @@ type compaction struct {
 	fresh     bool          // nothing was restored or applied since the start
 	size      uint64        // of the newest snapshot
 	last      appliedMark   // what the newest snapshot covers, or what the state machine has made durable
+	covered   proto.Index   // the log may be compacted up to here
 	captured  appliedMark   // what the last captured state covers; more is applied while it is written
 	bytes     uint64        // of entries applied since the start
 	marks     []appliedMark // samples of the applied bytes, oldest first
@@ -104,18 +105,20 @@ func (d *Driver) needsRestore() bool {
 func (d *Driver) needsCapture(now time.Duration) bool {
 	p := &d.compaction
 	switch {
-	case p.capturing || p.writing || d.applied == 0 || d.isAhead():
+	case p.capturing || p.writing || d.applied == 0 || d.isAhead() || d.awaitsRoom():
 		return false
 	case !d.core.knowsConfigurationAt(d.applied): // wait until more is applied
 		return false
 	case len(p.waiters)+len(p.backups) > 0:
+		return true
+	case d.syncsForRoom():
 		return true
 	case now < p.retryAt || d.applied <= d.core.snapshot.Index:
 		return false
 	case p.wanted:
 		return true
 	default:
-		return d.logIsLong()
+		return d.logIsLong() || d.isCompactionUrgent()
 	}
 }
 
@@ -146,7 +149,7 @@ func (d *Driver) scheduleCapture() {
 	if len(p.backups) > 0 {
 		task.Backup, p.copying, p.backups = p.backups[0], p.backups[0], p.backups[1:]
 	}
-	task.SyncOnly = d.core.settings.DurableMachine && !p.wanted && len(p.waiters) == 0 && task.Backup == nil
+	task.SyncOnly = d.core.settings.DurableMachine && (!p.wanted || d.syncsForRoom()) && len(p.waiters) == 0 && task.Backup == nil
 	p.capturing, d.applying, p.captured = true, true, appliedMark{d.applied, p.bytes}
 	d.work.Apply = &ApplyTask{Capture: task}
 }
@@ -181,6 +184,7 @@ func (d *Driver) handleSynced(now time.Duration, e StateSynced) {
 		return
 	}
 	p := &d.compaction
+	d.noteFilesChanged()
 	d.compact(now, p.markAt(min(e.Index, d.applied)), p.size)
 	p.last = p.captured // even if less is durable, it is not asked again at once
 }
@@ -197,6 +201,8 @@ func (d *Driver) handleSnapshotWritten(now time.Duration, e SnapshotWritten) {
 		d.endBackup(e.Err)
 		return
 	}
+	d.budget.lacked = e.Lacked
+	d.noteFilesChanged()
 	if e.Superseded { // a leader has sent a newer one meanwhile
 		d.core.snapshotTaken(e.Newest)
 		d.endSnapshotWaitsUpTo(e.Newest.Index)
@@ -271,11 +277,18 @@ func (d *Driver) handleSnapshotRequested(e SnapshotRequested) {
 // compact removes entries up to a mark from the log, because what is durable covers them. It keeps
 // the trailing ones, and those that followers in contact need. Both are bounded in bytes.
 func (d *Driver) compact(now time.Duration, at appliedMark, size uint64) {
-	p, covered := &d.compaction, at.index
-	p.last, p.size, p.lastError = at, size, ""
+	p := &d.compaction
+	p.last, p.covered, p.size, p.lastError = at, at.index, size, ""
+	d.trimLog(now, at)
+}
+
+// trimLog is compact for a mark that is known to be covered. It keeps less if room is short.
+func (d *Driver) trimLog(now time.Duration, at appliedMark) {
+	p, covered, spare := &d.compaction, at.index, d.spareBytes()
 	upTo := covered - min(covered, proto.Index(d.settings.TrailingEntries))
-	upTo = max(upTo, p.indexWithinBytes(at, uint64(d.settings.SnapshotBytes)))
-	keep := p.indexWithinBytes(at, 4*max(uint64(d.settings.SnapshotBytes), size))
+	upTo = max(upTo, p.indexWithinBytes(at, min(uint64(d.settings.SnapshotBytes), spare/2)))
+	keep := p.indexWithinBytes(at, min(4*max(uint64(d.settings.SnapshotBytes), p.size), spare))
+	upTo, keep = d.boundsWhileFull(now, upTo, keep, covered)
 	if d.core.withholdsState() && len(p.waiters) == 0 { // it can give a lagging voter only entries
 		upTo = min(upTo, keep)
 	}
@@ -294,7 +307,7 @@ func (d *Driver) advanceMark(bytes int) {
 	if d.settings.SnapshotEntries == 0 {
 		return
 	}
-	if n := len(p.marks); n == 0 || p.bytes-p.marks[n-1].bytes >= uint64(d.settings.SnapshotBytes)/32 {
+	if n := len(p.marks); n == 0 || p.bytes-p.marks[n-1].bytes >= min(uint64(d.settings.SnapshotBytes), max(d.spareBytes(), uint64(d.budget.disk.Margin)))/32 {
 		p.marks = append(p.marks, appliedMark{d.applied, p.bytes})
 	}
 }
@@ -327,7 +340,8 @@ func (d *Driver) handleRestored(e SnapshotRestored) {
 	d.applied, d.applying = e.ID.Index, false
 	p := &d.compaction
 	p.last, p.size, p.restoring, p.restoreError = appliedMark{e.ID.Index, p.bytes}, e.Size, 0, ""
-	p.marks = nil
+	p.marks, p.lastError, p.retryAt, d.budget.lacked = nil, "", 0, 0
+	d.noteFilesChanged()
 	d.withholdIfSuspect(e.ID.Index)
 	d.endReplacedWaits(e.ID.Index) // the log may still have them
 }

@@ -90,7 +90,7 @@ func (d *Driver) advanceComparison(now time.Duration) {
 	if p.source == NoChecksums {
 		return
 	}
-	if p.source != UnknownChecksum && d.isComparisonDue(now) {
+	if p.source != UnknownChecksum && d.isComparisonDue(now) && d.refusalForRoom(now, runOverhead) == nil {
 		d.step(now, commandsProposed{1, proto.AppendEntry(nil, proto.EntryNoop, []byte(comparisonMark))})
 		c.marked, p.since, c.recompare = c.log.last(), now, false
 	}

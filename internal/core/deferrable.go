@@ -12,7 +12,7 @@ type Deferrable struct {
 
 // IsAck reports whether a response is a deferrable acknowledgement.
 func (d Deferrable) IsAck(r *proto.AppendResponse) bool {
-	return r.Success && r.Term == d.Acked.Term && r.Match <= d.Acked.Index
+	return r.Success && !r.DiskFull && r.Term == d.Acked.Term && r.Match <= d.Acked.Index
 }
 
 // Deferrable returns what may wait for the next batch of steps. On a follower that comes when its write ends. On a

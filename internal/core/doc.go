@@ -30,6 +30,7 @@
 //     leader.
 //   - compaction.go, comparison.go, divergence.go: snapshots and checksums of the state.
 //   - peer_timeouts.go, tuning.go: settings that differ between members, or change.
+//   - room.go, room_admission.go, room_budget.go: what a node takes, removes and refuses when its disk is nearly full.
 //   - status.go, readiness.go, view.go, membership_view.go: what other layers may see. simulation_probe.go: what the
 //     simulation may see.
 package core

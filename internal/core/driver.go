@@ -54,6 +54,8 @@ type Driver struct {
 	backlog         backlog
 	survey          clusterSurvey
 	compaction      compaction
+	budget          budget
+	admission       admission
 	comparison      comparison
 	addresses       addresses
 	reconfiguration reconfiguration
@@ -146,6 +148,7 @@ type Work struct {
 	Save              *proto.SaveBatch
 	Apply             *ApplyTask
 	Snapshot          *proto.SnapshotJob
+	Room              RoomWork
 	Requests          []Request
 	Replies           []reply
 	Failed            []FailedRun
@@ -233,7 +236,7 @@ func NewDriver(c *Core, settings DriverSettings) *Driver {
 		core: c, settings: settings, verify: CheckInvariants, rejected: map[proto.NodeID]string{}, loggedAt: map[proto.NodeID]time.Duration{},
 		compaction: compaction{fresh: true}, addresses: newAddresses(settings.Peers, settings.StatesAddress),
 		comparison: comparison{source: settings.Checksums}, peerTimeouts: map[proto.NodeID]timeouts{},
-		holdsCalls: c.isAboutToLead(0),
+		holdsCalls: c.isAboutToLead(0), admission: admission{granted: math.MaxInt64},
 	}
 }
 
@@ -251,6 +254,8 @@ func (d *Driver) Advance(now time.Duration, events []Event, batches []*CommandBa
 	for _, b := range batches {
 		d.propose(now, b)
 	}
+	d.advanceAdmission(now)
+	d.advanceRoom(now)
 	d.advanceMembership(now)
 	d.advanceReads(now)
 	d.askForCommit(now)
@@ -276,7 +281,7 @@ func (d *Driver) Advance(now time.Duration, events []Event, batches []*CommandBa
 // Deadline returns when the driver must be advanced at the latest.
 func (d *Driver) Deadline() time.Duration {
 	next := d.core.deadline()
-	for _, at := range [...]time.Duration{d.reads.notifyAt, d.compaction.reopenAt} {
+	for _, at := range [...]time.Duration{d.reads.notifyAt, d.compaction.reopenAt, d.roomDeadline()} {
 		if at > 0 {
 			next = min(next, at)
 		}
@@ -388,6 +393,12 @@ func (d *Driver) handle(now time.Duration, event Event) {
 		d.handleIntentAwaited(now, e)
 	case IntentWaitCancelled:
 		d.handleIntentWaitCancelled(e)
+	case RoomMeasured:
+		d.handleRoomMeasured(now, proto.DiskRoom(e))
+	case OlderDropped:
+		d.handleOlderDropped(now, e)
+	case SaveRefused:
+		d.handleSaveRefused(e.Batch)
 	case PartialRemoved:
 	case ScrubDone:
 		d.damage = e.Damage
@@ -457,6 +468,9 @@ func (d *Driver) propose(now time.Duration, b *CommandBatch) {
 		d.work.Failed = append(d.work.Failed, FailedRun{WaitingRun{Proposals: b.Proposals}, err})
 		return
 	}
+	if !d.admit(now, b) {
+		return
+	}
 	first := c.log.last() + 1
 	d.step(now, commandsProposed{len(b.Proposals), b.Body})
 	b.Appended = proto.EntryID{Index: first, Term: c.currentTerm}
@@ -499,6 +513,7 @@ func (d *Driver) collect(e effects) {
 	for _, r := range e.replies {
 		if beat, ok := r.response.(*proto.HeartbeatResponse); ok {
 			beat.Handicap = uint8(d.core.penalty) // only here does it reflect the heartbeat itself
+			beat.DiskFull = d.core.room.isFull
 		}
 		if _, ok := r.response.(*proto.AppendResponse); ok {
 			d.appendReplies = append(d.appendReplies, r)

@@ -20,6 +20,7 @@ type ImmediateEffects struct {
 	SnapshotReads      []proto.SnapshotRead
 	Chunks             []proto.SnapshotChunk // to store
 	DiscardPartialUpTo proto.Index           // incomplete snapshots up to this index can go; 0: no change
+	DiscardPartial     bool                  // any incomplete snapshot can go, because its room is needed
 	Closes             []proto.NodeID        // followers that get no more chunks, so their snapshot files can be closed
 	LogLines           []LogLine
 	Resets             []proto.NodeID // append streams to reopen

@@ -23,6 +23,7 @@ type progress struct {
 	contact   time.Duration // when it last answered
 	granted   bool          // it voted for this leader
 	otherDisk bool          // it answers from another disk, or with impossible terms, so it does not count
+	isFull    bool          // it has no room for commands
 	lastError string        // why the last message failed; empty once it answers
 	heartbeatTimes
 	removal

@@ -50,6 +50,8 @@ type Core struct {
 	incoming    *snapshotTransfer // the snapshot that a leader is sending
 	partial     proto.Index       // the last entry of an incomplete snapshot, perhaps from before a restart; 0 if there is none
 
+	room room // on the disk; the driver sets it
+
 	role             proto.Role
 	leader           proto.NodeID // in currentTerm; empty if unknown
 	leaderAddress    string
@@ -221,6 +223,8 @@ func (c *Core) step(now time.Duration, event Event) {
 		c.appendConfiguration(now, e.next)
 	case handoverRequested:
 		c.startHandover(now, e)
+	case resignationRequested:
+		c.resign(now)
 	case roundRequested:
 		c.startRound(now)
 	default:

@@ -166,6 +166,7 @@ func (d *Driver) advanceReads(now time.Duration) {
 		d.askLeader(now)
 	}
 	d.finishAppliedReads()
+	d.endReadsWithoutRoom(now)
 	d.endStrandedReads(now)
 	d.notifySlowReaders(now)
 }

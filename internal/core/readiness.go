@@ -144,9 +144,10 @@ func (d *Driver) ownPenalty(now time.Duration) penalty {
 	case own.Diverged:
 		return penaltyDiverged
 	case own.DiskStalled, own.Restoring, c.withholdsNeededSnapshot(), now < d.consentWithheldUntil, d.asksForRepair,
+		c.room.isExhausted && d.isLongFull(now),
 		isSlow && (isBehind || d.wasElectedBehind()):
 		return penaltyUnready
-	case isSlow, isBehind, c.withholdsState(), d.damage != nil:
+	case isSlow, isBehind, c.withholdsState(), d.damage != nil, d.isLongFull(now):
 		return penaltySlow
 	default:
 		return noPenalty

@@ -140,6 +140,7 @@ func (c *Core) handleProposal(now time.Duration, e commandsProposed) {
 		panic(fmt.Sprintf("raft: proposal to %s, which is a %s", c.settings.ID, c.role))
 	}
 	c.log.appendRun(proto.EntryRun{Term: c.currentTerm, First: c.log.last() + 1, Count: e.count, Body: e.body}.WithChecksum())
+	c.room.spend(int64(len(e.body) + runOverhead))
 	c.notice.noteCommand(now, c.commitIndex)
 }
 
@@ -174,6 +175,11 @@ func (c *Core) handleAppendEntries(now time.Duration, r *proto.AppendEntries, re
 	if !isSame { // the founding that this node knows was abandoned, so equal terms prove nothing
 		fresh = proto.EntriesFrom(entries, FoundingIndex+1, math.MaxInt)
 	}
+	taken := c.fitting(fresh)
+	lacksRoom := taken.Len() < fresh.Len()
+	if lacksRoom {
+		last, fresh = fresh.First()-1+proto.Index(taken.Len()), taken
+	}
 	if len(proto.RunsOf(fresh)) > 0 {
 		if err := c.appendFresh(r.From, fresh); err != nil {
 			c.replyError(respond, err)
@@ -183,6 +189,10 @@ func (c *Core) handleAppendEntries(now time.Duration, r *proto.AppendEntries, re
 	c.commitTo(min(r.LeaderCommit, last))
 	if !c.leaderCommit.isConfirmed && c.log.matches(r.LeaderCommit, r.Term) {
 		c.leaderCommit.confirm(r.LeaderCommit)
+	}
+	if lacksRoom {
+		c.refuseForRoom(respond, last)
+		return
 	}
 	c.reply(respond, &proto.AppendResponse{Term: c.currentTerm, Success: true, Match: last, Incarnation: c.settings.Incarnation}, c.promised(last))
 }
@@ -277,6 +287,9 @@ func (c *Core) handleAppendResponse(now time.Duration, e *ResponseReceived) {
 		c.noteFastAck(now, p, r.Match)
 		p.lastAck = now
 		c.acknowledged(now, p, r.Match)
+		if r.DiskFull {
+			c.pauseForRoom(now, p)
+		}
 		return
 	}
 	stale := r.PrevLogIndex <= p.match || p.probing && r.PrevLogIndex != p.next-1
@@ -370,7 +383,12 @@ func (c *Core) ackTimeout(p *progress, bytes int) time.Duration {
 const maxSlow = 6
 
 // batchBytes returns the largest size of the entries in one message to a follower.
-func (c *Core) batchBytes(p *progress) int { return c.settings.MaxBatchBytes >> (2 * p.slow) }
+func (c *Core) batchBytes(p *progress) int {
+	if p.isFull {
+		return min(c.settings.MaxBatchBytes, fullFollowerBatch)
+	}
+	return c.settings.MaxBatchBytes >> (2 * p.slow)
+}
 
 // noteFastAck assumes that a follower's link is faster again if it acknowledges in less than an eighth of its
 // timeout.

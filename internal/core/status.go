@@ -57,6 +57,9 @@ func (d *Driver) lastErrorOf(p *progress) string {
 	if reason := d.rejected[p.id]; reason != "" {
 		return reason
 	}
+	if p.isFull && p.lastError == "" {
+		return "its disk is full"
+	}
 	if p.disk == proto.AwaitedDisk {
 		return strings.TrimPrefix(d.searchOf(p.id).lastError+"; it has not answered since it was added", "; ")
 	}
@@ -113,6 +116,7 @@ func (d *Driver) explain(now time.Duration, s *proto.Status, shortage error) {
 		s.Addf(proto.CauseUnapplied, "the state machine has %d committed entries still to apply", c.commitIndex-applied)
 	}
 	d.explainReadiness(now, s)
+	d.explainRoom(now, s)
 	if c.isInstalling() {
 		s.Addf(proto.CauseRestoring, "a snapshot is taking the place of the log")
 	}

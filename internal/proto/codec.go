@@ -204,6 +204,16 @@ func (c *codec) flag(f *bool) {
 	*f = c.r.Bool()
 }
 
+// lastFlag handles a flag at the end of a message, which is written only if it is set.
+func (c *codec) lastFlag(f *bool) {
+	if c.optionalFields(); c.reading {
+		*f = false
+	}
+	if c.reading || *f {
+		c.flag(f)
+	}
+}
+
 // member handles the ID of a node. Unlike node, it refuses an empty ID.
 func (c *codec) member(id *NodeID) {
 	c.node(id)

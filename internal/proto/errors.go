@@ -11,6 +11,7 @@ var (
 	ErrNotLeader   error = &notAccepted{"raft: not the leader"}
 	ErrOverloaded  error = &notAccepted{"raft: overloaded: too many calls wait"}
 	ErrTooLarge    error = &notAccepted{"raft: command too large"}
+	ErrDiskFull    error = &notAccepted{"raft: disk full"}
 	ErrStopped     error = &notAccepted{"raft: node stopped"}
 	ErrUnreachable error = &notAccepted{"raft: peer unreachable"}
 )

@@ -49,6 +49,7 @@ func NewForwardResponse(result Result, err error) *ForwardResponse {
 	case errors.As(err, &notLeader):
 		r.Leader, r.Address = notLeader.Leader, notLeader.Address
 	}
+	r.DiskFull = r.Code == CodeNotAccepted && errors.Is(err, ErrDiskFull)
 	r.Message = wire.Clip(text, maxForwardedText)
 	return r
 }
@@ -75,7 +76,10 @@ func ForwardedOutcome(r *ForwardResponse, from NodeID) (Result, error) {
 		return Result{}, &NotLeaderError{Leader: r.Leader, Address: r.Address}
 	case CodeConfigurationMismatch:
 		return Result{}, &ConfigurationMismatchError{Have: r.Index}
-	default:
-		return Result{}, &RemoteError{Peer: from, Code: r.Code, Message: r.Message}
 	}
+	var err error = &RemoteError{Peer: from, Code: r.Code, Message: r.Message}
+	if r.DiskFull && r.Code == CodeNotAccepted { // an earlier release would not know a new code for a refusal
+		err = WithSentinel(err, ErrDiskFull)
+	}
+	return Result{}, err
 }

@@ -239,6 +239,9 @@ type HeartbeatResponse struct {
 	DiffersAt Index
 
 	Interval, Timeout uint64 // of the responder, as in a Heartbeat
+
+	// DiskFull says that the responder has no room for commands.
+	DiskFull bool
 }
 
 func (m *HeartbeatResponse) fields(c *codec) {
@@ -251,7 +254,13 @@ func (m *HeartbeatResponse) fields(c *codec) {
 	number(c, &m.LastKind)
 	number(c, &m.Handicap)
 	number(c, &m.DiffersAt)
-	c.trailingNumbers(&m.Interval, &m.Timeout)
+	if m.DiskFull && !c.reading { // the flag needs the fields before it
+		number(c, &m.Interval)
+		number(c, &m.Timeout)
+	} else {
+		c.trailingNumbers(&m.Interval, &m.Timeout)
+	}
+	c.lastFlag(&m.DiskFull)
 }
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
@@ -319,6 +328,8 @@ type AppendResponse struct {
 	ConflictIndex Index
 	ConflictTerm  Term
 	Incarnation   uint64
+	// DiskFull, with Success, says that the responder has no room for the entries after Match.
+	DiskFull bool
 }
 
 func (m *AppendResponse) fields(c *codec) {
@@ -329,6 +340,7 @@ func (m *AppendResponse) fields(c *codec) {
 	number(c, &m.ConflictIndex)
 	number(c, &m.ConflictTerm)
 	number(c, &m.Incarnation)
+	c.lastFlag(&m.DiskFull)
 }
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
@@ -535,6 +547,8 @@ type ForwardResponse struct {
 	Payload []byte
 
 	Wrapped []string // with CodeApply: the texts of those in Config.ApplyErrors that the error wraps
+
+	DiskFull bool // with CodeNotAccepted: the error matches ErrDiskFull
 }
 
 func (m *ForwardResponse) fields(c *codec) {
@@ -545,9 +559,10 @@ func (m *ForwardResponse) fields(c *codec) {
 	c.address(&m.Address)
 	c.text(&m.Message, math.MaxInt)
 	c.bytes(&m.Payload)
-	if c.optionalFields(); c.reading || len(m.Wrapped) > 0 {
+	if c.optionalFields(); c.reading || len(m.Wrapped) > 0 || m.DiskFull {
 		c.texts(&m.Wrapped, maxApplyErrors, maxApplyErrorText)
 	}
+	c.lastFlag(&m.DiskFull)
 }
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].

@@ -239,7 +239,7 @@ var afterHeader = []string{"VoteRequest.Early", "VoteRequest.Members", "Heartbea
 	"Heartbeat.NoLease", "Heartbeat.LeaderCommit", "Heartbeat.OtherCluster", "Heartbeat.DiffersAt", "TimeoutNow.Named", "ForwardRequest.SenderTerm"}
 
 // ifSet are the fields that are written only if they, or later ones, are set.
-var ifSet = []string{"Interval", "Timeout", "Wrapped"}
+var ifSet = []string{"Interval", "Timeout", "Wrapped", "DiskFull"}
 
 // withAllFields sets the fields in ifSet, as a later release does that writes further ones.
 func withAllFields(m anyMessage) anyMessage {
@@ -247,6 +247,8 @@ func withAllFields(m anyMessage) anyMessage {
 		switch field := reflect.ValueOf(m).Elem().FieldByName(name); {
 		case field.CanUint():
 			field.SetUint(1)
+		case field.Kind() == reflect.Bool:
+			field.SetBool(true)
 		case field.IsValid():
 			field.Set(reflect.ValueOf([]string{"w"}))
 		}

@@ -38,6 +38,8 @@ type Status struct {
 	Repairs            uint64            `json:"repairs,omitempty"`
 	LastRepair         time.Time         `json:"last_repair,omitzero"`
 	Comparison         *Comparison       `json:"comparison,omitempty"`
+	DiskFreeBytes      uint64            `json:"disk_free_bytes,omitempty"`
+	DiskBytes          uint64            `json:"disk_bytes,omitempty"`
 	Refused            uint64            `json:"refused"`
 	Reason             string            `json:"reason,omitempty"`
 	Causes             []Cause           `json:"causes,omitempty"`
@@ -58,6 +60,7 @@ const (
 	CauseNotMember      Cause = "not_member"      // it waits to be added, or was removed
 	CauseNotAdmitted    Cause = "not_admitted"    // its last request to join or to be repaired has failed
 	CauseDiskStalled    Cause = "disk_stalled"    // a write has taken an election timeout, or waits for a file descriptor
+	CauseDiskFull       Cause = "disk_full"       // its disk has no room for commands, or it leads and no majority has
 	CauseUncommitted    Cause = "uncommitted"     // entries of this leader wait for a majority
 	CauseUnapplied      Cause = "unapplied"       // committed entries wait for the state machine
 	CauseRestoring      Cause = "restoring"       // a snapshot replaces its log or its state

@@ -10,6 +10,7 @@
 //   - context_errors.go, retry.go: the errors of calls that are cancelled or retried.
 //   - state_machine.go, applier.go, sessions.go, values.go: the calls of the state machine, and the answers to proposers.
 //   - snapshots.go, backup.go: the jobs that write, send and receive the state.
+//   - room.go: the jobs that measure and free the room on the disk.
 //   - procedures.go: runs the procedures, such as the one by which a wiped member returns.
 //   - repair.go, divergence.go: the time between a damaged disk and a new one.
 //   - meters.go: the counters behind raft.Metrics, and how to add one. simulation_probe.go: what the simulation may see.

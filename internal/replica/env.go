@@ -95,6 +95,7 @@ const (
 	JobRead      JobKind = iota // reads entries, or a chunk of a snapshot, for a follower
 	JobWriteView                // writes a snapshot or a backup, or computes a checksum
 	JobReceive                  // stores a chunk of a snapshot, or removes a partial one
+	JobRoom                     // measures the room on the disk, or frees some
 	jobCloseFile                // may free the space of a snapshot
 	JobCloseView                // also comes between two disks, and after the stop
 	jobAnswer                   // calls proposers in place of an applier whose goroutine has exited

@@ -15,10 +15,10 @@ import (
 // less than half full.
 type Inbox struct {
 	maxPendingBytes int
-	maxBatchBytes   int
 	scheduler       scheduler
 
-	mu sync.Mutex // guards what follows
+	mu            sync.Mutex // guards what follows
+	maxBatchBytes int
 	eventQueue
 	hasUrgent      bool // an event has woken the loop since the last dequeue
 	deferral       deferral
@@ -132,6 +132,7 @@ type dequeued struct {
 	statusRequests []chan<- proto.Status
 	deferral       deferral
 	hasProposals   bool // proposals are left
+	nextBytes      int  // the LogBytes of their first batch
 	hasReads       bool // reads are left
 }
 
@@ -141,6 +142,7 @@ func (in *dequeued) advance(d *core.Driver, now time.Duration) core.Work {
 	for _, b := range in.batches {
 		commands = append(commands, &b.CommandBatch)
 	}
+	d.NoteWaiting(in.nextBytes)
 	w := d.Advance(now, in.events, commands)
 	for _, b := range in.batches {
 		b.publish()
@@ -151,12 +153,17 @@ func (in *dequeued) advance(d *core.Driver, now time.Duration) core.Work {
 // hasMoreFor reports whether the driver has a use for what dequeue left in the inbox. The loop must
 // then continue at once, because nothing else wakes it.
 func (in *dequeued) hasMoreFor(d *core.Driver) bool {
-	return in.hasProposals && d.ProposalRoom() > 0 || in.hasReads && d.WantsReads()
+	return in.hasProposals && d.ProposalRoom() > 0 && in.nextBytes <= d.DiskRoom() || in.hasReads && d.WantsReads()
 }
 
 // dequeue returns all events, about room bytes of proposals, and the gathered reads if reads is
 // set. The inbox takes over spare, which must be empty.
 func (q *Inbox) dequeue(spare reusable, room int, reads bool) dequeued {
+	return q.dequeueWithin(spare, room, math.MaxInt, reads)
+}
+
+// dequeueWithin is dequeue for proposals that take at most diskRoom bytes of the log.
+func (q *Inbox) dequeueWithin(spare reusable, room, diskRoom int, reads bool) dequeued {
 	q.mu.Lock()
 	defer q.unlock()
 	out := dequeued{reusable: reusable{eventQueue: q.eventQueue}, statusRequests: q.statusRequests, deferral: q.deferral}
@@ -165,8 +172,10 @@ func (q *Inbox) dequeue(spare reusable, room int, reads bool) dequeued {
 		out.events = q.dequeueReads(out.events)
 	}
 	out.hasReads = len(q.reads) > 0
-	out.batches = q.dequeueBatches(spare.batches, room)
-	out.hasProposals = len(q.batches) > 0
+	out.batches = q.dequeueBatches(spare.batches, room, diskRoom)
+	if out.hasProposals = len(q.batches) > 0; out.hasProposals {
+		out.nextBytes = q.batches[0].LogBytes()
+	}
 	if len(out.batches) > 0 {
 		q.grantRoom()
 	}
@@ -184,7 +193,7 @@ func (q *Inbox) close(err error) dequeued {
 	close(q.Ended)
 	q.grantRoom() // callers that wait for room find out that the inbox is closed
 	out := dequeued{statusRequests: q.statusRequests}
-	out.events, out.batches = q.dequeueReads(q.events), q.dequeueBatches(nil, math.MaxInt)
+	out.events, out.batches = q.dequeueReads(q.events), q.dequeueBatches(nil, math.MaxInt, math.MaxInt)
 	q.eventQueue, q.statusRequests = eventQueue{}, nil
 	return out
 }

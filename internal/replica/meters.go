@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"errors"
 	"maps"
 	"sync"
 	"sync/atomic"
@@ -26,7 +27,7 @@ type Meters struct {
 	Read                meter.Histogram // of each wait for a majority or for the leader
 	Snapshot, Restore   meter.Histogram // of writing and of restoring a snapshot
 
-	Committed, NotLeader, Refused, Unknown atomic.Uint64                      // proposals by outcome; package raft counts Refused
+	Committed, NotLeader, Refused, Unknown atomic.Uint64                      // proposals by outcome; package raft counts most of Refused
 	Leaders, Won, Lost                     atomic.Uint64                      // changes of the leader, and this node's elections
 	Written                                atomic.Uint64                      // bytes of entries
 	Sent, Received                         atomic.Uint64                      // bytes of snapshots
@@ -175,6 +176,8 @@ func (o *turnMeter) observeWork(now time.Duration, v *core.View, w *core.Work) {
 	for _, run := range w.Failed {
 		if run.First > 0 {
 			o.Unknown.Add(uint64(len(run.Proposals)))
+		} else if errors.Is(run.Err, proto.ErrDiskFull) {
+			o.Refused.Add(uint64(len(run.Proposals)))
 		} else {
 			o.NotLeader.Add(uint64(len(run.Proposals)))
 		}

@@ -321,10 +321,11 @@ func (q *Inbox) cancel(w *Waiter) bool {
 }
 
 // dequeueBatches appends batches to dst until they fill the room. Called with mu held.
-func (q *Inbox) dequeueBatches(dst []*batch, room int) []*batch {
+func (q *Inbox) dequeueBatches(dst []*batch, room, diskRoom int) []*batch {
 	n, small, count := 0, 0, 0
-	for n < len(q.batches) && room > 0 {
+	for n < len(q.batches) && room > 0 && q.batches[n].LogBytes() <= diskRoom {
 		b := q.batches[n]
+		diskRoom -= b.LogBytes()
 		room -= b.Size()
 		q.pending -= b.Size()
 		if !b.large {

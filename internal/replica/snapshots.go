@@ -33,6 +33,7 @@ func (r *Replica) executeSnapshotWork(w core.Work) {
 	}
 	q := &r.receiving
 	q.discardPartialUpTo = max(q.discardPartialUpTo, w.DiscardPartialUpTo)
+	q.discardsPartial = q.discardsPartial || w.DiscardPartial
 	for _, chunk := range w.Chunks {
 		if len(q.chunks) == maxChunks {
 			chunk.Respond(nil, fmt.Errorf("raft: node %s has %d chunks of snapshots to store already", r.ID(), maxChunks))
@@ -87,6 +88,7 @@ type receiving struct {
 	busy               bool
 	chunks             []proto.SnapshotChunk
 	discardPartialUpTo proto.Index // see [core.ImmediateEffects]; 0: nothing to remove
+	discardsPartial    bool        // likewise
 }
 
 // maxChunks bounds the chunks that wait to be stored. A leader sends one at a time.
@@ -98,18 +100,27 @@ func (r *Replica) receiveNext() {
 	case q.busy:
 	case q.discardPartialUpTo > 0:
 		upTo := q.discardPartialUpTo
-		q.busy, q.discardPartialUpTo = true, 0
-		r.env.Run(Job{JobReceive, func() core.Event {
-			if err := q.receiver.DiscardUpTo(upTo); err != nil {
-				r.env.Warn("could not remove what has arrived of a snapshot", err)
-			}
-			return core.PartialRemoved{}
-		}})
+		q.discardPartialUpTo = 0
+		r.removePartial(func() error { return q.receiver.DiscardUpTo(upTo) })
+	case q.discardsPartial:
+		q.discardsPartial = false
+		r.removePartial(q.receiver.Discard)
 	case len(q.chunks) > 0:
 		chunk := q.chunks[0]
 		q.busy, q.chunks = true, slices.Delete(q.chunks, 0, 1)
 		r.env.Run(Job{JobReceive, func() core.Event { return core.ChunkStored(q.receiver.StoreChunk(chunk)) }})
 	}
+}
+
+// removePartial has the receiver remove an incomplete snapshot.
+func (r *Replica) removePartial(remove func() error) {
+	r.receiving.busy = true
+	r.env.Run(Job{JobReceive, func() core.Event {
+		if err := remove(); err != nil {
+			r.env.Warn("could not remove what has arrived of a snapshot", err)
+		}
+		return core.PartialRemoved{}
+	}})
 }
 
 // noteEnd clears busy if one of the events ends the receiver's job.

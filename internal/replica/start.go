@@ -48,6 +48,7 @@ func (r *Replica) Start(ctx context.Context, storage store.Storage, returning *p
 	if err := r.resumeState(storage, d); err != nil {
 		return nil, err
 	}
+	r.limitRoom(d, store.MeasureRoom(storage, false))
 	r.diskState = diskState{
 		storage: storage, files: store.FilesOf(storage), snapshots: snapshots, core: c, driver: d,
 		applier:        newApplier(r.machine, r.sessions, storage, settings.Driver.MaxApplyBytes, r.env.Now, r),

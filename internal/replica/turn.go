@@ -9,6 +9,7 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/store"
 )
 
 // NoAlarm is the alarm of a replica that turns only when it is woken.
@@ -28,7 +29,7 @@ func (r *Replica) Turn() (alarm time.Duration, err error) {
 		r.tuned = t
 		d.Tune(*t)
 	}
-	in := r.Inbox.dequeue(r.spare, d.ProposalRoom(), d.WantsReads())
+	in := r.Inbox.dequeueWithin(r.spare, d.ProposalRoom(), d.DiskRoom(), d.WantsReads())
 	now := r.env.Now() // after dequeue, so that no event is later than the time at which it is handled
 	if r.stepTasks(now); len(r.tasks.events) > 0 {
 		in.events, r.tasks.events = slices.Insert(in.events, 0, r.tasks.events...), nil
@@ -99,6 +100,7 @@ func (r *Replica) execute(w core.Work, v *core.View) error {
 		r.readEntries(read)
 	}
 	r.executeSnapshotWork(w)
+	r.executeRoomWork(w.Room)
 	r.endWaits(w)
 	core.SendReplies(w.Replies)
 	if w.Apply != nil {
@@ -148,9 +150,13 @@ func (r *Replica) send(request core.Request) {
 	r.env.Send(request)
 }
 
-// Saved reports the result of [Env.Save]. A failed write stops the node and is never retried. Any
-// goroutine may call it.
+// Saved reports the result of [Env.Save]. A failed write stops the node and is never retried. One that
+// has found no room has not begun, and is repeated. Any goroutine may call it.
 func (r *Replica) Saved(err error) {
+	if unsaved, ok := err.(*store.UnsavedError); ok {
+		r.Post(core.SaveRefused{Batch: unsaved.Batch})
+		return
+	}
 	if err != nil {
 		r.Post(core.NodeFailed{Err: saveError(r.ID(), err)})
 		return

@@ -1,0 +1,145 @@
+package core
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// Which entries a node takes when its disk is nearly full. room_budget.go turns measurements into the
+// limits that apply here. None of this is needed for safety: a refused entry is like a lost one.
+
+// room is how many bytes the log may still grow. The zero value sets no limit.
+type room struct {
+	isLimited bool
+	commands  int64 // for commands that this node appends as a leader; negative once it is overdrawn
+	overdraft int64 // how much further a follower may go, because its leader learns late that it is full
+	physical  int64 // what the log can write, without its reserve
+	reserve   int64
+	spent     int64 // what the last measurement that was asked for may not include
+
+	wanted      int64 // the size of what did not fit, until something is appended
+	isFull      bool  // by the last measurement, it had no room for that
+	isExhausted bool  // it had no room for any command
+}
+
+const (
+	runOverhead   = 96 // what a run takes on the disk beyond its entries, if it is written alone
+	entryOverhead = 8  // what an entry takes beyond its data, at most
+)
+
+// LogBytes returns how much of the disk the batch takes.
+func (b *CommandBatch) LogBytes() int { return len(b.Body) + runOverhead }
+
+func logBytes(entries proto.Entries) int64 {
+	return int64(entries.Size() + runOverhead*len(proto.RunsOf(entries)))
+}
+
+// bytesAfter returns how much of the disk the entries in memory take that follow an index.
+func (l *raftLog) bytesAfter(index proto.Index) (bytes int64) {
+	for _, r := range slices.Backward(l.runs) {
+		if r.Last() <= index {
+			break
+		}
+		bytes += int64(len(r.Body) + runOverhead)
+	}
+	return bytes
+}
+
+// spend records that the log has grown.
+func (r *room) spend(bytes int64) {
+	if r.isLimited {
+		r.overdraft -= min(r.overdraft, max(0, bytes-max(0, r.commands)))
+		r.commands, r.physical, r.spent, r.wanted = r.commands-bytes, r.physical-bytes, r.spent+bytes, 0
+	}
+}
+
+// fitting returns as many of a leader's entries as this follower has room for, and spends that room. No-ops
+// and configurations may use half of the reserve, so that a full cluster can elect a leader and serve reads.
+func (c *Core) fitting(entries proto.Entries) proto.Entries {
+	r := &c.room
+	if !r.isLimited || len(proto.RunsOf(entries)) == 0 {
+		return entries
+	}
+	limit := min(r.physical, max(0, r.commands)+r.overdraft)
+	if bytes := logBytes(entries); bytes <= limit {
+		r.spend(bytes)
+		return entries
+	}
+	var bytes int64
+	for e := range entries.All() {
+		size, most := int64(len(e.Data)+entryOverhead+runOverhead), limit
+		if e.Kind == proto.EntryNoop || proto.IsConfiguration(e.Kind) {
+			most = r.physical + r.reserve/2
+		}
+		if bytes+size > most {
+			r.spend(bytes)
+			r.wanted = size
+			return proto.EntriesUpTo(entries, e.Index-1)
+		}
+		bytes += size
+	}
+	r.spend(bytes)
+	return entries
+}
+
+// refuseForRoom answers entries of which this follower has taken only those up to last. The leader sends
+// the log, so an incomplete snapshot only takes room.
+func (c *Core) refuseForRoom(respond proto.Responder, last proto.Index) {
+	if c.partial > 0 {
+		c.partial, c.incoming, c.out.DiscardPartial = 0, nil, true
+	}
+	if c.leaderCommit.isOmitted { // a leader of an earlier release pauses only after an error
+		c.replyError(respond, fmt.Errorf("%w: node %s has no room for entry %d", proto.ErrDiskFull, c.settings.ID, last+1))
+		return
+	}
+	c.reply(respond, &proto.AppendResponse{Term: c.currentTerm, Success: true, Match: last, Incarnation: c.settings.Incarnation, DiskFull: true},
+		c.promised(last))
+}
+
+// isLongFull reports whether the disk has been full for longer than a passing shortage lasts.
+func (d *Driver) isLongFull(now time.Duration) bool {
+	passing := d.core.settings.ElectionTimeout / 2
+	if d.isMakingRoom() {
+		passing *= 4
+	}
+	return d.core.room.isFull && now >= d.budget.fullAt+passing
+}
+
+// endReadsWithoutRoom ends the waits for entries that this follower has no room for. A forwarded command has
+// its outcome from the leader, and only waits to be applied here.
+func (d *Driver) endReadsWithoutRoom(now time.Duration) {
+	c, r := d.core, &d.reads
+	if !d.isLongFull(now) {
+		return
+	}
+	if r.delivery.update(now, c); now < r.delivery.movedAt+c.settings.ElectionTimeout/2 {
+		return
+	}
+	refusal := fmt.Errorf("%w: node %s has no room for committed entries: ask another member", proto.ErrDiskFull, c.settings.ID)
+	r.applies = slices.DeleteFunc(r.applies, func(a appliedWait) bool {
+		if a.promised <= c.commitIndex {
+			return false
+		}
+		if r.count -= 1 + a.wait.Others; a.wait.Forwarded {
+			d.endWait(a.wait.Done, a.index, nil)
+		} else {
+			d.endWait(a.wait.Done, 0, refusal)
+		}
+		return true
+	})
+}
+
+// explainRoom adds the room of the disk to a status.
+func (d *Driver) explainRoom(now time.Duration, s *proto.Status) {
+	c, disk := d.core, &d.budget.disk
+	s.DiskFreeBytes, s.DiskBytes = uint64(disk.Free), uint64(disk.Total)
+	if c.room.isFull || d.budget.unsaved != nil {
+		s.Addf(proto.CauseDiskFull, "the disk is full: %s", d.describeRoom())
+	}
+	if c.role == proto.Leader && !c.majorityHasRoom(now, true) {
+		s.Addf(proto.CauseDiskFull, "no majority of the voters has room for commands")
+	}
+}

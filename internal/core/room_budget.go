@@ -1,0 +1,274 @@
+package core
+
+import (
+	"fmt"
+	"math"
+	"time"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// How a node divides its disk between the log and the snapshots. Only a snapshot lets it remove entries, so the
+// log never takes the room of the next one. As room gets short, the node removes what it can do without, and
+// then takes that snapshot early.
+
+// budget is what a driver knows about its disk.
+type budget struct {
+	disk      proto.DiskRoom // the last measurement; zero if the size is unknown
+	measuring bool
+	dueAt     time.Duration // of the next measurement
+	step      int64         // it is also due once the log has grown by this much
+	unwritten int64         // of entries that were not durable when the last one began
+	changes   int           // how many more measurements must end until one reflects the last change of the snapshots
+	fullAt    time.Duration // when the disk became full, or the node last found some room
+	isLogged  bool          // a log line has said so
+
+	isTight  bool          // the next snapshot needs the room of what is only kept as a precaution
+	isShort  bool          // the log has used half of its room, so that snapshot is due
+	dropping bool          // the older snapshot is being removed
+	keptFor  proto.Index   // the snapshot that could not be verified, so that older ones stay
+	dropAt   time.Duration // when to try that again
+	lacked   int64         // the size at which the last snapshot failed for lack of room; 0 if it did not
+
+	unsaved *proto.SaveBatch // the write under way, if it waits for room
+}
+
+// RoomWork is the part of [Work] that concerns the room on the disk.
+type RoomWork struct {
+	Measure         bool          // RoomMeasured must follow
+	ReleaseRecycled bool          // before that, the log removes the files that it keeps for reuse
+	DropOlderThan   proto.EntryID // if not zero, OlderDropped must follow
+}
+
+type (
+	// RoomMeasured reports the room on the disk.
+	RoomMeasured proto.DiskRoom
+	// OlderDropped reports that the snapshots before one were removed, or why not.
+	OlderDropped struct {
+		Than proto.EntryID
+		Err  error
+	}
+	// SaveRefused reports that the disk had no room for the write under way. Nothing was written.
+	SaveRefused struct{ Batch proto.SaveBatch }
+)
+
+func (RoomMeasured) isEvent() {}
+func (OlderDropped) isEvent() {}
+func (SaveRefused) isEvent()  {}
+
+// LimitRoom gives a new driver the first measurement of its disk. Without one, it knows no limit.
+func (d *Driver) LimitRoom(disk proto.DiskRoom) {
+	d.handleRoomMeasured(0, disk)
+	d.admission.granted = d.commandRoom(0)
+}
+
+// sinceSnapshot returns how many bytes of entries were applied after the last compaction.
+func (d *Driver) sinceSnapshot() int64 { return int64(d.compaction.bytes - d.compaction.last.bytes) }
+
+// compactsBySync reports whether the log is compacted without snapshots.
+func (d *Driver) compactsBySync() bool {
+	return d.core.settings.DurableMachine && !d.compaction.sessions && !d.core.learned.KeepsSessions
+}
+
+// growth returns how much the entries after the last compaction may add to the state. It assumes that a command
+// adds no more than its own size.
+func (d *Driver) growth() int64 { return d.sinceSnapshot() + d.core.log.bytesAfter(d.applied) }
+
+// copies is how often each byte of a command counts against the room: in the log, and in two snapshots. A snapshot
+// may cover a part of a file of the log, which then stays until the next one is written.
+const copies = 3
+
+// snapshotNeed estimates the size of the next snapshot.
+func (d *Driver) snapshotNeed() int64 {
+	need := max(d.budget.disk.Newest+d.growth(), d.budget.lacked)
+	if t := d.core.incoming; t != nil {
+		need = max(need, int64(min(t.size, uint64(d.budget.disk.Total))))
+	}
+	return need
+}
+
+// handleRoomMeasured sets the limits of the log.
+func (d *Driver) handleRoomMeasured(now time.Duration, disk proto.DiskRoom) {
+	c, b, r := d.core, &d.budget, &d.core.room
+	b.measuring, b.changes = false, max(0, b.changes-1)
+	if b.unsaved != nil {
+		d.work.Save, b.unsaved = b.unsaved, nil
+	}
+	if disk.Total == 0 { // the last limits stay, because the system may fail to answer for a moment
+		return
+	}
+	b.disk = disk
+	since, need := d.sinceSnapshot(), d.snapshotNeed()+d.growth()
+	unused := disk.Free + disk.Unfinished - disk.Margin - 2*disk.Segment // for the log's next file, and the overdraft
+	b.isTight = (unused-need)/copies < max(since, r.wanted, disk.Reserve)
+	unused += disk.Recycled
+	if b.keptFor != c.snapshot.Index {
+		unused += disk.Older
+	}
+	if d.compactsBySync() && c.incoming == nil {
+		need = since
+	}
+	// Free space counts by half, because other programs may take it before the log does.
+	r.physical = max(disk.Secured-disk.Reserve, (disk.Free-disk.Margin)/2) - r.spent
+	commands := min((unused-need)/copies-r.spent, r.physical)
+	if b.changes > 0 { // the measurement may lack a snapshot whose entries growth does not count
+		commands = min(commands, r.commands)
+	}
+	r.isLimited, r.reserve, r.commands = true, disk.Reserve, commands
+	b.isShort = r.commands < max(r.wanted, disk.Reserve/4) || (unused-need)/copies < since
+	b.step = max(min(disk.Secured-disk.Reserve, r.commands), disk.Reserve) / 4
+	d.noteFullness(now)
+	d.makeRoom(now)
+}
+
+// noteFullness decides whether the disk counts as full, and logs it unless that passes at once.
+func (d *Driver) noteFullness(now time.Duration) {
+	c, b, r := d.core, &d.budget, &d.core.room
+	wasFull := r.isFull
+	r.isExhausted = r.commands < r.reserve/4
+	r.isFull = r.isExhausted || r.commands < r.wanted
+	if !r.isExhausted || b.dueAt == 0 {
+		r.overdraft = b.disk.Segment / 4
+	}
+	switch {
+	case r.isFull && !wasFull:
+		b.fullAt = now
+	case d.isLongFull(now) && !b.isLogged:
+		b.isLogged = true
+		c.warn("disk is full", "", "%s", d.describeRoom())
+	case !r.isFull && b.isLogged:
+		b.isLogged = false
+		c.info("disk has room", "", "%s", d.describeRoom())
+		if b.lacked == 0 {
+			d.compaction.retryAt = 0 // a state machine on the same volume may have failed too
+		}
+	}
+}
+
+func (d *Driver) describeRoom() string {
+	disk := &d.budget.disk
+	return fmt.Sprintf("%d of %d bytes are free, and the next snapshot may need %d", disk.Free, disk.Total, d.snapshotNeed())
+}
+
+// makeRoom removes what the node can do without, and lets a snapshot that lacked room be tried again.
+func (d *Driver) makeRoom(now time.Duration) {
+	c, b, p := d.core, &d.budget, &d.compaction
+	if b.lacked > 0 && b.changes == 0 && b.disk.Free-b.disk.Margin >= b.lacked {
+		b.lacked, p.retryAt, p.wanted = 0, 0, true
+	}
+	if !b.isTight {
+		return
+	}
+	if b.disk.Older > 0 && b.changes == 0 && !b.dropping && now >= b.dropAt {
+		b.dropping, d.work.Room.DropOlderThan = true, c.snapshot
+	}
+	before := c.log.compacted
+	if covered := min(max(p.covered, c.snapshot.Index), d.applied, c.log.durable); covered > before.Index && !d.isAhead() {
+		d.trimLog(now, p.markAt(covered))
+	}
+	if c.log.compacted != before {
+		b.fullAt = now // files are freed after the next write
+	}
+}
+
+// spareBytes bounds the entries that stay in the log as a precaution, for followers that lag.
+func (d *Driver) spareBytes() uint64 {
+	if !d.core.room.isLimited {
+		return math.MaxUint64
+	}
+	disk := &d.budget.disk
+	all := disk.Free + disk.Log + disk.Newest + disk.Older + disk.Unfinished
+	return uint64(max(0, all-2*int64(d.compaction.size))) / 4
+}
+
+// boundsWhileFull returns the bounds of [Core.compactLog]. A full node keeps no trailing entries. It waits a moment
+// for followers in contact, because they would need a snapshot otherwise.
+func (d *Driver) boundsWhileFull(now time.Duration, upTo, keep, covered proto.Index) (proto.Index, proto.Index) {
+	switch c := d.core; {
+	case !c.room.isFull:
+		return upTo, keep
+	case now < d.budget.fullAt+c.settings.ElectionTimeout/4 || c.withholdsState():
+		return covered, keep
+	default:
+		return covered, covered
+	}
+}
+
+// handleOlderDropped tries again later after an error, because the next snapshot may fit in no other way.
+func (d *Driver) handleOlderDropped(now time.Duration, e OlderDropped) {
+	c, b := d.core, &d.budget
+	b.dropping = false
+	d.noteFilesChanged()
+	if e.Err == nil {
+		c.info("drop older snapshot", "", "room is short, and that of entry %d is intact", e.Than.Index)
+		return
+	}
+	if b.keptFor != e.Than.Index {
+		c.warn("keep older snapshot", "", "that of entry %d could not take its place: %s", e.Than.Index, proto.ErrorText(e.Err))
+	}
+	b.keptFor, b.dropAt = e.Than.Index, now+4*c.settings.ElectionTimeout
+}
+
+// handleSaveRefused keeps the write under way, to repeat it after the next measurement.
+func (d *Driver) handleSaveRefused(batch proto.SaveBatch) { d.budget.unsaved = &batch }
+
+// noteFilesChanged asks for a measurement that begins after this moment.
+func (d *Driver) noteFilesChanged() {
+	if b := &d.budget; d.core.room.isLimited {
+		b.changes = 1 + int(proto.BoolToUint(b.measuring))
+	}
+}
+
+// awaitsRoom reports whether a snapshot should wait, because room is about to be freed or measured.
+func (d *Driver) awaitsRoom() bool { return d.budget.dropping || d.budget.changes > 0 }
+
+// isMakingRoom reports whether work is under way that frees room.
+func (d *Driver) isMakingRoom() bool {
+	c, p := d.core, &d.compaction
+	awaitsCommit := c.role == proto.Leader && d.applied < c.log.last() // a snapshot follows
+	return c.room.isFull && d.budget.lacked == 0 && (d.awaitsRoom() || p.capturing || p.writing || awaitsCommit)
+}
+
+// isCompactionUrgent reports whether the log must be compacted before its usual time.
+func (d *Driver) isCompactionUrgent() bool {
+	b, t := &d.budget, d.core.incoming
+	isReplaced := t != nil && t.lastError == "" // a leader's snapshot is arriving, and needs the room
+	return b.isShort && !isReplaced && d.applied > d.compaction.last.index
+}
+
+// syncsForRoom reports whether a snapshot has found no room, and the log can be compacted without it.
+func (d *Driver) syncsForRoom() bool {
+	return d.budget.lacked > 0 && d.compactsBySync() && d.sinceSnapshot() >= d.budget.disk.Margin
+}
+
+// advanceRoom asks for a measurement if one is due: after an election timeout, after the log has used a part of
+// its room, and often while it lacks room.
+func (d *Driver) advanceRoom(now time.Duration) {
+	c, b, r := d.core, &d.budget, &d.core.room
+	if b.measuring || !r.isLimited && b.unsaved == nil {
+		return
+	}
+	interval := c.settings.ElectionTimeout
+	if d.lacksRoom() {
+		interval = c.settings.HeartbeatInterval / 4
+	}
+	if b.dueAt = min(b.dueAt, now+interval); now < b.dueAt && b.changes == 0 && r.spent-b.unwritten < max(1, b.step) {
+		return
+	}
+	b.unwritten = c.log.bytesAfter(c.log.durable)
+	b.measuring, b.dueAt, r.spent = true, now+interval, b.unwritten
+	d.work.Room.Measure, d.work.Room.ReleaseRecycled = true, b.isTight
+}
+
+func (d *Driver) lacksRoom() bool {
+	r := &d.core.room
+	return r.isFull || r.wanted > r.commands || d.budget.unsaved != nil
+}
+
+// roomDeadline returns when a measurement is due that no heartbeat comes soon enough for, or 0.
+func (d *Driver) roomDeadline() time.Duration {
+	if d.budget.measuring || !d.lacksRoom() {
+		return 0
+	}
+	return d.budget.dueAt
+}
