@@ -52,7 +52,7 @@ type simulation struct {
 // newSimulation returns the run of a seed, ready to begin. If plan is nil, it is drawn from the seed.
 func newSimulation(seed uint64, plan sim.Plan) *simulation {
 	w := sim.NewWorld(seed)
-	s := newCluster(w, "", drawSettings(w.Random("settings")))
+	s := newCluster(w, "", drawSettings(w.Random("settings")).withSmallDisks(w.Random("small disks")))
 	s.seed, s.plan = seed, plan
 	if plan == nil && s.settings.targetStep == "" {
 		s.plan = sim.DrawPlan(w.Random("plan"), len(s.nodes), s.settings.faultPhase)
@@ -146,6 +146,9 @@ func (s *simulation) begin() {
 	}
 	startSnapshotOperator(s)
 	s.scheduleProxyOutage()
+	if s.settings.volumeBytes > 0 {
+		startFillingDisks(s)
+	}
 	if s.settings.turnover {
 		s.replaceMembers()
 	}

@@ -19,7 +19,9 @@ func (n *node) checkCopy() {
 	if n.isDamaged() || n.snapshotCorrupted || own == [16]byte{} || !n.driver.Counts(n.driver.Configuration()) || n.durable.Term <= core.FoundingTerm {
 		return
 	}
-	storage, err := store.OpenDiskStorage(n.disk.CrashClone(vfs.CrashKill, 0), "data", wal.Options{Inline: true, Random: n.salts.Uint64})
+	disk := n.disk.CrashClone(vfs.CrashKill, 0)
+	disk.SetCapacity(0) // the copy is on another volume
+	storage, err := store.OpenDiskStorage(disk, "data", wal.Options{Inline: true, Random: n.salts.Uint64})
 	if err != nil {
 		n.judge.Failf("a copy leaves", "that of %s does not open: %v", n.id, err)
 		return

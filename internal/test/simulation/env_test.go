@@ -43,6 +43,7 @@ func (e env) WatchLeader(proto.Term, proto.NodeID, uint64) {}
 func (e env) Save(batch proto.SaveBatch) {
 	n := e.n
 	n.saving = &batch
+	n.fillDuringWrite(batch)
 	n.later(n.upTo(2*time.Millisecond)+time.Duration(n.slowDisk*float64(n.upTo(2*time.Second))), func() {
 		switch happen := n.inWrite; {
 		case happen != nil:
@@ -203,6 +204,9 @@ func (n *node) countingSnapshots(write func() core.Event) func() core.Event {
 	return func() core.Event {
 		written := write().(core.SnapshotWritten)
 		n.count(written.Err, "snapshots taken", "snapshots that could not be taken")
+		if written.Lacked > 0 {
+			n.world.Count("snapshots that found no room")
+		}
 		if written.Err == nil && isJoint {
 			n.world.Count("snapshots in a joint phase")
 		}

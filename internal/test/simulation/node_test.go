@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"bytes"
+	"errors"
 	"maps"
 	"math/rand/v2"
 	"time"
@@ -128,6 +129,7 @@ func (n *node) heal() {
 	n.clock.SetRate(1)
 	n.clock.Hold(false)
 	n.disk.Inject(nil)
+	n.freeDisk()
 	n.freeze(false)
 	n.hang(false)
 	n.listeners[n.address] = n
@@ -240,6 +242,9 @@ func (n *node) written() {
 		batch = proto.SaveBatch{}
 	}
 	if err := n.storage.Save(batch); err != nil {
+		if errors.Is(err, vfs.ErrNoSpace) {
+			n.world.Count("writes that waited for room")
+		}
 		n.replica.Saved(err)
 		return
 	}

@@ -84,7 +84,10 @@ func (e env) OpenDisk(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	storage, err := store.OpenDiskStorage(n.disk, "data", wal.Options{SegmentBytes: n.settings.segmentBytes, Inline: true, Random: n.salts.Uint64})
+	n.prepareVolume(returning)
+	storage, err := store.OpenDiskStorage(n.disk, "data", wal.Options{
+		SegmentBytes: n.settings.segmentBytes, Inline: true, Random: n.salts.Uint64, KeepsReserve: true,
+	})
 	if err != nil {
 		return err
 	}

@@ -80,6 +80,7 @@ func (n *node) recordOutcome(op *sim.Operation, result proto.Result, err error) 
 		op.Outcome = sim.Unknown
 	default:
 		op.Outcome = sim.Refused
+		n.countRefusal(err, "commands refused for lack of room")
 	}
 	n.world.Count("operations " + string(op.Outcome))
 }

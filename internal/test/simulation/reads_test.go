@@ -61,6 +61,7 @@ func (n *node) readRegister(client int, command string, options proto.ReadOption
 			n.world.Count("reads given up")
 		case errors.Is(err, proto.ErrNotAccepted):
 			n.world.Count("reads refused")
+			n.countRefusal(err, "reads refused for lack of room")
 		default:
 			n.simulation.judge.Failf("documented errors", "a read ends with %v", err)
 		}

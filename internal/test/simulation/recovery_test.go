@@ -71,6 +71,7 @@ func (m injector) LoseMajority(i int) {
 		other.kill()
 	}
 	n.disk.Inject(nil)
+	n.freeDisk() // a recovery copies the snapshot
 	switch _, err := recovery.RecoverDir(n.disk, "data", proto.Member{ID: n.id}, n.history.draw(n)); {
 	case errors.Is(err, proto.ErrInvalidChange) || errors.Is(err, proto.ErrNoData):
 		m.world.Count("recoveries refused")

@@ -36,6 +36,7 @@ var requiredEvents = []string{
 	"calls of Found that succeeded", "calls of Found that failed", "waiting nodes wiped", "timeouts do not fit", "values of forwarded commands",
 	"requests that Admit granted", "requests that Admit refused",
 	"slow answers of Admit or of a check of the files", "nodes that left their disk with consent",
+	"disks filled", "disk is full", "disk has room", "drop older snapshot", "commands refused for lack of room", "snapshots that found no room",
 }
 
 // requiredRareEvents must all occur within a thousand runs.
@@ -50,4 +51,5 @@ var requiredRareEvents = []string{
 	"large commands done", "transactions that failed", "restores that failed", "captures that failed", "bad starts refused",
 	"cannot restore snapshot", "cannot send snapshot", "cannot store snapshot", "entries that a stream had no room for",
 	"founders that lost their disks and heard from a survivor", "removed founders that came back with their old Peers", "remove dead member",
+	"starts on a full disk", "reads refused for lack of room", "writes that waited for room",
 }

@@ -24,11 +24,12 @@ type runSettings struct {
 	batchBytes   int
 	window       int
 	segmentBytes int64
-	pending      int  // the most bytes of proposals that a node queues
-	unapplied    int  // the most bytes of entries that are not applied
-	snapshots    int  // entries between two snapshots; 0: no snapshots
-	trailing     int  // entries that are kept behind one
-	uneven       bool // members draw their own values for the two above
+	volumeBytes  int64 // the size of each disk; 0: unknown
+	pending      int   // the most bytes of proposals that a node queues
+	unapplied    int   // the most bytes of entries that are not applied
+	snapshots    int   // entries between two snapshots; 0: no snapshots
+	trailing     int   // entries that are kept behind one
+	uneven       bool  // members draw their own values for the two above
 	chunkBytes   int
 	snapshotRate int           // bytes per second
 	faultPhase   time.Duration // the length of the phase with faults

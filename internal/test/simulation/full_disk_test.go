@@ -1,0 +1,94 @@
+package simulation
+
+import (
+	"errors"
+	"math/rand/v2"
+	"strings"
+	"time"
+
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/replica"
+)
+
+// In some runs the disks are small, and other programs fill them for a while. No node may stop over that.
+
+// withSmallDisks gives some runs small disks. It draws from its own stream, so all other runs are unaffected.
+func (s runSettings) withSmallDisks(random *rand.Rand) runSettings {
+	if random.IntN(6) > 0 {
+		return s
+	}
+	s.volumeBytes, s.segmentBytes = []int64{128 << 10, 256 << 10, 2 << 20}[random.IntN(3)], 64<<10
+	if s.largest > 0 || s.volumeBytes == 2<<20 { // a large command needs a new file of the log
+		s.volumeBytes, s.largest, s.pending, s.snapshotRate = 2<<20, replica.LargeCommand, 1<<20, 1<<20
+	}
+	return s
+}
+
+// startFillingDisks fills the disks of one node or of several, again and again.
+func startFillingDisks(s *simulation) {
+	random := s.world.Random(s.name + "filling disks")
+	var act func()
+	act = func() {
+		if s.faultsOver {
+			return
+		}
+		share, lasts := 1+random.IntN(3), time.Duration(random.Int64N(int64(8*electionTimeout)))
+		for _, n := range s.nodes {
+			if free := random.Int64N(48<<10) * random.Int64N(2); random.IntN(3) < share && n.driver != nil {
+				n.fillDisk(free)
+				s.world.After(lasts, n.freeDisk)
+			}
+		}
+		s.world.After(lasts+time.Duration(random.Int64N(int64(2*electionTimeout))), act)
+	}
+	s.world.After(time.Duration(random.Int64N(int64(4*electionTimeout))), act)
+}
+
+// fillDuringWrite sometimes takes the room that a large write has counted on.
+func (n *node) fillDuringWrite(batch proto.SaveBatch) {
+	if n.settings.volumeBytes > 0 && !n.faultsOver && batch.Entries.Size() > 2<<10 && n.random.IntN(2) == 0 {
+		n.fillDisk(0)
+		n.world.After(n.upTo(8*electionTimeout), n.freeDisk)
+	}
+}
+
+// fillDisk leaves at most so many bytes free.
+func (n *node) fillDisk(free int64) {
+	space := n.disk.Space("data")
+	n.disk.SetCapacity(space.Total - max(0, space.Free-free))
+	n.world.Count("disks filled")
+}
+
+// freeDisk gives the node its whole volume. What repairs have set aside does not count, as if an operator had moved it.
+func (n *node) freeDisk() {
+	if n.settings.volumeBytes == 0 || n.disk == nil {
+		return
+	}
+	capacity := n.settings.volumeBytes
+	for name, content := range n.disk.Files() {
+		if strings.HasPrefix(name, "data/damaged/") {
+			capacity += int64(len(content))
+		}
+	}
+	n.disk.SetCapacity(capacity)
+}
+
+// prepareVolume frees a disk that is to get a new log, which needs room. Any other may be full at a start.
+func (n *node) prepareVolume(returning *proto.Ticket) {
+	switch space := n.disk.Space("data"); {
+	case returning != nil || !space.IsKnown():
+		n.freeDisk()
+	case space.Free == 0:
+		n.world.Count("starts on a full disk")
+	}
+}
+
+// countRefusal counts a call that was refused for lack of room.
+func (n *node) countRefusal(err error, kind string) {
+	if !errors.Is(err, proto.ErrDiskFull) {
+		return
+	}
+	if n.world.Count(kind); n.settings.volumeBytes == 0 {
+		n.judge.Failf("only full disks refuse calls", "%s: %v", n.id, err)
+	}
+}
