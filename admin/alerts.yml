@@ -77,6 +77,24 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Syncs on {{ or $labels.exported_node $labels.node }} take more than 250 ms."
+      - alert: RaftDiskFilling
+        expr: raft_disk_free_bytes < 0.15 * raft_disk_size_bytes
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Less than 15 % of the disk of {{ or $labels.exported_node $labels.node }} is free."
+      - alert: RaftStateOutgrowsDisk
+        expr: raft_snapshot_size_bytes > raft_disk_size_bytes / 3
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The state of {{ or $labels.exported_node $labels.node }} takes a third of its disk. Commands are refused before it takes half."
+      - alert: RaftDiskFull
+        expr: raft_cause{cause="disk_full"}
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ or $labels.exported_node $labels.node }} has no room for commands. Free space, or enlarge the volume."
       - alert: RaftSnapshotsFail
         expr: raft_cause{cause="snapshot_failed"}
         for: 5m

@@ -71,6 +71,14 @@ func (e *exposition) log(s raft.Status, m raft.Metrics) {
 	e.histogram("raft_wal_fsync_seconds", "Duration of each write to the log, including its sync.").add(m.Sync)
 	e.counter("raft_wal_written_bytes_total", "Bytes of entries written to the log.").add(m.WrittenBytes)
 	e.gauge("raft_wal_segments", "Files of the log.").add(m.Segments)
+	e.gauge("raft_disk_free_bytes", "Free space on the volume of the data directory, absent if unknown.")
+	if s.DiskBytes > 0 {
+		e.add(s.DiskFreeBytes)
+	}
+	e.gauge("raft_disk_size_bytes", "Size of that volume, absent if unknown.")
+	if s.DiskBytes > 0 {
+		e.add(s.DiskBytes)
+	}
 }
 
 func (e *exposition) requests(m raft.Metrics) {

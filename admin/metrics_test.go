@@ -45,6 +45,15 @@ func TestMetricsHaveTheTimeOfTheLastRepair(t *testing.T) {
 	assert.Contains(t, string(renderMetrics(s, raft.Metrics{}, raft.ReadyOptions{})), `raft_last_repair_timestamp_seconds{node="a"} 1800000000`)
 }
 
+func TestMetricsHaveTheFreeSpaceIfItIsKnown(t *testing.T) {
+	s := raft.Status{ID: "a"}
+	assert.NotContains(t, string(renderMetrics(s, raft.Metrics{}, raft.ReadyOptions{})), "raft_disk_free_bytes{")
+	s.DiskBytes = 100
+	text := string(renderMetrics(s, raft.Metrics{}, raft.ReadyOptions{}))
+	assert.Contains(t, text, `raft_disk_free_bytes{node="a"} 0`)
+	assert.Contains(t, text, `raft_disk_size_bytes{node="a"} 100`)
+}
+
 func TestScrapeDoesNotWaitForTheDisk(t *testing.T) {
 	withLeader(t, Options{}, func(t *testing.T, s servedNode) {
 		assert.Contains(t, expect(t, s, 200, "GET /readyz"), "[+]leader ok\n")

@@ -27,7 +27,7 @@ type Report struct {
 	Advice   string                 `json:"advice"`
 	Unready  map[raft.NodeID]string `json:"unready"` // by member, why it cannot serve
 
-	// AllServe is true if all members serve the same state. Some may have damaged files, or fail to take snapshots.
+	// AllServe is true if all members serve the same state. Some may have damaged files or a full disk, or fail to take snapshots.
 	AllServe bool `json:"-"`
 }
 
@@ -63,7 +63,7 @@ func Of(own raft.Status, members []raft.MemberStatus, options raft.ReadyOptions)
 // withQuorum returns the report for a cluster whose leader can commit.
 func (t tally) withQuorum() Report {
 	r := Report{State: Degraded, Unready: t.reasons, Headline: t.ofVoters(t.ready, "is ready", "are ready")}
-	switch failing := t.byCause[raft.CauseSnapshotFailed]; {
+	switch full, failing := t.byCause[raft.CauseDiskFull], t.byCause[raft.CauseSnapshotFailed]; {
 	case len(t.foreign) > 0:
 		r.Headline += ", and there is a second cluster"
 		r.Advice = "Another cluster answers for " + list(t.foreign) +
@@ -81,6 +81,9 @@ func (t tally) withQuorum() Report {
 	case len(t.damaged) > 0:
 		r.Headline += ", and files are damaged"
 		r.AllServe, r.Advice = true, "Files of "+list(t.damaged)+" are damaged. Repair them, and check the hardware."
+	case len(full) > 0:
+		r.Headline += ", and disks are full"
+		r.AllServe, r.Advice = true, fmt.Sprintf(roomAdvice, list(full))
 	case len(failing) > 0:
 		r.Headline += ", and snapshots fail"
 		r.AllServe, r.Advice = true, fmt.Sprintf(snapshotAdvice, list(failing))
@@ -90,7 +93,7 @@ func (t tally) withQuorum() Report {
 	default:
 		r.AllServe, r.State = true, Healthy
 	}
-	if t.ready == 0 || slices.Contains(t.leader.Causes, raft.CauseApplyStalled) {
+	if t.ready == 0 || slices.Contains(t.leader.Causes, raft.CauseApplyStalled) || slices.Contains(t.leader.Causes, raft.CauseDiskFull) {
 		r.State = Down
 	}
 	return r
@@ -98,6 +101,7 @@ func (t tally) withQuorum() Report {
 
 const (
 	diskAdvice     = "Writes to the disk hang on %s. Check the disk, and the limit of open files."
+	roomAdvice     = "There is no room for commands on %s. Read the reason, and free space or enlarge the volumes."
 	snapshotAdvice = "Snapshots fail on %s. Read the reason, and check the free disk space and the state machine."
 	stopNoOther    = " Stop no other member meanwhile."
 )
@@ -108,6 +112,7 @@ var remedies = []struct {
 	advice string
 }{
 	{raft.CauseDiskStalled, diskAdvice},
+	{raft.CauseDiskFull, roomAdvice},
 	{raft.CauseSnapshotFailed, snapshotAdvice},
 	{raft.CauseApplyStalled, "Apply does not return on %s. Find out why from a goroutine dump, then restart the process."},
 	{raft.CauseNotAdmitted, "The last request to join has failed on %s. If it lasts, read the reason and check Config.Admit."},

@@ -60,6 +60,7 @@ func dead(members string) fault {
 func TestReportOfAFollower(t *testing.T) {
 	receiving := each("b", func(m *raft.MemberStatus) { m.Status.Receiving = new(raft.SnapshotTransfer) })
 	laterTerm := each("b", func(m *raft.MemberStatus) { m.Status.Term++ })
+	behind := each("c", func(m *raft.MemberStatus) { m.Status.LeaderCommitIndex++ })
 	damaged := each("c", func(m *raft.MemberStatus) { m.Status.Scrub = &raft.ScrubStatus{Found: "a checksum"} })
 	diverged := each("c", func(m *raft.MemberStatus) { m.Status.Comparison = &raft.Comparison{Differing: []raft.NodeID{"c"}} })
 	for name, test := range map[string]struct {
@@ -81,6 +82,9 @@ func TestReportOfAFollower(t *testing.T) {
 		"dead and hung":        {[]fault{dead("c"), has("b", raft.CauseDiskStalled)}, `^down: .* reconnect c.* disk hang on b`},
 		"dead and receiving":   {[]fault{dead("c"), receiving}, `^down: .* reconnect c. Wait for b`},
 		"unreached and hung":   {[]fault{unreached("c"), has("b", raft.CauseDiskStalled)}, `^degraded`},
+		"one full disk":        {[]fault{has("c", raft.CauseDiskFull)}, `^degraded: 3 of 3 voters are ready, and disks are full. .* no room for commands on c`},
+		"full and behind":      {[]fault{has("c", raft.CauseDiskFull), behind}, `^degraded: 2 of 3 voters are ready. There is no room for commands on c`},
+		"full disks":           {[]fault{has("abc", raft.CauseDiskFull)}, `^down: .* no room for commands on a, b, c`},
 		"own link to leader": {[]fault{unreached("a"), has("b", raft.CauseNoLeader)},
 			`^degraded: b does not reach the leader a, which c follows.* link between b and a`},
 		"leader of an old term": {[]fault{unreached("a"), has("b", raft.CauseNoLeader), laterTerm}, `^down`},
@@ -104,7 +108,7 @@ func TestReportOfAFollower(t *testing.T) {
 		}
 		r := Of(c[1].Status, c, raft.ReadyOptions{})
 		assert.Regexp(t, test.want, fmt.Sprintf("%s: %s. %s", r.State, r.Headline, r.Advice), name)
-		serveDespite := []string{"snapshots fail", "leader refuses", "damage"}
+		serveDespite := []string{"snapshots fail", "leader refuses", "damage", "one full disk", "full disks"}
 		assert.Equal(t, r.State == Healthy || slices.Contains(serveDespite, name), r.AllServe, name)
 	}
 }

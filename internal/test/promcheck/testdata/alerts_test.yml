@@ -81,6 +81,37 @@ tests:
       - {expr: ALERTS, eval_time: 90m, exp_samples: []}
   - interval: 1m
     input_series:
+      - {series: 'raft_disk_size_bytes{job="raft",node="a"}', values: 100x100}
+      - {series: 'raft_disk_size_bytes{job="raft",node="b"}', values: 100x100}
+      - {series: 'raft_disk_free_bytes{job="raft",node="a"}', values: 14x30 50x70}
+      - {series: 'raft_disk_free_bytes{job="raft",node="b"}', values: 16x100}
+    promql_expr_test:
+      - expr: count by(alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 25m
+        exp_samples: [{labels: '{alertname="RaftDiskFilling",node="a"}', value: 1}]
+      - {expr: ALERTS, eval_time: 90m, exp_samples: []}
+  - interval: 1m
+    input_series:
+      - {series: 'raft_disk_size_bytes{job="raft",node="a"}', values: 100x100}
+      - {series: 'raft_disk_size_bytes{job="raft",node="b"}', values: 100x100}
+      - {series: 'raft_snapshot_size_bytes{job="raft",node="a"}', values: 34x30 10x70}
+      - {series: 'raft_snapshot_size_bytes{job="raft",node="b"}', values: 33x100}
+    promql_expr_test:
+      - expr: count by(alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 25m
+        exp_samples: [{labels: '{alertname="RaftStateOutgrowsDisk",node="a"}', value: 1}]
+      - {expr: ALERTS, eval_time: 90m, exp_samples: []}
+  - interval: 1m
+    input_series:
+      - {series: 'raft_cause{job="raft",node="a",cause="disk_full"}', values: 1x30 stale}
+      - {series: 'raft_cause{job="raft",node="b",cause="disk_full"}', values: _x25 1 stale}
+    promql_expr_test:
+      - expr: count by(alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 25m
+        exp_samples: [{labels: '{alertname="RaftDiskFull",node="a"}', value: 1}]
+      - {expr: ALERTS, eval_time: 90m, exp_samples: []}
+  - interval: 1m
+    input_series:
       - {series: 'raft_cause{job="raft",node="a",cause="snapshot_failed"}', values: 1x30 stale}
       - {series: 'raft_cause{job="raft",node="b",cause="snapshot_failed"}', values: _x23 1x3 stale}
     promql_expr_test:
