@@ -11,6 +11,7 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/snapshot"
 	"github.com/raft/raft/internal/vfs"
+	"github.com/raft/raft/internal/wal"
 )
 
 // SnapshotsDir is where a data directory has its snapshots.
@@ -38,6 +39,7 @@ type Snapshots struct {
 	Files      *snapshot.Store
 	spooling   atomic.Bool // a backup has a temporary file here
 	staging    atomic.Bool // so has a restore
+	log        *wal.Log    // that shares the volume and keeps a reserve; nil if none does
 
 	mu      sync.Mutex                     // guards sending; never held during I/O, because the event loop takes it
 	sending map[proto.NodeID]*snapshot.Raw // files being sent, by peer; still complete after newer ones have replaced them
@@ -172,6 +174,9 @@ func (s *Snapshots) Write(ctx context.Context, job proto.SnapshotJob) (e proto.W
 			info, e.Err = w.Commit()
 			e.Size = uint64(info.Size)
 		}
+	}
+	if e.Err != nil {
+		e.Lacked = lackedBytes(w, e.Err)
 	}
 	if e.Err != nil && errors.Is(context.Cause(ctx), snapshot.ErrNotNewer) {
 		e.Err = snapshot.ErrNotNewer

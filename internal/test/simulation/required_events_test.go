@@ -40,6 +40,7 @@ var requiredEvents = []string{
 	"requests that Admit granted", "requests that Admit refused",
 	"slow answers of Admit or of a check of the files", "nodes that left their disk with consent",
 	"restores done", "restores refused", "backups that replaced a state", "restores that were disturbed",
+	"disks filled", "disk is full", "disk has room", "drop older snapshot", "commands refused for lack of room", "snapshots that found no room",
 }
 
 // requiredRareEvents must all occur within a thousand runs.
@@ -55,4 +56,5 @@ var requiredRareEvents = []string{
 	"cannot restore snapshot", "cannot send snapshot", "cannot store snapshot", "entries that a stream had no room for",
 	"founders that lost their disks and heard from a survivor", "removed founders that came back with their old Peers", "remove dead member",
 	"restores after the faults", "restores unknown", "restores given up", "states that a trial refused", "durable states that a crash left in a trial",
+	"starts on a full disk", "reads refused for lack of room", "writes that waited for room",
 }
