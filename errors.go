@@ -23,7 +23,7 @@ var (
 	// member are under way.
 	ErrOverloaded = proto.ErrOverloaded
 
-	// ErrDiskFull is returned for a command while no majority of the voters has room for it, and for a read
+	// ErrDiskFull is returned for a command or a restore while no majority of the voters has room for it, and for a read
 	// on a follower that has no room for the entries which the read must see. It ends by itself once there is room.
 	ErrDiskFull = proto.ErrDiskFull
 

@@ -20,7 +20,7 @@ import (
 // none, whatever crashes. Commands that have waited are applied to the new state.
 //
 // An error that matches [ErrNotAccepted] says that the state has not changed. It also matches the cause:
-// [ErrNotLeader], [ErrCorrupt] for a damaged backup, [ErrChangeInProgress], the error of the state machine, that of ctx,
+// [ErrNotLeader], [ErrCorrupt] for a damaged backup, [ErrChangeInProgress], [ErrDiskFull], the error of the state machine, that of ctx,
 // or [ErrUnsupported] until every member has said that it understands restores. Any other error is an
 // [*OutcomeUnknownError], whose index and term [Node.Resolve] accepts.
 //

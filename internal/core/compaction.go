@@ -110,7 +110,8 @@ func (d *Driver) needsCapture(now time.Duration) bool {
 	case !d.core.knowsConfigurationAt(d.applied): // wait until more is applied
 		return false
 	case isAmidRestore: // a snapshot would soon be obsolete
-		return len(p.backups) > 0 || p.wanted && now >= p.retryAt && limit > d.core.snapshot.Index && d.core.knowsConfigurationAt(limit)
+		isNeeded := p.wanted || d.isCompactionUrgent() && p.last.index < limit
+		return len(p.backups) > 0 || isNeeded && now >= p.retryAt && limit > d.core.snapshot.Index && d.core.knowsConfigurationAt(limit)
 	case len(p.waiters)+len(p.backups) > 0:
 		return true
 	case d.syncsForRoom():
@@ -142,9 +143,9 @@ func (d *Driver) logIsLong() bool {
 
 func (d *Driver) scheduleCapture() {
 	c, p := d.core, &d.compaction
-	at := d.applied
-	if len(p.backups) == 0 {
-		at, _ = d.snapshotLimit()
+	at, bytes := d.applied, p.bytes
+	if limit, isAmidRestore := d.snapshotLimit(); isAmidRestore && len(p.backups) == 0 {
+		at, bytes = limit, p.markAt(limit).bytes
 	}
 	term, _ := c.log.term(at)
 	configuration := c.ConfigurationAt(at)
@@ -156,7 +157,7 @@ func (d *Driver) scheduleCapture() {
 		task.Backup, p.copying, p.backups = p.backups[0], p.backups[0], p.backups[1:]
 	}
 	task.SyncOnly = d.core.settings.DurableMachine && (!p.wanted || d.syncsForRoom()) && len(p.waiters) == 0 && task.Backup == nil
-	p.capturing, d.applying, p.captured = true, true, appliedMark{at, p.bytes}
+	p.capturing, d.applying, p.captured = true, true, appliedMark{at, bytes}
 	d.work.Apply = &ApplyTask{Capture: task}
 }
 

@@ -72,6 +72,7 @@ func (d *Driver) hasView() bool {
 func (d *Driver) handleRebuilt(now time.Duration, e SnapshotWritten) {
 	c, metadata := d.core, *d.rebuild.metadata
 	d.rebuild = rebuild{}
+	d.noteFilesChanged()
 	switch {
 	case metadata.Index <= c.commitIndex: // a leader's snapshot was faster
 	case e.Err != nil:

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"math"
 	"time"
 
 	proto "github.com/raft/raft/internal/proto"
@@ -114,6 +115,8 @@ func (d *Driver) advanceRestore(now time.Duration) {
 		d.finishRestore(call)
 	case c.role != proto.Leader || c.currentTerm != call.began.Term:
 		d.failRestore(call, d.notLeader())
+	case !c.majorityHasRoom(now, true):
+		d.failRestore(call, d.diskFullError(now))
 	case call.isTried:
 		d.appendPieces(now, call)
 	case call.tryAt == 0 && d.applied >= call.began.Index && !d.hasView():
@@ -135,7 +138,11 @@ func (d *Driver) proposeRestore(now time.Duration, r proto.Restore) proto.EntryI
 }
 
 func (d *Driver) beginRestore(now time.Duration, call *RestoreCall) {
-	switch err := d.checkRestore(now); {
+	err := d.checkRestore(now)
+	if err == nil && call.Source != nil {
+		err = d.refusalForRoom(now, int(min(call.Size, math.MaxInt)))
+	}
+	switch {
 	case errors.Is(err, errTooEarly):
 	case err != nil:
 		d.failRestore(call, err)
@@ -222,14 +229,20 @@ func (d *Driver) scheduleTrial(now time.Duration) {
 	}
 }
 
-// appendPieces appends the state piece by piece, and then the decision.
+// appendPieces appends the state piece by piece, and then the decision. A piece counts against the room on the disks as a
+// command does. So a node that has all pieces also has room for their snapshot.
 func (d *Driver) appendPieces(now time.Duration, call *RestoreCall) {
 	c := d.core
 	if c.handover != nil {
 		return
 	}
 	if piece := call.piece; piece != nil {
-		d.step(now, commandsProposed{1, proto.AppendEntry(nil, proto.EntryRestorePiece, piece.Data)})
+		entry := proto.AppendEntry(nil, proto.EntryRestorePiece, piece.Data)
+		if err := d.refusalForRoom(now, len(entry)+runOverhead); err != nil {
+			d.failRestore(call, err)
+			return
+		}
+		d.step(now, commandsProposed{1, entry})
 		call.piece, call.isWhole = nil, piece.IsLast
 	}
 	switch {

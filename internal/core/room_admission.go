@@ -155,9 +155,11 @@ func (d *Driver) yieldForRoom(now time.Duration) bool {
 
 // resignIfStuck lets the others elect a leader, once, if they have no room for the entries that precede this
 // leader's first one. Until that is committed no read is served (§6.4). A leader with a shorter log can commit.
+// The same holds for pieces of a restore that precede its end, because until then nobody can compact them.
 func (d *Driver) resignIfStuck(now time.Duration) {
 	c, a, timeout := d.core, &d.admission, d.core.settings.ElectionTimeout
-	if a.hasResigned || c.committedInTerm() || now < a.blockedAt+timeout || c.majorityHasRoom(now, true) ||
+	isStuck := !c.committedInTerm() || c.ConfigurationAt(c.commitIndex).Restore.IsUnderWay()
+	if a.hasResigned || !isStuck || now < a.blockedAt+timeout || c.majorityHasRoom(now, true) ||
 		!c.isMajority(now, false, func(*progress) bool { return true }) {
 		return
 	}

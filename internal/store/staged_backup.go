@@ -1,6 +1,7 @@
 package store
 
 import (
+	"fmt"
 	"io"
 	"math"
 	"sync"
@@ -41,7 +42,7 @@ func (s *Snapshots) Stage(state io.Reader) (*StagedState, error) {
 			_ = staged.Close() // the next start removes what remains
 		}
 	}()
-	err = asBackup(io.NewOffsetWriter(file, 0), func(w io.Writer) (err error) {
+	err = s.writeAside(io.NewOffsetWriter(file, 0), func(w io.Writer) (err error) {
 		staged.Size, err = io.Copy(w, state)
 		return err
 	})
@@ -51,9 +52,9 @@ func (s *Snapshots) Stage(state io.Reader) (*StagedState, error) {
 	return staged, nil
 }
 
-// asBackup writes a state to w in the format of a backup, without metadata.
-func asBackup(w io.Writer, writeState func(io.Writer) error) error {
-	b, err := backup.NewWriter(w, nil)
+// writeAside writes a state to a file in the format of a backup, without metadata.
+func (s *Snapshots) writeAside(file io.Writer, writeState func(io.Writer) error) error {
+	b, err := backup.NewWriter(sparingWriter{file, s}, nil)
 	if err != nil {
 		return err
 	}
@@ -63,7 +64,20 @@ func asBackup(w io.Writer, writeState func(io.Writer) error) error {
 	return b.Close()
 }
 
-// stateIn returns the state in a file that asBackup has written.
+// sparingWriter leaves the room that the log and the next snapshot need.
+type sparingWriter struct {
+	file  io.Writer
+	store *Snapshots
+}
+
+func (w sparingWriter) Write(p []byte) (int, error) {
+	if err := w.store.checkSpareRoom(int64(len(p))); err != nil {
+		return 0, fmt.Errorf("%w: a copy of the state does not fit: %w", proto.ErrDiskFull, err)
+	}
+	return w.file.Write(p)
+}
+
+// stateIn returns the state in a file that writeAside has written.
 func stateIn(file vfs.File) (io.Reader, error) {
 	return backup.NewReader(io.NewSectionReader(file, 0, math.MaxInt64))
 }

@@ -12,7 +12,7 @@ import (
 func (s *Snapshots) BeginTrial(ctx context.Context, view proto.SnapshotView) (*snapshot.Trial, error) {
 	job, isClosed := proto.SnapshotJob{View: view}, false
 	trial, err := s.Files.BeginTrial(func(file io.Writer) error {
-		return asBackup(file, func(w io.Writer) error {
+		return s.writeAside(file, func(w io.Writer) error {
 			isClosed = true
 			return writeState(ctx, job, w)
 		})

@@ -1,0 +1,96 @@
+package raft_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+)
+
+// restoreRows has a restore a table of so many percent of a volume. It records the outcome, and reports whether the
+// state was replaced.
+func (c *volumeCluster) restoreRows(percent int) bool {
+	c.t.Helper()
+	var rows []string
+	restored := map[string]int{}
+	for key := range keysFor(percent) {
+		rows, restored[fmt.Sprint(key)] = append(rows, row(fmt.Sprint(key), 0)), 0
+	}
+	var backup bytes.Buffer
+	require.NoError(c.t, raft.WriteBackup(&backup, raft.EntryID{Index: 1, Term: 1}, strings.NewReader(strings.Join(rows, "\n"))))
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	_, err := c.node("a").Restore(ctx, &backup)
+	require.NoError(c.t, ctx.Err())
+	var unknown *raft.OutcomeUnknownError
+	switch {
+	case err == nil:
+	case errors.As(err, &unknown):
+		isCommitted, err := c.node("a").Resolve(ctx, unknown.Index, unknown.Term)
+		if require.NoError(c.t, err); !isCommitted {
+			return false
+		}
+	default:
+		require.ErrorIs(c.t, err, raft.ErrDiskFull)
+		return false
+	}
+	c.written = restored
+	return true
+}
+
+// requireServing requires that the cluster has the expected state, and takes commands without anybody's help.
+func (c *volumeCluster) requireServing(ids ...raft.NodeID) {
+	c.t.Helper()
+	c.eventually(convergeTime, "that a command is accepted", func() bool { return c.put(c.leader(), 0) == nil })
+	c.putMany(c.leader(), 5, 20)
+	c.requireWritten(ids...)
+}
+
+func TestRestoreThatDoesNotFitLeavesTheClusterServing(t *testing.T) {
+	for percent, fits := range map[int]bool{5: true, 12: true, 30: false, 60: false, 120: false} {
+		t.Run(fmt.Sprint(percent, " percent"), func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := startOnVolumes(t, 3, clusterOptions{})
+				c.putMany("a", 5, 20)
+				require.Equal(t, fits, c.restoreRows(percent))
+				c.requireServing(c.ids...)
+			})
+		})
+	}
+}
+
+// The leader has appended pieces that the others cannot take, and cannot compact either.
+func TestRestoreThatFitsOnlyOnTheLeaderLeavesTheClusterServing(t *testing.T) {
+	for _, percent := range []int{40, 100, 400} {
+		t.Run(fmt.Sprint(percent, " percent"), func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := startOnVolumes(t, 3, clusterOptions{})
+				c.volumes["a"].SetCapacity(64 * volumeBytes)
+				c.putMany("a", 5, 20)
+				idle(2 * electionTimeout)
+				require.False(t, c.restoreRows(percent))
+				c.requireServing(c.ids...)
+			})
+		})
+	}
+}
+
+func TestFullFollowerHoldsNoRestoreUp(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := startOnVolumes(t, 3, clusterOptions{})
+		c.putMany("a", 5, 20)
+		c.fill("c")
+		require.True(t, c.restoreRows(10))
+		c.requireServing("a", "b")
+		c.free("c")
+		c.awaitRoom()
+		c.requireWritten("c")
+	})
+}
