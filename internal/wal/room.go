@@ -28,7 +28,7 @@ type Room struct {
 
 // reserveFor returns the size of the reserve on a volume.
 func (l *Log) reserveFor(total int64) int64 {
-	return min(max(total/128, 4<<10), firstSegmentBytes/4, l.options.SegmentBytes/4)
+	return min(max(total/128, 4<<10), firstSegmentBytes/4, l.options.SegmentBytes/16)
 }
 
 // SmallestSegment returns how much of a volume other files must leave free, so that the log can switch to
