@@ -78,8 +78,9 @@ func (o operator) restore() *sim.Operation {
 
 // awaitRestores requires, in some runs, that a restore succeeds once the faults are over, and that all members get its state.
 func (s *simulation) awaitRestores(someAreAway bool, stop func() bool) error {
-	isAbsent := func(n *node) bool { return n.lost || n.isDamaged() } // it may never say what it understands
-	if someAreAway || s.random.IntN(8) > 0 || slices.ContainsFunc(s.nodes, isAbsent) {
+	isAbsent := func(n *node) bool { return n.lost || n.isDamaged() }         // it may never say what it understands
+	isCramped := s.settings.volumeBytes > 0 && s.settings.volumeBytes < 1<<20 // a few files of the log leave no room for a backup
+	if someAreAway || isCramped || s.random.IntN(8) > 0 || slices.ContainsFunc(s.nodes, isAbsent) {
 		return nil
 	}
 	for range 30 {
@@ -142,6 +143,8 @@ func (n *node) recordRestore(op *sim.Operation, foreign *foreignState, atLeast, 
 		n.scheduleResolve(op)
 	case errors.Is(err, proto.ErrNotAccepted):
 		op.Outcome = sim.Refused
+		n.countRefusal(err, "restores refused for lack of room")
+		n.world.Log(sim.Line{Kind: "restore refused", Node: n.number, Peer: -1, Text: err.Error()})
 	default:
 		n.judge.Failf("documented errors", "a restore ends with %v", err)
 	}
