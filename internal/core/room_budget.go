@@ -106,7 +106,9 @@ func (d *Driver) handleRoomMeasured(now time.Duration, disk proto.DiskRoom) {
 		unused += disk.Older
 	}
 	if d.compactsBySync() && c.incoming == nil {
-		need = since
+		if need = since; c.configuration.Restore.IsUnderWay() { // its pieces become a snapshot all the same
+			need = 2 * d.growth()
+		}
 	}
 	// Free space counts by half, because other programs may take it before the log does.
 	r.physical = max(disk.Secured-disk.Reserve, (disk.Free-disk.Margin)/2) - r.spent

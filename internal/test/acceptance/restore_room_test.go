@@ -94,3 +94,27 @@ func TestFullFollowerHoldsNoRestoreUp(t *testing.T) {
 		c.requireWritten("c")
 	})
 }
+
+// A durable state machine needs no snapshots otherwise. If the followers took the pieces and could not build the
+// snapshot, no node could lead.
+func TestDurableFollowersKeepRoomForTheSnapshotOfARestore(t *testing.T) {
+	for percent, fits := range map[int]bool{20: true, 48: false} {
+		t.Run(fmt.Sprint(percent, " percent"), func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := startOnVolumes(t, 3, durableMachines(nil))
+				c.restoreOnLargerLeader(percent)
+				c.eventually(convergeTime, "that a command is accepted", func() bool { return c.put(c.leader(), 0) == nil })
+				require.Equal(t, fits, strings.HasPrefix(c.awaitEqual()[0], "x"))
+			})
+		})
+	}
+}
+
+// restoreOnLargerLeader has a restore a durable state of so many percent of a follower's volume, with any outcome.
+func (c *volumeCluster) restoreOnLargerLeader(percent int) {
+	c.volumes["a"].SetCapacity(64 * volumeBytes)
+	c.putMany("a", 5, 20)
+	idle(2 * electionTimeout)
+	state := fmt.Appendf(nil, `{"Commands":["%s"],"Applied":1}`, strings.Repeat("x", volumeBytes*percent/100))
+	_, _ = c.node("a").Restore(timeoutContext(c.t), bytes.NewReader(writtenBackup(c.t, 1, state)))
+}
