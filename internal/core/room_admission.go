@@ -153,13 +153,21 @@ func (d *Driver) yieldForRoom(now time.Duration) bool {
 	return true
 }
 
+// stuckCommandTimeouts is for how many election timeouts a leader keeps commands that no majority has room for.
+const stuckCommandTimeouts = 10
+
 // resignIfStuck lets the others elect a leader, once, if they have no room for the entries that precede this
 // leader's first one. Until that is committed no read is served (§6.4). A leader with a shorter log can commit.
 // The same holds for pieces of a restore that precede its end, because until then nobody can compact them.
+// Commands that they cannot take block all later entries, also a change of the members. Their callers wait
+// longer, because a snapshot may still bring room.
 func (d *Driver) resignIfStuck(now time.Duration) {
 	c, a, timeout := d.core, &d.admission, d.core.settings.ElectionTimeout
-	isStuck := !c.committedInTerm() || c.ConfigurationAt(c.commitIndex).Restore.IsUnderWay()
-	if a.hasResigned || !isStuck || now < a.blockedAt+timeout || c.majorityHasRoom(now, true) ||
+	isStuck, wait := c.commitIndex < c.log.last(), timeout
+	if c.committedInTerm() && !c.ConfigurationAt(c.commitIndex).Restore.IsUnderWay() {
+		wait = stuckCommandTimeouts * timeout
+	}
+	if a.hasResigned || !isStuck || now < a.blockedAt+wait || c.majorityHasRoom(now, true) ||
 		!c.isMajority(now, false, func(*progress) bool { return true }) {
 		return
 	}

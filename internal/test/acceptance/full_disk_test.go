@@ -212,6 +212,19 @@ func TestCommandThatFitsNowhereStopsNoOthers(t *testing.T) {
 	})
 }
 
+func TestCommandThatFitsOnlyOnTheLeaderStopsNoOthers(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := startOnVolumes(t, 3, clusterOptions{})
+		c.volumes["a"].SetCapacity(64 * volumeBytes)
+		c.putMany("a", 5, 20)
+		idle(2 * electionTimeout)
+		ended := c.proposeLater(t.Context(), "a", strings.Repeat("x", volumeBytes/2))
+		idle(20 * electionTimeout)
+		c.requireServing(c.ids...)
+		requireUnknown(t, c.awaitOutcome(ended).err)
+	})
+}
+
 // Another program may take the space between a measurement and a write.
 func TestWriteThatFindsNoRoomIsRepeated(t *testing.T) {
 	bubble(t, func(t *testing.T) {
