@@ -114,7 +114,7 @@ func (d *Driver) needsCapture(now time.Duration) bool {
 		return len(p.backups) > 0 || isNeeded && now >= p.retryAt && limit > d.core.snapshot.Index && d.core.knowsConfigurationAt(limit)
 	case len(p.waiters)+len(p.backups) > 0:
 		return true
-	case d.syncsForRoom():
+	case d.syncsForRoom(now):
 		return true
 	case now < p.retryAt || d.applied <= d.core.snapshot.Index:
 		return false
@@ -141,7 +141,7 @@ func (d *Driver) logIsLong() bool {
 	return d.applied > p.last.index && long && (bytes >= p.size || d.core.settings.DurableMachine && !p.sessions)
 }
 
-func (d *Driver) scheduleCapture() {
+func (d *Driver) scheduleCapture(now time.Duration) {
 	c, p := d.core, &d.compaction
 	at, bytes := d.applied, p.bytes
 	if limit, isAmidRestore := d.snapshotLimit(); isAmidRestore && len(p.backups) == 0 {
@@ -156,7 +156,7 @@ func (d *Driver) scheduleCapture() {
 	if len(p.backups) > 0 {
 		task.Backup, p.copying, p.backups = p.backups[0], p.backups[0], p.backups[1:]
 	}
-	task.SyncOnly = d.core.settings.DurableMachine && (!p.wanted || d.syncsForRoom()) && len(p.waiters) == 0 && task.Backup == nil
+	task.SyncOnly = d.core.settings.DurableMachine && (!p.wanted || d.syncsForRoom(now)) && len(p.waiters) == 0 && task.Backup == nil
 	p.capturing, d.applying, p.captured = true, true, appliedMark{at, bytes}
 	d.work.Apply = &ApplyTask{Capture: task}
 }
@@ -186,6 +186,7 @@ func (d *Driver) handleCaptured(now time.Duration, e StateCaptured) {
 // handleSynced compacts the log of a DurableStateMachine.
 func (d *Driver) handleSynced(now time.Duration, e StateSynced) {
 	d.applying, d.compaction.capturing = false, false
+	d.noteSync(now, e.Err)
 	if e.Err != nil {
 		d.snapshotFailed(now, e.Err)
 		return

@@ -620,7 +620,7 @@ func (d *Driver) schedule(now time.Duration) {
 	case d.scheduleChecksum(now):
 	case d.needsCapture(now):
 		if d.applied <= d.core.log.durable { // otherwise wait for the disk, which does not take long
-			d.scheduleCapture()
+			d.scheduleCapture(now)
 		}
 	default:
 		d.scheduleApply()

@@ -29,6 +29,8 @@ type budget struct {
 	keptFor  proto.Index   // the snapshot that could not be verified, so that older ones stay
 	dropAt   time.Duration // when to try that again
 	lacked   int64         // the size at which the last snapshot failed for lack of room; 0 if it did not
+	syncAt   time.Duration // no sync for room before, because the last one failed
+	resyncAt time.Duration // no sync of the same entries before
 
 	unsaved *proto.SaveBatch // the write under way, if it waits for room
 }
@@ -238,9 +240,22 @@ func (d *Driver) isCompactionUrgent() bool {
 	return b.isShort && !isReplaced && d.applied > d.compaction.last.index
 }
 
-// syncsForRoom reports whether a snapshot has found no room, and the log can be compacted without it.
-func (d *Driver) syncsForRoom() bool {
-	return d.budget.lacked > 0 && d.compactsBySync() && d.sinceSnapshot() >= d.budget.disk.Margin
+// syncsForRoom reports whether the log can be compacted without a snapshot that has found no room. A full node
+// also asks again after a sync that did not cover everything, because no further command would make it do so.
+func (d *Driver) syncsForRoom(now time.Duration) bool {
+	b, p := &d.budget, &d.compaction
+	if !d.compactsBySync() || now < b.syncAt {
+		return false
+	}
+	return b.lacked > 0 && d.sinceSnapshot() >= b.disk.Margin || d.core.room.isFull && p.covered < p.last.index && now >= b.resyncAt
+}
+
+// noteSync sets the pauses after a sync of the state machine.
+func (d *Driver) noteSync(now time.Duration, err error) {
+	timeout := d.core.settings.ElectionTimeout
+	if d.budget.resyncAt = now + timeout; err != nil {
+		d.budget.syncAt = now + 10*timeout
+	}
 }
 
 // advanceRoom asks for a measurement if one is due: after an election timeout, after the log has used a part of

@@ -285,6 +285,46 @@ func TestDurableMachineNeedsNoRoomForItsState(t *testing.T) {
 	})
 }
 
+func TestFullNodeAsksAgainAfterASyncThatLagged(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := startOnVolumes(t, 1, durableMachines(nil))
+		c.durableMachine("a").with(func(m *durableMachine) { m.syncResult = func(raft.Index) raft.Index { return 0 } })
+		var err error
+		for err == nil {
+			err = c.put("a", 0)
+		}
+		require.ErrorIs(t, err, raft.ErrDiskFull)
+		c.durableMachine("a").with(func(m *durableMachine) { m.syncResult = nil })
+		c.awaitRoom()
+		c.putMany("a", 1, 20)
+	})
+}
+
+// healingMachine ends the failure of its syncs after many of them, because no time passes in a busy bubble.
+type healingMachine struct{ *durableMachine }
+
+func (m healingMachine) Sync() (raft.Index, error) {
+	m.with(func(m *durableMachine) {
+		if m.syncs > 1000 {
+			m.syncErr = nil
+		}
+	})
+	return m.durableMachine.Sync()
+}
+
+func TestFailedSyncForRoomIsNotRepeatedAtOnce(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		machine := healingMachine{new(durableMachine)}
+		c := startOnVolumes(t, 1, clusterOptions{machine: func(raft.NodeID) raft.StateMachine { return machine }})
+		c.putMany("a", 1, keysFor(110))
+		_, err := c.node("a").TakeSnapshot(t.Context())
+		require.ErrorIs(t, err, vfs.ErrNoSpace)
+		machine.with(func(m *durableMachine) { m.syncErr, m.syncs = errMachine, 0 })
+		c.putMany("a", 1, 30)
+		machine.with(func(m *durableMachine) { require.Equal(t, 1, m.syncs) })
+	})
+}
+
 // The state machine has synced less than the only snapshot covers, so no snapshot has the sessions of its state.
 func TestDurableMachineKeepsSessionsWithoutTheOlderSnapshot(t *testing.T) {
 	bubble(t, func(t *testing.T) {
