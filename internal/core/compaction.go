@@ -193,7 +193,8 @@ func (d *Driver) handleSynced(now time.Duration, e StateSynced) {
 	}
 	p := &d.compaction
 	d.noteFilesChanged()
-	d.compact(now, p.markAt(min(e.Index, d.applied)), p.size)
+	durable := min(e.Index, p.captured.index) // not the applied index, which may be amid the pieces of a restore
+	d.compact(now, p.markAt(durable), p.size)
 	p.last = p.captured // even if less is durable, it is not asked again at once
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"strings"
 	"testing"
 	"time"
@@ -115,6 +116,23 @@ func (c *volumeCluster) restoreOnLargerLeader(percent int) {
 	c.volumes["a"].SetCapacity(64 * volumeBytes)
 	c.putMany("a", 5, 20)
 	idle(2 * electionTimeout)
-	state := fmt.Appendf(nil, `{"Commands":["%s"],"Applied":1}`, strings.Repeat("x", volumeBytes*percent/100))
-	_, _ = c.node("a").Restore(timeoutContext(c.t), bytes.NewReader(writtenBackup(c.t, 1, state)))
+	_, _ = c.node("a").Restore(timeoutContext(c.t), bytes.NewReader(durableBackup(c.t, volumeBytes*percent/100)))
+}
+
+// durableBackup returns a backup of a durable state with one command of a size.
+func durableBackup(t *testing.T, size int) []byte {
+	return writtenBackup(t, 1, fmt.Appendf(nil, `{"Commands":["%s"],"Applied":1}`, strings.Repeat("x", size)))
+}
+
+// The pieces make the room short, and the state machine says that everything is durable.
+func TestSyncAmidARestoreCompactsNoPieces(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := startOnVolumes(t, 1, durableMachines(func(config *raft.Config) { config.TrailingEntries = 1 }))
+		c.volumes["a"].SetCapacity(16 * volumeBytes)
+		c.durableMachine("a").with(func(m *durableMachine) { m.syncResult = func(raft.Index) raft.Index { return math.MaxUint64 } })
+		c.putMany("a", 5, 20)
+		idle(2 * electionTimeout)
+		c.restore("a", durableBackup(t, 16*volumeBytes*18/100))
+		c.putMany("a", 5, 20)
+	})
 }
