@@ -212,6 +212,19 @@ func TestCommandThatFitsNowhereStopsNoOthers(t *testing.T) {
 	})
 }
 
+func TestCommandThatFitsOnlyOnTheLeaderStopsNoOthers(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := startOnVolumes(t, 3, clusterOptions{})
+		c.volumes["a"].SetCapacity(64 * volumeBytes)
+		c.putMany("a", 5, 20)
+		idle(2 * electionTimeout)
+		ended := c.proposeLater(t.Context(), "a", strings.Repeat("x", volumeBytes/2))
+		idle(20 * electionTimeout)
+		c.requireServing(c.ids...)
+		requireUnknown(t, c.awaitOutcome(ended).err)
+	})
+}
+
 // Another program may take the space between a measurement and a write.
 func TestWriteThatFindsNoRoomIsRepeated(t *testing.T) {
 	bubble(t, func(t *testing.T) {
@@ -269,6 +282,46 @@ func TestDurableMachineNeedsNoRoomForItsState(t *testing.T) {
 		c.putMany("a", 1, 2*volumeBytes/valueBytes)
 		require.Len(t, c.awaitEqual(), 2*volumeBytes/valueBytes)
 		require.Zero(t, c.snapshotFiles("a"))
+	})
+}
+
+func TestFullNodeAsksAgainAfterASyncThatLagged(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := startOnVolumes(t, 1, durableMachines(nil))
+		c.durableMachine("a").with(func(m *durableMachine) { m.syncResult = func(raft.Index) raft.Index { return 0 } })
+		var err error
+		for err == nil {
+			err = c.put("a", 0)
+		}
+		require.ErrorIs(t, err, raft.ErrDiskFull)
+		c.durableMachine("a").with(func(m *durableMachine) { m.syncResult = nil })
+		c.awaitRoom()
+		c.putMany("a", 1, 20)
+	})
+}
+
+// healingMachine ends the failure of its syncs after many of them, because no time passes in a busy bubble.
+type healingMachine struct{ *durableMachine }
+
+func (m healingMachine) Sync() (raft.Index, error) {
+	m.with(func(m *durableMachine) {
+		if m.syncs > 1000 {
+			m.syncErr = nil
+		}
+	})
+	return m.durableMachine.Sync()
+}
+
+func TestFailedSyncForRoomIsNotRepeatedAtOnce(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		machine := healingMachine{new(durableMachine)}
+		c := startOnVolumes(t, 1, clusterOptions{machine: func(raft.NodeID) raft.StateMachine { return machine }})
+		c.putMany("a", 1, keysFor(110))
+		_, err := c.node("a").TakeSnapshot(t.Context())
+		require.ErrorIs(t, err, vfs.ErrNoSpace)
+		machine.with(func(m *durableMachine) { m.syncErr, m.syncs = errMachine, 0 })
+		c.putMany("a", 1, 30)
+		machine.with(func(m *durableMachine) { require.Equal(t, 1, m.syncs) })
 	})
 }
 

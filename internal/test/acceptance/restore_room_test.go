@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"strings"
 	"testing"
 	"time"
@@ -92,5 +93,46 @@ func TestFullFollowerHoldsNoRestoreUp(t *testing.T) {
 		c.free("c")
 		c.awaitRoom()
 		c.requireWritten("c")
+	})
+}
+
+// A durable state machine needs no snapshots otherwise. If the followers took the pieces and could not build the
+// snapshot, no node could lead.
+func TestDurableFollowersKeepRoomForTheSnapshotOfARestore(t *testing.T) {
+	for percent, fits := range map[int]bool{20: true, 48: false} {
+		t.Run(fmt.Sprint(percent, " percent"), func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := startOnVolumes(t, 3, durableMachines(nil))
+				c.restoreOnLargerLeader(percent)
+				c.eventually(convergeTime, "that a command is accepted", func() bool { return c.put(c.leader(), 0) == nil })
+				require.Equal(t, fits, strings.HasPrefix(c.awaitEqual()[0], "x"))
+			})
+		})
+	}
+}
+
+// restoreOnLargerLeader has a restore a durable state of so many percent of a follower's volume, with any outcome.
+func (c *volumeCluster) restoreOnLargerLeader(percent int) {
+	c.volumes["a"].SetCapacity(64 * volumeBytes)
+	c.putMany("a", 5, 20)
+	idle(2 * electionTimeout)
+	_, _ = c.node("a").Restore(timeoutContext(c.t), bytes.NewReader(durableBackup(c.t, volumeBytes*percent/100)))
+}
+
+// durableBackup returns a backup of a durable state with one command of a size.
+func durableBackup(t *testing.T, size int) []byte {
+	return writtenBackup(t, 1, fmt.Appendf(nil, `{"Commands":["%s"],"Applied":1}`, strings.Repeat("x", size)))
+}
+
+// The pieces make the room short, and the state machine says that everything is durable.
+func TestSyncAmidARestoreCompactsNoPieces(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := startOnVolumes(t, 1, durableMachines(func(config *raft.Config) { config.TrailingEntries = 1 }))
+		c.volumes["a"].SetCapacity(16 * volumeBytes)
+		c.durableMachine("a").with(func(m *durableMachine) { m.syncResult = func(raft.Index) raft.Index { return math.MaxUint64 } })
+		c.putMany("a", 5, 20)
+		idle(2 * electionTimeout)
+		c.restore("a", durableBackup(t, 16*volumeBytes*18/100))
+		c.putMany("a", 5, 20)
 	})
 }
