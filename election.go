@@ -218,6 +218,7 @@ type Heartbeat = proto.Heartbeat
 //	Interval    uint64
 //	Timeout     uint64
 //	DiskFull    bool
+//	Room        uint64
 type HeartbeatResponse = proto.HeartbeatResponse
 
 // TimeoutNow asks the receiver to campaign at once (thesis §3.10).

@@ -534,7 +534,7 @@ func (d *Driver) collect(e effects) {
 	for _, r := range e.replies {
 		if beat, ok := r.response.(*proto.HeartbeatResponse); ok {
 			beat.Handicap = uint8(d.core.penalty) // only here does it reflect the heartbeat itself
-			beat.DiskFull = d.core.room.isFull
+			beat.DiskFull, beat.Room = d.core.room.isFull, d.core.room.stated()
 		}
 		if _, ok := r.response.(*proto.AppendResponse); ok {
 			d.appendReplies = append(d.appendReplies, r)

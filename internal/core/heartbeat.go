@@ -144,7 +144,7 @@ func (c *Core) handleHeartbeatResponse(now time.Duration, e *ResponseReceived) {
 		p.contact, p.lastError = now, ""
 		if response.Round >= p.answered {
 			c.recordPenalty(p, penalty(response.Handicap))
-			p.isFull = response.DiskFull
+			p.isFull, p.room = response.DiskFull, response.Room
 		}
 		p.answer(now, min(response.Round, c.round), c.settings.HeartbeatInterval)
 		p.quiet = time.Duration(min(response.Quiet, math.MaxInt64))

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	proto "github.com/raft/raft/internal/proto"
@@ -140,7 +141,7 @@ func (d *Driver) proposeRestore(now time.Duration, r proto.Restore) proto.EntryI
 func (d *Driver) beginRestore(now time.Duration, call *RestoreCall) {
 	err := d.checkRestore(now)
 	if err == nil && call.Source != nil {
-		err = d.refusalForRoom(now, int(min(call.Size, math.MaxInt)))
+		err = d.checkRoomForState(now, call.Size)
 	}
 	switch {
 	case errors.Is(err, errTooEarly):
@@ -179,6 +180,19 @@ func (d *Driver) checkRestore(now time.Duration) error {
 			return fmt.Errorf("%w: member %s has not said that it can restore a backup: update it, start it, or remove it first",
 				proto.ErrUnsupported, p.id)
 		}
+	}
+	return nil
+}
+
+// checkRoomForState returns an error unless a majority has said that it has room for a state. A leader cannot take
+// back the pieces that it has appended, and they would block all later entries.
+func (d *Driver) checkRoomForState(now time.Duration, size int64) error {
+	if err := d.refusalForRoom(now, int(min(size, math.MaxInt))); err != nil {
+		return err
+	}
+	fits := func(p *progress) bool { return p.room == 0 || p.room >= uint64(size) }
+	if c := d.core; slices.ContainsFunc(c.peers, func(p *progress) bool { return !fits(p) }) && !c.isMajority(now, true, fits) {
+		return fmt.Errorf("%w: no majority of the voters has room for a state of %d bytes", proto.ErrDiskFull, size)
 	}
 	return nil
 }

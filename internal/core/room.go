@@ -48,6 +48,14 @@ func (l *raftLog) bytesAfter(index proto.Index) (bytes int64) {
 	return bytes
 }
 
+// stated returns HeartbeatResponse.Room.
+func (r *room) stated() uint64 {
+	if !r.isLimited {
+		return 0
+	}
+	return uint64(max(1, r.commands))
+}
+
 // spend records that the log has grown.
 func (r *room) spend(bytes int64) {
 	if r.isLimited {

@@ -244,6 +244,8 @@ type HeartbeatResponse struct {
 
 	// DiskFull says that the responder has no room for commands.
 	DiskFull bool
+	// Room is for how many bytes of commands it has room, at least 1. It is 0 if the responder knows no limit.
+	Room uint64
 }
 
 func (m *HeartbeatResponse) fields(c *codec) {
@@ -256,13 +258,14 @@ func (m *HeartbeatResponse) fields(c *codec) {
 	number(c, &m.LastKind)
 	number(c, &m.Handicap)
 	number(c, &m.DiffersAt)
-	if m.DiskFull && !c.reading { // the flag needs the fields before it
-		number(c, &m.Interval)
-		number(c, &m.Timeout)
-	} else {
+	if !c.reading && !m.DiskFull && m.Room == 0 {
 		c.trailingNumbers(&m.Interval, &m.Timeout)
+		return
 	}
-	c.lastFlag(&m.DiskFull)
+	number(c, &m.Interval)
+	number(c, &m.Timeout)
+	c.flag(&m.DiskFull)
+	c.trailingNumbers(&m.Room)
 }
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].

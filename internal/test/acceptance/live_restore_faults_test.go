@@ -27,7 +27,11 @@ func TestRestoreEndsWithItsContext(t *testing.T) {
 			p.resume()
 		}
 		o := receive(t, p.ended, "the outcome")
-		require.ErrorIs(t, o.err, context.Canceled)
+		if stage == campaigning { // the node has the new state
+			require.NoError(t, o.err)
+		} else {
+			require.ErrorIs(t, o.err, context.Canceled)
+		}
 		p.resume()
 		c.requireLasting(c.requireAllOrNothing(stage, o))
 	})
@@ -51,11 +55,14 @@ func TestRestoreIsAllOrNothingIfItsLeaderCrashes(t *testing.T) {
 	atEachStage(t, clusterOptions{}, func(t *testing.T, c *restorable, stage restoreStage, p pausedRestore) {
 		p.crash(c, "a")
 		o := receive(t, p.ended, "the outcome")
-		cause := o.err
-		if stage >= sendingDecision {
-			cause = requireUnknown(t, o.err).Cause
+		switch {
+		case stage == campaigning: // the node had the new state
+			require.NoError(t, o.err)
+		case stage >= sendingDecision:
+			require.ErrorIs(t, requireUnknown(t, o.err).Cause, raft.ErrStopped)
+		default:
+			require.ErrorIs(t, o.err, raft.ErrStopped)
 		}
-		require.ErrorIs(t, cause, raft.ErrStopped)
 		state := c.requireAllOrNothing(stage, o)
 		require.Equal(t, stage >= committingDecision, state == backupCommand)
 		c.propose(c.leader(), "without a")

@@ -67,15 +67,34 @@ func TestRestoreThatDoesNotFitLeavesTheClusterServing(t *testing.T) {
 	}
 }
 
-// The leader has appended pieces that the others cannot take, and cannot compact either.
-func TestRestoreThatFitsOnlyOnTheLeaderLeavesTheClusterServing(t *testing.T) {
+func TestRestoreThatFitsOnlyOnTheLeaderAppendsNothing(t *testing.T) {
+	for _, voters := range []int{2, 3} {
+		bubble(t, func(t *testing.T) {
+			c := startOnVolumes(t, voters, clusterOptions{})
+			c.volumes["a"].SetCapacity(64 * volumeBytes)
+			c.putMany("a", 5, 20)
+			idle(2 * electionTimeout)
+			last := c.status("a").LastIndex
+			require.False(t, c.restoreRows(40))
+			require.Equal(t, last, c.status("a").LastIndex)
+			c.requireServing(c.ids...)
+		})
+	}
+}
+
+// The leader appends pieces that the others cannot take, and cannot compact either.
+func TestRestoreForWhichFollowersLoseTheirRoomLeavesTheClusterServing(t *testing.T) {
 	for _, percent := range []int{40, 100, 400} {
 		t.Run(fmt.Sprint(percent, " percent"), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				c := startOnVolumes(t, 3, clusterOptions{})
-				c.volumes["a"].SetCapacity(64 * volumeBytes)
 				c.putMany("a", 5, 20)
+				for _, volume := range c.volumes {
+					volume.SetCapacity(64 * volumeBytes)
+				}
 				idle(2 * electionTimeout)
+				c.volumes["b"].SetCapacity(volumeBytes)
+				c.volumes["c"].SetCapacity(volumeBytes)
 				require.False(t, c.restoreRows(percent))
 				c.requireServing(c.ids...)
 			})

@@ -388,10 +388,11 @@ func (o operator) replaceAll() {
 // leaveOne removes or demotes all voters but one, including the leader.
 func (o operator) leaveOne() {
 	voters := slices.DeleteFunc(slices.Clone(o.configuration().Members), func(m proto.Member) bool { return m.Role != proto.Voter })
-	one := voters[o.random.IntN(len(voters))].ID
-	if one == o.leader.id {
+	others := slices.DeleteFunc(slices.Clone(voters), func(m proto.Member) bool { return m.ID == o.leader.id })
+	if len(others) == 0 {
 		return
 	}
+	one := others[o.random.IntN(len(others))].ID
 	var changes []proto.MemberChange
 	for _, m := range voters {
 		switch {
