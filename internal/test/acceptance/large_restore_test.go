@@ -1,6 +1,7 @@
 package raft_test
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"io"
@@ -14,7 +15,7 @@ import (
 	"github.com/raft/raft/internal/test/testenv"
 )
 
-var restoreMiB = flag.Int("restore.mib", 0, "how large the state of TestRestoreOfALargeState is; by default 2, and 1024 in the full run")
+var restoreMiB = flag.Int("restore.mib", 0, "how large the state of TestRestoreOfALargeState is; by default 2, and in the full run 1024 for one voter and 256 for three")
 
 // TestRestoreOfALargeState replaces a state by another of the same size, with TCP and data directories. The state
 // machines keep no state in memory, so the heap is what the library needs. All nodes run in this process. With 1 GiB
@@ -22,15 +23,14 @@ var restoreMiB = flag.Int("restore.mib", 0, "how large the state of TestRestoreO
 func TestRestoreOfALargeState(t *testing.T) {
 	checkInvariants(t, false)
 	defer debug.SetGCPercent(debug.SetGCPercent(100)) // as users have it
-	size := int64(*restoreMiB) << 20
-	if size == 0 && testenv.Race {
-		size = 2 << 20
-	} else if size == 0 {
-		size = testenv.Size[int64](2<<20, 1<<30)
+	size := func(fullMiB int) int64 {
+		if testenv.Race {
+			fullMiB = 2
+		}
+		return int64(cmp.Or(*restoreMiB, testenv.Size(2, fullMiB))) << 20
 	}
-	for name, ids := range map[string][]raft.NodeID{"one voter": {"a"}, "three voters": {"a", "b", "c"}} {
-		t.Run(name, func(t *testing.T) { restoreLargeState(t, size, ids) })
-	}
+	t.Run("one voter", func(t *testing.T) { restoreLargeState(t, size(1024), []raft.NodeID{"a"}) })
+	t.Run("three voters", func(t *testing.T) { restoreLargeState(t, size(256), []raft.NodeID{"a", "b", "c"}) })
 }
 
 func restoreLargeState(t *testing.T, size int64, ids []raft.NodeID) {

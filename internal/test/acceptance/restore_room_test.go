@@ -89,12 +89,7 @@ func TestRestoreForWhichFollowersLoseTheirRoomLeavesTheClusterServing(t *testing
 			bubble(t, func(t *testing.T) {
 				c := startOnVolumes(t, 3, clusterOptions{})
 				c.putMany("a", 5, 20)
-				for _, volume := range c.volumes {
-					volume.SetCapacity(64 * volumeBytes)
-				}
-				idle(2 * electionTimeout)
-				c.volumes["b"].SetCapacity(volumeBytes)
-				c.volumes["c"].SetCapacity(volumeBytes)
+				c.shrinkFollowersUnnoticed()
 				require.False(t, c.restoreRows(percent))
 				c.requireServing(c.ids...)
 			})
@@ -132,9 +127,8 @@ func TestDurableFollowersKeepRoomForTheSnapshotOfARestore(t *testing.T) {
 
 // restoreOnLargerLeader has a restore a durable state of so many percent of a follower's volume, with any outcome.
 func (c *volumeCluster) restoreOnLargerLeader(percent int) {
-	c.volumes["a"].SetCapacity(64 * volumeBytes)
 	c.putMany("a", 5, 20)
-	idle(2 * electionTimeout)
+	c.shrinkFollowersUnnoticed()
 	_, _ = c.node("a").Restore(timeoutContext(c.t), bytes.NewReader(durableBackup(c.t, volumeBytes*percent/100)))
 }
 
@@ -154,4 +148,14 @@ func TestSyncAmidARestoreCompactsNoPieces(t *testing.T) {
 		c.restore("a", durableBackup(t, 16*volumeBytes*18/100))
 		c.putMany("a", 5, 20)
 	})
+}
+
+// shrinkFollowersUnnoticed leaves only a with a large volume, right after b and c have told it of theirs.
+func (c *volumeCluster) shrinkFollowersUnnoticed() {
+	for _, volume := range c.volumes {
+		volume.SetCapacity(64 * volumeBytes)
+	}
+	idle(2 * electionTimeout)
+	c.volumes["b"].SetCapacity(volumeBytes)
+	c.volumes["c"].SetCapacity(volumeBytes)
 }
