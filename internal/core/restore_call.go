@@ -27,6 +27,8 @@ type RestoreCall struct {
 	piece   *PieceRead // read, and not appended yet
 	isWhole bool       // the log has all pieces
 
+	lacksRoomAt time.Duration // since when the piece waits for room; 0 if it does not
+
 	decision    proto.EntryID // its configuration; zero until that is appended
 	to          proto.EntryID
 	isCommitted bool
@@ -253,11 +255,13 @@ func (d *Driver) appendPieces(now time.Duration, call *RestoreCall) {
 	if piece := call.piece; piece != nil {
 		entry := proto.AppendEntry(nil, proto.EntryRestorePiece, piece.Data)
 		if err := d.refusalForRoom(now, len(entry)+runOverhead); err != nil {
-			d.failRestore(call, err)
+			if call.lacksRoomAt = cmp.Or(call.lacksRoomAt, now); now >= call.lacksRoomAt+2*c.settings.ElectionTimeout {
+				d.failRestore(call, err) // a measurement without pieces under way has confirmed it
+			}
 			return
 		}
 		d.step(now, commandsProposed{1, entry})
-		call.piece, call.isWhole = nil, piece.IsLast
+		call.piece, call.isWhole, call.lacksRoomAt = nil, piece.IsLast, 0
 	}
 	switch {
 	case call.isWhole:

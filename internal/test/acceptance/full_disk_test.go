@@ -23,12 +23,13 @@ import (
 func keysFor(percent int) int { return volumeBytes * percent / 100 / valueBytes }
 
 func TestSteadyStateRunsOnOnASmallDisk(t *testing.T) {
-	for _, percent := range testenv.Size([]int{27, 40}, []int{1, 10, 27, 33, 40}) {
+	for _, percent := range testenv.Brief([]int{27, 40}, []int{1, 10, 27, 33, 40}) {
 		t.Run(fmt.Sprint(percent, " percent"), func(t *testing.T) {
+			t.Parallel()
 			bubble(t, func(t *testing.T) {
 				c := startOnVolumes(t, 3, clusterOptions{})
 				term := c.status("a").Term
-				c.putMany("a", keysFor(percent), testenv.Size(3, 10)*volumeBytes/valueBytes)
+				c.putMany("a", keysFor(percent), testenv.Brief(3, 10)*volumeBytes/valueBytes)
 				require.Equal(t, term, c.status("a").Term)
 				c.requireWritten(c.ids...)
 				c.cutPower(c.ids...)
