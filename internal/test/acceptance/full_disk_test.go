@@ -23,13 +23,17 @@ import (
 func keysFor(percent int) int { return volumeBytes * percent / 100 / valueBytes }
 
 func TestSteadyStateRunsOnOnASmallDisk(t *testing.T) {
-	for _, percent := range testenv.Brief([]int{27, 40}, []int{1, 10, 27, 33, 40}) {
+	percents, volumes := []int{1, 10, 27, 33, 40}, 10
+	if testenv.Brief() {
+		percents, volumes = []int{27, 40}, 3
+	}
+	for _, percent := range percents {
 		t.Run(fmt.Sprint(percent, " percent"), func(t *testing.T) {
 			t.Parallel()
 			bubble(t, func(t *testing.T) {
 				c := startOnVolumes(t, 3, clusterOptions{})
 				term := c.status("a").Term
-				c.putMany("a", keysFor(percent), testenv.Brief(3, 10)*volumeBytes/valueBytes)
+				c.putMany("a", keysFor(percent), volumes*volumeBytes/valueBytes)
 				require.Equal(t, term, c.status("a").Term)
 				c.requireWritten(c.ids...)
 				c.cutPower(c.ids...)
