@@ -310,6 +310,9 @@ func (d *Driver) receiveResponse(now time.Duration, e *ResponseReceived) {
 	if p != nil && p.disk == proto.AnyFounder && !isVote && incarnation > 0 && e.Term == c.currentTerm && term == c.currentTerm {
 		d.step(now, founderResponded{from, incarnation})
 		if p.disk == proto.AnyFounder {
+			if _, isOfChunk := e.Response.(*proto.SnapshotResponse); isOfChunk { // otherwise the transfer would wait for ever
+				d.step(now, &ResponseReceived{From: from, Term: e.Term, Request: e.Request, Err: errors.New("its disk is not named yet")})
+			}
 			return // it does not count until the configuration names its disk
 		}
 	}

@@ -38,7 +38,7 @@ type RebuildJob struct {
 type rebuilt struct{ proto.SnapshotMetadata }
 
 // rebuildRetryTimeouts is the pause after a snapshot could not be built, in election timeouts.
-const rebuildRetryTimeouts = 10
+const rebuildRetryTimeouts = 2
 
 // advanceRebuild builds the snapshot once the decision is applied, so that all callers from before it have their answers.
 // A follower waits for its leader to do so first, because the snapshot brings a later term, which would depose that.

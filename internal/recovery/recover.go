@@ -29,7 +29,7 @@ func RecoverDir(fs vfs.FS, dir string, member proto.Member, draw func() uint64) 
 	if err := survivor.checkRepair(fs, dir); err != nil {
 		return Survivor{}, err
 	}
-	storage, err := store.OpenDiskStorage(fs, dir, wal.Options{SegmentBytes: 64 << 10, Inline: true, MustExist: true, Random: draw})
+	storage, err := store.OpenDiskStorage(fs, dir, wal.Options{SegmentBytes: offlineSegmentBytes, Inline: true, MustExist: true, Random: draw})
 	if err != nil {
 		return Survivor{}, err
 	}
@@ -129,3 +129,7 @@ func RecoverDataDir(dataDir string, member proto.Member, draw func() uint64) (su
 	}
 	return survivor, nil
 }
+
+// offlineSegmentBytes is the size of the files that a recovery or restore adds to a log. A larger one could take so much
+// of the smallest volume that the node would refuse the commands which fill it, and so could never remove it.
+const offlineSegmentBytes = 16 << 10

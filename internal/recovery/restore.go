@@ -99,7 +99,7 @@ func writeRestored(fs vfs.FS, source io.Reader, m proto.BackupMetadata, dir stri
 	if proto.HistoryOf(state.Term) > proto.LastHistory {
 		return fmt.Errorf("%w: a log in term %d cannot begin anew once more", proto.ErrInvalidChange, m.Term)
 	}
-	storage, err := store.OpenDiskStorage(fs, dir, wal.Options{SegmentBytes: 64 << 10, Inline: true, Random: draw})
+	storage, err := store.OpenDiskStorage(fs, dir, wal.Options{SegmentBytes: offlineSegmentBytes, Inline: true, Random: draw})
 	if err != nil {
 		return err
 	}

@@ -117,7 +117,7 @@ func TestLS5LeasesWithinTheBoundAreNotStale(t *testing.T) {
 func TestLS5SoleVoterWaitsForTheLeaseAfterARestart(t *testing.T) {
 	t.Parallel()
 	restarts := 0
-	for seed := range testenv.Size[uint64](2, 10) {
+	for seed := range testenv.Size[uint64](4, 10) {
 		s := newLeaseRun(100+seed, sim.Fault{Kind: sim.LeaveOne, Seed: seed},
 			sim.Fault{At: 3 * time.Second / 2, Kind: sim.Promote}, sim.Fault{At: 2 * time.Second, Kind: sim.Promote})
 		require.NoError(t, s.run(), "seed %d", s.seed)
