@@ -15,6 +15,7 @@ import (
 	"github.com/raft/raft/internal/recovery"
 	"github.com/raft/raft/internal/sim"
 	"github.com/raft/raft/internal/store"
+	"github.com/raft/raft/internal/wire"
 )
 
 // A backup replaces the state of the running cluster. For the oracle that is a command at the index of the restore.
@@ -39,6 +40,7 @@ func (o operator) restore() *sim.Operation {
 	foreign := &foreignState{Command: op.Command, IsRefused: o.random.IntN(8) == 0, Padding: strings.Repeat(" ", o.random.IntN(1500))}
 	last := proto.EntryID{Index: 1 + proto.Index(o.random.Uint64N(4<<o.random.IntN(30))), Term: 1}
 	state, _ := json.Marshal(machineSnapshot{Index: last.Index, Foreign: foreign})
+	o.members.largest = max(o.members.largest, wire.EntrySize(min(len(state), o.settings.chunkBytes))) // a piece travels whole too
 	var backup bytes.Buffer
 	if err := recovery.WriteBackup(&backup, last, bytes.NewReader(state)); err != nil {
 		panic(err)
