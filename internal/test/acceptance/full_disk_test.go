@@ -344,7 +344,7 @@ func TestDurableMachineKeepsSessionsWithoutTheOlderSnapshot(t *testing.T) {
 			c.takeSnapshot("a")
 		}
 		c.fill("a")
-		require.Equal(t, 1, c.snapshotFiles("a"))
+		c.eventually(convergeTime, "that the older snapshot is dropped", func() bool { return c.snapshotFiles("a") == 1 })
 		c.cutPower("a")
 		c.durableMachine("a").crash()
 		c.free("a")

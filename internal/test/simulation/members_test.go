@@ -25,7 +25,7 @@ type memberRecords struct {
 	unknownUntil   time.Duration                // until then a forwarded change may still arrive
 	named          map[proto.NodeID][]uint64    // the disks that the log has ever named
 	recovered      []proto.Index                // the first configuration after each recovery or restore
-	largest        int                          // bytes of an entry with a configuration
+	largest        int                          // bytes of an entry with a configuration or a piece of a restore
 	foundedTwice   bool                         // there are two clusters, which no node could have prevented
 
 	acked            map[proto.NodeID]ackedChange
