@@ -2,6 +2,7 @@ package raft_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -196,12 +197,23 @@ func TestMembersChangeWhileAllDisksAreFull(t *testing.T) {
 		c := startOnVolumes(t, 3, clusterOptions{ended: mayBeRemoved})
 		c.putMany("a", 20, 50)
 		c.fill(c.ids...)
+		change := func(call func(*raft.Node) error) {
+			var err error
+			c.eventually(convergeTime, "the end of a full leader's handover", func() bool {
+				err = call(c.node(c.anyLeader()))
+				return !errors.Is(err, raft.ErrChangeInProgress) && !errors.Is(err, raft.ErrNotLeader)
+			})
+			require.NoError(t, err)
+		}
 		for _, pair := range [][2]raft.NodeID{{"d", "b"}, {"e", "c"}} {
 			c.join(pair[0])
-			require.NoError(t, c.node(c.anyLeader()).AddVoter(timeoutContext(t), newMember(pair[0])))
-			require.NoError(t, c.node(c.anyLeader()).RemoveMember(timeoutContext(t), pair[1]))
+			change(func(n *raft.Node) error { return n.AddVoter(timeoutContext(t), newMember(pair[0])) })
+			change(func(n *raft.Node) error { return n.RemoveMember(timeoutContext(t), pair[1]) })
 		}
-		c.eventually(convergeTime, "a leader with room", func() bool { return c.anyLeader() != "a" })
+		c.eventually(convergeTime, "a leader with room", func() bool {
+			leader := c.anyLeader()
+			return leader == "d" || leader == "e"
+		})
 		c.putMany(c.anyLeader(), 20, 50)
 		c.requireWritten("d", "e")
 	})
