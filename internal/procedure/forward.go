@@ -45,7 +45,7 @@ func (p *forwardCall) Step(m *StepContext) Action {
 	case p.state == forwardStart:
 		return p.call(m)
 	case m.Result.IsDue && p.timeouts > 0:
-		return p.abandonAttempt()
+		return p.abandonAttempt(m)
 	case m.Result.IsDue:
 		return p.watchLeader(m)
 	case p.state == forwardCalling:
@@ -81,7 +81,7 @@ func (p *forwardCall) call(m *StepContext) Action {
 // watchLeader ends a long call one election timeout after this node has lost contact with the leader, or
 // has seen another term.
 func (p *forwardCall) watchLeader(m *StepContext) Action {
-	if p.giveUpAt == 0 && (!m.Follows || m.Leader != p.leader || m.Term != p.term) {
+	if p.giveUpAt == 0 && !p.followsLeader(m) {
 		p.giveUpAt = m.Now + m.ElectionTimeout
 	}
 	switch {
@@ -91,8 +91,17 @@ func (p *forwardCall) watchLeader(m *StepContext) Action {
 	case p.state == forwardAwaitingApply:
 		return Finish{p.result, p.err}
 	default:
-		return fail(&proto.OutcomeUnknownError{Cause: fmt.Errorf("the contact with leader %s was lost", p.leader)})
+		return p.failWithoutLeader()
 	}
+}
+
+// followsLeader reports whether this node follows the leader that it called, in the term of the call.
+func (p *forwardCall) followsLeader(m *StepContext) bool {
+	return m.Follows && m.Leader == p.leader && m.Term == p.term
+}
+
+func (p *forwardCall) failWithoutLeader() Action {
+	return fail(&proto.OutcomeUnknownError{Cause: fmt.Errorf("the contact with leader %s was lost", p.leader)})
 }
 
 func (p *forwardCall) afterCall(m *StepContext) Action {

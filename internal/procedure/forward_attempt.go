@@ -8,7 +8,7 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// ErrNoAnswer is the cause of the unknown outcome of an attempt that its leader has not answered in time.
+// ErrNoAnswer is the cause of the unknown outcome of an attempt whose leader still leads, and has not answered in time.
 var ErrNoAnswer = errors.New("no answer from the leader")
 
 // NewAttempt is [NewForward] for a caller that retries. The leader has that many election timeouts to answer,
@@ -25,6 +25,10 @@ func (p *forwardCall) limitAttempt(m *StepContext) time.Duration {
 	return 2 * limit
 }
 
-func (p *forwardCall) abandonAttempt() Action {
+// abandonAttempt ends an attempt whose time is over. Only a leader that this node still follows may have been slow.
+func (p *forwardCall) abandonAttempt(m *StepContext) Action {
+	if !p.followsLeader(m) {
+		return p.failWithoutLeader()
+	}
 	return fail(&proto.OutcomeUnknownError{Cause: fmt.Errorf("%w, %s, for %d election timeouts", ErrNoAnswer, p.leader, p.timeouts)})
 }

@@ -87,3 +87,40 @@ func TestSessionOutlastsALeaderThatIsAlwaysSlow(t *testing.T) {
 		})
 	}
 }
+
+// A leader that is gone was not slow, so its silence does not lengthen the next attempt.
+func TestSessionWaitsNoLongerAfterLeadersThatAreGone(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		const losses = 5
+		c := startCluster(t, 3, clusterOptions{configure: forwarding})
+		c.makeLeader("a")
+		session := c.session("b")
+		var calls atomic.Int32
+		lost := make(chan raft.NodeID, losses)
+		c.network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict {
+			if _, is := message.(*raft.ForwardRequest); !is || calls.Add(1) > losses {
+				return raft.Verdict{}
+			}
+			lost <- to
+			return raft.Verdict{Drop: true}
+		})
+		ctx, cancel := context.WithTimeout(t.Context(), losses*11*electionTimeout)
+		defer cancel()
+		outcome := make(chan error, 1)
+		go func() {
+			_, err := session.Propose(ctx, []byte("once"))
+			outcome <- err
+		}()
+		for {
+			select {
+			case leader := <-lost:
+				c.makeLeader(map[raft.NodeID]raft.NodeID{"a": "c", "c": "a"}[leader])
+			case err := <-outcome:
+				require.NoError(t, err)
+				require.EqualValues(t, losses+1, calls.Load())
+				c.awaitApplied("once")
+				return
+			}
+		}
+	})
+}
