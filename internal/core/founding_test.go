@@ -296,3 +296,34 @@ func TestW3SnapshotOfAnotherFoundingCommitsNothing(t *testing.T) {
 	require.Equal(t, proto.Term(3), r.core("b").currentTerm)
 	require.Equal(t, proto.Index(1), r.core("b").commitIndex)
 }
+
+// A leader names no founder once it has asked a successor, so the founder's answer to a chunk does not count.
+func TestSnapshotReachesAFounderThatIsNamedLate(t *testing.T) {
+	r := newRig(t, "a b c")
+	r.founding = true
+	r.start("a")
+	r.start("b")
+	r.elect("a")
+	r.start("c")
+	r.hold("c", "a")
+	r.propose("a", "x", "y", "z")
+	r.pass(heartbeatInterval)
+	covered := r.takeSnapshot("a")
+	r.core("a").compactLog(r.now, covered, covered) // although a follower needs the entries
+	p := r.core("a").peer("c")
+	r.passUntil(electionTimeout, "a chunk", func() bool { return p.transfer != nil && p.transfer.busy })
+
+	r.hold("a", "b")
+	handover := r.transfer("a", "b")
+	r.drain()
+	require.Len(t, takeSent[*proto.TimeoutNow](r, "a", "b"), 1)
+	r.release("a", "b")
+	r.release("c", "a")
+	r.drain()
+	require.Zero(t, r.namedDisks("a")["c"])
+
+	r.pass(5 * electionTimeout)
+	require.Error(t, handover.err)
+	require.Equal(t, proto.NodeID("a"), r.leader())
+	r.requireHealthy()
+}
