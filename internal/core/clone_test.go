@@ -157,7 +157,7 @@ func (c *Core) hash() uint64 {
 		number(uint64(h.deadline), proto.BoolToUint(h.sent), proto.BoolToUint(h.isNamed))
 	}
 	number(uint64(c.departure), uint64(c.preferAt), proto.BoolToUint(c.belonged), proto.BoolToUint(c.joined), proto.BoolToUint(c.removed),
-		uint64(c.awakeSince), c.settings.Incarnation)
+		proto.BoolToUint(c.isUndecided), uint64(c.awakeSince), c.settings.Incarnation)
 	number(proto.BoolToUint(c.lease.held), uint64(c.lease.since), c.lease.round, uint64(c.lease.sent),
 		proto.BoolToUint(c.lease.under == c.reconfigured), proto.BoolToUint(c.lease.void))
 	h := fnv.New64a()
@@ -388,6 +388,7 @@ var partsOfTheState = map[string]func(d *Driver, c *Core){
 	"leaderDisk":              func(_ *Driver, c *Core) { c.leaderDisk++ },
 	"belonged":                func(_ *Driver, c *Core) { c.belonged = !c.belonged },
 	"joined":                  func(_ *Driver, c *Core) { c.joined = !c.joined },
+	"isUndecided":             func(_ *Driver, c *Core) { c.isUndecided = !c.isUndecided },
 	"incarnation":             func(_ *Driver, c *Core) { c.settings.Incarnation++ },
 	"removed":                 func(_ *Driver, c *Core) { c.removed = !c.removed },
 	"endingAfter":             func(_ *Driver, c *Core) { c.endingAfter++ },

@@ -189,7 +189,7 @@ func (m *exploredNode) processWords() []uint64 {
 		m.whenDurable(c.lastChange), uint64(m.driver.applied),
 		uint64(c.log.end), uint64(c.log.durable), uint64(c.log.submitted),
 		proto.BoolToUint(m.removed), proto.BoolToUint(c.belonged), proto.BoolToUint(c.joined), proto.BoolToUint(c.removed),
-		proto.BoolToUint(c.ending != nil), m.whenDurable(c.endingAfter), proto.BoolToUint(c.departure > 0),
+		proto.BoolToUint(c.ending != nil), m.whenDurable(c.endingAfter), proto.BoolToUint(c.departure > 0), proto.BoolToUint(c.isUndecided),
 	}
 	if c.votedFor != "" && c.votedFor != c.settings.ID {
 		words = append(words, proto.BoolToUint(isSecond(c.votedDisk)))

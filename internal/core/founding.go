@@ -142,13 +142,27 @@ func (c *Core) namedByVoters() proto.Configuration {
 	return next
 }
 
-// abandonFounding makes a founder wait to be added, because its cluster exists and has removed it. That is
-// safe as long as it has no entries: from then on its disk counts only where a configuration names it.
+// mayWaitToBeAdded reports whether this founder can become a node that waits to be added. That is safe as long
+// as it has no entries: from then on its disk counts only where a configuration names it.
+func (c *Core) mayWaitToBeAdded() bool {
+	return (!c.joined || c.isUndecided) && c.isLoneFounder() && c.log.last() == FoundingIndex && c.role != proto.Candidate
+}
+
+// suspendFounding keeps a founder from voting and campaigning, because a leader has sent entries to another disk of
+// its id. So the cluster exists. The next list of its members decides whether this node stops or waits to be added.
+func (c *Core) suspendFounding() {
+	if !c.isUndecided {
+		c.joined, c.isUndecided = true, true
+		c.noteChange()
+	}
+}
+
+// abandonFounding makes a founder wait to be added, because its cluster exists and has removed it.
 func (c *Core) abandonFounding(h proto.Header, members []proto.Contact) {
 	disk, isListed := proto.FindDisk(members, c.settings.ID)
 	isOut := len(members) > 0 && (!isListed || disk == proto.AwaitedDisk)
-	if isOut && !c.joined && h.Fingerprint == c.settings.Fingerprint && c.isLoneFounder() && c.log.last() == FoundingIndex && c.role != proto.Candidate {
-		c.joined = true
+	if isOut && h.Fingerprint == c.settings.Fingerprint && c.mayWaitToBeAdded() {
+		c.joined, c.isUndecided = true, false
 		c.noteChange()
 		c.info("wait to be added", h.From, "the cluster that this node was to found exists, and has other members")
 	}

@@ -204,6 +204,37 @@ func TestW1VoteRequestStopsAWipedFounder(t *testing.T) {
 	require.True(t, r.up("b"))
 }
 
+// W1: entries for its lost disk may be all that a founder hears from its cluster, before it meets another founder
+// that has never heard of it.
+func TestW1EntriesKeepAWipedFounderFromFounding(t *testing.T) {
+	for _, restarts := range []bool{false, true} {
+		r := newRig(t, "a b c")
+		r.founding = true
+		r.start("a")
+		r.start("b")
+		r.elect("a")
+		r.pass(heartbeatInterval)
+		r.isolate("a")
+		r.wipe("b")
+		r.start("b")
+		entries := &proto.AppendEntries{Header: proto.Header{Disk: 0xa1}, Term: 2, PrevLogIndex: 2, PrevLogTerm: 2}
+		require.ErrorIs(t, r.ask("a", "b", entries).err, proto.ErrOtherDisk)
+		r.pass(heartbeatInterval)
+		if restarts {
+			r.restart("b")
+		}
+		r.start("c")
+		r.pass(10 * electionTimeout)
+		require.Equal(t, FoundingTerm, r.core("c").currentTerm, "restarts: %v", restarts)
+
+		if !restarts {
+			beat := &proto.Heartbeat{Header: proto.Header{Disk: 0xa1}, Term: 2, Members: r.core("a").memberDisks()}
+			require.ErrorIs(t, r.ask("a", "b", beat).err, proto.ErrOtherDisk)
+			require.ErrorIs(t, r.node("b").failure, proto.ErrOtherDisk, "the heartbeat shows that it is a member")
+		}
+	}
+}
+
 // W1: a founder that came back empty may give its disk up at any time, once it hears of the cluster.
 // So it is not added before it was started with Join: a joint phase of two such voters never ends.
 func TestW1FounderIsNotAdded(t *testing.T) {

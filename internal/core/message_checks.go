@@ -57,8 +57,12 @@ func (d *Driver) acceptsRequest(now time.Duration, e *RequestReceived) bool {
 	err := c.checkHeader(h)
 	if err == nil {
 		err = cmp.Or(invalid, c.checkName(e.Request))
-	} else if errors.Is(err, proto.ErrOtherDisk) && c.isLoneFounder() && h.Disk != proto.AwaitedDisk && !carriesLog(e.Request) {
-		err = c.abandonDisk(err)
+	} else if errors.Is(err, proto.ErrOtherDisk) && c.isLoneFounder() && h.Disk != proto.AwaitedDisk {
+		if (carriesLog(e.Request) || h.Disk == proto.AnyFounder) && c.mayWaitToBeAdded() { // a fellow founder knows no more
+			c.suspendFounding()
+		} else {
+			err = c.abandonDisk(err)
+		}
 	} else if errors.Is(err, proto.ErrOtherDisk) && isBeat && c.isReplaced(beat) {
 		err = c.fail(err)
 	} else if isBeat && invalid == nil && c.foundsAgain(beat) {
@@ -223,7 +227,7 @@ func (c *Core) isLoneFounder() bool {
 		return false // others rely, or relied, on what it has committed
 	}
 	isAloneByCall := c.learned.IsAlone && c.configuration.Disk(c.settings.ID) == c.settings.Incarnation // it has waited for Node.Found
-	return (!c.joined || isAloneByCall) && !c.namesOtherDisk()
+	return (!c.joined || c.isUndecided || isAloneByCall) && !c.namesOtherDisk()
 }
 
 // isReplaced reports whether a heartbeat for another disk proves that this node's disk has been

@@ -36,6 +36,7 @@ type Core struct {
 	configuration proto.Configuration   // in force
 	earlier       []proto.Configuration // earlier ones that are still needed, oldest first
 	belonged      bool                  // this node was a member in a configuration that was in force
+	isUndecided   bool                  // see [Core.suspendFounding]
 	reconfigured  uint64                // counts the changes of the configuration in force
 
 	log         raftLog
