@@ -197,7 +197,8 @@ func (o operator) call(n *node, p procedure.Procedure, changes []proto.MemberCha
 		}
 		permit(-1, until)
 		for _, change := range changes {
-			switch ack := (ackedChange{index: max(result.Index, m.committedIndex)}); {
+			// The configuration of a restore repeats that of the entry which decides it.
+			switch ack := (ackedChange{index: max(result.Index, m.committedIndex, m.committed.Restore.To.Index)}); {
 			case err != nil || histories != len(m.recovered):
 			case change.Kind == proto.ChangeRemove:
 				ack.is = proto.ErrRemoved
