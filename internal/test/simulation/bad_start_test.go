@@ -64,6 +64,11 @@ func (m *badStart) prepare(random *rand.Rand) (err error) {
 	}
 	state, err := m.storage.Load()
 	m.settings.Core.Join = m.settings.Core.Join || state.HardState.Removed
+	for name := range m.disk.Files() {
+		if strings.HasSuffix(name, "before-trial") { // a start ends a trial first, because the state machine can be judged only then
+			err = errors.Join(err, m.disk.Remove(name))
+		}
+	}
 	snapshots := slices.DeleteFunc(proto.SortedKeys(m.disk.Files()), func(name string) bool { return !isSnapshot(name) })
 	hasApplied := func(index proto.Index, err error) {
 		m.machine.AppliedIndex = func() (proto.Index, error) { return index, err }
