@@ -35,9 +35,10 @@ func NewMemberCall(member Member) MemberCall {
 	return MemberCall{Changes: []MemberChange{{Member: member}}}
 }
 
-// Marshal encodes the call as [expected, [[kind, force, id, address, role, priority, metadata], ...], timeout, basis].
+// Marshal encodes the call as [expected, [[kind, force, id, address, role, priority, metadata], ...], timeout, "", basis].
+// Version 0.2.0 reads the fourth field as the cluster name of a [JoinCall].
 func (c MemberCall) Marshal() []byte {
-	return wire.AppendUint(c.appendFields(wire.AppendArrayLen(nil, 4)), uint64(c.Basis))
+	return wire.AppendUint(wire.AppendString(c.appendFields(wire.AppendArrayLen(nil, 5)), ""), uint64(c.Basis))
 }
 
 func (c MemberCall) appendFields(b []byte) []byte {
@@ -55,8 +56,9 @@ func (c MemberCall) appendFields(b []byte) []byte {
 func (c *MemberCall) unmarshal(data []byte) error {
 	r := wire.NewReader(data)
 	left := c.readFields(&r)
-	if left > 0 {
-		c.Basis, left = Index(r.Uint()), left-1
+	if left > 1 {
+		r.Skip(1)
+		c.Basis, left = Index(r.Uint()), left-2
 	}
 	if r.Skip(left); r.Err() != nil {
 		return fmt.Errorf("%w: call about members: %w", ErrInvalidMessage, r.Err())
