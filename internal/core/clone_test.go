@@ -133,6 +133,7 @@ func (c *Core) hash() uint64 {
 	text(c.leaderAddress)
 	number(c.leaderDisk)
 	flag(c.hasLeaderContact)
+	number(uint64(c.ledUntil))
 	number(uint64(c.leaderCommit.index), proto.BoolToUint(c.leaderCommit.isConfirmed), proto.BoolToUint(c.leaderCommit.isOmitted),
 		uint64(c.penalty), uint64(c.namedIn), uint64(c.yieldAt), uint64(len(c.diverged)), uint64(c.deferredIn), uint64(c.resignAt),
 		uint64(c.divergenceReport.at), proto.BoolToUint(c.recompare), proto.BoolToUint(c.leaderSeesOtherCluster))
@@ -394,6 +395,7 @@ var partsOfTheState = map[string]func(d *Driver, c *Core){
 	"endingAfter":             func(_ *Driver, c *Core) { c.endingAfter++ },
 	"founded":                 func(_ *Driver, c *Core) { c.founded++ },
 	"leaderContact":           func(_ *Driver, c *Core) { c.leaderContact++ },
+	"ledUntil":                func(_ *Driver, c *Core) { c.ledUntil++ },
 	"heardLeader":             func(_ *Driver, c *Core) { c.hasLeaderContact = !c.hasLeaderContact },
 	"quietUntil":              func(_ *Driver, c *Core) { c.quietUntil++ },
 	"electionDeadline":        func(_ *Driver, c *Core) { c.electionDeadline++ },

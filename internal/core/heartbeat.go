@@ -192,7 +192,7 @@ func (c *Core) LeaderContact(now time.Duration) (time.Duration, bool) {
 	if c.role == proto.Leader {
 		return c.majorityContact(now), true
 	}
-	return c.leaderContact, c.hasLeaderContact
+	return max(c.leaderContact, c.ledUntil), c.hasLeaderContact || c.ledUntil > 0
 }
 
 // checkDisk makes a leader step down if its own disk does not answer. Its followers could still

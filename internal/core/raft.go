@@ -58,6 +58,7 @@ type Core struct {
 	leaderDisk       uint64
 	leaderContact    time.Duration // when the leader was last heard from
 	hasLeaderContact bool          // since the start, so leaderContact is valid
+	ledUntil         time.Duration // when a majority last answered in its last term as a leader; 0: it has not led
 	quietUntil       time.Duration // no votes before, because a promise from before a restart may still hold
 	startedAt        time.Duration
 	revocableAt      time.Duration // from when on its consent to found a cluster may be revoked
@@ -320,6 +321,9 @@ func (c *Core) becomeFollower(now time.Duration, term proto.Term, leader proto.N
 		panic(fmt.Sprintf("raft: %s would go back from term %d to %d", c.settings.ID, c.currentTerm, term))
 	}
 	wasLeader := c.role == proto.Leader
+	if wasLeader {
+		c.ledUntil = c.majorityContact(now)
+	}
 	if term > c.currentTerm {
 		c.currentTerm, c.votedFor, c.votedDisk = term, "", 0
 		c.noteChange()

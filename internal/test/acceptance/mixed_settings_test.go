@@ -103,5 +103,11 @@ func TestLeaderContactStandsStillOnceTheLeaderIsLost(t *testing.T) {
 		cut := time.Now()
 		time.Sleep(convergeTime)
 		require.WithinRange(t, c.status("c").LeaderContact, cut.Add(-heartbeat), cut)
+
+		c.network.Isolate("a")
+		cut = time.Now()
+		time.Sleep(convergeTime)
+		require.NotEqual(t, raft.Leader, c.status("a").Role)
+		require.WithinRange(t, c.status("a").LeaderContact, cut.Add(-heartbeat), cut)
 	})
 }
