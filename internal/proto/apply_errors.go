@@ -52,6 +52,17 @@ func (known ApplyErrors) WrappedIn(err error) (texts []string) {
 	return texts
 }
 
+// KeptIn returns err, or a stand-in that matches its listed errors if an [ApplyError] would hide them.
+func (known ApplyErrors) KeptIn(err error) error {
+	if len(known) == 0 || Unclassified(err) != nil {
+		return err
+	}
+	if wrapped := known.WrappedIn(err); len(wrapped) > 0 {
+		return known.Rebuild(err.Error(), wrapped)
+	}
+	return err
+}
+
 // Rebuild returns an error with a text, which matches the listed errors with that text or a wrapped one. If only
 // the text matches, the result is the listed error itself.
 func (known ApplyErrors) Rebuild(text string, wrapped []string) error {

@@ -300,7 +300,7 @@ func (a *applier) endClaimed() {
 			}
 			var err error
 			if results[0].Err != nil {
-				err = &proto.ApplyError{Index: index, Err: results[0].Err}
+				err = &proto.ApplyError{Index: index, Err: a.machine.Errors.KeptIn(results[0].Err)}
 			}
 			p.Caller.Complete(proto.Result{Index: index, Term: w.Term, Response: results[0].Response, Value: results[0].Value}, err)
 		}

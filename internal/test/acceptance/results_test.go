@@ -31,6 +31,7 @@ func (j *judge) ApplyBatch(commands []raft.Command, results []raft.ApplyResult) 
 			"plain":    errHeld,
 			"wrapped":  fmt.Errorf("lock x: %w", errHeld),
 			"joined":   errors.Join(errHeld, errNotHeld),
+			"foreign":  errors.Join(raft.ErrNotLeader, errHeld), // of a call to another cluster
 			"unlisted": errors.New("a user typed: held"),
 		}[string(c.Data)]}
 	}
@@ -53,12 +54,13 @@ func requireVerdict(t *testing.T, command string, result raft.Result, err error)
 	require.Equal(t, command != "fine", errors.As(err, new(*raft.ApplyError)), "%s: %v", command, err)
 	require.Equal(t, command != "fine" && command != "unlisted", errors.Is(err, errHeld), "%s: %v", command, err)
 	require.Equal(t, command == "joined", errors.Is(err, errNotHeld), "%s: %v", command, err)
+	require.NotErrorIs(t, err, raft.ErrNotAccepted, command)
 	if command == "plain" {
 		require.Same(t, errHeld, errors.Unwrap(err))
 	}
 }
 
-var verdicts = []string{"fine", "plain", "wrapped", "joined", "unlisted"}
+var verdicts = []string{"fine", "plain", "wrapped", "joined", "foreign", "unlisted"}
 
 func TestResultHasOneShapeOnEveryPath(t *testing.T) {
 	bubble(t, func(t *testing.T) {
