@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"unsafe"
 
 	"github.com/raft/raft/internal/replica"
 )
@@ -76,10 +77,18 @@ func (t *tuning) adopt(wanted Config) (next Config, fixed []string) {
 func isSameSetting(a, b reflect.Value) bool {
 	switch {
 	case a.Kind() == reflect.Func:
-		return a.Pointer() == b.Pointer()
+		return closureOf(a) == closureOf(b)
 	case a.Comparable() && b.Comparable():
 		return a.Equal(b)
 	default:
 		return reflect.DeepEqual(a.Interface(), b.Interface())
 	}
+}
+
+// closureOf identifies a function together with what it has captured. Value.Pointer is the same for all closures of
+// one function literal.
+func closureOf(f reflect.Value) unsafe.Pointer {
+	variable := reflect.New(f.Type())
+	variable.Elem().Set(f)
+	return *(*unsafe.Pointer)(variable.UnsafePointer())
 }

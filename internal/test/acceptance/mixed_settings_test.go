@@ -32,6 +32,18 @@ func TestTuneChangesWhenSnapshotsAreTaken(t *testing.T) {
 	})
 }
 
+func TestTuneTellsClosuresApart(t *testing.T) {
+	var admits []func(context.Context, raft.JoinRequest) error
+	for _, verdict := range []error{nil, errHeld} {
+		admits = append(admits, func(context.Context, raft.JoinRequest) error { return verdict })
+	}
+	bubble(t, func(t *testing.T) {
+		c := startCluster(t, 1, clusterOptions{configure: func(config *raft.Config) { config.Admit = admits[0] }})
+		require.NoError(t, c.node("a").Tune(func(config *raft.Config) { config.Admit = admits[0] }))
+		require.ErrorIs(t, c.node("a").Tune(func(config *raft.Config) { config.Admit = admits[1] }), raft.ErrConfig)
+	})
+}
+
 func TestTuneRefusesOtherChangesWhole(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := startFilled(t, 1, clusterOptions{})
