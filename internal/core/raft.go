@@ -320,9 +320,8 @@ func (c *Core) becomeFollower(now time.Duration, term proto.Term, leader proto.N
 	if term < c.currentTerm {
 		panic(fmt.Sprintf("raft: %s would go back from term %d to %d", c.settings.ID, c.currentTerm, term))
 	}
-	wasLeader := c.role == proto.Leader
-	if wasLeader {
-		c.ledUntil = c.majorityContact(now)
+	if c.role == proto.Leader {
+		c.ledUntil, c.electionDeadline = c.majorityContact(now), now+c.drawElectionWait()
 	}
 	if term > c.currentTerm {
 		c.currentTerm, c.votedFor, c.votedDisk = term, "", 0
@@ -338,9 +337,6 @@ func (c *Core) becomeFollower(now time.Duration, term proto.Term, leader proto.N
 	c.role = proto.Follower
 	c.leadership = leadership{}
 	clear(c.ballots)
-	if wasLeader {
-		c.electionDeadline = now + c.drawElectionWait()
-	}
 }
 
 // becomePreCandidate starts a pre-election (§9.6). Nothing durable changes.
