@@ -235,6 +235,21 @@ func TestW1EntriesKeepAWipedFounderFromFounding(t *testing.T) {
 	}
 }
 
+// Otherwise a restart, while its log still names the lost disk, would take it for an older copy of that.
+func TestStoppedFounderForgetsItsRemovalWhenItIsAdded(t *testing.T) {
+	r := newFounding(t, "a b c")
+	r.elect("a")
+	r.pass(heartbeatInterval)
+	r.wipe("c")
+	r.start("c")
+	r.pass(2 * heartbeatInterval)
+	require.ErrorIs(t, r.node("c").failure, proto.ErrOtherDisk)
+	r.restart("c")
+	require.True(t, r.hardState("c").Removed)
+	r.askHeartbeat("a", "c", proto.Heartbeat{Header: proto.Header{Disk: r.hardState("c").Incarnation}, Term: 2})
+	require.False(t, r.hardState("c").Removed)
+}
+
 // W1: a founder that came back empty may give its disk up at any time, once it hears of the cluster.
 // So it is not added before it was started with Join: a joint phase of two such voters never ends.
 func TestW1FounderIsNotAdded(t *testing.T) {

@@ -120,6 +120,7 @@ func (c *Core) followLeader(now time.Duration, term proto.Term, h *proto.Header,
 		c.info("follow leader", from, "it leads term %d", term)
 		c.becomeFollower(now, term, from)
 	}
+	c.noteAdded(h.Disk)
 	c.leaderAddress, c.leaderDisk, c.deadlock, c.claimed = address, h.Incarnation, "", nil
 	c.leaderContact, c.hasLeaderContact = now, true
 	c.failover.end()

@@ -51,6 +51,15 @@ func (c *Core) endRemoved(err error) {
 	}
 }
 
+// noteAdded makes an empty founder that has given its disk up forget that, once a leader calls the disk that it has
+// drawn since. It is then being added, and the older configurations through which it catches up say nothing about it.
+func (c *Core) noteAdded(called uint64) {
+	if c.removed && c.ending == nil && called == c.settings.Incarnation && c.log.last() == FoundingIndex {
+		c.removed = false
+		c.noteChange()
+	}
+}
+
 // postponeStop makes a removed node wait for three more election timeouts before it stops. It may
 // have been added again at the last moment. Leaders and candidates that count on its disk send
 // requests more often than that.
