@@ -46,6 +46,8 @@ func (p *foundCluster) Step(m *StepContext) Action {
 		return fail(fmt.Errorf("%w: %s belongs to a cluster with other first members or another name", proto.ErrWrongCluster, m.Self.ID))
 	case m.Ended != nil:
 		return p.giveUp(m.Ended)
+	case m.Header.From == "":
+		return p.giveUp(proto.StoppedError(m.Self.ID, proto.ErrRepairing))
 	case p.asked == "":
 		return p.call(m)
 	}
