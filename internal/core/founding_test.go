@@ -20,14 +20,20 @@ func (r *rig) namedDisks(id proto.NodeID) map[proto.NodeID]uint64 {
 	return disks
 }
 
-// The first leader names its own disk and those of its voters, and then those of the members that answer. A member
-// that has not answered does not count, and is named whenever it starts.
-func TestFoundersAreNamedAsTheyAnswer(t *testing.T) {
+// newFoundingWithoutC returns three founders, of which a leads, b has voted, and c has never started.
+func newFoundingWithoutC(t *testing.T) *rig {
 	r := newRig(t, "a b c")
 	r.founding = true
 	r.start("a")
 	r.start("b")
 	r.elect("a")
+	return r
+}
+
+// The first leader names its own disk and those of its voters, and then those of the members that answer. A member
+// that has not answered does not count, and is named whenever it starts.
+func TestFoundersAreNamedAsTheyAnswer(t *testing.T) {
+	r := newFoundingWithoutC(t)
 	r.pass(heartbeatInterval)
 	want := map[proto.NodeID]uint64{"a": 0xa0, "b": 0xa1, "c": 0}
 	require.Equal(t, want, r.namedDisks("a"))
@@ -55,11 +61,7 @@ func TestFoundersAreNamedAsTheyAnswer(t *testing.T) {
 // W3: a wrong address leads the first candidate to a founder of another cluster, which refuses its
 // vote. That does not put its disk into the log, in the place of the one that never started.
 func TestW3RefusedVoteNamesNoFounder(t *testing.T) {
-	r := newRig(t, "a b c")
-	r.founding = true
-	r.start("a")
-	r.start("b")
-	r.elect("a")
+	r := newFoundingWithoutC(t)
 	term := r.core("a").currentTerm
 	r.do("a", voteAnswered("c", term, false, &proto.VoteResponse{Term: term, Refusal: proto.RefusalLongerLog, Incarnation: 0xcc}, nil))
 	r.drain()
@@ -208,11 +210,7 @@ func TestW1VoteRequestStopsAWipedFounder(t *testing.T) {
 // that has never heard of it.
 func TestW1EntriesKeepAWipedFounderFromFounding(t *testing.T) {
 	for _, restarts := range []bool{false, true} {
-		r := newRig(t, "a b c")
-		r.founding = true
-		r.start("a")
-		r.start("b")
-		r.elect("a")
+		r := newFoundingWithoutC(t)
 		r.pass(heartbeatInterval)
 		r.isolate("a")
 		r.wipe("b")
@@ -345,11 +343,7 @@ func TestW3SnapshotOfAnotherFoundingCommitsNothing(t *testing.T) {
 
 // A leader names no founder once it has asked a successor, so the founder's answer to a chunk does not count.
 func TestSnapshotReachesAFounderThatIsNamedLate(t *testing.T) {
-	r := newRig(t, "a b c")
-	r.founding = true
-	r.start("a")
-	r.start("b")
-	r.elect("a")
+	r := newFoundingWithoutC(t)
 	r.start("c")
 	r.hold("c", "a")
 	r.propose("a", "x", "y", "z")
