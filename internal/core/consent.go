@@ -70,7 +70,7 @@ func (c *Core) founder() proto.Founder {
 // for another disk of this node becomes a question, whose answer tells the caller.
 func (c *Core) checkFoundCall(now time.Duration, r *proto.ForwardRequest) (call proto.FoundCall, isFirst bool, err error) {
 	id := c.settings.ID
-	if r.To != id || r.Group != 0 {
+	if r.To != id || proto.GroupID(r.Group) != c.settings.Group {
 		return call, false, fmt.Errorf("%w: from %q to %q arrived at %q: look at the addresses of the members", proto.ErrWrongNode, r.From, r.To, id)
 	}
 	if err := call.Unmarshal(r.Payload); err != nil || !c.isNew() {
@@ -85,10 +85,13 @@ func (c *Core) checkFoundCall(now time.Duration, r *proto.ForwardRequest) (call 
 		return call, false, err
 	case c.settings.AsksToJoin:
 		return call, false, fmt.Errorf("%w: %s has Peers, and so joins or founds a cluster by itself", proto.ErrInvalidChange, id)
+	case c.settings.NeverFounds:
+		return call, false, fmt.Errorf("%w: host %s knows that group %d exists or has existed: have its leader add the host, or take another number",
+			proto.ErrOtherDisk, id, c.settings.Group)
 	case len(c.learned.KnownMembers) > 0:
 		return call, false, fmt.Errorf("%w: %s was called by a cluster that knows it with another disk: have that cluster replace the member, or empty the storage if it is gone for good",
 			proto.ErrOtherDisk, id)
-	case Fingerprint(c.settings.Cluster, first.Members) != call.Consent.Fingerprint:
+	case Fingerprint(c.settings.Cluster, c.settings.Group, first.Members) != call.Consent.Fingerprint:
 		return call, false, fmt.Errorf("%w: %s has the Cluster name %q, and %s has another", proto.ErrWrongCluster, id, c.settings.Cluster, r.From)
 	case now < c.startedAt+listenTimeouts*c.settings.ElectionTimeout:
 		return call, false, fmt.Errorf("%w: %s has just started, and listens for a cluster that knows it", proto.ErrNotAccepted, id)

@@ -68,7 +68,7 @@ func (c *Core) mayBeCopy(fingerprint [16]byte) bool {
 				founders[m.ID] = m.Address
 			}
 		}
-		return Bootstrap(c.settings.ID, c.settings.Cluster, founders, 0).HardState.Fingerprint == fingerprint
+		return Bootstrap(c.settings.ID, c.settings.Cluster, c.settings.Group, founders, 0).HardState.Fingerprint == fingerprint
 	})
 }
 

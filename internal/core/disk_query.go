@@ -139,6 +139,8 @@ func (d *Driver) diskInAnswer(e *ResponseReceived) (uint64, error) {
 	switch response, _ := e.Response.(*proto.VoteResponse); {
 	case errors.Is(e.Err, proto.ErrWrongCluster):
 		return 0, fmt.Errorf("%w: %w: %w", proto.ErrInvalidChange, proto.ErrCannotFollow, e.Err)
+	case errors.Is(e.Err, proto.ErrCannotFollow): // its host opens no replica
+		return 0, fmt.Errorf("%w: %w", proto.ErrInvalidChange, e.Err)
 	case response == nil:
 		return 0, e.Err
 	case response.Address == "" && d.core.currentTerm >= proto.TermsPerHistory:

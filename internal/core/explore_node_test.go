@@ -580,7 +580,7 @@ func (x *explorer) blank(self int, disk uint64) *exploredDisk {
 			peers[id] = "address " + string(id)
 		}
 	}
-	batch := Bootstrap(exploredIDs[self], "", peers, disk)
+	batch := Bootstrap(exploredIDs[self], "", 0, peers, disk)
 	if x.wipes+len(x.changes) == 0 {
 		nameFounders(&batch, func(id proto.NodeID) uint64 { return uint64(numberOf(id)) + 1 })
 	}

@@ -17,23 +17,27 @@ const (
 
 // Bootstrap returns the state with which every founding member starts: entry 1 of term 1,
 // committed, with all members sorted by ID. Its bytes are the same on all of them. The fingerprint
-// of the cluster is a hash of the cluster's name and these bytes, so nodes that were founded with
+// of the cluster is a hash of the cluster's name, its group and these bytes, so nodes that were founded with
 // other peers belong to another cluster.
-func Bootstrap(self proto.NodeID, cluster string, founders map[proto.NodeID]string, incarnation uint64) proto.SaveBatch {
+func Bootstrap(self proto.NodeID, cluster string, group proto.GroupID, founders map[proto.NodeID]string, incarnation uint64) proto.SaveBatch {
 	var first proto.Configuration
 	for _, id := range proto.SortedKeys(founders) {
 		first.Members = append(first.Members, proto.Member{ID: id, Address: founders[id], Role: proto.Voter})
 	}
 	state := &proto.HardState{
-		ID: self, Term: 1, Incarnation: incarnation, Fingerprint: Fingerprint(cluster, first.Members),
+		ID: self, Term: 1, Incarnation: incarnation, Fingerprint: Fingerprint(cluster, group, first.Members),
 		Configurations: []proto.ConfigurationEntry{{Index: 1, Data: first.Encode()}},
 	}
 	return proto.SaveBatch{HardState: state, Commit: 1, Entries: foundingEntries(first)}
 }
 
-// Fingerprint returns that of a cluster with this name and these first members, which are sorted.
-func Fingerprint(cluster string, members []proto.Member) [16]byte {
-	sum := sha256.Sum256(append(wire.AppendString(nil, cluster), proto.Configuration{Members: members}.Encode()...))
+// Fingerprint returns that of a cluster with this name, this group and these first members, which are sorted.
+func Fingerprint(cluster string, group proto.GroupID, members []proto.Member) [16]byte {
+	text := append(wire.AppendString(nil, cluster), proto.Configuration{Members: members}.Encode()...)
+	if group != 0 { // group 0 may have members without a host
+		text = wire.AppendUint(text, uint64(group))
+	}
+	sum := sha256.Sum256(text)
 	return [16]byte(sum[:16])
 }
 
@@ -54,7 +58,7 @@ func (c *Core) isNew() bool {
 
 // handleFoundingRequested makes a new node a founding member. Like any founder it first waits for a live leader.
 func (c *Core) handleFoundingRequested(now time.Duration, e FoundingRequested) {
-	if !c.isNew() {
+	if !c.isNew() || c.settings.NeverFounds {
 		return
 	}
 	c.learned.Invited, c.joined = e.Invited, false

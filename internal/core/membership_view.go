@@ -45,7 +45,8 @@ func (d *Driver) MembershipView(now time.Duration) MembershipView {
 			s.Survivors = append(s.Survivors, met.ID)
 		}
 	}
-	s.KnowsNone = c.isNew() && now >= d.missedUntil && len(s.Survivors) == 0 || c.isLoneFounder() && !c.isUndecided && c.currentTerm == FoundingTerm
+	s.KnowsNone = c.isNew() && !c.settings.NeverFounds && now >= d.missedUntil && len(s.Survivors) == 0 ||
+		c.isLoneFounder() && !c.isUndecided && c.currentTerm == FoundingTerm
 	for _, founder := range c.learned.Invited {
 		if expectsFounder(c.configuration, founder) {
 			s.Invited = append(s.Invited, founder)

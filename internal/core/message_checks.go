@@ -50,7 +50,7 @@ func (d *Driver) acceptsRequest(now time.Duration, e *RequestReceived) bool {
 	if isBeat && h.Disk == 0 {
 		h.Disk = legacyDiskIn(beat, c.settings.ID)
 	}
-	if invalid == nil {
+	if invalid == nil && proto.GroupID(h.Group) == c.settings.Group {
 		c.joinCluster(now, h, e.Request)
 		c.abandonFounding(h, membersIn(e.Request))
 	}
@@ -180,9 +180,11 @@ func (c *Core) checkHeader(h proto.Header) error {
 	founding := cmp.Or(c.ConfigurationAt(c.commitIndex).Founding, c.settings.Founding) // an uncommitted one may still be replaced
 	otherDisk, waits := !c.isFor(h.Disk), c.settings.Fingerprint == [16]byte{}
 	switch {
+	case proto.GroupID(h.Group) != c.settings.Group:
+		return fmt.Errorf("%w: a request of %s for group %d arrived at %s, which runs without a host", proto.ErrWrongCluster, h.From, h.Group, c.settings.ID)
 	case h.Fingerprint != c.settings.Fingerprint && waits && !otherDisk:
 		return fmt.Errorf("%w: %s has no data, and belongs to no cluster yet", proto.ErrWrongCluster, c.settings.ID)
-	case h.Fingerprint != c.settings.Fingerprint && !waits || h.Group != 0:
+	case h.Fingerprint != c.settings.Fingerprint && !waits:
 		return fmt.Errorf("%w: %s has fingerprint %x, %s has %x: they were founded with other names, Peers or addresses, or one of them was recovered",
 			proto.ErrWrongCluster, h.From, h.Fingerprint, c.settings.ID, c.settings.Fingerprint)
 	case h.To != c.settings.ID || h.From == c.settings.ID || !proto.IsValidID(h.From):
@@ -211,7 +213,7 @@ func (c *Core) checkHeader(h proto.Header) error {
 // leads to the fingerprint of the cluster.
 func (c *Core) foundsAgain(r *proto.Heartbeat) bool {
 	disk, isListed := proto.FindDisk(r.Members, c.settings.ID)
-	isMeant := r.To == c.settings.ID && r.Group == 0 && r.Cluster == c.settings.Cluster && r.Fingerprint != c.settings.Fingerprint
+	isMeant := r.To == c.settings.ID && proto.GroupID(r.Group) == c.settings.Group && r.Cluster == c.settings.Cluster && r.Fingerprint != c.settings.Fingerprint
 	return isMeant && isListed && disk == r.Disk && !c.isFor(disk) && c.isLoneFounder() && c.beganAlone
 }
 

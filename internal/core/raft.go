@@ -114,6 +114,7 @@ type Settings struct {
 	ID                  proto.NodeID
 	Address             string
 	Cluster             string
+	Group               proto.GroupID
 	Fingerprint         [16]byte
 	Founding            uint64 // of the cluster that a repaired node returns to; otherwise 0
 	Incarnation         uint64
@@ -126,6 +127,7 @@ type Settings struct {
 	MaxInflightMessages int
 	Join                bool // the node may start without a configuration and wait until it is added
 	AsksToJoin          bool // with a new disk it asks to be added
+	NeverFounds         bool // its host knows that the group exists, or has existed
 	Repairs             bool // it replaces a damaged disk by itself
 	DurableMachine      bool // its state machine keeps its own state
 	SnapshotRate        int  // bytes per second to one follower
@@ -446,7 +448,7 @@ func (c *Core) promised(index proto.Index) promise { return promise{c.lastChange
 
 func (c *Core) header(to proto.NodeID, disk uint64) proto.Header {
 	return proto.Header{
-		Fingerprint: c.settings.Fingerprint, From: c.settings.ID, To: to, Incarnation: c.settings.Incarnation,
+		Fingerprint: c.settings.Fingerprint, Group: uint64(c.settings.Group), From: c.settings.ID, To: to, Incarnation: c.settings.Incarnation,
 		Disk: disk, Founding: c.configuration.Founding,
 	}
 }

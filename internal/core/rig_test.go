@@ -232,7 +232,7 @@ func (r *rig) firstBatch(id proto.NodeID) proto.SaveBatch {
 	if n := r.nodes[id]; n.joins {
 		return proto.SaveBatch{HardState: &proto.HardState{ID: id, Incarnation: n.incarnation, Joined: true}}
 	}
-	batch := Bootstrap(id, "", r.founders(), r.nodes[id].incarnation)
+	batch := Bootstrap(id, "", 0, r.founders(), r.nodes[id].incarnation)
 	if !r.founding {
 		nameFounders(&batch, func(id proto.NodeID) uint64 { return r.nodes[id].firstDisk })
 	}

@@ -75,3 +75,10 @@ func (c *Core) AbandonedDisk() uint64 {
 	}
 	return c.configuration.Origins[c.settings.ID].Disk
 }
+
+// HasBeenMember reports whether the disk with this state counts in a committed configuration, or has left the cluster.
+func HasBeenMember(state proto.StorageState) bool {
+	h := state.HardState
+	c, err := New(Settings{ID: h.ID, Incarnation: h.Incarnation, Join: true, ElectionTimeout: 1}, state, 0, 0)
+	return err == nil && c.configuration.Index > 0 && (c.removed || c.ConfigurationAt(c.commitIndex).Disk(h.ID) == h.Incarnation)
+}

@@ -97,7 +97,7 @@ func (p *admitMember) begin(m *StepContext) Action {
 
 func (p *admitMember) foundingAnswer(m *StepContext) proto.JoinResponse {
 	a := proto.JoinResponse{Fingerprint: m.Header.Fingerprint, Disk: m.Header.Incarnation, Invited: m.Invited}
-	if first := newFounders(m.Self.ID, m.Cluster, m.Peers).first.HardState; a.Fingerprint == [16]byte{} && first != nil {
+	if first := newFounders(m.Settings).first.HardState; a.Fingerprint == [16]byte{} && first != nil {
 		a.Fingerprint = first.Fingerprint
 	}
 	return a
@@ -112,7 +112,7 @@ func (p *admitMember) decide(m *StepContext) Action {
 		err = checkTicket(m, s, j)
 	}
 	mayBeRemoved := m.Configuration.LastRemoval > j.Generation
-	if err == nil && s.ID == "" && j.Generation > 0 && mayBeRemoved {
+	if err == nil && s.ID == "" && (j.Generation > 0 && mayBeRemoved || j.KeepsRole) {
 		err = core.RemovedError(j.Member.ID)
 	}
 	if err != nil {
@@ -124,6 +124,9 @@ func (p *admitMember) decide(m *StepContext) Action {
 			role = s.Intended().Role
 		}
 		j.Member = proto.MergeMember(s.Intended(), proto.Member{Address: j.Member.Address, Role: role})
+	}
+	if j.KeepsRole {
+		j.Member.Role = s.Intended().Role
 	}
 	if s.Intent.Role == proto.Learner { // a demotion holds
 		j.Member.Role = proto.Learner

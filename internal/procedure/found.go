@@ -37,7 +37,7 @@ func (p *foundCluster) Step(m *StepContext) Action {
 		if err := p.check(m); err != nil {
 			return fail(err)
 		}
-		p.attempt, p.giveUpAt = newFoundAttempt(m.Self.ID, m.Cluster, p.members), m.Now+10*m.ElectionTimeout
+		p.attempt, p.giveUpAt = newFoundAttempt(m.Self.ID, m.Cluster, m.Group, p.members), m.Now+10*m.ElectionTimeout
 	}
 	switch own := m.Header.Fingerprint; {
 	case own == p.attempt.fingerprint && m.Commit > core.FoundingIndex:

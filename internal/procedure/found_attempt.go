@@ -33,8 +33,8 @@ type foundAttempt struct {
 	hasVoter  bool // a voter is known to have the first entry, so there will be an election
 }
 
-func newFoundAttempt(self proto.NodeID, cluster string, members []proto.Member) foundAttempt {
-	return foundAttempt{self: self, members: members, fingerprint: core.Fingerprint(cluster, members), step: proto.FoundAsk}
+func newFoundAttempt(self proto.NodeID, cluster string, group proto.GroupID, members []proto.Member) foundAttempt {
+	return foundAttempt{self: self, members: members, fingerprint: core.Fingerprint(cluster, group, members), step: proto.FoundAsk}
 }
 
 // next returns the next call, and its receiver.

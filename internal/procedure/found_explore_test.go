@@ -51,7 +51,7 @@ func newFoundCaller(list string) foundCaller {
 		members = append(members, proto.Member{ID: proto.NodeID(id), Address: string(id), Role: proto.Voter})
 	}
 	slices.SortFunc(members, proto.ByID)
-	return foundCaller{foundAttempt: newFoundAttempt(proto.NodeID(list[:1]), "", members)}
+	return foundCaller{foundAttempt: newFoundAttempt(proto.NodeID(list[:1]), "", 0, members)}
 }
 
 func (w foundWorld) clone() foundWorld {

@@ -26,10 +26,10 @@ type founders struct {
 	round     []proto.NodeID // the nodes that are still to be asked in this round
 }
 
-func newFounders(self proto.NodeID, cluster string, peers map[proto.NodeID]string) founders {
-	f := founders{others: core.Without(proto.SortedKeys(peers), self)}
-	if len(f.others) < len(peers) {
-		f.first = core.Bootstrap(self, cluster, peers, 0)
+func newFounders(s *Settings) founders {
+	f := founders{others: core.Without(proto.SortedKeys(s.Peers), s.Self.ID)}
+	if len(f.others) < len(s.Peers) {
+		f.first = core.Bootstrap(s.Self.ID, s.Cluster, s.Group, s.Peers, 0)
 	}
 	return f
 }

@@ -13,7 +13,7 @@ import (
 // A cluster is founded once there was a moment at which no founder knew one.
 func TestFoundersMustAnswerTwice(t *testing.T) {
 	peers := map[proto.NodeID]string{"a": "1", "b": "2", "c": "3"}
-	own := core.Bootstrap("a", "", peers, 0).HardState.Fingerprint
+	own := core.Bootstrap("a", "", 0, peers, 0).HardState.Fingerprint
 	for script, agree := range map[string]bool{
 		"b1 c1":                false, // b may have voted since
 		"b1 c1 b1":             false,
@@ -23,7 +23,7 @@ func TestFoundersMustAnswerTwice(t *testing.T) {
 		"b1 c1 b- c1 b1":       false, // b did not answer, or knows a cluster
 		"b1 c1 b- c1 b1 c1 b1": true,
 	} {
-		f := newFounders("a", "", peers)
+		f := newFounders(&Settings{Self: proto.Member{ID: "a"}, Peers: peers})
 		for _, word := range strings.Fields(script) {
 			response := proto.JoinResponse{}
 			if word[1] != '-' {

@@ -49,8 +49,8 @@ type joinCluster struct {
 
 func newJoinCluster(s *Settings) *joinCluster {
 	return &joinCluster{
-		request:  proto.JoinCall{Member: proto.MergeMember(s.Self, proto.Member{Role: proto.Voter}), Cluster: s.Cluster},
-		founders: newFounders(s.Self.ID, s.Cluster, s.Peers),
+		request:  proto.JoinCall{Member: proto.MergeMember(s.Self, proto.Member{Role: proto.Voter}), Cluster: s.Cluster, KeepsRole: s.ReplacesLostDisk},
+		founders: newFounders(s),
 	}
 }
 
@@ -67,7 +67,7 @@ func (p *joinCluster) Step(m *StepContext) Action {
 	}
 	p.turns++
 	f, own := &p.founders, m.Configuration.Slot(m.Self.ID)
-	isJoined := m.Counts && (own.Role == proto.Voter || p.isGranted || own.Intent.Role == proto.Learner ||
+	isJoined := m.Counts && (own.Role == proto.Voter || p.isGranted || p.request.KeepsRole || own.Intent.Role == proto.Learner ||
 		own.Intent.Role == 0 && p.request.Member.Role == proto.Learner)
 	contacts := p.contacts(m)
 	switch {

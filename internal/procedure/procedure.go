@@ -20,8 +20,10 @@ type Procedure interface {
 type Settings struct {
 	Self              proto.Member // with the Priority and Metadata of Config, and no role
 	Cluster           string
+	Group             proto.GroupID
 	Peers             map[proto.NodeID]string
 	Join              bool
+	ReplacesLostDisk  bool // it asks to join only as the member that it was
 	ForwardsAll       bool
 	HasAdmit          bool
 	ApplyErrors       proto.ApplyErrors

@@ -239,7 +239,9 @@ func (p *ReplaceDisk) listen(m *StepContext) Action {
 	}
 	c := m.LeaderContacts[i]
 	p.state, p.leader = replaceAskingLeader, c.From
-	header := proto.Header{Fingerprint: c.Fingerprint, From: c.To, To: c.From, Disk: c.Incarnation, Founding: c.Founding, Incarnation: p.found.Disk}
+	header := proto.Header{
+		Fingerprint: c.Fingerprint, Group: uint64(m.Group), From: c.To, To: c.From, Disk: c.Incarnation, Founding: c.Founding, Incarnation: p.found.Disk,
+	}
 	return AskPeer{Request: &proto.ForwardRequest{Header: header, Kind: proto.ForwardRepair}, Timeout: 10 * m.ElectionTimeout, Address: c.Address}
 }
 

@@ -8,6 +8,9 @@ import (
 // with a dot. An address may be an ID.
 type NodeID string
 
+// GroupID names one of the clusters that share a host. A node without a host is in group 0.
+type GroupID uint64
+
 // Term is a logical time with at most one leader (thesis §3.3).
 type Term uint64
 

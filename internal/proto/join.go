@@ -19,17 +19,18 @@ type JoinCall struct {
 
 	MayBeCopy bool // so its cluster must have exactly that name
 	Declines  bool // an invitation to found, because its Config no longer leads to that cluster
+	KeepsRole bool // it asks for the role that its id has, and for none if that is no member
 }
 
-// Marshal encodes it as a [MemberCall], whose further fields are [Cluster, IsReturning, Generation, MayBeCopy, Declines].
+// Marshal encodes it as a [MemberCall], whose further fields are [Cluster, IsReturning, Generation, MayBeCopy, Declines, KeepsRole].
 func (r JoinCall) Marshal() []byte {
 	change := MemberChange{Member: r.Member}
 	if r.Member.Role == Learner {
 		change.Kind = ChangeUpdate
 	}
-	b := MemberCall{Expected: Index(r.Disk), Changes: []MemberChange{change}}.appendFields(wire.AppendArrayLen(nil, 8))
+	b := MemberCall{Expected: Index(r.Disk), Changes: []MemberChange{change}}.appendFields(wire.AppendArrayLen(nil, 9))
 	b = wire.AppendUint(wire.AppendBool(wire.AppendString(b, r.Cluster), r.IsReturning), uint64(r.Generation))
-	return wire.AppendBool(wire.AppendBool(b, r.MayBeCopy), r.Declines)
+	return wire.AppendBool(wire.AppendBool(wire.AppendBool(b, r.MayBeCopy), r.Declines), r.KeepsRole)
 }
 
 // DecodeJoinCall reads what Marshal wrote, and ignores further fields.
@@ -43,11 +44,10 @@ func DecodeJoinCall(data []byte) (request JoinCall, err error) {
 	if left > 1 {
 		request.IsReturning, request.Generation, left = r.Bool(), Index(r.Uint()), left-2
 	}
-	if left > 0 {
-		request.MayBeCopy, left = r.Bool(), left-1
-	}
-	if left > 0 {
-		request.Declines, left = r.Bool(), left-1
+	for _, flag := range []*bool{&request.MayBeCopy, &request.Declines, &request.KeepsRole} {
+		if left > 0 {
+			*flag, left = r.Bool(), left-1
+		}
 	}
 	if r.Skip(left); len(c.Changes) == 0 {
 		r.Fail("it names no member")

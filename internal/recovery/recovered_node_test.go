@@ -82,7 +82,7 @@ func oddNumber() uint64 { return rand.Uint64() | 1 }
 func (s survivorDisk) write(t *testing.T) *vfs.Memory {
 	disk := vfs.NewMemory()
 	storage := openSurvivor(t, disk)
-	batch := core.Bootstrap("b", "", map[raft.NodeID]string{"a": "a:1", "b": "b:1", "c": "c:1"}, 5)
+	batch := core.Bootstrap("b", "", 0, map[raft.NodeID]string{"a": "a:1", "b": "b:1", "c": "c:1"}, 5)
 	entries := slices.Collect(batch.Entries.All())
 	for i := 1; i < len(s.log); i++ {
 		entries = append(entries, raft.LogEntry{Term: s.log[i], Index: raft.Index(i + 1), Kind: raft.EntryCommand, Data: []byte(commandAt(i, s.log[i]))})
@@ -318,7 +318,7 @@ func TestSoleMemberThatGaveItsDiskUpIsRecovered(t *testing.T) {
 	disk := vfs.NewMemory()
 	storage, err := store.OpenDiskStorage(disk, survivorDir, wal.Options{SegmentBytes: 64 << 10, Inline: true})
 	require.NoError(t, err)
-	batch := core.Bootstrap("b", "", map[raft.NodeID]string{"b": "b:1"}, 5)
+	batch := core.Bootstrap("b", "", 0, map[raft.NodeID]string{"b": "b:1"}, 5)
 	named, err := proto.DecodeConfiguration(1, batch.HardState.Configurations[0].Data)
 	require.NoError(t, err)
 	named.Origins["b"], named.Founding = proto.Origin{Disk: 5}, 7

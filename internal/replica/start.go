@@ -135,7 +135,7 @@ func (r *Replica) saveFirstState(storage store.Storage, returning *proto.Ticket)
 		known.LastUse = r.settings.Core.NameAndAddress() // so that a copy does not return in its place
 		batch.HardState.Learned = known.Marshal()
 	case !r.settings.Core.Join:
-		batch = core.Bootstrap(r.ID(), r.settings.Core.Cluster, r.settings.Founders, disk)
+		batch = core.Bootstrap(r.ID(), r.settings.Core.Cluster, r.settings.Core.Group, r.settings.Founders, disk)
 	}
 	if err := storage.Save(batch); err != nil {
 		return state, fmt.Errorf("raft: node %s cannot save its first state: %w", r.ID(), err)
