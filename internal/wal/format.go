@@ -47,6 +47,9 @@ const maxRecordsBytes = 4 << 20
 // maxSegmentBytes bounds a file, because offsets in it have 32 bits.
 const maxSegmentBytes int64 = math.MaxUint32
 
+// maxBatchBytes bounds a batch.
+const maxBatchBytes = maxSegmentBytes / 2
+
 // maxNumber bounds numbers and indexes, so that additions cannot overflow. Counting never reaches it.
 const maxNumber = 1 << 62
 
@@ -63,8 +66,15 @@ type header struct {
 	size       int64  // of the file
 	firstBatch uint64 // the number of its first batch: all before are durable
 	previous   uint32 // the checksum of the batch before that
-	base       summary
+	base       base
 }
+
+// base is the part of a header that repeats earlier records.
+type base struct {
+	summary
+}
+
+func (b base) equal(other base) bool { return b.summary.equal(other.summary) }
 
 // summary is everything that a log records except its entries.
 type summary struct {
@@ -139,11 +149,11 @@ func decodeHeader(b []byte) (header, error) {
 	h := header{
 		number: get.Uint64(b[16:]), salt: get.Uint64(b[24:]), size: int64(get.Uint64(b[32:])),
 		firstBatch: get.Uint64(b[40:]), previous: get.Uint32(b[88:]),
-		base: summary{
+		base: base{summary: summary{
 			commit:    get.Uint64(b[48:]),
 			compacted: Position{get.Uint64(b[56:]), get.Uint64(b[64:])},
 			last:      Position{get.Uint64(b[72:]), get.Uint64(b[80:])},
-		},
+		}},
 	}
 	if b[96] != 0 {
 		h.base.state = append([]byte{}, b[headerBytes:headerBytes+get.Uint32(b[92:])]...)
@@ -246,6 +256,12 @@ func (r runRecord) last() uint64 { return r.first + uint64(r.count) - 1 }
 func (r *records) empty() bool {
 	return r.state == nil && !r.truncate && len(r.runs) == 0 && r.commit == 0 && r.compact == Position{}
 }
+
+func (r *records) isSeal() bool { return r.seal }
+
+func (r *records) runCount() int { return len(r.runs) }
+
+func (r *records) run(i int) runRecord { return r.runs[i] }
 
 // appendTo encodes the records.
 func (r *records) appendTo(b []byte) []byte {

@@ -43,8 +43,8 @@ func allRecords() records {
 
 // The bytes of a file never change within a format version.
 func TestGoldenFormat(t *testing.T) {
-	base := summary{state: []byte("a state"), commit: 0x51, compacted: Position{0x49, 0x48}, last: Position{0x52, 0x50}}
-	h := header{number: 0x61, salt: 0x0102030405060708, size: 0x7000, firstBatch: 0x62, previous: 0x63, base: base}
+	repeated := summary{state: []byte("a state"), commit: 0x51, compacted: Position{0x49, 0x48}, last: Position{0x52, 0x50}}
+	h := header{number: 0x61, salt: 0x0102030405060708, size: 0x7000, firstBatch: 0x62, previous: 0x63, base: base{summary: repeated}}
 	empty := h
 	empty.base.state = []byte{}
 	none := h

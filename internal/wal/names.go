@@ -44,4 +44,4 @@ func Owns(name string) bool {
 
 // path does not clean the directory's name, because that changes the meaning of some names on some
 // systems.
-func (l *Log) path(name string) string { return l.dir + "/" + name }
+func (j *journal) path(name string) string { return j.dir + "/" + name }

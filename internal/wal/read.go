@@ -19,6 +19,7 @@ const maxGap = 4 << 10
 // fileRange is a range of one file that holds the bodies of several runs.
 type fileRange struct {
 	segment *segment
+	locks   bool // it holds the read lock of the segment
 	offset  int64
 	length  int64
 	spans   []span
@@ -36,8 +37,12 @@ func (l *Log) Read(first, last uint64, maxBytes int) ([]Run, error) {
 	if err != nil {
 		return nil, err
 	}
+	return readRanges(ranges)
+}
+
+// readRanges returns the runs in the ranges, and unlocks their files.
+func readRanges(ranges []fileRange) (runs []Run, err error) {
 	defer unlockFiles(ranges)
-	var runs []Run
 	for _, p := range ranges {
 		if runs, err = p.read(runs); err != nil {
 			return nil, err
@@ -51,47 +56,76 @@ func (l *Log) locate(first, last uint64, maxBytes int) ([]fileRange, error) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	x := &l.index
-	switch {
-	case first <= x.compacted.Index:
-		return nil, fmt.Errorf("%w: entry %d is asked for, the log begins behind %d", ErrCompacted, first, x.compacted.Index)
-	case first > last || last > x.last.Index:
-		return nil, fmt.Errorf("entries %d to %d are asked for, the log ends at %d", first, last, x.last.Index)
+	if err := x.checkRead(first, last); err != nil {
+		return nil, err
 	}
-	var ranges []fileRange
-	n, k := x.find(first)
-	for bytes := 0; n < len(x.segments); k++ {
+	plan := readPlan{maxBytes: maxBytes}
+	for n, k := x.find(first); n < len(x.segments); n, k = n+1, 0 {
 		s := x.segments[n]
-		if k == len(s.spans) {
-			n, k = n+1, -1
-			continue
-		}
-		next := s.spans[k]
-		gap, near := gapBefore(ranges, s, next)
-		size := int(gap) + int(next.length)
-		if next.first > last || len(ranges) > 0 && bytes+size > maxBytes {
-			break
-		}
-		bytes += size
-		if !near {
-			if len(ranges) == 0 || ranges[len(ranges)-1].segment != s {
-				s.use.RLock()
+		for _, next := range s.spans[k:] {
+			if next.first > last || !plan.add(&x.outline, s.segment, next) {
+				return plan.ranges, nil
 			}
-			ranges = append(ranges, fileRange{segment: s, offset: int64(next.offset)})
 		}
-		p := &ranges[len(ranges)-1]
-		p.length += int64(size)
-		p.spans = append(p.spans, next)
-		term, _ := x.termAt(next.last()) // its first one may be compacted
-		p.terms = append(p.terms, term)
 	}
-	return ranges, nil
+	return plan.ranges, nil
 }
 
-// unlockFiles allows the files to be closed. Each was locked only once, because a
-// second read lock would wait for a pending close.
+// checkRead returns an error unless the log keeps the entries from first to last.
+func (x *outline) checkRead(first, last uint64) error {
+	switch {
+	case first <= x.compacted.Index:
+		return fmt.Errorf("%w: entry %d is asked for, the log begins behind %d", ErrCompacted, first, x.compacted.Index)
+	case first > last || last > x.last.Index:
+		return fmt.Errorf("entries %d to %d are asked for, the log ends at %d", first, last, x.last.Index)
+	}
+	return nil
+}
+
+// readPlan collects the ranges of one read.
+type readPlan struct {
+	ranges          []fileRange
+	bytes, maxBytes int
+}
+
+// add adds a span of the log x, and locks its file. It reports false if the plan is full.
+func (r *readPlan) add(x *outline, s *segment, next span) bool {
+	gap, near := gapBefore(r.ranges, s, next)
+	size := int(gap) + int(next.length)
+	if len(r.ranges) > 0 && r.bytes+size > r.maxBytes {
+		return false
+	}
+	r.bytes += size
+	if !near {
+		locks := !r.hasLocked(s)
+		if locks {
+			s.use.RLock()
+		}
+		r.ranges = append(r.ranges, fileRange{segment: s, locks: locks, offset: int64(next.offset)})
+	}
+	p := &r.ranges[len(r.ranges)-1]
+	p.length += int64(size)
+	p.spans = append(p.spans, next)
+	term, _ := x.termAt(next.last()) // its first one may be compacted
+	p.terms = append(p.terms, term)
+	return true
+}
+
+// hasLocked reports whether an earlier range holds the lock of a file. A second read lock would wait for
+// a pending close.
+func (r *readPlan) hasLocked(s *segment) bool {
+	for i := len(r.ranges) - 1; i >= 0; i-- {
+		if r.ranges[i].segment == s {
+			return true
+		}
+	}
+	return false
+}
+
+// unlockFiles allows the files to be closed.
 func unlockFiles(ranges []fileRange) {
-	for i, p := range ranges {
-		if i == 0 || ranges[i-1].segment != p.segment {
+	for _, p := range ranges {
+		if p.locks {
 			p.segment.use.RUnlock()
 		}
 	}

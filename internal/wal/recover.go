@@ -6,35 +6,47 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/raft/raft/internal/crc32c"
 	"github.com/raft/raft/internal/vfs"
 )
 
+// replayer rebuilds a catalog from the batches that it decodes.
+type replayer interface {
+	decoder
+	target() catalog
+	// begin takes over what the first header repeats of removed segments.
+	begin(b base)
+	// apply adds the decoded batch, whose bodies start at an offset in the last segment. It returns an
+	// error if the batch does not fit.
+	apply(bodies int64) error
+	// checkComplete returns a *CorruptError if the log lacks something after its last batch was applied.
+	checkComplete(j *journal) error
+}
+
 // recovery holds the state of reading a log at Open. It changes no file until everything is checked.
 type recovery struct {
-	log    *Log
-	files  []uint64 // numbers of segments, sorted
-	spares []string
+	batchReader
+	journal  *journal
+	replayer replayer
+	files    []uint64 // numbers of segments, sorted
+	spares   []string
 
-	window      window
-	records     records
-	buffer      []byte // the bytes of records
-	previousEnd int64  // where the complete batches of the second to last segment end
+	previousEnd int64 // where the complete batches of the second to last segment end
 
 	// Of the last segment.
-	last int64 // where its last batch starts; 0: it has none
-	end  int64 // where its complete batches end
-
+	last    int64 // where its last batch starts; 0: it has none
 	padding int64 // the bytes at the end of its last batch that no checksum covers
+	sealed  bool  // it ends with a seal
+}
 
-	sealed bool // it ends with a seal
+func newRecovery(j *journal, replay replayer) *recovery {
+	return &recovery{batchReader: batchReader{records: replay}, journal: j, replayer: replay}
 }
 
 // recover reads and checks the whole log. Unless the log is read-only, it then
 // repairs what a crash has left: an incomplete batch at the end was never
 // acknowledged, and is dropped.
-func (l *Log) recover() error {
-	r := &recovery{log: l}
+func (j *journal) recover(replay replayer) error {
+	r := newRecovery(j, replay)
 	if err := r.list(); err != nil {
 		return err
 	}
@@ -43,10 +55,10 @@ func (l *Log) recover() error {
 			return err
 		}
 	}
-	if first := l.index.firstMissing(); first > 0 {
-		return vfs.Corruptf(l.path(fileName(r.files[0]-1, segmentSuffix)), 0, "it is missing, and with it entry %d", first)
+	if err := replay.checkComplete(j); err != nil {
+		return err
 	}
-	if l.options.ReadOnly {
+	if j.options.ReadOnly {
 		return nil
 	}
 	return r.repair()
@@ -54,12 +66,12 @@ func (l *Log) recover() error {
 
 // list finds the files of the log.
 func (r *recovery) list() error {
-	names, err := r.log.fs.List(r.log.dir)
+	names, err := r.journal.fs.List(r.journal.dir)
 	if err != nil {
 		return err
 	}
 	if slices.Contains(names, UnfinishedName) {
-		return fmt.Errorf("%s: %w", r.log.dir, ErrUnfinished)
+		return fmt.Errorf("%s: %w", r.journal.dir, ErrUnfinished)
 	}
 	for _, name := range names {
 		if number, ok := fileNumber(name, segmentSuffix); ok {
@@ -68,37 +80,37 @@ func (r *recovery) list() error {
 		if _, ok := fileNumber(name, spareSuffix); ok {
 			r.spares = append(r.spares, name)
 		}
-		r.log.hasMarker = r.log.hasMarker || name == markerName
+		r.journal.hasMarker = r.journal.hasMarker || name == markerName
 	}
-	if r.log.hasMarker && len(r.files) == 0 {
-		return vfs.Corruptf(r.log.path(markerName), 0, "it says that a log was begun here, and all its segments are missing: bring them back. "+
+	if r.journal.hasMarker && len(r.files) == 0 {
+		return vfs.Corruptf(r.journal.path(markerName), 0, "it says that a log was begun here, and all its segments are missing: bring them back. "+
 			"If they are lost, leave this file, and go on as a new member with an empty directory")
 	}
 	slices.Sort(r.files)
 	for i, number := range r.files[min(1, len(r.files)):] {
 		if number != r.files[i]+1 {
-			return vfs.Corruptf(r.log.path(fileName(r.files[i]+1, segmentSuffix)), 0,
+			return vfs.Corruptf(r.journal.path(fileName(r.files[i]+1, segmentSuffix)), 0,
 				"it is missing, between %s and %s", fileName(r.files[i], segmentSuffix), fileName(number, segmentSuffix))
 		}
 	}
 	for _, name := range r.spares {
 		if len(r.files) == 0 && name != fileName(1, spareSuffix) {
-			return vfs.Corruptf(r.log.path(name), 0, "it is left of a log of which everything else is missing")
+			return vfs.Corruptf(r.journal.path(name), 0, "it is left of a log of which everything else is missing")
 		}
 	}
 	return nil
 }
 
-// replay reads one segment into the index.
+// replay reads one segment into the catalog.
 func (r *recovery) replay(number uint64, isLast bool) error {
-	l := r.log
-	s := &segment{name: l.path(fileName(number, segmentSuffix))}
-	file, err := l.fs.Open(s.name)
+	j := r.journal
+	s := &segment{name: j.path(fileName(number, segmentSuffix))}
+	file, err := j.fs.Open(s.name)
 	if err != nil {
 		return err
 	}
 	s.file = file
-	l.index.segments = append(l.index.segments, s) // so that the file is closed even after an error
+	j.segments = append(j.segments, s) // so that the file is closed even after an error
 	size, err := file.Size()
 	if err != nil {
 		return err
@@ -107,13 +119,13 @@ func (r *recovery) replay(number uint64, isLast bool) error {
 	if err := r.readHeader(s, number, size); err != nil {
 		return err
 	}
-	if len(l.index.segments) == 1 {
-		l.index.summary = s.base
-		l.next, l.previous = s.firstBatch, s.previous
+	if len(j.segments) == 1 {
+		r.replayer.begin(s.base)
+		j.next, j.previous = s.firstBatch, s.previous
 	} else if err := r.checkContinuity(s); err != nil {
 		return err
 	}
-	s.end = l.index.last.Index
+	j.catalog.addSegment(s)
 	r.previousEnd, r.last, r.end, r.padding, r.sealed = r.end, 0, s.length(), 0, false
 	for {
 		more, err := r.readBatch(s)
@@ -124,7 +136,7 @@ func (r *recovery) replay(number uint64, isLast bool) error {
 			break
 		}
 	}
-	l.position, s.filled = r.end, r.end
+	j.position, s.filled = r.end, r.end
 	if isLast {
 		return r.checkTail(s)
 	}
@@ -188,13 +200,13 @@ func (r *recovery) fitsKnownVersion(size int64) bool {
 // segment lacks was lost. The header must agree with the earlier segments, because it
 // outlives them.
 func (r *recovery) checkContinuity(s *segment) error {
-	l := r.log
-	before := l.index.segments[len(l.index.segments)-2]
-	if s.firstBatch > l.next {
+	j := r.journal
+	before := j.segments[len(j.segments)-2]
+	if s.firstBatch > j.next {
 		return vfs.Corruptf(before.name, r.end, "batch %d is damaged or missing, and was durable: %s begins with batch %d",
-			l.next, s.name, s.firstBatch)
+			j.next, s.name, s.firstBatch)
 	}
-	if s.firstBatch < l.next || s.previous != l.previous || !s.base.equal(l.index.summary) {
+	if s.firstBatch < j.next || s.previous != j.previous || !s.base.equal(j.catalog.base()) {
 		return vfs.Corruptf(s.name, 0, "it does not continue %s", before.name)
 	}
 	return nil
@@ -202,7 +214,7 @@ func (r *recovery) checkContinuity(s *segment) error {
 
 // readBatch reads the next batch. It reports false if no complete batch is left.
 func (r *recovery) readBatch(s *segment) (bool, error) {
-	l := r.log
+	j := r.journal
 	h, ok, err := r.readHead(s)
 	if !ok {
 		return false, err
@@ -217,69 +229,22 @@ func (r *recovery) readBatch(s *segment) (bool, error) {
 	if !whole {
 		return false, err
 	}
-	if r.records.seal && h.number == l.next {
+	if r.records.isSeal() && h.number == j.next {
 		r.sealed = true
 		return false, nil
 	}
-	if h.number != l.next || h.previous != l.previous || h.syncedThrough >= h.number {
-		return corrupt("it stands where batch %d should be", l.next)
+	if h.number != j.next || h.previous != j.previous || h.syncedThrough >= h.number {
+		return corrupt("it stands where batch %d should be", j.next)
 	}
 	if r.end+h.length()+sealBytes > s.size {
 		return corrupt("it leaves no room for a seal")
 	}
-	if err := l.index.check(&r.records); err != nil {
+	if err := r.replayer.apply(r.end + headBytes + int64(h.recordsLength)); err != nil {
 		return corrupt("%v", err)
 	}
-	l.index.apply(&r.records, s, r.end+headBytes+int64(h.recordsLength))
 	r.last, r.end, r.padding = r.end, r.end+h.length(), h.length()-h.unpadded()
-	l.next++
-	l.previous = h.checksum
-	return true, nil
-}
-
-// readHead reads the head of a batch that the file has room for.
-func (r *recovery) readHead(s *segment) (head, bool, error) {
-	if r.end+headBytes > s.size {
-		return head{}, false, nil
-	}
-	b, err := r.window.at(r.end, headBytes)
-	if err != nil {
-		return head{}, false, err
-	}
-	h, ok := decodeHead(b, s.salt, r.end)
-	return h, ok && r.end+h.length() <= s.size, nil
-}
-
-// readRecords reads the records of a batch and verifies the bodies of its runs. It reports false if the
-// batch is incomplete.
-func (r *recovery) readRecords(s *segment, h head) (bool, error) {
-	at := r.end + headBytes
-	b, err := r.window.at(at, int64(h.recordsLength))
-	if err != nil {
-		return false, err
-	}
-	if crc32c.Checksum(b) != h.recordChecksum {
-		return false, nil
-	}
-	r.buffer = append(r.buffer[:0], b...) // the window moves on
-	if err := r.records.decode(r.buffer); err != nil {
-		return false, err
-	}
-	at += int64(h.recordsLength)
-	bodies := int64(0)
-	for _, run := range r.records.runs {
-		bodies += int64(run.length)
-	}
-	if bodies != int64(h.bodiesLength) {
-		return false, errRecords
-	}
-	for _, run := range r.records.runs {
-		sum, err := r.window.checksum(at, int64(run.length))
-		if err != nil || sum != run.checksum {
-			return false, err
-		}
-		at += int64(run.length)
-	}
+	j.next++
+	j.previous = h.checksum
 	return true, nil
 }
 
@@ -288,7 +253,7 @@ func (r *recovery) readRecords(s *segment, h head) (bool, error) {
 // acknowledged.
 func (r *recovery) checkTail(s *segment) error {
 	if r.sealed {
-		return vfs.Corruptf(r.log.path(fileName(s.number+1, segmentSuffix)), 0, "it is missing: %s says that it follows", s.name)
+		return vfs.Corruptf(r.journal.path(fileName(s.number+1, segmentSuffix)), 0, "it is missing: %s says that it follows", s.name)
 	}
 	for pos := r.end; pos < s.size; {
 		b, err := r.window.at(pos, min(windowBytes, s.size-pos))
@@ -299,9 +264,9 @@ func (r *recovery) checkTail(s *segment) error {
 		if pos+int64(n) < s.size {
 			n -= headBytes // a head that begins here is checked in the next window
 		}
-		for i := nextHead(b, 0); i < n; i = nextHead(b, i+1) {
-			if h, ok := decodeHead(b[i:], s.salt, pos+int64(i)); ok && h.syncedThrough >= r.log.next {
-				return vfs.Corruptf(s.name, r.end, "batch %d is damaged, and was durable when batch %d was written", r.log.next, h.number)
+		for i := findHead(b, 0); i < n; i = findHead(b, i+1) {
+			if h, ok := decodeHead(b[i:], s.salt, pos+int64(i)); ok && h.syncedThrough >= r.journal.next {
+				return vfs.Corruptf(s.name, r.end, "batch %d is damaged, and was durable when batch %d was written", r.journal.next, h.number)
 			}
 		}
 		pos += int64(n)
@@ -309,9 +274,9 @@ func (r *recovery) checkTail(s *segment) error {
 	return nil
 }
 
-// nextHead returns the first offset at or after from where a batch head may begin. It searches for the
+// findHead returns the first offset at or after from where a batch head may begin. It searches for the
 // magic, because most of a new file is empty.
-func nextHead(b []byte, from int) int {
+func findHead(b []byte, from int) int {
 	i := bytes.Index(b[from:], binary.BigEndian.AppendUint32(nil, batchMagic))
 	if i < 0 {
 		return len(b)
@@ -322,18 +287,18 @@ func nextHead(b []byte, from int) int {
 // repair makes the recovered log durable, because it counts from here on, and
 // removes the rest. If it is interrupted, the next recovery repeats it.
 func (r *recovery) repair() error {
-	l := r.log
+	j := r.journal
 	for _, name := range r.spares {
-		if err := l.fs.Remove(l.path(name)); err != nil {
+		if err := j.fs.Remove(j.path(name)); err != nil {
 			return err
 		}
 	}
 	if len(r.files) > 0 {
-		if err := r.repairLast(l.active()); err != nil {
+		if err := r.repairLast(j.active()); err != nil {
 			return err
 		}
 	}
-	if err := l.fs.SyncDir(l.dir); err != nil {
+	if err := j.fs.SyncDir(j.dir); err != nil {
 		return err
 	}
 	return r.repairSeal()
@@ -342,12 +307,12 @@ func (r *recovery) repair() error {
 // repairSeal seals the second to last segment again, unless its seal is known to be durable. A batch in
 // the last segment proves that.
 func (r *recovery) repairSeal() error {
-	l := r.log
-	n := len(l.index.segments)
+	j := r.journal
+	n := len(j.segments)
 	if n < 2 || r.last > 0 {
 		return nil
 	}
-	return l.seal(l.index.segments[n-2], r.previousEnd)
+	return j.seal(j.segments[n-2], r.previousEnd)
 }
 
 // repairLast clears the head of the dropped batch, after the last complete one, so that no

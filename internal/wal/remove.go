@@ -2,44 +2,45 @@ package wal
 
 import "github.com/raft/raft/internal/vfs"
 
-// remove queues segments for removal in the background.
-func (l *Log) remove(segments []*segment) {
-	l.mu.Lock()
-	l.removals = append(l.removals, segments...)
-	start := len(l.removals) > 0 && !l.removing
-	l.removing = l.removing || start
-	l.mu.Unlock()
+// removeOldest queues the first n segments for removal in the background. The catalog must not refer to them.
+func (j *journal) removeOldest(n int) {
+	j.mu.Lock()
+	j.removals = append(j.removals, j.segments[:n]...)
+	j.segments = j.segments[n:]
+	start := len(j.removals) > 0 && !j.removing
+	j.removing = j.removing || start
+	j.mu.Unlock()
 	switch {
 	case !start:
-	case l.options.Inline:
-		l.removeAll()
+	case j.options.Inline:
+		j.removeAll()
 	default:
-		l.background.Go(l.removeAll)
+		j.background.Go(j.removeAll)
 	}
 }
 
 // removeAll removes the queued segments, oldest first. Each removal is durable before the next begins,
 // because the remaining segments must be consecutive.
-func (l *Log) removeAll() {
+func (j *journal) removeAll() {
 	for {
-		l.mu.Lock()
-		if len(l.removals) == 0 || l.removeErr != nil {
-			l.removing = false
-			l.mu.Unlock()
+		j.mu.Lock()
+		if len(j.removals) == 0 || j.removeErr != nil {
+			j.removing = false
+			j.mu.Unlock()
 			return
 		}
-		s, keeps := l.removals[0], len(l.recycled) < maxRecycled
-		l.mu.Unlock()
+		s, keeps := j.removals[0], len(j.recycled) < maxRecycled
+		j.mu.Unlock()
 
-		err := l.removeOne(s, keeps && s.size == l.options.SegmentBytes)
+		err := j.removeOne(s, keeps && s.size == j.options.SegmentBytes)
 
-		l.mu.Lock()
+		j.mu.Lock()
 		if err != nil {
-			l.removeErr = err
+			j.removeErr = err
 		} else {
-			l.removals = l.removals[1:]
+			j.removals = j.removals[1:]
 		}
-		l.mu.Unlock()
+		j.mu.Unlock()
 	}
 }
 
@@ -48,16 +49,16 @@ const maxRecycled = 2
 
 // removeOne removes a segment, or turns it into a spare. It releases the file once all
 // reads of it have ended.
-func (l *Log) removeOne(s *segment, keep bool) error {
-	name := l.path(fileName(s.number, spareSuffix))
+func (j *journal) removeOne(s *segment, keep bool) error {
+	name := j.path(fileName(s.number, spareSuffix))
 	var err error
 	if keep = keep && !s.file.Lost(s.name, s.size); keep {
-		err = l.fs.Rename(s.name, name)
+		err = j.fs.Rename(s.name, name)
 	} else {
-		err = vfs.RemoveIfExists(l.fs, s.name)
+		err = vfs.RemoveIfExists(j.fs, s.name)
 	}
 	if err == nil {
-		err = l.fs.SyncDir(l.dir)
+		err = j.fs.SyncDir(j.dir)
 	}
 	if err != nil {
 		return err
@@ -68,8 +69,8 @@ func (l *Log) removeOne(s *segment, keep bool) error {
 		_ = s.file.Close()
 		return nil
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.recycled = append(l.recycled, spare{name, s.file, s.size, s.size})
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.recycled = append(j.recycled, spare{name, s.file, s.size, s.size})
 	return nil
 }

@@ -23,8 +23,10 @@ func segmentNumbers(fs vfs.FS, dir string) (numbers []uint64) {
 // replayPart reads segments up to the first damage or gap. It returns a log of what came before, even with
 // an error. The caller must abandon that log.
 func replayPart(fs vfs.FS, dir string, numbers []uint64) (l *Log, err error) {
-	l = &Log{fs: fs, dir: dir, lock: io.NopCloser(nil), failed: errReadOnly, closing: make(chan struct{})}
-	r, all := &recovery{log: l}, segmentNumbers(fs, dir)
+	l = new(Log)
+	l.init(fs, dir, Options{}, io.NopCloser(nil), &l.index)
+	l.failed = errReadOnly
+	r, all := newRecovery(&l.journal, &logReplay{index: &l.index}), segmentNumbers(fs, dir)
 	for _, number := range numbers {
 		isLast := !slices.Contains(all, number+1)
 		if err := r.replay(number, isLast); err != nil || isLast {
@@ -64,9 +66,6 @@ func Damage(fs vfs.FS, dir string) (found []error) {
 func UpToDamage(fs vfs.FS, dir string) *Log {
 	l, _ := replayPart(fs, dir, segmentNumbers(fs, dir))
 	x := &l.index
-	if len(x.segments) > 0 {
-		l.active().end = x.last.Index // its header may be the damage
-	}
 	absent := x.last.Index
 	for _, s := range x.segments {
 		if len(s.spans) > 0 {

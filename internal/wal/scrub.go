@@ -11,18 +11,20 @@ import (
 
 // Scrub reads the durable part of all segments, and returns a *CorruptError for the first damage. It may
 // be called from any goroutine, and blocks no other call.
-func (l *Log) Scrub(pace vfs.Pace) error {
-	l.mu.RLock()
-	segments := slices.Clone(l.index.segments)
-	l.mu.RUnlock()
-	var r recovery
+func (l *Log) Scrub(pace vfs.Pace) error { return l.scrub(&batchReader{records: new(records)}, pace) }
+
+// scrub checks the segments in order.
+func (j *journal) scrub(r *batchReader, pace vfs.Pace) error {
+	j.mu.RLock()
+	segments := slices.Clone(j.segments)
+	j.mu.RUnlock()
 	for _, s := range segments {
-		filled, isSealed := l.extent(s)
+		filled, isSealed := j.extent(s)
 		if filled == 0 {
 			continue
 		}
-		err := r.scrub(l.fs, s, filled, isSealed, pace)
-		if still, _ := l.extent(s); still == 0 && errors.As(err, new(*CorruptError)) {
+		err := r.scrub(j.fs, s, filled, isSealed, pace)
+		if still, _ := j.extent(s); still == 0 && errors.As(err, new(*CorruptError)) {
 			continue // it was removed meanwhile, and another segment may have its file
 		}
 		if err != nil {
@@ -34,19 +36,19 @@ func (l *Log) Scrub(pace vfs.Pace) error {
 
 // extent returns where the batches of a segment end, or 0 if it was removed. Its seal is known to be
 // durable once the next segment has a batch.
-func (l *Log) extent(s *segment) (filled int64, isSealed bool) {
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	i := slices.Index(l.index.segments, s)
+func (j *journal) extent(s *segment) (filled int64, isSealed bool) {
+	j.mu.RLock()
+	defer j.mu.RUnlock()
+	i := slices.Index(j.segments, s)
 	if i < 0 {
 		return 0, false
 	}
-	later := l.index.segments[i+1:]
+	later := j.segments[i+1:]
 	return s.filled, len(later) > 0 && later[0].filled > later[0].length()
 }
 
 // scrub checks a segment. It reopens the file, because the next start will find it by its name.
-func (r *recovery) scrub(fs vfs.FS, known *segment, filled int64, isSealed bool, pace vfs.Pace) error {
+func (r *batchReader) scrub(fs vfs.FS, known *segment, filled int64, isSealed bool, pace vfs.Pace) error {
 	file, err := fs.Open(known.name)
 	if errors.Is(err, iofs.ErrNotExist) {
 		return vfs.Corruptf(known.name, 0, "it is missing")
@@ -81,7 +83,7 @@ func (r *recovery) scrub(fs vfs.FS, known *segment, filled int64, isSealed bool,
 }
 
 // scrubBatch advances past the next batch if that is intact, including its zero padding.
-func (r *recovery) scrubBatch(s *segment) (whole bool, err error) {
+func (r *batchReader) scrubBatch(s *segment) (whole bool, err error) {
 	h, whole, err := r.readHead(s)
 	if whole {
 		whole, err = r.readRecords(s, h)

@@ -2,46 +2,63 @@ package wal
 
 import (
 	"errors"
+	"sync"
 
-	"github.com/raft/raft/internal/crc32c"
 	"github.com/raft/raft/internal/vfs"
 )
 
+// segment is one file of the log.
+type segment struct {
+	header
+	name string
+	file vfs.File
+
+	filled int64 // where its durable batches end; guarded by the journal's mu
+
+	// written is the offset up to which the file is known to have been written before.
+	// The appending goroutine owns it.
+	written int64
+
+	// use is held for reading while the file is read, and for writing while it is
+	// closed.
+	use sync.RWMutex
+}
+
 // createMarker creates the marker file. The first segment must be durable by then.
-func (l *Log) createMarker() error {
-	if l.hasMarker {
+func (j *journal) createMarker() error {
+	if j.hasMarker {
 		return nil
 	}
-	file, err := l.fs.Create(l.path(markerName))
+	file, err := j.fs.Create(j.path(markerName))
 	if err != nil {
 		return err
 	}
 	if err := file.Close(); err != nil {
 		return err
 	}
-	return l.fs.SyncDir(l.dir)
+	return j.fs.SyncDir(j.dir)
 }
 
 // makeRoom switches to a new segment unless size bytes fit into the active one. The next file is chosen
 // once the active one is half full, because a file to recycle may have become free by then.
-func (l *Log) makeRoom(size int64) error {
-	if old, end := l.active(), l.position; end+size+sealBytes+l.reserve > old.size {
+func (j *journal) makeRoom(size int64) error {
+	if old, end := j.active(), j.position; end+size+sealBytes+j.reserve > old.size {
 		if err := old.checkName(); err != nil {
 			return err
 		}
-		err := l.addSegment(old.number+1, size)
+		err := j.addSegment(old.number+1, size)
 		if errors.Is(err, ErrNoRoom) && end+size+sealBytes <= old.size {
 			return nil // the batch uses the reserve
 		}
 		if err != nil {
 			return err
 		}
-		if err := l.seal(old, end); err != nil {
+		if err := j.seal(old, end); err != nil {
 			return err
 		}
 	}
-	if l.spare == nil && l.position+size > l.active().size/2 {
-		l.startSpare()
+	if j.spare == nil && j.position+size > j.active().size/2 {
+		j.startSpare()
 	}
 	return nil
 }
@@ -56,53 +73,50 @@ func (s *segment) checkName() error {
 
 // addSegment durably creates a segment for a batch of room bytes, and makes it the
 // active one.
-func (l *Log) addSegment(number uint64, room int64) error {
-	h := header{number: number, salt: l.options.Random(), firstBatch: l.next, previous: l.previous, base: l.index.summary}
-	defer l.spareBytes.Store(0)
-	spare, err := l.claimSpare(number, h.length()+room+sealBytes+l.reserve)
+func (j *journal) addSegment(number uint64, room int64) error {
+	h := header{number: number, salt: j.options.Random(), firstBatch: j.next, previous: j.previous, base: j.catalog.base()}
+	defer j.spareBytes.Store(0)
+	spare, err := j.claimSpare(number, h.length()+room+sealBytes+j.reserve)
 	if err != nil {
-		return l.refusal(err)
+		return j.refusal(err)
 	}
 	h.size = spare.size
 	s := &segment{
-		header: h, name: l.path(fileName(number, segmentSuffix)), file: spare.file,
-		end: h.base.last.Index, filled: h.length(), written: spare.written,
+		header: h, name: j.path(fileName(number, segmentSuffix)), file: spare.file,
+		filled: h.length(), written: spare.written,
 	}
-	if err := l.installSegment(s, spare.name); err != nil {
+	if err := j.installSegment(s, spare.name); err != nil {
 		return errors.Join(err, spare.file.Close())
 	}
-	l.mu.Lock()
-	l.index.segments = append(l.index.segments, s)
-	l.mu.Unlock()
-	l.position = h.length()
+	j.mu.Lock()
+	j.segments = append(j.segments, s)
+	j.catalog.addSegment(s)
+	j.mu.Unlock()
+	j.position = h.length()
 	return nil
 }
 
 // installSegment writes the header of a new segment, and then renames its spare file. Both steps are
 // durable.
-func (l *Log) installSegment(s *segment, spare string) error {
+func (j *journal) installSegment(s *segment, spare string) error {
 	if _, err := s.file.WriteAt(s.header.encode(), 0); err != nil {
 		return err
 	}
 	if err := s.file.Sync(); err != nil {
 		return err
 	}
-	if err := l.fs.Rename(spare, s.name); err != nil {
+	if err := j.fs.Rename(spare, s.name); err != nil {
 		return err
 	}
-	return l.fs.SyncDir(l.dir)
+	return j.fs.SyncDir(j.dir)
 }
 
 // seal records at the end of a segment that it has a successor, so that the loss of
 // the successor is noticed. A seal has the number of the batch that follows.
-func (l *Log) seal(s *segment, offset int64) error {
+func (j *journal) seal(s *segment, offset int64) error {
 	r := records{seal: true}
 	b := r.appendTo(make([]byte, headBytes, sealBytes))
-	h := head{
-		number: l.next, syncedThrough: l.next - 1, previous: l.previous,
-		recordsLength: uint32(len(b) - headBytes), recordChecksum: crc32c.Checksum(b[headBytes:]),
-	}
-	h.encode(b, s.salt, offset)
+	j.nextHead(b[headBytes:], 0).encode(b, s.salt, offset)
 	if _, err := s.file.WriteAt(b[:sealBytes], offset); err != nil {
 		return err
 	}

@@ -17,17 +17,17 @@ type spare struct {
 }
 
 // startSpare prepares a file for the next segment in the background.
-func (l *Log) startSpare() {
-	if l.options.Inline {
+func (j *journal) startSpare() {
+	if j.options.Inline {
 		return
 	}
-	number, size := l.active().number+1, l.nextSize()
+	number, size := j.active().number+1, j.nextSize()
 	ready := make(chan spare, 1)
-	l.spare = ready
-	l.spareBytes.Store(preparing)
-	l.background.Go(func() {
-		s, _ := l.findSpare(number, size) // claimSpare tries again
-		l.spareBytes.Store(s.size)
+	j.spare = ready
+	j.spareBytes.Store(preparing)
+	j.background.Go(func() {
+		s, _ := j.findSpare(number, size) // claimSpare tries again
+		j.spareBytes.Store(s.size)
 		ready <- s
 	})
 }
@@ -36,12 +36,12 @@ func (l *Log) startSpare() {
 const firstSegmentBytes = 512 << 10
 
 // nextSize returns the size of the next file.
-func (l *Log) nextSize() int64 {
-	size := cmp.Or(l.options.firstSegmentBytes, firstSegmentBytes)
-	if len(l.index.segments) > 0 {
-		size = max(size, 2*l.active().size)
+func (j *journal) nextSize() int64 {
+	size := cmp.Or(j.options.firstSegmentBytes, firstSegmentBytes)
+	if len(j.segments) > 0 {
+		size = max(size, 2*j.active().size)
 	}
-	return min(size, l.SegmentLimit(l.space()))
+	return min(size, j.SegmentLimit(j.space()))
 }
 
 // retryInterval is the pause between attempts to create a file while no descriptor is free.
@@ -50,28 +50,28 @@ const retryInterval = 50 * time.Millisecond
 // findSpare returns a file for a segment. It prefers a recycled one, because a sync is much slower on
 // space that is only reserved. It waits while the process has too many files open, because that is
 // temporary.
-func (l *Log) findSpare(number uint64, size int64) (spare, error) {
-	defer l.shortage.Store(nil)
+func (j *journal) findSpare(number uint64, size int64) (spare, error) {
+	defer j.shortage.Store(nil)
 	for {
-		if s, ok := l.claimRecycled(); ok {
+		if s, ok := j.claimRecycled(); ok {
 			return s, nil
 		}
-		s, err := l.makeSpare(number, size)
+		s, err := j.makeSpare(number, size)
 		if !vfs.LacksDescriptors(err) {
 			return s, err
 		}
-		l.shortage.Store(&err)
+		j.shortage.Store(&err)
 		select {
 		case <-time.After(retryInterval):
-		case <-l.closing:
+		case <-j.closing:
 			return spare{}, err
 		}
 	}
 }
 
-func (l *Log) makeSpare(number uint64, size int64) (spare, error) {
-	name := l.path(fileName(number, spareSuffix))
-	file, err := l.fs.Create(name)
+func (j *journal) makeSpare(number uint64, size int64) (spare, error) {
+	name := j.path(fileName(number, spareSuffix))
+	file, err := j.fs.Create(name)
 	if err != nil {
 		return spare{}, err
 	}
@@ -80,39 +80,39 @@ func (l *Log) makeSpare(number uint64, size int64) (spare, error) {
 		err = file.Sync()
 	}
 	if err != nil {
-		return spare{}, errors.Join(err, file.Close(), l.fs.Remove(name))
+		return spare{}, errors.Join(err, file.Close(), j.fs.Remove(name))
 	}
 	return spare{name, file, size, 0}, nil
 }
 
 // claimRecycled returns the file of a removed segment.
-func (l *Log) claimRecycled() (spare, bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	n := len(l.recycled)
+func (j *journal) claimRecycled() (spare, bool) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	n := len(j.recycled)
 	if n == 0 {
 		return spare{}, false
 	}
-	s := l.recycled[n-1]
-	l.recycled = l.recycled[:n-1]
+	s := j.recycled[n-1]
+	j.recycled = j.recycled[:n-1]
 	return s, true
 }
 
 // claimSpare returns a file of at least size bytes. If the background attempt failed, it tries again,
 // because space may have become free.
-func (l *Log) claimSpare(number uint64, size int64) (s spare, err error) {
-	l.awaitsSpare.Store(true)
-	defer l.awaitsSpare.Store(false)
-	if l.spare != nil {
-		s = <-l.spare
-		l.spare = nil
+func (j *journal) claimSpare(number uint64, size int64) (s spare, err error) {
+	j.awaitsSpare.Store(true)
+	defer j.awaitsSpare.Store(false)
+	if j.spare != nil {
+		s = <-j.spare
+		j.spare = nil
 	}
-	l.spareBytes.Store(preparing)                      // until the segment is added, so that MeasureRoom makes no second one
+	j.spareBytes.Store(preparing)                      // until the segment is added, so that MeasureRoom makes no second one
 	for s.file == nil || s.file.Lost(s.name, s.size) { // a spare holds nothing, so another one will do
-		if err := l.dropSpare(s); err != nil {
+		if err := j.dropSpare(s); err != nil {
 			return spare{}, err
 		}
-		if s, err = l.findSpare(number, l.nextSize()); err != nil {
+		if s, err = j.findSpare(number, j.nextSize()); err != nil {
 			return spare{}, err
 		}
 		if s.written == 0 {
@@ -122,29 +122,29 @@ func (l *Log) claimSpare(number uint64, size int64) (s spare, err error) {
 	if size > s.size {
 		s.size = size
 		if err := s.file.Allocate(size); err != nil {
-			return spare{}, errors.Join(err, l.dropSpare(s))
+			return spare{}, errors.Join(err, j.dropSpare(s))
 		}
 	}
 	return s, nil
 }
 
 // dropSpares removes all spares. The background work must have ended.
-func (l *Log) dropSpares() error {
-	spares := l.recycled
-	if l.spare != nil {
-		spares = append(spares, <-l.spare)
+func (j *journal) dropSpares() error {
+	spares := j.recycled
+	if j.spare != nil {
+		spares = append(spares, <-j.spare)
 	}
-	l.recycled, l.spare = nil, nil
+	j.recycled, j.spare = nil, nil
 	var err error
 	for _, s := range spares {
-		err = errors.Join(err, l.dropSpare(s))
+		err = errors.Join(err, j.dropSpare(s))
 	}
 	return err
 }
 
-func (l *Log) dropSpare(s spare) error {
+func (j *journal) dropSpare(s spare) error {
 	if s.file == nil {
 		return nil
 	}
-	return errors.Join(s.file.Close(), vfs.RemoveIfExists(l.fs, s.name))
+	return errors.Join(s.file.Close(), vfs.RemoveIfExists(j.fs, s.name))
 }
