@@ -166,12 +166,12 @@ func TestNewerVersion(t *testing.T) {
 	for _, s := range fixtures(t) {
 		for _, name := range s.order {
 			file := slices.Clone(s.files[name])
-			binary.BigEndian.PutUint32(file[8:], version+1)
+			binary.BigEndian.PutUint32(file[8:], sharedVersion+1)
 			disk := s.disk.CrashClone(vfs.CrashKeep, 0)
 			require.NoError(t, disk.Put(name, fixChecksums(file)))
 			err := s.checkOpen(t, disk, false, "newer")
 			require.ErrorContains(t, err, name)
-			require.ErrorContains(t, err, "format version 2")
+			require.ErrorContains(t, err, "format version 3")
 
 			require.NoError(t, disk.Put(name, []byte(strings.Repeat("x", headerBytes))))
 			require.ErrorContains(t, s.checkOpen(t, disk, false, "no segment"), "does not begin like")

@@ -50,6 +50,7 @@ func TestObsoleteFilesMayBeDeletedOrReplaced(t *testing.T) {
 		for i := uint64(1); i <= 40; i++ {
 			require.NoError(t, log.Append(Batch{Runs: []Run{rawRun(1, i, strings.Repeat("x", 300))}}))
 			log.background.Wait()
+			log.remover.Wait()
 			for name, content := range disk.Files() {
 				if strings.HasSuffix(name, spareSuffix) || i > 20 && strings.HasSuffix(name, segmentSuffix) && name != log.active().name {
 					require.NoError(t, disk.Remove(name))

@@ -2,7 +2,8 @@
 // of the log, and compact its beginning. They may also discard the whole log and
 // restart it at a later index. Entries are opaque bytes in runs of one term. The log
 // also keeps a commit index, and a state of the caller that is replaced as a whole.
-// Each [Log.Append] is atomic, and costs one write and one sync.
+// Each [Log.Append] is atomic, and costs one write and one sync. A [Shared] holds many
+// such logs in one sequence of files, and changes any number of them with one sync.
 //
 //	log, contents, err := wal.Open(vfs.OS(), "node1.raft", wal.Options{})
 //	err = log.Append(wal.Batch{State: vote, Runs: []wal.Run{{Term: 2, First: 7, Count: 1, Body: entry}}})
@@ -122,4 +123,66 @@
 // batch, which a later write must not complete. It rewrites the last batch, which counts
 // from here on but is not known to be durable. If the last file has no batch yet,
 // recovery seals the previous file again.
+//
+// # The shared log
+//
+// A [Shared] has the same files, batches and seals. Its headers have version 2, so a release that knows only
+// version 1 refuses them as newer. Bytes 48 to 56 hold the number of the first segment that is needed, bytes
+// 56 to 88 are zero, and the state is the owner. A header repeats nothing about keys.
+//
+//	records   7 relocation  see below           says where kept data of a key is from here on
+//	          8 change      see below           is one Change
+//	          9 owner       u32 length, bytes   empty: there is none
+//	         10 first       u64 number          no earlier segment is needed
+//
+//	7 and 8   u64 key
+//	          u8 flags                          1 clear, 2 has a label, 4 has a state
+//	          u64 commit index
+//	          u64 index, u64 term               of the compacted entry
+//	          u64 index, u64 term               of the last entry
+//	          u32 number of runs
+//	          u32 length, bytes                 of the label, if it has one
+//	          u32 length, bytes                 of the state, if it has one
+//	          for each run: u64 term, u64 first, u32 count, u32 total, u32 length, u32 checksum
+//
+// Records appear and take effect in this order, and only 7 and 8 may repeat. The bodies follow in the order
+// of the runs. A body holds total entries, of which the first count are valid.
+//
+// Both kinds state the positions that the log of the key has afterwards, so each can be applied without
+// earlier records. A change discards the entries from its first run on, or else those after its last entry.
+// It also discards the compacted ones, and then adds its runs. A relocation changes no position. Each of its
+// runs replaces the whole runs that hold the same entries. A run with a total of 0 has no body, and says
+// that its entries are lost.
+//
+// Recovery replays the segments that exist. The log of a key may have holes meanwhile, which later
+// relocations fill. At the end each log must be complete, and the first segment must exist.
+//
+// # Cleaning
+//
+// Only the oldest segment is ever removed, so a record never outlives one that overrides it. Cleaning first
+// relocates what that segment keeps: entries, and the latest label, state and positions of keys. It builds
+// these records from the index, in the batch that carries them. Neighbouring runs of one term are merged
+// into bodies of up to 64 KiB. The batch with the last relocation names the new first segment, and the file
+// is removed after its sync. So an idle key pins no file.
+//
+// The live bytes are the bodies, labels and states, plus [RunOverhead] for each run and key. Cleaning starts
+// when the segments exceed twice the live bytes plus four segments, or when the volume is short of room. In
+// both cases half a segment must be dead. A segment that keeps nothing is removed at once. Each Append
+// relocates up to twice the size of its changes, plus 64 KiB. So under a writer that never pauses, and whose
+// batches are much smaller than a segment, all files stay below three times the live bytes plus eight
+// segments. When the live bytes shrink, the files follow as cleaning proceeds.
+//
+// The index takes 32 bytes for a run, which is at most an eighth of its live bytes. Its lists have up to a
+// quarter more slots while they grow, and up to twice as many after a compaction. A key takes about 300
+// bytes, up to 16 free slots, and its label and state.
+//
+// With Options.KeepsReserve, entries are refused while less than two and a half segments of the volume would
+// stay available. A segment is at most a 32nd of a volume, unless that is tiny. shared_room.go has the rules.
+//
+// # Damage in the shared log
+//
+// Damage to a header, a head or records may hide a vote of any key, so it is an error for the whole log.
+// A damaged body in a batch that is known to have been durable harms only its key, and only while the key
+// keeps those entries. Cleaning records such entries as lost. If the last complete batch has a damaged body,
+// recovery adds an empty batch, so that the evidence outlasts the repair.
 package wal

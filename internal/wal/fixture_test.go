@@ -175,7 +175,7 @@ func (s *fixture) checkOpen(t *testing.T, disk *vfs.Memory, mayLose bool, how st
 func checkDamage(t *testing.T, files map[string][]byte, err error, how string) {
 	var corrupt *CorruptError
 	var newer vfs.NewerError
-	if errors.As(err, &newer) {
+	if errors.As(err, &newer) || errors.Is(err, ErrShared) {
 		return
 	}
 	require.ErrorAs(t, err, &corrupt, how)

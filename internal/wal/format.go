@@ -2,6 +2,7 @@ package wal
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -71,10 +72,21 @@ type header struct {
 
 // base is the part of a header that repeats earlier records.
 type base struct {
-	summary
+	summary             // version 2 has only the state, which is the owner
+	firstSegment uint64 // the oldest segment that is needed; 0 in version 1
 }
 
-func (b base) equal(other base) bool { return b.summary.equal(other.summary) }
+func (b base) equal(other base) bool {
+	return b.summary.equal(other.summary) && b.firstSegment == other.firstSegment
+}
+
+// version returns the format of a header with this base.
+func (b base) version() uint32 {
+	if b.firstSegment != 0 {
+		return sharedVersion
+	}
+	return version
+}
 
 // summary is everything that a log records except its entries.
 type summary struct {
@@ -96,13 +108,13 @@ func (h header) encode() []byte {
 	b := make([]byte, h.length())
 	copy(b, segmentMagic)
 	put := binary.BigEndian
-	put.PutUint32(b[8:], version)
+	put.PutUint32(b[8:], h.base.version())
 	// b[12:16] is the checksum.
 	put.PutUint64(b[16:], h.number)
 	put.PutUint64(b[24:], h.salt)
 	put.PutUint64(b[32:], uint64(h.size))
 	put.PutUint64(b[40:], h.firstBatch)
-	put.PutUint64(b[48:], h.base.commit)
+	put.PutUint64(b[48:], cmp.Or(h.base.firstSegment, h.base.commit))
 	put.PutUint64(b[56:], h.base.compacted.Index)
 	put.PutUint64(b[64:], h.base.compacted.Term)
 	put.PutUint64(b[72:], h.base.last.Index)
@@ -130,8 +142,8 @@ func headerLength(b []byte) (int64, error) {
 	switch v := binary.BigEndian.Uint32(b[8:]); {
 	case v == 0:
 		return 0, errors.New("it has format version 0, which there never was")
-	case v != version:
-		return 0, vfs.NewerError{Have: v, Known: version}
+	case v > sharedVersion:
+		return 0, vfs.NewerError{Have: v, Known: sharedVersion}
 	}
 	state := binary.BigEndian.Uint32(b[92:])
 	if state > maxStateBytes {
@@ -155,13 +167,17 @@ func decodeHeader(b []byte) (header, error) {
 			last:      Position{get.Uint64(b[72:]), get.Uint64(b[80:])},
 		}},
 	}
+	if get.Uint32(b[8:]) == sharedVersion {
+		h.base = base{firstSegment: get.Uint64(b[48:])}
+	}
 	if b[96] != 0 {
 		h.base.state = append([]byte{}, b[headerBytes:headerBytes+get.Uint32(b[92:])]...)
 	}
 	if !bytes.Equal(h.encode(), b) {
 		return header{}, errors.New("its header has bytes that mean nothing")
 	}
-	if h.number > maxNumber || h.firstBatch == 0 || h.firstBatch > maxNumber || h.base.last.Index > maxNumber {
+	if h.number > maxNumber || h.firstBatch == 0 || h.firstBatch > maxNumber || h.base.last.Index > maxNumber ||
+		h.base.firstSegment > h.number {
 		return header{}, errors.New("its header has numbers that there cannot be")
 	}
 	if base := h.base; base.compacted.Index > base.commit || base.commit > base.last.Index {

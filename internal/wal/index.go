@@ -22,11 +22,12 @@ type indexedSegment struct {
 // span is a run of entries in a segment.
 type span struct {
 	first    uint64
-	count    uint32 // of entries that were not replaced
-	total    uint32 // of entries in the body
-	offset   uint32 // of the body
-	length   uint32 // of the body
-	checksum uint32 // of the body
+	count    uint32    // of entries that were not replaced
+	total    uint32    // of entries in the body
+	offset   uint32    // of the body
+	length   uint32    // of the body
+	checksum uint32    // of the body
+	segment  segmentID // set only by a Shared
 }
 
 func (s span) last() uint64 { return s.first + uint64(s.count) - 1 }
@@ -50,7 +51,7 @@ func (x *index) apply(r *records, offset int64) {
 		x.compact(r.compact)
 	}
 	for _, run := range r.runs {
-		s.spans = append(s.spans, span{run.first, run.count, run.count, uint32(offset), run.length, run.checksum})
+		s.spans = append(s.spans, span{run.first, run.count, run.count, uint32(offset), run.length, run.checksum, 0})
 		offset += int64(run.length)
 		if len(x.terms) == 0 || x.terms[len(x.terms)-1].Term != run.term {
 			x.terms = append(x.terms, TermStart{run.first, run.term})

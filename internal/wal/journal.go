@@ -35,12 +35,13 @@ type journal struct {
 	mu       sync.RWMutex // never held for I/O; also guards the catalog
 	segments []*segment   // oldest first; written by the goroutine that appends
 
-	recycled   []spare    // guarded by mu: files of removed segments
-	removals   []*segment // guarded by mu: to be removed, oldest first
-	removing   bool       // guarded by mu: removeAll is running
-	removeErr  error      // guarded by mu
-	background sync.WaitGroup
-	closing    chan struct{} // closed to end waits for descriptors
+	recycled   []spare        // guarded by mu: files of removed segments
+	removals   []*segment     // guarded by mu: to be removed, oldest first
+	removing   bool           // guarded by mu: removeAll is running
+	removeErr  error          // guarded by mu
+	background sync.WaitGroup // waits for spares
+	remover    sync.WaitGroup // waits for removeAll
+	closing    chan struct{}  // closed to end waits for descriptors
 
 	spareBytes  atomic.Int64          // the size of the file in spare; 0 if there is none
 	awaitsSpare atomic.Bool           // an Append needs the next file
@@ -222,6 +223,7 @@ var (
 func (j *journal) release() error {
 	j.CancelWaits()
 	j.background.Wait()
+	j.remover.Wait()
 	err := j.dropSpares()
 	for _, s := range append(j.removals, j.segments...) {
 		s.use.Lock()

@@ -164,8 +164,13 @@ func newRun(term, first uint64, bodies ...string) Run {
 	return r
 }
 
+// runReader is a Log, or one key of a Shared.
+type runReader interface {
+	Read(first, last uint64, maxBytes int) ([]Run, error)
+}
+
 // observe reads the whole log, about maxBytes at a time.
-func observe(log *Log, c Contents, maxBytes int) (*model, error) {
+func observe(log runReader, c Contents, maxBytes int) (*model, error) {
 	w := &model{state: c.State, commit: c.Commit, compacted: c.Compacted}
 	for next := c.Compacted.Index + 1; next <= c.Last.Index; {
 		runs, err := log.Read(next, c.Last.Index, maxBytes)

@@ -41,7 +41,7 @@ func (x *outline) termAt(i uint64) (uint64, bool) {
 
 // contents returns a copy.
 func (x *outline) contents() Contents {
-	return Contents{State: bytes.Clone(x.state), Commit: x.commit, Compacted: x.compacted, Last: x.last, Terms: slices.Clone(x.terms)}
+	return Contents{State: bytes.Clone(x.state), Commit: x.commit, Compacted: x.compacted, Last: x.last, Terms: append([]TermStart(nil), x.terms...)}
 }
 
 // prepare sets r to the records of a batch. It returns an error if the batch does not fit the log.
@@ -130,6 +130,38 @@ func (x *outline) checkCompaction(to Position, last uint64) error {
 	return nil
 }
 
+// positionsAfter returns the positions of the log after a checked batch. The state is nil.
+func (x *outline) positionsAfter(r *records) summary {
+	after := summary{commit: max(x.commit, r.commit, r.compact.Index), compacted: x.compacted, last: x.last}
+	if r.compact != (Position{}) {
+		after.compacted = r.compact
+		if r.truncate || r.compact.Index >= x.last.Index {
+			after.last = r.compact
+		}
+	}
+	if n := len(r.runs); n > 0 {
+		after.last = Position{r.runs[n-1].last(), r.runs[n-1].term}
+	}
+	return after
+}
+
+// noteTerm records the term of a kept entry. Entries may be noted in any order.
+func (x *outline) noteTerm(index, term uint64) {
+	i := sort.Search(len(x.terms), func(n int) bool { return x.terms[n].First > index })
+	switch {
+	case i > 0 && x.terms[i-1].Term == term:
+		return
+	case i > 0 && x.terms[i-1].First == index: // compact had to guess, because this entry was not noted yet
+		i--
+		x.terms[i].Term = term
+	default:
+		x.terms = slices.Insert(x.terms, i, TermStart{index, term})
+	}
+	if i+1 < len(x.terms) && x.terms[i+1].Term == term {
+		x.terms = slices.Delete(x.terms, i+1, i+2)
+	}
+}
+
 // truncate discards the entries after last.
 func (x *outline) truncate(last uint64) {
 	term, _ := x.termAt(last)
@@ -145,11 +177,11 @@ func (x *outline) compact(to Position) {
 	x.commit = max(x.commit, to.Index)
 	if to.Index >= x.last.Index {
 		x.last = to
-		x.terms = nil
+		x.terms = x.terms[:0]
 	}
 	kept := sort.Search(len(x.terms), func(n int) bool { return x.terms[n].First > to.Index+1 })
 	if kept > 0 {
-		x.terms = slices.Clone(x.terms[kept-1:])
+		x.terms = slices.Delete(x.terms, 0, kept-1)
 		x.terms[0].First = to.Index + 1
 	}
 }

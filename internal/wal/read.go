@@ -147,19 +147,53 @@ func gapBefore(ranges []fileRange, s *segment, next span) (gap int64, near bool)
 
 // read reads the range, verifies its runs and appends them to runs.
 func (p fileRange) read(runs []Run) ([]Run, error) {
-	bytes := buffer.Uncleared(int(p.length))[:p.length]
-	if n, err := p.segment.file.ReadAt(bytes, p.offset); err == io.EOF && n < len(bytes) {
-		return nil, vfs.Corruptf(p.segment.name, p.offset+int64(n), "it ends there, before entries that were written")
-	} else if n < len(bytes) {
-		return nil, fmt.Errorf("%s: %w", p.segment.name, err)
+	bytes, err := p.load()
+	if err != nil {
+		return nil, err
 	}
 	for i, s := range p.spans {
-		start := int64(s.offset) - p.offset
-		body := bytes[start : start+int64(s.length) : start+int64(s.length)]
-		if crc32c.Checksum(body) != s.checksum {
-			return nil, vfs.Corruptf(p.segment.name, int64(s.offset), "entries %d to %d are not what was written", s.first, s.last())
+		body := p.body(bytes, s)
+		if err := p.segment.checkBody(s, body); err != nil {
+			return nil, err
 		}
 		runs = append(runs, Run{Term: p.terms[i], First: s.first, Count: int(s.count), Total: int(s.total), Body: body})
 	}
 	return runs, nil
+}
+
+// load returns the bytes of the range, unverified.
+func (p fileRange) load() ([]byte, error) {
+	bytes := buffer.Uncleared(int(p.length))[:p.length]
+	return bytes, p.segment.readAt(bytes, p.offset)
+}
+
+// body returns the part of the loaded bytes that belongs to a span.
+func (p fileRange) body(bytes []byte, s span) []byte {
+	start := int64(s.offset) - p.offset
+	return bytes[start : start+int64(s.length) : start+int64(s.length)]
+}
+
+// readAt fills b with bytes that were written.
+func (s *segment) readAt(b []byte, offset int64) error {
+	if n, err := s.file.ReadAt(b, offset); err == io.EOF && n < len(b) {
+		return vfs.Corruptf(s.name, offset+int64(n), "it ends there, before entries that were written")
+	} else if n < len(b) {
+		return fmt.Errorf("%s: %w", s.name, err)
+	}
+	return nil
+}
+
+// checkBody returns a *CorruptError unless body is what was written for a span.
+func (s *segment) checkBody(run span, body []byte) error {
+	if run.isLost() {
+		return lostError(s, run)
+	}
+	if crc32c.Checksum(body) != run.checksum {
+		return damageError(s, run)
+	}
+	return nil
+}
+
+func damageError(in *segment, s span) error {
+	return vfs.Corruptf(in.name, int64(s.offset), "entries %d to %d are not what was written", s.first, s.last())
 }

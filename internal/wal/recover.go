@@ -36,6 +36,8 @@ type recovery struct {
 	last    int64 // where its last batch starts; 0: it has none
 	padding int64 // the bytes at the end of its last batch that no checksum covers
 	sealed  bool  // it ends with a seal
+
+	endsDamaged bool // the last batch of the log has a damaged body
 }
 
 func newRecovery(j *journal, replay replayer) *recovery {
@@ -128,7 +130,7 @@ func (r *recovery) replay(number uint64, isLast bool) error {
 	j.catalog.addSegment(s)
 	r.previousEnd, r.last, r.end, r.padding, r.sealed = r.end, 0, s.length(), 0, false
 	for {
-		more, err := r.readBatch(s)
+		more, err := r.readBatch(s, isLast)
 		if err != nil {
 			return err
 		}
@@ -155,13 +157,10 @@ func (r *recovery) readHeader(s *segment, number uint64, size int64) error {
 	if err != nil {
 		return err
 	}
-	length, err := headerLength(b)
-	if newer, ok := err.(vfs.NewerError); ok {
-		if r.fitsKnownVersion(size) {
-			err = newer.Corrupt()
-		}
-		return fmt.Errorf("%s: %w", s.name, err)
+	if v := binary.BigEndian.Uint32(b[8:]); string(b[:8]) == segmentMagic && v != 0 && v != r.version() {
+		return r.versionError(s, v, size)
 	}
+	length, err := headerLength(b)
 	if err != nil {
 		return corrupt("%v", err)
 	}
@@ -183,6 +182,27 @@ func (r *recovery) readHeader(s *segment, number uint64, size int64) error {
 	return nil
 }
 
+// version returns the format that the catalog reads.
+func (r *recovery) version() uint32 { return r.journal.catalog.base().version() }
+
+// versionError returns the error for a header of another version.
+func (r *recovery) versionError(s *segment, have uint32, size int64) error {
+	var err error
+	switch isDamage := r.fitsKnownVersion(size); {
+	case isDamage && r.version() == sharedVersion:
+		return vfs.Corruptf(s.name, 0, "its header has version %d, and the checksum of version %d", have, sharedVersion)
+	case isDamage:
+		err = vfs.NewerError{Have: have, Known: version}.Corrupt()
+	case have == version:
+		err = ErrNotShared
+	case have == sharedVersion:
+		err = ErrShared
+	default:
+		err = vfs.NewerError{Have: have, Known: r.version()}
+	}
+	return fmt.Errorf("%s: %w", s.name, err)
+}
+
 // fitsKnownVersion reports whether a header is intact except for its version.
 func (r *recovery) fitsKnownVersion(size int64) bool {
 	b, err := r.window.at(0, min(size, align(headerBytes+maxStateBytes)))
@@ -190,7 +210,7 @@ func (r *recovery) fitsKnownVersion(size int64) bool {
 		return false
 	}
 	b = bytes.Clone(b)
-	binary.BigEndian.PutUint32(b[8:], version)
+	binary.BigEndian.PutUint32(b[8:], r.version())
 	length, err := headerLength(b)
 	return err == nil && length <= size && headerChecksum(b[:length]) == binary.BigEndian.Uint32(b[12:])
 }
@@ -213,7 +233,7 @@ func (r *recovery) checkContinuity(s *segment) error {
 }
 
 // readBatch reads the next batch. It reports false if no complete batch is left.
-func (r *recovery) readBatch(s *segment) (bool, error) {
+func (r *recovery) readBatch(s *segment, isLast bool) (bool, error) {
 	j := r.journal
 	h, ok, err := r.readHead(s)
 	if !ok {
@@ -229,6 +249,11 @@ func (r *recovery) readBatch(s *segment) (bool, error) {
 	if !whole {
 		return false, err
 	}
+	if len(r.damaged) > 0 && isLast {
+		if durable, err := r.wasDurable(s, h); !durable {
+			return false, err
+		}
+	}
 	if r.records.isSeal() && h.number == j.next {
 		r.sealed = true
 		return false, nil
@@ -242,10 +267,22 @@ func (r *recovery) readBatch(s *segment) (bool, error) {
 	if err := r.replayer.apply(r.end + headBytes + int64(h.recordsLength)); err != nil {
 		return corrupt("%v", err)
 	}
+	r.isolateDamage(s)
+	r.endsDamaged = len(r.damaged) > 0
 	r.last, r.end, r.padding = r.end, r.end+h.length(), h.length()-h.unpadded()
 	j.next++
 	j.previous = h.checksum
 	return true, nil
+}
+
+// wasDurable reports whether a later batch of the segment proves that the batch at r.end was durable.
+func (r *recovery) wasDurable(s *segment, h head) (bool, error) {
+	next := r.end + h.length()
+	if next+headBytes+sealBytes > s.size {
+		return false, nil
+	}
+	_, found, err := r.findWitness(s, next, h.number)
+	return found, err
 }
 
 // checkTail checks the bytes after the last complete batch. If they show that more
@@ -255,23 +292,32 @@ func (r *recovery) checkTail(s *segment) error {
 	if r.sealed {
 		return vfs.Corruptf(r.journal.path(fileName(s.number+1, segmentSuffix)), 0, "it is missing: %s says that it follows", s.name)
 	}
-	for pos := r.end; pos < s.size; {
+	witness, found, err := r.findWitness(s, r.end, r.journal.next)
+	if found {
+		return vfs.Corruptf(s.name, r.end, "batch %d is damaged, and was durable when batch %d was written", r.journal.next, witness)
+	}
+	return err
+}
+
+// findWitness returns the number in a head, at or after an offset, that was written when a batch was durable.
+func (r *recovery) findWitness(s *segment, from int64, batch uint64) (number uint64, found bool, err error) {
+	for pos := from; pos < s.size; {
 		b, err := r.window.at(pos, min(windowBytes, s.size-pos))
 		if err != nil {
-			return err
+			return 0, false, err
 		}
 		n := len(b)
 		if pos+int64(n) < s.size {
 			n -= headBytes // a head that begins here is checked in the next window
 		}
 		for i := findHead(b, 0); i < n; i = findHead(b, i+1) {
-			if h, ok := decodeHead(b[i:], s.salt, pos+int64(i)); ok && h.syncedThrough >= r.journal.next {
-				return vfs.Corruptf(s.name, r.end, "batch %d is damaged, and was durable when batch %d was written", r.journal.next, h.number)
+			if h, ok := decodeHead(b[i:], s.salt, pos+int64(i)); ok && h.syncedThrough >= batch {
+				return h.number, true, nil
 			}
 		}
 		pos += int64(n)
 	}
-	return nil
+	return 0, false, nil
 }
 
 // findHead returns the first offset at or after from where a batch head may begin. It searches for the
@@ -321,6 +367,9 @@ func (r *recovery) repairSeal() error {
 // show bytes that are not on the disk. Other remains, of the dropped batch or of an earlier
 // use of the file, have no valid head.
 func (r *recovery) repairLast(s *segment) error {
+	if r.endsDamaged && r.last > 0 {
+		return r.confirmLast(s)
+	}
 	end := r.end - r.padding // the write may be torn in its padding, where Scrub wants zeros
 	if _, err := s.file.WriteAt(make([]byte, r.padding+min(headBytes, s.size-r.end)), end); err != nil {
 		return err
@@ -336,4 +385,30 @@ func (r *recovery) repairLast(s *segment) error {
 		at += int64(len(b))
 	}
 	return s.file.Sync()
+}
+
+// confirmLast replaces the head of the dropped batch with an empty batch. That head proves that the last
+// batch, which has a damaged body, is not torn. Since the replacement may be torn itself, a second proof
+// is written first, in the form of an incomplete batch after it.
+func (r *recovery) confirmLast(s *segment) error {
+	j := r.journal
+	write := func(h head, offset int64) (checksum uint32, err error) {
+		b := make([]byte, headBytes)
+		checksum = h.encode(b, s.salt, offset)
+		if _, err := s.file.WriteAt(b, offset); err != nil {
+			return 0, err
+		}
+		return checksum, s.file.Sync()
+	}
+	empty := j.nextHead(nil, 0)
+	incomplete := empty
+	incomplete.recordChecksum++
+	if _, err := write(incomplete, r.end+headBytes); err != nil {
+		return err
+	}
+	checksum, err := write(empty, r.end)
+	if err == nil {
+		j.advance(headBytes, checksum)
+	}
+	return err
 }

@@ -15,7 +15,7 @@ func (j *journal) removeOldest(n int) {
 	case j.options.Inline:
 		j.removeAll()
 	default:
-		j.background.Go(j.removeAll)
+		j.remover.Go(j.removeAll)
 	}
 }
 

@@ -24,6 +24,10 @@ type Room struct {
 	Secured  int64 // batches of this size in all fit into allocated files
 	Reserve  int64 // the part of Secured that callers should keep for small, vital batches
 	Segment  int64 // the size to which files grow at present
+
+	// Only of a Shared.
+	Entries int64 // a batch with entries is accepted up to this size
+	Dead    int64 // what cleaning can free
 }
 
 // reserveFor returns the size of the reserve on a volume.
@@ -40,7 +44,11 @@ func (j *journal) SegmentLimit(s vfs.Space) int64 {
 	if !s.IsKnown() {
 		return j.options.SegmentBytes
 	}
-	return min(max(min(s.Total/32, s.Free/8)&^(4<<10-1), j.SmallestSegment(s.Total)), j.options.SegmentBytes)
+	size := s.Total / 32
+	if !j.options.evenSegments {
+		size = min(size, s.Free/8)
+	}
+	return min(max(size&^(4<<10-1), j.SmallestSegment(s.Total)), j.options.SegmentBytes)
 }
 
 // space returns the space of the volume, if the log cares for it.

@@ -82,7 +82,8 @@ func (r *batchReader) scrub(fs vfs.FS, known *segment, filled int64, isSealed bo
 	return nil
 }
 
-// scrubBatch advances past the next batch if that is intact, including its zero padding.
+// scrubBatch advances past the next batch if that is intact, including its zero padding. An isolator
+// needs only the head and the records.
 func (r *batchReader) scrubBatch(s *segment) (whole bool, err error) {
 	h, whole, err := r.readHead(s)
 	if whole {
@@ -92,9 +93,10 @@ func (r *batchReader) scrubBatch(s *segment) (whole bool, err error) {
 		return false, err
 	}
 	padding, err := r.window.at(r.end+h.unpadded(), h.length()-h.unpadded())
-	if err != nil || !bytes.Equal(padding, zeros[:len(padding)]) {
+	if err != nil || !r.isolates() && !bytes.Equal(padding, zeros[:len(padding)]) {
 		return false, err
 	}
+	r.isolateDamage(s)
 	r.end += h.length()
 	return true, nil
 }

@@ -67,6 +67,7 @@ type Options struct {
 	// stay, and Append fails. Like MustExist, it creates no log.
 	ReadOnly bool
 
+	evenSegments      bool  // files do not shrink with the free space, so that the contents of one fit another
 	firstSegmentBytes int64 // for tests; 0: the constant firstSegmentBytes
 }
 

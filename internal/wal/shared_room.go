@@ -1,0 +1,119 @@
+package wal
+
+import (
+	"math"
+
+	"github.com/raft/raft/internal/vfs"
+)
+
+// How a Shared with Options.KeepsReserve shares a volume. Cleaning must write before it frees anything. So
+// entries leave room to clean any segment, and one more segment for changes without entries. Cleaning in
+// turn proceeds only if it has the room to finish a segment.
+
+// usage describes the files and the room of a Shared, in bytes.
+type usage struct {
+	segment int64 // the size to which files grow
+	files   int64 // of all segments
+	live    int64 // entries, labels and states, with their overheads
+	dead    int64 // in all segments but the active one
+	largest int64 // the most that one segment keeps, and at least segment
+
+	left      int64 // in the active segment
+	reserve   int64 // the part of left that is used only if no further file can be had
+	available int64 // left, the spares, and the whole files that the volume has room for
+	awaited   int64 // a spare that is being made, which available may lack
+}
+
+// unlimited is the room on a volume of unknown size. Small multiples of it do not overflow.
+const unlimited = math.MaxInt64 / 8
+
+// measure returns the usage for the goroutine that appends. If room is short, it first waits for the
+// removal of cleaned segments.
+func (s *Shared) measure() usage {
+	u, isRemoving := s.usage()
+	if isRemoving && u.isShort(0) {
+		s.remover.Wait()
+		u, _ = s.usage()
+	}
+	return u
+}
+
+// usage also reports whether the removal of a file is under way. It reads the volume after the log's own
+// files, so that it counts no spare twice.
+func (s *Shared) usage() (u usage, isRemoving bool) {
+	s.mu.RLock()
+	x, active, spare := &s.index, s.active(), s.spareBytes.Load()
+	u = usage{live: x.entryBytes + x.keyBytes, left: active.size - active.filled - sealBytes, reserve: s.reserve}
+	for _, segment := range x.segments {
+		u.files += segment.size
+		u.dead += segment.dead
+		u.largest = max(u.largest, segment.kept)
+	}
+	u.dead -= x.active().dead
+	u.available = u.left + max(0, spare)
+	for _, spare := range s.recycled {
+		u.available += spare.size
+	}
+	isRemoving = s.removing
+	s.mu.RUnlock()
+
+	space := s.space()
+	u.segment = s.SegmentLimit(space)
+	u.largest = max(u.largest, u.segment)
+	u.available += space.Free - space.Free%u.segment
+	if !space.IsKnown() {
+		u.available = unlimited
+	}
+	if spare == preparing {
+		u.awaited = u.segment
+	}
+	return u, isRemoving
+}
+
+// roomToClean returns the room for the relocation of kept bytes. The excess covers heads and the unused
+// ends of segments.
+func roomToClean(kept int64) int64 { return kept + kept/2 }
+
+// entryRoom returns the size of the largest batch with entries. Such a batch may become a segment that
+// must be cleaned. If it does not fit the active segment, it wastes the rest of that.
+func (u usage) entryRoom() int64 {
+	within := func(available int64) int64 {
+		available -= u.segment
+		return min(available-roomToClean(u.largest), available/5*2)
+	}
+	return max(0, min(u.left, within(u.available)), within(u.available-u.left))
+}
+
+// isShort reports whether entries will be refused soon after a batch of that size.
+func (u usage) isShort(batch int64) bool { return u.entryRoom() < u.segment+(1+cleaningRate)*batch }
+
+// allowance bounds the size of a batch.
+type allowance struct {
+	entries int64 // if it has entries
+	all     int64
+	cramped bool // it must not relocate anything
+}
+
+// withoutNewFile returns the allowance of a batch that must fit the active segment.
+func (u usage) withoutNewFile() allowance {
+	return allowance{entries: min(u.entryRoom(), u.left-u.reserve), all: u.left, cramped: true}
+}
+
+// SmallestSegment returns how much of a volume other files must leave free, so that the log can clean a
+// segment and remove it.
+func (s *Shared) SmallestSegment(total int64) int64 {
+	segment := s.SegmentLimit(vfs.Space{Total: total})
+	return roomToClean(segment) + segment
+}
+
+// MeasureRoom returns the room of the log, as Log.MeasureRoom does. Secured includes only what entries
+// may use, and the reserve.
+func (s *Shared) MeasureRoom(release bool) Room {
+	r := s.journal.MeasureRoom(release)
+	if r.IsKnown() {
+		u, _ := s.usage()
+		r.Entries, r.Dead = u.entryRoom(), u.dead
+		r.Secured = min(r.Secured, r.Entries+r.Reserve)
+	}
+	return r
+}
