@@ -23,6 +23,8 @@ func (t task) perform(ctx context.Context, out io.Writer) error {
 	switch t.Part {
 	case oneNode:
 		return t.runNode(ctx, p, out)
+	case oneHost:
+		return t.runHost(ctx, p, os.Stdin, out)
 	case fillLogs:
 		return t.fill(ctx, p)
 	}
@@ -38,6 +40,8 @@ func (t task) perform(ctx context.Context, out io.Writer) error {
 		err = t.restart(ctx, p, s)
 	case lag:
 		err = t.lag(ctx, p, s)
+	case manyGroups:
+		err = t.groups(ctx, s)
 	case beside:
 		err = t.beside(ctx, p, s)
 	default:
@@ -60,6 +64,7 @@ func (t task) options() options {
 		Bytes:         largest,
 		ShortTimeouts: slices.Contains([]kind{election, restart, rolling, failover}, t.Row.Kind),
 		Members:       t.Row.members(),
+		Groups:        t.Row.Groups,
 		RoundTrip:     t.Row.RoundTrip,
 		Forward:       t.Row.Kind == rolling,
 		LeaseReads:    t.Row.Kind == leaseRead,
@@ -67,6 +72,9 @@ func (t task) options() options {
 		Ours:          t.Ours,
 	}
 }
+
+// duration returns how long a load is measured.
+func (t task) duration() time.Duration { return time.Duration(t.Seconds * float64(time.Second)) }
 
 func (t task) open(ctx context.Context, p peer, o options) (*cluster, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
@@ -86,7 +94,7 @@ func (t task) steady(ctx context.Context, p peer, s samples) error {
 			return err
 		}
 	}
-	l.duration = time.Duration(t.Seconds * float64(time.Second))
+	l.duration = t.duration()
 	stop, err := t.profile()
 	if err != nil {
 		return err
@@ -102,10 +110,24 @@ func (t task) steady(ctx context.Context, p peer, s samples) error {
 }
 
 // awaitEqual waits until the replicas agree. Every cell calls it, because a fast but wrong result does not count.
-func (t task) awaitEqual(ctx context.Context, c *cluster) (uint64, error) {
-	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+// It returns the number of commands that each has applied.
+func (t task) awaitEqual(ctx context.Context, c interface {
+	states(context.Context) ([]state, error)
+}) (uint64, error) {
+	deadline, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	return c.awaitEqual(ctx)
+	for {
+		states, err := c.states(ctx)
+		if err != nil {
+			return 0, err
+		}
+		if !slices.ContainsFunc(states, func(s state) bool { return s != states[0] }) {
+			return states[0].Commands, nil
+		}
+		if pause(deadline, time.Millisecond) != nil {
+			return 0, fmt.Errorf("the replicas differ: %v", states)
+		}
+	}
 }
 
 // reads writes some commands, and then returns a load of reads.
@@ -124,7 +146,7 @@ func (t task) reads(c *cluster) (*load, error) {
 		}
 		n = c.nodes[i]
 	}
-	l.do = func(ctx context.Context, _ []byte) error { return n.ReadIndex(ctx) }
+	l.do = func(ctx context.Context, _ int, _ []byte) error { return n.ReadIndex(ctx) }
 	return l, nil
 }
 
@@ -192,7 +214,7 @@ func (t task) beside(ctx context.Context, p peer, s samples) error {
 		return err
 	}
 	small, large := proposals(c, t.Row, t.Dir), proposals(c, row{Bytes: largeBytes, Callers: largeCallers}, t.Dir)
-	small.duration = time.Duration(t.Seconds * float64(time.Second))
+	small.duration = t.duration()
 	large.duration = small.duration
 	others, ended := samples{}, make(chan error, 1)
 	go func() { ended <- large.run(others) }()

@@ -23,29 +23,47 @@ type cluster struct {
 // committed a command.
 func openCluster(ctx context.Context, p peer, o options) (*cluster, error) {
 	c := &cluster{nodes: make([]node, o.Members)}
-	errs := make([]error, o.Members)
-	var group sync.WaitGroup
-	for i := range c.nodes {
-		group.Go(func() { c.nodes[i], errs[i] = openNode(p, o, i) })
-	}
-	group.Wait()
-	if err := errors.Join(errs...); err != nil {
+	err := inParallel(o.Members, func(i int) (err error) {
+		c.nodes[i], err = openNode(p, o, i)
+		return err
+	})
+	if err != nil {
 		return nil, err
 	}
 	return c, c.firstWrite(ctx)
 }
 
-// openNode opens one node, in its own directory below the shared one.
+// inParallel calls do for each number below n, at most 64 at a time.
+func inParallel(n int, do func(i int) error) error {
+	errs, running := make([]error, n), make(chan struct{}, 64)
+	var group sync.WaitGroup
+	for i := range n {
+		running <- struct{}{}
+		group.Go(func() {
+			errs[i] = do(i)
+			<-running
+		})
+	}
+	group.Wait()
+	return errors.Join(errs...)
+}
+
 func openNode(p peer, o options, i int) (node, error) {
-	addresses, err := addressesIn(o.Dir, o.Members)
+	o, err := o.forMember(i)
 	if err != nil {
 		return nil, err
 	}
-	o.Node, o.Addresses, o.Dir = i, addresses, nodeDir(o.Dir, i)
-	if err := os.MkdirAll(o.Dir, 0o755); err != nil {
-		return nil, err
-	}
 	return p.open(o)
+}
+
+// forMember returns the options of one node or host, and makes its directory below the shared one.
+func (o options) forMember(i int) (options, error) {
+	addresses, err := addressesIn(o.Dir, o.Members)
+	if err != nil {
+		return o, err
+	}
+	o.Node, o.Addresses, o.Dir = i, addresses, nodeDir(o.Dir, i)
+	return o, os.MkdirAll(o.Dir, 0o755)
 }
 
 func nodeDir(dir string, i int) string { return filepath.Join(dir, fmt.Sprintf("n%d", i)) }
@@ -142,26 +160,15 @@ func (c *cluster) closeNode(i int) error {
 	return n.Close()
 }
 
-// awaitEqual waits until all nodes have applied the same commands, and returns how many.
-func (c *cluster) awaitEqual(ctx context.Context) (uint64, error) {
-	for {
-		var states []state
-		for _, n := range c.nodes {
-			if n != nil {
-				states = append(states, n.State())
-			}
-		}
-		equal := true
-		for _, s := range states {
-			equal = equal && s == states[0]
-		}
-		if equal {
-			return states[0].Commands, nil
-		}
-		if err := pause(ctx, time.Millisecond); err != nil {
-			return 0, fmt.Errorf("the replicas differ: %v", states)
+// states returns the state of each open node.
+func (c *cluster) states(context.Context) ([]state, error) {
+	var states []state
+	for _, n := range c.nodes {
+		if n != nil {
+			states = append(states, n.State())
 		}
 	}
+	return states, nil
 }
 
 func (c *cluster) close() error {

@@ -11,22 +11,26 @@ import (
 	"github.com/lni/dragonboat/v4/client"
 	"github.com/lni/dragonboat/v4/config"
 	"github.com/lni/dragonboat/v4/logger"
-	"github.com/lni/dragonboat/v4/plugin/tan"
 	"github.com/lni/dragonboat/v4/statemachine"
 )
 
-// dragonboatNode is a host of one replica of dragonboat, with tan, its own log.
-type dragonboatNode struct {
-	host    *dragonboat.NodeHost
-	replica uint64
-	session *client.Session
-	machine *machine
+// dragonboatHost is a NodeHost of dragonboat, which calls its groups shards.
+type dragonboatHost struct {
+	*dragonboat.NodeHost
+	options options
 }
 
-const (
-	dragonboatShard = 1
-	dragonboatLimit = 20 * time.Second // of a command
-)
+// dragonboatNode is a replica on a host.
+type dragonboatNode struct {
+	host           *dragonboat.NodeHost
+	shard, replica uint64
+	session        *client.Session
+	machine        *machine
+}
+
+// dragonboatLimit is the timeout of a command. A command that an election loses ends only then, so it is
+// shorter than the time for which a load waits for its callers.
+const dragonboatLimit = 10 * time.Second
 
 // dragonboatReplica returns a node's replica id, which starts at 1.
 func dragonboatReplica(node int) uint64 { return uint64(node + 1) }
@@ -58,50 +62,76 @@ func (m dragonboatMachine) RecoverFromSnapshot(r io.Reader, _ []statemachine.Sna
 	return err
 }
 
-// dragonboatHost translates options. The defaults suit many shards, with 16 buffers of 128 MiB each. One
-// shard on few cores needs fewer workers and smaller buffers.
-func dragonboatHost(o options) config.NodeHostConfig {
-	expert := config.GetDefaultExpertConfig()
-	expert.Engine = config.EngineConfig{ExecShards: 1, CommitShards: 1, ApplyShards: 1, SnapshotShards: 1, CloseShards: 1}
-	expert.LogDB.Shards = 1
-	expert.LogDB.KVWriteBufferSize = 4 << 20
-	expert.LogDBFactory = tan.Factory
-	host := config.NodeHostConfig{NodeHostDir: o.Dir, RTTMillisecond: 100, RaftAddress: o.Addresses[o.Node], Expert: expert}
+// dragonboatConfig translates options.
+func dragonboatConfig(o options) config.NodeHostConfig {
+	tick := groupHeartbeat
 	if o.ShortTimeouts {
-		host.RTTMillisecond = 15
+		tick = 15 * time.Millisecond
 	}
-	return host
+	return config.NodeHostConfig{NodeHostDir: o.Dir, RTTMillisecond: uint64(tick.Milliseconds()), RaftAddress: o.Addresses[o.Node],
+		Expert: dragonboatTuningFor(o.Groups).expert()}
 }
 
-func openDragonboat(o options) (node, error) {
+func openDragonboatHost(o options) (host, error) {
 	for _, name := range []string{"raft", "rsm", "transport", "dragonboat", "logdb", "grpc", "tan", "config", "raftpb",
 		"registry", "settings", "order", "utils", "fileutil", "server", "pebblekv", "tests", "id", "gossip"} {
 		logger.GetLogger(name).SetLevel(logger.CRITICAL)
 	}
-	host, err := dragonboat.NewNodeHost(dragonboatHost(o))
+	h, err := dragonboat.NewNodeHost(dragonboatConfig(o))
 	if err != nil {
 		return nil, err
 	}
+	return dragonboatHost{h, o}, nil
+}
+
+// openDragonboat opens a host with one replica.
+func openDragonboat(o options) (node, error) {
+	h, err := openDragonboatHost(o)
+	if err != nil {
+		return nil, err
+	}
+	r, err := h.Create(context.Background(), 1)
+	if err != nil {
+		return nil, err
+	}
+	return r.(*dragonboatNode), nil
+}
+
+func (h dragonboatHost) Create(_ context.Context, group int) (replica, error) {
 	members := map[uint64]dragonboat.Target{} // empty for a replica that resumes, which knows them
-	if !o.Resume {
-		for i, address := range o.Addresses {
+	if !h.options.Resume {
+		for i, address := range h.options.Addresses {
 			members[dragonboatReplica(i)] = address
 		}
 	}
-	m := new(machine)
+	shard, id, m := uint64(group), dragonboatReplica(h.options.Node), new(machine)
 	create := func(uint64, uint64) statemachine.IConcurrentStateMachine { return dragonboatMachine{m} }
-	err = host.StartConcurrentReplica(members, false, create, config.Config{
-		ReplicaID: dragonboatReplica(o.Node), ShardID: dragonboatShard,
-		ElectionRTT: 10, HeartbeatRTT: 1, CheckQuorum: true, PreVote: true})
+	err := h.StartConcurrentReplica(members, false, create, config.Config{
+		ReplicaID: id, ShardID: shard,
+		ElectionRTT: uint64(groupElectionTimeout / groupHeartbeat), HeartbeatRTT: 1, CheckQuorum: true, PreVote: true})
 	if err != nil {
 		return nil, err
 	}
-	return &dragonboatNode{host, dragonboatReplica(o.Node), host.GetNoOPSession(dragonboatShard), m}, nil
+	return &dragonboatNode{h.NodeHost, shard, id, h.GetNoOPSession(shard), m}, nil
+}
+
+func (h dragonboatHost) Close() error {
+	h.NodeHost.Close()
+	return nil
 }
 
 func (n *dragonboatNode) Leads() bool {
-	leader, _, known, err := n.host.GetLeaderID(dragonboatShard)
-	return err == nil && known && leader == n.replica
+	leads, _ := n.Leadership()
+	return leads
+}
+
+func (n *dragonboatNode) Leadership() (leads bool, term uint64) {
+	leader, term, known, err := n.host.GetLeaderID(n.shard)
+	return err == nil && known && leader == n.replica, term
+}
+
+func (n *dragonboatNode) Transfer(_ context.Context, to int) error {
+	return n.host.RequestLeaderTransfer(n.shard, dragonboatReplica(to))
 }
 
 func (n *dragonboatNode) Propose(_ context.Context, command []byte) error {
@@ -138,7 +168,7 @@ func (f dragonboatFuture) Wait() error {
 }
 
 func (n *dragonboatNode) ReadIndex(context.Context) error {
-	request, err := n.host.ReadIndex(dragonboatShard, 5*time.Second)
+	request, err := n.host.ReadIndex(n.shard, 5*time.Second)
 	if err != nil {
 		return err
 	}

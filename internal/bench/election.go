@@ -20,6 +20,7 @@ const (
 	lineWrote    = "wrote"     // and has committed and applied a command
 	lineServes   = "serves"    // and has served callers for a while
 	lineCaughtUp = "caught up" // in a failover: it has applied all that was committed before its start
+	lineEnded    = "ended"     // added by the parent when the output ends
 )
 
 // elections repeatedly measures how long a cluster has no leader after the leader is killed or frozen. Nodes
@@ -43,9 +44,9 @@ func (t task) election(ctx context.Context, s samples) error {
 	ctx, cancel := context.WithTimeout(ctx, 40*time.Second)
 	defer cancel() // kills all processes, including a frozen one
 	output := make(chan nodeLine, 64)
-	var processes [3]*exec.Cmd
+	var processes [3]*process
 	for i := range processes {
-		cmd, err := t.start(ctx, i, output)
+		cmd, err := t.start(ctx, oneNode, i, output)
 		if err != nil {
 			return err
 		}
@@ -60,13 +61,13 @@ func (t task) election(ctx context.Context, s samples) error {
 }
 
 // replace signals the leader's process, and measures the time until another node leads and writes.
-func (t task) replace(ctx context.Context, process *exec.Cmd, leader int, output <-chan nodeLine, s samples) error {
+func (t task) replace(ctx context.Context, p *process, leader int, output <-chan nodeLine, s samples) error {
 	end := syscall.SIGKILL
 	if t.Row.Frozen {
 		end = syscall.SIGSTOP
 	}
 	began := time.Now()
-	if err := process.Process.Signal(end); err != nil {
+	if err := p.Process.Signal(end); err != nil {
 		return err
 	}
 	next, err := awaitLine(ctx, output, lineLeads, leader)
@@ -103,14 +104,24 @@ func awaitLine(ctx context.Context, output <-chan nodeLine, what string, except 
 	}
 }
 
-// start starts a process that is one node. It ends with ctx.
-func (t task) start(ctx context.Context, node int, output chan<- nodeLine) (*exec.Cmd, error) {
-	t.Part, t.Node = oneNode, node
+// process is one node or host of a cell.
+type process struct {
+	*exec.Cmd
+	input io.Writer
+}
+
+// start starts a process that is one node or host. It ends with ctx.
+func (t task) start(ctx context.Context, p part, node int, output chan<- nodeLine) (*process, error) {
+	t.Part, t.Node = p, node
 	cmd, err := t.command(ctx)
 	if err != nil {
 		return nil, err
 	}
 	cmd.Stderr = os.Stderr
+	input, err := cmd.StdinPipe()
+	if err != nil {
+		return nil, err
+	}
 	out, err := cmd.StdoutPipe()
 	if err != nil {
 		return nil, err
@@ -122,11 +133,12 @@ func (t task) start(ctx context.Context, node int, output chan<- nodeLine) (*exe
 		for lines := bufio.NewScanner(out); lines.Scan(); {
 			output <- nodeLine{t.Node, lines.Text(), time.Now()}
 		}
+		output <- nodeLine{t.Node, lineEnded, time.Now()}
 	}()
-	return cmd, nil
+	return &process{cmd, input}, nil
 }
 
-// runNode is the body of such a process. Whenever its node becomes leader, it reports that, writes, and
+// runNode is the body of a node's process. Whenever its node becomes leader, it reports that, writes, and
 // serves callers until it steps down. So a leader is always under load when it is killed.
 func (t task) runNode(ctx context.Context, p peer, out io.Writer) error {
 	n, err := openNode(p, t.options(), t.Node)

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"os/exec"
 	"time"
 )
 
@@ -15,7 +14,7 @@ const leaderWarmUp = 200 * time.Millisecond
 func (t task) failovers(ctx context.Context, s samples) error {
 	ctx, cancel := context.WithCancel(ctx)
 	output := make(chan nodeLine, 64)
-	processes := map[int]*exec.Cmd{}
+	processes := map[int]*process{}
 	defer func() {
 		cancel() // kills the processes
 		for _, cmd := range processes {
@@ -28,7 +27,7 @@ func (t task) failovers(ctx context.Context, s samples) error {
 			if processes[i] != nil {
 				continue
 			}
-			cmd, err := t.start(ctx, i, output)
+			cmd, err := t.start(ctx, oneNode, i, output)
 			if err != nil {
 				return err
 			}

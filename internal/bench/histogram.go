@@ -1,6 +1,7 @@
 package main
 
 import (
+	"encoding/json"
 	"math/bits"
 	"sync/atomic"
 	"time"
@@ -29,6 +30,25 @@ func (h *histogram) merge(other *histogram) {
 			h.counts[i].Add(n)
 		}
 	}
+}
+
+// MarshalJSON encodes all counts, so that another process can merge them.
+func (h *histogram) MarshalJSON() ([]byte, error) {
+	var counts [len(h.counts)]uint64
+	for i := range counts {
+		counts[i] = h.counts[i].Load()
+	}
+	return json.Marshal(counts)
+}
+
+// UnmarshalJSON decodes what MarshalJSON has encoded.
+func (h *histogram) UnmarshalJSON(data []byte) error {
+	var counts [len(h.counts)]uint64
+	err := json.Unmarshal(data, &counts)
+	for i, n := range counts {
+		h.counts[i].Store(n)
+	}
+	return err
 }
 
 func (h *histogram) count() (n uint64) {

@@ -20,10 +20,11 @@ type load struct {
 	duration time.Duration // measured, after a warm-up
 	count    int           // a number of operations, all measured, instead of duration
 
-	do    func(ctx context.Context, command []byte) error // one operation of a caller
-	start func(command []byte) (future, error)            // one of a submitter
-	retry func(ctx context.Context)                       // before the next one, after an error
-	dir   string                                          // on the disk whose flushes count
+	do    func(ctx context.Context, caller int, command []byte) error // one operation of a caller
+	start func(command []byte) (future, error)                        // one of a submitter
+	retry func(ctx context.Context)                                   // before the next one, after an error
+	await func(caller int)                                            // blocks while the caller must not begin an operation; may be nil
+	dir   string                                                      // on the disk whose flushes count
 
 	stage     atomic.Int32
 	issued    atomic.Int64
@@ -44,7 +45,9 @@ const (
 func proposals(c *cluster, r row, dir string) *load {
 	return &load{
 		bytes: r.Bytes, callers: r.Callers, window: r.Window, dir: dir,
-		do:    func(ctx context.Context, command []byte) error { return (*c.leader.Load()).Propose(ctx, command) },
+		do: func(ctx context.Context, _ int, command []byte) error {
+			return (*c.leader.Load()).Propose(ctx, command)
+		},
 		start: func(command []byte) (future, error) { return (*c.leader.Load()).ProposeAsync(command) },
 		retry: func(ctx context.Context) {
 			ctx, cancel := context.WithTimeout(ctx, time.Second)
@@ -56,22 +59,41 @@ func proposals(c *cluster, r row, dir string) *load {
 
 // run applies the load, and adds its measurements to s. A failed operation is counted, and its caller tries again.
 func (l *load) run(s samples) error {
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
-	var group sync.WaitGroup
-	if l.window > 0 {
-		l.submit(ctx, &group)
-	} else {
-		l.call(ctx, &group)
-	}
-	from, to := l.measure(&group)
-	if err := wait(&group, 15*time.Second); err != nil {
+	group, finish := l.begin()
+	from, to := l.measure(group)
+	if err := finish(); err != nil {
 		return err
 	}
+	return l.report(s, from, to)
+}
+
+// begin starts the callers or submitters. finish waits for them, once the load has no more operations.
+func (l *load) begin() (group *sync.WaitGroup, finish func() error) {
+	ctx, cancel := context.WithCancel(context.Background())
+	group = new(sync.WaitGroup)
+	if l.window > 0 {
+		l.submit(ctx, group)
+	} else {
+		l.call(ctx, group)
+	}
+	return group, func() error {
+		defer cancel()
+		return wait(group, 15*time.Second)
+	}
+}
+
+// allLatencies returns the latencies of all measured operations.
+func (l *load) allLatencies() *histogram {
 	all := new(histogram)
 	for i := range l.latencies {
 		all.merge(&l.latencies[i])
 	}
+	return all
+}
+
+// report adds the figures of a finished load to s.
+func (l *load) report(s samples, from, to usage) error {
+	all := l.allLatencies()
 	err := l.firstErr.Load()
 	switch {
 	case all.count() == 0 && err != nil:
@@ -98,7 +120,7 @@ func (l *load) measure(group *sync.WaitGroup) (from, to usage) {
 		group.Wait()
 		return from, usageNow(l.dir)
 	}
-	time.Sleep(min(2*time.Second, l.duration))
+	time.Sleep(warmUpFor(l.duration))
 	runtime.GC()
 	from = usageNow(l.dir)
 	l.stage.Store(measuring)
@@ -107,9 +129,19 @@ func (l *load) measure(group *sync.WaitGroup) (from, to usage) {
 	return from, usageNow(l.dir)
 }
 
+// warmUpFor returns how long a load runs before it is measured for a duration.
+func warmUpFor(duration time.Duration) time.Duration { return min(2*time.Second, duration) }
+
 // more reports whether there is one more operation to begin.
 func (l *load) more() bool {
 	return l.stage.Load() < stopping && (l.count == 0 || l.issued.Add(1) <= int64(l.count))
+}
+
+func (l *load) callerHasMore(caller int) bool {
+	if l.await != nil {
+		l.await(caller)
+	}
+	return l.more()
 }
 
 // done counts an operation.
@@ -138,9 +170,9 @@ func (l *load) call(ctx context.Context, group *sync.WaitGroup) {
 			rand.Read(command)
 		}
 		group.Go(func() {
-			for l.more() {
+			for l.callerHasMore(i) {
 				began := time.Now()
-				err := l.do(ctx, command)
+				err := l.do(ctx, i, command)
 				l.done(ctx, &l.latencies[i%len(l.latencies)], began, err)
 			}
 		})

@@ -25,12 +25,19 @@ type line struct {
 var (
 	commandRates = table{"Commands per second", "commands", linesOf(rate, 0, propose)}
 	readRates    = table{"Reads per second", "reads", linesOf(rate, 0, leaderRead, followerRead, leaseRead)}
+	groupRates   = table{"Many groups: commands per second", "three hosts", linesOf(rate, 0, manyGroups)}
+	groupCosts   = table{"Many groups: latency, and CPU time of all hosts per command, µs", "three hosts", slices.Concat(
+		linesNamed(p50, 0, manyGroups, "%s: median"),
+		linesNamed(p99, 0, manyGroups, "%s: 99th percentile"),
+		linesNamed(cpuMicros, 1, manyGroups, "%s: CPU"),
+	)}
 )
 
 // tables lists the report's tables: rates and times first, then the figures that explain them.
 var tables = []table{
 	commandRates,
 	readRates,
+	groupRates,
 	{"Elections, a restart, a dead follower", "", slices.Concat(
 		linesNamed(wrote, 0, election, "ms until a leader that is %s is replaced by one that has committed a command"),
 		linesNamed(applied, 0, restart, "ms from the start of three nodes until 1,000,000 commands of 128 B are applied again"),
@@ -45,6 +52,12 @@ var tables = []table{
 	{"Reads: median latency, µs", "reads", linesOf(p50, 1, leaderRead, followerRead, leaseRead)},
 	{"Reads: 99th percentile of the latency, µs", "reads", linesOf(p99, 1, leaderRead, followerRead, leaseRead)},
 	{"Reads: CPU time of the process per read, µs", "reads", linesOf(cpuMicros, 1, leaderRead, followerRead, leaseRead)},
+	groupCosts,
+	{"Many groups: details", "three hosts", slices.Concat(
+		linesNamed(allocations, 1, manyGroups, "%s: allocations per command"),
+		linesNamed(flushes, 4, manyGroups, "%s: disk flushes per command"),
+		linesNamed(peakMemory, 0, manyGroups, "%s: peak memory of all hosts, MiB"),
+	)},
 	{"A caller of small commands beside 16 callers of large ones", "", slices.Concat(
 		linesNamed(rate, 0, beside, "128 B, 1 caller: commands per second"),
 		linesNamed(p50, 0, beside, "128 B, 1 caller: median latency, µs"),
@@ -75,11 +88,11 @@ func linesOf(m metric, digits int, kinds ...kind) []line {
 	return lines
 }
 
-// linesNamed returns a line for each row of one kind, with the given label. %s stands for "killed" or "frozen".
+// linesNamed returns a line for each row of one kind, with the given label. %s stands for the row's label.
 func linesNamed(m metric, digits int, k kind, label string) []line {
 	lines := linesOf(m, digits, k)
 	for i := range lines {
-		lines[i].label = strings.ReplaceAll(label, "%s", lines[i].row.end())
+		lines[i].label = strings.ReplaceAll(label, "%s", lines[i].label)
 	}
 	return lines
 }
@@ -98,8 +111,8 @@ func (t table) write(w io.Writer, rs results) {
 		head = append(head, p.title)
 	}
 	head = append(head, "ours / best")
-	if limited(columns) {
-		head = append(head, "ours / limit")
+	for _, p := range baselinesAmong(columns) {
+		head = append(head, "ours / "+p.title)
 	}
 	writeHead(w, t.title, head)
 	for _, l := range measured {
@@ -111,12 +124,11 @@ func writeHead(w io.Writer, title string, head []string) {
 	fmt.Fprintf(w, "\n### %s\n\n| %s |\n|---|%s\n", title, strings.Join(head, " | "), strings.Repeat("---:|", len(head)-1))
 }
 
-// limited reports whether the limit is one of the columns.
-func limited(columns []peer) bool {
-	return slices.ContainsFunc(columns, func(p peer) bool { return p.name == limit })
+func baselinesAmong(columns []peer) []peer {
+	return slices.DeleteFunc(slices.Clone(columns), func(p peer) bool { return !slices.Contains(baselines, p.name) })
 }
 
-// write writes a line. The best library is bold, and the limit never is.
+// write writes a line. The best library is bold, and a baseline never is.
 func (l line) write(w io.Writer, rs results, columns []peer) {
 	cells := []string{l.label}
 	best, _ := rs.best(l.row.name(), l.metric, libraries())
@@ -132,9 +144,8 @@ func (l line) write(w io.Writer, rs results, columns []peer) {
 	}
 	toBest, compared := rs.timesBest(l.row.name(), l.metric)
 	cells = append(cells, times(toBest, compared))
-	if limited(columns) {
-		toLimit, compared := rs.timesLimit(l.row.name(), l.metric)
-		cells = append(cells, times(toLimit, compared))
+	for _, p := range baselinesAmong(columns) {
+		cells = append(cells, times(rs.timesBaseline(l.row.name(), p.name, l.metric)))
 	}
 	fmt.Fprintf(w, "| %s |\n", strings.Join(cells, " | "))
 }
@@ -150,8 +161,12 @@ func (r row) label() string {
 		return fmt.Sprintf("%s, %s%s", size(r.Bytes, " "), r.clients("caller"), where)
 	case clusterSize:
 		return fmt.Sprintf("%d members, %s, %s", r.members(), size(r.Bytes, " "), r.clients("caller"))
+	case manyGroups:
+		return counted(r.Groups, "group")
 	case roundTrip:
 		return fmt.Sprintf("%v ms, %s, %s", millis(r.RoundTrip), size(r.Bytes, " "), r.clients("caller"))
+	case election:
+		return r.end()
 	case rolling:
 		return "longest time between two acknowledged writes while the leader is stopped and started again"
 	case failover:
@@ -168,13 +183,18 @@ func (r row) label() string {
 
 // clients describes the load, such as "16 callers".
 func (r row) clients(one string) string {
-	switch {
-	case r.Window > 0:
+	if r.Window > 0 {
 		return fmt.Sprintf("%d outstanding", r.Window)
-	case r.Callers == 1:
+	}
+	return counted(r.Callers, one)
+}
+
+// counted writes a number with a noun, in the plural if needed.
+func counted(n int, one string) string {
+	if n == 1 {
 		return "1 " + one
 	}
-	return fmt.Sprintf("%d %ss", r.Callers, one)
+	return fmt.Sprintf("%d %ss", n, one)
 }
 
 // times writes a ratio with its spread.

@@ -54,7 +54,7 @@ func (m *matrix) cells() []cell {
 		for i, r := range m.rows {
 			chance := rand.New(rand.NewPCG(uint64(round), uint64(i)))
 			for _, j := range chance.Perm(len(m.peers)) {
-				if p := m.peers[j]; p.can(r.Kind) {
+				if p := m.peers[j]; p.can(r) {
 					all = append(all, cell{r, p, round})
 				}
 			}
@@ -238,8 +238,9 @@ func (r result) String() string {
 		metric metric
 		unit   string
 	}{
-		{rate, "/s"}, {p99, " µs p99"}, {cpuMicros, " µs CPU"}, {wrote, " ms to write"},
+		{rate, "/s"}, {p50, " µs p50"}, {p99, " µs p99"}, {cpuMicros, " µs CPU"}, {wrote, " ms to write"},
 		{longestGap, " ms between writes"}, {applied, " ms to apply"}, {peakMemory, " MiB"},
+		{failures, " errors"}, {newTerms, " elections"},
 	} {
 		if v, ok := median(r.Samples[m.metric]); ok {
 			figures = append(figures, fmt.Sprintf("%.0f%s", v, m.unit))

@@ -26,17 +26,18 @@ func TestRoundsAreInterleaved(t *testing.T) {
 	}
 }
 
-// Over a whole run every peer follows every other one, and the order is the same when a run resumes.
+// Over the rows of nodes every peer follows every other one, and the order is the same when a run resumes.
 func TestPeerOrderVariesAndIsRepeatable(t *testing.T) {
 	m := &matrix{peers: peers, rows: rows, rounds: 5}
 	follows := map[string]bool{}
 	cells := m.cells()
 	for i := range cells[1:] {
-		if cells[i].row == cells[i+1].row {
+		if cells[i].row == cells[i+1].row && cells[i].row.Groups == 0 {
 			follows[cells[i].peer.name+" "+cells[i+1].peer.name] = true
 		}
 	}
-	require.Len(t, follows, len(peers)*(len(peers)-1))
+	n := len((&matrix{peers: peers, rows: rows[:1], rounds: 1}).cells())
+	require.Len(t, follows, n*(n-1))
 	for i, c := range m.cells() {
 		require.Equal(t, cells[i].peer.name, c.peer.name)
 	}
@@ -59,7 +60,7 @@ func TestRowNamesAreUnique(t *testing.T) {
 		require.False(t, seen[r.name()], r.name())
 		seen[r.name()] = true
 	}
-	require.Len(t, seen, 39)
+	require.Len(t, seen, 43)
 	chosen, err := chooseRows("^propose/1KiB/4096-async$")
 	require.NoError(t, err)
 	require.Equal(t, []row{{Kind: propose, Bytes: 1024, Window: 4096}}, chosen)

@@ -32,14 +32,14 @@ func TestHistogram(t *testing.T) {
 func withFailures(l *load) (l2 *load, failed *atomic.Int64) {
 	var calls atomic.Int64
 	failed = new(atomic.Int64)
-	l.do = func(context.Context, []byte) error {
+	l.do = func(context.Context, int, []byte) error {
 		if calls.Add(1)%3 == 0 {
 			failed.Add(1)
 			return errors.New("no")
 		}
 		return nil
 	}
-	l.start = func(command []byte) (future, error) { return nothing{l.do(context.Background(), command)}, nil }
+	l.start = func(command []byte) (future, error) { return nothing{l.do(context.Background(), 0, command)}, nil }
 	l.retry = func(context.Context) {}
 	return l, failed
 }
@@ -69,7 +69,7 @@ func TestLoadOfANumberOfOperations(t *testing.T) {
 // submitters almost nothing, because their futures are values here.
 func TestLoadAllocatesNothing(t *testing.T) {
 	const operations = 20_000
-	idle := func(context.Context, []byte) error { return nil }
+	idle := func(context.Context, int, []byte) error { return nil }
 	for _, l := range []*load{{callers: 4, count: operations}, {window: 16, count: operations}} {
 		l.do, l.start = idle, func([]byte) (future, error) { return nothing{}, nil }
 		s := samples{}
@@ -81,14 +81,14 @@ func TestLoadAllocatesNothing(t *testing.T) {
 // A load that never succeeds is an error.
 func TestLoadWithoutSuccess(t *testing.T) {
 	l := &load{callers: 2, count: 10, retry: func(context.Context) {}}
-	l.do = func(context.Context, []byte) error { return errNoLeader }
+	l.do = func(context.Context, int, []byte) error { return errNoLeader }
 	require.ErrorIs(t, l.run(samples{}), errNoLeader)
 }
 
 // A load in which nothing fails and nothing ends in time is an error too.
 func TestLoadThatStalls(t *testing.T) {
 	l := &load{callers: 1, duration: time.Millisecond}
-	l.do = func(context.Context, []byte) error {
+	l.do = func(context.Context, int, []byte) error {
 		for l.stage.Load() < stopping {
 			time.Sleep(time.Millisecond)
 		}

@@ -42,31 +42,44 @@ func (m ourMachine) Restore(snapshot []byte) error {
 	return err
 }
 
-func openOurs(o options) (node, error) {
-	id := func(i int) raft.NodeID { return raft.NodeID(fmt.Sprintf("n%d", i)) }
+func ourID(node int) raft.NodeID { return raft.NodeID(fmt.Sprintf("n%d", node)) }
+
+// ourSettings translates options.
+func ourSettings(o options) (raft.Config, raft.Transport, error) {
 	addresses := map[raft.NodeID]string{}
 	for i, address := range o.Addresses {
-		addresses[id(i)] = address
+		addresses[ourID(i)] = address
 	}
-	config := raft.NewConfig(id(o.Node), o.Addresses[o.Node], addresses)
+	config := raft.NewConfig(ourID(o.Node), o.Addresses[o.Node], addresses)
 	config.DataDir = o.Dir
 	config.LeaseReads = o.LeaseReads
 	config.ForwardProposals = o.Forward
 	if o.ShortTimeouts {
 		config.ElectionTimeout = 150 * time.Millisecond
 	}
+	if o.Groups > 0 {
+		config.ElectionTimeout, config.HeartbeatInterval = groupElectionTimeout, groupHeartbeat
+	}
 	if o.WholeLog {
 		config.SnapshotEntries, config.SnapshotBytes = math.MaxInt, math.MaxInt
 	}
 	if err := configure(&config, o.Ours); err != nil {
-		return nil, err
+		return config, nil, err
 	}
 	var tcp []raft.TCPOption
 	if o.RoundTrip > 0 {
 		tcp = append(tcp, raft.WithDialer(delayedDialer(o.RoundTrip)))
 	}
+	return config, raft.NewTCPTransport(addresses, 2*time.Second, tcp...), nil
+}
+
+func openOurs(o options) (node, error) {
+	config, transport, err := ourSettings(o)
+	if err != nil {
+		return nil, err
+	}
 	m := new(machine)
-	n, err := raft.NewNode(config, ourMachine{m}, raft.NewTCPTransport(addresses, 2*time.Second, tcp...))
+	n, err := raft.NewNode(config, ourMachine{m}, transport)
 	if err != nil {
 		return nil, err
 	}
@@ -91,6 +104,15 @@ func configure(config *raft.Config, fields string) error {
 func (n *ourNode) Leads() bool {
 	s := n.Status()
 	return s.Leader == s.ID
+}
+
+func (n *ourNode) Leadership() (leads bool, term uint64) {
+	l := n.Leader()
+	return l.IsSelf, uint64(l.Term)
+}
+
+func (n *ourNode) Transfer(ctx context.Context, to int) error {
+	return n.TransferLeadership(ctx, ourID(to))
 }
 
 func (n *ourNode) Propose(ctx context.Context, command []byte) error {

@@ -25,6 +25,8 @@ var pageTables = []table{
 	)},
 	{"Peak memory of all three nodes, MiB", "commands", linesFor(peakMemory, "%s", "propose/128B/1", "propose/128B/256", "propose/64KiB/16")},
 	{"Failover, ms until the next leader has committed a command", "the leader is", linesNamed(wrote, 0, election, "%s")},
+	groupRates,
+	groupCosts,
 }
 
 // linesFor returns a line for each of the named rows. %s in label stands for the row's label.

@@ -13,31 +13,38 @@ import (
 type peer struct {
 	name  string // on the command line and in results
 	title string // in tables
-	open  func(options) (node, error)
 	lacks []kind // kinds of rows that it does not support
+
+	open     func(options) (node, error) // nil: it has only rows of groups
+	openHost func(options) (host, error) // nil: it has no rows of groups
 }
 
-// Ratios compare ours with limit, and with the best of the other libraries.
+// Ratios compare ours with the best of the other libraries, and with each baseline.
 const (
 	ours  = "ours"
 	limit = "limit"
+	plain = "plain" // a Node of this library without a Host, in the row of one group
 )
 
+var baselines = []string{limit, plain}
+
 var peers = []peer{
-	{ours, "this library", openOurs, nil},
-	{"hashicorp-wal", "hashicorp/raft, raft-wal", openHashicorp, []kind{followerRead, leaseRead}},
-	{"etcdraft", "etcd raft, etcd wal", func(o options) (node, error) { return openEtcd(o, false) }, nil},
-	{"etcdraft-async", "etcd raft, asynchronous writes", func(o options) (node, error) { return openEtcd(o, true) }, nil},
-	{"dragonboat-tan", "dragonboat, tan", openDragonboat, []kind{leaseRead}},
-	{limit, "limit", openLimit, []kind{leaseRead, election, restart, lag, beside}},
+	{name: ours, title: "this library", open: openOurs},
+	{name: "hashicorp-wal", title: "hashicorp/raft, raft-wal", open: openHashicorp, lacks: []kind{followerRead, leaseRead}},
+	{name: "etcdraft", title: "etcd raft, etcd wal", open: func(o options) (node, error) { return openEtcd(o, false) }},
+	{name: "etcdraft-async", title: "etcd raft, asynchronous writes", open: func(o options) (node, error) { return openEtcd(o, true) }},
+	{name: "dragonboat-tan", title: "dragonboat, tan", open: openDragonboat, lacks: []kind{leaseRead}},
+	{name: "dragonboat", title: "dragonboat, best setting", openHost: openDragonboatHost},
+	{name: limit, title: "limit", open: openLimit, lacks: []kind{leaseRead, election, restart, lag, beside}},
+	{name: plain, title: "plain Node", openHost: openPlain},
 }
 
-// libraries are all peers but the limit, and others are those that are not ours.
-func libraries() []peer { return without(peers, limit) }
+// libraries are all peers but the baselines, and others are those that are not ours.
+func libraries() []peer { return without(peers, baselines...) }
 func others() []peer    { return without(libraries(), ours) }
 
-func without(all []peer, name string) []peer {
-	return slices.DeleteFunc(slices.Clone(all), func(p peer) bool { return p.name == name })
+func without(all []peer, names ...string) []peer {
+	return slices.DeleteFunc(slices.Clone(all), func(p peer) bool { return slices.Contains(names, p.name) })
 }
 
 // peerNamed returns a peer of the table.
@@ -66,9 +73,12 @@ func choosePeers(names string) ([]peer, error) {
 	return chosen, nil
 }
 
-// can reports whether the peer has rows of a kind.
-func (p peer) can(k kind) bool {
-	return !slices.Contains(p.lacks, k) && (p.name == ours || !k.oursOnly())
+// can reports whether the peer is measured in a row.
+func (p peer) can(r row) bool {
+	if r.Groups > 0 {
+		return p.openHost != nil && (p.name != plain || r.Groups == 1)
+	}
+	return p.open != nil && !slices.Contains(p.lacks, r.Kind) && (p.name == ours || !r.Kind.oursOnly())
 }
 
 // options are the settings of a node, which each peer translates into its own. No peer may change what is
@@ -76,6 +86,7 @@ func (p peer) can(k kind) bool {
 type options struct {
 	Node          int           // from 0
 	Members       int           // of the cluster
+	Groups        int           // on a host, which then has groupElectionTimeout and groupHeartbeat; 0 for a node
 	Addresses     []string      // of all nodes
 	Dir           string        // the node's own
 	Bytes         int           // of a command: a hint for tuning
@@ -107,6 +118,33 @@ type node interface {
 
 	// Close ends the node without handing over leadership.
 	Close() error
+}
+
+// The timeouts of every peer's hosts.
+const (
+	groupElectionTimeout = time.Second
+	groupHeartbeat       = 100 * time.Millisecond
+)
+
+// host runs one replica of each of many groups.
+type host interface {
+	// Create starts the replica of a group, without waiting for the other hosts. Groups count from 1.
+	Create(ctx context.Context, group int) (replica, error)
+
+	// Close ends the host and its replicas.
+	Close() error
+}
+
+// replica is a member of one group. Propose and State are those of a node.
+type replica interface {
+	Propose(ctx context.Context, command []byte) error
+	State() state
+
+	// Leadership reports whether the replica leads, and its term.
+	Leadership() (leads bool, term uint64)
+
+	// Transfer asks a leader to hand over to the replica on another host. It need not wait for the outcome.
+	Transfer(ctx context.Context, to int) error
 }
 
 // future is a pending command.

@@ -45,7 +45,7 @@ func drawPicture(w io.Writer, rs results) {
 		most, ok := rs.median(r.name(), limit, rate)
 		return !r.Drawn || !ok || most == 0
 	})
-	shown := libraries()
+	shown := slices.DeleteFunc(libraries(), func(p peer) bool { return !p.can(row{Kind: propose}) })
 	bottom := barsTop + len(drawn)*(len(shown)*barStep+groupGap)
 	fmt.Fprintf(w, pictureHead, pictureWidth, bottom+24)
 	x := 16

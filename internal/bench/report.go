@@ -40,6 +40,7 @@ func writeReport(out, page string, progress io.Writer) error {
 	}
 	commandRates.write(progress, rs)
 	readRates.write(progress, rs)
+	groupRates.write(progress, rs)
 	fmt.Fprintf(progress, "\n%s has all figures.\n", filepath.Join(out, reportFile))
 	if page == "" {
 		return nil
@@ -86,6 +87,9 @@ func summary(rs results) string {
 		}
 		for _, n := range r.Samples[failures] {
 			failed = append(failed, fmt.Sprintf("%s in %s, round %d: %.0f operations", r.Peer, r.Row, r.Round, n))
+		}
+		if n, _ := median(r.Samples[newTerms]); n > 0 {
+			failed = append(failed, fmt.Sprintf("%s in %s, round %d: %.0f elections under load", r.Peer, r.Row, r.Round, n))
 		}
 		if r.Error != "" && !rs.has(r.Row, r.Peer, r.Round) {
 			line, _, _ := strings.Cut(r.Error, "\n")

@@ -33,6 +33,7 @@ const (
 	longestGap  metric = "gapMillis"     // between two acknowledged writes
 	otherCores  metric = "otherCores"    // CPUs that other processes were using
 	failures    metric = "failures"      // operations that returned an error
+	newTerms    metric = "newTerms"      // elections under load, in all groups together
 )
 
 // samples are the measurements of a cell. Most metrics have one value, and some have several.
@@ -207,9 +208,9 @@ func (rs results) measured(row string, m metric, among []peer) []peer {
 	return slices.DeleteFunc(slices.Clone(among), func(p peer) bool { return len(rs.values(row, p.name, m)) == 0 })
 }
 
-// timesLimit returns our value divided by that of the limit in the same round.
-func (rs results) timesLimit(row string, m metric) (r ratio, ok bool) {
-	return divided(row, m, rs.byRound(), func(of results) (float64, bool) { return of.median(row, limit, m) })
+// timesBaseline returns our value divided by that of a baseline in the same round.
+func (rs results) timesBaseline(row, baseline string, m metric) (r ratio, ok bool) {
+	return divided(row, m, rs.byRound(), func(of results) (float64, bool) { return of.median(row, baseline, m) })
 }
 
 // divided returns the ratios of our value to the result of by, in each of parts.

@@ -30,7 +30,7 @@ func TestRatiosAreThoseOfRounds(t *testing.T) {
 	v, ok := rs.timesBest("a", rate)
 	require.True(t, ok)
 	require.Equal(t, ratio{1.5, 1, 2}, v) // of 2, 1.5 and 1
-	v, ok = rs.timesLimit("a", rate)
+	v, ok = rs.timesBaseline("a", limit, rate)
 	require.True(t, ok)
 	require.Equal(t, ratio{.75, .5, 1}, v) // of 0.5, 0.75 and 1
 	_, ok = rs.timesBest("b", rate)

@@ -78,7 +78,7 @@ func (b *balancer) route(nodes []node, down node) {
 	b.up.Store(&up)
 }
 
-func (b *balancer) propose(ctx context.Context, command []byte) error {
+func (b *balancer) propose(ctx context.Context, _ int, command []byte) error {
 	up := *b.up.Load()
 	err := up[rand.IntN(len(up))].Propose(ctx, command)
 	if err == nil {

@@ -24,6 +24,7 @@ const (
 	roundTrip    kind = "roundtrip"     // commands, by the round trip between members
 	rolling      kind = "rolling"       // pauses in writes while leaders are stopped and started again
 	failover     kind = "failover"      // elections in one cluster whose leaders are killed and started again
+	manyGroups   kind = "groups"        // commands, by the number of groups on three hosts
 )
 
 // oursOnly reports whether rows of the kind are measured for this library only.
@@ -44,6 +45,7 @@ type row struct {
 	Drawn    bool `json:"drawn,omitempty"`    // in the picture, too
 
 	Members   int           `json:"members,omitempty"`   // 0: three
+	Groups    int           `json:"groups,omitempty"`    // on each host; 0: the row has nodes, not hosts
 	RoundTrip time.Duration `json:"roundTrip,omitempty"` // added between any two members
 }
 
@@ -88,9 +90,13 @@ func allRows() []row {
 			all = append(all, row{Kind: roundTrip, Bytes: 128, Callers: callers, RoundTrip: delay})
 		}
 	}
-	return append(all,
+	all = append(all,
 		row{Kind: rolling, Bytes: 128, Callers: 16, Trials: 8},
 		row{Kind: failover, Bytes: 128, Trials: 40})
+	for _, groups := range []int{1, 16, 256, 1000} {
+		all = append(all, row{Kind: manyGroups, Bytes: 128, Callers: 1024, Groups: groups})
+	}
+	return all
 }
 
 // name returns the row's name in results and for -rows.
@@ -100,6 +106,8 @@ func (r row) name() string {
 		return fmt.Sprintf("%s/%s", r.Kind, r.end())
 	case clusterSize:
 		return fmt.Sprintf("%s/%d", r.Kind, r.members())
+	case manyGroups:
+		return fmt.Sprintf("%s/%d", r.Kind, r.Groups)
 	case roundTrip:
 		return fmt.Sprintf("%s/%v/%s", r.Kind, r.RoundTrip, r.load())
 	case restart, lag, beside, rolling, failover:

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -39,6 +40,11 @@ var small = []row{
 	{Kind: beside, Bytes: 128, Callers: 1},
 }
 
+var (
+	oneGroup  = row{Kind: manyGroups, Bytes: 128, Callers: 16, Groups: 1}
+	fewGroups = row{Kind: manyGroups, Bytes: 128, Callers: 16, Groups: 4}
+)
+
 // requiredMetrics lists what a row of each kind must measure.
 var requiredMetrics = map[kind][]metric{
 	propose:      {rate, p50, p99, cpuMicros, allocations, peakMemory},
@@ -53,13 +59,17 @@ var requiredMetrics = map[kind][]metric{
 	roundTrip:    {rate, p50},
 	rolling:      {longestGap},
 	failover:     {wrote},
+	manyGroups:   {rate, p50, p99, cpuMicros, allocations, peakMemory},
 }
 
-func smoke(t *testing.T, names string, rows []row) (m *matrix, progress *bytes.Buffer) {
+func smoke(t *testing.T, names string, rows []row, changes ...func(*matrix)) (m *matrix, progress *bytes.Buffer) {
 	chosen, err := choosePeers(names)
 	require.NoError(t, err)
 	progress = new(bytes.Buffer)
 	m = &matrix{peers: chosen, rows: rows, rounds: 1, seconds: 0.2, dir: t.TempDir(), out: t.TempDir(), progress: progress}
+	for _, change := range changes {
+		change(m)
+	}
 	require.NoError(t, m.run(t.Context()))
 	t.Log(progress)
 
@@ -112,12 +122,30 @@ func TestOtherLibraries(t *testing.T) {
 	if testing.Short() {
 		t.Skip("other libraries")
 	}
-	smoke(t, "hashicorp-wal,etcdraft,etcdraft-async,dragonboat-tan", small[:1])
+	smoke(t, "hashicorp-wal,etcdraft,etcdraft-async,dragonboat-tan,dragonboat", []row{small[0], fewGroups})
+}
+
+// Each host writes its own profiles.
+func TestGroups(t *testing.T) {
+	m, _ := smoke(t, "ours,plain", []row{oneGroup, fewGroups}, func(m *matrix) { m.profiles = true })
+	profiles, err := filepath.Glob(filepath.Join(m.out, "groups-*-host[012].cpu.pprof"))
+	require.NoError(t, err)
+	require.Len(t, profiles, 3*len(m.cells()))
+}
+
+// A host that fails ends the cell at once, with its reason.
+func TestFailedHostEndsTheCell(t *testing.T) {
+	p, err := peerNamed(plain)
+	require.NoError(t, err)
+	m := &matrix{seconds: 0.1, dir: t.TempDir(), ours: `{"HeartbeatInterval": -1}`}
+	r := m.measure(t.Context(), cell{oneGroup, p, 1})
+	require.Contains(t, r.Error, "HeartbeatInterval is -1ns")
+	require.Contains(t, r.Error, "has ended")
 }
 
 // A cell that fails is in the results with its error, and is measured again.
 func TestFailedCellIsMeasuredAgain(t *testing.T) {
-	m := &matrix{peers: []peer{{name: "nobody"}}, rows: small[:1], rounds: 1, seconds: 0.1, dir: t.TempDir(), out: t.TempDir(), progress: new(bytes.Buffer)}
+	m := &matrix{peers: []peer{{name: "nobody", open: openOurs}}, rows: small[:1], rounds: 1, seconds: 0.1, dir: t.TempDir(), out: t.TempDir(), progress: new(bytes.Buffer)}
 	for range 2 {
 		require.NoError(t, m.run(t.Context()))
 	}

@@ -3,13 +3,11 @@ package main
 import (
 	"bytes"
 	"context"
-	_ "embed"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -24,7 +22,7 @@ type task struct {
 	Seconds  float64 `json:"seconds"`
 	Dir      string  `json:"dir"` // the cell's scratch directory, which its nodes share
 	Part     part    `json:"part,omitempty"`
-	Node     int     `json:"node,omitempty"`     // of a part that is one node
+	Node     int     `json:"node,omitempty"`     // of a part that is one node or host
 	Profiles string  `json:"profiles,omitempty"` // the prefix of the profiles' names; empty: none
 	Ours     string  `json:"ours,omitempty"`     // fields of this library's Config, in JSON
 	GOGC     string  `json:"gogc,omitempty"`     // empty: the runtime's default
@@ -36,6 +34,7 @@ type part string
 const (
 	wholeCell part = ""
 	oneNode   part = "node" // of an election or a failover
+	oneHost   part = "host" // of a row of groups
 	fillLogs  part = "fill" // before a restart
 )
 
@@ -50,16 +49,9 @@ func taskOfThisProcess() (t task, ok bool, err error) {
 	return t, ok, err
 }
 
-// dragonboatSettings is a file that dragonboat reads in the working directory. With its default queue length
-// of 2048 it refuses the commands of 4096 callers.
-//
-//go:embed dragonboat.json
-var dragonboatSettings []byte
-
 // prepare sets up the working directory of a cell's processes.
 func (t task) prepare() error {
-	settings := filepath.Join(t.Dir, "dragonboat-soft-settings.json")
-	return errors.Join(os.WriteFile(settings, dragonboatSettings, 0o644), makeAddresses(t.Dir, t.Row.members()))
+	return errors.Join(dragonboatTuningFor(t.Row.Groups).writeSoft(t.Dir), makeAddresses(t.Dir, t.Row.members()))
 }
 
 // command returns the process for the task, not yet started. It does not inherit this process's garbage

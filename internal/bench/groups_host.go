@@ -1,0 +1,179 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"runtime"
+	"sync/atomic"
+	"time"
+)
+
+// step is a line that a host's process reads. It prints an answer when it has finished the step.
+type step string
+
+// The steps of a cell, in order.
+const (
+	stepOpen     step = "open"
+	stepCreate   step = "create"   // a replica of each group
+	stepSpread   step = "spread"   // hand over the groups that another host should lead
+	stepLoad     step = "load"     // start the callers
+	stepCollect  step = "collect"  // garbage
+	stepMeasure  step = "measure"  // begin to count
+	stepMeasured step = "measured" // stop counting. The callers go on, because another host may still count.
+	stepUnload   step = "unload"   // stop the callers
+	stepState    step = "state"
+	stepClose    step = "close"
+)
+
+// answer is the result of a step. Most steps leave it empty.
+type answer struct {
+	LedAtHome int          // stepSpread: groups that this host should lead, and leads
+	Measured  *measurement // stepUnload
+	State     state        // stepState
+}
+
+// measurement is one host's share of a load. Errors and terms include the warm-up.
+type measurement struct {
+	Latencies     *histogram
+	Duration, CPU time.Duration
+	Mallocs       uint64
+	PeakMiB       float64
+	Failed        uint64
+	FirstError    string
+	NewTerms      uint64
+}
+
+// homeOf returns the host that should lead the group with an index, which counts from 0.
+func (r row) homeOf(index int) int { return index % r.members() }
+
+// hostProcess is the state of a host's process between steps.
+type hostProcess struct {
+	task
+	peer     peer
+	host     host
+	replicas []replica
+
+	load        *groupLoad
+	from, to    usage
+	stopProfile func() error
+}
+
+// runHost is the body of a host's process.
+func (t task) runHost(ctx context.Context, p peer, in io.Reader, out io.Writer) error {
+	if t.Profiles != "" {
+		t.Profiles += fmt.Sprintf("-host%d", t.Node)
+	}
+	h := &hostProcess{task: t, peer: p}
+	for lines := bufio.NewScanner(in); lines.Scan(); {
+		a, err := h.take(ctx, step(lines.Text()))
+		if err != nil {
+			return fmt.Errorf("host %d, step %q: %w", t.Node, lines.Text(), err)
+		}
+		if err := json.NewEncoder(out).Encode(a); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (h *hostProcess) take(ctx context.Context, s step) (a answer, err error) {
+	switch s {
+	case stepOpen:
+		err = h.openHost()
+	case stepCreate:
+		err = h.create(ctx)
+	case stepSpread:
+		a.LedAtHome = h.spread(ctx)
+	case stepLoad:
+		err = h.startLoad()
+	case stepCollect:
+		runtime.GC()
+	case stepMeasure:
+		h.from = usageNow(h.Dir)
+		h.load.stage.Store(measuring)
+	case stepMeasured:
+		h.load.stage.Store(warming)
+		h.to = usageNow(h.Dir)
+	case stepUnload:
+		a.Measured, err = h.unload()
+	case stepState:
+		a.State = digest(h.replicas)
+	case stepClose:
+		err = h.host.Close()
+	default:
+		err = errors.New("there is no such step")
+	}
+	return a, err
+}
+
+func (h *hostProcess) openHost() error {
+	o, err := h.options().forMember(h.Node)
+	if err == nil {
+		h.host, err = h.peer.openHost(o)
+	}
+	return err
+}
+
+func (h *hostProcess) create(ctx context.Context) error {
+	h.replicas = make([]replica, h.Row.Groups)
+	return inParallel(len(h.replicas), func(i int) (err error) {
+		h.replicas[i], err = h.host.Create(ctx, i+1)
+		return err
+	})
+}
+
+// spread hands each group that this host leads to its home, and returns how many it keeps.
+func (h *hostProcess) spread(ctx context.Context) int {
+	var kept atomic.Int64
+	_ = inParallel(len(h.replicas), func(i int) error { // the next step repeats a failed transfer
+		if leads, _ := h.replicas[i].Leadership(); !leads {
+			return nil
+		}
+		if home := h.Row.homeOf(i); home != h.Node {
+			return h.replicas[i].Transfer(ctx, home)
+		}
+		kept.Add(1)
+		return nil
+	})
+	return int(kept.Load())
+}
+
+func (h *hostProcess) startLoad() (err error) {
+	if h.stopProfile, err = h.profile(); err == nil {
+		h.load = startGroupLoad(h.replicas, h.Row)
+	}
+	return err
+}
+
+func (h *hostProcess) unload() (*measurement, error) {
+	if err := errors.Join(h.load.stop(), h.stopProfile()); err != nil {
+		return nil, err
+	}
+	m := &measurement{
+		Latencies: h.load.allLatencies(), Failed: h.load.failed.Load(), NewTerms: h.load.newTerms,
+		Duration: h.to.at.Sub(h.from.at), CPU: h.to.cpu - h.from.cpu, Mallocs: h.to.mallocs - h.from.mallocs,
+	}
+	if err := h.load.firstErr.Load(); err != nil {
+		m.FirstError = (*err).Error()
+	}
+	s := samples{}
+	s.memory(peakMemory, "VmHWM")
+	m.PeakMiB, _ = median(s[peakMemory])
+	return m, nil
+}
+
+// digest returns the commands of all replicas together, and a checksum over their states.
+func digest(replicas []replica) state {
+	var all machine
+	var commands uint64
+	for _, r := range replicas {
+		s := r.State()
+		all.apply(fmt.Append(nil, s))
+		commands += s.Commands
+	}
+	return state{commands, all.state().Checksum}
+}

@@ -1,0 +1,88 @@
+package main
+
+import (
+	"context"
+	"sync/atomic"
+)
+
+// groupLoad is a host's share of the callers. Every host has all callers, and lets those run whose group it
+// leads. So the callers follow a leader that moves, and no library has to forward commands.
+type groupLoad struct {
+	load
+	groups   []loadedGroup
+	stop     func() error // stops the callers, and waits for them
+	newTerms uint64       // of all groups since the start; valid after stop
+}
+
+// loadedGroup is a replica, and the gate of its callers.
+type loadedGroup struct {
+	replica
+	gate atomic.Pointer[chan struct{}] // nil: open
+	term uint64                        // the highest that was seen
+}
+
+// startGroupLoad starts the callers of a row, and deals them out to the groups in turn.
+func startGroupLoad(replicas []replica, r row) *groupLoad {
+	l := &groupLoad{load: load{bytes: r.Bytes, callers: r.Callers}, groups: make([]loadedGroup, len(replicas))}
+	for i := range l.groups {
+		l.groups[i].replica = replicas[i]
+	}
+	groupOf := func(caller int) *loadedGroup { return &l.groups[caller%len(l.groups)] }
+	l.await = func(caller int) { groupOf(caller).awaitOpen() }
+	l.do = func(ctx context.Context, caller int, command []byte) error {
+		return groupOf(caller).Propose(ctx, command)
+	}
+	l.retry = func(ctx context.Context) { _ = pause(ctx, groupHeartbeat) } // until the gate is up to date
+
+	before := l.followLeaders()
+	_, finish := l.begin()
+	following, cancel := context.WithCancel(context.Background())
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		for pause(following, groupHeartbeat) == nil {
+			l.followLeaders()
+		}
+	}()
+	l.stop = func() error {
+		l.stage.Store(stopping)
+		cancel()
+		<-ended
+		l.newTerms = l.followLeaders() - before
+		for i := range l.groups {
+			l.groups[i].setOpen(true)
+		}
+		return finish()
+	}
+	return l
+}
+
+// followLeaders opens the gates of the groups that this host leads, and shuts the others. It returns the sum of
+// all terms.
+func (l *groupLoad) followLeaders() (terms uint64) {
+	for i := range l.groups {
+		g := &l.groups[i]
+		leads, term := g.Leadership()
+		g.setOpen(leads)
+		g.term = max(g.term, term)
+		terms += g.term
+	}
+	return terms
+}
+
+// setOpen is called by one goroutine at a time.
+func (g *loadedGroup) setOpen(open bool) {
+	switch gate := g.gate.Load(); {
+	case open && gate != nil:
+		g.gate.Store(nil)
+		close(*gate)
+	case !open && gate == nil:
+		g.gate.Store(new(make(chan struct{})))
+	}
+}
+
+func (g *loadedGroup) awaitOpen() {
+	if gate := g.gate.Load(); gate != nil {
+		<-*gate
+	}
+}
