@@ -120,17 +120,10 @@ func (n *Node) handOver(ctx context.Context) {
 // WatchLeader implements [replica.Env], if the transport is over TCP.
 func (l *loop) WatchLeader(term Term, leader NodeID, disk uint64) {
 	l.endWatch()
-	tcp := l.node.features.tcp
-	if tcp == nil || term == 0 {
-		return
+	l.endWatch = func() {}
+	if tcp := l.node.features.tcp; tcp != nil && term > 0 {
+		l.endWatch = l.node.home.watchLeader(tcp, term, leader, disk)
 	}
-	ctx, cancel := context.WithCancel(l.ctx)
-	l.endWatch = cancel
-	l.workers.Go(func() {
-		for tcp.connections.AwaitEnd(ctx, string(leader), disk) { // after a false alarm the leader answers again
-			l.node.replica.LeaderEnded(term)
-		}
-	})
 }
 
 // VoteRequest asks for a vote (thesis §3.4). With PreVote it asks whether a vote would be granted

@@ -17,7 +17,7 @@ import (
 // transport. It never forwards a call again. An error means that nothing was accepted. All other
 // outcomes are in the response.
 func (n *Node) HandleForward(ctx context.Context, request *ForwardRequest) (*ForwardResponse, error) {
-	response, err := await[*ForwardResponse](ctx, n, request)
+	response, err := await[*ForwardResponse](ctx, n.begin, request)
 	if err != nil {
 		return nil, err
 	}
@@ -109,7 +109,7 @@ func (l *loop) Call(ctx context.Context, a procedure.AskPeer, done func(*Forward
 	transport, peer := l.node.transport, a.Request.To
 	l.calls.Go(func() {
 		if a.Address != "" { // no worker tells the transport between two disks
-			transport.UpdatePeers(map[NodeID]string{peer: a.Address})
+			l.node.home.setPeers(map[NodeID]string{peer: a.Address})
 		}
 		asking, cancel := withoutCause(ctx, a.Timeout)
 		defer cancel()
@@ -117,6 +117,7 @@ func (l *loop) Call(ctx context.Context, a procedure.AskPeer, done func(*Forward
 		if deadline, ok := ctx.Deadline(); ok && err != nil && !time.Now().Before(deadline) {
 			<-ctx.Done() // the call had the same deadline, and its timer may fire first
 		}
+		l.node.home.noteResult(peer, err)
 		response, _ := answer.(*ForwardResponse)
 		done(response, err)
 	})

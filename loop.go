@@ -12,7 +12,6 @@ import (
 
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
-	"github.com/raft/raft/internal/vfs"
 )
 
 // loop is the [replica.Env] of a Node: the event loop, which turns the replica, and the goroutines that do
@@ -32,11 +31,9 @@ type loop struct {
 	cancel     context.CancelFunc
 	workers    sync.WaitGroup
 	senders    map[NodeID]*sender
-	saves      chan SaveBatch         // one at a time
 	applies    chan replica.ApplyTask // one at a time
-	books      chan addressBook       // the newest one, until the transport has it
-	newBook    chan struct{}          // the requests of this turn wait until it is closed; nil: they need not
-	endWatch   context.CancelFunc
+	newBook    <-chan struct{}        // the requests of this turn wait until it is closed; nil: they need not
+	endWatch   func()
 }
 
 func newLoop(n *Node) *loop {
@@ -47,12 +44,9 @@ func newLoop(n *Node) *loop {
 func (l *loop) BeginDisk() {
 	l.ctx, l.cancel = context.WithCancel(context.Background())
 	l.hasWorkers, l.senders, l.endWatch = true, map[NodeID]*sender{}, func() {}
-	l.saves, l.applies, l.books = make(chan SaveBatch, 1), make(chan replica.ApplyTask, 1), make(chan addressBook, 1)
-	l.workers.Go(l.saveBatches)
+	l.applies = make(chan replica.ApplyTask, 1)
 	l.workers.Go(l.applyTasks)
-	l.workers.Go(l.updateAddresses)
-	l.workers.Go(l.scrub)
-	l.workers.Go(l.watchLog)
+	l.node.home.beginDisk()
 	l.node.noteServing(l.node.replica.View().Commit)
 }
 
@@ -62,10 +56,11 @@ func (l *loop) releaseDisk() (isIntact bool) {
 		return true
 	}
 	l.cancel()
-	close(l.saves)
+	l.endWatch()
 	close(l.applies)
-	close(l.books)
+	l.node.home.endDisk()
 	l.workers.Wait()
+	l.node.home.awaitSave()
 	l.hasWorkers, l.senders = false, nil
 	return l.node.replica.Release()
 }
@@ -82,8 +77,8 @@ func (l *loop) OpenDisk(ctx context.Context) error {
 	return err
 }
 
-func (l *loop) DataDir() (vfs.FS, string) { return vfs.OS(), l.node.config.DataDir }
-func (l *loop) Listen() error             { return l.node.listen(Local{}) }
+func (l *loop) DataDir() replica.Directory { return l.node.home.directory() }
+func (l *loop) Listen() error              { return l.node.home.listen(nil) }
 
 // serve turns the replica until it has stopped, and returns why.
 func (l *loop) serve(ctx context.Context) error {
@@ -97,8 +92,9 @@ func (l *loop) serve(ctx context.Context) error {
 			runtime.Gosched() // callers that were just answered may leave more for this batch
 		}
 		if ctx.Err() != nil || l.node.mustStop.Load() {
-			r.Stop(nil) // whatever else happened at the same moment
-			return nil
+			cause := hostFailureIn(ctx)
+			r.Stop(cause) // whatever else happened at the same moment
+			return cause
 		}
 		l.newBook = nil
 		alarm, err := r.Turn()
@@ -138,14 +134,7 @@ func randomOdd() uint64 {
 	return binary.BigEndian.Uint64(b[:]) | 1
 }
 
-func (l *loop) Save(batch SaveBatch) { l.saves <- batch }
-
-// saveBatches is the disk writer.
-func (l *loop) saveBatches() {
-	for batch := range l.saves {
-		l.node.replica.Saved(l.node.storage.Save(batch))
-	}
-}
+func (l *loop) Save(batch SaveBatch) { l.node.home.save(batch) }
 
 func (l *loop) Apply(task replica.ApplyTask) { l.applies <- task }
 
@@ -170,35 +159,11 @@ func (l *loop) Run(j replica.Job) {
 	group.Go(func() { l.node.replica.Post(j.Do()) })
 }
 
-// addressBook says where other nodes listen.
-type addressBook struct {
-	peers map[NodeID]string
-	seen  chan struct{} // closed once the transport has it
-}
-
 // UpdatePeers passes the addresses of other nodes to the transport, in the background. Only the requests of the same turn
 // wait for that.
 func (l *loop) UpdatePeers(peers map[NodeID]string) {
-	book := addressBook{peers, make(chan struct{})}
-	select {
-	case outdated := <-l.books:
-		book.seen = outdated.seen
-	default:
-	}
-	l.books <- book
-	l.newBook = book.seen
+	l.newBook = l.node.home.updatePeers(peers)
 	l.forgetSenders(peers)
-}
-
-// updateAddresses is the goroutine that calls UpdatePeers, because a user's transport may take long.
-func (l *loop) updateAddresses() {
-	for book := range l.books {
-		if l.ctx.Err() == nil {
-			l.node.transport.UpdatePeers(book.peers)
-			l.node.checkListening(book.peers)
-		}
-		close(book.seen)
-	}
 }
 
 func (l *loop) Log(n replica.LogLine, shortage error) {

@@ -75,11 +75,14 @@ func histogram(h *meter.Histogram, first, last int, unit float64) Histogram {
 	return out
 }
 
+// shortHistogram copies a histogram of durations from 16 µs to 8 s.
+func shortHistogram(h *meter.Histogram) Histogram { return histogram(h, 4, 23, 1e6) }
+
 // Metrics returns a copy of the node's counters. It waits neither for the event loop nor for a disk,
 // and works before Run and after it.
 func (n *Node) Metrics() Metrics {
 	m := &n.replica.Meters
-	short := func(h *meter.Histogram) Histogram { return histogram(h, 4, 23, 1e6) } // 16 µs to 8 s
+	short := shortHistogram
 	long := func(h *meter.Histogram) Histogram { return histogram(h, 10, 30, 1e6) } // 1 ms to 18 min
 	return Metrics{
 		ProposalsCommitted: m.Committed.Load(), ProposalsNotLeader: m.NotLeader.Load(),

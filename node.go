@@ -19,19 +19,19 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/scrub"
-	"github.com/raft/raft/internal/store"
 	"github.com/raft/raft/internal/vfs"
 )
 
 // Node is one member of a cluster. Make it with [NewNode], start it with [Node.Start] or [Node.Run], and stop it
-// with [Node.Stop]. Its methods may be called from any goroutine. The methods of the [StateMachine]
-// must not call one that waits.
+// with [Node.Stop]. A [Host] makes and starts a Node for each of its groups. Its methods may be called from any
+// goroutine. The methods of the [StateMachine] must not call one that waits.
 type Node struct {
 	// Immutable.
 	config    Config
 	replica   *replica.Replica
 	loop      *loop
-	transport Transport
+	home      home
+	transport Transport // for calls; home serves and closes it
 	features  transportFeatures
 	log       *zap.Logger    // never blocks
 	logQueue  *logging.Queue // from log to the user's logger
@@ -41,9 +41,7 @@ type Node struct {
 
 	// Set by Run before anything else uses them.
 	storage          Storage
-	dataDir          *store.DiskStorage // storage, unless that is Config.Storage
-	committedAtStart Index              // the last entry that the storage has as committed
-	listenWarning    string             // the last warning about Address; then owned by the goroutine that calls UpdatePeers
+	committedAtStart Index // the last entry that the storage has as committed
 
 	// pool holds waiters between calls of Propose. Each node has its own, because a channel made in
 	// a testing/synctest bubble must not leave it.
@@ -54,7 +52,7 @@ type Node struct {
 
 	tuning tuning
 
-	listening bool // the transport serves; owned by Run, and by the jobs between two disks
+	finding atomic.Value // the text of the last damage that was logged
 
 	watchers watchers[Leadership]
 	events   watchers[Event]
@@ -86,25 +84,46 @@ func NewNode(config Config, sm StateMachine, transport Transport) (*Node, error)
 	if sm == nil || transport == nil {
 		return nil, fmt.Errorf("%w of node %q: want a state machine and a transport, neither of them nil", ErrConfig, config.ID)
 	}
-	peers := slices.Sorted(maps.Values(config.Peers))
-	for _, address := range append([]string{config.Address}, peers...) {
+	if err := config.resolve(transport); err != nil {
+		return nil, err
+	}
+	home := new(ownHome)
+	n, err := newNode(given, config, sm, transport, home, func(*replica.Settings) {})
+	home.node = n
+	return n, err
+}
+
+// resolve checks the addresses of a valid Config with a transport, and makes DataDir independent of the working directory.
+func (c *Config) resolve(transport Transport) (err error) {
+	if err := c.checkAddresses(transport); err != nil || c.Storage != nil {
+		return err
+	}
+	if c.DataDir, err = vfs.Resolve(c.DataDir); err != nil {
+		return fmt.Errorf("%w of node %q: DataDir cannot be resolved: %w", ErrConfig, c.ID, err)
+	}
+	return nil
+}
+
+func (c *Config) checkAddresses(transport Transport) error {
+	peers := slices.Sorted(maps.Values(c.Peers))
+	for _, address := range append([]string{c.Address}, peers...) {
 		if err := checkAddress(transport, address, peers); err != nil {
-			return nil, fmt.Errorf("%w of node %q: %w", ErrConfig, config.ID, err)
+			return fmt.Errorf("%w of node %q: %w", ErrConfig, c.ID, err)
 		}
 	}
-	if config.Storage == nil {
-		var err error
-		if config.DataDir, err = vfs.Resolve(config.DataDir); err != nil {
-			return nil, fmt.Errorf("%w of node %q: DataDir cannot be resolved: %w", ErrConfig, config.ID, err)
-		}
-	}
+	return nil
+}
+
+// newNode returns a node with a valid config, which is given with its defaults. configure completes the settings
+// of its replica.
+func newNode(given, config Config, sm StateMachine, transport Transport, home home, configure func(*replica.Settings)) (*Node, error) {
 	if err := checkMachine(sm); err != nil {
 		return nil, fmt.Errorf("%w of node %q: %w", ErrConfig, config.ID, err)
 	}
 	logger, lines := logging.NewQueue(config.Logger)
 	n := &Node{
-		config: config, transport: transport, features: featuresOf(transport),
-		logQueue: lines, jobs: map[*runningJob]bool{}, tuning: tuning{given: given, current: config},
+		config: config, home: home, transport: transport, features: featuresOf(transport),
+		logQueue: lines, jobs: map[*runningJob]bool{}, tuning: tuning{given: given, current: config, fields: tunable},
 		scrubber: scrub.New(config.ScrubInterval, config.ScrubRate),
 		started:  make(chan struct{}), done: make(chan struct{}),
 		pool: sync.Pool{New: func() any { return replica.NewWaiter() }},
@@ -114,6 +133,7 @@ func NewNode(config Config, sm StateMachine, transport Transport) (*Node, error)
 	settings := config.replicaSettings(machine, n.features.streamer != nil)
 	settings.Epoch = n.loop.epoch
 	settings.Procedures.CheckAddress = func(address string, all []string) error { return checkAddress(transport, address, all) }
+	configure(&settings)
 	n.replica = replica.New(settings, machine, n.loop)
 	n.showStarting("the node is not running: Run has not been called")
 	withEvents := zap.WrapCore(func(zapCore zapcore.Core) zapcore.Core { return zapcore.NewTee(zapCore, eventCore{readers: &n.events}) })
@@ -209,6 +229,12 @@ func (n *Node) awaitStart(ctx context.Context) error {
 // an outcome fail with [*OutcomeUnknownError]. Stop may be called several times. If it is called
 // before Run, Run returns at once.
 func (n *Node) Stop(ctx context.Context) error {
+	n.beginStop(ctx)
+	return awaitStop(ctx, n.done, "node", n.config.ID)
+}
+
+// beginStop hands over leadership, and has the node stop.
+func (n *Node) beginStop(ctx context.Context) {
 	n.mu.Lock()
 	first, ran := !n.stopping, n.ran
 	n.stopping = true
@@ -222,18 +248,22 @@ func (n *Node) Stop(ctx context.Context) error {
 	}
 	if first && !ran {
 		n.replica.Stop(nil)
-		go func() { n.finish(n.transport.Close()) }()
+		go func() { n.finish(n.home.stopListening(ctx, nil)) }()
 	}
+}
+
+// awaitStop waits until a node or a host is done, or ctx ends.
+func awaitStop(ctx context.Context, done <-chan struct{}, kind string, id NodeID) error {
 	select {
-	case <-n.done:
+	case <-done:
 		return nil
 	case <-ctx.Done():
 	}
 	select {
-	case <-n.done:
+	case <-done:
 		return nil
 	default:
-		return fmt.Errorf("raft: node %s is still stopping: %w", n.config.ID, context.Cause(ctx))
+		return fmt.Errorf("raft: %s %s is still stopping: %w", kind, id, context.Cause(ctx))
 	}
 }
 
@@ -303,8 +333,8 @@ func (n *Node) run(ctx context.Context) error {
 	case err == nil:
 		r.Serve()
 	case errors.Is(err, ctx.Err()): // ctx ended while the node was reading its storage
-		err = nil
-		r.Stop(nil)
+		err = hostFailureIn(ctx)
+		r.Stop(err)
 	default:
 		r.Fail(err)
 	}
@@ -316,18 +346,8 @@ func (n *Node) run(ctx context.Context) error {
 	l.releaseDisk()
 	l.closingViews.Wait()
 	err = joinClose(err, n.closeStorage())
-	if errors.Is(err, ErrOtherDisk) && n.listening {
-		select {
-		case <-time.After(refusalTime):
-		case <-ctx.Done():
-		}
-	}
-	return joinClose(err, n.transport.Close())
+	return joinClose(err, n.home.stopListening(ctx, err))
 }
-
-// refusalTime is how long the transport stays open after a request for another disk has stopped the
-// node. Closing it at once could drop the refusal, which is how the leader learns of the other disk.
-const refusalTime = 50 * time.Millisecond
 
 // noteServing records the first start. known is the last entry that the storage has as committed.
 func (n *Node) noteServing(known Index) {
@@ -353,7 +373,7 @@ func (n *Node) finish(err error) {
 	n.err = err
 	n.mu.Unlock()
 	n.watchers.close()
-	n.loop.calls.Wait() // the transport is closed, which has ended them
+	n.loop.calls.Wait() // their contexts have ended
 	n.loop.closingViews.Wait()
 	n.callbacks.close()
 	switch {
@@ -366,6 +386,7 @@ func (n *Node) finish(err error) {
 	}
 	n.events.close()
 	n.logQueue.Flush()
+	n.home.end(err)
 	close(n.done)
 }
 

@@ -12,27 +12,37 @@ import (
 	"github.com/raft/raft/internal/vfs"
 )
 
-// scrub is the goroutine that checks files at rest. It logs each finding once.
+// scrub is the goroutine that checks files at rest.
 func (l *loop) scrub() {
-	logged := ""
-	l.node.scrubber.Run(l.ctx, func(pace vfs.Pace) error {
-		err := l.node.replica.Scrub(pace)
-		if isFinding := store.IsDamage(err) || store.IsOfOlderSnapshot(err); isFinding && proto.ErrorText(err) != logged {
-			logged = proto.ErrorText(err)
-			l.node.log.Error("found damage", zap.String("because", logged))
-		}
-		l.node.replica.ReportFinding(err)
+	n := l.node
+	n.scrubber.Run(l.ctx, func(pace vfs.Pace) error {
+		err := n.replica.Scrub(pace)
+		n.reportFinding(err)
 		return err
 	})
 }
 
-// watchLog is the goroutine that ends the event loop once the file that the log writes to is gone.
-// The next write would notice too, but until then an idle node would pass for a good copy.
-func (l *loop) watchLog() {
-	n := l.node
-	for n.dataDir != nil && n.pause(l.ctx, 4*n.config.ElectionTimeout) {
-		if err := n.dataDir.CheckName(); err != nil {
-			n.replica.Saved(err)
+// reportFinding passes the result of a scrub to the replica. It logs each finding once.
+func (n *Node) reportFinding(err error) {
+	if store.IsDamage(err) || store.IsOfOlderSnapshot(err) {
+		if text := proto.ErrorText(err); n.finding.Swap(text) != text {
+			n.log.Error("found damage", zap.String("because", text))
+		}
+	}
+	n.replica.ReportFinding(err)
+}
+
+// watchLog calls fail once the file that a log writes to is gone. The next write would notice too, but until then
+// an idle node would pass for a good copy.
+func watchLog(ctx context.Context, electionTimeout time.Duration, check func() error, fail func(error)) {
+	for {
+		select {
+		case <-time.After(4 * electionTimeout):
+		case <-ctx.Done():
+			return
+		}
+		if err := check(); err != nil {
+			fail(err)
 			return
 		}
 	}
@@ -40,6 +50,7 @@ func (l *loop) watchLog() {
 
 // CheckFiles implements [replica.Env].
 func (l *loop) CheckFiles(ctx context.Context, maxAge time.Duration) error {
+	l.node.home.prepareScrub()
 	pass, err := l.node.scrubber.Fresh(ctx, maxAge)
 	return cmp.Or(err, pass.Err)
 }

@@ -108,7 +108,12 @@ func (s *sender) start(message proto.PeerRequest, timeout time.Duration, done pr
 
 // ask sends a request, and posts the answer.
 func (s *sender) ask(r replica.Request) {
-	s.start(r.Message, r.Timeout, func(response proto.PeerResponse, err error) { s.replica().Answered(r, response, err) })
+	s.start(r.Message, r.Timeout, func(response proto.PeerResponse, err error) { s.answered(r, response, err) })
+}
+
+func (s *sender) answered(r replica.Request, response proto.PeerResponse, err error) {
+	s.loop.node.home.noteResult(s.peer, err)
+	s.replica().Answered(r, response, err)
 }
 
 func (s *sender) heartbeat(r replica.Request) {
@@ -118,7 +123,7 @@ func (s *sender) heartbeat(r replica.Request) {
 	s.heartbeats.Add(1)
 	s.start(r.Message, r.Timeout, func(response proto.PeerResponse, err error) {
 		s.heartbeats.Add(-1)
-		s.replica().Answered(r, response, err)
+		s.answered(r, response, err)
 	})
 }
 

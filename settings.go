@@ -74,12 +74,28 @@ func defaultTo[T comparable](field *T, value T) {
 
 // validate reports every problem of a Config whose defaults are filled in.
 func (c Config) validate() error {
-	problems := proto.ApplyErrors(c.ApplyErrors).Problems()
-	check := func(ok bool, format string, args ...any) {
-		if !ok {
-			problems = append(problems, fmt.Errorf(format, args...))
-		}
+	if p := c.problems(); len(p) > 0 {
+		return fmt.Errorf("%w of node %q: %w", ErrConfig, c.ID, errors.Join(p...))
 	}
+	return nil
+}
+
+// problems lists what is wrong with settings.
+type problems []error
+
+func (p *problems) check(ok bool, format string, args ...any) {
+	if !ok {
+		*p = append(*p, fmt.Errorf(format, args...))
+	}
+}
+
+func (p *problems) checkRange(name string, value, least, most int) {
+	p.check(value >= least && value <= most, "%s is %d: want %d to %d", name, value, least, most)
+}
+
+func (c Config) problems() problems {
+	p := problems(proto.ApplyErrors(c.ApplyErrors).Problems())
+	check, checkBytes := p.check, p.checkRange
 	check(proto.IsValidID(c.ID), "ID %q: want %s", c.ID, proto.ValidIDText)
 	check(c.Address != "", "Address is empty: want the address at which peers reach this node")
 	check(len(c.Address) <= proto.MaxAddressBytes, "Address has %d bytes: want at most %d", len(c.Address), proto.MaxAddressBytes)
@@ -110,9 +126,6 @@ func (c Config) validate() error {
 	check(c.DiskStallLimit >= c.ElectionTimeout, "DiskStallLimit is %v: want at least the ElectionTimeout, %v", c.DiskStallLimit, c.ElectionTimeout)
 	check(c.RemoveDeadAfter >= 0, "RemoveDeadAfter is %v: want 0 for never, or more", c.RemoveDeadAfter)
 	check(c.MaxClockDrift > 0 && c.MaxClockDrift < 1, "MaxClockDrift is %v: want more than 0 and less than 1", c.MaxClockDrift)
-	checkBytes := func(name string, value, least, most int) {
-		check(value >= least && value <= most, "%s is %d: want %d to %d", name, value, least, most)
-	}
 	checkBytes("SegmentBytes", c.SegmentBytes, 64<<10, 1<<30)
 	checkBytes("MaxCommandBytes", c.MaxCommandBytes, 1, 32<<20)
 	checkBytes("MaxBatchBytes", c.MaxBatchBytes, 1, 16<<20)
@@ -128,10 +141,7 @@ func (c Config) validate() error {
 	checkBytes("ScrubRate", c.ScrubRate, 1, math.MaxInt)
 	checkBytes("MaxSessions", c.MaxSessions, 1, session.MaxSessions)
 	checkBytes("SessionReplyBytes", c.SessionReplyBytes, 1, session.MaxReplyBytes)
-	if len(problems) == 0 {
-		return nil
-	}
-	return fmt.Errorf("%w of node %q: %w", ErrConfig, c.ID, errors.Join(problems...))
+	return p
 }
 
 // asksToJoin reports whether the node asks to be added as a voter whenever it is none.

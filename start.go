@@ -9,20 +9,18 @@ import (
 
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/recovery"
-	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/store"
-	"github.com/raft/raft/internal/vfs"
-	"github.com/raft/raft/internal/wal"
 )
 
-// What a Node adds to the start of its replica: the data directory, and warnings about addresses.
+// What a Node adds to the start of its replica: the storage, and warnings about addresses.
 
 // start opens the storage, starts the replica on it, and has the transport serve.
 func (n *Node) start(ctx context.Context) error {
-	returning, err := n.openStorage()
+	opened, returning, err := n.home.openStorage()
 	if err != nil {
 		return fmt.Errorf("raft: node %s cannot open its storage: %w", n.config.ID, err)
 	}
+	n.storage = opened
 	storage, err := n.separateCopy(ctx)
 	if err != nil {
 		n.abandonStorage()
@@ -36,17 +34,10 @@ func (n *Node) start(ctx context.Context) error {
 	v := n.replica.View()
 	n.checkAddress(v.Configuration)
 	n.comparePeers(v.Configuration)
-	n.transport.UpdatePeers(addresses)
-	if tcp := n.features.tcp; tcp != nil && v.BeganAlone { // it may still join a cluster that has a founder with its id
-		tcp.connections.OpenToAnyCluster()
-	}
-	if err := n.listen(Local{Fingerprint: v.Header.Fingerprint, Incarnation: v.Header.Incarnation}); err != nil {
+	n.home.setPeers(addresses)
+	if err := n.home.listen(&startedDisk{v.Header.Fingerprint, v.Header.Incarnation, v.BeganAlone, addresses}); err != nil {
 		return err
 	}
-	if tcp := n.features.tcp; tcp != nil {
-		tcp.connections.SetIncarnation(v.Header.Incarnation) // after a repair it serves another disk
-	}
-	n.checkListening(addresses)
 	n.log.Info("started", zap.Uint64("term", uint64(v.Term)), zap.Uint64("last_index", uint64(v.Last)), zap.Int("members", len(v.Configuration.Members)))
 	return nil
 }
@@ -65,56 +56,22 @@ func (n *Node) separateCopy(ctx context.Context) (Storage, error) {
 	return storage, err
 }
 
-// listen has the transport serve, unless it does already. local has what the storage says.
-func (n *Node) listen(local Local) error {
-	if n.listening {
-		return nil
-	}
-	n.listening = true
-	local.ID, local.Address, local.Cluster, local.Logger = n.config.ID, n.config.Address, n.config.Cluster, n.log
-	if err := n.transport.Serve(local, n); err != nil {
-		return fmt.Errorf("raft: node %s cannot serve at %s: %w", n.config.ID, n.config.Address, err)
-	}
-	return nil
-}
-
-// openStorage opens the data directory, unless the user has set Config.Storage. It returns the ticket of a
-// repair that has not ended, or nil.
-func (n *Node) openStorage() (returning *proto.Ticket, err error) {
-	if n.storage = n.config.Storage; n.storage != nil {
-		return nil, nil
-	}
-	if returning, err = replica.ResumeRepair(vfs.OS(), n.config.DataDir, n.config.ID); err != nil {
-		return nil, err
-	}
-	n.dataDir, err = store.OpenDiskStorage(vfs.OS(), n.config.DataDir, wal.Options{
-		SegmentBytes: int64(n.config.SegmentBytes), MustExist: n.config.RequireExisting && returning == nil, Prewrite: true, KeepsReserve: true,
-	})
-	if err == nil {
-		n.storage = n.dataDir
-	}
-	return returning, err
-}
-
 // abandonStorage closes a data directory that this node cannot start with, and leaves it as it is.
 func (n *Node) abandonStorage() {
-	if n.dataDir != nil {
-		_ = n.dataDir.Abandon() // the caller has a more important error
-		n.storage, n.dataDir = nil, nil
+	if n.config.Storage == nil {
+		_ = n.home.closeStorage(true) // the caller has a more important error
+		n.storage = nil
 	}
 }
 
-// closeStorage closes the data directory. A storage in Config.Storage is the user's to close.
+// closeStorage closes the snapshots, and the data directory.
 func (n *Node) closeStorage() error {
 	var err error
 	if n.storage != nil && store.SnapshotsOf(n.storage) != nil {
 		err = store.SnapshotsOf(n.storage).Close()
 	}
-	if n.dataDir != nil {
-		err = joinClose(n.dataDir.Close(), err)
-	}
-	n.storage, n.dataDir = nil, nil
-	return err
+	n.storage = nil
+	return joinClose(n.home.closeStorage(false), err)
 }
 
 // checkAddress logs it if the configuration in the log has another address for this node than
@@ -126,18 +83,20 @@ func (n *Node) checkAddress(c proto.Configuration) {
 	}
 }
 
-// checkListening warns if some of the members cannot reach the address where this node
-// listens.
-func (n *Node) checkListening(members map[NodeID]string) {
+// listenWarner warns if some of the members cannot reach the address where a node or a host listens. It is
+// used by one goroutine at a time.
+type listenWarner struct{ last string }
+
+func (w *listenWarner) check(c *Config, transport Transport, log *zap.Logger, members map[NodeID]string) {
 	var others []string
 	for _, id := range proto.SortedKeys(members) {
-		if id != n.config.ID {
+		if id != c.ID {
 			others = append(others, members[id])
 		}
 	}
-	if listening, because := listenWarning(n.transport, n.config.Address, others); because != "" && because != n.listenWarning {
-		n.listenWarning = because
-		n.log.Warn("listen where not every peer looks", zap.String("address", listening), zap.String("because", because))
+	if listening, because := listenWarning(transport, c.Address, others); because != "" && because != w.last {
+		w.last = because
+		log.Warn("listen where not every peer looks", zap.String("address", listening), zap.String("because", because))
 	}
 }
 

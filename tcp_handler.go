@@ -10,15 +10,23 @@ import (
 // tcpHandler makes the requests that a [Handler] serves.
 type tcpHandler struct {
 	Handler
-	node *Node // nil for any other Handler, including a wrapper, which may override the node's methods
+	// begin posts a request to the loop of a node. It is nil unless the Handler is a Node or that of a Host,
+	// because a wrapper may override their methods.
+	begin func(proto.PeerRequest, proto.Responder)
 
-	// Requests that node has answered. It keeps nothing of them, while any other Handler owns its requests.
+	// Requests that a node has answered. It keeps nothing of them, while any other Handler owns its requests.
 	appends, heartbeats sync.Pool
 }
 
 func newTCPHandler(h Handler) *tcpHandler {
-	node, _ := h.(*Node)
-	return &tcpHandler{Handler: h, node: node}
+	switch h := h.(type) {
+	case *Node:
+		return &tcpHandler{Handler: h, begin: h.begin}
+	case *hostHandler:
+		return &tcpHandler{Handler: h, begin: h.begin}
+	default:
+		return &tcpHandler{Handler: h}
+	}
 }
 
 // NewRequest implements [rpc.Handler].
@@ -71,7 +79,7 @@ func pooledTCPRequest[Message any](h *tcpHandler, class rpc.Class, pool *sync.Po
 		return r
 	}
 	r := newTCPRequest[Message](h, class)
-	if h.node != nil {
+	if h.begin != nil {
 		r.pool, r.responder = pool, r.respond
 	}
 	return r
@@ -103,9 +111,9 @@ func (r *tcpRequest) Class() rpc.Class {
 func (r *tcpRequest) Begin() {
 	switch h, class := r.handler, r.Class(); {
 	case r.pool != nil:
-		h.node.begin(r.message, r.responder)
-	case h.node != nil && class == rpc.Urgent:
-		h.node.begin(r.message, r.respond)
+		h.begin(r.message, r.responder)
+	case h.begin != nil && class == rpc.Urgent:
+		h.begin(r.message, r.respond)
 	case class == rpc.Ordered:
 		h.BeginAppend(r.message.(*AppendEntries), func(response *AppendResponse, err error) { r.respond(responseOrError(response, err)) })
 	default:

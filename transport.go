@@ -20,7 +20,7 @@ import (
 // never send a request twice.
 //
 // The Node calls Serve once, uses the transport from several goroutines, and calls Close once when
-// it stops.
+// it stops. A [Host] does the same, for all its groups.
 type Transport interface {
 	// Serve starts delivering requests to handler, and returns once the transport is listening.
 	// Before that, calls to peers may fail.
@@ -105,7 +105,7 @@ type AppendStream interface {
 // Its fields are:
 //
 //	Fingerprint [16]byte // of the cluster: first bytes of SHA-256 over its name and its first configuration; random once it was recovered
-//	Group       uint64   // 0: reserved for many groups on one transport
+//	Group       uint64   // the GroupID by which a Host routes it; 0 without one
 //	From, To    NodeID
 //	Incarnation uint64 // a random number made with the sender's storage: another number is another disk; 0: not told
 //
@@ -237,17 +237,17 @@ var errNoResponse = errors.New("raft: the transport or the handler returned neit
 
 // HandleVote answers a peer's request for a vote. It is for the transport.
 func (n *Node) HandleVote(ctx context.Context, request *VoteRequest) (*VoteResponse, error) {
-	return await[*VoteResponse](ctx, n, request)
+	return await[*VoteResponse](ctx, n.begin, request)
 }
 
 // HandleHeartbeat answers a leader's heartbeat. It is for the transport.
 func (n *Node) HandleHeartbeat(ctx context.Context, request *Heartbeat) (*HeartbeatResponse, error) {
-	return await[*HeartbeatResponse](ctx, n, request)
+	return await[*HeartbeatResponse](ctx, n.begin, request)
 }
 
 // HandleAppend answers a leader's entries once they are durable. It is for the transport.
 func (n *Node) HandleAppend(ctx context.Context, request *AppendEntries) (*AppendResponse, error) {
-	return await[*AppendResponse](ctx, n, request)
+	return await[*AppendResponse](ctx, n.begin, request)
 }
 
 // BeginAppend queues a leader's entries and returns. It is for the transport.
@@ -260,12 +260,12 @@ func (n *Node) BeginAppend(request *AppendEntries, respond func(*AppendResponse,
 
 // HandleSnapshot answers a chunk of a leader's snapshot once it is stored. It is for the transport.
 func (n *Node) HandleSnapshot(ctx context.Context, request *InstallSnapshot) (*SnapshotResponse, error) {
-	return await[*SnapshotResponse](ctx, n, request)
+	return await[*SnapshotResponse](ctx, n.begin, request)
 }
 
 // HandleTimeoutNow answers a leader that hands over leadership. It is for the transport.
 func (n *Node) HandleTimeoutNow(ctx context.Context, request *TimeoutNow) (*TimeoutNowResponse, error) {
-	return await[*TimeoutNowResponse](ctx, n, request)
+	return await[*TimeoutNowResponse](ctx, n.begin, request)
 }
 
 // begin posts a request to the loop, which answers it later through respond.
@@ -273,15 +273,15 @@ func (n *Node) begin(request proto.PeerRequest, respond proto.Responder) {
 	n.replica.Receive(request, respond)
 }
 
-// await posts a request to the loop and waits for the answer.
-func await[R proto.PeerResponse](ctx context.Context, n *Node, request proto.PeerRequest) (R, error) {
+// await passes a request to begin, and waits for the answer.
+func await[R proto.PeerResponse](ctx context.Context, begin func(proto.PeerRequest, proto.Responder), request proto.PeerRequest) (R, error) {
 	type answer struct {
 		response proto.PeerResponse
 		err      error
 	}
 	var none R
 	answers := make(chan answer, 1)
-	n.begin(request, func(response proto.PeerResponse, err error) { answers <- answer{response, err} })
+	begin(request, func(response proto.PeerResponse, err error) { answers <- answer{response, err} })
 	select {
 	case a := <-answers:
 		r, _ := a.response.(R)

@@ -14,9 +14,13 @@ import (
 // tunable are the fields of Config that Tune may change.
 var tunable = []string{"SnapshotEntries", "SnapshotBytes", "TrailingEntries", "SnapshotRate", "ScrubRate"}
 
+// tunableOnHost are those that belong to a group, and not to its host.
+var tunableOnHost = tunable[:3]
+
 // tuning is the Config of a node as Tune has left it.
 type tuning struct {
-	given Config // to NewNode, without defaults
+	given  Config   // to NewNode, without defaults
+	fields []string // that may change
 
 	mu      sync.Mutex // held during a call of Tune
 	current Config
@@ -25,6 +29,7 @@ type tuning struct {
 // Tune changes settings of this node while it runs, or before: SnapshotEntries, SnapshotBytes, TrailingEntries,
 // SnapshotRate and ScrubRate. change gets a copy of the Config in force, with its defaults filled in, and must not
 // call Tune. A field that it sets to zero gets its default again. The settings last until the node stops.
+// On a [Host] the two rates are the host's, and cannot change.
 //
 // If change sets another field or an invalid value, the error matches [ErrConfig] and nothing changes. If the node has
 // stopped, the error matches [ErrStopped].
@@ -40,7 +45,7 @@ func (n *Node) Tune(change func(*Config)) error {
 	next, fixed := t.adopt(wanted)
 	if len(fixed) > 0 {
 		return fmt.Errorf("%w of node %q: %s cannot change without a restart: Tune changes only %s",
-			ErrConfig, n.config.ID, strings.Join(fixed, ", "), strings.Join(tunable, ", "))
+			ErrConfig, n.config.ID, strings.Join(fixed, ", "), strings.Join(t.fields, ", "))
 	}
 	if err := next.validate(); err != nil {
 		return err
@@ -64,7 +69,7 @@ func (t *tuning) adopt(wanted Config) (next Config, fixed []string) {
 	from, to, given := reflect.ValueOf(wanted), reflect.ValueOf(&next).Elem(), reflect.ValueOf(t.given)
 	for i := range from.NumField() {
 		switch name, value := from.Type().Field(i).Name, from.Field(i); {
-		case slices.Contains(tunable, name):
+		case slices.Contains(t.fields, name):
 			to.Field(i).Set(value)
 		case !isSameSetting(value, to.Field(i)) && !isSameSetting(value, given.Field(i)):
 			fixed = append(fixed, name)

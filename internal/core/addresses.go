@@ -21,6 +21,7 @@ type addresses struct {
 	lastAdvertised map[proto.NodeID]string // what each node last said about itself
 	advertised     map[proto.NodeID]string // the same, until the log has a newer address
 	logged         map[proto.NodeID]string // the addresses in the current configuration
+	inUse          map[proto.NodeID]string // see [AddressInUse]; replaced as a whole
 	failures       map[proto.NodeID]int    // calls in a row without an answer
 	turns          map[proto.NodeID]int    // which of the known addresses to try, see pick
 	current        map[proto.NodeID]string // what the transport uses
@@ -93,7 +94,26 @@ func (a *addresses) pick(id proto.NodeID, logged string) string {
 	if len(known) == 0 {
 		return ""
 	}
+	if slices.Contains(known, a.inUse[id]) && a.failures[id] == 0 {
+		return a.inUse[id]
+	}
 	return known[a.turns[id]%len(known)]
+}
+
+// AddressInUse reports that the host reaches a node at another address than this replica has chosen. The
+// replica's calls succeed, so it would never try that address, and its log would keep the old one.
+type AddressInUse struct {
+	ID      proto.NodeID
+	Address string
+}
+
+func (AddressInUse) isEvent() {}
+
+func (a *addresses) recordInUse(e AddressInUse) {
+	inUse := map[proto.NodeID]string{}
+	maps.Copy(inUse, a.inUse)
+	inUse[e.ID] = e.Address
+	a.inUse, a.changed, a.moved = inUse, true, true
 }
 
 // recordReportedLeader records the leader that a voter follows. This node has not heard from that leader, so

@@ -24,11 +24,12 @@ type Driver struct {
 	replies       []reply
 	requests      []Request
 
-	waiting   []WaitingRun // callers whose proposals are in this leader's log, by index
-	applied   proto.Index  // after a repair it is ahead of the log for a while
-	kept      proto.Index  // a DurableStateMachine has applied up to here before a repair, and the sessions must catch up
-	applying  bool         // the applier has a task
-	handedOut proto.Index  // the last entry given to the applier; callers may get their results before applied says so
+	waiting       []WaitingRun  // callers whose proposals are in this leader's log, by index
+	applied       proto.Index   // after a repair it is ahead of the log for a while
+	kept          proto.Index   // a DurableStateMachine has applied up to here before a repair, and the sessions must catch up
+	applying      bool          // the applier has a task
+	applyingSince time.Duration // when it got that
+	handedOut     proto.Index   // the last entry given to the applier; callers may get their results before applied says so
 
 	holdsCalls bool // calls wait until this node leads, see [Core.isAboutToLead]
 
@@ -277,8 +278,11 @@ func (d *Driver) Advance(now time.Duration, events []Event, batches []*CommandBa
 	}
 	d.release()
 	d.work.Peers = d.UpdateAddresses()
+	if !d.applying {
+		d.applyingSince = now
+	}
 	d.schedule(now)
-	d.core.log.evict(d.settings.LogCacheBytes, d.applied)
+	d.core.log.evict(d.cacheBytes(), d.applied)
 	d.work.SlowReads = d.reads.notifyAt == 0 && !d.WantsReads()
 	out := d.work
 	d.work = Work{}
@@ -411,6 +415,8 @@ func (d *Driver) handle(now time.Duration, event Event) {
 		d.damage = e.Damage
 	case JoinAsked:
 		d.handleJoinAsked(e)
+	case AddressInUse:
+		d.addresses.recordInUse(e)
 	case FoundersNamed:
 		d.addresses.recordFounders(e.Members)
 	case RepairAsked:
@@ -618,7 +624,7 @@ func (d *Driver) schedule(now time.Duration) {
 		d.compaction.fresh, d.compaction.restoring = false, d.core.snapshot.Index
 		d.applying, d.work.Apply = true, &ApplyTask{Restore: d.core.snapshot}
 	case d.scheduleChecksum(now):
-	case d.needsCapture(now):
+	case d.mayCapture() && d.needsCapture(now):
 		if d.applied <= d.core.log.durable { // otherwise wait for the disk, which does not take long
 			d.scheduleCapture(now)
 		}

@@ -29,10 +29,11 @@ type progress struct {
 	heartbeatTimes
 	removal
 
-	transfer *snapshotTransfer // of a snapshot that it needs
-	reading  bool              // entries are being read for it, and no others are sent until then
-	pace     rateLimit         // limits the entries that are read for it
-	paced    bool              // only pace delays the next read
+	transfer       *snapshotTransfer // of a snapshot that it needs
+	awaitsTransfer bool              // the host sends too many others
+	reading        bool              // entries are being read for it, and no others are sent until then
+	pace           rateLimit         // limits the entries that are read for it
+	paced          bool              // only pace delays the next read
 }
 
 // window is what was sent to a follower and is not answered, and when more may be sent.

@@ -50,7 +50,9 @@ type Core struct {
 	incoming    *snapshotTransfer // the snapshot that a leader is sending
 	partial     proto.Index       // the last entry of an incomplete snapshot, perhaps from before a restart; 0 if there is none
 
-	room room // on the disk; the driver sets it
+	room      room // on the disk; the driver sets it
+	isHosted  bool
+	allowance Allowance // zero without a host
 
 	role             proto.Role
 	leader           proto.NodeID // in currentTerm; empty if unknown

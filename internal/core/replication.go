@@ -19,7 +19,8 @@ import (
 //
 // A new commit index is announced without entries when [commitNotice] allows it.
 func (c *Core) replicate(now time.Duration, p *progress) {
-	if p.disk == proto.AwaitedDisk {
+	p.awaitsTransfer = false
+	if c.yieldStuckTransfer(now, p); p.disk == proto.AwaitedDisk {
 		return
 	}
 	if c.lacksCompacted(p) && !p.otherDisk {
@@ -58,9 +59,9 @@ func (c *Core) lacksCompacted(p *progress) bool { return p.next < c.log.firstKep
 // to a follower.
 func (c *Core) due(p *progress) time.Duration {
 	if p.transfer != nil {
-		return p.transfer.pace.due(0, c.settings.SnapshotRate)
+		return p.transfer.pace.due(0, c.snapshotRate())
 	}
-	return p.pace.due(c.log.grown, c.settings.SnapshotRate)
+	return p.pace.due(c.log.grown, c.snapshotRate())
 }
 
 // majorityIsAhead reports whether a majority in contact has more of the log than a follower. In
@@ -122,7 +123,7 @@ func (c *Core) handleEntriesRead(now time.Duration, e EntriesRead) {
 	case p.next == e.First && !p.probing && !p.otherDisk && now >= p.retryAt:
 		entries := proto.EntriesFrom(e.Entries, e.First, e.MaxBytes)
 		c.sendEntries(now, p, entries)
-		p.pace.spend(now, entries.Size(), c.log.grown, c.settings.SnapshotRate, c.settings.MaxInflightBytes)
+		p.pace.spend(now, entries.Size(), c.log.grown, c.snapshotRate(), c.inflightBytes())
 	}
 }
 
@@ -131,7 +132,7 @@ func (c *Core) windowHasRoom(p *progress) bool {
 	if len(p.inflight) == 0 {
 		return true
 	}
-	return !p.probing && len(p.inflight) < c.settings.MaxInflightMessages && p.bytes < c.settings.MaxInflightBytes
+	return !p.probing && len(p.inflight) < c.settings.MaxInflightMessages && p.bytes < c.inflightBytes()
 }
 
 // handleProposal appends commands to the leader's log.

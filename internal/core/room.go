@@ -110,7 +110,7 @@ func (c *Core) refuseForRoom(respond proto.Responder, last proto.Index) {
 // isLongFull reports whether the disk has been full for longer than a passing shortage lasts.
 func (d *Driver) isLongFull(now time.Duration) bool {
 	passing := d.core.settings.ElectionTimeout / 2
-	if d.isMakingRoom() {
+	if d.isMakingRoom(now) {
 		passing *= 4
 	}
 	return d.core.room.isFull && now >= d.budget.fullAt+passing

@@ -123,7 +123,7 @@ func (d *Driver) advanceAdmission(now time.Duration) {
 		c.room.wanted = a.next
 	}
 	wait := timeout / 2
-	if d.yieldForRoom(now) || d.isMakingRoom() {
+	if d.yieldForRoom(now) || d.isMakingRoom(now) {
 		wait = 4 * timeout
 	}
 	a.refuses = now >= a.blockedAt+wait

@@ -96,10 +96,12 @@ func (d *Driver) handleRoomMeasured(now time.Duration, disk proto.DiskRoom) {
 	if b.unsaved != nil {
 		d.work.Save, b.unsaved = b.unsaved, nil
 	}
-	if disk.Total == 0 { // the last limits stay, because the system may fail to answer for a moment
+	if disk.Total == 0 && disk.Share.Step == 0 { // the last limits stay, because the system may fail to answer for a moment
 		return
 	}
-	b.disk = disk
+	if b.disk = disk; disk.Total == 0 { // only the shared log sets a limit
+		disk.Free, disk.Reserve = math.MaxInt64/4, 4<<10
+	}
 	since, need := d.sinceSnapshot(), d.snapshotNeed()+d.growth()
 	unused := disk.Free + disk.Unfinished - disk.Margin - 2*disk.Segment // for the log's next file, and the overdraft
 	b.isTight = (unused-need)/copies < max(since, r.wanted, disk.Reserve)
@@ -118,9 +120,15 @@ func (d *Driver) handleRoomMeasured(now time.Duration, disk proto.DiskRoom) {
 	if b.changes > 0 { // the measurement may lack a snapshot whose entries growth does not count
 		commands = min(commands, r.commands)
 	}
+	if d.exceedsLogShare() {
+		commands = min(commands, 0)
+	}
 	r.isLimited, r.reserve, r.commands = true, disk.Reserve, commands
 	b.isShort = r.commands < max(r.wanted, disk.Reserve/4) || (unused-need)/copies < since
 	b.step = max(min(disk.Secured-disk.Reserve, r.commands), disk.Reserve) / 4
+	if disk.Share.Step > 0 {
+		b.step = min(b.step, disk.Share.Step)
+	}
 	d.noteFullness(now)
 	d.makeRoom(now)
 }
@@ -151,6 +159,9 @@ func (d *Driver) noteFullness(now time.Duration) {
 
 func (d *Driver) describeRoom() string {
 	disk := &d.budget.disk
+	if d.exceedsLogShare() {
+		return "the group's log has more than its part of the host's LogBytes, and is not compacted yet"
+	}
 	return fmt.Sprintf("%d of %d bytes are free, and the next snapshot may need %d", disk.Free, disk.Total, d.snapshotNeed())
 }
 
@@ -160,10 +171,10 @@ func (d *Driver) makeRoom(now time.Duration) {
 	if b.lacked > 0 && b.changes == 0 && b.disk.Free-b.disk.Margin >= b.lacked {
 		b.lacked, p.retryAt, p.wanted = 0, 0, true
 	}
-	if !b.isTight {
+	if !b.isTight && !d.logShare().IsLong {
 		return
 	}
-	if b.disk.Older > 0 && b.changes == 0 && !b.dropping && now >= b.dropAt {
+	if b.isTight && b.disk.Older > 0 && b.changes == 0 && !b.dropping && now >= b.dropAt {
 		b.dropping, d.work.Room.DropOlderThan = true, c.snapshot
 	}
 	before := c.log.compacted
@@ -177,7 +188,7 @@ func (d *Driver) makeRoom(now time.Duration) {
 
 // spareBytes bounds the entries that stay in the log as a precaution, for followers that lag.
 func (d *Driver) spareBytes() uint64 {
-	if !d.core.room.isLimited {
+	if d.budget.disk.Total == 0 {
 		return math.MaxUint64
 	}
 	disk := &d.budget.disk
@@ -189,6 +200,8 @@ func (d *Driver) spareBytes() uint64 {
 // for followers in contact, because they would need a snapshot otherwise.
 func (d *Driver) boundsWhileFull(now time.Duration, upTo, keep, covered proto.Index) (proto.Index, proto.Index) {
 	switch c := d.core; {
+	case !c.room.isFull && d.logShare().IsLong: // a follower that lags by more than half of the log must not keep it long
+		return covered, max(keep, (c.log.firstKept()+covered)/2)
 	case !c.room.isFull:
 		return upTo, keep
 	case now < d.budget.fullAt+c.settings.ElectionTimeout/4 || c.withholdsState():
@@ -227,17 +240,17 @@ func (d *Driver) noteFilesChanged() {
 func (d *Driver) awaitsRoom() bool { return d.budget.dropping || d.budget.changes > 0 }
 
 // isMakingRoom reports whether work is under way that frees room.
-func (d *Driver) isMakingRoom() bool {
+func (d *Driver) isMakingRoom(now time.Duration) bool {
 	c, p := d.core, &d.compaction
 	awaitsCommit := c.role == proto.Leader && d.applied < c.log.last() // a snapshot follows
-	return c.room.isFull && d.budget.lacked == 0 && (d.awaitsRoom() || p.capturing || p.writing || awaitsCommit)
+	return c.room.isFull && d.budget.lacked == 0 && (d.awaitsRoom() || p.capturing || p.writing || awaitsCommit || d.awaitsTurnToWrite(now))
 }
 
 // isCompactionUrgent reports whether the log must be compacted before its usual time.
 func (d *Driver) isCompactionUrgent() bool {
 	b, t := &d.budget, d.core.incoming
 	isReplaced := t != nil && t.lastError == "" // a leader's snapshot is arriving, and needs the room
-	return b.isShort && !isReplaced && d.applied > d.compaction.last.index
+	return (b.isShort || d.logShare().IsLong) && !isReplaced && d.applied > d.compaction.last.index
 }
 
 // syncsForRoom reports whether the log can be compacted without a snapshot that has found no room. A full node

@@ -26,10 +26,11 @@ type snapshotTransfer struct {
 	lastError string // why the last chunk could not be read or stored
 
 	// Only on the leader.
-	pace    rateLimit
-	busy    bool          // a chunk is being read or sent
-	sent    time.Duration // when the last chunk was sent
-	timeout time.Duration // how long to wait for its answer
+	pace     rateLimit
+	busy     bool          // a chunk is being read or sent
+	sent     time.Duration // when the last chunk was sent
+	timeout  time.Duration // how long to wait for its answer
+	answered time.Duration // when the follower last took one
 }
 
 // sendSnapshot asks for the next chunk for a follower that lacks compacted entries, if it is in
@@ -51,6 +52,9 @@ func (c *Core) sendSnapshot(now time.Duration, p *progress) {
 		}
 		if c.snapshot.Index < c.log.compacted.Index {
 			c.out.wantSnapshot = true // a state machine that keeps its own state has no snapshot until one is wanted
+			return
+		}
+		if !c.mayBeginTransfer(now, p) {
 			return
 		}
 		t = &snapshotTransfer{peer: p.id, id: c.snapshot, since: now, notedAt: now}
@@ -114,7 +118,7 @@ func (c *Core) handleChunkRead(now time.Duration, e ChunkRead) {
 	t.sent, t.timeout = now, c.ackTimeout(p, len(e.Data))
 	c.out.requests = append(c.out.requests, Request{To: p.id, Message: message, Term: c.currentTerm, role: c.role, Timeout: t.timeout})
 	t.moved += uint64(len(e.Data))
-	t.pace.spend(now, len(e.Data), 0, c.settings.SnapshotRate, 0)
+	t.pace.spend(now, len(e.Data), 0, c.snapshotRate(), 0)
 }
 
 // delayTransfer tries again, after a heartbeat interval, to read a chunk that could not be read.
@@ -157,7 +161,7 @@ func (c *Core) handleSnapshotResponse(now time.Duration, asked *proto.InstallSna
 		return
 	}
 	p.contact, p.lastError, p.stuck = now, "", ""
-	p.retryAt = now
+	p.retryAt, t.answered = now, now
 	if p.slow > 0 && 8*(now-t.sent) < t.timeout {
 		p.slow--
 	}

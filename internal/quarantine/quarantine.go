@@ -38,7 +38,8 @@ const (
 )
 
 // Move quarantines the data in dir, and adds a file with the reason. The caller must hold the lock on dir.
-func Move(fs vfs.FS, dir string, ticket []byte, reason string) error {
+// If the log lies elsewhere, discardLog durably removes it, and may be called again after a crash. Otherwise it is nil.
+func Move(fs vfs.FS, dir string, ticket []byte, reason string, discardLog func() error) error {
 	if err := Check(fs, dir); err != nil {
 		return err
 	}
@@ -60,7 +61,7 @@ func Move(fs vfs.FS, dir string, ticket []byte, reason string) error {
 	if err := fs.Rename(dir+"/"+tempName, dir+"/"+movingName); err != nil {
 		return err
 	}
-	return moveFiles(fs, dir)
+	return moveFiles(fs, dir, discardLog)
 }
 
 // Check returns an error if Move could not finish, as when the snapshots are on a separate mount. It
@@ -102,7 +103,7 @@ func tryRename(fs vfs.FS, from, to string) error {
 }
 
 // moveFiles moves the remaining files. The marker file of the log sorts last, so it moves last.
-func moveFiles(fs vfs.FS, dir string) error {
+func moveFiles(fs vfs.FS, dir string, discardLog func() error) error {
 	if err := fs.SyncDir(dir); err != nil {
 		return err
 	}
@@ -124,6 +125,11 @@ func moveFiles(fs vfs.FS, dir string) error {
 			return err
 		}
 	}
+	if discardLog != nil {
+		if err := discardLog(); err != nil {
+			return err
+		}
+	}
 	if err := fs.Rename(dir+"/"+movingName, dir+"/"+ticketName); err != nil {
 		return err
 	}
@@ -132,7 +138,7 @@ func moveFiles(fs vfs.FS, dir string) error {
 
 // Resume completes an interrupted move, and returns the ticket, or nil if there is none. The caller must
 // not hold the lock on dir.
-func Resume(fs vfs.FS, dir string) (ticket []byte, err error) {
+func Resume(fs vfs.FS, dir string, discardLog func() error) (ticket []byte, err error) {
 	names, err := list(fs, dir)
 	if !slices.Contains(names, movingName) && !slices.Contains(names, ticketName) {
 		return nil, err
@@ -143,7 +149,7 @@ func Resume(fs vfs.FS, dir string) (ticket []byte, err error) {
 	}
 	defer func() { err = errors.Join(err, lock.Close()) }()
 	if names, err = fs.List(dir); slices.Contains(names, movingName) { // another process may have been faster
-		err = moveFiles(fs, dir)
+		err = moveFiles(fs, dir, discardLog)
 	}
 	if err == nil {
 		err = fs.SyncDir(dir) // the final name of the ticket must be durable before the new disk is

@@ -28,10 +28,10 @@ func TestMoveIsAllOrNothing(t *testing.T) {
 	for operations, ended := 0, false; !ended; operations++ {
 		disk := newDataDir(t)
 		disk.FailAfter(disk.Operations() + operations)
-		ended = Move(disk, "d", []byte("ticket"), "corrupt") == nil && operations > 0
+		ended = Move(disk, "d", []byte("ticket"), "corrupt", nil) == nil && operations > 0
 		for seed := range uint64(40) {
 			after := disk.CrashClone(vfs.CrashMode(seed%5), seed)
-			ticket, err := Resume(after, "d")
+			ticket, err := Resume(after, "d", nil)
 			require.NoError(t, err)
 			files, at, notAt := after.CrashClone(vfs.CrashLose, 0).Files(), "d/", "d/damaged/"
 			if ticket != nil || ended {
@@ -52,13 +52,13 @@ func TestMoveIsAllOrNothing(t *testing.T) {
 
 func TestTicketIsCheckedAndRemoved(t *testing.T) {
 	disk := newDataDir(t)
-	require.NoError(t, Move(disk, "d", []byte("ticket"), "corrupt"))
+	require.NoError(t, Move(disk, "d", []byte("ticket"), "corrupt", nil))
 	require.Equal(t, "corrupt\n", string(disk.Files()["d/damaged/REASON"]))
 	require.NoError(t, disk.Corrupt("d/repair", 2, 1))
-	_, err := Resume(disk, "d")
+	_, err := Resume(disk, "d", nil)
 	require.ErrorAs(t, err, new(*vfs.CorruptError))
 	require.NoError(t, Finish(disk, "d"))
-	ticket, err := Resume(disk.CrashClone(vfs.CrashLose, 0), "d")
+	ticket, err := Resume(disk.CrashClone(vfs.CrashLose, 0), "d", nil)
 	require.NoError(t, err)
 	require.Nil(t, ticket)
 }
@@ -74,7 +74,7 @@ func TestMoveAcrossMountsIsRefusedBeforeItBegins(t *testing.T) {
 			}
 			return nil
 		})
-		err := Move(disk, "d", []byte("ticket"), "corrupt")
+		err := Move(disk, "d", []byte("ticket"), "corrupt", nil)
 		require.ErrorIs(t, err, crossDevice)
 		require.ErrorContains(t, err, "one mount")
 		require.Equal(t, before, disk.Files())

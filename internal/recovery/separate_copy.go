@@ -34,7 +34,7 @@ func SeparateCopy(ctx context.Context, storage store.Storage, as StartSettings) 
 		return nil, KeptCluster, fmt.Errorf("raft: node %s cannot load its storage: %w", as.ID, err)
 	}
 	unchanged := storage
-	if _, isDisk := storage.(*store.DiskStorage); !isDisk { // the replica must recognize a data directory
+	if !store.IsOnDisk(storage) { // the replica must recognize a data directory
 		unchanged = loadedStorage{storage, state}
 	}
 	hard, snapshots := state.HardState, store.SnapshotsOf(storage)

@@ -71,7 +71,7 @@ type scheduler interface {
 
 // RepairEnv is the part of an [Env] that a repair needs. Its methods may block, so only jobs call them.
 type RepairEnv interface {
-	DataDir() (vfs.FS, string)
+	DataDir() Directory
 	// CheckFiles returns the result of a [Replica.Scrub] at full speed that has ended within maxAge.
 	CheckFiles(ctx context.Context, maxAge time.Duration) error
 	// CloseDisk waits for all work on the disk, and closes its storage. It returns what [Replica.Release] does.
@@ -80,6 +80,16 @@ type RepairEnv interface {
 	Listen() error
 	// OpenDisk opens the storage, and calls [Replica.Start].
 	OpenDisk(context.Context) error
+}
+
+// Directory is where a replica keeps its files.
+type Directory struct {
+	FS   vfs.FS
+	Path string
+
+	// These are set if the log is a part of a host's, and so lies elsewhere.
+	LastState  func() []byte // the encoded hard state
+	DiscardLog func() error
 }
 
 // Job is work that may block, other than saving and applying. Jobs run in any order, or at once.
@@ -135,6 +145,11 @@ func (r *Replica) AppendLost(peer proto.NodeID, term proto.Term, err error) {
 // AppendUnsent reports that the stream to a peer had no room for a request.
 func (r *Replica) AppendUnsent(peer proto.NodeID, m *proto.AppendEntries) {
 	r.Post(core.AppendUnsent{To: peer, Term: m.Term, Prev: m.PrevLogIndex})
+}
+
+// AddressInUse reports that the replica's host reaches a peer at another address than the replica has chosen.
+func (r *Replica) AddressInUse(peer proto.NodeID, address string) {
+	r.Post(core.AddressInUse{ID: peer, Address: address})
 }
 
 // LeaderEnded reports that the process of a term's leader has ended.

@@ -43,7 +43,7 @@ func (e *manualEnv) CloseStream(proto.NodeID) {}
 
 func (e *manualEnv) BeginDisk() {}
 
-func (e *manualEnv) DataDir() (vfs.FS, string) { return vfs.NewMemory(), "data" }
+func (e *manualEnv) DataDir() Directory { return Directory{FS: vfs.NewMemory(), Path: "data"} }
 
 func (e *manualEnv) Call(context.Context, procedure.AskPeer, func(*proto.ForwardResponse, error)) {}
 

@@ -27,6 +27,7 @@ type Inbox struct {
 	Ended          chan struct{}         // closed when the inbox is
 	readQueue
 	proposalQueue
+	loans
 }
 
 // eventQueue holds events in order, and the memory of those that every command causes.
@@ -168,6 +169,7 @@ func (q *Inbox) dequeueWithin(spare reusable, room, diskRoom int, reads bool) de
 	defer q.unlock()
 	out := dequeued{reusable: reusable{eventQueue: q.eventQueue}, statusRequests: q.statusRequests, deferral: q.deferral}
 	q.eventQueue, q.statusRequests, q.deferral, q.hasUrgent = spare.eventQueue, nil, deferral{}, false
+	q.arrived, q.unsaved = 0, q.unsaved+q.arrived
 	if reads {
 		out.events = q.dequeueReads(out.events)
 	}
@@ -191,6 +193,8 @@ func (q *Inbox) close(err error) dequeued {
 	}
 	q.closed = err
 	close(q.Ended)
+	q.proposed.End()
+	q.received.End()
 	q.grantRoom() // callers that wait for room find out that the inbox is closed
 	out := dequeued{statusRequests: q.statusRequests}
 	out.events, out.batches = q.dequeueReads(q.events), q.dequeueBatches(nil, math.MaxInt, math.MaxInt)

@@ -130,11 +130,22 @@ func (q *Inbox) reserve(size int) error {
 	switch {
 	case q.closed != nil:
 		return q.closed
-	case len(q.waiting) > 0 || q.pending+size > q.maxPendingBytes:
+	case len(q.waiting) > 0 || !q.hasRoom(size):
 		return proto.ErrOverloaded
 	}
-	q.pending += size
+	q.addPending(size)
 	return nil
+}
+
+// hasRoom reports whether the queue, and the host, have room for size more bytes. Called with mu held.
+func (q *Inbox) hasRoom(size int) bool {
+	return q.pending+size <= q.maxPendingBytes && q.proposed.Fits(size)
+}
+
+// addPending counts bytes that enter the queue. Called with mu held.
+func (q *Inbox) addPending(size int) {
+	q.pending += size
+	q.proposed.Add(size)
 }
 
 // EnqueueReserved leaves a command for the loop whose room is reserved.
@@ -220,6 +231,7 @@ func (q *Inbox) cancelWait(w *RoomWaiter) {
 
 // grantRoom reserves room for waiting callers, in order. Called with mu held.
 func (q *Inbox) grantRoom() {
+	q.proposed.Set(q.pending + q.unfinished)
 	for len(q.waiting) > 0 {
 		w := q.waiting[0]
 		if w.cancelled {
@@ -227,11 +239,11 @@ func (q *Inbox) grantRoom() {
 			q.cancelledWaits--
 			continue
 		}
-		if q.closed == nil && q.pending > 0 && q.pending+w.bytes > q.maxPendingBytes {
+		if q.closed == nil && (q.pending > 0 && q.pending+w.bytes > q.maxPendingBytes || !q.proposed.Fits(w.bytes)) {
 			return
 		}
 		q.waiting = q.waiting[1:]
-		q.pending += w.bytes
+		q.addPending(w.bytes)
 		w.granted = true
 		q.granted = append(q.granted, w)
 	}
@@ -327,7 +339,9 @@ func (q *Inbox) dequeueBatches(dst []*batch, room, diskRoom int) []*batch {
 		b := q.batches[n]
 		diskRoom -= b.LogBytes()
 		room -= b.Size()
-		q.pending -= b.Size()
+		if q.pending -= b.Size(); q.proposed.Pool != nil {
+			q.unfinished += b.Size()
+		}
 		if !b.large {
 			small += len(b.Body)
 			count += len(b.Proposals)

@@ -64,8 +64,11 @@ func (r *Replica) Scrub(pace vfs.Pace) error {
 	if err := r.files.Scrub(pace); err != nil {
 		return store.DiskError(err)
 	}
-	return r.snapshots.Scrub(pace)
+	return r.ScrubSnapshots(pace)
 }
+
+// ScrubSnapshots is Scrub without the log, which a host reads once for all its replicas.
+func (r *Replica) ScrubSnapshots(pace vfs.Pace) error { return r.snapshots.Scrub(pace) }
 
 // ReportFinding reports the result of a scrub of the present disk. Any goroutine may call it.
 func (r *Replica) ReportFinding(err error) {
@@ -128,7 +131,8 @@ var errStateInterrupted = errors.New("the state machine was interrupted")
 
 // directoryWork returns the work of an action on the data directory.
 func (r *Replica) directoryWork(ctx context.Context, a procedure.Action) func() error {
-	fs, dir := r.env.DataDir()
+	d := r.env.DataDir()
+	fs, dir := d.FS, d.Path
 	return func() error {
 		switch a := a.(type) {
 		case procedure.CheckMovable:
@@ -139,9 +143,9 @@ func (r *Replica) directoryWork(ctx context.Context, a procedure.Action) func() 
 			}
 			return nil
 		case procedure.ExamineDisk:
-			return r.examineDisk(ctx, fs, dir, a.Found)
+			return r.examineDisk(ctx, d, a.Found)
 		case procedure.QuarantineFiles:
-			return r.quarantineFiles(fs, dir, a)
+			return r.quarantineFiles(d, a)
 		case procedure.OpenDisk:
 			return r.env.OpenDisk(ctx)
 		case procedure.DiscardTicket:
@@ -163,7 +167,8 @@ func saveClusterRecord(k proto.ClusterRecord, fs vfs.FS, dir string) error {
 // loadClusterRecord returns the cluster record, or the zero value if it is unreadable. If that says that the state differs,
 // and the replica knows nothing else, the next disk inherits it.
 func (r *Replica) loadClusterRecord() (kept proto.ClusterRecord) {
-	if data, err := quarantine.Recorded(r.env.DataDir()); err != nil || kept.Unmarshal(data) != nil {
+	d := r.env.DataDir()
+	if data, err := quarantine.Recorded(d.FS, d.Path); err != nil || kept.Unmarshal(data) != nil {
 		return proto.ClusterRecord{}
 	}
 	if r.divergence == nil && kept.Divergence.At > 0 {
@@ -174,8 +179,8 @@ func (r *Replica) loadClusterRecord() (kept proto.ClusterRecord) {
 
 // ResumeRepair completes a move of files that was interrupted. It returns the ticket if the node is
 // returning with a new disk, and otherwise nil.
-func ResumeRepair(fs vfs.FS, dir string, id proto.NodeID) (t *proto.Ticket, err error) {
-	data, err := quarantine.Resume(fs, dir)
+func ResumeRepair(d Directory, id proto.NodeID) (t *proto.Ticket, err error) {
+	data, err := quarantine.Resume(d.FS, d.Path, d.DiscardLog)
 	if data != nil {
 		t, err = proto.DecodeTicket(data, id)
 	}
@@ -183,8 +188,9 @@ func ResumeRepair(fs vfs.FS, dir string, id proto.NodeID) (t *proto.Ticket, err 
 }
 
 // examineDisk finds out what can be known about a damaged disk, and leaves its directory locked.
-func (r *Replica) examineDisk(ctx context.Context, fs vfs.FS, dir string, found *procedure.DamagedDisk) error {
-	earlier, unreadable := ResumeRepair(fs, dir, r.ID())
+func (r *Replica) examineDisk(ctx context.Context, d Directory, found *procedure.DamagedDisk) error {
+	fs, dir := d.FS, d.Path
+	earlier, unreadable := ResumeRepair(d, r.ID())
 	if unreadable != nil && !store.IsDamage(unreadable) {
 		return unreadable
 	}
@@ -197,7 +203,7 @@ func (r *Replica) examineDisk(ctx context.Context, fs vfs.FS, dir string, found 
 	}
 	r.directoryLock = lock
 	var was proto.HardState
-	if proto.UnmarshalHardState(&was, wal.Salvage(fs, dir)) == nil && was.ID != r.ID() {
+	if proto.UnmarshalHardState(&was, d.salvageState()) == nil && was.ID != r.ID() {
 		return fmt.Errorf("this is the storage of node %s", was.ID)
 	}
 	*found = procedure.DamagedDisk{Disk: cmp.Or(r.lastDisk, was.Incarnation), Applied: r.survived, Ticket: earlier}
@@ -221,12 +227,20 @@ func (r *Replica) examineDisk(ctx context.Context, fs vfs.FS, dir string, found 
 	return r.env.Listen()
 }
 
-func (r *Replica) quarantineFiles(fs vfs.FS, dir string, a procedure.QuarantineFiles) error {
+// salvageState returns the last readable hard state of a damaged log, or nil.
+func (d Directory) salvageState() []byte {
+	if d.LastState != nil {
+		return d.LastState()
+	}
+	return wal.Salvage(d.FS, d.Path)
+}
+
+func (r *Replica) quarantineFiles(d Directory, a procedure.QuarantineFiles) error {
 	kept := proto.ClusterRecord{Cluster: a.Ticket.Cluster(), Divergence: *cmp.Or(r.divergence, new(proto.Divergence)),
 		LastUse: r.settings.Core.NameAndAddress()}
-	err := saveClusterRecord(kept, fs, dir) // until the first write to the new disk, nothing else says all this
+	err := saveClusterRecord(kept, d.FS, d.Path) // until the first write to the new disk, nothing else says all this
 	if err == nil {
-		err = quarantine.Move(fs, dir, a.Ticket.Marshal(), a.Reason)
+		err = quarantine.Move(d.FS, d.Path, a.Ticket.Marshal(), a.Reason, d.DiscardLog)
 	}
 	if r.UnlockDirectory(); err == nil {
 		r.repairedAt.Store(int64(r.env.Now()))

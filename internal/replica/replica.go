@@ -32,6 +32,7 @@ type Replica struct {
 	machine  MachineFuncs
 	env      Env
 	Inbox    *Inbox
+	share    *share // nil without a host; the turns own what it points to
 
 	state replicaState
 	tasks tasks
@@ -76,6 +77,7 @@ type Settings struct {
 	MaxPendingBytes int
 	MaxBatchBytes   int       // of the commands that gather in the inbox
 	Epoch           time.Time // when the clock of the env was 0, for Status
+	Budgets         *Budgets  // nil without a host
 }
 
 type replicaState uint8
@@ -124,6 +126,9 @@ func New(settings Settings, machine MachineFuncs, env Env) *Replica {
 		settings: settings, machine: machine, env: env,
 		Inbox: newInbox(settings.MaxPendingBytes, settings.MaxBatchBytes, env),
 		last:  proto.Status{ID: settings.Core.ID},
+	}
+	if b := settings.Budgets; b != nil {
+		r.share, r.Inbox.proposed.Pool, r.Inbox.received.Pool = newShare(b, env.Wake), &b.Proposals, &b.Received
 	}
 	r.lease.clock, r.tasks.alarm = env, NoAlarm
 	r.commonKind.Store(uint32(proto.LastKind))

@@ -1,6 +1,8 @@
 package replica
 
 import (
+	"fmt"
+
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
 )
@@ -11,6 +13,10 @@ import (
 
 // Receive passes the request of a peer to the driver.
 func (r *Replica) Receive(request proto.PeerRequest, respond proto.Responder) {
+	if m, ok := request.(*proto.AppendEntries); ok && r.share != nil && !r.Inbox.admitEntries(m.Entries.Size()) {
+		respond(nil, fmt.Errorf("%w: group %d has more entries that wait for the disk of host %s than its part of MemoryBytes", proto.ErrOverloaded, m.Group, r.ID()))
+		return
+	}
 	if !postCopy(r.Inbox, &r.Inbox.requests, core.RequestReceived{Request: request, Respond: respond}) {
 		respond(nil, proto.StoppedError(r.ID(), nil))
 	}

@@ -39,6 +39,10 @@ func (r *Replica) executeSnapshotWork(w core.Work) {
 			chunk.Respond(nil, fmt.Errorf("raft: node %s has %d chunks of snapshots to store already", r.ID(), maxChunks))
 			continue
 		}
+		if err := r.admitChunk(); err != nil {
+			chunk.Respond(nil, err)
+			continue
+		}
 		q.chunks = append(q.chunks, chunk)
 	}
 	r.receiveNext()

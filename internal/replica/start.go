@@ -63,6 +63,9 @@ func (r *Replica) Start(ctx context.Context, storage store.Storage, returning *p
 	return d.UpdateAddresses(), nil
 }
 
+// HasBeenMember reports whether the disk with this state counts in a committed configuration, or has left the cluster.
+func HasBeenMember(state proto.StorageState) bool { return core.HasBeenMember(state) }
+
 // Serve makes a replica take part in its cluster, with the disk of the last start. Its first election
 // timeout begins here.
 func (r *Replica) Serve() {

@@ -91,6 +91,7 @@ func (r *Replica) endWork(cause error) {
 	r.cancelJobs()
 	r.env.CloseStreams()
 	r.files.CancelWaits()
+	r.returnShare()
 }
 
 // Release drops a disk that was served, and may block. It reports whether the state machine can continue with
@@ -119,6 +120,7 @@ func (r *Replica) refuseBetweenDisks() {
 		}
 	}
 	r.refuse(in, proto.ErrRepairing)
+	r.returnShare()
 }
 
 // leaderContactIn returns the call of a leader in a request, or nil.

@@ -29,6 +29,9 @@ func (r *Replica) Turn() (alarm time.Duration, err error) {
 		r.tuned = t
 		d.Tune(*t)
 	}
+	if r.share != nil {
+		d.Allow(r.share.allowance())
+	}
 	in := r.Inbox.dequeueWithin(r.spare, d.ProposalRoom(), d.DiskRoom(), d.WantsReads())
 	now := r.env.Now() // after dequeue, so that no event is later than the time at which it is handled
 	if r.stepTasks(now); len(r.tasks.events) > 0 {
@@ -54,7 +57,9 @@ func (r *Replica) Turn() (alarm time.Duration, err error) {
 	for _, answer := range in.statusRequests { // after the leadership is published
 		answer <- r.Status(now)
 	}
-	d.Reuse(&w)
+	if d.Reuse(&w); r.share != nil {
+		r.updateShare(now)
+	}
 	r.stepTasks(now)
 	if r.setAlarm(now); r.alarm <= now || in.hasMoreFor(d) || len(r.tasks.events) > 0 {
 		r.env.Wake()

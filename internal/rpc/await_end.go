@@ -9,6 +9,10 @@ import (
 	"github.com/raft/raft/internal/wire"
 )
 
+// AnyIncarnation makes AwaitEnd accept every answer. It is for a host, which has many. No storage has this
+// incarnation, because theirs are odd.
+const AnyIncarnation = 2
+
 // AwaitEnd returns true once it has seen the end of a peer's process: the peer has answered at its
 // address with the given incarnation, then it has closed its connections, and then that address has
 // refused a new one. Silence is no such evidence. AwaitEnd returns false when ctx ends.
@@ -39,7 +43,7 @@ func (t *Transport) identify(ctx context.Context, peer string, incarnation uint6
 	}
 	c, err := link.connection(ctx, false)
 	var answer identifyMessage
-	if err != nil || c.call(ctx, kindIdentify, new(identifyMessage), &answer, 0) != nil || answer.incarnation != incarnation {
+	if err != nil || c.call(ctx, kindIdentify, new(identifyMessage), &answer, 0) != nil || answer.incarnation != incarnation && incarnation != AnyIncarnation {
 		return nil
 	}
 	return c

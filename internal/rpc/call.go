@@ -268,7 +268,7 @@ func (c *conn) expire() {
 		switch {
 		case call.notify == nil:
 		case call.deadline.After(now):
-			c.expireAt(call.deadline)
+			c.expireAt(now.Add(max(call.deadline.Sub(now), expiryStep)))
 		default:
 			late = append(late, call)
 			delete(c.calls, id)

@@ -63,6 +63,13 @@ const (
 	maxBulkCalls    = 16
 	maxForwardCalls = 1024
 	maxForwardBytes = 16 << 20
+	maxSharedCalls  = 1 << 17 // in place of each of them, on a transport of many groups
+
+	// streamTurn is how many bytes of one stream are written before the frames that were queued after them.
+	streamTurn = 256 << 10
+
+	// expiryStep is the least pause between two searches for late calls, because each visits all calls.
+	expiryStep = 2 * time.Millisecond
 )
 
 var (
@@ -128,6 +135,9 @@ func newConn(t *Transport, socket, raw net.Conn, reader *bufio.Reader, purpose, 
 		},
 		calls:   make(map[uint64]*pendingCall),
 		streams: make(map[*Stream]struct{}),
+	}
+	if t.isShared.Load() {
+		c.bounds = [...]callBound{Urgent: {maxCalls: maxSharedCalls}, Bulk: {maxCalls: maxSharedCalls}, Forwarded: {maxCalls: maxSharedCalls}}
 	}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.frames.conn = c

@@ -165,10 +165,10 @@ func (s *Stream) receive(call *pendingCall, answer error) error {
 	}
 	s.mu.Unlock()
 	switch {
+	case answer != nil: // a refusal need not wait for earlier answers, and ends only its stream
+		s.fail(answer)
 	case position != expected:
 		return fmt.Errorf("%w: append %d of a stream was answered before append %d", s.conn.transport.errs.InvalidMessage, position, expected)
-	case answer != nil:
-		s.fail(answer)
 	default:
 		s.onResponse(response)
 	}
@@ -194,11 +194,11 @@ func (s *Stream) close() bool {
 		return false
 	}
 	s.closed, s.waiting = true, nil
-	conn := s.conn
+	conn, hasCalls := s.conn, s.sent > s.answered
 	s.mu.Unlock()
 	s.cancel()
 	if conn != nil {
-		conn.detach(s)
+		conn.detach(s, hasCalls)
 	}
 	return true
 }
@@ -215,10 +215,12 @@ func (c *conn) attach(stream *Stream) error {
 }
 
 // detach removes a stream and its queued requests.
-func (c *conn) detach(stream *Stream) {
+func (c *conn) detach(stream *Stream, hasCalls bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	delete(c.streams, stream)
+	if delete(c.streams, stream); !hasCalls {
+		return
+	}
 	for id, call := range c.calls {
 		if call.stream == stream {
 			call.state.CompareAndSwap(callQueued, callDropped)

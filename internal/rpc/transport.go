@@ -34,6 +34,8 @@ type Transport struct {
 	service           atomic.Pointer[service] // nil before Serve
 	incarnation       atomic.Uint64           // of the node's current storage
 	acceptsAnyCluster atomic.Bool             // set by OpenToAnyCluster
+	isShared          atomic.Bool             // set by Share
+	isCrowded         atomic.Bool             // set by SetCrowded
 	stats             counters
 	reports           reportLimiter
 	tasks             sync.WaitGroup // all goroutines except that of the listener, and handlers, for which their connection waits
@@ -134,6 +136,14 @@ func (t *Transport) SetIncarnation(incarnation uint64) { t.incarnation.Store(inc
 
 // OpenToAnyCluster lets the nodes of any cluster connect, so that their requests are checked above this package.
 func (t *Transport) OpenToAnyCluster() { t.acceptsAnyCluster.Store(true) }
+
+// Share prepares a transport for the requests of many groups, before Serve. Their handler bounds each group, so a
+// connection may have far more requests running.
+func (t *Transport) Share() { t.isShared.Store(true) }
+
+// SetCrowded says whether frames come from several senders at a time. They are then left to the writers, which let
+// other senders run first, so that many frames share a write.
+func (t *Transport) SetCrowded(isCrowded bool) { t.isCrowded.Store(isCrowded) }
 
 // Addr returns the address that the transport listens on, nil before Serve.
 func (t *Transport) Addr() net.Addr {

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"runtime"
+	"slices"
 	"time"
 
 	"github.com/raft/raft/internal/sockets"
@@ -55,7 +57,7 @@ func (c *conn) push(out outgoing) {
 // the writer.
 func (c *conn) send() {
 	w := &c.frames
-	if w.direct != nil && w.claim(false) {
+	if w.direct != nil && !c.transport.isCrowded.Load() && w.claim(false) {
 		w.flushNow()
 		if !w.release() {
 			return
@@ -81,6 +83,9 @@ func (c *conn) writeFrames() {
 		case <-c.ctx.Done():
 			return
 		case <-c.wake:
+			if c.transport.isCrowded.Load() {
+				runtime.Gosched()
+			}
 		case <-alive.C:
 			c.keepAlive()
 		}
@@ -139,7 +144,9 @@ func (w *frameWriter) claim(mayWait bool) bool {
 		return false
 	}
 	c.writing, c.quiet = true, false
-	w.batch, c.queue = c.queue, w.batch[:0]
+	if w.batch, c.queue = c.queue, w.batch[:0]; len(c.streams) > 1 && c.queued > streamTurn {
+		w.deferLongStreams()
+	}
 	c.mu.Unlock()
 	w.mayWait = mayWait
 	for i := range w.batch {
@@ -147,6 +154,23 @@ func (w *frameWriter) claim(mayWait bool) bool {
 	}
 	clear(w.batch)
 	return true
+}
+
+// deferLongStreams puts back into the queue what exceeds the turn of its stream, so that one stream cannot keep the
+// others waiting. c.mu is held, and the queue is empty.
+func (w *frameWriter) deferLongStreams() {
+	taken := map[*Stream]int{}
+	w.batch = slices.DeleteFunc(w.batch, func(out outgoing) bool {
+		if out.call == nil || out.call.stream == nil {
+			return false
+		}
+		if taken[out.call.stream] < streamTurn {
+			taken[out.call.stream] += out.size
+			return false
+		}
+		w.conn.queue = append(w.conn.queue, out)
+		return true
+	})
 }
 
 // release gives up the frame writer, and reports whether more is to be written.

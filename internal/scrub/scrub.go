@@ -58,7 +58,7 @@ func (s *Scrubber) Run(ctx context.Context, check func(vfs.Pace) error) {
 		if ctx.Err() != nil {
 			return
 		}
-		s.publish(pass)
+		s.Publish(pass)
 	}
 }
 
@@ -89,7 +89,8 @@ func (s *Scrubber) wait(ctx context.Context, d time.Duration) error {
 	}
 }
 
-func (s *Scrubber) publish(pass Pass) {
+// Publish records a pass. Others than Run may have made it.
+func (s *Scrubber) Publish(pass Pass) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	select {

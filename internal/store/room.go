@@ -13,20 +13,28 @@ import (
 // MeasureRoom returns the room of a storage whose snapshots are open. It is zero unless the storage is a data
 // directory on a volume of known size. With release the log first removes its recycled files.
 func MeasureRoom(storage Storage, release bool) proto.DiskRoom {
-	disk, ok := storage.(*DiskStorage)
+	disk, ok := storage.(onDisk)
 	if !ok {
 		return proto.DiskRoom{}
 	}
 	var log wal.Room
-	files := SnapshotsOf(storage).Files.Usage(func() { log = disk.log.MeasureRoom(release) })
+	var share proto.LogShare
+	snapshots := SnapshotsOf(storage)
+	files := snapshots.Files.Usage(func() { log, share = disk.measureLog(release) })
 	if !log.IsKnown() {
-		return proto.DiskRoom{}
+		return proto.DiskRoom{Share: share}
 	}
 	return proto.DiskRoom{
 		Free: log.Free, Total: log.Total, Log: log.Files, Recycled: log.Recycled, Secured: log.Secured, Reserve: log.Reserve,
-		Segment: log.Segment, Margin: disk.log.SmallestSegment(log.Total),
-		Newest: files.Newest, Older: files.Older, Unfinished: files.Unfinished,
+		Segment: log.Segment, Margin: snapshots.log.SmallestSegment(log.Total),
+		Newest: files.Newest, Older: files.Older, Unfinished: files.Unfinished, Share: share,
 	}
+}
+
+// logSizes says how much of a volume its log needs for new files.
+type logSizes interface {
+	SmallestSegment(total int64) int64
+	SegmentLimit(vfs.Space) int64
 }
 
 // checkSpareRoom returns an error unless that many bytes fit beside the next snapshot and a few files of the log.

@@ -11,7 +11,6 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/snapshot"
 	"github.com/raft/raft/internal/vfs"
-	"github.com/raft/raft/internal/wal"
 )
 
 // SnapshotsDir is where a data directory has its snapshots.
@@ -39,7 +38,7 @@ type Snapshots struct {
 	Files      *snapshot.Store
 	spooling   atomic.Bool // a backup has a temporary file here
 	staging    atomic.Bool // so has a restore
-	log        *wal.Log    // that shares the volume and keeps a reserve; nil if none does
+	log        logSizes    // that shares the volume and keeps a reserve; nil if none does
 
 	mu      sync.Mutex                     // guards sending; never held during I/O, because the event loop takes it
 	sending map[proto.NodeID]*snapshot.Raw // files being sent, by peer; still complete after newer ones have replaced them

@@ -3,6 +3,7 @@ package store
 import (
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/vfs"
+	"github.com/raft/raft/internal/wal"
 )
 
 // Storage mirrors the type of that name in package raft, which documents it.
@@ -23,10 +24,22 @@ type LogFiles interface {
 
 // FilesOf returns the files of a storage's log. Only a data directory has any.
 func FilesOf(storage Storage) LogFiles {
-	if disk, ok := storage.(*DiskStorage); ok {
-		return disk.log
+	if disk, ok := storage.(onDisk); ok {
+		return disk.files()
 	}
 	return noFiles{}
+}
+
+// onDisk is a storage in a data directory: its own, or that of a host.
+type onDisk interface {
+	files() LogFiles
+	measureLog(release bool) (wal.Room, proto.LogShare)
+}
+
+// IsOnDisk reports whether a storage is in a data directory. A wrapper around it is not.
+func IsOnDisk(storage Storage) bool {
+	_, ok := storage.(onDisk)
+	return ok
 }
 
 type noFiles struct{}

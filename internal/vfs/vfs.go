@@ -88,3 +88,20 @@ func RemoveIfExists(fs FS, name string) error {
 	}
 	return nil
 }
+
+// RemoveAll removes a directory, which may be missing, with all that it holds. It follows no symbolic link.
+func RemoveAll(fs FS, dir string) error {
+	if err := RemoveIfExists(fs, dir); err == nil { // it is empty, or a link
+		return nil
+	}
+	names, err := fs.ListAll(dir)
+	if err != nil {
+		return err
+	}
+	for _, name := range names {
+		if err := RemoveAll(fs, dir+"/"+name); err != nil {
+			return err
+		}
+	}
+	return fs.RemoveDir(dir)
+}

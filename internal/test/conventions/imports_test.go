@@ -12,9 +12,10 @@ import (
 // mayImport says which packages of this module each package may import. Names are relative to internal,
 // and "raft" is the root. docs/design.md has the picture. Tests may import anything.
 var mayImport = map[string]string{
-	"raft":      "replica procedure recovery store proto stepped backup faultnet logging meter rpc scrub session sockets vfs wal wire",
+	"raft":      "host replica procedure recovery store proto stepped backup faultnet logging meter rpc scrub session sockets vfs wal wire",
+	"host":      "replica store proto budget meter vfs wal wire",
 	"stepped":   "replica procedure core store proto vfs wal",
-	"replica":   "procedure core store proto backup buffer meter quarantine session snapshot vfs wal wire",
+	"replica":   "procedure core store proto backup budget buffer meter quarantine session snapshot vfs wal wire",
 	"recovery":  "core store proto backup quarantine snapshot vfs wal",
 	"procedure": "core proto",
 	"core":      "proto crc32c quorum wire",

@@ -73,14 +73,14 @@ func (n *node) replicaSettings() replica.Settings {
 	return s
 }
 
-func (e env) DataDir() (vfs.FS, string) { return e.n.disk, "data" }
-func (e env) Listen() error             { return nil }
+func (e env) DataDir() replica.Directory { return replica.Directory{FS: e.n.disk, Path: "data"} }
+func (e env) Listen() error              { return nil }
 
 func (e env) OpenDisk(ctx context.Context) error {
 	n, r := e.n, e.n.replica
 	n.epoch++
 	n.since, n.otherDiskTerm = n.clock.Now(), 0
-	returning, err := replica.ResumeRepair(n.disk, "data", n.id)
+	returning, err := replica.ResumeRepair(e.DataDir(), n.id)
 	if err != nil {
 		return err
 	}

@@ -1,0 +1,100 @@
+package raft
+
+import (
+	"context"
+	"sync"
+
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/replica"
+)
+
+// home is what a Node runs on: a directory and a transport that it owns, or those of a [Host]. Nothing else
+// distinguishes the two kinds of nodes.
+type home interface {
+	// These are called by Run, and by the jobs between two disks. They may block.
+
+	// openStorage also returns the ticket of a repair that has not ended, or nil.
+	openStorage() (Storage, *proto.Ticket, error)
+	// closeStorage closes what openStorage has opened. With isAbandoned it leaves the files as they are.
+	closeStorage(isAbandoned bool) error
+	// listen has the requests of peers delivered, and may be called again. disk is nil between two disks.
+	listen(disk *startedDisk) error
+	// stopListening ends that for good. cause is why the node has stopped.
+	stopListening(ctx context.Context, cause error) error
+	// setPeers returns once the transport has the addresses.
+	setPeers(map[NodeID]string)
+	directory() replica.Directory
+	// prepareScrub makes sure that the node's scrubber runs.
+	prepareScrub()
+
+	// These are called by the event loop, and do not block.
+
+	// beginDisk may start workers of the loop. After endDisk they must end, and awaitSave follows.
+	beginDisk()
+	endDisk()
+	awaitSave()
+	save(SaveBatch)
+	// updatePeers returns a channel that is closed once the transport has the addresses, or nil.
+	updatePeers(map[NodeID]string) <-chan struct{}
+	// watchLeader has the end of a leader's process reported to the replica, until stop is called.
+	watchLeader(tcp *TCPTransport, term Term, leader NodeID, disk uint64) (stop func())
+
+	// noteResult records how a call to a peer has ended. Any goroutine may call it.
+	noteResult(peer NodeID, err error)
+	// end is the last call, with the result of Run.
+	end(err error)
+}
+
+// startedDisk is what a replica has found in its storage.
+type startedDisk struct {
+	fingerprint [16]byte
+	incarnation uint64
+	beganAlone  bool
+	peers       map[NodeID]string
+}
+
+// addressFeed passes the addresses of peers to a transport in the background, because a user's transport may take long.
+type addressFeed struct {
+	mu    sync.Mutex       // held while sending
+	books chan addressBook // the newest one, until the transport has it
+	seen  chan struct{}    // of the newest one; nil before the first
+}
+
+// addressBook says where other nodes listen.
+type addressBook struct {
+	peers map[NodeID]string
+	seen  chan struct{} // closed once the transport has it
+}
+
+func newAddressFeed() *addressFeed { return &addressFeed{books: make(chan addressBook, 1)} }
+
+// send replaces the addresses that wait for the transport.
+func (f *addressFeed) send(peers map[NodeID]string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	select {
+	case <-f.books: // its waiters get these addresses instead
+	default:
+		f.seen = make(chan struct{})
+	}
+	f.books <- addressBook{peers, f.seen}
+}
+
+// delivered returns a channel that is closed once the transport has what was sent so far, or nil if nothing was.
+func (f *addressFeed) delivered() <-chan struct{} {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.seen
+}
+
+// run calls update until the feed is closed. Once ctx has ended it drops the addresses.
+func (f *addressFeed) run(ctx context.Context, update func(map[NodeID]string)) {
+	for book := range f.books {
+		if ctx.Err() == nil {
+			update(book.peers)
+		}
+		close(book.seen)
+	}
+}
+
+func (f *addressFeed) close() { close(f.books) }

@@ -1,0 +1,255 @@
+package raft
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"runtime/debug"
+	"sync"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/raft/raft/internal/host"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/replica"
+	"github.com/raft/raft/internal/scrub"
+	"github.com/raft/raft/internal/vfs"
+)
+
+// hostedHome is the [home] of one run of a replica on a [Host].
+type hostedHome struct {
+	host   *Host
+	tenant *host.Tenant
+
+	made  chan struct{} // closed once node or err is set
+	node  *Node
+	err   error       // why there is no node
+	saved func(error) // the replica's method, bound once
+
+	mu          sync.Mutex // guards what follows
+	hasDisk     bool       // workers may be added to the loop
+	isScrubbing bool       // the node's scrubber is one of them
+}
+
+// start opens the replica and runs it, in the background.
+func (h *hostedHome) start() {
+	if !h.host.goActive(h.run) {
+		h.refuse(proto.StoppedError(h.host.config.ID, h.host.Err()))
+	}
+}
+
+// run is the goroutine of the node's event loop.
+func (h *hostedHome) run() {
+	err := errors.New("raft: HostConfig.Open ended the goroutine that it was called from")
+	defer func() {
+		if err != nil {
+			h.refuse(err)
+		}
+	}()
+	n, failure := h.open()
+	if err = failure; err != nil {
+		h.host.log.Warn("open no replica", zap.Uint64("group", uint64(h.tenant.Group)), zap.Error(err))
+		return
+	}
+	_ = n.claimRun() // nobody else has the node
+	if h.node, h.saved = n, n.replica.Saved; !h.host.publish(h) {
+		h.node, err = nil, proto.StoppedError(n.config.ID, h.host.Err())
+		return
+	}
+	close(h.made)
+	n.finish(n.run(h.host.ctx))
+}
+
+// refuse ends a run that has no node.
+func (h *hostedHome) refuse(err error) {
+	h.err = err
+	h.end(err)
+	h.host.mu.Lock()
+	delete(h.host.starts, h.tenant)
+	h.host.mu.Unlock()
+	close(h.made)
+}
+
+// open has the application open the replica, and returns its node.
+func (h *hostedHome) open() (*Node, error) {
+	c, t := &h.host.config, h.tenant
+	given := c.groupConfig(t.Peers())
+	config := given.clone()
+	sm, err := h.callOpen(&config)
+	if err != nil {
+		return nil, fmt.Errorf("raft: host %s cannot open group %d: %w", c.ID, t.Group, err)
+	}
+	config = config.withDefaults()
+	if err := checkOpened(given, config); err != nil {
+		return nil, err
+	}
+	if sm == nil {
+		return nil, fmt.Errorf("%w of host %q: Open has returned no state machine for group %d", ErrConfig, c.ID, t.Group)
+	}
+	n, err := newNode(h.host.given, config, sm, h.host.transport, h, t.Configure)
+	if err != nil {
+		return nil, err
+	}
+	n.log = n.log.With(zap.Uint64("group", uint64(t.Group)))
+	n.tuning.fields, n.scrubber = tunableOnHost, scrub.New(-1, config.ScrubRate) // the host makes the slow passes
+	return n, nil
+}
+
+func (h *hostedHome) callOpen(config *Config) (sm StateMachine, err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			err = fmt.Errorf("HostConfig.Open panicked: %v\n%s", p, debug.Stack())
+		}
+	}()
+	return h.host.config.Open(h.tenant.Group, h.tenant.IsNew(), config)
+}
+
+// patience is how long the start of a host waits for a replica that gets no further.
+func (h *hostedHome) patience() time.Duration { return 10 * h.host.config.ElectionTimeout }
+
+// awaitServing waits until the replica has read its files, has ended, or has taken too long.
+func (h *hostedHome) awaitServing() {
+	ctx, cancel := context.WithTimeout(h.host.ctx, h.patience())
+	defer cancel()
+	select {
+	case <-h.made:
+	case <-ctx.Done():
+		return
+	}
+	if h.node != nil {
+		select {
+		case <-h.node.started:
+		case <-h.node.done:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// awaitCatchingUp waits until the state machine has what was committed, for as long as it gets further.
+func (h *hostedHome) awaitCatchingUp() {
+	if h.host.home(h.tenant.Group) != h {
+		return
+	}
+	for applied := Index(0); ; {
+		ctx, cancel := context.WithTimeout(h.host.ctx, h.patience())
+		err := h.node.awaitStart(ctx)
+		cancel()
+		if !errors.Is(err, context.DeadlineExceeded) {
+			return
+		}
+		before := applied
+		if applied = h.node.Status().AppliedIndex; applied == before {
+			return
+		}
+	}
+}
+
+func (h *hostedHome) directory() replica.Directory { return h.tenant.Directory() }
+
+func (h *hostedHome) openStorage() (Storage, *proto.Ticket, error) {
+	storage, returning, err := h.tenant.OpenStorage()
+	if err != nil {
+		return nil, nil, err
+	}
+	return storage, returning, nil
+}
+
+func (h *hostedHome) listen(disk *startedDisk) error {
+	if tcp := h.node.features.tcp; tcp != nil && disk != nil && h.tenant.Group == 0 {
+		tcp.connections.SetIncarnation(disk.incarnation) // a follower without a host asks for it, to watch this process
+	}
+	h.tenant.Listen(h.node.replica)
+	return nil
+}
+
+func (h *hostedHome) setPeers(peers map[NodeID]string) {
+	if delivered := h.updatePeers(peers); delivered != nil {
+		select {
+		case <-delivered:
+		case <-h.host.ctx.Done():
+		}
+	}
+}
+
+func (h *hostedHome) updatePeers(peers map[NodeID]string) <-chan struct{} {
+	h.tenant.UpdatePeers(peers)
+	return h.host.feed.delivered()
+}
+
+func (h *hostedHome) watchLeader(tcp *TCPTransport, term Term, leader NodeID, _ uint64) (stop func()) {
+	return h.host.watches.add(h.host.ctx, tcp, leader, h.node.replica, term)
+}
+
+func (h *hostedHome) save(batch SaveBatch)              { h.tenant.BeginSave(batch, h.saved) }
+func (h *hostedHome) awaitSave()                        { h.tenant.AwaitSave() }
+func (h *hostedHome) noteResult(peer NodeID, err error) { h.host.shared.NoteResult(peer, err) }
+
+func (h *hostedHome) end(err error) {
+	h.tenant.End(err)
+	h.host.forgetUnlessKept(h.tenant.Group)
+}
+
+// The log and the transport stay open for the other replicas.
+
+func (h *hostedHome) closeStorage(bool) error                    { return nil }
+func (h *hostedHome) stopListening(context.Context, error) error { return nil }
+
+func (h *hostedHome) beginDisk() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.hasDisk, h.isScrubbing = true, false
+}
+
+func (h *hostedHome) endDisk() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.hasDisk = false
+}
+
+// prepareScrub starts the node's scrubber, which on a host only makes the passes that a repair waits for.
+func (h *hostedHome) prepareScrub() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if l := h.node.loop; h.hasDisk && !h.isScrubbing {
+		h.isScrubbing = true
+		l.workers.Go(l.scrub)
+	}
+}
+
+// scrub is the replica's part in a pass of the host, which has read the log. A worker of the loop reads the snapshots,
+// and the caller does the pauses. So the node can stop at any moment.
+func (h *hostedHome) scrub(pace vfs.Pace) {
+	n, reads := h.node, make(chan int)
+	h.mu.Lock()
+	if l := n.loop; h.hasDisk {
+		l.workers.Go(func() {
+			defer close(reads)
+			h.scrubSnapshots(l.ctx, reads)
+		})
+	} else {
+		close(reads)
+	}
+	h.mu.Unlock()
+	for bytes := range reads {
+		_ = pace(bytes) // it fails once the host stops, and then so does the node
+	}
+}
+
+func (h *hostedHome) scrubSnapshots(ctx context.Context, reads chan<- int) {
+	pass := scrub.Pass{Err: h.tenant.Damage()}
+	if pass.Err == nil {
+		pass.Err = h.node.replica.ScrubSnapshots(func(bytes int) error {
+			select {
+			case reads <- bytes:
+				pass.Bytes += uint64(bytes)
+			case <-ctx.Done():
+			}
+			return ctx.Err()
+		})
+	}
+	if pass.Ended = time.Now(); ctx.Err() == nil {
+		h.node.reportFinding(pass.Err)
+		h.node.scrubber.Publish(pass)
+	}
+}

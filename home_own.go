@@ -1,0 +1,152 @@
+package raft
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/replica"
+	"github.com/raft/raft/internal/store"
+	"github.com/raft/raft/internal/vfs"
+	"github.com/raft/raft/internal/wal"
+)
+
+// ownHome is the [home] of a node that has its own storage and its own transport.
+type ownHome struct {
+	node      *Node
+	dataDir   *store.DiskStorage // nil with Config.Storage, and while it is closed
+	listening bool               // the transport serves
+	warner    listenWarner
+
+	// Made anew for each disk.
+	saves chan SaveBatch // one at a time
+	feed  *addressFeed
+}
+
+func (h *ownHome) directory() replica.Directory {
+	return replica.Directory{FS: vfs.OS(), Path: h.node.config.DataDir}
+}
+
+// logOptions returns the options of a log in DataDir.
+func (c *Config) logOptions() wal.Options {
+	return wal.Options{SegmentBytes: int64(c.SegmentBytes), MustExist: c.RequireExisting, Prewrite: true, KeepsReserve: true}
+}
+
+func (h *ownHome) openStorage() (_ Storage, returning *proto.Ticket, err error) {
+	c, d := &h.node.config, h.directory()
+	if c.Storage != nil {
+		return c.Storage, nil, nil
+	}
+	if returning, err = replica.ResumeRepair(d, c.ID); err != nil {
+		return nil, nil, err
+	}
+	options := c.logOptions()
+	options.MustExist = options.MustExist && returning == nil
+	if h.dataDir, err = store.OpenDiskStorage(d.FS, d.Path, options); err != nil {
+		return nil, nil, err
+	}
+	return h.dataDir, returning, nil
+}
+
+// closeStorage closes the data directory. A storage in Config.Storage is the user's to close.
+func (h *ownHome) closeStorage(isAbandoned bool) error {
+	dataDir := h.dataDir
+	switch h.dataDir = nil; {
+	case dataDir == nil:
+		return nil
+	case isAbandoned:
+		return dataDir.Abandon()
+	default:
+		return dataDir.Close()
+	}
+}
+
+func (h *ownHome) listen(disk *startedDisk) error {
+	n, tcp := h.node, h.node.features.tcp
+	local := Local{ID: n.config.ID, Address: n.config.Address, Cluster: n.config.Cluster, Logger: n.log}
+	if disk != nil {
+		local.Fingerprint, local.Incarnation = disk.fingerprint, disk.incarnation
+	}
+	if tcp != nil && disk != nil && disk.beganAlone { // it may still join a cluster that has a founder with its id
+		tcp.connections.OpenToAnyCluster()
+	}
+	if !h.listening {
+		h.listening = true
+		if err := n.transport.Serve(local, n); err != nil {
+			return fmt.Errorf("raft: node %s cannot serve at %s: %w", n.config.ID, n.config.Address, err)
+		}
+	}
+	if disk != nil {
+		if tcp != nil {
+			tcp.connections.SetIncarnation(disk.incarnation) // after a repair it serves another disk
+		}
+		h.warner.check(&n.config, n.transport, n.log, disk.peers)
+	}
+	return nil
+}
+
+// refusalTime is how long the transport stays open after a request for another disk has stopped the
+// node. Closing it at once could drop the refusal, which is how the leader learns of the other disk.
+const refusalTime = 50 * time.Millisecond
+
+func (h *ownHome) stopListening(ctx context.Context, cause error) error {
+	if errors.Is(cause, ErrOtherDisk) && h.listening {
+		select {
+		case <-time.After(refusalTime):
+		case <-ctx.Done():
+		}
+	}
+	return h.node.transport.Close()
+}
+
+func (h *ownHome) beginDisk() {
+	n, l := h.node, h.node.loop
+	h.saves, h.feed = make(chan SaveBatch, 1), newAddressFeed()
+	l.workers.Go(func() { // the disk writer
+		for batch := range h.saves {
+			n.replica.Saved(n.storage.Save(batch))
+		}
+	})
+	l.workers.Go(func() {
+		h.feed.run(l.ctx, func(peers map[NodeID]string) {
+			n.transport.UpdatePeers(peers)
+			h.warner.check(&n.config, n.transport, n.log, peers)
+		})
+	})
+	l.workers.Go(l.scrub)
+	if dataDir := h.dataDir; dataDir != nil {
+		l.workers.Go(func() { watchLog(l.ctx, n.config.ElectionTimeout, dataDir.CheckName, n.replica.Saved) })
+	}
+}
+
+func (h *ownHome) endDisk() {
+	close(h.saves)
+	h.feed.close()
+}
+
+func (h *ownHome) save(batch SaveBatch)             { h.saves <- batch }
+func (h *ownHome) setPeers(peers map[NodeID]string) { h.node.transport.UpdatePeers(peers) }
+
+func (h *ownHome) updatePeers(peers map[NodeID]string) <-chan struct{} {
+	h.feed.send(peers)
+	return h.feed.delivered()
+}
+
+func (h *ownHome) watchLeader(tcp *TCPTransport, term Term, leader NodeID, disk uint64) (stop func()) {
+	ctx, cancel := context.WithCancel(h.node.loop.ctx)
+	h.node.loop.workers.Go(func() {
+		for tcp.connections.AwaitEnd(ctx, string(leader), disk) { // after a false alarm the leader answers again
+			h.node.replica.LeaderEnded(term)
+		}
+	})
+	return cancel
+}
+
+// The disk writer and the scrubber are workers of the loop, and the replica alone chooses the addresses.
+
+func (h *ownHome) awaitSave()               {}
+func (h *ownHome) prepareScrub()            {}
+func (h *ownHome) noteResult(NodeID, error) {}
+func (h *ownHome) end(error)                {}

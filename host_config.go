@@ -1,0 +1,116 @@
+package raft
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"reflect"
+	"strings"
+
+	"github.com/raft/raft/internal/host"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/vfs"
+)
+
+// GroupID names one of the groups of a [Host], on all hosts that have a replica of it. Any number will do. Group 0 may
+// also have members that are plain nodes.
+type GroupID = proto.GroupID
+
+// HostConfig holds the settings of a [Host]. Zero fields mean defaults.
+type HostConfig struct {
+	// Config has the settings of the host, and the defaults of its groups. The host's own are ID, Address, Cluster, DataDir,
+	// RequireExisting, SegmentBytes, HeartbeatInterval, ElectionTimeout, DiskStallLimit, ScrubInterval, ScrubRate and
+	// SnapshotRate. Both rates hold for all groups together. Peers is optional, and only names further addresses to
+	// try. Join has no effect, and Storage must be nil.
+	Config
+
+	// Open returns the state machine of a replica whenever that starts: with the host, by [Host.Create], or because the
+	// leader of its group calls. It may change config, except for Peers, Join and the host's own settings. An error
+	// refuses the replica, and reaches whoever asked for it.
+	//
+	// With isNew the host has no data of the replica. Open must then durably discard any state that an earlier
+	// replica of the group has left. Open may be called from several goroutines at once, for different groups.
+	// It must not wait for a method of the host that concerns the same group.
+	Open func(group GroupID, isNew bool, config *Config) (StateMachine, error)
+
+	// MemoryBytes bounds the entries in memory, of all groups together: a quarter for proposals, a quarter for
+	// received entries that are not on the disk yet, and half for the ends of the logs. A replica may use half of what the
+	// others have left of each part, and one command or batch in any case. Default 256 MiB, at least 1 MiB.
+	MemoryBytes int
+
+	// LogBytes bounds the entries that the logs of all groups keep. From three quarters of it on, the longest logs are
+	// compacted early. A group that cannot compact its log may use half of what the others have left, and then
+	// behaves as on a full disk. The files take up to about 2.5 times as much. Default 512 MiB, at least 1 MiB.
+	LogBytes int
+
+	// MaxGroups bounds the replicas of the host, stopped ones included. Default 16,384.
+	MaxGroups int
+}
+
+// hostFields are the fields of Config that HostConfig.Open must not change.
+var hostFields = []string{
+	"ID", "Address", "Cluster", "DataDir", "Storage", "RequireExisting", "SegmentBytes", "Peers", "Join",
+	"HeartbeatInterval", "ElectionTimeout", "DiskStallLimit", "ScrubInterval", "ScrubRate", "SnapshotRate",
+}
+
+// testDisk is a Storage that stands for the file system of a host. Only this module can implement it.
+type testDisk interface{ FileSystem() vfs.FS }
+
+func (c HostConfig) withDefaults() HostConfig {
+	c.Config = c.Config.withDefaults()
+	c.Join = true
+	defaultTo(&c.MemoryBytes, 256<<20)
+	defaultTo(&c.LogBytes, 512<<20)
+	defaultTo(&c.MaxGroups, 16_384)
+	return c
+}
+
+// validate reports every problem of a HostConfig whose defaults are filled in.
+func (c HostConfig) validate() error {
+	asGroup := c.Config
+	asGroup.Storage = nil
+	p := asGroup.problems()
+	_, isTest := c.Storage.(testDisk)
+	p.check(c.Storage == nil || isTest, "Storage is set: a host keeps its groups in DataDir")
+	p.check(c.Open != nil, "Open is nil: want a function that returns the state machine of a group")
+	p.checkRange("MemoryBytes", c.MemoryBytes, 1<<20, math.MaxInt)
+	p.checkRange("LogBytes", c.LogBytes, 1<<20, math.MaxInt)
+	p.checkRange("MaxGroups", c.MaxGroups, 1, math.MaxInt)
+	if len(p) == 0 {
+		return nil
+	}
+	return fmt.Errorf("%w of host %q: %w", ErrConfig, c.ID, errors.Join(p...))
+}
+
+func (c *HostConfig) hostSettings() host.Settings {
+	s := host.Settings{
+		ID: c.ID, Cluster: c.Cluster, Peers: c.Peers, FS: vfs.OS(), Dir: c.DataDir, Log: c.logOptions(),
+		ElectionTimeout: c.ElectionTimeout, SnapshotRate: c.SnapshotRate,
+		MemoryBytes: c.MemoryBytes, LogBytes: c.LogBytes, MaxGroups: c.MaxGroups,
+	}
+	if disk, ok := c.Storage.(testDisk); ok {
+		s.FS, s.Dir = disk.FileSystem(), "host"
+	}
+	return s
+}
+
+// groupConfig returns the Config that Open gets for a replica.
+func (c *HostConfig) groupConfig(peers map[NodeID]string) Config {
+	config := c.Config.clone()
+	config.Peers, config.Storage, config.RequireExisting = peers, nil, false
+	return config.withDefaults()
+}
+
+// checkOpened returns an error if Open has changed a setting of the host.
+func checkOpened(before, after Config) error {
+	var changed []string
+	for _, name := range hostFields {
+		if !isSameSetting(reflect.ValueOf(before).FieldByName(name), reflect.ValueOf(after).FieldByName(name)) {
+			changed = append(changed, name)
+		}
+	}
+	if len(changed) > 0 {
+		return fmt.Errorf("%w of host %q: Open has changed %s, which a group cannot choose", ErrConfig, before.ID, strings.Join(changed, ", "))
+	}
+	return after.validate()
+}

@@ -1,0 +1,156 @@
+package raft
+
+import (
+	"context"
+	"fmt"
+	"runtime"
+	"sync"
+	"time"
+
+	"github.com/raft/raft/internal/host"
+	"github.com/raft/raft/internal/replica"
+	"github.com/raft/raft/internal/rpc"
+	"github.com/raft/raft/internal/scrub"
+	"github.com/raft/raft/internal/store"
+	"github.com/raft/raft/internal/vfs"
+)
+
+// hostWorkers are the goroutines that a Host has for all its replicas. They decide nothing.
+type hostWorkers struct {
+	writable    chan struct{} // holds one token while the disk writer has work
+	feed        *addressFeed
+	workers     sync.WaitGroup
+	stopWorking context.CancelFunc
+}
+
+func newHostWorkers() hostWorkers {
+	return hostWorkers{writable: make(chan struct{}, 1), feed: newAddressFeed()}
+}
+
+// hostEnv is the [host.Env] of a Host.
+type hostEnv struct{ *Host }
+
+func (e hostEnv) Now() time.Duration                  { return time.Since(e.epoch) }
+func (e hostEnv) Start(t *host.Tenant)                { e.homeOf(t).start() }
+func (e hostEnv) UpdatePeers(peers map[NodeID]string) { e.feed.send(peers) }
+func (e hostEnv) Fail(err error)                      { e.cancel(hostFailure{err}) }
+
+func (e hostEnv) WakeWriter() {
+	select {
+	case e.writable <- struct{}{}:
+	default:
+	}
+}
+
+// startWorkers starts the workers. They outlast a failure of the host, because its replicas need them to stop.
+func (h *Host) startWorkers() {
+	ctx, cancel := context.WithCancel(context.Background())
+	h.stopWorking = cancel
+	c, log := &h.config, h.shared.Log()
+	h.workers.Go(func() { h.write(ctx) })
+	h.workers.Go(func() {
+		var warner listenWarner
+		h.feed.run(ctx, func(peers map[NodeID]string) {
+			if h.isStopping() { // connections stay for the last answers
+				return
+			}
+			h.transport.UpdatePeers(peers)
+			warner.check(&c.Config, h.transport, h.log, peers)
+		})
+	})
+	h.workers.Go(func() { scrub.New(c.ScrubInterval, c.ScrubRate).Run(ctx, h.scrub) })
+	h.workers.Go(func() { watchLog(ctx, c.ElectionTimeout, log.CheckName, h.failForDamage) })
+	hostEnv{h}.WakeWriter() // the log may need cleaning
+}
+
+func (h *Host) stopWorkers() {
+	h.stopWorking()
+	h.feed.close()
+	h.workers.Wait()
+	h.watches.running.Wait()
+}
+
+// write is the disk writer.
+func (h *Host) write(ctx context.Context) {
+	for {
+		select {
+		case <-h.writable:
+		case <-ctx.Done():
+			return
+		}
+		for more := true; more && ctx.Err() == nil; more = h.shared.Write() {
+			if h.shared.IsCrowded() {
+				runtime.Gosched() // replicas that are about to save may share this sync
+			}
+		}
+	}
+}
+
+// scrub is one pass over the files of all replicas.
+func (h *Host) scrub(pace vfs.Pace) error {
+	if err := store.DiskError(h.shared.Log().Scrub(pace)); err != nil {
+		if store.IsDamage(err) {
+			h.failForDamage(err)
+		}
+		return err
+	}
+	for _, home := range h.sortedHomes() {
+		home.scrub(pace)
+	}
+	return nil
+}
+
+// failForDamage stops the host, because the damage could hide the vote of any group.
+func (h *Host) failForDamage(err error) {
+	hostEnv{h}.Fail(fmt.Errorf("raft: the log of host %s is damaged: %w", h.config.ID, store.DiskError(err)))
+}
+
+// leaderWatches waits for the end of other hosts' processes, with one goroutine for all the groups that a host leads.
+type leaderWatches struct {
+	running sync.WaitGroup
+
+	mu     sync.Mutex // guards byHost, and the followers of each watch
+	byHost map[NodeID]*leaderWatch
+}
+
+type leaderWatch struct {
+	followers map[*replica.Replica]Term
+	cancel    context.CancelFunc
+}
+
+// add has the end of a leader's process reported to a follower, until stop is called.
+func (w *leaderWatches) add(ctx context.Context, tcp *TCPTransport, leader NodeID, follower *replica.Replica, term Term) (stop func()) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	watch := w.byHost[leader]
+	if watch == nil {
+		watch = &leaderWatch{followers: map[*replica.Replica]Term{}}
+		ctx, watch.cancel = context.WithCancel(ctx)
+		if w.byHost == nil {
+			w.byHost = map[NodeID]*leaderWatch{}
+		}
+		w.byHost[leader] = watch
+		w.running.Go(func() {
+			for tcp.connections.AwaitEnd(ctx, string(leader), rpc.AnyIncarnation) {
+				w.report(watch)
+			}
+		})
+	}
+	watch.followers[follower] = term
+	return func() {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		if delete(watch.followers, follower); len(watch.followers) == 0 {
+			watch.cancel()
+			delete(w.byHost, leader)
+		}
+	}
+}
+
+func (w *leaderWatches) report(watch *leaderWatch) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for follower, term := range watch.followers {
+		follower.LeaderEnded(term)
+	}
+}

@@ -1,0 +1,114 @@
+package core
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// What a replica may use of its host. After each step the driver states its demand, and before the next one it
+// gets an allowance. None of this is needed for safety. A replica without a host has only the limits of its settings.
+
+// Allowance is a replica's present part of the budgets of its host.
+type Allowance struct {
+	CacheBytes    int // of entries in memory, applied or not
+	InflightBytes int // under way to one follower
+	SnapshotRate  int
+
+	MayWrite, MaySend bool // one snapshot
+}
+
+// Demand is what a replica uses of the budgets of its host, or waits for.
+type Demand struct {
+	CachedBytes   int // of entries in memory
+	ProposedBytes int // of a leader's commands that are not yet both applied and on its own disk
+	ReceivedBytes int // of a follower's entries that are not on its disk yet
+
+	IsFeeding     bool // it sends a snapshot, or entries that it reads from the disk
+	Writes, Sends bool // a snapshot, or would with an allowance
+}
+
+// Allow limits the steps that follow.
+func (d *Driver) Allow(a Allowance) { d.core.allowance, d.core.isHosted = a, true }
+
+// Demand returns what the last step has left in use or waiting.
+func (d *Driver) Demand(now time.Duration) Demand {
+	c, p := d.core, &d.compaction
+	demand := Demand{CachedBytes: c.log.cachedBytes, ProposedBytes: d.unfinishedBytes}
+	demand.Writes = c.allowance.MayWrite && (p.capturing || p.writing) || d.awaitsTurnToWrite(now)
+	if c.role != proto.Leader {
+		demand.ReceivedBytes = int(c.log.bytesAfter(c.log.durable))
+	}
+	for _, p := range c.peers {
+		demand.Sends = demand.Sends || p.transfer != nil || p.awaitsTransfer
+		demand.IsFeeding = demand.IsFeeding || p.transfer != nil || p.reading || p.paced
+	}
+	return demand
+}
+
+// mayCapture reports whether the host allows a snapshot. A backup needs no permission, because its caller bounds it.
+func (d *Driver) mayCapture() bool {
+	return !d.core.isHosted || d.core.allowance.MayWrite || len(d.compaction.backups) > 0
+}
+
+// awaitsTurnToWrite reports whether a snapshot is due and could begin soon. A replica whose state machine
+// hangs must not keep others waiting.
+func (d *Driver) awaitsTurnToWrite(now time.Duration) bool {
+	isStuck := d.applying && now >= d.applyingSince+d.core.settings.ElectionTimeout
+	return d.core.isHosted && !isStuck && !d.hidesState() && d.needsCapture(now)
+}
+
+// mayBeginTransfer reports whether the host allows a snapshot to be sent to a follower.
+func (c *Core) mayBeginTransfer(now time.Duration, p *progress) bool {
+	if !c.isHosted {
+		return true
+	}
+	p.awaitsTransfer = now >= p.retryAt
+	return p.awaitsTransfer && c.allowance.MaySend && !slices.ContainsFunc(c.peers, func(other *progress) bool { return other.transfer != nil })
+}
+
+// yieldStuckTransfer ends a transfer that gets no further, so that the host can send another group's snapshot.
+// The follower keeps what has arrived.
+func (c *Core) yieldStuckTransfer(now time.Duration, p *progress) {
+	t, timeout := p.transfer, c.settings.ElectionTimeout
+	if t == nil || !c.isHosted || t.busy {
+		return
+	}
+	if now >= p.contact+timeout || p.lastError != "" && now >= max(t.since, t.answered)+2*timeout || p.otherDisk || p.removed {
+		c.endTransfer(p)
+		p.retryAt = now + timeout
+	}
+}
+
+// cacheBytes returns the bound on applied entries in memory.
+func (d *Driver) cacheBytes() int {
+	if !d.core.isHosted {
+		return d.settings.LogCacheBytes
+	}
+	return min(d.settings.LogCacheBytes, d.core.allowance.CacheBytes/unappliedCaches)
+}
+
+func (c *Core) inflightBytes() int {
+	return min(c.settings.MaxInflightBytes, cmp.Or(c.allowance.InflightBytes, c.settings.MaxInflightBytes))
+}
+
+func (c *Core) snapshotRate() int { return cmp.Or(c.allowance.SnapshotRate, c.settings.SnapshotRate) }
+
+// logShare returns what the last measurement says about this replica's part of a shared log. A compaction
+// outdates that.
+func (d *Driver) logShare() proto.LogShare {
+	if share := d.budget.disk.Share; share.Compacted == d.core.log.compacted.Index {
+		return share
+	}
+	return proto.LogShare{}
+}
+
+// exceedsLogShare reports whether the replica must take no further commands until it has compacted its log. One that
+// is writing a snapshot goes on, because a large state takes long. So does one that could compact nothing, which
+// might wait for ever.
+func (d *Driver) exceedsLogShare() bool {
+	c := d.core
+	return d.logShare().IsFull && !d.compaction.writing && c.commitIndex > c.log.compacted.Index && !c.configuration.Restore.IsUnderWay()
+}

@@ -1,0 +1,142 @@
+package host
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// addressBook chooses one address for each peer, because all groups share the connections. Their logs learn of a move
+// one by one, so they may disagree for long. The host keeps an address while calls succeed there, and otherwise tries the
+// others in turn.
+type addressBook struct {
+	contested atomic.Int64 // peers with several candidates; without one, results need no lock
+
+	mu    sync.Mutex // guards what follows
+	peers map[proto.NodeID]*peerAddresses
+}
+
+// peerAddresses is what a host knows about where a peer listens.
+type peerAddresses struct {
+	choosers   map[*Tenant]struct{}
+	choices    map[string]int // how many tenants have chosen each address
+	candidates []string       // those, and the one in the settings; sorted
+	current    string
+
+	isFailing    bool // no call has succeeded since failingSince
+	failingSince time.Duration
+	isAnnounced  bool // the tenants that have chosen another address know the current one
+}
+
+// UpdatePeers replaces the addresses that the replica has chosen. The map must not change afterwards.
+func (t *Tenant) UpdatePeers(addresses map[proto.NodeID]string) {
+	h, b := t.host, &t.host.book
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	before, isChanged := t.addresses, false
+	t.addresses = addresses
+	peers := slices.Concat(proto.SortedKeys(before), proto.SortedKeys(addresses))
+	slices.Sort(peers)
+	for _, peer := range slices.Compact(peers) {
+		if peer != h.settings.ID && before[peer] != addresses[peer] {
+			isChanged = h.replaceChoice(t, peer, before[peer], addresses[peer]) || isChanged
+		}
+	}
+	if isChanged {
+		h.publishAddresses()
+	}
+}
+
+// replaceChoice records that a tenant has chosen another address for a peer. Either may be empty. It reports whether the
+// current address has changed.
+func (h *Host) replaceChoice(t *Tenant, peer proto.NodeID, from, to string) bool {
+	b, p := &h.book, h.book.peers[peer]
+	if p == nil {
+		p = &peerAddresses{choosers: map[*Tenant]struct{}{}, choices: map[string]int{}}
+		b.peers[peer] = p
+	}
+	if p.choices[from]--; p.choices[from] <= 0 {
+		delete(p.choices, from)
+	}
+	if delete(p.choosers, t); to != "" {
+		p.choices[to]++
+		p.choosers[t] = struct{}{}
+	}
+	was, wasContested := p.current, len(p.candidates) > 1
+	p.candidates, p.isAnnounced = slices.Sorted(maps.Keys(p.choices)), false
+	switch configured := h.settings.Peers[peer]; {
+	case len(p.choices) == 0:
+		p.current = ""
+		delete(b.peers, peer)
+	case p.choices[p.current] == 0 && (p.current == "" || p.current != configured):
+		p.use(cmp.Or(to, p.candidates[0]))
+		fallthrough
+	default:
+		if at, isKnown := slices.BinarySearch(p.candidates, configured); !isKnown && configured != "" {
+			p.candidates = slices.Insert(p.candidates, at, configured)
+		}
+	}
+	b.contested.Add(int64(proto.BoolToUint(len(p.candidates) > 1)) - int64(proto.BoolToUint(wasContested)))
+	return p.current != was
+}
+
+func (p *peerAddresses) use(address string) {
+	p.current, p.isFailing, p.isAnnounced = address, false, false
+}
+
+// publishAddresses passes the current addresses to the env. The book's mu is held.
+func (h *Host) publishAddresses() {
+	current := map[proto.NodeID]string{}
+	for id, p := range h.book.peers {
+		current[id] = p.current
+	}
+	h.env.UpdatePeers(current)
+}
+
+// NoteResult records how a call to a peer has ended.
+func (h *Host) NoteResult(peer proto.NodeID, err error) {
+	b := &h.book
+	if b.contested.Load() == 0 {
+		return
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	switch p, now := b.peers[peer], h.env.Now(); {
+	case p == nil || len(p.candidates) < 2:
+	case err == nil:
+		p.isFailing = false
+		h.announce(peer, p)
+	case !p.isFailing:
+		p.isFailing, p.failingSince = true, now
+	case now >= p.failingSince+h.settings.ElectionTimeout/2:
+		p.use(p.candidates[(slices.Index(p.candidates, p.current)+1)%len(p.candidates)])
+		h.publishAddresses()
+	}
+}
+
+// announce tells the replicas that have chosen another address where a peer has answered, once.
+func (h *Host) announce(peer proto.NodeID, p *peerAddresses) {
+	if p.isAnnounced {
+		return
+	}
+	p.isAnnounced = true
+	var others []*Tenant
+	for t := range p.choosers {
+		if t.addresses[peer] != p.current {
+			others = append(others, t)
+		}
+	}
+	slices.SortFunc(others, func(a, b *Tenant) int { return cmp.Compare(a.Group, b.Group) })
+	for _, t := range others {
+		if h.serving(t.Group) == t {
+			t.replica.AddressInUse(peer, p.current)
+		} else {
+			p.isAnnounced = false
+		}
+	}
+}

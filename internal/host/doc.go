@@ -1,0 +1,18 @@
+// Package host is what the replicas of many groups share: one log, one address book, the budgets, and the rules
+// that say when a replica may begin. Like package replica it starts no goroutine and reads no clock. A raft.Host
+// implements its [Env] with goroutines, and the simulation with a seeded scheduler.
+//
+//   - host.go: opening and closing the directory. tenant.go: the life of one replica on it.
+//   - groups.go: creating and deleting replicas. routing.go: where a request goes, and which requests open a replica.
+//   - label.go: what the log keeps about each group beside its hard state, tombstones too.
+//   - writer.go: one write and one sync for all replicas. log_share.go: how they divide the log.
+//   - addresses.go: one address for each peer, whatever the groups believe.
+//
+// # The directory
+//
+// The files of the shared log, which package wal describes, lie in the directory itself. The key of a group's log is its
+// number. The owner of the log is the host's ID, as text.
+//
+// A replica keeps all else in groups/<number>.<generation>, which is made when it is first needed. The generation counts
+// the replicas that the group has had on this host. That directory has the layout of a node's, without the log.
+package host

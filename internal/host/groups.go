@@ -1,0 +1,102 @@
+package host
+
+import (
+	"fmt"
+	"maps"
+
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/store"
+	"github.com/raft/raft/internal/vfs"
+)
+
+// Create returns the tenant of a group, and starts one unless it is opening or serving. That one asks peers to admit it,
+// or founds the group with them, until it is a member.
+func (h *Host) Create(group proto.GroupID, peers map[proto.NodeID]string) (*Tenant, error) {
+	h.mu.Lock()
+	t, isNew, err := h.create(group, peers)
+	h.mu.Unlock()
+	if isNew {
+		h.env.Start(t)
+	}
+	return t, err
+}
+
+// create is Create with mu held.
+func (h *Host) create(group proto.GroupID, peers map[proto.NodeID]string) (t *Tenant, isNew bool, err error) {
+	if t := h.tenants[group]; t != nil && h.closed == nil && (t.state == opening || t.state == serving) {
+		return t, false, nil
+	}
+	last, err := h.checkRoomFor(group)
+	if err != nil {
+		return nil, false, err
+	}
+	l := last.successor()
+	if _, isFounder := peers[h.settings.ID]; last.state == labelDeleted && isFounder && len(peers) == 1 {
+		return nil, false, fmt.Errorf("%w: host %s has deleted group %d, and so never founds it again: take another number", proto.ErrOtherDisk, h.settings.ID, group)
+	}
+	l.peers, l.replacesLostDisk = maps.Clone(peers), false
+	return h.add(group, l), true, nil
+}
+
+// checkRoomFor returns the label of a group whose tenant is stopped or missing, or why no replica of it may begin.
+// mu is held.
+func (h *Host) checkRoomFor(group proto.GroupID) (label, error) {
+	switch t := h.tenants[group]; {
+	case h.closed != nil:
+		return label{}, h.closed
+	case t != nil && t.state == deleting:
+		return label{}, fmt.Errorf("%w: host %s is deleting group %d", proto.ErrChangeInProgress, h.settings.ID, group)
+	case t == nil && len(h.tenants) >= h.settings.MaxGroups:
+		return label{}, proto.WithSentinel(fmt.Errorf("raft: host %s has %d groups, and MaxGroups is %d: it cannot take group %d",
+			h.settings.ID, len(h.tenants), h.settings.MaxGroups, group), proto.ErrOverloaded)
+	}
+	return h.label(group)
+}
+
+// add replaces the tenant of a group by one that is opening. mu is held.
+func (h *Host) add(group proto.GroupID, l label) *Tenant {
+	t := h.newTenant(group, l, true)
+	h.tenants[group] = t
+	return t
+}
+
+// Delete removes the replica of a group, which must have ended, and may block for long. It first makes a tombstone
+// durable, so that a crash leaves the whole replica or none.
+func (h *Host) Delete(group proto.GroupID) error {
+	t, err := h.beginDeleting(group)
+	if t == nil {
+		return err
+	}
+	tombstone := label{generation: t.label.generation, state: labelDeleted, exists: true}
+	err = t.writeLabel(tombstone, true)
+	isDeleted := err == nil
+	if isDeleted {
+		err = vfs.RemoveAll(h.settings.FS, t.directory.Path) // the next start removes what remains
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if t.state = stopped; isDeleted {
+		delete(h.tenants, group)
+	}
+	if err != nil {
+		return fmt.Errorf("raft: host %s cannot delete group %d: %w", h.settings.ID, group, store.DiskError(err))
+	}
+	return nil
+}
+
+// beginDeleting returns the tenant to delete, or nil if there is none or it cannot be deleted.
+func (h *Host) beginDeleting(group proto.GroupID) (*Tenant, error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	switch t := h.tenants[group]; {
+	case t == nil || h.closed != nil:
+		return nil, h.closed
+	case t.state == deleting:
+		return nil, fmt.Errorf("%w: host %s is deleting group %d already", proto.ErrChangeInProgress, h.settings.ID, group)
+	case t.state != stopped:
+		return nil, fmt.Errorf("%w: the replica of group %d runs on host %s: remove it from its group, or stop it", proto.ErrDataDirInUse, group, h.settings.ID)
+	default:
+		t.state = deleting
+		return t, nil
+	}
+}

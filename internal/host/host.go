@@ -1,0 +1,195 @@
+package host
+
+import (
+	"errors"
+	"fmt"
+	iofs "io/fs"
+	"slices"
+	"sync"
+	"time"
+
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/replica"
+	"github.com/raft/raft/internal/store"
+	"github.com/raft/raft/internal/vfs"
+	"github.com/raft/raft/internal/wal"
+)
+
+// Host is an open directory of many groups. Its methods may be called from any goroutine.
+type Host struct {
+	// Immutable.
+	settings Settings
+	env      Env
+	log      *wal.Shared
+	Budgets  *replica.Budgets
+
+	writer writer
+	book   addressBook
+
+	mu           sync.RWMutex // guards what follows, and the states of the tenants
+	tenants      map[proto.GroupID]*Tenant
+	closed       error                   // why no replica begins any more
+	refusals     map[proto.GroupID]error // why the application has not opened these lately
+	refusedUntil time.Duration
+}
+
+// Settings are the parts of HostConfig that a host needs.
+type Settings struct {
+	ID      proto.NodeID
+	Cluster string
+	Peers   map[proto.NodeID]string // further addresses to try
+
+	FS  vfs.FS
+	Dir string
+	Log wal.Options
+
+	ElectionTimeout                  time.Duration
+	MemoryBytes, LogBytes, MaxGroups int
+	SnapshotRate                     int
+}
+
+// Env is all that a [Host] knows of the world. No method blocks, and any goroutine may call them.
+type Env interface {
+	Now() time.Duration // on a monotonic clock
+	// Start has the application open a tenant, and starts its replica. [Tenant.End] must follow some day.
+	Start(*Tenant)
+	// WakeWriter has [Host.Write] called until it returns false.
+	WakeWriter()
+	// UpdatePeers replaces the addresses of other hosts. It must not call the host.
+	UpdatePeers(map[proto.NodeID]string)
+	// Fail stops the host with all its replicas, because its log has failed.
+	Fail(error)
+}
+
+// Open opens a directory, creates it if needed, and locks it until Close. The tenants that it holds
+// are opening, and the caller must start each of them, as [Env.Start] does.
+func Open(settings Settings, env Env) (*Host, error) {
+	log, err := openLog(settings)
+	if err != nil {
+		return nil, err
+	}
+	h := &Host{
+		settings: settings, env: env, log: log, Budgets: replica.NewBudgets(settings.MemoryBytes, settings.SnapshotRate),
+		tenants: map[proto.GroupID]*Tenant{}, refusals: map[proto.GroupID]error{},
+	}
+	h.writer.init()
+	h.book.peers = map[proto.NodeID]*peerAddresses{}
+	if err := h.load(); err != nil {
+		return nil, errors.Join(store.DiskError(err), log.Abandon())
+	}
+	return h, nil
+}
+
+// openLog makes no log beside the directories of groups, whose own log must then be lost.
+func openLog(s Settings) (*wal.Shared, error) {
+	orphans, err := groupDirs(s.FS, s.Dir)
+	if err != nil {
+		return nil, err
+	}
+	s.Log.MustExist = s.Log.MustExist || len(orphans) > 0
+	log, err := wal.OpenShared(s.FS, s.Dir, s.Log)
+	if errors.Is(err, wal.ErrNoLog) && len(orphans) > 0 {
+		return nil, &proto.CorruptError{File: s.Dir + groupsDir,
+			Reason: "the log of these groups is missing: bring it back. If it is lost, start the host with an empty directory"}
+	}
+	return log, store.DiskError(err)
+}
+
+// groupDirs lists the directories of replicas.
+func groupDirs(fs vfs.FS, dir string) ([]string, error) {
+	names, err := fs.ListAll(dir + groupsDir)
+	if errors.Is(err, iofs.ErrNotExist) {
+		return nil, nil
+	}
+	return slices.DeleteFunc(names, func(name string) bool { _, _, ok := parseDirName(name); return !ok }), err
+}
+
+// load checks whose log it is, and finds its replicas.
+func (h *Host) load() error {
+	id, owner := h.settings.ID, h.log.Owner()
+	if owner != nil && proto.NodeID(owner) != id {
+		return fmt.Errorf("it is the directory of host %s: each host needs its own", owner)
+	}
+	for _, key := range h.log.Keys() {
+		l, err := h.label(proto.GroupID(key))
+		if err != nil {
+			return err
+		}
+		if l.state == labelLive {
+			h.tenants[proto.GroupID(key)] = h.newTenant(proto.GroupID(key), l, false)
+		}
+	}
+	if owner == nil {
+		if err := h.log.SetOwner([]byte(id)); err != nil {
+			return err
+		}
+	}
+	return h.removeDeletedDirs()
+}
+
+// label returns the durable label of a group.
+func (h *Host) label(group proto.GroupID) (label, error) {
+	l, err := decodeLabel(h.log.Label(uint64(group)))
+	switch {
+	case errors.Is(err, proto.ErrUnsupported):
+		return l, fmt.Errorf("the record of group %d: %w", group, err)
+	case err != nil:
+		return l, &proto.CorruptError{File: h.settings.Dir, Reason: fmt.Sprintf("the record of group %d cannot be read: %v", group, err)}
+	}
+	return l, nil
+}
+
+// removeDeletedDirs completes the deletions that a crash has interrupted.
+func (h *Host) removeDeletedDirs() error {
+	names, err := groupDirs(h.settings.FS, h.settings.Dir)
+	for _, name := range names {
+		group, generation, _ := parseDirName(name)
+		if l, _ := h.label(group); generation < l.successor().generation { // load has checked the labels
+			err = errors.Join(err, vfs.RemoveAll(h.settings.FS, h.settings.Dir+groupsDir+"/"+name))
+		}
+	}
+	return err
+}
+
+// Tenant returns the tenant of a group, in any state, or nil.
+func (h *Host) Tenant(group proto.GroupID) *Tenant {
+	h.mu.RLock()
+	defer h.mu.RUnlock()
+	return h.tenants[group]
+}
+
+// Tenants returns all tenants, in the order of their groups.
+func (h *Host) Tenants() []*Tenant {
+	h.mu.RLock()
+	defer h.mu.RUnlock()
+	all := make([]*Tenant, 0, len(h.tenants))
+	for _, group := range proto.SortedKeys(h.tenants) {
+		all = append(all, h.tenants[group])
+	}
+	return all
+}
+
+// Groups returns how many tenants there are.
+func (h *Host) Groups() int {
+	h.mu.RLock()
+	defer h.mu.RUnlock()
+	return len(h.tenants)
+}
+
+// Log returns the shared log, for what any goroutine may do with it.
+func (h *Host) Log() *wal.Shared { return h.log }
+
+// RefuseNew makes the host begin and delete no further replica, for a reason that matches ErrStopped.
+func (h *Host) RefuseNew(reason error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.closed = reason
+}
+
+// Close marks the log as complete and releases the directory. All tenants must have ended.
+func (h *Host) Close() error {
+	h.writer.lock()
+	defer h.writer.unlock()
+	h.writer.closed = proto.StoppedError(h.settings.ID, nil)
+	return store.DiskError(h.log.Close())
+}

@@ -1,0 +1,89 @@
+package host
+
+import (
+	"fmt"
+
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/wire"
+)
+
+// label is what the log keeps about a group beside its hard state. It is written no later than the first state of a
+// replica, and is never removed. Its encoding is a MessagePack array, to which later releases may add:
+//
+//	[generation, state, exists, replaces lost disk, [id, address, id, address, ...]]
+type label struct {
+	generation uint64 // counts the group's replicas on this host; 0: it has had none
+	state      labelState
+
+	// exists says that the group exists or has existed, as this host knows from a leader or from an earlier replica.
+	// No replica of it is a founder here again: that replica might repeat a vote, or begin a second history.
+	exists bool
+
+	replacesLostDisk bool                    // a leader's heartbeat has opened the replica
+	peers            map[proto.NodeID]string // whom it asks until it is a member
+}
+
+// labelState says what has become of a group's last replica. The numbers are part of the format.
+type labelState uint8
+
+const (
+	labelLive    labelState = 1
+	labelDeleted labelState = 2 // a tombstone
+)
+
+const labelFields = 5
+
+func (l label) encode() []byte {
+	b := wire.AppendUint(wire.AppendUint(wire.AppendArrayLen(nil, labelFields), l.generation), uint64(l.state))
+	b = wire.AppendArrayLen(wire.AppendBool(wire.AppendBool(b, l.exists), l.replacesLostDisk), 2*len(l.peers))
+	for _, id := range proto.SortedKeys(l.peers) {
+		b = wire.AppendString(wire.AppendString(b, string(id)), l.peers[id])
+	}
+	return b
+}
+
+// decodeLabel reads what encode wrote. No bytes are the zero label.
+func decodeLabel(data []byte) (l label, err error) {
+	if data == nil {
+		return label{}, nil
+	}
+	r := wire.NewReader(data)
+	fields := r.ArrayLen()
+	generation, state := r.Uint(), r.Uint()
+	l = label{generation: generation, state: labelState(state), exists: r.Bool(), replacesLostDisk: r.Bool(), peers: map[proto.NodeID]string{}}
+	for left := r.ArrayLen(); left > 0 && r.Err() == nil; left -= 2 {
+		id := proto.NodeID(r.String(proto.MaxIDBytes))
+		l.peers[id] = r.String(proto.MaxAddressBytes)
+	}
+	if fields < labelFields {
+		r.Fail("it has too few fields")
+	}
+	switch r.Skip(fields - labelFields); {
+	case r.Err() != nil:
+		return label{}, r.Err()
+	case state != uint64(labelLive) && state != uint64(labelDeleted):
+		return label{}, fmt.Errorf("%w: it has state %d, which a later release has written", proto.ErrUnsupported, state)
+	}
+	return l, nil
+}
+
+// successor returns the label of the replica that starts next: the same one, or one that follows a deleted one.
+func (l label) successor() label {
+	if l.state == labelLive {
+		return l
+	}
+	return label{generation: l.generation + 1, state: labelLive, exists: l.state == labelDeleted}
+}
+
+const groupsDir = "/groups"
+
+// dirName returns the name of a replica's directory.
+func dirName(group proto.GroupID, generation uint64) string {
+	return fmt.Sprintf("%d.%d", group, generation)
+}
+
+// parseDirName reads what dirName wrote. It reports false for other names.
+func parseDirName(name string) (group proto.GroupID, generation uint64, ok bool) {
+	_, err := fmt.Sscanf(name, "%d.%d", &group, &generation)
+	return group, generation, err == nil && dirName(group, generation) == name
+}

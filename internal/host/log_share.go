@@ -1,0 +1,37 @@
+package host
+
+import (
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/wal"
+)
+
+// How the groups divide LogBytes. Once three quarters are used, the logs that are longer than the average are compacted
+// early. A log that is not compacted may take half of what the others have left, and then gets no further commands.
+
+// MeasureLog returns the room of the shared log, and the group's part of it. With release the log first removes its
+// recycled files.
+func (t *Tenant) MeasureLog(release bool) (wal.Room, proto.LogShare) {
+	h := t.host
+	h.writer.measuring <- struct{}{}
+	room := h.log.MeasureRoom(release)
+	<-h.writer.measuring
+	share := t.LogShare()
+	if room.IsKnown() { // all groups may grow at once, and each has measured the same free space
+		share.Step = min(share.Step, max(1, (room.Free+room.Secured)/8/int64(max(1, h.Groups()))))
+	}
+	return room, share
+}
+
+// LogShare returns the group's part of LogBytes.
+func (t *Tenant) LogShare() proto.LogShare {
+	h := t.host
+	own, all := h.log.LiveBytes(t.key())
+	limit, groups := int64(h.settings.LogBytes), int64(max(1, h.Groups()))
+	free := max(0, limit-all)
+	share := proto.LogShare{Step: max(1, free/4/groups), IsFull: own > max(free, limit/16/groups)}
+	share.IsLong = share.IsFull || own+all > limit/4*3 && own > min(all/groups-1, free/2) && own > limit/32/groups
+	if share.IsLong {
+		share.Compacted = proto.Index(h.log.Contents(t.key()).Compacted.Index)
+	}
+	return share
+}

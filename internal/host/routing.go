@@ -1,0 +1,124 @@
+package host
+
+import (
+	"errors"
+	"fmt"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// Receive passes the request of a peer to the replica of its group, or refuses it. It does not block.
+func (h *Host) Receive(request proto.PeerRequest, respond proto.Responder) {
+	group := proto.GroupID(proto.HeaderOf(request).Group)
+	if t := h.serving(group); t != nil {
+		t.replica.Receive(request, respond)
+		return
+	}
+	h.mu.Lock()
+	t, err := h.openFor(group, request)
+	isNew := err == nil && t.state == opening
+	if isNew {
+		t.held = heldRequest{request, respond}
+	}
+	h.mu.Unlock()
+	switch {
+	case err != nil:
+		respond(nil, err)
+	case isNew:
+		h.env.Start(t)
+	default:
+		t.replica.Receive(request, respond)
+	}
+}
+
+// serving returns the tenant of a group if it takes requests, and otherwise nil.
+func (h *Host) serving(group proto.GroupID) *Tenant {
+	h.mu.RLock()
+	defer h.mu.RUnlock()
+	if t := h.tenants[group]; t != nil && t.state == serving {
+		return t
+	}
+	return nil
+}
+
+// openFor returns the tenant for a request: one that serves, or one that it has just added. mu is held.
+func (h *Host) openFor(group proto.GroupID, request proto.PeerRequest) (*Tenant, error) {
+	t, id := h.tenants[group], h.settings.ID
+	call, isInvited := invitationIn(request, id)
+	switch {
+	case t != nil && t.state == serving:
+		return t, nil
+	case t != nil && t.state == opening:
+		return nil, fmt.Errorf("%w: the replica of group %d on host %s is starting", proto.ErrNotAccepted, group, id)
+	case t != nil && !(isInvited && errors.Is(t.err, proto.ErrRemoved)): // whoever has stopped it must start it
+		return nil, t.stoppedError()
+	case !isInvited:
+		return nil, h.absentError(group)
+	case call.cluster != h.settings.Cluster:
+		return nil, fmt.Errorf("%w: host %s is configured for cluster %q, and %s belongs to cluster %q", proto.ErrWrongCluster, id, h.settings.Cluster, call.from, call.cluster)
+	}
+	last, err := h.checkRoomFor(group)
+	switch {
+	case errors.Is(err, proto.ErrOverloaded):
+		return nil, finalRefusal(err)
+	case err != nil:
+		return nil, err
+	case last.state == labelDeleted && !call.isQuestion: // the leader counts on what was deleted, and may not bring it back unasked
+		return nil, h.absentError(group)
+	case h.refusals[group] != nil && h.env.Now() < h.refusedUntil:
+		return nil, h.refusals[group]
+	}
+	l := last.successor()
+	l.exists, l.peers, l.replacesLostDisk = true, nil, !call.isQuestion && t == nil
+	if l.replacesLostDisk {
+		l.peers = map[proto.NodeID]string{call.from: call.address}
+	}
+	return h.add(group, l), nil
+}
+
+// invitation is a request by which a leader shows that this host is a member of its group, or is to become one.
+type invitation struct {
+	from             proto.NodeID
+	address, cluster string
+	isQuestion       bool // the leader asks for the incarnation, in order to add it
+}
+
+// invitationIn returns the invitation for a host in a request. No other request opens a replica.
+func invitationIn(request proto.PeerRequest, id proto.NodeID) (invitation, bool) {
+	h := proto.HeaderOf(request)
+	if h.To != id || h.From == id || !proto.IsValidID(h.From) || proto.CheckRequest(request) != nil {
+		return invitation{}, false
+	}
+	switch r := request.(type) {
+	case *proto.VoteRequest:
+		return invitation{h.From, r.Address, r.Cluster, true}, h.Disk == proto.WhichDisk
+	case *proto.Heartbeat: // it states its members and its cluster once a heartbeat has failed
+		disk, isListed := proto.FindDisk(r.Members, id)
+		return invitation{h.From, r.LeaderAddress, r.Cluster, false}, isListed && disk == h.Disk && r.LeaderAddress != ""
+	default:
+		return invitation{}, false
+	}
+}
+
+// absentError refuses a request for a group without a replica. Whatever incarnation the sender knows is not here. A
+// founder that asks gets no answer that would let it found the group.
+func (h *Host) absentError(group proto.GroupID) error {
+	if l, _ := h.label(group); l.state == labelDeleted { // Open has checked the labels
+		return fmt.Errorf("%w: host %s has deleted its replica of group %d, so the group exists or has existed", proto.ErrOtherDisk, h.settings.ID, group)
+	}
+	return fmt.Errorf("%w: host %s has no replica of group %d", proto.ErrOtherDisk, h.settings.ID, group)
+}
+
+// finalRefusal returns the error that tells a leader not to wait for a replica.
+func finalRefusal(cause error) error {
+	return fmt.Errorf("%w: %s", proto.ErrCannotFollow, proto.ErrorText(cause))
+}
+
+// recordRefusal keeps the application from being asked again at each heartbeat. mu is held.
+func (h *Host) recordRefusal(group proto.GroupID, refusal error) {
+	if now := h.env.Now(); now >= h.refusedUntil || len(h.refusals) >= h.settings.MaxGroups {
+		clear(h.refusals)
+		h.refusedUntil = now + 2*h.settings.ElectionTimeout
+	}
+	h.refusals[group] = refusal
+}

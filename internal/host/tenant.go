@@ -1,0 +1,203 @@
+package host
+
+import (
+	"bytes"
+	"fmt"
+	"maps"
+	"sync"
+
+	"github.com/raft/raft/internal/budget"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/replica"
+	"github.com/raft/raft/internal/store"
+	"github.com/raft/raft/internal/vfs"
+)
+
+// Tenant is one run of a group's replica on a host. Its env calls these methods, in this order:
+//
+//	IsNew, Peers  to have the application open it
+//	Configure     to make the replica
+//	OpenStorage   for each of its disks, and CloseStorage after it
+//	Listen        once the replica takes requests
+//	End           once all its work has ended, or if it cannot begin
+type Tenant struct {
+	// Immutable.
+	Group     proto.GroupID
+	host      *Host
+	label     label
+	directory replica.Directory
+	isAsked   bool // a caller or a leader has asked for this run
+
+	// Guarded by the host's mu.
+	state   tenantState
+	replica *replica.Replica // immutable once it serves
+	held    heldRequest      // that has opened it
+	err     error            // why it has ended
+
+	save         save
+	unsavedLabel []byte                  // goes into the log with the first state
+	addresses    map[proto.NodeID]string // what the replica wishes; guarded by the book's mu
+
+	mu        sync.Mutex // guards forwarded
+	forwarded budget.Loan
+}
+
+type tenantState uint8
+
+const (
+	opening tenantState = iota
+	serving
+	stopped
+	deleting
+)
+
+type heldRequest struct {
+	request proto.PeerRequest // nil: there is none
+	respond proto.Responder
+}
+
+func (h *Host) newTenant(group proto.GroupID, l label, isAsked bool) *Tenant {
+	t := &Tenant{Group: group, host: h, label: l, isAsked: isAsked, forwarded: budget.Loan{Pool: &h.Budgets.Proposals}}
+	t.directory = replica.Directory{
+		FS: vfs.Lazy(h.settings.FS, h.settings.Dir), Path: h.settings.Dir + groupsDir + "/" + dirName(group, l.generation),
+		LastState:  func() []byte { return h.log.Contents(t.key()).State },
+		DiscardLog: func() error { return t.writeLabel(l, true) },
+	}
+	return t
+}
+
+func (t *Tenant) key() uint64 { return uint64(t.Group) }
+
+// IsNew reports whether the replica has no data here, so that any state of the application belongs to an earlier one.
+func (t *Tenant) IsNew() bool {
+	l, _ := t.host.label(t.Group) // it was read before
+	return l.state != labelLive
+}
+
+// Peers returns whom the replica asks to admit it, and with whom it may found its group.
+func (t *Tenant) Peers() map[proto.NodeID]string { return maps.Clone(t.label.peers) }
+
+// Directory returns where the replica keeps its files.
+func (t *Tenant) Directory() replica.Directory { return t.directory }
+
+// Configure completes the settings of a node with Join and with these Peers.
+//
+// Each replica begins with Join, so a group is founded only when all its founders agree that none exists. One that has
+// been a member needs neither setting, and drops them unless its start was asked for. Otherwise a replica that
+// was removed would ask to be added again whenever its host starts.
+func (t *Tenant) Configure(s *replica.Settings) {
+	s.Budgets = t.host.Budgets
+	s.Core.Group, s.Procedures.Group = t.Group, t.Group
+	s.Core.NeverFounds, s.Procedures.ReplacesLostDisk = t.label.exists, t.label.replacesLostDisk
+	if state, err := t.storage().Load(); !t.isAsked && err == nil && replica.HasBeenMember(state) {
+		s.Core.Join, s.Core.AsksToJoin, s.Driver.AsksToVote, s.Procedures.Join = false, false, false, false
+		s.Driver.Peers, s.Procedures.Peers, s.RequireExisting = nil, nil, true
+	}
+	s.Driver.AsksToVote = s.Driver.AsksToVote && !t.label.replacesLostDisk
+}
+
+func (t *Tenant) storage() *store.HostedStorage {
+	return store.NewHostedStorage(t.host.log, t.Group, t, t.directory.FS, t.directory.Path, t.host.settings.Log)
+}
+
+// OpenStorage returns the storage of the replica, and the ticket of a repair that has not ended, or nil. It may block.
+func (t *Tenant) OpenStorage() (storage *store.HostedStorage, returning *proto.Ticket, err error) {
+	switch encoded := t.label.encode(); {
+	case t.IsNew():
+		t.unsavedLabel = encoded
+	case !bytes.Equal(encoded, t.host.log.Label(t.key())):
+		err = t.writeLabel(t.label, false)
+	}
+	if err == nil {
+		returning, err = replica.ResumeRepair(t.directory, t.host.settings.ID)
+	}
+	if err == nil {
+		err = t.Damage()
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	return t.storage(), returning, nil
+}
+
+// Damage returns an error while entries of the replica are known to be damaged.
+func (t *Tenant) Damage() error { return store.DiskError(t.host.log.Damage(t.key())) }
+
+// Listen passes the requests of the group to a replica from now on. It may be called again.
+func (t *Tenant) Listen(r *replica.Replica) {
+	h := t.host
+	h.mu.Lock()
+	held := t.held
+	if t.held = (heldRequest{}); t.state == opening {
+		t.state, t.replica = serving, r
+	}
+	h.mu.Unlock()
+	if held.request != nil {
+		r.Receive(held.request, held.respond)
+	}
+}
+
+// End records that the replica has stopped, or could not begin. err is nil after a clean stop. A tenant that has
+// left nothing on the disk is forgotten.
+func (t *Tenant) End(err error) {
+	h := t.host
+	t.UpdatePeers(nil)
+	h.mu.Lock()
+	held := t.held
+	t.state, t.held, t.err = stopped, heldRequest{}, err
+	refusal := t.stoppedError()
+	if t.IsNew() {
+		delete(h.tenants, t.Group)
+	}
+	if held.request != nil && err != nil && h.closed == nil {
+		refusal = finalRefusal(err)
+		h.recordRefusal(t.Group, refusal)
+	}
+	h.mu.Unlock()
+	if held.request != nil {
+		held.respond(nil, refusal)
+	}
+}
+
+// Ended reports whether End was called, and with which error.
+func (t *Tenant) Ended() (hasEnded bool, err error) {
+	t.host.mu.RLock()
+	defer t.host.mu.RUnlock()
+	return t.state >= stopped, t.err
+}
+
+func (t *Tenant) stoppedError() error {
+	return fmt.Errorf("%w: the replica of group %d on host %s does not run", proto.ErrStopped, t.Group, t.host.settings.ID)
+}
+
+// forwardedCallBytes is what a forwarded call counts beside its payload, for the goroutine that serves it.
+const forwardedCallBytes = 8 << 10
+
+// BeginForwarded returns the tenant that serves a forwarded call, or the refusal. The call has then borrowed
+// memory, and [Tenant.EndForwarded] must follow.
+func (h *Host) BeginForwarded(request *proto.ForwardRequest) (*Tenant, error) {
+	group := proto.GroupID(request.Group)
+	t := h.serving(group)
+	if t == nil {
+		h.mu.Lock()
+		var err error
+		t, err = h.openFor(group, request) // a forwarded call opens nothing
+		if h.mu.Unlock(); err != nil {
+			return nil, err
+		}
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if !t.forwarded.Fits(len(request.Payload) + forwardedCallBytes) {
+		return nil, fmt.Errorf("%w: the forwarded calls of group %d have used its part of the MemoryBytes of host %s", proto.ErrOverloaded, group, h.settings.ID)
+	}
+	t.forwarded.Add(len(request.Payload) + forwardedCallBytes)
+	return t, nil
+}
+
+// EndForwarded returns the memory of a forwarded call.
+func (t *Tenant) EndForwarded(request *proto.ForwardRequest) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.forwarded.Add(-len(request.Payload) - forwardedCallBytes)
+}

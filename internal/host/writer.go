@@ -1,0 +1,158 @@
+package host
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/raft/raft/internal/meter"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/store"
+	"github.com/raft/raft/internal/wal"
+)
+
+// writer gathers the saves of all replicas while a write is under way, and makes the next write of them. It has no timer.
+type writer struct {
+	// turn is held while the log is written. It is a channel, because a wait for a mutex keeps the clock of a
+	// testing/synctest bubble from advancing.
+	turn    chan struct{}
+	taken   []*save // the rest belongs to the holder
+	changes []wal.Change
+	closed  error // why nothing is written any more
+
+	measuring chan struct{} // held while the room of the log is measured
+	syncs     meter.Histogram
+	isCrowded atomic.Bool
+
+	mu    sync.Mutex // guards queue, and isQueued of each save
+	queue []*save    // in the order of their arrival
+}
+
+// maxWriteBytes bounds the entries of one write, so that a vote does not wait long. One save is always taken.
+const maxWriteBytes = 4 << 20
+
+// save is the one write that a tenant may have under way.
+type save struct {
+	encoder store.BatchEncoder
+	batch   proto.SaveBatch
+	change  wal.Change
+	done    func(error) // must not block
+
+	isQueued bool
+}
+
+func (w *writer) init() {
+	w.turn, w.measuring = make(chan struct{}, 1), make(chan struct{}, 1)
+}
+
+func (w *writer) lock()   { w.turn <- struct{}{} }
+func (w *writer) unlock() { <-w.turn }
+
+// BeginSave has a batch made durable, and passes the result to done, which must not block.
+func (t *Tenant) BeginSave(batch proto.SaveBatch, done func(error)) {
+	s := &t.save
+	encoded, err := s.encoder.Encode(batch)
+	if err != nil {
+		done(err)
+		return
+	}
+	t.enqueue(batch, wal.Change{Key: t.key(), Label: t.unsavedLabel, Batch: encoded}, done)
+}
+
+func (t *Tenant) enqueue(batch proto.SaveBatch, change wal.Change, done func(error)) {
+	s, w := &t.save, &t.host.writer
+	w.mu.Lock()
+	s.batch, s.change, s.done, s.isQueued = batch, change, done, true
+	w.queue = append(w.queue, s)
+	isFirst := len(w.queue) == 1
+	w.mu.Unlock()
+	if isFirst {
+		t.host.env.WakeWriter()
+	}
+}
+
+// Save is BeginSave for a replica that is starting, and waits for the result.
+func (t *Tenant) Save(batch proto.SaveBatch) (err error) {
+	t.BeginSave(batch, func(result error) { err = result })
+	if t.AwaitSave(); err == nil {
+		t.unsavedLabel = nil
+	}
+	return err
+}
+
+// writeLabel durably replaces the label of the group, and with discardsLog also removes its state and its entries.
+func (t *Tenant) writeLabel(l label, discardsLog bool) (err error) {
+	t.enqueue(proto.SaveBatch{}, wal.Change{Key: t.key(), Clear: discardsLog, Label: l.encode()}, func(result error) { err = result })
+	t.AwaitSave()
+	return err
+}
+
+// AwaitSave returns once the tenant has no save under way. It writes unless another goroutine does, so it also works in
+// a simulation that has only one.
+func (t *Tenant) AwaitSave() {
+	h, w := t.host, &t.host.writer
+	for isQueued := true; isQueued; {
+		w.lock()
+		w.mu.Lock()
+		isQueued = t.save.isQueued
+		w.mu.Unlock()
+		if isQueued {
+			h.writeOnce()
+		}
+		w.unlock()
+	}
+}
+
+// Write makes one write: of the saves that wait, or to clean the log. It reports false if there was nothing to do.
+func (h *Host) Write() bool {
+	h.writer.lock()
+	defer h.writer.unlock()
+	return h.writeOnce()
+}
+
+// IsCrowded reports whether saves have lately come from several replicas at a time. A write then takes more of them if
+// other goroutines run first.
+func (h *Host) IsCrowded() bool { return h.writer.isCrowded.Load() }
+
+// Syncs returns the durations of the writes.
+func (h *Host) Syncs() *meter.Histogram { return &h.writer.syncs }
+
+// writeOnce is Write for the holder of the turn.
+func (h *Host) writeOnce() bool {
+	w := &h.writer
+	if w.takeSaves(); len(w.taken) == 0 && (w.closed != nil || !h.log.NeedsCleaning()) {
+		return false
+	}
+	if w.closed == nil {
+		began := h.env.Now()
+		if err := h.log.Append(w.changes); err != nil {
+			w.closed = fmt.Errorf("raft: host %s cannot write to its log: %w", h.settings.ID, store.DiskError(err))
+			h.env.Fail(w.closed) // first, so that no replica takes this for damage of its own
+		}
+		w.syncs.Time(h.env.Now()-began, 1)
+	}
+	w.isCrowded.Store(len(w.taken) > 1)
+	for i, s := range w.taken {
+		done, err := s.done, s.encoder.End(s.batch, cmp.Or(w.closed, w.changes[i].Err))
+		s.batch, s.change = proto.SaveBatch{}, wal.Change{}
+		done(err)
+	}
+	clear(w.changes)
+	clear(w.taken)
+	return true
+}
+
+// takeSaves moves saves from the queue into the next write.
+func (w *writer) takeSaves() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.taken, w.changes = w.taken[:0], w.changes[:0]
+	for bytes := 0; len(w.taken) < len(w.queue) && bytes < maxWriteBytes; {
+		s := w.queue[len(w.taken)]
+		s.isQueued = false
+		w.taken, w.changes, bytes = append(w.taken, s), append(w.changes, s.change), bytes+s.batch.Entries.Size()
+	}
+	w.queue = slices.Delete(w.queue, 0, len(w.taken))
+}

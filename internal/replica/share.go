@@ -1,0 +1,143 @@
+package replica
+
+import (
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/raft/raft/internal/budget"
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// Budgets are what the replicas of a host share. The pools are separate, so that local callers cannot starve
+// replication.
+type Budgets struct {
+	Proposals budget.Pool // commands, from their caller until they are applied and on this disk
+	Received  budget.Pool // a leader's entries, until they are on this disk
+	Caches    budget.Pool // the ends of the logs
+
+	Writes, Sends, Receives budget.Slots // of snapshots
+
+	snapshotRate int
+	feeding      atomic.Int64 // replicas that divide that rate
+}
+
+// maxSnapshots is how many snapshots a host writes at once, how many it sends, and how many it receives.
+const maxSnapshots = 4
+
+// NewBudgets returns the budgets of a host.
+func NewBudgets(memoryBytes, snapshotRate int) *Budgets {
+	b := &Budgets{snapshotRate: snapshotRate}
+	b.Proposals.Size, b.Received.Size, b.Caches.Size = int64(memoryBytes/4), int64(memoryBytes/4), int64(memoryBytes/2)
+	b.Writes.Size, b.Sends.Size, b.Receives.Size = maxSnapshots, maxSnapshots, maxSnapshots
+	return b
+}
+
+// MemoryBytes returns how much memory the replicas have borrowed.
+func (b *Budgets) MemoryBytes() int64 {
+	return b.Proposals.Used() + b.Received.Used() + b.Caches.Used()
+}
+
+// share is what the turns of a replica hold of the budgets. The inbox holds the rest.
+type share struct {
+	*Budgets
+	cache                budget.Loan
+	write, send, receive budget.Claim
+	isFeeding            bool
+	lastChunk            time.Duration // when it arrived
+}
+
+// newShare returns nil for a replica without a host.
+func newShare(b *Budgets, wake func()) *share {
+	if b == nil {
+		return nil
+	}
+	return &share{
+		Budgets: b, cache: budget.Loan{Pool: &b.Caches},
+		write:   budget.Claim{Slots: &b.Writes, Wake: wake},
+		send:    budget.Claim{Slots: &b.Sends, Wake: wake},
+		receive: budget.Claim{Slots: &b.Receives, Wake: func() {}},
+	}
+}
+
+// allowance returns what the next step may use.
+func (s *share) allowance() core.Allowance {
+	feeding := max(1, s.feeding.Load())
+	return core.Allowance{
+		CacheBytes:    s.cache.Limit(),
+		InflightBytes: int(max(1, s.Received.Size/4/feeding)), // well within what a host like this one takes
+		SnapshotRate:  max(1, s.snapshotRate/int(feeding)),
+		MayWrite:      s.write.IsHeld(), MaySend: s.send.IsHeld(),
+	}
+}
+
+// hold borrows what a replica demands, and returns the rest.
+func (s *share) hold(demand core.Demand) {
+	s.cache.Set(demand.CachedBytes)
+	s.write.Want(demand.Writes)
+	s.send.Want(demand.Sends)
+	if demand.IsFeeding != s.isFeeding {
+		s.isFeeding = demand.IsFeeding
+		s.feeding.Add(2*int64(proto.BoolToUint(s.isFeeding)) - 1)
+	}
+}
+
+// updateShare records what a turn has left in use.
+func (r *Replica) updateShare(now time.Duration) {
+	s, q, demand := r.share, &r.receiving, r.driver.Demand(now)
+	s.hold(demand)
+	r.Inbox.holdBeyondQueues(demand.ProposedBytes, demand.ReceivedBytes)
+	if s.receive.IsHeld() && !q.busy && len(q.chunks) == 0 {
+		s.receive.Want(q.receiver.IsReceiving() && now < s.lastChunk+2*r.settings.Core.ElectionTimeout)
+	}
+}
+
+// returnShare returns all that the work on a disk has borrowed.
+func (r *Replica) returnShare() {
+	if s := r.share; s != nil {
+		s.hold(core.Demand{})
+		s.receive.Want(false)
+		r.Inbox.holdBeyondQueues(0, 0)
+	}
+}
+
+// admitChunk returns an error if the host receives too many other snapshots. The leader tries again.
+func (r *Replica) admitChunk() error {
+	switch s := r.share; {
+	case s == nil:
+	case !s.receive.Try():
+		return fmt.Errorf("%w: host %s receives %d other snapshots", proto.ErrOverloaded, r.ID(), maxSnapshots)
+	default:
+		s.lastChunk = r.env.Now()
+	}
+	return nil
+}
+
+// loans is what an inbox has borrowed from a host. Its bytes stay borrowed after the loop has dequeued them.
+type loans struct {
+	proposed, received budget.Loan
+	unfinished         int // of dequeued proposals
+	arrived, unsaved   int // of a leader's entries: in the inbox, and dequeued
+}
+
+// holdBeyondQueues records how many of the dequeued bytes are still in use.
+func (q *Inbox) holdBeyondQueues(unfinished, unsaved int) {
+	q.mu.Lock()
+	defer q.unlock()
+	q.unfinished, q.unsaved = unfinished, unsaved
+	q.received.Set(q.arrived + q.unsaved)
+	q.grantRoom()
+}
+
+// admitEntries borrows the memory for a leader's entries, and reports whether the host has it.
+func (q *Inbox) admitEntries(bytes int) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if bytes > 0 && !q.received.Fits(bytes) {
+		return false
+	}
+	q.arrived += bytes
+	q.received.Set(q.arrived + q.unsaved)
+	return true
+}

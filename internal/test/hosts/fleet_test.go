@@ -1,0 +1,359 @@
+// Package hosts_test tests what a Host adds to its nodes, through the public interface. The directory has nothing
+// but tests. Those of internal/test/acceptance also run on hosted nodes.
+//
+// Most tests run a fleet in the virtual time of a bubble, on disks in memory.
+package hosts_test
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/test/testenv"
+	"github.com/raft/raft/internal/vfs"
+)
+
+func TestMain(m *testing.M) {
+	core.CheckInvariants = testenv.Full()
+	testenv.Begin()
+	os.Exit(m.Run())
+}
+
+const (
+	heartbeat       = 100 * time.Millisecond
+	electionTimeout = 500 * time.Millisecond
+	convergeTime    = 20 * electionTimeout
+)
+
+// fleet is a set of hosts, by default on a memory network. Its cleanup stops them.
+type fleet struct {
+	t        *testing.T
+	network  *raft.MemoryNetwork
+	ids      []raft.NodeID
+	machines map[raft.NodeID]*machine
+	options  options
+}
+
+// options override the defaults of a fleet.
+type options struct {
+	configure func(*raft.HostConfig)
+	// open may replace or refuse the recorder of a replica.
+	open    func(id raft.NodeID, group raft.GroupID, config *raft.Config, r *recorder) (raft.StateMachine, error)
+	connect func(raft.Config) raft.Transport // instead of the memory network
+}
+
+// machine is a disk, and the host that runs on it.
+type machine struct {
+	disk *vfs.Memory
+	host *raft.Host // nil while none runs
+
+	mu        sync.Mutex
+	recorders map[raft.GroupID]*recorder
+	opened    []opening
+}
+
+// opening is a call of HostConfig.Open.
+type opening struct {
+	group raft.GroupID
+	isNew bool
+}
+
+// disk lets a host use a file system in memory.
+type disk struct {
+	raft.Storage
+	fs vfs.FS
+}
+
+func (d disk) FileSystem() vfs.FS { return d.fs }
+
+// inBubble runs a test with hosts a, b, c and so on, which have started.
+func inBubble(t *testing.T, hosts int, o options, test func(*testing.T, *fleet)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t, hosts, o)
+		f.start(f.ids...)
+		test(t, f)
+	})
+}
+
+func newFleet(t *testing.T, hosts int, o options) *fleet {
+	f := &fleet{t: t, network: raft.NewMemoryNetwork(), machines: map[raft.NodeID]*machine{}, options: o}
+	for i := range hosts {
+		id := raft.NodeID('a' + rune(i))
+		f.ids, f.machines[id] = append(f.ids, id), &machine{disk: vfs.NewMemory(), recorders: map[raft.GroupID]*recorder{}}
+	}
+	t.Cleanup(func() {
+		for _, m := range f.machines {
+			if m.host != nil {
+				require.NoError(t, m.host.Stop(context.Background()))
+			}
+		}
+	})
+	return f
+}
+
+func addressOf(id raft.NodeID) string { return "address of " + string(id) }
+
+func member(id raft.NodeID) raft.Member { return raft.Member{ID: id, Address: addressOf(id)} }
+
+func peers(ids ...raft.NodeID) map[raft.NodeID]string {
+	all := map[raft.NodeID]string{}
+	for _, id := range ids {
+		all[id] = addressOf(id)
+	}
+	return all
+}
+
+// abc are the founders of most groups.
+var abc = []raft.NodeID{"a", "b", "c"}
+
+func admitAll(c *raft.HostConfig) {
+	c.Admit = func(context.Context, raft.JoinRequest) error { return nil }
+}
+
+// build makes a host on the disk of a machine.
+func (f *fleet) build(id raft.NodeID) *raft.Host {
+	m := f.machines[id]
+	config := raft.HostConfig{Config: raft.Config{
+		ID: id, Address: addressOf(id), Cluster: "fleet", Storage: disk{fs: m.disk}, SegmentBytes: 64 << 10,
+		HeartbeatInterval: heartbeat, ElectionTimeout: electionTimeout,
+	}}
+	config.Open = func(group raft.GroupID, isNew bool, config *raft.Config) (raft.StateMachine, error) {
+		r := new(recorder)
+		m.mu.Lock()
+		m.recorders[group], m.opened = r, append(m.opened, opening{group, isNew})
+		m.mu.Unlock()
+		if f.options.open != nil {
+			return f.options.open(id, group, config, r)
+		}
+		return r, nil
+	}
+	if f.options.configure != nil {
+		f.options.configure(&config)
+	}
+	var transport raft.Transport
+	if f.options.connect != nil {
+		transport = f.options.connect(config.Config)
+	} else {
+		transport = f.network.Transport(id)
+	}
+	var err error
+	m.host, err = raft.NewHost(config, transport)
+	require.NoError(f.t, err)
+	return m.host
+}
+
+func (f *fleet) start(ids ...raft.NodeID) {
+	f.t.Helper()
+	for _, id := range ids {
+		require.NoError(f.t, f.build(id).Start(f.context()))
+	}
+}
+
+func (f *fleet) stop(ids ...raft.NodeID) {
+	f.t.Helper()
+	for _, id := range ids {
+		require.NoError(f.t, f.host(id).Stop(f.context()))
+		require.NoError(f.t, f.host(id).Err())
+		f.machines[id].host = nil
+	}
+}
+
+// crash cuts the power of machines at one moment. Their disks lose all that was not synced.
+func (f *fleet) crash(ids ...raft.NodeID) {
+	f.t.Helper()
+	for _, id := range ids {
+		m := f.machines[id]
+		m.disk.FailAfter(m.disk.Operations())
+	}
+	for _, id := range ids {
+		m := f.machines[id]
+		require.NoError(f.t, m.host.Stop(f.context()))
+		m.host, m.disk = nil, m.disk.CrashClone(vfs.CrashLose, 0)
+	}
+}
+
+// wipe starts a host again with an empty disk.
+func (f *fleet) wipe(id raft.NodeID) {
+	f.t.Helper()
+	f.crash(id)
+	f.machines[id].disk = vfs.NewMemory()
+	f.start(id)
+}
+
+func (f *fleet) context() context.Context {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	f.t.Cleanup(cancel)
+	return ctx
+}
+
+func (f *fleet) host(id raft.NodeID) *raft.Host { return f.machines[id].host }
+
+func (f *fleet) node(id raft.NodeID, group raft.GroupID) *raft.Node {
+	f.t.Helper()
+	n, ok := f.host(id).Node(group)
+	require.True(f.t, ok, "%s has no node of group %d", id, group)
+	return n
+}
+
+func (f *fleet) has(id raft.NodeID, group raft.GroupID) bool {
+	_, ok := f.host(id).Node(group)
+	return ok
+}
+
+func (f *fleet) create(id raft.NodeID, group raft.GroupID, founders ...raft.NodeID) *raft.Node {
+	f.t.Helper()
+	n, err := f.host(id).Create(f.context(), group, peers(founders...))
+	require.NoError(f.t, err)
+	return n
+}
+
+// found founds the groups 1 to n on a, b and c, and waits for their leaders.
+func (f *fleet) found(n int) (groups []raft.GroupID) {
+	f.t.Helper()
+	for i := range n {
+		groups = append(groups, raft.GroupID(i+1))
+		for _, id := range abc {
+			f.create(id, groups[i], abc...)
+		}
+	}
+	for _, group := range groups {
+		f.propose(group, "first")
+		f.awaitEqual(group, abc...)
+	}
+	return groups
+}
+
+func (f *fleet) eventually(what string, holds func() bool) {
+	f.t.Helper()
+	for end := time.Now().Add(convergeTime); !holds(); time.Sleep(heartbeat / 10) {
+		require.True(f.t, time.Now().Before(end), "timed out waiting until %s", what)
+	}
+}
+
+// leader waits until a replica leads a group.
+func (f *fleet) leader(group raft.GroupID) (leader raft.NodeID) {
+	f.t.Helper()
+	f.eventually(fmt.Sprint("group ", group, " has a leader"), func() bool {
+		leader = f.leaderNow(group)
+		return leader != ""
+	})
+	return leader
+}
+
+// leaderNow returns the replica that leads the latest term of a group, if any does.
+func (f *fleet) leaderNow(group raft.GroupID) (leader raft.NodeID) {
+	var term raft.Term
+	for _, id := range f.ids {
+		if f.host(id) != nil && f.has(id, group) {
+			if l := f.node(id, group).Leader(); l.IsSelf && l.Term > term {
+				leader, term = id, l.Term
+			}
+		}
+	}
+	return leader
+}
+
+func (f *fleet) leading(group raft.GroupID) *raft.Node {
+	f.t.Helper()
+	return f.node(f.leader(group), group)
+}
+
+func (f *fleet) makeLeader(group raft.GroupID, id raft.NodeID) *raft.Node {
+	f.t.Helper()
+	require.NoError(f.t, f.leading(group).TransferLeadership(f.context(), id))
+	require.Equal(f.t, id, f.leader(group))
+	return f.node(id, group)
+}
+
+func (f *fleet) propose(group raft.GroupID, command string) {
+	f.t.Helper()
+	_, err := f.leading(group).Propose(f.context(), []byte(command))
+	require.NoError(f.t, err)
+}
+
+func (f *fleet) recorder(id raft.NodeID, group raft.GroupID) *recorder {
+	m := f.machines[id]
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.recorders[group]
+}
+
+func (f *fleet) opened(id raft.NodeID) []opening {
+	m := f.machines[id]
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return slices.Clone(m.opened)
+}
+
+// awaitEqual waits until replicas have applied all that the leader has committed, and returns the commands.
+func (f *fleet) awaitEqual(group raft.GroupID, ids ...raft.NodeID) []string {
+	f.t.Helper()
+	index, err := f.leading(group).ReadIndex(f.context())
+	require.NoError(f.t, err)
+	for _, id := range ids {
+		f.eventually(fmt.Sprint(id, " has applied group ", group), func() bool {
+			return f.has(id, group) && f.node(id, group).Status().AppliedIndex >= index
+		})
+		require.Equal(f.t, f.recorder(ids[0], group).seen(), f.recorder(id, group).seen(), "%s in group %d", id, group)
+	}
+	return f.recorder(ids[0], group).seen()
+}
+
+// roles lists the members of a group as its leader knows them.
+func (f *fleet) roles(group raft.GroupID) (text string) {
+	for _, m := range f.leading(group).Status().Members {
+		text += fmt.Sprintf("%s:%s ", m.ID, m.Role)
+	}
+	return text
+}
+
+// remove stops the replica of a group, and deletes it.
+func (f *fleet) remove(id raft.NodeID, group raft.GroupID) {
+	f.t.Helper()
+	require.NoError(f.t, f.node(id, group).Stop(f.context()))
+	require.NoError(f.t, f.host(id).Delete(f.context(), group))
+}
+
+// recorder is a state machine that records its commands.
+type recorder struct {
+	before func(command []byte) // may block or panic; nil: nothing
+
+	mu       sync.Mutex
+	commands []string
+}
+
+func (r *recorder) Apply(command []byte) ([]byte, error) {
+	if r.before != nil {
+		r.before(command)
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.commands = append(r.commands, string(command[:min(len(command), 32)]))
+	return nil, nil
+}
+
+func (r *recorder) Snapshot() ([]byte, error) { return json.Marshal(r.seen()) }
+
+func (r *recorder) Restore(snapshot []byte) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.commands = nil
+	return json.Unmarshal(snapshot, &r.commands)
+}
+
+func (r *recorder) seen() []string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.Clone(r.commands)
+}

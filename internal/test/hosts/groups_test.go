@@ -1,0 +1,261 @@
+package hosts_test
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/vfs"
+)
+
+func TestGroupsKeepTheirOwnLogsAcrossACrash(t *testing.T) {
+	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
+		groups, fingerprints := f.found(8), map[string]bool{}
+		for _, group := range groups {
+			f.propose(group, fmt.Sprint("of ", group))
+			fingerprints[f.node("a", group).Status().Fingerprint] = true
+		}
+		require.Len(t, fingerprints, len(groups))
+		f.crash(abc...)
+		f.start(abc...)
+		for _, group := range groups {
+			require.Equal(t, []string{"first", fmt.Sprint("of ", group)}, f.awaitEqual(group, abc...))
+		}
+		var listed []raft.GroupID
+		for group, node := range f.host("a").Nodes() {
+			require.Same(t, f.node("a", group), node)
+			listed = append(listed, group)
+		}
+		require.Equal(t, groups, listed)
+	})
+}
+
+func TestStartReturnsOnceStateMachinesHaveCaughtUp(t *testing.T) {
+	slow := func(_ raft.NodeID, _ raft.GroupID, _ *raft.Config, r *recorder) (raft.StateMachine, error) {
+		r.before = func([]byte) { time.Sleep(heartbeat) }
+		return r, nil
+	}
+	inBubble(t, 3, options{open: slow}, func(t *testing.T, f *fleet) {
+		groups := f.found(3)
+		for _, group := range groups {
+			f.propose(group, "second") // its write records that the first is committed
+			f.awaitEqual(group, abc...)
+		}
+		f.stop(abc...)
+		f.start("a")
+		for _, group := range groups {
+			require.Contains(t, f.recorder("a", group).seen(), "first")
+		}
+		require.ElementsMatch(t, []opening{{1, true}, {2, true}, {3, true}, {1, false}, {2, false}, {3, false}}, f.opened("a"))
+	})
+}
+
+func TestGroupsShareSyncs(t *testing.T) {
+	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
+		groups := f.found(40)
+		var syncs atomic.Int64
+		f.machines["a"].disk.Inject(func(op vfs.Op) error {
+			if op.Kind == vfs.OpSync {
+				syncs.Add(1)
+				time.Sleep(time.Millisecond)
+			}
+			return nil
+		})
+		var callers sync.WaitGroup
+		for _, group := range groups {
+			leader := f.leading(group)
+			callers.Go(func() {
+				_, err := leader.Propose(t.Context(), []byte("second"))
+				assert.NoError(t, err)
+			})
+		}
+		callers.Wait()
+		f.awaitEqual(1, abc...)
+		require.LessOrEqual(t, syncs.Load(), int64(6))
+	})
+}
+
+func TestCreateMayBeRepeatedAndRestartsAStoppedReplica(t *testing.T) {
+	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
+		f.found(1)
+		first := f.node("a", 1)
+		require.Same(t, first, f.create("a", 1, abc...))
+		require.ErrorIs(t, first.Run(t.Context()), raft.ErrAlreadyRun)
+		require.NoError(t, first.Stop(t.Context()))
+		f.propose(1, "meanwhile")
+		time.Sleep(convergeTime)
+		require.Same(t, first, f.node("a", 1), "no leader starts what the application has stopped")
+		require.Equal(t, 1, f.host("a").Status().Stopped)
+		require.NotSame(t, first, f.create("a", 1, abc...))
+		require.Equal(t, []string{"first", "meanwhile"}, f.awaitEqual(1, abc...))
+		require.Equal(t, []opening{{1, true}, {1, false}}, f.opened("a"))
+	})
+}
+
+func TestConcurrentCreatesOpenOneReplica(t *testing.T) {
+	inBubble(t, 1, options{}, func(t *testing.T, f *fleet) {
+		nodes := make([]*raft.Node, 8)
+		var callers sync.WaitGroup
+		for i := range nodes {
+			callers.Go(func() { nodes[i], _ = f.host("a").Create(t.Context(), 0, peers("a")) })
+		}
+		callers.Wait()
+		for _, n := range nodes {
+			require.Same(t, f.node("a", 0), n)
+		}
+		require.Len(t, f.opened("a"), 1)
+		f.propose(0, "alone")
+	})
+}
+
+func TestReplicaMovesByTheUsualCalls(t *testing.T) {
+	inBubble(t, 4, options{configure: admitAll}, func(t *testing.T, f *fleet) {
+		f.found(2)
+		leader := f.makeLeader(1, "b")
+		_, err := f.node("a", 1).TakeSnapshot(t.Context())
+		require.NoError(t, err)
+		require.NoError(t, leader.AddVoter(f.context(), member("d")))
+		require.ErrorIs(t, f.host("a").Delete(t.Context(), 1), raft.ErrDataDirInUse)
+		require.NoError(t, leader.RemoveMember(f.context(), "a"))
+		<-f.node("a", 1).Done()
+		require.ErrorIs(t, f.node("a", 1).Err(), raft.ErrRemoved)
+
+		f.stop("a")
+		f.start("a")
+		time.Sleep(convergeTime)
+		require.ErrorIs(t, f.node("a", 1).Err(), raft.ErrRemoved, "it does not ask to return")
+		require.NoError(t, f.host("a").Delete(t.Context(), 1))
+		require.NoError(t, f.host("a").Delete(t.Context(), 1))
+		require.False(t, f.has("a", 1))
+		for name := range maps.Keys(f.machines["a"].disk.Files()) {
+			require.NotContains(t, name, "groups/1.")
+		}
+		require.Equal(t, "b:voter c:voter d:voter ", f.roles(1))
+		require.Equal(t, []opening{{1, true}}, f.opened("d"))
+
+		require.NoError(t, f.leading(1).AddVoter(f.context(), member("a")), "it may move back")
+		require.Equal(t, opening{1, true}, f.opened("a")[len(f.opened("a"))-1])
+		require.Equal(t, []string{"first"}, f.awaitEqual(1, f.ids...))
+		require.Equal(t, []string{"first"}, f.awaitEqual(2, abc...))
+	})
+}
+
+func TestRemovedReplicaIsAddedAgainWithoutADeletion(t *testing.T) {
+	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
+		f.found(1)
+		leader := f.makeLeader(1, "a")
+		require.NoError(t, leader.RemoveMember(f.context(), "c"))
+		<-f.node("c", 1).Done()
+		f.propose(1, "without c")
+		require.NoError(t, leader.AddVoter(f.context(), member("c")))
+		require.Equal(t, []string{"first", "without c"}, f.awaitEqual(1, abc...))
+		require.Equal(t, []opening{{1, true}, {1, false}}, f.opened("c"))
+	})
+}
+
+func TestBeyondMaxGroupsTheRefusalIsQuickAndClear(t *testing.T) {
+	inBubble(t, 4, options{configure: func(c *raft.HostConfig) { c.MaxGroups = 2 }}, func(t *testing.T, f *fleet) {
+		f.found(2)
+		f.create("d", 8, "d")
+		f.create("d", 9, "d")
+		began := time.Now()
+		_, err := f.host("d").Create(t.Context(), 10, peers("d"))
+		require.ErrorIs(t, err, raft.ErrOverloaded)
+		require.ErrorContains(t, err, "MaxGroups is 2")
+		err = f.leading(1).AddVoter(f.context(), member("d"))
+		require.ErrorIs(t, err, raft.ErrCannotFollow)
+		require.ErrorContains(t, err, "MaxGroups is 2")
+		require.Less(t, time.Since(began), heartbeat)
+		require.Len(t, f.opened("d"), 2)
+
+		f.remove("d", 9)
+		require.NoError(t, f.leading(1).AddVoter(f.context(), member("d")), "a tombstone takes no place")
+	})
+}
+
+func TestOpenMayRefuseOrChangeSettings(t *testing.T) {
+	errNotHere := errors.New("not on this host")
+	open := func(id raft.NodeID, group raft.GroupID, config *raft.Config, r *recorder) (raft.StateMachine, error) {
+		switch {
+		case id == "d" && group == 1:
+			return nil, errNotHere
+		case group == 2:
+			config.MaxCommandBytes = 10
+		case group == 3:
+			config.ElectionTimeout, config.Cluster = time.Hour, "other"
+		case group == 4:
+			panic("no such group")
+		case group == 5:
+			return nil, nil
+		}
+		return r, nil
+	}
+	inBubble(t, 4, options{open: open}, func(t *testing.T, f *fleet) {
+		f.found(2)
+		_, err := f.leading(2).Propose(t.Context(), make([]byte, 11))
+		require.ErrorIs(t, err, raft.ErrTooLarge)
+		f.propose(1, strings.Repeat("x", 11))
+
+		_, err = f.host("d").Create(t.Context(), 1, nil)
+		require.ErrorIs(t, err, errNotHere)
+		began := time.Now()
+		err = f.leading(1).AddVoter(f.context(), member("d"))
+		require.ErrorIs(t, err, raft.ErrCannotFollow)
+		require.ErrorContains(t, err, errNotHere.Error())
+		require.Less(t, time.Since(began), heartbeat)
+
+		for group, text := range map[raft.GroupID]string{3: "Open has changed Cluster, ElectionTimeout", 4: "no such group", 5: "no state machine"} {
+			_, err = f.host("d").Create(t.Context(), group, nil)
+			require.ErrorContains(t, err, text)
+		}
+		require.Zero(t, f.host("d").Status().Groups)
+		f.stop("d")
+		calls := len(f.opened("d"))
+		f.start("d")
+		require.Len(t, f.opened("d"), calls, "a refused replica leaves nothing on the disk")
+	})
+}
+
+func TestReplicaThatOpenRefusesAtAStartLeavesTheOthersRunning(t *testing.T) {
+	var refuses atomic.Bool
+	open := func(id raft.NodeID, group raft.GroupID, _ *raft.Config, r *recorder) (raft.StateMachine, error) {
+		if group == 1 && refuses.Load() {
+			return nil, errors.New("its database is locked")
+		}
+		return r, nil
+	}
+	inBubble(t, 3, options{open: open}, func(t *testing.T, f *fleet) {
+		f.found(2)
+		f.stop("a")
+		refuses.Store(true)
+		f.start("a")
+		f.awaitEqual(2, abc...)
+		s := f.host("a").Status()
+		require.Equal(t, []int{2, 1}, []int{s.Groups, s.Stopped})
+		require.Equal(t, raft.GroupID(1), s.Troubled[0].Group)
+		require.Contains(t, s.Troubled[0].Reason, "its database is locked")
+		refuses.Store(false)
+		f.create("a", 1)
+		require.Equal(t, []string{"first"}, f.awaitEqual(1, abc...))
+	})
+}
+
+func TestFoundWorksOnReplicasWithoutPeers(t *testing.T) {
+	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
+		for _, id := range abc {
+			f.create(id, 7)
+		}
+		require.NoError(t, f.node("b", 7).Found(f.context(), member("a"), member("b"), member("c")))
+		f.propose(7, "founded")
+		f.awaitEqual(7, abc...)
+	})
+}
