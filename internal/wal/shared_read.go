@@ -1,8 +1,6 @@
 package wal
 
-import (
-	"github.com/raft/raft/internal/vfs"
-)
+import "github.com/raft/raft/internal/vfs"
 
 // Read returns runs of a key, as Log.Read does. One run may hold the bodies of several appended runs, one
 // after another.
@@ -69,7 +67,10 @@ func (s *Shared) Verify(key uint64, pace vfs.Pace) error {
 		if len(ranges) == 0 {
 			break
 		}
-		read, err := s.verifyRanges(key, ranges)
+		damaged, read, err := verifyRanges(ranges)
+		for _, d := range damaged { // with the files unlocked, because readers lock them after mu
+			s.noteDamage(key, d.first, d.in, int64(d.offset))
+		}
 		if err == nil {
 			err = pace(read)
 		}
@@ -82,20 +83,26 @@ func (s *Shared) Verify(key uint64, pace vfs.Pace) error {
 	return s.Damage(key)
 }
 
-// verifyRanges notes the damage in the ranges, and unlocks their files. It returns the number of bytes read.
-func (s *Shared) verifyRanges(key uint64, ranges []fileRange) (read int, err error) {
+// placedSpan is a span and its segment.
+type placedSpan struct {
+	span
+	in *segment
+}
+
+// verifyRanges returns the damaged spans of the ranges and the number of bytes read. It unlocks their files.
+func verifyRanges(ranges []fileRange) (damaged []placedSpan, read int, err error) {
 	defer unlockFiles(ranges)
 	for _, p := range ranges {
 		bytes, err := p.load()
 		if err != nil {
-			return 0, err
+			return damaged, read, err
 		}
 		read += len(bytes)
-		for _, run := range p.spans {
-			if p.segment.checkBody(run, p.body(bytes, run)) != nil {
-				s.noteDamage(key, run.first, p.segment, int64(run.offset))
+		for _, s := range p.spans {
+			if p.segment.checkBody(s, p.body(bytes, s)) != nil {
+				damaged = append(damaged, placedSpan{s, p.segment})
 			}
 		}
 	}
-	return read, nil
+	return damaged, read, nil
 }
