@@ -176,8 +176,9 @@
 // quarter more slots while they grow, and up to twice as many after a compaction. A key takes about 300
 // bytes, up to 16 free slots, and its label and state.
 //
-// With Options.KeepsReserve, entries are refused while less than two and a half segments of the volume would
-// stay available. A segment is at most a 32nd of a volume, unless that is tiny. shared_room.go has the rules.
+// With Options.KeepsReserve, entries are refused while less than three and a half segments of the volume would
+// stay available, or more if bodies are large. A segment is at most a 32nd of a volume, unless that is tiny.
+// shared_room.go has the rules.
 //
 // # Damage in the shared log
 //

@@ -42,6 +42,7 @@ type draft struct {
 // Append makes the changes durable with one write and one sync, atomically. Only changes with more than
 // 2 MiB of records or 1 GiB of bodies are split into several batches, each of whole changes. The bodies
 // must not change while Append runs. It also does a step of cleaning if one is due, even without changes.
+// On a full volume, further steps may come first.
 //
 // A change that is refused gets an Err, and the others are written. An error of Append is a failure of the
 // whole log: the fate of the changes is unknown, and all further appends fail.
@@ -71,6 +72,9 @@ func (s *Shared) appendBatch(changes []Change, u usage, allowed allowance) (int,
 	d, c := &s.draft, &s.cleaner
 	defer func() { clear(d.bodies) }() // they are the caller's
 	n := d.fill(&s.index, changes, allowed)
+	if d.bytes > 0 && !allowed.cramped && u.blocksCleaning(d.bytes) && s.canStep(u) {
+		n = d.fill(&s.index, nil, allowed) // the changes wait
+	}
 	if err := c.plan(&s.index, u, d, allowed); err != nil {
 		return 0, err
 	}

@@ -30,10 +30,12 @@ const (
 
 // NeedsCleaning reports whether Append(nil) would make progress. It is false while cleaning lacks room.
 func (s *Shared) NeedsCleaning() bool {
-	if s.stalled || s.appendError() != nil || len(s.index.segments) == 1 {
-		return false
-	}
-	return s.measure().shouldClean(s.index.segments[0], 0)
+	return !s.stalled && s.appendError() == nil && s.canStep(s.measure())
+}
+
+// canStep reports whether a batch without changes would clean.
+func (s *Shared) canStep(u usage) bool {
+	return len(s.index.segments) > 1 && u.shouldClean(s.index.segments[0], 0)
 }
 
 // shouldClean reports whether cleaning of the oldest segment is due and has room, in a batch of that size.
@@ -112,18 +114,7 @@ func (c *cleaner) finish() {
 }
 
 func (c *cleaner) setBounds(x *sharedIndex, u usage, d *draft, allowed allowance) {
-	step := int64(soleStep)
-	if d.bytes > 0 {
-		step = ridingStep
-	}
-	owed := cleaningRate * d.bytes
-	if u.isShort(d.bytes) {
-		owed = 0 // the refusal of entries bounds the files, and a large batch would need a large file
-	}
-	c.budget = owed + min(step, u.segment/4)
-	if fits := u.left - u.reserve - d.bytes - framingBytes; fits > owed {
-		c.budget = min(c.budget, fits) // so that the segment gets full
-	}
+	c.budget = u.cleaningBudget(d.bytes)
 	c.maxBytes = allowed.all - d.bytes - framingBytes
 	if allowed.cramped {
 		c.maxBytes = 0
@@ -132,6 +123,25 @@ func (c *cleaner) setBounds(x *sharedIndex, u usage, d *draft, allowed allowance
 	c.maxPiece = min(max(u.segment/64, 256), maxPieceBytes)
 	// At this rate a pass over the index ends before an eighth of a segment is appended.
 	c.looks = minLooks + (c.budget+cleaningRate*d.bytes)*(1+4*(x.runs+keyLooks*int64(len(x.order)))/u.segment)
+}
+
+// cleaningBudget returns how many bytes cleaning may add to changes of that size.
+func (u usage) cleaningBudget(changes int64) int64 {
+	owed, step := cleaningRate*changes, int64(ridingStep)
+	if changes == 0 {
+		step = soleStep
+	}
+	if u.isShort(changes) {
+		if u.entryRoom() <= changes {
+			owed = changes * (2 * u.files / u.segment) // all files are cleaned before half a segment is appended
+		}
+		owed, step = 0, max(step, owed) // a large batch would need a large file
+	}
+	budget := owed + min(step, u.segment/4)
+	if fits := u.left - u.reserve - changes - framingBytes; fits > owed {
+		return min(budget, fits) // so that the segment gets full
+	}
+	return budget
 }
 
 // relocateSegment adds relocations until the segment keeps nothing, or the step is full.

@@ -39,6 +39,8 @@ type sharedSegment struct {
 	// dead counts the bytes that nothing needs. It omits the overhead that cleaning itself writes, so that
 	// cleaning never causes more cleaning.
 	dead int64
+	// longest is the size of its largest body, label or state.
+	longest int64
 }
 
 func (s *segment) id() segmentID { return segmentID(s.number) }
@@ -205,6 +207,7 @@ func (x *sharedIndex) setField(field *[]byte, in *segmentID, value []byte) {
 	if value != nil {
 		*in = x.active().id()
 		x.active().kept += fieldCost(value)
+		x.active().longest = max(x.active().longest, int64(len(value)))
 	}
 	x.keyBytes += int64(len(value) - len(old))
 	if old != nil && value != nil && cap(old) <= 2*len(value)+16 {
@@ -253,6 +256,7 @@ func (x *sharedIndex) place(k *keyLog, s span) error {
 		k.spans.remove(from+1, to)
 	}
 	x.count(k, s, 1)
+	x.active().longest = max(x.active().longest, int64(s.length))
 	if s.isLost() {
 		k.markDamage(s, lostError(x.active().segment, s))
 	}

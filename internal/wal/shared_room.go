@@ -7,22 +7,27 @@ import (
 )
 
 // How a Shared with Options.KeepsReserve shares a volume. Cleaning must write before it frees anything. So
-// entries leave room to clean any segment, and one more segment for changes without entries. Cleaning in
-// turn proceeds only if it has the room to finish a segment.
+// entries leave room to clean any segment, and two more segments for changes without entries. Those changes
+// wait for cleaning rather than take its room. Cleaning proceeds only if it has the room to finish a segment.
 
 // usage describes the files and the room of a Shared, in bytes.
 type usage struct {
-	segment int64 // the size to which files grow
-	files   int64 // of all segments
-	live    int64 // entries, labels and states, with their overheads
-	dead    int64 // in all segments but the active one
-	largest int64 // the most that one segment keeps, and at least segment
+	segment   int64 // the size to which files grow
+	files     int64 // of all segments
+	live      int64 // entries, labels and states, with their overheads
+	dead      int64 // in all segments but the active one
+	largest   int64 // the most that one segment keeps, and at least segment
+	loosening int64 // how much the files may grow when cleaning packs the same bodies in another order
 
 	left      int64 // in the active segment
 	reserve   int64 // the part of left that is used only if no further file can be had
 	available int64 // left, the spares, and the whole files that the volume has room for
 	awaited   int64 // a spare that is being made, which available may lack
 }
+
+// vitalSegments is the room for changes without entries. They may fill one segment before cleaning can
+// see that it is dead, and another while cleaning works its way there.
+const vitalSegments = 2
 
 // unlimited is the room on a volume of unknown size. Small multiples of it do not overflow.
 const unlimited = math.MaxInt64 / 8
@@ -48,6 +53,10 @@ func (s *Shared) usage() (u usage, isRemoving bool) {
 		u.files += segment.size
 		u.dead += segment.dead
 		u.largest = max(u.largest, segment.kept)
+		if segment.segment != active {
+			// A body is never split, so the end of a segment may stay unused for up to its length.
+			u.loosening += min(segment.longest, segment.kept) - max(0, segment.size-segment.filled-s.reserve)
+		}
 	}
 	u.dead -= x.active().dead
 	u.available = u.left + max(0, spare)
@@ -78,7 +87,7 @@ func roomToClean(kept int64) int64 { return kept + kept/2 }
 // must be cleaned. If it does not fit the active segment, it wastes the rest of that.
 func (u usage) entryRoom() int64 {
 	within := func(available int64) int64 {
-		available -= u.segment
+		available -= vitalSegments*u.segment + max(0, u.loosening)
 		return min(available-roomToClean(u.largest), available/5*2)
 	}
 	return max(0, min(u.left, within(u.available)), within(u.available-u.left))
@@ -86,6 +95,12 @@ func (u usage) entryRoom() int64 {
 
 // isShort reports whether entries will be refused soon after a batch of that size.
 func (u usage) isShort(batch int64) bool { return u.entryRoom() < u.segment+(1+cleaningRate)*batch }
+
+// blocksCleaning reports whether a batch of that size would leave too little room to clean some segment.
+// The batch may waste as much again at the end of the active segment.
+func (u usage) blocksCleaning(batch int64) bool {
+	return u.available-2*batch < roomToClean(u.largest)+max(0, u.loosening)
+}
 
 // allowance bounds the size of a batch.
 type allowance struct {
@@ -103,7 +118,7 @@ func (u usage) withoutNewFile() allowance {
 // segment and remove it.
 func (s *Shared) SmallestSegment(total int64) int64 {
 	segment := s.SegmentLimit(vfs.Space{Total: total})
-	return roomToClean(segment) + segment
+	return roomToClean(segment) + vitalSegments*segment
 }
 
 // MeasureRoom returns the room of the log, as Log.MeasureRoom does. Secured includes only what entries
