@@ -90,10 +90,20 @@ func TestGoldenLogs(t *testing.T) {
 
 // checkGoldenLog compares a log with the files in dir, and their contents with dir.txt.
 func checkGoldenLog(t *testing.T, dir string, s *fixture) {
+	log, contents, err := Open(goldenDisk(t, dir, s.files), "log", inline(1<<10))
+	require.NoError(t, err)
+	got, err := observe(log, contents, 100)
+	require.NoError(t, err)
+	checkGolden(t, dir+".txt", append([]string{got.String()}, got.entryLines()...))
+	require.NoError(t, log.Close())
+}
+
+// goldenDisk returns a disk with the files in dir, which must equal files.
+func goldenDisk(t *testing.T, dir string, files map[string][]byte) *vfs.Memory {
 	if *rewrite {
 		require.NoError(t, os.RemoveAll(dir))
 		require.NoError(t, os.MkdirAll(dir, 0o755))
-		for name, content := range s.files {
+		for name, content := range files {
 			require.NoError(t, os.WriteFile(path.Join(dir, path.Base(name)), content, 0o644))
 		}
 	}
@@ -106,19 +116,16 @@ func checkGoldenLog(t *testing.T, dir string, s *fixture) {
 		require.NoError(t, err)
 		require.NoError(t, disk.Put("log/"+entry.Name(), content))
 	}
-	require.Equal(t, slices.Sorted(maps.Keys(s.files)), slices.Sorted(maps.Keys(disk.Files())))
+	require.Equal(t, slices.Sorted(maps.Keys(files)), slices.Sorted(maps.Keys(disk.Files())))
 	for name, content := range disk.Files() {
-		require.Equal(t, content, s.files[name], name)
+		require.Equal(t, content, files[name], name)
 	}
+	return disk
+}
 
-	log, contents, err := Open(disk, "log", inline(1<<10))
-	require.NoError(t, err)
-	got, err := observe(log, contents, 100)
-	require.NoError(t, err)
-	lines := []string{got.String()}
-	for i, e := range got.entries {
-		lines = append(lines, fmt.Sprintf("%d of term %d: %s", got.compacted.Index+1+uint64(i), e.term, e.body))
+func (w *model) entryLines() (lines []string) {
+	for i, e := range w.entries {
+		lines = append(lines, fmt.Sprintf("%d of term %d: %s", w.compacted.Index+1+uint64(i), e.term, e.body))
 	}
-	checkGolden(t, dir+".txt", lines)
-	require.NoError(t, log.Close())
+	return lines
 }

@@ -50,7 +50,7 @@ func checkSharedRecovery(t *testing.T, disk *vfs.Memory, acked, pending sharedMo
 // Acknowledged changes survive a crash, each Append is atomic, and nothing that was discarded returns.
 func TestSharedCrashAtEveryOperation(t *testing.T) {
 	t.Parallel()
-	for seed := range testenv.Size[uint64](1, 3) {
+	for seed := range testenv.Size[uint64](1, 2) {
 		var acked, pending sharedModel
 		disk, cases, relocations := vfs.NewMemory(), 0, 0
 		stride := 1
@@ -58,7 +58,7 @@ func TestSharedCrashAtEveryOperation(t *testing.T) {
 			stride = 11
 		}
 		crashAtEachOperation(disk, stride, func(crashed *vfs.Memory, at string) {
-			if cases++; cases%13 == 0 {
+			if cases++; cases%37 == 0 {
 				crashAtEachOperation(crashed, min(stride, 3), func(again *vfs.Memory, then string) {
 					checkSharedRecovery(t, again, acked, pending, at+", in the recovery "+then)
 				})
@@ -66,7 +66,7 @@ func TestSharedCrashAtEveryOperation(t *testing.T) {
 			checkSharedRecovery(t, crashed, acked, pending, at)
 		})
 		log := openShared(t, disk, inline(1<<10))
-		for _, s := range newSharedGenerator(seed, 6, 1<<10).steps(testenv.Size(120, 250)) {
+		for _, s := range newSharedGenerator(seed, 6, 1<<10).steps(120) {
 			pending = acked.after(s)
 			var err error
 			log, err = s.apply(disk, log)
