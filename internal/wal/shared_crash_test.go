@@ -66,7 +66,7 @@ func TestSharedCrashAtEveryOperation(t *testing.T) {
 			checkSharedRecovery(t, crashed, acked, pending, at)
 		})
 		log := openShared(t, disk, inline(1<<10))
-		for _, s := range newSharedGenerator(seed, 6, 1<<10).steps(120) {
+		for _, s := range newSharedGenerator(seed, 6, 1<<10).steps(testenv.Size(120, 160)) {
 			pending = acked.after(s)
 			var err error
 			log, err = s.apply(disk, log)
