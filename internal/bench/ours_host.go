@@ -1,6 +1,44 @@
 package main
 
-import "context"
+import (
+	"cmp"
+	"context"
+
+	"github.com/raft/raft"
+)
+
+// ourHost is a Host of this library, with its defaults.
+type ourHost struct {
+	*raft.Host
+	peers    map[raft.NodeID]string
+	machines []machine // by group, which counts from 1
+}
+
+func openOurHost(o options) (host, error) {
+	config, transport, err := ourSettings(o)
+	if err != nil {
+		return nil, err
+	}
+	h := &ourHost{peers: config.Peers, machines: make([]machine, 1+o.Groups)}
+	config.Peers = nil // each group names its own
+	open := func(group raft.GroupID, _ bool, _ *raft.Config) (raft.StateMachine, error) {
+		return ourMachine{&h.machines[group]}, nil
+	}
+	if h.Host, err = raft.NewHost(raft.HostConfig{Config: config, Open: open}, transport); err != nil {
+		return nil, err
+	}
+	return h, h.Start(context.Background())
+}
+
+func (h *ourHost) Create(ctx context.Context, group int) (replica, error) {
+	n, err := h.Host.Create(ctx, raft.GroupID(group), h.peers)
+	if err != nil {
+		return nil, err
+	}
+	return &ourNode{Node: n, machine: &h.machines[group]}, nil
+}
+
+func (h *ourHost) Close() error { return cmp.Or(h.Stop(context.Background()), h.Err()) }
 
 // plainHost stands in for a host of one group. Its replica is a Node with its own log and transport.
 type plainHost struct{ *ourNode }

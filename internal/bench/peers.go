@@ -29,7 +29,7 @@ const (
 var baselines = []string{limit, plain}
 
 var peers = []peer{
-	{name: ours, title: "this library", open: openOurs},
+	{name: ours, title: "this library", open: openOurs, openHost: openOurHost},
 	{name: "hashicorp-wal", title: "hashicorp/raft, raft-wal", open: openHashicorp, lacks: []kind{followerRead, leaseRead}},
 	{name: "etcdraft", title: "etcd raft, etcd wal", open: func(o options) (node, error) { return openEtcd(o, false) }},
 	{name: "etcdraft-async", title: "etcd raft, asynchronous writes", open: func(o options) (node, error) { return openEtcd(o, true) }},
