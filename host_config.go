@@ -40,7 +40,8 @@ type HostConfig struct {
 
 	// LogBytes bounds the entries that the logs of all groups keep. From three quarters of it on, the longest logs are
 	// compacted early. A group that cannot compact its log may use half of what the others have left, and then
-	// behaves as on a full disk. The files take up to about 2.5 times as much. Default 512 MiB, at least 1 MiB.
+	// behaves as on a full disk. Each write counts 256 bytes more than its entries. The files take up to three times as
+	// much, and eight times SegmentBytes. Default 512 MiB, at least 1 MiB.
 	LogBytes int
 
 	// MaxGroups bounds the replicas of the host, stopped ones included. Default 16,384.
@@ -84,7 +85,7 @@ func (c HostConfig) validate() error {
 
 func (c *HostConfig) hostSettings() host.Settings {
 	s := host.Settings{
-		ID: c.ID, Cluster: c.Cluster, Peers: c.Peers, FS: vfs.OS(), Dir: c.DataDir, Log: c.logOptions(),
+		ID: c.ID, Address: c.Address, Cluster: c.Cluster, Peers: c.Peers, FS: vfs.OS(), Dir: c.DataDir, Log: c.logOptions(),
 		ElectionTimeout: c.ElectionTimeout, SnapshotRate: c.SnapshotRate,
 		MemoryBytes: c.MemoryBytes, LogBytes: c.LogBytes, MaxGroups: c.MaxGroups,
 	}

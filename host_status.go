@@ -83,7 +83,7 @@ func (h *Host) isOpened() bool {
 // Metrics returns the sums of the counters of all replicas since the start, also of those that were stopped or
 // deleted. Sync and Segments are those of the shared log, and OldestEntryAge is that of the oldest entry in it.
 func (h *Host) Metrics() Metrics {
-	sum := Metrics{PeerErrors: map[NodeID]uint64{}}
+	var sum Metrics
 	h.mu.RLock()
 	sum.add(h.retired)
 	homes := maps.Clone(h.homes)

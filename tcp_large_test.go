@@ -85,7 +85,7 @@ func TestLargeCommandsOverTCPAreOnAllDisks(t *testing.T) {
 // under TLS or the race detector.
 func TestTCPBodiesArriveUnchanged(t *testing.T) {
 	t.Parallel()
-	for name, options := range map[string][]TCPOption{"plain": nil, "TLS": {WithTLS(testCertificate(t))}} {
+	for name, options := range map[string][]TCPOption{"plain": nil, "TLS": {WithTLS(testenv.TLSConfig(t))}} {
 		t.Run(name, func(t *testing.T) {
 			a, b := startTCPPair(t, 5*time.Second, options...)
 			received := make(chan *AppendEntries, 100)

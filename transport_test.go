@@ -38,7 +38,7 @@ var TransportPairs = map[string]func(t *testing.T) (a, b transportUnderTest){
 	},
 	"TCP": func(t *testing.T) (a, b transportUnderTest) { return newTCPPair(t, 2*time.Second) },
 	"TLS": func(t *testing.T) (a, b transportUnderTest) {
-		return newTCPPair(t, 5*time.Second, WithTLS(testCertificate(t)))
+		return newTCPPair(t, 5*time.Second, WithTLS(testenv.TLSConfig(t)))
 	},
 }
 

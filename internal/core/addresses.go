@@ -77,6 +77,9 @@ func (a *addresses) recordResult(id proto.NodeID, err error, tries int) {
 		}
 		return
 	}
+	if a.inUse[id] != "" {
+		a.recordInUse(AddressInUse{ID: id}) // the host tells again
+	}
 	if a.failures[id]++; a.failures[id]%tries == 0 {
 		a.turns[id]++
 		a.changed = true
@@ -94,7 +97,7 @@ func (a *addresses) pick(id proto.NodeID, logged string) string {
 	if len(known) == 0 {
 		return ""
 	}
-	if slices.Contains(known, a.inUse[id]) && a.failures[id] == 0 {
+	if slices.Contains(known, a.inUse[id]) {
 		return a.inUse[id]
 	}
 	return known[a.turns[id]%len(known)]
@@ -110,10 +113,13 @@ type AddressInUse struct {
 func (AddressInUse) isEvent() {}
 
 func (a *addresses) recordInUse(e AddressInUse) {
-	inUse := map[proto.NodeID]string{}
-	maps.Copy(inUse, a.inUse)
-	inUse[e.ID] = e.Address
-	a.inUse, a.changed, a.moved = inUse, true, true
+	inUse := map[proto.NodeID]string{e.ID: e.Address}
+	for id, address := range a.inUse {
+		if id != e.ID && a.current[id] != "" {
+			inUse[id] = address
+		}
+	}
+	a.inUse, a.changed = inUse, true
 }
 
 // recordReportedLeader records the leader that a voter follows. This node has not heard from that leader, so
@@ -239,7 +245,7 @@ func (d *Driver) UpdateAddresses() map[proto.NodeID]string {
 	if maps.Equal(a.current, book) {
 		return nil
 	}
-	a.current = book
+	a.current, a.moved = book, a.moved || len(a.inUse) > 0
 	d.forgetNonMembers()
 	return book
 }

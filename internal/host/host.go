@@ -36,6 +36,7 @@ type Host struct {
 // Settings are the parts of HostConfig that a host needs.
 type Settings struct {
 	ID      proto.NodeID
+	Address string
 	Cluster string
 	Peers   map[proto.NodeID]string // further addresses to try
 

@@ -74,8 +74,24 @@ func (t *Tenant) IsNew() bool {
 	return l.state != labelLive
 }
 
-// Peers returns whom the replica asks to admit it, and with whom it may found its group.
-func (t *Tenant) Peers() map[proto.NodeID]string { return maps.Clone(t.label.peers) }
+// Peers returns whom the replica asks to admit it, and with whom it may found its group. The host may have moved
+// since they were given.
+func (t *Tenant) Peers() map[proto.NodeID]string {
+	if t.isSettled() {
+		return nil
+	}
+	peers, s := maps.Clone(t.label.peers), &t.host.settings
+	if _, isFounder := peers[s.ID]; isFounder && s.Address != "" {
+		peers[s.ID] = s.Address
+	}
+	return peers
+}
+
+// isSettled reports whether the replica starts with its host, and has been a member.
+func (t *Tenant) isSettled() bool {
+	state, err := t.storage().Load()
+	return !t.isAsked && err == nil && replica.HasBeenMember(state)
+}
 
 // Directory returns where the replica keeps its files.
 func (t *Tenant) Directory() replica.Directory { return t.directory }
@@ -89,7 +105,7 @@ func (t *Tenant) Configure(s *replica.Settings) {
 	s.Budgets = t.host.Budgets
 	s.Core.Group, s.Procedures.Group = t.Group, t.Group
 	s.Core.NeverFounds, s.Procedures.ReplacesLostDisk = t.label.exists, t.label.replacesLostDisk
-	if state, err := t.storage().Load(); !t.isAsked && err == nil && replica.HasBeenMember(state) {
+	if t.isSettled() {
 		s.Core.Join, s.Core.AsksToJoin, s.Driver.AsksToVote, s.Procedures.Join = false, false, false, false
 		s.Driver.Peers, s.Procedures.Peers, s.RequireExisting = nil, nil, true
 	}

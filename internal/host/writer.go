@@ -58,7 +58,18 @@ func (t *Tenant) BeginSave(batch proto.SaveBatch, done func(error)) {
 		done(err)
 		return
 	}
-	t.enqueue(batch, wal.Change{Key: t.key(), Label: t.unsavedLabel, Batch: encoded}, done)
+	t.enqueue(batch, wal.Change{Key: t.key(), Label: t.unsavedLabel, Batch: encoded, IsVital: isVital(batch.Entries)}, done)
+}
+
+// isVital reports whether entries are only no-ops and configurations. A full host takes those, so that its groups
+// can elect leaders and serve reads.
+func isVital(entries proto.Entries) bool {
+	for e := range entries.All() {
+		if e.Kind != proto.EntryNoop && !proto.IsConfiguration(e.Kind) {
+			return false
+		}
+	}
+	return true
 }
 
 func (t *Tenant) enqueue(batch proto.SaveBatch, change wal.Change, done func(error)) {

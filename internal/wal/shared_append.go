@@ -12,6 +12,8 @@ type Change struct {
 	Clear bool   // first discard the key's state, commit index, entries and damage; the label stays
 	Label []byte // up to 1 MiB of the caller, replaced as a whole; nil: unchanged
 	Batch
+	// IsVital lets a few small entries use the room of changes without entries.
+	IsVital bool
 	// Err is set by Append if this change alone was not written. It does not fit its log, repeats a key,
 	// or matches ErrNoRoom.
 	Err error
@@ -144,7 +146,7 @@ func (d *draft) fill(x *sharedIndex, changes []Change, allowed allowance) int {
 		if d.bytes > 0 && (len(d.records)+r.size() > maxDraftRecords || d.bytes+bytes > maxDraftBytes) {
 			return i
 		}
-		if total := framingBytes + d.bytes + bytes; total > allowed.all || len(r.runs) > 0 && total > allowed.entries {
+		if total := framingBytes + d.bytes + bytes; total > allowed.all || len(r.runs) > 0 && !c.IsVital && total > allowed.entries {
 			c.Err = ErrNoRoom
 			continue
 		}

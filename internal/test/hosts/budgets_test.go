@@ -1,0 +1,401 @@
+package hosts_test
+
+import (
+	"context"
+	"errors"
+	"io"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
+	"github.com/raft/raft/internal/vfs"
+)
+
+// counter is a state machine whose state stays small.
+type counter struct {
+	before func() // may block; nil: nothing
+}
+
+func (c *counter) Apply([]byte) ([]byte, error) {
+	if c.before != nil {
+		c.before()
+	}
+	return nil, nil
+}
+
+func (*counter) Snapshot() ([]byte, error) { return nil, nil }
+func (*counter) Restore([]byte) error      { return nil }
+
+func counters(raft.NodeID, raft.GroupID, *raft.Config, *recorder) (raft.StateMachine, error) {
+	return new(counter), nil
+}
+
+// slowDisks gives each sync a duration, so that virtual time passes under load.
+func (f *fleet) slowDisks(d time.Duration) {
+	for _, m := range f.machines {
+		m.disk.Inject(func(op vfs.Op) error {
+			if op.Kind == vfs.OpSync {
+				time.Sleep(d)
+			}
+			return nil
+		})
+	}
+}
+
+// peaks are the largest values that a fleet has shown.
+type peaks struct{ memory, log, files int64 }
+
+// watch samples the status of all hosts until stop is called.
+func (f *fleet) watch() (stop func() peaks) {
+	ctx, cancel := context.WithCancel(context.Background())
+	result := make(chan peaks, 1)
+	go func() {
+		var most peaks
+		for ; ctx.Err() == nil; time.Sleep(5 * time.Millisecond) {
+			for _, id := range f.ids {
+				s := f.host(id).Status()
+				most = peaks{max(most.memory, s.MemoryBytes), max(most.log, s.LogBytes), max(most.files, s.LogFileBytes)}
+			}
+		}
+		result <- most
+	}()
+	f.t.Cleanup(cancel)
+	return func() peaks { cancel(); return <-result }
+}
+
+func (f *fleet) terms(groups []raft.GroupID) (terms []raft.Term) {
+	for _, group := range groups {
+		terms = append(terms, f.leading(group).Leader().Term)
+	}
+	return terms
+}
+
+// write commits commands in a group, at whichever replica leads, and repeats those that are refused for a moment.
+func (f *fleet) write(group raft.GroupID, commands int, command []byte) {
+	for refusals := 0; commands > 0; {
+		err := errors.New("no leader")
+		if leader := f.leaderNow(group); leader != "" {
+			n, _ := f.host(leader).Node(group)
+			_, err = n.Propose(context.Background(), command)
+		}
+		if err == nil {
+			commands, refusals = commands-1, 0
+		} else if refusals++; refusals < 100 {
+			time.Sleep(heartbeat)
+		} else {
+			assert.NoError(f.t, err, "group %d", group)
+			return
+		}
+	}
+}
+
+// One group blocks in Apply on all hosts while its callers go on, one floods, and one panics. The others notice nothing.
+func TestNoisyNeighboursStopNoOtherGroup(t *testing.T) {
+	const blocked, flooding, panicking, memoryBytes, commandBytes = 1, 2, 3, 4 << 20, 8 << 10
+	var gate vfs.Gate
+	o := options{
+		configure: func(c *raft.HostConfig) { c.MemoryBytes, c.LogBytes = memoryBytes, 16<<20 },
+		open: func(_ raft.NodeID, group raft.GroupID, _ *raft.Config, r *recorder) (raft.StateMachine, error) {
+			r.before = func(command []byte) {
+				if group == blocked {
+					gate.Pass()
+				} else if string(command) == "panic" {
+					panic("a bug of the application")
+				}
+			}
+			return r, nil
+		},
+	}
+	inBubble(t, 3, o, func(t *testing.T, f *fleet) {
+		quiet := f.found(6)[3:]
+		terms := f.terms(quiet)
+		f.slowDisks(5 * time.Millisecond)
+		gate.Hold()
+		defer gate.Release()
+		stopWatching := f.watch()
+		failing := f.leading(panicking)
+		_, err := failing.Propose(t.Context(), []byte("panic"))
+		require.Error(t, err)
+
+		ctx, cancel := context.WithCancel(t.Context())
+		var noise sync.WaitGroup
+		var refused atomic.Int64
+		for _, group := range []raft.GroupID{blocked, flooding} {
+			n, command := f.leading(group), make([]byte, commandBytes)
+			noise.Go(func() {
+				for ; ctx.Err() == nil; time.Sleep(20 * time.Millisecond) {
+					for range 100 {
+						n.ProposeAsync(command, func(_ raft.Result, err error) {
+							if errors.Is(err, raft.ErrOverloaded) {
+								refused.Add(1)
+							}
+						})
+					}
+				}
+			})
+		}
+		for range testenv.Size(8, 40) {
+			for _, group := range quiet {
+				began := time.Now()
+				f.propose(group, "quiet")
+				require.Less(t, time.Since(began), heartbeat)
+			}
+			time.Sleep(heartbeat)
+		}
+		cancel()
+		noise.Wait()
+		most := stopWatching()
+		require.Positive(t, refused.Load(), "the noise has met its bounds")
+		require.Greater(t, most.memory, int64(memoryBytes/8))
+		require.LessOrEqual(t, most.memory, int64(memoryBytes))
+		require.Equal(t, terms, f.terms(quiet), "there was no election")
+		for _, id := range abc {
+			require.NoError(t, f.host(id).Err())
+		}
+		require.ErrorContains(t, failing.Err(), "a bug of the application")
+	})
+}
+
+// A follower that applies nothing must not fill the log of its host, although its leader commits without it.
+func TestGroupThatCannotCompactIsNamedAndBounded(t *testing.T) {
+	const logBytes = 2 << 20
+	var gate vfs.Gate
+	o := options{
+		configure: func(c *raft.HostConfig) { c.LogBytes = logBytes },
+		open: func(id raft.NodeID, group raft.GroupID, _ *raft.Config, _ *recorder) (raft.StateMachine, error) {
+			if id == "c" && group == 1 {
+				return &counter{before: gate.Pass}, nil
+			}
+			return new(counter), nil
+		},
+	}
+	inBubble(t, 3, o, func(t *testing.T, f *fleet) {
+		f.found(2)
+		f.makeLeader(1, "a")
+		f.slowDisks(2 * time.Millisecond)
+		gate.Hold()
+		defer gate.Release()
+		stopWatching := f.watch()
+		var named []raft.GroupTrouble
+		var reasons string
+		for range 3 * logBytes / (16 << 10) { // from time to time a snapshot of the leader replaces its log
+			f.write(1, 1, make([]byte, 16<<10))
+			named, reasons = append(named, f.host("c").Status().Troubled...), reasons+f.node("c", 1).Status().Reason
+		}
+		require.Equal(t, []raft.GroupTrouble{{Group: 1, Reason: "its log has more than its part of LogBytes, and is not compacted yet"}}, slices.Compact(named))
+		require.Contains(t, reasons, "LogBytes")
+
+		f.makeLeader(2, "c")
+		f.write(2, 2*logBytes/(16<<10), make([]byte, 16<<10))
+		require.Equal(t, raft.NodeID("c"), f.leader(2), "its host has room for the other group")
+		require.LessOrEqual(t, stopWatching().log, int64(logBytes))
+		gate.Release()
+		f.awaitEqual(1, abc...)
+		f.eventually("no group is troubled", func() bool { return len(f.host("c").Status().Troubled) == 0 })
+	})
+}
+
+// Idle groups have entries in the oldest files and never compact them.
+func TestIdleGroupsPinNoFiles(t *testing.T) {
+	const logBytes, segmentBytes = 1 << 20, 64 << 10
+	o := options{configure: func(c *raft.HostConfig) { c.LogBytes = logBytes }}
+	inBubble(t, 1, o, func(t *testing.T, f *fleet) {
+		groups := testenv.Size(100, 1000)
+		for group := range raft.GroupID(groups) {
+			f.create("a", group, "a")
+		}
+		for group := range raft.GroupID(groups) {
+			f.propose(group, "kept")
+		}
+		f.slowDisks(time.Millisecond)
+		stopWatching := f.watch()
+		f.write(0, 20*logBytes/(32<<10), make([]byte, 32<<10))
+		most := stopWatching()
+		require.LessOrEqual(t, most.log, int64(logBytes))
+		require.LessOrEqual(t, most.files, int64(3*logBytes+8*segmentBytes))
+		f.crash("a")
+		f.start("a")
+		for group := raft.GroupID(1); group < raft.GroupID(groups); group++ {
+			require.Equal(t, []string{"kept"}, f.awaitEqual(group, "a"))
+			require.Zero(t, f.node("a", group).Status().SnapshotIndex, "the log of group %d was moved, and not compacted", group)
+		}
+	})
+}
+
+func TestHeapAndDiskStayWithinTheBudgets(t *testing.T) {
+	const groups, callers, commandBytes, segmentBytes = 32, 4, 4 << 10, 256 << 10
+	logBytes := 4 << 20
+	if !testenv.Brief() {
+		logBytes = 16 << 20
+	}
+	memoryBytes, root := logBytes/2, t.TempDir()
+	o := options{open: counters, configure: func(c *raft.HostConfig) {
+		c.Storage, c.DataDir, c.SegmentBytes = nil, root+"/"+string(c.ID), segmentBytes
+		c.MemoryBytes, c.LogBytes = memoryBytes, logBytes
+	}, connect: overPipes(testenv.NewPipeNetwork())}
+	inBubble(t, 3, o, func(t *testing.T, f *fleet) {
+		all := f.found(groups)
+		before := testenv.HeapBytes()
+		var heap int
+		var most peaks
+		for range 10 {
+			var load sync.WaitGroup
+			var mu sync.Mutex
+			for i := range groups * callers {
+				load.Go(func() {
+					for range logBytes / commandBytes / groups / callers {
+						f.write(all[i%groups], 1, make([]byte, commandBytes))
+						s := f.host(abc[i%3]).Status()
+						mu.Lock()
+						most = peaks{max(most.memory, s.MemoryBytes), max(most.log, s.LogBytes), max(most.files, s.LogFileBytes)}
+						mu.Unlock()
+					}
+				})
+			}
+			load.Wait()
+			heap = max(heap, (testenv.HeapBytes()-before)/len(abc))
+		}
+		t.Logf("for each host: %d bytes of heap, %+v; MemoryBytes %d, LogBytes %d", heap, most, memoryBytes, logBytes)
+		require.GreaterOrEqual(t, f.host("a").Metrics().WrittenBytes, uint64(9*logBytes))
+		require.LessOrEqual(t, heap, memoryBytes)
+		require.LessOrEqual(t, most.memory, int64(memoryBytes))
+		require.LessOrEqual(t, most.log, int64(logBytes))
+		require.LessOrEqual(t, most.files, int64(3*logBytes+8*segmentBytes))
+	})
+}
+
+// slowState is a state machine with a large snapshot that takes time to write.
+type slowState struct {
+	counter
+	writing *gauge
+}
+
+const slowStateBytes = 600 << 10
+
+func (s *slowState) CaptureSnapshot() (raft.SnapshotView, error) { return s, nil }
+func (s *slowState) Close() error                                { return nil }
+
+func (s *slowState) WriteTo(_ context.Context, w io.Writer) error {
+	s.writing.add(1)
+	defer s.writing.add(-1)
+	time.Sleep(heartbeat)
+	_, err := w.Write(make([]byte, slowStateBytes))
+	return err
+}
+
+func (s *slowState) RestoreFrom(_ context.Context, r io.Reader) error {
+	_, err := io.Copy(io.Discard, r)
+	return err
+}
+
+// gauge is a number and its largest value.
+type gauge struct {
+	mu        sync.Mutex
+	now, most int
+}
+
+func (g *gauge) add(n int) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.now += n
+	g.most = max(g.most, g.now)
+}
+
+func TestHostWritesSendsAndReceivesFourSnapshotsAtATime(t *testing.T) {
+	const rate = 8 << 20
+	writing := map[raft.NodeID]*gauge{"a": {}, "b": {}, "c": {}}
+	o := options{
+		configure: func(c *raft.HostConfig) { c.SnapshotEntries, c.TrailingEntries, c.SnapshotRate = 12, 1, rate },
+		open: func(id raft.NodeID, _ raft.GroupID, _ *raft.Config, _ *recorder) (raft.StateMachine, error) {
+			return &slowState{writing: writing[id]}, nil
+		},
+	}
+	inBubble(t, 3, o, func(t *testing.T, f *fleet) {
+		groups := f.found(14)
+		f.stop("c")
+		for i, group := range groups {
+			f.makeLeader(group, abc[i%2])
+		}
+		time.Sleep(2 * electionTimeout) // until then the leaders keep entries for c
+		for _, group := range groups {
+			f.write(group, 14, nil)
+		}
+		for _, group := range groups {
+			f.eventually("the leader has compacted its log", func() bool { return f.leading(group).Status().FirstIndex > 9 })
+		}
+		require.Equal(t, 4, writing["a"].most)
+
+		f.start("c")
+		began, sending, receiving := time.Now(), 0, 0
+		f.eventually("c has all snapshots", func() bool {
+			sent, received := 0, 0
+			for _, group := range groups {
+				if slices.ContainsFunc(f.node("a", group).Status().Peers, func(p raft.PeerStatus) bool { return p.Snapshot != nil }) {
+					sent++
+				}
+				if r := f.node("c", group).Status().Receiving; r != nil && r.Done > 0 {
+					received++
+				}
+			}
+			sending, receiving = max(sending, sent), max(receiving, received)
+			return !slices.ContainsFunc(groups, func(group raft.GroupID) bool { return f.node("c", group).Status().SnapshotIndex == 0 })
+		})
+		require.Equal(t, []int{4, 4}, []int{sending, receiving})
+		paced := 7 * (512 << 10) // of the snapshots of one leader, all but the last chunks
+		require.Greater(t, time.Since(began), time.Duration(paced)*time.Second/rate*3/4, "the rate is that of the host")
+	})
+}
+
+func TestForwardedCallsOfOneGroupLeaveRoomForTheOthers(t *testing.T) {
+	var gate vfs.Gate
+	o := options{
+		configure: func(c *raft.HostConfig) { c.ForwardAll, c.MemoryBytes = true, 4<<20 },
+		open: func(_ raft.NodeID, group raft.GroupID, _ *raft.Config, r *recorder) (raft.StateMachine, error) {
+			if group == 1 {
+				r.before = func([]byte) { gate.Pass() }
+			}
+			return r, nil
+		},
+		connect: overPipes(testenv.NewPipeNetwork()),
+	}
+	inBubble(t, 3, o, func(t *testing.T, f *fleet) {
+		f.found(2)
+		f.makeLeader(1, "a")
+		f.makeLeader(2, "a")
+		time.Sleep(heartbeat)
+		gate.Hold()
+		defer gate.Release()
+		var refused atomic.Int64
+		for range 1024 {
+			f.node("b", 1).ProposeAsync([]byte("stuck"), func(_ raft.Result, err error) {
+				if errors.Is(err, raft.ErrOverloaded) {
+					refused.Add(1)
+				}
+			})
+		}
+		time.Sleep(heartbeat)
+		require.Greater(t, refused.Load(), int64(900))
+		_, err := f.node("b", 2).Propose(t.Context(), []byte("forwarded"))
+		require.NoError(t, err)
+	})
+}
+
+func TestStoppedReplicasReturnTheirMemory(t *testing.T) {
+	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
+		groups := f.found(3)
+		require.Positive(t, f.host("a").Status().MemoryBytes)
+		f.network.Isolate("a")
+		for _, group := range groups {
+			f.node("a", group).ProposeAsync(make([]byte, 1000), nil)
+			require.NoError(t, f.node("a", group).Stop(f.context()))
+		}
+		require.Zero(t, f.host("a").Status().MemoryBytes)
+	})
+}

@@ -1,0 +1,271 @@
+package hosts_test
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
+	"github.com/raft/raft/internal/vfs"
+)
+
+func repairs(c *raft.HostConfig) {
+	admitAll(c)
+	c.Repair, c.ScrubInterval = true, 2*electionTimeout
+}
+
+// flip damages a text in the files of a machine whose names have a part.
+func (f *fleet) flip(id raft.NodeID, part, text string) {
+	f.t.Helper()
+	disk, flipped := f.machines[id].disk, 0
+	for name, content := range disk.Files() {
+		if at := bytes.Index(content, []byte(text)); at >= 0 && strings.Contains(name, part) {
+			require.NoError(f.t, disk.Corrupt(name, int64(at), 1))
+			flipped++
+		}
+	}
+	require.Positive(f.t, flipped)
+}
+
+func (f *fleet) awaitRepair(id raft.NodeID, group raft.GroupID) {
+	f.t.Helper()
+	f.eventually("the replica is repaired", func() bool { return f.node(id, group).Status().Repairs == 1 })
+	f.eventually("it votes again", func() bool {
+		return f.roles(group) == "a:voter b:voter c:voter " && f.node(id, group).Status().Reason == ""
+	})
+}
+
+func TestDamageBelongsToOneReplica(t *testing.T) {
+	for _, c := range []struct {
+		files     string
+		isRunning bool
+	}{{".wal", false}, {".wal", true}, {"snapshots", false}, {"snapshots", true}} {
+		t.Run(fmt.Sprint(c), func(t *testing.T) {
+			o := options{configure: func(config *raft.HostConfig) { repairs(config); config.TrailingEntries = 1 }}
+			inBubble(t, 3, o, func(t *testing.T, f *fleet) {
+				groups := f.found(3)
+				f.propose(2, "the victim")
+				f.propose(2, "later")
+				want := f.awaitEqual(2, abc...)
+				if c.files == "snapshots" {
+					_, err := f.node("c", 2).TakeSnapshot(t.Context())
+					require.NoError(t, err)
+				}
+				if !c.isRunning {
+					f.stop("c")
+				}
+				f.flip("c", c.files, "the victim")
+				if !c.isRunning {
+					f.start("c")
+				}
+				f.awaitRepair("c", 2)
+				require.Equal(t, want, f.awaitEqual(2, abc...))
+				f.crash("c")
+				f.start("c")
+				for _, group := range groups {
+					f.propose(group, "after")
+					f.awaitEqual(group, abc...)
+				}
+				require.Zero(t, f.host("c").Status().Stopped)
+			})
+		})
+	}
+}
+
+func TestDamagedReplicaWithoutRepairStopsAloneAndCanBeReplaced(t *testing.T) {
+	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
+		f.found(2)
+		f.propose(2, "the victim")
+		want := f.awaitEqual(2, abc...)
+		f.stop("c")
+		f.flip("c", ".wal", "the victim")
+		f.start("c")
+		require.ErrorIs(t, f.node("c", 2).Err(), raft.ErrCorrupt)
+		f.awaitEqual(1, abc...)
+		require.NoError(t, f.host("c").Delete(t.Context(), 2))
+		require.NoError(t, f.leading(2).EnsureMember(f.context(), member("c")))
+		require.Equal(t, want, f.awaitEqual(2, abc...))
+	})
+}
+
+// A crash may come at any step of a repair, whose log and files are discarded in different places.
+func TestRepairSurvivesACrashAtEveryOperation(t *testing.T) {
+	for operation, hasCrashed := 1, true; hasCrashed; operation += testenv.Size(5, 1) {
+		inBubble(t, 3, options{configure: repairs}, func(t *testing.T, f *fleet) {
+			f.found(2)
+			f.propose(2, "the victim")
+			_, err := f.node("c", 2).TakeSnapshot(t.Context())
+			require.NoError(t, err)
+			want := f.awaitEqual(2, abc...)
+			f.stop("c")
+			f.flip("c", ".wal", "the victim")
+			disk := f.machines["c"].disk
+			disk.FailAfter(disk.Operations() + operation)
+			_ = f.build("c").Start(f.context()) // the crash may come first
+			time.Sleep(8 * electionTimeout)
+			hasCrashed = disk.Crashed()
+			f.crash("c")
+			f.start("c")
+			require.Equal(t, want, f.awaitEqual(2, abc...), "operation %d", operation)
+			f.eventually("it votes again", func() bool { return f.roles(2) == "a:voter b:voter c:voter " })
+			require.Equal(t, []string{"first"}, f.awaitEqual(1, abc...))
+		})
+	}
+}
+
+// Whichever byte of the log is flipped, the host refuses to start, or one replica does, or nothing is lost.
+func TestFlippedByteStopsOneReplicaOrTheHost(t *testing.T) {
+	inBubble(t, 1, options{}, func(t *testing.T, f *fleet) {
+		groups := []raft.GroupID{1, 2, 3}
+		for _, group := range groups {
+			f.create("a", group, "a")
+		}
+		for _, group := range groups {
+			f.propose(group, "one")
+			f.propose(group, "two")
+		}
+		f.stop("a")
+		intact := f.machines["a"].disk
+		files := intact.Files()
+		segment := slices.DeleteFunc(slices.Collect(maps.Keys(files)), func(name string) bool { return !strings.HasSuffix(name, ".wal") })
+		require.Len(t, segment, 1)
+		outcomes := map[string]int{}
+		for at := 0; at < len(bytes.TrimRight(files[segment[0]], "\x00")); at += testenv.Size(17, 1) {
+			f.machines["a"].disk = intact.CrashClone(vfs.CrashLose, 0)
+			require.NoError(t, f.machines["a"].disk.Corrupt(segment[0], int64(at), 0x10))
+			if err := f.build("a").Start(f.context()); err != nil {
+				require.True(t, errors.Is(err, raft.ErrCorrupt) || strings.Contains(err.Error(), "version"), "byte %d: %v", at, err)
+				outcomes["host"]++
+				continue
+			}
+			stopped := 0
+			for _, group := range groups {
+				if err := f.node("a", group).Err(); err != nil {
+					require.ErrorIs(t, err, raft.ErrCorrupt)
+					stopped++
+				} else {
+					require.Equal(t, []string{"one", "two"}, f.awaitEqual(group, "a"), "byte %d", at)
+				}
+			}
+			require.LessOrEqual(t, stopped, 1, "byte %d", at)
+			outcomes[fmt.Sprint(stopped, " replicas")]++
+			f.stop("a")
+		}
+		require.Len(t, outcomes, 3, "%v", outcomes)
+	})
+}
+
+func TestFailedSyncStopsTheHostAndAllItsNodes(t *testing.T) {
+	inBubble(t, 3, options{configure: repairs}, func(t *testing.T, f *fleet) {
+		groups := f.found(3)
+		leader := f.makeLeader(1, "b")
+		f.machines["a"].disk.Inject(vfs.Nth(vfs.OpSync, 1, vfs.ErrIO))
+		_, err := leader.Propose(t.Context(), []byte("second"))
+		require.NoError(t, err)
+		<-f.host("a").Done()
+		require.ErrorIs(t, f.host("a").Err(), vfs.ErrIO)
+		for _, group := range groups {
+			require.ErrorIs(t, f.node("a", group).Err(), vfs.ErrIO)
+		}
+		_, err = f.host("a").Create(t.Context(), 9, nil)
+		require.ErrorIs(t, err, raft.ErrStopped)
+		require.ErrorIs(t, f.host("a").Delete(t.Context(), 1), raft.ErrStopped)
+		f.crash("a")
+		f.start("a")
+		require.Equal(t, []string{"first", "second"}, f.awaitEqual(1, abc...))
+	})
+}
+
+func TestIdleHostNoticesDamagedRecordsAndLostFiles(t *testing.T) {
+	for name, harm := range map[string]func(*fleet){
+		"record": func(f *fleet) { f.flip("a", ".wal", "btch") },
+		"file":   func(f *fleet) { require.NoError(t, f.machines["a"].disk.Remove("host/0000000000000001.wal")) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			o := options{configure: func(c *raft.HostConfig) {
+				if repairs(c); name == "file" {
+					c.ScrubInterval = -1
+				}
+			}}
+			inBubble(t, 3, o, func(t *testing.T, f *fleet) {
+				f.found(2)
+				time.Sleep(electionTimeout)
+				harm(f)
+				f.eventually("the host stops", func() bool { return f.host("a").Err() != nil })
+				<-f.host("a").Done()
+				require.ErrorIs(t, f.host("a").Err(), raft.ErrCorrupt)
+				require.Zero(t, f.node("a", 1).Status().Repairs)
+			})
+		})
+	}
+}
+
+func TestHostDoesNotStartEmptyBesideTheSnapshotsOfALostLog(t *testing.T) {
+	inBubble(t, 1, options{}, func(t *testing.T, f *fleet) {
+		f.create("a", 1, "a")
+		f.propose(1, "one")
+		_, err := f.node("a", 1).TakeSnapshot(t.Context())
+		require.NoError(t, err)
+		f.stop("a")
+		disk := f.machines["a"].disk
+		names, err := disk.List("host")
+		require.NoError(t, err)
+		for _, name := range names {
+			require.NoError(t, disk.Remove("host/"+name))
+		}
+		require.ErrorIs(t, f.build("a").Start(t.Context()), raft.ErrCorrupt)
+	})
+}
+
+// Another program fills the volume while the log is being cleaned.
+func TestFullDiskLosesNothingAndEnds(t *testing.T) {
+	const capacity = 8 << 20
+	o := options{configure: func(c *raft.HostConfig) { c.LogBytes = 1 << 20 }}
+	for fillAfter := 100; fillAfter < 400; fillAfter += testenv.Size(150, 20) {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFleet(t, 1, o)
+			f.machines["a"].disk.SetCapacity(capacity)
+			f.start("a")
+			for group := range raft.GroupID(20) {
+				f.create("a", group, "a")
+			}
+			for group := range raft.GroupID(20) {
+				f.propose(group, strings.Repeat("idle ", 1000))
+			}
+			disk, command := f.machines["a"].disk, make([]byte, 8<<10)
+			f.write(0, fillAfter, command)
+			require.NoError(t, disk.Put("other", make([]byte, disk.Space("").Free)))
+			acknowledged, unknown := 1+fillAfter, 0
+			for ; ; acknowledged++ {
+				if _, err := f.node("a", 0).Propose(f.context(), command); errors.Is(err, raft.ErrOutcomeUnknown) {
+					unknown = 1 // it was accepted before the next measurement
+					break
+				} else if err != nil {
+					require.ErrorIs(t, err, raft.ErrDiskFull)
+					break
+				}
+				require.Less(t, acknowledged, fillAfter+2000, "it has found room")
+			}
+			f.crash("a")
+			f.start("a")
+			require.Contains(t, []int{acknowledged, acknowledged + unknown}, len(f.awaitEqual(0, "a")))
+			require.Len(t, f.awaitEqual(7, "a"), 1, "all groups elect leaders, and serve reads")
+			_, err := f.node("a", 7).Propose(f.context(), make([]byte, 512<<10))
+			require.ErrorIs(t, err, raft.ErrDiskFull)
+			require.NoError(t, f.machines["a"].disk.Remove("other"))
+			for group := range raft.GroupID(20) {
+				f.write(group, 1, []byte("again"))
+			}
+			require.Len(t, f.awaitEqual(7, "a"), 2)
+		})
+	}
+}
