@@ -1,0 +1,481 @@
+package hosts_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// archive keeps the requests that were sent to one host, and delivers them again.
+type archive struct {
+	fleet *fleet
+	to    raft.NodeID
+
+	mu       sync.Mutex
+	requests []proto.PeerRequest
+}
+
+func (f *fleet) archiveRequestsTo(id raft.NodeID) *archive {
+	a := &archive{fleet: f, to: id}
+	f.network.Intercept(func(from, to raft.NodeID, message any) raft.Verdict {
+		if request, ok := message.(proto.PeerRequest); ok && to == id && from != courier {
+			a.mu.Lock()
+			defer a.mu.Unlock()
+			a.requests = append(a.requests, request)
+		}
+		return raft.Verdict{}
+	})
+	return a
+}
+
+func (a *archive) all() []proto.PeerRequest {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return slices.Clone(a.requests)
+}
+
+// courier is the sender, on the network, of requests that a test delivers.
+const courier raft.NodeID = "courier"
+
+// deliver passes a request to a host, and returns its refusal or nil.
+func (f *fleet) deliver(to raft.NodeID, request proto.PeerRequest) (err error) {
+	transport, ctx := f.network.Transport(courier), f.context()
+	require.NoError(f.t, transport.Serve(raft.Local{ID: courier}, struct{ raft.Handler }{}))
+	defer transport.Close()
+	switch r := request.(type) {
+	case *raft.VoteRequest:
+		_, err = transport.CallVote(ctx, to, r)
+	case *raft.Heartbeat:
+		_, err = transport.CallHeartbeat(ctx, to, r)
+	case *raft.AppendEntries:
+		_, err = transport.CallAppend(ctx, to, r)
+	case *raft.InstallSnapshot:
+		_, err = transport.CallSnapshot(ctx, to, r)
+	case *raft.TimeoutNow:
+		_, err = transport.CallTimeoutNow(ctx, to, r)
+	case *raft.ForwardRequest:
+		_, err = transport.CallForward(ctx, to, r)
+	}
+	return err
+}
+
+// requireNoGroup lets much time pass, and requires that the replicas of a group have no log.
+func (f *fleet) requireNoGroup(group raft.GroupID, ids ...raft.NodeID) {
+	f.t.Helper()
+	time.Sleep(2 * convergeTime)
+	for _, id := range ids {
+		s := f.node(id, group).Status()
+		require.Zero(f.t, s.LastIndex, id)
+		require.Zero(f.t, s.Term, id)
+	}
+}
+
+// requireNoMajority requires that a group commits nothing.
+func (f *fleet) requireNoMajority(group raft.GroupID, ids ...raft.NodeID) {
+	f.t.Helper()
+	time.Sleep(convergeTime)
+	require.Empty(f.t, f.leaderNow(group))
+	for _, id := range ids {
+		_, err := f.node(id, group).Propose(f.context(), []byte("too few"))
+		require.ErrorIs(f.t, err, raft.ErrNotAccepted)
+	}
+}
+
+// Founder c has heard of no election, so it would count any disk of b. If b voted for it, "first" would be lost.
+func TestW7RecreatedFounderDoesNotVoteAgain(t *testing.T) {
+	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
+		old := f.archiveRequestsTo("b")
+		for _, id := range abc {
+			f.create(id, 1, abc...)
+		}
+		f.eventually("c has founded the group", func() bool { return f.node("c", 1).Status().LastIndex > 0 })
+		f.network.Isolate("c")
+		f.propose(1, "first")
+		f.awaitEqual(1, "a", "b")
+		f.makeLeader(1, "b")
+		f.makeLeader(1, "a") // so b has voted for another
+
+		f.network.Isolate("a")
+		f.remove("b", 1)
+		f.create("b", 1, abc...)
+		f.requireNoGroup(1, "b")
+		votes := 0
+		for _, request := range old.all() {
+			if _, isCall := request.(*raft.ForwardRequest); !isCall {
+				require.ErrorIs(t, f.deliver("b", request), raft.ErrOtherDisk, "%+v", request)
+			} else {
+				_ = f.deliver("b", request) // any disk answers a request to join
+			}
+			if _, isVote := request.(*raft.VoteRequest); isVote {
+				votes++
+			}
+		}
+		require.NotZero(t, votes)
+		f.requireNoGroup(1, "b")
+		f.requireNoMajority(1, abc...)
+
+		f.network.Heal()
+		require.Equal(t, []string{"first"}, f.awaitEqual(1, "a", "c"))
+		require.NoError(t, f.leading(1).EnsureMember(f.context(), member("b")))
+		require.Equal(t, []string{"first"}, f.awaitEqual(1, abc...))
+	})
+}
+
+func TestFoundersThatHaveDeletedAGroupNeverFoundItAgain(t *testing.T) {
+	inBubble(t, 3, options{configure: admitAll}, func(t *testing.T, f *fleet) {
+		f.found(1)
+		for _, id := range abc {
+			f.remove(id, 1)
+		}
+		_, err := f.host("a").Create(t.Context(), 1, peers("a"))
+		require.ErrorIs(t, err, raft.ErrOtherDisk)
+		for _, id := range abc {
+			f.create(id, 1, abc...)
+		}
+		f.requireNoGroup(1, abc...)
+		f.crash(abc...)
+		f.start(abc...)
+		f.requireNoGroup(1, abc...)
+
+		for _, id := range abc {
+			require.NoError(t, f.node(id, 1).Stop(f.context()))
+			f.create(id, 1)
+		}
+		require.ErrorIs(t, f.node("a", 1).Found(f.context(), member("a"), member("b"), member("c")), raft.ErrOtherDisk)
+		require.ErrorIs(t, f.node("a", 1).Found(f.context(), member("a")), raft.ErrOtherDisk)
+		f.requireNoGroup(1, abc...)
+	})
+}
+
+func TestOneTombstoneKeepsWipedFoundersFromFoundingAgain(t *testing.T) {
+	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
+		f.found(1)
+		f.remove("c", 1)
+		f.stop("b")
+		f.wipe("a")
+		f.start("b")
+		f.wipe("b")
+		f.create("a", 1, abc...)
+		f.create("b", 1, abc...)
+		f.requireNoGroup(1, "a", "b")
+		f.create("c", 1, abc...)
+		f.requireNoGroup(1, abc...)
+	})
+}
+
+func TestTombstoneIgnoresHeartbeatsUntilTheLeaderAsks(t *testing.T) {
+	compacts := func(c *raft.HostConfig) {
+		admitAll(c)
+		c.TrailingEntries = 1
+	}
+	inBubble(t, 3, options{configure: compacts}, func(t *testing.T, f *fleet) {
+		f.found(2)
+		leader := f.makeLeader(1, "a")
+		f.remove("c", 1)
+		requireAbsent := func() {
+			t.Helper()
+			time.Sleep(convergeTime)
+			require.False(t, f.has("c", 1))
+			require.Len(t, slices.DeleteFunc(f.opened("c"), func(o opening) bool { return o.group != 1 }), 1)
+		}
+		requireAbsent()
+		f.crash("c")
+		f.start("c")
+		requireAbsent()
+
+		segments := f.segmentsOf("c")
+		require.NotEmpty(t, segments)
+		for round := 0; slices.ContainsFunc(f.segmentsOf("c"), func(name string) bool { return slices.Contains(segments, name) }); round++ {
+			require.Less(t, round, 200, "the log is not cleaned")
+			f.propose(2, strings.Repeat("x", 16<<10))
+			f.awaitEqual(2, abc...)
+			_, err := f.node("c", 2).TakeSnapshot(f.context())
+			require.NoError(t, err)
+		}
+		f.crash("c")
+		f.start("c")
+		requireAbsent()
+
+		require.NoError(t, leader.EnsureMember(f.context(), member("c")))
+		require.Equal(t, []string{"first"}, f.awaitEqual(1, abc...))
+		require.Equal(t, "a:voter b:voter c:voter ", f.roles(1))
+		require.Equal(t, opening{1, true}, f.opened("c")[len(f.opened("c"))-1])
+	})
+}
+
+// segmentsOf returns the names of the files of a host's log.
+func (f *fleet) segmentsOf(id raft.NodeID) []string {
+	return slices.DeleteFunc(proto.SortedKeys(f.machines[id].disk.Files()), func(name string) bool { return !strings.HasSuffix(name, ".wal") })
+}
+
+func TestWipedHostHealsThroughAdmitWithItsRoles(t *testing.T) {
+	var mu sync.Mutex
+	var asked []string
+	admit := func(c *raft.HostConfig) {
+		c.Admit = func(_ context.Context, r raft.JoinRequest) error {
+			mu.Lock()
+			defer mu.Unlock()
+			asked = append(asked, fmt.Sprint(r.Member.ID, " ", r.Member.Role, " ", r.NewDisk))
+			return nil
+		}
+	}
+	inBubble(t, 4, options{configure: admit}, func(t *testing.T, f *fleet) {
+		f.found(3)
+		require.NoError(t, f.leading(1).AddVoter(f.context(), member("d")))
+		require.NoError(t, f.leading(2).AddLearner(f.context(), member("d")))
+		f.awaitEqual(2, f.ids...)
+		f.wipe("d")
+		require.Equal(t, []string{"first"}, f.awaitEqual(1, f.ids...))
+		require.Equal(t, []string{"first"}, f.awaitEqual(2, f.ids...))
+		time.Sleep(convergeTime)
+		f.crash("d")
+		f.start("d")
+		time.Sleep(convergeTime)
+		require.Equal(t, "a:voter b:voter c:voter d:voter ", f.roles(1))
+		require.Equal(t, "a:voter b:voter c:voter d:learner ", f.roles(2))
+		require.False(t, f.has("d", 3))
+		mu.Lock()
+		defer mu.Unlock()
+		require.ElementsMatch(t, []string{"d voter true", "d learner true"}, asked)
+	})
+}
+
+func TestWipedHostDoesNotCountWithoutAdmit(t *testing.T) {
+	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
+		f.found(1)
+		f.makeLeader(1, "a")
+		f.wipe("c")
+		f.requireNoGroup(1, "c")
+		require.Contains(t, f.node("c", 1).Status().Reason, "Admit")
+		f.stop("b")
+		f.requireNoMajority(1, "a", "c")
+		f.start("b")
+		require.NoError(t, f.leading(1).EnsureMember(f.context(), member("c")))
+		require.Equal(t, []string{"first"}, f.awaitEqual(1, abc...))
+	})
+}
+
+func TestHeartbeatForARemovedMemberOpensNothing(t *testing.T) {
+	inBubble(t, 3, options{configure: admitAll}, func(t *testing.T, f *fleet) {
+		f.found(1)
+		leader := f.makeLeader(1, "a")
+		f.network.Isolate("c")
+		require.NoError(t, leader.RemoveMember(f.context(), "c"))
+		f.wipe("c")
+		sent := f.archiveRequestsTo("c")
+		f.network.Heal()
+		time.Sleep(convergeTime)
+		require.True(t, slices.ContainsFunc(sent.all(), listsMembers))
+		require.False(t, f.has("c", 1))
+		require.Len(t, f.opened("c"), 1)
+		require.Equal(t, "a:voter b:voter ", f.roles(1))
+	})
+}
+
+func listsMembers(request proto.PeerRequest) bool {
+	beat, ok := request.(*raft.Heartbeat)
+	return ok && len(beat.Members) > 0
+}
+
+func TestLateHeartbeatBringsNoRemovedMemberBack(t *testing.T) {
+	inBubble(t, 3, options{configure: admitAll}, func(t *testing.T, f *fleet) {
+		f.found(1)
+		leader, sent := f.makeLeader(1, "a"), f.archiveRequestsTo("c")
+		f.stop("c")
+		time.Sleep(electionTimeout)
+		f.start("c")
+		time.Sleep(electionTimeout)
+		late := sent.all()[slices.IndexFunc(sent.all(), listsMembers)]
+		require.NoError(t, leader.RemoveMember(f.context(), "c"))
+		f.wipe("c")
+		require.ErrorIs(t, f.deliver("c", late), raft.ErrOtherDisk)
+		time.Sleep(convergeTime)
+		require.ErrorIs(t, f.node("c", 1).Err(), raft.ErrRemoved)
+		require.Equal(t, "a:voter b:voter ", f.roles(1))
+	})
+}
+
+func TestAnotherClusterNameOpensNothing(t *testing.T) {
+	for _, names := range [][2]string{{"ours", "theirs"}, {"ours", ""}, {"", "theirs"}} {
+		t.Run(fmt.Sprintf("%q calls %q", names[0], names[1]), func(t *testing.T) {
+			var isRenamed bool
+			name := func(c *raft.HostConfig) {
+				admitAll(c)
+				if c.Cluster = names[0]; c.ID == "d" || isRenamed {
+					c.Cluster = names[1]
+				}
+			}
+			inBubble(t, 4, options{configure: name}, func(t *testing.T, f *fleet) {
+				f.found(1)
+				require.ErrorIs(t, f.makeLeader(1, "a").AddVoter(f.context(), member("d")), raft.ErrWrongCluster)
+				require.Empty(t, f.opened("d"))
+
+				isRenamed = true
+				sent := f.archiveRequestsTo("c")
+				f.wipe("c")
+				time.Sleep(convergeTime)
+				require.True(t, slices.ContainsFunc(sent.all(), listsMembers))
+				require.Len(t, f.opened("c"), 1)
+				require.False(t, f.has("c", 1))
+			})
+		})
+	}
+}
+
+func TestWipedHostHealsOnlyWithinMaxGroupsAndWhatOpenAccepts(t *testing.T) {
+	var isWiped atomic.Bool
+	configure := func(c *raft.HostConfig) {
+		if admitAll(c); isWiped.Load() {
+			c.MaxGroups = 2
+		}
+	}
+	open := func(_ raft.NodeID, group raft.GroupID, _ *raft.Config, r *recorder) (raft.StateMachine, error) {
+		if group == 1 && isWiped.Load() {
+			return nil, errors.New("not on this host")
+		}
+		return r, nil
+	}
+	inBubble(t, 3, options{configure: configure, open: open}, func(t *testing.T, f *fleet) {
+		groups := f.found(4)
+		isWiped.Store(true)
+		f.wipe("c")
+		time.Sleep(convergeTime)
+		healed := slices.DeleteFunc(slices.Clone(groups), func(group raft.GroupID) bool { return !f.has("c", group) })
+		require.Len(t, healed, 2)
+		require.NotContains(t, healed, groups[0])
+		for _, group := range healed {
+			require.Equal(t, []string{"first"}, f.awaitEqual(group, abc...))
+		}
+		for _, o := range f.opened("c")[len(groups):] {
+			require.Contains(t, append(healed, groups[0]), o.group)
+		}
+	})
+}
+
+func TestOnlyQuestionsAndHeartbeatsOpenAReplica(t *testing.T) {
+	inBubble(t, 1, options{}, func(t *testing.T, f *fleet) {
+		h := raft.Header{Fingerprint: [16]byte{1}, Group: 1, From: "b", To: "a", Incarnation: 3, Disk: 5, Founding: 7}
+		members := []raft.Contact{{ID: "a", Incarnation: 5}, {ID: "b", Incarnation: 3}}
+		beat := func(change func(*raft.Heartbeat)) *raft.Heartbeat {
+			r := &raft.Heartbeat{Header: h, Term: 2, LeaderAddress: addressOf("b"), Cluster: "fleet", Members: members}
+			change(r)
+			return r
+		}
+		vote := func(change func(*raft.VoteRequest)) *raft.VoteRequest {
+			r := &raft.VoteRequest{Header: h, Term: 2, Address: addressOf("b"), Cluster: "fleet", Members: &members}
+			change(r)
+			return r
+		}
+		refused := []proto.PeerRequest{
+			vote(func(*raft.VoteRequest) {}),
+			vote(func(r *raft.VoteRequest) { r.PreVote = true }),
+			vote(func(r *raft.VoteRequest) { r.Disk = proto.AnyFounder }),
+			vote(func(r *raft.VoteRequest) { r.PreVote, r.Disk, r.To = true, proto.WhichDisk, "c" }),
+			vote(func(r *raft.VoteRequest) { r.PreVote, r.Disk, r.From = true, proto.WhichDisk, "a" }),
+			beat(func(r *raft.Heartbeat) { r.Members = nil }),
+			beat(func(r *raft.Heartbeat) { r.Members = members[1:] }),
+			beat(func(r *raft.Heartbeat) { r.Disk = 9 }),
+			beat(func(r *raft.Heartbeat) { r.To = "c" }),
+			beat(func(r *raft.Heartbeat) { r.LeaderAddress = "" }),
+			&raft.AppendEntries{Header: h, Term: 2},
+			&raft.InstallSnapshot{Header: h, Term: 2},
+			&raft.TimeoutNow{Header: h, Term: 2},
+		}
+		for kind := range raft.ForwardKind(32) {
+			refused = append(refused, &raft.ForwardRequest{Header: h, Kind: kind})
+		}
+		for _, request := range refused {
+			require.ErrorContains(t, f.deliver("a", request), "has no replica of group 1", "%+v", request)
+		}
+		require.Empty(t, f.opened("a"))
+
+		require.ErrorIs(t, f.deliver("a", beat(func(*raft.Heartbeat) {})), raft.ErrOtherDisk)
+		require.NoError(t, f.deliver("a", vote(func(r *raft.VoteRequest) { r.PreVote, r.Disk, r.Group = true, proto.WhichDisk, 2 })))
+		require.Equal(t, []opening{{1, true}, {2, true}}, f.opened("a"))
+	})
+}
+
+func TestDirectoryOfAnotherHostOrOfANodeIsRefused(t *testing.T) {
+	network, ctx := raft.NewMemoryNetwork(), t.Context()
+	runHost := func(id raft.NodeID, dir string) error {
+		open := func(raft.GroupID, bool, *raft.Config) (raft.StateMachine, error) { return new(recorder), nil }
+		h, err := raft.NewHost(raft.HostConfig{Config: raft.Config{ID: id, Address: addressOf(id), DataDir: dir, SegmentBytes: 64 << 10}, Open: open}, network.Transport(id))
+		require.NoError(t, err)
+		return errors.Join(h.Start(ctx), h.Stop(ctx))
+	}
+	runNode := func(id raft.NodeID, dir string) error {
+		config := raft.Config{ID: id, Address: addressOf(id), Peers: peers(id), DataDir: dir, SegmentBytes: 64 << 10}
+		n, err := raft.NewNode(config, new(recorder), network.Transport(id))
+		require.NoError(t, err)
+		return errors.Join(n.Start(ctx), n.Stop(ctx))
+	}
+	ofHost, ofNode := t.TempDir(), t.TempDir()
+	require.NoError(t, runHost("a", ofHost))
+	require.NoError(t, runNode("a", ofNode))
+
+	require.ErrorContains(t, runHost("b", ofHost), "it is the directory of host a")
+	require.ErrorContains(t, runHost("a", ofNode), "it belongs to the log of a single node")
+	require.ErrorContains(t, runNode("a", ofHost), "it belongs to a log that many groups share")
+
+	require.NoError(t, runHost("a", ofHost), "a refusal changes nothing")
+	require.NoError(t, runNode("a", ofNode))
+}
+
+func TestGroupZeroHasPlainAndHostedMembers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t, 2, options{configure: admitAll})
+		f.start(f.ids...)
+		founders, plain := []raft.NodeID{"a", "p", "q"}, map[raft.NodeID]*raft.Node{}
+		for _, id := range founders[1:] {
+			config := raft.HostConfig{Config: raft.Config{
+				ID: id, Address: addressOf(id), Cluster: "fleet", Peers: peers(founders...), Join: true, Storage: raft.NewMemoryStorage(),
+			}}
+			admitAll(&config)
+			n, err := raft.NewNode(config.Config, new(recorder), f.network.Transport(id))
+			require.NoError(t, err)
+			require.NoError(t, n.Start(f.context()))
+			defer func() { require.NoError(t, n.Stop(f.context())) }()
+			plain[id] = n
+		}
+		handOver := func(to raft.NodeID) {
+			t.Helper()
+			f.eventually(fmt.Sprint(to, " leads"), func() bool {
+				for _, n := range []*raft.Node{f.node("a", 0), plain["p"], plain["q"]} {
+					if n.Leader().IsSelf {
+						return n.Leader().Leader == to || n.TransferLeadership(f.context(), to) == nil
+					}
+				}
+				return false
+			})
+		}
+		f.create("a", 0, founders...)
+		handOver("p")
+		_, err := plain["p"].Propose(f.context(), []byte("first"))
+		require.NoError(t, err)
+		require.NoError(t, plain["p"].AddVoter(f.context(), member("b")), "a plain leader's question opens a replica")
+
+		f.wipe("a")
+		f.eventually("a plain leader's heartbeat has healed a", func() bool {
+			return f.has("a", 0) && slices.Equal(f.recorder("a", 0).seen(), []string{"first"})
+		})
+		handOver("a")
+		f.propose(0, "second")
+		require.Equal(t, []string{"first", "second"}, f.awaitEqual(0, "a", "b"))
+		require.Equal(t, "a:voter b:voter p:voter q:voter ", f.roles(0))
+
+		f.create("a", 1, "a")
+		require.ErrorIs(t, f.leading(1).AddVoter(f.context(), member("p")), raft.ErrWrongCluster, "other groups need a host")
+	})
+}
