@@ -79,7 +79,7 @@ func (h *Host) write(ctx context.Context) {
 			return
 		}
 		for more := true; more && ctx.Err() == nil; more = h.shared.Write() {
-			if h.shared.IsCrowded() {
+			if h.shared.IsBusy() {
 				runtime.Gosched() // replicas that are about to save may share this sync
 			}
 		}

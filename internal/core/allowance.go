@@ -18,6 +18,10 @@ type Allowance struct {
 	SnapshotRate  int
 
 	MayWrite, MaySend bool // one snapshot
+
+	// IsBusy says that several groups write at a time. Each message then delays the others, so a leader saves those that
+	// its next commands make needless.
+	IsBusy bool
 }
 
 // Demand is what a replica uses of the budgets of its host, or waits for.
@@ -80,6 +84,27 @@ func (c *Core) yieldStuckTransfer(now time.Duration, p *progress) {
 		c.endTransfer(p)
 		p.retryAt = now + timeout
 	}
+}
+
+// noticeDelay returns how long a leader waits for a command that can carry its commit index to the followers. On a busy
+// host its callers wait for a processor.
+func (c *Core) noticeDelay() time.Duration {
+	if c.allowance.IsBusy {
+		return max(noticeDelay, c.settings.HeartbeatInterval)
+	}
+	return noticeDelay
+}
+
+// mayOmitHeartbeats reports whether entries have just shown what a round of heartbeats would. Heartbeats say more than
+// that, and do not queue behind entries, so there are still several in each election timeout.
+func (c *Core) mayOmitHeartbeats(now time.Duration) bool {
+	interval := c.settings.HeartbeatInterval
+	if !c.allowance.IsBusy || c.settings.Lease > 0 || now+interval > c.heartbeatAt+c.settings.ElectionTimeout*9/20 {
+		return false
+	}
+	return !slices.ContainsFunc(c.peers, func(p *progress) bool {
+		return now >= p.lastAck+interval || p.answered < p.asked || p.lastError != "" || p.removed || p.otherDisk
+	})
 }
 
 // cacheBytes returns the bound on applied entries in memory.

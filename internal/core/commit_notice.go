@@ -24,10 +24,10 @@ type commitNotice struct {
 }
 
 // noteCommand records that a command was appended, whose messages carry commit.
-func (n *commitNotice) noteCommand(now time.Duration, commit proto.Index) {
+func (n *commitNotice) noteCommand(now time.Duration, commit proto.Index, delay time.Duration) {
 	n.index, n.dueAt, n.commandAt = commit, 0, now
 	if now > n.committedAt { // otherwise both are in one batch of steps, which shows nothing
-		n.isBusy = now < n.committedAt+noticeDelay && now >= n.promptUntil
+		n.isBusy = now < n.committedAt+delay && now >= n.promptUntil
 	}
 }
 
@@ -57,6 +57,6 @@ func (c *Core) scheduleNotice(now time.Duration) {
 	case !n.isBusy || n.index < c.configuration.Index || c.handover != nil:
 		c.releaseNotice()
 	case n.dueAt == 0:
-		n.dueAt = now + noticeDelay
+		n.dueAt = now + c.noticeDelay()
 	}
 }

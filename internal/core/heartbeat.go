@@ -12,6 +12,7 @@ import (
 // nothing about the log beyond what the follower has acknowledged.
 func (c *Core) sendHeartbeats(now time.Duration) {
 	c.beginRound(now)
+	c.heartbeatAt = now
 	c.heartbeatDue = now + c.settings.HeartbeatInterval
 	c.renewKindReport()
 	for _, p := range c.peers {

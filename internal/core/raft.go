@@ -96,6 +96,7 @@ type Core struct {
 type leadership struct {
 	peers        []*progress   // the other members, and recently removed ones, sorted by ID
 	heartbeatDue time.Duration // when the next round to all peers starts
+	heartbeatAt  time.Duration // when the last one did
 	round        uint64        // counts rounds of heartbeats
 	readRound    uint64        // the last round that was started for reads
 	hedgeAt      time.Duration // when to ask the remaining voters; 0 if there is no need
@@ -277,7 +278,9 @@ func (c *Core) tick(now time.Duration) {
 		c.forgetRemoved(now)
 		c.preferBetter(now)
 		c.checkStreams(now)
-		if now >= c.heartbeatDue {
+		if now >= c.heartbeatDue && c.mayOmitHeartbeats(now) {
+			c.heartbeatDue = now + c.settings.HeartbeatInterval
+		} else if now >= c.heartbeatDue {
 			c.sendHeartbeats(now)
 		}
 		if c.hedgeAt > 0 && now >= c.hedgeAt {

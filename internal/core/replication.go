@@ -142,7 +142,7 @@ func (c *Core) handleProposal(now time.Duration, e commandsProposed) {
 	}
 	c.log.appendRun(proto.EntryRun{Term: c.currentTerm, First: c.log.last() + 1, Count: e.count, Body: e.body}.WithChecksum())
 	c.room.spend(int64(len(e.body) + runOverhead))
-	c.notice.noteCommand(now, c.commitIndex)
+	c.notice.noteCommand(now, c.commitIndex, c.noticeDelay())
 }
 
 // handleAppendEntries implements the receiver of AppendEntries (§3.5).

@@ -281,6 +281,8 @@ func (d *Driver) advanceRoom(now time.Duration) {
 	interval := c.settings.ElectionTimeout
 	if d.lacksRoom() {
 		interval = c.settings.HeartbeatInterval / 4
+	} else if b.disk.Share.Step > 0 && !b.isTight && !b.disk.Share.IsLong { // thousands of replicas measure the same volume
+		interval *= 8
 	}
 	if b.dueAt = min(b.dueAt, now+interval); now < b.dueAt && b.changes == 0 && r.spent-b.unwritten < max(1, b.step) {
 		return

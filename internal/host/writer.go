@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"sync/atomic"
 
 	"github.com/raft/raft/internal/meter"
 	proto "github.com/raft/raft/internal/proto"
@@ -20,11 +19,11 @@ type writer struct {
 	turn    chan struct{}
 	taken   []*save // the rest belongs to the holder
 	changes []wal.Change
+	crowd   int   // 16 times the saves in a write, as a moving average
 	closed  error // why nothing is written any more
 
 	measuring chan struct{} // held while the room of the log is measured
 	syncs     meter.Histogram
-	isCrowded atomic.Bool
 
 	mu    sync.Mutex // guards queue, and isQueued of each save
 	queue []*save    // in the order of their arrival
@@ -32,6 +31,9 @@ type writer struct {
 
 // maxWriteBytes bounds the entries of one write, so that a vote does not wait long. One save is always taken.
 const maxWriteBytes = 4 << 20
+
+// busySaves is how many saves the writes of a busy host have on average, at least.
+const busySaves = 2
 
 // save is the one write that a tenant may have under way.
 type save struct {
@@ -123,9 +125,9 @@ func (h *Host) Write() bool {
 	return h.writeOnce()
 }
 
-// IsCrowded reports whether saves have lately come from several replicas at a time. A write then takes more of them if
+// IsBusy reports whether saves have lately come from several replicas at a time. A write then takes more of them if
 // other goroutines run first.
-func (h *Host) IsCrowded() bool { return h.writer.isCrowded.Load() }
+func (h *Host) IsBusy() bool { return h.Budgets.IsBusy.Load() }
 
 // Syncs returns the durations of the writes.
 func (h *Host) Syncs() *meter.Histogram { return &h.writer.syncs }
@@ -144,7 +146,10 @@ func (h *Host) writeOnce() bool {
 		}
 		w.syncs.Time(h.env.Now()-began, 1)
 	}
-	w.isCrowded.Store(len(w.taken) > 1)
+	w.crowd += 2*min(len(w.taken), 2*busySaves) - w.crowd/8
+	if isBusy := w.crowd >= 16*busySaves; isBusy != h.IsBusy() {
+		h.Budgets.IsBusy.Store(isBusy)
+	}
 	for i, s := range w.taken {
 		done, err := s.done, s.encoder.End(s.batch, cmp.Or(w.closed, w.changes[i].Err))
 		s.batch, s.change = proto.SaveBatch{}, wal.Change{}

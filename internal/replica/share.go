@@ -19,6 +19,8 @@ type Budgets struct {
 
 	Writes, Sends, Receives budget.Slots // of snapshots
 
+	IsBusy atomic.Bool // several groups write at a time
+
 	snapshotRate int
 	feeding      atomic.Int64 // replicas that divide that rate
 }
@@ -68,7 +70,7 @@ func (s *share) allowance() core.Allowance {
 		CacheBytes:    s.cache.Limit(),
 		InflightBytes: int(max(1, s.Received.Size/4/feeding)), // well within what a host like this one takes
 		SnapshotRate:  max(1, s.snapshotRate/int(feeding)),
-		MayWrite:      s.write.IsHeld(), MaySend: s.send.IsHeld(),
+		MayWrite:      s.write.IsHeld(), MaySend: s.send.IsHeld(), IsBusy: s.IsBusy.Load(),
 	}
 }
 

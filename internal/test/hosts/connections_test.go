@@ -205,3 +205,43 @@ func TestAppendsOfOneSenderAreAnsweredInOrderAcrossGroups(t *testing.T) {
 		}
 	})
 }
+
+// Each caller needs 5 ms between two commands, as on a host whose processors are busy.
+func TestBusyHostSavesMessages(t *testing.T) {
+	const commands = 200
+	inBubble(t, 3, options{open: counters}, func(t *testing.T, f *fleet) {
+		groups := f.found(24)
+		terms := f.terms(groups)
+		f.slowDisks(3 * time.Millisecond)
+		var notices, heartbeats atomic.Int64
+		f.network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
+			if m, ok := message.(*raft.AppendEntries); ok && m.Entries.Len() == 0 {
+				notices.Add(1)
+			} else if _, ok := message.(*raft.Heartbeat); ok {
+				heartbeats.Add(1)
+			}
+			return raft.Verdict{}
+		})
+		began := time.Now()
+		var load sync.WaitGroup
+		for _, group := range groups {
+			load.Go(func() {
+				for range commands {
+					f.write(group, 1, nil)
+					time.Sleep(5 * time.Millisecond)
+				}
+			})
+		}
+		load.Wait()
+		usual := float64(2*len(groups)) * float64(time.Since(began)) / float64(heartbeat)
+		require.Less(t, notices.Load(), int64(len(groups)*commands/4), "a node would send two for each command")
+		require.InDelta(t, usual/2, heartbeats.Load(), usual/6)
+		time.Sleep(heartbeat + 10*time.Millisecond)
+		for _, group := range groups {
+			for _, id := range abc {
+				require.Equal(t, f.leading(group).Status().CommitIndex, f.node(id, group).Status().AppliedIndex)
+			}
+		}
+		require.Equal(t, terms, f.terms(groups))
+	})
+}

@@ -296,14 +296,14 @@ func (f *fleet) opened(id raft.NodeID) []opening {
 	return slices.Clone(m.opened)
 }
 
-// awaitEqual waits until replicas have applied all that the leader has committed, and returns the commands.
+// awaitEqual waits until replicas have stored and applied all that the leader has committed, and returns the commands.
 func (f *fleet) awaitEqual(group raft.GroupID, ids ...raft.NodeID) []string {
 	f.t.Helper()
 	index, err := f.leading(group).ReadIndex(f.context())
 	require.NoError(f.t, err)
 	for _, id := range ids {
 		f.eventually(fmt.Sprint(id, " has applied group ", group), func() bool {
-			return f.has(id, group) && f.node(id, group).Status().AppliedIndex >= index
+			return f.has(id, group) && min(f.node(id, group).Status().AppliedIndex, f.node(id, group).Status().DurableIndex) >= index
 		})
 		require.Equal(f.t, f.recorder(ids[0], group).seen(), f.recorder(id, group).seen(), "%s in group %d", id, group)
 	}
