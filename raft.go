@@ -64,6 +64,7 @@
 //   - reads that cost less: [Node.Read], [ReadOptions], [ReadLevel]
 //   - results and leaders' work: Config.ApplyErrors, Result.Value, [Node.WhileLeading]
 //   - members: [Node.Found], [Node.EnsureMember], [Node.AddVoter], [Node.ChangeMembers], [Node.TransferLeadership], [Member]
+//   - many groups in one process: [Host], [HostConfig]
 //   - operation: [Node.Status], [Node.Metrics], [Node.Events], [Node.WatchLeader], [Node.Tune], and package admin
 //   - data: [Node.TakeSnapshot], [Node.Backup], [RestoreBackup], Config.Repair, [ChecksumStateMachine]
 //   - the loss of a majority: [InspectSurvivor], [RecoverCluster]
