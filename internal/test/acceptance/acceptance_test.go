@@ -9,12 +9,8 @@ package raft_test
 import (
 	"flag"
 	"fmt"
-	"math/rand/v2"
-	"net"
 	"os"
 	"testing"
-
-	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/core"
@@ -39,24 +35,4 @@ func checkInvariants(t testing.TB, on bool) {
 	t.Cleanup(func() { core.CheckInvariants = before })
 }
 
-// freeAddresses returns addresses of this machine that nothing listens on. The ports lie below
-// the ephemeral range, so a restarted node can reuse its address.
-func freeAddresses(t testing.TB, ids ...raft.NodeID) map[raft.NodeID]string {
-	for range 1000 {
-		addresses, first := map[raft.NodeID]string{}, 20_000+rand.IntN(10_000)
-		for i, id := range ids {
-			address := fmt.Sprintf("127.0.0.1:%d", first+i)
-			listener, err := net.Listen("tcp", address)
-			if err != nil {
-				break
-			}
-			listener.Close()
-			addresses[id] = address
-		}
-		if len(addresses) == len(ids) {
-			return addresses
-		}
-	}
-	require.FailNow(t, "no free ports")
-	return nil
-}
+var freeAddresses = testenv.FreeAddresses[raft.NodeID]
