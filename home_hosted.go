@@ -74,6 +74,9 @@ func (h *hostedHome) refuse(err error) {
 // open has the application open the replica, and returns its node.
 func (h *hostedHome) open() (*Node, error) {
 	c, t := &h.host.config, h.tenant
+	if err := t.CheckActive(); err != nil {
+		return nil, err
+	}
 	given := c.groupConfig(t.Peers())
 	config := given.clone()
 	sm, err := h.callOpen(&config)

@@ -36,6 +36,10 @@ type Survivor = recovery.Survivor
 // InspectSurvivor reads and checks the data directory of a node that is not running. It changes
 // nothing, so the directory may be on a read-only medium. Compare all survivors before you recover
 // one. Errors are those of [RecoverCluster].
+//
+// For a replica on a [Host] that is not running, dataDir is <the host's DataDir>/groups/<number>. No file has that
+// path. [VerifyDataDir], [InspectLog], [RecoverCluster] and [SalvageBackup] accept it too. Their errors match
+// [ErrNoData] if the host has no replica of the group.
 func InspectSurvivor(dataDir string) (Survivor, error) {
 	return recovery.InspectDataDir(dataDir)
 }
@@ -65,6 +69,8 @@ func VerifyDataDir(dataDir string) (Survivor, error) {
 // The survivor's state becomes the cluster's, even if a comparison has found that it differs.
 // Survivor.String reports that.
 //
+// On a host it recovers the one group that dataDir names, see [InspectSurvivor]. The other groups stay as they are.
+//
 // An only voter can be recovered too, for example to give it a new address. It loses no entry, but its
 // learners are removed.
 //
@@ -93,7 +99,7 @@ func RecoverCluster(dataDir string, member Member) (Survivor, error) {
 }
 
 // SalvageBackup writes a backup with the newest undamaged snapshot in the directory of a node that is not
-// running. It does not read the log, so it works when the log of the last survivor is damaged or lost.
+// running. It does not need the log, so it works when the log of the last survivor is damaged or lost.
 // It returns the last entry that the backup covers. All later commands are missing, acknowledged ones
 // too, so prefer [RecoverCluster] on an undamaged survivor.
 //

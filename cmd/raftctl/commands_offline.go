@@ -59,6 +59,15 @@ For a cluster that runs, see "raftctl help replace-state".`,
 		example: "restore monday.backup node1.raft node1 10.0.0.1:7000",
 	},
 	{
+		names: []string{"adopt"}, args: "DIR HOSTDIR GROUP", run: (*tool).adopt,
+		summary: "move a node's data into a host, as its replica of a group",
+		details: `The node and the host must be stopped, and have the same ID. HOSTDIR is created if needed.
+NO NODE STARTS ON DIR AFTERWARDS. If the command is interrupted, repeat it.
+As group 0, a cluster converts one member at a time. For another number, stop all members.
+The other offline commands take HOSTDIR/groups/GROUP as their DIR.`,
+		example: "adopt node1.raft host1.raft 0",
+	},
+	{
 		names: []string{"snapshot inspect"}, args: "FILE", run: (*tool).inspectBackup,
 		summary: "check a backup, and show what it covers",
 		details: `Exits with 6 if it is damaged or cut off. FILE is a backup or a .snap file, plain or

@@ -192,3 +192,21 @@ func TestLogShowsMembersAndSessionsInWords(t *testing.T) {
 		assert.Equal(t, `"malformed"`, raft.LogEntry{Kind: kind, Data: []byte("malformed")}.Summary())
 	}
 }
+
+func TestAdoptedNodeIsAGroupForTheOfflineCommands(t *testing.T) {
+	withDataDirs(t, func(t *testing.T, s *shell) {
+		a := s.start("a", false)
+		s.snapshotTwice(a)
+		s.run("adopt a host 7", exitFailed, "in use")
+		require.NoError(t, a.Stop(t.Context()))
+		s.run("adopt a host seven", exitUsage, "want a number")
+		s.run("adopt a host 7", 0, "^Adopted")
+		s.run("inspect a", exitFailed, "has moved to group 7")
+		s.run("inspect host", exitFailed, "host/groups/<number>")
+		s.run("verify host/groups/7", 0, "no damage")
+		s.run("log host/groups/7", 0, "hello")
+		s.run("salvage host/groups/7 host/file", exitFailed, "is inside host,")
+		s.run("salvage host/groups/7 file", 0, "covers entry")
+		s.run("recover host/groups/7 a -yes", 0, "only member")
+	})
+}

@@ -12,8 +12,8 @@ import (
 
 func (t *tool) salvage(ctx context.Context) error {
 	dir, name := t.args[0], t.args[1]
-	if name != "-" && resolvesInto(name, dir) {
-		return fmt.Errorf("%s is inside %s, which must stay as it is: name a file elsewhere", name, dir)
+	if whole := wholeDir(dir); name != "-" && resolvesInto(name, whole) {
+		return fmt.Errorf("%s is inside %s, which must stay as it is: name a file elsewhere", name, whole)
 	}
 	var last raft.EntryID
 	write := func(w io.Writer) (err error) {
@@ -30,6 +30,15 @@ func (t *tool) salvage(ctx context.Context) error {
 	}
 	return t.printf(object{"index": last.Index, "term": last.Term},
 		`The backup covers entry %d of term %d. "raftctl restore" starts a new cluster from it.`, last.Index, last.Term)
+}
+
+// wholeDir returns the directory of the host if dir names one of its groups, and otherwise dir.
+func wholeDir(dir string) string {
+	groups := filepath.Dir(filepath.Clean(dir))
+	if _, err := os.Stat(dir); err != nil && filepath.Base(groups) == "groups" {
+		return filepath.Dir(groups)
+	}
+	return dir
 }
 
 // resolvesInto reports whether a name, or the file that it links to, is inside a data directory.

@@ -6,6 +6,7 @@
 //   - groups.go: creating and deleting replicas. routing.go: where a request goes, and which requests open a replica.
 //   - label.go: what the log keeps about each group beside its hard state, tombstones too.
 //   - writer.go: one write and one sync for all replicas. log_share.go: how they divide the log.
+//   - offline.go: one group of a host that does not run. adoption.go: how that gets the data of a node.
 //   - addresses.go: one address for each peer, whatever the groups believe.
 //
 // # The directory

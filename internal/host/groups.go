@@ -67,7 +67,7 @@ func (h *Host) Delete(group proto.GroupID) error {
 	if t == nil {
 		return err
 	}
-	tombstone := label{generation: t.label.generation, state: labelDeleted, exists: true}
+	tombstone := t.label.tombstone()
 	err = t.writeLabel(tombstone, true)
 	isDeleted := err == nil
 	if isDeleted {

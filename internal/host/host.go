@@ -116,7 +116,7 @@ func (h *Host) load() error {
 		if err != nil {
 			return err
 		}
-		if l.state == labelLive {
+		if l.hasReplica() {
 			h.tenants[proto.GroupID(key)] = h.newTenant(proto.GroupID(key), l, false)
 		}
 	}
@@ -130,12 +130,16 @@ func (h *Host) load() error {
 
 // label returns the durable label of a group.
 func (h *Host) label(group proto.GroupID) (label, error) {
-	l, err := decodeLabel(h.log.Label(uint64(group)))
+	return readLabel(h.log, h.settings.Dir, group)
+}
+
+func readLabel(log *wal.Shared, dir string, group proto.GroupID) (label, error) {
+	l, err := decodeLabel(log.Label(uint64(group)))
 	switch {
 	case errors.Is(err, proto.ErrUnsupported):
 		return l, fmt.Errorf("the record of group %d: %w", group, err)
 	case err != nil:
-		return l, &proto.CorruptError{File: h.settings.Dir, Reason: fmt.Sprintf("the record of group %d cannot be read: %v", group, err)}
+		return l, &proto.CorruptError{File: dir, Reason: fmt.Sprintf("the record of group %d cannot be read: %v", group, err)}
 	}
 	return l, nil
 }

@@ -10,7 +10,9 @@ import (
 // label is what the log keeps about a group beside its hard state. It is written no later than the first state of a
 // replica, and is never removed. Its encoding is a MessagePack array, to which later releases may add:
 //
-//	[generation, state, exists, replaces lost disk, [id, address, id, address, ...]]
+//	[generation, state, exists, replaces lost disk, [id, address, id, address, ...], token, incarnation]
+//
+// The last two are those of an adoption, and are left out if there was none.
 type label struct {
 	generation uint64 // counts the group's replicas on this host; 0: it has had none
 	state      labelState
@@ -21,23 +23,33 @@ type label struct {
 
 	replacesLostDisk bool                    // a leader's heartbeat has opened the replica
 	peers            map[proto.NodeID]string // whom it asks until it is a member
+
+	adoption adoption
 }
 
 // labelState says what has become of a group's last replica. The numbers are part of the format.
 type labelState uint8
 
 const (
-	labelLive    labelState = 1
-	labelDeleted labelState = 2 // a tombstone
+	labelLive     labelState = 1
+	labelDeleted  labelState = 2 // a tombstone
+	labelAdopting labelState = 3 // the inactive copy of an adoption
 )
 
-const labelFields = 5
+const labelFields, adoptionFields = 5, 2
 
 func (l label) encode() []byte {
-	b := wire.AppendUint(wire.AppendUint(wire.AppendArrayLen(nil, labelFields), l.generation), uint64(l.state))
+	fields := labelFields
+	if l.adoption != (adoption{}) {
+		fields += adoptionFields
+	}
+	b := wire.AppendUint(wire.AppendUint(wire.AppendArrayLen(nil, fields), l.generation), uint64(l.state))
 	b = wire.AppendArrayLen(wire.AppendBool(wire.AppendBool(b, l.exists), l.replacesLostDisk), 2*len(l.peers))
 	for _, id := range proto.SortedKeys(l.peers) {
 		b = wire.AppendString(wire.AppendString(b, string(id)), l.peers[id])
+	}
+	if fields > labelFields {
+		b = wire.AppendUint(wire.AppendUint(b, l.adoption.token), l.adoption.disk)
 	}
 	return b
 }
@@ -58,18 +70,24 @@ func decodeLabel(data []byte) (l label, err error) {
 	if fields < labelFields {
 		r.Fail("it has too few fields")
 	}
+	if fields >= labelFields+adoptionFields {
+		l.adoption, fields = adoption{token: r.Uint(), disk: r.Uint()}, fields-adoptionFields
+	}
 	switch r.Skip(fields - labelFields); {
 	case r.Err() != nil:
 		return label{}, r.Err()
-	case state != uint64(labelLive) && state != uint64(labelDeleted):
+	case state < uint64(labelLive) || state > uint64(labelAdopting):
 		return label{}, fmt.Errorf("%w: it has state %d, which a later release has written", proto.ErrUnsupported, state)
 	}
 	return l, nil
 }
 
+// hasReplica reports whether the host has data of the group, active or not.
+func (l label) hasReplica() bool { return l.state == labelLive || l.state == labelAdopting }
+
 // successor returns the label of the replica that starts next: the same one, or one that follows a deleted one.
 func (l label) successor() label {
-	if l.state == labelLive {
+	if l.hasReplica() {
 		return l
 	}
 	return label{generation: l.generation + 1, state: labelLive, exists: l.state == labelDeleted}

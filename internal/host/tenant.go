@@ -15,6 +15,7 @@ import (
 
 // Tenant is one run of a group's replica on a host. Its env calls these methods, in this order:
 //
+//	CheckActive   first, and nothing but End after an error
 //	IsNew, Peers  to have the application open it
 //	Configure     to make the replica
 //	OpenStorage   for each of its disks, and CloseStorage after it
@@ -71,7 +72,7 @@ func (t *Tenant) key() uint64 { return uint64(t.Group) }
 // IsNew reports whether the replica has no data here, so that any state of the application belongs to an earlier one.
 func (t *Tenant) IsNew() bool {
 	l, _ := t.host.label(t.Group) // it was read before
-	return l.state != labelLive
+	return !l.hasReplica()
 }
 
 // Peers returns whom the replica asks to admit it, and with whom it may found its group. The host may have moved

@@ -223,17 +223,7 @@ func forEachFile(fs vfs.FS, dir string, do func(name string) error) error {
 }
 
 func write(fs vfs.FS, name string, content []byte) error {
-	if err := vfs.RemoveIfExists(fs, name); err != nil {
-		return err
-	}
-	file, err := fs.Create(name)
-	if err != nil {
-		return err
-	}
-	if _, err = file.WriteAt(content, 0); err == nil {
-		err = file.Sync()
-	}
-	return errors.Join(err, file.Close())
+	return vfs.WriteFile(fs, name, func(w io.Writer) error { _, err := w.Write(content); return err })
 }
 
 func read(fs vfs.FS, name string) ([]byte, error) {

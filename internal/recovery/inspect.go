@@ -1,18 +1,15 @@
 package recovery
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	iofs "io/fs"
-	"os"
-	"syscall"
 
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store"
 	"github.com/raft/raft/internal/vfs"
-	"github.com/raft/raft/internal/wal"
 )
 
 // Survivor describes the data directory of a node that is not running.
@@ -45,7 +42,7 @@ func (s Survivor) String() string {
 }
 
 // Inspection is a further check of a storage, beyond what a start reads.
-type Inspection func(*store.DiskStorage) error
+type Inspection func(store.Storage) error
 
 // InspectDataDir is InspectDir for a directory of the operating system.
 func InspectDataDir(dataDir string, more ...Inspection) (survivor Survivor, err error) {
@@ -63,31 +60,18 @@ func inspectionError(dataDir string, err error) error {
 	return fmt.Errorf("raft: cannot inspect %s: %w", dataDir, err)
 }
 
-// existingDir returns the canonical name of a directory that must exist.
-func existingDir(dataDir string) (string, error) {
-	dir, err := vfs.Resolve(dataDir)
-	if err != nil {
-		return "", err
-	}
-	info, err := os.Stat(dir)
-	switch {
-	case errors.Is(err, iofs.ErrNotExist):
-		return "", proto.WithSentinel(errors.New("no such directory"), errors.Join(proto.ErrNoData, err))
-	case err == nil && !info.IsDir():
-		return "", proto.WithSentinel(errors.New("it is a file: want the data directory of a node"), syscall.ENOTDIR)
-	}
-	return dir, err
-}
-
 func visitLog(first proto.Index, visit func(proto.LogEntry) bool) Inspection {
-	return func(storage *store.DiskStorage) error {
+	return func(storage store.Storage) error {
 		state, err := storage.Load()
 		if err != nil {
 			return err
 		}
-		for next := max(first, state.Compacted.Index+1); next <= state.Last; {
-			entries, err := storage.Entries(next, state.Last, 1<<20)
-			if err != nil {
+		for next, maxBytes := max(first, state.Compacted.Index+1), 1<<20; next <= state.Last; {
+			entries, err := storage.Entries(next, state.Last, maxBytes)
+			if store.IsDamage(err) && maxBytes > 1 { // the first of these entries may be intact
+				maxBytes /= 2
+				continue
+			} else if err != nil {
 				return err
 			}
 			for entry := range entries.All() {
@@ -101,7 +85,11 @@ func visitLog(first proto.Index, visit func(proto.LogEntry) bool) Inspection {
 	}
 }
 
-func verifySnapshots(storage *store.DiskStorage) (damage error) {
+func readAllEntries(storage store.Storage) error {
+	return visitLog(0, func(proto.LogEntry) bool { return true })(storage)
+}
+
+func verifySnapshots(storage store.Storage) (damage error) {
 	files := store.SnapshotsOf(storage).Files
 	for i, info := range files.List() {
 		if info.Foreign && i > 0 { // the recovery of a cluster leaves the older one as it is
@@ -118,25 +106,34 @@ func verifySnapshots(storage *store.DiskStorage) (damage error) {
 
 // InspectDir describes a data directory and runs further inspections, without changing any file.
 func InspectDir(fs vfs.FS, dir string, more ...Inspection) (survivor Survivor, err error) {
-	storage, err := store.OpenDiskStorage(fs, dir, wal.Options{ReadOnly: true})
+	p, err := locate(fs, dir)
+	if err == nil {
+		survivor, _, err = p.inspect(more...)
+	}
+	return survivor, err
+}
+
+// inspect is InspectDir, and also returns the directory with the files other than the log.
+func (p place) inspect(more ...Inspection) (survivor Survivor, dir string, err error) {
+	storage, err := p.openToRead()
 	if err != nil {
-		return Survivor{}, err
+		return Survivor{}, "", err
 	}
 	defer func() { err = errors.Join(err, storage.Abandon()) }()
 	c, err := survivingCore(storage)
-	if err != nil {
-		return Survivor{}, err
+	if err = cmp.Or(storage.damage, err); err != nil {
+		return Survivor{}, "", err
 	}
 	for _, inspect := range more {
 		if err := inspect(storage); err != nil {
-			return Survivor{}, err
+			return Survivor{}, "", err
 		}
 	}
-	return survivorOf(c), nil
+	return survivorOf(c), storage.dir, nil
 }
 
 // survivingCore returns the core with which the node of a storage would start.
-func survivingCore(storage *store.DiskStorage) (*core.Core, error) {
+func survivingCore(storage store.Storage) (*core.Core, error) {
 	state, err := storage.Load()
 	if err != nil {
 		return nil, err
@@ -171,9 +168,9 @@ func survivorOf(c *core.Core) Survivor {
 
 // VerifyDir is InspectDataDir, and also reads every entry and every snapshot.
 func VerifyDir(dataDir string) (Survivor, error) {
-	survivor, err := InspectDataDir(dataDir, visitLog(0, func(proto.LogEntry) bool { return true }), verifySnapshots)
+	survivor, err := InspectDataDir(dataDir, readAllEntries, verifySnapshots)
 	if errors.Is(err, proto.ErrCorrupt) {
-		err = readLocked(dataDir, func(fs vfs.FS, dir string) error { return allDamage(fs, dir, err) })
+		err = readLocked(dataDir, func(p place) error { return p.allDamage(err) })
 		return Survivor{}, inspectionError(dataDir, err)
 	}
 	return survivor, err
@@ -182,15 +179,29 @@ func VerifyDir(dataDir string) (Survivor, error) {
 // ReadLog calls visit for each entry from first on. In a damaged directory it visits those before the damage.
 func ReadLog(dataDir string, first proto.Index, visit func(proto.LogEntry) bool) error {
 	opened := false
-	_, err := InspectDataDir(dataDir, func(storage *store.DiskStorage) error {
+	_, err := InspectDataDir(dataDir, func(storage store.Storage) error {
 		opened = true
 		return visitLog(first, visit)(storage)
 	})
 	if opened || !store.IsDamage(err) {
 		return err
 	}
-	return errors.Join(err, readLocked(dataDir, func(fs vfs.FS, dir string) error {
-		storage := store.OpenUpToDamage(fs, dir)
-		return errors.Join(visitLog(first, visit)(storage), storage.Abandon())
-	}))
+	return errors.Join(err, readLocked(dataDir, func(p place) error { return p.readUpToDamage(visitLog(first, visit)) }))
+}
+
+// readUpToDamage inspects what precedes the damage in a locked place. Nothing does if a host's records are damaged,
+// because its files do not hold the entries in their order. The caller reports the damage.
+func (p place) readUpToDamage(inspect Inspection) error {
+	if !p.isHosted {
+		storage := store.OpenUpToDamage(p.fs, p.dir)
+		return errors.Join(inspect(storage), storage.Abandon())
+	}
+	storage, err := p.locked().openToRead()
+	if err == nil {
+		err = errors.Join(inspect(storage), storage.Abandon())
+	}
+	if store.IsDamage(err) {
+		return nil
+	}
+	return err
 }

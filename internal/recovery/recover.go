@@ -13,23 +13,26 @@ import (
 	"github.com/raft/raft/internal/quarantine"
 	"github.com/raft/raft/internal/store"
 	"github.com/raft/raft/internal/vfs"
-	"github.com/raft/raft/internal/wal"
 )
 
 // RecoverDir first checks the directory without changing it, and opens it for writing only if
 // it can be recovered. All random numbers come from draw.
 func RecoverDir(fs vfs.FS, dir string, member proto.Member, draw func() uint64) (Survivor, error) {
-	survivor, err := InspectDir(fs, dir)
+	p, err := locate(fs, dir)
+	if err != nil {
+		return Survivor{}, err
+	}
+	survivor, files, err := p.inspect()
 	if err != nil {
 		return Survivor{}, err
 	}
 	if _, err := survivor.soleMemberConfiguration(member); err != nil {
 		return Survivor{}, err
 	}
-	if err := survivor.checkRepair(fs, dir); err != nil {
+	if err := survivor.checkRepair(fs, files); err != nil {
 		return Survivor{}, err
 	}
-	storage, err := store.OpenDiskStorage(fs, dir, wal.Options{SegmentBytes: offlineSegmentBytes, Inline: true, MustExist: true, Random: draw})
+	storage, err := p.openToWrite(draw)
 	if err != nil {
 		return Survivor{}, err
 	}
@@ -58,7 +61,7 @@ func (s Survivor) checkRepair(fs vfs.FS, dir string) error {
 
 // recoverStorage makes the change. It takes effect with the last Save: what is written before that
 // has no effect on its own.
-func recoverStorage(storage *store.DiskStorage, member proto.Member, draw func() uint64) (Survivor, error) {
+func recoverStorage(storage store.Storage, member proto.Member, draw func() uint64) (Survivor, error) {
 	c, err := survivingCore(storage)
 	if err != nil {
 		return Survivor{}, err

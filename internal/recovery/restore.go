@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	iofs "io/fs"
 
 	"github.com/raft/raft/internal/backup"
 	"github.com/raft/raft/internal/core"
@@ -114,7 +115,10 @@ func writeRestored(fs vfs.FS, source io.Reader, m proto.BackupMetadata, dir stri
 
 // RestoreDataDir is RestoreDir for a directory of the operating system.
 func RestoreDataDir(r io.Reader, dataDir string, member proto.Member, draw func() uint64) error {
-	dir, err := vfs.Resolve(dataDir)
+	dir, err := canonicalName(dataDir)
+	if p, _ := locate(vfs.OS(), dir); p.isHosted {
+		err = proto.WithSentinel(errors.New("it names a group of a host: restore to another directory, and adopt that"), iofs.ErrExist)
+	}
 	if err == nil {
 		err = RestoreDir(vfs.OS(), r, dir, member, draw)
 	}

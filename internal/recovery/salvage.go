@@ -17,22 +17,25 @@ import (
 	"github.com/raft/raft/internal/wal"
 )
 
-// readLocked calls read with a directory that no node uses, without opening its log.
-func readLocked(dataDir string, read func(fs vfs.FS, dir string) error) error {
+// readLocked calls read with a place that no node or host uses, without opening its log.
+func readLocked(dataDir string, read func(place) error) error {
 	dir, err := existingDir(dataDir)
 	if err != nil {
 		return err
 	}
-	fs := vfs.OSForReading()
-	if _, err := os.Stat(filepath.Join(dir, vfs.LockName)); errors.Is(err, iofs.ErrNotExist) {
-		return read(fs, dir) // no node runs here, and Lock would leave a file
+	p, err := locate(vfs.OSForReading(), dir)
+	if err != nil {
+		return err
 	}
-	lock, err := fs.Lock(dir)
+	if _, err := os.Stat(filepath.Join(p.dir, vfs.LockName)); errors.Is(err, iofs.ErrNotExist) {
+		return read(p) // no node runs here, and Lock would leave a file
+	}
+	lock, err := p.fs.Lock(p.dir)
 	if err != nil {
 		return store.DiskError(err)
 	}
 	defer lock.Close() // nothing was written
-	return read(fs, dir)
+	return read(p)
 }
 
 // snapshotPaths returns the files of the snapshots in a data directory, the newest first.
@@ -77,11 +80,15 @@ func copySnapshot(fs vfs.FS, name string, w io.Writer) (proto.EntryID, error) {
 
 // allDamage checks each file on its own, because opening a directory ends at the first damage. It
 // joins one error for each damaged file. known is the error of that attempt.
-func allDamage(fs vfs.FS, dir string, known error) error {
-	names, err := snapshotPaths(fs, dir)
-	found := append(wal.Damage(fs, dir), err)
+func (p place) allDamage(known error) error {
+	dir, err := p.filesDir()
+	if err != nil {
+		return known
+	}
+	names, err := snapshotPaths(p.fs, dir)
+	found := append(wal.Damage(p.fs, dir), err)
 	for _, name := range names {
-		_, err := copySnapshot(fs, name, io.Discard)
+		_, err := copySnapshot(p.fs, name, io.Discard)
 		found = append(found, err)
 	}
 	var all []error
@@ -99,14 +106,20 @@ func allDamage(fs vfs.FS, dir string, known error) error {
 	return errors.Join(all...)
 }
 
-// Salvage writes a backup with the newest undamaged snapshot of a directory. It does not read the log.
+// Salvage writes a backup with the newest undamaged snapshot of a directory. It does not need the log.
 func Salvage(dataDir string, w io.Writer) (last proto.EntryID, err error) {
-	err = readLocked(dataDir, func(fs vfs.FS, dir string) error {
-		name, err := newestGoodSnapshot(fs, dir)
+	err = readLocked(dataDir, func(p place) error {
+		dir, err := p.filesDir()
 		if err != nil {
 			return err
 		}
-		last, err = copySnapshot(fs, name, w)
+		name, err := newestGoodSnapshot(p.fs, dir)
+		if errors.Is(err, proto.ErrNoData) && p.isHostDir() {
+			return hostDirError(p.dir)
+		} else if err != nil {
+			return err
+		}
+		last, err = copySnapshot(p.fs, name, w)
 		return err
 	})
 	if err != nil {

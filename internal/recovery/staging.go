@@ -3,7 +3,6 @@ package recovery
 import (
 	"errors"
 	"fmt"
-	"io"
 	iofs "io/fs"
 	"path"
 	"slices"
@@ -134,7 +133,7 @@ func (d stagingDir) fill(write func(vfs.FS) error) error {
 		err = d.removeData()
 	}
 	if err == nil {
-		err = write(stagingFS{d.fs})
+		err = write(stagingFS{lockedFS{d.fs}})
 	}
 	if err == nil {
 		err = d.unmark()
@@ -201,9 +200,7 @@ func (d stagingDir) unmark() error {
 }
 
 // stagingFS is the file system of the restore's own writer. It hides the lock and the unfinished mark.
-type stagingFS struct{ vfs.FS }
-
-func (stagingFS) Lock(string) (io.Closer, error) { return io.NopCloser(nil), nil }
+type stagingFS struct{ lockedFS }
 
 func (fs stagingFS) List(dir string) ([]string, error) {
 	names, err := fs.FS.List(dir)

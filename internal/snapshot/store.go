@@ -156,6 +156,14 @@ func IsWritten(name string) bool {
 	return isWhole || isTemporary
 }
 
+// IsComplete reports whether a name is that of a snapshot, of its copy for another fingerprint, or of the file of a
+// trial. A start needs no other file.
+func IsComplete(name string) bool {
+	_, isWhole := parseFile(name)
+	_, isCopy := parseCopy(name)
+	return isWhole || isCopy || name == trialName
+}
+
 // Clean removes the leftovers of an interrupted process. Call it before anything is
 // written.
 func (s *Store) Clean() error {

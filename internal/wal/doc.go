@@ -64,7 +64,7 @@
 // removed once their entries are compacted. The checksum covers all other bytes of the header.
 //
 // An empty marker file named begun is created after the first segment. A directory with the marker and no
-// segment has lost its log.
+// segment has lost its log. A log that has moved elsewhere ends with a notice, which moved.go describes.
 //
 // # Batches
 //

@@ -193,6 +193,8 @@ func (r *recovery) versionError(s *segment, have uint32, size int64) error {
 		return vfs.Corruptf(s.name, 0, "its header has version %d, and the checksum of version %d", have, sharedVersion)
 	case isDamage:
 		err = vfs.NewerError{Have: have, Known: version}.Corrupt()
+	case have == movedVersion:
+		err = movedError(s.file)
 	case have == version:
 		err = ErrNotShared
 	case have == sharedVersion:

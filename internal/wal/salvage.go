@@ -10,13 +10,8 @@ import (
 // This file reads logs that Open refuses. It changes no file. The caller must lock the directory.
 
 // segmentNumbers returns the numbers of the segments in a directory, in order.
-func segmentNumbers(fs vfs.FS, dir string) (numbers []uint64) {
-	names, _ := fs.List(dir) // Open has reported the error
-	for _, name := range names {
-		if number, ok := fileNumber(name, segmentSuffix); ok {
-			numbers = append(numbers, number)
-		}
-	}
+func segmentNumbers(fs vfs.FS, dir string) []uint64 {
+	numbers, _ := existingSegments(fs, dir) // Open has reported the error
 	return numbers
 }
 

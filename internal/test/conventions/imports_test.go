@@ -16,7 +16,7 @@ var mayImport = map[string]string{
 	"host":      "replica store proto budget meter vfs wal wire",
 	"stepped":   "replica procedure core store proto vfs wal",
 	"replica":   "procedure core store proto backup budget buffer meter quarantine session snapshot vfs wal wire",
-	"recovery":  "core store proto backup quarantine snapshot vfs wal",
+	"recovery":  "host core store proto backup quarantine snapshot vfs wal",
 	"procedure": "core proto",
 	"core":      "proto crc32c quorum wire",
 	"store":     "proto backup snapshot vfs wal wire",

@@ -1,0 +1,98 @@
+package host
+
+import (
+	"fmt"
+	iofs "io/fs"
+
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/store"
+	"github.com/raft/raft/internal/vfs"
+	"github.com/raft/raft/internal/wal"
+)
+
+// The host's side of an adoption, whose steps package recovery lists.
+
+// adoption is the part of a label that says where a replica has come from. It is zero for one that began on the host.
+type adoption struct {
+	// token is also in the notice that retires the source. So only this place can activate a copy of that source.
+	// A tombstone keeps it if the copy was never active.
+	token uint64
+	disk  uint64 // the incarnation of the source
+}
+
+// tombstone returns the label that follows the deletion of a replica.
+func (l label) tombstone() label {
+	if l.state != labelAdopting {
+		l.adoption.token = 0
+	}
+	return label{generation: l.generation, state: labelDeleted, exists: true, adoption: l.adoption}
+}
+
+// CheckActive returns an error if the tenant is the copy of an unfinished adoption, which must not start.
+func (t *Tenant) CheckActive() error {
+	if t.label.state == labelAdopting {
+		return unfinishedAdoptionError(t.host.settings.ID, t.Group)
+	}
+	return nil
+}
+
+func unfinishedAdoptionError(id proto.NodeID, group proto.GroupID) error {
+	return proto.WithSentinel(fmt.Errorf("raft: the adoption of group %d by host %s is unfinished: stop the host and repeat AdoptDataDir, "+
+		"or discard the copy with Host.Delete", group, id), proto.ErrChangeInProgress)
+}
+
+// AdoptionToken returns the token of the adoption that this place has begun or completed, or 0.
+func (o *Offline) AdoptionToken() (token uint64, isActive bool) {
+	return o.label.adoption.token, o.label.state == labelLive
+}
+
+// BeginAdoption makes the place an empty, inactive replica for the data of a node with an ID and an incarnation.
+func (o *Offline) BeginAdoption(id proto.NodeID, disk, token uint64) error {
+	if err := o.checkAdoption(id, disk); err != nil {
+		return err
+	}
+	if o.log.Owner() == nil {
+		if err := o.log.SetOwner([]byte(id)); err != nil {
+			return store.DiskError(err)
+		}
+	}
+	next := label{generation: o.label.successor().generation, state: labelAdopting, exists: true, adoption: adoption{token, disk}}
+	if err := o.writeLabel(next, true); err != nil { // before any file, which a later replica would otherwise inherit
+		return err
+	}
+	if err := vfs.RemoveAll(o.fs, o.Dir()); err != nil {
+		return err
+	}
+	return o.fs.MkdirAll(o.Dir() + store.SnapshotsDir)
+}
+
+func (o *Offline) checkAdoption(id proto.NodeID, disk uint64) error {
+	switch owner, l := o.log.Owner(), o.label; {
+	case owner != nil && proto.NodeID(owner) != id:
+		return proto.WithSentinel(fmt.Errorf("the data is that of node %s, and the directory that of host %s: want the same ID", id, owner), proto.ErrInvalidChange)
+	case l.state == labelLive:
+		return proto.WithSentinel(fmt.Errorf("host %s has a replica of group %d: take another number, or delete that replica", id, o.group), iofs.ErrExist)
+	case l.state == labelAdopting && l.adoption.disk != disk:
+		return proto.WithSentinel(fmt.Errorf("host %s has begun to adopt another directory as group %d: "+
+			"repeat that adoption, or discard its copy with Host.Delete", id, o.group), iofs.ErrExist)
+	case l.state == labelDeleted && l.adoption == adoption{disk: disk}:
+		return proto.WithSentinel(fmt.Errorf("host %s has already run and deleted this incarnation in group %d: "+
+			"the directory is an older copy, which may have forgotten votes and entries", id, o.group), proto.ErrOtherDisk)
+	}
+	return nil
+}
+
+// Activate ends an adoption. From then on the replica starts with the host.
+func (o *Offline) Activate() error {
+	active := o.label
+	active.state = labelLive
+	return o.writeLabel(active, false)
+}
+
+func (o *Offline) writeLabel(l label, discardsLog bool) error {
+	if err := o.write(wal.Change{Clear: discardsLog, Label: l.encode()}); err != nil {
+		return store.DiskError(err)
+	}
+	o.label = l
+	return nil
+}

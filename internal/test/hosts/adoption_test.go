@@ -1,0 +1,309 @@
+package hosts_test
+
+import (
+	"context"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
+)
+
+// site is a fleet with real directories, on whose machines plain nodes may run too.
+type site struct {
+	*fleet
+	root  string
+	plain map[raft.NodeID]*raft.Node
+}
+
+// newSite returns three machines on which nothing runs yet. Logs keep one entry before a snapshot.
+func newSite(t *testing.T, root string, o options) *site {
+	s, configure := &site{root: root, plain: map[raft.NodeID]*raft.Node{}}, o.configure
+	o.configure = func(c *raft.HostConfig) {
+		c.Storage, c.DataDir, c.TrailingEntries = nil, s.hostDir(c.ID), 1
+		if configure != nil {
+			configure(c)
+		}
+	}
+	s.fleet = newFleet(t, 3, o)
+	return s
+}
+
+// inTempSite is inSite in a new directory.
+func inTempSite(t *testing.T, o options, test func(*testing.T, *site)) {
+	t.Helper()
+	inSite(t, t.TempDir(), o, test)
+}
+
+// inSite runs a test in a bubble, with the directories below root.
+func inSite(t *testing.T, root string, o options, test func(*testing.T, *site)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) { test(t, newSite(t, root, o)) })
+}
+
+func (s *site) hostDir(id raft.NodeID) string { return filepath.Join(s.root, "host-"+string(id)) }
+func (s *site) nodeDir(id raft.NodeID) string { return filepath.Join(s.root, "node-"+string(id)) }
+
+func (s *site) groupPath(id raft.NodeID, group raft.GroupID) string {
+	return fmt.Sprint(s.hostDir(id), "/groups/", group)
+}
+
+func (s *site) plainConfig(id raft.NodeID, founders ...raft.NodeID) raft.Config {
+	return raft.Config{
+		ID: id, Address: addressOf(id), Peers: peers(founders...), Cluster: "fleet", DataDir: s.nodeDir(id),
+		SegmentBytes: 64 << 10, TrailingEntries: 1, HeartbeatInterval: heartbeat, ElectionTimeout: electionTimeout,
+	}
+}
+
+func (s *site) startPlain(config raft.Config, transport raft.Transport) error {
+	n, err := raft.NewNode(config, new(recorder), transport)
+	require.NoError(s.t, err)
+	s.t.Cleanup(func() { _ = n.Stop(context.Background()) })
+	s.plain[config.ID] = n
+	return n.Start(s.context())
+}
+
+// runPlain leaves the directories of a stopped cluster with a command in a snapshot, and one after it.
+func (s *site) runPlain(ids ...raft.NodeID) (commands []string) {
+	for _, id := range ids {
+		config := s.plainConfig(id, ids...)
+		config.ForwardProposals = true
+		require.NoError(s.t, s.startPlain(config, s.network.Transport(id)))
+	}
+	commands = []string{"in a snapshot", "in the log"}
+	for i, command := range commands {
+		_, err := s.plain[ids[0]].WaitForLeader(s.context())
+		require.NoError(s.t, err)
+		_, err = s.plain[ids[0]].Propose(s.context(), []byte(command))
+		require.NoError(s.t, err)
+		time.Sleep(2 * heartbeat)
+		for _, id := range ids {
+			if i == 0 {
+				_, err = s.plain[id].TakeSnapshot(s.context())
+				require.NoError(s.t, err)
+			}
+		}
+	}
+	for _, id := range ids {
+		require.NoError(s.t, s.plain[id].Stop(s.context()))
+	}
+	return commands
+}
+
+func (s *site) adopt(id raft.NodeID, group raft.GroupID) error {
+	return raft.AdoptDataDir(s.hostDir(id), s.nodeDir(id), group)
+}
+
+// filesIn returns the contents of the files below a directory, without locks.
+func filesIn(t *testing.T, dir string) map[string]string {
+	files := map[string]string{}
+	require.NoError(t, fs.WalkDir(os.DirFS(dir), ".", func(name string, entry fs.DirEntry, err error) error {
+		if err != nil || entry.IsDir() || entry.Name() == "LOCK" {
+			return err
+		}
+		data, err := os.ReadFile(filepath.Join(dir, name))
+		files[name] = string(data)
+		return err
+	}))
+	return files
+}
+
+func TestStoppedClusterBecomesAGroup(t *testing.T) {
+	moved := map[raft.NodeID]string{"a": "new a", "b": addressOf("b"), "c": "new c"}
+	for name, configure := range map[string]func(*raft.HostConfig){
+		"as it was":                   nil,
+		"with new name and addresses": func(c *raft.HostConfig) { c.Cluster, c.Address, c.Peers = "other", moved[c.ID], moved },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inTempSite(t, options{configure: configure, connect: overPipes(testenv.NewPipeNetwork())}, func(t *testing.T, s *site) {
+				want := s.runPlain(abc...)
+				for _, id := range abc {
+					before, err := raft.InspectSurvivor(s.nodeDir(id))
+					require.NoError(t, err)
+					require.NoError(t, s.adopt(id, 7))
+					require.NoError(t, s.adopt(id, 7), "it may be repeated")
+					after, err := raft.VerifyDataDir(s.groupPath(id, 7))
+					require.NoError(t, err)
+					require.Equal(t, before, after)
+				}
+				s.start(abc...)
+				s.propose(7, "hosted")
+				s.stop(abc...)
+				require.NoError(t, s.adopt("a", 7), "even after the replica has run")
+				s.start(abc...)
+				require.Equal(t, append(want, "hosted"), s.awaitEqual(7, abc...))
+				for _, id := range abc {
+					require.Equal(t, []opening{{7, false}, {7, false}}, s.opened(id))
+					require.Equal(t, s.plain[id].Status().Fingerprint, s.node(id, 7).Status().Fingerprint)
+				}
+			})
+		})
+	}
+}
+
+func TestAdoptedDirectorySaysWhereItsDataWent(t *testing.T) {
+	inTempSite(t, options{}, func(t *testing.T, s *site) {
+		s.runPlain(abc...)
+		require.NoError(t, s.adopt("a", 7))
+		files := filesIn(t, s.nodeDir("a"))
+		config := s.plainConfig("a", abc...)
+		config.Repair = true
+		_, inspection := raft.InspectSurvivor(s.nodeDir("a"))
+		_, recovery := raft.RecoverCluster(s.nodeDir("a"), member("a"))
+		for _, err := range []error{
+			s.startPlain(config, s.network.Transport("a")), inspection, recovery,
+			s.adopt("a", 8), raft.AdoptDataDir(s.hostDir("b"), s.nodeDir("a"), 7),
+		} {
+			require.ErrorContains(t, err, "its data has moved to group 7 of the host in ")
+			require.NotErrorIs(t, err, raft.ErrCorrupt)
+			require.NotErrorIs(t, err, raft.ErrNoData)
+		}
+		require.Equal(t, files, filesIn(t, s.nodeDir("a")))
+		require.NoDirExists(t, s.hostDir("b"))
+	})
+}
+
+func TestRefusedAdoptionLeavesTheNodeAsItWas(t *testing.T) {
+	inTempSite(t, options{}, func(t *testing.T, s *site) {
+		s.runPlain(abc...)
+		files := filesIn(t, s.nodeDir("a"))
+		s.start("a", "b")
+		s.create("a", 1, "a")
+		require.ErrorIs(t, s.adopt("a", 2), raft.ErrDataDirInUse)
+		s.stop("a", "b")
+		require.ErrorIs(t, s.adopt("a", 1), fs.ErrExist)
+		for _, c := range []struct {
+			hostDir, nodeDir string
+			want             error
+		}{
+			{s.hostDir("b"), s.nodeDir("a"), raft.ErrInvalidChange},
+			{s.nodeDir("a") + "/", s.nodeDir("a"), raft.ErrInvalidChange},
+			{s.nodeDir("b"), s.nodeDir("a"), fs.ErrExist},
+			{s.groupPath("a", 2), s.nodeDir("a"), raft.ErrInvalidChange},
+			{"", s.nodeDir("a"), raft.ErrConfig},
+			{s.hostDir("c"), s.hostDir("a"), raft.ErrInvalidChange},
+			{s.hostDir("c"), s.groupPath("a", 1), raft.ErrInvalidChange},
+			{s.hostDir("c"), s.nodeDir("missing"), raft.ErrNoData},
+			{s.hostDir("c"), s.root, raft.ErrNoData},
+		} {
+			require.ErrorIs(t, raft.AdoptDataDir(c.hostDir, c.nodeDir, 2), c.want, "%v", c)
+		}
+		require.Equal(t, files, filesIn(t, s.nodeDir("a")))
+
+		require.NoError(t, s.startPlain(s.plainConfig("c", abc...), s.network.Transport("c")))
+		require.ErrorIs(t, s.adopt("c", 2), raft.ErrDataDirInUse)
+		require.NoError(t, s.plain["c"].Stop(t.Context()))
+		flipIn(t, s.nodeDir("c"), ".snap", "in a snapshot")
+		require.ErrorIs(t, s.adopt("c", 2), raft.ErrCorrupt)
+		require.NoError(t, os.WriteFile(s.nodeDir("c")+"/repair.moving", nil, 0o600))
+		require.ErrorIs(t, s.adopt("c", 2), raft.ErrChangeInProgress)
+		require.NoDirExists(t, s.hostDir("c"))
+	})
+}
+
+func TestAdoptionTakesOrdinaryPaths(t *testing.T) {
+	root := t.TempDir()
+	t.Chdir(root)
+	inSite(t, root, options{}, func(t *testing.T, s *site) {
+		want := s.runPlain("a")
+		require.NoError(t, raft.AdoptDataDir("new/../deep/er/", "./node-a/", 0))
+		require.NoError(t, os.Rename("deep/er", "host-a"))
+		require.NoError(t, s.adopt("a", 0), "the host is recognized under another name")
+		s.start("a")
+		require.Equal(t, want, s.awaitEqual(0, "a"))
+	})
+}
+
+func TestAdoptionAfterADeletion(t *testing.T) {
+	inTempSite(t, options{}, func(t *testing.T, s *site) {
+		want := s.runPlain("a")
+		older := filepath.Join(s.root, "older")
+		require.NoError(t, os.CopyFS(older, os.DirFS(s.nodeDir("a"))))
+		s.start("a")
+		s.create("a", 1, "a")
+		s.propose(1, "of the deleted replica")
+		s.remove("a", 1)
+		s.stop("a")
+		require.NoError(t, s.adopt("a", 1))
+		s.start("a")
+		require.Equal(t, want, s.awaitEqual(1, "a"))
+		s.remove("a", 1)
+		s.stop("a")
+		require.ErrorIs(t, s.adopt("a", 1), raft.ErrInvalidChange)
+		require.ErrorIs(t, raft.AdoptDataDir(s.hostDir("a"), older, 1), raft.ErrOtherDisk)
+	})
+}
+
+func TestClusterConvertsMemberByMemberUnderLoad(t *testing.T) {
+	addresses := testenv.FreeAddresses(t, abc...)
+	s := newSite(t, t.TempDir(), options{
+		configure: func(c *raft.HostConfig) { c.Address, c.SnapshotEntries, c.TrailingEntries = addresses[c.ID], 100, 50 },
+		connect:   func(raft.Config) raft.Transport { return raft.NewTCPTransport(nil, electionTimeout) },
+	})
+	var nodes [3]atomic.Pointer[raft.Node]
+	for i, id := range abc {
+		config := s.plainConfig(id)
+		config.Address, config.Peers, config.SnapshotEntries, config.TrailingEntries = addresses[id], addresses, 100, 50
+		require.NoError(t, s.startPlain(config, raft.NewTCPTransport(addresses, electionTimeout)))
+		nodes[i].Store(s.plain[id])
+	}
+
+	var acknowledged [len(nodes)][]string
+	var writes atomic.Int64
+	var writers sync.WaitGroup
+	ctx, endLoad := context.WithCancel(t.Context())
+	defer writers.Wait()
+	defer endLoad()
+	for i := range nodes {
+		writers.Go(func() {
+			for n := 0; ctx.Err() == nil; n++ {
+				command := fmt.Sprint(i, " ", n)
+				if _, err := nodes[i].Load().Propose(ctx, []byte(command)); err != nil {
+					time.Sleep(time.Millisecond)
+					continue
+				}
+				acknowledged[i] = append(acknowledged[i], command)
+				writes.Add(1)
+			}
+		})
+	}
+	awaitWrites := func() {
+		want := writes.Load() + 60
+		s.eventually("more writes are acknowledged", func() bool { return writes.Load() >= want })
+	}
+	for i, id := range abc {
+		awaitWrites()
+		require.NoError(t, s.plain[id].Stop(s.context()))
+		require.NoError(t, s.adopt(id, 0))
+		awaitWrites()
+		s.start(id)
+		nodes[i].Store(s.node(id, 0))
+		s.eventually("the replica leads plain nodes", func() bool {
+			for j := range nodes {
+				if n := nodes[j].Load(); n.Leader().IsSelf {
+					return j == i || n.TransferLeadership(s.context(), id) == nil
+				}
+			}
+			return false
+		})
+	}
+	awaitWrites()
+	endLoad()
+	writers.Wait()
+	s.propose(0, "last") // after those whose outcome is unknown
+	applied := s.awaitEqual(0, abc...)
+	for _, commands := range acknowledged {
+		kept := slices.DeleteFunc(slices.Clone(applied), func(command string) bool { return !slices.Contains(commands, command) })
+		require.Equal(t, commands, kept)
+	}
+}
