@@ -142,7 +142,10 @@ func survivingCore(storage store.Storage) (*core.Core, error) {
 		return nil, fmt.Errorf("%w: no node has ever run on it", proto.ErrNoData)
 	}
 	hard := state.HardState
-	c, err := core.New(core.Settings{ID: hard.ID, Fingerprint: hard.Fingerprint, Incarnation: hard.Incarnation, ElectionTimeout: 1}, state, 0, 0)
+	c, err := core.New(core.Settings{
+		ID: hard.ID, Fingerprint: hard.Fingerprint, Incarnation: hard.Incarnation, ElectionTimeout: 1,
+		Join: len(hard.Configurations) == 0, // it waits to be added
+	}, state, 0, 0)
 	if err != nil {
 		return nil, err
 	}

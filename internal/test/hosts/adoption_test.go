@@ -244,6 +244,25 @@ func TestAdoptionAfterADeletion(t *testing.T) {
 	})
 }
 
+func TestAdoptedReplicaFoundsNoGroup(t *testing.T) {
+	inTempSite(t, options{}, func(t *testing.T, s *site) {
+		config := s.plainConfig("a")
+		config.Join = true
+		require.NoError(t, s.startPlain(config, s.network.Transport("a")))
+		require.NoError(t, s.plain["a"].Stop(t.Context()))
+		_, err := raft.RecoverCluster(s.nodeDir("a"), member("a"))
+		require.ErrorIs(t, err, raft.ErrInvalidChange, "it waits to be added")
+		require.NoError(t, s.adopt("a", 1))
+		s.start(abc...)
+		require.NoError(t, s.node("a", 1).Stop(t.Context()))
+		for _, id := range abc {
+			s.create(id, 1, abc...)
+		}
+		time.Sleep(convergeTime)
+		require.Empty(t, s.leaderNow(1))
+	})
+}
+
 func TestClusterConvertsMemberByMemberUnderLoad(t *testing.T) {
 	addresses := testenv.FreeAddresses(t, abc...)
 	s := newSite(t, t.TempDir(), options{
