@@ -107,7 +107,7 @@ func (n *Node) TransferLeadership(ctx context.Context, to NodeID) error {
 // handOver transfers leadership before this node stops, if it leads and another voter can take
 // over.
 func (n *Node) handOver(ctx context.Context) {
-	if n.Status().Role != Leader {
+	if ctx.Err() != nil || n.Status().Role != Leader {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*n.config.ElectionTimeout+time.Second)
