@@ -23,6 +23,7 @@ var rewrite = flag.Bool("rewrite", false, "write the files under testdata anew")
 func TestMain(m *testing.M) {
 	core.CheckInvariants = testenv.Full()
 	testenv.Begin()
+	allTests = testsOf(m)
 	os.Exit(m.Run())
 }
 

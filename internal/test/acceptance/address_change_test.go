@@ -30,7 +30,7 @@ type movingCluster struct {
 func newMovingCluster(t *testing.T) *movingCluster {
 	m := &movingCluster{t: t, network: testenv.NewPipeNetwork(), storages: map[raft.NodeID]raft.Storage{}, configure: func(*raft.Config) {}}
 	for id := range foundingAddresses {
-		m.storages[id] = raft.NewMemoryStorage()
+		m.storages[id] = newDisk()
 	}
 	return m
 }
@@ -40,11 +40,10 @@ func (m *movingCluster) start(id raft.NodeID, peers map[raft.NodeID]string) *raf
 	config := raft.NewConfig(id, peers[id], peers)
 	config.Storage = m.storages[id]
 	m.configure(&config)
-	node, err := raft.NewNode(config, new(counting), overPipes(m.network, peers[id], peers))
-	require.NoError(m.t, err)
-	go node.Run(m.t.Context())
-	m.t.Cleanup(func() { _ = node.Stop(m.t.Context()); <-node.Done() })
-	return node
+	awaitEmptyHosts(m.t)
+	p := startProcess(m.t, config, new(counting), overPipes(m.network, peers[id], peers))
+	m.t.Cleanup(func() { p.kill(); <-p.ended })
+	return p.node
 }
 
 // awaitLeader waits until one of the nodes leads.
@@ -144,7 +143,7 @@ func (m *movingCluster) startOpen(name string) (a, b, c *raft.Node) {
 // startEmpty starts a node with an empty disk that asks peers to add it.
 func (m *movingCluster) startEmpty(id raft.NodeID, address string, peers map[raft.NodeID]string) *raft.Node {
 	m.configure = func(c *raft.Config) {
-		c.Storage, c.Join, c.ForwardAll, c.Peers = raft.NewMemoryStorage(), true, true, peers
+		c.Storage, c.Join, c.ForwardAll, c.Peers = newDisk(), true, true, peers
 	}
 	return m.start(id, map[raft.NodeID]string{id: address})
 }

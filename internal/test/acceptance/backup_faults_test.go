@@ -127,7 +127,7 @@ func TestSlowBackupsUseOneTemporaryFile(t *testing.T) {
 				synctest.Wait()
 			}
 			_, fast := c.node("a").Backup(t.Context(), io.Discard)
-			files, _ := filepath.Glob(c.config("a").DataDir + "/snapshots/*.tmp")
+			files, _ := filepath.Glob(c.replicaDir("a") + "/snapshots/*.tmp")
 			close(release)
 			clients.Wait()
 			require.NoError(t, fast)

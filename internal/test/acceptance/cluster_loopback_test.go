@@ -28,6 +28,7 @@ type loopback[M raft.StateMachine] struct {
 type loopbackMember[M any] struct {
 	*raft.Node
 	machine M
+	ended   <-chan struct{} // closed once its address and its directory are free
 }
 
 func startLoopback[M raft.StateMachine](t testing.TB, timeout time.Duration, prepare func(*raft.Config) M) *loopback[M] {
@@ -35,22 +36,22 @@ func startLoopback[M raft.StateMachine](t testing.TB, timeout time.Duration, pre
 	c := &loopback[M]{t: t, dir: t.TempDir(), ids: ids, peers: freeAddresses(t, ids...), timeout: timeout, prepare: prepare}
 	for _, id := range ids {
 		c.start(id)
-		t.Cleanup(func() { require.NoError(t, c.member(id).Stop(context.Background())) })
+		t.Cleanup(func() { <-c.member(id).ended })
 	}
 	return c
 }
 
 // start starts a node on its data directory, with a new state machine.
 func (c *loopback[M]) start(id raft.NodeID) {
+	awaitEmptyHosts(c.t)
 	listener, err := net.Listen("tcp", c.peers[id])
 	require.NoError(c.t, err)
 	config := raft.NewConfig(id, c.peers[id], c.peers)
 	config.DataDir = filepath.Join(c.dir, string(id))
 	machine := c.prepare(&config)
-	node, err := raft.NewNode(config, machine, raft.NewTCPTransport(c.peers, c.timeout, raft.WithListener(listener)))
-	require.NoError(c.t, err)
-	go node.Run(c.t.Context()) // ends with the test, without waiting for a handover
-	c.members.Store(id, loopbackMember[M]{node, machine})
+	p := startProcess(c.t, config, machine, raft.NewTCPTransport(c.peers, c.timeout, raft.WithListener(listener)))
+	context.AfterFunc(c.t.Context(), p.kill) // it ends with the test, without waiting for a handover
+	c.members.Store(id, loopbackMember[M]{p.node, machine, p.ended})
 }
 
 func (c *loopback[M]) member(id raft.NodeID) loopbackMember[M] {

@@ -218,7 +218,7 @@ func (c *cluster) requireLasting(commands ...string) {
 func (c *cluster) requireOnlySnapshots(id raft.NodeID) {
 	c.t.Helper()
 	synctest.Wait()
-	files, err := os.ReadDir(c.config(id).DataDir + "/snapshots")
+	files, err := os.ReadDir(c.replicaDir(id) + "/snapshots")
 	require.NoError(c.t, err)
 	for _, file := range files {
 		require.True(c.t, strings.HasSuffix(file.Name(), ".snap"), "%s has the file %s", id, file.Name())

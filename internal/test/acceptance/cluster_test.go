@@ -47,14 +47,11 @@ type clusterOptions struct {
 
 // member is the current run of a node, and the disk that outlives it.
 type member struct {
+	*process
 	id      raft.NodeID
 	disk    *disk
-	node    *raft.Node
 	machine raft.StateMachine
-	kill    context.CancelFunc
-	joins   bool          // sets Config.Join
-	ended   chan struct{} // closed when Run has returned
-	err     error         // what Run returned, once ended
+	joins   bool // sets Config.Join
 }
 
 // bubble runs a test in a bubble of virtual time.
@@ -78,7 +75,15 @@ func startCluster(t *testing.T, n int, options clusterOptions) *cluster {
 	c := newCluster(t, n, options)
 	c.start(c.ids...)
 	c.leader()
+	c.awaitFounders()
 	return c
+}
+
+// awaitFounders lets hosted founders finish asking for admission, which they may still do when the first leader is elected.
+func (c *cluster) awaitFounders() {
+	if isHosted(c.t) {
+		time.Sleep(2 * electionTimeout)
+	}
 }
 
 func (c *cluster) addresses() map[raft.NodeID]string {
@@ -96,7 +101,7 @@ func addressOf(id raft.NodeID) string { return "address of " + string(id) }
 // add gives the cluster a node with an empty disk, and does not start it.
 func (c *cluster) add(id raft.NodeID) *member {
 	c.ids = append(c.ids, id)
-	c.members[id] = &member{id: id, disk: newDisk()}
+	c.members[id] = &member{process: new(process), id: id, disk: newDisk()}
 	return c.members[id]
 }
 
@@ -118,7 +123,9 @@ func (c *cluster) config(id raft.NodeID) raft.Config {
 		config.Peers, config.Join = nil, true
 	}
 	config.HeartbeatInterval, config.ElectionTimeout = heartbeat, electionTimeout
-	config.Storage = c.members[id].disk
+	if config.Storage = c.members[id].disk; isHosted(c.t) {
+		config.SegmentBytes = 1 << 20 // the files are on the heap, which some tests measure
+	}
 	if c.options.configure != nil {
 		c.options.configure(&config)
 	}
@@ -128,8 +135,9 @@ func (c *cluster) config(id raft.NodeID) raft.Config {
 	return config
 }
 
-// build makes a node with its disk, a new transport and a new state machine.
-func (c *cluster) build(id raft.NodeID) *member {
+// parts returns what a node is made of: its configuration with its disk, a new state machine and a new transport.
+func (c *cluster) parts(id raft.NodeID) (raft.Config, raft.StateMachine, raft.Transport) {
+	awaitEmptyHosts(c.t)
 	m := c.members[id]
 	m.machine = newRecorder()
 	if c.options.machine != nil {
@@ -145,10 +153,28 @@ func (c *cluster) build(id raft.NodeID) *member {
 	if c.options.transport != nil {
 		transport = c.options.transport(transport)
 	}
-	node, err := raft.NewNode(config, m.machine, transport)
-	require.NoError(c.t, err)
-	m.node = node
-	return m
+	return config, m.machine, transport
+}
+
+// build makes a plain node that does not run yet.
+func (c *cluster) build(id raft.NodeID) *member {
+	config, machine, transport := c.parts(id)
+	c.members[id].process = newProcess(c.t, config, machine, transport)
+	return c.members[id]
+}
+
+// failStart starts a node that must not get as far as to serve, and returns it with the reason.
+func (c *cluster) failStart(id raft.NodeID) (*raft.Node, error) {
+	config, machine, transport := c.parts(id)
+	c.members[id].node = nil
+	if isHosted(c.t) {
+		p := startHosted(c.t, config, machine, transport)
+		defer time.AfterFunc(time.Hour, p.kill).Stop() // it has started after all
+		<-p.ended
+		return p.node, p.err
+	}
+	node := newProcess(c.t, config, machine, transport).node
+	return node, node.Start(c.t.Context())
 }
 
 // mayLoseDisk is for clusters in which a founding member comes back without its disk, and
@@ -165,17 +191,9 @@ func anyExit(*testing.T, raft.NodeID, error) {}
 // start builds and runs nodes. Each resumes from its disk.
 func (c *cluster) start(ids ...raft.NodeID) {
 	for _, id := range ids {
-		c.run(c.build(id))
+		config, machine, transport := c.parts(id)
+		c.members[id].process = startProcess(c.t, config, machine, transport)
 	}
-}
-
-func (c *cluster) run(m *member) {
-	ctx, cancel := context.WithCancel(context.Background())
-	m.kill, m.ended = cancel, make(chan struct{})
-	go func() {
-		defer close(m.ended)
-		m.err = m.node.Run(ctx)
-	}()
 }
 
 // stop calls Stop on one node after the other.
@@ -225,8 +243,9 @@ func (c *cluster) status(id raft.NodeID) raft.Status { return c.members[id].node
 func (c *cluster) applied(id raft.NodeID) []string {
 	return c.members[id].machine.(interface{ seen() []string }).seen()
 }
-func (c *cluster) isRunning(id raft.NodeID) bool { return c.members[id].node != nil }
-func (c *cluster) isLeader(id raft.NodeID) bool  { return c.status(id).Role == raft.Leader }
+func (c *cluster) replicaDir(id raft.NodeID) string { return replicaDirIn(c.t, c.config(id).DataDir) }
+func (c *cluster) isRunning(id raft.NodeID) bool    { return c.members[id].node != nil }
+func (c *cluster) isLeader(id raft.NodeID) bool     { return c.status(id).Role == raft.Leader }
 func (c *cluster) others(id raft.NodeID) []raft.NodeID {
 	return slices.DeleteFunc(slices.Clone(c.ids), func(other raft.NodeID) bool { return other == id })
 }
@@ -388,7 +407,8 @@ func startFilled(t *testing.T, n int, options clusterOptions) *cluster {
 // startWith starts some founding members, and has the first one lead.
 func (c *cluster) startWith(ids ...raft.NodeID) {
 	c.start(ids...)
-	if leader := c.leaderOf(ids...); leader != ids[0] {
+	leader := c.leaderOf(ids...)
+	if c.awaitFounders(); leader != ids[0] {
 		require.NoError(c.t, c.node(leader).TransferLeadership(c.t.Context(), ids[0]))
 		c.leaderOf(ids...)
 	}

@@ -95,7 +95,7 @@ func TestCopyWithADamagedSnapshotIsRepaired(t *testing.T) {
 		require.NoError(t, err)
 		staging := production.copyAs("staging")
 		staging.configure = repairingAtSite
-		names, _ := filepath.Glob(staging.dirs["c"] + "/snapshots/*.snap")
+		names, _ := filepath.Glob(staging.replicaDir("c") + "/snapshots/*.snap")
 		content, err := os.ReadFile(names[0])
 		require.NoError(t, err)
 		flipAt(t, names[0], bytes.LastIndex(content, []byte(`"production"`)))

@@ -16,7 +16,7 @@ import (
 
 func TestCopiesFormTheirOwnCluster(t *testing.T) {
 	t.Parallel()
-	for name, c := range sample(map[string]struct {
+	for name, c := range exceptOnHosts(t, sample(map[string]struct {
 		original, copied string
 		isOld            bool
 	}{
@@ -25,7 +25,7 @@ func TestCopiesFormTheirOwnCluster(t *testing.T) {
 		"name dropped":             {"production", "", false},
 		"another name after 0.2.0": {"production", "staging", true},
 		"name added after 0.2.0":   {"", "staging", true},
-	}, "another name") {
+	}, "another name"), "another name after 0.2.0", "name added after 0.2.0") {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				production := foundSite(t, c.original, c.isOld)
@@ -93,7 +93,7 @@ func TestCopyReplacesNoMemberThatIsDown(t *testing.T) {
 
 func TestClusterIsRenamedInPlace(t *testing.T) {
 	t.Parallel()
-	for name, isOld := range sample(map[string]bool{"recorded name": false, "after 0.2.0": true}, "recorded name") {
+	for name, isOld := range exceptOnHosts(t, sample(map[string]bool{"recorded name": false, "after 0.2.0": true}, "recorded name"), "after 0.2.0") {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				s := foundSite(t, "first", isOld)

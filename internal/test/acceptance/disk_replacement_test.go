@@ -104,7 +104,7 @@ func TestMemberThatHasNotMovedYetIsFound(t *testing.T) {
 		nodes := []*raft.Node{m.start("a", foundingAddresses), m.start("b", foundingAddresses), m.start("c", foundingAddresses)}
 		awaitLeader(t, nodes...)
 		m.configure = func(c *raft.Config) {
-			c.Storage, c.Join, c.Peers = raft.NewMemoryStorage(), true, map[raft.NodeID]string{"a": "a:1", "b": "b:1"}
+			c.Storage, c.Join, c.Peers = newDisk(), true, map[raft.NodeID]string{"a": "a:1", "b": "b:1"}
 		}
 		d := m.start("d", map[raft.NodeID]string{"a": "a:1", "b": "b:1", "d": "d:1"})
 		idle(30 * time.Second)
@@ -138,7 +138,7 @@ func TestRemovedNodeFindsItsPeers(t *testing.T) {
 		for _, id := range []raft.NodeID{"e", "f", "g"} {
 			m.configure = func(c *raft.Config) {
 				admit(c)
-				c.Storage, c.Join, c.Peers = raft.NewMemoryStorage(), true, map[raft.NodeID]string{"a": "a:1", "b": "b:1"}
+				c.Storage, c.Join, c.Peers = newDisk(), true, map[raft.NodeID]string{"a": "a:1", "b": "b:1"}
 			}
 			nodes = append(nodes, m.start(id, map[raft.NodeID]string{"a": "a:1", "b": "b:1", id: string(id) + ":1"}))
 			time.Sleep(testenv.Size(convergeTime, 20*time.Second))
@@ -406,7 +406,7 @@ func TestNodeOfAnotherClusterEvictsNoMember(t *testing.T) {
 			require.NoError(t, c.Stop(t.Context()))
 			before := a.Status().ConfigurationIndex
 			m.configure = func(c *raft.Config) {
-				c.Cluster, c.Storage, c.Join, c.Peers = "staging", raft.NewMemoryStorage(), true, map[raft.NodeID]string{"b": "b:1"}
+				c.Cluster, c.Storage, c.Join, c.Peers = "staging", newDisk(), true, map[raft.NodeID]string{"b": "b:1"}
 			}
 			foreign := m.start("c", map[raft.NodeID]string{"c": address})
 			time.Sleep(10 * time.Second)

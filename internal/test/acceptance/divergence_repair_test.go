@@ -73,8 +73,8 @@ func TestMemberStoppedForDivergenceServesNothingAfterARepair(t *testing.T) {
 
 		c.checkExit(c.members["c"])
 		dropNewDisk(t, c.config("c").DataDir)
-		require.ErrorIs(t, c.build("c").node.Start(t.Context()), raft.ErrDiverged)
-		c.members["c"].node = nil
+		_, err := c.failStart("c")
+		require.ErrorIs(t, err, raft.ErrDiverged)
 	})
 }
 
@@ -148,7 +148,7 @@ func TestDurableStateIsWithheldAfterItsLogWasUnreadable(t *testing.T) {
 		c.injectFlaw("c")
 		c.stop("c")
 		c.corrupt("c", logFiles, "command 25")
-		require.NoError(t, os.Remove(filepath.Join(c.config("c").DataDir, "cluster")))
+		require.NoError(t, os.Remove(filepath.Join(c.replicaDir("c"), "cluster")))
 		c.restart("a", "b") // so no member remembers the divergence
 		var chunks atomic.Int64
 		c.network.Intercept(func(from, _ raft.NodeID, message any) raft.Verdict {

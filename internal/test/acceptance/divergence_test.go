@@ -231,9 +231,9 @@ func TestMemberThatStoppedOverDivergenceServesNothing(t *testing.T) {
 				c.awaitEnd("a")
 				require.ErrorIs(t, c.node("a").Err(), raft.ErrDiverged)
 				for range 2 {
-					node := c.build("a").node
-					require.ErrorIs(t, node.Start(t.Context()), raft.ErrDiverged)
-					_, err := node.Read(t.Context(), raft.ReadOptions{Level: raft.ReadLocal})
+					node, err := c.failStart("a")
+					require.ErrorIs(t, err, raft.ErrDiverged)
+					_, err = node.Read(t.Context(), raft.ReadOptions{Level: raft.ReadLocal})
 					require.ErrorIs(t, err, raft.ErrStopped)
 					_, err = node.Backup(t.Context(), new(bytes.Buffer))
 					require.ErrorIs(t, err, raft.ErrStopped)
@@ -252,7 +252,8 @@ func TestDivergenceIsOnDiskBeforeTheStop(t *testing.T) {
 		c.disk("b").slow(4 * electionTimeout) // the write of the mark is under way when b learns it
 		c.injectFlaw("b")
 		c.awaitEnd("b")
-		require.ErrorIs(t, c.build("b").node.Start(t.Context()), raft.ErrDiverged)
+		_, err := c.failStart("b")
+		require.ErrorIs(t, err, raft.ErrDiverged)
 	})
 }
 

@@ -2,16 +2,20 @@ package raft_test
 
 import (
 	"errors"
+	"path"
 	"sync"
 	"time"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/vfs"
 )
 
 // disk is a MemoryStorage that can be slow, hang and fail. It outlives the
 // nodes that it serves.
 type disk struct {
-	memory *raft.MemoryStorage
+	memory   *raft.MemoryStorage
+	files    *vfs.Memory // what a host uses instead
+	unsynced sync.Map    // the names of its segments that have a batch to sync
 
 	mu      sync.Mutex
 	delay   time.Duration // added to each write
@@ -28,7 +32,7 @@ type disk struct {
 
 var errDisk = errors.New("input/output error")
 
-func newDisk() *disk { return &disk{memory: raft.NewMemoryStorage()} }
+func newDisk() *disk { return &disk{memory: raft.NewMemoryStorage(), files: vfs.NewMemory()} }
 
 func (d *disk) Load() (raft.StorageState, error) {
 	d.mu.Lock()
@@ -40,6 +44,14 @@ func (d *disk) Load() (raft.StorageState, error) {
 }
 
 func (d *disk) Save(batch raft.SaveBatch) error {
+	if err := d.beforeWrite(); err != nil {
+		return err
+	}
+	return d.memory.Save(batch)
+}
+
+// beforeWrite applies the faults of a write.
+func (d *disk) beforeWrite() error {
 	d.mu.Lock()
 	d.saves++
 	delay, gate, fails := d.delay, d.gate, d.saves == d.failAt
@@ -58,10 +70,18 @@ func (d *disk) Save(batch raft.SaveBatch) error {
 	if fails {
 		return errDisk
 	}
-	return d.memory.Save(batch)
+	return nil
 }
 
 func (d *disk) Entries(first, last raft.Index, maxBytes int) (raft.Entries, error) {
+	if err := d.beforeRead(); err != nil {
+		return raft.Entries{}, err
+	}
+	return d.memory.Entries(first, last, maxBytes)
+}
+
+// beforeRead applies the faults of a read.
+func (d *disk) beforeRead() error {
 	d.mu.Lock()
 	d.reads++
 	gate, err := d.readGate, d.readErr
@@ -69,10 +89,27 @@ func (d *disk) Entries(first, last raft.Index, maxBytes int) (raft.Entries, erro
 	if gate != nil {
 		<-gate
 	}
-	if err != nil {
-		return raft.Entries{}, err
+	return err
+}
+
+// FileSystem makes a host keep its directory on this disk.
+func (d *disk) FileSystem() vfs.FS { return d.files }
+
+// beforeOperation applies the faults to the log of a host. A write is a sync of a batch, which lies behind the header of
+// its segment.
+func (d *disk) beforeOperation(op vfs.Op) error {
+	switch {
+	case path.Dir(op.Name) != hostDir:
+	case op.Kind == vfs.OpRead:
+		return d.beforeRead()
+	case op.Kind == vfs.OpWrite && op.Offset > 0:
+		d.unsynced.Store(op.Name, true)
+	case op.Kind == vfs.OpSync:
+		if _, hasBatch := d.unsynced.LoadAndDelete(op.Name); hasBatch {
+			return d.beforeWrite()
+		}
 	}
-	return d.memory.Entries(first, last, maxBytes)
+	return nil
 }
 
 func (d *disk) Snapshots() *raft.SnapshotStore { return d.memory.Snapshots() }

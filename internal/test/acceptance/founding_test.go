@@ -250,7 +250,7 @@ func TestAddressesAreIDs(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		m := newMovingCluster(t)
-		m.configure = func(c *raft.Config) { c.Storage, c.Join = raft.NewMemoryStorage(), true }
+		m.configure = func(c *raft.Config) { c.Storage, c.Join = newDisk(), true }
 		peers := map[raft.NodeID]string{"db1:7000": "db1:7000", "[fd00::1]:7000": "[fd00::1]:7000"}
 		leader := awaitLeader(t, m.start("db1:7000", peers), m.start("[fd00::1]:7000", peers))
 		_, err := leader.Propose(t.Context(), []byte("x"))

@@ -144,7 +144,7 @@ func TestImpostorReplacesNoMember(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		configured := leader.Status().ConfigurationIndex
 		m.configure = func(c *raft.Config) {
-			c.Storage, c.Join, c.Peers = raft.NewMemoryStorage(), true, map[raft.NodeID]string{"a": "a:1", "b": "b:1"}
+			c.Storage, c.Join, c.Peers = newDisk(), true, map[raft.NodeID]string{"a": "a:1", "b": "b:1"}
 		}
 		impostor := m.start("c", map[raft.NodeID]string{"a": "a:1", "b": "b:1", "c": "c:2"})
 		idle(time.Minute)

@@ -440,7 +440,7 @@ func TestRestoreOutlastsSnapshotsThatCannotBeWritten(t *testing.T) {
 				p := c.pauseRestore(committingDecision)
 				move := func(from, to string) {
 					for _, id := range failing {
-						require.NoError(t, os.Rename(c.config(id).DataDir+from, c.config(id).DataDir+to))
+						require.NoError(t, os.Rename(c.replicaDir(id)+from, c.replicaDir(id)+to))
 					}
 				}
 				move("/snapshots", "/away")

@@ -30,7 +30,7 @@ func (c *cluster) loseSnapshots(id raft.NodeID) {
 }
 
 func (c *cluster) removeSnapshots(id raft.NodeID) {
-	names, _ := filepath.Glob(filepath.Join(c.config(id).DataDir, snapshotFiles))
+	names, _ := filepath.Glob(filepath.Join(c.replicaDir(id), snapshotFiles))
 	require.NotEmpty(c.t, names)
 	for _, name := range names {
 		require.NoError(c.t, os.Remove(name))

@@ -3,6 +3,7 @@ package raft_test
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -142,9 +143,12 @@ func TestSlowReaderOfEventsLearnsHowManyItMissed(t *testing.T) {
 		term := c.status("a").Term
 		c.makeLeader("b")
 		cancel()
-		e := <-brief
+		e, fields := <-brief, map[string]string{}
+		if isHosted(t) {
+			fields["group"] = fmt.Sprint(testedGroup)
+		}
 		require.Equal(t, raft.Event{Time: e.Time, Node: "a", Level: "info", Action: "hand over leadership", Because: "it is to lead",
-			Peer: "b", Term: term, Fields: map[string]string{}}, e)
+			Peer: "b", Term: term, Fields: fields}, e)
 		for range brief { // until it is closed
 		}
 

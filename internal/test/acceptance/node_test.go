@@ -264,7 +264,7 @@ func TestA5CallsBeforeRunWaitForIt(t *testing.T) {
 		synctest.Wait()
 		require.Empty(t, waiting)
 
-		c.run(m)
+		m.run()
 		time.Sleep(convergeTime)
 		require.Len(t, waiting, 2)
 		// A node that does not lead yet when it takes them refuses them.
@@ -375,7 +375,7 @@ func TestStatusOfANodeThatStarts(t *testing.T) {
 		c := newCluster(t, 1, clusterOptions{})
 		m := c.build("a")
 		c.disk("a").stall()
-		c.run(m)
+		m.run()
 		synctest.Wait()
 		require.Contains(t, m.node.Status().Reason, "starting")
 		c.disk("a").resume()
@@ -457,7 +457,7 @@ func TestA6StartsAndStopsLeaveNothingBehind(t *testing.T) {
 			waiting := make(chan error, 1)
 			go func() { waiting <- propose(context.Background(), node) }()
 			leaders := node.WatchLeader(t.Context())
-			c.run(c.members["a"])
+			c.members["a"].run()
 			if want == nil {
 				c.leader()
 				c.propose("a", "work")

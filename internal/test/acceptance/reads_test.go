@@ -295,6 +295,9 @@ func TestHeartbeatsUnderWayAreBounded(t *testing.T) {
 			transport: func(inner raft.Transport) raft.Transport { return ignoresDeadlines{inner, &calls, &most, end} },
 		})
 		c.start(c.ids...)
+		if isHosted(t) {
+			time.Sleep(3 * c.config("a").ElectionTimeout) // founders with Join wait that long
+		}
 		c.eventually(3*time.Minute, "a leader", func() bool { return c.isLeader("a") || c.isLeader("b") })
 		const bound = 16                  // for each peer
 		time.Sleep(3 * bound * heartbeat) // as many are due

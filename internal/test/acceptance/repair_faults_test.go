@@ -280,7 +280,11 @@ func TestCallsEndDuringRepairsAndRestarts(t *testing.T) {
 					case n == 1:
 						c.restart(id)
 					case n < 5 && (id == "a" || id == "b"):
-						if names, _ := filepath.Glob(c.config(id).DataDir + "/*.wal"); len(names) > 0 && c.status(id).LastIndex > 0 &&
+						pattern := c.config(id).DataDir + "/*.wal"
+						if isHosted(t) { // damage to the header of its log would stop the host
+							pattern = c.replicaDir(id) + "/" + snapshotFiles
+						}
+						if names, _ := filepath.Glob(pattern); len(names) > 0 && c.status(id).LastIndex > 0 &&
 							c.status(id).Leader != "" {
 							flipAt(t, names[len(names)-1], 30)
 						}

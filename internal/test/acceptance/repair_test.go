@@ -31,7 +31,11 @@ func repairing(t *testing.T, more ...func(*raft.Config)) clusterOptions {
 
 // newestFile returns the last of a node's files that match a pattern.
 func (c *cluster) newestFile(id raft.NodeID, pattern string) string {
-	names, err := filepath.Glob(filepath.Join(c.config(id).DataDir, pattern))
+	dir := c.replicaDir(id)
+	if filepath.Ext(pattern) == ".wal" {
+		dir = c.config(id).DataDir
+	}
+	names, err := filepath.Glob(filepath.Join(dir, pattern))
 	require.NoError(c.t, err)
 	require.NotEmpty(c.t, names, pattern)
 	return names[len(names)-1]
@@ -69,10 +73,14 @@ func (c *cluster) corruptLastWrite(id raft.NodeID) {
 // awaitRepair waits until nodes are back from a repair, and requires that nothing is lost or applied twice.
 func (c *cluster) awaitRepair(had []string, ids ...raft.NodeID) {
 	c.t.Helper()
+	lastMoved := "begun"
+	if isHosted(c.t) {
+		lastMoved = "REASON" // the log stays in the host's files
+	}
 	for _, id := range ids {
-		dir := c.config(id).DataDir
+		dir := c.replicaDir(id)
 		c.eventually(3*time.Minute, "the repair of "+string(id), func() bool {
-			if _, err := os.Stat(dir + "/damaged/begun"); err != nil {
+			if _, err := os.Stat(dir + "/damaged/" + lastMoved); err != nil {
 				return false
 			}
 			tickets, _ := filepath.Glob(dir + "/repair*")
@@ -86,13 +94,17 @@ func (c *cluster) awaitRepair(had []string, ids ...raft.NodeID) {
 // requireStartFails starts a damaged node, which must fail without changing a file.
 func (c *cluster) requireStartFails(id raft.NodeID, because string) {
 	c.t.Helper()
-	before := readFiles(c.t, c.config(id).DataDir)
-	m := c.build(id)
-	err := m.node.Start(c.t.Context())
-	m.node = nil
+	dir := c.replicaDir(id) // a host goes on to write to its log
+	before := readFiles(c.t, dir)
+	_, err := c.failStart(id)
 	require.ErrorAs(c.t, err, new(*raft.CorruptError))
 	require.ErrorContains(c.t, err, because)
-	require.Equal(c.t, before, readFiles(c.t, c.config(id).DataDir))
+	after := readFiles(c.t, dir)
+	if isHosted(c.t) { // only a repair locks the directory of a replica
+		delete(before, filepath.Join(dir, "LOCK"))
+		delete(after, filepath.Join(dir, "LOCK"))
+	}
+	require.Equal(c.t, before, after)
 }
 
 const logFiles, snapshotFiles = "*.wal", "snapshots/*.snap"
@@ -100,7 +112,7 @@ const logFiles, snapshotFiles = "*.wal", "snapshots/*.snap"
 func TestD30DamageIsRepaired(t *testing.T) {
 	t.Parallel()
 	places := sample(map[string]raft.NodeID{"on the leader": "a", "on a follower": "b", "at the start": "c"}, "on the leader", "at the start")
-	for name, damage := range sample(map[string]func(c *cluster, id raft.NodeID){
+	for name, damage := range exceptOnHosts(t, sample(map[string]func(c *cluster, id raft.NodeID){
 		"an entry":                  func(c *cluster, id raft.NodeID) { c.corrupt(id, logFiles, "command 25") },
 		"the header of the log":     func(c *cluster, id raft.NodeID) { flipAt(c.t, c.newestFile(id, logFiles), 30) },
 		"the version of the log":    func(c *cluster, id raft.NodeID) { flipAt(c.t, c.newestFile(id, logFiles), 10) },
@@ -108,7 +120,7 @@ func TestD30DamageIsRepaired(t *testing.T) {
 		"a snapshot":                func(c *cluster, id raft.NodeID) { c.corrupt(id, snapshotFiles, "command 5") },
 		"the version of a snapshot": func(c *cluster, id raft.NodeID) { flipAt(c.t, c.newestFile(id, snapshotFiles), 10) },
 		"a lost snapshot":           func(c *cluster, id raft.NodeID) { require.NoError(c.t, os.Remove(c.newestFile(id, snapshotFiles))) },
-	}, "an entry", "a snapshot") {
+	}, "an entry", "a snapshot"), "the header of the log", "the version of the log", "a lost log") { // these stop a host
 		for when, id := range places {
 			t.Run(name+" "+when, func(t *testing.T) {
 				bubble(t, func(t *testing.T) {
@@ -252,7 +264,7 @@ func TestDamageIsFoundWithoutScrubbing(t *testing.T) {
 
 func TestRepairIsRefused(t *testing.T) {
 	t.Parallel()
-	for because, prepare := range sample(map[string]func(c *cluster, allowed *bool){
+	for because, prepare := range exceptOnHosts(t, sample(map[string]func(c *cluster, allowed *bool){
 		"no leader has called":  func(c *cluster, _ *bool) { c.stop("b"); time.Sleep(convergeTime) },
 		"c may not join":        func(_ *cluster, allowed *bool) { *allowed = false },
 		"the leader's own copy": func(c *cluster, _ *bool) { c.corrupt("a", logFiles, "command 9") },
@@ -266,7 +278,7 @@ func TestRepairIsRefused(t *testing.T) {
 			require.NoError(c.t, os.RemoveAll(c.config("c").DataDir))
 			require.NoError(c.t, os.Rename(twin.config("c").DataDir, c.config("c").DataDir))
 		},
-	}, "no leader has called", "c may not join") {
+	}, "no leader has called", "c may not join"), "this is the storage of node b") { // that host does not start
 		t.Run(because, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				allowed := true

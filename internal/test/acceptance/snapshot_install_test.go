@@ -504,7 +504,7 @@ func TestD17DamagedSnapshotIsNotSpread(t *testing.T) {
 			_, err := c.node(id).TakeSnapshot(t.Context())
 			require.NoError(t, err)
 		}
-		name := snapshotsIn(t, c.config(leader).DataDir)[0]
+		name := snapshotsIn(t, c.replicaDir(leader))[0]
 		flipAt(t, name, 500)
 		sent := c.chunksTo(behind)
 		c.start(behind)

@@ -120,7 +120,7 @@ func TestA5TakeSnapshotBeforeThereIsAnything(t *testing.T) {
 		}()
 		ctx, cancel := context.WithTimeout(t.Context(), electionTimeout)
 		defer cancel()
-		c.run(a)
+		a.run()
 		_, err := a.node.TakeSnapshot(ctx)
 		require.NoError(t, err, "the first configuration is applied")
 		require.EqualValues(t, 1, receive(t, taken, "the index"))
@@ -290,7 +290,7 @@ func TestS12DamagedSnapshotInADirectory(t *testing.T) {
 				}
 				c.propose("a", "the end")
 				c.kill("a")
-				dir := c.config("a").DataDir
+				dir := c.replicaDir("a")
 				names := snapshotsIn(t, dir)
 				require.Len(t, names, 2)
 				flipAt(t, names[0], 200)

@@ -29,6 +29,14 @@ type volumeCluster struct {
 	version  int
 }
 
+// hostVolume makes a host keep its directory on a volume.
+type hostVolume struct {
+	raft.Storage
+	files vfs.FS
+}
+
+func (v hostVolume) FileSystem() vfs.FS { return v.files }
+
 const (
 	volumeBytes = 2 << 20
 	valueBytes  = 4 << 10
@@ -52,9 +60,13 @@ func startOnVolumes(t *testing.T, n int, options clusterOptions) *volumeCluster 
 			c.volumes[id] = vfs.NewMemory()
 			c.volumes[id].SetCapacity(volumeBytes)
 		}
+		if config.ForwardProposals = true; isHosted(t) {
+			config.Storage = hostVolume{files: c.volumes[id]}
+			return
+		}
 		storage, err := store.OpenDiskStorage(c.volumes[id], "data", wal.Options{Prewrite: true, KeepsReserve: true})
 		require.NoError(t, err)
-		c.storages[id], config.Storage, config.ForwardProposals = storage, storage, true
+		c.storages[id], config.Storage = storage, storage
 	}
 	c.cluster = startCluster(t, n, options)
 	c.makeLeader("a")
@@ -66,7 +78,9 @@ func (c *volumeCluster) cutPower(ids ...raft.NodeID) {
 	for _, id := range ids {
 		left := c.volumes[id].CrashClone(vfs.CrashLose, 0)
 		c.kill(id)
-		require.NoError(c.t, c.storages[id].Abandon())
+		if !isHosted(c.t) {
+			require.NoError(c.t, c.storages[id].Abandon())
+		}
 		c.volumes[id] = left
 		delete(c.storages, id)
 	}
@@ -116,6 +130,10 @@ func (c *volumeCluster) awaitRoom() {
 }
 
 func (c *volumeCluster) snapshotFiles(id raft.NodeID) int {
+	if isHosted(c.t) {
+		names, _ := c.volumes[id].List(replicaDirIn(c.t, hostDir) + "/snapshots") // the first snapshot makes the directory
+		return len(slices.DeleteFunc(names, func(name string) bool { return !strings.HasSuffix(name, ".snap") }))
+	}
 	return len(store.SnapshotsOf(c.storages[id]).Files.List())
 }
 
