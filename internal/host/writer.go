@@ -19,7 +19,7 @@ type writer struct {
 	turn    chan struct{}
 	taken   []*save // the rest belongs to the holder
 	changes []wal.Change
-	crowd   int   // 16 times the saves in a write, as a moving average
+	crowd   int   // for how many more writes the host counts as busy
 	closed  error // why nothing is written any more
 
 	measuring chan struct{} // held while the room of the log is measured
@@ -31,9 +31,6 @@ type writer struct {
 
 // maxWriteBytes bounds the entries of one write, so that a vote does not wait long. One save is always taken.
 const maxWriteBytes = 4 << 20
-
-// busySaves is how many saves the writes of a busy host have on average, at least.
-const busySaves = 2
 
 // save is the one write that a tenant may have under way.
 type save struct {
@@ -146,10 +143,7 @@ func (h *Host) writeOnce() bool {
 		}
 		w.syncs.Time(h.env.Now()-began, 1)
 	}
-	w.crowd += 2*min(len(w.taken), 2*busySaves) - w.crowd/8
-	if isBusy := w.crowd >= 16*busySaves; isBusy != h.IsBusy() {
-		h.Budgets.IsBusy.Store(isBusy)
-	}
+	h.noteSaves(len(w.taken))
 	for i, s := range w.taken {
 		done, err := s.done, s.encoder.End(s.batch, cmp.Or(w.closed, w.changes[i].Err))
 		s.batch, s.change = proto.SaveBatch{}, wal.Change{}
@@ -158,6 +152,22 @@ func (h *Host) writeOnce() bool {
 	clear(w.changes)
 	clear(w.taken)
 	return true
+}
+
+// A host is busy from a write with busySaves on, until it has made busyWrites with fewer.
+const (
+	busySaves  = 3
+	busyWrites = 16
+)
+
+func (h *Host) noteSaves(saves int) {
+	w := &h.writer
+	if w.crowd = max(0, w.crowd-1); saves >= busySaves {
+		w.crowd = busyWrites
+	}
+	if isBusy := w.crowd > 0; isBusy != h.IsBusy() {
+		h.Budgets.IsBusy.Store(isBusy)
+	}
 }
 
 // takeSaves moves saves from the queue into the next write.

@@ -212,6 +212,7 @@ func TestBusyHostSavesMessages(t *testing.T) {
 	inBubble(t, 3, options{open: counters}, func(t *testing.T, f *fleet) {
 		groups := f.found(24)
 		terms := f.terms(groups)
+		time.Sleep(3 * electionTimeout) // notices are prompt for a while after the founders' calls
 		f.slowDisks(3 * time.Millisecond)
 		var notices, heartbeats atomic.Int64
 		f.network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
@@ -234,7 +235,7 @@ func TestBusyHostSavesMessages(t *testing.T) {
 		}
 		load.Wait()
 		usual := float64(2*len(groups)) * float64(time.Since(began)) / float64(heartbeat)
-		require.Less(t, notices.Load(), int64(len(groups)*commands/4), "a node would send two for each command")
+		require.Less(t, notices.Load(), int64(len(groups)*commands/10), "a node would send two for each command")
 		require.InDelta(t, usual/2, heartbeats.Load(), usual/6)
 		time.Sleep(heartbeat + 10*time.Millisecond)
 		for _, group := range groups {
