@@ -225,7 +225,7 @@ func (d *Driver) handleSnapshotWritten(now time.Duration, e SnapshotWritten) {
 		d.snapshotFailed(now, e.Err)
 		return
 	}
-	p.wanted = false
+	p.wanted, p.retryAt = false, 0
 	d.core.noteSessionsIn(p.sessions)
 	d.core.snapshotTaken(e.ID)
 	d.compact(now, p.captured, e.Size)
