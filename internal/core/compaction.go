@@ -116,13 +116,23 @@ func (d *Driver) needsCapture(now time.Duration) bool {
 		return true
 	case d.syncsForRoom(now):
 		return true
-	case now < p.retryAt || d.applied <= d.core.snapshot.Index:
+	case d.pausesSnapshots(now) || d.applied <= d.core.snapshot.Index:
 		return false
 	case p.wanted:
 		return true
 	default:
 		return d.logIsLong() || d.isCompactionUrgent()
 	}
+}
+
+// pausesSnapshots reports whether the last snapshot has failed too recently for another. The pause is short for a replica
+// that takes no commands until it has one.
+func (d *Driver) pausesSnapshots(now time.Duration) bool {
+	retryAt := d.compaction.retryAt
+	if retryAt > 0 && d.exceedsLogShare() {
+		retryAt -= max(0, SnapshotRetryDelay-4*d.core.settings.ElectionTimeout)
+	}
+	return now < retryAt
 }
 
 // isAhead reports whether the state machine has more than the log or the sessions, after a repair.

@@ -38,3 +38,14 @@ func TestSnapshotThatSucceedsEndsThePauseAfterAFailedOne(t *testing.T) {
 	}
 	require.EqualValues(t, 21, r.core("b").snapshot.Index)
 }
+
+func TestReplicaThatRefusesCommandsTriesAgainSoonAfterAFailedSnapshot(t *testing.T) {
+	r := afterFailedSnapshot(t)
+	r.measureShare(true)
+	require.Zero(t, r.core("b").snapshot.Index, "it pauses")
+	r.measureShare(false)
+	r.pass(4 * r.core("b").settings.ElectionTimeout)
+	require.Zero(t, r.core("b").snapshot.Index, "a log that is only long waits for the whole pause")
+	r.measureShare(true)
+	require.EqualValues(t, 20, r.core("b").snapshot.Index)
+}
