@@ -3,13 +3,14 @@
 
 SIMULATION = ./internal/test/simulation
 # The packages that decide. The simulation must execute most of each of their files.
-DECIDING   = ./internal/core,./internal/procedure,./internal/replica
+DECIDING   = ./internal/core,./internal/procedure,./internal/replica,./internal/host
 
 GO           ?= go
 FUZZTIME     ?= 1m
 BENCH        ?= .
 HISTORIES    ?= 300
 RUNS         ?= 3000
+HOST_RUNS    ?= $(RUNS)
 FIRST_SEED   ?= 1
 STATES       ?= 1000000
 KILLROUNDS   ?= 10
@@ -41,7 +42,7 @@ one_test = mkdir -p bin && set -o pipefail && \
 	grep -q '^--- PASS: $(1) ' bin/$@.log
 
 .PHONY: all verify fix build format tidy vet vet-platforms staticcheck doc test test-full race nested nested-race \
-	simcover simulation lincheck explore fuzz kill replace releases bench bench-headline bench-peers mutants
+	simcover simulation simulation-nodes simulation-hosts lincheck explore fuzz kill replace releases bench bench-headline bench-peers mutants
 
 # Tests with deadlines fail on a machine that other checks keep busy.
 .NOTPARALLEL:
@@ -97,11 +98,19 @@ nested-race:
 # Checks that the simulation executes the code that decides. The profile stays, for go tool cover.
 simcover:
 	$(call one_test,TestSimulation,$(SIMULATION),-sim.seeds=$(RUNS) -coverpkg=$(DECIDING) -coverprofile=bin/simulation.out)
+	$(call one_test,TestHostSimulation,$(SIMULATION),-sim.seeds=$(HOST_RUNS) -coverpkg=$(DECIDING) -coverprofile=bin/hosts.out)
+	tail -n +2 bin/hosts.out >>bin/simulation.out
 	$(GO) run ./internal/test/simcover bin/simulation.out
 
 # Faster than simcover, because it takes no profile.
-simulation:
+simulation: simulation-nodes simulation-hosts
+
+simulation-nodes:
 	$(call one_test,TestSimulation,$(SIMULATION),-sim.first=$(FIRST_SEED) -sim.seeds=$(RUNS))
+
+# go test's limit of 20 minutes would end a long sweep.
+simulation-hosts:
+	$(call one_test,TestHostSimulation,$(SIMULATION),-sim.first=$(FIRST_SEED) -sim.seeds=$(HOST_RUNS) -timeout 0)
 
 # Checks the histories of simulated runs and of real processes. They stay, with a page for
 # each register that is not linearizable.
@@ -109,6 +118,7 @@ lincheck:
 	rm -rf bin/histories
 	mkdir -p bin/histories
 	$(FULL) $(GO) test -count=1 -timeout 10m -run '^TestSimulation$$' $(SIMULATION) -sim.seeds=$(HISTORIES) -sim.histories="$(CURDIR)/bin/histories"
+	$(FULL) $(GO) test -count=1 -timeout 10m -run '^TestHostSimulation$$' $(SIMULATION) -sim.seeds=$$(($(HISTORIES) / 5 + 1)) -sim.histories="$(CURDIR)/bin/histories"
 	$(call one_test,TestProcessesHealUnderLoad,./examples/kv_store,-healing 10s -history "$(CURDIR)/bin/histories/processes.jsonl")
 	cd internal/test/lincheck && $(GO) run . -html "$(CURDIR)/bin/histories" "$(CURDIR)/bin/histories"
 

@@ -62,6 +62,14 @@ func (p Probe) CapturedSnapshot() (proto.Index, bool) {
 	return p.d.compaction.captured.index, !p.d.comparison.viewing && p.d.compaction.copying == nil
 }
 
+// Transfers returns how many snapshots this node is sending.
+func (p Probe) Transfers() (count int) {
+	for _, peer := range p.d.core.peers {
+		count += int(proto.BoolToUint(peer.transfer != nil))
+	}
+	return count
+}
+
 // The members.
 
 func (p Probe) Configuration() proto.Configuration { return p.d.core.configuration }

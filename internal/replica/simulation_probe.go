@@ -37,6 +37,9 @@ func (p Probe) Gathered() []Command { return p.r.applier.commands }
 // PendingBytes returns what the queue of proposals counts against its bound.
 func (p Probe) PendingBytes() int { return p.r.Inbox.pending }
 
+// LastChunk returns when a replica on a host last accepted a chunk of a snapshot.
+func (p Probe) LastChunk() time.Duration { return p.r.share.lastChunk }
+
 // Readers returns how many readers have joined a group that gathers.
 func (p Probe) Readers(g *ReadGroup) int { return g.members }
 

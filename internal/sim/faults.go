@@ -63,26 +63,44 @@ const (
 	Race         // another operator wants something else at the same moment
 	Transfer     // leadership is handed over
 	Restore      // a backup replaces the state of the running cluster
-	FaultKinds   // how many there are
+	FaultKinds   // how many a cluster of plain nodes has
 )
 
-var faultNames = [FaultKinds]string{
+// Further kinds, for machines that host many groups. [Machines.Operate] begins and ends them.
+const (
+	CrashAtOperation FaultKind = FaultKinds + iota // a machine crashes at one of its next file operations
+	BadWrite                                       // a write fails
+	FullDisk                                       // another program fills the disk
+	CorruptRecords                                 // a bit flips that concerns all groups
+	RefuseOpen                                     // the application opens no replica
+	BlockApply                                     // the state machine of a group does not return
+	Flood                                          // a group gets more commands than it can take
+	Create                                         // an operator creates a replica, whether or not it exists
+	StopReplica                                    // an operator stops one
+	Recreate                                       // an operator stops one, deletes it, and creates it again
+	MoveReplica                                    // an operator moves one to another machine
+	HostFaultKinds                                 // how many kinds there are with these
+)
+
+var faultNames = [HostFaultKinds]string{
 	"isolate", "split", "one-way", "sever", "flap", "bad link", "bad network", "clog", "kill", "power cut", "blackout",
 	"pause", "freeze", "drift", "leap", "slow disk", "hung disk", "bad disk", "slow apply", "wipe", "ruin", "move", "move all", "misdirect",
 	"rot", "diverge", "backup",
 	"bad machine", "no files", "full streams", "false start",
 	"add learner", "add voter", "ensure", "promote", "demote", "remove", "remove leader",
 	"joint change", "replace all", "leave one", "race", "transfer", "restore",
+	"crash at an operation", "bad write", "full disk", "rot in records", "refuse to open", "block apply", "flood",
+	"create", "stop replica", "recreate", "move replica",
 }
 
 func (k FaultKind) String() string { return faultNames[k] }
 
-// byOperator reports whether the kind is an action of an operator.
+// byOperator reports whether faults of the kind go to [Machines.Operate].
 func (k FaultKind) byOperator() bool { return k >= AddLearner }
 
 // scope returns what faults of a kind hit. trace.js depends on the numbers.
 func (k FaultKind) scope() scope {
-	if k.byOperator() {
+	if k.byOperator() && k < FaultKinds {
 		return allNodes
 	}
 	switch k {
@@ -141,7 +159,7 @@ func (p Plan) String() string {
 }
 
 // profiles holds the mean duration of each kind of fault, and its rate per minute at full strength.
-var profiles = [FaultKinds]struct {
+var profiles = [HostFaultKinds]struct {
 	lasts  time.Duration
 	perMin float64
 }{
@@ -158,14 +176,26 @@ var profiles = [FaultKinds]struct {
 	FullStreams: {500 * time.Millisecond, 15}, BadStart: {300 * time.Millisecond, 15},
 	AddLearner: {0, 60}, AddVoter: {0, 120}, Ensure: {0, 120}, Promote: {0, 60}, Demote: {0, 30}, Remove: {0, 60}, RemoveLeader: {0, 40},
 	Joint: {0, 100}, ReplaceAll: {0, 40}, LeaveOne: {0, 50}, Race: {0, 40}, Transfer: {0, 80}, Restore: {0, 100},
+	CrashAtOperation: {500 * time.Millisecond, 100}, BadWrite: {0, 25}, FullDisk: {1500 * time.Millisecond, 120}, CorruptRecords: {0, 30},
+	RefuseOpen: {1500 * time.Millisecond, 60}, BlockApply: {2 * time.Second, 60}, Flood: {300 * time.Millisecond, 60},
+	Create: {0, 150}, StopReplica: {0, 60}, Recreate: {500 * time.Millisecond, 120}, MoveReplica: {0, 200},
 }
 
 // DrawPlan draws the faults of n nodes until a time. Each run has only some kinds, each at a random strength. This
 // also finds bugs that show only without a certain fault, or only with many of one kind.
 func DrawPlan(random *rand.Rand, n int, until time.Duration) Plan {
+	var kinds []FaultKind
+	for kind := range FaultKinds {
+		kinds = append(kinds, kind)
+	}
+	return DrawPlanOf(kinds, random, n, until)
+}
+
+// DrawPlanOf is DrawPlan for a choice of kinds.
+func DrawPlanOf(kinds []FaultKind, random *rand.Rand, n int, until time.Duration) Plan {
 	var plan Plan
 	often := 2 * random.Float64()
-	for kind := range FaultKinds {
+	for _, kind := range kinds {
 		if random.IntN(3) == 0 {
 			continue
 		}

@@ -1,5 +1,5 @@
 // Command simcover checks that the simulation executes the decision logic. It reads a cover profile
-// of TestSimulation, and fails if less than 85 % of the statements of a selected file were executed:
+// of TestSimulation and TestHostSimulation, and fails if less than 85 % of the statements of a selected file were executed:
 //
 //	make simcover
 package main
@@ -23,7 +23,7 @@ const (
 )
 
 // patterns select the files that the simulation must execute.
-var patterns = []string{"internal/core/*.go", "internal/procedure/*.go", "internal/replica/*.go"}
+var patterns = []string{"internal/core/*.go", "internal/procedure/*.go", "internal/replica/*.go", "internal/host/*.go"}
 
 func main() {
 	if len(os.Args) != 2 {
@@ -81,26 +81,32 @@ func check(out io.Writer, profile string) error {
 }
 
 // block is a line of a profile: file, range, number of statements, number of executions.
-var block = regexp.MustCompile(`^(.+):\d+\.\d+,\d+\.\d+ (\d{1,9}) (\d+)$`)
+var block = regexp.MustCompile(`^(.+):(\d+\.\d+,\d+\.\d+) (\d{1,9}) (\d+)$`)
 
-// parse returns the coverage of the files that have statements, by import path and name.
+// parse returns the coverage of the files that have statements, by import path and name. A block may appear
+// once for each test.
 func parse(profile string) (map[string]coverage, error) {
 	lines := strings.Split(strings.TrimSpace(profile), "\n")
 	if !strings.HasPrefix(lines[0], "mode: ") {
 		return nil, fmt.Errorf("the profile begins with %q, want its mode", lines[0])
 	}
 	files := map[string]coverage{}
+	isExecuted := map[[2]string]bool{} // by file and range
 	for i, line := range lines[1:] {
 		fields := block.FindStringSubmatch(line)
 		if fields == nil {
 			return nil, fmt.Errorf("line %d of the profile is %q, want a block", i+2, line)
 		}
-		statements, _ := strconv.Atoi(fields[2]) // at most nine digits
+		statements, _ := strconv.Atoi(fields[3]) // at most nine digits
 		if statements == 0 {
 			continue
 		}
-		c := files[fields[1]]
-		if c.all += statements; fields[3] != "0" {
+		c, place := files[fields[1]], [2]string{fields[1], fields[2]}
+		was, isKnown := isExecuted[place]
+		if !isKnown {
+			c.all += statements
+		}
+		if isExecuted[place] = was || fields[4] != "0"; isExecuted[place] != was {
 			c.executed += statements
 		}
 		files[fields[1]] = c

@@ -14,12 +14,13 @@ func blocks(name string, executed, missed int) string {
 	return fmt.Sprintf("%s:1.1,2.2 %d 7\n%[1]s:3.1,4.2 %[3]d 0\n", root+name, executed, missed)
 }
 
-var enough = "mode: count\n" + blocks("internal/core/log.go", 85, 15) + blocks("internal/replica/replica.go", 9, 1) + blocks("internal/replica/turn.go", 1, 0) + blocks("internal/procedure/procedure.go", 2, 0)
+var enough = "mode: count\n" + blocks("internal/core/log.go", 85, 15) + blocks("internal/replica/replica.go", 9, 1) + blocks("internal/replica/turn.go", 1, 0) +
+	blocks("internal/procedure/procedure.go", 2, 0) + blocks("internal/host/host.go", 1, 0)
 
 func TestOnlySelectedFilesCount(t *testing.T) {
 	var out strings.Builder
 	require.NoError(t, check(&out, enough+blocks("replication.go", 0, 9)+blocks("admin/page.go", 0, 9)+blocks("internal/core/event.go", 0, 0)))
-	require.Equal(t, 4, strings.Count(out.String(), "\n"))
+	require.Equal(t, 5, strings.Count(out.String(), "\n"))
 	require.Regexp(t, `internal/core/log.go +85.0 %, 85 of 100 statements`, out.String())
 }
 
@@ -31,8 +32,15 @@ func TestEveryFileBelowTheBoundIsListed(t *testing.T) {
 	require.NotContains(t, err.Error(), "internal/core/log.go")
 }
 
+func TestBlockCountsOnceIfAnyTestExecutesIt(t *testing.T) {
+	var out strings.Builder
+	again := root + "internal/core/log.go:1.1,2.2 85 0\n" + root + "internal/core/log.go:3.1,4.2 15 1\n"
+	require.NoError(t, check(&out, enough+again+again))
+	require.Regexp(t, `internal/core/log.go +100.0 %, 100 of 100 statements`, out.String())
+}
+
 func TestEveryPatternMustMatch(t *testing.T) {
-	for i, name := range []string{"internal/core/", "internal/procedure/", "internal/replica/"} {
+	for i, name := range []string{"internal/core/", "internal/procedure/", "internal/replica/", "internal/host/"} {
 		err := check(io.Discard, strings.ReplaceAll(enough, name, "internal/renamed/"))
 		require.ErrorContains(t, err, "matches no file")
 		require.ErrorContains(t, err, patterns[i])
@@ -41,5 +49,5 @@ func TestEveryPatternMustMatch(t *testing.T) {
 
 func TestWhatIsNoProfileIsRefused(t *testing.T) {
 	require.ErrorContains(t, check(io.Discard, ""), "want its mode")
-	require.ErrorContains(t, check(io.Discard, enough+root+"internal/core/log.go:5.1,6"), "line 10")
+	require.ErrorContains(t, check(io.Discard, enough+root+"internal/core/log.go:5.1,6"), "line 12")
 }

@@ -26,6 +26,15 @@ type location struct {
 	addressBook map[proto.NodeID]string
 }
 
+// updatePeers passes on the addresses that the replica has chosen.
+func (n *node) updatePeers(addresses map[proto.NodeID]string) {
+	if n.host != nil {
+		n.tenant.UpdatePeers(addresses)
+	} else {
+		n.addressBook = addresses
+	}
+}
+
 // find returns the node that a request to a member reaches. That may be another node, or a placeholder without a
 // process.
 func (n *node) find(id proto.NodeID) *node {
@@ -58,7 +67,7 @@ func (m injector) MoveAll() {
 
 // isFounded reports whether no founder still depends on its Peers to find the others.
 func (s *simulation) isFounded() bool {
-	return !s.settings.allJoin || !slices.ContainsFunc(s.nodes[:s.settings.nodes], func(n *node) bool { return n.last == 0 && !n.emptied })
+	return !s.settings.allJoin || !slices.ContainsFunc(s.nodes, func(n *node) bool { return s.peers[n.id] != "" && n.last == 0 && !n.emptied })
 }
 
 func (n *node) move() {

@@ -33,7 +33,7 @@ type client struct {
 }
 
 func startClient(s *simulation, number int) {
-	if s.name != "" {
+	if s.name != "" && s.twin != nil {
 		number += firstTwinClient
 	}
 	c := &client{simulation: s, number: number, random: s.world.Random(fmt.Sprint("client ", number))}

@@ -37,6 +37,8 @@ type simulation struct {
 	trace      *sim.Trace  // nil unless the run is recorded
 	twin       *simulation // a second cluster with the same ids and addresses, or nil
 
+	hosts *hostRun // nil unless this is the frame of a run of hosts
+
 	hasNewAddresses bool // see [simulation.restartWithAddresses]
 
 	jobRecords jobRecords
@@ -64,9 +66,9 @@ func newSimulation(seed uint64, plan sim.Plan) *simulation {
 	return s
 }
 
-// newCluster returns the machines of a cluster. The name separates its random numbers from those of its twin.
-func newCluster(w *sim.World, name string, settings runSettings) *simulation {
-	s := &simulation{
+// newEmptyCluster returns a cluster without machines. The name separates its random numbers from those of others.
+func newEmptyCluster(w *sim.World, name string, settings runSettings) *simulation {
+	return &simulation{
 		name: name, world: w, judge: sim.NewJudge(), oracle: sim.NewOracle(),
 		peers: map[proto.NodeID]string{}, listeners: map[string]*node{}, directory: map[proto.NodeID]string{},
 		members: memberRecords{
@@ -76,7 +78,15 @@ func newCluster(w *sim.World, name string, settings runSettings) *simulation {
 		stepsSeen: map[replica.TaskStep]bool{}, stepCounts: map[string]int{},
 		random: w.Random(name + "machines"), settings: settings,
 	}
-	s.network = w.NewNetwork(s.settings.nodes+spareNodes, sim.Quality{Delay: 50 * time.Microsecond, Jitter: time.Millisecond})
+}
+
+// goodLink is the quality of a link without faults.
+var goodLink = sim.Quality{Delay: 50 * time.Microsecond, Jitter: time.Millisecond}
+
+// newCluster returns the machines of a cluster.
+func newCluster(w *sim.World, name string, settings runSettings) *simulation {
+	s := newEmptyCluster(w, name, settings)
+	s.network = w.NewNetwork(s.settings.nodes+spareNodes, goodLink)
 	for i := range s.settings.nodes + spareNodes {
 		id := proto.NodeID('a' + rune(i))
 		founds := i < s.settings.nodes
@@ -104,6 +114,9 @@ func newCluster(w *sim.World, name string, settings runSettings) *simulation {
 
 // run simulates both phases, and returns the first broken invariant, or nil.
 func (s *simulation) run() error {
+	if s.hosts != nil {
+		return s.hosts.run()
+	}
 	clusters := []*simulation{s}
 	if s.twin != nil {
 		clusters = append(clusters, s.twin)
@@ -170,7 +183,10 @@ func (s *simulation) leader() (leader *node) {
 }
 
 func (s *simulation) String() string {
-	text := fmt.Sprintf("at %v", s.world.Now())
+	if s.hosts != nil {
+		return s.hosts.describe()
+	}
+	text := fmt.Sprintf("%sat %v", s.name, s.world.Now())
 	for _, n := range s.nodes {
 		if !n.inUse {
 			continue

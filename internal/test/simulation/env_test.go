@@ -21,7 +21,7 @@ func (e env) Now() time.Duration { return e.n.clock.Now() }
 func (e env) Wake()              { e.n.wake() }
 func (e env) Random() uint64     { return e.n.salts.Uint64() | 1 }
 
-func (e env) UpdatePeers(addresses map[proto.NodeID]string) { e.n.addressBook = addresses }
+func (e env) UpdatePeers(addresses map[proto.NodeID]string) { e.n.updatePeers(addresses) }
 func (e env) CloseStream(peer proto.NodeID)                 { e.n.closeStream(peer) }
 
 func (e env) CloseStreams() {
@@ -136,13 +136,15 @@ func (n *node) runInProcess(j replica.Job) {
 func (e env) Call(_ context.Context, a procedure.AskPeer, done func(*proto.ForwardResponse, error)) {
 	n, process, peer := e.n, e.n.process, a.Request.To
 	if a.Address != "" {
-		n.addressBook = map[proto.NodeID]string{peer: a.Address}
+		n.updatePeers(map[proto.NodeID]string{peer: a.Address})
 	}
 	a.Timeout = min(a.Timeout, 60*electionTimeout) // a connection that loses a message breaks in the end
 	to := n.find(peer)
 	arrive := func(b []byte, respond proto.Responder) {
 		request := mustDecode[proto.ForwardRequest](b)
-		to.replica.Receive(request, to.forwardResponder(request, a.Timeout, respond))
+		if respond, isAdmitted := to.admitForwarded(request, respond); isAdmitted {
+			to.replica.Receive(request, to.forwardResponder(request, a.Timeout, respond))
+		}
 	}
 	n.carry(to, a.Request, a.Timeout, arrive, func(b []byte, err error) {
 		switch {

@@ -66,7 +66,7 @@ func (n *node) freeDisk() {
 	}
 	capacity := n.settings.volumeBytes
 	for name, content := range n.disk.Files() {
-		if strings.HasPrefix(name, "data/damaged/") {
+		if strings.Contains(name, "/damaged/") {
 			capacity += int64(len(content))
 		}
 	}
@@ -88,7 +88,7 @@ func (n *node) countRefusal(err error, kind string) {
 	if !errors.Is(err, proto.ErrDiskFull) {
 		return
 	}
-	if n.world.Count(kind); n.settings.volumeBytes == 0 {
+	if n.world.Count(kind); n.settings.volumeBytes == 0 && (n.host == nil || n.host.sizes.logBytes == amplyBytes) {
 		n.judge.Failf("only full disks refuse calls", "%s: %v", n.id, err)
 	}
 }

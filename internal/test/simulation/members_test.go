@@ -213,15 +213,19 @@ func (s *simulation) changing() bool {
 
 // leave handles a process that stops because it was removed. An operator restarts it once it is a member again.
 func (n *node) leave() {
+	n.checkRemoval()
+	n.retired = !n.mayBelong(n)
+	n.joins = n.joins || n.ticket != nil // as the error advises
+	n.world.After(electionTimeout, n.comeBack)
+}
+
+func (n *node) checkRemoval() {
 	c := n.driver
 	if c.Counts(c.ConfigurationAt(c.Commit())) && c.Counts(n.members.committed) { // a leader may have notified it
 		n.judge.Failf("a member keeps running",
 			"%s stops as removed, and knows configuration %d: %v", n.id, c.Configuration().Index, c.Configuration())
 	}
 	n.world.Count("removed nodes that ended")
-	n.retired = !n.mayBelong(n)
-	n.joins = n.joins || n.ticket != nil // as the error advises
-	n.world.After(electionTimeout, n.comeBack)
 }
 
 func (n *node) comeBack() {

@@ -31,6 +31,7 @@ type node struct {
 	memberState
 	repairState
 	dependencyFaults
+	tenancy
 	kept []byte // by a state machine that keeps its own state
 
 	frozen    bool
@@ -44,7 +45,7 @@ type node struct {
 	epoch             int // counts the starts on a disk
 	replica           *replica.Replica
 	driver            *core.Probe
-	storage           *store.DiskStorage
+	storage           store.Storage
 	machine           *stateMachine
 	saving            *proto.SaveBatch
 	hungWrite         func()          // the write that waits for a hung disk
@@ -78,6 +79,10 @@ func (n *node) kill() { n.crash(vfs.CrashKill, 0) }
 // crash ends the process, and the machine too unless the mode is CrashKill. A write under way stops at a random
 // point.
 func (n *node) crash(mode vfs.CrashMode, seed uint64) {
+	if n.host != nil {
+		n.host.crash(mode, seed)
+		return
+	}
 	n.lastWriteUnknown = n.lastWriteUnknown || n.driver != nil && n.saving != nil
 	n.cutTrialShort()
 	if n.driver != nil && n.saving != nil && n.random.IntN(4) > 0 {
@@ -218,7 +223,7 @@ func (n *node) turnOnDisk() (time.Duration, error) {
 		n.driver.CheckInvariants()
 	}
 	n.driver.CheckWaiting()
-	if err == nil && n.foundsAgain() {
+	if err == nil && n.host == nil && n.foundsAgain() {
 		n.world.Count("clusters that were founded twice")
 		n.members.foundedTwice = true
 	}
@@ -226,6 +231,9 @@ func (n *node) turnOnDisk() (time.Duration, error) {
 	if err == nil && !n.members.foundedTwice && !isUndecided {
 		n.observe()
 		n.traceState()
+	}
+	if err == nil && n.host != nil {
+		n.checkSharing()
 	}
 	return alarm, err
 }
@@ -243,7 +251,12 @@ func (n *node) written() {
 	if n.lies != nil && n.lies(n) {
 		batch = proto.SaveBatch{}
 	}
-	if err := n.storage.Save(batch); err != nil {
+	n.saved(batch, n.storage.Save(batch))
+}
+
+// saved records the result of a write, and passes it to the replica.
+func (n *node) saved(batch proto.SaveBatch, err error) {
+	if err != nil {
 		if errors.Is(err, vfs.ErrNoSpace) {
 			n.world.Count("writes that waited for room")
 		}

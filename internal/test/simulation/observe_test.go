@@ -7,12 +7,18 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/sim"
+	"github.com/raft/raft/internal/store"
 	"github.com/raft/raft/internal/wire"
 )
 
 // recordDisk passes what the disk holds to the judge.
 func (n *node) recordDisk() {
-	last := n.storage.LastEntry()
+	var last proto.EntryID
+	if n.host != nil {
+		last = n.host.lastEntry(n.group)
+	} else {
+		last = n.storage.(*store.DiskStorage).LastEntry()
+	}
 	n.last = last.Index
 	n.judge.Written(n.number, n.ballot(), sim.LogEnd{Index: uint64(last.Index), Term: uint64(last.Term)})
 }

@@ -20,6 +20,10 @@ import (
 
 // start starts a process on the disk.
 func (n *node) start() {
+	if n.host != nil {
+		n.startHosted()
+		return
+	}
 	if n.replica != nil || n.disk == nil || !n.inUse || n.retired {
 		return
 	}
@@ -27,8 +31,14 @@ func (n *node) start() {
 	n.joins = n.joins || n.durable.Removed && !n.mayBelong(n) // as the error of a removed node advises
 	n.machine = &stateMachine{node: n, store: sim.NewStore()}
 	r := replica.New(n.replicaSettings(), n.machine.resume(), env{n})
-	n.replica, n.listeners[n.address] = r, n
-	err := env{n}.OpenDisk(context.Background())
+	n.listeners[n.address] = n
+	n.run(r, env{n})
+}
+
+// run starts a new replica on the disk.
+func (n *node) run(r *replica.Replica, e replica.Env) {
+	n.replica = r
+	err := e.OpenDisk(context.Background())
 	if err == nil {
 		r.Serve()
 		return
@@ -120,7 +130,7 @@ func (e env) BeginDisk() {
 	r.Probe().WatchApplier(n.applierTime, n.checkSessions)
 	n.countStart()
 	n.checkOwnState("starts")
-	n.world.Log(sim.Line{Kind: "start", Node: n.number, Peer: -1})
+	n.world.Log(sim.Line{Kind: "start", Node: n.number, Peer: -1, Text: n.name})
 	n.world.Count("starts")
 	_ = n.scrub() // what a crash leaves must not count as damage
 	n.traceState()
@@ -149,7 +159,9 @@ func (n *node) releaseDisk() {
 	if n.isInterrupted = false; n.driver == nil {
 		return
 	}
-	if n.saving != nil {
+	if n.host != nil {
+		n.tenant.AwaitSave()
+	} else if n.saving != nil {
 		n.written()
 	}
 	if n.task != nil {
@@ -161,7 +173,9 @@ func (n *node) releaseDisk() {
 		n.runJobs()
 	}
 	n.isInterrupted = !n.replica.Release()
-	_ = n.storage.Close()
+	if own, isOwn := n.storage.(*store.DiskStorage); isOwn {
+		_ = own.Close()
+	}
 	n.endDisk()
 }
 
@@ -188,16 +202,24 @@ func (n *node) end() {
 func (n *node) exit() {
 	n.releaseDisk()
 	n.keepState(false)
-	n.disk = n.disk.CrashClone(vfs.CrashKill, 0)
+	if n.host != nil {
+		n.endTenancy()
+	} else {
+		n.disk = n.disk.CrashClone(vfs.CrashKill, 0)
+	}
 	n.end()
 }
 
 // fail handles the error of a start or a turn. A failed or corrupt disk and a removal are expected. Any other
 // cause means that the node has found a broken invariant.
 func (n *node) fail(cause error) {
-	n.world.Log(sim.Line{Kind: "stop", Node: n.number, Peer: -1, Text: cause.Error()})
+	n.world.Log(sim.Line{Kind: "stop", Node: n.number, Peer: -1, Text: n.name + cause.Error()})
 	if n.replica.Probe().IsBetweenDisks() {
 		n.leaveDamagedDisk(cause)
+		return
+	}
+	if n.host != nil {
+		n.failHosted(cause)
 		return
 	}
 	isRestarted := n.faultsOver && errors.Is(cause, vfs.ErrIO) // a late result of a write that failed during the faults
@@ -228,7 +250,7 @@ func (n *node) fail(cause error) {
 
 // stop ends the process as the end of Run's context does.
 func (n *node) stop() {
-	n.world.Log(sim.Line{Kind: "stop", Node: n.number, Peer: -1})
+	n.world.Log(sim.Line{Kind: "stop", Node: n.number, Peer: -1, Text: n.name})
 	n.world.Count("nodes that were stopped")
 	n.reportGone("leaders that were seen to end")
 	n.replica.Stop(nil)

@@ -115,7 +115,7 @@ func TestReductionKeepsTheFailure(t *testing.T) {
 	lie := func(s *simulation) { s.lies = func(n *node) bool { return n.random.IntN(50) == 0 } }
 	reduced := 0
 	for seed := uint64(1); reduced < testenv.Size(1, 5); seed++ {
-		f, failed := fullVariant(seed).try(lie)
+		f, failed := plainNodes.fullVariant(seed).try(lie)
 		if !failed || len(f.plan) == 0 { // it has a scenario in place of a plan
 			continue
 		}
@@ -126,7 +126,7 @@ func TestReductionKeepsTheFailure(t *testing.T) {
 		require.NotEqual(t, f.size(), smallest.size())
 		require.LessOrEqual(t, len(smallest.plan), len(f.plan))
 		require.LessOrEqual(t, smallest.at, 2*f.at)
-		again, err := parseVariant(seed, smallest.faults(), smallest.until, smallest.clients)
+		again, err := plainNodes.parseVariant(seed, smallest.faults(), smallest.until, smallest.clients)
 		require.NoError(t, err)
 		same, failed := again.try(lie)
 		require.True(t, failed)
@@ -145,12 +145,12 @@ func TestReductionKeepsOnlyNeededFaults(t *testing.T) {
 			}
 		}
 	}
-	v := fullVariant(1)
+	v := plainNodes.fullVariant(1)
 	early := func(kind sim.FaultKind) bool {
 		return slices.ContainsFunc(v.plan, func(f sim.Fault) bool { return f.Kind == kind && f.At < 2*time.Second })
 	}
 	for len(v.plan) < 8 || !early(needs[0]) || !early(needs[1]) {
-		v = fullVariant(v.seed + 1)
+		v = plainNodes.fullVariant(v.seed + 1)
 	}
 	f, failed := v.try(prepare)
 	require.True(t, failed)

@@ -37,6 +37,8 @@ type bitFlip struct {
 	name   string
 	bit    byte
 	prefix []byte // of the file, including the changed byte
+
+	entries []proto.Entries // of a shared log, as they were before; cleaning makes it impossible to undo the flip
 }
 
 // Corrupt flips a bit in the log or the newest snapshot. It spares the last two batches of a file, because one may
@@ -49,19 +51,43 @@ func (m injector) Corrupt(i int, seed uint64) {
 	files := n.disk.Files()
 	names := slices.DeleteFunc(proto.SortedKeys(files), func(name string) bool { return path.Dir(name) != "data" || path.Ext(name) != ".wal" })
 	name, what := names[random.IntN(len(names))], "logs corrupted"
-	size := testenv.DurableBytes(files[name][:testenv.DurableBytes(files[name])-8])
-	if list := store.SnapshotsOf(n.storage).Files.List(); len(list) > 0 && random.IntN(2) == 0 {
-		name, what = fmt.Sprintf("data/snapshots/%016x-%016x.snap", list[0].Index, list[0].Term), "snapshots corrupted"
-		size = len(files[name])
+	size := settledBytes(files[name])
+	if newest := n.newestSnapshot(); newest != "" && random.IntN(2) == 0 {
+		name, what, size = newest, "snapshots corrupted", len(files[newest])
 	}
-	f := &bitFlip{name, 1 << random.IntN(8), bytes.Clone(files[name][:1+random.IntN(size)])}
-	f.prefix[len(f.prefix)-1] ^= f.bit
-	n.damage = f
+	bit := byte(1) << random.IntN(8)
+	n.flip(name, files[name][:1+random.IntN(size)], bit)
+	n.noteDamage(what, random)
+}
+
+// settledBytes returns the length of a file of the log without its last two batches.
+func settledBytes(segment []byte) int {
+	return testenv.DurableBytes(segment[:testenv.DurableBytes(segment)-8])
+}
+
+// newestSnapshot returns the name of that file, or "".
+func (n *node) newestSnapshot() string {
+	snapshots := store.SnapshotsOf(n.storage)
+	if list := snapshots.Files.List(); len(list) > 0 {
+		return fmt.Sprintf("%s/%016x-%016x.snap", snapshots.Dir, list[0].Index, list[0].Term)
+	}
+	return ""
+}
+
+// flip changes a bit in the last byte of a prefix of a file.
+func (n *node) flip(name string, prefix []byte, bit byte) {
+	n.damage = &bitFlip{name: name, bit: bit, prefix: bytes.Clone(prefix)}
+	n.damage.prefix[len(prefix)-1] ^= bit
 	n.toggle()
-	m.world.Count(what)
-	m.world.Log(sim.Line{Kind: "damage", Node: n.number, Peer: -1, Text: name})
+}
+
+// noteDamage requires that a scrub finds the flipped bit, and lets the node find it too.
+func (n *node) noteDamage(what string, random *rand.Rand) {
+	f := n.damage
+	n.world.Count(what)
+	n.world.Log(sim.Line{Kind: "damage", Node: n.number, Peer: -1, Text: n.name + f.name})
 	if !store.IsDamage(n.scrub()) {
-		m.judge.Failf("scrubbing finds damage", "%s overlooks byte %d of %s", n.id, len(f.prefix)-1, name)
+		n.judge.Failf("scrubbing finds damage", "%s overlooks byte %d of %s", n.id, len(f.prefix)-1, f.name)
 	}
 	if random.IntN(4) == 0 {
 		n.scheduleRestart()
@@ -89,6 +115,9 @@ func (n *node) isUnsound() bool { return n.lost || n.isDamaged() }
 // readUncorrupted reads entries for the judge as they were written, without the flipped bit.
 func (n *node) readUncorrupted(first, last proto.Index) (proto.Entries, error) {
 	entries, err := n.storage.Entries(first, last, 16<<10)
+	if err != nil && n.host != nil {
+		return n.readAroundDamage(first)
+	}
 	if err == nil || !n.hasFlip() {
 		return entries, err
 	}
@@ -100,7 +129,7 @@ func (n *node) readUncorrupted(first, last proto.Index) (proto.Entries, error) {
 // scrub makes a pass, which must find nothing on a disk that was not corrupted.
 func (n *node) scrub() error {
 	err := n.replica.Scrub(func(int) error { return nil })
-	if err != nil && n.damage == nil && !n.snapshotCorrupted {
+	if err != nil && n.damage == nil && !n.snapshotCorrupted && !n.disk.Crashed() {
 		n.judge.Failf("no false alarms", "scrubbing on %s finds: %v", n.id, err)
 	}
 	n.count(err, "scrubs that found nothing", "scrubs that found damage")

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"runtime/debug"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -34,12 +35,21 @@ var (
 //	go test -run 'TestSimulation$' -v ./internal/test/simulation -sim.seed=N -sim.trace=run.html
 func TestSimulation(t *testing.T) {
 	if *seedFlag > 0 {
-		v, err := parseVariant(*seedFlag, *faultsFlag, *untilFlag, *clientsFlag)
+		v, err := plainNodes.parseVariant(*seedFlag, *faultsFlag, *untilFlag, *clientsFlag)
 		require.NoError(t, err)
 		replay(t, v)
 		require.NoError(t, newFoundingRun(*seedFlag).run(), "the founding run")
 		return
 	}
+	required := slices.Clone(requiredEvents)
+	for kind := range sim.FaultKinds {
+		required = append(required, kind.String())
+	}
+	sweep(t, simulate, required, requiredRareEvents)
+}
+
+// sweep simulates the seeds that the flags select, and requires that the runs have had certain events.
+func sweep(t *testing.T, simulate func(*testing.T, uint64, *totals), required, requiredRare []string) {
 	require.True(t, *traceFlag == "" && *faultsFlag == "all" && *untilFlag == 0 && *clientsFlag == 0, "these flags need -sim.seed")
 	runs := testenv.Size(16, 150)
 	switch {
@@ -64,18 +74,11 @@ func TestSimulation(t *testing.T) {
 	for _, kind := range proto.SortedKeys(total.counts) {
 		t.Logf("%8d %s, in %d runs", total.counts[kind], kind, total.runs[kind])
 	}
-	if runs >= 100 {
-		for _, kind := range requiredEvents {
-			require.Positive(t, total.counts[kind], "no run had %q", kind)
-		}
-		if runs >= 1000 {
-			for _, kind := range requiredRareEvents {
-				require.Positive(t, total.counts[kind], "no run had %q", kind)
-			}
-		}
-		for kind := range sim.FaultKinds {
-			require.Positive(t, total.counts[kind.String()], "no run had the fault %v", kind)
-		}
+	if runs >= 1000 {
+		required = slices.Concat(required, requiredRare)
+	}
+	for _, kind := range required {
+		assert.True(t, runs < 100 || total.counts[kind] > 0, "no run had %q", kind)
 	}
 }
 
@@ -107,19 +110,25 @@ func (c *totals) add(s *simulation) {
 	}
 	c.virtual += s.world.Now()
 	c.events += s.world.Events()
-	c.acknowledged += s.oracle.Acknowledged()
+	c.acknowledged += s.world.Counts()["operations done"]
 }
 
-func simulate(t *testing.T, seed uint64, total *totals) {
-	s := newSimulation(seed, nil)
+// check makes the run of a seed, and reports it if it fails.
+func (w *workload) check(t *testing.T, seed uint64, total *totals) *simulation {
+	s := w.newRun(seed, nil)
 	if err := s.runGuarded(); err != nil {
-		f := failureOf(fullVariant(seed), s, err)
+		f := failureOf(w.fullVariant(seed), s, err)
 		t.Error(f.explain())
 		if total.worthReducing() {
 			t.Error(f.explainSmaller(f.reduce(func(*simulation) {})))
 		}
 	}
 	total.add(s)
+	return s
+}
+
+func simulate(t *testing.T, seed uint64, total *totals) {
+	s := plainNodes.check(t, seed, total)
 	if seed%2 == 0 {
 		founding := newFoundingRun(seed)
 		if err := founding.run(); err != nil {
@@ -130,7 +139,12 @@ func simulate(t *testing.T, seed uint64, total *totals) {
 	if *historiesFlag == "" || s.world.Counts()["acknowledged commands that were lost"]+s.world.Counts()["backups that replaced a state"] > 0 {
 		return // a history with lost commands is not linearizable, and a restore concerns more than one register
 	}
-	file, err := os.Create(filepath.Join(*historiesFlag, fmt.Sprintf("%d.jsonl", seed)))
+	s.writeHistory(t, fmt.Sprint(seed))
+}
+
+// writeHistory writes what the clients saw into the directory of -sim.histories.
+func (s *simulation) writeHistory(t *testing.T, name string) {
+	file, err := os.Create(filepath.Join(*historiesFlag, name+".jsonl"))
 	if err == nil {
 		err = s.oracle.WriteHistory(file)
 	}
@@ -160,27 +174,29 @@ func replay(t *testing.T, v variant) {
 }
 
 // A seed always gives the same run and the same final state, whatever else the computer does.
-func TestSimulationIsDeterministic(t *testing.T) {
+func TestSimulationIsDeterministic(t *testing.T) { plainNodes.checkDeterminism(t) }
+
+func (w *workload) checkDeterminism(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(0))
 	want := make([]string, testenv.Size(3, 10))
 	for seed := range want {
-		want[seed] = runFingerprint(t, uint64(seed+1))
+		want[seed] = w.runFingerprint(t, uint64(seed+1))
 	}
 	for turn := range testenv.Size(2, 10) {
 		runtime.GOMAXPROCS(1 + turn%4)
 		var runs sync.WaitGroup
 		for seed := range want {
-			runs.Go(func() { assert.Equal(t, want[seed], runFingerprint(t, uint64(seed+1)), "seed %d", seed+1) })
+			runs.Go(func() { assert.Equal(t, want[seed], w.runFingerprint(t, uint64(seed+1)), "seed %d", seed+1) })
 		}
 		runs.Wait()
 	}
 }
 
 // runFingerprint returns a text that identifies the run of a seed and its final state.
-func runFingerprint(t *testing.T, seed uint64) string {
-	s := newSimulation(seed, nil)
+func (w *workload) runFingerprint(t *testing.T, seed uint64) string {
+	s := w.newRun(seed, nil)
 	assert.NoError(t, s.run())
-	end := fmt.Sprint(s.world.Digest(), s.world.Events(), s.oracle.Acknowledged(), s.world.Now())
+	end := fmt.Sprint(s.world.Digest(), s.world.Events(), s.world.Counts(), s.world.Now())
 	for _, n := range s.nodes {
 		if n.driver != nil {
 			status, err := json.Marshal(n.driver.Status(n.clock.Now()))

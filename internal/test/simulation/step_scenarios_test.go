@@ -42,7 +42,7 @@ func TestSimulationDisturbsEachStep(t *testing.T) {
 			continue
 		}
 		s := newSimulation(seed, nil)
-		require.NoError(t, s.runGuarded(), fullVariant(seed).command())
+		require.NoError(t, s.runGuarded(), plainNodes.fullVariant(seed).command())
 		for kind := range s.world.Counts() {
 			delete(missing, kind)
 		}

@@ -146,9 +146,9 @@ type tracedPage struct {
 
 // The page of a run with a partition agrees with the world's counts, and tracing does not change the run.
 func TestTracePageShowsTheRun(t *testing.T) {
-	v := fullVariant(1)
+	v := plainNodes.fullVariant(1)
 	for newSimulation(v.seed, nil).settings.nodes < 5 || !slices.ContainsFunc(v.plan, func(f sim.Fault) bool { return f.Kind == sim.Split }) {
-		v = fullVariant(v.seed + 1)
+		v = plainNodes.fullVariant(v.seed + 1)
 	}
 	untraced, s := v.newSimulation(), v.newSimulation()
 	require.NoError(t, untraced.runGuarded())

@@ -62,7 +62,7 @@ func sendCall[Request, Response any, Q interface {
 	encoding.BinaryUnmarshaler
 }](n *node, r core.Request) {
 	epoch, to := n.epoch, n.find(r.To)
-	arrive := func(b []byte, respond proto.Responder) { to.replica.Receive(Q(mustDecode[Request, Q](b)), respond) }
+	arrive := func(b []byte, respond proto.Responder) { to.receive(Q(mustDecode[Request, Q](b)), respond) }
 	n.carry(to, r.Message, r.Timeout, arrive, func(b []byte, err error) {
 		switch {
 		case !n.isInEpoch(epoch):
@@ -78,22 +78,25 @@ func sendCall[Request, Response any, Q interface {
 // calls, because a transport must deliver commands at most once.
 func (n *node) carry(to *node, message proto.PeerRequest, timeout time.Duration, arrive func([]byte, proto.Responder), answer func([]byte, error)) {
 	ended, arrived, request := false, false, mustEncode(message)
+	listener := n.listener()
 	self := n.id // the node may be renamed before the answer
 	end := func(response []byte, err error) {
 		if !ended {
-			ended = true
+			if ended = true; n.host != nil && n.listener() == listener {
+				n.host.shared.NoteResult(proto.HeaderOf(message).To, err)
+			}
 			answer(response, err)
 		}
 	}
 	timer := n.world.After(timeout, func() { end(nil, errTimeout) })
 	n.network.Send(n.number, to.number, message, func() {
-		if _, isForward := message.(*proto.ForwardRequest); to.replica == nil || arrived && isForward {
+		if _, isForward := message.(*proto.ForwardRequest); to.listener() == 0 || arrived && isForward {
 			return
 		}
 		arrived = true
-		theirs := to.process
+		theirs := to.listener()
 		arrive(request, func(response proto.PeerResponse, err error) {
-			if to.process != theirs {
+			if to.listener() != theirs {
 				return
 			}
 			to.recordOtherDisk(n, message)
@@ -110,6 +113,27 @@ func (n *node) carry(to *node, message proto.PeerRequest, timeout time.Duration,
 	})
 }
 
+// listener numbers the process that takes the node's requests. It is 0 while none does.
+func (n *node) listener() int {
+	switch {
+	case n.host != nil && n.host.shared != nil:
+		return n.host.process
+	case n.replica != nil:
+		return n.process
+	default:
+		return 0
+	}
+}
+
+// receive passes a request to the process that listens.
+func (n *node) receive(request proto.PeerRequest, respond proto.Responder) {
+	if n.host != nil {
+		n.receiveHosted(request, respond)
+	} else {
+		n.replica.Receive(request, respond)
+	}
+}
+
 // answer checks and encodes an outgoing answer.
 func (n *node) answer(to proto.NodeID, response proto.PeerResponse) []byte {
 	n.checkAnswer(to, response)
@@ -120,28 +144,31 @@ func (n *node) answer(to proto.NodeID, response proto.PeerResponse) []byte {
 func (n *node) stream(id proto.NodeID, m *proto.AppendEntries) {
 	p := n.peers[id]
 	epoch := n.epoch
+	lose := func(err error) {
+		if n.isInEpoch(epoch) && n.peers[id] == p {
+			n.closeStream(id)
+			n.replica.AppendLost(id, m.Term, err)
+		}
+	}
 	if p == nil || p.term != m.Term {
 		n.closeStream(id)
 		p = &peerStream{term: m.Term, to: n.find(id)}
-		p.stream = n.network.NewStream(n.number, p.to.number, func() {
-			if n.isInEpoch(epoch) && n.peers[id] == p {
-				delete(n.peers, id)
-				n.replica.AppendLost(id, m.Term, errTimeout)
-			}
-		})
+		p.stream = n.network.NewStream(n.number, p.to.number, func() { lose(errTimeout) })
 		n.peers[id] = p
 	}
 	b, to := mustEncode(m), p.to
 	p.stream.Send(m, func() {
-		if to.driver == nil {
+		if to.listener() == 0 || to.host == nil && to.driver == nil {
 			p.stream.Break()
 			return
 		}
 		theirs := to.epoch
-		to.replica.Receive(mustDecode[proto.AppendEntries](b), func(response proto.PeerResponse, err error) {
+		to.receive(mustDecode[proto.AppendEntries](b), func(response proto.PeerResponse, err error) {
 			to.recordOtherDisk(n, m)
 			switch {
 			case to.epoch != theirs:
+			case err != nil && to.host != nil: // the connection goes on for the other groups
+				p.stream.Answer(err, func() { lose(err) })
 			case err != nil:
 				p.stream.Break()
 			case to.mute:

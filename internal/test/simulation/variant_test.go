@@ -16,8 +16,20 @@ var (
 	clientsFlag = flag.Int("sim.clients", 0, "how many clients it has; 0: as drawn from the seed")
 )
 
+// workload is a kind of run.
+type workload struct {
+	test   string                                       // that makes such runs
+	newRun func(seed uint64, plan sim.Plan) *simulation // draws the plan if that is nil
+}
+
+var (
+	plainNodes = &workload{"TestSimulation", newSimulation}
+	wholeHosts = &workload{"TestHostSimulation", newHostRun}
+)
+
 // variant is the run of a seed, possibly with fewer faults or clients.
 type variant struct {
+	*workload
 	seed    uint64
 	plan    sim.Plan
 	until   time.Duration // when the faults end
@@ -25,14 +37,14 @@ type variant struct {
 }
 
 // fullVariant returns the run of a seed with nothing removed.
-func fullVariant(seed uint64) variant {
-	s := newSimulation(seed, nil)
-	return variant{seed, s.plan, s.settings.faultPhase, s.settings.clients}
+func (w *workload) fullVariant(seed uint64) variant {
+	s := w.newRun(seed, nil)
+	return variant{w, seed, s.plan, s.settings.faultPhase, s.settings.clients}
 }
 
 // parseVariant returns the variant that the flags describe.
-func parseVariant(seed uint64, faults string, until time.Duration, clients int) (variant, error) {
-	v := fullVariant(seed)
+func (w *workload) parseVariant(seed uint64, faults string, until time.Duration, clients int) (variant, error) {
+	v := w.fullVariant(seed)
 	if until > 0 {
 		v.until = until
 	}
@@ -59,8 +71,8 @@ func parseVariant(seed uint64, faults string, until time.Duration, clients int) 
 
 // command returns the shell command that replays the variant.
 func (v variant) command() string {
-	own := fullVariant(v.seed)
-	words := []string{fmt.Sprintf("go test -run 'TestSimulation$' -v ./internal/test/simulation -sim.seed=%d", v.seed)}
+	own := v.fullVariant(v.seed)
+	words := []string{fmt.Sprintf("go test -run '%s$' -v ./internal/test/simulation -sim.seed=%d", v.test, v.seed)}
 	if len(v.plan) < len(own.plan) {
 		words = append(words, "-sim.faults="+v.faults())
 	}
@@ -70,7 +82,10 @@ func (v variant) command() string {
 	if v.clients != own.clients {
 		words = append(words, fmt.Sprintf("-sim.clients=%d", v.clients))
 	}
-	return strings.Join(append(words, "-sim.trace=run.html"), " ")
+	if v.workload == plainNodes {
+		words = append(words, "-sim.trace=run.html")
+	}
+	return strings.Join(words, " ")
 }
 
 func (v variant) faults() string {
@@ -92,7 +107,7 @@ func (v variant) newSimulation() *simulation {
 			plan = append(plan, f)
 		}
 	}
-	s := newSimulation(v.seed, plan)
+	s := v.newRun(v.seed, plan)
 	s.settings.faultPhase, s.settings.clients = v.until, v.clients
 	return s
 }

@@ -1,0 +1,131 @@
+package simulation
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/raft/raft/internal/host"
+	"github.com/raft/raft/internal/replica"
+	"github.com/raft/raft/internal/wal"
+)
+
+// What must hold for a host, besides what the judges of its groups check.
+
+// maxSnapshots is how many snapshots a host may write at once, how many it may send, and how many it may receive.
+const maxSnapshots = 4
+
+// checkSharing checks the use of the host's budgets after a turn. It counts the work itself, and not the slots.
+func (n *node) checkSharing() {
+	m := n.host
+	var writes, sends, receives int
+	for _, other := range m.replicas {
+		if other.driver == nil {
+			continue
+		}
+		sends += other.driver.Transfers()
+		if other.isWritingSnapshot() {
+			writes++
+		}
+		if p := other.replica.Probe(); p.IsReceiving() && m.clock.Now() < p.LastChunk()+electionTimeout {
+			receives++
+		}
+	}
+	most := cmp.Or(m.sizes.slots, maxSnapshots)
+	if max(writes, sends, receives) > most {
+		m.judge.Failf("bounded snapshots", "%s writes %d, sends %d and receives %d, with %d slots for each", m.id, writes, sends, receives, most)
+	}
+	m.checkBudgets()
+	for kind, count := range [...]int{writes, sends, receives} {
+		if count == most {
+			m.world.Count([...]string{"turns without a slot to write", "turns without a slot to send", "turns without a slot to receive"}[kind])
+		}
+	}
+}
+
+// checkBudgets checks MemoryBytes and LogBytes. Each group may exceed them by a batch, or by a forwarded call. A log
+// also grows while its snapshot is written.
+func (m *hostMachine) checkBudgets() {
+	const batchBytes, callBytes = 4 << 10, 8 << 10
+	b, groups, memory := m.shared.Budgets, int64(len(m.groups)), int64(m.sizes.memoryBytes)
+	_, live := m.shared.Log().LiveBytes(0)
+	for _, use := range [...]struct {
+		what        string
+		bytes, most int64
+	}{
+		{"proposals", b.Proposals.Used(), memory/4 + groups*(batchBytes+callBytes)},
+		{"received entries", b.Received.Used(), memory/4 + groups*batchBytes},
+		{"cached entries", b.Caches.Used(), memory/2 + groups*batchBytes},
+		{"entries in its log", live, int64(m.sizes.logBytes) + groups*2*batchBytes},
+	} {
+		if use.bytes > use.most || use.bytes < 0 {
+			m.judge.Failf("shared budgets", "%s holds %d bytes of %s, and may hold %d", m.id, use.bytes, use.what, use.most)
+		}
+	}
+}
+
+func (n *node) isWritingSnapshot() bool {
+	if !slices.ContainsFunc(n.jobs, func(j *replica.Job) bool { return j.Kind == replica.JobWriteView }) {
+		return false
+	}
+	_, isSnapshot := n.driver.CapturedSnapshot()
+	return isSnapshot
+}
+
+// checkReturned checks a host on which no replica runs.
+func (m *hostMachine) checkReturned() {
+	b := m.shared.Budgets
+	held := [...]int64{b.Proposals.Used(), b.Received.Used(), b.Caches.Used(), int64(b.Writes.Taken()), int64(b.Sends.Taken()), int64(b.Receives.Taken())}
+	if held != [len(held)]int64{} || b.MemoryBytes() != 0 {
+		m.judge.Failf("stopped replicas hold nothing", "%s has lent %v of proposals, received entries, caches, writes, sends and receives", m.id, held)
+	}
+	m.world.Count("budgets found returned")
+}
+
+// checkFiles checks the size of a log that has nothing to write or to clean, against the bound that package wal states.
+func (m *hostMachine) checkFiles() {
+	log := m.shared.Log()
+	_, live := log.LiveBytes(0)
+	for _, key := range log.Keys() {
+		live += int64(wal.RunOverhead + len(log.Label(key)) + len(log.Contents(key).State))
+	}
+	if files, most := log.FileBytes(), 3*live+8*m.settings.segmentBytes; files > most && m.settings.volumeBytes == 0 && m.failure == nil {
+		m.judge.Failf("bounded files", "the log of %s takes %d bytes for %d live ones, more than %d", m.id, files, live, most)
+	}
+	for _, n := range m.replicas {
+		if n.tenant != nil && n.tenant.LogShare().IsLong {
+			m.world.Count("logs that were too long")
+		}
+	}
+}
+
+// groupDirs returns the names of the directories of replicas.
+func (m *hostMachine) groupDirs() []string {
+	names, _ := m.disk.ListAll(hostDir + "/groups") // it is made at its first use
+	return names
+}
+
+// checkDirectories checks that no directory of a deleted replica is left.
+func (m *hostMachine) checkDirectories() {
+	for _, name := range m.groupDirs() {
+		isOwner := func(t *host.Tenant) bool { return strings.HasSuffix(t.Directory().Path, "/"+name) }
+		isPending := func(n *node) bool { return n.leavesFiles && strings.HasPrefix(name, fmt.Sprint(n.group, ".")) }
+		if !slices.ContainsFunc(m.shared.Tenants(), isOwner) && !slices.ContainsFunc(m.replicas, isPending) {
+			m.judge.Failf("bounded files", "%s keeps the directory %s, which belongs to no replica", m.id, name)
+		}
+	}
+}
+
+// checkNewTenant checks a tenant that the host is starting.
+func (n *node) checkNewTenant(t *host.Tenant) {
+	m := n.host
+	switch {
+	case n.tenant != nil:
+		n.judge.Failf("one replica of a group", "%s starts a second one", n.id)
+	case t.IsNew() && n.hasTombstone && !m.isInvited:
+		n.judge.Failf("a deleted replica stays deleted", "%s starts one that nobody has asked for", n.id)
+	case t.IsNew() && m.shared.Groups() > m.maxGroups:
+		n.judge.Failf("bounded groups", "%s has %d, and MaxGroups is %d", n.id, m.shared.Groups(), m.maxGroups)
+	}
+}

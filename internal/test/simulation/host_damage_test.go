@@ -1,0 +1,178 @@
+package simulation
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"path"
+	"slices"
+
+	"github.com/raft/raft/internal/host"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/store"
+	"github.com/raft/raft/internal/vfs"
+)
+
+// A host loses data only if each of its groups can spare it.
+
+// Wipe erases the disk of a host.
+func (h hostInjector) Wipe(i int, _ uint64) {
+	if m := h.machines[i]; m.mayWipe() {
+		m.wipe()
+	}
+}
+
+// mayWipe also keeps one founder of each group that knows of it. Founders that all return empty cannot tell that
+// from a first start.
+func (m *hostMachine) mayWipe() bool {
+	return !m.faultsOver && !slices.ContainsFunc(m.replicas, func(n *node) bool {
+		isWitness := func(other *node) bool { return other != n && other.hasKnownGroup && n.simulation.peers[other.id] != "" }
+		return !n.maySpare() || n.hasKnownGroup && !slices.ContainsFunc(n.nodes, isWitness)
+	})
+}
+
+func (m *hostMachine) wipe() {
+	m.crash(vfs.CrashKill, 0)
+	for _, n := range m.replicas {
+		n.giveUp()
+		n.repairState, n.tenancy = repairState{}, tenancy{host: m, group: n.group}
+		n.forgetDisk()
+	}
+	m.insertEmptyDisk()
+	m.note("hosts wiped", "")
+}
+
+// segmentsIn returns the names of the files of the log, the newest first.
+func segmentsIn(files map[string][]byte) []string {
+	names := slices.DeleteFunc(proto.SortedKeys(files), func(name string) bool { return path.Dir(name) != hostDir || path.Ext(name) != ".wal" })
+	slices.Reverse(names)
+	return names
+}
+
+// Corrupt flips a bit in an entry or in the newest snapshot of one group.
+func (h hostInjector) Corrupt(i int, seed uint64) {
+	m, random := h.machines[i], rand.New(rand.NewPCG(seed, 3))
+	n := pick(random, m.replicas...)
+	if !m.isUsable() || n.driver == nil || n.isUnsound() || n.ticket != nil || !n.hasBegun() || !n.mayLose(n, true) {
+		return
+	}
+	files, bit := m.disk.Files(), byte(1)<<random.IntN(8)
+	if name := n.newestSnapshot(); name != "" && random.IntN(3) == 0 {
+		n.flip(name, files[name][:1+random.IntN(len(files[name]))], bit)
+		n.noteDamage("snapshots corrupted", random)
+	} else if n.flipEntry(files, bit, random) {
+		n.noteDamage("logs corrupted", random)
+	}
+}
+
+// flipEntry flips a bit in a command that the log keeps, and reports whether it has found one.
+func (n *node) flipEntry(files map[string][]byte, bit byte, random *rand.Rand) bool {
+	var kept []proto.Entries
+	var commands []proto.LogEntry
+	for next := proto.Index(n.host.shared.Log().Contents(uint64(n.group)).Compacted.Index) + 1; next <= n.last; {
+		entries, err := n.storage.Entries(next, n.last, amplyBytes)
+		if err != nil {
+			n.judge.Failf("reading back", "node %s cannot read entry %d: %v", n.id, next, err)
+			return false
+		}
+		for e := range entries.All() {
+			if e.Kind == proto.EntryCommand {
+				commands = append(commands, e)
+			}
+		}
+		kept, next = append(kept, entries), proto.LastIndex(entries)+1
+	}
+	if len(commands) == 0 {
+		return false
+	}
+	e := pick(random, commands...)
+	for _, name := range segmentsIn(files) {
+		at := bytes.LastIndex(files[name][:settledBytes(files[name])], e.Data)
+		if at < 0 {
+			continue
+		}
+		n.flip(name, files[name][:at+1], bit)
+		if _, err := n.storage.Entries(e.Index, e.Index, 1); err != nil {
+			n.damage.entries = kept
+			return true
+		}
+		n.toggle() // it was a copy
+		n.damage = nil
+	}
+	return false
+}
+
+// readAroundDamage reads one entry for the judge, as it was written.
+func (n *node) readAroundDamage(index proto.Index) (proto.Entries, error) {
+	entries, err := n.storage.Entries(index, index, 1)
+	if err == nil || n.damage == nil {
+		return entries, err
+	}
+	for _, kept := range n.damage.entries {
+		if index >= kept.First() && index <= proto.LastIndex(kept) {
+			return proto.EntriesFrom(kept, index, 1), nil
+		}
+	}
+	return entries, err
+}
+
+// corruptRecords flips a bit in the head of a batch. The host must stop and refuse to start, and is replaced empty.
+func (m *hostMachine) corruptRecords(random *rand.Rand) {
+	files := m.disk.Files()
+	name := pick(random, segmentsIn(files)...)
+	at := bytes.LastIndex(files[name][:settledBytes(files[name])], []byte("btch"))
+	if at < 0 || !m.mayWipe() {
+		return
+	}
+	at += random.IntN(41) // or in the first byte of its records
+	if err := m.disk.Corrupt(name, int64(at), 1<<random.IntN(8)); err != nil {
+		panic(err)
+	}
+	m.note("records corrupted", name)
+	damage := store.DiskError(m.shared.Log().Scrub(func(int) error { return nil }))
+	if !store.IsDamage(damage) {
+		m.judge.Failf("scrubbing finds damage", "%s overlooks byte %d of %s", m.id, at, name)
+	}
+	m.stop(damage)
+	if content := m.disk.Files()[name]; len(content) > at && content[at] != files[name][at] { // the last writes may have cleaned it
+		m.requireRefusal(m.hostSettings(), "damaged records", func(err error) bool { return errors.Is(err, proto.ErrCorrupt) })
+	}
+	if m.mayWipe() {
+		m.wipe()
+	} else if content := m.disk.Files()[name]; len(content) > at && content[at] != files[name][at] {
+		_ = m.disk.Corrupt(name, int64(at), content[at]^files[name][at]) // the file exists
+	}
+	m.world.After(m.upTo(electionTimeout), m.start)
+}
+
+// tryBadStart starts a host on a copy of the disk, with another ID or without its log.
+func (m *hostMachine) tryBadStart(seed uint64) {
+	if m.shared != nil || m.count(func(n *node) bool { return n.last > 0 }) == 0 {
+		return
+	}
+	s, disk := m.hostSettings(), m.disk.CrashClone(vfs.CrashKeep, 0)
+	if s.FS = disk; seed%2 == 0 {
+		s.ID = "other"
+		m.requireRefusal(s, "the directory of another host", func(err error) bool { return err != nil })
+		return
+	}
+	if len(m.groupDirs()) == 0 {
+		return
+	}
+	names, err := disk.List(hostDir)
+	for _, name := range names {
+		err = errors.Join(err, disk.Remove(hostDir+"/"+name))
+	}
+	if err != nil {
+		panic(err)
+	}
+	m.requireRefusal(s, "groups without their log", store.IsDamage)
+}
+
+func (m *hostMachine) requireRefusal(s host.Settings, what string, isRight func(error) bool) {
+	if _, err := host.Open(s, hostEnv{m}); !isRight(err) {
+		m.judge.Failf("a bad start is refused", "%s starts with %s, and gets %v", m.id, what, err)
+	}
+	m.world.Count(fmt.Sprint("starts refused over ", what))
+}

@@ -1,0 +1,133 @@
+package simulation
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/raft/raft/internal/sim"
+)
+
+// checkHostLiveness ends all faults. Each group must then commit, heal its members and converge, also beside a
+// group that misbehaves. In the end all hosts stop, and must have got back all that they have lent.
+func (r *hostRun) checkHostLiveness() error {
+	r.endFaults()
+	for _, g := range r.groups {
+		if err := g.awaitHealth(r.hasFailed); err != nil {
+			return err
+		}
+	}
+	if r.random.IntN(5) == 0 {
+		if err := r.checkNeighbours(pick(r.random, r.groups...)); err != nil {
+			return err
+		}
+	}
+	if err := pick(r.random, r.groups...).readAll(r.hasFailed); err != nil {
+		return err
+	}
+	for _, m := range r.machines {
+		if m.shared != nil {
+			m.stop(nil)
+		}
+	}
+	return nil
+}
+
+func (r *hostRun) endFaults() {
+	r.faultsOver = true
+	r.network.Heal()
+	r.world.Log(sim.Line{Kind: "all faults end", Node: -1, Peer: -1})
+	for _, g := range r.groups {
+		g.faultsOver = true
+	}
+	for _, m := range r.machines {
+		m.hung, m.slowDisk, m.inWrite = false, 0, nil
+		for _, n := range m.replicas {
+			n.isBlocked = false
+			n.heal()
+		}
+		if m.shared != nil && m.maxGroups < len(r.groups) {
+			m.stop(nil)
+		}
+		m.start()
+	}
+}
+
+// awaitHealth requires that a group commits, and that all its members count again and catch up.
+func (s *simulation) awaitHealth(stop func() bool) error {
+	fresh, err := s.awaitFreshCommand(stop)
+	if err == nil {
+		err = s.awaitRepairs(stop)
+	}
+	if err == nil {
+		err = s.awaitReturns(stop)
+	}
+	if err == nil {
+		err = s.awaitIntents(stop)
+	}
+	if err == nil {
+		err = s.awaitConvergence(fresh, false, stop)
+	}
+	if err == nil {
+		err = s.awaitCalls(stop)
+	}
+	return err
+}
+
+// awaitReturns requires that each member runs with the incarnation that its leader knows.
+func (s *simulation) awaitReturns(stop func() bool) error {
+	isMissing := func(n *node) bool {
+		leader := s.leader()
+		if leader == nil {
+			return true
+		}
+		slot := leader.driver.Configuration().Slot(n.id)
+		return slot.IsMember() && (n.driver == nil || slot.Disk != n.durable.Incarnation)
+	}
+	for began := s.world.Now(); !stop() && slices.ContainsFunc(s.nodes, isMissing); {
+		if s.world.Now() > began+100*electionTimeout {
+			return fmt.Errorf("liveness: a member does not return: %s", s)
+		}
+		if s.world.Now() > began+10*electionTimeout {
+			s.correctAddresses()
+		}
+		s.world.RunUntil(s.world.Now()+heartbeatInterval, stop)
+	}
+	return nil
+}
+
+// checkNeighbours floods a group, mostly while its state machines block. The other groups must commit meanwhile, and
+// the group must recover afterwards.
+func (r *hostRun) checkNeighbours(noisy *simulation) error {
+	isOver, blocks := false, r.random.IntN(3)
+	for _, n := range noisy.nodes {
+		n.isBlocked = blocks == 1 || blocks == 2 && n != noisy.leader()
+	}
+	noisy.flood(func() bool { return isOver })
+	for range 8 {
+		r.world.RunUntil(r.world.Now()+heartbeatInterval/2, r.hasFailed)
+		for _, g := range r.groups {
+			if g != noisy && !g.commitsSoon(r.hasFailed) {
+				return fmt.Errorf("liveness beside a noisy group: no command was done: %s; the noisy one is %s", g, noisy)
+			}
+		}
+	}
+	isOver = true
+	for _, n := range noisy.nodes {
+		n.isBlocked = false
+	}
+	r.world.Count("groups that committed beside a noisy one")
+	return noisy.awaitHealth(r.hasFailed)
+}
+
+// commitsSoon reports whether a command is done within a few election timeouts, which allow for a change of leader.
+func (s *simulation) commitsSoon(stop func() bool) bool {
+	isDone := false
+	for end := s.world.Now() + 6*electionTimeout; s.world.Now() < end && !isDone && !stop(); {
+		if leader := s.leader(); leader != nil {
+			op := s.oracle.Begin(-1, leader.number, s.world.Now(), fmt.Sprintf("beside%d get k0", len(s.oracle.Operations)))
+			leader.propose(op, func() { isDone = isDone || op.Outcome == sim.Done })
+		}
+		s.world.RunUntil(s.world.Now()+heartbeatInterval, func() bool { return isDone || stop() })
+	}
+	return isDone
+}

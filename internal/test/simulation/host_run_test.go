@@ -1,0 +1,179 @@
+package simulation
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/sim"
+	"github.com/raft/raft/internal/vfs"
+)
+
+// A run of hosts has several groups on the same machines. Each group is a [simulation] with a judge, an oracle and
+// clients, and has one [node] on each machine. The process, the disk and the addresses belong to the [hostMachine].
+
+// hostRun is one run of whole hosts.
+type hostRun struct {
+	*simulation // has no nodes; its settings are the defaults of the groups, and its judge hears of the hosts
+	sizes       hostSizes
+	machines    []*hostMachine
+	groups      []*simulation
+}
+
+// hostSizes are drawn for each seed.
+type hostSizes struct {
+	hosts, groups         int
+	memoryBytes, logBytes int
+	slots                 int  // for each kind of work on snapshots; 0: as shipped
+	isCramped             bool // hosts that start during the faults may lack room for one group
+	hasPeers              bool // hosts start with the current addresses in Peers
+}
+
+const (
+	amplyBytes   = 64 << 20            // a budget that no run exhausts
+	foundingTime = 6 * electionTimeout // groups without faults have leaders by then
+	clusterName  = "simulated"
+)
+
+// groupIDs are the numbers of the groups of a run.
+var groupIDs = []proto.GroupID{0, 1, math.MaxUint64, 10, 11, 1 << 32, 100}
+
+// newHostRun returns the run of a seed, ready to begin. If plan is nil, it is drawn from the seed.
+func newHostRun(seed uint64, plan sim.Plan) *simulation {
+	w := sim.NewWorld(seed)
+	random := w.Random("host settings")
+	r := &hostRun{sizes: drawHostSizes(random)}
+	r.simulation = newEmptyCluster(w, "", drawHostSettings(random))
+	r.seed, r.plan, r.hosts, r.network = seed, plan, r, w.NewNetwork(r.sizes.hosts, goodLink)
+	if plan == nil {
+		r.plan = r.drawHostPlan(w.Random("plan"))
+	}
+	return r.simulation
+}
+
+func pick[T any](random *rand.Rand, choices ...T) T { return choices[random.IntN(len(choices))] }
+
+func drawHostSizes(random *rand.Rand) hostSizes {
+	return hostSizes{
+		hosts: pick(random, 3, 3, 4, 4, 4, 5), groups: pick(random, 2, 2, 2, 2, 2, 2, 2, 2, 2, 3, 3, 3, 3, 3, 4, 7),
+		memoryBytes: pick(random, 2<<10, 8<<10, 64<<10, amplyBytes), logBytes: pick(random, 8<<10, 16<<10, 64<<10, amplyBytes),
+		slots: pick(random, 0, 1, 1, 2), isCramped: random.IntN(3) == 0, hasPeers: random.IntN(3) == 0,
+	}
+}
+
+// drawHostSettings draws what all groups have in common.
+func drawHostSettings(random *rand.Rand) runSettings {
+	s := runSettings{
+		segmentBytes: pick[int64](random, 1<<10, 2<<10, 4<<10, 16<<10), snapshotRate: pick(random, 64<<10, 1<<20),
+		faultPhase: foundingTime + time.Duration(1500+random.IntN(2000))*time.Millisecond, clients: pick(random, 1, 1, 1, 2),
+	}
+	if random.IntN(5) == 0 {
+		s.volumeBytes = pick[int64](random, 256<<10, 512<<10)
+	}
+	return s
+}
+
+// drawGroupSettings draws the settings of a plain cluster, and leaves out what hosts do not have or change.
+func (r *hostRun) drawGroupSettings(random *rand.Rand) runSettings {
+	s, common := drawSettings(random), r.settings
+	for s.targetStep != "" {
+		s = drawSettings(random)
+	}
+	s.nodes = min(r.sizes.hosts, pick(random, 1, 2, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 5))
+	s.segmentBytes, s.volumeBytes, s.snapshotRate, s.faultPhase = common.segmentBytes, common.volumeBytes, common.snapshotRate, common.faultPhase
+	s.clients, s.thinkTime = common.clients, s.thinkTime*time.Duration(2+r.sizes.groups)
+	s.snapshots = pick(random, 5, 5, 10, 20, 1000) // only LogBytes makes the last take snapshots
+	s.allJoin, s.repairs, s.exceedsDrift = true, true, true
+	s.twins, s.turnover, s.disturbs, s.labels, s.verifies = false, false, false, false, false
+	s.largest, s.removeDeadAfter, s.checksums = 0, 0, 0
+	return s
+}
+
+// addMachines adds the machines and the groups. It comes after a variant has changed the settings.
+func (r *hostRun) addMachines() {
+	for i := range r.sizes.hosts {
+		id := proto.NodeID('a' + rune(i))
+		r.machines = append(r.machines, &hostMachine{
+			hostRun: r, number: i, id: id, salts: r.world.Random("salts of " + string(id)),
+			clock: r.world.NewClock(time.Duration(r.random.Int64N(int64(time.Hour))), 1+(r.random.Float64()-0.5)/50),
+		})
+	}
+	for _, group := range groupIDs[:r.sizes.groups] {
+		r.addGroup(group)
+	}
+	for _, m := range r.machines {
+		m.insertEmptyDisk()
+	}
+}
+
+func (r *hostRun) addGroup(group proto.GroupID) {
+	name := fmt.Sprintf("group %d: ", group)
+	random := r.world.Random(name + "settings")
+	g := newEmptyCluster(r.world, name, r.drawGroupSettings(random))
+	g.seed, g.network = r.seed, r.network
+	founders := random.Perm(len(r.machines))[:g.settings.nodes]
+	for _, m := range r.machines {
+		n := &node{
+			simulation: g, number: m.number, id: m.id, clock: m.clock, salts: m.salts, location: location{address: addressOf(m.id)},
+			snapshots: g.settings.snapshots, trailing: g.settings.trailing,
+			memberState: memberState{inUse: true, joins: true}, tenancy: tenancy{host: m, group: group},
+		}
+		g.directory[n.id], g.listeners[n.address] = n.address, n
+		if slices.Contains(founders, m.number) {
+			g.peers[n.id] = n.address
+		}
+		g.nodes, m.replicas = append(g.nodes, n), append(m.replicas, n)
+	}
+	r.groups = append(r.groups, g)
+}
+
+// insertEmptyDisk gives the machine a new disk.
+func (m *hostMachine) insertEmptyDisk() {
+	m.setDisk(vfs.NewMemory())
+	m.disk.KeepAfterFailedSync(m.random.IntN(2) == 0)
+	m.disk.SetCapacity(m.settings.volumeBytes)
+}
+
+// run simulates both phases, and returns the first broken invariant, or nil.
+func (r *hostRun) run() error {
+	r.addMachines()
+	for _, m := range r.machines {
+		r.world.After(m.upTo(heartbeatInterval), m.start)
+	}
+	r.world.After(heartbeatInterval, r.tend)
+	r.world.After(foundingTime-electionTimeout, func() {
+		for i, g := range r.groups {
+			for client := range g.settings.clients {
+				startClient(g, 10*i+client)
+			}
+		}
+	})
+	r.world.Inject(r.plan, r.network, hostInjector{r})
+	if r.world.RunUntil(r.settings.faultPhase, r.hasFailed); !r.hasFailed() {
+		if err := r.checkHostLiveness(); err != nil && !r.hasFailed() {
+			return err
+		}
+	}
+	for _, g := range r.groups {
+		if err := cmp.Or(g.judge.Err(), g.oracle.Check()); err != nil {
+			return fmt.Errorf("%w, in %s", err, g)
+		}
+	}
+	return r.judge.Err()
+}
+
+func (r *hostRun) hasFailed() bool {
+	return r.judge.Err() != nil || slices.ContainsFunc(r.groups, func(g *simulation) bool { return g.judge.Err() != nil })
+}
+
+func (r *hostRun) describe() string {
+	text := fmt.Sprintf("%+v", r.sizes)
+	for _, g := range r.groups {
+		text += fmt.Sprintf("\nfounders %v, settings %+v\n%s", g.peers, g.settings, g)
+	}
+	return text
+}

@@ -1,0 +1,233 @@
+package simulation
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/host"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/replica"
+	"github.com/raft/raft/internal/sim"
+	"github.com/raft/raft/internal/store"
+)
+
+// This file is what a hosted Node adds to its replica, with the judge's bookkeeping.
+
+// tenancy is the place of a node on a host. It is zero for a plain node.
+type tenancy struct {
+	host   *hostMachine
+	group  proto.GroupID
+	tenant *host.Tenant // that is opening or runs; nil: none
+
+	isHealing bool // a leader's heartbeat has opened the tenant
+	isBlocked bool // its state machine does not return
+
+	// About the disk of the host.
+	hasKnownGroup bool // it has held entries of the group
+	hasTombstone  bool // a deletion is known to be durable
+	isDeleting    bool // a deletion has begun, and its outcome is unknown
+	leavesFiles   bool // a deletion has failed since the host started
+}
+
+var errNotOpened = errors.New("the application refuses")
+
+// openTenant does what HostConfig.Open does, and runs the replica.
+func (n *node) openTenant() {
+	t := n.tenant
+	if n.host.refusesOpen && !n.faultsOver {
+		n.world.Count("replicas that Open refused")
+		n.refuseTenant(errNotOpened)
+		return
+	}
+	if t.IsNew() {
+		n.kept = nil
+	}
+	n.process++
+	n.machine = &stateMachine{node: n, store: sim.NewStore()}
+	s, peers := n.replicaSettings(), t.Peers()
+	s.Core.Cluster, s.Procedures.Cluster = clusterName, clusterName
+	s.Core.AsksToJoin, s.Driver.AsksToVote = len(peers) > 0, len(peers) > 0
+	s.Founders, s.Driver.Peers, s.Procedures.Peers = peers, peers, peers
+	t.Configure(&s)
+	e := tenantEnv{env{n}}
+	n.run(replica.New(s, n.machine.resume(), e), e)
+}
+
+// refuseTenant ends a tenant that has no replica.
+func (n *node) refuseTenant(err error) {
+	t := n.tenant
+	n.tenant, n.isHealing = nil, false
+	t.End(err)
+}
+
+// endTenancy ends the tenant of a replica that has stopped.
+func (n *node) endTenancy() {
+	n.replica.UnlockDirectory()
+	n.reload()
+	n.refuseTenant(n.replica.StopCause())
+	if n.host.count(func(other *node) bool { return other.tenant != nil }) == 0 {
+		n.host.checkReturned()
+	}
+}
+
+// failHosted handles the error with which a replica has stopped. [hostRun.tend] starts it again.
+func (n *node) failHosted(cause error) {
+	switch {
+	case errors.Is(cause, proto.ErrRemoved):
+		n.checkRemoval()
+	case errors.Is(cause, proto.ErrOtherDisk) && n.mayStop():
+		n.world.Count("members that learned of their other disk")
+	case store.IsDamage(cause) && n.isDamaged():
+		n.world.Count("repairs given up")
+	case !n.host.isFaultOfDisk(cause):
+		n.judge.Failf("no node has to stop", "%v", cause)
+	}
+	n.world.Count("nodes that stopped by themselves")
+	n.exit()
+}
+
+// reload compares what the log holds of the group with what it must hold, and passes it to the judge.
+func (n *node) reload() {
+	m := n.host
+	if m.failure != nil || m.disk.Crashed() {
+		n.lastWriteUnknown = true
+		return
+	}
+	state, err := m.load(n.group)
+	was, is := n.durable, state.HardState
+	switch isLost := was.Incarnation > 0 && is.Incarnation != was.Incarnation; {
+	case err != nil:
+		n.judge.Failf("reading back", "%s cannot load its state: %v", n.id, err)
+	case isLost && n.isDeleting:
+		n.recordDeletion()
+	case isLost && n.isDamaged():
+		n.recordSetAside()
+	case isLost || !n.lastWriteUnknown && (is.Incarnation != was.Incarnation || is.Term != was.Term || is.VotedFor != was.VotedFor || state.Last != n.last):
+		n.judge.Failf("the log keeps what was written", "%s wrote %+v and entries up to %d, and finds %+v and %d", n.id, was, n.last, is, state.Last)
+	}
+	n.durable, n.lastWriteUnknown, n.isDeleting = is, false, false
+	n.recordDisk()
+	n.hasKnownGroup = n.hasKnownGroup || n.last > 0
+}
+
+// tenantEnv is the [replica.Env] of a replica on a simulated host.
+type tenantEnv struct{ env }
+
+func (e tenantEnv) DataDir() replica.Directory { return e.n.tenant.Directory() }
+
+func (e tenantEnv) Listen() error {
+	e.n.tenant.Listen(e.n.replica)
+	return nil
+}
+
+func (e tenantEnv) OpenDisk(ctx context.Context) error {
+	n := e.n
+	n.epoch++
+	storage, returning, err := n.tenant.OpenStorage()
+	if n.reload(); err != nil {
+		return err
+	}
+	n.ticket, n.lastWriteUnknown = returning, true
+	addresses, err := n.replica.Start(ctx, storage, returning)
+	if n.reload(); err != nil {
+		return err
+	}
+	n.storage, n.ticket = storage, n.replica.Probe().Ticket()
+	n.updatePeers(addresses)
+	return e.Listen()
+}
+
+func (e tenantEnv) Save(batch proto.SaveBatch) {
+	n := e.n
+	n.checkBoundTerms(batch.Entries)
+	n.saving = &batch
+	n.tenant.BeginSave(batch, func(err error) {
+		n.saving, n.lastWriteUnknown = nil, n.host.failure != nil
+		n.saved(batch, err)
+		n.hasKnownGroup = n.hasKnownGroup || n.last > 0
+	})
+}
+
+func (e tenantEnv) Apply(task core.ApplyTask) {
+	n := e.n
+	if !n.isBlocked || task.Capture != nil && n.host.sizes.slots == 1 { // a capture keeps its slot while it blocks
+		e.env.Apply(task)
+		return
+	}
+	n.task = &task
+	n.later(electionTimeout/2, func() { e.Apply(task) })
+}
+
+func (e tenantEnv) Log(line core.LogLine, shortage error) {
+	switch e.env.Log(line, shortage); {
+	case line.Action == "found cluster" && e.n.hasTombstone:
+		e.n.judge.Failf("a host with a tombstone founds nothing", "%s does", e.n.id)
+	case line.Action == "join cluster" && e.n.isHealing:
+		e.n.world.Count("wiped replicas that healed")
+	}
+}
+
+// receiveHosted has the host route a request. The network may deliver it again much later.
+func (n *node) receiveHosted(request proto.PeerRequest, respond proto.Responder) {
+	n.route(request, respond)
+	odds := 50
+	if vote, isVote := request.(*proto.VoteRequest); isVote && !vote.PreVote {
+		odds = 3
+	} else if _, isForward := request.(*proto.ForwardRequest); isForward {
+		return // a transport delivers these at most once
+	}
+	if n.faultsOver || n.random.IntN(odds) > 0 {
+		return
+	}
+	n.world.After(n.upTo(4*time.Second), func() {
+		if n.host.shared != nil && !n.faultsOver {
+			n.world.Count("requests replayed")
+			n.route(request, func(response proto.PeerResponse, err error) {
+				if err == nil {
+					n.checkAnswer(proto.HeaderOf(request).From, response)
+				}
+			})
+		}
+	})
+}
+
+func (n *node) route(request proto.PeerRequest, respond proto.Responder) {
+	m, before := n.host, n.tenant
+	_, isHeartbeat := request.(*proto.Heartbeat)
+	m.isInvited = proto.HeaderOf(request).Disk == proto.WhichDisk
+	m.shared.Receive(request, func(response proto.PeerResponse, err error) {
+		if errors.Is(err, proto.ErrOverloaded) {
+			n.world.Count("requests refused over a budget")
+		}
+		respond(response, err)
+	})
+	switch {
+	case n.tenant == before:
+	case m.isInvited:
+		n.world.Count("replicas opened by a question")
+	case isHeartbeat:
+		n.isHealing = true
+		n.world.Count("replicas opened by a heartbeat")
+	default:
+		n.judge.Failf("only a leader's call opens a replica", "a %T does on %s", request, n.id)
+	}
+	m.isInvited = false
+}
+
+// admitForwarded reports whether a forwarded call reaches the replica, and returns what must answer it.
+func (n *node) admitForwarded(request *proto.ForwardRequest, respond proto.Responder) (proto.Responder, bool) {
+	if n.host == nil {
+		return respond, true
+	}
+	t, err := n.host.shared.BeginForwarded(request)
+	if err != nil {
+		respond(nil, err)
+		return nil, false
+	}
+	return func(response proto.PeerResponse, err error) {
+		t.EndForwarded(request)
+		respond(response, err)
+	}, true
+}
