@@ -25,8 +25,12 @@ type addressBook struct {
 type peerAddresses struct {
 	choosers   map[*Tenant]struct{}
 	choices    map[string]int // how many tenants have chosen each address
-	candidates []string       // those, and the one in the settings; sorted
+	candidates []string       // those, the current one, and the one in the settings; sorted
 	current    string
+
+	// isOwnChoice says that the host has turned to the current address after failures. It then stays until calls fail
+	// there too. Replicas try their addresses in turn as well, and may leave one just as the host begins to use it.
+	isOwnChoice bool
 
 	isFailing    bool // no call has succeeded since failingSince
 	failingSince time.Duration
@@ -67,26 +71,29 @@ func (h *Host) replaceChoice(t *Tenant, peer proto.NodeID, from, to string) bool
 		p.choices[to]++
 		p.choosers[t] = struct{}{}
 	}
-	was, wasContested := p.current, len(p.candidates) > 1
-	p.candidates, p.isAnnounced = slices.Sorted(maps.Keys(p.choices)), false
-	switch configured := h.settings.Peers[peer]; {
+	was, configured := p.current, h.settings.Peers[peer]
+	switch p.isAnnounced = false; {
 	case len(p.choices) == 0:
-		p.current = ""
+		p.current, configured = "", ""
 		delete(b.peers, peer)
-	case p.choices[p.current] == 0 && (p.current == "" || p.current != configured):
-		p.use(cmp.Or(to, p.candidates[0]))
-		fallthrough
-	default:
-		if at, isKnown := slices.BinarySearch(p.candidates, configured); !isKnown && configured != "" {
-			p.candidates = slices.Insert(p.candidates, at, configured)
-		}
+	case p.choices[p.current] == 0 && !p.isOwnChoice && (p.current == "" || p.current != configured):
+		p.use(cmp.Or(to, proto.SortedKeys(p.choices)[0]), false)
 	}
-	b.contested.Add(int64(proto.BoolToUint(len(p.candidates) > 1)) - int64(proto.BoolToUint(wasContested)))
+	b.listCandidates(p, configured)
 	return p.current != was
 }
 
-func (p *peerAddresses) use(address string) {
-	p.current, p.isFailing, p.isAnnounced = address, false, false
+func (p *peerAddresses) use(address string, isOwnChoice bool) {
+	p.current, p.isOwnChoice, p.isFailing, p.isAnnounced = address, isOwnChoice, false, false
+}
+
+// listCandidates updates the candidates of a peer.
+func (b *addressBook) listCandidates(p *peerAddresses, configured string) {
+	wasContested := len(p.candidates) > 1
+	all := append(slices.Collect(maps.Keys(p.choices)), p.current, configured)
+	slices.Sort(all)
+	p.candidates = slices.DeleteFunc(slices.Compact(all), func(address string) bool { return address == "" })
+	b.contested.Add(int64(proto.BoolToUint(len(p.candidates) > 1)) - int64(proto.BoolToUint(wasContested)))
 }
 
 // publishAddresses passes the current addresses to the env. The book's mu is held.
@@ -114,7 +121,8 @@ func (h *Host) NoteResult(peer proto.NodeID, err error) {
 	case !p.isFailing:
 		p.isFailing, p.failingSince = true, now
 	case now >= p.failingSince+h.settings.ElectionTimeout/2:
-		p.use(p.candidates[(slices.Index(p.candidates, p.current)+1)%len(p.candidates)])
+		p.use(p.candidates[(slices.Index(p.candidates, p.current)+1)%len(p.candidates)], true)
+		b.listCandidates(p, h.settings.Peers[peer])
 		h.publishAddresses()
 	}
 }

@@ -1,0 +1,46 @@
+package host
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/vfs"
+	"github.com/raft/raft/internal/wal"
+)
+
+// bookEnv is an [Env] for a host whose replicas only choose addresses.
+type bookEnv struct {
+	now   time.Duration
+	peers map[proto.NodeID]string
+}
+
+func (e *bookEnv) Now() time.Duration                        { return e.now }
+func (e *bookEnv) UpdatePeers(peers map[proto.NodeID]string) { e.peers = peers }
+func (e *bookEnv) Start(*Tenant)                             {}
+func (e *bookEnv) WakeWriter()                               {}
+func (e *bookEnv) Fail(error)                                {}
+
+// A replica turns to its next address after each failed call. So does the host, after every second one.
+func TestHostTriesAnAddressThatItsReplicaHasJustLeft(t *testing.T) {
+	env := new(bookEnv)
+	h, err := Open(Settings{
+		ID: "a", Peers: map[proto.NodeID]string{"b": "old"}, FS: vfs.NewMemory(), Dir: "host", Log: wal.Options{Inline: true},
+		ElectionTimeout: time.Second, MaxGroups: 1,
+	}, env)
+	require.NoError(t, err)
+	tenant, err := h.Create(1, nil)
+	require.NoError(t, err)
+	for call := range 10 {
+		tenant.UpdatePeers(map[proto.NodeID]string{"b": []string{"old", "new"}[call%2]})
+		if env.peers["b"] == "new" {
+			return
+		}
+		env.now += time.Second
+		h.NoteResult("b", errors.New("no answer"))
+	}
+	t.Fatal("no call has gone to the new address")
+}
