@@ -18,7 +18,7 @@ var hostFaults = []sim.FaultKind{
 	sim.Kill, sim.PowerCut, sim.Blackout, sim.Freeze, sim.Drift, sim.Leap, sim.SlowDisk, sim.HungDisk, sim.BadDisk, sim.SlowApply,
 	sim.Wipe, sim.Move, sim.Corrupt, sim.BadMachine, sim.BadStart, sim.Transfer,
 	sim.CrashAtOperation, sim.BadWrite, sim.FullDisk, sim.CorruptRecords, sim.RefuseOpen, sim.BlockApply, sim.Flood,
-	sim.Create, sim.StopReplica, sim.Recreate, sim.MoveReplica,
+	sim.Create, sim.StopReplica, sim.Recreate, sim.MoveReplica, sim.Adopt,
 }
 
 // drawHostPlan draws the faults of a run. Most runs found their groups in peace, so that there is something to lose.
@@ -37,18 +37,18 @@ func (r *hostRun) drawHostPlan(random *rand.Rand) sim.Plan {
 // hostInjector implements [sim.Machines] for hosts. It ignores faults once their phase has ended.
 type hostInjector struct{ *hostRun }
 
-// first returns the injector of a group. What it does to a node's process, it does to the whole host.
-func (h hostInjector) first() injector { return injector{h.groups[0]} }
+// hosted returns the injector of a group without plain nodes. What it does to a node's process, it does to the whole host.
+func (h hostInjector) hosted() injector { return injector{h.groups[1]} }
 
-func (h hostInjector) PowerCut(i int, seed uint64) { h.first().PowerCut(i, seed) }
+func (h hostInjector) PowerCut(i int, seed uint64) { h.hosted().PowerCut(i, seed) }
 func (h hostInjector) FailSync(i int, seed uint64) {
 	if h.machines[i].shared != nil {
-		h.first().FailSync(i, seed)
+		h.hosted().FailSync(i, seed)
 	}
 }
 func (h hostInjector) Clock(i int) *sim.Clock     { return h.machines[i].clock }
 func (h hostInjector) Leader() int                { return injector{pick(h.random, h.groups...)}.Leader() }
-func (h hostInjector) SlowDisk(i int, by float64) { h.machines[i].slowDisk = h.first().unlessOver(by) }
+func (h hostInjector) SlowDisk(i int, by float64) { h.machines[i].slowDisk = h.hosted().unlessOver(by) }
 func (h hostInjector) HangDisk(i int, hung bool)  { h.machines[i].hung = hung && !h.faultsOver }
 
 // Kill ends a process, sometimes with an orderly stop.
@@ -89,7 +89,7 @@ func (h hostInjector) SlowApply(i int, by float64) {
 
 // Move stops a machine and gives it another address.
 func (h hostInjector) Move(i int) {
-	if h.faultsOver || slices.ContainsFunc(h.groups, func(g *simulation) bool { return !g.hasBegun() || !g.isFounded() }) {
+	if h.faultsOver || slices.ContainsFunc(h.groups, func(g *simulation) bool { return !g.hasBegun() || !g.isFounded() || g.nodes[i].host == nil }) {
 		return
 	}
 	h.machines[i].crash(vfs.CrashKill, 0)
@@ -153,6 +153,8 @@ func (h hostInjector) Operate(f sim.Fault) {
 		}
 	case sim.Recreate:
 		n.recreate(random)
+	case sim.Adopt:
+		m.adopt(random)
 	case sim.MoveReplica:
 		if leader := n.leader(); leader != nil {
 			operator{n.simulation, leader, random}.moveReplica()

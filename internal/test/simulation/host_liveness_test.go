@@ -29,6 +29,7 @@ func (r *hostRun) checkHostLiveness() error {
 			m.stop(nil)
 		}
 	}
+	pick(r.random, r.machines...).checkInspection()
 	return nil
 }
 
@@ -38,13 +39,15 @@ func (r *hostRun) endFaults() {
 	r.world.Log(sim.Line{Kind: "all faults end", Node: -1, Peer: -1})
 	for _, g := range r.groups {
 		g.faultsOver = true
+		for _, n := range g.nodes {
+			n.isBlocked = false
+			if n.heal(); n.host == nil {
+				n.start()
+			}
+		}
 	}
 	for _, m := range r.machines {
 		m.hung, m.slowDisk, m.inWrite = false, 0, nil
-		for _, n := range m.replicas {
-			n.isBlocked = false
-			n.heal()
-		}
 		if m.shared != nil && m.maxGroups < len(r.groups) {
 			m.stop(nil)
 		}

@@ -45,7 +45,7 @@ func (n *node) tend() {
 	}
 	switch hasEnded, cause := t.Ended(); {
 	case !hasEnded:
-		if n.driver != nil && n.ticket == nil && len(t.Peers()) == 0 && (isFounder && n.last == 0 || n.isNeeded() && n.driver.IsNew()) {
+		if n.driver != nil && n.ticket == nil && n.driver.IsNew() && (isFounder || n.isNeeded()) && len(t.Peers()) == 0 {
 			n.stop() // it waits to be added
 			n.create(n.usualPeers())
 		}
@@ -112,10 +112,18 @@ func (n *node) create(peers map[proto.NodeID]string) {
 
 // maySpare reports whether the group survives if the node loses its data now.
 func (n *node) maySpare() bool {
+	if n.mayBeInvited() && !n.isQuorum(proto.Configuration{Incoming: proto.SortedKeys(n.simulation.peers)}, func(other *node) bool { return other != n && !other.lost }) {
+		return false
+	}
 	if n.lost || !n.mayBelong(n) {
 		return !n.changing() && (n.durable.Incarnation == 0 && !n.lastWriteUnknown || n.mayForget(n, true))
 	}
 	return n.mayLose(n, true)
+}
+
+// mayBeInvited reports whether another founder may count on the node's incarnation, even before any has begun.
+func (n *node) mayBeInvited() bool {
+	return !n.hasBegun() && n.simulation.peers[n.id] != "" && n.durable.Incarnation > 0
 }
 
 // mayDelete is maySpare for a deletion, whose tombstone would keep a group from being founded.
@@ -123,7 +131,7 @@ func (n *node) mayDelete() bool { return n.hasBegun() && n.maySpare() }
 
 // giveUp records that the node's data may vanish at any moment.
 func (n *node) giveUp() {
-	if n.mayBelong(n) {
+	if n.mayBelong(n) || n.mayBeInvited() {
 		n.markLost()
 	}
 }

@@ -71,7 +71,7 @@ func drawHostSettings(random *rand.Rand) runSettings {
 		segmentBytes: pick[int64](random, 1<<10, 2<<10, 4<<10, 16<<10), snapshotRate: pick(random, 64<<10, 1<<20),
 		faultPhase: foundingTime + time.Duration(1500+random.IntN(2000))*time.Millisecond, clients: pick(random, 1, 1, 1, 2),
 	}
-	if random.IntN(5) == 0 {
+	if random.IntN(4) == 0 {
 		s.volumeBytes = pick[int64](random, 256<<10, 512<<10)
 	}
 	return s
@@ -87,7 +87,7 @@ func (r *hostRun) drawGroupSettings(random *rand.Rand) runSettings {
 	s.segmentBytes, s.volumeBytes, s.snapshotRate, s.faultPhase = common.segmentBytes, common.volumeBytes, common.snapshotRate, common.faultPhase
 	s.clients, s.thinkTime = common.clients, s.thinkTime*time.Duration(2+r.sizes.groups)
 	s.snapshots = pick(random, 5, 5, 10, 20, 1000) // only LogBytes makes the last take snapshots
-	s.allJoin, s.repairs, s.exceedsDrift = true, true, true
+	s.cluster, s.allJoin, s.repairs, s.exceedsDrift = clusterName, true, true, true
 	s.twins, s.turnover, s.disturbs, s.labels, s.verifies = false, false, false, false, false
 	s.largest, s.removeDeadAfter, s.checksums = 0, 0, 0
 	return s
@@ -126,7 +126,15 @@ func (r *hostRun) addGroup(group proto.GroupID) {
 		if slices.Contains(founders, m.number) {
 			g.peers[n.id] = n.address
 		}
-		g.nodes, m.replicas = append(g.nodes, n), append(m.replicas, n)
+		g.nodes = append(g.nodes, n)
+		// An adoption sizes the files of the log by the volume, and they would be large without one.
+		if group == 0 && g.peers[n.id] != "" && r.settings.volumeBytes > 0 && random.IntN(2) == 0 {
+			n.host, n.disk = nil, vfs.NewMemory()
+			r.world.After(n.upTo(heartbeatInterval), n.start)
+			r.world.Count("plain nodes beside hosts")
+		} else {
+			m.replicas = append(m.replicas, n)
+		}
 	}
 	r.groups = append(r.groups, g)
 }

@@ -36,6 +36,9 @@ var errNotOpened = errors.New("the application refuses")
 // openTenant does what HostConfig.Open does, and runs the replica.
 func (n *node) openTenant() {
 	t := n.tenant
+	if err := t.CheckActive(); err != nil {
+		n.judge.Failf("an adoption can be repeated", "%v", err)
+	}
 	if n.host.refusesOpen && !n.faultsOver {
 		n.world.Count("replicas that Open refused")
 		n.refuseTenant(errNotOpened)
@@ -47,7 +50,6 @@ func (n *node) openTenant() {
 	n.process++
 	n.machine = &stateMachine{node: n, store: sim.NewStore()}
 	s, peers := n.replicaSettings(), t.Peers()
-	s.Core.Cluster, s.Procedures.Cluster = clusterName, clusterName
 	s.Core.AsksToJoin, s.Driver.AsksToVote = len(peers) > 0, len(peers) > 0
 	s.Founders, s.Driver.Peers, s.Procedures.Peers = peers, peers, peers
 	t.Configure(&s)

@@ -223,7 +223,7 @@ func (n *node) turnOnDisk() (time.Duration, error) {
 		n.driver.CheckInvariants()
 	}
 	n.driver.CheckWaiting()
-	if err == nil && n.host == nil && n.foundsAgain() {
+	if err == nil && n.settings.cluster == "" && n.foundsAgain() {
 		n.world.Count("clusters that were founded twice")
 		n.members.foundedTwice = true
 	}

@@ -52,7 +52,7 @@ func (n *node) run(r *replica.Replica, e replica.Env) {
 func (n *node) replicaSettings() replica.Settings {
 	s := replica.Settings{
 		Core: core.Settings{
-			ID: n.id, Address: n.address, Join: n.joins, Repairs: n.settings.repairs,
+			ID: n.id, Address: n.address, Cluster: n.settings.cluster, Join: n.joins, Repairs: n.settings.repairs,
 			HeartbeatInterval: heartbeatInterval, ElectionTimeout: electionTimeout, DiskStallLimit: 5 * electionTimeout,
 			MaxBatchBytes: n.settings.batchBytes, MaxInflightBytes: inflightBytes, MaxInflightMessages: n.settings.window,
 			SnapshotRate: n.settings.snapshotRate, ChunkBytes: n.settings.chunkBytes, Lease: n.settings.lease(),
@@ -64,7 +64,7 @@ func (n *node) replicaSettings() replica.Settings {
 			StatesAddress: true, RemoveDeadAfter: n.settings.removeDeadAfter,
 		},
 		Procedures: procedure.Settings{
-			Self: proto.Member{ID: n.id, Address: n.address}, Join: n.joins, ForwardsAll: n.settings.forwards, HasAdmit: true,
+			Self: proto.Member{ID: n.id, Address: n.address}, Cluster: n.settings.cluster, Join: n.joins, ForwardsAll: n.settings.forwards, HasAdmit: true,
 			HeartbeatInterval: heartbeatInterval, ElectionTimeout: electionTimeout, CheckAddress: checkAddress,
 		},
 		Admit:    n.admit,

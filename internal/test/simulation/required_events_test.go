@@ -72,12 +72,12 @@ var requiredHostEvents = []string{
 	"replicas created", "calls of Create that found a replica", "replicas that Open refused", "replicas deleted", "deletions cut short",
 	"replicas opened by a question", "voters added", "members removed", "removed nodes that ended",
 	"snapshots taken", "install snapshot", "turns without a slot to write", "turns without a slot to send", "turns without a slot to receive",
-	"groups that committed beside a noisy one", "budgets found returned", "state machines resumed",
+	"groups that committed beside a noisy one", "budgets found returned", "state machines resumed", "plain nodes beside hosts", "hosts inspected",
 }
 
 // requiredRareHostEvents must all occur within a thousand.
 var requiredRareHostEvents = []string{
 	"replicas refused over MaxGroups", "newcomers that could not follow", "requests refused over a budget", "transactions that failed",
 	"snapshots corrupted", "damage found at a start", "nodes that left their disk with consent", "snapshots that found no room",
-	"starts refused over groups without their log", "starts refused over the directory of another host",
+	"nodes adopted", "adoptions cut short", "starts refused over groups without their log", "starts refused over the directory of another host",
 }

@@ -36,6 +36,7 @@ type runSettings struct {
 	clients      int
 	thinkTime    time.Duration // of a client, between two commands
 
+	cluster      string            // its name, which only groups of hosts have
 	twins        bool              // there are two clusters
 	forwards     bool              // nodes forward commands to the leader
 	leases       bool              // leaders answer reads by their clocks
