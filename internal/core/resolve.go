@@ -25,8 +25,8 @@ type Resolution struct {
 type (
 	// ResolveRequested asks for the outcome of an entry.
 	ResolveRequested struct{ *Resolution }
-	// ResolveCancelled reports that the caller has stopped waiting.
-	ResolveCancelled struct{ *Resolution }
+	// ResolveCancelled reports that the caller has stopped waiting. It is no [AwaitedEvent], so the field has a name.
+	ResolveCancelled struct{ Resolution *Resolution }
 )
 
 // maxResolutions bounds the callers of Node.Resolve that wait.

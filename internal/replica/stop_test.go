@@ -155,3 +155,13 @@ func TestStopAnswersAppendsInOrder(t *testing.T) {
 	r.Stop(nil)
 	require.Equal(t, []int{1, 2}, answered)
 }
+
+func TestStopEndsACancelledResolveOnce(t *testing.T) {
+	r, _ := newManualReplica(t)
+	ends := 0
+	cancel := r.Resolve(proto.EntryID{Index: 9, Term: 9}, func(proto.Index, error) { ends++ })
+	mustTurn(t, r)
+	cancel()
+	r.Stop(nil)
+	require.Equal(t, 1, ends)
+}
