@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/raft/raft/internal/host"
+	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/wal"
 )
@@ -15,6 +16,9 @@ import (
 
 // maxSnapshots is how many snapshots a host may write at once, how many it may send, and how many it may receive.
 const maxSnapshots = 4
+
+// What a batch of entries takes at most, and what a forwarded call counts.
+const batchBytes, callBytes = 4 << 10, 8 << 10
 
 // checkSharing checks the use of the host's budgets after a turn. It counts the work itself, and not the slots.
 func (n *node) checkSharing() {
@@ -44,12 +48,14 @@ func (n *node) checkSharing() {
 	}
 }
 
-// checkBudgets checks MemoryBytes and LogBytes. Each group may exceed them by a batch, or by a forwarded call. A log
-// also grows while its snapshot is written.
+// checkBudgets checks MemoryBytes and LogBytes. Each group may exceed them by a batch, or by a forwarded call.
 func (m *hostMachine) checkBudgets() {
-	const batchBytes, callBytes = 4 << 10, 8 << 10
 	b, groups, memory := m.shared.Budgets, int64(len(m.groups)), int64(m.sizes.memoryBytes)
 	_, live := m.shared.Log().LiveBytes(0)
+	var excess int64
+	for _, n := range m.replicas {
+		excess += n.excessBytes
+	}
 	for _, use := range [...]struct {
 		what        string
 		bytes, most int64
@@ -57,11 +63,23 @@ func (m *hostMachine) checkBudgets() {
 		{"proposals", b.Proposals.Used(), memory/4 + groups*(batchBytes+callBytes)},
 		{"received entries", b.Received.Used(), memory/4 + groups*batchBytes},
 		{"cached entries", b.Caches.Used(), memory/2 + groups*batchBytes},
-		{"entries in its log", live, int64(m.sizes.logBytes) + groups*2*batchBytes},
+		{"entries in its log", live, int64(m.sizes.logBytes) + groups*2*batchBytes + excess},
 	} {
 		if use.bytes > use.most || use.bytes < 0 {
 			m.judge.Failf("shared budgets", "%s holds %d bytes of %s, and may hold %d", m.id, use.bytes, use.what, use.most)
 		}
+	}
+}
+
+// noteExcess records entries that a log may take beyond its part of LogBytes. A replica takes all while it writes a
+// snapshot. A leader that has room again takes all the commands that have waited for it, before it measures again.
+func (n *node) noteExcess(entries proto.Entries) {
+	if n.host.shared.Log().Contents(uint64(n.group)).Compacted.Index >= uint64(n.excessUpTo) {
+		n.excessBytes = 0
+	}
+	bytes := entries.Size() + wal.RunOverhead*len(proto.RunsOf(entries))
+	if bytes > 0 && (n.isWritingSnapshot() || bytes > batchBytes && n.driver.Role() == proto.Leader) {
+		n.excessBytes, n.excessUpTo = n.excessBytes+int64(bytes), max(n.excessUpTo, proto.LastIndex(entries))
 	}
 }
 

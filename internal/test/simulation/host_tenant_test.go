@@ -24,6 +24,10 @@ type tenancy struct {
 	isHealing bool // a leader's heartbeat has opened the tenant
 	isBlocked bool // its state machine does not return
 
+	// What LogBytes does not hold back, until the log is compacted up to an entry. See [node.noteExcess].
+	excessBytes int64
+	excessUpTo  proto.Index
+
 	// About the disk of the host.
 	hasKnownGroup bool // it has held entries of the group
 	hasTombstone  bool // a deletion is known to be durable
@@ -144,6 +148,7 @@ func (e tenantEnv) OpenDisk(ctx context.Context) error {
 func (e tenantEnv) Save(batch proto.SaveBatch) {
 	n := e.n
 	n.checkBoundTerms(batch.Entries)
+	n.noteExcess(batch.Entries)
 	n.saving = &batch
 	n.tenant.BeginSave(batch, func(err error) {
 		n.saving, n.lastWriteUnknown = nil, n.host.failure != nil
