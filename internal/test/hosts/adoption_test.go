@@ -263,6 +263,34 @@ func TestAdoptedReplicaFoundsNoGroup(t *testing.T) {
 	})
 }
 
+func TestFoundersThatHaveNeverHadALeaderAreAdopted(t *testing.T) {
+	for _, founders := range [][]raft.NodeID{abc, {"a"}} {
+		inTempSite(t, options{}, func(t *testing.T, s *site) {
+			for _, id := range founders {
+				require.NoError(t, s.startPlain(s.plainConfig(id, founders...), s.network.Transport(id)))
+				require.NoError(t, s.plain[id].Stop(t.Context()))
+				require.NoError(t, s.adopt(id, 1))
+			}
+			s.start(founders...)
+			s.propose(1, "first")
+			s.awaitEqual(1, founders...)
+		})
+	}
+}
+
+// The log of version 0.1.0 names no incarnations.
+func TestClusterOfTheFirstReleaseIsAdopted(t *testing.T) {
+	inTempSite(t, options{configure: func(c *raft.HostConfig) { c.Peers = peers(abc...) }}, func(t *testing.T, s *site) {
+		for _, id := range abc {
+			require.NoError(t, os.CopyFS(s.nodeDir(id), os.DirFS("../acceptance/testdata/golden/clusters-0.1.0/founded/"+string(id))))
+			require.NoError(t, s.adopt(id, 1))
+		}
+		s.start(abc...)
+		s.propose(1, "hosted")
+		require.Equal(t, []string{"in a session", "in none", "hosted"}, s.awaitEqual(1, abc...))
+	})
+}
+
 func TestClusterConvertsMemberByMemberUnderLoad(t *testing.T) {
 	addresses := testenv.FreeAddresses(t, abc...)
 	s := newSite(t, t.TempDir(), options{
