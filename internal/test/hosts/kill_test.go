@@ -28,11 +28,13 @@ var (
 	histories = flag.String("histories", "", "write what its clients saw of each group to this `directory`, for internal/test/lincheck")
 )
 
+// killedGroups is smaller under the race detector, where a run with 256 takes minutes.
+var killedGroups = map[bool]int{false: 256, true: 16}[testenv.Race]
+
 const (
-	killedGroups = 256
-	busyGroups   = 8 // get half of the calls, so that these overlap
-	killClients  = 64
-	killTimeout  = 2 * time.Minute // for anything that must happen
+	busyGroups  = 8 // get half of the calls, so that these overlap
+	killClients = 64
+	killTimeout = 2 * time.Minute // for anything that must happen
 )
 
 // TestKilledHostsLoseNothing sends SIGKILL to one, two or all of three hosts while clients write and read, also
