@@ -5,6 +5,7 @@ import (
 	iofs "io/fs"
 
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/store"
 	"github.com/raft/raft/internal/vfs"
 	"github.com/raft/raft/internal/wal"
@@ -12,7 +13,8 @@ import (
 
 // The host's side of an adoption, whose steps package recovery lists.
 
-// adoption is the part of a label that says where a replica has come from. It is zero for one that began on the host.
+// adoption is the part of a label that says where a replica has come from. One that began on the host keeps the
+// incarnation of the last adopted one, if any, so that no older copy of that is ever adopted.
 type adoption struct {
 	// token is also in the notice that retires the source. So only this place can activate a copy of that source.
 	// A tombstone keeps it if the copy was never active.
@@ -46,9 +48,10 @@ func (o *Offline) AdoptionToken() (token uint64, isActive bool) {
 	return o.label.adoption.token, o.label.state == labelLive
 }
 
-// BeginAdoption makes the place an empty, inactive replica for the data of a node with an ID and an incarnation.
-func (o *Offline) BeginAdoption(id proto.NodeID, disk, token uint64) error {
-	if err := o.checkAdoption(id, disk); err != nil {
+// BeginAdoption makes the place an empty, inactive replica for the data of a node with this state.
+func (o *Offline) BeginAdoption(source proto.StorageState, token uint64) error {
+	id, disk := source.HardState.ID, source.HardState.Incarnation
+	if err := o.checkAdoption(source); err != nil {
 		return err
 	}
 	if o.log.Owner() == nil {
@@ -66,7 +69,8 @@ func (o *Offline) BeginAdoption(id proto.NodeID, disk, token uint64) error {
 	return o.fs.MkdirAll(o.Dir() + store.SnapshotsDir)
 }
 
-func (o *Offline) checkAdoption(id proto.NodeID, disk uint64) error {
+func (o *Offline) checkAdoption(source proto.StorageState) error {
+	id, disk := source.HardState.ID, source.HardState.Incarnation
 	switch owner, l := o.log.Owner(), o.label; {
 	case owner != nil && proto.NodeID(owner) != id:
 		return proto.WithSentinel(fmt.Errorf("the data is that of node %s, and the directory that of host %s: want the same ID", id, owner), proto.ErrInvalidChange)
@@ -78,6 +82,9 @@ func (o *Offline) checkAdoption(id proto.NodeID, disk uint64) error {
 	case l.state == labelDeleted && l.adoption == adoption{disk: disk}:
 		return proto.WithSentinel(fmt.Errorf("host %s has already run and deleted this incarnation in group %d: "+
 			"the directory is an older copy, which may have forgotten votes and entries", id, o.group), proto.ErrOtherDisk)
+	case l.state == labelDeleted && l.adoption.disk != disk && !source.HardState.Joined && !replica.HasBeenMember(source):
+		return proto.WithSentinel(fmt.Errorf("host %s has deleted a replica of group %d, and the node is a founder whose incarnation its log does not name: "+
+			"it could repeat a vote of that replica, so take another number", id, o.group), proto.ErrOtherDisk)
 	}
 	return nil
 }

@@ -90,7 +90,11 @@ func (l label) successor() label {
 	if l.hasReplica() {
 		return l
 	}
-	return label{generation: l.generation + 1, state: labelLive, exists: l.state == labelDeleted}
+	next := label{generation: l.generation + 1, state: labelLive, exists: l.state == labelDeleted}
+	if l.adoption.token == 0 { // otherwise that copy never ran
+		next.adoption = l.adoption
+	}
+	return next
 }
 
 const groupsDir = "/groups"

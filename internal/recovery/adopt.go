@@ -171,7 +171,7 @@ func (a *adoption) move(source *openStorage, survivor Survivor, target *host.Off
 	if a.notice != nil {
 		token = a.notice.Token
 	}
-	if err := target.BeginAdoption(survivor.ID, state.HardState.Incarnation, token); err != nil {
+	if err := target.BeginAdoption(state, token); err != nil {
 		return err
 	}
 	if err := copyLog(source, state, target); err != nil {

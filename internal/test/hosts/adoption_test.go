@@ -241,6 +241,25 @@ func TestAdoptionAfterADeletion(t *testing.T) {
 		s.stop("a")
 		require.ErrorIs(t, s.adopt("a", 1), raft.ErrInvalidChange)
 		require.ErrorIs(t, raft.AdoptDataDir(s.hostDir("a"), older, 1), raft.ErrOtherDisk)
+		s.start("a")
+		s.create("a", 1)
+		s.remove("a", 1)
+		s.stop("a")
+		require.ErrorIs(t, raft.AdoptDataDir(s.hostDir("a"), older, 1), raft.ErrOtherDisk, "a replica in between changes nothing")
+	})
+}
+
+// Such a founder would count for the blank that the deleted replica has voted for.
+func TestFounderWithoutALeaderIsNotAdoptedOverATombstone(t *testing.T) {
+	inTempSite(t, options{}, func(t *testing.T, s *site) {
+		require.NoError(t, s.startPlain(s.plainConfig("a", abc...), s.network.Transport("a")))
+		require.NoError(t, s.plain["a"].Stop(t.Context()))
+		s.start("a")
+		s.create("a", 0, abc...)
+		s.remove("a", 0)
+		s.stop("a")
+		require.ErrorIs(t, s.adopt("a", 0), raft.ErrOtherDisk)
+		require.NoError(t, s.adopt("a", 1))
 	})
 }
 

@@ -263,7 +263,11 @@ func TestHeapAndDiskStayWithinTheBudgets(t *testing.T) {
 			heap = max(heap, (testenv.HeapBytes()-before)/len(abc))
 		}
 		t.Logf("for each host: %d bytes of heap, %+v; MemoryBytes %d, LogBytes %d", heap, most, memoryBytes, logBytes)
-		require.GreaterOrEqual(t, f.host("a").Metrics().WrittenBytes, uint64(9*logBytes))
+		var committed uint64
+		for _, id := range abc {
+			committed += f.host(id).Metrics().ProposalsCommitted
+		}
+		require.GreaterOrEqual(t, committed*commandBytes, uint64(10*logBytes))
 		require.LessOrEqual(t, heap, memoryBytes)
 		require.LessOrEqual(t, most.memory, int64(memoryBytes))
 		require.LessOrEqual(t, most.log, int64(logBytes))
