@@ -178,7 +178,7 @@
 //
 // With Options.KeepsReserve, entries are refused while less than three and a half segments of the volume would
 // stay available, or more if bodies are large. A segment is at most a 32nd of a volume, unless that is tiny.
-// shared_room.go has the rules.
+// What MeasureRoom has reported as secured is accepted all the same. shared_room.go has the rules.
 //
 // # Damage in the shared log
 //

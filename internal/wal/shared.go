@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"slices"
+	"sync/atomic"
 
 	"github.com/raft/raft/internal/vfs"
 )
@@ -22,6 +23,9 @@ type Shared struct {
 	journal
 	index sharedIndex // guarded by mu; written by the goroutine that appends
 
+	// promised is how many bytes of entries the allocated files take, however short the volume becomes.
+	promised atomic.Int64
+
 	// Owned by the goroutine that appends.
 	draft   draft
 	cleaner cleaner
@@ -38,6 +42,7 @@ func OpenShared(fs vfs.FS, dir string, options Options) (*Shared, error) {
 	if err := s.open(fs, dir, options, &sharedReplay{log: s}); err != nil {
 		return nil, err
 	}
+	s.promised.Store(s.reserve) // after a restart each leader needs an entry
 	if !options.ReadOnly {
 		s.removeCleaned()
 	}

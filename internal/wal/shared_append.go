@@ -55,7 +55,7 @@ func (s *Shared) Append(changes []Change) error {
 	s.stalled = false
 	for {
 		u := s.measure()
-		n, err := s.appendBatch(changes, u, allowance{entries: u.entryRoom(), all: maxBatchBytes})
+		n, err := s.appendBatch(changes, u, u.withNewFile())
 		if errors.Is(err, ErrNoRoom) {
 			s.stalled = len(changes) == 0
 			n, err = s.appendBatch(changes, u, u.withoutNewFile())
@@ -90,6 +90,9 @@ func (s *Shared) appendBatch(changes []Change, u usage, allowed allowance) (int,
 		s.pieces = append(append(s.pieces, c.bodies), d.bodies...)
 		if err := s.writeAndApply(); err != nil {
 			return 0, err
+		}
+		if len(d.bodies) > 0 {
+			s.promised.Add(-u.promiseUsedBy(framingBytes + d.bytes))
 		}
 	}
 	c.finish()

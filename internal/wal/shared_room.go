@@ -9,6 +9,9 @@ import (
 // How a Shared with Options.KeepsReserve shares a volume. Cleaning must write before it frees anything. So
 // entries leave room to clean any segment, and two more segments for changes without entries. Those changes
 // wait for cleaning rather than take its room. Cleaning proceeds only if it has the room to finish a segment.
+//
+// Another program may take the free space at any moment. A caller has accepted entries on the word of MeasureRoom by
+// then, and needs the reserve to elect leaders. So the room that MeasureRoom has reported as secured stays open to entries.
 
 // usage describes the files and the room of a Shared, in bytes.
 type usage struct {
@@ -23,6 +26,7 @@ type usage struct {
 	reserve   int64 // the part of left that is used only if no further file can be had
 	available int64 // left, the spares, and the whole files that the volume has room for
 	awaited   int64 // a spare that is being made, which available may lack
+	promised  int64 // see Shared.promised
 }
 
 // vitalSegments is the room for changes without entries. They may fill one segment before cleaning can
@@ -48,7 +52,7 @@ func (s *Shared) measure() usage {
 func (s *Shared) usage() (u usage, isRemoving bool) {
 	s.mu.RLock()
 	x, active, spare := &s.index, s.active(), s.spareBytes.Load()
-	u = usage{live: x.entryBytes + x.keyBytes, left: active.size - active.filled - sealBytes, reserve: s.reserve}
+	u = usage{live: x.entryBytes + x.keyBytes, left: active.size - active.filled - sealBytes, reserve: s.reserve, promised: s.promised.Load()}
 	for _, segment := range x.segments {
 		u.files += segment.size
 		u.dead += segment.dead
@@ -109,9 +113,23 @@ type allowance struct {
 	cramped bool // it must not relocate anything
 }
 
+// withNewFile returns the allowance of a batch that may begin a segment.
+func (u usage) withNewFile() allowance {
+	return allowance{entries: max(u.entryRoom(), u.promised), all: maxBatchBytes}
+}
+
+// promiseUsedBy returns how much of the promised room a batch with entries takes. The reserve is last.
+func (u usage) promiseUsedBy(batch int64) int64 {
+	if batch <= u.entryRoom() {
+		return min(batch, max(0, u.promised-u.reserve))
+	}
+	return min(batch, u.promised)
+}
+
 // withoutNewFile returns the allowance of a batch that must fit the active segment.
 func (u usage) withoutNewFile() allowance {
-	return allowance{entries: min(u.entryRoom(), u.left-u.reserve), all: u.left, cramped: true}
+	entries := max(min(u.entryRoom(), u.left-u.reserve), min(u.promised, u.left-u.reserve/2))
+	return allowance{entries: entries, all: u.left, cramped: true}
 }
 
 // SmallestSegment returns how much of a volume other files must leave free, so that the log can clean a
@@ -122,13 +140,16 @@ func (s *Shared) SmallestSegment(total int64) int64 {
 }
 
 // MeasureRoom returns the room of the log, as Log.MeasureRoom does. Secured includes only what entries
-// may use, and the reserve.
+// may use.
 func (s *Shared) MeasureRoom(release bool) Room {
 	r := s.journal.MeasureRoom(release)
 	if r.IsKnown() {
 		u, _ := s.usage()
 		r.Entries, r.Dead = u.entryRoom(), u.dead
-		r.Secured = min(r.Secured, r.Entries+r.Reserve)
+		if r.Entries > 0 {
+			u.promised = s.promised.Add(max(0, min(r.Secured, r.Entries+r.Reserve)-u.promised))
+		}
+		r.Secured = min(r.Secured, u.promised)
 	}
 	return r
 }

@@ -129,6 +129,21 @@ func TestSharedDiskFillsDuringCleaning(t *testing.T) {
 	}
 }
 
+// Another program takes all free space after a caller has measured the room.
+func TestSharedKeepsTheRoomThatItHasSecured(t *testing.T) {
+	f := newFiller(t, 0, 1<<20, 1500)
+	room := f.log.MeasureRoom(false)
+	require.NoError(t, f.disk.Put("other", make([]byte, room.Free)))
+	require.Equal(t, room.Secured, f.log.MeasureRoom(false).Secured)
+	require.True(t, f.append(entryOf(0, 1, int(room.Secured-room.Reserve)-200)))
+	for key := range uint64(3) {
+		require.True(t, f.append(entryOf(key+1, 1, 10)), "the first entry of a term uses the reserve")
+		f.restart()
+	}
+	f.fill(0, 2)
+	require.True(t, f.append(Change{Key: 0, Batch: Batch{State: []byte("a vote")}}))
+}
+
 // The volume reports free space, and yet refuses new files, as under a quota.
 func TestSharedWithoutNewFiles(t *testing.T) {
 	f := newFiller(t, 1, 1<<20, 1500)
