@@ -239,12 +239,14 @@ type (
 
 // NewDriver returns a driver for a core.
 func NewDriver(c *Core, settings DriverSettings) *Driver {
-	return &Driver{
+	d := &Driver{
 		core: c, settings: settings, verify: CheckInvariants, rejected: map[proto.NodeID]string{}, loggedAt: map[proto.NodeID]time.Duration{},
 		compaction: compaction{fresh: true}, addresses: newAddresses(settings.Peers, settings.StatesAddress),
 		comparison: comparison{source: settings.Checksums}, peerTimeouts: map[proto.NodeID]timeouts{},
-		holdsCalls: c.isAboutToLead(0), admission: admission{granted: math.MaxInt64},
+		admission: admission{granted: math.MaxInt64},
 	}
+	d.holdsCalls = c.isAboutToLead(0) || d.isAboutToFound(0)
+	return d
 }
 
 // Advance handles the events in order, then the time that has passed, then the batches of
@@ -257,7 +259,7 @@ func (d *Driver) Advance(now time.Duration, events []Event, batches []*CommandBa
 	d.advanceReadiness(now)
 	d.resumeTransfer(now) // before the core hands over by priority
 	d.step(now, tick{})
-	d.holdsCalls = d.holdsCalls && d.core.isAboutToLead(now)
+	d.holdsCalls = d.holdsCalls && (d.core.isAboutToLead(now) || d.isAboutToFound(now))
 	for _, b := range batches {
 		d.propose(now, b)
 	}

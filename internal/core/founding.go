@@ -56,6 +56,14 @@ func (c *Core) isNew() bool {
 	return c.settings.Fingerprint == [16]byte{} && c.configuration.Index == 0 && c.currentTerm == 0
 }
 
+// isAboutToFound reports whether this node has Join and is its only founder, and only waits for the call of a cluster that
+// may exist. The driver holds calls meanwhile, as it does for an only voter.
+func (d *Driver) isAboutToFound(now time.Duration) bool {
+	c, peers := d.core, d.settings.Peers
+	return c.settings.AsksToJoin && len(peers) == 1 && peers[c.settings.ID] != "" && c.leader == "" && c.ending == nil &&
+		!c.diskHangs(now, c.settings.ElectionTimeout) && c.isNew() && d.MembershipView(now).KnowsNone
+}
+
 // handleFoundingRequested makes a new node a founding member. Like any founder it first waits for a live leader.
 func (c *Core) handleFoundingRequested(now time.Duration, e FoundingRequested) {
 	if !c.isNew() || c.settings.NeverFounds {
