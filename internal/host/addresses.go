@@ -76,7 +76,7 @@ func (h *Host) replaceChoice(t *Tenant, peer proto.NodeID, from, to string) bool
 	case len(p.choices) == 0:
 		p.current, configured = "", ""
 		delete(b.peers, peer)
-	case p.choices[p.current] == 0 && !p.isOwnChoice && (p.current == "" || p.current != configured):
+	case p.choices[p.current] == 0 && !p.isOwnChoice && (p.current == "" || p.current != configured || p.current == from):
 		p.use(cmp.Or(to, proto.SortedKeys(p.choices)[0]), false)
 	}
 	b.listCandidates(p, configured)
