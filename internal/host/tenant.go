@@ -109,6 +109,7 @@ func (t *Tenant) Configure(s *replica.Settings) {
 	if t.isSettled() {
 		s.Core.Join, s.Core.AsksToJoin, s.Driver.AsksToVote, s.Procedures.Join = false, false, false, false
 		s.Driver.Peers, s.Procedures.Peers, s.RequireExisting = nil, nil, true
+		s.Procedures.HasWaited = len(t.label.peers) == 0 // so Node.Found may be repeated
 	}
 	s.Driver.AsksToVote = s.Driver.AsksToVote && !t.label.replacesLostDisk
 }

@@ -94,7 +94,7 @@ func isFinalRefusal(err error) bool {
 
 // check returns an error for a call that can never succeed.
 func (p *foundCluster) check(m *StepContext) error {
-	if !m.Join || len(m.Peers) > 0 {
+	if !m.Join && !m.HasWaited || len(m.Peers) > 0 {
 		return fmt.Errorf("%w of node %q: Found needs Join, and no Peers", proto.ErrConfig, m.Self.ID)
 	}
 	first := proto.Configuration{Members: p.members, Origins: map[proto.NodeID]proto.Origin{}}

@@ -23,6 +23,7 @@ type Settings struct {
 	Group             proto.GroupID
 	Peers             map[proto.NodeID]string
 	Join              bool
+	HasWaited         bool // it has dropped Join as a member, and had no Peers
 	ReplacesLostDisk  bool // it asks to join only as the member that it was
 	ForwardsAll       bool
 	HasAdmit          bool
