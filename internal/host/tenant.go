@@ -88,10 +88,14 @@ func (t *Tenant) Peers() map[proto.NodeID]string {
 	return peers
 }
 
-// isSettled reports whether the replica starts with its host, and has been a member.
+// isSettled reports whether the replica starts with its host, and has been a member. During a repair only the ticket
+// shows that.
 func (t *Tenant) isSettled() bool {
+	if t.isAsked {
+		return false
+	}
 	state, err := t.storage().Load()
-	return !t.isAsked && err == nil && replica.HasBeenMember(state)
+	return err == nil && replica.HasBeenMember(state) || t.directory.HasTicket()
 }
 
 // Directory returns where the replica keeps its files.

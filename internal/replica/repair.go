@@ -187,6 +187,12 @@ func ResumeRepair(d Directory, id proto.NodeID) (t *proto.Ticket, err error) {
 	return t, store.DiskError(err)
 }
 
+// HasTicket reports whether a repair has begun to move files, and has not ended. It leaves errors to [ResumeRepair].
+func (d Directory) HasTicket() bool {
+	ticket, isMoving, _ := quarantine.Ticket(d.FS, d.Path)
+	return ticket != nil || isMoving
+}
+
 // examineDisk finds out what can be known about a damaged disk, and leaves its directory locked.
 func (r *Replica) examineDisk(ctx context.Context, d Directory, found *procedure.DamagedDisk) error {
 	fs, dir := d.FS, d.Path

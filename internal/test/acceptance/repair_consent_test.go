@@ -122,6 +122,22 @@ func TestUnusedConsentEnds(t *testing.T) {
 	})
 }
 
+// The new disk is empty, so only the ticket shows that the node has been a member.
+func TestRemovalDuringARepairOutlastsARestart(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		options := repairing(t)
+		options.ended = mayBeRemoved
+		c := startFilled(t, 3, options)
+		c.startRepair("c")
+		c.kill("c")
+		require.NoError(t, c.node("a").RemoveMember(t.Context(), "c"))
+		c.start("c")
+		c.requireStableRoles("a:voter b:voter")
+		require.ErrorIs(t, c.node("c").Err(), raft.ErrRemoved)
+	})
+}
+
 func TestOperatorOverrulesARepair(t *testing.T) {
 	t.Parallel()
 	for when, reach := range sample(map[string]func(c *cluster){
