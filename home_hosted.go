@@ -240,7 +240,7 @@ func (h *hostedHome) scrub(pace vfs.Pace) {
 }
 
 func (h *hostedHome) scrubSnapshots(ctx context.Context, reads chan<- int) {
-	pass := scrub.Pass{Err: h.tenant.Damage()}
+	pass := scrub.Pass{Bytes: uint64(h.tenant.LogBytes()), Err: h.tenant.Damage()}
 	if pass.Err == nil {
 		pass.Err = h.node.replica.ScrubSnapshots(func(bytes int) error {
 			select {

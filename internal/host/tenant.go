@@ -145,6 +145,12 @@ func (t *Tenant) OpenStorage() (storage *store.HostedStorage, returning *proto.T
 // Damage returns an error while entries of the replica are known to be damaged.
 func (t *Tenant) Damage() error { return store.DiskError(t.host.log.Damage(t.key())) }
 
+// LogBytes returns how much of the shared log the entries of the replica take.
+func (t *Tenant) LogBytes() int64 {
+	own, _ := t.host.log.LiveBytes(t.key())
+	return own
+}
+
 // Listen passes the requests of the group to a replica from now on. It may be called again.
 func (t *Tenant) Listen(r *replica.Replica) {
 	h := t.host
