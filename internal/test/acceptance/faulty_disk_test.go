@@ -95,14 +95,15 @@ func (d *disk) beforeRead() error {
 // FileSystem makes a host keep its directory on this disk.
 func (d *disk) FileSystem() vfs.FS { return d.files }
 
-// beforeOperation applies the faults to the log of a host. A write is a sync of a batch, which lies behind the header of
-// its segment.
+// beforeOperation applies the faults to the log of a host. A write is a sync of a batch, and not of the header or
+// the seal of a segment.
 func (d *disk) beforeOperation(op vfs.Op) error {
+	const sealBytes = 48
 	switch {
 	case path.Dir(op.Name) != hostDir:
 	case op.Kind == vfs.OpRead:
 		return d.beforeRead()
-	case op.Kind == vfs.OpWrite && op.Offset > 0:
+	case op.Kind == vfs.OpWrite && op.Offset > 0 && op.Length > sealBytes:
 		d.unsynced.Store(op.Name, true)
 	case op.Kind == vfs.OpSync:
 		if _, hasBatch := d.unsynced.LoadAndDelete(op.Name); hasBatch {

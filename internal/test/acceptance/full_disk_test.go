@@ -28,6 +28,9 @@ func TestSteadyStateRunsOnOnASmallDisk(t *testing.T) {
 	if testenv.Brief() {
 		percents, volumes = []int{27, 40}, 3
 	}
+	if isHosted(t) { // its log keeps a ninth of so small a volume free, so 40 percent do not fit twice
+		percents = percents[:len(percents)-1]
+	}
 	for _, percent := range percents {
 		t.Run(fmt.Sprint(percent, " percent"), func(t *testing.T) {
 			t.Parallel()

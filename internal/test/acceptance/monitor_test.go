@@ -18,6 +18,10 @@ func TestClusterStatus(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startFilled(t, 3, clusterOptions{})
+		if isHosted(t) { // a may have led since the founding, which was a while ago
+			c.makeLeader("b")
+			c.makeLeader("a")
+		}
 		since := c.status("a").LeaderSince
 		require.WithinDuration(t, time.Now(), since, electionTimeout)
 		c.network.Isolate("c")

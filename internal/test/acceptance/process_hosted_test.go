@@ -39,29 +39,27 @@ type hostedProcess struct {
 	t        testing.TB
 	config   raft.Config
 	host     *raft.Host
-	opened   chan struct{} // receives whenever the replica is opened
+	opened   chan struct{}   // receives whenever the replica is opened
+	nodeDone <-chan struct{} // nil without a node
 	isKilled atomic.Bool
-
-	// A plain node with Join and Peers asks for admission at each start, and a replica only when Create starts it. So
-	// while this is set, the replica does not start with its host.
-	asksAgain atomic.Bool
+	isUp     atomic.Bool // Start has returned
 }
 
 // startHosted starts a host, and returns once that has made the node or has failed.
 func startHosted(t testing.TB, config raft.Config, machine raft.StateMachine, transport raft.Transport) *process {
 	noteHost(t)
 	p := &hostedProcess{process: &process{ended: make(chan struct{})}, t: t, config: config, opened: make(chan struct{}, 1)}
-	p.asksAgain.Store(config.Join && len(config.Peers) > 0)
 	d, isFaulty := config.Storage.(*disk)
 	if isFaulty {
 		d.files.Inject(nil) // the faults begin with the node, because the test waits for that
 	}
-	open := func(group raft.GroupID, isNew bool, config *raft.Config) (raft.StateMachine, error) {
+	awaitsCreate := needsCreate(t, config)
+	open := func(group raft.GroupID, _ bool, config *raft.Config) (raft.StateMachine, error) {
 		if group == bystanderGroup {
 			config.Logger = zap.NewNop()
 			return new(counting), nil
 		}
-		if !isNew && p.asksAgain.Swap(false) {
+		if awaitsCreate && !p.isUp.Load() {
 			return nil, errors.New("it is to be started by Create")
 		}
 		if isFaulty {
@@ -82,35 +80,50 @@ func startHosted(t testing.TB, config raft.Config, machine raft.StateMachine, tr
 	go func() { created <- p.create() }()
 	node := p.awaitNode(created)
 	p.node, p.kill = node, func() { p.stopAtOnce(node) }
-	hostedNodes.Store(p.ended, hostedNode{t, node})
+	if node != nil {
+		p.nodeDone = node.Done()
+	}
+	startedBy.Store(t, append(processesOf(t), p))
 	go func() {
-		defer hostedNodes.Delete(p.ended)
 		defer close(p.ended)
 		p.err = p.awaitEnd(node, created)
 	}()
 	return p.process
 }
 
-// hostedNodes has a hostedNode for the channel ended of each host that runs.
-var hostedNodes sync.Map
+// startedBy holds the processes that each test has started, oldest first.
+var startedBy sync.Map
 
-type hostedNode struct {
-	t    testing.TB
-	node *raft.Node
+func processesOf(t testing.TB) []*hostedProcess {
+	value, isKnown := startedBy.LoadOrStore(t, []*hostedProcess(nil))
+	if !isKnown {
+		t.Cleanup(func() { startedBy.Delete(t) })
+	}
+	return value.([]*hostedProcess)
 }
 
 // awaitEmptyHosts waits for the hosts of a test whose nodes have stopped. A plain node frees its directory and its address
 // before Done, and tests rely on that.
 func awaitEmptyHosts(t testing.TB) {
-	for ended, value := range hostedNodes.Range {
-		if n := value.(hostedNode); n.t == t && n.node != nil {
-			select {
-			case <-n.node.Done():
-				<-ended.(chan struct{})
-			default:
-			}
+	for _, p := range processesOf(t) {
+		select {
+		case <-p.nodeDone:
+			<-p.ended
+		default:
 		}
 	}
+}
+
+// needsCreate reports whether a replica must not start with its host. A plain node with Join asks its Peers at each
+// start, and one that has only waited takes new Peers. A replica does both only if Create starts it.
+func needsCreate(t testing.TB, config raft.Config) bool {
+	hasWaited := false
+	for _, p := range processesOf(t) {
+		if p.config.ID == config.ID {
+			hasWaited = len(p.config.Peers) == 0
+		}
+	}
+	return len(config.Peers) > 0 && (config.Join || hasWaited)
 }
 
 // create starts the host, and creates the replicas that its directory lacks.
@@ -124,7 +137,7 @@ func (p *hostedProcess) create() error {
 			return err
 		}
 	}
-	p.asksAgain.Store(false)
+	p.isUp.Store(true)
 	if _, ok := p.host.Node(testedGroup); ok {
 		return nil
 	}

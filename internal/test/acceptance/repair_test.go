@@ -95,6 +95,9 @@ func (c *cluster) awaitRepair(had []string, ids ...raft.NodeID) {
 func (c *cluster) requireStartFails(id raft.NodeID, because string) {
 	c.t.Helper()
 	dir := c.replicaDir(id) // a host goes on to write to its log
+	if isHosted(c.t) {
+		require.NoError(c.t, os.MkdirAll(dir, 0o700))
+	}
 	before := readFiles(c.t, dir)
 	_, err := c.failStart(id)
 	require.ErrorAs(c.t, err, new(*raft.CorruptError))
