@@ -9,6 +9,7 @@ import (
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/vfs"
 )
 
 // Operators create, stop, move and delete replicas. They never give up more replicas than a group can spare.
@@ -145,6 +146,8 @@ func (n *node) delete() {
 	n.giveUp()
 	if !n.faultsOver && n.random.IntN(3) == 0 {
 		m.crashAtOperation(n.random.IntN(8), nil, m.upTo(electionTimeout))
+	} else if n.settings.volumeBytes == 0 && n.random.IntN(2) == 0 { // a full disk may refuse it before any operation
+		n.raceWithDeletion()
 	}
 	n.isDeleting, n.lastWriteUnknown = true, true
 	switch err := m.shared.Delete(n.group); {
@@ -161,6 +164,20 @@ func (n *node) delete() {
 	n.reload()
 }
 
+// raceWithDeletion calls Create and Delete in the middle of the next file operation, as another goroutine may.
+func (n *node) raceWithDeletion() {
+	m := n.host
+	m.disk.Inject(func(vfs.Op) error {
+		m.disk.Inject(nil)
+		_, created := m.shared.Create(n.group, nil)
+		if deleted := m.shared.Delete(n.group); !errors.Is(created, proto.ErrChangeInProgress) || !errors.Is(deleted, proto.ErrChangeInProgress) {
+			n.judge.Failf("documented errors", "%s is deleting the group, and Create and Delete return %v and %v", n.id, created, deleted)
+		}
+		n.world.Count("calls during a deletion")
+		return nil
+	})
+}
+
 // recordDeletion records a tombstone. The state machine keeps its state until the next Open.
 func (n *node) recordDeletion() {
 	n.repairState, n.hasTombstone = repairState{}, true
@@ -172,6 +189,8 @@ func (n *node) drawPeers(random *rand.Rand) map[proto.NodeID]string {
 	switch p := random.IntN(4); {
 	case p == 0:
 		return nil
+	case p == 1 && n.hasTombstone && n.host.shared != nil && n.host.shared.Tenant(n.group) == nil:
+		return map[proto.NodeID]string{n.id: n.address}
 	case p < 3 && n.moves == 0:
 		return n.simulation.peers
 	default:

@@ -178,6 +178,9 @@ func (e tenantEnv) Log(line core.LogLine, shortage error) {
 
 // receiveHosted has the host route a request. The network may deliver it again much later.
 func (n *node) receiveHosted(request proto.PeerRequest, respond proto.Responder) {
+	if beat, isBeat := request.(*proto.Heartbeat); isBeat && n.tenant == nil && n.random.IntN(8) == 0 {
+		n.tryOtherCluster(*beat)
+	}
 	n.route(request, respond)
 	odds := 50
 	if vote, isVote := request.(*proto.VoteRequest); isVote && !vote.PreVote {
@@ -200,6 +203,20 @@ func (n *node) receiveHosted(request proto.PeerRequest, respond proto.Responder)
 	})
 }
 
+// tryOtherCluster routes a heartbeat as a leader with another Cluster name would send it.
+func (n *node) tryOtherCluster(beat proto.Heartbeat) {
+	beat.Cluster = "other"
+	n.route(&beat, func(_ proto.PeerResponse, err error) {
+		if errors.Is(err, proto.ErrWrongCluster) {
+			n.world.Count("leaders of another cluster refused")
+		}
+	})
+	if n.tenant != nil {
+		n.judge.Failf("only a leader's call opens a replica", "that of another cluster does on %s", n.id)
+	}
+}
+
+// route passes a request to the host, and checks whether that may open a replica.
 func (n *node) route(request proto.PeerRequest, respond proto.Responder) {
 	m, before := n.host, n.tenant
 	_, isHeartbeat := request.(*proto.Heartbeat)

@@ -184,7 +184,11 @@ func (n *node) wake() {
 		return
 	}
 	n.awake = true
-	n.laterInProcess(n.upTo(200*time.Microsecond), func() {
+	most := 200 * time.Microsecond
+	if n.host != nil && n.replica.IsCrowded() { // other goroutines run first
+		most *= 2
+	}
+	n.laterInProcess(n.upTo(most), func() {
 		n.awake = false
 		n.serve()
 	})

@@ -64,11 +64,11 @@ var requiredHostEvents = []string{
 	"found cluster", "become leader", "operations done", "commands in sessions done", "forwarded commands done", "reads, confirmed",
 	"messages cut off", "messages lost", "messages doubled", "streams broken", "requests replayed", "hosts that moved",
 	"hosts that crashed", "hosts that stopped", "hosts that crashed while starting", "hosts whose log failed", "writes cut short",
-	"power cut, lose", "power cut, keep", "power cut, tear", "power cut, scatter", "crashes at a file operation", "crashes while cleaning",
+	"power cut, lose", "power cut, keep", "power cut, tear", "power cut, scatter", "crashes at a file operation",
 	"writes of several groups", "writes that only cleaned", "logs that were cleaned", "logs that were too long", "suffixes truncated",
-	"disks filled", "disk is full", "disk has room", "commands refused for lack of room", "waits for room",
+	"disks filled", "disk is full", "disk has room", "waits for room",
 	"hosts wiped", "replicas opened by a heartbeat", "wiped replicas that healed", "requests that Admit granted", "requests that Admit refused",
-	"logs corrupted", "disks set aside", "storage repaired", "records corrupted", "starts refused over damaged records",
+	"records corrupted", "starts refused over damaged records",
 	"replicas created", "calls of Create that found a replica", "replicas that Open refused", "replicas deleted", "deletions cut short",
 	"replicas opened by a question", "voters added", "members removed", "removed nodes that ended",
 	"snapshots taken", "install snapshot", "turns without a slot to write", "turns without a slot to send", "turns without a slot to receive",
@@ -79,5 +79,7 @@ var requiredHostEvents = []string{
 var requiredRareHostEvents = []string{
 	"replicas refused over MaxGroups", "newcomers that could not follow", "requests refused over a budget", "transactions that failed",
 	"snapshots corrupted", "damage found at a start", "nodes that left their disk with consent", "snapshots that found no room",
+	"crashes while cleaning", "commands refused for lack of room", "writes of a busy host", "leaders of another cluster refused",
+	"calls during a deletion", "sole founders refused over a tombstone", "logs corrupted", "disks set aside", "storage repaired",
 	"nodes adopted", "adoptions cut short", "starts refused over groups without their log", "starts refused over the directory of another host",
 }
