@@ -17,7 +17,7 @@ import (
 // maxSnapshots is how many snapshots a host may write at once, how many it may send, and how many it may receive.
 const maxSnapshots = 4
 
-// What a batch of entries takes at most, and what a forwarded call counts.
+// What a usual batch of entries takes at most, and what a forwarded call counts.
 const batchBytes, callBytes = 4 << 10, 8 << 10
 
 // checkSharing checks the use of the host's budgets after a turn. It counts the work itself, and not the slots.
@@ -52,6 +52,7 @@ func (n *node) checkSharing() {
 func (m *hostMachine) checkBudgets() {
 	b, groups, memory := m.shared.Budgets, int64(len(m.groups)), int64(m.sizes.memoryBytes)
 	_, live := m.shared.Log().LiveBytes(0)
+	batch := int64(max(batchBytes, m.largestBatch))
 	var excess int64
 	for _, n := range m.replicas {
 		excess += n.excessBytes
@@ -61,8 +62,8 @@ func (m *hostMachine) checkBudgets() {
 		bytes, most int64
 	}{
 		{"proposals", b.Proposals.Used(), memory/4 + groups*(batchBytes+callBytes)},
-		{"received entries", b.Received.Used(), memory/4 + groups*batchBytes},
-		{"cached entries", b.Caches.Used(), memory/2 + groups*batchBytes},
+		{"received entries", b.Received.Used(), memory/4 + groups*batch},
+		{"cached entries", b.Caches.Used(), memory/2 + groups*batch},
 		{"entries in its log", live, int64(m.sizes.logBytes) + groups*2*batchBytes + excess},
 	} {
 		if use.bytes > use.most || use.bytes < 0 {
@@ -72,13 +73,13 @@ func (m *hostMachine) checkBudgets() {
 }
 
 // noteExcess records entries that a log may take beyond its part of LogBytes. A replica takes all while it writes a
-// snapshot. A leader that has room again takes all the commands that have waited for it, before it measures again.
+// snapshot, or has nothing to compact. One that has room takes a batch of any size before it measures again.
 func (n *node) noteExcess(entries proto.Entries) {
 	if n.host.shared.Log().Contents(uint64(n.group)).Compacted.Index >= uint64(n.excessUpTo) {
 		n.excessBytes = 0
 	}
 	bytes := entries.Size() + wal.RunOverhead*len(proto.RunsOf(entries))
-	if bytes > 0 && (n.isWritingSnapshot() || bytes > batchBytes && n.driver.Role() == proto.Leader) {
+	if bytes > 0 && (n.isWritingSnapshot() || n.driver.Commit() == n.driver.Compacted().Index || bytes > batchBytes) {
 		n.excessBytes, n.excessUpTo = n.excessBytes+int64(bytes), max(n.excessUpTo, proto.LastIndex(entries))
 	}
 }

@@ -197,7 +197,7 @@ func (s *simulation) flood(isOver func() bool) {
 	}
 	if leader := s.leader(); leader != nil {
 		for range 6 {
-			command := fmt.Sprintf("flood%d get k0 %s", len(s.oracle.Operations), strings.Repeat("x", 200))
+			command := fmt.Sprintf("flood%d-%s get k0", len(s.oracle.Operations), strings.Repeat("x", 200))
 			leader.propose(s.oracle.Begin(-1, leader.number, s.world.Now(), command), func() {})
 		}
 	}

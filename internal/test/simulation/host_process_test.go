@@ -35,6 +35,8 @@ type hostMachine struct {
 	inWrite     func() // a fault that waits for the next write, or nil
 	refusesOpen bool
 
+	largestBatch int // of the entries in one request to it, in bytes
+
 	// The process; shared is nil if none runs.
 	process   int // counts the starts
 	shared    *host.Host

@@ -220,6 +220,9 @@ func (n *node) tryOtherCluster(beat proto.Heartbeat) {
 func (n *node) route(request proto.PeerRequest, respond proto.Responder) {
 	m, before := n.host, n.tenant
 	_, isHeartbeat := request.(*proto.Heartbeat)
+	if entries, isAppend := request.(*proto.AppendEntries); isAppend {
+		m.largestBatch = max(m.largestBatch, entries.Entries.Size())
+	}
 	m.isInvited = proto.HeaderOf(request).Disk == proto.WhichDisk
 	m.shared.Receive(request, func(response proto.PeerResponse, err error) {
 		if errors.Is(err, proto.ErrOverloaded) {

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -82,7 +83,11 @@ func (s *simulation) pendingIntent() *node {
 // awaitIntents requires that every intent is reached.
 func (s *simulation) awaitIntents(stop func() bool) error {
 	for began := s.world.Now(); !stop() && s.pendingIntent() != nil; {
-		if s.world.Now() > began+100*electionTimeout {
+		timeout := 100 * electionTimeout
+		if leader := s.leader(); leader != nil && leader.driver.HasSnapshotFailed() { // a learner may need one
+			timeout += core.SnapshotRetryDelay
+		}
+		if s.world.Now() > began+timeout {
 			return fmt.Errorf("every intent is reached: that of %s is not: %s", s.pendingIntent().id, s)
 		}
 		s.correctAddresses()

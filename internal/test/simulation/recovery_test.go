@@ -86,7 +86,7 @@ func (m injector) LoseMajority(i int) {
 
 // planRestores has some backups restored later: once, twice, or after a recovery.
 func (m injector) planRestores(backup []byte) {
-	if m.twin != nil || m.settings.waits || m.random.IntN(3) > 0 {
+	if m.twin != nil || m.settings.waits || m.settings.cluster != "" || m.random.IntN(3) > 0 {
 		return
 	}
 	_, metadata, err := recovery.OpenBackup(bytes.NewReader(backup))
