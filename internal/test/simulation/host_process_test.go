@@ -262,6 +262,10 @@ func (m *hostMachine) write() {
 		m.later(heartbeatInterval/2, m.write)
 		return
 	}
+	if n := pick(m.random, m.replicas...); m.settings.volumeBytes > 0 && !m.faultsOver && n.saving != nil && m.random.IntN(100) == 0 {
+		n.fillDisk(0) // after the replicas have counted on the room
+		m.world.After(m.upTo(2*electionTimeout), n.freeDisk)
+	}
 	saves := m.count(func(n *node) bool { return n.saving != nil })
 	m.isWriting = false
 	if !m.shared.Write() {

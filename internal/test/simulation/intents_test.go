@@ -82,10 +82,10 @@ func (s *simulation) pendingIntent() *node {
 
 // awaitIntents requires that every intent is reached.
 func (s *simulation) awaitIntents(stop func() bool) error {
+	timeout := 100 * electionTimeout
 	for began := s.world.Now(); !stop() && s.pendingIntent() != nil; {
-		timeout := 100 * electionTimeout
 		if leader := s.leader(); leader != nil && leader.driver.HasSnapshotFailed() { // a learner may need one
-			timeout += core.SnapshotRetryDelay
+			timeout = 100*electionTimeout + core.SnapshotRetryDelay
 		}
 		if s.world.Now() > began+timeout {
 			return fmt.Errorf("every intent is reached: that of %s is not: %s", s.pendingIntent().id, s)

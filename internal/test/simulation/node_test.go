@@ -261,7 +261,7 @@ func (n *node) written() {
 // saved records the result of a write, and passes it to the replica.
 func (n *node) saved(batch proto.SaveBatch, err error) {
 	if err != nil {
-		if errors.Is(err, vfs.ErrNoSpace) {
+		if errors.As(err, new(*store.UnsavedError)) || errors.Is(err, vfs.ErrNoSpace) {
 			n.world.Count("writes that waited for room")
 		}
 		n.replica.Saved(err)

@@ -81,5 +81,5 @@ var requiredRareHostEvents = []string{
 	"snapshots corrupted", "damage found at a start", "nodes that left their disk with consent", "snapshots that found no room",
 	"crashes while cleaning", "commands refused for lack of room", "writes of a busy host", "leaders of another cluster refused",
 	"calls during a deletion", "sole founders refused over a tombstone", "logs corrupted", "disks set aside", "storage repaired",
-	"nodes adopted", "adoptions cut short", "starts refused over groups without their log", "starts refused over the directory of another host",
+	"writes that waited for room", "nodes adopted", "adoptions cut short", "starts refused over groups without their log", "starts refused over the directory of another host",
 }
