@@ -250,6 +250,14 @@ func (c *cluster) others(id raft.NodeID) []raft.NodeID {
 	return slices.DeleteFunc(slices.Clone(c.ids), func(other raft.NodeID) bool { return other == id })
 }
 
+// offlineDir returns what RecoverCluster and the other functions for stopped nodes take as the directory of a node.
+func (c *cluster) offlineDir(id raft.NodeID) string {
+	if isHosted(c.t) {
+		return fmt.Sprintf("%s/groups/%d", c.config(id).DataDir, testedGroup)
+	}
+	return c.config(id).DataDir
+}
+
 // running returns the nodes that run.
 func (c *cluster) running() []raft.NodeID {
 	return slices.DeleteFunc(slices.Clone(c.ids), func(id raft.NodeID) bool { return !c.isRunning(id) })

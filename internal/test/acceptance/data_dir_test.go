@@ -135,7 +135,7 @@ func TestInspectSurvivorWithoutWritePermission(t *testing.T) {
 		}
 		before := readFiles(t, dir)
 		protect(0o444, 0o555)
-		survivor, err := raft.InspectSurvivor(dir)
+		survivor, err := raft.InspectSurvivor(c.offlineDir("a"))
 		protect(0o644, 0o755)
 		require.NoError(t, err)
 		require.EqualValues(t, "a", survivor.ID)

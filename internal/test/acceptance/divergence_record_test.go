@@ -73,7 +73,7 @@ func TestRecoveredStateReachesNewcomers(t *testing.T) {
 		c.injectFlaw("c")
 		c.takeSnapshot("c")
 		c.stopAll()
-		_, err := raft.RecoverCluster(c.config("c").DataDir, raft.Member{ID: "c"})
+		_, err := raft.RecoverCluster(c.offlineDir("c"), raft.Member{ID: "c"})
 		require.NoError(t, err)
 		c.start("c")
 		c.join("d")

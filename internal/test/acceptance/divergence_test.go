@@ -407,7 +407,7 @@ func TestWaysOutForADivergedSoleVoter(t *testing.T) {
 	for name, accept := range sample(map[string]func(c *cluster, version *string){
 		"another version": func(_ *cluster, version *string) { *version = "2" },
 		"a recovery": func(c *cluster, _ *string) {
-			survivor, err := raft.RecoverCluster(c.config("c").DataDir, raft.Member{ID: "c"})
+			survivor, err := raft.RecoverCluster(c.offlineDir("c"), raft.Member{ID: "c"})
 			require.NoError(c.t, err)
 			require.Contains(c.t, survivor.String(), "its state differs")
 		},

@@ -70,7 +70,7 @@ var goldenClusters = map[string]func(c *cluster, e *goldenCluster){
 		e.use(c, c.openSession())
 		c.awaitStored()
 		c.kill(c.ids...)
-		_, err := raft.RecoverCluster(c.config("a").DataDir, raft.Member{ID: "a"})
+		_, err := raft.RecoverCluster(c.offlineDir("a"), raft.Member{ID: "a"})
 		require.NoError(c.t, err)
 		c.start("a")
 		c.leader()

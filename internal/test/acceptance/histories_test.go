@@ -115,7 +115,7 @@ func TestRecoveriesAndARestoreShareNothingNew(t *testing.T) {
 			lost = append(lost, own)
 		}
 		for _, id := range c.ids {
-			_, err := raft.RecoverCluster(c.config(id).DataDir, raft.Member{ID: id})
+			_, err := raft.RecoverCluster(c.offlineDir(id), raft.Member{ID: id})
 			require.NoError(t, err)
 			c.start(id)
 			check(c, c.leaderOf(id))

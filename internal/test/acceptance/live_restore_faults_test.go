@@ -328,7 +328,7 @@ func TestNodeStopsIfItsMachineRefusesItsOwnState(t *testing.T) {
 
 func (c *cluster) recoverAlone(id raft.NodeID) {
 	c.t.Helper()
-	_, err := raft.RecoverCluster(c.config(id).DataDir, raft.Member{ID: id})
+	_, err := raft.RecoverCluster(c.offlineDir(id), raft.Member{ID: id})
 	require.NoError(c.t, err)
 	c.start(id)
 }

@@ -54,7 +54,7 @@ func TestRestoreReplacesOnlyTheState(t *testing.T) {
 				c.requireLasting(c.applied("a")...)
 				c.stop(c.ids...)
 				for _, id := range c.ids {
-					_, err := raft.VerifyDataDir(c.config(id).DataDir)
+					_, err := raft.VerifyDataDir(c.offlineDir(id))
 					require.NoError(t, err)
 				}
 			})

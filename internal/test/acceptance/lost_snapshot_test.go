@@ -74,7 +74,7 @@ func TestSoleVoterWithoutItsSessionsNeedsARecovery(t *testing.T) {
 		c, v := startWithOldSession(t, 1)
 		c.loseSnapshots("a")
 		c.requireStartFails("a", "which sessions")
-		_, err := raft.RecoverCluster(c.config("a").DataDir, raft.Member{ID: "a"})
+		_, err := raft.RecoverCluster(c.offlineDir("a"), raft.Member{ID: "a"})
 		require.NoError(t, err)
 		c.start("a")
 		_, err = c.node("a").ProposeInSession(timeoutContext(t), v.place, []byte("visit"))
@@ -87,7 +87,7 @@ func TestRecoveryWithTheSessionsStillNeedsThem(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c, _ := startWithOldSession(t, 3)
 		c.stopAll()
-		_, err := raft.RecoverCluster(c.config("a").DataDir, raft.Member{ID: "a"})
+		_, err := raft.RecoverCluster(c.offlineDir("a"), raft.Member{ID: "a"})
 		require.NoError(t, err)
 		c.removeSnapshots("a")
 		c.requireStartFails("a", "which sessions")

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"runtime"
 	"sync"
 	"sync/atomic"
@@ -48,6 +49,9 @@ type hostedProcess struct {
 // startHosted starts a host, and returns once that has made the node or has failed.
 func startHosted(t testing.TB, config raft.Config, machine raft.StateMachine, transport raft.Transport) *process {
 	noteHost(t)
+	if config.Storage == nil {
+		adoptInPlace(t, config.DataDir)
+	}
 	p := &hostedProcess{process: &process{ended: make(chan struct{})}, t: t, config: config, opened: make(chan struct{}, 1)}
 	d, isFaulty := config.Storage.(*disk)
 	if isFaulty {
@@ -89,6 +93,15 @@ func startHosted(t testing.TB, config raft.Config, machine raft.StateMachine, tr
 		p.err = p.awaitEnd(node, created)
 	}()
 	return p.process
+}
+
+// adoptInPlace turns the directory of a plain node into that of a host, if it is one. RestoreBackup and earlier releases make such
+// directories.
+func adoptInPlace(t testing.TB, dir string) {
+	if _, err := raft.InspectSurvivor(dir); err == nil {
+		require.NoError(t, os.Rename(dir, dir+".plain"))
+		require.NoError(t, raft.AdoptDataDir(dir, dir+".plain", testedGroup))
+	}
 }
 
 // startedBy holds the processes that each test has started, oldest first.

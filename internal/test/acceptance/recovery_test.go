@@ -35,7 +35,7 @@ func lostMajority(t *testing.T, options clusterOptions) (c *cluster, survivor, b
 
 func (c *cluster) inspect(id raft.NodeID) raft.Survivor {
 	c.t.Helper()
-	survivor, err := raft.InspectSurvivor(c.config(id).DataDir)
+	survivor, err := raft.InspectSurvivor(c.offlineDir(id))
 	require.NoError(c.t, err)
 	return survivor
 }
@@ -53,7 +53,7 @@ func TestMajorityIsLostForGood(t *testing.T) {
 				require.Greater(t, c.inspect(a).LastIndex, c.inspect(b).LastIndex)
 				require.Equal(t, c.inspect(a).Fingerprint, c.inspect(b).Fingerprint)
 
-				found, err := raft.RecoverCluster(c.config(a).DataDir, raft.Member{ID: a})
+				found, err := raft.RecoverCluster(c.offlineDir(a), raft.Member{ID: a})
 				require.NoError(t, err)
 				require.Equal(t, a, found.ID)
 				require.Len(t, found.Members, 3)
@@ -84,7 +84,7 @@ func TestMinorityOfBeforeCannotComeBack(t *testing.T) {
 	options := directories(t)
 	bubble(t, func(t *testing.T) {
 		c, a, b, commands := lostMajority(t, options)
-		_, err := raft.RecoverCluster(c.config(a).DataDir, raft.Member{ID: a})
+		_, err := raft.RecoverCluster(c.offlineDir(a), raft.Member{ID: a})
 		require.NoError(t, err)
 		before, recovered := c.inspect(b), c.inspect(a)
 		c.start(a)
@@ -121,7 +121,7 @@ func TestTwoRecoveriesAreTwoClusters(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c, a, b, _ := lostMajority(t, options)
 		for _, id := range []raft.NodeID{a, b} {
-			_, err := raft.RecoverCluster(c.config(id).DataDir, raft.Member{ID: id})
+			_, err := raft.RecoverCluster(c.offlineDir(id), raft.Member{ID: id})
 			require.NoError(t, err)
 			c.start(id)
 			c.leaderOf(id)
@@ -141,7 +141,7 @@ func TestOldNameAfterARecovery(t *testing.T) {
 	options.configure = frequentSnapshots
 	bubble(t, func(t *testing.T) {
 		c, a, b, commands := lostMajority(t, options)
-		_, err := raft.RecoverCluster(c.config(a).DataDir, raft.Member{ID: a})
+		_, err := raft.RecoverCluster(c.offlineDir(a), raft.Member{ID: a})
 		require.NoError(t, err)
 		recovered := c.inspect(a).LastIndex
 		require.NoError(t, os.RemoveAll(c.config(b).DataDir))
@@ -201,7 +201,7 @@ func (c *cluster) recoverFrom(survivor raft.NodeID, more func(leader raft.NodeID
 	c.kill(survivor)
 	more(c.leader())
 	c.kill(c.running()...)
-	_, err := raft.RecoverCluster(c.config(survivor).DataDir, raft.Member{ID: survivor})
+	_, err := raft.RecoverCluster(c.offlineDir(survivor), raft.Member{ID: survivor})
 	require.NoError(c.t, err)
 	c.start(survivor)
 	c.leaderOf(survivor)
@@ -284,7 +284,7 @@ func TestRecoveriesInARow(t *testing.T) {
 		sessions := map[*raft.Session]uint64{} // how many commands each has had
 		var history raft.Index
 		for round := range 3 {
-			found, err := raft.RecoverCluster(c.config(a).DataDir, raft.Member{ID: a})
+			found, err := raft.RecoverCluster(c.offlineDir(a), raft.Member{ID: a})
 			require.NoError(t, err)
 			require.Equal(t, history, raft.Index(found.Term>>32))
 			c.start(a)
@@ -351,7 +351,7 @@ func TestRecoveryOfADurableStateMachine(t *testing.T) {
 				require.Equal(t, name == "no snapshot" || name == "old snapshot", lacks)
 				require.Equal(t, lacks, strings.Contains(before.String(), "only a state machine that keeps its own state"))
 
-				_, err := raft.RecoverCluster(c.config(a).DataDir, raft.Member{ID: a})
+				_, err := raft.RecoverCluster(c.offlineDir(a), raft.Member{ID: a})
 				require.NoError(t, err)
 				c.start(a)
 				require.Equal(t, a, c.leaderOf(a))
@@ -384,7 +384,7 @@ func TestOldReleaseDoesNotJoinARecoveredCluster(t *testing.T) {
 	options.transport = func(transport raft.Transport) raft.Transport { return oldNewcomers{transport} }
 	bubble(t, func(t *testing.T) {
 		c, a, _, _ := lostMajority(t, options)
-		_, err := raft.RecoverCluster(c.config(a).DataDir, raft.Member{ID: a})
+		_, err := raft.RecoverCluster(c.offlineDir(a), raft.Member{ID: a})
 		require.NoError(t, err)
 		c.start(a)
 		c.leader()
@@ -407,7 +407,7 @@ func TestSoleVoterIsRecoveredAtANewAddress(t *testing.T) {
 		c.propose("a", "in the log")
 		c.stop("a")
 		for _, address := range []string{"mistyped", "new"} {
-			before, err := raft.RecoverCluster(c.config("a").DataDir, raft.Member{ID: "a", Address: address})
+			before, err := raft.RecoverCluster(c.offlineDir("a"), raft.Member{ID: "a", Address: address})
 			require.NoError(t, err)
 			require.NotEqual(t, before.Fingerprint, c.inspect("a").Fingerprint)
 			require.Equal(t, []raft.Member{{ID: "a", Address: address, Role: raft.Voter}}, c.inspect("a").Members)
@@ -464,7 +464,7 @@ func TestSurvivorThatLacksItsLogAfterARepairIsRefused(t *testing.T) {
 			func() bool { s := c.status("c"); return s.Repairs == 1 && s.LastIndex > 20 && s.LastIndex < 100 })
 		c.kill("a", "b")
 		c.stop("c")
-		_, err := raft.RecoverCluster(c.config("c").DataDir, raft.Member{ID: "c"})
+		_, err := raft.RecoverCluster(c.offlineDir("c"), raft.Member{ID: "c"})
 		require.ErrorIs(t, err, raft.ErrInvalidChange)
 		require.ErrorContains(t, err, "middle of a repair")
 	})
@@ -478,10 +478,10 @@ func TestRecoveryHidesNoStateMachineThatIsAhead(t *testing.T) {
 		options.machine = durableMachines(nil).machine
 		c := startFilled(t, 3, options)
 		c.corruptLastWrite("c")
-		_, err := raft.RecoverCluster(c.config("c").DataDir, raft.Member{ID: "c"})
+		_, err := raft.RecoverCluster(c.offlineDir("c"), raft.Member{ID: "c"})
 		require.NoError(t, err)
-		require.ErrorContains(t, c.build("c").node.Start(t.Context()), "has applied entry")
-		c.members["c"].node = nil
+		_, err = c.failStart("c")
+		require.ErrorContains(t, err, "has applied entry")
 	})
 }
 
@@ -492,12 +492,10 @@ func TestTwoRecoveriesHideNoStateMachineThatIsAhead(t *testing.T) {
 		c := startFilled(t, 3, options)
 		c.corruptLastWrite("c")
 		for range 2 {
-			_, err := raft.RecoverCluster(c.config("c").DataDir, raft.Member{ID: "c"})
+			_, err := raft.RecoverCluster(c.offlineDir("c"), raft.Member{ID: "c"})
 			require.NoError(t, err)
 		}
-		node := c.build("c").node
-		c.members["c"].node = nil
-		err := node.Start(t.Context())
+		node, err := c.failStart("c")
 		require.NoError(t, node.Stop(t.Context()))
 		require.ErrorContains(t, err, "has applied entry")
 	})

@@ -211,7 +211,7 @@ func TestScrubbingFindsNothingAfterARecovery(t *testing.T) {
 		_, err := c.node("a").TakeSnapshot(t.Context())
 		require.NoError(t, err)
 		c.stopAll()
-		_, err = raft.RecoverCluster(c.config("a").DataDir, raft.Member{ID: "a"})
+		_, err = raft.RecoverCluster(c.offlineDir("a"), raft.Member{ID: "a"})
 		require.NoError(t, err)
 		c.start("a")
 		time.Sleep(2 * convergeTime)

@@ -26,7 +26,7 @@ func TestDamagedSurvivorYieldsItsNewestGoodSnapshot(t *testing.T) {
 			files = append(files, c.newestFile("a", snapshotFiles))
 		}
 		c.propose("a", "third")
-		_, err := raft.SalvageBackup(dir, io.Discard)
+		_, err := raft.SalvageBackup(c.offlineDir("a"), io.Discard)
 		require.ErrorIs(t, err, raft.ErrDataDirInUse)
 		c.stop("a")
 		c.corrupt("a", logFiles, "third")
@@ -34,13 +34,13 @@ func TestDamagedSurvivorYieldsItsNewestGoodSnapshot(t *testing.T) {
 		for i, file := range slices.Backward(files) {
 			before := readFiles(t, dir)
 			var copied bytes.Buffer
-			_, err := raft.SalvageBackup(dir, &copied)
+			_, err := raft.SalvageBackup(c.offlineDir("a"), &copied)
 			require.NoError(t, err)
 			require.True(t, maps.Equal(before, readFiles(t, dir)))
 			require.Equal(t, commands[:i+1], startFromBackup(t, &copied, "b").applied("b"))
 			flipAt(t, file, 500<<10)
 		}
-		_, err = raft.SalvageBackup(dir, io.Discard)
+		_, err = raft.SalvageBackup(c.offlineDir("a"), io.Discard)
 		require.ErrorIs(t, err, raft.ErrCorrupt)
 		_, err = raft.SalvageBackup(t.TempDir(), io.Discard)
 		require.ErrorIs(t, err, raft.ErrNoData)

@@ -70,7 +70,7 @@ func TestOtherClusterIsNoticedUnderAnyLeader(t *testing.T) {
 				require.NoError(t, c.node("a").AddVoter(t.Context(), newMember("d")))
 				c.makeLeader("d")
 				c.stop("a")
-				_, err := raft.RecoverCluster(c.config("a").DataDir, newMember("a"))
+				_, err := raft.RecoverCluster(c.offlineDir("a"), newMember("a"))
 				require.NoError(t, err)
 				c.start("a")
 				idle(4 * convergeTime)
