@@ -46,6 +46,10 @@ type window struct {
 	retryAt    time.Duration    // nothing is sent before, because the last attempt failed
 	slow       int              // how slow its link is assumed to be, see ackTimeout
 	stuck      string           // what it did not acknowledge in time; empty once it acknowledges something
+
+	// A follower on a host refuses what exceeds its memory. Less is then sent at once, until it has an entry.
+	narrowBytes int
+	narrowUpTo  proto.Index
 }
 
 // heartbeatTimes is what a leader knows about a member's answers to heartbeats.
@@ -98,6 +102,14 @@ func (w *window) removeUpTo(index proto.Index) {
 		w.bytes -= w.inflight[0].bytes
 		w.inflight = w.inflight[1:]
 	}
+}
+
+// narrow halves the window until the follower has the log up to last.
+func (p *progress) narrow(last proto.Index) {
+	if p.match >= p.narrowUpTo {
+		p.narrowBytes = p.bytes
+	}
+	p.narrowBytes, p.narrowUpTo = min(p.narrowBytes, p.bytes)/2, last
 }
 
 // probe starts to probe the follower at next, but never at an entry that it has acknowledged. It

@@ -132,6 +132,9 @@ func (c *Core) windowHasRoom(p *progress) bool {
 	if len(p.inflight) == 0 {
 		return true
 	}
+	if p.match < p.narrowUpTo && p.bytes >= p.narrowBytes {
+		return false
+	}
 	return !p.probing && len(p.inflight) < c.settings.MaxInflightMessages && p.bytes < c.inflightBytes()
 }
 
@@ -346,6 +349,9 @@ func (c *Core) handleAppendLost(now time.Duration, e AppendLost) {
 	}
 	if e.Err != nil {
 		p.lastError = proto.ErrorText(e.Err)
+	}
+	if errors.Is(e.Err, proto.ErrOverloaded) {
+		p.narrow(c.log.last())
 	}
 	p.mayHaveRestarted = true
 	p.probeAgain()
