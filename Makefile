@@ -108,7 +108,7 @@ simulation: simulation-nodes simulation-hosts
 simulation-nodes:
 	$(call one_test,TestSimulation,$(SIMULATION),-sim.first=$(FIRST_SEED) -sim.seeds=$(RUNS))
 
-# go test's limit of 20 minutes would end a long sweep.
+# 100,000 runs take longer than the usual timeout.
 simulation-hosts:
 	$(call one_test,TestHostSimulation,$(SIMULATION),-sim.first=$(FIRST_SEED) -sim.seeds=$(HOST_RUNS) -timeout 0)
 
