@@ -62,6 +62,7 @@ func startOnVolumes(t *testing.T, n int, options clusterOptions) *volumeCluster 
 		}
 		if config.ForwardProposals = true; isHosted(t) {
 			config.Storage = hostVolume{files: c.volumes[id]}
+			config.SegmentBytes = volumeBytes / 8 // what the log keeps free does not grow when a test enlarges the volume
 			return
 		}
 		storage, err := store.OpenDiskStorage(c.volumes[id], "data", wal.Options{Prewrite: true, KeepsReserve: true})
