@@ -260,6 +260,7 @@ func TestHeapAndDiskStayWithinTheBudgets(t *testing.T) {
 				})
 			}
 			load.Wait()
+			time.Sleep(2 * electionTimeout) // a bubble keeps the stopped timer of each write to a pipe until it is due
 			heap = max(heap, (testenv.HeapBytes()-before)/len(abc))
 		}
 		t.Logf("for each host: %d bytes of heap, %+v; MemoryBytes %d, LogBytes %d", heap, most, memoryBytes, logBytes)
