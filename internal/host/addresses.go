@@ -34,6 +34,7 @@ type peerAddresses struct {
 
 	isFailing    bool // no call has succeeded since failingSince
 	failingSince time.Duration
+	turns        int  // to another address since the last call that has succeeded
 	isAnnounced  bool // the tenants that have chosen another address know the current one
 }
 
@@ -116,15 +117,22 @@ func (h *Host) NoteResult(peer proto.NodeID, err error) {
 	switch p, now := b.peers[peer], h.env.Now(); {
 	case p == nil || len(p.candidates) < 2:
 	case err == nil:
-		p.isFailing = false
+		p.isFailing, p.turns = false, 0
 		h.announce(peer, p)
 	case !p.isFailing:
 		p.isFailing, p.failingSince = true, now
-	case now >= p.failingSince+h.settings.ElectionTimeout/2:
+	case now >= p.failingSince+p.trialTime(h.settings.ElectionTimeout):
+		p.turns++
 		p.use(p.candidates[(slices.Index(p.candidates, p.current)+1)%len(p.candidates)], true)
 		b.listCandidates(p, h.settings.Peers[peer])
 		h.publishAddresses()
 	}
+}
+
+// trialTime returns how long calls must fail before the host tries the next address. That grows if none has worked, because
+// the failures may be those of earlier calls, and a replica pauses for an election timeout between two requests to join.
+func (p *peerAddresses) trialTime(electionTimeout time.Duration) time.Duration {
+	return electionTimeout / 2 << min(p.turns/2, 2)
 }
 
 // announce tells the replicas that have chosen another address where a peer has answered, once.

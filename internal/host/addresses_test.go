@@ -44,3 +44,23 @@ func TestHostTriesAnAddressThatItsReplicaHasJustLeft(t *testing.T) {
 	}
 	t.Fatal("no call has gone to the new address")
 }
+
+// Calls to the last address may fail after the host has left it, and their callers pause before the next ones.
+func TestHostStaysAtAnAddressLongEnoughForANewCall(t *testing.T) {
+	env := new(bookEnv)
+	h, err := Open(Settings{
+		ID: "a", Peers: map[proto.NodeID]string{"b": "old"}, FS: vfs.NewMemory(), Dir: "host", Log: wal.Options{Inline: true},
+		ElectionTimeout: time.Second, MaxGroups: 1,
+	}, env)
+	require.NoError(t, err)
+	tenant, err := h.Create(1, nil)
+	require.NoError(t, err)
+	tenant.UpdatePeers(map[proto.NodeID]string{"b": "new"})
+	for since := env.now; env.now < since+2*time.Second; env.now += 100 * time.Millisecond {
+		require.Less(t, env.now, time.Minute, "no address has lasted for two election timeouts")
+		was := env.peers["b"]
+		if h.NoteResult("b", errors.New("no answer")); env.peers["b"] != was {
+			since = env.now
+		}
+	}
+}
