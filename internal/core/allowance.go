@@ -131,9 +131,10 @@ func (d *Driver) logShare() proto.LogShare {
 }
 
 // exceedsLogShare reports whether the replica must take no further commands until it has compacted its log. One that
-// is writing a snapshot goes on, because a large state takes long. So does one that could compact nothing, which
+// is writing a snapshot goes further, because a large state takes long. One that could compact nothing goes on, because it
 // might wait for ever.
 func (d *Driver) exceedsLogShare() bool {
-	c := d.core
-	return d.logShare().IsFull && !d.compaction.writing && c.commitIndex > c.log.compacted.Index && !c.configuration.Restore.IsUnderWay()
+	c, share := d.core, d.logShare()
+	isFull := share.IsOverdrawn || share.IsFull && !d.compaction.writing
+	return isFull && c.commitIndex > c.log.compacted.Index && !c.configuration.Restore.IsUnderWay()
 }

@@ -7,6 +7,7 @@ import (
 
 // How the groups divide LogBytes. Once three quarters are used, the logs that are longer than the average are compacted
 // early. A log that is not compacted may take half of what the others have left, and then gets no further commands.
+// While its snapshot is being written it may take three quarters.
 
 // MeasureLog returns the room of the shared log, and the group's part of it. With release the log first removes its
 // recycled files.
@@ -29,6 +30,7 @@ func (t *Tenant) LogShare() proto.LogShare {
 	limit, groups := int64(h.settings.LogBytes), int64(max(1, h.Groups()))
 	free := max(0, limit-all)
 	share := proto.LogShare{Step: max(1, free/4/groups), IsFull: own > max(free, limit/16/groups)}
+	share.IsOverdrawn = share.IsFull && own > 3*free
 	share.IsLong = share.IsFull || own+all > limit/4*3 && own > min(all/groups-1, free/2) && own > limit/32/groups
 	if share.IsLong {
 		share.Compacted = proto.Index(h.log.Contents(t.key()).Compacted.Index)

@@ -18,8 +18,9 @@ type DiskRoom struct {
 
 // LogShare describes a replica's part of a log that many groups share. It is zero if the replica has its own log.
 type LogShare struct {
-	Step      int64 // how far the replica's log may grow until the next measurement
-	IsLong    bool  // the host has too many entries, and this log is among the longest
-	IsFull    bool  // it has more than its part
-	Compacted Index // what the log on the disk had dropped by then; set only if it is long
+	Step        int64 // how far the replica's log may grow until the next measurement
+	IsLong      bool  // the host has too many entries, and this log is among the longest
+	IsFull      bool  // it has more than its part
+	IsOverdrawn bool  // it also has what it may take while it writes a snapshot
+	Compacted   Index // what the log on the disk had dropped by then; set only if it is long
 }

@@ -48,6 +48,10 @@ type share struct {
 	write, send, receive budget.Claim
 	isFeeding            bool
 	lastChunk            time.Duration // when it arrived
+
+	// When the snapshot that has the slot began or last grew, and how much all snapshots had written then.
+	writeMovedAt time.Duration
+	writtenBytes int64
 }
 
 // newShare returns nil for a replica without a host.
@@ -88,17 +92,36 @@ func (s *share) hold(demand core.Demand) {
 // updateShare records what a turn has left in use.
 func (r *Replica) updateShare(now time.Duration) {
 	s, q, demand := r.share, &r.receiving, r.driver.Demand(now)
-	s.hold(demand)
+	if s.write.IsHeld() && r.isWriteStuck(now) {
+		demand.Writes = false
+	}
+	if s.hold(demand); !s.write.IsHeld() {
+		s.writeMovedAt = 0
+	}
 	r.Inbox.holdBeyondQueues(demand.ProposedBytes, demand.ReceivedBytes)
 	if s.receive.IsHeld() && !q.busy && len(q.chunks) == 0 {
 		s.receive.Want(q.receiver.IsReceiving() && now < s.lastChunk+2*r.settings.Core.ElectionTimeout)
 	}
 }
 
+// stuckWriteTimeouts is for how many election timeouts a snapshot keeps its slot without writing a byte. It is long,
+// because a snapshot without a slot goes on, and slows down the others.
+const stuckWriteTimeouts = 10
+
+// isWriteStuck reports whether the state machine hangs in the snapshot that has a slot. Other groups must not wait for it.
+func (r *Replica) isWriteStuck(now time.Duration) bool {
+	s := r.share
+	if written := r.snapshots.WrittenBytes(); s.writeMovedAt == 0 || written != s.writtenBytes {
+		s.writeMovedAt, s.writtenBytes = now, written
+	}
+	return now >= s.writeMovedAt+stuckWriteTimeouts*r.settings.Core.ElectionTimeout
+}
+
 // returnShare returns all that the work on a disk has borrowed.
 func (r *Replica) returnShare() {
 	if s := r.share; s != nil {
 		s.hold(core.Demand{})
+		s.writeMovedAt = 0
 		s.receive.Want(false)
 		r.Inbox.holdBeyondQueues(0, 0)
 	}

@@ -39,6 +39,7 @@ type Snapshots struct {
 	spooling   atomic.Bool // a backup has a temporary file here
 	staging    atomic.Bool // so has a restore
 	log        logSizes    // that shares the volume and keeps a reserve; nil if none does
+	written    atomic.Int64
 
 	mu      sync.Mutex                     // guards sending; never held during I/O, because the event loop takes it
 	sending map[proto.NodeID]*snapshot.Raw // files being sent, by peer; still complete after newer ones have replaced them
@@ -168,7 +169,7 @@ func (s *Snapshots) Write(ctx context.Context, job proto.SnapshotJob) (e proto.W
 		e.Err = errors.Join(err, CloseView(job))
 	} else {
 		defer w.Abort() // has no effect after Commit
-		if e.Err = writeState(ctx, job, w); e.Err == nil {
+		if e.Err = writeState(ctx, job, countingWriter{w, &s.written}); e.Err == nil {
 			var info snapshot.Info
 			info, e.Err = w.Commit()
 			e.Size = uint64(info.Size)
@@ -185,6 +186,9 @@ func (s *Snapshots) Write(ctx context.Context, job proto.SnapshotJob) (e proto.W
 	}
 	return e
 }
+
+// WrittenBytes returns how much the views of the state machine have written into snapshots so far.
+func (s *Snapshots) WrittenBytes() int64 { return s.written.Load() }
 
 func (s *Snapshots) create(m proto.SnapshotMetadata) (*snapshot.Writer, error) {
 	metadata, err := proto.AppendSnapshotMetadata(&m, nil)

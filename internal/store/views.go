@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"io"
 	"runtime/debug"
+	"slices"
+	"sync/atomic"
 
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/snapshot"
@@ -28,6 +30,23 @@ func writeState(ctx context.Context, j proto.SnapshotJob, w io.Writer) (err erro
 	defer func() { err = errors.Join(err, CloseView(j)) }()
 	defer recoverViewPanic(&err)
 	return cmp.Or(j.View.WriteTo(ctx, w), ctx.Err()) // a view may give up without an error
+}
+
+// countingWriter shows the progress of a snapshot, also within one large write.
+type countingWriter struct {
+	w     io.Writer
+	bytes *atomic.Int64
+}
+
+func (c countingWriter) Write(p []byte) (written int, err error) {
+	for piece := range slices.Chunk(p, 1<<20) {
+		n, err := c.w.Write(piece)
+		c.bytes.Add(int64(n))
+		if written += n; err != nil {
+			return written, err
+		}
+	}
+	return written, nil
 }
 
 // checksumOfView is writeState for the checksum of the view.

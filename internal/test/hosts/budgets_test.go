@@ -358,6 +358,140 @@ func TestHostWritesSendsAndReceivesFourSnapshotsAtATime(t *testing.T) {
 	})
 }
 
+// hangingState is a state machine that blocks while its state is captured, or while that is written.
+type hangingState struct {
+	slowState
+	capture, write func()
+}
+
+func (s *hangingState) CaptureSnapshot() (raft.SnapshotView, error) {
+	s.capture()
+	return s, nil
+}
+
+func (s *hangingState) WriteTo(context.Context, io.Writer) error {
+	s.write()
+	return nil
+}
+
+// foundAlone founds the groups from 1 to count, with host a as their only member.
+func (f *fleet) foundAlone(count int) (groups []raft.GroupID) {
+	for group := range raft.GroupID(count) {
+		f.create("a", group+1, "a")
+		groups = append(groups, group+1)
+	}
+	for _, group := range groups {
+		f.leader(group)
+	}
+	return groups
+}
+
+func TestHangingSnapshotsKeepNoOtherGroupFromCompacting(t *testing.T) {
+	const hanging = 4
+	var gate vfs.Gate
+	for name, state := range map[string]*hangingState{
+		"capture": {capture: gate.Pass, write: func() {}},
+		"write":   {capture: func() {}, write: gate.Pass},
+	} {
+		o := options{
+			configure: func(c *raft.HostConfig) { c.SnapshotEntries = 12 },
+			open: func(_ raft.NodeID, group raft.GroupID, _ *raft.Config, _ *recorder) (raft.StateMachine, error) {
+				if group <= hanging {
+					return state, nil
+				}
+				return new(counter), nil
+			},
+		}
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, 1, o, func(t *testing.T, f *fleet) {
+				gate = vfs.Gate{}
+				gate.Hold()
+				defer gate.Release()
+				groups := f.foundAlone(hanging + 1)
+				for _, group := range groups {
+					for range 14 {
+						f.node("a", group).ProposeAsync(nil, nil)
+					}
+					time.Sleep(heartbeat)
+				}
+				healthy := f.node("a", groups[hanging])
+				require.Zero(t, healthy.Status().SnapshotIndex, "it waits for a slot")
+				time.Sleep(11 * electionTimeout)
+				require.Positive(t, healthy.Status().SnapshotIndex)
+			})
+		})
+	}
+}
+
+// tricklingState takes 30 election timeouts to write a snapshot.
+type tricklingState struct{ slowState }
+
+func (s *tricklingState) CaptureSnapshot() (raft.SnapshotView, error) { return s, nil }
+
+func (s *tricklingState) WriteTo(ctx context.Context, w io.Writer) error {
+	s.writing.add(1)
+	defer s.writing.add(-1)
+	for range 10 {
+		time.Sleep(3 * electionTimeout)
+		if _, err := w.Write([]byte{0}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func TestSlowSnapshotsKeepTheirSlots(t *testing.T) {
+	var writing gauge
+	o := options{open: func(raft.NodeID, raft.GroupID, *raft.Config, *recorder) (raft.StateMachine, error) {
+		return &tricklingState{slowState{writing: &writing}}, nil
+	}}
+	inBubble(t, 1, o, func(t *testing.T, f *fleet) {
+		var snapshots sync.WaitGroup
+		for _, group := range f.foundAlone(6) {
+			f.write(group, 1, nil)
+			snapshots.Go(func() {
+				_, err := f.node("a", group).TakeSnapshot(t.Context())
+				assert.NoError(t, err)
+			})
+		}
+		snapshots.Wait()
+		require.Equal(t, 4, writing.most)
+	})
+}
+
+func TestLogIsBoundedWhileItsSnapshotHangs(t *testing.T) {
+	const logBytes, commandBytes = 2 << 20, 16 << 10
+	var gate vfs.Gate
+	o := options{
+		configure: func(c *raft.HostConfig) { c.LogBytes = logBytes },
+		open: func(_ raft.NodeID, group raft.GroupID, _ *raft.Config, _ *recorder) (raft.StateMachine, error) {
+			if group == 1 {
+				return &hangingState{capture: func() {}, write: gate.Pass}, nil
+			}
+			return new(counter), nil
+		},
+	}
+	inBubble(t, 1, o, func(t *testing.T, f *fleet) {
+		f.foundAlone(2)
+		f.slowDisks(2 * time.Millisecond)
+		gate.Hold()
+		defer gate.Release()
+		n, command := f.leading(1), make([]byte, commandBytes)
+		var err error
+		for i := 0; err == nil && i < 2*logBytes/commandBytes; i++ {
+			_, err = n.Propose(t.Context(), command)
+		}
+		require.ErrorIs(t, err, raft.ErrDiskFull)
+		require.InDelta(t, logBytes*3/4, f.host("a").Status().LogBytes, logBytes/8, "it goes beyond its part, which is half")
+
+		stopWatching := f.watch()
+		f.write(2, 2*logBytes/commandBytes, command)
+		require.LessOrEqual(t, stopWatching().log, int64(logBytes))
+		gate.Release()
+		f.write(1, 1, command)
+	})
+}
+
 func TestForwardedCallsOfOneGroupLeaveRoomForTheOthers(t *testing.T) {
 	var gate vfs.Gate
 	o := options{

@@ -29,7 +29,7 @@ func (n *node) checkSharing() {
 			continue
 		}
 		sends += other.driver.Transfers()
-		if other.isWritingSnapshot() {
+		if other.isWritingSnapshot() && !other.hasHungInCapture {
 			writes++
 		}
 		if p := other.replica.Probe(); p.IsReceiving() && m.clock.Now() < p.LastChunk()+electionTimeout {
@@ -72,14 +72,14 @@ func (m *hostMachine) checkBudgets() {
 	}
 }
 
-// noteExcess records entries that a log may take beyond its part of LogBytes. A replica takes all while it writes a
-// snapshot, or has nothing to compact. One that has room takes a batch of any size before it measures again.
+// noteExcess records entries that a log may take beyond its part of LogBytes. A replica takes all while it has
+// nothing to compact. One that has room takes a batch of any size before it measures again.
 func (n *node) noteExcess(entries proto.Entries) {
 	if n.host.shared.Log().Contents(uint64(n.group)).Compacted.Index >= uint64(n.excessUpTo) {
 		n.excessBytes = 0
 	}
 	bytes := entries.Size() + wal.RunOverhead*len(proto.RunsOf(entries))
-	if bytes > 0 && (n.isWritingSnapshot() || n.driver.Commit() == n.driver.Compacted().Index || bytes > batchBytes) {
+	if bytes > 0 && (n.driver.Commit() == n.driver.Compacted().Index || bytes > batchBytes) {
 		n.excessBytes, n.excessUpTo = n.excessBytes+int64(bytes), max(n.excessUpTo, proto.LastIndex(entries))
 	}
 }

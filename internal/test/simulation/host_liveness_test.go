@@ -109,7 +109,12 @@ func (r *hostRun) checkNeighbours(noisy *simulation) error {
 	for range 8 {
 		r.world.RunUntil(r.world.Now()+heartbeatInterval/2, r.hasFailed)
 		for _, g := range r.groups {
-			if g != noisy && !g.commitsSoon(r.hasFailed) {
+			isDone := g == noisy || g.commitsSoon(r.hasFailed)
+			if !isDone && r.sizes.slots == 1 && slices.ContainsFunc(noisy.nodes, (*node).hangsInCapture) {
+				r.world.RunUntil(r.world.Now()+5*electionTimeout, r.hasFailed) // until that has lost the only slot
+				isDone = g.commitsSoon(r.hasFailed)
+			}
+			if !isDone {
 				return fmt.Errorf("liveness beside a noisy group: no command was done: %s; the noisy one is %s", g, noisy)
 			}
 		}
@@ -121,6 +126,8 @@ func (r *hostRun) checkNeighbours(noisy *simulation) error {
 	r.world.Count("groups that committed beside a noisy one")
 	return noisy.awaitHealth(r.hasFailed)
 }
+
+func (n *node) hangsInCapture() bool { return n.isBlocked && n.task != nil && n.task.Capture != nil }
 
 // commitsSoon reports whether a command is done within a few election timeouts, which allow for a change of leader.
 func (s *simulation) commitsSoon(stop func() bool) bool {

@@ -24,6 +24,8 @@ type tenancy struct {
 	isHealing bool // a leader's heartbeat has opened the tenant
 	isBlocked bool // its state machine does not return
 
+	hasHungInCapture bool // for so long that its last snapshot may have lost its slot
+
 	// What LogBytes does not hold back, until the log is compacted up to an entry. See [node.noteExcess].
 	excessBytes int64
 	excessUpTo  proto.Index
@@ -157,14 +159,19 @@ func (e tenantEnv) Save(batch proto.SaveBatch) {
 	})
 }
 
-func (e tenantEnv) Apply(task core.ApplyTask) {
+func (e tenantEnv) Apply(task core.ApplyTask) { e.applyAfter(0, task) }
+
+func (e tenantEnv) applyAfter(blocked time.Duration, task core.ApplyTask) {
 	n := e.n
-	if !n.isBlocked || task.Capture != nil && n.host.sizes.slots == 1 { // a capture keeps its slot while it blocks
+	if task.Capture != nil {
+		n.hasHungInCapture = blocked >= 8*electionTimeout
+	}
+	if !n.isBlocked {
 		e.env.Apply(task)
 		return
 	}
 	n.task = &task
-	n.later(electionTimeout/2, func() { e.Apply(task) })
+	n.later(electionTimeout/2, func() { e.applyAfter(blocked+electionTimeout/2, task) })
 }
 
 func (e tenantEnv) Log(line core.LogLine, shortage error) {
