@@ -42,7 +42,7 @@ func (e *BatchEncoder) End(batch proto.SaveBatch, err error) error {
 	clear(e.runs) // do not keep the bodies, which the log in memory may drop
 	e.runs = e.runs[:0]
 	if errors.Is(err, wal.ErrNoRoom) {
-		return &UnsavedError{err, batch}
+		return &UnsavedError{proto.WithSentinel(err, proto.ErrDiskFull), batch}
 	}
 	return DiskError(err)
 }

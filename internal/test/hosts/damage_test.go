@@ -226,6 +226,28 @@ func TestHostDoesNotStartEmptyBesideTheSnapshotsOfALostLog(t *testing.T) {
 	})
 }
 
+func TestCreateOnAFullDiskIsRefusedAndWorksLater(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t, 1, options{configure: func(c *raft.HostConfig) { c.SegmentBytes = 64 << 10 }})
+		disk := f.machines["a"].disk
+		disk.SetCapacity(8 << 20)
+		f.start("a")
+		require.NoError(t, disk.Put("other", make([]byte, disk.Space("").Free)))
+		absent := map[raft.NodeID]string{"b": strings.Repeat("b", 200) + ":1"}
+		var group raft.GroupID
+		var err error
+		for err == nil && group < 2000 {
+			group++
+			_, err = f.host("a").Create(f.context(), group, absent)
+		}
+		require.ErrorIs(t, err, raft.ErrDiskFull)
+		require.NoError(t, f.host("a").Err())
+		require.NoError(t, disk.Remove("other"))
+		f.create("a", group, "a")
+		f.propose(group, "room")
+	})
+}
+
 // Another program fills the volume while the log is being cleaned.
 func TestFullDiskLosesNothingAndEnds(t *testing.T) {
 	const capacity = 8 << 20
