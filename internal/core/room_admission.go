@@ -42,7 +42,8 @@ type admission struct {
 	granted   int64         // bytes that the next step may append
 	next      int64         // the size of the first batch that waits in the inbox; 0: none does
 	isBlocked bool          // there is no room for that batch, or for any
-	blockedAt time.Duration // since when
+	blockedAt time.Duration // since when, or when progress last grew
+	progress  proto.Index   // the sum of the commit index and the compacted one
 	refuses   bool          // the commands have waited long enough
 
 	yieldAt     time.Duration // no handover for lack of room before
@@ -103,7 +104,8 @@ func (d *Driver) admit(now time.Duration, b *CommandBatch) bool {
 }
 
 // advanceAdmission decides what happens to the next commands. They wait for a moment if there is no room, and
-// longer while a snapshot or another leader may bring some.
+// longer while a snapshot or another leader may bring some. The wait begins again whenever entries are committed or
+// compacted, because room follows both. That ends, since no command is appended meanwhile.
 func (d *Driver) advanceAdmission(now time.Duration) {
 	c, a := d.core, &d.admission
 	wasBlocked, timeout := a.isBlocked, c.settings.ElectionTimeout
@@ -116,8 +118,8 @@ func (d *Driver) advanceAdmission(now time.Duration) {
 		}
 		return
 	}
-	if !wasBlocked {
-		a.blockedAt = now
+	if progress := c.commitIndex + c.log.compacted.Index; !wasBlocked || progress != a.progress {
+		a.blockedAt, a.progress = now, progress
 	}
 	if c.room.isLimited && a.next > c.room.commands {
 		c.room.wanted = a.next

@@ -109,6 +109,27 @@ func TestOnlyAFullMajorityRefusesCommands(t *testing.T) {
 	require.Contains(t, r.reason("a"), "no majority of the voters has room")
 }
 
+func TestCommandsWaitWhileFullFollowersMakeProgress(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	r.measure(48<<10, "b", "c")
+	large := strings.Repeat("x", 6000)
+	r.propose("a", large, large)
+	r.drain()
+	a, before := &r.node("a").driver.admission, r.core("a").commitIndex
+	require.True(t, a.isBlocked)
+	began := r.now
+
+	r.pass(heartbeatInterval)
+	r.core("b").room.overdraft = 7000
+	r.pass(began + electionTimeout/2 + heartbeatInterval/2 - r.now)
+	r.do("a", tick{})
+	require.Equal(t, before+1, r.core("a").commitIndex)
+	require.True(t, a.isBlocked && !a.refuses)
+	r.pass(electionTimeout / 2)
+	require.True(t, a.refuses)
+}
+
 func TestFullFollowerIsAskedOnceInAHeartbeatInterval(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
