@@ -367,8 +367,7 @@ func (d *Driver) handle(now time.Duration, event Event) {
 		d.noteRefusal(now, e.To, e.Err)
 		d.step(now, event)
 	case SaveDone:
-		d.step(now, event)
-		d.finishBatches()
+		d.handleSaveDone(now)
 	case *EntriesApplied:
 		d.applied = e.Index
 		d.applying, d.compaction.fresh = !e.Done, false

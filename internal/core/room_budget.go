@@ -32,7 +32,7 @@ type budget struct {
 	syncAt   time.Duration // no sync for room before, because the last one failed
 	resyncAt time.Duration // no sync of the same entries before
 
-	unsaved *proto.SaveBatch // the write under way, if it waits for room
+	refusedWrite
 }
 
 // RoomWork is the part of [Work] that concerns the room on the disk.
@@ -93,9 +93,7 @@ func (d *Driver) snapshotNeed() int64 {
 func (d *Driver) handleRoomMeasured(now time.Duration, disk proto.DiskRoom) {
 	c, b, r := d.core, &d.budget, &d.core.room
 	b.measuring, b.changes = false, max(0, b.changes-1)
-	if b.unsaved != nil {
-		d.work.Save, b.unsaved = b.unsaved, nil
-	}
+	d.repeatWrite()
 	if disk.Total == 0 && disk.Share.Step == 0 { // the last limits stay, because the system may fail to answer for a moment
 		return
 	}
@@ -225,9 +223,6 @@ func (d *Driver) handleOlderDropped(now time.Duration, e OlderDropped) {
 	}
 	b.keptFor, b.dropAt = e.Than.Index, now+4*c.settings.ElectionTimeout
 }
-
-// handleSaveRefused keeps the write under way, to repeat it after the next measurement.
-func (d *Driver) handleSaveRefused(batch proto.SaveBatch) { d.budget.unsaved = &batch }
 
 // noteFilesChanged asks for a measurement that begins after this moment.
 func (d *Driver) noteFilesChanged() {
