@@ -204,10 +204,11 @@ func TestGroupThatCannotCompactIsNamedAndBounded(t *testing.T) {
 
 // Idle groups have entries in the oldest files and never compact them.
 func TestIdleGroupsPinNoFiles(t *testing.T) {
-	const logBytes, segmentBytes = 1 << 20, 64 << 10
+	const segmentBytes = 64 << 10
+	groups := testenv.Size(100, 1000)
+	logBytes := max(1<<20, groups*4<<10) // the idle logs take a fifth at most, so the host has no reason to compact them
 	o := options{configure: func(c *raft.HostConfig) { c.LogBytes = logBytes }}
 	inBubble(t, 1, o, func(t *testing.T, f *fleet) {
-		groups := testenv.Size(100, 1000)
 		for group := range raft.GroupID(groups) {
 			f.create("a", group, "a")
 		}
