@@ -106,6 +106,13 @@ func TestClustersSurviveAnHourOfFaults(t *testing.T) {
 	}
 }
 
+// isOneSided reports whether no command was acknowledged, or none refused. A short run may have that luck.
+func (l *clientResults) isOneSided() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.acked) == 0 || len(l.refused) == 0
+}
+
 // runWithRandomFaults runs for an hour of virtual time, or 20 minutes with more than three nodes, with continuous
 // proposals and faults. Then it heals the cluster and compares the outcomes with what was applied. The default run
 // is much shorter, and checks the invariants at every step. The full run takes a quarter under the race detector.
@@ -149,7 +156,7 @@ func runWithRandomFaults(t *testing.T, nodes int) {
 			random := rand.New(rand.NewPCG(seed, uint64(client)))
 			clients.Go(func() { h.client(ctx, client, random) })
 		}
-		for end := time.Now().Add(length); time.Now().Before(end); {
+		for start := time.Now(); time.Since(start) < length || time.Since(start) < time.Hour && h.ledger.isOneSided(); {
 			h.injectFault()
 			time.Sleep(time.Duration(1+h.random.IntN(5000)) * time.Millisecond)
 		}
