@@ -11,6 +11,8 @@ import (
 // home is what a Node runs on: a directory and a transport that it owns, or those of a [Host]. Nothing else
 // distinguishes the two kinds of nodes.
 type home interface {
+	newRunner(*loop) runner
+
 	// These are called by Run, and by the jobs between two disks. They may block.
 
 	// openStorage also returns the ticket of a repair that has not ended, or nil.

@@ -15,6 +15,7 @@ import (
 	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/scrub"
 	"github.com/raft/raft/internal/vfs"
+	"github.com/raft/raft/internal/workpool"
 )
 
 // hostedHome is the [home] of one run of a replica on a [Host].
@@ -39,7 +40,7 @@ func (h *hostedHome) start() {
 	}
 }
 
-// run is the goroutine of the node's event loop.
+// run starts the node, waits while the workers of the host turn it, and ends it.
 func (h *hostedHome) run() {
 	err := errors.New("raft: HostConfig.Open ended the goroutine that it was called from")
 	defer func() {
@@ -146,6 +147,10 @@ func (h *hostedHome) awaitCatchingUp() {
 			return
 		}
 	}
+}
+
+func (h *hostedHome) newRunner(l *loop) runner {
+	return &pooledRunner{loop: l, turns: workpool.Task{Pool: &h.host.pool}}
 }
 
 func (h *hostedHome) directory() replica.Directory { return h.tenant.Directory() }

@@ -101,6 +101,10 @@ func (h *ownHome) stopListening(ctx context.Context, cause error) error {
 	return h.node.transport.Close()
 }
 
+func (h *ownHome) newRunner(l *loop) runner {
+	return &ownRunner{loop: l, woken: make(chan struct{}, 1)}
+}
+
 func (h *ownHome) beginDisk() {
 	n, l := h.node, h.node.loop
 	h.saves, h.feed = make(chan SaveBatch, 1), newAddressFeed()

@@ -13,10 +13,12 @@ import (
 	"github.com/raft/raft/internal/scrub"
 	"github.com/raft/raft/internal/store"
 	"github.com/raft/raft/internal/vfs"
+	"github.com/raft/raft/internal/workpool"
 )
 
 // hostWorkers are the goroutines that a Host has for all its replicas. They decide nothing.
 type hostWorkers struct {
+	pool        workpool.Pool // runs the turns and the appliers
 	writable    chan struct{} // holds one token while the disk writer has work
 	feed        *addressFeed
 	workers     sync.WaitGroup
@@ -67,6 +69,7 @@ func (h *Host) stopWorkers() {
 	h.stopWorking()
 	h.feed.close()
 	h.workers.Wait()
+	h.pool.Close()
 	h.watches.running.Wait()
 }
 

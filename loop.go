@@ -4,8 +4,8 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/binary"
-	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
@@ -17,9 +17,14 @@ import (
 // loop is the [replica.Env] of a Node: the event loop, which turns the replica, and the goroutines that do
 // its work. It decides nothing.
 type loop struct {
-	node  *Node
-	epoch time.Time     // when the replica's clock was 0
-	woken chan struct{} // holds one token while a turn is due
+	node    *Node
+	epoch   time.Time // when the replica's clock was 0
+	runner  runner
+	replica *replica.Replica // that of the node
+
+	mustStop atomic.Bool
+	timer    *time.Timer
+	timerAt  time.Duration
 
 	closingViews sync.WaitGroup // views are closed between two disks too
 	betweenDisks sync.WaitGroup // jobs of that kind
@@ -31,23 +36,23 @@ type loop struct {
 	cancel     context.CancelFunc
 	workers    sync.WaitGroup
 	senders    map[NodeID]*sender
-	applies    chan replica.ApplyTask // one at a time
-	newBook    <-chan struct{}        // the requests of this turn wait until it is closed; nil: they need not
+	newBook    <-chan struct{} // the requests of this turn wait until it is closed; nil: they need not
 	endWatch   func()
 }
 
 func newLoop(n *Node) *loop {
-	return &loop{node: n, epoch: time.Now(), woken: make(chan struct{}, 1)}
+	l := &loop{node: n, epoch: time.Now()}
+	l.runner = n.home.newRunner(l)
+	return l
 }
 
 // BeginDisk starts the goroutines that run as long as the replica serves one disk.
 func (l *loop) BeginDisk() {
 	l.ctx, l.cancel = context.WithCancel(context.Background())
 	l.hasWorkers, l.senders, l.endWatch = true, map[NodeID]*sender{}, func() {}
-	l.applies = make(chan replica.ApplyTask, 1)
-	l.workers.Go(l.applyTasks)
+	l.runner.beginApplying()
 	l.node.home.beginDisk()
-	l.node.noteServing(l.node.replica.View().Commit)
+	l.node.noteServing(l.replica.View().Commit)
 }
 
 // releaseDisk ends all goroutines that use the disk, and waits for them. It returns what [replica.Replica.Release] does.
@@ -57,12 +62,12 @@ func (l *loop) releaseDisk() (isIntact bool) {
 	}
 	l.cancel()
 	l.endWatch()
-	close(l.applies)
+	l.runner.endApplying()
 	l.node.home.endDisk()
 	l.workers.Wait()
 	l.node.home.awaitSave()
 	l.hasWorkers, l.senders = false, nil
-	return l.node.replica.Release()
+	return l.replica.Release()
 }
 
 func (l *loop) CloseDisk() bool {
@@ -82,35 +87,35 @@ func (l *loop) Listen() error              { return l.node.home.listen(nil) }
 
 // serve turns the replica until it has stopped, and returns why.
 func (l *loop) serve(ctx context.Context) error {
-	r := l.node.replica
 	defer context.AfterFunc(ctx, l.Wake)()
-	timer, timerAt := time.AfterFunc(time.Hour, l.Wake), replica.NoAlarm
-	defer timer.Stop()
-	for {
-		<-l.woken
-		if r.IsCrowded() {
-			runtime.Gosched() // callers that were just answered may leave more for this batch
-		}
-		if ctx.Err() != nil || l.node.mustStop.Load() {
-			cause := hostFailureIn(ctx)
-			r.Stop(cause) // whatever else happened at the same moment
-			return cause
-		}
-		l.newBook = nil
-		alarm, err := r.Turn()
-		if r.HasStopped() {
-			return err
-		}
-		if alarm != timerAt {
-			timerAt = alarm
-			l.setTimer(timer, alarm)
-		}
-	}
+	l.timer, l.timerAt = time.AfterFunc(time.Hour, l.Wake), replica.NoAlarm
+	defer l.timer.Stop()
+	l.runner.serve(func() bool { return l.turn(ctx) })
+	return l.replica.StopCause()
 }
 
-func (l *loop) setTimer(timer *time.Timer, at time.Duration) {
+// turn turns the replica once, or stops it.
+func (l *loop) turn(ctx context.Context) (goesOn bool) {
+	r := l.replica
+	if ctx.Err() != nil || l.mustStop.Load() {
+		r.Stop(hostFailureIn(ctx)) // whatever else happened at the same moment
+		return false
+	}
+	l.newBook = nil
+	alarm, _ := r.Turn() // the error is the cause of the stop, or of a repair
+	if r.HasStopped() {
+		return false
+	}
+	if alarm != l.timerAt {
+		l.setTimer(alarm)
+	}
+	return true
+}
+
+func (l *loop) setTimer(at time.Duration) {
+	l.timerAt = at
 	if wait := at - l.Now(); wait > 0 {
-		timer.Reset(wait)
+		l.timer.Reset(wait)
 		return
 	}
 	l.Wake() // a timer that is due at once can crash the race detector, see docs/test-tools.md
@@ -118,12 +123,7 @@ func (l *loop) setTimer(timer *time.Timer, at time.Duration) {
 
 func (l *loop) Now() time.Duration { return time.Since(l.epoch) }
 
-func (l *loop) Wake() {
-	select {
-	case l.woken <- struct{}{}:
-	default:
-	}
-}
+func (l *loop) Wake() { l.runner.wake() }
 
 func (l *loop) Random() uint64 { return randomOdd() }
 
@@ -136,14 +136,7 @@ func randomOdd() uint64 {
 
 func (l *loop) Save(batch SaveBatch) { l.node.home.save(batch) }
 
-func (l *loop) Apply(task replica.ApplyTask) { l.applies <- task }
-
-// applyTasks is the applier's goroutine.
-func (l *loop) applyTasks() {
-	for task := range l.applies {
-		l.node.replica.Apply(task)
-	}
-}
+func (l *loop) Apply(task replica.ApplyTask) { l.runner.apply(task) }
 
 // Run gives a job its own goroutine.
 func (l *loop) Run(j replica.Job) {
@@ -156,7 +149,7 @@ func (l *loop) Run(j replica.Job) {
 	case replica.JobBetweenDisks:
 		group = &l.betweenDisks
 	}
-	group.Go(func() { l.node.replica.Post(j.Do()) })
+	group.Go(func() { l.replica.Post(j.Do()) })
 }
 
 // UpdatePeers passes the addresses of other nodes to the transport, in the background. Only the requests of the same turn

@@ -47,8 +47,7 @@ type Node struct {
 	// a testing/synctest bubble must not leave it.
 	pool sync.Pool
 
-	mustStop atomic.Bool // tells the loop to end
-	hasJobs  atomic.Bool // WhileLeading was called, so a context may name a term
+	hasJobs atomic.Bool // WhileLeading was called, so a context may name a term
 
 	tuning tuning
 
@@ -135,6 +134,7 @@ func newNode(given, config Config, sm StateMachine, transport Transport, home ho
 	settings.Procedures.CheckAddress = func(address string, all []string) error { return checkAddress(transport, address, all) }
 	configure(&settings)
 	n.replica = replica.New(settings, machine, n.loop)
+	n.loop.replica = n.replica
 	n.showStarting("the node is not running: Run has not been called")
 	withEvents := zap.WrapCore(func(zapCore zapcore.Core) zapcore.Core { return zapcore.NewTee(zapCore, eventCore{readers: &n.events}) })
 	n.log = logger.WithOptions(withEvents).Named("raft").With(zap.String("node", string(config.ID)))
@@ -243,7 +243,7 @@ func (n *Node) beginStop(ctx context.Context) {
 		n.handOver(ctx)
 	}
 	if first {
-		n.mustStop.Store(true)
+		n.loop.mustStop.Store(true)
 		n.loop.Wake()
 	}
 	if first && !ran {

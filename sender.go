@@ -96,7 +96,7 @@ func (s *sender) background(timeout time.Duration, f func(ctx context.Context)) 
 	return cancel
 }
 
-func (s *sender) replica() *replica.Replica { return s.loop.node.replica }
+func (s *sender) replica() *replica.Replica { return s.loop.replica }
 
 // start makes the transport's call for a request without waiting, and passes the answer to done.
 func (s *sender) start(message proto.PeerRequest, timeout time.Duration, done proto.Responder) {

@@ -23,8 +23,6 @@ type proposalQueue struct {
 	granted        []*RoomWaiter // to be woken once mu is unlocked
 	lastBytes      int           // of the last proposals dequeued, without large ones, as a guess for the next
 	lastCount      int           // how many these were
-
-	expectsProposals atomic.Bool // a batch has begun that others may join
 }
 
 // batch is a run of proposals that gathers in the inbox.
@@ -256,7 +254,6 @@ func (q *Inbox) add(kind proto.EntryKind, command []byte, c core.Caller) {
 	b := q.batchFor(wire.EntrySize(len(command)), termOf(c))
 	b.add(kind, command, c)
 	if len(q.batches) == 1 && len(b.Proposals) == 1 {
-		q.expectsProposals.Store(true)
 		q.scheduler.Wake()
 	}
 }
@@ -354,7 +351,6 @@ func (q *Inbox) dequeueBatches(dst []*batch, room, diskRoom int) []*batch {
 		n++
 	}
 	if count > 0 {
-		q.expectsProposals.Store(false)
 		q.lastBytes, q.lastCount = min(small, q.maxBatchBytes), min(count, maxPreallocatedProposals)
 	}
 	dst = append(dst, q.batches[:n]...)

@@ -153,10 +153,7 @@ func (r *Replica) Post(event core.Event) {
 // IsCrowded reports whether commands or reads have lately come several at a time. The next turn then gets a
 // larger batch if other goroutines run first. For a lone caller that would only be a delay.
 func (r *Replica) IsCrowded() bool {
-	if r.share != nil && r.share.IsBusy.Load() {
-		return r.Inbox.expectsProposals.Load()
-	}
-	return r.crowd.isPresent
+	return r.crowd.isPresent || r.share != nil && r.share.IsBusy.Load()
 }
 
 // Status returns what the driver knows. Its AppliedIndex includes entries whose callers the applier

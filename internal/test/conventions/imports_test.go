@@ -12,7 +12,7 @@ import (
 // mayImport says which packages of this module each package may import. Names are relative to internal,
 // and "raft" is the root. docs/design.md has the picture. Tests may import anything.
 var mayImport = map[string]string{
-	"raft":      "host replica procedure recovery store proto stepped backup faultnet logging meter rpc scrub session sockets vfs wal wire",
+	"raft":      "host replica procedure recovery store proto stepped backup faultnet logging meter rpc scrub session sockets vfs wal wire workpool",
 	"host":      "replica store proto budget meter vfs wal wire",
 	"stepped":   "replica procedure core store proto vfs wal",
 	"replica":   "procedure core store proto backup budget buffer meter quarantine session snapshot vfs wal wire",

@@ -1,0 +1,137 @@
+// Package workpool runs many short tasks on few goroutines. A goroutine for each task would cost a switch and a cold
+// stack for each run.
+//
+// A task may block, and holds up no other: while any task is queued, one worker is on its way to the queue. That worker
+// gets a processor only if one is free or a task blocks, so the pool needs neither a size nor a timer.
+package workpool
+
+import (
+	"runtime"
+	"sync"
+)
+
+// maxIdle is how many workers wait for work. Others end.
+const maxIdle = 32
+
+// Pool is a queue of tasks, and the workers that run them. The zero value is ready to use.
+type Pool struct {
+	workers sync.WaitGroup
+
+	mu          sync.Mutex // guards what follows, and the state of the tasks
+	first, last *Task
+	isComing    bool        // a worker is on its way to the queue
+	idle        []chan bool // each gets whether its worker is to yield first
+	isClosed    bool
+}
+
+// Task is a function that runs once after any number of calls of [Task.Wake], and never twice at a time.
+// Until [Task.Start] it only remembers them.
+type Task struct {
+	Pool *Pool
+
+	run    func() (goesOn bool)
+	next   *Task
+	isDue  bool
+	isFree bool // it has started and has not ended, and is neither queued nor running
+}
+
+// Urgency says when a task is to run.
+type Urgency uint8
+
+const (
+	InTurn   Urgency = iota // after the tasks that are queued
+	Next                    // before them, because its data are in the processor's cache
+	Yielding                // like InTurn, and a worker that is woken for it lets other goroutines run first
+)
+
+// Start lets the task run, until run returns false or exits its goroutine. It may be called once.
+func (t *Task) Start(run func() (goesOn bool)) {
+	t.Pool.mu.Lock()
+	t.run, t.isFree = run, true
+	t.Pool.queueIfDue(t, InTurn)
+	t.Pool.unlock(false)
+}
+
+// Wake has the task run soon. Any goroutine may call it.
+func (t *Task) Wake(u Urgency) {
+	t.Pool.mu.Lock()
+	t.isDue = true
+	t.Pool.queueIfDue(t, u)
+	t.Pool.unlock(u == Yielding)
+}
+
+// queueIfDue is called with mu held.
+func (p *Pool) queueIfDue(t *Task, u Urgency) {
+	if !t.isDue || !t.isFree {
+		return
+	}
+	switch t.isFree = false; {
+	case p.first == nil:
+		p.first, p.last = t, t
+	case u == Next:
+		p.first, t.next = t, p.first
+	default:
+		p.last.next, p.last = t, t
+	}
+}
+
+// unlock unlocks mu, and makes sure that a worker comes for the queued tasks.
+func (p *Pool) unlock(yields bool) {
+	if p.first == nil || p.isComing {
+		p.mu.Unlock()
+		return
+	}
+	p.isComing = true
+	var calls chan bool
+	if n := len(p.idle); n > 0 {
+		calls, p.idle = p.idle[n-1], p.idle[:n-1]
+	} else {
+		calls = p.addWorker()
+	}
+	p.mu.Unlock()
+	calls <- yields
+}
+
+func (p *Pool) addWorker() chan bool {
+	calls := make(chan bool, 1)
+	p.workers.Go(func() {
+		for yields := range calls {
+			if yields {
+				runtime.Gosched()
+			}
+			p.drain(calls)
+		}
+	})
+	return calls
+}
+
+// drain runs tasks until none is queued. It then makes its worker idle, or ends it.
+func (p *Pool) drain(calls chan bool) {
+	p.mu.Lock()
+	for p.isComing = false; p.first != nil; {
+		t := p.first
+		p.first, t.next, t.isDue = t.next, nil, false
+		p.unlock(true)
+		goesOn := t.run()
+		p.mu.Lock()
+		t.isFree = goesOn
+		p.queueIfDue(t, InTurn)
+	}
+	if p.last = nil; p.isClosed || len(p.idle) == maxIdle {
+		close(calls)
+	} else {
+		p.idle = append(p.idle, calls)
+	}
+	p.mu.Unlock()
+}
+
+// Close waits for the tasks that are queued or running, and ends the workers. No task may become due after that.
+func (p *Pool) Close() {
+	p.mu.Lock()
+	for _, calls := range p.idle {
+		close(calls)
+	}
+	p.idle, p.isClosed = nil, true
+	p.mu.Unlock()
+	p.workers.Wait()
+}
