@@ -8,6 +8,8 @@ import (
 // How the groups divide LogBytes. Once three quarters are used, the logs that are longer than the average are compacted
 // early. A log that is not compacted may take half of what the others have left, and then gets no further commands.
 // While its snapshot is being written it may take three quarters.
+//
+// The longest logs are also compacted while the volume is short. A replica cannot see that from its own entries.
 
 // MeasureLog returns the room of the shared log, and the group's part of it. With release the log first removes its
 // recycled files.
@@ -16,7 +18,8 @@ func (t *Tenant) MeasureLog(release bool) (wal.Room, proto.LogShare) {
 	h.writer.measuring <- struct{}{}
 	room := h.log.MeasureRoom(release)
 	<-h.writer.measuring
-	share := t.LogShare()
+	_, all := h.log.LiveBytes(t.key())
+	share := t.logShare(room.IsKnown() && all > room.Entries || h.hasRefusedWrite())
 	if room.IsKnown() { // all groups may grow at once, and each has measured the same free space
 		share.Step = min(share.Step, max(1, (room.Free+room.Secured)/8/int64(max(1, h.Groups()))))
 	}
@@ -24,7 +27,9 @@ func (t *Tenant) MeasureLog(release bool) (wal.Room, proto.LogShare) {
 }
 
 // LogShare returns the group's part of LogBytes.
-func (t *Tenant) LogShare() proto.LogShare {
+func (t *Tenant) LogShare() proto.LogShare { return t.logShare(false) }
+
+func (t *Tenant) logShare(isVolumeShort bool) proto.LogShare {
 	h := t.host
 	own, all := h.log.LiveBytes(t.key())
 	limit, groups := int64(h.settings.LogBytes), int64(max(1, h.Groups()))
@@ -32,6 +37,7 @@ func (t *Tenant) LogShare() proto.LogShare {
 	share := proto.LogShare{Step: max(1, free/4/groups), IsFull: own > max(free, limit/16/groups)}
 	share.IsOverdrawn = share.IsFull && own > 3*free
 	share.IsLong = share.IsFull || own+all > limit/4*3 && own > min(all/groups-1, free/2) && own > limit/32/groups
+	share.IsLong = share.IsLong || isVolumeShort && own > all/groups/2
 	if share.IsLong {
 		share.Compacted = proto.Index(h.log.Contents(t.key()).Compacted.Index)
 	}

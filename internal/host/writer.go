@@ -2,9 +2,11 @@ package host
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/raft/raft/internal/meter"
 	proto "github.com/raft/raft/internal/proto"
@@ -24,6 +26,8 @@ type writer struct {
 
 	measuring chan struct{} // held while the room of the log is measured
 	syncs     meter.Histogram
+
+	shortUntil atomic.Int64 // an election timeout after the last save that has found no room
 
 	mu    sync.Mutex // guards queue, and isQueued of each save
 	queue []*save    // in the order of their arrival
@@ -147,12 +151,18 @@ func (h *Host) writeOnce() bool {
 	for i, s := range w.taken {
 		done, err := s.done, s.encoder.End(s.batch, cmp.Or(w.closed, w.changes[i].Err))
 		s.batch, s.change = proto.SaveBatch{}, wal.Change{}
+		if errors.Is(w.changes[i].Err, wal.ErrNoRoom) {
+			w.shortUntil.Store(int64(h.env.Now() + h.settings.ElectionTimeout))
+		}
 		done(err)
 	}
 	clear(w.changes)
 	clear(w.taken)
 	return true
 }
+
+// hasRefusedWrite reports whether a save waits for room. Its replica repeats it many times in an election timeout.
+func (h *Host) hasRefusedWrite() bool { return int64(h.env.Now()) < h.writer.shortUntil.Load() }
 
 // A host is busy from a write with busySaves on, until it has made busyWrites with fewer.
 const (

@@ -291,3 +291,21 @@ func TestFullDiskLosesNothingAndEnds(t *testing.T) {
 		})
 	}
 }
+
+// Each group has measured the same free space. Those whose commands were written first hold the room that the others need.
+func TestGroupsCompactForWritesOfOthersThatFindNoRoom(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t, 1, options{open: counters})
+		f.machines["a"].disk.SetCapacity(8 << 20)
+		f.start("a")
+		groups := f.foundAlone(16)
+		f.slowDisks(time.Millisecond)
+		for _, group := range groups {
+			f.node("a", group).ProposeAsync(make([]byte, 400<<10), nil)
+		}
+		time.Sleep(convergeTime)
+		for _, group := range groups {
+			f.propose(group, "after")
+		}
+	})
+}
