@@ -62,9 +62,15 @@ func (c *Claim) Want(isWanted bool) {
 	}
 }
 
-// Try takes a slot if one is free, and reports whether the claim has one. It does not wait in line.
+// Try takes a slot if one is free, and reports whether the claim has one. It neither joins the line nor calls Wake.
 func (c *Claim) Try() bool {
-	c.Want(true)
-	c.Want(c.IsHeld())
+	s := c.Slots
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !c.isWanted && s.taken < s.Size { // so the line is empty
+		c.isWanted = true
+		c.isHeld.Store(true)
+		s.taken++
+	}
 	return c.IsHeld()
 }

@@ -32,6 +32,7 @@ type Demand struct {
 
 	IsFeeding     bool // it sends a snapshot, or entries that it reads from the disk
 	Writes, Sends bool // a snapshot, or would with an allowance
+	WritesLater   bool // a snapshot is due, and the state machine has been busy for too long to wait in line
 }
 
 // Allow limits the steps that follow.
@@ -42,6 +43,7 @@ func (d *Driver) Demand(now time.Duration) Demand {
 	c, p := d.core, &d.compaction
 	demand := Demand{CachedBytes: c.log.cachedBytes, ProposedBytes: d.unfinishedBytes}
 	demand.Writes = c.allowance.MayWrite && (p.capturing || p.writing) || d.awaitsTurnToWrite(now)
+	demand.WritesLater = d.isApplierStuck(now) && d.needsCapture(now)
 	if c.role != proto.Leader {
 		demand.ReceivedBytes = int(c.log.bytesAfter(c.log.durable))
 	}
@@ -60,8 +62,11 @@ func (d *Driver) mayCapture() bool {
 // awaitsTurnToWrite reports whether a snapshot is due and could begin soon. A replica whose state machine
 // hangs must not keep others waiting.
 func (d *Driver) awaitsTurnToWrite(now time.Duration) bool {
-	isStuck := d.applying && now >= d.applyingSince+d.core.settings.ElectionTimeout
-	return d.core.isHosted && !isStuck && !d.hidesState() && d.needsCapture(now)
+	return d.core.isHosted && !d.isApplierStuck(now) && !d.hidesState() && d.needsCapture(now)
+}
+
+func (d *Driver) isApplierStuck(now time.Duration) bool {
+	return d.applying && now >= d.applyingSince+d.core.settings.ElectionTimeout
 }
 
 // mayBeginTransfer reports whether the host allows a snapshot to be sent to a follower.

@@ -47,6 +47,7 @@ type share struct {
 	cache                budget.Loan
 	write, send, receive budget.Claim
 	isFeeding            bool
+	writesLater          bool          // see [core.Demand]
 	lastChunk            time.Duration // when it arrived
 
 	// When the snapshot that has the slot began or last grew, and how much all snapshots had written then.
@@ -63,12 +64,15 @@ func newShare(b *Budgets, wake func()) *share {
 		Budgets: b, cache: budget.Loan{Pool: &b.Caches},
 		write:   budget.Claim{Slots: &b.Writes, Wake: wake},
 		send:    budget.Claim{Slots: &b.Sends, Wake: wake},
-		receive: budget.Claim{Slots: &b.Receives, Wake: func() {}},
+		receive: budget.Claim{Slots: &b.Receives},
 	}
 }
 
 // allowance returns what the next step may use.
 func (s *share) allowance() core.Allowance {
+	if s.writesLater { // this step may be the only one between two long tasks
+		s.write.Try()
+	}
 	feeding := max(1, s.feeding.Load())
 	return core.Allowance{
 		CacheBytes:    s.cache.Limit(),
@@ -83,6 +87,7 @@ func (s *share) hold(demand core.Demand) {
 	s.cache.Set(demand.CachedBytes)
 	s.write.Want(demand.Writes)
 	s.send.Want(demand.Sends)
+	s.writesLater = demand.WritesLater
 	if demand.IsFeeding != s.isFeeding {
 		s.isFeeding = demand.IsFeeding
 		s.feeding.Add(2*int64(proto.BoolToUint(s.isFeeding)) - 1)

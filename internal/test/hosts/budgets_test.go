@@ -539,3 +539,21 @@ func TestStoppedReplicasReturnTheirMemory(t *testing.T) {
 		require.Zero(t, f.host("a").Status().MemoryBytes)
 	})
 }
+
+// A command waits all the time, so the state machine is free only for a moment between two of them.
+func TestGroupWithASlowApplyGetsItsSnapshot(t *testing.T) {
+	o := options{open: func(_ raft.NodeID, _ raft.GroupID, c *raft.Config, _ *recorder) (raft.StateMachine, error) {
+		c.SnapshotEntries = 8
+		return &counter{before: func() { time.Sleep(2 * electionTimeout) }}, nil
+	}}
+	inBubble(t, 1, o, func(t *testing.T, f *fleet) {
+		n := f.leading(f.foundAlone(1)[0])
+		n.ProposeAsync(nil, nil)
+		time.Sleep(heartbeat)
+		for range 40 {
+			n.ProposeAsync(make([]byte, 1<<10), nil) // the log must outgrow the last snapshot
+			time.Sleep(2 * electionTimeout)
+		}
+		require.Greater(t, n.Status().SnapshotIndex, raft.Index(30))
+	})
+}
