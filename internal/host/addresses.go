@@ -2,6 +2,7 @@ package host
 
 import (
 	"cmp"
+	"errors"
 	"maps"
 	"slices"
 	"sync"
@@ -36,6 +37,8 @@ type peerAddresses struct {
 	failingSince time.Duration
 	turns        int  // to another address since the last call that has succeeded
 	isAnnounced  bool // the tenants that have chosen another address know the current one
+
+	leadsUntil time.Duration // an election timeout after its last heartbeat that has named the current address
 }
 
 // UpdatePeers replaces the addresses that the replica has chosen. The map must not change afterwards.
@@ -85,7 +88,7 @@ func (h *Host) replaceChoice(t *Tenant, peer proto.NodeID, from, to string) bool
 }
 
 func (p *peerAddresses) use(address string, isOwnChoice bool) {
-	p.current, p.isOwnChoice, p.isFailing, p.isAnnounced = address, isOwnChoice, false, false
+	p.current, p.isOwnChoice, p.isFailing, p.isAnnounced, p.leadsUntil = address, isOwnChoice, false, false, 0
 }
 
 // listCandidates updates the candidates of a peer.
@@ -119,6 +122,8 @@ func (h *Host) NoteResult(peer proto.NodeID, err error) {
 	case err == nil:
 		p.isFailing, p.turns = false, 0
 		h.announce(peer, p)
+	case now < p.leadsUntil && isRefusalOfOneGroup(err): // its followers need the address, and may make no call for long
+		p.isFailing = false
 	case !p.isFailing:
 		p.isFailing, p.failingSince = true, now
 	case now >= p.failingSince+p.trialTime(h.settings.ElectionTimeout):
@@ -126,6 +131,25 @@ func (h *Host) NoteResult(peer proto.NodeID, err error) {
 		p.use(p.candidates[(slices.Index(p.candidates, p.current)+1)%len(p.candidates)], true)
 		b.listCandidates(p, h.settings.Peers[peer])
 		h.publishAddresses()
+	}
+}
+
+// isRefusalOfOneGroup reports whether a call has failed although it has reached a host with the wanted ID.
+func isRefusalOfOneGroup(err error) bool {
+	_, isRefusal := proto.AsRemoteError(err)
+	return isRefusal && !errors.Is(err, proto.ErrWrongNode) && !errors.Is(err, proto.ErrWrongCluster)
+}
+
+// noteHeartbeat records that a peer leads a group from its current address.
+func (h *Host) noteHeartbeat(beat *proto.Heartbeat) {
+	b := &h.book
+	if b.contested.Load() == 0 {
+		return
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if p := b.peers[beat.From]; p != nil && p.current == beat.LeaderAddress {
+		p.leadsUntil = h.env.Now() + h.settings.ElectionTimeout
 	}
 }
 

@@ -11,6 +11,9 @@ import (
 func (h *Host) Receive(request proto.PeerRequest, respond proto.Responder) {
 	group := proto.GroupID(proto.HeaderOf(request).Group)
 	if t := h.serving(group); t != nil {
+		if beat, ok := request.(*proto.Heartbeat); ok {
+			h.noteHeartbeat(beat)
+		}
 		t.replica.Receive(request, respond)
 		return
 	}

@@ -246,3 +246,29 @@ func TestBusyHostSavesMessages(t *testing.T) {
 		require.Equal(t, terms, f.terms(groups))
 	})
 }
+
+// Group 2 keeps the old address of its former founder, and asks it from time to time whether it is in another cluster.
+func TestRefusalsInOneGroupKeepTheAddressOfAnotherGroupsLeader(t *testing.T) {
+	var hasMoved atomic.Bool
+	o := options{connect: overPipes(testenv.NewPipeNetwork()), configure: func(c *raft.HostConfig) {
+		if c.ForwardProposals = true; c.ID == "c" && hasMoved.Load() {
+			c.Address = "elsewhere"
+		}
+	}}
+	inBubble(t, 3, o, func(t *testing.T, f *fleet) {
+		f.found(2)
+		require.NoError(t, f.makeLeader(2, "b").RemoveMember(f.context(), "c"))
+		f.remove("c", 2)
+		f.makeLeader(1, "a")
+		f.stop("c")
+		hasMoved.Store(true)
+		f.start("c")
+		time.Sleep(convergeTime)
+		f.makeLeader(1, "c")
+		for range 4 {
+			time.Sleep(convergeTime)
+			_, err := f.node("a", 1).Propose(f.context(), []byte("forwarded"))
+			require.NoError(t, err)
+		}
+	})
+}
