@@ -31,7 +31,7 @@ type DiskQueryPurpose uint8
 const (
 	forChange      DiskQueryPurpose = iota // the change is made
 	ForDisk                                // the caller gets the disk
-	ForFirstAnswer                         // the caller gets the disk, or 0 if the first question fails
+	ForFirstAnswer                         // the caller gets the disk, or 0 once a question to that address has failed
 )
 
 // DiskRequested asks which disk answers for an id at an address.
@@ -165,7 +165,7 @@ func (d *Driver) handleDiskAnswer(now time.Duration, question proto.Index, e *Re
 	case errors.Is(err, proto.ErrInvalidChange):
 		d.endDiskQuery(q)
 		d.endWait(q.Done, 0, err)
-	case q.purpose == ForFirstAnswer, q.purpose == ForDisk && err == nil:
+	case q.purpose != forChange && err == nil, q.purpose == ForFirstAnswer && d.hasTriedAddress(now, q):
 		d.endDiskQuery(q)
 		d.endWait(q.Done, proto.Index(disk), nil)
 	case err != nil:
@@ -182,6 +182,12 @@ func (d *Driver) handleDiskAnswer(now time.Duration, question proto.Index, e *Re
 			d.change(now, q.ChangeRequested, q.disks)
 		}
 	}
+}
+
+// hasTriedAddress reports whether a question has gone to the address that a query names. A host stays at the address
+// of its other groups until calls have failed there, for up to two election timeouts, and may then try a third one.
+func (d *Driver) hasTriedAddress(now time.Duration, q *diskQuery) bool {
+	return !d.core.isHosted || now >= q.began+5*d.core.settings.ElectionTimeout
 }
 
 // endDiskQuery forgets a query, and with it the addresses of its newcomers.

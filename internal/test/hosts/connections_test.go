@@ -17,6 +17,7 @@ import (
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/test/testenv"
+	"github.com/raft/raft/internal/vfs"
 )
 
 // overPipes makes TCP transports whose connections are pipes, so that they work in a bubble.
@@ -269,6 +270,29 @@ func TestRefusalsInOneGroupKeepTheAddressOfAnotherGroupsLeader(t *testing.T) {
 			time.Sleep(convergeTime)
 			_, err := f.node("a", 1).Propose(f.context(), []byte("forwarded"))
 			require.NoError(t, err)
+		}
+	})
+}
+
+func TestEnsureMemberFindsAnEmptyHostWhileAnotherGroupUsesItsOldAddress(t *testing.T) {
+	var hasMoved atomic.Bool
+	o := options{connect: overPipes(testenv.NewPipeNetwork()), configure: func(c *raft.HostConfig) {
+		if c.ID == "c" && hasMoved.Load() {
+			c.Address = "elsewhere"
+		}
+	}}
+	inBubble(t, 3, o, func(t *testing.T, f *fleet) {
+		groups := f.found(2)
+		for _, group := range groups {
+			f.makeLeader(group, "a")
+		}
+		f.stop("c")
+		hasMoved.Store(true)
+		f.machines["c"].disk = vfs.NewMemory()
+		f.start("c")
+		for _, group := range groups {
+			require.NoError(t, f.node("a", group).EnsureMember(f.context(), raft.Member{ID: "c", Address: "elsewhere"}))
+			require.Equal(t, []string{"first"}, f.awaitEqual(group, abc...))
 		}
 	})
 }
