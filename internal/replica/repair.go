@@ -220,7 +220,7 @@ func (r *Replica) examineDisk(ctx context.Context, d Directory, found *procedure
 		if err := r.machine.endInterruptedTrial(ctx, fs, dir+store.SnapshotsDir); err != nil {
 			return err
 		}
-		if found.Applied, err = r.machine.AppliedIndex(); err != nil {
+		if found.Applied, err = r.machine.appliedAtStart(); err != nil {
 			return err
 		}
 	}

@@ -177,7 +177,7 @@ func StartDriver(ctx context.Context, c *core.Core, snapshots *store.Snapshots, 
 	var found core.RecoveredState
 	var err error
 	if machine.isDurable() {
-		if found.Applied, err = machine.AppliedIndex(); err != nil {
+		if found.Applied, err = machine.appliedAtStart(); err != nil {
 			return nil, fmt.Errorf("raft: the state machine of node %s does not say what it has applied: %w", id, err)
 		}
 	}
