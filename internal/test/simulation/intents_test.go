@@ -82,9 +82,9 @@ func (s *simulation) pendingIntent() *node {
 
 // awaitIntents requires that every intent is reached.
 func (s *simulation) awaitIntents(stop func() bool) error {
-	timeout := 100 * electionTimeout
+	timeout, isOnHosts := 100*electionTimeout, s.settings.cluster != ""
 	for began := s.world.Now(); !stop() && s.pendingIntent() != nil; {
-		if leader := s.leader(); leader != nil && leader.driver.HasSnapshotFailed() { // a learner may need one
+		if leader := s.leader(); isOnHosts && leader != nil && leader.driver.HasSnapshotFailed() { // a learner may need one
 			timeout = 100*electionTimeout + core.SnapshotRetryDelay
 		}
 		if s.world.Now() > began+timeout {
