@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -341,6 +342,7 @@ func TestHostWritesSendsAndReceivesFourSnapshotsAtATime(t *testing.T) {
 		f.start("c")
 		began, sending, receiving := time.Now(), 0, 0
 		f.eventually("c has all snapshots", func() bool {
+			synctest.Wait() // otherwise a slot may pass from a group that is counted to one that is not yet
 			sent, received := 0, 0
 			for _, group := range groups {
 				if slices.ContainsFunc(f.node("a", group).Status().Peers, func(p raft.PeerStatus) bool { return p.Snapshot != nil }) {
