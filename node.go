@@ -125,7 +125,6 @@ func newNode(given, config Config, sm StateMachine, transport Transport, home ho
 		logQueue: lines, jobs: map[*runningJob]bool{}, tuning: tuning{given: given, current: config, fields: tunable},
 		scrubber: scrub.New(config.ScrubInterval, config.ScrubRate),
 		started:  make(chan struct{}), done: make(chan struct{}),
-		pool: sync.Pool{New: func() any { return replica.NewWaiter() }},
 	}
 	n.loop = newLoop(n)
 	machine := funcsOf(sm, config.ApplyErrors)
@@ -135,6 +134,7 @@ func newNode(given, config Config, sm StateMachine, transport Transport, home ho
 	configure(&settings)
 	n.replica = replica.New(settings, machine, n.loop)
 	n.loop.replica = n.replica
+	n.pool.New = func() any { return n.replica.Inbox.NewWaiter() }
 	n.showStarting("the node is not running: Run has not been called")
 	withEvents := zap.WrapCore(func(zapCore zapcore.Core) zapcore.Core { return zapcore.NewTee(zapCore, eventCore{readers: &n.events}) })
 	n.log = logger.WithOptions(withEvents).Named("raft").With(zap.String("node", string(config.ID)))

@@ -63,18 +63,23 @@ func (n *Node) propose(ctx context.Context, kind EntryKind, data []byte) (Result
 		return Result{}, fmt.Errorf("%w: %w: an entry of kind %d, and some member understands them up to kind %d: update all members first", ErrNotAccepted, ErrUnsupported, kind, common)
 	}
 	w := n.pool.Get().(*replica.Waiter)
-	w.Term = n.boundTerm(ctx)
+	w.Term, w.ContextDone = n.boundTerm(ctx), ctx.Done()
 	if err := n.replica.Inbox.EnqueueWait(ctx, kind, data, w); err != nil {
 		n.replica.Meters.Refused.Add(1)
 		_, _ = w.TakeOutcome() // forgets the batch of a large command, which was encoded even if the node has stopped
 		n.pool.Put(w)
 		return Result{}, err
 	}
-	select {
-	case <-w.Ready:
-	case <-ctx.Done():
-		if err := n.replica.Inbox.Abandon(ctx, w); err != nil {
-			return Result{}, err
+	if party := w.Party(); party != nil {
+		<-party
+	}
+	if !w.HasOutcome() {
+		select {
+		case <-w.Ready:
+		case <-w.ContextDone:
+			if err := w.Abandon(ctx); err != nil {
+				return Result{}, err
+			}
 		}
 	}
 	result, err := w.TakeOutcome()

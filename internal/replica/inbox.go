@@ -3,6 +3,7 @@ package replica
 import (
 	"math"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/raft/raft/internal/core"
@@ -16,6 +17,9 @@ import (
 type Inbox struct {
 	maxPendingBytes int
 	scheduler       scheduler
+
+	returning atomic.Int32 // waiters that are completed, and have not taken their outcomes
+	owesWake  atomic.Bool  // a batch waits for them
 
 	mu            sync.Mutex // guards what follows
 	maxBatchBytes int

@@ -31,6 +31,7 @@ type batch struct {
 	cancelled int           // bytes of cancelled proposals
 	large     bool          // it holds one large command, and no others are added
 	arrived   time.Duration // when the first proposal did
+	head      *Waiter       // of its last party
 
 	only [1]core.Proposal // the array of Proposals, if only one is expected
 
@@ -49,33 +50,6 @@ func (b *batch) publish() {
 type Callback func(proto.Result, error)
 
 func (f Callback) Complete(result proto.Result, err error) { f(result, err) }
-
-// Waiter is a blocked caller of Propose. result and err are written before Ready receives its
-// token.
-type Waiter struct {
-	Term   proto.Term // the only one in which its command may enter the log; 0: any
-	Ready  chan struct{}
-	result proto.Result
-	err    error
-
-	batch    *batch
-	position int
-}
-
-// NewWaiter returns a waiter, which may be used for one proposal after another.
-func NewWaiter() *Waiter { return &Waiter{Ready: make(chan struct{}, 1)} }
-
-// TakeOutcome returns the outcome, and makes the waiter ready for the next proposal.
-func (w *Waiter) TakeOutcome() (proto.Result, error) {
-	result, err := w.result, w.err
-	w.result, w.err, w.batch = proto.Result{}, nil, nil
-	return result, err
-}
-
-func (w *Waiter) Complete(result proto.Result, err error) {
-	w.result, w.err = result, err
-	w.Ready <- struct{}{}
-}
 
 // RoomWaiter is a caller that waits for room in the queue of proposals.
 type RoomWaiter struct {
@@ -254,7 +228,7 @@ func (q *Inbox) add(kind proto.EntryKind, command []byte, c core.Caller) {
 	b := q.batchFor(wire.EntrySize(len(command)), termOf(c))
 	b.add(kind, command, c)
 	if len(q.batches) == 1 && len(b.Proposals) == 1 {
-		q.scheduler.Wake()
+		q.wakeForBatch()
 	}
 }
 
@@ -269,7 +243,7 @@ func termOf(c core.Caller) proto.Term {
 // add encodes a command into the batch.
 func (b *batch) add(kind proto.EntryKind, command []byte, c core.Caller) {
 	if w, ok := c.(*Waiter); ok {
-		w.batch, w.position = b, len(b.Proposals)
+		b.seat(w)
 	}
 	b.Body = proto.AppendEntry(b.Body, kind, command)
 	b.Proposals = append(b.Proposals, core.Proposal{End: len(b.Body), Caller: c})
@@ -316,6 +290,9 @@ func (q *Inbox) cancel(w *Waiter) bool {
 	b := w.batch
 	if b.dequeued {
 		return false
+	}
+	if b.head == w {
+		b.head = nil
 	}
 	start := 0
 	if w.position > 0 {
@@ -383,22 +360,4 @@ func (b *batch) compact() {
 		start = p.End
 	}
 	b.Body, b.Proposals, b.cancelled = body, kept, 0
-}
-
-// Abandon stops waiting for a result because ctx has ended. If the result has already arrived, it returns nil.
-func (q *Inbox) Abandon(ctx context.Context, w *Waiter) error {
-	if q.cancel(w) {
-		return CancelledInQueue(ctx)
-	}
-	select {
-	case <-w.Ready:
-		return nil
-	default:
-	}
-	unknown := &proto.OutcomeUnknownError{Cause: ContextError(ctx)}
-	if first := w.batch.first.Load(); first > 0 {
-		unknown.Index = proto.Index(first) + proto.Index(w.position)
-		unknown.Term = proto.Term(w.batch.term.Load())
-	}
-	return unknown
 }

@@ -121,7 +121,7 @@ func TestQueueFreesDequeuedBatches(t *testing.T) {
 // that, and the queue may be closed before.
 func TestLargeCommandIsCancelledOrRefused(t *testing.T) {
 	q := newInbox(64<<20, 256<<10, new(manualEnv))
-	w := NewWaiter()
+	w := q.NewWaiter()
 	require.NoError(t, q.Enqueue(proto.EntryCommand, make([]byte, LargeCommand), w))
 	require.True(t, q.cancel(w))
 	require.Zero(t, q.pending, "its room is free at once")
@@ -259,7 +259,7 @@ func TestRoomIsGrantedInOrder(t *testing.T) {
 func TestCancelledCommandsFreeTheirRoom(t *testing.T) {
 	q := newInbox(1<<20, 1<<20, new(manualEnv))
 	q.lastBytes = 1000 // one batch has room for all
-	w := NewWaiter()
+	w := q.NewWaiter()
 	for range 5 {
 		require.NoError(t, q.Enqueue(proto.EntryCommand, make([]byte, 100), w))
 	}

@@ -217,7 +217,7 @@ func (c *client) callStopped(r *replica.Replica) {
 	errs := []error{
 		groupErr,
 		readErr,
-		r.Inbox.Enqueue(proto.EntryCommand, []byte("late"), replica.NewWaiter()),
+		r.Inbox.Enqueue(proto.EntryCommand, []byte("late"), r.Inbox.NewWaiter()),
 		r.Inbox.ClosedBecause(),
 	}
 	for _, err := range errs {

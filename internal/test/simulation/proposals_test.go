@@ -89,7 +89,8 @@ func (n *node) recordOutcome(op *sim.Operation, result proto.Result, err error) 
 
 // proposeAndWait does what raft.Node.Propose does on one node. A term other than 0 binds the entry.
 func (n *node) proposeAndWait(kind proto.EntryKind, data []byte, term proto.Term, timeout time.Duration, done func(proto.Result, error)) {
-	q, w := n.replica.Inbox, replica.NewWaiter()
+	q, w := n.replica.Inbox, n.replica.Inbox.NewWaiter()
+	hasLeftParty := false
 	w.Term = term
 	var room *replica.RoomWaiter
 	err := q.Enqueue(kind, data, w)
@@ -110,13 +111,20 @@ func (n *node) proposeAndWait(kind proto.EntryKind, data []byte, term proto.Term
 				return false
 			}
 		}
+		hasOutcome := false
+		if party := w.Party(); party != nil && !hasLeftParty {
+			if !isReady(party) && !expired { // callers with one context would expire together
+				return false
+			}
+			hasLeftParty, hasOutcome = true, w.HasOutcome()
+		}
 		switch {
 		case err != nil:
-		case isReady(w.Ready):
+		case hasOutcome || isReady(w.Ready):
 		case !expired:
 			return false
 		default:
-			if err = q.Abandon(endedContext, w); errors.Is(err, proto.ErrNotAccepted) {
+			if err = w.Abandon(endedContext); errors.Is(err, proto.ErrNotAccepted) {
 				n.world.Count("commands given up in the queue")
 			}
 		}
