@@ -25,6 +25,9 @@ const (
 	minLooks = 32 << 10
 	keyLooks = 8
 
+	// A segment that keeps at most one part in nearlyDead is cleaned early, because a sync is faster in a reused file.
+	nearlyDead = 64
+
 	maxIdleBuffer = 16 << 20 // a larger buffer of bodies is released after its step
 )
 
@@ -43,7 +46,7 @@ func (u usage) shouldClean(oldest *sharedSegment, batch int64) bool {
 	if oldest.kept == 0 {
 		return true
 	}
-	isDue := u.files > 2*u.live+4*u.segment || u.isShort(batch)
+	isDue := u.files > 2*u.live+4*u.segment || u.isShort(batch) || oldest.kept <= oldest.size/nearlyDead
 	return isDue && u.dead >= u.segment/2 && roomToClean(oldest.kept) <= u.available+u.awaited-batch
 }
 
