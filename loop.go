@@ -20,7 +20,8 @@ type loop struct {
 	node    *Node
 	epoch   time.Time // when the replica's clock was 0
 	runner  runner
-	replica *replica.Replica // that of the node
+	replica *replica.Replica // the node has these two as well, but a turn should not have to load it
+	home    home
 
 	mustStop atomic.Bool
 	timer    *time.Timer
@@ -41,7 +42,7 @@ type loop struct {
 }
 
 func newLoop(n *Node) *loop {
-	l := &loop{node: n, epoch: time.Now()}
+	l := &loop{node: n, home: n.home, epoch: time.Now()}
 	l.runner = n.home.newRunner(l)
 	return l
 }
@@ -51,7 +52,7 @@ func (l *loop) BeginDisk() {
 	l.ctx, l.cancel = context.WithCancel(context.Background())
 	l.hasWorkers, l.senders, l.endWatch = true, map[NodeID]*sender{}, func() {}
 	l.runner.beginApplying()
-	l.node.home.beginDisk()
+	l.home.beginDisk()
 	l.node.noteServing(l.replica.View().Commit)
 }
 
@@ -63,9 +64,9 @@ func (l *loop) releaseDisk() (isIntact bool) {
 	l.cancel()
 	l.endWatch()
 	l.runner.endApplying()
-	l.node.home.endDisk()
+	l.home.endDisk()
 	l.workers.Wait()
-	l.node.home.awaitSave()
+	l.home.awaitSave()
 	l.hasWorkers, l.senders = false, nil
 	return l.replica.Release()
 }
@@ -82,8 +83,8 @@ func (l *loop) OpenDisk(ctx context.Context) error {
 	return err
 }
 
-func (l *loop) DataDir() replica.Directory { return l.node.home.directory() }
-func (l *loop) Listen() error              { return l.node.home.listen(nil) }
+func (l *loop) DataDir() replica.Directory { return l.home.directory() }
+func (l *loop) Listen() error              { return l.home.listen(nil) }
 
 // serve turns the replica until it has stopped, and returns why.
 func (l *loop) serve(ctx context.Context) error {
@@ -134,7 +135,7 @@ func randomOdd() uint64 {
 	return binary.BigEndian.Uint64(b[:]) | 1
 }
 
-func (l *loop) Save(batch SaveBatch) { l.node.home.save(batch) }
+func (l *loop) Save(batch SaveBatch) { l.home.save(batch) }
 
 func (l *loop) Apply(task replica.ApplyTask) { l.runner.apply(task) }
 
@@ -155,7 +156,7 @@ func (l *loop) Run(j replica.Job) {
 // UpdatePeers passes the addresses of other nodes to the transport, in the background. Only the requests of the same turn
 // wait for that.
 func (l *loop) UpdatePeers(peers map[NodeID]string) {
-	l.newBook = l.node.home.updatePeers(peers)
+	l.newBook = l.home.updatePeers(peers)
 	l.forgetSenders(peers)
 }
 

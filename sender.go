@@ -112,7 +112,7 @@ func (s *sender) ask(r replica.Request) {
 }
 
 func (s *sender) answered(r replica.Request, response proto.PeerResponse, err error) {
-	s.loop.node.home.noteResult(s.peer, err)
+	s.loop.home.noteResult(s.peer, err)
 	s.replica().Answered(r, response, err)
 }
 
@@ -128,12 +128,12 @@ func (s *sender) heartbeat(r replica.Request) {
 }
 
 func (s *sender) append(m *AppendEntries, timeout time.Duration) {
-	streamer := s.loop.node.features.streamer
-	if streamer == nil {
-		s.appendByCall(m, timeout)
-		return
-	}
 	if s.stream == nil || s.stream.term != m.Term || s.stream.broken.Load() {
+		streamer := s.loop.node.features.streamer
+		if streamer == nil {
+			s.appendByCall(m, timeout)
+			return
+		}
 		s.reset()
 		s.stream = s.open(streamer, m.Term)
 	}
@@ -143,18 +143,18 @@ func (s *sender) append(m *AppendEntries, timeout time.Duration) {
 }
 
 func (s *sender) open(streamer AppendStreamer, term Term) *peerStream {
-	stream := &peerStream{term: term}
+	stream, r, peer := &peerStream{term: term}, s.replica(), s.peer
 	stream.AppendStream = streamer.OpenAppendStream(s.peer,
 		func(response *AppendResponse) {
 			if response == nil {
-				s.replica().AppendLost(s.peer, term, errNoResponse)
+				r.AppendLost(peer, term, errNoResponse)
 				return
 			}
-			s.replica().AppendAnswered(s.peer, term, response)
+			r.AppendAnswered(peer, term, response)
 		},
 		func(err error) {
 			stream.broken.Store(true)
-			s.replica().AppendLost(s.peer, term, err)
+			r.AppendLost(peer, term, err)
 		})
 	return stream
 }

@@ -48,8 +48,8 @@ const triesPerAddress = 3
 func newAddresses(configured map[proto.NodeID]string, statesOwn bool) addresses {
 	return addresses{
 		configured: configured, lastAdvertised: map[proto.NodeID]string{}, advertised: map[proto.NodeID]string{},
-		logged: map[proto.NodeID]string{}, failures: map[proto.NodeID]int{},
-		turns: map[proto.NodeID]int{}, current: map[proto.NodeID]string{}, changed: true, proposeOwn: statesOwn,
+		logged: map[proto.NodeID]string{},
+		turns:  map[proto.NodeID]int{}, current: map[proto.NodeID]string{}, changed: true, proposeOwn: statesOwn,
 	}
 }
 
@@ -72,7 +72,7 @@ func (a *addresses) recordAdvertised(id proto.NodeID, address string) {
 func (a *addresses) recordResult(id proto.NodeID, err error, tries int) {
 	if err == nil {
 		if a.failures[id] > 0 {
-			delete(a.failures, id)
+			drop(&a.failures, id)
 			a.moved = true
 		}
 		return
@@ -80,7 +80,7 @@ func (a *addresses) recordResult(id proto.NodeID, err error, tries int) {
 	if a.inUse[id] != "" {
 		a.recordInUse(AddressInUse{ID: id}) // the host tells again
 	}
-	if a.failures[id]++; a.failures[id]%tries == 0 {
+	if put(&a.failures, id, a.failures[id]+1); a.failures[id]%tries == 0 {
 		a.turns[id]++
 		a.changed = true
 	}

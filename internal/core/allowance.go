@@ -108,7 +108,7 @@ func (c *Core) mayOmitHeartbeats(now time.Duration) bool {
 		return false
 	}
 	return !slices.ContainsFunc(c.peers, func(p *progress) bool {
-		return now >= p.lastAck+interval || p.answered < p.asked || p.lastError != "" || p.removed || p.otherDisk
+		return now >= p.lastAck+2*interval || p.answered < p.asked || p.lastError != "" || p.removed || p.otherDisk
 	})
 }
 

@@ -448,7 +448,7 @@ var partsOfTheState = map[string]func(d *Driver, c *Core){
 	"unfinishedBytes":         func(d *Driver, _ *Core) { d.unfinishedBytes++ },
 	"applying":                func(d *Driver, _ *Core) { d.applying = !d.applying },
 	"waiting":                 func(d *Driver, _ *Core) { d.waiting[0].First++ },
-	"rejected":                func(d *Driver, _ *Core) { d.rejected["a"] = "why" },
+	"rejected":                func(d *Driver, _ *Core) { put(&d.rejected, "a", "why") },
 	"requests": func(d *Driver, _ *Core) {
 		d.requests = []Request{{To: "a", Message: &proto.VoteRequest{Term: 3}, Term: 3}}
 	},

@@ -104,6 +104,9 @@ func (d *Driver) advanceComparison(now time.Duration) {
 // replaced since.
 func (d *Driver) updateDiverged() {
 	c, r := d.core, &d.comparison.result
+	if c.diverged = nil; len(r.Differing) == 0 && !c.IsDiverged() {
+		return
+	}
 	isGone := func(id proto.NodeID) bool {
 		from, isMember := c.configuration.Origins[id]
 		return id != c.settings.ID && (!isMember || from.Added > r.Index)

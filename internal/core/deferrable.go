@@ -1,6 +1,10 @@
 package core
 
-import proto "github.com/raft/raft/internal/proto"
+import (
+	"slices"
+
+	proto "github.com/raft/raft/internal/proto"
+)
 
 // Deferrable says which results need no batch of steps of their own. No caller waits for what they change, and
 // another event or the deadline follows soon. It holds until the driver is advanced again.
@@ -49,7 +53,13 @@ func (d *Driver) awaitsApplier() bool {
 // writeChangesNothing reports whether the end of a leader's write commits nothing, lets no message leave, and starts
 // no other write.
 func (c *Core) writeChangesNothing() bool {
-	return c.log.isSubmitted() && c.durableChange == c.lastChange && c.storedByMajority(c.log.submitted) <= c.commitIndex
+	return c.log.isSubmitted() && c.durableChange == c.lastChange && (c.lacksAcks() || c.storedByMajority(c.log.submitted) <= c.commitIndex)
+}
+
+// lacksAcks reports whether a commit needs a follower, and none has anything beyond the commit index. That is cheaper to
+// see than a majority.
+func (c *Core) lacksAcks() bool {
+	return len(c.configuration.Incoming) > 1 && !slices.ContainsFunc(c.peers, func(p *progress) bool { return p.match > c.commitIndex })
 }
 
 // hasSentAll reports whether no entry waits for room in a follower's window.

@@ -240,7 +240,7 @@ type (
 // NewDriver returns a driver for a core.
 func NewDriver(c *Core, settings DriverSettings) *Driver {
 	d := &Driver{
-		core: c, settings: settings, verify: CheckInvariants, rejected: map[proto.NodeID]string{}, loggedAt: map[proto.NodeID]time.Duration{},
+		core: c, settings: settings, verify: CheckInvariants, loggedAt: map[proto.NodeID]time.Duration{},
 		compaction: compaction{fresh: true}, addresses: newAddresses(settings.Peers, settings.StatesAddress),
 		comparison: comparison{source: settings.Checksums}, peerTimeouts: map[proto.NodeID]timeouts{},
 		admission: admission{granted: math.MaxInt64},
@@ -650,8 +650,8 @@ func (d *Driver) scheduleApply() {
 		return
 	}
 	task := placed(&d.spareTask, ApplyTask{First: d.applied + 1, Terms: c.log.terms})
-	if from := c.log.cachedFrom(); task.First < from {
-		task.Last = min(until, from-1)
+	if !c.log.isCached(task.First) {
+		task.Last = min(until, c.log.cachedFrom()-1)
 	} else {
 		task.Entries = proto.EntriesUpTo(c.log.from(task.First, d.settings.MaxApplyBytes), until)
 		task.Last = proto.LastIndex(task.Entries)

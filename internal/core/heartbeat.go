@@ -166,7 +166,7 @@ func (c *Core) handleHeartbeatResponse(now time.Duration, e *ResponseReceived) {
 // the term of a removed member, which only needs to learn of its removal. The exception is a voter whose removal
 // is not committed yet: it may have to lead, and takes no entries from a leader of an earlier term.
 func (c *Core) stepsDownFor(now time.Duration, from proto.NodeID, term proto.Term) bool {
-	if _, member := c.configuration.Member(from); term <= c.currentTerm || !member && !c.maySucceed(from) {
+	if term <= c.currentTerm || !c.isMember(from, nil) && !c.maySucceed(from) {
 		return false
 	}
 	c.info("become follower", from, "it answers from term %d", term)

@@ -32,6 +32,9 @@ func (c *Core) checkInvariants() {
 	must(c.role == proto.Leader || len(c.peers) == 0 && c.round == 0 && c.handover == nil, "%s keeps what only a leader knows", c.role)
 	for _, p := range c.peers {
 		must(p.match < p.next && p.match <= last && p.next <= last+1, "peer %s: match %d < next %d, last %d", p.id, p.match, p.next, last)
+		if p.removed == c.isMember(p.id, nil) || !p.removed && p.disk != c.configuration.Disk(p.id) {
+			must(false, "peer %s: removed %v, disk %016x, in configuration %s", p.id, p.removed, p.disk, c.configuration)
+		}
 		bytes := 0
 		for _, f := range p.inflight {
 			bytes += f.bytes

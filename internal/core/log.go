@@ -60,6 +60,12 @@ func (l *raftLog) cachedFrom() proto.Index {
 	return l.runs[0].First
 }
 
+// isCached reports whether the entries from index on are in memory. Each run has an entry, so for recent ones it need
+// not load the oldest run.
+func (l *raftLog) isCached(index proto.Index) bool {
+	return index > l.end-proto.Index(len(l.runs)) || index >= l.cachedFrom()
+}
+
 // term returns the term of the entry at index, and whether the log knows it. It does not know the terms of
 // compacted entries but the last one.
 func (l *raftLog) term(index proto.Index) (proto.Term, bool) {
@@ -104,7 +110,7 @@ func (l *raftLog) lastPossibleMatch(index proto.Index, term proto.Term) (proto.I
 
 // from is [proto.EntriesFrom] for the entries in memory.
 func (l *raftLog) from(index proto.Index, maxBytes int) proto.Entries {
-	if index < l.cachedFrom() {
+	if !l.isCached(index) {
 		panic(fmt.Sprintf("raft: entries from %d on are not in memory, only those from %d on", index, l.cachedFrom()))
 	}
 	return proto.EntriesFrom(proto.EntriesOfRuns(l.runs), index, maxBytes)
@@ -227,8 +233,8 @@ func runWeight(r proto.EntryRun) int { return len(r.Body) + runBytes }
 // they cannot be read back.
 func (l *raftLog) evict(maxBytes int, applied proto.Index) {
 	n := 0
-	for ; n < len(l.runs) && l.runs[n].Last() <= l.durable; n++ {
-		if l.cachedBytes <= maxBytes || l.runs[n].Last() > applied && l.cachedBytes/unappliedCaches <= maxBytes {
+	for ; l.cachedBytes > maxBytes && n < len(l.runs) && l.runs[n].Last() <= l.durable; n++ {
+		if l.runs[n].Last() > applied && l.cachedBytes/unappliedCaches <= maxBytes {
 			break
 		}
 		l.cachedBytes -= runWeight(l.runs[n])

@@ -34,3 +34,19 @@ func enqueue[T any](queue []T, element T) []T {
 	}
 	return append(queue, element)
 }
+
+// put and drop keep a map nil while it is empty. A look into it then touches no memory, which counts for maps that each
+// message consults.
+
+func put[K comparable, V any](m *map[K]V, key K, value V) {
+	if *m == nil {
+		*m = map[K]V{}
+	}
+	(*m)[key] = value
+}
+
+func drop[K comparable, V any](m *map[K]V, key K) {
+	if delete(*m, key); len(*m) == 0 {
+		*m = nil
+	}
+}

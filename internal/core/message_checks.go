@@ -84,7 +84,7 @@ func (d *Driver) acceptsRequest(now time.Duration, e *RequestReceived) bool {
 		return false
 	}
 	d.accept(h.From)
-	if address := addressIn(e.Request); address != d.addresses.lastAdvertised[h.From] {
+	if address := addressIn(e.Request); address != "" && address != d.addresses.lastAdvertised[h.From] {
 		if _, member := c.configuration.Member(h.From); member && c.checkAnswer(h.From, h.Incarnation) == nil {
 			d.addresses.recordAdvertised(h.From, address)
 		}
@@ -281,13 +281,16 @@ func (d *Driver) receiveResponse(now time.Duration, e *ResponseReceived) {
 	c, from := d.core, e.From
 	p := c.peer(from)
 	term, incarnation, address := proto.ResponderOf(e.Response)
-	if _, member := c.configuration.Member(from); !member {
+	if !c.isMember(from, p) {
 		if p != nil && term <= proto.MaxTerm { // a removed member that must still learn of its removal
 			d.step(now, e)
 		}
 		return
 	}
-	err := c.checkAnswer(from, incarnation)
+	var err error
+	if p == nil || p.disk != incarnation { // which is the disk that the configuration names
+		err = c.checkAnswer(from, incarnation)
+	}
 	if term > proto.MaxTerm { // the core would adopt it
 		err = fmt.Errorf("%w: answer of term %d", proto.ErrInvalidMessage, term)
 	}
@@ -325,6 +328,15 @@ func (d *Driver) receiveResponse(now time.Duration, e *ResponseReceived) {
 	d.step(now, e)
 }
 
+// isMember reports whether a peer is a member. If it has a progress, that spares the search.
+func (c *Core) isMember(id proto.NodeID, p *progress) bool {
+	if p != nil {
+		return !p.removed
+	}
+	_, isMember := c.configuration.Member(id)
+	return isMember
+}
+
 // noteRefusal records that a member refuses a leader's requests because it has another disk. The
 // member may stop after that, and not say so again.
 func (d *Driver) noteRefusal(now time.Duration, from proto.NodeID, err error) {
@@ -354,7 +366,7 @@ func (d *Driver) reject(now time.Duration, from proto.NodeID, err error) {
 			clear(d.loggedAt)
 		}
 	}
-	d.rejected[from] = reason
+	put(&d.rejected, from, reason)
 	if last, ok := d.loggedAt[from]; ok && now < last+LogInterval {
 		return
 	}
@@ -372,7 +384,5 @@ func (d *Driver) isRelevantPeer(id proto.NodeID) bool {
 
 // accept forgets why a peer was refused.
 func (d *Driver) accept(from proto.NodeID) {
-	if len(d.rejected) > 0 {
-		delete(d.rejected, from)
-	}
+	drop(&d.rejected, from)
 }

@@ -264,6 +264,9 @@ func (c *Core) finish(now time.Duration) effects {
 func (c *Core) tick(now time.Duration) {
 	c.advanceFailover(now)
 	c.resumeLeading(now)
+	if c.role == proto.Leader && c.allowance.IsBusy && now < c.deadline() { // the checks below then wait for the next heartbeat
+		return
+	}
 	if c.role == proto.Leader {
 		c.checkQuorum(now)
 		c.checkDisk(now)

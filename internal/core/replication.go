@@ -33,8 +33,8 @@ func (c *Core) replicate(now time.Duration, p *progress) {
 	p.paced = false
 	for !p.otherDisk && !p.reading && now >= p.retryAt && c.windowHasRoom(p) {
 		var entries proto.Entries
-		switch inMemory := p.next >= c.log.cachedFrom(); {
-		case inMemory:
+		switch {
+		case c.log.isCached(p.next):
 			entries = c.log.from(p.next, c.batchBytes(p))
 		case !p.probing && now < c.due(p) && c.majorityIsAhead(now, p):
 			p.paced = true

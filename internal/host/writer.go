@@ -41,6 +41,7 @@ type save struct {
 	encoder store.BatchEncoder
 	batch   proto.SaveBatch
 	change  wal.Change
+	bytes   int         // of its entries
 	done    func(error) // must not block
 
 	isQueued bool
@@ -78,7 +79,7 @@ func isVital(entries proto.Entries) bool {
 func (t *Tenant) enqueue(batch proto.SaveBatch, change wal.Change, done func(error)) {
 	s, w := &t.save, &t.host.writer
 	w.mu.Lock()
-	s.batch, s.change, s.done, s.isQueued = batch, change, done, true
+	s.batch, s.change, s.bytes, s.done, s.isQueued = batch, change, batch.Entries.Size(), done, true
 	w.queue = append(w.queue, s)
 	isFirst := len(w.queue) == 1
 	w.mu.Unlock()
@@ -188,7 +189,7 @@ func (w *writer) takeSaves() {
 	for bytes := 0; len(w.taken) < len(w.queue) && bytes < maxWriteBytes; {
 		s := w.queue[len(w.taken)]
 		s.isQueued = false
-		w.taken, w.changes, bytes = append(w.taken, s), append(w.changes, s.change), bytes+s.batch.Entries.Size()
+		w.taken, w.changes, bytes = append(w.taken, s), append(w.changes, s.change), bytes+s.bytes
 	}
 	w.queue = slices.Delete(w.queue, 0, len(w.taken))
 }

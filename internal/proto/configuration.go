@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"unique"
 
 	"github.com/raft/raft/internal/quorum"
 	"github.com/raft/raft/internal/wire"
@@ -228,7 +229,8 @@ func (m Member) encode(dst []byte, from Origin, intent Intent) []byte {
 // decodeMember reads what Member.encode wrote, and records the intent. It ignores further fields.
 func (c *Configuration) decodeMember(r *wire.Reader) (Member, Origin) {
 	n := r.ArrayLen()
-	m := Member{ID: NodeID(r.String(MaxIDBytes)), Address: r.String(MaxAddressBytes), Role: MemberRole(r.Uint())}
+	id := unique.Make(r.String(MaxIDBytes)).Value() // the groups of a host then compare the same few bytes
+	m := Member{ID: NodeID(id), Address: r.String(MaxAddressBytes), Role: MemberRole(r.Uint())}
 	if n > 3 {
 		m.Priority = uint8(min(r.Uint(), math.MaxUint8))
 	}

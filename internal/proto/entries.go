@@ -189,9 +189,15 @@ func EntriesUpTo(e Entries, index Index) Entries {
 	return Entries{append(e.runs[:end:end], head)}
 }
 
-// position returns the number of the run that holds index.
+// position returns the number of the run that holds index. It searches from the end, where a log is used, and where
+// its runs are in the processor's cache.
 func (e Entries) position(index Index) int {
-	return sort.Search(len(e.runs), func(i int) bool { return e.runs[i].Last() >= index })
+	from := len(e.runs) - 1
+	for step := 1; from > 0 && e.runs[from].First > index; step *= 2 {
+		from -= step
+	}
+	from = max(0, from)
+	return from + sort.Search(len(e.runs)-from, func(i int) bool { return e.runs[from+i].Last() >= index })
 }
 
 // EntriesFrom returns entries from index on. It returns whole runs if they fit into maxBytes, and at least one

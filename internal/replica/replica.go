@@ -115,6 +115,7 @@ type diskState struct {
 	tuned     *Tuning // what the driver has
 
 	// The values that were last published.
+	header      proto.Header
 	leadership  Leadership
 	watched     proto.Term
 	fingerprint [16]byte // to the snapshot store

@@ -13,7 +13,7 @@ import (
 )
 
 // executeSnapshotWork hands out the work on snapshots.
-func (r *Replica) executeSnapshotWork(w core.Work) {
+func (r *Replica) executeSnapshotWork(w *core.Work) {
 	if w.Snapshot != nil {
 		r.writeView(*w.Snapshot)
 	}

@@ -86,7 +86,7 @@ func (r *Replica) endWork(cause error) {
 	r.receiving.chunks = nil
 	r.Meters.Stages.Reset()
 	core.FailAll(w.Failed, r.refuseCaller)
-	r.endWaits(w)
+	r.endWaits(&w)
 	r.refuseTaskEvents(cause)
 	r.cancelJobs()
 	r.env.CloseStreams()

@@ -49,7 +49,7 @@ func (r *Replica) Turn() (alarm time.Duration, err error) {
 	r.spare = in.reusable
 	r.spare.empty()
 	r.Inbox.allowDeferring(d.Deferrable()) // before the work begins whose results may wait
-	if err := r.execute(w, &v); err != nil {
+	if err := r.execute(&w, &v); err != nil {
 		r.Fail(err)
 		r.refuse(dequeued{statusRequests: in.statusRequests}, err)
 		return r.tasks.alarm, err
@@ -77,14 +77,14 @@ func (r *Replica) setAlarm(now time.Duration) {
 
 // execute hands work to the env. If the work says that the node has failed, it returns why, and
 // leaves the waits in it to the driver's stop.
-func (r *Replica) execute(w core.Work, v *core.View) error {
+func (r *Replica) execute(w *core.Work, v *core.View) error {
 	for _, note := range w.LogLines {
 		r.env.Log(note, r.files.Shortage()) // the core sees only that a write does not end
 	}
 	if w.Failure != nil {
 		core.SendReplies(w.Replies)
 		r.closeView(w.Snapshot)
-		r.driver.Reclaim(w)
+		r.driver.Reclaim(*w)
 		return w.Failure
 	}
 	r.publishIdentity(v)
@@ -105,7 +105,7 @@ func (r *Replica) execute(w core.Work, v *core.View) error {
 		r.readEntries(read)
 	}
 	r.executeSnapshotWork(w)
-	r.executeRestoreWork(&w)
+	r.executeRestoreWork(w)
 	r.executeRoomWork(w.Room)
 	r.endWaits(w)
 	core.SendReplies(w.Replies)
@@ -140,8 +140,9 @@ func (r *Replica) publishIdentity(v *core.View) {
 	if common := uint32(v.CommonKind); common != r.commonKind.Load() {
 		r.commonKind.Store(common)
 	}
-	if v.Header != *r.identity.Load() {
+	if v.Header != r.header {
 		changed := v.Header
+		r.header = changed
 		r.identity.Store(&changed)
 	}
 }
@@ -221,7 +222,7 @@ func (r *Replica) answerRest() {
 }
 
 // endWaits ends all waits but those for proposals, and notifies readers whose reads are slow.
-func (r *Replica) endWaits(w core.Work) {
+func (r *Replica) endWaits(w *core.Work) {
 	for _, notify := range w.SlowReadNotifiers { // first, because the last work of a failed node also ends these reads
 		notify()
 	}

@@ -15,6 +15,7 @@ import (
 type BatchEncoder struct {
 	state []byte
 	runs  []wal.Run
+	few   [2]wal.Run // the array of runs, until more are needed
 }
 
 // Encode returns a batch for the log. It is valid until End is called.
@@ -30,6 +31,9 @@ func (e *BatchEncoder) Encode(batch proto.SaveBatch) (wal.Batch, error) {
 		}
 		b.State = e.state
 	}
+	if e.runs == nil {
+		e.runs = e.few[:0]
+	}
 	for _, r := range proto.RunsOf(batch.Entries) {
 		e.runs = append(e.runs, wal.Run{Term: uint64(r.Term), First: uint64(r.First), Count: r.Count, Body: r.Body, Sum: r.Sum, Summed: r.Known})
 	}
@@ -40,6 +44,7 @@ func (e *BatchEncoder) Encode(batch proto.SaveBatch) (wal.Batch, error) {
 // End converts the log's error for a batch into the result of its Save.
 func (e *BatchEncoder) End(batch proto.SaveBatch, err error) error {
 	clear(e.runs) // do not keep the bodies, which the log in memory may drop
+	clear(e.few[:])
 	e.runs = e.runs[:0]
 	if errors.Is(err, wal.ErrNoRoom) {
 		return &UnsavedError{proto.WithSentinel(err, proto.ErrDiskFull), batch}
