@@ -15,7 +15,6 @@ import (
 	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/scrub"
 	"github.com/raft/raft/internal/vfs"
-	"github.com/raft/raft/internal/workpool"
 )
 
 // hostedHome is the [home] of one run of a replica on a [Host].
@@ -149,10 +148,7 @@ func (h *hostedHome) awaitCatchingUp() {
 	}
 }
 
-func (h *hostedHome) newRunner(l *loop) runner {
-	return &pooledRunner{loop: l, turns: workpool.Task{Pool: &h.host.pool}}
-}
-
+func (h *hostedHome) newRunner(l *loop) runner     { return newPooledRunner(l, &h.host.pool) }
 func (h *hostedHome) directory() replica.Directory { return h.tenant.Directory() }
 
 func (h *hostedHome) openStorage() (Storage, *proto.Ticket, error) {

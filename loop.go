@@ -23,6 +23,7 @@ type loop struct {
 	replica *replica.Replica // the node has these two as well, but a turn should not have to load it
 	home    home
 
+	running  context.Context // that of Run
 	mustStop atomic.Bool
 	timer    *time.Timer
 	timerAt  time.Duration
@@ -91,15 +92,16 @@ func (l *loop) serve(ctx context.Context) error {
 	defer context.AfterFunc(ctx, l.Wake)()
 	l.timer, l.timerAt = time.AfterFunc(time.Hour, l.Wake), replica.NoAlarm
 	defer l.timer.Stop()
-	l.runner.serve(func() bool { return l.turn(ctx) })
+	l.running = ctx
+	l.runner.serve()
 	return l.replica.StopCause()
 }
 
 // turn turns the replica once, or stops it.
-func (l *loop) turn(ctx context.Context) (goesOn bool) {
+func (l *loop) turn() (goesOn bool) {
 	r := l.replica
-	if ctx.Err() != nil || l.mustStop.Load() {
-		r.Stop(hostFailureIn(ctx)) // whatever else happened at the same moment
+	if l.running.Err() != nil || l.mustStop.Load() {
+		r.Stop(hostFailureIn(l.running)) // whatever else happened at the same moment
 		return false
 	}
 	l.newBook = nil

@@ -10,8 +10,8 @@ import (
 
 // runner provides the goroutines for the turns of a loop and for its applier.
 type runner interface {
-	// serve calls turn after each call of wake, until it returns false.
-	serve(turn func() (goesOn bool))
+	// serve turns the loop after each call of wake, until the replica has stopped.
+	serve()
 	wake()
 
 	// These frame the work on one disk. Tasks come one at a time, and count among the workers of the loop.
@@ -27,8 +27,8 @@ type ownRunner struct {
 	applies chan replica.ApplyTask
 }
 
-func (r *ownRunner) serve(turn func() bool) {
-	for goesOn := true; goesOn; goesOn = turn() {
+func (r *ownRunner) serve() {
+	for goesOn := true; goesOn; goesOn = r.loop.turn() {
 		<-r.woken
 		if r.loop.replica.IsCrowded() {
 			runtime.Gosched() // callers that were just answered may leave more for this batch
@@ -58,25 +58,34 @@ func (r *ownRunner) endApplying()                 { close(r.applies) }
 // pooledRunner borrows the workers of a host.
 type pooledRunner struct {
 	loop      *loop
-	isCrowded atomic.Bool // at the last turn
 	turns     workpool.Task
-	applier   *workpool.Task // one for each disk, because a state machine that exits its goroutine ends it
-	task      replica.ApplyTask
+	isCrowded atomic.Bool // at the last turn
+	applier   pooledApplier
+	stopped   chan struct{}
 }
 
-func (r *pooledRunner) serve(turn func() bool) {
-	ended, replica := make(chan struct{}), r.loop.replica
-	r.turns.Start(func() bool {
-		if !turn() {
-			close(ended)
-			return false
-		}
-		if isCrowded := replica.IsCrowded(); isCrowded != r.isCrowded.Load() {
-			r.isCrowded.Store(isCrowded)
-		}
-		return true
-	})
-	<-ended
+func newPooledRunner(l *loop, pool *workpool.Pool) *pooledRunner {
+	r := &pooledRunner{loop: l, stopped: make(chan struct{})}
+	r.turns.Pool, r.applier.runs.Pool, r.applier.loop = pool, pool, l
+	r.applier.runs.Start(&r.applier)
+	return r
+}
+
+func (r *pooledRunner) serve() {
+	r.turns.Start(r)
+	<-r.stopped
+}
+
+// Run makes one turn.
+func (r *pooledRunner) Run() (goesOn bool) {
+	if !r.loop.turn() {
+		close(r.stopped)
+		return false
+	}
+	if isCrowded := r.loop.replica.IsCrowded(); isCrowded != r.isCrowded.Load() {
+		r.isCrowded.Store(isCrowded)
+	}
+	return true
 }
 
 func (r *pooledRunner) wake() {
@@ -87,21 +96,27 @@ func (r *pooledRunner) wake() {
 	}
 }
 
-func (r *pooledRunner) beginApplying() {
-	r.applier = &workpool.Task{Pool: r.turns.Pool}
-	r.applier.Start(func() bool {
-		defer r.loop.workers.Done()
-		task := r.task
-		r.task = replica.ApplyTask{} // first, because the next one may come before Apply returns
-		r.loop.replica.Apply(task)
-		return true
-	})
-}
-
 func (r *pooledRunner) apply(task replica.ApplyTask) {
 	r.loop.workers.Add(1)
-	r.task = task
-	r.applier.Wake(workpool.Next)
+	r.applier.task = task
+	r.applier.runs.Wake(workpool.Next)
 }
 
-func (r *pooledRunner) endApplying() {}
+func (r *pooledRunner) beginApplying() {}
+func (r *pooledRunner) endApplying()   {}
+
+// pooledApplier holds the one task that may be under way.
+type pooledApplier struct {
+	loop *loop
+	runs workpool.Task
+	task replica.ApplyTask
+}
+
+// Run carries out the task.
+func (a *pooledApplier) Run() (goesOn bool) {
+	defer a.loop.workers.Done()
+	task := a.task
+	a.task = replica.ApplyTask{} // first, because the next one may come before Apply returns
+	a.loop.replica.Apply(task)
+	return true
+}

@@ -241,10 +241,10 @@ func (l *raftLog) evict(maxBytes int, applied proto.Index) {
 		l.evicted += runWeight(l.runs[n])
 	}
 	l.runs = l.runs[n:]
-	if n > 0 && l.evicted >= runBytes*len(l.runs) {
+	if n > 0 && l.evicted >= max(runBytes*len(l.runs), l.cachedBytes/16) {
 		// The array still refers to the evicted runs. Copying the others costs less than those did, so all
 		// copies together cost little.
-		l.runs = append([]proto.EntryRun(nil), l.runs...)
+		l.runs = append(make([]proto.EntryRun, 0, len(l.runs)+len(l.runs)/8), l.runs...)
 		l.evicted = 0
 	}
 }

@@ -129,12 +129,12 @@ type Leadership struct {
 
 // Answered reports the response to a request that is not an AppendEntries, or why there is none.
 func (r *Replica) Answered(sent core.Request, response proto.PeerResponse, err error) {
-	postCopy(r.Inbox, &r.Inbox.responses, core.ResponseReceived{From: sent.To, Term: sent.Term, Request: sent.Message, Response: response, Err: err})
+	postCopy(&r.Inbox, &r.Inbox.responses, core.ResponseReceived{From: sent.To, Term: sent.Term, Request: sent.Message, Response: response, Err: err})
 }
 
 // AppendAnswered reports the response to an AppendEntries of a term.
 func (r *Replica) AppendAnswered(peer proto.NodeID, term proto.Term, response *proto.AppendResponse) {
-	postCopy(r.Inbox, &r.Inbox.responses, core.ResponseReceived{From: peer, Term: term, Response: response})
+	postCopy(&r.Inbox, &r.Inbox.responses, core.ResponseReceived{From: peer, Term: term, Response: response})
 }
 
 // AppendLost reports that some AppendEntries of a term, or their responses, were lost.

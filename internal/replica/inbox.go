@@ -58,8 +58,8 @@ func emptied[T any](s []T) []T {
 	return s[:0]
 }
 
-func newInbox(maxPendingBytes, maxBatchBytes int, s scheduler) *Inbox {
-	return &Inbox{maxPendingBytes: maxPendingBytes, maxBatchBytes: maxBatchBytes, scheduler: s, Ended: make(chan struct{})}
+func (q *Inbox) init(maxPendingBytes, maxBatchBytes int, s scheduler) {
+	q.maxPendingBytes, q.maxBatchBytes, q.scheduler, q.Ended = maxPendingBytes, maxBatchBytes, s, make(chan struct{})
 }
 
 // post leaves an event for the loop. It reports false if the inbox is closed.

@@ -314,3 +314,9 @@ func TestA2WaitForRoomEndsWithTheQueue(t *testing.T) {
 		}
 	})
 }
+
+func newInbox(maxPendingBytes, maxBatchBytes int, s scheduler) *Inbox {
+	q := new(Inbox)
+	q.init(maxPendingBytes, maxBatchBytes, s)
+	return q
+}

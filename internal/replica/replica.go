@@ -31,8 +31,9 @@ type Replica struct {
 	settings Settings
 	machine  MachineFuncs
 	env      Env
-	Inbox    *Inbox
 	share    *share // nil without a host; the turns own what it points to
+
+	Inbox Inbox
 
 	state replicaState
 	tasks tasks
@@ -48,7 +49,6 @@ type Replica struct {
 	diskState
 
 	// What other goroutines may read.
-	Meters     Meters
 	lease      leaseView
 	values     valueLog
 	tuning     atomic.Pointer[Tuning]         // nil: the settings hold
@@ -63,6 +63,8 @@ type Replica struct {
 	mu    sync.Mutex   // guards what follows
 	last  proto.Status // while the replica does not serve
 	cause error        // of the stop; set before any call returns ErrStopped
+
+	Meters Meters // any goroutine may read them
 }
 
 // Settings are the parts of Config that a replica needs.
@@ -125,9 +127,9 @@ type diskState struct {
 func New(settings Settings, machine MachineFuncs, env Env) *Replica {
 	r := &Replica{
 		settings: settings, machine: machine, env: env,
-		Inbox: newInbox(settings.MaxPendingBytes, settings.MaxBatchBytes, env),
-		last:  proto.Status{ID: settings.Core.ID},
+		last: proto.Status{ID: settings.Core.ID},
 	}
+	r.Inbox.init(settings.MaxPendingBytes, settings.MaxBatchBytes, env)
 	if b := settings.Budgets; b != nil {
 		r.share, r.Inbox.proposed.Pool, r.Inbox.received.Pool = newShare(b, env.Wake), &b.Proposals, &b.Received
 	}

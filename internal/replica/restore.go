@@ -22,7 +22,7 @@ func (r *Replica) CheckRestore(done func(proto.Index, error)) (cancel func(cause
 // Stage copies the state of a backup beside the snapshots. It blocks, and any goroutine may call it once
 // CheckRestore has succeeded.
 func (r *Replica) Stage(ctx context.Context, state io.Reader) (*store.StagedState, error) {
-	return r.stagingArea.Load().Stage(stagedReader{ctx, r.Inbox, state})
+	return r.stagingArea.Load().Stage(stagedReader{ctx, &r.Inbox, state})
 }
 
 // stagedReader fails once its context has ended, or the replica has stopped.

@@ -205,7 +205,7 @@ func (r *Replica) Apply(task core.ApplyTask) {
 	}
 }
 
-func (r *Replica) postApplied(e core.EntriesApplied) { postCopy(r.Inbox, &r.Inbox.applied, e) }
+func (r *Replica) postApplied(e core.EntriesApplied) { postCopy(&r.Inbox, &r.Inbox.applied, e) }
 
 // answerRest ends the remaining waits after a callback has exited its goroutine. Their entries are
 // applied.

@@ -24,15 +24,20 @@ type Pool struct {
 	isClosed    bool
 }
 
-// Task is a function that runs once after any number of calls of [Task.Wake], and never twice at a time.
+// Task is work that runs once after any number of calls of [Task.Wake], and never twice at a time.
 // Until [Task.Start] it only remembers them.
 type Task struct {
 	Pool *Pool
 
-	run    func() (goesOn bool)
+	work   Work
 	next   *Task
 	isDue  bool
 	isFree bool // it has started and has not ended, and is neither queued nor running
+}
+
+// Work is what a task does. It is an interface, because a closure would be one more cache miss in each run.
+type Work interface {
+	Run() (goesOn bool)
 }
 
 // Urgency says when a task is to run.
@@ -44,10 +49,10 @@ const (
 	Yielding                // like InTurn, and a worker that is woken for it lets other goroutines run first
 )
 
-// Start lets the task run, until run returns false or exits its goroutine. It may be called once.
-func (t *Task) Start(run func() (goesOn bool)) {
+// Start lets the task run, until its work returns false. Work that exits its goroutine only ends that run.
+func (t *Task) Start(w Work) {
 	t.Pool.mu.Lock()
-	t.run, t.isFree = run, true
+	t.work, t.isFree = w, true
 	t.Pool.queueIfDue(t, InTurn)
 	t.Pool.unlock(false)
 }
@@ -107,15 +112,21 @@ func (p *Pool) addWorker() chan bool {
 
 // drain runs tasks until none is queued. It then makes its worker idle, or ends it.
 func (p *Pool) drain(calls chan bool) {
+	var running *Task
+	defer func() {
+		if running != nil { // it has exited the goroutine
+			running.Start(running.work)
+		}
+	}()
 	p.mu.Lock()
-	for p.isComing = false; p.first != nil; {
-		t := p.first
-		p.first, t.next, t.isDue = t.next, nil, false
+	for p.isComing = false; p.first != nil; running = nil {
+		running = p.first
+		p.first, running.next, running.isDue = running.next, nil, false
 		p.unlock(true)
-		goesOn := t.run()
+		goesOn := running.work.Run()
 		p.mu.Lock()
-		t.isFree = goesOn
-		p.queueIfDue(t, InTurn)
+		running.isFree = goesOn
+		p.queueIfDue(running, InTurn)
 	}
 	if p.last = nil; p.isClosed || len(p.idle) == maxIdle {
 		close(calls)

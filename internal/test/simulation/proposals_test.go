@@ -89,7 +89,7 @@ func (n *node) recordOutcome(op *sim.Operation, result proto.Result, err error) 
 
 // proposeAndWait does what raft.Node.Propose does on one node. A term other than 0 binds the entry.
 func (n *node) proposeAndWait(kind proto.EntryKind, data []byte, term proto.Term, timeout time.Duration, done func(proto.Result, error)) {
-	q, w := n.replica.Inbox, n.replica.Inbox.NewWaiter()
+	q, w := &n.replica.Inbox, n.replica.Inbox.NewWaiter()
 	hasLeftParty := false
 	w.Term = term
 	var room *replica.RoomWaiter
