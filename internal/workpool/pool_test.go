@@ -1,0 +1,108 @@
+package workpool
+
+import (
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/require"
+)
+
+type workFunc func() bool
+
+func (f workFunc) Run() bool { return f() }
+
+// withPool fails if a worker outlives Close, because the bubble then cannot end.
+func withPool(t *testing.T, test func(*testing.T, *Pool)) {
+	synctest.Test(t, func(t *testing.T) {
+		p := new(Pool)
+		defer p.Close()
+		test(t, p)
+	})
+}
+
+func (p *Pool) add(run func()) *Task {
+	t := &Task{Pool: p}
+	t.Start(workFunc(func() bool { run(); return true }))
+	return t
+}
+
+func TestBlockedTasksHoldUpNoOther(t *testing.T) {
+	withPool(t, func(t *testing.T, p *Pool) {
+		const tasks = 10 * maxIdle
+		var begun atomic.Int64
+		release := make(chan struct{})
+		for i := range tasks {
+			p.add(func() { begun.Add(1); <-release }).Wake(Urgency(i % 3))
+		}
+		synctest.Wait()
+		blocked := begun.Load()
+		close(release)
+		require.EqualValues(t, tasks, blocked)
+		synctest.Wait()
+		require.Len(t, p.idle, maxIdle)
+	})
+}
+
+func TestWakesDuringARunCauseOneMore(t *testing.T) {
+	withPool(t, func(t *testing.T, p *Pool) {
+		runs, release := 0, make(chan struct{})
+		task := p.add(func() { runs++; <-release })
+		for range 3 {
+			task.Wake(InTurn)
+			synctest.Wait()
+		}
+		atOnce := runs
+		close(release)
+		synctest.Wait()
+		require.Equal(t, []int{1, 2}, []int{atOnce, runs})
+	})
+}
+
+func TestTaskRunsOnlyFromItsStartToItsEnd(t *testing.T) {
+	withPool(t, func(t *testing.T, p *Pool) {
+		runs, task := 0, Task{Pool: p}
+		task.Wake(InTurn)
+		synctest.Wait()
+		task.Start(workFunc(func() bool { runs++; return false }))
+		for range 2 {
+			synctest.Wait()
+			require.Equal(t, 1, runs)
+			task.Wake(InTurn)
+		}
+	})
+}
+
+func TestTaskThatExitsItsGoroutineRunsAgain(t *testing.T) {
+	withPool(t, func(t *testing.T, p *Pool) {
+		runs := 0
+		task := p.add(func() { runs++; runtime.Goexit() })
+		for range 3 {
+			task.Wake(Next)
+			synctest.Wait()
+		}
+		require.Equal(t, 3, runs)
+	})
+}
+
+func TestNoWakeIsLost(t *testing.T) {
+	withPool(t, func(t *testing.T, p *Pool) {
+		const tasks, wakes = 8, 2000
+		var wakers sync.WaitGroup
+		var runs atomic.Int64
+		for range tasks {
+			ran := make(chan struct{}, 1)
+			task := p.add(func() { runs.Add(1); ran <- struct{}{} })
+			wakers.Go(func() {
+				for i := range wakes {
+					task.Wake(Urgency(i % 3))
+					<-ran
+				}
+			})
+		}
+		wakers.Wait()
+		require.EqualValues(t, tasks*wakes, runs.Load())
+	})
+}
