@@ -99,7 +99,7 @@ func newManualReplica(t testing.TB) (*Replica, *manualEnv) {
 // executeNow hands out work that a test has made, as a turn would.
 func (r *Replica) executeNow(w core.Work) error {
 	v := r.driver.View()
-	return r.execute(w, &v)
+	return r.execute(&w, &v)
 }
 
 func mustTurn(t *testing.T, r *Replica) (alarm time.Duration) {

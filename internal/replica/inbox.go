@@ -3,7 +3,6 @@ package replica
 import (
 	"math"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/raft/raft/internal/core"
@@ -18,8 +17,7 @@ type Inbox struct {
 	maxPendingBytes int
 	scheduler       scheduler
 
-	returning atomic.Int32 // waiters that are completed, and have not taken their outcomes
-	owesWake  atomic.Bool  // a batch waits for them
+	gathering
 
 	mu            sync.Mutex // guards what follows
 	maxBatchBytes int
@@ -178,7 +176,10 @@ func (q *Inbox) dequeueWithin(spare reusable, room, diskRoom int, reads bool) de
 		out.events = q.dequeueReads(out.events)
 	}
 	out.hasReads = len(q.reads) > 0
-	out.batches = q.dequeueBatches(spare.batches, room, diskRoom)
+	if out.batches = spare.batches; q.isGathering.Load() {
+		return out
+	}
+	out.batches = q.dequeueBatches(out.batches, room, diskRoom)
 	if out.hasProposals = len(q.batches) > 0; out.hasProposals {
 		out.nextBytes = q.batches[0].LogBytes()
 	}

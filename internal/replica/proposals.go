@@ -138,8 +138,9 @@ func (q *Inbox) EnqueueReserved(kind proto.EntryKind, command []byte, c core.Cal
 	}
 	if alone == nil {
 		q.add(kind, command, c)
-	} else if q.batches = append(q.batches, alone); len(q.batches) == 1 {
-		q.scheduler.Wake()
+	} else {
+		q.batches = append(q.batches, alone)
+		q.gather(len(q.batches) == 1)
 	}
 	return nil
 }
@@ -227,9 +228,7 @@ func (q *Inbox) grantRoom() {
 func (q *Inbox) add(kind proto.EntryKind, command []byte, c core.Caller) {
 	b := q.batchFor(wire.EntrySize(len(command)), termOf(c))
 	b.add(kind, command, c)
-	if len(q.batches) == 1 && len(b.Proposals) == 1 {
-		q.wakeForBatch()
-	}
+	q.gather(len(q.batches) == 1 && len(b.Proposals) == 1)
 }
 
 // termOf returns the term to which a caller's command is bound, or 0.

@@ -20,7 +20,7 @@ func TestTurnClosesNoSnapshot(t *testing.T) {
 			require.NoError(t, r.executeNow(core.Work{}))
 		},
 		"the transfer ends": func(r *Replica) {
-			r.executeSnapshotWork(core.Work{ImmediateEffects: core.ImmediateEffects{Closes: []proto.NodeID{"b"}}})
+			r.executeSnapshotWork(&core.Work{ImmediateEffects: core.ImmediateEffects{Closes: []proto.NodeID{"b"}}})
 		},
 	} {
 		r, e := newManualReplica(t)
@@ -43,7 +43,7 @@ func TestReceiverHasOneJobAtATime(t *testing.T) {
 		request := &proto.InstallSnapshot{Header: proto.Header{From: "b"}, LastIndex: 5, LastTerm: 1, Size: 9, Offset: offset}
 		chunks = append(chunks, proto.SnapshotChunk{Request: request, Respond: ignoreAnswer})
 	}
-	r.executeSnapshotWork(core.Work{ImmediateEffects: core.ImmediateEffects{Chunks: chunks, DiscardPartialUpTo: 5}})
+	r.executeSnapshotWork(&core.Work{ImmediateEffects: core.ImmediateEffects{Chunks: chunks, DiscardPartialUpTo: 5}})
 	for _, want := range []*proto.InstallSnapshot{nil, chunks[0].Request, chunks[1].Request} {
 		mustTurn(t, r)
 		require.Len(t, e.jobs, 1)
@@ -66,7 +66,7 @@ func TestChunksThatWaitAreBounded(t *testing.T) {
 		w.Chunks = append(w.Chunks, proto.SnapshotChunk{Request: &proto.InstallSnapshot{},
 			Respond: func(_ proto.PeerResponse, err error) { answered[i] = err }})
 	}
-	r.executeSnapshotWork(w)
+	r.executeSnapshotWork(&w)
 	for i, err := range answered {
 		require.Equal(t, i >= maxChunks, err != nil, "chunk %d", i)
 	}

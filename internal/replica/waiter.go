@@ -126,19 +126,3 @@ func (w *Waiter) Abandon(ctx context.Context) error {
 	}
 	return unknown
 }
-
-// Callers that have just got their outcomes mostly propose again, and each batch costs a round of messages. So a new
-// batch wakes the loop only once they all have run. They wait for nothing but a processor.
-
-// wakeForBatch wakes the loop, or leaves that to the last caller that returns.
-func (q *Inbox) wakeForBatch() {
-	if q.owesWake.Store(true); q.returning.Load() == 0 && q.owesWake.Swap(false) {
-		q.scheduler.Wake()
-	}
-}
-
-func (q *Inbox) noteReturn() {
-	if q.returning.Add(-1) == 0 && q.owesWake.Swap(false) {
-		q.scheduler.Wake()
-	}
-}

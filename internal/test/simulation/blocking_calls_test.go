@@ -108,7 +108,7 @@ func (n *node) readAlone(options proto.ReadOptions, timeout time.Duration, done 
 
 // readTogether is read for a read that shares a group.
 func (n *node) readTogether(level proto.ReadLevel, timeout time.Duration, done func(proto.Index, error)) {
-	q := n.replica.Inbox
+	q := &n.replica.Inbox
 	g, wakesSoon, err := q.JoinRead(level)
 	if err != nil {
 		done(0, err)
