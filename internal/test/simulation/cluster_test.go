@@ -40,6 +40,7 @@ type simulation struct {
 	hosts *hostRun // nil unless this is the frame of a run of hosts
 
 	hasNewAddresses bool // see [simulation.restartWithAddresses]
+	floodDone       int  // how many commands of floods are done
 
 	jobRecords jobRecords
 	divergence divergenceState

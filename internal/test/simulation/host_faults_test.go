@@ -190,6 +190,10 @@ func (m *hostMachine) crashAtOperation(passing int, from func(vfs.Op) bool, paus
 	})
 }
 
+// floodCommandTime is how long each queued command of a flood may delay those behind it. A log with a tiny part of
+// LogBytes is full after a few commands, and a full follower is asked once in a heartbeat interval.
+const floodCommandTime = heartbeatInterval / 2
+
 // flood proposes long commands at the leader without waiting for them, until isOver says so.
 func (s *simulation) flood(isOver func() bool) {
 	if isOver() {
@@ -198,7 +202,12 @@ func (s *simulation) flood(isOver func() bool) {
 	if leader := s.leader(); leader != nil {
 		for range 6 {
 			command := fmt.Sprintf("flood%d-%s get k0", len(s.oracle.Operations), strings.Repeat("x", 200))
-			leader.propose(s.oracle.Begin(-1, leader.number, s.world.Now(), command), func() {})
+			op := s.oracle.Begin(-1, leader.number, s.world.Now(), command)
+			leader.propose(op, func() {
+				if op.Outcome == sim.Done {
+					s.floodDone++
+				}
+			})
 		}
 	}
 	s.world.After(heartbeatInterval/3, func() { s.flood(isOver) })

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft/internal/sim"
 )
 
 // TestHostSimulation runs whole hosts, each with several groups, under random faults. To replay a failed run:
@@ -35,3 +37,29 @@ func simulateHosts(t *testing.T, seed uint64, total *totals) {
 }
 
 func TestHostSimulationIsDeterministic(t *testing.T) { wholeHosts.checkDeterminism(t) }
+
+func TestFreshCommandWaitsBehindAFloodOnlyWhileThatAdvances(t *testing.T) {
+	r := newHostRun(1, sim.Plan{}).hosts
+	r.sizes = hostSizes{hosts: 3, groups: 1, memoryBytes: amplyBytes, logBytes: 2 << 10}
+	r.settings = runSettings{segmentBytes: 1 << 10, snapshotRate: 1 << 20}
+	r.addMachines()
+	g := r.groups[0]
+	g.settings.pending, g.settings.unapplied = 1<<20, 1<<10
+	g.settings.nodes, g.peers = len(g.nodes), g.directory
+	r.endFaults()
+	r.tend()
+	require.NoError(t, g.awaitHealth(r.hasFailed))
+
+	began := r.world.Now()
+	for range 150 {
+		g.flood(func() bool { return r.world.Now() > began })
+	}
+	require.NoError(t, g.awaitHealth(r.hasFailed))
+	require.Greater(t, r.world.Now()-began, 10*electionTimeout, "the queue must outlast the usual wait")
+
+	for _, n := range g.nodes {
+		n.isBlocked = true
+	}
+	g.flood(r.hasFailed)
+	require.ErrorContains(t, g.awaitHealth(r.hasFailed), "no fresh command")
+}

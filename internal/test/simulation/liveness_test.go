@@ -62,7 +62,7 @@ func (s *simulation) checkLiveness(stop func() bool) error {
 
 // awaitFreshCommand waits up to 10 election timeouts for a fresh command to be done, and returns it. If members
 // that moved have not found each other by then, an operator gives them the new addresses, and they get as long
-// again.
+// again. The command queues behind what a flood has left, so each of those that is done adds to the time.
 func (s *simulation) awaitFreshCommand(stop func() bool) (fresh string, err error) {
 	done := func() bool {
 		return stop() || fresh != "" && slices.ContainsFunc(s.healthyMembers(), hasApplied(fresh))
@@ -79,7 +79,9 @@ func (s *simulation) awaitFreshCommand(stop func() bool) (fresh string, err erro
 					}
 				})
 			}
+			before := s.floodDone
 			s.world.RunUntil(s.world.Now()+electionTimeout/10, stop)
+			end += time.Duration(s.floodDone-before) * floodCommandTime
 		}
 	}
 	if s.settings.allJoin && (s.committed() <= core.FoundingIndex || !s.isFounded()) {
