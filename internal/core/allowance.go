@@ -137,9 +137,9 @@ func (d *Driver) logShare() proto.LogShare {
 
 // exceedsLogShare reports whether the replica must take no further commands until it has compacted its log. One that
 // is writing a snapshot goes further, because a large state takes long. One that could compact nothing goes on, because it
-// might wait for ever.
+// might wait for ever. An overdrawn log stays so until a measurement shows otherwise, because a compaction may free little.
 func (d *Driver) exceedsLogShare() bool {
-	c, share := d.core, d.logShare()
-	isFull := share.IsOverdrawn || share.IsFull && !d.compaction.writing
+	c := d.core
+	isFull := d.budget.disk.Share.IsOverdrawn || d.logShare().IsFull && !d.compaction.writing
 	return isFull && c.commitIndex > c.log.compacted.Index && !c.configuration.Restore.IsUnderWay()
 }

@@ -190,3 +190,20 @@ func TestMeasurementFromBeforeASnapshotGrantsNoRoom(t *testing.T) {
 	r.measure(512<<10, "a")
 	require.NoError(t, d.refusalForRoom(r.now, 1))
 }
+
+// A leader that waits for a slow follower compacts a few entries at a time, and each compaction outdates a measurement.
+func TestCompactionGrantsAnOverdrawnLogNoRoomUntilItIsMeasured(t *testing.T) {
+	r := newCluster(t, "a")
+	r.elect("a")
+	r.propose("a", "x", "y", "z")
+	r.drain()
+	r.core("a").compactLog(r.now, 1, 1)
+	refusalAfter := func(share proto.LogShare) error {
+		d := r.node("a").driver
+		d.handleRoomMeasured(r.now, proto.DiskRoom{Share: share})
+		return d.refusalForRoom(r.now, 1)
+	}
+	require.NoError(t, refusalAfter(proto.LogShare{Step: 1, IsLong: true, IsFull: true}))
+	require.ErrorIs(t, refusalAfter(proto.LogShare{Step: 1, IsLong: true, IsFull: true, IsOverdrawn: true}), proto.ErrDiskFull)
+	require.NoError(t, refusalAfter(proto.LogShare{Step: 1, IsLong: true, Compacted: 1}))
+}
