@@ -141,5 +141,5 @@ func (d *Driver) logShare() proto.LogShare {
 func (d *Driver) exceedsLogShare() bool {
 	c := d.core
 	isFull := d.budget.disk.Share.IsOverdrawn || d.logShare().IsFull && !d.compaction.writing
-	return isFull && c.commitIndex > c.log.compacted.Index && !c.configuration.Restore.IsUnderWay()
+	return isFull && d.couldCompact() && !c.configuration.Restore.IsUnderWay()
 }

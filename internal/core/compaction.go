@@ -32,6 +32,7 @@ type compaction struct {
 	size      uint64        // of the newest snapshot
 	last      appliedMark   // what the newest snapshot covers, or what the state machine has made durable
 	covered   proto.Index   // the log may be compacted up to here
+	synced    proto.Index   // the applied index at the last sync that covered all commands
 	captured  appliedMark   // what the last captured state covers; more is applied while it is written
 	bytes     uint64        // of entries applied since the start
 	marks     []appliedMark // samples of the applied bytes, oldest first
@@ -72,8 +73,9 @@ type (
 	}
 	// StateSynced reports that the state machine has made its state durable up to an index.
 	StateSynced struct {
-		Index proto.Index
-		Err   error
+		Index      proto.Index
+		IsComplete bool // no command was applied after it
+		Err        error
 	}
 	// EntriesCompacted reports that the applier needs entries that are compacted.
 	EntriesCompacted struct {
@@ -206,6 +208,16 @@ func (d *Driver) handleSynced(now time.Duration, e StateSynced) {
 	durable := min(e.Index, p.captured.index) // not the applied index, which may be amid the pieces of a restore
 	d.compact(now, p.markAt(durable), p.size)
 	p.last = p.captured // even if less is durable, it is not asked again at once
+	if e.IsComplete {
+		p.synced = p.captured.index
+	}
+}
+
+// couldCompact reports whether the log can get shorter without further commands. A sync covers no entry after the
+// last command, because the state machine knows only the indexes of commands.
+func (d *Driver) couldCompact() bool {
+	c, p := d.core, &d.compaction
+	return c.commitIndex > c.log.compacted.Index && (c.commitIndex > p.synced || p.covered > c.log.compacted.Index)
 }
 
 // handleSnapshotWritten records a new snapshot, and compacts the log.

@@ -207,3 +207,19 @@ func TestCompactionGrantsAnOverdrawnLogNoRoomUntilItIsMeasured(t *testing.T) {
 	require.ErrorIs(t, refusalAfter(proto.LogShare{Step: 1, IsLong: true, IsFull: true, IsOverdrawn: true}), proto.ErrDiskFull)
 	require.NoError(t, refusalAfter(proto.LogShare{Step: 1, IsLong: true, Compacted: 1}))
 }
+
+// Only a further command lets a sync cover the no-ops and configurations at the end of a log.
+func TestLogThatNoSyncCanCompactTakesCommandsBeyondItsShare(t *testing.T) {
+	r := newCluster(t, "a")
+	r.elect("a")
+	d := r.node("a").driver
+	d.budget.disk.Share.IsOverdrawn = true
+	d.compaction.captured.index = d.applied
+	d.handleSynced(r.now, StateSynced{})
+	require.True(t, d.exceedsLogShare(), "a later sync may cover more")
+	d.handleSynced(r.now, StateSynced{IsComplete: true})
+	require.False(t, d.exceedsLogShare())
+	r.propose("a", "x")
+	r.drain()
+	require.True(t, d.exceedsLogShare())
+}

@@ -35,6 +35,7 @@ type applier struct {
 
 	alreadyApplied proto.Index // the state machine has these entries already, so they change only the sessions
 	reached        proto.Index // the last entry that the state machine and the sessions reflect, unless midChange is set
+	lastCommand    proto.Index // that the state machine has got since the start or the last restore
 	midChange      bool        // a change of the state has begun and not ended
 
 	mu      sync.Mutex        // guards waiting, which a node that stops claims too
@@ -247,6 +248,7 @@ func (a *applier) execute() (err error) {
 		return nil
 	}
 	at := a.commands[0].Index
+	a.lastCommand = a.commands[len(a.commands)-1].Index
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("state machine panicked at entry %d: %v\n%s", at, p, debug.Stack())
@@ -346,7 +348,7 @@ func (a *applier) restore(id proto.EntryID) (err error) {
 		}
 		return fmt.Errorf("state machine could not restore the snapshot of entry %d: %w", id.Index, store.DiskError(err))
 	}
-	a.reached, a.midChange = id.Index, false
+	a.reached, a.lastCommand, a.midChange = id.Index, 0, false
 	a.replica.Post(core.SnapshotRestored{ID: id, Size: uint64(reader.Info().Size)})
 	return nil
 }
@@ -390,7 +392,7 @@ func (a *applier) capture(task *core.CaptureTask) (err error) {
 	}
 	if task.SyncOnly && len(task.Metadata.Sessions) == 0 {
 		index, err := a.machine.Sync()
-		a.replica.Post(core.StateSynced{Index: index, Err: err})
+		a.replica.Post(core.StateSynced{Index: index, IsComplete: index >= a.lastCommand, Err: err})
 		return nil
 	}
 	view, err := a.captureView()

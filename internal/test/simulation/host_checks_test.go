@@ -79,9 +79,15 @@ func (n *node) noteExcess(entries proto.Entries) {
 		n.excessBytes = 0
 	}
 	bytes := entries.Size() + wal.RunOverhead*len(proto.RunsOf(entries))
-	if bytes > 0 && (n.driver.Commit() == n.driver.Compacted().Index || bytes > batchBytes) {
+	if bytes > 0 && (n.hasNothingToCompact() || bytes > batchBytes) {
 		n.excessBytes, n.excessUpTo = n.excessBytes+int64(bytes), max(n.excessUpTo, proto.LastIndex(entries))
 	}
+}
+
+// hasNothingToCompact reports whether all committed entries are compacted, or all that a sync can cover.
+func (n *node) hasNothingToCompact() bool {
+	commit, compacted := n.driver.Commit(), n.driver.Compacted().Index
+	return commit == compacted || n.settings.durable && n.replica.Probe().Reached() == commit && n.machine.index <= compacted
 }
 
 func (n *node) isWritingSnapshot() bool {

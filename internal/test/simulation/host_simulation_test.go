@@ -38,18 +38,28 @@ func simulateHosts(t *testing.T, seed uint64, total *totals) {
 
 func TestHostSimulationIsDeterministic(t *testing.T) { wholeHosts.checkDeterminism(t) }
 
-func TestFreshCommandWaitsBehindAFloodOnlyWhileThatAdvances(t *testing.T) {
+// startLoneGroup returns three hosts without faults or clients, once their only group has committed a command.
+func startLoneGroup(t *testing.T, logBytes int, isDurable bool) (*hostRun, *simulation) {
 	r := newHostRun(1, sim.Plan{}).hosts
-	r.sizes = hostSizes{hosts: 3, groups: 1, memoryBytes: amplyBytes, logBytes: 2 << 10}
+	r.sizes = hostSizes{hosts: 3, groups: 1, memoryBytes: amplyBytes, logBytes: logBytes}
 	r.settings = runSettings{segmentBytes: 1 << 10, snapshotRate: 1 << 20}
 	r.addMachines()
 	g := r.groups[0]
-	g.settings.pending, g.settings.unapplied = 1<<20, 1<<10
+	g.settings.pending, g.settings.unapplied, g.settings.durable = 1<<20, 1<<10, isDurable
 	g.settings.nodes, g.peers = len(g.nodes), g.directory
 	r.endFaults()
 	r.tend()
 	require.NoError(t, g.awaitHealth(r.hasFailed))
+	return r, g
+}
 
+func TestDurableGroupCommitsAlthoughItsFoundingFillsLogBytes(t *testing.T) {
+	r, _ := startLoneGroup(t, 512, true)
+	require.False(t, r.hasFailed())
+}
+
+func TestFreshCommandWaitsBehindAFloodOnlyWhileThatAdvances(t *testing.T) {
+	r, g := startLoneGroup(t, 2<<10, false)
 	began := r.world.Now()
 	for range 150 {
 		g.flood(func() bool { return r.world.Now() > began })
