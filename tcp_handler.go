@@ -117,8 +117,16 @@ func (r *tcpRequest) Begin() {
 	case class == rpc.Ordered:
 		h.BeginAppend(r.message.(*AppendEntries), func(response *AppendResponse, err error) { r.respond(responseOrError(response, err)) })
 	default:
-		r.Go(func() { r.respond(callHandler(r.Context(), h.Handler, r.message)) })
+		r.Go(r.serve)
 	}
+}
+
+// serve calls the handler, and waits for its answer.
+func (r *tcpRequest) serve() {
+	if forward, ok := r.message.(*ForwardRequest); ok {
+		r.ChargeToGroup(len(forward.Payload))
+	}
+	r.respond(callHandler(r.Context(), r.handler.Handler, r.message))
 }
 
 func (r *tcpRequest) respond(response proto.PeerResponse, err error) {

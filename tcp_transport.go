@@ -141,7 +141,8 @@ func WithDialer(dial func(ctx context.Context, address string) (net.Conn, error)
 // answered yet, over all connections. When it is used up, connections for log
 // entries and snapshots are read no further, and break if that lasts longer than
 // the timeout; small and urgent requests go on. One request is always accepted,
-// however large. Default 256 MiB.
+// however large. Default 256 MiB. On a [Host], forwarded commands count towards
+// HostConfig.MemoryBytes instead once they have arrived.
 func WithReceiveBudget(bytes int) TCPOption {
 	return func(o *tcpOptions) { o.ReceiveBudget = bytes }
 }

@@ -47,6 +47,7 @@ type Reply struct {
 	conn      *conn
 	kind, id  uint64
 	size      int        // of the frame, which counts against the bounds until the answer
+	charged   int        // of the receive budget
 	bound     *callBound // nil: the request is Ordered
 	responded atomic.Bool
 }
@@ -58,6 +59,21 @@ func (r *Reply) Context() context.Context { return r.conn.ctx }
 
 // Go runs serve on a goroutine of the connection.
 func (r *Reply) Go(serve func()) { r.conn.handlers.Go(serve) }
+
+// ChargeToGroup returns bytes of the request to the receive budget of a shared transport, whose handler counts them for
+// their group. A group that answers late then delays no other. It must precede Respond.
+func (r *Reply) ChargeToGroup(bytes int) {
+	if r.conn.transport.isShared.Load() {
+		r.discharge(min(bytes, r.charged))
+	}
+}
+
+func (r *Reply) discharge(bytes int) {
+	if bytes > 0 {
+		r.charged -= bytes
+		r.conn.transport.budget.Release(bytes)
+	}
+}
 
 // Respond answers the request with a response or an error, without blocking. Only the first
 // call counts. size is that of the large part of the response.
@@ -71,7 +87,7 @@ func (r *Reply) Respond(response Message, size int, err error) {
 	} else {
 		othersFollow = r.conn.ordered.Add(-1) > 0
 	}
-	r.conn.release(r.size)
+	r.discharge(r.charged)
 	if err == nil && response == nil {
 		err = errors.New("raft: the handler returned no response")
 	}
@@ -128,7 +144,7 @@ func (c *conn) serveRequest(handler Handler, f *Frame) error {
 		return fmt.Errorf("request of kind %d: %w", f.Kind, err)
 	}
 	r := request.reply()
-	*r = Reply{conn: c, kind: f.Kind, id: f.ID, size: size}
+	*r = Reply{conn: c, kind: f.Kind, id: f.ID, size: size, charged: c.charge(size)}
 	if class == Ordered {
 		c.ordered.Add(1)
 	} else {

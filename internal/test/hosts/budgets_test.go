@@ -495,17 +495,22 @@ func TestLogIsBoundedWhileItsSnapshotHangs(t *testing.T) {
 	})
 }
 
+// gatedFirstGroup makes each Apply of group 1 pass a gate.
+func gatedFirstGroup(gate *vfs.Gate) func(raft.NodeID, raft.GroupID, *raft.Config, *recorder) (raft.StateMachine, error) {
+	return func(_ raft.NodeID, group raft.GroupID, _ *raft.Config, r *recorder) (raft.StateMachine, error) {
+		if group == 1 {
+			r.before = func([]byte) { gate.Pass() }
+		}
+		return r, nil
+	}
+}
+
 func TestForwardedCallsOfOneGroupLeaveRoomForTheOthers(t *testing.T) {
 	var gate vfs.Gate
 	o := options{
 		configure: func(c *raft.HostConfig) { c.ForwardAll, c.MemoryBytes = true, 4<<20 },
-		open: func(_ raft.NodeID, group raft.GroupID, _ *raft.Config, r *recorder) (raft.StateMachine, error) {
-			if group == 1 {
-				r.before = func([]byte) { gate.Pass() }
-			}
-			return r, nil
-		},
-		connect: overPipes(testenv.NewPipeNetwork()),
+		open:      gatedFirstGroup(&gate),
+		connect:   overPipes(testenv.NewPipeNetwork()),
 	}
 	inBubble(t, 3, o, func(t *testing.T, f *fleet) {
 		f.found(2)

@@ -1,0 +1,44 @@
+package hosts_test
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
+	"github.com/raft/raft/internal/vfs"
+)
+
+// requirePromptCommit requires that a group commits a command within a heartbeat interval.
+func (f *fleet) requirePromptCommit(group raft.GroupID) {
+	f.t.Helper()
+	began := time.Now()
+	f.propose(group, "prompt")
+	require.Less(f.t, time.Since(began), heartbeat)
+}
+
+func TestForwardedCallsOfABlockedGroupLeaveTheReceiveBudget(t *testing.T) {
+	var gate vfs.Gate
+	o := options{
+		configure: func(c *raft.HostConfig) { c.ForwardAll = true },
+		open:      gatedFirstGroup(&gate),
+		connect:   overPipes(testenv.NewPipeNetwork(), raft.WithReceiveBudget(2<<20)),
+	}
+	inBubble(t, 3, o, func(t *testing.T, f *fleet) {
+		f.found(2)
+		f.makeLeader(1, "a")
+		f.makeLeader(2, "b")
+		f.stop("c")
+		time.Sleep(heartbeat)
+		gate.Hold()
+		defer gate.Release()
+		for range 8 {
+			f.node("b", 1).ProposeAsync(make([]byte, 512<<10), nil)
+			synctest.Wait()
+		}
+		f.requirePromptCommit(2)
+	})
+}
