@@ -11,7 +11,8 @@ import (
 // callbacks calls the proposers whose asynchronous commands failed. The applier calls those whose
 // commands were applied.
 type callbacks struct {
-	pending atomic.Int64 // calls that have not begun
+	guard   func(call func()) // makes each call; nil: a panic ends the process
+	pending atomic.Int64      // calls that have not begun
 
 	mu      sync.Mutex // guards what follows
 	queue   []func()
@@ -31,7 +32,7 @@ func (c *callbacks) add(f func()) {
 	if c.closed {
 		go func() {
 			defer c.begun()
-			f()
+			c.call(f)
 		}()
 		return
 	}
@@ -70,8 +71,16 @@ func (c *callbacks) run() {
 		c.queue = c.queue[1:]
 		c.mu.Unlock()
 		c.begun()
-		call()
+		c.call(call)
 	}
+}
+
+func (c *callbacks) call(f func()) {
+	if c.guard == nil {
+		f()
+		return
+	}
+	c.guard(f)
 }
 
 // maxPendingCallbacks is how many callbacks may be pending before proposers are slowed down.

@@ -19,6 +19,9 @@ func (r *Replica) Fail(cause error) {
 	r.Stop(cause)
 }
 
+// Abort has the next turn call Fail, if the replica serves a disk. Any goroutine may call it.
+func (r *Replica) Abort(cause error) { r.Post(core.NodeFailed{Err: cause}) }
+
 // Stop ends all waits, and makes all further calls fail. cause is nil if nothing went wrong.
 func (r *Replica) Stop(cause error) {
 	wasServing := r.state == stateServing

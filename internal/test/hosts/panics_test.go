@@ -1,0 +1,42 @@
+package hosts_test
+
+import (
+	"context"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
+)
+
+// requireStopsAlone requires that a panic with the text "a bug" stops a node, and that group 2 goes on.
+func (f *fleet) requireStopsAlone(n *raft.Node) {
+	f.t.Helper()
+	testenv.Await(f.t, n.Done(), "the stop")
+	require.ErrorContains(f.t, n.Err(), "panicked: a bug")
+	f.propose(2, "still")
+}
+
+func TestPanicInAdmitStopsOnlyItsReplica(t *testing.T) {
+	o := options{configure: func(c *raft.HostConfig) {
+		c.Admit = func(context.Context, raft.JoinRequest) error { panic("a bug") }
+	}}
+	inBubble(t, 2, o, func(t *testing.T, f *fleet) {
+		f.foundAlone(2)
+		f.create("b", 1, "a", "b")
+		f.requireStopsAlone(f.node("a", 1))
+		require.Len(t, f.create("a", 1).Status().Members, 1, "a panic is no consent")
+	})
+}
+
+func TestPanicInTheCallbackOfARefusedCommandStopsOnlyItsReplica(t *testing.T) {
+	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
+		f.found(2)
+		f.makeLeader(1, "a")
+		for range 2 { // the second time it has stopped
+			f.node("b", 1).ProposeAsync(nil, func(raft.Result, error) { panic("a bug") })
+			f.requireStopsAlone(f.node("b", 1))
+		}
+	})
+}
