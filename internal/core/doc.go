@@ -32,7 +32,7 @@
 //   - restore.go, restore_call.go: a backup replaces the state of the running cluster.
 //   - peer_timeouts.go, tuning.go: settings that differ between members, or change.
 //   - room.go, room_admission.go, room_budget.go: what a node takes, removes and refuses when its disk is nearly full.
-//   - allowance.go: what a replica may use of its host.
+//   - allowance.go, shared_connections.go: what a replica may use of its host.
 //   - status.go, readiness.go, view.go, membership_view.go: what other layers may see. simulation_probe.go: what the
 //     simulation may see.
 package core

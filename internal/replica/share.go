@@ -94,8 +94,9 @@ func (s *share) hold(demand core.Demand) {
 	}
 }
 
-// updateShare records what a turn has left in use.
+// updateShare frees what other groups must not wait for, and records what a turn has left in use.
 func (r *Replica) updateShare(now time.Duration) {
+	core.SendReplies(r.driver.RefuseStalledRequests())
 	s, q, demand := r.share, &r.receiving, r.driver.Demand(now)
 	if s.write.IsHeld() && r.isWriteStuck(now) {
 		demand.Writes = false

@@ -42,3 +42,33 @@ func TestForwardedCallsOfABlockedGroupLeaveTheReceiveBudget(t *testing.T) {
 		f.requirePromptCommit(2)
 	})
 }
+
+// The volume of b shrinks after b has measured it. So group 1 accepts a command that it cannot write.
+func TestWriteThatWaitsForRoomDelaysNoOtherGroup(t *testing.T) {
+	for name, o := range map[string]options{
+		"order of answers": {},
+		"receive budget":   {connect: overPipes(testenv.NewPipeNetwork(), raft.WithReceiveBudget(512<<10))},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, 3, o, func(t *testing.T, f *fleet) {
+				for _, group := range f.found(2) {
+					f.makeLeader(group, "a")
+				}
+				f.stop("c")
+				time.Sleep(heartbeat)
+				f.machines["b"].disk.SetCapacity(1 << 20)
+				outcome := make(chan error, 1)
+				f.node("a", 1).ProposeAsync(make([]byte, 1<<20), func(_ raft.Result, err error) { outcome <- err })
+				for range 5 {
+					time.Sleep(heartbeat)
+					f.requirePromptCommit(2)
+				}
+				s := f.node("b", 1).Status()
+				require.Less(t, s.DurableIndex, s.LastIndex, "the write waits")
+				require.Empty(t, outcome)
+				f.machines["b"].disk.SetCapacity(1 << 30)
+				require.NoError(t, testenv.Await(t, outcome, "the large command"))
+			})
+		})
+	}
+}
