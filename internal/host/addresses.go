@@ -16,7 +16,7 @@ import (
 // one by one, so they may disagree for long. The host keeps an address while calls succeed there, and otherwise tries the
 // others in turn.
 type addressBook struct {
-	contested atomic.Int64 // peers with several candidates; without one, results need no lock
+	contested atomic.Int64 // peers that have isContested set; without one, results need no lock
 
 	mu    sync.Mutex // guards what follows
 	peers map[proto.NodeID]*peerAddresses
@@ -33,12 +33,17 @@ type peerAddresses struct {
 	// there too. Replicas try their addresses in turn as well, and may leave one just as the host begins to use it.
 	isOwnChoice bool
 
+	// isContested says that there are several candidates, or that no call has succeeded since there were. An old failure
+	// would otherwise count against an address that has worked ever since.
+	isContested bool
+
 	isFailing    bool // no call has succeeded since failingSince
 	failingSince time.Duration
 	turns        int  // to another address since the last call that has succeeded
 	isAnnounced  bool // the tenants that have chosen another address know the current one
 
-	leadsUntil time.Duration // an election timeout after its last heartbeat that has named the current address
+	answersUntil time.Duration // an election timeout after the last call that has succeeded at the current address
+	leadsUntil   time.Duration // an election timeout after its last heartbeat that has named the current address
 }
 
 // UpdatePeers replaces the addresses that the replica has chosen. The map must not change afterwards.
@@ -58,6 +63,19 @@ func (t *Tenant) UpdatePeers(addresses map[proto.NodeID]string) {
 	if isChanged {
 		h.publishAddresses()
 	}
+}
+
+// sharedAddress returns the address that the host uses for a peer whatever this replica chooses, or "" if the host
+// follows this replica. hasAnswered is known only while the address is contested.
+func (t *Tenant) sharedAddress(peer proto.NodeID) (address string, hasAnswered bool) {
+	b := &t.host.book
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	p := b.peers[peer]
+	if p == nil || !p.isOwnChoice && p.choices[p.current] == 1 && t.addresses[peer] == p.current {
+		return "", false
+	}
+	return p.current, t.host.env.Now() < p.answersUntil
 }
 
 // replaceChoice records that a tenant has chosen another address for a peer. Either may be empty. It reports whether the
@@ -88,16 +106,22 @@ func (h *Host) replaceChoice(t *Tenant, peer proto.NodeID, from, to string) bool
 }
 
 func (p *peerAddresses) use(address string, isOwnChoice bool) {
-	p.current, p.isOwnChoice, p.isFailing, p.isAnnounced, p.leadsUntil = address, isOwnChoice, false, false, 0
+	p.current, p.isOwnChoice, p.isFailing, p.isAnnounced = address, isOwnChoice, false, false
+	p.answersUntil, p.leadsUntil = 0, 0
 }
 
 // listCandidates updates the candidates of a peer.
 func (b *addressBook) listCandidates(p *peerAddresses, configured string) {
-	wasContested := len(p.candidates) > 1
 	all := append(slices.Collect(maps.Keys(p.choices)), p.current, configured)
 	slices.Sort(all)
 	p.candidates = slices.DeleteFunc(slices.Compact(all), func(address string) bool { return address == "" })
-	b.contested.Add(int64(proto.BoolToUint(len(p.candidates) > 1)) - int64(proto.BoolToUint(wasContested)))
+	b.updateContested(p)
+}
+
+func (b *addressBook) updateContested(p *peerAddresses) {
+	was := p.isContested
+	p.isContested = len(p.candidates) > 1 || len(p.candidates) == 1 && p.isFailing
+	b.contested.Add(int64(proto.BoolToUint(p.isContested)) - int64(proto.BoolToUint(was)))
 }
 
 // publishAddresses passes the current addresses to the env. The book's mu is held.
@@ -118,10 +142,12 @@ func (h *Host) NoteResult(peer proto.NodeID, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	switch p, now := b.peers[peer], h.env.Now(); {
-	case p == nil || len(p.candidates) < 2:
+	case p == nil || !p.isContested:
 	case err == nil:
-		p.isFailing, p.turns = false, 0
+		p.isFailing, p.turns, p.answersUntil = false, 0, now+h.settings.ElectionTimeout
+		b.updateContested(p)
 		h.announce(peer, p)
+	case len(p.candidates) < 2:
 	case now < p.leadsUntil && isRefusalOfOneGroup(err): // its followers need the address, and may make no call for long
 		p.isFailing = false
 	case !p.isFailing:

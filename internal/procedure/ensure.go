@@ -63,6 +63,10 @@ func (p *ensureMember) Step(m *StepContext) Action {
 
 func (p *ensureMember) next(m *StepContext) Action {
 	id, err := p.member.ID, m.Result.Err
+	if elsewhere := p.checkSharedAddress(m); elsewhere != nil {
+		p.hasChanged = p.hasChanged || p.state == ensureAdding
+		return fail(elsewhere)
+	}
 	switch state := p.state; {
 	case state == ensureStart, state == ensureAdding && (isMismatch(err) || errors.Is(err, proto.ErrMemberExists)):
 		return p.plan(m)
@@ -104,6 +108,25 @@ func (p *ensureMember) next(m *StepContext) Action {
 		}
 	}
 	return Finish{}
+}
+
+// checkSharedAddress returns an error if the last action has shown that the host reaches the member elsewhere than at
+// its new address. The host stays there while calls succeed, so the member would not move. A node that has asked for this
+// call needs no check, because the consent names its disk.
+func (p *ensureMember) checkSharedAddress(m *StepContext) error {
+	if m.SharedAddress == nil || p.consent != nil {
+		return nil
+	}
+	address, hasAnswered := m.SharedAddress(p.member.ID)
+	switch err := m.Result.Err; {
+	case p.member.Address == "" || p.member.Address == p.original.Address:
+	case address == "" || address == p.member.Address:
+	case p.state == ensureWatchingOldAddress && errors.Is(err, proto.ErrMemberExists),
+		(p.state == ensureAskingNewAddress || p.state == ensureAdding) && err == nil && hasAnswered:
+		return fmt.Errorf("%w: %s still answers at %s, and host %s has one address for it in all groups: stop it before it moves to %s",
+			proto.ErrOtherDisk, p.member.ID, address, m.Self.ID, p.member.Address)
+	}
+	return nil
 }
 
 // slot returns the member's slot, or an error if another call has changed it. Only the caller may retry then: its

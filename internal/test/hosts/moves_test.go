@@ -1,0 +1,42 @@
+package hosts_test
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
+)
+
+// Machine d runs a second host with the ID c. Group 2 keeps the connections at the first.
+func TestEnsureMemberFailsWhileTheOldHostAnswers(t *testing.T) {
+	for name, prepare := range map[string]func(*fleet){
+		"running": func(*fleet) {},
+		"stopped": func(f *fleet) { require.NoError(f.t, f.node("c", 1).Stop(f.context())) },
+		"deleted": func(f *fleet) { f.remove("c", 1) },
+		"removed": func(f *fleet) {
+			require.NoError(f.t, f.node("a", 1).RemoveMember(f.context(), "c"))
+			f.remove("c", 1)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			o := options{connect: overPipes(testenv.NewPipeNetwork()), configure: func(c *raft.HostConfig) { c.ID = min(c.ID, "c") }}
+			inBubble(t, 4, o, func(t *testing.T, f *fleet) {
+				for _, group := range f.found(2) {
+					f.makeLeader(group, "a")
+				}
+				prepare(f)
+				leader, moved := f.node("a", 1), raft.Member{ID: "c", Address: addressOf("d")}
+				for range 2 {
+					err := leader.EnsureMember(f.context(), moved)
+					require.ErrorIs(t, err, raft.ErrOtherDisk)
+					require.ErrorContains(t, err, "still answers at "+addressOf("c"))
+				}
+				f.stop("c")
+				require.NoError(t, leader.EnsureMember(f.context(), moved))
+				require.Equal(t, []string{"first"}, f.awaitEqual(1, "a", "b", "d"))
+			})
+		})
+	}
+}
