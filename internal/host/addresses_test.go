@@ -24,8 +24,8 @@ func (e *bookEnv) Start(*Tenant)                             {}
 func (e *bookEnv) WakeWriter()                               {}
 func (e *bookEnv) Fail(error)                                {}
 
-// A replica turns to its next address after each failed call. So does the host, after every second one.
-func TestHostTriesAnAddressThatItsReplicaHasJustLeft(t *testing.T) {
+// openWithOldAddress returns a host with one tenant. Its settings have the address "old" for b.
+func openWithOldAddress(t *testing.T) (*Host, *Tenant, *bookEnv) {
 	env := new(bookEnv)
 	h, err := Open(Settings{
 		ID: "a", Peers: map[proto.NodeID]string{"b": "old"}, FS: vfs.NewMemory(), Dir: "host", Log: wal.Options{Inline: true},
@@ -34,6 +34,12 @@ func TestHostTriesAnAddressThatItsReplicaHasJustLeft(t *testing.T) {
 	require.NoError(t, err)
 	tenant, err := h.Create(1, nil)
 	require.NoError(t, err)
+	return h, tenant, env
+}
+
+// A replica turns to its next address after each failed call. So does the host, after every second one.
+func TestHostTriesAnAddressThatItsReplicaHasJustLeft(t *testing.T) {
+	h, tenant, env := openWithOldAddress(t)
 	for call := range 10 {
 		tenant.UpdatePeers(map[proto.NodeID]string{"b": []string{"old", "new"}[call%2]})
 		if env.peers["b"] == "new" {
@@ -47,14 +53,7 @@ func TestHostTriesAnAddressThatItsReplicaHasJustLeft(t *testing.T) {
 
 // Calls to the last address may fail after the host has left it, and their callers pause before the next ones.
 func TestHostStaysAtAnAddressLongEnoughForANewCall(t *testing.T) {
-	env := new(bookEnv)
-	h, err := Open(Settings{
-		ID: "a", Peers: map[proto.NodeID]string{"b": "old"}, FS: vfs.NewMemory(), Dir: "host", Log: wal.Options{Inline: true},
-		ElectionTimeout: time.Second, MaxGroups: 1,
-	}, env)
-	require.NoError(t, err)
-	tenant, err := h.Create(1, nil)
-	require.NoError(t, err)
+	h, tenant, env := openWithOldAddress(t)
 	tenant.UpdatePeers(map[proto.NodeID]string{"b": "new"})
 	for since := env.now; env.now < since+2*time.Second; env.now += 100 * time.Millisecond {
 		require.Less(t, env.now, time.Minute, "no address has lasted for two election timeouts")

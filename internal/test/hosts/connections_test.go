@@ -97,16 +97,11 @@ func TestStopHandsAllLeadershipOver(t *testing.T) {
 
 // The logs learn of the move one by one, and must not tear the shared connection between two addresses meanwhile.
 func TestHostMovesToAnotherAddress(t *testing.T) {
-	var hasMoved atomic.Bool
-	o := options{connect: overPipes(testenv.NewPipeNetwork()), configure: func(c *raft.HostConfig) {
-		if c.ID == "c" && hasMoved.Load() {
-			c.Address = "elsewhere"
-		}
-	}}
+	o := options{connect: overPipes(testenv.NewPipeNetwork())}
 	inBubble(t, 3, o, func(t *testing.T, f *fleet) {
 		groups := f.found(12)
 		f.stop("c")
-		hasMoved.Store(true)
+		f.machines["c"].address = "elsewhere"
 		require.NoError(t, f.build("c").Start(f.context()))
 		for _, group := range groups {
 			f.propose(group, "moved")
@@ -250,19 +245,14 @@ func TestBusyHostSavesMessages(t *testing.T) {
 
 // Group 2 keeps the old address of its former founder, and asks it from time to time whether it is in another cluster.
 func TestRefusalsInOneGroupKeepTheAddressOfAnotherGroupsLeader(t *testing.T) {
-	var hasMoved atomic.Bool
-	o := options{connect: overPipes(testenv.NewPipeNetwork()), configure: func(c *raft.HostConfig) {
-		if c.ForwardProposals = true; c.ID == "c" && hasMoved.Load() {
-			c.Address = "elsewhere"
-		}
-	}}
+	o := options{connect: overPipes(testenv.NewPipeNetwork()), configure: func(c *raft.HostConfig) { c.ForwardProposals = true }}
 	inBubble(t, 3, o, func(t *testing.T, f *fleet) {
 		f.found(2)
 		require.NoError(t, f.makeLeader(2, "b").RemoveMember(f.context(), "c"))
 		f.remove("c", 2)
 		f.makeLeader(1, "a")
 		f.stop("c")
-		hasMoved.Store(true)
+		f.machines["c"].address = "elsewhere"
 		f.start("c")
 		time.Sleep(convergeTime)
 		f.makeLeader(1, "c")
@@ -275,19 +265,14 @@ func TestRefusalsInOneGroupKeepTheAddressOfAnotherGroupsLeader(t *testing.T) {
 }
 
 func TestEnsureMemberFindsAnEmptyHostWhileAnotherGroupUsesItsOldAddress(t *testing.T) {
-	var hasMoved atomic.Bool
-	o := options{connect: overPipes(testenv.NewPipeNetwork()), configure: func(c *raft.HostConfig) {
-		if c.ID == "c" && hasMoved.Load() {
-			c.Address = "elsewhere"
-		}
-	}}
+	o := options{connect: overPipes(testenv.NewPipeNetwork())}
 	inBubble(t, 3, o, func(t *testing.T, f *fleet) {
 		groups := f.found(2)
 		for _, group := range groups {
 			f.makeLeader(group, "a")
 		}
 		f.stop("c")
-		hasMoved.Store(true)
+		f.machines["c"].address = "elsewhere"
 		f.machines["c"].disk = vfs.NewMemory()
 		f.start("c")
 		for _, group := range groups {

@@ -54,8 +54,9 @@ type options struct {
 
 // machine is a disk, and the host that runs on it.
 type machine struct {
-	disk *vfs.Memory
-	host *raft.Host // nil while none runs
+	address string // of its next host
+	disk    *vfs.Memory
+	host    *raft.Host // nil while none runs
 
 	mu        sync.Mutex
 	recorders map[raft.GroupID]*recorder
@@ -90,7 +91,7 @@ func newFleet(t *testing.T, hosts int, o options) *fleet {
 	f := &fleet{t: t, network: raft.NewMemoryNetwork(), machines: map[raft.NodeID]*machine{}, options: o}
 	for i := range hosts {
 		id := raft.NodeID('a' + rune(i))
-		f.ids, f.machines[id] = append(f.ids, id), &machine{disk: vfs.NewMemory(), recorders: map[raft.GroupID]*recorder{}}
+		f.ids, f.machines[id] = append(f.ids, id), &machine{address: addressOf(id), disk: vfs.NewMemory(), recorders: map[raft.GroupID]*recorder{}}
 	}
 	t.Cleanup(func() {
 		for _, m := range f.machines {
@@ -125,7 +126,7 @@ func admitAll(c *raft.HostConfig) {
 func (f *fleet) build(id raft.NodeID) *raft.Host {
 	m := f.machines[id]
 	config := raft.HostConfig{Config: raft.Config{
-		ID: id, Address: addressOf(id), Cluster: "fleet", Storage: disk{fs: m.disk}, SegmentBytes: 64 << 10,
+		ID: id, Address: m.address, Cluster: "fleet", Storage: disk{fs: m.disk}, SegmentBytes: 64 << 10,
 		HeartbeatInterval: heartbeat, ElectionTimeout: electionTimeout,
 	}}
 	config.Open = func(group raft.GroupID, isNew bool, config *raft.Config) (raft.StateMachine, error) {
