@@ -24,6 +24,7 @@ A damaged log is printed up to the damage, and the exit code is 6.`,
 checks it as a backup. What to do about damage:
   - The others have a leader: with Config.Repair, start the node and it heals. Otherwise
     move the directory away, start the node with Config.Join and "add" it.
+    On a host that still starts, keep the directory, and delete only that replica.
   - They can never elect one: "recover" an undamaged member, or "restore" a backup.
   - This is the last copy: "salvage" its snapshot.`,
 		example: "verify node1.raft",
@@ -36,6 +37,7 @@ checks it as a backup. What to do about damage:
   2. "inspect" all directories in one command. It says which to recover.
   3. Recover that one only, and start it as before.
   4. Start the others with empty directories and Config.Join, and "add" them.
+     On hosts, keep the directories, and delete only the replicas of this group.
 A directory that lacks its snapshot needs -force. That is right only for a state
 machine that keeps its own state.`,
 		example: "recover node1.raft node1",

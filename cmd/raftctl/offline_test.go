@@ -207,6 +207,6 @@ func TestAdoptedNodeIsAGroupForTheOfflineCommands(t *testing.T) {
 		s.run("log host/groups/7", 0, "hello")
 		s.run("salvage host/groups/7 host/file", exitFailed, "is inside host,")
 		s.run("salvage host/groups/7 file", 0, "covers entry")
-		s.run("recover host/groups/7 a -yes", 0, "only member")
+		s.run("recover host/groups/7 a -yes", 0, "only member.*Keep their directories")
 	})
 }

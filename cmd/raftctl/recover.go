@@ -36,7 +36,11 @@ func (t *tool) recover(context.Context) error {
 	if err != nil {
 		return err
 	}
-	return t.printf(before, "%s is the only member, with the entries up to %d. Start it as before. %s", id, before.LastIndex, addTheOthers)
+	next := addTheOthers
+	if wholeDir(dir) != dir {
+		next = "Then stop and delete the replicas of this group on the other hosts, and add them again. Keep their directories, which hold other groups too."
+	}
+	return t.printf(before, "%s is the only member, with the entries up to %d. Start it as before. %s", id, before.LastIndex, next)
 }
 
 func (t *tool) confirmRecovery(s raft.Survivor) error {
