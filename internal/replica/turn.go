@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"math"
+	"runtime/debug"
 	"slices"
 	"time"
 
@@ -197,7 +198,13 @@ func (r *Replica) Apply(task core.ApplyTask) {
 			callee = "a callback of ProposeAsync"
 			r.answerRest()
 		}
-		r.Post(core.NodeFailed{Err: fmt.Errorf("raft: node %s: %s ended the goroutine that it was called from", r.ID(), callee)})
+		fault := "ended the goroutine that it was called from"
+		if r.share != nil { // the process serves other groups too
+			if p := recover(); p != nil {
+				fault = fmt.Sprintf("panicked: %v\n%s", p, debug.Stack())
+			}
+		}
+		r.Abort(fmt.Errorf("raft: node %s: %s %s", r.ID(), callee, fault))
 	}()
 	err := r.applier.run(&task)
 	if returned = true; err != nil {
@@ -212,6 +219,9 @@ func (r *Replica) postApplied(e core.EntriesApplied) { postCopy(&r.Inbox, &r.Inb
 func (r *Replica) answerRest() {
 	r.env.Run(Job{jobAnswer, func() core.Event {
 		defer func() {
+			if r.share != nil {
+				_ = recover() // the first failure stops the node
+			}
 			if len(r.applier.claimed) > 0 {
 				r.answerRest()
 			}

@@ -40,3 +40,21 @@ func TestPanicInTheCallbackOfARefusedCommandStopsOnlyItsReplica(t *testing.T) {
 		}
 	})
 }
+
+func TestPanicInTheCallbackOfAnAppliedCommandStopsOnlyItsReplica(t *testing.T) {
+	inBubble(t, 1, options{}, func(t *testing.T, f *fleet) {
+		f.foundAlone(2)
+		n, called := f.node("a", 1), make(chan struct{}, 8)
+		for i := range cap(called) {
+			n.ProposeAsync(nil, func(raft.Result, error) {
+				if called <- struct{}{}; i > 0 { // the first is applied alone
+					panic("a bug")
+				}
+			})
+		}
+		f.requireStopsAlone(n)
+		for range cap(called) {
+			testenv.Await(t, called, "each callback")
+		}
+	})
+}
