@@ -17,6 +17,8 @@ type Allowance struct {
 	InflightBytes int // under way to one follower
 	SnapshotRate  int
 
+	OthersRoom int64 // the sum of the other replicas' Demand.Room
+
 	MayWrite, MaySend bool // one snapshot
 
 	// IsBusy says that several groups write at a time. Each message then delays the others, so a leader saves those that
@@ -30,13 +32,22 @@ type Demand struct {
 	ProposedBytes int // of a leader's commands that are not yet both applied and on its own disk
 	ReceivedBytes int // of a follower's entries that are not on its disk yet
 
+	Room int64 // of the volume, which the entries that it has accepted will still take: in the log, and in its next snapshot
+
 	IsFeeding     bool // it sends a snapshot, or entries that it reads from the disk
 	Writes, Sends bool // a snapshot, or would with an allowance
 	WritesLater   bool // a snapshot is due, and the state machine has been busy for too long to wait in line
 }
 
 // Allow limits the steps that follow.
-func (d *Driver) Allow(a Allowance) { d.core.allowance, d.core.isHosted = a, true }
+func (d *Driver) Allow(a Allowance) {
+	c := d.core
+	if taken := a.OthersRoom - c.allowance.OthersRoom; taken > 0 && d.budget.disk.Total > 0 { // only a measurement gives room back
+		c.room.shrink(taken / copies)
+		d.admission.granted = min(d.admission.granted, max(0, c.room.commands))
+	}
+	c.allowance, c.isHosted = a, true
+}
 
 // Demand returns what the last step has left in use or waiting.
 func (d *Driver) Demand(now time.Duration) Demand {
@@ -44,8 +55,9 @@ func (d *Driver) Demand(now time.Duration) Demand {
 	demand := Demand{CachedBytes: c.log.cachedBytes, ProposedBytes: d.unfinishedBytes}
 	demand.Writes = c.allowance.MayWrite && (p.capturing || p.writing) || d.awaitsTurnToWrite(now)
 	demand.WritesLater = d.isApplierStuck(now) && d.needsCapture(now)
-	if c.role != proto.Leader {
-		demand.ReceivedBytes = int(c.log.bytesAfter(c.log.durable))
+	unwritten := c.log.bytesAfter(c.log.durable)
+	if demand.Room = unwritten + d.budget.growth + int64(c.log.grown-d.budget.grown); c.role != proto.Leader {
+		demand.ReceivedBytes = int(unwritten)
 	}
 	for _, p := range c.peers {
 		demand.Sends = demand.Sends || p.transfer != nil || p.awaitsTransfer

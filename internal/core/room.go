@@ -59,9 +59,15 @@ func (r *room) stated() uint64 {
 // spend records that the log has grown.
 func (r *room) spend(bytes int64) {
 	if r.isLimited {
-		r.overdraft -= min(r.overdraft, max(0, bytes-max(0, r.commands)))
-		r.commands, r.physical, r.spent, r.wanted = r.commands-bytes, r.physical-bytes, r.spent+bytes, 0
+		r.shrink(bytes)
+		r.spent, r.wanted = r.spent+bytes, 0
 	}
+}
+
+// shrink lowers the limits.
+func (r *room) shrink(bytes int64) {
+	r.overdraft -= min(r.overdraft, max(0, bytes-max(0, r.commands)))
+	r.commands, r.physical = r.commands-bytes, r.physical-bytes
 }
 
 // fitting returns as many of a leader's entries as this follower has room for, and spends that room. No-ops

@@ -19,6 +19,8 @@ type budget struct {
 	dueAt     time.Duration // of the next measurement
 	step      int64         // it is also due once the log has grown by this much
 	unwritten int64         // of entries that were not durable when the last one began
+	growth    int64         // [Driver.growth] when the last one ended
+	grown     uint64        // raftLog.grown at that time
 	changes   int           // how many more measurements must end until one reflects the last change of the snapshots
 	fullAt    time.Duration // when the disk became full, or the node last found some room
 	isLogged  bool          // a log line has said so
@@ -102,6 +104,8 @@ func (d *Driver) handleRoomMeasured(now time.Duration, disk proto.DiskRoom) {
 	}
 	since, need := d.sinceSnapshot(), d.snapshotNeed()+d.growth()
 	unused := disk.Free + disk.Unfinished - disk.Margin - 2*disk.Segment // for the log's next file, and the overdraft
+	unused -= c.allowance.OthersRoom
+	b.growth, b.grown = d.growth(), c.log.grown
 	b.isTight = (unused-need)/copies < max(since, r.wanted, disk.Reserve)
 	unused += disk.Recycled
 	if b.keptFor != c.snapshot.Index {

@@ -17,6 +17,8 @@ type Budgets struct {
 	Received  budget.Pool // a leader's entries, until they are on this disk
 	Caches    budget.Pool // the ends of the logs
 
+	room atomic.Int64 // the sum of [core.Demand.Room]
+
 	Writes, Sends, Receives budget.Slots // of snapshots
 
 	IsBusy atomic.Bool // several groups write at a time
@@ -46,6 +48,7 @@ type share struct {
 	*Budgets
 	cache                budget.Loan
 	write, send, receive budget.Claim
+	ownRoom              int64
 	isFeeding            bool
 	writesLater          bool          // see [core.Demand]
 	lastChunk            time.Duration // when it arrived
@@ -78,6 +81,7 @@ func (s *share) allowance() core.Allowance {
 		CacheBytes:    s.cache.Limit(),
 		InflightBytes: int(max(1, s.Received.Size/4/feeding)), // well within what a host like this one takes
 		SnapshotRate:  max(1, s.snapshotRate/int(feeding)),
+		OthersRoom:    s.room.Load() - s.ownRoom,
 		MayWrite:      s.write.IsHeld(), MaySend: s.send.IsHeld(), IsBusy: s.IsBusy.Load(),
 	}
 }
@@ -85,6 +89,10 @@ func (s *share) allowance() core.Allowance {
 // hold borrows what a replica demands, and returns the rest.
 func (s *share) hold(demand core.Demand) {
 	s.cache.Set(demand.CachedBytes)
+	if demand.Room != s.ownRoom {
+		s.room.Add(demand.Room - s.ownRoom)
+		s.ownRoom = demand.Room
+	}
 	s.write.Want(demand.Writes)
 	s.send.Want(demand.Sends)
 	s.writesLater = demand.WritesLater

@@ -309,3 +309,34 @@ func TestGroupsCompactForWritesOfOthersThatFindNoRoom(t *testing.T) {
 		}
 	})
 }
+
+// pageState is a state of one page.
+type pageState struct{ counter }
+
+func (*pageState) Snapshot() ([]byte, error) { return make([]byte, 4<<10), nil }
+
+// Each command fits into the free space, and all of them together would leave no room for a snapshot.
+func TestGroupsTogetherLeaveRoomForTheirSnapshots(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t, 1, options{
+			configure: func(c *raft.HostConfig) { c.SegmentBytes = 64 << 10 },
+			open: func(raft.NodeID, raft.GroupID, *raft.Config, *recorder) (raft.StateMachine, error) {
+				return new(pageState), nil
+			},
+		})
+		disk := f.machines["a"].disk
+		disk.SetCapacity(8 << 20)
+		require.NoError(t, disk.Put("other", make([]byte, 7300<<10)))
+		f.start("a")
+		groups := f.foundAlone(30)
+		f.slowDisks(time.Millisecond)
+		for _, group := range groups {
+			f.node("a", group).ProposeAsync(make([]byte, 30<<10), nil)
+			synctest.Wait()
+		}
+		time.Sleep(convergeTime)
+		for _, group := range groups {
+			f.propose(group, "after")
+		}
+	})
+}
