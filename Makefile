@@ -42,7 +42,7 @@ one_test = mkdir -p bin && set -o pipefail && \
 	grep -q '^--- PASS: $(1) ' bin/$@.log
 
 .PHONY: all verify fix build format tidy vet vet-platforms staticcheck doc test test-full race nested nested-race \
-	simcover simulation simulation-nodes simulation-hosts lincheck explore fuzz kill replace releases bench bench-headline bench-peers mutants
+	simcover simulation simulation-nodes simulation-hosts lincheck explore fuzz kill replace releases bench bench-headline bench-peers bench-groups mutants
 
 # Tests with deadlines fail on a machine that other checks keep busy.
 .NOTPARALLEL:
@@ -159,6 +159,11 @@ bench-headline:
 bench-peers:
 	cd internal/bench && $(GO) run . -rows '$(ROWS)' -rounds $(ROUNDS) -page ../../docs/performance.md
 	grep . bin/bench/results.jsonl >docs/performance.jsonl
+
+# Hosts beside dragonboat, likewise. A command may take a tenth of a second there, so the cells are longer.
+bench-groups:
+	cd internal/bench && $(GO) run . -rows '^groups' -rounds $(ROUNDS) -seconds 5 -out ../../bin/groups -page ../../docs/performance.md
+	grep . bin/groups/results.jsonl >docs/performance-groups.jsonl
 
 # Whether the tests notice mistakes: one after another is made in a copy.
 mutants:

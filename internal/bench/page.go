@@ -1,21 +1,38 @@
 package main
 
 import (
-	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 )
 
-// The lines between which a Markdown file has the tables.
-const (
-	beginMark = "<!-- bench: begin -->"
-	endMark   = "<!-- bench: end -->"
+// section is a part of the documentation's page that one run fills.
+type section struct {
+	name       string // in its markers
+	shows      func(row) bool
+	write      func(io.Writer, results)
+	hasPicture bool
+}
+
+// The rows of groups have their own section, because they need longer cells.
+var (
+	nodeSection  = section{name: "bench", shows: row.isOnPage, hasPicture: true, write: func(w io.Writer, rs results) { writeTables(w, rs, pageTables) }}
+	groupSection = section{name: "groups", shows: func(r row) bool { return r.Kind == manyGroups }, write: writeGroupTables}
 )
 
-// pageTables are the comparisons that the documentation shows. It also has all of ourTables.
+func (s section) beginMark() string { return "<!-- " + s.name + ": begin -->" }
+func (s section) endMark() string   { return "<!-- " + s.name + ": end -->" }
+
+func writeGroupTables(w io.Writer, rs results) {
+	fmt.Fprintf(w, "\n%s\n", strings.TrimSpace(summary(rs)))
+	groupRates.write(w, rs)
+	groupCosts.write(w, rs)
+}
+
+// pageTables are the comparisons in nodeSection. It also has all of ourTables.
 var pageTables = []table{
 	{"Commands per second", "commands", slices.DeleteFunc(linesOf(rate, 0, propose), func(l line) bool { return !l.row.Drawn })},
 	{"Reads per second", "reads", linesFor(rate, "%s", "read/leader/1", "read/leader/256", "read/follower/256")},
@@ -25,8 +42,6 @@ var pageTables = []table{
 	)},
 	{"Peak memory of all three nodes, MiB", "commands", linesFor(peakMemory, "%s", "propose/128B/1", "propose/128B/256", "propose/64KiB/16")},
 	{"Failover, ms until the next leader has committed a command", "the leader is", linesNamed(wrote, 0, election, "%s")},
-	groupRates,
-	groupCosts,
 }
 
 // linesFor returns a line for each of the named rows. %s in label stands for the row's label.
@@ -40,38 +55,44 @@ func linesFor(m metric, label string, names ...string) []line {
 	return lines
 }
 
-// isOnPage reports whether the documentation shows a figure of the row.
+// isOnPage reports whether nodeSection shows a figure of the row.
 func (r row) isOnPage() bool {
 	return r.Kind.oursOnly() || slices.ContainsFunc(pageTables, func(t table) bool {
 		return slices.ContainsFunc(t.lines, func(l line) bool { return l.row == r })
 	})
 }
 
-// updatePage puts the page's tables between the markers of a Markdown file, and the picture beside it.
+// updatePage puts tables into the first section of a Markdown file that the results fill, and its picture beside the file.
 func updatePage(name string, rs results, picture []byte) error {
-	if !rs.fillPage() {
+	s := nodeSection
+	if !rs.fill(s) {
+		s = groupSection
+	}
+	if !rs.fill(s) {
 		return fmt.Errorf("%s keeps its tables: these are others, or not all", name)
 	}
 	data, err := os.ReadFile(name)
 	if err != nil {
 		return err
 	}
-	before, rest, begins := strings.Cut(string(data), beginMark)
-	_, after, ends := strings.Cut(rest, endMark)
+	before, rest, begins := strings.Cut(string(data), s.beginMark())
+	_, after, ends := strings.Cut(rest, s.endMark())
 	if !begins || !ends {
-		return fmt.Errorf("%s has no lines %s and %s", name, beginMark, endMark)
+		return fmt.Errorf("%s has no lines %s and %s", name, s.beginMark(), s.endMark())
 	}
 	var between strings.Builder
-	writeTables(&between, rs, pageTables)
-	return errors.Join(
-		os.WriteFile(name, []byte(before+beginMark+"\n"+between.String()+"\n"+endMark+after), 0o644),
-		os.WriteFile(filepath.Join(filepath.Dir(name), pictureFile), picture, 0o644))
+	s.write(&between, rs)
+	err = os.WriteFile(name, []byte(before+s.beginMark()+"\n"+between.String()+"\n"+s.endMark()+after), 0o644)
+	if err != nil || !s.hasPicture {
+		return err
+	}
+	return os.WriteFile(filepath.Join(filepath.Dir(name), pictureFile), picture, 0o644)
 }
 
-// fillPage reports whether the page's cells were measured in every round, and all with the default settings.
-func (rs results) fillPage() bool {
+// fill reports whether a section's cells were measured in every round, and all with the default settings.
+func (rs results) fill(s section) bool {
 	all := matrix{peers: peers, rows: rows, rounds: len(rs.rounds())}
-	isMissing := func(c cell) bool { return c.row.isOnPage() && !rs.has(c.row.name(), c.peer.name, c.round) }
+	isMissing := func(c cell) bool { return s.shows(c.row) && !rs.has(c.row.name(), c.peer.name, c.round) }
 	return len(rs) > 0 && !slices.ContainsFunc(all.cells(), isMissing) &&
 		!slices.ContainsFunc(rs, func(r result) bool { return r.Settings != "" })
 }

@@ -121,7 +121,7 @@ func TestPageIsUpdatedBetweenMarkers(t *testing.T) {
 	for _, r := range sample {
 		require.NoError(t, appendResult(resultsFile(out), r))
 	}
-	before := "before\n" + beginMark + "\nstale\n" + endMark + "\nafter\n"
+	before := "before\n" + nodeSection.beginMark() + "\nstale\n" + nodeSection.endMark() + "\nafter\n"
 	require.NoError(t, os.WriteFile(page, []byte(before), 0o644))
 	require.ErrorContains(t, writeReport(out, page, io.Discard), "keeps its tables")
 	require.FileExists(t, filepath.Join(out, reportFile))
@@ -138,7 +138,7 @@ func TestPageIsUpdatedBetweenMarkers(t *testing.T) {
 	}
 	require.NoError(t, writeReport(out, page, io.Discard))
 	once := read(t, page)
-	require.Regexp(t, `(?s)^before\n`+beginMark+`\n.*!\[.*\]\(commands.svg\).*The best library is bold.*12,345.*\n`+endMark+`\nafter\n$`, once)
+	require.Regexp(t, `(?s)^before\n`+nodeSection.beginMark()+`\n.*!\[.*\]\(commands.svg\).*The best library is bold.*12,345.*\n`+nodeSection.endMark()+`\nafter\n$`, once)
 	require.NotContains(t, once, "stale")
 	require.FileExists(t, filepath.Join(docs, pictureFile))
 
@@ -153,7 +153,7 @@ func TestPageIsUpdatedBetweenMarkers(t *testing.T) {
 // The page has a few of the report's figures, and a run ends with its rates.
 func TestPageIsShorterThanTheReport(t *testing.T) {
 	out, page := t.TempDir(), filepath.Join(t.TempDir(), "performance.md")
-	require.NoError(t, os.WriteFile(page, []byte(beginMark+endMark), 0o644))
+	require.NoError(t, os.WriteFile(page, []byte(nodeSection.beginMark()+nodeSection.endMark()), 0o644))
 	for _, c := range (&matrix{peers: peers, rows: rows, rounds: 1}).cells() {
 		require.NoError(t, appendResult(resultsFile(out), measured(c.row.name(), c.peer.name, 1, rate, 7)))
 	}
@@ -163,6 +163,20 @@ func TestPageIsShorterThanTheReport(t *testing.T) {
 	require.NotContains(t, read(t, page), "| 16 B, 1 caller |")
 	require.Contains(t, read(t, filepath.Join(out, reportFile)), "| 16 B, 1 caller |")
 	require.Contains(t, progress.String(), "| 1 reader on the leader |")
+}
+
+func TestRowsOfGroupsFillOnlyTheirSection(t *testing.T) {
+	out, docs := t.TempDir(), t.TempDir()
+	page, others := filepath.Join(docs, "performance.md"), nodeSection.beginMark()+"kept"+nodeSection.endMark()
+	require.NoError(t, os.WriteFile(page, []byte(others+groupSection.beginMark()+groupSection.endMark()), 0o644))
+	chosen, err := chooseRows("^groups")
+	require.NoError(t, err)
+	for _, c := range (&matrix{peers: peers, rows: chosen, rounds: 1}).cells() {
+		require.NoError(t, appendResult(resultsFile(out), measured(c.row.name(), c.peer.name, 1, rate, 7)))
+	}
+	require.NoError(t, writeReport(out, page, io.Discard))
+	require.Regexp(t, `(?s)^`+others+`.*\| 256 groups \|`, read(t, page))
+	require.NoFileExists(t, filepath.Join(docs, pictureFile))
 }
 
 func read(t *testing.T, name string) string {

@@ -144,11 +144,11 @@ func TestSettingsAreNamed(t *testing.T) {
 	for _, c := range (&matrix{peers: peers, rows: rows, rounds: 2}).cells() {
 		rs = append(rs, measured(c.row.name(), c.peer.name, c.round, rate, 1))
 	}
-	require.True(t, rs.fillPage())
-	require.False(t, rs[:len(rs)-1].fillPage())
+	require.True(t, rs.fill(nodeSection))
+	require.False(t, rs[:len(rs)-1].fill(groupSection))
 	require.NotContains(t, summary(rs), "With")
 	rs[0].Settings = m.settings()
-	require.False(t, rs.fillPage())
+	require.False(t, rs.fill(nodeSection))
 	require.Contains(t, summary(rs), ` With -ours {"LogCacheBytes": 7} -gogc 400 -profiles and the defaults.`)
 }
 
