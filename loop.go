@@ -17,9 +17,10 @@ import (
 // loop is the [replica.Env] of a Node: the event loop, which turns the replica, and the goroutines that do
 // its work. It decides nothing.
 type loop struct {
-	node    *Node
-	epoch   time.Time // when the replica's clock was 0
-	runner  runner
+	node   *Node
+	epoch  time.Time // when the replica's clock was 0
+	runner runner
+
 	replica *replica.Replica // the node has these two as well, but a turn should not have to load it
 	home    home
 

@@ -2,7 +2,7 @@ package core
 
 import "slices"
 
-// Helpers that spare a command its allocations.
+// Helpers that spare a command its allocations and cache misses.
 
 // maxReused is the largest capacity of a slice that is kept for reuse.
 const maxReused = 1024

@@ -166,8 +166,9 @@
 // is removed after its sync. So an idle key pins no file.
 //
 // The live bytes are the bodies, labels and states, plus [RunOverhead] for each run and key. Cleaning starts
-// when the segments exceed twice the live bytes plus four segments, or when the volume is short of room. In
-// both cases half a segment must be dead. A segment that keeps nothing is removed at once. Each Append
+// when the segments exceed twice the live bytes plus four segments, when the volume is short of room, or
+// when the oldest segment keeps at most 1/64 of its size. In each case half a segment must be dead.
+// A segment that keeps nothing is removed at once. Each Append
 // relocates up to twice the size of its changes, plus 64 KiB. So under a writer that never pauses, and whose
 // batches are much smaller than a segment, all files stay below three times the live bytes plus eight
 // segments. When the live bytes shrink, the files follow as cleaning proceeds.

@@ -193,3 +193,16 @@ func TestSharedMergesOnlyWholeBodies(t *testing.T) {
 	requireShared(t, log, want, "after cleaning")
 	require.Len(t, log.index.keys[1].spans.all(), 2)
 }
+
+// A vote must not keep the log from reusing its files.
+func TestSharedCleansANearlyDeadSegmentEarly(t *testing.T) {
+	log := openShared(t, vfs.NewMemory(), inline(32<<10))
+	mustAppend(t, log, Change{Key: 1, Batch: Batch{State: []byte("vote")}})
+	for index := uint64(1); index < 200; index++ {
+		c := entryOf(2, index, 1<<10)
+		c.Compact = Position{index - 1, 1}
+		mustAppend(t, log, c)
+		require.LessOrEqual(t, log.Segments(), 2)
+	}
+	require.Equal(t, "vote", string(log.Contents(1).State))
+}
