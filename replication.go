@@ -56,35 +56,48 @@ func (n *Node) attempt(ctx context.Context, kind EntryKind, data []byte, timeout
 
 // propose is proposeOrForward without forwarding.
 func (n *Node) propose(ctx context.Context, kind EntryKind, data []byte) (Result, error) {
-	if ctx.Err() != nil {
-		return Result{}, replica.CancelledInQueue(ctx)
-	}
-	if common := n.replica.LastCommonKind(); kind > common {
-		return Result{}, fmt.Errorf("%w: %w: an entry of kind %d, and some member understands them up to kind %d: update all members first", ErrNotAccepted, ErrUnsupported, kind, common)
-	}
-	w := n.pool.Get().(*replica.Waiter)
-	w.Term, w.ContextDone = n.boundTerm(ctx), ctx.Done()
-	if err := n.replica.Inbox.EnqueueWait(ctx, kind, data, w); err != nil {
-		n.replica.Meters.Refused.Add(1)
-		_, _ = w.TakeOutcome() // forgets the batch of a large command, which was encoded even if the node has stopped
-		n.pool.Put(w)
+	w, err := n.enqueue(ctx, kind, data)
+	if err != nil {
 		return Result{}, err
 	}
 	if party := w.Party(); party != nil {
 		<-party
 	}
 	if !w.HasOutcome() {
-		select {
-		case <-w.Ready:
-		case <-w.ContextDone:
-			if err := w.Abandon(ctx); err != nil {
-				return Result{}, err
-			}
+		if err := awaitAlone(ctx, w); err != nil {
+			return Result{}, err
 		}
 	}
 	result, err := w.TakeOutcome()
 	n.pool.Put(w)
 	return Result(result), err
+}
+
+// enqueue leaves an entry for the loop, and returns the waiter that gets its outcome.
+func (n *Node) enqueue(ctx context.Context, kind EntryKind, data []byte) (*replica.Waiter, error) {
+	if ctx.Err() != nil {
+		return nil, replica.CancelledInQueue(ctx)
+	}
+	if common := n.replica.LastCommonKind(); kind > common {
+		return nil, fmt.Errorf("%w: %w: an entry of kind %d, and some member understands them up to kind %d: update all members first", ErrNotAccepted, ErrUnsupported, kind, common)
+	}
+	w := n.pool.Get().(*replica.Waiter)
+	w.Term, w.ContextDone = n.boundTerm(ctx), ctx.Done()
+	if err := n.replica.Inbox.EnqueueWait(ctx, kind, data, w); err != nil {
+		n.replica.Meters.Refused.Add(1)
+		return nil, err
+	}
+	return w, nil
+}
+
+// awaitAlone waits for the outcome of a command. It returns an error if ctx ends first.
+func awaitAlone(ctx context.Context, w *replica.Waiter) error {
+	select {
+	case <-w.Ready:
+		return nil
+	case <-ctx.Done():
+		return w.Abandon(ctx)
+	}
 }
 
 // ProposeAsync replicates a copy of command and does not wait for the outcome. The node calls done

@@ -102,9 +102,8 @@ func (w *Waiter) Complete(result proto.Result, err error) {
 // TakeOutcome returns the outcome, and makes the waiter ready for the next proposal.
 func (w *Waiter) TakeOutcome() (proto.Result, error) {
 	result, err := w.result, w.err
-	if w.heads.wake(); w.state.Load() == waitCompleted {
-		w.inbox.noteReturn()
-	}
+	w.heads.wake()
+	w.inbox.noteReturn()
 	*w = Waiter{inbox: w.inbox, Ready: w.Ready}
 	return result, err
 }
