@@ -132,6 +132,22 @@ func (d *Driver) cacheBytes() int {
 	return min(d.settings.LogCacheBytes, d.core.allowance.CacheBytes/unappliedCaches)
 }
 
+// busyCacheBytes is what a replica on a busy host keeps in memory although nobody lacks it, in case it becomes the leader.
+const busyCacheBytes = 256 << 10
+
+// evictNeedless drops entries that are applied, and that all followers have. Many groups would otherwise take turns through
+// the whole budget, and each new entry would land in memory that the processor has long forgotten.
+func (d *Driver) evictNeedless() {
+	c, needless := d.core, d.applied
+	if !c.allowance.IsBusy || c.log.cachedBytes <= busyCacheBytes {
+		return
+	}
+	for _, p := range c.peers {
+		needless = min(needless, p.match)
+	}
+	c.log.evictUpTo(needless, busyCacheBytes)
+}
+
 func (c *Core) inflightBytes() int {
 	return min(c.settings.MaxInflightBytes, cmp.Or(c.allowance.InflightBytes, c.settings.MaxInflightBytes))
 }

@@ -1,6 +1,7 @@
 package core
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -17,4 +18,21 @@ func TestLeaderOnABusyHostStepsDownWithoutAMajority(t *testing.T) {
 		d.Advance(r.now, nil, nil)
 	}
 	require.Equal(t, proto.Follower, d.core.role)
+}
+
+func TestLeaderOnABusyHostCachesOnlyWhatAFollowerLacks(t *testing.T) {
+	r := busyCluster(t)
+	d := r.node("a").driver
+	d.settings.LogCacheBytes = 1 << 30
+	d.Allow(Allowance{IsBusy: true, CacheBytes: 1 << 30})
+	r.hold("a", "c")
+	for range 4 {
+		r.propose("a", strings.Repeat("x", busyCacheBytes/2))
+		r.drain()
+	}
+	require.Equal(t, d.core.log.last(), d.applied)
+	require.Greater(t, d.core.log.cachedBytes, 2*busyCacheBytes)
+	r.release("a", "c")
+	r.drain()
+	require.LessOrEqual(t, d.core.log.cachedBytes, busyCacheBytes)
 }

@@ -285,6 +285,7 @@ func (d *Driver) Advance(now time.Duration, events []Event, batches []*CommandBa
 	}
 	d.schedule(now)
 	d.core.log.evict(d.cacheBytes(), d.applied)
+	d.evictNeedless()
 	d.work.SlowReads = d.reads.notifyAt == 0 && !d.WantsReads()
 	out := d.work
 	d.work = Work{}

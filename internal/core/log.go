@@ -232,11 +232,15 @@ func runWeight(r proto.EntryRun) int { return len(r.Body) + runBytes }
 // weigh a few times as much, because they are needed again soon. Entries that are not durable stay, because
 // they cannot be read back.
 func (l *raftLog) evict(maxBytes int, applied proto.Index) {
+	if l.evictUpTo(applied, maxBytes); l.cachedBytes/unappliedCaches > maxBytes {
+		l.evictUpTo(l.end, maxBytes*unappliedCaches)
+	}
+}
+
+// evictUpTo removes durable entries up to an index from memory, until the others weigh at most maxBytes.
+func (l *raftLog) evictUpTo(index proto.Index, maxBytes int) {
 	n := 0
-	for ; l.cachedBytes > maxBytes && n < len(l.runs) && l.runs[n].Last() <= l.durable; n++ {
-		if l.runs[n].Last() > applied && l.cachedBytes/unappliedCaches <= maxBytes {
-			break
-		}
+	for ; l.cachedBytes > maxBytes && n < len(l.runs) && l.runs[n].Last() <= min(index, l.durable); n++ {
 		l.cachedBytes -= runWeight(l.runs[n])
 		l.evicted += runWeight(l.runs[n])
 	}
