@@ -22,15 +22,16 @@ type journal struct {
 	catalog catalog
 
 	// Owned by the goroutine that appends.
-	position  int64    // in the last segment, where the next batch goes
-	next      uint64   // its number
-	previous  uint32   // the checksum of the one before
-	failed    error    // of an earlier call; prevents further writes
-	buffer    []byte   // head and records of a batch
-	pieces    [][]byte // of a batch
-	spare     chan spare
-	reserve   int64 // the size of the reserve at the end of the active segment
-	hasMarker bool  // the file markerName exists
+	position   int64    // in the last segment, where the next batch goes
+	next       uint64   // its number
+	previous   uint32   // the checksum of the one before
+	failed     error    // of an earlier call; prevents further writes
+	buffer     []byte   // head and records of a batch
+	pieces     [][]byte // of a batch
+	spare      chan spare
+	reserve    int64 // the size of the reserve at the end of the active segment
+	usualBatch int64 // a moving average of the sizes of batches; only a Shared keeps it
+	hasMarker  bool  // the file markerName exists
 
 	mu       sync.RWMutex // never held for I/O; also guards the catalog
 	segments []*segment   // oldest first; written by the goroutine that appends

@@ -95,3 +95,18 @@ func TestCrashWithPrewrite(t *testing.T) {
 	}
 	require.Greater(t, c.run(steps), 4)
 }
+
+func TestSharedPrewritesOnlyUnderALightLoad(t *testing.T) {
+	options := inline(8 << 20)
+	options.firstSegmentBytes, options.Prewrite = 8<<20, true
+	log, index := openShared(t, vfs.NewMemory(), options), uint64(0)
+	zerosAfter := func(size int) int64 {
+		for range 30 {
+			index++
+			mustAppend(t, log, entryOf(1, index, size))
+		}
+		return log.active().written - log.position
+	}
+	require.Zero(t, zerosAfter(2*heavyLoad))
+	require.Positive(t, zerosAfter(100))
+}

@@ -83,6 +83,7 @@ func (s *Shared) appendBatch(changes []Change, u usage, allowed allowance) (int,
 	if d.bytes > 0 || len(c.records) > 0 || c.first != 0 {
 		// The relocations come first, because they describe the index before the changes.
 		s.beginBatch()
+		s.usualBatch += (d.bytes - s.usualBatch) / 8
 		s.buffer = append(append(s.buffer, c.records...), d.records...)
 		if c.first != 0 {
 			s.buffer = appendFirstRecord(s.buffer, c.first)

@@ -73,6 +73,7 @@ var zeros [512 << 10]byte
 const (
 	minPrewrite = 64 << 10  // of zeros
 	largeBatch  = 256 << 10 // from here on zeros cost more than a faster sync saves, on disks with little bandwidth
+	heavyLoad   = 32 << 10  // and so they do in a shared log, from this average size on
 )
 
 // prewriteZeros returns the zeros to write after a batch that ends at end, so that later batches overwrite
@@ -82,7 +83,7 @@ func (j *journal) prewriteZeros(s *segment, end int64) []byte {
 		return nil
 	}
 	n := int64(0)
-	if j.options.Prewrite && end-j.position < largeBatch {
+	if j.options.Prewrite && end-j.position < largeBatch && j.usualBatch < heavyLoad {
 		n = min(max(end, minPrewrite), int64(len(zeros)), s.size-end)
 	}
 	s.written = end + n
