@@ -256,8 +256,9 @@ const (
 )
 
 // batchFor returns the batch for an entry of a size. A full body is not grown, because that would
-// copy it again and again. The next batch is twice as large instead, with room for a whole number
-// of such entries. After a large command a batch starts small, because another large command may
+// copy it again and again. The next batch is twice as large instead, or as large as the returning
+// callers need, with room for a whole number of such entries.
+// After a large command a batch starts small, because another large command may
 // close it soon. So may a command that is bound to another term. Called with mu held.
 func (q *Inbox) batchFor(size int, term proto.Term) *batch {
 	room, places := q.lastBytes+q.lastBytes/4, q.lastCount+q.lastCount/4
@@ -269,7 +270,8 @@ func (q *Inbox) batchFor(size int, term proto.Term) *batch {
 		case len(last.Body)+size <= cap(last.Body):
 			return last
 		default:
-			room, places = 2*cap(last.Body), 2*len(last.Proposals)
+			places = max(2*len(last.Proposals), 1+int(q.returning.Load()))
+			room = max(2*cap(last.Body), min(1+int(q.returning.Load()), maxGathered/size)*size)
 		}
 	}
 	b := &batch{arrived: q.scheduler.Now()}
