@@ -114,7 +114,12 @@ type pooledApplier struct {
 
 // Run carries out the task.
 func (a *pooledApplier) Run() (goesOn bool) {
-	defer a.loop.workers.Done()
+	defer func() {
+		if !goesOn { // the state machine has exited the goroutine, and a repair may still bring another disk
+			a.runs.Start(a)
+		}
+		a.loop.workers.Done()
+	}()
 	task := a.task
 	a.task = replica.ApplyTask{} // first, because the next one may come before Apply returns
 	a.loop.replica.Apply(task)

@@ -49,7 +49,7 @@ const (
 	Yielding                // like InTurn, and a worker that is woken for it lets other goroutines run first
 )
 
-// Start lets the task run, until its work returns false. Work that exits its goroutine only ends that run.
+// Start lets the task run, until its work returns false or does not return. Only then may Start be called again.
 func (t *Task) Start(w Work) {
 	t.Pool.mu.Lock()
 	t.work, t.isFree = w, true
@@ -112,21 +112,15 @@ func (p *Pool) addWorker() chan bool {
 
 // drain runs tasks until none is queued. It then makes its worker idle, or ends it.
 func (p *Pool) drain(calls chan bool) {
-	var running *Task
-	defer func() {
-		if running != nil { // it has exited the goroutine
-			running.Start(running.work)
-		}
-	}()
 	p.mu.Lock()
-	for p.isComing = false; p.first != nil; running = nil {
-		running = p.first
-		p.first, running.next, running.isDue = running.next, nil, false
+	for p.isComing = false; p.first != nil; {
+		t := p.first
+		p.first, t.next, t.isDue = t.next, nil, false
 		p.unlock(true)
-		goesOn := running.work.Run()
+		goesOn := t.work.Run()
 		p.mu.Lock()
-		running.isFree = goesOn
-		p.queueIfDue(running, InTurn)
+		t.isFree = goesOn
+		p.queueIfDue(t, InTurn)
 	}
 	if p.last = nil; p.isClosed || len(p.idle) == maxIdle {
 		close(calls)

@@ -75,7 +75,8 @@ func TestTaskRunsOnlyFromItsStartToItsEnd(t *testing.T) {
 	})
 }
 
-func TestTaskThatExitsItsGoroutineRunsAgain(t *testing.T) {
+// Its state may be half changed.
+func TestTaskThatDoesNotReturnRunsOnlyAfterAnotherStart(t *testing.T) {
 	withPool(t, func(t *testing.T, p *Pool) {
 		runs := 0
 		task := p.add(func() { runs++; runtime.Goexit() })
@@ -83,7 +84,10 @@ func TestTaskThatExitsItsGoroutineRunsAgain(t *testing.T) {
 			task.Wake(Next)
 			synctest.Wait()
 		}
-		require.Equal(t, 3, runs)
+		require.Equal(t, 1, runs)
+		task.Start(task.work)
+		synctest.Wait()
+		require.Equal(t, 2, runs)
 	})
 }
 
