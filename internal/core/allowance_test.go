@@ -9,15 +9,20 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// It skips its checks between two heartbeats, and omits some of those.
+// It skips its checks between two heartbeats, and calls about members may send those before they are due.
 func TestLeaderOnABusyHostStepsDownWithoutAMajority(t *testing.T) {
-	r, d := writingLeader(t)
-	d.Allow(Allowance{IsBusy: true})
-	s := d.core.settings
-	for end := r.now + s.ElectionTimeout + s.HeartbeatInterval; r.now <= end; r.now += s.HeartbeatInterval / 10 {
-		d.Advance(r.now, nil, nil)
+	for _, sendsEarly := range []bool{false, true} {
+		r, d := writingLeader(t)
+		d.Allow(Allowance{IsBusy: true})
+		s := d.core.settings
+		for end := r.now + s.ElectionTimeout + s.HeartbeatInterval; r.now <= end && d.core.role == proto.Leader; r.now += s.HeartbeatInterval / 10 {
+			if sendsEarly {
+				d.core.sendHeartbeats(r.now)
+			}
+			d.Advance(r.now, nil, nil)
+		}
+		require.Equal(t, proto.Follower, d.core.role)
 	}
-	require.Equal(t, proto.Follower, d.core.role)
 }
 
 func TestLeaderOnABusyHostCachesOnlyWhatAFollowerLacks(t *testing.T) {

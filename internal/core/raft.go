@@ -97,6 +97,7 @@ type leadership struct {
 	peers        []*progress   // the other members, and recently removed ones, sorted by ID
 	heartbeatDue time.Duration // when the next round to all peers starts
 	heartbeatAt  time.Duration // when the last one did
+	checkDue     time.Duration // until when a tick on a busy host may skip its checks
 	round        uint64        // counts rounds of heartbeats
 	readRound    uint64        // the last round that was started for reads
 	hedgeAt      time.Duration // when to ask the remaining voters; 0 if there is no need
@@ -264,10 +265,11 @@ func (c *Core) finish(now time.Duration) effects {
 func (c *Core) tick(now time.Duration) {
 	c.advanceFailover(now)
 	c.resumeLeading(now)
-	if c.role == proto.Leader && c.allowance.IsBusy && now < c.deadline() { // the checks below then wait for the next heartbeat
+	if c.role == proto.Leader && c.allowance.IsBusy && now < min(c.deadline(), c.checkDue) {
 		return
 	}
 	if c.role == proto.Leader {
+		c.checkDue = now + c.settings.HeartbeatInterval
 		c.checkQuorum(now)
 		c.checkDisk(now)
 	}
