@@ -112,7 +112,8 @@ func (h *hostedHome) configure(s *replica.Settings) {
 	}
 }
 
-// guard calls code of the application. A panic stops this replica, because the process serves other groups too.
+// guard calls code of the application. A panic is logged, and stops this replica unless it is between two disks.
+// It goes no further, because the process serves other groups too.
 func (h *hostedHome) guard(callee string, call func()) {
 	defer func() {
 		if p := recover(); p != nil {

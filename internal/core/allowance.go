@@ -132,10 +132,11 @@ func (d *Driver) cacheBytes() int {
 	return min(d.settings.LogCacheBytes, d.core.allowance.CacheBytes/unappliedCaches)
 }
 
-// busyCacheBytes is what a replica on a busy host keeps in memory although nobody lacks it, in case it becomes the leader.
-const busyCacheBytes = 256 << 10
+// busyCacheBytes is what a replica on a busy host keeps of needless entries, for followers that lag after an election.
+const busyCacheBytes = 512 << 10
 
-// evictNeedless drops entries that are applied, and that all followers have. Many groups would otherwise take turns through
+// evictNeedless drops entries that are applied, on a leader only if all followers have them.
+// Many groups would otherwise take turns through
 // the whole budget, and each new entry would land in memory that the processor has long forgotten.
 func (d *Driver) evictNeedless() {
 	c, needless := d.core, d.applied

@@ -20,7 +20,7 @@ import (
 )
 
 // applier passes committed commands to the state machine, and answers their proposers. In a Node it runs
-// on a separate goroutine.
+// beside the turns.
 type applier struct {
 	machine   MachineFuncs
 	sessions  *session.Table

@@ -153,8 +153,9 @@ func (r *Replica) Post(event core.Event) {
 	}
 }
 
-// IsCrowded reports whether commands or reads have lately come several at a time. The next turn then gets a
-// larger batch if other goroutines run first. For a lone caller that would only be a delay.
+// IsCrowded reports whether commands or reads have lately come several at a time, here or on the host.
+// The next turn then gets a larger batch if other goroutines run first.
+// For a lone caller that would only be a delay.
 func (r *Replica) IsCrowded() bool {
 	return r.crowd.isPresent || r.share != nil && r.share.IsBusy.Load()
 }

@@ -72,7 +72,7 @@ func (b *batch) seat(w *Waiter) {
 // NewWaiter returns a waiter, which may be used for one proposal after another.
 func (q *Inbox) NewWaiter() *Waiter { return &Waiter{inbox: q, Ready: make(chan struct{}, 1)} }
 
-// Party returns nil, or a channel that is closed at the latest when the outcome is there or the context has ended.
+// Party returns nil, or a channel that is closed when the wait of the party's head has ended, or a command in it has failed.
 func (w *Waiter) Party() <-chan struct{} {
 	if w.joined == nil {
 		return nil
