@@ -32,7 +32,7 @@ func (c *Core) checkInvariants() {
 	must(c.role == proto.Leader || len(c.peers) == 0 && c.round == 0 && c.handover == nil, "%s keeps what only a leader knows", c.role)
 	for _, p := range c.peers {
 		must(p.match < p.next && p.match <= last && p.next <= last+1, "peer %s: match %d < next %d, last %d", p.id, p.match, p.next, last)
-		if p.removed == c.isMember(p.id, nil) || !p.removed && p.disk != c.configuration.Disk(p.id) {
+		if p.removed == c.isMember(p.id, nil) || !p.removed && c.checkAnswer(p.id, p.disk) != nil { // receiveResponse relies on both
 			must(false, "peer %s: removed %v, disk %016x, in configuration %s", p.id, p.removed, p.disk, c.configuration)
 		}
 		bytes := 0
