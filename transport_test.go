@@ -86,6 +86,7 @@ func testClusterWith(t *testing.T, peers map[NodeID]string, newTransport func(No
 		config := NewConfig(id, peers[id], peers)
 		config.Storage = newStorage(id)
 		config.HeartbeatInterval, config.ElectionTimeout = 50*time.Millisecond, 600*time.Millisecond // no busy machine is so slow
+		config.DiskStallLimit = time.Minute                                                          // but its disk can be
 		machines[id] = new(countingMachine)
 		nodes[id] = runNode(t, config, machines[id], newTransport(id))
 	}
@@ -104,9 +105,15 @@ func testClusterWith(t *testing.T, peers map[NodeID]string, newTransport func(No
 			time.Sleep(5 * time.Millisecond)
 		}
 	}
+	awaitApplied := func(count int64) {
+		for id := range nodes {
+			require.Eventually(t, func() bool { return machines[id].applied.Load() == count }, 5*time.Second, time.Millisecond)
+		}
+	}
 	for i := range 20 {
 		propose(strings.Repeat("x", bytes+i))
 	}
+	awaitApplied(20) // or chance decides whether a message has entries of two terms
 	for id, n := range nodes {
 		if s := n.Status(); s.Role == Leader {
 			require.NoError(t, n.Stop(ctx))
@@ -117,9 +124,7 @@ func testClusterWith(t *testing.T, peers map[NodeID]string, newTransport func(No
 	for i := range 20 {
 		propose(strings.Repeat("y", bytes+i))
 	}
-	for id := range nodes {
-		require.Eventually(t, func() bool { return machines[id].applied.Load() == 40 }, 5*time.Second, time.Millisecond)
-	}
+	awaitApplied(40)
 	var sums []int64
 	for id, n := range nodes {
 		require.NoError(t, n.Stop(ctx))

@@ -69,6 +69,7 @@ func startCluster(t *testing.T, electionTimeout time.Duration) *testCluster {
 	for id, l := range listeners {
 		o := options{members: c.members, data: dir, segment: 4 << 20}
 		config := o.config(id)
+		config.DiskStallLimit = time.Minute // a busy disk must not change the leader
 		if id != "a" {
 			config.ElectionTimeout = electionTimeout
 		}

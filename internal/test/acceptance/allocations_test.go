@@ -14,7 +14,10 @@ import (
 // The counts are those of all three nodes, with TCP and logs on the disk.
 func TestAllocationsOfALoneCaller(t *testing.T) {
 	checkInvariants(t, false)
-	c := startLoopback(t, time.Second, func(*raft.Config) *counting { return new(counting) })
+	c := startLoopback(t, time.Second, func(config *raft.Config) *counting {
+		config.DiskStallLimit = time.Minute // a busy disk must not change the leader
+		return new(counting)
+	})
 	ctx, command := testenv.Context(t), make([]byte, 128)
 	leadership, err := c.node("a").WaitForLeader(ctx)
 	require.NoError(t, err)
