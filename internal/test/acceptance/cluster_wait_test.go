@@ -137,12 +137,12 @@ func (c *cluster) awaitOutcome(ended <-chan outcome) outcome {
 	}
 }
 
-// awaitVoters waits until all running nodes list exactly these voters.
+// awaitVoters waits until all running nodes list exactly these voters, and need no majority of earlier ones.
 func (c *cluster) awaitVoters(all string) {
 	c.t.Helper()
 	c.eventually(10*time.Minute, "all members to vote", func() bool {
 		for _, id := range c.running() {
-			if voters(c.status(id)) != all {
+			if s := c.status(id); voters(s) != all || s.Joint {
 				return false
 			}
 		}
