@@ -19,7 +19,7 @@ import (
 //
 // A new commit index is announced without entries when [commitNotice] allows it.
 func (c *Core) replicate(now time.Duration, p *progress) {
-	p.awaitsTransfer = false
+	p.awaitsTransfer, p.paced = false, false
 	if c.yieldStuckTransfer(now, p); p.disk == proto.AwaitedDisk {
 		return
 	}
@@ -30,7 +30,6 @@ func (c *Core) replicate(now time.Duration, p *progress) {
 		return
 	}
 	c.endTransfer(p) // it needs none
-	p.paced = false
 	for !p.otherDisk && !p.reading && now >= p.retryAt && c.windowHasRoom(p) {
 		var entries proto.Entries
 		switch {

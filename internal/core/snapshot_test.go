@@ -591,3 +591,21 @@ func TestSnapshotEndsWithItsReceiver(t *testing.T) {
 	require.Zero(t, store.SnapshotsOf(r.node("a")).OpenFiles())
 	require.Greater(t, r.core("a").deadline(), r.now)
 }
+
+// The leader compacts the entries that it was about to read for a follower, and its host allows no snapshot to be sent yet.
+func TestLeaderRestsWhileItMayNotSendASnapshot(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	r.isolate("c")
+	r.propose("a", "1", "2", "3", "4", "5")
+	r.pass(2 * electionTimeout)
+	r.takeSnapshot("a")
+	r.node("a").driver.Allow(Allowance{})
+	r.heal()
+	r.pass(electionTimeout)
+	p := r.core("a").peer("c")
+	require.True(t, p.awaitsTransfer)
+	p.paced = true
+	r.do("a")
+	require.Greater(t, r.core("a").deadline(), r.now)
+}
