@@ -41,6 +41,7 @@ type ensureState uint8
 
 const (
 	ensureStart              ensureState = iota
+	ensureLocating                       // whether the host reaches a newcomer at the wanted address
 	ensureAdding                         // a new member, or the new disk of a vacancy
 	ensureWatchingOldAddress             // waits for the known disk to be silent at the old address
 	ensureAskingNewAddress               // which disk is at the new address
@@ -64,7 +65,6 @@ func (p *ensureMember) Step(m *StepContext) Action {
 func (p *ensureMember) next(m *StepContext) Action {
 	id, err := p.member.ID, m.Result.Err
 	if elsewhere := p.checkSharedAddress(m); elsewhere != nil {
-		p.hasChanged = p.hasChanged || p.state == ensureAdding
 		return fail(elsewhere)
 	}
 	switch state := p.state; {
@@ -83,6 +83,8 @@ func (p *ensureMember) next(m *StepContext) Action {
 		*p.known = m.Configuration.Slot(id)
 	}
 	switch p.state {
+	case ensureLocating:
+		return p.plan(m)
 	case ensureWatchingOldAddress:
 		p.isAtAddress = true
 		return p.askForDisk(ensureAskingNewAddress, core.ForFirstAnswer)
@@ -110,19 +112,26 @@ func (p *ensureMember) next(m *StepContext) Action {
 	return Finish{}
 }
 
-// checkSharedAddress returns an error if the last action has shown that the host reaches the member elsewhere than at
-// its new address. The host stays there while calls succeed, so the member would not move. A node that has asked for this
-// call needs no check, because the consent names its disk.
-func (p *ensureMember) checkSharedAddress(m *StepContext) error {
-	if m.SharedAddress == nil || p.consent != nil {
-		return nil
+// otherAddress returns where the host calls the member instead of its new address, or "". The host stays there while
+// calls succeed, so the member would not move. A node that has asked for this call has none, because the consent names its disk.
+func (p *ensureMember) otherAddress(m *StepContext) (address string, hasAnswered bool) {
+	if m.SharedAddress == nil || p.consent != nil || p.member.Address == "" || p.member.Address == p.original.Address {
+		return "", false
 	}
-	address, hasAnswered := m.SharedAddress(p.member.ID)
+	if address, hasAnswered = m.SharedAddress(p.member.ID); address == p.member.Address {
+		return "", false
+	}
+	return address, hasAnswered
+}
+
+// checkSharedAddress returns an error if the last action has reached the member at that other address. It comes before
+// any change, because another attempt would find the new address in the log, and succeed.
+func (p *ensureMember) checkSharedAddress(m *StepContext) error {
+	address, hasAnswered := p.otherAddress(m)
 	switch err := m.Result.Err; {
-	case p.member.Address == "" || p.member.Address == p.original.Address:
-	case address == "" || address == p.member.Address:
+	case address == "":
 	case p.state == ensureWatchingOldAddress && errors.Is(err, proto.ErrMemberExists),
-		(p.state == ensureAskingNewAddress || p.state == ensureAdding) && err == nil && hasAnswered:
+		(p.state == ensureAskingNewAddress || p.state == ensureLocating) && err == nil && hasAnswered:
 		return fmt.Errorf("%w: %s still answers at %s, and host %s has one address for it in all groups: stop it before it moves to %s",
 			proto.ErrOtherDisk, p.member.ID, address, m.Self.ID, p.member.Address)
 	}
@@ -160,7 +169,9 @@ func (p *ensureMember) plan(m *StepContext) Action {
 		return fail(err)
 	}
 	p.isAtAddress = s.ID == m.Self.ID || wanted.Address == s.Address
-	switch {
+	switch other, _ := p.otherAddress(m); {
+	case !s.IsMember() && other != "" && p.state != ensureLocating:
+		return p.askForDisk(ensureLocating, core.ForDisk)
 	case !s.IsMember():
 		e := core.Addition(m.Configuration, wanted, m.Self.ID, m.Self.Address)
 		p.state, e.Expected = ensureAdding, m.Configuration.Index
@@ -182,6 +193,7 @@ func (p *ensureMember) watch(state ensureState) Action {
 func (p *ensureMember) askForDisk(state ensureState, purpose core.DiskQueryPurpose) Action {
 	p.state = state
 	member := proto.MergeMember(p.original.Member, p.member)
+	member.ID = p.member.ID // a newcomer has no slot
 	return AskDriver{Event: func(done core.Done) core.Event {
 		return core.DiskRequested{Member: member, Purpose: purpose, Done: done}
 	}}

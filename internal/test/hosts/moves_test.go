@@ -28,10 +28,13 @@ func TestEnsureMemberFailsWhileTheOldHostAnswers(t *testing.T) {
 				}
 				prepare(f)
 				leader, moved := f.node("a", 1), raft.Member{ID: "c", Address: addressOf("d")}
+				before := leader.Status().Members
 				for range 2 {
 					err := leader.EnsureMember(f.context(), moved)
 					require.ErrorIs(t, err, raft.ErrOtherDisk)
 					require.ErrorContains(t, err, "still answers at "+addressOf("c"))
+					require.NotErrorIs(t, err, raft.ErrOutcomeUnknown)
+					require.Equal(t, before, leader.Status().Members)
 				}
 				f.stop("c")
 				require.NoError(t, leader.EnsureMember(f.context(), moved))
