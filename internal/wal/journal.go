@@ -30,6 +30,7 @@ type journal struct {
 	pieces     [][]byte // of a batch
 	spare      chan spare
 	reserve    int64 // the size of the reserve at the end of the active segment
+	elections  int64 // what a Shared adds to it for its keys
 	usualBatch int64 // a moving average of the sizes of batches; only a Shared keeps it
 	hasMarker  bool  // the file markerName exists
 

@@ -42,7 +42,7 @@ func (j *journal) createMarker() error {
 // makeRoom switches to a new segment unless size bytes fit into the active one. The next file is chosen
 // once the active one is half full, because a file to recycle may have become free by then.
 func (j *journal) makeRoom(size int64) error {
-	if old, end := j.active(), j.position; end+size+sealBytes+j.reserve > old.size {
+	if old, end := j.active(), j.position; end+size+sealBytes+j.reserve+j.elections > old.size {
 		if err := old.checkName(); err != nil {
 			return err
 		}
@@ -76,7 +76,7 @@ func (s *segment) checkName() error {
 func (j *journal) addSegment(number uint64, room int64) error {
 	h := header{number: number, salt: j.options.Random(), firstBatch: j.next, previous: j.previous, base: j.catalog.base()}
 	defer j.spareBytes.Store(0)
-	spare, err := j.claimSpare(number, h.length()+room+sealBytes+j.reserve)
+	spare, err := j.claimSpare(number, h.length()+room+sealBytes+j.reserve+j.elections)
 	if err != nil {
 		return j.refusal(err)
 	}

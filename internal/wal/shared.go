@@ -26,6 +26,8 @@ type Shared struct {
 	// promised is how many bytes of entries the allocated files take, however short the volume becomes.
 	promised atomic.Int64
 
+	maxReserve int64 // with the room for elections; 0 on a volume of unknown size
+
 	// Owned by the goroutine that appends.
 	draft   draft
 	cleaner cleaner
@@ -43,6 +45,9 @@ func OpenShared(fs vfs.FS, dir string, options Options) (*Shared, error) {
 		return nil, err
 	}
 	s.promised.Store(s.reserve) // after a restart each leader needs an entry
+	if s.reserve > 0 {
+		s.maxReserve = s.SegmentLimit(s.space()) / 4
+	}
 	if !options.ReadOnly {
 		s.removeCleaned()
 	}

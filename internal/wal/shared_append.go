@@ -37,6 +37,8 @@ type draft struct {
 	bytes   int64           // of records and bodies
 	newKeys map[uint64]bool // the keys in it that the index lacks
 
+	hasCommands bool // entries that are not vital
+
 	prepared records  // of one change
 	runs     []keyRun // of one change
 }
@@ -55,6 +57,7 @@ func (s *Shared) Append(changes []Change) error {
 	s.stalled = false
 	for {
 		u := s.measure()
+		s.elections = u.elections
 		n, err := s.appendBatch(changes, u, u.withNewFile())
 		if errors.Is(err, ErrNoRoom) {
 			s.stalled = len(changes) == 0
@@ -92,7 +95,7 @@ func (s *Shared) appendBatch(changes []Change, u usage, allowed allowance) (int,
 		if err := s.writeAndApply(); err != nil {
 			return 0, err
 		}
-		if len(d.bodies) > 0 {
+		if d.hasCommands {
 			s.promised.Add(-u.promiseUsedBy(framingBytes + d.bytes))
 		}
 	}
@@ -138,7 +141,7 @@ func (s *Shared) SetOwner(owner []byte) error {
 // fill starts a draft with as many changes as fit a batch, and returns their number. It sets their Err.
 func (d *draft) fill(x *sharedIndex, changes []Change, allowed allowance) int {
 	d.number++
-	d.records, d.bodies, d.bytes = d.records[:0], d.bodies[:0], 0
+	d.records, d.bodies, d.bytes, d.hasCommands = d.records[:0], d.bodies[:0], 0, false
 	clear(d.newKeys)
 	for i := range changes {
 		c := &changes[i]
@@ -150,7 +153,8 @@ func (d *draft) fill(x *sharedIndex, changes []Change, allowed allowance) int {
 		if d.bytes > 0 && (len(d.records)+r.size() > maxDraftRecords || d.bytes+bytes > maxDraftBytes) {
 			return i
 		}
-		if total := framingBytes + d.bytes + bytes; total > allowed.all || len(r.runs) > 0 && !c.IsVital && total > allowed.entries {
+		hasCommands := len(r.runs) > 0 && !c.IsVital
+		if total := framingBytes + d.bytes + bytes; total > allowed.all || hasCommands && total > allowed.entries {
 			c.Err = ErrNoRoom
 			continue
 		}
@@ -163,7 +167,7 @@ func (d *draft) fill(x *sharedIndex, changes []Change, allowed allowance) int {
 		for _, run := range c.Runs {
 			d.bodies = append(d.bodies, run.Body)
 		}
-		d.bytes += bytes
+		d.bytes, d.hasCommands = d.bytes+bytes, d.hasCommands || hasCommands
 	}
 	return len(changes)
 }

@@ -141,7 +141,7 @@ func (u usage) cleaningBudget(changes int64) int64 {
 		owed, step = 0, max(step, owed) // a large batch would need a large file
 	}
 	budget := owed + min(step, u.segment/4)
-	if fits := u.left - u.reserve - changes - framingBytes; fits > owed {
+	if fits := u.left - u.reserve - u.elections - changes - framingBytes; fits > owed {
 		return min(budget, fits) // so that the segment gets full
 	}
 	return budget

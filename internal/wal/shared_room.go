@@ -12,6 +12,7 @@ import (
 //
 // Another program may take the free space at any moment. A caller has accepted entries on the word of MeasureRoom by
 // then, and needs the reserve to elect leaders. So the room that MeasureRoom has reported as secured stays open to entries.
+// The reserve grows with the keys, because each has an election of its own.
 
 // usage describes the files and the room of a Shared, in bytes.
 type usage struct {
@@ -24,6 +25,7 @@ type usage struct {
 
 	left      int64 // in the active segment
 	reserve   int64 // the part of left that is used only if no further file can be had
+	elections int64 // a further such part, only for states and vital entries
 	available int64 // left, the spares, and the whole files that the volume has room for
 	awaited   int64 // a spare that is being made, which available may lack
 	promised  int64 // see Shared.promised
@@ -32,6 +34,14 @@ type usage struct {
 // vitalSegments is the room for changes without entries. They may fill one segment before cleaning can
 // see that it is dead, and another while cleaning works its way there.
 const vitalSegments = 2
+
+// electionBytes is the room for a key's vote and for the first entry of its leader, each in a batch of its own.
+const electionBytes = 1 << 10
+
+// electionRoom returns what the keys need beyond half of the reserve. Both together take a quarter of a segment at most.
+func (s *Shared) electionRoom() int64 {
+	return max(0, min(int64(len(s.index.order))*electionBytes-s.reserve/2, s.maxReserve-s.reserve))
+}
 
 // unlimited is the room on a volume of unknown size. Small multiples of it do not overflow.
 const unlimited = math.MaxInt64 / 8
@@ -53,13 +63,16 @@ func (s *Shared) usage() (u usage, isRemoving bool) {
 	s.mu.RLock()
 	x, active, spare := &s.index, s.active(), s.spareBytes.Load()
 	u = usage{live: x.entryBytes + x.keyBytes, left: active.size - active.filled - sealBytes, reserve: s.reserve, promised: s.promised.Load()}
+	u.elections = s.electionRoom()
 	for _, segment := range x.segments {
 		u.files += segment.size
 		u.dead += segment.dead
 		u.largest = max(u.largest, segment.kept)
 		if segment.segment != active {
 			// A body is never split, so the end of a segment may stay unused for up to its length.
-			u.loosening += min(segment.longest, segment.kept) - max(0, segment.size-segment.filled-s.reserve)
+			// The reserve may also have grown since the segment was filled.
+			unused := max(0, segment.size-segment.filled-s.reserve) - u.elections
+			u.loosening += min(segment.longest, segment.kept) - max(-segment.kept/3, unused)
 		}
 	}
 	u.dead -= x.active().dead
@@ -115,10 +128,13 @@ type allowance struct {
 
 // withNewFile returns the allowance of a batch that may begin a segment.
 func (u usage) withNewFile() allowance {
-	return allowance{entries: max(u.entryRoom(), u.promised), all: maxBatchBytes}
+	return allowance{entries: max(u.entryRoom(), u.promisedOf(u.available)), all: maxBatchBytes}
 }
 
-// promiseUsedBy returns how much of the promised room a batch with entries takes. The reserve is last.
+// promisedOf returns how much of some room is promised to entries. Cleaning may have used a part since the promise.
+func (u usage) promisedOf(room int64) int64 { return min(u.promised, room-u.elections-u.reserve/2) }
+
+// promiseUsedBy returns how much of the promised room a batch with commands takes. The reserve is last.
 func (u usage) promiseUsedBy(batch int64) int64 {
 	if batch <= u.entryRoom() {
 		return min(batch, max(0, u.promised-u.reserve))
@@ -128,7 +144,7 @@ func (u usage) promiseUsedBy(batch int64) int64 {
 
 // withoutNewFile returns the allowance of a batch that must fit the active segment.
 func (u usage) withoutNewFile() allowance {
-	entries := max(min(u.entryRoom(), u.left-u.reserve), min(u.promised, u.left-u.reserve/2))
+	entries := max(min(u.entryRoom(), u.left-u.elections-u.reserve), u.promisedOf(u.left))
 	return allowance{entries: entries, all: u.left, cramped: true}
 }
 
@@ -146,6 +162,7 @@ func (s *Shared) MeasureRoom(release bool) Room {
 	if r.IsKnown() {
 		u, _ := s.usage()
 		r.Entries, r.Dead = u.entryRoom(), u.dead
+		r.Secured = max(r.Secured-u.elections, min(r.Secured, r.Reserve))
 		if r.Entries > 0 {
 			u.promised = s.promised.Add(max(0, min(r.Secured, r.Entries+r.Reserve)-u.promised))
 		}

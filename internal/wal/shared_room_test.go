@@ -43,6 +43,13 @@ func (f *filler) append(c Change) bool {
 	return s.changes[0].Err == nil
 }
 
+// beginTerm reports whether the first entry of a leader found room.
+func (f *filler) beginTerm(key uint64) bool {
+	c := entryOf(key, f.want.key(key).last().Index+1, 10)
+	c.IsVital = true
+	return f.append(c)
+}
+
 // fill appends entries to the keys from first on, until they are refused although nothing is left to clean.
 // It returns their bytes.
 func (f *filler) fill(first, keys uint64) (bytes int64) {
@@ -137,7 +144,7 @@ func TestSharedKeepsTheRoomThatItHasSecured(t *testing.T) {
 	require.Equal(t, room.Secured, f.log.MeasureRoom(false).Secured)
 	require.True(t, f.append(entryOf(0, 1, int(room.Secured-room.Reserve)-200)))
 	for key := range uint64(3) {
-		require.True(t, f.append(entryOf(key+1, 1, 10)), "the first entry of a term uses the reserve")
+		require.True(t, f.beginTerm(key+1), "the first entry of a term uses the reserve")
 		f.restart()
 	}
 	f.fill(0, 2)
@@ -169,4 +176,27 @@ func TestSharedWithoutNewFiles(t *testing.T) {
 	f.disk.Inject(nil)
 	require.Greater(t, f.fill(0, 2), int64(100<<10))
 	f.restart()
+}
+
+// Wherever in its file the log is when another program fills the volume.
+func TestReserveOfASharedLogTakesAnElectionOfEachKey(t *testing.T) {
+	const keys, entryBytes = 24, 2 << 10
+	for entries := range uint64(40) {
+		f := newFiller(t, 0, 2<<20, entryBytes)
+		vote := func(key uint64, term byte) bool {
+			return f.append(Change{Key: key, Batch: Batch{State: append(make([]byte, 200), term)}})
+		}
+		for key := range uint64(keys) {
+			require.True(t, vote(key, 1))
+		}
+		for i := range entries {
+			require.True(t, f.append(entryOf(0, i+1, entryBytes)))
+		}
+		f.log.MeasureRoom(false)
+		require.NoError(t, f.disk.Put("other", make([]byte, f.disk.Space("").Free)))
+		f.fill(0, 1)
+		for key := range uint64(keys) {
+			require.True(t, vote(key, 2) && f.beginTerm(key), "key %d, after %d entries", key, entries)
+		}
+	}
 }
