@@ -18,6 +18,8 @@ type Allowance struct {
 	SnapshotRate  int
 
 	OthersRoom int64 // the sum of the other replicas' Demand.Room
+	LogBytes   int64 // of all replicas, with the entries that are not written yet
+	LogCeiling int64 // how far this replica's commands may raise that; 0: no limit
 
 	MayWrite, MaySend bool // one snapshot
 
@@ -32,7 +34,8 @@ type Demand struct {
 	ProposedBytes int // of a leader's commands that are not yet both applied and on its own disk
 	ReceivedBytes int // of a follower's entries that are not on its disk yet
 
-	Room int64 // of the volume, which the entries that it has accepted will still take: in the log, and in its next snapshot
+	Room      int64 // of the volume, which the entries that it has accepted will still take: in the log, and in its next snapshot
+	Unwritten int64 // the part for the log
 
 	IsFeeding     bool // it sends a snapshot, or entries that it reads from the disk
 	Writes, Sends bool // a snapshot, or would with an allowance
@@ -47,6 +50,8 @@ func (d *Driver) Allow(a Allowance) {
 		d.admission.granted = min(d.admission.granted, max(0, c.room.commands))
 	}
 	c.allowance, c.isHosted = a, true
+	c.room.allLogs, c.room.ceiling, c.room.isExempt = a.LogBytes, a.LogCeiling, !d.isBoundByLogShare()
+	d.admission.granted = min(d.admission.granted, c.room.belowCeiling())
 }
 
 // Demand returns what the last step has left in use or waiting.
@@ -55,9 +60,9 @@ func (d *Driver) Demand(now time.Duration) Demand {
 	demand := Demand{CachedBytes: c.log.cachedBytes, ProposedBytes: d.unfinishedBytes}
 	demand.Writes = c.allowance.MayWrite && (p.capturing || p.writing) || d.awaitsTurnToWrite(now)
 	demand.WritesLater = d.isApplierStuck(now) && d.needsCapture(now)
-	unwritten := c.log.bytesAfter(c.log.durable)
-	if demand.Room = unwritten + d.budget.growth + int64(c.log.grown-d.budget.grown); c.role != proto.Leader {
-		demand.ReceivedBytes = int(unwritten)
+	demand.Unwritten = c.log.bytesAfter(c.log.durable)
+	if demand.Room = demand.Unwritten + d.budget.growth + int64(c.log.grown-d.budget.grown); c.role != proto.Leader {
+		demand.ReceivedBytes = int(demand.Unwritten)
 	}
 	for _, p := range c.peers {
 		demand.Sends = demand.Sends || p.transfer != nil || p.awaitsTransfer
@@ -165,10 +170,14 @@ func (d *Driver) logShare() proto.LogShare {
 }
 
 // exceedsLogShare reports whether the replica must take no further commands until it has compacted its log. One that
-// is writing a snapshot goes further, because a large state takes long. One that could compact nothing goes on, because it
-// might wait for ever. An overdrawn log stays so until a measurement shows otherwise, because a compaction may free little.
+// is writing a snapshot goes further, because a large state takes long. An overdrawn log stays so until a measurement
+// shows otherwise, because a compaction may free little.
 func (d *Driver) exceedsLogShare() bool {
-	c := d.core
-	isFull := d.budget.disk.Share.IsOverdrawn || d.logShare().IsFull && !d.compaction.writing
-	return isFull && d.couldCompact() && !c.configuration.Restore.IsUnderWay()
+	isFull := d.budget.disk.Share.IsOverdrawn || d.logShare().IsFull && !d.compaction.writing || d.core.room.isAtCeiling()
+	return isFull && d.isBoundByLogShare()
+}
+
+// isBoundByLogShare is false for a replica that could compact nothing, because it might wait for ever.
+func (d *Driver) isBoundByLogShare() bool {
+	return d.couldCompact() && !d.core.configuration.Restore.IsUnderWay()
 }

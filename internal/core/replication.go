@@ -178,6 +178,7 @@ func (c *Core) handleAppendEntries(now time.Duration, r *proto.AppendEntries, re
 	if !isSame { // the founding that this node knows was abandoned, so equal terms prove nothing
 		fresh = proto.EntriesFrom(entries, FoundingIndex+1, math.MaxInt)
 	}
+	c.limitCatchUp(fresh, r.LeaderCommit)
 	taken := c.fitting(fresh)
 	lacksRoom := taken.Len() < fresh.Len()
 	if lacksRoom {

@@ -2,6 +2,7 @@ package core
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -19,6 +20,9 @@ type room struct {
 	physical  int64 // what the log can write, without its reserve
 	reserve   int64
 	spent     int64 // what the last measurement that was asked for may not include
+
+	allLogs, ceiling int64 // what the logs of a host keep together, and how far this one may raise that; 0: no limit
+	isExempt         bool  // from that ceiling
 
 	wanted      int64 // the size of what did not fit, until something is appended
 	isFull      bool  // by the last measurement, it had no room for that
@@ -56,11 +60,21 @@ func (r *room) stated() uint64 {
 	return uint64(max(1, r.commands))
 }
 
+// belowCeiling returns how many bytes of commands the log of a host still takes.
+func (r *room) belowCeiling() int64 {
+	if r.ceiling == 0 || r.isExempt {
+		return math.MaxInt64
+	}
+	return max(0, r.ceiling-r.allLogs)
+}
+
+func (r *room) isAtCeiling() bool { return r.belowCeiling() < max(1, r.wanted) }
+
 // spend records that the log has grown.
 func (r *room) spend(bytes int64) {
 	if r.isLimited {
 		r.shrink(bytes)
-		r.spent, r.wanted = r.spent+bytes, 0
+		r.spent, r.allLogs, r.wanted = r.spent+bytes, r.allLogs+bytes, 0
 	}
 }
 
@@ -70,6 +84,15 @@ func (r *room) shrink(bytes int64) {
 	r.commands, r.physical = r.commands-bytes, r.physical-bytes
 }
 
+// limitCatchUp ends a follower's exemption from the ceiling after one committed entry, because it can compact that.
+func (c *Core) limitCatchUp(entries proto.Entries, leaderCommit proto.Index) {
+	r := &c.room
+	if r.isExempt && r.ceiling > 0 && entries.Len() > 0 && entries.First() <= leaderCommit && !c.configuration.Restore.IsUnderWay() {
+		first := logBytes(proto.EntriesUpTo(entries, entries.First())) + entryOverhead
+		r.isExempt, r.ceiling = false, max(r.ceiling, r.allLogs+first)
+	}
+}
+
 // fitting returns as many of a leader's entries as this follower has room for, and spends that room. No-ops
 // and configurations may use half of the reserve, so that a full cluster can elect a leader and serve reads.
 func (c *Core) fitting(entries proto.Entries) proto.Entries {
@@ -77,7 +100,7 @@ func (c *Core) fitting(entries proto.Entries) proto.Entries {
 	if !r.isLimited || len(proto.RunsOf(entries)) == 0 {
 		return entries
 	}
-	limit := min(r.physical, max(0, r.commands)+r.overdraft)
+	limit := min(r.physical, max(0, r.commands)+r.overdraft, r.belowCeiling())
 	if bytes := logBytes(entries); bytes <= limit {
 		r.spend(bytes)
 		return entries

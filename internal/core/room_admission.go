@@ -71,7 +71,7 @@ func (d *Driver) commandRoom(now time.Duration) int64 {
 	case c.room.isExhausted, c.role == proto.Leader && !c.majorityHasRoom(now, true):
 		return 0
 	case c.room.isLimited:
-		return max(0, c.room.commands)
+		return min(max(0, c.room.commands), c.room.belowCeiling())
 	default:
 		return math.MaxInt64
 	}
@@ -121,7 +121,7 @@ func (d *Driver) advanceAdmission(now time.Duration) {
 	if progress := c.commitIndex + c.log.compacted.Index; !wasBlocked || progress != a.progress {
 		a.blockedAt, a.progress = now, progress
 	}
-	if c.room.isLimited && a.next > c.room.commands {
+	if c.room.isLimited && a.next > min(c.room.commands, c.room.belowCeiling()) {
 		c.room.wanted = a.next
 	}
 	wait := timeout / 2

@@ -293,7 +293,7 @@ func (d *Driver) advanceRoom(now time.Duration) {
 
 func (d *Driver) lacksRoom() bool {
 	r := &d.core.room
-	return r.isFull || r.wanted > r.commands || d.budget.unsaved != nil
+	return r.isFull || r.wanted > r.commands || r.isAtCeiling() || d.budget.unsaved != nil
 }
 
 // roomDeadline returns when a measurement is due that no heartbeat comes soon enough for, or 0.

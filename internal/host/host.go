@@ -74,6 +74,7 @@ func Open(settings Settings, env Env) (*Host, error) {
 		tenants: map[proto.GroupID]*Tenant{}, refusals: map[proto.GroupID]error{},
 	}
 	h.writer.init()
+	h.publishLogBytes()
 	h.book.peers = map[proto.NodeID]*peerAddresses{}
 	if err := h.load(); err != nil {
 		return nil, errors.Join(store.DiskError(err), log.Abandon())

@@ -9,6 +9,9 @@ import (
 // early. A log that is not compacted may take half of what the others have left, and then gets no further commands.
 // While its snapshot is being written it may take three quarters.
 //
+// Many logs may reach their parts between two measurements. So each turn also compares their sum with a ceiling. That leaves
+// room for shorter logs, and for those that have nothing to compact.
+//
 // The longest logs are also compacted while the volume is short. A replica cannot see that from its own entries.
 
 // MeasureLog returns the room of the shared log, and the group's part of it. With release the log first removes its
@@ -36,10 +39,28 @@ func (t *Tenant) logShare(isVolumeShort bool) proto.LogShare {
 	free := max(0, limit-all)
 	share := proto.LogShare{Step: max(1, free/4/groups), IsFull: own > max(free, limit/16/groups)}
 	share.IsOverdrawn = share.IsFull && own > 3*free
-	share.IsLong = share.IsFull || own+all > limit/4*3 && own > min(all/groups-1, free/2) && own > limit/32/groups
+	share.IsLong = share.IsFull || own+all > limit/4*3 && own > min(all/groups-1, free/8) && own > limit/32/groups
 	share.IsLong = share.IsLong || isVolumeShort && own > all/groups/2
 	if share.IsLong {
 		share.Compacted = proto.Index(h.log.Contents(t.key()).Compacted.Index)
 	}
 	return share
+}
+
+// logCeiling returns how far the group's commands may raise the sum of all logs.
+func (t *Tenant) logCeiling(all, ownUnwritten int64) int64 {
+	limit := int64(t.host.settings.LogBytes)
+	lowest := limit - limit/8
+	if all < limit/4*3 { // most turns need no lock
+		return lowest
+	}
+	own := t.LogBytes() + ownUnwritten
+	short := limit / 16 / int64(max(1, t.host.Groups())) // any log may be this long
+	return max(lowest, limit-limit/16-2*own, all+short-own)
+}
+
+// publishLogBytes tells the replicas how much the log keeps.
+func (h *Host) publishLogBytes() {
+	_, all := h.log.LiveBytes(0)
+	h.Budgets.LogBytes.Store(all)
 }

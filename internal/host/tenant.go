@@ -107,7 +107,7 @@ func (t *Tenant) Directory() replica.Directory { return t.directory }
 // been a member needs neither setting, and drops them unless its start was asked for. Otherwise a replica that
 // was removed would ask to be added again whenever its host starts.
 func (t *Tenant) Configure(s *replica.Settings) {
-	s.Budgets, s.Procedures.SharedAddress = t.host.Budgets, t.sharedAddress
+	s.Budgets, s.LogCeiling, s.Procedures.SharedAddress = t.host.Budgets, t.logCeiling, t.sharedAddress
 	s.Core.Group, s.Procedures.Group = t.Group, t.Group
 	s.Core.NeverFounds, s.Procedures.ReplacesLostDisk = t.label.exists, t.label.replacesLostDisk
 	if t.isSettled() {

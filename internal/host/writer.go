@@ -147,6 +147,7 @@ func (h *Host) writeOnce() bool {
 			h.env.Fail(w.closed) // first, so that no replica takes this for damage of its own
 		}
 		w.syncs.Time(h.env.Now()-began, 1)
+		h.publishLogBytes()
 	}
 	h.noteSaves(len(w.taken))
 	for i, s := range w.taken {

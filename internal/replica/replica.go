@@ -80,6 +80,9 @@ type Settings struct {
 	MaxBatchBytes   int       // of the commands that gather in the inbox
 	Epoch           time.Time // when the clock of the env was 0, for Status
 	Budgets         *Budgets  // nil without a host
+
+	// LogCeiling is set with Budgets. It returns [core.Allowance.LogCeiling].
+	LogCeiling func(all, ownUnwritten int64) int64
 }
 
 type replicaState uint8

@@ -17,7 +17,9 @@ type Budgets struct {
 	Received  budget.Pool // a leader's entries, until they are on this disk
 	Caches    budget.Pool // the ends of the logs
 
-	room atomic.Int64 // the sum of [core.Demand.Room]
+	room      atomic.Int64 // the sum of [core.Demand.Room]
+	unwritten atomic.Int64 // the sum of [core.Demand.Unwritten]
+	LogBytes  atomic.Int64 // what the logs keep, after the last write
 
 	Writes, Sends, Receives budget.Slots // of snapshots
 
@@ -46,12 +48,12 @@ func (b *Budgets) MemoryBytes() int64 {
 // share is what the turns of a replica hold of the budgets. The inbox holds the rest.
 type share struct {
 	*Budgets
-	cache                budget.Loan
-	write, send, receive budget.Claim
-	ownRoom              int64
-	isFeeding            bool
-	writesLater          bool          // see [core.Demand]
-	lastChunk            time.Duration // when it arrived
+	cache                 budget.Loan
+	write, send, receive  budget.Claim
+	ownRoom, ownUnwritten int64
+	isFeeding             bool
+	writesLater           bool          // see [core.Demand]
+	lastChunk             time.Duration // when it arrived
 
 	// When the snapshot that has the slot began or last grew, and how much all snapshots had written then.
 	writeMovedAt time.Duration
@@ -72,16 +74,20 @@ func newShare(b *Budgets, wake func()) *share {
 }
 
 // allowance returns what the next step may use.
-func (s *share) allowance() core.Allowance {
+func (r *Replica) allowance() core.Allowance {
+	s := r.share
 	if s.writesLater { // this step may be the only one between two long tasks
 		s.write.Try()
 	}
+	logBytes := s.unwritten.Load() + s.LogBytes.Load() // in this order, so that no write slips between them
 	feeding := max(1, s.feeding.Load())
 	return core.Allowance{
 		CacheBytes:    s.cache.Limit(),
 		InflightBytes: int(max(1, s.Received.Size/4/feeding)), // well within what a host like this one takes
 		SnapshotRate:  max(1, s.snapshotRate/int(feeding)),
 		OthersRoom:    s.room.Load() - s.ownRoom,
+		LogBytes:      logBytes,
+		LogCeiling:    r.settings.LogCeiling(logBytes, s.ownUnwritten),
 		MayWrite:      s.write.IsHeld(), MaySend: s.send.IsHeld(), IsBusy: s.IsBusy.Load(),
 	}
 }
@@ -89,16 +95,22 @@ func (s *share) allowance() core.Allowance {
 // hold borrows what a replica demands, and returns the rest.
 func (s *share) hold(demand core.Demand) {
 	s.cache.Set(demand.CachedBytes)
-	if demand.Room != s.ownRoom {
-		s.room.Add(demand.Room - s.ownRoom)
-		s.ownRoom = demand.Room
-	}
+	setPart(&s.room, &s.ownRoom, demand.Room)
+	setPart(&s.unwritten, &s.ownUnwritten, demand.Unwritten)
 	s.write.Want(demand.Writes)
 	s.send.Want(demand.Sends)
 	s.writesLater = demand.WritesLater
 	if demand.IsFeeding != s.isFeeding {
 		s.isFeeding = demand.IsFeeding
 		s.feeding.Add(2*int64(proto.BoolToUint(s.isFeeding)) - 1)
+	}
+}
+
+// setPart changes one part of a sum.
+func setPart(sum *atomic.Int64, part *int64, value int64) {
+	if value != *part {
+		sum.Add(value - *part)
+		*part = value
 	}
 }
 

@@ -31,7 +31,7 @@ func (r *Replica) Turn() (alarm time.Duration, err error) {
 		d.Tune(*t)
 	}
 	if r.share != nil {
-		d.Allow(r.share.allowance())
+		d.Allow(r.allowance())
 	}
 	in := r.Inbox.dequeueWithin(r.spare, d.ProposalRoom(), d.DiskRoom(), d.WantsReads())
 	now := r.env.Now() // after dequeue, so that no event is later than the time at which it is handled

@@ -278,6 +278,46 @@ func TestHeapAndDiskStayWithinTheBudgets(t *testing.T) {
 	})
 }
 
+// All logs reach their parts at the same moment, and each has commands under way.
+func TestLogsStayWithinTheBudgetWhileSnapshotsLag(t *testing.T) {
+	const groups, callers, commandBytes, logBytes = 32, 4, 4 << 10, 4 << 20
+	for _, slow := range [][]raft.NodeID{abc, {"c"}} {
+		o := options{
+			configure: func(c *raft.HostConfig) { c.MemoryBytes, c.LogBytes, c.SegmentBytes = logBytes/2, logBytes, 1<<20 },
+			open: func(id raft.NodeID, _ raft.GroupID, _ *raft.Config, _ *recorder) (raft.StateMachine, error) {
+				if slices.Contains(slow, id) {
+					return new(lateSnapshots), nil
+				}
+				return new(counter), nil
+			},
+		}
+		synctest.Test(t, func(t *testing.T) {
+			f := newFleet(t, 3, o)
+			for _, m := range f.machines {
+				m.disk.SetCapacity(1 << 30)
+			}
+			f.start(abc...)
+			all := f.found(groups)
+			f.slowDisks(5 * time.Millisecond)
+			stopWatching := f.watch()
+			var load sync.WaitGroup
+			for i := range groups * callers {
+				load.Go(func() { f.write(all[i%groups], 3*logBytes/commandBytes/groups/callers, make([]byte, commandBytes)) })
+			}
+			load.Wait()
+			require.LessOrEqual(t, stopWatching().log, int64(logBytes), "slow: %v", slow)
+		})
+	}
+}
+
+// lateSnapshots is a state machine whose snapshots take time.
+type lateSnapshots struct{ counter }
+
+func (*lateSnapshots) Snapshot() ([]byte, error) {
+	time.Sleep(heartbeat)
+	return nil, nil
+}
+
 // slowState is a state machine with a large snapshot that takes time to write.
 type slowState struct {
 	counter
