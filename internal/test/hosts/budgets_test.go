@@ -583,6 +583,7 @@ func TestStoppedReplicasReturnTheirMemory(t *testing.T) {
 			f.node("a", group).ProposeAsync(make([]byte, 1000), nil)
 			require.NoError(t, f.node("a", group).Stop(f.context()))
 		}
+		synctest.Wait() // a call of a peer returns its memory after its answer
 		require.Zero(t, f.host("a").Status().MemoryBytes)
 	})
 }

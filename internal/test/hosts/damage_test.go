@@ -265,9 +265,13 @@ func TestFullDiskLosesNothingAndEnds(t *testing.T) {
 			}
 			disk, command := f.machines["a"].disk, make([]byte, 8<<10)
 			f.write(0, fillAfter, command)
-			require.NoError(t, disk.Put("other", make([]byte, disk.Space("").Free)))
+			var others []string
 			acknowledged, unknown := 1+fillAfter, 0
 			for ; ; acknowledged++ {
+				if (acknowledged-fillAfter)%100 == 1 { // a log that was at its longest could live on what it frees
+					others = append(others, fmt.Sprint("other", acknowledged))
+					require.NoError(t, disk.Put(others[len(others)-1], make([]byte, disk.Space("").Free)))
+				}
 				if _, err := f.node("a", 0).Propose(f.context(), command); errors.Is(err, raft.ErrOutcomeUnknown) {
 					unknown = 1 // it was accepted before the next measurement
 					break
@@ -283,7 +287,9 @@ func TestFullDiskLosesNothingAndEnds(t *testing.T) {
 			require.Len(t, f.awaitEqual(7, "a"), 1, "all groups elect leaders, and serve reads")
 			_, err := f.node("a", 7).Propose(f.context(), make([]byte, 512<<10))
 			require.ErrorIs(t, err, raft.ErrDiskFull)
-			require.NoError(t, f.machines["a"].disk.Remove("other"))
+			for _, name := range others {
+				require.NoError(t, f.machines["a"].disk.Remove(name))
+			}
 			for group := range raft.GroupID(20) {
 				f.write(group, 1, []byte("again"))
 			}
