@@ -58,7 +58,11 @@ type (
 // restoreWindow is how many pieces may be in a leader's log before they are durable, committed and applied.
 const restoreWindow = 8
 
+// handleRestoreCall prefers a caller that has staged its backup to one that only asks. Otherwise each might refuse the other.
 func (d *Driver) handleRestoreCall(call *RestoreCall) {
+	if d.restore != nil && d.restore.Source == nil && call.Source != nil {
+		d.failRestore(d.restore, proto.ErrOtherRestore)
+	}
 	if d.restore != nil {
 		d.endWait(call.Done, 0, proto.NotRestoredError(proto.ErrOtherRestore))
 		return

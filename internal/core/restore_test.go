@@ -169,6 +169,16 @@ func TestLaggingStateIsNotTakenForThatAtTheStartOfARestore(t *testing.T) {
 	require.Nil(t, b.task.Capture)
 }
 
+func TestStagedRestorePrevailsOverAQuestion(t *testing.T) {
+	r := restoringCluster(t)
+	r.pass(heartbeatInterval)
+	var asked, staged decision
+	call := &RestoreCall{Source: emptySource{}, Done: staged.end(t)}
+	r.do("a", &RestoreCall{Done: asked.end(t)}, call)
+	require.ErrorIs(t, asked.err, proto.ErrOtherRestore)
+	require.NotZero(t, call.began)
+}
+
 func TestRestoreNeedsTheWordOfEveryMember(t *testing.T) {
 	refusal := func(r *rig, id proto.NodeID) error {
 		var o decision
