@@ -153,6 +153,7 @@ func TestRestartedNodeAppliesWhatItKnowsToBeCommitted(t *testing.T) {
 		leader := c.leader()
 		for _, command := range []string{"1", "2", "3"} {
 			c.propose(leader, command)
+			c.awaitStored()
 		}
 		c.stop(c.ids...)
 		c.start(leader)

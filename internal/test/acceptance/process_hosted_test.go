@@ -128,15 +128,20 @@ func awaitEmptyHosts(t testing.TB) {
 }
 
 // needsCreate reports whether a replica must not start with its host. A plain node with Join asks its Peers at each
-// start, and one that has only waited takes new Peers. A replica does both only if Create starts it.
+// start and outlasts its removal, and one that has only waited takes new Peers. A replica does so only if Create starts it.
 func needsCreate(t testing.TB, config raft.Config) bool {
-	hasWaited := false
+	var hasWaited, wasRemoved bool
 	for _, p := range processesOf(t) {
 		if p.config.ID == config.ID {
 			hasWaited = len(p.config.Peers) == 0
+			select {
+			case <-p.ended:
+				wasRemoved = errors.Is(p.err, raft.ErrRemoved)
+			default:
+			}
 		}
 	}
-	return len(config.Peers) > 0 && (config.Join || hasWaited)
+	return len(config.Peers) > 0 && (config.Join || hasWaited) || config.Join && wasRemoved
 }
 
 // create starts the host, and creates the replicas that its directory lacks.
