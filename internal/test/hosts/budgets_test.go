@@ -355,6 +355,12 @@ func (g *gauge) add(n int) {
 	g.most = max(g.most, g.now)
 }
 
+func (g *gauge) peak() int {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.most
+}
+
 func TestHostWritesSendsAndReceivesFourSnapshotsAtATime(t *testing.T) {
 	const rate = 8 << 20
 	writing := map[raft.NodeID]*gauge{"a": {}, "b": {}, "c": {}}
@@ -377,7 +383,7 @@ func TestHostWritesSendsAndReceivesFourSnapshotsAtATime(t *testing.T) {
 		for _, group := range groups {
 			f.eventually("the leader has compacted its log", func() bool { return f.leading(group).Status().FirstIndex > 9 })
 		}
-		require.Equal(t, 4, writing["a"].most)
+		require.Equal(t, 4, writing["a"].peak())
 
 		f.start("c")
 		began, sending, receiving := time.Now(), 0, 0
@@ -498,7 +504,7 @@ func TestSlowSnapshotsKeepTheirSlots(t *testing.T) {
 			})
 		}
 		snapshots.Wait()
-		require.Equal(t, 4, writing.most)
+		require.Equal(t, 4, writing.peak())
 	})
 }
 
