@@ -89,8 +89,8 @@ type (
 
 func (e BackupRequested) Waiter() Done { return e.Target.End }
 
-// SnapshotRetryDelay is the pause after a snapshot failed. A caller that wants one does not wait for it.
-const SnapshotRetryDelay = time.Minute
+// snapshotRetryDelay is the pause after a snapshot failed. A caller that wants one does not wait for it.
+const snapshotRetryDelay = time.Minute
 
 // reopenAfter is the pause after a snapshot could not be opened to be restored.
 const reopenAfter = 100 * time.Millisecond
@@ -113,7 +113,7 @@ func (d *Driver) needsCapture(now time.Duration) bool {
 		return false
 	case isAmidRestore: // a snapshot would soon be obsolete
 		isNeeded := p.wanted || d.isCompactionUrgent() && p.last.index < limit
-		return len(p.backups) > 0 || isNeeded && now >= p.retryAt && limit > d.core.snapshot.Index && d.core.knowsConfigurationAt(limit)
+		return len(p.backups) > 0 || isNeeded && !d.pausesSnapshots(now) && limit > d.core.snapshot.Index && d.core.knowsConfigurationAt(limit)
 	case len(p.waiters)+len(p.backups) > 0:
 		return true
 	case d.syncsForRoom(now):
@@ -127,12 +127,12 @@ func (d *Driver) needsCapture(now time.Duration) bool {
 	}
 }
 
-// pausesSnapshots reports whether the last snapshot has failed too recently for another. The pause is short for a replica
-// that takes no commands until it has one.
+// pausesSnapshots reports whether the last snapshot has failed too recently for another. The pause is short if commands
+// may wait for it: a follower needs one, or the replica has used up its part of the host's log.
 func (d *Driver) pausesSnapshots(now time.Duration) bool {
 	retryAt := d.compaction.retryAt
-	if retryAt > 0 && d.exceedsLogShare() {
-		retryAt -= max(0, SnapshotRetryDelay-4*d.core.settings.ElectionTimeout)
+	if retryAt > 0 && (d.compaction.wanted || d.exceedsLogShare()) {
+		retryAt -= max(0, snapshotRetryDelay-4*d.core.settings.ElectionTimeout)
 	}
 	return now < retryAt
 }
@@ -258,7 +258,7 @@ func (d *Driver) handleSnapshotWritten(now time.Duration, e SnapshotWritten) {
 // snapshotFailed records why there is no new snapshot. The node continues with a longer log.
 func (d *Driver) snapshotFailed(now time.Duration, err error) {
 	p := &d.compaction
-	p.lastError, p.retryAt = proto.ErrorText(err), now+SnapshotRetryDelay
+	p.lastError, p.retryAt = proto.ErrorText(err), now+snapshotRetryDelay
 	d.endSnapshotWaits(fmt.Errorf("raft: node %s could not take a snapshot: %w", d.core.settings.ID, err))
 	d.core.info("no snapshot taken", "", "%s", p.lastError)
 }

@@ -44,7 +44,6 @@ func (p Probe) CachedFrom() proto.Index                { return p.d.core.log.cac
 func (p Probe) Cached(index proto.Index) proto.Entries { return p.d.core.log.from(index, 1) }
 func (p Probe) Snapshot() proto.Index                  { return p.d.core.snapshot.Index }
 func (p Probe) IsReceiving() bool                      { return p.d.core.incoming != nil }
-func (p Probe) HasSnapshotFailed() bool                { return p.d.compaction.lastError != "" }
 
 // TermAt returns the term of an entry, or 0 if the log does not know it.
 func (p Probe) TermAt(index proto.Index) proto.Term {

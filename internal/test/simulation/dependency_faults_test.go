@@ -173,7 +173,7 @@ func (m *stateMachine) applyOne(data []byte) ([]byte, error) {
 func (n *node) applierTime() time.Duration { return n.clock.Now() + n.spent }
 
 // scheduleSnapshot has an operator ask for a snapshot after one has failed. The node itself waits for
-// SnapshotRetryDelay, which is longer than a run.
+// up to a minute, which is longer than a run.
 func (n *node) scheduleSnapshot() {
 	if !n.snapshotDue {
 		n.snapshotDue = true

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -82,11 +81,8 @@ func (s *simulation) pendingIntent() *node {
 
 // awaitIntents requires that every intent is reached.
 func (s *simulation) awaitIntents(stop func() bool) error {
-	timeout, isOnHosts := 100*electionTimeout, s.settings.cluster != ""
+	const timeout = 100 * electionTimeout
 	for began := s.world.Now(); !stop() && s.pendingIntent() != nil; {
-		if leader := s.leader(); isOnHosts && leader != nil && leader.driver.HasSnapshotFailed() { // a learner may need one
-			timeout = 100*electionTimeout + core.SnapshotRetryDelay
-		}
 		if s.world.Now() > began+timeout {
 			return fmt.Errorf("every intent is reached: that of %s is not: %s", s.pendingIntent().id, s)
 		}

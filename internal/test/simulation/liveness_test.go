@@ -108,9 +108,6 @@ func (s *simulation) awaitConvergence(fresh string, someAreAway bool, stop func(
 	const bytesPerEntry = 200 // at most, with the configurations of many members
 	began, timeout := s.world.Now(), 20*electionTimeout
 	timeout += time.Duration(s.judge.Commitments()) * bytesPerEntry * time.Second / time.Duration(s.settings.snapshotRate)
-	if leader := s.leader(); leader != nil && leader.driver.HasSnapshotFailed() {
-		timeout += core.SnapshotRetryDelay
-	}
 	if slices.ContainsFunc(s.nodes, (*node).isDamaged) {
 		timeout += lastCopyTime
 	}
