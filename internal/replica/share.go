@@ -143,6 +143,13 @@ func (r *Replica) isWriteStuck(now time.Duration) bool {
 	return now >= s.writeMovedAt+stuckWriteTimeouts*r.settings.Core.ElectionTimeout
 }
 
+// excusePause keeps a time in which the whole process stood still from counting against a snapshot.
+func (s *share) excusePause(pause time.Duration) {
+	if s != nil && s.writeMovedAt > 0 {
+		s.writeMovedAt += pause
+	}
+}
+
 // returnShare returns all that the work on a disk has borrowed.
 func (r *Replica) returnShare() {
 	if s := r.share; s != nil {

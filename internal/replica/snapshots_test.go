@@ -79,3 +79,13 @@ func TestChunksThatWaitAreBounded(t *testing.T) {
 		require.ErrorIs(t, err, proto.ErrStopped, "chunk %d", i)
 	}
 }
+
+func TestSnapshotIsNotStuckBecauseTheProcessStoodStill(t *testing.T) {
+	r, env := startManualReplica(t)
+	r.share = newShare(NewBudgets(1<<20, 1<<20), env.Wake)
+	limit := stuckWriteTimeouts * r.settings.Core.ElectionTimeout
+	require.False(t, r.isWriteStuck(1))
+	r.share.excusePause(limit)
+	require.False(t, r.isWriteStuck(2*limit))
+	require.True(t, r.isWriteStuck(2*limit+1))
+}

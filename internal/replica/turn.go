@@ -40,6 +40,7 @@ func (r *Replica) Turn() (alarm time.Duration, err error) {
 	}
 	if late := now - r.alarm; late > r.settings.Core.HeartbeatInterval/2 {
 		in.events = slices.Insert(in.events, 0, core.Event(core.ProcessPaused{Late: late}))
+		r.share.excusePause(late)
 	}
 	r.receiving.noteEnd(in.events)
 	w := in.advance(d, now)
