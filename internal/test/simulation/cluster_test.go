@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"time"
 
 	proto "github.com/raft/raft/internal/proto"
@@ -199,7 +200,7 @@ func (s *simulation) String() string {
 		st := n.driver.Status(n.clock.Now())
 		text += fmt.Sprintf("; %s: %v in term %d, last %d, commit %d, applied %d (%s); it knows %d: %v",
 			n.id, st.Role, st.Term, st.LastIndex, st.CommitIndex, st.AppliedIndex,
-			st.Reason+n.replica.Probe().BlockedReason(), n.driver.Configuration().Index, n.driver.Configuration())
+			strings.Trim(st.Reason+"; "+n.replica.Probe().BlockedReason(), "; "), n.driver.Configuration().Index, n.driver.Configuration())
 	}
 	return text
 }

@@ -139,6 +139,9 @@ func (e env) Call(_ context.Context, a procedure.AskPeer, done func(*proto.Forwa
 		n.updatePeers(map[proto.NodeID]string{peer: a.Address})
 	}
 	a.Timeout = min(a.Timeout, 60*electionTimeout) // a connection that loses a message breaks in the end
+	if a.Request.Kind == proto.ForwardRepair {
+		n.repairAskedUntil = n.world.Now() + a.Timeout
+	}
 	to := n.find(peer)
 	arrive := func(b []byte, respond proto.Responder) {
 		request := mustDecode[proto.ForwardRequest](b)

@@ -143,6 +143,7 @@ func (n *node) delete() {
 	if !m.isUsable() || m.shared.Tenant(n.group) == nil {
 		return
 	}
+	n.wasCounted = !n.lost
 	n.giveUp()
 	if !n.faultsOver && n.random.IntN(3) == 0 {
 		m.crashAtOperation(n.random.IntN(8), nil, m.upTo(electionTimeout))
@@ -180,7 +181,7 @@ func (n *node) raceWithDeletion() {
 
 // recordDeletion records a tombstone. The state machine keeps its state until the next Open.
 func (n *node) recordDeletion() {
-	n.repairState, n.hasTombstone = repairState{}, true
+	n.repairState, n.hasTombstone, n.wasCounted = repairState{}, true, false
 	n.forgetDisk()
 }
 

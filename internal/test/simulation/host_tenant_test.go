@@ -34,6 +34,7 @@ type tenancy struct {
 	hasKnownGroup bool // it has held entries of the group
 	hasTombstone  bool // a deletion is known to be durable
 	isDeleting    bool // a deletion has begun, and its outcome is unknown
+	wasCounted    bool // the replica was not lost before that deletion
 	leavesFiles   bool // a deletion has failed since the host started
 }
 
@@ -114,6 +115,9 @@ func (n *node) reload() {
 		n.recordSetAside()
 	case isLost || !n.lastWriteUnknown && (is.Incarnation != was.Incarnation || is.Term != was.Term || is.VotedFor != was.VotedFor || state.Last != n.last):
 		n.judge.Failf("the log keeps what was written", "%s wrote %+v and entries up to %d, and finds %+v and %d", n.id, was, n.last, is, state.Last)
+	case n.isDeleting && n.wasCounted: // the deletion has not happened
+		n.lost = false
+		n.judge.Exclude(n.number, false)
 	}
 	n.durable, n.lastWriteUnknown, n.isDeleting = is, false, false
 	n.recordDisk()

@@ -25,6 +25,8 @@ const lastCopyTime = (10*(core.PostponeTimeouts+1) + 40) * electionTimeout
 
 // repairState is the damage of a machine, and the progress of its repair.
 type repairState struct {
+	repairAskedUntil time.Duration // until then a leader may take its vote, even if the damage is gone
+
 	damage        *bitFlip      // nil if Corrupt has left none
 	ticket        *proto.Ticket // nil unless it is returning with a new disk
 	hasConsent    bool          // it could have kept working, and left its disk with a leader's consent
@@ -110,7 +112,9 @@ func (n *node) hasFlip() bool {
 func (n *node) isDamaged() bool { return n.damage != nil || n.snapshotCorrupted && n.settings.repairs }
 
 // isUnsound reports whether the disk is lost, or may be given up at any moment.
-func (n *node) isUnsound() bool { return n.lost || n.isDamaged() }
+func (n *node) isUnsound() bool {
+	return n.lost || n.isDamaged() || n.world.Now() < n.repairAskedUntil && !n.faultsOver
+}
 
 // readUncorrupted reads entries for the judge as they were written, without the flipped bit.
 func (n *node) readUncorrupted(first, last proto.Index) (proto.Entries, error) {
