@@ -11,10 +11,10 @@ import (
 
 // StateMachine is the state that the cluster replicates. Only commands change it. All three methods
 // are called from one goroutine of the node, or on a [Host] from one of its workers at a time.
-// They must be deterministic, because every member
-// executes the same commands and must reach the same state (thesis §2.1). They must not call a
-// method of the Node that waits. A panic in any of them stops the node, with the panic as the
-// cause. The exception is the trial of a backup, see [Node.Restore].
+// They must be deterministic, because every member executes the same commands and must reach the
+// same state (thesis §2.1). They must not call a method of the Node that waits. A panic in any of
+// them stops the node, with the panic as the cause. The exception is the trial of a backup, see
+// [Node.Restore].
 type StateMachine interface {
 	// Apply executes one committed command. Commands come in log order. command is valid only
 	// during the call and must not be changed, because the log may still write or send it. Copy

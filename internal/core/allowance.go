@@ -140,9 +140,8 @@ func (d *Driver) cacheBytes() int {
 // busyCacheBytes is what a replica on a busy host keeps of needless entries, for followers that lag after an election.
 const busyCacheBytes = 512 << 10
 
-// evictNeedless drops entries that are applied, on a leader only if all followers have them.
-// Many groups would otherwise take turns through
-// the whole budget, and each new entry would land in memory that the processor has long forgotten.
+// evictNeedless drops entries that are applied, on a leader only if all followers have them. Many groups would
+// otherwise cycle through the whole budget, and each new entry would miss the processor's caches.
 func (d *Driver) evictNeedless() {
 	c, needless := d.core, d.applied
 	if !c.allowance.IsBusy || c.log.cachedBytes <= busyCacheBytes {

@@ -257,9 +257,9 @@ const (
 
 // batchFor returns the batch for an entry of a size. A full body is not grown, because that would
 // copy it again and again. The next batch is twice as large instead, or as large as the returning
-// callers need, with room for a whole number of such entries.
-// After a large command a batch starts small, because another large command may
-// close it soon. So may a command that is bound to another term. Called with mu held.
+// callers need, with room for a whole number of such entries. After a large command a batch starts
+// small, because another large command may close it soon. So may a command that is bound to another
+// term. Called with mu held.
 func (q *Inbox) batchFor(size int, term proto.Term) *batch {
 	room, places := q.lastBytes+q.lastBytes/4, q.lastCount+q.lastCount/4
 	if n := len(q.batches); n > 0 {

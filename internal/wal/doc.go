@@ -168,9 +168,10 @@
 // The live bytes are the bodies, labels and states, plus [RunOverhead] for each run and key. Cleaning starts
 // when the segments exceed twice the live bytes plus four segments, when the volume is short of room, or
 // when the oldest segment keeps at most 1/64 of its size. In each case half a segment must be dead.
-// A segment that keeps nothing is removed at once. Each Append
-// relocates up to twice the size of its changes, plus 64 KiB. So under a writer that never pauses, and whose
-// batches are much smaller than a segment, all files stay below three times the live bytes plus eight
+// A segment that keeps nothing is removed at once.
+//
+// Each Append relocates up to twice the size of its changes, plus 64 KiB. So under a writer that never pauses,
+// and whose batches are much smaller than a segment, all files stay below three times the live bytes plus eight
 // segments. When the live bytes shrink, the files follow as cleaning proceeds.
 //
 // The index takes 32 bytes for a run, which is at most an eighth of its live bytes. Its lists have up to a
