@@ -42,7 +42,7 @@ type peerAddresses struct {
 	turns        int  // to another address since the last call that has succeeded
 	isAnnounced  bool // the tenants that have chosen another address know the current one
 
-	answersUntil time.Duration // an election timeout after the last call that has succeeded at the current address
+	answersUntil time.Duration // an election timeout after the last call that has reached the peer at the current address
 	leadsUntil   time.Duration // an election timeout after its last heartbeat that has named the current address
 }
 
@@ -148,8 +148,8 @@ func (h *Host) NoteResult(peer proto.NodeID, err error) {
 		b.updateContested(p)
 		h.announce(peer, p)
 	case len(p.candidates) < 2:
-	case now < p.leadsUntil && isRefusalOfOneGroup(err): // its followers need the address, and may make no call for long
-		p.isFailing = false
+	case p.isNeededDespite(now, err):
+		p.isFailing, p.answersUntil = false, now+h.settings.ElectionTimeout
 	case !p.isFailing:
 		p.isFailing, p.failingSince = true, now
 	case now >= p.failingSince+p.trialTime(h.settings.ElectionTimeout):
@@ -158,6 +158,12 @@ func (h *Host) NoteResult(peer proto.NodeID, err error) {
 		b.listCandidates(p, h.settings.Peers[peer])
 		h.publishAddresses()
 	}
+}
+
+// isNeededDespite reports whether other groups need the current address although a call has failed there. Followers may
+// make no call for long. So it is enough that the peer leads a group from there, or has a stopped replica where a group expects it.
+func (p *peerAddresses) isNeededDespite(now time.Duration, err error) bool {
+	return isRefusalOfOneGroup(err) && (now < p.leadsUntil || errors.Is(err, proto.ErrStopped) && p.choices[p.current] > 0)
 }
 
 // isRefusalOfOneGroup reports whether a call has failed although it has reached a host with the wanted ID.

@@ -14,6 +14,14 @@ func TestEnsureMemberFailsWhileTheOldHostAnswers(t *testing.T) {
 	for name, prepare := range map[string]func(*fleet){
 		"running": func(*fleet) {},
 		"stopped": func(f *fleet) { require.NoError(f.t, f.node("c", 1).Stop(f.context())) },
+		"stopped, and b leads the other group": func(f *fleet) {
+			f.makeLeader(2, "b")
+			require.NoError(f.t, f.node("c", 1).Stop(f.context()))
+		},
+		"stopped, and c leads the other group": func(f *fleet) {
+			f.makeLeader(2, "c")
+			require.NoError(f.t, f.node("c", 1).Stop(f.context()))
+		},
 		"deleted": func(f *fleet) { f.remove("c", 1) },
 		"removed": func(f *fleet) {
 			require.NoError(f.t, f.node("a", 1).RemoveMember(f.context(), "c"))
