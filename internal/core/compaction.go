@@ -19,7 +19,8 @@ import (
 type compaction struct {
 	capturing bool          // the applier is asked for the state, or to make it durable
 	writing   bool          // a snapshot is being written
-	wanted    bool          // a follower needs one
+	wanted    bool          // this node needs one
+	isAwaited bool          // a follower in contact needs one, by the last step
 	retryAt   time.Duration // no attempt before, because the last one failed
 	lastError string        // why the last attempt failed
 
@@ -40,6 +41,9 @@ type compaction struct {
 	backups   []proto.BackupTarget // backups that wait for a view of the state
 	copying   proto.BackupTarget   // the backup that has the view or is about to get it; nil if none
 }
+
+// isWanted reports whether a snapshot is needed, however short the log is.
+func (p *compaction) isWanted() bool { return p.wanted || p.isAwaited }
 
 // appliedMark says how many bytes had been applied when the applied index was index.
 type appliedMark struct {
@@ -112,7 +116,7 @@ func (d *Driver) needsCapture(now time.Duration) bool {
 	case !d.core.knowsConfigurationAt(d.applied): // wait until more is applied
 		return false
 	case isAmidRestore: // a snapshot would soon be obsolete
-		isNeeded := p.wanted || d.isCompactionUrgent() && p.last.index < limit
+		isNeeded := p.isWanted() || d.isCompactionUrgent() && p.last.index < limit
 		return len(p.backups) > 0 || isNeeded && !d.pausesSnapshots(now) && limit > d.core.snapshot.Index && d.core.knowsConfigurationAt(limit)
 	case len(p.waiters)+len(p.backups) > 0:
 		return true
@@ -120,7 +124,7 @@ func (d *Driver) needsCapture(now time.Duration) bool {
 		return true
 	case d.pausesSnapshots(now) || d.applied <= d.core.snapshot.Index:
 		return false
-	case p.wanted:
+	case p.isWanted():
 		return true
 	default:
 		return d.logIsLong() || d.isCompactionUrgent()
@@ -131,7 +135,7 @@ func (d *Driver) needsCapture(now time.Duration) bool {
 // may wait for it: a follower needs one, or the replica has used up its part of the host's log.
 func (d *Driver) pausesSnapshots(now time.Duration) bool {
 	retryAt := d.compaction.retryAt
-	if retryAt > 0 && (d.compaction.wanted || d.exceedsLogShare()) {
+	if retryAt > 0 && (d.compaction.isAwaited || d.exceedsLogShare()) {
 		retryAt -= max(0, snapshotRetryDelay-4*d.core.settings.ElectionTimeout)
 	}
 	return now < retryAt
@@ -168,7 +172,7 @@ func (d *Driver) scheduleCapture(now time.Duration) {
 	if len(p.backups) > 0 {
 		task.Backup, p.copying, p.backups = p.backups[0], p.backups[0], p.backups[1:]
 	}
-	task.SyncOnly = d.core.settings.DurableMachine && (!p.wanted || d.syncsForRoom(now)) && len(p.waiters) == 0 && task.Backup == nil
+	task.SyncOnly = d.core.settings.DurableMachine && (!p.isWanted() || d.syncsForRoom(now)) && len(p.waiters) == 0 && task.Backup == nil
 	p.capturing, d.applying, p.captured = true, true, appliedMark{at, bytes}
 	d.work.Apply = &ApplyTask{Capture: task}
 }

@@ -47,7 +47,7 @@ func (d *Driver) Deferrable() Deferrable {
 // awaitsApplier reports whether a read, a snapshot, a backup or a checksum waits for the applier.
 func (d *Driver) awaitsApplier() bool {
 	p := &d.compaction
-	return len(d.reads.applies)+len(p.waiters)+len(p.backups) > 0 || p.wanted || d.core.marked > d.applied
+	return len(d.reads.applies)+len(p.waiters)+len(p.backups) > 0 || p.isWanted() || d.core.marked > d.applied
 }
 
 // writeChangesNothing reports whether the end of a leader's write commits nothing, lets no message leave, and starts

@@ -65,7 +65,7 @@ func TestEndOfATaskWaitsUnlessSomethingDependsOnIt(t *testing.T) {
 		},
 		"a snapshot waits":            func(r *rig, _ *Driver) { r.do("a", SnapshotRequested{}) },
 		"a backup waits":              func(r *rig, _ *Driver) { r.do("a", BackupRequested{}) },
-		"a follower needs a snapshot": func(_ *rig, d *Driver) { d.compaction.wanted = true },
+		"a follower needs a snapshot": func(_ *rig, d *Driver) { d.compaction.isAwaited = true },
 		"a checksum waits":            func(_ *rig, d *Driver) { d.core.marked = d.handedOut },
 		"there are leases":            func(_ *rig, d *Driver) { d.core.settings.Lease = electionTimeout / 2 },
 	} {

@@ -554,7 +554,7 @@ func (d *Driver) collect(e effects) {
 	d.boundHeldReplies(&d.replies, maxHeldReplies)
 	d.boundHeldReplies(&d.appendReplies, proto.MaxWindow)
 	d.work.ImmediateEffects = e.ImmediateEffects
-	d.compaction.wanted = d.compaction.wanted || e.wantSnapshot
+	d.compaction.isAwaited = e.wantSnapshot
 }
 
 // maxHeldReplies bounds the replies that wait for the disk. Peers give up and ask again long before a

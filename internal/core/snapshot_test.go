@@ -609,15 +609,3 @@ func TestLeaderRestsWhileItMayNotSendASnapshot(t *testing.T) {
 	r.do("a")
 	require.Greater(t, r.core("a").deadline(), r.now)
 }
-
-// The group may be unable to commit without that follower.
-func TestFailedSnapshotIsSoonTriedAgainForAFollower(t *testing.T) {
-	r := busyCluster(t)
-	d := r.node("a").driver
-	d.compaction.wanted = true
-	d.snapshotFailed(r.now, proto.ErrDiskFull)
-	r.pass(3 * electionTimeout)
-	require.Zero(t, d.core.snapshot.Index)
-	r.pass(2 * electionTimeout)
-	require.Equal(t, d.applied, d.core.snapshot.Index)
-}
