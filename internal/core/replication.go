@@ -286,7 +286,9 @@ func (c *Core) handleAppendResponse(now time.Duration, e *ResponseReceived) {
 		return
 	}
 	p.contact, p.lastError, p.stuck = now, "", ""
-	p.retryAt = now // its stream has room again
+	if r.Success || !p.isFull { // it rejects what was sent after the entries that it had no room for
+		p.retryAt = now // its stream has room again
+	}
 	if r.Success {
 		c.noteFastAck(now, p, r.Match)
 		p.lastAck = now

@@ -130,6 +130,23 @@ func TestCommandsWaitWhileFullFollowersMakeProgress(t *testing.T) {
 	require.True(t, a.refuses)
 }
 
+// If each attempt takes several messages, nothing else would pace the leader.
+func TestRejectionOfLaterEntriesDoesNotEndThePauseForAFullFollower(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	r.measure(0, "c")
+	sent := 0
+	r.sent = func(p *packet) {
+		if _, isAppend := p.request.(*proto.AppendEntries); isAppend && p.to == "c" {
+			sent++
+		}
+	}
+	r.propose("a", "x")
+	r.propose("a", "y")
+	r.drain()
+	require.Equal(t, 2, sent)
+}
+
 func TestFullFollowerIsAskedOnceInAHeartbeatInterval(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
