@@ -62,7 +62,7 @@ func (h *Host) Status() HostStatus {
 			leaderless = append(leaderless, GroupTrouble{t.Group, "it knows no leader"})
 			continue
 		}
-		if t.LogShare().IsFull {
+		if t.HasUsedLogShare() {
 			long = append(long, GroupTrouble{t.Group, "its log has more than its part of LogBytes, and is not compacted yet"})
 		}
 	}

@@ -50,7 +50,10 @@ func (d *Driver) Allow(a Allowance) {
 		d.admission.granted = min(d.admission.granted, max(0, c.room.commands))
 	}
 	c.allowance, c.isHosted = a, true
-	c.room.allLogs, c.room.ceiling, c.room.isExempt = a.LogBytes, a.LogCeiling, !d.isBoundByLogShare()
+	c.room.allLogs, c.room.ceiling, c.room.isExempt = a.LogBytes, a.LogCeiling, !d.couldCompact()
+	if d.mustGrowLog() {
+		c.room.ceiling = 0
+	}
 	d.admission.granted = min(d.admission.granted, c.room.belowCeiling())
 }
 
@@ -177,6 +180,8 @@ func (d *Driver) exceedsLogShare() bool {
 }
 
 // isBoundByLogShare is false for a replica that could compact nothing, because it might wait for ever.
-func (d *Driver) isBoundByLogShare() bool {
-	return d.couldCompact() && !d.core.configuration.Restore.IsUnderWay()
-}
+func (d *Driver) isBoundByLogShare() bool { return d.couldCompact() && !d.mustGrowLog() }
+
+// mustGrowLog reports whether the log must reach some later entry before it can be compacted: the end of a restore, or
+// what a repaired state machine has kept.
+func (d *Driver) mustGrowLog() bool { return d.core.configuration.Restore.IsUnderWay() || d.isAhead() }

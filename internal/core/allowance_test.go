@@ -41,3 +41,43 @@ func TestLeaderOnABusyHostCachesOnlyWhatAFollowerLacks(t *testing.T) {
 	r.drain()
 	require.LessOrEqual(t, d.core.log.cachedBytes, busyCacheBytes)
 }
+
+// logAllowance leaves some bytes between the logs of a host and their ceiling.
+func logAllowance(left int64) Allowance {
+	return Allowance{CacheBytes: 1 << 20, LogBytes: 1<<20 - left, LogCeiling: 1 << 20}
+}
+
+func TestLeaderStopsAtTheCeilingOfItsHostsLogs(t *testing.T) {
+	r := newCluster(t, "a")
+	r.elect("a")
+	r.measure(512<<10, "a")
+	r.propose("a", "something to compact")
+	r.drain()
+	d, before := r.node("a").driver, r.core("a").log.last()
+	d.Allow(logAllowance(3500))
+	for range 5 {
+		r.propose("a", strings.Repeat("x", 1000))
+	}
+	require.Equal(t, before+3, d.core.log.last())
+
+	d.Allow(logAllowance(64 << 10))
+	r.pass(heartbeatInterval)
+	o := r.propose("a", strings.Repeat("x", 1000))[0]
+	r.drain()
+	require.True(t, o.ended && o.err == nil, "after another group has compacted: %v", o.err)
+}
+
+// It would otherwise wait for ever, or take a whole backlog.
+func TestFollowerWithNothingToCompactPassesTheCeilingByOneCommittedEntry(t *testing.T) {
+	r := newRig(t, "a b c")
+	r.start("b")
+	r.node("b").driver.settings.TrailingEntries = 0
+	r.takeSnapshot("b")
+	r.drain()
+	r.measure(512<<10, "b")
+	r.node("b").driver.Allow(logAllowance(0))
+	entries := proto.MakeEntries(commandOf(2, 3000), commandOf(3, 3000), commandOf(4, 3000))
+	response := r.askAppend("a", "b", proto.AppendEntries{Term: 2, PrevLogIndex: 1, PrevLogTerm: 1, Entries: entries, LeaderCommit: 4})
+	require.True(t, response.Success && response.DiskFull)
+	require.EqualValues(t, 2, response.Match)
+}

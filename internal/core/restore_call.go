@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"time"
 
@@ -193,8 +192,8 @@ func (d *Driver) checkRestore(now time.Duration) error {
 // checkRoomForState returns an error unless a majority has said that it has room for a state. A leader cannot take
 // back the pieces that it has appended, and they would block all later entries.
 func (d *Driver) checkRoomForState(now time.Duration, size int64) error {
-	if err := d.refusalForRoom(now, int(min(size, math.MaxInt))); err != nil {
-		return err
+	if size > d.measuredRoom(now) {
+		return d.diskFullError(now)
 	}
 	fits := func(p *progress) bool { return p.room == 0 || p.room >= uint64(size) }
 	if c := d.core; slices.ContainsFunc(c.peers, func(p *progress) bool { return !fits(p) }) && !c.isMajority(now, true, fits) {

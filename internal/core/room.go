@@ -22,7 +22,7 @@ type room struct {
 	spent     int64 // what the last measurement that was asked for may not include
 
 	allLogs, ceiling int64 // what the logs of a host keep together, and how far this one may raise that; 0: no limit
-	isExempt         bool  // from that ceiling
+	isExempt         bool  // from that ceiling, because it has nothing to compact
 
 	wanted      int64 // the size of what did not fit, until something is appended
 	isFull      bool  // by the last measurement, it had no room for that
@@ -87,7 +87,7 @@ func (r *room) shrink(bytes int64) {
 // limitCatchUp ends a follower's exemption from the ceiling after one committed entry, because it can compact that.
 func (c *Core) limitCatchUp(entries proto.Entries, leaderCommit proto.Index) {
 	r := &c.room
-	if r.isExempt && r.ceiling > 0 && entries.Len() > 0 && entries.First() <= leaderCommit && !c.configuration.Restore.IsUnderWay() {
+	if r.isExempt && r.ceiling > 0 && entries.Len() > 0 && entries.First() <= leaderCommit {
 		first := logBytes(proto.EntriesUpTo(entries, entries.First())) + entryOverhead
 		r.isExempt, r.ceiling = false, max(r.ceiling, r.allLogs+first)
 	}

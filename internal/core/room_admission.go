@@ -67,11 +67,16 @@ func (d *Driver) DiskRoom() int {
 
 // commandRoom returns how many bytes of commands this node may append as a leader.
 func (d *Driver) commandRoom(now time.Duration) int64 {
+	return min(d.measuredRoom(now), d.core.room.belowCeiling())
+}
+
+// measuredRoom is commandRoom without the ceiling of a host's logs.
+func (d *Driver) measuredRoom(now time.Duration) int64 {
 	switch c := d.core; {
 	case c.room.isExhausted, c.role == proto.Leader && !c.majorityHasRoom(now, true):
 		return 0
 	case c.room.isLimited:
-		return min(max(0, c.room.commands), c.room.belowCeiling())
+		return max(0, c.room.commands)
 	default:
 		return math.MaxInt64
 	}
@@ -88,6 +93,9 @@ func (d *Driver) refusalForRoom(now time.Duration, bytes int) error {
 func (d *Driver) diskFullError(now time.Duration) error {
 	if c := d.core; !c.majorityHasRoom(now, true) {
 		return fmt.Errorf("%w: no majority of the voters has room, says leader %s", proto.ErrDiskFull, c.settings.ID)
+	}
+	if d.exceedsLogShare() {
+		return fmt.Errorf("%w: leader %s has no room: %s", proto.ErrDiskFull, d.core.settings.ID, d.describeRoom())
 	}
 	return fmt.Errorf("%w: leader %s has no room, with %d bytes free", proto.ErrDiskFull, d.core.settings.ID, d.budget.disk.Free)
 }

@@ -173,7 +173,7 @@ func (d *Driver) makeRoom(now time.Duration) {
 	if b.lacked > 0 && b.changes == 0 && b.disk.Free-b.disk.Margin >= b.lacked {
 		b.lacked, p.retryAt, p.wanted = 0, 0, true
 	}
-	if !b.isTight && !d.logShare().IsLong {
+	if !b.isTight && !d.logShare().IsLong && !d.exceedsLogShare() {
 		return
 	}
 	if b.isTight && b.disk.Older > 0 && b.changes == 0 && !b.dropping && now >= b.dropAt {

@@ -32,12 +32,23 @@ func (t *Tenant) MeasureLog(release bool) (wal.Room, proto.LogShare) {
 // LogShare returns the group's part of LogBytes.
 func (t *Tenant) LogShare() proto.LogShare { return t.logShare(false) }
 
+// HasUsedLogShare reports whether the group's commands must wait for a compaction, or soon will.
+func (t *Tenant) HasUsedLogShare() bool {
+	h := t.host
+	own, all := h.log.LiveBytes(t.key())
+	isNearCeiling := t.logCeiling(all, 0)-all < int64(h.settings.LogBytes)/64
+	return t.LogShare().IsFull || isNearCeiling && own > h.shortLogBytes()
+}
+
+// shortLogBytes returns how long any log may be.
+func (h *Host) shortLogBytes() int64 { return int64(h.settings.LogBytes / 16 / max(1, h.Groups())) }
+
 func (t *Tenant) logShare(isVolumeShort bool) proto.LogShare {
 	h := t.host
 	own, all := h.log.LiveBytes(t.key())
 	limit, groups := int64(h.settings.LogBytes), int64(max(1, h.Groups()))
 	free := max(0, limit-all)
-	share := proto.LogShare{Step: max(1, free/4/groups), IsFull: own > max(free, limit/16/groups)}
+	share := proto.LogShare{Step: max(1, free/4/groups), IsFull: own > max(free, h.shortLogBytes())}
 	share.IsOverdrawn = share.IsFull && own > 3*free
 	share.IsLong = share.IsFull || own+all > limit/4*3 && own > min(all/groups-1, free/8) && own > limit/32/groups
 	share.IsLong = share.IsLong || isVolumeShort && own > all/groups/2
@@ -55,8 +66,7 @@ func (t *Tenant) logCeiling(all, ownUnwritten int64) int64 {
 		return lowest
 	}
 	own := t.LogBytes() + ownUnwritten
-	short := limit / 16 / int64(max(1, t.host.Groups())) // any log may be this long
-	return max(lowest, limit-limit/16-2*own, all+short-own)
+	return max(lowest, limit-limit/16-2*own, all+t.host.shortLogBytes()-own)
 }
 
 // publishLogBytes tells the replicas how much the log keeps.
