@@ -160,7 +160,9 @@ bench-peers:
 	cd internal/bench && $(GO) run . -rows '$(ROWS)' -rounds $(ROUNDS) -page ../../docs/performance.md
 	grep . bin/bench/results.jsonl >docs/performance.jsonl
 
-# Hosts beside dragonboat, likewise. A command may take a tenth of a second there, so the cells are longer.
+# Hosts beside dragonboat, likewise. A command may take a tenth of a second there, so the cells are longer. A shared
+# machine changes its speed between such cells, so there are more rounds.
+bench-groups: ROUNDS = 15
 bench-groups:
 	cd internal/bench && $(GO) run . -rows '^groups' -rounds $(ROUNDS) -seconds 5 -out ../../bin/groups -page ../../docs/performance.md
 	grep . bin/groups/results.jsonl >docs/performance-groups.jsonl
