@@ -130,8 +130,8 @@ func TestCommandsWaitWhileFullFollowersMakeProgress(t *testing.T) {
 	require.True(t, a.refuses)
 }
 
-// If each attempt takes several messages, nothing else would pace the leader.
-func TestRejectionOfLaterEntriesDoesNotEndThePauseForAFullFollower(t *testing.T) {
+// leaderWithFullFollower returns a rig in which a leads and c has no room, and a count of the AppendEntries to c.
+func leaderWithFullFollower(t *testing.T) (*rig, *int) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
 	r.measure(0, "c")
@@ -141,25 +141,23 @@ func TestRejectionOfLaterEntriesDoesNotEndThePauseForAFullFollower(t *testing.T)
 			sent++
 		}
 	}
+	return r, &sent
+}
+
+// If each attempt takes several messages, nothing else would pace the leader.
+func TestRejectionOfLaterEntriesDoesNotEndThePauseForAFullFollower(t *testing.T) {
+	r, sent := leaderWithFullFollower(t)
 	r.propose("a", "x")
 	r.propose("a", "y")
 	r.drain()
-	require.Equal(t, 2, sent)
+	require.Equal(t, 2, *sent)
 }
 
 func TestFullFollowerIsAskedOnceInAHeartbeatInterval(t *testing.T) {
-	r := newCluster(t, "a b c")
-	r.elect("a")
-	r.measure(0, "c")
-	sent := 0
-	r.sent = func(p *packet) {
-		if _, isAppend := p.request.(*proto.AppendEntries); isAppend && p.to == "c" {
-			sent++
-		}
-	}
+	r, sent := leaderWithFullFollower(t)
 	r.propose("a", "x")
 	r.pass(10 * heartbeatInterval)
-	require.InDelta(t, 10, sent, 2)
+	require.InDelta(t, 10, *sent, 2)
 	r.measure(512<<10, "c")
 	r.pass(2 * heartbeatInterval)
 	r.requireEqual()
