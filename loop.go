@@ -38,7 +38,7 @@ type loop struct {
 	ctx        context.Context
 	cancel     context.CancelFunc
 	workers    sync.WaitGroup
-	senders    map[NodeID]*sender
+	senders    []*sender
 	newBook    <-chan struct{} // the requests of this turn wait until it is closed; nil: they need not
 	endWatch   func()
 }
@@ -52,7 +52,7 @@ func newLoop(n *Node) *loop {
 // BeginDisk starts the goroutines that run as long as the replica serves one disk.
 func (l *loop) BeginDisk() {
 	l.ctx, l.cancel = context.WithCancel(context.Background())
-	l.hasWorkers, l.senders, l.endWatch = true, map[NodeID]*sender{}, func() {}
+	l.hasWorkers, l.endWatch = true, func() {}
 	l.runner.beginApplying()
 	l.home.beginDisk()
 	l.node.noteServing(l.replica.View().Commit)

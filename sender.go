@@ -2,6 +2,7 @@ package raft
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -40,22 +41,25 @@ type appendCall struct {
 const maxHeartbeats = 16
 
 func (l *loop) sender(id NodeID) *sender {
-	s, ok := l.senders[id]
-	if !ok {
-		s = &sender{loop: l, peer: id}
-		l.senders[id] = s
+	for _, s := range l.senders {
+		if s.peer == id {
+			return s
+		}
 	}
+	s := &sender{loop: l, peer: id}
+	l.senders = append(l.senders, s)
 	return s
 }
 
 // forgetSenders removes the senders of nodes that are not among peers.
 func (l *loop) forgetSenders(peers map[NodeID]string) {
-	for id, s := range l.senders {
-		if _, stays := peers[id]; !stays {
+	l.senders = slices.DeleteFunc(l.senders, func(s *sender) bool {
+		_, stays := peers[s.peer]
+		if !stays {
 			s.reset()
-			delete(l.senders, id)
 		}
-	}
+		return !stays
+	})
 }
 
 func (l *loop) CloseStream(peer NodeID) { l.sender(peer).reset() }

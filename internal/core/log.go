@@ -19,6 +19,7 @@ type raftLog struct {
 	compacted           proto.EntryID    // the entry before the first one that is kept
 	submittedCompaction proto.Index      // the compaction up to here was submitted to the storage
 	terms               proto.TermStarts // of all entries that are kept; elements below len are never overwritten
+	newest              proto.TermStart  // a copy of the last of terms, which saves most steps a cache miss
 	end                 proto.Index      // the index of the last entry
 	durable             proto.Index      // the last index up to which this log is on disk
 	submitted           proto.Index      // the last index handed to the storage, including the write under way
@@ -32,9 +33,17 @@ type raftLog struct {
 
 // newLog returns the log of a storage. None of its entries is in memory.
 func newLog(state proto.StorageState) raftLog {
-	return raftLog{
-		compacted: state.Compacted, submittedCompaction: state.Compacted.Index, terms: slices.Clip(state.Terms), end: state.Last,
+	l := raftLog{
+		compacted: state.Compacted, submittedCompaction: state.Compacted.Index, end: state.Last,
 		durable: state.Last, submitted: state.Last, writing: state.Last,
+	}
+	l.setTerms(slices.Clip(state.Terms))
+	return l
+}
+
+func (l *raftLog) setTerms(terms proto.TermStarts) {
+	if l.terms, l.newest = terms, (proto.TermStart{}); len(terms) > 0 {
+		l.newest = terms[len(terms)-1]
 	}
 }
 
@@ -43,10 +52,8 @@ func (l *raftLog) last() proto.Index { return l.end }
 
 // lastTerm returns the term of the last entry.
 func (l *raftLog) lastTerm() proto.Term {
-	if len(l.terms) == 0 {
-		return l.compacted.Term
-	}
-	return l.terms[len(l.terms)-1].Term
+	term, _ := l.term(l.end)
+	return term
 }
 
 // firstKept returns the index of the first entry after the compacted ones, whether there is one or not.
@@ -74,6 +81,8 @@ func (l *raftLog) term(index proto.Index) (proto.Term, bool) {
 		return 0, false
 	case index == l.compacted.Index:
 		return l.compacted.Term, true
+	case index >= l.newest.First:
+		return l.newest.Term, true
 	default:
 		return l.terms.Term(index), true
 	}
@@ -110,6 +119,9 @@ func (l *raftLog) lastPossibleMatch(index proto.Index, term proto.Term) (proto.I
 
 // from is [proto.EntriesFrom] for the entries in memory.
 func (l *raftLog) from(index proto.Index, maxBytes int) proto.Entries {
+	if index > l.end {
+		return proto.Entries{}
+	}
 	if !l.isCached(index) {
 		panic(fmt.Sprintf("raft: entries from %d on are not in memory, only those from %d on", index, l.cachedFrom()))
 	}
@@ -119,7 +131,7 @@ func (l *raftLog) from(index proto.Index, maxBytes int) proto.Entries {
 // appendRun appends entries of one term.
 func (l *raftLog) appendRun(r proto.EntryRun) {
 	if len(l.terms) == 0 || l.lastTerm() != r.Term {
-		l.terms = append(l.terms, proto.TermStart{First: r.First, Term: r.Term})
+		l.setTerms(append(l.terms, proto.TermStart{First: r.First, Term: r.Term}))
 	}
 	l.runs = append(l.runs, r)
 	l.cachedBytes += runWeight(r)
@@ -150,7 +162,7 @@ func (l *raftLog) truncate(index proto.Index) {
 	if l.terms[n].First < index {
 		n++
 	}
-	l.terms = slices.Clip(l.terms[:n])
+	l.setTerms(slices.Clip(l.terms[:n]))
 	l.keep(proto.RunsOf(proto.EntriesUpTo(proto.EntriesOfRuns(l.runs), l.end)))
 	l.durable = min(l.durable, l.end)
 	l.submitted = min(l.submitted, l.end)
@@ -161,7 +173,8 @@ func (l *raftLog) truncate(index proto.Index) {
 // it conflicts with the snapshot, or ends before it. Then the snapshot replaces the whole log.
 func (l *raftLog) compact(to proto.EntryID) {
 	if !l.matches(to.Index, to.Term) {
-		l.compacted, l.terms, l.end, l.submitted = to, nil, to.Index, to.Index
+		l.compacted, l.end, l.submitted = to, to.Index, to.Index
+		l.setTerms(nil)
 		// The next write makes this durable.
 		l.durable, l.writing = min(l.durable, to.Index-1), min(l.writing, to.Index-1)
 		l.keep(nil)
@@ -169,9 +182,9 @@ func (l *raftLog) compact(to proto.EntryID) {
 	}
 	l.compacted = to
 	if n := l.terms.Position(to.Index + 1); to.Index == l.end {
-		l.terms = nil
+		l.setTerms(nil)
 	} else {
-		l.terms = append(proto.TermStarts{{First: to.Index + 1, Term: l.terms[n].Term}}, l.terms[n+1:]...)
+		l.setTerms(append(proto.TermStarts{{First: to.Index + 1, Term: l.terms[n].Term}}, l.terms[n+1:]...))
 	}
 	l.submitted = max(l.submitted, to.Index)
 	if l.cachedFrom() <= to.Index {
@@ -248,7 +261,7 @@ func (l *raftLog) evictUpTo(index proto.Index, maxBytes int) {
 	if n > 0 && l.evicted >= max(runBytes*len(l.runs), l.cachedBytes/16) {
 		// The array still refers to the evicted runs. Copying the others costs less than those did, so all
 		// copies together cost little.
-		l.runs = append(make([]proto.EntryRun, 0, len(l.runs)+len(l.runs)/8), l.runs...)
+		l.runs = append(make([]proto.EntryRun, 0, len(l.runs)+len(l.runs)/8+min(n, len(l.runs))), l.runs...)
 		l.evicted = 0
 	}
 }
@@ -263,6 +276,7 @@ func (l *raftLog) checkInvariants(must func(ok bool, format string, args ...any)
 		}
 		before = proto.EntryID{Index: start.First, Term: start.Term}
 	}
+	must(len(l.terms) == 0 || l.newest == l.terms[len(l.terms)-1], "the copy of the last term is outdated")
 	must(len(l.terms) > 0 || l.end == l.compacted.Index, "no terms of a log from %d to %d", l.firstKept(), l.end)
 	next, bytes, terms := l.cachedFrom(), 0, l.terms
 	for _, r := range l.runs {

@@ -43,6 +43,9 @@ func logBytes(entries proto.Entries) int64 {
 
 // bytesAfter returns how much of the disk the entries in memory take that follow an index.
 func (l *raftLog) bytesAfter(index proto.Index) (bytes int64) {
+	if index >= l.end {
+		return 0
+	}
 	for _, r := range slices.Backward(l.runs) {
 		if r.Last() <= index {
 			break
