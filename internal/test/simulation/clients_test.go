@@ -29,6 +29,7 @@ type client struct {
 	wrote   proto.Index    // of the last command that was done
 	session *clientSession // nil: it has none
 	active  int            // its commands under way in the session
+	rush    int            // how many more commands it sends to the leader without a pause
 	job     *job           // nil unless it is one
 }
 
@@ -44,7 +45,11 @@ func (c *client) later() {
 	if c.job != nil {
 		return // it keeps its own pace
 	}
-	c.world.After(time.Duration(c.random.ExpFloat64()*float64(c.settings.thinkTime)), c.act)
+	pause := c.settings.thinkTime
+	if c.rush > 0 {
+		pause = 100 * time.Microsecond
+	}
+	c.world.After(time.Duration(c.random.ExpFloat64()*float64(pause)), c.act)
 }
 
 // act makes a random call on some node.
@@ -55,6 +60,9 @@ func (c *client) act() {
 	if c.replica != nil && c.replica.HasStopped() {
 		c.callStopped(c.replica)
 		c.replica = nil
+	}
+	if c.settings.rushes && c.continueRush() {
+		return
 	}
 	n := c.pickNode()
 	if n == nil {
@@ -74,6 +82,22 @@ func (c *client) act() {
 	default:
 		n.askStatus(0, c.awaitAnswers(1))
 	}
+}
+
+// continueRush sends the next command of a rush, or sometimes begins one. It reports whether it did.
+func (c *client) continueRush() bool {
+	leader := c.leader()
+	switch {
+	case leader == nil, c.rush == 0 && c.random.IntN(3) == 0:
+		c.rush = 0
+		return false
+	case c.rush == 0:
+		c.rush = c.random.IntN(16)
+	default:
+		c.rush--
+	}
+	c.write(leader, 1)
+	return true
 }
 
 // pickNode returns a node that is up, or nil. It prefers the leader, and the node that the client used last.

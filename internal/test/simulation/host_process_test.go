@@ -275,6 +275,8 @@ func (m *hostMachine) write() {
 	m.world.Count([]string{"writes that only cleaned", "writes of one group", "writes of several groups"}[min(saves, 2)])
 	if m.shared.IsBusy() {
 		m.world.Count("writes of a busy host")
+	} else if m.sizes.isBusy && m.random.IntN(32) > 0 {
+		m.shared.Budgets.IsBusy.Store(true)
 	}
 	if m.failure != nil || m.shared.Log().NeedsCleaning() {
 		hostEnv{m}.WakeWriter()

@@ -31,6 +31,7 @@ type hostSizes struct {
 	slots                 int  // for each kind of work on snapshots; 0: as shipped
 	isCramped             bool // hosts that start during the faults may lack room for one group
 	hasPeers              bool // hosts start with the current addresses in Peers
+	isBusy                bool // hosts mostly count as busy, as if they had many more groups
 }
 
 const (
@@ -48,6 +49,7 @@ func newHostRun(seed uint64, plan sim.Plan) *simulation {
 	random := w.Random("host settings")
 	r := &hostRun{sizes: drawHostSizes(random)}
 	r.simulation = newEmptyCluster(w, "", drawHostSettings(random))
+	r.sizes.isBusy = random.IntN(4) == 0
 	r.seed, r.plan, r.hosts, r.network = seed, plan, r, w.NewNetwork(r.sizes.hosts, goodLink)
 	if plan == nil {
 		r.plan = r.drawHostPlan(w.Random("plan"))
@@ -89,6 +91,7 @@ func (r *hostRun) drawGroupSettings(random *rand.Rand) runSettings {
 	s.snapshots = pick(random, 5, 5, 10, 20, 1000) // only LogBytes makes the last take snapshots
 	s.cluster, s.allJoin, s.repairs, s.exceedsDrift = clusterName, true, true, true
 	s.twins, s.turnover, s.disturbs, s.labels, s.verifies = false, false, false, false, false
+	s.rushes = r.sizes.isBusy
 	s.largest, s.removeDeadAfter, s.checksums = 0, 0, 0
 	return s
 }

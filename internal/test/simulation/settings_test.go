@@ -35,6 +35,7 @@ type runSettings struct {
 	faultPhase   time.Duration // the length of the phase with faults
 	clients      int
 	thinkTime    time.Duration // of a client, between two commands
+	rushes       bool          // clients often send one command right after another
 
 	cluster      string            // its name, which only groups of hosts have
 	twins        bool              // there are two clusters
