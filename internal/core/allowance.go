@@ -50,6 +50,7 @@ func (d *Driver) Allow(a Allowance) {
 		d.admission.granted = min(d.admission.granted, max(0, c.room.commands))
 	}
 	c.allowance, c.isHosted = a, true
+	c.maxSpare = min(smallBatchBytes, d.cacheBytes()/2, d.settings.SnapshotBytes) // it must stay in memory, and in the log
 	c.room.allLogs, c.room.ceiling, c.room.isExempt = a.LogBytes, a.LogCeiling, !d.couldCompact()
 	if d.mustGrowLog() {
 		c.room.ceiling = 0
@@ -140,20 +141,24 @@ func (d *Driver) cacheBytes() int {
 	return min(d.settings.LogCacheBytes, d.core.allowance.CacheBytes/unappliedCaches)
 }
 
+// smallBatchBytes is the size up to which the bytes of a batch cost less than its messages and steps.
+const smallBatchBytes = 32 << 10
+
 // busyCacheBytes is what a replica on a busy host keeps of needless entries, for followers that lag after an election.
-const busyCacheBytes = 512 << 10
+const busyCacheBytes = 128 << 10
 
 // evictNeedless drops entries that are applied, on a leader only if all followers have them. Many groups would
-// otherwise cycle through the whole budget, and each new entry would miss the processor's caches.
+// otherwise cycle through the whole budget, and each new entry would miss the processor's caches. It drops many at once,
+// because the others are copied then.
 func (d *Driver) evictNeedless() {
-	c, needless := d.core, d.applied
-	if !c.allowance.IsBusy || c.log.cachedBytes <= busyCacheBytes {
+	c, needless, limit := d.core, d.applied, min(busyCacheBytes, d.cacheBytes())
+	if !c.allowance.IsBusy || c.log.cachedBytes <= limit {
 		return
 	}
 	for _, p := range c.peers {
 		needless = min(needless, p.match)
 	}
-	c.log.evictUpTo(needless, busyCacheBytes)
+	c.log.evictUpTo(needless, limit/2)
 }
 
 func (c *Core) inflightBytes() int {

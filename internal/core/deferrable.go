@@ -12,19 +12,36 @@ type Deferrable struct {
 	Applied bool          // the end of the applier's task
 	Saved   bool          // the end of the write
 	Acked   proto.EntryID // acknowledgements in this term, up to this index
+
+	// FirstAck lets one acknowledgement of any index wait in place of the end of the write. A commit needs both.
+	FirstAck bool
 }
 
-// IsAck reports whether a response is a deferrable acknowledgement.
-func (d Deferrable) IsAck(r *proto.AppendResponse) bool {
-	return r.Success && !r.DiskFull && r.Term == d.Acked.Term && r.Match <= d.Acked.Index
+// DeferSave reports whether the end of the write may wait, and updates what may wait after it.
+func (d *Deferrable) DeferSave() bool {
+	d.FirstAck = false
+	return d.Saved
 }
 
-// Deferrable returns what may wait for the next batch of steps. On a follower that comes when its write ends. On a
-// busy leader it comes with the commit of its last entry, with the next command or the notice after that, or at
-// the latest with the next heartbeat.
+// DeferAck is DeferSave for a response.
+func (d *Deferrable) DeferAck(r *proto.AppendResponse) bool {
+	switch {
+	case !r.Success || r.DiskFull || r.Term != d.Acked.Term:
+		return false
+	case r.Match > d.Acked.Index && d.FirstAck:
+		d.FirstAck, d.Saved = false, false
+		return true
+	default:
+		return r.Match <= d.Acked.Index
+	}
+}
+
+// Deferrable returns what may wait for the next batch of steps. On a follower that comes when its write ends, or after a
+// [ReadyAck] with the leader's next message. On a busy leader it comes with the commit of its last entry, with the next
+// command or the notice after that, or at the latest with the next heartbeat.
 func (d *Driver) Deferrable() Deferrable {
 	c := d.core
-	if d.handedOut != c.commitIndex || d.awaitsApplier() {
+	if !d.isApplierServed() {
 		return Deferrable{}
 	}
 	isApplying := d.handedOut > d.applied
@@ -40,8 +57,14 @@ func (d *Driver) Deferrable() Deferrable {
 	}
 	if c.hasSentAll() {
 		may.Acked = proto.EntryID{Index: c.commitIndex, Term: c.currentTerm}
+		may.FirstAck = may.Saved && c.log.durable <= c.commitIndex && c.lacksAcks()
 	}
 	return may
+}
+
+// isApplierServed reports whether the applier has got all committed entries, and nothing waits for it.
+func (d *Driver) isApplierServed() bool {
+	return d.handedOut == d.core.commitIndex && !d.awaitsApplier()
 }
 
 // awaitsApplier reports whether a read, a snapshot, a backup or a checksum waits for the applier.
@@ -65,7 +88,7 @@ func (c *Core) lacksAcks() bool {
 // hasSentAll reports whether no entry waits for room in a follower's window.
 func (c *Core) hasSentAll() bool {
 	for _, p := range c.peers {
-		if p.probing || p.next <= c.log.last() {
+		if p.probing || p.next <= c.log.last() && !c.awaitsSpareBatch(p) {
 			return false
 		}
 	}

@@ -38,19 +38,24 @@ func TestLeadersWriteWaitsUnlessSomethingDependsOnIt(t *testing.T) {
 }
 
 func TestOnlyAnAckOfWhatIsCommittedWaits(t *testing.T) {
-	_, d := writingLeader(t)
+	r, d := writingLeader(t)
+	r.finishWrite("a")
 	c := d.core
+	waits := func(response *proto.AppendResponse) bool {
+		may := d.Deferrable()
+		return may.DeferAck(response)
+	}
 	ack := proto.AppendResponse{Term: c.currentTerm, Success: true, Match: c.commitIndex}
-	require.True(t, d.Deferrable().IsAck(&ack))
+	require.True(t, waits(&ack))
 	for name, other := range map[string]proto.AppendResponse{
 		"it may commit": {Term: ack.Term, Success: true, Match: ack.Match + 1},
 		"a rejection":   {Term: ack.Term},
 		"a later term":  {Term: ack.Term + 1, Success: true},
 	} {
-		require.False(t, d.Deferrable().IsAck(&other), name)
+		require.False(t, waits(&other), name)
 	}
 	c.peer("c").next--
-	require.False(t, d.Deferrable().IsAck(&ack), "it may make room for entries")
+	require.False(t, waits(&ack), "it may make room for entries")
 }
 
 func TestEndOfATaskWaitsUnlessSomethingDependsOnIt(t *testing.T) {
@@ -88,4 +93,22 @@ func TestFollowersTaskWaitsOnlyForItsWrite(t *testing.T) {
 	require.Equal(t, Deferrable{Applied: true}, d.Deferrable())
 	r.finishWrite("b")
 	require.Zero(t, d.Deferrable())
+}
+
+func TestOnlyTheFirstCopyOfACommandWaits(t *testing.T) {
+	r, d := writingLeader(t)
+	ack := &proto.AppendResponse{Term: d.core.currentTerm, Success: true, Match: d.core.log.last()}
+	may := d.Deferrable()
+	require.True(t, may.DeferAck(ack))
+	require.False(t, may.DeferAck(ack))
+	require.False(t, may.DeferSave())
+
+	may = d.Deferrable()
+	require.True(t, may.DeferSave())
+	require.False(t, may.DeferAck(ack))
+
+	r.finishWrite("a")
+	r.propose("a", "y")
+	may = d.Deferrable()
+	require.False(t, may.DeferAck(ack), "the leader has the earlier command on its disk")
 }

@@ -14,7 +14,7 @@
 //   - election.go: votes. heartbeat.go, failover.go, leadership_transfer.go, successor.go: keeping, losing and
 //     passing on leadership.
 //   - log.go, replication.go, progress.go, rate_limit.go, snapshot.go: entries, the commit rule, and followers
-//     that lag.
+//     that lag. commit_notice.go, spare_follower.go: messages that a busy leader saves.
 //   - read_index.go, lease.go: how a leader confirms reads.
 //   - configuration.go, next_configuration.go, membership.go, removal.go: the members, and which of them count.
 //     legacy_disks.go: members of version 0.1.0.
@@ -33,6 +33,7 @@
 //   - peer_timeouts.go, tuning.go: settings that differ between members, or change.
 //   - room.go, room_admission.go, room_budget.go: what a node takes, removes and refuses when its disk is nearly full.
 //   - allowance.go, shared_connections.go: what a replica may use of its host.
+//   - deferrable.go, ready_ack.go: results that need no steps of their own.
 //   - status.go, readiness.go, view.go, membership_view.go: what other layers may see. simulation_probe.go: what the
 //     simulation may see.
 package core

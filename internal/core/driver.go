@@ -284,8 +284,8 @@ func (d *Driver) Advance(now time.Duration, events []Event, batches []*CommandBa
 		d.applyingSince = now
 	}
 	d.schedule(now)
-	d.core.log.evict(d.cacheBytes(), d.applied)
 	d.evictNeedless()
+	d.core.log.evict(d.cacheBytes(), d.applied)
 	d.work.SlowReads = d.reads.notifyAt == 0 && !d.WantsReads()
 	out := d.work
 	d.work = Work{}
@@ -572,7 +572,7 @@ func (d *Driver) boundHeldReplies(replies *[]reply, most int) {
 }
 
 // release moves the held messages whose [promise] is durable into the work, which sends them. Every message of the
-// core leaves through here.
+// core leaves through here, or as a [ReadyAck].
 //
 //   - A request is dropped if the term or this node's role has changed since it was made. For example, a
 //     candidate's request may describe entries that a leader has replaced since.

@@ -56,7 +56,7 @@ type Request struct {
 
 // reply is the answer to a peer's request.
 type reply struct {
-	respond  proto.Responder
+	respond  proto.Responder // nil after [Driver.NoteAckTaken]
 	response proto.PeerResponse
 	err      error      // in place of a response
 	term     proto.Term // the term in which it was made; in a later term it is stale
@@ -64,7 +64,11 @@ type reply struct {
 }
 
 // send passes the reply to the peer.
-func (r reply) send() { r.respond(r.response, r.err) }
+func (r reply) send() {
+	if r.respond != nil {
+		r.respond(r.response, r.err)
+	}
+}
 
 // LogRead asks for entries that a follower lacks and that are not in memory. They arrive with the
 // event EntriesRead.

@@ -16,8 +16,9 @@ type progress struct {
 	contacts []proto.Contact // the same in the form of version 0.1.0; nil if no disk is named
 	lastKind proto.EntryKind // the last kind of entries that it says it understands; 0 for version 0.1.0
 
-	match proto.Index // up to here the follower's log is durable and matches the leader's; matchIndex in the thesis
-	next  proto.Index // the next entry to send; nextIndex in the thesis
+	match   proto.Index // up to here the follower's log is durable and matches the leader's; matchIndex in the thesis
+	next    proto.Index // the next entry to send; nextIndex in the thesis
+	isSpare bool        // the last commit did not need it, see [spareBatch]
 	window
 
 	contact   time.Duration // when it last answered

@@ -53,6 +53,7 @@ type Core struct {
 	room      room // on the disk; the driver sets it
 	isHosted  bool
 	allowance Allowance // zero without a host
+	maxSpare  int       // bytes of a [spareBatch]; the driver sets it
 
 	role             proto.Role
 	leader           proto.NodeID // in currentTerm; empty if unknown
@@ -103,6 +104,7 @@ type leadership struct {
 	hedgeAt      time.Duration // when to ask the remaining voters; 0 if there is no need
 	lease        lease         // the right to answer reads by the clock
 	notice       commitNotice  // when followers learn the commit index
+	spare        spareBatch    // when followers get entries that a commit does not need them for
 	handover     *handover     // nil if none is under way
 	handoverEnd  string        // why the last handover failed
 	departure    time.Duration // when a leader that is not a voter steps down, unless it is handing over; 0 if it stays
@@ -250,6 +252,7 @@ func (c *Core) step(now time.Duration, event Event) {
 func (c *Core) finish(now time.Duration) effects {
 	if c.role == proto.Leader {
 		c.advanceHandover(now)
+		c.advanceSpareBatch(now)
 		for _, p := range c.peers {
 			c.replicate(now, p)
 		}
@@ -310,7 +313,7 @@ func (c *Core) deadline() time.Duration {
 	if c.handover != nil {
 		next = min(next, c.handover.deadline)
 	}
-	for _, at := range [...]time.Duration{c.hedgeAt, c.notice.dueAt} {
+	for _, at := range [...]time.Duration{c.hedgeAt, c.notice.dueAt, c.spare.dueAt} {
 		if at > 0 {
 			next = min(next, at)
 		}

@@ -30,6 +30,9 @@ func (c *Core) replicate(now time.Duration, p *progress) {
 		return
 	}
 	c.endTransfer(p) // it needs none
+	if c.awaitsSpareBatch(p) {
+		return
+	}
 	for !p.otherDisk && !p.reading && now >= p.retryAt && c.windowHasRoom(p) {
 		var entries proto.Entries
 		switch {
@@ -142,6 +145,7 @@ func (c *Core) handleProposal(now time.Duration, e commandsProposed) {
 	if c.role != proto.Leader {
 		panic(fmt.Sprintf("raft: proposal to %s, which is a %s", c.settings.ID, c.role))
 	}
+	c.addToSpareBatch(now, len(e.body)+runBytes)
 	c.log.appendRun(proto.EntryRun{Term: c.currentTerm, First: c.log.last() + 1, Count: e.count, Body: e.body}.WithChecksum())
 	c.room.spend(int64(len(e.body) + runOverhead))
 	c.notice.noteCommand(now, c.commitIndex, c.noticeDelay())
@@ -291,6 +295,7 @@ func (c *Core) handleAppendResponse(now time.Duration, e *ResponseReceived) {
 	}
 	if r.Success {
 		c.noteFastAck(now, p, r.Match)
+		c.timeRoundTrip(now, p, r.Match)
 		p.lastAck = now
 		c.acknowledged(now, p, r.Match)
 		if r.DiskFull {
@@ -333,6 +338,7 @@ func (c *Core) advanceCommit(now time.Duration) {
 	if index > c.commitIndex && c.log.matches(index, c.currentTerm) {
 		c.commitTo(index)
 		c.notice.noteCommit(now)
+		c.chooseSpares()
 		c.configurationCommitted(now)
 	}
 }

@@ -160,8 +160,10 @@ func (r *Replica) Post(event core.Event) {
 // The next turn then gets a larger batch if other goroutines run first.
 // For a lone caller that would only be a delay.
 func (r *Replica) IsCrowded() bool {
-	return r.crowd.isPresent || r.share != nil && r.share.IsBusy.Load()
+	return r.crowd.isPresent || r.isHostBusy()
 }
+
+func (r *Replica) isHostBusy() bool { return r.share != nil && r.share.IsBusy.Load() }
 
 // Status returns what the driver knows. Its AppliedIndex includes entries whose callers the applier
 // has answered since.

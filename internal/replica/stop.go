@@ -81,6 +81,7 @@ func (r *Replica) finalStatus(cause error) proto.Status {
 
 // endWork ends the waits that the driver knows, and cancels the work under way.
 func (r *Replica) endWork(cause error) {
+	r.Inbox.endDeferring().report(r.driver)
 	w := r.driver.Stop(cause)
 	core.SendReplies(w.Replies)
 	for _, chunk := range r.receiving.chunks {

@@ -34,6 +34,7 @@ func (r *Replica) Turn() (alarm time.Duration, err error) {
 		d.Allow(r.allowance())
 	}
 	in := r.Inbox.dequeueWithin(r.spare, d.ProposalRoom(), d.DiskRoom(), d.WantsReads())
+	in.deferral.report(d)
 	now := r.env.Now() // after dequeue, so that no event is later than the time at which it is handled
 	if r.stepTasks(now); len(r.tasks.events) > 0 {
 		in.events, r.tasks.events = slices.Insert(in.events, 0, r.tasks.events...), nil
@@ -61,6 +62,7 @@ func (r *Replica) Turn() (alarm time.Duration, err error) {
 	}
 	if d.Reuse(&w); r.share != nil {
 		r.updateShare(now)
+		r.Inbox.offerAck(d.ReadyAck()) // after the earlier replies have left
 	}
 	r.stepTasks(now)
 	if r.setAlarm(now); r.alarm <= now || in.hasMoreFor(d) || len(r.tasks.events) > 0 {
@@ -71,8 +73,10 @@ func (r *Replica) Turn() (alarm time.Duration, err error) {
 
 // setAlarm moves the alarm to the driver's deadline, unless it is earlier and still to come. The
 // deadline moves whenever this node hears from a leader, and a timer should not be reset as often.
+// On a busy host it also moves an alarm that is about to cause a needless turn.
 func (r *Replica) setAlarm(now time.Duration) {
-	if deadline := r.driver.Deadline(); now >= r.alarm || deadline < r.alarm {
+	deadline, left := r.driver.Deadline(), r.alarm-now
+	if left <= 0 || deadline < r.alarm || (deadline-now)/2 > left && r.isHostBusy() {
 		r.alarm = deadline
 	}
 }
@@ -170,6 +174,7 @@ func (r *Replica) Saved(err error) {
 		r.Post(core.NodeFailed{Err: saveError(r.ID(), err)})
 		return
 	}
+	r.Inbox.sendOfferedAck()
 	r.Post(core.SaveDone{})
 }
 
