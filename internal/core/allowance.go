@@ -50,7 +50,7 @@ func (d *Driver) Allow(a Allowance) {
 		d.admission.granted = min(d.admission.granted, max(0, c.room.commands))
 	}
 	c.allowance, c.isHosted = a, true
-	c.maxSpare = min(smallBatchBytes, d.cacheBytes()/2, d.settings.SnapshotBytes) // it must stay in memory, and in the log
+	c.maxSpare = min(smallBatchBytes, d.cacheBytes()/2) // it must stay in memory
 	c.room.allLogs, c.room.ceiling, c.room.isExempt = a.LogBytes, a.LogCeiling, !d.couldCompact()
 	if d.mustGrowLog() {
 		c.room.ceiling = 0

@@ -57,7 +57,7 @@ func (d *Driver) Deferrable() Deferrable {
 	}
 	if c.hasSentAll() {
 		may.Acked = proto.EntryID{Index: c.commitIndex, Term: c.currentTerm}
-		may.FirstAck = may.Saved && c.log.durable <= c.commitIndex && c.lacksAcks()
+		may.FirstAck = c.allowance.IsBusy && may.Saved && c.log.durable <= c.commitIndex && c.lacksAcks()
 	}
 	return may
 }

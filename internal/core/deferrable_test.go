@@ -97,6 +97,8 @@ func TestFollowersTaskWaitsOnlyForItsWrite(t *testing.T) {
 
 func TestOnlyTheFirstCopyOfACommandWaits(t *testing.T) {
 	r, d := writingLeader(t)
+	require.False(t, d.Deferrable().FirstAck, "without a host")
+	d.Allow(busyAllowance)
 	ack := &proto.AppendResponse{Term: d.core.currentTerm, Success: true, Match: d.core.log.last()}
 	may := d.Deferrable()
 	require.True(t, may.DeferAck(ack))

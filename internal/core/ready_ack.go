@@ -17,7 +17,10 @@ func (d *Driver) ReadyAck() ReadyAck {
 		return ReadyAck{}
 	}
 	r := &d.appendReplies[0]
-	if r.term != c.currentTerm || r.promise.index > c.log.writing || !d.isApplierServed() || c.log.bytesAfter(c.log.durable) > smallBatchBytes {
+	if r.term != c.currentTerm || r.promise.index > c.log.writing || !d.isApplierServed() {
+		return ReadyAck{}
+	}
+	if c.log.bytesAfter(c.log.durable) > min(smallBatchBytes, c.room.belowCeiling()/64) {
 		return ReadyAck{}
 	}
 	return ReadyAck{r.respond, r.response}

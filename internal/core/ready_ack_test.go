@@ -26,6 +26,11 @@ func TestAckIsReadyOnlyIfItsWriteCausesNothingElse(t *testing.T) {
 		"a later term has begun": func(r *rig, d *Driver) { r.ask("c", "b", &proto.Heartbeat{Term: d.core.currentTerm + 1}) },
 		"a snapshot waits":       func(r *rig, _ *Driver) { r.do("b", SnapshotRequested{}) },
 		"the write has no room":  func(_ *rig, d *Driver) { d.handleSaveRefused(proto.SaveBatch{}) },
+		"the logs are nearly full": func(_ *rig, d *Driver) {
+			a := logAllowance(1 << 10)
+			a.IsBusy = true
+			d.Allow(a)
+		},
 		"the write is large": func(r *rig, _ *Driver) {
 			r.drain()
 			r.sendCommand(strings.Repeat("x", smallBatchBytes))
@@ -33,6 +38,7 @@ func TestAckIsReadyOnlyIfItsWriteCausesNothingElse(t *testing.T) {
 	} {
 		r := busyCluster(t)
 		d := r.node("b").driver
+		r.measure(512<<20, "b")
 		d.Allow(busyAllowance)
 		r.sendCommand("x")
 		require.Equal(t, d.core.log.last(), d.ReadyAck().Response.(*proto.AppendResponse).Match, name)

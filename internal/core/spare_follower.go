@@ -46,7 +46,7 @@ func (c *Core) chooseSpares() {
 func (c *Core) addToSpareBatch(now time.Duration, bytes int) {
 	b := &c.spare
 	if b.dueAt == 0 {
-		if !c.allowance.IsBusy || c.isOutranked() { // see [Core.preferBetter], which waits for an up-to-date voter
+		if !c.allowance.IsBusy || c.prefersSomeFollower() {
 			return
 		}
 		b.dueAt, b.first, b.bytes = now+min(spareRoundTrips*b.roundTrip, c.settings.HeartbeatInterval), c.log.last()+1, 0
@@ -55,6 +55,18 @@ func (c *Core) addToSpareBatch(now time.Duration, bytes int) {
 	if pace := now - c.notice.commandAt; now+pace*3/2 >= b.dueAt || b.bytes > c.maxSpare {
 		b.dueAt = 0
 	}
+}
+
+// prefersSomeFollower reports whether a follower has a higher priority than another voter. With a shorter log it
+// would neither be handed leadership nor win an election.
+func (c *Core) prefersSomeFollower() bool {
+	lowest, highest := c.priorityOf(c.settings.ID), uint8(0)
+	for _, id := range c.configuration.Incoming {
+		if priority := c.priorityOf(id); id != c.settings.ID {
+			lowest, highest = min(lowest, priority), max(highest, priority)
+		}
+	}
+	return highest > lowest
 }
 
 // advanceSpareBatch releases the batch when it is due, or when something may wait for a spare follower.

@@ -13,13 +13,13 @@ import (
 
 const roundTrip = heartbeatInterval / 20
 
-var busyAllowance = Allowance{IsBusy: true, CacheBytes: 1 << 30}
+var busyAllowance = Allowance{IsBusy: true, CacheBytes: 1 << 30, MayWrite: true}
 
 // sparingCluster returns a cluster whose leader a is on a busy host, and has not needed c for its last commit.
 func sparingCluster(t *testing.T) *rig {
 	r := busyCluster(t)
 	d := r.node("a").driver
-	d.settings.LogCacheBytes, d.settings.SnapshotBytes = 1<<30, 1<<30
+	d.settings.LogCacheBytes = 1 << 30
 	d.Allow(busyAllowance)
 	r.commitWithSlow("c", roundTrip)
 	return r
@@ -91,12 +91,6 @@ func TestSpareBatchLeavesWhenSomethingNeedsIt(t *testing.T) {
 			r.node("a").driver.Allow(Allowance{IsBusy: true, CacheBytes: 1 << 10})
 			r.propose("a", "y")
 		},
-		"it could be compacted": func(r *rig, _ *Core) {
-			d := r.node("a").driver
-			d.settings.SnapshotBytes = 100
-			d.Allow(busyAllowance)
-			r.propose("a", "y")
-		},
 	} {
 		r := sparingCluster(t)
 		r.commitWithSlow("c", roundTrip)
@@ -107,11 +101,15 @@ func TestSpareBatchLeavesWhenSomethingNeedsIt(t *testing.T) {
 	}
 }
 
-func TestNoFollowerIsSparedWithoutAGain(t *testing.T) {
+func TestFollowerIsSparedOnlyWhereThatHelps(t *testing.T) {
 	for name, change := range map[string]func(*rig){
 		"commands are rare":        func(r *rig) { r.pass(spareRoundTrips * roundTrip) },
 		"the host is not busy":     func(r *rig) { r.node("a").driver.Allow(Allowance{CacheBytes: 1 << 30}) },
 		"it is meant to take over": func(r *rig) { r.core("a").configuration.Members[2].Priority = 1 },
+		"it is the preferred standby": func(r *rig) {
+			members := r.core("a").configuration.Members
+			members[0].Priority, members[2].Priority = 2, 1
+		},
 	} {
 		r := sparingCluster(t)
 		change(r)
@@ -119,4 +117,16 @@ func TestNoFollowerIsSparedWithoutAGain(t *testing.T) {
 		r.propose("a", "x")
 		require.Zero(t, r.unsent("c"), name)
 	}
+}
+
+func TestSpareBatchIsNotCompacted(t *testing.T) {
+	r := sparingCluster(t)
+	d := r.node("a").driver
+	for range 7 {
+		r.commitWithSlow("c", roundTrip)
+	}
+	r.do("a", RoomMeasured{Share: proto.LogShare{Step: 1 << 10, IsLong: true}})
+	require.Equal(t, d.core.log.last(), r.takeSnapshot("a"))
+	require.Equal(t, 7, r.unsent("c"))
+	require.Equal(t, d.core.peer("c").next, d.core.log.firstKept())
 }
