@@ -157,6 +157,9 @@ func (c *Core) handleVoteRequest(now time.Duration, r *proto.VoteRequest, respon
 func (c *Core) decideVote(now time.Duration, r *proto.VoteRequest, respond proto.Responder) {
 	if refusal := c.earlyRefusal(now, r); refusal != proto.RefusalNone {
 		c.refuseVote(r, respond, refusal)
+		if refusal == proto.RefusalHasLeader {
+			c.letAskAgain(now, r)
+		}
 		return
 	}
 	if !r.PreVote && r.Term > c.currentTerm {
@@ -212,6 +215,15 @@ func (c *Core) earlyRefusal(now time.Duration, r *proto.VoteRequest) proto.VoteR
 		return proto.RefusalRestarted
 	default:
 		return proto.RefusalNone
+	}
+}
+
+// letAskAgain restarts the election wait of a node with a penalty that has refused a candidate only because it is
+// quiet. The candidate may have missed the leader's last heartbeat. Its next wait then ends before this node
+// campaigns. The quiet period bounds the delay.
+func (c *Core) letAskAgain(now time.Duration, r *proto.VoteRequest) {
+	if c.role == proto.Follower && c.penalty > noPenalty && !c.log.moreUpToDate(r.LastLogIndex, r.LastLogTerm) {
+		c.electionDeadline = max(c.electionDeadline, now+c.drawElectionWait())
 	}
 }
 
