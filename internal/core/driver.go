@@ -647,7 +647,7 @@ func (d *Driver) scheduleApply() {
 	if d.applied < c.marked {
 		until = min(until, c.marked)
 	}
-	if d.applied >= until || c.founded > c.durableChange {
+	if d.applied >= until || c.mayForgetCluster() {
 		return
 	}
 	task := placed(&d.spareTask, ApplyTask{First: d.applied + 1, Terms: c.log.terms})

@@ -75,9 +75,19 @@ func (c *Core) handleFoundingRequested(now time.Duration, e FoundingRequested) {
 	c.info("found cluster", "", "no member of Peers knows one: %s", c.configuration)
 }
 
+// enterCluster gives a new node the fingerprint of its cluster.
+func (c *Core) enterCluster(fingerprint [16]byte) {
+	c.settings.Fingerprint, c.learned.Consent = fingerprint, proto.Consent{}
+	c.founded = c.noteChange()
+}
+
+// mayForgetCluster reports whether a crash could leave this node in no cluster, or in another founding. Meanwhile it
+// applies no entry and stores no snapshot, because those could outlast the crash.
+func (c *Core) mayForgetCluster() bool { return c.founded > c.durableChange }
+
 // beginLog gives a new node its cluster and its first entry.
 func (c *Core) beginLog(now time.Duration, fingerprint [16]byte, first proto.Entries) {
-	c.settings.Fingerprint, c.learned.Consent = fingerprint, proto.Consent{}
+	c.enterCluster(fingerprint)
 	c.becomeFollower(now, FoundingTerm, "")
 	if c.log.replaceFrom(first) != nil || c.adoptFrom(first) != nil {
 		panic("raft: the first entry does not fit into an empty log")

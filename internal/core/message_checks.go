@@ -162,8 +162,7 @@ func (c *Core) joinCluster(now time.Duration, h proto.Header, request proto.Peer
 			c.foundByConsent(now)
 			return
 		}
-		c.settings.Fingerprint, c.learned.Consent = h.Fingerprint, proto.Consent{}
-		c.noteChange()
+		c.enterCluster(h.Fingerprint)
 		c.info("join cluster", h.From, "it is of the cluster of fingerprint %x", h.Fingerprint)
 	}
 }

@@ -224,6 +224,10 @@ func (c *Core) handleInstallSnapshot(now time.Duration, e proto.SnapshotChunk) {
 		c.replySnapshot(e, r.Size, c.commitIndex)
 		return
 	}
+	if c.mayForgetCluster() {
+		c.replySnapshot(e, r.Offset, 0) // leaves after the write, and asks for this chunk again
+		return
+	}
 	if c.transferOf(r) == nil {
 		c.incoming = &snapshotTransfer{peer: r.From, id: proto.EntryID{Index: r.LastIndex, Term: r.LastTerm}, size: r.Size, since: now, notedAt: now}
 		c.info("receive snapshot", r.From, "it covers entry %d, in %d bytes, and the log ends at %d", r.LastIndex, r.Size, c.log.last())

@@ -541,3 +541,30 @@ func TestS1MembersAreInstalledWithTheSnapshot(t *testing.T) {
 		},
 	})
 }
+
+// After a crash, a node that has forgotten its cluster would take the snapshot for that of another.
+func TestSnapshotWaitsUntilTheClusterIsDurable(t *testing.T) {
+	for name, enter := range map[string]func(*rig){
+		"it joins":  func(r *rig) { r.ask("a", "b", &proto.Heartbeat{Term: 2}) },
+		"it founds": func(r *rig) { r.do("b", FoundingRequested{First: r.firstBatch("a")}) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newRig(t, "a c")
+			r.addJoiners("b")
+			r.start("b")
+			r.stall("b")
+			enter(r)
+			request := r.snapshotOf(2, r.log("1 2 2"))
+			answer := r.ask("a", "b", request)
+			r.drain()
+			require.Empty(t, r.node("b").storedSnapshots())
+			require.False(t, answer.done)
+
+			r.resume("b")
+			r.drain()
+			require.Equal(t, &proto.SnapshotResponse{Term: 2, Incarnation: r.node("b").incarnation}, answer.response, "it asks for the chunk again")
+			r.sendToB(request)
+			require.Equal(t, []proto.EntryID{{Index: 3, Term: 2}}, r.node("b").storedSnapshots())
+		})
+	}
+}
