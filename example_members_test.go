@@ -381,16 +381,18 @@ func ExampleWithListener() {
 	// Output: on the board: hello <nil>
 }
 
-// pinTo pins what is posted to the board.
+// pinTo pins what is posted to the board. The session retries if the leader changes.
 func pinTo(node *raft.Node) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		text, err := io.ReadAll(http.MaxBytesReader(w, r.Body, 1<<20))
+		var session *raft.Session
 		if err == nil {
-			_, err = node.WaitForLeader(r.Context())
+			session, err = node.OpenSession(r.Context())
 		}
 		var result raft.Result
 		if err == nil {
-			result, err = node.Propose(r.Context(), text)
+			defer session.Close(r.Context())
+			result, err = session.Propose(r.Context(), text)
 		}
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
