@@ -219,8 +219,8 @@ func (c *Core) earlyRefusal(now time.Duration, r *proto.VoteRequest) proto.VoteR
 }
 
 // letAskAgain restarts the election wait of a node with a penalty that has refused a candidate only because it is
-// quiet. The candidate may have missed the leader's last heartbeat. Its next wait then ends before this node
-// campaigns. The quiet period bounds the delay.
+// quiet. The candidate may have missed the leader's last heartbeat. The extra wait in [Core.campaign] then outlasts
+// the candidate's next one. The quiet period bounds the delay.
 func (c *Core) letAskAgain(now time.Duration, r *proto.VoteRequest) {
 	if c.role == proto.Follower && c.penalty > noPenalty && !c.log.moreUpToDate(r.LastLogIndex, r.LastLogTerm) {
 		c.electionDeadline = max(c.electionDeadline, now+c.drawElectionWait())
