@@ -105,8 +105,11 @@ func (c *Core) rollBack(first proto.Index) {
 		last := len(c.earlier) - 1
 		before := c.earlier[last]
 		c.earlier = c.earlier[:last]
-		c.putInForce(before)
 		c.noteChange()
+		if before.Founding != c.configuration.Founding {
+			c.founded = c.lastChange
+		}
+		c.putInForce(before)
 	}
 }
 

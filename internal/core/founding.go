@@ -81,8 +81,9 @@ func (c *Core) enterCluster(fingerprint [16]byte) {
 	c.founded = c.noteChange()
 }
 
-// mayForgetCluster reports whether a crash could lose the fingerprint, or that the founding is committed. Meanwhile
-// this node applies no entry and stores no snapshot, because those could outlast the crash.
+// mayForgetCluster reports whether a crash could undo one of these: the fingerprint, the commit of a founding, the
+// replacement of an abandoned one, or the return of a stopped founder. Meanwhile this node applies no entry and stores
+// no snapshot, because those could outlast the crash.
 func (c *Core) mayForgetCluster() bool { return c.founded > c.durableChange }
 
 // beginLog gives a new node its cluster and its first entry.

@@ -244,7 +244,10 @@ func TestStoppedFounderForgetsItsRemovalWhenItIsAdded(t *testing.T) {
 	require.ErrorIs(t, r.node("c").failure, proto.ErrOtherDisk)
 	r.restart("c")
 	require.True(t, r.hardState("c").Removed)
-	r.askHeartbeat("a", "c", proto.Heartbeat{Header: proto.Header{Disk: r.hardState("c").Incarnation}, Term: 2})
+	called := proto.Header{Disk: r.hardState("c").Incarnation}
+	r.stall("c")
+	r.ask("a", "c", &proto.Heartbeat{Header: called, Term: 2})
+	r.requireChunkWaits("a", "c", proto.InstallSnapshot{Header: called, Term: 2, LastIndex: 3, LastTerm: 2, Size: 1000})
 	require.False(t, r.hardState("c").Removed)
 }
 
@@ -366,4 +369,39 @@ func TestSnapshotReachesAFounderThatIsNamedLate(t *testing.T) {
 	require.Error(t, handover.err)
 	require.Equal(t, proto.NodeID("a"), r.leader())
 	r.requireHealthy()
+}
+
+// After a crash the abandoned entries would be back, and the snapshot could not replace them.
+func TestSnapshotWaitsUntilAnAbandonedFoundingIsReplaced(t *testing.T) {
+	r := newRig(t, "a b c")
+	r.founding = true
+	r.start("b")
+	own := proto.MakeEntries(foundingEntry(r, 7), proto.LogEntry{Term: 2, Index: 3, Kind: proto.EntryCommand, Data: []byte("of 7")})
+	r.ask("a", "b", &proto.AppendEntries{Header: proto.Header{Founding: 7}, Term: 2, PrevLogIndex: 1, PrevLogTerm: 1, Entries: own})
+	r.stall("b")
+	r.entries = map[entryPosition]content{} // two clusters: what stands at an index and term differs
+	other := proto.Header{Founding: 9}
+	r.ask("c", "b", &proto.AppendEntries{Header: other, Term: 3, PrevLogIndex: 1, PrevLogTerm: 1, Entries: proto.MakeEntries(foundingEntry(r, 9))})
+	r.requireChunkWaits("c", "b", proto.InstallSnapshot{Header: other, Term: 3, LastIndex: 3, LastTerm: 2, Size: 1000})
+}
+
+// requireChunkWaits checks that a stalled node accepts a chunk only after its write.
+func (r *rig) requireChunkWaits(from, to proto.NodeID, chunk proto.InstallSnapshot) {
+	r.ask(from, to, &chunk)
+	require.Nil(r.t, r.core(to).incoming)
+	r.resume(to)
+	r.drain()
+	r.ask(from, to, &chunk)
+	require.NotNil(r.t, r.core(to).incoming)
+}
+
+func TestNewNodeFollowsNoLeaderWithoutFingerprint(t *testing.T) {
+	r := newRig(t, "a c")
+	r.addJoiners("b")
+	r.start("b")
+	r.fingerprint = [16]byte{}
+	for _, request := range []proto.PeerRequest{r.snapshotOf(2, r.log("1 2 2")), &proto.AppendEntries{Term: 2}, &proto.Heartbeat{Term: 2}} {
+		require.ErrorIs(t, r.ask("a", "b", request).err, proto.ErrInvalidMessage)
+		require.True(t, r.core("b").isNew())
+	}
 }

@@ -47,6 +47,9 @@ func (d *Driver) acceptsRequest(now time.Duration, e *RequestReceived) bool {
 		h.Fingerprint = c.settings.Fingerprint // it belongs to no cluster yet
 	}
 	beat, isBeat := e.Request.(*proto.Heartbeat)
+	if (isBeat || carriesLog(e.Request)) && h.Fingerprint == [16]byte{} && c.isNew() {
+		invalid = fmt.Errorf("%w: the request of leader %s has no fingerprint", proto.ErrInvalidMessage, h.From)
+	}
 	if isBeat && h.Disk == 0 {
 		h.Disk = legacyDiskIn(beat, c.settings.ID)
 	}

@@ -44,7 +44,7 @@ type Core struct {
 	marked      proto.Index       // the last entry that was appended as a mark for a comparison; it may have been replaced
 	ending      error             // why this node stops once its removal is on disk; nil if it does not
 	endingAfter uint64            // the change that records the removal
-	founded     uint64            // the last change that records the cluster: its fingerprint, or that its founding is committed
+	founded     uint64            // the last change that records where this node belongs, see [Core.mayForgetCluster]
 	snapshot    proto.EntryID     // the last entry that the newest snapshot on disk covers; zero if there is none
 	installing  uint64            // the change by which a snapshot replaces the log
 	incoming    *snapshotTransfer // the snapshot that a leader is sending

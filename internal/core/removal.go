@@ -55,8 +55,7 @@ func (c *Core) endRemoved(err error) {
 // drawn since. It is then being added, and the older configurations through which it catches up say nothing about it.
 func (c *Core) noteAdded(called uint64) {
 	if c.removed && c.ending == nil && called == c.settings.Incarnation && c.log.last() == FoundingIndex {
-		c.removed = false
-		c.noteChange()
+		c.removed, c.founded = false, c.noteChange()
 	}
 }
 
