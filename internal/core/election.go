@@ -74,7 +74,7 @@ func (c *Core) campaign(now time.Duration) {
 	}
 	if hadLeader && c.penalty > noPenalty {
 		// The waits of all other voters end within this time, even if they have received one more heartbeat.
-		c.electionDeadline = now + c.settings.ElectionTimeout + c.settings.HeartbeatInterval
+		c.electionDeadline = max(now+c.settings.ElectionTimeout, c.askedAgainBy) + c.settings.HeartbeatInterval
 		c.info("let others campaign first", "", "the election wait is over, but this node could not serve at once")
 		return
 	}
@@ -218,12 +218,12 @@ func (c *Core) earlyRefusal(now time.Duration, r *proto.VoteRequest) proto.VoteR
 	}
 }
 
-// letAskAgain restarts the election wait of a node with a penalty that has refused a candidate only because it is
-// quiet. The candidate may have missed the leader's last heartbeat. The extra wait in [Core.campaign] then outlasts
-// the candidate's next one. The quiet period bounds the delay.
+// letAskAgain records that this node has refused a voter only because it is quiet. The voter may have missed the
+// leader's last heartbeat. If this node has a penalty by the time of [Core.campaign], it waits for the voter's next
+// attempt. The quiet period bounds the delay.
 func (c *Core) letAskAgain(now time.Duration, r *proto.VoteRequest) {
-	if c.role == proto.Follower && c.penalty > noPenalty && !c.log.moreUpToDate(r.LastLogIndex, r.LastLogTerm) {
-		c.electionDeadline = max(c.electionDeadline, now+c.drawElectionWait())
+	if c.role == proto.Follower && c.configuration.IsVoter(r.From) && !c.log.moreUpToDate(r.LastLogIndex, r.LastLogTerm) {
+		c.askedAgainBy = now + 2*c.settings.ElectionTimeout
 	}
 }
 

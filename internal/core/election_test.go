@@ -99,30 +99,28 @@ func TestPeerWithoutIncarnationCounts(t *testing.T) {
 // The voter with a penalty got the last heartbeat, so it is still quiet when the other's wait ends.
 func TestVoterWithPenaltyLetsARefusedCandidateAskAgain(t *testing.T) {
 	for name, test := range map[string]struct {
-		penalty penalty
-		lacks   proto.Index // entries that the candidate lacks
-		waits   bool
+		from  proto.NodeID
+		lacks proto.Index // entries that the candidate lacks
+		waits bool
 	}{
-		"slow voter":                {penalty: penaltySlow, waits: true},
-		"fit voter":                 {penalty: noPenalty},
-		"candidate that cannot win": {penalty: penaltySlow, lacks: 1},
+		"voter":                 {from: "c", waits: true},
+		"voter that cannot win": {from: "c", lacks: 1},
+		"no voter":              {from: "d"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newCluster(t, "a b c")
 			r.elect("a")
 			b := r.core("b")
 			shortest := b.leaderContact + electionTimeout
-			b.penalty, b.electionDeadline, r.now = test.penalty, shortest, shortest-1
+			b.electionDeadline, r.now = shortest, shortest-1
 			request := proto.VoteRequest{Term: b.currentTerm + 1, LastLogIndex: b.log.last() - test.lacks, LastLogTerm: b.log.lastTerm(), PreVote: true}
-			require.Equal(t, proto.RefusalHasLeader, r.askVote("c", "b", request).Refusal)
-			if !test.waits {
-				require.Equal(t, shortest, b.electionDeadline)
-				return
-			}
-			b.penalty = test.penalty
-			b.campaign(b.electionDeadline)
+			require.Equal(t, proto.RefusalHasLeader, r.askVote(test.from, "b", request).Refusal)
+			require.Equal(t, shortest, b.electionDeadline, "a fit voter waits no longer")
+
+			b.penalty = penaltySlow
+			b.campaign(shortest)
 			require.Equal(t, proto.Follower, b.role)
-			require.Greater(t, b.electionDeadline, r.now+2*electionTimeout, "the end of the candidate's longest wait")
+			require.Equal(t, test.waits, b.electionDeadline > r.now+2*electionTimeout, "the end of the candidate's longest wait")
 		})
 	}
 }

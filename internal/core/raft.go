@@ -83,6 +83,7 @@ type Core struct {
 
 	electionDeadline time.Duration // when to campaign, unless this node leads
 	secondWait       time.Duration // the deadline that was set because this process was paused
+	askedAgainBy     time.Duration // the latest end of a refused candidate's next wait
 	candidacy        uint64        // the change that records a candidate's own vote
 	ballots          map[proto.NodeID]ballot
 	deadlock         string         // why no election can be won, until a leader is known; empty if one can
